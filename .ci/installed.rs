@@ -16,11 +16,17 @@ async fn main() -> Result<(), BoxError> {
 
 async fn shout(servers: &str) -> Result<(), BoxError> {
     let producer = Producer::new(ProducerConfig::new(servers)?)?;
-    producer.send(ProducerRecord::new("quiet").key("greeting").value("hello")).await?.await?;
+    producer
+        .send(ProducerRecord::new("quiet").key("greeting").value("hello"))
+        .await?
+        .await?;
     producer.topic("loud").await?;
 
     let builder = StreamsBuilder::new();
-    builder.stream::<String, String>("quiet").map_values(|text| text.to_uppercase()).to("loud");
+    builder
+        .stream::<String, String>("quiet")
+        .map_values(|text| text.to_uppercase())
+        .to("loud");
     let mut config = StreamsConfig::new("shout", servers);
     config.set("state.dir", "state")?;
     let streams = Streams::start(builder.build()?, config).await?;

@@ -1,6 +1,9 @@
 //! Tells the binary how it was built, and has the linker make an optimised build smaller.
 
-#![allow(clippy::print_stdout, reason = "cargo reads a build script's standard output")]
+#![allow(
+    clippy::print_stdout,
+    reason = "cargo reads a build script's standard output"
+)]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,7 +33,9 @@ fn main() {
 }
 
 fn runs(program: &Path) -> bool {
-    Command::new(program).output().is_ok_and(|output| output.status.success())
+    Command::new(program)
+        .output()
+        .is_ok_and(|output| output.status.success())
 }
 
 /// Returns an empty program that is linked with this argument. `None` if the linker refuses it, as GNU's does with some
@@ -39,25 +44,40 @@ fn link_probe(argument: &str) -> Option<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("OUT_DIR")?);
     std::fs::write(folder.join("probe.rs"), "fn main() {}").ok()?;
     let mut rustc = Command::new(std::env::var_os("RUSTC")?);
-    rustc.arg(folder.join("probe.rs")).arg("--out-dir").arg(&folder);
+    rustc
+        .arg(folder.join("probe.rs"))
+        .arg("--out-dir")
+        .arg(&folder);
     rustc.arg("--target").arg(std::env::var_os("TARGET")?);
     let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
     rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
     rustc.args(std::env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
-    let is_linked = rustc.arg(format!("-Clink-arg={argument}")).output().ok()?.status.success();
+    let is_linked = rustc
+        .arg(format!("-Clink-arg={argument}"))
+        .output()
+        .ok()?
+        .status
+        .success();
     is_linked.then(|| folder.join("probe"))
 }
 
 /// The commit is `KLAMM_COMMIT` if that is set, and otherwise git's.
 fn name_version() {
     println!("cargo::rerun-if-env-changed=KLAMM_COMMIT");
-    let mut commit = std::env::var("KLAMM_COMMIT").ok().filter(|commit| !commit.is_empty());
+    let mut commit = std::env::var("KLAMM_COMMIT")
+        .ok()
+        .filter(|commit| !commit.is_empty());
     // A copy of these sources inside another repository must not take that one's commit.
     if commit.is_none() && git(&["ls-files", "--error-unmatch", "build.rs"]).is_some() {
         commit = git(&["rev-parse", "--short=8", "HEAD"]);
         let branch = git(&["symbolic-ref", "HEAD"]).unwrap_or_else(|| "HEAD".to_owned());
-        let paths = ["HEAD", "logs/HEAD", &branch].map(|name| git(&["rev-parse", "--git-path", name]));
-        for path in paths.iter().flatten().filter(|path| Path::new(path).exists()) {
+        let paths =
+            ["HEAD", "logs/HEAD", &branch].map(|name| git(&["rev-parse", "--git-path", name]));
+        for path in paths
+            .iter()
+            .flatten()
+            .filter(|path| Path::new(path).exists())
+        {
             println!("cargo::rerun-if-changed={path}");
         }
     }
@@ -70,6 +90,10 @@ fn name_version() {
 }
 
 fn git(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("git").args(arguments).output().ok().filter(|it| it.status.success())?;
+    let output = Command::new("git")
+        .args(arguments)
+        .output()
+        .ok()
+        .filter(|it| it.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
 }

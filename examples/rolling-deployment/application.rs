@@ -7,7 +7,9 @@ use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use klamm_streams::{AsyncCalls, BoxError, HasSerde, SharedSerde, StreamsBuilder, StreamsConfig, Topology};
+use klamm_streams::{
+    AsyncCalls, BoxError, HasSerde, SharedSerde, StreamsBuilder, StreamsConfig, Topology,
+};
 use klamm_streams_serdes::Registry;
 use serde::{Deserialize, Serialize};
 
@@ -34,13 +36,19 @@ struct Sale {
 
 impl HasSerde for Order {
     fn serde() -> SharedSerde<Self> {
-        REGISTRY.get().expect("set before a topology is built").avro(ORDER)
+        REGISTRY
+            .get()
+            .expect("set before a topology is built")
+            .avro(ORDER)
     }
 }
 
 impl HasSerde for Sale {
     fn serde() -> SharedSerde<Self> {
-        REGISTRY.get().expect("set before a topology is built").avro(SALE)
+        REGISTRY
+            .get()
+            .expect("set before a topology is built")
+            .avro(SALE)
     }
 }
 
@@ -58,9 +66,18 @@ pub(crate) fn topology(settings: &Settings, version: u32) -> Result<Topology, Bo
     let http = Client::builder(TokioExecutor::new()).build_http::<String>();
     let customers_url = settings.customers_url.clone();
     let look_up = move |_: Option<&String>, order: &Order| {
-        let (http, url) = (http.clone(), format!("{customers_url}/{}/country", order.customer));
+        let (http, url) = (
+            http.clone(),
+            format!("{customers_url}/{}/country", order.customer),
+        );
         let (customer, cents) = (order.customer.clone(), order.cents);
-        async move { fetch(&http, &url).await.map(|country| Sale { customer, country, cents }) }
+        async move {
+            fetch(&http, &url).await.map(|country| Sale {
+                customer,
+                country,
+                cents,
+            })
+        }
     };
     let topic = |name: &str| format!("{}.{name}", settings.application_id);
 
@@ -74,7 +91,9 @@ pub(crate) fn topology(settings: &Settings, version: u32) -> Result<Topology, Bo
         .to_stream()
         .to(topic("revenue"));
     if version >= 2 {
-        sales.group_by(|_, sale| sale.customer.clone()).count("orders-per-customer");
+        sales
+            .group_by(|_, sale| sale.customer.clone())
+            .count("orders-per-customer");
     }
     Ok(builder.build()?)
 }
@@ -92,5 +111,7 @@ async fn fetch(http: &Client<HttpConnector, String>, url: &str) -> Result<String
     if !response.status().is_success() {
         return Err(format!("{url} answered {}", response.status()).into());
     }
-    Ok(String::from_utf8(response.into_body().collect().await?.to_bytes().into())?)
+    Ok(String::from_utf8(
+        response.into_body().collect().await?.to_bytes().into(),
+    )?)
 }

@@ -17,7 +17,12 @@ use tokio::sync::SetOnce;
 
 use self::application::{ORDER, Order, REGISTRY, Settings};
 
-const COUNTRIES: [(&str, &str); 4] = [("ada", "uk"), ("grace", "us"), ("konrad", "de"), ("alan", "uk")];
+const COUNTRIES: [(&str, &str); 4] = [
+    ("ada", "uk"),
+    ("grace", "us"),
+    ("konrad", "de"),
+    ("alan", "uk"),
+];
 const ORDER_INTERVAL: Duration = Duration::from_millis(10);
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -29,8 +34,10 @@ async fn main() -> Result {
 /// Uses the cluster at an address, or starts a broker.
 pub(crate) async fn run(address: Option<String>, say: &mut dyn FnMut(String)) -> Result {
     let demo = Demo::new(address)?;
-    let (orders, revenue) =
-        (demo.topic("sales.orders", 4, &[]).await?, demo.topic("sales.revenue", 1, &[]).await?);
+    let (orders, revenue) = (
+        demo.topic("sales.orders", 4, &[]).await?,
+        demo.topic("sales.revenue", 1, &[]).await?,
+    );
     let bootstrap_servers = demo.streams_config("sales").bootstrap_servers;
     let registry = start_registry(&demo, &bootstrap_servers).await?;
     let client = Client::new(&registry.urls())?;
@@ -47,18 +54,25 @@ pub(crate) async fn run(address: Option<String>, say: &mut dyn FnMut(String)) ->
         is_deployed.set(())?;
         instances
     };
-    let (instances, till) = tokio::try_join!(deployment, sell(&demo, &client, &orders, &is_deployed))?;
+    let (instances, till) =
+        tokio::try_join!(deployment, sell(&demo, &client, &orders, &is_deployed))?;
 
     let (report, mut sums) = (demo.consumer("report")?, BTreeMap::new());
     report.subscribe([revenue])?;
     while sums.values().sum::<i64>() < till.values().sum() {
         let update = report.recv().await?;
-        sums.insert(text(update.key()), i64::serde().deserialize(update.value().unwrap_or_default())?);
+        sums.insert(
+            text(update.key()),
+            i64::serde().deserialize(update.value().unwrap_or_default())?,
+        );
     }
     if sums != till {
         return Err(format!("the revenue is {sums:?}, but the shop's till has {till:?}").into());
     }
-    say(format!("The revenue of all {} countries equals the shop's till", sums.len()));
+    say(format!(
+        "The revenue of all {} countries equals the shop's till",
+        sums.len()
+    ));
     for instance in instances {
         instance.close().await?;
     }
@@ -67,9 +81,14 @@ pub(crate) async fn run(address: Option<String>, say: &mut dyn FnMut(String)) ->
 }
 
 /// Starts two instances of version 1, and replaces one after the other. Returns those that run at the end.
-async fn deploy(demo: &Demo, settings: &Settings, say: &mut dyn FnMut(String)) -> Result<Vec<Streams>> {
+async fn deploy(
+    demo: &Demo,
+    settings: &Settings,
+    say: &mut dyn FnMut(String),
+) -> Result<Vec<Streams>> {
     let start = async |name: &str, version| -> Result<Streams> {
-        let config = application::config(settings, demo.streams_config("sales").state_dir.join(name))?;
+        let config =
+            application::config(settings, demo.streams_config("sales").state_dir.join(name))?;
         // This returns when the instance runs its tasks, as a readiness probe on `/ready` would.
         Ok(Streams::start(application::topology(settings, version)?, config).await?)
     };
@@ -91,7 +110,9 @@ async fn deploy(demo: &Demo, settings: &Settings, say: &mut dyn FnMut(String)) -
         old.hand_over(HAND_OVER_PATIENCE).await;
         let left = old.tasks().len();
         old.close().await?;
-        say(format!("Instance {old_name} has closed, with {left} tasks left to move"));
+        say(format!(
+            "Instance {old_name} has closed, with {left} tasks left to move"
+        ));
     }
     Ok(new)
 }
@@ -110,10 +131,17 @@ async fn sell(
         if is_deployed.initialized() {
             break;
         }
-        let order = Order { customer: customer.to_owned(), cents: 1 + dice.below(5000) as i64 };
-        shop.send(ProducerRecord::new(topic).key(&number.to_string()).value(&serializer.serialize(&order)?))
-            .await?
-            .await?;
+        let order = Order {
+            customer: customer.to_owned(),
+            cents: 1 + dice.below(5000) as i64,
+        };
+        shop.send(
+            ProducerRecord::new(topic)
+                .key(&number.to_string())
+                .value(&serializer.serialize(&order)?),
+        )
+        .await?
+        .await?;
         *till.entry(country.to_owned()).or_default() += order.cents;
         tokio::time::sleep(ORDER_INTERVAL).await;
     }

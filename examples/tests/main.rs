@@ -1,5 +1,6 @@
 //! The tests of the examples and of the Rust tutorial.
 
+#[rustfmt::skip]
 mod examples;
 mod rolling_deployment;
 mod tutorial;

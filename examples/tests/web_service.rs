@@ -28,11 +28,19 @@ struct Instance {
 impl Instance {
     async fn start(broker: &Broker) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, servers) = (listener.local_addr().unwrap(), broker.bootstrap_servers().to_owned());
+        let (address, servers) = (
+            listener.local_addr().unwrap(),
+            broker.bootstrap_servers().to_owned(),
+        );
         let (stop, stopped) = oneshot::channel();
         let stopped = async { _ = stopped.await };
-        let task = tokio::spawn(async move { service::serve(&servers, listener, stopped).await.unwrap() });
-        Self { address, stop, task }
+        let task =
+            tokio::spawn(async move { service::serve(&servers, listener, stopped).await.unwrap() });
+        Self {
+            address,
+            stop,
+            task,
+        }
     }
 
     async fn stop(self) {
@@ -42,8 +50,14 @@ impl Instance {
 
     async fn call(&self, method_and_path: &str, body: &str) -> String {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
-        let head = format!("HTTP/1.1\r\nhost: test\r\nconnection: close\r\ncontent-length: {}", body.len());
-        socket.write_all(format!("{method_and_path} {head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+        let head = format!(
+            "HTTP/1.1\r\nhost: test\r\nconnection: close\r\ncontent-length: {}",
+            body.len()
+        );
+        socket
+            .write_all(format!("{method_and_path} {head}\r\n\r\n{body}").as_bytes())
+            .await
+            .unwrap();
         let mut response = String::new();
         socket.read_to_string(&mut response).await.unwrap();
         response
@@ -52,8 +66,10 @@ impl Instance {
     /// Places these orders of every customer, faster than they are billed.
     async fn order(&self, numbers: std::ops::Range<usize>) {
         for number in numbers {
-            let place =
-                async |customer| self.call(&format!("POST /orders/{customer}"), &number.to_string()).await;
+            let place = async |customer| {
+                self.call(&format!("POST /orders/{customer}"), &number.to_string())
+                    .await
+            };
             for response in join_all((0..CUSTOMERS).map(place)).await {
                 assert!(response.starts_with("HTTP/1.1 202"), "{response}");
             }
@@ -87,22 +103,44 @@ async fn each_order_is_billed_once_and_in_order_through_a_deployment() {
         ("group.consumer.heartbeat.interval.ms", "50"),
     ])
     .unwrap();
-    let config = ConsumerConfig::builder(broker.bootstrap_servers()).set("enable.partition.eof", "true");
+    let config =
+        ConsumerConfig::builder(broker.bootstrap_servers()).set("enable.partition.eof", "true");
     let mut reader = Consumer::new(config.build().unwrap()).unwrap();
-    let topics = [NewTopic { partitions: Some(4), ..NewTopic::new("orders") }, NewTopic::new("invoices")];
+    let topics = [
+        NewTopic {
+            partitions: Some(4),
+            ..NewTopic::new("orders")
+        },
+        NewTopic::new("invoices"),
+    ];
     reader.admin().create_topics(&topics, false).await.unwrap();
 
     tokio::time::timeout(Duration::from_secs(120), replace_an_instance(&broker))
         .await
         .expect("the waits end");
 
-    reader.assign([(TopicPartition::new("invoices", 0), StartAt::Earliest)]).unwrap();
-    let number = |bytes: Option<&[u8]>| str::from_utf8(bytes.unwrap()).unwrap().parse::<usize>().unwrap();
+    reader
+        .assign([(TopicPartition::new("invoices", 0), StartAt::Earliest)])
+        .unwrap();
+    let number = |bytes: Option<&[u8]>| {
+        str::from_utf8(bytes.unwrap())
+            .unwrap()
+            .parse::<usize>()
+            .unwrap()
+    };
     let mut billed = BTreeMap::<usize, Vec<usize>>::new();
     while let Event::Records(invoices) = reader.next().await.unwrap() {
         for invoice in invoices.iter().map(Result::unwrap) {
-            billed.entry(number(invoice.key)).or_default().push(number(invoice.value));
+            billed
+                .entry(number(invoice.key))
+                .or_default()
+                .push(number(invoice.value));
         }
     }
-    assert_eq!(billed, (0..CUSTOMERS).map(|customer| (customer, Vec::from_iter(0..ORDERS))).collect());
+    assert_eq!(
+        billed,
+        (0..CUSTOMERS)
+            .map(|customer| (customer, Vec::from_iter(0..ORDERS)))
+            .collect()
+    );
 }

@@ -5,16 +5,25 @@ use klamm_client::{Consumer, ConsumerConfig, Producer, ProducerConfig, ProducerR
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-const EVENTS: [(&str, &str); 4] =
-    [("order-1", "placed"), ("order-2", "placed"), ("order-1", "paid"), ("order-2", "cancelled")];
+const EVENTS: [(&str, &str); 4] = [
+    ("order-1", "placed"),
+    ("order-2", "placed"),
+    ("order-1", "paid"),
+    ("order-2", "cancelled"),
+];
 
 async fn send_events(servers: &str) -> Outcome {
     let producer = Producer::new(ProducerConfig::new(servers)?)?;
     for (order, status) in EVENTS {
-        let delivery = producer.send(ProducerRecord::new("orders").key(order).value(status)).await?;
+        let delivery = producer
+            .send(ProducerRecord::new("orders").key(order).value(status))
+            .await?;
         let sent = delivery.await?;
         let offset = sent.offset.ok_or("the broker did not report an offset")?;
-        println!("sent {order} {status} to partition {}, offset {offset}", sent.partition);
+        println!(
+            "sent {order} {status} to partition {}, offset {offset}",
+            sent.partition
+        );
     }
     producer.close().await;
     Ok(())
@@ -46,7 +55,11 @@ async fn print_events(servers: &str) -> Outcome {
         };
         let order = text(record.key());
         let status = text(record.value());
-        println!("partition {}, offset {}: {order} {status}", record.partition(), record.offset());
+        println!(
+            "partition {}, offset {}: {order} {status}",
+            record.partition(),
+            record.offset()
+        );
     }
     // Closing commits, and leaves the group.
     Ok(consumer.close().await?)
@@ -74,7 +87,10 @@ async fn the_events_of_each_order_arrive_in_order() -> Outcome {
     let mut history: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for _ in EVENTS {
         let record = tokio::time::timeout(Duration::from_secs(60), consumer.recv()).await??;
-        history.entry(text(record.key())).or_default().push(text(record.value()));
+        history
+            .entry(text(record.key()))
+            .or_default()
+            .push(text(record.value()));
     }
     consumer.close().await?;
 

@@ -9,8 +9,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use klamm_client::{
-    Ack, AutoOffsetReset, Consumer, ConsumerConfig, ConsumerMonitor, ConsumerRecord, Error, ErrorKind,
-    PartitionOptions, PartitionStream, Partitions, Producer, ProducerConfig, ProducerRecord,
+    Ack, AutoOffsetReset, Consumer, ConsumerConfig, ConsumerMonitor, ConsumerRecord, Error,
+    ErrorKind, PartitionOptions, PartitionStream, Partitions, Producer, ProducerConfig,
+    ProducerRecord,
 };
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -32,8 +33,11 @@ struct Clients {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Outcome {
     let mut arguments = std::env::args().skip(1);
-    let servers = arguments.next().unwrap_or_else(|| "localhost:9092".to_owned());
-    let listener = TcpListener::bind(arguments.next().as_deref().unwrap_or("127.0.0.1:3000")).await?;
+    let servers = arguments
+        .next()
+        .unwrap_or_else(|| "localhost:9092".to_owned());
+    let listener =
+        TcpListener::bind(arguments.next().as_deref().unwrap_or("127.0.0.1:3000")).await?;
     eprintln!("listening on {}", listener.local_addr()?);
     let mut terminate = signal(SignalKind::terminate())?;
     let stop = async move {
@@ -46,20 +50,41 @@ async fn main() -> Outcome {
 }
 
 /// Runs the service until `stop` ends or billing fails.
-pub(crate) async fn serve(servers: &str, listener: TcpListener, stop: impl Future<Output = ()>) -> Outcome {
+pub(crate) async fn serve(
+    servers: &str,
+    listener: TcpListener,
+    stop: impl Future<Output = ()>,
+) -> Outcome {
     let producer = Producer::new(ProducerConfig::new(servers)?)?;
-    let config = ConsumerConfig::builder(servers).group_id("billing").set("group.protocol", "consumer");
-    let consumer = Consumer::new(config.auto_offset_reset(AutoOffsetReset::Earliest).build()?)?;
+    let config = ConsumerConfig::builder(servers)
+        .group_id("billing")
+        .set("group.protocol", "consumer");
+    let consumer = Consumer::new(
+        config
+            .auto_offset_reset(AutoOffsetReset::Earliest)
+            .build()?,
+    )?;
     consumer.subscribe(["orders"])?;
 
-    let clients = Clients { producer: producer.clone(), consumer: consumer.monitor() };
-    let routes = Router::new().route("/orders/{customer}", post(take_order)).route("/health", get(health));
+    let clients = Clients {
+        producer: producer.clone(),
+        consumer: consumer.monitor(),
+    };
+    let routes = Router::new()
+        .route("/orders/{customer}", post(take_order))
+        .route("/health", get(health));
     let (stop_http, http_stops) = oneshot::channel::<()>();
     let http = axum::serve(listener, routes.with_state(clients));
-    let http = tokio::spawn(http.with_graceful_shutdown(async { _ = http_stops.await }).into_future());
+    let http = tokio::spawn(
+        http.with_graceful_shutdown(async { _ = http_stops.await })
+            .into_future(),
+    );
 
-    let mut partitions =
-        consumer.into_partitions(PartitionOptions::default().ordered_by_key().in_flight_max(64));
+    let mut partitions = consumer.into_partitions(
+        PartitionOptions::default()
+            .ordered_by_key()
+            .in_flight_max(64),
+    );
     let billed = tokio::select! {
         error = bill_partitions(&mut partitions, &producer) => Err(error),
         () = stop => Ok(()),
@@ -85,7 +110,12 @@ async fn take_order(
     Path(customer): Path<String>,
     order: Bytes,
 ) -> (StatusCode, String) {
-    match deliver(&clients.producer, ProducerRecord::new("orders").key(&customer).value(&order)).await {
+    match deliver(
+        &clients.producer,
+        ProducerRecord::new("orders").key(&customer).value(&order),
+    )
+    .await
+    {
         Ok(()) => (StatusCode::ACCEPTED, "accepted\n".to_owned()),
         Err(error) if error.kind() == ErrorKind::TooLarge => {
             (StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n"))
@@ -96,13 +126,19 @@ async fn take_order(
 
 /// Tells how many orders of this instance's partitions are not billed yet, or why it cannot know.
 async fn health(State(clients): State<Clients>) -> (StatusCode, String) {
-    let lags = clients.consumer.metrics().map(|metrics| Vec::from_iter(metrics.lags.into_values()));
+    let lags = clients
+        .consumer
+        .metrics()
+        .map(|metrics| Vec::from_iter(metrics.lags.into_values()));
     let unavailable = |reason: String| (StatusCode::SERVICE_UNAVAILABLE, reason);
     match (clients.consumer.last_error(), lags) {
         (Some(error), _) => unavailable(format!("{error}\n")),
         (None, None) => unavailable("the consumer has ended\n".to_owned()),
         (None, Some(lags)) => match lags.iter().copied().sum::<Option<i64>>() {
-            Some(lag) => (StatusCode::OK, format!("{} partitions, lag {lag}\n", lags.len())),
+            Some(lag) => (
+                StatusCode::OK,
+                format!("{} partitions, lag {lag}\n", lags.len()),
+            ),
             None => unavailable("a partition has not been fetched yet\n".to_owned()),
         },
     }
@@ -113,7 +149,9 @@ async fn bill_partitions(partitions: &mut Partitions, producer: &Producer) -> Er
     loop {
         match partitions.next().await {
             Ok(stream) => drop(tokio::spawn(bill_partition(stream, producer.clone()))),
-            Err(error) if matches!(error.kind(), ErrorKind::Rebalanced | ErrorKind::Unavailable) => {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::Rebalanced | ErrorKind::Unavailable) =>
+            {
                 eprintln!("some orders may be billed twice: {error}");
             }
             Err(error) => return error,
@@ -131,8 +169,11 @@ async fn bill_partition(mut stream: PartitionStream, producer: Producer) {
 async fn bill(order: ConsumerRecord, ack: Ack, producer: Producer) {
     // This stands for the call of a payment provider.
     tokio::time::sleep(Duration::from_millis(20)).await;
-    let invoice =
-        ProducerRecord { key: order.key(), value: order.value(), ..ProducerRecord::new("invoices") };
+    let invoice = ProducerRecord {
+        key: order.key(),
+        value: order.value(),
+        ..ProducerRecord::new("invoices")
+    };
     match deliver(&producer, invoice).await {
         Ok(()) => ack.done(),
         // No commit passes an `Ack` that is dropped, and `Partitions::next` returns an error for it.

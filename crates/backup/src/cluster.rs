@@ -42,7 +42,10 @@ pub(crate) type Configs = Vec<DescribeConfigsResourceResult<'static>>;
 /// Returns a topic's partitions in the order of their numbers.
 pub(crate) fn partitions_of(topic: &Topic) -> Vec<Led> {
     let partitions = topic.partitions.iter().map(|partition| Led {
-        name: TopicPartition { topic: topic.name.clone(), partition: partition.index },
+        name: TopicPartition {
+            topic: topic.name.clone(),
+            partition: partition.index,
+        },
         topic_id: topic.id,
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
@@ -53,7 +56,12 @@ pub(crate) fn partitions_of(topic: &Topic) -> Vec<Led> {
 }
 
 pub(crate) async fn topics(admin: &Admin) -> Result<BTreeMap<Arc<str>, Arc<Topic>>, Error> {
-    Ok(admin.list_topics(false).await?.into_iter().map(|topic| (topic.name.clone(), topic)).collect())
+    Ok(admin
+        .list_topics(false)
+        .await?
+        .into_iter()
+        .map(|topic| (topic.name.clone(), topic))
+        .collect())
 }
 
 /// Returns the settings with these names, or all, of each topic. `take` keeps what it needs of them.
@@ -68,15 +76,20 @@ pub(crate) async fn configs<T>(
         let resources = chunk.iter().map(|topic| DescribeConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: (*topic).into(),
-            configuration_keys: names.map(|names| names.iter().map(|name| (*name).into()).collect()),
+            configuration_keys: names
+                .map(|names| names.iter().map(|name| (*name).into()).collect()),
         });
-        let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+        let request = DescribeConfigsRequest {
+            resources: resources.collect(),
+            ..Default::default()
+        };
         let results = admin.connection(None).await?.call(&request).await?.results;
-        described.extend(
-            results
-                .into_iter()
-                .map(|it| (it.resource_name.into_owned(), it.error_code.check().map(|()| take(it.configs)))),
-        );
+        described.extend(results.into_iter().map(|it| {
+            (
+                it.resource_name.into_owned(),
+                it.error_code.check().map(|()| take(it.configs)),
+            )
+        }));
     }
     Ok(described)
 }
@@ -86,13 +99,19 @@ pub(crate) async fn configs<T>(
 pub(crate) async fn ranges(admin: &Admin, partitions: &[&Led]) -> Vec<Result<Range<i64>, String>> {
     let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (at, led) in partitions.iter().enumerate() {
-        led.leader.into_iter().for_each(|leader| by_leader.entry(leader).or_default().push(at));
+        led.leader
+            .into_iter()
+            .for_each(|leader| by_leader.entry(leader).or_default().push(at));
     }
     let asked = by_leader.iter().map(async |(leader, led)| {
         let led: Vec<_> = led.iter().map(|at| partitions[*at]).collect();
         // A start that was read after the end could lie beyond it.
         let starts = list_offsets(admin, *leader, &led, EARLIEST).await?;
-        Ok::<_, Error>(starts.into_iter().zip(list_offsets(admin, *leader, &led, LATEST).await?))
+        Ok::<_, Error>(
+            starts
+                .into_iter()
+                .zip(list_offsets(admin, *leader, &led, LATEST).await?),
+        )
     });
     let mut ranges = vec![Err("it has no leader".to_owned()); partitions.len()];
     for (led, answers) in by_leader.values().zip(join_all(asked).await) {
@@ -102,7 +121,9 @@ pub(crate) async fn ranges(admin: &Admin, partitions: &[&Led]) -> Vec<Result<Ran
                     ranges[*at] = start.and_then(|start| Ok(start..end?)).map_err(answered);
                 }
             }
-            Err(error) => led.iter().for_each(|at| ranges[*at] = Err(error.to_string())),
+            Err(error) => led
+                .iter()
+                .for_each(|at| ranges[*at] = Err(error.to_string())),
         }
     }
     ranges
@@ -118,40 +139,66 @@ async fn list_offsets(
     partitions: &[&Led],
     timestamp: i64,
 ) -> Result<Vec<Result<i64, ErrorCode>>, Error> {
-    let topics = partitions.chunk_by(|a, b| a.name.topic == b.name.topic).map(|run| {
-        let partitions = run.iter().map(|led| ListOffsetsPartition {
-            partition_index: led.name.partition,
-            current_leader_epoch: led.leader_epoch,
-            timestamp,
+    let topics = partitions
+        .chunk_by(|a, b| a.name.topic == b.name.topic)
+        .map(|run| {
+            let partitions = run.iter().map(|led| ListOffsetsPartition {
+                partition_index: led.name.partition,
+                current_leader_epoch: led.leader_epoch,
+                timestamp,
+            });
+            ListOffsetsTopic {
+                name: (&*run[0].name.topic).into(),
+                partitions: partitions.collect(),
+            }
         });
-        ListOffsetsTopic { name: (&*run[0].name.topic).into(), partitions: partitions.collect() }
-    });
     let topics = topics.collect();
-    let request =
-        ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms: COMMIT_TIMEOUT_MS };
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        isolation_level: 0,
+        topics,
+        timeout_ms: COMMIT_TIMEOUT_MS,
+    };
     let response = admin.connection(Some(leader)).await?.call(&request).await?;
     let mut listed = BTreeMap::new();
     for topic in &response.topics {
-        listed.extend(topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it)));
+        listed.extend(
+            topic
+                .partitions
+                .iter()
+                .map(|it| ((&*topic.name, it.partition_index), it)),
+        );
     }
     let answer = |led: &&Led| {
-        let found =
-            listed.get(&(&*led.name.topic, led.name.partition)).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+        let found = listed
+            .get(&(&*led.name.topic, led.name.partition))
+            .ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
         found.error_code.check()?;
-        if found.offset < 0 { Err(ErrorCode::OFFSET_NOT_AVAILABLE) } else { Ok(found.offset) }
+        if found.offset < 0 {
+            Err(ErrorCode::OFFSET_NOT_AVAILABLE)
+        } else {
+            Ok(found.offset)
+        }
     };
     Ok(partitions.iter().map(answer).collect())
 }
 
 /// Returns a fetch without a session, for aborted and open transactions too.
-pub(crate) fn fetch<'a>(offsets: impl Iterator<Item = (&'a Led, i64)>, bytes_max: usize) -> Fetch<'a> {
+pub(crate) fn fetch<'a>(
+    offsets: impl Iterator<Item = (&'a Led, i64)>,
+    bytes_max: usize,
+) -> Fetch<'a> {
     let partitions = offsets.map(|(led, offset)| FetchFrom {
         name: &led.name,
         topic_id: led.topic_id,
         leader_epoch: led.leader_epoch,
         offset,
     });
-    Fetch::new(partitions.collect(), bytes_max.min(FETCH_BYTES) as i32, FETCH_WAIT_MS)
+    Fetch::new(
+        partitions.collect(),
+        bytes_max.min(FETCH_BYTES) as i32,
+        FETCH_WAIT_MS,
+    )
 }
 
 /// Calls `take` with the batches of a partition that hold these offsets, in order.
@@ -162,13 +209,22 @@ pub(crate) async fn read(
     mut take: impl FnMut(&AnyBatch<'_>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let failed = |reason: String| Error::Cluster(format!("{} cannot be read: {reason}", led.name));
-    let leader = led.leader.ok_or_else(|| failed("it has no leader".to_owned()))?;
+    let leader = led
+        .leader
+        .ok_or_else(|| failed("it has no leader".to_owned()))?;
     let (connection, mut buffer) = (admin.dedicated_connection(leader).await?, Vec::new());
     while !offsets.is_empty() {
-        let fetched =
-            fetch([(led, offsets.start)].into_iter(), FETCH_BYTES).send(&connection, buffer).await?;
-        let answer = fetched.partitions.first().ok_or_else(|| failed(answered(fetched.error_code)))?;
-        answer.error_code.check().map_err(|code| failed(answered(code)))?;
+        let fetched = fetch([(led, offsets.start)].into_iter(), FETCH_BYTES)
+            .send(&connection, buffer)
+            .await?;
+        let answer = fetched
+            .partitions
+            .first()
+            .ok_or_else(|| failed(answered(fetched.error_code)))?;
+        answer
+            .error_code
+            .check()
+            .map_err(|code| failed(answered(code)))?;
         let before = offsets.start;
         for batch in any_batches(fetched.batches(answer)) {
             let batch = batch.map_err(|error| failed(error.to_string()))?;
@@ -178,7 +234,9 @@ pub(crate) async fn read(
             }
         }
         if offsets.start <= before {
-            return Err(failed(format!("its leader sends nothing for offset {before}")));
+            return Err(failed(format!(
+                "its leader sends nothing for offset {before}"
+            )));
         }
         buffer = fetched.into_frame();
     }

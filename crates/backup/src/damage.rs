@@ -8,7 +8,11 @@ use crate::store::Store;
 use crate::{Error, Work, format};
 
 /// Adds objects to the list. With `is_complete`, after a check of everything, they replace it.
-pub fn note_damage(store: Store, mut objects: BTreeSet<String>, is_complete: bool) -> Work<'static, ()> {
+pub fn note_damage(
+    store: Store,
+    mut objects: BTreeSet<String>,
+    is_complete: bool,
+) -> Work<'static, ()> {
     Box::pin(async move {
         let known = listed(&store).await?;
         if !is_complete {
@@ -24,5 +28,8 @@ pub fn note_damage(store: Store, mut objects: BTreeSet<String>, is_complete: boo
 
 pub(crate) async fn listed(store: &Store) -> Result<BTreeSet<String>, Error> {
     let lines = store.get(format::DAMAGED).await?.unwrap_or_default();
-    Ok(String::from_utf8_lossy(&lines).lines().map(str::to_owned).collect())
+    Ok(String::from_utf8_lossy(&lines)
+        .lines()
+        .map(str::to_owned)
+        .collect())
 }

@@ -40,15 +40,21 @@ impl Key {
     /// # Errors
     /// The text is something else.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let bytes = STANDARD.decode(text.trim()).ok().and_then(|bytes| bytes.try_into().ok());
+        let bytes = STANDARD
+            .decode(text.trim())
+            .ok()
+            .and_then(|bytes| bytes.try_into().ok());
         let advice = "a key is 32 random bytes in Base64; `openssl rand -base64 32` makes one";
-        bytes.map(Self).ok_or_else(|| Error::Refused(advice.to_owned()))
+        bytes
+            .map(Self)
+            .ok_or_else(|| Error::Refused(advice.to_owned()))
     }
 
     /// Returns a name that tells keys apart, and gives none away.
     pub(crate) fn id(&self) -> String {
-        STANDARD
-            .encode(&hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), ID_LABEL).as_ref()[..ID_BYTES])
+        STANDARD.encode(
+            &hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), ID_LABEL).as_ref()[..ID_BYTES],
+        )
     }
 
     /// Returns the object with this name for a content that comes in parts.
@@ -57,34 +63,50 @@ impl Key {
         name: &str,
         parts: impl Iterator<Item = &'p [u8]> + Clone,
     ) -> Result<Vec<u8>, Error> {
-        let mut object =
-            Vec::with_capacity(parts.clone().map(<[u8]>::len).sum::<usize>() + SALT_BYTES + TAG_BYTES);
+        let mut object = Vec::with_capacity(
+            parts.clone().map(<[u8]>::len).sum::<usize>() + SALT_BYTES + TAG_BYTES,
+        );
         object.resize(SALT_BYTES, 0);
         getrandom::fill(&mut object)
             .map_err(|error| Error::Refused(format!("no random numbers: {error}")))?;
         parts.for_each(|part| object.extend_from_slice(part));
         let (salt, content) = object.split_at_mut(SALT_BYTES);
-        let tag = self
-            .of_object(name, salt)
-            .and_then(|key| key.seal_in_place_separate_tag(nonce(), Aad::empty(), content).ok());
+        let tag = self.of_object(name, salt).and_then(|key| {
+            key.seal_in_place_separate_tag(nonce(), Aad::empty(), content)
+                .ok()
+        });
         object.extend_from_slice(
-            tag.ok_or_else(|| Error::Refused(format!("{name} cannot be encrypted")))?.as_ref(),
+            tag.ok_or_else(|| Error::Refused(format!("{name} cannot be encrypted")))?
+                .as_ref(),
         );
         Ok(object)
     }
 
     /// Returns the content of the object with this name.
     pub(crate) fn open(&self, name: &str, mut object: Vec<u8>) -> Result<bytes::Bytes, Error> {
-        let opened = object.split_at_mut_checked(SALT_BYTES).and_then(|(salt, sealed)| {
-            Some(self.of_object(name, salt)?.open_in_place(nonce(), Aad::empty(), sealed).ok()?.len())
-        });
-        let length = opened.ok_or_else(|| Error::damaged(name, "was changed, or has another key"))?;
+        let opened = object
+            .split_at_mut_checked(SALT_BYTES)
+            .and_then(|(salt, sealed)| {
+                Some(
+                    self.of_object(name, salt)?
+                        .open_in_place(nonce(), Aad::empty(), sealed)
+                        .ok()?
+                        .len(),
+                )
+            });
+        let length =
+            opened.ok_or_else(|| Error::damaged(name, "was changed, or has another key"))?;
         Ok(bytes::Bytes::from(object).slice(SALT_BYTES..SALT_BYTES + length))
     }
 
     fn of_object(&self, name: &str, salt: &[u8]) -> Option<LessSafeKey> {
-        let (secret, name) = (Salt::new(HKDF_SHA256, salt).extract(&self.0), [name.as_bytes()]);
-        Some(LessSafeKey::new(UnboundKey::from(secret.expand(&name, &AES_256_GCM).ok()?)))
+        let (secret, name) = (
+            Salt::new(HKDF_SHA256, salt).extract(&self.0),
+            [name.as_bytes()],
+        );
+        Some(LessSafeKey::new(UnboundKey::from(
+            secret.expand(&name, &AES_256_GCM).ok()?,
+        )))
     }
 }
 
@@ -108,15 +130,26 @@ mod tests {
         for at in 0..object.len() {
             let mut changed = object.clone();
             changed[at] ^= 1;
-            assert!(key.open("a", changed).is_err() && key.open("a", object[..at].to_vec()).is_err(), "{at}");
+            assert!(
+                key.open("a", changed).is_err() && key.open("a", object[..at].to_vec()).is_err(),
+                "{at}"
+            );
         }
     }
 
     #[test]
     fn a_key_is_32_bytes_in_base64() {
         let text = STANDARD.encode([7; KEY_BYTES]);
-        assert_eq!(Key::parse(&format!(" {text}\r\n")).unwrap().0, [7; KEY_BYTES]);
-        for wrong in ["", "a password", &STANDARD.encode([7; 31]), &"ab".repeat(KEY_BYTES)] {
+        assert_eq!(
+            Key::parse(&format!(" {text}\r\n")).unwrap().0,
+            [7; KEY_BYTES]
+        );
+        for wrong in [
+            "",
+            "a password",
+            &STANDARD.encode([7; 31]),
+            &"ab".repeat(KEY_BYTES),
+        ] {
             assert!(Key::parse(wrong).is_err(), "{wrong}");
         }
     }

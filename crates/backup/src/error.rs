@@ -29,7 +29,10 @@ pub enum Error {
 
 impl Error {
     pub(crate) fn damaged(object: &str, fault: impl Display) -> Self {
-        Self::Damaged { object: object.to_owned(), fault: fault.to_string() }
+        Self::Damaged {
+            object: object.to_owned(),
+            fault: fault.to_string(),
+        }
     }
 
     pub(crate) fn missing(object: &str) -> Self {

@@ -13,10 +13,14 @@ use crate::{Error, Work, points};
 pub fn accept_gaps(store: Store) -> Work<'static, Vec<String>> {
     Box::pin(async move {
         points::required_cluster_id(&store).await?;
-        let Some(number) = store.checked_numbers().await?.pop() else { return Ok(Vec::new()) };
+        let Some(number) = store.checked_numbers().await?.pop() else {
+            return Ok(Vec::new());
+        };
         let gaps = open(&store, &store.manifest(number).await?).await?;
         if !gaps.is_empty() {
-            store.put(format::ACCEPTED, format!("{number}\n").into()).await?;
+            store
+                .put(format::ACCEPTED, format!("{number}\n").into())
+                .await?;
         }
         Ok(abridged(gaps.iter().map(Gap::dated).collect()))
     })
@@ -29,16 +33,29 @@ pub(crate) async fn open(store: &Store, manifest: &Manifest) -> Result<Vec<Gap>,
     }
     let accepted = store.get(format::ACCEPTED).await?.unwrap_or_default();
     // An object that is no number accepts nothing.
-    let accepted: u64 = String::from_utf8_lossy(&accepted).trim().parse().unwrap_or(0);
-    Ok(manifest.gaps.iter().filter(|gap| gap.number > accepted).cloned().collect())
+    let accepted: u64 = String::from_utf8_lossy(&accepted)
+        .trim()
+        .parse()
+        .unwrap_or(0);
+    Ok(manifest
+        .gaps
+        .iter()
+        .filter(|gap| gap.number > accepted)
+        .cloned()
+        .collect())
 }
 
 /// Returns open gaps as sentences, with the command that accepts them.
 pub(crate) fn sentences(store: &Store, gaps: &[Gap]) -> Vec<String> {
     let location = klamm_operations::doctor::word(&store.place.to_string());
-    let key = if store.is_encrypted() { " --key-file FILE" } else { "" };
-    let advice =
-        format!("the backup fails until these gaps are accepted: klamm backup accept --from {location}{key}");
+    let key = if store.is_encrypted() {
+        " --key-file FILE"
+    } else {
+        ""
+    };
+    let advice = format!(
+        "the backup fails until these gaps are accepted: klamm backup accept --from {location}{key}"
+    );
     let mut sentences = abridged(gaps.iter().map(Gap::dated).collect());
     sentences.extend((!gaps.is_empty()).then_some(advice));
     sentences

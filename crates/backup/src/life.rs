@@ -28,8 +28,10 @@ pub(crate) struct Life {
 
 impl Life {
     pub(crate) async fn of_cluster(admin: &Admin) -> Result<Self, Error> {
-        let mut life =
-            Self { cluster_id: admin.describe_cluster(false).await?.cluster_id, ..Self::default() };
+        let mut life = Self {
+            cluster_id: admin.describe_cluster(false).await?.cluster_id,
+            ..Self::default()
+        };
         for topic in admin.list_topics(true).await? {
             match topic.is_internal || &*topic.name == backups::TOPIC {
                 true => life.own_topic_ids.push(topic.id.to_string()),
@@ -39,7 +41,9 @@ impl Life {
         if let Ok(Ok(quorum)) = timeout(ANSWER_PATIENCE, admin.describe_quorum()).await {
             // The leader is always caught up with itself.
             let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
-            life.controller_ms = leader.map(|leader| leader.last_caught_up_ms).filter(|ms| *ms > 0);
+            life.controller_ms = leader
+                .map(|leader| leader.last_caught_up_ms)
+                .filter(|ms| *ms > 0);
             life.metadata_offset = Some(quorum.high_watermark).filter(|offset| *offset > 0);
         }
         Ok(life)
@@ -48,7 +52,11 @@ impl Life {
     pub(crate) fn of_manifest(manifest: &Manifest) -> Self {
         Self {
             cluster_id: manifest.cluster_id.clone(),
-            topic_ids: manifest.topics.values().map(|topic| topic.id.clone()).collect(),
+            topic_ids: manifest
+                .topics
+                .values()
+                .map(|topic| topic.id.clone())
+                .collect(),
             own_topic_ids: manifest.own_topic_ids.clone(),
             metadata_offset: Some(manifest.metadata_offset).filter(|offset| *offset > 0),
             controller_ms: None,
@@ -59,12 +67,14 @@ impl Life {
     /// then, and leave the cluster's.
     pub(crate) fn goes_on_in(&self, now: &Self) -> bool {
         let mut ids = self.topic_ids.iter().chain(&self.own_topic_ids);
-        let has_survivor = ids.any(|id| now.topic_ids.contains(id) || now.own_topic_ids.contains(id));
+        let has_survivor =
+            ids.any(|id| now.topic_ids.contains(id) || now.own_topic_ids.contains(id));
         let has_grown = match self.metadata_offset.zip(now.metadata_offset) {
             Some((before, now)) => before <= now,
             None => self.topic_ids.is_empty(),
         };
-        self.cluster_id == now.cluster_id && (has_survivor || self.own_topic_ids.is_empty() && has_grown)
+        self.cluster_id == now.cluster_id
+            && (has_survivor || self.own_topic_ids.is_empty() && has_grown)
     }
 }
 
@@ -92,7 +102,10 @@ mod tests {
             (life("a", "", None), life("b", "", Some(99)), false),
             (
                 life("a", "", Some(9)),
-                Life { cluster_id: "other".to_owned(), ..life("a", "", Some(9)) },
+                Life {
+                    cluster_id: "other".to_owned(),
+                    ..life("a", "", Some(9))
+                },
                 false,
             ),
         ];

@@ -51,9 +51,13 @@ pub fn points(store: Store, count: usize) -> Work<'static, Vec<Point>> {
         required_cluster_id(&store).await?;
         let (numbers, mut points) = (store.checked_numbers().await?, Vec::new());
         let mut next = numbers.last().copied();
-        while let Some(number) = next.filter(|number| points.len() < count && *number >= numbers[0]) {
+        while let Some(number) = next.filter(|number| points.len() < count && *number >= numbers[0])
+        {
             let manifest = store.manifest(number).await?;
-            next = manifest.earlier_point.map(|(earlier, _)| earlier).filter(|earlier| *earlier < number);
+            next = manifest
+                .earlier_point
+                .map(|(earlier, _)| earlier)
+                .filter(|earlier| *earlier < number);
             points.push(Point::of(&manifest));
         }
         points.reverse();
@@ -64,7 +68,10 @@ pub fn points(store: Store, count: usize) -> Work<'static, Vec<Point>> {
 impl Point {
     pub(crate) fn of(manifest: &Manifest) -> Self {
         let since = manifest.earlier_point.map_or(0, |(number, _)| number);
-        let notices = manifest.notices.iter().filter(|notice| notice.number > since);
+        let notices = manifest
+            .notices
+            .iter()
+            .filter(|notice| notice.number > since);
         Self {
             number: manifest.number,
             taken_ms: manifest.taken_ms,
@@ -79,8 +86,13 @@ impl Point {
 }
 
 pub(crate) async fn required_cluster_id(store: &Store) -> Result<String, Error> {
-    let none =
-        || Error::Refused(format!("{} holds no backup: it has no object {}", store.place, format::MARKER));
+    let none = || {
+        Error::Refused(format!(
+            "{} holds no backup: it has no object {}",
+            store.place,
+            format::MARKER
+        ))
+    };
     store.cluster_id().await?.ok_or_else(none)
 }
 
@@ -121,7 +133,9 @@ pub(crate) async fn around(
     time_ms: i64,
 ) -> Result<(Option<Manifest>, Option<Manifest>), Error> {
     let numbers = store.checked_numbers().await?;
-    let (Some(&first), Some(&last)) = (numbers.first(), numbers.last()) else { return Ok((None, None)) };
+    let (Some(&first), Some(&last)) = (numbers.first(), numbers.last()) else {
+        return Ok((None, None));
+    };
     let newest = store.manifest(last).await?;
     // Searching by number, and not in the list, lets a lost manifest fail the search instead of changing it.
     let (mut low, mut high, mut point) = (first, last + 1, None);

@@ -26,14 +26,24 @@ impl Selection {
     /// # Errors
     /// A pattern is no regular expression.
     pub fn new(included: &[String], excluded: &[String]) -> Result<Self, Error> {
-        let names = |names: &[String]| names.iter().map(|name| Name::new(name)).collect::<Result<_, _>>();
-        Ok(Self { included: names(included)?, excluded: names(excluded)?, has_schemas: false })
+        let names = |names: &[String]| {
+            names
+                .iter()
+                .map(|name| Name::new(name))
+                .collect::<Result<_, _>>()
+        };
+        Ok(Self {
+            included: names(included)?,
+            excluded: names(excluded)?,
+            has_schemas: false,
+        })
     }
 
     /// Returns the included and the excluded names and patterns.
     pub(crate) fn names(&self) -> (Vec<String>, Vec<String>) {
-        let texts =
-            |names: &[Name]| -> Vec<String> { names.iter().map(|name| name.text().to_owned()).collect() };
+        let texts = |names: &[Name]| -> Vec<String> {
+            names.iter().map(|name| name.text().to_owned()).collect()
+        };
         (texts(&self.included), texts(&self.excluded))
     }
 
@@ -44,21 +54,35 @@ impl Selection {
 
     /// Returns the selection with the registry's topic, unless that is excluded.
     pub(crate) fn with_schemas(self) -> Self {
-        Self { has_schemas: true, ..self }
+        Self {
+            has_schemas: true,
+            ..self
+        }
     }
 
     /// A pattern that takes too long on a name keeps the topic in.
     pub(crate) fn has(&self, topic: &str) -> bool {
         let is_included = self.is_whole_cluster()
             || self.has_schemas && topic == SCHEMAS_TOPIC
-            || self.included.iter().any(|name| name.fits(topic).unwrap_or(true));
-        is_included && !self.excluded.iter().any(|name| name.fits(topic).unwrap_or(false))
+            || self
+                .included
+                .iter()
+                .any(|name| name.fits(topic).unwrap_or(true));
+        is_included
+            && !self
+                .excluded
+                .iter()
+                .any(|name| name.fits(topic).unwrap_or(false))
     }
 
     /// Returns the included names and patterns that fit none of these topics.
     pub(crate) fn unmatched<'t>(&self, topics: impl Iterator<Item = &'t str> + Clone) -> Vec<&str> {
         let fits_one = |name: &&Name| topics.clone().any(|topic| name.fits(topic).unwrap_or(true));
-        self.included.iter().filter(|name| !fits_one(name)).map(Name::text).collect()
+        self.included
+            .iter()
+            .filter(|name| !fits_one(name))
+            .map(Name::text)
+            .collect()
     }
 }
 
@@ -67,7 +91,8 @@ impl Name {
         if !text.starts_with('^') {
             return Ok(Self::Exact(text.to_owned()));
         }
-        let refused = |error| Error::Refused(format!("'{text}' is not a regular expression: {error}"));
+        let refused =
+            |error| Error::Refused(format!("'{text}' is not a regular expression: {error}"));
         Pattern::new(text).map(Self::Matching).map_err(refused)
     }
 

@@ -38,11 +38,15 @@ impl Store {
     /// Returns the key of an object that is encrypted.
     fn encryption_of(&self, key: &str) -> Option<Key> {
         let folder = key.split_once('/').map(|(folder, _)| folder);
-        self.encryption.clone().filter(|_| matches!(folder, Some(format::DATA | format::MANIFESTS)))
+        self.encryption
+            .clone()
+            .filter(|_| matches!(folder, Some(format::DATA | format::MANIFESTS)))
     }
 
     async fn sealed(&self, key: &str, content: PutPayload) -> Result<PutPayload, Error> {
-        let Some(encryption) = self.encryption_of(key) else { return Ok(content) };
+        let Some(encryption) = self.encryption_of(key) else {
+            return Ok(content);
+        };
         let name = key.to_owned();
         beside(move || encryption.seal(&name, content.as_ref().iter().map(|part| &part[..])))
             .await
@@ -51,7 +55,11 @@ impl Store {
 
     pub(crate) async fn put(&self, key: &str, content: PutPayload) -> Result<(), Error> {
         let (path, content) = (path(key)?, self.sealed(key, content).await?);
-        let put = self.request("write", key, || self.place.objects().put(&path, content.clone())).await?;
+        let put = self
+            .request("write", key, || {
+                self.place.objects().put(&path, content.clone())
+            })
+            .await?;
         put.map(drop).ok_or_else(|| self.no_bucket())
     }
 
@@ -59,24 +67,35 @@ impl Store {
     pub(crate) async fn create(&self, key: &str, content: Bytes) -> Result<bool, Error> {
         let (path, content) = (path(key)?, self.sealed(key, content.into()).await?);
         let create = || async {
-            match self.place.objects().put_opts(&path, content.clone(), PutMode::Create.into()).await {
+            match self
+                .place
+                .objects()
+                .put_opts(&path, content.clone(), PutMode::Create.into())
+                .await
+            {
                 Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
                 outcome => outcome.map(|_| true),
             }
         };
-        self.request("write", key, create).await?.ok_or_else(|| self.no_bucket())
+        self.request("write", key, create)
+            .await?
+            .ok_or_else(|| self.no_bucket())
     }
 
     /// `None` if the object does not exist.
     pub(crate) async fn get(&self, key: &str) -> Result<Option<Bytes>, Error> {
         let path = path(key)?;
         let object = self
-            .request("read", key, || async { self.place.objects().get(&path).await?.bytes().await })
+            .request("read", key, || async {
+                self.place.objects().get(&path).await?.bytes().await
+            })
             .await?;
         match (object, self.encryption_of(key)) {
             (Some(object), Some(encryption)) => {
                 let name = key.to_owned();
-                beside(move || encryption.open(&name, object.into())).await.map(Some)
+                beside(move || encryption.open(&name, object.into()))
+                    .await
+                    .map(Some)
             }
             (object, _) => Ok(object),
         }
@@ -84,7 +103,12 @@ impl Store {
 
     pub(crate) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let path = path(key)?;
-        let short = |size| Error::damaged(key, format!("has only {size} of at least {} bytes", range.end));
+        let short = |size| {
+            Error::damaged(
+                key,
+                format!("has only {size} of at least {} bytes", range.end),
+            )
+        };
         if self.encryption_of(key).is_some() {
             // Only the whole object can be checked against its tag.
             let content = self.get(key).await?.ok_or_else(|| Error::missing(key))?;
@@ -93,11 +117,20 @@ impl Store {
                 false => Err(short(content.len() as u64)),
             };
         }
-        match self.request("read", key, || self.place.objects().get_range(&path, range.clone())).await {
+        match self
+            .request("read", key, || {
+                self.place.objects().get_range(&path, range.clone())
+            })
+            .await
+        {
             Ok(Some(bytes)) if bytes.len() as u64 == range.end - range.start => Ok(bytes),
             Ok(Some(bytes)) => Err(short(range.start + bytes.len() as u64)),
             Ok(None) => Err(Error::missing(key)),
-            Err(error) => Err(self.size(key).await?.filter(|size| *size < range.end).map_or(error, short)),
+            Err(error) => Err(self
+                .size(key)
+                .await?
+                .filter(|size| *size < range.end)
+                .map_or(error, short)),
         }
     }
 
@@ -107,7 +140,9 @@ impl Store {
             return Ok(None);
         }
         let path = path(key)?;
-        let object = self.request("read", key, || self.place.objects().get(&path)).await?;
+        let object = self
+            .request("read", key, || self.place.objects().get(&path))
+            .await?;
         match object.ok_or_else(|| Error::missing(key))?.payload {
             GetResultPayload::File(file, _) => Ok(Some(file)),
             GetResultPayload::Stream(_) => Ok(None),
@@ -117,14 +152,19 @@ impl Store {
     pub(crate) async fn size(&self, key: &str) -> Result<Option<u64>, Error> {
         let path = path(key)?;
         let overhead = self.encryption_of(key).map_or(0, |_| OVERHEAD_BYTES);
-        let found = self.request("read", key, || self.place.objects().head(&path)).await?;
+        let found = self
+            .request("read", key, || self.place.objects().head(&path))
+            .await?;
         Ok(found.map(|meta| meta.size.saturating_sub(overhead)))
     }
 
     pub(crate) async fn check_size(&self, key: &str, bytes: u64) -> Result<(), Error> {
         match self.size(key).await? {
             Some(size) if size == bytes => Ok(()),
-            Some(size) => Err(Error::damaged(key, format!("has {size} bytes instead of {bytes}"))),
+            Some(size) => Err(Error::damaged(
+                key,
+                format!("has {size} bytes instead of {bytes}"),
+            )),
             None => Err(Error::missing(key)),
         }
     }
@@ -132,26 +172,44 @@ impl Store {
     /// Returns the objects below a folder, in no order.
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>, Error> {
         let path = path(folder)?;
-        let listed =
-            self.request("list", folder, || self.place.objects().list(Some(&path)).try_collect()).await?;
+        let listed = self
+            .request("list", folder, || {
+                self.place.objects().list(Some(&path)).try_collect()
+            })
+            .await?;
         listed.ok_or_else(|| self.no_bucket())
     }
 
     /// Returns the names of the folders in a folder.
     pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
         let path = path(folder)?;
-        let listed =
-            self.request("list", folder, || self.place.objects().list_with_delimiter(Some(&path))).await?;
+        let listed = self
+            .request("list", folder, || {
+                self.place.objects().list_with_delimiter(Some(&path))
+            })
+            .await?;
         let folders = listed.ok_or_else(|| self.no_bucket())?.common_prefixes;
-        Ok(folders.iter().filter_map(|folder| Some(folder.filename()?.to_owned())).collect())
+        Ok(folders
+            .iter()
+            .filter_map(|folder| Some(folder.filename()?.to_owned()))
+            .collect())
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<(), Error> {
         let path = path(key)?;
-        self.request("delete", key, || self.place.objects().delete(&path)).await?;
-        if let Some(root) = self.place.folder().filter(|_| key.starts_with(format::DATA)) {
+        self.request("delete", key, || self.place.objects().delete(&path))
+            .await?;
+        if let Some(root) = self
+            .place
+            .folder()
+            .filter(|_| key.starts_with(format::DATA))
+        {
             // These fail unless the folders are empty.
-            root.join(key).ancestors().skip(1).take(2).for_each(|folder| drop(std::fs::remove_dir(folder)));
+            root.join(key)
+                .ancestors()
+                .skip(1)
+                .take(2)
+                .for_each(|folder| drop(std::fs::remove_dir(folder)));
         }
         Ok(())
     }
@@ -166,11 +224,14 @@ impl Store {
         };
         let files: PathBuf = root.join(path(folder)?.as_ref());
         match std::fs::remove_dir_all(&files) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(Error::Store(format!("cannot delete {}: {error}", files.display())))
-            }
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::Store(
+                format!("cannot delete {}: {error}", files.display()),
+            )),
             _ => {
-                files.parent().into_iter().for_each(|parent| drop(std::fs::remove_dir(parent)));
+                files
+                    .parent()
+                    .into_iter()
+                    .for_each(|parent| drop(std::fs::remove_dir(parent)));
                 Ok(())
             }
         }
@@ -179,16 +240,25 @@ impl Store {
     /// Returns the content of the marker for a cluster's backup.
     pub(crate) fn marker(&self, cluster_id: &str) -> Bytes {
         match &self.encryption {
-            Some(key) => format!("{}\n{cluster_id}\n{}\n", format::ENCRYPTED_FORMAT, key.id()).into(),
+            Some(key) => {
+                format!("{}\n{cluster_id}\n{}\n", format::ENCRYPTED_FORMAT, key.id()).into()
+            }
             None => format!("{}\n{cluster_id}\n", format::FORMAT).into(),
         }
     }
 
     /// Returns the id of the cluster whose backup is here; `None` if there is none. It fails unless the key fits.
     pub(crate) async fn cluster_id(&self) -> Result<Option<String>, Error> {
-        let Some(marker) = self.get(format::MARKER).await? else { return Ok(None) };
+        let Some(marker) = self.get(format::MARKER).await? else {
+            return Ok(None);
+        };
         let text = String::from_utf8_lossy(&marker);
-        let refused = |reason: &str| Err(Error::Refused(format!("the backup in {} {reason}", self.place)));
+        let refused = |reason: &str| {
+            Err(Error::Refused(format!(
+                "the backup in {} {reason}",
+                self.place
+            )))
+        };
         let is_known = |first: &str| [format::FORMAT, format::ENCRYPTED_FORMAT].contains(&first);
         match text.lines().collect::<Vec<_>>()[..] {
             [format::FORMAT, _] if self.is_encrypted() => refused(
@@ -200,18 +270,26 @@ impl Store {
                 Some(_) => refused("is encrypted with another key"),
                 None => refused("is encrypted; add --key-file"),
             },
-            [first, ..] if !is_known(first) && first.starts_with("klamm-backup ") => Err(Error::Refused(
-                format!("{} has the format `{first:.30}`, which needs a newer Klamm", self.place),
+            [first, ..] if !is_known(first) && first.starts_with("klamm-backup ") => {
+                Err(Error::Refused(format!(
+                    "{} has the format `{first:.30}`, which needs a newer Klamm",
+                    self.place
+                )))
+            }
+            _ => Err(Error::damaged(
+                format::MARKER,
+                "is not the marker of a backup",
             )),
-            _ => Err(Error::damaged(format::MARKER, "is not the marker of a backup")),
         }
     }
 
     /// Returns the numbers of the manifests in order.
     pub(crate) async fn numbers(&self) -> Result<Vec<u64>, Error> {
         let objects = self.list(format::MANIFESTS).await?;
-        let mut numbers: Vec<_> =
-            objects.iter().filter_map(|object| format::manifest_number(object.location.as_ref())).collect();
+        let mut numbers: Vec<_> = objects
+            .iter()
+            .filter_map(|object| format::manifest_number(object.location.as_ref()))
+            .collect();
         numbers.sort_unstable();
         Ok(numbers)
     }
@@ -237,14 +315,23 @@ impl Store {
         let manifest: Manifest = format::decode(&key, &bytes)?;
         match manifest.number == number {
             true => Ok(manifest),
-            false => Err(Error::damaged(&key, format!("holds manifest {}", manifest.number))),
+            false => Err(Error::damaged(
+                &key,
+                format!("holds manifest {}", manifest.number),
+            )),
         }
     }
 
     pub(crate) async fn catalog(&self, catalog: &CatalogRef) -> Result<Catalog, Error> {
-        let bytes = self.get(&catalog.key).await?.ok_or_else(|| Error::missing(&catalog.key))?;
+        let bytes = self
+            .get(&catalog.key)
+            .await?
+            .ok_or_else(|| Error::missing(&catalog.key))?;
         if crc32c::crc32c(&bytes) != catalog.crc {
-            return Err(Error::damaged(&catalog.key, "has another checksum than its manifest says"));
+            return Err(Error::damaged(
+                &catalog.key,
+                "has another checksum than its manifest says",
+            ));
         }
         format::decode(&catalog.key, &bytes)
     }
@@ -263,14 +350,25 @@ impl Store {
                 Err(object_store::Error::NotFound { .. }) => return Ok(None),
                 Err(error) => error,
             };
-            let text = format!("cannot {verb} {}/{key}: {}", self.place, klamm_remote::describe(&error));
+            let text = format!(
+                "cannot {verb} {}/{key}: {}",
+                self.place,
+                klamm_remote::describe(&error)
+            );
             // The client gives refusals of credentials for a listing no kind of their own.
-            let is_refusal =
-                ["400 Bad Request", "401 Unauthorized", "403 Forbidden", "404 Not Found", "416 Range"];
+            let is_refusal = [
+                "400 Bad Request",
+                "401 Unauthorized",
+                "403 Forbidden",
+                "404 Not Found",
+                "416 Range",
+            ];
             let may_pass = matches!(error, object_store::Error::Generic { .. })
                 && self.place.folder().is_none()
                 && !is_refusal.iter().any(|status| text.contains(status));
-            if !may_pass || first_failure.get_or_insert_with(Instant::now).elapsed() > STORE_PATIENCE {
+            if !may_pass
+                || first_failure.get_or_insert_with(Instant::now).elapsed() > STORE_PATIENCE
+            {
                 return Err(Error::Store(text));
             }
             if pause == RETRY_PAUSE_MIN {
@@ -282,7 +380,10 @@ impl Store {
     }
 
     fn no_bucket(&self) -> Error {
-        Error::Store(format!("the store does not find {}; create its bucket first", self.place))
+        Error::Store(format!(
+            "the store does not find {}; create its bucket first",
+            self.place
+        ))
     }
 }
 
@@ -298,6 +399,8 @@ pub(crate) async fn beside<T: Send + 'static>(
     joined(tokio::task::spawn_blocking(work).await)
 }
 
-pub(crate) fn joined<T>(outcome: Result<Result<T, Error>, tokio::task::JoinError>) -> Result<T, Error> {
+pub(crate) fn joined<T>(
+    outcome: Result<Result<T, Error>, tokio::task::JoinError>,
+) -> Result<T, Error> {
     outcome.unwrap_or_else(|error| Err(Error::Refused(format!("a task has failed: {error}"))))
 }

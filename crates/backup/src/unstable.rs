@@ -19,11 +19,16 @@ pub fn examine_manifest(input: &[u8]) -> bool {
         assert_eq!(decode(KEY, &written), Ok(manifest));
         return true;
     }
-    let Ok(catalog) = decode::<Catalog>(KEY, object) else { return false };
+    let Ok(catalog) = decode::<Catalog>(KEY, object) else {
+        return false;
+    };
     for pack in &catalog.packs {
         let mut end = 0;
         for (extent, position) in pack.positions() {
-            assert_eq!(position.start, end, "the extents of a pack follow each other");
+            assert_eq!(
+                position.start, end,
+                "the extents of a pack follow each other"
+            );
             end = position.end;
             assert!(extent.check(KEY, b"no batch").is_err());
         }

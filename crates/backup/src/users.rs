@@ -39,14 +39,20 @@ pub(crate) async fn read(admin: &Admin) -> Result<(Vec<Credential>, Option<Strin
     let response = describe_scram_keys(&admin.connection(None).await?).await?;
     let reason = match response.error_code {
         ErrorCode::NONE if !response.credentials.is_empty() => {
-            return Ok((response.credentials.iter().map(Credential::of).collect(), None));
+            return Ok((
+                response.credentials.iter().map(Credential::of).collect(),
+                None,
+            ));
         }
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
             "reading them needs an authorizer, and the right Alter on the cluster"
         }
         _ => "this cluster shows them to nobody",
     };
-    Ok((names, Some(format!("the users' passwords are left out: {reason}"))))
+    Ok((
+        names,
+        Some(format!("the users' passwords are left out: {reason}")),
+    ))
 }
 
 /// Returns all credentials without their keys.
@@ -64,21 +70,44 @@ pub(crate) async fn names(admin: &Admin) -> Result<Vec<Credential>, Error> {
 
 impl Credential {
     fn of(described: &DescribedKeys<'_>) -> Self {
-        let [salt, stored_key, server_key] = [&described.salt, &described.stored_key, &described.server_key]
-            .map(|bytes| STANDARD.encode(bytes));
-        let keys = Some(format!("{},{salt},{stored_key},{server_key}", described.iterations));
-        Self { user: described.user.to_string(), mechanism: described.mechanism, keys }
+        let [salt, stored_key, server_key] = [
+            &described.salt,
+            &described.stored_key,
+            &described.server_key,
+        ]
+        .map(|bytes| STANDARD.encode(bytes));
+        let keys = Some(format!(
+            "{},{salt},{stored_key},{server_key}",
+            described.iterations
+        ));
+        Self {
+            user: described.user.to_string(),
+            mechanism: described.mechanism,
+            keys,
+        }
     }
 
     /// Stores the keys in a cluster. A request may name a user only once, so each credential has its own.
     pub(crate) async fn write(&self, admin: &Admin) -> Result<(), Error> {
-        let unreadable = || Error::Refused(format!("the keys of user {} cannot be read", self.user));
-        let request = AlterScramKeysRequest { credentials: vec![self.upsertion().ok_or_else(unreadable)?] };
-        let results = alter_scram_keys(&admin.connection(None).await?, &request).await?.results;
-        results.iter().try_for_each(|it| it.error_code.check()).map_err(|code| {
-            let text = format!("the cluster refuses user {}: {code}", self.user);
-            if code.is_retriable() { Error::Cluster(text) } else { Error::Refused(text) }
-        })
+        let unreadable =
+            || Error::Refused(format!("the keys of user {} cannot be read", self.user));
+        let request = AlterScramKeysRequest {
+            credentials: vec![self.upsertion().ok_or_else(unreadable)?],
+        };
+        let results = alter_scram_keys(&admin.connection(None).await?, &request)
+            .await?
+            .results;
+        results
+            .iter()
+            .try_for_each(|it| it.error_code.check())
+            .map_err(|code| {
+                let text = format!("the cluster refuses user {}: {code}", self.user);
+                if code.is_retriable() {
+                    Error::Cluster(text)
+                } else {
+                    Error::Refused(text)
+                }
+            })
     }
 
     fn upsertion(&self) -> Option<UpsertedKeys<'_>> {

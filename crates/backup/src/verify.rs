@@ -36,7 +36,13 @@ pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'st
     Box::pin(async move {
         points::required_cluster_id(&store).await?;
         let (seen, hasher, verdict) = (HashSet::new(), RandomState::new(), Verdict::default());
-        let mut check = Check { store: &store, reads_batches, seen, hasher, verdict };
+        let mut check = Check {
+            store: &store,
+            reads_batches,
+            seen,
+            hasher,
+            verdict,
+        };
         let is_whole_backup = point.is_none();
         let newest = match point {
             Some(number) => points::numbered(&store, number).await,
@@ -49,7 +55,10 @@ pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'st
                 if is_whole_backup {
                     let open = gaps::open(&store, &manifest).await?;
                     // An accepted gap is no fault, and an open one is named with its time.
-                    check.verdict.lacks.retain(|lack| manifest.gaps.iter().all(|gap| gap.text != *lack));
+                    check
+                        .verdict
+                        .lacks
+                        .retain(|lack| manifest.gaps.iter().all(|gap| gap.text != *lack));
                     check.verdict.lacks.extend(gaps::sentences(&store, &open));
                 }
                 check.note(check_coverage(&store, &manifest).await)?;
@@ -62,13 +71,22 @@ pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'st
             None => store.numbers().await?,
         };
         // The newest goes first, so that an object is judged by the manifest that needs it longest.
-        for number in numbers.first().zip(numbers.last()).into_iter().flat_map(|(a, b)| (*a..=*b).rev()) {
+        for number in numbers
+            .first()
+            .zip(numbers.last())
+            .into_iter()
+            .flat_map(|(a, b)| (*a..=*b).rev())
+        {
             let known = check.verdict.damaged.clone();
             check.manifest(number).await?;
             let has_news = check.verdict.damaged.len() > known.len();
             if has_news
                 && point.is_none()
-                && store.numbers().await?.first().is_some_and(|first| *first > number)
+                && store
+                    .numbers()
+                    .await?
+                    .first()
+                    .is_some_and(|first| *first > number)
             {
                 // A running backup has expired it meanwhile.
                 check.verdict.damaged = known;
@@ -117,8 +135,11 @@ impl Check<'_> {
         self.verdict.bytes += packs.iter().map(Pack::bytes).sum::<u64>();
         let (store, reads_batches) = (self.store, self.reads_batches);
         let checks = stream::iter(packs).map(|pack| check_pack(store, pack, reads_batches));
-        let mut checks =
-            checks.buffer_unordered(if reads_batches { READS_AHEAD_MAX } else { CONCURRENCY_MAX });
+        let mut checks = checks.buffer_unordered(if reads_batches {
+            READS_AHEAD_MAX
+        } else {
+            CONCURRENCY_MAX
+        });
         while let Some(outcome) = checks.next().await {
             self.note(outcome)?;
         }
@@ -131,7 +152,9 @@ impl Check<'_> {
 
     /// Notes damage, and returns any other error.
     fn note(&mut self, outcome: Result<(), Error>) -> Result<(), Error> {
-        let Err(Error::Damaged { object, fault }) = outcome else { return outcome };
+        let Err(Error::Damaged { object, fault }) = outcome else {
+            return outcome;
+        };
         self.verdict.damaged.entry(object).or_insert(fault);
         Ok(())
     }
@@ -144,8 +167,9 @@ async fn check_pack(store: &Store, pack: Pack, reads_batches: bool) -> Result<()
     }
     let bytes = store.get_range(&pack.key, 0..pack.bytes()).await?;
     beside(move || {
-        pack.positions()
-            .try_for_each(|(extent, at)| extent.check(&pack.key, &bytes[at.start as usize..at.end as usize]))
+        pack.positions().try_for_each(|(extent, at)| {
+            extent.check(&pack.key, &bytes[at.start as usize..at.end as usize])
+        })
     })
     .await
 }

@@ -44,14 +44,26 @@ impl Broker {
         log_dirs: Arc<LogDirs>,
         tier: Option<Arc<TierState>>,
     ) -> Self {
-        let peers = |dialer| Peers::new(node.environment().clone(), dialer, node.node_id().to_string());
+        let peers = |dialer| {
+            Peers::new(
+                node.environment().clone(),
+                dialer,
+                node.node_id().to_string(),
+            )
+        };
         let brokers = peers(security.transport().to_brokers.clone());
         let controllers = peers(security.transport().to_controllers.clone());
-        let controller_client = Arc::new(ControllerClient::new(node.clone(), controller, controllers));
+        let controller_client =
+            Arc::new(ControllerClient::new(node.clone(), controller, controllers));
         let start_from_tier = tier.clone().map(TierState::follower_start);
         let store = tier.as_ref().map(|tier| tier.store().clone());
-        let replicas =
-            Arc::new(Replicas::new(controller_client.clone(), brokers, log_dirs, start_from_tier, store));
+        let replicas = Arc::new(Replicas::new(
+            controller_client.clone(),
+            brokers,
+            log_dirs,
+            start_from_tier,
+            store,
+        ));
         let tier = tier.map(|state| Tier::new(replicas.clone(), state));
         let coordinators = Arc::new(Coordinators::new(replicas.clone()));
         let shared_partitions = Arc::new(SharedPartitions::new(coordinators.clone(), tier.clone()));
@@ -146,7 +158,9 @@ impl Dependents for Broker {
 
     fn image_is_published(&self, image: &Arc<MetadataImage>, delta: &MetadataDelta) {
         self.coordinators.machines().follow_metadata(image, delta);
-        self.coordinators.machines().topics_deleted(&delta.deleted_topics);
+        self.coordinators
+            .machines()
+            .topics_deleted(&delta.deleted_topics);
     }
 
     fn led(&self, partition: &Arc<Partition>) {

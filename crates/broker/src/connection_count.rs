@@ -32,7 +32,9 @@ pub(crate) struct Refused(usize);
 /// of the other for its threads and for other nodes.
 pub(crate) fn descriptors_of_clients(open_files_max: u64) -> usize {
     let own = (open_files_max / OWN_DESCRIPTORS_SHARE).min(OWN_DESCRIPTORS_MAX);
-    usize::try_from(open_files_max / 2 - own).unwrap_or(usize::MAX).max(1)
+    usize::try_from(open_files_max / 2 - own)
+        .unwrap_or(usize::MAX)
+        .max(1)
 }
 
 impl ConnectionCount {
@@ -72,7 +74,9 @@ impl ConnectionCount {
         let mut is_told = false;
         loop {
             let freed = self.freed.notified();
-            let taken = self.limited.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+            let taken = self
+                .limited
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
             let Err(open) = taken else { return };
             if !std::mem::replace(&mut is_told, true) {
                 tracing::warn!(
@@ -86,7 +90,10 @@ impl ConnectionCount {
 
     /// Counts a connection, unless its address has too many.
     pub(crate) fn admit(&self, ip: IpAddr, max_per_ip: usize) -> Result<u64, Refused> {
-        let mut per_ip = self.per_ip.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut per_ip = self
+            .per_ip
+            .lock()
+            .unwrap_or_else(|poisoned| poisoned.into_inner());
         let count = per_ip.entry(ip).or_default();
         if *count >= max_per_ip {
             self.count_refused();
@@ -107,7 +114,10 @@ impl ConnectionCount {
     pub(crate) fn leave(&self, ip: IpAddr) {
         self.open.fetch_sub(1, Ordering::Relaxed);
         self.closed.fetch_add(1, Ordering::Relaxed);
-        let mut per_ip = self.per_ip.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut per_ip = self
+            .per_ip
+            .lock()
+            .unwrap_or_else(|poisoned| poisoned.into_inner());
         if let Some(count) = per_ip.get_mut(&ip) {
             *count -= 1;
             if *count == 0 {
@@ -126,7 +136,10 @@ mod tests {
 
     #[test]
     fn clients_leave_descriptors_to_the_logs_and_to_the_node() {
-        assert_eq!([512, 1024, 1 << 20].map(descriptors_of_clients), [192, 384, (1 << 19) - 2048]);
+        assert_eq!(
+            [512, 1024, 1 << 20].map(descriptors_of_clients),
+            [192, 384, (1 << 19) - 2048]
+        );
     }
 
     #[test]
@@ -140,7 +153,10 @@ mod tests {
         count.leave(one);
         assert_eq!(count.admit(one, 2), Ok(3));
         assert_eq!(count.open(), 3);
-        assert_eq!((count.accepted(), count.closed(), count.refused()), (4, 1, 1));
+        assert_eq!(
+            (count.accepted(), count.closed(), count.refused()),
+            (4, 1, 1)
+        );
     }
 
     #[tokio::test]

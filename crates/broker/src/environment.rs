@@ -118,7 +118,11 @@ impl Environment {
 
     /// Returns the worker that should serve the connection, fetcher or partition with this number now.
     pub(crate) fn worker_for(&self, number: usize, now: tokio::time::Instant) -> Place {
-        Place::Worker(if self.executors.is_load_light(now) { 0 } else { number % self.executors.workers() })
+        Place::Worker(if self.executors.is_load_light(now) {
+            0
+        } else {
+            number % self.executors.workers()
+        })
     }
 
     /// The host that others dial for a listener that is advertised. One that names no host is found under
@@ -129,7 +133,10 @@ impl Environment {
     }
 
     /// Runs `work` on a helper thread and waits for what it returns.
-    pub async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Stopped<T> {
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Stopped<T> {
         let (done, result) = oneshot::channel();
         self.executors.run_blocking(Box::new(move || {
             let _ = done.send(work());
@@ -142,7 +149,8 @@ impl Environment {
     where
         F: Future<Output = ()> + 'static,
     {
-        self.executors.spawn(place, Box::new(move || Box::pin(task())));
+        self.executors
+            .spawn(place, Box::new(move || Box::pin(task())));
     }
 }
 
@@ -160,7 +168,9 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now_ms(&self) -> i64 {
-        let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let elapsed = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         elapsed.as_millis() as i64
     }
 
@@ -187,7 +197,8 @@ impl Random for SystemRandom {
 /// A random id whose text does not begin with a dash, which command lines would take for an option.
 pub(crate) fn random_uuid(environment: &Environment) -> Uuid {
     loop {
-        let versioned = environment.random.next_u128() & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62;
+        let versioned =
+            environment.random.next_u128() & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62;
         let id = Uuid(versioned.to_be_bytes());
         if !id.to_string().starts_with('-') {
             return id;

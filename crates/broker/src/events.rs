@@ -51,7 +51,12 @@ pub(crate) struct Event {
 
 impl Event {
     pub(crate) fn new(kind: EventKind, subject: impl ToString, text: &str) -> Self {
-        Self { kind, subject: printable(&subject.to_string()), is_warning: false, text: printable(text) }
+        Self {
+            kind,
+            subject: printable(&subject.to_string()),
+            is_warning: false,
+            text: printable(text),
+        }
     }
 
     pub(crate) fn warning_if(self, is_warning: bool) -> Self {
@@ -125,7 +130,12 @@ impl Events {
 
     /// Returns the events with their times, oldest first.
     pub(crate) fn kept(&self) -> Vec<(i64, Event)> {
-        let mut all: Vec<_> = self.0.lock().values().flat_map(|of_kind| of_kind.kept.clone()).collect();
+        let mut all: Vec<_> = self
+            .0
+            .lock()
+            .values()
+            .flat_map(|of_kind| of_kind.kept.clone())
+            .collect();
         all.sort_by_key(|(at_ms, _)| *at_ms);
         all
     }
@@ -145,16 +155,27 @@ mod tests {
         let events = Events::default();
         events.keep(1, Event::new(EventKind::Broker, 2, "fenced"));
         let rebalance = |at_ms| events.keep(at_ms, Event::new(EventKind::Rebalance, "g", "joined"));
-        let lines = (0..2 * EVENTS_OF_KIND_MAX).filter_map(|_| rebalance(5)).count();
+        let lines = (0..2 * EVENTS_OF_KIND_MAX)
+            .filter_map(|_| rebalance(5))
+            .count();
         assert_eq!(lines, EVENT_LINES_PER_SECOND_MAX as usize);
-        assert_eq!(rebalance(1005), Some((2 * EVENTS_OF_KIND_MAX - lines) as u64));
+        assert_eq!(
+            rebalance(1005),
+            Some((2 * EVENTS_OF_KIND_MAX - lines) as u64)
+        );
         let kept = events.kept();
-        assert_eq!((kept.len(), &*kept[0].1.text), (EVENTS_OF_KIND_MAX + 1, "fenced"));
+        assert_eq!(
+            (kept.len(), &*kept[0].1.text),
+            (EVENTS_OF_KIND_MAX + 1, "fenced")
+        );
     }
 
     #[test]
     fn names_of_clients_forge_no_line() {
-        assert_eq!(printable("it's a\nb\u{1b}[2J\u{202e}ü"), "it's a\\nb\\u{1b}[2J\\u{202e}ü");
+        assert_eq!(
+            printable("it's a\nb\u{1b}[2J\u{202e}ü"),
+            "it's a\\nb\\u{1b}[2J\\u{202e}ü"
+        );
         assert_eq!(printable(&"x".repeat(40_000)).len(), EVENT_BYTES_MAX);
     }
 }

@@ -9,5 +9,8 @@ pub(crate) const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// True for topics that clients may read but not write.
 pub(crate) fn is_internal(name: &str) -> bool {
-    matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE)
+    matches!(
+        name,
+        CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE
+    )
 }

@@ -30,13 +30,19 @@ pub struct LogLevel {
 impl LogLevel {
     /// The level at the start, and what changes it.
     pub fn new(current: LevelFilter, apply: impl Fn(LevelFilter) + Send + Sync + 'static) -> Self {
-        Self { current: Mutex::new(current), apply: Box::new(apply) }
+        Self {
+            current: Mutex::new(current),
+            apply: Box::new(apply),
+        }
     }
 
     /// Kafka's word for the level.
     pub(crate) fn name(&self) -> &'static str {
         let current = *self.current.lock();
-        LEVELS.iter().find(|(_, level)| *level == current).map_or("OFF", |(name, _)| name)
+        LEVELS
+            .iter()
+            .find(|(_, level)| *level == current)
+            .map_or("OFF", |(name, _)| name)
     }
 
     /// Logs from this level on.
@@ -49,7 +55,10 @@ impl LogLevel {
 
 /// The level of this name; `None` where Kafka knows none.
 pub(crate) fn named(name: &str) -> Option<LevelFilter> {
-    LEVELS.iter().find(|(known, _)| *known == name).map(|(_, level)| *level)
+    LEVELS
+        .iter()
+        .find(|(known, _)| *known == name)
+        .map(|(_, level)| *level)
 }
 
 /// The names of all levels, for messages.

@@ -70,7 +70,11 @@ impl Node {
             node_id: node.node_id,
             roles: node.roles,
             rack: node.rack.clone(),
-            controller_listener: node.controller_listener_names.first().cloned().unwrap_or_default(),
+            controller_listener: node
+                .controller_listener_names
+                .first()
+                .cloned()
+                .unwrap_or_default(),
             inter_broker_listener: node.inter_broker_listener.clone(),
             cluster_id,
             layers: ArcSwap::from_pointee(layers),
@@ -106,7 +110,11 @@ impl Node {
     /// if the controller is no serving broker.
     pub(crate) fn is_in_charge_of_balance(&self, controller_id: i32) -> bool {
         let image = self.image();
-        let serving = image.cluster.brokers().filter(|broker| broker.is_active()).map(|broker| broker.id);
+        let serving = image
+            .cluster
+            .brokers()
+            .filter(|broker| broker.is_active())
+            .map(|broker| broker.id);
         !self.is_cut_off()
             && controller_id >= 0
             && serving.min_by_key(|&id| (id != controller_id, id)) == Some(self.node_id)
@@ -132,7 +140,12 @@ impl Node {
     }
 
     pub(crate) fn distance_to_broker(&self, image: &MetadataImage, broker_id: i32) -> Distance {
-        self.distance_to_rack(image.cluster.broker(broker_id).and_then(|broker| broker.rack.as_deref()))
+        self.distance_to_rack(
+            image
+                .cluster
+                .broker(broker_id)
+                .and_then(|broker| broker.rack.as_deref()),
+        )
     }
 
     /// Returns how far a client is: by the rack that it has named, or else by `klamm.rack.subnets`.
@@ -222,7 +235,10 @@ impl Node {
     /// Where another broker listens for brokers. `None` while it is fenced.
     pub(crate) fn peer_address(&self, broker_id: i32) -> Option<(String, u16)> {
         let image = self.image();
-        let broker = image.cluster.broker(broker_id).filter(|broker| !broker.fenced)?;
+        let broker = image
+            .cluster
+            .broker(broker_id)
+            .filter(|broker| !broker.fenced)?;
         let endpoint = broker.endpoint(&self.inter_broker_listener)?;
         Some((endpoint.host.clone(), endpoint.port))
     }
@@ -244,7 +260,10 @@ impl Node {
         let named = |name, bytes: i32| layers.text(name).and_then(|_| usize::try_from(bytes).ok());
         SocketBuffers {
             send: named("socket.send.buffer.bytes", config.socket_send_buffer_bytes),
-            receive: named("socket.receive.buffer.bytes", config.socket_receive_buffer_bytes),
+            receive: named(
+                "socket.receive.buffer.bytes",
+                config.socket_receive_buffer_bytes,
+            ),
         }
     }
 
@@ -280,7 +299,8 @@ impl Node {
 
     /// Whether it has been cut off for less than a session, so that its clients may still be looking for leaders.
     pub(crate) fn is_newly_cut_off(&self) -> bool {
-        let since_ms = || self.environment.clock.monotonic_ms() - self.cut_off_at_ms.load(Ordering::Relaxed);
+        let since_ms =
+            || self.environment.clock.monotonic_ms() - self.cut_off_at_ms.load(Ordering::Relaxed);
         self.is_cut_off() && since_ms() < i64::from(self.config().broker_session_timeout_ms)
     }
 
@@ -291,7 +311,8 @@ impl Node {
 
     pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
         if is_cut_off {
-            self.cut_off_at_ms.store(self.environment.clock.monotonic_ms(), Ordering::Relaxed);
+            self.cut_off_at_ms
+                .store(self.environment.clock.monotonic_ms(), Ordering::Relaxed);
         }
         self.is_cut_off.store(is_cut_off, Ordering::Release);
         if is_cut_off {

@@ -48,26 +48,43 @@ impl Observer {
 
     /// Returns the settings in force; `None` if the node is gone or stops.
     pub fn config(&self) -> Option<Arc<BrokerConfig>> {
-        Some(Arc::clone(&self.0.upgrade().filter(|broker| !broker.is_stopping())?.config()))
+        Some(Arc::clone(
+            &self
+                .0
+                .upgrade()
+                .filter(|broker| !broker.is_stopping())?
+                .config(),
+        ))
     }
 
     /// Whether the balancer runs here: beside the active controller, or on the serving broker with the lowest
     /// id if the controller is no serving broker.
     pub fn is_in_charge_of_balance(&self) -> bool {
-        self.0.upgrade().is_some_and(|broker| broker.is_in_charge_of_balance(broker.controller().leader_id()))
+        self.0
+            .upgrade()
+            .is_some_and(|broker| broker.is_in_charge_of_balance(broker.controller().leader_id()))
     }
 
     /// Changes the status that the node shows for its balancer. `change` also gets the node's time.
     pub fn update_balancer(&self, change: impl FnOnce(&mut BalancerStatus, i64)) {
-        let Some(broker) = self.0.upgrade() else { return };
-        change(broker.balancer().lock().get_or_insert_default(), broker.environment().clock.now_ms());
+        let Some(broker) = self.0.upgrade() else {
+            return;
+        };
+        change(
+            broker.balancer().lock().get_or_insert_default(),
+            broker.environment().clock.now_ms(),
+        );
     }
 
     /// Keeps a sentence of the balancer among the node's events. It does not log it.
     pub fn keep_balancer_event(&self, is_warning: bool, text: &str) {
-        let Some(broker) = self.0.upgrade() else { return };
+        let Some(broker) = self.0.upgrade() else {
+            return;
+        };
         let event = Event::new(EventKind::Balancer, "", text).warning_if(is_warning);
-        broker.events().keep(broker.environment().clock.now_ms(), event);
+        broker
+            .events()
+            .keep(broker.environment().clock.now_ms(), event);
     }
 
     /// Returns host, port and security settings with which a client reaches this broker as another broker
@@ -77,46 +94,79 @@ impl Observer {
     /// The broker does not serve, or its credentials cannot be read.
     pub fn own_way_in(&self) -> Result<((String, u16), SecuritySettings), String> {
         let broker = self.0.upgrade().ok_or("the broker has stopped")?;
-        let address = broker.peer_address(broker.node_id()).ok_or("the broker is fenced")?;
+        let address = broker
+            .peer_address(broker.node_id())
+            .ok_or("the broker is fenced")?;
         let transport = broker.security().transport();
-        Ok((address, transport.own_settings(broker.inter_broker_listener(), &broker.layers())?))
+        Ok((
+            address,
+            transport.own_settings(broker.inter_broker_listener(), &broker.layers())?,
+        ))
     }
 
     /// Whether a log directory has failed, which only a restart undoes.
     pub fn has_offline_directory(&self) -> bool {
-        let Some(broker) = self.0.upgrade() else { return false };
-        broker.replicas().log_dirs().directories().iter().any(|directory| !directory.is_online())
+        let Some(broker) = self.0.upgrade() else {
+            return false;
+        };
+        broker
+            .replicas()
+            .log_dirs()
+            .directories()
+            .iter()
+            .any(|directory| !directory.is_online())
     }
 
     /// Returns the bytes that followers here have read from the store, and those that leaders here have sent directly
     /// to other racks.
     pub fn relayed_and_direct_bytes(&self, topic: &str) -> (u64, u64) {
-        let samples = self.0.upgrade().map(|broker| broker.replicas().topic_traffic().samples());
-        let sample = samples.into_iter().flatten().find(|(name, _)| &**name == topic);
+        let samples = self
+            .0
+            .upgrade()
+            .map(|broker| broker.replicas().topic_traffic().samples());
+        let sample = samples
+            .into_iter()
+            .flatten()
+            .find(|(name, _)| &**name == topic);
         sample.map_or((0, 0), |(_, sample)| {
-            (sample.on_route(Route::Relayed), sample.on_route(Route::ReplicatedAcross))
+            (
+                sample.on_route(Route::Relayed),
+                sample.on_route(Route::ReplicatedAcross),
+            )
         })
     }
 
     /// Returns how often an ISR that is led here has shrunk.
     pub fn isr_shrinks(&self) -> u64 {
         self.0.upgrade().map_or(0, |broker| {
-            broker.replicas().counts().isr_shrinks.load(std::sync::atomic::Ordering::Relaxed)
+            broker
+                .replicas()
+                .counts()
+                .isr_shrinks
+                .load(std::sync::atomic::Ordering::Relaxed)
         })
     }
 
     /// The replicas that are here, in the order of topic id and index; none if the node is gone.
     pub fn replicas(&self) -> Vec<(TopicIdPartition, ReplicaStatus)> {
-        let Some(broker) = self.0.upgrade() else { return Vec::new() };
+        let Some(broker) = self.0.upgrade() else {
+            return Vec::new();
+        };
         let hosted = broker.replicas().hosted();
-        let mut replicas: Vec<_> = hosted.partitions().map(|partition| status(partition)).collect();
+        let mut replicas: Vec<_> = hosted
+            .partitions()
+            .map(|partition| status(partition))
+            .collect();
         replicas.sort_unstable_by_key(|(id, _)| *id);
         replicas
     }
 }
 
 fn status(partition: &Partition) -> (TopicIdPartition, ReplicaStatus) {
-    let id = TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() };
+    let id = TopicIdPartition {
+        topic_id: partition.topic_id(),
+        partition: partition.index(),
+    };
     let log = partition.log();
     let led_in = partition.as_leader(klamm_replica::Leader::partition_epoch);
     let status = ReplicaStatus {

@@ -52,12 +52,17 @@ impl Meter {
     }
 
     fn add_to(&self, clients: &mut BTreeMap<ClientName, ClientTraffic>) {
-        let Some(name) = self.name.get().filter(|_| !self.is_follower()) else { return };
+        let Some(name) = self.name.get().filter(|_| !self.is_follower()) else {
+            return;
+        };
         let sum = clients.entry(name.clone()).or_default();
         sum.requests += self.requests.load(Relaxed);
         sum.bytes_in += self.bytes_in.load(Relaxed);
         sum.bytes_out += self.bytes_out.load(Relaxed);
-        self.topics_written.lock().iter().for_each(|topic| remember(&mut sum.topics_written, topic));
+        self.topics_written
+            .lock()
+            .iter()
+            .for_each(|topic| remember(&mut sum.topics_written, topic));
     }
 }
 
@@ -100,27 +105,43 @@ impl OpenConnections {
             meter.add_to(&mut state.ended);
         }
         if state.ended.len() >= 2 * BUSIEST_CLIENTS_MAX {
-            state.ended = busiest(std::mem::take(&mut state.ended)).into_iter().collect();
+            state.ended = busiest(std::mem::take(&mut state.ended))
+                .into_iter()
+                .collect();
         }
     }
 
     /// Shows every peer the end of its connection.
     pub(crate) fn cut_all(&self) {
-        self.0.lock().open.values().filter_map(|(_, cutter)| cutter.as_ref()).for_each(Cutter::cut);
+        self.0
+            .lock()
+            .open
+            .values()
+            .filter_map(|(_, cutter)| cutter.as_ref())
+            .for_each(Cutter::cut);
     }
 
     /// The same for the connections of followers alone.
     pub(crate) fn cut_followers(&self) {
         let state = self.0.lock();
         let followers = state.open.values().filter(|(meter, _)| meter.is_follower());
-        followers.filter_map(|(_, cutter)| cutter.as_ref()).for_each(Cutter::cut);
+        followers
+            .filter_map(|(_, cutter)| cutter.as_ref())
+            .for_each(Cutter::cut);
     }
 
     /// Returns the clients with the most bytes, the busiest first.
     pub(crate) fn busiest(&self) -> Vec<(ClientName, ClientTraffic)> {
         let (mut clients, open) = {
             let state = self.0.lock();
-            (state.ended.clone(), state.open.values().map(|(meter, _)| meter.clone()).collect::<Vec<_>>())
+            (
+                state.ended.clone(),
+                state
+                    .open
+                    .values()
+                    .map(|(meter, _)| meter.clone())
+                    .collect::<Vec<_>>(),
+            )
         };
         open.iter().for_each(|meter| meter.add_to(&mut clients));
         busiest(clients)

@@ -127,7 +127,11 @@ pub(crate) type HandlerResult = Result<Outcome, RequestError>;
 
 impl Outcome {
     /// Waits for the response. That of a request without one is empty.
-    pub(crate) async fn response(self, api: ApiKey, received_at: Instant) -> Result<Response, RequestError> {
+    pub(crate) async fn response(
+        self,
+        api: ApiKey,
+        received_at: Instant,
+    ) -> Result<Response, RequestError> {
         match self {
             Self::Respond(response) | Self::Last(response) => Ok(response),
             Self::Later(later) | Self::BlocksConnection(later) => later.await,
@@ -155,13 +159,24 @@ impl Responder {
         slices: Vec<FileSlice>,
     ) -> Result<Response, RequestError> {
         let mut writer = Writer::appending_to(Vec::with_capacity(USUAL_ANSWER_BYTES));
-        let Self { api, version, correlation_id, received_at } = *self;
+        let Self {
+            api,
+            version,
+            correlation_id,
+            received_at,
+        } = *self;
         frame::encode_response(&mut writer, api, version, correlation_id, message)
             .map_err(|error| RequestError::Answer { api, error })?;
         let error_codes = writer.take_error_codes();
         let (bytes, gaps) = writer.into_parts();
         debug_assert_eq!(gaps.len(), slices.len());
         let slices = gaps.iter().map(|gap| gap.position).zip(slices).collect();
-        Ok(Response { bytes, slices, api, received_at, error_codes })
+        Ok(Response {
+            bytes,
+            slices,
+            api,
+            received_at,
+            error_codes,
+        })
     }
 }

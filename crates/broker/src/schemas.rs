@@ -66,7 +66,9 @@ impl SchemasSlot {
     pub(crate) fn look_up(&self, question: Question) -> BoxFuture<'static, Answer> {
         match self.0.lock().clone() {
             Some(schemas) => schemas.look_up(question),
-            None => Box::pin(async { Answer::Unavailable("this broker is not connected to one".to_owned()) }),
+            None => Box::pin(async {
+                Answer::Unavailable("this broker is not connected to one".to_owned())
+            }),
         }
     }
 }

@@ -18,7 +18,9 @@ fn stored(image: &MetadataImage, resource: &ConfigResource) -> Values {
 
 /// Returns a topic's settings, also if it has no replica here.
 pub(crate) fn of_topic(image: &MetadataImage, topic: &str, layers: &Layers) -> TopicConfig {
-    TopicConfig::defaults(layers).with_valid_overrides(&stored(image, &ConfigResource::topic(topic))).0
+    TopicConfig::defaults(layers)
+        .with_valid_overrides(&stored(image, &ConfigResource::topic(topic)))
+        .0
 }
 
 /// Whether a topic is relayed. Each transaction asks this, so it reads no other setting.
@@ -34,19 +36,29 @@ pub(crate) fn is_relayed(image: &MetadataImage, topic: &str) -> bool {
 /// Returns what is set for a group. A value that is not valid is logged.
 pub(crate) fn of_group(image: &MetadataImage, group_id: &str) -> Result<GroupConfig, InvalidValue> {
     // Every heartbeat and share fetch comes here, and most groups have no setting.
-    static UNSET: LazyLock<Option<GroupConfig>> = LazyLock::new(|| GroupConfig::new(&Values::default()).ok());
-    let stored = stored(image, &ConfigResource { kind: ConfigResourceType::Group, name: group_id.into() });
+    static UNSET: LazyLock<Option<GroupConfig>> =
+        LazyLock::new(|| GroupConfig::new(&Values::default()).ok());
+    let stored = stored(
+        image,
+        &ConfigResource {
+            kind: ConfigResourceType::Group,
+            name: group_id.into(),
+        },
+    );
     if let Some(unset) = UNSET.as_ref().filter(|_| stored.is_empty()) {
         return Ok(unset.clone());
     }
-    GroupConfig::new(&stored)
-        .inspect_err(|error| tracing::error!("group {group_id:?}: {error}; set it again or delete it"))
+    GroupConfig::new(&stored).inspect_err(|error| {
+        tracing::error!("group {group_id:?}: {error}; set it again or delete it")
+    })
 }
 
 /// Returns what the group coordinator needs of them. A group whose settings cannot be read keeps its members,
 /// with the broker's intervals.
 pub(crate) fn group_overrides(image: &MetadataImage, group_id: &str) -> GroupOverrides {
-    let Ok(own) = of_group(image, group_id) else { return GroupOverrides::default() };
+    let Ok(own) = of_group(image, group_id) else {
+        return GroupOverrides::default();
+    };
     let for_all = |name| {
         let text = image.configs.get(&ConfigResource::all_brokers(), name)?;
         match table::find(Scope::Broker, name)?.parse(text) {
@@ -66,7 +78,8 @@ pub(crate) fn group_overrides(image: &MetadataImage, group_id: &str) -> GroupOve
             .share_assignment_interval_ms
             .or_else(|| for_all("group.share.assignment.interval.ms")),
         streams_session_timeout_ms: own.streams_session_timeout_ms,
-        streams_short_session_timeout_ms: Some(own.streams_short_session_timeout_ms).filter(|ms| *ms > 0),
+        streams_short_session_timeout_ms: Some(own.streams_short_session_timeout_ms)
+            .filter(|ms| *ms > 0),
         streams_heartbeat_interval_ms: own.streams_heartbeat_interval_ms,
         streams_assignment_interval_ms: own
             .streams_assignment_interval_ms
@@ -95,22 +108,45 @@ pub(crate) mod tests {
         let mut image = MetadataImage::default();
         for &(name, value) in settings {
             let (resource_name, name, value) = (resource.into(), name.into(), Some(value.into()));
-            let record = ConfigRecord { resource_type: kind.code(), resource_name, name, value };
-            image.replay(&MetadataRecord::Config(record), &mut MetadataDelta::default()).unwrap();
+            let record = ConfigRecord {
+                resource_type: kind.code(),
+                resource_name,
+                name,
+                value,
+            };
+            image
+                .replay(
+                    &MetadataRecord::Config(record),
+                    &mut MetadataDelta::default(),
+                )
+                .unwrap();
         }
         image
     }
 
     #[test]
     fn the_coordinator_gets_a_groups_values_and_those_of_all_brokers() {
-        let own = [("share.session.timeout.ms", " 50000 "), ("streams.rack.aware.assignment.tags", "a, b")];
+        let own = [
+            ("share.session.timeout.ms", " 50000 "),
+            ("streams.rack.aware.assignment.tags", "a, b"),
+        ];
         let expected = GroupOverrides {
             share_session_timeout_ms: Some(50_000),
             streams_rack_aware_tags: Some(vec!["a".to_owned(), "b".to_owned()]),
             ..GroupOverrides::default()
         };
-        assert_eq!(group_overrides(&image(ConfigResourceType::Group, "g", &own), "g"), expected);
-        let all = image(ConfigResourceType::Broker, "", &[("group.share.assignment.interval.ms", "7 ")]);
-        assert_eq!(group_overrides(&all, "g").share_assignment_interval_ms, Some(7));
+        assert_eq!(
+            group_overrides(&image(ConfigResourceType::Group, "g", &own), "g"),
+            expected
+        );
+        let all = image(
+            ConfigResourceType::Broker,
+            "",
+            &[("group.share.assignment.interval.ms", "7 ")],
+        );
+        assert_eq!(
+            group_overrides(&all, "g").share_assignment_interval_ms,
+            Some(7)
+        );
     }
 }

@@ -17,5 +17,8 @@ pub fn set_commit(commit: &'static str) {
 /// Returns `0.3.0 (fd11d00f)`, or the number alone if the program names no commit.
 pub(crate) fn text() -> String {
     let number = env!("CARGO_PKG_VERSION");
-    COMMIT.get().map_or_else(|| number.to_owned(), |commit| format!("{number} ({commit})"))
+    COMMIT.get().map_or_else(
+        || number.to_owned(),
+        |commit| format!("{number} ({commit})"),
+    )
 }

@@ -49,7 +49,13 @@ struct Judge {
 impl WorkerLoad {
     pub(crate) fn new(workers: Vec<RuntimeMetrics>) -> Self {
         let (origin, next_look_ms) = (Instant::now(), AtomicU64::new(WINDOW_MS));
-        Self { workers, origin, next_look_ms, is_light: AtomicBool::new(true), judge: Mutex::default() }
+        Self {
+            workers,
+            origin,
+            next_look_ms,
+            is_light: AtomicBool::new(true),
+            judge: Mutex::default(),
+        }
     }
 
     pub(crate) fn is_light(&self, now: Instant) -> bool {
@@ -67,7 +73,11 @@ impl WorkerLoad {
             if self.is_light.swap(is_light, Relaxed) != is_light {
                 tracing::debug!(
                     "{} the connections",
-                    if is_light { "one worker serves" } else { "all workers serve" }
+                    if is_light {
+                        "one worker serves"
+                    } else {
+                        "all workers serve"
+                    }
                 );
             }
         }
@@ -81,7 +91,11 @@ impl Judge {
         let busy = self.samples.iter().zip(&samples).map(|(before, after)| {
             // A worker that hangs in the disk adds nothing to its busy time.
             let has_not_slept = after.changes == before.changes && after.changes.is_multiple_of(2);
-            if has_not_slept { window } else { after.busy.saturating_sub(before.busy) }
+            if has_not_slept {
+                window
+            } else {
+                after.busy.saturating_sub(before.busy)
+            }
         });
         let busy: Duration = busy.sum();
         let percent = |busy: Duration, ms: u64| busy.as_millis() as u64 * 100 / ms;
@@ -89,7 +103,11 @@ impl Judge {
         let period_ms = now_ms - self.period_start_ms;
         self.period_busy += busy;
         if is_burst || period_ms >= PERIOD_MS {
-            let limit = if self.is_heavy { LIGHT_PERCENT } else { HEAVY_PERCENT };
+            let limit = if self.is_heavy {
+                LIGHT_PERCENT
+            } else {
+                HEAVY_PERCENT
+            };
             self.is_heavy = is_burst || percent(self.period_busy, period_ms) >= limit;
             (self.period_start_ms, self.period_busy) = (now_ms, Duration::ZERO);
         }
@@ -104,7 +122,8 @@ mod tests {
 
     /// Returns the windows after which the verdict changes, if each of two workers is busy for these percents.
     fn changes(percents: impl Iterator<Item = [u64; 2]>) -> Vec<(usize, bool)> {
-        let (mut judge, mut samples, mut verdicts) = (Judge::default(), [Sample::default(); 2], vec![true]);
+        let (mut judge, mut samples, mut verdicts) =
+            (Judge::default(), [Sample::default(); 2], vec![true]);
         for (window, percents) in percents.enumerate() {
             for (sample, percent) in samples.iter_mut().zip(percents) {
                 sample.busy += Duration::from_millis(WINDOW_MS * percent / 100);
@@ -122,17 +141,30 @@ mod tests {
 
     #[test]
     fn a_burst_is_heavy_at_once_and_any_other_load_by_its_mean() {
-        let phases =
-            [([45, 0], 39), ([70, 0], 1), ([90, 0], 1), ([25, 20], 40), ([20, 15], 20), ([55, 0], 20)];
-        let percents =
-            phases.into_iter().flat_map(|(percents, windows)| std::iter::repeat_n(percents, windows));
+        let phases = [
+            ([45, 0], 39),
+            ([70, 0], 1),
+            ([90, 0], 1),
+            ([25, 20], 40),
+            ([20, 15], 20),
+            ([55, 0], 20),
+        ];
+        let percents = phases
+            .into_iter()
+            .flat_map(|(percents, windows)| std::iter::repeat_n(percents, windows));
         assert_eq!(changes(percents), [(40, false), (100, true), (120, false)]);
     }
 
     #[test]
     fn a_worker_that_hangs_is_busy_and_one_that_sleeps_is_not() {
         for (changes, is_light) in [(6, false), (7, true)] {
-            let (mut judge, samples) = (Judge::default(), vec![Sample { busy: Duration::ZERO, changes }]);
+            let (mut judge, samples) = (
+                Judge::default(),
+                vec![Sample {
+                    busy: Duration::ZERO,
+                    changes,
+                }],
+            );
             assert!(judge.is_light(WINDOW_MS, samples.clone()));
             assert_eq!(judge.is_light(2 * WINDOW_MS, samples), is_light);
         }

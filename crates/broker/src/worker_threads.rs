@@ -15,7 +15,9 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
 use crate::environment::{Executors, Place, TaskMaker};
-use crate::limits::{BLOCKING_THREAD_IDLE_MS, BLOCKING_THREADS_MAX, FREE_BUFFER_BYTES_MAX, STOP_MS_MAX};
+use crate::limits::{
+    BLOCKING_THREAD_IDLE_MS, BLOCKING_THREADS_MAX, FREE_BUFFER_BYTES_MAX, STOP_MS_MAX,
+};
 use crate::worker_load::WorkerLoad;
 
 /// The threads. They end, and with them all tasks, when [`WorkerThreads::stop`] is called.
@@ -47,8 +49,9 @@ impl WorkerThreads {
         let (control, blocking) = start("klamm-control".into())?;
         let (heavy, _) = start("klamm-heavy".into())?;
         let (watch, watching) = start("klamm-watch".into())?;
-        let (workers, runtimes): (_, Vec<_>) =
-            (0..workers).map(|index| start(format!("klamm-worker-{index}"))).collect::<io::Result<_>>()?;
+        let (workers, runtimes): (_, Vec<_>) = (0..workers)
+            .map(|index| start(format!("klamm-worker-{index}")))
+            .collect::<io::Result<_>>()?;
         Ok(Self {
             workers,
             load: WorkerLoad::new(runtimes.iter().map(Handle::metrics).collect()),
@@ -65,8 +68,12 @@ impl WorkerThreads {
     /// Ends all tasks and waits for the threads.
     pub fn stop(&self) {
         self.stopping.send_replace(true);
-        let threads =
-            std::mem::take(&mut *self.threads.lock().unwrap_or_else(|poisoned| poisoned.into_inner()));
+        let threads = std::mem::take(
+            &mut *self
+                .threads
+                .lock()
+                .unwrap_or_else(|poisoned| poisoned.into_inner()),
+        );
         for thread in threads {
             let _ = thread.join();
         }
@@ -107,7 +114,10 @@ impl Executors for WorkerThreads {
                 klamm_system::lower_thread_priority();
                 work();
             };
-            std::thread::Builder::new().name("klamm-copy".into()).spawn_scoped(scope, lowered).is_ok()
+            std::thread::Builder::new()
+                .name("klamm-copy".into())
+                .spawn_scoped(scope, lowered)
+                .is_ok()
         });
         if !has_run {
             work();

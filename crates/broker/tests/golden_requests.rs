@@ -69,13 +69,23 @@ impl Running {
             report.send(server.addresses().to_vec()).unwrap();
             std::future::pending::<()>().await;
         });
-        Self { threads, addresses: started.recv().unwrap(), _data: data }
+        Self {
+            threads,
+            addresses: started.recv().unwrap(),
+            _data: data,
+        }
     }
 
     fn connect(&self, listener: &str) -> TcpStream {
-        let (_, address) = self.addresses.iter().find(|(name, _)| name == listener).unwrap();
+        let (_, address) = self
+            .addresses
+            .iter()
+            .find(|(name, _)| name == listener)
+            .unwrap();
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        stream
+            .set_read_timeout(Some(Duration::from_secs(30)))
+            .unwrap();
         stream
     }
 }
@@ -108,9 +118,16 @@ fn advertised(stream: &mut TcpStream) -> BTreeMap<i16, (i16, i16)> {
     frame::encode_request(&mut writer, &request, 3, 7, None).unwrap();
     let response = exchange(stream, &writer.as_bytes()[4..]).unwrap();
     let mut reader = Reader::new(&response);
-    assert_eq!(header::decode_response(&mut reader, ApiKey::ApiVersions, 3).unwrap(), 7);
+    assert_eq!(
+        header::decode_response(&mut reader, ApiKey::ApiVersions, 3).unwrap(),
+        7
+    );
     let response = ApiVersionsResponse::decode(&mut reader, 3).unwrap();
-    response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect()
+    response
+        .api_keys
+        .iter()
+        .map(|api| (api.api_key, (api.min_version, api.max_version)))
+        .collect()
 }
 
 /// The requests of a golden file, by version.
@@ -119,7 +136,9 @@ fn golden_requests(path: &Path) -> Vec<(i16, Vec<u8>)> {
     let requests = text.lines().filter_map(|line| {
         let rest = line.strip_prefix("version ")?;
         let (version, hex) = rest.split_once(" request ")?;
-        let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
+        let bytes = (0..hex.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
         Some((version.parse().unwrap(), bytes.collect()))
     });
     requests.collect()
@@ -128,14 +147,18 @@ fn golden_requests(path: &Path) -> Vec<(i16, Vec<u8>)> {
 fn check_listener(running: &Running, listener: &str) -> usize {
     let served = advertised(&mut running.connect(listener));
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/golden/rpc");
-    let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut paths: Vec<_> = std::fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     paths.sort();
     let (mut checked, mut failures) = (0, Vec::new());
     for path in paths {
         for (version, request) in golden_requests(&path) {
             let api = ApiKey::from_i16(i16::from_be_bytes([request[0], request[1]])).unwrap();
-            let is_served =
-                served.get(&api.as_i16()).is_some_and(|(min, max)| (*min..=*max).contains(&version));
+            let is_served = served
+                .get(&api.as_i16())
+                .is_some_and(|(min, max)| (*min..=*max).contains(&version));
             if is_served {
                 checked += 1;
                 if let Err(reason) = check(&mut running.connect(listener), api, version, &request) {
@@ -144,7 +167,11 @@ fn check_listener(running: &Running, listener: &str) -> usize {
             }
         }
     }
-    assert!(failures.is_empty(), "on {listener}:\n{}", failures.join("\n"));
+    assert!(
+        failures.is_empty(),
+        "on {listener}:\n{}",
+        failures.join("\n")
+    );
     checked
 }
 

@@ -88,7 +88,10 @@ impl Error {
     }
 
     pub(crate) fn new(kind: ErrorKind, message: String) -> Self {
-        Self { kind, inner: Box::<dyn StdError + Send + Sync>::from(message).into() }
+        Self {
+            kind,
+            inner: Box::<dyn StdError + Send + Sync>::from(message).into(),
+        }
     }
 }
 
@@ -164,7 +167,10 @@ fn of_code(code: ErrorCode) -> ErrorKind {
         | ErrorCode::FENCED_MEMBER_EPOCH => ErrorKind::Rebalanced,
         ErrorCode::PRODUCER_FENCED | ErrorCode::FENCED_INSTANCE_ID => ErrorKind::Fenced,
         ErrorCode::TRANSACTION_ABORTABLE => ErrorKind::Aborted,
-        _ if code.name().is_some_and(|name| name.ends_with("_AUTHORIZATION_FAILED")) => {
+        _ if code
+            .name()
+            .is_some_and(|name| name.ends_with("_AUTHORIZATION_FAILED")) =>
+        {
             ErrorKind::Authorization
         }
         _ if code.is_retriable() => ErrorKind::Unavailable,
@@ -186,9 +192,9 @@ fn of_request(error: &RequestError) -> ErrorKind {
         RequestError::Connect(error) => of_connect(error),
         RequestError::Disconnected { .. } => ErrorKind::Unavailable,
         RequestError::TimedOut { .. } => ErrorKind::TimedOut,
-        RequestError::Unsupported { .. } | RequestError::Encode { .. } | RequestError::Decode { .. } => {
-            ErrorKind::Unsupported
-        }
+        RequestError::Unsupported { .. }
+        | RequestError::Encode { .. }
+        | RequestError::Decode { .. } => ErrorKind::Unsupported,
         RequestError::Refused { code, .. } => of_code(*code),
     }
 }
@@ -254,13 +260,22 @@ fn of_commit(error: &CommitError) -> ErrorKind {
 }
 
 fn of_record(error: &RecordError) -> ErrorKind {
-    if matches!(error, RecordError::BatchTooLarge { .. }) { ErrorKind::TooLarge } else { ErrorKind::Corrupt }
+    if matches!(error, RecordError::BatchTooLarge { .. }) {
+        ErrorKind::TooLarge
+    } else {
+        ErrorKind::Corrupt
+    }
 }
 
 fn of_close(error: &CloseError) -> ErrorKind {
     let Some(cause) = error.cause.as_deref().filter(|_| error.patience.is_none()) else {
         return ErrorKind::TimedOut;
     };
-    let of_cause = cause.downcast_ref().map(of_delivery).or_else(|| cause.downcast_ref().map(of_commit));
-    of_cause.or_else(|| cause.downcast_ref().map(of_consume)).unwrap_or(ErrorKind::Closed)
+    let of_cause = cause
+        .downcast_ref()
+        .map(of_delivery)
+        .or_else(|| cause.downcast_ref().map(of_commit));
+    of_cause
+        .or_else(|| cause.downcast_ref().map(of_consume))
+        .unwrap_or(ErrorKind::Closed)
 }

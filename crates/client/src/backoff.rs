@@ -13,13 +13,19 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     pub(crate) fn new(first_ms: u64, max_ms: u64) -> Self {
-        Self { first_ms, max_ms, attempts: 0 }
+        Self {
+            first_ms,
+            max_ms,
+            attempts: 0,
+        }
     }
 
     /// The next pause, longer than the last.
     pub(crate) fn next(&mut self) -> Duration {
-        let pause_ms =
-            self.first_ms.saturating_mul(1 << self.attempts.min(32)).min(self.max_ms.max(self.first_ms));
+        let pause_ms = self
+            .first_ms
+            .saturating_mul(1 << self.attempts.min(32))
+            .min(self.max_ms.max(self.first_ms));
         self.attempts += 1;
         Duration::from_millis(pause_ms)
     }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use klamm_protocol::messages::leave_group_request::MemberIdentity;
 use klamm_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use klamm_protocol::messages::{HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest};
+use klamm_protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest,
+};
 use klamm_protocol::{ApiKey, ErrorCode};
 
 use crate::cluster::{Cluster, Coordinator};
@@ -43,7 +45,12 @@ impl ClassicMember {
     /// Returns a member that has not joined yet.
     pub fn new(config: ClientConfig, group: &str, protocol_type: &str) -> Self {
         let (group, protocol_type) = (group.to_owned(), protocol_type.to_owned());
-        Self { cluster: Cluster::new(config), group, protocol_type, member_id: String::new() }
+        Self {
+            cluster: Cluster::new(config),
+            group,
+            protocol_type,
+            member_id: String::new(),
+        }
     }
 
     /// Joins with metadata for each protocol, the preferred one first. Waits for the other members.
@@ -57,7 +64,8 @@ impl ClassicMember {
         let coordinator = cluster.group_coordinator(&self.group).await?;
         let connection = coordinator.connection().await?;
         let version = connection.version_of(ApiKey::JoinGroup)?;
-        let patience = connection.timeout() + Duration::from_millis(rebalance_timeout_ms.max(0) as u64);
+        let patience =
+            connection.timeout() + Duration::from_millis(rebalance_timeout_ms.max(0) as u64);
         loop {
             let request = JoinGroupRequest {
                 group_id: self.group.as_str().into(),
@@ -74,13 +82,24 @@ impl ClassicMember {
                     .collect(),
                 ..JoinGroupRequest::default()
             };
-            let frame = connection.enqueue(&request, version, patience).await?.response().await?;
+            let frame = connection
+                .enqueue(&request, version, patience)
+                .await?
+                .response()
+                .await?;
             let response = frame.decode::<JoinGroupRequest<'_>>()?;
-            if response.error_code == ErrorCode::MEMBER_ID_REQUIRED && self.member_id != response.member_id {
+            if response.error_code == ErrorCode::MEMBER_ID_REQUIRED
+                && self.member_id != response.member_id
+            {
                 self.member_id = response.member_id.into_owned();
                 continue;
             }
-            self.check(coordinator, &connection, ApiKey::JoinGroup, response.error_code)?;
+            self.check(
+                coordinator,
+                &connection,
+                ApiKey::JoinGroup,
+                response.error_code,
+            )?;
             self.member_id = response.member_id.into_owned();
             let members = response.members.into_iter();
             return Ok(Generation {
@@ -88,7 +107,9 @@ impl ClassicMember {
                 protocol: response.protocol_name.unwrap_or_default().into_owned(),
                 member_id: self.member_id.clone(),
                 leader: response.leader.into_owned(),
-                members: members.map(|it| (it.member_id.into_owned(), it.metadata.into_owned())).collect(),
+                members: members
+                    .map(|it| (it.member_id.into_owned(), it.metadata.into_owned()))
+                    .collect(),
             });
         }
     }
@@ -118,7 +139,12 @@ impl ClassicMember {
                 .collect(),
         };
         let response = connection.call(&request).await?;
-        self.check(coordinator, &connection, ApiKey::SyncGroup, response.error_code)?;
+        self.check(
+            coordinator,
+            &connection,
+            ApiKey::SyncGroup,
+            response.error_code,
+        )?;
         Ok(response.assignment.into_owned())
     }
 
@@ -143,8 +169,10 @@ impl ClassicMember {
         let coordinator = cluster.group_coordinator(&self.group).await?;
         // The coordinator's own connection may still be waiting for a JoinGroup that the caller gave up.
         let connection = coordinator.side_connection().await?;
-        let member =
-            MemberIdentity { member_id: self.member_id.as_str().into(), ..MemberIdentity::default() };
+        let member = MemberIdentity {
+            member_id: self.member_id.as_str().into(),
+            ..MemberIdentity::default()
+        };
         let request = LeaveGroupRequest {
             group_id: self.group.as_str().into(),
             member_id: "".into(),
@@ -166,7 +194,11 @@ impl ClassicMember {
             self.member_id.clear();
         }
         if code.is_error() {
-            return Err(RequestError::Refused { broker: connection.broker().clone(), api, code });
+            return Err(RequestError::Refused {
+                broker: connection.broker().clone(),
+                api,
+                code,
+            });
         }
         Ok(())
     }

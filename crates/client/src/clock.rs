@@ -22,5 +22,7 @@ pub(crate) fn now_ms() -> i64 {
 
 /// Milliseconds since 1970 by the wall clock, for the timestamps of records.
 pub(crate) fn wall_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as i64)
 }

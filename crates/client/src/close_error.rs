@@ -37,7 +37,12 @@ impl CloseError {
         cause: Option<impl std::error::Error + Send + Sync + 'static>,
     ) -> Self {
         let cause = cause.map(|cause| -> Cause { Arc::new(cause) });
-        Self { unacknowledged: 0, uncommitted: BTreeMap::new(), patience, cause }
+        Self {
+            unacknowledged: 0,
+            uncommitted: BTreeMap::new(),
+            patience,
+            cause,
+        }
     }
 
     pub(crate) fn caused_by(cause: impl std::error::Error + Send + Sync + 'static) -> Self {
@@ -48,19 +53,32 @@ impl CloseError {
         Self::new(Some(patience), last)
     }
 
-    pub(crate) fn unacknowledged(records: usize, patience: Duration, last: Option<RequestError>) -> Self {
-        Self { unacknowledged: records, ..Self::new(Some(patience), last) }
+    pub(crate) fn unacknowledged(
+        records: usize,
+        patience: Duration,
+        last: Option<RequestError>,
+    ) -> Self {
+        Self {
+            unacknowledged: records,
+            ..Self::new(Some(patience), last)
+        }
     }
 
     pub(crate) fn with_unacknowledged(self, records: usize) -> Self {
-        Self { unacknowledged: records, ..self }
+        Self {
+            unacknowledged: records,
+            ..self
+        }
     }
 
     pub(crate) fn commit_failed(
         offsets: BTreeMap<TopicPartition, i64>,
         cause: impl std::error::Error + Send + Sync + 'static,
     ) -> Self {
-        Self { uncommitted: offsets, ..Self::new(None, Some(cause)) }
+        Self {
+            uncommitted: offsets,
+            ..Self::new(None, Some(cause))
+        }
     }
 
     pub(crate) fn commit_timed_out(
@@ -68,7 +86,10 @@ impl CloseError {
         patience: Duration,
         last: Option<RequestError>,
     ) -> Self {
-        Self { uncommitted: offsets, ..Self::new(Some(patience), last) }
+        Self {
+            uncommitted: offsets,
+            ..Self::new(Some(patience), last)
+        }
     }
 }
 
@@ -84,9 +105,19 @@ impl fmt::Display for CloseError {
             write!(f, " with unfinished work")?;
         }
         for (index, (partition, offset)) in self.uncommitted.iter().enumerate() {
-            write!(f, "{} {partition} at {offset}", if index == 0 { " without committing" } else { "," })?;
+            write!(
+                f,
+                "{} {partition} at {offset}",
+                if index == 0 {
+                    " without committing"
+                } else {
+                    ","
+                }
+            )?;
         }
-        self.cause.as_ref().map_or(Ok(()), |cause| write!(f, ": {cause}"))
+        self.cause
+            .as_ref()
+            .map_or(Ok(()), |cause| write!(f, ": {cause}"))
     }
 }
 

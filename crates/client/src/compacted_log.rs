@@ -13,8 +13,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::erased::erased;
 use crate::{
-    Admin, AdminError, ConfigError, ConfigResource, ConsumeError, Consumer, ConsumerConfig, ErrorCode, Event,
-    IsolationLevel, NewTopic, OffsetSpec, Outcomes, Record, Records, Refusal, StartAt, TopicPartition,
+    Admin, AdminError, ConfigError, ConfigResource, ConsumeError, Consumer, ConsumerConfig,
+    ErrorCode, Event, IsolationLevel, NewTopic, OffsetSpec, Outcomes, Record, Records, Refusal,
+    StartAt, TopicPartition,
 };
 
 /// How long a new topic may take to reach all brokers.
@@ -88,7 +89,9 @@ pub enum CompactedLogError {
     )]
     NotCompacted(String),
     /// A batch cannot be decoded.
-    #[error("the batch at offset {offset} of {partition} is damaged, so nothing behind it is read: {reason}")]
+    #[error(
+        "the batch at offset {offset} of {partition} is damaged, so nothing behind it is read: {reason}"
+    )]
     #[non_exhaustive]
     Damaged {
         /// The partition.
@@ -127,7 +130,10 @@ erased!(
     impl Admin {
         /// Creates a compacted topic unless the name is taken, and returns its number of partitions. Without
         /// a replication factor it gets one replica on each broker, up to three.
-        pub async fn ensure_compacted_topic(&self, topic: &NewTopic) -> Result<usize, CompactedLogError> {
+        pub async fn ensure_compacted_topic(
+            &self,
+            topic: &NewTopic,
+        ) -> Result<usize, CompactedLogError> {
             if let Some(count) = partition_count(self, &topic.name).await? {
                 return Ok(count);
             }
@@ -146,13 +152,23 @@ erased!(
 
         /// Returns the number of partitions of a compacted topic that somebody else has to create.
         pub async fn find_compacted_topic(&self, topic: &str) -> Result<usize, CompactedLogError> {
-            partition_count(self, topic).await?.ok_or(CompactedLogError::Missing)
+            partition_count(self, topic)
+                .await?
+                .ok_or(CompactedLogError::Missing)
         }
 
         /// Refuses a topic from which retention deletes records. Needs the right to describe its settings.
         pub async fn check_compacted(&self, topic: &str) -> Result<(), CompactedLogError> {
-            let entries = only(topic, self.describe_configs(&[ConfigResource::topic(topic)], false).await?)?;
-            match entries.into_iter().find(|entry| entry.name == CLEANUP_POLICY).and_then(|it| it.value) {
+            let entries = only(
+                topic,
+                self.describe_configs(&[ConfigResource::topic(topic)], false)
+                    .await?,
+            )?;
+            match entries
+                .into_iter()
+                .find(|entry| entry.name == CLEANUP_POLICY)
+                .and_then(|it| it.value)
+            {
                 Some(policy) if policy != "compact" => Err(CompactedLogError::NotCompacted(policy)),
                 _ => Ok(()),
             }
@@ -205,14 +221,17 @@ impl CompactedLog {
         let Err(error) = self.read_for_ever(partitions, apply).await;
         self.consumer.unsubscribe();
         if error.is_of_content() {
-            self.progress.send_modify(|progress| progress.failure = Some(error.clone()));
+            self.progress
+                .send_modify(|progress| progress.failure = Some(error.clone()));
         }
         error
     }
 
     async fn read_news(&mut self, apply: Apply<'_>) -> Result<(), CompactedLogError> {
         let admin = self.consumer.admin();
-        let Some(count) = partition_count(&admin, &self.topic).await? else { return Ok(()) };
+        let Some(count) = partition_count(&admin, &self.topic).await? else {
+            return Ok(());
+        };
         let mut ends = ends(&admin, &self.topic, count, self.isolation).await?;
         let mut starts = Vec::new();
         self.progress.send_modify(|progress| {
@@ -220,7 +239,11 @@ impl CompactedLog {
                 let position = progress.positions.entry(partition.clone()).or_default();
                 // A position behind the end belongs to an earlier topic of this name.
                 *position = if position > end { 0 } else { *position }.max(*end - self.records_max);
-                let start = if *position == 0 { StartAt::Earliest } else { StartAt::Offset(*position) };
+                let start = if *position == 0 {
+                    StartAt::Earliest
+                } else {
+                    StartAt::Offset(*position)
+                };
                 starts.extend((position < end).then(|| (partition.clone(), start)));
                 position < end
             });
@@ -228,7 +251,10 @@ impl CompactedLog {
         self.consumer.assign(starts)?;
         while !ends.is_empty() {
             let event = timeout(self.patience, self.consumer.next()).await;
-            self.take(event.map_err(|_| CompactedLogError::TimedOut(self.patience))?, apply)?;
+            self.take(
+                event.map_err(|_| CompactedLogError::TimedOut(self.patience))?,
+                apply,
+            )?;
             let progress = self.progress.borrow();
             ends.retain(|partition, end| !progress.has_reached(partition, *end));
         }
@@ -240,11 +266,16 @@ impl CompactedLog {
         count: usize,
         apply: Apply<'_>,
     ) -> Result<Infallible, CompactedLogError> {
-        self.progress.send_modify(|progress| progress.failure = None);
-        self.consumer.assign(partitions(&self.topic, count).map(|partition| {
-            let position = self.progress.borrow().positions.get(&partition).copied();
-            (partition, position.map_or(StartAt::Earliest, StartAt::Offset))
-        }))?;
+        self.progress
+            .send_modify(|progress| progress.failure = None);
+        self.consumer
+            .assign(partitions(&self.topic, count).map(|partition| {
+                let position = self.progress.borrow().positions.get(&partition).copied();
+                (
+                    partition,
+                    position.map_or(StartAt::Earliest, StartAt::Offset),
+                )
+            }))?;
         loop {
             match self.consumer.next().await {
                 Err(ConsumeError::Request(error)) => {
@@ -256,7 +287,11 @@ impl CompactedLog {
         }
     }
 
-    fn take(&self, event: Result<Event, ConsumeError>, apply: Apply<'_>) -> Result<(), CompactedLogError> {
+    fn take(
+        &self,
+        event: Result<Event, ConsumeError>,
+        apply: Apply<'_>,
+    ) -> Result<(), CompactedLogError> {
         let position = match event {
             Ok(Event::Records(records)) => {
                 let decoded = self.decode(&records)?;
@@ -265,21 +300,39 @@ impl CompactedLog {
             }
             Ok(Event::EndOfPartition { partition, offset }) => (partition, offset),
             Ok(_) => return Ok(()),
-            Err(ConsumeError::Corrupt { partition, offset, source }) => {
-                return Err(CompactedLogError::Damaged { partition, offset, reason: source.to_string() });
+            Err(ConsumeError::Corrupt {
+                partition,
+                offset,
+                source,
+            }) => {
+                return Err(CompactedLogError::Damaged {
+                    partition,
+                    offset,
+                    reason: source.to_string(),
+                });
             }
             Err(error) => return Err(error.into()),
         };
-        self.progress.send_modify(|progress| progress.positions.extend([position]));
+        self.progress
+            .send_modify(|progress| progress.positions.extend([position]));
         Ok(())
     }
 
     fn decode<'r>(&self, records: &'r Records) -> Result<Vec<Record<'r>>, CompactedLogError> {
-        records.iter().collect::<Result<_, _>>().map_err(|error| CompactedLogError::Damaged {
-            partition: records.partition().clone(),
-            offset: self.progress.borrow().positions.get(records.partition()).copied().unwrap_or(0),
-            reason: error.to_string(),
-        })
+        records
+            .iter()
+            .collect::<Result<_, _>>()
+            .map_err(|error| CompactedLogError::Damaged {
+                partition: records.partition().clone(),
+                offset: self
+                    .progress
+                    .borrow()
+                    .positions
+                    .get(records.partition())
+                    .copied()
+                    .unwrap_or(0),
+                reason: error.to_string(),
+            })
     }
 }
 
@@ -299,7 +352,9 @@ impl LogProgress {
         partitions: usize,
         patience: Duration,
     ) -> Result<(), CompactedLogError> {
-        for (partition, end) in ends(admin, topic, partitions, IsolationLevel::ReadUncommitted).await? {
+        for (partition, end) in
+            ends(admin, topic, partitions, IsolationLevel::ReadUncommitted).await?
+        {
             self.reach(&partition, end, patience).await?;
         }
         Ok(())
@@ -330,10 +385,19 @@ impl LogProgress {
 }
 
 async fn create(admin: &Admin, mut topic: NewTopic) -> Result<(), CompactedLogError> {
-    topic.configs.entry(CLEANUP_POLICY.to_owned()).or_insert_with(|| "compact".to_owned());
+    topic
+        .configs
+        .entry(CLEANUP_POLICY.to_owned())
+        .or_insert_with(|| "compact".to_owned());
     if topic.replication_factor.is_none() && topic.assignment.is_empty() {
-        topic.replication_factor =
-            Some(admin.describe_cluster(false).await?.brokers.len().clamp(1, 3) as i16);
+        topic.replication_factor = Some(
+            admin
+                .describe_cluster(false)
+                .await?
+                .brokers
+                .len()
+                .clamp(1, 3) as i16,
+        );
     }
     match admin.create_topics(&[topic], false).await?.pop() {
         Some((_, Err(refusal))) if refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
@@ -346,7 +410,9 @@ async fn create(admin: &Admin, mut topic: NewTopic) -> Result<(), CompactedLogEr
 /// `None` if the topic does not exist.
 async fn partition_count(admin: &Admin, topic: &str) -> Result<Option<usize>, AdminError> {
     match only(topic, admin.describe_topics([topic.to_owned()]).await?) {
-        Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+        Err(AdminError::Refused { refusal, .. })
+            if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION =>
+        {
             Ok(None)
         }
         found => Ok(Some(found?.partitions.len())),
@@ -359,11 +425,21 @@ async fn ends(
     count: usize,
     level: IsolationLevel,
 ) -> Result<Offsets, AdminError> {
-    let specs = partitions(topic, count).map(|partition| (partition, OffsetSpec::Latest)).collect();
-    let mut listed: BTreeMap<_, _> = admin.list_offsets(&specs, level).await?.into_iter().collect();
-    let end = |partition: TopicPartition| match listed.remove(&partition).unwrap_or(Err(UNANSWERED)) {
+    let specs = partitions(topic, count)
+        .map(|partition| (partition, OffsetSpec::Latest))
+        .collect();
+    let mut listed: BTreeMap<_, _> = admin
+        .list_offsets(&specs, level)
+        .await?
+        .into_iter()
+        .collect();
+    let end = |partition: TopicPartition| match listed.remove(&partition).unwrap_or(Err(UNANSWERED))
+    {
         Ok(end) => Ok((partition, end.offset.unwrap_or(0))),
-        Err(refusal) => Err(AdminError::Refused { what: partition.to_string(), refusal }),
+        Err(refusal) => Err(AdminError::Refused {
+            what: partition.to_string(),
+            refusal,
+        }),
     };
     partitions(topic, count).map(end).collect()
 }
@@ -372,9 +448,17 @@ fn partitions(topic: &str, count: usize) -> impl Iterator<Item = TopicPartition>
     (0..count as i32).map(move |index| TopicPartition::new(topic, index))
 }
 
-const UNANSWERED: Refusal = Refusal { code: ErrorCode::UNKNOWN_SERVER_ERROR, message: None };
+const UNANSWERED: Refusal = Refusal {
+    code: ErrorCode::UNKNOWN_SERVER_ERROR,
+    message: None,
+};
 
 fn only<K, T>(topic: &str, mut outcomes: Outcomes<K, T>) -> Result<T, AdminError> {
-    let outcome = outcomes.pop().map_or(Err(UNANSWERED), |(_, outcome)| outcome);
-    outcome.map_err(|refusal| AdminError::Refused { what: format!("topic `{topic}`"), refusal })
+    let outcome = outcomes
+        .pop()
+        .map_or(Err(UNANSWERED), |(_, outcome)| outcome);
+    outcome.map_err(|refusal| AdminError::Refused {
+        what: format!("topic `{topic}`"),
+        refusal,
+    })
 }

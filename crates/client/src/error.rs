@@ -85,24 +85,41 @@ struct RuntimeEnded;
 
 impl ConnectError {
     pub(crate) fn runtime_ended(broker: BrokerName) -> Self {
-        Self::Dial { broker, source: Arc::new(std::io::Error::other(RuntimeEnded)) }
+        Self::Dial {
+            broker,
+            source: Arc::new(std::io::Error::other(RuntimeEnded)),
+        }
     }
 
     pub(crate) fn is_runtime_ended(&self) -> bool {
-        let Self::Dial { source, .. } = self else { return false };
-        source.get_ref().is_some_and(|inner| inner.is::<RuntimeEnded>())
+        let Self::Dial { source, .. } = self else {
+            return false;
+        };
+        source
+            .get_ref()
+            .is_some_and(|inner| inner.is::<RuntimeEnded>())
     }
 
     /// Returns whether a certificate or a login was refused by either side, or the settings for them cannot
     /// be used.
     pub fn is_authentication(&self) -> bool {
-        let Self::Dial { source, .. } = self else { return false };
-        source.get_ref().is_some_and(|inner| inner.is::<AuthenticationFailure>())
+        let Self::Dial { source, .. } = self else {
+            return false;
+        };
+        source
+            .get_ref()
+            .is_some_and(|inner| inner.is::<AuthenticationFailure>())
     }
 
     pub(crate) fn authentication(broker: BrokerName, reason: String) -> Self {
-        let source = std::io::Error::new(std::io::ErrorKind::PermissionDenied, AuthenticationFailure(reason));
-        Self::Dial { broker, source: Arc::new(source) }
+        let source = std::io::Error::new(
+            std::io::ErrorKind::PermissionDenied,
+            AuthenticationFailure(reason),
+        );
+        Self::Dial {
+            broker,
+            source: Arc::new(source),
+        }
     }
 }
 

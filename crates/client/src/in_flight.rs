@@ -15,11 +15,17 @@ pub(crate) struct InFlight<T> {
 
 impl<T> InFlight<T> {
     pub(crate) fn new() -> Self {
-        Self { brokers: Mutex::default() }
+        Self {
+            brokers: Mutex::default(),
+        }
     }
 
     pub(crate) fn push(&mut self, broker: i32, request: impl Future<Output = T> + Send + 'static) {
-        self.brokers.get_mut().entry(broker).or_default().push_back(Box::pin(request));
+        self.brokers
+            .get_mut()
+            .entry(broker)
+            .or_default()
+            .push_back(Box::pin(request));
     }
 
     /// Waits until a request has ended, and returns the results of all that have. Cancel safe.
@@ -30,12 +36,17 @@ impl<T> InFlight<T> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Vec<T>> {
         let mut ended = Vec::new();
         for requests in self.brokers.get_mut().values_mut() {
-            while let Some(Poll::Ready(result)) = requests.front_mut().map(|oldest| oldest.as_mut().poll(cx))
+            while let Some(Poll::Ready(result)) =
+                requests.front_mut().map(|oldest| oldest.as_mut().poll(cx))
             {
                 requests.pop_front();
                 ended.push(result);
             }
         }
-        if ended.is_empty() { Poll::Pending } else { Poll::Ready(ended) }
+        if ended.is_empty() {
+            Poll::Pending
+        } else {
+            Poll::Ready(ended)
+        }
     }
 }

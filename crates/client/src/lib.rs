@@ -120,8 +120,8 @@ pub use self::group::offsets::{ConsumedOffsets, GroupMetadata};
 pub use self::metrics::{ConsumerMetrics, ProducerMetrics};
 pub use self::partitions::{Ack, PartitionOptions, PartitionStream, Partitions};
 pub use self::producer::{
-    Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord, ProducerSink,
-    SendError, TransactionError, crc32_partition_for_key, murmur2, partition_for_key,
+    Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord,
+    ProducerSink, SendError, TransactionError, crc32_partition_for_key, murmur2, partition_for_key,
 };
 pub use self::topic_partition::TopicPartition;
 

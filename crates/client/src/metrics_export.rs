@@ -44,31 +44,58 @@ impl Consumer {
 }
 
 fn publish_producer(client: &str, metrics: &ProducerMetrics) {
-    let total = |name: &'static str, value| counter!(name, "client" => client.to_owned()).absolute(value);
-    total("klamm_producer_delivered_records_total", metrics.delivered_records);
-    total("klamm_producer_failed_records_total", metrics.failed_records);
-    total("klamm_producer_delivered_batches_total", metrics.delivered_batches);
-    total("klamm_producer_batch_latency_milliseconds_total", metrics.batch_latency_total.as_millis() as u64);
-    total("klamm_producer_retried_batches_total", metrics.retried_batches);
-    total("klamm_producer_connection_errors_total", metrics.connection_errors);
+    let total =
+        |name: &'static str, value| counter!(name, "client" => client.to_owned()).absolute(value);
+    total(
+        "klamm_producer_delivered_records_total",
+        metrics.delivered_records,
+    );
+    total(
+        "klamm_producer_failed_records_total",
+        metrics.failed_records,
+    );
+    total(
+        "klamm_producer_delivered_batches_total",
+        metrics.delivered_batches,
+    );
+    total(
+        "klamm_producer_batch_latency_milliseconds_total",
+        metrics.batch_latency_total.as_millis() as u64,
+    );
+    total(
+        "klamm_producer_retried_batches_total",
+        metrics.retried_batches,
+    );
+    total(
+        "klamm_producer_connection_errors_total",
+        metrics.connection_errors,
+    );
     publish_producer_gauges(client, metrics);
 }
 
 fn publish_producer_gauges(client: &str, metrics: &ProducerMetrics) {
-    gauge_of(client, "klamm_producer_unacknowledged_records").set(metrics.unacknowledged_records as f64);
+    gauge_of(client, "klamm_producer_unacknowledged_records")
+        .set(metrics.unacknowledged_records as f64);
     gauge_of(client, "klamm_producer_buffered_bytes").set(metrics.buffered_bytes as f64);
 }
 
 fn publish_consumer(client: &str, metrics: &ConsumerMetrics) {
-    let total = |name: &'static str, value| counter!(name, "client" => client.to_owned()).absolute(value);
+    let total =
+        |name: &'static str, value| counter!(name, "client" => client.to_owned()).absolute(value);
     total("klamm_consumer_fetched_bytes_total", metrics.fetched_bytes);
     total("klamm_consumer_commits_total", metrics.commits);
     total(
         "klamm_consumer_commit_latency_milliseconds_total",
         metrics.commit_latency_total.as_millis() as u64,
     );
-    total("klamm_consumer_failed_commits_total", metrics.failed_commits);
-    total("klamm_consumer_connection_errors_total", metrics.connection_errors);
+    total(
+        "klamm_consumer_failed_commits_total",
+        metrics.failed_commits,
+    );
+    total(
+        "klamm_consumer_connection_errors_total",
+        metrics.connection_errors,
+    );
 }
 
 /// `published` has the partitions whose lag this client has published and not cleared.
@@ -78,7 +105,8 @@ fn publish_consumer_gauges(
     published: &mut BTreeSet<TopicPartition>,
 ) {
     gauge_of(client, "klamm_consumer_buffered_bytes").set(metrics.buffered_bytes as f64);
-    gauge_of(client, "klamm_consumer_lag_age_seconds").set(metrics.lag_age.unwrap_or_default().as_secs_f64());
+    gauge_of(client, "klamm_consumer_lag_age_seconds")
+        .set(metrics.lag_age.unwrap_or_default().as_secs_f64());
     // The facade cannot remove a gauge. With 0 a revoked partition counts only at its new owner.
     for revoked in published.extract_if(.., |partition| !metrics.lags.contains_key(partition)) {
         lag_of(client, &revoked).set(0.0);

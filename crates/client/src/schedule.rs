@@ -65,33 +65,56 @@ impl Schedule {
     /// Delivers the record this long after the broker has appended it to the inbox.
     #[must_use]
     pub fn after(delay: Duration) -> Self {
-        Self { header: DELAY_MS, value: milliseconds(delay), id: None }
+        Self {
+            header: DELAY_MS,
+            value: milliseconds(delay),
+            id: None,
+        }
     }
 
     /// Delivers the record at this time, or at once if that has passed.
     #[must_use]
     pub fn at(time: SystemTime) -> Self {
-        let since_1970 = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        Self { header: DELIVER_AT, value: milliseconds(since_1970), id: None }
+        let since_1970 = time
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
+        Self {
+            header: DELIVER_AT,
+            value: milliseconds(since_1970),
+            id: None,
+        }
     }
 
     /// Cancels the pending record that has this id and the same key. Both must go to the same partition.
     #[must_use]
     pub fn cancel(id: impl Into<String>) -> Self {
-        Self { header: CANCEL, value: "true".to_owned(), id: Some(id.into()) }
+        Self {
+            header: CANCEL,
+            value: "true".to_owned(),
+            id: Some(id.into()),
+        }
     }
 
     /// Names the record, so that a later one with the same key and id can replace or cancel it.
     #[must_use]
     pub fn with_id(self, id: impl Into<String>) -> Self {
-        Self { id: Some(id.into()), ..self }
+        Self {
+            id: Some(id.into()),
+            ..self
+        }
     }
 
     /// Returns the headers. Append the record's own to them.
     #[must_use]
     pub fn headers(&self) -> Vec<Header<'_>> {
-        let instruction = Header { key: self.header.as_bytes(), value: Some(self.value.as_bytes()) };
-        let id = self.id.iter().map(|id| Header { key: SCHEDULE_ID.as_bytes(), value: Some(id.as_bytes()) });
+        let instruction = Header {
+            key: self.header.as_bytes(),
+            value: Some(self.value.as_bytes()),
+        };
+        let id = self.id.iter().map(|id| Header {
+            key: SCHEDULE_ID.as_bytes(),
+            value: Some(id.as_bytes()),
+        });
         std::iter::once(instruction).chain(id).collect()
     }
 }

@@ -15,7 +15,10 @@ pub struct TopicPartition {
 impl TopicPartition {
     /// Partition `partition` of `topic`.
     pub fn new(topic: impl AsRef<str>, partition: i32) -> Self {
-        Self { topic: Arc::from(topic.as_ref()), partition }
+        Self {
+            topic: Arc::from(topic.as_ref()),
+            partition,
+        }
     }
 }
 
@@ -29,9 +32,13 @@ impl fmt::Display for TopicPartition {
 pub(crate) fn by_topic<'p, T>(
     partitions: impl IntoIterator<Item = (&'p TopicPartition, T)>,
 ) -> std::collections::BTreeMap<Arc<str>, Vec<(i32, T)>> {
-    let mut topics: std::collections::BTreeMap<Arc<str>, Vec<(i32, T)>> = std::collections::BTreeMap::new();
+    let mut topics: std::collections::BTreeMap<Arc<str>, Vec<(i32, T)>> =
+        std::collections::BTreeMap::new();
     for (partition, value) in partitions {
-        topics.entry(Arc::clone(&partition.topic)).or_default().push((partition.partition, value));
+        topics
+            .entry(Arc::clone(&partition.topic))
+            .or_default()
+            .push((partition.partition, value));
     }
     topics
 }

@@ -1,7 +1,8 @@
 //! A producer follows topics that grow, are deleted, or are created again.
 
 use klamm_client::{
-    Admin, Delivered, DeliveryError, ErrorCode, NewPartitions, NewTopic, Producer, ProducerRecord, SendError,
+    Admin, Delivered, DeliveryError, ErrorCode, NewPartitions, NewTopic, Producer, ProducerRecord,
+    SendError,
 };
 use klamm_embedded::Broker;
 
@@ -9,11 +10,23 @@ use crate::embedded::producer;
 use crate::waits::{soon, until};
 
 async fn create(admin: &Admin, partitions: i32) {
-    let topic = NewTopic { partitions: Some(partitions), ..NewTopic::new("t") };
-    admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
+    let topic = NewTopic {
+        partitions: Some(partitions),
+        ..NewTopic::new("t")
+    };
+    admin
+        .create_topics(&[topic], false)
+        .await
+        .unwrap()
+        .remove(0)
+        .1
+        .unwrap();
 }
 
-async fn deliver(producer: &Producer, record: ProducerRecord<'_>) -> Result<Delivered, DeliveryError> {
+async fn deliver(
+    producer: &Producer,
+    record: ProducerRecord<'_>,
+) -> Result<Delivered, DeliveryError> {
     soon(producer.send(record).await.unwrap()).await
 }
 
@@ -24,13 +37,23 @@ async fn a_record_reaches_a_partition_that_its_topic_has_just_gained() {
     for producer in [&waiting, &trying] {
         deliver(producer, ProducerRecord::new("t")).await.unwrap();
     }
-    let more = NewPartitions { total: 2, assignment: None };
-    producer(&broker, &[]).admin().create_partitions(&[("t".to_owned(), more)].into(), false).await.unwrap();
+    let more = NewPartitions {
+        total: 2,
+        assignment: None,
+    };
+    producer(&broker, &[])
+        .admin()
+        .create_partitions(&[("t".to_owned(), more)].into(), false)
+        .await
+        .unwrap();
     let record = ProducerRecord::new("t").partition(1);
     assert_eq!(deliver(&waiting, record).await.unwrap().partition, 1);
     until(async || trying.try_send(&record).is_ok()).await;
     let beyond = waiting.send(record.partition(2)).await;
-    assert!(matches!(beyond, Err(SendError::NoSuchPartition { count: 2, .. })), "{beyond:?}");
+    assert!(
+        matches!(beyond, Err(SendError::NoSuchPartition { count: 2, .. })),
+        "{beyond:?}"
+    );
 }
 
 #[tokio::test]
@@ -40,14 +63,22 @@ async fn records_are_spread_over_the_fewer_partitions_of_a_topic_that_was_create
     create(&admin, 4).await;
     let record = ProducerRecord::new("t");
     for partition in [0, 3] {
-        deliver(&producer, record.partition(partition)).await.unwrap();
+        deliver(&producer, record.partition(partition))
+            .await
+            .unwrap();
     }
     admin.delete_topics(["t"]).await.unwrap();
     create(&admin, 1).await;
 
     let refused = deliver(&producer, record.partition(3)).await;
     assert!(
-        matches!(refused, Err(DeliveryError::Refused { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, .. })),
+        matches!(
+            refused,
+            Err(DeliveryError::Refused {
+                code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                ..
+            })
+        ),
         "{refused:?}"
     );
     for (offset, record) in (0..).zip([record, record.key("a"), record.key("b"), record.key("c")]) {
@@ -61,11 +92,22 @@ async fn only_a_record_creates_a_deleted_topic_again() {
     let broker = Broker::start();
     let (admin, producer) = (producer(&broker, &[]).admin(), producer(&broker, &[]));
     for topic in ["idle", "t"] {
-        deliver(&producer, ProducerRecord::new(topic)).await.unwrap();
+        deliver(&producer, ProducerRecord::new(topic))
+            .await
+            .unwrap();
     }
     admin.delete_topics(["idle", "t"]).await.unwrap();
     // The refusal of this record makes the producer look up all its topics.
-    assert_eq!(deliver(&producer, ProducerRecord::new("t")).await.unwrap().offset, Some(0));
+    assert_eq!(
+        deliver(&producer, ProducerRecord::new("t"))
+            .await
+            .unwrap()
+            .offset,
+        Some(0)
+    );
     let topics = admin.list_topics(false).await.unwrap();
-    assert_eq!(Vec::from_iter(topics.iter().map(|topic| &*topic.name)), ["t"]);
+    assert_eq!(
+        Vec::from_iter(topics.iter().map(|topic| &*topic.name)),
+        ["t"]
+    );
 }

@@ -18,7 +18,9 @@ struct Series(Mutex<BTreeMap<String, Arc<AtomicU64>>>);
 
 impl Series {
     fn cell(&self, key: &Key) -> Arc<AtomicU64> {
-        let name = key.labels().fold(key.name().to_owned(), |name, label| name + " " + label.value());
+        let name = key.labels().fold(key.name().to_owned(), |name, label| {
+            name + " " + label.value()
+        });
         Arc::clone(self.0.lock().unwrap().entry(name).or_default())
     }
 
@@ -66,7 +68,10 @@ async fn totals_and_lags_are_published_and_a_closed_consumer_leaves_no_lag() {
 
     let consumer = member(&broker);
     consumer.export_metrics("billing", INTERVAL);
-    consumer.commit_record(&soon(consumer.recv()).await.unwrap()).await.unwrap();
+    consumer
+        .commit_record(&soon(consumer.recv()).await.unwrap())
+        .await
+        .unwrap();
     until(async || series.gauge("klamm_consumer_lag billing t 0") == Some(2.0)).await;
     until(async || series.counter("klamm_consumer_commits_total billing") >= Some(1)).await;
     consumer.close().await.unwrap();

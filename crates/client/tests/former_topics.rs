@@ -21,9 +21,18 @@ fn input() -> TopicPartition {
 async fn replace(broker: &Broker, values: &[&str]) {
     let producer = producer(broker, &[]);
     producer.admin().delete_topics(["t"]).await.unwrap();
-    producer.admin().create_topics(&["t", "unread"].map(NewTopic::new), false).await.unwrap();
+    producer
+        .admin()
+        .create_topics(&["t", "unread"].map(NewTopic::new), false)
+        .await
+        .unwrap();
     for value in values {
-        producer.send(ProducerRecord::new("t").value(value)).await.unwrap().await.unwrap();
+        producer
+            .send(ProducerRecord::new("t").value(value))
+            .await
+            .unwrap()
+            .await
+            .unwrap();
     }
 }
 
@@ -32,7 +41,10 @@ async fn reader(broker: &Broker) -> Consumer {
     replace(broker, &["old"]).await;
     let consumer = consumer(broker, &[("enable.auto.commit", "false")]);
     consumer.assign([(input(), StartAt::Earliest)]).unwrap();
-    assert_eq!(soon(consumer.recv()).await.unwrap().value(), Some("old".as_bytes()));
+    assert_eq!(
+        soon(consumer.recv()).await.unwrap().value(),
+        Some("old".as_bytes())
+    );
     consumer
 }
 
@@ -40,11 +52,19 @@ async fn reader(broker: &Broker) -> Consumer {
 /// as it does with older brokers.
 fn behind_first(is_by_name: bool) -> Offsets {
     let unread = is_by_name.then(|| (TopicPartition::new("unread", 0), GroupOffset::new(0)));
-    unread.into_iter().chain([(input(), GroupOffset::new(1))]).collect()
+    unread
+        .into_iter()
+        .chain([(input(), GroupOffset::new(1))])
+        .collect()
 }
 
 async fn committed(admin: &Admin) -> Option<i64> {
-    admin.list_group_offsets("test", None).await.unwrap().get(&input()).map(|committed| committed.offset)
+    admin
+        .list_group_offsets("test", None)
+        .await
+        .unwrap()
+        .get(&input())
+        .map(|committed| committed.offset)
 }
 
 #[tokio::test]
@@ -59,7 +79,10 @@ async fn the_position_of_a_paused_partition_is_not_committed_for_the_new_topic()
     assert_eq!(committed(&consumer.admin()).await, None);
 
     consumer.resume(&[input()]).unwrap();
-    assert_eq!(soon(consumer.recv()).await.unwrap().value(), Some("new 0".as_bytes()));
+    assert_eq!(
+        soon(consumer.recv()).await.unwrap().value(),
+        Some("new 0".as_bytes())
+    );
     consumer.commit().await.unwrap();
     assert_eq!(committed(&consumer.admin()).await, Some(1));
 }
@@ -80,7 +103,10 @@ async fn an_applications_own_offset_is_refused_until_it_has_a_record_of_the_new_
         assert_eq!(committed(&consumer.admin()).await, None);
 
         soon(consumer.recv()).await.unwrap();
-        consumer.commit_offsets(&behind_first(is_by_name)).await.unwrap();
+        consumer
+            .commit_offsets(&behind_first(is_by_name))
+            .await
+            .unwrap();
         assert_eq!(committed(&consumer.admin()).await, Some(1));
     }
 }
@@ -96,14 +122,26 @@ async fn a_transaction_with_an_offset_of_the_former_topic_must_abort() {
         let consumed = consumer.consumed(behind_first(is_by_name)).unwrap();
         replace(&broker, &["new 0", "new 1"]).await;
         let refused = soon(producer.send_consumed_offsets(&consumed)).await;
-        assert!(matches!(refused, Err(TransactionError::MustAbort { .. })), "{refused:?}");
-        assert!(matches!(producer.commit_transaction().await, Err(TransactionError::MustAbort { .. })));
+        assert!(
+            matches!(refused, Err(TransactionError::MustAbort { .. })),
+            "{refused:?}"
+        );
+        assert!(matches!(
+            producer.commit_transaction().await,
+            Err(TransactionError::MustAbort { .. })
+        ));
         producer.abort_transaction().await.unwrap();
         assert_eq!(committed(&consumer.admin()).await, None);
 
-        assert_eq!(soon(consumer.recv()).await.unwrap().value(), Some("new 0".as_bytes()));
+        assert_eq!(
+            soon(consumer.recv()).await.unwrap().value(),
+            Some("new 0".as_bytes())
+        );
         producer.begin_transaction().unwrap();
-        producer.send_consumed_offsets(&consumer.consumed(behind_first(is_by_name)).unwrap()).await.unwrap();
+        producer
+            .send_consumed_offsets(&consumer.consumed(behind_first(is_by_name)).unwrap())
+            .await
+            .unwrap();
         producer.commit_transaction().await.unwrap();
         until(async || committed(&consumer.admin()).await == Some(1)).await;
     }
@@ -119,21 +157,31 @@ async fn a_committed_offset_that_was_not_fetched_from_yet_is_given_up_with_its_t
     until(async || consumer.position(&input()) == Some(1)).await;
     replace(&broker, &["new 0", "new 1"]).await;
     consumer.resume(&[input()]).unwrap();
-    assert_eq!(soon(consumer.recv()).await.unwrap().value(), Some("new 0".as_bytes()));
+    assert_eq!(
+        soon(consumer.recv()).await.unwrap().value(),
+        Some("new 0".as_bytes())
+    );
 }
 
 #[tokio::test]
 async fn an_admin_that_knows_the_former_id_reads_and_sets_the_offsets_of_the_new_topic() {
     let broker = Broker::start();
     replace(&broker, &[]).await;
-    let (reading, setting) = (producer(&broker, &[]).admin(), producer(&broker, &[]).admin());
+    let (reading, setting) = (
+        producer(&broker, &[]).admin(),
+        producer(&broker, &[]).admin(),
+    );
     for admin in [&reading, &setting] {
         admin.describe_topics(["t"]).await.unwrap();
     }
     replace(&broker, &["new 0"]).await;
-    let outcomes = soon(setting.alter_group_offsets("test", &behind_first(false))).await.unwrap();
+    let outcomes = soon(setting.alter_group_offsets("test", &behind_first(false)))
+        .await
+        .unwrap();
     assert!(matches!(outcomes[..], [(_, Ok(()))]), "{outcomes:?}");
-    let offsets = soon(reading.list_group_offsets("test", Some(&[input()]))).await.unwrap();
+    let offsets = soon(reading.list_group_offsets("test", Some(&[input()])))
+        .await
+        .unwrap();
     assert_eq!(offsets, behind_first(false));
 }
 
@@ -154,11 +202,17 @@ async fn offsets_that_are_sent_with_group_metadata_are_refused_for_the_new_topic
 
     replace(&broker, &["new 0", "new 1"]).await;
     let refused = send_offsets().await;
-    assert!(matches!(refused, Err(TransactionError::MustAbort { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(TransactionError::MustAbort { .. })),
+        "{refused:?}"
+    );
     producer.abort_transaction().await.unwrap();
     assert_eq!(committed(&consumer.admin()).await, None);
 
-    assert_eq!(soon(consumer.recv()).await.unwrap().value(), Some("new 0".as_bytes()));
+    assert_eq!(
+        soon(consumer.recv()).await.unwrap().value(),
+        Some("new 0".as_bytes())
+    );
     send_offsets().await.unwrap();
     producer.commit_transaction().await.unwrap();
     until(async || committed(&consumer.admin()).await == Some(1)).await;
@@ -168,11 +222,16 @@ async fn offsets_that_are_sent_with_group_metadata_are_refused_for_the_new_topic
 async fn a_batch_of_the_former_topic_is_not_stored() {
     let broker = Broker::start();
     replace(&broker, &["old"]).await;
-    let mut consumer = consumer(&broker, &[("enable.auto.commit", "false")]).with_manual_offset_store();
+    let mut consumer =
+        consumer(&broker, &[("enable.auto.commit", "false")]).with_manual_offset_store();
     consumer.assign([(input(), StartAt::Earliest)]).unwrap();
-    let Event::Records(old) = soon(consumer.next()).await.unwrap() else { panic!("no records") };
+    let Event::Records(old) = soon(consumer.next()).await.unwrap() else {
+        panic!("no records")
+    };
     replace(&broker, &["new"]).await;
-    let Event::Records(new) = soon(consumer.next()).await.unwrap() else { panic!("no records") };
+    let Event::Records(new) = soon(consumer.next()).await.unwrap() else {
+        panic!("no records")
+    };
     assert_eq!(old.next_offset(), new.next_offset());
 
     assert!(!consumer.store_batch(&old));

@@ -6,6 +6,7 @@ mod exported_metrics;
 mod former_topics;
 mod networks;
 mod partitions;
+#[rustfmt::skip]
 #[path = "released/main.rs"]
 mod released;
 mod scripted;

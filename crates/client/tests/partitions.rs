@@ -24,11 +24,23 @@ async fn filled(partitions: i32, records: usize) -> Broker {
     ])
     .unwrap();
     let producer = producer(&broker, &[("batch.size", "200")]);
-    let topic = NewTopic { partitions: Some(partitions), ..NewTopic::new("t") };
-    producer.admin().create_topics(&[topic], false).await.unwrap();
+    let topic = NewTopic {
+        partitions: Some(partitions),
+        ..NewTopic::new("t")
+    };
+    producer
+        .admin()
+        .create_topics(&[topic], false)
+        .await
+        .unwrap();
     for partition in 0..partitions {
         for key in ["a", "b"].into_iter().cycle().take(records) {
-            drop(producer.send(ProducerRecord::new("t").partition(partition).key(key)).await.unwrap());
+            drop(
+                producer
+                    .send(ProducerRecord::new("t").partition(partition).key(key))
+                    .await
+                    .unwrap(),
+            );
         }
     }
     producer.try_flush().await.unwrap();
@@ -37,8 +49,13 @@ async fn filled(partitions: i32, records: usize) -> Broker {
 
 async fn committed(broker: &Broker) -> i64 {
     let partition = TopicPartition::new("t", 0);
-    let offsets = consumer(broker, &[]).committed(std::slice::from_ref(&partition)).await.unwrap();
-    offsets.get(&partition).map_or(-1, |committed| committed.offset)
+    let offsets = consumer(broker, &[])
+        .committed(std::slice::from_ref(&partition))
+        .await
+        .unwrap();
+    offsets
+        .get(&partition)
+        .map_or(-1, |committed| committed.offset)
 }
 
 /// Returns a member that commits all the time.
@@ -64,7 +81,10 @@ async fn no_commit_passes_a_dropped_acknowledgement() {
     acks.into_iter().rev().for_each(klamm_client::Ack::done);
     drop(failed);
     let error = soon(partitions.next()).await.unwrap_err();
-    assert!(error.kind() == ErrorKind::Usage && error.to_string().contains("offset 3"), "{error}");
+    assert!(
+        error.kind() == ErrorKind::Usage && error.to_string().contains("offset 3"),
+        "{error}"
+    );
     assert!(stream.recv().await.is_none());
     partitions.close_within(PATIENCE).await.unwrap();
     assert_eq!(committed(&broker).await, 3);
@@ -82,7 +102,10 @@ async fn a_hanging_worker_shows_in_the_lag_and_in_the_error_of_closing() {
     soon(stream.recv()).await.unwrap().1.done();
     until(async || monitor.metrics().unwrap().lags[stream.partition()] == Some(2)).await;
     until(async || committed(&broker).await == 1).await;
-    let error = partitions.close_within(Duration::from_millis(100)).await.unwrap_err();
+    let error = partitions
+        .close_within(Duration::from_millis(100))
+        .await
+        .unwrap_err();
     assert_eq!(error.unacknowledged_records(), 1, "{error}");
     until(async || monitor.metrics().is_none()).await;
 }
@@ -116,7 +139,8 @@ async fn the_commit_passes_the_marker_of_a_transaction() {
 #[tokio::test]
 async fn a_record_waits_for_the_one_before_it_with_its_key() {
     let broker = filled(1, 4).await;
-    let mut partitions = member(&broker).into_partitions(PartitionOptions::default().ordered_by_key());
+    let mut partitions =
+        member(&broker).into_partitions(PartitionOptions::default().ordered_by_key());
     let mut stream = next_stream(&mut partitions).await;
     let (_, first_of_a) = soon(stream.recv()).await.unwrap();
     for offset in [1, 3] {
@@ -138,28 +162,54 @@ async fn a_record_waits_for_the_one_before_it_with_its_key() {
 #[tokio::test]
 async fn a_partition_that_stands_still_holds_no_other_back_and_is_reported() {
     let broker = filled(2, 300).await;
-    let consumer =
-        consumer(&broker, &[("max.partition.fetch.bytes", "500"), ("max.poll.interval.ms", "3000")]);
+    let consumer = consumer(
+        &broker,
+        &[
+            ("max.partition.fetch.bytes", "500"),
+            ("max.poll.interval.ms", "3000"),
+        ],
+    );
     consumer
-        .assign([0, 1].map(|index| (TopicPartition::new("t", index), klamm_client::StartAt::Earliest)))
+        .assign([0, 1].map(|index| {
+            (
+                TopicPartition::new("t", index),
+                klamm_client::StartAt::Earliest,
+            )
+        }))
         .unwrap();
     let mut partitions = consumer.into_partitions(PartitionOptions::default().buffer_bytes(1000));
-    let (mut slow, mut fast) = (next_stream(&mut partitions).await, next_stream(&mut partitions).await);
+    let (mut slow, mut fast) = (
+        next_stream(&mut partitions).await,
+        next_stream(&mut partitions).await,
+    );
     for offset in 0..300 {
         let (record, ack) = soon(fast.recv()).await.unwrap();
         assert_eq!(record.offset(), offset);
         ack.done();
     }
     let stalled = format!("{}: offset 0 is not acknowledged", slow.partition());
-    assert!(soon(partitions.next()).await.unwrap_err().to_string().starts_with(&stalled));
+    assert!(
+        soon(partitions.next())
+            .await
+            .unwrap_err()
+            .to_string()
+            .starts_with(&stalled)
+    );
     let buffered: Vec<_> = std::iter::from_fn(|| slow.recv().now_or_never()?).collect();
-    assert!((1..100).contains(&buffered.len()), "{} records were buffered", buffered.len());
+    assert!(
+        (1..100).contains(&buffered.len()),
+        "{} records were buffered",
+        buffered.len()
+    );
 }
 
 /// Works on each record in a task of its own, and reports it before its acknowledgement.
 async fn work(consumer: Consumer, name: usize, worked: mpsc::UnboundedSender<(usize, (i32, i64))>) {
-    let mut partitions =
-        consumer.into_partitions(PartitionOptions::default().in_flight_max(8).ordered_by_key());
+    let mut partitions = consumer.into_partitions(
+        PartitionOptions::default()
+            .in_flight_max(8)
+            .ordered_by_key(),
+    );
     loop {
         let (mut stream, worked) = (partitions.next().await.unwrap(), worked.clone());
         tokio::spawn(async move {
@@ -190,7 +240,11 @@ async fn an_orderly_rebalance_causes_no_duplicate_and_no_gap() {
         let (mut owners, mut by_second) = (BTreeMap::new(), 0);
         while by_second < 50 {
             let (name, record) = soon(reports.recv()).await.unwrap();
-            assert_eq!(owners.insert(record, name), None, "{protocol}: {record:?} came twice");
+            assert_eq!(
+                owners.insert(record, name),
+                None,
+                "{protocol}: {record:?} came twice"
+            );
             by_second += name;
             if owners.len() == 50 {
                 members.push(start(1));

@@ -6,19 +6,27 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use klamm_client::{Consumer, ConsumerConfig, Error, ErrorKind, Producer, ProducerConfig, ProducerRecord};
+use klamm_client::{
+    Consumer, ConsumerConfig, Error, ErrorKind, Producer, ProducerConfig, ProducerRecord,
+};
 use klamm_embedded::Broker;
 
 use crate::waits::{soon, until};
 
-const LOGIN: [(&str, &str); 2] = [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "OAUTHBEARER")];
+const LOGIN: [(&str, &str); 2] = [
+    ("security.protocol", "SASL_PLAINTEXT"),
+    ("sasl.mechanism", "OAUTHBEARER"),
+];
 const FAR_FUTURE: u64 = 99_999_999_999;
 /// The broker ends each session after this time, or when its token expires.
 const SESSION_MS: &str = "2000";
 
 fn broker() -> Broker {
     Broker::start_with(&[
-        ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
+        (
+            "listener.security.protocol.map",
+            "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        ),
         ("sasl.enabled.mechanisms", "OAUTHBEARER"),
         ("sasl.mechanism.inter.broker.protocol", "OAUTHBEARER"),
         ("connections.max.reauth.ms", SESSION_MS),
@@ -33,16 +41,27 @@ fn broker() -> Broker {
 /// Returns a token that the broker's unsecured validator takes until this second.
 fn token(expiry: u64) -> String {
     let claims = format!(r#"{{"sub":"alice","iat":1,"exp":{expiry}}}"#);
-    format!("{}.{}.", URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#), URL_SAFE_NO_PAD.encode(claims))
+    format!(
+        "{}.{}.",
+        URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#),
+        URL_SAFE_NO_PAD.encode(claims)
+    )
 }
 
 fn producer_config(broker: &Broker) -> ProducerConfig {
     let builder = ProducerConfig::builder(broker.bootstrap_servers());
-    LOGIN.iter().fold(builder, |builder, (name, value)| builder.set(name, value)).build().unwrap()
+    LOGIN
+        .iter()
+        .fold(builder, |builder, (name, value)| builder.set(name, value))
+        .build()
+        .unwrap()
 }
 
 async fn send(producer: &Producer, value: &str) -> Result<(), Error> {
-    producer.send(ProducerRecord::new("t").partition(0).value(value)).await?.await?;
+    producer
+        .send(ProducerRecord::new("t").partition(0).value(value))
+        .await?
+        .await?;
     Ok(())
 }
 
@@ -54,9 +73,17 @@ async fn a_token_provider_logs_in_and_is_asked_again_after_a_failure() {
     let counted = Arc::clone(&calls);
     config.client.set_token_provider(move || {
         let is_first = counted.fetch_add(1, Ordering::Relaxed) == 0;
-        async move { if is_first { Err("not yet") } else { Ok(token(FAR_FUTURE)) } }
+        async move {
+            if is_first {
+                Err("not yet")
+            } else {
+                Ok(token(FAR_FUTURE))
+            }
+        }
     });
-    soon(send(&Producer::new(config).unwrap(), "first")).await.unwrap();
+    soon(send(&Producer::new(config).unwrap(), "first"))
+        .await
+        .unwrap();
     assert!(calls.load(Ordering::Relaxed) >= 2);
 }
 
@@ -70,8 +97,16 @@ async fn clients_outlive_their_sessions_and_report_a_token_that_has_expired() {
         let (calls, is_stale) = (Arc::clone(&calls), Arc::clone(&is_stale));
         move || {
             calls.fetch_add(1, Ordering::Relaxed);
-            let an_hour_ago = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() - 3600;
-            let expiry = if is_stale.load(Ordering::Relaxed) { an_hour_ago } else { FAR_FUTURE };
+            let an_hour_ago = SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap()
+                .as_secs()
+                - 3600;
+            let expiry = if is_stale.load(Ordering::Relaxed) {
+                an_hour_ago
+            } else {
+                FAR_FUTURE
+            };
             async move { Ok::<_, &str>(token(expiry)) }
         }
     };
@@ -80,8 +115,13 @@ async fn clients_outlive_their_sessions_and_report_a_token_that_has_expired() {
     let config_of_newcomer = config.clone();
     let producer = Producer::new(config).unwrap();
     let builder = ConsumerConfig::builder(broker.bootstrap_servers()).set("group.id", "readers");
-    let builder = LOGIN.iter().fold(builder, |builder, (name, value)| builder.set(name, value));
-    let mut config = builder.set("auto.offset.reset", "earliest").build().unwrap();
+    let builder = LOGIN
+        .iter()
+        .fold(builder, |builder, (name, value)| builder.set(name, value));
+    let mut config = builder
+        .set("auto.offset.reset", "earliest")
+        .build()
+        .unwrap();
     config.client.set_token_provider(provider);
     let consumer = Consumer::new(config).unwrap();
 
@@ -102,8 +142,15 @@ async fn clients_outlive_their_sessions_and_report_a_token_that_has_expired() {
     is_stale.store(true, Ordering::Relaxed);
     let mut deliveries = Vec::new();
     until(async || {
-        deliveries.push(producer.send(ProducerRecord::new("t").value("late")).await.unwrap());
-        producer.last_error().is_some_and(|error| error.is_authentication())
+        deliveries.push(
+            producer
+                .send(ProducerRecord::new("t").value("late"))
+                .await
+                .unwrap(),
+        );
+        producer
+            .last_error()
+            .is_some_and(|error| error.is_authentication())
     })
     .await;
     let refused = soon(send(&Producer::new(config_of_newcomer).unwrap(), "refused")).await;

@@ -34,7 +34,10 @@ impl<'r> Change<'r> {
 
 impl<'r> From<&'r SchemaAndValue> for Typed<'r> {
     fn from(data: &'r SchemaAndValue) -> Self {
-        Self { schema: data.schema.as_ref(), value: &data.value }
+        Self {
+            schema: data.schema.as_ref(),
+            value: &data.value,
+        }
     }
 }
 
@@ -47,14 +50,21 @@ impl<'r> Typed<'r> {
                 Some(
                     fields
                         .map(|(field, value)| {
-                            (field.name.as_str(), Self { schema: Some(&field.schema), value })
+                            (
+                                field.name.as_str(),
+                                Self {
+                                    schema: Some(&field.schema),
+                                    value,
+                                },
+                            )
                         })
                         .collect(),
                 )
             }
-            Value::Map(map) => {
-                map.iter().map(|(key, value)| Some((key.as_str()?, self.item(value)))).collect()
-            }
+            Value::Map(map) => map
+                .iter()
+                .map(|(key, value)| Some((key.as_str()?, self.item(value))))
+                .collect(),
             _ => None,
         }
     }
@@ -67,13 +77,19 @@ impl<'r> Typed<'r> {
     /// Follows a path such as `after.country`.
     pub fn at(self, path: &str) -> Option<Self> {
         path.split('.').try_fold(self, |outer, step| {
-            outer.fields()?.into_iter().find_map(|(name, inner)| (name == step).then_some(inner))
+            outer
+                .fields()?
+                .into_iter()
+                .find_map(|(name, inner)| (name == step).then_some(inner))
         })
     }
 
     /// An item of this array or a value of this map.
     pub fn item(self, value: &'r Value) -> Self {
-        Self { schema: self.schema.and_then(Schema::value_schema), value }
+        Self {
+            schema: self.schema.and_then(Schema::value_schema),
+            value,
+        }
     }
 
     /// Returns the value in a form that needs no schema: dates and times that are numbers become ISO 8601
@@ -89,15 +105,25 @@ impl<'r> Typed<'r> {
 
     /// Takes the schema off at all levels. `replace` may give a part another form.
     fn unfolded(self, replace: &dyn Fn(Self) -> Option<Value>) -> Value {
-        let Some(schema) = self.schema else { return self.value.clone() };
+        let Some(schema) = self.schema else {
+            return self.value.clone();
+        };
         replace(self).unwrap_or_else(|| match (self.value, self.fields()) {
             (_, Some(fields)) => Value::Map(
-                fields.into_iter().map(|(name, field)| (name.into(), field.unfolded(replace))).collect(),
+                fields
+                    .into_iter()
+                    .map(|(name, field)| (name.into(), field.unfolded(replace)))
+                    .collect(),
             ),
-            (Value::Array(items), _) => {
-                Value::Array(items.iter().map(|item| self.item(item).unfolded(replace)).collect())
+            (Value::Array(items), _) => Value::Array(
+                items
+                    .iter()
+                    .map(|item| self.item(item).unfolded(replace))
+                    .collect(),
+            ),
+            (value, _) => {
+                types::time_text(schema, value).map_or_else(|| value.clone(), Value::String)
             }
-            (value, _) => types::time_text(schema, value).map_or_else(|| value.clone(), Value::String),
         })
     }
 

@@ -41,7 +41,11 @@ const TYPES: [(&str, Kind, Form); 10] = [
     ("time.IsoTime", Kind::Time, Form::Iso),
     ("time.IsoDate", Kind::Date, Form::Iso),
     ("time.MicroDuration", Kind::Text, Form::Duration),
-    ("data.VariableScaleDecimal", Kind::Numeric, Form::ScaleAndBytes),
+    (
+        "data.VariableScaleDecimal",
+        Kind::Numeric,
+        Form::ScaleAndBytes,
+    ),
     ("data.Bits", Kind::Text, Form::Bits),
 ];
 
@@ -66,12 +70,21 @@ impl Logical {
 
 /// `None` for a field of any other type. Fails if the value does not fit its schema.
 pub fn read(field: Typed<'_>) -> Result<Option<Logical>, Error> {
-    let name = field.schema.and_then(|schema| schema.name()?.strip_prefix("io.debezium."));
-    let Some(&(name, kind, form)) = name.and_then(|name| TYPES.iter().find(|known| known.0 == name)) else {
+    let name = field
+        .schema
+        .and_then(|schema| schema.name()?.strip_prefix("io.debezium."));
+    let Some(&(name, kind, form)) =
+        name.and_then(|name| TYPES.iter().find(|known| known.0 == name))
+    else {
         return Ok(None);
     };
-    let value = if field.value.is_null() { Some(Value::Null) } else { convert(field, kind, form) };
-    let value = value.ok_or_else(|| Error::data(format!("a field is no valid io.debezium.{name}")))?;
+    let value = if field.value.is_null() {
+        Some(Value::Null)
+    } else {
+        convert(field, kind, form)
+    };
+    let value =
+        value.ok_or_else(|| Error::data(format!("a field is no valid io.debezium.{name}")))?;
     Ok(Some(Logical { kind, form, value }))
 }
 
@@ -85,14 +98,28 @@ fn convert(Typed { schema, value }: Typed<'_>, kind: Kind, form: Form) -> Option
         Form::Iso => value.as_str()?.trim_end_matches('Z').into(),
         Form::Duration => duration_text(value.as_i64()?).into(),
         Form::ScaleAndBytes => {
-            let scale =
-                value.field("scale")?.as_i64().filter(|scale| (-SCALE_MAX..=SCALE_MAX).contains(scale))?;
-            Decimal::from_bytes(value.field("value")?.as_bytes()?, scale as i32).to_plain_string().into()
+            let scale = value
+                .field("scale")?
+                .as_i64()
+                .filter(|scale| (-SCALE_MAX..=SCALE_MAX).contains(scale))?;
+            Decimal::from_bytes(value.field("value")?.as_bytes()?, scale as i32)
+                .to_plain_string()
+                .into()
         }
         Form::Bits => {
-            let length = schema?.parameters().get("length").and_then(|text| text.parse().ok());
-            let width = length.filter(|length| *length <= PADDED_BITS_MAX).unwrap_or(0);
-            let bits: String = value.as_bytes()?.iter().rev().map(|byte| format!("{byte:08b}")).collect();
+            let length = schema?
+                .parameters()
+                .get("length")
+                .and_then(|text| text.parse().ok());
+            let width = length
+                .filter(|length| *length <= PADDED_BITS_MAX)
+                .unwrap_or(0);
+            let bits: String = value
+                .as_bytes()?
+                .iter()
+                .rev()
+                .map(|byte| format!("{byte:08b}"))
+                .collect();
             let bits = bits.trim_start_matches('0');
             ("0".repeat(width.saturating_sub(bits.len())) + bits).into()
         }
@@ -100,25 +127,46 @@ fn convert(Typed { schema, value }: Typed<'_>, kind: Kind, form: Form) -> Option
 }
 
 fn nanos_text(kind: Kind, ns: i64) -> String {
-    let digits = |rest: i64| if rest == 0 { String::new() } else { format!("{rest:03}") };
+    let digits = |rest: i64| {
+        if rest == 0 {
+            String::new()
+        } else {
+            format!("{rest:03}")
+        }
+    };
     if kind == Kind::Timestamp {
         return moment_text(ns.div_euclid(1000), Some(&digits(ns.rem_euclid(1000))));
     }
     let sign = if ns < 0 { "-" } else { "" };
-    format!("{sign}{}{}", clock_text((ns / 1000).abs()), digits((ns % 1000).abs()))
+    format!(
+        "{sign}{}{}",
+        clock_text((ns / 1000).abs()),
+        digits((ns % 1000).abs())
+    )
 }
 
 /// ISO 8601 as Java and PostgreSQL read it, with a sign for each part.
 fn duration_text(us: i64) -> String {
     let (sign, us) = (if us < 0 { "-" } else { "" }, us.unsigned_abs());
     let (minutes, seconds) = (us / 60_000_000, us / 1_000_000 % 60);
-    format!("PT{sign}{}H{sign}{}M{sign}{seconds}.{:06}S", minutes / 60, minutes % 60, us % 1_000_000)
+    format!(
+        "PT{sign}{}H{sign}{}M{sign}{seconds}.{:06}S",
+        minutes / 60,
+        minutes % 60,
+        us % 1_000_000
+    )
 }
 
 /// Returns the digits of a time's text that are finer than microseconds, without zeros at their end.
 pub fn finer_digits(value: &Value) -> &str {
-    let fraction = value.as_str().and_then(|text| text.split_once('.')).map_or("", |(_, fraction)| fraction);
-    let digits = fraction.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default();
+    let fraction = value
+        .as_str()
+        .and_then(|text| text.split_once('.'))
+        .map_or("", |(_, fraction)| fraction);
+    let digits = fraction
+        .split(|c: char| !c.is_ascii_digit())
+        .next()
+        .unwrap_or_default();
     digits.get(6..).unwrap_or_default().trim_end_matches('0')
 }
 
@@ -127,7 +175,10 @@ pub fn is_placeholder(value: &Value) -> bool {
     match value {
         Value::Array(items) => match items.as_slice() {
             [only] => is_placeholder(only) || only.as_str() == Some(UNAVAILABLE_UUID),
-            _ => items.iter().map(Value::as_f64).eq(UNAVAILABLE.bytes().map(|it| Some(it.into()))),
+            _ => items
+                .iter()
+                .map(Value::as_f64)
+                .eq(UNAVAILABLE.bytes().map(|it| Some(it.into()))),
         },
         Value::Map(map) => map.len() == 1 && map.get(UNAVAILABLE).is_some(),
         Value::String(text) => text.trim_matches('"') == UNAVAILABLE || text == UNAVAILABLE_BASE64,
@@ -144,31 +195,66 @@ mod tests {
     #[test]
     fn each_type_has_its_exact_text() {
         for (name, value, text) in [
-            ("time.Timestamp", Value::Int64(-1), "1969-12-31T23:59:59.999000"),
-            ("time.Timestamp", Value::Int64(9_223_372_036_825_200_000), "infinity"),
+            (
+                "time.Timestamp",
+                Value::Int64(-1),
+                "1969-12-31T23:59:59.999000",
+            ),
+            (
+                "time.Timestamp",
+                Value::Int64(9_223_372_036_825_200_000),
+                "infinity",
+            ),
             ("time.Time", Value::Int32(34_200_001), "09:30:00.001000"),
-            ("time.NanoTimestamp", Value::Int64(-1), "1969-12-31T23:59:59.999999999"),
+            (
+                "time.NanoTimestamp",
+                Value::Int64(-1),
+                "1969-12-31T23:59:59.999999999",
+            ),
             ("time.NanoTime", Value::Int64(-1), "-00:00:00.000000001"),
             ("time.IsoDate", "2019-06-25Z".into(), "2019-06-25"),
-            ("time.MicroDuration", Value::Int64(-93_600_000_001), "PT-26H-0M-0.000001S"),
+            (
+                "time.MicroDuration",
+                Value::Int64(-93_600_000_001),
+                "PT-26H-0M-0.000001S",
+            ),
             ("data.Bits", Value::Bytes(vec![0b10, 1]), "0100000010"),
         ] {
-            let schema =
-                Schema::new(value.kind().unwrap_or(Type::String)).named(format!("io.debezium.{name}"));
-            assert_eq!(Typed { schema: Some(&schema.parameter("length", "10")), value: &value }.text(), text);
+            let schema = Schema::new(value.kind().unwrap_or(Type::String))
+                .named(format!("io.debezium.{name}"));
+            assert_eq!(
+                Typed {
+                    schema: Some(&schema.parameter("length", "10")),
+                    value: &value
+                }
+                .text(),
+                text
+            );
         }
     }
 
     #[test]
     fn the_placeholder_reads_the_same_in_every_type() {
-        let numbers = Value::Array(UNAVAILABLE.bytes().map(|it| Value::Int32(it.into())).collect());
+        let numbers = Value::Array(
+            UNAVAILABLE
+                .bytes()
+                .map(|it| Value::Int32(it.into()))
+                .collect(),
+        );
         let uuids = Value::Array(vec![UNAVAILABLE_UUID.into()]);
         for (schema, value) in [
             (Schema::bytes(), UNAVAILABLE.as_bytes().into()),
             (Schema::array(Schema::int32()), numbers),
             (Schema::array(Schema::string()), uuids),
         ] {
-            assert_eq!(Typed { schema: Some(&schema), value: &value }.text(), UNAVAILABLE);
+            assert_eq!(
+                Typed {
+                    schema: Some(&schema),
+                    value: &value
+                }
+                .text(),
+                UNAVAILABLE
+            );
         }
     }
 }

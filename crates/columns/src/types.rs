@@ -3,7 +3,8 @@
 //! Connect's own time types end at milliseconds, so sources use Debezium's. Sinks understand both.
 
 use klamm_connect_api::data::{
-    Civil, DATE, DAY_MS, DECIMAL, Decimal, Schema, TIME, TIMESTAMP, Type, Value, civil_from_ms, ms_from_civil,
+    Civil, DATE, DAY_MS, DECIMAL, Decimal, Schema, TIME, TIMESTAMP, Type, Value, civil_from_ms,
+    ms_from_civil,
 };
 
 const DAY_US: i64 = DAY_MS * 1000;
@@ -48,8 +49,16 @@ const SCHEMAS: [(Kind, Type, Option<&str>); 15] = [
     (Kind::Uuid, Type::String, Some("io.debezium.data.Uuid")),
     (Kind::Date, Type::Int32, Some("io.debezium.time.Date")),
     (Kind::Time, Type::Int64, Some("io.debezium.time.MicroTime")),
-    (Kind::Timestamp, Type::Int64, Some("io.debezium.time.MicroTimestamp")),
-    (Kind::Instant, Type::String, Some("io.debezium.time.ZonedTimestamp")),
+    (
+        Kind::Timestamp,
+        Type::Int64,
+        Some("io.debezium.time.MicroTimestamp"),
+    ),
+    (
+        Kind::Instant,
+        Type::String,
+        Some("io.debezium.time.ZonedTimestamp"),
+    ),
     (Kind::Boolean, Type::Boolean, None),
     (Kind::Int16, Type::Int16, None),
     (Kind::Int32, Type::Int32, None),
@@ -68,8 +77,13 @@ impl Kind {
             (Some(TIME), Type::Int32) => Self::Time,
             (Some(TIMESTAMP), Type::Int64) => Self::Instant,
             (Some(DECIMAL), Type::Bytes) => {
-                let precision = schema.parameters().get(PRECISION).and_then(|text| text.parse().ok());
-                schema.scale().map_or(Self::Numeric, |scale| Self::decimal(precision, scale))
+                let precision = schema
+                    .parameters()
+                    .get(PRECISION)
+                    .and_then(|text| text.parse().ok());
+                schema
+                    .scale()
+                    .map_or(Self::Numeric, |scale| Self::decimal(precision, scale))
             }
             (name, physical) => Self::of_type(physical, name),
         }
@@ -87,10 +101,14 @@ impl Kind {
     }
 
     fn of_type(physical: Type, name: Option<&str>) -> Self {
-        let physical = if physical == Type::Int8 { Type::Int16 } else { physical };
-        let entry = SCHEMAS
-            .iter()
-            .find(|(_, known, logical)| *known == physical && (logical.is_none() || *logical == name));
+        let physical = if physical == Type::Int8 {
+            Type::Int16
+        } else {
+            physical
+        };
+        let entry = SCHEMAS.iter().find(|(_, known, logical)| {
+            *known == physical && (logical.is_none() || *logical == name)
+        });
         entry.map_or(Self::Json, |(kind, ..)| *kind)
     }
 
@@ -106,13 +124,21 @@ impl Kind {
 
     pub fn schema(self) -> Schema {
         if let Self::Decimal { precision, scale } = self {
-            let Some(precision) = precision else { return Schema::decimal(scale) };
+            let Some(precision) = precision else {
+                return Schema::decimal(scale);
+            };
             // The order of the parameters is in the bytes of a key, so it stays as it was released.
-            let schema =
-                Schema::bytes().named(DECIMAL).version(1).parameter(PRECISION, precision.to_string());
+            let schema = Schema::bytes()
+                .named(DECIMAL)
+                .version(1)
+                .parameter(PRECISION, precision.to_string());
             return schema.parameter("scale", scale.to_string());
         }
-        match SCHEMAS.iter().find(|(kind, ..)| *kind == self).expect("all other kinds are listed") {
+        match SCHEMAS
+            .iter()
+            .find(|(kind, ..)| *kind == self)
+            .expect("all other kinds are listed")
+        {
             (_, physical, Some(name)) => Schema::new(*physical).named(*name).version(1),
             (_, physical, None) => Schema::new(*physical),
         }
@@ -129,7 +155,9 @@ impl Kind {
             (Self::Float64, _) => Value::Float64(text.parse().ok()?),
             (Self::Text | Self::Numeric | Self::Json | Self::Uuid, _) => text.into(),
             (Self::Bytes, _) => Value::Bytes(from_hex(text.strip_prefix("\\x")?)?),
-            (Self::Decimal { scale, .. }, _) => text.parse::<Decimal>().ok()?.with_scale(scale)?.into(),
+            (Self::Decimal { scale, .. }, _) => {
+                text.parse::<Decimal>().ok()?.with_scale(scale)?.into()
+            }
             // MySQL's "no date".
             _ if text.starts_with("0000-00-00") => Value::Null,
             (Self::Date, "infinity") => i32::MAX.into(),
@@ -145,9 +173,8 @@ impl Kind {
     pub fn micros(self, value: &Value) -> Option<i64> {
         match (self, value) {
             (_, Value::Date(ms) | Value::Time(ms) | Value::Timestamp(ms)) => ms.checked_mul(1000),
-            (_, Value::String(text)) => {
-                parse_micros(text).or_else(|| Some(text.parse::<jiff::Timestamp>().ok()?.as_microsecond()))
-            }
+            (_, Value::String(text)) => parse_micros(text)
+                .or_else(|| Some(text.parse::<jiff::Timestamp>().ok()?.as_microsecond())),
             (Self::Date, _) => Some(value.as_i64()?.saturating_mul(DAY_US)),
             (Self::Time | Self::Timestamp, _) => value.as_i64(),
             _ => None,
@@ -175,8 +202,14 @@ pub fn moment_text(us: i64, zone: Option<&str>) -> String {
         return if us > 0 { "infinity" } else { "-infinity" }.to_owned();
     }
     let at = civil_from_ms(us.div_euclid(1000));
-    let (year, era) = if at.year > 0 { (at.year, "") } else { (1 - at.year, " BC") };
-    let time = zone.map(|zone| format!("T{}{zone}", clock_text(us.rem_euclid(DAY_US)))).unwrap_or_default();
+    let (year, era) = if at.year > 0 {
+        (at.year, "")
+    } else {
+        (1 - at.year, " BC")
+    };
+    let time = zone
+        .map(|zone| format!("T{}{zone}", clock_text(us.rem_euclid(DAY_US))))
+        .unwrap_or_default();
     format!("{year:04}-{:02}-{:02}{time}{era}", at.month, at.day)
 }
 
@@ -184,7 +217,13 @@ pub fn moment_text(us: i64, zone: Option<&str>) -> String {
 pub fn clock_text(us: i64) -> String {
     let (sign, us) = (if us < 0 { "-" } else { "" }, us.unsigned_abs());
     let seconds = us / 1_000_000;
-    format!("{sign}{:02}:{:02}:{:02}.{:06}", seconds / 3600, seconds / 60 % 60, seconds % 60, us % 1_000_000)
+    format!(
+        "{sign}{:02}:{:02}:{:02}.{:06}",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60,
+        us % 1_000_000
+    )
 }
 
 /// SQLite keeps any text or number in a column that is declared as boolean.
@@ -199,12 +238,22 @@ fn parse_truth(text: &str) -> Option<bool> {
 
 pub fn parse_micros(text: &str) -> Option<i64> {
     if text.ends_with("infinity") {
-        return Some(if text.starts_with('-') { MINUS_INFINITY_US } else { INFINITY_US });
+        return Some(if text.starts_with('-') {
+            MINUS_INFINITY_US
+        } else {
+            INFINITY_US
+        });
     }
-    let bare = [" BC", "+00", "Z"].iter().fold(text, |rest, end| rest.strip_suffix(end).unwrap_or(rest));
+    let bare = [" BC", "+00", "Z"]
+        .iter()
+        .fold(text, |rest, end| rest.strip_suffix(end).unwrap_or(rest));
     let (date, time) = bare.split_once([' ', 'T']).unwrap_or((bare, "0:0:0"));
     let [year, month, day] = three_numbers(date, '-')?;
-    let year = if text.ends_with(" BC") { 1 - year } else { year };
+    let year = if text.ends_with(" BC") {
+        1 - year
+    } else {
+        year
+    };
     let ms = ms_from_civil(year, month, day, [0; 4]);
     // MySQL takes dates such as 2021-00-00, which would count on into another year.
     let is_in_every_year = (1..=12).contains(&month) && (1..=28).contains(&day);
@@ -219,19 +268,28 @@ pub fn parse_time(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let [hours, minutes, seconds] = three_numbers(whole, ':')?;
     let unit = 10_i64.pow(9_usize.checked_sub(fraction.len())? as u32);
-    let ns = if fraction.is_empty() { 0 } else { fraction.parse::<i64>().ok()? * unit };
+    let ns = if fraction.is_empty() {
+        0
+    } else {
+        fraction.parse::<i64>().ok()? * unit
+    };
     Some(((hours * 60 + minutes) * 60 + seconds) * 1_000_000 + ns / 1000)
 }
 
 fn three_numbers(text: &str, separator: char) -> Option<[i64; 3]> {
-    let mut numbers = text
-        .splitn(3, separator)
-        .map(|part| part.parse().ok().filter(|number| (0..1_000_000).contains(number)));
+    let mut numbers = text.splitn(3, separator).map(|part| {
+        part.parse()
+            .ok()
+            .filter(|number| (0..1_000_000).contains(number))
+    });
     Some([numbers.next()??, numbers.next()??, numbers.next()??])
 }
 
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+    (0..text.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok())
+        .collect()
 }
 
 pub fn to_hex(bytes: &[u8]) -> String {

@@ -112,7 +112,9 @@ pub enum AlterError {
         nearest: Option<&'static str>,
     },
     /// It changes only with a restart.
-    #[error("Cannot update these configs dynamically: [{name}]; set it in the broker's file and restart it")]
+    #[error(
+        "Cannot update these configs dynamically: [{name}]; set it in the broker's file and restart it"
+    )]
     ReadOnly {
         /// The setting.
         name: String,
@@ -124,7 +126,9 @@ pub enum AlterError {
         name: String,
     },
     /// It changes at run time only for a listener.
-    #[error("{name} can change while the broker runs only for a listener: listener.name.<listener>.{name}")]
+    #[error(
+        "{name} can change while the broker runs only for a listener: listener.name.<listener>.{name}"
+    )]
     PerListener {
         /// The setting.
         name: String,
@@ -173,7 +177,10 @@ pub fn incremental(
         let before = current.get(change.name);
         let value = resource.changed(before, change)?;
         if before != value.as_ref() || resource.scope() == Scope::Broker {
-            edits.push(Edit { name: change.name.to_owned(), value });
+            edits.push(Edit {
+                name: change.name.to_owned(),
+                value,
+            });
         }
     }
     resource.check(current, &edits)?;
@@ -189,13 +196,25 @@ pub fn replace(
     check_twice(settings.iter().map(|(name, _)| *name))?;
     let mut edits = Vec::with_capacity(settings.len());
     for (name, value) in settings {
-        let value = value.ok_or_else(|| AlterError::Null { name: (*name).to_owned() })?;
-        if current.get(*name).map(String::as_str) != Some(value) || resource.scope() == Scope::Broker {
-            edits.push(Edit { name: (*name).to_owned(), value: Some(value.to_owned()) });
+        let value = value.ok_or_else(|| AlterError::Null {
+            name: (*name).to_owned(),
+        })?;
+        if current.get(*name).map(String::as_str) != Some(value)
+            || resource.scope() == Scope::Broker
+        {
+            edits.push(Edit {
+                name: (*name).to_owned(),
+                value: Some(value.to_owned()),
+            });
         }
     }
-    let gone = current.keys().filter(|name| settings.iter().all(|(kept, _)| kept != name));
-    edits.extend(gone.map(|name| Edit { name: name.clone(), value: None }));
+    let gone = current
+        .keys()
+        .filter(|name| settings.iter().all(|(kept, _)| kept != name));
+    edits.extend(gone.map(|name| Edit {
+        name: name.clone(),
+        value: None,
+    }));
     resource.check(current, &edits)?;
     Ok(edits)
 }
@@ -216,7 +235,9 @@ fn check_twice<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), AlterErro
     let mut names: Vec<_> = names.collect();
     names.sort_unstable();
     match names.windows(2).find(|pair| pair[0] == pair[1]) {
-        Some(pair) => Err(AlterError::Twice { name: pair[0].to_owned() }),
+        Some(pair) => Err(AlterError::Twice {
+            name: pair[0].to_owned(),
+        }),
         None => Ok(()),
     }
 }
@@ -235,19 +256,27 @@ impl Resource<'_> {
 
     /// `None` for a name that a broker keeps without knowing it.
     fn setting(self, name: &str) -> Result<Option<&'static Setting>, AlterError> {
-        let unknown = |nearest| AlterError::Unknown { name: name.to_owned(), nearest };
+        let unknown = |nearest| AlterError::Unknown {
+            name: name.to_owned(),
+            nearest,
+        };
         match (self.scope(), names::classify(name)) {
             (Scope::Broker, Name::Known(setting) | Name::OfListener(setting)) => Ok(Some(setting)),
-            (Scope::Broker, Name::Unknown(_) | Name::OfAuthorizer | Name::OfPlugin | Name::Removed) => {
-                Ok(None)
-            }
-            (scope, _) => {
-                table::find(scope, name).map(Some).ok_or_else(|| unknown(table::nearest(scope, name)))
-            }
+            (
+                Scope::Broker,
+                Name::Unknown(_) | Name::OfAuthorizer | Name::OfPlugin | Name::Removed,
+            ) => Ok(None),
+            (scope, _) => table::find(scope, name)
+                .map(Some)
+                .ok_or_else(|| unknown(table::nearest(scope, name))),
         }
     }
 
-    fn changed(self, before: Option<&String>, change: &Change<'_>) -> Result<Option<String>, AlterError> {
+    fn changed(
+        self,
+        before: Option<&String>,
+        change: &Change<'_>,
+    ) -> Result<Option<String>, AlterError> {
         let name = || change.name.to_owned();
         let value = match (change.operation, change.value) {
             (Operation::Delete, _) => return Ok(None),
@@ -257,9 +286,14 @@ impl Resource<'_> {
         if change.operation == Operation::Set {
             return Ok(Some(value.to_owned()));
         }
-        let list = self.setting(change.name)?.filter(|setting| setting.kind == Kind::List);
+        let list = self
+            .setting(change.name)?
+            .filter(|setting| setting.kind == Kind::List);
         let setting = list.ok_or_else(|| AlterError::NotAList { name: name() })?;
-        let before = before.map(String::as_str).or(setting.default_text()).unwrap_or_default();
+        let before = before
+            .map(String::as_str)
+            .or(setting.default_text())
+            .unwrap_or_default();
         let mut list: Vec<_> = entries(before).collect();
         for entry in entries(value) {
             match change.operation {
@@ -280,7 +314,9 @@ impl Resource<'_> {
         let after = apply(current, edits);
         match self {
             Self::Topic(defaults) => check_topic(defaults, current, &after),
-            Self::Broker(layers) => check_broker(layers, &layers.with_dynamic(layers.cluster(), &after).0),
+            Self::Broker(layers) => {
+                check_broker(layers, &layers.with_dynamic(layers.cluster(), &after).0)
+            }
             Self::ClusterDefault(layers) => {
                 check_broker(layers, &layers.with_dynamic(&after, layers.broker()).0)
             }
@@ -295,7 +331,9 @@ impl Resource<'_> {
         if value.len() > MAX_VALUE_SIZE {
             return Err(AlterError::TooLong { name: owned() });
         }
-        let Some(setting) = setting else { return Ok(()) };
+        let Some(setting) = setting else {
+            return Ok(());
+        };
         if setting.mode == Mode::ReadOnly {
             return Err(AlterError::ReadOnly { name: owned() });
         }
@@ -313,18 +351,29 @@ impl Resource<'_> {
 }
 
 fn entries(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+    text.split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
 }
 
 /// Names of the topic's settings that are no longer known do not stand in the way of a change.
 fn check_topic(defaults: &TopicConfig, before: &Values, after: &Values) -> Result<(), AlterError> {
     let known = |name: &str| table::find(Scope::Topic, name).is_some();
-    let after = after.iter().filter(|(name, _)| known(name)).map(|(n, v)| (n.clone(), v.clone())).collect();
-    let was_tiered = defaults.with_valid_overrides(before).0.remote_storage_enable;
+    let after = after
+        .iter()
+        .filter(|(name, _)| known(name))
+        .map(|(n, v)| (n.clone(), v.clone()))
+        .collect();
+    let was_tiered = defaults
+        .with_valid_overrides(before)
+        .0
+        .remote_storage_enable;
     match defaults.with_overrides(&after) {
         Ok(config) if was_tiered => Ok(config.check_after_tiering()?),
         Ok(_) => Ok(()),
-        Err(TopicConfigError::Unknown { name, nearest }) => Err(AlterError::Unknown { name, nearest }),
+        Err(TopicConfigError::Unknown { name, nearest }) => {
+            Err(AlterError::Unknown { name, nearest })
+        }
         Err(TopicConfigError::Value(error)) => Err(error.into()),
         Err(TopicConfigError::Conflict(error)) => Err(error.into()),
     }
@@ -333,10 +382,15 @@ fn check_topic(defaults: &TopicConfig, before: &Values, after: &Values) -> Resul
 fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
     for name in THREAD_COUNTS {
         let setting = table::known(Scope::Broker, name);
-        let (old, new) = (i64::from_value(before.value(setting)), i64::from_value(after.value(setting)));
+        let (old, new) = (
+            i64::from_value(before.value(setting)),
+            i64::from_value(after.value(setting)),
+        );
         let (min, max) = (old / 2, old.max(1) * 2);
         require(new >= min && new <= max, || {
-            format!("{name} can change by no more than a factor of two at a time: from {min} to {max}")
+            format!(
+                "{name} can change by no more than a factor of two at a time: from {min} to {max}"
+            )
         })?;
     }
     let config = BrokerConfig::new(after)?;
@@ -350,9 +404,11 @@ fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
 /// the way of no other change.
 fn check_local_retention(before: &Layers, after: &Layers) -> Result<(), Conflict> {
     for unit in ["ms", "bytes"] {
-        let [all, local] = ["log.retention", "log.local.retention"].map(|name| format!("{name}.{unit}"));
+        let [all, local] =
+            ["log.retention", "log.local.retention"].map(|name| format!("{name}.{unit}"));
         let numbers = |layers: &Layers| {
-            [&all, &local].map(|name| i64::from_value(layers.effective(table::known(Scope::Broker, name))))
+            [&all, &local]
+                .map(|name| i64::from_value(layers.effective(table::known(Scope::Broker, name))))
         };
         let [kept, kept_here] = numbers(after);
         let fits = kept < 0 || kept_here == SAME_AS_RETENTION || (0..=kept).contains(&kept_here);
@@ -364,12 +420,17 @@ fn check_local_retention(before: &Layers, after: &Layers) -> Result<(), Conflict
 }
 
 fn check_group(layers: &Layers, edits: &[Edit], after: &Values) -> Result<(), Conflict> {
-    for (name, value) in edits.iter().filter_map(|edit| Some((edit.name.as_str(), edit.value.as_ref()?))) {
+    for (name, value) in edits
+        .iter()
+        .filter_map(|edit| Some((edit.name.as_str(), edit.value.as_ref()?)))
+    {
         check_bounds(layers, name, value)?;
     }
     for kind in ["consumer", "share", "streams"] {
-        let (session, heartbeat) =
-            (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
+        let (session, heartbeat) = (
+            format!("{kind}.session.timeout.ms"),
+            format!("{kind}.heartbeat.interval.ms"),
+        );
         let number = |name: &str| group_value(layers, after, name);
         require(number(&session) > number(&heartbeat), || {
             format!("{session} must be greater than {heartbeat}")
@@ -381,16 +442,25 @@ fn check_group(layers: &Layers, edits: &[Edit], after: &Values) -> Result<(), Co
 /// A group's `kind.what` lies between the broker's `group.kind.min.what` and `group.kind.max.what`, where
 /// there are any.
 fn check_bounds(layers: &Layers, name: &str, value: &str) -> Result<(), Conflict> {
-    let Some((kind, what)) = name.split_once('.') else { return Ok(()) };
+    let Some((kind, what)) = name.split_once('.') else {
+        return Ok(());
+    };
     let what = what.strip_prefix("num.").unwrap_or(what);
     let bound = |which: &str| {
         let name = format!("group.{kind}.{which}.{what}");
         let setting = table::find(Scope::Broker, &name)?;
         Some((name, i64::from_value(layers.value(setting))))
     };
-    let Ok(value) = value.trim().parse::<i64>() else { return Ok(()) };
-    for (bound, is_met) in [(bound("min"), i64::ge as fn(&i64, &i64) -> bool), (bound("max"), i64::le)] {
-        let Some((bound_name, bound)) = bound else { continue };
+    let Ok(value) = value.trim().parse::<i64>() else {
+        return Ok(());
+    };
+    for (bound, is_met) in [
+        (bound("min"), i64::ge as fn(&i64, &i64) -> bool),
+        (bound("max"), i64::le),
+    ] {
+        let Some((bound_name, bound)) = bound else {
+            continue;
+        };
         require(is_met(&value, &bound), || {
             let side = if value < bound { "at least" } else { "at most" };
             format!("{name} ({value}) must be {side} {bound}, the broker's {bound_name}")
@@ -400,10 +470,16 @@ fn check_bounds(layers: &Layers, name: &str, value: &str) -> Result<(), Conflict
 }
 
 fn check_names(layers: &Layers, after: &Values) -> Result<(), Conflict> {
-    let known =
-        Vec::<String>::from_value(layers.value(table::known(Scope::Broker, "group.streams.assignors")));
-    let text =
-        |name| Some(String::from_value(table::known(Scope::Group, name).parse(after.get(name)?).ok()?));
+    let known = Vec::<String>::from_value(
+        layers.value(table::known(Scope::Broker, "group.streams.assignors")),
+    );
+    let text = |name| {
+        Some(String::from_value(
+            table::known(Scope::Group, name)
+                .parse(after.get(name)?)
+                .ok()?,
+        ))
+    };
     if let Some(assignor) = text("streams.assignor.name") {
         require(known.contains(&assignor), || {
             format!(
@@ -414,7 +490,9 @@ fn check_names(layers: &Layers, after: &Values) -> Result<(), Conflict> {
     }
     let topic = text("errors.deadletterqueue.topic.name").unwrap_or_default();
     require(!topic.starts_with("__"), || {
-        format!("errors.deadletterqueue.topic.name ({topic}) must not start with __, as internal topics do")
+        format!(
+            "errors.deadletterqueue.topic.name ({topic}) must not start with __, as internal topics do"
+        )
     })
 }
 

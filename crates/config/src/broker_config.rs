@@ -206,7 +206,11 @@ impl BrokerConfig {
     /// Reads the settings; fails when values do not go together.
     pub fn new(layers: &Layers) -> Result<Self, Conflict> {
         let mut config = Self::read(|setting| layers.effective(setting));
-        for dir in config.cordoned_log_dirs.iter_mut().filter(|dir| dir.as_str() != "*") {
+        for dir in config
+            .cordoned_log_dirs
+            .iter_mut()
+            .filter(|dir| dir.as_str() != "*")
+        {
             *dir = crate::absolute_log_dir(dir).to_string_lossy().into_owned();
         }
         check_authorizer(layers)?;
@@ -236,16 +240,25 @@ impl BrokerConfig {
                 "cordoned.log.dirs holds *, which stands for all, and other folders".to_owned()
             });
         }
-        let is_known = |dir: &&String| log_dirs.iter().any(|known| known == Path::new(dir.as_str()));
+        let is_known = |dir: &&String| {
+            log_dirs
+                .iter()
+                .any(|known| known == Path::new(dir.as_str()))
+        };
         match cordoned.iter().find(|dir| !is_known(dir)) {
-            Some(dir) => Err(Conflict::new(format!("cordoned.log.dirs holds {dir}, but log.dirs does not"))),
+            Some(dir) => Err(Conflict::new(format!(
+                "cordoned.log.dirs holds {dir}, but log.dirs does not"
+            ))),
             None => Ok(()),
         }
     }
 
     /// Other selectors are classes that only a JVM could load.
     fn check_replica_selector(&self) -> Result<(), Conflict> {
-        let unknown = self.replica_selector_class.as_ref().filter(|class| *class != RACK_AWARE_SELECTOR);
+        let unknown = self
+            .replica_selector_class
+            .as_ref()
+            .filter(|class| *class != RACK_AWARE_SELECTOR);
         unknown.map_or(Ok(()), |class| {
             Err(Conflict::new(format!(
                 "replica.selector.class is {class}, but Klamm has only {RACK_AWARE_SELECTOR}"
@@ -255,16 +268,26 @@ impl BrokerConfig {
 
     fn check_connections(&self, layers: &Layers) -> Result<(), Conflict> {
         let queued = integer(layers, "queued.max.request.bytes");
-        require(queued <= 0 || queued >= i64::from(self.socket_request_max_bytes), || {
-            let max = self.socket_request_max_bytes;
-            format!("queued.max.request.bytes ({queued}) must be at least socket.request.max.bytes ({max})")
-        })?;
+        require(
+            queued <= 0 || queued >= i64::from(self.socket_request_max_bytes),
+            || {
+                let max = self.socket_request_max_bytes;
+                format!(
+                    "queued.max.request.bytes ({queued}) must be at least socket.request.max.bytes ({max})"
+                )
+            },
+        )?;
         require(
             self.max_connections_per_ip > 0 || !self.max_connections_per_ip_overrides.is_empty(),
-            || "max.connections.per.ip can be 0 only when max.connections.per.ip.overrides is set".to_owned(),
+            || {
+                "max.connections.per.ip can be 0 only when max.connections.per.ip.overrides is set"
+                    .to_owned()
+            },
         )?;
-        let (delay, idle) =
-            (integer(layers, "connection.failed.authentication.delay.ms"), self.connections_max_idle_ms);
+        let (delay, idle) = (
+            integer(layers, "connection.failed.authentication.delay.ms"),
+            self.connections_max_idle_ms,
+        );
         require(idle < 0 || delay < idle, || {
             format!(
                 "connection.failed.authentication.delay.ms ({delay}) must be less than connections.max.idle.ms ({idle})"
@@ -278,16 +301,21 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 
 /// A broker that ignored its authorizer would let everybody do everything.
 fn check_authorizer(layers: &Layers) -> Result<(), Conflict> {
-    let class = String::from_value(layers.value(table::known(Scope::Broker, "authorizer.class.name")));
+    let class =
+        String::from_value(layers.value(table::known(Scope::Broker, "authorizer.class.name")));
     require(class.is_empty() || class == STANDARD_AUTHORIZER, || {
-        format!("authorizer.class.name is {class}, which Klamm does not have: it has {STANDARD_AUTHORIZER}")
+        format!(
+            "authorizer.class.name is {class}, which Klamm does not have: it has {STANDARD_AUTHORIZER}"
+        )
     })
 }
 
 fn check_log(layers: &Layers) -> Result<(), Conflict> {
     let at_least = |name: &str, min: i64| {
         let value = integer(layers, name);
-        require(value >= min, || format!("{name} ({value}) must be at least {min}"))
+        require(value >= min, || {
+            format!("{name} ({value}) must be at least {min}")
+        })
     };
     at_least("log.roll.ms", 1)?;
     at_least("log.roll.jitter.ms", 0)?;
@@ -303,10 +331,13 @@ fn check_log(layers: &Layers) -> Result<(), Conflict> {
             "log.cleaner.min.compaction.lag.ms ({min}) must not be greater than log.cleaner.max.compaction.lag.ms ({max})"
         )
     })?;
-    let (buffer, threads) =
-        (integer(layers, "log.cleaner.dedupe.buffer.size"), integer(layers, "log.cleaner.threads"));
+    let (buffer, threads) = (
+        integer(layers, "log.cleaner.dedupe.buffer.size"),
+        integer(layers, "log.cleaner.threads"),
+    );
     require(threads == 0 || buffer / threads > 1 << 20, || {
-        "log.cleaner.dedupe.buffer.size must be more than 1 MiB for each of log.cleaner.threads".to_owned()
+        "log.cleaner.dedupe.buffer.size must be more than 1 MiB for each of log.cleaner.threads"
+            .to_owned()
     })
 }
 

@@ -9,11 +9,17 @@ pub struct Conflict {
 
 impl Conflict {
     pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into() }
+        Self {
+            message: message.into(),
+        }
     }
 }
 
 /// Fails with the message unless the condition holds.
 pub(crate) fn require(holds: bool, message: impl FnOnce() -> String) -> Result<(), Conflict> {
-    if holds { Ok(()) } else { Err(Conflict::new(message())) }
+    if holds {
+        Ok(())
+    } else {
+        Err(Conflict::new(message()))
+    }
 }

@@ -49,19 +49,31 @@ pub struct Synonym {
 /// A broker's settings, in the table's order, then those that the table does not know.
 pub fn broker(layers: &Layers) -> Vec<Entry> {
     let known = table::all(Scope::Broker).map(|setting| setting.name);
-    let known = known.filter(|name| is_always_shown(Scope::Broker, name) || layers.text(name).is_some());
+    let known =
+        known.filter(|name| is_always_shown(Scope::Broker, name) || layers.text(name).is_some());
     let layered = [layers.broker(), layers.cluster(), layers.file()];
-    let mut others: Vec<_> = layered.iter().flat_map(|values| values.keys()).map(String::as_str).collect();
+    let mut others: Vec<_> = layered
+        .iter()
+        .flat_map(|values| values.keys())
+        .map(String::as_str)
+        .collect();
     others.retain(|name| table::find(Scope::Broker, name).is_none());
     others.sort_unstable();
     others.dedup();
-    known.chain(others).map(|name| broker_entry(layers, name, layers.text(name), |_| true)).collect()
+    known
+        .chain(others)
+        .map(|name| broker_entry(layers, name, layers.text(name), |_| true))
+        .collect()
 }
 
 /// What is set at run time for all brokers.
 pub fn cluster_default(layers: &Layers) -> Vec<Entry> {
     let is_cluster = |source| source == Source::ClusterDefault;
-    layers.cluster().iter().map(|(name, text)| broker_entry(layers, name, Some(text), is_cluster)).collect()
+    layers
+        .cluster()
+        .iter()
+        .map(|(name, text)| broker_entry(layers, name, Some(text), is_cluster))
+        .collect()
 }
 
 /// A topic's settings, with what the topic sets itself.
@@ -69,7 +81,10 @@ pub fn topic(layers: &Layers, overrides: &Values) -> Vec<Entry> {
     let entries = shown(Scope::Topic, overrides).map(|setting| {
         let inherited = || topic_config::inherited(layers, setting);
         let value = own_value(setting, overrides).unwrap_or_else(inherited);
-        let below = setting.broker_name.map(|name| synonyms(layers, name, false)).unwrap_or_default();
+        let below = setting
+            .broker_name
+            .map(|name| synonyms(layers, name, false))
+            .unwrap_or_default();
         resource_entry(setting, value.to_text(), Source::Topic, overrides, below)
     });
     entries.collect()
@@ -93,7 +108,13 @@ pub fn group(layers: &Layers, overrides: &Values) -> Vec<Entry> {
 pub fn client_metrics(overrides: &Values) -> Vec<Entry> {
     let entries = shown(Scope::ClientMetrics, overrides).map(|setting| {
         let value = own_value(setting, overrides).unwrap_or_else(|| setting.default_value());
-        resource_entry(setting, value.to_text(), Source::ClientMetrics, overrides, Vec::new())
+        resource_entry(
+            setting,
+            value.to_text(),
+            Source::ClientMetrics,
+            overrides,
+            Vec::new(),
+        )
     });
     entries.collect()
 }
@@ -103,7 +124,8 @@ fn is_always_shown(scope: Scope, name: &str) -> bool {
 }
 
 fn shown<'a>(scope: Scope, overrides: &'a Values) -> impl Iterator<Item = &'static Setting> + 'a {
-    table::all(scope).filter(|setting| setting.shown == Shown::Always || overrides.contains_key(setting.name))
+    table::all(scope)
+        .filter(|setting| setting.shown == Shown::Always || overrides.contains_key(setting.name))
 }
 
 fn own_value(setting: &Setting, overrides: &Values) -> Option<Value> {
@@ -120,20 +142,29 @@ fn first_if_single(setting: &Setting, value: Value) -> Value {
     }
 }
 
-fn broker_entry(layers: &Layers, name: &str, text: Option<&str>, wanted: impl Fn(Source) -> bool) -> Entry {
+fn broker_entry(
+    layers: &Layers,
+    name: &str,
+    text: Option<&str>,
+    wanted: impl Fn(Source) -> bool,
+) -> Entry {
     let setting = names::setting_of(name);
     let sensitive = setting.is_none_or(Setting::is_sensitive);
     let mut synonyms = synonyms(layers, name, sensitive);
     synonyms.retain(|synonym| wanted(synonym.source));
-    let value = setting.filter(|_| !sensitive).and_then(|setting| match text {
-        Some(text) => setting.parse(text).ok()?.to_text(),
-        None => setting.default_value().to_text(),
-    });
+    let value = setting
+        .filter(|_| !sensitive)
+        .and_then(|setting| match text {
+            Some(text) => setting.parse(text).ok()?.to_text(),
+            None => setting.default_value().to_text(),
+        });
     Entry {
         name: name.to_owned(),
         value,
         read_only: !table::find(Scope::Broker, name).is_some_and(Setting::is_dynamic),
-        source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
+        source: synonyms
+            .first()
+            .map_or(Source::Default, |synonym| synonym.source),
         sensitive,
         synonyms,
         kind: setting.map(|setting| setting.kind),
@@ -158,7 +189,9 @@ fn resource_entry(
         name: setting.name.to_owned(),
         value,
         read_only: false,
-        source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
+        source: synonyms
+            .first()
+            .map_or(Source::Default, |synonym| synonym.source),
         sensitive: setting.is_sensitive(),
         synonyms,
         kind: Some(setting.kind),
@@ -189,7 +222,9 @@ fn synonyms(layers: &Layers, name: &str, sensitive: bool) -> Vec<Synonym> {
         }));
     }
     all.sort_by_key(|synonym| synonym.source.code());
-    all.into_iter().skip_while(|synonym| synonym.name != name).collect()
+    all.into_iter()
+        .skip_while(|synonym| synonym.name != name)
+        .collect()
 }
 
 /// The setting's name, then those whose values count when it has none.

@@ -42,9 +42,15 @@ impl FromStr for HostPort {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let form = || AddressError::Form { text: text.to_owned(), form: "host:port" };
+        let form = || AddressError::Form {
+            text: text.to_owned(),
+            form: "host:port",
+        };
         match split_host_port(text)? {
-            Some((host, port)) if !host.is_empty() => Ok(Self { host: host.to_owned(), port }),
+            Some((host, port)) if !host.is_empty() => Ok(Self {
+                host: host.to_owned(),
+                port,
+            }),
             _ => Err(form()),
         }
     }
@@ -69,7 +75,10 @@ impl FromStr for Voter {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let form = || AddressError::Form { text: text.to_owned(), form: "id@host:port" };
+        let form = || AddressError::Form {
+            text: text.to_owned(),
+            form: "id@host:port",
+        };
         let (id, address) = text.split_once('@').ok_or_else(form)?;
         let id = id.parse().ok().filter(|id| *id >= 0).ok_or_else(form)?;
         let address = address.parse().map_err(|error| match error {
@@ -95,11 +104,21 @@ impl FromStr for ListenerAddress {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let form = || AddressError::Form { text: text.to_owned(), form: "NAME://host:port" };
-        let (name, address) = text.split_once("://").filter(|(name, _)| !name.is_empty()).ok_or_else(form)?;
+        let form = || AddressError::Form {
+            text: text.to_owned(),
+            form: "NAME://host:port",
+        };
+        let (name, address) = text
+            .split_once("://")
+            .filter(|(name, _)| !name.is_empty())
+            .ok_or_else(form)?;
         let (host, port) = split_host_port(address)?.ok_or_else(form)?;
         let host = (!host.is_empty()).then(|| host.to_owned());
-        Ok(Self { name: name.to_uppercase(), host, port })
+        Ok(Self {
+            name: name.to_uppercase(),
+            host,
+            port,
+        })
     }
 }
 
@@ -117,7 +136,10 @@ pub struct HostCounts(BTreeMap<String, i32>);
 impl HostCounts {
     /// Reads the text; `None` if it is of another form, or a count is negative.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let entries = text
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty());
         let counts = entries.map(|entry| {
             let (host, count) = entry.rsplit_once(':')?;
             let count = count.trim().parse().ok().filter(|count| *count >= 0)?;
@@ -144,21 +166,34 @@ impl HostCounts {
 
 /// Splits at the last colon; `None` when there is none. An IPv6 address may stand in brackets.
 fn split_host_port(text: &str) -> Result<Option<(&str, u16)>, AddressError> {
-    let Some((host, port)) = text.rsplit_once(':') else { return Ok(None) };
-    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let Some((host, port)) = text.rsplit_once(':') else {
+        return Ok(None);
+    };
+    let bare = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'))
+        .unwrap_or(host);
     let fits = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
     if !bare.chars().all(fits) {
-        return Err(AddressError::Host { host: host.to_owned() });
+        return Err(AddressError::Host {
+            host: host.to_owned(),
+        });
     }
     let is_number = !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit());
     match port.parse() {
         Ok(port) if is_number => Ok(Some((bare, port))),
-        _ => Err(AddressError::Port { port: port.to_owned() }),
+        _ => Err(AddressError::Port {
+            port: port.to_owned(),
+        }),
     }
 }
 
 fn write_host_port(f: &mut fmt::Formatter<'_>, host: &str, port: u16) -> fmt::Result {
-    if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    if host.contains(':') {
+        write!(f, "[{host}]:{port}")
+    } else {
+        write!(f, "{host}:{port}")
+    }
 }
 
 #[cfg(test)]
@@ -166,7 +201,8 @@ mod tests {
     use super::*;
 
     fn shown<T: FromStr<Err = AddressError> + fmt::Display>(text: &str) -> String {
-        text.parse::<T>().map_or_else(|error| error.to_string(), |parsed| parsed.to_string())
+        text.parse::<T>()
+            .map_or_else(|error| error.to_string(), |parsed| parsed.to_string())
     }
 
     #[test]
@@ -176,11 +212,17 @@ mod tests {
             ("plaintext://:9092", "PLAINTEXT://:9092"),
             ("A://[::1]:0", "A://[::1]:0"),
             ("A://::1:9092", "A://[::1]:9092"),
-            ("localhost:9092", "localhost:9092 is not of the form NAME://host:port"),
+            (
+                "localhost:9092",
+                "localhost:9092 is not of the form NAME://host:port",
+            ),
             ("://h:1", "://h:1 is not of the form NAME://host:port"),
             ("A://h", "A://h is not of the form NAME://host:port"),
             ("A://h:x", "x is not a port: it must be from 0 to 65535"),
-            ("A://h:65536", "65536 is not a port: it must be from 0 to 65535"),
+            (
+                "A://h:65536",
+                "65536 is not a port: it must be from 0 to 65535",
+            ),
             ("A://h:+1", "+1 is not a port: it must be from 0 to 65535"),
             ("A://h/x:1", "h/x is not a host name or address"),
         ];
@@ -193,7 +235,10 @@ mod tests {
     fn host_counts() {
         let counts = HostCounts::parse(" a:1, ::1:2 ,").unwrap();
         assert_eq!(counts.iter().collect::<Vec<_>>(), [("::1", 2), ("a", 1)]);
-        assert_eq!((counts.get("a"), counts.get("b"), counts.is_empty()), (Some(1), None, false));
+        assert_eq!(
+            (counts.get("a"), counts.get("b"), counts.is_empty()),
+            (Some(1), None, false)
+        );
         for text in ["a", "a:", "a:-1", ":1", "a:x"] {
             assert_eq!(HostCounts::parse(text), None, "{text}");
         }
@@ -204,10 +249,16 @@ mod tests {
         assert_eq!(shown::<HostPort>("[fe80::1%eth0]:1"), "[fe80::1%eth0]:1");
         assert_eq!(shown::<HostPort>(":1"), ":1 is not of the form host:port");
         let voter: Voter = "3@c:9093".parse().unwrap();
-        assert_eq!((voter.id, voter.address.to_string()), (3, "c:9093".to_owned()));
+        assert_eq!(
+            (voter.id, voter.address.to_string()),
+            (3, "c:9093".to_owned())
+        );
         for text in ["c:9093", "x@c:9093", "-1@c:9093", "1@c"] {
             let error = text.parse::<Voter>().unwrap_err();
-            assert_eq!(error.to_string(), format!("{text} is not of the form id@host:port"));
+            assert_eq!(
+                error.to_string(),
+                format!("{text} is not of the form id@host:port")
+            );
         }
     }
 }

@@ -69,12 +69,18 @@ impl ClientMetricsConfig {
     /// Reads a subscription's stored settings, as [`GroupConfig::new`] reads a group's.
     pub fn new(stored: &Values) -> Result<Self, InvalidValue> {
         let mut config = Self::read(Setting::default_value);
-        each_value(Scope::ClientMetrics, stored, |name, value| config.set(name, value))?;
+        each_value(Scope::ClientMetrics, stored, |name, value| {
+            config.set(name, value)
+        })?;
         Ok(config)
     }
 }
 
-fn each_value(scope: Scope, stored: &Values, mut take: impl FnMut(&str, Value)) -> Result<(), InvalidValue> {
+fn each_value(
+    scope: Scope,
+    stored: &Values,
+    mut take: impl FnMut(&str, Value),
+) -> Result<(), InvalidValue> {
     for (name, text) in stored {
         if let Some(setting) = table::find(scope, name) {
             take(name, setting.parse(text)?);

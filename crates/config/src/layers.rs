@@ -58,7 +58,10 @@ impl Layers {
         for (name, value) in &file {
             check(name, value)?;
         }
-        Ok(Self { file: Arc::new(file), ..Self::default() })
+        Ok(Self {
+            file: Arc::new(file),
+            ..Self::default()
+        })
     }
 
     /// The same file with other values set while brokers run, for all brokers and for this one. Values that
@@ -82,7 +85,12 @@ impl Layers {
         };
         let (cluster, broker) = (keep(cluster, false), keep(broker, true));
         (
-            Self { file: Arc::clone(&self.file), variables: Arc::clone(&self.variables), cluster, broker },
+            Self {
+                file: Arc::clone(&self.file),
+                variables: Arc::clone(&self.variables),
+                cluster,
+                broker,
+            },
             ignored,
         )
     }
@@ -105,7 +113,10 @@ impl Layers {
     /// The text that is set for this name, the most specific one; `None` if only the default is left.
     pub fn text(&self, name: &str) -> Option<&str> {
         let layers = [&self.broker, &self.cluster, &*self.file];
-        layers.into_iter().find_map(|values| values.get(name)).map(String::as_str)
+        layers
+            .into_iter()
+            .find_map(|values| values.get(name))
+            .map(String::as_str)
     }
 
     /// The value of this setting alone.
@@ -120,11 +131,13 @@ impl Layers {
     /// unit.
     pub fn effective(&self, setting: &Setting) -> Value {
         match (self.value(setting), setting.fallback) {
-            (Value::Null, Some((name, factor))) => match self.effective(table::known(Scope::Broker, name)) {
-                Value::Integer(count) if count < 0 => Value::Integer(-1),
-                Value::Integer(count) => Value::Integer(count.saturating_mul(factor)),
-                other => other,
-            },
+            (Value::Null, Some((name, factor))) => {
+                match self.effective(table::known(Scope::Broker, name)) {
+                    Value::Integer(count) if count < 0 => Value::Integer(-1),
+                    Value::Integer(count) => Value::Integer(count.saturating_mul(factor)),
+                    other => other,
+                }
+            }
             (value, _) => value,
         }
     }
@@ -136,10 +149,13 @@ impl Layers {
             (Source::ClusterDefault, &self.cluster),
             (Source::File, &*self.file),
         ];
-        let set =
-            layers.into_iter().filter_map(|(source, values)| Some((source, values.get(name)?.as_str())));
+        let set = layers
+            .into_iter()
+            .filter_map(|(source, values)| Some((source, values.get(name)?.as_str())));
         let default = names::setting_of(name).filter(|setting| setting.name == name);
-        let default = default.and_then(Setting::default_text).map(|text| (Source::Default, text));
+        let default = default
+            .and_then(Setting::default_text)
+            .map(|text| (Source::Default, text));
         set.chain(default).collect()
     }
 }
@@ -152,10 +168,14 @@ fn check_dynamic(name: &str, value: &str, per_broker: bool) -> Result<(), Invali
     let refuse = |reason: &str| Err(InvalidValue::new(name, value, reason));
     match names::setting_of(name) {
         Some(setting) if setting.is_sensitive() => setting.parse(value).map(drop),
-        Some(Setting { mode: Mode::ReadOnly, .. }) => refuse("it cannot change while the broker runs"),
-        Some(Setting { mode: Mode::PerBroker, .. }) if !per_broker => {
-            refuse("it can only be set for one broker")
-        }
+        Some(Setting {
+            mode: Mode::ReadOnly,
+            ..
+        }) => refuse("it cannot change while the broker runs"),
+        Some(Setting {
+            mode: Mode::PerBroker,
+            ..
+        }) if !per_broker => refuse("it can only be set for one broker"),
         setting => setting.map_or(Ok(()), |setting| setting.parse_at_run_time(value).map(drop)),
     }
 }
@@ -165,20 +185,26 @@ mod tests {
     use super::*;
 
     fn values(entries: &[(&str, &str)]) -> Values {
-        entries.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        entries
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect()
     }
 
     fn effective(layers: &Layers, name: &str) -> Option<String> {
-        layers.effective(table::known(Scope::Broker, name)).to_text()
+        layers
+            .effective(table::known(Scope::Broker, name))
+            .to_text()
     }
 
     #[test]
     fn the_most_specific_value_counts() {
         let file = Layers::new(values(&[("num.io.threads", "5")])).unwrap();
         let (cluster, _) = file.with_dynamic(&values(&[("num.io.threads", "6")]), &Values::new());
-        let (broker, _) = cluster.with_dynamic(cluster.cluster(), &values(&[("num.io.threads", " 7 ")]));
-        let seen =
-            [&Layers::default(), &file, &cluster, &broker].map(|layers| effective(layers, "num.io.threads"));
+        let (broker, _) =
+            cluster.with_dynamic(cluster.cluster(), &values(&[("num.io.threads", " 7 ")]));
+        let seen = [&Layers::default(), &file, &cluster, &broker]
+            .map(|layers| effective(layers, "num.io.threads"));
         assert_eq!(seen, ["8", "5", "6", "7"].map(|text| Some(text.to_owned())));
     }
 
@@ -187,16 +213,39 @@ mod tests {
         let cases = [
             ("", "log.retention.ms", "604800000"),
             ("log.retention.hours=1", "log.retention.ms", "3600000"),
-            ("log.retention.hours=1 log.retention.minutes=2", "log.retention.ms", "120000"),
-            ("log.retention.ms=3 log.retention.minutes=2", "log.retention.ms", "3"),
+            (
+                "log.retention.hours=1 log.retention.minutes=2",
+                "log.retention.ms",
+                "120000",
+            ),
+            (
+                "log.retention.ms=3 log.retention.minutes=2",
+                "log.retention.ms",
+                "3",
+            ),
             ("log.retention.hours=-1", "log.retention.ms", "-1"),
-            ("log.roll.hours=2147483647", "log.roll.ms", "7730941129200000"),
-            ("log.flush.scheduler.interval.ms=9", "log.flush.interval.ms", "9"),
+            (
+                "log.roll.hours=2147483647",
+                "log.roll.ms",
+                "7730941129200000",
+            ),
+            (
+                "log.flush.scheduler.interval.ms=9",
+                "log.flush.interval.ms",
+                "9",
+            ),
         ];
         for (file, name, expected) in cases {
-            let file: Vec<_> = file.split_whitespace().filter_map(|entry| entry.split_once('=')).collect();
+            let file: Vec<_> = file
+                .split_whitespace()
+                .filter_map(|entry| entry.split_once('='))
+                .collect();
             let layers = Layers::new(values(&file)).unwrap();
-            assert_eq!(effective(&layers, name).as_deref(), Some(expected), "{file:?}");
+            assert_eq!(
+                effective(&layers, name).as_deref(),
+                Some(expected),
+                "{file:?}"
+            );
         }
     }
 
@@ -204,14 +253,21 @@ mod tests {
     fn values_that_would_lock_everybody_out_are_ignored() {
         let set = values(&[("max.connections", "0"), ("log.cleaner.threads", "0")]);
         let (layers, ignored) = Layers::default().with_dynamic(&set, &set);
-        assert_eq!((layers.cluster(), layers.broker()), (&Values::new(), &Values::new()));
+        assert_eq!(
+            (layers.cluster(), layers.broker()),
+            (&Values::new(), &Values::new())
+        );
         assert_eq!(ignored.len(), 4);
         assert!(Layers::new(set).is_ok(), "a file may say so, as Kafka's");
     }
 
     #[test]
     fn what_may_not_change_at_run_time_is_ignored_and_told() {
-        let set = values(&[("num.partitions", "5"), ("listeners", "A://:1"), ("num.io.threads", "x")]);
+        let set = values(&[
+            ("num.partitions", "5"),
+            ("listeners", "A://:1"),
+            ("num.io.threads", "x"),
+        ]);
         let (layers, ignored) = Layers::default().with_dynamic(&set, &Values::new());
         assert!(layers.cluster().is_empty());
         let ignored: Vec<_> = ignored.iter().map(ToString::to_string).collect();

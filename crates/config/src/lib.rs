@@ -47,5 +47,6 @@ pub use remote_config::RemoteConfig;
 pub use secrets::SecretError;
 pub use security_config::SecurityConfig;
 pub use topic_config::{
-    CleanupPolicy, CompressionType, MessageTimestampType, SubjectStrategy, TopicConfig, TopicConfigError,
+    CleanupPolicy, CompressionType, MessageTimestampType, SubjectStrategy, TopicConfig,
+    TopicConfigError,
 };

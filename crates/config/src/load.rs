@@ -119,11 +119,15 @@ impl fmt::Display for Note {
             Self::Removed => "no longer exists since Kafka 4.0 and has no effect",
             Self::Overridden => "is set again further on, and this value does not count",
             Self::Unknown => "is not a setting of Kafka or Klamm and has no effect",
-            Self::Near(nearest) => return write!(f, "{}{}", Self::Unknown, did_you_mean(Some(nearest))),
+            Self::Near(nearest) => {
+                return write!(f, "{}{}", Self::Unknown, did_you_mean(Some(nearest)));
+            }
             Self::NoSuchListener => {
                 "has no effect: this node has no such listener; compare it with listeners"
             }
-            Self::ListenerInCapitals => "has no effect: write the listener's name in lower case here",
+            Self::ListenerInCapitals => {
+                "has no effect: write the listener's name in lower case here"
+            }
             Self::Misread => {
                 "holds UTF-8, which is read as ISO 8859-1, as Kafka reads it: write \\u00fc for ü"
             }
@@ -226,7 +230,9 @@ impl fmt::Display for LoadError {
 
 impl From<Problem> for LoadError {
     fn from(problem: Problem) -> Self {
-        Self { problems: vec![problem] }
+        Self {
+            problems: vec![problem],
+        }
     }
 }
 
@@ -265,14 +271,27 @@ pub fn load_with(options: &Options, others: &mut OtherProviders<'_>) -> Result<L
     made.resolve_variables(others)?;
     made.complete(options.listen.as_deref())?;
     made.check_names_and_values()?;
-    let values: Values =
-        made.entries.iter().map(|(name, (value, _))| (name.clone(), value.clone())).collect();
-    let layers = Layers::new(values).map_err(|error| Problem::Value { origin: Origin::BuiltIn, error })?;
+    let values: Values = made
+        .entries
+        .iter()
+        .map(|(name, (value, _))| (name.clone(), value.clone()))
+        .collect();
+    let layers = Layers::new(values).map_err(|error| Problem::Value {
+        origin: Origin::BuiltIn,
+        error,
+    })?;
     let node = NodeConfig::new(&layers).map_err(Problem::from)?;
     let broker = BrokerConfig::new(&layers).map_err(Problem::from)?;
-    broker.check_cordoned(&node.log_dirs).map_err(Problem::from)?;
+    broker
+        .check_cordoned(&node.log_dirs)
+        .map_err(Problem::from)?;
     made.check_listener_names(&node);
-    Ok(Loaded { layers: layers.with_variables(made.variables), node, broker, warnings: made.warnings })
+    Ok(Loaded {
+        layers: layers.with_variables(made.variables),
+        node,
+        broker,
+        warnings: made.warnings,
+    })
 }
 
 /// Settings made so far, the last value of each name, and where it comes from.
@@ -286,15 +305,24 @@ struct Made {
 
 impl Made {
     fn read_file(&mut self, path: &Path) -> Result<(), Problem> {
-        let failed = |reason: String| Problem::File { path: path.to_owned(), reason };
+        let failed = |reason: String| Problem::File {
+            path: path.to_owned(),
+            reason,
+        };
         let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
         for property in properties::parse(&bytes).map_err(|error| failed(error.to_string()))? {
             let origin = Origin::File(path.to_owned(), property.line);
             if text::is_misread_utf_8(&property.value) {
                 let (origin, name) = (origin.clone(), property.key.clone());
-                self.warnings.push(Warning { origin, name, note: Note::Misread });
+                self.warnings.push(Warning {
+                    origin,
+                    name,
+                    note: Note::Misread,
+                });
             }
-            let before = self.entries.insert(property.key.clone(), (property.value, origin));
+            let before = self
+                .entries
+                .insert(property.key.clone(), (property.value, origin));
             self.warnings.extend(before.map(|(_, origin)| Warning {
                 origin,
                 name: property.key,
@@ -310,7 +338,9 @@ impl Made {
             self.put("log.dirs", &data.to_string_lossy(), Origin::Flag("--data"));
         }
         for text in &options.set {
-            let (name, value) = text.split_once('=').ok_or_else(|| Problem::Set { text: text.clone() })?;
+            let (name, value) = text
+                .split_once('=')
+                .ok_or_else(|| Problem::Set { text: text.clone() })?;
             self.put(name.trim(), value.trim(), Origin::Flag("--set"));
         }
         Ok(())
@@ -318,7 +348,8 @@ impl Made {
 
     /// Fills in values that stand elsewhere. Only a setting that has an effect needs its value.
     fn resolve_variables(&mut self, others: &mut OtherProviders<'_>) -> Result<(), LoadError> {
-        let providers = Providers::new(|name| self.entries.get(name).map(|(value, _)| value.as_str()));
+        let providers =
+            Providers::new(|name| self.entries.get(name).map(|(value, _)| value.as_str()));
         let mut problems = Vec::new();
         for (name, (value, origin)) in &mut self.entries {
             let mut is_fixed = false;
@@ -329,33 +360,49 @@ impl Made {
             });
             match resolved {
                 Ok(Some(resolved)) if is_fixed => *value = resolved,
-                Ok(Some(resolved)) => {
-                    drop(self.variables.insert(name.clone(), std::mem::replace(value, resolved)))
-                }
+                Ok(Some(resolved)) => drop(
+                    self.variables
+                        .insert(name.clone(), std::mem::replace(value, resolved)),
+                ),
                 Ok(None) => {}
                 Err(error) if names::setting_of(name).is_some() => {
-                    problems.push(Problem::Unresolved { origin: origin.clone(), name: name.clone(), error });
+                    problems.push(Problem::Unresolved {
+                        origin: origin.clone(),
+                        name: name.clone(),
+                        error,
+                    });
                 }
                 Err(_) => {}
             }
         }
-        if problems.is_empty() { Ok(()) } else { Err(LoadError { problems }) }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(LoadError { problems })
+        }
     }
 
     /// Adds what a node of its own needs, and the second name of its id.
     fn complete(&mut self, listen: Option<&str>) -> Result<(), Problem> {
         if !self.entries.contains_key("process.roles") {
             if let Some((_, origin)) = self.entries.get("zookeeper.connect") {
-                return Err(Problem::ZooKeeper { origin: origin.clone() });
+                return Err(Problem::ZooKeeper {
+                    origin: origin.clone(),
+                });
             }
             self.complete_single_node(listen)?;
         } else if let Some(text) = listen {
             let reason = "the settings name the node's roles; set listeners there".to_owned();
-            return Err(Problem::Listen { text: text.to_owned(), reason });
+            return Err(Problem::Listen {
+                text: text.to_owned(),
+                reason,
+            });
         }
         for (name, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
             if let Some((value, origin)) = self.entries.get(other).cloned() {
-                self.entries.entry(name.to_owned()).or_insert((value, origin));
+                self.entries
+                    .entry(name.to_owned())
+                    .or_insert((value, origin));
             }
         }
         Ok(())
@@ -368,8 +415,14 @@ impl Made {
         for (name, value) in SINGLE_NODE {
             self.put_missing(name, value);
         }
-        if self.entries.contains_key("remote.log.storage.system.enable") {
-            self.put_missing("rlmm.config.remote.log.metadata.topic.replication.factor", "1");
+        if self
+            .entries
+            .contains_key("remote.log.storage.system.enable")
+        {
+            self.put_missing(
+                "rlmm.config.remote.log.metadata.topic.replication.factor",
+                "1",
+            );
         }
         if !self.entries.contains_key("log.dir") {
             self.put_missing("log.dirs", DEFAULT_DATA_DIR);
@@ -379,16 +432,33 @@ impl Made {
 
     fn complete_listeners(&mut self, listen: Option<&str>) -> Result<(), Problem> {
         let text = listen.unwrap_or(DEFAULT_LISTEN);
-        let failed = |reason: String| Problem::Listen { text: text.to_owned(), reason };
-        let client: HostPort =
-            text.parse().map_err(|error: crate::endpoint::AddressError| failed(error.to_string()))?;
+        let failed = |reason: String| Problem::Listen {
+            text: text.to_owned(),
+            reason,
+        };
+        let client: HostPort = text
+            .parse()
+            .map_err(|error: crate::endpoint::AddressError| failed(error.to_string()))?;
         if listen.is_some() && self.entries.contains_key("listeners") {
-            return Err(failed("listeners is set as well; use one of them".to_owned()));
+            return Err(failed(
+                "listeners is set as well; use one of them".to_owned(),
+            ));
         }
-        let controller = HostPort { host: "127.0.0.1".to_owned(), port: controller_port(client.port) };
-        self.put_missing("listeners", &format!("PLAINTEXT://{client},CONTROLLER://{controller}"));
-        if !self.entries.contains_key("controller.quorum.bootstrap.servers") {
-            let id = ["node.id", "broker.id"].iter().find_map(|name| self.entries.get(*name));
+        let controller = HostPort {
+            host: "127.0.0.1".to_owned(),
+            port: controller_port(client.port),
+        };
+        self.put_missing(
+            "listeners",
+            &format!("PLAINTEXT://{client},CONTROLLER://{controller}"),
+        );
+        if !self
+            .entries
+            .contains_key("controller.quorum.bootstrap.servers")
+        {
+            let id = ["node.id", "broker.id"]
+                .iter()
+                .find_map(|name| self.entries.get(*name));
             let id = id.map_or("1", |(value, _)| value.trim()).to_owned();
             self.put_missing("controller.quorum.voters", &format!("{id}@{controller}"));
         }
@@ -396,30 +466,49 @@ impl Made {
     }
 
     fn put(&mut self, name: &str, value: &str, origin: Origin) {
-        self.entries.insert(name.to_owned(), (value.to_owned(), origin));
+        self.entries
+            .insert(name.to_owned(), (value.to_owned(), origin));
     }
 
     fn put_missing(&mut self, name: &str, value: &str) {
-        self.entries.entry(name.to_owned()).or_insert_with(|| (value.to_owned(), Origin::BuiltIn));
+        self.entries
+            .entry(name.to_owned())
+            .or_insert_with(|| (value.to_owned(), Origin::BuiltIn));
     }
 
     fn check_names_and_values(&mut self) -> Result<(), LoadError> {
         let mut problems = Vec::new();
         for (name, (value, origin)) in &self.entries {
-            let is_set = |name: &str| self.entries.get(name).is_some_and(|it| it.1 != Origin::BuiltIn);
+            let is_set = |name: &str| {
+                self.entries
+                    .get(name)
+                    .is_some_and(|it| it.1 != Origin::BuiltIn)
+            };
             match check(name, value, origin) {
                 Ok(Some(Note::Near(nearest))) if names::is_unsafe_to_miss(nearest, is_set) => {
                     let (origin, name) = (origin.clone(), name.clone());
-                    problems.push(Problem::Unknown { origin, name, nearest: Some(nearest) });
+                    problems.push(Problem::Unknown {
+                        origin,
+                        name,
+                        nearest: Some(nearest),
+                    });
                 }
                 Ok(Some(note)) if *origin != Origin::BuiltIn => {
-                    self.warnings.push(Warning { origin: origin.clone(), name: name.clone(), note });
+                    self.warnings.push(Warning {
+                        origin: origin.clone(),
+                        name: name.clone(),
+                        note,
+                    });
                 }
                 Ok(_) => {}
                 Err(problem) => problems.push(problem),
             }
         }
-        if problems.is_empty() { Ok(()) } else { Err(LoadError { problems }) }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(LoadError { problems })
+        }
     }
 
     /// Warns of the settings that would have an effect, but for the listener that they name.
@@ -427,11 +516,17 @@ impl Made {
         for (name, (_, origin)) in &self.entries {
             let counts = names::setting_of(name).is_some_and(names::counts_for_listeners);
             let note = match names::listener_of(name).filter(|_| counts) {
-                Some(listener) if !node.has_listener(&listener.to_lowercase()) => Note::NoSuchListener,
+                Some(listener) if !node.has_listener(&listener.to_lowercase()) => {
+                    Note::NoSuchListener
+                }
                 Some(listener) if !node.has_listener(listener) => Note::ListenerInCapitals,
                 _ => continue,
             };
-            self.warnings.push(Warning { origin: origin.clone(), name: name.clone(), note });
+            self.warnings.push(Warning {
+                origin: origin.clone(),
+                name: name.clone(),
+                note,
+            });
         }
     }
 }
@@ -448,14 +543,19 @@ fn controller_port(client: u16) -> u16 {
 fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Problem> {
     match names::classify(name) {
         Name::Known(setting) => {
-            let parsed =
-                setting.parse(value).map_err(|error| Problem::Value { origin: origin.clone(), error })?;
+            let parsed = setting.parse(value).map_err(|error| Problem::Value {
+                origin: origin.clone(),
+                error,
+            })?;
             Ok(Note::of(setting).filter(|_| parsed != setting.default_value()))
         }
         Name::OfListener(setting) => {
             setting.parse(value).map_err(|mut error| {
                 error.name = name.to_owned();
-                Problem::Value { origin: origin.clone(), error }
+                Problem::Value {
+                    origin: origin.clone(),
+                    error,
+                }
             })?;
             Ok((!names::counts_for_listeners(setting)).then_some(Note::NotImplemented))
         }

@@ -97,7 +97,13 @@ const REMOVED_NAMES: &[&str] = &[
     "socket.send.buffer",
 ];
 
-const REMOVED_PREFIXES: &[&str] = &["password.encoder.", "topic.flush.", "topic.log.", "zk.", "zookeeper."];
+const REMOVED_PREFIXES: &[&str] = &[
+    "password.encoder.",
+    "topic.flush.",
+    "topic.log.",
+    "zk.",
+    "zookeeper.",
+];
 
 /// Settings whose default can let somebody in, or puts data into another folder, store or cluster. The names of
 /// one row stand for each other.
@@ -116,7 +122,10 @@ const UNSAFE_TO_MISS: &[&[&str]] = &[
     &["ssl.client.auth"],
     &["ssl.principal.mapping.rules"],
     &["ssl.truststore.location", "ssl.truststore.certificates"],
-    &["controller.quorum.voters", "controller.quorum.bootstrap.servers"],
+    &[
+        "controller.quorum.voters",
+        "controller.quorum.bootstrap.servers",
+    ],
     &["klamm.remote.endpoint"],
     &["klamm.remote.prefix"],
     &["log.dirs", "log.dir"],
@@ -126,7 +135,9 @@ const UNSAFE_TO_MISS: &[&[&str]] = &[
 
 /// Whether a node must not start if `name` was meant and mistyped.
 pub(crate) fn is_unsafe_to_miss(name: &str, is_set: impl Fn(&str) -> bool) -> bool {
-    UNSAFE_TO_MISS.iter().any(|row| row.contains(&name) && !row.iter().any(|name| is_set(name)))
+    UNSAFE_TO_MISS
+        .iter()
+        .any(|row| row.contains(&name) && !row.iter().any(|name| is_set(name)))
 }
 
 /// Returns the listener in a name `listener.name.<listener>.…`.
@@ -162,9 +173,19 @@ pub(crate) fn setting_of(name: &str) -> Option<&'static Setting> {
 
 /// Whether Klamm acts on this setting where it is made for one listener: those of TLS and SASL.
 pub(crate) fn counts_for_listeners(setting: &Setting) -> bool {
-    let is_security =
-        ["ssl.", "klamm.ssl.", "klamm.sasl.", "sasl.", "connections.max.reauth", "principal."].iter();
-    setting.status == Status::Done && is_security.copied().any(|prefix| setting.name.starts_with(prefix))
+    let is_security = [
+        "ssl.",
+        "klamm.ssl.",
+        "klamm.sasl.",
+        "sasl.",
+        "connections.max.reauth",
+        "principal.",
+    ]
+    .iter();
+    setting.status == Status::Done
+        && is_security
+            .copied()
+            .any(|prefix| setting.name.starts_with(prefix))
 }
 
 fn listener_setting(name: &str) -> Option<&'static Setting> {
@@ -173,7 +194,10 @@ fn listener_setting(name: &str) -> Option<&'static Setting> {
         let (_mechanism, rest) = rest.split_once('.')?;
         table::find(Scope::Broker, rest).filter(|setting| {
             PER_MECHANISM.contains(&setting.name)
-                || setting.name.trim_start_matches("klamm.").starts_with("sasl.oauthbearer.")
+                || setting
+                    .name
+                    .trim_start_matches("klamm.")
+                    .starts_with("sasl.oauthbearer.")
         })
     })
 }
@@ -204,9 +228,18 @@ mod tests {
     fn names_are_told_apart() {
         let cases = [
             ("num.partitions", "num.partitions"),
-            ("listener.name.external.ssl.keystore.location", "listener: ssl.keystore.location"),
-            ("listener.name.external.max.connections", "listener: max.connections"),
-            ("listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config", "listener: sasl.jaas.config"),
+            (
+                "listener.name.external.ssl.keystore.location",
+                "listener: ssl.keystore.location",
+            ),
+            (
+                "listener.name.external.max.connections",
+                "listener: max.connections",
+            ),
+            (
+                "listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config",
+                "listener: sasl.jaas.config",
+            ),
             ("listener.name.sasl_ssl.plain.ssl.protocol", "unknown: None"),
             ("listener.name.x", "unknown: None"),
             ("super.users", "authorizer"),

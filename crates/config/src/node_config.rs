@@ -26,9 +26,14 @@ pub enum SecurityProtocol {
 impl SecurityProtocol {
     /// The protocol of that name.
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl]
-            .into_iter()
-            .find(|p| p.name() == name)
+        [
+            Self::Plaintext,
+            Self::Ssl,
+            Self::SaslPlaintext,
+            Self::SaslSsl,
+        ]
+        .into_iter()
+        .find(|p| p.name() == name)
     }
 
     /// Whether its connections are encrypted.
@@ -161,15 +166,19 @@ impl NodeConfig {
         let roles = roles(&raw)?;
         let protocols = Protocols::new(layers, &raw)?;
         let is_controllers = |listener: &Listener| raw.is_controllers(&listener.name);
-        let (controller_listeners, broker_listeners) =
-            protocols.listeners("listeners", &raw.listeners)?.into_iter().partition(is_controllers);
+        let (controller_listeners, broker_listeners) = protocols
+            .listeners("listeners", &raw.listeners)?
+            .into_iter()
+            .partition(is_controllers);
         let advertised = match &raw.advertised_listeners {
             Some(addresses) => Some(protocols.listeners("advertised.listeners", addresses)?),
             None => None,
         };
         let log_dirs = raw.log_dirs();
-        let metadata_log_dir =
-            raw.metadata_log_dir.as_deref().map_or_else(|| log_dirs[0].clone(), absolute_log_dir);
+        let metadata_log_dir = raw
+            .metadata_log_dir
+            .as_deref()
+            .map_or_else(|| log_dirs[0].clone(), absolute_log_dir);
         let mut config = Self {
             node_id: node_id(&raw)?,
             roles,
@@ -189,20 +198,30 @@ impl NodeConfig {
             worker_threads: raw.klamm_worker_threads.unsigned_abs() as usize,
         };
         config.advertised_broker_listeners = config.advertised_brokers(&raw, advertised.as_deref());
-        config.advertised_controller_listeners = config.advertised_controllers(&raw, advertised.as_deref());
+        config.advertised_controller_listeners =
+            config.advertised_controllers(&raw, advertised.as_deref());
         config.check(&raw)?;
         Ok(config)
     }
 
     /// Whether the node listens or connects under a listener name, given in lower case.
     pub(crate) fn has_listener(&self, lower_case: &str) -> bool {
-        let own = self.broker_listeners.iter().chain(&self.controller_listeners).map(|it| &it.name);
-        own.chain(&self.controller_listener_names).any(|name| name.to_lowercase() == lower_case)
+        let own = self
+            .broker_listeners
+            .iter()
+            .chain(&self.controller_listeners)
+            .map(|it| &it.name);
+        own.chain(&self.controller_listener_names)
+            .any(|name| name.to_lowercase() == lower_case)
     }
 
     fn advertised_brokers(&self, raw: &Raw, advertised: Option<&[Listener]>) -> Vec<Listener> {
         match advertised {
-            Some(listeners) => listeners.iter().filter(|l| !raw.is_controllers(&l.name)).cloned().collect(),
+            Some(listeners) => listeners
+                .iter()
+                .filter(|l| !raw.is_controllers(&l.name))
+                .cloned()
+                .collect(),
             None => self.broker_listeners.clone(),
         }
     }
@@ -210,7 +229,11 @@ impl NodeConfig {
     /// A controller's listener that is not advertised itself, and listens everywhere, is found where the
     /// voters say.
     fn advertised_controllers(&self, raw: &Raw, advertised: Option<&[Listener]>) -> Vec<Listener> {
-        let own = self.voters.iter().find(|voter| voter.id == self.node_id).map(|voter| &voter.address);
+        let own = self
+            .voters
+            .iter()
+            .find(|voter| voter.id == self.node_id)
+            .map(|voter| &voter.address);
         let names = raw.controller_listener_names.iter().flatten().enumerate();
         let listeners = names.filter_map(|(i, name)| {
             let named = |listener: &&Listener| listener.name.eq_ignore_ascii_case(name);
@@ -218,7 +241,10 @@ impl NodeConfig {
                 return Some(listener.clone());
             }
             let mut listener = self.controller_listeners.iter().find(named)?.clone();
-            let everywhere = listener.host.as_deref().is_none_or(|host| host == "0.0.0.0");
+            let everywhere = listener
+                .host
+                .as_deref()
+                .is_none_or(|host| host == "0.0.0.0");
             match own {
                 Some(own) if i == 0 && everywhere => {
                     (listener.host, listener.port) = (Some(own.host.clone()), own.port);
@@ -232,10 +258,13 @@ impl NodeConfig {
     }
 
     fn check(&self, raw: &Raw) -> Result<(), Conflict> {
-        require(!self.voters.is_empty() || !self.bootstrap_servers.is_empty(), || {
-            "either controller.quorum.voters or controller.quorum.bootstrap.servers must name the controllers"
+        require(
+            !self.voters.is_empty() || !self.bootstrap_servers.is_empty(),
+            || {
+                "either controller.quorum.voters or controller.quorum.bootstrap.servers must name the controllers"
                 .to_owned()
-        })?;
+            },
+        )?;
         if self.roles.controller {
             self.check_controller(raw)?;
         } else {
@@ -251,28 +280,39 @@ impl NodeConfig {
                 )
             })?;
         }
-        let mut advertised =
-            self.advertised_broker_listeners.iter().chain(&self.advertised_controller_listeners);
-        require(advertised.all(|listener| listener.host.as_deref() != Some("0.0.0.0")), || {
-            "advertised.listeners cannot use 0.0.0.0, since nobody can connect to that: name an address that clients reach"
+        let mut advertised = self
+            .advertised_broker_listeners
+            .iter()
+            .chain(&self.advertised_controller_listeners);
+        require(
+            advertised.all(|listener| listener.host.as_deref() != Some("0.0.0.0")),
+            || {
+                "advertised.listeners cannot use 0.0.0.0, since nobody can connect to that: name an address that clients reach"
                 .to_owned()
-        })
+            },
+        )
     }
 
     fn check_controller(&self, raw: &Raw) -> Result<(), Conflict> {
         let id = self.node_id;
-        require(self.voters.is_empty() || self.voters.iter().any(|voter| voter.id == id), || {
-            format!(
-                "controller.quorum.voters must hold this node, {id}, since process.roles holds controller"
-            )
-        })?;
+        require(
+            self.voters.is_empty() || self.voters.iter().any(|voter| voter.id == id),
+            || {
+                format!(
+                    "controller.quorum.voters must hold this node, {id}, since process.roles holds controller"
+                )
+            },
+        )?;
         require(!self.controller_listener_names.is_empty(), || {
             "controller.listener.names must name the listener of the controller".to_owned()
         })?;
         for name in raw.controller_listener_names.iter().flatten() {
-            require(self.controller_listeners.iter().any(|listener| listener.name == *name), || {
-                format!("controller.listener.names holds {name}, but listeners does not")
-            })?;
+            require(
+                self.controller_listeners
+                    .iter()
+                    .any(|listener| listener.name == *name),
+                || format!("controller.listener.names holds {name}, but listeners does not"),
+            )?;
         }
         Ok(())
     }
@@ -284,21 +324,30 @@ impl NodeConfig {
                 "controller.quorum.voters must not hold this node, {id}, since process.roles does not hold controller"
             )
         })?;
-        require(raw.controller_listener_names.iter().flatten().count() > 0, || {
-            "controller.listener.names must name the listener of the controllers, also on a broker".to_owned()
-        })?;
+        require(
+            raw.controller_listener_names.iter().flatten().count() > 0,
+            || {
+                "controller.listener.names must name the listener of the controllers, also on a broker".to_owned()
+            },
+        )?;
         require(self.controller_listeners.is_empty(), || {
             let name = &self.controller_listeners[0].name;
-            format!("listeners holds {name} of controller.listener.names, but this node is no controller")
+            format!(
+                "listeners holds {name} of controller.listener.names, but this node is no controller"
+            )
         })
     }
 
     fn check_broker(&self) -> Result<(), Conflict> {
-        let advertised: BTreeSet<_> =
-            self.advertised_broker_listeners.iter().map(|l| l.name.as_str()).collect();
+        let advertised: BTreeSet<_> = self
+            .advertised_broker_listeners
+            .iter()
+            .map(|l| l.name.as_str())
+            .collect();
         let names = || advertised.iter().copied().collect::<Vec<_>>().join(", ");
         require(!advertised.is_empty(), || {
-            "a broker needs a listener: all of listeners are in controller.listener.names".to_owned()
+            "a broker needs a listener: all of listeners are in controller.listener.names"
+                .to_owned()
         })?;
         let inter_broker = self.inter_broker_listener.as_str();
         require(advertised.contains(inter_broker), || {
@@ -307,9 +356,16 @@ impl NodeConfig {
                 names()
             )
         })?;
-        let listeners: BTreeSet<_> = self.broker_listeners.iter().map(|l| l.name.as_str()).collect();
+        let listeners: BTreeSet<_> = self
+            .broker_listeners
+            .iter()
+            .map(|l| l.name.as_str())
+            .collect();
         require(advertised.is_subset(&listeners), || {
-            format!("advertised.listeners holds {}, not all of which are in listeners", names())
+            format!(
+                "advertised.listeners holds {}, not all of which are in listeners",
+                names()
+            )
         })
     }
 }
@@ -318,12 +374,20 @@ impl Raw {
     fn log_dirs(&self) -> Vec<PathBuf> {
         // `/a` and `/a/` are different texts, but equal paths.
         let mut seen = BTreeSet::new();
-        let paths = self.log_dirs.as_ref().unwrap_or(&self.log_dir).iter().map(|path| absolute_log_dir(path));
+        let paths = self
+            .log_dirs
+            .as_ref()
+            .unwrap_or(&self.log_dir)
+            .iter()
+            .map(|path| absolute_log_dir(path));
         paths.filter(|path| seen.insert(path.clone())).collect()
     }
 
     fn is_controllers(&self, name: &str) -> bool {
-        self.controller_listener_names.iter().flatten().any(|known| known == name)
+        self.controller_listener_names
+            .iter()
+            .flatten()
+            .any(|known| known == name)
     }
 }
 
@@ -333,15 +397,23 @@ fn roles(raw: &Raw) -> Result<Roles, Conflict> {
         "process.roles is missing: it must be broker, controller, or both".to_owned()
     })?;
     let has = |role: &str| roles.iter().any(|entry| entry == role);
-    Ok(Roles { broker: has("broker"), controller: has("controller") })
+    Ok(Roles {
+        broker: has("broker"),
+        controller: has("controller"),
+    })
 }
 
 fn node_id(raw: &Raw) -> Result<i32, Conflict> {
-    let node_id = raw.node_id.or((raw.broker_id >= 0).then_some(raw.broker_id));
-    let node_id =
-        node_id.ok_or_else(|| Conflict::new("node.id is missing: it must be unique in the cluster"))?;
+    let node_id = raw
+        .node_id
+        .or((raw.broker_id >= 0).then_some(raw.broker_id));
+    let node_id = node_id
+        .ok_or_else(|| Conflict::new("node.id is missing: it must be unique in the cluster"))?;
     require(raw.broker_id < 0 || raw.broker_id == node_id, || {
-        format!("node.id ({node_id}) and its old name broker.id ({}) must be the same", raw.broker_id)
+        format!(
+            "node.id ({node_id}) and its old name broker.id ({}) must be the same",
+            raw.broker_id
+        )
     })?;
     Ok(node_id)
 }
@@ -350,12 +422,17 @@ fn metrics_listener(text: &str) -> Result<Option<HostPort>, Conflict> {
     if text.is_empty() {
         return Ok(None);
     }
-    text.parse().map(Some).map_err(|error| Conflict::new(format!("klamm.metrics.listener: {error}")))
+    text.parse()
+        .map(Some)
+        .map_err(|error| Conflict::new(format!("klamm.metrics.listener: {error}")))
 }
 
 /// Entries that their setting's validity has checked.
 fn parsed<T: std::str::FromStr>(entries: &[String]) -> Vec<T> {
-    entries.iter().filter_map(|entry| entry.parse().ok()).collect()
+    entries
+        .iter()
+        .filter_map(|entry| entry.parse().ok())
+        .collect()
 }
 
 /// The security protocol of each listener name.
@@ -366,7 +443,12 @@ impl Protocols {
     /// plaintext.
     fn new(layers: &Layers, raw: &Raw) -> Result<Self, Conflict> {
         let mut map = BTreeMap::new();
-        for entry in raw.listener_security_protocol_map.split(',').map(str::trim).filter(|e| !e.is_empty()) {
+        for entry in raw
+            .listener_security_protocol_map
+            .split(',')
+            .map(str::trim)
+            .filter(|e| !e.is_empty())
+        {
             let (name, protocol) = entry.rsplit_once(':').ok_or_else(|| {
                 Conflict::new(format!(
                     "listener.security.protocol.map: {entry} is not of the form NAME:PROTOCOL"
@@ -376,11 +458,19 @@ impl Protocols {
             map.insert(name.trim().to_uppercase(), protocol);
         }
         let is_set = layers.text("listener.security.protocol.map").is_some();
-        let listener_names = raw.listeners.iter().filter_map(|l| l.split_once(':')).map(|(name, _)| name);
+        let listener_names = raw
+            .listeners
+            .iter()
+            .filter_map(|l| l.split_once(':'))
+            .map(|(name, _)| name);
         let controllers = raw.controller_listener_names.iter().flatten();
         let mut names = listener_names.chain(controllers.clone().map(String::as_str));
-        let is_secured =
-            |name: &str| matches!(name.to_uppercase().as_str(), "SSL" | "SASL_SSL" | "SASL_PLAINTEXT");
+        let is_secured = |name: &str| {
+            matches!(
+                name.to_uppercase().as_str(),
+                "SSL" | "SASL_SSL" | "SASL_PLAINTEXT"
+            )
+        };
         if !is_set && !names.any(is_secured) {
             map.extend(controllers.map(|name| (name.to_uppercase(), SecurityProtocol::Plaintext)));
         }
@@ -388,31 +478,44 @@ impl Protocols {
     }
 
     fn listeners(&self, setting: &str, addresses: &[String]) -> Result<Vec<Listener>, Conflict> {
-        let listeners: Vec<_> =
-            addresses.iter().map(|address| self.listener(setting, address)).collect::<Result<_, _>>()?;
+        let listeners: Vec<_> = addresses
+            .iter()
+            .map(|address| self.listener(setting, address))
+            .collect::<Result<_, _>>()?;
         for (i, listener) in listeners.iter().enumerate() {
             for other in &listeners[..i] {
-                require(other.name != listener.name, || format!("{setting} holds {} twice", listener.name))?;
-                require(setting != "listeners" || !same_port(other, listener), || {
-                    format!(
-                        "{setting}: {} and {} have the same port, {}",
-                        other.name, listener.name, other.port
-                    )
+                require(other.name != listener.name, || {
+                    format!("{setting} holds {} twice", listener.name)
                 })?;
+                require(
+                    setting != "listeners" || !same_port(other, listener),
+                    || {
+                        format!(
+                            "{setting}: {} and {} have the same port, {}",
+                            other.name, listener.name, other.port
+                        )
+                    },
+                )?;
             }
         }
         Ok(listeners)
     }
 
     fn listener(&self, setting: &str, address: &str) -> Result<Listener, Conflict> {
-        let ListenerAddress { name, host, port } =
-            address.parse().map_err(|error| Conflict::new(format!("{setting}: {error}")))?;
+        let ListenerAddress { name, host, port } = address
+            .parse()
+            .map_err(|error| Conflict::new(format!("{setting}: {error}")))?;
         let protocol = *self.0.get(&name).ok_or_else(|| {
             Conflict::new(format!(
                 "{setting} holds {name}, but listener.security.protocol.map does not say what it speaks"
             ))
         })?;
-        Ok(Listener { name, host, port, protocol })
+        Ok(Listener {
+            name,
+            host,
+            port,
+            protocol,
+        })
     }
 
     fn of_controllers(&self, raw: &Raw) -> SecurityProtocol {
@@ -425,13 +528,18 @@ impl Protocols {
 
     fn inter_broker(&self, layers: &Layers, raw: &Raw) -> Result<String, Conflict> {
         let Some(name) = &raw.inter_broker_listener_name else {
-            let protocol =
-                protocol_of(&raw.security_inter_broker_protocol, "security.inter.broker.protocol")?;
+            let protocol = protocol_of(
+                &raw.security_inter_broker_protocol,
+                "security.inter.broker.protocol",
+            )?;
             return Ok(protocol.name().to_owned());
         };
-        require(layers.text("security.inter.broker.protocol").is_none(), || {
-            "only one of inter.broker.listener.name and security.inter.broker.protocol can be set".to_owned()
-        })?;
+        require(
+            layers.text("security.inter.broker.protocol").is_none(),
+            || {
+                "only one of inter.broker.listener.name and security.inter.broker.protocol can be set".to_owned()
+            },
+        )?;
         let name = name.to_uppercase();
         require(self.0.contains_key(&name), || {
             format!(
@@ -445,14 +553,17 @@ impl Protocols {
 fn protocol_of(name: &str, setting: &str) -> Result<SecurityProtocol, Conflict> {
     SecurityProtocol::from_name(name).ok_or_else(|| {
         let names = "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL";
-        Conflict::new(format!("{setting}: {name} is not a security protocol; they are {names}"))
+        Conflict::new(format!(
+            "{setting}: {name} is not a security protocol; they are {names}"
+        ))
     })
 }
 
 /// Two listeners may share a port only when one is bound to an IPv4 address and the other to an IPv6 address.
 fn same_port(one: &Listener, other: &Listener) -> bool {
     let is_v6 = |listener: &Listener| {
-        let host: Option<std::net::IpAddr> = listener.host.as_ref().and_then(|host| host.parse().ok());
+        let host: Option<std::net::IpAddr> =
+            listener.host.as_ref().and_then(|host| host.parse().ok());
         host.map(|address| address.is_ipv6())
     };
     let differ = matches!((is_v6(one), is_v6(other)), (Some(one), Some(other)) if one != other);

@@ -21,8 +21,13 @@ impl OffsetReset {
             "earliest" => Some(Self::Earliest),
             "latest" => Some(Self::Latest),
             _ => {
-                let duration = text.strip_prefix("by_duration:")?.to_ascii_uppercase().replace(',', ".");
-                Some(Self::ByDuration { ms: duration_ms(&duration)? })
+                let duration = text
+                    .strip_prefix("by_duration:")?
+                    .to_ascii_uppercase()
+                    .replace(',', ".");
+                Some(Self::ByDuration {
+                    ms: duration_ms(&duration)?,
+                })
             }
         }
     }
@@ -36,11 +41,16 @@ pub fn duration_ms(text: &str) -> Option<i64> {
         Some((days, time)) => (days, Some(time)),
         None => (rest, None),
     };
-    let days_ms = if days.is_empty() { 0 } else { units_ms(days, &[('D', 86_400_000)])? };
+    let days_ms = if days.is_empty() {
+        0
+    } else {
+        units_ms(days, &[('D', 86_400_000)])?
+    };
     match time {
-        Some(time) => {
-            Some(days_ms.saturating_add(units_ms(time, &[('H', 3_600_000), ('M', 60_000), ('S', 1_000)])?))
-        }
+        Some(time) => Some(days_ms.saturating_add(units_ms(
+            time,
+            &[('H', 3_600_000), ('M', 60_000), ('S', 1_000)],
+        )?)),
         None => (!days.is_empty()).then_some(days_ms),
     }
 }

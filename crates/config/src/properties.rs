@@ -41,7 +41,9 @@ pub enum PropertiesError {
 /// counts.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
     let text = text::from_latin_1(bytes);
-    parse_text(&text.map_err(|error| PropertiesError::Encoding { reason: error.to_string() })?)
+    parse_text(&text.map_err(|error| PropertiesError::Encoding {
+        reason: error.to_string(),
+    })?)
 }
 
 /// The same for characters.
@@ -51,7 +53,11 @@ pub(crate) fn parse_text(text: &str) -> Result<Vec<Property>, PropertiesError> {
     while let Some((line, text)) = lines.next_logical() {
         let (key, value) = split(&text);
         let unescape = |text| unescape(text).ok_or(PropertiesError::Unicode { line });
-        properties.push(Property { key: unescape(key)?, value: unescape(value)?, line });
+        properties.push(Property {
+            key: unescape(key)?,
+            value: unescape(value)?,
+            line,
+        });
     }
     Ok(properties)
 }
@@ -69,8 +75,14 @@ impl Lines {
     fn new(text: &str) -> Self {
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let text = text.strip_suffix('\n').unwrap_or(&text);
-        let lines: Vec<_> = text.split('\n').enumerate().map(|(i, line)| (i + 1, line.to_owned())).collect();
-        Self { rest: lines.into_iter() }
+        let lines: Vec<_> = text
+            .split('\n')
+            .enumerate()
+            .map(|(i, line)| (i + 1, line.to_owned()))
+            .collect();
+        Self {
+            rest: lines.into_iter(),
+        }
     }
 
     fn next_logical(&mut self) -> Option<(usize, String)> {
@@ -106,7 +118,9 @@ fn split(line: &str) -> (&str, &str) {
     });
     let Some(end) = end else { return (line, "") };
     let value = line[end..].trim_start_matches(is_blank);
-    let value = value.strip_prefix(['=', ':']).map_or(value, |value| value.trim_start_matches(is_blank));
+    let value = value
+        .strip_prefix(['=', ':'])
+        .map_or(value, |value| value.trim_start_matches(is_blank));
     (&line[..end], value)
 }
 
@@ -134,5 +148,7 @@ fn unescape(text: &str) -> Option<String> {
 }
 
 fn hexadecimal(chars: &mut std::str::Chars<'_>) -> Option<u16> {
-    (0..4).try_fold(0, |unit, _| Some(unit << 4 | chars.next()?.to_digit(16)? as u16))
+    (0..4).try_fold(0, |unit, _| {
+        Some(unit << 4 | chars.next()?.to_digit(16)? as u16)
+    })
 }

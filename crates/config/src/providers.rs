@@ -52,15 +52,31 @@ struct Provider {
 impl Providers {
     /// The providers that these settings name; `setting` looks one up.
     pub fn new<'s>(setting: impl Fn(&str) -> Option<&'s str>) -> Self {
-        let names = setting("config.providers").unwrap_or_default().split(',').map(str::trim);
+        let names = setting("config.providers")
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim);
         let provider = |name: &str| {
-            let value =
-                |what: &str| Some(setting(&format!("config.providers.{name}.{what}"))?.trim().to_owned());
+            let value = |what: &str| {
+                Some(
+                    setting(&format!("config.providers.{name}.{what}"))?
+                        .trim()
+                        .to_owned(),
+                )
+            };
             let class = value("class").unwrap_or_default();
-            Provider { class, pattern: value("param.allowlist.pattern"), paths: value("param.allowed.paths") }
+            Provider {
+                class,
+                pattern: value("param.allowlist.pattern"),
+                paths: value("param.allowed.paths"),
+            }
         };
         let named = names.filter(|name| !name.is_empty());
-        Self { by_name: named.map(|name| (name.to_owned(), provider(name))).collect() }
+        Self {
+            by_name: named
+                .map(|name| (name.to_owned(), provider(name)))
+                .collect(),
+        }
     }
 
     /// The value with what its variables stand for; `None` if it has none.
@@ -78,10 +94,12 @@ impl Providers {
         let mut rest = value;
         while let Some(variable) = Variable::find(rest) {
             resolved.push_str(&rest[..variable.start]);
-            let replacement = self.look_up(&variable, others).map_err(|reason| Unresolved {
-                variable: rest[variable.start..variable.end].to_owned(),
-                reason,
-            })?;
+            let replacement = self
+                .look_up(&variable, others)
+                .map_err(|reason| Unresolved {
+                    variable: rest[variable.start..variable.end].to_owned(),
+                    reason,
+                })?;
             resolved.push_str(&replacement);
             rest = &rest[variable.end..];
         }
@@ -91,7 +109,11 @@ impl Providers {
         Ok(Some(resolved + rest))
     }
 
-    fn look_up(&self, variable: &Variable<'_>, others: &mut OtherProviders<'_>) -> Result<String, String> {
+    fn look_up(
+        &self,
+        variable: &Variable<'_>,
+        others: &mut OtherProviders<'_>,
+    ) -> Result<String, String> {
         let name = variable.provider;
         let provider = self.by_name.get(name).ok_or_else(|| {
             format!("config.providers does not name {name}, and config.providers.{name}.class not its class")
@@ -116,13 +138,21 @@ impl Provider {
     fn variable_of_environment(&self, variable: &Variable<'_>) -> Result<String, String> {
         let Variable { path, key, .. } = variable;
         if !path.is_empty() {
-            return Err("a variable of the environment has no path: write ${provider:NAME}".to_owned());
+            return Err(
+                "a variable of the environment has no path: write ${provider:NAME}".to_owned(),
+            );
         }
         if let Some(pattern) = &self.pattern {
-            let allowed = Pattern::new(pattern)
-                .map_err(|_| format!("allowlist.pattern '{pattern}' is not a regular expression"))?;
-            if !allowed.matches(key).map_err(|error| format!("allowlist.pattern: {error}"))? {
-                return Err(format!("allowlist.pattern '{pattern}' does not allow {key}"));
+            let allowed = Pattern::new(pattern).map_err(|_| {
+                format!("allowlist.pattern '{pattern}' is not a regular expression")
+            })?;
+            if !allowed
+                .matches(key)
+                .map_err(|error| format!("allowlist.pattern: {error}"))?
+            {
+                return Err(format!(
+                    "allowlist.pattern '{pattern}' does not allow {key}"
+                ));
             }
         }
         env::var(key).map_err(|_| format!("the environment has no variable {key}"))
@@ -132,9 +162,15 @@ impl Provider {
         let path = self.allowed_path(variable.path)?;
         let failed = |error: String| format!("{}: {error}", path.display());
         let text = text::read_file(&path).map_err(|error| failed(error.to_string()))?;
-        let properties = properties::parse_text(&text).map_err(|error| failed(error.to_string()))?;
-        let found = properties.into_iter().rev().find(|property| property.key == variable.key);
-        found.map(|property| property.value).ok_or_else(|| failed(format!("there is no {}", variable.key)))
+        let properties =
+            properties::parse_text(&text).map_err(|error| failed(error.to_string()))?;
+        let found = properties
+            .into_iter()
+            .rev()
+            .find(|property| property.key == variable.key);
+        found
+            .map(|property| property.value)
+            .ok_or_else(|| failed(format!("there is no {}", variable.key)))
     }
 
     fn file_of_directory(&self, variable: &Variable<'_>) -> Result<String, String> {
@@ -153,8 +189,9 @@ impl Provider {
             return Ok(PathBuf::from(path));
         };
         let real = fs::canonicalize(path).map_err(|error| format!("{path}: {error}"))?;
-        let holds =
-            |folder: &str| fs::canonicalize(Path::new(folder)).is_ok_and(|folder| real.starts_with(folder));
+        let holds = |folder: &str| {
+            fs::canonicalize(Path::new(folder)).is_ok_and(|folder| real.starts_with(folder))
+        };
         match allowed.split(',').any(|folder| holds(folder.trim())) {
             true => Ok(real),
             false => Err(format!("allowed.paths ({allowed}) does not hold {path}")),
@@ -184,7 +221,13 @@ impl<'v> Variable<'v> {
             let end = start + text[start..].find('}')?;
             if let Some((provider, rest)) = text[start + 2..end].split_once(':') {
                 let (path, key) = rest.split_once(':').unwrap_or(("", rest));
-                return Some(Self { start, end: end + 1, provider, path, key });
+                return Some(Self {
+                    start,
+                    end: end + 1,
+                    provider,
+                    path,
+                    key,
+                });
             }
             from = start + 2;
         }
@@ -196,13 +239,24 @@ mod tests {
     use super::*;
 
     fn providers(settings: &[(&str, &str)]) -> Providers {
-        Providers::new(|name| settings.iter().find(|(known, _)| *known == name).map(|(_, value)| *value))
+        Providers::new(|name| {
+            settings
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, value)| *value)
+        })
     }
 
     const THREE: [(&str, &str); 4] = [
         ("config.providers", "env, file,directory"),
-        ("config.providers.env.class", "org.apache.kafka.common.config.provider.EnvVarConfigProvider"),
-        ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
+        (
+            "config.providers.env.class",
+            "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        ),
+        (
+            "config.providers.file.class",
+            "org.apache.kafka.common.config.provider.FileConfigProvider",
+        ),
         (
             "config.providers.directory.class",
             "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
@@ -224,16 +278,30 @@ mod tests {
     fn the_three_providers_of_kafka_resolve() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().to_str().unwrap();
-        fs::write(folder.path().join("secrets"), "\u{feff}user=bob\r\npassword = ü\\=1\n").unwrap();
+        fs::write(
+            folder.path().join("secrets"),
+            "\u{feff}user=bob\r\npassword = ü\\=1\n",
+        )
+        .unwrap();
         let providers = providers(&THREE);
         let table = [
             ("plain".to_owned(), None),
-            (format!("${{file:{path}/secrets:user}}:${{file:{path}/secrets:password}}!"), Some("bob:ü=1!")),
-            (format!("${{directory:{path}:secrets}}"), Some("user=bob\r\npassword = ü\\=1\n")),
+            (
+                format!("${{file:{path}/secrets:user}}:${{file:{path}/secrets:password}}!"),
+                Some("bob:ü=1!"),
+            ),
+            (
+                format!("${{directory:{path}:secrets}}"),
+                Some("user=bob\r\npassword = ü\\=1\n"),
+            ),
             ("${env:CARGO_PKG_NAME}".to_owned(), Some("klamm-config")),
         ];
         for (value, expected) in table {
-            assert_eq!(providers.resolve(&value).unwrap().as_deref(), expected, "{value}");
+            assert_eq!(
+                providers.resolve(&value).unwrap().as_deref(),
+                expected,
+                "{value}"
+            );
         }
     }
 
@@ -252,7 +320,10 @@ mod tests {
             ("${env:a:b}", "no path"),
             ("${file:x}", "needs a path"),
             ("${file:/etc/passwd:x}", "does not hold /etc/passwd"),
-            ("${directory:/etc:../etc/passwd}", "not a file of that folder"),
+            (
+                "${directory:/etc:../etc/passwd}",
+                "not a file of that folder",
+            ),
         ];
         for (value, part) in table {
             let error = providers.resolve(value).unwrap_err().to_string();

@@ -33,7 +33,10 @@ impl RackSubnets {
     pub(crate) fn rack_of(&self, address: IpAddr) -> Option<&str> {
         // A listener on `[::]` sees IPv4 clients at mapped addresses.
         let address = address.to_canonical();
-        self.0.iter().find(|(subnet, _)| subnet.contains(&address)).map(|(_, rack)| rack.as_str())
+        self.0
+            .iter()
+            .find(|(subnet, _)| subnet.contains(&address))
+            .map(|(_, rack)| rack.as_str())
     }
 }
 
@@ -48,14 +51,26 @@ mod tests {
     #[test]
     fn the_smallest_subnet_names_the_rack() {
         let subnets = parse(&["10.0.0.0/8=far", "10.0.1.0/24 = a", "fd00::/64=b"]).unwrap();
-        let addresses = ["10.0.1.7", "::ffff:10.0.1.7", "10.9.0.1", "fd00::1", "192.168.0.1"];
+        let addresses = [
+            "10.0.1.7",
+            "::ffff:10.0.1.7",
+            "10.9.0.1",
+            "fd00::1",
+            "192.168.0.1",
+        ];
         let racks = addresses.map(|address| subnets.rack_of(address.parse().unwrap()));
         assert_eq!(racks, [Some("a"), Some("a"), Some("far"), Some("b"), None]);
     }
 
     #[test]
     fn a_wrong_entry_is_named() {
-        for entry in ["10.0.1.0/24", "a=10.0.1.0/24", "10.0.1.0/33=a", "10.0.1.0/24=", "10.0.1.0=a"] {
+        for entry in [
+            "10.0.1.0/24",
+            "a=10.0.1.0/24",
+            "10.0.1.0/33=a",
+            "10.0.1.0/24=",
+            "10.0.1.0=a",
+        ] {
             assert!(parse(&[entry]).unwrap_err().to_string().contains(entry));
         }
     }

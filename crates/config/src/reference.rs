@@ -30,7 +30,10 @@ pub fn markdown() -> String {
         (Scope::ClientMetrics, "Client metrics"),
     ];
     for (scope, title) in scopes {
-        let sections: Vec<_> = SECTIONS.iter().filter(|section| section.scope == scope).collect();
+        let sections: Vec<_> = SECTIONS
+            .iter()
+            .filter(|section| section.scope == scope)
+            .collect();
         write_line(&mut page, format_args!("\n## {title}"));
         for section in &sections {
             if scope == Scope::Broker {
@@ -47,14 +50,22 @@ fn write_line(page: &mut String, line: std::fmt::Arguments<'_>) {
 }
 
 fn write_section(page: &mut String, section: &Section) {
-    let last = if section.scope == Scope::Broker { "Changes" } else { "Without it" };
+    let last = if section.scope == Scope::Broker {
+        "Changes"
+    } else {
+        "Without it"
+    };
     write_line(
         page,
         format_args!(
             "\n| Setting | Type | Default | Valid | {last} | Klamm | |\n|---|---|---|---|---|---|---|"
         ),
     );
-    for setting in section.settings.iter().filter(|setting| setting.shown != Shown::Internal) {
+    for setting in section
+        .settings
+        .iter()
+        .filter(|setting| setting.shown != Shown::Internal)
+    {
         write_line(
             page,
             format_args!(
@@ -63,7 +74,11 @@ fn write_section(page: &mut String, section: &Section) {
                 setting.kind.name(),
                 default(setting),
                 valid(setting),
-                if section.scope == Scope::Broker { changes(setting) } else { inherits(setting) },
+                if section.scope == Scope::Broker {
+                    changes(setting)
+                } else {
+                    inherits(setting)
+                },
                 status(setting),
                 setting.doc,
             ),
@@ -90,13 +105,20 @@ fn readable(name: &str, text: &str) -> Option<String> {
         return Some("the largest".to_owned());
     }
     let bytes = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    let times = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
+    let times = [
+        (86_400_000, "d"),
+        (3_600_000, "h"),
+        (60_000, "min"),
+        (1_000, "s"),
+    ];
     let units = match name.rsplit('.').next() {
         Some("bytes" | "size") => bytes.as_slice(),
         Some("ms") => times.as_slice(),
         _ => return None,
     };
-    let (unit, symbol) = units.iter().find(|(unit, _)| number >= *unit && number.is_multiple_of(*unit))?;
+    let (unit, symbol) = units
+        .iter()
+        .find(|(unit, _)| number >= *unit && number.is_multiple_of(*unit))?;
     Some(format!("{} {symbol}", number / unit))
 }
 
@@ -114,11 +136,17 @@ fn changes(setting: &Setting) -> String {
         Mode::ClusterWide => "cluster",
         Mode::PerResource => "any time",
     };
-    if setting.kind == Kind::Password { format!("{changes}, never shown") } else { changes.to_owned() }
+    if setting.kind == Kind::Password {
+        format!("{changes}, never shown")
+    } else {
+        changes.to_owned()
+    }
 }
 
 fn inherits(setting: &Setting) -> String {
-    setting.broker_name.map_or_else(String::new, |name| format!("`{name}`"))
+    setting
+        .broker_name
+        .map_or_else(String::new, |name| format!("`{name}`"))
 }
 
 fn status(setting: &Setting) -> &'static str {

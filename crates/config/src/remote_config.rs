@@ -58,12 +58,20 @@ impl RemoteConfig {
 impl TopicConfig {
     /// Returns the age at which a copied segment leaves the local disk, −1 for never.
     pub fn effective_local_retention_ms(&self) -> i64 {
-        if self.local_retention_ms == AS_TOTAL { self.retention_ms } else { self.local_retention_ms }
+        if self.local_retention_ms == AS_TOTAL {
+            self.retention_ms
+        } else {
+            self.local_retention_ms
+        }
     }
 
     /// Returns the size beyond which copied segments leave the local disk, −1 for none.
     pub fn effective_local_retention_bytes(&self) -> i64 {
-        if self.local_retention_bytes == AS_TOTAL { self.retention_bytes } else { self.local_retention_bytes }
+        if self.local_retention_bytes == AS_TOTAL {
+            self.retention_bytes
+        } else {
+            self.local_retention_bytes
+        }
     }
 
     /// Checks the settings of a topic with `remote.storage.enable=true`.
@@ -79,24 +87,36 @@ impl TopicConfig {
                 "remote.storage.enable cannot be true for a compacted topic: cleanup.policy must be delete or empty",
             ));
         }
-        let (ms, bytes) = (self.effective_local_retention_ms(), self.effective_local_retention_bytes());
+        let (ms, bytes) = (
+            self.effective_local_retention_ms(),
+            self.effective_local_retention_bytes(),
+        );
         self.check_limits("ms", self.remote_copy_lag_ms, ms, self.retention_ms)?;
-        self.check_limits("bytes", self.remote_copy_lag_bytes, bytes, self.retention_bytes)
+        self.check_limits(
+            "bytes",
+            self.remote_copy_lag_bytes,
+            bytes,
+            self.retention_bytes,
+        )
     }
 
     fn check_limits(&self, unit: &str, lag: i64, local: i64, total: i64) -> Result<(), Conflict> {
         let local_text = format!("local.retention.{unit} ({local})");
-        Err(Conflict::new(if total >= 0 && !(0..=total).contains(&local) {
-            format!("{local_text} must not be unlimited or greater than retention.{unit} ({total})")
-        } else if local >= 0 && lag > local {
-            format!("remote.copy.lag.{unit} ({lag}) must not be greater than {local_text}")
-        } else if self.remote_log_copy_disable && local != total {
-            format!(
-                "with remote.log.copy.disable=true, {local_text} must be -2 or equal retention.{unit} ({total})"
-            )
-        } else {
-            return Ok(());
-        }))
+        Err(Conflict::new(
+            if total >= 0 && !(0..=total).contains(&local) {
+                format!(
+                    "{local_text} must not be unlimited or greater than retention.{unit} ({total})"
+                )
+            } else if local >= 0 && lag > local {
+                format!("remote.copy.lag.{unit} ({lag}) must not be greater than {local_text}")
+            } else if self.remote_log_copy_disable && local != total {
+                format!(
+                    "with remote.log.copy.disable=true, {local_text} must be -2 or equal retention.{unit} ({total})"
+                )
+            } else {
+                return Ok(());
+            },
+        ))
     }
 
     /// Checks the new settings of a topic that was tiered so far (KIP-950).

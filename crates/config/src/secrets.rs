@@ -35,11 +35,15 @@ impl Layers {
         let of_file = Providers::new(in_file);
         for (name, text) in self.variables.iter() {
             if let Some(setting) = setting(name) {
-                Arc::make_mut(&mut current.file).insert(name.clone(), resolve(&of_file, setting, text)?);
+                Arc::make_mut(&mut current.file)
+                    .insert(name.clone(), resolve(&of_file, setting, text)?);
             }
         }
         // Without providers, `${a:b}` in a stored password is part of the password.
-        if self.text("config.providers").is_some_and(|names| !names.trim().is_empty()) {
+        if self
+            .text("config.providers")
+            .is_some_and(|names| !names.trim().is_empty())
+        {
             // The limits that the file gives a provider cannot be lifted at run time.
             let providers = Providers::new(|name| match name {
                 "config.providers" => self.text(name),
@@ -56,13 +60,21 @@ impl Layers {
 
     /// Remembers the file's values that have variables, as they are written.
     pub(crate) fn with_variables(self, variables: Values) -> Self {
-        Self { variables: Arc::new(variables), ..self }
+        Self {
+            variables: Arc::new(variables),
+            ..self
+        }
     }
 }
 
 fn resolve(providers: &Providers, setting: &Setting, text: &str) -> Result<String, SecretError> {
-    let failed = |reason: String| SecretError { name: setting.name, reason };
-    let resolved = providers.resolve(text).map_err(|error| failed(error.to_string()))?;
+    let failed = |reason: String| SecretError {
+        name: setting.name,
+        reason,
+    };
+    let resolved = providers
+        .resolve(text)
+        .map_err(|error| failed(error.to_string()))?;
     let resolved = resolved.unwrap_or_else(|| text.to_owned());
     setting
         .parse(&resolved)
@@ -84,7 +96,10 @@ mod tests {
             "config.providers.vault.class=Vault",
             "ssl.keystore.key=${vault:a/b:c}",
         ];
-        let options = Options { set: set.map(str::to_owned).to_vec(), ..Options::default() };
+        let options = Options {
+            set: set.map(str::to_owned).to_vec(),
+            ..Options::default()
+        };
         let loaded = load_with(&options, &mut |class, variable| {
             Some(Ok(format!("{class} {} {}", variable.path, variable.key)))
         });
@@ -95,8 +110,10 @@ mod tests {
     #[test]
     fn variables_follow_their_files_and_stored_ones_count_only_in_passwords() {
         let folder = tempfile::tempdir().unwrap();
-        let (file, variable) =
-            (folder.path().join("key"), format!("${{dir:{}:key}}", folder.path().display()));
+        let (file, variable) = (
+            folder.path().join("key"),
+            format!("${{dir:{}:key}}", folder.path().display()),
+        );
         fs::write(&file, "old").unwrap();
         let set = vec![
             "config.providers=dir".to_owned(),
@@ -104,17 +121,34 @@ mod tests {
                 .to_owned(),
             format!("ssl.keystore.key={variable}"),
         ];
-        let layers = load(&Options { set, ..Options::default() }).unwrap().layers;
-        let stored = ["listener.name.a.ssl.key.password", "listener.name.a.ssl.keystore.location"];
-        let values = stored.map(|name| (name.to_owned(), variable.clone())).into();
+        let layers = load(&Options {
+            set,
+            ..Options::default()
+        })
+        .unwrap()
+        .layers;
+        let stored = [
+            "listener.name.a.ssl.key.password",
+            "listener.name.a.ssl.keystore.location",
+        ];
+        let values = stored
+            .map(|name| (name.to_owned(), variable.clone()))
+            .into();
         let (layers, _) = layers.with_dynamic(&Values::new(), &values);
         fs::write(&file, "new").unwrap();
 
         let current = layers.with_current_secrets("A").unwrap();
-        let texts = ["ssl.keystore.key", stored[0], stored[1]].map(|name| current.text(name).unwrap());
+        let texts =
+            ["ssl.keystore.key", stored[0], stored[1]].map(|name| current.text(name).unwrap());
         assert_eq!(texts, ["new", "new", variable.as_str()]);
-        assert_eq!(layers.with_current_secrets("B").unwrap().text(stored[0]), Some(variable.as_str()));
+        assert_eq!(
+            layers.with_current_secrets("B").unwrap().text(stored[0]),
+            Some(variable.as_str())
+        );
         fs::remove_file(&file).unwrap();
-        assert_eq!(layers.with_current_secrets("A").unwrap_err().name, "ssl.keystore.key");
+        assert_eq!(
+            layers.with_current_secrets("A").unwrap_err().name,
+            "ssl.keystore.key"
+        );
     }
 }

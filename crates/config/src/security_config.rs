@@ -96,10 +96,21 @@ impl SecurityConfig {
     /// `listener.name.<listener>.<mechanism>.<setting>` comes first.
     pub fn texts(layers: &Layers, listener: &str, mechanism: Option<&str>) -> Values {
         let of_listener = format!("listener.name.{}.", listener.to_lowercase());
-        let of_mechanism = mechanism.map(|mechanism| format!("{of_listener}{}.", mechanism.to_lowercase()));
-        let prefixes: Vec<_> = of_mechanism.into_iter().chain([of_listener, String::new()]).collect();
-        let text = |name| prefixes.iter().find_map(|prefix| layers.text(&format!("{prefix}{name}")));
-        TEXT_NAMES.iter().filter_map(|&name| Some((name.to_owned(), as_parsed(name, text(name)?)))).collect()
+        let of_mechanism =
+            mechanism.map(|mechanism| format!("{of_listener}{}.", mechanism.to_lowercase()));
+        let prefixes: Vec<_> = of_mechanism
+            .into_iter()
+            .chain([of_listener, String::new()])
+            .collect();
+        let text = |name| {
+            prefixes
+                .iter()
+                .find_map(|prefix| layers.text(&format!("{prefix}{name}")))
+        };
+        TEXT_NAMES
+            .iter()
+            .filter_map(|&name| Some((name.to_owned(), as_parsed(name, text(name)?))))
+            .collect()
     }
 }
 
@@ -110,15 +121,24 @@ fn as_parsed(name: &str, text: &str) -> String {
     match setting.kind {
         Kind::Password => text.to_owned(),
         Kind::List => text.trim().to_owned(),
-        _ => setting.parse(text).expect("layers hold valid values only").to_text().unwrap_or_default(),
+        _ => setting
+            .parse(text)
+            .expect("layers hold valid values only")
+            .to_text()
+            .unwrap_or_default(),
     }
 }
 
 fn of_listener(layers: &Layers, listener: &str, setting: &'static Setting) -> Value {
     let text = |mechanism| {
-        layers.text(&format!("listener.name.{}.{mechanism}{}", listener.to_lowercase(), setting.name))
+        layers.text(&format!(
+            "listener.name.{}.{mechanism}{}",
+            listener.to_lowercase(),
+            setting.name
+        ))
     };
-    let of_mechanism = text("oauthbearer.").filter(|_| setting.name.starts_with("sasl.oauthbearer."));
+    let of_mechanism =
+        text("oauthbearer.").filter(|_| setting.name.starts_with("sasl.oauthbearer."));
     match of_mechanism.or(text("")) {
         Some(text) => setting.parse(text).expect("layers hold valid values only"),
         None => layers.effective(setting),
@@ -133,13 +153,17 @@ mod tests {
     fn a_listeners_settings_come_before_the_nodes() {
         let values = [
             ("sasl.enabled.mechanisms", "PLAIN"),
-            ("listener.name.internal.sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+            (
+                "listener.name.internal.sasl.enabled.mechanisms",
+                "SCRAM-SHA-512",
+            ),
             ("listener.name.internal.plain.sasl.jaas.config", "a"),
             ("sasl.jaas.config", "b"),
         ];
         let values = values.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let layers = Layers::new(values.into()).unwrap();
-        let mechanisms = |listener| SecurityConfig::for_listener(&layers, listener).sasl_enabled_mechanisms;
+        let mechanisms =
+            |listener| SecurityConfig::for_listener(&layers, listener).sasl_enabled_mechanisms;
         assert_eq!(mechanisms("INTERNAL"), ["SCRAM-SHA-512"]);
         assert_eq!(mechanisms("OTHER"), ["PLAIN"]);
         let texts = |mechanism| SecurityConfig::texts(&layers, "INTERNAL", Some(mechanism));

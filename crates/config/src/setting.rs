@@ -173,7 +173,19 @@ impl Setting {
         doc: &'static str,
     ) -> Self {
         let (shown, fallback, broker_name, run_time_min) = (Shown::Always, None, None, None);
-        Self { name, kind, default, validity, mode, status, doc, shown, fallback, broker_name, run_time_min }
+        Self {
+            name,
+            kind,
+            default,
+            validity,
+            mode,
+            status,
+            doc,
+            shown,
+            fallback,
+            broker_name,
+            run_time_min,
+        }
     }
 
     pub(crate) const fn internal(mut self) -> Self {

@@ -56,14 +56,22 @@ fn is_for_the_registrys_client(name: &str) -> bool {
 
 /// Broker settings that have a field, those that a field falls back to, and those that topics inherit.
 fn read_by_brokers() -> BTreeSet<&'static str> {
-    let topics =
-        TopicConfig::NAMES.iter().filter(|name| table::known(Scope::Topic, name).status == Status::Done);
+    let topics = TopicConfig::NAMES
+        .iter()
+        .filter(|name| table::known(Scope::Topic, name).status == Status::Done);
     let inherited = topics.filter_map(|name| table::known(Scope::Topic, name).broker_name);
-    let mut names: BTreeSet<&str> =
-        BrokerConfig::NAMES.iter().chain(node_config::NODE_NAMES).copied().chain(inherited).collect();
+    let mut names: BTreeSet<&str> = BrokerConfig::NAMES
+        .iter()
+        .chain(node_config::NODE_NAMES)
+        .copied()
+        .chain(inherited)
+        .collect();
     names.extend(READ_BY_THE_START);
-    names
-        .extend(table::all(Scope::Broker).map(|it| it.name).filter(|name| is_for_the_registrys_client(name)));
+    names.extend(
+        table::all(Scope::Broker)
+            .map(|it| it.name)
+            .filter(|name| is_for_the_registrys_client(name)),
+    );
     names.extend(crate::RemoteConfig::NAMES);
     names.extend(READ_FOR_THE_CONSOLE);
     names.extend(READ_BY_THE_BALANCER);
@@ -82,14 +90,20 @@ fn read_by_brokers() -> BTreeSet<&'static str> {
 #[test]
 fn a_broker_setting_is_done_when_code_can_read_it() {
     let done = table::all(Scope::Broker).filter(|setting| setting.status == Status::Done);
-    assert_eq!(done.map(|setting| setting.name).collect::<BTreeSet<_>>(), read_by_brokers());
+    assert_eq!(
+        done.map(|setting| setting.name).collect::<BTreeSet<_>>(),
+        read_by_brokers()
+    );
 }
 
 #[test]
 fn a_topic_setting_that_is_done_has_a_field() {
     for setting in table::all(Scope::Topic).filter(|setting| setting.status == Status::Done) {
         let name = setting.name;
-        assert!(TopicConfig::NAMES.contains(&name) || READ_FROM_METADATA.contains(&name), "{name}");
+        assert!(
+            TopicConfig::NAMES.contains(&name) || READ_FROM_METADATA.contains(&name),
+            "{name}"
+        );
     }
 }
 
@@ -102,31 +116,51 @@ fn defaults_fit_their_fields() {
 
 #[test]
 fn the_settings_of_groups_and_subscriptions_that_are_done_have_a_field() {
-    let scopes = [(Scope::Group, GroupConfig::NAMES), (Scope::ClientMetrics, ClientMetricsConfig::NAMES)];
+    let scopes = [
+        (Scope::Group, GroupConfig::NAMES),
+        (Scope::ClientMetrics, ClientMetricsConfig::NAMES),
+    ];
     for (scope, fields) in scopes {
-        let done = table::all(scope).filter(|setting| setting.status == Status::Done).map(|it| it.name);
-        assert_eq!(done.collect::<BTreeSet<_>>(), fields.iter().copied().collect());
+        let done = table::all(scope)
+            .filter(|setting| setting.status == Status::Done)
+            .map(|it| it.name);
+        assert_eq!(
+            done.collect::<BTreeSet<_>>(),
+            fields.iter().copied().collect()
+        );
     }
 }
 
 /// Returns what the code reads of a setting with this text, in each type that has it; `None` if it is refused.
 fn typed(scope: Scope, setting: &Setting, text: &str) -> Option<Vec<String>> {
-    let (name, values) = (setting.name, Values::from([(setting.name.to_owned(), text.to_owned())]));
+    let (name, values) = (
+        setting.name,
+        Values::from([(setting.name.to_owned(), text.to_owned())]),
+    );
     setting.parse(text).ok()?;
     let fields = match scope {
         Scope::Group => vec![GroupConfig::new(&values).unwrap().shown(name)],
         Scope::ClientMetrics => vec![ClientMetricsConfig::new(&values).unwrap().shown(name)],
         Scope::Topic => {
-            vec![TopicConfig::defaults(&Layers::default()).with_valid_overrides(&values).0.shown(name)]
+            vec![
+                TopicConfig::defaults(&Layers::default())
+                    .with_valid_overrides(&values)
+                    .0
+                    .shown(name),
+            ]
         }
         Scope::Broker => {
             let layers = Layers::new(values).unwrap();
             let inheriting = table::all(Scope::Topic).find(|it| it.broker_name == Some(name));
             vec![
-                BrokerConfig::new(&layers).ok().and_then(|config| config.shown(name)),
+                BrokerConfig::new(&layers)
+                    .ok()
+                    .and_then(|config| config.shown(name)),
                 crate::RemoteConfig::new(&layers).shown(name),
                 SecurityConfig::for_listener(&layers, "A").shown(name),
-                SecurityConfig::texts(&layers, "A", None).remove(name).filter(|_| !setting.is_sensitive()),
+                SecurityConfig::texts(&layers, "A", None)
+                    .remove(name)
+                    .filter(|_| !setting.is_sensitive()),
                 node_config::shown(&layers, name),
                 inheriting.and_then(|topic| TopicConfig::defaults(&layers).shown(topic.name)),
             ]
@@ -148,9 +182,14 @@ fn listed(setting: &Setting) -> Vec<&'static str> {
 
 /// Whether a field, as `Debug` shows it, is the value that a word names.
 fn means(shown: &str, word: &str) -> bool {
-    let letters = |text: &str| text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_lowercase();
+    let letters = |text: &str| {
+        text.replace(|c: char| !c.is_ascii_alphanumeric(), "")
+            .to_lowercase()
+    };
     let class = word.strip_prefix("io.confluent.kafka.serializers.subject.");
-    let word = class.and_then(|class| class.strip_suffix("Strategy")).unwrap_or(word);
+    let word = class
+        .and_then(|class| class.strip_suffix("Strategy"))
+        .unwrap_or(word);
     match shown.starts_with("CleanupPolicy") {
         true => shown.contains(&format!("{word}: true")) && shown.contains("false"),
         false => letters(shown.trim_start_matches("Some")) == letters(word),
@@ -160,22 +199,37 @@ fn means(shown: &str, word: &str) -> bool {
 #[test]
 fn every_listed_value_reaches_the_code_in_every_spelling_that_is_accepted() {
     for section in table::SECTIONS {
-        for setting in section.settings.iter().filter(|setting| setting.status == Status::Done) {
-            let (name, read) = (setting.name, |text: &str| typed(section.scope, setting, text));
-            let takes_any_case =
-                setting.kind == Kind::Boolean || matches!(setting.validity, Validity::OneOfAnyCase(_));
+        for setting in section
+            .settings
+            .iter()
+            .filter(|setting| setting.status == Status::Done)
+        {
+            let (name, read) = (setting.name, |text: &str| {
+                typed(section.scope, setting, text)
+            });
+            let takes_any_case = setting.kind == Kind::Boolean
+                || matches!(setting.validity, Validity::OneOfAnyCase(_));
             for word in listed(setting) {
                 let spellings = [word.to_owned(), word.to_uppercase(), word.to_lowercase()];
-                for text in spellings.iter().flat_map(|it| [it.clone(), format!("{it} "), format!("\t {it}")])
+                for text in spellings
+                    .iter()
+                    .flat_map(|it| [it.clone(), format!("{it} "), format!("\t {it}")])
                 {
                     let fields = read(&text);
-                    assert_eq!(fields.is_some(), takes_any_case || text.trim() == word, "{name}={text:?}");
+                    assert_eq!(
+                        fields.is_some(),
+                        takes_any_case || text.trim() == word,
+                        "{name}={text:?}"
+                    );
                     let Some(fields) = fields else { continue };
                     assert!(
                         !fields.is_empty() || READ_FOR_THE_CONSOLE.contains(&name),
                         "{name} has no field"
                     );
-                    assert!(fields.iter().all(|it| means(it, word)), "{name}={text:?} is read as {fields:?}");
+                    assert!(
+                        fields.iter().all(|it| means(it, word)),
+                        "{name}={text:?} is read as {fields:?}"
+                    );
                 }
             }
             if let Some(text) = setting.default_text() {
@@ -187,17 +241,36 @@ fn every_listed_value_reaches_the_code_in_every_spelling_that_is_accepted() {
 
 #[test]
 fn a_share_group_gets_the_start_and_the_isolation_that_it_set() {
-    let group =
-        |name: &str, text: &str| GroupConfig::new(&Values::from([(name.to_owned(), text.to_owned())]));
-    for (duration, ms) in [("PT1H", 3_600_000), ("pt1h ", 3_600_000), ("P1DT2M0,5S", 86_520_500)] {
-        let config = group("share.auto.offset.reset", &format!("by_duration:{duration}")).unwrap();
-        assert_eq!(config.share_auto_offset_reset, OffsetReset::ByDuration { ms }, "{duration}");
+    let group = |name: &str, text: &str| {
+        GroupConfig::new(&Values::from([(name.to_owned(), text.to_owned())]))
+    };
+    for (duration, ms) in [
+        ("PT1H", 3_600_000),
+        ("pt1h ", 3_600_000),
+        ("P1DT2M0,5S", 86_520_500),
+    ] {
+        let config = group(
+            "share.auto.offset.reset",
+            &format!("by_duration:{duration}"),
+        )
+        .unwrap();
+        assert_eq!(
+            config.share_auto_offset_reset,
+            OffsetReset::ByDuration { ms },
+            "{duration}"
+        );
     }
     let config = group("share.isolation.level", "read_committed ").unwrap();
     assert_eq!(config.share_isolation_level, IsolationLevel::ReadCommitted);
     assert_eq!(
-        (config.share_auto_offset_reset, config.share_session_timeout_ms),
+        (
+            config.share_auto_offset_reset,
+            config.share_session_timeout_ms
+        ),
         (OffsetReset::Latest, None)
     );
-    assert!(group("share.isolation.level", "committed").is_err(), "there is no fallback");
+    assert!(
+        group("share.isolation.level", "committed").is_err(),
+        "there is no fallback"
+    );
 }

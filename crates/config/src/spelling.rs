@@ -2,7 +2,11 @@
 
 /// The candidate most like `name` with at most `far` characters inserted, removed or replaced. Names come
 /// from outside, so candidates of quite another length cost nothing.
-pub fn nearest<'c>(name: &str, candidates: impl IntoIterator<Item = &'c str>, far: usize) -> Option<&'c str> {
+pub fn nearest<'c>(
+    name: &str,
+    candidates: impl IntoIterator<Item = &'c str>,
+    far: usize,
+) -> Option<&'c str> {
     let length = name.chars().count();
     candidates
         .into_iter()
@@ -34,7 +38,13 @@ mod tests {
 
     #[test]
     fn edit_distance_counts_single_characters() {
-        let cases = [("", "", 0), ("abc", "", 3), ("", "abc", 3), ("kitten", "sitting", 3), ("ab", "ba", 2)];
+        let cases = [
+            ("", "", 0),
+            ("abc", "", 3),
+            ("", "abc", 3),
+            ("kitten", "sitting", 3),
+            ("ab", "ba", 2),
+        ];
         for (a, b, expected) in cases {
             assert_eq!(edit_distance(a, b), expected, "{a} to {b}");
         }

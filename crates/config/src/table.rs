@@ -39,7 +39,10 @@ pub struct Section {
 /// All settings, in the order they are documented in.
 pub static SECTIONS: &[Section] = &[
     broker("Klamm's own", klamm::KLAMM),
-    broker("Identity, controller quorum and metadata log", identity::QUORUM),
+    broker(
+        "Identity, controller quorum and metadata log",
+        identity::QUORUM,
+    ),
     broker("Network and threads", network::NETWORK),
     broker("Topics", log::TOPICS),
     broker("Log", log::LOG),
@@ -50,35 +53,63 @@ pub static SECTIONS: &[Section] = &[
     broker("Consumer groups (KIP-848)", groups::CONSUMER_GROUPS),
     broker("Share groups", share_groups::SHARE_GROUPS),
     broker("Streams groups", streams_groups::STREAMS_GROUPS),
-    broker("Idempotent producers and transactions", transactions::TRANSACTIONS),
+    broker(
+        "Idempotent producers and transactions",
+        transactions::TRANSACTIONS,
+    ),
     broker("Quotas", transactions::QUOTAS),
     broker("Security", security::SECURITY),
     broker("Tiered storage", tiered::TIERED),
     broker("Validation of schemas", validation::VALIDATION),
     broker("Metrics and telemetry", metrics::METRICS),
     broker("Other", metrics::OTHER),
-    Section { title: "Topics", scope: Scope::Topic, settings: topic::TOPIC },
-    Section { title: "Groups", scope: Scope::Group, settings: group::GROUP },
-    Section { title: "Client metrics", scope: Scope::ClientMetrics, settings: group::CLIENT_METRICS },
+    Section {
+        title: "Topics",
+        scope: Scope::Topic,
+        settings: topic::TOPIC,
+    },
+    Section {
+        title: "Groups",
+        scope: Scope::Group,
+        settings: group::GROUP,
+    },
+    Section {
+        title: "Client metrics",
+        scope: Scope::ClientMetrics,
+        settings: group::CLIENT_METRICS,
+    },
 ];
 
 const fn broker(title: &'static str, settings: &'static [Setting]) -> Section {
-    Section { title, scope: Scope::Broker, settings }
+    Section {
+        title,
+        scope: Scope::Broker,
+        settings,
+    }
 }
 
 /// The settings of `scope`, in the order they are documented in.
 pub fn all(scope: Scope) -> impl Iterator<Item = &'static Setting> {
-    SECTIONS.iter().filter(move |section| section.scope == scope).flat_map(|section| section.settings)
+    SECTIONS
+        .iter()
+        .filter(move |section| section.scope == scope)
+        .flat_map(|section| section.settings)
 }
 
 /// The setting of that name.
 pub fn find(scope: Scope, name: &str) -> Option<&'static Setting> {
-    static BY_NAME: LazyLock<HashMap<(Scope, &'static str), &'static Setting>> = LazyLock::new(|| {
-        SECTIONS
-            .iter()
-            .flat_map(|section| section.settings.iter().map(|s| ((section.scope, s.name), s)))
-            .collect()
-    });
+    static BY_NAME: LazyLock<HashMap<(Scope, &'static str), &'static Setting>> =
+        LazyLock::new(|| {
+            SECTIONS
+                .iter()
+                .flat_map(|section| {
+                    section
+                        .settings
+                        .iter()
+                        .map(|s| ((section.scope, s.name), s))
+                })
+                .collect()
+        });
     BY_NAME.get(&(scope, name)).copied()
 }
 
@@ -116,7 +147,13 @@ mod tests {
     /// Comparing a name of a mebibyte with every setting would take a minute.
     #[test]
     fn a_long_name_is_like_none() {
-        assert_eq!(nearest(Scope::Broker, &"log.retention.hours".repeat(60_000)), None);
-        assert_eq!(nearest(Scope::Broker, "lög.retention.hours"), Some("log.retention.hours"));
+        assert_eq!(
+            nearest(Scope::Broker, &"log.retention.hours".repeat(60_000)),
+            None
+        );
+        assert_eq!(
+            nearest(Scope::Broker, "lög.retention.hours"),
+            Some("log.retention.hours")
+        );
     }
 }

@@ -11,7 +11,11 @@ use std::path::Path;
 const UTF_8_MARK: &[u8] = &[0xef, 0xbb, 0xbf];
 const UTF_16_LITTLE_ENDIAN_MARK: &[u8] = &[0xff, 0xfe];
 const UTF_16_BIG_ENDIAN_MARK: &[u8] = &[0xfe, 0xff];
-const MARKS: [&[u8]; 3] = [UTF_8_MARK, UTF_16_LITTLE_ENDIAN_MARK, UTF_16_BIG_ENDIAN_MARK];
+const MARKS: [&[u8]; 3] = [
+    UTF_8_MARK,
+    UTF_16_LITTLE_ENDIAN_MARK,
+    UTF_16_BIG_ENDIAN_MARK,
+];
 
 const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -40,13 +44,22 @@ pub struct TextReader<R> {
 impl<R: Read> TextReader<R> {
     /// Reads nothing yet.
     pub fn new(inner: R) -> Self {
-        Self { inner, encoding: None, rest: Vec::new(), decoded: Vec::new(), taken: 0 }
+        Self {
+            inner,
+            encoding: None,
+            rest: Vec::new(),
+            decoded: Vec::new(),
+            taken: 0,
+        }
     }
 
     /// Reads byte by byte for as long as it may be a mark, so that nobody who types waits for more.
     fn begin(&mut self) -> io::Result<Encoding> {
         let mut start = Vec::new();
-        while MARKS.iter().any(|mark| mark.len() > start.len() && mark.starts_with(&start)) {
+        while MARKS
+            .iter()
+            .any(|mark| mark.len() > start.len() && mark.starts_with(&start))
+        {
             if self.inner.by_ref().take(1).read_to_end(&mut start)? == 0 {
                 break;
             }
@@ -68,11 +81,20 @@ impl<R: Read> TextReader<R> {
         let known = self.rest.len();
         self.rest.resize(known + CHUNK_BYTES, 0);
         let count = read_some(&mut self.inner, &mut self.rest[known..]);
-        self.rest.truncate(known + count.as_ref().copied().unwrap_or(0));
+        self.rest
+            .truncate(known + count.as_ref().copied().unwrap_or(0));
         if count? == 0 {
-            return if self.rest.is_empty() { Ok(false) } else { Err(broken("it ends within a character")) };
+            return if self.rest.is_empty() {
+                Ok(false)
+            } else {
+                Err(broken("it ends within a character"))
+            };
         }
-        let mut units: Vec<u16> = self.rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let mut units: Vec<u16> = self
+            .rest
+            .chunks_exact(2)
+            .map(|pair| unit([pair[0], pair[1]]))
+            .collect();
         // The second half of a pair may be in the next piece.
         units.pop_if(|last| (0xd800..0xdc00).contains(last));
         self.rest.drain(..units.len() * 2);
@@ -126,7 +148,9 @@ pub fn read_file(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     TextReader::new(File::open(path)?).read_to_end(&mut bytes)?;
     String::from_utf8(bytes).map_err(|error| {
-        let line = error.as_bytes()[..error.utf8_error().valid_up_to()].split(|byte| *byte == b'\n').count();
+        let line = error.as_bytes()[..error.utf8_error().valid_up_to()]
+            .split(|byte| *byte == b'\n')
+            .count();
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!("line {line} is not UTF-8; save the file as UTF-8"),
@@ -183,14 +207,30 @@ mod tests {
             utf_16(text, u16::to_be_bytes),
         ];
         for file in files {
-            assert_eq!(io::read_to_string(TextReader::new(&file[..])).unwrap(), text, "{file:?}");
-            assert_eq!(io::read_to_string(TextReader::new(Slow(&file))).unwrap(), text, "{file:?}");
+            assert_eq!(
+                io::read_to_string(TextReader::new(&file[..])).unwrap(),
+                text,
+                "{file:?}"
+            );
+            assert_eq!(
+                io::read_to_string(TextReader::new(Slow(&file))).unwrap(),
+                text,
+                "{file:?}"
+            );
         }
     }
 
     #[test]
     fn other_bytes_are_unchanged() {
-        for bytes in [&b""[..], b"\xef", b"\xef\xbb", b"\xef\xbb\x00x", b"\xff\x00", b"\xfe", b"x\xff\xfe"] {
+        for bytes in [
+            &b""[..],
+            b"\xef",
+            b"\xef\xbb",
+            b"\xef\xbb\x00x",
+            b"\xff\x00",
+            b"\xfe",
+            b"x\xff\xfe",
+        ] {
             let mut read = Vec::new();
             TextReader::new(bytes).read_to_end(&mut read).unwrap();
             assert_eq!(read, bytes);
@@ -199,8 +239,14 @@ mod tests {
 
     #[test]
     fn half_a_character_is_an_error() {
-        for bytes in [&b"\xff\xfea"[..], b"\xff\xfe\x00\xd8", b"\xff\xfe\x00\xdca\x00"] {
-            let error = io::read_to_string(TextReader::new(bytes)).unwrap_err().to_string();
+        for bytes in [
+            &b"\xff\xfea"[..],
+            b"\xff\xfe\x00\xd8",
+            b"\xff\xfe\x00\xdca\x00",
+        ] {
+            let error = io::read_to_string(TextReader::new(bytes))
+                .unwrap_err()
+                .to_string();
             assert!(error.contains("UTF-16"), "{error}");
         }
     }
@@ -209,7 +255,11 @@ mod tests {
     fn utf_8_that_was_read_as_latin_1_is_recognized() {
         let table = [("Zürich", true), ("plain", false), ("", false)];
         for (text, expected) in table {
-            assert_eq!(is_misread_utf_8(&from_latin_1(text.as_bytes()).unwrap()), expected, "{text}");
+            assert_eq!(
+                is_misread_utf_8(&from_latin_1(text.as_bytes()).unwrap()),
+                expected,
+                "{text}"
+            );
         }
         assert!(!is_misread_utf_8("Zürich"));
         assert!(!is_misread_utf_8("日本"));

@@ -81,7 +81,9 @@ pub enum TopicConfigError {
 }
 
 pub(crate) fn did_you_mean(nearest: Option<&str>) -> String {
-    nearest.map(|name| format!("; did you mean {name}?")).unwrap_or_default()
+    nearest
+        .map(|name| format!("; did you mean {name}?"))
+        .unwrap_or_default()
 }
 
 impl TopicConfig {
@@ -91,7 +93,11 @@ impl TopicConfig {
         config.retention_ms = config.retention_ms.max(-1);
         let has_tier = table::known(Scope::Broker, "remote.log.storage.system.enable");
         config.node_has_tier = bool::from_value(layers.effective(has_tier));
-        let is_set = |name| layers.text(name).is_some_and(|text| !text.trim().is_empty());
+        let is_set = |name| {
+            layers
+                .text(name)
+                .is_some_and(|text| !text.trim().is_empty())
+        };
         config.node_has_registry =
             is_set("confluent.schema.registry.url") || is_set("klamm.registry.listener");
         config
@@ -142,7 +148,11 @@ impl TopicConfig {
                  all brokers",
             ));
         }
-        if self.remote_storage_enable { self.check_tiering() } else { Ok(()) }
+        if self.remote_storage_enable {
+            self.check_tiering()
+        } else {
+            Ok(())
+        }
     }
 
     fn check_validation(&self) -> Result<(), Conflict> {
@@ -168,7 +178,10 @@ pub(crate) fn inherited(layers: &Layers, setting: &Setting) -> Value {
 }
 
 fn unknown(name: &str) -> TopicConfigError {
-    TopicConfigError::Unknown { name: name.to_owned(), nearest: table::nearest(Scope::Topic, name) }
+    TopicConfigError::Unknown {
+        name: name.to_owned(),
+        nearest: table::nearest(Scope::Topic, name),
+    }
 }
 
 /// What happens to old records.
@@ -184,7 +197,10 @@ impl FromValue for CleanupPolicy {
     fn from_value(value: Value) -> Self {
         let words = Vec::<String>::from_value(value);
         let has = |word: &str| words.iter().any(|entry| entry == word);
-        Self { compact: has("compact"), delete: has("delete") }
+        Self {
+            compact: has("compact"),
+            delete: has("delete"),
+        }
     }
 }
 
@@ -251,7 +267,9 @@ pub enum SubjectStrategy {
 
 impl FromValue for SubjectStrategy {
     fn from_value(value: Value) -> Self {
-        match String::from_value(value).trim_start_matches("io.confluent.kafka.serializers.subject.") {
+        match String::from_value(value)
+            .trim_start_matches("io.confluent.kafka.serializers.subject.")
+        {
             "TopicNameStrategy" => Self::TopicName,
             "RecordNameStrategy" => Self::RecordName,
             "TopicRecordNameStrategy" => Self::TopicRecordName,

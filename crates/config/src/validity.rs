@@ -73,7 +73,9 @@ impl Validity {
     pub(crate) fn allows_text(&self, text: &str) -> bool {
         match self {
             Validity::OneOf(words) => words.contains(&text),
-            Validity::OneOfAnyCase(words) => words.iter().any(|word| word.eq_ignore_ascii_case(text)),
+            Validity::OneOfAnyCase(words) => {
+                words.iter().any(|word| word.eq_ignore_ascii_case(text))
+            }
             Validity::NotEmpty => !text.is_empty(),
             Validity::OffsetReset => is_offset_reset(text),
             Validity::HostCounts => HostCounts::parse(text).is_some(),
@@ -90,7 +92,9 @@ impl Validity {
             Validity::NotEmpty => !list.is_empty(),
             Validity::Voters => list.iter().all(|entry| entry.parse::<Voter>().is_ok()),
             Validity::Servers => list.iter().all(|entry| entry.parse::<HostPort>().is_ok()),
-            Validity::ThrottledReplicas => list == ["*"] || list.iter().all(|entry| is_replica(entry)),
+            Validity::ThrottledReplicas => {
+                list == ["*"] || list.iter().all(|entry| is_replica(entry))
+            }
             Validity::ClientMatch => list.iter().all(|entry| is_client_match(entry)),
             _ => true,
         }
@@ -99,7 +103,9 @@ impl Validity {
 
 fn is_replica(entry: &str) -> bool {
     let is_id = |id: &str| id.parse::<i32>().is_ok_and(|id| id >= 0);
-    entry.split_once(':').is_some_and(|(partition, broker)| is_id(partition) && is_id(broker))
+    entry
+        .split_once(':')
+        .is_some_and(|(partition, broker)| is_id(partition) && is_id(broker))
 }
 
 fn is_client_match(entry: &str) -> bool {
@@ -132,7 +138,11 @@ impl fmt::Display for Validity {
             Validity::ThrottledReplicas => f.write_str("* or a list of partition:broker"),
             Validity::OffsetReset => f.write_str("latest, earliest, or by_duration:PnDTnHnMn.nS"),
             Validity::ClientMatch => {
-                write!(f, "a list of selector=regex, with {}", CLIENT_SELECTORS.join(", "))
+                write!(
+                    f,
+                    "a list of selector=regex, with {}",
+                    CLIENT_SELECTORS.join(", ")
+                )
             }
         }
     }
@@ -144,7 +154,13 @@ mod tests {
 
     #[test]
     fn offset_reset_takes_words_and_durations() {
-        let good = ["latest", "earliest", "by_duration:P1D", "by_duration:PT1H", "by_duration:P2DT3H4M5.5S"];
+        let good = [
+            "latest",
+            "earliest",
+            "by_duration:P1D",
+            "by_duration:PT1H",
+            "by_duration:P2DT3H4M5.5S",
+        ];
         let bad = [
             "Latest",
             "",

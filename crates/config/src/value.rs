@@ -20,7 +20,11 @@ pub struct InvalidValue {
 
 impl InvalidValue {
     pub(crate) fn new(name: &str, value: impl fmt::Display, reason: impl Into<String>) -> Self {
-        Self { name: name.to_owned(), value: value.to_string(), reason: reason.into() }
+        Self {
+            name: name.to_owned(),
+            value: value.to_string(),
+            reason: reason.into(),
+        }
     }
 }
 
@@ -51,7 +55,11 @@ impl Validity {
             Value::Text(text) => self.allows_text(text),
             Value::List(list) => self.allows_list(list),
         };
-        if allowed { Ok(()) } else { Err(format!("must be {self}")) }
+        if allowed {
+            Ok(())
+        } else {
+            Err(format!("must be {self}"))
+        }
     }
 }
 
@@ -63,7 +71,11 @@ impl Setting {
             Ok(value)
         });
         checked.map_err(|reason| {
-            let shown = if self.is_sensitive() { "[hidden]" } else { text.trim() };
+            let shown = if self.is_sensitive() {
+                "[hidden]"
+            } else {
+                text.trim()
+            };
             InvalidValue::new(self.name, shown, reason)
         })
     }
@@ -95,7 +107,10 @@ fn parse(kind: Kind, text: &str) -> Result<Value, String> {
         Kind::Short => parse_integer(text, i64::from(i16::MIN), i64::from(i16::MAX)),
         Kind::Int => parse_integer(text, i64::from(i32::MIN), i64::from(i32::MAX)),
         Kind::Long => parse_integer(text, i64::MIN, i64::MAX),
-        Kind::Double => text.parse().map(Value::Double).map_err(|_| "must be a number".to_owned()),
+        Kind::Double => text
+            .parse()
+            .map(Value::Double)
+            .map_err(|_| "must be a number".to_owned()),
         Kind::String | Kind::Class | Kind::Password => Ok(Value::Text(text.to_owned())),
         Kind::List => parse_list(text).map(Value::List),
     }
@@ -159,7 +174,11 @@ fn java_double(value: f64) -> String {
         };
     }
     if size.is_infinite() {
-        return if value > 0.0 { "Infinity".to_owned() } else { "-Infinity".to_owned() };
+        return if value > 0.0 {
+            "Infinity".to_owned()
+        } else {
+            "-Infinity".to_owned()
+        };
     }
     format!("{value:?}")
 }

@@ -24,10 +24,18 @@ struct Cluster {
 impl Cluster {
     fn layers(&self) -> Layers {
         let file = values(&[("num.network.threads", "4")]);
-        Layers::new(file).unwrap().with_dynamic(&self.cluster, &self.broker).0
+        Layers::new(file)
+            .unwrap()
+            .with_dynamic(&self.cluster, &self.broker)
+            .0
     }
 
-    fn change(&mut self, kind: &str, name: &str, change: Change<'_>) -> Result<Vec<Edit>, AlterError> {
+    fn change(
+        &mut self,
+        kind: &str,
+        name: &str,
+        change: Change<'_>,
+    ) -> Result<Vec<Edit>, AlterError> {
         let layers = self.layers();
         let defaults = TopicConfig::defaults(&layers);
         let (resource, values) = match (kind, name) {
@@ -44,39 +52,72 @@ impl Cluster {
 }
 
 fn values(entries: &[(&str, &str)]) -> Values {
-    entries.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    entries
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+        .collect()
 }
 
 fn operation(name: &str) -> Operation {
-    let code = ["SET", "DELETE", "APPEND", "SUBTRACT"].iter().position(|known| *known == name).unwrap();
+    let code = ["SET", "DELETE", "APPEND", "SUBTRACT"]
+        .iter()
+        .position(|known| *known == name)
+        .unwrap();
     Operation::from_code(code as i8).unwrap()
 }
 
 #[test]
 fn kafkas_decisions_are_ours() {
-    let topic = values(&[("cleanup.policy", "compact,delete"), ("segment.bytes", "2097152")]);
-    let mut cluster = Cluster { topic, ..Cluster::default() };
+    let topic = values(&[
+        ("cleanup.policy", "compact,delete"),
+        ("segment.bytes", "2097152"),
+    ]);
+    let mut cluster = Cluster {
+        topic,
+        ..Cluster::default()
+    };
     for line in KAFKA.lines() {
         let fields: Vec<_> = line.split('\t').collect();
-        let [kind, resource, op, name, value, expected] = fields[..] else { panic!("{line}") };
-        let change = Change { name, operation: operation(op), value: Some(value) };
+        let [kind, resource, op, name, value, expected] = fields[..] else {
+            panic!("{line}")
+        };
+        let change = Change {
+            name,
+            operation: operation(op),
+            value: Some(value),
+        };
         let result = cluster.change(kind, resource, change);
         if !DIFFERENT.contains(&(name, expected)) {
-            assert_eq!(if result.is_ok() { "ok" } else { "refused" }, expected, "{line}: {result:?}");
+            assert_eq!(
+                if result.is_ok() { "ok" } else { "refused" },
+                expected,
+                "{line}: {result:?}"
+            );
         }
     }
     assert_eq!(cluster.broker["log.cleanup.policy"], "delete,compact");
 }
 
 fn refused(kind: &str, resource: &str, op: Operation, name: &str, value: &str) -> String {
-    let change = Change { name, operation: op, value: Some(value) };
-    Cluster::default().change(kind, resource, change).unwrap_err().to_string()
+    let change = Change {
+        name,
+        operation: op,
+        value: Some(value),
+    };
+    Cluster::default()
+        .change(kind, resource, change)
+        .unwrap_err()
+        .to_string()
 }
 
 /// A tool that applies a stored set of settings would otherwise fail as a whole.
 #[test]
 fn a_broker_keeps_a_near_name_as_kafka_does() {
-    let change = Change { name: "num.partitons", operation: Operation::Set, value: Some("5") };
+    let change = Change {
+        name: "num.partitons",
+        operation: Operation::Set,
+        value: Some("5"),
+    };
     let mut cluster = Cluster::default();
     cluster.change("BROKER", "1", change).unwrap();
     assert_eq!(cluster.broker["num.partitons"], "5");
@@ -121,7 +162,13 @@ fn a_refusal_says_what_to_do() {
             "17",
             "num.io.threads can change by no more than a factor of two at a time: from 4 to 16",
         ),
-        ("BROKER", "", "log.retention.ms", "0", "log.retention.ms must be -1 or at least 1"),
+        (
+            "BROKER",
+            "",
+            "log.retention.ms",
+            "0",
+            "log.retention.ms must be -1 or at least 1",
+        ),
         (
             "BROKER",
             "",
@@ -172,7 +219,13 @@ fn a_refusal_says_what_to_do() {
             "/no/such/dir",
             "cordoned.log.dirs holds /no/such/dir, but log.dirs does not",
         ),
-        ("TOPIC", "t", "retention.hs", "1", "there is no setting retention.hs; did you mean retention.ms?"),
+        (
+            "TOPIC",
+            "t",
+            "retention.hs",
+            "1",
+            "there is no setting retention.hs; did you mean retention.ms?",
+        ),
         (
             "TOPIC",
             "t",
@@ -226,13 +279,27 @@ fn a_refusal_says_what_to_do() {
         ),
     ];
     for (kind, resource, name, value, expected) in cases {
-        assert_eq!(refused(kind, resource, Operation::Set, name, value), expected);
+        assert_eq!(
+            refused(kind, resource, Operation::Set, name, value),
+            expected
+        );
     }
     let not_a_list = refused("TOPIC", "t", Operation::Append, "retention.ms", "1");
-    assert_eq!(not_a_list, "retention.ms is not a list: it can only be set or deleted");
-    let long =
-        refused("TOPIC", "t", Operation::Set, "leader.replication.throttled.replicas", &"0:1,".repeat(9000));
-    assert_eq!(long, "the value of leader.replication.throttled.replicas is longer than 32767 bytes");
+    assert_eq!(
+        not_a_list,
+        "retention.ms is not a list: it can only be set or deleted"
+    );
+    let long = refused(
+        "TOPIC",
+        "t",
+        Operation::Set,
+        "leader.replication.throttled.replicas",
+        &"0:1,".repeat(9000),
+    );
+    assert_eq!(
+        long,
+        "the value of leader.replication.throttled.replicas is longer than 32767 bytes"
+    );
 }
 
 /// A file may begin with what a change may not lead to.
@@ -240,7 +307,11 @@ fn a_refusal_says_what_to_do() {
 fn a_thread_count_of_zero_can_be_left() {
     let layers = Layers::new(values(&[("log.cleaner.threads", "0")])).unwrap();
     let set = |value| {
-        let change = Change { name: "log.cleaner.threads", operation: Operation::Set, value: Some(value) };
+        let change = Change {
+            name: "log.cleaner.threads",
+            operation: Operation::Set,
+            value: Some(value),
+        };
         alter::incremental(Resource::ClusterDefault(&layers), &Values::new(), &[change])
     };
     assert!(set("1").is_ok());
@@ -250,15 +321,28 @@ fn a_thread_count_of_zero_can_be_left() {
 #[test]
 fn a_broker_elsewhere_is_asked_for_sound_values_only() {
     let set = |resource, name, value| {
-        let change = Change { name, operation: Operation::Set, value: Some(value) };
-        alter::incremental(resource, &Values::new(), &[change]).map(drop).map_err(|error| error.to_string())
+        let change = Change {
+            name,
+            operation: Operation::Set,
+            value: Some(value),
+        };
+        alter::incremental(resource, &Values::new(), &[change])
+            .map(drop)
+            .map_err(|error| error.to_string())
     };
     let ok = [("num.io.threads", "500"), ("cordoned.log.dirs", "/its/own")];
     for (name, value) in ok {
         assert_eq!(set(Resource::OtherBroker, name, value), Ok(()));
     }
-    for (name, value) in [("num.io.threads", "x"), ("max.connections", "0"), ("node.id", "2")] {
-        assert!(set(Resource::OtherBroker, name, value).is_err(), "{name}={value}");
+    for (name, value) in [
+        ("num.io.threads", "x"),
+        ("max.connections", "0"),
+        ("node.id", "2"),
+    ] {
+        assert!(
+            set(Resource::OtherBroker, name, value).is_err(),
+            "{name}={value}"
+        );
     }
     assert!(set(Resource::OtherBrokers, "cordoned.log.dirs", "/its/own").is_err());
 }
@@ -267,15 +351,22 @@ fn a_broker_elsewhere_is_asked_for_sound_values_only() {
 fn values_that_do_not_go_together_are_refused() {
     let defaults = TopicConfig::defaults(&Layers::default());
     let current = values(&[("min.compaction.lag.ms", "10")]);
-    let change = Change { name: "max.compaction.lag.ms", operation: Operation::Set, value: Some("5") };
+    let change = Change {
+        name: "max.compaction.lag.ms",
+        operation: Operation::Set,
+        value: Some("5"),
+    };
     let error = alter::incremental(Resource::Topic(&defaults), &current, &[change]).unwrap_err();
     assert_eq!(
         error.to_string(),
         "min.compaction.lag.ms (10) must not be greater than max.compaction.lag.ms (5)"
     );
     let layers = Layers::default();
-    let heartbeat =
-        Change { name: "share.heartbeat.interval.ms", operation: Operation::Set, value: Some("15000") };
+    let heartbeat = Change {
+        name: "share.heartbeat.interval.ms",
+        operation: Operation::Set,
+        value: Some("15000"),
+    };
     let current = values(&[("share.session.timeout.ms", "15000")]);
     let error = alter::incremental(Resource::Group(&layers), &current, &[heartbeat]).unwrap_err();
     assert_eq!(
@@ -289,42 +380,98 @@ fn lists_grow_and_shrink_without_duplicates() {
     let defaults = TopicConfig::defaults(&Layers::default());
     let cases = [
         (None, Operation::Append, "compact", "delete,compact"),
-        (Some("compact"), Operation::Append, "delete, compact", "compact,delete"),
-        (Some("compact,delete"), Operation::Subtract, "compact", "delete"),
+        (
+            Some("compact"),
+            Operation::Append,
+            "delete, compact",
+            "compact,delete",
+        ),
+        (
+            Some("compact,delete"),
+            Operation::Subtract,
+            "compact",
+            "delete",
+        ),
         (None, Operation::Subtract, "delete", ""),
         (Some(""), Operation::Append, "compact", "compact"),
     ];
     for (before, operation, value, expected) in cases {
-        let current = before.map(|value| values(&[("cleanup.policy", value)])).unwrap_or_default();
-        let change = Change { name: "cleanup.policy", operation, value: Some(value) };
+        let current = before
+            .map(|value| values(&[("cleanup.policy", value)]))
+            .unwrap_or_default();
+        let change = Change {
+            name: "cleanup.policy",
+            operation,
+            value: Some(value),
+        };
         let edits = alter::incremental(Resource::Topic(&defaults), &current, &[change]).unwrap();
-        assert_eq!(edits, [Edit { name: "cleanup.policy".to_owned(), value: Some(expected.to_owned()) }]);
+        assert_eq!(
+            edits,
+            [Edit {
+                name: "cleanup.policy".to_owned(),
+                value: Some(expected.to_owned())
+            }]
+        );
     }
 }
 
 #[test]
 fn replacing_deletes_the_rest() {
     let defaults = TopicConfig::defaults(&Layers::default());
-    let current = values(&[("flush.ms", "1"), ("retention.ms", "2"), ("segment.ms", "3")]);
+    let current = values(&[
+        ("flush.ms", "1"),
+        ("retention.ms", "2"),
+        ("segment.ms", "3"),
+    ]);
     let settings = [("retention.ms", Some("2")), ("segment.ms", Some("4"))];
     let edits = alter::replace(Resource::Topic(&defaults), &current, &settings).unwrap();
-    assert_eq!(alter::apply(&current, &edits), values(&[("retention.ms", "2"), ("segment.ms", "4")]));
+    assert_eq!(
+        alter::apply(&current, &edits),
+        values(&[("retention.ms", "2"), ("segment.ms", "4")])
+    );
     assert_eq!(edits.len(), 2, "what stays needs no edit: {edits:?}");
-    let null = alter::replace(Resource::Topic(&defaults), &current, &[("segment.ms", None)]).unwrap_err();
-    assert_eq!(null.to_string(), "segment.ms has no value; delete it to go back to its default");
+    let null = alter::replace(
+        Resource::Topic(&defaults),
+        &current,
+        &[("segment.ms", None)],
+    )
+    .unwrap_err();
+    assert_eq!(
+        null.to_string(),
+        "segment.ms has no value; delete it to go back to its default"
+    );
     let twice = [("segment.ms", Some("1")), ("segment.ms", Some("2"))];
     let twice = alter::replace(Resource::Topic(&defaults), &current, &twice).unwrap_err();
-    assert_eq!(twice.to_string(), "segment.ms is changed twice in one request");
+    assert_eq!(
+        twice.to_string(),
+        "segment.ms is changed twice in one request"
+    );
 }
 
 #[test]
 fn a_brokers_unchanged_value_is_written_again() {
     let layers = Layers::default();
     let current = values(&[("num.io.threads", "8")]);
-    let change = Change { name: "num.io.threads", operation: Operation::Set, value: Some("8") };
-    assert_eq!(alter::incremental(Resource::Broker(&layers), &current, &[change]).unwrap().len(), 1);
+    let change = Change {
+        name: "num.io.threads",
+        operation: Operation::Set,
+        value: Some("8"),
+    };
+    assert_eq!(
+        alter::incremental(Resource::Broker(&layers), &current, &[change])
+            .unwrap()
+            .len(),
+        1
+    );
     let defaults = TopicConfig::defaults(&layers);
     let current = values(&[("flush.ms", "8")]);
-    let change = Change { name: "flush.ms", operation: Operation::Set, value: Some("8") };
-    assert_eq!(alter::incremental(Resource::Topic(&defaults), &current, &[change]).unwrap(), []);
+    let change = Change {
+        name: "flush.ms",
+        operation: Operation::Set,
+        value: Some("8"),
+    };
+    assert_eq!(
+        alter::incremental(Resource::Topic(&defaults), &current, &[change]).unwrap(),
+        []
+    );
 }

@@ -41,16 +41,26 @@ internal.metadata.log.segment.bytes=9000000
 ";
 
 fn values(entries: &[(&str, &str)]) -> Values {
-    entries.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    entries
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+        .collect()
 }
 
 fn layers() -> Layers {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("server.properties");
     std::fs::write(&path, FILE).unwrap();
-    let loaded = load::load(&Options { file: Some(path), ..Options::default() }).unwrap();
-    let cluster =
-        values(&[("log.retention.ms", "7200000"), ("num.io.threads", "9"), ("min.insync.replicas", "1")]);
+    let loaded = load::load(&Options {
+        file: Some(path),
+        ..Options::default()
+    })
+    .unwrap();
+    let cluster = values(&[
+        ("log.retention.ms", "7200000"),
+        ("num.io.threads", "9"),
+        ("min.insync.replicas", "1"),
+    ]);
     let broker = values(&[
         ("num.io.threads", "12"),
         ("log.segment.bytes", " 4194304 "),
@@ -62,7 +72,9 @@ fn layers() -> Layers {
 }
 
 fn type_name(entry: &Entry) -> String {
-    entry.kind.map_or("UNKNOWN".to_owned(), |kind| kind.name().to_uppercase())
+    entry
+        .kind
+        .map_or("UNKNOWN".to_owned(), |kind| kind.name().to_uppercase())
 }
 
 fn line(entry: &Entry) -> String {
@@ -75,12 +87,18 @@ fn line(entry: &Entry) -> String {
     let access = if entry.read_only { "ro" } else { "rw" };
     let sensitive = if entry.sensitive { "sens" } else { "-" };
     let source = entry.source.code();
-    format!("{}\t{source}\t{}\t{access}\t{sensitive}\t{synonyms}", text(&entry.value), type_name(entry))
+    format!(
+        "{}\t{source}\t{}\t{access}\t{sensitive}\t{synonyms}",
+        text(&entry.value),
+        type_name(entry)
+    )
 }
 
 /// What Kafka says of this resource; the foreign plugin's setting has another name here.
 fn kafka(resource: &str) -> BTreeMap<String, String> {
-    let lines = KAFKA.lines().filter_map(|line| line.strip_prefix(resource)?.strip_prefix('\t'));
+    let lines = KAFKA
+        .lines()
+        .filter_map(|line| line.strip_prefix(resource)?.strip_prefix('\t'));
     lines
         .map(|line| line.replace("my.plugin", "confluent.plugin"))
         .map(|line| {
@@ -91,7 +109,11 @@ fn kafka(resource: &str) -> BTreeMap<String, String> {
 }
 
 fn ours(entries: Vec<Entry>) -> BTreeMap<String, String> {
-    entries.iter().filter(|e| !e.name.starts_with("klamm.")).map(|e| (e.name.clone(), line(e))).collect()
+    entries
+        .iter()
+        .filter(|e| !e.name.starts_with("klamm."))
+        .map(|e| (e.name.clone(), line(e)))
+        .collect()
 }
 
 #[test]
@@ -111,17 +133,29 @@ fn a_broker_is_described_as_kafka_describes_it() {
 #[test]
 fn other_resources_are_described_as_kafka_describes_them() {
     let layers = layers();
-    let topic = values(&[("cleanup.policy", "compact,delete"), ("segment.bytes", "2097152")]);
+    let topic = values(&[
+        ("cleanup.policy", "compact,delete"),
+        ("segment.bytes", "2097152"),
+    ]);
     let group = values(&[("consumer.session.timeout.ms", "50000")]);
     let subscription = values(&[("interval.ms", "1000"), ("metrics", "org.apache.")]);
     assert_eq!(ours(describe::cluster_default(&layers)), kafka("DEFAULT"));
     assert_eq!(ours(describe::topic(&layers, &topic)), kafka("TOPIC"));
     assert_eq!(ours(describe::group(&layers, &group)), kafka("GROUP"));
-    assert_eq!(ours(describe::client_metrics(&subscription)), kafka("METRICS"));
+    assert_eq!(
+        ours(describe::client_metrics(&subscription)),
+        kafka("METRICS")
+    );
 }
 
 #[test]
 fn what_is_known_is_documented() {
-    let documented = describe::broker(&layers()).into_iter().filter(|entry| entry.kind.is_some());
-    assert!(documented.map(|entry| entry.documentation).all(|text| !text.is_empty()));
+    let documented = describe::broker(&layers())
+        .into_iter()
+        .filter(|entry| entry.kind.is_some());
+    assert!(
+        documented
+            .map(|entry| entry.documentation)
+            .all(|text| !text.is_empty())
+    );
 }

@@ -9,7 +9,11 @@ fn load_file(text: &str, options: Options) -> Result<Loaded, LoadError> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("server.properties");
     std::fs::write(&path, text).unwrap();
-    load::load(&Options { file: Some(path.clone()), ..options }).map_err(|error| shorten(error, &path))
+    load::load(&Options {
+        file: Some(path.clone()),
+        ..options
+    })
+    .map_err(|error| shorten(error, &path))
 }
 
 /// Messages without the folder that holds the file.
@@ -17,10 +21,21 @@ fn shorten(mut error: LoadError, path: &std::path::Path) -> LoadError {
     for problem in &mut error.problems {
         use load::{Origin, Problem};
         match problem {
-            Problem::Unknown { origin: Origin::File(file, _), .. }
-            | Problem::Value { origin: Origin::File(file, _), .. }
-            | Problem::ZooKeeper { origin: Origin::File(file, _) }
-            | Problem::Unresolved { origin: Origin::File(file, _), .. }
+            Problem::Unknown {
+                origin: Origin::File(file, _),
+                ..
+            }
+            | Problem::Value {
+                origin: Origin::File(file, _),
+                ..
+            }
+            | Problem::ZooKeeper {
+                origin: Origin::File(file, _),
+            }
+            | Problem::Unresolved {
+                origin: Origin::File(file, _),
+                ..
+            }
             | Problem::File { path: file, .. }
                 if file == path =>
             {
@@ -33,12 +48,18 @@ fn shorten(mut error: LoadError, path: &std::path::Path) -> LoadError {
 }
 
 fn refused(text: &str) -> String {
-    load_file(text, Options::default()).map(drop).unwrap_err().to_string()
+    load_file(text, Options::default())
+        .map(drop)
+        .unwrap_err()
+        .to_string()
 }
 
 fn shown(listeners: &[Listener]) -> Vec<String> {
     let host = |listener: &Listener| listener.host.clone().unwrap_or_default();
-    listeners.iter().map(|l| format!("{}://{}:{}", l.name, host(l), l.port)).collect()
+    listeners
+        .iter()
+        .map(|l| format!("{}://{}:{}", l.name, host(l), l.port))
+        .collect()
 }
 
 const BROKER_AND_CONTROLLER: &str = "
@@ -52,47 +73,101 @@ log.dirs=/a,/b
 
 #[test]
 fn without_settings_a_node_is_of_its_own() {
-    let Loaded { node, broker, warnings, .. } = load::load(&Options::default()).unwrap();
-    assert_eq!((node.node_id, node.roles.broker, node.roles.controller), (1, true, true));
-    assert_eq!(shown(&node.broker_listeners), ["PLAINTEXT://127.0.0.1:9092"]);
-    assert_eq!(shown(&node.controller_listeners), ["CONTROLLER://127.0.0.1:9093"]);
-    assert_eq!(shown(&node.advertised_broker_listeners), ["PLAINTEXT://127.0.0.1:9092"]);
+    let Loaded {
+        node,
+        broker,
+        warnings,
+        ..
+    } = load::load(&Options::default()).unwrap();
+    assert_eq!(
+        (node.node_id, node.roles.broker, node.roles.controller),
+        (1, true, true)
+    );
+    assert_eq!(
+        shown(&node.broker_listeners),
+        ["PLAINTEXT://127.0.0.1:9092"]
+    );
+    assert_eq!(
+        shown(&node.controller_listeners),
+        ["CONTROLLER://127.0.0.1:9093"]
+    );
+    assert_eq!(
+        shown(&node.advertised_broker_listeners),
+        ["PLAINTEXT://127.0.0.1:9092"]
+    );
     assert_eq!(node.voters[0].address.to_string(), "127.0.0.1:9093");
     assert_eq!((node.voters[0].id, node.voters.len()), (1, 1));
     let data = std::env::current_dir().unwrap().join("klamm-data");
-    assert_eq!((&node.log_dirs[..], &node.metadata_log_dir), (std::slice::from_ref(&data), &data));
-    assert_eq!((broker.offsets_topic_replication_factor, broker.group_initial_rebalance_delay_ms), (1, 0));
-    assert_eq!((node.metrics_listener, node.worker_threads, warnings), (None, 0, vec![]));
+    assert_eq!(
+        (&node.log_dirs[..], &node.metadata_log_dir),
+        (std::slice::from_ref(&data), &data)
+    );
+    assert_eq!(
+        (
+            broker.offsets_topic_replication_factor,
+            broker.group_initial_rebalance_delay_ms
+        ),
+        (1, 0)
+    );
+    assert_eq!(
+        (node.metrics_listener, node.worker_threads, warnings),
+        (None, 0, vec![])
+    );
 }
 
 #[test]
 fn flags_come_before_the_file_and_the_file_before_defaults() {
     let options = Options {
-        set: ["num.partitions=7", "log.retention.hours = 1", "klamm.metrics.listener=127.0.0.1:9644"]
-            .map(String::from)
-            .into(),
+        set: [
+            "num.partitions=7",
+            "log.retention.hours = 1",
+            "klamm.metrics.listener=127.0.0.1:9644",
+        ]
+        .map(String::from)
+        .into(),
         data: Some(PathBuf::from("/data")),
         listen: Some("[::1]:19092".to_owned()),
         file: None,
     };
-    let loaded =
-        load_file("num.partitions=3\nlog.dir=/old\nbroker.id=5\nnum.io.threads=4\n", options).unwrap();
+    let loaded = load_file(
+        "num.partitions=3\nlog.dir=/old\nbroker.id=5\nnum.io.threads=4\n",
+        options,
+    )
+    .unwrap();
     assert_eq!(loaded.broker.num_partitions, 7);
-    assert_eq!(TopicConfig::defaults(&loaded.layers).retention_ms, 3_600_000);
+    assert_eq!(
+        TopicConfig::defaults(&loaded.layers).retention_ms,
+        3_600_000
+    );
     assert_eq!(loaded.node.node_id, 5);
     assert_eq!(loaded.node.voters[0].id, 5);
     assert_eq!(loaded.node.log_dirs, [PathBuf::from("/data")]);
-    assert_eq!(shown(&loaded.node.broker_listeners), ["PLAINTEXT://::1:19092"]);
-    assert_eq!(shown(&loaded.node.controller_listeners), ["CONTROLLER://127.0.0.1:19093"]);
-    assert_eq!(loaded.node.metrics_listener.unwrap().to_string(), "127.0.0.1:9644");
+    assert_eq!(
+        shown(&loaded.node.broker_listeners),
+        ["PLAINTEXT://::1:19092"]
+    );
+    assert_eq!(
+        shown(&loaded.node.controller_listeners),
+        ["CONTROLLER://127.0.0.1:19093"]
+    );
+    assert_eq!(
+        loaded.node.metrics_listener.unwrap().to_string(),
+        "127.0.0.1:9644"
+    );
 }
 
 #[test]
 fn a_server_properties_file_works_as_it_is() {
     let Loaded { node, broker, .. } = load_file(BROKER_AND_CONTROLLER, Options::default()).unwrap();
     assert_eq!(node.log_dirs, ["/a", "/b"].map(PathBuf::from));
-    assert_eq!(shown(&node.advertised_broker_listeners), ["PLAINTEXT://:9092"]);
-    assert_eq!(shown(&node.advertised_controller_listeners), ["CONTROLLER://c3:9093"]);
+    assert_eq!(
+        shown(&node.advertised_broker_listeners),
+        ["PLAINTEXT://:9092"]
+    );
+    assert_eq!(
+        shown(&node.advertised_controller_listeners),
+        ["CONTROLLER://c3:9093"]
+    );
     assert_eq!(node.inter_broker_listener, "PLAINTEXT");
     assert_eq!(broker.offsets_topic_replication_factor, 3);
 }
@@ -103,8 +178,10 @@ fn what_has_no_effect_is_told() {
                 zookeeper.session.timeout.ms=1\nlistener.name.a.max.connections=5\nnum.partitions=2\nnum.partitions=3\n";
     let loaded = load_file(text, Options::default()).unwrap();
     let warnings: Vec<_> = loaded.warnings.iter().map(ToString::to_string).collect();
-    let texts: Vec<_> =
-        warnings.iter().map(|text| text.rsplit_once("server.properties").unwrap().1).collect();
+    let texts: Vec<_> = warnings
+        .iter()
+        .map(|text| text.rsplit_once("server.properties").unwrap().1)
+        .collect();
     assert_eq!(
         texts,
         [
@@ -127,7 +204,10 @@ fn all_that_is_wrong_is_told_with_its_place() {
          f:3: there is no setting log.dirrs; did you mean log.dirs?\n\
          f:1: Invalid value 0 for configuration num.partitions: must be at least 1"
     );
-    assert_eq!(refused("a=\\u00"), "f: line 1: \\u must be followed by four hexadecimal digits");
+    assert_eq!(
+        refused("a=\\u00"),
+        "f: line 1: \\u must be followed by four hexadecimal digits"
+    );
     assert_eq!(
         refused("zookeeper.connect=z:2181"),
         "f:1: zookeeper.connect is of a cluster with ZooKeeper; since Kafka 4.0 a node needs process.roles"
@@ -147,17 +227,31 @@ fn files_that_kafka_starts_with_are_taken() {
         "",
     ];
     let utf_8 = format!("\u{feff}{}", lines.join("\r\n")).into_bytes();
-    let utf_16 =
-        String::from_utf8(utf_8.clone()).unwrap().encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf_16 = String::from_utf8(utf_8.clone())
+        .unwrap()
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     for (bytes, rack, notes) in [(utf_8, "Z\u{c3}\u{bc}rich", 3), (utf_16, "Z\u{fc}rich", 2)] {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), &bytes).unwrap();
-        let options = Options { file: Some(file.path().to_owned()), ..Options::default() };
+        let options = Options {
+            file: Some(file.path().to_owned()),
+            ..Options::default()
+        };
         let loaded = load::load(&options).unwrap();
-        assert_eq!((loaded.node.rack.as_deref(), loaded.broker.num_partitions), (Some(rack), 4));
+        assert_eq!(
+            (loaded.node.rack.as_deref(), loaded.broker.num_partitions),
+            (Some(rack), 4)
+        );
         let warnings: Vec<_> = loaded.warnings.iter().map(ToString::to_string).collect();
         assert_eq!(warnings.len(), notes, "{warnings:?}");
-        assert!(warnings.iter().any(|text| text.contains(":3: kraft.mode is not a setting")), "{warnings:?}");
+        assert!(
+            warnings
+                .iter()
+                .any(|text| text.contains(":3: kraft.mode is not a setting")),
+            "{warnings:?}"
+        );
     }
 }
 
@@ -165,10 +259,18 @@ fn files_that_kafka_starts_with_are_taken() {
 fn values_that_stand_elsewhere_are_filled_in_or_refused() {
     let provider = "config.providers=env\n\
                     config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n";
-    let text = format!("{provider}broker.rack=${{env:CARGO_PKG_NAME}}-1\nmy.own=${{env:NO_SUCH}}\n");
+    let text =
+        format!("{provider}broker.rack=${{env:CARGO_PKG_NAME}}-1\nmy.own=${{env:NO_SUCH}}\n");
     let loaded = load_file(&text, Options::default()).unwrap();
     assert_eq!(loaded.node.rack.as_deref(), Some("klamm-config-1"));
-    assert_eq!(loaded.warnings.iter().map(|warning| &*warning.name).collect::<Vec<_>>(), ["my.own"]);
+    assert_eq!(
+        loaded
+            .warnings
+            .iter()
+            .map(|warning| &*warning.name)
+            .collect::<Vec<_>>(),
+        ["my.own"]
+    );
     assert_eq!(
         refused(&format!("{provider}log.dirs=/a,${{env:NO_SUCH}}\n")),
         "f:3: log.dirs: ${env:NO_SUCH} has no value: the environment has no variable NO_SUCH"
@@ -179,15 +281,31 @@ fn values_that_stand_elsewhere_are_filled_in_or_refused() {
 #[test]
 fn flags_that_are_wrong_are_told() {
     let cases = [
-        (Some("num.partitions"), None, "--set num.partitions: write it as name=value"),
+        (
+            Some("num.partitions"),
+            None,
+            "--set num.partitions: write it as name=value",
+        ),
         (
             Some("ssl.client.aut=required"),
             None,
             "--set: there is no setting ssl.client.aut; did you mean ssl.client.auth?",
         ),
-        (None, Some("9092"), "--listen 9092: 9092 is not of the form host:port"),
-        (None, Some("h:99999"), "--listen h:99999: 99999 is not a port: it must be from 0 to 65535"),
-        (Some("listeners=A://:1"), Some("h:1"), "--listen h:1: listeners is set as well; use one of them"),
+        (
+            None,
+            Some("9092"),
+            "--listen 9092: 9092 is not of the form host:port",
+        ),
+        (
+            None,
+            Some("h:99999"),
+            "--listen h:99999: 99999 is not a port: it must be from 0 to 65535",
+        ),
+        (
+            Some("listeners=A://:1"),
+            Some("h:1"),
+            "--listen h:1: listeners is set as well; use one of them",
+        ),
         (
             Some("process.roles=broker"),
             Some("h:1"),
@@ -196,11 +314,18 @@ fn flags_that_are_wrong_are_told() {
     ];
     for (set, listen, expected) in cases {
         let set = set.map(str::to_owned).into_iter().collect();
-        let error = load::load(&Options { set, listen: listen.map(str::to_owned), ..Options::default() })
-            .unwrap_err();
+        let error = load::load(&Options {
+            set,
+            listen: listen.map(str::to_owned),
+            ..Options::default()
+        })
+        .unwrap_err();
         assert_eq!(error.to_string(), expected);
     }
-    let missing = Options { file: Some(PathBuf::from("/no/such")), ..Options::default() };
+    let missing = Options {
+        file: Some(PathBuf::from("/no/such")),
+        ..Options::default()
+    };
     assert_eq!(
         load::load(&missing).unwrap_err().to_string(),
         "/no/such: No such file or directory (os error 2)"
@@ -209,7 +334,10 @@ fn flags_that_are_wrong_are_told() {
 
 /// Each change to a good file, and what is then wrong.
 const CONFLICTS: &[(&str, &str)] = &[
-    ("broker.id=4", "node.id (3) and its old name broker.id (4) must be the same"),
+    (
+        "broker.id=4",
+        "node.id (3) and its old name broker.id (4) must be the same",
+    ),
     (
         "controller.quorum.voters=4@c4:9093",
         "controller.quorum.voters must hold this node, 3, since process.roles holds controller",
@@ -242,14 +370,26 @@ const CONFLICTS: &[(&str, &str)] = &[
         "process.roles=controller",
         "listeners holds PLAINTEXT, but a controller that is no broker has only those of controller.listener.names",
     ),
-    ("listeners=PLAINTEXT://:9092", "controller.listener.names holds CONTROLLER, but listeners does not"),
+    (
+        "listeners=PLAINTEXT://:9092",
+        "controller.listener.names holds CONTROLLER, but listeners does not",
+    ),
     (
         "listeners=CONTROLLER://:9093",
         "a broker needs a listener: all of listeners are in controller.listener.names",
     ),
-    ("listeners=PLAINTEXT:9092", "listeners: PLAINTEXT:9092 is not of the form NAME://host:port"),
-    ("listeners=PLAINTEXT://:1,CONTROLLER://:1", "listeners: PLAINTEXT and CONTROLLER have the same port, 1"),
-    ("listeners=PLAINTEXT://:1,PLAINTEXT://:2,CONTROLLER://:3", "listeners holds PLAINTEXT twice"),
+    (
+        "listeners=PLAINTEXT:9092",
+        "listeners: PLAINTEXT:9092 is not of the form NAME://host:port",
+    ),
+    (
+        "listeners=PLAINTEXT://:1,CONTROLLER://:1",
+        "listeners: PLAINTEXT and CONTROLLER have the same port, 1",
+    ),
+    (
+        "listeners=PLAINTEXT://:1,PLAINTEXT://:2,CONTROLLER://:3",
+        "listeners holds PLAINTEXT twice",
+    ),
     (
         "listeners=X://:1,CONTROLLER://:3",
         "listeners holds X, but listener.security.protocol.map does not say what it speaks",
@@ -296,10 +436,19 @@ const CONFLICTS: &[(&str, &str)] = &[
         "authorizer.class.name is org.example.Mine, which Klamm does not have: \
              it has org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     ),
-    ("klamm.metrics.listener=9644", "klamm.metrics.listener: 9644 is not of the form host:port"),
+    (
+        "klamm.metrics.listener=9644",
+        "klamm.metrics.listener: 9644 is not of the form host:port",
+    ),
     ("log.roll.ms=0", "log.roll.ms (0) must be at least 1"),
-    ("log.roll.jitter.ms=-1", "log.roll.jitter.ms (-1) must be at least 0"),
-    ("log.retention.minutes=0", "log.retention.ms must be -1 or at least 1"),
+    (
+        "log.roll.jitter.ms=-1",
+        "log.roll.jitter.ms (-1) must be at least 0",
+    ),
+    (
+        "log.retention.minutes=0",
+        "log.retention.ms must be -1 or at least 1",
+    ),
     (
         "log.cleaner.dedupe.buffer.size=1048576",
         "log.cleaner.dedupe.buffer.size must be more than 1 MiB for each of log.cleaner.threads",
@@ -329,7 +478,11 @@ const CONFLICTS: &[(&str, &str)] = &[
 #[test]
 fn what_does_not_go_together_is_refused() {
     for (change, expected) in CONFLICTS {
-        assert_eq!(&refused(&format!("{BROKER_AND_CONTROLLER}{change}\n")), expected, "{change}");
+        assert_eq!(
+            &refused(&format!("{BROKER_AND_CONTROLLER}{change}\n")),
+            expected,
+            "{change}"
+        );
     }
     assert_eq!(
         refused("process.roles=broker\ncontroller.listener.names=C"),
@@ -343,7 +496,11 @@ fn what_does_not_go_together_is_refused() {
 
 fn notes(text: &str) -> Vec<String> {
     let loaded = load_file(text, Options::default()).unwrap();
-    loaded.warnings.iter().map(|warning| format!("{} {}", warning.name, warning.note)).collect()
+    loaded
+        .warnings
+        .iter()
+        .map(|warning| format!("{} {}", warning.name, warning.note))
+        .collect()
 }
 
 #[test]
@@ -351,25 +508,38 @@ fn a_near_name_stops_the_start_only_where_the_default_would_do_harm() {
     for (text, nearest) in [
         ("log.dir=/data\nlogs.dir=/logs", "log.dir"),
         ("log.dirs=/data\nlogs.dir=/logs", "log.dir"),
-        ("log.unclean.leader.election.enable=false", "unclean.leader.election.enable"),
+        (
+            "log.unclean.leader.election.enable=false",
+            "unclean.leader.election.enable",
+        ),
         ("num.partitons=3", "num.partitions"),
     ] {
         let notes = notes(text);
         let ending = format!("has no effect; did you mean {nearest}?");
-        assert!(matches!(&notes[..], [note] if note.ends_with(&ending)), "{text}: {notes:?}");
+        assert!(
+            matches!(&notes[..], [note] if note.ends_with(&ending)),
+            "{text}: {notes:?}"
+        );
     }
     for (text, nearest) in [
         ("logs.dir=/data", "log.dir"),
         ("authorizer.classname=a", "authorizer.class.name"),
         ("listener=SSL://:9093", "listeners"),
     ] {
-        assert!(refused(text).ends_with(&format!("did you mean {nearest}?")), "{text}");
+        assert!(
+            refused(text).ends_with(&format!("did you mean {nearest}?")),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn a_setting_of_no_listener_is_told() {
-    let of = |name| notes(&format!("{BROKER_AND_CONTROLLER}listener.name.{name}.ssl.client.auth=required"));
+    let of = |name| {
+        notes(&format!(
+            "{BROKER_AND_CONTROLLER}listener.name.{name}.ssl.client.auth=required"
+        ))
+    };
     assert_eq!([of("plaintext"), of("controller")].concat(), [""; 0]);
     assert!(of("PLAINTEXT")[0].ends_with("write the listener's name in lower case here"));
     assert!(of("plaintxt")[0].contains("this node has no such listener"));
@@ -378,9 +548,15 @@ fn a_setting_of_no_listener_is_told() {
 #[test]
 fn relative_log_dirs_are_known_by_their_absolute_paths() {
     let here = std::env::current_dir().unwrap();
-    let text = format!("log.dirs=a,./b,{}/a\nmetadata.log.dir=b\ncordoned.log.dirs=a", here.display());
+    let text = format!(
+        "log.dirs=a,./b,{}/a\nmetadata.log.dir=b\ncordoned.log.dirs=a",
+        here.display()
+    );
     let Loaded { node, broker, .. } = load_file(&text, Options::default()).unwrap();
     assert_eq!(node.log_dirs, [here.join("a"), here.join("b")]);
     assert_eq!(node.metadata_log_dir, here.join("b"));
-    assert_eq!(broker.cordoned_log_dirs, [here.join("a").display().to_string()]);
+    assert_eq!(
+        broker.cordoned_log_dirs,
+        [here.join("a").display().to_string()]
+    );
 }

@@ -10,5 +10,8 @@ fn the_settings_page_is_current() {
         std::fs::write(&path, &page).unwrap();
     }
     let committed = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(committed == page, "docs/settings.md is out of date: UPDATE_DOCS=1 cargo test -p klamm-config");
+    assert!(
+        committed == page,
+        "docs/settings.md is out of date: UPDATE_DOCS=1 cargo test -p klamm-config"
+    );
 }

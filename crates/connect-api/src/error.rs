@@ -52,7 +52,10 @@ impl Error {
     /// Going on would lose, change or expose data. The worker does not restart the task by itself, so the
     /// message has to say how to go on.
     pub fn halt(message: impl Into<String>) -> Self {
-        Self { restart: Restart::ByOperator, ..Self::new(message) }
+        Self {
+            restart: Restart::ByOperator,
+            ..Self::new(message)
+        }
     }
 
     /// A setting is missing or wrong.
@@ -62,12 +65,19 @@ impl Error {
 
     /// A setting has a value that it cannot have.
     pub fn invalid_value(name: &str, value: &str, message: impl fmt::Display) -> Self {
-        Self::config(format!("Invalid value {value} for configuration {name}: {message}"))
+        Self::config(format!(
+            "Invalid value {value} for configuration {name}: {message}"
+        ))
     }
 
     /// An error with the name of a Java exception, package included.
     pub fn of_class(class: &'static str, message: impl Into<String>) -> Self {
-        Self { class, message: Some(message.into()), cause: None, restart: Restart::AnyTime }
+        Self {
+            class,
+            message: Some(message.into()),
+            cause: None,
+            restart: Restart::AnyTime,
+        }
     }
 
     /// The same with what led to it.
@@ -83,19 +93,29 @@ impl Error {
     pub fn retry_after(self, wait: Duration) -> Self {
         match self.restart {
             Restart::ByOperator => self,
-            _ => Self { restart: Restart::AfterMs(wait.min(WAIT_MAX).as_millis() as u32), ..self },
+            _ => Self {
+                restart: Restart::AfterMs(wait.min(WAIT_MAX).as_millis() as u32),
+                ..self
+            },
         }
     }
 
     /// Returns the longest [`retry_after`](Self::retry_after) of this error and its causes.
     pub fn wait(&self) -> Duration {
-        let ms = self.chain().map(|error| if let Restart::AfterMs(ms) = error.restart { ms } else { 0 });
+        let ms = self.chain().map(|error| {
+            if let Restart::AfterMs(ms) = error.restart {
+                ms
+            } else {
+                0
+            }
+        });
         Duration::from_millis(ms.max().unwrap_or(0).into())
     }
 
     /// Whether this error or one of its causes is a [`halt`](Self::halt).
     pub fn is_halt(&self) -> bool {
-        self.chain().any(|error| error.restart == Restart::ByOperator)
+        self.chain()
+            .any(|error| error.restart == Restart::ByOperator)
     }
 
     /// Returns this error, and then what led to it.
@@ -133,7 +153,11 @@ impl Error {
         let mut trace = format!("{}: {}", self.class, self.message());
         let mut next = self.cause();
         while let Some(cause) = next {
-            trace.push_str(&format!("\nCaused by: {}: {}", cause.class, cause.message()));
+            trace.push_str(&format!(
+                "\nCaused by: {}: {}",
+                cause.class,
+                cause.message()
+            ));
             next = cause.cause();
         }
         trace
@@ -146,7 +170,11 @@ impl fmt::Display for Error {
         let mut text = self.message().to_owned();
         for cause in self.chain().skip(1) {
             if !text.ends_with(cause.message()) {
-                text = format!("{}: {}", text.trim_end_matches(['.', ':', ' ']), cause.message());
+                text = format!(
+                    "{}: {}",
+                    text.trim_end_matches(['.', ':', ' ']),
+                    cause.message()
+                );
             }
         }
         f.write_str(&text)

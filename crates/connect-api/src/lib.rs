@@ -103,11 +103,11 @@ pub use self::problem::Problem;
 pub use self::record::{Header, Record, SinkRecord, SourceBatch, SourceRecord};
 pub use self::samples::{MetricSource, Samples};
 pub use self::sink::{
-    ErrantRecordReporter, Offsets, SinkConnector, SinkConnectorContext, SinkTask, SinkTaskContext, Writer,
-    WriterConnector, WriterTask,
+    ErrantRecordReporter, Offsets, SinkConnector, SinkConnectorContext, SinkTask, SinkTaskContext,
+    Writer, WriterConnector, WriterTask,
 };
 pub use self::source::{
-    Copied, OffsetReader, Outbox, Reader, ReaderConnector, ReaderTask, RecordMetadata, SourceConnector,
-    SourceConnectorContext, SourceTask, SourceTaskContext, TransactionContext,
+    Copied, OffsetReader, Outbox, Reader, ReaderConnector, ReaderTask, RecordMetadata,
+    SourceConnector, SourceConnectorContext, SourceTask, SourceTaskContext, TransactionContext,
 };
 pub use self::warnings::Warnings;

@@ -16,7 +16,11 @@ struct HasHeaderKey(String);
 
 impl PredicatePlugin for HasHeaderKey {
     fn config() -> ConfigDef {
-        ConfigDef::new().define(Setting::string("name").non_empty().doc("Header that a record must have."))
+        ConfigDef::new().define(
+            Setting::string("name")
+                .non_empty()
+                .doc("Header that a record must have."),
+        )
     }
 
     fn new(config: &Config) -> Result<Self, Error> {

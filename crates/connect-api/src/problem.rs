@@ -20,12 +20,19 @@ pub struct Problem {
 impl Problem {
     /// A problem with which the connector would fail.
     pub fn error(message: impl Into<String>) -> Self {
-        Self { is_error: true, message: message.into(), remedies: Vec::new() }
+        Self {
+            is_error: true,
+            message: message.into(),
+            remedies: Vec::new(),
+        }
     }
 
     /// A problem with which the connector would run, and do less than its user may expect.
     pub fn warning(message: impl Into<String>) -> Self {
-        Self { is_error: false, ..Self::error(message) }
+        Self {
+            is_error: false,
+            ..Self::error(message)
+        }
     }
 
     /// Adds a statement or command that would mend the problem. Klamm shows it and never runs it.

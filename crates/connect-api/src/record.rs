@@ -79,8 +79,15 @@ impl PartialEq for SourceBatch {
 impl SourceRecord {
     /// A record for this topic without a key.
     pub fn new(topic: impl Into<Arc<str>>, value: impl Into<SchemaAndValue>) -> Self {
-        let record = Record { topic: topic.into(), value: value.into(), ..Record::default() };
-        Self { record, ..Self::default() }
+        let record = Record {
+            topic: topic.into(),
+            value: value.into(),
+            ..Record::default()
+        };
+        Self {
+            record,
+            ..Self::default()
+        }
     }
 
     /// Returns a record that goes to no topic. Its offset is stored once the records before it are in their
@@ -145,7 +152,10 @@ impl RawRecord {
     pub fn headers(&self) -> Vec<klamm_client::Header<'_>> {
         self.headers
             .iter()
-            .map(|(key, value)| klamm_client::Header { key: key.as_bytes(), value: value.as_deref() })
+            .map(|(key, value)| klamm_client::Header {
+                key: key.as_bytes(),
+                value: value.as_deref(),
+            })
             .collect()
     }
 
@@ -155,14 +165,24 @@ impl RawRecord {
         headers: &'a [klamm_client::Header<'a>],
     ) -> ProducerRecord<'a> {
         let (key, value) = (self.key.as_deref(), self.value.as_deref());
-        ProducerRecord { topic, partition: None, timestamp_ms: self.timestamp_ms, key, value, headers }
+        ProducerRecord {
+            topic,
+            partition: None,
+            timestamp_ms: self.timestamp_ms,
+            key,
+            value,
+            headers,
+        }
     }
 
     pub fn copy_of(read: &klamm_client::Record<'_>) -> Self {
         Self {
             key: read.key.map(Vec::from),
             value: read.value.map(Vec::from),
-            headers: read.headers.map(|it| (it.key_str().into_owned(), it.value.map(Vec::from))).collect(),
+            headers: read
+                .headers
+                .map(|it| (it.key_str().into_owned(), it.value.map(Vec::from)))
+                .collect(),
             timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
         }
     }
@@ -178,12 +198,21 @@ impl SinkRecord {
             value: value.into(),
             ..Record::default()
         };
-        Self { record, offset, original_topic: topic, original_partition: partition, ..Self::default() }
+        Self {
+            record,
+            offset,
+            original_topic: topic,
+            original_partition: partition,
+            ..Self::default()
+        }
     }
 
     /// Returns the partition that the record was read from.
     pub fn origin(&self) -> TopicPartition {
-        TopicPartition { topic: Arc::clone(&self.original_topic), partition: self.original_partition }
+        TopicPartition {
+            topic: Arc::clone(&self.original_topic),
+            partition: self.original_partition,
+        }
     }
 
     #[doc(hidden)]
@@ -215,7 +244,10 @@ impl SinkRecord {
     /// The same with the leader epoch of its batch, which is negative if there is none.
     #[must_use]
     pub fn in_leader_epoch(self, epoch: i32) -> Self {
-        Self { leader_epoch: (epoch >= 0).then_some(epoch), ..self }
+        Self {
+            leader_epoch: (epoch >= 0).then_some(epoch),
+            ..self
+        }
     }
 
     #[doc(hidden)]

@@ -18,7 +18,8 @@ pub struct Samples(BTreeMap<String, Page>);
 impl Samples {
     /// Adds a value of a metric that only rises.
     pub fn counter(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: f64) {
-        self.family(name, Kind::Counter, help).sample(labels, &value);
+        self.family(name, Kind::Counter, help)
+            .sample(labels, &value);
     }
 
     /// Adds a value of a metric that rises and falls.
@@ -29,7 +30,11 @@ impl Samples {
     /// Adds a value as [`counter`](Self::counter) does if the name ends in `_total`, and otherwise as
     /// [`gauge`](Self::gauge) does.
     pub fn add(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: f64) {
-        let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
+        let kind = if name.ends_with("_total") {
+            Kind::Counter
+        } else {
+            Kind::Gauge
+        };
         self.family(name, kind, help).sample(labels, &value);
     }
 
@@ -46,6 +51,8 @@ impl Samples {
 
 impl fmt::Display for Samples {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.values().try_for_each(|lines| f.write_str(lines.as_str()))
+        self.0
+            .values()
+            .try_for_each(|lines| f.write_str(lines.as_str()))
     }
 }

@@ -17,7 +17,10 @@ impl Warnings {
     pub fn set(&self, subject: &str, message: &str) {
         let message = &message[..message.floor_char_boundary(WARNING_BYTES_MAX)];
         let mut all = self.0.lock();
-        if all.get(subject).map_or(all.len() < WARNINGS_MAX, |known| known != message) {
+        if all
+            .get(subject)
+            .map_or(all.len() < WARNINGS_MAX, |known| known != message)
+        {
             tracing::warn!("{message}");
             all.insert(subject.to_owned(), message.to_owned());
         }

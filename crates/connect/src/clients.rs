@@ -7,8 +7,8 @@
 use std::ops::Deref;
 
 use klamm_client::{
-    Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ErrorCode, NewTopic, Producer,
-    ProducerConfig,
+    Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ErrorCode, NewTopic,
+    Producer, ProducerConfig,
 };
 
 use crate::config::Config;
@@ -43,7 +43,9 @@ impl Drop for OwnedProducer {
 impl Clients<'_> {
     pub(crate) fn admin_config(self, client_id: &str) -> Result<AdminConfig, Error> {
         let mut config = AdminConfig::default();
-        self.configure("admin", client_id, &mut |name, value| config.set(name, value))?;
+        self.configure("admin", client_id, &mut |name, value| {
+            config.set(name, value)
+        })?;
         Ok(config)
     }
 
@@ -52,21 +54,30 @@ impl Clients<'_> {
     }
 
     pub(crate) fn consumer_config(self, client_id: &str) -> Result<ConsumerConfig, Error> {
-        let mut config =
-            ConsumerConfig { auto_offset_reset: AutoOffsetReset::Earliest, ..ConsumerConfig::default() };
-        self.configure("consumer", client_id, &mut |name, value| config.set(name, value))?;
+        let mut config = ConsumerConfig {
+            auto_offset_reset: AutoOffsetReset::Earliest,
+            ..ConsumerConfig::default()
+        };
+        self.configure("consumer", client_id, &mut |name, value| {
+            config.set(name, value)
+        })?;
         config.enable_auto_commit = false;
         Ok(config)
     }
 
     /// Returns the consumer group of a sink connector.
     pub(crate) fn sink_group(self, connector: &str) -> Result<String, Error> {
-        Ok(self.consumer_config(connector)?.group_id.unwrap_or_else(|| format!("connect-{connector}")))
+        Ok(self
+            .consumer_config(connector)?
+            .group_id
+            .unwrap_or_else(|| format!("connect-{connector}")))
     }
 
     /// Whether a producer's records are acknowledged only once consumers can read them.
     pub(crate) fn waits_for_all_replicas(self) -> bool {
-        let own = self.connector.and_then(|config| config.settings().get("producer.override.acks"));
+        let own = self
+            .connector
+            .and_then(|config| config.settings().get("producer.override.acks"));
         let acks = own.or(self.worker.config.settings().get("producer.acks"));
         acks.is_none_or(|acks| acks.trim().eq_ignore_ascii_case("all") || acks.trim() == "-1")
     }
@@ -87,12 +98,15 @@ impl Clients<'_> {
         } else {
             config.linger_ms = 0;
         }
-        self.configure("producer", client_id, &mut |name, value| config.set(name, value))?;
+        self.configure("producer", client_id, &mut |name, value| {
+            config.set(name, value)
+        })?;
         if transactional_id.is_some() {
             config.enable_idempotence = Some(true);
         }
         config.transactional_id.clone_from(&transactional_id);
-        let producer = OwnedProducer(Producer::new(config).context("Failed to construct kafka producer")?);
+        let producer =
+            OwnedProducer(Producer::new(config).context("Failed to construct kafka producer")?);
         if let Some(id) = transactional_id {
             producer
                 .init_transactions()
@@ -112,16 +126,25 @@ impl Clients<'_> {
         let mut settings = worker.settings().clone();
         if let Some(connector) = self.connector {
             let overrides = connector.with_prefix(&format!("{kind}.override."));
-            overrides.keys().try_for_each(|name| self.worker.check_override(name)).map_err(Error::new)?;
+            overrides
+                .keys()
+                .try_for_each(|name| self.worker.check_override(name))
+                .map_err(Error::new)?;
             settings = worker.with_prefix(&format!("{kind}."));
             settings.extend(overrides);
         }
-        settings.entry("bootstrap.servers".to_owned()).or_insert(worker.get("bootstrap.servers")?);
-        settings.entry("client.id".to_owned()).or_insert_with(|| client_id.to_owned());
+        settings
+            .entry("bootstrap.servers".to_owned())
+            .or_insert(worker.get("bootstrap.servers")?);
+        settings
+            .entry("client.id".to_owned())
+            .or_insert_with(|| client_id.to_owned());
         for (name, value) in &settings {
             match set(name, value) {
                 Err(ConfigError::Unknown { .. }) if self.connector.is_none() => {}
-                Err(error @ ConfigError::Unknown { .. }) => tracing::warn!("{client_id} ignores {error}"),
+                Err(error @ ConfigError::Unknown { .. }) => {
+                    tracing::warn!("{client_id} ignores {error}")
+                }
                 result => result.context(format!("Failed to construct kafka {kind}"))?,
             }
         }
@@ -133,18 +156,32 @@ impl Clients<'_> {
 /// broker.
 pub async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Error> {
     let failed = format!("Unable to create topic(s) '{}'", topic.name);
-    let described = admin.describe_topics([topic.name.clone()]).await.context(&failed)?;
+    let described = admin
+        .describe_topics([topic.name.clone()])
+        .await
+        .context(&failed)?;
     if described.iter().any(|(_, found)| found.is_ok()) {
         return Ok(());
     }
     if topic.replication_factor.is_none() {
-        let brokers = admin.describe_cluster(false).await.context(&failed)?.brokers.len();
+        let brokers = admin
+            .describe_cluster(false)
+            .await
+            .context(&failed)?
+            .brokers
+            .len();
         topic.replication_factor = Some(brokers.clamp(1, 3) as i16);
     }
-    match admin.create_topics(&[topic], false).await.context(&failed)?.pop() {
+    match admin
+        .create_topics(&[topic], false)
+        .await
+        .context(&failed)?
+        .pop()
+    {
         Some((_, Err(refusal))) if refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
             let message = refusal.message.unwrap_or_else(|| refusal.code.to_string());
-            Err(Error::new(format!("{failed}: {message}")).caused_by(broker_error(refusal.code, message)))
+            Err(Error::new(format!("{failed}: {message}"))
+                .caused_by(broker_error(refusal.code, message)))
         }
         _ => Ok(()),
     }
@@ -156,9 +193,13 @@ pub(crate) fn broker_error(code: ErrorCode, message: String) -> Error {
         ErrorCode::INVALID_REPLICATION_FACTOR => {
             "org.apache.kafka.common.errors.InvalidReplicationFactorException"
         }
-        ErrorCode::INVALID_TOPIC_EXCEPTION => "org.apache.kafka.common.errors.InvalidTopicException",
+        ErrorCode::INVALID_TOPIC_EXCEPTION => {
+            "org.apache.kafka.common.errors.InvalidTopicException"
+        }
         ErrorCode::MESSAGE_TOO_LARGE => "org.apache.kafka.common.errors.RecordTooLargeException",
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED => "org.apache.kafka.common.errors.TopicAuthorizationException",
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+            "org.apache.kafka.common.errors.TopicAuthorizationException"
+        }
         _ => "org.apache.kafka.common.KafkaException",
     };
     Error::of_class(class, message)

@@ -28,7 +28,9 @@ impl NewConnector {
         let bytes = fs::read(path).context(failed())?;
         let text = std::io::read_to_string(text::TextReader::new(&bytes[..]));
         let is_json = path.extension().is_some_and(|it| it == "json")
-            || text.as_ref().is_ok_and(|it| it.trim_start().starts_with('{'));
+            || text
+                .as_ref()
+                .is_ok_and(|it| it.trim_start().starts_with('{'));
         let read = if is_json {
             from_json(&text.context(failed())?)
         } else {
@@ -42,9 +44,16 @@ impl NewConnector {
             )));
         }
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        let name = settings.get("name").map_or(&*stem, |name| name.trim()).to_owned();
+        let name = settings
+            .get("name")
+            .map_or(&*stem, |name| name.trim())
+            .to_owned();
         settings.insert("name".to_owned(), name.clone());
-        Ok(Self { name, settings, initial_state })
+        Ok(Self {
+            name,
+            settings,
+            initial_state,
+        })
     }
 }
 
@@ -59,7 +68,9 @@ pub fn read_properties(path: &Path) -> Result<Settings, Error> {
 /// Java reads properties as ISO 8859-1, but editors save UTF-8, and a misread name in a filter matches nothing.
 /// The parser takes other characters from UTF-16 with a mark.
 fn marked_if_utf_8(bytes: &[u8]) -> Vec<u8> {
-    let Ok(text) = str::from_utf8(bytes) else { return bytes.to_vec() };
+    let Ok(text) = str::from_utf8(bytes) else {
+        return bytes.to_vec();
+    };
     format!("\u{feff}{}", text.trim_start_matches('\u{feff}'))
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
@@ -75,13 +86,25 @@ fn from_properties(bytes: &[u8]) -> Result<Settings, Error> {
 }
 
 fn from_json(text: &str) -> Result<(Settings, Option<TargetState>), Error> {
-    let mut members: Map<String, Value> = serde_json::from_str(text).context("it is not a JSON object")?;
+    let mut members: Map<String, Value> =
+        serde_json::from_str(text).context("it is not a JSON object")?;
     let mut initial_state = None;
     if let Some(Value::Object(mut config)) = members.get("config").cloned() {
-        if let Some(state) = members.get("initial_state").filter(|state| !state.is_null()) {
-            let wrong =
-                || Error::config(format!("initial_state is {state}; it can be RUNNING, PAUSED or STOPPED"));
-            initial_state = Some(state.as_str().and_then(TargetState::from_initial_state).ok_or_else(wrong)?);
+        if let Some(state) = members
+            .get("initial_state")
+            .filter(|state| !state.is_null())
+        {
+            let wrong = || {
+                Error::config(format!(
+                    "initial_state is {state}; it can be RUNNING, PAUSED or STOPPED"
+                ))
+            };
+            initial_state = Some(
+                state
+                    .as_str()
+                    .and_then(TargetState::from_initial_state)
+                    .ok_or_else(wrong)?,
+            );
         }
         config.extend(members.remove_entry("name"));
         members = config;
@@ -89,9 +112,14 @@ fn from_json(text: &str) -> Result<(Settings, Option<TargetState>), Error> {
     let setting = |(name, value)| match value {
         Value::String(text) => Ok((name, text)),
         Value::Bool(_) | Value::Number(_) => Ok((name, value.to_string())),
-        _ => Err(Error::config(format!("the value of {name} has to be text, a number or a boolean"))),
+        _ => Err(Error::config(format!(
+            "the value of {name} has to be text, a number or a boolean"
+        ))),
     };
-    Ok((members.into_iter().map(setting).collect::<Result<_, _>>()?, initial_state))
+    Ok((
+        members.into_iter().map(setting).collect::<Result<_, _>>()?,
+        initial_state,
+    ))
 }
 
 #[cfg(test)]
@@ -107,7 +135,10 @@ mod tests {
             br"connector.class=geh\u00e4lter",
         ] {
             fs::write(file.path(), bytes).unwrap();
-            assert_eq!(NewConnector::read(file.path()).unwrap().settings["connector.class"], "gehälter");
+            assert_eq!(
+                NewConnector::read(file.path()).unwrap().settings["connector.class"],
+                "gehälter"
+            );
         }
     }
 
@@ -122,9 +153,11 @@ mod tests {
         ];
         for form in forms {
             let marked = format!("\u{feff}{form}");
-            for bytes in
-                [form.into(), marked.encode_utf16().flat_map(u16::to_le_bytes).collect(), marked.into_bytes()]
-            {
+            for bytes in [
+                form.into(),
+                marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                marked.into_bytes(),
+            ] {
                 fs::write(&path, bytes).unwrap();
                 assert_eq!(
                     Vec::from_iter(NewConnector::read(&path).unwrap().settings.into_values()),

@@ -56,23 +56,51 @@ impl DedicatedNode {
     ) -> Result<Self, Error> {
         let (state, stopping) = (Arc::<NodeState>::default(), watch::Sender::new(()));
         let (mut url, mut advertised, mut servers) = (None, None, Vec::new());
-        if let Some(DedicatedListener { settings, serves_peers }) = listener {
+        if let Some(DedicatedListener {
+            settings,
+            serves_peers,
+        }) = listener
+        {
             let config = WorkerSettings::new(&settings, false, plugins)?.config;
             let listeners = Listeners::bind(&config).await?;
-            (url, advertised) = (listeners.admin_url(), serves_peers.then(|| listeners.address()));
+            (url, advertised) = (
+                listeners.admin_url(),
+                serves_peers.then(|| listeners.address()),
+            );
             servers = listeners.serve_node(&config, &state, &stopping)?;
         }
         let mut starts = Vec::new();
-        for DedicatedWorker { flow, settings, connectors } in workers {
-            let settings = WorkerSettings::new(&settings, false, plugins).context(flow.join("->"))?;
+        for DedicatedWorker {
+            flow,
+            settings,
+            connectors,
+        } in workers
+        {
+            let settings =
+                WorkerSettings::new(&settings, false, plugins).context(flow.join("->"))?;
             runner::check_worker_converters(plugins, &settings.config)?;
             state.herders.lock().insert(flow.clone(), None);
             let address = address(advertised.as_ref(), &flow);
-            starts.push(Start { flow, settings, connectors, address, plugins: plugins.clone() });
+            starts.push(Start {
+                flow,
+                settings,
+                connectors,
+                address,
+                plugins: plugins.clone(),
+            });
         }
-        let spawn =
-            |start: Start| Background::spawn(Box::pin(start.run(Arc::clone(&state), stopping.subscribe())));
-        Ok(Self { workers: starts.into_iter().map(spawn).collect(), state, url, stopping, _servers: servers })
+        let spawn = |start: Start| {
+            Background::spawn(Box::pin(
+                start.run(Arc::clone(&state), stopping.subscribe()),
+            ))
+        };
+        Ok(Self {
+            workers: starts.into_iter().map(spawn).collect(),
+            state,
+            url,
+            stopping,
+            _servers: servers,
+        })
     }
 
     /// Returns the listener's URL.
@@ -100,11 +128,22 @@ impl DedicatedNode {
 fn address(advertised: Option<&Address>, flow: &[String; 2]) -> Address {
     let (name, namespace) = (flow.join("->"), flow.to_vec());
     if let Some(Address { id, url, .. }) = advertised {
-        return Address { id: format!("{id}/{name}"), url: url.clone(), namespace };
+        return Address {
+            id: format!("{id}/{name}"),
+            url: url.clone(),
+            namespace,
+        };
     }
-    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let host = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
     let unique = format!("{:016x}", RandomState::new().hash_one(&name));
-    Address { id: format!("{host}/{name}/{unique}"), url: format!("{NO_URL}/{unique}"), namespace }
+    Address {
+        id: format!("{host}/{name}/{unique}"),
+        url: format!("{NO_URL}/{unique}"),
+        namespace,
+    }
 }
 
 /// A worker with checked settings.
@@ -122,7 +161,9 @@ impl Start {
             worker = self.join_with_retries() => worker,
             _ = stopping.changed() => return,
         };
-        node.herders.lock().insert(self.flow.clone(), Some(Arc::clone(&worker.herder)));
+        node.herders
+            .lock()
+            .insert(self.flow.clone(), Some(Arc::clone(&worker.herder)));
         tokio::select! {
             () = self.configure_when_leading(&worker.herder) => {}
             _ = stopping.changed() => {}
@@ -146,9 +187,13 @@ impl Start {
     }
 
     async fn join(&self) -> Result<Worker, Error> {
-        let herder =
-            Herder::open(self.settings.clone(), self.plugins.clone(), self.address.clone(), runner::start)
-                .await?;
+        let herder = Herder::open(
+            self.settings.clone(),
+            self.plugins.clone(),
+            self.address.clone(),
+            runner::start,
+        )
+        .await?;
         Worker::over(herder).join_group().await
     }
 
@@ -174,10 +219,17 @@ impl Start {
         let mut lead = herder.lead().await?;
         let mut records = Vec::new();
         for (name, settings) in &self.connectors {
-            if !herder.connector(name).is_ok_and(|stored| stored.settings == *settings) {
+            if !herder
+                .connector(name)
+                .is_ok_and(|stored| stored.settings == *settings)
+            {
                 records.push(connector_record(name, settings));
             }
         }
-        if records.is_empty() { Ok(()) } else { lead.write(&records).await }
+        if records.is_empty() {
+            Ok(())
+        } else {
+            lead.write(&records).await
+        }
     }
 }

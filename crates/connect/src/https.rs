@@ -14,18 +14,28 @@ pub(crate) fn acceptor(config: &Config, setting: &str) -> Result<TlsAcceptor, Er
 
 /// Returns a builder for the client with which this worker calls others.
 pub(crate) fn peer_client(config: &Config) -> Result<reqwest::ClientBuilder, Error> {
-    if !config.get::<String>("listeners")?.to_lowercase().contains("https://") {
+    if !config
+        .get::<String>("listeners")?
+        .to_lowercase()
+        .contains("https://")
+    {
         return Ok(klamm_http::client_builder());
     }
-    let connector =
-        TlsConnector::new(&security(config, "listeners")).context("Cannot call other workers over HTTPS")?;
+    let connector = TlsConnector::new(&security(config, "listeners"))
+        .context("Cannot call other workers over HTTPS")?;
     Ok(klamm_http::client_builder_with(&connector))
 }
 
 fn security(config: &Config, setting: &str) -> SecuritySettings {
     let own = config.with_prefix(&format!("{setting}.https."));
     let mut security = SecuritySettings::default();
-    let chosen = if own.is_empty() { config.settings() } else { &own };
-    chosen.iter().for_each(|(name, value)| security.set(name, value));
+    let chosen = if own.is_empty() {
+        config.settings()
+    } else {
+        &own
+    };
+    chosen
+        .iter()
+        .for_each(|(name, value)| security.set(name, value));
     security
 }

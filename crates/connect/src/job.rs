@@ -15,11 +15,17 @@ pub(crate) type Jobs = BTreeSet<Job>;
 
 impl Job {
     pub(crate) fn connector(name: &str) -> Self {
-        Self { connector: name.to_owned(), task: None }
+        Self {
+            connector: name.to_owned(),
+            task: None,
+        }
     }
 
     pub(crate) fn task(name: &str, task: i32) -> Self {
-        Self { connector: name.to_owned(), task: Some(task) }
+        Self {
+            connector: name.to_owned(),
+            task: Some(task),
+        }
     }
 
     pub(crate) fn tasks_of(name: &str) -> RangeInclusive<Self> {
@@ -33,7 +39,11 @@ impl Job {
     }
 
     pub(crate) fn kind(&self) -> &'static str {
-        if self.task.is_some() { "task" } else { "connector" }
+        if self.task.is_some() {
+            "task"
+        } else {
+            "connector"
+        }
     }
 }
 

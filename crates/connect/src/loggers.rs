@@ -29,10 +29,19 @@ const LEVELS: [(&str, LevelFilter); 8] = [
 
 /// The first prefix that matches a logger's name gives its module.
 const MODULES: [(&str, &str); 7] = [
-    ("org.apache.kafka.connect.transforms", "klamm_connect::transforms"),
-    ("org.apache.kafka.connect.file", "klamm_connect::file_stream"),
+    (
+        "org.apache.kafka.connect.transforms",
+        "klamm_connect::transforms",
+    ),
+    (
+        "org.apache.kafka.connect.file",
+        "klamm_connect::file_stream",
+    ),
     ("org.apache.kafka.connect.json", "klamm_connect::converters"),
-    ("org.apache.kafka.connect.converters", "klamm_connect::converters"),
+    (
+        "org.apache.kafka.connect.converters",
+        "klamm_connect::converters",
+    ),
     ("org.apache.kafka.connect.storage", "klamm_connect::store"),
     ("org.apache.kafka.connect", "klamm_connect"),
     ("org.apache.kafka.clients", "klamm_client"),
@@ -56,7 +65,10 @@ pub(crate) struct Loggers {
 
 /// Returns the level's own spelling; `None` if there is no such level.
 pub(crate) fn level(name: &str) -> Option<&'static str> {
-    LEVELS.iter().map(|(level, _)| *level).find(|level| level.eq_ignore_ascii_case(name))
+    LEVELS
+        .iter()
+        .map(|(level, _)| *level)
+        .find(|level| level.eq_ignore_ascii_case(name))
 }
 
 impl Loggers {
@@ -67,26 +79,52 @@ impl Loggers {
             .filter_map(|it| it.class().split('$').next())
             .filter(|it| it.starts_with("org.apache."));
         let names = classes.chain([ROOT, "klamm_client", "klamm_connect", "klamm_connectors"]);
-        let by_name = names.map(|name| (name.to_owned(), Logger { level, last_modified: None })).collect();
-        Self { by_name, set_filter: None, config_offset }
+        let by_name = names
+            .map(|name| {
+                (
+                    name.to_owned(),
+                    Logger {
+                        level,
+                        last_modified: None,
+                    },
+                )
+            })
+            .collect();
+        Self {
+            by_name,
+            set_filter: None,
+            config_offset,
+        }
     }
 
     /// Sets the level of a logger and all below it. Returns the names of those that changed.
     pub(crate) fn set(&mut self, name: &str, level: &'static str) -> Vec<String> {
-        let prefix = if name.eq_ignore_ascii_case(ROOT) { "" } else { name };
+        let prefix = if name.eq_ignore_ascii_case(ROOT) {
+            ""
+        } else {
+            name
+        };
         if !prefix.is_empty() && self.by_name.len() < LOGGERS_MAX {
             let parent = self
                 .by_name
                 .iter()
                 .rfind(|(known, _)| name.starts_with(*known))
                 .map_or(self.by_name[ROOT], |it| *it.1);
-            self.by_name.entry(name.to_owned()).or_insert(Logger { last_modified: None, ..parent });
+            self.by_name.entry(name.to_owned()).or_insert(Logger {
+                last_modified: None,
+                ..parent
+            });
         }
         let mut changed = Vec::new();
-        for (name, logger) in
-            self.by_name.iter_mut().filter(|(name, it)| name.starts_with(prefix) && it.level != level)
+        for (name, logger) in self
+            .by_name
+            .iter_mut()
+            .filter(|(name, it)| name.starts_with(prefix) && it.level != level)
         {
-            *logger = Logger { level, last_modified: Some(now_ms()) };
+            *logger = Logger {
+                level,
+                last_modified: Some(now_ms()),
+            };
             changed.push(name.clone());
         }
         if let Some(set_filter) = &self.set_filter {
@@ -97,10 +135,16 @@ impl Loggers {
 
     /// Applies the levels that were set for the whole cluster since the last call.
     pub(crate) fn follow(&mut self, configs: &ConfigState) {
-        let mut news: Vec<_> =
-            configs.log_levels.iter().filter(|(_, (at, _))| *at > self.config_offset).collect();
+        let mut news: Vec<_> = configs
+            .log_levels
+            .iter()
+            .filter(|(_, (at, _))| *at > self.config_offset)
+            .collect();
         news.sort_by_key(|(_, (at, _))| *at);
-        for (name, level) in news.into_iter().filter_map(|(name, (_, text))| Some((name, level(text)?))) {
+        for (name, level) in news
+            .into_iter()
+            .filter_map(|(name, (_, text))| Some((name, level(text)?)))
+        {
             self.set(name, level);
         }
         self.config_offset = configs.offset;
@@ -108,18 +152,30 @@ impl Loggers {
 
     /// Of several loggers for one module, the one changed last counts.
     fn directives(&self) -> String {
-        let mut loggers: Vec<_> =
-            self.by_name.iter().filter(|(name, it)| *name == ROOT || it.last_modified.is_some()).collect();
+        let mut loggers: Vec<_> = self
+            .by_name
+            .iter()
+            .filter(|(name, it)| *name == ROOT || it.last_modified.is_some())
+            .collect();
         loggers.sort_by_key(|(_, logger)| logger.last_modified);
         let directive = |(name, logger): (&String, &Logger)| {
             let (_, filter) = LEVELS.iter().find(|(level, _)| *level == logger.level)?;
-            let is_path = name.chars().all(|c| c.is_ascii_alphanumeric() || "._".contains(c));
-            match MODULES.iter().find(|(package, _)| name.starts_with(package)) {
+            let is_path = name
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "._".contains(c));
+            match MODULES
+                .iter()
+                .find(|(package, _)| name.starts_with(package))
+            {
                 Some((_, module)) => Some(format!("{module}={filter}")),
                 None if name == ROOT => Some(filter.to_string()),
                 None => is_path.then(|| format!("{}={filter}", name.replace('.', "::"))),
             }
         };
-        loggers.into_iter().filter_map(directive).collect::<Vec<_>>().join(",")
+        loggers
+            .into_iter()
+            .filter_map(directive)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 }

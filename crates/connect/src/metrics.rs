@@ -72,14 +72,24 @@ impl Counters {
 
     pub(crate) fn collect(&self, labels: &[(&str, &str)], samples: &mut Samples) {
         for (counter, kind, name, help) in COUNTERS {
-            samples.family(&format!("kafka_connect_{name}"), *kind, help).sample(labels, &self.get(*counter));
+            samples
+                .family(&format!("kafka_connect_{name}"), *kind, help)
+                .sample(labels, &self.get(*counter));
         }
         self.collect_gaps(labels, samples);
         if let Some(lag_ms) = self.source.lag_ms(now_ms()) {
             let help = "The time since the moment up to which the task has read its database.";
-            samples.gauge("kafka_connect_source_task_lag_seconds", help, labels, lag_ms as f64 / 1000.0);
+            samples.gauge(
+                "kafka_connect_source_task_lag_seconds",
+                help,
+                labels,
+                lag_ms as f64 / 1000.0,
+            );
         }
-        self.own.lock().iter().for_each(|source| source.collect(samples));
+        self.own
+            .lock()
+            .iter()
+            .for_each(|source| source.collect(samples));
     }
 
     pub(crate) fn collect_gaps(&self, labels: &[(&str, &str)], samples: &mut Samples) {

@@ -20,14 +20,20 @@ pub struct RestClient {
 impl RestClient {
     /// Returns a client for `[http[s]://][user:password@]host:port`.
     pub fn new(url: &str) -> Result<Self, Error> {
-        let http = klamm_http::client_builder().no_proxy().timeout(REQUEST_TIMEOUT).build();
+        let http = klamm_http::client_builder()
+            .no_proxy()
+            .timeout(REQUEST_TIMEOUT)
+            .build();
         Self::over(http.context("Cannot create an HTTP client")?, url)
     }
 
     /// Logs in with an OAuth token, at a worker that checks rights.
     #[must_use]
     pub fn with_token(self, token: &str) -> Self {
-        Self { token: Some(token.trim().to_owned()), ..self }
+        Self {
+            token: Some(token.trim().to_owned()),
+            ..self
+        }
     }
 
     /// Sends a request to the path of these segments. Returns the body, or null if there is none.
@@ -40,7 +46,8 @@ impl RestClient {
         query: &str,
         body: Option<&Value>,
     ) -> Result<Value, Error> {
-        self.send(self.request(method.parse().context(method)?, path, query, body)).await
+        self.send(self.request(method.parse().context(method)?, path, query, body))
+            .await
     }
 
     pub(crate) fn over(http: Client, url: &str) -> Result<Self, Error> {
@@ -74,18 +81,32 @@ impl RestClient {
     pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Value, Error> {
         let worker = self.url.origin().ascii_serialization();
         let failed = format!("No Connect worker answers at {worker}");
-        let response = request.send().await.map_err(reqwest::Error::without_url).context(&failed)?;
+        let response = request
+            .send()
+            .await
+            .map_err(reqwest::Error::without_url)
+            .context(&failed)?;
         let (status, bytes) = (response.status(), response.bytes().await.context(failed)?);
-        let body = if bytes.is_empty() { Some(Value::Null) } else { serde_json::from_slice(&bytes).ok() };
+        let body = if bytes.is_empty() {
+            Some(Value::Null)
+        } else {
+            serde_json::from_slice(&bytes).ok()
+        };
         let message = match body {
             Some(body) if status.is_success() => return Ok(body),
-            Some(ref body) if let Some(message) = body["message"].as_str() => {
-                message.trim_start_matches(&format!("{BAD_REQUEST}: ")).to_owned()
-            }
+            Some(ref body) if let Some(message) = body["message"].as_str() => message
+                .trim_start_matches(&format!("{BAD_REQUEST}: "))
+                .to_owned(),
             _ => format!("{worker} answered {status} without Connect's JSON"),
         };
         let is_passing = matches!(status.as_u16(), 409 | 500)
-            && ["rebalance", "stale configuration"].iter().any(|it| message.contains(it));
-        Err(if is_passing { Error::retriable(message) } else { Error::new(message) })
+            && ["rebalance", "stale configuration"]
+                .iter()
+                .any(|it| message.contains(it));
+        Err(if is_passing {
+            Error::retriable(message)
+        } else {
+            Error::new(message)
+        })
     }
 }

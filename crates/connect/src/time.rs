@@ -18,7 +18,10 @@ pub(crate) struct Backoff {
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self { pause: RETRY_PAUSE, max: RETRY_PAUSE_MAX }
+        Self {
+            pause: RETRY_PAUSE,
+            max: RETRY_PAUSE_MAX,
+        }
     }
 }
 

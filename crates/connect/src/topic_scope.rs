@@ -25,7 +25,10 @@ impl TopicScope {
     pub(crate) fn definition() -> Setting {
         const DOC: &str = "The topics that a source may write to, or that topics.regex may match. A name that \
             ends in * is a prefix, as in shop.*";
-        let setting = Setting::string(TOPIC_SCOPE).optional().importance(Importance::High).doc(DOC);
+        let setting = Setting::string(TOPIC_SCOPE)
+            .optional()
+            .importance(Importance::High)
+            .doc(DOC);
         setting
             .shown("Common", i32::MAX, Width::Long, "Allowed topics")
             .check(|text| Self::parse(text).map(drop))
@@ -39,10 +42,15 @@ impl TopicScope {
     fn parse(text: &str) -> Result<Self, String> {
         let item = |item: &str| match item.strip_suffix('*') {
             Some(prefix) if has_topic_letters(prefix) => Ok(Topics::Prefixed(prefix.to_owned())),
-            None if !item.is_empty() && has_topic_letters(item) => Ok(Topics::Named(item.to_owned())),
+            None if !item.is_empty() && has_topic_letters(item) => {
+                Ok(Topics::Named(item.to_owned()))
+            }
             _ => Err("write names of topics, or their beginnings with a * at the end".to_owned()),
         };
-        items(if text.trim().is_empty() { "*" } else { text }).map(item).collect::<Result<_, _>>().map(Self)
+        items(if text.trim().is_empty() { "*" } else { text })
+            .map(item)
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 
     pub(crate) fn parts(&self) -> &[Topics] {
@@ -60,13 +68,16 @@ impl TopicScope {
         if self.holds(topic) {
             return Ok(());
         }
-        Err(Error::config(format!("The topic {topic} is not in the connector's {TOPIC_SCOPE}; add it there")))
+        Err(Error::config(format!(
+            "The topic {topic} is not in the connector's {TOPIC_SCOPE}; add it there"
+        )))
     }
 }
 
 /// Returns whether a text has only the characters that a topic's name can have.
 pub(crate) fn has_topic_letters(text: &str) -> bool {
-    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+    text.bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
 #[cfg(test)]

@@ -22,7 +22,10 @@ use crate::{Background, Error, NewConnector, Plugins, runner, validation};
 pub async fn run(settings: Settings, plugins: Plugins) -> Result<(), Error> {
     let _hangups = signal(SignalKind::hangup())?;
     let worker = Worker::distributed(settings, plugins).await?;
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
@@ -59,10 +62,13 @@ impl Worker {
     /// Starts a worker that shares the connectors of its `group.id` with others. Returns once it has joined
     /// the group.
     pub async fn distributed(settings: Settings, plugins: Plugins) -> Result<Self, Error> {
-        Box::pin(Self::start(WorkerSettings::new(&settings, false, &plugins)?, plugins))
-            .await?
-            .join_group()
-            .await
+        Box::pin(Self::start(
+            WorkerSettings::new(&settings, false, &plugins)?,
+            plugins,
+        ))
+        .await?
+        .join_group()
+        .await
     }
 
     pub(crate) async fn join_group(mut self) -> Result<Self, Error> {
@@ -84,7 +90,11 @@ impl Worker {
 
     /// Starts a worker that keeps connectors in memory, and source offsets in `offset.storage.file.filename`.
     pub async fn standalone(settings: Settings, plugins: Plugins) -> Result<Self, Error> {
-        Box::pin(Self::start(WorkerSettings::new(&settings, true, &plugins)?, plugins)).await
+        Box::pin(Self::start(
+            WorkerSettings::new(&settings, true, &plugins)?,
+            plugins,
+        ))
+        .await
     }
 
     async fn start(settings: WorkerSettings, plugins: Plugins) -> Result<Self, Error> {
@@ -103,7 +113,12 @@ impl Worker {
         let background = vec![Background::spawn(Box::pin(async move {
             tokio::join!(own.follow_changes(), own.keep_house());
         }))];
-        Self { herder, admin_url: None, background, membership: None }
+        Self {
+            herder,
+            admin_url: None,
+            background,
+            membership: None,
+        }
     }
 
     /// Returns the advertised URL of the REST API.
@@ -130,7 +145,12 @@ impl Worker {
             Err(Refusal::Forward(Some(leader))) => {
                 let body = serde_json::json!(submitted);
                 self.herder
-                    .call(&leader, reqwest::Method::PUT, &["connectors", name, "config"], Some(body))
+                    .call(
+                        &leader,
+                        reqwest::Method::PUT,
+                        &["connectors", name, "config"],
+                        Some(body),
+                    )
                     .await
             }
             stored => Ok(stored.map(drop)?),
@@ -141,13 +161,20 @@ impl Worker {
     /// are valid.
     pub async fn create_connectors(&self, connectors: &[NewConnector]) -> Result<(), Error> {
         for is_trial in [true, false] {
-            for NewConnector { name, settings, initial_state } in connectors {
+            for NewConnector {
+                name,
+                settings,
+                initial_state,
+            } in connectors
+            {
                 let submitted = validation::submit(settings.clone());
                 let outcome = match is_trial {
                     true => self.herder.accept(&submitted).await.map(drop),
-                    false => {
-                        self.herder.put_connector(name, &submitted, *initial_state, false).await.map(drop)
-                    }
+                    false => self
+                        .herder
+                        .put_connector(name, &submitted, *initial_state, false)
+                        .await
+                        .map(drop),
                 };
                 outcome.map_err(|refusal| {
                     Error::new(format!("Cannot create connector {name}")).caused_by(refusal)
@@ -161,12 +188,22 @@ impl Worker {
     pub fn progress(&self) -> Vec<Progress> {
         let mut all: Vec<Progress> = Vec::new();
         for (job, counters) in self.herder.metrics.jobs() {
-            let mut sum = all.pop_if(|last| last.connector == job.connector).unwrap_or_default();
+            let mut sum = all
+                .pop_if(|last| last.connector == job.connector)
+                .unwrap_or_default();
             sum.records += counters.get(Counter::Written) + counters.get(Counter::Sent);
             sum.skipped += counters.get(Counter::Skipped);
-            sum.is_failed |=
-                self.herder.statuses.state().jobs.get(&job).is_some_and(|it| it.state == State::Failed);
-            all.push(Progress { connector: job.connector, ..sum });
+            sum.is_failed |= self
+                .herder
+                .statuses
+                .state()
+                .jobs
+                .get(&job)
+                .is_some_and(|it| it.state == State::Failed);
+            all.push(Progress {
+                connector: job.connector,
+                ..sum
+            });
         }
         all
     }
@@ -175,7 +212,11 @@ impl Worker {
     pub async fn stop(mut self) {
         self.background.clear();
         self.herder.close().await;
-        let _ = timeout(self.herder.settings.flush_timeout, self.herder.statuses.flush()).await;
+        let _ = timeout(
+            self.herder.settings.flush_timeout,
+            self.herder.statuses.flush(),
+        )
+        .await;
         if let Some((member, leave)) = self.membership.take() {
             drop(leave);
             member.join().await;

@@ -27,7 +27,10 @@ fn definition() -> ConfigDef {
         text("listeners", "http://127.0.0.1:8083"),
         text("key.converter", JSON_CONVERTER),
         text("value.converter", JSON_CONVERTER),
-        text("header.converter", "org.apache.kafka.connect.storage.SimpleHeaderConverter"),
+        text(
+            "header.converter",
+            "org.apache.kafka.connect.storage.SimpleHeaderConverter",
+        ),
         text("config.storage.topic", "connect-configs"),
         text("offset.storage.topic", "connect-offsets"),
         text("status.storage.topic", "connect-status"),
@@ -68,7 +71,9 @@ fn definition() -> ConfigDef {
         ms("klamm.restart.backoff.ms", "1000", 1),
         ms("klamm.restart.backoff.max.ms", "60000", 1),
     ];
-    settings.into_iter().fold(ConfigDef::new(), ConfigDef::define)
+    settings
+        .into_iter()
+        .fold(ConfigDef::new(), ConfigDef::define)
 }
 
 fn is_known(name: &str) -> bool {
@@ -77,7 +82,9 @@ fn is_known(name: &str) -> bool {
         klamm.callers. klamm.exec.allow klamm.rest.credentials.file";
     FAMILIES.split(' ').any(|prefix| name.starts_with(prefix))
         || definition().setting(name).is_some()
-        || [ProducerConfig::names(), ConsumerConfig::names()].concat().contains(&name)
+        || [ProducerConfig::names(), ConsumerConfig::names()]
+            .concat()
+            .contains(&name)
 }
 
 /// `exactly.once.source.support`.
@@ -113,7 +120,11 @@ pub(crate) struct WorkerSettings {
 }
 
 impl WorkerSettings {
-    pub(crate) fn new(settings: &Settings, is_standalone: bool, plugins: &Plugins) -> Result<Self, Error> {
+    pub(crate) fn new(
+        settings: &Settings,
+        is_standalone: bool,
+        plugins: &Plugins,
+    ) -> Result<Self, Error> {
         let providers = Providers::new(|name| settings.get(name).map(String::as_str));
         let config = Config::new(definition(), resolve(&providers, settings))?;
         settings
@@ -128,12 +139,16 @@ impl WorkerSettings {
             is_standalone,
             group: config.get("group.id")?,
             exactly_once: exactly_once(&config, is_standalone)?,
-            flush_interval: config.get::<Duration>("offset.flush.interval.ms")?.max(Duration::from_millis(1)),
+            flush_interval: config
+                .get::<Duration>("offset.flush.interval.ms")?
+                .max(Duration::from_millis(1)),
             flush_timeout: config.get("offset.flush.timeout.ms")?,
             shutdown_timeout: config.get("task.shutdown.graceful.timeout.ms")?,
             tracks_topics: config.get("topic.tracking.enable")?,
             checks_rights: checks_rights(&config)?,
-            restart: config.get::<bool>("klamm.restart.enable")?.then_some(backoff),
+            restart: config
+                .get::<bool>("klamm.restart.enable")?
+                .then_some(backoff),
             overrides: override_policy(&config)?,
             providers,
             trusts_variables: config.get(TRUSTS_VARIABLES)?,
@@ -149,11 +164,17 @@ impl WorkerSettings {
 
     /// `None` unless the worker checks rights, and the value of a variable gives a connector more than its settings
     /// show.
-    pub(crate) fn opened_by_variable(&self, written: &Settings, resolved: &Settings) -> Option<Opened> {
+    pub(crate) fn opened_by_variable(
+        &self,
+        written: &Settings,
+        resolved: &Settings,
+    ) -> Option<Opened> {
         if !self.checks_rights || self.trusts_variables {
             return None;
         }
-        let plugin = self.plugins.connector(resolved.get("connector.class")?.trim())?;
+        let plugin = self
+            .plugins
+            .connector(resolved.get("connector.class")?.trim())?;
         exposure::through_variable(plugin.class(), written, resolved)
     }
 
@@ -166,12 +187,21 @@ impl WorkerSettings {
         // A paused task gets here long after its connector's variables were checked.
         let resolved = self.resolve(connector);
         if let Some(opened) = self.opened_by_variable(connector, &resolved) {
-            tracing::warn!("the task's variables are used as they are written: {}", opened.message());
+            tracing::warn!(
+                "the task's variables are used as they are written: {}",
+                opened.message()
+            );
             return task.clone();
         }
-        let checked =
-            |value: &String| connector.iter().find(|(_, own)| *own == value).map(|(name, _)| &resolved[name]);
-        task.iter().map(|(name, value)| (name.clone(), checked(value).unwrap_or(value).clone())).collect()
+        let checked = |value: &String| {
+            connector
+                .iter()
+                .find(|(_, own)| *own == value)
+                .map(|(name, _)| &resolved[name])
+        };
+        task.iter()
+            .map(|(name, value)| (name.clone(), checked(value).unwrap_or(value).clone()))
+            .collect()
     }
 
     /// Fails if connectors may not override this client setting.
@@ -224,7 +254,9 @@ fn checks_rights(config: &Config) -> Result<bool, Error> {
     if config.get::<String>(AUTHORIZATION)? == "none" {
         Ok(false)
     } else if config.settings().contains_key(CREDENTIALS) {
-        refusal(&format!("callers log in with the cluster's users; remove {CREDENTIALS}"))
+        refusal(&format!(
+            "callers log in with the cluster's users; remove {CREDENTIALS}"
+        ))
     } else if config.get::<String>("connect.protocol")? != "sessioned" {
         refusal("workers have to sign their requests; set connect.protocol=sessioned")
     } else {
@@ -236,14 +268,18 @@ fn exactly_once(config: &Config, is_standalone: bool) -> Result<ExactlyOnce, Err
     const NAME: &str = "exactly.once.source.support";
     match config.get::<String>(NAME)?.to_lowercase().as_str() {
         "disabled" => Ok(ExactlyOnce::Disabled),
-        other if is_standalone => {
-            Err(Error::invalid_value(NAME, other, "exactly-once needs a distributed worker"))
-        }
+        other if is_standalone => Err(Error::invalid_value(
+            NAME,
+            other,
+            "exactly-once needs a distributed worker",
+        )),
         "preparing" => Ok(ExactlyOnce::Preparing),
         "enabled" => Ok(ExactlyOnce::Enabled),
-        other => {
-            Err(Error::invalid_value(NAME, other, "String must be one of: disabled, preparing, enabled"))
-        }
+        other => Err(Error::invalid_value(
+            NAME,
+            other,
+            "String must be one of: disabled, preparing, enabled",
+        )),
     }
 }
 
@@ -256,10 +292,15 @@ fn override_policy(config: &Config) -> Result<Option<(&'static str, Vec<String>)
         "All" => Ok(None),
         "None" => Ok(Some(("None", Vec::new()))),
         "Principal" => Ok(Some(("Principal", principal.map(str::to_owned).into()))),
-        "Allowlist" => Ok(Some(("Allowlist", config.get("connector.client.config.override.allowlist")?))),
-        _ => {
-            Err(Error::invalid_value(NAME, &class, "String must be one of: All, None, Principal, Allowlist"))
-        }
+        "Allowlist" => Ok(Some((
+            "Allowlist",
+            config.get("connector.client.config.override.allowlist")?,
+        ))),
+        _ => Err(Error::invalid_value(
+            NAME,
+            &class,
+            "String must be one of: All, None, Principal, Allowlist",
+        )),
     }
 }
 
@@ -271,23 +312,32 @@ mod tests {
     fn a_task_gets_an_emptied_login_only_if_variables_are_trusted() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let variable = format!("${{file:{}:word}}", file.path().display());
-        let settings =
-            |pairs: &[(&str, &str)]| pairs.iter().map(|&(name, text)| (name.into(), text.into())).collect();
+        let settings = |pairs: &[(&str, &str)]| {
+            pairs
+                .iter()
+                .map(|&(name, text)| (name.into(), text.into()))
+                .collect()
+        };
         let connector: Settings = settings(&[
             ("connector.class", "FileStreamSink"),
             ("signal.consumer.security.protocol", "SASL_SSL"),
             ("signal.consumer.sasl.jaas.config", &variable),
         ]);
         let login = "PlainLoginModule required username=ann password=pw;";
-        for (trusts, stored, expected) in
-            [("false", login, login), ("false", "", &variable), ("true", "", "")]
-        {
+        for (trusts, stored, expected) in [
+            ("false", login, login),
+            ("false", "", &variable),
+            ("true", "", ""),
+        ] {
             std::fs::write(file.path(), format!("word={stored}")).unwrap();
             let own = settings(&[
                 (AUTHORIZATION, "acls"),
                 (TRUSTS_VARIABLES, trusts),
                 ("config.providers", "file"),
-                ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
+                (
+                    "config.providers.file.class",
+                    "org.apache.kafka.common.config.provider.FileConfigProvider",
+                ),
             ]);
             let worker = WorkerSettings::new(&own, false, &Plugins::built_in()).unwrap();
             assert_eq!(

@@ -13,8 +13,11 @@ pub(crate) enum Adjustment {
     AvroUnicode,
 }
 
-const MODES: [(&str, Adjustment); 3] =
-    [("none", Adjustment::None), ("avro", Adjustment::Avro), ("avro_unicode", Adjustment::AvroUnicode)];
+const MODES: [(&str, Adjustment); 3] = [
+    ("none", Adjustment::None),
+    ("avro", Adjustment::Avro),
+    ("avro_unicode", Adjustment::AvroUnicode),
+];
 
 impl Adjustment {
     pub(crate) fn setting(name: &str) -> Setting {
@@ -31,7 +34,9 @@ impl Adjustment {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let mode = MODES.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
+        let mode = MODES
+            .iter()
+            .find(|(word, _)| word.eq_ignore_ascii_case(text));
         mode.map(|(_, mode)| *mode)
             .ok_or_else(|| "String must be one of: none, avro, avro_unicode".to_owned())
     }

@@ -9,7 +9,10 @@ pub(crate) fn choice(name: &str, words: &'static [&'static str], doc: &str) -> S
         true => Ok(()),
         false => Err(format!("String must be one of: {}", words.join(", "))),
     };
-    Setting::string(name).default(words[0]).check(check).doc(doc)
+    Setting::string(name)
+        .default(words[0])
+        .check(check)
+        .doc(doc)
 }
 
 /// Returns a choice in lower case.
@@ -19,5 +22,7 @@ pub(crate) fn chosen(config: &Config, name: &str) -> Result<String, Error> {
 
 /// Returns a text that is set and not empty.
 pub(crate) fn given(config: &Config, name: &str) -> Result<Option<String>, Error> {
-    Ok(config.get::<Option<String>>(name)?.filter(|text| !text.is_empty()))
+    Ok(config
+        .get::<Option<String>>(name)?
+        .filter(|text| !text.is_empty()))
 }

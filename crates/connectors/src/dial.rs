@@ -9,7 +9,9 @@ use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsConnector;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
 use tokio_rustls::rustls::crypto::WebPkiSupportedAlgorithms;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, SignatureScheme};
@@ -27,7 +29,8 @@ pub(crate) struct Address {
 
 impl Address {
     pub(crate) async fn dial(&self) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect(klamm_net::resolve(&self.host, self.port).await?.as_slice()).await?;
+        let stream =
+            TcpStream::connect(klamm_net::resolve(&self.host, self.port).await?.as_slice()).await?;
         stream.set_nodelay(true)?;
         rustix::net::sockopt::set_socket_keepalive(&stream, true)?;
         rustix::net::sockopt::set_tcp_keepidle(&stream, crate::limits::KEEPALIVE_IDLE)?;
@@ -36,22 +39,36 @@ impl Address {
 
     /// Runs the TLS handshake if the address asks for one.
     pub(crate) async fn secure(&self, stream: TcpStream) -> io::Result<Box<dyn Socket>> {
-        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let Some(tls) = &self.tls else {
+            return Ok(Box::new(stream));
+        };
         self.shake_hands(tls.config(), stream).await
     }
 
     /// The same, but any certificate will do. That hides the traffic only from listeners who cannot redirect it.
     pub(crate) async fn secure_unverified(&self, stream: TcpStream) -> io::Result<Box<dyn Socket>> {
-        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let Some(tls) = &self.tls else {
+            return Ok(Box::new(stream));
+        };
         let mut config = Arc::unwrap_or_clone(tls.config());
         let verifier = AnyCertificate(config.crypto_provider().signature_verification_algorithms);
-        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        config
+            .dangerous()
+            .set_certificate_verifier(Arc::new(verifier));
         self.shake_hands(Arc::new(config), stream).await
     }
 
-    async fn shake_hands(&self, config: Arc<ClientConfig>, stream: TcpStream) -> io::Result<Box<dyn Socket>> {
+    async fn shake_hands(
+        &self,
+        config: Arc<ClientConfig>,
+        stream: TcpStream,
+    ) -> io::Result<Box<dyn Socket>> {
         let name = self.host.clone().try_into().map_err(io::Error::other)?;
-        Ok(Box::new(tokio_rustls::TlsConnector::from(config).connect(name, stream).await?))
+        Ok(Box::new(
+            tokio_rustls::TlsConnector::from(config)
+                .connect(name, stream)
+                .await?,
+        ))
     }
 }
 
@@ -95,7 +112,11 @@ impl ServerCertVerifier for AnyCertificate {
 }
 
 /// Trusts the PEM file that the setting `authorities` names, or else the machine's root certificates.
-pub(crate) fn tls(config: &Config, authorities: &str, checks_name: bool) -> Result<TlsConnector, Error> {
+pub(crate) fn tls(
+    config: &Config,
+    authorities: &str,
+    checks_name: bool,
+) -> Result<TlsConnector, Error> {
     let mut settings = SecuritySettings::from_iter([(
         "ssl.endpoint.identification.algorithm",
         if checks_name { "https" } else { "" },

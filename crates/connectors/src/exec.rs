@@ -35,7 +35,11 @@ pub(crate) struct ExecSource {
 impl Reader for ExecSource {
     fn config() -> ConfigDef {
         ExecSink::config()
-            .define(Setting::string("topic").non_empty().doc("Topic for the output lines."))
+            .define(
+                Setting::string("topic")
+                    .non_empty()
+                    .doc("Topic for the output lines."),
+            )
             .define(
                 Setting::long("poll.interval.ms")
                     .optional()
@@ -71,17 +75,25 @@ impl Reader for ExecSource {
 
     async fn run(mut self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
         let stored = context.offset(&partition()).await?.unwrap_or_default();
-        self.cursor = stored.get("cursor").map(json::to_unquoted).unwrap_or_default();
+        self.cursor = stored
+            .get("cursor")
+            .map(json::to_unquoted)
+            .unwrap_or_default();
         loop {
             let mut program = Program::start(
-                shell(&self.command).env("KLAMM_OFFSET", &self.cursor).stdout(Stdio::piped()),
+                shell(&self.command)
+                    .env("KLAMM_OFFSET", &self.cursor)
+                    .stdout(Stdio::piped()),
             )?;
             let output = program.0.stdout.take().expect("the output is piped");
             // A failed exit must not cancel the reading of the lines before it.
-            let ((), ended) =
-                tokio::try_join!(self.forward(output, &mut outbox), async { Ok(program.wait().await) })?;
+            let ((), ended) = tokio::try_join!(self.forward(output, &mut outbox), async {
+                Ok(program.wait().await)
+            })?;
             ended?;
-            let Some(interval) = self.interval else { return Ok(()) };
+            let Some(interval) = self.interval else {
+                return Ok(());
+            };
             tokio::time::sleep(interval).await;
         }
     }
@@ -92,12 +104,20 @@ impl ExecSource {
         let (mut output, mut batch) = (BufReader::new(output), Vec::new());
         loop {
             let mut line = Vec::new();
-            match (&mut output).take(TEXT_BYTES_MAX as u64).read_until(b'\n', &mut line).await? {
+            match (&mut output)
+                .take(TEXT_BYTES_MAX as u64)
+                .read_until(b'\n', &mut line)
+                .await?
+            {
                 0 => return Ok(()),
-                TEXT_BYTES_MAX => return Err(Error::data("the command printed a line of 16 MiB or more")),
+                TEXT_BYTES_MAX => {
+                    return Err(Error::data("the command printed a line of 16 MiB or more"));
+                }
                 _ => {}
             }
-            let parsed = self.record(without_line_end(&line)).map(|record| batch.extend(record));
+            let parsed = self
+                .record(without_line_end(&line))
+                .map(|record| batch.extend(record));
             if parsed.is_err() || !output.buffer().contains(&b'\n') {
                 outbox.send(std::mem::take(&mut batch)).await?;
             }
@@ -110,14 +130,19 @@ impl ExecSource {
             return Ok(None);
         }
         let record = SourceRecord::new(self.topic.as_str(), self.format.parse(line)?);
-        let Some(field) = &self.offset_field else { return Ok(Some(record)) };
+        let Some(field) = &self.offset_field else {
+            return Ok(Some(record));
+        };
         let cursor = record
             .value
             .value
             .field(field)
             .ok_or_else(|| Error::data(format!("its offset.field {field} is missing")))?;
         self.cursor = json::to_unquoted(cursor);
-        Ok(Some(record.at(partition(), Map::from([("cursor", self.cursor.as_str().into())]))))
+        Ok(Some(record.at(
+            partition(),
+            Map::from([("cursor", self.cursor.as_str().into())]),
+        )))
     }
 }
 
@@ -133,19 +158,27 @@ pub(crate) struct ExecSink {
 impl Writer for ExecSink {
     fn config() -> ConfigDef {
         ConfigDef::new()
-            .define(Setting::string("command").non_empty().doc("Command line for sh -c."))
+            .define(
+                Setting::string("command")
+                    .non_empty()
+                    .doc("Command line for sh -c."),
+            )
             .define(TextFormat::setting("text"))
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        Ok(Self { command: config.get("command")?, format: TextFormat::new(config)? })
+        Ok(Self {
+            command: config.get("command")?,
+            format: TextFormat::new(config)?,
+        })
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
         let lines = self.format.lines(records);
         let mut program = Program::start(shell(&self.command).stdin(Stdio::piped()))?;
         let mut input = program.0.stdin.take().expect("the input is piped");
-        let (written, ended) = tokio::join!(async move { input.write_all(&lines).await }, program.wait());
+        let (written, ended) =
+            tokio::join!(async move { input.write_all(&lines).await }, program.wait());
         ended?;
         written.context("the command did not read all of its input")
     }
@@ -153,7 +186,11 @@ impl Writer for ExecSink {
 
 fn shell(line: &str) -> Command {
     let mut command = Command::new("sh");
-    command.args(["-c", line]).stdin(Stdio::null()).stderr(Stdio::piped()).process_group(0);
+    command
+        .args(["-c", line])
+        .stdin(Stdio::null())
+        .stderr(Stdio::piped())
+        .process_group(0);
     command
 }
 
@@ -173,7 +210,10 @@ impl Program {
             tail.drain(..tail.len().saturating_sub(QUOTE_BYTES));
         }
         let status = self.0.wait().await?;
-        let message = format!("the command ended with {status}: {}", String::from_utf8_lossy(&tail).trim());
+        let message = format!(
+            "the command ended with {status}: {}",
+            String::from_utf8_lossy(&tail).trim()
+        );
         match status.code() {
             Some(0) => Ok(()),
             Some(EX_DATAERR) => Err(Error::data(message)),

@@ -51,60 +51,67 @@ pub use klamm_iceberg as iceberg;
 
 /// Returns Kafka's built-in plug-ins and the connectors of this crate, except those of [`exec_plugins`].
 pub fn plugins() -> Plugins {
-    let plugins = Plugins::built_in().with_all(transforms::plugins()).with_all([
-        Plugin::reader::<files::FileSource>("file-source").strict(originals::NONE),
-        Plugin::writer::<files::FileSink>("file-sink").strict(originals::NONE),
-        Plugin::reader::<http::Webhook>("webhook-source").strict(originals::NONE),
-        Plugin::reader::<http::Poller>("http-source").strict(originals::HTTP),
-        Plugin::writer::<http::HttpSink>("http-sink").strict(originals::HTTP),
-        Plugin::writer::<http::SearchSink>("opensearch-sink")
-            .strict(originals::SEARCH_SINK)
-            .alias("elasticsearch-sink"),
-        Plugin::writer::<http::ElasticsearchSink>(
-            "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
-        )
-        .strict(confluent::ELASTICSEARCH_SINK),
-        #[cfg(feature = "postgres")]
-        Plugin::reader::<postgres::PostgresSource<false>>("postgres-source")
-            .strict(originals::POSTGRES_SOURCE),
-        #[cfg(feature = "postgres")]
-        Plugin::reader::<postgres::PostgresSource<true>>(
-            "io.debezium.connector.postgresql.PostgresConnector",
-        )
-        .strict(&originals::DEBEZIUM_POSTGRES),
-        #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::reader::<sql::SqlSource>("sql-source").strict(originals::SQL_SOURCE),
-        #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::writer::<sql::SqlSink>("sql-sink").strict(originals::SQL_SINK),
-        #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::reader::<sql::JdbcSource>("io.confluent.connect.jdbc.JdbcSourceConnector")
-            .strict(confluent::JDBC_SOURCE),
-        #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::writer::<sql::JdbcSink>("io.confluent.connect.jdbc.JdbcSinkConnector")
-            .strict(confluent::JDBC_SINK),
-        // The short name `JdbcSink` finds the first of the two.
-        #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
-        Plugin::writer::<sql::DebeziumSink>("io.debezium.connector.jdbc.JdbcSinkConnector")
-            .strict(originals::DEBEZIUM_JDBC_SINK),
-        #[cfg(feature = "mysql")]
-        Plugin::reader::<mysql::Source<mysql::Own>>("mysql-source").strict(&mysql::RULES),
-        #[cfg(feature = "mysql")]
-        Plugin::reader::<mysql::Source<mysql::DebeziumMySql>>("io.debezium.connector.mysql.MySqlConnector")
+    let plugins = Plugins::built_in()
+        .with_all(transforms::plugins())
+        .with_all([
+            Plugin::reader::<files::FileSource>("file-source").strict(originals::NONE),
+            Plugin::writer::<files::FileSink>("file-sink").strict(originals::NONE),
+            Plugin::reader::<http::Webhook>("webhook-source").strict(originals::NONE),
+            Plugin::reader::<http::Poller>("http-source").strict(originals::HTTP),
+            Plugin::writer::<http::HttpSink>("http-sink").strict(originals::HTTP),
+            Plugin::writer::<http::SearchSink>("opensearch-sink")
+                .strict(originals::SEARCH_SINK)
+                .alias("elasticsearch-sink"),
+            Plugin::writer::<http::ElasticsearchSink>(
+                "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
+            )
+            .strict(confluent::ELASTICSEARCH_SINK),
+            #[cfg(feature = "postgres")]
+            Plugin::reader::<postgres::PostgresSource<false>>("postgres-source")
+                .strict(originals::POSTGRES_SOURCE),
+            #[cfg(feature = "postgres")]
+            Plugin::reader::<postgres::PostgresSource<true>>(
+                "io.debezium.connector.postgresql.PostgresConnector",
+            )
+            .strict(&originals::DEBEZIUM_POSTGRES),
+            #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
+            Plugin::reader::<sql::SqlSource>("sql-source").strict(originals::SQL_SOURCE),
+            #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
+            Plugin::writer::<sql::SqlSink>("sql-sink").strict(originals::SQL_SINK),
+            #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
+            Plugin::reader::<sql::JdbcSource>("io.confluent.connect.jdbc.JdbcSourceConnector")
+                .strict(confluent::JDBC_SOURCE),
+            #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
+            Plugin::writer::<sql::JdbcSink>("io.confluent.connect.jdbc.JdbcSinkConnector")
+                .strict(confluent::JDBC_SINK),
+            // The short name `JdbcSink` finds the first of the two.
+            #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
+            Plugin::writer::<sql::DebeziumSink>("io.debezium.connector.jdbc.JdbcSinkConnector")
+                .strict(originals::DEBEZIUM_JDBC_SINK),
+            #[cfg(feature = "mysql")]
+            Plugin::reader::<mysql::Source<mysql::Own>>("mysql-source").strict(&mysql::RULES),
+            #[cfg(feature = "mysql")]
+            Plugin::reader::<mysql::Source<mysql::DebeziumMySql>>(
+                "io.debezium.connector.mysql.MySqlConnector",
+            )
             .strict(&mysql::RULES),
-        #[cfg(feature = "mysql")]
-        Plugin::reader::<mysql::Source<mysql::DebeziumMariaDb>>(
-            "io.debezium.connector.mariadb.MariaDbConnector",
-        )
-        .strict(&mysql::RULES),
-        #[cfg(feature = "objects")]
-        Plugin::sink::<objects::ObjectSink>("object-sink").strict(originals::OBJECT_SINK).alias("s3-sink"),
-        #[cfg(feature = "objects")]
-        Plugin::sink::<objects::S3Sink>("io.confluent.connect.s3.S3SinkConnector").strict(confluent::S3_SINK),
-        #[cfg(feature = "iceberg")]
-        iceberg::plugin(),
-        #[cfg(feature = "redis")]
-        Plugin::writer::<redis::RedisSink>("redis-sink").strict(originals::NONE),
-    ]);
+            #[cfg(feature = "mysql")]
+            Plugin::reader::<mysql::Source<mysql::DebeziumMariaDb>>(
+                "io.debezium.connector.mariadb.MariaDbConnector",
+            )
+            .strict(&mysql::RULES),
+            #[cfg(feature = "objects")]
+            Plugin::sink::<objects::ObjectSink>("object-sink")
+                .strict(originals::OBJECT_SINK)
+                .alias("s3-sink"),
+            #[cfg(feature = "objects")]
+            Plugin::sink::<objects::S3Sink>("io.confluent.connect.s3.S3SinkConnector")
+                .strict(confluent::S3_SINK),
+            #[cfg(feature = "iceberg")]
+            iceberg::plugin(),
+            #[cfg(feature = "redis")]
+            Plugin::writer::<redis::RedisSink>("redis-sink").strict(originals::NONE),
+        ]);
     #[cfg(feature = "mongodb")]
     let plugins = plugins.with_all(mongodb::plugins());
     plugins
@@ -122,8 +129,12 @@ pub fn exec_plugins() -> Vec<Plugin> {
 }
 
 /// Runs work that waits for a disk or computes for long, away from the threads that all tasks share.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
-    Ok(tokio::task::spawn_blocking(work).await.map_err(std::io::Error::from)?)
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    Ok(tokio::task::spawn_blocking(work)
+        .await
+        .map_err(std::io::Error::from)?)
 }
 
 #[cfg(test)]

@@ -2,10 +2,15 @@
 
 /// Replaces the characters that a topic's name cannot have by underscores.
 pub(crate) fn topic_name(name: &str) -> String {
-    name.replace(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c), "_")
+    name.replace(
+        |c: char| !c.is_ascii_alphanumeric() && !".-".contains(c),
+        "_",
+    )
 }
 
 /// Fills in `${topic}`, and `${table}`: the topic's name after its last dot.
 pub(crate) fn expand(template: &str, topic: &str) -> String {
-    template.replace("${topic}", topic).replace("${table}", topic.rsplit('.').next().unwrap_or(topic))
+    template
+        .replace("${topic}", topic)
+        .replace("${table}", topic.rsplit('.').next().unwrap_or(topic))
 }

@@ -9,13 +9,21 @@ use klamm_connect_api::config::NameRule;
 const REMOVE: &str = "remove it if the behaviour in the manual suits you";
 const REPLACE_FIELD: &str = "use the transform ReplaceField instead";
 const HEADERS: NameRule = NameRule::accepted(&["http.header.*"]);
-const UTC_ONLY: NameRule = NameRule::ignored(&["db.timezone", "timezone"], Misleads, "times are in UTC")
-    .unless_is(&["UTC", "Etc/UTC", "GMT", "Z"]);
-const QUOTING: NameRule =
-    NameRule::ignored(&["quote.sql.identifiers"], Misleads, "names are always quoted").unless_is(&["always"]);
-const SKIPS_TOMBSTONES: NameRule =
-    NameRule::ignored(&["behavior.on.null.values"], Misleads, "tombstones are skipped")
-        .unless_is(&["ignore"]);
+const UTC_ONLY: NameRule =
+    NameRule::ignored(&["db.timezone", "timezone"], Misleads, "times are in UTC")
+        .unless_is(&["UTC", "Etc/UTC", "GMT", "Z"]);
+const QUOTING: NameRule = NameRule::ignored(
+    &["quote.sql.identifiers"],
+    Misleads,
+    "names are always quoted",
+)
+.unless_is(&["always"]);
+const SKIPS_TOMBSTONES: NameRule = NameRule::ignored(
+    &["behavior.on.null.values"],
+    Misleads,
+    "tombstones are skipped",
+)
+.unless_is(&["ignore"]);
 
 pub(crate) const NONE: &[NameRule] = &[];
 
@@ -49,24 +57,61 @@ pub(crate) const POSTGRES_SOURCE: &[NameRule] = &[
         "its present name ends in include.list or exclude.list",
     ),
     NameRule::ignored(
-        &["snapshot.select.statement.overrides*", "snapshot.include.collection.list"],
+        &[
+            "snapshot.select.statement.overrides*",
+            "snapshot.include.collection.list",
+        ],
         Exposes,
         "a snapshot has all published rows, so filter them in the publication",
     ),
-    NameRule::ignored(&["database.server.name"], Misleads, "its present name is topic.prefix")
-        .unless(|value, settings| settings.get("topic.prefix").is_some_and(|prefix| prefix.trim() == value)),
-    NameRule::ignored(&["time.precision.mode"], Misleads, "times and timestamps are in microseconds"),
-    NameRule::ignored(&["binary.handling.mode"], Misleads, REMOVE).unless_is(&["bytes"]),
-    NameRule::ignored(&["interval.handling.mode"], Misleads, "intervals are text").unless_is(&["string"]),
-    NameRule::ignored(&["topic.delimiter"], Misleads, "use the transform RegexRouter").unless_is(&["."]),
-    NameRule::ignored(&["topic.naming.strategy"], Misleads, "use the transform RegexRouter")
-        .unless_is(&["io.debezium.schema.SchemaTopicNamingStrategy"]),
-    NameRule::ignored(&["schema.name.adjustment.mode", "field.name.adjustment.mode"], Misleads, REMOVE)
-        .unless_is(&["none"]),
-    NameRule::ignored(&["unavailable.value.placeholder", "toasted.value.placeholder"], Misleads, REMOVE)
-        .unless_is(&["__debezium_unavailable_value"]),
     NameRule::ignored(
-        &["provide.transaction.metadata", "skip.messages.without.change", "slot.drop.on.stop"],
+        &["database.server.name"],
+        Misleads,
+        "its present name is topic.prefix",
+    )
+    .unless(|value, settings| {
+        settings
+            .get("topic.prefix")
+            .is_some_and(|prefix| prefix.trim() == value)
+    }),
+    NameRule::ignored(
+        &["time.precision.mode"],
+        Misleads,
+        "times and timestamps are in microseconds",
+    ),
+    NameRule::ignored(&["binary.handling.mode"], Misleads, REMOVE).unless_is(&["bytes"]),
+    NameRule::ignored(&["interval.handling.mode"], Misleads, "intervals are text")
+        .unless_is(&["string"]),
+    NameRule::ignored(
+        &["topic.delimiter"],
+        Misleads,
+        "use the transform RegexRouter",
+    )
+    .unless_is(&["."]),
+    NameRule::ignored(
+        &["topic.naming.strategy"],
+        Misleads,
+        "use the transform RegexRouter",
+    )
+    .unless_is(&["io.debezium.schema.SchemaTopicNamingStrategy"]),
+    NameRule::ignored(
+        &["schema.name.adjustment.mode", "field.name.adjustment.mode"],
+        Misleads,
+        REMOVE,
+    )
+    .unless_is(&["none"]),
+    NameRule::ignored(
+        &["unavailable.value.placeholder", "toasted.value.placeholder"],
+        Misleads,
+        REMOVE,
+    )
+    .unless_is(&["__debezium_unavailable_value"]),
+    NameRule::ignored(
+        &[
+            "provide.transaction.metadata",
+            "skip.messages.without.change",
+            "slot.drop.on.stop",
+        ],
         Misleads,
         REMOVE,
     )
@@ -91,62 +136,83 @@ pub(crate) const POSTGRES_SOURCE: &[NameRule] = &[
 ];
 
 #[cfg(feature = "postgres")]
-pub(crate) static DEBEZIUM_POSTGRES: std::sync::LazyLock<Vec<NameRule>> = std::sync::LazyLock::new(|| {
-    let own = [
-        NameRule::hiding(&["message.prefix.include.list", "message.prefix.exclude.list"]),
-        NameRule::ignored(&["plugin.name"], Misleads, "only pgoutput is used").unless_is(&["pgoutput"]),
-        NameRule::ignored(&["toasted.value.placeholder"], Misleads, "use unavailable.value.placeholder"),
-        NameRule::ignored(
-            &["slot.drop.on.stop"],
-            Misleads,
-            "that would lose changes; drop the slot yourself",
-        )
-        .unless_is(&["false"]),
-        NameRule::ignored(&["slot.stream.params"], Exposes, "filter in the publication"),
-        NameRule::ignored(&["database.initial.statements"], Misleads, "use ALTER ROLE with SET"),
-        NameRule::ignored(
-            &["database.sslfactory"],
-            Misleads,
-            "use database.sslmode and database.sslrootcert",
-        )
-        .unless_is(&["org.postgresql.ssl.NonValidatingFactory"]),
-        NameRule::ignored(
-            &["flush.lsn.source", "lsn.flush.mode"],
-            Misleads,
-            "the connector advances its slot",
-        )
-        .unless_is(&["true", "connector", "connector_and_driver"]),
-        NameRule::ignored(&["offset.mismatch.strategy"], Misleads, "a slot that is ahead halts the task")
+pub(crate) static DEBEZIUM_POSTGRES: std::sync::LazyLock<Vec<NameRule>> =
+    std::sync::LazyLock::new(|| {
+        let own = [
+            NameRule::hiding(&["message.prefix.include.list", "message.prefix.exclude.list"]),
+            NameRule::ignored(&["plugin.name"], Misleads, "only pgoutput is used")
+                .unless_is(&["pgoutput"]),
+            NameRule::ignored(
+                &["toasted.value.placeholder"],
+                Misleads,
+                "use unavailable.value.placeholder",
+            ),
+            NameRule::ignored(
+                &["slot.drop.on.stop"],
+                Misleads,
+                "that would lose changes; drop the slot yourself",
+            )
+            .unless_is(&["false"]),
+            NameRule::ignored(
+                &["slot.stream.params"],
+                Exposes,
+                "filter in the publication",
+            ),
+            NameRule::ignored(
+                &["database.initial.statements"],
+                Misleads,
+                "use ALTER ROLE with SET",
+            ),
+            NameRule::ignored(
+                &["database.sslfactory"],
+                Misleads,
+                "use database.sslmode and database.sslrootcert",
+            )
+            .unless_is(&["org.postgresql.ssl.NonValidatingFactory"]),
+            NameRule::ignored(
+                &["flush.lsn.source", "lsn.flush.mode"],
+                Misleads,
+                "the connector advances its slot",
+            )
+            .unless_is(&["true", "connector", "connector_and_driver"]),
+            NameRule::ignored(
+                &["offset.mismatch.strategy"],
+                Misleads,
+                "a slot that is ahead halts the task",
+            )
             .unless_is(&["no_validation", "trust_offset"]),
-        NameRule::ignored(&["xmin.fetch.interval.ms"], Misleads, "source.xmin is null").unless_is(&["0"]),
-        // These tune Debezium's sessions, or belong to its other connectors and have no effect in it either.
-        NameRule::accepted(&[
-            "slot.max.retries",
-            "slot.retry.delay.ms",
-            "status.update.interval.ms",
-            "lsn.flush.timeout.ms",
-            "lsn.flush.timeout.action",
-            "schema.refresh.mode",
-            "snapshot.isolation.mode",
-            "snapshot.locking.mode",
-            "database.tcpKeepAlive",
-            "database.server.id",
-            "include.schema.changes",
-            "schema.history.internal.*",
-            "database.history.*",
-        ]),
-        NameRule::ignored(
-            &["database.include.list", "database.exclude.list"],
-            Exposes,
-            "use schema.include.list",
-        )
-        .unless(|value, settings| {
-            !settings.contains_key("database.exclude.list")
-                && settings.get("database.dbname").is_some_and(|name| name.trim() == value)
-        }),
-    ];
-    [&own, crate::capture::RULES].concat()
-});
+            NameRule::ignored(&["xmin.fetch.interval.ms"], Misleads, "source.xmin is null")
+                .unless_is(&["0"]),
+            // These tune Debezium's sessions, or belong to its other connectors and have no effect in it either.
+            NameRule::accepted(&[
+                "slot.max.retries",
+                "slot.retry.delay.ms",
+                "status.update.interval.ms",
+                "lsn.flush.timeout.ms",
+                "lsn.flush.timeout.action",
+                "schema.refresh.mode",
+                "snapshot.isolation.mode",
+                "snapshot.locking.mode",
+                "database.tcpKeepAlive",
+                "database.server.id",
+                "include.schema.changes",
+                "schema.history.internal.*",
+                "database.history.*",
+            ]),
+            NameRule::ignored(
+                &["database.include.list", "database.exclude.list"],
+                Exposes,
+                "use schema.include.list",
+            )
+            .unless(|value, settings| {
+                !settings.contains_key("database.exclude.list")
+                    && settings
+                        .get("database.dbname")
+                        .is_some_and(|name| name.trim() == value)
+            }),
+        ];
+        [&own, crate::capture::RULES].concat()
+    });
 
 /// Under the short names, the driver passes over the parameters of JDBC.
 const JDBC_PARAMETERS: NameRule = NameRule::ignored(
@@ -169,7 +235,10 @@ pub(crate) const SQL_SOURCE: &[NameRule] = &[
         "it needs a mode with a timestamp; mode=incrementing misses rows that commit late",
     )
     .unless(|value, settings| {
-        value == "0" || settings.get("mode").is_none_or(|it| it.trim() != "incrementing")
+        value == "0"
+            || settings
+                .get("mode")
+                .is_none_or(|it| it.trim() != "incrementing")
     }),
     NameRule::ignored(
         &["table.blacklist", "table.exclude.list"],
@@ -178,14 +247,31 @@ pub(crate) const SQL_SOURCE: &[NameRule] = &[
     ),
     NameRule::ignored(&["query.suffix"], Exposes, "make it a part of query"),
     NameRule::ignored(
-        &["table.whitelist", "table.include.list", "schema.pattern", "catalog.pattern"],
+        &[
+            "table.whitelist",
+            "table.include.list",
+            "schema.pattern",
+            "catalog.pattern",
+        ],
         Misleads,
         "list each SCHEMA.TABLE in tables",
     ),
-    NameRule::ignored(&["timestamp.initial"], Misleads, "put the condition into query"),
-    NameRule::ignored(&["numeric.mapping", "numeric.precision.mapping"], Misleads, "decimals are strings"),
     NameRule::ignored(
-        &["timestamp.granularity", "timestamp.columns.mapping", "incrementing.column.mapping"],
+        &["timestamp.initial"],
+        Misleads,
+        "put the condition into query",
+    ),
+    NameRule::ignored(
+        &["numeric.mapping", "numeric.precision.mapping"],
+        Misleads,
+        "decimals are strings",
+    ),
+    NameRule::ignored(
+        &[
+            "timestamp.granularity",
+            "timestamp.columns.mapping",
+            "incrementing.column.mapping",
+        ],
         Misleads,
         REMOVE,
     ),
@@ -196,21 +282,45 @@ pub(crate) const SQL_SINK: &[NameRule] = &[
     UTC_ONLY,
     QUOTING,
     NameRule::ignored(
-        &["fields.whitelist", "field.include.list", "field.exclude.list"],
+        &[
+            "fields.whitelist",
+            "field.include.list",
+            "field.exclude.list",
+        ],
         Exposes,
         REPLACE_FIELD,
     ),
-    NameRule::ignored(&["primary.key.mode", "primary.key.fields"], Misleads, "use pk.mode and pk.fields"),
-    NameRule::ignored(&["schema.evolution"], Misleads, "use auto.create and auto.evolve"),
-    NameRule::ignored(&["use.time.zone", "database.time_zone"], Misleads, "times are in UTC")
-        .unless_is(&["UTC"]),
     NameRule::ignored(
-        &["collection.name.format", "collection.naming.strategy", "table.naming.strategy"],
+        &["primary.key.mode", "primary.key.fields"],
+        Misleads,
+        "use pk.mode and pk.fields",
+    ),
+    NameRule::ignored(
+        &["schema.evolution"],
+        Misleads,
+        "use auto.create and auto.evolve",
+    ),
+    NameRule::ignored(
+        &["use.time.zone", "database.time_zone"],
+        Misleads,
+        "times are in UTC",
+    )
+    .unless_is(&["UTC"]),
+    NameRule::ignored(
+        &[
+            "collection.name.format",
+            "collection.naming.strategy",
+            "table.naming.strategy",
+        ],
         Misleads,
         "use table.name.format",
     ),
     NameRule::ignored(
-        &["column.naming.strategy", "timestamp.fields.list", "truncate.enabled"],
+        &[
+            "column.naming.strategy",
+            "timestamp.fields.list",
+            "truncate.enabled",
+        ],
         Misleads,
         REMOVE,
     ),
@@ -218,15 +328,31 @@ pub(crate) const SQL_SINK: &[NameRule] = &[
 
 pub(crate) const DEBEZIUM_JDBC_SINK: &[NameRule] = &[
     NameRule::hiding(&["field.include.list", "field.exclude.list"]),
-    NameRule::ignored(&["pk.mode", "pk.fields"], Misleads, "use primary.key.mode and primary.key.fields"),
-    NameRule::ignored(&["table.name.format"], Misleads, "its present name is collection.name.format"),
     NameRule::ignored(
-        &["collection.naming.strategy", "table.naming.strategy", "column.naming.strategy"],
+        &["pk.mode", "pk.fields"],
+        Misleads,
+        "use primary.key.mode and primary.key.fields",
+    ),
+    NameRule::ignored(
+        &["table.name.format"],
+        Misleads,
+        "its present name is collection.name.format",
+    ),
+    NameRule::ignored(
+        &[
+            "collection.naming.strategy",
+            "table.naming.strategy",
+            "column.naming.strategy",
+        ],
         Misleads,
         "it names a Java class; use collection.name.format, or the transform ReplaceField",
     ),
-    NameRule::ignored(&["collection.table.format"], Misleads, "use collection.name.format")
-        .unless_is(&["${table}"]),
+    NameRule::ignored(
+        &["collection.table.format"],
+        Misleads,
+        "use collection.name.format",
+    )
+    .unless_is(&["${table}"]),
     // These tune Debezium's sessions, batches and retries.
     NameRule::accepted(&[
         "connection.provider",
@@ -279,18 +405,42 @@ pub(crate) const OBJECT_SINK: &[NameRule] = &[
 
 pub(crate) const SEARCH_SINK: &[NameRule] = &[
     HEADERS,
-    NameRule::ignored(&["behavior.on.null.values"], Misleads, "a tombstone deletes its document")
-        .unless_is(&["delete"]),
-    NameRule::ignored(&["write.method", "index.write.method"], Misleads, "a record replaces its document")
-        .unless_is(&["insert"]),
-    NameRule::ignored(&["behavior.on.malformed.documents"], Misleads, "use errors.tolerance")
-        .unless_is(&["fail"]),
-    NameRule::ignored(&["connection.username"], Misleads, "use connection.user"),
-    NameRule::ignored(&["topic.index.map", "topic.to.external.resource.mapping"], Misleads, "use index"),
-    NameRule::ignored(&["data.stream.*"], Misleads, "data streams are not supported")
-        .unless_is(&["none", "false"]),
     NameRule::ignored(
-        &["topic.key.ignore", "key.ignore.id.strategy", "external.version.header"],
+        &["behavior.on.null.values"],
+        Misleads,
+        "a tombstone deletes its document",
+    )
+    .unless_is(&["delete"]),
+    NameRule::ignored(
+        &["write.method", "index.write.method"],
+        Misleads,
+        "a record replaces its document",
+    )
+    .unless_is(&["insert"]),
+    NameRule::ignored(
+        &["behavior.on.malformed.documents"],
+        Misleads,
+        "use errors.tolerance",
+    )
+    .unless_is(&["fail"]),
+    NameRule::ignored(&["connection.username"], Misleads, "use connection.user"),
+    NameRule::ignored(
+        &["topic.index.map", "topic.to.external.resource.mapping"],
+        Misleads,
+        "use index",
+    ),
+    NameRule::ignored(
+        &["data.stream.*"],
+        Misleads,
+        "data streams are not supported",
+    )
+    .unless_is(&["none", "false"]),
+    NameRule::ignored(
+        &[
+            "topic.key.ignore",
+            "key.ignore.id.strategy",
+            "external.version.header",
+        ],
         Misleads,
         REMOVE,
     ),
@@ -307,9 +457,18 @@ pub(crate) const HTTP: &[NameRule] = &[
     NameRule::ignored(&["http.api.url"], Misleads, "use connection.url"),
     NameRule::ignored(&["request.method"], Misleads, "use http.method"),
     NameRule::ignored(&["headers"], Misleads, "use http.header.NAME"),
-    NameRule::ignored(&["request.body.format", "batch.json.as.array"], Misleads, "use format"),
     NameRule::ignored(
-        &["batch.prefix", "batch.suffix", "batch.separator", "batch.key.pattern"],
+        &["request.body.format", "batch.json.as.array"],
+        Misleads,
+        "use format",
+    ),
+    NameRule::ignored(
+        &[
+            "batch.prefix",
+            "batch.suffix",
+            "batch.separator",
+            "batch.key.pattern",
+        ],
         Misleads,
         REMOVE,
     ),
@@ -328,11 +487,23 @@ pub(crate) const MYSQL_SOURCE: &[NameRule] = &[
         "the changes of all servers are captured",
     )
     .unless_is(&[".*"]),
-    NameRule::ignored(&["gtid.ignore.on.recovery"], Misleads, "GTIDs are used if the offset has them")
-        .unless_is(&["false"]),
-    NameRule::ignored(&["database.initial.statements", "snapshot.mode.*"], Misleads, REMOVE),
     NameRule::ignored(
-        &["database.sslmode", "database.sslMode", "database.requireSSL"],
+        &["gtid.ignore.on.recovery"],
+        Misleads,
+        "GTIDs are used if the offset has them",
+    )
+    .unless_is(&["false"]),
+    NameRule::ignored(
+        &["database.initial.statements", "snapshot.mode.*"],
+        Misleads,
+        REMOVE,
+    ),
+    NameRule::ignored(
+        &[
+            "database.sslmode",
+            "database.sslMode",
+            "database.requireSSL",
+        ],
         Exposes,
         "use database.ssl.mode",
     ),
@@ -366,7 +537,10 @@ pub(crate) const MYSQL_SOURCE: &[NameRule] = &[
         "include.unknown.datatypes",
     ]),
     NameRule::ignored(
-        &["event.deserialization.failure.handling.mode", "inconsistent.schema.handling.mode"],
+        &[
+            "event.deserialization.failure.handling.mode",
+            "inconsistent.schema.handling.mode",
+        ],
         klamm_connect_api::config::Harm::Unknown,
         "event.processing.failure.handling.mode decides about all rows that cannot be read",
     )

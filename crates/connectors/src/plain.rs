@@ -21,15 +21,23 @@ impl Plain {
                 Some(value) if !value.is_null() => self.value(Typed { value, ..field }),
                 _ => Value::Null,
             },
-            (_, Some(fields)) => {
-                Value::Map(fields.into_iter().map(|(name, field)| (name.into(), self.value(field))).collect())
-            }
-            (Value::Array(items), _) => {
-                Value::Array(items.iter().map(|item| self.value(field.item(item))).collect())
-            }
-            (Value::Map(map), _) => {
-                Value::Array(map.iter().map(|(key, value)| self.entry(key, field.item(value))).collect())
-            }
+            (_, Some(fields)) => Value::Map(
+                fields
+                    .into_iter()
+                    .map(|(name, field)| (name.into(), self.value(field)))
+                    .collect(),
+            ),
+            (Value::Array(items), _) => Value::Array(
+                items
+                    .iter()
+                    .map(|item| self.value(field.item(item)))
+                    .collect(),
+            ),
+            (Value::Map(map), _) => Value::Array(
+                map.iter()
+                    .map(|(key, value)| self.entry(key, field.item(value)))
+                    .collect(),
+            ),
             (Value::Decimal(number), _) if !self.has_numeric_decimals => number.to_bytes().into(),
             (Value::Date(ms), _) => ms.div_euclid(DAY_MS).into(),
             (Value::Time(ms) | Value::Timestamp(ms), _) => (*ms).into(),
@@ -38,7 +46,13 @@ impl Plain {
     }
 
     fn entry(self, key: &Value, value: Typed<'_>) -> Value {
-        let (key, value) = (self.value(Typed { schema: None, value: key }), self.value(value));
+        let (key, value) = (
+            self.value(Typed {
+                schema: None,
+                value: key,
+            }),
+            self.value(value),
+        );
         match self.has_named_entries {
             true => Map::from([("key", key), ("value", value)]).into(),
             false => vec![key, value].into(),

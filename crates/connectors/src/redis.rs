@@ -14,8 +14,8 @@ use klamm_connect_api::data::Value;
 use klamm_connect_api::{Context, Error, Problem, SinkRecord, SinkTaskContext, Writer};
 use redis::aio::MultiplexedConnection;
 use redis::{
-    AsyncConnectionConfig, ConnectionAddr, FromRedisValue, IntoConnectionInfo, Pipeline, RedisConnectionInfo,
-    RedisError, RedisResult,
+    AsyncConnectionConfig, ConnectionAddr, FromRedisValue, IntoConnectionInfo, Pipeline,
+    RedisConnectionInfo, RedisError, RedisResult,
 };
 
 use crate::change::{Change, Typed, key_text, unsupported_truncate};
@@ -46,7 +46,9 @@ impl Writer for RedisSink {
                     .doc("redis://user:password@host:port/database, or rediss:// for TLS."),
             )
             .define(
-                Setting::string("connection.ca.file").optional().doc("PEM file of the authorities to trust."),
+                Setting::string("connection.ca.file")
+                    .optional()
+                    .doc("PEM file of the authorities to trust."),
             )
             .define(
                 Setting::string("redis.type")
@@ -69,8 +71,10 @@ impl Writer for RedisSink {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let url: String = config.get("connection.url")?;
-        let tls =
-            url.starts_with("rediss:").then(|| dial::tls(config, "connection.ca.file", true)).transpose()?;
+        let tls = url
+            .starts_with("rediss:")
+            .then(|| dial::tls(config, "connection.ca.file", true))
+            .transpose()?;
         let info = url
             .replacen("rediss://", "redis://", 1)
             .into_connection_info()
@@ -79,12 +83,18 @@ impl Writer for RedisSink {
             return Err(Error::config("connection.url must name a host"));
         };
         let is_stream = config.get::<String>("redis.type")? == "stream";
-        let default_key = if is_stream { "${topic}" } else { "${topic}:${key}" };
+        let default_key = if is_stream {
+            "${topic}"
+        } else {
+            "${topic}:${key}"
+        };
         Ok(Self {
             address: Address { host, port, tls },
             login: info.redis_settings().clone(),
             is_stream,
-            key_format: config.get::<Option<String>>("redis.key")?.unwrap_or_else(|| default_key.to_owned()),
+            key_format: config
+                .get::<Option<String>>("redis.key")?
+                .unwrap_or_else(|| default_key.to_owned()),
             length_max: config.get("redis.stream.max.length")?,
             checks_types: false,
             connection: None,
@@ -114,22 +124,33 @@ impl Writer for RedisSink {
         if self.checks_types && !kept_keys.is_empty() {
             self.check_types(&kept_keys).await?;
         }
-        if commands.is_empty() { Ok(()) } else { self.transact(&keys, commands.atomic()).await }
+        if commands.is_empty() {
+            Ok(())
+        } else {
+            self.transact(&keys, commands.atomic()).await
+        }
     }
 }
 
 impl RedisSink {
-    async fn transact(&mut self, watched: &BTreeSet<String>, commands: &Pipeline) -> Result<(), Error> {
+    async fn transact(
+        &mut self,
+        watched: &BTreeSet<String>,
+        commands: &Pipeline,
+    ) -> Result<(), Error> {
         for _ in 0..CONFLICT_TRIES {
             if !watched.is_empty() {
-                self.execute::<()>(redis::pipe().cmd("WATCH").arg(watched)).await?;
+                self.execute::<()>(redis::pipe().cmd("WATCH").arg(watched))
+                    .await?;
             }
             self.context.confirm_assignment().await?;
             if self.execute::<redis::Value>(commands).await? != redis::Value::Nil {
                 return Ok(());
             }
         }
-        Err(Error::retriable("another client keeps changing the keys that this task writes"))
+        Err(Error::retriable(
+            "another client keeps changing the keys that this task writes",
+        ))
     }
 
     fn key(&self, record: &SinkRecord) -> Result<String, Error> {
@@ -137,7 +158,8 @@ impl RedisSink {
         if key.contains("${key}") {
             key = key.replace(
                 "${key}",
-                &key_text(record).ok_or_else(|| Error::data("it has no key, which redis.key needs"))?,
+                &key_text(record)
+                    .ok_or_else(|| Error::data("it has no key, which redis.key needs"))?,
             );
         }
         Ok(key)
@@ -152,7 +174,12 @@ impl RedisSink {
     ) -> Result<Option<String>, Error> {
         let fields = match Change::of(record) {
             _ if self.is_stream => fields(Typed::from(&record.value)),
-            Change::Put(row) if row.fields_or("value").iter().any(|(_, field)| field.is_unchanged()) => {
+            Change::Put(row)
+                if row
+                    .fields_or("value")
+                    .iter()
+                    .any(|(_, field)| field.is_unchanged()) =>
+            {
                 update(&key, row, commands);
                 return Ok(Some(key));
             }
@@ -163,7 +190,12 @@ impl RedisSink {
         let kept_key = (self.is_stream && !fields.is_empty()).then(|| key.clone());
         match (self.is_stream, fields.is_empty()) {
             (false, true) => commands.cmd("DEL").arg(key),
-            (false, false) => commands.cmd("DEL").arg(&key).cmd("HSET").arg(key).arg(fields),
+            (false, false) => commands
+                .cmd("DEL")
+                .arg(&key)
+                .cmd("HSET")
+                .arg(key)
+                .arg(fields),
             (true, false) => commands
                 .cmd("XADD")
                 .arg(key)
@@ -176,20 +208,32 @@ impl RedisSink {
     }
 
     async fn check_types(&mut self, keys: &[String]) -> Result<(), Error> {
-        let (mut questions, wanted) = (redis::pipe(), if self.is_stream { "stream" } else { "hash" });
+        let (mut questions, wanted) = (
+            redis::pipe(),
+            if self.is_stream { "stream" } else { "hash" },
+        );
         for key in keys {
             questions.cmd("TYPE").arg(key);
         }
         let types: Vec<String> = self.execute(&questions).await?;
-        match keys.iter().zip(types).find(|(_, found)| found != wanted && found != "none") {
-            Some((key, found)) => Err(Error::data(format!("the key {key} holds a {found} and no {wanted}"))),
+        match keys
+            .iter()
+            .zip(types)
+            .find(|(_, found)| found != wanted && found != "none")
+        {
+            Some((key, found)) => Err(Error::data(format!(
+                "the key {key} holds a {found} and no {wanted}"
+            ))),
             None => Ok(()),
         }
     }
 
     /// The connection is kept only after a success.
     async fn execute<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T, Error> {
-        let failed = format!("could not write to Redis at {}:{}", self.address.host, self.address.port);
+        let failed = format!(
+            "could not write to Redis at {}:{}",
+            self.address.host, self.address.port
+        );
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => tokio::time::timeout(CONNECT_TIMEOUT, self.open())
@@ -221,12 +265,20 @@ impl RedisSink {
 
 fn has_code(error: &RedisError, codes: &[&str]) -> bool {
     let answers = error.clone().into_server_errors();
-    answers.is_some_and(|answers| answers.iter().any(|(_, answer)| codes.contains(&answer.code())))
+    answers.is_some_and(|answers| {
+        answers
+            .iter()
+            .any(|(_, answer)| codes.contains(&answer.code()))
+    })
 }
 
 /// Sets and removes a hash's fields one by one, and keeps those for which the row has a placeholder.
 fn update(key: &str, row: Typed<'_>, commands: &mut Pipeline) {
-    for (name, field) in row.fields_or("value").into_iter().filter(|(_, field)| !field.is_unchanged()) {
+    for (name, field) in row
+        .fields_or("value")
+        .into_iter()
+        .filter(|(_, field)| !field.is_unchanged())
+    {
         match field.value.is_null() {
             true => commands.cmd("HDEL").arg(key).arg(name),
             false => commands.cmd("HSET").arg(key).arg(name).arg(bytes(field)),
@@ -236,7 +288,10 @@ fn update(key: &str, row: Typed<'_>, commands: &mut Pipeline) {
 
 /// Redis has no null, so null fields are left out.
 fn fields(row: Typed<'_>) -> Vec<(&str, Vec<u8>)> {
-    let set = row.fields_or("value").into_iter().filter(|(_, field)| !field.value.is_null());
+    let set = row
+        .fields_or("value")
+        .into_iter()
+        .filter(|(_, field)| !field.value.is_null());
     set.map(|(name, field)| (name, bytes(field))).collect()
 }
 

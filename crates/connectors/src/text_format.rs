@@ -14,11 +14,18 @@ pub(crate) enum TextFormat {
 
 impl TextFormat {
     pub(crate) fn setting(default: &str) -> Setting {
-        Setting::string("format").default(default).one_of(&["text", "json"]).doc("Values are text or json.")
+        Setting::string("format")
+            .default(default)
+            .one_of(&["text", "json"])
+            .doc("Values are text or json.")
     }
 
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
-        Ok(if config.get::<String>("format")? == "text" { Self::Text } else { Self::Json })
+        Ok(if config.get::<String>("format")? == "text" {
+            Self::Text
+        } else {
+            Self::Json
+        })
     }
 
     pub(crate) fn parse(self, bytes: &[u8]) -> Result<SchemaAndValue, Error> {
@@ -49,7 +56,10 @@ impl TextFormat {
 
 /// Returns the values of the records that are no tombstones.
 pub(crate) fn values(records: &[SinkRecord]) -> impl Iterator<Item = &SchemaAndValue> {
-    records.iter().map(|record| &record.value).filter(|value| !value.value.is_null())
+    records
+        .iter()
+        .map(|record| &record.value)
+        .filter(|value| !value.value.is_null())
 }
 
 /// Strips the byte-order mark of UTF-8.

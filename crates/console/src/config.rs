@@ -130,16 +130,38 @@ impl Config {
 
     /// Returns these settings for one of the clusters.
     pub(crate) fn of(&self, cluster: &Cluster) -> Self {
-        let Cluster { client, access, is_read_only, registry, connect_url, .. } = cluster.clone();
+        let Cluster {
+            client,
+            access,
+            is_read_only,
+            registry,
+            connect_url,
+            ..
+        } = cluster.clone();
         let is_read_only = is_read_only || self.is_read_only;
-        Self { client, access, is_read_only, registry, connect_url, clusters: Vec::new(), ..self.clone() }
+        Self {
+            client,
+            access,
+            is_read_only,
+            registry,
+            connect_url,
+            clusters: Vec::new(),
+            ..self.clone()
+        }
     }
 }
 
 impl Cluster {
     /// Returns a cluster without a registry and without Connect.
     pub fn new(name: &str, client: ClientConfig, access: Access) -> Self {
-        Self { name: name.to_owned(), client, access, is_read_only: false, registry: None, connect_url: None }
+        Self {
+            name: name.to_owned(),
+            client,
+            access,
+            is_read_only: false,
+            registry: None,
+            connect_url: None,
+        }
     }
 }
 
@@ -182,7 +204,8 @@ impl OpenId {
             (None, None) => return Ok(None),
             (Some(issuer), Some(client_id)) => Self::new(&issuer, &client_id),
             _ => {
-                let reason = "it needs both klamm.console.oidc.issuer.url and klamm.console.oidc.client.id";
+                let reason =
+                    "it needs both klamm.console.oidc.issuer.url and klamm.console.oidc.client.id";
                 return Err(ServerError::OpenId(reason.to_owned()));
             }
         };
@@ -191,7 +214,12 @@ impl OpenId {
         settings.name_claim = own("name.claim").unwrap_or(settings.name_claim);
         settings.authorization_parameters = own("authorization.parameters").unwrap_or_default();
         settings.trust = own("truststore.location").map(|file| {
-            [("ssl.truststore.type", "PEM"), ("ssl.truststore.location", &file)].into_iter().collect()
+            [
+                ("ssl.truststore.type", "PEM"),
+                ("ssl.truststore.location", &file),
+            ]
+            .into_iter()
+            .collect()
         });
         settings.session_secret = own("session.secret");
         settings.token = match own("token").as_deref() {
@@ -199,7 +227,8 @@ impl OpenId {
             Some("access") => BrokerToken::Access,
             Some("id") => BrokerToken::Id,
             Some(other) => {
-                let reason = format!("klamm.console.oidc.token must be auto, access or id, not {other:?}");
+                let reason =
+                    format!("klamm.console.oidc.token must be auto, access or id, not {other:?}");
                 return Err(ServerError::OpenId(reason));
             }
         };

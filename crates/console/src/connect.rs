@@ -46,8 +46,11 @@ struct KnownFeeds {
 impl Connect {
     /// `None` if the address is no HTTP URL.
     pub(crate) fn new(url: &str) -> Option<Self> {
-        let url = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
-        let http = klamm_http::client_builder_for(url.as_str()).redirect(reqwest::redirect::Policy::none());
+        let url = Url::parse(url)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"))?;
+        let http = klamm_http::client_builder_for(url.as_str())
+            .redirect(reqwest::redirect::Policy::none());
         Some(Self {
             http: http.timeout(CALL_TIMEOUT).build().ok()?,
             url,
@@ -59,11 +62,21 @@ impl Connect {
     pub(crate) fn with_authorization(&self, header: Option<String>) -> Self {
         let header = header.filter(|_| self.url.username().is_empty());
         let mut caller = header.and_then(|header| HeaderValue::try_from(header).ok());
-        caller.iter_mut().for_each(|header| header.set_sensitive(true));
-        Self { caller, ..self.clone() }
+        caller
+            .iter_mut()
+            .for_each(|header| header.set_sensitive(true));
+        Self {
+            caller,
+            ..self.clone()
+        }
     }
 
-    pub(crate) async fn call(&self, method: Method, path: &[&str], query: Option<&str>) -> Result<Value> {
+    pub(crate) async fn call(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: Option<&str>,
+    ) -> Result<Value> {
         self.answer(self.request(method, path, query)?).await
     }
 
@@ -75,7 +88,12 @@ impl Connect {
         query: Option<&str>,
         json: String,
     ) -> Result<Value> {
-        self.answer(self.request(method, path, query)?.timeout(CONNECT_CHANGE_TIMEOUT).body(json)).await
+        self.answer(
+            self.request(method, path, query)?
+                .timeout(CONNECT_CHANGE_TIMEOUT)
+                .body(json),
+        )
+        .await
     }
 
     /// Returns whether the worker checks the rights of the visitor herself.
@@ -85,7 +103,10 @@ impl Connect {
 
     /// Returns the refusal of a worker that checks rights and gets no login, so that no right can help the visitor.
     pub(crate) async fn lack_of_login(&self) -> Option<Problem> {
-        let request = self.request(Method::GET, &[], None).ok().filter(|_| self.caller.is_none())?;
+        let request = self
+            .request(Method::GET, &[], None)
+            .ok()
+            .filter(|_| self.caller.is_none())?;
         let response = request.timeout(CALL_TIMEOUT / 4).send().await.ok()?;
         let is_refused = response.status() == StatusCode::UNAUTHORIZED;
         (is_refused && response.headers().contains_key(RIGHTS_HEADER)).then(|| {
@@ -104,11 +125,22 @@ impl Connect {
             return known.are_complete.then(|| known.all.clone());
         };
         for config in &sinks {
-            let (target, topics) = (text(&config[DEAD_LETTERS]).trim(), named_topics(config, "topics"));
+            let (target, topics) = (
+                text(&config[DEAD_LETTERS]).trim(),
+                named_topics(config, "topics"),
+            );
             if !target.is_empty() {
                 let is_known = !topics.is_empty() && !text(&config["topics"]).contains("${");
-                let sources = if is_known { topics.into_iter().map(Some).collect() } else { vec![None] };
-                known.all.entry(target.to_owned()).or_default().extend(sources);
+                let sources = if is_known {
+                    topics.into_iter().map(Some).collect()
+                } else {
+                    vec![None]
+                };
+                known
+                    .all
+                    .entry(target.to_owned())
+                    .or_default()
+                    .extend(sources);
             }
         }
         known.are_complete = are_complete;
@@ -119,11 +151,21 @@ impl Connect {
     /// Returns the settings of the sinks, and whether those are all.
     async fn sinks(&self) -> Result<(Vec<Value>, bool)> {
         if self.checks_rights().await? {
-            let answer = self.call(Method::GET, &["klamm", "dead-letters"], None).await?;
+            let answer = self
+                .call(Method::GET, &["klamm", "dead-letters"], None)
+                .await?;
             return Ok((items(&answer["sinks"]).to_vec(), answer["complete"] == true));
         }
-        match self.call(Method::GET, &["connectors"], Some("expand=info")).await? {
-            Value::Object(all) => Ok((all.values().map(|it| it["info"]["config"].clone()).collect(), true)),
+        match self
+            .call(Method::GET, &["connectors"], Some("expand=info"))
+            .await?
+        {
+            Value::Object(all) => Ok((
+                all.values()
+                    .map(|it| it["info"]["config"].clone())
+                    .collect(),
+                true,
+            )),
             _ => Err(self.failure("does not list its connectors")),
         }
     }
@@ -137,31 +179,61 @@ impl Connect {
         Ok(response.headers().contains_key(RIGHTS_HEADER))
     }
 
-    fn request(&self, method: Method, path: &[&str], query: Option<&str>) -> Result<reqwest::RequestBuilder> {
-        if path.iter().any(|segment| matches!(*segment, "" | "." | "..")) {
-            return Err(Problem::invalid("Connect's REST API has no address for this name."));
+    fn request(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: Option<&str>,
+    ) -> Result<reqwest::RequestBuilder> {
+        if path
+            .iter()
+            .any(|segment| matches!(*segment, "" | "." | ".."))
+        {
+            return Err(Problem::invalid(
+                "Connect's REST API has no address for this name.",
+            ));
         }
         let mut url = self.url.clone();
-        url.path_segments_mut().expect("HTTP URLs have a path").pop_if_empty().extend(path);
+        url.path_segments_mut()
+            .expect("HTTP URLs have a path")
+            .pop_if_empty()
+            .extend(path);
         url.set_query(query);
-        Ok(self.http.request(method, url).header(CONTENT_TYPE, "application/json"))
+        Ok(self
+            .http
+            .request(method, url)
+            .header(CONTENT_TYPE, "application/json"))
     }
 
     async fn answer(&self, request: reqwest::RequestBuilder) -> Result<Value> {
         let silent = |_| self.failure("does not answer");
-        let again = self.caller.as_ref().and_then(|it| Some(request.try_clone()?.header(AUTHORIZATION, it)));
+        let again = self
+            .caller
+            .as_ref()
+            .and_then(|it| Some(request.try_clone()?.header(AUTHORIZATION, it)));
         let mut response = request.send().await.map_err(silent)?;
         if let Some(again) = again.filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
             response = again.send().await.map_err(silent)?;
         }
         if response.status() == StatusCode::UNAUTHORIZED {
-            let whose = if self.caller.is_some() { "your login" } else { "the console's credentials" };
-            let lacks_login = self.caller.is_none() && response.headers().contains_key(RIGHTS_HEADER);
+            let whose = if self.caller.is_some() {
+                "your login"
+            } else {
+                "the console's credentials"
+            };
+            let lacks_login =
+                self.caller.is_none() && response.headers().contains_key(RIGHTS_HEADER);
             let advice = if lacks_login { NEEDS_LOGIN } else { "" };
-            return Err(Problem::forbidden(format!("Connect does not accept {whose}.{advice}")));
+            return Err(Problem::forbidden(format!(
+                "Connect does not accept {whose}.{advice}"
+            )));
         }
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|_| self.failure("broke its answer off"))? {
+        while let Some(chunk) = response
+            .chunk()
+            .await
+            .map_err(|_| self.failure("broke its answer off"))?
+        {
             body.extend_from_slice(&chunk);
             if body.len() > CONNECT_ANSWER_BYTES_MAX {
                 return Err(self.failure("sends too large an answer"));
@@ -170,17 +242,24 @@ impl Connect {
         let status = response.status();
         match serde_json::from_slice::<Value>(if body.is_empty() { b"null" } else { &body }) {
             Ok(json) if status.is_success() => Ok(json),
-            Ok(json) => {
-                Err(Problem::new(status, format!("Connect answered {status}: {}", text(&json["message"]))))
-            }
+            Ok(json) => Err(Problem::new(
+                status,
+                format!("Connect answered {status}: {}", text(&json["message"])),
+            )),
             Err(_) => Err(self.failure(&format!("answered {status} without JSON"))),
         }
     }
 
     /// Returns a connector's settings as they are stored, and as they may be shown.
     pub(crate) async fn settings(&self, connector: &str) -> Result<(Value, Secrets)> {
-        let config = self.call(Method::GET, &["connectors", connector, "config"], None).await?;
-        let path = ["connector-plugins", text(&config["connector.class"]), "config"];
+        let config = self
+            .call(Method::GET, &["connectors", connector, "config"], None)
+            .await?;
+        let path = [
+            "connector-plugins",
+            text(&config["connector.class"]),
+            "config",
+        ];
         let definitions = match self.call(Method::GET, &path, None).await {
             // Workers before Kafka 3.2 lack this call, and a plug-in may have been removed.
             Err(problem) if problem.status.is_client_error() => Value::Null,
@@ -199,16 +278,26 @@ impl Connect {
 }
 
 fn secrets(config: &Value, definitions: &Value) -> Secrets {
-    let settings =
-        config.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), text(value).into()));
+    let settings = config
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name.clone(), text(value).into()));
     Secrets::of(&settings.collect(), |name| {
-        items(definitions).iter().any(|it| it["name"] == name && it["type"] == "PASSWORD")
+        items(definitions)
+            .iter()
+            .any(|it| it["name"] == name && it["type"] == "PASSWORD")
     })
 }
 
 /// Returns the topics in a setting that lists them.
 pub(crate) fn named_topics(config: &Value, setting: &str) -> Vec<String> {
-    text(&config[setting]).split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect()
+    text(&config[setting])
+        .split(',')
+        .map(str::trim)
+        .filter(|it| !it.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns a short name for a piece of JSON.
@@ -238,7 +327,11 @@ mod tests {
             "dsn": "host=db password=x", "key.converter": "Json", "site": "https://example.org/a",
         });
         let settings = secrets(&config, &json!([{"name": "pin", "type": "PASSWORD"}]));
-        let shown = settings.shown().iter().filter(|(_, value)| *value != HIDDEN).map(|(name, _)| name);
+        let shown = settings
+            .shown()
+            .iter()
+            .filter(|(_, value)| *value != HIDDEN)
+            .map(|(name, _)| name);
         assert_eq!(shown.collect::<Vec<_>>(), ["key.converter", "site"]);
         assert_eq!(
             settings.redact("postgres://scott:tiger@db/shop refused 4711"),

@@ -15,15 +15,36 @@ struct Convention {
 }
 
 static CONVENTIONS: [Convention; 6] = [
-    Convention { origin: "__connect.errors.", added: &["__connect.errors."], returns_to_first: false },
-    Convention { origin: "__streams.errors.", added: &["__streams.errors."], returns_to_first: false },
-    Convention { origin: "__dlq.errors.", added: &["__dlq.errors."], returns_to_first: false },
+    Convention {
+        origin: "__connect.errors.",
+        added: &["__connect.errors."],
+        returns_to_first: false,
+    },
+    Convention {
+        origin: "__streams.errors.",
+        added: &["__streams.errors."],
+        returns_to_first: false,
+    },
+    Convention {
+        origin: "__dlq.errors.",
+        added: &["__dlq.errors."],
+        returns_to_first: false,
+    },
     // Spring's `DeadLetterPublishingRecoverer`.
-    Convention { origin: "kafka_dlt-original-", added: &["kafka_dlt-"], returns_to_first: false },
+    Convention {
+        origin: "kafka_dlt-original-",
+        added: &["kafka_dlt-"],
+        returns_to_first: false,
+    },
     // Spring's `@RetryableTopic`. Other headers with `kafka_` belong to the application.
     Convention {
         origin: "kafka_original-",
-        added: &["kafka_original-", "kafka_exception-", "kafka_key-exception-", "retry_topic-"],
+        added: &[
+            "kafka_original-",
+            "kafka_exception-",
+            "kafka_key-exception-",
+            "retry_topic-",
+        ],
         returns_to_first: true,
     },
     // Spring Cloud Stream. Proxies have headers such as `x-original-uri`, which applications pass on.
@@ -74,30 +95,45 @@ pub(crate) struct Origin<'r> {
 
 /// Returns the latest origin. A letter that has failed twice names two.
 pub(crate) fn origin<'r>(record: &Record<'r>) -> Option<Origin<'r>> {
-    let convention = record.headers.filter_map(|header| naming_topic(&header)).last()?;
+    let convention = record
+        .headers
+        .filter_map(|header| naming_topic(&header))
+        .last()?;
     let value = |end: &str| {
         let named = record.headers.filter(|header| convention.has(header, end));
         let mut values = named.filter_map(|header| header.value);
-        if convention.returns_to_first { values.next() } else { values.last() }
+        if convention.returns_to_first {
+            values.next()
+        } else {
+            values.last()
+        }
     };
     Some(Origin {
         topic: str::from_utf8(value("topic")?).ok()?,
-        partition: value("partition").and_then(integer).and_then(|number| number.try_into().ok()),
+        partition: value("partition")
+            .and_then(integer)
+            .and_then(|number| number.try_into().ok()),
         offset: value("offset").and_then(integer),
     })
 }
 
 /// Returns every topic that a record names as an origin.
 pub(crate) fn origins<'r>(record: &Record<'r>) -> impl Iterator<Item = &'r str> + use<'r> {
-    let named = record.headers.filter(|header| naming_topic(header).is_some());
+    let named = record
+        .headers
+        .filter(|header| naming_topic(header).is_some());
     named.filter_map(|header| str::from_utf8(header.value?).ok())
 }
 
 /// Returns the topic whose retries or dead letters Spring writes to a topic with this name.
 pub(crate) fn origin_by_name(topic: &str) -> Option<&str> {
-    let unnumbered = topic.rsplit_once('-').filter(|(_, end)| end.parse::<u64>().is_ok());
+    let unnumbered = topic
+        .rsplit_once('-')
+        .filter(|(_, end)| end.parse::<u64>().is_ok());
     let name = unnumbered.map_or(topic, |(start, _)| start);
-    SPRING_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix))
+    SPRING_SUFFIXES
+        .iter()
+        .find_map(|suffix| name.strip_suffix(suffix))
 }
 
 /// Returns whether a header was added when the record became a dead letter.
@@ -107,8 +143,13 @@ pub(crate) fn is_context(header: &Header<'_>) -> bool {
 
 /// Returns whether a header tells where a record failed, and nothing of its content.
 pub(crate) fn is_place(name: &str) -> bool {
-    let starts = CONVENTIONS.iter().map(|convention| convention.origin).chain(added_starts());
-    starts.filter_map(|start| name.strip_prefix(start)).any(|end| HARMLESS_ENDS.contains(&end))
+    let starts = CONVENTIONS
+        .iter()
+        .map(|convention| convention.origin)
+        .chain(added_starts());
+    starts
+        .filter_map(|start| name.strip_prefix(start))
+        .any(|end| HARMLESS_ENDS.contains(&end))
 }
 
 impl Convention {
@@ -118,15 +159,22 @@ impl Convention {
 }
 
 fn naming_topic(header: &Header<'_>) -> Option<&'static Convention> {
-    CONVENTIONS.iter().find(|convention| convention.has(header, "topic"))
+    CONVENTIONS
+        .iter()
+        .find(|convention| convention.has(header, "topic"))
 }
 
 fn added_starts() -> impl Iterator<Item = &'static str> {
-    CONVENTIONS.iter().flat_map(|convention| convention.added).copied()
+    CONVENTIONS
+        .iter()
+        .flat_map(|convention| convention.added)
+        .copied()
 }
 
 /// Spring writes numbers as bytes, the others as text.
 fn integer(bytes: &[u8]) -> Option<i64> {
-    let written = str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
+    let written = str::from_utf8(bytes)
+        .ok()
+        .and_then(|text| text.parse().ok());
     written.or_else(|| binary_integer(bytes))
 }

@@ -29,6 +29,8 @@ pub enum ServerError {
     )]
     PublicUrl,
     /// A cluster's name is taken or cannot stand in an address.
-    #[error("the console cannot name a cluster {0:?}: give each its own name of letters, digits, - and _")]
+    #[error(
+        "the console cannot name a cluster {0:?}: give each its own name of letters, digits, - and _"
+    )]
     ClusterName(String),
 }

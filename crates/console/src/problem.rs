@@ -4,8 +4,8 @@ use std::fmt;
 
 use axum::http::StatusCode;
 use klamm_client::{
-    AclOperation, AclResourceType, AdminError, ConfigError, ConsumeError, DeliveryError, ErrorCode, Outcomes,
-    RecordError, Refusal, RequestError, SendError,
+    AclOperation, AclResourceType, AdminError, ConfigError, ConsumeError, DeliveryError, ErrorCode,
+    Outcomes, RecordError, Refusal, RequestError, SendError,
 };
 
 use crate::text;
@@ -29,32 +29,61 @@ pub(crate) struct Need {
 
 impl Need {
     pub(crate) fn topic(operation: AclOperation, name: &str) -> Self {
-        Self { operation, kind: AclResourceType::Topic, name: name.to_owned() }
+        Self {
+            operation,
+            kind: AclResourceType::Topic,
+            name: name.to_owned(),
+        }
     }
 
     pub(crate) fn group(operation: AclOperation, id: &str) -> Self {
-        Self { operation, kind: AclResourceType::Group, name: id.to_owned() }
+        Self {
+            operation,
+            kind: AclResourceType::Group,
+            name: id.to_owned(),
+        }
     }
 
     pub(crate) fn transactional_id(operation: AclOperation, id: &str) -> Self {
-        Self { operation, kind: AclResourceType::TransactionalId, name: id.to_owned() }
+        Self {
+            operation,
+            kind: AclResourceType::TransactionalId,
+            name: id.to_owned(),
+        }
     }
 
     pub(crate) fn cluster(operation: AclOperation) -> Self {
-        Self { operation, kind: AclResourceType::Cluster, name: String::new() }
+        Self {
+            operation,
+            kind: AclResourceType::Cluster,
+            name: String::new(),
+        }
     }
 }
 
 impl fmt::Display for Need {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} on the {}", self.operation.name(), self.kind.name().to_lowercase().replace('_', " "))?;
-        if self.kind == AclResourceType::Cluster { Ok(()) } else { write!(f, " {}", text::name(&self.name)) }
+        write!(
+            f,
+            "{} on the {}",
+            self.operation.name(),
+            self.kind.name().to_lowercase().replace('_', " ")
+        )?;
+        if self.kind == AclResourceType::Cluster {
+            Ok(())
+        } else {
+            write!(f, " {}", text::name(&self.name))
+        }
     }
 }
 
 impl Problem {
     pub(crate) fn new(status: StatusCode, text: impl ToString) -> Self {
-        Self { status, text: text.to_string(), denied: None }
+        Self {
+            status,
+            text: text.to_string(),
+            denied: None,
+        }
     }
 
     pub(crate) fn invalid(text: impl ToString) -> Self {
@@ -84,23 +113,35 @@ impl Problem {
 
     /// Puts the missing rights in front of a refusal by the cluster, if they are of the type that it has refused.
     pub(crate) fn needing(self, needs: &[Need]) -> Self {
-        let missing: Vec<_> = needs.iter().filter(|need| Some(need.kind) == self.denied).collect();
+        let missing: Vec<_> = needs
+            .iter()
+            .filter(|need| Some(need.kind) == self.denied)
+            .collect();
         if missing.is_empty() {
             return self;
         }
-        Self::forbidden(format!("You need {} for this. {}", text::list(missing), self.text))
+        Self::forbidden(format!(
+            "You need {} for this. {}",
+            text::list(missing),
+            self.text
+        ))
     }
 
     fn denied(kind: AclResourceType, detail: impl fmt::Display) -> Self {
         let text = format!("The cluster's ACLs do not allow this ({detail}).");
-        Self { denied: Some(kind), ..Self::forbidden(text) }
+        Self {
+            denied: Some(kind),
+            ..Self::forbidden(text)
+        }
     }
 
     fn refused(code: ErrorCode, detail: impl fmt::Display) -> Self {
         match code {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => Self::denied(AclResourceType::Topic, detail),
             ErrorCode::GROUP_AUTHORIZATION_FAILED => Self::denied(AclResourceType::Group, detail),
-            ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Self::denied(AclResourceType::Cluster, detail),
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+                Self::denied(AclResourceType::Cluster, detail)
+            }
             ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => {
                 Self::denied(AclResourceType::TransactionalId, detail)
             }
@@ -109,9 +150,9 @@ impl Problem {
             | ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {
                 Self::missing(format!("The cluster does not know this name ({detail})."))
             }
-            ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => {
-                Self::invalid(format!("The group has members. Stop its consumers first ({detail})."))
-            }
+            ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => Self::invalid(format!(
+                "The group has members. Stop its consumers first ({detail})."
+            )),
             _ if code.is_retriable() => Self::unavailable(detail),
             _ => Self::invalid(detail),
         }
@@ -121,7 +162,9 @@ impl Problem {
 /// Returns the outcome of a call about one item.
 pub(crate) fn only<K, T>(outcomes: Outcomes<K, T>) -> Result<T> {
     let first = outcomes.into_iter().next();
-    Ok(first.ok_or_else(|| Problem::unavailable("The cluster's answer is empty."))?.1?)
+    Ok(first
+        .ok_or_else(|| Problem::unavailable("The cluster's answer is empty."))?
+        .1?)
 }
 
 impl From<Refusal> for Problem {
@@ -186,7 +229,9 @@ impl From<DeliveryError> for Problem {
                 // The brokers give a producer id to everybody who may write to any topic.
                 Self::denied(AclResourceType::Topic, "you may write to no topic")
             }
-            _ => Self::unavailable(format!("{error}. Look for the record before you send it again.")),
+            _ => Self::unavailable(format!(
+                "{error}. Look for the record before you send it again."
+            )),
         }
     }
 }
@@ -205,7 +250,10 @@ impl From<ConfigError> for Problem {
 
 impl From<RecordError> for Problem {
     fn from(error: RecordError) -> Self {
-        Self::new(StatusCode::BAD_GATEWAY, format!("A record is damaged: {error}"))
+        Self::new(
+            StatusCode::BAD_GATEWAY,
+            format!("A record is damaged: {error}"),
+        )
     }
 }
 
@@ -213,9 +261,12 @@ impl From<klamm_registry::Error> for Problem {
     fn from(error: klamm_registry::Error) -> Self {
         match error {
             klamm_registry::Error::Unreachable(_) => Self::unavailable(error),
-            klamm_registry::Error::Refused { code: 401 | 403 | 40100..40200 | 40300..40400, message } => {
-                Self::forbidden(format!("The schema registry does not allow this: {message}"))
-            }
+            klamm_registry::Error::Refused {
+                code: 401 | 403 | 40100..40200 | 40300..40400,
+                message,
+            } => Self::forbidden(format!(
+                "The schema registry does not allow this: {message}"
+            )),
             _ => Self::invalid(format!("The registered schema cannot encode this: {error}")),
         }
     }

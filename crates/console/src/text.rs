@@ -11,12 +11,20 @@ const LIST_ITEMS_MAX: usize = 12;
 pub(crate) fn count(number: impl Display) -> String {
     let mut text = number.to_string();
     let first = usize::from(text.starts_with('-')) + 1;
-    (first..text.len()).rev().skip(2).step_by(3).for_each(|at| text.insert(at, ','));
+    (first..text.len())
+        .rev()
+        .skip(2)
+        .step_by(3)
+        .for_each(|at| text.insert(at, ','));
     text
 }
 
 pub(crate) fn plural(number: usize, noun: &str) -> String {
-    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+    format!(
+        "{} {noun}{}",
+        count(number),
+        if number == 1 { "" } else { "s" }
+    )
 }
 
 pub(crate) fn known<T>(figure: Option<T>, show: impl Fn(T) -> String) -> String {
@@ -48,7 +56,11 @@ fn scaled(number: f64, units: [&str; 6]) -> String {
 /// Joins the first items with commas, and counts the rest.
 pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     let mut items = items.into_iter();
-    let first: Vec<_> = items.by_ref().take(LIST_ITEMS_MAX).map(|item| item.to_string()).collect();
+    let first: Vec<_> = items
+        .by_ref()
+        .take(LIST_ITEMS_MAX)
+        .map(|item| item.to_string())
+        .collect();
     match items.count() {
         0 if first.is_empty() => UNKNOWN.to_owned(),
         0 => first.join(", "),
@@ -59,7 +71,11 @@ pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 /// Returns a name on one line, and never an empty text, on which nobody could click.
 pub(crate) fn name(name: &str) -> String {
     let line = cut(name, 300).replace('\n', "\\n").replace('\t', "\\t");
-    if line.trim().is_empty() { format!("“{line}”") } else { line }
+    if line.trim().is_empty() {
+        format!("“{line}”")
+    } else {
+        line
+    }
 }
 
 pub(crate) fn cut(text: &str, bytes_max: usize) -> Cow<'_, str> {
@@ -70,16 +86,35 @@ pub(crate) fn cut(text: &str, bytes_max: usize) -> Cow<'_, str> {
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ")
+    bytes
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 pub(crate) fn hex_dump(bytes: &[u8]) -> String {
     let line = |(index, bytes): (usize, &[u8])| {
-        let letters =
-            bytes.iter().map(|byte| if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' });
-        format!("{:06x}  {:47}  {}", index * 16, hex(bytes), letters.collect::<String>())
+        let letters = bytes.iter().map(|byte| {
+            if (b' '..=b'~').contains(byte) {
+                char::from(*byte)
+            } else {
+                '.'
+            }
+        });
+        format!(
+            "{:06x}  {:47}  {}",
+            index * 16,
+            hex(bytes),
+            letters.collect::<String>()
+        )
     };
-    bytes.chunks(16).enumerate().map(line).collect::<Vec<_>>().join("\n")
+    bytes
+        .chunks(16)
+        .enumerate()
+        .map(line)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Writes the control characters of a page's text as escapes, since they are invisible or reorder the text
@@ -107,7 +142,9 @@ pub(crate) fn without_controls(html: &str) -> String {
 
 /// Returns the number that Kafka's serializers for integers and longs write as these bytes.
 pub(crate) fn binary_integer(bytes: &[u8]) -> Option<i64> {
-    let short = bytes.try_into().map(|bytes| i32::from_be_bytes(bytes).into());
+    let short = bytes
+        .try_into()
+        .map(|bytes| i32::from_be_bytes(bytes).into());
     bytes.try_into().map(i64::from_be_bytes).or(short).ok()
 }
 
@@ -117,8 +154,14 @@ mod tests {
 
     #[test]
     fn figures_are_short() {
-        assert_eq!([0, 999, -100, -1000, 1234567].map(count), ["0", "999", "-100", "-1,000", "1,234,567"]);
-        assert_eq!([-0.0, 0.26, 100.0, 999.6, 12_540.0].map(compact), ["0", "0.3", "100", "1k", "12.5k"]);
+        assert_eq!(
+            [0, 999, -100, -1000, 1234567].map(count),
+            ["0", "999", "-100", "-1,000", "1,234,567"]
+        );
+        assert_eq!(
+            [-0.0, 0.26, 100.0, 999.6, 12_540.0].map(compact),
+            ["0", "0.3", "100", "1k", "12.5k"]
+        );
         assert_eq!(cut("aä", 2), "a…");
     }
 
@@ -126,8 +169,7 @@ mod tests {
     fn controls_become_escapes_outside_of_form_fields() {
         let text = "\u{1b}>\u{202e}";
         let page = maud::html! { input value=(text); textarea { (text) } (text) };
-        let expected =
-            "<input value=\"\u{1b}&gt;\u{202e}\"><textarea>\u{1b}&gt;\u{202e}</textarea>\\u{1b}&gt;\\u{202e}";
+        let expected = "<input value=\"\u{1b}&gt;\u{202e}\"><textarea>\u{1b}&gt;\u{202e}</textarea>\\u{1b}&gt;\\u{202e}";
         assert_eq!(without_controls(&page.0), expected);
     }
 }

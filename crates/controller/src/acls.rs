@@ -8,10 +8,12 @@ use klamm_metadata::acl_filter::AclFilter;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::create_acls_response::AclCreationResult;
-use klamm_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use klamm_protocol::messages::delete_acls_response::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl,
+};
 use klamm_protocol::messages::{
-    AccessControlEntryRecord, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
-    RemoveAccessControlEntryRecord,
+    AccessControlEntryRecord, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest,
+    DeleteAclsResponse, RemoveAccessControlEntryRecord,
 };
 
 use crate::RECORDS_PER_DECISION_MAX;
@@ -37,10 +39,15 @@ impl Controller {
         request: &CreateAclsRequest<'_>,
     ) -> Decision<CreateAclsResponse<'static>> {
         if !request.creations.iter().all(has_known_codes) {
-            let failed =
-                AclCreationResult { error_code: ErrorCode::UNKNOWN_SERVER_ERROR, error_message: None };
+            let failed = AclCreationResult {
+                error_code: ErrorCode::UNKNOWN_SERVER_ERROR,
+                error_message: None,
+            };
             let results = vec![failed; request.creations.len()];
-            return Decision::nothing(CreateAclsResponse { results, ..Default::default() });
+            return Decision::nothing(CreateAclsResponse {
+                results,
+                ..Default::default()
+            });
         }
         let existing = self.image.acls.iter().map(|(_, entry)| content(entry));
         let mut existing: BTreeSet<_> = existing.collect();
@@ -49,14 +56,26 @@ impl Controller {
         for creation in &request.creations {
             let result = check(creation).and_then(|()| self.check_room(creation, records.len()));
             let (error_code, error_message) = error_fields_or_empty(&result);
-            results.push(AclCreationResult { error_code, error_message });
+            results.push(AclCreationResult {
+                error_code,
+                error_message,
+            });
             let entry = entry(creation);
             if result.is_ok() && existing.insert(content(&entry)) {
-                let entry = AccessControlEntryRecord { id: step.random_id(), ..entry };
+                let entry = AccessControlEntryRecord {
+                    id: step.random_id(),
+                    ..entry
+                };
                 records.push(MetadataRecord::AccessControlEntry(entry));
             }
         }
-        Decision::new(records, CreateAclsResponse { results, ..Default::default() })
+        Decision::new(
+            records,
+            CreateAclsResponse {
+                results,
+                ..Default::default()
+            },
+        )
     }
 
     /// Checks that the metadata log can hold an entry, after so many others of the same request.
@@ -66,34 +85,53 @@ impl Controller {
             return Err(Refusal::new(ErrorCode::UNSUPPORTED_VERSION, message));
         }
         if created >= RECORDS_PER_DECISION_MAX {
-            return Err(invalid(format!("a request creates at most {RECORDS_PER_DECISION_MAX} ACLs")));
+            return Err(invalid(format!(
+                "a request creates at most {RECORDS_PER_DECISION_MAX} ACLs"
+            )));
         }
         Ok(())
     }
 
     /// Deletes the entries that each filter means.
-    pub fn delete_acls(&self, request: &DeleteAclsRequest<'_>) -> Decision<DeleteAclsResponse<'static>> {
+    pub fn delete_acls(
+        &self,
+        request: &DeleteAclsRequest<'_>,
+    ) -> Decision<DeleteAclsResponse<'static>> {
         let mut deleted = BTreeSet::new();
         let mut filter_results = Vec::new();
         let all: Vec<_> = self.image.acls.iter().collect();
         let mut by_name: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for &(id, entry) in &all {
-            by_name.entry(&*entry.resource_name).or_default().push((id, entry));
+            by_name
+                .entry(&*entry.resource_name)
+                .or_default()
+                .push((id, entry));
         }
-        let (mut comparisons_left, mut listed) = (COMPARISONS_BASE + FULL_SEARCHES_MAX * all.len(), 0);
+        let (mut comparisons_left, mut listed) =
+            (COMPARISONS_BASE + FULL_SEARCHES_MAX * all.len(), 0);
         for filter in &request.filters {
             let filter = AclFilter::from(filter);
-            let candidates = match filter.resource_name.filter(|_| filter.pattern_type != MATCH) {
+            let candidates = match filter
+                .resource_name
+                .filter(|_| filter.pattern_type != MATCH)
+            {
                 _ if !filter.is_known() => &[][..],
                 Some(name) => by_name.get(name).map_or(&[][..], Vec::as_slice),
                 None => &all[..],
             };
             let mut found = Vec::new();
             let result = if candidates.len() > comparisons_left || listed > LISTED_MAX {
-                Err(invalid("the request has too many wide filters; send this one in another request"))
+                Err(invalid(
+                    "the request has too many wide filters; send this one in another request",
+                ))
             } else {
                 comparisons_left -= candidates.len();
-                found.extend(candidates.iter().copied().filter(|(_, entry)| filter.matches(entry)));
+                found.extend(
+                    candidates
+                        .iter()
+                        .copied()
+                        .filter(|(_, entry)| filter.matches(entry)),
+                );
                 check_deletion(&filter, deleted.len() + found.len())
             };
             let (error_code, error_message) = error_fields(&result);
@@ -105,11 +143,22 @@ impl Controller {
                 listed += found.len();
                 deleted.extend(found.iter().map(|(id, _)| **id));
             }
-            filter_results.push(DeleteAclsFilterResult { error_code, error_message, matching_acls });
+            filter_results.push(DeleteAclsFilterResult {
+                error_code,
+                error_message,
+                matching_acls,
+            });
         }
-        let remove = |id| MetadataRecord::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id });
+        let remove =
+            |id| MetadataRecord::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id });
         let records = deleted.into_iter().map(remove).collect();
-        Decision::new(records, DeleteAclsResponse { filter_results, ..Default::default() })
+        Decision::new(
+            records,
+            DeleteAclsResponse {
+                filter_results,
+                ..Default::default()
+            },
+        )
     }
 }
 
@@ -123,13 +172,18 @@ fn has_known_codes(creation: &AclCreation<'_>) -> bool {
 
 fn check(creation: &AclCreation<'_>) -> Result<(), Refusal> {
     if creation.resource_type == CLUSTER && creation.resource_name != CLUSTER_NAME {
-        return Err(invalid(format!("the only resource of type CLUSTER is '{CLUSTER_NAME}'")));
+        return Err(invalid(format!(
+            "the only resource of type CLUSTER is '{CLUSTER_NAME}'"
+        )));
     }
     if creation.resource_name.is_empty() {
         return Err(invalid("the resource's name is empty"));
     }
     if !creation.principal.contains(':') {
-        let message = format!("'{}' is no principal, such as User:alice", creation.principal);
+        let message = format!(
+            "'{}' is no principal, such as User:alice",
+            creation.principal
+        );
         return Err(invalid(message));
     }
     check_host(&creation.host)
@@ -140,15 +194,23 @@ fn check_host(host: &str) -> Result<(), Refusal> {
     if host.is_empty() {
         return Err(invalid("the host is empty: write * for all hosts"));
     }
-    let Some((address, bits)) = host.split_once('/') else { return Ok(()) };
+    let Some((address, bits)) = host.split_once('/') else {
+        return Ok(());
+    };
     let bits_max = match address.parse() {
         Ok(IpAddr::V4(_)) => 32,
         Ok(IpAddr::V6(_)) => 128,
-        Err(_) => return Err(invalid(format!("'{host}' is no range of addresses, such as 10.0.0.0/8"))),
+        Err(_) => {
+            return Err(invalid(format!(
+                "'{host}' is no range of addresses, such as 10.0.0.0/8"
+            )));
+        }
     };
     match bits.parse::<u8>() {
         Ok(bits) if bits <= bits_max => Ok(()),
-        _ => Err(invalid(format!("a range of addresses has 0 to {bits_max} bits, not {bits}"))),
+        _ => Err(invalid(format!(
+            "a range of addresses has 0 to {bits_max} bits, not {bits}"
+        ))),
     }
 }
 
@@ -157,7 +219,9 @@ fn check_deletion(filter: &AclFilter<'_>, deletions: usize) -> Result<(), Refusa
         return Err(invalid("the filter has a type that does not exist"));
     }
     if deletions > RECORDS_PER_DECISION_MAX {
-        return Err(invalid(format!("a request deletes at most {RECORDS_PER_DECISION_MAX} ACLs")));
+        return Err(invalid(format!(
+            "a request deletes at most {RECORDS_PER_DECISION_MAX} ACLs"
+        )));
     }
     Ok(())
 }

@@ -23,7 +23,9 @@ pub fn bootstrap_records(
     let mut records = Vec::new();
     if in_transaction {
         let reason = Some("Controller failover".into());
-        records.push(MetadataRecord::AbortTransaction(AbortTransactionRecord { reason }));
+        records.push(MetadataRecord::AbortTransaction(AbortTransactionRecord {
+            reason,
+        }));
     }
     if image.features.metadata_version_if_set().is_some() {
         return records;
@@ -32,7 +34,9 @@ pub fn bootstrap_records(
     let in_one_transaction = fresh.metadata_version().supports_metadata_transactions();
     if in_one_transaction {
         let name = Some(TRANSACTION_NAME.into());
-        records.push(MetadataRecord::BeginTransaction(BeginTransactionRecord { name }));
+        records.push(MetadataRecord::BeginTransaction(BeginTransactionRecord {
+            name,
+        }));
     }
     records.extend_from_slice(bootstrap);
     if fresh.features.eligible_leader_replicas_enabled() {

@@ -29,9 +29,17 @@ struct Proposed {
 
 impl Controller {
     /// Changes the in-sync replicas that the leaders propose.
-    pub fn alter_partition(&self, request: &AlterPartitionRequest) -> Decision<AlterPartitionResponse> {
-        if let Err(Refusal { code, .. }) = self.broker_of_epoch(request.broker_id, request.broker_epoch) {
-            let response = AlterPartitionResponse { error_code: code, ..Default::default() };
+    pub fn alter_partition(
+        &self,
+        request: &AlterPartitionRequest,
+    ) -> Decision<AlterPartitionResponse> {
+        if let Err(Refusal { code, .. }) =
+            self.broker_of_epoch(request.broker_id, request.broker_epoch)
+        {
+            let response = AlterPartitionResponse {
+                error_code: code,
+                ..Default::default()
+            };
             return Decision::nothing(response);
         }
         let mut records = Vec::new();
@@ -49,7 +57,10 @@ impl Controller {
                 })
             });
             let partitions = results.collect();
-            response.topics.push(TopicResult { topic_id: wanted.topic_id, partitions });
+            response.topics.push(TopicResult {
+                topic_id: wanted.topic_id,
+                partitions,
+            });
         }
         Decision::new(records, response)
     }
@@ -63,9 +74,15 @@ impl Controller {
     ) -> Result<PartitionResult, Refusal> {
         if is_leaving(broker_id, proposal) {
             self.leave_isr(broker_id, topic, proposal, records)?;
-            return Ok(PartitionResult { partition_index: proposal.partition_index, ..Default::default() });
+            return Ok(PartitionResult {
+                partition_index: proposal.partition_index,
+                ..Default::default()
+            });
         }
-        let id = TopicIdPartition { topic_id: topic.id, partition: proposal.partition_index };
+        let id = TopicIdPartition {
+            topic_id: topic.id,
+            partition: proposal.partition_index,
+        };
         let partition = self.partition(topic, proposal.partition_index)?;
         let isr = proposed_isr(proposal);
         let recovery = recovery_state(proposal.leader_recovery_state)?;
@@ -74,7 +91,10 @@ impl Controller {
         check_epochs(broker_id, partition, proposal)?;
         check_isr(partition, &isr, recovery)?;
         self.check_eligible(&isr)?;
-        if let Some(sick) = isr.iter().find(|replica| self.is_kept_out(topic, partition, replica.id)) {
+        if let Some(sick) = isr
+            .iter()
+            .find(|replica| self.is_kept_out(topic, partition, replica.id))
+        {
             let message = format!("the disk of replica {} takes no writes", sick.id);
             return Err(Refusal::new(ErrorCode::INELIGIBLE_REPLICA, message));
         }
@@ -88,28 +108,39 @@ impl Controller {
             change.recovery = recovery;
             change.record(id)
         });
-        let Some(record) = record else { return Ok(altered(proposal.partition_index, partition)) };
+        let Some(record) = record else {
+            return Ok(altered(proposal.partition_index, partition));
+        };
         let lead_moves = record.leader != NO_LEADER_CHANGE && record.leader != broker_id;
         let after = partition.merge(&record);
         records.push(MetadataRecord::PartitionChange(record));
         if lead_moves {
             // The change completed a reassignment that takes the lead away: the old leader has to look again.
-            return Err(Refusal::new(ErrorCode::NEW_LEADER_ELECTED, "the partition has a new leader"));
+            return Err(Refusal::new(
+                ErrorCode::NEW_LEADER_ELECTED,
+                "the partition has a new leader",
+            ));
         }
         let contradiction = |error: klamm_metadata::partition::PartitionError| {
             Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, error.to_string())
         };
-        Ok(altered(proposal.partition_index, &after.map_err(contradiction)?))
+        Ok(altered(
+            proposal.partition_index,
+            &after.map_err(contradiction)?,
+        ))
     }
 
     fn check_eligible(&self, isr: &[Proposed]) -> Result<(), Refusal> {
         let reason = |&Proposed { id, epoch }: &Proposed| match self.image.cluster.broker(id) {
             None => Some(format!("replica {id} is not registered")),
-            Some(broker) if broker.in_controlled_shutdown => Some(format!("replica {id} is shutting down")),
-            Some(broker) if broker.fenced => Some(format!("replica {id} is fenced")),
-            Some(broker) if epoch != ANY_BROKER_EPOCH && epoch != broker.epoch => {
-                Some(format!("replica {id} has broker epoch {}, not {epoch}", broker.epoch))
+            Some(broker) if broker.in_controlled_shutdown => {
+                Some(format!("replica {id} is shutting down"))
             }
+            Some(broker) if broker.fenced => Some(format!("replica {id} is fenced")),
+            Some(broker) if epoch != ANY_BROKER_EPOCH && epoch != broker.epoch => Some(format!(
+                "replica {id} has broker epoch {}, not {epoch}",
+                broker.epoch
+            )),
             Some(_) => None,
         };
         match isr.iter().find_map(reason) {
@@ -123,21 +154,36 @@ impl Controller {
 /// them before.
 fn proposed_isr(proposal: &PartitionData) -> Vec<Proposed> {
     if proposal.new_isr_with_epochs.is_empty() {
-        return proposal.new_isr.iter().map(|&id| Proposed { id, epoch: ANY_BROKER_EPOCH }).collect();
+        return proposal
+            .new_isr
+            .iter()
+            .map(|&id| Proposed {
+                id,
+                epoch: ANY_BROKER_EPOCH,
+            })
+            .collect();
     }
     proposal
         .new_isr_with_epochs
         .iter()
-        .map(|broker| Proposed { id: broker.broker_id, epoch: broker.broker_epoch })
+        .map(|broker| Proposed {
+            id: broker.broker_id,
+            epoch: broker.broker_epoch,
+        })
         .collect()
 }
 
 /// Checks that the leader has seen the partition as it is. A higher epoch means that this
 /// controller is no longer the active one. A lower one means that the leader has to wait for its
 /// metadata.
-fn check_epochs(broker_id: i32, partition: &Partition, proposal: &PartitionData) -> Result<(), Refusal> {
+fn check_epochs(
+    broker_id: i32,
+    partition: &Partition,
+    proposal: &PartitionData,
+) -> Result<(), Refusal> {
     let refused = |code, message: &str| Err(Refusal::new(code, message));
-    if proposal.leader_epoch > partition.leader_epoch || proposal.partition_epoch > partition.partition_epoch
+    if proposal.leader_epoch > partition.leader_epoch
+        || proposal.partition_epoch > partition.partition_epoch
     {
         return refused(
             ErrorCode::NOT_CONTROLLER,
@@ -148,22 +194,39 @@ fn check_epochs(broker_id: i32, partition: &Partition, proposal: &PartitionData)
         return refused(ErrorCode::FENCED_LEADER_EPOCH, "the leader epoch is over");
     }
     if broker_id != partition.leader {
-        return refused(ErrorCode::INVALID_REQUEST, "only the leader changes its ISR");
+        return refused(
+            ErrorCode::INVALID_REQUEST,
+            "only the leader changes its ISR",
+        );
     }
     if proposal.partition_epoch < partition.partition_epoch {
-        return refused(ErrorCode::INVALID_UPDATE_VERSION, "the partition has changed meanwhile");
+        return refused(
+            ErrorCode::INVALID_UPDATE_VERSION,
+            "the partition has changed meanwhile",
+        );
     }
     Ok(())
 }
 
-fn check_isr(partition: &Partition, isr: &[Proposed], recovery: LeaderRecoveryState) -> Result<(), Refusal> {
+fn check_isr(
+    partition: &Partition,
+    isr: &[Proposed],
+    recovery: LeaderRecoveryState,
+) -> Result<(), Refusal> {
     use LeaderRecoveryState::{Recovered, Recovering};
     let invalid = |message: &str| Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
-    let is_twice = |index: usize| isr[..index].iter().any(|earlier| earlier.id == isr[index].id);
+    let is_twice = |index: usize| {
+        isr[..index]
+            .iter()
+            .any(|earlier| earlier.id == isr[index].id)
+    };
     if isr.is_empty() || (0..isr.len()).any(is_twice) {
         return invalid("the ISR is empty, or names a replica twice");
     }
-    if isr.iter().any(|replica| !partition.replicas.contains(&replica.id)) {
+    if isr
+        .iter()
+        .any(|replica| !partition.replicas.contains(&replica.id))
+    {
         return invalid("the ISR names a broker that is no replica");
     }
     if !isr.iter().any(|replica| replica.id == partition.leader) {

@@ -13,8 +13,13 @@ impl Controller {
     /// Returns the records that announce the decision with these records; none if it replaces no leader.
     pub fn announcements(&self, planned: &[MetadataRecord<'_>]) -> Vec<MetadataRecord<'static>> {
         let announce = |record: &MetadataRecord<'_>| {
-            let MetadataRecord::PartitionChange(change) = record else { return None };
-            let id = TopicIdPartition { topic_id: change.topic_id, partition: change.partition_id };
+            let MetadataRecord::PartitionChange(change) = record else {
+                return None;
+            };
+            let id = TopicIdPartition {
+                topic_id: change.topic_id,
+                partition: change.partition_id,
+            };
             let partition = self.image.topics.partition(id)?;
             let is_replaced =
                 partition.has_leader() && change.leader >= 0 && change.leader != partition.leader;

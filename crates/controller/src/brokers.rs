@@ -7,8 +7,8 @@ use klamm_protocol::messages::broker_registration_request::{Feature, Listener};
 use klamm_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use klamm_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord,
-    BrokerRegistrationRequest, BrokerRegistrationResponse, RegisterBrokerRecord, UnregisterBrokerRecord,
-    UnregisterBrokerRequest, UnregisterBrokerResponse,
+    BrokerRegistrationRequest, BrokerRegistrationResponse, RegisterBrokerRecord,
+    UnregisterBrokerRecord, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -51,12 +51,17 @@ impl Controller {
         request: &BrokerRegistrationRequest<'_>,
     ) -> Decision<BrokerRegistrationResponse> {
         match self.try_register_broker(step, request) {
-            Ok((records, broker_epoch)) => {
-                Decision::new(records, BrokerRegistrationResponse { broker_epoch, ..Default::default() })
-            }
-            Err(Refusal { code, .. }) => {
-                Decision::nothing(BrokerRegistrationResponse { error_code: code, ..Default::default() })
-            }
+            Ok((records, broker_epoch)) => Decision::new(
+                records,
+                BrokerRegistrationResponse {
+                    broker_epoch,
+                    ..Default::default()
+                },
+            ),
+            Err(Refusal { code, .. }) => Decision::nothing(BrokerRegistrationResponse {
+                error_code: code,
+                ..Default::default()
+            }),
         }
     }
 
@@ -72,7 +77,8 @@ impl Controller {
         if same.is_none() {
             // After a clean stop a broker presents the epoch that it had. Otherwise its logs may
             // have lost their ends.
-            let is_clean = existing.is_some_and(|broker| broker.epoch == request.previous_broker_epoch);
+            let is_clean =
+                existing.is_some_and(|broker| broker.epoch == request.previous_broker_epoch);
             self.forget_incarnation(request.broker_id, is_clean, &mut records);
         }
         // A broker epoch is an offset in the metadata log, so each incarnation gets a higher one.
@@ -105,23 +111,36 @@ impl Controller {
         existing: Option<&BrokerRegistration>,
     ) -> Result<(), Refusal> {
         if request.cluster_id != self.config.cluster_id.as_str() {
-            let message = format!("this is cluster {}, not {}", self.config.cluster_id, request.cluster_id);
+            let message = format!(
+                "this is cluster {}, not {}",
+                self.config.cluster_id, request.cluster_id
+            );
             return Err(Refusal::new(ErrorCode::INCONSISTENT_CLUSTER_ID, message));
         }
         let lives_elsewhere = existing.is_some_and(|broker| {
-            let is_alive = self.heartbeats.get(broker.id).is_some_and(|session| session.is_alive);
+            let is_alive = self
+                .heartbeats
+                .get(broker.id)
+                .is_some_and(|session| session.is_alive);
             let is_another = broker.incarnation_id != request.incarnation_id;
             is_another && is_alive && self.has_valid_session(broker.id, now_ms)
         });
         if lives_elsewhere {
             let message = format!("another broker with id {} is alive", request.broker_id);
-            return Err(Refusal::new(ErrorCode::DUPLICATE_BROKER_REGISTRATION, message));
+            return Err(Refusal::new(
+                ErrorCode::DUPLICATE_BROKER_REGISTRATION,
+                message,
+            ));
         }
         if request.is_migrating_zk_broker {
             let message = "brokers of a ZooKeeper cluster cannot register";
             return Err(Refusal::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message));
         }
-        if self.image.metadata_version().supports_directory_assignment() {
+        if self
+            .image
+            .metadata_version()
+            .supports_directory_assignment()
+        {
             self.check_directories(request.broker_id, &request.log_dirs)?;
         }
         self.check_features(&request.features)
@@ -143,7 +162,10 @@ impl Controller {
                 broker.id != broker_id && broker.directories.contains(&directory)
             };
             if let Some(owner) = self.image.cluster.brokers().find(owns) {
-                return invalid(format!("directory {directory} belongs to broker {}", owner.id));
+                return invalid(format!(
+                    "directory {directory} belongs to broker {}",
+                    owner.id
+                ));
             }
         }
         Ok(())
@@ -152,13 +174,17 @@ impl Controller {
     /// Every finalized feature must be within what the broker supports; features it does not name it supports
     /// at level 0 only.
     fn check_features(&self, features: &[Feature<'_>]) -> Result<(), Refusal> {
-        if !features.iter().any(|feature| feature.name == MetadataVersion::FEATURE_NAME) {
+        if !features
+            .iter()
+            .any(|feature| feature.name == MetadataVersion::FEATURE_NAME)
+        {
             let message = "the broker does not say which levels of metadata.version it supports";
             return Err(Refusal::new(ErrorCode::INVALID_REGISTRATION, message));
         }
         let unsupported = |name: &str, level, min, max| {
-            let message =
-                format!("{name} is finalized at level {level}, the broker supports levels {min} to {max}");
+            let message = format!(
+                "{name} is finalized at level {level}, the broker supports levels {min} to {max}"
+            );
             Err(Refusal::new(ErrorCode::UNSUPPORTED_VERSION, message))
         };
         for feature in features {
@@ -183,7 +209,11 @@ impl Controller {
             self.change_partitions(event, self.index.in_sync(broker_id), records);
             self.change_partitions(event, self.index.eligible(broker_id), records);
         } else {
-            self.change_partitions(BrokerEvent::Leaves(broker_id), self.index.in_sync(broker_id), records);
+            self.change_partitions(
+                BrokerEvent::Leaves(broker_id),
+                self.index.in_sync(broker_id),
+                records,
+            );
         }
     }
 
@@ -198,7 +228,9 @@ impl Controller {
             .broker(request.broker_id)
             .is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced);
         let session = self.heartbeats.get_mut(request.broker_id);
-        let Some(session) = session.filter(|session| session.epoch == request.broker_epoch) else { return };
+        let Some(session) = session.filter(|session| session.epoch == request.broker_epoch) else {
+            return;
+        };
         session.contact_ms = now_ms;
         session.is_alive = true;
         session.metadata_offset = request.current_metadata_offset;
@@ -214,9 +246,10 @@ impl Controller {
     pub fn heartbeat(&self, request: &BrokerHeartbeatRequest) -> Decision<BrokerHeartbeatResponse> {
         match self.try_heartbeat(request) {
             Ok(decision) => decision,
-            Err(Refusal { code, .. }) => {
-                Decision::nothing(BrokerHeartbeatResponse { error_code: code, ..Default::default() })
-            }
+            Err(Refusal { code, .. }) => Decision::nothing(BrokerHeartbeatResponse {
+                error_code: code,
+                ..Default::default()
+            }),
         }
     }
 
@@ -235,7 +268,9 @@ impl Controller {
             match next {
                 BrokerState::Fenced | BrokerState::ShutdownNow => self.fence(broker, &mut records),
                 BrokerState::Unfenced => self.unfence(broker, &mut records),
-                BrokerState::ControlledShutdown => self.enter_controlled_shutdown(broker, &mut records),
+                BrokerState::ControlledShutdown => {
+                    self.enter_controlled_shutdown(broker, &mut records)
+                }
             }
         }
         self.directories_reported(broker, request, &mut records);
@@ -264,13 +299,19 @@ impl Controller {
             // partitions that it has lost.
             BrokerState::Fenced if loses_directories(broker, request) => BrokerState::Fenced,
             // It was fenced for its health, and has neither recovered nor been recalled.
-            BrokerState::Fenced if self.is_kept_fenced(broker.id, request.current_metadata_offset) => {
+            BrokerState::Fenced
+                if self.is_kept_fenced(broker.id, request.current_metadata_offset) =>
+            {
                 BrokerState::Fenced
             }
             BrokerState::Fenced if !request.want_fence && is_caught_up => BrokerState::Unfenced,
-            BrokerState::Unfenced if request.want_fence && request.want_shut_down => BrokerState::ShutdownNow,
+            BrokerState::Unfenced if request.want_fence && request.want_shut_down => {
+                BrokerState::ShutdownNow
+            }
             BrokerState::Unfenced if request.want_fence => BrokerState::Fenced,
-            BrokerState::Unfenced if request.want_shut_down && leads => BrokerState::ControlledShutdown,
+            BrokerState::Unfenced if request.want_shut_down && leads => {
+                BrokerState::ControlledShutdown
+            }
             BrokerState::Unfenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::ControlledShutdown if !leads && self.others_saw_shutdown(broker.id) => {
                 BrokerState::ShutdownNow
@@ -281,7 +322,11 @@ impl Controller {
 
     /// Whether every active broker has replayed the moving of this broker's leaders.
     fn others_saw_shutdown(&self, broker_id: i32) -> bool {
-        let Some(offset) = self.heartbeats.get(broker_id).and_then(|session| session.shutdown_offset) else {
+        let Some(offset) = self
+            .heartbeats
+            .get(broker_id)
+            .and_then(|session| session.shutdown_offset)
+        else {
             return false;
         };
         let mut active = self.heartbeats.iter().filter(|&(id, _)| self.is_active(id));
@@ -289,18 +334,27 @@ impl Controller {
     }
 
     fn registration_offset(&self, broker: &BrokerRegistration) -> i64 {
-        self.registration_offsets.get(&broker.id).copied().unwrap_or(broker.epoch)
+        self.registration_offsets
+            .get(&broker.id)
+            .copied()
+            .unwrap_or(broker.epoch)
     }
 
     /// Takes the broker out of every ISR, then fences it.
     fn fence(&self, broker: &BrokerRegistration, records: &mut Records) {
-        self.change_partitions(BrokerEvent::Leaves(broker.id), self.index.in_sync(broker.id), records);
+        self.change_partitions(
+            BrokerEvent::Leaves(broker.id),
+            self.index.in_sync(broker.id),
+            records,
+        );
         records.push(registration_change(broker, |change| change.fenced = FENCE));
     }
 
     /// Unfences the broker, then gives it the partitions without leader that it can lead.
     fn unfence(&self, broker: &BrokerRegistration, records: &mut Records) {
-        records.push(registration_change(broker, |change| change.fenced = UNFENCE));
+        records.push(registration_change(broker, |change| {
+            change.fenced = UNFENCE
+        }));
         let leaderless = self.index.leaderless().iter();
         self.change_partitions(BrokerEvent::Returns(broker.id), leaderless, records);
     }
@@ -309,7 +363,11 @@ impl Controller {
         records.push(registration_change(broker, |change| {
             change.in_controlled_shutdown = ENTER_CONTROLLED_SHUTDOWN;
         }));
-        self.change_partitions(BrokerEvent::Leaves(broker.id), self.index.in_sync(broker.id), records);
+        self.change_partitions(
+            BrokerEvent::Leaves(broker.id),
+            self.index.in_sync(broker.id),
+            records,
+        );
     }
 
     pub(crate) fn directories_reported(
@@ -322,7 +380,9 @@ impl Controller {
         if version.supports_directory_assignment() {
             self.directories_failed(broker, &request.offline_log_dirs, records);
         }
-        let Some(cordoned) = &request.cordoned_log_dirs else { return };
+        let Some(cordoned) = &request.cordoned_log_dirs else {
+            return;
+        };
         if version.supports_cordoned_log_dirs() && cordoning_differs(broker, cordoned) {
             records.push(registration_change(broker, |change| {
                 change.cordoned_log_dirs = Some(cordoned.clone())
@@ -330,9 +390,16 @@ impl Controller {
         }
     }
 
-    fn directories_failed(&self, broker: &BrokerRegistration, failed: &[Uuid], records: &mut Records) {
-        let (lost, online): (Vec<Uuid>, Vec<Uuid>) =
-            broker.directories.iter().partition(|&directory| failed.contains(directory));
+    fn directories_failed(
+        &self,
+        broker: &BrokerRegistration,
+        failed: &[Uuid],
+        records: &mut Records,
+    ) {
+        let (lost, online): (Vec<Uuid>, Vec<Uuid>) = broker
+            .directories
+            .iter()
+            .partition(|&directory| failed.contains(directory));
         if lost.is_empty() {
             return;
         }
@@ -340,7 +407,9 @@ impl Controller {
             let partitions = self.index.in_directory(directory);
             self.change_partitions(BrokerEvent::Leaves(broker.id), partitions, records);
         }
-        records.push(registration_change(broker, |change| change.log_dirs = online));
+        records.push(registration_change(broker, |change| {
+            change.log_dirs = online
+        }));
     }
 
     /// Gives the heartbeats their time that have waited while the controller's thread did not run.
@@ -353,22 +422,36 @@ impl Controller {
     pub fn overdue_broker(&self, now_ms: i64) -> Option<i32> {
         let overdue = |id: i32| !self.has_valid_session(id, now_ms);
         let mut unfenced = self.image.cluster.brokers().filter(|broker| !broker.fenced);
-        unfenced.find(|broker| overdue(broker.id)).map(|broker| broker.id)
+        unfenced
+            .find(|broker| overdue(broker.id))
+            .map(|broker| broker.id)
     }
 
     /// The first millisecond at which a broker is overdue, if none is heard of before; none where no unfenced
     /// broker is registered.
     pub fn next_session_end_ms(&self) -> Option<i64> {
-        let is_unfenced = |id: i32| self.image.cluster.broker(id).is_some_and(|broker| !broker.fenced);
+        let is_unfenced = |id: i32| {
+            self.image
+                .cluster
+                .broker(id)
+                .is_some_and(|broker| !broker.fenced)
+        };
         let unfenced = self.heartbeats.iter().filter(|&(id, _)| is_unfenced(id));
-        unfenced.map(|(_, session)| session.end_ms(self.config.session_timeout_ms) + 1).min()
+        unfenced
+            .map(|(_, session)| session.end_ms(self.config.session_timeout_ms) + 1)
+            .min()
     }
 
     /// Fences a broker whose session has expired. It takes one broker at a time, so that the next
     /// decision sees the new ISRs and leaders.
     pub fn fence_overdue(&self, broker_id: i32) -> Decision<()> {
         let mut records = Vec::new();
-        if let Some(broker) = self.image.cluster.broker(broker_id).filter(|broker| !broker.fenced) {
+        if let Some(broker) = self
+            .image
+            .cluster
+            .broker(broker_id)
+            .filter(|broker| !broker.fenced)
+        {
             self.fence(broker, &mut records);
         }
         Decision::new(records, ())
@@ -390,7 +473,9 @@ impl Controller {
 
     /// Whether a broker has sent a heartbeat since its contact was last lost.
     pub fn has_contact(&self, broker_id: i32) -> bool {
-        self.heartbeats.get(broker_id).is_some_and(|session| session.is_alive)
+        self.heartbeats
+            .get(broker_id)
+            .is_some_and(|session| session.is_alive)
     }
 
     /// Fences a broker whose process seems to be gone, whatever is left of its session. While it has the last
@@ -406,7 +491,8 @@ impl Controller {
                 .partition(*id)
                 .is_some_and(|partition| self.successors(partition, broker_id) > 0)
         };
-        let (spared, last): (Vec<_>, Vec<_>) = self.index.in_sync(broker_id).partition(has_successor);
+        let (spared, last): (Vec<_>, Vec<_>) =
+            self.index.in_sync(broker_id).partition(has_successor);
         if last.is_empty() {
             return self.fence_overdue(broker_id);
         }
@@ -432,7 +518,10 @@ impl Controller {
         let event = BrokerEvent::Leaves(id);
         self.change_partitions(event, self.index.in_sync(id), &mut records);
         self.change_partitions(event, self.index.eligible(id), &mut records);
-        let record = UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch };
+        let record = UnregisterBrokerRecord {
+            broker_id: id,
+            broker_epoch: broker.epoch,
+        };
         records.push(MetadataRecord::UnregisterBroker(record));
         Decision::new(records, UnregisterBrokerResponse::default())
     }
@@ -467,10 +556,14 @@ impl Controller {
     ) {
         let may_be_unclean = self.unclean_election_enabled(topic);
         for &id in partitions {
-            let Some(partition) = topic.partition(id.partition) else { continue };
+            let Some(partition) = topic.partition(id.partition) else {
+                continue;
+            };
             // The image does not have this decision's records yet, so the event overrides it.
             let is_active = |broker| match event {
-                BrokerEvent::Leaves(gone) | BrokerEvent::CrashedUnclean(gone) if broker == gone => false,
+                BrokerEvent::Leaves(gone) | BrokerEvent::CrashedUnclean(gone) if broker == gone => {
+                    false
+                }
                 BrokerEvent::Returns(back) if broker == back => true,
                 _ => self.is_active(broker),
             };
@@ -479,10 +572,17 @@ impl Controller {
             // A new leader is a sick one only if there is no other. A reassignment may remove the others.
             let has_choice = !self.reports.by_broker.is_empty()
                 && partition.removing_replicas.is_empty()
-                && partition.isr.iter().any(|broker| is_sound(*broker) && may_lead(*broker));
-            let is_acceptable =
-                |broker| may_lead(broker) && (!has_choice || broker == partition.leader || is_sound(broker));
-            let rules = ChangeRules { is_acceptable_leader: &is_acceptable, ..*rules };
+                && partition
+                    .isr
+                    .iter()
+                    .any(|broker| is_sound(*broker) && may_lead(*broker));
+            let is_acceptable = |broker| {
+                may_lead(broker) && (!has_choice || broker == partition.leader || is_sound(broker))
+            };
+            let rules = ChangeRules {
+                is_acceptable_leader: &is_acceptable,
+                ..*rules
+            };
             let mut change = PartitionChange::of(partition, &rules);
             if may_be_unclean {
                 change.election = Election::Unclean;
@@ -508,7 +608,10 @@ fn names_no_leader_twice(record: &MetadataRecord<'_>) -> bool {
 
 /// Whether the broker tells of failed directories that count as online so far.
 fn loses_directories(broker: &BrokerRegistration, request: &BrokerHeartbeatRequest) -> bool {
-    broker.directories.iter().any(|directory| request.offline_log_dirs.contains(directory))
+    broker
+        .directories
+        .iter()
+        .any(|directory| request.offline_log_dirs.contains(directory))
 }
 
 fn state_of(broker: &BrokerRegistration) -> BrokerState {
@@ -520,7 +623,9 @@ fn state_of(broker: &BrokerRegistration) -> BrokerState {
 }
 
 fn cordoning_differs(broker: &BrokerRegistration, cordoned: &[Uuid]) -> bool {
-    let Some(current) = &broker.cordoned_directories else { return true };
+    let Some(current) = &broker.cordoned_directories else {
+        return true;
+    };
     let has_all = |of: &[Uuid], all: &[Uuid]| all.iter().all(|id| of.contains(id));
     !has_all(current, cordoned) || !has_all(cordoned, current)
 }

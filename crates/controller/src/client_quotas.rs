@@ -11,7 +11,9 @@ use klamm_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 use klamm_protocol::messages::alter_client_quotas_response::{
     EntityData as AnsweredEntity, EntryData as AnsweredEntry,
 };
-use klamm_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, ClientQuotaRecord};
+use klamm_protocol::messages::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, ClientQuotaRecord,
+};
 
 use crate::refusal::{Refusal, error_fields};
 use crate::state::{Controller, Decision};
@@ -47,13 +49,28 @@ impl Controller {
         }
         let entries = results.iter().map(|(entity, result)| {
             let (error_code, error_message) = error_fields(result);
-            AnsweredEntry { error_code, error_message, entity: answered_entity(entity) }
+            AnsweredEntry {
+                error_code,
+                error_message,
+                entity: answered_entity(entity),
+            }
         });
-        let response = AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() };
-        if request.validate_only { Decision::nothing(response) } else { Decision::new(records, response) }
+        let response = AlterClientQuotasResponse {
+            entries: entries.collect(),
+            ..Default::default()
+        };
+        if request.validate_only {
+            Decision::nothing(response)
+        } else {
+            Decision::new(records, response)
+        }
     }
 
-    fn quota_records(&self, entity: &QuotaEntity, changes: &[OpData<'_>]) -> Result<Records, Refusal> {
+    fn quota_records(
+        &self,
+        entity: &QuotaEntity,
+        changes: &[OpData<'_>],
+    ) -> Result<Records, Refusal> {
         let known = quotas_of(entity)?;
         let present = self.image.client_quotas.get(entity);
         let mut names = BTreeSet::new();
@@ -61,17 +78,24 @@ impl Controller {
         for change in changes {
             let name = &*change.key;
             if !names.insert(name) {
-                return Err(invalid(format!("quota {name} cannot be altered twice in one request")));
+                return Err(invalid(format!(
+                    "quota {name} cannot be altered twice in one request"
+                )));
             }
             let value = present.and_then(|quotas| quotas.get(name)).copied();
             if change.remove {
-                let record = ClientQuotaRecord { remove: true, ..entity.to_record(name, 0.0) };
+                let record = ClientQuotaRecord {
+                    remove: true,
+                    ..entity.to_record(name, 0.0)
+                };
                 records.extend(value.map(|_| MetadataRecord::ClientQuota(record)));
                 continue;
             }
             check_value(known, name, change.value)?;
             if value != Some(change.value) {
-                records.push(MetadataRecord::ClientQuota(entity.to_record(name, change.value)));
+                records.push(MetadataRecord::ClientQuota(
+                    entity.to_record(name, change.value),
+                ));
             }
         }
         Ok(records)
@@ -82,7 +106,12 @@ impl Controller {
 fn entity(entry: &EntryData<'_>) -> QuotaEntity {
     let parts = entry.entity.iter();
     let parts: BTreeMap<Arc<str>, Option<Arc<str>>> = parts
-        .map(|part| (part.entity_type.as_ref().into(), part.entity_name.as_deref().map(Into::into)))
+        .map(|part| {
+            (
+                part.entity_type.as_ref().into(),
+                part.entity_name.as_deref().map(Into::into),
+            )
+        })
         .collect();
     QuotaEntity(parts.into_iter().collect())
 }
@@ -99,7 +128,9 @@ fn answered_entity(entity: &QuotaEntity) -> Vec<AnsweredEntity<'static>> {
 fn quotas_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, bool)], Refusal> {
     for (kind, name) in &entity.0 {
         if !matches!(&**kind, "user" | "client-id" | "ip") {
-            return Err(invalid(format!("there are no quotas for entities of type {kind}")));
+            return Err(invalid(format!(
+                "there are no quotas for entities of type {kind}"
+            )));
         }
         if name.as_deref() == Some("") {
             return Err(invalid(format!("the name of the {kind} is empty")));
@@ -108,7 +139,9 @@ fn quotas_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, bool)], Re
     match entity.0.iter().find(|(kind, _)| &**kind == "ip") {
         _ if entity.0.is_empty() => Err(invalid("the entry names no entity")),
         None => Ok(CLIENT_QUOTAS),
-        Some(_) if entity.0.len() > 1 => Err(invalid("an ip cannot be combined with a user or client id")),
+        Some(_) if entity.0.len() > 1 => {
+            Err(invalid("an ip cannot be combined with a user or client id"))
+        }
         Some((_, Some(ip))) if ip.parse::<IpAddr>().is_err() => {
             Err(invalid(format!("'{ip}' is no IP address")))
         }

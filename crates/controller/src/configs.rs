@@ -11,8 +11,8 @@ use klamm_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use klamm_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use klamm_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as IncrementalResponse;
 use klamm_protocol::messages::{
-    AlterConfigsRequest, AlterConfigsResponse, ClearElrRecord, ConfigRecord, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, PartitionChangeRecord,
+    AlterConfigsRequest, AlterConfigsResponse, ClearElrRecord, ConfigRecord,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, PartitionChangeRecord,
 };
 
 use crate::config_rules::ConfigChanges;
@@ -50,13 +50,17 @@ impl Controller {
         let mut records = Vec::new();
         let mut response = AlterConfigsResponse::default();
         let ambiguous = repeated(
-            request.resources.iter().map(|resource| (resource.resource_type, &*resource.resource_name)),
+            request
+                .resources
+                .iter()
+                .map(|resource| (resource.resource_type, &*resource.resource_name)),
         );
         for wanted in &request.resources {
             let resource = resource(wanted.resource_type, &wanted.resource_name);
             let settings = wanted.configs.iter();
-            let settings: Vec<_> =
-                settings.map(|config| (config.name.as_ref(), config.value.as_deref())).collect();
+            let settings: Vec<_> = settings
+                .map(|config| (config.name.as_ref(), config.value.as_deref()))
+                .collect();
             let result = match ambiguous.contains(&(wanted.resource_type, &*wanted.resource_name)) {
                 true => Err(twice(&resource)),
                 false => self.replace_configs(&resource, &settings, forwarded),
@@ -83,7 +87,10 @@ impl Controller {
         let mut records = Vec::new();
         let mut response = IncrementalAlterConfigsResponse::default();
         let ambiguous = repeated(
-            request.resources.iter().map(|resource| (resource.resource_type, &*resource.resource_name)),
+            request
+                .resources
+                .iter()
+                .map(|resource| (resource.resource_type, &*resource.resource_name)),
         );
         for wanted in &request.resources {
             let resource = resource(wanted.resource_type, &wanted.resource_name);
@@ -103,7 +110,12 @@ impl Controller {
         self.finish_alteration(records, request.validate_only, response)
     }
 
-    fn finish_alteration<R>(&self, mut records: Records, validate_only: bool, response: R) -> Decision<R> {
+    fn finish_alteration<R>(
+        &self,
+        mut records: Records,
+        validate_only: bool,
+        response: R,
+    ) -> Decision<R> {
         if validate_only {
             return Decision::nothing(response);
         }
@@ -117,8 +129,11 @@ impl Controller {
         settings: &[(&str, Option<&str>)],
         forwarded: bool,
     ) -> Result<Records, Refusal> {
-        let mut changes: ConfigChanges =
-            self.configs_of(resource).keys().map(|name| (name.clone(), None)).collect();
+        let mut changes: ConfigChanges = self
+            .configs_of(resource)
+            .keys()
+            .map(|name| (name.clone(), None))
+            .collect();
         // DescribeConfigs does not list it, so a client that writes back what it read would remove it.
         changes.remove(MIRROR_STATE);
         check_names_differ(settings.iter().map(|(name, _)| *name))?;
@@ -139,7 +154,10 @@ impl Controller {
         check_names_differ(configs.iter().map(|config| config.name.as_ref()))?;
         let mut changes = ConfigChanges::new();
         for config in configs {
-            changes.insert(config.name.as_ref().into(), self.changed_value(resource, config)?);
+            changes.insert(
+                config.name.as_ref().into(),
+                self.changed_value(resource, config)?,
+            );
         }
         self.check_exists(resource)?;
         self.config_records(resource, changes, forwarded)
@@ -152,8 +170,9 @@ impl Controller {
         config: &AlterableConfig<'_>,
     ) -> Result<Option<Arc<str>>, Refusal> {
         let name = config.name.as_ref();
-        let operation = Operation::from_code(config.config_operation)
-            .ok_or_else(|| invalid_request(format!("unknown operation {}", config.config_operation)))?;
+        let operation = Operation::from_code(config.config_operation).ok_or_else(|| {
+            invalid_request(format!("unknown operation {}", config.config_operation))
+        })?;
         if operation == Operation::Delete {
             return Ok(None);
         }
@@ -166,8 +185,14 @@ impl Controller {
             let message = format!("'{name}' is not a list: nothing can be appended or subtracted");
             return Err(Refusal::new(ErrorCode::INVALID_CONFIG, message));
         }
-        let current = self.image.configs.get(resource, name).map(|value| value.to_string());
-        let current = current.or_else(|| self.rules.static_value(resource.kind, name)).unwrap_or_default();
+        let current = self
+            .image
+            .configs
+            .get(resource, name)
+            .map(|value| value.to_string());
+        let current = current
+            .or_else(|| self.rules.static_value(resource.kind, name))
+            .unwrap_or_default();
         Ok(Some(operation.on_list(&current, value).into()))
     }
 
@@ -187,10 +212,17 @@ impl Controller {
             self.check_change(resource, name, value.as_deref(), forwarded)?;
         }
         let invalid = |message| Refusal::new(ErrorCode::INVALID_CONFIG, message);
-        self.rules.validate(&self.image.configs, resource, &changes, forwarded).map_err(invalid)?;
-        let record =
-            |(name, value): (&Arc<str>, &Option<Arc<str>>)| config_record(resource, name, value.as_deref());
-        Ok(changes.iter().map(record).chain(self.mirror_state_records(resource, &changes)?).collect())
+        self.rules
+            .validate(&self.image.configs, resource, &changes, forwarded)
+            .map_err(invalid)?;
+        let record = |(name, value): (&Arc<str>, &Option<Arc<str>>)| {
+            config_record(resource, name, value.as_deref())
+        };
+        Ok(changes
+            .iter()
+            .map(record)
+            .chain(self.mirror_state_records(resource, &changes)?)
+            .collect())
     }
 
     /// What no table of settings knows: rules that depend on features and on who asks.
@@ -203,7 +235,9 @@ impl Controller {
     ) -> Result<(), Refusal> {
         let invalid = |message: String| Err(Refusal::new(ErrorCode::INVALID_CONFIG, message));
         if value.is_some_and(|value| value.len() > VALUE_LEN_MAX) {
-            return invalid(format!("the value of '{name}' is longer than {VALUE_LEN_MAX} bytes"));
+            return invalid(format!(
+                "the value of '{name}' is longer than {VALUE_LEN_MAX} bytes"
+            ));
         }
         if resource.kind == ConfigResourceType::Topic && name == RELAY {
             return self.check_relay(resource, value);
@@ -232,14 +266,19 @@ impl Controller {
 
     /// Refuses to turn relaying on where it could have no effect.
     fn check_relay(&self, topic: &ConfigResource, value: Option<&str>) -> Result<(), Refusal> {
-        let is_on =
-            |value: Option<&str>| value.and_then(|text| self.rules.boolean(RELAY, text)) == Some(true);
+        let is_on = |value: Option<&str>| {
+            value.and_then(|text| self.rules.boolean(RELAY, text)) == Some(true)
+        };
         let was_on = is_on(self.image.configs.get(topic, RELAY).map(|value| &**value));
         if was_on || !is_on(value) {
             return Ok(());
         }
-        let racks: BTreeSet<_> =
-            self.image.cluster.brokers().filter_map(|broker| broker.rack.as_deref()).collect();
+        let racks: BTreeSet<_> = self
+            .image
+            .cluster
+            .brokers()
+            .filter_map(|broker| broker.rack.as_deref())
+            .collect();
         let problem = if topic.name.starts_with("__") {
             "is not for the cluster's own topics, since every client would wait for the store"
         } else if racks.len() < 2 {
@@ -247,7 +286,10 @@ impl Controller {
         } else {
             return Ok(());
         };
-        Err(Refusal::new(ErrorCode::INVALID_CONFIG, format!("{RELAY} {problem}")))
+        Err(Refusal::new(
+            ErrorCode::INVALID_CONFIG,
+            format!("{RELAY} {problem}"),
+        ))
     }
 
     /// Only the broker knows its directories' paths: a request that did not come through it may take entries
@@ -263,13 +305,18 @@ impl Controller {
             return invalid("log directories can be cordoned from metadata.version 4.3-IV0 on");
         }
         let paths = |text: &str| -> BTreeSet<String> {
-            text.split(',').map(|path| path.trim().to_owned()).filter(|path| !path.is_empty()).collect()
+            text.split(',')
+                .map(|path| path.trim().to_owned())
+                .filter(|path| !path.is_empty())
+                .collect()
         };
         let current = self.image.configs.get(resource, CORDONED_LOG_DIRS);
         let current = current.map(|value| paths(value)).unwrap_or_default();
         let adds = !paths(value.unwrap_or_default()).is_subset(&current);
         if adds && !forwarded {
-            return invalid("log directories are cordoned through their broker, not through a controller");
+            return invalid(
+                "log directories are cordoned through their broker, not through a controller",
+            );
         }
         Ok(())
     }
@@ -278,10 +325,9 @@ impl Controller {
         match resource.kind {
             ConfigResourceType::Topic => self.topic(&resource.name).map(|_| ()),
             ConfigResourceType::Broker if !resource.name.is_empty() => {
-                let id = resource
-                    .name
-                    .parse::<i32>()
-                    .map_err(|_| invalid_request(format!("'{}' is not a broker id", resource.name)))?;
+                let id = resource.name.parse::<i32>().map_err(|_| {
+                    invalid_request(format!("'{}' is not a broker id", resource.name))
+                })?;
                 let is_known = self.image.cluster.broker(id).is_some()
                     || self.image.cluster.controller(id).is_some()
                     || self.config.quorum_node_ids.contains(&id);
@@ -291,12 +337,16 @@ impl Controller {
                 let message = format!("node {id} is not registered");
                 Err(Refusal::new(ErrorCode::BROKER_ID_NOT_REGISTERED, message))
             }
-            ConfigResourceType::ClientMetrics | ConfigResourceType::Group if resource.name.is_empty() => {
-                Err(invalid_request("a group or client metrics subscription needs a name".to_owned()))
+            ConfigResourceType::ClientMetrics | ConfigResourceType::Group
+                if resource.name.is_empty() =>
+            {
+                Err(invalid_request(
+                    "a group or client metrics subscription needs a name".to_owned(),
+                ))
             }
-            ConfigResourceType::Broker | ConfigResourceType::ClientMetrics | ConfigResourceType::Group => {
-                Ok(())
-            }
+            ConfigResourceType::Broker
+            | ConfigResourceType::ClientMetrics
+            | ConfigResourceType::Group => Ok(()),
             _ => Err(invalid_request(format!(
                 "settings of type {} cannot be altered here",
                 resource.kind.code()
@@ -314,14 +364,26 @@ impl Controller {
         let topics = records.iter().filter_map(|record| match record {
             MetadataRecord::Config(config) if config.name == MIN_INSYNC_REPLICAS => {
                 let is_topic = config.resource_type == ConfigResourceType::Topic.code();
-                Some(if is_topic { config.resource_name.to_string() } else { String::new() })
+                Some(if is_topic {
+                    config.resource_name.to_string()
+                } else {
+                    String::new()
+                })
             }
             _ => None,
         });
         let topics: Vec<String> = topics.collect();
-        let kept: Vec<_> =
-            self.index.leaderless().iter().filter_map(|id| self.kept_elr(id, &topics)).collect();
-        let clear = |topic: String| MetadataRecord::ClearElr(ClearElrRecord { topic_name: topic.into() });
+        let kept: Vec<_> = self
+            .index
+            .leaderless()
+            .iter()
+            .filter_map(|id| self.kept_elr(id, &topics))
+            .collect();
+        let clear = |topic: String| {
+            MetadataRecord::ClearElr(ClearElrRecord {
+                topic_name: topic.into(),
+            })
+        };
         topics.into_iter().map(clear).chain(kept).collect()
     }
 
@@ -329,7 +391,9 @@ impl Controller {
     fn kept_elr(&self, id: TopicIdPartition, topics: &[String]) -> Option<MetadataRecord<'static>> {
         let topic = self.image.topics.by_id(id.topic_id)?;
         let partition = topic.partition(id.partition)?;
-        let is_cleared = topics.iter().any(|name| name.is_empty() || **name == *topic.name);
+        let is_cleared = topics
+            .iter()
+            .any(|name| name.is_empty() || **name == *topic.name);
         let some = |ids: &[i32]| (!ids.is_empty()).then(|| ids.to_vec());
         let kept = PartitionChangeRecord {
             eligible_leader_replicas: some(&partition.elr),
@@ -341,27 +405,43 @@ impl Controller {
 
     /// In-sync replicas a partition of the topic needs, never more than it has replicas.
     pub(crate) fn effective_min_isr(&self, topic: &Topic) -> usize {
-        let min_isr =
-            self.topic_setting(&topic.name, MIN_INSYNC_REPLICAS, |name, text| self.rules.number(name, text));
+        let min_isr = self.topic_setting(&topic.name, MIN_INSYNC_REPLICAS, |name, text| {
+            self.rules.number(name, text)
+        });
         let min_isr = min_isr.map_or(1, |count| count.max(1) as usize);
-        topic.partition(0).map_or(min_isr, |partition| partition.replicas.len().min(min_isr))
+        topic
+            .partition(0)
+            .map_or(min_isr, |partition| partition.replicas.len().min(min_isr))
     }
 
     /// Whether a leader may be elected that is not in sync.
     pub(crate) fn unclean_election_enabled(&self, topic: &Topic) -> bool {
-        self.topic_setting(&topic.name, UNCLEAN_LEADER_ELECTION, |name, text| self.rules.boolean(name, text))
-            == Some(true)
+        self.topic_setting(&topic.name, UNCLEAN_LEADER_ELECTION, |name, text| {
+            self.rules.boolean(name, text)
+        }) == Some(true)
     }
 
     /// Passes over a value that is not valid, as brokers do, which also log it.
-    fn topic_setting<T>(&self, topic: &str, name: &str, read: impl Fn(&str, &str) -> Option<T>) -> Option<T> {
+    fn topic_setting<T>(
+        &self,
+        topic: &str,
+        name: &str,
+        read: impl Fn(&str, &str) -> Option<T>,
+    ) -> Option<T> {
         let layers = [
             ConfigResource::topic(topic),
             ConfigResource::broker(self.config.node_id),
             ConfigResource::all_brokers(),
         ];
-        let dynamic = layers.iter().find_map(|resource| read(name, self.image.configs.get(resource, name)?));
-        dynamic.or_else(|| read(name, &self.rules.static_value(ConfigResourceType::Topic, name)?))
+        let dynamic = layers
+            .iter()
+            .find_map(|resource| read(name, self.image.configs.get(resource, name)?));
+        dynamic.or_else(|| {
+            read(
+                name,
+                &self.rules.static_value(ConfigResourceType::Topic, name)?,
+            )
+        })
     }
 
     pub(crate) fn configs_of(&self, resource: &ConfigResource) -> ConfigMap {
@@ -371,7 +451,9 @@ impl Controller {
 
 impl Operation {
     fn from_code(code: i8) -> Option<Self> {
-        [Self::Set, Self::Delete, Self::Append, Self::Subtract].get(usize::try_from(code).ok()?).copied()
+        [Self::Set, Self::Delete, Self::Append, Self::Subtract]
+            .get(usize::try_from(code).ok()?)
+            .copied()
     }
 
     /// The list with these entries taken away, or with those added that it does not have.
@@ -382,17 +464,25 @@ impl Operation {
             list.filter(|entry| !gone.contains(entry)).collect()
         } else {
             let mut present: BTreeSet<&str> = list.clone().collect();
-            list.chain(entries.split(',').filter(|entry| present.insert(entry))).collect()
+            list.chain(entries.split(',').filter(|entry| present.insert(entry)))
+                .collect()
         };
         kept.join(",")
     }
 }
 
 fn resource(kind: i8, name: &str) -> ConfigResource {
-    ConfigResource { kind: ConfigResourceType::from_code(kind), name: name.into() }
+    ConfigResource {
+        kind: ConfigResourceType::from_code(kind),
+        name: name.into(),
+    }
 }
 
-fn config_record(resource: &ConfigResource, name: &str, value: Option<&str>) -> MetadataRecord<'static> {
+fn config_record(
+    resource: &ConfigResource,
+    name: &str,
+    value: Option<&str>,
+) -> MetadataRecord<'static> {
     MetadataRecord::Config(ConfigRecord {
         resource_type: resource.kind.code(),
         resource_name: resource.name.to_string().into(),
@@ -411,7 +501,9 @@ fn needs_value(name: &str) -> Refusal {
 
 fn check_names_differ<'r>(names: impl Iterator<Item = &'r str>) -> Result<(), Refusal> {
     match repeated(names).first() {
-        Some(name) => Err(invalid_request(format!("'{name}' is altered twice in one request"))),
+        Some(name) => Err(invalid_request(format!(
+            "'{name}' is altered twice in one request"
+        ))),
         None => Ok(()),
     }
 }

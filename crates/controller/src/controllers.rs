@@ -18,7 +18,10 @@ impl Controller {
         &self,
         request: &ControllerRegistrationRequest<'_>,
     ) -> Decision<ControllerRegistrationResponse<'static>> {
-        let supported = self.image.metadata_version().supports_controller_registration();
+        let supported = self
+            .image
+            .metadata_version()
+            .supports_controller_registration();
         let result = self.required(supported, "controller registration");
         let (error_code, error_message) = error_fields_or_empty(&result);
         let record = MetadataRecord::RegisterController(RegisterControllerRecord {
@@ -28,7 +31,11 @@ impl Controller {
             end_points: request.listeners.iter().map(endpoint).collect(),
             features: request.features.iter().map(feature).collect(),
         });
-        let response = ControllerRegistrationResponse { error_code, error_message, ..Default::default() };
+        let response = ControllerRegistrationResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        };
         Decision::new(result.map(|()| vec![record]).unwrap_or_default(), response)
     }
 
@@ -39,20 +46,32 @@ impl Controller {
     ) -> Decision<UnregisterControllerResponse<'static>> {
         let result = self.check_unregistration(request.controller_id);
         let (error_code, error_message) = error_fields_or_empty(&result);
-        let record = UnregisterControllerRecord { controller_id: request.controller_id };
-        let response = UnregisterControllerResponse { error_code, error_message, ..Default::default() };
+        let record = UnregisterControllerRecord {
+            controller_id: request.controller_id,
+        };
+        let response = UnregisterControllerResponse {
+            error_code,
+            error_message,
+            ..Default::default()
+        };
         let records = result.map(|()| vec![MetadataRecord::UnregisterController(record)]);
         Decision::new(records.unwrap_or_default(), response)
     }
 
     fn check_unregistration(&self, id: i32) -> Result<(), Refusal> {
-        let supported = self.image.metadata_version().supports_controller_unregistration();
+        let supported = self
+            .image
+            .metadata_version()
+            .supports_controller_unregistration();
         self.required(supported, "controller unregistration")?;
         match self.image.cluster.controller(id) {
             Some(_) => Ok(()),
             None => {
                 let message = format!("controller {id} is not registered");
-                Err(Refusal::new(ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message))
+                Err(Refusal::new(
+                    ErrorCode::CONTROLLER_ID_NOT_REGISTERED,
+                    message,
+                ))
             }
         }
     }
@@ -62,7 +81,10 @@ impl Controller {
         if supported {
             return Ok(());
         }
-        let message = format!("metadata.version {} does not support {what}", self.image.metadata_version());
+        let message = format!(
+            "metadata.version {} does not support {what}",
+            self.image.metadata_version()
+        );
         Err(Refusal::new(ErrorCode::UNSUPPORTED_VERSION, message))
     }
 }

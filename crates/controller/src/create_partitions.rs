@@ -30,12 +30,21 @@ impl Controller {
                 let message = format!("topic '{}' is there twice in one request", wanted.name);
                 Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
             } else {
-                self.grow_topic(step, wanted, RECORDS_PER_DECISION_MAX - records.len(), quota)
+                self.grow_topic(
+                    step,
+                    wanted,
+                    RECORDS_PER_DECISION_MAX - records.len(),
+                    quota,
+                )
             };
             let (error_code, error_message) = error_fields(&result);
             records.extend(result.unwrap_or_default());
             let name = wanted.name.to_string().into();
-            response.results.push(CreatePartitionsTopicResult { name, error_code, error_message });
+            response.results.push(CreatePartitionsTopicResult {
+                name,
+                error_code,
+                error_message,
+            });
         }
         if request.validate_only {
             records.clear();
@@ -52,23 +61,32 @@ impl Controller {
     ) -> Result<Vec<MetadataRecord<'static>>, Refusal> {
         let topic = self.topic(&wanted.name)?;
         let present = topic.partition_count();
-        let additional = usize::try_from(wanted.count).unwrap_or(0).saturating_sub(present);
+        let additional = usize::try_from(wanted.count)
+            .unwrap_or(0)
+            .saturating_sub(present);
         if additional == 0 {
-            let message =
-                format!("topic '{}' has {present} partitions: {} is not more", topic.name, wanted.count);
+            let message = format!(
+                "topic '{}' has {present} partitions: {} is not more",
+                topic.name, wanted.count
+            );
             return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
         }
         if additional > partitions_max {
-            let message = format!("one request creates at most {RECORDS_PER_DECISION_MAX} partitions");
+            let message =
+                format!("one request creates at most {RECORDS_PER_DECISION_MAX} partitions");
             return Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message));
         }
-        let replicas = topic.partition(0).map_or(1, |partition| partition.replicas.len());
+        let replicas = topic
+            .partition(0)
+            .map_or(1, |partition| partition.replicas.len());
         let partitions = match &wanted.assignments {
             Some(assignments) => self.assigned_growth(topic, additional, assignments, replicas)?,
             None => self.place_partitions(step, additional, replicas)?,
         };
         charge(quota, additional)?;
-        Ok(self.partition_records(topic.id, present as i32, &partitions).collect())
+        Ok(self
+            .partition_records(topic.id, present as i32, &partitions)
+            .collect())
     }
 
     fn assigned_growth(
@@ -79,7 +97,10 @@ impl Controller {
         replicas: usize,
     ) -> Result<Vec<Partition>, Refusal> {
         if assignments.len() != additional {
-            let message = format!("{additional} partitions to add, but {} assigned", assignments.len());
+            let message = format!(
+                "{additional} partitions to add, but {} assigned",
+                assignments.len()
+            );
             return Err(Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         }
         let indexes = topic.partition_count() as i32..;

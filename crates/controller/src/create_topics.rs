@@ -8,7 +8,9 @@ use klamm_metadata::configs::ConfigResource;
 use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataRecord, TopicIdPartition};
 use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use klamm_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
+use klamm_protocol::messages::create_topics_response::{
+    CreatableTopicConfigs, CreatableTopicResult,
+};
 use klamm_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicRecord};
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -48,11 +50,13 @@ impl Controller {
                 let message = format!("topic '{}' is there twice in one request", wanted.name);
                 Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
             } else if wanted.name == CLUSTER_METADATA {
-                let message =
-                    format!("{CLUSTER_METADATA} is the log of cluster metadata, not a topic to create");
+                let message = format!(
+                    "{CLUSTER_METADATA} is the log of cluster metadata, not a topic to create"
+                );
                 Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
             } else if too_many {
-                let message = format!("one request creates at most {RECORDS_PER_DECISION_MAX} partitions");
+                let message =
+                    format!("one request creates at most {RECORDS_PER_DECISION_MAX} partitions");
                 Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message))
             } else {
                 self.create_topic(step, wanted, &taken, may_describe, quota)
@@ -84,15 +88,27 @@ impl Controller {
     ) -> Result<(Records, CreatableTopicResult<'static>), Refusal> {
         self.check_name(&wanted.name, taken)?;
         let overrides = overrides(wanted)?;
-        let changes = overrides.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
+        let changes = overrides
+            .iter()
+            .map(|(name, value)| (name.clone(), Some(value.clone())))
+            .collect();
         let resource = ConfigResource::topic(wanted.name.as_ref());
         let mut config_records = self.config_records(&resource, changes, true)?;
         config_records.extend(self.clear_elr_records(&config_records));
         let partitions = self.initial_partitions(step, wanted)?;
         charge(quota, partitions.len())?;
         let topic_id = self.unused_topic_id(step);
-        let result = self.created(wanted, topic_id, &partitions, &overrides, may_describe(&wanted.name));
-        let topic = TopicRecord { name: wanted.name.to_string().into(), topic_id };
+        let result = self.created(
+            wanted,
+            topic_id,
+            &partitions,
+            &overrides,
+            may_describe(&wanted.name),
+        );
+        let topic = TopicRecord {
+            name: wanted.name.to_string().into(),
+            topic_id,
+        };
         let mut records = vec![MetadataRecord::Topic(topic)];
         records.extend(config_records);
         records.extend(self.partition_records(topic_id, 0, &partitions));
@@ -107,8 +123,14 @@ impl Controller {
             let message = format!("Topic '{name}' already exists.");
             return Err(Refusal::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
         }
-        let Some(key) = collision_key(name) else { return Ok(()) };
-        let existing = self.collisions.get(&key).and_then(|names| names.first()).map(|name| name.to_string());
+        let Some(key) = collision_key(name) else {
+            return Ok(());
+        };
+        let existing = self
+            .collisions
+            .get(&key)
+            .and_then(|names| names.first())
+            .map(|name| name.to_string());
         match existing.or_else(|| taken.get(&key).cloned()) {
             Some(other) => {
                 let message = format!(
@@ -151,11 +173,12 @@ impl Controller {
         count: usize,
         replicas: usize,
     ) -> Result<Vec<Partition>, Refusal> {
-        let placed =
-            place(&self.usable_brokers(replicas), count, replicas, step.random).map_err(|error| {
+        let placed = place(&self.usable_brokers(replicas), count, replicas, step.random).map_err(
+            |error| {
                 let reason = match error {
                     PlacementError::NoLiveBroker => {
-                        "all brokers are fenced, or have all their log directories cordoned".to_owned()
+                        "all brokers are fenced, or have all their log directories cordoned"
+                            .to_owned()
                     }
                     PlacementError::TooFewBrokers { brokers: 1 } => {
                         "there is only one broker for new replicas".to_owned()
@@ -166,23 +189,31 @@ impl Controller {
                 };
                 let message = format!("cannot place {replicas} replicas: {reason}");
                 Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
-            })?;
-        placed.into_iter().map(|replicas| self.new_partition(replicas)).collect::<Option<_>>().ok_or_else(
-            || {
+            },
+        )?;
+        placed
+            .into_iter()
+            .map(|replicas| self.new_partition(replicas))
+            .collect::<Option<_>>()
+            .ok_or_else(|| {
                 let message = "all brokers are fenced or shutting down";
                 Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
-            },
-        )
+            })
     }
 
     /// A broker that is being drained gets new replicas only if the others are too few. Refusing the topic would
     /// stop its clients, and the drain names the partitions that it cannot move.
     fn usable_brokers(&self, replicas: usize) -> Vec<UsableBroker> {
         let brokers = self.image.cluster.brokers();
-        let usable = brokers
-            .filter(|broker| broker.has_uncordoned_directory() && (broker.fenced || broker.is_active()));
+        let usable = brokers.filter(|broker| {
+            broker.has_uncordoned_directory() && (broker.fenced || broker.is_active())
+        });
         let mut usable: Vec<_> = usable
-            .map(|broker| UsableBroker { id: broker.id, rack: broker.rack.clone(), fenced: broker.fenced })
+            .map(|broker| UsableBroker {
+                id: broker.id,
+                rack: broker.rack.clone(),
+                fenced: broker.fenced,
+            })
             .collect();
         let mut avoided = brokers_in(&self.image, DRAINING);
         if replicas == 1 {
@@ -198,19 +229,23 @@ impl Controller {
 
     fn assigned_partitions(&self, wanted: &CreatableTopic<'_>) -> Result<Vec<Partition>, Refusal> {
         if wanted.replication_factor != -1 || wanted.num_partitions != -1 {
-            let message =
-                "with replicas assigned by hand, replication factor and number of partitions have to be -1";
+            let message = "with replicas assigned by hand, replication factor and number of partitions have to be -1";
             return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
         }
         let mut by_index: BTreeMap<i32, &CreatableReplicaAssignment> = BTreeMap::new();
         for assignment in &wanted.assignments {
-            if by_index.insert(assignment.partition_index, assignment).is_some() {
+            if by_index
+                .insert(assignment.partition_index, assignment)
+                .is_some()
+            {
                 let message = format!("partition {} is assigned twice", assignment.partition_index);
                 return Err(invalid_assignment(message));
             }
         }
         if !by_index.keys().copied().eq(0..by_index.len() as i32) {
-            return Err(invalid_assignment("partitions have to be numbered from 0 without a gap".to_owned()));
+            return Err(invalid_assignment(
+                "partitions have to be numbered from 0 without a gap".to_owned(),
+            ));
         }
         let replication_factor = wanted.assignments[0].broker_ids.len();
         let partition = |(index, assignment): (i32, &CreatableReplicaAssignment)| {
@@ -235,19 +270,29 @@ impl Controller {
     }
 
     /// Checks replicas chosen by hand.
-    pub(crate) fn check_assignment(&self, replicas: &[i32], count: Option<usize>) -> Result<(), Refusal> {
+    pub(crate) fn check_assignment(
+        &self,
+        replicas: &[i32],
+        count: Option<usize>,
+    ) -> Result<(), Refusal> {
         if replicas.is_empty() {
-            return Err(invalid_assignment("a partition is assigned no replica".to_owned()));
+            return Err(invalid_assignment(
+                "a partition is assigned no replica".to_owned(),
+            ));
         }
         for (index, &id) in replicas.iter().enumerate() {
             let Some(broker) = self.image.cluster.broker(id) else {
                 return Err(invalid_assignment(format!("broker {id} is not registered")));
             };
             if !broker.has_uncordoned_directory() {
-                return Err(invalid_assignment(format!("all log directories of broker {id} are cordoned")));
+                return Err(invalid_assignment(format!(
+                    "all log directories of broker {id} are cordoned"
+                )));
             }
             if replicas[..index].contains(&id) {
-                return Err(invalid_assignment(format!("broker {id} is assigned to one partition twice")));
+                return Err(invalid_assignment(format!(
+                    "broker {id} is assigned to one partition twice"
+                )));
             }
         }
         match count {
@@ -261,10 +306,17 @@ impl Controller {
 
     /// A partition with these replicas, those that live in sync; none where none lives.
     fn new_partition(&self, replicas: Vec<i32>) -> Option<Partition> {
-        let isr: Box<[i32]> = replicas.iter().copied().filter(|&id| self.is_active(id)).collect();
+        let isr: Box<[i32]> = replicas
+            .iter()
+            .copied()
+            .filter(|&id| self.is_active(id))
+            .collect();
         Some(Partition {
             leader: *isr.first()?,
-            directories: replicas.iter().map(|&id| self.default_directory(id)).collect(),
+            directories: replicas
+                .iter()
+                .map(|&id| self.default_directory(id))
+                .collect(),
             replicas: replicas.into(),
             isr,
             ..Partition::default()
@@ -278,7 +330,10 @@ impl Controller {
         partitions: &[Partition],
     ) -> impl Iterator<Item = MetadataRecord<'static>> {
         let version = self.image.metadata_version();
-        let ids = (first..).map(move |partition| TopicIdPartition { topic_id, partition });
+        let ids = (first..).map(move |partition| TopicIdPartition {
+            topic_id,
+            partition,
+        });
         ids.zip(partitions).map(move |(id, partition)| {
             MetadataRecord::Partition(partition.to_record(id.topic_id, id.partition, version))
         })
@@ -300,11 +355,16 @@ impl Controller {
         };
         if !may_describe {
             let topic_config_error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-            return CreatableTopicResult { topic_config_error_code, ..result };
+            return CreatableTopicResult {
+                topic_config_error_code,
+                ..result
+            };
         }
         let node = self.configs_of(&ConfigResource::broker(self.config.node_id));
         let cluster = self.configs_of(&ConfigResource::all_brokers());
-        let effective = self.rules.effective_topic_configs(overrides, &node, &cluster);
+        let effective = self
+            .rules
+            .effective_topic_configs(overrides, &node, &cluster);
         let config = |config: crate::EffectiveConfig| CreatableTopicConfigs {
             name: config.name.into(),
             value: config.value.map(Into::into),
@@ -335,7 +395,8 @@ impl Controller {
             assigned => assigned,
         };
         let once = topics.iter().filter(|(_, is_repeated)| !is_repeated);
-        once.map(|(topic, _)| wanted(topic)).fold(0, usize::saturating_add)
+        once.map(|(topic, _)| wanted(topic))
+            .fold(0, usize::saturating_add)
     }
 }
 
@@ -345,12 +406,16 @@ fn or_default(given: i32, default: i32) -> i32 {
 }
 
 fn overrides(wanted: &CreatableTopic<'_>) -> Result<BTreeMap<Arc<str>, Arc<str>>, Refusal> {
-    let setting = |config: &klamm_protocol::messages::create_topics_request::CreatableTopicConfig<'_>| {
-        let value = config.value.as_deref().ok_or_else(|| {
-            Refusal::new(ErrorCode::INVALID_CONFIG, format!("'{}' needs a value", config.name))
-        })?;
-        Ok((config.name.as_ref().into(), value.into()))
-    };
+    let setting =
+        |config: &klamm_protocol::messages::create_topics_request::CreatableTopicConfig<'_>| {
+            let value = config.value.as_deref().ok_or_else(|| {
+                Refusal::new(
+                    ErrorCode::INVALID_CONFIG,
+                    format!("'{}' needs a value", config.name),
+                )
+            })?;
+            Ok((config.name.as_ref().into(), value.into()))
+        };
     wanted.configs.iter().map(setting).collect()
 }
 
@@ -360,5 +425,10 @@ fn invalid_assignment(message: String) -> Refusal {
 
 fn refused(name: &str, refusal: Refusal) -> CreatableTopicResult<'static> {
     let (error_code, error_message) = error_fields::<()>(&Err(refusal));
-    CreatableTopicResult { name: name.to_owned().into(), error_code, error_message, ..Default::default() }
+    CreatableTopicResult {
+        name: name.to_owned().into(),
+        error_code,
+        error_message,
+        ..Default::default()
+    }
 }

@@ -40,9 +40,15 @@ impl Controller {
         hmac: &dyn Fn(&str) -> Vec<u8>,
     ) -> Decision<CreateDelegationTokenResponse<'static>> {
         let (requester_type, requester) = &context.requester;
-        let named = request.owner_principal_name.as_deref().filter(|name| !name.is_empty());
+        let named = request
+            .owner_principal_name
+            .as_deref()
+            .filter(|name| !name.is_empty());
         let owner = match named {
-            Some(name) => (request.owner_principal_type.as_deref().unwrap_or(USER), name),
+            Some(name) => (
+                request.owner_principal_type.as_deref().unwrap_or(USER),
+                name,
+            ),
             None => (requester_type.as_str(), requester.as_str()),
         };
         let response = CreateDelegationTokenResponse {
@@ -52,9 +58,16 @@ impl Controller {
             token_requester_principal_name: requester.clone().into(),
             ..Default::default()
         };
-        if request.renewers.iter().any(|renewer| renewer.principal_type != USER) {
+        if request
+            .renewers
+            .iter()
+            .any(|renewer| renewer.principal_type != USER)
+        {
             let error_code = ErrorCode::INVALID_PRINCIPAL_TYPE;
-            return Decision::nothing(CreateDelegationTokenResponse { error_code, ..response });
+            return Decision::nothing(CreateDelegationTokenResponse {
+                error_code,
+                ..response
+            });
         }
         let now_ms = context.now_ms;
         let lifetime_ms = match request.max_lifetime_ms {
@@ -68,17 +81,25 @@ impl Controller {
         let record = DelegationTokenRecord {
             owner: format!("{}:{}", owner.0, owner.1).into(),
             requester: format!("{requester_type}:{requester}").into(),
-            renewers: renewers.map(|renewer| format!("{USER}:{}", renewer.principal_name).into()).collect(),
+            renewers: renewers
+                .map(|renewer| format!("{USER}:{}", renewer.principal_name).into())
+                .collect(),
             issue_timestamp: now_ms,
             max_timestamp,
             expiration_timestamp,
             token_id: token_id.clone().into(),
         };
         // Kafka cannot load a metadata log with a longer string, and every user may ask for a token.
-        let principals = record.renewers.iter().chain([&record.owner, &record.requester]);
+        let principals = record
+            .renewers
+            .iter()
+            .chain([&record.owner, &record.requester]);
         if principals.map(|principal| principal.len()).sum::<usize>() > STRING_BYTES_MAX {
             let error_code = ErrorCode::INVALID_REQUEST;
-            return Decision::nothing(CreateDelegationTokenResponse { error_code, ..response });
+            return Decision::nothing(CreateDelegationTokenResponse {
+                error_code,
+                ..response
+            });
         }
         let response = CreateDelegationTokenResponse {
             issue_timestamp_ms: now_ms,
@@ -98,8 +119,12 @@ impl Controller {
         request: &RenewDelegationTokenRequest<'_>,
         token_id: Option<&str>,
     ) -> Decision<RenewDelegationTokenResponse> {
-        let refuse =
-            |error_code| Decision::nothing(RenewDelegationTokenResponse { error_code, ..Default::default() });
+        let refuse = |error_code| {
+            Decision::nothing(RenewDelegationTokenResponse {
+                error_code,
+                ..Default::default()
+            })
+        };
         let token = match self.token_of(context, token_id) {
             Ok(token) if has_expired(&token, context.now_ms) => {
                 return refuse(ErrorCode::DELEGATION_TOKEN_EXPIRED);
@@ -113,7 +138,10 @@ impl Controller {
         };
         let record = with_expiry(&token, context.now_ms.saturating_add(renewal_ms));
         let expiry_timestamp_ms = record.expiration_timestamp;
-        let response = RenewDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() };
+        let response = RenewDelegationTokenResponse {
+            expiry_timestamp_ms,
+            ..Default::default()
+        };
         Decision::new(vec![MetadataRecord::DelegationToken(record)], response)
     }
 
@@ -134,21 +162,33 @@ impl Controller {
             Err(error_code) => return Decision::nothing(answer(error_code, 0)),
         };
         if request.expiry_time_period_ms < 0 {
-            return Decision::new(vec![removal(&token)], answer(ErrorCode::NONE, context.now_ms));
+            return Decision::new(
+                vec![removal(&token)],
+                answer(ErrorCode::NONE, context.now_ms),
+            );
         }
         if has_expired(&token, context.now_ms) {
             return Decision::nothing(answer(ErrorCode::DELEGATION_TOKEN_EXPIRED, 0));
         }
-        let record = with_expiry(&token, context.now_ms.saturating_add(request.expiry_time_period_ms));
+        let record = with_expiry(
+            &token,
+            context.now_ms.saturating_add(request.expiry_time_period_ms),
+        );
         let response = answer(ErrorCode::NONE, record.expiration_timestamp);
         Decision::new(vec![MetadataRecord::DelegationToken(record)], response)
     }
 
     /// Removes tokens that have expired; returns how many.
     pub fn remove_expired_delegation_tokens(&self, now_ms: i64) -> Decision<usize> {
-        let expired = self.image.delegation_tokens.iter().filter(|(_, token)| has_expired(token, now_ms));
-        let records: Vec<_> =
-            expired.take(RECORDS_PER_DECISION_MAX).map(|(_, token)| removal(token)).collect();
+        let expired = self
+            .image
+            .delegation_tokens
+            .iter()
+            .filter(|(_, token)| has_expired(token, now_ms));
+        let records: Vec<_> = expired
+            .take(RECORDS_PER_DECISION_MAX)
+            .map(|(_, token)| removal(token))
+            .collect();
         let count = records.len();
         Decision::new(records, count)
     }
@@ -171,7 +211,10 @@ fn has_expired(token: &DelegationTokenRecord<'_>, now_ms: i64) -> bool {
 
 fn with_expiry(token: &Token, expires_ms: i64) -> DelegationTokenRecord<'static> {
     let expiration_timestamp = token.max_timestamp.min(expires_ms);
-    DelegationTokenRecord { expiration_timestamp, ..token.as_ref().clone() }
+    DelegationTokenRecord {
+        expiration_timestamp,
+        ..token.as_ref().clone()
+    }
 }
 
 fn removal(token: &Token) -> MetadataRecord<'static> {

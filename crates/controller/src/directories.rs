@@ -2,7 +2,9 @@
 
 use klamm_metadata::cluster::BrokerRegistration;
 use klamm_metadata::{MetadataRecord, TopicIdPartition};
-use klamm_protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
+use klamm_protocol::messages::assign_replicas_to_dirs_response::{
+    DirectoryData, PartitionData, TopicData,
+};
 use klamm_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -19,14 +21,20 @@ impl Controller {
         &self,
         request: &AssignReplicasToDirsRequest,
     ) -> Decision<AssignReplicasToDirsResponse> {
-        let supported = self.image.metadata_version().supports_directory_assignment();
+        let supported = self
+            .image
+            .metadata_version()
+            .supports_directory_assignment();
         let broker = self
             .required(supported, "assigning replicas to directories")
             .and_then(|()| self.broker_of_epoch(request.broker_id, request.broker_epoch));
         let broker = match broker {
             Ok(broker) => broker,
             Err(Refusal { code, .. }) => {
-                let response = AssignReplicasToDirsResponse { error_code: code, ..Default::default() };
+                let response = AssignReplicasToDirsResponse {
+                    error_code: code,
+                    ..Default::default()
+                };
                 return Decision::nothing(response);
             }
         };
@@ -38,16 +46,28 @@ impl Controller {
             for topic in &directory.topics {
                 let partitions = topic.partitions.iter().map(|partition| {
                     let partition_index = partition.partition_index;
-                    let id = TopicIdPartition { topic_id: topic.topic_id, partition: partition_index };
+                    let id = TopicIdPartition {
+                        topic_id: topic.topic_id,
+                        partition: partition_index,
+                    };
                     let result = self.assign(broker, id, directory.id, &mut records);
                     if result.is_ok() && !broker.has_online_directory(directory.id) {
                         offline.push(id);
                     }
-                    PartitionData { partition_index, error_code: error_fields(&result).0 }
+                    PartitionData {
+                        partition_index,
+                        error_code: error_fields(&result).0,
+                    }
                 });
-                topics.push(TopicData { topic_id: topic.topic_id, partitions: partitions.collect() });
+                topics.push(TopicData {
+                    topic_id: topic.topic_id,
+                    partitions: partitions.collect(),
+                });
             }
-            response.directories.push(DirectoryData { id: directory.id, topics });
+            response.directories.push(DirectoryData {
+                id: directory.id,
+                topics,
+            });
         }
         self.change_partitions(BrokerEvent::Leaves(broker.id), offline, &mut records);
         Decision::new(records, response)
@@ -61,7 +81,10 @@ impl Controller {
         records: &mut Vec<MetadataRecord<'static>>,
     ) -> Result<(), Refusal> {
         let topic = self.image.topics.by_id(id.topic_id).ok_or_else(|| {
-            Refusal::new(ErrorCode::UNKNOWN_TOPIC_ID, format!("no topic has id {}", id.topic_id))
+            Refusal::new(
+                ErrorCode::UNKNOWN_TOPIC_ID,
+                format!("no topic has id {}", id.topic_id),
+            )
         })?;
         let partition = self.partition(topic, id.partition)?;
         if !partition.replicas.contains(&broker.id) {
@@ -70,7 +93,9 @@ impl Controller {
         }
         // With another copy to lose: where there is one replica, whatever the broker has is all there is.
         let is_lost = partition.replicas.len() > 1
-            && partition.directory(broker.id).is_some_and(|before| !broker.has_online_directory(before));
+            && partition
+                .directory(broker.id)
+                .is_some_and(|before| !broker.has_online_directory(before));
         let is_acceptable = |broker| self.may_lead(partition, broker, self.is_active(broker));
         let record = self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);

@@ -21,8 +21,10 @@ impl Controller {
             0 => Election::Preferred,
             1 => Election::Unclean,
             _ => {
-                let response =
-                    ElectLeadersResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() };
+                let response = ElectLeadersResponse {
+                    error_code: ErrorCode::INVALID_REQUEST,
+                    ..Default::default()
+                };
                 return Decision::nothing(response);
             }
         };
@@ -36,10 +38,17 @@ impl Controller {
                     });
                     let partition_result = results.collect();
                     let topic = topic.topic.to_string().into();
-                    response.replica_election_results.push(ReplicaElectionResult { topic, partition_result });
+                    response
+                        .replica_election_results
+                        .push(ReplicaElectionResult {
+                            topic,
+                            partition_result,
+                        });
                 }
             }
-            None => response.replica_election_results = self.elect_everywhere(election, &mut records),
+            None => {
+                response.replica_election_results = self.elect_everywhere(election, &mut records)
+            }
         }
         Decision::new(records, response)
     }
@@ -53,12 +62,17 @@ impl Controller {
         let mut results = Vec::new();
         for topic in self.image.topics.iter() {
             let all = topic.partitions();
-            let all = all.map(|(index, _)| self.partition_result(&topic.name, index, election, records));
-            let partition_result: Vec<_> =
-                all.filter(|result| result.error_code != ErrorCode::ELECTION_NOT_NEEDED).collect();
+            let all =
+                all.map(|(index, _)| self.partition_result(&topic.name, index, election, records));
+            let partition_result: Vec<_> = all
+                .filter(|result| result.error_code != ErrorCode::ELECTION_NOT_NEEDED)
+                .collect();
             if !partition_result.is_empty() {
                 let topic = topic.name.to_string().into();
-                results.push(ReplicaElectionResult { topic, partition_result });
+                results.push(ReplicaElectionResult {
+                    topic,
+                    partition_result,
+                });
             }
         }
         results
@@ -71,31 +85,51 @@ impl Controller {
         election: Election,
         records: &mut Vec<MetadataRecord<'static>>,
     ) -> PartitionResult<'static> {
-        let result = self.topic(topic).and_then(|topic| self.elect(topic, partition_id, election));
+        let result = self
+            .topic(topic)
+            .and_then(|topic| self.elect(topic, partition_id, election));
         let (error_code, error_message) = error_fields(&result);
         records.extend(result.ok().map(MetadataRecord::PartitionChange));
-        PartitionResult { partition_id, error_code, error_message }
+        PartitionResult {
+            partition_id,
+            error_code,
+            error_message,
+        }
     }
 
-    fn elect(&self, topic: &Topic, index: i32, election: Election) -> Result<PartitionChangeRecord, Refusal> {
+    fn elect(
+        &self,
+        topic: &Topic,
+        index: i32,
+        election: Election,
+    ) -> Result<PartitionChangeRecord, Refusal> {
         let partition = self.partition(topic, index)?;
         let is_needed = match election {
             Election::Unclean => !partition.has_leader(),
             _ => !partition.has_preferred_leader(),
         };
         if !is_needed {
-            return Err(Refusal::new(ErrorCode::ELECTION_NOT_NEEDED, "the leader is the one wanted"));
+            return Err(Refusal::new(
+                ErrorCode::ELECTION_NOT_NEEDED,
+                "the leader is the one wanted",
+            ));
         }
-        let id = TopicIdPartition { topic_id: topic.id, partition: index };
-        self.election_record(topic, id, partition, election).ok_or_else(|| match election {
-            Election::Unclean => {
-                Refusal::new(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, "no replica is alive")
-            }
-            _ => {
-                let message = "the first replica is not alive, not in sync, sick, or in maintenance";
-                Refusal::new(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, message)
-            }
-        })
+        let id = TopicIdPartition {
+            topic_id: topic.id,
+            partition: index,
+        };
+        self.election_record(topic, id, partition, election)
+            .ok_or_else(|| match election {
+                Election::Unclean => Refusal::new(
+                    ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE,
+                    "no replica is alive",
+                ),
+                _ => {
+                    let message =
+                        "the first replica is not alive, not in sync, sick, or in maintenance";
+                    Refusal::new(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, message)
+                }
+            })
     }
 
     fn election_record(
@@ -119,7 +153,8 @@ impl Controller {
     /// Whether the controller would take the leadership from the first replica again.
     fn would_not_keep_lead(&self, partition: &Partition) -> bool {
         partition.replicas.first().is_some_and(|first| {
-            brokers_in(&self.image, MAINTENANCE).contains(first) || self.is_unfit_to_lead(partition, *first)
+            brokers_in(&self.image, MAINTENANCE).contains(first)
+                || self.is_unfit_to_lead(partition, *first)
         })
     }
 
@@ -134,7 +169,12 @@ impl Controller {
         let imbalanced = self.index.imbalanced();
         let elections = imbalanced.iter().filter_map(|id| {
             let topic = self.image.topics.by_id(id.topic_id)?;
-            self.election_record(topic, id, topic.partition(id.partition)?, Election::Preferred)
+            self.election_record(
+                topic,
+                id,
+                topic.partition(id.partition)?,
+                Election::Preferred,
+            )
         });
         self.at_most_one_step(elections)
     }
@@ -157,7 +197,10 @@ impl Controller {
         elections: impl Iterator<Item = PartitionChangeRecord>,
     ) -> Decision<bool> {
         let limit = self.config.elections_per_step_max;
-        let records: Vec<_> = elections.take(limit).map(MetadataRecord::PartitionChange).collect();
+        let records: Vec<_> = elections
+            .take(limit)
+            .map(MetadataRecord::PartitionChange)
+            .collect();
         let may_be_more = records.len() >= limit;
         Decision::new(records, may_be_more)
     }
@@ -166,6 +209,9 @@ impl Controller {
 /// The recovery state a request names, if it names one.
 pub(crate) fn recovery_state(code: i8) -> Result<LeaderRecoveryState, Refusal> {
     LeaderRecoveryState::from_code(code).ok_or_else(|| {
-        Refusal::new(ErrorCode::INVALID_REQUEST, format!("unknown leader recovery state {code}"))
+        Refusal::new(
+            ErrorCode::INVALID_REQUEST,
+            format!("unknown leader recovery state {code}"),
+        )
     })
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
-use klamm_metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, Feature, KRAFT_VERSION, VersionRange};
+use klamm_metadata::features::{
+    ELIGIBLE_LEADER_REPLICAS_VERSION, Feature, KRAFT_VERSION, VersionRange,
+};
 use klamm_metadata::{MetadataRecord, MetadataVersion};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -57,15 +59,37 @@ impl Controller {
             ..Default::default()
         };
         let succeeded = result.is_ok();
-        let results =
-            if succeeded { request.feature_updates.iter().map(per_feature).collect() } else { Vec::new() };
-        let response = UpdateFeaturesResponse { error_code, error_message, results, ..Default::default() };
+        let results = if succeeded {
+            request.feature_updates.iter().map(per_feature).collect()
+        } else {
+            Vec::new()
+        };
+        let response = UpdateFeaturesResponse {
+            error_code,
+            error_message,
+            results,
+            ..Default::default()
+        };
         if !succeeded || request.validate_only {
-            return Decision::nothing(FeatureUpdate { response, kraft_version: None });
+            return Decision::nothing(FeatureUpdate {
+                response,
+                kraft_version: None,
+            });
         }
-        let of_quorum = request.feature_updates.iter().find(|update| update.feature == KRAFT_VERSION.name);
-        let kraft_version = of_quorum.map(|update| update.max_version_level).filter(|to| *to > quorum.level);
-        Decision::new(result.unwrap_or_default(), FeatureUpdate { response, kraft_version })
+        let of_quorum = request
+            .feature_updates
+            .iter()
+            .find(|update| update.feature == KRAFT_VERSION.name);
+        let kraft_version = of_quorum
+            .map(|update| update.max_version_level)
+            .filter(|to| *to > quorum.level);
+        Decision::new(
+            result.unwrap_or_default(),
+            FeatureUpdate {
+                response,
+                kraft_version,
+            },
+        )
     }
 
     fn feature_records(
@@ -73,13 +97,23 @@ impl Controller {
         updates: &[FeatureUpdateKey<'_>],
         quorum: &KRaftVersion<'_>,
     ) -> Result<Vec<MetadataRecord<'static>>, Refusal> {
-        let mut proposed: BTreeMap<String, i16> =
-            self.image.features.iter().map(|(name, level)| (name.to_owned(), level)).collect();
-        if let Some(feature) = repeated(updates.iter().map(|update| update.feature.as_ref())).first() {
+        let mut proposed: BTreeMap<String, i16> = self
+            .image
+            .features
+            .iter()
+            .map(|(name, level)| (name.to_owned(), level))
+            .collect();
+        if let Some(feature) =
+            repeated(updates.iter().map(|update| update.feature.as_ref())).first()
+        {
             let message = format!("feature {feature} is updated twice in one request");
             return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
         }
-        proposed.extend(updates.iter().map(|update| (update.feature.to_string(), update.max_version_level)));
+        proposed.extend(
+            updates
+                .iter()
+                .map(|update| (update.feature.to_string(), update.max_version_level)),
+        );
         let mut records = Vec::new();
         for update in updates {
             self.check_update(update, quorum, &proposed)?;
@@ -87,7 +121,9 @@ impl Controller {
                 continue;
             }
             records.push(level_record(&update.feature, update.max_version_level));
-            if update.feature == ELIGIBLE_LEADER_REPLICAS_VERSION.name && update.max_version_level > 0 {
+            if update.feature == ELIGIBLE_LEADER_REPLICAS_VERSION.name
+                && update.max_version_level > 0
+            {
                 records.extend(self.elr_safety_records());
             }
         }
@@ -112,16 +148,26 @@ impl Controller {
             return invalid(reason);
         }
         let is_kraft_version = name == KRAFT_VERSION.name;
-        let current = if is_kraft_version { quorum.level } else { self.image.features.level(name) };
+        let current = if is_kraft_version {
+            quorum.level
+        } else {
+            self.image.features.level(name)
+        };
         if level < current && upgrade_type == UpgradeType::Upgrade {
-            return invalid(format!("it is at level {current}, and the update does not allow lowering it"));
+            return invalid(format!(
+                "it is at level {current}, and the update does not allow lowering it"
+            ));
         }
         if level > current && upgrade_type != UpgradeType::Upgrade {
-            return invalid(format!("it is at level {current}: this would not be a downgrade"));
+            return invalid(format!(
+                "it is at level {current}: this would not be a downgrade"
+            ));
         }
         if is_kraft_version {
             return match level < current {
-                true => invalid(format!("the quorum is at level {current}, which cannot be lowered")),
+                true => invalid(format!(
+                    "the quorum is at level {current}, which cannot be lowered"
+                )),
                 false => (quorum.check)(level).or_else(invalid),
             };
         }
@@ -151,7 +197,10 @@ impl Controller {
         proposed: &BTreeMap<String, i16>,
     ) -> Option<String> {
         let needed = Feature::from_name(name)?.needs_metadata_version(level)?;
-        let version = proposed.get(MetadataVersion::FEATURE_NAME).copied().unwrap_or(0);
+        let version = proposed
+            .get(MetadataVersion::FEATURE_NAME)
+            .copied()
+            .unwrap_or(0);
         (version < needed).then(|| format!("it needs metadata.version {needed}"))
     }
 
@@ -163,21 +212,37 @@ impl Controller {
             (!range.contains(level)).then(|| format!("{node} supports levels {min} to {max}"))
         };
         let local = self.config.features.get(name).copied();
-        let Some(local) = local else { return Some("this node does not know the feature".to_owned()) };
+        let Some(local) = local else {
+            return Some("this node does not know the feature".to_owned());
+        };
         reason(format!("controller {}", self.config.node_id), local)
             .or_else(|| {
                 let mut brokers = self.image.cluster.brokers();
-                brokers.find_map(|broker| reason(format!("broker {}", broker.id), broker.supported(name)))
+                brokers.find_map(|broker| {
+                    reason(format!("broker {}", broker.id), broker.supported(name))
+                })
             })
             .or_else(|| {
-                if !self.image.metadata_version().supports_controller_registration() {
+                if !self
+                    .image
+                    .metadata_version()
+                    .supports_controller_registration()
+                {
                     return None;
                 }
-                let others = self.config.quorum_node_ids.iter().filter(|id| **id != self.config.node_id);
-                others.copied().find_map(|id| match self.image.cluster.controller(id) {
-                    Some(controller) => reason(format!("controller {id}"), controller.supported(name)),
-                    None => reason(format!("controller {id}, which is not registered,"), none),
-                })
+                let others = self
+                    .config
+                    .quorum_node_ids
+                    .iter()
+                    .filter(|id| **id != self.config.node_id);
+                others
+                    .copied()
+                    .find_map(|id| match self.image.cluster.controller(id) {
+                        Some(controller) => {
+                            reason(format!("controller {id}"), controller.supported(name))
+                        }
+                        None => reason(format!("controller {id}, which is not registered,"), none),
+                    })
             })
     }
 
@@ -186,12 +251,20 @@ impl Controller {
     fn elr_safety_records(&self) -> Vec<MetadataRecord<'static>> {
         const NAME: &str = "min.insync.replicas";
         let mut records = Vec::new();
-        if self.image.configs.get(&ConfigResource::all_brokers(), NAME).is_none() {
+        if self
+            .image
+            .configs
+            .get(&ConfigResource::all_brokers(), NAME)
+            .is_none()
+        {
             let value = self.rules.static_value(ConfigResourceType::Topic, NAME);
-            records.push(cluster_min_isr(value.and_then(|value| value.parse().ok()).unwrap_or(1)));
+            records.push(cluster_min_isr(
+                value.and_then(|value| value.parse().ok()).unwrap_or(1),
+            ));
         }
         let of_single_brokers = self.image.configs.iter().filter(|(resource, settings)| {
-            let is_broker = resource.kind == ConfigResourceType::Broker && !resource.name.is_empty();
+            let is_broker =
+                resource.kind == ConfigResourceType::Broker && !resource.name.is_empty();
             is_broker && settings.contains_key(NAME)
         });
         records.extend(of_single_brokers.map(|(resource, _)| {
@@ -220,5 +293,8 @@ impl UpgradeType {
 }
 
 fn level_record(name: &str, feature_level: i16) -> MetadataRecord<'static> {
-    MetadataRecord::FeatureLevel(FeatureLevelRecord { name: name.to_owned().into(), feature_level })
+    MetadataRecord::FeatureLevel(FeatureLevelRecord {
+        name: name.to_owned().into(),
+        feature_level,
+    })
 }

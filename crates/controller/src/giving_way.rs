@@ -22,8 +22,13 @@ impl Controller {
     /// Answers the heartbeat of a serving broker that asks to be fenced, while some partitions cannot do without
     /// it: it leaves the others, and stays unfenced. `None` for any other heartbeat, which is for
     /// [`Self::heartbeat`].
-    pub fn give_way(&self, request: &BrokerHeartbeatRequest) -> Option<Decision<BrokerHeartbeatResponse>> {
-        let broker = self.broker_of_epoch(request.broker_id, request.broker_epoch).ok()?;
+    pub fn give_way(
+        &self,
+        request: &BrokerHeartbeatRequest,
+    ) -> Option<Decision<BrokerHeartbeatResponse>> {
+        let broker = self
+            .broker_of_epoch(request.broker_id, request.broker_epoch)
+            .ok()?;
         if !request.want_fence || request.want_shut_down || !broker.is_active() {
             return None;
         }
@@ -33,7 +38,11 @@ impl Controller {
         if records.is_empty() {
             self.directories_reported(broker, request, &mut records);
         }
-        let response = BrokerHeartbeatResponse { is_caught_up: true, is_fenced: false, ..Default::default() };
+        let response = BrokerHeartbeatResponse {
+            is_caught_up: true,
+            is_fenced: false,
+            ..Default::default()
+        };
         Some(Decision::new(records, response))
     }
 
@@ -55,7 +64,9 @@ impl Controller {
         let all: Vec<_> = self.index.in_sync(broker_id).collect();
         let mut spared = Vec::with_capacity(all.len());
         for of_topic in all.chunk_by(|one, next| one.topic_id == next.topic_id) {
-            let Some(topic) = self.image.topics.by_id(of_topic[0].topic_id) else { continue };
+            let Some(topic) = self.image.topics.by_id(of_topic[0].topic_id) else {
+                continue;
+            };
             let min_isr = self.effective_min_isr(topic);
             let is_spared = |id: &&TopicIdPartition| {
                 topic
@@ -91,7 +102,10 @@ impl Controller {
             let message = "only one of several in-sync replicas can leave";
             return Err(Refusal::new(ErrorCode::OPERATION_NOT_ATTEMPTED, message));
         }
-        let id = TopicIdPartition { topic_id: topic.id, partition: proposal.partition_index };
+        let id = TopicIdPartition {
+            topic_id: topic.id,
+            partition: proposal.partition_index,
+        };
         self.change_partitions(BrokerEvent::Leaves(broker_id), [id], records);
         Ok(())
     }
@@ -99,7 +113,9 @@ impl Controller {
     /// Counts the other in-sync replicas that could lead.
     pub(crate) fn successors(&self, partition: &Partition, broker_id: i32) -> usize {
         let others = partition.isr.iter().filter(|id| **id != broker_id);
-        others.filter(|id| self.may_lead(partition, **id, self.is_active(**id))).count()
+        others
+            .filter(|id| self.may_lead(partition, **id, self.is_active(**id)))
+            .count()
     }
 }
 

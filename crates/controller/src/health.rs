@@ -30,8 +30,16 @@ pub enum Health {
 impl Health {
     /// Reads the number of a request. One from a later release counts as a doubt, which moves nothing.
     fn from_code(code: i8) -> Self {
-        let all = [Self::Well, Self::Weak, Self::Doubtful, Self::Ailing, Self::Failed];
-        all.into_iter().find(|health| *health as i8 == code).unwrap_or(Self::Doubtful)
+        let all = [
+            Self::Well,
+            Self::Weak,
+            Self::Doubtful,
+            Self::Ailing,
+            Self::Failed,
+        ];
+        all.into_iter()
+            .find(|health| *health as i8 == code)
+            .unwrap_or(Self::Doubtful)
     }
 }
 
@@ -61,7 +69,9 @@ impl Report {
             broker_epoch: request.broker_epoch,
             node: Health::from_code(request.health),
             is_stale: request.is_stale,
-            directories: directories.map(|entry| (entry.id, Health::from_code(entry.health))).collect(),
+            directories: directories
+                .map(|entry| (entry.id, Health::from_code(entry.health)))
+                .collect(),
             first_ms: now_ms,
             since_ms: now_ms,
             unchanged_since_ms: now_ms,
@@ -71,7 +81,10 @@ impl Report {
     }
 
     pub(crate) fn worst(&self) -> Health {
-        self.directories.iter().map(|(_, health)| *health).fold(self.node, Health::max)
+        self.directories
+            .iter()
+            .map(|(_, health)| *health)
+            .fold(self.node, Health::max)
     }
 }
 
@@ -96,20 +109,26 @@ pub(crate) struct Reports {
 
 impl Reports {
     pub(crate) fn is_absent(&self, broker_id: i32) -> bool {
-        self.absence.is_some_and(|absence| absence.broker_id == broker_id)
+        self.absence
+            .is_some_and(|absence| absence.broker_id == broker_id)
     }
 
     /// Keeps a report, and returns it as it is kept. Returns `None` if the broker is well, or if a later report has
     /// overtaken this one: the broker may have ended its preparation for a hand-over since.
     pub(crate) fn keep(&mut self, request: &ReportHealthRequest, now_ms: i64) -> Option<Report> {
         let (broker_id, sequence) = (request.broker_id, (request.broker_epoch, request.sequence));
-        if self.sequences.get(&broker_id).is_some_and(|latest| *latest >= sequence) {
+        if self
+            .sequences
+            .get(&broker_id)
+            .is_some_and(|latest| *latest >= sequence)
+        {
             return None;
         }
         self.sequences.insert(broker_id, sequence);
         let mut report = Report::of(request, now_ms);
         if let Some(earlier) = self.by_broker.get(&broker_id) {
-            (report.first_ms, report.has_stepped_down) = (earlier.first_ms, earlier.has_stepped_down);
+            (report.first_ms, report.has_stepped_down) =
+                (earlier.first_ms, earlier.has_stepped_down);
             if earlier.worst() == report.worst() {
                 report.since_ms = earlier.since_ms;
             }
@@ -124,8 +143,13 @@ impl Reports {
 
     /// Forgets the reports that were not repeated, and those of earlier incarnations.
     pub(crate) fn forget_old(&mut self, cluster: &ClusterImage, now_ms: i64) {
-        let is_current = |id, epoch| cluster.broker(id).is_some_and(|broker| broker.epoch == epoch);
-        self.sequences.retain(|id, (epoch, _)| is_current(*id, *epoch));
+        let is_current = |id, epoch| {
+            cluster
+                .broker(id)
+                .is_some_and(|broker| broker.epoch == epoch)
+        };
+        self.sequences
+            .retain(|id, (epoch, _)| is_current(*id, *epoch));
         self.retain(|id, report| {
             is_current(id, report.broker_epoch) && now_ms - report.heard_ms <= REPORT_LIFE_MS
         });
@@ -138,17 +162,29 @@ impl Reports {
         partition: &Partition,
         broker_id: i32,
     ) -> Health {
-        let Some(report) = self.by_broker.get(&broker_id) else { return Health::Well };
+        let Some(report) = self.by_broker.get(&broker_id) else {
+            return Health::Well;
+        };
         // The metadata need not name the replica's directory: not at an old metadata.version, and not before the
         // broker has chosen one. Any of the disks may be the replica's then.
-        let registered = cluster.broker(broker_id).map_or(&[][..], |broker| &broker.directories[..]);
-        let own = partition.directory(broker_id).filter(|own| registered.contains(own));
-        let disks = report.directories.iter().filter(|(id, _)| own.is_none_or(|own| own == *id));
-        disks.map(|(_, health)| *health).fold(report.node, Health::max)
+        let registered = cluster
+            .broker(broker_id)
+            .map_or(&[][..], |broker| &broker.directories[..]);
+        let own = partition
+            .directory(broker_id)
+            .filter(|own| registered.contains(own));
+        let disks = report
+            .directories
+            .iter()
+            .filter(|(id, _)| own.is_none_or(|own| own == *id));
+        disks
+            .map(|(_, health)| *health)
+            .fold(report.node, Health::max)
     }
 
     fn retain(&mut self, mut is_valid: impl FnMut(i32, &Report) -> bool) {
         self.by_broker.retain(|id, report| is_valid(*id, report));
-        self.absence.take_if(|absence| !self.by_broker.contains_key(&absence.broker_id));
+        self.absence
+            .take_if(|absence| !self.by_broker.contains_key(&absence.broker_id));
     }
 }

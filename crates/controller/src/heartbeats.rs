@@ -27,7 +27,9 @@ const RESUMED_DIVISOR: i64 = 3;
 impl Session {
     /// Returns the session's last millisecond.
     pub(crate) fn end_ms(&self, timeout_ms: i64) -> i64 {
-        let resumed_end_ms = self.resumed_ms.map(|resumed_ms| resumed_ms + timeout_ms / RESUMED_DIVISOR);
+        let resumed_end_ms = self
+            .resumed_ms
+            .map(|resumed_ms| resumed_ms + timeout_ms / RESUMED_DIVISOR);
         (self.contact_ms + timeout_ms).max(resumed_end_ms.unwrap_or(i64::MIN))
     }
 }
@@ -57,7 +59,10 @@ impl Heartbeats {
     /// Each silence of a broker is excused once, or a controller that is always late would never fence it.
     pub(crate) fn resume(&mut self, now_ms: i64) {
         for session in self.sessions.values_mut() {
-            if session.resumed_ms.is_none_or(|resumed_ms| resumed_ms <= session.contact_ms) {
+            if session
+                .resumed_ms
+                .is_none_or(|resumed_ms| resumed_ms <= session.contact_ms)
+            {
                 session.resumed_ms = Some(now_ms);
             }
         }
@@ -89,7 +94,9 @@ mod tests {
     fn a_stall_of_the_controller_excuses_each_silence_once() {
         let mut heartbeats = Heartbeats::default();
         (1..=2).for_each(|id| heartbeats.begin(id, 0, 0, true));
-        let ends = |heartbeats: &Heartbeats| Vec::from_iter(heartbeats.iter().map(|(_, it)| it.end_ms(9000)));
+        let ends = |heartbeats: &Heartbeats| {
+            Vec::from_iter(heartbeats.iter().map(|(_, it)| it.end_ms(9000)))
+        };
         heartbeats.resume(45_000);
         assert_eq!(ends(&heartbeats), [48_000, 48_000]);
         heartbeats.get_mut(1).unwrap().contact_ms = 45_001;

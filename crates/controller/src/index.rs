@@ -27,21 +27,42 @@ impl PartitionIndex {
         let mut index = Self::default();
         for topic in image.topics.iter() {
             for (partition, now) in topic.partitions() {
-                index.update(TopicIdPartition { topic_id: topic.id, partition }, None, Some(now));
+                index.update(
+                    TopicIdPartition {
+                        topic_id: topic.id,
+                        partition,
+                    },
+                    None,
+                    Some(now),
+                );
             }
         }
         index
     }
 
     /// Accounts for one partition that was created, changed or removed.
-    pub(crate) fn update(&mut self, id: TopicIdPartition, old: Option<&Partition>, new: Option<&Partition>) {
+    pub(crate) fn update(
+        &mut self,
+        id: TopicIdPartition,
+        old: Option<&Partition>,
+        new: Option<&Partition>,
+    ) {
         let both = [old, new];
-        move_between(&mut self.in_sync, id, both, |partition| partition.isr.iter().copied());
-        move_between(&mut self.eligible, id, both, |partition| partition.elr.iter().copied());
-        move_between(&mut self.led, id, both, |partition| {
-            partition.has_leader().then_some(partition.leader).into_iter()
+        move_between(&mut self.in_sync, id, both, |partition| {
+            partition.isr.iter().copied()
         });
-        if old.map(|partition| &partition.directories) != new.map(|partition| &partition.directories) {
+        move_between(&mut self.eligible, id, both, |partition| {
+            partition.elr.iter().copied()
+        });
+        move_between(&mut self.led, id, both, |partition| {
+            partition
+                .has_leader()
+                .then_some(partition.leader)
+                .into_iter()
+        });
+        if old.map(|partition| &partition.directories)
+            != new.map(|partition| &partition.directories)
+        {
             move_between(&mut self.in_directory, id, both, |partition| {
                 partition
                     .directories
@@ -56,28 +77,45 @@ impl PartitionIndex {
             }
         };
         mark(&mut self.leaderless, |partition| !partition.has_leader());
-        mark(&mut self.imbalanced, |partition| !partition.has_preferred_leader());
+        mark(&mut self.imbalanced, |partition| {
+            !partition.has_preferred_leader()
+        });
         mark(&mut self.reassigning, Partition::is_reassigning);
     }
 
     /// Partitions with the broker in their ISR.
     pub(crate) fn in_sync(&self, broker_id: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
-        self.in_sync.get(&broker_id).into_iter().flat_map(PartitionSet::iter)
+        self.in_sync
+            .get(&broker_id)
+            .into_iter()
+            .flat_map(PartitionSet::iter)
     }
 
     /// Partitions with the broker among their eligible leader replicas.
     pub(crate) fn eligible(&self, broker_id: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
-        self.eligible.get(&broker_id).into_iter().flat_map(PartitionSet::iter)
+        self.eligible
+            .get(&broker_id)
+            .into_iter()
+            .flat_map(PartitionSet::iter)
     }
 
     /// Partitions that keep a replica in the directory.
-    pub(crate) fn in_directory(&self, directory: Uuid) -> impl Iterator<Item = TopicIdPartition> + '_ {
-        self.in_directory.get(&directory).into_iter().flat_map(PartitionSet::iter)
+    pub(crate) fn in_directory(
+        &self,
+        directory: Uuid,
+    ) -> impl Iterator<Item = TopicIdPartition> + '_ {
+        self.in_directory
+            .get(&directory)
+            .into_iter()
+            .flat_map(PartitionSet::iter)
     }
 
     /// Partitions that the broker leads.
     pub(crate) fn led(&self, broker_id: i32) -> impl Iterator<Item = TopicIdPartition> + '_ {
-        self.led.get(&broker_id).into_iter().flat_map(PartitionSet::iter)
+        self.led
+            .get(&broker_id)
+            .into_iter()
+            .flat_map(PartitionSet::iter)
     }
 
     /// Whether the broker leads any partition.

@@ -19,17 +19,27 @@ impl Controller {
         resource: &ConfigResource,
         changes: &ConfigChanges,
     ) -> Result<Vec<MetadataRecord<'static>>, Refusal> {
-        let Some(change) = changes.get(MIRROR_STATE).filter(|_| resource.kind == ConfigResourceType::Topic)
+        let Some(change) = changes
+            .get(MIRROR_STATE)
+            .filter(|_| resource.kind == ConfigResourceType::Topic)
         else {
             return Ok(Vec::new());
         };
         self.check_mirror_state(&resource.name, change.as_deref())
             .map_err(|message| Refusal::new(ErrorCode::INVALID_CONFIG, message))?;
-        let Some(topic) = self.image.topics.by_name(&resource.name) else { return Ok(Vec::new()) };
+        let Some(topic) = self.image.topics.by_name(&resource.name) else {
+            return Ok(Vec::new());
+        };
         let led = topic.partitions().filter(|(_, state)| state.has_leader());
         let records = led.map(|(partition, state)| {
-            let id = TopicIdPartition { topic_id: topic.id, partition };
-            MetadataRecord::PartitionChange(PartitionChangeRecord { leader: state.leader, ..unchanged(id) })
+            let id = TopicIdPartition {
+                topic_id: topic.id,
+                partition,
+            };
+            MetadataRecord::PartitionChange(PartitionChangeRecord {
+                leader: state.leader,
+                ..unchanged(id)
+            })
         });
         Ok(records.collect())
     }
@@ -38,16 +48,18 @@ impl Controller {
         let present = MirrorState::of(&self.image, topic);
         let Some(text) = text else {
             return match present.filter(|state| state.role.is_mirrored()) {
-                Some(state) if state.is_being_restored() => {
-                    Err(format!("topic {topic} is being restored: repeat its `klamm restore`, or delete it"))
-                }
-                Some(_) => {
-                    Err(format!("topic {topic} is a copy: make it writable with `klamm mirror promote`"))
-                }
+                Some(state) if state.is_being_restored() => Err(format!(
+                    "topic {topic} is being restored: repeat its `klamm restore`, or delete it"
+                )),
+                Some(_) => Err(format!(
+                    "topic {topic} is a copy: make it writable with `klamm mirror promote`"
+                )),
                 None => Ok(()),
             };
         };
-        let state = text.parse::<MirrorState>().map_err(|error| error.to_string())?;
+        let state = text
+            .parse::<MirrorState>()
+            .map_err(|error| error.to_string())?;
         if topic.starts_with("__") {
             return Err(format!(
                 "topic {topic} begins with `__`: internal topics cannot be mirrored exactly"
@@ -57,6 +69,8 @@ impl Controller {
             return Ok(());
         }
         let present = present.map_or_else(|| "none".to_owned(), |state| state.to_string());
-        Err(format!("{MIRROR_STATE} of topic {topic} cannot change from `{present}` to `{state}`"))
+        Err(format!(
+            "{MIRROR_STATE} of topic {topic} cannot change from `{present}` to `{state}`"
+        ))
     }
 }

@@ -9,5 +9,9 @@ use crate::refusal::Refusal;
 pub type MutationQuota<'a> = &'a mut dyn FnMut(usize) -> bool;
 
 pub(crate) fn charge(quota: MutationQuota<'_>, partitions: usize) -> Result<(), Refusal> {
-    if quota(partitions) { Ok(()) } else { Err(Refusal::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, "")) }
+    if quota(partitions) {
+        Ok(())
+    } else {
+        Err(Refusal::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, ""))
+    }
 }

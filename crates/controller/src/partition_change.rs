@@ -100,7 +100,9 @@ impl<'a> PartitionChange<'a> {
         self.elect(&mut record);
         // Naming the same leader raises the leader epoch, which fences the fetches of a removed
         // replica.
-        if record.leader == NO_LEADER_CHANGE && lacks_some_of(&self.replicas, &self.partition.replicas) {
+        if record.leader == NO_LEADER_CHANGE
+            && lacks_some_of(&self.replicas, &self.partition.replicas)
+        {
             record.leader = self.partition.leader;
         }
         // This comes before `record_isr`, because it recognises an unclean election by the ISR that
@@ -122,9 +124,15 @@ impl<'a> PartitionChange<'a> {
             return;
         }
         let without_removing = |ids: &[i32]| -> Vec<i32> {
-            ids.iter().copied().filter(|id| !self.removing.contains(id)).collect()
+            ids.iter()
+                .copied()
+                .filter(|id| !self.removing.contains(id))
+                .collect()
         };
-        let (isr, replicas) = (without_removing(&self.isr), without_removing(&self.replicas));
+        let (isr, replicas) = (
+            without_removing(&self.isr),
+            without_removing(&self.replicas),
+        );
         if !self.removing.is_empty() && (isr.is_empty() || replicas.is_empty()) {
             return;
         }
@@ -148,9 +156,15 @@ impl<'a> PartitionChange<'a> {
             self.elr.clear();
             return;
         }
-        let candidates: BTreeSet<i32> = self.elr.iter().chain(self.partition.isr.iter()).copied().collect();
+        let candidates: BTreeSet<i32> = self
+            .elr
+            .iter()
+            .chain(self.partition.isr.iter())
+            .copied()
+            .collect();
         let is_unsafe = |id: i32| [self.unclean_shutdown, self.lost_copy].contains(&Some(id));
-        let is_eligible = |id: &i32| self.replicas.contains(id) && !self.isr.contains(id) && !is_unsafe(*id);
+        let is_eligible =
+            |id: &i32| self.replicas.contains(id) && !self.isr.contains(id) && !is_unsafe(*id);
         self.elr = candidates.into_iter().filter(is_eligible).collect();
     }
 
@@ -176,19 +190,37 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn choose_leader(&self) -> Elected {
-        let clean = |leader| Elected { leader, unclean: false };
-        let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
+        let clean = |leader| Elected {
+            leader,
+            unclean: false,
+        };
+        let preferred = self
+            .replicas
+            .first()
+            .filter(|_| self.election == Election::Preferred);
         let current = Some(&self.partition.leader);
-        let in_order = preferred.into_iter().chain(current).chain(self.replicas.iter());
+        let in_order = preferred
+            .into_iter()
+            .chain(current)
+            .chain(self.replicas.iter());
         if let Some(&leader) = in_order.into_iter().find(|id| self.may_lead(**id)) {
             return clean(leader);
         }
         if let Some(leader) = self.last_known_leader() {
-            return Elected { leader, unclean: true };
+            return Elected {
+                leader,
+                unclean: true,
+            };
         }
-        let unclean = self.replicas.iter().find(|id| (self.rules.is_acceptable_leader)(**id));
+        let unclean = self
+            .replicas
+            .iter()
+            .find(|id| (self.rules.is_acceptable_leader)(**id));
         match unclean.filter(|_| self.election == Election::Unclean) {
-            Some(&leader) => Elected { leader, unclean: true },
+            Some(&leader) => Elected {
+                leader,
+                unclean: true,
+            },
             None => clean(NO_LEADER),
         }
     }
@@ -210,7 +242,12 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn known_last(&self) -> Vec<i32> {
-        self.partition.last_known_elr.iter().copied().filter(|id| self.may_have_led(*id)).collect()
+        self.partition
+            .last_known_elr
+            .iter()
+            .copied()
+            .filter(|id| self.may_have_led(*id))
+            .collect()
     }
 
     /// Whether the broker still has the copy with which it may have led.
@@ -236,7 +273,10 @@ impl<'a> PartitionChange<'a> {
         if record.isr.is_none() && differs && (may_be_empty || !self.isr.is_empty()) {
             record.isr = Some(self.isr.clone());
         }
-        let shrinks = record.isr.as_ref().is_some_and(|isr| lacks_some_of(isr, &self.partition.isr));
+        let shrinks = record
+            .isr
+            .as_ref()
+            .is_some_and(|isr| lacks_some_of(isr, &self.partition.isr));
         let bump = self.rules.version.bumps_leader_epoch_on_isr_shrink();
         if shrinks && bump && record.leader == NO_LEADER_CHANGE {
             record.leader = self.partition.leader;
@@ -260,7 +300,11 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn record_assignment(&self, record: &mut PartitionChangeRecord) {
-        let directories: Vec<_> = self.replicas.iter().map(|&id| self.directory_of(id)).collect();
+        let directories: Vec<_> = self
+            .replicas
+            .iter()
+            .map(|&id| self.directory_of(id))
+            .collect();
         let has_directories = self.rules.version.supports_directory_assignment();
         if has_directories && directories != *self.partition.directories {
             record.directories = Some(directories);
@@ -274,7 +318,10 @@ impl<'a> PartitionChange<'a> {
     fn directory_of(&self, id: i32) -> Uuid {
         match self.directory {
             Some((broker_id, directory)) if broker_id == id => directory,
-            _ => self.partition.directory(id).unwrap_or_else(|| (self.rules.default_directory)(id)),
+            _ => self
+                .partition
+                .directory(id)
+                .unwrap_or_else(|| (self.rules.default_directory)(id)),
         }
     }
 }
@@ -299,7 +346,10 @@ fn lacks_some_of(ids: &[i32], wanted: &[i32]) -> bool {
 mod tests {
     use super::*;
 
-    const ID: TopicIdPartition = TopicIdPartition { topic_id: Uuid([1; 16]), partition: 0 };
+    const ID: TopicIdPartition = TopicIdPartition {
+        topic_id: Uuid([1; 16]),
+        partition: 0,
+    };
 
     fn partition(replicas: &[i32], isr: &[i32], leader: i32) -> Partition {
         Partition {
@@ -335,8 +385,21 @@ mod tests {
         edit(&mut change);
         let after = partition.merge(&change.record(ID)?).unwrap();
         after.check_invariants();
-        let Partition { leader, isr, elr, last_known_elr, leader_epoch, .. } = after;
-        Some((leader, isr.into(), elr.into(), last_known_elr.into(), leader_epoch))
+        let Partition {
+            leader,
+            isr,
+            elr,
+            last_known_elr,
+            leader_epoch,
+            ..
+        } = after;
+        Some((
+            leader,
+            isr.into(),
+            elr.into(),
+            last_known_elr.into(),
+            leader_epoch,
+        ))
     }
 
     #[test]
@@ -350,9 +413,15 @@ mod tests {
         let alone = partition(&[1], &[1], 1);
         let stopped = change(&alone, &[], 1, |change| change.isr.clear());
         assert_eq!(stopped, Some((NO_LEADER, vec![], vec![1], vec![1], 6)));
-        let down =
-            Partition { elr: [1].into(), last_known_elr: [1].into(), ..partition(&[1], &[], NO_LEADER) };
-        assert_eq!(change(&down, &[1], 1, |_| {}), Some((1, vec![1], vec![], vec![], 6)));
+        let down = Partition {
+            elr: [1].into(),
+            last_known_elr: [1].into(),
+            ..partition(&[1], &[], NO_LEADER)
+        };
+        assert_eq!(
+            change(&down, &[1], 1, |_| {}),
+            Some((1, vec![1], vec![], vec![], 6))
+        );
     }
 
     #[test]
@@ -368,15 +437,25 @@ mod tests {
         let cases = [
             (Election::Online, vec![1, 2, 3], None),
             (Election::Preferred, vec![1, 2, 3], None),
-            (Election::Unclean, vec![1, 3], Some((1, vec![1], vec![], vec![], 6))),
-            (Election::Online, vec![1, 3], Some((NO_LEADER, vec![2], vec![], vec![], 6))),
+            (
+                Election::Unclean,
+                vec![1, 3],
+                Some((1, vec![1], vec![], vec![], 6)),
+            ),
+            (
+                Election::Online,
+                vec![1, 3],
+                Some((NO_LEADER, vec![2], vec![], vec![], 6)),
+            ),
         ];
         for (election, live, expected) in cases {
             let got = change(&behind, &live, 0, |change| change.election = election);
             assert_eq!(got, expected, "{election:?} with {live:?} alive");
         }
         let in_sync = partition(&[1, 2, 3], &[3, 1, 2], 2);
-        let got = change(&in_sync, &[1, 2, 3], 0, |change| change.election = Election::Preferred);
+        let got = change(&in_sync, &[1, 2, 3], 0, |change| {
+            change.election = Election::Preferred
+        });
         assert_eq!(got, Some((1, vec![3, 1, 2], vec![], vec![], 5 + 1)));
     }
 
@@ -384,12 +463,18 @@ mod tests {
     fn shrinking_below_min_isr_keeps_the_leaver_eligible_unless_its_log_is_in_doubt() {
         let full = partition(&[1, 2, 3], &[1, 2], 1);
         let leave = |change: &mut PartitionChange<'_>| change.isr = vec![1];
-        assert_eq!(change(&full, &[1, 3], 2, leave), Some((1, vec![1], vec![2], vec![], 5)));
+        assert_eq!(
+            change(&full, &[1, 3], 2, leave),
+            Some((1, vec![1], vec![2], vec![], 5))
+        );
         let crash = |change: &mut PartitionChange<'_>| {
             change.isr = vec![1];
             change.unclean_shutdown = Some(2);
         };
-        assert_eq!(change(&full, &[1, 3], 2, crash), Some((1, vec![1], vec![], vec![], 5)));
+        assert_eq!(
+            change(&full, &[1, 3], 2, crash),
+            Some((1, vec![1], vec![], vec![], 5))
+        );
     }
 
     #[test]
@@ -399,7 +484,10 @@ mod tests {
             removing_replicas: [1].into(),
             ..partition(&[2, 3, 1], &[1, 2], 1)
         };
-        assert_eq!(change(&moving, &[1, 2, 3], 0, |change| change.isr = vec![1, 2]), None);
+        assert_eq!(
+            change(&moving, &[1, 2, 3], 0, |change| change.isr = vec![1, 2]),
+            None
+        );
         let done = change(&moving, &[1, 2, 3], 0, |change| change.isr = vec![1, 2, 3]);
         assert_eq!(done, Some((2, vec![2, 3], vec![], vec![], 6)));
     }
@@ -415,8 +503,16 @@ mod tests {
         };
         let done = change(&moving, &[1, 3], 2, |change| change.isr = vec![1, 3]);
         assert_eq!(done, Some((3, vec![3], vec![2], vec![], 6)));
-        let alone = Partition { elr: [1].into(), last_known_elr: [1].into(), ..partition(&[1, 2], &[], -1) };
+        let alone = Partition {
+            elr: [1].into(),
+            last_known_elr: [1].into(),
+            ..partition(&[1, 2], &[], -1)
+        };
         let moved = change(&alone, &[], 1, |change| change.replicas = vec![2]);
-        assert_eq!(moved, Some((NO_LEADER, vec![], vec![], vec![], 6)), "nor known as the last leader");
+        assert_eq!(
+            moved,
+            Some((NO_LEADER, vec![], vec![], vec![], 6)),
+            "nor known as the last leader"
+        );
     }
 }

@@ -15,7 +15,10 @@ pub(crate) struct PartitionSet(BTreeMap<(u128, i32), u64>);
 impl PartitionSet {
     /// Adds or removes a partition.
     pub(crate) fn set(&mut self, id: TopicIdPartition, is_member: bool) {
-        let key = (u128::from_be_bytes(id.topic_id.0), id.partition.div_euclid(WORD_BITS));
+        let key = (
+            u128::from_be_bytes(id.topic_id.0),
+            id.partition.div_euclid(WORD_BITS),
+        );
         let bit = 1 << id.partition.rem_euclid(WORD_BITS);
         match self.0.entry(key) {
             word if is_member => *word.or_default() |= bit,
@@ -32,7 +35,10 @@ impl PartitionSet {
         self.0.iter().flat_map(|(&(topic, number), &word)| {
             let topic_id = Uuid(topic.to_be_bytes());
             let bits = (0..word.ilog2() as i32 + 1).filter(move |bit| (word >> bit) & 1 == 1);
-            bits.map(move |bit| TopicIdPartition { topic_id, partition: number * WORD_BITS + bit })
+            bits.map(move |bit| TopicIdPartition {
+                topic_id,
+                partition: number * WORD_BITS + bit,
+            })
         })
     }
 }
@@ -48,9 +54,19 @@ mod tests {
         let (mut set, mut plain) = (PartitionSet::default(), BTreeSet::new());
         for step in 0..2000 {
             let topic_id = Uuid::from_u128(1 << (step % 3 * 60));
-            let (id, is_member) = (TopicIdPartition { topic_id, partition: step * 37 % 131 }, step % 5 < 3);
+            let (id, is_member) = (
+                TopicIdPartition {
+                    topic_id,
+                    partition: step * 37 % 131,
+                },
+                step % 5 < 3,
+            );
             set.set(id, is_member);
-            _ = if is_member { plain.insert(id) } else { plain.remove(&id) };
+            _ = if is_member {
+                plain.insert(id)
+            } else {
+                plain.remove(&id)
+            };
             assert!(set.iter().eq(plain.iter().copied()), "step {step}");
         }
         plain.into_iter().for_each(|id| set.set(id, false));

@@ -44,10 +44,14 @@ pub(crate) fn place(
         return Err(PlacementError::NoLiveBroker);
     }
     if replicas > brokers.len() {
-        return Err(PlacementError::TooFewBrokers { brokers: brokers.len() });
+        return Err(PlacementError::TooFewBrokers {
+            brokers: brokers.len(),
+        });
     }
     let mut racks = Racks::new(brokers, random);
-    Ok((0..partitions).map(|_| racks.next_replicas(replicas, random)).collect())
+    Ok((0..partitions)
+        .map(|_| racks.next_replicas(replicas, random))
+        .collect())
 }
 
 /// Brokers of one rack and kind, handed out once a round.
@@ -69,7 +73,8 @@ impl BrokerRing {
             self.taken = 0;
             self.offset = (self.offset + 1) % self.ids.len();
         }
-        let index = (self.taken < self.ids.len()).then(|| (self.taken + self.offset) % self.ids.len())?;
+        let index =
+            (self.taken < self.ids.len()).then(|| (self.taken + self.offset) % self.ids.len())?;
         self.taken += 1;
         Some(self.ids[index])
     }
@@ -100,17 +105,29 @@ impl Racks {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in brokers {
             let rack = by_name.entry(broker.rack.as_deref()).or_default();
-            let ring = if broker.fenced { &mut rack.fenced } else { &mut rack.live };
+            let ring = if broker.fenced {
+                &mut rack.fenced
+            } else {
+                &mut rack.live
+            };
             ring.ids.push(broker.id);
         }
         let mut racks: Vec<_> = by_name.into_values().collect();
-        for ring in racks.iter_mut().flat_map(|rack| [&mut rack.live, &mut rack.fenced]) {
+        for ring in racks
+            .iter_mut()
+            .flat_map(|rack| [&mut rack.live, &mut rack.fenced])
+        {
             ring.ids.sort_unstable();
             ring.offset = below(ring.ids.len(), random);
         }
         let offset = below(racks.len(), random);
         let live_count = brokers.iter().filter(|broker| !broker.fenced).count();
-        Self { racks, live_count, offset, round: 0 }
+        Self {
+            racks,
+            live_count,
+            offset,
+            round: 0,
+        }
     }
 
     /// The caller has checked that there is a live broker, and a broker for each replica.
@@ -141,7 +158,12 @@ impl Racks {
         let mut in_order = (self.offset..self.offset + count).map(|index| index % count);
         let round = self.round;
         in_order
-            .find_map(|index| self.racks[index].live.next(round).map(|id| (Some(index), id)))
+            .find_map(|index| {
+                self.racks[index]
+                    .live
+                    .next(round)
+                    .map(|id| (Some(index), id))
+            })
             .expect("some broker is live, and each round hands out all")
     }
 
@@ -170,7 +192,11 @@ mod tests {
     use super::*;
 
     fn broker(id: i32, rack: &str, fenced: bool) -> UsableBroker {
-        UsableBroker { id, rack: (!rack.is_empty()).then(|| rack.to_owned()), fenced }
+        UsableBroker {
+            id,
+            rack: (!rack.is_empty()).then(|| rack.to_owned()),
+            fenced,
+        }
     }
 
     fn placed(brokers: &[UsableBroker], partitions: usize, replicas: usize) -> Vec<Vec<i32>> {
@@ -185,13 +211,20 @@ mod tests {
     #[test]
     fn leaders_and_followers_are_striped() {
         let brokers: Vec<_> = (0..4).map(|id| broker(id, "", false)).collect();
-        assert_eq!(placed(&brokers, 4, 3), [[0, 1, 2], [1, 2, 3], [2, 3, 0], [3, 0, 1]]);
+        assert_eq!(
+            placed(&brokers, 4, 3),
+            [[0, 1, 2], [1, 2, 3], [2, 3, 0], [3, 0, 1]]
+        );
     }
 
     #[test]
     fn racks_come_before_brokers() {
-        let brokers =
-            [broker(0, "a", false), broker(1, "a", false), broker(10, "b", false), broker(20, "c", false)];
+        let brokers = [
+            broker(0, "a", false),
+            broker(1, "a", false),
+            broker(10, "b", false),
+            broker(20, "c", false),
+        ];
         for replicas in placed(&brokers, 12, 3) {
             let mut racks: Vec<_> = replicas.iter().map(|id| id / 10).collect();
             racks.sort_unstable();
@@ -201,7 +234,11 @@ mod tests {
 
     #[test]
     fn fenced_brokers_follow_but_never_lead() {
-        let brokers = [broker(1, "", true), broker(2, "", false), broker(3, "", false)];
+        let brokers = [
+            broker(1, "", true),
+            broker(2, "", false),
+            broker(3, "", false),
+        ];
         for replicas in placed(&brokers, 20, 3) {
             assert_ne!(replicas[0], 1, "{replicas:?}");
             let distinct: std::collections::BTreeSet<_> = replicas.iter().collect();
@@ -214,7 +251,13 @@ mod tests {
         let one = [broker(1, "", false)];
         let result = place(&one, 1, 2, &mut || 0);
         assert_eq!(result, Err(PlacementError::TooFewBrokers { brokers: 1 }));
-        assert_eq!(place(&[broker(1, "", true)], 1, 1, &mut || 0), Err(PlacementError::NoLiveBroker));
-        assert_eq!(place(&[], 1, 1, &mut || 0), Err(PlacementError::NoLiveBroker));
+        assert_eq!(
+            place(&[broker(1, "", true)], 1, 1, &mut || 0),
+            Err(PlacementError::NoLiveBroker)
+        );
+        assert_eq!(
+            place(&[], 1, 1, &mut || 0),
+            Err(PlacementError::NoLiveBroker)
+        );
     }
 }

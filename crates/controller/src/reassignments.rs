@@ -44,16 +44,25 @@ impl Controller {
                     true => self
                         .topic(&topic.name)
                         .and_then(|known| self.reassign(known, target, may_change_factor)),
-                    false => Err(Refusal::new(ErrorCode::INVALID_REQUEST, "The partition is named twice.")),
+                    false => Err(Refusal::new(
+                        ErrorCode::INVALID_REQUEST,
+                        "The partition is named twice.",
+                    )),
                 };
                 let (error_code, error_message) = error_fields(&result);
                 records.extend(result.ok().flatten().map(MetadataRecord::PartitionChange));
                 let partition_index = target.partition_index;
-                ReassignablePartitionResponse { partition_index, error_code, error_message }
+                ReassignablePartitionResponse {
+                    partition_index,
+                    error_code,
+                    error_message,
+                }
             });
             let partitions = results.collect();
             let name = topic.name.to_string().into();
-            response.responses.push(ReassignableTopicResponse { name, partitions });
+            response
+                .responses
+                .push(ReassignableTopicResponse { name, partitions });
         }
         Decision::new(records, response)
     }
@@ -65,7 +74,10 @@ impl Controller {
         may_change_factor: bool,
     ) -> Result<Option<PartitionChangeRecord>, Refusal> {
         let partition = self.partition(topic, target.partition_index)?;
-        let id = TopicIdPartition { topic_id: topic.id, partition: target.partition_index };
+        let id = TopicIdPartition {
+            topic_id: topic.id,
+            partition: target.partition_index,
+        };
         match &target.replicas {
             None => self.cancel_reassignment(topic, id, partition),
             Some(replicas) => {
@@ -110,10 +122,16 @@ impl Controller {
     ) -> Result<Option<PartitionChangeRecord>, Refusal> {
         if !partition.is_reassigning() {
             let message = "the partition is not being reassigned";
-            return Err(Refusal::new(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, message));
+            return Err(Refusal::new(
+                ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
+                message,
+            ));
         }
         let without_added = |ids: &[i32]| -> Vec<i32> {
-            ids.iter().copied().filter(|id| !partition.adding_replicas.contains(id)).collect()
+            ids.iter()
+                .copied()
+                .filter(|id| !partition.adding_replicas.contains(id))
+                .collect()
         };
         let replicas = without_added(&partition.replicas);
         let mut isr = without_added(&partition.isr);
@@ -155,20 +173,33 @@ impl Controller {
             }
             None => self.all_reassignments(),
         };
-        ListPartitionReassignmentsResponse { topics, error_message: None, ..Default::default() }
+        ListPartitionReassignmentsResponse {
+            topics,
+            error_message: None,
+            ..Default::default()
+        }
     }
 
     fn all_reassignments(&self) -> Vec<OngoingTopicReassignment<'static>> {
         let reassigning = self.index.reassigning();
         let topic_ids: BTreeSet<_> = reassigning.iter().map(|id| id.topic_id).collect();
-        let topics = topic_ids.into_iter().filter_map(|id| self.image.topics.by_id(id));
-        topics.filter_map(|topic| ongoing(topic, topic.partitions().map(|(index, _)| index))).collect()
+        let topics = topic_ids
+            .into_iter()
+            .filter_map(|id| self.image.topics.by_id(id));
+        topics
+            .filter_map(|topic| ongoing(topic, topic.partitions().map(|(index, _)| index)))
+            .collect()
     }
 }
 
-fn ongoing(topic: &Topic, indexes: impl Iterator<Item = i32>) -> Option<OngoingTopicReassignment<'static>> {
+fn ongoing(
+    topic: &Topic,
+    indexes: impl Iterator<Item = i32>,
+) -> Option<OngoingTopicReassignment<'static>> {
     let partition = |index| {
-        let partition = topic.partition(index).filter(|partition| partition.is_reassigning())?;
+        let partition = topic
+            .partition(index)
+            .filter(|partition| partition.is_reassigning())?;
         Some(OngoingPartitionReassignment {
             partition_index: index,
             replicas: partition.replicas.to_vec(),
@@ -177,18 +208,28 @@ fn ongoing(topic: &Topic, indexes: impl Iterator<Item = i32>) -> Option<OngoingT
         })
     };
     let partitions: Vec<_> = indexes.filter_map(partition).collect();
-    (!partitions.is_empty())
-        .then(|| OngoingTopicReassignment { name: topic.name.to_string().into(), partitions })
+    (!partitions.is_empty()).then(|| OngoingTopicReassignment {
+        name: topic.name.to_string().into(),
+        partitions,
+    })
 }
 
 /// Sorted, as records carry them.
 fn difference(ids: &[i32], without: &[i32]) -> Vec<i32> {
-    let left: BTreeSet<i32> = ids.iter().copied().filter(|id| !without.contains(id)).collect();
+    let left: BTreeSet<i32> = ids
+        .iter()
+        .copied()
+        .filter(|id| !without.contains(id))
+        .collect();
     left.into_iter().collect()
 }
 
 fn check_factor(partition: &Partition, wanted: usize) -> Result<(), Refusal> {
-    let staying = partition.replicas.iter().filter(|id| !partition.removing_replicas.contains(id)).count();
+    let staying = partition
+        .replicas
+        .iter()
+        .filter(|id| !partition.removing_replicas.contains(id))
+        .count();
     if staying == wanted {
         return Ok(());
     }

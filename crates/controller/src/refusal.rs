@@ -15,7 +15,10 @@ pub struct Refusal {
 
 impl Refusal {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self {
+            code,
+            message: message.into(),
+        }
     }
 
     /// The message as a response carries it; `None` if it is empty.
@@ -25,7 +28,9 @@ impl Refusal {
 }
 
 /// Code and message of a result, as most responses carry them.
-pub(crate) fn error_fields<T>(result: &Result<T, Refusal>) -> (ErrorCode, Option<Cow<'static, str>>) {
+pub(crate) fn error_fields<T>(
+    result: &Result<T, Refusal>,
+) -> (ErrorCode, Option<Cow<'static, str>>) {
     match result {
         Ok(_) => (ErrorCode::NONE, None),
         Err(refusal) => (refusal.code, refusal.text()),

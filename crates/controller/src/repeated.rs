@@ -5,7 +5,10 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first item of each key, in order, and whether the key is there again.
-pub(crate) fn first_of_each<'r, T, K: Ord>(items: &'r [T], key: impl Fn(&'r T) -> K) -> Vec<(&'r T, bool)> {
+pub(crate) fn first_of_each<'r, T, K: Ord>(
+    items: &'r [T],
+    key: impl Fn(&'r T) -> K,
+) -> Vec<(&'r T, bool)> {
     let mut positions = BTreeMap::new();
     let mut first: Vec<(&T, bool)> = Vec::new();
     for item in items {

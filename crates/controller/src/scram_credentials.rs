@@ -9,8 +9,8 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use klamm_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use klamm_protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, RemoveUserScramCredentialRecord,
-    UserScramCredentialRecord,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 
 use crate::refusal::{Refusal, error_fields};
@@ -51,22 +51,42 @@ impl Controller {
             users.insert(user, change);
         };
         for deletion in &request.deletions {
-            alter(&deletion.name, &|| self.deletion(&deletion.name, deletion.mechanism));
+            alter(&deletion.name, &|| {
+                self.deletion(&deletion.name, deletion.mechanism)
+            });
         }
         for upsertion in &request.upsertions {
             alter(&upsertion.name, &|| upsertion_record(upsertion, derive));
         }
         let results = users.iter().map(|(user, change)| {
             let (error_code, error_message) = error_fields(change);
-            AlterUserScramCredentialsResult { user: user.to_string().into(), error_code, error_message }
+            AlterUserScramCredentialsResult {
+                user: user.to_string().into(),
+                error_code,
+                error_message,
+            }
         });
-        let response = AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() };
-        Decision::new(users.into_values().filter_map(Result::ok).collect(), response)
+        let response = AlterUserScramCredentialsResponse {
+            results: results.collect(),
+            ..Default::default()
+        };
+        Decision::new(
+            users.into_values().filter_map(Result::ok).collect(),
+            response,
+        )
     }
 
     fn deletion(&self, user: &str, mechanism: i8) -> Result<MetadataRecord<'static>, Refusal> {
         check(user, mechanism)?;
-        if self.image.scram.get(&ScramKey { mechanism, user: user.into() }).is_none() {
+        if self
+            .image
+            .scram
+            .get(&ScramKey {
+                mechanism,
+                user: user.into(),
+            })
+            .is_none()
+        {
             let message = "the user has no credential of this mechanism";
             return Err(Refusal::new(ErrorCode::RESOURCE_NOT_FOUND, message));
         }
@@ -82,26 +102,38 @@ fn upsertion_record(
 ) -> Result<MetadataRecord<'static>, Refusal> {
     check(&upsertion.name, upsertion.mechanism)?;
     if !ITERATIONS.contains(&upsertion.iterations) {
-        let message = format!("iterations must be from {} to {}", ITERATIONS.start(), ITERATIONS.end());
+        let message = format!(
+            "iterations must be from {} to {}",
+            ITERATIONS.start(),
+            ITERATIONS.end()
+        );
         return Err(Refusal::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, message));
     }
     if upsertion.salted_password.is_empty() {
         return Err(Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, ""));
     }
-    let ScramKeys { stored_key, server_key } = derive(upsertion.mechanism, &upsertion.salted_password);
-    Ok(MetadataRecord::UserScramCredential(UserScramCredentialRecord {
-        name: upsertion.name.to_string().into(),
-        mechanism: upsertion.mechanism,
-        salt: upsertion.salt.to_vec().into(),
-        stored_key: stored_key.into(),
-        server_key: server_key.into(),
-        iterations: upsertion.iterations,
-    }))
+    let ScramKeys {
+        stored_key,
+        server_key,
+    } = derive(upsertion.mechanism, &upsertion.salted_password);
+    Ok(MetadataRecord::UserScramCredential(
+        UserScramCredentialRecord {
+            name: upsertion.name.to_string().into(),
+            mechanism: upsertion.mechanism,
+            salt: upsertion.salt.to_vec().into(),
+            stored_key: stored_key.into(),
+            server_key: server_key.into(),
+            iterations: upsertion.iterations,
+        },
+    ))
 }
 
 fn check(user: &str, mechanism: i8) -> Result<(), Refusal> {
     if user.is_empty() {
-        return Err(Refusal::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, "the user's name is empty"));
+        return Err(Refusal::new(
+            ErrorCode::UNACCEPTABLE_CREDENTIAL,
+            "the user's name is empty",
+        ));
     }
     if !MECHANISMS.contains(&mechanism) {
         let message = format!("there is no SCRAM mechanism {mechanism}");

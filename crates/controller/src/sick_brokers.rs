@@ -60,19 +60,34 @@ impl Controller {
             }
         };
         let metadata_offset = self.image.provenance.last_offset;
-        let mut response = ReportHealthResponse { is_fenced, metadata_offset, ..Default::default() };
+        let mut response = ReportHealthResponse {
+            is_fenced,
+            metadata_offset,
+            ..Default::default()
+        };
         self.reports.forget_old(&self.image.cluster, now_ms);
-        let Some(report) = self.reports.keep(request, now_ms) else { return Decision::nothing(response) };
+        let Some(report) = self.reports.keep(request, now_ms) else {
+            return Decision::nothing(response);
+        };
         self.review_absence(broker_id, &report, is_fenced);
         response.has_stepped_down = report.has_stepped_down;
         let (records, leaves) = match self.remedy(broker_id, &report, &lagging(request)) {
             Remedy::Nothing => return Decision::nothing(response),
             _ if !request.is_prepared => {
-                return Decision::nothing(ReportHealthResponse { is_hand_over_due: true, ..response });
+                return Decision::nothing(ReportHealthResponse {
+                    is_hand_over_due: true,
+                    ..response
+                });
             }
             Remedy::Changes(changes) => {
                 let leaves = changes.iter().any(|change| change.isr.is_some());
-                (changes.into_iter().map(MetadataRecord::PartitionChange).collect(), leaves)
+                (
+                    changes
+                        .into_iter()
+                        .map(MetadataRecord::PartitionChange)
+                        .collect(),
+                    leaves,
+                )
             }
             Remedy::Fence => {
                 response.is_fenced = true;
@@ -81,19 +96,27 @@ impl Controller {
         };
         response.metadata_offset += records.len() as i64;
         if leaves && self.may_be_absent(broker_id) {
-            self.reports.absence = Some(Absence { broker_id, offset: response.metadata_offset });
+            self.reports.absence = Some(Absence {
+                broker_id,
+                offset: response.metadata_offset,
+            });
         }
-        self.reports.by_broker.entry(broker_id).and_modify(|report| report.has_stepped_down = true);
+        self.reports
+            .by_broker
+            .entry(broker_id)
+            .and_modify(|report| report.has_stepped_down = true);
         response.has_stepped_down = true;
         // More may be left than one decision holds.
-        response.is_hand_over_due = !response.is_fenced && records.len() >= RECORDS_PER_DECISION_MAX;
+        response.is_hand_over_due =
+            !response.is_fenced && records.len() >= RECORDS_PER_DECISION_MAX;
         Decision::new(records, response)
     }
 
     /// Ends the broker's absence if it has recovered, or is fenced although a partition needs it.
     fn review_absence(&mut self, broker_id: i32, report: &Report, is_fenced: bool) {
         // A mere doubt about another broker recalls nobody, or each busy moment there would.
-        let is_of_use = |partition: &Partition, other| self.replica_health(partition, other) < Health::Ailing;
+        let is_of_use =
+            |partition: &Partition, other| self.replica_health(partition, other) < Health::Ailing;
         let is_recalled = || match is_fenced {
             true => self.is_needed(broker_id, is_of_use),
             false => report.worst() < Health::Failed,
@@ -105,20 +128,31 @@ impl Controller {
 
     /// Whether a fenced broker that has replayed the metadata up to `metadata_offset` stays fenced for its health.
     pub(crate) fn is_kept_fenced(&self, broker_id: i32, metadata_offset: i64) -> bool {
-        let has_failed = self.reports.by_broker.get(&broker_id).is_some_and(|it| it.node == Health::Failed);
-        let absence = self.reports.absence.filter(|absence| absence.broker_id == broker_id);
+        let has_failed = self
+            .reports
+            .by_broker
+            .get(&broker_id)
+            .is_some_and(|it| it.node == Health::Failed);
+        let absence = self
+            .reports
+            .absence
+            .filter(|absence| absence.broker_id == broker_id);
         absence.is_some_and(|absence| has_failed || metadata_offset < absence.offset)
     }
 
     /// Returns the health of a broker's replica, as the broker has reported it.
     pub(crate) fn replica_health(&self, partition: &Partition, broker_id: i32) -> Health {
-        self.reports.replica_health(&self.image.cluster, partition, broker_id)
+        self.reports
+            .replica_health(&self.image.cluster, partition, broker_id)
     }
 
     /// Whether another broker than this one says that its disk or its threads are late. The disks may share a
     /// fault then.
     pub fn is_another_broker_late(&self, broker_id: i32) -> bool {
-        self.reports.by_broker.iter().any(|(id, report)| *id != broker_id && report.node >= Health::Doubtful)
+        self.reports
+            .by_broker
+            .iter()
+            .any(|(id, report)| *id != broker_id && report.node >= Health::Doubtful)
     }
 
     fn may_be_absent(&self, broker_id: i32) -> bool {
@@ -136,8 +170,10 @@ impl Controller {
         let is_first_hand_over =
             report.is_stale && !report.has_stepped_down && self.index.has_leaderships(broker_id);
         let wants_fence = report.node == Health::Failed || is_first_hand_over && lagging.is_empty();
-        let is_healthier = |partition: &Partition, other| self.is_healthier(partition, other, broker_id);
-        if wants_fence && self.may_be_absent(broker_id) && !self.is_needed(broker_id, is_healthier) {
+        let is_healthier =
+            |partition: &Partition, other| self.is_healthier(partition, other, broker_id);
+        if wants_fence && self.may_be_absent(broker_id) && !self.is_needed(broker_id, is_healthier)
+        {
             return Remedy::Fence;
         }
         let concerned: Vec<_> = match report.worst() {
@@ -145,10 +181,19 @@ impl Controller {
             _ => self.index.led(broker_id).collect(),
         };
         let changes = concerned.into_iter().filter_map(|id| {
-            self.step_down(broker_id, id, report.is_stale, lagging.get(&id).copied().unwrap_or_default())
+            self.step_down(
+                broker_id,
+                id,
+                report.is_stale,
+                lagging.get(&id).copied().unwrap_or_default(),
+            )
         });
         let changes: Vec<_> = changes.take(RECORDS_PER_DECISION_MAX).collect();
-        if changes.is_empty() { Remedy::Nothing } else { Remedy::Changes(changes) }
+        if changes.is_empty() {
+            Remedy::Nothing
+        } else {
+            Remedy::Changes(changes)
+        }
     }
 
     /// Returns the change by which one replica gives up its leadership, its place in the ISR, or both.
@@ -161,22 +206,31 @@ impl Controller {
     ) -> Option<PartitionChangeRecord> {
         let topic = self.image.topics.by_id(id.topic_id)?;
         let partition = topic.partition(id.partition)?;
-        let (leads, has_failed) =
-            (partition.leader == broker_id, self.replica_health(partition, broker_id) == Health::Failed);
+        let (leads, has_failed) = (
+            partition.leader == broker_id,
+            self.replica_health(partition, broker_id) == Health::Failed,
+        );
         let must_leave = has_failed || is_stale && leads;
-        let leaves =
-            must_leave && self.may_be_absent(broker_id) && self.is_spared(topic, partition, broker_id);
+        let leaves = must_leave
+            && self.may_be_absent(broker_id)
+            && self.is_spared(topic, partition, broker_id);
         let leader = match leads {
             // A stale leader that stayed in the ISR would hold up its successor for longer than it holds up its clients.
-            true if leaves || has_failed || !is_stale => self.successor(partition, broker_id, lagging)?,
+            true if leaves || has_failed || !is_stale => {
+                self.successor(partition, broker_id, lagging)?
+            }
             false if leaves => partition.leader,
             _ => return None,
         };
         self.with_rules(topic, &|candidate| candidate == leader, |rules| {
             let mut change = PartitionChange::of(partition, rules);
-            change.isr.retain(|replica| !leaves || *replica != broker_id);
+            change
+                .isr
+                .retain(|replica| !leaves || *replica != broker_id);
             // A change can complete a reassignment, which may remove the chosen leader.
-            change.record(id).filter(|record| record.leader != NO_LEADER)
+            change
+                .record(id)
+                .filter(|record| record.leader != NO_LEADER)
         })
     }
 
@@ -184,17 +238,26 @@ impl Controller {
     fn successor(&self, partition: &Partition, broker_id: i32, lagging: &[i32]) -> Option<i32> {
         let has_failed = self.replica_health(partition, broker_id) == Health::Failed;
         // The controller would move the leadership out of maintenance again, and so back here.
-        let is_willing = |other: &i32| has_failed || !brokers_in(&self.image, MAINTENANCE).contains(other);
-        let complete = self.others(partition, broker_id).filter(|other| !lagging.contains(other));
+        let is_willing =
+            |other: &i32| has_failed || !brokers_in(&self.image, MAINTENANCE).contains(other);
+        let complete = self
+            .others(partition, broker_id)
+            .filter(|other| !lagging.contains(other));
         let healthier = complete.filter(|other| self.is_healthier(partition, *other, broker_id));
-        healthier.filter(is_willing).min_by_key(|other| self.replica_health(partition, *other))
+        healthier
+            .filter(is_willing)
+            .min_by_key(|other| self.replica_health(partition, *other))
     }
 
     /// Whether a replica is too sick to take the leadership from the present leader.
     pub(crate) fn is_unfit_to_lead(&self, partition: &Partition, broker_id: i32) -> bool {
         // A slow disk looks well as soon as its load has left, so its broker stays doubtful for a while.
         let is_on_probation = self.replica_health(partition, broker_id) == Health::Doubtful
-            && self.reports.by_broker.get(&broker_id).is_some_and(|report| report.has_stepped_down);
+            && self
+                .reports
+                .by_broker
+                .get(&broker_id)
+                .is_some_and(|report| report.has_stepped_down);
         is_on_probation || self.successor(partition, broker_id, &[]).is_some()
     }
 
@@ -208,8 +271,9 @@ impl Controller {
 
     /// Whether enough healthier replicas are in sync for this one to leave.
     fn is_spared(&self, topic: &Topic, partition: &Partition, broker_id: i32) -> bool {
-        let healthier =
-            self.others(partition, broker_id).filter(|other| self.is_healthier(partition, *other, broker_id));
+        let healthier = self
+            .others(partition, broker_id)
+            .filter(|other| self.is_healthier(partition, *other, broker_id));
         healthier.count() >= self.others_wanted(self.effective_min_isr(topic), partition, broker_id)
     }
 
@@ -217,10 +281,13 @@ impl Controller {
     fn is_needed(&self, broker_id: i32, counts: impl Fn(&Partition, i32) -> bool) -> bool {
         self.image.topics.iter().any(|topic| {
             let min_isr = self.effective_min_isr(topic);
-            let mut hosted =
-                topic.partitions().filter(|(_, partition)| partition.replicas.contains(&broker_id));
+            let mut hosted = topic
+                .partitions()
+                .filter(|(_, partition)| partition.replicas.contains(&broker_id));
             hosted.any(|(_, partition)| {
-                let counted = self.others(partition, broker_id).filter(|other| counts(partition, *other));
+                let counted = self
+                    .others(partition, broker_id)
+                    .filter(|other| counts(partition, *other));
                 counted.count() < self.others_wanted(min_isr, partition, broker_id)
             })
         })
@@ -230,12 +297,18 @@ impl Controller {
     fn others_wanted(&self, min_isr: usize, partition: &Partition, broker_id: i32) -> usize {
         match self.replica_health(partition, broker_id) {
             Health::Failed => min_isr.max(1),
-            _ => min_isr.max(SPARE_COPIES.min(partition.replicas.len() - 1)).max(1),
+            _ => min_isr
+                .max(SPARE_COPIES.min(partition.replicas.len() - 1))
+                .max(1),
         }
     }
 
     /// Returns the other in-sync replicas that could lead, in the order of preference.
-    fn others<'a>(&'a self, partition: &'a Partition, broker_id: i32) -> impl Iterator<Item = i32> + 'a {
+    fn others<'a>(
+        &'a self,
+        partition: &'a Partition,
+        broker_id: i32,
+    ) -> impl Iterator<Item = i32> + 'a {
         partition.replicas.iter().copied().filter(move |&other| {
             other != broker_id
                 && partition.isr.contains(&other)
@@ -247,13 +320,19 @@ impl Controller {
     /// one fault of all disks looks different from each node.
     fn is_healthier(&self, partition: &Partition, other: i32, broker_id: i32) -> bool {
         // The worst health of a broker with several disks does not tell since when one of them is doubtful.
-        let has_recovered = |report: &Report| report.heard_ms - report.unchanged_since_ms >= DOUBT_MS_MAX;
-        match (self.replica_health(partition, broker_id), self.replica_health(partition, other)) {
+        let has_recovered =
+            |report: &Report| report.heard_ms - report.unchanged_since_ms >= DOUBT_MS_MAX;
+        match (
+            self.replica_health(partition, broker_id),
+            self.replica_health(partition, other),
+        ) {
             (Health::Well | Health::Doubtful, _) => false,
             (_, Health::Well) | (Health::Ailing | Health::Failed, Health::Weak) => true,
-            (Health::Failed, Health::Doubtful) => {
-                self.reports.by_broker.get(&other).is_some_and(has_recovered)
-            }
+            (Health::Failed, Health::Doubtful) => self
+                .reports
+                .by_broker
+                .get(&other)
+                .is_some_and(has_recovered),
             _ => false,
         }
     }
@@ -263,7 +342,13 @@ fn lagging(request: &ReportHealthRequest) -> Lagging<'_> {
     let partitions = request.lagging.iter();
     partitions
         .map(|it| {
-            (TopicIdPartition { topic_id: it.topic_id, partition: it.partition_index }, &it.broker_ids[..])
+            (
+                TopicIdPartition {
+                    topic_id: it.topic_id,
+                    partition: it.partition_index,
+                },
+                &it.broker_ids[..],
+            )
         })
         .collect()
 }

@@ -78,7 +78,10 @@ impl<R> Decision<R> {
 
     /// A response that nothing has to be written for.
     pub(crate) fn nothing(response: R) -> Self {
-        Self { records: Vec::new(), response }
+        Self {
+            records: Vec::new(),
+            response,
+        }
     }
 }
 
@@ -126,7 +129,11 @@ impl Controller {
         }
         let mut controller = Self {
             index: PartitionIndex::of(&image),
-            registration_offsets: image.cluster.brokers().map(|broker| (broker.id, broker.epoch)).collect(),
+            registration_offsets: image
+                .cluster
+                .brokers()
+                .map(|broker| (broker.id, broker.epoch))
+                .collect(),
             collisions: BTreeMap::new(),
             config,
             rules,
@@ -134,7 +141,10 @@ impl Controller {
             reports: Reports::default(),
             image: image.clone(),
         };
-        image.topics.iter().for_each(|topic| controller.index_name(topic));
+        image
+            .topics
+            .iter()
+            .for_each(|topic| controller.index_name(topic));
         controller
     }
 
@@ -150,7 +160,11 @@ impl Controller {
 
     /// Applies a record. An error leaves the state as it was; the log then holds what this software cannot
     /// follow, and the node has to stop.
-    pub fn apply(&mut self, appended: Appended, record: &MetadataRecord<'_>) -> Result<(), ApplyError> {
+    pub fn apply(
+        &mut self,
+        appended: Appended,
+        record: &MetadataRecord<'_>,
+    ) -> Result<(), ApplyError> {
         self.apply_run(appended, std::slice::from_ref(record))
     }
 
@@ -168,7 +182,11 @@ impl Controller {
         Ok(())
     }
 
-    fn apply_run(&mut self, appended: Appended, run: &[MetadataRecord<'_>]) -> Result<(), ApplyError> {
+    fn apply_run(
+        &mut self,
+        appended: Appended,
+        run: &[MetadataRecord<'_>],
+    ) -> Result<(), ApplyError> {
         let before = self.image.clone();
         let mut delta = MetadataDelta::default();
         self.image.replay_all(run, &mut delta)?;
@@ -186,21 +204,45 @@ impl Controller {
         let names: usize = self.collisions.values().map(BTreeSet::len).sum();
         assert_eq!(
             names,
-            self.image.topics.iter().filter(|topic| collision_key(&topic.name).is_some()).count()
+            self.image
+                .topics
+                .iter()
+                .filter(|topic| collision_key(&topic.name).is_some())
+                .count()
         );
-        let sessions: Vec<_> = self.heartbeats.iter().map(|(id, session)| (id, session.epoch)).collect();
-        let brokers: Vec<_> = self.image.cluster.brokers().map(|broker| (broker.id, broker.epoch)).collect();
+        let sessions: Vec<_> = self
+            .heartbeats
+            .iter()
+            .map(|(id, session)| (id, session.epoch))
+            .collect();
+        let brokers: Vec<_> = self
+            .image
+            .cluster
+            .brokers()
+            .map(|broker| (broker.id, broker.epoch))
+            .collect();
         assert_eq!(sessions, brokers);
-        assert!(self.registration_offsets.keys().eq(brokers.iter().map(|(id, _)| id)));
+        assert!(
+            self.registration_offsets
+                .keys()
+                .eq(brokers.iter().map(|(id, _)| id))
+        );
     }
 
     pub(crate) fn topic(&self, name: &str) -> Result<&Arc<Topic>, Refusal> {
         self.image.topics.by_name(name).ok_or_else(|| {
-            Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("there is no topic '{name}'"))
+            Refusal::new(
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                format!("there is no topic '{name}'"),
+            )
         })
     }
 
-    pub(crate) fn partition<'t>(&self, topic: &'t Topic, index: i32) -> Result<&'t Arc<Partition>, Refusal> {
+    pub(crate) fn partition<'t>(
+        &self,
+        topic: &'t Topic,
+        index: i32,
+    ) -> Result<&'t Arc<Partition>, Refusal> {
         topic.partition(index).ok_or_else(|| {
             let message = format!("topic '{}' has no partition {index}", topic.name);
             Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message)
@@ -208,24 +250,36 @@ impl Controller {
     }
 
     /// The broker, if the request comes from its present incarnation.
-    pub(crate) fn broker_of_epoch(&self, id: i32, epoch: i64) -> Result<&Arc<BrokerRegistration>, Refusal> {
+    pub(crate) fn broker_of_epoch(
+        &self,
+        id: i32,
+        epoch: i64,
+    ) -> Result<&Arc<BrokerRegistration>, Refusal> {
         let stale = |message| Refusal::new(ErrorCode::STALE_BROKER_EPOCH, message);
         let broker = self.image.cluster.broker(id);
         let broker = broker.ok_or_else(|| stale(format!("broker {id} is not registered")))?;
         if broker.epoch != epoch {
-            return Err(stale(format!("broker {id} has epoch {}, not {epoch}", broker.epoch)));
+            return Err(stale(format!(
+                "broker {id} has epoch {}, not {epoch}",
+                broker.epoch
+            )));
         }
         Ok(broker)
     }
 
     /// Whether a broker is registered, unfenced and not shutting down.
     pub(crate) fn is_active(&self, broker_id: i32) -> bool {
-        self.image.cluster.broker(broker_id).is_some_and(|broker| broker.is_active())
+        self.image
+            .cluster
+            .broker(broker_id)
+            .is_some_and(|broker| broker.is_active())
     }
 
     /// Whether a broker may lead the partition, given that `is_active` says which brokers live.
     pub(crate) fn may_lead(&self, partition: &Partition, broker_id: i32, is_active: bool) -> bool {
-        let Some(broker) = self.image.cluster.broker(broker_id) else { return false };
+        let Some(broker) = self.image.cluster.broker(broker_id) else {
+            return false;
+        };
         let directory = partition.directory(broker_id);
         is_active && directory.is_some_and(|directory| broker.has_online_directory(directory))
     }
@@ -249,20 +303,32 @@ impl Controller {
     /// The directory a new replica on a broker starts with.
     pub(crate) fn default_directory(&self, broker_id: i32) -> Uuid {
         use klamm_metadata::directory_id::{MIGRATING, UNASSIGNED};
-        if !self.image.metadata_version().supports_directory_assignment() {
+        if !self
+            .image
+            .metadata_version()
+            .supports_directory_assignment()
+        {
             return MIGRATING;
         }
-        self.image.cluster.broker(broker_id).map_or(UNASSIGNED, |broker| broker.default_directory())
+        self.image
+            .cluster
+            .broker(broker_id)
+            .map_or(UNASSIGNED, |broker| broker.default_directory())
     }
 
     fn index_name(&mut self, topic: &Topic) {
         if let Some(key) = collision_key(&topic.name) {
-            self.collisions.entry(key).or_default().insert(topic.name.clone());
+            self.collisions
+                .entry(key)
+                .or_default()
+                .insert(topic.name.clone());
         }
     }
 
     fn forget_name(&mut self, topic: &Topic) {
-        let Some(key) = collision_key(&topic.name) else { return };
+        let Some(key) = collision_key(&topic.name) else {
+            return;
+        };
         if let Some(names) = self.collisions.get_mut(&key) {
             names.remove(&topic.name);
             if names.is_empty() {
@@ -275,14 +341,28 @@ impl Controller {
         for topic in delta.deleted_topics.values() {
             self.forget_name(topic);
             for (partition, old) in topic.partitions() {
-                self.index.update(TopicIdPartition { topic_id: topic.id, partition }, Some(old), None);
+                self.index.update(
+                    TopicIdPartition {
+                        topic_id: topic.id,
+                        partition,
+                    },
+                    Some(old),
+                    None,
+                );
             }
         }
-        let created = delta.created_topics.iter().filter_map(|&id| self.image.topics.by_id(id).cloned());
-        created.collect::<Vec<_>>().iter().for_each(|topic| self.index_name(topic));
+        let created = delta
+            .created_topics
+            .iter()
+            .filter_map(|&id| self.image.topics.by_id(id).cloned());
+        created
+            .collect::<Vec<_>>()
+            .iter()
+            .for_each(|topic| self.index_name(topic));
         let changed: Vec<_> = delta.changed_partitions.iter().copied().collect();
         for of_topic in changed.chunk_by(|one, next| one.topic_id == next.topic_id) {
-            let topics = [before, &self.image].map(|image| image.topics.by_id(of_topic[0].topic_id));
+            let topics =
+                [before, &self.image].map(|image| image.topics.by_id(of_topic[0].topic_id));
             for &id in of_topic {
                 let [old, new] = topics.map(|topic| Some(&**topic?.partition(id.partition)?));
                 self.index.update(id, old, new);
@@ -303,14 +383,23 @@ impl Controller {
                 self.registration_offsets.remove(&id);
                 continue;
             };
-            if before.cluster.broker(id).is_none_or(|old| old.epoch != broker.epoch) {
-                self.heartbeats.begin(id, broker.epoch, appended.now_ms, true);
+            if before
+                .cluster
+                .broker(id)
+                .is_none_or(|old| old.epoch != broker.epoch)
+            {
+                self.heartbeats
+                    .begin(id, broker.epoch, appended.now_ms, true);
             }
             if matches!(record, MetadataRecord::RegisterBroker(_)) {
                 self.registration_offsets.insert(id, appended.offset);
             }
             let was_fenced = before.cluster.broker(id).is_none_or(|old| old.fenced);
-            if let Some(session) = self.heartbeats.get_mut(id).filter(|_| broker.fenced && !was_fenced) {
+            if let Some(session) = self
+                .heartbeats
+                .get_mut(id)
+                .filter(|_| broker.fenced && !was_fenced)
+            {
                 session.shutdown_offset = None;
                 session.is_alive = false;
             }

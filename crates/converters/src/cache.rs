@@ -30,12 +30,21 @@ struct Entry<K, V> {
 
 impl<K: PartialEq, V> Cache<K, V> {
     pub(crate) fn new(lifetime: Option<Duration>) -> Self {
-        Self { lifetime, state: Mutex::new(State { topics: HashMap::new(), bytes: 0 }) }
+        Self {
+            lifetime,
+            state: Mutex::new(State {
+                topics: HashMap::new(),
+                bytes: 0,
+            }),
+        }
     }
 
     /// Also returns an expired entry, since it may expire between the preparation of a record and its use.
     pub(crate) fn get(&self, topic: &str, key: &K) -> Option<Arc<V>> {
-        self.state.lock().find(topic, key).map(|entry| Arc::clone(&entry.value))
+        self.state
+            .lock()
+            .find(topic, key)
+            .map(|entry| Arc::clone(&entry.value))
     }
 
     pub(crate) fn has_topic(&self, topic: &str) -> bool {
@@ -43,7 +52,8 @@ impl<K: PartialEq, V> Cache<K, V> {
     }
 
     pub(crate) fn is_fresh(&self, topic: &str, key: &K) -> bool {
-        let is_young = |entry: &Entry<K, V>| self.lifetime.is_none_or(|it| entry.added.elapsed() < it);
+        let is_young =
+            |entry: &Entry<K, V>| self.lifetime.is_none_or(|it| entry.added.elapsed() < it);
         self.state.lock().find(topic, key).is_some_and(is_young)
     }
 
@@ -60,12 +70,20 @@ impl<K: PartialEq, V> Cache<K, V> {
         }
         let bytes = bytes.max(CACHED_SCHEMA_BYTES_MIN);
         state.bytes += bytes;
-        entries.push(Entry { key, value: Arc::new(value), bytes, added: Instant::now() });
+        entries.push(Entry {
+            key,
+            value: Arc::new(value),
+            bytes,
+            added: Instant::now(),
+        });
     }
 }
 
 impl<K: PartialEq, V> State<K, V> {
     fn find(&self, topic: &str, key: &K) -> Option<&Entry<K, V>> {
-        self.topics.get(topic)?.iter().rfind(|entry| entry.key == *key)
+        self.topics
+            .get(topic)?
+            .iter()
+            .rfind(|entry| entry.key == *key)
     }
 }

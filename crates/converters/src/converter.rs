@@ -32,13 +32,22 @@ impl<F: Format> ConverterPlugin for RegistryConverter<F> {
         settings::review(&Self::config(), config)?;
         let registry = Registry::new(config, F::TYPE, is_key)?;
         let ids = settings::chosen(config, &format!("{}.schema.id.deserializer", registry.part))?;
-        let lifetime =
-            u64::try_from(config.get::<i64>("latest.cache.ttl.sec")?).ok().map(Duration::from_secs);
-        let lifetime = if config.get("use.latest.version")? { lifetime } else { None };
+        let lifetime = u64::try_from(config.get::<i64>("latest.cache.ttl.sec")?)
+            .ok()
+            .map(Duration::from_secs);
+        let lifetime = if config.get("use.latest.version")? {
+            lifetime
+        } else {
+            None
+        };
         Ok(Self {
             format: F::new(config)?,
             registry,
-            header: (!ids.starts_with("PREFIX")).then_some(if is_key { KEY_HEADER } else { VALUE_HEADER }),
+            header: (!ids.starts_with("PREFIX")).then_some(if is_key {
+                KEY_HEADER
+            } else {
+                VALUE_HEADER
+            }),
             writers: Cache::new(lifetime),
             readers: Cache::new(lifetime),
         })
@@ -50,7 +59,10 @@ impl<F: Format> Converter for RegistryConverter<F> {
         if self.format.is_null(data) {
             return Ok(None);
         }
-        let (prefix, writer) = &*self.writers.get(topic, &data.schema).ok_or_else(unprepared)?;
+        let (prefix, writer) = &*self
+            .writers
+            .get(topic, &data.schema)
+            .ok_or_else(unprepared)?;
         let mut out = Vec::with_capacity(256);
         out.extend(prefix);
         match self.format.write(writer, data, &mut out) {
@@ -60,13 +72,17 @@ impl<F: Format> Converter for RegistryConverter<F> {
     }
 
     fn decode(&self, topic: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Error> {
-        let Some(mut rest) = bytes else { return Ok(SchemaAndValue::null()) };
+        let Some(mut rest) = bytes else {
+            return Ok(SchemaAndValue::null());
+        };
         let unreadable = |problem: String| self.explained("read", topic, &Error::data(problem));
         let id = SchemaId::take(&mut rest).ok_or_else(|| {
             unreadable("it does not begin with a schema id (unknown magic byte)".to_owned())
         })?;
         let reader = self.readers.get(topic, &id).ok_or_else(unprepared)?;
-        self.format.read(&reader, rest).map_err(|problem| unreadable(format!("with schema {id}: {problem}")))
+        self.format
+            .read(&reader, rest)
+            .map_err(|problem| unreadable(format!("with schema {id}: {problem}")))
     }
 
     fn prepare_encode<'a>(
@@ -78,7 +94,11 @@ impl<F: Format> Converter for RegistryConverter<F> {
             return None;
         }
         let added = self.add_writer(topic, data.schema.as_ref());
-        Some(added.map(move |added| added.map_err(|error| self.explained("write", topic, &error))).boxed())
+        Some(
+            added
+                .map(move |added| added.map_err(|error| self.explained("write", topic, &error)))
+                .boxed(),
+        )
     }
 
     fn prepare_decode<'a>(
@@ -88,7 +108,11 @@ impl<F: Format> Converter for RegistryConverter<F> {
     ) -> Option<BoxFuture<'a, Result<(), Error>>> {
         let id = SchemaId::take(&mut bytes?).filter(|id| !self.readers.is_fresh(topic, id))?;
         let added = self.add_reader(topic, id);
-        Some(added.map(move |added| added.map_err(|error| self.explained("read", topic, &error))).boxed())
+        Some(
+            added
+                .map(move |added| added.map_err(|error| self.explained("read", topic, &error)))
+                .boxed(),
+        )
     }
 
     fn prefix_header(&self) -> Option<&str> {
@@ -102,17 +126,24 @@ impl<F: Format> RegistryConverter<F> {
         let (id, target) = self.registry.target(topic, &described).await?;
         let bytes = target.text_bytes();
         let writer = self.format.writer(&described, target).map_err(Error::new)?;
-        self.writers.insert(topic, schema.cloned(), (SchemaId::Id(id).to_bytes(), writer), bytes);
+        self.writers.insert(
+            topic,
+            schema.cloned(),
+            (SchemaId::Id(id).to_bytes(), writer),
+            bytes,
+        );
         Ok(())
     }
 
     async fn add_reader(&self, topic: &str, id: SchemaId) -> Result<(), Error> {
-        let (written, latest) =
-            self.registry.source(topic, id, F::record_name, self.readers.has_topic(topic)).await?;
+        let (written, latest) = self
+            .registry
+            .source(topic, id, F::record_name, self.readers.has_topic(topic))
+            .await?;
         let bytes = written.text_bytes() + latest.as_ref().map_or(0, Source::text_bytes);
         let reader = self.format.reader(written, latest);
-        let reader =
-            reader.map_err(|problem| Error::new(format!("schema {id} cannot be used: {problem}")))?;
+        let reader = reader
+            .map_err(|problem| Error::new(format!("schema {id} cannot be used: {problem}")))?;
         self.readers.insert(topic, id, reader, bytes);
         Ok(())
     }
@@ -122,11 +153,16 @@ impl<F: Format> RegistryConverter<F> {
         let part = self.registry.part;
         Error::of_class(
             error.class(),
-            format!("Cannot {verb} a {part} of topic {topic} as {}: {error}", F::TYPE),
+            format!(
+                "Cannot {verb} a {part} of topic {topic} as {}: {error}",
+                F::TYPE
+            ),
         )
     }
 }
 
 fn unprepared() -> Error {
-    Error::new("The converter does not have the schema yet; await prepare_encode or prepare_decode first")
+    Error::new(
+        "The converter does not have the schema yet; await prepare_encode or prepare_decode first",
+    )
 }

@@ -33,7 +33,12 @@ pub(crate) trait Format: Sized + Send + Sync + 'static {
     /// The target may differ from the schema that was described.
     fn writer(&self, own: &Described, target: Source) -> Result<Self::Writer, String>;
 
-    fn write(&self, writer: &Self::Writer, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<(), String>;
+    fn write(
+        &self,
+        writer: &Self::Writer,
+        data: &SchemaAndValue,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String>;
 
     /// Records of the schema `written` are read in the form of `latest`, if there is one.
     fn reader(&self, written: Source, latest: Option<Source>) -> Result<Self::Reader, String>;
@@ -58,7 +63,12 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) fn text_bytes(&self) -> usize {
-        self.text.len() + self.imports.iter().map(|import| import.text.len()).sum::<usize>()
+        self.text.len()
+            + self
+                .imports
+                .iter()
+                .map(|import| import.text.len())
+                .sum::<usize>()
     }
 }
 

@@ -35,7 +35,9 @@ use self::converter::RegistryConverter;
 /// Returns the three converters.
 pub fn plugins() -> [Plugin; 3] {
     [
-        Plugin::converter::<RegistryConverter<avro::AvroFormat>>("io.confluent.connect.avro.AvroConverter"),
+        Plugin::converter::<RegistryConverter<avro::AvroFormat>>(
+            "io.confluent.connect.avro.AvroConverter",
+        ),
         Plugin::converter::<RegistryConverter<json::JsonFormat>>(
             "io.confluent.connect.json.JsonSchemaConverter",
         ),

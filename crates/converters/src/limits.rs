@@ -27,12 +27,20 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn for_schema() -> Self {
-        Self { depth: 0, left: TYPES_MAX, step: 1 }
+        Self {
+            depth: 0,
+            left: TYPES_MAX,
+            step: 1,
+        }
     }
 
     /// Counts the memory of the value that so many bytes are decoded into.
     pub(crate) fn for_value(encoded: usize) -> Self {
-        Self { depth: 0, left: decoded_bytes_max(encoded), step: VALUE_BYTES }
+        Self {
+            depth: 0,
+            left: decoded_bytes_max(encoded),
+            step: VALUE_BYTES,
+        }
     }
 
     pub(crate) fn enter(&mut self) -> Result<(), String> {
@@ -48,7 +56,10 @@ impl Budget {
     }
 
     pub(crate) fn spend(&mut self, cost: usize) -> Result<(), String> {
-        self.left = self.left.checked_sub(cost).ok_or("it is too large once it is written out")?;
+        self.left = self
+            .left
+            .checked_sub(cost)
+            .ok_or("it is too large once it is written out")?;
         Ok(())
     }
 }

@@ -24,13 +24,21 @@ impl Naming {
             ));
         }
         let encoded: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
-        let start = if encoded.starts_with(is_bad_start) { "x" } else { "" };
+        let start = if encoded.starts_with(is_bad_start) {
+            "x"
+        } else {
+            ""
+        };
         Ok(format!("{start}{}", encoded.replace(|c| !is_word(c), "_")))
     }
 
     /// The same for a name with dots.
     pub(crate) fn full(self, name: &str) -> Result<String, String> {
-        Ok(name.split('.').map(|part| self.simple(part)).collect::<Result<Vec<_>, _>>()?.join("."))
+        Ok(name
+            .split('.')
+            .map(|part| self.simple(part))
+            .collect::<Result<Vec<_>, _>>()?
+            .join("."))
     }
 }
 

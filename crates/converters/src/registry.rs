@@ -42,25 +42,42 @@ enum Choice {
 }
 
 impl Registry {
-    pub(crate) fn new(config: &Config, schema_type: SchemaType, is_key: bool) -> Result<Self, Error> {
-        let given = config.settings().iter().filter(|(_, value)| !value.trim().is_empty());
-        let client = Client::from_properties(given.map(|(name, value)| (name.as_str(), value.as_str())));
+    pub(crate) fn new(
+        config: &Config,
+        schema_type: SchemaType,
+        is_key: bool,
+    ) -> Result<Self, Error> {
+        let given = config
+            .settings()
+            .iter()
+            .filter(|(_, value)| !value.trim().is_empty());
+        let client =
+            Client::from_properties(given.map(|(name, value)| (name.as_str(), value.as_str())));
         let part = if is_key { "key" } else { "value" };
-        let (cluster, naming) = match chosen(config, &format!("{part}.subject.name.strategy"))?.as_str() {
-            "TOPICNAMESTRATEGY" => (None, "TOPIC".to_owned()),
-            "RECORDNAMESTRATEGY" => (None, "RECORD".to_owned()),
-            "TOPICRECORDNAMESTRATEGY" => (None, "TOPIC_RECORD".to_owned()),
-            _ => (
-                Some(config.get("subject.name.strategy.kafka.cluster.id")?),
-                chosen(config, "subject.name.strategy.fallback.type")?,
-            ),
-        };
+        let (cluster, naming) =
+            match chosen(config, &format!("{part}.subject.name.strategy"))?.as_str() {
+                "TOPICNAMESTRATEGY" => (None, "TOPIC".to_owned()),
+                "RECORDNAMESTRATEGY" => (None, "RECORD".to_owned()),
+                "TOPICRECORDNAMESTRATEGY" => (None, "TOPIC_RECORD".to_owned()),
+                _ => (
+                    Some(config.get("subject.name.strategy.kafka.cluster.id")?),
+                    chosen(config, "subject.name.strategy.fallback.type")?,
+                ),
+            };
         let reads_latest = config.get("use.latest.version")?;
         // As in Confluent's serializers, automatic registration counts before the other two.
-        let choice = match (config.get("auto.register.schemas")?, config.get("use.schema.id")?) {
+        let choice = match (
+            config.get("auto.register.schemas")?,
+            config.get("use.schema.id")?,
+        ) {
             (true, _) => Choice::Own { registers: true },
-            (_, id @ 0..) => Choice::Id { id, is_strict: config.get("id.compatibility.strict")? },
-            _ if reads_latest => Choice::Latest { is_strict: config.get("latest.compatibility.strict")? },
+            (_, id @ 0..) => Choice::Id {
+                id,
+                is_strict: config.get("id.compatibility.strict")?,
+            },
+            _ if reads_latest => Choice::Latest {
+                is_strict: config.get("latest.compatibility.strict")?,
+            },
             _ => Choice::Own { registers: false },
         };
         Ok(Self {
@@ -79,25 +96,48 @@ impl Registry {
     }
 
     /// Returns the schema that data of the described form is written with, and its id.
-    pub(crate) async fn target(&self, topic: &str, described: &Described) -> Result<(i32, Source), Error> {
+    pub(crate) async fn target(
+        &self,
+        topic: &str,
+        described: &Described,
+    ) -> Result<(i32, Source), Error> {
         let own = Schema::new(self.schema_type.clone(), &described.text);
         let parsed = Parsed::new(&own, &[]).and_then(|parsed| parsed.validate().map(|()| parsed));
-        let parsed = parsed.map_err(|problem| Error::new(format!("its schema is not valid: {problem}")))?;
-        let own = Schema { text: parsed.text(), ..own };
-        let subject = self.associated(topic).await?.or_else(|| self.named(topic, described.name.as_deref()));
+        let parsed =
+            parsed.map_err(|problem| Error::new(format!("its schema is not valid: {problem}")))?;
+        let own = Schema {
+            text: parsed.text(),
+            ..own
+        };
+        let subject = self
+            .associated(topic)
+            .await?
+            .or_else(|| self.named(topic, described.name.as_deref()));
         let subject = &subject.ok_or_else(|| self.no_subject())?;
         let failed = |failure| failed(&format!("subject {subject}"), &failure);
         let (id, schema, strictness) = match self.choice {
             Choice::Own { registers } => {
-                let found = self.call(|| self.client.submit(subject, &own, registers, self.normalizes)).await;
-                found.map(|found| (found.id, found.schema, None)).map_err(failed)?
+                let found = self
+                    .call(|| {
+                        self.client
+                            .submit(subject, &own, registers, self.normalizes)
+                    })
+                    .await;
+                found
+                    .map(|found| (found.id, found.schema, None))
+                    .map_err(failed)?
             }
             Choice::Id { id, is_strict } => {
-                let found = self.call(|| self.client.schema_for(Some(subject), SchemaId::Id(id))).await;
+                let found = self
+                    .call(|| self.client.schema_for(Some(subject), SchemaId::Id(id)))
+                    .await;
                 (id, found.map_err(failed)?, is_strict.then_some("id"))
             }
             Choice::Latest { is_strict } => {
-                let latest = self.call(|| self.client.latest(subject)).await.map_err(failed)?;
+                let latest = self
+                    .call(|| self.client.latest(subject))
+                    .await
+                    .map_err(failed)?;
                 (latest.id, latest.schema, is_strict.then_some("latest"))
             }
         };
@@ -122,9 +162,18 @@ impl Registry {
         record_name: fn(&Source) -> Option<String>,
         is_proven: bool,
     ) -> Result<(Source, Option<Source>), Error> {
-        let known = self.associated(topic).await?.or_else(|| self.named(topic, None));
-        let schema = match self.call(|| self.client.schema_for(known.as_deref(), id)).await {
-            Err(Failure::Refused { code: SCHEMA_NOT_FOUND, .. }) => {
+        let known = self
+            .associated(topic)
+            .await?
+            .or_else(|| self.named(topic, None));
+        let schema = match self
+            .call(|| self.client.schema_for(known.as_deref(), id))
+            .await
+        {
+            Err(Failure::Refused {
+                code: SCHEMA_NOT_FOUND,
+                ..
+            }) => {
                 let problem = format!("it names schema {id}, which the registry does not have");
                 if !is_proven {
                     self.check_knows(known.as_deref(), &problem).await?;
@@ -133,15 +182,23 @@ impl Registry {
             }
             // Any JSON object reads as an empty Avro schema, which would make the record a foreign one.
             Ok(schema) if schema.text.is_empty() && schema.schema_type == SchemaType::Avro => {
-                let problem =
-                    format!("the answer for schema {id} holds no schema; check schema.registry.url");
+                let problem = format!(
+                    "the answer for schema {id} holds no schema; check schema.registry.url"
+                );
                 return Err(Error::retriable(problem));
             }
             found => found.map_err(|failure| failed(&format!("schema {id}"), &failure))?,
         };
-        let mut written = self.load(known.as_deref().unwrap_or(""), &schema, Error::data).await?;
-        let Some(subject) = &known.or_else(|| self.named(topic, record_name(&written).as_deref())) else {
-            return if self.reads_latest { Err(self.no_subject()) } else { Ok((written, None)) };
+        let mut written = self
+            .load(known.as_deref().unwrap_or(""), &schema, Error::data)
+            .await?;
+        let Some(subject) = &known.or_else(|| self.named(topic, record_name(&written).as_deref()))
+        else {
+            return if self.reads_latest {
+                Err(self.no_subject())
+            } else {
+                Ok((written, None))
+            };
         };
         let failed = |failure| failed(&format!("subject {subject}"), &failure);
         written.version = match self.call(|| self.client.look_up(subject, &schema)).await {
@@ -155,30 +212,54 @@ impl Registry {
         if !self.reads_latest {
             return Ok((written, None));
         }
-        let latest = self.call(|| self.client.latest(subject)).await.map_err(failed)?;
+        let latest = self
+            .call(|| self.client.latest(subject))
+            .await
+            .map_err(failed)?;
         // Such rules move values between fields. Without them, a renamed field would get its default.
-        let migrates = [&schema, &latest.schema].iter().any(|it| has_rules(it, "migrationRules"));
+        let migrates = [&schema, &latest.schema]
+            .iter()
+            .any(|it| has_rules(it, "migrationRules"));
         if migrates && written.version != Some(latest.version) {
             return Err(Error::new(
                 "use.latest.version needs migration rules, which these converters cannot run",
             ));
         }
         let source = self.load(subject, &latest.schema, Error::new).await?;
-        Ok((written, Some(Source { version: Some(latest.version), ..source })))
+        Ok((
+            written,
+            Some(Source {
+                version: Some(latest.version),
+                ..source
+            }),
+        ))
     }
 
     /// Fails unless the registry has the topic's subject, or any if records choose theirs. Another registry lacks
     /// the id of every record, which makes none of them bad.
     async fn check_knows(&self, subject: Option<&str>, problem: &str) -> Result<(), Error> {
         let is_known = match subject {
-            Some(subject) => self.call(|| self.client.versions(subject)).await.map(|all| !all.is_empty()),
-            None => self.call(|| self.client.subjects()).await.map(|all| !all.is_empty()),
+            Some(subject) => self
+                .call(|| self.client.versions(subject))
+                .await
+                .map(|all| !all.is_empty()),
+            None => self
+                .call(|| self.client.subjects())
+                .await
+                .map(|all| !all.is_empty()),
         };
         match is_known {
             Ok(true) => Ok(()),
-            Ok(false) | Err(Failure::Refused { code: SUBJECT_NOT_FOUND, .. }) => Err(Error::new(format!(
+            Ok(false)
+            | Err(Failure::Refused {
+                code: SUBJECT_NOT_FOUND,
+                ..
+            }) => Err(Error::new(format!(
                 "{problem}, nor has it {}. Check schema.registry.url; if that is right, move the connector's offset past the record",
-                subject.map_or_else(|| "any subject".to_owned(), |subject| format!("the subject {subject}"))
+                subject.map_or_else(
+                    || "any subject".to_owned(),
+                    |subject| format!("the subject {subject}")
+                )
             ))),
             Err(failure) => Err(failed(problem, &failure)),
         }
@@ -199,19 +280,32 @@ impl Registry {
         }
         // Such rules encrypt fields. Without them, secrets would be written in the clear.
         if has_rules(schema, "domainRules") || has_rules(schema, "encodingRules") {
-            return Err(Error::new("its schema has a rule set, which these converters cannot run"));
+            return Err(Error::new(
+                "its schema has a rule set, which these converters cannot run",
+            ));
         }
         let imports = self.call(|| self.client.imports(subject, schema)).await;
         let imports = imports.map_err(|failure| failed("a reference of its schema", &failure))?;
         let parsed = Parsed::new(schema, &imports);
-        let parsed = parsed.map_err(|problem| Error::new(format!("its schema cannot be used: {problem}")))?;
-        Ok(Source { text: schema.text.clone(), imports, parsed, version: None })
+        let parsed = parsed
+            .map_err(|problem| Error::new(format!("its schema cannot be used: {problem}")))?;
+        Ok(Source {
+            text: schema.text.clone(),
+            imports,
+            parsed,
+            version: None,
+        })
     }
 
     async fn associated(&self, topic: &str) -> Result<Option<String>, Error> {
-        let Some(cluster) = &self.cluster else { return Ok(None) };
-        let subjects = self.call(|| self.client.associated(cluster, topic, self.part)).await;
-        let mut subjects = subjects.map_err(|failure| failed("the topic's associations", &failure))?;
+        let Some(cluster) = &self.cluster else {
+            return Ok(None);
+        };
+        let subjects = self
+            .call(|| self.client.associated(cluster, topic, self.part))
+            .await;
+        let mut subjects =
+            subjects.map_err(|failure| failed("the topic's associations", &failure))?;
         if subjects.len() > 1 {
             return Err(Error::new(
                 "it has several associated subjects; set subject.name.strategy.kafka.cluster.id",
@@ -232,7 +326,10 @@ impl Registry {
     fn no_subject(&self) -> Error {
         Error::new(match self.naming.as_str() {
             "NONE" => "no subject is associated with it".to_owned(),
-            _ => format!("{}.subject.name.strategy needs a record with a name", self.part),
+            _ => format!(
+                "{}.subject.name.strategy needs a record with a name",
+                self.part
+            ),
         })
     }
 
@@ -244,7 +341,9 @@ impl Registry {
         let mut pause = self.pause;
         for _ in 0..self.retries_max {
             match call().await {
-                Err(failure) if is_passing(&failure) => tracing::warn!("a converter asks again: {failure}"),
+                Err(failure) if is_passing(&failure) => {
+                    tracing::warn!("a converter asks again: {failure}")
+                }
                 result => return result,
             }
             tokio::time::sleep(pause.min(self.pause_max)).await;
@@ -273,5 +372,9 @@ fn is_passing(failure: &Failure) -> bool {
 
 fn failed(what: &str, failure: &Failure) -> Error {
     let message = format!("{what}: {failure}");
-    if is_passing(failure) { Error::retriable(message) } else { Error::new(message) }
+    if is_passing(failure) {
+        Error::retriable(message)
+    } else {
+        Error::new(message)
+    }
 }

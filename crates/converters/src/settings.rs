@@ -6,8 +6,12 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Importance, Setting};
 
 const SERIALIZERS: &str = "io.confluent.kafka.serializers";
-const STRATEGIES: &[&str] =
-    &["AssociatedNameStrategy", "TopicNameStrategy", "RecordNameStrategy", "TopicRecordNameStrategy"];
+const STRATEGIES: &[&str] = &[
+    "AssociatedNameStrategy",
+    "TopicNameStrategy",
+    "RecordNameStrategy",
+    "TopicRecordNameStrategy",
+];
 
 /// Names that the registry's client reads, or that change neither data nor subjects.
 const ACCEPTED: &[&str] = &[
@@ -28,8 +32,14 @@ const ACCEPTED: &[&str] = &[
     "plugin.version",
 ];
 /// Beginnings of names that are refused whatever their value.
-const REFUSED: &[&str] =
-    &["request.header.", "rule.executors", "rule.actions", "proxy.", "bearer.auth.", "ssl."];
+const REFUSED: &[&str] = &[
+    "request.header.",
+    "rule.executors",
+    "rule.actions",
+    "proxy.",
+    "bearer.auth.",
+    "ssl.",
+];
 
 pub(crate) fn common() -> ConfigDef {
     let settings = [
@@ -43,26 +53,62 @@ pub(crate) fn common() -> ConfigDef {
             .doc("Addresses of the schema registry's nodes."),
         word("basic.auth.credentials.source", &["URL", "USER_INFO"])
             .doc("The place of the registry's password."),
-        Setting::password("basic.auth.user.info").optional().doc("The login, as user:password."),
-        word("bearer.auth.credentials.source", &["STATIC_TOKEN"]).doc("The place of the registry's token."),
-        Setting::password("bearer.auth.token").optional().doc("A token for the registry."),
+        Setting::password("basic.auth.user.info")
+            .optional()
+            .doc("The login, as user:password."),
+        word("bearer.auth.credentials.source", &["STATIC_TOKEN"])
+            .doc("The place of the registry's token."),
+        Setting::password("bearer.auth.token")
+            .optional()
+            .doc("A token for the registry."),
         Setting::int("max.retries")
             .default("3")
             .at_least(0)
             .doc("Repeats of a call to a registry that is away."),
-        Setting::int("retries.wait.ms").default("1000").at_least(0).doc("The first pause; it doubles."),
-        Setting::int("retries.max.wait.ms").default("20000").at_least(0).doc("The longest pause."),
-        flag("auto.register.schemas", true, "Whether new schemas are registered."),
-        flag("normalize.schemas", false, "Whether the registry normalizes them."),
-        flag("use.latest.version", false, "Whether records get the form of the subject's latest version."),
-        flag("latest.compatibility.strict", true, "Whether that version must be able to read the data."),
-        Setting::int("latest.cache.ttl.sec").default("-1").doc("Seconds for which that version is kept."),
+        Setting::int("retries.wait.ms")
+            .default("1000")
+            .at_least(0)
+            .doc("The first pause; it doubles."),
+        Setting::int("retries.max.wait.ms")
+            .default("20000")
+            .at_least(0)
+            .doc("The longest pause."),
+        flag(
+            "auto.register.schemas",
+            true,
+            "Whether new schemas are registered.",
+        ),
+        flag(
+            "normalize.schemas",
+            false,
+            "Whether the registry normalizes them.",
+        ),
+        flag(
+            "use.latest.version",
+            false,
+            "Whether records get the form of the subject's latest version.",
+        ),
+        flag(
+            "latest.compatibility.strict",
+            true,
+            "Whether that version must be able to read the data.",
+        ),
+        Setting::int("latest.cache.ttl.sec")
+            .default("-1")
+            .doc("Seconds for which that version is kept."),
         Setting::int("use.schema.id")
             .default("-1")
             .doc("The id of the schema that records are written with."),
-        flag("id.compatibility.strict", true, "Whether that schema must be able to read the data."),
-        word("subject.name.strategy.fallback.type", &["TOPIC", "RECORD", "TOPIC_RECORD", "NONE"])
-            .doc("The subject of a topic without an association."),
+        flag(
+            "id.compatibility.strict",
+            true,
+            "Whether that schema must be able to read the data.",
+        ),
+        word(
+            "subject.name.strategy.fallback.type",
+            &["TOPIC", "RECORD", "TOPIC_RECORD", "NONE"],
+        )
+        .doc("The subject of a topic without an association."),
         Setting::string("subject.name.strategy.kafka.cluster.id")
             .default("-")
             .doc("The cluster whose associations count."),
@@ -84,7 +130,10 @@ pub(crate) fn common() -> ConfigDef {
             only(&format!("{part}.subject.name.strategy"), STRATEGIES)
                 .default(format!("{SERIALIZERS}.subject.{}", STRATEGIES[0]))
                 .doc(format!("The class that names the subject of a {part}.")),
-            only(&format!("{part}.schema.id.serializer"), &["PrefixSchemaIdSerializer"]),
+            only(
+                &format!("{part}.schema.id.serializer"),
+                &["PrefixSchemaIdSerializer"],
+            ),
             only(
                 &format!("{part}.schema.id.deserializer"),
                 &["DualSchemaIdDeserializer", "PrefixSchemaIdDeserializer"],
@@ -95,7 +144,9 @@ pub(crate) fn common() -> ConfigDef {
 }
 
 pub(crate) fn all(settings: impl IntoIterator<Item = Setting>) -> ConfigDef {
-    settings.into_iter().fold(ConfigDef::new(), ConfigDef::define)
+    settings
+        .into_iter()
+        .fold(ConfigDef::new(), ConfigDef::define)
 }
 
 pub(crate) fn flag(name: &str, default: bool, doc: &str) -> Setting {
@@ -104,7 +155,9 @@ pub(crate) fn flag(name: &str, default: bool, doc: &str) -> Setting {
 
 /// Returns a setting with one of these words in any case. The first is the default.
 pub(crate) fn word(name: &str, words: &'static [&'static str]) -> Setting {
-    only(name, words).default(words[0]).recommended(words.iter().copied())
+    only(name, words)
+        .default(words[0])
+        .recommended(words.iter().copied())
 }
 
 /// Returns a setting of Confluent's of which only these values are supported. A class may have its package.
@@ -113,10 +166,19 @@ pub(crate) fn only(name: &str, values: &'static [&'static str]) -> Setting {
         [] => "This setting is not supported".to_owned(),
         _ => format!("The supported values are: {}", values.join(", ")),
     };
-    let setting = Setting::string(name).optional().importance(Importance::Low).doc(format!("{advice}."));
+    let setting = Setting::string(name)
+        .optional()
+        .importance(Importance::Low)
+        .doc(format!("{advice}."));
     setting.check(move |value| {
-        let is_known = values.iter().any(|known| known.eq_ignore_ascii_case(short(value)));
-        if is_known || (value.is_empty() && values.is_empty()) { Ok(()) } else { Err(advice.clone()) }
+        let is_known = values
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(short(value)));
+        if is_known || (value.is_empty() && values.is_empty()) {
+            Ok(())
+        } else {
+            Err(advice.clone())
+        }
     })
 }
 
@@ -127,7 +189,10 @@ pub(crate) fn chosen(config: &Config, name: &str) -> Result<String, Error> {
 
 fn short(value: &str) -> &str {
     let value = value.trim();
-    value.rsplit_once('.').filter(|_| value.starts_with(SERIALIZERS)).map_or(value, |(_, class)| class)
+    value
+        .rsplit_once('.')
+        .filter(|_| value.starts_with(SERIALIZERS))
+        .map_or(value, |(_, class)| class)
 }
 
 /// Refuses unsupported families of settings and near misses of real names, and logs other unknown names.
@@ -138,14 +203,20 @@ pub(crate) fn review(defined: &ConfigDef, config: &Config) -> Result<(), Error> 
             continue;
         }
         if begins(name, REFUSED) {
-            let advice =
-                if name.starts_with("ssl.") { "put schema.registry. before it" } else { "remove it" };
-            return Err(Error::config(format!("The converter does not support {name}; {advice}.")));
+            let advice = if name.starts_with("ssl.") {
+                "put schema.registry. before it"
+            } else {
+                "remove it"
+            };
+            return Err(Error::config(format!(
+                "The converter does not support {name}; {advice}."
+            )));
         }
         let plain = name.to_lowercase().replace(['_', '-'], ".");
         let names = || defined.settings().iter().map(Setting::name);
         // The strategy has the part's name a second time, which is often left out.
-        let of_part = names().rfind(|known| name == "subject.name.strategy" && known.ends_with(name));
+        let of_part =
+            names().rfind(|known| name == "subject.name.strategy" && known.ends_with(name));
         if let Some(meant) = of_part.or_else(|| nearest(&plain, names(), 2)) {
             return Err(Error::config(format!(
                 "{name} is no setting of the converter; did you mean {meant}?"

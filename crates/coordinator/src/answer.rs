@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use klamm_protocol::messages::create_topics_request::CreatableTopic;
 use klamm_protocol::messages::{
-    AlterShareGroupOffsetsResponse, ConsumerGroupHeartbeatResponse, DeleteShareGroupOffsetsResponse,
-    HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse,
-    ShareGroupHeartbeatResponse, StreamsGroupHeartbeatResponse, SyncGroupResponse,
-    delete_groups_response::DeletableGroupResult, offset_fetch_response::OffsetFetchResponseGroup,
+    AlterShareGroupOffsetsResponse, ConsumerGroupHeartbeatResponse,
+    DeleteShareGroupOffsetsResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse,
+    OffsetCommitResponse, OffsetDeleteResponse, ShareGroupHeartbeatResponse,
+    StreamsGroupHeartbeatResponse, SyncGroupResponse, delete_groups_response::DeletableGroupResult,
+    offset_fetch_response::OffsetFetchResponseGroup,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -42,7 +43,10 @@ pub(crate) struct Parked {
 
 impl Parked {
     pub(crate) fn new(context: &RequestContext<'_>) -> Self {
-        Self { request: context.request, api_version: context.api_version }
+        Self {
+            request: context.request,
+            api_version: context.api_version,
+        }
     }
 }
 
@@ -79,17 +83,37 @@ pub enum Response {
     /// To `consumer_group_heartbeat`.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse<'static>),
     /// To `share_group_heartbeat`, with the states that are to be initialised.
-    ShareGroupHeartbeat(Box<(ShareGroupHeartbeatResponse<'static>, Option<ShareStateStart>)>),
+    ShareGroupHeartbeat(
+        Box<(
+            ShareGroupHeartbeatResponse<'static>,
+            Option<ShareStateStart>,
+        )>,
+    ),
     /// To `alter_share_group_offsets`. The states are to be initialised before it is sent.
-    AlterShareGroupOffsets(Box<(AlterShareGroupOffsetsResponse<'static>, Option<ShareStateStart>)>),
+    AlterShareGroupOffsets(
+        Box<(
+            AlterShareGroupOffsetsResponse<'static>,
+            Option<ShareStateStart>,
+        )>,
+    ),
     /// To `delete_share_group_offsets`. The states are to be deleted before it is sent.
-    DeleteShareGroupOffsets(Box<(DeleteShareGroupOffsetsResponse<'static>, Option<ShareStateEnd>)>),
+    DeleteShareGroupOffsets(
+        Box<(
+            DeleteShareGroupOffsetsResponse<'static>,
+            Option<ShareStateEnd>,
+        )>,
+    ),
     /// To `end_share_group`.
     EndedShareGroup(Result<ShareStateEnd, ErrorCode>),
     /// To `share_state_started` and `share_state_ended`.
     ShareStateNoted(Result<(), ErrorCode>),
     /// To `streams_group_heartbeat`, with the internal topics that the application lacks.
-    StreamsGroupHeartbeat(Box<(StreamsGroupHeartbeatResponse<'static>, Vec<CreatableTopic<'static>>)>),
+    StreamsGroupHeartbeat(
+        Box<(
+            StreamsGroupHeartbeatResponse<'static>,
+            Vec<CreatableTopic<'static>>,
+        )>,
+    ),
     /// To `end_transaction`.
     TransactionEnded(ErrorCode),
 }
@@ -131,32 +155,43 @@ impl Response {
         Self::ShareGroupHeartbeat(Box::new((response, None)))
     }
 
-    pub(crate) fn alter_share_group_offsets(response: AlterShareGroupOffsetsResponse<'static>) -> Self {
+    pub(crate) fn alter_share_group_offsets(
+        response: AlterShareGroupOffsetsResponse<'static>,
+    ) -> Self {
         Self::AlterShareGroupOffsets(Box::new((response, None)))
     }
 
-    pub(crate) fn delete_share_group_offsets(response: DeleteShareGroupOffsetsResponse<'static>) -> Self {
+    pub(crate) fn delete_share_group_offsets(
+        response: DeleteShareGroupOffsetsResponse<'static>,
+    ) -> Self {
         Self::DeleteShareGroupOffsets(Box::new((response, None)))
     }
 
     /// What is sent instead when the records behind this response could not be committed.
     pub(crate) fn into_failure(self, error: ErrorCode) -> Self {
         match self {
-            Self::JoinGroup(_) => {
-                Self::JoinGroup(JoinGroupResponse { error_code: error, ..JoinGroupResponse::default() })
-            }
-            Self::SyncGroup(_) => {
-                Self::SyncGroup(SyncGroupResponse { error_code: error, ..SyncGroupResponse::default() })
-            }
-            Self::Heartbeat(_) => {
-                Self::Heartbeat(HeartbeatResponse { error_code: error, ..HeartbeatResponse::default() })
-            }
-            Self::LeaveGroup(_) => {
-                Self::LeaveGroup(LeaveGroupResponse { error_code: error, ..LeaveGroupResponse::default() })
-            }
+            Self::JoinGroup(_) => Self::JoinGroup(JoinGroupResponse {
+                error_code: error,
+                ..JoinGroupResponse::default()
+            }),
+            Self::SyncGroup(_) => Self::SyncGroup(SyncGroupResponse {
+                error_code: error,
+                ..SyncGroupResponse::default()
+            }),
+            Self::Heartbeat(_) => Self::Heartbeat(HeartbeatResponse {
+                error_code: error,
+                ..HeartbeatResponse::default()
+            }),
+            Self::LeaveGroup(_) => Self::LeaveGroup(LeaveGroupResponse {
+                error_code: error,
+                ..LeaveGroupResponse::default()
+            }),
             Self::OffsetCommit(mut response) => {
                 for topic in &mut response.topics {
-                    topic.partitions.iter_mut().for_each(|partition| partition.error_code = error);
+                    topic
+                        .partitions
+                        .iter_mut()
+                        .for_each(|partition| partition.error_code = error);
                 }
                 Self::OffsetCommit(response)
             }
@@ -170,13 +205,17 @@ impl Response {
                 ..OffsetDeleteResponse::default()
             }),
             Self::DeleteGroups(mut results) => {
-                results.iter_mut().for_each(|result| result.error_code = error);
+                results
+                    .iter_mut()
+                    .for_each(|result| result.error_code = error);
                 Self::DeleteGroups(results)
             }
-            Self::ShareGroupHeartbeat(_) => Self::share_group_heartbeat(ShareGroupHeartbeatResponse {
-                error_code: error,
-                ..Default::default()
-            }),
+            Self::ShareGroupHeartbeat(_) => {
+                Self::share_group_heartbeat(ShareGroupHeartbeatResponse {
+                    error_code: error,
+                    ..Default::default()
+                })
+            }
             Self::AlterShareGroupOffsets(_) => {
                 Self::alter_share_group_offsets(AlterShareGroupOffsetsResponse {
                     error_code: error,
@@ -191,10 +230,12 @@ impl Response {
             }
             Self::EndedShareGroup(_) => Self::EndedShareGroup(Err(error)),
             Self::ShareStateNoted(_) => Self::ShareStateNoted(Err(error)),
-            Self::ConsumerGroupHeartbeat(_) => Self::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
-                error_code: error,
-                ..ConsumerGroupHeartbeatResponse::default()
-            }),
+            Self::ConsumerGroupHeartbeat(_) => {
+                Self::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
+                    error_code: error,
+                    ..ConsumerGroupHeartbeatResponse::default()
+                })
+            }
             Self::StreamsGroupHeartbeat(_) => {
                 let response = StreamsGroupHeartbeatResponse {
                     error_code: error,
@@ -214,10 +255,12 @@ pub(crate) fn coordinator_error(error: ErrorCode) -> ErrorCode {
         | ErrorCode::NOT_ENOUGH_REPLICAS
         | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND
         | ErrorCode::REQUEST_TIMED_OUT => ErrorCode::COORDINATOR_NOT_AVAILABLE,
-        ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::NOT_COORDINATOR,
-        ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE | ErrorCode::INVALID_FETCH_SIZE => {
-            ErrorCode::UNKNOWN_SERVER_ERROR
+        ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::KAFKA_STORAGE_ERROR => {
+            ErrorCode::NOT_COORDINATOR
         }
+        ErrorCode::MESSAGE_TOO_LARGE
+        | ErrorCode::RECORD_LIST_TOO_LARGE
+        | ErrorCode::INVALID_FETCH_SIZE => ErrorCode::UNKNOWN_SERVER_ERROR,
         other => other,
     }
 }
@@ -225,5 +268,9 @@ pub(crate) fn coordinator_error(error: ErrorCode) -> ErrorCode {
 /// Consumers do not expect COORDINATOR_NOT_AVAILABLE from OffsetFetch and would give up; NOT_COORDINATOR
 /// makes them look the coordinator up and try again.
 fn fetch_error(error: ErrorCode) -> ErrorCode {
-    if error == ErrorCode::COORDINATOR_NOT_AVAILABLE { ErrorCode::NOT_COORDINATOR } else { error }
+    if error == ErrorCode::COORDINATOR_NOT_AVAILABLE {
+        ErrorCode::NOT_COORDINATOR
+    } else {
+        error
+    }
 }

@@ -40,7 +40,10 @@ impl ClusterView {
         if has_new_topics {
             self.new_topics_offset = self.offset();
         }
-        delta.deleted_topics.keys().for_each(|id| _ = self.hashes.remove(id));
+        delta
+            .deleted_topics
+            .keys()
+            .for_each(|id| _ = self.hashes.remove(id));
         let has_moved = self.has_moved_rack(&old, &delta.brokers);
         if has_moved {
             self.hashes.clear();
@@ -57,16 +60,31 @@ impl ClusterView {
     }
 
     fn has_moved_rack(&self, old: &MetadataImage, brokers: &BTreeSet<i32>) -> bool {
-        let rack =
-            |image: &MetadataImage, id| image.cluster.broker(id).and_then(|broker| broker.rack.clone());
-        brokers.iter().any(|&id| rack(old, id) != rack(&self.image, id))
+        let rack = |image: &MetadataImage, id| {
+            image
+                .cluster
+                .broker(id)
+                .and_then(|broker| broker.rack.clone())
+        };
+        brokers
+            .iter()
+            .any(|&id| rack(old, id) != rack(&self.image, id))
     }
 
-    fn has_other_replicas(&self, old: &MetadataImage, changed: &BTreeSet<TopicIdPartition>) -> bool {
+    fn has_other_replicas(
+        &self,
+        old: &MetadataImage,
+        changed: &BTreeSet<TopicIdPartition>,
+    ) -> bool {
         let replicas = |image: &MetadataImage, id| {
-            image.topics.partition(id).map(|partition| partition.replicas.clone())
+            image
+                .topics
+                .partition(id)
+                .map(|partition| partition.replicas.clone())
         };
-        changed.iter().any(|&id| replicas(old, id) != replicas(&self.image, id))
+        changed
+            .iter()
+            .any(|&id| replicas(old, id) != replicas(&self.image, id))
     }
 
     /// Rises when topics came, went, grew or moved to other racks.
@@ -98,10 +116,14 @@ impl ClusterView {
 
     /// What an operator set for a group.
     pub(crate) fn overrides(&self, group_id: &str) -> GroupOverrides {
-        let Some(read) = self.read_overrides else { return GroupOverrides::default() };
+        let Some(read) = self.read_overrides else {
+            return GroupOverrides::default();
+        };
         let mut last = self.last_overrides.borrow_mut();
         last.take_if(|(last_id, _)| **last_id != *group_id);
-        last.get_or_insert_with(|| (group_id.into(), read(&self.image, group_id))).1.clone()
+        last.get_or_insert_with(|| (group_id.into(), read(&self.image, group_id)))
+            .1
+            .clone()
     }
 
     /// The hash over those of `names` that exist, as Kafka keeps it in the records of a group. The names have
@@ -113,7 +135,11 @@ impl ClusterView {
                 hashes.extend(self.topic_hash(&topic).to_le_bytes());
             }
         }
-        if hashes.is_empty() { 0 } else { XxHash3_64::oneshot(&hashes).cast_signed() }
+        if hashes.is_empty() {
+            0
+        } else {
+            XxHash3_64::oneshot(&hashes).cast_signed()
+        }
     }
 
     fn topic_hash(&mut self, topic: &Arc<Topic>) -> i64 {
@@ -137,8 +163,13 @@ impl ClusterView {
         bytes.extend((topic.partition_count() as i32).to_le_bytes());
         for (index, partition) in topic.partitions() {
             bytes.extend(index.to_le_bytes());
-            let brokers = partition.replicas.iter().filter_map(|&id| self.image.cluster.broker(id));
-            let mut racks: Vec<&str> = brokers.filter_map(|broker| broker.rack.as_deref()).collect();
+            let brokers = partition
+                .replicas
+                .iter()
+                .filter_map(|&id| self.image.cluster.broker(id));
+            let mut racks: Vec<&str> = brokers
+                .filter_map(|broker| broker.rack.as_deref())
+                .collect();
             racks.sort_unstable();
             for rack in racks {
                 bytes.extend((rack.encode_utf16().count() as i32).to_le_bytes());
@@ -179,9 +210,17 @@ mod tests {
                 ..PartitionRecord::default()
             })
         };
-        let topic =
-            |name: &'static str, topic_id| MetadataRecord::from(TopicRecord { name: name.into(), topic_id });
-        let broker = RegisterBrokerRecord { broker_id: 1, rack: Some("rack-a".into()), ..Default::default() };
+        let topic = |name: &'static str, topic_id| {
+            MetadataRecord::from(TopicRecord {
+                name: name.into(),
+                topic_id,
+            })
+        };
+        let broker = RegisterBrokerRecord {
+            broker_id: 1,
+            rack: Some("rack-a".into()),
+            ..Default::default()
+        };
         let records = [
             broker.into(),
             topic("golden", golden),
@@ -190,7 +229,9 @@ mod tests {
             topic("second", second),
             partition(second, 0),
         ];
-        MetadataImage::default().apply(&records, Provenance::default()).expect("records that fit")
+        MetadataImage::default()
+            .apply(&records, Provenance::default())
+            .expect("records that fit")
     }
 
     #[test]
@@ -198,8 +239,14 @@ mod tests {
         let (image, delta) = golden_image();
         let mut cluster = ClusterView::default();
         cluster.follow(Arc::new(image), &delta);
-        assert_eq!(cluster.hash_of(["golden"].into_iter()), 5_397_448_512_461_700_068);
-        assert_eq!(cluster.hash_of(["golden", "missing", "second"].into_iter()), -8_977_374_721_481_158_479);
+        assert_eq!(
+            cluster.hash_of(["golden"].into_iter()),
+            5_397_448_512_461_700_068
+        );
+        assert_eq!(
+            cluster.hash_of(["golden", "missing", "second"].into_iter()),
+            -8_977_374_721_481_158_479
+        );
         assert_eq!(cluster.hash_of(["missing"].into_iter()), 0);
     }
 
@@ -212,12 +259,18 @@ mod tests {
                 .map(|topic| topic.partition_count() as i32),
             ..GroupOverrides::default()
         };
-        let mut cluster = ClusterView { read_overrides: Some(read), ..ClusterView::default() };
+        let mut cluster = ClusterView {
+            read_overrides: Some(read),
+            ..ClusterView::default()
+        };
         assert_eq!(cluster.overrides("golden"), GroupOverrides::default());
         let (image, delta) = golden_image();
         cluster.follow(Arc::new(image), &delta);
         let found = ["golden", "golden", "second", "golden"].map(|id| cluster.overrides(id));
-        assert_eq!(found.map(|own| own.consumer_session_timeout_ms), [2, 2, 1, 2].map(Some));
+        assert_eq!(
+            found.map(|own| own.consumer_session_timeout_ms),
+            [2, 2, 1, 2].map(Some)
+        );
     }
 
     #[test]
@@ -225,10 +278,19 @@ mod tests {
         let (image, delta) = golden_image();
         let mut cluster = ClusterView::default();
         cluster.follow(Arc::new(image.clone()), &delta);
-        let leader_changed = MetadataDelta { brokers: [1].into(), ..MetadataDelta::default() };
+        let leader_changed = MetadataDelta {
+            brokers: [1].into(),
+            ..MetadataDelta::default()
+        };
         cluster.follow(Arc::new(image), &leader_changed);
         assert_eq!(cluster.changes(), 1);
-        cluster.follow(Arc::default(), &MetadataDelta { brokers: [1].into(), ..MetadataDelta::default() });
+        cluster.follow(
+            Arc::default(),
+            &MetadataDelta {
+                brokers: [1].into(),
+                ..MetadataDelta::default()
+            },
+        );
         assert_eq!(cluster.changes(), 2);
     }
 }

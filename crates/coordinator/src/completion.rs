@@ -14,21 +14,39 @@ pub(crate) enum Completion {
     /// This answer leaves, or its failure form.
     Answer(Answer),
     /// The same for a batch that belongs to a transaction.
-    Transactional { batch: TransactionalBatch, answer: Answer },
+    Transactional {
+        batch: TransactionalBatch,
+        answer: Answer,
+    },
     /// A background scan goes on; if the append fails, it comes back to these groups later.
     Scan { groups: Vec<Arc<str>> },
     /// The join that made the group goes on by itself; if the write fails, it is answered with the error.
-    NewGroup { group_id: Arc<str>, request: RequestId },
+    NewGroup {
+        group_id: Arc<str>,
+        request: RequestId,
+    },
     /// The leader's sync is answered, and with it everybody's: the group is stable. If the write fails, it
     /// rebalances.
-    Assignment { group_id: Arc<str>, request: RequestId, assignments: BTreeMap<Arc<str>, Vec<u8>> },
+    Assignment {
+        group_id: Arc<str>,
+        request: RequestId,
+        assignments: BTreeMap<Arc<str>, Vec<u8>>,
+    },
     /// The join of the restarted static member is answered; if the write fails, the old member comes back.
     StaticReplacement(Box<StaticReplacement>),
     /// A classic member of a consumer group has joined: its answer leaves, and it has a while to fetch its
     /// assignment.
-    JoinedConsumerGroup { group_id: Arc<str>, member_id: Arc<str>, answer: Answer },
+    JoinedConsumerGroup {
+        group_id: Arc<str>,
+        member_id: Arc<str>,
+        answer: Answer,
+    },
     /// A streams group has its first member: the answer leaves, and the assignment waits for more.
-    OpenedStreamsGroup { group_id: Arc<str>, delay_ms: i64, answer: Answer },
+    OpenedStreamsGroup {
+        group_id: Arc<str>,
+        delay_ms: i64,
+        answer: Answer,
+    },
 }
 
 /// A replacement that waits for its record to be committed, with what undoes it.

@@ -36,16 +36,28 @@ pub(crate) fn read_assignment(message: &[u8]) -> Option<ConsumerProtocolAssignme
 }
 
 /// An assignment for a member that wrote its subscription in `version`. Topics that are gone are left out.
-pub(crate) fn write_assignment(assigned: &Partitions, version: i16, cluster: &ClusterView) -> Vec<u8> {
+pub(crate) fn write_assignment(
+    assigned: &Partitions,
+    version: i16,
+    cluster: &ClusterView,
+) -> Vec<u8> {
     let names: BTreeMap<&str, Vec<i32>> = assigned
         .iter()
         .filter_map(|(id, indexes)| {
-            Some((&*cluster.topic_by_id(*id)?.name, indexes.iter().copied().collect()))
+            Some((
+                &*cluster.topic_by_id(*id)?.name,
+                indexes.iter().copied().collect(),
+            ))
         })
         .collect();
-    let topics =
-        names.into_iter().map(|(topic, partitions)| TopicPartition { topic: topic.into(), partitions });
-    let assignment = ConsumerProtocolAssignment { assigned_partitions: topics.collect(), user_data: None };
+    let topics = names.into_iter().map(|(topic, partitions)| TopicPartition {
+        topic: topic.into(),
+        partitions,
+    });
+    let assignment = ConsumerProtocolAssignment {
+        assigned_partitions: topics.collect(),
+        user_data: None,
+    };
     let mut writer = Writer::new();
     writer.i16(version);
     // Topic names are far shorter than what the format can say.

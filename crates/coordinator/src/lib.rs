@@ -55,12 +55,14 @@ pub use settings::{
 };
 pub use shard::{Rebalance, Shard};
 pub use share_state::{
-    ShareStateAnswer, ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateRecord, ShareStateReply,
-    ShareStateResult, ShareStateSettings, ShareStateShard, ShareStateStep, ShareStateWrite,
+    ShareStateAnswer, ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateRecord,
+    ShareStateReply, ShareStateResult, ShareStateSettings, ShareStateShard, ShareStateStep,
+    ShareStateWrite,
 };
 pub use step::{Step, Write};
 pub use transactions::{
     InitTransactionalProducer, ListedTransaction, TransactionAnswer, TransactionDescription,
-    TransactionMarkers, TransactionRecord, TransactionResponse, TransactionSettings, TransactionShard,
-    TransactionState, TransactionStep, TransactionWrite, TransactionalProducer, WrittenMarkers,
+    TransactionMarkers, TransactionRecord, TransactionResponse, TransactionSettings,
+    TransactionShard, TransactionState, TransactionStep, TransactionWrite, TransactionalProducer,
+    WrittenMarkers,
 };

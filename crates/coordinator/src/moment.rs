@@ -16,7 +16,8 @@ impl Moment {
     /// Whether an interval that began at a stored wall-clock time is over; 0 stands for never. A time in
     /// the future counts as over: a clock was set back, or an earlier coordinator's clock was ahead.
     pub(crate) fn has_waited(self, since_wall_ms: i64, interval_ms: i64) -> bool {
-        since_wall_ms == 0 || !(0..interval_ms).contains(&self.wall_ms.saturating_sub(since_wall_ms))
+        since_wall_ms == 0
+            || !(0..interval_ms).contains(&self.wall_ms.saturating_sub(since_wall_ms))
     }
 }
 
@@ -26,7 +27,16 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_behind_does_not_prolong_an_interval() {
-        let has_waited = |wall_ms| Moment { monotonic_ms: 0, wall_ms }.has_waited(5_000, 1_000);
-        assert_eq!([4_999, 5_000, 5_999, 6_000].map(has_waited), [true, false, false, true]);
+        let has_waited = |wall_ms| {
+            Moment {
+                monotonic_ms: 0,
+                wall_ms,
+            }
+            .has_waited(5_000, 1_000)
+        };
+        assert_eq!(
+            [4_999, 5_000, 5_999, 6_000].map(has_waited),
+            [true, false, false, true]
+        );
     }
 }

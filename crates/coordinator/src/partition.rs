@@ -12,7 +12,9 @@ pub fn partition_for(group_id: &str, partition_count: i32) -> i32 {
 }
 
 fn java_hash_code(text: &str) -> i32 {
-    text.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+    text.encode_utf16().fold(0_i32, |hash, unit| {
+        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
+    })
 }
 
 #[cfg(test)]
@@ -40,7 +42,12 @@ mod tests {
     #[test]
     fn agrees_with_where_kafka_put_its_groups() {
         // From a real `__consumer_offsets` of two partitions.
-        for (group, partition) in [("join-1", 0), ("join-0", 1), ("java-share", 0), ("tx-group", 0)] {
+        for (group, partition) in [
+            ("join-1", 0),
+            ("join-0", 1),
+            ("java-share", 0),
+            ("tx-group", 0),
+        ] {
             assert_eq!(partition_for(group, 2), partition, "{group}");
         }
         assert_eq!(partition_for("polygenelubricants", 50), 0);

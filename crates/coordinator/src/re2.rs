@@ -12,12 +12,15 @@ use std::str::Chars;
 
 use regex::Regex;
 
-use crate::bounds::{PATTERN_LENGTH_MAX, PATTERN_NESTING_MAX, PATTERN_REPEAT_MAX, PATTERN_WIDE_CLASSES_MAX};
+use crate::bounds::{
+    PATTERN_LENGTH_MAX, PATTERN_NESTING_MAX, PATTERN_REPEAT_MAX, PATTERN_WIDE_CLASSES_MAX,
+};
 
 /// The general categories of Unicode that `\p` knows by their short names.
 const CATEGORIES: &[&str] = &[
-    "Any", "C", "Cc", "Cf", "Co", "L", "Ll", "Lm", "Lo", "Lt", "Lu", "M", "Mc", "Me", "Mn", "N", "Nd", "Nl",
-    "No", "P", "Pc", "Pd", "Pe", "Pf", "Pi", "Po", "Ps", "S", "Sc", "Sk", "Sm", "So", "Z", "Zl", "Zp", "Zs",
+    "Any", "C", "Cc", "Cf", "Co", "L", "Ll", "Lm", "Lo", "Lt", "Lu", "M", "Mc", "Me", "Mn", "N",
+    "Nd", "Nl", "No", "P", "Pc", "Pd", "Pe", "Pf", "Pi", "Po", "Ps", "S", "Sc", "Sk", "Sm", "So",
+    "Z", "Zl", "Zp", "Zs",
 ];
 
 /// The classes between `[:` and `:]`, as ranges.
@@ -75,7 +78,9 @@ impl TopicPattern {
             return Err(PatternError::TooLarge);
         }
         let translated = Translation::of(pattern)?;
-        Regex::new(&format!(r"\A(?:{translated})\z")).map(Self).map_err(|_| PatternError::TooLarge)
+        Regex::new(&format!(r"\A(?:{translated})\z"))
+            .map(Self)
+            .map_err(|_| PatternError::TooLarge)
     }
 
     /// Whether the whole name matches.
@@ -121,7 +126,11 @@ impl<'p> Translation<'p> {
         while let Some(next) = translation.rest.next() {
             translation.step(next)?;
         }
-        if translation.nesting > 0 { Err(PatternError::Parenthesis) } else { Ok(translation.output) }
+        if translation.nesting > 0 {
+            Err(PatternError::Parenthesis)
+        } else {
+            Ok(translation.output)
+        }
     }
 
     fn step(&mut self, next: char) -> Result<(), PatternError> {
@@ -159,7 +168,11 @@ impl<'p> Translation<'p> {
     /// Counts a class that is slow to compile: a Unicode class, or many characters whose case is ignored.
     fn count_wide_class(&mut self, is_wide: bool) -> Result<(), PatternError> {
         self.wide_classes += usize::from(is_wide);
-        if self.wide_classes > PATTERN_WIDE_CLASSES_MAX { Err(PatternError::TooLarge) } else { Ok(()) }
+        if self.wide_classes > PATTERN_WIDE_CLASSES_MAX {
+            Err(PatternError::TooLarge)
+        } else {
+            Ok(())
+        }
     }
 
     fn skip(&mut self, expected: char) -> bool {
@@ -179,7 +192,11 @@ impl<'p> Translation<'p> {
         match self.rest.peek() {
             Some('P') => {
                 self.rest.next();
-                if self.skip('<') { self.name_group() } else { Err(PatternError::Group) }
+                if self.skip('<') {
+                    self.name_group()
+                } else {
+                    Err(PatternError::Group)
+                }
             }
             Some('<') => {
                 self.rest.next();
@@ -195,7 +212,9 @@ impl<'p> Translation<'p> {
         loop {
             match self.rest.next() {
                 Some('>') if !name.is_empty() => break,
-                Some(letter) if letter.is_ascii_alphanumeric() || letter == '_' => name.push(letter),
+                Some(letter) if letter.is_ascii_alphanumeric() || letter == '_' => {
+                    name.push(letter)
+                }
                 _ => return Err(PatternError::Group),
             }
         }
@@ -237,7 +256,10 @@ impl<'p> Translation<'p> {
     }
 
     fn close_group(&mut self) -> Result<(), PatternError> {
-        self.nesting = self.nesting.checked_sub(1).ok_or(PatternError::Parenthesis)?;
+        self.nesting = self
+            .nesting
+            .checked_sub(1)
+            .ok_or(PatternError::Parenthesis)?;
         self.atom(")")
     }
 
@@ -260,7 +282,9 @@ impl<'p> Translation<'p> {
         while let Some(next) = ahead.next_if(|next| next.is_ascii_digit() || *next == ',') {
             counts.push(next);
         }
-        let (least, most) = counts.split_once(',').map_or((&*counts, None), |(low, high)| (low, Some(high)));
+        let (least, most) = counts
+            .split_once(',')
+            .map_or((&*counts, None), |(low, high)| (low, Some(high)));
         let is_repetition = ahead.next_if_eq(&'}').is_some()
             && !least.is_empty()
             && most.is_none_or(|most| !most.contains(','));
@@ -268,8 +292,10 @@ impl<'p> Translation<'p> {
             return self.literal('{');
         }
         let count = |digits: &str| digits.parse().unwrap_or(u32::MAX);
-        let (low, high) =
-            (count(least), most.map_or(0, |most| if most.is_empty() { 0 } else { count(most) }));
+        let (low, high) = (
+            count(least),
+            most.map_or(0, |most| if most.is_empty() { 0 } else { count(most) }),
+        );
         let runs_backwards = most.is_some_and(|most| !most.is_empty()) && high < low;
         if low.max(high) > PATTERN_REPEAT_MAX || runs_backwards {
             return Err(PatternError::Repetition);
@@ -309,7 +335,12 @@ impl<'p> Translation<'p> {
 
     /// `\d`, `\pL` and their like: the ranges, and whether everything else is meant.
     fn escaped_class(&mut self, letter: char) -> Result<Option<(String, bool)>, PatternError> {
-        let posix = |name: &str| POSIX_CLASSES.iter().find(|(known, _)| *known == name).map(|(_, it)| *it);
+        let posix = |name: &str| {
+            POSIX_CLASSES
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, it)| *it)
+        };
         let ranges = match letter.to_ascii_lowercase() {
             'd' => posix("digit"),
             's' => Some(r"\t\n\x0C\r\x20"),
@@ -332,12 +363,22 @@ impl<'p> Translation<'p> {
             },
             letter => name.push(letter),
         }
-        let (name, is_inverted) = name.strip_prefix('^').map_or((&*name, false), |name| (name, true));
-        let class = if CATEGORIES.contains(&name) { name.to_owned() } else { format!("Script={name}") };
+        let (name, is_inverted) = name
+            .strip_prefix('^')
+            .map_or((&*name, false), |name| (name, true));
+        let class = if CATEGORIES.contains(&name) {
+            name.to_owned()
+        } else {
+            format!("Script={name}")
+        };
         let class = format!(r"\p{{{class}}}");
-        let is_known =
-            name.starts_with(|first: char| first.is_ascii_uppercase()) && Regex::new(&class).is_ok();
-        if is_known { Ok((class, is_negated != is_inverted)) } else { Err(PatternError::Escape) }
+        let is_known = name.starts_with(|first: char| first.is_ascii_uppercase())
+            && Regex::new(&class).is_ok();
+        if is_known {
+            Ok((class, is_negated != is_inverted))
+        } else {
+            Err(PatternError::Escape)
+        }
     }
 
     /// A character by its number or its letter.
@@ -347,7 +388,9 @@ impl<'p> Translation<'p> {
             '0'..='7' => {
                 let mut number = first.to_digit(8).unwrap_or_default();
                 for _ in 0..2 {
-                    let Some(digit) = self.rest.next_if(|next| next.is_digit(8)) else { break };
+                    let Some(digit) = self.rest.next_if(|next| next.is_digit(8)) else {
+                        break;
+                    };
                     number = number * 8 + digit.to_digit(8).unwrap_or_default();
                 }
                 Some(number)
@@ -367,7 +410,8 @@ impl<'p> Translation<'p> {
 
     fn hex_number(&mut self) -> Option<u32> {
         let digits: String = if self.skip('{') {
-            let digits = std::iter::from_fn(|| self.rest.next_if(char::is_ascii_hexdigit)).collect();
+            let digits =
+                std::iter::from_fn(|| self.rest.next_if(char::is_ascii_hexdigit)).collect();
             self.skip('}').then_some(digits)?
         } else {
             let mut digit = || self.rest.next_if(char::is_ascii_hexdigit);
@@ -406,9 +450,13 @@ impl<'p> Translation<'p> {
             self.lacks_named_end = true;
             return Ok(false);
         };
-        let (plain, is_negated) = name.strip_prefix('^').map_or((name, false), |plain| (plain, true));
-        let (_, known) =
-            POSIX_CLASSES.iter().find(|(known, _)| *known == plain).ok_or(PatternError::Class)?;
+        let (plain, is_negated) = name
+            .strip_prefix('^')
+            .map_or((name, false), |plain| (plain, true));
+        let (_, known) = POSIX_CLASSES
+            .iter()
+            .find(|(known, _)| *known == plain)
+            .ok_or(PatternError::Class)?;
         self.count_wide_class(is_negated && self.ignores_case)?;
         let _ = write!(ranges, "[{}{known}]", if is_negated { "^" } else { "" });
         (0..name.chars().count() + 3).for_each(|_| _ = self.rest.next());
@@ -471,10 +519,19 @@ mod tests {
 
     #[test]
     fn classes_that_are_slow_to_compile_are_counted() {
-        for class in [r"\p{Greek}", r"(?i)[\x00-\x{10FFFF}]", r"(?i)[a\D]", "(?i)[a[:^digit:]]"] {
+        for class in [
+            r"\p{Greek}",
+            r"(?i)[\x00-\x{10FFFF}]",
+            r"(?i)[a\D]",
+            "(?i)[a[:^digit:]]",
+        ] {
             let translate = |count| Translation::of(&class.repeat(count)).err();
             assert_eq!(translate(PATTERN_WIDE_CLASSES_MAX), None, "{class}");
-            assert_eq!(translate(PATTERN_WIDE_CLASSES_MAX + 1), Some(PatternError::TooLarge), "{class}");
+            assert_eq!(
+                translate(PATTERN_WIDE_CLASSES_MAX + 1),
+                Some(PatternError::TooLarge),
+                "{class}"
+            );
         }
         assert!(Translation::of(&r"[\x00-\x{10FFFF}\D]".repeat(100)).is_ok());
     }

@@ -1,7 +1,9 @@
 //! Records of `__consumer_offsets`, as this crate writes them.
 
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
-use klamm_protocol::messages::{GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue};
+use klamm_protocol::messages::{
+    GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
+};
 use klamm_protocol::{EncodeError, Writer};
 
 /// The version of a committed offset without an expiry time of its own.
@@ -26,23 +28,50 @@ impl<'a> CoordinatorRecord<'a> {
         partition: i32,
         value: OffsetCommitValue<'a>,
     ) -> Self {
-        let key = OffsetCommitKey { group: group.into(), topic: topic.into(), partition };
-        Self { key: key.into(), value: Some(value.into()) }
+        let key = OffsetCommitKey {
+            group: group.into(),
+            topic: topic.into(),
+            partition,
+        };
+        Self {
+            key: key.into(),
+            value: Some(value.into()),
+        }
     }
 
-    pub(crate) fn offset_tombstone(group: &str, topic: &str, partition: i32) -> CoordinatorRecord<'static> {
-        let key =
-            OffsetCommitKey { group: group.to_owned().into(), topic: topic.to_owned().into(), partition };
+    pub(crate) fn offset_tombstone(
+        group: &str,
+        topic: &str,
+        partition: i32,
+    ) -> CoordinatorRecord<'static> {
+        let key = OffsetCommitKey {
+            group: group.to_owned().into(),
+            topic: topic.to_owned().into(),
+            partition,
+        };
         CoordinatorRecord::tombstone(key.into())
     }
 
-    pub(crate) fn group(group: &str, value: GroupMetadataValue<'static>) -> CoordinatorRecord<'static> {
-        let key = GroupMetadataKey { group: group.to_owned().into() };
-        CoordinatorRecord { key: key.into(), value: Some(value.into()) }
+    pub(crate) fn group(
+        group: &str,
+        value: GroupMetadataValue<'static>,
+    ) -> CoordinatorRecord<'static> {
+        let key = GroupMetadataKey {
+            group: group.to_owned().into(),
+        };
+        CoordinatorRecord {
+            key: key.into(),
+            value: Some(value.into()),
+        }
     }
 
     pub(crate) fn group_tombstone(group: &str) -> CoordinatorRecord<'static> {
-        CoordinatorRecord::tombstone(GroupMetadataKey { group: group.to_owned().into() }.into())
+        CoordinatorRecord::tombstone(
+            GroupMetadataKey {
+                group: group.to_owned().into(),
+            }
+            .into(),
+        )
     }
 
     pub(crate) fn tombstone(key: GroupKey<'static>) -> CoordinatorRecord<'static> {
@@ -62,7 +91,9 @@ impl<'a> CoordinatorRecord<'a> {
     /// # Errors
     /// If a string is longer than the format can say.
     pub fn encode_value(&self, writer: &mut Writer) -> Result<bool, EncodeError> {
-        let Some(value) = &self.value else { return Ok(false) };
+        let Some(value) = &self.value else {
+            return Ok(false);
+        };
         value.encode(writer, value_version(value))?;
         Ok(true)
     }
@@ -71,7 +102,9 @@ impl<'a> CoordinatorRecord<'a> {
 /// The version in which Kafka 4.4 writes a value, whatever the metadata version.
 fn value_version(value: &GroupValue<'_>) -> i16 {
     match value {
-        GroupValue::OffsetCommit(offset) if offset.expire_timestamp != -1 => EXPIRING_OFFSET_VERSION,
+        GroupValue::OffsetCommit(offset) if offset.expire_timestamp != -1 => {
+            EXPIRING_OFFSET_VERSION
+        }
         GroupValue::OffsetCommit(_) => OFFSET_VERSION,
         GroupValue::GroupMetadata(_) => GROUP_METADATA_VERSION,
         other => other.versions().max,

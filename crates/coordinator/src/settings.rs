@@ -50,9 +50,21 @@ pub struct ShareGroupSettings {
 impl Default for ShareGroupSettings {
     fn default() -> Self {
         Self {
-            session_timeout_ms: Ranged { default: 45_000, min: 45_000, max: 60_000 },
-            heartbeat_interval_ms: Ranged { default: 5_000, min: 5_000, max: 15_000 },
-            assignment_interval_ms: Ranged { default: 1_000, min: 0, max: 15_000 },
+            session_timeout_ms: Ranged {
+                default: 45_000,
+                min: 45_000,
+                max: 60_000,
+            },
+            heartbeat_interval_ms: Ranged {
+                default: 5_000,
+                min: 5_000,
+                max: 15_000,
+            },
+            assignment_interval_ms: Ranged {
+                default: 1_000,
+                min: 0,
+                max: 15_000,
+            },
             max_size: 200,
             initialize_retry_interval_ms: 30_000,
         }
@@ -183,7 +195,9 @@ impl MigrationPolicy {
             ("downgrade", Self::Downgrade),
             ("bidirectional", Self::Bidirectional),
         ];
-        all.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, policy)| policy)
+        all.into_iter()
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+            .map(|(_, policy)| policy)
     }
 
     pub(crate) fn allows_upgrade(self) -> bool {
@@ -197,16 +211,31 @@ impl MigrationPolicy {
 
 impl ConsumerGroupSettings {
     pub(crate) fn default_assignor(&self) -> ConsumerAssignor {
-        self.assignors.first().copied().unwrap_or(ConsumerAssignor::Uniform)
+        self.assignors
+            .first()
+            .copied()
+            .unwrap_or(ConsumerAssignor::Uniform)
     }
 }
 
 impl Default for ConsumerGroupSettings {
     fn default() -> Self {
         Self {
-            session_timeout_ms: Ranged { default: 45_000, min: 45_000, max: 60_000 },
-            heartbeat_interval_ms: Ranged { default: 5_000, min: 5_000, max: 15_000 },
-            assignment_interval_ms: Ranged { default: 1_000, min: 0, max: 15_000 },
+            session_timeout_ms: Ranged {
+                default: 45_000,
+                min: 45_000,
+                max: 60_000,
+            },
+            heartbeat_interval_ms: Ranged {
+                default: 5_000,
+                min: 5_000,
+                max: 15_000,
+            },
+            assignment_interval_ms: Ranged {
+                default: 1_000,
+                min: 0,
+                max: 15_000,
+            },
             max_size: i32::MAX as usize,
             assignors: vec![ConsumerAssignor::Uniform, ConsumerAssignor::Range],
             migration_policy: MigrationPolicy::Bidirectional,
@@ -218,12 +247,36 @@ impl Default for ConsumerGroupSettings {
 impl Default for StreamsGroupSettings {
     fn default() -> Self {
         Self {
-            session_timeout_ms: Ranged { default: 45_000, min: 45_000, max: 60_000 },
-            heartbeat_interval_ms: Ranged { default: 5_000, min: 5_000, max: 15_000 },
-            assignment_interval_ms: Ranged { default: 1_000, min: 0, max: 15_000 },
-            initial_rebalance_delay_ms: Ranged { default: 3_000, min: 0, max: i32::MAX },
-            task_offset_interval_ms: Ranged { default: 60_000, min: 15_000, max: i32::MAX },
-            standby_replicas: Ranged { default: 0, min: 0, max: 2 },
+            session_timeout_ms: Ranged {
+                default: 45_000,
+                min: 45_000,
+                max: 60_000,
+            },
+            heartbeat_interval_ms: Ranged {
+                default: 5_000,
+                min: 5_000,
+                max: 15_000,
+            },
+            assignment_interval_ms: Ranged {
+                default: 1_000,
+                min: 0,
+                max: 15_000,
+            },
+            initial_rebalance_delay_ms: Ranged {
+                default: 3_000,
+                min: 0,
+                max: i32::MAX,
+            },
+            task_offset_interval_ms: Ranged {
+                default: 60_000,
+                min: 15_000,
+                max: i32::MAX,
+            },
+            standby_replicas: Ranged {
+                default: 0,
+                min: 0,
+                max: 2,
+            },
             acceptable_recovery_lag: 10_000,
             rack_aware_tags: Vec::new(),
             max_size: i32::MAX as usize,

@@ -23,7 +23,10 @@ pub struct Step<'a> {
 
 impl Step<'_> {
     pub(crate) fn answer(request: RequestId, response: Response) -> Self {
-        Self { answers: vec![Answer { request, response }], write: None }
+        Self {
+            answers: vec![Answer { request, response }],
+            write: None,
+        }
     }
 }
 
@@ -41,14 +44,24 @@ pub struct Write<'a> {
 #[derive(Debug, PartialEq)]
 pub(crate) enum Conversion {
     /// This empty consumer group gave way to a classic group. It comes back if the append fails.
-    Replaced { group_id: Arc<str>, group: Box<ConsumerGroup> },
+    Replaced {
+        group_id: Arc<str>,
+        group: Box<ConsumerGroup>,
+    },
     /// This classic group takes the place of a consumer group once the records are appended.
-    Downgrade { group: Box<ClassicGroup>, rebalances: bool },
+    Downgrade {
+        group: Box<ClassicGroup>,
+        rebalances: bool,
+    },
 }
 
 impl<'a> Write<'a> {
     pub(crate) fn new(records: Vec<CoordinatorRecord<'a>>, completion: Completion) -> Self {
-        Self { records, completion, conversion: None }
+        Self {
+            records,
+            completion,
+            conversion: None,
+        }
     }
 
     /// What the batch has to say of a transaction. `None` for records that count as soon as they are
@@ -65,6 +78,9 @@ impl<'a> Write<'a> {
 impl Turn<'_> {
     pub(crate) fn into_step(self) -> Step<'static> {
         let (answers, written) = self.into_outputs();
-        Step { answers, write: written.map(|written| Write::new(written.records, written.completion)) }
+        Step {
+            answers,
+            write: written.map(|written| Write::new(written.records, written.completion)),
+        }
     }
 }

@@ -90,8 +90,16 @@ impl TimerQueue {
 
     /// Whether the timer that `entry` was queued for has passed at `now_ms`; disarms it if so. If its
     /// deadline moved away meanwhile, it is queued again.
-    pub(crate) fn is_due(&mut self, timer: &mut Option<Timer>, entry: &DueEntry, now_ms: i64) -> bool {
-        let Some(armed) = timer.as_ref().filter(|armed| armed.sequence == entry.sequence) else {
+    pub(crate) fn is_due(
+        &mut self,
+        timer: &mut Option<Timer>,
+        entry: &DueEntry,
+        now_ms: i64,
+    ) -> bool {
+        let Some(armed) = timer
+            .as_ref()
+            .filter(|armed| armed.sequence == entry.sequence)
+        else {
             return false;
         };
         let deadline_ms = armed.deadline_ms;
@@ -105,15 +113,25 @@ impl TimerQueue {
     fn push(&mut self, deadline_ms: i64, key: TimerKey) -> Timer {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
-        self.entries.push(Reverse(DueEntry { queued_ms: deadline_ms, sequence, key }));
-        Timer { deadline_ms, queued_ms: deadline_ms, sequence }
+        self.entries.push(Reverse(DueEntry {
+            queued_ms: deadline_ms,
+            sequence,
+            key,
+        }));
+        Timer {
+            deadline_ms,
+            queued_ms: deadline_ms,
+            sequence,
+        }
     }
 
     /// Whether the queue holds the entry of `timer`, for `key`, no later than its deadline.
     pub(crate) fn holds(&self, timer: &Timer, key: &TimerKey) -> bool {
         timer.queued_ms <= timer.deadline_ms
             && self.entries.iter().any(|Reverse(entry)| {
-                entry.sequence == timer.sequence && entry.queued_ms == timer.queued_ms && entry.key == *key
+                entry.sequence == timer.sequence
+                    && entry.queued_ms == timer.queued_ms
+                    && entry.key == *key
             })
     }
 }
@@ -123,7 +141,10 @@ mod tests {
     use super::*;
 
     fn key(name: &str) -> TimerKey {
-        TimerKey { group_id: name.into(), guards: Guards::Join }
+        TimerKey {
+            group_id: name.into(),
+            guards: Guards::Join,
+        }
     }
 
     #[test]
@@ -131,7 +152,9 @@ mod tests {
         let mut queue = TimerQueue::default();
         let mut timer = None;
         queue.schedule(&mut timer, 10, || key("g"));
-        queue.schedule(&mut timer, 25, || unreachable!("moving away queues nothing"));
+        queue.schedule(&mut timer, 25, || {
+            unreachable!("moving away queues nothing")
+        });
         assert_eq!(queue.next_deadline_ms(), Some(10));
 
         let entry = queue.pop(10).expect("queued at 10");
@@ -172,11 +195,15 @@ mod tests {
     fn entries_come_out_by_time_then_in_order() {
         let mut queue = TimerQueue::default();
         let mut timers = [const { None }; 4];
-        for (timer, (name, at)) in timers.iter_mut().zip([("c", 5), ("b", 5), ("a", 5), ("d", 1)]) {
+        for (timer, (name, at)) in timers
+            .iter_mut()
+            .zip([("c", 5), ("b", 5), ("a", 5), ("d", 1)])
+        {
             queue.schedule(timer, at, || key(name));
         }
-        let order: Vec<String> =
-            std::iter::from_fn(|| queue.pop(5)).map(|entry| entry.key.group_id.to_string()).collect();
+        let order: Vec<String> = std::iter::from_fn(|| queue.pop(5))
+            .map(|entry| entry.key.group_id.to_string())
+            .collect();
         assert_eq!(order, ["d", "c", "b", "a"]);
     }
 }

@@ -28,8 +28,18 @@ pub(crate) struct Written {
 }
 
 impl<'t> Turn<'t> {
-    pub(crate) fn new(now: Moment, settings: &'t GroupSettings, timers: &'t mut TimerQueue) -> Self {
-        Self { now, settings, timers, answers: Vec::new(), written: None }
+    pub(crate) fn new(
+        now: Moment,
+        settings: &'t GroupSettings,
+        timers: &'t mut TimerQueue,
+    ) -> Self {
+        Self {
+            now,
+            settings,
+            timers,
+            answers: Vec::new(),
+            written: None,
+        }
     }
 
     pub(crate) fn into_outputs(self) -> (Vec<Answer>, Option<Written>) {
@@ -38,7 +48,10 @@ impl<'t> Turn<'t> {
 
     /// The answers of an input that writes nothing.
     pub(crate) fn into_answers(self) -> Vec<Answer> {
-        debug_assert!(self.written.is_none(), "the outcome of a write is no reason to write");
+        debug_assert!(
+            self.written.is_none(),
+            "the outcome of a write is no reason to write"
+        );
         self.answers
     }
 
@@ -49,7 +62,11 @@ impl<'t> Turn<'t> {
     pub(crate) fn answer_join(&mut self, parked: Parked, mut response: JoinGroupResponse<'static>) {
         // No protocol is null from version 7 on, and an empty name before.
         let name = response.protocol_name.filter(|name| !name.is_empty());
-        response.protocol_name = if parked.api_version < 7 { name.or(Some("".into())) } else { name };
+        response.protocol_name = if parked.api_version < 7 {
+            name.or(Some("".into()))
+        } else {
+            name
+        };
         self.answer(parked.request, Response::JoinGroup(response));
     }
 
@@ -61,7 +78,11 @@ impl<'t> Turn<'t> {
     pub(crate) fn answer_when_committed(&mut self, request: RequestId, response: Response) {
         match &mut self.written {
             Some(write) => {
-                debug_assert_eq!(write.completion, Completion::Nothing, "the write already has a purpose");
+                debug_assert_eq!(
+                    write.completion,
+                    Completion::Nothing,
+                    "the write already has a purpose"
+                );
                 write.completion = Completion::Answer(Answer { request, response });
             }
             None => self.answer(request, response),
@@ -69,10 +90,17 @@ impl<'t> Turn<'t> {
     }
 
     /// Records one input's write. An input writes at most once, so that its records share one batch.
-    pub(crate) fn write(&mut self, records: Vec<CoordinatorRecord<'static>>, completion: Completion) {
+    pub(crate) fn write(
+        &mut self,
+        records: Vec<CoordinatorRecord<'static>>,
+        completion: Completion,
+    ) {
         debug_assert!(self.written.is_none(), "an input writes at most once");
         debug_assert!(!records.is_empty(), "a write has records");
-        self.written = Some(Written { records, completion });
+        self.written = Some(Written {
+            records,
+            completion,
+        });
     }
 
     /// Arms or moves `timer` to `delay_ms` from now.
@@ -84,7 +112,9 @@ impl<'t> Turn<'t> {
         guards: impl FnOnce() -> Guards,
     ) {
         let deadline_ms = self.now.monotonic_ms + delay_ms.max(0);
-        self.timers
-            .schedule(timer, deadline_ms, || TimerKey { group_id: Arc::clone(group_id), guards: guards() });
+        self.timers.schedule(timer, deadline_ms, || TimerKey {
+            group_id: Arc::clone(group_id),
+            guards: guards(),
+        });
     }
 }

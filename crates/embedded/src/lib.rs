@@ -94,25 +94,46 @@ impl Cluster {
     /// # Panics
     /// If it cannot start. [`Cluster::start_with`] returns the error instead.
     pub fn start() -> Self {
-        Self::start_with(3, &[]).unwrap_or_else(|error| panic!("the cluster did not start: {error}"))
+        Self::start_with(3, &[])
+            .unwrap_or_else(|error| panic!("the cluster did not start: {error}"))
     }
 
     /// Starts `count` nodes, each with these of Kafka's settings.
     pub fn start_with(count: usize, settings: &[(&str, &str)]) -> Result<Self, Error> {
         if count == 0 {
-            return Err(Error::Settings("a cluster needs at least one node".to_owned()));
+            return Err(Error::Settings(
+                "a cluster needs at least one node".to_owned(),
+            ));
         }
         let folder = tempfile::Builder::new().prefix("klamm-").tempdir()?;
-        let ports = (0..count).map(|_| Port::reserve()).collect::<Result<Vec<_>, _>>()?;
-        let voters: Vec<_> = (1..).zip(&ports).map(|(id, port)| format!("{id}@{port}")).collect();
+        let ports = (0..count)
+            .map(|_| Port::reserve())
+            .collect::<Result<Vec<_>, _>>()?;
+        let voters: Vec<_> = (1..)
+            .zip(&ports)
+            .map(|(id, port)| format!("{id}@{port}"))
+            .collect();
         let mut all = defaults(count);
         all.push(format!("controller.quorum.voters={}", voters.join(",")));
-        all.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
+        all.extend(
+            settings
+                .iter()
+                .map(|(name, value)| format!("{name}={value}")),
+        );
         let cluster_id = klamm_node::random_uuid().to_string();
-        let nodes = (1..).zip(ports).map(|(id, port)| Node::new(id, &cluster_id, port, folder.path(), &all));
+        let nodes = (1..)
+            .zip(ports)
+            .map(|(id, port)| Node::new(id, &cluster_id, port, folder.path(), &all));
         let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-        let servers: Vec<_> = nodes.iter().map(|node| node.client_port.to_string()).collect();
-        let mut cluster = Self { nodes, bootstrap_servers: servers.join(","), _folder: folder };
+        let servers: Vec<_> = nodes
+            .iter()
+            .map(|node| node.client_port.to_string())
+            .collect();
+        let mut cluster = Self {
+            nodes,
+            bootstrap_servers: servers.join(","),
+            _folder: folder,
+        };
         cluster.start_nodes()?;
         Ok(cluster)
     }
@@ -125,7 +146,11 @@ impl Cluster {
     /// Stops a node in order: it hands its partitions over first. Its data and its port are kept.
     pub fn stop_node(&mut self, id: i32) -> Result<(), Error> {
         let node = self.nodes.iter_mut().find(|node| node.id == id);
-        node.ok_or(Error::Node { id, problem: "the cluster has no such node".to_owned() })?.stop()
+        node.ok_or(Error::Node {
+            id,
+            problem: "the cluster has no such node".to_owned(),
+        })?
+        .stop()
     }
 
     /// Starts all stopped nodes, and waits until every node sees every other.
@@ -133,7 +158,9 @@ impl Cluster {
         // All are launched before any is waited for, since none gets ready without a majority.
         self.nodes.iter_mut().try_for_each(Node::launch)?;
         let count = self.nodes.len();
-        self.nodes.iter_mut().try_for_each(|node| node.wait_for_brokers(count))
+        self.nodes
+            .iter_mut()
+            .try_for_each(|node| node.wait_for_brokers(count))
     }
 }
 
@@ -150,7 +177,11 @@ fn defaults(count: usize) -> Vec<String> {
         "controller.quorum.election.timeout.ms=200".to_owned(),
         "klamm.worker.threads=1".to_owned(),
     ];
-    for topic in ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
+    for topic in [
+        "offsets.topic",
+        "transaction.state.log",
+        "share.coordinator.state.topic",
+    ] {
         settings.extend([
             format!("{topic}.num.partitions={replicas}"),
             format!("{topic}.replication.factor={replicas}"),
@@ -158,8 +189,11 @@ fn defaults(count: usize) -> Vec<String> {
     }
     // Members of these groups learn of their partitions from a heartbeat.
     for kind in ["consumer", "share", "streams"] {
-        let waits =
-            ["assignment.interval.ms=0", "heartbeat.interval.ms=200", "min.heartbeat.interval.ms=200"];
+        let waits = [
+            "assignment.interval.ms=0",
+            "heartbeat.interval.ms=200",
+            "min.heartbeat.interval.ms=200",
+        ];
         settings.extend(waits.map(|wait| format!("group.{kind}.{wait}")));
     }
     settings

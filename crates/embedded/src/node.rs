@@ -31,7 +31,10 @@ impl Port {
         let socket = TcpSocket::new_v4()?;
         socket.set_reuseaddr(true)?;
         socket.bind(([127, 0, 0, 1], 0).into())?;
-        Ok(Self { number: socket.local_addr()?.port(), _reservation: socket })
+        Ok(Self {
+            number: socket.local_addr()?.port(),
+            _reservation: socket,
+        })
     }
 }
 
@@ -105,7 +108,10 @@ impl Node {
             return Ok(());
         }
         let loaded = load(&self.options).map_err(|error| Error::Settings(error.to_string()))?;
-        loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        loaded
+            .warnings
+            .iter()
+            .for_each(|warning| tracing::warn!("{warning}"));
         let threads = Threads(Arc::new(WorkerThreads::start(loaded.node.worker_threads)?));
         let environment = environment(&threads);
         let format = FormatOptions {
@@ -115,24 +121,38 @@ impl Node {
             features: Default::default(),
             ignore_formatted: true,
         };
-        klamm_broker::format(&environment, &loaded.node, &format).map_err(|error| failure(self.id, error))?;
+        klamm_broker::format(&environment, &loaded.node, &format)
+            .map_err(|error| failure(self.id, error))?;
         let ((stop, stopped), (report, reports)) = (oneshot::channel(), mpsc::channel());
         let launch = with_services(loaded, environment.clone())?;
         environment.spawn(Place::Control, move || async move {
             let _ = report.send(serve(launch, &report, stopped).await);
         });
-        self.running = Some(Running { _threads: threads, stop, reports, observer: None });
+        self.running = Some(Running {
+            _threads: threads,
+            stop,
+            reports,
+            observer: None,
+        });
         Ok(())
     }
 
     /// Waits until the node has started and knows `count` unfenced brokers.
     pub(crate) fn wait_for_brokers(&mut self, count: usize) -> Result<(), Error> {
-        let Some(Running { observer, reports, .. }) = &mut self.running else { return Ok(()) };
+        let Some(Running {
+            observer, reports, ..
+        }) = &mut self.running
+        else {
+            return Ok(());
+        };
         if observer.is_none() {
             *observer = next_report(self.id, reports)?;
         }
         let deadline = Instant::now() + PATIENCE;
-        while observer.as_ref().is_some_and(|observer| unfenced_brokers(observer) < count) {
+        while observer
+            .as_ref()
+            .is_some_and(|observer| unfenced_brokers(observer) < count)
+        {
             if Instant::now() > deadline {
                 return Err(failure(self.id, "it does not see all other brokers"));
             }
@@ -142,7 +162,9 @@ impl Node {
     }
 
     pub(crate) fn stop(&mut self) -> Result<(), Error> {
-        let Some(running) = self.running.take() else { return Ok(()) };
+        let Some(running) = self.running.take() else {
+            return Ok(());
+        };
         // A node that has ended already has left its reason in the reports.
         let _ = running.stop.send(());
         next_report(self.id, &running.reports).map(drop)
@@ -151,7 +173,9 @@ impl Node {
 
 #[cfg(feature = "services")]
 fn with_services(loaded: Loaded, environment: Environment) -> Result<Launch, Error> {
-    Launch::new(loaded, environment).with_services().map_err(|error| Error::Settings(error.to_string()))
+    Launch::new(loaded, environment)
+        .with_services()
+        .map_err(|error| Error::Settings(error.to_string()))
 }
 
 /// Names the settings that have no effect in this build. They were never refused, so they stop no start.
@@ -165,17 +189,27 @@ fn with_services(loaded: Loaded, environment: Environment) -> Result<Launch, Err
         "klamm.rest.listener",
         "remote.log.storage.system.enable",
     ];
-    for name in OF_SERVICES.into_iter().filter(|name| loaded.layers.file().contains_key(*name)) {
+    for name in OF_SERVICES
+        .into_iter()
+        .filter(|name| loaded.layers.file().contains_key(*name))
+    {
         tracing::warn!("{name} has no effect without the feature `services` of klamm-embedded");
     }
     Ok(Launch::new(loaded, environment))
 }
 
-async fn serve(launch: Launch, report: &mpsc::Sender<Report>, stop: oneshot::Receiver<()>) -> Report {
+async fn serve(
+    launch: Launch,
+    report: &mpsc::Sender<Report>,
+    stop: oneshot::Receiver<()>,
+) -> Report {
     let node = launch.start().await.map_err(|error| error.to_string())?;
     let _ = report.send(Ok(Some(node.server().observer())));
     let _ = stop.await;
-    node.stop().await.map(|()| None).map_err(|error| error.to_string())
+    node.stop()
+        .await
+        .map(|()| None)
+        .map_err(|error| error.to_string())
 }
 
 fn environment(threads: &Threads) -> Environment {
@@ -191,14 +225,25 @@ fn environment(threads: &Threads) -> Environment {
 }
 
 fn unfenced_brokers(observer: &Observer) -> usize {
-    observer.image().map_or(0, |image| image.cluster.brokers().filter(|broker| !broker.fenced).count())
+    observer.image().map_or(0, |image| {
+        image
+            .cluster
+            .brokers()
+            .filter(|broker| !broker.fenced)
+            .count()
+    })
 }
 
 fn next_report(id: i32, reports: &mpsc::Receiver<Report>) -> Result<Option<Observer>, Error> {
-    let report = reports.recv_timeout(PATIENCE).unwrap_or(Err("it does not answer".to_owned()));
+    let report = reports
+        .recv_timeout(PATIENCE)
+        .unwrap_or(Err("it does not answer".to_owned()));
     report.map_err(|problem| failure(id, problem))
 }
 
 fn failure(id: i32, problem: impl ToString) -> Error {
-    Error::Node { id, problem: problem.to_string() }
+    Error::Node {
+        id,
+        problem: problem.to_string(),
+    }
 }

@@ -8,18 +8,29 @@ use klamm_embedded::{Broker, Cluster};
 
 async fn produce(servers: &str, value: &str) {
     let producer = Producer::new(ProducerConfig::new(servers).unwrap()).unwrap();
-    producer.send(ProducerRecord::new("greetings").value(value)).await.unwrap().await.unwrap();
+    producer
+        .send(ProducerRecord::new("greetings").value(value))
+        .await
+        .unwrap()
+        .await
+        .unwrap();
 }
 
 async fn consume(servers: &str, count: usize) -> Vec<String> {
-    let settings = [("bootstrap.servers", servers), ("group.id", "test"), ("auto.offset.reset", "earliest")];
+    let settings = [
+        ("bootstrap.servers", servers),
+        ("group.id", "test"),
+        ("auto.offset.reset", "earliest"),
+    ];
     let mut consumer = Consumer::new(ConsumerConfig::from_properties(settings).unwrap()).unwrap();
     consumer.subscribe(["greetings"]).unwrap();
     let mut values = Vec::new();
     while values.len() < count {
         if let Event::Records(records) = consumer.next().await.unwrap() {
             values.extend(
-                records.iter().map(|it| String::from_utf8_lossy(it.unwrap().value.unwrap()).into_owned()),
+                records
+                    .iter()
+                    .map(|it| String::from_utf8_lossy(it.unwrap().value.unwrap()).into_owned()),
             );
         }
     }
@@ -29,16 +40,27 @@ async fn consume(servers: &str, count: usize) -> Vec<String> {
 /// Returns the temporary folder above the data of node 1.
 async fn folder(servers: &str) -> std::path::PathBuf {
     let admin = Admin::new(AdminConfig::new(servers).unwrap());
-    let entries =
-        admin.describe_configs(&[ConfigResource::broker(Some(1))], false).await.unwrap().remove(0).1.unwrap();
-    let data = entries.into_iter().find(|entry| entry.name == "log.dirs").unwrap().value.unwrap();
+    let entries = admin
+        .describe_configs(&[ConfigResource::broker(Some(1))], false)
+        .await
+        .unwrap()
+        .remove(0)
+        .1
+        .unwrap();
+    let data = entries
+        .into_iter()
+        .find(|entry| entry.name == "log.dirs")
+        .unwrap()
+        .value
+        .unwrap();
     std::path::Path::new(&data).parent().unwrap().to_owned()
 }
 
 fn assert_gone(folder: &std::path::Path) {
     assert!(!folder.exists());
-    let open =
-        std::fs::read_dir("/proc/self/fd").unwrap().filter_map(|entry| entry.ok()?.path().read_link().ok());
+    let open = std::fs::read_dir("/proc/self/fd")
+        .unwrap()
+        .filter_map(|entry| entry.ok()?.path().read_link().ok());
     let left: Vec<_> = open.filter(|file| file.starts_with(folder)).collect();
     assert!(left.is_empty(), "{left:?}");
 }
@@ -61,7 +83,10 @@ async fn a_cluster_goes_on_without_one_node() {
     cluster.stop_node(2).unwrap();
     produce(cluster.bootstrap_servers(), "two").await;
     cluster.start_nodes().unwrap();
-    assert_eq!(consume(cluster.bootstrap_servers(), 2).await, ["three", "two"]);
+    assert_eq!(
+        consume(cluster.bootstrap_servers(), 2).await,
+        ["three", "two"]
+    );
     let folder = folder(cluster.bootstrap_servers()).await;
     drop(cluster);
     assert_gone(&folder);
@@ -70,6 +95,8 @@ async fn a_cluster_goes_on_without_one_node() {
 #[test]
 fn a_setting_replaces_a_default_and_a_wrong_one_is_named() {
     Broker::start_with(&[("group.initial.rebalance.delay.ms", "5")]).unwrap();
-    let error = Broker::start_with(&[("num.partitions", "many")]).err().unwrap();
+    let error = Broker::start_with(&[("num.partitions", "many")])
+        .err()
+        .unwrap();
     assert!(error.to_string().contains("num.partitions"), "{error}");
 }

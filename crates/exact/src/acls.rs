@@ -9,8 +9,8 @@ use std::convert::Infallible;
 use std::future::pending;
 
 use klamm_client::{
-    Acl, AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternFilter, PatternType,
-    Permission,
+    Acl, AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternFilter,
+    PatternType, Permission,
 };
 use tokio::time::sleep;
 
@@ -21,7 +21,9 @@ use super::site::Site;
 
 impl Mirror {
     pub(super) async fn follow_acls(&self) -> Infallible {
-        let Some(interval) = self.flow.settings.acls_interval else { return pending().await };
+        let Some(interval) = self.flow.settings.acls_interval else {
+            return pending().await;
+        };
         loop {
             self.progress.note("copying ACLs", self.copy_acls().await);
             sleep(interval).await;
@@ -29,7 +31,12 @@ impl Mirror {
     }
 
     /// Denies Read of the target's topic `to` to all who are denied Read of `topic` at `site`.
-    pub(super) async fn copy_denials(&self, site: &Site, topic: &str, to: &str) -> Result<(), Error> {
+    pub(super) async fn copy_denials(
+        &self,
+        site: &Site,
+        topic: &str,
+        to: &str,
+    ) -> Result<(), Error> {
         if self.flow.settings.acls_interval.is_none() {
             return Ok(());
         }
@@ -46,12 +53,17 @@ impl Mirror {
             Err(error) if is_refused(&error, ErrorCode::SECURITY_DISABLED) => Vec::new(),
             described => described.context(site.name())?,
         };
-        let of_reading =
-            denials.iter().filter(|it| matches!(it.operation, AclOperation::Read | AclOperation::All));
-        let denials: Vec<_> = of_reading.map(|acl| literal(acl, AclResourceType::Topic, to)).collect();
+        let of_reading = denials
+            .iter()
+            .filter(|it| matches!(it.operation, AclOperation::Read | AclOperation::All));
+        let denials: Vec<_> = of_reading
+            .map(|acl| literal(acl, AclResourceType::Topic, to))
+            .collect();
         let failed = || {
             let site = self.target.name();
-            format!("{site} must take the denials of {to} first, unless sync.topic.acls.enabled is false")
+            format!(
+                "{site} must take the denials of {to} first, unless sync.topic.acls.enabled is false"
+            )
         };
         for acls in denials.chunks(ACLS_MAX) {
             let created = match self.target.admin.create_acls(acls).await {
@@ -68,7 +80,8 @@ impl Mirror {
     }
 
     pub(super) async fn copy_acls(&self) -> Result<(), Error> {
-        let (Some(acls), Some(present)) = (all_acls(&self.source).await?, all_acls(&self.target).await?)
+        let (Some(acls), Some(present)) =
+            (all_acls(&self.source).await?, all_acls(&self.target).await?)
         else {
             return Ok(());
         };
@@ -77,19 +90,31 @@ impl Mirror {
         let mut groups = self.source.groups(&surveys.source.brokers, false).await?;
         let is_copied = |topic: &str| topics.binary_search(&topic).is_ok();
         groups.retain(|group| {
-            self.flow.groups.allows(&group.name) && group.offsets.keys().any(|it| is_copied(&it.topic))
+            self.flow.groups.allows(&group.name)
+                && group.offsets.keys().any(|it| is_copied(&it.topic))
         });
         let topics = topics.iter().map(|name| (AclResourceType::Topic, *name));
-        let groups =
-            groups.iter().filter(|it| it.name != "*").map(|it| (AclResourceType::Group, it.name.as_str()));
+        let groups = groups
+            .iter()
+            .filter(|it| it.name != "*")
+            .map(|it| (AclResourceType::Group, it.name.as_str()));
         let wanted = topics
             .chain(groups)
             .flat_map(|(kind, name)| acls.iter().filter_map(move |acl| narrowed(acl, kind, name)));
-        let (denied, allowed): (Vec<_>, Vec<_>) =
-            wanted.filter(|acl| !present.contains(acl)).partition(|acl| acl.permission == Permission::Deny);
+        let (denied, allowed): (Vec<_>, Vec<_>) = wanted
+            .filter(|acl| !present.contains(acl))
+            .partition(|acl| acl.permission == Permission::Deny);
         for acls in denied.chunks(ACLS_MAX).chain(allowed.chunks(ACLS_MAX)) {
-            let created = self.target.admin.create_acls(acls).await.context(self.target.name())?;
-            created.into_iter().try_for_each(|(_, outcome)| outcome).context(self.target.name())?;
+            let created = self
+                .target
+                .admin
+                .create_acls(acls)
+                .await
+                .context(self.target.name())?;
+            created
+                .into_iter()
+                .try_for_each(|(_, outcome)| outcome)
+                .context(self.target.name())?;
         }
         Ok(())
     }

@@ -19,7 +19,10 @@ pub struct Bandwidth {
 impl Bandwidth {
     /// Returns a budget; 0 means no limit.
     pub fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second, paid_at: Arc::new(Mutex::new(Instant::now())) }
+        Self {
+            bytes_per_second,
+            paid_at: Arc::new(Mutex::new(Instant::now())),
+        }
     }
 
     /// Returns the limit, if there is one.
@@ -29,7 +32,9 @@ impl Bandwidth {
 
     /// Counts fetched bytes.
     pub fn spend(&self, bytes: usize) {
-        let Some(rate) = self.bytes_per_second() else { return };
+        let Some(rate) = self.bytes_per_second() else {
+            return;
+        };
         let mut paid_at = self.paid_at.lock();
         let forfeited = paid_at.elapsed().saturating_sub(BURST);
         *paid_at += forfeited + Duration::from_secs_f64(bytes as f64 / rate as f64);

@@ -21,8 +21,16 @@ pub(super) struct Run<'a> {
 impl<'a> Run<'a> {
     /// `None` if there is no whole batch.
     pub(super) fn of(bytes: &'a [u8]) -> Result<Option<Self>, Error> {
-        let base_offset = BatchHeader::parse(bytes).ok().map(|header| header.base_offset);
-        let mut run = Self { bytes: &[], base_offset, end_offset: 0, records: 0, max_timestamp: -1 };
+        let base_offset = BatchHeader::parse(bytes)
+            .ok()
+            .map(|header| header.base_offset);
+        let mut run = Self {
+            bytes: &[],
+            base_offset,
+            end_offset: 0,
+            records: 0,
+            max_timestamp: -1,
+        };
         for batch in any_batches(bytes) {
             let batch = batch.context("a fetched batch is damaged")?;
             run.bytes = &bytes[..run.bytes.len() + batch.bytes().len()];
@@ -40,7 +48,9 @@ impl<'a> Run<'a> {
     /// Returns the batches to append to a log that ends at `end_offset`.
     pub(super) fn after(&self, end_offset: i64, lost: &[ProducerState]) -> Cow<'a, [u8]> {
         match self.base_offset.filter(|base| *base > end_offset) {
-            Some(base) => [&bridge(end_offset, base, lost), self.bytes].concat().into(),
+            Some(base) => [&bridge(end_offset, base, lost), self.bytes]
+                .concat()
+                .into(),
             None => self.bytes.into(),
         }
     }
@@ -56,7 +66,10 @@ pub fn bridge(from: i64, to: i64, lost: &[ProducerState]) -> Vec<u8> {
     let mut empty = vec![from + lost.len() as i64, to - 1];
     empty.dedup();
     for base_offset in empty.into_iter().take_while(|offset| *offset < to) {
-        let mut header = BatchHeader { base_offset, ..BatchHeader::default() };
+        let mut header = BatchHeader {
+            base_offset,
+            ..BatchHeader::default()
+        };
         header.crc = header.compute_crc(&[]);
         bytes.extend(header.write());
     }
@@ -66,13 +79,22 @@ pub fn bridge(from: i64, to: i64, lost: &[ProducerState]) -> Vec<u8> {
 /// Returns an abort marker for each producer, from `offset` on. Its producer epoch and coordinator epoch are
 /// −1, which is the state of a producer that the log has never seen.
 pub fn resets(offset: i64, producers: &[ProducerState]) -> Vec<u8> {
-    let marker = EndTxnMarker { committed: false, coordinator_epoch: -1 };
-    let batches = producers.iter().zip(offset..).flat_map(|(producer, offset)| {
-        let mut batch =
-            marker.to_batch(producer.producer_id, NO_PRODUCER_EPOCH, producer.last_timestamp.max(0));
-        batch.stamp(offset, -1);
-        batch.into_bytes()
-    });
+    let marker = EndTxnMarker {
+        committed: false,
+        coordinator_epoch: -1,
+    };
+    let batches = producers
+        .iter()
+        .zip(offset..)
+        .flat_map(|(producer, offset)| {
+            let mut batch = marker.to_batch(
+                producer.producer_id,
+                NO_PRODUCER_EPOCH,
+                producer.last_timestamp.max(0),
+            );
+            batch.stamp(offset, -1);
+            batch.into_bytes()
+        });
     batches.collect()
 }
 
@@ -93,7 +115,13 @@ mod tests {
             let bytes = bridge(10, to, &vec![ProducerState::default(); lost]);
             let batches: Vec<_> = any_batches(&bytes).map(Result::unwrap).collect();
             assert!(batches.iter().all(|batch| batch.check_crc().is_ok()));
-            assert_eq!(batches.iter().map(AnyBatch::last_offset).collect::<Vec<_>>(), expected);
+            assert_eq!(
+                batches
+                    .iter()
+                    .map(AnyBatch::last_offset)
+                    .collect::<Vec<_>>(),
+                expected
+            );
             assert_eq!(Run::of(&bytes).unwrap().unwrap().records, 0);
         }
     }

@@ -23,8 +23,12 @@ pub(super) struct RemoteLog<'a> {
 
 /// Whether the copy's end contradicts the source. Read the source's offsets after the copy's: another mirror
 /// may be appending.
-pub(super) async fn has_diverged(source: &RemoteLog<'_>, copy: &RemoteLog<'_>) -> Result<bool, Error> {
-    Ok(source.offsets.end < copy.offsets.end || scan(source, copy, COMPARED_OFFSETS).await?.has_difference)
+pub(super) async fn has_diverged(
+    source: &RemoteLog<'_>,
+    copy: &RemoteLog<'_>,
+) -> Result<bool, Error> {
+    Ok(source.offsets.end < copy.offsets.end
+        || scan(source, copy, COMPARED_OFFSETS).await?.has_difference)
 }
 
 /// Returns the offset behind the last batch that both logs provably share; 0 if there is none.
@@ -54,13 +58,21 @@ struct Scan {
 async fn scan(source: &RemoteLog<'_>, copy: &RemoteLog<'_>, count: i64) -> Result<Scan, Error> {
     let Range { start, end } = overlap(source, copy);
     let offsets = start.max(end - count)..end;
-    let (mut ours, mut theirs) = (Reader::new(copy, offsets.clone()), Reader::new(source, offsets));
+    let (mut ours, mut theirs) = (
+        Reader::new(copy, offsets.clone()),
+        Reader::new(source, offsets),
+    );
     let mut scan = Scan::default();
     while let (Some(our), Some(their)) = (ours.peek().await?, theirs.peek().await?) {
         let order = our.last_offset().cmp(&their.last_offset());
         match are_same(&our, &their).context("a compared batch is damaged")? {
             Some(true) => scan.same_until = Some(our.last_offset() + 1),
-            Some(false) => return Ok(Scan { has_difference: true, ..scan }),
+            Some(false) => {
+                return Ok(Scan {
+                    has_difference: true,
+                    ..scan
+                });
+            }
             None => {}
         }
         if order.is_le() {
@@ -77,12 +89,21 @@ async fn scan(source: &RemoteLog<'_>, copy: &RemoteLog<'_>, count: i64) -> Resul
 pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>, RecordError> {
     if let (AnyBatch::V2(a), AnyBatch::V2(b)) = (a, b) {
         let (a, b) = (a.header(), b.header());
-        if a.count == 0 || b.count == 0 || a.last_offset() < b.base_offset || b.last_offset() < a.base_offset
+        if a.count == 0
+            || b.count == 0
+            || a.last_offset() < b.base_offset
+            || b.last_offset() < a.base_offset
         {
             return Ok(None);
         }
         let kept_by_compaction = |it: &BatchHeader| {
-            (it.base_offset, it.last_offset_delta, it.producer_id, it.producer_epoch, it.base_sequence)
+            (
+                it.base_offset,
+                it.last_offset_delta,
+                it.producer_id,
+                it.producer_epoch,
+                it.base_sequence,
+            )
         };
         if kept_by_compaction(a) != kept_by_compaction(b) {
             return Ok(Some(false));
@@ -91,7 +112,11 @@ pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool
             return Ok(Some(true));
         }
     }
-    if a.last_offset() == b.last_offset() { have_same_records(a, b) } else { Ok(None) }
+    if a.last_offset() == b.last_offset() {
+        have_same_records(a, b)
+    } else {
+        Ok(None)
+    }
 }
 
 fn have_same_records(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool>, RecordError> {
@@ -121,7 +146,13 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(log: &'a RemoteLog<'a>, left: Range<i64>) -> Self {
-        Self { log, left, bytes: Vec::new(), position: 0, fetch_bytes: FETCH_BYTES_MIN }
+        Self {
+            log,
+            left,
+            bytes: Vec::new(),
+            position: 0,
+            fetch_bytes: FETCH_BYTES_MIN,
+        }
     }
 
     pub(super) async fn peek(&mut self) -> Result<Option<AnyBatch<'_>>, Error> {
@@ -129,13 +160,22 @@ impl<'a> Reader<'a> {
             return Ok(None);
         }
         if self.position == self.bytes.len() {
-            let RemoteLog { site, leader, place, .. } = self.log;
-            self.bytes = site.read(leader, place, self.left.start, self.fetch_bytes).await?;
+            let RemoteLog {
+                site,
+                leader,
+                place,
+                ..
+            } = self.log;
+            self.bytes = site
+                .read(leader, place, self.left.start, self.fetch_bytes)
+                .await?;
             self.position = 0;
             self.fetch_bytes = (self.fetch_bytes * 2).min(FETCH_BYTES_MAX);
         }
         // An empty answer below the high watermark must not pass for agreement.
-        AnyBatch::parse(&self.bytes[self.position..]).map(Some).map_err(|_| self.log.site.silent())
+        AnyBatch::parse(&self.bytes[self.position..])
+            .map(Some)
+            .map_err(|_| self.log.site.silent())
     }
 
     pub(super) fn advance(&mut self) {
@@ -155,9 +195,12 @@ mod tests {
     /// A batch with one record for each letter. Compaction has removed those that are `-`.
     fn batch(base_offset: i64, letters: &str) -> Vec<u8> {
         let mut builder = BatchBuilder::new(base_offset);
-        letters
-            .bytes()
-            .for_each(|letter| builder.append(&NewRecord { value: Some(&[letter]), ..Default::default() }));
+        letters.bytes().for_each(|letter| {
+            builder.append(&NewRecord {
+                value: Some(&[letter]),
+                ..Default::default()
+            })
+        });
         let whole = builder.build();
         let whole = Batch::parse(&whole).unwrap();
         let mut compacted = BatchBuilder::rewriting(whole.header());

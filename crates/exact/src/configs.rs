@@ -26,15 +26,28 @@ pub const PINNED: [&str; 8] = [
     "retention.ms",
 ];
 /// Copied in spite of `config.properties.exclude`.
-const ESSENTIAL: [&str; 4] =
-    ["cleanup.policy", "compression.type", "max.message.bytes", "message.timestamp.type"];
+const ESSENTIAL: [&str; 4] = [
+    "cleanup.policy",
+    "compression.type",
+    "max.message.bytes",
+    "message.timestamp.type",
+];
 /// The beginnings of settings that belong to one cluster.
-const LOCAL: [&str; 5] =
-    ["klamm.", "remote.", "local.retention.", "leader.replication.", "follower.replication."];
+const LOCAL: [&str; 5] = [
+    "klamm.",
+    "remote.",
+    "local.retention.",
+    "leader.replication.",
+    "follower.replication.",
+];
 
 /// Whether these settings may remove records that a copy keeps now.
 fn keeps_less(wanted: &BTreeMap<String, String>, copy: &Configs) -> bool {
-    let both = |name: &str| wanted.get(name).zip(copy.get(name).map(|config| &config.value));
+    let both = |name: &str| {
+        wanted
+            .get(name)
+            .zip(copy.get(name).map(|config| &config.value))
+    };
     // A negative limit is none.
     let limit = |text: &str| text.parse().unwrap_or(u64::MAX);
     both("cleanup.policy").is_some_and(|(new, old)| new != old)
@@ -46,9 +59,14 @@ fn keeps_less(wanted: &BTreeMap<String, String>, copy: &Configs) -> bool {
 
 impl Mirror {
     pub(super) async fn follow_configs(&self) -> Infallible {
-        let Some(interval) = self.flow.settings.configs_interval else { return pending().await };
+        let Some(interval) = self.flow.settings.configs_interval else {
+            return pending().await;
+        };
         loop {
-            let copied = async { self.copy_configs(&self.surveys().await?, Removals::Followed).await };
+            let copied = async {
+                self.copy_configs(&self.surveys().await?, Removals::Followed)
+                    .await
+            };
             self.progress.note("copying topic settings", copied.await);
             sleep(interval).await;
         }
@@ -57,16 +75,25 @@ impl Mirror {
     /// Returns the names of the topics that are being copied.
     pub(super) fn copied_topics<'s>(&self, surveys: &'s Surveys) -> Vec<&'s str> {
         let steps = surveys.steps(self.flow.settings.is_enabled).into_iter();
-        steps.filter(|(_, step)| matches!(step, Step::Copy(_))).map(|(name, _)| name).collect()
+        steps
+            .filter(|(_, step)| matches!(step, Step::Copy(_)))
+            .map(|(name, _)| name)
+            .collect()
     }
 
-    pub(super) async fn copy_configs(&self, surveys: &Surveys, removals: Removals) -> Result<(), Error> {
+    pub(super) async fn copy_configs(
+        &self,
+        surveys: &Surveys,
+        removals: Removals,
+    ) -> Result<(), Error> {
         let topics = self.copied_topics(surveys);
         let sources = describe(&self.source, None, &topics, None).await?;
         let copies = describe(&self.target, None, &topics, None).await?;
         let mut outcome = Ok(());
         for (topic, source) in &sources {
-            let (Ok(source), Some(Ok(copy))) = (source, copies.get(topic)) else { continue };
+            let (Ok(source), Some(Ok(copy))) = (source, copies.get(topic)) else {
+                continue;
+            };
             let wanted = self.wanted_configs(source);
             if removals == Removals::Ignored && keeps_less(&wanted, copy) {
                 outcome = Err(Error::new(format!(
@@ -74,8 +101,10 @@ impl Mirror {
                 )));
                 continue;
             }
-            let is_set =
-                |name: &str, value: &str| copy.get(name).is_some_and(|it| it.is_own && it.value == value);
+            let is_set = |name: &str, value: &str| {
+                copy.get(name)
+                    .is_some_and(|it| it.is_own && it.value == value)
+            };
             let new = wanted
                 .iter()
                 .filter(|(name, value)| !is_set(name, value))
@@ -114,6 +143,8 @@ impl Mirror {
     fn is_copied(&self, name: &str, source: &Configs) -> bool {
         let is_fence = has_fence(source) && FENCE.iter().any(|(fence, _)| *fence == name);
         let is_local = LOCAL.iter().any(|start| name.starts_with(start));
-        !is_fence && !is_local && (ESSENTIAL.contains(&name) || self.flow.topic_configs.allows(name))
+        !is_fence
+            && !is_local
+            && (ESSENTIAL.contains(&name) || self.flow.topic_configs.allows(name))
     }
 }

@@ -24,17 +24,28 @@ impl Witnesses {
     pub(super) fn note(&self, surveys: &Surveys) {
         let mut witnesses = self.0.lock();
         witnesses.retain(|copy, _| surveys.target.topic_ids.contains(copy));
-        let copies = surveys.target.topics.values().filter(|copy| surveys.pair(copy).is_some());
+        let copies = surveys
+            .target
+            .topics
+            .values()
+            .filter(|copy| surveys.pair(copy).is_some());
         witnesses.extend(copies.map(|copy| (copy.topic.id, surveys.source.topic_ids.clone())));
     }
 
     fn have_survived(&self, copy: &TopicView, source: &Survey) -> bool {
-        self.0.lock().get(&copy.topic.id).is_some_and(|ids| !ids.is_disjoint(&source.topic_ids))
+        self.0
+            .lock()
+            .get(&copy.topic.id)
+            .is_some_and(|ids| !ids.is_disjoint(&source.topic_ids))
     }
 }
 
 impl Mirror {
-    pub(super) async fn delete_copy(&self, surveys: &Surveys, copy: &TopicView) -> Result<(), Error> {
+    pub(super) async fn delete_copy(
+        &self,
+        surveys: &Surveys,
+        copy: &TopicView,
+    ) -> Result<(), Error> {
         self.confirm_deletion(&surveys.source, copy).await?;
         if !self
             .flow
@@ -53,18 +64,35 @@ impl Mirror {
         // The leaders confirm that it is still a copy, and the id spares a successor of the same name.
         let places: Vec<_> = copy.places().collect();
         self.target.probe_all(&places).await?;
-        let topics = vec![DeleteTopicState { name: None, topic_id: copy.topic.id }];
-        let request =
-            DeleteTopicsRequest { topics, timeout_ms: self.target.commit_timeout_ms, ..Default::default() };
-        let response =
-            self.target.connection(None).await?.call(&request).await.context(self.target.name())?;
-        response.responses.iter().try_for_each(|answer| self.target.check(answer.error_code))
+        let topics = vec![DeleteTopicState {
+            name: None,
+            topic_id: copy.topic.id,
+        }];
+        let request = DeleteTopicsRequest {
+            topics,
+            timeout_ms: self.target.commit_timeout_ms,
+            ..Default::default()
+        };
+        let response = self
+            .target
+            .connection(None)
+            .await?
+            .call(&request)
+            .await
+            .context(self.target.name())?;
+        response
+            .responses
+            .iter()
+            .try_for_each(|answer| self.target.check(answer.error_code))
     }
 
     /// Asks every broker by name. A list also lacks the topics that one broker has not heard of yet, and
     /// those that the mirror may no longer describe.
     async fn confirm_deletion(&self, source: &Survey, copy: &TopicView) -> Result<(), Error> {
-        let topic = MetadataRequestTopic { name: Some(copy.name().into()), ..Default::default() };
+        let topic = MetadataRequestTopic {
+            name: Some(copy.name().into()),
+            ..Default::default()
+        };
         let request = MetadataRequest {
             topics: Some(vec![topic]),
             allow_auto_topic_creation: false,
@@ -80,7 +108,10 @@ impl Mirror {
                 .call(&request)
                 .await
                 .context(self.source.name())?;
-            let found = response.topics.first().ok_or_else(|| self.source.silent())?;
+            let found = response
+                .topics
+                .first()
+                .ok_or_else(|| self.source.silent())?;
             if found.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
                 self.source.check(found.error_code)?;
                 is_gone &= Some(found.topic_id) != copied_id;
@@ -88,7 +119,10 @@ impl Mirror {
             is_gone &= response.cluster_id.as_deref() == Some(&source.cluster_id);
         }
         is_gone.then_some(()).ok_or_else(|| {
-            Error::new(format!("the brokers of {} disagree on whether it exists", self.source.name()))
+            Error::new(format!(
+                "the brokers of {} disagree on whether it exists",
+                self.source.name()
+            ))
         })
     }
 }

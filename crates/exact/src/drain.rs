@@ -44,12 +44,18 @@ impl Mirror {
             retry(timeout, async || self.has_reached(&ends)).await?;
             if self.flow.settings.configs_interval.is_some() {
                 problems.extend(
-                    self.copy_configs(surveys, Removals::Ignored).await.err().map(|error| error.to_string()),
+                    self.copy_configs(surveys, Removals::Ignored)
+                        .await
+                        .err()
+                        .map(|error| error.to_string()),
                 );
             }
             if self.flow.settings.acls_interval.is_some() {
                 problems.extend(
-                    self.copy_acls().await.err().map(|error| format!("ACLs are not copied: {error}")),
+                    self.copy_acls()
+                        .await
+                        .err()
+                        .map(|error| format!("ACLs are not copied: {error}")),
                 );
             }
             // The ends are read once: producers that try again add markers for as long as they run.
@@ -59,11 +65,14 @@ impl Mirror {
                     self.source_ends(true).await
                 };
                 let (surveys, ends) = retry(timeout, fence).await?;
-                retry(timeout, async || self.has_reached(&ends)).await.map(|()| surveys)
+                retry(timeout, async || self.has_reached(&ends))
+                    .await
+                    .map(|()| surveys)
             };
-            fenced
-                .await
-                .context(format!("{} may be fenced, but is not copied to its end", self.source.name()))
+            fenced.await.context(format!(
+                "{} may be fenced, but is not copied to its end",
+                self.source.name()
+            ))
         };
         tokio::select! {
             biased;
@@ -98,9 +107,14 @@ impl Mirror {
     }
 
     pub(super) async fn fence_sources(&self, surveys: &Surveys) -> Result<(), Error> {
-        let copies =
-            surveys.target.topics.values().filter(|copy| copy.role().is_some_and(MirrorRole::is_mirrored));
-        let writable = copies.filter_map(|copy| surveys.pair(copy)).filter(|pair| pair.source.takes_writes());
+        let copies = surveys
+            .target
+            .topics
+            .values()
+            .filter(|copy| copy.role().is_some_and(MirrorRole::is_mirrored));
+        let writable = copies
+            .filter_map(|copy| surveys.pair(copy))
+            .filter(|pair| pair.source.takes_writes());
         stream::iter(writable)
             .map(Ok)
             .try_for_each_concurrent(CONCURRENCY_MAX, |pair| self.fence(surveys, pair, false))
@@ -114,46 +128,84 @@ impl Mirror {
         self.fence_sources(&surveys).await?;
         let mut has_roles = true;
         for survey in self.source.survey_everywhere(&self.flow).await? {
-            for topic in pairs.iter().filter_map(|pair| survey.topics.get(pair.source.name())) {
+            for topic in pairs
+                .iter()
+                .filter_map(|pair| survey.topics.get(pair.source.name()))
+            {
                 has_roles &= topic.state.is_some();
                 if topic.takes_writes() {
-                    return Err(Error::new(format!("topic {} still takes writes", topic.name())));
+                    return Err(Error::new(format!(
+                        "topic {} still takes writes",
+                        topic.name()
+                    )));
                 }
             }
         }
-        sleep(if has_roles { Duration::ZERO } else { FENCE_SETTLING }).await;
+        sleep(if has_roles {
+            Duration::ZERO
+        } else {
+            FENCE_SETTLING
+        })
+        .await;
         Ok(())
     }
 
     /// Returns the source's end offsets. Final ones have no open transaction and no append before its commit.
-    async fn source_ends(&self, are_final: bool) -> Result<(Surveys, BTreeMap<TopicPartition, i64>), Error> {
+    async fn source_ends(
+        &self,
+        are_final: bool,
+    ) -> Result<(Surveys, BTreeMap<TopicPartition, i64>), Error> {
         let (site, surveys) = (&self.source, self.surveys().await?);
         let pairs = self.ready_pairs(&surveys)?;
         let places: Vec<_> = pairs.iter().flat_map(|pair| pair.source.places()).collect();
         if are_final {
             if let Some(pair) = pairs.iter().find(|pair| pair.source.takes_writes()) {
-                return Err(Error::new(format!("topic {} still takes writes", pair.source.name())));
+                return Err(Error::new(format!(
+                    "topic {} still takes writes",
+                    pair.source.name()
+                )));
             }
-            let with_role: Vec<_> = places.iter().filter(|place| place.mirror_epoch > 0).cloned().collect();
+            let with_role: Vec<_> = places
+                .iter()
+                .filter(|place| place.mirror_epoch > 0)
+                .cloned()
+                .collect();
             site.probe_all(&with_role).await?;
         }
         let ends = all_of(site.bounds(&places, Bound::HighWatermark).await)?;
-        let stable = all_of(site.bounds(if are_final { &places } else { &[] }, Bound::LastStable).await)?;
-        match stable.iter().find(|(name, offset)| ends.get(name) > Some(offset)) {
-            Some((name, offset)) => {
-                Err(Error::new(format!("{name} has an open transaction at offset {offset}")))
-            }
+        let stable = all_of(
+            site.bounds(if are_final { &places } else { &[] }, Bound::LastStable)
+                .await,
+        )?;
+        match stable
+            .iter()
+            .find(|(name, offset)| ends.get(name) > Some(offset))
+        {
+            Some((name, offset)) => Err(Error::new(format!(
+                "{name} has an open transaction at offset {offset}"
+            ))),
             None => Ok((surveys, ends)),
         }
     }
 
     fn has_reached(&self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
         for (name, end) in ends {
-            let standing = self.progress.of(name).map(|(_, standing)| standing).unwrap_or_default();
+            let standing = self
+                .progress
+                .of(name)
+                .map(|(_, standing)| standing)
+                .unwrap_or_default();
             if standing.end_offset.is_none_or(|copied| copied < *end) {
-                let behind =
-                    || format!("{} offsets are not copied yet", end - standing.end_offset.unwrap_or(0));
-                return Err(Error::new(format!("{name}: {}", standing.problem.unwrap_or_else(behind))));
+                let behind = || {
+                    format!(
+                        "{} offsets are not copied yet",
+                        end - standing.end_offset.unwrap_or(0)
+                    )
+                };
+                return Err(Error::new(format!(
+                    "{name}: {}",
+                    standing.problem.unwrap_or_else(behind)
+                )));
             }
         }
         Ok(())

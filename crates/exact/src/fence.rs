@@ -25,7 +25,9 @@ impl Mirror {
         match self.fence_by_role(surveys, pair, validate_only).await {
             Err(error) if lacks_exact_mirrors(&error) => {
                 let changes = FENCE.map(|(name, value)| set(name, value));
-                self.source.alter(pair.source.name(), changes.into(), validate_only).await
+                self.source
+                    .alter(pair.source.name(), changes.into(), validate_only)
+                    .await
             }
             outcome => outcome,
         }
@@ -37,9 +39,19 @@ impl Mirror {
         pair: Pair<'_>,
         validate_only: bool,
     ) -> Result<(), Error> {
-        let state =
-            pair.copy.as_peer(&self.target, &surveys.target, MirrorRole::Fenced, pair.source.epoch() + 1);
-        self.source.alter(pair.source.name(), vec![set(MIRROR_STATE, state)], validate_only).await
+        let state = pair.copy.as_peer(
+            &self.target,
+            &surveys.target,
+            MirrorRole::Fenced,
+            pair.source.epoch() + 1,
+        );
+        self.source
+            .alter(
+                pair.source.name(),
+                vec![set(MIRROR_STATE, state)],
+                validate_only,
+            )
+            .await
     }
 
     /// Takes back the fences of a promotion that gave up, and returns the topics that take writes again. A
@@ -51,24 +63,24 @@ impl Mirror {
             let mut lifted = Vec::new();
             for name in self.copied_topics(&surveys) {
                 let (source, copy) = (&surveys.source.topics[name], &surveys.target.topics[name]);
-                let changes = if source
-                    .state
-                    .as_ref()
-                    .is_some_and(|it| it.role == MirrorRole::Fenced && it.peer_topic_id == copy.topic.id)
-                {
+                let changes = if source.state.as_ref().is_some_and(|it| {
+                    it.role == MirrorRole::Fenced && it.peer_topic_id == copy.topic.id
+                }) {
                     vec![unset(MIRROR_STATE)]
                 } else if has_fence(&source.configs) {
                     let kept = describe_one(&self.target, name).await?;
                     FENCE
                         .map(|(name, _)| {
-                            kept.get(name).map_or_else(|| unset(name), |it| set(name, &it.value))
+                            kept.get(name)
+                                .map_or_else(|| unset(name), |it| set(name, &it.value))
                         })
                         .into()
                 } else {
                     continue;
                 };
                 // The new epoch fails a promotion that is still running.
-                self.set_role(&surveys, Pair { source, copy }, MirrorRole::Copy).await?;
+                self.set_role(&surveys, Pair { source, copy }, MirrorRole::Copy)
+                    .await?;
                 self.source.alter(name, changes, false).await?;
                 lifted.push(name.to_owned());
             }

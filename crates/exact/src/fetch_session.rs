@@ -52,7 +52,9 @@ pub(super) struct FetchSession<'r> {
 impl<'r> FetchSession<'r> {
     /// Begins a session that replaces the broker's session `old_id`.
     pub(super) fn new(cursors: Vec<Cursor<'r>>, old_id: i32, removals: Removals) -> Self {
-        let ids = cursors.iter().map(|cursor| (cursor.route.source.topic_id, cursor.route.name().partition));
+        let ids = cursors
+            .iter()
+            .map(|cursor| (cursor.route.source.topic_id, cursor.route.name().partition));
         let by_id = ids.zip(0..).collect();
         Self {
             cursors,
@@ -69,7 +71,9 @@ impl<'r> FetchSession<'r> {
     pub(super) fn request(&mut self) -> Fetch<'r> {
         let mut listed = std::mem::take(&mut self.moved);
         if self.epoch == 0 {
-            listed = (self.first..self.cursors.len()).chain(0..self.first).collect();
+            listed = (self.first..self.cursors.len())
+                .chain(0..self.first)
+                .collect();
         }
         let partitions = listed.iter().map(|at| {
             let cursor = &self.cursors[*at];
@@ -91,7 +95,11 @@ impl<'r> FetchSession<'r> {
     /// Notes the end of a round that took so long, its wait for the target and for bandwidth included.
     pub(super) fn answered(&mut self, session_id: i32, bytes: usize, took: Duration) {
         self.id = session_id;
-        self.epoch = if session_id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
+        self.epoch = if session_id == 0 {
+            0
+        } else {
+            self.epoch.checked_add(1).unwrap_or(1)
+        };
         if took > FETCH_TIME_MAX {
             self.fetch_bytes = (self.fetch_bytes / 2).max(FETCH_BYTES_MIN);
         } else if took < FETCH_TIME_MAX / 4 && bytes >= self.fetch_bytes as usize / 2 {
@@ -105,7 +113,9 @@ impl<'r> FetchSession<'r> {
 
     /// Returns the number and the route of an answered partition.
     pub(super) fn find(&self, topic_id: Uuid, partition: i32) -> Option<(usize, &'r Route)> {
-        self.by_id.get(&(topic_id, partition)).map(|at| (*at, self.cursors[*at].route))
+        self.by_id
+            .get(&(topic_id, partition))
+            .map(|at| (*at, self.cursors[*at].route))
     }
 
     /// Returns the append that follows from a partition's answer.
@@ -118,15 +128,22 @@ impl<'r> FetchSession<'r> {
     ) -> Result<Option<Append>, Error> {
         let cursor = &mut self.cursors[at];
         let run = Run::of(bytes)?;
-        let log_start_offset = if self.removals == Removals::Followed { data.log_start_offset } else { -1 };
+        let log_start_offset = if self.removals == Removals::Followed {
+            data.log_start_offset
+        } else {
+            -1
+        };
         let end_offset = cursor.end_offset;
         let has_gap = cursor.fetch_offset > end_offset;
         let (batches, next_offset) = match &run {
             Some(run) => (run.after(end_offset, &cursor.lost), run.end_offset),
-            None if has_gap && data.high_watermark == cursor.fetch_offset => {
-                (batches::bridge(end_offset, cursor.fetch_offset, &cursor.lost).into(), cursor.fetch_offset)
+            None if has_gap && data.high_watermark == cursor.fetch_offset => (
+                batches::bridge(end_offset, cursor.fetch_offset, &cursor.lost).into(),
+                cursor.fetch_offset,
+            ),
+            None if !has_gap && log_start_offset > cursor.log_start_offset => {
+                (Vec::new().into(), end_offset)
             }
-            None if !has_gap && log_start_offset > cursor.log_start_offset => (Vec::new().into(), end_offset),
             None => return Ok(None),
         };
         *cursor = Cursor {
@@ -138,9 +155,17 @@ impl<'r> FetchSession<'r> {
         };
         self.moved.push(at);
         self.first = at + 1;
-        let action = MirrorAction::Append { end_offset, log_start_offset, batches };
+        let action = MirrorAction::Append {
+            end_offset,
+            log_start_offset,
+            batches,
+        };
         Ok(Some(Append {
-            bytes: MirrorWrite { mirror_epoch: cursor.route.copy.mirror_epoch, action }.encode(codec),
+            bytes: MirrorWrite {
+                mirror_epoch: cursor.route.copy.mirror_epoch,
+                action,
+            }
+            .encode(codec),
             copied: run.map_or_else(Copied::default, |run| Copied {
                 records: run.records,
                 bytes: run.bytes.len() as u64,

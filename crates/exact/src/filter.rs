@@ -13,8 +13,16 @@ pub struct Filter {
 
 impl Filter {
     /// Returns a filter. Its reasons call the two lists `setting` and `setting.exclude`.
-    pub fn new(setting: &'static str, include: Option<Vec<Pattern>>, exclude: Vec<Pattern>) -> Self {
-        Self { setting, include, exclude }
+    pub fn new(
+        setting: &'static str,
+        include: Option<Vec<Pattern>>,
+        exclude: Vec<Pattern>,
+    ) -> Self {
+        Self {
+            setting,
+            include,
+            exclude,
+        }
     }
 
     /// Whether the name passes.
@@ -25,7 +33,10 @@ impl Filter {
     /// Returns why the name does not pass. A name that a pattern cannot decide does not pass, and is logged.
     pub fn refusal(&self, name: &str) -> Option<String> {
         self.judge(name).unwrap_or_else(|error| {
-            let reason = format!("cannot be checked against the setting {}: {error}", self.setting);
+            let reason = format!(
+                "cannot be checked against the setting {}: {error}",
+                self.setting
+            );
             tracing::error!("{name:?} is not mirrored, because it {reason}");
             Some(reason)
         })
@@ -39,7 +50,10 @@ impl Filter {
         }
         for pattern in &self.exclude {
             if pattern.matches(name)? {
-                return Ok(Some(format!("matches `{pattern}` of {}.exclude", self.setting)));
+                return Ok(Some(format!(
+                    "matches `{pattern}` of {}.exclude",
+                    self.setting
+                )));
             }
         }
         Ok(None)
@@ -52,10 +66,20 @@ mod tests {
 
     #[test]
     fn a_name_that_cannot_be_checked_is_refused_with_the_reason() {
-        let exclude =
-            [r"(?!shop)\w+-test|tmp", r"(a|aa)+\1(?=c)b"].map(|it| Pattern::new(it).unwrap()).into();
-        let filter = Filter { setting: "topics", include: None, exclude };
+        let exclude = [r"(?!shop)\w+-test|tmp", r"(a|aa)+\1(?=c)b"]
+            .map(|it| Pattern::new(it).unwrap())
+            .into();
+        let filter = Filter {
+            setting: "topics",
+            include: None,
+            exclude,
+        };
         assert!(filter.allows("shop-test") && !filter.allows("cart-test") && !filter.allows("tmp"));
-        assert!(filter.refusal(&"a".repeat(60)).unwrap().contains("was given up"));
+        assert!(
+            filter
+                .refusal(&"a".repeat(60))
+                .unwrap()
+                .contains("was given up")
+        );
     }
 }

@@ -43,9 +43,15 @@ impl Site {
     /// Returns the groups of one coordinator, without their offsets.
     pub(super) async fn list_groups(&self, coordinator: i32) -> Result<Vec<Group>, Error> {
         let connection = self.connection(Some(coordinator)).await?;
-        let response = connection.call(&ListGroupsRequest::default()).await.context(self.name())?;
+        let response = connection
+            .call(&ListGroupsRequest::default())
+            .await
+            .context(self.name())?;
         self.check(response.error_code)?;
-        let listed = response.groups.into_iter().filter(|group| !group.group_id.starts_with(GROUP_PREFIX));
+        let listed = response
+            .groups
+            .into_iter()
+            .filter(|group| !group.group_id.starts_with(GROUP_PREFIX));
         let groups = listed.map(|group| Group {
             has_members: !matches!(&*group.group_state, "Empty" | "Dead"),
             is_share_group: group.protocol_type == "share",
@@ -57,12 +63,19 @@ impl Site {
     }
 
     /// Returns all groups of these brokers. With `require_stable` an open transaction's offsets are an error.
-    pub(super) async fn groups(&self, brokers: &[i32], require_stable: bool) -> Result<Vec<Group>, Error> {
+    pub(super) async fn groups(
+        &self,
+        brokers: &[i32],
+        require_stable: bool,
+    ) -> Result<Vec<Group>, Error> {
         let mut all = Vec::new();
         for broker in brokers {
             let mut groups = self.list_groups(*broker).await?;
-            let names: Vec<_> =
-                groups.iter().filter(|it| !it.is_share_group).map(|it| it.name.clone()).collect();
+            let names: Vec<_> = groups
+                .iter()
+                .filter(|it| !it.is_share_group)
+                .map(|it| it.name.clone())
+                .collect();
             let mut fetched = self.fetch_offsets(*broker, &names, require_stable).await?;
             for group in &mut groups {
                 group.offsets = fetched.remove(&group.name).transpose()?.unwrap_or_default();
@@ -74,11 +87,16 @@ impl Site {
     }
 
     pub(super) async fn coordinator(&self, group: &str) -> Result<i32, Error> {
-        self.admin.find_group_coordinator(group).await.context(self.name())
+        self.admin
+            .find_group_coordinator(group)
+            .await
+            .context(self.name())
     }
 
     pub(super) async fn offsets_of(&self, coordinator: i32, group: &str) -> Result<Offsets, Error> {
-        let mut fetched = self.fetch_offsets(coordinator, &[group.to_owned()], false).await?;
+        let mut fetched = self
+            .fetch_offsets(coordinator, &[group.to_owned()], false)
+            .await?;
         fetched.remove(group).ok_or_else(|| self.silent())?
     }
 
@@ -96,13 +114,32 @@ impl Site {
             topics: None,
             ..Default::default()
         });
-        let request = OffsetFetchRequest { groups: groups.collect(), require_stable, ..Default::default() };
-        let sent = self.connection(Some(coordinator)).await?.send(&request, OFFSET_FETCH_BY_NAME).await;
-        let frame = sent.context(self.name())?.response().await.context(self.name())?;
-        let response = frame.decode::<OffsetFetchRequest<'_>>().context(self.name())?;
+        let request = OffsetFetchRequest {
+            groups: groups.collect(),
+            require_stable,
+            ..Default::default()
+        };
+        let sent = self
+            .connection(Some(coordinator))
+            .await?
+            .send(&request, OFFSET_FETCH_BY_NAME)
+            .await;
+        let frame = sent
+            .context(self.name())?
+            .response()
+            .await
+            .context(self.name())?;
+        let response = frame
+            .decode::<OffsetFetchRequest<'_>>()
+            .context(self.name())?;
         let read = |group: &OffsetFetchResponseGroup<'_>| {
-            let refused =
-                |code| Error::new(format!("{} answered {code} about group {}", self.name(), group.group_id));
+            let refused = |code| {
+                Error::new(format!(
+                    "{} answered {code} about group {}",
+                    self.name(),
+                    group.group_id
+                ))
+            };
             (group.group_id.to_string(), offsets(group).map_err(refused))
         };
         let mut offsets = BTreeMap::new();
@@ -130,22 +167,39 @@ impl Site {
             };
             (place, partition)
         });
-        let topics =
-            by_topic(partitions, |place, partitions| TopicOffsets { topic_id: place.topic_id, partitions });
-        let request = MirrorCommitRequest { group_id: group.into(), topics };
+        let topics = by_topic(partitions, |place, partitions| TopicOffsets {
+            topic_id: place.topic_id,
+            partitions,
+        });
+        let request = MirrorCommitRequest {
+            group_id: group.into(),
+            topics,
+        };
         let connection = self.connection(Some(coordinator)).await?;
-        let response = mirror_commit(&connection, &request).await.context(self.name())?;
-        let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+        let response = mirror_commit(&connection, &request)
+            .await
+            .context(self.name())?;
+        let mut codes = response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|it| it.error_code);
         match codes.find(|code| code.is_error()).unwrap_or_default() {
             ErrorCode::UNKNOWN_MEMBER_ID => Ok(Commit::HasMembers),
-            code => self.check(code).map(|()| Commit::Stored).context(format!("group {group}")),
+            code => self
+                .check(code)
+                .map(|()| Commit::Stored)
+                .context(format!("group {group}")),
         }
     }
 }
 
 fn offsets(group: &OffsetFetchResponseGroup<'_>) -> Result<Offsets, ErrorCode> {
     // A principal may list groups that it may not describe. Those are not its to mirror.
-    if !matches!(group.error_code, ErrorCode::GROUP_AUTHORIZATION_FAILED | ErrorCode::GROUP_ID_NOT_FOUND) {
+    if !matches!(
+        group.error_code,
+        ErrorCode::GROUP_AUTHORIZATION_FAILED | ErrorCode::GROUP_ID_NOT_FOUND
+    ) {
         group.error_code.check()?;
     }
     let mut offsets = Offsets::new();
@@ -154,8 +208,14 @@ fn offsets(group: &OffsetFetchResponseGroup<'_>) -> Result<Offsets, ErrorCode> {
         for partition in &topic.partitions {
             partition.error_code.check()?;
             let metadata = partition.metadata.as_deref().unwrap_or_default().to_owned();
-            let offset = GroupOffset { metadata, ..GroupOffset::new(partition.committed_offset) };
-            let key = TopicPartition { topic: name.clone(), partition: partition.partition_index };
+            let offset = GroupOffset {
+                metadata,
+                ..GroupOffset::new(partition.committed_offset)
+            };
+            let key = TopicPartition {
+                topic: name.clone(),
+                partition: partition.partition_index,
+            };
             offsets.extend((offset.offset >= 0).then_some((key, offset)));
         }
     }

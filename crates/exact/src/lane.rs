@@ -44,7 +44,11 @@ pub(super) struct Lanes {
 
 impl Lanes {
     pub(super) fn new(removals: Removals) -> Self {
-        Self { removals, running: BTreeMap::new(), tasks: JoinSet::new() }
+        Self {
+            removals,
+            running: BTreeMap::new(),
+            tasks: JoinSet::new(),
+        }
     }
 
     /// Restarts the lanes whose routes have changed.
@@ -72,8 +76,13 @@ impl Lanes {
         while self.tasks.try_join_next().is_some() {}
         for (brokers, routes) in wanted {
             let reader = Reader::new(brokers.nearby.clone());
-            let start =
-                || (routes.clone(), self.tasks.spawn(run(mirror.clone(), routes, self.removals, reader)));
+            let start = || {
+                (
+                    routes.clone(),
+                    self.tasks
+                        .spawn(run(mirror.clone(), routes, self.removals, reader)),
+                )
+            };
             self.running.entry(brokers).or_insert_with(start);
         }
     }
@@ -138,18 +147,32 @@ impl<'m> Lane<'m> {
             connect(&mirror.source, &routes[0].source).await?,
             connect(&mirror.target, &routes[0].copy).await?,
         );
-        let mut lane = Self { mirror, source, target, seen: Sighting::default() };
+        let mut lane = Self {
+            mirror,
+            source,
+            target,
+            seen: Sighting::default(),
+        };
         loop {
             // The partitions of the last session keep their time until they are aligned again.
             lane.seen = Sighting::at(mirror.now_ms());
             let cursors = lane.align(&due).await?;
             if !cursors.is_empty() {
-                let (connection, rack) =
-                    reader.choose(&mirror.source, (routes[0].source.leader, &lane.source)).await;
+                let (connection, rack) = reader
+                    .choose(&mirror.source, (routes[0].source.leader, &lane.source))
+                    .await;
                 let session = FetchSession::new(cursors, reader.session_id, removals);
-                session.routes().for_each(|route| mirror.progress.begin_session(route, &lane.seen));
-                let until = mirror.progress.next_retry(routes).into_iter().chain(reader.session_end()).min();
-                lane.pump(session, (&connection, &rack), until, reader).await?;
+                session
+                    .routes()
+                    .for_each(|route| mirror.progress.begin_session(route, &lane.seen));
+                let until = mirror
+                    .progress
+                    .next_retry(routes)
+                    .into_iter()
+                    .chain(reader.session_end())
+                    .min();
+                lane.pump(session, (&connection, &rack), until, reader)
+                    .await?;
             }
             due = mirror.wait_until_due(routes).await;
         }
@@ -157,18 +180,28 @@ impl<'m> Lane<'m> {
 
     /// Returns where to go on, for each partition that can.
     async fn align(&self, routes: &[&'m Route]) -> Result<Vec<Cursor<'m>>, Error> {
-        let (sources, copies): (Vec<_>, Vec<_>) =
-            routes.iter().map(|route| (route.source.clone(), route.copy.clone())).unzip();
+        let (sources, copies): (Vec<_>, Vec<_>) = routes
+            .iter()
+            .map(|route| (route.source.clone(), route.copy.clone()))
+            .unzip();
         let copies = self.mirror.target.probe(&self.target, &copies).await?;
         let sources = self.mirror.source.ranges(&self.source, &sources).await?;
-        let found: Vec<_> = routes.iter().copied().zip(sources.into_iter().zip(copies)).collect();
+        let found: Vec<_> = routes
+            .iter()
+            .copied()
+            .zip(sources.into_iter().zip(copies))
+            .collect();
         let mut cursors = Vec::new();
         for chunk in found.chunks(CONCURRENCY_MAX) {
             let mut aligning = Vec::new();
             for (route, (source, copy)) in chunk.iter().cloned() {
                 aligning.push(async move {
                     let aligned = async { self.align_one(route, source?, copy?).await };
-                    aligned.await.inspect_err(|error| self.mirror.fail(route, error)).ok().flatten()
+                    aligned
+                        .await
+                        .inspect_err(|error| self.mirror.fail(route, error))
+                        .ok()
+                        .flatten()
                 });
             }
             cursors.extend(join_all(aligning).await.into_iter().flatten());
@@ -196,8 +229,12 @@ impl<'m> Lane<'m> {
             place: &route.copy,
             offsets: copy.clone(),
         };
-        mirror.progress.saw_source_end(route, source.end, mirror.now_ms());
-        if !mirror.progress.is_verified(route, copy.end) && compare::has_diverged(&theirs, &ours).await? {
+        mirror
+            .progress
+            .saw_source_end(route, source.end, mirror.now_ms());
+        if !mirror.progress.is_verified(route, copy.end)
+            && compare::has_diverged(&theirs, &ours).await?
+        {
             mirror.progress.diverged(route, source.end, copy.end);
             mirror.stale.notify_one();
             return Ok(None);
@@ -209,11 +246,20 @@ impl<'m> Lane<'m> {
                 "{}: {name}: the source deleted offsets {from} to {to} before they were copied",
                 mirror.flow
             );
-            lost = mirror.target.open_producers(&self.target, &route.copy).await?;
+            lost = mirror
+                .target
+                .open_producers(&self.target, &route.copy)
+                .await?;
         }
         mirror.progress.aligned(route, copy.end);
         let fetch_offset = copy.end.max(source.start);
-        Ok(Some(Cursor { route, log_start_offset: copy.start, end_offset: copy.end, fetch_offset, lost }))
+        Ok(Some(Cursor {
+            route,
+            log_start_offset: copy.start,
+            end_offset: copy.end,
+            fetch_offset,
+            lost,
+        }))
     }
 
     /// Copies until a partition fails, or until one that failed before is due again.
@@ -243,13 +289,23 @@ impl<'m> Lane<'m> {
         until: Option<Instant>,
         reader: &mut Reader,
     ) -> Result<(), Error> {
-        let Mirror { source, target, flow, .. } = self.mirror;
+        let Mirror {
+            source,
+            target,
+            flow,
+            ..
+        } = self.mirror;
         let bandwidth = &flow.bandwidth;
         loop {
             let began = Instant::now();
-            let Ok(room) = in_flight.reserve().await else { return Ok(()) };
+            let Ok(room) = in_flight.reserve().await else {
+                return Ok(());
+            };
             bandwidth.ready().await;
-            let request = Fetch { rack, ..session.request() };
+            let request = Fetch {
+                rack,
+                ..session.request()
+            };
             let response = tokio::select! {
                 biased;
                 response = request.send(connection, Vec::new()) => Some(response),
@@ -264,12 +320,16 @@ impl<'m> Lane<'m> {
                 return Ok(());
             };
             let response = response.context(source.name());
-            let response = response.and_then(|response| source.check(response.error_code).map(|()| response));
+            let response =
+                response.and_then(|response| source.check(response.error_code).map(|()| response));
             let response = response.inspect_err(|_| reader.failed())?;
             let round = self.take(&mut session, &response, reader.reads_follower())?;
             bandwidth.spend(round.writes.iter().map(|(_, bytes)| bytes.len()).sum());
             if !round.writes.is_empty() {
-                room.send((target.send_writes(&self.target, round.writes).await?, round.copied));
+                room.send((
+                    target.send_writes(&self.target, round.writes).await?,
+                    round.copied,
+                ));
             }
             reader.session_id = response.session_id;
             let is_over = until.is_some_and(|until| until <= Instant::now());
@@ -307,12 +367,12 @@ impl<'m> Lane<'m> {
                     mirror.source.name()
                 ))
             };
-            let (at, route) = session.find(data.topic_id, data.partition).ok_or_else(too_old)?;
-            match mirror
-                .source
-                .check(data.error_code)
-                .and_then(|()| session.take(at, data, response.batches(data), mirror.flow.settings.codec))
-            {
+            let (at, route) = session
+                .find(data.topic_id, data.partition)
+                .ok_or_else(too_old)?;
+            match mirror.source.check(data.error_code).and_then(|()| {
+                session.take(at, data, response.batches(data), mirror.flow.settings.codec)
+            }) {
                 Ok(Some(append)) => {
                     mirror.count_fetched(route, append.copied);
                     round.bytes += append.copied.bytes as usize;
@@ -327,8 +387,12 @@ impl<'m> Lane<'m> {
                 }
             }
             match is_follower {
-                true => mirror.progress.saw_followers_end(route, data.high_watermark),
-                false => mirror.progress.saw_source_end(route, data.high_watermark, now_ms),
+                true => mirror
+                    .progress
+                    .saw_followers_end(route, data.high_watermark),
+                false => mirror
+                    .progress
+                    .saw_source_end(route, data.high_watermark, now_ms),
             }
         }
         Ok(round)
@@ -357,5 +421,8 @@ impl<'m> Lane<'m> {
 }
 
 async fn connect(site: &Site, place: &Place) -> Result<BrokerConnection, Error> {
-    site.admin.dedicated_connection(site.known_leader(place)?).await.context(site.name())
+    site.admin
+        .dedicated_connection(site.known_leader(place)?)
+        .await
+        .context(site.name())
 }

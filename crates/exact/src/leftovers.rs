@@ -40,35 +40,61 @@ pub(super) struct Leftovers {
 }
 
 impl Leftovers {
-    pub(super) fn take(&mut self, batch: &AnyBatch<'_>, shared: Shared<'_>) -> Result<(), RecordError> {
-        let header = if let AnyBatch::V2(batch) = batch { Some(*batch.header()) } else { None };
-        let producer =
-            header.filter(|header| header.attributes.is_transactional()).map(|header| header.producer_id);
+    pub(super) fn take(
+        &mut self,
+        batch: &AnyBatch<'_>,
+        shared: Shared<'_>,
+    ) -> Result<(), RecordError> {
+        let header = if let AnyBatch::V2(batch) = batch {
+            Some(*batch.header())
+        } else {
+            None
+        };
+        let producer = header
+            .filter(|header| header.attributes.is_transactional())
+            .map(|header| header.producer_id);
         // While both sides agree there is nothing to replace, and no batch has to be decompressed.
-        let is_idle = self.alive.is_empty() && self.open.is_empty() && matches!(shared, Shared::All);
+        let is_idle =
+            self.alive.is_empty() && self.open.is_empty() && matches!(shared, Shared::All);
         if is_idle || self.given_up_at.is_some() {
             return Ok(());
         }
         let mut records = batch.records(DecompressLimits::default())?;
         if header.is_some_and(|header| header.attributes.is_control()) {
-            let marker = records.next_record()?.and_then(|record| EndTxnMarker::parse(&record).ok());
+            let marker = records
+                .next_record()?
+                .and_then(|record| EndTxnMarker::parse(&record).ok());
             let ended = producer.and_then(|producer| self.open.remove(&producer));
             let committed = ended.filter(|_| marker.is_some_and(|marker| marker.committed));
-            committed.into_iter().flatten().for_each(|(key, latest)| self.commit(key, latest));
+            committed
+                .into_iter()
+                .flatten()
+                .for_each(|(key, latest)| self.commit(key, latest));
             return Ok(());
         }
-        let shared_offsets =
-            if let Shared::Those(other) = shared { offsets_of(other)? } else { BTreeSet::new() };
+        let shared_offsets = if let Shared::Those(other) = shared {
+            offsets_of(other)?
+        } else {
+            BTreeSet::new()
+        };
         while let Some(record) = records.next_record()? {
-            let is_shared = matches!(shared, Shared::All) || shared_offsets.contains(&record.offset);
-            let latest = Latest { offset: record.offset, is_left_over: !is_shared && record.value.is_some() };
-            let Some(key) = record.key.map(|key| self.hasher.hash_one(key)) else { continue };
+            let is_shared =
+                matches!(shared, Shared::All) || shared_offsets.contains(&record.offset);
+            let latest = Latest {
+                offset: record.offset,
+                is_left_over: !is_shared && record.value.is_some(),
+            };
+            let Some(key) = record.key.map(|key| self.hasher.hash_one(key)) else {
+                continue;
+            };
             match producer {
                 Some(producer) => drop(self.open.entry(producer).or_default().insert(key, latest)),
                 None => self.commit(key, latest),
             }
         }
-        if self.alive.len() + self.open.values().map(HashMap::len).sum::<usize>() > LEFTOVER_KEYS_MAX {
+        if self.alive.len() + self.open.values().map(HashMap::len).sum::<usize>()
+            > LEFTOVER_KEYS_MAX
+        {
             (self.alive, self.open) = Default::default();
             self.given_up_at = Some(batch.last_offset());
         }
@@ -78,11 +104,18 @@ impl Leftovers {
     /// A transaction is committed after records of other producers, so the offsets decide which record is the last.
     fn commit(&mut self, key: u64, latest: Latest) {
         for records in self.open.values_mut() {
-            if records.get(&key).is_some_and(|earlier| earlier.offset < latest.offset) {
+            if records
+                .get(&key)
+                .is_some_and(|earlier| earlier.offset < latest.offset)
+            {
                 records.remove(&key);
             }
         }
-        if self.alive.get(&key).is_none_or(|offset| *offset < latest.offset) {
+        if self
+            .alive
+            .get(&key)
+            .is_none_or(|offset| *offset < latest.offset)
+        {
             match latest.is_left_over {
                 true => self.alive.insert(key, latest.offset),
                 false => self.alive.remove(&key),
@@ -126,19 +159,32 @@ mod tests {
         for (word, offset) in words.split(' ').zip(0..) {
             let mut builder = BatchBuilder::new(offset);
             let value = (!word.contains('-')).then_some(&b"value"[..]);
-            builder.append(&NewRecord { key: Some(&word.as_bytes()[..1]), value, ..NewRecord::default() });
+            builder.append(&NewRecord {
+                key: Some(&word.as_bytes()[..1]),
+                value,
+                ..NewRecord::default()
+            });
             let mut bytes = builder.build();
             if word.contains('T') {
                 // The attributes' flag for transactions, and the producer id 1.
                 bytes[22] |= 0x10;
                 bytes[43..51].copy_from_slice(&1i64.to_be_bytes());
             } else if let "+" | "!" = word {
-                bytes = EndTxnMarker { committed: word == "+", coordinator_epoch: 0 }
-                    .to_batch(1, 0, 5)
-                    .into_bytes();
+                bytes = EndTxnMarker {
+                    committed: word == "+",
+                    coordinator_epoch: 0,
+                }
+                .to_batch(1, 0, 5)
+                .into_bytes();
             }
-            let shared = if word.contains('?') { Shared::Nothing } else { Shared::All };
-            leftovers.take(&AnyBatch::parse(&bytes).unwrap(), shared).unwrap();
+            let shared = if word.contains('?') {
+                Shared::Nothing
+            } else {
+                Shared::All
+            };
+            leftovers
+                .take(&AnyBatch::parse(&bytes).unwrap(), shared)
+                .unwrap();
         }
         assert_eq!(leftovers.verdict().is_some(), !leftovers.alive.is_empty());
         leftovers.alive.into_values().min()

@@ -81,12 +81,17 @@ pub struct Environment {
 
 impl Default for Environment {
     fn default() -> Self {
-        Self { network: Arc::new(TcpNetwork), now_ms: Arc::new(now_ms) }
+        Self {
+            network: Arc::new(TcpNetwork),
+            now_ms: Arc::new(now_ms),
+        }
     }
 }
 
 fn now_ms() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
+    SystemTime::UNIX_EPOCH
+        .elapsed()
+        .map_or(0, |since| since.as_millis() as i64)
 }
 
 /// A file that describes flows.
@@ -127,8 +132,15 @@ impl Mirror {
     }
 
     /// Returns a mirror for each flow of a file.
-    pub fn of_file<F: FlowFile>(file: &F, environment: &Environment) -> Result<Vec<Arc<Self>>, F::Error> {
-        Ok(file.exact_flows()?.into_iter().map(|flow| Self::new(flow, environment)).collect())
+    pub fn of_file<F: FlowFile>(
+        file: &F,
+        environment: &Environment,
+    ) -> Result<Vec<Arc<Self>>, F::Error> {
+        Ok(file
+            .exact_flows()?
+            .into_iter()
+            .map(|flow| Self::new(flow, environment))
+            .collect())
     }
 
     /// Returns the flow.

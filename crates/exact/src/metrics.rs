@@ -37,7 +37,12 @@ impl Mirror {
 
     pub(super) fn count_fetched(&self, route: &Route, copied: Copied) {
         if let Some(meter) = self.meter.get() {
-            meter.fetched(route.name(), copied.bytes, copied.records, self.age_of_newest_ms(copied));
+            meter.fetched(
+                route.name(),
+                copied.bytes,
+                copied.records,
+                self.age_of_newest_ms(copied),
+            );
         }
     }
 
@@ -48,6 +53,8 @@ impl Mirror {
     }
 
     fn age_of_newest_ms(&self, copied: Copied) -> i64 {
-        copied.max_timestamp.map_or(0, |timestamp| self.now_ms() - timestamp)
+        copied
+            .max_timestamp
+            .map_or(0, |timestamp| self.now_ms() - timestamp)
     }
 }

@@ -49,9 +49,13 @@ impl Mirror {
             if !before.is_empty() {
                 let read = self.read_offsets(&mut groups, &before).await;
                 self.progress.note("reading group offsets", read);
-                self.progress.note("committing group offsets", self.apply_offsets(&mut groups).await);
+                self.progress.note(
+                    "committing group offsets",
+                    self.apply_offsets(&mut groups).await,
+                );
                 if list_at <= began {
-                    self.progress.note("listing groups", self.find_groups(&mut groups).await);
+                    self.progress
+                        .note("listing groups", self.find_groups(&mut groups).await);
                     list_at = Instant::now() + self.flow.settings.groups_interval;
                 }
             }
@@ -61,21 +65,38 @@ impl Mirror {
 
     fn ends(&self) -> Ends {
         let all = self.progress.all().into_iter();
-        all.filter_map(|(route, standing)| Some((route.name().clone(), (route.copy, standing.end_offset?))))
-            .collect()
+        all.filter_map(|(route, standing)| {
+            Some((route.name().clone(), (route.copy, standing.end_offset?)))
+        })
+        .collect()
     }
 
     async fn find_groups(&self, groups: &mut BTreeMap<String, Followed>) -> Result<(), Error> {
-        let cluster = self.source.admin.describe_cluster(false).await.context(self.source.name())?;
-        let lists =
-            join_all(cluster.brokers.iter().map(|node| self.source.list_groups(node.broker.id))).await;
+        let cluster = self
+            .source
+            .admin
+            .describe_cluster(false)
+            .await
+            .context(self.source.name())?;
+        let lists = join_all(
+            cluster
+                .brokers
+                .iter()
+                .map(|node| self.source.list_groups(node.broker.id)),
+        )
+        .await;
         let is_complete = lists.iter().all(Result::is_ok);
         if is_complete {
-            groups.values_mut().for_each(|group| group.source_coordinator = None);
+            groups
+                .values_mut()
+                .for_each(|group| group.source_coordinator = None);
         }
         for group in lists.iter().flatten().flatten() {
             if !group.is_share_group && self.flow.groups.allows(&group.name) {
-                groups.entry(group.name.clone()).or_default().source_coordinator = Some(group.coordinator);
+                groups
+                    .entry(group.name.clone())
+                    .or_default()
+                    .source_coordinator = Some(group.coordinator);
             }
         }
         groups.retain(|_, group| !is_complete || group.source_coordinator.is_some());
@@ -94,12 +115,18 @@ impl Mirror {
                 names.entry(coordinator).or_default().push(name.clone());
             }
         }
-        let fetches =
-            names.iter().map(|(coordinator, names)| self.source.fetch_offsets(*coordinator, names, false));
+        let fetches = names
+            .iter()
+            .map(|(coordinator, names)| self.source.fetch_offsets(*coordinator, names, false));
         let mut outcome = Ok(());
         for (coordinator, fetched) in names.keys().zip(join_all(fetches).await) {
-            for (name, offsets) in fetched.map_err(|error| outcome = Err(error)).unwrap_or_default() {
-                let Some(group) = groups.get_mut(&name) else { continue };
+            for (name, offsets) in fetched
+                .map_err(|error| outcome = Err(error))
+                .unwrap_or_default()
+            {
+                let Some(group) = groups.get_mut(&name) else {
+                    continue;
+                };
                 group.source_coordinator = Some(*coordinator);
                 outcome = outcome.and(offsets.map(|offsets| group.see(offsets, copies)));
             }
@@ -109,15 +136,25 @@ impl Mirror {
 
     async fn apply_offsets(&self, groups: &mut BTreeMap<String, Followed>) -> Result<(), Error> {
         let ends = self.ends();
-        let applying = stream::iter(groups).map(|(name, group)| self.apply_group(name, group, &ends));
+        let applying =
+            stream::iter(groups).map(|(name, group)| self.apply_group(name, group, &ends));
         let outcomes: Vec<_> = applying.buffer_unordered(CONCURRENCY_MAX).collect().await;
         outcomes.into_iter().collect()
     }
 
-    async fn apply_group(&self, name: &str, group: &mut Followed, ends: &Ends) -> Result<(), Error> {
-        let known =
-            group.partitions.iter_mut().filter_map(|(partition, seen)| Some((seen, ends.get(partition)?)));
-        let due: Vec<_> = known.filter(|(seen, (place, end))| seen.is_due(place, *end)).collect();
+    async fn apply_group(
+        &self,
+        name: &str,
+        group: &mut Followed,
+        ends: &Ends,
+    ) -> Result<(), Error> {
+        let known = group
+            .partitions
+            .iter_mut()
+            .filter_map(|(partition, seen)| Some((seen, ends.get(partition)?)));
+        let due: Vec<_> = known
+            .filter(|(seen, (place, end))| seen.is_due(place, *end))
+            .collect();
         if due.is_empty() {
             return Ok(());
         }
@@ -127,43 +164,71 @@ impl Mirror {
         };
         let stored = self.target.offsets_of(coordinator, name).await?;
         let commits = due.iter().filter_map(|(seen, (place, end))| {
-            Some((place.clone(), to_commit(&seen.offset, seen.is_fresh, *end, stored.get(&place.name))?))
+            Some((
+                place.clone(),
+                to_commit(&seen.offset, seen.is_fresh, *end, stored.get(&place.name))?,
+            ))
         });
-        self.target.commit(coordinator, name, &commits.collect::<Vec<_>>()).await?;
+        self.target
+            .commit(coordinator, name, &commits.collect::<Vec<_>>())
+            .await?;
         for (seen, (_, end)) in due {
-            (seen.is_fresh, seen.applied) = (false, Some((seen.offset.offset.min(*end), Instant::now())));
+            (seen.is_fresh, seen.applied) =
+                (false, Some((seen.offset.offset.min(*end), Instant::now())));
         }
         group.target_coordinator = Some(coordinator);
         Ok(())
     }
 
     /// Copies all offsets once, those of transactions that have just ended included.
-    pub(super) async fn copy_offsets(&self, source_brokers: &[i32], ends: &Ends) -> Result<(), Error> {
+    pub(super) async fn copy_offsets(
+        &self,
+        source_brokers: &[i32],
+        ends: &Ends,
+    ) -> Result<(), Error> {
         let mut groups = self.source.groups(source_brokers, false).await?;
         groups.retain(|group| {
-            self.flow.groups.allows(&group.name) && group.offsets.keys().any(|it| ends.contains_key(it))
+            self.flow.groups.allows(&group.name)
+                && group.offsets.keys().any(|it| ends.contains_key(it))
         });
         let copying = stream::iter(groups).map(async |group| {
-            let mut stable =
-                self.source.fetch_offsets(group.coordinator, std::slice::from_ref(&group.name), true).await?;
-            let stable = stable.remove(&group.name).ok_or_else(|| self.source.silent())?;
+            let mut stable = self
+                .source
+                .fetch_offsets(group.coordinator, std::slice::from_ref(&group.name), true)
+                .await?;
+            let stable = stable
+                .remove(&group.name)
+                .ok_or_else(|| self.source.silent())?;
             let mut followed = Followed::default();
             followed.see(stable.clone().unwrap_or(group.offsets), ends);
-            self.apply_group(&group.name, &mut followed, ends).await.and(stable.map(drop))
+            self.apply_group(&group.name, &mut followed, ends)
+                .await
+                .and(stable.map(drop))
         });
         let outcomes: Vec<_> = copying.buffer_unordered(CONCURRENCY_MAX).collect().await;
         outcomes.into_iter().collect()
     }
 
     /// Sets the target's offsets that lie beyond these ends back to them. They would skip the records to come.
-    pub(super) async fn pull_back_offsets(&self, target_brokers: &[i32], ends: &Ends) -> Result<(), Error> {
+    pub(super) async fn pull_back_offsets(
+        &self,
+        target_brokers: &[i32],
+        ends: &Ends,
+    ) -> Result<(), Error> {
         for group in self.target.groups(target_brokers, false).await? {
             let beyond = group.offsets.iter().filter_map(|(partition, stored)| {
-                let (place, end) = ends.get(partition).filter(|(_, end)| stored.offset > *end)?;
+                let (place, end) = ends
+                    .get(partition)
+                    .filter(|(_, end)| stored.offset > *end)?;
                 Some((place.clone(), GroupOffset::new(*end)))
             });
             let beyond: Vec<_> = beyond.collect();
-            if self.target.commit(group.coordinator, &group.name, &beyond).await? == Commit::HasMembers {
+            if self
+                .target
+                .commit(group.coordinator, &group.name, &beyond)
+                .await?
+                == Commit::HasMembers
+            {
                 let (group, site, (place, end)) = (group.name, self.target.name(), &beyond[0]);
                 return Err(Error::new(format!(
                     "group {group} has read {} beyond offset {}; stop its members in {site}",
@@ -179,11 +244,18 @@ impl Followed {
     fn see(&mut self, offsets: Offsets, copies: &Ends) {
         let mut before = std::mem::take(&mut self.partitions);
         for (partition, offset) in offsets {
-            let Some((place, _)) = copies.get(&partition) else { continue };
+            let Some((place, _)) = copies.get(&partition) else {
+                continue;
+            };
             let copy = (place.topic_id, place.mirror_epoch);
             let seen = match before.remove(&partition).filter(|seen| seen.copy == copy) {
                 Some(seen) if seen.offset == offset => seen,
-                earlier => Seen { copy, offset, is_fresh: earlier.is_some(), applied: None },
+                earlier => Seen {
+                    copy,
+                    offset,
+                    is_fresh: earlier.is_some(),
+                    applied: None,
+                },
             };
             self.partitions.insert(partition, seen);
         }
@@ -194,7 +266,9 @@ impl Seen {
     fn is_due(&self, place: &Place, end_offset: i64) -> bool {
         let wanted = self.offset.offset.min(end_offset);
         self.copy == (place.topic_id, place.mirror_epoch)
-            && self.applied.is_none_or(|(applied, at)| applied != wanted || at.elapsed() > OFFSETS_RECHECK)
+            && self
+                .applied
+                .is_none_or(|(applied, at)| applied != wanted || at.elapsed() > OFFSETS_RECHECK)
     }
 }
 
@@ -206,9 +280,14 @@ fn to_commit(
     stored: Option<&GroupOffset>,
 ) -> Option<GroupOffset> {
     // Metadata describes its own offset, not an earlier one.
-    let wanted = if source.offset <= end_offset { source.clone() } else { GroupOffset::new(end_offset) };
+    let wanted = if source.offset <= end_offset {
+        source.clone()
+    } else {
+        GroupOffset::new(end_offset)
+    };
     let replaces = |stored: &GroupOffset| {
-        wanted.offset > stored.offset || is_fresh && source.offset <= stored.offset && source != stored
+        wanted.offset > stored.offset
+            || is_fresh && source.offset <= stored.offset && source != stored
     };
     stored.is_none_or(replaces).then_some(wanted)
 }
@@ -224,12 +303,22 @@ mod tests {
             ("beyond the copy", 15, false, Some(5), Some(10)),
             ("unchanged", 5, true, Some(5), None),
             ("the group has moved to the target", 5, false, Some(8), None),
-            ("the group was reset on the source", 5, true, Some(8), Some(5)),
+            (
+                "the group was reset on the source",
+                5,
+                true,
+                Some(8),
+                Some(5),
+            ),
             ("another mirror has copied more", 15, true, Some(12), None),
         ];
         for (case, source, is_fresh, stored, expected) in cases {
-            let commit =
-                to_commit(&GroupOffset::new(source), is_fresh, 10, stored.map(GroupOffset::new).as_ref());
+            let commit = to_commit(
+                &GroupOffset::new(source),
+                is_fresh,
+                10,
+                stored.map(GroupOffset::new).as_ref(),
+            );
             assert_eq!(commit.map(|it| it.offset), expected, "{case}");
         }
     }

@@ -50,25 +50,41 @@ pub(super) enum Step<'s> {
 impl Surveys {
     /// Returns the step for each topic. A flow that is not enabled takes up only reversed topics.
     pub(super) fn steps(&self, is_enabled: bool) -> Vec<(&str, Step<'_>)> {
-        let names =
-            self.source.topics.keys().chain(self.source.unreadable.keys()).chain(self.target.topics.keys());
+        let names = self
+            .source
+            .topics
+            .keys()
+            .chain(self.source.unreadable.keys())
+            .chain(self.target.topics.keys());
         let names: BTreeSet<&str> = names.map(|name| &**name).collect();
-        names.into_iter().map(|name| (name, self.step(name, is_enabled))).collect()
+        names
+            .into_iter()
+            .map(|name| (name, self.step(name, is_enabled)))
+            .collect()
     }
 
     fn step(&self, name: &str, is_enabled: bool) -> Step<'_> {
-        if let Some(error) = self.source.unreadable.get(name).or(self.target.unreadable.get(name)) {
-            return if is_enabled { Step::Refuse(error.to_string()) } else { Step::Leave };
+        if let Some(error) = self
+            .source
+            .unreadable
+            .get(name)
+            .or(self.target.unreadable.get(name))
+        {
+            return if is_enabled {
+                Step::Refuse(error.to_string())
+            } else {
+                Step::Leave
+            };
         }
         let (source, copy) = (self.source.topics.get(name), self.target.topics.get(name));
         // The role of each topic towards the other cluster.
         let ours = copy.and_then(|copy| towards(copy, &self.source));
         let theirs = source.and_then(|source| towards(source, &self.target));
-        let is_wanted = source
-            .is_some_and(|source| towards(source, &self.source).is_none() && !has_fence(&source.configs))
-            && theirs.map_or(is_enabled, |it| {
-                it.role == MirrorRole::Reversed || is_enabled && it.role.is_writable()
-            });
+        let is_wanted = source.is_some_and(|source| {
+            towards(source, &self.source).is_none() && !has_fence(&source.configs)
+        }) && theirs.map_or(is_enabled, |it| {
+            it.role == MirrorRole::Reversed || is_enabled && it.role.is_writable()
+        });
         let is_copy = ours.is_some_and(|state| state.role == MirrorRole::Copy);
         match (source, copy) {
             (Some(source), None) if is_wanted => Step::Create(source),
@@ -91,18 +107,22 @@ impl Surveys {
     /// Returns the source of a topic of the target.
     pub(super) fn pair<'s>(&'s self, copy: &'s TopicView) -> Option<Pair<'s>> {
         let source = self.source.topics.get(copy.name())?;
-        (towards(copy, &self.source)?.peer_topic_id == source.topic.id).then_some(Pair { source, copy })
+        (towards(copy, &self.source)?.peer_topic_id == source.topic.id)
+            .then_some(Pair { source, copy })
     }
 }
 
 impl<'s> Pair<'s> {
     /// Decides between two peers. Of two that were promoted from each other, the higher epoch is the later.
     fn step(self, ours: Option<&MirrorState>, theirs: Option<&MirrorState>) -> Step<'s> {
-        let later = theirs.filter(|state| state.role.is_writable() && state.epoch > self.copy.epoch());
+        let later =
+            theirs.filter(|state| state.role.is_writable() && state.epoch > self.copy.epoch());
         match (ours.map(|state| state.role), later.map(|state| state.role)) {
             (Some(MirrorRole::Copy), _) => Step::Copy(self),
             (Some(MirrorRole::Truncating), _) => Step::Truncate(self),
-            (Some(role), None) if role.is_writable() && self.source.takes_writes() => Step::FenceSource(self),
+            (Some(role), None) if role.is_writable() && self.source.takes_writes() => {
+                Step::FenceSource(self)
+            }
             (Some(MirrorRole::Fenced), _)
                 if theirs.is_some_and(|state| state.role == MirrorRole::Reversed) =>
             {
@@ -113,7 +133,10 @@ impl<'s> Pair<'s> {
     }
 
     pub(super) fn routes(self) -> impl Iterator<Item = Route> {
-        self.source.places().zip(self.copy.places()).map(|(source, copy)| Route { source, copy })
+        self.source
+            .places()
+            .zip(self.copy.places())
+            .map(|(source, copy)| Route { source, copy })
     }
 
     /// Returns the alias of a third cluster that the source copies, or has failed over to.
@@ -131,7 +154,10 @@ impl<'s> Pair<'s> {
 
 /// Returns a topic's state if its peer is in that cluster. The peer of a saved tail is in its own cluster.
 fn towards<'t>(topic: &'t TopicView, cluster: &Survey) -> Option<&'t MirrorState> {
-    topic.state.as_ref().filter(|state| state.peer_cluster_id == cluster.cluster_id)
+    topic
+        .state
+        .as_ref()
+        .filter(|state| state.peer_cluster_id == cluster.cluster_id)
 }
 
 #[cfg(test)]
@@ -145,18 +171,36 @@ mod tests {
 
     /// A cluster whose id is also its topic's. The topic is `-`, `plain`, or `role epoch peer-topic peer-cluster`.
     fn survey(id: u128, topic: &str) -> Survey {
-        let state = <[&str; 4]>::try_from(topic.split(' ').collect::<Vec<_>>()).ok().map(
-            |[role, epoch, peer, cluster]| {
-                format!("{role},{epoch},{},{cluster},alias", Uuid::from_u128(peer.parse().unwrap()))
-                    .parse()
-                    .unwrap()
-            },
-        );
-        let described =
-            Topic { name: "t".into(), id: Uuid::from_u128(id), is_internal: false, partitions: Vec::new() };
-        let view = TopicView { topic: Arc::new(described), state, configs: Default::default() };
-        let topics = (topic != "-").then(|| ("t".into(), view)).into_iter().collect();
-        Survey { cluster_id: id.to_string(), topics, ..Survey::default() }
+        let state = <[&str; 4]>::try_from(topic.split(' ').collect::<Vec<_>>())
+            .ok()
+            .map(|[role, epoch, peer, cluster]| {
+                format!(
+                    "{role},{epoch},{},{cluster},alias",
+                    Uuid::from_u128(peer.parse().unwrap())
+                )
+                .parse()
+                .unwrap()
+            });
+        let described = Topic {
+            name: "t".into(),
+            id: Uuid::from_u128(id),
+            is_internal: false,
+            partitions: Vec::new(),
+        };
+        let view = TopicView {
+            topic: Arc::new(described),
+            state,
+            configs: Default::default(),
+        };
+        let topics = (topic != "-")
+            .then(|| ("t".into(), view))
+            .into_iter()
+            .collect();
+        Survey {
+            cluster_id: id.to_string(),
+            topics,
+            ..Survey::default()
+        }
     }
 
     #[test]
@@ -187,7 +231,10 @@ mod tests {
             ("reversed 7 2 2", "reversed 3 1 1", true, "leave"),
         ];
         for (source, target, is_enabled, expected) in cases {
-            let surveys = Surveys { source: survey(1, source), target: survey(2, target) };
+            let surveys = Surveys {
+                source: survey(1, source),
+                target: survey(2, target),
+            };
             let step = match surveys.step("t", is_enabled) {
                 Step::Leave => "leave",
                 Step::Refuse(_) => "refuse",

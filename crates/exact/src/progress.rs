@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep};
 
 use super::error::Error;
 use super::limits::{
-    OFFSETS_RECHECK, PROBLEM_CHARS_MAX, PROGRESS_INTERVAL, QUIET_FAILURES, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN,
+    OFFSETS_RECHECK, PROBLEM_CHARS_MAX, PROGRESS_INTERVAL, QUIET_FAILURES, RETRY_PAUSE_MAX,
+    RETRY_PAUSE_MIN,
 };
 use super::settings::FOLLOW_TRUNCATION;
 use super::site::Place;
@@ -87,7 +88,11 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(flow: String) -> Self {
-        Self { flow, partitions: Mutex::default(), problems: Mutex::default() }
+        Self {
+            flow,
+            partitions: Mutex::default(),
+            problems: Mutex::default(),
+        }
     }
 
     /// Replaces the routes. A partition with a new route is compared anew.
@@ -97,10 +102,27 @@ impl Progress {
         for route in routes {
             let standing = match old.remove(route.name()) {
                 Some((known, standing)) if known == *route => standing,
-                Some((known, Standing { end_offset, source_end_offset, seen, .. })) => {
+                Some((
+                    known,
+                    Standing {
+                        end_offset,
+                        source_end_offset,
+                        seen,
+                        ..
+                    },
+                )) => {
                     let log = |route: &Route| (route.copy.topic_id, route.copy.mirror_epoch);
-                    let kept = Standing { end_offset, source_end_offset, seen, ..Standing::default() };
-                    if log(&known) == log(route) { kept } else { Standing::default() }
+                    let kept = Standing {
+                        end_offset,
+                        source_end_offset,
+                        seen,
+                        ..Standing::default()
+                    };
+                    if log(&known) == log(route) {
+                        kept
+                    } else {
+                        Standing::default()
+                    }
                 }
                 None => Standing::default(),
             };
@@ -118,23 +140,35 @@ impl Progress {
 
     /// Returns the partitions that may be tried now, and when the next one may.
     pub(super) fn due<'r>(&self, routes: &'r [Route]) -> (Vec<&'r Route>, Option<Instant>) {
-        let is_due = |it: &mut Standing| !it.is_diverged && it.retry_at.is_none_or(|at| at <= Instant::now());
+        let is_due = |it: &mut Standing| {
+            !it.is_diverged && it.retry_at.is_none_or(|at| at <= Instant::now())
+        };
         (
-            routes.iter().filter(|route| self.with(route, is_due) == Some(true)).collect(),
+            routes
+                .iter()
+                .filter(|route| self.with(route, is_due) == Some(true))
+                .collect(),
             self.next_retry(routes),
         )
     }
 
     pub(super) fn next_retry(&self, routes: &[Route]) -> Option<Instant> {
-        routes.iter().filter_map(|route| self.with(route, |it| it.retry_at)?).min()
+        routes
+            .iter()
+            .filter_map(|route| self.with(route, |it| it.retry_at)?)
+            .min()
     }
 
     pub(super) fn is_verified(&self, route: &Route, end_offset: i64) -> bool {
-        self.with(route, |it| it.is_verified && it.end_offset == Some(end_offset)) == Some(true)
+        self.with(route, |it| {
+            it.is_verified && it.end_offset == Some(end_offset)
+        }) == Some(true)
     }
 
     pub(super) fn aligned(&self, route: &Route, end_offset: i64) {
-        self.with(route, |it| (it.end_offset, it.is_verified, it.retry_at) = (Some(end_offset), true, None));
+        self.with(route, |it| {
+            (it.end_offset, it.is_verified, it.retry_at) = (Some(end_offset), true, None)
+        });
     }
 
     pub(super) fn saw_source_end(&self, route: &Route, end_offset: i64, now_ms: i64) {
@@ -150,16 +184,21 @@ impl Progress {
 
     /// A follower may be behind, so its end only raises the one that is known.
     pub(super) fn saw_followers_end(&self, route: &Route, end_offset: i64) {
-        self.with(route, |it| it.source_end_offset = it.source_end_offset.max(Some(end_offset)));
+        self.with(route, |it| {
+            it.source_end_offset = it.source_end_offset.max(Some(end_offset))
+        });
     }
 
     /// Whether one of these copies ends before its source.
     pub(super) fn is_behind<'r>(&self, mut routes: impl Iterator<Item = &'r Route>) -> bool {
-        routes.any(|route| self.with(route, |it| it.end_offset < it.source_end_offset) == Some(true))
+        routes
+            .any(|route| self.with(route, |it| it.end_offset < it.source_end_offset) == Some(true))
     }
 
     pub(super) fn appended(&self, route: &Route, end_offset: i64) {
-        self.with(route, |it| (it.end_offset, it.failures, it.problem) = (Some(end_offset), 0, None));
+        self.with(route, |it| {
+            (it.end_offset, it.failures, it.problem) = (Some(end_offset), 0, None)
+        });
     }
 
     /// Notes a fetch that had nothing to append.
@@ -176,14 +215,22 @@ impl Progress {
         let pause = |it: &mut Standing| {
             it.is_verified = false;
             it.seen.detach();
-            it.retry_at =
-                Some(Instant::now() + (RETRY_PAUSE_MIN * (1 << it.failures.min(10))).min(RETRY_PAUSE_MAX));
+            it.retry_at = Some(
+                Instant::now()
+                    + (RETRY_PAUSE_MIN * (1 << it.failures.min(10))).min(RETRY_PAUSE_MAX),
+            );
             it.failures = it.failures.saturating_add(1);
             if it.failures > QUIET_FAILURES && it.problem.replace(error.to_string()).is_none() {
-                tracing::warn!("{}: {} is not being copied: {error}", self.flow, route.name());
+                tracing::warn!(
+                    "{}: {} is not being copied: {error}",
+                    self.flow,
+                    route.name()
+                );
             }
         };
-        self.with(route, |it| (!it.is_diverged).then(|| pause(it))).flatten().is_some()
+        self.with(route, |it| (!it.is_diverged).then(|| pause(it)))
+            .flatten()
+            .is_some()
     }
 
     /// Stops a partition until its route changes.
@@ -195,7 +242,8 @@ impl Progress {
         tracing::warn!("{}: {} has {problem}", self.flow, route.name());
         self.with(route, |it| {
             it.seen.detach();
-            (it.is_diverged, it.end_offset, it.retry_at, it.problem) = (true, None, None, Some(problem))
+            (it.is_diverged, it.end_offset, it.retry_at, it.problem) =
+                (true, None, None, Some(problem))
         });
     }
 
@@ -217,7 +265,10 @@ impl Progress {
     }
 
     pub(super) fn problem(&self, subject: &str) -> Option<String> {
-        self.problems.lock().get(subject).map(|(text, _)| text.clone())
+        self.problems
+            .lock()
+            .get(subject)
+            .map(|(text, _)| text.clone())
     }
 
     /// `None` for the route of a lane that is about to end.
@@ -232,8 +283,15 @@ impl Progress {
 
 /// Returns the time that holds for all partitions without a problem. If there are none, it is the latest of the others.
 fn shared_time(all: &[(Route, Standing)]) -> Option<i64> {
-    let known = || all.iter().map(|(_, standing)| standing).filter(|it| it.source_end_offset.is_some());
-    let oldest_ms = known().filter(|it| it.problem.is_none()).map(|it| it.seen.ms()).min();
+    let known = || {
+        all.iter()
+            .map(|(_, standing)| standing)
+            .filter(|it| it.source_end_offset.is_some())
+    };
+    let oldest_ms = known()
+        .filter(|it| it.problem.is_none())
+        .map(|it| it.seen.ms())
+        .min();
     oldest_ms.or_else(|| known().map(|it| it.seen.ms()).max())
 }
 
@@ -260,18 +318,33 @@ impl Mirror {
         recorded_ms: &mut i64,
     ) -> Result<(), Error> {
         let all = self.progress.all();
-        let Some(seen_ms) = shared_time(&all) else { return Ok(()) };
+        let Some(seen_ms) = shared_time(&all) else {
+            return Ok(());
+        };
         let (mut commits, mut changes, mut has_time) = (Vec::new(), Vec::new(), false);
         for (route, standing) in all {
-            let Some(source_end) = standing.source_end_offset else { continue };
+            let Some(source_end) = standing.source_end_offset else {
+                continue;
+            };
             let own_ms = standing.problem.is_some().then(|| standing.seen.ms());
-            let problem: String =
-                standing.problem.unwrap_or_default().chars().take(PROBLEM_CHARS_MAX).collect();
-            let entry = (standing.end_offset.unwrap_or(0), own_ms, format!("{source_end} {problem}"));
+            let problem: String = standing
+                .problem
+                .unwrap_or_default()
+                .chars()
+                .take(PROBLEM_CHARS_MAX)
+                .collect();
+            let entry = (
+                standing.end_offset.unwrap_or(0),
+                own_ms,
+                format!("{source_end} {problem}"),
+            );
             if own_ms.is_none() && !has_time || recorded.get(route.name()) != Some(&entry) {
                 has_time |= own_ms.is_none();
                 let metadata = format!("{} {}", own_ms.unwrap_or(seen_ms), entry.2);
-                let offset = GroupOffset { metadata, ..GroupOffset::new(entry.0) };
+                let offset = GroupOffset {
+                    metadata,
+                    ..GroupOffset::new(entry.0)
+                };
                 changes.push((route.name().clone(), entry));
                 commits.push((route.copy, offset));
             }
@@ -282,7 +355,9 @@ impl Mirror {
             }
             *recorded_ms = seen_ms;
             let group = self.progress_group();
-            self.target.commit(self.target.coordinator(&group).await?, &group, &commits).await?;
+            self.target
+                .commit(self.target.coordinator(&group).await?, &group, &commits)
+                .await?;
             recorded.extend(changes);
         }
         Ok(())
@@ -290,20 +365,33 @@ impl Mirror {
 
     /// Reads the time of the last record before it is overwritten.
     async fn warn_of_outage(&self, seen_ms: i64) -> Result<(), Error> {
-        let Some(last_ms) = self.recorded_progress().await?.values().map(|it| it.seen_ms).max() else {
+        let Some(last_ms) = self
+            .recorded_progress()
+            .await?
+            .values()
+            .map(|it| it.seen_ms)
+            .max()
+        else {
             return Ok(());
         };
         let target = self.target.survey(&self.flow, None).await?;
         let copies = self.in_role(&target, MirrorRole::Copy);
-        for warning in copies.filter_map(|copy| copy.outage_warning(seen_ms.saturating_sub(last_ms))) {
+        for warning in
+            copies.filter_map(|copy| copy.outage_warning(seen_ms.saturating_sub(last_ms)))
+        {
             tracing::warn!("{}: {warning}", self.flow);
         }
         Ok(())
     }
 
-    pub(super) async fn recorded_progress(&self) -> Result<BTreeMap<TopicPartition, Recorded>, Error> {
+    pub(super) async fn recorded_progress(
+        &self,
+    ) -> Result<BTreeMap<TopicPartition, Recorded>, Error> {
         let group = self.progress_group();
-        let offsets = self.target.offsets_of(self.target.coordinator(&group).await?, &group).await?;
+        let offsets = self
+            .target
+            .offsets_of(self.target.coordinator(&group).await?, &group)
+            .await?;
         Ok(offsets
             .into_iter()
             .filter_map(|(name, offset)| Some((name, Recorded::parse(&offset.metadata)?)))

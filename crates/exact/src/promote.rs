@@ -45,15 +45,25 @@ impl Mirror {
         Box::pin(async move {
             let survey = self.target.survey(&self.flow, None).await?;
             let owned = survey.topics.values().filter(|topic| self.owns(topic));
-            Ok(owned.filter_map(TopicView::role).filter(|role| *role != MirrorRole::Fenced).collect())
+            Ok(owned
+                .filter_map(TopicView::role)
+                .filter(|role| *role != MirrorRole::Fenced)
+                .collect())
         })
     }
 
     /// Promotes the flow's copies, and reports what they lack. It needs no running mirror.
     #[inline(never)]
-    pub fn promote(self: &Arc<Self>, promotion: Promotion) -> LocalBoxFuture<'_, Result<Report, Error>> {
+    pub fn promote(
+        self: &Arc<Self>,
+        promotion: Promotion,
+    ) -> LocalBoxFuture<'_, Result<Report, Error>> {
         Box::pin(async move {
-            let Promotion { force, reverse, timeout } = promotion;
+            let Promotion {
+                force,
+                reverse,
+                timeout,
+            } = promotion;
             let roles = retry(timeout, async || self.roles().await).await?;
             let surveys = self.surveys().await;
             if let (Ok(surveys), true) = (&surveys, reverse) {
@@ -61,9 +71,17 @@ impl Mirror {
             }
             let mut problems = Vec::new();
             let mut drained = None;
-            if roles.iter().any(|role| matches!(role, MirrorRole::Copy | MirrorRole::Truncating)) {
+            if roles
+                .iter()
+                .any(|role| matches!(role, MirrorRole::Copy | MirrorRole::Truncating))
+            {
                 let draining = async {
-                    self.drain(surveys.as_ref().map_err(Clone::clone)?, timeout, &mut problems).await
+                    self.drain(
+                        surveys.as_ref().map_err(Clone::clone)?,
+                        timeout,
+                        &mut problems,
+                    )
+                    .await
                 };
                 match draining.await {
                     Ok(surveys) => drained = Some(surveys),
@@ -72,19 +90,34 @@ impl Mirror {
                         if let Ok(surveys) = &surveys {
                             problems.push(error.to_string());
                             problems.extend(
-                                self.fence_sources(surveys).await.err().map(|error| error.to_string()),
+                                self.fence_sources(surveys)
+                                    .await
+                                    .err()
+                                    .map(|error| error.to_string()),
                             );
                         }
                     }
                 }
             }
             retry(timeout, async || self.freeze(drained.as_ref(), force).await).await?;
-            let ends = retry(timeout, async || self.ends_in_role(MirrorRole::Promoting).await).await?;
+            let ends = retry(timeout, async || {
+                self.ends_in_role(MirrorRole::Promoting).await
+            })
+            .await?;
             problems.extend(self.settle_offsets(surveys.is_ok(), &ends, timeout).await);
-            let mut report = retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
-            let role = if reverse { MirrorRole::Reversed } else { MirrorRole::Promoted };
+            let mut report =
+                retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
+            let role = if reverse {
+                MirrorRole::Reversed
+            } else {
+                MirrorRole::Promoted
+            };
             retry(timeout, async || self.release(role).await).await?;
-            let ahead = report.status.groups.iter().filter(|group| group.state == AHEAD);
+            let ahead = report
+                .status
+                .groups
+                .iter()
+                .filter(|group| group.state == AHEAD);
             problems.extend(ahead.map(|it| {
                 format!(
                     "group {} is {AHEAD}; unless it has read there, reset its offsets before it starts",
@@ -97,7 +130,12 @@ impl Mirror {
     }
 
     async fn check_reversible(&self, surveys: &Surveys) -> Result<(), Error> {
-        let Some(pair) = surveys.target.topics.values().find_map(|copy| surveys.pair(copy)) else {
+        let Some(pair) = surveys
+            .target
+            .topics
+            .values()
+            .find_map(|copy| surveys.pair(copy))
+        else {
             return Ok(());
         };
         match self.fence_by_role(surveys, pair, true).await {
@@ -116,19 +154,26 @@ impl Mirror {
                 .state
                 .as_ref()
                 .filter(|it| matches!(it.role, MirrorRole::Copy | MirrorRole::Truncating))?;
-            let known = drained.and_then(|surveys| surveys.target.topics.get(copy.name())?.state.as_ref());
+            let known =
+                drained.and_then(|surveys| surveys.target.topics.get(copy.name())?.state.as_ref());
             Some(if force { state } else { known? }.then(MirrorRole::Promoting))
         };
-        self.change_roles(&self.target.survey(&self.flow, None).await?, next).await
+        self.change_roles(&self.target.survey(&self.flow, None).await?, next)
+            .await
     }
 
     async fn release(&self, role: MirrorRole) -> Result<(), Error> {
         let survey = self.target.survey(&self.flow, None).await?;
-        let places =
-            stream::iter(self.in_role(&survey, MirrorRole::Promoting).flat_map(TopicView::places)).map(Ok);
+        let places = stream::iter(
+            self.in_role(&survey, MirrorRole::Promoting)
+                .flat_map(TopicView::places),
+        )
+        .map(Ok);
         places
             .try_for_each_concurrent(CONCURRENCY_MAX, async |place| {
-                self.reset_producers(&place).await.context(place.name.to_string())
+                self.reset_producers(&place)
+                    .await
+                    .context(place.name.to_string())
             })
             .await?;
         let next = |copy: &TopicView| {
@@ -146,7 +191,9 @@ impl Mirror {
     ) -> Result<(), Error> {
         let due = |survey: &Survey| -> Vec<_> {
             let owned = survey.topics.iter().filter(|(_, copy)| self.owns(copy));
-            owned.filter_map(|(name, copy)| Some((name.clone(), next(copy)?))).collect()
+            owned
+                .filter_map(|(name, copy)| Some((name.clone(), next(copy)?)))
+                .collect()
         };
         let changes = stream::iter(due(survey)).map(Ok);
         changes
@@ -169,12 +216,18 @@ impl Mirror {
         survey: &'s Survey,
         role: MirrorRole,
     ) -> impl Iterator<Item = &'s TopicView> {
-        survey.topics.values().filter(move |copy| self.owns(copy) && copy.role() == Some(role))
+        survey
+            .topics
+            .values()
+            .filter(move |copy| self.owns(copy) && copy.role() == Some(role))
     }
 
     pub(super) async fn ends_in_role(&self, role: MirrorRole) -> Result<Ends, Error> {
         let survey = self.target.survey(&self.flow, None).await?;
-        let places: Vec<_> = self.in_role(&survey, role).flat_map(TopicView::places).collect();
+        let places: Vec<_> = self
+            .in_role(&survey, role)
+            .flat_map(TopicView::places)
+            .collect();
         let offsets = self.target.probe_all(&places).await?;
         Ok(places
             .into_iter()
@@ -184,19 +237,37 @@ impl Mirror {
     }
 
     /// Returns the problems. None of them is a reason to keep both clusters read-only.
-    async fn settle_offsets(&self, has_source: bool, ends: &Ends, timeout: Duration) -> Vec<String> {
+    async fn settle_offsets(
+        &self,
+        has_source: bool,
+        ends: &Ends,
+        timeout: Duration,
+    ) -> Vec<String> {
         let copy = async || {
             let surveys = self.surveys().await?;
             let mut ends = ends.clone();
             ends.retain(|name, _| {
-                surveys.target.topics.get(&name.topic).is_some_and(|copy| surveys.pair(copy).is_some())
-                    && self.progress.of(name).is_none_or(|(_, standing)| !standing.is_diverged)
+                surveys
+                    .target
+                    .topics
+                    .get(&name.topic)
+                    .is_some_and(|copy| surveys.pair(copy).is_some())
+                    && self
+                        .progress
+                        .of(name)
+                        .is_none_or(|(_, standing)| !standing.is_diverged)
             });
             self.copy_offsets(&surveys.source.brokers, &ends).await
         };
-        let pull_back =
-            async || self.pull_back_offsets(&self.target.survey(&self.flow, None).await?.brokers, ends).await;
-        let copied = if has_source { retry(timeout, copy).await } else { Ok(()) };
+        let pull_back = async || {
+            self.pull_back_offsets(&self.target.survey(&self.flow, None).await?.brokers, ends)
+                .await
+        };
+        let copied = if has_source {
+            retry(timeout, copy).await
+        } else {
+            Ok(())
+        };
         let outcomes = [copied, retry(timeout, pull_back).await];
         outcomes
             .into_iter()
@@ -207,7 +278,11 @@ impl Mirror {
 
     async fn reset_producers(&self, place: &Place) -> Result<(), Error> {
         let leader = self.target.leader_of(place).await?;
-        let mut end_offset = self.target.write(&leader, place, MirrorAction::Probe).await?.end;
+        let mut end_offset = self
+            .target
+            .write(&leader, place, MirrorAction::Probe)
+            .await?
+            .end;
         let mut producers = self.target.producers(&leader, place).await?;
         producers.retain(|producer| producer.producer_epoch >= 0);
         for producers in producers.chunks(MARKERS_MAX) {

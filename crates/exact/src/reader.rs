@@ -22,7 +22,12 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(nearby: Option<Nearby>) -> Self {
-        Self { nearby, leader_until: None, follower_until: None, session_id: 0 }
+        Self {
+            nearby,
+            leader_until: None,
+            follower_until: None,
+            session_id: 0,
+        }
     }
 
     /// Returns the connection for the next session, and the rack to name in its fetches.
@@ -32,7 +37,11 @@ impl Reader {
         (leader_id, leader): (Option<i32>, &BrokerConnection),
     ) -> (BrokerConnection, String) {
         self.follower_until = None;
-        if self.leader_until.take_if(|until| *until <= Instant::now()).is_some() {
+        if self
+            .leader_until
+            .take_if(|until| *until <= Instant::now())
+            .is_some()
+        {
             self.session_id = 0;
         }
         let Some(nearby) = self.nearby.clone().filter(|_| self.leader_until.is_none()) else {

@@ -69,7 +69,11 @@ impl Mirror {
     pub fn report(&self) -> LocalBoxFuture<'_, Result<Report, Error>> {
         Box::pin(async move {
             let mut report = self.assess(None).await?;
-            let is_copying = report.status.topics.iter().any(|topic| topic.state == MirrorRole::Copy.name());
+            let is_copying = report
+                .status
+                .topics
+                .iter()
+                .any(|topic| topic.state == MirrorRole::Copy.name());
             match (&report.source_error, report.silence_ms) {
                 (Some(error), _) => report.status.problems.insert(0, error.clone()),
                 (None, Some(silence_ms)) if is_copying && silence_ms > SILENCE_MS_MAX => {
@@ -93,8 +97,17 @@ impl Mirror {
         Box::pin(async move {
             let (surveys, _) = self.reachable_surveys(None).await?;
             let mut outcomes = Vec::new();
-            for copy in surveys.target.topics.values().filter(|copy| self.owns(copy)) {
-                let Some(state) = copy.state.as_ref().filter(|state| state.role == MirrorRole::Copy) else {
+            for copy in surveys
+                .target
+                .topics
+                .values()
+                .filter(|copy| self.owns(copy))
+            {
+                let Some(state) = copy
+                    .state
+                    .as_ref()
+                    .filter(|state| state.role == MirrorRole::Copy)
+                else {
                     continue;
                 };
                 let change = set(MIRROR_STATE, state.then(MirrorRole::Promoting));
@@ -105,7 +118,11 @@ impl Mirror {
                 let places: Vec<_> = copy.places().collect();
                 outcomes.push(self.target.probe_all(&places).await.map(drop));
             }
-            Ok(outcomes.into_iter().filter_map(Result::err).map(|error| error.to_string()).collect())
+            Ok(outcomes
+                .into_iter()
+                .filter_map(Result::err)
+                .map(|error| error.to_string())
+                .collect())
         })
     }
 
@@ -118,28 +135,46 @@ impl Mirror {
             .values()
             .filter(|copy| self.owns(copy) && copy.role() != Some(MirrorRole::Fenced))
             .collect();
-        let mirrored = || owned.iter().filter(|copy| copy.role().is_some_and(MirrorRole::is_mirrored));
+        let mirrored = || {
+            owned
+                .iter()
+                .filter(|copy| copy.role().is_some_and(MirrorRole::is_mirrored))
+        };
         let copies: Vec<_> = mirrored().flat_map(|copy| copy.places()).collect();
-        let sources: Vec<_> =
-            mirrored().filter_map(|copy| surveys.pair(copy)).flat_map(|pair| pair.source.places()).collect();
+        let sources: Vec<_> = mirrored()
+            .filter_map(|copy| surveys.pair(copy))
+            .flat_map(|pair| pair.source.places())
+            .collect();
         let mut readings = Readings {
             source_starts: self.source.bounds(&sources, Bound::LogStart).await,
             source_ends: self.source.bounds(&sources, Bound::HighWatermark).await,
             copy_ends: self.target.bounds(&copies, Bound::HighWatermark).await,
             recorded: self.recorded_progress().await.unwrap_or_default(),
         };
-        for place in sources.iter().filter(|place| !surveys.source.topics[&place.name.topic].takes_writes()) {
+        for place in sources
+            .iter()
+            .filter(|place| !surveys.source.topics[&place.name.topic].takes_writes())
+        {
             self.overlook_late_markers(place, &mut readings).await;
         }
         let mut report = Report {
-            status: FlowStatus { flow: self.flow.to_string(), is_exact: true, ..FlowStatus::default() },
+            status: FlowStatus {
+                flow: self.flow.to_string(),
+                is_exact: true,
+                ..FlowStatus::default()
+            },
             silence_ms: readings
                 .seen_ms(source_error.is_none())
                 .map(|seen_ms| self.now_ms().saturating_sub(seen_ms).max(0)),
             is_source_fenced: source_error.is_none()
                 && !owned
                     .iter()
-                    .filter_map(|copy| Some(Pair { source: surveys.source.topics.get(copy.name())?, copy }))
+                    .filter_map(|copy| {
+                        Some(Pair {
+                            source: surveys.source.topics.get(copy.name())?,
+                            copy,
+                        })
+                    })
                     .any(|pair| pair.source.takes_writes() || pair.other_writer().is_some()),
             copy_ends: copies
                 .iter()
@@ -149,27 +184,42 @@ impl Mirror {
             ..Report::default()
         };
         for copy in &owned {
-            self.assess_topic(&surveys, copy, &readings, &mut report).await;
+            self.assess_topic(&surveys, copy, &readings, &mut report)
+                .await;
         }
         self.list_skipped(&surveys, &mut report.status).await;
         let outcomes = [
-            self.list_transactions(&copies, &readings, &mut report).await,
+            self.list_transactions(&copies, &readings, &mut report)
+                .await,
             self.assess_groups(&surveys, &readings, &mut report).await,
         ];
-        report
-            .status
-            .problems
-            .extend(outcomes.into_iter().filter_map(Result::err).map(|error| error.to_string()));
+        report.status.problems.extend(
+            outcomes
+                .into_iter()
+                .filter_map(Result::err)
+                .map(|error| error.to_string()),
+        );
         Ok(report)
     }
 
     /// A fenced topic still gets the markers of transactions whose records it refused. They are no loss.
     async fn overlook_late_markers(&self, place: &Place, readings: &mut Readings) {
-        let Some(offsets) = readings.missing(&place.name) else { return };
-        let Ok(leader) = self.source.leader_of(place).await else { return };
-        let rest = RemoteLog { site: &self.source, leader: &leader, place, offsets };
+        let Some(offsets) = readings.missing(&place.name) else {
+            return;
+        };
+        let Ok(leader) = self.source.leader_of(place).await else {
+            return;
+        };
+        let rest = RemoteLog {
+            site: &self.source,
+            leader: &leader,
+            place,
+            offsets,
+        };
         if has_records(&rest).await == Ok(false) {
-            readings.source_ends.insert(place.name.clone(), Ok(rest.offsets.start));
+            readings
+                .source_ends
+                .insert(place.name.clone(), Ok(rest.offsets.start));
         }
     }
 
@@ -184,7 +234,13 @@ impl Mirror {
             None => self.source.survey(&self.flow, None).await,
         };
         let error = source.as_ref().err().map(ToString::to_string);
-        Ok((Surveys { source: source.unwrap_or_default(), target }, error))
+        Ok((
+            Surveys {
+                source: source.unwrap_or_default(),
+                target,
+            },
+            error,
+        ))
     }
 
     async fn assess_topic(
@@ -195,7 +251,11 @@ impl Mirror {
         report: &mut Report,
     ) {
         let (name, pair) = (copy.name(), surveys.pair(copy));
-        let state = copy.role().map(MirrorRole::name).unwrap_or_default().to_owned();
+        let state = copy
+            .role()
+            .map(MirrorRole::name)
+            .unwrap_or_default()
+            .to_owned();
         let partitions = copy.topic.partitions.len();
         let mut row = TopicStatus {
             topic: name.to_owned(),
@@ -207,26 +267,45 @@ impl Mirror {
         };
         if copy.role().is_some_and(MirrorRole::is_mirrored) {
             let places: Vec<_> = pair.map_or(copy, |pair| pair.source).places().collect();
-            let missing: Vec<_> = places.iter().map(|place| readings.missing(&place.name)).collect();
-            row.lag_records = missing.iter().map(|range| range.as_ref().map(|it| it.end - it.start)).sum();
+            let missing: Vec<_> = places
+                .iter()
+                .map(|place| readings.missing(&place.name))
+                .collect();
+            row.lag_records = missing
+                .iter()
+                .map(|range| range.as_ref().map(|it| it.end - it.start))
+                .sum();
             let behind = places
                 .iter()
                 .zip(missing)
                 .filter_map(|(place, range)| Some((place, range.filter(|it| !it.is_empty())?)));
             let behind: Vec<_> = behind.collect();
-            row.lag_ms = match behind.iter().max_by_key(|(_, range)| range.end - range.start) {
+            row.lag_ms = match behind
+                .iter()
+                .max_by_key(|(_, range)| range.end - range.start)
+            {
                 _ if pair.is_none() => None,
                 Some((place, range)) => self.age_ms(place, range.start).await,
                 None => row.lag_records,
             };
-            report.missing.extend(behind.into_iter().map(|(place, range)| (place.name.clone(), range)));
-            let outage = pair.zip(report.silence_ms).filter(|_| row.lag_records != Some(0));
-            report.status.problems.extend(outage.and_then(|(pair, ms)| pair.source.outage_warning(ms)));
-            let has_source = report.source_error.is_none();
+            report.missing.extend(
+                behind
+                    .into_iter()
+                    .map(|(place, range)| (place.name.clone(), range)),
+            );
+            let outage = pair
+                .zip(report.silence_ms)
+                .filter(|_| row.lag_records != Some(0));
             report
                 .status
                 .problems
-                .extend(places.iter().find_map(|place| readings.problem(&place.name, has_source)));
+                .extend(outage.and_then(|(pair, ms)| pair.source.outage_warning(ms)));
+            let has_source = report.source_error.is_none();
+            report.status.problems.extend(
+                places
+                    .iter()
+                    .find_map(|place| readings.problem(&place.name, has_source)),
+            );
             if has_source && pair.is_none() {
                 report.status.problems.push(format!(
                     "topic {name}: {} no longer has it; promote or delete the copy",
@@ -241,17 +320,28 @@ impl Mirror {
 
     /// Returns the age of the source's batch at an offset.
     async fn age_ms(&self, place: &Place, offset: i64) -> Option<i64> {
-        let bytes =
-            self.source.read(&self.source.leader_of(place).await.ok()?, place, offset, 1).await.ok()?;
+        let bytes = self
+            .source
+            .read(&self.source.leader_of(place).await.ok()?, place, offset, 1)
+            .await
+            .ok()?;
         let timestamp = Run::of(&bytes).ok()??.max_timestamp;
         (timestamp >= 0).then(|| (self.now_ms() - timestamp).max(0))
     }
 
     async fn list_skipped(&self, surveys: &Surveys, status: &mut FlowStatus) {
         let mut skip = |name: &str, reason| {
-            status.skipped.push(Skipped { kind: "topic", name: name.to_owned(), reason })
+            status.skipped.push(Skipped {
+                kind: "topic",
+                name: name.to_owned(),
+                reason,
+            })
         };
-        surveys.source.excluded.iter().for_each(|(name, reason)| skip(name, reason.clone()));
+        surveys
+            .source
+            .excluded
+            .iter()
+            .for_each(|(name, reason)| skip(name, reason.clone()));
         for (name, step) in surveys.steps(true) {
             match step {
                 Step::Refuse(reason) => skip(name, reason),
@@ -262,14 +352,20 @@ impl Mirror {
                     let refusal = self.create_copy(surveys, source, true).await.err();
                     skip(
                         name,
-                        refusal.map_or_else(|| "has no copy yet".to_owned(), |error| error.to_string()),
+                        refusal.map_or_else(
+                            || "has no copy yet".to_owned(),
+                            |error| error.to_string(),
+                        ),
                     );
                 }
                 _ => {}
             }
         }
         let is_tail = |topic: &&TopicView| {
-            topic.state.as_ref().is_some_and(|it| it.peer_cluster_id == surveys.target.cluster_id)
+            topic
+                .state
+                .as_ref()
+                .is_some_and(|it| it.peer_cluster_id == surveys.target.cluster_id)
         };
         for tail in surveys.target.topics.values().filter(is_tail) {
             skip(
@@ -290,14 +386,20 @@ impl Mirror {
     ) -> Result<(), Error> {
         let stable = self.target.bounds(copies, Bound::LastStable).await;
         for place in copies.iter().filter(|place| {
-            known(&stable, &place.name).is_none_or(|it| Some(it) < known(&readings.copy_ends, &place.name))
+            known(&stable, &place.name)
+                .is_none_or(|it| Some(it) < known(&readings.copy_ends, &place.name))
         }) {
-            let open = self.target.open_producers(&self.target.leader_of(place).await?, place).await?;
-            report.open_transactions.extend(open.iter().map(|producer| OpenTransaction {
-                partition: place.name.clone(),
-                producer_id: producer.producer_id,
-                first_offset: producer.current_txn_start_offset,
-            }));
+            let open = self
+                .target
+                .open_producers(&self.target.leader_of(place).await?, place)
+                .await?;
+            report
+                .open_transactions
+                .extend(open.iter().map(|producer| OpenTransaction {
+                    partition: place.name.clone(),
+                    producer_id: producer.producer_id,
+                    first_offset: producer.current_txn_start_offset,
+                }));
         }
         Ok(())
     }
@@ -308,20 +410,40 @@ impl Mirror {
         readings: &Readings,
         report: &mut Report,
     ) -> Result<(), Error> {
-        let reads_copies =
-            |group: &Group| group.offsets.keys().any(|name| readings.copy_ends.contains_key(name));
+        let reads_copies = |group: &Group| {
+            group
+                .offsets
+                .keys()
+                .any(|name| readings.copy_ends.contains_key(name))
+        };
         let sources = self.source.groups(&surveys.source.brokers, false).await?;
-        let copies =
-            self.target.groups(&surveys.target.brokers, false).await?.into_iter().filter(reads_copies);
+        let copies = self
+            .target
+            .groups(&surveys.target.brokers, false)
+            .await?
+            .into_iter()
+            .filter(reads_copies);
         let mut copies: BTreeMap<_, _> = copies.map(|group| (group.name.clone(), group)).collect();
-        for source in sources.into_iter().filter(|group| group.is_share_group || reads_copies(group)) {
+        for source in sources
+            .into_iter()
+            .filter(|group| group.is_share_group || reads_copies(group))
+        {
             let share = || source.is_share_group.then(|| "is a share group".to_owned());
             if let Some(reason) = self.flow.groups.refusal(&source.name).or_else(share) {
-                report.status.skipped.push(Skipped { kind: "group", name: source.name, reason });
+                report.status.skipped.push(Skipped {
+                    kind: "group",
+                    name: source.name,
+                    reason,
+                });
                 continue;
             }
-            report.active_groups.extend(source.has_members.then(|| source.name.clone()));
-            report.status.groups.push(readings.group_status(&source, copies.remove(&source.name).as_ref()));
+            report
+                .active_groups
+                .extend(source.has_members.then(|| source.name.clone()));
+            report
+                .status
+                .groups
+                .push(readings.group_status(&source, copies.remove(&source.name).as_ref()));
         }
         if report.source_error.is_some() {
             let rows = copies.into_keys().map(|group| GroupStatus {
@@ -342,24 +464,40 @@ impl Readings {
         let latest_ms = self.recorded.values().map(|it| it.seen_ms).max();
         let without_problem = self.recorded.values().filter(|it| it.problem.is_none());
         let shared_ms = without_problem.map(|it| it.seen_ms).max();
-        let copied = self.recorded.iter().filter(|(name, _)| self.copy_ends.contains_key(name));
-        let oldest_ms =
-            copied.filter_map(|(_, it)| if it.problem.is_some() { Some(it.seen_ms) } else { shared_ms });
+        let copied = self
+            .recorded
+            .iter()
+            .filter(|(name, _)| self.copy_ends.contains_key(name));
+        let oldest_ms = copied.filter_map(|(_, it)| {
+            if it.problem.is_some() {
+                Some(it.seen_ms)
+            } else {
+                shared_ms
+            }
+        });
         oldest_ms.min().filter(|_| !has_source).or(latest_ms)
     }
 
     /// `None` if one of the ends is unknown.
     fn missing(&self, name: &TopicPartition) -> Option<Range<i64>> {
-        let copied = self.copy_ends.get(name).map_or(Some(0), |end| end.clone().ok())?;
+        let copied = self
+            .copy_ends
+            .get(name)
+            .map_or(Some(0), |end| end.clone().ok())?;
         let start = copied.max(known(&self.source_starts, name).unwrap_or(0));
-        let end =
-            known(&self.source_ends, name).or(self.recorded.get(name).map(|it| it.source_end_offset))?;
+        let end = known(&self.source_ends, name)
+            .or(self.recorded.get(name).map(|it| it.source_end_offset))?;
         Some(start..end.max(start))
     }
 
     fn problem(&self, name: &TopicPartition, has_source: bool) -> Option<String> {
-        let failure = |answers: &Answers<i64>| answers.get(name)?.as_ref().err().map(ToString::to_string);
-        let recorded = self.recorded.get(name).and_then(|it| it.problem.clone()).filter(|_| has_source);
+        let failure =
+            |answers: &Answers<i64>| answers.get(name)?.as_ref().err().map(ToString::to_string);
+        let recorded = self
+            .recorded
+            .get(name)
+            .and_then(|it| it.problem.clone())
+            .filter(|_| has_source);
         failure(&self.copy_ends)
             .or(failure(&self.source_ends))
             .or(recorded)
@@ -369,12 +507,17 @@ impl Readings {
     fn group_status(&self, source: &Group, copy: Option<&Group>) -> GroupStatus {
         let (mut repeated, mut is_ahead, mut lacks_offsets) = (0, false, false);
         for (name, committed) in &source.offsets {
-            let Some(end) = known(&self.copy_ends, name) else { continue };
-            let stored = copy.and_then(|group| group.offsets.get(name)).map(|it| it.offset);
+            let Some(end) = known(&self.copy_ends, name) else {
+                continue;
+            };
+            let stored = copy
+                .and_then(|group| group.offsets.get(name))
+                .map(|it| it.offset);
             lacks_offsets |= stored.is_none();
             is_ahead |= stored > Some(committed.offset) && !source.has_members;
-            repeated +=
-                (committed.offset.min(end) - stored.or(known(&self.source_starts, name)).unwrap_or(0)).max(0);
+            repeated += (committed.offset.min(end)
+                - stored.or(known(&self.source_starts, name)).unwrap_or(0))
+            .max(0);
         }
         let state = match () {
             () if copy.is_some_and(|group| group.has_members) => "active on the target",

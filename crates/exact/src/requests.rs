@@ -31,7 +31,10 @@ pub(super) enum Bound {
 impl Site {
     /// Looks up an offset of partitions with any leaders.
     pub(super) async fn bounds(&self, places: &[Place], bound: Bound) -> Answers<i64> {
-        self.ask_leaders(places, async |leader, led| self.list_offsets(leader, led, bound).await).await
+        self.ask_leaders(places, async |leader, led| {
+            self.list_offsets(leader, led, bound).await
+        })
+        .await
     }
 
     /// Probes partitions with any leaders.
@@ -39,14 +42,30 @@ impl Site {
         &self,
         places: &[Place],
     ) -> Result<BTreeMap<TopicPartition, Range<i64>>, Error> {
-        all_of(self.ask_leaders(places, async |leader, led| self.probe(leader, led).await).await)
+        all_of(
+            self.ask_leaders(places, async |leader, led| self.probe(leader, led).await)
+                .await,
+        )
     }
 
-    async fn list_offsets(&self, leader: &BrokerConnection, places: &[Place], bound: Bound) -> Each<i64> {
+    async fn list_offsets(
+        &self,
+        leader: &BrokerConnection,
+        places: &[Place],
+        bound: Bound,
+    ) -> Each<i64> {
         let timestamp = if bound == Bound::LogStart { -2 } else { -1 };
         let partitions = places.iter().map(|place| {
-            let (partition_index, current_leader_epoch) = (place.name.partition, place.leader_epoch);
-            (place, ListOffsetsPartition { partition_index, current_leader_epoch, timestamp })
+            let (partition_index, current_leader_epoch) =
+                (place.name.partition, place.leader_epoch);
+            (
+                place,
+                ListOffsetsPartition {
+                    partition_index,
+                    current_leader_epoch,
+                    timestamp,
+                },
+            )
         });
         let request = ListOffsetsRequest {
             replica_id: -1,
@@ -60,21 +79,37 @@ impl Site {
         let response = leader.call(&request).await.context(self.name())?;
         let mut listed = BTreeMap::new();
         for topic in &response.topics {
-            listed.extend(topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it)));
+            listed.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|it| ((&*topic.name, it.partition_index), it)),
+            );
         }
         let answer = |place: &Place| {
-            let found =
-                listed.get(&(&*place.name.topic, place.name.partition)).ok_or_else(|| self.silent())?;
+            let found = listed
+                .get(&(&*place.name.topic, place.name.partition))
+                .ok_or_else(|| self.silent())?;
             self.check(found.error_code).map(|()| found.offset)
         };
         Ok(places.iter().map(answer).collect())
     }
 
     /// Returns the offsets from the log start to the high watermark.
-    pub(super) async fn ranges(&self, leader: &BrokerConnection, places: &[Place]) -> Each<Range<i64>> {
+    pub(super) async fn ranges(
+        &self,
+        leader: &BrokerConnection,
+        places: &[Place],
+    ) -> Each<Range<i64>> {
         let starts = self.list_offsets(leader, places, Bound::LogStart).await?;
-        let ends = self.list_offsets(leader, places, Bound::HighWatermark).await?;
-        Ok(starts.into_iter().zip(ends).map(|(start, end)| Ok(start?..end?)).collect())
+        let ends = self
+            .list_offsets(leader, places, Bound::HighWatermark)
+            .await?;
+        Ok(starts
+            .into_iter()
+            .zip(ends)
+            .map(|(start, end)| Ok(start?..end?))
+            .collect())
     }
 
     /// Returns whole batches from the one that holds `offset` on; none at the high watermark.
@@ -86,7 +121,10 @@ impl Site {
         max_bytes: i32,
     ) -> Result<Vec<u8>, Error> {
         let fetched = fetch_one(leader, place.fetch_from(offset), max_bytes, FETCH_WAIT_MS).await;
-        let bytes = fetched.context(self.name())?.map_err(|code| self.refusal(code))?.bytes;
+        let bytes = fetched
+            .context(self.name())?
+            .map_err(|code| self.refusal(code))?
+            .bytes;
         Ok(batches::Run::of(&bytes)?.map_or_else(Vec::new, |run| run.bytes.to_vec()))
     }
 
@@ -99,14 +137,19 @@ impl Site {
             name: place.name.topic.to_string().into(),
             partition_indexes: vec![place.name.partition],
         };
-        let mut response =
-            leader.call(&DescribeProducersRequest { topics: vec![topic] }).await.context(self.name())?;
+        let mut response = leader
+            .call(&DescribeProducersRequest {
+                topics: vec![topic],
+            })
+            .await
+            .context(self.name())?;
         let described = response
             .topics
             .pop()
             .and_then(|mut topic| topic.partitions.pop())
             .ok_or_else(|| self.silent())?;
-        self.check(described.error_code).map(|()| described.active_producers)
+        self.check(described.error_code)
+            .map(|()| described.active_producers)
     }
 
     /// Returns the producers that have a transaction open.
@@ -121,8 +164,15 @@ impl Site {
     }
 
     /// Returns the offsets from the log start to the log end, once all of them are committed.
-    pub(super) async fn probe(&self, leader: &BrokerConnection, places: &[Place]) -> Each<Range<i64>> {
-        let writes = places.iter().map(|place| (place, uncompressed(place, MirrorAction::Probe))).collect();
+    pub(super) async fn probe(
+        &self,
+        leader: &BrokerConnection,
+        places: &[Place],
+    ) -> Each<Range<i64>> {
+        let writes = places
+            .iter()
+            .map(|place| (place, uncompressed(place, MirrorAction::Probe)))
+            .collect();
         self.written(self.send_writes(leader, writes).await?).await
     }
 
@@ -133,8 +183,13 @@ impl Site {
         place: &Place,
         action: MirrorAction<'_>,
     ) -> Result<Range<i64>, Error> {
-        let sent = self.send_writes(leader, vec![(place, uncompressed(place, action))]).await?;
-        self.written(sent).await?.pop().ok_or_else(|| self.silent())?
+        let sent = self
+            .send_writes(leader, vec![(place, uncompressed(place, action))])
+            .await?;
+        self.written(sent)
+            .await?
+            .pop()
+            .ok_or_else(|| self.silent())?
     }
 
     /// Sends encoded [`MirrorWrite`]s.
@@ -149,7 +204,9 @@ impl Site {
             bytes,
         });
         let writes = writes.collect();
-        send_mirror_writes(leader, writes, self.commit_timeout_ms).await.context(self.name())
+        send_mirror_writes(leader, writes, self.commit_timeout_ms)
+            .await
+            .context(self.name())
     }
 
     pub(super) async fn written(&self, sent: SentWrites) -> Each<Range<i64>> {
@@ -160,7 +217,10 @@ impl Site {
             code => self.refusal(code),
         };
         let outcomes = sent.outcomes().await.context(self.name())?;
-        Ok(outcomes.into_iter().map(|outcome| outcome.map_err(explain)).collect())
+        Ok(outcomes
+            .into_iter()
+            .map(|outcome| outcome.map_err(explain))
+            .collect())
     }
 
     pub(super) fn check(&self, code: ErrorCode) -> Result<(), Error> {
@@ -172,17 +232,29 @@ impl Site {
     }
 
     pub(super) fn silent(&self) -> Error {
-        Error::new(format!("{} left the partition out of its answer", self.name()))
+        Error::new(format!(
+            "{} left the partition out of its answer",
+            self.name()
+        ))
     }
 }
 
 fn uncompressed(place: &Place, action: MirrorAction<'_>) -> Vec<u8> {
-    MirrorWrite { mirror_epoch: place.mirror_epoch, action }.encode(Compression::None.into())
+    MirrorWrite {
+        mirror_epoch: place.mirror_epoch,
+        action,
+    }
+    .encode(Compression::None.into())
 }
 
 impl Place {
     pub(super) fn fetch_from(&self, offset: i64) -> FetchFrom<'_> {
-        FetchFrom { name: &self.name, topic_id: self.topic_id, leader_epoch: self.leader_epoch, offset }
+        FetchFrom {
+            name: &self.name,
+            topic_id: self.topic_id,
+            leader_epoch: self.leader_epoch,
+            offset,
+        }
     }
 }
 
@@ -198,5 +270,8 @@ pub(super) fn by_topic<'p, P, T>(
             _ => groups.push((place, vec![partition])),
         }
     }
-    groups.into_iter().map(|(place, group)| topic(place, group)).collect()
+    groups
+        .into_iter()
+        .map(|(place, group)| topic(place, group))
+        .collect()
 }

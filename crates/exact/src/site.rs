@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_client::{
-    Admin, AdminConfig, AlterConfig, BrokerConnection, ConfigChange, ConfigResource, Topic, TopicPartition,
+    Admin, AdminConfig, AlterConfig, BrokerConnection, ConfigChange, ConfigResource, Topic,
+    TopicPartition,
 };
 use klamm_metadata::mirror_progress::SILENCE_MS_MAX;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
@@ -24,7 +25,12 @@ const TOPIC_RESOURCE: i8 = 2;
 const TOPIC_SOURCE: i8 = 1;
 
 /// The settings that a survey reads.
-const SURVEYED: [&str; 4] = [MIRROR_STATE, "cleanup.policy", "delete.retention.ms", "max.message.bytes"];
+const SURVEYED: [&str; 4] = [
+    MIRROR_STATE,
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.message.bytes",
+];
 
 /// Each partition's answer.
 pub(super) type Answers<T> = BTreeMap<TopicPartition, Result<T, Error>>;
@@ -88,13 +94,27 @@ impl Site {
     /// Reads the flow's topics, with their roles as `broker` or any broker has them.
     pub(super) async fn survey(&self, flow: &Flow, broker: Option<i32>) -> Result<Survey, Error> {
         let topics = self.admin.list_topics(true).await.context(self.name())?;
-        let cluster = self.admin.describe_cluster(false).await.context(self.name())?;
+        let cluster = self
+            .admin
+            .describe_cluster(false)
+            .await
+            .context(self.name())?;
         let brokers = cluster.brokers.iter().map(|node| node.broker.id).collect();
         let topic_ids = Arc::new(topics.iter().map(|topic| topic.id).collect());
-        let mut survey = Survey { cluster_id: cluster.cluster_id, brokers, topic_ids, ..Survey::default() };
+        let mut survey = Survey {
+            cluster_id: cluster.cluster_id,
+            brokers,
+            topic_ids,
+            ..Survey::default()
+        };
         let mut wanted = BTreeMap::new();
         for topic in topics.into_iter().filter(|topic| !topic.is_internal) {
-            let internal = || topic.name.starts_with("__").then(|| "is internal".to_owned());
+            let internal = || {
+                topic
+                    .name
+                    .starts_with("__")
+                    .then(|| "is internal".to_owned())
+            };
             if let Some(reason) = flow.topics.refusal(&topic.name).or_else(internal) {
                 survey.excluded.insert(topic.name.clone(), reason);
             } else {
@@ -103,7 +123,9 @@ impl Site {
         }
         let names: Vec<&str> = wanted.keys().map(|name| &**name).collect();
         for (name, configs) in describe(self, broker, &names, Some(&SURVEYED)).await? {
-            let Some((name, topic)) = wanted.remove_entry(name.as_str()) else { continue };
+            let Some((name, topic)) = wanted.remove_entry(name.as_str()) else {
+                continue;
+            };
             match configs.and_then(|configs| TopicView::new(topic, configs)) {
                 Ok(view) => survey.topics.extend([(name, view)]),
                 Err(error) => survey.unreadable.extend([(name, error)]),
@@ -131,7 +153,9 @@ impl Site {
     }
 
     pub(super) fn known_leader(&self, place: &Place) -> Result<i32, Error> {
-        place.leader.ok_or_else(|| Error::new(format!("the partition has no leader in {}", self.name())))
+        place
+            .leader
+            .ok_or_else(|| Error::new(format!("the partition has no leader in {}", self.name())))
     }
 
     /// Asks each leader about its partitions. `ask` answers in the order of the partitions.
@@ -156,7 +180,8 @@ impl Site {
 
     /// Changes a topic's role. The controller refuses a change that is based on a stale state.
     pub(super) async fn set_state(&self, topic: &str, state: &MirrorState) -> Result<(), Error> {
-        self.alter(topic, vec![set(MIRROR_STATE, state)], false).await
+        self.alter(topic, vec![set(MIRROR_STATE, state)], false)
+            .await
     }
 
     pub(super) async fn alter(
@@ -165,17 +190,32 @@ impl Site {
         changes: Vec<AlterConfig>,
         validate_only: bool,
     ) -> Result<(), Error> {
-        let altered =
-            self.admin.alter_configs(&[(ConfigResource::topic(topic), changes)], validate_only).await;
-        let outcome = altered.context(self.name())?.into_iter().try_for_each(|(_, outcome)| outcome);
-        outcome.context(format!("{} refuses to change the settings of {topic}", self.name()))
+        let altered = self
+            .admin
+            .alter_configs(&[(ConfigResource::topic(topic), changes)], validate_only)
+            .await;
+        let outcome = altered
+            .context(self.name())?
+            .into_iter()
+            .try_for_each(|(_, outcome)| outcome);
+        outcome.context(format!(
+            "{} refuses to change the settings of {topic}",
+            self.name()
+        ))
     }
 }
 
 impl TopicView {
     pub(super) fn new(topic: Arc<Topic>, configs: Configs) -> Result<Self, Error> {
-        let state = configs.get(MIRROR_STATE).map(|config| config.value.parse::<MirrorState>()).transpose();
-        Ok(Self { state: state.context(format!("topic {}", topic.name))?, topic, configs })
+        let state = configs
+            .get(MIRROR_STATE)
+            .map(|config| config.value.parse::<MirrorState>())
+            .transpose();
+        Ok(Self {
+            state: state.context(format!("topic {}", topic.name))?,
+            topic,
+            configs,
+        })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -191,12 +231,19 @@ impl TopicView {
     }
 
     pub(super) fn is_compacted(&self) -> bool {
-        self.configs.get("cleanup.policy").is_some_and(|policy| policy.value.contains("compact"))
+        self.configs
+            .get("cleanup.policy")
+            .is_some_and(|policy| policy.value.contains("compact"))
     }
 
     /// Returns a warning if compaction may remove tombstones during an outage of this length.
     pub(super) fn outage_warning(&self, outage_ms: i64) -> Option<String> {
-        let kept_ms: i64 = self.configs.get("delete.retention.ms")?.value.parse().ok()?;
+        let kept_ms: i64 = self
+            .configs
+            .get("delete.retention.ms")?
+            .value
+            .parse()
+            .ok()?;
         (self.is_compacted() && outage_ms > kept_ms.max(SILENCE_MS_MAX)).then(|| {
             let name = self.name();
             format!("topic {name} was not copied for longer than its delete.retention.ms, so the copy may miss tombstones; \
@@ -206,7 +253,10 @@ impl TopicView {
 
     pub(super) fn places(&self) -> impl Iterator<Item = Place> {
         self.topic.partitions.iter().map(|partition| Place {
-            name: TopicPartition { topic: self.topic.name.clone(), partition: partition.index },
+            name: TopicPartition {
+                topic: self.topic.name.clone(),
+                partition: partition.index,
+            },
             topic_id: self.topic.id,
             leader: partition.leader,
             leader_epoch: partition.leader_epoch,
@@ -215,28 +265,51 @@ impl TopicView {
     }
 
     /// Returns a state for the topic in the other cluster, with this topic as its peer.
-    pub(super) fn as_peer(&self, site: &Site, survey: &Survey, role: MirrorRole, epoch: i32) -> MirrorState {
+    pub(super) fn as_peer(
+        &self,
+        site: &Site,
+        survey: &Survey,
+        role: MirrorRole,
+        epoch: i32,
+    ) -> MirrorState {
         let (peer_cluster_id, peer_alias) = (survey.cluster_id.clone(), site.alias.clone());
-        MirrorState { role, epoch, peer_topic_id: self.topic.id, peer_cluster_id, peer_alias }
+        MirrorState {
+            role,
+            epoch,
+            peer_topic_id: self.topic.id,
+            peer_cluster_id,
+            peer_alias,
+        }
     }
 }
 
 pub(super) fn set(name: &str, value: impl ToString) -> AlterConfig {
-    AlterConfig { name: name.to_owned(), change: ConfigChange::Set(value.to_string()) }
+    AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Set(value.to_string()),
+    }
 }
 
 pub(super) fn unset(name: &str) -> AlterConfig {
-    AlterConfig { name: name.to_owned(), change: ConfigChange::Delete }
+    AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Delete,
+    }
 }
 
 /// Returns all answers, or the first error with its partition.
 pub(super) fn all_of<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, T>, Error> {
-    answers.into_iter().map(|(name, answer)| answer.context(name.to_string()).map(|it| (name, it))).collect()
+    answers
+        .into_iter()
+        .map(|(name, answer)| answer.context(name.to_string()).map(|it| (name, it)))
+        .collect()
 }
 
 /// Whether a cluster refused the mirror state as a setting that it does not know, as Apache Kafka does.
 pub(super) fn lacks_exact_mirrors(error: &Error) -> bool {
-    error.to_string().contains(&format!("Unknown topic config name: {MIRROR_STATE}"))
+    error
+        .to_string()
+        .contains(&format!("Unknown topic config name: {MIRROR_STATE}"))
 }
 
 /// Reads all settings of topics, or those named.
@@ -251,17 +324,33 @@ pub(super) async fn describe(
         resource_name: (*topic).into(),
         configuration_keys: names.map(|names| names.iter().map(|name| (*name).into()).collect()),
     });
-    let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-    let response = site.connection(broker).await?.call(&request).await.context(site.name())?;
+    let request = DescribeConfigsRequest {
+        resources: resources.collect(),
+        ..Default::default()
+    };
+    let response = site
+        .connection(broker)
+        .await?
+        .call(&request)
+        .await
+        .context(site.name())?;
     let read = |result: DescribeConfigsResult<'_>| {
         let configs = result.configs.into_iter().filter_map(|it| {
             Some((
                 it.name.into_owned(),
-                Config { value: it.value?.into_owned(), is_own: it.config_source == TOPIC_SOURCE },
+                Config {
+                    value: it.value?.into_owned(),
+                    is_own: it.config_source == TOPIC_SOURCE,
+                },
             ))
         });
-        let checked = site.check(result.error_code).context("the topic's settings cannot be read");
-        (result.resource_name.into_owned(), checked.map(|()| configs.collect()))
+        let checked = site
+            .check(result.error_code)
+            .context("the topic's settings cannot be read");
+        (
+            result.resource_name.into_owned(),
+            checked.map(|()| configs.collect()),
+        )
     };
     let mut described = BTreeMap::new();
     described.extend(response.results.into_iter().map(read));
@@ -269,5 +358,8 @@ pub(super) async fn describe(
 }
 
 pub(super) async fn describe_one(site: &Site, topic: &str) -> Result<Configs, Error> {
-    describe(site, None, &[topic], None).await?.remove(topic).ok_or_else(|| site.silent())?
+    describe(site, None, &[topic], None)
+        .await?
+        .remove(topic)
+        .ok_or_else(|| site.silent())?
 }

@@ -63,6 +63,10 @@ pub struct Skipped {
 impl FlowStatus {
     /// Returns the status of a flow that could not be examined.
     pub fn unknown(flow: &impl Display, error: &impl Display) -> Self {
-        Self { flow: flow.to_string(), problems: vec![error.to_string()], ..Self::default() }
+        Self {
+            flow: flow.to_string(),
+            problems: vec![error.to_string()],
+            ..Self::default()
+        }
     }
 }

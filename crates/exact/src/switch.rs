@@ -20,10 +20,18 @@ impl Mirror {
     /// Returns the copies whose topic was deleted in the source, whether or not it was created again.
     #[inline(never)]
     pub fn outdated_copies(&self) -> LocalBoxFuture<'_, Result<Vec<String>, Error>> {
-        Box::pin(async move { Ok(self.outdated(&self.surveys().await?).map(str::to_owned).collect()) })
+        Box::pin(async move {
+            Ok(self
+                .outdated(&self.surveys().await?)
+                .map(str::to_owned)
+                .collect())
+        })
     }
 
-    pub(super) fn outdated<'s>(&self, surveys: &'s Surveys) -> impl Iterator<Item = &'s str> + use<'s> {
+    pub(super) fn outdated<'s>(
+        &self,
+        surveys: &'s Surveys,
+    ) -> impl Iterator<Item = &'s str> + use<'s> {
         surveys
             .steps(true)
             .into_iter()
@@ -37,22 +45,42 @@ impl Mirror {
     pub fn copy_again<'a>(&'a self, topic: &'a str) -> LocalBoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let surveys = self.surveys().await?;
-            let copy = surveys.target.topics.get(topic).filter(|copy| copy.role() == Some(MirrorRole::Copy));
-            let pair = copy.and_then(|copy| surveys.pair(copy)).filter(|pair| pair.source.takes_writes());
-            let pair = pair.ok_or_else(|| Error::new(format!("topic {topic} cannot be copied again now")))?;
-            self.remove_copy(pair.copy).await.context(format!("topic {topic}"))
+            let copy = surveys
+                .target
+                .topics
+                .get(topic)
+                .filter(|copy| copy.role() == Some(MirrorRole::Copy));
+            let pair = copy
+                .and_then(|copy| surveys.pair(copy))
+                .filter(|pair| pair.source.takes_writes());
+            let pair = pair
+                .ok_or_else(|| Error::new(format!("topic {topic} cannot be copied again now")))?;
+            self.remove_copy(pair.copy)
+                .await
+                .context(format!("topic {topic}"))
         })
     }
 
     /// Fences the source, and copies all that it has, with the groups' offsets. The copies stay read-only. Returns
     /// the problems.
     #[inline(never)]
-    pub fn seal(self: &Arc<Self>, timeout: Duration) -> LocalBoxFuture<'_, Result<Vec<String>, Error>> {
+    pub fn seal(
+        self: &Arc<Self>,
+        timeout: Duration,
+    ) -> LocalBoxFuture<'_, Result<Vec<String>, Error>> {
         Box::pin(async move {
             let mut problems = Vec::new();
-            self.drain(&retry(timeout, async || self.surveys().await).await?, timeout, &mut problems).await?;
+            self.drain(
+                &retry(timeout, async || self.surveys().await).await?,
+                timeout,
+                &mut problems,
+            )
+            .await?;
             let settle_offsets = async || {
-                let (surveys, ends) = (self.surveys().await?, self.ends_in_role(MirrorRole::Copy).await?);
+                let (surveys, ends) = (
+                    self.surveys().await?,
+                    self.ends_in_role(MirrorRole::Copy).await?,
+                );
                 self.follow_starts(&surveys, &ends).await?;
                 self.copy_offsets(&surveys.source.brokers, &ends).await?;
                 self.follow_resets(&surveys, &ends).await
@@ -63,21 +91,33 @@ impl Mirror {
 
     /// Deletes the records that the source has deleted while no mirror watched.
     async fn follow_starts(&self, surveys: &Surveys, ends: &Ends) -> Result<(), Error> {
-        let pairs = surveys.target.topics.values().filter_map(|copy| surveys.pair(copy));
+        let pairs = surveys
+            .target
+            .topics
+            .values()
+            .filter_map(|copy| surveys.pair(copy));
         let sources: Vec<_> = pairs
             .flat_map(|pair| pair.source.places())
             .filter(|place| ends.contains_key(&place.name))
             .collect();
-        let copies: Vec<_> = sources.iter().map(|source| ends[&source.name].0.clone()).collect();
+        let copies: Vec<_> = sources
+            .iter()
+            .map(|source| ends[&source.name].0.clone())
+            .collect();
         let wanted = all_of(self.source.bounds(&sources, Bound::LogStart).await)?;
         let starts = all_of(self.target.bounds(&copies, Bound::LogStart).await)?;
         for copy in &copies {
             let end_offset = ends[&copy.name].1;
             let log_start_offset = wanted[&copy.name].min(end_offset);
             if log_start_offset > starts[&copy.name] {
-                let action =
-                    MirrorAction::Append { end_offset, log_start_offset, batches: Vec::new().into() };
-                self.target.write(&self.target.leader_of(copy).await?, copy, action).await?;
+                let action = MirrorAction::Append {
+                    end_offset,
+                    log_start_offset,
+                    batches: Vec::new().into(),
+                };
+                self.target
+                    .write(&self.target.leader_of(copy).await?, copy, action)
+                    .await?;
             }
         }
         Ok(())
@@ -90,25 +130,41 @@ impl Mirror {
     async fn follow_resets(&self, surveys: &Surveys, ends: &Ends) -> Result<(), Error> {
         let sources = self.source.groups(&surveys.source.brokers, false).await?;
         for copy in self.target.groups(&surveys.target.brokers, false).await? {
-            let source =
-                sources.binary_search_by(|source| source.name.cmp(&copy.name)).ok().map(|at| &sources[at]);
-            let Some(source) = source.filter(|_| self.flow.groups.allows(&copy.name)) else { continue };
+            let source = sources
+                .binary_search_by(|source| source.name.cmp(&copy.name))
+                .ok()
+                .map(|at| &sources[at]);
+            let Some(source) = source.filter(|_| self.flow.groups.allows(&copy.name)) else {
+                continue;
+            };
             let ahead = source.offsets.iter().filter(|(partition, wanted)| {
                 ends.contains_key(partition)
-                    && copy.offsets.get(partition).is_some_and(|it| it.offset > wanted.offset)
+                    && copy
+                        .offsets
+                        .get(partition)
+                        .is_some_and(|it| it.offset > wanted.offset)
             });
             let ahead: Vec<_> = ahead.collect();
             if ahead.is_empty() {
                 continue;
             }
-            let stored =
-                self.target.admin.list_group_offsets(&copy.name, None).await.context(self.target.name())?;
+            let stored = self
+                .target
+                .admin
+                .list_group_offsets(&copy.name, None)
+                .await
+                .context(self.target.name())?;
             let of_mirror = ahead.into_iter().filter(|(partition, _)| {
-                stored.get(*partition).is_some_and(|offset| offset.leader_epoch.is_none())
+                stored
+                    .get(*partition)
+                    .is_some_and(|offset| offset.leader_epoch.is_none())
             });
-            let commits: Vec<_> =
-                of_mirror.map(|(partition, wanted)| (ends[partition].0.clone(), wanted.clone())).collect();
-            self.target.commit(copy.coordinator, &copy.name, &commits).await?;
+            let commits: Vec<_> = of_mirror
+                .map(|(partition, wanted)| (ends[partition].0.clone(), wanted.clone()))
+                .collect();
+            self.target
+                .commit(copy.coordinator, &copy.name, &commits)
+                .await?;
         }
         Ok(())
     }

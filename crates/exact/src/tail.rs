@@ -41,27 +41,61 @@ impl Mirror {
         }
         let mut tails = Vec::new();
         for route in pair.routes() {
-            tails.push(self.find_tail(&route).await.context(route.name().to_string())?);
+            tails.push(
+                self.find_tail(&route)
+                    .await
+                    .context(route.name().to_string())?,
+            );
         }
-        let cut = tails.iter().filter(|tail| tail.common_end < tail.offsets.end);
-        let ends: Ends =
-            cut.map(|tail| (tail.place.name.clone(), (tail.place.clone(), tail.common_end))).collect();
+        let cut = tails
+            .iter()
+            .filter(|tail| tail.common_end < tail.offsets.end);
+        let ends: Ends = cut
+            .map(|tail| {
+                (
+                    tail.place.name.clone(),
+                    (tail.place.clone(), tail.common_end),
+                )
+            })
+            .collect();
         if !ends.is_empty() {
-            self.pull_back_offsets(&surveys.target.brokers, &ends).await?;
+            self.pull_back_offsets(&surveys.target.brokers, &ends)
+                .await?;
         }
         for tail in tails {
-            self.remove_tail(surveys, pair.copy, &tail).await.context(tail.place.name.to_string())?;
+            self.remove_tail(surveys, pair.copy, &tail)
+                .await
+                .context(tail.place.name.to_string())?;
         }
         self.set_role(surveys, pair, MirrorRole::Copy).await
     }
 
     async fn find_tail(&self, route: &Route) -> Result<Tail, Error> {
-        let (ours, theirs) =
-            (self.target.leader_of(&route.copy).await?, self.source.leader_of(&route.source).await?);
-        let offsets = self.target.write(&ours, &route.copy, MirrorAction::Probe).await?;
-        let copy = RemoteLog { site: &self.target, leader: &ours, place: &route.copy, offsets };
-        let offsets = self.source.ranges(&theirs, std::slice::from_ref(&route.source)).await?.remove(0)?;
-        let source = RemoteLog { site: &self.source, leader: &theirs, place: &route.source, offsets };
+        let (ours, theirs) = (
+            self.target.leader_of(&route.copy).await?,
+            self.source.leader_of(&route.source).await?,
+        );
+        let offsets = self
+            .target
+            .write(&ours, &route.copy, MirrorAction::Probe)
+            .await?;
+        let copy = RemoteLog {
+            site: &self.target,
+            leader: &ours,
+            place: &route.copy,
+            offsets,
+        };
+        let offsets = self
+            .source
+            .ranges(&theirs, std::slice::from_ref(&route.source))
+            .await?
+            .remove(0)?;
+        let source = RemoteLog {
+            site: &self.source,
+            leader: &theirs,
+            place: &route.source,
+            offsets,
+        };
         Ok(Tail {
             common_end: common_end(&source, &copy).await?,
             place: route.copy.clone(),
@@ -70,8 +104,17 @@ impl Mirror {
     }
 
     /// Also truncates a log without a tail: its followers may still have one from an interrupted attempt.
-    async fn remove_tail(&self, surveys: &Surveys, topic: &TopicView, tail: &Tail) -> Result<(), Error> {
-        let Tail { place, offsets, common_end } = tail;
+    async fn remove_tail(
+        &self,
+        surveys: &Surveys,
+        topic: &TopicView,
+        tail: &Tail,
+    ) -> Result<(), Error> {
+        let Tail {
+            place,
+            offsets,
+            common_end,
+        } = tail;
         let leader = self.target.leader_of(place).await?;
         let log = RemoteLog {
             site: &self.target,
@@ -81,7 +124,9 @@ impl Mirror {
         };
         let has_records = has_records(&log).await?;
         if has_records {
-            let saved = self.place_for_tail(surveys, topic, place.name.partition).await?;
+            let saved = self
+                .place_for_tail(surveys, topic, place.name.partition)
+                .await?;
             self.save(&log, &saved).await?;
             let (from, to, site) = (log.offsets.start, offsets.end - 1, self.target.name());
             tracing::warn!(
@@ -92,9 +137,20 @@ impl Mirror {
             );
         }
         // Compaction may have dropped shared records in favour of the tail's, so all is copied anew.
-        let offset = if has_records && topic.is_compacted() { 0 } else { *common_end };
+        let offset = if has_records && topic.is_compacted() {
+            0
+        } else {
+            *common_end
+        };
         self.target
-            .write(&leader, place, MirrorAction::Truncate { end_offset: offsets.end, offset })
+            .write(
+                &leader,
+                place,
+                MirrorAction::Truncate {
+                    end_offset: offsets.end,
+                    offset,
+                },
+            )
             .await
             .map(drop)
     }
@@ -105,7 +161,11 @@ impl Mirror {
         topic: &TopicView,
         partition: i32,
     ) -> Result<Place, Error> {
-        let name = format!("{:.NAME_CHARS_MAX$}.diverged.{}", topic.name(), topic.epoch());
+        let name = format!(
+            "{:.NAME_CHARS_MAX$}.diverged.{}",
+            topic.name(),
+            topic.epoch()
+        );
         let state = topic.as_peer(&self.target, &surveys.target, MirrorRole::Copy, 1);
         // The truncation is synced, so the saved records must be on the device before it.
         let kept = [
@@ -114,49 +174,100 @@ impl Mirror {
             ("retention.ms", "-1"),
             ("retention.bytes", "-1"),
         ];
-        let configs = kept.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let configs = kept
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
         for site in [&self.source, &self.target] {
             self.copy_denials(site, topic.name(), &name).await?;
         }
         self.create(
-            NewTopic { name: name.clone(), configs, ..self.shaped_like(topic, &surveys.target) },
+            NewTopic {
+                name: name.clone(),
+                configs,
+                ..self.shaped_like(topic, &surveys.target)
+            },
             &state,
             false,
         )
         .await?;
-        let described =
-            self.target.admin.describe_topics([&name]).await.context(self.target.name())?.remove(0).1;
+        let described = self
+            .target
+            .admin
+            .describe_topics([&name])
+            .await
+            .context(self.target.name())?
+            .remove(0)
+            .1;
         let mut configs = describe(&self.target, None, &[&name], Some(&[MIRROR_STATE])).await?;
-        let configs = configs.remove(&name).ok_or_else(|| self.target.silent())??;
+        let configs = configs
+            .remove(&name)
+            .ok_or_else(|| self.target.silent())??;
         let saved = TopicView::new(described.context(format!("topic {name}"))?, configs)?;
-        let place = saved
-            .places()
-            .find(|place| place.name.partition == partition && saved.state.as_ref() == Some(&state));
+        let place = saved.places().find(|place| {
+            place.name.partition == partition && saved.state.as_ref() == Some(&state)
+        });
         place.ok_or_else(|| {
-            Error::new(format!("the name {name} is needed for a diverged tail; delete that topic"))
+            Error::new(format!(
+                "the name {name} is needed for a diverged tail; delete that topic"
+            ))
         })
     }
 
     async fn save(&self, tail: &RemoteLog<'_>, saved: &Place) -> Result<(), Error> {
         let leader = self.target.leader_of(saved).await?;
-        let mut end_offset = self.target.write(&leader, saved, MirrorAction::Probe).await?.end;
+        let mut end_offset = self
+            .target
+            .write(&leader, saved, MirrorAction::Probe)
+            .await?
+            .end;
         while end_offset < tail.offsets.end {
             let bytes = tail
                 .site
-                .read(tail.leader, tail.place, end_offset.max(tail.offsets.start), FETCH_BYTES_MAX)
+                .read(
+                    tail.leader,
+                    tail.place,
+                    end_offset.max(tail.offsets.start),
+                    FETCH_BYTES_MAX,
+                )
                 .await?;
-            let batches = Run::of(&bytes)?.ok_or_else(|| tail.site.silent())?.after(end_offset, &[]);
-            let log_start_offset = if end_offset == 0 { tail.offsets.start } else { -1 };
+            let batches = Run::of(&bytes)?
+                .ok_or_else(|| tail.site.silent())?
+                .after(end_offset, &[]);
+            let log_start_offset = if end_offset == 0 {
+                tail.offsets.start
+            } else {
+                -1
+            };
             end_offset = self
                 .target
-                .write(&leader, saved, MirrorAction::Append { end_offset, log_start_offset, batches })
+                .write(
+                    &leader,
+                    saved,
+                    MirrorAction::Append {
+                        end_offset,
+                        log_start_offset,
+                        batches,
+                    },
+                )
                 .await?
                 .end;
         }
         // An open transaction would hide all later records from `read_committed` consumers.
-        let batches = resets(end_offset, &self.target.open_producers(&leader, saved).await?).into();
+        let batches = resets(
+            end_offset,
+            &self.target.open_producers(&leader, saved).await?,
+        )
+        .into();
         self.target
-            .write(&leader, saved, MirrorAction::Append { end_offset, log_start_offset: -1, batches })
+            .write(
+                &leader,
+                saved,
+                MirrorAction::Append {
+                    end_offset,
+                    log_start_offset: -1,
+                    batches,
+                },
+            )
             .await
             .map(drop)
     }
@@ -166,7 +277,10 @@ impl Mirror {
 pub(super) async fn has_records(log: &RemoteLog<'_>) -> Result<bool, Error> {
     let mut offset = log.offsets.start;
     while offset < log.offsets.end {
-        let bytes = log.site.read(log.leader, log.place, offset, FETCH_BYTES_MAX).await?;
+        let bytes = log
+            .site
+            .read(log.leader, log.place, offset, FETCH_BYTES_MAX)
+            .await?;
         let run = Run::of(&bytes)?.ok_or_else(|| log.site.silent())?;
         if run.records > 0 {
             return Ok(true);

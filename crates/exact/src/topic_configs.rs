@@ -13,9 +13,12 @@ pub(super) struct Config {
 
 /// The settings that fence a topic of Apache Kafka, which has no roles. A transaction marker has 78 bytes and
 /// is never compressed. Every other batch is larger once the broker has compressed it with gzip.
-pub(super) const FENCE: [(&str, &str); 2] = [("max.message.bytes", "78"), ("compression.type", "gzip")];
+pub(super) const FENCE: [(&str, &str); 2] =
+    [("max.message.bytes", "78"), ("compression.type", "gzip")];
 
 pub(super) fn has_fence(configs: &Configs) -> bool {
     let (name, value) = FENCE[0];
-    configs.get(name).is_some_and(|config| config.value == value)
+    configs
+        .get(name)
+        .is_some_and(|config| config.value == value)
 }

@@ -24,9 +24,16 @@ impl Mirror {
     pub(super) async fn follow_topics(self: &Arc<Self>, removals: Removals) -> Infallible {
         let mut lanes = Lanes::new(removals);
         loop {
-            self.progress.note("reading the topics", self.reconcile(&mut lanes, removals).await);
+            self.progress.note(
+                "reading the topics",
+                self.reconcile(&mut lanes, removals).await,
+            );
             sleep(SURVEY_PAUSE_MIN).await;
-            let rest = self.flow.settings.topics_interval.saturating_sub(SURVEY_PAUSE_MIN);
+            let rest = self
+                .flow
+                .settings
+                .topics_interval
+                .saturating_sub(SURVEY_PAUSE_MIN);
             let _ = timeout(rest, self.stale.notified()).await;
         }
     }
@@ -44,15 +51,24 @@ impl Mirror {
         Ok(Surveys { source, target })
     }
 
-    async fn reconcile(self: &Arc<Self>, lanes: &mut Lanes, removals: Removals) -> Result<(), Error> {
+    async fn reconcile(
+        self: &Arc<Self>,
+        lanes: &mut Lanes,
+        removals: Removals,
+    ) -> Result<(), Error> {
         let surveys = match self.surveys().await {
             Ok(surveys) => surveys,
             Err(error) => return self.drop_promoted(lanes).await.and(Err(error)),
         };
         self.witnesses.note(&surveys);
         let steps = surveys.steps(self.flow.settings.is_enabled);
-        let copied =
-            steps.iter().filter_map(|(_, step)| if let Step::Copy(pair) = step { Some(*pair) } else { None });
+        let copied = steps.iter().filter_map(|(_, step)| {
+            if let Step::Copy(pair) = step {
+                Some(*pair)
+            } else {
+                None
+            }
+        });
         lanes.assign(self, copied.flat_map(Pair::routes).collect());
         for (name, step) in steps {
             let is_routine = matches!(step, Step::Create(_) | Step::Copy(_));
@@ -72,9 +88,17 @@ impl Mirror {
     /// Stops trying to copy the topics that were promoted while the source is out of reach.
     async fn drop_promoted(self: &Arc<Self>, lanes: &mut Lanes) -> Result<(), Error> {
         let target = self.target.survey(&self.flow, None).await?;
-        let mut routes: Vec<_> = self.progress.all().into_iter().map(|(route, _)| route).collect();
+        let mut routes: Vec<_> = self
+            .progress
+            .all()
+            .into_iter()
+            .map(|(route, _)| route)
+            .collect();
         routes.retain(|route| {
-            target.topics.get(&route.name().topic).is_none_or(|copy| copy.epoch() <= route.copy.mirror_epoch)
+            target
+                .topics
+                .get(&route.name().topic)
+                .is_none_or(|copy| copy.epoch() <= route.copy.mirror_epoch)
         });
         lanes.assign(self, routes);
         Ok(())
@@ -90,30 +114,43 @@ impl Mirror {
         let (outcome, change) = match step {
             Step::Leave => return Ok(None),
             Step::Refuse(reason) => return Err(Error::new(reason)),
-            Step::Create(source) => (self.create_copy(surveys, source, false).await, "created its copy"),
+            Step::Create(source) => (
+                self.create_copy(surveys, source, false).await,
+                "created its copy",
+            ),
             Step::Delete(_) if removals == Removals::Ignored => return Ok(None),
-            Step::Delete(copy) => {
-                (self.delete_copy(surveys, copy).await, "deleted the copy of the deleted topic")
-            }
-            Step::FenceSource(pair) => {
-                (self.fence(surveys, pair, false).await, "fenced it, because its copy was promoted")
-            }
-            Step::Reverse(pair) => {
-                (self.set_role(surveys, pair, MirrorRole::Truncating).await, "reversing the direction")
-            }
-            Step::Truncate(pair) => {
-                (self.truncate(surveys, pair).await, "the copy agrees with its source again")
-            }
-            Step::Copy(pair) if pair.copy.topic.partitions.len() < pair.source.topic.partitions.len() => {
-                (self.add_partitions(pair.source).await, "added partitions to its copy")
+            Step::Delete(copy) => (
+                self.delete_copy(surveys, copy).await,
+                "deleted the copy of the deleted topic",
+            ),
+            Step::FenceSource(pair) => (
+                self.fence(surveys, pair, false).await,
+                "fenced it, because its copy was promoted",
+            ),
+            Step::Reverse(pair) => (
+                self.set_role(surveys, pair, MirrorRole::Truncating).await,
+                "reversing the direction",
+            ),
+            Step::Truncate(pair) => (
+                self.truncate(surveys, pair).await,
+                "the copy agrees with its source again",
+            ),
+            Step::Copy(pair)
+                if pair.copy.topic.partitions.len() < pair.source.topic.partitions.len() =>
+            {
+                (
+                    self.add_partitions(pair.source).await,
+                    "added partitions to its copy",
+                )
             }
             Step::Copy(pair) if removals == Removals::Followed && self.needs_truncation(pair) => (
                 self.set_role(surveys, pair, MirrorRole::Truncating).await,
                 "following the source's truncation",
             ),
-            Step::Copy(pair) if !self.owns(pair.copy) => {
-                (self.set_role(surveys, pair, MirrorRole::Copy).await, "noted the source's new alias")
-            }
+            Step::Copy(pair) if !self.owns(pair.copy) => (
+                self.set_role(surveys, pair, MirrorRole::Copy).await,
+                "noted the source's new alias",
+            ),
             Step::Copy(_) => return Ok(None),
         };
         outcome.map(|()| Some(change))
@@ -121,15 +158,18 @@ impl Mirror {
 
     /// Whether a topic of the target belongs to this flow. The alias tells it even when the source is gone.
     pub(super) fn owns(&self, copy: &TopicView) -> bool {
-        copy.state.as_ref().is_some_and(|state| state.peer_alias == self.source.alias)
+        copy.state
+            .as_ref()
+            .is_some_and(|state| state.peer_alias == self.source.alias)
     }
 
     fn needs_truncation(&self, pair: Pair<'_>) -> bool {
         self.flow.settings.follows_truncation
-            && pair
-                .copy
-                .places()
-                .any(|place| self.progress.of(&place.name).is_some_and(|(_, it)| it.is_diverged))
+            && pair.copy.places().any(|place| {
+                self.progress
+                    .of(&place.name)
+                    .is_some_and(|(_, it)| it.is_diverged)
+            })
     }
 
     pub(super) async fn set_role(
@@ -138,7 +178,9 @@ impl Mirror {
         pair: Pair<'_>,
         role: MirrorRole,
     ) -> Result<(), Error> {
-        let state = pair.source.as_peer(&self.source, &surveys.source, role, pair.next_epoch());
+        let state = pair
+            .source
+            .as_peer(&self.source, &surveys.source, role, pair.next_epoch());
         self.target.set_state(pair.copy.name(), &state).await
     }
 
@@ -148,24 +190,39 @@ impl Mirror {
         source: &TopicView,
         validate_only: bool,
     ) -> Result<(), Error> {
-        let state = source.as_peer(&self.source, &surveys.source, MirrorRole::Copy, source.epoch() + 1);
+        let state = source.as_peer(
+            &self.source,
+            &surveys.source,
+            MirrorRole::Copy,
+            source.epoch() + 1,
+        );
         let topic = NewTopic {
             configs: self.configs_for_copy(source).await?,
             ..self.shaped_like(source, &surveys.target)
         };
         if !validate_only {
-            self.copy_denials(&self.source, source.name(), source.name()).await?;
+            self.copy_denials(&self.source, source.name(), source.name())
+                .await?;
         }
         self.create(topic, &state, validate_only).await
     }
 
     pub(super) fn shaped_like(&self, model: &TopicView, target: &Survey) -> NewTopic {
-        let replicas =
-            model.topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
+        let replicas = model
+            .topic
+            .partitions
+            .iter()
+            .map(|partition| partition.replicas.len())
+            .min()
+            .unwrap_or(0);
         let replicas = replicas.max(REPLICAS_MIN).min(target.brokers.len());
         NewTopic {
             partitions: Some(model.topic.partitions.len() as i32),
-            replication_factor: self.flow.settings.replication_factor.or(i16::try_from(replicas).ok()),
+            replication_factor: self
+                .flow
+                .settings
+                .replication_factor
+                .or(i16::try_from(replicas).ok()),
             ..NewTopic::new(model.name())
         }
     }
@@ -178,24 +235,46 @@ impl Mirror {
         validate_only: bool,
     ) -> Result<(), Error> {
         let (site, name) = (self.target.name(), topic.name.clone());
-        topic.configs.insert(MIRROR_STATE.to_owned(), state.to_string());
-        let outcomes = self.target.admin.create_topics(&[topic], validate_only).await.context(&site)?;
-        let mut refusals = outcomes.into_iter().filter_map(|(_, outcome)| outcome.err());
+        topic
+            .configs
+            .insert(MIRROR_STATE.to_owned(), state.to_string());
+        let outcomes = self
+            .target
+            .admin
+            .create_topics(&[topic], validate_only)
+            .await
+            .context(&site)?;
+        let mut refusals = outcomes
+            .into_iter()
+            .filter_map(|(_, outcome)| outcome.err());
         let refusal = refusals.find(|refusal| refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS);
-        match refusal.map_or(Ok(()), Err).context(format!("{site} refuses to create {name}")) {
-            Err(error) if lacks_exact_mirrors(&error) => {
-                Err(Error::new(format!("{site} has no exact mirrors; the target must be Klamm")))
-            }
+        match refusal
+            .map_or(Ok(()), Err)
+            .context(format!("{site} refuses to create {name}"))
+        {
+            Err(error) if lacks_exact_mirrors(&error) => Err(Error::new(format!(
+                "{site} has no exact mirrors; the target must be Klamm"
+            ))),
             outcome => outcome,
         }
     }
 
     async fn add_partitions(&self, source: &TopicView) -> Result<(), Error> {
-        let wanted = NewPartitions { total: source.topic.partitions.len() as i32, assignment: None };
+        let wanted = NewPartitions {
+            total: source.topic.partitions.len() as i32,
+            assignment: None,
+        };
         let topics = BTreeMap::from([(source.name().to_owned(), wanted)]);
-        let outcomes =
-            self.target.admin.create_partitions(&topics, false).await.context(self.target.name())?;
-        outcomes.into_iter().try_for_each(|(_, outcome)| outcome).context(self.target.name())
+        let outcomes = self
+            .target
+            .admin
+            .create_partitions(&topics, false)
+            .await
+            .context(self.target.name())?;
+        outcomes
+            .into_iter()
+            .try_for_each(|(_, outcome)| outcome)
+            .context(self.target.name())
     }
 }
 

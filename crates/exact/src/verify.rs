@@ -80,7 +80,10 @@ impl Mirror {
             let pairs = self.compare_topics(&surveys, &mut comparison).await?;
             let (total, mut ends) = (pairs.len(), BTreeMap::new());
             let compared = stream::iter(&pairs).map(|(source, copy, cleaning)| async move {
-                (&source.name, self.compare_partition(source, copy, *cleaning, last).await)
+                (
+                    &source.name,
+                    self.compare_partition(source, copy, *cleaning, last).await,
+                )
             });
             let mut compared = compared.buffer_unordered(PARTITIONS_AT_ONCE);
             while let Some((name, outcome)) = compared.next().await {
@@ -89,13 +92,16 @@ impl Mirror {
                 comparison.records += part.records;
                 comparison.bytes += part.bytes;
                 comparison.cleaned_batches += part.cleaned_batches;
-                comparison.differences.extend(part.differences.iter().map(|it| format!("{name}: {it}")));
+                comparison
+                    .differences
+                    .extend(part.differences.iter().map(|it| format!("{name}: {it}")));
                 comparison.stale_topics.extend(part.stale_topics);
                 ends.insert(name.clone(), copy_end);
                 progress(comparison.partitions, total);
             }
             let sources: Vec<_> = pairs.iter().map(|(source, ..)| source.clone()).collect();
-            self.compare_groups(&surveys, &sources, &ends, &mut comparison).await?;
+            self.compare_groups(&surveys, &sources, &ends, &mut comparison)
+                .await?;
             comparison.differences.sort();
             Ok(comparison)
         })
@@ -106,13 +112,19 @@ impl Mirror {
     #[inline(never)]
     pub fn stale_topics(&self) -> LocalBoxFuture<'_, Result<BTreeSet<String>, Error>> {
         Box::pin(async move {
-            let pairs = self.compare_topics(&self.surveys().await?, &mut Comparison::default()).await?;
-            let compacted = stream::iter(pairs.iter().filter(|(.., cleaning)| cleaning.is_compacted));
+            let pairs = self
+                .compare_topics(&self.surveys().await?, &mut Comparison::default())
+                .await?;
+            let compacted =
+                stream::iter(pairs.iter().filter(|(.., cleaning)| cleaning.is_compacted));
             let compared = compacted.map(|(source, copy, cleaning)| async move {
                 let compared = self.compare_partition(source, copy, *cleaning, None).await;
                 compared.context(format!("{} cannot be compared", source.name))
             });
-            let (mut compared, mut stale) = (compared.buffer_unordered(PARTITIONS_AT_ONCE), BTreeSet::new());
+            let (mut compared, mut stale) = (
+                compared.buffer_unordered(PARTITIONS_AT_ONCE),
+                BTreeSet::new(),
+            );
             while let Some(outcome) = compared.next().await {
                 stale.extend(outcome?.0.stale_topics);
             }
@@ -127,35 +139,51 @@ impl Mirror {
         comparison: &mut Comparison,
     ) -> Result<Vec<(Place, Place, Cleaning)>, Error> {
         let differences = &mut comparison.differences;
-        differences
-            .extend(surveys.source.unreadable.iter().map(|(name, error)| format!("topic {name}: {error}")));
+        differences.extend(
+            surveys
+                .source
+                .unreadable
+                .iter()
+                .map(|(name, error)| format!("topic {name}: {error}")),
+        );
         let names: Vec<&str> = surveys.source.topics.keys().map(|name| &**name).collect();
         let (sources, copies) = (
             describe(&self.source, None, &names, None).await?,
             describe(&self.target, None, &names, None).await?,
         );
         differences.extend(
-            self.outdated(surveys).map(|name| format!("the copy of {name} is that of a deleted topic")),
+            self.outdated(surveys)
+                .map(|name| format!("the copy of {name} is that of a deleted topic")),
         );
         let mut pairs = Vec::new();
         for name in names {
-            let pair = surveys.target.topics.get(name).and_then(|copy| surveys.pair(copy));
-            let (Some(pair), Some(Ok(source)), Some(Ok(copy))) = (pair, sources.get(name), copies.get(name))
+            let pair = surveys
+                .target
+                .topics
+                .get(name)
+                .and_then(|copy| surveys.pair(copy));
+            let (Some(pair), Some(Ok(source)), Some(Ok(copy))) =
+                (pair, sources.get(name), copies.get(name))
             else {
                 differences.push(format!("topic {name} has no copy"));
                 continue;
             };
             comparison.topics += 1;
-            let (wanted, present) = (pair.source.topic.partitions.len(), pair.copy.topic.partitions.len());
+            let (wanted, present) = (
+                pair.source.topic.partitions.len(),
+                pair.copy.topic.partitions.len(),
+            );
             differences.extend(
-                (wanted != present)
-                    .then(|| format!("topic {name} has {wanted} partitions, and its copy {present}")),
+                (wanted != present).then(|| {
+                    format!("topic {name} has {wanted} partitions, and its copy {present}")
+                }),
             );
             for (setting, value) in self.wanted_configs(source) {
                 let copied = copy.get(&setting).map_or("nothing", |it| &it.value);
                 differences.extend(
-                    (copied != value)
-                        .then(|| format!("topic {name} has {setting}={value}, and its copy {copied}")),
+                    (copied != value).then(|| {
+                        format!("topic {name} has {setting}={value}, and its copy {copied}")
+                    }),
                 );
             }
             let cleaning = Cleaning {
@@ -164,7 +192,10 @@ impl Mirror {
                 expired_until_ms: expired_until_ms(copy, self.now_ms()),
             };
             pairs.extend(
-                pair.source.places().zip(pair.copy.places()).map(|(source, copy)| (source, copy, cleaning)),
+                pair.source
+                    .places()
+                    .zip(pair.copy.places())
+                    .map(|(source, copy)| (source, copy, cleaning)),
             );
         }
         Ok(pairs)
@@ -178,11 +209,21 @@ impl Mirror {
         cleaning: Cleaning,
         last: Option<i64>,
     ) -> Result<(Comparison, i64), Error> {
-        let (leader, copy_leader) =
-            (self.source.leader_of(source).await?, self.target.leader_of(copy).await?);
-        let offsets = self.source.ranges(&leader, std::slice::from_ref(source)).await?.remove(0)?;
-        let copy_range =
-            async || self.target.ranges(&copy_leader, std::slice::from_ref(copy)).await?.remove(0);
+        let (leader, copy_leader) = (
+            self.source.leader_of(source).await?,
+            self.target.leader_of(copy).await?,
+        );
+        let offsets = self
+            .source
+            .ranges(&leader, std::slice::from_ref(source))
+            .await?
+            .remove(0)?;
+        let copy_range = async || {
+            self.target
+                .ranges(&copy_leader, std::slice::from_ref(copy))
+                .await?
+                .remove(0)
+        };
         let mut copied = copy_range().await?;
         // Under load a running mirror is always a moment behind.
         while cleaning.is_mirrored && (copied.end < offsets.end || copied.start < offsets.start) {
@@ -196,43 +237,75 @@ impl Mirror {
         let mut walk = Walk::new(cleaning, copied.start);
         if cleaning.is_mirrored && !erased.is_empty() {
             let newest = erased.end - 1..erased.end;
-            let log =
-                RemoteLog { site: &self.target, leader: &copy_leader, place: copy, offsets: newest.clone() };
+            let log = RemoteLog {
+                site: &self.target,
+                leader: &copy_leader,
+                place: copy,
+                offsets: newest.clone(),
+            };
             // The source's retention may have come first.
             let is_young = |batch: AnyBatch<'_>| batch.max_timestamp() > cleaning.expired_until_ms;
-            if Reader::new(&log, newest).peek().await?.is_some_and(is_young) {
+            if Reader::new(&log, newest)
+                .peek()
+                .await?
+                .is_some_and(is_young)
+            {
                 let (first, last) = (erased.start, erased.end - 1);
-                walk.result.differences.push(format!("the copy keeps the deleted offsets {first} to {last}"));
+                walk.result.differences.push(format!(
+                    "the copy keeps the deleted offsets {first} to {last}"
+                ));
             }
         }
-        let start = last.map_or(offsets.start, |count| offsets.start.max(offsets.end.saturating_sub(count)));
-        let source =
-            RemoteLog { site: &self.source, leader: &leader, place: source, offsets: start..offsets.end };
+        let start = last.map_or(offsets.start, |count| {
+            offsets.start.max(offsets.end.saturating_sub(count))
+        });
+        let source = RemoteLog {
+            site: &self.source,
+            leader: &leader,
+            place: source,
+            offsets: start..offsets.end,
+        };
         let copy = RemoteLog {
             site: &self.target,
             leader: &copy_leader,
             place: copy,
             offsets: start.max(copied.start)..copied.end,
         };
-        let (mut theirs, mut ours) =
-            (Reader::new(&source, source.offsets.clone()), Reader::new(&copy, copy.offsets.clone()));
-        while let Some(their) = theirs.peek().await?.filter(|_| walk.result.differences.is_empty()) {
-            match walk.step(&their, ours.peek().await?.as_ref()).context("a compared batch is damaged")? {
+        let (mut theirs, mut ours) = (
+            Reader::new(&source, source.offsets.clone()),
+            Reader::new(&copy, copy.offsets.clone()),
+        );
+        while let Some(their) = theirs
+            .peek()
+            .await?
+            .filter(|_| walk.result.differences.is_empty())
+        {
+            match walk
+                .step(&their, ours.peek().await?.as_ref())
+                .context("a compared batch is damaged")?
+            {
                 Next::Source => theirs.advance(),
                 Next::Copy => ours.advance(),
-                Next::Both => [&mut theirs, &mut ours].into_iter().for_each(Reader::advance),
+                Next::Both => [&mut theirs, &mut ours]
+                    .into_iter()
+                    .for_each(Reader::advance),
             }
         }
         if walk.result.differences.is_empty() && cleaning.is_compacted {
             // After a promotion the copy has records of its own where the source has only markers.
-            let is_copied = |our: &AnyBatch<'_>| cleaning.is_mirrored && our.last_offset() < offsets.end;
+            let is_copied =
+                |our: &AnyBatch<'_>| cleaning.is_mirrored && our.last_offset() < offsets.end;
             while let Some(our) = ours.peek().await?.filter(is_copied) {
-                walk.leftovers.take(&our, Shared::Nothing).context("a compared batch is damaged")?;
+                walk.leftovers
+                    .take(&our, Shared::Nothing)
+                    .context("a compared batch is damaged")?;
                 ours.advance();
             }
             walk.result.differences.extend(walk.leftovers.verdict());
             let is_stale = !walk.result.differences.is_empty();
-            walk.result.stale_topics.extend(is_stale.then(|| source.place.name.topic.to_string()));
+            walk.result
+                .stale_topics
+                .extend(is_stale.then(|| source.place.name.topic.to_string()));
         }
         Ok((walk.result, copied.end))
     }
@@ -246,7 +319,10 @@ impl Mirror {
     ) -> Result<(), Error> {
         let source_ends = all_of(self.source.bounds(sources, Bound::HighWatermark).await)?;
         let copies = self.target.groups(&surveys.target.brokers, false).await?;
-        let copies: BTreeMap<_, _> = copies.into_iter().map(|group| (group.name, group.offsets)).collect();
+        let copies: BTreeMap<_, _> = copies
+            .into_iter()
+            .map(|group| (group.name, group.offsets))
+            .collect();
         let groups = self.source.groups(&surveys.source.brokers, false).await?;
         let known: BTreeSet<_> = groups.iter().map(|group| &group.name).collect();
         let own = copies.iter().filter(|(name, offsets)| {
@@ -262,7 +338,11 @@ impl Mirror {
             for (name, committed) in &group.offsets {
                 // An offset is never copied beyond the end of the copy.
                 let wanted = committed.offset.min(ends[name]).min(source_ends[name]);
-                match copies.get(&group.name).and_then(|offsets| offsets.get(name)).map(|it| it.offset) {
+                match copies
+                    .get(&group.name)
+                    .and_then(|offsets| offsets.get(name))
+                    .map(|it| it.offset)
+                {
                     Some(copied) if copied > committed.offset => {
                         comparison.advanced_groups.push(group.name.clone())
                     }
@@ -282,7 +362,14 @@ impl Mirror {
 }
 
 fn expired_until_ms(configs: &Configs, now_ms: i64) -> i64 {
-    let limit = |name: &str| configs.get(name)?.value.parse::<i64>().ok().filter(|limit| *limit >= 0);
+    let limit = |name: &str| {
+        configs
+            .get(name)?
+            .value
+            .parse::<i64>()
+            .ok()
+            .filter(|limit| *limit >= 0)
+    };
     match (limit("retention.bytes"), limit("retention.ms")) {
         (Some(_), _) => i64::MAX,
         (None, ms) => ms.map_or(i64::MIN, |ms| now_ms.saturating_sub(ms)),
@@ -310,7 +397,13 @@ enum Next {
 impl Walk {
     fn new(cleaning: Cleaning, copy_start: i64) -> Self {
         let (open, leftovers, result) = Default::default();
-        Self { cleaning, copy_start, open, leftovers, result }
+        Self {
+            cleaning,
+            copy_start,
+            open,
+            leftovers,
+            result,
+        }
     }
 
     fn step(
@@ -318,7 +411,11 @@ impl Walk {
         their: &AnyBatch<'_>,
         our: Option<&AnyBatch<'_>>,
     ) -> Result<Next, klamm_records::RecordError> {
-        let header = if let AnyBatch::V2(batch) = their { Some(*batch.header()) } else { None };
+        let header = if let AnyBatch::V2(batch) = their {
+            Some(*batch.header())
+        } else {
+            None
+        };
         let marker = header.filter(|it| it.attributes.is_control());
         if records(their) == 0 && !marker.is_some_and(|it| self.open.contains(&it.producer_id)) {
             return Ok(Next::Source);
@@ -328,9 +425,10 @@ impl Walk {
             if self.cleaning.is_compacted {
                 self.leftovers.take(our, Shared::Nothing)?;
             } else if records(our) > 0 {
-                self.result
-                    .differences
-                    .push(format!("only the copy has a batch that ends at offset {}", our.last_offset()));
+                self.result.differences.push(format!(
+                    "only the copy has a batch that ends at offset {}",
+                    our.last_offset()
+                ));
             }
             return Ok(Next::Copy);
         }
@@ -354,11 +452,17 @@ impl Walk {
                 return Ok(Next::Both);
             }
             Some(_) => Some(format!("the batches that end at offset {offset} differ")),
-            None if offset < self.copy_start && their.max_timestamp() <= self.cleaning.expired_until_ms => {
+            None if offset < self.copy_start
+                && their.max_timestamp() <= self.cleaning.expired_until_ms =>
+            {
                 None
             }
-            None if offset >= self.copy_start && our.is_some() && self.cleaning.is_compacted => None,
-            None => Some(format!("the copy lacks the batch that ends at offset {offset}")),
+            None if offset >= self.copy_start && our.is_some() && self.cleaning.is_compacted => {
+                None
+            }
+            None => Some(format!(
+                "the copy lacks the batch that ends at offset {offset}"
+            )),
         };
         self.result.cleaned_batches += u64::from(difference.is_none());
         self.result.differences.extend(difference);
@@ -385,13 +489,20 @@ mod tests {
     fn log(letters: &str) -> Vec<Vec<u8>> {
         let batch = |(letter, offset): (u8, i64)| {
             if let b'+' | b'!' = letter {
-                let mut marker =
-                    EndTxnMarker { committed: letter == b'+', coordinator_epoch: 0 }.to_batch(1, 0, 5);
+                let mut marker = EndTxnMarker {
+                    committed: letter == b'+',
+                    coordinator_epoch: 0,
+                }
+                .to_batch(1, 0, 5);
                 marker.stamp(offset, 0);
                 return marker.into_bytes();
             }
             let mut builder = BatchBuilder::new(offset);
-            builder.append(&NewRecord { timestamp: offset, value: Some(&[letter]), ..Default::default() });
+            builder.append(&NewRecord {
+                timestamp: offset,
+                value: Some(&[letter]),
+                ..Default::default()
+            });
             let mut bytes = builder.build();
             if letter == b'T' {
                 // The attributes' flag for transactions, and the producer id 1.
@@ -400,7 +511,12 @@ mod tests {
             }
             bytes
         };
-        letters.bytes().zip(0..).filter(|(letter, _)| *letter != b'.').map(batch).collect()
+        letters
+            .bytes()
+            .zip(0..)
+            .filter(|(letter, _)| *letter != b'.')
+            .map(batch)
+            .collect()
     }
 
     #[test]
@@ -422,15 +538,24 @@ mod tests {
         ];
         for (source, copy, is_compacted, expected) in table {
             let (cleaning, copy_start) = (
-                Cleaning { is_compacted, is_mirrored: true, expired_until_ms: 0 },
+                Cleaning {
+                    is_compacted,
+                    is_mirrored: true,
+                    expired_until_ms: 0,
+                },
                 copy.find(|c| c != '.').unwrap() as i64,
             );
             let mut walk = Walk::new(cleaning, copy_start);
             let (theirs, ours, mut at) = (log(source), log(copy), (0, 0));
             while at.0 < theirs.len() && walk.result.differences.is_empty() {
                 let our = ours.get(at.1).map(|bytes| AnyBatch::parse(bytes).unwrap());
-                let next = walk.step(&AnyBatch::parse(&theirs[at.0]).unwrap(), our.as_ref()).unwrap();
-                at = (at.0 + usize::from(next != Next::Copy), at.1 + usize::from(next != Next::Source));
+                let next = walk
+                    .step(&AnyBatch::parse(&theirs[at.0]).unwrap(), our.as_ref())
+                    .unwrap();
+                at = (
+                    at.0 + usize::from(next != Next::Copy),
+                    at.1 + usize::from(next != Next::Source),
+                );
             }
             let found = walk.result.differences.concat();
             assert!(

@@ -70,8 +70,12 @@ impl Condition {
                 let found = record.select(path);
                 match test {
                     Test::Exists => Ok(!found.is_empty()),
-                    Test::IsOneOf(literals) if found.is_empty() => Ok(literals.contains(&Literal::Null)),
-                    Test::IsNoneOf(_) => Ok(!found.is_empty() && !any(&found, |it| test.finds(it))?),
+                    Test::IsOneOf(literals) if found.is_empty() => {
+                        Ok(literals.contains(&Literal::Null))
+                    }
+                    Test::IsNoneOf(_) => {
+                        Ok(!found.is_empty() && !any(&found, |it| test.finds(it))?)
+                    }
                     _ => any(&found, |it| test.finds(it)),
                 }
             }
@@ -84,9 +88,9 @@ impl Test {
     fn finds(&self, json: &Json<'_>) -> Verdict {
         Ok(match (self, json) {
             (_, Json::List(items)) => any(items, |item| self.finds(item))?,
-            (Self::IsOneOf(literals) | Self::IsNoneOf(literals), _) => {
-                literals.iter().any(|literal| order(json, literal) == Some(Ordering::Equal))
-            }
+            (Self::IsOneOf(literals) | Self::IsNoneOf(literals), _) => literals
+                .iter()
+                .any(|literal| order(json, literal) == Some(Ordering::Equal)),
             (Self::Is(accepts, literal), _) => order(json, literal).is_some_and(accepts),
             (Self::Exists, _) => true,
             (_, Json::Null) => false,
@@ -97,7 +101,11 @@ impl Test {
 }
 
 fn any<T>(items: &[T], test: impl Fn(&T) -> Verdict) -> Verdict {
-    items.iter().map(test).find(|verdict| *verdict != Ok(false)).unwrap_or(Ok(false))
+    items
+        .iter()
+        .map(test)
+        .find(|verdict| *verdict != Ok(false))
+        .unwrap_or(Ok(false))
 }
 
 /// The literal decides how to compare. A string may hold a number, since Avro's decimals are decoded

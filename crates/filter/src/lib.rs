@@ -39,6 +39,9 @@ pub struct Error {
 impl Error {
     /// `rest` is the end of `text` at which the problem begins.
     fn at(text: &str, rest: &str, problem: impl Into<String>) -> Self {
-        Self { position: text[..text.len() - rest.len()].chars().count() + 1, problem: problem.into() }
+        Self {
+            position: text[..text.len() - rest.len()].chars().count() + 1,
+            problem: problem.into(),
+        }
     }
 }

@@ -22,19 +22,33 @@ impl Number {
         let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
-        let are_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-        let exponent: i64 = exponent.parse().ok().filter(|_| are_digits(whole) && are_digits(fraction))?;
+        let are_digits =
+            |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+        let exponent: i64 = exponent
+            .parse()
+            .ok()
+            .filter(|_| are_digits(whole) && are_digits(fraction))?;
         let all = [whole, fraction].concat();
         let digits = all.trim_start_matches('0');
         if digits.is_empty() {
-            return Some(Self { sign: 0, exponent: 0, digits: String::new() });
+            return Some(Self {
+                sign: 0,
+                exponent: 0,
+                digits: String::new(),
+            });
         }
         let exponent = i128::from(exponent) + digits.len() as i128 - fraction.len() as i128;
-        Some(Self { sign, exponent, digits: digits.trim_end_matches('0').to_owned() })
+        Some(Self {
+            sign,
+            exponent,
+            digits: digits.trim_end_matches('0').to_owned(),
+        })
     }
 
     pub(crate) fn compare(&self, other: &Self) -> Ordering {
         let size = (self.exponent, &self.digits).cmp(&(other.exponent, &other.digits));
-        self.sign.cmp(&other.sign).then(if self.sign < 0 { size.reverse() } else { size })
+        self.sign
+            .cmp(&other.sign)
+            .then(if self.sign < 0 { size.reverse() } else { size })
     }
 }

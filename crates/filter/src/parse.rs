@@ -38,7 +38,10 @@ impl Filter {
         let mut parser = Parser::new(text, read_time)?;
         let condition = parser.any(0)?;
         parser.end("“and”, “or” or the end")?;
-        Ok(Self { condition, paths: parser.paths })
+        Ok(Self {
+            condition,
+            paths: parser.paths,
+        })
     }
 }
 
@@ -58,20 +61,31 @@ impl Path {
 
 impl<'t> Parser<'t> {
     fn new(text: &'t str, read_time: &'t dyn Fn(&str) -> Option<i64>) -> Result<Self> {
-        Ok(Self { text, tokens: tokens(text)?, next: 0, read_time, paths: Vec::new(), patterns: 0 })
+        Ok(Self {
+            text,
+            tokens: tokens(text)?,
+            next: 0,
+            read_time,
+            paths: Vec::new(),
+            patterns: 0,
+        })
     }
 
     fn any(&mut self, depth: usize) -> Result<Condition> {
-        self.several("or", |parser| parser.all(depth)).map(Condition::Any)
+        self.several("or", |parser| parser.all(depth))
+            .map(Condition::Any)
     }
 
     fn all(&mut self, depth: usize) -> Result<Condition> {
-        self.several("and", |parser| parser.one(depth)).map(Condition::All)
+        self.several("and", |parser| parser.one(depth))
+            .map(Condition::All)
     }
 
     fn one(&mut self, depth: usize) -> Result<Condition> {
         if depth > FILTER_DEPTH_MAX {
-            return Err(self.error(format!("the filter is nested more than {FILTER_DEPTH_MAX} deep")));
+            return Err(self.error(format!(
+                "the filter is nested more than {FILTER_DEPTH_MAX} deep"
+            )));
         }
         if self.takes("not") {
             return Ok(Condition::Not(Box::new(self.one(depth + 1)?)));
@@ -95,7 +109,9 @@ impl<'t> Parser<'t> {
         ];
         if let Some((_, accepts)) = orders.into_iter().find(|(sign, _)| self.takes(sign)) {
             return match self.peek() {
-                Token::Fixed("null" | "true" | "false") => Err(self.expected("a number or a text in quotes")),
+                Token::Fixed("null" | "true" | "false") => {
+                    Err(self.expected("a number or a text in quotes"))
+                }
                 _ => Ok(Test::Is(accepts, self.literal(part)?)),
             };
         }
@@ -128,15 +144,20 @@ impl<'t> Parser<'t> {
     fn pattern(&mut self) -> Result<Test> {
         self.patterns += 1;
         if self.patterns > PATTERNS_MAX {
-            return Err(self.error(format!("a filter takes at most {PATTERNS_MAX} regular expressions")));
+            return Err(self.error(format!(
+                "a filter takes at most {PATTERNS_MAX} regular expressions"
+            )));
         }
         self.quoted(|text| {
-            let unusable = |reason: &dyn Display| format!("the regular expression cannot be used: {reason}");
+            let unusable =
+                |reason: &dyn Display| format!("the regular expression cannot be used: {reason}");
             let pattern = Pattern::new(text).map_err(|error| unusable(&error))?;
             // Backtracking for each record would let one search hold the console up.
             match pattern.to_whole_regex() {
                 Some(_) => Ok(Test::Matches(pattern)),
-                None => Err(unusable(&"a filter cannot look around, refer back or be possessive")),
+                None => Err(unusable(
+                    &"a filter cannot look around, refer back or be possessive",
+                )),
             }
         })
     }
@@ -145,7 +166,9 @@ impl<'t> Parser<'t> {
         let literal = match self.peek() {
             Token::Text(text) if *part == Part::Timestamp => {
                 let time = (self.read_time)(text).and_then(|ms| Number::parse(&ms.to_string()));
-                Literal::Number(time.ok_or_else(|| self.expected("a time such as \"2025-01-31 14:00\""))?)
+                Literal::Number(
+                    time.ok_or_else(|| self.expected("a time such as \"2025-01-31 14:00\""))?,
+                )
             }
             Token::Text(text) => Literal::Text(text.clone()),
             Token::Number(_, number) => Literal::Number(number.clone()),
@@ -158,7 +181,9 @@ impl<'t> Parser<'t> {
     }
 
     fn quoted<T>(&mut self, read: impl Fn(&str) -> std::result::Result<T, String>) -> Result<T> {
-        let Token::Text(text) = self.peek() else { return Err(self.expected("a text in quotes")) };
+        let Token::Text(text) = self.peek() else {
+            return Err(self.expected("a text in quotes"));
+        };
         let value = read(text).map_err(|problem| self.error(problem))?;
         self.next += 1;
         Ok(value)
@@ -166,16 +191,24 @@ impl<'t> Parser<'t> {
 
     fn path(&mut self) -> Result<Path> {
         let mut path = match self.takes("@") {
-            true => Path { part: self.part()?, steps: Vec::new() },
+            true => Path {
+                part: self.part()?,
+                steps: Vec::new(),
+            },
             false => Path::of_member(&self.name()?),
         };
         while matches!(path.part, Part::Key | Part::Value) {
             if self.takes(".") {
                 path.steps.push(Step::Member(self.name()?));
             } else if self.takes("[") {
-                let index =
-                    if let Token::Number(digits, _) = self.peek() { digits.parse().ok() } else { None };
-                path.steps.push(Step::Item(index.ok_or_else(|| self.expected("an index such as 0"))?));
+                let index = if let Token::Number(digits, _) = self.peek() {
+                    digits.parse().ok()
+                } else {
+                    None
+                };
+                path.steps.push(Step::Item(
+                    index.ok_or_else(|| self.expected("an index such as 0"))?,
+                ));
                 self.next += 1;
                 self.require("]")?;
             } else {
@@ -206,7 +239,11 @@ impl<'t> Parser<'t> {
         Ok(name)
     }
 
-    fn several<T>(&mut self, between: &str, item: impl Fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+    fn several<T>(
+        &mut self,
+        between: &str,
+        item: impl Fn(&mut Self) -> Result<T>,
+    ) -> Result<Vec<T>> {
         let mut items = vec![item(self)?];
         while self.takes(between) {
             items.push(item(self)?);
@@ -225,11 +262,19 @@ impl<'t> Parser<'t> {
     }
 
     fn require(&mut self, wanted: &str) -> Result<()> {
-        if self.takes(wanted) { Ok(()) } else { Err(self.expected(&format!("“{wanted}”"))) }
+        if self.takes(wanted) {
+            Ok(())
+        } else {
+            Err(self.expected(&format!("“{wanted}”")))
+        }
     }
 
     fn end(&self, otherwise: &str) -> Result<()> {
-        if *self.peek() == Token::End { Ok(()) } else { Err(self.expected(otherwise)) }
+        if *self.peek() == Token::End {
+            Ok(())
+        } else {
+            Err(self.expected(otherwise))
+        }
     }
 
     fn expected(&self, wanted: &str) -> Error {

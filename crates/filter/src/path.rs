@@ -39,7 +39,10 @@ pub(crate) enum Step {
 impl Path {
     /// Returns the path of a member of the value.
     pub fn of_member(name: &str) -> Self {
-        Self { part: Part::Value, steps: vec![Step::Member(name.to_owned())] }
+        Self {
+            part: Part::Value,
+            steps: vec![Step::Member(name.to_owned())],
+        }
     }
 
     /// Returns the part of the record.
@@ -49,7 +52,13 @@ impl Path {
 
     /// Returns the names of the members on the way.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.steps.iter().filter_map(|step| if let Step::Member(name) = step { Some(&**name) } else { None })
+        self.steps.iter().filter_map(|step| {
+            if let Step::Member(name) = step {
+                Some(&**name)
+            } else {
+                None
+            }
+        })
     }
 }
 
@@ -58,10 +67,16 @@ pub(crate) fn follow<'j, 't>(json: &'j Json<'t>, steps: &[Step], found: &mut Vec
     match (json, steps) {
         (_, []) => found.push(json),
         (Json::Object(members), [Step::Member(wanted), rest @ ..]) => {
-            members.iter().filter(|(name, _)| name == wanted).for_each(|(_, it)| follow(it, rest, found));
+            members
+                .iter()
+                .filter(|(name, _)| name == wanted)
+                .for_each(|(_, it)| follow(it, rest, found));
         }
         (Json::List(items), [Step::Item(index), rest @ ..]) => {
-            items.get(*index).into_iter().for_each(|item| follow(item, rest, found));
+            items
+                .get(*index)
+                .into_iter()
+                .for_each(|item| follow(item, rest, found));
         }
         (Json::List(items), _) => items.iter().for_each(|item| follow(item, steps, found)),
         _ => {}
@@ -71,24 +86,34 @@ pub(crate) fn follow<'j, 't>(json: &'j Json<'t>, steps: &[Step], found: &mut Vec
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let quoted = |name: &str| {
-            if is_plain_name(name) { name.to_owned() } else { format!("`{}`", name.replace('`', "``")) }
+            if is_plain_name(name) {
+                name.to_owned()
+            } else {
+                format!("`{}`", name.replace('`', "``"))
+            }
         };
         let start = match (&self.part, self.steps.first()) {
             (Part::Value, Some(Step::Member(_))) => String::new(),
             (Part::Value, _) => "@value".to_owned(),
             (Part::Key, _) => "@key".to_owned(),
             (Part::Header(name), _) => {
-                format!("@header.{}", Vec::from_iter(name.split('.').map(quoted)).join("."))
+                format!(
+                    "@header.{}",
+                    Vec::from_iter(name.split('.').map(quoted)).join(".")
+                )
             }
             (Part::Partition, _) => "@partition".to_owned(),
             (Part::Offset, _) => "@offset".to_owned(),
             (Part::Timestamp, _) => "@timestamp".to_owned(),
         };
         f.write_str(&start)?;
-        self.steps.iter().enumerate().try_for_each(|(index, step)| match step {
-            Step::Member(name) if index == 0 && start.is_empty() => f.write_str(&quoted(name)),
-            Step::Member(name) => write!(f, ".{}", quoted(name)),
-            Step::Item(item) => write!(f, "[{item}]"),
-        })
+        self.steps
+            .iter()
+            .enumerate()
+            .try_for_each(|(index, step)| match step {
+                Step::Member(name) if index == 0 && start.is_empty() => f.write_str(&quoted(name)),
+                Step::Member(name) => write!(f, ".{}", quoted(name)),
+                Step::Item(item) => write!(f, "[{item}]"),
+            })
     }
 }

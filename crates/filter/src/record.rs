@@ -26,14 +26,26 @@ struct Lazy<'r> {
 impl<'r> Record<'r> {
     /// Returns a record without headers.
     pub fn new(key: Option<&'r [u8]>, value: Option<&'r [u8]>) -> Self {
-        let lazy = |bytes| Lazy { bytes, json: OnceCell::new() };
-        Self { key: lazy(key), value: lazy(value), ..Self::default() }
+        let lazy = |bytes| Lazy {
+            bytes,
+            json: OnceCell::new(),
+        };
+        Self {
+            key: lazy(key),
+            value: lazy(value),
+            ..Self::default()
+        }
     }
 
     /// Sets `@partition`, `@offset` and `@timestamp`.
     #[must_use]
     pub fn at(self, partition: i32, offset: i64, timestamp_ms: i64) -> Self {
-        Self { partition, offset, timestamp_ms, ..self }
+        Self {
+            partition,
+            offset,
+            timestamp_ms,
+            ..self
+        }
     }
 
     /// Sets the names and values of the headers.
@@ -54,8 +66,13 @@ impl<'r> Record<'r> {
             Part::Value => &self.value,
             Part::Key => &self.key,
             Part::Header(wanted) => {
-                let named = self.headers.iter().filter(|(name, _)| *name == wanted.as_bytes());
-                return named.map(|(_, value)| Cow::Owned(value.map_or(Json::Null, as_text))).collect();
+                let named = self
+                    .headers
+                    .iter()
+                    .filter(|(name, _)| *name == wanted.as_bytes());
+                return named
+                    .map(|(_, value)| Cow::Owned(value.map_or(Json::Null, as_text)))
+                    .collect();
             }
             Part::Partition => return number(self.partition.into()),
             Part::Offset => return number(self.offset),
@@ -68,15 +85,26 @@ impl<'r> Record<'r> {
 
     /// Returns whether the path leads into a key or value that has no fields, because it is not JSON.
     pub(crate) fn is_opaque_for(&self, path: &Path) -> bool {
-        let start = if path.part == Part::Key { &self.key } else { &self.value };
-        !path.steps.is_empty() && !matches!(start.get(), Json::Object(_) | Json::List(_) | Json::Null)
+        let start = if path.part == Part::Key {
+            &self.key
+        } else {
+            &self.value
+        };
+        !path.steps.is_empty()
+            && !matches!(start.get(), Json::Object(_) | Json::List(_) | Json::Null)
     }
 }
 
 impl<'r> Lazy<'r> {
     fn get(&self) -> &Json<'r> {
-        let read = |bytes| str::from_utf8(bytes).ok().and_then(Json::parse).unwrap_or_else(|| as_text(bytes));
-        self.json.get_or_init(|| self.bytes.map_or(Json::Null, read))
+        let read = |bytes| {
+            str::from_utf8(bytes)
+                .ok()
+                .and_then(Json::parse)
+                .unwrap_or_else(|| as_text(bytes))
+        };
+        self.json
+            .get_or_init(|| self.bytes.map_or(Json::Null, read))
     }
 }
 

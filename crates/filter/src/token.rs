@@ -7,10 +7,13 @@ use crate::limits::FILTER_BYTES_MAX;
 use crate::number::Number;
 
 /// A field with one of these names is written in backticks.
-const KEYWORDS: [&str; 10] =
-    ["and", "or", "not", "in", "exists", "contains", "matches", "true", "false", "null"];
+const KEYWORDS: [&str; 10] = [
+    "and", "or", "not", "in", "exists", "contains", "matches", "true", "false", "null",
+];
 /// A sign stands before the shorter ones that it begins with.
-const SIGNS: [&str; 15] = ["==", "!=", "<>", "<=", ">=", "=", "<", ">", "(", ")", "[", "]", ",", ".", "@"];
+const SIGNS: [&str; 15] = [
+    "==", "!=", "<>", "<=", ">=", "=", "<", ">", "(", ")", "[", "]", ",", ".", "@",
+];
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Token<'t> {
@@ -25,7 +28,11 @@ pub(crate) enum Token<'t> {
 /// Returns each token with the rest of the text from its start on. The last one is [`Token::End`].
 pub(crate) fn tokens(text: &str) -> Result<Vec<(Token<'_>, &str)>, Error> {
     if text.len() > FILTER_BYTES_MAX {
-        return Err(Error::at(text, text, format!("the text has more than {FILTER_BYTES_MAX} bytes")));
+        return Err(Error::at(
+            text,
+            text,
+            format!("the text has more than {FILTER_BYTES_MAX} bytes"),
+        ));
     }
     let (mut tokens, mut rest) = (Vec::new(), text.trim_start());
     while !rest.is_empty() {
@@ -50,19 +57,34 @@ fn first(text: &str) -> Result<(Token<'_>, usize), String> {
     match text.chars().next().unwrap_or_default() {
         '"' => {
             let length = string_length(text).ok_or_else(open)?;
-            let escapes = |_| "double quotes take JSON's escapes; in single quotes a backslash is itself";
-            Ok((Token::Text(serde_json::from_str(&text[..length]).map_err(escapes)?), length))
+            let escapes =
+                |_| "double quotes take JSON's escapes; in single quotes a backslash is itself";
+            Ok((
+                Token::Text(serde_json::from_str(&text[..length]).map_err(escapes)?),
+                length,
+            ))
         }
-        '\'' => doubling(text, '\'').map(|(inner, length)| (Token::Text(inner), length)).ok_or_else(open),
-        '`' => doubling(text, '`').map(|(inner, length)| (Token::Name(inner), length)).ok_or_else(open),
+        '\'' => doubling(text, '\'')
+            .map(|(inner, length)| (Token::Text(inner), length))
+            .ok_or_else(open),
+        '`' => doubling(text, '`')
+            .map(|(inner, length)| (Token::Name(inner), length))
+            .ok_or_else(open),
         '-' | '0'..='9' => {
             let word = run(|c| continues_name(c) || matches!(c, '.' | '+'));
-            let advice = || format!("{word} is no number; put text in quotes and a name in backticks");
-            Ok((Token::Number(word, Number::parse(word).ok_or_else(advice)?), word.len()))
+            let advice =
+                || format!("{word} is no number; put text in quotes and a name in backticks");
+            Ok((
+                Token::Number(word, Number::parse(word).ok_or_else(advice)?),
+                word.len(),
+            ))
         }
         c if begins_name(c) => {
             let word = run(continues_name);
-            Ok((keyword(word).map_or_else(|| Token::Name(word.to_owned()), Token::Fixed), word.len()))
+            Ok((
+                keyword(word).map_or_else(|| Token::Name(word.to_owned()), Token::Fixed),
+                word.len(),
+            ))
         }
         '&' | '|' | '!' => Err("write and, or and not as words".to_owned()),
         '“' | '”' | '„' | '‘' | '’' => Err("write text in straight quotes".to_owned()),
@@ -76,14 +98,18 @@ fn doubling(text: &str, quote: char) -> Option<(String, usize)> {
     loop {
         let (part, after) = rest.split_once(quote)?;
         inner.push_str(part);
-        let Some(more) = after.strip_prefix(quote) else { return Some((inner, text.len() - after.len())) };
+        let Some(more) = after.strip_prefix(quote) else {
+            return Some((inner, text.len() - after.len()));
+        };
         inner.push(quote);
         rest = more;
     }
 }
 
 fn keyword(word: &str) -> Option<&'static str> {
-    KEYWORDS.into_iter().find(|keyword| keyword.eq_ignore_ascii_case(word))
+    KEYWORDS
+        .into_iter()
+        .find(|keyword| keyword.eq_ignore_ascii_case(word))
 }
 
 fn begins_name(c: char) -> bool {

@@ -48,7 +48,11 @@ fn conditions_mean_what_the_manual_says() {
         @header.app exists"#;
     for (lines, expected) in [(passing, true), (failing, false)] {
         for line in lines.lines() {
-            assert_eq!(parse(line).unwrap().matches(&order()), Ok(expected), "{line}");
+            assert_eq!(
+                parse(line).unwrap().matches(&order()),
+                Ok(expected),
+                "{line}"
+            );
         }
     }
 }
@@ -67,15 +71,27 @@ fn dates_with_a_time_compare_as_moments() {
         ("2025-01-31T10:00 or so", "!= '2025-01-31T10:00'"),
     ] {
         let value = format!(r#"{{"at":"{field}"}}"#);
-        let holds =
-            |filter: String| parse(&filter).unwrap().matches(&Record::new(None, Some(value.as_bytes())));
+        let holds = |filter: String| {
+            parse(&filter)
+                .unwrap()
+                .matches(&Record::new(None, Some(value.as_bytes())))
+        };
         assert_eq!(holds(format!("at {test}")), Ok(true), "{field} {test}");
     }
-    let (mut random, filter) = (Random::new(4), parse("@value = '2025-01-31 10:00'").unwrap());
+    let (mut random, filter) = (
+        Random::new(4),
+        parse("@value = '2025-01-31 10:00'").unwrap(),
+    );
     for _ in 0..5000 {
-        let end = soup(&mut random, &["T", "10", ":", "0", "+", "-", ".", "Z", "ä", "T10:00"], 6);
+        let end = soup(
+            &mut random,
+            &["T", "10", ":", "0", "+", "-", ".", "Z", "ä", "T10:00"],
+            6,
+        );
         let text = format!("2025-01-31{end}");
-        let is_equal = filter.matches(&Record::new(None, Some(text.as_bytes()))).unwrap();
+        let is_equal = filter
+            .matches(&Record::new(None, Some(text.as_bytes())))
+            .unwrap();
         assert!(!is_equal || text.starts_with("2025-01-31T"), "{text}");
     }
 }
@@ -84,10 +100,19 @@ fn dates_with_a_time_compare_as_moments() {
 fn data_without_fields_is_reported() {
     let filter = parse("a = 1").unwrap();
     let deep = format!("{}1{}", "[".repeat(200), "]".repeat(200));
-    for value in [b"plain".as_slice(), b"\0\0\0\0\x01\x02", b"{\"a\":1", deep.as_bytes()] {
+    for value in [
+        b"plain".as_slice(),
+        b"\0\0\0\0\x01\x02",
+        b"{\"a\":1",
+        deep.as_bytes(),
+    ] {
         let record = Record::new(None, Some(value));
         assert!(filter.is_blind_to(&record) && filter.matches(&record) == Ok(false));
-        assert!(!parse("@value contains 'a' or @offset = 1").unwrap().is_blind_to(&record));
+        assert!(
+            !parse("@value contains 'a' or @offset = 1")
+                .unwrap()
+                .is_blind_to(&record)
+        );
     }
     assert!(!filter.is_blind_to(&Record::new(Some(b"plain"), None)));
 }
@@ -107,13 +132,22 @@ fn mistakes_are_named_with_their_place() {
         ("@topic = 1", "2: expected key, value"),
         ("@timestamp > 'soon'", "14: expected a time"),
         ("a matches '('", "11: the regular expression cannot be used"),
-        ("a matches '(?!x)'", "11: the regular expression cannot be used: a filter cannot look around"),
-        ("a matches '(\\w{999}){999}'", "11: the regular expression cannot be used"),
+        (
+            "a matches '(?!x)'",
+            "11: the regular expression cannot be used: a filter cannot look around",
+        ),
+        (
+            "a matches '(\\w{999}){999}'",
+            "11: the regular expression cannot be used",
+        ),
         (&"(".repeat(4000), "34: the filter is nested"),
         (&"a".repeat(5000), "1: the text has more than"),
     ] {
         let error = parse(text).unwrap_err().to_string();
-        assert!(error.starts_with(&format!("at character {expected}")), "{text}: {error}");
+        assert!(
+            error.starts_with(&format!("at character {expected}")),
+            "{text}: {error}"
+        );
     }
 }
 
@@ -121,8 +155,8 @@ fn mistakes_are_named_with_their_place() {
 fn numbers_compare_as_integers_of_128_bits_do() {
     let mut random = Random::new(1);
     for _ in 0..5000 {
-        let base =
-            i128::from(random.next_u64() as i64 >> random.below(64)) * 10i128.pow(random.below(12) as u32);
+        let base = i128::from(random.next_u64() as i64 >> random.below(64))
+            * 10i128.pow(random.below(12) as u32);
         let numbers = [base, base + random.below(3) as i128 - 1, -base];
         let (left, right) = (*random.pick(&numbers), *random.pick(&numbers));
         let [a, b] = [left, right].map(|number| {
@@ -131,7 +165,11 @@ fn numbers_compare_as_integers_of_128_bits_do() {
             format!("{sign}{whole}.{fraction}0e{}", fraction.len())
         });
         let value = format!("{{\"n\":{a}}}");
-        for (sign, expected) in [("<", left < right), ("=", left == right), (">", left > right)] {
+        for (sign, expected) in [
+            ("<", left < right),
+            ("=", left == right),
+            (">", left > right),
+        ] {
             let filter = parse(&format!("n {sign} {b}")).unwrap();
             assert_eq!(
                 filter.matches(&Record::new(None, Some(value.as_bytes()))),
@@ -143,7 +181,9 @@ fn numbers_compare_as_integers_of_128_bits_do() {
 }
 
 fn soup(random: &mut Random, pieces: &[&str], count_max: usize) -> String {
-    (0..=random.index(count_max)).map(|_| *random.pick(pieces)).collect()
+    (0..=random.index(count_max))
+        .map(|_| *random.pick(pieces))
+        .collect()
 }
 
 #[test]
@@ -158,11 +198,18 @@ fn no_text_breaks_the_parser_of_filters() {
     for _ in 0..40_000 {
         let text = soup(&mut random, &pieces, 6);
         if let Ok(filter) = parse(&text) {
-            assert_ne!(parse(&format!("not ({text})")).unwrap().matches(&record), filter.matches(&record));
+            assert_ne!(
+                parse(&format!("not ({text})")).unwrap().matches(&record),
+                filter.matches(&record)
+            );
             filters += 1;
         }
         for path in Path::parse_list(&text).unwrap_or_default() {
-            assert_eq!(Path::parse_list(&path.to_string()).unwrap(), [path], "{text}");
+            assert_eq!(
+                Path::parse_list(&path.to_string()).unwrap(),
+                [path],
+                "{text}"
+            );
             lists += 1;
         }
         let member = Path::of_member(&text);
@@ -196,9 +243,16 @@ fn json_is_read_as_serde_reads_it_and_keeps_its_digits() {
         let text = format!("[{}]", soup(&mut random, &pieces, 6));
         let read = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
         let written = Json::parse(&text).map(|json| json.to_string());
-        assert_eq!(written.as_deref().map(|it| read(it).unwrap()), read(&text), "{text}");
+        assert_eq!(
+            written.as_deref().map(|it| read(it).unwrap()),
+            read(&text),
+            "{text}"
+        );
         if let Some(written) = written {
-            assert_eq!(written.matches("-1.10").count(), text.matches("-1.10").count());
+            assert_eq!(
+                written.matches("-1.10").count(),
+                text.matches("-1.10").count()
+            );
             valid += 1;
         }
     }

@@ -17,7 +17,10 @@ pub struct Allowance {
 impl Allowance {
     /// Returns an allowance of which nothing is spent.
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, bytes: 0 }
+        Self {
+            bytes_max,
+            bytes: 0,
+        }
     }
 
     /// `None`, now and from now on, if that exceeds the allowance.
@@ -35,9 +38,10 @@ impl Allowance {
     pub fn check(&self) -> Result<(), String> {
         match self.bytes <= self.bytes_max {
             true => Ok(()),
-            false => {
-                Err(format!("it is too large: decoded, it would take more than {} bytes", self.bytes_max))
-            }
+            false => Err(format!(
+                "it is too large: decoded, it would take more than {} bytes",
+                self.bytes_max
+            )),
         }
     }
 }
@@ -54,7 +58,11 @@ pub fn check_json(text: &[u8], bytes_max: usize) -> Result<(), String> {
         }
     }
     let mut allowance = Allowance::new(bytes_max);
-    allowance.spend(values.saturating_mul(VALUE_BYTES).saturating_add(text.len()));
+    allowance.spend(
+        values
+            .saturating_mul(VALUE_BYTES)
+            .saturating_add(text.len()),
+    );
     allowance.check()
 }
 

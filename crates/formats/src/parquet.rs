@@ -41,9 +41,15 @@ impl Column {
             Physical::DOUBLE => Values::Double(Vec::new()),
             Physical::BYTE_ARRAY => Values::Bytes(Vec::new()),
             Physical::FIXED_LEN_BYTE_ARRAY => Values::Fixed(Vec::new()),
-            Physical::INT96 => return Err(ParquetError::General("INT96 is not supported".to_owned())),
+            Physical::INT96 => {
+                return Err(ParquetError::General("INT96 is not supported".to_owned()));
+            }
         };
-        Ok(Self { values, definitions: Vec::new(), repetitions: Vec::new() })
+        Ok(Self {
+            values,
+            definitions: Vec::new(),
+            repetitions: Vec::new(),
+        })
     }
 
     /// Adds an entry. Its value, unless it is null, is added to [`Column::values`].
@@ -97,7 +103,9 @@ pub fn write_group<W: Write + Send, C: Borrow<Column>>(
 ) -> Result<()> {
     let mut group = file.next_row_group()?;
     for column in columns {
-        let mut writer = group.next_column()?.expect("the schema has a column for each leaf");
+        let mut writer = group
+            .next_column()?
+            .expect("the schema has a column for each leaf");
         column?.borrow().write(writer.untyped())?;
         writer.close()?;
     }
@@ -106,15 +114,25 @@ pub fn write_group<W: Write + Send, C: Borrow<Column>>(
 
 /// Makes a group a list of this element.
 pub fn list(group: GroupTypeBuilder<'_>, element: Arc<Type>) -> Result<Type> {
-    repeated(group.with_logical_type(Some(LogicalType::List)), "list", vec![element])
+    repeated(
+        group.with_logical_type(Some(LogicalType::List)),
+        "list",
+        vec![element],
+    )
 }
 
 /// Makes a group a map of these keys and values.
 pub fn map(group: GroupTypeBuilder<'_>, key: Arc<Type>, value: Arc<Type>) -> Result<Type> {
-    repeated(group.with_logical_type(Some(LogicalType::Map)), "key_value", vec![key, value])
+    repeated(
+        group.with_logical_type(Some(LogicalType::Map)),
+        "key_value",
+        vec![key, value],
+    )
 }
 
 fn repeated(group: GroupTypeBuilder<'_>, name: &str, fields: Vec<Arc<Type>>) -> Result<Type> {
-    let inner = Type::group_type_builder(name).with_repetition(Repetition::REPEATED).with_fields(fields);
+    let inner = Type::group_type_builder(name)
+        .with_repetition(Repetition::REPEATED)
+        .with_fields(fields);
     group.with_fields(vec![Arc::new(inner.build()?)]).build()
 }

@@ -53,9 +53,21 @@ fn opened(raw: Raw<'_>) -> Option<Value> {
 
 fn assert_as_serde_json(text: &str) -> bool {
     let expected = text.parse::<Value>().ok();
-    assert_eq!(digits::parse(text.as_bytes(), LongAs::Rounded).ok(), expected, "{text}");
-    assert_eq!(Raw::whole(text.as_bytes()).ok().and_then(opened), expected, "{text}");
-    assert_eq!(Json::parse(text).and_then(|tree| tree.to_string().parse::<Value>().ok()), expected, "{text}");
+    assert_eq!(
+        digits::parse(text.as_bytes(), LongAs::Rounded).ok(),
+        expected,
+        "{text}"
+    );
+    assert_eq!(
+        Raw::whole(text.as_bytes()).ok().and_then(opened),
+        expected,
+        "{text}"
+    );
+    assert_eq!(
+        Json::parse(text).and_then(|tree| tree.to_string().parse::<Value>().ok()),
+        expected,
+        "{text}"
+    );
     expected.is_some()
 }
 
@@ -64,8 +76,14 @@ fn all_forms_read_random_texts_as_serde_json_does() {
     let (mut random, mut valid) = (Random::new(1), 0);
     for round in 0..30_000 {
         let count = random.next_u64() % 5;
-        let inner: String = (0..count).map(|_| PIECES[random.next_u64() as usize % PIECES.len()]).collect();
-        let text = [format!("[{inner}]"), format!("{{\"k\":\"{inner}\",\"n\":[1]}}"), inner];
+        let inner: String = (0..count)
+            .map(|_| PIECES[random.next_u64() as usize % PIECES.len()])
+            .collect();
+        let text = [
+            format!("[{inner}]"),
+            format!("{{\"k\":\"{inner}\",\"n\":[1]}}"),
+            inner,
+        ];
         valid += usize::from(assert_as_serde_json(&text[round % 3]));
     }
     assert!(valid > 3000, "{valid}");
@@ -73,9 +91,25 @@ fn all_forms_read_random_texts_as_serde_json_does() {
 
 #[test]
 fn the_end_of_plain_text_is_found_at_every_place() {
-    for special in ["\"", "\\\\", "\\ud83d\\ude00", "\u{1f}", "\0", " ", "!", "#", "]", "¢", "\u{71c}"] {
+    for special in [
+        "\"",
+        "\\\\",
+        "\\ud83d\\ude00",
+        "\u{1f}",
+        "\0",
+        " ",
+        "!",
+        "#",
+        "]",
+        "¢",
+        "\u{71c}",
+    ] {
         for place in 0..20 {
-            assert_as_serde_json(&format!("[\"{}{special}{}\"]", "a".repeat(place), "b".repeat(20 - place)));
+            assert_as_serde_json(&format!(
+                "[\"{}{special}{}\"]",
+                "a".repeat(place),
+                "b".repeat(20 - place)
+            ));
         }
     }
 }
@@ -89,7 +123,12 @@ fn numbers_keep_their_digits_and_names_stay_repeated() {
     assert_eq!(spelled, text.replace([',', ':'], ""));
     assert_eq!(compact("[ 1.50 , \"a \\\" b\" ]"), r#"[1.50,"a \" b"]"#);
     let long = b"[0.1,0.10000000000000000001,18446744073709551615,18446744073709551616]";
-    let expected = json!([0.1, "0.10000000000000000001", u64::MAX, "18446744073709551616"]);
+    let expected = json!([
+        0.1,
+        "0.10000000000000000001",
+        u64::MAX,
+        "18446744073709551616"
+    ]);
     assert_eq!(digits::parse(long, LongAs::Text), Ok(expected));
 }
 
@@ -99,19 +138,36 @@ fn deep_nesting_is_checked_without_recursion_and_refused_as_a_tree() {
     assert!(opened(Raw::whole(deep.as_bytes()).unwrap()).is_none());
     assert!(Json::parse(&deep).is_none());
     assert!(Raw::whole(format!("{}]]", &deep[..deep.len() - 2]).as_bytes()).is_err());
-    assert!(Tape::default().parse(b"[[]]", 2).is_ok() && Tape::default().parse(b"[[]]", 1).is_err());
+    assert!(
+        Tape::default().parse(b"[[]]", 2).is_ok() && Tape::default().parse(b"[[]]", 1).is_err()
+    );
 }
 
 #[test]
 fn the_first_value_is_found_as_jackson_finds_it() {
     let first = |bytes: &[u8]| {
-        Raw::first(bytes).map(|raw| raw.as_str().to_owned()).map_err(|error| error.to_string())
+        Raw::first(bytes)
+            .map(|raw| raw.as_str().to_owned())
+            .map_err(|error| error.to_string())
     };
     assert_eq!(first(b"\xef\xbb\xbf [1] \xff").unwrap(), "[1]");
     assert_eq!(first(b" ").unwrap(), "null");
     assert_eq!(first(b"12 ab").unwrap(), "12");
-    assert_eq!(first(b"\n12ab").unwrap_err(), "characters follow the value at line 2 column 3");
-    assert_eq!(first(b"\"a\xff\"").unwrap_err(), "the text is not UTF-8 at line 1 column 3");
+    assert_eq!(
+        first(b"\n12ab").unwrap_err(),
+        "characters follow the value at line 2 column 3"
+    );
+    assert_eq!(
+        first(b"\"a\xff\"").unwrap_err(),
+        "the text is not UTF-8 at line 1 column 3"
+    );
     assert!(first(b"\xff").is_err());
-    assert_eq!(Level::first(b"{\"a\":1,\"a\":[2]}x").unwrap().member("a").unwrap().as_str(), "[2]");
+    assert_eq!(
+        Level::first(b"{\"a\":1,\"a\":[2]}x")
+            .unwrap()
+            .member("a")
+            .unwrap()
+            .as_str(),
+        "[2]"
+    );
 }

@@ -56,13 +56,21 @@ struct Held {
 impl Budget {
     /// Returns a budget of `all_max` shares. `what` names them in the plural, such as `live tails`.
     pub fn new(what: &'static str, all_max: usize) -> Self {
-        Self { what, all_max, of_user_max: all_max, held: Arc::default() }
+        Self {
+            what,
+            all_max,
+            of_user_max: all_max,
+            held: Arc::default(),
+        }
     }
 
     /// Gives no user more than this, however many shares are free.
     #[must_use]
     pub fn with_user_max(self, of_user_max: usize) -> Self {
-        Self { of_user_max, ..self }
+        Self {
+            of_user_max,
+            ..self
+        }
     }
 
     /// Takes a share without waiting. `user` is `None` where nobody logs in, and then all shares can be taken.
@@ -73,7 +81,10 @@ impl Budget {
         let (what, mut held) = (self.what, self.held());
         let free = self.all_max - held.all;
         if free == 0 {
-            return Err(Spent::OfAll { what, all: self.all_max });
+            return Err(Spent::OfAll {
+                what,
+                all: self.all_max,
+            });
         }
         if let Some(user) = user {
             let own = held.by_user.get(user).copied().unwrap_or(0);
@@ -83,7 +94,10 @@ impl Budget {
             held.by_user.insert(user.to_owned(), own + 1);
         }
         held.all += 1;
-        Ok(Share { budget: self.clone(), user: user.map(str::to_owned) })
+        Ok(Share {
+            budget: self.clone(),
+            user: user.map(str::to_owned),
+        })
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {

@@ -53,7 +53,8 @@ impl Page {
     pub fn sample_of(&mut self, suffix: &str, labels: &[Label<'_>], value: &dyn Display) {
         self.text.extend([self.family.as_str(), suffix]);
         for (at, (name, value)) in labels.iter().enumerate() {
-            self.text.extend([if at == 0 { "{" } else { "," }, *name, "=\""]);
+            self.text
+                .extend([if at == 0 { "{" } else { "," }, *name, "=\""]);
             self.push_escaped(value, "\\\"");
             self.text.push('"');
         }

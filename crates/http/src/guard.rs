@@ -35,27 +35,44 @@ impl Guard {
     /// `origins` may make changes. In both lists `*` stands for all.
     pub fn new(hosts: &[String], origins: &[String]) -> Self {
         let hosts = hosts.iter().map(|host| without_port(host).to_owned());
-        let hosts = hosts.chain(["localhost".to_owned()]).chain(TcpNetwork.host_name());
-        Self { hosts: hosts.collect(), origins: origins.to_vec(), checks_every_host: false }
+        let hosts = hosts
+            .chain(["localhost".to_owned()])
+            .chain(TcpNetwork.host_name());
+        Self {
+            hosts: hosts.collect(),
+            origins: origins.to_vec(),
+            checks_every_host: false,
+        }
     }
 
     /// Says whether the host names of clients other than browsers are checked too.
     #[must_use]
     pub fn checking_every_host(self, checks_every_host: bool) -> Self {
-        Self { checks_every_host, ..self }
+        Self {
+            checks_every_host,
+            ..self
+        }
     }
 
     /// Checks a request. `header` looks a header up by its name in lower case.
     ///
     /// # Errors
     /// If the request may come from a page of another site.
-    pub fn check<'h>(&self, method: &str, header: &dyn Fn(&str) -> Option<&'h [u8]>) -> Result<(), Foreign> {
+    pub fn check<'h>(
+        &self,
+        method: &str,
+        header: &dyn Fn(&str) -> Option<&'h [u8]>,
+    ) -> Result<(), Foreign> {
         // A page can put any byte into some headers, and must not hide the header that way.
         let header = |name: &str| header(name).map(String::from_utf8_lossy);
         // Senders of CloudEvents put a bare host name into `Origin`; browsers never do.
         let origin = header("origin").filter(|origin| origin.contains(':') || *origin == "null");
         let is_safe = matches!(method, "GET" | "HEAD" | "OPTIONS");
-        if !is_safe && origin.as_ref().is_some_and(|origin| !self.allows_origin(origin)) {
+        if !is_safe
+            && origin
+                .as_ref()
+                .is_some_and(|origin| !self.allows_origin(origin))
+        {
             return Err(Foreign::Origin);
         }
         let is_browser = origin.is_some()
@@ -75,7 +92,9 @@ impl Guard {
     /// If the request may come from a page of another site.
     #[cfg(feature = "server")]
     pub fn check_head(&self, head: &axum::http::request::Parts) -> Result<(), Foreign> {
-        self.check(head.method.as_str(), &|name| Some(head.headers.get(name)?.as_bytes()))
+        self.check(head.method.as_str(), &|name| {
+            Some(head.headers.get(name)?.as_bytes())
+        })
     }
 
     /// Returns whether pages of this origin may make changes.
@@ -99,5 +118,6 @@ fn without_port(authority: &str) -> &str {
 }
 
 fn is_listed(list: &[String], name: &str) -> bool {
-    list.iter().any(|entry| entry == "*" || entry.eq_ignore_ascii_case(name))
+    list.iter()
+        .any(|entry| entry == "*" || entry.eq_ignore_ascii_case(name))
 }

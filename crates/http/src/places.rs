@@ -62,10 +62,17 @@ impl Places {
         }
         self.next_id += 1;
         let eviction = Arc::new(Notify::new());
-        let occupant =
-            Occupant { idle_since: Some(Instant::now()), share: None, eviction: Some(eviction.clone()) };
+        let occupant = Occupant {
+            idle_since: Some(Instant::now()),
+            share: None,
+            eviction: Some(eviction.clone()),
+        };
         self.table.lock().by_id.insert(self.next_id, occupant);
-        Place { id: self.next_id, table: self.table.clone(), eviction }
+        Place {
+            id: self.next_id,
+            table: self.table.clone(),
+            eviction,
+        }
     }
 }
 
@@ -112,13 +119,17 @@ impl Table {
     }
 
     fn lock(&self) -> MutexGuard<'_, Occupants> {
-        self.occupants.lock().unwrap_or_else(PoisonError::into_inner)
+        self.occupants
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Occupants {
     fn set_share(&mut self, id: u64, share: Option<Share>) {
-        let Some(occupant) = self.by_id.get_mut(&id) else { return };
+        let Some(occupant) = self.by_id.get_mut(&id) else {
+            return;
+        };
         self.on_budget += usize::from(share.is_some());
         self.on_budget -= usize::from(occupant.share.is_some());
         occupant.share = share;
@@ -126,7 +137,10 @@ impl Occupants {
 
     /// Evicts the connection that has been idle longest, unless it is young.
     fn evict(&mut self) {
-        let evictable = self.by_id.values_mut().filter(|occupant| occupant.eviction.is_some());
+        let evictable = self
+            .by_id
+            .values_mut()
+            .filter(|occupant| occupant.eviction.is_some());
         let idle = evictable.filter_map(|occupant| Some((occupant.idle_since?, occupant)));
         if let Some((since, oldest)) = idle.min_by_key(|(since, _)| *since)
             && since.elapsed() >= EVICTION_AGE

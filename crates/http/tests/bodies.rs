@@ -14,7 +14,10 @@ async fn large_bodies_take_turns_and_small_ones_pass() {
     for _ in 0..LARGE_BODIES_MAX {
         held.push(read(LARGE).await.unwrap());
     }
-    assert_eq!(read(LARGE + 1).await.unwrap_err(), StatusCode::PAYLOAD_TOO_LARGE);
+    assert_eq!(
+        read(LARGE + 1).await.unwrap_err(),
+        StatusCode::PAYLOAD_TOO_LARGE
+    );
     assert_eq!(read(LARGE).await.unwrap_err(), StatusCode::REQUEST_TIMEOUT);
     assert_eq!(read(2).await.unwrap().0, [7, 7]);
     held.pop();

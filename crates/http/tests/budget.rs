@@ -11,10 +11,22 @@ fn each_user_gets_half_of_what_the_others_have_left() {
     let budget = Budget::new("tails", 16);
     let mut held = ["a", "b", "c", "d", "e"].map(|user| take_all(&budget, Some(user)));
     assert_eq!(held.each_ref().map(Vec::len), [8, 4, 2, 1, 1]);
-    assert_eq!(budget.take(Some("f")).err(), Some(Spent::OfAll { what: "tails", all: 16 }));
+    assert_eq!(
+        budget.take(Some("f")).err(),
+        Some(Spent::OfAll {
+            what: "tails",
+            all: 16
+        })
+    );
 
     held[0].pop();
-    assert_eq!(budget.take(Some("a")).err(), Some(Spent::OfUser { what: "tails", held: 7 }));
+    assert_eq!(
+        budget.take(Some("a")).err(),
+        Some(Spent::OfUser {
+            what: "tails",
+            held: 7
+        })
+    );
     assert!(budget.take(Some("f")).is_ok());
     drop(held);
     assert_eq!(take_all(&budget, Some("a")).len(), 8);

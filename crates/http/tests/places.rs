@@ -18,7 +18,12 @@ async fn full() -> (Places, Vec<Place>) {
 async fn evicted(taken: &[Place]) -> Vec<usize> {
     let mut found = Vec::new();
     for (index, place) in taken.iter().enumerate() {
-        found.extend(timeout(Duration::ZERO, place.evicted()).await.ok().map(|()| index));
+        found.extend(
+            timeout(Duration::ZERO, place.evicted())
+                .await
+                .ok()
+                .map(|()| index),
+        );
     }
     found
 }

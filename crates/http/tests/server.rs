@@ -40,7 +40,12 @@ async fn send(address: SocketAddr, text: &str) -> TcpStream {
 /// Reads an answer, or up to the end of the connection.
 async fn answer(stream: &mut TcpStream) -> String {
     let mut text = Vec::new();
-    while !text.ends_with(b"hello") && stream.read_buf(&mut text).await.is_ok_and(|count| count > 0) {}
+    while !text.ends_with(b"hello")
+        && stream
+            .read_buf(&mut text)
+            .await
+            .is_ok_and(|count| count > 0)
+    {}
     String::from_utf8(text).unwrap()
 }
 
@@ -53,11 +58,22 @@ async fn silent_connections_make_way_and_a_busy_one_stays() {
     for _ in 0..CONNECTIONS_MAX {
         silent.push(send(address, "GET / HT").await);
     }
-    assert!(answer(&mut send(address, "GET / HTTP/1.1\r\n\r\n").await).await.ends_with("hello"));
+    assert!(
+        answer(&mut send(address, "GET / HTTP/1.1\r\n\r\n").await)
+            .await
+            .ends_with("hello")
+    );
     assert_eq!(answer(&mut silent[0]).await, "");
     // The youngest was served all along, so the port did not merely wait for the time limit.
-    silent[CONNECTIONS_MAX - 2].write_all(b"TP/1.1\r\n\r\n").await.unwrap();
-    assert!(answer(&mut silent[CONNECTIONS_MAX - 2]).await.ends_with("hello"));
+    silent[CONNECTIONS_MAX - 2]
+        .write_all(b"TP/1.1\r\n\r\n")
+        .await
+        .unwrap();
+    assert!(
+        answer(&mut silent[CONNECTIONS_MAX - 2])
+            .await
+            .ends_with("hello")
+    );
     barrier.wait().await;
     assert!(answer(&mut busy).await.ends_with("hello"));
 }
@@ -80,7 +96,10 @@ async fn a_stop_closes_idle_connections_and_lets_a_request_finish() {
 #[tokio::test(start_paused = true)]
 async fn a_head_that_never_ends_loses_its_connection() {
     let (address, _server, _) = start().await;
-    assert_eq!(answer(&mut send(address, "GET / HTTP/1.1\r\n").await).await, "");
+    assert_eq!(
+        answer(&mut send(address, "GET / HTTP/1.1\r\n").await).await,
+        ""
+    );
 }
 
 #[tokio::test]
@@ -103,5 +122,10 @@ async fn the_requests_of_known_users_do_not_fill_the_port() {
         busy.push(send(address, &format!("GET /?{user} HTTP/1.1\r\n\r\n")).await);
     }
     let mut further = send(address, "GET / HTTP/1.1\r\n\r\n").await;
-    assert!(timeout(STEP_TIMEOUT, answer(&mut further)).await.unwrap().ends_with("hello"));
+    assert!(
+        timeout(STEP_TIMEOUT, answer(&mut further))
+            .await
+            .unwrap()
+            .ends_with("hello")
+    );
 }

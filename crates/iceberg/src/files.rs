@@ -53,8 +53,10 @@ const S3_OPTIONS: [(&str, &str); 7] = [
     ("s3.endpoint", "aws_endpoint_url_s3"),
     ("s3.sse.key", "aws_sse_kms_key_id"),
 ];
-const GCS_OPTIONS: [(&str, &str); 2] =
-    [("gcs.oauth2.token", "bearer_token"), ("gcs.service.host", "base_url")];
+const GCS_OPTIONS: [(&str, &str); 2] = [
+    ("gcs.oauth2.token", "bearer_token"),
+    ("gcs.service.host", "base_url"),
+];
 /// These names may end with an account's host or name.
 const AZURE_OPTIONS: [(&str, &str); 4] = [
     ("adls.auth.shared-key.account.key", "access_key"),
@@ -65,7 +67,12 @@ const AZURE_OPTIONS: [(&str, &str); 4] = [
 
 impl Files {
     pub(crate) fn new(waiter: Waiter, remote: RemoteConfig) -> Self {
-        Self { waiter, remote, access: Access::default(), places: RefCell::default() }
+        Self {
+            waiter,
+            remote,
+            access: Access::default(),
+            places: RefCell::default(),
+        }
     }
 
     pub(crate) fn set_access(&mut self, access: Access) {
@@ -78,9 +85,15 @@ impl Files {
     pub(crate) fn read(&self, url: &str) -> Result<Bytes, Error> {
         let (place, path) = self.find(url)?;
         self.waiter.wait(async {
-            let object = place.objects().get(&path).await.map_err(failed("read", url))?;
+            let object = place
+                .objects()
+                .get(&path)
+                .await
+                .map_err(failed("read", url))?;
             if object.meta.size > METADATA_BYTES_MAX as u64 {
-                return Err(Error::new(format!("{url} has more than {METADATA_BYTES_MAX} bytes")));
+                return Err(Error::new(format!(
+                    "{url} has more than {METADATA_BYTES_MAX} bytes"
+                )));
             }
             object.bytes().await.map_err(failed("read", url))
         })
@@ -96,32 +109,67 @@ impl Files {
         })
     }
 
-    pub(crate) fn read_ranges(&self, url: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, Error> {
+    pub(crate) fn read_ranges(
+        &self,
+        url: &str,
+        ranges: &[Range<u64>],
+    ) -> Result<Vec<Bytes>, Error> {
         let (place, path) = self.find(url)?;
-        self.waiter
-            .wait(async { place.objects().get_ranges(&path, ranges).await.map_err(failed("read", url)) })
+        self.waiter.wait(async {
+            place
+                .objects()
+                .get_ranges(&path, ranges)
+                .await
+                .map_err(failed("read", url))
+        })
     }
 
     pub(crate) fn write_all(&self, files: Vec<(String, Vec<u8>)>) -> Result<(), Error> {
         let writes = stream::iter(files).map(|(url, bytes)| async move {
             let (place, path) = self.find(&url)?;
-            place.objects().put(&path, bytes.into()).await.map(drop).map_err(failed("write", &url))
+            place
+                .objects()
+                .put(&path, bytes.into())
+                .await
+                .map(drop)
+                .map_err(failed("write", &url))
         });
-        self.waiter.wait(writes.buffer_unordered(REQUESTS_AT_ONCE).try_collect())
+        self.waiter
+            .wait(writes.buffer_unordered(REQUESTS_AT_ONCE).try_collect())
     }
 
-    pub(crate) fn write_in_parts(&self, url: &str, mut content: SpooledTempFile) -> Result<(), Error> {
+    pub(crate) fn write_in_parts(
+        &self,
+        url: &str,
+        mut content: SpooledTempFile,
+    ) -> Result<(), Error> {
         let (place, path) = self.find(url)?;
         content.rewind()?;
         self.waiter.wait(async {
-            let mut upload = place.objects().put_multipart(&path).await.map_err(failed("write", url))?;
+            let mut upload = place
+                .objects()
+                .put_multipart(&path)
+                .await
+                .map_err(failed("write", url))?;
             let sent = async {
                 loop {
                     let mut part = Vec::with_capacity(PART_BYTES);
-                    if content.by_ref().take(PART_BYTES as u64).read_to_end(&mut part)? == 0 {
-                        return upload.complete().await.map(drop).map_err(failed("write", url));
+                    if content
+                        .by_ref()
+                        .take(PART_BYTES as u64)
+                        .read_to_end(&mut part)?
+                        == 0
+                    {
+                        return upload
+                            .complete()
+                            .await
+                            .map(drop)
+                            .map_err(failed("write", url));
                     }
-                    upload.put_part(part.into()).await.map_err(failed("write", url))?;
+                    upload
+                        .put_part(part.into())
+                        .await
+                        .map_err(failed("write", url))?;
                 }
             };
             let sent: Result<(), Error> = sent.await;
@@ -134,15 +182,23 @@ impl Files {
     }
 
     /// Returns the URLs of the files directly in a folder whose names are wanted.
-    pub(crate) fn list(&self, folder: &str, is_wanted: &dyn Fn(&str) -> bool) -> Result<Vec<String>, Error> {
+    pub(crate) fn list(
+        &self,
+        folder: &str,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Result<Vec<String>, Error> {
         let (place, path) = self.find(folder)?;
         let wanted = place.objects().list(Some(&path)).try_filter_map(|object| {
-            let name =
-                object.location.as_ref().strip_prefix(path.as_ref()).and_then(|it| it.strip_prefix('/'));
+            let name = object
+                .location
+                .as_ref()
+                .strip_prefix(path.as_ref())
+                .and_then(|it| it.strip_prefix('/'));
             let name = name.filter(|name| !name.contains('/') && is_wanted(name));
             std::future::ready(Ok(name.map(|name| format!("{folder}/{name}"))))
         });
-        self.waiter.wait(wanted.map_err(failed("list", folder)).try_collect())
+        self.waiter
+            .wait(wanted.map_err(failed("list", folder)).try_collect())
     }
 
     pub(crate) fn remove_all(&self, urls: Vec<String>) -> Result<(), Error> {
@@ -153,11 +209,15 @@ impl Files {
                 removed => removed.map_err(failed("remove", &url)),
             }
         });
-        self.waiter.wait(removals.buffer_unordered(REQUESTS_AT_ONCE).try_collect())
+        self.waiter
+            .wait(removals.buffer_unordered(REQUESTS_AT_ONCE).try_collect())
     }
 
     fn find(&self, url: &str) -> Result<(Place, Path), Error> {
-        let (root, path) = match (url.strip_prefix("file:").unwrap_or(url), url.split_once("://")) {
+        let (root, path) = match (
+            url.strip_prefix("file:").unwrap_or(url),
+            url.split_once("://"),
+        ) {
             (local, _) if local.starts_with('/') => ("/", local.trim_start_matches('/')),
             (_, Some((scheme, rest))) => {
                 url.split_at(scheme.len() + 3 + rest.find('/').unwrap_or(rest.len()))
@@ -165,15 +225,28 @@ impl Files {
             _ => return Err(Error::new(format!("{url} is no URL and no absolute path"))),
         };
         let path = Path::parse(path).context(format!("{url} is no name of a file"))?;
-        let matching =
-            self.access.credentials.iter().enumerate().filter(|(_, it)| url.starts_with(&it.prefix));
-        let credential = matching.max_by_key(|(_, it)| it.prefix.len()).map(|(at, _)| at);
+        let matching = self
+            .access
+            .credentials
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| url.starts_with(&it.prefix));
+        let credential = matching
+            .max_by_key(|(_, it)| it.prefix.len())
+            .map(|(at, _)| at);
         let mut places = self.places.borrow_mut();
-        if let Some((.., place)) = places.iter().find(|(known, at, _)| known == root && *at == credential) {
+        if let Some((.., place)) = places
+            .iter()
+            .find(|(known, at, _)| known == root && *at == credential)
+        {
             return Ok((place.clone(), path));
         }
         let mut properties = self.access.properties.clone();
-        properties.extend(credential.into_iter().flat_map(|at| self.access.credentials[at].config.clone()));
+        properties.extend(
+            credential
+                .into_iter()
+                .flat_map(|at| self.access.credentials[at].config.clone()),
+        );
         let place = self.open(root, &properties)?;
         places.push((root.to_owned(), credential, place.clone()));
         Ok((place, path))
@@ -181,18 +254,27 @@ impl Files {
 
     fn open(&self, root: &str, properties: &Properties) -> Result<Place, Error> {
         let (url, options) = match root.split_once("://") {
-            Some(("s3" | "s3a" | "s3n", bucket)) => (format!("s3://{bucket}"), s3_options(properties)?),
+            Some(("s3" | "s3a" | "s3n", bucket)) => {
+                (format!("s3://{bucket}"), s3_options(properties)?)
+            }
             Some(("gs" | "gcs", _)) => (root.to_owned(), options(&GCS_OPTIONS, properties, &[""])),
             Some(("abfs" | "abfss" | "wasb" | "wasbs", rest))
                 if let Some((container, host)) = rest.split_once('@') =>
             {
                 let account = host.split('.').next().unwrap_or(host);
-                let mut options =
-                    options(&AZURE_OPTIONS, properties, &["", &format!(".{account}"), &format!(".{host}")]);
+                let mut options = options(
+                    &AZURE_OPTIONS,
+                    properties,
+                    &["", &format!(".{account}"), &format!(".{host}")],
+                );
                 options.push(("account_name", account));
                 (format!("az://{container}"), options)
             }
-            Some(_) => return Err(Error::new(format!("{root} is not in S3, Google Cloud Storage or Azure"))),
+            Some(_) => {
+                return Err(Error::new(format!(
+                    "{root} is not in S3, Google Cloud Storage or Azure"
+                )));
+            }
             None => (root.to_owned(), Vec::new()),
         };
         Place::open(&url, &with_only(&self.remote, &options), &options)
@@ -203,20 +285,35 @@ impl Files {
 /// Credentials among the options are not mixed with those of the connector or its machine.
 pub(crate) fn with_only(remote: &RemoteConfig, options: &[(&str, &str)]) -> RemoteConfig {
     let mut remote = remote.clone();
-    if options.iter().any(|(name, _)| name.ends_with("token") || name.ends_with("access_key")) {
-        (remote.access_key_id, remote.secret_access_key, remote.credentials_file) = (None, None, None);
+    if options
+        .iter()
+        .any(|(name, _)| name.ends_with("token") || name.ends_with("access_key"))
+    {
+        (
+            remote.access_key_id,
+            remote.secret_access_key,
+            remote.credentials_file,
+        ) = (None, None, None);
         remote.credentials_from_environment = false;
     }
     remote
 }
 
 fn s3_options(properties: &Properties) -> Result<Vec<(&'static str, &str)>, Error> {
-    let encryption = match properties.get("s3.sse.type").map(|it| it.to_lowercase()).as_deref() {
+    let encryption = match properties
+        .get("s3.sse.type")
+        .map(|it| it.to_lowercase())
+        .as_deref()
+    {
         None | Some("none") => None,
         Some("s3") => Some("AES256"),
         Some("kms") => Some("aws:kms"),
         Some("dsse-kms") => Some("aws:kms:dsse"),
-        Some(other) => return Err(Error::config(format!("s3.sse.type={other} is not supported"))),
+        Some(other) => {
+            return Err(Error::config(format!(
+                "s3.sse.type={other} is not supported"
+            )));
+        }
     };
     let mut options = options(&S3_OPTIONS, properties, &[""]);
     options.extend(encryption.map(|it| ("aws_server_side_encryption", it)));
@@ -229,11 +326,23 @@ fn options<'p>(
     properties: &'p Properties,
     suffixes: &[&str],
 ) -> Vec<(&'static str, &'p str)> {
-    let value =
-        |name: &str| suffixes.iter().rev().find_map(|suffix| properties.get(&format!("{name}{suffix}")));
-    names.iter().filter_map(|(name, option)| Some((*option, value(name)?.as_str()))).collect()
+    let value = |name: &str| {
+        suffixes
+            .iter()
+            .rev()
+            .find_map(|suffix| properties.get(&format!("{name}{suffix}")))
+    };
+    names
+        .iter()
+        .filter_map(|(name, option)| Some((*option, value(name)?.as_str())))
+        .collect()
 }
 
 fn failed(action: &str, url: &str) -> impl Fn(object_store::Error) -> Error {
-    move |error| Error::retriable(format!("could not {action} {url}: {}", klamm_remote::describe(&error)))
+    move |error| {
+        Error::retriable(format!(
+            "could not {action} {url}: {}",
+            klamm_remote::describe(&error)
+        ))
+    }
 }

@@ -28,17 +28,32 @@ impl Tables {
     /// Opens the catalog that the settings of an `iceberg-sink` name, without contacting it.
     pub fn open(settings: &config::Settings) -> Result<Self, Error> {
         let (settings, (waiter, _owner)) = (Settings::parse(settings)?, Waiter::new());
-        Ok(Self { catalog: settings.open_catalog(&waiter)?, settings, waiter, _owner })
+        Ok(Self {
+            catalog: settings.open_catalog(&waiter)?,
+            settings,
+            waiter,
+            _owner,
+        })
     }
 
     /// `None` if the table does not exist.
     pub async fn marks(&self, table: &str) -> Result<Option<Marks>, Error> {
         let target = self.target(table)?;
         let work = move || {
-            let Some(table) = target.open_unchecked()? else { return Ok(None) };
-            let topics = table.metadata.properties.keys().filter_map(|name| name.strip_prefix(mark::PREFIX));
-            let marks =
-                topics.map(|topic| Ok((topic.to_owned(), Mark::stored(&table.metadata, topic)?.offsets)));
+            let Some(table) = target.open_unchecked()? else {
+                return Ok(None);
+            };
+            let topics = table
+                .metadata
+                .properties
+                .keys()
+                .filter_map(|name| name.strip_prefix(mark::PREFIX));
+            let marks = topics.map(|topic| {
+                Ok((
+                    topic.to_owned(),
+                    Mark::stored(&table.metadata, topic)?.offsets,
+                ))
+            });
             marks.collect::<Result<Marks, Error>>().map(Some)
         };
         Job::start(work).outcome().await?
@@ -46,17 +61,24 @@ impl Tables {
 
     /// Gives the table `successor` the name `table`. The table that has this name, if there is one, becomes `kept`.
     pub async fn replace(&self, table: &str, successor: &str, kept: &str) -> Result<(), Error> {
-        let (table, successor, kept) =
-            (TableName::parse(table)?, TableName::parse(successor)?, TableName::parse(kept)?);
+        let (table, successor, kept) = (
+            TableName::parse(table)?,
+            TableName::parse(successor)?,
+            TableName::parse(kept)?,
+        );
         let catalog = Arc::clone(&self.catalog);
-        Job::start(move || catalog.replace(&table, &successor, &kept)).outcome().await?
+        Job::start(move || catalog.replace(&table, &successor, &kept))
+            .outcome()
+            .await?
     }
 
     /// Removes a table, if it exists. Returns false if its files stay, because its property `gc.enabled` is false.
     pub async fn remove(&self, table: &str) -> Result<bool, Error> {
         let target = self.target(table)?;
         let work = move || {
-            let Some(table) = target.open_unchecked()? else { return Ok(true) };
+            let Some(table) = target.open_unchecked()? else {
+                return Ok(true);
+            };
             // Other tables or branches may share the files of such a table.
             let purges = table.metadata.property("gc.enabled")?.unwrap_or(true);
             if target.catalog.remove(&target.name, purges)? == Dropped::WithoutFiles && purges {
@@ -73,6 +95,9 @@ impl Tables {
     }
 
     fn target(&self, table: &str) -> Result<Target, Error> {
-        Ok(Target { name: TableName::parse(table)?, ..self.settings.target("", &self.catalog, &self.waiter) })
+        Ok(Target {
+            name: TableName::parse(table)?,
+            ..self.settings.target("", &self.catalog, &self.waiter)
+        })
     }
 }

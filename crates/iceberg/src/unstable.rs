@@ -9,12 +9,21 @@ use crate::records::names::Names;
 
 /// Reads a file as a table's metadata, as a manifest list and as a manifest. Returns whether it is one of these.
 pub fn examine_metadata(file: &[u8]) -> bool {
-    if let Some(metadata) = str::from_utf8(file).ok().and_then(|json| Metadata::parse(json).ok()) {
+    if let Some(metadata) = str::from_utf8(file)
+        .ok()
+        .and_then(|json| Metadata::parse(json).ok())
+    {
         black_box((metadata.schema().scalars(), metadata.next_schema_id()));
         black_box(metadata.partitioner(metadata.default_spec_id).is_ok());
-        black_box(Names::of(&metadata).map(|names| names.mapping(metadata.schema())).is_ok());
+        black_box(
+            Names::of(&metadata)
+                .map(|names| names.mapping(metadata.schema()))
+                .is_ok(),
+        );
         for snapshot in &metadata.snapshots {
-            assert!(metadata.ancestry(Some(snapshot.snapshot_id)).len() <= metadata.snapshots.len());
+            assert!(
+                metadata.ancestry(Some(snapshot.snapshot_id)).len() <= metadata.snapshots.len()
+            );
             black_box(snapshot.summary());
         }
         return true;

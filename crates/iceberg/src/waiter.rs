@@ -24,7 +24,13 @@ pub(crate) struct Owner {
 impl Waiter {
     pub(crate) fn new() -> (Self, Owner) {
         let (alive, owner) = watch::channel(());
-        (Self { runtime: Handle::current(), owner }, Owner { _alive: alive })
+        (
+            Self {
+                runtime: Handle::current(),
+                owner,
+            },
+            Owner { _alive: alive },
+        )
     }
 
     /// Blocks the thread. Only a job may call it.
@@ -60,6 +66,8 @@ impl<T: Send + 'static> Job<T> {
 
     /// Cancelling is safe. After it has returned, it must not be called again.
     pub(crate) async fn outcome(&mut self) -> Result<T, Error> {
-        (&mut self.0).await.context("the work on a table ended without a result")
+        (&mut self.0)
+            .await
+            .context("the work on a table ended without a result")
     }
 }

@@ -11,15 +11,21 @@ impl From<Error> for Failure {
         let advice = match error {
             Error::Admin(error) => return error.into(),
             Error::Refused(items) => {
-                let refused = items.iter().map(|(item, refusal)| format!("{item}: {}", explain(refusal)));
+                let refused = items
+                    .iter()
+                    .map(|(item, refusal)| format!("{item}: {}", explain(refusal)));
                 return Failure::new(refused.collect::<Vec<_>>().join("; "));
             }
             Error::NoSuchBroker(_) => "; klamm cluster describe shows the brokers",
             Error::BalancesItself => "; the log of the active controller shows its moves",
-            Error::BalanceOutdated(_) | Error::BalanceStalled(_) => "; run the command again for a new plan",
+            Error::BalanceOutdated(_) | Error::BalanceStalled(_) => {
+                "; run the command again for a new plan"
+            }
             Error::NothingToShift(_) => "; leave it out with --topic, or use another target",
             Error::PartOfTopic(_) => "; name the topic without partitions",
-            Error::Stopped { .. } => "; klamm partition reassign --status shows it, --cancel takes it back",
+            Error::Stopped { .. } => {
+                "; klamm partition reassign --status shows it, --cancel takes it back"
+            }
             _ => "",
         };
         Failure::new(format!("{error}{advice}"))
@@ -30,7 +36,9 @@ impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
         match error {
             AdminError::Request(error) => error.into(),
-            AdminError::Refused { what, refusal } => Failure::new(format!("{what}: {}", explain(&refusal))),
+            AdminError::Refused { what, refusal } => {
+                Failure::new(format!("{what}: {}", explain(&refusal)))
+            }
         }
     }
 }
@@ -38,13 +46,14 @@ impl From<AdminError> for Failure {
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         match error {
-            RequestError::Connect(error) if error.is_authentication() => Failure::new(error.to_string()),
-            RequestError::Connect(ConnectError::Closed { .. }) | RequestError::Disconnected { .. } => {
-                Failure::new(format!(
-                    "{error}; check that security.protocol in --command-config is the listener's. A \
-                     broker that is sick or cut off closes connections too"
-                ))
+            RequestError::Connect(error) if error.is_authentication() => {
+                Failure::new(error.to_string())
             }
+            RequestError::Connect(ConnectError::Closed { .. })
+            | RequestError::Disconnected { .. } => Failure::new(format!(
+                "{error}; check that security.protocol in --command-config is the listener's. A \
+                     broker that is sick or cut off closes connections too"
+            )),
             // Only the cluster's own answer gives an address a broker's id.
             RequestError::Connect(
                 ConnectError::Dial { ref broker, .. } | ConnectError::TimedOut { ref broker, .. },
@@ -98,7 +107,10 @@ pub(crate) fn explain(refusal: &Refusal) -> String {
 
 /// The same where there is a code and nothing else.
 pub(crate) fn explain_code(code: ErrorCode) -> String {
-    explain(&Refusal { code, message: None })
+    explain(&Refusal {
+        code,
+        message: None,
+    })
 }
 
 fn advice(code: ErrorCode) -> Option<&'static str> {
@@ -106,7 +118,9 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             Some("there is no such topic or partition; klamm topic list shows the topics")
         }
-        ErrorCode::TOPIC_ALREADY_EXISTS => Some("it exists already; --if-not-exists makes that no error"),
+        ErrorCode::TOPIC_ALREADY_EXISTS => {
+            Some("it exists already; --if-not-exists makes that no error")
+        }
         ErrorCode::GROUP_ID_NOT_FOUND => {
             Some("there is no such group; klamm group list shows those there are")
         }
@@ -122,7 +136,9 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => {
             Some("log in with a password or a certificate, not anonymously or with a token")
         }
-        ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH => Some("only its owner and its renewers may change it"),
+        ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH => {
+            Some("only its owner and its renewers may change it")
+        }
         _ => None,
     }
 }
@@ -140,7 +156,11 @@ pub(crate) fn sort_out<K, T>(
             Err(refusal) => refused.push(format!("{}: {}", name(&item), explain(&refusal))),
         }
     }
-    let result = if refused.is_empty() { Ok(()) } else { Err(Failure::new(refused.join("; "))) };
+    let result = if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(refused.join("; ")))
+    };
     (done, result)
 }
 
@@ -149,28 +169,44 @@ mod tests {
     use super::*;
 
     fn refusal(code: ErrorCode, message: &str) -> Refusal {
-        Refusal { code, message: (!message.is_empty()).then(|| message.to_owned()) }
+        Refusal {
+            code,
+            message: (!message.is_empty()).then(|| message.to_owned()),
+        }
     }
 
     #[test]
     fn what_was_refused_is_on_one_line() {
         let outcomes = vec![
             ("a", Ok(1)),
-            ("b", Err(refusal(ErrorCode::INVALID_TOPIC_EXCEPTION, "bad name"))),
+            (
+                "b",
+                Err(refusal(ErrorCode::INVALID_TOPIC_EXCEPTION, "bad name")),
+            ),
             ("c", Err(refusal(ErrorCode::INVALID_REQUEST, ""))),
         ];
         let (done, result) = sort_out(outcomes, |name| format!("topic {name}"));
         assert_eq!(done, [("a", 1)]);
         let message = result.unwrap_err().to_string();
-        assert_eq!(message, "topic b: INVALID_TOPIC_EXCEPTION: bad name; topic c: INVALID_REQUEST");
+        assert_eq!(
+            message,
+            "topic b: INVALID_TOPIC_EXCEPTION: bad name; topic c: INVALID_REQUEST"
+        );
     }
 
     #[test]
     fn an_address_that_the_cluster_has_named_is_blamed_on_advertised_listeners() {
         let said = |id, source: std::io::Error| {
-            let broker = klamm_client::BrokerName { id, host: "kafka".into(), port: 9092 };
-            Failure::from(RequestError::Connect(ConnectError::Dial { broker, source: source.into() }))
-                .to_string()
+            let broker = klamm_client::BrokerName {
+                id,
+                host: "kafka".into(),
+                port: 9092,
+            };
+            Failure::from(RequestError::Connect(ConnectError::Dial {
+                broker,
+                source: source.into(),
+            }))
+            .to_string()
         };
         let refused = || std::io::Error::from_raw_os_error(111);
         let unknown = || std::io::Error::other("the look-up of kafka failed");

@@ -16,7 +16,9 @@ pub(crate) fn principal(text: &str) -> Result<Principal, String> {
 /// `key=value`; the value may be empty and may hold more `=`.
 pub(crate) fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
+        Some((key, value)) if !key.trim().is_empty() => {
+            Ok((key.trim().to_owned(), value.trim().to_owned()))
+        }
         _ => Err("expected name=value".to_owned()),
     }
 }
@@ -38,13 +40,19 @@ impl TopicPartitions {
         if topic.is_empty() {
             return Err("expected a topic, or topic:partition,partition".to_owned());
         }
-        Ok(Self { topic: topic.to_owned(), partitions })
+        Ok(Self {
+            topic: topic.to_owned(),
+            partitions,
+        })
     }
 }
 
 /// Numbers and ranges of partitions separated by commas, as `0,2-4`; in order, each once.
 pub(crate) fn partition_list(text: &str) -> Result<Vec<i32>, String> {
-    let ranges: Vec<_> = text.split(',').map(partition_range).collect::<Result<_, _>>()?;
+    let ranges: Vec<_> = text
+        .split(',')
+        .map(partition_range)
+        .collect::<Result<_, _>>()?;
     let mut partitions: Vec<i32> = ranges.into_iter().flatten().collect();
     partitions.sort_unstable();
     partitions.dedup();
@@ -55,18 +63,29 @@ pub(crate) fn partition_list(text: &str) -> Result<Vec<i32>, String> {
 const RANGE_MAX: i32 = 100_000;
 
 fn partition_range(text: &str) -> Result<std::ops::RangeInclusive<i32>, String> {
-    let number = |text: &str| text.parse::<i32>().ok().filter(|number| (0..RANGE_MAX).contains(number));
+    let number = |text: &str| {
+        text.parse::<i32>()
+            .ok()
+            .filter(|number| (0..RANGE_MAX).contains(number))
+    };
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (number(first), number(last)) {
         (Some(first), Some(last)) if first <= last => Ok(first..=last),
-        _ => Err(format!("'{text}' is no partition: expected numbers and ranges, as 0,2-4")),
+        _ => Err(format!(
+            "'{text}' is no partition: expected numbers and ranges, as 0,2-4"
+        )),
     }
 }
 
 /// Reads bytes per second.
 pub(crate) fn rate(text: &str) -> Result<i64, &'static str> {
-    let bytes = text.parse().ok().or_else(|| crate::units::parse_bytes(text));
-    bytes.filter(|bytes| *bytes > 0).ok_or("expected a number of bytes above 0, as 50MB")
+    let bytes = text
+        .parse()
+        .ok()
+        .or_else(|| crate::units::parse_bytes(text));
+    bytes
+        .filter(|bytes| *bytes > 0)
+        .ok_or("expected a number of bytes above 0, as 50MB")
 }
 
 #[cfg(test)]
@@ -93,10 +112,23 @@ mod tests {
             ("t:0,2-4", "t", &[0, 2, 3, 4]),
         ];
         for (text, topic, partitions) in table {
-            let expected = TopicPartitions { topic: (*topic).to_owned(), partitions: partitions.to_vec() };
+            let expected = TopicPartitions {
+                topic: (*topic).to_owned(),
+                partitions: partitions.to_vec(),
+            };
             assert_eq!(TopicPartitions::parse(text), Ok(expected), "{text}");
         }
-        for text in ["", ":0", "t:", "t:a", "t:-1", "t:2-1", "t:0,", "t:0-99999999999", "t:0-2000000000"] {
+        for text in [
+            "",
+            ":0",
+            "t:",
+            "t:a",
+            "t:-1",
+            "t:2-1",
+            "t:0,",
+            "t:0-99999999999",
+            "t:0-2000000000",
+        ] {
             assert!(TopicPartitions::parse(text).is_err(), "{text}");
         }
     }

@@ -85,7 +85,9 @@ impl ContainerCommand {
             Self::Strimzi => run_in_strimzi(),
             Self::Links => {
                 let mut output = Output::stdout();
-                kafka_tools::links().iter().try_for_each(|path| output.line(path))?;
+                kafka_tools::links()
+                    .iter()
+                    .try_for_each(|path| output.line(path))?;
                 output.flush()
             }
         }
@@ -93,15 +95,26 @@ impl ContainerCommand {
 }
 
 fn run_in_strimzi() -> Result<(), Failure> {
-    let (began, stop) = (Instant::now(), Box::pin(crate::signals::asked_to_stop_or(None)));
+    let (began, stop) = (
+        Instant::now(),
+        Box::pin(crate::signals::asked_to_stop_or(None)),
+    );
     let ready = Box::new(move |server: &klamm_broker::Server| start::tell_ready(server, began));
-    Ok(klamm_node::strimzi::run(crate::logging::level(), stop, ready)?)
+    Ok(klamm_node::strimzi::run(
+        crate::logging::level(),
+        stop,
+        ready,
+    )?)
 }
 
 impl Start {
     fn run(&self) -> Result<(), Failure> {
         let began = Instant::now();
-        let options = Options { file: self.config.clone(), set: self.set.clone(), ..Options::default() };
+        let options = Options {
+            file: self.config.clone(),
+            set: self.set.clone(),
+            ..Options::default()
+        };
         // Reading may start the process again, and a file of users may be a pipe that is read only once.
         let mut image = ImageStart::read(options, &self.root)?;
         match self.step {
@@ -110,13 +123,24 @@ impl Start {
             Some(Step::Launch) => image.take_configured()?,
             None => {}
         }
-        let loaded = image.prepare(format::initial_users(&self.add_scram)?, &self.initial_controllers)?;
-        start::run_node(loaded, crate::signals::asked_to_stop_or(None), move |server| {
-            start::tell_ready(server, began);
-            // Scripts and Testcontainers wait for one of these phrases of Kafka's in a container's log.
-            // Some read only standard output, where Kafka logs, and others only the rest of this node's log.
-            note(READY);
-            let _ = writeln!(io::stdout(), "[KafkaServer id={}] started: {READY}", server.node_id());
-        })
+        let loaded = image.prepare(
+            format::initial_users(&self.add_scram)?,
+            &self.initial_controllers,
+        )?;
+        start::run_node(
+            loaded,
+            crate::signals::asked_to_stop_or(None),
+            move |server| {
+                start::tell_ready(server, began);
+                // Scripts and Testcontainers wait for one of these phrases of Kafka's in a container's log.
+                // Some read only standard output, where Kafka logs, and others only the rest of this node's log.
+                note(READY);
+                let _ = writeln!(
+                    io::stdout(),
+                    "[KafkaServer id={}] started: {READY}",
+                    server.node_id()
+                );
+            },
+        )
     }
 }

@@ -132,18 +132,29 @@ impl Parts {
 impl Export {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let is_asked = self.registry.is_named() || self.parts.only.contains(&Part::Schemas);
-        let (admin, registry) =
-            (self.connection.admin()?, is_asked.then(|| self.registry.client()).transpose()?);
-        let cluster = Cluster { admin: &admin, registry: registry.as_ref() };
+        let (admin, registry) = (
+            self.connection.admin()?,
+            is_asked.then(|| self.registry.client()).transpose()?,
+        );
+        let cluster = Cluster {
+            admin: &admin,
+            registry: registry.as_ref(),
+        };
         let mut definitions =
             Definitions::read_like(cluster, &self.parts.select(Definitions::empty())).await?;
-        let has_schemas = definitions.topics.as_ref().is_some_and(|topics| topics.contains_key("_schemas"));
+        let has_schemas = definitions
+            .topics
+            .as_ref()
+            .is_some_and(|topics| topics.contains_key("_schemas"));
         if has_schemas && !is_asked && self.parts.only.is_empty() {
             definitions
                 .unread
                 .push("the schemas are left out; name their registry with --registry".to_owned());
         }
-        definitions.unread.iter().for_each(|sentence| note(sentence));
+        definitions
+            .unread
+            .iter()
+            .for_each(|sentence| note(sentence));
         let mut output = Output::stdout();
         output.bytes(File::protecting(definitions).to_yaml().as_bytes())?;
         output.flush()
@@ -153,10 +164,13 @@ impl Export {
 impl Apply {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let file = self.read()?;
-        let protects_records = self.protect_records || file.protects_records && !self.allow_data_loss;
+        let protects_records =
+            self.protect_records || file.protects_records && !self.allow_data_loss;
         let want = self.parts.select(file.definitions);
         if want == Definitions::default() {
-            return Err(Failure::usage("the file has none of the parts that --only names"));
+            return Err(Failure::usage(
+                "the file has none of the parts that --only names",
+            ));
         }
         // The default address would belong to another cluster than one that is named, so there is none.
         let registry = (want.schemas.is_some() && self.registry.is_named())
@@ -168,10 +182,17 @@ impl Apply {
             ));
         }
         let admin = self.connection.admin()?;
-        let cluster = Cluster { admin: &admin, registry: registry.as_ref() };
+        let cluster = Cluster {
+            admin: &admin,
+            registry: registry.as_ref(),
+        };
         let mut plan = Plan::make(cluster, &want, &Options::pruning(self.prune)).await?;
         if protects_records {
-            let remedy = if self.protect_records { "leave out --protect-records, and add" } else { "add" };
+            let remedy = if self.protect_records {
+                "leave out --protect-records, and add"
+            } else {
+                "add"
+            };
             let refusals = plan.destructive.iter().map(|consequence| {
                 format!(
                     "{consequence}, and records are protected; if that is meant, {remedy} --allow-data-loss"
@@ -191,7 +212,10 @@ impl Apply {
             output.line(match plan.changes.len() as u64 {
                 0 => "No change is needed.".to_owned(),
                 count if self.execute => format!("Made {}.", counted(count, "change")),
-                count => format!("Nothing was changed; add --execute to make {}.", counted(count, "change")),
+                count => format!(
+                    "Nothing was changed; add --execute to make {}.",
+                    counted(count, "change")
+                ),
             })?;
         }
         output.flush().and(outcome)
@@ -199,14 +223,23 @@ impl Apply {
 
     fn read(&self) -> Result<File, Failure> {
         let is_piped = self.file == Path::new("-");
-        let text =
-            if is_piped { io::read_to_string(TextReader::new(io::stdin())) } else { read_file(&self.file) };
+        let text = if is_piped {
+            io::read_to_string(TextReader::new(io::stdin()))
+        } else {
+            read_file(&self.file)
+        };
         let text = text.context(|| format!("cannot read {}", self.file.display()))?;
         let folder = self.file.parent().unwrap_or(Path::new(""));
-        File::parse(&text, &|name| read_file(&folder.join(name))).context(|| self.file.display().to_string())
+        File::parse(&text, &|name| read_file(&folder.join(name)))
+            .context(|| self.file.display().to_string())
     }
 
-    async fn carry_out(&self, cluster: Cluster<'_>, plan: &Plan, made: &mut usize) -> Result<(), Failure> {
+    async fn carry_out(
+        &self,
+        cluster: Cluster<'_>,
+        plan: &Plan,
+        made: &mut usize,
+    ) -> Result<(), Failure> {
         let changes = counted(plan.changes.len() as u64, "change");
         if !plan.obstacles.is_empty() {
             return Err(Failure::new(format!(
@@ -215,22 +248,34 @@ impl Apply {
             )));
         }
         if self.check && !plan.changes.is_empty() {
-            return Err(Failure::new(format!("the cluster differs from the file by {changes}")));
+            return Err(Failure::new(format!(
+                "the cluster differs from the file by {changes}"
+            )));
         }
         if !self.execute {
             return Ok(());
         }
         if !plan.irreversible.is_empty() {
-            self.consent.confirm(|| format!("This cannot be taken back:{}", listed(&plan.irreversible)))?;
+            self.consent
+                .confirm(|| format!("This cannot be taken back:{}", listed(&plan.irreversible)))?;
         }
-        let outcome = plan.apply(cluster, &mut |_| *made += 1).await.map_err(Failure::from);
-        outcome.context(|| format!("stopped after {made} of {changes}, and the same command continues"))
+        let outcome = plan
+            .apply(cluster, &mut |_| *made += 1)
+            .await
+            .map_err(Failure::from);
+        outcome.context(|| {
+            format!("stopped after {made} of {changes}, and the same command continues")
+        })
     }
 }
 
 fn print_plan(output: &mut Output, plan: &Plan) -> Result<(), Failure> {
-    plan.changes.iter().try_for_each(|change| output.line(printable(&change.to_string())))?;
-    plan.irreversible.iter().try_for_each(|it| output.line(format!("! {}", printable(it))))?;
+    plan.changes
+        .iter()
+        .try_for_each(|change| output.line(printable(&change.to_string())))?;
+    plan.irreversible
+        .iter()
+        .try_for_each(|it| output.line(format!("! {}", printable(it))))?;
     if !plan.spared.is_empty() {
         output.line(format!(
             "The cluster has more than the file; --prune shows {} to remove it.",

@@ -61,12 +61,23 @@ impl Doctor {
         options.lag_ms_max = self.max_lag.unwrap_or(options.lag_ms_max);
         options.transaction_ms_max = self.max_transaction.unwrap_or(options.transaction_ms_max);
         options.sample = Duration::from_millis(self.sample.unwrap_or(0).unsigned_abs());
-        let mut report = noting_delay(async { Ok(doctor::examine(&admin, &options).await?) }).await?;
-        report.findings.retain(|finding| !self.skip.iter().any(|check| check == finding.check));
+        let mut report =
+            noting_delay(async { Ok(doctor::examine(&admin, &options).await?) }).await?;
+        report
+            .findings
+            .retain(|finding| !self.skip.iter().any(|check| check == finding.check));
         show(&report, self.json, "Nothing is wrong in what was checked.")?;
-        match report.findings.iter().filter(|finding| finding.severity != Severity::Notice).count() {
+        match report
+            .findings
+            .iter()
+            .filter(|finding| finding.severity != Severity::Notice)
+            .count()
+        {
             0 => Ok(()),
-            count => Err(Failure::new(format!("{} to act on", counted(count as u64, "finding")))),
+            count => Err(Failure::new(format!(
+                "{} to act on",
+                counted(count as u64, "finding")
+            ))),
         }
     }
 }
@@ -77,7 +88,11 @@ fn show(report: &Report, is_json: bool, all_well: &str) -> Result<(), Failure> {
         output.json(&as_json(report))?;
     } else {
         print(&mut output, report)?;
-        if report.findings.iter().all(|finding| finding.severity == Severity::Notice) {
+        if report
+            .findings
+            .iter()
+            .all(|finding| finding.severity == Severity::Notice)
+        {
             output.line(all_well)?;
         }
     }
@@ -86,14 +101,29 @@ fn show(report: &Report, is_json: bool, all_well: &str) -> Result<(), Failure> {
 
 /// Prints each finding as a paragraph, and then the subjects that were left out.
 pub(crate) fn print(output: &mut Output, report: &Report) -> Result<(), Failure> {
-    for Finding { severity, check, what, why, mend, .. } in &report.findings {
-        output.line(format!("{}: {} [{check}]", severity.name(), printable(what)))?;
+    for Finding {
+        severity,
+        check,
+        what,
+        why,
+        mend,
+        ..
+    } in &report.findings
+    {
+        output.line(format!(
+            "{}: {} [{check}]",
+            severity.name(),
+            printable(what)
+        ))?;
         output.line(format!("  {}", printable(why)))?;
         mend.iter()
             .take(MEND_LINES_MAX)
             .try_for_each(|line| output.line(format!("    {}", printable(line))))?;
         if mend.len() > MEND_LINES_MAX {
-            output.line(format!("    # --json has {} more", mend.len() - MEND_LINES_MAX))?;
+            output.line(format!(
+                "    # --json has {} more",
+                mend.len() - MEND_LINES_MAX
+            ))?;
         }
         output.line("")?;
     }

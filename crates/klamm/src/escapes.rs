@@ -24,7 +24,11 @@ pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, String> {
 /// As [`unescape`], for separators, which are never empty.
 pub(crate) fn separator(text: &str) -> Result<Vec<u8>, String> {
     let bytes = unescape(text)?;
-    if bytes.is_empty() { Err("a separator cannot be empty".to_owned()) } else { Ok(bytes) }
+    if bytes.is_empty() {
+        Err("a separator cannot be empty".to_owned())
+    } else {
+        Ok(bytes)
+    }
 }
 
 /// The byte after a backslash stands for, and how many bytes it took.
@@ -36,7 +40,9 @@ fn escape(rest: &[u8]) -> Option<(u8, usize)> {
         b'0' => Some((0, 1)),
         b'\\' => Some((b'\\', 1)),
         b'x' => {
-            let digits = rest.get(1..3).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))?;
+            let digits = rest
+                .get(1..3)
+                .filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))?;
             let digits = str::from_utf8(digits).ok()?;
             Some((u8::from_str_radix(digits, 16).ok()?, 3))
         }

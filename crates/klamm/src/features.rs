@@ -128,20 +128,32 @@ impl Change {
         }
         features::change(&admin, &levels, direction, true).await?;
         for (name, level) in &levels {
-            output.line(format!("{name}: {} → {}", shown(name, present[name].level), shown(name, *level)))?;
+            output.line(format!(
+                "{name}: {} → {}",
+                shown(name, present[name].level),
+                shown(name, *level)
+            ))?;
         }
         output.flush()?;
         if self.execute {
-            self.consent
-                .confirm(|| "A change of a feature level may be impossible to take back.".to_owned())?;
+            self.consent.confirm(|| {
+                "A change of a feature level may be impossible to take back.".to_owned()
+            })?;
             features::change(&admin, &levels, direction, false).await?;
         }
-        output.line(if self.execute { "done" } else { "Nothing was changed; add --execute to do it." })?;
+        output.line(if self.execute {
+            "done"
+        } else {
+            "Nothing was changed; add --execute to do it."
+        })?;
         output.flush()
     }
 
     /// Returns the levels that differ from the present ones.
-    fn wanted(&self, present: &BTreeMap<String, Feature>) -> Result<BTreeMap<String, i16>, Failure> {
+    fn wanted(
+        &self,
+        present: &BTreeMap<String, Feature>,
+    ) -> Result<BTreeMap<String, i16>, Failure> {
         let mut levels = BTreeMap::new();
         for (name, text) in &self.levels {
             if !present.contains_key(name) {
@@ -149,8 +161,9 @@ impl Change {
                     "the cluster has no feature {name}; klamm features lists them"
                 )));
             }
-            let release =
-                MetadataVersion::from_name(text).ok().filter(|_| name == MetadataVersion::FEATURE_NAME);
+            let release = MetadataVersion::from_name(text)
+                .ok()
+                .filter(|_| name == MetadataVersion::FEATURE_NAME);
             let level = text.parse().ok().or(release.map(MetadataVersion::level));
             levels.insert(
                 name.clone(),

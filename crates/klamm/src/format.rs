@@ -43,7 +43,12 @@ pub(crate) struct Format {
     set: Vec<String>,
 
     /// The cluster's id; a new one where the node stands alone
-    #[arg(short = 't', long, value_name = "ID", required_unless_present = "standalone")]
+    #[arg(
+        short = 't',
+        long,
+        value_name = "ID",
+        required_unless_present = "standalone"
+    )]
     cluster_id: Option<String>,
 
     /// This controller is the quorum's only voter; others can be added later
@@ -88,8 +93,11 @@ pub(crate) struct Format {
 
 impl Format {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let options =
-            Options { file: Some(self.config.clone()), set: self.set.clone(), ..Options::default() };
+        let options = Options {
+            file: Some(self.config.clone()),
+            set: self.set.clone(),
+            ..Options::default()
+        };
         let loaded = load(&options).map_err(all_problems)?;
         let (options, users) = (self.options(), initial_users(&self.add_scram)?);
         let formatted = process::format(&loaded.node, &options, &users)?;
@@ -98,7 +106,10 @@ impl Format {
 
     fn options(&self) -> FormatOptions {
         FormatOptions {
-            cluster_id: self.cluster_id.clone().unwrap_or_else(|| random_uuid().to_string()),
+            cluster_id: self
+                .cluster_id
+                .clone()
+                .unwrap_or_else(|| random_uuid().to_string()),
             controllers: self.controllers(),
             release_version: self.release_version.clone(),
             features: self.feature.iter().cloned().collect(),
@@ -107,7 +118,11 @@ impl Format {
     }
 
     fn controllers(&self) -> InitialControllers {
-        match (self.standalone, self.no_initial_controllers, self.initial_controllers.as_slice()) {
+        match (
+            self.standalone,
+            self.no_initial_controllers,
+            self.initial_controllers.as_slice(),
+        ) {
             (true, ..) => InitialControllers::Standalone,
             (_, true, _) => InitialControllers::Nobody,
             (_, _, []) => InitialControllers::Configured,
@@ -121,7 +136,9 @@ impl Format {
             let directories: Value = formatted.iter().map(as_json).collect();
             output.json(&json!({ "cluster_id": cluster_id, "directories": directories }))?;
         } else {
-            formatted.iter().try_for_each(|directory| output.line(line_of(cluster_id, directory)))?;
+            formatted
+                .iter()
+                .try_for_each(|directory| output.line(line_of(cluster_id, directory)))?;
         }
         output.flush()
     }
@@ -132,13 +149,19 @@ pub(crate) fn initial_users(arguments: &[String]) -> Result<Vec<InitialUser>, Fa
     let mut users = Vec::new();
     for argument in arguments {
         let lines = match argument.strip_prefix('@') {
-            Some(path) => klamm_config::text::read_file(path.as_ref()).context(|| path.to_owned())?,
+            Some(path) => {
+                klamm_config::text::read_file(path.as_ref()).context(|| path.to_owned())?
+            }
             None => argument.clone(),
         };
         for line in lines.lines().filter(|line| !line.trim().is_empty()) {
             let user = InitialUser::parse(line, &SystemRandom.next_u128().to_be_bytes());
             let number = users.len() + 1;
-            users.push(user.map_err(|error| Failure::usage(format!("--add-scram, user {number}: {error}")))?);
+            users.push(
+                user.map_err(|error| {
+                    Failure::usage(format!("--add-scram, user {number}: {error}"))
+                })?,
+            );
         }
     }
     Ok(users)

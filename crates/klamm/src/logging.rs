@@ -15,7 +15,10 @@ static LEVEL: OnceLock<Arc<LogLevel>> = OnceLock::new();
 /// `RUST_LOG` decides where it is set, otherwise the number of `--verbose`.
 pub(crate) fn start(verbose: u8) {
     let from_environment = EnvFilter::try_from_default_env().ok();
-    let level = from_environment.as_ref().and_then(EnvFilter::max_level_hint).unwrap_or(level_of(verbose));
+    let level = from_environment
+        .as_ref()
+        .and_then(EnvFilter::max_level_hint)
+        .unwrap_or(level_of(verbose));
     let log = tracing_subscriber::fmt()
         .with_env_filter(from_environment.unwrap_or_else(|| with_audit(level)))
         .with_writer(io::stderr)
@@ -63,8 +66,15 @@ fn level_of(verbose: u8) -> LevelFilter {
 
 /// No level turns the audit log off, since clients can set the level.
 fn with_audit(level: LevelFilter) -> EnvFilter {
-    let events = if level == LevelFilter::WARN { LevelFilter::INFO } else { level };
-    EnvFilter::new(format!("{level},klamm::audit={},klamm::events={events}", level.max(LevelFilter::INFO)))
+    let events = if level == LevelFilter::WARN {
+        LevelFilter::INFO
+    } else {
+        level
+    };
+    EnvFilter::new(format!(
+        "{level},klamm::audit={},klamm::events={events}",
+        level.max(LevelFilter::INFO)
+    ))
 }
 
 #[cfg(test)]

@@ -85,7 +85,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const DELAY_NOTED: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    option_env!("KLAMM_BUILT_FROM").into_iter().for_each(klamm_broker::set_commit);
+    option_env!("KLAMM_BUILT_FROM")
+        .into_iter()
+        .for_each(klamm_broker::set_commit);
     klamm_node::notices::show_with(note);
     let result = match kafka_tools::invocation(std::env::args_os().collect()) {
         Invocation::Own(arguments) => {
@@ -178,7 +180,9 @@ fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Fa
 
 /// The runtime's loop is generic over its future. This way it is compiled once, and not for each command.
 #[inline(never)]
-fn block_on_erased(command: Pin<&mut dyn Future<Output = Result<(), Failure>>>) -> Result<(), Failure> {
+fn block_on_erased(
+    command: Pin<&mut dyn Future<Output = Result<(), Failure>>>,
+) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

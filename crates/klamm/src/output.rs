@@ -56,7 +56,10 @@ impl Output {
 
 /// Waits until nobody reads standard output any more; for ever where that cannot be known, as of a file.
 pub(crate) async fn stdout_closed() {
-    let pipe = io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked);
+    let pipe = io::stdout()
+        .as_fd()
+        .try_clone_to_owned()
+        .and_then(pipe::Sender::from_owned_fd_unchecked);
     if let Ok(pipe) = pipe
         && pipe.ready(Interest::ERROR).await.is_ok()
     {

@@ -71,7 +71,8 @@ fn escape(text: &str, stays: fn(char) -> bool) -> Cow<'_, str> {
 }
 
 fn push(out: &mut String, text: std::fmt::Arguments<'_>) {
-    out.write_fmt(text).expect("a string takes all that is written");
+    out.write_fmt(text)
+        .expect("a string takes all that is written");
 }
 
 #[cfg(test)]
@@ -83,11 +84,22 @@ mod tests {
         let table = [
             ("plain ü", "plain ü", "plain ü"),
             ("a\u{202e}b", "a\\u{202e}b", "a\\u{202e}b"),
-            ("red\u{1b}[31m\n\tx\r", "red\\x1b[31m\\n\\tx\\r", "red\\x1b[31m\n\tx\\r"),
-            ("\u{9b}1m\u{7f}\0", "\\u{9b}1m\\x7f\\x00", "\\u{9b}1m\\x7f\\x00"),
+            (
+                "red\u{1b}[31m\n\tx\r",
+                "red\\x1b[31m\\n\\tx\\r",
+                "red\\x1b[31m\n\tx\\r",
+            ),
+            (
+                "\u{9b}1m\u{7f}\0",
+                "\\u{9b}1m\\x7f\\x00",
+                "\\u{9b}1m\\x7f\\x00",
+            ),
         ];
         for (text, line, lines) in table {
-            assert_eq!((printable(text), printable_lines(text)), (line.into(), lines.into()));
+            assert_eq!(
+                (printable(text), printable_lines(text)),
+                (line.into(), lines.into())
+            );
         }
         let mut out = Vec::new();
         push_printable(&mut out, b"a\xff\x1b\n\xc3\xbc");

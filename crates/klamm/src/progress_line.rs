@@ -17,7 +17,11 @@ impl ProgressLine {
     /// `is_quiet_terminal` says whether the terminal is free for it, as far as the caller knows.
     pub(crate) fn new(is_quiet_terminal: bool) -> Self {
         let is_shown = is_quiet_terminal && io::stderr().is_terminal();
-        Self { is_shown, has_text: false, next: Instant::now() + INTERVAL }
+        Self {
+            is_shown,
+            has_text: false,
+            next: Instant::now() + INTERVAL,
+        }
     }
 
     /// Whether there is anybody to show it to.

@@ -24,7 +24,8 @@ pub(crate) struct Consent {
 impl Consent {
     /// Whether a question would be put. A command may skip requests that only the question needs.
     pub(crate) fn asks(self) -> bool {
-        let is_answered = std::env::var_os(YES_VARIABLE).is_some_and(|it| !it.is_empty() && it != "0");
+        let is_answered =
+            std::env::var_os(YES_VARIABLE).is_some_and(|it| !it.is_empty() && it != "0");
         !self.yes && !is_answered && has_person()
     }
 
@@ -41,9 +42,17 @@ pub(crate) fn confirm(yes: bool, consequence: impl FnOnce() -> String) -> Result
     }
     let mut answer = String::new();
     // A progress line may stand where the question begins.
-    write!(io::stderr(), "\r\x1b[K{}\nGo on? [y/N] ", printable_lines(&consequence()))
-        .and_then(|()| io::stdin().read_line(&mut answer))
-        .map_err(|error| Failure::new(format!("cannot ask: {error}; --yes goes on without a question")))?;
+    write!(
+        io::stderr(),
+        "\r\x1b[K{}\nGo on? [y/N] ",
+        printable_lines(&consequence())
+    )
+    .and_then(|()| io::stdin().read_line(&mut answer))
+    .map_err(|error| {
+        Failure::new(format!(
+            "cannot ask: {error}; --yes goes on without a question"
+        ))
+    })?;
     match is_yes(&answer) {
         true => Ok(()),
         false => Err(Failure::new("the answer was not yes, so this was not done")),
@@ -52,17 +61,25 @@ pub(crate) fn confirm(yes: bool, consequence: impl FnOnce() -> String) -> Result
 
 /// Returns each item on an indented line of its own, to follow a colon.
 pub(crate) fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
-    items.into_iter().map(|item| format!("\n  {}", item.to_string())).collect()
+    items
+        .into_iter()
+        .map(|item| format!("\n  {}", item.to_string()))
+        .collect()
 }
 
 fn has_person() -> bool {
     let foreground =
         || rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|it| it == rustix::process::getpgrp());
-    io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal() && foreground()
+    io::stdin().is_terminal()
+        && io::stdout().is_terminal()
+        && io::stderr().is_terminal()
+        && foreground()
 }
 
 fn is_yes(answer: &str) -> bool {
-    ["y", "yes"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes))
+    ["y", "yes"]
+        .iter()
+        .any(|yes| answer.trim().eq_ignore_ascii_case(yes))
 }
 
 #[cfg(test)]
@@ -72,6 +89,10 @@ mod tests {
     #[test]
     fn only_yes_is_yes() {
         assert!(["y\n", "Y\r\n", " yes \n"].into_iter().all(is_yes));
-        assert!(!["", "\n", "n\n", "yesterday\n", "y n\n"].into_iter().any(is_yes));
+        assert!(
+            !["", "\n", "n\n", "yesterday\n", "y n\n"]
+                .into_iter()
+                .any(is_yes)
+        );
     }
 }

@@ -117,10 +117,14 @@ struct Entity {
 impl Entity {
     fn named(&self) -> QuotaEntity {
         let part = |name: Option<&str>, is_default: bool| {
-            name.map(|name| QuotaName::Named(name.to_owned())).or(is_default.then_some(QuotaName::Default))
+            name.map(|name| QuotaName::Named(name.to_owned()))
+                .or(is_default.then_some(QuotaName::Default))
         };
         // A quota for `User:alice` would be stored, and apply to nobody.
-        let user = self.user.as_deref().map(|user| user.strip_prefix("User:").unwrap_or(user));
+        let user = self
+            .user
+            .as_deref()
+            .map(|user| user.strip_prefix("User:").unwrap_or(user));
         QuotaEntity {
             user: part(user, self.default_user),
             client_id: part(self.client_id.as_deref(), self.default_client_id),
@@ -131,7 +135,9 @@ impl Entity {
     fn required(&self) -> Result<QuotaEntity, Failure> {
         let named = Some(self.named()).filter(|entity| *entity != QuotaEntity::default());
         named.ok_or_else(|| {
-            Failure::usage("say whose quota it is: --user, --client-id, --ip, or a --default-… option")
+            Failure::usage(
+                "say whose quota it is: --user, --client-id, --ip, or a --default-… option",
+            )
         })
     }
 }
@@ -139,8 +145,15 @@ impl Entity {
 impl Set {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let entity = self.entity.required()?;
-        let changes: Vec<_> = self.quotas.iter().map(|(name, value)| (*name, Some(*value))).collect();
-        self.connection.admin()?.alter_client_quotas(&entity, &changes).await?;
+        let changes: Vec<_> = self
+            .quotas
+            .iter()
+            .map(|(name, value)| (*name, Some(*value)))
+            .collect();
+        self.connection
+            .admin()?
+            .alter_client_quotas(&entity, &changes)
+            .await?;
         self.quotas
             .iter()
             .try_for_each(|(name, value)| output.line(format!("set {name}={value} for {entity}")))
@@ -151,7 +164,11 @@ impl List {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let wanted = self.entity.named();
         let mut entities = self.connection.admin()?.describe_client_quotas().await?;
-        entities.retain(|entity, _| wanted.parts().all(|wanted| entity.parts().any(|part| part == wanted)));
+        entities.retain(|entity, _| {
+            wanted
+                .parts()
+                .all(|wanted| entity.parts().any(|part| part == wanted))
+        });
         if self.json {
             let entries = entities.iter().map(
                 |(entity, quotas)| json!({ "entity": entity.parts().collect::<Value>(), "quotas": quotas }),
@@ -171,7 +188,11 @@ impl List {
 impl Delete {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let (entity, admin) = (self.entity.required()?, self.connection.admin()?);
-        let present = admin.describe_client_quotas().await?.remove(&entity).unwrap_or_default();
+        let present = admin
+            .describe_client_quotas()
+            .await?
+            .remove(&entity)
+            .unwrap_or_default();
         let names = present
             .keys()
             .map(String::as_str)
@@ -183,12 +204,17 @@ impl Delete {
             )));
         }
         admin.alter_client_quotas(&entity, &changes).await?;
-        changes.iter().try_for_each(|(name, _)| output.line(format!("deleted {name} of {entity}")))
+        changes
+            .iter()
+            .try_for_each(|(name, _)| output.line(format!("deleted {name} of {entity}")))
     }
 }
 
 fn quota_name(text: &str) -> Result<&'static str, String> {
-    QUOTAS.into_iter().find(|name| *name == text).ok_or_else(|| format!("quotas are {}", QUOTAS.join(", ")))
+    QUOTAS
+        .into_iter()
+        .find(|name| *name == text)
+        .ok_or_else(|| format!("quotas are {}", QUOTAS.join(", ")))
 }
 
 fn quota(text: &str) -> Result<(&'static str, f64), String> {

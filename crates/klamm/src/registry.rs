@@ -50,7 +50,9 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         klamm_node::process::raise_open_files_limit();
-        let server = Server::start(self.config()?).await.map_err(|error| Failure::new(error.to_string()))?;
+        let server = Server::start(self.config()?)
+            .await
+            .map_err(|error| Failure::new(error.to_string()))?;
         Ok(serve(server, server_asked_to_stop()).await?)
     }
 
@@ -59,8 +61,13 @@ impl Registry {
         let mut config = Config::default();
         config.set_from_environment(&[("KLAMM_BOOTSTRAP", BOOTSTRAP_SERVERS)])?;
         config.set_from_file(self.config.as_deref())?;
-        let flags = [("listeners", &self.listen), (BOOTSTRAP_SERVERS, &self.bootstrap_server)];
-        config.set_from_flags(&flags, &self.set).map_err(|error| Failure::usage(error.to_string()))?;
+        let flags = [
+            ("listeners", &self.listen),
+            (BOOTSTRAP_SERVERS, &self.bootstrap_server),
+        ];
+        config
+            .set_from_flags(&flags, &self.set)
+            .map_err(|error| Failure::usage(error.to_string()))?;
         Ok(config)
     }
 }
@@ -68,7 +75,12 @@ impl Registry {
 #[derive(Args, Debug)]
 pub(crate) struct RegistryAddress {
     /// The schema registry; several nodes are separated by commas [default: http://127.0.0.1:8081]
-    #[arg(long, value_name = "URL", env = "KLAMM_REGISTRY", hide_env_values = true)]
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "KLAMM_REGISTRY",
+        hide_env_values = true
+    )]
     #[allow(rustdoc::bare_urls, reason = "a help text")]
     registry: Option<String>,
 
@@ -83,7 +95,10 @@ impl RegistryAddress {
         registry: Option<String>,
         registry_config: Option<PathBuf>,
     ) -> Result<Option<Client>, Failure> {
-        let address = Self { registry, registry_config };
+        let address = Self {
+            registry,
+            registry_config,
+        };
         address.is_named().then(|| address.client()).transpose()
     }
 
@@ -97,15 +112,28 @@ impl RegistryAddress {
             return Client::new(self.registry.as_deref().unwrap_or(DEFAULT_URL))
                 .map_err(|error| Failure::usage(format!("--registry: {error}")));
         };
-        let all = settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let all = settings
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         Client::from_properties(all).context(|| path.display().to_string())
     }
 
     /// Returns the settings of a client. The last one of a name counts.
     pub(crate) fn settings(&self) -> Result<Vec<(String, String)>, Failure> {
         let url = |url: &str| ("schema.registry.url".to_owned(), url.to_owned());
-        let file = self.registry_config.as_deref().map(read_properties).transpose()?;
-        let file = file.iter().flatten().map(|property| (property.key.clone(), property.value.clone()));
-        Ok([url(DEFAULT_URL)].into_iter().chain(file).chain(self.registry.as_deref().map(url)).collect())
+        let file = self
+            .registry_config
+            .as_deref()
+            .map(read_properties)
+            .transpose()?;
+        let file = file
+            .iter()
+            .flatten()
+            .map(|property| (property.key.clone(), property.value.clone()));
+        Ok([url(DEFAULT_URL)]
+            .into_iter()
+            .chain(file)
+            .chain(self.registry.as_deref().map(url))
+            .collect())
     }
 }

@@ -20,13 +20,27 @@ pub(crate) async fn read_catalog(connection: &Connection) -> Result<Catalog, Fai
         ("enable.auto.commit", "false"),
         ("auto.offset.reset", "earliest"),
     ];
-    let config = connection.consumer_config(&options.map(|(name, value)| (name, value.to_owned())))?;
+    let config =
+        connection.consumer_config(&options.map(|(name, value)| (name, value.to_owned())))?;
     let mut consumer = Consumer::new(config).context(what)?;
-    let (found, missing) = sort_out(consumer.admin().describe_topics([METADATA_TOPIC]).await?, |_| what());
+    let (found, missing) = sort_out(
+        consumer.admin().describe_topics([METADATA_TOPIC]).await?,
+        |_| what(),
+    );
     missing?;
     let mut open = BTreeSet::<i32>::new();
-    open.extend(found.iter().flat_map(|(_, topic)| topic.partitions.iter()).map(|it| it.index));
-    let all = open.iter().map(|index| (TopicPartition::new(METADATA_TOPIC, *index), StartAt::Earliest));
+    open.extend(
+        found
+            .iter()
+            .flat_map(|(_, topic)| topic.partitions.iter())
+            .map(|it| it.index),
+    );
+    let all = open.iter().map(|index| {
+        (
+            TopicPartition::new(METADATA_TOPIC, *index),
+            StartAt::Earliest,
+        )
+    });
     consumer.assign(all).context(what)?;
     let mut catalog = Catalog::default();
     while !open.is_empty() {

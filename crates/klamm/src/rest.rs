@@ -59,8 +59,13 @@ impl Rest {
             ("KLAMM_REGISTRY", "schema.registry.url"),
         ])?;
         config.set_from_file(self.config.as_deref())?;
-        let flags = [("listeners", &self.listen), (BOOTSTRAP_SERVERS, &self.bootstrap_server)];
-        config.set_from_flags(&flags, &self.set).map_err(|error| Failure::usage(error.to_string()))?;
+        let flags = [
+            ("listeners", &self.listen),
+            (BOOTSTRAP_SERVERS, &self.bootstrap_server),
+        ];
+        config
+            .set_from_flags(&flags, &self.set)
+            .map_err(|error| Failure::usage(error.to_string()))?;
         Ok(config)
     }
 }

@@ -46,17 +46,24 @@ pub(crate) struct Settings {
 impl Settings {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let mut output = Output::stdout();
-        let is_found = self.sections().any(|section| self.listed(section).next().is_some());
+        let is_found = self
+            .sections()
+            .any(|section| self.listed(section).next().is_some());
         if let Some(text) = self.grep.as_ref().filter(|_| !is_found && !self.json) {
-            output.line(format!("no setting has '{text}' in its name or description"))?;
+            output.line(format!(
+                "no setting has '{text}' in its name or description"
+            ))?;
         }
         if !self.names.is_empty() {
-            self.names.iter().try_for_each(|name| describe(&mut output, name))?;
+            self.names
+                .iter()
+                .try_for_each(|name| describe(&mut output, name))?;
         } else if self.json {
             let settings = self.sections().flat_map(|section| self.listed(section));
             output.json(&settings.map(as_json).collect())?;
         } else {
-            self.sections().try_for_each(|section| self.list(&mut output, section))?;
+            self.sections()
+                .try_for_each(|section| self.list(&mut output, section))?;
         }
         output.flush()
     }
@@ -67,11 +74,16 @@ impl Settings {
             (_, true) => Scope::Group,
             _ => Scope::Broker,
         };
-        SECTIONS.iter().filter(move |section| section.scope == scope)
+        SECTIONS
+            .iter()
+            .filter(move |section| section.scope == scope)
     }
 
     fn listed(&self, section: &'static Section) -> impl Iterator<Item = &'static Setting> {
-        section.settings.iter().filter(|setting| setting.shown != Shown::Internal && self.is_match(setting))
+        section
+            .settings
+            .iter()
+            .filter(|setting| setting.shown != Shown::Internal && self.is_match(setting))
     }
 
     fn is_match(&self, setting: &Setting) -> bool {
@@ -98,25 +110,45 @@ impl Settings {
             Some((width, _)) => table.render_within(width.0.into()),
             None => table.render(),
         };
-        if is_empty { Ok(()) } else { output.line(format!("# {}\n{text}", section.title)) }
+        if is_empty {
+            Ok(())
+        } else {
+            output.line(format!("# {}\n{text}", section.title))
+        }
     }
 }
 
 /// Everything about one name, which may be a setting of broker and topic at once.
 fn describe(output: &mut Output, name: &str) -> Result<(), Failure> {
-    let scopes = [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics];
-    let found: Vec<_> =
-        scopes.into_iter().filter_map(|scope| Some((scope, table::find(scope, name)?))).collect();
+    let scopes = [
+        Scope::Broker,
+        Scope::Topic,
+        Scope::Group,
+        Scope::ClientMetrics,
+    ];
+    let found: Vec<_> = scopes
+        .into_iter()
+        .filter_map(|scope| Some((scope, table::find(scope, name)?)))
+        .collect();
     if found.is_empty() {
-        let nearest = scopes.into_iter().find_map(|scope| table::nearest(scope, name));
+        let nearest = scopes
+            .into_iter()
+            .find_map(|scope| table::nearest(scope, name));
         let hint = nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
         return Err(Failure::usage(format!("there is no setting {name}{hint}")));
     }
-    found.into_iter().try_for_each(|(scope, setting)| output.line(full_text(scope, setting)))
+    found
+        .into_iter()
+        .try_for_each(|(scope, setting)| output.line(full_text(scope, setting)))
 }
 
 fn full_text(scope: Scope, setting: &Setting) -> String {
-    let mut text = format!("{}  ({} setting)\n  {}\n", setting.name, scope_text(scope), setting.doc);
+    let mut text = format!(
+        "{}  ({} setting)\n  {}\n",
+        setting.name,
+        scope_text(scope),
+        setting.doc
+    );
     let mut line = |name: &str, value: &str| text.push_str(&format!("  {name:<9}{value}\n"));
     line("type", setting.kind.name());
     line("default", default_text(setting));
@@ -126,11 +158,18 @@ fn full_text(scope: Scope, setting: &Setting) -> String {
     }
     line("changes", mode_text(setting.mode));
     if let Some((name, factor)) = setting.fallback {
-        let times = if factor == 1 { String::new() } else { format!(" times {factor}") };
+        let times = if factor == 1 {
+            String::new()
+        } else {
+            format!(" times {factor}")
+        };
         line("else", &format!("{name}{times}, where this is not set"));
     }
     if let Some(name) = setting.broker_name {
-        line("broker", &format!("{name}, for all that have no value of their own"));
+        line(
+            "broker",
+            &format!("{name}, for all that have no value of their own"),
+        );
     }
     line("in Klamm", status_text(setting.status));
     text

@@ -87,7 +87,12 @@ pub(crate) fn run_node(
     stop: impl Future<Output = ()> + Send + 'static,
     ready: impl FnOnce(&Server) + Send + 'static,
 ) -> Result<(), Failure> {
-    Ok(process::run(loaded, logging::level(), Box::pin(stop), Box::new(ready))?)
+    Ok(process::run(
+        loaded,
+        logging::level(),
+        Box::pin(stop),
+        Box::new(ready),
+    )?)
 }
 
 /// Returns a failure with a line for each problem of the settings.
@@ -98,9 +103,14 @@ pub(crate) fn all_problems(error: LoadError) -> Failure {
 /// Tells systemd, and writes the one line that a healthy broker writes.
 pub(crate) fn tell_ready(server: &Server, began: Instant) {
     supervisor::notify("READY=1");
-    let addresses: Vec<_> =
-        server.addresses().iter().map(|(name, address)| format!("{name}://{address}")).collect();
+    let addresses: Vec<_> = server
+        .addresses()
+        .iter()
+        .map(|(name, address)| format!("{name}://{address}"))
+        .collect();
     let (node, cluster) = (server.node_id(), server.cluster_id());
     let (addresses, took) = (addresses.join(", "), began.elapsed().as_millis());
-    note(&format!("node {node} of cluster {cluster} is ready on {addresses} after {took} ms"));
+    note(&format!(
+        "node {node} of cluster {cluster} is ready on {addresses} after {took} ms"
+    ));
 }

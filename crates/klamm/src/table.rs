@@ -19,24 +19,38 @@ impl Table {
     /// `header` names the columns; a name that starts with `>` makes its column right-aligned.
     pub(crate) fn new(header: &[&str]) -> Self {
         let columns = header.iter().map(|name| align_of(name)).collect();
-        let names = header.iter().map(|name| name.trim_start_matches('>').to_owned()).collect();
-        Self { columns, rows: vec![names] }
+        let names = header
+            .iter()
+            .map(|name| name.trim_start_matches('>').to_owned())
+            .collect();
+        Self {
+            columns,
+            rows: vec![names],
+        }
     }
 
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         assert_eq!(N, self.columns.len(), "a row has one cell for each column");
-        self.rows.push(cells.map(|cell| printable(&cell).into_owned()).into());
+        self.rows
+            .push(cells.map(|cell| printable(&cell).into_owned()).into());
     }
 
     pub(crate) fn render(&self) -> String {
         let widths = self.widths();
-        self.rows.iter().map(|row| self.render_row(row, &widths) + "\n").collect()
+        self.rows
+            .iter()
+            .map(|row| self.render_row(row, &widths) + "\n")
+            .collect()
     }
 
     /// The same with lines cut at so many characters, for tables whose first columns say most.
     pub(crate) fn render_within(&self, width: usize) -> String {
         let cut = |line: &str| match line.char_indices().nth(width) {
-            Some(_) => line.chars().take(width.saturating_sub(1)).chain(['…', '\n']).collect(),
+            Some(_) => line
+                .chars()
+                .take(width.saturating_sub(1))
+                .chain(['…', '\n'])
+                .collect(),
             None => format!("{line}\n"),
         };
         self.render().lines().map(cut).collect()
@@ -44,21 +58,35 @@ impl Table {
 
     fn widths(&self) -> Vec<usize> {
         (0..self.columns.len())
-            .map(|column| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
+            .map(|column| {
+                self.rows
+                    .iter()
+                    .map(|row| row[column].chars().count())
+                    .max()
+                    .unwrap_or(0)
+            })
             .collect()
     }
 
     fn render_row(&self, row: &[String], widths: &[usize]) -> String {
-        let cells = row.iter().zip(widths).zip(&self.columns).map(|((cell, &width), align)| match align {
-            Align::Left => format!("{cell:<width$}"),
-            Align::Right => format!("{cell:>width$}"),
-        });
+        let cells = row
+            .iter()
+            .zip(widths)
+            .zip(&self.columns)
+            .map(|((cell, &width), align)| match align {
+                Align::Left => format!("{cell:<width$}"),
+                Align::Right => format!("{cell:>width$}"),
+            });
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     }
 }
 
 fn align_of(name: &str) -> Align {
-    if name.starts_with('>') { Align::Right } else { Align::Left }
+    if name.starts_with('>') {
+        Align::Right
+    } else {
+        Align::Left
+    }
 }
 
 #[cfg(test)]

@@ -125,14 +125,21 @@ impl Create {
             renewers: self.renewer.clone(),
             max_lifetime_ms: self.max_life,
         };
-        let token = self.connection.admin()?.create_delegation_token(&new).await?;
+        let token = self
+            .connection
+            .admin()?
+            .create_delegation_token(&new)
+            .await?;
         let (id, hmac) = (&token.id, BASE64_STANDARD.encode(&token.hmac));
         if self.json {
             let mut document = as_json(&token);
             document["hmac"] = hmac.into();
             return output.json(&document);
         }
-        output.line(format!("# token {id} expires at {}", format_time(token.expires_ms)))?;
+        output.line(format!(
+            "# token {id} expires at {}",
+            format_time(token.expires_ms)
+        ))?;
         output.line(format!(
             r#"sasl.jaas.config={MODULE} required username="{id}" password="{hmac}" tokenauth="true";"#
         ))
@@ -141,7 +148,11 @@ impl Create {
 
 impl List {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let tokens = self.connection.admin()?.describe_delegation_tokens().await?;
+        let tokens = self
+            .connection
+            .admin()?
+            .describe_delegation_tokens()
+            .await?;
         if self.json {
             return output.json(&tokens.iter().map(as_json).collect());
         }
@@ -163,8 +174,14 @@ impl List {
 impl Renew {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let expires_ms = admin.renew_delegation_token(&hmac_of(&admin, &self.id).await?, self.period).await?;
-        output.line(format!("token {} expires at {}", self.id, format_time(expires_ms)))
+        let expires_ms = admin
+            .renew_delegation_token(&hmac_of(&admin, &self.id).await?, self.period)
+            .await?;
+        output.line(format!(
+            "token {} expires at {}",
+            self.id,
+            format_time(expires_ms)
+        ))
     }
 }
 
@@ -172,15 +189,24 @@ impl Expire {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let hmac = hmac_of(&admin, &self.id).await?;
-        self.consent.confirm(|| format!("Token {} cannot be renewed once it has expired.", self.id))?;
+        self.consent
+            .confirm(|| format!("Token {} cannot be renewed once it has expired.", self.id))?;
         let expires_ms = admin.expire_delegation_token(&hmac, self.period).await?;
-        output.line(format!("token {} expires at {}", self.id, format_time(expires_ms)))
+        output.line(format!(
+            "token {} expires at {}",
+            self.id,
+            format_time(expires_ms)
+        ))
     }
 }
 
 /// Requests name a token by its password, which should not stand on a command line.
 async fn hmac_of(admin: &Admin, id: &str) -> Result<Vec<u8>, Failure> {
-    let token = admin.describe_delegation_tokens().await?.into_iter().find(|token| token.id == id);
+    let token = admin
+        .describe_delegation_tokens()
+        .await?
+        .into_iter()
+        .find(|token| token.id == id);
     token
         .map(|token| token.hmac)
         .ok_or_else(|| Failure::new("you have no token with this id; klamm token list shows yours"))
@@ -204,5 +230,7 @@ fn as_json(token: &DelegationToken) -> Value {
 /// On the wire a period of 0 means the longest there is.
 fn period_ms(text: &str) -> Result<i64, String> {
     let ms = parse_duration(text).map_err(|error| error.to_string())?;
-    Some(ms).filter(|ms| *ms > 0).ok_or_else(|| "expected a duration above 0".to_owned())
+    Some(ms)
+        .filter(|ms| *ms > 0)
+        .ok_or_else(|| "expected a duration above 0".to_owned())
 }

@@ -121,26 +121,47 @@ pub(crate) struct Delete {
 
 impl Create {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let given = self.password_file.as_deref().map(read_password).transpose()?.or(self.password.clone());
-        let generated = given.is_none().then(|| format!("{:032x}", SystemRandom.next_u128()));
+        let given = self
+            .password_file
+            .as_deref()
+            .map(read_password)
+            .transpose()?
+            .or(self.password.clone());
+        let generated = given
+            .is_none()
+            .then(|| format!("{:032x}", SystemRandom.next_u128()));
         let password = given.or(generated.clone()).unwrap_or_default();
         let (admin, name) = (self.connection.admin()?, &self.name);
-        let exists = !mechanisms_of(&admin, name, self.mechanism).await?.is_empty();
+        let exists = !mechanisms_of(&admin, name, self.mechanism)
+            .await?
+            .is_empty();
         if exists && !self.replace {
             return Err(Failure::new(format!(
                 "user {name} exists already; --replace gives it a new password"
             )));
         }
         if exists {
-            self.consent.confirm(|| format!("The present password of user {name} stops working."))?;
+            self.consent
+                .confirm(|| format!("The present password of user {name} stops working."))?;
         }
-        for &mechanism in self.mechanism.as_ref().map_or(ScramMechanism::ALL, std::slice::from_ref) {
-            let info = ScramCredentialInfo { mechanism, iterations: self.iterations };
-            admin.set_user_scram_credential(name, info, &password).await?;
+        for &mechanism in self
+            .mechanism
+            .as_ref()
+            .map_or(ScramMechanism::ALL, std::slice::from_ref)
+        {
+            let info = ScramCredentialInfo {
+                mechanism,
+                iterations: self.iterations,
+            };
+            admin
+                .set_user_scram_credential(name, info, &password)
+                .await?;
         }
         let done = if exists { "replaced" } else { "created" };
         match generated {
-            _ if self.json => output.json(&json!({ "user": name, "generated_password": generated })),
+            _ if self.json => {
+                output.json(&json!({ "user": name, "generated_password": generated }))
+            }
             Some(password) => output.line(format!("{done} {name} with password {password}")),
             None => output.line(format!("{done} {name}")),
         }
@@ -149,9 +170,15 @@ impl Create {
 
 impl List {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let users = self.connection.admin()?.describe_user_scram_credentials(&[]).await?;
+        let users = self
+            .connection
+            .admin()?
+            .describe_user_scram_credentials(&[])
+            .await?;
         let rows = users.iter().flat_map(|(user, infos)| {
-            infos.iter().map(move |it| (user, it.mechanism.mechanism_name(), it.iterations))
+            infos
+                .iter()
+                .map(move |it| (user, it.mechanism.mechanism_name(), it.iterations))
         });
         if self.json {
             let as_json = |(user, mechanism, count)| json!({ "user": user, "mechanism": mechanism, "iterations": count });
@@ -174,7 +201,8 @@ impl Delete {
                 "user {name} has no password to delete; klamm user list shows the users"
             )));
         }
-        self.consent.confirm(|| format!("The password of user {name} is deleted."))?;
+        self.consent
+            .confirm(|| format!("The password of user {name} is deleted."))?;
         for mechanism in mechanisms {
             admin.delete_user_scram_credential(name, mechanism).await?;
             output.line(format!("deleted {name} for {}", mechanism.mechanism_name()))?;
@@ -189,8 +217,15 @@ async fn mechanisms_of(
     user: &str,
     only: Option<ScramMechanism>,
 ) -> Result<Vec<ScramMechanism>, Failure> {
-    let infos = admin.describe_user_scram_credentials(&[user]).await?.into_values().flatten();
-    Ok(infos.map(|info| info.mechanism).filter(|it| only.is_none_or(|only| only == *it)).collect())
+    let infos = admin
+        .describe_user_scram_credentials(&[user])
+        .await?
+        .into_values()
+        .flatten();
+    Ok(infos
+        .map(|info| info.mechanism)
+        .filter(|it| only.is_none_or(|only| only == *it))
+        .collect())
 }
 
 pub(crate) fn read_password(path: &Path) -> Result<String, Failure> {
@@ -200,9 +235,16 @@ pub(crate) fn read_password(path: &Path) -> Result<String, Failure> {
         read_file(path)
     };
     let text = text.context(|| path.display().to_string())?;
-    match text.split(['\r', '\n']).filter(|line| !line.is_empty()).collect::<Vec<_>>()[..] {
+    match text
+        .split(['\r', '\n'])
+        .filter(|line| !line.is_empty())
+        .collect::<Vec<_>>()[..]
+    {
         [password] => Ok(password.to_owned()),
-        _ => Err(Failure::new(format!("{}: expected one line, with the password", path.display()))),
+        _ => Err(Failure::new(format!(
+            "{}: expected one line, with the password",
+            path.display()
+        ))),
     }
 }
 
@@ -215,6 +257,10 @@ fn user_name(text: &str) -> Result<String, &'static str> {
 }
 
 fn mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
-    let found = ScramMechanism::ALL.iter().find(|it| it.mechanism_name().eq_ignore_ascii_case(text));
-    found.copied().ok_or("expected SCRAM-SHA-256 or SCRAM-SHA-512")
+    let found = ScramMechanism::ALL
+        .iter()
+        .find(|it| it.mechanism_name().eq_ignore_ascii_case(text));
+    found
+        .copied()
+        .ok_or("expected SCRAM-SHA-256 or SCRAM-SHA-512")
 }

@@ -94,8 +94,15 @@ fn every_command_explains_itself() {
         let Run { code, out, err } = klamm(&[command, ["--help"].as_slice()].concat());
         assert_eq!((code, err.as_str()), (0, ""), "{command:?}");
         assert!(out.contains("Usage: klamm"), "{command:?}: {out}");
-        let longest = out.lines().map(|line| line.chars().count()).max().unwrap_or(0);
-        assert!(longest <= 120, "{command:?} has a line of {longest} characters");
+        let longest = out
+            .lines()
+            .map(|line| line.chars().count())
+            .max()
+            .unwrap_or(0);
+        assert!(
+            longest <= 120,
+            "{command:?} has a line of {longest} characters"
+        );
     }
 }
 
@@ -104,33 +111,89 @@ fn wrong_usage_is_exit_code_2_and_says_what_is_right() {
     let table: &[(&[&str], &str)] = &[
         (&["topik"], "'topic'"),
         (&["topic", "create"], "<TOPIC>"),
-        (&["topic", "create", "t", "--partitions", "0"], "0 is not in 1.."),
-        (&["topic", "create", "t", "--config", "retention"], "expected name=value"),
+        (
+            &["topic", "create", "t", "--partitions", "0"],
+            "0 is not in 1..",
+        ),
+        (
+            &["topic", "create", "t", "--config", "retention"],
+            "expected name=value",
+        ),
         (&["topic", "alter", "t"], "--partitions"),
         (&["produce", "t", "-K", ""], "a separator cannot be empty"),
-        (&["produce", "t", "--json", "-K", ":"], "cannot be used with"),
-        (&["consume", "t", "--format", "%y"], "unknown token %y"),
-        (&["consume", "t", "--from", "tomorrow"], "no place to begin"),
-        (&["consume", "t", "--from", "3", "--from-beginning"], "cannot be used with"),
-        (&["group", "reset-offsets", "g", "--to-earliest"], "--topic"),
-        (&["group", "reset-offsets", "g", "--topic", "t"], "--to-earliest"),
         (
-            &["group", "reset-offsets", "g", "--topic", "t", "--to-earliest", "--to-latest"],
+            &["produce", "t", "--json", "-K", ":"],
             "cannot be used with",
         ),
-        (&["group", "reset-offsets", "g", "--topic", "t:x", "--to-earliest"], "expected numbers and ranges"),
+        (&["consume", "t", "--format", "%y"], "unknown token %y"),
+        (&["consume", "t", "--from", "tomorrow"], "no place to begin"),
+        (
+            &["consume", "t", "--from", "3", "--from-beginning"],
+            "cannot be used with",
+        ),
+        (&["group", "reset-offsets", "g", "--to-earliest"], "--topic"),
+        (
+            &["group", "reset-offsets", "g", "--topic", "t"],
+            "--to-earliest",
+        ),
+        (
+            &[
+                "group",
+                "reset-offsets",
+                "g",
+                "--topic",
+                "t",
+                "--to-earliest",
+                "--to-latest",
+            ],
+            "cannot be used with",
+        ),
+        (
+            &[
+                "group",
+                "reset-offsets",
+                "g",
+                "--topic",
+                "t:x",
+                "--to-earliest",
+            ],
+            "expected numbers and ranges",
+        ),
         (&["config", "describe"], "--topic"),
-        (&["config", "describe", "--topic", "t", "--broker", "1"], "cannot be used with"),
+        (
+            &["config", "describe", "--topic", "t", "--broker", "1"],
+            "cannot be used with",
+        ),
         (&["format", "--config", "f"], "--cluster-id"),
-        (&["format", "--config", "f", "-s", "-f", "kraft.version=x"], "kraft.version=1"),
-        (&["format", "--config", "f", "-t", "c", "-I", "1@host"], "id@host:port:directory"),
+        (
+            &["format", "--config", "f", "-s", "-f", "kraft.version=x"],
+            "kraft.version=1",
+        ),
+        (
+            &["format", "--config", "f", "-t", "c", "-I", "1@host"],
+            "id@host:port:directory",
+        ),
         (&["quorum", "add-voter", "4"], "--endpoint"),
         (&["partition", "reassign", "--to", "1"], "--topic"),
-        (&["partition", "reassign", "--topic", "t", "--to", "1", "--status"], "cannot be used with"),
+        (
+            &[
+                "partition",
+                "reassign",
+                "--topic",
+                "t",
+                "--to",
+                "1",
+                "--status",
+            ],
+            "cannot be used with",
+        ),
         (&["partition", "reassign", "--topic", "t"], "--to"),
         (&["partition", "elect-leader"], "<TOPIC[:PARTITIONS]>"),
         (&["settings", "retention.mss"], "did you mean retention.ms?"),
-        (&["log", "dump", "Cargo.toml"], "is no file this command knows"),
+        (
+            &["log", "dump", "Cargo.toml"],
+            "is no file this command knows",
+        ),
     ];
     for (arguments, part) in table {
         let Run { code, out, err } = klamm(arguments);
@@ -142,22 +205,53 @@ fn wrong_usage_is_exit_code_2_and_says_what_is_right() {
 #[test]
 fn failures_are_one_line_and_exit_code_1() {
     // Port 1 of the loopback has no listener.
-    let nobody = ["-b", "127.0.0.1:1", "--property", "default.api.timeout.ms=1"];
+    let nobody = [
+        "-b",
+        "127.0.0.1:1",
+        "--property",
+        "default.api.timeout.ms=1",
+    ];
     let table: &[(&[&str], &str)] = &[
-        (&["topic", "list", "--command-config", "/no/such/file"], "/no/such/file"),
-        (&["topic", "list", "--property", "request.timeout.msx=1"], "request.timeout.ms"),
-        (&["topic", "list", "--property", "request.timeout.ms=x"], "--property request.timeout.ms=x"),
-        (&["produce", "t", "--acks", "2"], "--acks 2: expected one of"),
+        (
+            &["topic", "list", "--command-config", "/no/such/file"],
+            "/no/such/file",
+        ),
+        (
+            &["topic", "list", "--property", "request.timeout.msx=1"],
+            "request.timeout.ms",
+        ),
+        (
+            &["topic", "list", "--property", "request.timeout.ms=x"],
+            "--property request.timeout.ms=x",
+        ),
+        (
+            &["produce", "t", "--acks", "2"],
+            "--acks 2: expected one of",
+        ),
         (&["topic", "list"], "127.0.0.1:1"),
         (&["group", "list"], "127.0.0.1:1"),
         (&["config", "describe", "--topic", "t"], "127.0.0.1:1"),
         (&["consume", "t", "-e"], "127.0.0.1:1"),
         (&["cluster", "health"], "127.0.0.1:1"),
         (&["quorum", "describe"], "127.0.0.1:1"),
-        (&["quorum", "describe", "--bootstrap-controller", "127.0.0.1:2"], "127.0.0.1:2"),
-        (&["partition", "reassign", "--topic", "t", "--to", "1"], "127.0.0.1:1"),
+        (
+            &[
+                "quorum",
+                "describe",
+                "--bootstrap-controller",
+                "127.0.0.1:2",
+            ],
+            "127.0.0.1:2",
+        ),
+        (
+            &["partition", "reassign", "--topic", "t", "--to", "1"],
+            "127.0.0.1:1",
+        ),
         (&["broker", "decommission", "1"], "127.0.0.1:1"),
-        (&["format", "--config", "/no/such/file", "-s"], "/no/such/file"),
+        (
+            &["format", "--config", "/no/such/file", "-s"],
+            "/no/such/file",
+        ),
         (&["log", "dump", "/no/such/file.log"], "/no/such/file.log"),
         (&["start", "--config", "/no/such/file"], "/no/such/file"),
     ];
@@ -166,7 +260,10 @@ fn failures_are_one_line_and_exit_code_1() {
         let options: &[&str] = if client { &nobody } else { &[] };
         let Run { code, out, err } = klamm(&[arguments, options].concat());
         assert_eq!((code, out.as_str()), (1, ""), "{arguments:?}: {err}");
-        assert!(err.starts_with("klamm: ") && err.contains(part), "{arguments:?}: {err}");
+        assert!(
+            err.starts_with("klamm: ") && err.contains(part),
+            "{arguments:?}: {err}"
+        );
         assert_eq!(err.lines().count(), 1, "{arguments:?}: {err}");
     }
 }
@@ -180,7 +277,10 @@ fn where_nobody_listens_is_said_at_once_and_is_the_end() {
         lines[0].contains("127.0.0.1:1: Connection refused") && lines[0].contains("trying again"),
         "{err}"
     );
-    assert!(lines[1].contains("is a broker running there?") && lines.len() == 2, "{err}");
+    assert!(
+        lines[1].contains("is a broker running there?") && lines.len() == 2,
+        "{err}"
+    );
 }
 
 #[test]
@@ -188,8 +288,14 @@ fn examples_fit_a_terminal_of_80_columns() {
     for command in COMMANDS {
         let help = |columns| {
             let arguments = [command, ["--help"].as_slice()].concat();
-            let run: Run = binary::command(&arguments).env("COLUMNS", columns).output().unwrap().into();
-            run.out.split_once("Examples:").map(|(_, examples)| examples.to_owned())
+            let run: Run = binary::command(&arguments)
+                .env("COLUMNS", columns)
+                .output()
+                .unwrap()
+                .into();
+            run.out
+                .split_once("Examples:")
+                .map(|(_, examples)| examples.to_owned())
         };
         assert_eq!(help("80"), help("110"), "{command:?}");
     }
@@ -206,7 +312,12 @@ fn settings_are_listed_and_described() {
     assert!(one.contains("604800000"), "{one}");
     let json: serde_json::Value =
         serde_json::from_str(&klamm(&["settings", "--topic", "--json"]).out).unwrap();
-    assert!(json.as_array().unwrap().iter().any(|setting| setting["name"] == "cleanup.policy"));
+    assert!(
+        json.as_array()
+            .unwrap()
+            .iter()
+            .any(|setting| setting["name"] == "cleanup.policy")
+    );
 }
 
 #[test]
@@ -214,7 +325,10 @@ fn completions_know_the_commands() {
     for shell in ["bash", "zsh", "fish"] {
         let Run { code, out, .. } = klamm(&["completions", shell]);
         assert_eq!(code, 0);
-        assert!(out.contains("reset-offsets") && out.contains("bootstrap-server"), "{shell}");
+        assert!(
+            out.contains("reset-offsets") && out.contains("bootstrap-server"),
+            "{shell}"
+        );
     }
 }
 

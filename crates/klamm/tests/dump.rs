@@ -6,7 +6,10 @@ use std::path::PathBuf;
 use crate::binary::{Run, klamm};
 
 fn golden(path: &str) -> String {
-    format!("{}/../protocol/golden/files/{path}", env!("CARGO_MANIFEST_DIR"))
+    format!(
+        "{}/../protocol/golden/files/{path}",
+        env!("CARGO_MANIFEST_DIR")
+    )
 }
 
 /// The dump of a golden file or folder, which has to be sound.
@@ -34,7 +37,10 @@ fn batches_are_described_by_what_is_unusual() {
     for codec in ["gzip", "snappy", "lz4", "zstd"] {
         assert!(out.contains(&format!("  {codec}  ")), "{codec}: {out}");
     }
-    assert!(out.lines().nth(1).unwrap().starts_with("  offsets 0-"), "{out}");
+    assert!(
+        out.lines().nth(1).unwrap().starts_with("  offsets 0-"),
+        "{out}"
+    );
     let out = dump("append-time-0/00000000000000000000.log", &[]);
     assert!(out.contains("  log append time"), "{out}");
 }
@@ -42,29 +48,50 @@ fn batches_are_described_by_what_is_unusual() {
 #[test]
 fn coordinators_records_are_decoded() {
     let out = dump("__consumer_offsets-0", &["--records"]);
-    for part in
-        ["OffsetCommitKey { group: ", "OffsetCommitValue { offset: ", "=> tombstone", "GroupMetadataKey"]
-    {
+    for part in [
+        "OffsetCommitKey { group: ",
+        "OffsetCommitValue { offset: ",
+        "=> tombstone",
+        "GroupMetadataKey",
+    ] {
         assert!(out.contains(part), "{part}");
     }
     let out = dump("__cluster_metadata-0", &["--records"]);
-    for part in ["TopicRecord { name: \"golden\"", "SnapshotFooter", "LeaderChange"] {
+    for part in [
+        "TopicRecord { name: \"golden\"",
+        "SnapshotFooter",
+        "LeaderChange",
+    ] {
         assert!(out.contains(part), "{part}");
     }
     assert!(dump("__transaction_state-0", &["--records"]).contains("TransactionLogValue"));
     assert!(dump("__share_group_state-0", &["--records"]).contains("ShareSnapshotValue"));
-    assert!(dump("__remote_log_metadata-0", &["--records"]).contains("RemoteLogSegmentMetadataRecord"));
+    assert!(
+        dump("__remote_log_metadata-0", &["--records"]).contains("RemoteLogSegmentMetadataRecord")
+    );
 }
 
 #[test]
 fn small_files_are_shown_with_names() {
     let table = [
-        ("log-dir/recovery-point-offset-checkpoint", "\n  compact-0  offset 36\n"),
-        ("log-dir/meta.properties", "\n  cluster.id=qaQUwpWNRjuY0Ipg0pqDoA\n"),
-        ("codecs-0/leader-epoch-checkpoint", "\n  epoch 0  from offset 0\n"),
+        (
+            "log-dir/recovery-point-offset-checkpoint",
+            "\n  compact-0  offset 36\n",
+        ),
+        (
+            "log-dir/meta.properties",
+            "\n  cluster.id=qaQUwpWNRjuY0Ipg0pqDoA\n",
+        ),
+        (
+            "codecs-0/leader-epoch-checkpoint",
+            "\n  epoch 0  from offset 0\n",
+        ),
         ("__cluster_metadata-0/quorum-state", "\"leaderEpoch\":1"),
         ("golden-0/00000000000000000045.snapshot", "  producer "),
-        ("__consumer_offsets-1/00000000000000000000.txnindex", " aborted  last stable offset "),
+        (
+            "__consumer_offsets-1/00000000000000000000.txnindex",
+            " aborted  last stable offset ",
+        ),
         ("txn-0/00000000000000000002.index", "  at byte "),
         ("codecs-0/00000000000000000000.timeindex", "Z  offset "),
     ];
@@ -104,9 +131,16 @@ fn damage_is_found_and_named() {
 #[test]
 fn an_index_that_points_beside_its_batches_is_found() {
     let (folder, _) = damaged("txn-0/00000000000000000002.index", 7);
-    fs::copy(golden("txn-0/00000000000000000002.log"), folder.path().join("00000000000000000002.log"))
-        .unwrap();
-    let Run { code, out, .. } = klamm(&["log", "dump", "--verify", folder.path().to_str().unwrap()]);
+    fs::copy(
+        golden("txn-0/00000000000000000002.log"),
+        folder.path().join("00000000000000000002.log"),
+    )
+    .unwrap();
+    let Run { code, out, .. } =
+        klamm(&["log", "dump", "--verify", folder.path().to_str().unwrap()]);
     assert_eq!(code, 1);
-    assert!(out.contains("WRONG") && out.contains("00000000000000000002.index: "), "{out}");
+    assert!(
+        out.contains("WRONG") && out.contains("00000000000000000002.index: "),
+        "{out}"
+    );
 }

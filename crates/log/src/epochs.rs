@@ -32,8 +32,13 @@ pub struct EpochEnd {
 
 impl CheckpointLine for EpochStart {
     fn parse(fields: &[&str]) -> Option<Self> {
-        let [epoch, start_offset] = fields else { return None };
-        let entry = Self { epoch: epoch.parse().ok()?, start_offset: start_offset.parse().ok()? };
+        let [epoch, start_offset] = fields else {
+            return None;
+        };
+        let entry = Self {
+            epoch: epoch.parse().ok()?,
+            start_offset: start_offset.parse().ok()?,
+        };
         (entry.epoch >= 0 && entry.start_offset >= 0).then_some(entry)
     }
 
@@ -53,19 +58,27 @@ pub(crate) struct LeaderEpochs {
 impl LeaderEpochs {
     /// What the checkpoint says; `None` when there is no such file.
     pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, StorageError> {
-        let Some(entries) = checkpoint::read::<EpochStart>(disk, path)? else { return Ok(None) };
+        let Some(entries) = checkpoint::read::<EpochStart>(disk, path)? else {
+            return Ok(None);
+        };
         let ascending = |pair: &[EpochStart]| {
             pair[0].epoch < pair[1].epoch && pair[0].start_offset <= pair[1].start_offset
         };
         if !entries.windows(2).all(ascending) {
             return Err(StorageError::damaged("read", path, "epochs do not ascend"));
         }
-        Ok(Some(Self { entries, unsaved_from: None }))
+        Ok(Some(Self {
+            entries,
+            unsaved_from: None,
+        }))
     }
 
     /// Epochs whose checkpoint is right for all offsets below `end_offset`.
     pub(crate) fn saved_below(end_offset: i64, entries: Vec<EpochStart>) -> Self {
-        Self { entries, unsaved_from: Some(end_offset) }
+        Self {
+            entries,
+            unsaved_from: Some(end_offset),
+        }
     }
 
     /// Whether the checkpoint is right for all offsets below `end_offset`.
@@ -83,7 +96,12 @@ impl LeaderEpochs {
     }
 
     /// Writes the checkpoint if it is behind.
-    pub(crate) fn save(&mut self, disk: &dyn Disk, path: &Path, sync: bool) -> Result<(), StorageError> {
+    pub(crate) fn save(
+        &mut self,
+        disk: &dyn Disk,
+        path: &Path,
+        sync: bool,
+    ) -> Result<(), StorageError> {
         if self.unsaved_from.is_some() {
             checkpoint::write(disk, path, &self.entries, sync)?;
             self.unsaved_from = None;
@@ -107,22 +125,30 @@ impl LeaderEpochs {
     /// off, go.
     pub(crate) fn assign(&mut self, epoch: i32, start_offset: i64) {
         if epoch < 0
-            || self.latest().is_some_and(|last| last.epoch == epoch && last.start_offset <= start_offset)
+            || self
+                .latest()
+                .is_some_and(|last| last.epoch == epoch && last.start_offset <= start_offset)
         {
             return;
         }
-        while let Some(last) =
-            self.entries.pop_if(|last| last.epoch >= epoch || last.start_offset >= start_offset)
+        while let Some(last) = self
+            .entries
+            .pop_if(|last| last.epoch >= epoch || last.start_offset >= start_offset)
         {
             self.note_change(last.start_offset);
         }
-        self.entries.push(EpochStart { epoch, start_offset });
+        self.entries.push(EpochStart {
+            epoch,
+            start_offset,
+        });
         self.note_change(start_offset);
     }
 
     /// Forgets epochs that begin at `end_offset` or later; whether there were any.
     pub(crate) fn truncate_from_end(&mut self, end_offset: i64) -> bool {
-        let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
+        let kept = self
+            .entries
+            .partition_point(|entry| entry.start_offset < end_offset);
         let changed = kept < self.entries.len();
         self.entries.truncate(kept);
         if changed {
@@ -133,8 +159,12 @@ impl LeaderEpochs {
 
     /// Forgets epochs that end at or before `start_offset`; the one that contains it begins there now.
     pub(crate) fn truncate_from_start(&mut self, start_offset: i64) -> bool {
-        let below = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
-        let Some(containing) = below.checked_sub(1) else { return false };
+        let below = self
+            .entries
+            .partition_point(|entry| entry.start_offset <= start_offset);
+        let Some(containing) = below.checked_sub(1) else {
+            return false;
+        };
         if containing == 0 && self.entries[0].start_offset == start_offset {
             return false;
         }
@@ -158,17 +188,27 @@ impl LeaderEpochs {
             return None;
         }
         if epoch == latest.epoch {
-            return Some(EpochEnd { epoch, end_offset: log_end_offset });
+            return Some(EpochEnd {
+                epoch,
+                end_offset: log_end_offset,
+            });
         }
         let above = self.entries.partition_point(|entry| entry.epoch <= epoch);
         // Below the first known epoch the records are gone; the follower may go on where the log begins.
-        let epoch = above.checked_sub(1).map_or(epoch, |n| self.entries[n].epoch);
-        Some(EpochEnd { epoch, end_offset: self.entries[above].start_offset })
+        let epoch = above
+            .checked_sub(1)
+            .map_or(epoch, |n| self.entries[n].epoch);
+        Some(EpochEnd {
+            epoch,
+            end_offset: self.entries[above].start_offset,
+        })
     }
 
     /// The epoch whose leader wrote the record at `offset`.
     pub(crate) fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
-        let above = self.entries.partition_point(|entry| entry.start_offset <= offset);
+        let above = self
+            .entries
+            .partition_point(|entry| entry.start_offset <= offset);
         above.checked_sub(1).map(|n| self.entries[n].epoch)
     }
 }
@@ -179,26 +219,45 @@ mod tests {
 
     fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
         let mut epochs = LeaderEpochs::default();
-        entries.iter().for_each(|(epoch, start)| epochs.assign(*epoch, *start));
+        entries
+            .iter()
+            .for_each(|(epoch, start)| epochs.assign(*epoch, *start));
         epochs
     }
 
     fn pairs(epochs: &LeaderEpochs) -> Vec<(i32, i64)> {
-        epochs.entries.iter().map(|entry| (entry.epoch, entry.start_offset)).collect()
+        epochs
+            .entries
+            .iter()
+            .map(|entry| (entry.epoch, entry.start_offset))
+            .collect()
     }
 
     #[test]
     fn assignments_that_contradict_older_ones_replace_them() {
-        assert_eq!(pairs(&epochs(&[(0, 0), (1, 10), (1, 20)])), [(0, 0), (1, 10)]);
-        assert_eq!(pairs(&epochs(&[(0, 0), (1, 10), (3, 10)])), [(0, 0), (3, 10)]);
-        assert_eq!(pairs(&epochs(&[(0, 0), (2, 10), (4, 20), (1, 15)])), [(0, 0), (1, 15)]);
+        assert_eq!(
+            pairs(&epochs(&[(0, 0), (1, 10), (1, 20)])),
+            [(0, 0), (1, 10)]
+        );
+        assert_eq!(
+            pairs(&epochs(&[(0, 0), (1, 10), (3, 10)])),
+            [(0, 0), (3, 10)]
+        );
+        assert_eq!(
+            pairs(&epochs(&[(0, 0), (2, 10), (4, 20), (1, 15)])),
+            [(0, 0), (1, 15)]
+        );
         assert_eq!(pairs(&epochs(&[(-1, 0)])), []);
     }
 
     #[test]
     fn the_end_of_an_epoch_is_the_start_of_the_next() {
         let known = epochs(&[(2, 10), (4, 20), (5, 30)]);
-        let end = |epoch| known.end_offset_for(epoch, 40).map(|end| (end.epoch, end.end_offset));
+        let end = |epoch| {
+            known
+                .end_offset_for(epoch, 40)
+                .map(|end| (end.epoch, end.end_offset))
+        };
         let table = [
             (-1, None),
             (0, Some((0, 10))),

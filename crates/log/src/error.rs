@@ -36,12 +36,20 @@ pub(crate) const LEAVE_JOURNAL: &str = "void the journal's entries with";
 
 impl StorageError {
     pub(crate) fn new(operation: &'static str, path: &Path, source: io::Error) -> Self {
-        Self { operation, path: path.to_owned(), source: Arc::new(source) }
+        Self {
+            operation,
+            path: path.to_owned(),
+            source: Arc::new(source),
+        }
     }
 
     /// A file whose content cannot be what the log wrote there.
     pub(crate) fn damaged(operation: &'static str, path: &Path, what: impl Into<String>) -> Self {
-        Self::new(operation, path, io::Error::new(io::ErrorKind::InvalidData, what.into()))
+        Self::new(
+            operation,
+            path,
+            io::Error::new(io::ErrorKind::InvalidData, what.into()),
+        )
     }
 
     /// Whether the volume had no room for a write: a state that passes, unlike a broken disk. A sync that
@@ -49,7 +57,10 @@ impl StorageError {
     /// sync.
     pub fn is_full(&self) -> bool {
         self.operation != SYNC
-            && matches!(self.source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+            && matches!(
+                self.source.kind(),
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+            )
     }
 
     /// Whether the process has no file descriptor left, or the machine no memory: a state that passes, unlike
@@ -62,7 +73,13 @@ impl StorageError {
     /// Whether a truncation lacked room or a descriptor, and can be tried again. It has changed nothing then, except
     /// that a start from tiered storage has emptied the log.
     pub fn postpones_truncation(&self) -> bool {
-        [COPY_FOR_TRUNCATION, LEAVE_JOURNAL, STORE_EPOCHS, START_FROM_TIER].contains(&self.operation)
+        [
+            COPY_FOR_TRUNCATION,
+            LEAVE_JOURNAL,
+            STORE_EPOCHS,
+            START_FROM_TIER,
+        ]
+        .contains(&self.operation)
             && (self.is_full() || self.is_shortage())
     }
 
@@ -73,7 +90,9 @@ impl StorageError {
 
     /// Whether a reader gets it that reads while the files are being cut.
     pub(crate) fn may_be_of_a_cut(&self) -> bool {
-        self.is_damage() || self.is_not_found() || self.source.kind() == io::ErrorKind::UnexpectedEof
+        self.is_damage()
+            || self.is_not_found()
+            || self.source.kind() == io::ErrorKind::UnexpectedEof
     }
 
     pub(crate) fn is_not_found(&self) -> bool {
@@ -83,5 +102,8 @@ impl StorageError {
 
 /// Whether the system has no file descriptor or no memory to spare.
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)
+    )
 }

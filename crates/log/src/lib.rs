@@ -30,11 +30,13 @@ mod segment;
 mod verify;
 mod volume;
 
-pub use checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint, PartitionMetadata, read_offsets};
+pub use checkpoint::{
+    CleanShutdown, MetaProperties, OffsetCheckpoint, PartitionMetadata, read_offsets,
+};
 pub use config::LogConfig;
 pub use dirs::{
-    Copied, CreateError, DirectoryDescription, DirsError, FailedReplica, LoadReport, Loading, LogDirectory,
-    LogDirs, Move, MoveError, Replica, ReplicaDescription,
+    Copied, CreateError, DirectoryDescription, DirsError, FailedReplica, LoadReport, Loading,
+    LogDirectory, LogDirs, Move, MoveError, Replica, ReplicaDescription,
 };
 pub use epochs::{EpochEnd, EpochStart};
 pub use error::StorageError;
@@ -46,12 +48,16 @@ pub use index::{
 };
 pub use journal::{Journal, Retirement, has_journal};
 pub use log::{
-    AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice, FlushDue,
-    Flushed, LeaderAppend, Log, LogOpening, ReadError, ReadHint, RecoveryReport, Slice, Truncation,
+    AppendError, Appended, Cleanable, Compacted, CompactionError, DeletedSegments, FileSlice,
+    FlushDue, Flushed, LeaderAppend, Log, LogOpening, ReadError, ReadHint, RecoveryReport, Slice,
+    Truncation,
 };
-pub use log::{ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, TierStart, flush_together};
+pub use log::{
+    ClosedSegment, LocalSegments, PreparedTruncation, SegmentSummary, TierStart, flush_together,
+};
 pub use names::{
-    FileKind, FolderKind, TopicPartition, file_name, folder_name, parse_file_name, parse_folder_name,
+    FileKind, FolderKind, TopicPartition, file_name, folder_name, parse_file_name,
+    parse_folder_name,
 };
 pub use producers::{
     AppendOrigin, BatchMetadata, ProducerError, ProducerState, VerificationGuard, read_snapshot,

@@ -14,13 +14,19 @@ pub struct TopicPartition {
 impl TopicPartition {
     /// Partition `partition` of `topic`.
     pub fn new(topic: impl Into<String>, partition: i32) -> Self {
-        Self { topic: topic.into(), partition }
+        Self {
+            topic: topic.into(),
+            partition,
+        }
     }
 
     /// Reads `topic-partition`; `None` where there is no number behind a last hyphen or no topic before it.
     pub fn parse(name: &str) -> Option<Self> {
         let (topic, partition) = name.rsplit_once('-')?;
-        if topic.is_empty() || partition.is_empty() || !partition.bytes().all(|b| b.is_ascii_digit()) {
+        if topic.is_empty()
+            || partition.is_empty()
+            || !partition.bytes().all(|b| b.is_ascii_digit())
+        {
             return None;
         }
         Some(Self::new(topic, partition.parse().ok()?))
@@ -98,8 +104,13 @@ pub enum FileKind {
 
 impl FileKind {
     /// All kinds.
-    pub const ALL: [Self; 5] =
-        [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex, Self::Snapshot];
+    pub const ALL: [Self; 5] = [
+        Self::Log,
+        Self::OffsetIndex,
+        Self::TimeIndex,
+        Self::TransactionIndex,
+        Self::Snapshot,
+    ];
 
     /// The name's end, with its dot.
     pub fn extension(self) -> &'static str {
@@ -135,10 +146,14 @@ pub fn parse_file_name(name: &str) -> Option<(i64, FileKind, &str)> {
         return None;
     }
     let offset = digits.parse().ok()?;
-    let (end, kind) =
-        FileKind::ALL.into_iter().find_map(|kind| Some((rest.strip_prefix(kind.extension())?, kind)))?;
-    matches!(end, "" | DELETED_SUFFIX | SHORTENED_SUFFIX | CLEANED_SUFFIX | SWAP_SUFFIX)
-        .then_some((offset, kind, end))
+    let (end, kind) = FileKind::ALL
+        .into_iter()
+        .find_map(|kind| Some((rest.strip_prefix(kind.extension())?, kind)))?;
+    matches!(
+        end,
+        "" | DELETED_SUFFIX | SHORTENED_SUFFIX | CLEANED_SUFFIX | SWAP_SUFFIX
+    )
+    .then_some((offset, kind, end))
 }
 
 /// A file of a remote segment.
@@ -178,28 +193,54 @@ mod tests {
     fn folders_are_named_and_read_as_kafka_does() {
         let partition = TopicPartition::new("a-b.c", 7);
         assert_eq!(folder_name(&partition, FolderKind::Current, 0), "a-b.c-7");
-        for kind in [FolderKind::Current, FolderKind::Future, FolderKind::Deleted, FolderKind::Stray] {
+        for kind in [
+            FolderKind::Current,
+            FolderKind::Future,
+            FolderKind::Deleted,
+            FolderKind::Stray,
+        ] {
             let name = folder_name(&partition, kind, 0xabc);
-            assert_eq!(parse_folder_name(&name), Some((partition.clone(), kind)), "{name}");
+            assert_eq!(
+                parse_folder_name(&name),
+                Some((partition.clone(), kind)),
+                "{name}"
+            );
         }
         let long = TopicPartition::new("t".repeat(249), 1);
         assert_eq!(folder_name(&long, FolderKind::Deleted, 1).len(), 255);
-        for other in ["", "topic", "-1", "topic-", "topic-x", "topic-+1", "lost+found"] {
+        for other in [
+            "",
+            "topic",
+            "-1",
+            "topic-",
+            "topic-x",
+            "topic-+1",
+            "lost+found",
+        ] {
             assert_eq!(parse_folder_name(other), None, "{other}");
         }
     }
 
     #[test]
     fn files_are_named_by_twenty_digits() {
-        assert_eq!(file_name(42, FileKind::TimeIndex), "00000000000000000042.timeindex");
+        assert_eq!(
+            file_name(42, FileKind::TimeIndex),
+            "00000000000000000042.timeindex"
+        );
         for kind in FileKind::ALL {
             assert_eq!(parse_file_name(&file_name(7, kind)), Some((7, kind, "")));
         }
         let deleted = "00000000000000000001.log.deleted";
-        assert_eq!(parse_file_name(deleted), Some((1, FileKind::Log, DELETED_SUFFIX)));
-        for other in
-            ["1.log", "0000000000000000000x.log", "99999999999999999999.log", "leader-epoch-checkpoint"]
-        {
+        assert_eq!(
+            parse_file_name(deleted),
+            Some((1, FileKind::Log, DELETED_SUFFIX))
+        );
+        for other in [
+            "1.log",
+            "0000000000000000000x.log",
+            "99999999999999999999.log",
+            "leader-epoch-checkpoint",
+        ] {
             assert_eq!(parse_file_name(other), None, "{other}");
         }
     }

@@ -12,13 +12,20 @@ pub(crate) struct Published {
 
 impl Published {
     pub(crate) const fn new(first: i64, second: i64) -> Self {
-        Self { sequence: AtomicU32::new(0), first: AtomicI64::new(first), second: AtomicI64::new(second) }
+        Self {
+            sequence: AtomicU32::new(0),
+            first: AtomicI64::new(first),
+            second: AtomicI64::new(second),
+        }
     }
 
     pub(crate) fn load(&self) -> (i64, i64) {
         loop {
             let before = self.sequence.load(Ordering::Acquire);
-            let pair = (self.first.load(Ordering::Relaxed), self.second.load(Ordering::Relaxed));
+            let pair = (
+                self.first.load(Ordering::Relaxed),
+                self.second.load(Ordering::Relaxed),
+            );
             fence(Ordering::Acquire);
             if before & 1 == 0 && before == self.sequence.load(Ordering::Relaxed) {
                 return pair;
@@ -30,11 +37,13 @@ impl Published {
     /// Only one thread may store at a time; the log's append lock sees to it.
     pub(crate) fn store(&self, first: i64, second: i64) {
         let before = self.sequence.load(Ordering::Relaxed);
-        self.sequence.store(before.wrapping_add(1), Ordering::Relaxed);
+        self.sequence
+            .store(before.wrapping_add(1), Ordering::Relaxed);
         fence(Ordering::Release);
         self.first.store(first, Ordering::Relaxed);
         self.second.store(second, Ordering::Relaxed);
-        self.sequence.store(before.wrapping_add(2), Ordering::Release);
+        self.sequence
+            .store(before.wrapping_add(2), Ordering::Release);
     }
 }
 

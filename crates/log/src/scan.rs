@@ -39,7 +39,9 @@ impl BatchEntry {
     }
 
     pub(crate) fn parse(position: u64, bytes: &[u8]) -> Result<Self, String> {
-        let magic = *bytes.get(BatchHeader::MAGIC_AT).ok_or("the file ends within a batch")? as i8;
+        let magic = *bytes
+            .get(BatchHeader::MAGIC_AT)
+            .ok_or("the file ends within a batch")? as i8;
         if magic == BatchHeader::MAGIC {
             let header = BatchHeader::parse(bytes).map_err(|e| e.to_string())?;
             Self::from_header(position, header)
@@ -52,7 +54,9 @@ impl BatchEntry {
     pub(crate) fn from_header(position: u64, header: BatchHeader) -> Result<Self, String> {
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
         if base_offset < 0 || last_offset < base_offset {
-            return Err(format!("a batch from offset {base_offset} to {last_offset} is impossible"));
+            return Err(format!(
+                "a batch from offset {base_offset} to {last_offset} is impossible"
+            ));
         }
         Ok(Self {
             position,
@@ -70,14 +74,26 @@ impl BatchEntry {
             1 => 22,
             other => return Err(format!("magic {other} is no known format")),
         };
-        let number =
-            |at: usize| bytes.get(at..at + 8).and_then(|b| b.try_into().ok()).map(i64::from_be_bytes);
+        let number = |at: usize| {
+            bytes
+                .get(at..at + 8)
+                .and_then(|b| b.try_into().ok())
+                .map(i64::from_be_bytes)
+        };
         let offset = number(0).ok_or("the file ends within a message")?;
-        let length = bytes.get(8..12).and_then(|b| b.try_into().ok()).map_or(0, i32::from_be_bytes);
-        let max_timestamp =
-            if magic == 0 { -1 } else { number(18).ok_or("the file ends within a message")? };
+        let length = bytes
+            .get(8..12)
+            .and_then(|b| b.try_into().ok())
+            .map_or(0, i32::from_be_bytes);
+        let max_timestamp = if magic == 0 {
+            -1
+        } else {
+            number(18).ok_or("the file ends within a message")?
+        };
         if offset < 0 || length < smallest {
-            return Err(format!("a message at offset {offset} of length {length} is impossible"));
+            return Err(format!(
+                "a message at offset {offset} of length {length} is impossible"
+            ));
         }
         Ok(Self {
             position,
@@ -124,7 +140,14 @@ pub struct Headers<'a> {
 impl<'a> Headers<'a> {
     /// A walk over the batches from `position`, where one begins, up to `end`.
     pub fn new(file: &'a dyn File, position: u64, end: u64) -> Self {
-        Self { file, position, end, buffer: [0; SCAN_BYTES], buffered_at: 0, buffered: 0 }
+        Self {
+            file,
+            position,
+            end,
+            buffer: [0; SCAN_BYTES],
+            buffered_at: 0,
+            buffered: 0,
+        }
     }
 
     /// The next batch; `None` at the end.
@@ -135,11 +158,16 @@ impl<'a> Headers<'a> {
         }
         let position = self.position;
         let wanted = left.min(BatchHeader::SIZE as u64) as usize;
-        let bytes = self.peek(wanted).map_err(|source| ScanError::Read { position, source })?;
-        let entry =
-            BatchEntry::parse(position, bytes).map_err(|what| ScanError::Malformed { position, what })?;
+        let bytes = self
+            .peek(wanted)
+            .map_err(|source| ScanError::Read { position, source })?;
+        let entry = BatchEntry::parse(position, bytes)
+            .map_err(|what| ScanError::Malformed { position, what })?;
         if entry.size > left {
-            let what = format!("the batch has {} bytes, but only {left} are there", entry.size);
+            let what = format!(
+                "the batch has {} bytes, but only {left} are there",
+                entry.size
+            );
             return Err(ScanError::Malformed { position, what });
         }
         self.position = entry.end();
@@ -155,7 +183,8 @@ impl<'a> Headers<'a> {
             Some(at) => at as usize,
             None => {
                 let room = (self.end - self.position).min(SCAN_BYTES as u64) as usize;
-                self.buffered = disk::read_up_to_at(self.file, &mut self.buffer[..room], self.position)?;
+                self.buffered =
+                    disk::read_up_to_at(self.file, &mut self.buffer[..room], self.position)?;
                 self.buffered_at = self.position;
                 0
             }
@@ -176,7 +205,13 @@ pub struct Batches<'a> {
 impl<'a> Batches<'a> {
     /// A walk over the batches from `position`, where one begins, up to `end`.
     pub fn new(file: &'a dyn File, position: u64, end: u64) -> Self {
-        Self { file, position, end, buffer: Vec::new(), buffered_at: position }
+        Self {
+            file,
+            position,
+            end,
+            buffer: Vec::new(),
+            buffered_at: position,
+        }
     }
 
     /// The next batch and its bytes; `None` at the end.
@@ -191,14 +226,19 @@ impl<'a> Batches<'a> {
         self.fill(head).map_err(read)?;
         let entry = BatchEntry::parse(position, self.bytes(head)).map_err(malformed)?;
         if entry.size > left || entry.size > BATCH_BYTES_MAX {
-            let what = format!("the batch has {} bytes, but only {left} are there", entry.size);
+            let what = format!(
+                "the batch has {} bytes, but only {left} are there",
+                entry.size
+            );
             return Err(malformed(what));
         }
         self.fill(entry.size).map_err(read)?;
         self.position = entry.end();
         let at = (position - self.buffered_at) as usize;
         let bytes = &self.buffer[at..at + entry.size as usize];
-        AnyBatch::parse(bytes).and_then(|batch| batch.check_crc()).map_err(|e| malformed(e.to_string()))?;
+        AnyBatch::parse(bytes)
+            .and_then(|batch| batch.check_crc())
+            .map_err(|e| malformed(e.to_string()))?;
         Ok(Some((entry, bytes)))
     }
 
@@ -216,9 +256,15 @@ impl<'a> Batches<'a> {
         self.buffer.drain(..at);
         self.buffered_at = self.position;
         let kept = self.buffer.len();
-        let size = length.max(crate::bounds::RECOVERY_READ_BYTES).min(self.end - self.position);
+        let size = length
+            .max(crate::bounds::RECOVERY_READ_BYTES)
+            .min(self.end - self.position);
         self.buffer.resize(size as usize, 0);
-        let result = disk::read_exact_at(self.file, &mut self.buffer[kept..], self.position + kept as u64);
+        let result = disk::read_exact_at(
+            self.file,
+            &mut self.buffer[kept..],
+            self.position + kept as u64,
+        );
         if result.is_err() {
             self.buffer.truncate(kept);
         }

@@ -7,7 +7,9 @@ use std::path::Path;
 
 use crate::bounds::SNAPSHOT_BYTES_MAX;
 use crate::disk::{self, Access, Disk, File};
-use crate::dump::{self, read_offset_index, read_snapshot, read_time_index, read_transaction_index};
+use crate::dump::{
+    self, read_offset_index, read_snapshot, read_time_index, read_transaction_index,
+};
 use crate::epochs::EpochStart;
 use crate::error::StorageError;
 use crate::names::{FileKind, parse_file_name};
@@ -32,8 +34,15 @@ impl fmt::Display for Finding {
 /// and whether indexes, snapshots and the epoch checkpoint agree with the batches. An error means that
 /// something could not be read at all.
 pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Vec<Finding>, StorageError> {
-    let mut verifier = Verifier { disk, dir, findings: Vec::new(), batches: BTreeMap::new() };
-    let entries = disk.list(dir).map_err(|e| StorageError::new("list", dir, e))?;
+    let mut verifier = Verifier {
+        disk,
+        dir,
+        findings: Vec::new(),
+        batches: BTreeMap::new(),
+    };
+    let entries = disk
+        .list(dir)
+        .map_err(|e| StorageError::new("list", dir, e))?;
     let files: Vec<(String, i64, FileKind)> = entries
         .into_iter()
         .filter_map(|entry| match parse_file_name(&entry.name)? {
@@ -68,12 +77,17 @@ struct Verifier<'a> {
 
 impl Verifier<'_> {
     fn find(&mut self, file: &str, what: impl Into<String>) {
-        self.findings.push(Finding { file: file.to_owned(), what: what.into() });
+        self.findings.push(Finding {
+            file: file.to_owned(),
+            what: what.into(),
+        });
     }
 
     fn open(&self, name: &str) -> Result<Box<dyn File>, StorageError> {
         let path = self.dir.join(name);
-        self.disk.open(&path, Access::Read).map_err(|e| StorageError::new("open", &path, e))
+        self.disk
+            .open(&path, Access::Read)
+            .map_err(|e| StorageError::new("open", &path, e))
     }
 
     /// What reading a file gave; damage is a finding, not an error.
@@ -90,7 +104,9 @@ impl Verifier<'_> {
 
     fn check_log(&mut self, name: &str, base: i64) -> Result<(), StorageError> {
         let file = self.open(name)?;
-        let size = file.size().map_err(|e| StorageError::new("look at", &self.dir.join(name), e))?;
+        let size = file
+            .size()
+            .map_err(|e| StorageError::new("look at", &self.dir.join(name), e))?;
         let mut walk = Batches::new(&*file, 0, size);
         let mut batches: Vec<BatchEntry> = Vec::new();
         loop {
@@ -131,13 +147,24 @@ impl Verifier<'_> {
             let file = crate::names::file_name(*base, FileKind::Log);
             if *base < next_offset {
                 let what = format!("the segment before holds offset {}", next_offset - 1);
-                findings.push(Finding { file: file.clone(), what });
+                findings.push(Finding {
+                    file: file.clone(),
+                    what,
+                });
             }
             for batch in batches {
-                let epoch = batch.header.map_or(-1, |header| header.partition_leader_epoch);
+                let epoch = batch
+                    .header
+                    .map_or(-1, |header| header.partition_leader_epoch);
                 if epoch < latest_epoch {
-                    let what = format!("byte {}: leader epoch {epoch} behind {latest_epoch}", batch.position);
-                    findings.push(Finding { file: file.clone(), what });
+                    let what = format!(
+                        "byte {}: leader epoch {epoch} behind {latest_epoch}",
+                        batch.position
+                    );
+                    findings.push(Finding {
+                        file: file.clone(),
+                        what,
+                    });
                 }
                 latest_epoch = latest_epoch.max(epoch);
                 next_offset = batch.next_offset();
@@ -148,7 +175,9 @@ impl Verifier<'_> {
 
     fn check_offset_index(&mut self, name: &str, base: i64) -> Result<(), StorageError> {
         let file = self.open(name)?;
-        let Some(entries) = self.content(name, read_offset_index(&*file, base))? else { return Ok(()) };
+        let Some(entries) = self.content(name, read_offset_index(&*file, base))? else {
+            return Ok(());
+        };
         if entries
             .windows(2)
             .any(|pair| pair[0].offset >= pair[1].offset || pair[0].position >= pair[1].position)
@@ -170,7 +199,9 @@ impl Verifier<'_> {
 
     fn check_time_index(&mut self, name: &str, base: i64) -> Result<(), StorageError> {
         let file = self.open(name)?;
-        let Some(entries) = self.content(name, read_time_index(&*file, base))? else { return Ok(()) };
+        let Some(entries) = self.content(name, read_time_index(&*file, base))? else {
+            return Ok(());
+        };
         if entries
             .windows(2)
             .any(|pair| pair[0].offset > pair[1].offset || pair[0].timestamp >= pair[1].timestamp)
@@ -179,7 +210,9 @@ impl Verifier<'_> {
         }
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
         for entry in entries {
-            let seen = batches.iter().take_while(|batch| batch.base_offset <= entry.offset);
+            let seen = batches
+                .iter()
+                .take_while(|batch| batch.base_offset <= entry.offset);
             let largest = seen.map(|batch| batch.max_timestamp).max().unwrap_or(-1);
             if largest != entry.timestamp {
                 let (timestamp, offset) = (entry.timestamp, entry.offset);
@@ -194,8 +227,13 @@ impl Verifier<'_> {
 
     fn check_transaction_index(&mut self, name: &str, base: i64) -> Result<(), StorageError> {
         let file = self.open(name)?;
-        let Some(entries) = self.content(name, read_transaction_index(&*file))? else { return Ok(()) };
-        if entries.windows(2).any(|pair| pair[0].last_offset >= pair[1].last_offset) {
+        let Some(entries) = self.content(name, read_transaction_index(&*file))? else {
+            return Ok(());
+        };
+        if entries
+            .windows(2)
+            .any(|pair| pair[0].last_offset >= pair[1].last_offset)
+        {
             self.find(name, "entries do not ascend");
         }
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
@@ -206,7 +244,10 @@ impl Verifier<'_> {
                     && header.is_some_and(|h| h.producer_id == entry.producer_id)
             };
             if batches.iter().find(is_marker).is_none() {
-                let what = format!("no marker of producer {} at {}", entry.producer_id, entry.last_offset);
+                let what = format!(
+                    "no marker of producer {} at {}",
+                    entry.producer_id, entry.last_offset
+                );
                 self.find(name, what);
             }
         }
@@ -215,7 +256,9 @@ impl Verifier<'_> {
 
     fn check_snapshot(&mut self, name: &str) -> Result<(), StorageError> {
         let bytes = disk::read_file(self.disk, &self.dir.join(name), SNAPSHOT_BYTES_MAX);
-        let Some(bytes) = self.content(name, bytes)? else { return Ok(()) };
+        let Some(bytes) = self.content(name, bytes)? else {
+            return Ok(());
+        };
         if let Err(what) = read_snapshot(&bytes) {
             self.find(name, what);
         }
@@ -231,20 +274,30 @@ impl Verifier<'_> {
             }
             other => other?.unwrap_or_default(),
         };
-        if epochs
-            .windows(2)
-            .any(|pair| pair[0].epoch >= pair[1].epoch || pair[0].start_offset > pair[1].start_offset)
-        {
+        if epochs.windows(2).any(|pair| {
+            pair[0].epoch >= pair[1].epoch || pair[0].start_offset > pair[1].start_offset
+        }) {
             self.find(name, "epochs do not ascend");
         }
-        let of = |offset: i64| epochs.iter().rfind(|entry: &&EpochStart| entry.start_offset <= offset);
+        let of = |offset: i64| {
+            epochs
+                .iter()
+                .rfind(|entry: &&EpochStart| entry.start_offset <= offset)
+        };
         let all = self.batches.values().flatten();
         let wrong = all.filter_map(|batch| {
             let epoch = batch.header?.partition_leader_epoch;
             let known = of(batch.base_offset)?;
             // The checkpoint may lack the newest epochs after an unclean stop, until recovery found them.
-            (epoch >= 0 && known.epoch != epoch && epochs.last().is_some_and(|last| epoch <= last.epoch))
-                .then(|| format!("offset {} is of epoch {epoch}, not {}", batch.base_offset, known.epoch))
+            (epoch >= 0
+                && known.epoch != epoch
+                && epochs.last().is_some_and(|last| epoch <= last.epoch))
+            .then(|| {
+                format!(
+                    "offset {} is of epoch {epoch}, not {}",
+                    batch.base_offset, known.epoch
+                )
+            })
         });
         let wrong: Vec<String> = wrong.collect();
         wrong.into_iter().for_each(|what| self.find(name, what));

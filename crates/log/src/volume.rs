@@ -67,7 +67,9 @@ impl Volume {
 
     /// Makes `ticket` stand for all writes so far.
     pub(crate) fn issue(&self, ticket: &Ticket) {
-        ticket.0.fetch_max(self.syncs_begun.load(SeqCst) + 1, SeqCst);
+        ticket
+            .0
+            .fetch_max(self.syncs_begun.load(SeqCst) + 1, SeqCst);
     }
 
     /// Whether the ticket's writes are durable.
@@ -89,7 +91,9 @@ impl Volume {
             return Ok(());
         }
         let number = self.syncs_begun.fetch_add(1, SeqCst) + 1;
-        let synced = disk.sync_volume(&self.path).map_err(|e| StorageError::new(SYNC, &self.path, e));
+        let synced = disk
+            .sync_volume(&self.path)
+            .map_err(|e| StorageError::new(SYNC, &self.path, e));
         match &synced {
             Ok(()) => self.synced.store(number, SeqCst),
             Err(error) if error.is_shortage() => {}
@@ -131,5 +135,6 @@ impl Volume {
 /// Whether the volume that holds a folder has the room that a start needs. Where that cannot be asked it is
 /// assumed.
 pub(crate) fn has_room(disk: &dyn Disk, dir: &Path) -> bool {
-    disk.space(dir).map_or(true, |space| space.usable_bytes >= ROOM_BYTES_MIN)
+    disk.space(dir)
+        .map_or(true, |space| space.usable_bytes >= ROOM_BYTES_MIN)
 }

@@ -12,8 +12,8 @@ use crate::support::{
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::disk::{self, Disk};
 use klamm_log::{
-    AbortedTransaction, Compacted, CompactionError, LeaderAppend, Log, LogConfig, LogDirs, LogOpening,
-    OpenFiles, verify,
+    AbortedTransaction, Compacted, CompactionError, LeaderAppend, Log, LogConfig, LogDirs,
+    LogOpening, OpenFiles, verify,
 };
 use klamm_random::Random;
 use klamm_records::{AcceptedBatch, BatchBuilder, Compression, NewRecord};
@@ -33,7 +33,14 @@ fn config() -> LogConfig {
 fn new_log(config: LogConfig) -> (SimulatedDisk, Log) {
     let disk = simulated(1);
     sync_folders(&disk);
-    let log = open_simulated(&disk, LogOpening { config: Arc::new(config), ..opening(DIR) }).0;
+    let log = open_simulated(
+        &disk,
+        LogOpening {
+            config: Arc::new(config),
+            ..opening(DIR)
+        },
+    )
+    .0;
     (disk, log)
 }
 
@@ -41,13 +48,19 @@ fn keyed(builder: BatchBuilder, records: &[(&str, Option<&str>)]) -> AcceptedBat
     let mut builder = builder;
     for (key, value) in records {
         let (key, value) = (Some(key.as_bytes()), value.map(str::as_bytes));
-        builder.append(&NewRecord { timestamp: 10, key, value, headers: &[] });
+        builder.append(&NewRecord {
+            timestamp: 10,
+            key,
+            value,
+            headers: &[],
+        });
     }
     builder.finish()
 }
 
 fn append(log: &Log, batch: AcceptedBatch<'static>) {
-    log.append_as_leader(&[batch], LeaderAppend::client(0, 0)).unwrap();
+    log.append_as_leader(&[batch], LeaderAppend::client(0, 0))
+        .unwrap();
     log.advance_high_watermark(log.log_end_offset());
 }
 
@@ -63,7 +76,8 @@ fn roll(log: &Log) {
 }
 
 fn compact_at(log: &Log, now_ms: i64) -> Compacted {
-    log.compact(&log.cleanable(now_ms).unwrap(), MAP_BYTES, now_ms).unwrap()
+    log.compact(&log.cleanable(now_ms).unwrap(), MAP_BYTES, now_ms)
+        .unwrap()
 }
 
 /// Offset, key and value of each record; control records are left out.
@@ -77,7 +91,11 @@ fn records(log: &Log) -> Vec<(i64, String, Option<String>)> {
         let mut records = batch.records(Default::default()).unwrap();
         while let Some(record) = records.next_record().unwrap() {
             if !batch.header().attributes.is_control() {
-                found.push((record.offset, text(record.key.unwrap_or_default()), record.value.map(text)));
+                found.push((
+                    record.offset,
+                    text(record.key.unwrap_or_default()),
+                    record.value.map(text),
+                ));
             }
         }
     }
@@ -86,7 +104,10 @@ fn records(log: &Log) -> Vec<(i64, String, Option<String>)> {
 
 /// The same without the filler of [`roll`].
 fn kept(log: &Log) -> Vec<(i64, String, Option<String>)> {
-    records(log).into_iter().filter(|(_, key, _)| key != "filler").collect()
+    records(log)
+        .into_iter()
+        .filter(|(_, key, _)| key != "filler")
+        .collect()
 }
 
 fn record(offset: i64, key: &str, value: Option<&str>) -> (i64, String, Option<String>) {
@@ -104,14 +125,23 @@ fn the_newest_record_of_a_key_stays_at_its_offset() {
     for codec in [Compression::None, Compression::Lz4] {
         let (disk, log) = new_log(config());
         let batch = |records| keyed(BatchBuilder::new(0).codec(codec), records);
-        append(&log, batch(&[("a", Some("1")), ("b", Some("1")), ("a", Some("2"))]));
+        append(
+            &log,
+            batch(&[("a", Some("1")), ("b", Some("1")), ("a", Some("2"))]),
+        );
         append(&log, batch(&[("c", Some("1")), ("a", Some("3"))]));
         roll(&log);
         let end_offset = log.log_end_offset();
         let compacted = compact_at(&log, 0);
-        assert!(compacted.bytes_after < compacted.bytes_before, "{compacted:?}");
+        assert!(
+            compacted.bytes_after < compacted.bytes_before,
+            "{compacted:?}"
+        );
         let expected = [(1, "b", "1"), (3, "c", "1"), (4, "a", "3")];
-        assert_eq!(kept(&log), expected.map(|(offset, key, value)| record(offset, key, Some(value))));
+        assert_eq!(
+            kept(&log),
+            expected.map(|(offset, key, value)| record(offset, key, Some(value)))
+        );
         assert_eq!(log.log_end_offset(), end_offset);
         assert_verified(&disk, &log);
         assert_eq!(log.cleanable(0).unwrap().cleanable_bytes, 0);
@@ -122,13 +152,23 @@ fn the_newest_record_of_a_key_stays_at_its_offset() {
 fn small_segments_become_one() {
     let (disk, log) = new_log(config());
     for n in 0..20 {
-        put(&log, &[("key", Some(&format!("{n:0100}"))), (&format!("{n}"), Some(&"y".repeat(40)))]);
+        put(
+            &log,
+            &[
+                ("key", Some(&format!("{n:0100}"))),
+                (&format!("{n}"), Some(&"y".repeat(40))),
+            ],
+        );
     }
     roll(&log);
     let before = log.segment_base_offsets().len();
     compact_at(&log, 0);
     compact_at(&log, 0);
-    assert!(log.segment_base_offsets().len() < before, "{:?}", log.segment_base_offsets());
+    assert!(
+        log.segment_base_offsets().len() < before,
+        "{:?}",
+        log.segment_base_offsets()
+    );
     assert_verified(&disk, &log);
 }
 
@@ -152,10 +192,16 @@ fn a_tombstone_goes_when_its_time_is_over_and_not_before() {
 
 #[test]
 fn what_is_young_undecided_or_being_written_stays() {
-    let (_, log) = new_log(LogConfig { min_compaction_lag_ms: 100, ..config() });
+    let (_, log) = new_log(LogConfig {
+        min_compaction_lag_ms: 100,
+        ..config()
+    });
     put(&log, &[("a", Some("1")), ("a", Some("2"))]);
     roll(&log);
-    assert_eq!(log.cleanable(110).unwrap().cleanable_bytes, log.cleanable(1 << 40).unwrap().cleanable_bytes);
+    assert_eq!(
+        log.cleanable(110).unwrap().cleanable_bytes,
+        log.cleanable(1 << 40).unwrap().cleanable_bytes
+    );
     assert_eq!(log.cleanable(109).unwrap().cleanable_bytes, 0);
 
     let (_, log) = new_log(config());
@@ -167,7 +213,10 @@ fn what_is_young_undecided_or_being_written_stays() {
 
 #[test]
 fn an_old_record_makes_a_round_due() {
-    let (_, log) = new_log(LogConfig { max_compaction_lag_ms: 100, ..config() });
+    let (_, log) = new_log(LogConfig {
+        max_compaction_lag_ms: 100,
+        ..config()
+    });
     put(&log, &[("a", Some("1"))]);
     roll(&log);
     assert!(!log.cleanable(110).unwrap().is_overdue);
@@ -177,7 +226,10 @@ fn an_old_record_makes_a_round_due() {
 
 #[test]
 fn keys_that_do_not_fit_wait_for_the_next_round() {
-    let (disk, log) = new_log(LogConfig { segment_bytes: 100_000, ..config() });
+    let (disk, log) = new_log(LogConfig {
+        segment_bytes: 100_000,
+        ..config()
+    });
     for round in ["1", "2"] {
         for n in 0..3000 {
             put(&log, &[(&format!("{n}"), Some(round))]);
@@ -193,7 +245,10 @@ fn keys_that_do_not_fit_wait_for_the_next_round() {
         rounds += 1;
     }
     assert!(rounds > 1);
-    let newest: BTreeMap<_, _> = kept(&log).into_iter().map(|(_, key, value)| (key, value)).collect();
+    let newest: BTreeMap<_, _> = kept(&log)
+        .into_iter()
+        .map(|(_, key, value)| (key, value))
+        .collect();
     assert_eq!(newest.len(), 3000);
     assert!(newest.values().all(|value| value.as_deref() == Some("2")));
     assert_verified(&disk, &log);
@@ -202,7 +257,11 @@ fn keys_that_do_not_fit_wait_for_the_next_round() {
 #[test]
 fn aborted_records_go_and_markers_follow_when_nothing_needs_them() {
     let (disk, log) = new_log(config());
-    let data = |producer, sequence| BatchBuilder::new(0).producer(producer, 0, sequence).transactional(true);
+    let data = |producer, sequence| {
+        BatchBuilder::new(0)
+            .producer(producer, 0, sequence)
+            .transactional(true)
+    };
     append(&log, keyed(data(7, 0), &[("a", Some("aborted"))]));
     append(&log, keyed(data(8, 0), &[("b", Some("committed"))]));
     append(&log, marker((7, 0), true, 1));
@@ -210,10 +269,16 @@ fn aborted_records_go_and_markers_follow_when_nothing_needs_them() {
     put(&log, &[("c", Some("1"))]);
     roll(&log);
     compact_at(&log, 0);
-    assert_eq!(kept(&log), [record(1, "b", Some("committed")), record(4, "c", Some("1"))]);
+    assert_eq!(
+        kept(&log),
+        [record(1, "b", Some("committed")), record(4, "c", Some("1"))]
+    );
     let aborted: Vec<AbortedTransaction> = log.aborted_transactions(0, i64::MAX).unwrap();
     assert_eq!(
-        aborted.iter().map(|entry| (entry.producer_id, entry.last_offset)).collect::<Vec<_>>(),
+        aborted
+            .iter()
+            .map(|entry| (entry.producer_id, entry.last_offset))
+            .collect::<Vec<_>>(),
         [(7, 2)]
     );
     put(&log, &[("b", Some("newer"))]);
@@ -221,11 +286,22 @@ fn aborted_records_go_and_markers_follow_when_nothing_needs_them() {
     compact_at(&log, 1);
     // The aborted batch stays without its records for as long as its producer is remembered, and its marker
     // with it.
-    assert_eq!((log.aborted_transactions(0, i64::MAX).unwrap().len(), log.producer_count()), (1, 2));
+    assert_eq!(
+        (
+            log.aborted_transactions(0, i64::MAX).unwrap().len(),
+            log.producer_count()
+        ),
+        (1, 2)
+    );
     log.remove_expired_producers(i64::MAX);
     for now_ms in [2, 10, 2000] {
         roll(&log);
-        log.compact(&log.cleanable(now_ms).unwrap().replicated_below(2), MAP_BYTES, now_ms).unwrap();
+        log.compact(
+            &log.cleanable(now_ms).unwrap().replicated_below(2),
+            MAP_BYTES,
+            now_ms,
+        )
+        .unwrap();
     }
     let bytes = read_all(&log, 0);
     let markers = klamm_records::batches(&bytes)
@@ -235,7 +311,8 @@ fn aborted_records_go_and_markers_follow_when_nothing_needs_them() {
     compact_at(&log, 2000);
     assert_eq!(log.aborted_transactions(0, i64::MAX).unwrap(), []);
     assert!(
-        klamm_records::batches(&read_all(&log, 0)).all(|batch| !batch.unwrap().header().has_producer_id())
+        klamm_records::batches(&read_all(&log, 0))
+            .all(|batch| !batch.unwrap().header().has_producer_id())
     );
     assert_verified(&disk, &log);
 }
@@ -255,14 +332,33 @@ fn a_producer_goes_on_behind_its_compacted_records() {
     for name in disk_files(&disk, ".snapshot") {
         Disk::remove(&disk, &Path::new(DIR).join(name)).unwrap();
     }
-    let after = LogOpening { config: Arc::new(config()), was_clean: false, recovery_point, ..opening(DIR) };
-    let (log, _) = open_simulated(&disk, LogOpening { recovery_point: 0, ..after });
-    log.append_as_leader(&[keyed(data(2), &[("a", Some("4"))])], LeaderAppend::client(0, 0)).unwrap();
+    let after = LogOpening {
+        config: Arc::new(config()),
+        was_clean: false,
+        recovery_point,
+        ..opening(DIR)
+    };
+    let (log, _) = open_simulated(
+        &disk,
+        LogOpening {
+            recovery_point: 0,
+            ..after
+        },
+    );
+    log.append_as_leader(
+        &[keyed(data(2), &[("a", Some("4"))])],
+        LeaderAppend::client(0, 0),
+    )
+    .unwrap();
 }
 
 fn disk_files(disk: &SimulatedDisk, suffix: &str) -> Vec<String> {
     let entries = Disk::list(disk, Path::new(DIR)).unwrap();
-    entries.into_iter().map(|entry| entry.name).filter(|name| name.ends_with(suffix)).collect()
+    entries
+        .into_iter()
+        .map(|entry| entry.name)
+        .filter(|name| name.ends_with(suffix))
+        .collect()
 }
 
 #[test]
@@ -285,7 +381,9 @@ fn who_reads_meanwhile_is_not_disturbed() {
     log.remove_deleted_files(i64::MAX).unwrap();
     assert_eq!(read(&slice), before);
     // And who comes to an offset that is gone now goes on behind it.
-    let next = log.read(slice.end_offset, i64::MAX, usize::MAX, true, slice.next).unwrap();
+    let next = log
+        .read(slice.end_offset, i64::MAX, usize::MAX, true, slice.next)
+        .unwrap();
     assert!(next.data.is_some());
 }
 
@@ -296,7 +394,10 @@ fn a_log_that_is_cut_meanwhile_is_left_alone() {
     roll(&log);
     let cleanable = log.cleanable(0).unwrap();
     log.close(true).unwrap();
-    assert!(matches!(log.compact(&cleanable, MAP_BYTES, 0), Err(CompactionError::Interrupted)));
+    assert!(matches!(
+        log.compact(&cleanable, MAP_BYTES, 0),
+        Err(CompactionError::Interrupted)
+    ));
     assert_eq!(disk_files(&disk, ".cleaned"), [""; 0]);
     assert_eq!(kept(&log).len(), 2);
 }
@@ -308,11 +409,18 @@ fn a_tombstone_stays_until_every_replica_has_it() {
     put(&log, &[("a", None)]);
     let compact = |replicated_offset, now_ms| {
         roll(&log);
-        let cleanable = log.cleanable(now_ms).unwrap().replicated_below(replicated_offset);
+        let cleanable = log
+            .cleanable(now_ms)
+            .unwrap()
+            .replicated_below(replicated_offset);
         log.compact(&cleanable, MAP_BYTES, now_ms).unwrap();
         kept(&log)
     };
-    assert_eq!(compact(0, 5000), [record(1, "a", None)], "old values go all the same");
+    assert_eq!(
+        compact(0, 5000),
+        [record(1, "a", None)],
+        "old values go all the same"
+    );
     assert_eq!(compact(1, 9000), [record(1, "a", None)]);
     assert_eq!(compact(2, 9000), []);
     assert_verified(&disk, &log);
@@ -326,10 +434,17 @@ fn an_uncleanable_log_is_tried_again_later_or_once_the_damage_is_deleted() {
     put(&log, &[("b", Some("1")), ("b", Some("2"))]);
     roll(&log);
     // The magic byte of the first batch.
-    disk.corrupt(&Path::new(DIR).join("00000000000000000000.log"), 16, &[9]).unwrap();
-    assert!(log.compact(&log.cleanable(0).unwrap(), MAP_BYTES, 0).is_err());
+    disk.corrupt(&Path::new(DIR).join("00000000000000000000.log"), 16, &[9])
+        .unwrap();
+    assert!(
+        log.compact(&log.cleanable(0).unwrap(), MAP_BYTES, 0)
+            .is_err()
+    );
     assert!(log.is_uncleanable());
-    assert_eq!([1000, 600_000].map(|now_ms| log.awaits_repair(now_ms)), [true, false]);
+    assert_eq!(
+        [1000, 600_000].map(|now_ms| log.awaits_repair(now_ms)),
+        [true, false]
+    );
     log.advance_log_start(log.segment_base_offsets()[1]);
     log.delete_old_segments(0).unwrap();
     assert!(!log.is_uncleanable() && !log.awaits_repair(0));
@@ -344,7 +459,10 @@ fn what_comes_in_place_of_what_was_cut_meanwhile_is_not_compacted() {
     let disk = simulated(1);
     sync_folders(&disk);
     let interposed = InterposedDisk::new(&disk);
-    let opening = LogOpening { config: Arc::new(config()), ..opening(DIR) };
+    let opening = LogOpening {
+        config: Arc::new(config()),
+        ..opening(DIR)
+    };
     let log = Arc::new(open_on(Arc::new(interposed.clone()), opening).0);
     put(&log, &[("a", Some("1"))]);
     put(&log, &[("b", Some("1"))]);
@@ -355,7 +473,10 @@ fn what_comes_in_place_of_what_was_cut_meanwhile_is_not_compacted() {
         cut.truncate_to(remaining, 0).unwrap();
     });
     let cleanable = log.cleanable(0).unwrap();
-    assert!(matches!(log.compact(&cleanable, MAP_BYTES, 0), Err(CompactionError::Interrupted)));
+    assert!(matches!(
+        log.compact(&cleanable, MAP_BYTES, 0),
+        Err(CompactionError::Interrupted)
+    ));
     assert!(interposed.is_done());
     assert!(log.compacted_to() <= remaining, "{}", log.compacted_to());
     assert!(!log.is_uncleanable());
@@ -365,8 +486,15 @@ fn what_comes_in_place_of_what_was_cut_meanwhile_is_not_compacted() {
 #[test]
 fn a_reader_that_opens_a_segment_while_it_is_replaced_gets_the_old_file() {
     let (interposed, files) = (InterposedDisk::new(&simulated(1)), OpenFiles::new(100));
-    let opening = LogOpening { config: Arc::new(config()), ..opening(DIR) };
-    let log = Arc::new(Log::open(Arc::new(interposed.clone()), files.clone(), opening).unwrap().0);
+    let opening = LogOpening {
+        config: Arc::new(config()),
+        ..opening(DIR)
+    };
+    let log = Arc::new(
+        Log::open(Arc::new(interposed.clone()), files.clone(), opening)
+            .unwrap()
+            .0,
+    );
     for (key, value) in [("a", "1"), ("a", "2"), ("b", "1"), ("c", "1")] {
         put(&log, &[(key, Some(value))]);
     }
@@ -383,7 +511,9 @@ fn a_reader_that_opens_a_segment_while_it_is_replaced_gets_the_old_file() {
     files.close_unused();
 
     let compacted = log.clone();
-    interposed.during(Moment::FileOpen, "00000000000000000000.log", move || _ = compact_at(&compacted, 0));
+    interposed.during(Moment::FileOpen, "00000000000000000000.log", move || {
+        _ = compact_at(&compacted, 0)
+    });
     assert_eq!(first_batch(), before);
     assert!(interposed.is_done());
     assert_ne!(first_batch(), before);
@@ -404,7 +534,10 @@ fn records_without_a_key_go() {
 type Model = BTreeMap<String, Option<String>>;
 
 fn state(log: &Log) -> Model {
-    records(log).into_iter().map(|(_, key, value)| (key, value)).collect()
+    records(log)
+        .into_iter()
+        .map(|(_, key, value)| (key, value))
+        .collect()
 }
 
 fn without_tombstones(model: &Model) -> Model {
@@ -424,7 +557,10 @@ fn fill(log: &Log, draw: &mut Random, model: &mut Model, count: u64) {
                 (key, value)
             })
             .collect();
-        let borrowed: Vec<_> = records.iter().map(|(key, value)| (key.as_str(), value.as_deref())).collect();
+        let borrowed: Vec<_> = records
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_deref()))
+            .collect();
         put(log, &borrowed);
         model.extend(records);
     }
@@ -441,11 +577,21 @@ fn readers_from_the_beginning_end_up_with_the_same() {
             let now_ms = round * 600;
             compact_at(&log, now_ms);
             let found = state(&log);
-            assert_eq!(without_tombstones(&found), without_tombstones(&model), "seed {seed}");
-            let dirty = records(&log).into_iter().filter(|(offset, ..)| *offset < log.compacted_to());
+            assert_eq!(
+                without_tombstones(&found),
+                without_tombstones(&model),
+                "seed {seed}"
+            );
+            let dirty = records(&log)
+                .into_iter()
+                .filter(|(offset, ..)| *offset < log.compacted_to());
             let mut seen = BTreeMap::new();
             for (offset, key, _) in dirty {
-                assert_eq!(seen.insert(key, offset), None, "seed {seed}: two records of a key");
+                assert_eq!(
+                    seen.insert(key, offset),
+                    None,
+                    "seed {seed}: two records of a key"
+                );
             }
             assert_verified(&disk, &log);
         }
@@ -459,7 +605,10 @@ fn a_stop_at_any_moment_loses_nothing() {
         for operations in 0.. {
             let disk = simulated(operations);
             sync_folders(&disk);
-            let opening = LogOpening { config: Arc::new(config()), ..opening(DIR) };
+            let opening = LogOpening {
+                config: Arc::new(config()),
+                ..opening(DIR)
+            };
             let (log, _) = open_simulated(&disk, opening.clone());
             let mut model = Model::new();
             fill(&log, &mut Random::new(operations), &mut model, 20);
@@ -472,13 +621,26 @@ fn a_stop_at_any_moment_loses_nothing() {
             }
             drop(log);
             disk.restart(crash);
-            let after = LogOpening { was_clean: false, is_contiguous: false, recovery_point, ..opening };
+            let after = LogOpening {
+                was_clean: false,
+                is_contiguous: false,
+                recovery_point,
+                ..opening
+            };
             let (log, report) = open_simulated(&disk, after);
             assert_eq!(report.truncation, None, "{operations}");
-            assert_eq!(without_tombstones(&state(&log)), without_tombstones(&model), "{operations}");
+            assert_eq!(
+                without_tombstones(&state(&log)),
+                without_tombstones(&model),
+                "{operations}"
+            );
             assert_verified(&disk, &log);
             compact_at(&log, 0);
-            assert_eq!(without_tombstones(&state(&log)), without_tombstones(&model), "{operations}");
+            assert_eq!(
+                without_tombstones(&state(&log)),
+                without_tombstones(&model),
+                "{operations}"
+            );
         }
     }
 }
@@ -492,16 +654,34 @@ fn indexes_that_a_stop_left_behind_follow_their_log_file() {
     roll(&log);
     log.close(true).unwrap();
     let file = |name: &str| Path::new(DIR).join(name);
-    let names = ["00000000000000000000.index", "00000000000000000000.timeindex"];
+    let names = [
+        "00000000000000000000.index",
+        "00000000000000000000.timeindex",
+    ];
     for name in names {
-        disk.rename(&file(name), &file(&format!("{name}.swap"))).unwrap();
+        disk.rename(&file(name), &file(&format!("{name}.swap")))
+            .unwrap();
     }
-    disk.rename(&file(names[0]).with_extension("index.swap"), &file("00000000000000000077.index.swap"))
-        .unwrap();
-    let reopen = || open_simulated(&disk, LogOpening { config: Arc::new(config()), ..opening(DIR) });
+    disk.rename(
+        &file(names[0]).with_extension("index.swap"),
+        &file("00000000000000000077.index.swap"),
+    )
+    .unwrap();
+    let reopen = || {
+        open_simulated(
+            &disk,
+            LogOpening {
+                config: Arc::new(config()),
+                ..opening(DIR)
+            },
+        )
+    };
     let (log, report) = reopen();
     let repairs = report.repairs.join("\n");
-    assert!(repairs.contains("00000000000000000000.timeindex.swap follows its log file"), "{repairs}");
+    assert!(
+        repairs.contains("00000000000000000000.timeindex.swap follows its log file"),
+        "{repairs}"
+    );
     assert!(
         repairs.contains("00000000000000000077.index.swap belongs to no log file and is removed"),
         "{repairs}"
@@ -516,7 +696,10 @@ fn indexes_that_a_stop_left_behind_follow_their_log_file() {
 /// A partition of which a record and its tombstone are to be compacted.
 fn with_a_deleted_key() -> (LogDirs, Arc<Log>) {
     let dirs = formatted(&SimulatedDisk::seeded(1), &["/a", "/b"]);
-    let log = dirs.create(&partition(0), None, None, Arc::new(config()), 0).unwrap().log;
+    let log = dirs
+        .create(&partition(0), None, None, Arc::new(config()), 0)
+        .unwrap()
+        .log;
     put(&log, &[("key", Some("deleted"))]);
     put(&log, &[("key", None)]);
     roll(&log);
@@ -528,10 +711,17 @@ fn with_a_deleted_key() -> (LogDirs, Arc<Log>) {
 fn a_round_that_a_move_meets_ends() {
     let (dirs, log) = with_a_deleted_key();
     let cleanable = log.cleanable(0).unwrap();
-    dirs.start_move(&partition(0), dirs.directories()[1].id().unwrap(), 0).unwrap();
+    dirs.start_move(&partition(0), dirs.directories()[1].id().unwrap(), 0)
+        .unwrap();
     let round = log.compact(&cleanable, 1 << 20, 0);
-    assert!(matches!(round, Err(CompactionError::Interrupted)), "{round:?}");
-    assert_eq!(kept(&log), [record(0, "key", Some("deleted")), record(1, "key", None)]);
+    assert!(
+        matches!(round, Err(CompactionError::Interrupted)),
+        "{round:?}"
+    );
+    assert_eq!(
+        kept(&log),
+        [record(0, "key", Some("deleted")), record(1, "key", None)]
+    );
 }
 
 /// The copy has what a round took out of the log after it was copied, and must not come back when its
@@ -539,7 +729,8 @@ fn a_round_that_a_move_meets_ends() {
 #[test]
 fn a_log_that_was_compacted_during_its_move_is_compacted_again() {
     let (dirs, log) = with_a_deleted_key();
-    dirs.start_move(&partition(0), dirs.directories()[1].id().unwrap(), 0).unwrap();
+    dirs.start_move(&partition(0), dirs.directories()[1].id().unwrap(), 0)
+        .unwrap();
     let moving = dirs.move_of(&partition(0)).unwrap();
     while !dirs.copy_step(&moving, 1 << 20, 0).unwrap().is_caught_up {}
     compact_at(&log, 0);

@@ -32,7 +32,10 @@ const FOLDERS: [(&str, i64, i64, bool); 17] = [
 ];
 
 fn config(is_small: bool) -> LogConfig {
-    let mut config = LogConfig { producer_id_expiration_ms: i64::MAX, ..LogConfig::default() };
+    let mut config = LogConfig {
+        producer_id_expiration_ms: i64::MAX,
+        ..LogConfig::default()
+    };
     if is_small {
         (config.segment_bytes, config.index_interval_bytes) = (1200, 100);
     }
@@ -67,19 +70,28 @@ fn entries_for_kafka(snapshot: &[u8]) -> BTreeMap<&[u8], &[u8]> {
     const ENTRY_BYTES: usize = 46;
     const ID_BYTES: usize = 8;
     klamm_log::dump::read_snapshot(snapshot).unwrap();
-    snapshot[HEAD_BYTES..].chunks(ENTRY_BYTES).map(|entry| (&entry[..ID_BYTES], entry)).collect()
+    snapshot[HEAD_BYTES..]
+        .chunks(ENTRY_BYTES)
+        .map(|entry| (&entry[..ID_BYTES], entry))
+        .collect()
 }
 
 /// Compares what Kafka wrote with ours; producers in snapshots have no order in Kafka's.
 fn assert_same_files(folder: &str, ours: &BTreeMap<String, Vec<u8>>) {
     for (name, theirs) in files(&Path::new(GOLDEN).join(folder)) {
-        let ours = ours.get(&name).unwrap_or_else(|| panic!("{folder}/{name} is missing"));
+        let ours = ours
+            .get(&name)
+            .unwrap_or_else(|| panic!("{folder}/{name} is missing"));
         // Where compaction emptied a batch, its timestamp cannot be found in the log again.
         if folder == "compact-0" && name.ends_with(".snapshot") {
             continue;
         }
         if name.ends_with(".snapshot") {
-            assert_eq!(entries_for_kafka(ours), entries_for_kafka(&theirs), "{folder}/{name}");
+            assert_eq!(
+                entries_for_kafka(ours),
+                entries_for_kafka(&theirs),
+                "{folder}/{name}"
+            );
         } else {
             assert_eq!(*ours, theirs, "{folder}/{name}");
         }
@@ -92,7 +104,11 @@ fn every_folder_opens_after_a_clean_stop_and_stays_as_it_is() {
         let temporary = tempfile::tempdir().unwrap();
         let dir = copy_golden(folder, temporary.path());
         let (log, report) = open_real(golden_opening(&dir, start, is_small));
-        assert_eq!((log.log_start_offset(), log.log_end_offset()), (start, end), "{folder}");
+        assert_eq!(
+            (log.log_start_offset(), log.log_end_offset()),
+            (start, end),
+            "{folder}"
+        );
         assert!(report.is_empty(), "{folder}: {report}");
         log.check_invariants();
         log.close(true).unwrap();
@@ -109,9 +125,15 @@ fn recovery_makes_the_indexes_and_snapshots_that_were_there() {
             fs::remove_file(dir.join(name)).unwrap();
         }
         let _ = fs::remove_file(dir.join("leader-epoch-checkpoint"));
-        let (log, report) =
-            open_real(LogOpening { was_clean: false, ..golden_opening(&dir, start, is_small) });
-        assert_eq!((log.log_start_offset(), log.log_end_offset()), (start, end), "{folder}");
+        let (log, report) = open_real(LogOpening {
+            was_clean: false,
+            ..golden_opening(&dir, start, is_small)
+        });
+        assert_eq!(
+            (log.log_start_offset(), log.log_end_offset()),
+            (start, end),
+            "{folder}"
+        );
         assert_eq!(report.truncation, None, "{folder}");
         log.check_invariants();
         log.close(true).unwrap();
@@ -119,10 +141,17 @@ fn recovery_makes_the_indexes_and_snapshots_that_were_there() {
         if start == 0 {
             assert_same_files(folder, &files(&dir));
         }
-        if let Ok(theirs) = fs::read_to_string(Path::new(GOLDEN).join(folder).join("leader-epoch-checkpoint"))
-            && start == 0
+        if let Ok(theirs) = fs::read_to_string(
+            Path::new(GOLDEN)
+                .join(folder)
+                .join("leader-epoch-checkpoint"),
+        ) && start == 0
         {
-            assert_eq!(fs::read_to_string(dir.join("leader-epoch-checkpoint")).unwrap(), theirs, "{folder}");
+            assert_eq!(
+                fs::read_to_string(dir.join("leader-epoch-checkpoint")).unwrap(),
+                theirs,
+                "{folder}"
+            );
         }
     }
 }
@@ -130,7 +159,9 @@ fn recovery_makes_the_indexes_and_snapshots_that_were_there() {
 #[test]
 fn the_same_batches_are_written_with_the_same_bytes() {
     // Compaction and a moved log start are not repeated by appending what is left.
-    for (folder, _, end, is_small) in FOLDERS.into_iter().filter(|f| !matches!(f.0, "compact-0" | "golden-1"))
+    for (folder, _, end, is_small) in FOLDERS
+        .into_iter()
+        .filter(|f| !matches!(f.0, "compact-0" | "golden-1"))
     {
         let temporary = tempfile::tempdir().unwrap();
         let source = copy_golden(folder, temporary.path());
@@ -139,7 +170,8 @@ fn the_same_batches_are_written_with_the_same_bytes() {
         fs::create_dir(&dir).unwrap();
         let (ours, _) = open_real(golden_opening(&dir, 0, is_small));
         for batch in klamm_records::batches(&read_all(&theirs, 0)) {
-            ours.append_as_follower(batch.unwrap().bytes(), i32::MAX, GOLDEN_NOW_MS).unwrap();
+            ours.append_as_follower(batch.unwrap().bytes(), i32::MAX, GOLDEN_NOW_MS)
+                .unwrap();
         }
         assert_eq!(ours.log_end_offset(), end, "{folder}");
         ours.close(true).unwrap();
@@ -154,9 +186,17 @@ fn aborted_transactions_are_found_by_range() {
     let (log, _) = open_real(golden_opening(&dir, 0, true));
     let found = log.aborted_transactions(0, 14).unwrap();
     let entry = |e: &klamm_log::AbortedTransaction| {
-        (e.producer_id, e.first_offset, e.last_offset, e.last_stable_offset)
+        (
+            e.producer_id,
+            e.first_offset,
+            e.last_offset,
+            e.last_stable_offset,
+        )
     };
-    assert_eq!(found.iter().map(entry).collect::<Vec<_>>(), [(32, 12, 13, 14)]);
+    assert_eq!(
+        found.iter().map(entry).collect::<Vec<_>>(),
+        [(32, 12, 13, 14)]
+    );
     assert_eq!(log.aborted_transactions(0, 12).unwrap(), []);
     assert_eq!(log.aborted_transactions(14, 20).unwrap(), []);
 }
@@ -166,15 +206,21 @@ fn timestamps_are_found_as_kafka_finds_them() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = copy_golden("txn-0", temporary.path());
     let (log, _) = open_real(golden_opening(&dir, 0, true));
-    let find =
-        |timestamp| log.offset_for_timestamp(timestamp).unwrap().map(|found| (found.offset, found.timestamp));
+    let find = |timestamp| {
+        log.offset_for_timestamp(timestamp)
+            .unwrap()
+            .map(|found| (found.offset, found.timestamp))
+    };
     assert_eq!(find(0), Some((0, 1_700_000_000_000)));
     assert_eq!(find(1_700_000_000_001), Some((1, 1_700_000_000_001)));
     assert_eq!(find(1_700_000_000_002), Some((2, 1_795_361_092_665)));
     assert_eq!(find(1_795_361_092_831), Some((11, 1_795_361_092_957)));
     assert_eq!(find(1_795_361_093_122), None);
     let largest = log.max_timestamp_record().unwrap().unwrap();
-    assert_eq!((largest.offset, largest.timestamp, largest.leader_epoch), (13, 1_795_361_093_121, Some(0)));
+    assert_eq!(
+        (largest.offset, largest.timestamp, largest.leader_epoch),
+        (13, 1_795_361_093_121, Some(0))
+    );
 }
 
 /// Kafka makes the index files of the segment that it writes to as large as they may become.
@@ -182,13 +228,32 @@ fn timestamps_are_found_as_kafka_finds_them() {
 fn indexes_allocated_ahead_are_read_up_to_their_last_entry() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = copy_golden("txn-0", temporary.path());
-    for name in ["00000000000000000002.index", "00000000000000000002.timeindex"] {
-        let file = fs::OpenOptions::new().write(true).open(dir.join(name)).unwrap();
+    for name in [
+        "00000000000000000002.index",
+        "00000000000000000002.timeindex",
+    ] {
+        let file = fs::OpenOptions::new()
+            .write(true)
+            .open(dir.join(name))
+            .unwrap();
         file.set_len(10 << 20).unwrap();
     }
     let (log, report) = open_real(golden_opening(&dir, 0, true));
     assert!(report.is_empty(), "{report}");
     assert_eq!(log.log_end_offset(), 14);
-    assert_eq!(log.offset_for_timestamp(1_795_361_092_831).unwrap().unwrap().offset, 11);
-    assert_eq!(log.read(9, 14, 1, true, None).unwrap().data.unwrap().position, 636);
+    assert_eq!(
+        log.offset_for_timestamp(1_795_361_092_831)
+            .unwrap()
+            .unwrap()
+            .offset,
+        11
+    );
+    assert_eq!(
+        log.read(9, 14, 1, true, None)
+            .unwrap()
+            .data
+            .unwrap()
+            .position,
+        636
+    );
 }

@@ -17,16 +17,25 @@ const PARTITIONS: i32 = 60;
 
 #[test]
 fn more_logs_are_written_to_than_files_may_be_open() {
-    let disk = SimulatedDisk::new(Options { open_files_max: 16, ..Options::default() });
+    let disk = SimulatedDisk::new(Options {
+        open_files_max: 16,
+        ..Options::default()
+    });
     let dirs = LogDirs::open(Arc::new(disk.clone()), &["/a".into()], 100).unwrap();
     dirs.format("cluster", 1, || Uuid::from_u128(1)).unwrap();
     load(&dirs, 1);
-    let replicas: Vec<_> = (0..PARTITIONS).map(|number| create(&dirs, number)).collect();
+    let replicas: Vec<_> = (0..PARTITIONS)
+        .map(|number| create(&dirs, number))
+        .collect();
     for round in 0..3 {
-        replicas.iter().for_each(|replica| append(replica, &format!("round {round}")));
+        replicas
+            .iter()
+            .for_each(|replica| append(replica, &format!("round {round}")));
         dirs.checkpoint_offsets().unwrap();
     }
-    let expected: Vec<_> = (0..3).map(|round| (round, format!("round {round}"))).collect();
+    let expected: Vec<_> = (0..3)
+        .map(|round| (round, format!("round {round}")))
+        .collect();
     for replica in &replicas {
         assert_eq!(values(&replica.log, 0), expected);
         replica.log.flush(3).unwrap();
@@ -67,7 +76,11 @@ fn a_flushed_file_is_synced_before_it_is_closed_for_others_and_the_next_flush_he
     append(&first, "value");
     first.log.flush(1).unwrap();
     append(&first, "value");
-    disk.inject(Fault::once(Operation::Sync, "topic-0/00000000000000000000.log", io::ErrorKind::Other));
+    disk.inject(Fault::once(
+        Operation::Sync,
+        "topic-0/00000000000000000000.log",
+        io::ErrorKind::Other,
+    ));
     append(&second, "value");
     append(&third, "value");
     disk.heal();
@@ -94,7 +107,9 @@ fn records_never_outlive_the_id_of_their_topic() {
         disk.restart(Crash::Power);
         let dirs = open(&disk, &["/a"]).unwrap();
         load(&dirs, 1);
-        let Some(replica) = dirs.get(&partition(0)) else { continue };
+        let Some(replica) = dirs.get(&partition(0)) else {
+            continue;
+        };
         if replica.log.log_end_offset() > 0 {
             assert_eq!(replica.topic_id, Some(Uuid::from_u128(7)), "seed {seed}");
             survived += 1;
@@ -113,13 +128,19 @@ fn records_without_the_id_of_their_topic_are_told_from_an_empty_folder() {
         (0..count).for_each(|_| append(&replica, "value"));
         drop((dirs, replica));
         disk.restart(Crash::Process);
-        let file = disk.open(Path::new("/a/topic-0/partition.metadata"), Access::Write).unwrap();
+        let file = disk
+            .open(Path::new("/a/topic-0/partition.metadata"), Access::Write)
+            .unwrap();
         file.set_size(0).unwrap();
         drop(file);
         let dirs = open(&disk, &["/a"]).unwrap();
         load(&dirs, 1);
         assert_eq!(dirs.get(&partition(0)).unwrap().topic_id, topic_id);
-        dirs.assign_topic_id(&partition(0), Uuid::from_u128(8)).unwrap();
-        assert_eq!(dirs.get(&partition(0)).unwrap().topic_id, Some(Uuid::from_u128(8)));
+        dirs.assign_topic_id(&partition(0), Uuid::from_u128(8))
+            .unwrap();
+        assert_eq!(
+            dirs.get(&partition(0)).unwrap().topic_id,
+            Some(Uuid::from_u128(8))
+        );
     }
 }

@@ -4,7 +4,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::support::dirs::{append, create, formatted, formatted_on, load, metadata, open, partition};
+use crate::support::dirs::{
+    append, create, formatted, formatted_on, load, metadata, open, partition,
+};
 use crate::support::{batch, batch_of, marker, transactional, values};
 use klamm_log::bounds::MANY_LOGS;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
@@ -24,7 +26,10 @@ fn fill(dirs: LogDirs) -> LogDirs {
     (0..COUNT).for_each(|number| _ = create(&dirs, number).log.assign_epoch(0));
     for number in 0..6 {
         let log = log(&dirs, number);
-        log.set_config(Arc::new(LogConfig { segment_bytes: 200, ..LogConfig::default() }));
+        log.set_config(Arc::new(LogConfig {
+            segment_bytes: 200,
+            ..LogConfig::default()
+        }));
         let batches = [
             batch(5000, &["plain"]),
             batch_of((1, 0), 0, &["once", "only"]),
@@ -34,7 +39,8 @@ fn fill(dirs: LogDirs) -> LogDirs {
             batch(9000, &["last"]),
         ];
         for (epoch, batch) in (0..=number).zip(batches) {
-            log.append_as_leader(&[batch], LeaderAppend::coordinator(epoch, 0)).unwrap();
+            log.append_as_leader(&[batch], LeaderAppend::coordinator(epoch, 0))
+                .unwrap();
         }
         log.assign_epoch(9);
         log.advance_high_watermark(6);
@@ -64,10 +70,28 @@ fn seen(dirs: &LogDirs) -> Vec<String> {
         let log = replica.log;
         log.check_invariants();
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
-        let offsets = [start, log.last_stable_offset(), log.high_watermark(), log.recovery_point(), end];
-        let transactions = (log.producers(), log.aborted_transactions(start, end).unwrap());
+        let offsets = [
+            start,
+            log.last_stable_offset(),
+            log.high_watermark(),
+            log.recovery_point(),
+            end,
+        ];
+        let transactions = (
+            log.producers(),
+            log.aborted_transactions(start, end).unwrap(),
+        );
         let files = (replica.topic_id, log.segment_base_offsets(), log.size());
-        format!("{:?}", (offsets, files, log.epochs(), transactions, values(&log, start)))
+        format!(
+            "{:?}",
+            (
+                offsets,
+                files,
+                log.epochs(),
+                transactions,
+                values(&log, start)
+            )
+        )
     };
     (0..8).map(describe).collect()
 }
@@ -95,7 +119,10 @@ fn logs_from_summaries_equal_logs_from_files_and_stay_so() {
     }
     with.corrupt(Path::new(SUMMARIES), 50, b"damage").unwrap();
     let (from_files, summarized) = restart(&with);
-    assert_eq!((seen(&from_files), summarized), (seen(&restart(&without).0), 0));
+    assert_eq!(
+        (seen(&from_files), summarized),
+        (seen(&restart(&without).0), 0)
+    );
 }
 
 #[test]
@@ -117,15 +144,39 @@ fn folders_that_changed_during_the_stop_are_read() {
     let folder = tempfile::tempdir().unwrap();
     let open = || formatted_on(Arc::new(RealDisk), &[folder.path().to_str().unwrap()]);
     fill(open()).close(1, 2).unwrap();
-    let segment = |number| folder.path().join(format!("topic-{number}/00000000000000000000.log"));
-    RealDisk.open(&segment(0), Access::Write).unwrap().set_size(30).unwrap();
+    let segment = |number| {
+        folder
+            .path()
+            .join(format!("topic-{number}/00000000000000000000.log"))
+    };
+    RealDisk
+        .open(&segment(0), Access::Write)
+        .unwrap()
+        .set_size(30)
+        .unwrap();
     std::fs::remove_file(segment(4)).unwrap();
     // The clock may not have ticked since the stop.
-    std::fs::File::open(folder.path().join("topic-4")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    std::fs::File::open(folder.path().join("topic-4"))
+        .unwrap()
+        .set_modified(std::time::UNIX_EPOCH)
+        .unwrap();
     let dirs = open();
     let summarized = load(&dirs, 2).summarized;
-    assert_eq!(summarized, if RealDisk.syncs_volumes() { MANY_LOGS - 2 } else { 0 });
-    assert_eq!((log(&dirs, 0).log_end_offset(), log(&dirs, 4).log_start_offset()), (0, 3));
+    assert_eq!(
+        summarized,
+        if RealDisk.syncs_volumes() {
+            MANY_LOGS - 2
+        } else {
+            0
+        }
+    );
+    assert_eq!(
+        (
+            log(&dirs, 0).log_end_offset(),
+            log(&dirs, 4).log_start_offset()
+        ),
+        (0, 3)
+    );
 }
 
 #[test]
@@ -133,20 +184,37 @@ fn a_start_after_a_kill_recovers_only_the_logs_that_changed() {
     let folder = tempfile::tempdir().unwrap();
     let open = || formatted_on(Arc::new(RealDisk), &[folder.path().to_str().unwrap()]);
     fill(open()).close(1, 2).unwrap();
-    let modified_ms = |name| RealDisk.metadata(&folder.path().join(name)).unwrap().modified_ms;
+    let modified_ms = |name| {
+        RealDisk
+            .metadata(&folder.path().join(name))
+            .unwrap()
+            .modified_ms
+    };
     let stopped_ms = modified_ms(".kafka_cleanshutdown");
-    while std::fs::write(folder.path().join("clock"), "tick").is_ok() && modified_ms("clock") <= stopped_ms {}
+    while std::fs::write(folder.path().join("clock"), "tick").is_ok()
+        && modified_ms("clock") <= stopped_ms
+    {}
     let dirs = open();
     let config_of = &|_: &_| Arc::default();
-    dirs.load(&Loading { config_of, except: &metadata(), threads: 2, now_ms: stopped_ms + 3000 }).unwrap();
+    dirs.load(&Loading {
+        config_of,
+        except: &metadata(),
+        threads: 2,
+        now_ms: stopped_ms + 3000,
+    })
+    .unwrap();
     let write = |number, value| {
-        log(&dirs, number).append_as_leader(&[batch(5000, &[value])], LeaderAppend::client(9, 0)).unwrap();
+        log(&dirs, number)
+            .append_as_leader(&[batch(5000, &[value])], LeaderAppend::client(9, 0))
+            .unwrap();
     };
     // Only the modification time tells of this change, since the segment gets its old size.
     log(&dirs, 0).truncate_to(0, 0).unwrap();
     write(0, "other");
     write(1, "more");
-    log(&dirs, 2).truncate_fully_and_start_at(20, 20, 0).unwrap();
+    log(&dirs, 2)
+        .truncate_fully_and_start_at(20, 20, 0)
+        .unwrap();
     log(&dirs, 3).advance_log_start(4);
     assert!(log(&dirs, 3).delete_old_segments(0).unwrap().count > 0);
     write(6, "first");
@@ -183,12 +251,21 @@ fn deleted_segments_do_not_outlive_a_start() {
     assert_eq!(log(&dirs, 5).delete_old_segments(0).unwrap().count, 1);
     dirs.close(1, 1).unwrap();
     assert_eq!(restart(&disk).1, MANY_LOGS - 1);
-    assert!(disk.list(Path::new("/a/topic-5")).unwrap().iter().all(|file| !file.name.ends_with(".deleted")));
+    assert!(
+        disk.list(Path::new("/a/topic-5"))
+            .unwrap()
+            .iter()
+            .all(|file| !file.name.ends_with(".deleted"))
+    );
 }
 
 #[test]
 fn a_power_loss_during_the_stop_keeps_flushed_records() {
-    let all = |dirs: &LogDirs| (0..6).map(|number| values(&log(dirs, number), 1)).collect::<Vec<_>>();
+    let all = |dirs: &LogDirs| {
+        (0..6)
+            .map(|number| values(&log(dirs, number), 1))
+            .collect::<Vec<_>>()
+    };
     for seed in 0.. {
         let disk = SimulatedDisk::seeded(seed);
         let dirs = fill(formatted(&disk, &["/a"]));
@@ -215,7 +292,13 @@ fn appends_to_more_logs_than_open_files_never_wait_for_the_device() {
     log(&dirs, 10).flush(1).unwrap();
     let (dirs, _) = restart(&disk);
     assert_eq!(values(&log(&dirs, 10), 0), [(0, "value".to_owned())]);
-    assert_eq!(dirs.replicas().iter().filter(|(_, replica)| replica.topic_id.is_some()).count(), MANY_LOGS);
+    assert_eq!(
+        dirs.replicas()
+            .iter()
+            .filter(|(_, replica)| replica.topic_id.is_some())
+            .count(),
+        MANY_LOGS
+    );
 }
 
 #[test]
@@ -225,7 +308,10 @@ fn a_failed_sync_of_the_volume_fails_every_log_that_relied_on_it() {
     (10..50).for_each(|number| append(&dirs.get(&partition(number)).unwrap(), "value"));
     disk.inject(Fault::once(Operation::Sync, "/a", ErrorKind::Other));
     for number in [10, 11] {
-        assert_eq!(log(&dirs, number).flush(1).unwrap_err().path, Path::new("/a"));
+        assert_eq!(
+            log(&dirs, number).flush(1).unwrap_err().path,
+            Path::new("/a")
+        );
     }
     dirs.close(1, 1).unwrap_err();
     assert!(!restart(&disk).0.directories()[0].was_clean());
@@ -236,7 +322,11 @@ fn logs_that_closed_are_synced_even_if_another_cannot_close() {
     let disk = SimulatedDisk::seeded(1);
     let dirs = fill(formatted(&disk, &["/a"]));
     (10..20).for_each(|number| append(&dirs.get(&partition(number)).unwrap(), "value"));
-    disk.inject(Fault::once(Operation::Write, ".snapshot", ErrorKind::StorageFull));
+    disk.inject(Fault::once(
+        Operation::Write,
+        ".snapshot",
+        ErrorKind::StorageFull,
+    ));
     dirs.close(1, 1).unwrap_err();
     let (dirs, _) = restart(&disk);
     assert!((10..20).all(|number| log(&dirs, number).log_end_offset() == 1));
@@ -259,19 +349,32 @@ fn checkpoints_are_written_only_when_they_have_to_change() {
     let dirs = fill(formatted(&disk, &["/a"]));
     let log = log(&dirs, 4);
     log.flush(6).unwrap();
-    log.append_as_leader(&[batch(1, &["diverging"])], LeaderAppend::client(9, 0)).unwrap();
+    log.append_as_leader(&[batch(1, &["diverging"])], LeaderAppend::client(9, 0))
+        .unwrap();
     dirs.checkpoint_offsets().unwrap();
     dirs.checkpoint_high_watermarks().unwrap();
     let cut = |offset| {
         assert!(log.truncate_to(offset, 0).unwrap());
-        dirs.checkpoint_cut(&log).and_then(|()| dirs.checkpoint_high_watermarks()).unwrap();
+        dirs.checkpoint_cut(&log)
+            .and_then(|()| dirs.checkpoint_high_watermarks())
+            .unwrap();
     };
-    disk.inject(Fault::always(Operation::Write, "offset-checkpoint", ErrorKind::Other));
+    disk.inject(Fault::always(
+        Operation::Write,
+        "offset-checkpoint",
+        ErrorKind::Other,
+    ));
     cut(6);
     disk.heal();
     cut(3);
-    for name in ["/a/recovery-point-offset-checkpoint", "/a/replication-offset-checkpoint"] {
-        assert_eq!(read_offsets(&disk, Path::new(name)).unwrap()[&partition(4)], 3);
+    for name in [
+        "/a/recovery-point-offset-checkpoint",
+        "/a/replication-offset-checkpoint",
+    ] {
+        assert_eq!(
+            read_offsets(&disk, Path::new(name)).unwrap()[&partition(4)],
+            3
+        );
     }
 }
 
@@ -282,13 +385,23 @@ fn a_deletion_rewrites_no_checkpoint_and_leaves_nothing_to_the_next_partition_of
         let mut dirs = fill(formatted(&disk, &["/a"]));
         create(&dirs, COUNT);
         log(&dirs, 5).flush(6).unwrap();
-        dirs.checkpoint_offsets().and_then(|()| dirs.checkpoint_high_watermarks()).unwrap();
-        disk.inject(Fault::always(Operation::Write, "offset-checkpoint", ErrorKind::Other));
+        dirs.checkpoint_offsets()
+            .and_then(|()| dirs.checkpoint_high_watermarks())
+            .unwrap();
+        disk.inject(Fault::always(
+            Operation::Write,
+            "offset-checkpoint",
+            ErrorKind::Other,
+        ));
         assert!(dirs.delete_all(&[partition(5)].into(), 0).is_empty());
         create(&dirs, COUNT + 1);
         disk.heal();
         if is_full {
-            disk.inject(Fault::always(Operation::Write, "offset-checkpoint", ErrorKind::StorageFull));
+            disk.inject(Fault::always(
+                Operation::Write,
+                "offset-checkpoint",
+                ErrorKind::StorageFull,
+            ));
         }
         if crashes_between {
             dirs = restart(&disk).0;
@@ -298,6 +411,13 @@ fn a_deletion_rewrites_no_checkpoint_and_leaves_nothing_to_the_next_partition_of
         (0..3).for_each(|_| append(&replica, "new"));
         replica.log.flush(3).unwrap();
         let log = log(&restart(&disk).0, 5);
-        assert_eq!((log.log_start_offset(), log.high_watermark(), log.log_end_offset()), (0, 0, 3));
+        assert_eq!(
+            (
+                log.log_start_offset(),
+                log.high_watermark(),
+                log.log_end_offset()
+            ),
+            (0, 0, 3)
+        );
     }
 }

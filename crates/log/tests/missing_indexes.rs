@@ -13,11 +13,13 @@ fn a_segment_without_a_time_index_keeps_its_times_after_a_clean_stop() {
         let dirs = formatted(&disk, &["/a"]);
         load(&dirs, 1);
         let log = create(&dirs, 0).log;
-        log.append_as_leader(&[batch(9000, &["late"])], LeaderAppend::client(0, 0)).unwrap();
+        log.append_as_leader(&[batch(9000, &["late"])], LeaderAppend::client(0, 0))
+            .unwrap();
         dirs.close(1, 1).unwrap();
         disk.restart(Crash::Process);
         for kind in removed {
-            disk.remove(format!("/a/topic-0/00000000000000000000.{kind}").as_ref()).unwrap();
+            disk.remove(format!("/a/topic-0/00000000000000000000.{kind}").as_ref())
+                .unwrap();
         }
         let dirs = open(&disk, &["/a"]).unwrap();
         load(&dirs, 1);
@@ -28,7 +30,8 @@ fn a_segment_without_a_time_index_keeps_its_times_after_a_clean_stop() {
                 .map(|it| it.unwrap().map(|it| it.offset))
         };
         assert_eq!(found(), [Some(0); 2], "{removed:?}");
-        log.append_as_leader(&[batch(5000, &["early"])], LeaderAppend::client(0, 0)).unwrap();
+        log.append_as_leader(&[batch(5000, &["early"])], LeaderAppend::client(0, 0))
+            .unwrap();
         assert_eq!(found(), [Some(0); 2], "{removed:?}");
     }
 }

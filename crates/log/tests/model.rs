@@ -36,7 +36,13 @@ impl Run {
     fn new(seed: u64) -> Self {
         let disk = simulated(seed);
         let (log, _) = open_simulated(&disk, settings());
-        Self { random: Random::new(seed), disk, log, model: Model::default(), steps: 0 }
+        Self {
+            random: Random::new(seed),
+            disk,
+            log,
+            model: Model::default(),
+            steps: 0,
+        }
     }
 
     fn below(&mut self, bound: i64) -> i64 {
@@ -76,7 +82,10 @@ impl Run {
         let count = 1 + self.below(4);
         let values: Vec<String> = (0..count).map(|_| self.value()).collect();
         let refs: Vec<&str> = values.iter().map(String::as_str).collect();
-        let appended = self.log.append_as_leader(&[batch(self.steps, &refs)], client()).unwrap();
+        let appended = self
+            .log
+            .append_as_leader(&[batch(self.steps, &refs)], client())
+            .unwrap();
         assert_eq!(
             (appended.base_offset, appended.last_offset + 1),
             (self.model.end, self.model.end + count)
@@ -88,7 +97,9 @@ impl Run {
         let producer = 1 + self.below(3);
         let value = self.value();
         let sequence = self.model.sequences.get(&producer).copied().unwrap_or(0);
-        self.log.append_as_leader(&[batch_of((producer, 0), sequence, &[&value])], client()).unwrap();
+        self.log
+            .append_as_leader(&[batch_of((producer, 0), sequence, &[&value])], client())
+            .unwrap();
         self.model.sequences.insert(producer, sequence + 1);
         self.add(&[value]);
     }
@@ -110,9 +121,17 @@ impl Run {
         let producer = 11 + self.below(3);
         let value = self.value();
         let sequence = self.model.sequences.get(&producer).copied().unwrap_or(0);
-        self.log.append_as_leader(&[transactional((producer, 0), sequence, &[&value])], client()).unwrap();
+        self.log
+            .append_as_leader(
+                &[transactional((producer, 0), sequence, &[&value])],
+                client(),
+            )
+            .unwrap();
         self.model.sequences.insert(producer, sequence + 1);
-        self.model.transactions.entry(producer).or_insert(self.model.end);
+        self.model
+            .transactions
+            .entry(producer)
+            .or_insert(self.model.end);
         self.add(&[value]);
     }
 
@@ -121,14 +140,18 @@ impl Run {
         if self.model.transactions.remove(&producer).is_some() {
             let is_abort = self.below(2) == 0;
             self.log
-                .append_as_leader(&[marker((producer, 0), is_abort, 0)], LeaderAppend::coordinator(0, 0))
+                .append_as_leader(
+                    &[marker((producer, 0), is_abort, 0)],
+                    LeaderAppend::coordinator(0, 0),
+                )
                 .unwrap();
             self.model.end += 1;
         }
     }
 
     fn raise_high_watermark(&mut self) {
-        let to = self.model.high_watermark + self.below(self.model.end - self.model.high_watermark + 1);
+        let to =
+            self.model.high_watermark + self.below(self.model.end - self.model.high_watermark + 1);
         self.log.advance_high_watermark(to);
         self.model.high_watermark = to;
     }
@@ -140,17 +163,24 @@ impl Run {
 
     /// Never below the high watermark: what is replicated stays.
     fn truncate(&mut self) {
-        let to = self.model.high_watermark + self.below(self.model.end - self.model.high_watermark + 1);
+        let to =
+            self.model.high_watermark + self.below(self.model.end - self.model.high_watermark + 1);
         // A cut goes before the batch that holds the offset; the model cuts at batches' first offsets only.
-        let Ok(slice) =
-            self.log.read(to.min(self.model.end - 1).max(self.model.start), i64::MAX, 1, true, None)
-        else {
+        let Ok(slice) = self.log.read(
+            to.min(self.model.end - 1).max(self.model.start),
+            i64::MAX,
+            1,
+            true,
+            None,
+        ) else {
             return;
         };
         let Some(data) = slice.data else { return };
         let mut bytes = vec![0; data.length];
         klamm_log::disk::read_exact_at(&*data.file, &mut bytes, data.position).unwrap();
-        let to = klamm_records::BatchHeader::parse(&bytes).unwrap().base_offset;
+        let to = klamm_records::BatchHeader::parse(&bytes)
+            .unwrap()
+            .base_offset;
         if to < self.model.high_watermark || to < self.model.start {
             return;
         }
@@ -165,14 +195,26 @@ impl Run {
     /// accept.
     fn reload_producers(&mut self) {
         let producers = self.log.producers();
-        self.model.sequences = producers.iter().map(|p| (p.producer_id, p.last_sequence() + 1)).collect();
-        let open = |p: &klamm_log::ProducerState| Some((p.producer_id, p.current_transaction_start?));
+        self.model.sequences = producers
+            .iter()
+            .map(|p| (p.producer_id, p.last_sequence() + 1))
+            .collect();
+        let open =
+            |p: &klamm_log::ProducerState| Some((p.producer_id, p.current_transaction_start?));
         let transactions: BTreeMap<i64, i64> = producers.iter().filter_map(open).collect();
         for (producer, start) in &transactions {
-            let known = self.model.transactions.get(producer).copied().unwrap_or(*start);
+            let known = self
+                .model
+                .transactions
+                .get(producer)
+                .copied()
+                .unwrap_or(*start);
             // What is below the log start is not read again.
             let is_known = *start <= known || known < self.model.start;
-            assert!(is_known && *start < self.model.end, "the transaction of {producer}");
+            assert!(
+                is_known && *start < self.model.end,
+                "the transaction of {producer}"
+            );
         }
         self.model.transactions = transactions;
     }
@@ -214,11 +256,28 @@ impl Run {
 
     fn check(&mut self) {
         self.log.check_invariants();
-        let Model { start, end, high_watermark, .. } = self.model;
-        let found = (self.log.log_start_offset(), self.log.log_end_offset(), self.log.high_watermark());
+        let Model {
+            start,
+            end,
+            high_watermark,
+            ..
+        } = self.model;
+        let found = (
+            self.log.log_start_offset(),
+            self.log.log_end_offset(),
+            self.log.high_watermark(),
+        );
         assert_eq!(found, (start, end, high_watermark));
-        assert_eq!(self.log.recovery_point().max(start), self.model.recovery_point.max(start));
-        let expected: Vec<_> = self.model.records.range(start..).map(|(k, v)| (*k, v.clone())).collect();
+        assert_eq!(
+            self.log.recovery_point().max(start),
+            self.model.recovery_point.max(start)
+        );
+        let expected: Vec<_> = self
+            .model
+            .records
+            .range(start..)
+            .map(|(k, v)| (*k, v.clone()))
+            .collect();
         assert_eq!(values(&self.log, start), expected);
         let at = start + self.below(end - start + 1);
         let expected = self.model.records.range(at..).count();
@@ -242,7 +301,10 @@ fn settings() -> LogOpening {
         retention_ms: -1,
         ..LogConfig::default()
     };
-    LogOpening { config: Arc::new(config), ..opening(DIR) }
+    LogOpening {
+        config: Arc::new(config),
+        ..opening(DIR)
+    }
 }
 
 #[test]
@@ -257,6 +319,10 @@ fn a_log_does_what_its_model_does() {
             assert!(outcome.is_ok(), "seed {seed}, step {step}");
         }
         run.log.close(true).unwrap();
-        assert_eq!(verify(&run.disk, Path::new(DIR)).unwrap(), [], "seed {seed}");
+        assert_eq!(
+            verify(&run.disk, Path::new(DIR)).unwrap(),
+            [],
+            "seed {seed}"
+        );
     }
 }

@@ -22,7 +22,11 @@ impl JavaOptions {
     pub fn of_process() -> Self {
         let mut options = Self::parse(&std::env::var("KAFKA_OPTS").unwrap_or_default());
         // Java sets these itself.
-        for (name, variable) in [("user.home", "HOME"), ("user.name", "USER"), ("user.dir", "PWD")] {
+        for (name, variable) in [
+            ("user.home", "HOME"),
+            ("user.name", "USER"),
+            ("user.dir", "PWD"),
+        ] {
             if let Ok(value) = std::env::var(variable) {
                 options.0.entry(name.to_owned()).or_insert(value);
             }
@@ -32,8 +36,14 @@ impl JavaOptions {
 
     /// Kafka's scripts split at white space and know no quotation marks.
     fn parse(text: &str) -> Self {
-        let properties = text.split_whitespace().filter_map(|word| word.strip_prefix("-D")?.split_once('='));
-        Self(properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+        let properties = text
+            .split_whitespace()
+            .filter_map(|word| word.strip_prefix("-D")?.split_once('='));
+        Self(
+            properties
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+        )
     }
 
     /// Returns a system property.
@@ -56,15 +66,21 @@ impl JavaOptions {
         sections: &[&str],
         mechanism: Mechanism,
     ) -> Result<(), SettingError> {
-        let Some(named) = self.get(JAAS_FILE) else { return Ok(()) };
+        let Some(named) = self.get(JAAS_FILE) else {
+            return Ok(());
+        };
         // Java takes a second `=` to mean that no other file counts, and takes URLs.
         let path = named.trim_start_matches('=');
-        let path = path.strip_prefix("file://").or(path.strip_prefix("file:")).unwrap_or(path);
+        let path = path
+            .strip_prefix("file://")
+            .or(path.strip_prefix("file:"))
+            .unwrap_or(path);
         let module = read(path)
             .map_err(|error| error.to_string())
             .and_then(|text| self.module(&text, sections, mechanism));
-        let module = module
-            .map_err(|reason| SettingError::new("KAFKA_OPTS", format!("the JAAS file {path}: {reason}")))?;
+        let module = module.map_err(|reason| {
+            SettingError::new("KAFKA_OPTS", format!("the JAAS file {path}: {reason}"))
+        })?;
         if let Some(module) = module {
             settings.set(JAAS, &module.to_text());
         }
@@ -83,16 +99,26 @@ impl JavaOptions {
             Mechanism::OauthBearer => "OAuthBearerLoginModule",
             Mechanism::Gssapi => "Krb5LoginModule",
         };
-        let mut file =
-            jaas::parse_file(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
-        let section = sections.iter().find_map(|name| file.remove(*name)).unwrap_or_default();
+        let mut file = jaas::parse_file(text.trim_start_matches('\u{feff}'))
+            .map_err(|error| error.to_string())?;
+        let section = sections
+            .iter()
+            .find_map(|name| file.remove(*name))
+            .unwrap_or_default();
         let mut merged: Option<LoginModule> = None;
         // Kafka takes an option from the first module that has it.
-        for module in section.into_iter().rev().filter(|module| module.class == class) {
-            let merged =
-                merged.get_or_insert_with(|| LoginModule { class: module.class, ..LoginModule::default() });
+        for module in section
+            .into_iter()
+            .rev()
+            .filter(|module| module.class == class)
+        {
+            let merged = merged.get_or_insert_with(|| LoginModule {
+                class: module.class,
+                ..LoginModule::default()
+            });
             for (name, value) in module.options {
-                let unset = || format!("option {name} has a ${{...}} that no -D in KAFKA_OPTS sets");
+                let unset =
+                    || format!("option {name} has a ${{...}} that no -D in KAFKA_OPTS sets");
                 let value = self.expand(&value).ok_or_else(unset)?;
                 merged.options.insert(name, value);
             }
@@ -107,7 +133,11 @@ impl JavaOptions {
             && let Some((name, after)) = after.split_once('}')
         {
             expanded += before;
-            expanded += if matches!(name, "/" | "file.separator") { "/" } else { self.get(name)? };
+            expanded += if matches!(name, "/" | "file.separator") {
+                "/"
+            } else {
+                self.get(name)?
+            };
             rest = after;
         }
         Some(expanded + rest)
@@ -116,9 +146,14 @@ impl JavaOptions {
 
 fn read(path: &str) -> io::Result<String> {
     let mut text = String::new();
-    match File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)? as u64 {
+    match File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_string(&mut text)? as u64
+    {
         ..=FILE_BYTES_MAX => Ok(text),
-        _ => Err(io::Error::other(format!("it has more than {FILE_BYTES_MAX} bytes"))),
+        _ => Err(io::Error::other(format!(
+            "it has more than {FILE_BYTES_MAX} bytes"
+        ))),
     }
 }
 
@@ -136,13 +171,20 @@ mod tests {
 
     fn module(sections: &[&str], mechanism: Mechanism) -> Result<Option<String>, String> {
         let options = JavaOptions::parse("-Xmx1g  -Dsecret=x=y");
-        Ok(options.module(FILE, sections, mechanism)?.map(|module| module.to_text()))
+        Ok(options
+            .module(FILE, sections, mechanism)?
+            .map(|module| module.to_text()))
     }
 
     #[test]
     fn the_first_section_gives_the_modules_of_a_mechanism() {
         let merged = r#"PlainLoginModule required "user_a"="1" "user_b"="x=y/${" "user_c"="3";"#;
-        assert_eq!(module(&["other.KafkaServer", "KafkaServer"], Mechanism::Plain).unwrap().unwrap(), merged);
+        assert_eq!(
+            module(&["other.KafkaServer", "KafkaServer"], Mechanism::Plain)
+                .unwrap()
+                .unwrap(),
+            merged
+        );
         assert_eq!(module(&["KafkaServer"], Mechanism::OauthBearer), Ok(None));
         assert_eq!(module(&["KafkaClient"], Mechanism::Plain), Ok(None));
     }

@@ -33,12 +33,22 @@ pub const JAAS: &str = "sasl.jaas.config";
 /// When a setting or a store cannot be used.
 pub fn link_security(settings: &SecuritySettings) -> Result<LinkSecurity, SettingError> {
     const NAME: &str = "security.protocol";
-    let (has_tls, has_sasl) = match settings.get(NAME).unwrap_or("PLAINTEXT").to_ascii_uppercase().as_str() {
+    let (has_tls, has_sasl) = match settings
+        .get(NAME)
+        .unwrap_or("PLAINTEXT")
+        .to_ascii_uppercase()
+        .as_str()
+    {
         "PLAINTEXT" => (false, false),
         "SSL" => (true, false),
         "SASL_PLAINTEXT" => (false, true),
         "SASL_SSL" => (true, true),
-        _ => return Err(SettingError::new(NAME, "write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")),
+        _ => {
+            return Err(SettingError::new(
+                NAME,
+                "write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
+            ));
+        }
     };
     Ok(LinkSecurity {
         tls: has_tls.then(|| TlsConnector::new(settings)).transpose()?,
@@ -61,9 +71,15 @@ pub fn login_module(settings: &SecuritySettings) -> Result<LoginModule, SettingE
 
 fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, SettingError> {
     const NAME: &str = "sasl.mechanism";
-    let name = settings.get(NAME).or(settings.get("sasl.mechanisms")).unwrap_or("GSSAPI");
+    let name = settings
+        .get(NAME)
+        .or(settings.get("sasl.mechanisms"))
+        .unwrap_or("GSSAPI");
     let mechanism = name.to_ascii_uppercase().parse().map_err(|()| {
-        let known: Vec<_> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
+        let known: Vec<_> = Mechanism::ALL
+            .iter()
+            .map(|mechanism| mechanism.name())
+            .collect();
         SettingError::new(NAME, format!("{name} is not one of {}", known.join(", ")))
     })?;
     let mut settings = settings.clone();
@@ -93,6 +109,8 @@ struct Running(Client);
 
 impl Exchange for Running {
     fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
-        self.0.respond(challenge).map_err(|error| LoginError::Refused(error.to_string()))
+        self.0
+            .respond(challenge)
+            .map_err(|error| LoginError::Refused(error.to_string()))
     }
 }

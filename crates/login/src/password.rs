@@ -20,13 +20,25 @@ impl Password {
         module: &LoginModule,
     ) -> Result<Self, SettingError> {
         let required = |option: &str| {
-            let value = module.option(option).or(settings.get(&format!("sasl.{option}"))).map(str::to_owned);
-            value.ok_or_else(|| SettingError::new(JAAS, format!("the login module needs {option}=\"...\"")))
+            let value = module
+                .option(option)
+                .or(settings.get(&format!("sasl.{option}")))
+                .map(str::to_owned);
+            value.ok_or_else(|| {
+                SettingError::new(JAAS, format!("the login module needs {option}=\"...\""))
+            })
         };
         let (user, password) = (required("username")?, required("password")?);
-        let is_token = module.option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let is_token = module
+            .option("tokenauth")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"));
         Ok(Self(match hash {
-            Some(hash) => Login::Scram { hash, user, password, is_token },
+            Some(hash) => Login::Scram {
+                hash,
+                user,
+                password,
+                is_token,
+            },
             None => Login::Plain { user, password },
         }))
     }
@@ -40,9 +52,13 @@ impl Authenticator for Password {
     fn begin<'a>(&'a self, _host: &'a str) -> BoxFuture<'a, Result<Begun, LoginError>> {
         Box::pin(async {
             let random = generate::<[u8; 16]>(&SystemRandom::new());
-            let random =
-                random.map_err(|_| LoginError::Unavailable("the system gave no random bytes".to_owned()))?;
-            Ok(crate::begin(&self.0, &format!("{:032x}", u128::from_ne_bytes(random.expose()))))
+            let random = random.map_err(|_| {
+                LoginError::Unavailable("the system gave no random bytes".to_owned())
+            })?;
+            Ok(crate::begin(
+                &self.0,
+                &format!("{:032x}", u128::from_ne_bytes(random.expose())),
+            ))
         })
     }
 }

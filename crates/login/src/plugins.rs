@@ -15,7 +15,9 @@ pub fn built_in_class<'s>(
 ) -> Result<Option<&'s str>, SettingError> {
     match settings.get(name) {
         None => Ok(None),
-        Some(class) if class.starts_with("org.apache.kafka.common.security.") => Ok(class.rsplit('.').next()),
+        Some(class) if class.starts_with("org.apache.kafka.common.security.") => {
+            Ok(class.rsplit('.').next())
+        }
         // It gives the names that Kafka's own builder gives, and carries the token to Strimzi's authorizer.
         Some("io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder")
             if name == "principal.builder.class" =>
@@ -24,7 +26,10 @@ pub fn built_in_class<'s>(
         }
         Some(class) => {
             let advice = advice(name, settings.get("sasl.mechanism"));
-            Err(SettingError::new(name, format!("Klamm cannot load the Java plugin {class}; {advice}")))
+            Err(SettingError::new(
+                name,
+                format!("Klamm cannot load the Java plugin {class}; {advice}"),
+            ))
         }
     }
 }
@@ -47,6 +52,8 @@ fn advice(name: &str, mechanism: Option<&str>) -> &'static str {
              org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler as handler or \
              BrokerJwtValidator as validator"
         }
-        _ => "first move the users that it accepts to SCRAM, and delete each user_ option that it ignored",
+        _ => {
+            "first move the users that it accepts to SCRAM, and delete each user_ option that it ignored"
+        }
     }
 }

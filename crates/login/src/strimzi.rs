@@ -30,11 +30,17 @@ const SIGNED_HANDLER: &str =
 /// Options, without `oauth.`, and their settings. Seconds become milliseconds.
 const RENAMED: [(&str, &str); 11] = [
     ("client.id", "sasl.oauthbearer.client.credentials.client.id"),
-    ("client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
+    (
+        "client.secret",
+        "sasl.oauthbearer.client.credentials.client.secret",
+    ),
     ("connect.timeout.seconds", "sasl.login.connect.timeout.ms"),
     ("jwks.endpoint.uri", JWKS_URL),
     ("jwks.expiry.seconds", KEYS_EXPIRY),
-    ("jwks.refresh.seconds", "sasl.oauthbearer.jwks.endpoint.refresh.ms"),
+    (
+        "jwks.refresh.seconds",
+        "sasl.oauthbearer.jwks.endpoint.refresh.ms",
+    ),
     ("read.timeout.seconds", "sasl.login.read.timeout.ms"),
     ("scope", "sasl.oauthbearer.scope"),
     ("token.endpoint.uri", "sasl.oauthbearer.token.endpoint.url"),
@@ -60,11 +66,15 @@ const WITHOUT_EFFECT: [&str; 7] = [
 pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
     let mut module = login_module(settings)?;
     let options: SecuritySettings = module.options_under("oauth.").into_iter().collect();
-    let has_handler = HANDLERS.iter().any(|(name, class)| settings.get(name) == Some(*class));
-    // Options left from Strimzi beside Kafka's own URLs, without its handlers, mean nothing to Kafka either.
-    let has_url = ["jwks", "token"]
+    let has_handler = HANDLERS
         .iter()
-        .any(|of| settings.get(&format!("sasl.oauthbearer.{of}.endpoint.url")).is_some());
+        .any(|(name, class)| settings.get(name) == Some(*class));
+    // Options left from Strimzi beside Kafka's own URLs, without its handlers, mean nothing to Kafka either.
+    let has_url = ["jwks", "token"].iter().any(|of| {
+        settings
+            .get(&format!("sasl.oauthbearer.{of}.endpoint.url"))
+            .is_some()
+    });
     if !has_handler && (has_url || options == SecuritySettings::default()) {
         return Ok(());
     }
@@ -86,7 +96,10 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
     }
     let ms = |name| settings.number(name, 0_u64);
     if validates && ms(KEYS_EXPIRY)? <= ms("sasl.oauthbearer.jwks.endpoint.refresh.ms")? {
-        return Err(refused("jwks.expiry.seconds", "must be above oauth.jwks.refresh.seconds"));
+        return Err(refused(
+            "jwks.expiry.seconds",
+            "must be above oauth.jwks.refresh.seconds",
+        ));
     }
     module.options.retain(|name, _| !name.starts_with("oauth."));
     settings.set(JAAS, &module.to_text());
@@ -113,7 +126,10 @@ fn translate_option(
             ));
         }
         Some((_, setting)) if name.ends_with(".seconds") => {
-            let seconds: u32 = value.trim().parse().map_err(|_| refused(name, "is not a number"))?;
+            let seconds: u32 = value
+                .trim()
+                .parse()
+                .map_err(|_| refused(name, "is not a number"))?;
             settings.set(setting, &(u64::from(seconds) * 1000).to_string());
         }
         Some((_, setting)) => settings.set(setting, &value),
@@ -129,18 +145,30 @@ fn translate_option(
     Ok(())
 }
 
-fn translate_checks(options: &SecuritySettings, settings: &mut SecuritySettings) -> Result<(), SettingError> {
-    let is_on = |name: &str, default: bool| match options.get(name).map(str::to_ascii_lowercase).as_deref() {
-        None => Ok(default),
-        Some("true" | "yes" | "y" | "1") => Ok(true),
-        Some("false" | "no" | "n" | "0") => Ok(false),
-        Some(_) => Err(refused(name, "is neither true nor false")),
-    };
-    settings.set(CHECKS_TYPE, &is_on("check.access.token.type", true)?.to_string());
-    settings.set("sasl.oauthbearer.allow.unverified.issuer", &(!is_on("check.issuer", true)?).to_string());
+fn translate_checks(
+    options: &SecuritySettings,
+    settings: &mut SecuritySettings,
+) -> Result<(), SettingError> {
+    let is_on =
+        |name: &str, default: bool| match options.get(name).map(str::to_ascii_lowercase).as_deref()
+        {
+            None => Ok(default),
+            Some("true" | "yes" | "y" | "1") => Ok(true),
+            Some("false" | "no" | "n" | "0") => Ok(false),
+            Some(_) => Err(refused(name, "is neither true nor false")),
+        };
+    settings.set(
+        CHECKS_TYPE,
+        &is_on("check.access.token.type", true)?.to_string(),
+    );
+    settings.set(
+        "sasl.oauthbearer.allow.unverified.issuer",
+        &(!is_on("check.issuer", true)?).to_string(),
+    );
     if is_on("check.audience", false)? {
-        let id =
-            options.get("client.id").ok_or_else(|| refused("check.audience", "needs oauth.client.id"))?;
+        let id = options
+            .get("client.id")
+            .ok_or_else(|| refused("check.audience", "needs oauth.client.id"))?;
         settings.set("sasl.oauthbearer.expected.audience", id);
     } else {
         settings.set("sasl.oauthbearer.allow.unverified.audience", "true");
@@ -153,11 +181,17 @@ fn refuse_options_elsewhere() -> Result<(), SettingError> {
     let properties = JavaOptions::of_process();
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let is_option = |name: &String| {
-        name.to_ascii_lowercase().replace('_', ".").strip_prefix("oauth.").is_some_and(|option| {
-            is_of_validator(option) || option.starts_with("ssl.") || option == "client.id"
-        })
+        name.to_ascii_lowercase()
+            .replace('_', ".")
+            .strip_prefix("oauth.")
+            .is_some_and(|option| {
+                is_of_validator(option) || option.starts_with("ssl.") || option == "client.id"
+            })
     };
-    match variables.chain(properties.names().map(str::to_owned)).find(is_option) {
+    match variables
+        .chain(properties.names().map(str::to_owned))
+        .find(is_option)
+    {
         Some(name) => Err(SettingError::new(
             JAAS,
             format!("{name} is not read; move it into the login module as an oauth.* option"),
@@ -167,7 +201,15 @@ fn refuse_options_elsewhere() -> Result<(), SettingError> {
 }
 
 fn is_of_validator(option: &str) -> bool {
-    let groups = ["check.", "custom.", "fallback.", "introspection.", "jwks.", "username.", "valid."];
+    let groups = [
+        "check.",
+        "custom.",
+        "fallback.",
+        "introspection.",
+        "jwks.",
+        "username.",
+        "valid.",
+    ];
     groups.iter().any(|group| option.starts_with(group))
 }
 
@@ -180,8 +222,10 @@ mod tests {
     use super::*;
 
     fn translated(options: &str) -> Result<SecuritySettings, SettingError> {
-        let mut settings =
-            SecuritySettings::from_iter([(JAAS, format!("OAuthBearerLoginModule required {options};"))]);
+        let mut settings = SecuritySettings::from_iter([(
+            JAAS,
+            format!("OAuthBearerLoginModule required {options};"),
+        )]);
         translate(&mut settings).map(|()| settings)
     }
 
@@ -197,7 +241,10 @@ mod tests {
             ("sasl.oauthbearer.allow.unverified.issuer", "false"),
             (CHECKS_TYPE, "true"),
             (KEYS_EXPIRY, "360000"),
-            (JAAS, r#"OAuthBearerLoginModule required "ssl.truststore.location"="ca.pem";"#),
+            (
+                JAAS,
+                r#"OAuthBearerLoginModule required "ssl.truststore.location"="ca.pem";"#,
+            ),
         ];
         for (name, value) in expected {
             assert_eq!(settings.get(name), Some(value));
@@ -213,7 +260,12 @@ mod tests {
         let mut settings =
             SecuritySettings::from_iter([HANDLERS[1], (JWKS_URL, "file:keys"), (JAAS, module)]);
         translate(&mut settings).unwrap();
-        let names = ["scope", "allow.unverified.issuer", "allow.unverified.audience", "sub.claim.name"];
+        let names = [
+            "scope",
+            "allow.unverified.issuer",
+            "allow.unverified.audience",
+            "sub.claim.name",
+        ];
         assert_eq!(
             names.map(|name| settings.get(&format!("sasl.oauthbearer.{name}"))),
             [Some("a"), None, None, None]
@@ -222,11 +274,26 @@ mod tests {
 
     #[test]
     fn no_option_is_dropped_and_none_leaves_tokens_unsecured() {
-        for option in ["custom.claim.check", "introspection.endpoint.uri", "username.claim", "check.issuer"] {
+        for option in [
+            "custom.claim.check",
+            "introspection.endpoint.uri",
+            "username.claim",
+            "check.issuer",
+        ] {
             let error = translated(&format!("oauth.{option}=\"[a]\"")).unwrap_err();
             assert!(error.reason.contains(option), "{error}");
         }
-        assert_eq!(translated("oauth.check.issuer=false").unwrap().get(HANDLERS[0].0), Some(SIGNED_HANDLER));
-        assert_eq!(translated("unsecuredLoginStringClaim_sub=a").unwrap().get(HANDLERS[0].0), None);
+        assert_eq!(
+            translated("oauth.check.issuer=false")
+                .unwrap()
+                .get(HANDLERS[0].0),
+            Some(SIGNED_HANDLER)
+        );
+        assert_eq!(
+            translated("unsecuredLoginStringClaim_sub=a")
+                .unwrap()
+                .get(HANDLERS[0].0),
+            None
+        );
     }
 }

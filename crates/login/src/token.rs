@@ -53,7 +53,10 @@ struct Token {
 }
 
 impl Tokens {
-    pub(crate) fn new(settings: &SecuritySettings, module: &LoginModule) -> Result<Self, SettingError> {
+    pub(crate) fn new(
+        settings: &SecuritySettings,
+        module: &LoginModule,
+    ) -> Result<Self, SettingError> {
         let held = settings.held_token().cloned().map(Source::Held);
         if let Some(source) = held.or_else(|| settings.token_provider().map(Source::Provider)) {
             let extensions = module.options_under("extension_").into_iter().collect();
@@ -65,19 +68,28 @@ impl Tokens {
             Some(endpoint) => Source::Grant(Box::new(Grant {
                 endpoint,
                 form: grant_form(settings, module)?,
-                refresh_factor: settings.number("sasl.login.refresh.window.factor", 0.8_f64)?.clamp(0.5, 1.0),
+                refresh_factor: settings
+                    .number("sasl.login.refresh.window.factor", 0.8_f64)?
+                    .clamp(0.5, 1.0),
                 current: Mutex::default(),
             })),
             None if unsecured.is_empty() => {
-                return Err(SettingError::new(URL, "OAUTHBEARER needs it to fetch tokens"));
+                return Err(SettingError::new(
+                    URL,
+                    "OAUTHBEARER needs it to fetch tokens",
+                ));
             }
             None => Source::Unsecured(
-                UnsecuredLogin::from_options(&unsecured).map_err(|error| SettingError::new(JAAS, error))?,
+                UnsecuredLogin::from_options(&unsecured)
+                    .map_err(|error| SettingError::new(JAAS, error))?,
             ),
         };
         let extensions =
             ["extension_", "unsecuredLoginExtension_"].map(|prefix| module.options_under(prefix));
-        Ok(Self { source, extensions: extensions.into_iter().flatten().collect() })
+        Ok(Self {
+            source,
+            extensions: extensions.into_iter().flatten().collect(),
+        })
     }
 }
 
@@ -97,7 +109,13 @@ impl Authenticator for Tokens {
                 })?,
                 Source::Unsecured(login) => login.token(now_ms()),
             };
-            Ok(crate::begin(&Login::OauthBearer { token, extensions: self.extensions.clone() }, ""))
+            Ok(crate::begin(
+                &Login::OauthBearer {
+                    token,
+                    extensions: self.extensions.clone(),
+                },
+                "",
+            ))
         })
     }
 }
@@ -123,31 +141,51 @@ impl Grant {
         let asked_ms = now_ms();
         let answer: Value =
             serde_json::from_str(&self.endpoint.fetch(Some(&self.form)).await?).unwrap_or_default();
-        let text = answer["access_token"].as_str().or(answer["id_token"].as_str());
-        let text =
-            text.ok_or_else(|| LoginError::Refused(format!("{URL} answered without an access_token")))?;
-        let stated_ms = answer["expires_in"].as_i64().unwrap_or(0).saturating_mul(1000);
+        let text = answer["access_token"]
+            .as_str()
+            .or(answer["id_token"].as_str());
+        let text = text.ok_or_else(|| {
+            LoginError::Refused(format!("{URL} answered without an access_token"))
+        })?;
+        let stated_ms = answer["expires_in"]
+            .as_i64()
+            .unwrap_or(0)
+            .saturating_mul(1000);
         let expires_ms = oauthbearer::expiry_ms(text).unwrap_or(asked_ms.saturating_add(stated_ms));
-        let refresh_ms = asked_ms as f64 + (expires_ms as f64 - asked_ms as f64) * self.refresh_factor;
-        Ok(Token { text: text.to_owned(), refresh_ms: refresh_ms as i64, expires_ms })
+        let refresh_ms =
+            asked_ms as f64 + (expires_ms as f64 - asked_ms as f64) * self.refresh_factor;
+        Ok(Token {
+            text: text.to_owned(),
+            refresh_ms: refresh_ms as i64,
+            expires_ms,
+        })
     }
 }
 
 fn grant_form(settings: &SecuritySettings, module: &LoginModule) -> Result<Form, SettingError> {
     let credential = |name, option| {
         let value = settings.get(name).or(module.option(option));
-        let value = value.ok_or_else(|| SettingError::new(name, "the client credentials grant needs it"))?;
-        Ok::<String, SettingError>(match settings.is_true("sasl.oauthbearer.header.urlencode") {
-            true => form_urlencoded::byte_serialize(value.as_bytes()).collect(),
-            false => value.to_owned(),
-        })
+        let value = value
+            .ok_or_else(|| SettingError::new(name, "the client credentials grant needs it"))?;
+        Ok::<String, SettingError>(
+            match settings.is_true("sasl.oauthbearer.header.urlencode") {
+                true => form_urlencoded::byte_serialize(value.as_bytes()).collect(),
+                false => value.to_owned(),
+            },
+        )
     };
     let id = credential("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
-    let secret = credential("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
+    let secret = credential(
+        "sasl.oauthbearer.client.credentials.client.secret",
+        "clientSecret",
+    )?;
     let mut body = form_urlencoded::Serializer::new(String::new());
     body.append_pair("grant_type", "client_credentials");
     body.extend_pairs(
-        settings.get("sasl.oauthbearer.scope").or(module.option("scope")).map(|scope| ("scope", scope)),
+        settings
+            .get("sasl.oauthbearer.scope")
+            .or(module.option("scope"))
+            .map(|scope| ("scope", scope)),
     );
     Ok(Form {
         authorization: format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))),
@@ -156,5 +194,8 @@ fn grant_form(settings: &SecuritySettings, module: &LoginModule) -> Result<Form,
 }
 
 fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis() as i64
 }

@@ -83,11 +83,14 @@ impl AclFilter<'_> {
             LITERAL => entry.resource_name == name || entry.resource_name == "*",
             _ => name.starts_with(&*entry.resource_name),
         };
-        let has_type = matches!(self.pattern_type, ANY | MATCH) || self.pattern_type == entry.pattern_type;
+        let has_type =
+            matches!(self.pattern_type, ANY | MATCH) || self.pattern_type == entry.pattern_type;
         has_type
-            && self.resource_name.is_none_or(|name| match self.pattern_type {
-                MATCH => applies(name),
-                _ => entry.resource_name == name,
-            })
+            && self
+                .resource_name
+                .is_none_or(|name| match self.pattern_type {
+                    MATCH => applies(name),
+                    _ => entry.resource_name == name,
+                })
     }
 }

@@ -63,7 +63,11 @@ impl Report {
         let in_intervals = |ms: i64| ms.saturating_mul(OVERDUE_INTERVALS).max(OVERDUE_MS_MIN);
         let patience_ms = self.interval_ms.map_or(UNSCHEDULED_MS_MAX, in_intervals);
         // A backup reports while it copies, so its silence then means that it has died.
-        let silence_ms_max = if self.is_copying { OVERDUE_MS_MIN } else { patience_ms };
+        let silence_ms_max = if self.is_copying {
+            OVERDUE_MS_MIN
+        } else {
+            patience_ms
+        };
         // A report from the future would otherwise stay fresh until the clocks have reached it.
         let is_silent = now_ms.saturating_sub(self.reported_ms) > silence_ms_max
             || self.reported_ms.saturating_sub(now_ms) > patience_ms;
@@ -89,13 +93,26 @@ mod tests {
     #[test]
     fn every_backup_that_stays_silent_becomes_overdue() {
         let once = Report::default();
-        let continuous = Report { interval_ms: Some(1000), ..once };
-        let copying = Report { is_copying: true, ..once };
-        let failing = Report { has_problems: true, ..continuous };
-        let verdicts =
-            |now_ms| [once, continuous, copying, failing].map(|report| report.verdict(now_ms).name());
+        let continuous = Report {
+            interval_ms: Some(1000),
+            ..once
+        };
+        let copying = Report {
+            is_copying: true,
+            ..once
+        };
+        let failing = Report {
+            has_problems: true,
+            ..continuous
+        };
+        let verdicts = |now_ms| {
+            [once, continuous, copying, failing].map(|report| report.verdict(now_ms).name())
+        };
         assert_eq!(verdicts(0), ["ok", "ok", "copying", "failing"]);
-        assert_eq!(verdicts(OVERDUE_MS_MIN + 1), ["ok", "overdue", "overdue", "overdue"]);
+        assert_eq!(
+            verdicts(OVERDUE_MS_MIN + 1),
+            ["ok", "overdue", "overdue", "overdue"]
+        );
         assert_eq!(verdicts(UNSCHEDULED_MS_MAX + 1), ["overdue"; 4]);
         assert_eq!(verdicts(-UNSCHEDULED_MS_MAX - 1), ["overdue"; 4]);
     }
@@ -109,9 +126,21 @@ mod tests {
             point_ms: Some(now_ms),
             ..Report::default()
         };
-        let verdict =
-            |whole_point_ms, is_copying| Report { whole_point_ms, is_copying, ..fresh }.verdict(now_ms);
-        assert_eq!([verdict(Some(now_ms), false), verdict(None, false)], [Verdict::Ok; 2]);
-        assert_eq!([verdict(Some(0), false), verdict(Some(0), true)], [Verdict::Overdue; 2]);
+        let verdict = |whole_point_ms, is_copying| {
+            Report {
+                whole_point_ms,
+                is_copying,
+                ..fresh
+            }
+            .verdict(now_ms)
+        };
+        assert_eq!(
+            [verdict(Some(now_ms), false), verdict(None, false)],
+            [Verdict::Ok; 2]
+        );
+        assert_eq!(
+            [verdict(Some(0), false), verdict(Some(0), true)],
+            [Verdict::Overdue; 2]
+        );
     }
 }

@@ -20,7 +20,10 @@ pub type Listed = BTreeMap<i32, Option<u64>>;
 pub fn parse<'e>(entries: impl IntoIterator<Item = &'e str>) -> Listed {
     let read = |entry: &str| {
         let mut parts = entry.trim().split(':');
-        Some((parts.next()?.parse().ok()?, parts.next().and_then(|throttle| throttle.parse().ok())))
+        Some((
+            parts.next()?.parse().ok()?,
+            parts.next().and_then(|throttle| throttle.parse().ok()),
+        ))
     };
     entries.into_iter().filter_map(read).collect()
 }
@@ -28,5 +31,7 @@ pub fn parse<'e>(entries: impl IntoIterator<Item = &'e str>) -> Listed {
 /// Returns the brokers in [`DRAINING`] or [`MAINTENANCE`].
 pub fn brokers_in(image: &MetadataImage, list: &str) -> BTreeSet<i32> {
     let entries = image.configs.get(&ConfigResource::all_brokers(), list);
-    parse(entries.into_iter().flat_map(|entries| entries.split(','))).into_keys().collect()
+    parse(entries.into_iter().flat_map(|entries| entries.split(',')))
+        .into_keys()
+        .collect()
 }

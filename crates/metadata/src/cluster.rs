@@ -5,7 +5,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
-use klamm_protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
+use klamm_protocol::messages::register_broker_record::{
+    BrokerEndpoint, BrokerFeature, RegisterBrokerRecord,
+};
 use klamm_protocol::messages::register_controller_record::{
     ControllerEndpoint, ControllerFeature, RegisterControllerRecord,
 };
@@ -85,9 +87,14 @@ impl BrokerRegistration {
 
     /// The record that describes this registration at `version`; what the version cannot carry is left out.
     pub fn to_record(&self, version: MetadataVersion) -> RegisterBrokerRecord<'static> {
-        let directories = version.supports_directory_assignment().then(|| self.directories.clone());
-        let cordoned =
-            if version.supports_cordoned_log_dirs() { self.cordoned_directories.clone() } else { None };
+        let directories = version
+            .supports_directory_assignment()
+            .then(|| self.directories.clone());
+        let cordoned = if version.supports_cordoned_log_dirs() {
+            self.cordoned_directories.clone()
+        } else {
+            None
+        };
         RegisterBrokerRecord {
             broker_id: self.id,
             is_migrating_zk_broker: self.is_migrating_zk_broker
@@ -105,17 +112,30 @@ impl BrokerRegistration {
     }
 
     /// The registration after a BrokerRegistrationChangeRecord.
-    pub fn merge(&self, change: &BrokerRegistrationChangeRecord) -> Result<Self, RegistrationError> {
+    pub fn merge(
+        &self,
+        change: &BrokerRegistrationChangeRecord,
+    ) -> Result<Self, RegistrationError> {
         let fenced = match change.fenced {
             0 => self.fenced,
             1 => true,
             -1 => false,
-            other => return Err(RegistrationError::Fencing { broker_id: self.id, value: other }),
+            other => {
+                return Err(RegistrationError::Fencing {
+                    broker_id: self.id,
+                    value: other,
+                });
+            }
         };
         let in_controlled_shutdown = match change.in_controlled_shutdown {
             0 => self.in_controlled_shutdown,
             1 => true,
-            other => return Err(RegistrationError::ControlledShutdown { broker_id: self.id, value: other }),
+            other => {
+                return Err(RegistrationError::ControlledShutdown {
+                    broker_id: self.id,
+                    value: other,
+                });
+            }
         };
         let directories = match change.log_dirs.as_slice() {
             [] => self.directories.clone(),
@@ -135,7 +155,9 @@ impl BrokerRegistration {
 
     /// The endpoint of a listener.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.name == listener)
+        self.endpoints
+            .iter()
+            .find(|endpoint| endpoint.name == listener)
     }
 
     /// Whether the broker may lead partitions: neither fenced nor on its way out.
@@ -150,8 +172,14 @@ impl BrokerRegistration {
 
     /// Whether some directory takes new replicas.
     pub fn has_uncordoned_directory(&self) -> bool {
-        let Some(cordoned) = &self.cordoned_directories else { return true };
-        self.directories.is_empty() || self.directories.iter().any(|directory| !cordoned.contains(directory))
+        let Some(cordoned) = &self.cordoned_directories else {
+            return true;
+        };
+        self.directories.is_empty()
+            || self
+                .directories
+                .iter()
+                .any(|directory| !cordoned.contains(directory))
     }
 
     /// The directory a new replica on this broker starts with: the only one, or unassigned until the broker
@@ -192,7 +220,11 @@ impl ControllerRegistration {
             id: record.controller_id,
             incarnation_id: record.incarnation_id,
             zk_migration_ready: record.zk_migration_ready,
-            endpoints: record.end_points.iter().map(endpoint_of_controller).collect(),
+            endpoints: record
+                .end_points
+                .iter()
+                .map(endpoint_of_controller)
+                .collect(),
             features: sorted_features(record.features.iter().map(feature_of_controller).collect()),
         }
     }
@@ -296,10 +328,16 @@ impl ClusterImage {
         broker_id: i32,
         epoch: i64,
     ) -> Result<&Arc<BrokerRegistration>, RegistrationError> {
-        let broker = self.broker(broker_id).ok_or(RegistrationError::UnknownBroker { broker_id })?;
+        let broker = self
+            .broker(broker_id)
+            .ok_or(RegistrationError::UnknownBroker { broker_id })?;
         if broker.epoch != epoch {
             let current = broker.epoch;
-            return Err(RegistrationError::BrokerEpoch { broker_id, current, given: epoch });
+            return Err(RegistrationError::BrokerEpoch {
+                broker_id,
+                current,
+                given: epoch,
+            });
         }
         Ok(broker)
     }
@@ -359,8 +397,14 @@ fn controller_endpoint(endpoint: &Endpoint) -> ControllerEndpoint<'static> {
 }
 
 fn feature_of_broker(feature: &BrokerFeature<'_>) -> SupportedFeature {
-    let range = VersionRange { min: feature.min_supported_version, max: feature.max_supported_version };
-    SupportedFeature { name: feature.name.to_string(), range }
+    let range = VersionRange {
+        min: feature.min_supported_version,
+        max: feature.max_supported_version,
+    };
+    SupportedFeature {
+        name: feature.name.to_string(),
+        range,
+    }
 }
 
 fn broker_feature(feature: &SupportedFeature) -> BrokerFeature<'static> {
@@ -372,8 +416,14 @@ fn broker_feature(feature: &SupportedFeature) -> BrokerFeature<'static> {
 }
 
 fn feature_of_controller(feature: &ControllerFeature<'_>) -> SupportedFeature {
-    let range = VersionRange { min: feature.min_supported_version, max: feature.max_supported_version };
-    SupportedFeature { name: feature.name.to_string(), range }
+    let range = VersionRange {
+        min: feature.min_supported_version,
+        max: feature.max_supported_version,
+    };
+    SupportedFeature {
+        name: feature.name.to_string(),
+        range,
+    }
 }
 
 fn controller_feature(feature: &SupportedFeature) -> ControllerFeature<'static> {

@@ -24,10 +24,16 @@ impl MetadataDelta {
             scram: differing(&old.scram.credentials, &new.scram.credentials),
             acls: differing(&old.acls.entries, &new.acls.entries),
             client_quotas: differing(&old.client_quotas.entities, &new.client_quotas.entities),
-            delegation_tokens: differing(&old.delegation_tokens.tokens, &new.delegation_tokens.tokens),
+            delegation_tokens: differing(
+                &old.delegation_tokens.tokens,
+                &new.delegation_tokens.tokens,
+            ),
             ..Self::default()
         };
-        let gone = old.topics.iter().filter(|topic| new.topics.by_id(topic.id).is_none());
+        let gone = old
+            .topics
+            .iter()
+            .filter(|topic| new.topics.by_id(topic.id).is_none());
         delta.deleted_topics = gone.map(|topic| (topic.id, topic.clone())).collect();
         for topic in new.topics.iter() {
             delta.add_topic(old.topics.by_id(topic.id), topic);
@@ -44,11 +50,17 @@ impl MetadataDelta {
             self.created_topics.insert(topic_id);
         }
         let differs = |index: i32, partition| {
-            old.and_then(|old| old.partition(index)).is_none_or(|old| old != partition)
+            old.and_then(|old| old.partition(index))
+                .is_none_or(|old| old != partition)
         };
-        let changed = new.partitions().filter(|&(index, partition)| differs(index, partition));
+        let changed = new
+            .partitions()
+            .filter(|&(index, partition)| differs(index, partition));
         self.changed_partitions
-            .extend(changed.map(|(partition, _)| TopicIdPartition { topic_id, partition }));
+            .extend(changed.map(|(partition, _)| TopicIdPartition {
+                topic_id,
+                partition,
+            }));
     }
 
     /// What changed for the replicas of one broker between `old` and `new`, the two images this delta lies
@@ -61,16 +73,27 @@ impl MetadataDelta {
     ) -> LocalReplicaChanges {
         let mut changes = LocalReplicaChanges::default();
         for topic in self.deleted_topics.values() {
-            let held = topic.partitions().filter(|(_, partition)| partition.replicas.contains(&broker_id));
-            changes.removed.extend(held.map(|(index, _)| RemovedReplica {
-                id: TopicIdPartition { topic_id: topic.id, partition: index },
-                topic: topic.name.clone(),
-                topic_deleted: true,
-            }));
+            let held = topic
+                .partitions()
+                .filter(|(_, partition)| partition.replicas.contains(&broker_id));
+            changes
+                .removed
+                .extend(held.map(|(index, _)| RemovedReplica {
+                    id: TopicIdPartition {
+                        topic_id: topic.id,
+                        partition: index,
+                    },
+                    topic: topic.name.clone(),
+                    topic_deleted: true,
+                }));
         }
         for &id in &self.changed_partitions {
-            let Some(topic) = new.topics.by_id(id.topic_id) else { continue };
-            let Some(partition) = topic.partition(id.partition) else { continue };
+            let Some(topic) = new.topics.by_id(id.topic_id) else {
+                continue;
+            };
+            let Some(partition) = topic.partition(id.partition) else {
+                continue;
+            };
             changes.add(id, topic, old.topics.partition(id), partition, broker_id);
         }
         changes
@@ -89,13 +112,21 @@ impl LocalReplicaChanges {
         let held = old.filter(|old| old.replicas.contains(&broker_id));
         if !partition.replicas.contains(&broker_id) {
             if held.is_some() {
-                self.removed.push(RemovedReplica { id, topic: topic.name.clone(), topic_deleted: false });
+                self.removed.push(RemovedReplica {
+                    id,
+                    topic: topic.name.clone(),
+                    topic_deleted: false,
+                });
             }
             return;
         }
         let new_leader_epoch = held.is_none_or(|old| old.leader_epoch != partition.leader_epoch);
-        let replica =
-            LocalReplica { id, topic: topic.name.clone(), partition: partition.clone(), new_leader_epoch };
+        let replica = LocalReplica {
+            id,
+            topic: topic.name.clone(),
+            partition: partition.clone(),
+            new_leader_epoch,
+        };
         if partition.leader == broker_id {
             self.leaders.push(replica);
         } else {

@@ -63,17 +63,26 @@ pub struct ConfigResource {
 impl ConfigResource {
     /// A topic's settings.
     pub fn topic(name: impl Into<Arc<str>>) -> Self {
-        Self { kind: ConfigResourceType::Topic, name: name.into() }
+        Self {
+            kind: ConfigResourceType::Topic,
+            name: name.into(),
+        }
     }
 
     /// One broker's settings.
     pub fn broker(id: i32) -> Self {
-        Self { kind: ConfigResourceType::Broker, name: id.to_string().into() }
+        Self {
+            kind: ConfigResourceType::Broker,
+            name: id.to_string().into(),
+        }
     }
 
     /// The settings of all brokers, which one broker's own come before.
     pub fn all_brokers() -> Self {
-        Self { kind: ConfigResourceType::Broker, name: "".into() }
+        Self {
+            kind: ConfigResourceType::Broker,
+            name: "".into(),
+        }
     }
 }
 
@@ -100,8 +109,15 @@ impl ConfigsImage {
 
     /// Returns the settings of the resources of one kind, without walking the others.
     pub fn of_kind(&self, kind: ConfigResourceType) -> impl Iterator<Item = &ConfigMap> {
-        let from_first = self.resources.range(ConfigResource { kind, name: "".into() }..);
-        from_first.take_while(move |(resource, _)| resource.kind == kind).map(|(_, settings)| settings)
+        let from_first = self.resources.range(
+            ConfigResource {
+                kind,
+                name: "".into(),
+            }..,
+        );
+        from_first
+            .take_while(move |(resource, _)| resource.kind == kind)
+            .map(|(_, settings)| settings)
     }
 
     /// Every resource with its settings, ordered.

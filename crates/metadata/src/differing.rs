@@ -6,7 +6,10 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
 /// Keys that only one of the maps has, or that the two hold different values of.
-pub(crate) fn differing<K: Ord + Clone, V: PartialEq>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> BTreeSet<K> {
+pub(crate) fn differing<K: Ord + Clone, V: PartialEq>(
+    old: &OrdMap<K, V>,
+    new: &OrdMap<K, V>,
+) -> BTreeSet<K> {
     let key = |item| match item {
         DiffItem::Add(key, _) | DiffItem::Remove(key, _) => K::clone(key),
         DiffItem::Update { new: (key, _), .. } => K::clone(key),

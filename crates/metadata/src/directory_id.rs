@@ -39,12 +39,22 @@ mod tests {
     fn reserved_and_online() {
         let disk = Uuid([7; 16]);
         let other = Uuid([8; 16]);
-        for (id, is_reserved_id) in
-            [(MIGRATING, true), (LOST, true), (reserved(99), true), (reserved(100), false), (disk, false)]
-        {
+        for (id, is_reserved_id) in [
+            (MIGRATING, true),
+            (LOST, true),
+            (reserved(99), true),
+            (reserved(100), false),
+            (disk, false),
+        ] {
             assert_eq!(is_reserved(id), is_reserved_id, "{id:?}");
         }
-        let cases = [(UNASSIGNED, true), (MIGRATING, true), (LOST, false), (disk, true), (other, false)];
+        let cases = [
+            (UNASSIGNED, true),
+            (MIGRATING, true),
+            (LOST, false),
+            (disk, true),
+            (other, false),
+        ];
         for (id, online) in cases {
             assert_eq!(is_online(id, &[disk]), online, "{id:?}");
         }

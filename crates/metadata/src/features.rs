@@ -26,29 +26,55 @@ struct FeatureLevel {
     needs_metadata_version: i16,
 }
 
-const OFF: FeatureLevel = FeatureLevel { default_from: 7, needs_metadata_version: 7 };
+const OFF: FeatureLevel = FeatureLevel {
+    default_from: 7,
+    needs_metadata_version: 7,
+};
 
 const fn level(default_from: i16) -> FeatureLevel {
-    FeatureLevel { default_from, needs_metadata_version: 7 }
+    FeatureLevel {
+        default_from,
+        needs_metadata_version: 7,
+    }
 }
 
 /// Whether a cluster's voters live in the quorum's own log (KIP-853). Its level is in the quorum's control
 /// records, never in a FeatureLevelRecord.
-pub const KRAFT_VERSION: Feature = Feature { name: "kraft.version", levels: &[OFF, level(21)] };
+pub const KRAFT_VERSION: Feature = Feature {
+    name: "kraft.version",
+    levels: &[OFF, level(21)],
+};
 /// Flexible transaction state records (1) and an epoch bump for each transaction (2), KIP-890.
-pub const TRANSACTION_VERSION: Feature =
-    Feature { name: "transaction.version", levels: &[OFF, level(24), level(24)] };
+pub const TRANSACTION_VERSION: Feature = Feature {
+    name: "transaction.version",
+    levels: &[OFF, level(24), level(24)],
+};
 /// The consumer rebalance protocol, KIP-848.
-pub const GROUP_VERSION: Feature = Feature { name: "group.version", levels: &[OFF, level(22)] };
+pub const GROUP_VERSION: Feature = Feature {
+    name: "group.version",
+    levels: &[OFF, level(22)],
+};
 /// Eligible leader replicas, KIP-966.
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: Feature = Feature {
     name: "eligible.leader.replicas.version",
-    levels: &[OFF, FeatureLevel { default_from: 26, needs_metadata_version: 23 }],
+    levels: &[
+        OFF,
+        FeatureLevel {
+            default_from: 26,
+            needs_metadata_version: 23,
+        },
+    ],
 };
 /// Share groups (1, KIP-932) and their dead-letter queues (2, KIP-1191).
-pub const SHARE_VERSION: Feature = Feature { name: "share.version", levels: &[OFF, level(28), level(31)] };
+pub const SHARE_VERSION: Feature = Feature {
+    name: "share.version",
+    levels: &[OFF, level(28), level(31)],
+};
 /// Streams groups, KIP-1071.
-pub const STREAMS_VERSION: Feature = Feature { name: "streams.version", levels: &[OFF, level(29)] };
+pub const STREAMS_VERSION: Feature = Feature {
+    name: "streams.version",
+    levels: &[OFF, level(29)],
+};
 
 /// Every feature but `metadata.version`, sorted by name.
 pub const FEATURES: [&Feature; 6] = [
@@ -68,27 +94,37 @@ impl Feature {
 
     /// The levels this software supports.
     pub fn supported(&self) -> VersionRange {
-        VersionRange { min: 0, max: self.levels.len() as i16 - 1 }
+        VersionRange {
+            min: 0,
+            max: self.levels.len() as i16 - 1,
+        }
     }
 
     /// The level a cluster formatted at `version` starts with.
     pub fn default_level(&self, version: MetadataVersion) -> i16 {
-        let enabled = self.levels.iter().take_while(|level| level.default_from <= version.level());
+        let enabled = self
+            .levels
+            .iter()
+            .take_while(|level| level.default_from <= version.level());
         enabled.count() as i16 - 1
     }
 
     /// The lowest metadata.version that can carry `level`; none where this software does not know the level.
     pub fn needs_metadata_version(&self, level: i16) -> Option<i16> {
         let index = usize::try_from(level).ok()?;
-        self.levels.get(index).map(|level| level.needs_metadata_version)
+        self.levels
+            .get(index)
+            .map(|level| level.needs_metadata_version)
     }
 }
 
 /// The levels this node supports, `metadata.version` and `kraft.version` included, sorted by name: what
 /// ApiVersions and registrations announce.
 pub fn supported_features() -> BTreeMap<&'static str, VersionRange> {
-    let metadata_version =
-        VersionRange { min: MetadataVersion::MINIMUM.level(), max: MetadataVersion::LATEST.level() };
+    let metadata_version = VersionRange {
+        min: MetadataVersion::MINIMUM.level(),
+        max: MetadataVersion::LATEST.level(),
+    };
     FEATURES
         .into_iter()
         .map(|feature| (feature.name, feature.supported()))
@@ -104,7 +140,9 @@ pub fn bootstrap_levels(version: MetadataVersion) -> Vec<(&'static str, i16)> {
         .filter(|feature| **feature != KRAFT_VERSION)
         .map(|feature| (feature.name, feature.default_level(version)))
         .filter(|&(_, level)| level > 0);
-    std::iter::once((MetadataVersion::FEATURE_NAME, version.level())).chain(others).collect()
+    std::iter::once((MetadataVersion::FEATURE_NAME, version.level()))
+        .chain(others)
+        .collect()
 }
 
 /// A feature level record that cannot be applied.
@@ -157,10 +195,15 @@ impl FinalizedFeatures {
 
     /// Every feature above level 0, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, i16)> + '_ {
-        let metadata_version =
-            self.metadata_version.map(|version| (MetadataVersion::FEATURE_NAME, version.level()));
-        let mut all: Vec<_> =
-            self.levels.iter().map(|(&name, &level)| (name, level)).chain(metadata_version).collect();
+        let metadata_version = self
+            .metadata_version
+            .map(|version| (MetadataVersion::FEATURE_NAME, version.level()));
+        let mut all: Vec<_> = self
+            .levels
+            .iter()
+            .map(|(&name, &level)| (name, level))
+            .chain(metadata_version)
+            .collect();
         all.sort_unstable();
         all.into_iter()
     }
@@ -172,7 +215,10 @@ impl FinalizedFeatures {
             self.metadata_version = Some(MetadataVersion::from_level(level)?);
             return Ok(());
         }
-        let unsupported = || FeatureError::Unsupported { name: name.to_owned(), level };
+        let unsupported = || FeatureError::Unsupported {
+            name: name.to_owned(),
+            level,
+        };
         let feature = match Feature::from_name(name) {
             None if level == 0 => return Ok(()),
             None => return Err(unsupported()),
@@ -181,7 +227,9 @@ impl FinalizedFeatures {
         };
         match level {
             0 => _ = self.levels.remove(feature.name),
-            level if feature.supported().contains(level) => _ = self.levels.insert(feature.name, level),
+            level if feature.supported().contains(level) => {
+                _ = self.levels.insert(feature.name, level)
+            }
             _ => return Err(unsupported()),
         }
         Ok(())
@@ -224,7 +272,11 @@ mod tests {
                 &STREAMS_VERSION,
                 &TRANSACTION_VERSION,
             ];
-            assert_eq!(features.map(|feature| feature.default_level(version)), expected, "level {level}");
+            assert_eq!(
+                features.map(|feature| feature.default_level(version)),
+                expected,
+                "level {level}"
+            );
         }
     }
 
@@ -235,7 +287,10 @@ mod tests {
         features.apply("group.version", 1).unwrap();
         features.apply("kraft.version", 1).unwrap();
         features.apply("a.feature.nobody.knows", 0).unwrap();
-        assert_eq!(features.iter().collect::<Vec<_>>(), [("group.version", 1), ("metadata.version", 33)]);
+        assert_eq!(
+            features.iter().collect::<Vec<_>>(),
+            [("group.version", 1), ("metadata.version", 33)]
+        );
         features.apply("group.version", 0).unwrap();
         assert_eq!(features.level("group.version"), 0);
         assert!(features.apply("metadata.version", 34).is_err());

@@ -33,7 +33,11 @@ pub struct Provenance {
 
 impl Default for Provenance {
     fn default() -> Self {
-        Self { last_offset: -1, last_epoch: -1, last_timestamp_ms: -1 }
+        Self {
+            last_offset: -1,
+            last_epoch: -1,
+            last_timestamp_ms: -1,
+        }
     }
 }
 
@@ -92,9 +96,12 @@ impl MetadataImage {
                 continue;
             };
             let topic_id = first.id().topic_id;
-            let mut topic = Topic::clone(self.topics.by_id(topic_id).ok_or_else(|| first.unknown())?);
-            let of_topic = |record| PartitionUpdate::of(record).filter(|it| it.id().topic_id == topic_id);
-            let rest = std::iter::from_fn(|| of_topic(records.next_if(|next| of_topic(*next).is_some())?));
+            let mut topic =
+                Topic::clone(self.topics.by_id(topic_id).ok_or_else(|| first.unknown())?);
+            let of_topic =
+                |record| PartitionUpdate::of(record).filter(|it| it.id().topic_id == topic_id);
+            let rest =
+                std::iter::from_fn(|| of_topic(records.next_if(|next| of_topic(*next).is_some())?));
             for update in [first].into_iter().chain(rest) {
                 update.apply(&mut topic)?;
                 delta.changed_partitions.insert(update.id());
@@ -119,8 +126,12 @@ impl MetadataImage {
             R::ClearElr(r) => return self.replay_clear_elr(&r.topic_name, delta),
             R::Config(r) => {
                 let kind = ConfigResourceType::from_code(r.resource_type);
-                let resource = ConfigResource { kind, name: r.resource_name.as_ref().into() };
-                self.configs.set(resource.clone(), &r.name, r.value.as_deref());
+                let resource = ConfigResource {
+                    kind,
+                    name: r.resource_name.as_ref().into(),
+                };
+                self.configs
+                    .set(resource.clone(), &r.name, r.value.as_deref());
                 delta.configs.insert(resource);
             }
             R::FeatureLevel(r) => {
@@ -168,12 +179,23 @@ impl MetadataImage {
         if let Some(old) = self.topics.by_name(name).cloned() {
             self.forget_topic(old.id, delta);
         }
-        self.topics.insert(Topic { name: name.into(), id, partitions: Default::default() });
+        self.topics.insert(Topic {
+            name: name.into(),
+            id,
+            partitions: Default::default(),
+        });
         delta.created_topics.insert(id);
     }
 
-    fn replay_remove_topic(&mut self, id: Uuid, delta: &mut MetadataDelta) -> Result<(), ApplyError> {
-        let topic = self.topics.by_id(id).ok_or(ApplyError::UnknownTopicId(id))?;
+    fn replay_remove_topic(
+        &mut self,
+        id: Uuid,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
+        let topic = self
+            .topics
+            .by_id(id)
+            .ok_or(ApplyError::UnknownTopicId(id))?;
         let resource = ConfigResource::topic(topic.name.clone());
         if self.configs.remove(&resource) {
             delta.configs.insert(resource);
@@ -183,27 +205,45 @@ impl MetadataImage {
     }
 
     fn forget_topic(&mut self, id: Uuid, delta: &mut MetadataDelta) {
-        let Some(topic) = self.topics.remove(id) else { return };
+        let Some(topic) = self.topics.remove(id) else {
+            return;
+        };
         for (partition, _) in topic.partitions() {
-            delta.changed_partitions.remove(&TopicIdPartition { topic_id: id, partition });
+            delta.changed_partitions.remove(&TopicIdPartition {
+                topic_id: id,
+                partition,
+            });
         }
         if !delta.created_topics.remove(&id) {
             delta.deleted_topics.insert(id, topic);
         }
     }
 
-    fn replay_clear_elr(&mut self, topic: &str, delta: &mut MetadataDelta) -> Result<(), ApplyError> {
+    fn replay_clear_elr(
+        &mut self,
+        topic: &str,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
         let topics: Vec<_> = if topic.is_empty() {
             self.topics.iter().cloned().collect()
         } else {
             let found = self.topics.by_name(topic);
-            vec![found.cloned().ok_or_else(|| ApplyError::UnknownTopic(topic.to_owned()))?]
+            vec![
+                found
+                    .cloned()
+                    .ok_or_else(|| ApplyError::UnknownTopic(topic.to_owned()))?,
+            ]
         };
         for topic in topics {
             for (index, partition) in topic.partitions() {
-                let Some(cleared) = partition.without_elr() else { continue };
+                let Some(cleared) = partition.without_elr() else {
+                    continue;
+                };
                 self.set_partition(
-                    TopicIdPartition { topic_id: topic.id, partition: index },
+                    TopicIdPartition {
+                        topic_id: topic.id,
+                        partition: index,
+                    },
                     cleared,
                     delta,
                 )?;
@@ -242,16 +282,19 @@ impl MetadataImage {
                 fenced: false,
                 ..cluster.broker_of_epoch(r.id, r.epoch)?.as_ref().clone()
             },
-            R::BrokerRegistrationChange(r) => {
-                cluster.broker_of_epoch(r.broker_id, r.broker_epoch)?.merge(r)?
-            }
+            R::BrokerRegistrationChange(r) => cluster
+                .broker_of_epoch(r.broker_id, r.broker_epoch)?
+                .merge(r)?,
             R::UnregisterBroker(r) => {
                 cluster.brokers.remove(&r.broker_id);
                 delta.brokers.insert(r.broker_id);
                 return Ok(());
             }
             R::RegisterController(r) => {
-                cluster.controllers.insert(r.controller_id, ControllerRegistration::from_record(r).into());
+                cluster.controllers.insert(
+                    r.controller_id,
+                    ControllerRegistration::from_record(r).into(),
+                );
                 delta.controllers.insert(r.controller_id);
                 return Ok(());
             }
@@ -271,17 +314,27 @@ impl MetadataImage {
         use MetadataRecord as R;
         match record {
             R::UserScramCredential(r) => {
-                let key = ScramKey { mechanism: r.mechanism, user: r.name.as_ref().into() };
-                self.scram.credentials.insert(key.clone(), r.clone().into_static().into());
+                let key = ScramKey {
+                    mechanism: r.mechanism,
+                    user: r.name.as_ref().into(),
+                };
+                self.scram
+                    .credentials
+                    .insert(key.clone(), r.clone().into_static().into());
                 delta.scram.insert(key);
             }
             R::RemoveUserScramCredential(r) => {
-                let key = ScramKey { mechanism: r.mechanism, user: r.name.as_ref().into() };
+                let key = ScramKey {
+                    mechanism: r.mechanism,
+                    user: r.name.as_ref().into(),
+                };
                 self.scram.credentials.remove(&key);
                 delta.scram.insert(key);
             }
             R::AccessControlEntry(r) => {
-                self.acls.entries.insert(r.id, r.clone().into_static().into());
+                self.acls
+                    .entries
+                    .insert(r.id, r.clone().into_static().into());
                 delta.acls.insert(r.id);
             }
             R::RemoveAccessControlEntry(r) => {
@@ -290,7 +343,8 @@ impl MetadataImage {
             }
             R::ClientQuota(r) => {
                 let entity = QuotaEntity::from_record(r);
-                self.client_quotas.set(entity.clone(), &r.key, (!r.remove).then_some(r.value));
+                self.client_quotas
+                    .set(entity.clone(), &r.key, (!r.remove).then_some(r.value));
                 delta.client_quotas.insert(entity);
             }
             R::DelegationToken(r) => {

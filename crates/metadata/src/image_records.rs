@@ -25,8 +25,13 @@ impl MetadataImage {
     }
 
     /// The image that a snapshot's records rebuild.
-    pub fn from_snapshot(records: &[MetadataRecord<'_>], provenance: Provenance) -> Result<Self, ApplyError> {
-        Self::default().apply(records, provenance).map(|(image, _)| image)
+    pub fn from_snapshot(
+        records: &[MetadataRecord<'_>],
+        provenance: Provenance,
+    ) -> Result<Self, ApplyError> {
+        Self::default()
+            .apply(records, provenance)
+            .map(|(image, _)| image)
     }
 
     fn write_features(&self, records: &mut Vec<MetadataRecord<'static>>) {
@@ -34,13 +39,18 @@ impl MetadataImage {
         let first = self.features.iter().filter(|(name, _)| !is_other(name));
         let others = self.features.iter().filter(|(name, _)| is_other(name));
         records.extend(first.chain(others).map(|(name, feature_level)| {
-            MetadataRecord::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level })
+            MetadataRecord::FeatureLevel(FeatureLevelRecord {
+                name: name.into(),
+                feature_level,
+            })
         }));
     }
 
     fn write_cluster(&self, version: MetadataVersion, records: &mut Vec<MetadataRecord<'static>>) {
         let brokers = self.cluster.brokers();
-        records.extend(brokers.map(|broker| MetadataRecord::RegisterBroker(broker.to_record(version))));
+        records.extend(
+            brokers.map(|broker| MetadataRecord::RegisterBroker(broker.to_record(version))),
+        );
         if version.supports_controller_registration() {
             let controllers = self.cluster.controllers();
             let record = |controller: &std::sync::Arc<crate::cluster::ControllerRegistration>| {
@@ -53,7 +63,10 @@ impl MetadataImage {
     fn write_topics(&self, version: MetadataVersion, records: &mut Vec<MetadataRecord<'static>>) {
         for topic in self.topics.iter() {
             let name = topic.name.to_string().into();
-            records.push(MetadataRecord::Topic(TopicRecord { name, topic_id: topic.id }));
+            records.push(MetadataRecord::Topic(TopicRecord {
+                name,
+                topic_id: topic.id,
+            }));
             records.extend(topic.partitions().map(|(index, partition)| {
                 MetadataRecord::Partition(partition.to_record(topic.id, index, version))
             }));
@@ -79,23 +92,32 @@ impl MetadataImage {
             records.extend(quotas.iter().map(record).map(MetadataRecord::ClientQuota));
         }
         records.extend(self.next_producer_id.map(|next_producer_id| {
-            let record = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id };
+            let record = ProducerIdsRecord {
+                broker_id: -1,
+                broker_epoch: -1,
+                next_producer_id,
+            };
             MetadataRecord::ProducerIds(record)
         }));
     }
 
     fn write_security(&self, version: MetadataVersion, records: &mut Vec<MetadataRecord<'static>>) {
         let acls = self.acls.iter();
-        records.extend(acls.map(|(_, acl)| MetadataRecord::AccessControlEntry(acl.as_ref().clone())));
+        records
+            .extend(acls.map(|(_, acl)| MetadataRecord::AccessControlEntry(acl.as_ref().clone())));
         if version.supports_scram() {
             let credentials = self.scram.iter();
             records.extend(
-                credentials.map(|(_, record)| MetadataRecord::UserScramCredential(record.as_ref().clone())),
+                credentials.map(|(_, record)| {
+                    MetadataRecord::UserScramCredential(record.as_ref().clone())
+                }),
             );
         }
         if version.supports_delegation_tokens() {
             let tokens = self.delegation_tokens.iter();
-            records.extend(tokens.map(|(_, token)| MetadataRecord::DelegationToken(token.as_ref().clone())));
+            records.extend(
+                tokens.map(|(_, token)| MetadataRecord::DelegationToken(token.as_ref().clone())),
+            );
         }
     }
 }

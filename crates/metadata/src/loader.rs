@@ -30,7 +30,13 @@ pub struct MetadataLoader {
 impl MetadataLoader {
     /// A loader that continues from an image, such as a snapshot's.
     pub fn new(image: MetadataImage) -> Self {
-        Self { base: Published { image, delta: MetadataDelta::default() }, transaction: None }
+        Self {
+            base: Published {
+                image,
+                delta: MetadataDelta::default(),
+            },
+            transaction: None,
+        }
     }
 
     /// The image last published.
@@ -61,25 +67,35 @@ impl MetadataLoader {
         }
         self.base.image.provenance = provenance;
         let delta = std::mem::take(&mut self.base.delta);
-        Ok(Some(Published { image: self.base.image.clone(), delta }))
+        Ok(Some(Published {
+            image: self.base.image.clone(),
+            delta,
+        }))
     }
 
     fn replay(&mut self, run: &[MetadataRecord<'_>]) -> Result<(), ApplyError> {
         match run[0] {
             MetadataRecord::BeginTransaction(_) if self.in_transaction() => {
-                return Err(ApplyError::Transaction("a transaction begins inside another"));
+                return Err(ApplyError::Transaction(
+                    "a transaction begins inside another",
+                ));
             }
             MetadataRecord::BeginTransaction(_) => self.transaction = Some(self.base.clone()),
             MetadataRecord::EndTransaction(_) => {
                 let ended = self.transaction.take();
-                self.base = ended.ok_or(ApplyError::Transaction("a transaction ends that has not begun"))?;
+                self.base = ended.ok_or(ApplyError::Transaction(
+                    "a transaction ends that has not begun",
+                ))?;
             }
             MetadataRecord::AbortTransaction(_) => {
                 let aborted = self.transaction.take();
-                aborted.ok_or(ApplyError::Transaction("a transaction is aborted that has not begun"))?;
+                aborted.ok_or(ApplyError::Transaction(
+                    "a transaction is aborted that has not begun",
+                ))?;
             }
             _ => {
-                let Published { image, delta } = self.transaction.as_mut().unwrap_or(&mut self.base);
+                let Published { image, delta } =
+                    self.transaction.as_mut().unwrap_or(&mut self.base);
                 image.replay_all(run, delta)?;
             }
         }

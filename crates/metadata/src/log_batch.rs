@@ -7,7 +7,9 @@
 use klamm_protocol::control_record::ControlRecord;
 use klamm_protocol::metadata_record::MetadataRecord;
 use klamm_protocol::{DecodeError, EncodeError};
-use klamm_records::{Batch, BatchBuilder, DecompressLimits, NewRecord, Record, RecordError, RecordIter};
+use klamm_records::{
+    Batch, BatchBuilder, DecompressLimits, NewRecord, Record, RecordError, RecordIter,
+};
 use thiserror::Error;
 
 use crate::metadata_version::MetadataVersion;
@@ -93,7 +95,11 @@ pub fn encode_metadata_batch(
     for record in records {
         version = level_set_by(record).unwrap_or(version);
         let value = record.to_bytes(record_version(record, version))?;
-        batch.append(&NewRecord { timestamp: timestamp_ms, value: Some(&value), ..NewRecord::default() });
+        batch.append(&NewRecord {
+            timestamp: timestamp_ms,
+            value: Some(&value),
+            ..NewRecord::default()
+        });
     }
     Ok(batch.build())
 }
@@ -114,11 +120,18 @@ pub fn encode_control_batch(
     timestamp_ms: i64,
     records: &[ControlRecord],
 ) -> Result<Vec<u8>, EncodeError> {
-    let mut batch = BatchBuilder::new(base_offset).partition_leader_epoch(leader_epoch).control(true);
+    let mut batch = BatchBuilder::new(base_offset)
+        .partition_leader_epoch(leader_epoch)
+        .control(true);
     for record in records {
         let (key, value) = (record.key_bytes(), record.value_bytes()?);
         let (key, value) = (Some(key.as_slice()), Some(value.as_slice()));
-        batch.append(&NewRecord { timestamp: timestamp_ms, key, value, ..NewRecord::default() });
+        batch.append(&NewRecord {
+            timestamp: timestamp_ms,
+            key,
+            value,
+            ..NewRecord::default()
+        });
     }
     Ok(batch.build())
 }
@@ -144,21 +157,39 @@ fn decode_records<T>(
     batch: &Batch<'_>,
     decode: fn(&Record<'_>) -> Result<T, LogBatchError>,
 ) -> Result<Vec<T>, LogBatchError> {
-    let broken = |source| LogBatchError::Record { offset: batch.header().base_offset, source };
-    let body = batch.decompress(DecompressLimits::default()).map_err(broken)?;
-    RecordIter::new(batch.header(), &body).map(|record| decode(&record.map_err(broken)?)).collect()
+    let broken = |source| LogBatchError::Record {
+        offset: batch.header().base_offset,
+        source,
+    };
+    let body = batch
+        .decompress(DecompressLimits::default())
+        .map_err(broken)?;
+    RecordIter::new(batch.header(), &body)
+        .map(|record| decode(&record.map_err(broken)?))
+        .collect()
 }
 
 fn decode_metadata_record(record: &Record<'_>) -> Result<MetadataRecord<'static>, LogBatchError> {
     let offset = record.offset;
-    let value = record.value.ok_or(LogBatchError::Missing { offset, part: "value" })?;
+    let value = record.value.ok_or(LogBatchError::Missing {
+        offset,
+        part: "value",
+    })?;
     let decoded = MetadataRecord::decode(value);
-    decoded.map(MetadataRecord::into_static).map_err(|source| LogBatchError::Decode { offset, source })
+    decoded
+        .map(MetadataRecord::into_static)
+        .map_err(|source| LogBatchError::Decode { offset, source })
 }
 
 fn decode_control_record(record: &Record<'_>) -> Result<ControlRecord, LogBatchError> {
     let offset = record.offset;
-    let key = record.key.ok_or(LogBatchError::Missing { offset, part: "key" })?;
-    let value = record.value.ok_or(LogBatchError::Missing { offset, part: "value" })?;
+    let key = record.key.ok_or(LogBatchError::Missing {
+        offset,
+        part: "key",
+    })?;
+    let value = record.value.ok_or(LogBatchError::Missing {
+        offset,
+        part: "value",
+    })?;
     ControlRecord::decode(key, value).map_err(|source| LogBatchError::Decode { offset, source })
 }

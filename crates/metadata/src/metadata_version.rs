@@ -30,7 +30,11 @@ struct Row {
 }
 
 const fn row(release: &'static str, sub: &'static str, changes_records: bool) -> Row {
-    Row { release, sub, changes_records }
+    Row {
+        release,
+        sub,
+        changes_records,
+    }
 }
 
 /// Level 7 first, then one row a level.
@@ -110,7 +114,9 @@ impl MetadataVersion {
         (0..TABLE.len())
             .rev()
             .map(|index| Self(FIRST_LEVEL + index as i16))
-            .find(|version| version.release() == two_segments || version.to_string() == two_segments)
+            .find(|version| {
+                version.release() == two_segments || version.to_string() == two_segments
+            })
             .ok_or_else(|| UnknownMetadataVersion::Name(name.to_owned()))
     }
 
@@ -126,7 +132,11 @@ impl MetadataVersion {
 
     /// Whether moving between the two levels, in either direction, changes what records say.
     pub fn records_differ(self, other: Self) -> bool {
-        let (low, high) = if self <= other { (self, other) } else { (other, self) };
+        let (low, high) = if self <= other {
+            (self, other)
+        } else {
+            (other, self)
+        };
         (low.0 + 1..=high.0).any(|level| Self(level).row().changes_records)
     }
 

@@ -26,7 +26,10 @@ impl Recorded {
         Some(Self {
             seen_ms: fields.next()?.parse().ok()?,
             source_end_offset: fields.next()?.parse().ok()?,
-            problem: fields.next().filter(|text| !text.is_empty()).map(str::to_owned),
+            problem: fields
+                .next()
+                .filter(|text| !text.is_empty())
+                .map(str::to_owned),
         })
     }
 }

@@ -37,8 +37,14 @@ pub enum MirrorRole {
 }
 
 impl MirrorRole {
-    const ALL: [Self; 6] =
-        [Self::Copy, Self::Truncating, Self::Promoting, Self::Promoted, Self::Reversed, Self::Fenced];
+    const ALL: [Self; 6] = [
+        Self::Copy,
+        Self::Truncating,
+        Self::Promoting,
+        Self::Promoted,
+        Self::Reversed,
+        Self::Fenced,
+    ];
 
     /// Returns its name in the setting.
     pub fn name(self) -> &'static str {
@@ -80,13 +86,19 @@ pub struct MirrorState {
 
 /// A text that is no [`MirrorState`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{MIRROR_STATE} must be `role,epoch,topic id,cluster id,alias`; leave it to `klamm mirror`")]
+#[error(
+    "{MIRROR_STATE} must be `role,epoch,topic id,cluster id,alias`; leave it to `klamm mirror`"
+)]
 pub struct InvalidMirrorState;
 
 impl MirrorState {
     /// Returns the state of a topic; `None` for a topic that has no part in an exact mirror.
     pub fn of(image: &MetadataImage, topic: &str) -> Option<Self> {
-        image.configs.get(&ConfigResource::topic(topic), MIRROR_STATE)?.parse().ok()
+        image
+            .configs
+            .get(&ConfigResource::topic(topic), MIRROR_STATE)?
+            .parse()
+            .ok()
     }
 
     /// Whether a restore has created the topic, and has not finished it.
@@ -97,14 +109,20 @@ impl MirrorState {
     /// Returns the next state, with the same peer.
     #[must_use]
     pub fn then(&self, role: MirrorRole) -> Self {
-        Self { role, epoch: self.epoch + 1, ..self.clone() }
+        Self {
+            role,
+            epoch: self.epoch + 1,
+            ..self.clone()
+        }
     }
 
     /// Whether an existing topic may change to this state. Producers' records never become part of a copy
     /// unchecked, and a copy never becomes writable with the peer's producer state.
     pub fn may_follow(&self, present: Option<&Self>) -> bool {
         use MirrorRole::{Copy, Fenced, Promoted, Promoting, Reversed, Truncating};
-        let Some(present) = present else { return matches!(self.role, Fenced | Truncating) };
+        let Some(present) = present else {
+            return matches!(self.role, Fenced | Truncating);
+        };
         self.epoch > present.epoch
             && matches!(
                 (present.role, self.role),
@@ -120,8 +138,18 @@ impl MirrorState {
 
 impl fmt::Display for MirrorState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { role, epoch, peer_topic_id, peer_cluster_id, peer_alias } = self;
-        write!(f, "{},{epoch},{peer_topic_id},{peer_cluster_id},{peer_alias}", role.name())
+        let Self {
+            role,
+            epoch,
+            peer_topic_id,
+            peer_cluster_id,
+            peer_alias,
+        } = self;
+        write!(
+            f,
+            "{},{epoch},{peer_topic_id},{peer_cluster_id},{peer_alias}",
+            role.name()
+        )
     }
 }
 
@@ -133,8 +161,14 @@ impl FromStr for MirrorState {
         let mut read = || {
             let role = fields.next()?;
             Some(Self {
-                role: MirrorRole::ALL.into_iter().find(|known| known.name() == role)?,
-                epoch: fields.next()?.parse().ok().filter(|epoch| (0..EPOCH_LIMIT).contains(epoch))?,
+                role: MirrorRole::ALL
+                    .into_iter()
+                    .find(|known| known.name() == role)?,
+                epoch: fields
+                    .next()?
+                    .parse()
+                    .ok()
+                    .filter(|epoch| (0..EPOCH_LIMIT).contains(epoch))?,
                 peer_topic_id: fields.next()?.parse().ok()?,
                 peer_cluster_id: fields.next()?.to_owned(),
                 peer_alias: fields.next()?.to_owned(),
@@ -149,7 +183,9 @@ mod tests {
     use super::*;
 
     fn copy() -> MirrorState {
-        "copy,3,AAAAAAAAAAAAAAAAAAAAAQ,cluster,east".parse().unwrap()
+        "copy,3,AAAAAAAAAAAAAAAAAAAAAQ,cluster,east"
+            .parse()
+            .unwrap()
     }
 
     #[test]
@@ -167,8 +203,16 @@ mod tests {
     fn a_stale_mirror_cannot_undo_a_promotion() {
         let promoting = copy().then(MirrorRole::Promoting);
         assert!(promoting.may_follow(Some(&copy())));
-        assert!(!copy().then(MirrorRole::Truncating).may_follow(Some(&promoting.then(MirrorRole::Promoted))));
-        assert!(!promoting.then(MirrorRole::Copy).may_follow(Some(&promoting)));
+        assert!(
+            !copy()
+                .then(MirrorRole::Truncating)
+                .may_follow(Some(&promoting.then(MirrorRole::Promoted)))
+        );
+        assert!(
+            !promoting
+                .then(MirrorRole::Copy)
+                .may_follow(Some(&promoting))
+        );
         assert!(!copy().then(MirrorRole::Promoted).may_follow(Some(&copy())));
         assert!(!copy().may_follow(None));
     }

@@ -102,7 +102,11 @@ impl Partition {
             isr: record.isr.as_slice().into(),
             removing_replicas: record.removing_replicas.as_slice().into(),
             adding_replicas: record.adding_replicas.as_slice().into(),
-            elr: record.eligible_leader_replicas.as_deref().unwrap_or_default().into(),
+            elr: record
+                .eligible_leader_replicas
+                .as_deref()
+                .unwrap_or_default()
+                .into(),
             last_known_elr: record.last_known_elr.as_deref().unwrap_or_default().into(),
             leader: record.leader,
             leader_recovery_state: LeaderRecoveryState::from_code(recovery)
@@ -115,17 +119,23 @@ impl Partition {
     /// The partition after a PartitionChangeRecord. Naming a leader, even the same one, raises the leader
     /// epoch.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Self, PartitionError> {
-        let or = |new: &Option<Vec<i32>>, old: &[i32]| -> Box<[i32]> { new.as_deref().unwrap_or(old).into() };
+        let or = |new: &Option<Vec<i32>>, old: &[i32]| -> Box<[i32]> {
+            new.as_deref().unwrap_or(old).into()
+        };
         let replicas = or(&change.replicas, &self.replicas);
-        let directories =
-            directories_for(&replicas, change.directories.as_deref().unwrap_or(&self.directories))?;
+        let directories = directories_for(
+            &replicas,
+            change.directories.as_deref().unwrap_or(&self.directories),
+        )?;
         let (leader, leader_epoch) = match change.leader {
             NO_LEADER_CHANGE => (self.leader, self.leader_epoch),
             leader => (leader, self.leader_epoch + 1),
         };
         let leader_recovery_state = match change.leader_recovery_state {
             NO_RECOVERY_STATE_CHANGE => self.leader_recovery_state,
-            code => LeaderRecoveryState::from_code(code).ok_or(PartitionError::RecoveryState(code))?,
+            code => {
+                LeaderRecoveryState::from_code(code).ok_or(PartitionError::RecoveryState(code))?
+            }
         };
         Ok(Self {
             replicas,
@@ -155,7 +165,12 @@ impl Partition {
 
     /// The record that describes this partition at `version`. Empty eligible leader replicas are left out, as
     /// are those that the version cannot carry.
-    pub fn to_record(&self, topic_id: Uuid, partition_id: i32, version: MetadataVersion) -> PartitionRecord {
+    pub fn to_record(
+        &self,
+        topic_id: Uuid,
+        partition_id: i32,
+        version: MetadataVersion,
+    ) -> PartitionRecord {
         let elr = |ids: &[i32]| {
             (version.supports_eligible_leader_replicas() && !ids.is_empty()).then(|| ids.to_vec())
         };
@@ -197,24 +212,48 @@ impl Partition {
 
     /// The log directory of a broker's replica; none where the broker is no replica.
     pub fn directory(&self, broker_id: i32) -> Option<Uuid> {
-        let index = self.replicas.iter().position(|&replica| replica == broker_id)?;
+        let index = self
+            .replicas
+            .iter()
+            .position(|&replica| replica == broker_id)?;
         Some(self.directories[index])
     }
 
     /// Panics where the module's invariants do not hold; for tests and simulation.
     pub fn check_invariants(&self) {
-        assert_eq!(self.directories.len(), self.replicas.len(), "a directory for each replica: {self:?}");
-        for ids in [&self.isr, &self.elr, &self.adding_replicas, &self.removing_replicas] {
-            assert!(ids.iter().all(|id| self.replicas.contains(id)), "only replicas: {self:?}");
+        assert_eq!(
+            self.directories.len(),
+            self.replicas.len(),
+            "a directory for each replica: {self:?}"
+        );
+        for ids in [
+            &self.isr,
+            &self.elr,
+            &self.adding_replicas,
+            &self.removing_replicas,
+        ] {
+            assert!(
+                ids.iter().all(|id| self.replicas.contains(id)),
+                "only replicas: {self:?}"
+            );
         }
-        assert!(self.elr.iter().all(|id| !self.isr.contains(id)), "ISR and ELR are disjoint: {self:?}");
-        assert!(!self.has_leader() || self.isr.contains(&self.leader), "the leader is in sync: {self:?}");
+        assert!(
+            self.elr.iter().all(|id| !self.isr.contains(id)),
+            "ISR and ELR are disjoint: {self:?}"
+        );
+        assert!(
+            !self.has_leader() || self.isr.contains(&self.leader),
+            "the leader is in sync: {self:?}"
+        );
     }
 }
 
 /// Records older than directory assignment carry no directories.
 fn directories_for(replicas: &[i32], directories: &[Uuid]) -> Result<Box<[Uuid]>, PartitionError> {
-    if directories.iter().all(|&directory| directory == directory_id::MIGRATING) {
+    if directories
+        .iter()
+        .all(|&directory| directory == directory_id::MIGRATING)
+    {
         return Ok(vec![directory_id::MIGRATING; replicas.len()].into());
     }
     if directories.len() != replicas.len() {

@@ -26,8 +26,14 @@ impl<'r> PartitionUpdate<'r> {
 
     pub(crate) fn id(self) -> TopicIdPartition {
         match self {
-            Self::Whole(r) => TopicIdPartition { topic_id: r.topic_id, partition: r.partition_id },
-            Self::Change(r) => TopicIdPartition { topic_id: r.topic_id, partition: r.partition_id },
+            Self::Whole(r) => TopicIdPartition {
+                topic_id: r.topic_id,
+                partition: r.partition_id,
+            },
+            Self::Change(r) => TopicIdPartition {
+                topic_id: r.topic_id,
+                partition: r.partition_id,
+            },
         }
     }
 
@@ -43,9 +49,10 @@ impl<'r> PartitionUpdate<'r> {
         let id = self.id();
         let partition = match self {
             Self::Whole(record) => Partition::from_record(record),
-            Self::Change(record) => {
-                topic.partition(id.partition).ok_or_else(|| self.unknown())?.merge(record)
-            }
+            Self::Change(record) => topic
+                .partition(id.partition)
+                .ok_or_else(|| self.unknown())?
+                .merge(record),
         };
         let partition = partition.map_err(|source| ApplyError::Partition { id, source })?;
         topic.partitions.insert(id.partition, Arc::new(partition));

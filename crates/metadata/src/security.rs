@@ -42,7 +42,9 @@ impl ScramImage {
     }
 
     /// Every credential, by mechanism, then user.
-    pub fn iter(&self) -> impl Iterator<Item = (&ScramKey, &Arc<UserScramCredentialRecord<'static>>)> + '_ {
+    pub fn iter(
+        &self,
+    ) -> impl Iterator<Item = (&ScramKey, &Arc<UserScramCredentialRecord<'static>>)> + '_ {
         self.credentials.iter()
     }
 }
@@ -55,7 +57,9 @@ pub struct AclsImage {
 
 impl AclsImage {
     /// Every entry, by id.
-    pub fn iter(&self) -> impl Iterator<Item = (&Uuid, &Arc<AccessControlEntryRecord<'static>>)> + '_ {
+    pub fn iter(
+        &self,
+    ) -> impl Iterator<Item = (&Uuid, &Arc<AccessControlEntryRecord<'static>>)> + '_ {
         self.entries.iter()
     }
 }
@@ -68,7 +72,10 @@ impl QuotaEntity {
     /// The entity a record names.
     pub fn from_record(record: &ClientQuotaRecord<'_>) -> Self {
         let part = |data: &EntityData<'_>| {
-            (data.entity_type.as_ref().into(), data.entity_name.as_deref().map(Into::into))
+            (
+                data.entity_type.as_ref().into(),
+                data.entity_name.as_deref().map(Into::into),
+            )
         };
         let mut parts: Vec<_> = record.entity.iter().map(part).collect();
         parts.sort_unstable();
@@ -82,7 +89,12 @@ impl QuotaEntity {
             entity_name: name.as_deref().map(|name| name.to_owned().into()),
         };
         let entity = self.0.iter().map(data).collect();
-        ClientQuotaRecord { entity, key: key.to_owned().into(), value, remove: false }
+        ClientQuotaRecord {
+            entity,
+            key: key.to_owned().into(),
+            value,
+            remove: false,
+        }
     }
 }
 
@@ -130,7 +142,9 @@ impl DelegationTokensImage {
     }
 
     /// Every token, by id.
-    pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<DelegationTokenRecord<'static>>)> + '_ {
+    pub fn iter(
+        &self,
+    ) -> impl Iterator<Item = (&Arc<str>, &Arc<DelegationTokenRecord<'static>>)> + '_ {
         self.tokens.iter()
     }
 }

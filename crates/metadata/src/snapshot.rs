@@ -10,7 +10,8 @@ use std::fmt;
 use klamm_protocol::EncodeError;
 use klamm_protocol::control_record::ControlRecord;
 use klamm_protocol::messages::{
-    FeatureLevelRecord, KRaftVersionRecord, SnapshotFooterRecord, SnapshotHeaderRecord, VotersRecord,
+    FeatureLevelRecord, KRaftVersionRecord, SnapshotFooterRecord, SnapshotHeaderRecord,
+    VotersRecord,
 };
 use klamm_protocol::metadata_record::MetadataRecord;
 use klamm_records::{Batch, BatchError, batches};
@@ -36,17 +37,24 @@ pub struct SnapshotId {
 
 impl SnapshotId {
     /// The snapshot that formatting writes, with the cluster's first records in it.
-    pub const BOOTSTRAP: Self = Self { end_offset: 0, epoch: 0 };
+    pub const BOOTSTRAP: Self = Self {
+        end_offset: 0,
+        epoch: 0,
+    };
 
     /// The id in a file name, if it is a snapshot's.
     pub fn from_file_name(name: &str) -> Option<Self> {
         let (end_offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
-        let digits =
-            |text: &str, count| text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit());
+        let digits = |text: &str, count| {
+            text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit())
+        };
         if !digits(end_offset, 20) || !digits(epoch, 10) {
             return None;
         }
-        Some(Self { end_offset: end_offset.parse().ok()?, epoch: epoch.parse().ok()? })
+        Some(Self {
+            end_offset: end_offset.parse().ok()?,
+            epoch: epoch.parse().ok()?,
+        })
     }
 }
 
@@ -105,9 +113,16 @@ impl Snapshot {
     pub fn bootstrap(version: MetadataVersion, now_ms: i64, quorum: QuorumRecords) -> Self {
         let levels = bootstrap_levels(version).into_iter();
         let record = |(name, feature_level): (&'static str, i16)| {
-            MetadataRecord::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level })
+            MetadataRecord::FeatureLevel(FeatureLevelRecord {
+                name: name.into(),
+                feature_level,
+            })
         };
-        Self { last_contained_log_timestamp_ms: now_ms, quorum, records: levels.map(record).collect() }
+        Self {
+            last_contained_log_timestamp_ms: now_ms,
+            quorum,
+            records: levels.map(record).collect(),
+        }
     }
 
     /// The snapshot's bytes, written at `now_ms`, with records in the versions of `version`.
@@ -121,7 +136,9 @@ impl Snapshot {
         let mut bytes = encode_control_batch(0, id.epoch, now_ms, &header)?;
         let mut offset = header.len() as i64;
         for records in self.records.chunks(RECORDS_PER_BATCH) {
-            bytes.extend(encode_metadata_batch(offset, id.epoch, now_ms, records, version)?);
+            bytes.extend(encode_metadata_batch(
+                offset, id.epoch, now_ms, records, version,
+            )?);
             offset += records.len() as i64;
         }
         let footer = ControlRecord::SnapshotFooter(SnapshotFooterRecord { version: 0 });
@@ -140,7 +157,9 @@ impl Snapshot {
             batch.check_crc().map_err(broken)?;
             position += batch.bytes().len();
             match (decode_batch(&batch)?.contents, &mut snapshot) {
-                (BatchContents::Control(records), None) => snapshot = Some(Self::from_header(records)?),
+                (BatchContents::Control(records), None) => {
+                    snapshot = Some(Self::from_header(records)?)
+                }
                 (BatchContents::Metadata(records), Some(snapshot)) if !finished => {
                     snapshot.records.extend(records);
                 }
@@ -161,19 +180,25 @@ impl Snapshot {
     /// none if that is no header.
     pub fn timestamp_of(first: &Batch<'_>) -> Option<i64> {
         match decode_batch(first).ok()?.contents {
-            BatchContents::Control(records) => {
-                Self::from_header(records).ok().map(|snapshot| snapshot.last_contained_log_timestamp_ms)
-            }
+            BatchContents::Control(records) => Self::from_header(records)
+                .ok()
+                .map(|snapshot| snapshot.last_contained_log_timestamp_ms),
             BatchContents::Metadata(_) => None,
         }
     }
 
     fn header_records(&self) -> Vec<ControlRecord> {
         let last_contained_log_timestamp = self.last_contained_log_timestamp_ms;
-        let header = SnapshotHeaderRecord { version: 0, last_contained_log_timestamp };
+        let header = SnapshotHeaderRecord {
+            version: 0,
+            last_contained_log_timestamp,
+        };
         let mut records = vec![ControlRecord::SnapshotHeader(header)];
         if self.quorum.kraft_version > 0 {
-            let level = KRaftVersionRecord { version: 0, kraft_version: self.quorum.kraft_version };
+            let level = KRaftVersionRecord {
+                version: 0,
+                kraft_version: self.quorum.kraft_version,
+            };
             records.push(ControlRecord::KRaftVersion(level));
         }
         records.extend(self.quorum.voters.clone().map(ControlRecord::Voters));

@@ -11,9 +11,14 @@ pub fn reason_invalid(name: &str) -> Option<String> {
     } else if name == "." || name == ".." {
         Some(format!("'{name}' cannot be a topic name"))
     } else if name.len() > NAME_LEN_MAX {
-        Some(format!("the topic name has {} characters, at most {NAME_LEN_MAX} are allowed", name.len()))
+        Some(format!(
+            "the topic name has {} characters, at most {NAME_LEN_MAX} are allowed",
+            name.len()
+        ))
     } else if !name.bytes().all(legal) {
-        Some(format!("topic name '{name}' has characters other than letters, digits, '.', '_' and '-'"))
+        Some(format!(
+            "topic name '{name}' has characters other than letters, digits, '.', '_' and '-'"
+        ))
     } else {
         None
     }

@@ -60,7 +60,9 @@ impl Topic {
 
     /// The partitions in the order of their indexes.
     pub fn partitions(&self) -> impl Iterator<Item = (i32, &Arc<Partition>)> + '_ {
-        self.partitions.iter().map(|(&index, partition)| (index, partition))
+        self.partitions
+            .iter()
+            .map(|(&index, partition)| (index, partition))
     }
 
     /// How many partitions the topic has.
@@ -101,7 +103,9 @@ impl TopicsImage {
 
     /// The topics from `name` on, sorted by name: what a listing that pages by name continues with.
     pub fn iter_from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Topic>> + 'a {
-        let range = self.names.range::<_, str>((Bound::Included(name), Bound::Unbounded));
+        let range = self
+            .names
+            .range::<_, str>((Bound::Included(name), Bound::Unbounded));
         range.filter_map(|name| self.by_name.get(name))
     }
 
@@ -146,7 +150,9 @@ impl TopicsImage {
 
     /// Adds or replaces one partition of a topic that exists; false where it does not.
     pub(crate) fn insert_partition(&mut self, id: TopicIdPartition, partition: Partition) -> bool {
-        let Some(topic) = self.by_id.get(&id.topic_id) else { return false };
+        let Some(topic) = self.by_id.get(&id.topic_id) else {
+            return false;
+        };
         let mut topic = Topic::clone(topic);
         topic.partitions.insert(id.partition, Arc::new(partition));
         self.insert(topic);
@@ -160,10 +166,16 @@ impl TopicsImage {
         let mut partition_count = 0;
         for name in &self.names {
             let topic = self.by_name.get(name).expect("each name is a topic");
-            assert!(Arc::ptr_eq(topic, &self.by_id[&topic.id]), "both lookups of {name} end at one topic");
+            assert!(
+                Arc::ptr_eq(topic, &self.by_id[&topic.id]),
+                "both lookups of {name} end at one topic"
+            );
             partition_count += topic.partition_count();
             for (expected, (index, partition)) in topic.partitions().enumerate() {
-                assert_eq!(index, expected as i32, "partitions of {name} have consecutive indexes");
+                assert_eq!(
+                    index, expected as i32,
+                    "partitions of {name} have consecutive indexes"
+                );
                 partition.check_invariants();
             }
         }

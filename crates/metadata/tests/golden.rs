@@ -4,7 +4,8 @@ use std::fs;
 
 use klamm_metadata::loader::{MetadataLoader, Published};
 use klamm_metadata::log_batch::{
-    BatchContents, LogBatch, decode_batch, encode_control_batch, encode_metadata_batch, record_version,
+    BatchContents, LogBatch, decode_batch, encode_control_batch, encode_metadata_batch,
+    record_version,
 };
 use klamm_metadata::snapshot::{Snapshot, SnapshotId};
 use klamm_metadata::{ControlRecord, MetadataImage, MetadataRecord, MetadataVersion, Provenance};
@@ -17,15 +18,33 @@ const LOGS: [&str; 3] = [
 ];
 
 const SNAPSHOTS: [(&str, &str); 5] = [
-    ("__cluster_metadata-0", "00000000000000000000-0000000000.checkpoint"),
-    ("__cluster_metadata-0", "00000000000000000289-0000000001.checkpoint"),
-    ("__cluster_metadata-0", "00000000000000000564-0000000001.checkpoint"),
-    ("static-quorum/formatted", "00000000000000000000-0000000000.checkpoint"),
-    ("static-quorum-3.3", "00000000000000000000-0000000000.checkpoint"),
+    (
+        "__cluster_metadata-0",
+        "00000000000000000000-0000000000.checkpoint",
+    ),
+    (
+        "__cluster_metadata-0",
+        "00000000000000000289-0000000001.checkpoint",
+    ),
+    (
+        "__cluster_metadata-0",
+        "00000000000000000564-0000000001.checkpoint",
+    ),
+    (
+        "static-quorum/formatted",
+        "00000000000000000000-0000000000.checkpoint",
+    ),
+    (
+        "static-quorum-3.3",
+        "00000000000000000000-0000000000.checkpoint",
+    ),
 ];
 
 fn golden(path: &str) -> Vec<u8> {
-    let path = format!("{}/../protocol/golden/files/{path}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!(
+        "{}/../protocol/golden/files/{path}",
+        env!("CARGO_MANIFEST_DIR")
+    );
     fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
@@ -40,7 +59,11 @@ fn provenance(batch: &LogBatch) -> Provenance {
 /// The versions the batch's records were written in.
 fn versions(batch: &Batch<'_>) -> Vec<i16> {
     RecordIter::new(batch.header(), batch.body())
-        .map(|record| MetadataRecord::decode_versioned(record.unwrap().value.unwrap()).unwrap().1)
+        .map(|record| {
+            MetadataRecord::decode_versioned(record.unwrap().value.unwrap())
+                .unwrap()
+                .1
+        })
         .collect()
 }
 
@@ -57,9 +80,17 @@ fn replay(log: &[u8], end_offset: i64) -> MetadataImage {
             BatchContents::Control(_) => &[],
         };
         let before = loader.image().clone();
-        if let Some(Published { image, delta }) = loader.apply(records, provenance(&batch)).unwrap() {
+        if let Some(Published { image, delta }) = loader.apply(records, provenance(&batch)).unwrap()
+        {
             image.check_invariants();
-            assert!(!delta.is_empty() || image == MetadataImage { provenance: image.provenance, ..before });
+            assert!(
+                !delta.is_empty()
+                    || image
+                        == MetadataImage {
+                            provenance: image.provenance,
+                            ..before
+                        }
+            );
         }
     }
     assert!(!loader.in_transaction());
@@ -74,17 +105,26 @@ fn batches_encode_back_to_kafkas_bytes() {
         for batch in batches(&log) {
             let batch = batch.unwrap();
             let decoded = decode_batch(&batch).unwrap();
-            let LogBatch { base_offset, leader_epoch, timestamp_ms, contents, .. } = decoded;
+            let LogBatch {
+                base_offset,
+                leader_epoch,
+                timestamp_ms,
+                contents,
+                ..
+            } = decoded;
             let bytes = match &contents {
                 BatchContents::Control(records) => {
                     encode_control_batch(base_offset, leader_epoch, timestamp_ms, records).unwrap()
                 }
                 BatchContents::Metadata(records) => {
                     version = level_in(records).unwrap_or(version);
-                    let expected: Vec<_> =
-                        records.iter().map(|record| record_version(record, version)).collect();
+                    let expected: Vec<_> = records
+                        .iter()
+                        .map(|record| record_version(record, version))
+                        .collect();
                     assert_eq!(versions(&batch), expected, "{path} at offset {base_offset}");
-                    encode_metadata_batch(base_offset, leader_epoch, timestamp_ms, records, version).unwrap()
+                    encode_metadata_batch(base_offset, leader_epoch, timestamp_ms, records, version)
+                        .unwrap()
                 }
             };
             assert_eq!(bytes, batch.bytes(), "{path} at offset {base_offset}");
@@ -112,7 +152,11 @@ fn snapshots_encode_back_to_kafkas_bytes() {
         // The three parts were written at times of their own; with their timestamps put in, all else is
         // equal.
         let written = snapshot.encode(id, 0, image.metadata_version()).unwrap();
-        assert_eq!(with_timestamps_of(&written, &bytes), bytes, "{folder}/{name}");
+        assert_eq!(
+            with_timestamps_of(&written, &bytes),
+            bytes,
+            "{folder}/{name}"
+        );
     }
 }
 
@@ -150,9 +194,20 @@ fn an_image_survives_being_written_as_records() {
         let image = replay(&golden(path), i64::MAX);
         assert!(!image.topics.is_empty(), "{path}");
         let records = image.to_records();
-        assert_eq!(MetadataImage::from_snapshot(&records, image.provenance).unwrap(), image, "{path}");
-        let snapshot = Snapshot { last_contained_log_timestamp_ms: 5, quorum: Default::default(), records };
-        let id = SnapshotId { end_offset: 7, epoch: 1 };
+        assert_eq!(
+            MetadataImage::from_snapshot(&records, image.provenance).unwrap(),
+            image,
+            "{path}"
+        );
+        let snapshot = Snapshot {
+            last_contained_log_timestamp_ms: 5,
+            quorum: Default::default(),
+            records,
+        };
+        let id = SnapshotId {
+            end_offset: 7,
+            epoch: 1,
+        };
         let bytes = snapshot.encode(id, 6, image.metadata_version()).unwrap();
         assert_eq!(Snapshot::decode(&bytes).unwrap(), snapshot, "{path}");
     }
@@ -176,5 +231,8 @@ fn formatting_writes_kafkas_bootstrap_snapshot() {
     let bytes = golden("static-quorum/formatted/00000000000000000000-0000000000.checkpoint");
     let kafkas = Snapshot::decode(&bytes).unwrap();
     let now_ms = kafkas.last_contained_log_timestamp_ms;
-    assert_eq!(Snapshot::bootstrap(MetadataVersion::LATEST, now_ms, Default::default()), kafkas);
+    assert_eq!(
+        Snapshot::bootstrap(MetadataVersion::LATEST, now_ms, Default::default()),
+        kafkas
+    );
 }

@@ -13,8 +13,9 @@ use klamm_metadata::{
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::{
     AbortTransactionRecord, BeginTransactionRecord, BrokerRegistrationChangeRecord, ClearElrRecord,
-    ConfigRecord, EndTransactionRecord, FeatureLevelRecord, FenceBrokerRecord, PartitionChangeRecord,
-    PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+    ConfigRecord, EndTransactionRecord, FeatureLevelRecord, FenceBrokerRecord,
+    PartitionChangeRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord,
+    RemoveTopicRecord, TopicRecord,
 };
 
 type Record = MetadataRecord<'static>;
@@ -24,7 +25,10 @@ fn id(number: u128) -> Uuid {
 }
 
 fn topic(name: &'static str, number: u128) -> Record {
-    MetadataRecord::Topic(TopicRecord { name: name.into(), topic_id: id(number) })
+    MetadataRecord::Topic(TopicRecord {
+        name: name.into(),
+        topic_id: id(number),
+    })
 }
 
 fn partition(number: u128, partition_id: i32, replicas: &[i32]) -> Record {
@@ -40,7 +44,11 @@ fn partition(number: u128, partition_id: i32, replicas: &[i32]) -> Record {
     })
 }
 
-fn change(number: u128, partition_id: i32, edit: impl FnOnce(&mut PartitionChangeRecord)) -> Record {
+fn change(
+    number: u128,
+    partition_id: i32,
+    edit: impl FnOnce(&mut PartitionChangeRecord),
+) -> Record {
     let mut record = PartitionChangeRecord {
         partition_id,
         topic_id: id(number),
@@ -53,7 +61,9 @@ fn change(number: u128, partition_id: i32, edit: impl FnOnce(&mut PartitionChang
 }
 
 fn remove(number: u128) -> Record {
-    MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: id(number) })
+    MetadataRecord::RemoveTopic(RemoveTopicRecord {
+        topic_id: id(number),
+    })
 }
 
 fn config(topic: &'static str, name: &'static str, value: Option<&'static str>) -> Record {
@@ -66,7 +76,10 @@ fn config(topic: &'static str, name: &'static str, value: Option<&'static str>) 
 }
 
 fn producer_ids(next_producer_id: i64) -> Record {
-    MetadataRecord::ProducerIds(ProducerIdsRecord { next_producer_id, ..Default::default() })
+    MetadataRecord::ProducerIds(ProducerIdsRecord {
+        next_producer_id,
+        ..Default::default()
+    })
 }
 
 fn begin() -> Record {
@@ -82,7 +95,11 @@ fn abort() -> Record {
 }
 
 fn at(last_offset: i64) -> Provenance {
-    Provenance { last_offset, last_epoch: 1, last_timestamp_ms: 0 }
+    Provenance {
+        last_offset,
+        last_epoch: 1,
+        last_timestamp_ms: 0,
+    }
 }
 
 fn image(records: &[Record]) -> MetadataImage {
@@ -92,7 +109,10 @@ fn image(records: &[Record]) -> MetadataImage {
 }
 
 fn tip(number: u128, partition: i32) -> TopicIdPartition {
-    TopicIdPartition { topic_id: id(number), partition }
+    TopicIdPartition {
+        topic_id: id(number),
+        partition,
+    }
 }
 
 #[test]
@@ -100,12 +120,25 @@ fn a_transaction_shows_when_it_ends_and_not_at_all_when_it_is_aborted() {
     // Batches, and the next producer id each publishes: none while it is hidden.
     type Batches<'a> = &'a [&'a [Record]];
     let cases: &[(Batches<'_>, &[Option<i64>])] = &[
-        (&[&[producer_ids(1)], &[producer_ids(2)]], &[Some(1), Some(2)]),
-        (&[&[begin(), producer_ids(1), end()]], &[Some(1)]),
-        (&[&[producer_ids(1), begin()], &[producer_ids(2)], &[end()]], &[None, None, Some(2)]),
-        (&[&[producer_ids(1), begin(), producer_ids(2)], &[abort()]], &[None, Some(1)]),
         (
-            &[&[begin()], &[producer_ids(2)], &[abort(), begin(), producer_ids(3), end()]],
+            &[&[producer_ids(1)], &[producer_ids(2)]],
+            &[Some(1), Some(2)],
+        ),
+        (&[&[begin(), producer_ids(1), end()]], &[Some(1)]),
+        (
+            &[&[producer_ids(1), begin()], &[producer_ids(2)], &[end()]],
+            &[None, None, Some(2)],
+        ),
+        (
+            &[&[producer_ids(1), begin(), producer_ids(2)], &[abort()]],
+            &[None, Some(1)],
+        ),
+        (
+            &[
+                &[begin()],
+                &[producer_ids(2)],
+                &[abort(), begin(), producer_ids(3), end()],
+            ],
             &[None, None, Some(3)],
         ),
     ];
@@ -124,10 +157,23 @@ fn a_transaction_shows_when_it_ends_and_not_at_all_when_it_is_aborted() {
 
 #[test]
 fn transactions_out_of_order_are_refused_and_change_nothing() {
-    for records in [vec![begin(), begin()], vec![end()], vec![producer_ids(5), abort()]] {
+    for records in [
+        vec![begin(), begin()],
+        vec![end()],
+        vec![producer_ids(5), abort()],
+    ] {
         let mut loader = MetadataLoader::default();
-        assert!(matches!(loader.apply(&records, at(0)), Err(ApplyError::Transaction(_))), "{records:?}");
-        assert_eq!((loader.image().next_producer_id, loader.in_transaction()), (None, false));
+        assert!(
+            matches!(
+                loader.apply(&records, at(0)),
+                Err(ApplyError::Transaction(_))
+            ),
+            "{records:?}"
+        );
+        assert_eq!(
+            (loader.image().next_producer_id, loader.in_transaction()),
+            (None, false)
+        );
     }
 }
 
@@ -137,13 +183,22 @@ fn transactions_out_of_order_are_refused_and_change_nothing() {
 #[test]
 fn partitions_come_in_any_order_and_one_may_be_missing() {
     let ordered = image(&[topic("a", 1), partition(1, 0, &[1]), partition(1, 1, &[2])]);
-    assert_eq!(image(&[topic("a", 1), partition(1, 1, &[2]), partition(1, 0, &[1])]), ordered);
+    assert_eq!(
+        image(&[topic("a", 1), partition(1, 1, &[2]), partition(1, 0, &[1])]),
+        ordered
+    );
     let records = [topic("a", 1), partition(1, 2, &[1]), partition(1, 0, &[2])];
     let (gapped, _) = MetadataImage::default().apply(&records, at(9)).unwrap();
-    let leaders =
-        (0..3).map(|index| gapped.topics.partition(tip(1, index)).map(|partition| partition.leader));
+    let leaders = (0..3).map(|index| {
+        gapped
+            .topics
+            .partition(tip(1, index))
+            .map(|partition| partition.leader)
+    });
     assert_eq!(leaders.collect::<Vec<_>>(), [Some(2), None, Some(1)]);
-    let (again, _) = MetadataImage::default().apply(&gapped.to_records(), at(9)).unwrap();
+    let (again, _) = MetadataImage::default()
+        .apply(&gapped.to_records(), at(9))
+        .unwrap();
     assert_eq!(again, gapped);
 }
 
@@ -172,16 +227,25 @@ fn a_delta_names_what_changed() {
     assert_eq!(delta.created_topics, [id(3)].into());
     assert_eq!(delta.deleted_topics.keys().collect::<Vec<_>>(), [&id(2)]);
     assert_eq!(delta.changed_partitions, [tip(1, 0), tip(3, 0)].into());
-    assert_eq!(delta.configs, [ConfigResource::topic("a"), ConfigResource::topic("b")].into());
+    assert_eq!(
+        delta.configs,
+        [ConfigResource::topic("a"), ConfigResource::topic("b")].into()
+    );
     assert!(delta.producer_ids && delta.brokers.is_empty());
-    assert_eq!(MetadataDelta::between(&before, &after), delta, "the images alone tell the same");
+    assert_eq!(
+        MetadataDelta::between(&before, &after),
+        delta,
+        "the images alone tell the same"
+    );
     assert!(MetadataDelta::between(&after, &after).is_empty());
 }
 
 #[test]
 fn a_topic_created_again_is_another() {
     let before = image(&[topic("a", 1), partition(1, 0, &[1])]);
-    let (after, delta) = before.apply(&[remove(1), topic("a", 2), partition(2, 0, &[1])], at(20)).unwrap();
+    let (after, delta) = before
+        .apply(&[remove(1), topic("a", 2), partition(2, 0, &[1])], at(20))
+        .unwrap();
     assert!(delta.deleted_topics.contains_key(&id(1)) && delta.created_topics.contains(&id(2)));
     assert!(after.topics.by_id(id(1)).is_none());
     assert_eq!(after.topics.by_name("a").unwrap().id, id(2));
@@ -189,10 +253,21 @@ fn a_topic_created_again_is_another() {
 
 #[test]
 fn images_share_what_did_not_change() {
-    let before = image(&[topic("a", 1), partition(1, 0, &[1]), partition(1, 1, &[1]), topic("b", 2)]);
-    let (after, _) = before.apply(&[change(1, 1, |record| record.leader = -1)], at(20)).unwrap();
-    let shared =
-        |name: &str| Arc::ptr_eq(before.topics.by_name(name).unwrap(), after.topics.by_name(name).unwrap());
+    let before = image(&[
+        topic("a", 1),
+        partition(1, 0, &[1]),
+        partition(1, 1, &[1]),
+        topic("b", 2),
+    ]);
+    let (after, _) = before
+        .apply(&[change(1, 1, |record| record.leader = -1)], at(20))
+        .unwrap();
+    let shared = |name: &str| {
+        Arc::ptr_eq(
+            before.topics.by_name(name).unwrap(),
+            after.topics.by_name(name).unwrap(),
+        )
+    };
     assert!(shared("b") && !shared("a"));
     let shared = |index| {
         Arc::ptr_eq(
@@ -201,7 +276,11 @@ fn images_share_what_did_not_change() {
         )
     };
     assert!(shared(0) && !shared(1));
-    assert_eq!(before.topics.partition(tip(1, 1)).unwrap().leader, 1, "an image never changes");
+    assert_eq!(
+        before.topics.partition(tip(1, 1)).unwrap().leader,
+        1,
+        "an image never changes"
+    );
 }
 
 #[test]
@@ -226,24 +305,43 @@ fn what_a_broker_has_to_do() {
     ];
     let (after, delta) = before.apply(&records, at(20)).unwrap();
     let changes = delta.local_changes(&before, &after, 1);
-    let leaders: Vec<_> =
-        changes.leaders.iter().map(|replica| (replica.id, replica.new_leader_epoch)).collect();
+    let leaders: Vec<_> = changes
+        .leaders
+        .iter()
+        .map(|replica| (replica.id, replica.new_leader_epoch))
+        .collect();
     assert_eq!(leaders, [(tip(1, 0), false), (tip(1, 1), true)]);
-    let followers: Vec<_> =
-        changes.followers.iter().map(|replica| (replica.id, replica.new_leader_epoch)).collect();
+    let followers: Vec<_> = changes
+        .followers
+        .iter()
+        .map(|replica| (replica.id, replica.new_leader_epoch))
+        .collect();
     assert_eq!(followers, [(tip(1, 2), true), (tip(3, 0), true)]);
-    let [removed] = changes.removed.as_slice() else { panic!("{changes:?}") };
-    assert_eq!((removed.id, &*removed.topic, removed.topic_deleted), (tip(2, 0), "b", true));
+    let [removed] = changes.removed.as_slice() else {
+        panic!("{changes:?}")
+    };
+    assert_eq!(
+        (removed.id, &*removed.topic, removed.topic_deleted),
+        (tip(2, 0), "b", true)
+    );
 
-    let (moved, delta) =
-        after.apply(&[change(1, 0, |record| record.replicas = Some(vec![2]))], at(21)).unwrap();
+    let (moved, delta) = after
+        .apply(
+            &[change(1, 0, |record| record.replicas = Some(vec![2]))],
+            at(21),
+        )
+        .unwrap();
     let changes = delta.local_changes(&after, &moved, 1);
     assert!(matches!(changes.removed.as_slice(), [removed] if !removed.topic_deleted));
 }
 
 #[test]
 fn clearing_eligible_leader_replicas() {
-    let with_elr = |number| change(number, 0, |record| record.eligible_leader_replicas = Some(vec![2]));
+    let with_elr = |number| {
+        change(number, 0, |record| {
+            record.eligible_leader_replicas = Some(vec![2])
+        })
+    };
     let records = [
         topic("a", 1),
         partition(1, 0, &[1]),
@@ -254,7 +352,9 @@ fn clearing_eligible_leader_replicas() {
     ];
     let cases = [("a", [vec![], vec![2]]), ("", [vec![], vec![]])];
     for (name, expected) in cases {
-        let clear = MetadataRecord::ClearElr(ClearElrRecord { topic_name: name.into() });
+        let clear = MetadataRecord::ClearElr(ClearElrRecord {
+            topic_name: name.into(),
+        });
         let (before, _) = MetadataImage::default().apply(&records, at(9)).unwrap();
         let (after, _) = before.apply(&[clear], at(10)).unwrap();
         let elr = [1, 2].map(|number| after.topics.partition(tip(number, 0)).unwrap().elr.to_vec());
@@ -265,8 +365,13 @@ fn clearing_eligible_leader_replicas() {
 #[test]
 fn listings_continue_where_they_stopped() {
     let image = image(&[topic("b", 1), topic("a", 2), topic("d", 3)]);
-    let names =
-        |from: &str| image.topics.iter_from(from).map(|topic| topic.name.to_string()).collect::<Vec<_>>();
+    let names = |from: &str| {
+        image
+            .topics
+            .iter_from(from)
+            .map(|topic| topic.name.to_string())
+            .collect::<Vec<_>>()
+    };
     assert_eq!(names(""), ["a", "b", "d"]);
     assert_eq!(names("b"), ["b", "d"]);
     assert_eq!(names("c"), ["d"]);
@@ -283,7 +388,10 @@ fn records_that_do_not_fit_are_refused_and_change_nothing() {
     let base = [topic("a", 1), partition(1, 0, &[1]), broker];
     let fence = |id, epoch| MetadataRecord::FenceBroker(FenceBrokerRecord { id, epoch });
     let level = |feature_level| {
-        MetadataRecord::FeatureLevel(FeatureLevelRecord { name: "metadata.version".into(), feature_level })
+        MetadataRecord::FeatureLevel(FeatureLevelRecord {
+            name: "metadata.version".into(),
+            feature_level,
+        })
     };
     let registration_change = |fenced, in_controlled_shutdown| {
         MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
@@ -294,35 +402,83 @@ fn records_that_do_not_fit_are_refused_and_change_nothing() {
             ..Default::default()
         })
     };
-    let two_directories = change(1, 0, |record| record.directories = Some(vec![id(500), id(501)]));
-    let count = PartitionError::DirectoryCount { directories: 2, replicas: 1 };
+    let two_directories = change(1, 0, |record| {
+        record.directories = Some(vec![id(500), id(501)])
+    });
+    let count = PartitionError::DirectoryCount {
+        directories: 2,
+        replicas: 1,
+    };
     let recovery = PartitionError::RecoveryState(9);
     let cases = [
         (remove(7), ApplyError::UnknownTopicId(id(7))),
         (partition(7, 0, &[1]), ApplyError::UnknownTopicId(id(7))),
-        (change(1, 9, |_| {}), ApplyError::UnknownPartition(tip(1, 9))),
-        (two_directories, ApplyError::Partition { id: tip(1, 0), source: count }),
+        (
+            change(1, 9, |_| {}),
+            ApplyError::UnknownPartition(tip(1, 9)),
+        ),
+        (
+            two_directories,
+            ApplyError::Partition {
+                id: tip(1, 0),
+                source: count,
+            },
+        ),
         (
             change(1, 0, |record| record.leader_recovery_state = 9),
-            ApplyError::Partition { id: tip(1, 0), source: recovery },
+            ApplyError::Partition {
+                id: tip(1, 0),
+                source: recovery,
+            },
         ),
-        (fence(9, 5), RegistrationError::UnknownBroker { broker_id: 9 }.into()),
-        (fence(1, 6), RegistrationError::BrokerEpoch { broker_id: 1, current: 5, given: 6 }.into()),
-        (registration_change(2, 0), RegistrationError::Fencing { broker_id: 1, value: 2 }.into()),
+        (
+            fence(9, 5),
+            RegistrationError::UnknownBroker { broker_id: 9 }.into(),
+        ),
+        (
+            fence(1, 6),
+            RegistrationError::BrokerEpoch {
+                broker_id: 1,
+                current: 5,
+                given: 6,
+            }
+            .into(),
+        ),
+        (
+            registration_change(2, 0),
+            RegistrationError::Fencing {
+                broker_id: 1,
+                value: 2,
+            }
+            .into(),
+        ),
         (
             registration_change(0, -1),
-            RegistrationError::ControlledShutdown { broker_id: 1, value: -1 }.into(),
+            RegistrationError::ControlledShutdown {
+                broker_id: 1,
+                value: -1,
+            }
+            .into(),
         ),
         (
-            MetadataRecord::ClearElr(ClearElrRecord { topic_name: "z".into() }),
+            MetadataRecord::ClearElr(ClearElrRecord {
+                topic_name: "z".into(),
+            }),
             ApplyError::UnknownTopic("z".into()),
         ),
     ];
     for (record, error) in cases {
         let mut image = image(&base);
         let before = image.clone();
-        assert_eq!(image.replay(&record, &mut MetadataDelta::default()), Err(error), "{record:?}");
+        assert_eq!(
+            image.replay(&record, &mut MetadataDelta::default()),
+            Err(error),
+            "{record:?}"
+        );
         assert_eq!(image, before, "{record:?}");
     }
-    assert!(matches!(image(&base).apply(&[level(99)], at(10)), Err(ApplyError::Feature(_))));
+    assert!(matches!(
+        image(&base).apply(&[level(99)], at(10)),
+        Err(ApplyError::Feature(_))
+    ));
 }

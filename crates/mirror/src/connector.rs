@@ -13,8 +13,10 @@ use crate::limits::RETRY_PAUSE;
 use crate::{Flow, Side};
 
 /// Intervals in place of MirrorMaker's default of ten minutes, for which a new topic would have no copy.
-const SOONER: [(&str, Duration); 2] =
-    [("refresh.topics", Duration::from_secs(10)), ("refresh.groups", Duration::from_secs(60))];
+const SOONER: [(&str, Duration); 2] = [
+    ("refresh.topics", Duration::from_secs(10)),
+    ("refresh.groups", Duration::from_secs(60)),
+];
 
 /// The timer of one kind of periodic work. It is due at once, and sooner than its interval after a failure.
 pub(crate) struct Periodic {
@@ -26,10 +28,19 @@ pub(crate) struct Periodic {
 impl Periodic {
     /// Reads `NAME.enabled` and `NAME.interval.seconds`.
     pub(crate) fn new(flow: &Flow, name: &str) -> Result<Self, Error> {
-        let is_set = flow.config.settings().contains_key(&format!("{name}.interval.seconds"));
+        let is_set = flow
+            .config
+            .settings()
+            .contains_key(&format!("{name}.interval.seconds"));
         let sooner = SOONER.iter().find(|it| it.0 == name && !is_set);
-        let interval = flow.interval(name)?.map(|interval| sooner.map_or(interval, |it| it.1));
-        Ok(Self { label: format!("{flow}: {name}"), interval, due: interval.map(|_| Instant::now()) })
+        let interval = flow
+            .interval(name)?
+            .map(|interval| sooner.map_or(interval, |it| it.1));
+        Ok(Self {
+            label: format!("{flow}: {name}"),
+            interval,
+            due: interval.map(|_| Instant::now()),
+        })
     }
 
     /// Waits until the work is due; never returns if it is disabled.
@@ -76,26 +87,49 @@ pub(crate) async fn ensure_internal_topic(
         configs: [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
         ..NewTopic::new(name)
     };
-    ensure_topic(&admin, topic).await.context(format!("cluster {}", flow.alias(side)))
+    ensure_topic(&admin, topic)
+        .await
+        .context(format!("cluster {}", flow.alias(side)))
 }
 
 /// Returns a replication factor. A default is lowered to the number of brokers, a user's value never.
-pub(crate) async fn replication_factor(flow: &Flow, admin: &Admin, setting: &str) -> Result<i16, Error> {
+pub(crate) async fn replication_factor(
+    flow: &Flow,
+    admin: &Admin,
+    setting: &str,
+) -> Result<i16, Error> {
     let factor: i16 = flow.config.get(setting)?;
     if flow.config.settings().contains_key(setting) {
         return Ok(factor);
     }
-    let brokers = admin.describe_cluster(false).await.context(format!("{flow} cannot list brokers"))?.brokers;
+    let brokers = admin
+        .describe_cluster(false)
+        .await
+        .context(format!("{flow} cannot list brokers"))?
+        .brokers;
     Ok(brokers.len().clamp(1, factor as usize) as i16)
 }
 
 /// Deals partitions or groups out to tasks in turn, as the list `setting`.
-pub(crate) fn deal(flow: &Flow, setting: &str, items: &[String], tasks_max: usize) -> Vec<Settings> {
+pub(crate) fn deal(
+    flow: &Flow,
+    setting: &str,
+    items: &[String],
+    tasks_max: usize,
+) -> Vec<Settings> {
     let count = tasks_max.min(items.len());
     let task = |index: usize| {
-        let own: Vec<_> = items.iter().skip(index).step_by(count).map(String::as_str).collect();
+        let own: Vec<_> = items
+            .iter()
+            .skip(index)
+            .step_by(count)
+            .map(String::as_str)
+            .collect();
         let mut settings = flow.config.settings().clone();
-        settings.extend([(setting.to_owned(), own.join(",")), ("task.index".to_owned(), index.to_string())]);
+        settings.extend([
+            (setting.to_owned(), own.join(",")),
+            ("task.index".to_owned(), index.to_string()),
+        ]);
         settings
     };
     (0..count).map(task).collect()

@@ -18,7 +18,12 @@ use crate::{MirrorFile, Node, SOURCE_CONNECTOR, Side};
 const PREFIX: &str = "klamm.exact.";
 const COMPRESSION: &str = "klamm.exact.compression.type";
 const OFFSETS_INTERVAL: &str = "klamm.exact.offsets.interval.ms";
-const NAMES: [&str; 4] = [COMPRESSION, OFFSETS_INTERVAL, FOLLOW_DELETION, FOLLOW_TRUNCATION];
+const NAMES: [&str; 4] = [
+    COMPRESSION,
+    OFFSETS_INTERVAL,
+    FOLLOW_DELETION,
+    FOLLOW_TRUNCATION,
+];
 
 impl FlowFile for MirrorFile {
     type Error = klamm_connect::Error;
@@ -30,9 +35,19 @@ impl FlowFile for MirrorFile {
         for flow in &enabled {
             flows.push(exact_flow(flow.clone(), true)?);
             let [source, target] = &flow.clusters;
-            if !enabled.iter().any(|back| back.clusters[0] == *target && back.clusters[1] == *source) {
+            if !enabled
+                .iter()
+                .any(|back| back.clusters[0] == *target && back.clusters[1] == *source)
+            {
                 let (topics, groups) = (flow.topics.clone(), flow.groups.clone());
-                flows.push(exact_flow(crate::Flow { topics, groups, ..self.flow(target, source)? }, false)?);
+                flows.push(exact_flow(
+                    crate::Flow {
+                        topics,
+                        groups,
+                        ..self.flow(target, source)?
+                    },
+                    false,
+                )?);
             }
         }
         Ok(flows)
@@ -42,9 +57,21 @@ impl FlowFile for MirrorFile {
 impl MirrorFile {
     /// Returns the flow of one of this file's exact mirrors, with all of MirrorMaker's settings.
     pub fn flow_of(&self, mirror: &Mirror) -> Result<crate::Flow, klamm_connect::Error> {
-        let Flow { source, target, topics, groups, .. } = mirror.flow().clone();
+        let Flow {
+            source,
+            target,
+            topics,
+            groups,
+            ..
+        } = mirror.flow().clone();
         let flow = self.flow(&source, &target)?;
-        Ok(crate::Flow { source, target, topics, groups, ..flow })
+        Ok(crate::Flow {
+            source,
+            target,
+            topics,
+            groups,
+            ..flow
+        })
     }
 }
 
@@ -55,17 +82,27 @@ impl Node {
         file: &MirrorFile,
         mirror: Arc<Mirror>,
     ) -> Result<LocalBoxFuture<'static, Infallible>, klamm_connect::Error> {
-        let metrics = TaskMetrics::of_task(&file.flow_of(&mirror)?, SOURCE_CONNECTOR, SOURCE_CONNECTOR, "0")?;
+        let metrics = TaskMetrics::of_task(
+            &file.flow_of(&mirror)?,
+            SOURCE_CONNECTOR,
+            SOURCE_CONNECTOR,
+            "0",
+        )?;
         mirror.count_with(metrics.clone());
         self.expose(metrics);
         Ok(Box::pin(async move {
             loop {
                 let status = mirror.report().await.map(|report| report.status);
-                let status = status.unwrap_or_else(|error| FlowStatus::unknown(mirror.flow(), &error));
-                let is_in_use = mirror.is_enabled() || !status.topics.is_empty() || mirror.has_copied();
+                let status =
+                    status.unwrap_or_else(|error| FlowStatus::unknown(mirror.flow(), &error));
+                let is_in_use =
+                    mirror.is_enabled() || !status.topics.is_empty() || mirror.has_copied();
                 self.publish(match is_in_use {
                     true => status,
-                    false => FlowStatus { flow: status.flow, ..FlowStatus::default() },
+                    false => FlowStatus {
+                        flow: status.flow,
+                        ..FlowStatus::default()
+                    },
                 });
                 sleep(STATUS_INTERVAL).await;
             }
@@ -80,18 +117,32 @@ impl Meter for TaskMetrics {
 
     fn fetched(&self, partition: &TopicPartition, bytes: u64, records: u64, age_ms: i64) {
         self.record(Metric::Bytes, partition, None, Summary::of(bytes as i64));
-        self.record(Metric::RecordAge, partition, None, Summary::repeated(age_ms, records));
+        self.record(
+            Metric::RecordAge,
+            partition,
+            None,
+            Summary::repeated(age_ms, records),
+        );
     }
 
     fn committed(&self, partition: &TopicPartition, records: u64, age_ms: i64) {
-        self.record(Metric::ReplicationLatency, partition, None, Summary::repeated(age_ms, records));
+        self.record(
+            Metric::ReplicationLatency,
+            partition,
+            None,
+            Summary::repeated(age_ms, records),
+        );
     }
 }
 
 fn exact_flow(flow: crate::Flow, is_enabled: bool) -> Result<Flow, klamm_connect::Error> {
     // Other aliases only rename MirrorMaker's copies, and would be the same for both directions.
     let [source, target] = flow.clusters.clone();
-    let flow = crate::Flow { source, target, ..flow };
+    let flow = crate::Flow {
+        source,
+        target,
+        ..flow
+    };
     Ok(Flow {
         settings: settings(&flow, is_enabled)?,
         source_client: flow.admin_config(Side::Source)?,
@@ -107,21 +158,35 @@ fn exact_flow(flow: crate::Flow, is_enabled: bool) -> Result<Flow, klamm_connect
 
 fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_connect::Error> {
     let (config, given) = (&flow.config, flow.config.settings());
-    if let Some(name) = given.keys().find(|name| name.starts_with(PREFIX) && !NAMES.contains(&name.as_str()))
+    if let Some(name) = given
+        .keys()
+        .find(|name| name.starts_with(PREFIX) && !NAMES.contains(&name.as_str()))
     {
-        let message = format!("{name} is no setting; exact mirrors have {}", NAMES.join(", "));
+        let message = format!(
+            "{name} is no setting; exact mirrors have {}",
+            NAMES.join(", ")
+        );
         return Err(klamm_connect::Error::config(message));
     }
     // MirrorMaker's switches count, but its long default intervals do not.
     let interval = |name: &str, default: Option<Duration>| {
         let is_given = given.contains_key(&format!("{name}.interval.seconds"));
-        flow.interval(name).map(|interval| if is_given { interval } else { interval.and(default) })
+        flow.interval(name).map(|interval| {
+            if is_given {
+                interval
+            } else {
+                interval.and(default)
+            }
+        })
     };
     let defaults = Settings::default();
     let offsets_interval_ms = config.get::<Option<u32>>(OFFSETS_INTERVAL)?;
     Ok(Settings {
         is_enabled,
-        codec: config.get::<Option<String>>(COMPRESSION)?.as_deref().map_or(Ok(defaults.codec), codec)?,
+        codec: config
+            .get::<Option<String>>(COMPRESSION)?
+            .as_deref()
+            .map_or(Ok(defaults.codec), codec)?,
         follows_deletion: config.get(FOLLOW_DELETION)?,
         follows_truncation: config
             .get::<Option<bool>>(FOLLOW_TRUNCATION)?
@@ -130,8 +195,9 @@ fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_conn
             .contains_key("replication.factor")
             .then(|| config.get("replication.factor"))
             .transpose()?,
-        offsets_interval: offsets_interval_ms
-            .map_or(defaults.offsets_interval, |ms| Duration::from_millis(ms.max(1).into())),
+        offsets_interval: offsets_interval_ms.map_or(defaults.offsets_interval, |ms| {
+            Duration::from_millis(ms.max(1).into())
+        }),
         topics_interval: interval("refresh.topics", None)?.unwrap_or(defaults.topics_interval),
         groups_interval: interval("refresh.groups", None)?.unwrap_or(defaults.groups_interval),
         configs_interval: interval("sync.topic.configs", defaults.configs_interval)?,
@@ -140,7 +206,14 @@ fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_conn
 }
 
 fn codec(name: &str) -> Result<Codec, klamm_connect::Error> {
-    let unknown =
-        || klamm_connect::Error::invalid_value(COMPRESSION, name, "use none, gzip, snappy, lz4 or zstd");
-    Compression::from_name(name.trim()).map(Codec::new).ok_or_else(unknown)
+    let unknown = || {
+        klamm_connect::Error::invalid_value(
+            COMPRESSION,
+            name,
+            "use none, gzip, snappy, lz4 or zstd",
+        )
+    };
+    Compression::from_name(name.trim())
+        .map(Codec::new)
+        .ok_or_else(unknown)
 }

@@ -50,7 +50,13 @@ const FOR_WORKERS: &[&str] = &[
     "klamm.restart.",
 ];
 /// Prefixes of the settings of a node's HTTP listener.
-const FOR_LISTENER: &[&str] = &["listeners", "rest.advertised.", "ssl.", "config.providers", "klamm.rest."];
+const FOR_LISTENER: &[&str] = &[
+    "listeners",
+    "rest.advertised.",
+    "ssl.",
+    "config.providers",
+    "klamm.rest.",
+];
 
 const WORKER_DEFAULTS: [(&str, &str); 7] = [
     ("key.converter", BYTES_CONVERTER),
@@ -80,14 +86,22 @@ impl MirrorFile {
     /// Takes the settings of such a file.
     pub fn new(mut settings: Settings) -> Result<Self, Error> {
         // MirrorMaker logs an error for such a flow, leaves it out, and runs the others.
-        for (name, value) in settings.iter_mut().filter(|(name, _)| is_flows_switch(name)) {
-            if value.split_once('#').is_some_and(|(before, _)| before.trim().eq_ignore_ascii_case("false")) {
+        for (name, value) in settings
+            .iter_mut()
+            .filter(|(name, _)| is_flows_switch(name))
+        {
+            if value
+                .split_once('#')
+                .is_some_and(|(before, _)| before.trim().eq_ignore_ascii_case("false"))
+            {
                 tracing::warn!("{name} is taken as false; a comment needs a line of its own");
                 *value = "false".to_owned();
             }
         }
         let config = Config::new(ConfigDef::new(), settings)?;
-        let mut clusters = config.get::<Option<Vec<String>>>("clusters")?.unwrap_or_default();
+        let mut clusters = config
+            .get::<Option<Vec<String>>>("clusters")?
+            .unwrap_or_default();
         clusters.retain(|alias| !alias.is_empty());
         clusters.sort();
         clusters.dedup();
@@ -97,8 +111,15 @@ impl MirrorFile {
             )));
         }
         let is_odd = |c: char| c.is_whitespace() || c == '"' || c == '\'';
-        if let Some(name) = config.settings().keys().chain(&clusters).find(|it| it.ends_with(is_odd)) {
-            return Err(Error::config(format!("the name {name:?} ends in a quote or a space; remove it")));
+        if let Some(name) = config
+            .settings()
+            .keys()
+            .chain(&clusters)
+            .find(|it| it.ends_with(is_odd))
+        {
+            return Err(Error::config(format!(
+                "the name {name:?} ends in a quote or a space; remove it"
+            )));
         }
         Ok(Self { config, clusters })
     }
@@ -133,7 +154,10 @@ impl MirrorFile {
     pub fn flow(&self, source: &str, target: &str) -> Result<Flow, Error> {
         for alias in [source, target] {
             self.check_cluster(alias)?;
-            if !self.cluster_settings(alias).contains_key("admin.bootstrap.servers") {
+            if !self
+                .cluster_settings(alias)
+                .contains_key("admin.bootstrap.servers")
+            {
                 return Err(Error::config(format!(
                     "cluster {alias} has no address; set {alias}.bootstrap.servers"
                 )));
@@ -144,8 +168,15 @@ impl MirrorFile {
         flow.bandwidth()?;
         flow.consumer_config(Side::Source)?;
         flow.producer_config(Side::Target)?;
-        let (worker, clusters) = (self.worker_settings(source, target), [source, target].map(str::to_owned));
-        Ok(Flow { worker: self.resolve(worker)?, clusters, ..flow })
+        let (worker, clusters) = (
+            self.worker_settings(source, target),
+            [source, target].map(str::to_owned),
+        );
+        Ok(Flow {
+            worker: self.resolve(worker)?,
+            clusters,
+            ..flow
+        })
     }
 
     /// Fails unless the file has a cluster of this alias.
@@ -153,24 +184,42 @@ impl MirrorFile {
         if self.clusters.iter().any(|it| it == alias) {
             return Ok(());
         }
-        Err(Error::config(format!("there is no cluster {alias}; the file has {}", self.clusters.join(", "))))
+        Err(Error::config(format!(
+            "there is no cluster {alias}; the file has {}",
+            self.clusters.join(", ")
+        )))
     }
 
     /// Returns the settings that reach no worker and no connector. MirrorMaker ignores them silently.
     pub fn ignored_settings(&self) -> Vec<&str> {
         let defined = settings::all();
-        let scopes: Vec<_> = self.clusters.iter().map(|alias| format!("{alias}.")).collect();
-        let mut prefixes =
-            [FOR_CONNECTORS, FOR_WORKERS, FOR_LISTENER, &["clusters", "dedicated.mode."]].concat();
+        let scopes: Vec<_> = self
+            .clusters
+            .iter()
+            .map(|alias| format!("{alias}."))
+            .collect();
+        let mut prefixes = [
+            FOR_CONNECTORS,
+            FOR_WORKERS,
+            FOR_LISTENER,
+            &["clusters", "dedicated.mode."],
+        ]
+        .concat();
         prefixes.extend(scopes.iter().map(String::as_str));
         let of_flows = [FOR_CONNECTORS, FOR_FLOWS].concat();
         let is_used = |name: &str| match self.behind_flow(name) {
             Some(name) => has_prefix(name, &of_flows) || defined.setting(name).is_some(),
             None => {
-                has_prefix(name, &prefixes) || is_connection_setting(name) || defined.setting(name).is_some()
+                has_prefix(name, &prefixes)
+                    || is_connection_setting(name)
+                    || defined.setting(name).is_some()
             }
         };
-        self.settings().keys().map(String::as_str).filter(|name| !is_used(name)).collect()
+        self.settings()
+            .keys()
+            .map(String::as_str)
+            .filter(|name| !is_used(name))
+            .collect()
     }
 
     /// Returns what to do about one of the [ignored settings](Self::ignored_settings).
@@ -184,14 +233,21 @@ impl MirrorFile {
 
     /// Returns the rest of a name that begins with `SOURCE->TARGET.`.
     fn behind_flow<'n>(&self, name: &'n str) -> Option<&'n str> {
-        self.pairs(&[]).find_map(|(source, target)| name.strip_prefix(&format!("{source}->{target}.")))
+        self.pairs(&[])
+            .find_map(|(source, target)| name.strip_prefix(&format!("{source}->{target}.")))
     }
 
     /// Returns the pairs of a source and one of `targets`, or any target if none is given.
     pub(crate) fn pairs(&self, targets: &[String]) -> impl Iterator<Item = (&str, &str)> {
-        let targets = self.clusters.iter().filter(|it| targets.is_empty() || targets.contains(it));
-        let pairs =
-            targets.flat_map(|target| self.clusters.iter().map(|source| (source.as_str(), target.as_str())));
+        let targets = self
+            .clusters
+            .iter()
+            .filter(|it| targets.is_empty() || targets.contains(it));
+        let pairs = targets.flat_map(|target| {
+            self.clusters
+                .iter()
+                .map(|source| (source.as_str(), target.as_str()))
+        });
         pairs.filter(|(source, target)| source != target)
     }
 
@@ -202,20 +258,33 @@ impl MirrorFile {
     }
 
     /// Returns a connector's settings as the config topic stores them: with variables, not their values.
-    pub(crate) fn connector_settings(&self, source: &str, target: &str, connector: &str) -> Settings {
+    pub(crate) fn connector_settings(
+        &self,
+        source: &str,
+        target: &str,
+        connector: &str,
+    ) -> Settings {
         let defined = settings::all();
         let mut settings = Settings::from([
             ("name".to_owned(), connector.to_owned()),
-            ("connector.class".to_owned(), format!("{PACKAGE}.{connector}")),
+            (
+                "connector.class".to_owned(),
+                format!("{PACKAGE}.{connector}"),
+            ),
             ("source.cluster.alias".to_owned(), source.to_owned()),
             ("target.cluster.alias".to_owned(), target.to_owned()),
             ("enabled".to_owned(), "false".to_owned()),
         ]);
-        settings
-            .extend(self.select(|name| defined.setting(name).is_some() || has_prefix(name, FOR_CONNECTORS)));
+        settings.extend(
+            self.select(|name| defined.setting(name).is_some() || has_prefix(name, FOR_CONNECTORS)),
+        );
         for (side, alias) in [("source", source), ("target", target)] {
             for (name, value) in self.cluster_settings(alias) {
-                let scope = if has_prefix(&name, &CLIENTS) { "" } else { "cluster." };
+                let scope = if has_prefix(&name, &CLIENTS) {
+                    ""
+                } else {
+                    "cluster."
+                };
                 settings.insert(format!("{side}.{scope}{name}"), value);
             }
         }
@@ -224,12 +293,20 @@ impl MirrorFile {
     }
 
     pub(crate) fn worker_settings(&self, source: &str, target: &str) -> Settings {
-        let mut settings =
-            Settings::from(WORKER_DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let mut settings = Settings::from(
+            WORKER_DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())),
+        );
         settings.insert("client.id".to_owned(), format!("{source}->{target}"));
         settings.insert("group.id".to_owned(), format!("{source}-mm2"));
-        for (kind, topic) in [("offset", "offsets"), ("status", "status"), ("config", "configs")] {
-            settings.insert(format!("{kind}.storage.topic"), format!("mm2-{topic}.{source}.internal"));
+        for (kind, topic) in [
+            ("offset", "offsets"),
+            ("status", "status"),
+            ("config", "configs"),
+        ] {
+            settings.insert(
+                format!("{kind}.storage.topic"),
+                format!("mm2-{topic}.{source}.internal"),
+            );
         }
         settings.extend(self.cluster_settings(target));
         settings.extend(self.select(|name| has_prefix(name, FOR_WORKERS)));
@@ -249,7 +326,10 @@ impl MirrorFile {
         for (name, value) in own.iter().filter(|(name, _)| is_connection_setting(name)) {
             settings.extend(CLIENTS.map(|client| (format!("{client}.{name}"), value.clone())));
         }
-        settings.extend(own.get("client.rack").map(|rack| ("consumer.client.rack".to_owned(), rack.clone())));
+        settings.extend(
+            own.get("client.rack")
+                .map(|rack| ("consumer.client.rack".to_owned(), rack.clone())),
+        );
         settings.extend(own);
         settings
     }
@@ -263,14 +343,22 @@ impl MirrorFile {
 
     fn select(&self, is_wanted: impl Fn(&str) -> bool) -> Settings {
         let wanted = self.settings().iter().filter(|(name, _)| is_wanted(name));
-        wanted.map(|(name, value)| (name.clone(), value.clone())).collect()
+        wanted
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect()
     }
 
     fn resolve(&self, mut settings: Settings) -> Result<Settings, Error> {
         let providers = Providers::new(|name| self.settings().get(name).map(String::as_str));
         // Transforms have templates of their own in the same syntax.
-        for (name, value) in settings.iter_mut().filter(|(name, _)| !name.starts_with("transforms.")) {
-            if let Some(resolved) = providers.resolve(value).context(format!("setting {name}"))? {
+        for (name, value) in settings
+            .iter_mut()
+            .filter(|(name, _)| !name.starts_with("transforms."))
+        {
+            if let Some(resolved) = providers
+                .resolve(value)
+                .context(format!("setting {name}"))?
+            {
                 *value = resolved;
             }
         }

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use klamm_client::{Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ProducerConfig};
+use klamm_client::{
+    Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ProducerConfig,
+};
 use klamm_config::pattern::Pattern;
 use klamm_connect::config::{Config, Settings};
 use klamm_connect::{Context, Error};
@@ -84,7 +86,9 @@ impl Flow {
         let mut consumer = self.config.with_prefix("consumer.");
         consumer.extend(self.config.with_prefix("source.consumer."));
         if let Some(rack) = consumer.get("client.rack").filter(|_| side == Side::Source) {
-            config.set("client.rack", rack).context("the consumer's rack")?;
+            config
+                .set("client.rack", rack)
+                .context("the consumer's rack")?;
         }
         self.configure(side, "admin", &mut |name, value| config.set(name, value))?;
         Ok(config)
@@ -92,8 +96,10 @@ impl Flow {
 
     /// Returns the settings of a consumer without a group.
     pub fn consumer_config(&self, side: Side) -> Result<ConsumerConfig, Error> {
-        let mut config =
-            ConsumerConfig { auto_offset_reset: AutoOffsetReset::Earliest, ..ConsumerConfig::default() };
+        let mut config = ConsumerConfig {
+            auto_offset_reset: AutoOffsetReset::Earliest,
+            ..ConsumerConfig::default()
+        };
         self.configure(side, "consumer", &mut |name, value| config.set(name, value))?;
         Ok(ConsumerConfig {
             group_id: None,
@@ -113,13 +119,23 @@ impl Flow {
     /// Returns `NAME.interval.seconds`; `None` if it is negative or `NAME.enabled` is false.
     pub fn interval(&self, name: &str) -> Result<Option<Duration>, Error> {
         let is_enabled: bool = self.config.get(&format!("{name}.enabled"))?;
-        let seconds = u64::try_from(self.config.get::<i64>(&format!("{name}.interval.seconds"))?).ok();
-        Ok(seconds.filter(|_| is_enabled).map(|it| Duration::from_secs(it).clamp(INTERVAL_MIN, INTERVAL_MAX)))
+        let seconds = u64::try_from(
+            self.config
+                .get::<i64>(&format!("{name}.interval.seconds"))?,
+        )
+        .ok();
+        Ok(seconds
+            .filter(|_| is_enabled)
+            .map(|it| Duration::from_secs(it).clamp(INTERVAL_MIN, INTERVAL_MAX)))
     }
 
     /// Returns a new budget of `klamm.bandwidth.bytes.per.second`.
     pub fn bandwidth(&self) -> Result<Bandwidth, Error> {
-        Ok(Bandwidth::new(self.config.get::<Option<u64>>(settings::BANDWIDTH)?.unwrap_or(0)))
+        Ok(Bandwidth::new(
+            self.config
+                .get::<Option<u64>>(settings::BANDWIDTH)?
+                .unwrap_or(0),
+        ))
     }
 
     /// Returns the name of a source topic on the target.
@@ -150,11 +166,16 @@ impl Flow {
     }
 
     pub(crate) fn is_exactly_once(&self) -> bool {
-        self.worker_setting("exactly.once.source.support").eq_ignore_ascii_case("enabled")
+        self.worker_setting("exactly.once.source.support")
+            .eq_ignore_ascii_case("enabled")
     }
 
     pub(crate) fn alias(&self, side: Side) -> &str {
-        if side == Side::Source { &self.source } else { &self.target }
+        if side == Side::Source {
+            &self.source
+        } else {
+            &self.target
+        }
     }
 
     pub(crate) fn checkpoints_topic(&self) -> String {
@@ -163,7 +184,11 @@ impl Flow {
 
     /// Returns the cluster and the name of the offset syncs topic.
     pub(crate) fn offset_syncs_topic(&self) -> (Side, String) {
-        match self.config.get::<String>("offset-syncs.topic.location").as_deref() {
+        match self
+            .config
+            .get::<String>("offset-syncs.topic.location")
+            .as_deref()
+        {
             Ok("target") => (Side::Target, self.policy.offset_syncs_topic(&self.source)),
             _ => (Side::Source, self.policy.offset_syncs_topic(&self.target)),
         }
@@ -176,7 +201,14 @@ impl Flow {
         client: &str,
         set: &mut dyn FnMut(&str, &str) -> Result<(), ConfigError>,
     ) -> Result<(), Error> {
-        let (alias, prefix) = (self.alias(side), if side == Side::Source { "source" } else { "target" });
+        let (alias, prefix) = (
+            self.alias(side),
+            if side == Side::Source {
+                "source"
+            } else {
+                "target"
+            },
+        );
         let mut settings = self.config.with_prefix(&format!("{prefix}.cluster."));
         settings.retain(|name, _| is_connection_setting(name));
         settings.extend(self.config.with_prefix(&format!("{client}.")));
@@ -191,7 +223,11 @@ impl Flow {
             )));
         }
         let mut id = Vec::from_iter(settings.remove("client.id"));
-        id.extend([self.to_string(), self.config.get("name")?, format!("{prefix}-{client}")]);
+        id.extend([
+            self.to_string(),
+            self.config.get("name")?,
+            format!("{prefix}-{client}"),
+        ]);
         settings.insert("client.id".to_owned(), id.join("|"));
         for (name, value) in &settings {
             match set(name, value) {
@@ -218,8 +254,9 @@ fn filter(config: &Config, setting: &'static str) -> Result<Filter, Error> {
 }
 
 fn patterns(config: &Config, setting: &str) -> Result<Option<Vec<Pattern>>, Error> {
-    let compile =
-        |text: String| Pattern::new(&text).map_err(|problem| Error::invalid_value(setting, &text, problem));
+    let compile = |text: String| {
+        Pattern::new(&text).map_err(|problem| Error::invalid_value(setting, &text, problem))
+    };
     config
         .get::<Option<Vec<String>>>(setting)?
         .map(|list| list.into_iter().map(compile).collect())

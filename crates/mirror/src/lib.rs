@@ -47,7 +47,9 @@ const HEARTBEAT_CONNECTOR: &str = "MirrorHeartbeatConnector";
 pub fn plugins() -> [Plugin; 3] {
     [
         Plugin::source::<source::MirrorSource>(&format!("{PACKAGE}.{SOURCE_CONNECTOR}")),
-        Plugin::source::<checkpoint::MirrorCheckpoint>(&format!("{PACKAGE}.{CHECKPOINT_CONNECTOR}")),
+        Plugin::source::<checkpoint::MirrorCheckpoint>(&format!(
+            "{PACKAGE}.{CHECKPOINT_CONNECTOR}"
+        )),
         Plugin::source::<heartbeat::MirrorHeartbeat>(&format!("{PACKAGE}.{HEARTBEAT_CONNECTOR}")),
     ]
 }

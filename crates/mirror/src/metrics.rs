@@ -33,11 +33,21 @@ pub(crate) struct Summary {
 
 impl Summary {
     pub(crate) fn of(value: i64) -> Self {
-        Self { count: 1, sum: value as f64, min: value, max: value, last: value }
+        Self {
+            count: 1,
+            sum: value as f64,
+            min: value,
+            max: value,
+            last: value,
+        }
     }
 
     pub(crate) fn repeated(value: i64, count: u64) -> Self {
-        Self { count, sum: value as f64 * count as f64, ..Self::of(value) }
+        Self {
+            count,
+            sum: value as f64 * count as f64,
+            ..Self::of(value)
+        }
     }
 
     #[inline]
@@ -69,7 +79,11 @@ impl Sensor {
     fn record(&mut self, values: Summary, now_ms: i64) {
         let window = now_ms / WINDOW_MS;
         if window != self.window {
-            self.previous = if window == self.window + 1 { self.present } else { Summary::default() };
+            self.previous = if window == self.window + 1 {
+                self.present
+            } else {
+                Summary::default()
+            };
             (self.window, self.present) = (window, Summary::default());
         }
         (self.total, self.present) = (self.total.and(values), self.present.and(values));
@@ -78,27 +92,54 @@ impl Sensor {
     /// Returns the name, help and value of each attribute.
     fn read(&mut self, metric: Metric, now_ms: i64) -> Vec<(String, &'static str, f64)> {
         self.record(Summary::default(), now_ms);
-        let (recent, seconds) =
-            (self.previous.and(self.present), (WINDOW_MS + now_ms % WINDOW_MS) as f64 / 1000.0);
+        let (recent, seconds) = (
+            self.previous.and(self.present),
+            (WINDOW_MS + now_ms % WINDOW_MS) as f64 / 1000.0,
+        );
         let meter = |name, help, total, recent: f64| {
-            vec![(format!("{name}_count"), help, total), (format!("{name}_rate"), help, recent / seconds)]
+            vec![
+                (format!("{name}_count"), help, total),
+                (format!("{name}_rate"), help, recent / seconds),
+            ]
         };
-        let known = |value: i64| if recent.count == 0 { f64::NAN } else { value as f64 };
+        let known = |value: i64| {
+            if recent.count == 0 {
+                f64::NAN
+            } else {
+                value as f64
+            }
+        };
         let spread = [
             ("", self.total.last as f64),
             ("_min", known(recent.min)),
             ("_max", known(recent.max)),
             ("_avg", recent.sum / recent.count as f64),
         ];
-        let times =
-            |name, help| Vec::from(spread.map(|(suffix, value)| (format!("{name}_ms{suffix}"), help, value)));
+        let times = |name, help| {
+            Vec::from(spread.map(|(suffix, value)| (format!("{name}_ms{suffix}"), help, value)))
+        };
         match metric {
-            Metric::Bytes => meter("byte", "Bytes of fetched values.", self.total.sum, recent.sum),
+            Metric::Bytes => meter(
+                "byte",
+                "Bytes of fetched values.",
+                self.total.sum,
+                recent.sum,
+            ),
             Metric::RecordAge => times("record_age", "The age of records when they are fetched."),
-            Metric::CheckpointLatency => times("checkpoint_latency", "The time to write a checkpoint."),
+            Metric::CheckpointLatency => {
+                times("checkpoint_latency", "The time to write a checkpoint.")
+            }
             Metric::ReplicationLatency => [
-                meter("record", "Copied records.", self.total.count as f64, recent.count as f64),
-                times("replication_latency", "The age of records when the target has them."),
+                meter(
+                    "record",
+                    "Copied records.",
+                    self.total.count as f64,
+                    recent.count as f64,
+                ),
+                times(
+                    "replication_latency",
+                    "The age of records when the target has them.",
+                ),
             ]
             .concat(),
         }
@@ -116,24 +157,60 @@ pub(crate) struct TaskMetrics {
 }
 
 impl TaskMetrics {
-    pub(crate) fn new(flow: &Flow, class: &str, context: &SourceTaskContext) -> Result<Arc<Self>, Error> {
-        Self::of_task(flow, class, context.connector(), &context.task().to_string())
+    pub(crate) fn new(
+        flow: &Flow,
+        class: &str,
+        context: &SourceTaskContext,
+    ) -> Result<Arc<Self>, Error> {
+        Self::of_task(
+            flow,
+            class,
+            context.connector(),
+            &context.task().to_string(),
+        )
     }
 
-    pub(crate) fn of_task(flow: &Flow, class: &str, connector: &str, task: &str) -> Result<Arc<Self>, Error> {
-        let clusters = [("source", flow.source.clone()), ("target", flow.target.clone())];
-        let task = [("connector", connector.to_owned()), ("task", task.to_owned())];
+    pub(crate) fn of_task(
+        flow: &Flow,
+        class: &str,
+        connector: &str,
+        task: &str,
+    ) -> Result<Arc<Self>, Error> {
+        let clusters = [
+            ("source", flow.source.clone()),
+            ("target", flow.target.clone()),
+        ];
+        let task = [
+            ("connector", connector.to_owned()),
+            ("task", task.to_owned()),
+        ];
         let format = |name: &String| match name.as_str() {
-            "new" => ("kafka_connect_plugins".to_owned(), [task.clone(), clusters.clone()].concat()),
-            _ => (format!("kafka_connect_mirror_{}", class.to_lowercase()), clusters.to_vec()),
+            "new" => (
+                "kafka_connect_plugins".to_owned(),
+                [task.clone(), clusters.clone()].concat(),
+            ),
+            _ => (
+                format!("kafka_connect_mirror_{}", class.to_lowercase()),
+                clusters.to_vec(),
+            ),
         };
-        let formats = flow.config.get::<Vec<String>>("metric.names.formats")?.iter().map(format).collect();
-        Ok(Arc::new(Self { formats, sensors: Mutex::default() }))
+        let formats = flow
+            .config
+            .get::<Vec<String>>("metric.names.formats")?
+            .iter()
+            .map(format)
+            .collect();
+        Ok(Arc::new(Self {
+            formats,
+            sensors: Mutex::default(),
+        }))
     }
 
     /// Drops the sensors of all other partitions.
     pub(crate) fn retain(&self, is_kept: impl Fn(&TopicPartition) -> bool) {
-        self.sensors.lock().retain(|(_, partition, _), _| is_kept(partition));
+        self.sensors
+            .lock()
+            .retain(|(_, partition, _), _| is_kept(partition));
     }
 
     pub(crate) fn record(
@@ -144,7 +221,11 @@ impl TaskMetrics {
         values: Summary,
     ) {
         let key = (metric, partition.clone(), group.map(str::to_owned));
-        self.sensors.lock().entry(key).or_default().record(values, now_ms());
+        self.sensors
+            .lock()
+            .entry(key)
+            .or_default()
+            .record(values, now_ms());
     }
 }
 
@@ -160,7 +241,10 @@ impl MetricSource for TaskMetrics {
         for ((_, partition, group), attributes) in readings {
             let index = partition.partition.to_string();
             for (prefix, labels) in &self.formats {
-                let mut labels: Vec<_> = labels.iter().map(|(name, value)| (*name, value.as_str())).collect();
+                let mut labels: Vec<_> = labels
+                    .iter()
+                    .map(|(name, value)| (*name, value.as_str()))
+                    .collect();
                 labels.extend(group.as_deref().map(|group| ("group", group)));
                 labels.extend([("topic", &*partition.topic), ("partition", &index)]);
                 for (name, help, value) in &attributes {

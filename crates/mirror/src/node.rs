@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use klamm_connect::{Background, DedicatedListener, DedicatedNode, DedicatedWorker, Error, Plugins};
+use klamm_connect::{
+    Background, DedicatedListener, DedicatedNode, DedicatedWorker, Error, Plugins,
+};
 use tokio::time::sleep;
 
 use crate::limits::STATUS_INTERVAL;
 use crate::source::reads_committed;
 use crate::status::StatusMetrics;
 use crate::{
-    CHECKPOINT_CONNECTOR, Flow, FlowStatus, HEARTBEAT_CONNECTOR, MirrorFile, Observer, SOURCE_CONNECTOR,
+    CHECKPOINT_CONNECTOR, Flow, FlowStatus, HEARTBEAT_CONNECTOR, MirrorFile, Observer,
+    SOURCE_CONNECTOR,
 };
 
 /// A Connect worker for each flow of a file. Dropping the node ends them as a crash would.
@@ -44,8 +47,12 @@ impl Node {
                 ));
             }
             flows.iter().try_for_each(|flow| check(file, flow))?;
-            let mut node =
-                Self::over(file, flows.iter().map(|flow| worker(file, flow)).collect(), listen).await?;
+            let mut node = Self::over(
+                file,
+                flows.iter().map(|flow| worker(file, flow)).collect(),
+                listen,
+            )
+            .await?;
             if node.url().is_some() {
                 for flow in flows.iter().filter(|flow| flow.is_on("enabled")) {
                     let observing = observe(Observer::new(flow)?, Arc::clone(&node.statuses));
@@ -58,7 +65,10 @@ impl Node {
 
     /// Starts a node without workers, which serves the statuses that [`Node::publish`] is given.
     #[inline(never)]
-    pub fn metrics_only<'a>(file: &'a MirrorFile, listen: &'a str) -> BoxFuture<'a, Result<Self, Error>> {
+    pub fn metrics_only<'a>(
+        file: &'a MirrorFile,
+        listen: &'a str,
+    ) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move { Self::over(file, Vec::new(), Some(listen)).await })
     }
 
@@ -94,33 +104,65 @@ impl Node {
         workers: Vec<DedicatedWorker>,
         listen: Option<&str>,
     ) -> Result<Self, Error> {
-        let serves_peers =
-            file.config.get::<Option<bool>>("dedicated.mode.enable.internal.rest")? == Some(true);
+        let serves_peers = file
+            .config
+            .get::<Option<bool>>("dedicated.mode.enable.internal.rest")?
+            == Some(true);
         let mut settings = file.listener_settings();
-        settings.extend(listen.map(|address| ("listeners".to_owned(), format!("http://{address}"))));
-        settings.entry("listeners".to_owned()).or_insert_with(|| "http://:8083".to_owned());
-        let listener =
-            (serves_peers || listen.is_some()).then_some(DedicatedListener { settings, serves_peers });
-        let workers =
-            DedicatedNode::start(workers, &Plugins::built_in().with_all(crate::plugins()), listener).await?;
+        settings
+            .extend(listen.map(|address| ("listeners".to_owned(), format!("http://{address}"))));
+        settings
+            .entry("listeners".to_owned())
+            .or_insert_with(|| "http://:8083".to_owned());
+        let listener = (serves_peers || listen.is_some()).then_some(DedicatedListener {
+            settings,
+            serves_peers,
+        });
+        let workers = DedicatedNode::start(
+            workers,
+            &Plugins::built_in().with_all(crate::plugins()),
+            listener,
+        )
+        .await?;
         let statuses = Arc::<StatusMetrics>::default();
         workers.expose_metrics(statuses.clone());
-        Ok(Self { workers, statuses, observers: Vec::new() })
+        Ok(Self {
+            workers,
+            statuses,
+            observers: Vec::new(),
+        })
     }
 }
 
-fn worker(file: &MirrorFile, Flow { clusters: [source, target], .. }: &Flow) -> DedicatedWorker {
-    let connector = |name: &str| (name.to_owned(), file.connector_settings(source, target, name));
+fn worker(
+    file: &MirrorFile,
+    Flow {
+        clusters: [source, target],
+        ..
+    }: &Flow,
+) -> DedicatedWorker {
+    let connector = |name: &str| {
+        (
+            name.to_owned(),
+            file.connector_settings(source, target, name),
+        )
+    };
     DedicatedWorker {
         flow: [source.clone(), target.clone()],
         settings: file.worker_settings(source, target),
-        connectors: [SOURCE_CONNECTOR, CHECKPOINT_CONNECTOR, HEARTBEAT_CONNECTOR].map(connector).into(),
+        connectors: [SOURCE_CONNECTOR, CHECKPOINT_CONNECTOR, HEARTBEAT_CONNECTOR]
+            .map(connector)
+            .into(),
     }
 }
 
 /// Fails if a flow cannot keep the promise that it asks for, or would copy its own copies for ever.
 fn check(file: &MirrorFile, flow: &Flow) -> Result<(), Error> {
-    let Flow { clusters: [source, target], config, .. } = flow;
+    let Flow {
+        clusters: [source, target],
+        config,
+        ..
+    } = flow;
     let is_required = config
         .get::<Option<String>>("exactly.once.support")?
         .is_some_and(|it| it.eq_ignore_ascii_case("required"));
@@ -134,7 +176,10 @@ fn check(file: &MirrorFile, flow: &Flow) -> Result<(), Error> {
     let keeps_names = |flow: &Flow| flow.is_on("enabled") && flow.remote_topic("").is_empty();
     let is_same = |name: &&str| config.get::<Vec<String>>(name) == back.config.get(name);
     let is_plain = !config.settings().contains_key("transforms");
-    if keeps_names(flow) && keeps_names(&back) && is_plain && ["topics", "topics.exclude"].iter().all(is_same)
+    if keeps_names(flow)
+        && keeps_names(&back)
+        && is_plain
+        && ["topics", "topics.exclude"].iter().all(is_same)
     {
         return Err(Error::config(format!(
             "{flow} and {back} copy the same topics under the same names, so records would go in a circle; \
@@ -147,7 +192,8 @@ fn check(file: &MirrorFile, flow: &Flow) -> Result<(), Error> {
 async fn observe(mut observer: Observer, statuses: Arc<StatusMetrics>) {
     loop {
         let status = observer.status().await;
-        statuses.publish(status.unwrap_or_else(|error| FlowStatus::unknown(observer.flow(), &error)));
+        statuses
+            .publish(status.unwrap_or_else(|error| FlowStatus::unknown(observer.flow(), &error)));
         sleep(STATUS_INTERVAL).await;
     }
 }

@@ -6,7 +6,8 @@ use klamm_connect::Error;
 use klamm_connect::config::Config;
 
 pub(crate) const DEFAULT_POLICY: &str = "org.apache.kafka.connect.mirror.DefaultReplicationPolicy";
-pub(crate) const IDENTITY_POLICY: &str = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
+pub(crate) const IDENTITY_POLICY: &str =
+    "org.apache.kafka.connect.mirror.IdentityReplicationPolicy";
 
 /// `DefaultReplicationPolicy`, which puts the source's alias before a topic's name, or
 /// `IdentityReplicationPolicy`, which does so only for heartbeats.
@@ -24,32 +25,52 @@ impl ReplicationPolicy {
 
     /// Returns the policy of the `replication.policy.*` settings.
     pub fn new(config: &Config) -> Result<Self, Error> {
-        let separator =
-            config.get::<Option<String>>("replication.policy.separator")?.unwrap_or_else(|| ".".to_owned());
+        let separator = config
+            .get::<Option<String>>("replication.policy.separator")?
+            .unwrap_or_else(|| ".".to_owned());
         let is_everywhere: Option<bool> =
             config.get("replication.policy.internal.topic.separator.enabled")?;
         Ok(Self {
-            is_identity: config.get::<Option<String>>("replication.policy.class")?.as_deref()
+            is_identity: config
+                .get::<Option<String>>("replication.policy.class")?
+                .as_deref()
                 == Some(IDENTITY_POLICY),
             source: config.get("source.cluster.alias")?,
-            internal_separator: if is_everywhere == Some(false) { "." } else { &separator }.to_owned(),
+            internal_separator: if is_everywhere == Some(false) {
+                "."
+            } else {
+                &separator
+            }
+            .to_owned(),
             separator,
         })
     }
 
     /// Returns the name of the copy of a topic of cluster `source`.
     pub fn remote_topic(&self, source: &str, topic: &str) -> String {
-        if self.keeps_name(topic) { topic.to_owned() } else { format!("{source}{}{topic}", self.separator) }
+        if self.keeps_name(topic) {
+            topic.to_owned()
+        } else {
+            format!("{source}{}{topic}", self.separator)
+        }
     }
 
     /// Returns the cluster that a topic was copied from; `None` if it is no copy.
     pub fn topic_source<'a>(&'a self, topic: &'a str) -> Option<&'a str> {
-        if self.keeps_name(topic) { self.source.as_deref() } else { Some(self.split(topic)?.0) }
+        if self.keeps_name(topic) {
+            self.source.as_deref()
+        } else {
+            Some(self.split(topic)?.0)
+        }
     }
 
     /// Returns the name that a copy has on the cluster that it was copied from.
     pub fn upstream_topic<'a>(&self, topic: &'a str) -> Option<&'a str> {
-        if self.keeps_name(topic) { Some(topic) } else { Some(self.split(topic)?.1) }
+        if self.keeps_name(topic) {
+            Some(topic)
+        } else {
+            Some(self.split(topic)?.1)
+        }
     }
 
     /// Returns the name that a topic had before its first hop.
@@ -89,14 +110,22 @@ impl ReplicationPolicy {
     }
 
     /// Returns the cluster of a flow that a topic has already passed through.
-    pub(crate) fn cycle<'a>(&'a self, topic: &'a str, source: &str, target: &str) -> Option<&'a str> {
+    pub(crate) fn cycle<'a>(
+        &'a self,
+        topic: &'a str,
+        source: &str,
+        target: &str,
+    ) -> Option<&'a str> {
         let mut passed = self.hops(topic).map_while(|name| self.topic_source(name));
         passed.find(|alias| *alias == target || (*alias == source && !self.is_identity))
     }
 
     /// Returns the names that a topic has had, the present one first.
     fn hops<'a>(&self, topic: &'a str) -> impl Iterator<Item = &'a str> {
-        successors(Some(topic), |name| self.upstream_topic(name).filter(|upstream| upstream != name))
+        successors(Some(topic), |name| {
+            self.upstream_topic(name)
+                .filter(|upstream| upstream != name)
+        })
     }
 
     fn keeps_name(&self, topic: &str) -> bool {
@@ -109,6 +138,10 @@ impl ReplicationPolicy {
             "" => topic.split_at(topic.chars().next()?.len_utf8()),
             separator => topic.split_once(separator)?,
         };
-        parts.1.split(&self.separator).any(|part| !part.is_empty()).then_some(parts)
+        parts
+            .1
+            .split(&self.separator)
+            .any(|part| !part.is_empty())
+            .then_some(parts)
     }
 }

@@ -76,8 +76,15 @@ impl OffsetSync {
 impl Checkpoint {
     /// Returns the key and the value.
     pub fn encode(&self) -> (Vec<u8>, Vec<u8>) {
-        let value = [VERSION.to_be_bytes().into(), pair(self.offsets), string(&self.metadata)];
-        ([string(&self.group), partition(&self.partition)].concat(), value.concat())
+        let value = [
+            VERSION.to_be_bytes().into(),
+            pair(self.offsets),
+            string(&self.metadata),
+        ];
+        (
+            [string(&self.group), partition(&self.partition)].concat(),
+            value.concat(),
+        )
     }
 
     /// Reads a key and a value.
@@ -117,11 +124,19 @@ fn string(text: &str) -> Vec<u8> {
 }
 
 fn partition(partition: &TopicPartition) -> Vec<u8> {
-    [string(&partition.topic), partition.partition.to_be_bytes().into()].concat()
+    [
+        string(&partition.topic),
+        partition.partition.to_be_bytes().into(),
+    ]
+    .concat()
 }
 
 fn pair(offsets: OffsetPair) -> Vec<u8> {
-    [offsets.upstream.to_be_bytes(), offsets.downstream.to_be_bytes()].concat()
+    [
+        offsets.upstream.to_be_bytes(),
+        offsets.downstream.to_be_bytes(),
+    ]
+    .concat()
 }
 
 fn read_partition(reader: &mut Reader<'_>) -> Result<TopicPartition, DecodeError> {
@@ -129,7 +144,10 @@ fn read_partition(reader: &mut Reader<'_>) -> Result<TopicPartition, DecodeError
 }
 
 fn read_pair(reader: &mut Reader<'_>) -> Result<OffsetPair, DecodeError> {
-    Ok(OffsetPair { upstream: reader.i64()?, downstream: reader.i64()? })
+    Ok(OffsetPair {
+        upstream: reader.i64()?,
+        downstream: reader.i64()?,
+    })
 }
 
 fn versioned(value: &[u8]) -> Result<Reader<'_>, MalformedRecord> {

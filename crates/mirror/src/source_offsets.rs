@@ -14,14 +14,20 @@ pub(crate) fn source_partition(scope: &str, name: &str, partition: &TopicPartiti
 }
 
 /// Checks offsets that a user wants to set. A reset always passes, so that junk can be removed.
-pub(crate) fn check(offsets: &[(Map, Option<Map>)], keys: &[&str], offset_max: i64) -> Result<bool, Error> {
+pub(crate) fn check(
+    offsets: &[(Map, Option<Map>)],
+    keys: &[&str],
+    offset_max: i64,
+) -> Result<bool, Error> {
     for (partition, offset) in offsets {
         let Some(offset) = offset else { continue };
         for &key in keys {
             if key == "partition" {
                 check_number(partition, key, i32::MAX.into())?;
             } else if partition.get(key).and_then(Value::as_str).is_none() {
-                return Err(Error::new(format!("Each source partition needs the key '{key}' with a string")));
+                return Err(Error::new(format!(
+                    "Each source partition needs the key '{key}' with a string"
+                )));
             }
         }
         check_number(offset, "offset", offset_max)?;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{
-    Admin, AutoOffsetReset, CompactedLog, ConsumerConfig, IsolationLevel, OffsetSpec, Record, TopicPartition,
+    Admin, AutoOffsetReset, CompactedLog, ConsumerConfig, IsolationLevel, OffsetSpec, Record,
+    TopicPartition,
 };
 use klamm_connect::{Context, Error};
 
@@ -31,25 +32,46 @@ impl Tail {
         };
         config.client.default_api_timeout_ms = flow.config.get("admin.timeout.ms")?;
         let failed = format!("cannot read topic {topic} of cluster {}", flow.alias(side));
-        Ok(Self { log: CompactedLog::new(config, &topic).context(&failed)?, failed })
+        Ok(Self {
+            log: CompactedLog::new(config, &topic).context(&failed)?,
+            failed,
+        })
     }
 
     /// Applies the committed records that are new since the last call. A missing topic counts as empty.
     pub(crate) async fn read(&mut self, apply: Apply<'_>) -> Result<(), Error> {
         let mut replay = |partition: &TopicPartition, records: &[Record<'_>]| {
-            for Record { key, value, timestamp, offset, .. } in records {
-                if let Err(error) = apply(key.unwrap_or_default(), value.unwrap_or_default(), *timestamp) {
-                    tracing::warn!("{partition}: skipping the malformed record at offset {offset}: {error}");
+            for Record {
+                key,
+                value,
+                timestamp,
+                offset,
+                ..
+            } in records
+            {
+                if let Err(error) = apply(
+                    key.unwrap_or_default(),
+                    value.unwrap_or_default(),
+                    *timestamp,
+                ) {
+                    tracing::warn!(
+                        "{partition}: skipping the malformed record at offset {offset}: {error}"
+                    );
                 }
             }
             Ok(())
         };
-        self.log.read_to_end(&mut replay).await.context(&self.failed)
+        self.log
+            .read_to_end(&mut replay)
+            .await
+            .context(&self.failed)
     }
 }
 
 pub(crate) fn partitions(topic: &str, count: usize) -> Vec<TopicPartition> {
-    (0..count as i32).map(|index| TopicPartition::new(topic, index)).collect()
+    (0..count as i32)
+        .map(|index| TopicPartition::new(topic, index))
+        .collect()
 }
 
 /// Looks up an offset of each partition. Partitions that are refused are left out.
@@ -64,9 +86,15 @@ pub(crate) async fn list_offsets(
     }
     let mut specs = BTreeMap::new();
     specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
-    let listed = admin.list_offsets(&specs, isolation).await.context("cannot list offsets")?;
+    let listed = admin
+        .list_offsets(&specs, isolation)
+        .await
+        .context("cannot list offsets")?;
     let mut offsets = Offsets::new();
-    offsets
-        .extend(listed.into_iter().filter_map(|(partition, found)| Some((partition, found.ok()?.offset?))));
+    offsets.extend(
+        listed
+            .into_iter()
+            .filter_map(|(partition, found)| Some((partition, found.ok()?.offset?))),
+    );
     Ok(offsets)
 }

@@ -22,7 +22,13 @@ struct Free {
 impl BufferPool {
     /// A pool that keeps at most `bytes_max` bytes of free buffers; what comes back beyond that is freed.
     pub fn new(bytes_max: usize) -> Self {
-        Self { free: Rc::new(RefCell::new(Free { buffers: Vec::new(), bytes: 0, bytes_max })) }
+        Self {
+            free: Rc::new(RefCell::new(Free {
+                buffers: Vec::new(),
+                bytes: 0,
+                bytes_max,
+            })),
+        }
     }
 
     /// The buffer that was given back last, or an empty one. Its length is its usable size; its content is

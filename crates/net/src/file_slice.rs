@@ -48,14 +48,16 @@ impl FileSlice {
     pub fn warm(&self) -> io::Result<()> {
         /// No more than a kernel reads ahead at once.
         const STEP_BYTES: usize = 128 * 1024;
-        let steps =
-            (0..self.length).step_by(STEP_BYTES).map(|from| (from, STEP_BYTES.min(self.length - from)));
+        let steps = (0..self.length)
+            .step_by(STEP_BYTES)
+            .map(|from| (from, STEP_BYTES.min(self.length - from)));
         // The device works at all of them together. Nothing is copied: a byte of each step is waited for.
         for (from, length) in steps.clone() {
             self.source.prefetch(self.position + from as u64, length);
         }
         for (from, length) in steps.clone() {
-            self.source.read_at(&mut [0], self.position + (from + length - 1) as u64)?;
+            self.source
+                .read_at(&mut [0], self.position + (from + length - 1) as u64)?;
         }
         // Whoever reads a log reads on: while this is on its way, the device has the next piece to read.
         let end = self.position + self.length as u64;

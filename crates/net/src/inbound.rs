@@ -59,7 +59,13 @@ pub struct Inbound {
 impl Inbound {
     /// An empty buffer that refuses frames of more than `frame_bytes_max` bytes.
     pub fn new(pool: BufferPool, frame_bytes_max: usize) -> Self {
-        Self { pool, buffer: Vec::new(), start: 0, end: 0, frame_bytes_max }
+        Self {
+            pool,
+            buffer: Vec::new(),
+            start: 0,
+            end: 0,
+            frame_bytes_max,
+        }
     }
 
     /// The same for a connection that has come from another thread with these [pending](Inbound::pending) bytes.
@@ -68,7 +74,13 @@ impl Inbound {
         if end > 0 {
             pending.resize(end.max(READ_BYTES_MIN), 0);
         }
-        Self { pool, buffer: pending, start: 0, end, frame_bytes_max }
+        Self {
+            pool,
+            buffer: pending,
+            start: 0,
+            end,
+            frame_bytes_max,
+        }
     }
 
     /// Returns the received bytes that belong to no handled frame.
@@ -109,7 +121,9 @@ impl Inbound {
     /// # Errors
     /// When the length prefix cannot be that of a frame. The stream cannot be read further.
     pub fn next_frame(&mut self) -> Result<Option<Range<usize>>, FrameError> {
-        let Some(size) = self.announced_size()? else { return Ok(None) };
+        let Some(size) = self.announced_size()? else {
+            return Ok(None);
+        };
         let from = self.start + PREFIX_BYTES;
         if self.end - from < size {
             return Ok(None);
@@ -145,7 +159,10 @@ impl Inbound {
         let size = i32::from_be_bytes(*prefix);
         let size = usize::try_from(size).map_err(|_| FrameError::NegativeSize(size))?;
         if size > self.frame_bytes_max {
-            return Err(FrameError::TooLarge { size, max: self.frame_bytes_max });
+            return Err(FrameError::TooLarge {
+                size,
+                max: self.frame_bytes_max,
+            });
         }
         Ok(Some(size))
     }
@@ -154,7 +171,9 @@ impl Inbound {
     /// frame.
     fn wanted_end(&self) -> Result<usize, FrameError> {
         let plain = self.start + READ_BYTES_MIN;
-        let Some(size) = self.announced_size()? else { return Ok(plain) };
+        let Some(size) = self.announced_size()? else {
+            return Ok(plain);
+        };
         let frame_end = self.start + PREFIX_BYTES + size;
         Ok(plain.max(frame_end + READ_PAST_FRAME_BYTES))
     }
@@ -167,7 +186,8 @@ impl Inbound {
         let wanted = self.wanted_end().unwrap_or(READ_BYTES_MIN);
         if self.end * 2 >= self.buffer.len() {
             let affordable = READ_BYTES_MIN.max(self.end * 4);
-            self.buffer.resize(self.buffer.len().max(wanted.min(affordable)), 0);
+            self.buffer
+                .resize(self.buffer.len().max(wanted.min(affordable)), 0);
         }
     }
 }
@@ -200,10 +220,15 @@ mod tests {
 
     #[test]
     fn cuts_frames_wherever_the_reads_end() {
-        for sizes in [&[0, 1, 2, 3][..], &[70_000, 5, 300_000, 65_532, 65_536], &[262_144; 5]] {
+        for sizes in [
+            &[0, 1, 2, 3][..],
+            &[70_000, 5, 300_000, 65_532, 65_536],
+            &[262_144; 5],
+        ] {
             let stream: Vec<u8> = sizes.iter().flat_map(|&size| frame_of(size)).collect();
-            for step in
-                [1, 7, 4096, 65_536, 1_000_000].into_iter().filter(|&step| stream.len() / step < 100_000)
+            for step in [1, 7, 4096, 65_536, 1_000_000]
+                .into_iter()
+                .filter(|&step| stream.len() / step < 100_000)
             {
                 let mut inbound = Inbound::new(BufferPool::new(1 << 20), 1 << 20);
                 let mut seen = Vec::new();
@@ -233,10 +258,18 @@ mod tests {
         let mut inbound = Inbound::new(BufferPool::new(0), 100 << 20);
         feed(&mut inbound, &(100_i32 << 20).to_be_bytes());
         inbound.spare().unwrap();
-        assert!(inbound.buffer.len() <= READ_BYTES_MIN, "{}", inbound.buffer.len());
+        assert!(
+            inbound.buffer.len() <= READ_BYTES_MIN,
+            "{}",
+            inbound.buffer.len()
+        );
         feed(&mut inbound, &vec![0; 1_000_000]);
         inbound.spare().unwrap();
-        assert!(inbound.buffer.len() <= 4_100_000, "{}", inbound.buffer.len());
+        assert!(
+            inbound.buffer.len() <= 4_100_000,
+            "{}",
+            inbound.buffer.len()
+        );
     }
 
     #[test]
@@ -244,7 +277,13 @@ mod tests {
         for (prefix, error) in [
             (-1, FrameError::NegativeSize(-1)),
             (i32::MIN, FrameError::NegativeSize(i32::MIN)),
-            (1001, FrameError::TooLarge { size: 1001, max: 1000 }),
+            (
+                1001,
+                FrameError::TooLarge {
+                    size: 1001,
+                    max: 1000,
+                },
+            ),
         ] {
             let mut inbound = Inbound::new(BufferPool::new(0), 1000);
             feed(&mut inbound, &i32::to_be_bytes(prefix));
@@ -266,7 +305,11 @@ mod tests {
     #[test]
     fn other_protocols_are_recognized() {
         let announced = |bytes: &[u8; 4]| {
-            FrameError::TooLarge { size: u32::from_be_bytes(*bytes) as usize, max: 9 }.to_string()
+            FrameError::TooLarge {
+                size: u32::from_be_bytes(*bytes) as usize,
+                max: 9,
+            }
+            .to_string()
         };
         assert!(announced(b"GET ").ends_with("; the client speaks HTTP"));
         assert!(announced(&[0x16, 3, 1, 2]).ends_with("; the client speaks TLS"));

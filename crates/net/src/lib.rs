@@ -26,7 +26,9 @@ mod tls_failure;
 pub use buffer_pool::BufferPool;
 pub use file_slice::{FileSlice, FileSource};
 pub use inbound::{FrameError, Inbound};
-pub use network::{Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, limit_blocked_writes};
+pub use network::{
+    Accepted, BoxFuture, Listener, Network, SocketBuffers, TcpNetwork, limit_blocked_writes,
+};
 pub use outbound::Outbound;
 pub use resolver::resolve;
 pub use security_settings::{HeldToken, SecuritySettings, SettingError};

@@ -25,13 +25,21 @@ pub trait Network: Send + Sync {
     ///
     /// # Errors
     /// Those of the socket: the address is taken, is not ours, may not be used.
-    fn listen(&self, address: SocketAddr, backlog: u32) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
+    fn listen(
+        &self,
+        address: SocketAddr,
+        backlog: u32,
+    ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
 
     /// A host's addresses.
     ///
     /// # Errors
     /// When the name is not known, or cannot be looked up.
-    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
+    fn resolve<'a>(
+        &'a self,
+        host: &'a str,
+        port: u16,
+    ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
 
     /// Opens a connection to a host by name or address, trying its addresses in turn. A silent one does not hold up the next.
     ///
@@ -80,12 +88,18 @@ enum Unattached {
 impl Accepted {
     /// A connection that any thread can serve.
     pub fn new(peer: SocketAddr, stream: Stream) -> Self {
-        Self { peer, stream: Unattached::Other(stream, None) }
+        Self {
+            peer,
+            stream: Unattached::Other(stream, None),
+        }
     }
 
     /// The same for one that another thread can end.
     pub fn with_cutter(peer: SocketAddr, stream: Stream, cutter: Cutter) -> Self {
-        Self { peer, stream: Unattached::Other(stream, Some(cutter)) }
+        Self {
+            peer,
+            stream: Unattached::Other(stream, Some(cutter)),
+        }
     }
 
     /// Returns a cutter. That of a kernel socket works until [`Accepted::attach`].
@@ -151,16 +165,28 @@ const UNNAMED: &str = "(none)";
 pub struct TcpNetwork;
 
 impl Network for TcpNetwork {
-    fn listen(&self, address: SocketAddr, backlog: u32) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+    fn listen(
+        &self,
+        address: SocketAddr,
+        backlog: u32,
+    ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+            let socket = if address.is_ipv4() {
+                TcpSocket::new_v4()?
+            } else {
+                TcpSocket::new_v6()?
+            };
             socket.set_reuseaddr(true)?;
             socket.bind(address)?;
             Ok(Box::new(socket.listen(backlog)?) as Box<dyn Listener>)
         })
     }
 
-    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+    fn resolve<'a>(
+        &'a self,
+        host: &'a str,
+        port: u16,
+    ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         Box::pin(resolve(host, port))
     }
 
@@ -190,7 +216,11 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     }
     let (mut addresses, mut attempts) = (addresses.into_iter(), Vec::new());
     loop {
-        attempts.extend(addresses.next().map(|address| Box::pin(TcpStream::connect(address))));
+        attempts.extend(
+            addresses
+                .next()
+                .map(|address| Box::pin(TcpStream::connect(address))),
+        );
         let mut pause = pin!(tokio::time::sleep(NEXT_ADDRESS_AFTER));
         let ended = poll_fn(|cx| {
             for at in 0..attempts.len() {
@@ -199,7 +229,11 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
                     return Poll::Ready(Some(outcome));
                 }
             }
-            if addresses.len() > 0 { pause.as_mut().poll(cx).map(|()| None) } else { Poll::Pending }
+            if addresses.len() > 0 {
+                pause.as_mut().poll(cx).map(|()| None)
+            } else {
+                Poll::Pending
+            }
         });
         match ended.await {
             Some(Err(_)) if !attempts.is_empty() || addresses.len() > 0 => {}
@@ -214,7 +248,10 @@ impl Listener for TcpListener {
         Box::pin(async move {
             let (socket, peer) = TcpListener::accept(self).await?;
             socket.set_nodelay(true)?;
-            Ok(Accepted { peer, stream: Unattached::Tcp(Arc::new(socket.into_std()?)) })
+            Ok(Accepted {
+                peer,
+                stream: Unattached::Tcp(Arc::new(socket.into_std()?)),
+            })
         })
     }
 
@@ -231,10 +268,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_that_nobody_serves_can_be_cut_before_and_after_it_is_attached() {
-        let mut listener = TcpNetwork.listen(([127, 0, 0, 1], 0).into(), 8).await.unwrap();
+        let mut listener = TcpNetwork
+            .listen(([127, 0, 0, 1], 0).into(), 8)
+            .await
+            .unwrap();
         for is_attached in [false, true] {
-            let mut client =
-                TcpNetwork.dial("127.0.0.1", listener.local_addr().unwrap().port()).await.unwrap();
+            let mut client = TcpNetwork
+                .dial("127.0.0.1", listener.local_addr().unwrap().port())
+                .await
+                .unwrap();
             let accepted = listener.accept().await.unwrap();
             let (cutter, _kept) = match is_attached {
                 false => (accepted.cutter(), Err(accepted)),
@@ -244,39 +286,61 @@ mod tests {
                 }
             };
             cutter.unwrap().cut();
-            assert_eq!(poll_fn(|cx| client.poll_read(cx, &mut [0])).await.unwrap(), 0);
+            assert_eq!(
+                poll_fn(|cx| client.poll_read(cx, &mut [0])).await.unwrap(),
+                0
+            );
         }
     }
 
     #[tokio::test]
     async fn a_silent_or_refusing_address_does_not_hide_the_next() {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let (full, open) =
-            (TcpNetwork.listen(any, 0).await.unwrap(), TcpNetwork.listen(any, 8).await.unwrap());
+        let (full, open) = (
+            TcpNetwork.listen(any, 0).await.unwrap(),
+            TcpNetwork.listen(any, 8).await.unwrap(),
+        );
         let closed = TcpSocket::new_v4().unwrap();
         closed.bind(any).unwrap();
         let [full, open, closed] =
             [full.local_addr(), open.local_addr(), closed.local_addr()].map(Result::unwrap);
         // Linux drops the attempts behind this one, which fills the backlog.
         let _first = TcpStream::connect(full).await.unwrap();
-        assert_eq!(connect_to_any(vec![closed, full, open]).await.unwrap().peer_addr().unwrap(), open);
+        assert_eq!(
+            connect_to_any(vec![closed, full, open])
+                .await
+                .unwrap()
+                .peer_addr()
+                .unwrap(),
+            open
+        );
         let refused = connect_to_any(vec![closed, closed]).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     }
 
     #[test]
     fn a_connection_outlives_the_runtime_that_it_has_left() {
-        let runtime = || tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let runtime = || {
+            tokio::runtime::Builder::new_current_thread()
+                .enable_io()
+                .build()
+                .unwrap()
+        };
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let (first, second) = (runtime(), runtime());
-        let mut stream =
-            first.block_on(TcpNetwork.dial("127.0.0.1", listener.local_addr().unwrap().port())).unwrap();
+        let mut stream = first
+            .block_on(TcpNetwork.dial("127.0.0.1", listener.local_addr().unwrap().port()))
+            .unwrap();
         let (mut peer, _) = listener.accept().unwrap();
         io::Write::write_all(&mut peer, b"before").unwrap();
-        second.block_on(async { stream.move_to_this_thread() }).unwrap();
+        second
+            .block_on(async { stream.move_to_this_thread() })
+            .unwrap();
         drop(first);
         let mut read = [0; 8];
-        let count = second.block_on(poll_fn(|cx| stream.poll_read(cx, &mut read))).unwrap();
+        let count = second
+            .block_on(poll_fn(|cx| stream.poll_read(cx, &mut read)))
+            .unwrap();
         assert_eq!(&read[..count], b"before");
         stream.cutter().unwrap().cut();
         assert_eq!(io::Read::read(&mut peer, &mut read).unwrap(), 0);
@@ -284,8 +348,14 @@ mod tests {
 
     #[test]
     fn the_machines_name_is_the_systems() {
-        let output = Command::new("uname").arg("-n").output().expect("every system has uname");
+        let output = Command::new("uname")
+            .arg("-n")
+            .output()
+            .expect("every system has uname");
         let name = String::from_utf8(output.stdout).expect("the name is text");
-        assert_eq!(TcpNetwork.host_name().unwrap_or_else(|| UNNAMED.to_owned()), name.trim());
+        assert_eq!(
+            TcpNetwork.host_name().unwrap_or_else(|| UNNAMED.to_owned()),
+            name.trim()
+        );
     }
 }

@@ -83,7 +83,9 @@ impl Outbound {
             return false;
         }
         self.bytes.resize(start + slice.length, 0);
-        let read = slice.source.read_at(&mut self.bytes[start..], slice.position);
+        let read = slice
+            .source
+            .read_at(&mut self.bytes[start..], slice.position);
         let is_whole = read.is_ok_and(|count| count == slice.length);
         if !is_whole {
             self.bytes.truncate(start);
@@ -92,9 +94,16 @@ impl Outbound {
     }
 
     fn poll_turn(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let has_descriptor = self.slices.front().is_some_and(|(_, slice)| slice.source.as_fd().is_some());
+        let has_descriptor = self
+            .slices
+            .front()
+            .is_some_and(|(_, slice)| slice.source.as_fd().is_some());
         let is_sendfile = has_descriptor && matches!(stream, Stream::Tcp(_));
-        let mut turn_bytes = if is_sendfile { SENDFILE_TURN_BYTES } else { TURN_BYTES };
+        let mut turn_bytes = if is_sendfile {
+            SENDFILE_TURN_BYTES
+        } else {
+            TURN_BYTES
+        };
         loop {
             let boundary = self.slices.front().map_or(self.bytes.len(), |(at, _)| *at);
             if self.sent < boundary {
@@ -193,7 +202,11 @@ mod tests {
             piece.get(position as usize % 100_000..)
         }
         fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-            assert!(buffer.len() <= COPIED_SLICE_BYTES_MAX, "{} bytes are copied", buffer.len());
+            assert!(
+                buffer.len() <= COPIED_SLICE_BYTES_MAX,
+                "{} bytes are copied",
+                buffer.len()
+            );
             io::Read::read(&mut &self.0[position as usize..], buffer)
         }
     }
@@ -215,27 +228,58 @@ mod tests {
         let source = file_of(&content, descriptor);
         let mut outbound = Outbound::default();
         outbound.push_bytes(b"head");
-        outbound.push_slice(FileSlice { source: source.clone(), position: 1000, length: 400_000 });
+        outbound.push_slice(FileSlice {
+            source: source.clone(),
+            position: 1000,
+            length: 400_000,
+        });
         outbound.push_bytes(b"middle");
-        outbound.push_slice(FileSlice { source: source.clone(), position: 0, length: 0 });
-        outbound.push_slice(FileSlice { source, position: 499_990, length: 10 });
+        outbound.push_slice(FileSlice {
+            source: source.clone(),
+            position: 0,
+            length: 0,
+        });
+        outbound.push_slice(FileSlice {
+            source,
+            position: 499_990,
+            length: 10,
+        });
         outbound.push_bytes(b"tail");
-        let expected = [b"head", &content[1000..401_000], b"middle", &content[499_990..], b"tail"].concat();
+        let expected = [
+            b"head",
+            &content[1000..401_000],
+            b"middle",
+            &content[499_990..],
+            b"tail",
+        ]
+        .concat();
         assert_eq!(outbound.pending_bytes(), expected.len());
         (outbound, expected)
     }
 
     /// Returns the bytes that arrive, and checks that the socket is never left corked.
     async fn through_socket(mut outbound: Outbound) -> Vec<u8> {
-        let mut listener = TcpNetwork.listen("127.0.0.1:0".parse().unwrap(), 16).await.unwrap();
-        let mut client = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let mut server = listener.accept().await.unwrap().attach(SocketBuffers::default()).unwrap();
+        let mut listener = TcpNetwork
+            .listen("127.0.0.1:0".parse().unwrap(), 16)
+            .await
+            .unwrap();
+        let mut client = tokio::net::TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        let mut server = listener
+            .accept()
+            .await
+            .unwrap()
+            .attach(SocketBuffers::default())
+            .unwrap();
         let mut received = vec![0; outbound.pending_bytes()];
         let send = std::future::poll_fn(|cx| {
             let sent = outbound.poll_send(&mut server, cx);
             #[cfg(target_os = "linux")]
             {
-                let Stream::Tcp(socket) = &server else { panic!("not a kernel socket") };
+                let Stream::Tcp(socket) = &server else {
+                    panic!("not a kernel socket")
+                };
                 assert_eq!(rustix::net::sockopt::tcp_cork(socket), Ok(false));
             }
             sent
@@ -258,7 +302,11 @@ mod tests {
         let content: Vec<u8> = (0..900_000_u32).map(|at| (at % 251) as u8).collect();
         let source = Arc::new(InMemory(content.clone()));
         let mut outbound = Outbound::default();
-        outbound.push_slice(FileSlice { source, position: 1000, length: 750_000 });
+        outbound.push_slice(FileSlice {
+            source,
+            position: 1000,
+            length: 750_000,
+        });
         outbound.push_bytes(b"tail");
         assert!(through_socket(outbound).await == [&content[1000..751_000], b"tail"].concat());
     }
@@ -269,9 +317,16 @@ mod tests {
         let source = file_of(&content, Descriptor::Its);
         let mut outbound = Outbound::default();
         for position in (0..2_000_000).step_by(10_000) {
-            outbound.push_slice(FileSlice { source: source.clone(), position, length: 10_000 });
+            outbound.push_slice(FileSlice {
+                source: source.clone(),
+                position,
+                length: 10_000,
+            });
         }
-        assert_eq!(outbound.pending_memory_bytes(), COPIED_BYTES_MAX / 10_000 * 10_000);
+        assert_eq!(
+            outbound.pending_memory_bytes(),
+            COPIED_BYTES_MAX / 10_000 * 10_000
+        );
         assert!(through_socket(outbound).await == content);
     }
 
@@ -293,10 +348,16 @@ mod tests {
         let (near, mut far) = tokio::io::duplex(1 << 20);
         let mut stream = Stream::Other(Box::new(near));
         let (mut outbound, expected) = mixed(Descriptor::Its);
-        let first = std::future::poll_fn(|cx| Poll::Ready(outbound.poll_send(&mut stream, cx))).await;
+        let first =
+            std::future::poll_fn(|cx| Poll::Ready(outbound.poll_send(&mut stream, cx))).await;
         assert!(first.is_pending());
-        assert_eq!(outbound.pending_bytes(), expected.len() - "head".len() - TURN_BYTES);
-        std::future::poll_fn(|cx| outbound.poll_send(&mut stream, cx)).await.unwrap();
+        assert_eq!(
+            outbound.pending_bytes(),
+            expected.len() - "head".len() - TURN_BYTES
+        );
+        std::future::poll_fn(|cx| outbound.poll_send(&mut stream, cx))
+            .await
+            .unwrap();
         let mut received = vec![0; expected.len()];
         far.read_exact(&mut received).await.unwrap();
         assert!(received == expected);
@@ -307,7 +368,11 @@ mod tests {
         let (near, _far) = tokio::io::duplex(1000);
         let mut stream = Stream::Other(Box::new(near));
         let mut outbound = Outbound::default();
-        outbound.push_slice(FileSlice { source: file_of(b"short", Descriptor::Its), position: 0, length: 6 });
+        outbound.push_slice(FileSlice {
+            source: file_of(b"short", Descriptor::Its),
+            position: 0,
+            length: 6,
+        });
         let sent = std::future::poll_fn(|cx| outbound.poll_send(&mut stream, cx)).await;
         assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }

@@ -26,7 +26,8 @@ const NO_SUCH_NAME: [&str; 4] = [
     "Name has no usable address",
 ];
 
-static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(on_a_thread(ask_the_system)));
+static SYSTEM: LazyLock<Arc<Resolver>> =
+    LazyLock::new(|| Resolver::new(on_a_thread(ask_the_system)));
 
 const LIMITS: Limits = Limits {
     fresh: Duration::from_secs(1),
@@ -92,7 +93,9 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
     let mut addresses = SYSTEM.addresses(host).await?;
-    addresses.iter_mut().for_each(|address| address.set_port(port));
+    addresses
+        .iter_mut()
+        .for_each(|address| address.set_port(port));
     Ok(addresses)
 }
 
@@ -114,7 +117,11 @@ impl Resolver {
     }
 
     fn with_limits(ask: Ask, limits: Limits) -> Arc<Self> {
-        Arc::new(Self { ask, limits, names: Mutex::default() })
+        Arc::new(Self {
+            ask,
+            limits,
+            names: Mutex::default(),
+        })
     }
 
     /// Returns the addresses of a name, with port 0.
@@ -131,18 +138,32 @@ impl Resolver {
         }
         match self.names().get(host) {
             Some(name) if !name.addresses.is_empty() => Ok(name.addresses.clone()),
-            Some(Name { failure: Some(failure), .. }) => Err(not_found(host, failure.kind(), failure)),
-            _ => Err(not_found(host, io::ErrorKind::Other, &"too many names are being looked up")),
+            Some(Name {
+                failure: Some(failure),
+                ..
+            }) => Err(not_found(host, failure.kind(), failure)),
+            _ => Err(not_found(
+                host,
+                io::ErrorKind::Other,
+                &"too many names are being looked up",
+            )),
         }
     }
 
     fn troubles(&self) -> Vec<String> {
         let trouble_of = |name: &Name| {
-            let waited = name.running.as_ref().map(|look_up| look_up.started_at.elapsed());
+            let waited = name
+                .running
+                .as_ref()
+                .map(|look_up| look_up.started_at.elapsed());
             let unanswered = waited.filter(|waited| *waited > self.limits.slow);
-            let is_recent = name.answered_at.is_some_and(|at| at.elapsed() < self.limits.remembered);
+            let is_recent = name
+                .answered_at
+                .is_some_and(|at| at.elapsed() < self.limits.remembered);
             let last = name.trouble.clone().filter(|_| is_recent);
-            last.or(unanswered.map(|waited| format!("has had no answer for {} ms", waited.as_millis())))
+            last.or(
+                unanswered.map(|waited| format!("has had no answer for {} ms", waited.as_millis()))
+            )
         };
         let names = self.names();
         names
@@ -152,14 +173,19 @@ impl Resolver {
     }
 
     fn is_looking_up(&self, host: &str) -> bool {
-        self.names().get(host).is_some_and(|name| name.addresses.is_empty() && name.running.is_some())
+        self.names()
+            .get(host)
+            .is_some_and(|name| name.addresses.is_empty() && name.running.is_some())
     }
 
     /// Starts a look-up unless one runs or the last answer is fresh. Returns what the caller has to wait for.
     fn refresh(self: &Arc<Self>, host: &str) -> Option<Wait> {
         let mut names = self.names();
         let known = names.get(host);
-        if known.and_then(|name| name.answered_at).is_some_and(|at| at.elapsed() < self.limits.fresh) {
+        if known
+            .and_then(|name| name.answered_at)
+            .is_some_and(|at| at.elapsed() < self.limits.fresh)
+        {
             return None;
         }
         if known.is_none_or(|name| name.running.is_none()) {
@@ -168,19 +194,31 @@ impl Resolver {
         let name = names.get(host)?;
         let look_up = name.running.clone()?;
         if name.addresses.is_empty() {
-            return Some(Wait { look_up, limit: None });
+            return Some(Wait {
+                look_up,
+                limit: None,
+            });
         }
-        let left = self.limits.patience.checked_sub(look_up.started_at.elapsed())?;
-        name.trouble.is_none().then_some(Wait { look_up, limit: Some(left) })
+        let left = self
+            .limits
+            .patience
+            .checked_sub(look_up.started_at.elapsed())?;
+        name.trouble.is_none().then_some(Wait {
+            look_up,
+            limit: Some(left),
+        })
     }
 
     fn start(self: &Arc<Self>, names: &mut BTreeMap<String, Name>, host: &str) {
-        if names.values().filter(|name| name.running.is_some()).count() >= self.limits.look_ups_max {
+        if names.values().filter(|name| name.running.is_some()).count() >= self.limits.look_ups_max
+        {
             return;
         }
         if names.len() >= self.limits.names_max && !names.contains_key(host) {
             let resting = names.iter().filter(|(_, name)| name.running.is_none());
-            let oldest = resting.min_by_key(|(_, name)| name.answered_at).map(|(oldest, _)| oldest.clone());
+            let oldest = resting
+                .min_by_key(|(_, name)| name.answered_at)
+                .map(|(oldest, _)| oldest.clone());
             oldest.and_then(|oldest| names.remove(&oldest));
         }
         let (end, ended) = watch::channel(());
@@ -200,7 +238,8 @@ impl Resolver {
     fn store(&self, host: &str, answer: io::Result<Vec<SocketAddr>>, took: Duration) {
         let mut names = self.names();
         let name = names.entry(host.to_owned()).or_default();
-        let mut trouble = (took > self.limits.slow).then(|| format!("took {} ms", took.as_millis()));
+        let mut trouble =
+            (took > self.limits.slow).then(|| format!("took {} ms", took.as_millis()));
         name.failure = None;
         match answer {
             Ok(addresses) => name.addresses = addresses,
@@ -209,7 +248,10 @@ impl Resolver {
                     name.addresses.clear();
                 }
                 if let Some(kept) = name.addresses.first() {
-                    trouble = Some(format!("failed ({error}), so its last address {} is kept", kept.ip()));
+                    trouble = Some(format!(
+                        "failed ({error}), so its last address {} is kept",
+                        kept.ip()
+                    ));
                 } else if error.kind() != io::ErrorKind::NotFound {
                     trouble = Some(format!("failed ({error})"));
                 }
@@ -236,7 +278,9 @@ struct Wait {
 }
 
 /// Gives each look-up a thread. A runtime would wait for a blocking task of its own when it shuts down.
-fn on_a_thread(look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Ask {
+fn on_a_thread(
+    look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
+) -> Ask {
     let look_up = Arc::new(look_up);
     Box::new(move |host, answer| {
         let (look_up, host) = (look_up.clone(), host.to_owned());
@@ -250,9 +294,14 @@ fn ask_the_system(host: &str) -> io::Result<Vec<SocketAddr>> {
         Ok(addresses) => Ok(addresses.collect()),
         Err(error) => {
             let text = error.to_string();
-            let reason = text.strip_prefix("failed to lookup address information: ").unwrap_or(&text);
-            let kind =
-                if NO_SUCH_NAME.contains(&reason) { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
+            let reason = text
+                .strip_prefix("failed to lookup address information: ")
+                .unwrap_or(&text);
+            let kind = if NO_SUCH_NAME.contains(&reason) {
+                io::ErrorKind::NotFound
+            } else {
+                io::ErrorKind::Other
+            };
             Err(io::Error::new(kind, reason))
         }
     }
@@ -283,14 +332,26 @@ mod tests {
         fn new(limits: Limits) -> Self {
             let (answers, received) = mpsc::channel();
             let received = Mutex::new(received);
-            let ask = move |_: &str| received.lock().unwrap().recv().unwrap_or_else(|_| Ok(Vec::new()));
-            Self { resolver: Resolver::with_limits(on_a_thread(ask), limits), answers }
+            let ask = move |_: &str| {
+                received
+                    .lock()
+                    .unwrap()
+                    .recv()
+                    .unwrap_or_else(|_| Ok(Vec::new()))
+            };
+            Self {
+                resolver: Resolver::with_limits(on_a_thread(ask), limits),
+                answers,
+            }
         }
 
         /// Asks once, and gives up at once. Returns the answer if there was one.
         fn ask(&self, host: &str) -> Option<String> {
-            let asked = pin!(self.resolver.addresses(host)).poll(&mut Context::from_waker(Waker::noop()));
-            let std::task::Poll::Ready(answer) = asked else { return None };
+            let asked =
+                pin!(self.resolver.addresses(host)).poll(&mut Context::from_waker(Waker::noop()));
+            let std::task::Poll::Ready(answer) = asked else {
+                return None;
+            };
             Some(written(answer))
         }
 
@@ -304,21 +365,35 @@ mod tests {
     }
 
     fn written(answer: io::Result<Vec<SocketAddr>>) -> String {
-        answer.map_or_else(|error| error.to_string(), |addresses| addresses[0].ip().to_string())
+        answer.map_or_else(
+            |error| error.to_string(),
+            |addresses| addresses[0].ip().to_string(),
+        )
     }
 
     fn impatient() -> Limits {
-        Limits { fresh: Duration::ZERO, patience: Duration::ZERO, slow: NEVER, ..LIMITS }
+        Limits {
+            fresh: Duration::ZERO,
+            patience: Duration::ZERO,
+            slow: NEVER,
+            ..LIMITS
+        }
     }
 
     #[tokio::test]
     async fn a_look_up_outlives_its_callers_and_serves_the_next_one() {
-        let fixture = Fixture::new(Limits { fresh: NEVER, ..impatient() });
+        let fixture = Fixture::new(Limits {
+            fresh: NEVER,
+            ..impatient()
+        });
         assert_eq!([fixture.ask(HOST), fixture.ask(HOST)], [None, None]);
         assert!(fixture.resolver.is_looking_up(HOST));
         fixture.answer(HOST, Ok("127.0.0.2")).await;
         assert_eq!(fixture.ask(HOST).unwrap(), "127.0.0.2");
-        assert!(fixture.resolver.names()[HOST].running.is_none(), "one look-up served all three");
+        assert!(
+            fixture.resolver.names()[HOST].running.is_none(),
+            "one look-up served all three"
+        );
     }
 
     #[tokio::test]
@@ -326,7 +401,11 @@ mod tests {
         let fixture = Fixture::new(impatient());
         fixture.ask(HOST);
         fixture.answer(HOST, Ok("127.0.0.2")).await;
-        assert_eq!(fixture.ask(HOST).unwrap(), "127.0.0.2", "while the next look-up runs");
+        assert_eq!(
+            fixture.ask(HOST).unwrap(),
+            "127.0.0.2",
+            "while the next look-up runs"
+        );
         assert!(!fixture.resolver.is_looking_up(HOST));
         fixture.answer(HOST, Err(io::ErrorKind::Other)).await;
         assert_eq!(fixture.ask(HOST).unwrap(), "127.0.0.2", "after a failure");
@@ -350,17 +429,23 @@ mod tests {
             fixture.answer(HOST, answer).await;
             reported.push(fixture.resolver.troubles().concat());
         }
-        let kept = "the look-up of node.test failed (timed out), so its last address 127.0.0.2 is kept";
-        assert_eq!(reported, ["the look-up of node.test failed (timed out)", "", kept, ""]);
+        let kept =
+            "the look-up of node.test failed (timed out), so its last address 127.0.0.2 is kept";
+        assert_eq!(
+            reported,
+            ["the look-up of node.test failed (timed out)", "", kept, ""]
+        );
     }
 
     #[tokio::test]
     async fn a_working_name_server_is_waited_for_and_a_failing_one_is_not() {
-        let fixture = Fixture::new(Limits { patience: NEVER, ..impatient() });
+        let fixture = Fixture::new(Limits {
+            patience: NEVER,
+            ..impatient()
+        });
         fixture.ask(HOST);
         fixture.answer(HOST, Ok("127.0.0.2")).await;
-        let moved =
-            tokio::join!(biased; fixture.resolver.addresses(HOST), fixture.answer(HOST, Ok("127.0.0.3")));
+        let moved = tokio::join!(biased; fixture.resolver.addresses(HOST), fixture.answer(HOST, Ok("127.0.0.3")));
         assert_eq!(written(moved.0), "127.0.0.3");
         assert_eq!(fixture.ask(HOST), None);
         fixture.answer(HOST, Err(io::ErrorKind::Other)).await;
@@ -369,26 +454,48 @@ mod tests {
 
     #[tokio::test]
     async fn a_late_failure_reaches_the_next_caller_with_the_name() {
-        let fixture = Fixture::new(Limits { fresh: NEVER, ..impatient() });
+        let fixture = Fixture::new(Limits {
+            fresh: NEVER,
+            ..impatient()
+        });
         fixture.ask(HOST);
         fixture.answer(HOST, Err(io::ErrorKind::NotFound)).await;
-        assert_eq!(fixture.ask(HOST).unwrap(), "the look-up of node.test failed: entity not found");
+        assert_eq!(
+            fixture.ask(HOST).unwrap(),
+            "the look-up of node.test failed: entity not found"
+        );
     }
 
     #[tokio::test]
     async fn names_and_threads_are_bounded() {
-        let fixture = Fixture::new(Limits { names_max: 2, look_ups_max: 1, ..impatient() });
+        let fixture = Fixture::new(Limits {
+            names_max: 2,
+            look_ups_max: 1,
+            ..impatient()
+        });
         for host in ["a", "b", "c"] {
             assert_eq!(fixture.ask(host), None);
-            assert!(fixture.ask("other").unwrap().ends_with("too many names are being looked up"));
+            assert!(
+                fixture
+                    .ask("other")
+                    .unwrap()
+                    .ends_with("too many names are being looked up")
+            );
             fixture.answer(host, Ok("127.0.0.2")).await;
         }
-        assert_eq!(fixture.resolver.names().keys().collect::<Vec<_>>(), ["b", "c"]);
+        assert_eq!(
+            fixture.resolver.names().keys().collect::<Vec<_>>(),
+            ["b", "c"]
+        );
     }
 
     #[tokio::test]
     async fn the_system_knows_localhost() {
         let addresses = resolve("localhost", 9092).await.unwrap();
-        assert!(addresses.iter().all(|address| address.ip().is_loopback() && address.port() == 9092));
+        assert!(
+            addresses
+                .iter()
+                .all(|address| address.ip().is_loopback() && address.port() == 9092)
+        );
     }
 }

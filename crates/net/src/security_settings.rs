@@ -58,7 +58,9 @@ pub struct SettingError {
 impl SecuritySettings {
     /// Sets a value.
     pub fn set(&mut self, name: &str, value: &str) {
-        self.0.texts.insert(name.to_owned(), value.trim().to_owned());
+        self.0
+            .texts
+            .insert(name.to_owned(), value.trim().to_owned());
     }
 
     /// Makes OAUTHBEARER log in with this token, whatever source the texts name.
@@ -82,7 +84,10 @@ impl SecuritySettings {
     /// Returns the function of [`Self::set_token_provider`].
     #[doc(hidden)]
     pub fn token_provider(&self) -> Option<ProvideToken> {
-        self.0.provider.as_ref().map(|provider| Arc::clone(&provider.0.0))
+        self.0
+            .provider
+            .as_ref()
+            .map(|provider| Arc::clone(&provider.0.0))
     }
 
     /// Returns a value; `None` if it is unset or empty.
@@ -98,12 +103,16 @@ impl SecuritySettings {
     /// Returns the items of a value that is a comma-separated list.
     pub fn list(&self, name: &str) -> Vec<&str> {
         let items = self.get(name).unwrap_or_default().split(',');
-        items.map(str::trim).filter(|item| !item.is_empty()).collect()
+        items
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .collect()
     }
 
     /// Returns whether a value is `true`, in any case.
     pub fn is_true(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.get(name)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// Returns a value that is a number.
@@ -111,15 +120,20 @@ impl SecuritySettings {
     /// # Errors
     /// When it is no number of this type.
     pub fn number<T: FromStr>(&self, name: &'static str, default: T) -> Result<T, SettingError> {
-        let Some(text) = self.get(name) else { return Ok(default) };
-        text.parse().map_err(|_| SettingError::new(name, format!("{text} is not a valid number")))
+        let Some(text) = self.get(name) else {
+            return Ok(default);
+        };
+        text.parse()
+            .map_err(|_| SettingError::new(name, format!("{text} is not a valid number")))
     }
 }
 
 impl<N: AsRef<str>, V: AsRef<str>> FromIterator<(N, V)> for SecuritySettings {
     fn from_iter<I: IntoIterator<Item = (N, V)>>(pairs: I) -> Self {
         let mut settings = Self::default();
-        pairs.into_iter().for_each(|(name, value)| settings.set(name.as_ref(), value.as_ref()));
+        pairs
+            .into_iter()
+            .for_each(|(name, value)| settings.set(name.as_ref(), value.as_ref()));
         settings
     }
 }
@@ -138,7 +152,10 @@ impl HeldToken {
 
     /// Returns the present token.
     pub fn get(&self) -> String {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Replaces the token for all later logins.
@@ -158,6 +175,9 @@ impl Eq for HeldToken {}
 impl SettingError {
     /// Returns an error of the setting `name`.
     pub fn new(name: &'static str, reason: impl fmt::Display) -> Self {
-        Self { name, reason: reason.to_string() }
+        Self {
+            name,
+            reason: reason.to_string(),
+        }
     }
 }

@@ -21,20 +21,32 @@ impl TlsFailure {
 
 impl fmt::Display for TlsFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (own, peer) =
-            if self.is_server { ("this server", "the client") } else { ("this client", "the server") };
+        let (own, peer) = if self.is_server {
+            ("this server", "the client")
+        } else {
+            ("this client", "the server")
+        };
         match &self.error {
             Error::InvalidCertificate(error) => {
                 write!(f, "{own} refused {peer}'s certificate: {}", fault(error))
             }
             Error::NoCertificatesPresented => {
-                write!(f, "{peer} showed no certificate, and {own} requires one; {KEPT_BACK}")
+                write!(
+                    f,
+                    "{peer} showed no certificate, and {own} requires one; {KEPT_BACK}"
+                )
             }
             Error::AlertReceived(AlertDescription::CertificateRequired) => {
-                write!(f, "{peer} requires a certificate; set ssl.keystore.location")
+                write!(
+                    f,
+                    "{peer} requires a certificate; set ssl.keystore.location"
+                )
             }
             Error::AlertReceived(AlertDescription::CloseNotify) => {
-                write!(f, "{peer} closed the connection before the handshake had ended")
+                write!(
+                    f,
+                    "{peer} closed the connection before the handshake had ended"
+                )
             }
             Error::AlertReceived(alert) => match certificate_alert(*alert) {
                 Some(reason) => write!(f, "{peer} refused {own}'s certificate: {reason}"),
@@ -44,14 +56,18 @@ impl fmt::Display for TlsFailure {
                 write!(f, "{own} refused {peer}'s handshake ({why:?}); {COMPARE}")
             }
             Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-                write!(f, "{peer} does not speak TLS; check the client's security.protocol")
+                write!(
+                    f,
+                    "{peer} does not speak TLS; check the client's security.protocol"
+                )
             }
             error => write!(f, "{own} ended the TLS session: {error}"),
         }
     }
 }
 
-const KEPT_BACK: &str = "a client also keeps back one whose issuer or kind of key is not accepted here";
+const KEPT_BACK: &str =
+    "a client also keeps back one whose issuer or kind of key is not accepted here";
 const COMPARE: &str = "compare ssl.enabled.protocols and ssl.cipher.suites of both sides";
 
 /// Why a certificate is refused, as a sentence about it.
@@ -66,12 +82,15 @@ pub(crate) fn refusal(reason: impl fmt::Display) -> CertificateError {
 pub(crate) fn fault(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => {
-            "no authority in the trust store has signed it; check ssl.truststore.location".to_owned()
+            "no authority in the trust store has signed it; check ssl.truststore.location"
+                .to_owned()
         }
         CertificateError::BadSignature => "the handshake is not signed by its key".to_owned(),
         CertificateError::Revoked => "it is revoked".to_owned(),
         CertificateError::Other(reason) => reason.to_string(),
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired".to_owned(),
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "it has expired".to_owned()
+        }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not valid yet; check the clocks".to_owned()
         }
@@ -81,7 +100,9 @@ pub(crate) fn fault(error: &CertificateError) -> String {
 
 fn certificate_alert(alert: AlertDescription) -> Option<&'static str> {
     Some(match alert {
-        AlertDescription::UnknownCA | AlertDescription::DecryptError => "its issuer is not trusted there",
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+            "its issuer is not trusted there"
+        }
         AlertDescription::CertificateExpired => "it has expired or is not valid yet",
         AlertDescription::CertificateRevoked => "it is revoked",
         AlertDescription::UnsupportedCertificate => "it is not made for this use",

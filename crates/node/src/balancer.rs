@@ -28,7 +28,10 @@ impl Balancer {
     /// Returns the balancer of a broker that has started.
     pub fn beside(server: &Server) -> Self {
         Self {
-            client: ClientConfig { client_id: "klamm-balancer".to_owned(), ..ClientConfig::default() },
+            client: ClientConfig {
+                client_id: "klamm-balancer".to_owned(),
+                ..ClientConfig::default()
+            },
             network: Arc::new(TcpNetwork),
             report: Box::new(log_event),
             node_id: server.node_id(),
@@ -57,8 +60,15 @@ impl Host for Balancer {
 
     fn connect(&self) -> Result<Admin, String> {
         let (address, security) = self.observer.own_way_in()?;
-        let client = ClientConfig { bootstrap_servers: vec![address], security, ..self.client.clone() };
-        Ok(Admin::with_network(AdminConfig { client }, self.network.clone()))
+        let client = ClientConfig {
+            bootstrap_servers: vec![address],
+            security,
+            ..self.client.clone()
+        };
+        Ok(Admin::with_network(
+            AdminConfig { client },
+            self.network.clone(),
+        ))
     }
 
     fn report(&self, is_warning: bool, text: &str) {

@@ -88,8 +88,13 @@ impl Launch {
     /// # Errors
     /// If the broker cannot start. A service that cannot start is logged, and the broker goes on without it.
     pub async fn start(self) -> Result<Node, Error> {
-        let started =
-            klamm_broker::start_with_progress(self.loaded, self.environment, self.store, self.progress).await;
+        let started = klamm_broker::start_with_progress(
+            self.loaded,
+            self.environment,
+            self.store,
+            self.progress,
+        )
+        .await;
         let server = started.map_err(Error::new)?;
         // Validation comes before any announcement, or the first records would find no registry.
         #[cfg(feature = "services")]
@@ -133,6 +138,8 @@ impl Node {
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("id", &self.server.node_id()).finish_non_exhaustive()
+        f.debug_struct("Node")
+            .field("id", &self.server.node_id())
+            .finish_non_exhaustive()
     }
 }

@@ -123,7 +123,10 @@ impl Sample {
     #[inline(never)]
     pub fn take(admin: &Admin) -> Operation<'_, Self> {
         Box::pin(async move {
-            let (topics, cluster) = (admin.list_topics(true).await?, admin.describe_cluster(true).await?);
+            let (topics, cluster) = (
+                admin.list_topics(true).await?,
+                admin.describe_cluster(true).await?,
+            );
             let led = topics.iter().flat_map(|topic| {
                 topic
                     .partitions
@@ -132,9 +135,16 @@ impl Sample {
                     .map(|it| TopicPartition::new(&topic.name, it.index))
             });
             let (at, led) = (Instant::now(), led.collect());
-            let serving = cluster.brokers.iter().filter(|node| !node.is_fenced).map(|node| node.broker.id);
+            let serving = cluster
+                .brokers
+                .iter()
+                .filter(|node| !node.is_fenced)
+                .map(|node| node.broker.id);
             let disks = serving.map(|id| async move {
-                (id, in_time(async { Ok(admin.describe_log_dirs(id).await?) }).await)
+                (
+                    id,
+                    in_time(async { Ok(admin.describe_log_dirs(id).await?) }).await,
+                )
             });
             let (ends, disks, traffic, clients, groups) = tokio::join!(
                 in_time(offsets::known(admin, led, OffsetSpec::Latest)),
@@ -144,21 +154,42 @@ impl Sample {
                 in_time(groups(admin)),
             );
             let (traffic, clients, mut gaps) = (traffic?, clients?, Vec::new());
-            gaps.extend(ends.as_ref().err().map(|reason| format!("records: {reason}")));
-            gaps.extend(groups.as_ref().err().map(|reason| format!("groups: {reason}")));
             gaps.extend(
-                disks
-                    .iter()
-                    .find_map(|(id, it)| Some(format!("the disks of broker {id}: {}", it.as_ref().err()?))),
+                ends.as_ref()
+                    .err()
+                    .map(|reason| format!("records: {reason}")),
             );
             gaps.extend(
-                clients.iter().find_map(|(id, it)| {
-                    Some(format!("bytes and clients: broker {id} {}", it.why_unknown()?))
-                }),
+                groups
+                    .as_ref()
+                    .err()
+                    .map(|reason| format!("groups: {reason}")),
             );
-            let directories = disks.into_iter().filter_map(|(id, it)| Some((id, it.ok()?))).collect();
+            gaps.extend(disks.iter().find_map(|(id, it)| {
+                Some(format!("the disks of broker {id}: {}", it.as_ref().err()?))
+            }));
+            gaps.extend(clients.iter().find_map(|(id, it)| {
+                Some(format!(
+                    "bytes and clients: broker {id} {}",
+                    it.why_unknown()?
+                ))
+            }));
+            let directories = disks
+                .into_iter()
+                .filter_map(|(id, it)| Some((id, it.ok()?)))
+                .collect();
             let (ends, groups) = (ends.unwrap_or_default(), groups.unwrap_or_default());
-            Ok(Self { at, cluster, topics, ends, directories, traffic, clients, groups, gaps })
+            Ok(Self {
+                at,
+                cluster,
+                topics,
+                ends,
+                directories,
+                traffic,
+                clients,
+                groups,
+                gaps,
+            })
         })
     }
 
@@ -167,7 +198,11 @@ impl Sample {
         let seconds = self.at.duration_since(earlier.at).as_secs_f64().max(0.001);
         let (mut brokers, mut topics) = (BTreeMap::new(), BTreeMap::new());
         for node in &self.cluster.brokers {
-            let row = BrokerActivity { broker: node.broker.id, fenced: node.is_fenced, ..Default::default() };
+            let row = BrokerActivity {
+                broker: node.broker.id,
+                fenced: node.is_fenced,
+                ..Default::default()
+            };
             brokers.insert(node.broker.id, row);
         }
         for topic in &self.topics {
@@ -177,7 +212,10 @@ impl Sample {
                 ..Default::default()
             };
             for partition in &topic.partitions {
-                let name = TopicPartition { topic: topic.name.clone(), partition: partition.index };
+                let name = TopicPartition {
+                    topic: topic.name.clone(),
+                    partition: partition.index,
+                };
                 let records = self
                     .ends
                     .get(&name)
@@ -203,9 +241,10 @@ impl Sample {
         for (id, broker) in &mut brokers {
             for directory in self.directories.get(id).into_iter().flatten() {
                 let used = (directory.total_bytes - directory.usable_bytes).max(0) as u128 * 100;
-                broker.disk_percent = broker
-                    .disk_percent
-                    .max(used.checked_div(directory.total_bytes.max(0) as u128).map(|it| it as u64));
+                broker.disk_percent = broker.disk_percent.max(
+                    used.checked_div(directory.total_bytes.max(0) as u128)
+                        .map(|it| it as u64),
+                );
                 add(&mut broker.size_bytes, Some(0));
                 for replica in &directory.replicas {
                     let size = u64::try_from(replica.size_bytes).ok();
@@ -217,7 +256,9 @@ impl Sample {
                 }
             }
             let counts = |it: &Traffic| (it.topic.clone(), [it.bytes_in, it.bytes_out]);
-            let Some(rates) = rates(*id, &earlier.traffic, &self.traffic, counts) else { continue };
+            let Some(rates) = rates(*id, &earlier.traffic, &self.traffic, counts) else {
+                continue;
+            };
             for (name, topic) in &mut topics {
                 let [bytes_in, bytes_out] = rates.get(*name).copied().unwrap_or_default();
                 for rates in [&mut topic.rates, &mut broker.rates] {
@@ -228,7 +269,9 @@ impl Sample {
         }
         let mut topics: Vec<_> = topics.into_values().collect();
         let load = |it: &Rates| {
-            (it.bytes_in.unwrap_or(0.0) + it.bytes_out.unwrap_or(0.0) + it.records_in.unwrap_or(0.0)) as u64
+            (it.bytes_in.unwrap_or(0.0)
+                + it.bytes_out.unwrap_or(0.0)
+                + it.records_in.unwrap_or(0.0)) as u64
         };
         topics.sort_by_key(|it| Reverse((load(&it.rates), it.size_bytes)));
         Activity {
@@ -245,20 +288,23 @@ impl Sample {
         let mut before = BTreeMap::new();
         for lag in &earlier.groups {
             before.extend(
-                lag.positions.iter().filter_map(|it| Some(((&lag.group.id, &it.partition), it.offset?))),
+                lag.positions
+                    .iter()
+                    .filter_map(|it| Some(((&lag.group.id, &it.partition), it.offset?))),
             );
         }
         let row = |lag: &GroupLag| {
-            let read = lag
-                .positions
-                .iter()
-                .filter_map(|it| Some((it.offset? - before.get(&(&lag.group.id, &it.partition))?).max(0)));
+            let read = lag.positions.iter().filter_map(|it| {
+                Some((it.offset? - before.get(&(&lag.group.id, &it.partition))?).max(0))
+            });
             GroupActivity {
                 group: lag.group.id.clone(),
                 state: lag.group.state.clone(),
                 lag: lag.records(),
                 lag_seconds: lag.behind_ms().map(|ms| ms as f64 / 1000.0),
-                records_read: read.reduce(i64::saturating_add).map(|read| read as f64 / seconds),
+                records_read: read
+                    .reduce(i64::saturating_add)
+                    .map(|read| read as f64 / seconds),
             }
         };
         let mut rows: Vec<_> = self.groups.iter().map(row).collect();
@@ -268,17 +314,35 @@ impl Sample {
 
     fn clients_since(&self, earlier: &Self) -> Vec<ClientActivity> {
         let counts = |it: &ClientTraffic| {
-            ((it.user.clone(), it.client_id.clone()), [it.bytes_in, it.bytes_out, it.requests])
+            (
+                (it.user.clone(), it.client_id.clone()),
+                [it.bytes_in, it.bytes_out, it.requests],
+            )
         };
         let mut sums = BTreeMap::<_, [f64; 3]>::new();
-        for (client, rates) in
-            self.clients.keys().filter_map(|id| rates(*id, &earlier.clients, &self.clients, counts)).flatten()
+        for (client, rates) in self
+            .clients
+            .keys()
+            .filter_map(|id| rates(*id, &earlier.clients, &self.clients, counts))
+            .flatten()
         {
-            sums.entry(client).or_default().iter_mut().zip(rates).for_each(|(sum, rate)| *sum += rate);
+            sums.entry(client)
+                .or_default()
+                .iter_mut()
+                .zip(rates)
+                .for_each(|(sum, rate)| *sum += rate);
         }
-        let rows = sums.into_iter().map(|((user, client_id), [bytes_in, bytes_out, requests])| {
-            ClientActivity { user, client_id, bytes_in, bytes_out, requests }
-        });
+        let rows = sums
+            .into_iter()
+            .map(
+                |((user, client_id), [bytes_in, bytes_out, requests])| ClientActivity {
+                    user,
+                    client_id,
+                    bytes_in,
+                    bytes_out,
+                    requests,
+                },
+            );
         let mut rows: Vec<_> = rows.filter(|it| it.requests + it.bytes_out > 0.0).collect();
         rows.sort_by_key(|it| Reverse((it.bytes_in + it.bytes_out) as u64));
         rows
@@ -308,12 +372,20 @@ fn rates<T, K: Ord, const N: usize>(
     counts: impl Fn(&T) -> (K, [u64; N]),
 ) -> Option<BTreeMap<K, [f64; N]>> {
     let (earlier, later) = (earlier.get(&node)?.known()?, later.get(&node)?.known()?);
-    let seconds = (later.at_ms > earlier.at_ms).then(|| (later.at_ms - earlier.at_ms) as f64 / 1000.0)?;
-    let before: BTreeMap<_, _> =
-        earlier.rows.iter().filter(|_| earlier.since_ms == later.since_ms).map(&counts).collect();
+    let seconds =
+        (later.at_ms > earlier.at_ms).then(|| (later.at_ms - earlier.at_ms) as f64 / 1000.0)?;
+    let before: BTreeMap<_, _> = earlier
+        .rows
+        .iter()
+        .filter(|_| earlier.since_ms == later.since_ms)
+        .map(&counts)
+        .collect();
     let rates = later.rows.iter().map(&counts).map(|(key, new)| {
         let old = before.get(&key).copied().unwrap_or([0; N]);
-        (key, std::array::from_fn(|i| new[i].checked_sub(old[i]).unwrap_or(new[i]) as f64 / seconds))
+        (
+            key,
+            std::array::from_fn(|i| new[i].checked_sub(old[i]).unwrap_or(new[i]) as f64 / seconds),
+        )
     });
     Some(rates.collect())
 }
@@ -332,13 +404,31 @@ mod tests {
     #[test]
     fn a_counter_that_begins_again_gives_no_negative_rate() {
         let counters = |at_ms, since_ms, rows: &[(char, u64)]| {
-            [(1, Answer::Known(Counters { at_ms, since_ms, rows: rows.to_vec() }))].into()
+            [(
+                1,
+                Answer::Known(Counters {
+                    at_ms,
+                    since_ms,
+                    rows: rows.to_vec(),
+                }),
+            )]
+            .into()
         };
         let earlier = counters(1000, 0, &[('a', 10), ('b', 50)]);
-        let rates = |later| rates(1, &earlier, &later, |(key, count): &(char, u64)| (*key, [*count]));
+        let rates = |later| {
+            rates(1, &earlier, &later, |(key, count): &(char, u64)| {
+                (*key, [*count])
+            })
+        };
         let expected = [('a', [10.0]), ('b', [2.0]), ('c', [3.0])];
-        assert_eq!(rates(counters(3000, 0, &[('a', 30), ('b', 4), ('c', 6)])), Some(expected.into()));
-        assert_eq!(rates(counters(3000, 2000, &[('a', 30)])), Some([('a', [15.0])].into()));
+        assert_eq!(
+            rates(counters(3000, 0, &[('a', 30), ('b', 4), ('c', 6)])),
+            Some(expected.into())
+        );
+        assert_eq!(
+            rates(counters(3000, 2000, &[('a', 30)])),
+            Some([('a', [15.0])].into())
+        );
         assert_eq!(rates([(1, Answer::NotAvailable)].into()), None);
     }
 }

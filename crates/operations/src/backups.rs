@@ -100,7 +100,9 @@ impl Backup {
 
     /// Returns the age of the newest whole restore point, which is the time that a restore would lose.
     pub fn age_ms(&self, now_ms: i64) -> Option<i64> {
-        self.whole_point_ms.or(self.point_ms).map(|ms| now_ms.saturating_sub(ms).max(0))
+        self.whole_point_ms
+            .or(self.point_ms)
+            .map(|ms| now_ms.saturating_sub(ms).max(0))
     }
 
     /// Stores this report, and creates the topic if it is missing.
@@ -119,7 +121,10 @@ impl Backup {
 /// Removes the report of a backup that has ended for good. Returns whether there was one.
 pub fn retire<'a>(admin: &'a Admin, place: &'a str) -> Operation<'a, bool> {
     Box::pin(async move {
-        let is_listed = list(admin).await?.iter().any(|backup| backup.place == place);
+        let is_listed = list(admin)
+            .await?
+            .iter()
+            .any(|backup| backup.place == place);
         match find_topic(admin).await? {
             Some(topic) if is_listed => store(admin, &topic, place, None).await.map(|()| true),
             _ => Ok(false),
@@ -127,28 +132,56 @@ pub fn retire<'a>(admin: &'a Admin, place: &'a str) -> Operation<'a, bool> {
     })
 }
 
-async fn store(admin: &Admin, topic: &Topic, place: &str, value: Option<&[u8]>) -> Result<(), Error> {
+async fn store(
+    admin: &Admin,
+    topic: &Topic,
+    place: &str,
+    value: Option<&[u8]>,
+) -> Result<(), Error> {
     let mut batch = BatchBuilder::new(0);
     // A broker refuses a time far ahead of its own, and the report of a wrong clock must arrive too.
     let timestamp = klamm_records::NO_TIMESTAMP;
-    batch.append(&NewRecord { timestamp, key: Some(place.as_bytes()), value, headers: &[] });
+    batch.append(&NewRecord {
+        timestamp,
+        key: Some(place.as_bytes()),
+        value,
+        headers: &[],
+    });
     let connection = admin.connection(Some(leader(topic)?)).await?;
     let name = TopicPartition::new(TOPIC, 0);
-    produce(&connection, &name, topic.id, batch.build(), COMMIT_TIMEOUT_MS).await?.map_err(refused)
+    produce(
+        &connection,
+        &name,
+        topic.id,
+        batch.build(),
+        COMMIT_TIMEOUT_MS,
+    )
+    .await?
+    .map_err(refused)
 }
 
 /// Returns the backups in the order of their places; none if no backup has reported. It needs Read on [`TOPIC`].
 pub fn list(admin: &Admin) -> Operation<'_, Vec<Backup>> {
     Box::pin(async move {
-        let Some(topic) = find_topic(admin).await? else { return Ok(Vec::new()) };
+        let Some(topic) = find_topic(admin).await? else {
+            return Ok(Vec::new());
+        };
         let connection = admin.connection(Some(leader(&topic)?)).await?;
         let (mut backups, mut offset, mut end) = (BTreeMap::new(), 0, i64::MAX);
         let name = TopicPartition::new(TOPIC, 0);
         while offset < end {
-            let from = FetchFrom { name: &name, topic_id: topic.id, leader_epoch: -1, offset };
-            let batches = fetch_one(&connection, from, FETCH_BYTES, 0).await?.map_err(refused)?;
+            let from = FetchFrom {
+                name: &name,
+                topic_id: topic.id,
+                leader_epoch: -1,
+                offset,
+            };
+            let batches = fetch_one(&connection, from, FETCH_BYTES, 0)
+                .await?
+                .map_err(refused)?;
             end = end.min(batches.high_watermark);
-            let Some(next) = replay(&batches.bytes, &mut backups).filter(|next| *next > offset) else {
+            let Some(next) = replay(&batches.bytes, &mut backups).filter(|next| *next > offset)
+            else {
                 break;
             };
             offset = next;
@@ -162,12 +195,20 @@ fn replay(bytes: &[u8], backups: &mut BTreeMap<Vec<u8>, Backup>) -> Option<i64> 
     let mut next = None;
     for batch in klamm_records::batches(bytes).flatten() {
         next = Some(batch.header().next_offset());
-        let Ok(mut records) = batch.records(DecompressLimits::default()) else { continue };
+        let Ok(mut records) = batch.records(DecompressLimits::default()) else {
+            continue;
+        };
         while let Ok(Some(record)) = records.next_record() {
             let key = record.key.unwrap_or_default().to_vec();
             backups.remove(&key);
-            let backup = record.value.and_then(|value| serde_json::from_slice(value).ok());
-            backups.extend(backup.filter(|_| backups.len() < BACKUPS_MAX).map(|backup| (key, backup)));
+            let backup = record
+                .value
+                .and_then(|value| serde_json::from_slice(value).ok());
+            backups.extend(
+                backup
+                    .filter(|_| backups.len() < BACKUPS_MAX)
+                    .map(|backup| (key, backup)),
+            );
         }
     }
     next
@@ -184,18 +225,41 @@ async fn find_topic(admin: &Admin) -> Result<Option<std::sync::Arc<Topic>>, Erro
 }
 
 async fn create_topic(admin: &Admin) -> Result<std::sync::Arc<Topic>, Error> {
-    let configs = SETTINGS.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-    let topic = NewTopic { partitions: Some(1), configs, ..NewTopic::new(TOPIC) };
+    let configs = SETTINGS
+        .iter()
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect();
+    let topic = NewTopic {
+        partitions: Some(1),
+        configs,
+        ..NewTopic::new(TOPIC)
+    };
     let mut outcomes = admin.create_topics(&[topic], false).await?;
-    outcomes.retain(|(_, it)| it.as_ref().is_err_and(|it| it.code != ErrorCode::TOPIC_ALREADY_EXISTS));
+    outcomes.retain(|(_, it)| {
+        it.as_ref()
+            .is_err_and(|it| it.code != ErrorCode::TOPIC_ALREADY_EXISTS)
+    });
     crate::error::all(outcomes, |name| format!("topic {name}"))?;
-    find_topic(admin).await?.ok_or_else(|| refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
+    find_topic(admin)
+        .await?
+        .ok_or_else(|| refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
 }
 
 fn leader(topic: &Topic) -> Result<i32, Error> {
-    topic.partitions.first().and_then(|it| it.leader).ok_or_else(|| refused(ErrorCode::LEADER_NOT_AVAILABLE))
+    topic
+        .partitions
+        .first()
+        .and_then(|it| it.leader)
+        .ok_or_else(|| refused(ErrorCode::LEADER_NOT_AVAILABLE))
 }
 
 fn refused(code: ErrorCode) -> Error {
-    AdminError::Refused { what: format!("topic {TOPIC}"), refusal: Refusal { code, message: None } }.into()
+    AdminError::Refused {
+        what: format!("topic {TOPIC}"),
+        refusal: Refusal {
+            code,
+            message: None,
+        },
+    }
+    .into()
 }

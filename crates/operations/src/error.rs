@@ -95,7 +95,10 @@ fn joined(items: impl Iterator<Item = String>, separator: &str) -> String {
 }
 
 /// Returns the results of a request's items, or an error that names all that were refused.
-pub(crate) fn all<K, T>(outcomes: Outcomes<K, T>, name: fn(&K) -> String) -> Result<Vec<(K, T)>, Error> {
+pub(crate) fn all<K, T>(
+    outcomes: Outcomes<K, T>,
+    name: fn(&K) -> String,
+) -> Result<Vec<(K, T)>, Error> {
     let (mut done, mut refused) = (Vec::new(), Vec::new());
     for (item, outcome) in outcomes {
         match outcome {
@@ -103,7 +106,11 @@ pub(crate) fn all<K, T>(outcomes: Outcomes<K, T>, name: fn(&K) -> String) -> Res
             Err(refusal) => refused.push((name(&item), refusal)),
         }
     }
-    if refused.is_empty() { Ok(done) } else { Err(Error::Refused(refused)) }
+    if refused.is_empty() {
+        Ok(done)
+    } else {
+        Err(Error::Refused(refused))
+    }
 }
 
 /// A partition that needs more brokers than there are.

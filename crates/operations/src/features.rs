@@ -29,13 +29,27 @@ pub fn describe(admin: &Admin) -> Operation<'_, BTreeMap<String, Feature>> {
         let mut answers = Vec::new();
         for node in admin.describe_cluster(false).await?.brokers {
             let id = node.broker.id;
-            answers.push((id, admin.connection(Some(id)).await?.call(&versions_request()).await?));
+            answers.push((
+                id,
+                admin
+                    .connection(Some(id))
+                    .await?
+                    .call(&versions_request())
+                    .await?,
+            ));
         }
         // A broker that is behind still shows the levels before the last change.
-        let newest = answers.iter().map(|(_, it)| it).max_by_key(|it| it.finalized_features_epoch);
+        let newest = answers
+            .iter()
+            .map(|(_, it)| it)
+            .max_by_key(|it| it.finalized_features_epoch);
         let levels = newest.map_or(&[][..], |answer| &answer.finalized_features);
         let mut features = BTreeMap::new();
-        for name in answers.iter().flat_map(|(_, it)| &it.supported_features).map(|it| &it.name) {
+        for name in answers
+            .iter()
+            .flat_map(|(_, it)| &it.supported_features)
+            .map(|it| &it.name)
+        {
             let highest = answers.iter().map(|(id, answer)| {
                 (
                     *id,
@@ -48,9 +62,15 @@ pub fn describe(admin: &Admin) -> Operation<'_, BTreeMap<String, Feature>> {
             });
             let most = highest.clone().map(|(_, level)| level).max().unwrap_or(0);
             let feature = Feature {
-                level: levels.iter().find(|it| it.name == *name).map_or(0, |it| it.max_version_level),
+                level: levels
+                    .iter()
+                    .find(|it| it.name == *name)
+                    .map_or(0, |it| it.max_version_level),
                 supported_max: highest.clone().map(|(_, level)| level).min().unwrap_or(0),
-                held_back_by: highest.filter(|(_, level)| *level < most).map(|(id, _)| id).collect(),
+                held_back_by: highest
+                    .filter(|(_, level)| *level < most)
+                    .map(|(id, _)| id)
+                    .collect(),
             };
             features.insert(name.to_string(), feature);
         }
@@ -67,7 +87,14 @@ pub fn change<'a>(
     validate_only: bool,
 ) -> Operation<'a, ()> {
     Box::pin(async move {
-        let levels = levels.iter().map(|(name, level)| (name.clone(), (*level, direction))).collect();
-        all(admin.update_features(&levels, validate_only).await?, String::clone).map(drop)
+        let levels = levels
+            .iter()
+            .map(|(name, level)| (name.clone(), (*level, direction)))
+            .collect();
+        all(
+            admin.update_features(&levels, validate_only).await?,
+            String::clone,
+        )
+        .map(drop)
     })
 }

@@ -19,14 +19,23 @@ pub fn find<'a>(
         let topics = if names.is_empty() {
             admin.list_topics(true).await?
         } else {
-            let described = all(admin.describe_topics(names).await?, |name| format!("topic {name}"))?;
+            let described = all(admin.describe_topics(names).await?, |name| {
+                format!("topic {name}")
+            })?;
             described.into_iter().map(|(_, topic)| topic).collect()
         };
         let mut partitions = Vec::new();
         for topic in topics {
-            partitions.extend(topic.partitions.iter().map(|it| TopicPartition::new(&topic.name, it.index)));
+            partitions.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|it| TopicPartition::new(&topic.name, it.index)),
+            );
         }
-        Ok(admin.find_hanging_transactions(&partitions, longer_than_ms, now_ms).await?)
+        Ok(admin
+            .find_hanging_transactions(&partitions, longer_than_ms, now_ms)
+            .await?)
     })
 }
 
@@ -34,8 +43,12 @@ pub fn find<'a>(
 #[inline(never)]
 pub fn open(admin: &Admin, partition: TopicPartition) -> Operation<'_, Vec<OpenTransaction>> {
     Box::pin(async move {
-        let outcomes = admin.describe_producers(std::slice::from_ref(&partition)).await?;
-        let producers = all(outcomes, ToString::to_string)?.into_iter().flat_map(|(_, producers)| producers);
+        let outcomes = admin
+            .describe_producers(std::slice::from_ref(&partition))
+            .await?;
+        let producers = all(outcomes, ToString::to_string)?
+            .into_iter()
+            .flat_map(|(_, producers)| producers);
         let open = producers.filter(|producer| producer.current_transaction_start_offset.is_some());
         let transactions = open.map(|producer| OpenTransaction {
             partition: partition.clone(),
@@ -54,8 +67,10 @@ pub fn open(admin: &Admin, partition: TopicPartition) -> Operation<'_, Vec<OpenT
 #[inline(never)]
 pub fn abort<'a>(admin: &'a Admin, open: &'a OpenTransaction) -> Operation<'a, Option<String>> {
     Box::pin(async move {
-        let filter =
-            TransactionFilter { producer_ids: vec![open.producer_id], ..TransactionFilter::default() };
+        let filter = TransactionFilter {
+            producer_ids: vec![open.producer_id],
+            ..TransactionFilter::default()
+        };
         for listed in admin.list_transactions(&filter).await? {
             let known = admin.describe_transaction(&listed.transactional_id).await?;
             if known.partitions.contains(&open.partition) {
@@ -63,7 +78,10 @@ pub fn abort<'a>(admin: &'a Admin, open: &'a OpenTransaction) -> Operation<'a, O
                 return Ok(Some(known.transactional_id));
             }
         }
-        all(admin.abort_transactions(std::slice::from_ref(open)).await?, ToString::to_string)?;
+        all(
+            admin.abort_transactions(std::slice::from_ref(open)).await?,
+            ToString::to_string,
+        )?;
         Ok(None)
     })
 }
@@ -74,7 +92,10 @@ pub fn fence<'a>(admin: &'a Admin, transactional_id: &'a str) -> Operation<'a, (
     Box::pin(async move {
         let state = admin.describe_transaction(transactional_id).await?.state;
         if state != "Ongoing" {
-            return Err(Error::NoTransaction { transactional_id: transactional_id.to_owned(), state });
+            return Err(Error::NoTransaction {
+                transactional_id: transactional_id.to_owned(),
+                state,
+            });
         }
         admin.fence_producer(transactional_id).await?;
         Ok(())

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use klamm_client::{
-    Admin, AdminError, ClusterDescription, ConfigResource, ErrorCode, Partition, Quorum, QuorumReplica,
-    Reassignment, Topic, TopicPartition,
+    Admin, AdminError, ClusterDescription, ConfigResource, ErrorCode, Partition, Quorum,
+    QuorumReplica, Reassignment, Topic, TopicPartition,
 };
 use tokio::time::timeout;
 
@@ -134,32 +134,56 @@ impl Picture {
                 ..0 => BTreeMap::new(),
                 _ => admin.list_partition_reassignments(None).await?,
             };
-            Ok(Self { cluster, quorum, topics, expectations: Expectations { min_isr, moves } })
+            Ok(Self {
+                cluster,
+                quorum,
+                topics,
+                expectations: Expectations { min_isr, moves },
+            })
         })
     }
 
     /// Returns the partitions of all topics.
     pub fn partitions(&self) -> impl Iterator<Item = (TopicPartition, &Partition)> {
-        self.topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(|p| (TopicPartition::new(&topic.name, p.index), p)))
+        self.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|p| (TopicPartition::new(&topic.name, p.index), p))
+        })
     }
 
     /// Returns the brokers, voters and observers, by id.
     pub fn nodes(&self) -> Vec<Node> {
         let brokers = self.cluster.brokers.iter().map(|node| node.broker.id);
-        let replicas = self.quorum.voters.iter().chain(&self.quorum.observers).map(|replica| replica.id);
+        let replicas = self
+            .quorum
+            .voters
+            .iter()
+            .chain(&self.quorum.observers)
+            .map(|replica| replica.id);
         let mut ids = BTreeSet::new();
         ids.extend(brokers.chain(replicas));
         ids.into_iter().map(|id| self.node(id)).collect()
     }
 
     fn node(&self, id: i32) -> Node {
-        let broker = self.cluster.brokers.iter().find(|node| node.broker.id == id);
+        let broker = self
+            .cluster
+            .brokers
+            .iter()
+            .find(|node| node.broker.id == id);
         let quorum = &self.quorum;
-        let replica = quorum.voters.iter().chain(&quorum.observers).find(|replica| replica.id == id);
+        let replica = quorum
+            .voters
+            .iter()
+            .chain(&quorum.observers)
+            .find(|replica| replica.id == id);
         let leader_end = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
-        let endpoint = quorum.endpoints.get(&id).and_then(|listeners| listeners.first());
+        let endpoint = quorum
+            .endpoints
+            .get(&id)
+            .and_then(|listeners| listeners.first());
         Node {
             id,
             is_broker: broker.is_some(),
@@ -179,23 +203,43 @@ impl Picture {
     /// Returns what is wrong with a cluster in which at least `brokers` have to serve. A new cluster does not
     /// know the brokers that have yet to register.
     pub fn findings_expecting(&self, brokers: usize) -> Findings {
-        let serving = self.cluster.brokers.iter().filter(|node| !node.is_fenced).count();
-        Findings { missing_brokers: brokers.saturating_sub(serving), ..self.findings() }
+        let serving = self
+            .cluster
+            .brokers
+            .iter()
+            .filter(|node| !node.is_fenced)
+            .count();
+        Findings {
+            missing_brokers: brokers.saturating_sub(serving),
+            ..self.findings()
+        }
     }
 
     /// Returns what is wrong.
     pub fn findings(&self) -> Findings {
         let mut findings = Findings {
-            fenced: self.cluster.brokers.iter().filter(|n| n.is_fenced).map(|n| n.broker.id).collect(),
+            fenced: self
+                .cluster
+                .brokers
+                .iter()
+                .filter(|n| n.is_fenced)
+                .map(|n| n.broker.id)
+                .collect(),
             has_quorum_leader: self.quorum.leader >= 0,
             voters_behind: voters_behind(&self.quorum),
             ..Findings::default()
         };
         for (name, partition) in self.partitions() {
             let faults = self.expectations.faults(&name.topic, partition);
-            findings.offline.extend(faults.is_offline.then(|| name.clone()));
-            findings.under_min_isr.extend(faults.is_under_min_isr.then(|| name.clone()));
-            findings.under_replicated.extend(faults.is_under_replicated.then_some(name));
+            findings
+                .offline
+                .extend(faults.is_offline.then(|| name.clone()));
+            findings
+                .under_min_isr
+                .extend(faults.is_under_min_isr.then(|| name.clone()));
+            findings
+                .under_replicated
+                .extend(faults.is_under_replicated.then_some(name));
         }
         findings
     }
@@ -204,10 +248,21 @@ impl Picture {
 impl Expectations {
     /// Returns what is wrong with a partition of this topic.
     pub fn faults(&self, topic: &Arc<str>, partition: &Partition) -> Faults {
-        let name = TopicPartition { topic: topic.clone(), partition: partition.index };
-        let adding = self.moves.get(&name).map_or(&[][..], |reassignment| &reassignment.adding);
+        let name = TopicPartition {
+            topic: topic.clone(),
+            partition: partition.index,
+        };
+        let adding = self
+            .moves
+            .get(&name)
+            .map_or(&[][..], |reassignment| &reassignment.adding);
         let mut settled = partition.replicas.iter().filter(|id| !adding.contains(id));
-        let min_isr = self.min_isr.get(&**topic).copied().unwrap_or(1).min(partition.replicas.len());
+        let min_isr = self
+            .min_isr
+            .get(&**topic)
+            .copied()
+            .unwrap_or(1)
+            .min(partition.replicas.len());
         Faults {
             is_offline: partition.leader.is_none(),
             is_under_min_isr: partition.leader.is_none() || partition.isr.len() < min_isr,
@@ -218,24 +273,32 @@ impl Expectations {
 
 /// Whether a replica of the topic is not in sync. [`Expectations`] make no difference to any other topic.
 pub fn lacks_replicas(topic: &Topic) -> bool {
-    topic.partitions.iter().any(|partition| partition.isr.len() < partition.replicas.len())
+    topic
+        .partitions
+        .iter()
+        .any(|partition| partition.isr.len() < partition.replicas.len())
 }
 
 impl Findings {
     fn note_disks(&mut self, conditions: &Answers<Condition>) {
-        for (broker, answer) in conditions.iter().filter(|(broker, _)| !self.fenced.contains(broker)) {
+        for (broker, answer) in conditions
+            .iter()
+            .filter(|(broker, _)| !self.fenced.contains(broker))
+        {
             match answer {
                 Answer::Known(condition) => {
                     let stopped = condition
                         .disks
                         .iter()
                         .filter(|disk| matches!(disk.state.as_str(), "full" | "silent"));
-                    self.stopped_disks.extend(stopped.map(|disk| (*broker, disk.clone())));
+                    self.stopped_disks
+                        .extend(stopped.map(|disk| (*broker, disk.clone())));
                 }
                 // Apache Kafka takes such a disk offline, which the metadata shows.
                 Answer::NotAvailable => {}
                 Answer::Denied | Answer::Failed(_) => {
-                    self.unchecked_brokers.extend(answer.why_unknown().map(|reason| (*broker, reason)));
+                    self.unchecked_brokers
+                        .extend(answer.why_unknown().map(|reason| (*broker, reason)));
                 }
             }
         }
@@ -252,10 +315,26 @@ impl Findings {
             1 => problems.push(format!("1 {one}")),
             number => problems.push(format!("{number} {many}")),
         };
-        count(self.fenced.len(), "broker does not serve", "brokers do not serve");
-        count(self.missing_brokers, "expected broker is missing", "expected brokers are missing");
-        count(self.voters_behind.len(), "voter is behind", "voters are behind");
-        count(self.offline.len(), "partition has no leader", "partitions have no leader");
+        count(
+            self.fenced.len(),
+            "broker does not serve",
+            "brokers do not serve",
+        );
+        count(
+            self.missing_brokers,
+            "expected broker is missing",
+            "expected brokers are missing",
+        );
+        count(
+            self.voters_behind.len(),
+            "voter is behind",
+            "voters are behind",
+        );
+        count(
+            self.offline.len(),
+            "partition has no leader",
+            "partitions have no leader",
+        );
         count(
             self.under_min_isr.len(),
             "partition is below min.insync.replicas",
@@ -266,23 +345,35 @@ impl Findings {
             "partition has replicas out of sync",
             "partitions have replicas out of sync",
         );
-        count(self.stopped_disks.len(), "disk is full or silent", "disks are full or silent");
+        count(
+            self.stopped_disks.len(),
+            "disk is full or silent",
+            "disks are full or silent",
+        );
         problems
     }
 }
 
 /// Returns `min.insync.replicas` of the topics that lack replicas, so a healthy cluster is asked nothing.
 #[inline(never)]
-pub fn min_isr<'a>(admin: &'a Admin, topics: &[Arc<Topic>]) -> Operation<'a, BTreeMap<String, usize>> {
+pub fn min_isr<'a>(
+    admin: &'a Admin,
+    topics: &[Arc<Topic>],
+) -> Operation<'a, BTreeMap<String, usize>> {
     let lacking = topics.iter().filter(|topic| lacks_replicas(topic));
-    let resources: Vec<_> = lacking.map(|topic| ConfigResource::topic(&*topic.name)).collect();
+    let resources: Vec<_> = lacking
+        .map(|topic| ConfigResource::topic(&*topic.name))
+        .collect();
     Box::pin(async move {
         let mut bounds = BTreeMap::new();
         if !resources.is_empty() {
             let described = admin.describe_configs(&resources, false).await?;
             // A topic that is gone by now, or may not be seen, counts as one without a bound.
             bounds.extend(described.into_iter().filter_map(|(topic, entries)| {
-                let entry = entries.ok()?.into_iter().find(|entry| entry.name == "min.insync.replicas")?;
+                let entry = entries
+                    .ok()?
+                    .into_iter()
+                    .find(|entry| entry.name == "min.insync.replicas")?;
                 Some((topic.name, entry.value?.parse::<usize>().ok()?))
             }));
         }
@@ -306,14 +397,25 @@ pub(crate) fn quorum(admin: &Admin) -> BoxFuture<'_, Result<Quorum, AdminError>>
             }
             answer = admin.describe_quorum().await;
         }
-        if is_cut_off(&answer) { Ok(unknown_quorum(-1)) } else { answer }
+        if is_cut_off(&answer) {
+            Ok(unknown_quorum(-1))
+        } else {
+            answer
+        }
     })
 }
 
 /// Returns a quorum of which nothing is known but its leader, which is −1 if it has none.
 pub(crate) fn unknown_quorum(leader: i32) -> Quorum {
     let (voters, observers, endpoints) = Default::default();
-    Quorum { leader, leader_epoch: -1, high_watermark: -1, voters, observers, endpoints }
+    Quorum {
+        leader,
+        leader_epoch: -1,
+        high_watermark: -1,
+        voters,
+        observers,
+        endpoints,
+    }
 }
 
 pub(crate) fn voters_behind(quorum: &Quorum) -> Vec<i32> {
@@ -325,12 +427,19 @@ pub(crate) fn voters_behind(quorum: &Quorum) -> Vec<i32> {
             || leader.last_fetch_ms - voter.last_fetch_ms > VOTER_SILENCE_MS_MAX
     };
     let voters = quorum.voters.iter().filter(|voter| voter.id != leader.id);
-    voters.filter(|voter| is_behind(voter)).map(|voter| voter.id).collect()
+    voters
+        .filter(|voter| is_behind(voter))
+        .map(|voter| voter.id)
+        .collect()
 }
 
 /// Host and port as one would write them.
 pub fn address(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
 }
 
 #[cfg(test)]
@@ -340,7 +449,12 @@ mod tests {
     use super::*;
 
     fn broker(id: i32, is_fenced: bool) -> ClusterNode {
-        let broker = Broker { id, host: "h".to_owned(), port: 9092, rack: None };
+        let broker = Broker {
+            id,
+            host: "h".to_owned(),
+            port: 9092,
+            rack: None,
+        };
         ClusterNode { broker, is_fenced }
     }
 
@@ -366,7 +480,12 @@ mod tests {
     }
 
     fn picture(partitions: Vec<Partition>) -> Picture {
-        let topic = Topic { name: "t".into(), id: Uuid::ZERO, is_internal: false, partitions };
+        let topic = Topic {
+            name: "t".into(),
+            id: Uuid::ZERO,
+            is_internal: false,
+            partitions,
+        };
         Picture {
             cluster: ClusterDescription {
                 cluster_id: "c".to_owned(),
@@ -377,12 +496,19 @@ mod tests {
                 leader: 1,
                 leader_epoch: 3,
                 high_watermark: 90,
-                voters: vec![voter(1, 100, 50_000), voter(3, 80, 39_999), voter(4, 100, 40_000)],
+                voters: vec![
+                    voter(1, 100, 50_000),
+                    voter(3, 80, 39_999),
+                    voter(4, 100, 40_000),
+                ],
                 observers: vec![voter(2, 100, 50_000)],
                 endpoints: BTreeMap::from([(3, vec![("::1".to_owned(), 9093)])]),
             },
             topics: vec![Arc::new(topic)],
-            expectations: Expectations { min_isr: [("t".to_owned(), 2)].into(), moves: BTreeMap::new() },
+            expectations: Expectations {
+                min_isr: [("t".to_owned(), 2)].into(),
+                moves: BTreeMap::new(),
+            },
         }
     }
 
@@ -401,13 +527,19 @@ mod tests {
         assert_eq!(findings.offline, [name(3)]);
         assert_eq!(findings.under_min_isr, [name(2), name(3)]);
         assert_eq!(findings.under_replicated, [name(1), name(2)]);
-        assert_eq!((findings.fenced, findings.voters_behind), (vec![2], vec![3]));
+        assert_eq!(
+            (findings.fenced, findings.voters_behind),
+            (vec![2], vec![3])
+        );
     }
 
     #[test]
     fn a_voter_that_no_longer_fetches_is_behind() {
         let mut picture = picture(Vec::new());
-        picture.quorum.voters[1] = QuorumReplica { last_fetch_ms: 47_000, ..voter(3, 100, 50_000) };
+        picture.quorum.voters[1] = QuorumReplica {
+            last_fetch_ms: 47_000,
+            ..voter(3, 100, 50_000)
+        };
         assert!(picture.findings().voters_behind.is_empty());
         picture.quorum.voters[1].last_fetch_ms -= 1;
         assert_eq!(picture.findings().voters_behind, [3]);
@@ -417,15 +549,25 @@ mod tests {
     fn replicas_on_their_way_are_not_missed() {
         let mut picture = picture(vec![partition(0, Some(1), &[1, 2, 3], &[1, 2])]);
         assert_eq!(picture.findings().under_replicated.len(), 1);
-        let moving = Reassignment { replicas: vec![1, 2, 3], adding: vec![3], removing: vec![1] };
-        picture.expectations.moves.insert(TopicPartition::new("t", 0), moving);
+        let moving = Reassignment {
+            replicas: vec![1, 2, 3],
+            adding: vec![3],
+            removing: vec![1],
+        };
+        picture
+            .expectations
+            .moves
+            .insert(TopicPartition::new("t", 0), moving);
         assert_eq!(picture.findings().under_replicated, []);
     }
 
     #[test]
     fn a_node_is_what_brokers_and_quorum_say_of_it() {
         let nodes = picture(Vec::new()).nodes();
-        assert_eq!(nodes.iter().map(|node| node.id).collect::<Vec<_>>(), [1, 2, 3, 4]);
+        assert_eq!(
+            nodes.iter().map(|node| node.id).collect::<Vec<_>>(),
+            [1, 2, 3, 4]
+        );
         let both = |node: &Node| (node.is_broker, node.is_voter);
         assert_eq!(
             nodes.iter().map(both).collect::<Vec<_>>(),
@@ -437,28 +579,60 @@ mod tests {
 
     #[test]
     fn only_brokers_that_serve_count_towards_the_expected_ones() {
-        let missing = |brokers| picture(Vec::new()).findings_expecting(brokers).missing_brokers;
+        let missing = |brokers| {
+            picture(Vec::new())
+                .findings_expecting(brokers)
+                .missing_brokers
+        };
         assert_eq!([0, 1, 2, 3].map(missing), [0, 0, 1, 2]);
     }
 
     #[test]
     fn a_stopped_disk_is_a_problem_and_a_broker_that_does_not_tell_is_named() {
-        let disk = |state: &str| Disk { state: state.to_owned(), ..Disk::default() };
-        let condition = Condition { disks: vec![disk("nearly-full"), disk("full")], ..Condition::default() };
+        let disk = |state: &str| Disk {
+            state: state.to_owned(),
+            ..Disk::default()
+        };
+        let condition = Condition {
+            disks: vec![disk("nearly-full"), disk("full")],
+            ..Condition::default()
+        };
         let silent = || Answer::Failed("it was silent".to_owned());
-        let answers = [Answer::Known(condition), silent(), silent(), Answer::Denied, Answer::NotAvailable];
-        let mut findings = Findings { has_quorum_leader: true, fenced: vec![2], ..Findings::default() };
+        let answers = [
+            Answer::Known(condition),
+            silent(),
+            silent(),
+            Answer::Denied,
+            Answer::NotAvailable,
+        ];
+        let mut findings = Findings {
+            has_quorum_leader: true,
+            fenced: vec![2],
+            ..Findings::default()
+        };
         findings.note_disks(&(1..).zip(answers).collect());
-        assert_eq!(findings.problems(), ["1 broker does not serve", "1 disk is full or silent"]);
-        assert_eq!(Vec::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)), [3, 4]);
+        assert_eq!(
+            findings.problems(),
+            ["1 broker does not serve", "1 disk is full or silent"]
+        );
+        assert_eq!(
+            Vec::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)),
+            [3, 4]
+        );
     }
 
     #[test]
     fn problems_are_counted_in_words() {
-        let mut findings = Findings { has_quorum_leader: true, ..Findings::default() };
+        let mut findings = Findings {
+            has_quorum_leader: true,
+            ..Findings::default()
+        };
         assert_eq!(findings.problems(), [] as [&str; 0]);
         findings.fenced = vec![2, 3];
         findings.offline = vec![TopicPartition::new("t", 0)];
-        assert_eq!(findings.problems(), ["2 brokers do not serve", "1 partition has no leader"]);
+        assert_eq!(
+            findings.problems(),
+            ["2 brokers do not serve", "1 partition has no leader"]
+        );
     }
 }

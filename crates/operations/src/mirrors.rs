@@ -45,7 +45,10 @@ pub struct Flow {
 impl Exact {
     /// Whether it is a copy that no mirror keeps up to date.
     pub fn is_stopped(&self, now_ms: i64) -> bool {
-        self.role.is_mirrored() && self.seen_ms.is_some_and(|seen_ms| now_ms - seen_ms > SILENCE_MS_MAX)
+        self.role.is_mirrored()
+            && self
+                .seen_ms
+                .is_some_and(|seen_ms| now_ms - seen_ms > SILENCE_MS_MAX)
     }
 }
 
@@ -54,11 +57,21 @@ impl Exact {
 pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<Exact>> {
     Box::pin(async move {
         let mut all = BTreeMap::new();
-        for (topic, state) in policies.iter().filter_map(|(topic, it)| Some((topic, it.mirror.as_ref()?))) {
+        for (topic, state) in policies
+            .iter()
+            .filter_map(|(topic, it)| Some((topic, it.mirror.as_ref()?)))
+        {
             let (peer, role) = (state.peer_alias.clone(), state.role);
             all.insert(
                 &**topic,
-                Exact { topic: topic.clone(), peer, role, lag: None, seen_ms: None, problem: None },
+                Exact {
+                    topic: topic.clone(),
+                    peer,
+                    role,
+                    lag: None,
+                    seen_ms: None,
+                    problem: None,
+                },
             );
         }
         let mut peers: Vec<_> = all.values().map(|it| it.peer.clone()).collect();
@@ -67,17 +80,28 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
         for peer in peers {
             let is_copy = |it: &&mut Exact| it.peer == peer && it.role.is_mirrored();
             let mut seen_ms = None;
-            let offsets = admin.list_group_offsets(&format!("{GROUP_PREFIX}{peer}"), None).await;
+            let offsets = admin
+                .list_group_offsets(&format!("{GROUP_PREFIX}{peer}"), None)
+                .await;
             for (name, committed) in offsets.unwrap_or_default() {
-                let Some(recorded) = Recorded::parse(&committed.metadata) else { continue };
+                let Some(recorded) = Recorded::parse(&committed.metadata) else {
+                    continue;
+                };
                 // Only partitions that have changed are recorded, so the newest time stands for all.
                 seen_ms = seen_ms.max(Some(recorded.seen_ms));
-                let Some(copy) = all.get_mut(&*name.topic).filter(is_copy) else { continue };
-                let lag = recorded.source_end_offset.saturating_sub(committed.offset).max(0);
+                let Some(copy) = all.get_mut(&*name.topic).filter(is_copy) else {
+                    continue;
+                };
+                let lag = recorded
+                    .source_end_offset
+                    .saturating_sub(committed.offset)
+                    .max(0);
                 copy.lag = Some(copy.lag.unwrap_or(0).saturating_add(lag));
                 copy.problem = copy.problem.take().or(recorded.problem);
             }
-            all.values_mut().filter(is_copy).for_each(|copy| copy.seen_ms = seen_ms);
+            all.values_mut()
+                .filter(is_copy)
+                .for_each(|copy| copy.seen_ms = seen_ms);
         }
         Ok(all.into_values().collect())
     })
@@ -88,19 +112,33 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
 pub fn flows<'a>(admin: &'a Admin, topics: &'a [Arc<Topic>]) -> Operation<'a, Vec<Flow>> {
     Box::pin(async move {
         let mut flows = Vec::new();
-        for source in topics.iter().filter_map(|it| it.name.strip_suffix(".checkpoints.internal")) {
+        for source in topics
+            .iter()
+            .filter_map(|it| it.name.strip_suffix(".checkpoints.internal"))
+        {
             let own = || {
-                topics.iter().filter_map(|it| Some((it.name.strip_prefix(source)?.strip_prefix('.')?, it)))
+                topics
+                    .iter()
+                    .filter_map(|it| Some((it.name.strip_prefix(source)?.strip_prefix('.')?, it)))
             };
             let mut times = [None; 2];
             for (time_ms, name) in times.iter_mut().zip(["heartbeats", "checkpoints.internal"]) {
-                let Some((_, topic)) = own().find(|(rest, _)| *rest == name) else { continue };
-                let specs = [(TopicPartition::new(&topic.name, 0), OffsetSpec::MaxTimestamp)].into();
-                let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?;
+                let Some((_, topic)) = own().find(|(rest, _)| *rest == name) else {
+                    continue;
+                };
+                let specs = [(
+                    TopicPartition::new(&topic.name, 0),
+                    OffsetSpec::MaxTimestamp,
+                )]
+                .into();
+                let listed = admin
+                    .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+                    .await?;
                 *time_ms = listed.into_iter().find_map(|(_, it)| it.ok()?.timestamp_ms);
             }
-            let topics =
-                own().filter(|(rest, _)| *rest != "heartbeats" && !rest.ends_with(".internal")).count();
+            let topics = own()
+                .filter(|(rest, _)| *rest != "heartbeats" && !rest.ends_with(".internal"))
+                .count();
             flows.push(Flow {
                 source: source.to_owned(),
                 topics,

@@ -40,15 +40,23 @@ pub enum Answer<T> {
 impl<T> Answer<T> {
     /// Returns the facts, if there are any.
     pub fn known(&self) -> Option<&T> {
-        if let Self::Known(facts) = self { Some(facts) } else { None }
+        if let Self::Known(facts) = self {
+            Some(facts)
+        } else {
+            None
+        }
     }
 
     /// Returns why there are no facts, as the end of a sentence that begins with the node.
     pub fn why_unknown(&self) -> Option<String> {
         match self {
             Self::Known(_) => None,
-            Self::NotAvailable => Some("does not tell this: it is Apache Kafka or an older Klamm".to_owned()),
-            Self::Denied => Some("tells this only to users with DescribeConfigs on the cluster".to_owned()),
+            Self::NotAvailable => {
+                Some("does not tell this: it is Apache Kafka or an older Klamm".to_owned())
+            }
+            Self::Denied => {
+                Some("tells this only to users with DescribeConfigs on the cluster".to_owned())
+            }
             Self::Failed(reason) => Some(format!("did not answer: {reason}")),
         }
     }
@@ -203,7 +211,9 @@ pub struct Disk {
 impl Disk {
     /// Returns when the volume is full if it goes on growing like this; `None` if it does not grow.
     pub fn full_in(&self) -> Option<Duration> {
-        let growth = u128::try_from(self.growth_bytes).ok().filter(|bytes| *bytes > 0)?;
+        let growth = u128::try_from(self.growth_bytes)
+            .ok()
+            .filter(|bytes| *bytes > 0)?;
         let ms = u128::from(self.usable_bytes) * u128::try_from(self.growth_ms).ok()? / growth;
         u64::try_from(ms).ok().map(Duration::from_millis)
     }
@@ -235,7 +245,12 @@ pub fn events_of_controller(admin: &Admin, id: i32) -> Operation<'_, Answer<Vec<
 
 /// Returns the events of all nodes that answered, oldest first.
 pub fn in_order(answers: &Answers<Vec<Event>>) -> Vec<Event> {
-    let mut events: Vec<Event> = answers.values().filter_map(Answer::known).flatten().cloned().collect();
+    let mut events: Vec<Event> = answers
+        .values()
+        .filter_map(Answer::known)
+        .flatten()
+        .cloned()
+        .collect();
     events.sort_by_key(|event| event.at_ms);
     events
 }
@@ -282,8 +297,16 @@ pub(crate) async fn ask_all<T: DeserializeOwned>(
     Ok(join_all(answers).await.into_iter().collect())
 }
 
-async fn ask<T: DeserializeOwned>(admin: &Admin, broker: Option<i32>, id: i32, name: &str) -> Answer<T> {
-    let request = DescribeNodeRequest { node_id: id, fact: name.to_owned().into() };
+async fn ask<T: DeserializeOwned>(
+    admin: &Admin,
+    broker: Option<i32>,
+    id: i32,
+    name: &str,
+) -> Answer<T> {
+    let request = DescribeNodeRequest {
+        node_id: id,
+        fact: name.to_owned().into(),
+    };
     let asked = async { describe_node(&admin.connection(broker).await?, &request).await };
     match tokio::time::timeout(ANSWER_TIME_MAX, asked).await {
         Ok(Ok(response)) => read(response.error_code, &response.document),
@@ -295,8 +318,10 @@ async fn ask<T: DeserializeOwned>(admin: &Admin, broker: Option<i32>, id: i32, n
 fn read<T: DeserializeOwned>(error_code: ErrorCode, document: &[u8]) -> Answer<T> {
     match error_code {
         ErrorCode::NONE if document.is_empty() => Answer::NotAvailable,
-        ErrorCode::NONE => serde_json::from_slice(document)
-            .map_or_else(|error| Answer::Failed(format!("its answer is unreadable: {error}")), Answer::Known),
+        ErrorCode::NONE => serde_json::from_slice(document).map_or_else(
+            |error| Answer::Failed(format!("its answer is unreadable: {error}")),
+            Answer::Known,
+        ),
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Answer::Denied,
         other => Answer::Failed(other.to_string()),
     }
@@ -311,14 +336,24 @@ mod tests {
         let read = read::<Vec<Event>>;
         assert_eq!(read(ErrorCode::NONE, b"[]"), Answer::Known(Vec::new()));
         assert_eq!(read(ErrorCode::NONE, b""), Answer::NotAvailable);
-        assert_eq!(read(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, b""), Answer::Denied);
+        assert_eq!(
+            read(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, b""),
+            Answer::Denied
+        );
         assert!(matches!(read(ErrorCode::NONE, b"[{"), Answer::Failed(_)));
     }
 
     #[test]
     fn a_disk_is_full_when_its_growth_has_used_its_room() {
-        let disk =
-            |growth_bytes| Disk { usable_bytes: 600, growth_bytes, growth_ms: 1000, ..Disk::default() };
-        assert_eq!([200, 0, -5].map(|it| disk(it).full_in()), [Some(Duration::from_secs(3)), None, None]);
+        let disk = |growth_bytes| Disk {
+            usable_bytes: 600,
+            growth_bytes,
+            growth_ms: 1000,
+            ..Disk::default()
+        };
+        assert_eq!(
+            [200, 0, -5].map(|it| disk(it).full_in()),
+            [Some(Duration::from_secs(3)), None, None]
+        );
     }
 }

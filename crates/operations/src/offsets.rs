@@ -26,10 +26,16 @@ pub fn look_up<'a>(
     let mut specs = BTreeMap::new();
     specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
     Box::pin(async move {
-        let listed = all(admin.list_offsets(&specs, isolation).await?, ToString::to_string)?;
+        let listed = all(
+            admin.list_offsets(&specs, isolation).await?,
+            ToString::to_string,
+        )?;
         let mut offsets = Offsets::new();
-        offsets
-            .extend(listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.offset?))));
+        offsets.extend(
+            listed
+                .into_iter()
+                .filter_map(|(partition, listed)| Some((partition, listed.offset?))),
+        );
         Ok(offsets)
     })
 }
@@ -40,9 +46,17 @@ pub(crate) async fn known(
     partitions: Vec<TopicPartition>,
     spec: OffsetSpec,
 ) -> Result<Offsets, Error> {
-    let specs = partitions.into_iter().map(|partition| (partition, spec)).collect();
-    let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?;
-    Ok(listed.into_iter().filter_map(|(partition, listed)| Some((partition, listed.ok()?.offset?))).collect())
+    let specs = partitions
+        .into_iter()
+        .map(|partition| (partition, spec))
+        .collect();
+    let listed = admin
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await?;
+    Ok(listed
+        .into_iter()
+        .filter_map(|(partition, listed)| Some((partition, listed.ok()?.offset?)))
+        .collect())
 }
 
 /// A group whose offsets are looked at or changed.
@@ -56,7 +70,11 @@ pub struct GroupOffsets<'a> {
 impl<'a> GroupOffsets<'a> {
     /// Returns a group whose protocol type is known from a listing or a description.
     pub fn new(admin: &'a Admin, group: &'a str, protocol_type: &str) -> Self {
-        Self { admin, group, is_share: protocol_type == SHARE }
+        Self {
+            admin,
+            group,
+            is_share: protocol_type == SHARE,
+        }
     }
 
     /// Looks up the group's kind. A group that does not exist yet counts as a consumer group.
@@ -64,8 +82,14 @@ impl<'a> GroupOffsets<'a> {
     pub fn of(admin: &'a Admin, group: &'a str) -> Operation<'a, Self> {
         Box::pin(async move {
             let listed = admin.list_groups(&[], &[]).await?;
-            let is_share = listed.iter().any(|it| it.id == group && it.kind.eq_ignore_ascii_case(SHARE));
-            Ok(Self { admin, group, is_share })
+            let is_share = listed
+                .iter()
+                .any(|it| it.id == group && it.kind.eq_ignore_ascii_case(SHARE));
+            Ok(Self {
+                admin,
+                group,
+                is_share,
+            })
         })
     }
 
@@ -76,11 +100,23 @@ impl<'a> GroupOffsets<'a> {
             let mut progress = BTreeMap::new();
             if self.is_share {
                 for (partition, it) in self.admin.list_share_group_offsets(self.group).await? {
-                    progress.insert(partition, Progress { offset: it.start_offset, share_lag: it.lag });
+                    progress.insert(
+                        partition,
+                        Progress {
+                            offset: it.start_offset,
+                            share_lag: it.lag,
+                        },
+                    );
                 }
             } else {
                 for (partition, it) in self.admin.list_group_offsets(self.group, None).await? {
-                    progress.insert(partition, Progress { offset: Some(it.offset), share_lag: None });
+                    progress.insert(
+                        partition,
+                        Progress {
+                            offset: Some(it.offset),
+                            share_lag: None,
+                        },
+                    );
                 }
             }
             Ok(progress)
@@ -93,7 +129,11 @@ impl<'a> GroupOffsets<'a> {
         Box::pin(async move {
             let progress = self.progress().await?;
             let mut offsets = Offsets::new();
-            offsets.extend(progress.into_iter().filter_map(|(partition, it)| Some((partition, it.offset?))));
+            offsets.extend(
+                progress
+                    .into_iter()
+                    .filter_map(|(partition, it)| Some((partition, it.offset?))),
+            );
             Ok(offsets)
         })
     }
@@ -103,11 +143,17 @@ impl<'a> GroupOffsets<'a> {
     pub fn alter(self, offsets: Offsets) -> Operation<'a, Outcomes<TopicPartition, ()>> {
         Box::pin(async move {
             if self.is_share {
-                return Ok(self.admin.alter_share_group_offsets(self.group, &offsets).await?);
+                return Ok(self
+                    .admin
+                    .alter_share_group_offsets(self.group, &offsets)
+                    .await?);
             }
             let mut commits = BTreeMap::new();
-            commits
-                .extend(offsets.into_iter().map(|(partition, offset)| (partition, GroupOffset::new(offset))));
+            commits.extend(
+                offsets
+                    .into_iter()
+                    .map(|(partition, offset)| (partition, GroupOffset::new(offset))),
+            );
             Ok(self.admin.alter_group_offsets(self.group, &commits).await?)
         })
     }
@@ -118,16 +164,31 @@ impl<'a> GroupOffsets<'a> {
     pub fn delete(self, partitions: &'a [TopicPartition]) -> Operation<'a, Outcomes<String, ()>> {
         Box::pin(async move {
             if !self.is_share {
-                let outcomes = self.admin.delete_group_offsets(self.group, partitions).await?;
-                return Ok(outcomes.into_iter().map(|(name, outcome)| (name.to_string(), outcome)).collect());
+                let outcomes = self
+                    .admin
+                    .delete_group_offsets(self.group, partitions)
+                    .await?;
+                return Ok(outcomes
+                    .into_iter()
+                    .map(|(name, outcome)| (name.to_string(), outcome))
+                    .collect());
             }
             let mut topics = BTreeSet::new();
-            topics.extend(partitions.iter().map(|partition| partition.topic.to_string()));
+            topics.extend(
+                partitions
+                    .iter()
+                    .map(|partition| partition.topic.to_string()),
+            );
             let mut known = self.progress().await?.into_keys();
-            if let Some(spared) = known.find(|it| topics.contains(&*it.topic) && !partitions.contains(it)) {
+            if let Some(spared) =
+                known.find(|it| topics.contains(&*it.topic) && !partitions.contains(it))
+            {
                 return Err(Error::PartOfTopic(spared));
             }
-            Ok(self.admin.delete_share_group_offsets(self.group, topics).await?)
+            Ok(self
+                .admin
+                .delete_share_group_offsets(self.group, topics)
+                .await?)
         })
     }
 }
@@ -146,6 +207,7 @@ impl Progress {
     /// Returns the lag behind a partition's end offset. It is never negative, though the end may be older
     /// than the commit.
     pub fn lag(&self, end: Option<i64>) -> Option<i64> {
-        self.share_lag.or_else(|| Some(end?.saturating_sub(self.offset?).max(0)))
+        self.share_lag
+            .or_else(|| Some(end?.saturating_sub(self.offset?).max(0)))
     }
 }

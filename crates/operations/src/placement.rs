@@ -42,7 +42,11 @@ pub type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 pub fn places_of(cluster: &ClusterDescription, ids: &[i32]) -> Result<Places, Error> {
     let mut places = Places::new();
     for &id in ids {
-        let node = cluster.brokers.iter().find(|node| node.broker.id == id).ok_or(Error::NoSuchBroker(id))?;
+        let node = cluster
+            .brokers
+            .iter()
+            .find(|node| node.broker.id == id)
+            .ok_or(Error::NoSuchBroker(id))?;
         places.insert(id, Place::new(node.broker.rack.clone(), true));
     }
     Ok(places)
@@ -71,7 +75,11 @@ pub fn place(
         let after = place_one(before, places, count, &mut load);
         if after.len() < count {
             let partition = partition.clone();
-            return Err(TooFewBrokers { partition, replicas: count, brokers: after.len() });
+            return Err(TooFewBrokers {
+                partition,
+                replicas: count,
+                brokers: after.len(),
+            });
         }
         let after = match after.first() == before.first() {
             true => after,
@@ -87,14 +95,29 @@ pub fn place(
 
 /// Fewer than `count` where there are not enough brokers.
 fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> Vec<i32> {
-    let mut after: Vec<i32> = before.iter().copied().filter(|id| places.contains_key(id)).collect();
+    let mut after: Vec<i32> = before
+        .iter()
+        .copied()
+        .filter(|id| places.contains_key(id))
+        .collect();
     for dropped in after.split_off(count.min(after.len())) {
-        load.entry(dropped).and_modify(|held| *held = held.saturating_sub(1));
+        load.entry(dropped)
+            .and_modify(|held| *held = held.saturating_sub(1));
     }
     while after.len() < count {
-        let racks: Vec<_> = after.iter().filter_map(|id| places[id].rack.as_ref()).collect();
-        let crowded = |place: &Place| place.rack.as_ref().is_some_and(|rack| racks.contains(&rack));
-        let free = places.iter().filter(|(id, place)| place.takes_more && !after.contains(id));
+        let racks: Vec<_> = after
+            .iter()
+            .filter_map(|id| places[id].rack.as_ref())
+            .collect();
+        let crowded = |place: &Place| {
+            place
+                .rack
+                .as_ref()
+                .is_some_and(|rack| racks.contains(&rack))
+        };
+        let free = places
+            .iter()
+            .filter(|(id, place)| place.takes_more && !after.contains(id));
         let held = |id: &i32| load.get(id).copied().unwrap_or(0);
         let best = free.min_by_key(|(id, place)| (crowded(place), held(id), **id));
         let Some((&chosen, _)) = best else { break };
@@ -106,7 +129,8 @@ fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> 
 
 /// The same replicas with the one in front that leads the least.
 fn led_by_the_least(mut replicas: Vec<i32>, leads: &Load) -> Vec<i32> {
-    let least = (0..replicas.len()).min_by_key(|at| leads.get(&replicas[*at]).copied().unwrap_or(0));
+    let least =
+        (0..replicas.len()).min_by_key(|at| leads.get(&replicas[*at]).copied().unwrap_or(0));
     if let Some(at) = least {
         replicas[..=at].rotate_right(1);
     }
@@ -118,8 +142,10 @@ mod tests {
     use super::*;
 
     fn places(racks: &[(i32, &str)]) -> Places {
-        let place =
-            |rack: &str| Place { rack: (!rack.is_empty()).then(|| rack.to_owned()), takes_more: true };
+        let place = |rack: &str| Place {
+            rack: (!rack.is_empty()).then(|| rack.to_owned()),
+            takes_more: true,
+        };
         racks.iter().map(|(id, rack)| (*id, place(rack))).collect()
     }
 
@@ -133,7 +159,10 @@ mod tests {
 
     fn assignment(partitions: &[&[i32]]) -> Assignment {
         let name = |index| TopicPartition::new("t", index);
-        (0..).zip(partitions).map(|(index, replicas)| (name(index), replicas.to_vec())).collect()
+        (0..)
+            .zip(partitions)
+            .map(|(index, replicas)| (name(index), replicas.to_vec()))
+            .collect()
     }
 
     #[test]
@@ -159,23 +188,41 @@ mod tests {
         let current = assignment(&[&[1, 9]]);
         let racks = places(&[(1, "a"), (2, "a"), (3, "b")]);
         assert_eq!(placed(&current, &racks, None), Ok(assignment(&[&[1, 3]])));
-        assert_eq!(placed(&current, &racks, Some(3)), Ok(assignment(&[&[1, 3, 2]])));
+        assert_eq!(
+            placed(&current, &racks, Some(3)),
+            Ok(assignment(&[&[1, 3, 2]]))
+        );
     }
 
     #[test]
     fn the_number_of_replicas_can_change_and_has_to_be_possible() {
         let current = assignment(&[&[1, 2, 3]]);
         let three = places(&[(1, ""), (2, ""), (3, "")]);
-        assert_eq!(placed(&current, &three, Some(2)), Ok(assignment(&[&[1, 2]])));
+        assert_eq!(
+            placed(&current, &three, Some(2)),
+            Ok(assignment(&[&[1, 2]]))
+        );
         let error = placed(&current, &three, Some(4)).expect_err("too many");
-        assert_eq!(error.to_string(), "t-0 has 4 replicas, and there are 3 brokers for them");
+        assert_eq!(
+            error.to_string(),
+            "t-0 has 4 replicas, and there are 3 brokers for them"
+        );
     }
 
     #[test]
     fn who_is_down_keeps_what_it_has_and_gets_nothing() {
         let mut three = places(&[(1, ""), (2, ""), (3, "")]);
-        three.insert(2, Place { rack: None, takes_more: false });
+        three.insert(
+            2,
+            Place {
+                rack: None,
+                takes_more: false,
+            },
+        );
         let current = assignment(&[&[9, 2], &[9, 1]]);
-        assert_eq!(placed(&current, &three, None), Ok(assignment(&[&[2, 3], &[1, 3]])));
+        assert_eq!(
+            placed(&current, &three, None),
+            Ok(assignment(&[&[2, 3], &[1, 3]]))
+        );
     }
 }

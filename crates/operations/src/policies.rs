@@ -9,7 +9,12 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use crate::Operation;
 
-const NAMES: [&str; 4] = ["cleanup.policy", "retention.ms", "remote.storage.enable", MIRROR_STATE];
+const NAMES: [&str; 4] = [
+    "cleanup.policy",
+    "retention.ms",
+    "remote.storage.enable",
+    MIRROR_STATE,
+];
 const TOPICS_PER_REQUEST: usize = 1000;
 /// The resource type of a topic's settings.
 const TOPIC: i8 = 2;
@@ -38,14 +43,20 @@ pub fn of_topics<'a>(admin: &'a Admin, topics: &'a [String]) -> Operation<'a, Po
     Box::pin(async move {
         let mut policies = Policies::new();
         for names in topics.chunks(TOPICS_PER_REQUEST) {
-            let rights = names.iter().zip(admin.authorized_operations_on_names(names).await?);
-            let allowed = rights.filter(|(_, rights)| rights.contains(&AclOperation::DescribeConfigs));
+            let rights = names
+                .iter()
+                .zip(admin.authorized_operations_on_names(names).await?);
+            let allowed =
+                rights.filter(|(_, rights)| rights.contains(&AclOperation::DescribeConfigs));
             let resources = allowed.map(|(name, _)| DescribeConfigsResource {
                 resource_type: TOPIC,
                 resource_name: name.clone().into(),
                 configuration_keys: Some(NAMES.map(Into::into).into()),
             });
-            let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+            let request = DescribeConfigsRequest {
+                resources: resources.collect(),
+                ..Default::default()
+            };
             let results = admin.connection(None).await?.call(&request).await?.results;
             for result in results.iter().filter(|it| it.error_code.check().is_ok()) {
                 let value = |name: &str| {
@@ -55,7 +66,10 @@ pub fn of_topics<'a>(admin: &'a Admin, topics: &'a [String]) -> Operation<'a, Po
                 let [cleanup, retention, remote, mirror] = NAMES.map(value);
                 let policy = Policy {
                     is_compacted: cleanup.contains("compact"),
-                    retention_ms: retention.parse().ok().filter(|ms| *ms >= 0 && cleanup.contains("delete")),
+                    retention_ms: retention
+                        .parse()
+                        .ok()
+                        .filter(|ms| *ms >= 0 && cleanup.contains("delete")),
                     is_tiered: remote.eq_ignore_ascii_case("true"),
                     mirror: mirror.parse().ok(),
                 };

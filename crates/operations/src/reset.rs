@@ -45,7 +45,13 @@ pub struct PartitionState {
 impl PartitionState {
     /// Returns a partition without a committed offset.
     pub fn new(partition: TopicPartition, earliest: i64, latest: i64) -> Self {
-        Self { partition, committed: None, earliest, latest, at_time: None }
+        Self {
+            partition,
+            committed: None,
+            earliest,
+            latest,
+            at_time: None,
+        }
     }
 }
 
@@ -96,13 +102,19 @@ pub fn prepare<'a>(
 pub fn plan(target: &Target, mut partitions: Vec<PartitionState>) -> Result<Vec<Reset>, Error> {
     partitions.sort_unstable_by(|a, b| a.partition.cmp(&b.partition));
     partitions.dedup();
-    partitions.into_iter().map(|state| reset(target, state)).collect()
+    partitions
+        .into_iter()
+        .map(|state| reset(target, state))
+        .collect()
 }
 
 /// Returns the new offsets of a plan.
 pub fn offsets_of(plan: &[Reset]) -> Offsets {
     let mut offsets = Offsets::new();
-    offsets.extend(plan.iter().map(|reset| (reset.partition.clone(), reset.after)));
+    offsets.extend(
+        plan.iter()
+            .map(|reset| (reset.partition.clone(), reset.after)),
+    );
     offsets
 }
 
@@ -122,7 +134,12 @@ fn reset(target: &Target, state: PartitionState) -> Result<Reset, Error> {
     };
     let after = wanted.min(state.latest).max(state.earliest);
     let out_of_range = (after != wanted).then_some(wanted);
-    Ok(Reset { partition: state.partition, before: state.committed, after, out_of_range })
+    Ok(Reset {
+        partition: state.partition,
+        before: state.committed,
+        after,
+        out_of_range,
+    })
 }
 
 #[cfg(test)]
@@ -130,7 +147,11 @@ mod tests {
     use super::*;
 
     fn state(committed: Option<i64>, at_time: Option<i64>) -> PartitionState {
-        PartitionState { committed, at_time, ..PartitionState::new(TopicPartition::new("t", 0), 10, 100) }
+        PartitionState {
+            committed,
+            at_time,
+            ..PartitionState::new(TopicPartition::new("t", 0), 10, 100)
+        }
     }
 
     #[test]
@@ -149,12 +170,19 @@ mod tests {
             (Target::ShiftBy(i64::MAX), state(Some(50), None), 100),
             (Target::Time(0), state(Some(50), Some(33)), 33),
             (Target::Time(0), state(Some(50), None), 100),
-            (Target::Listed([(TopicPartition::new("t", 0), 60)].into()), state(Some(50), None), 60),
+            (
+                Target::Listed([(TopicPartition::new("t", 0), 60)].into()),
+                state(Some(50), None),
+                60,
+            ),
         ];
         for (target, state, after) in table {
             let reset = plan(&target, vec![state]).unwrap().remove(0);
             assert_eq!(reset.after, after, "{target:?}");
-            let is_cut = matches!(target, Target::Offset(0 | 1000) | Target::ShiftBy(i64::MIN | i64::MAX));
+            let is_cut = matches!(
+                target,
+                Target::Offset(0 | 1000) | Target::ShiftBy(i64::MIN | i64::MAX)
+            );
             assert_eq!(reset.out_of_range.is_some(), is_cut, "{target:?}");
         }
     }
@@ -166,10 +194,14 @@ mod tests {
 
     #[test]
     fn the_plan_is_in_order() {
-        let at = |topic: &str, partition| PartitionState::new(TopicPartition::new(topic, partition), 0, 0);
+        let at = |topic: &str, partition| {
+            PartitionState::new(TopicPartition::new(topic, partition), 0, 0)
+        };
         let plan = plan(&Target::Earliest, vec![at("b", 0), at("a", 10), at("a", 2)]).unwrap();
-        let order: Vec<_> =
-            plan.iter().map(|reset| (&*reset.partition.topic, reset.partition.partition)).collect();
+        let order: Vec<_> = plan
+            .iter()
+            .map(|reset| (&*reset.partition.topic, reset.partition.partition))
+            .collect();
         assert_eq!(order, [("a", 2), ("a", 10), ("b", 0)]);
     }
 }

@@ -30,17 +30,27 @@ pub fn interrupted<'a>(
     ids: &'a [i32],
 ) -> Operation<'a, Vec<TopicPartition>> {
     Box::pin(async move {
-        let resources: Vec<_> = picture.topics.iter().map(|it| ConfigResource::topic(&*it.name)).collect();
+        let resources: Vec<_> = picture
+            .topics
+            .iter()
+            .map(|it| ConfigResource::topic(&*it.name))
+            .collect();
         let mut bounds = std::collections::BTreeMap::new();
         for resources in resources.chunks(1_000) {
             for (topic, entries) in admin.describe_configs(resources, false).await? {
-                let entry =
-                    entries.unwrap_or_default().into_iter().find(|it| it.name == "min.insync.replicas");
-                bounds.insert(topic.name, entry.and_then(|it| it.value?.parse().ok()).unwrap_or(1));
+                let entry = entries
+                    .unwrap_or_default()
+                    .into_iter()
+                    .find(|it| it.name == "min.insync.replicas");
+                bounds.insert(
+                    topic.name,
+                    entry.and_then(|it| it.value?.parse().ok()).unwrap_or(1),
+                );
             }
         }
         let tight = picture.partitions().filter(|(name, it)| {
-            it.replicas.iter().any(|id| ids.contains(id)) && it.replicas.len() <= bounds[&*name.topic]
+            it.replicas.iter().any(|id| ids.contains(id))
+                && it.replicas.len() <= bounds[&*name.topic]
         });
         Ok(tight.map(|(name, _)| name).collect())
     })
@@ -89,8 +99,14 @@ pub fn until_closed(connection: &BrokerConnection) -> Operation<'_, ()> {
 #[inline(never)]
 pub fn restore_leaders(admin: &Admin) -> Operation<'_, usize> {
     Box::pin(async move {
-        let outcomes = admin.elect_leaders(ElectionType::Preferred, None).await.map_err(Error::from)?;
-        Ok(outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).count())
+        let outcomes = admin
+            .elect_leaders(ElectionType::Preferred, None)
+            .await
+            .map_err(Error::from)?;
+        Ok(outcomes
+            .iter()
+            .filter(|(_, outcome)| outcome.is_ok())
+            .count())
     })
 }
 

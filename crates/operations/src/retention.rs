@@ -9,9 +9,14 @@ use crate::error::all;
 
 /// Whether a setting decides which records are kept.
 pub fn concerns(name: &str) -> bool {
-    [("2", "1"), ("compact", "delete"), ("false", "true"), ("true", "false")]
-        .iter()
-        .any(|(old, new)| keeps_less(name, old, new))
+    [
+        ("2", "1"),
+        ("compact", "delete"),
+        ("false", "true"),
+        ("true", "false"),
+    ]
+    .iter()
+    .any(|(old, new)| keeps_less(name, old, new))
 }
 
 /// Whether a topic or a broker keeps fewer records once a setting goes from one value to another.
@@ -22,7 +27,9 @@ pub fn keeps_less(name: &str, old: &str, new: &str) -> bool {
     let is_true = |text: &str| text.trim().eq_ignore_ascii_case("true");
     match name.strip_prefix("log.").unwrap_or(name) {
         "retention.ms" | "retention.bytes" => limit(new) < limit(old),
-        "cleanup.policy" => ["delete", "compact"].iter().any(|it| has(new, it) && !has(old, it)),
+        "cleanup.policy" => ["delete", "compact"]
+            .iter()
+            .any(|it| has(new, it) && !has(old, it)),
         "remote.log.delete.on.disable" => new.trim().eq_ignore_ascii_case("true") && old != new,
         "unclean.leader.election.enable" => is_true(new) && !is_true(old),
         "remote.storage.enable" => is_true(old) && !is_true(new),
@@ -32,8 +39,13 @@ pub fn keeps_less(name: &str, old: &str, new: &str) -> bool {
 
 /// Whether a setting says how long compaction spares replaced values and tombstones.
 fn is_of_compaction(name: &str) -> bool {
-    let name = name.trim_start_matches("log.").trim_start_matches("cleaner.");
-    matches!(name, "min.compaction.lag.ms" | "max.compaction.lag.ms" | "delete.retention.ms")
+    let name = name
+        .trim_start_matches("log.")
+        .trim_start_matches("cleaner.");
+    matches!(
+        name,
+        "min.compaction.lag.ms" | "max.compaction.lag.ms" | "delete.retention.ms"
+    )
 }
 
 /// Returns those of the changes that delete records, each as `NAME: OLD -> NEW`.
@@ -55,14 +67,24 @@ pub fn deleting<'a>(
             let brokers = admin.describe_cluster(false).await?.brokers;
             shown = ConfigResource::broker(brokers.first().map(|node| node.broker.id));
         }
-        let described = all(admin.describe_configs(&[shown], false).await?, |it| it.name.clone())?;
-        let entries: Vec<_> = described.into_iter().flat_map(|(_, entries)| entries).collect();
+        let described = all(admin.describe_configs(&[shown], false).await?, |it| {
+            it.name.clone()
+        })?;
+        let entries: Vec<_> = described
+            .into_iter()
+            .flat_map(|(_, entries)| entries)
+            .collect();
         // A topic that becomes compacted is named for that.
         let is_never_compacted = entries.iter().any(|entry| {
             entry.name == "cleanup.policy"
-                && entry.value.as_ref().is_some_and(|policy| !policy.contains("compact"))
+                && entry
+                    .value
+                    .as_ref()
+                    .is_some_and(|policy| !policy.contains("compact"))
         });
-        let relevant = changes.iter().filter(|change| !is_never_compacted || !is_of_compaction(&change.name));
+        let relevant = changes
+            .iter()
+            .filter(|change| !is_never_compacted || !is_of_compaction(&change.name));
         let deleting = relevant.filter_map(|change| {
             let entry = entries.iter().find(|entry| entry.name == change.name)?;
             let old = entry.value.clone().or_else(|| inherited(scope, entry))?;
@@ -81,17 +103,30 @@ pub fn deleting<'a>(
 /// Returns the value that applies without the entry's own.
 fn inherited(scope: Scope, entry: &ConfigEntry) -> Option<String> {
     let own = usize::from(entry.is_set() && entry.value.is_some());
-    let synonym = entry.synonyms.iter().skip(own).find_map(|it| Some((&it.name, it.value.as_ref()?)));
+    let synonym = entry
+        .synonyms
+        .iter()
+        .skip(own)
+        .find_map(|it| Some((&it.name, it.value.as_ref()?)));
     let Some((name, value)) = synonym else {
         let week = || entry.name.ends_with("retention.ms").then_some("604800000");
-        return table::find(scope, &entry.name)?.default_text().or_else(week).map(str::to_owned);
+        return table::find(scope, &entry.name)?
+            .default_text()
+            .or_else(week)
+            .map(str::to_owned);
     };
     let unit_ms = match name.rsplit('.').next() {
         Some("hours") => 3_600_000,
         Some("minutes") => 60_000,
         _ => return Some(value.clone()),
     };
-    Some(value.parse::<i64>().ok()?.saturating_mul(unit_ms).to_string())
+    Some(
+        value
+            .parse::<i64>()
+            .ok()?
+            .saturating_mul(unit_ms)
+            .to_string(),
+    )
 }
 
 #[cfg(test)]
@@ -117,7 +152,11 @@ mod tests {
             ("remote.storage.enable", "true", "false", true),
         ];
         for (name, old, new, expected) in table {
-            assert_eq!(keeps_less(name, old, new), expected, "{name}: {old} -> {new}");
+            assert_eq!(
+                keeps_less(name, old, new),
+                expected,
+                "{name}: {old} -> {new}"
+            );
         }
     }
 }

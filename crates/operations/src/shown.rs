@@ -30,29 +30,50 @@ pub fn by_every_broker<'a>(
     has_change: HasChange<'a>,
 ) -> BoxFuture<'a, ()> {
     let wait = async move {
-        let Ok(cluster) = admin.describe_cluster(false).await else { return };
-        let topic = |name: &'a String| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+        let Ok(cluster) = admin.describe_cluster(false).await else {
+            return;
+        };
+        let topic = |name: &'a String| MetadataRequestTopic {
+            name: Some(name.into()),
+            ..Default::default()
+        };
         let request = MetadataRequest {
             topics: Some(topics.iter().map(topic).collect()),
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        join_all(cluster.brokers.iter().map(|node| by_one(admin, node.broker.id, &request, has_change)))
-            .await;
+        join_all(
+            cluster
+                .brokers
+                .iter()
+                .map(|node| by_one(admin, node.broker.id, &request, has_change)),
+        )
+        .await;
     };
     Box::pin(async move {
         if !topics.is_empty() {
-            tokio::time::timeout(PATIENCE, wait).await.unwrap_or_default();
+            tokio::time::timeout(PATIENCE, wait)
+                .await
+                .unwrap_or_default();
         }
     })
 }
 
-async fn by_one(admin: &Admin, broker: i32, request: &MetadataRequest<'_>, has_change: HasChange<'_>) {
-    let Ok(connection) = admin.connection(Some(broker)).await else { return };
+async fn by_one(
+    admin: &Admin,
+    broker: i32,
+    request: &MetadataRequest<'_>,
+    has_change: HasChange<'_>,
+) {
+    let Ok(connection) = admin.connection(Some(broker)).await else {
+        return;
+    };
     while let Ok(response) = connection.call(request).await {
         let is_shown = response.topics.iter().all(|topic| {
             let partitions = topic.partitions.iter();
-            let replicas = partitions.map(|it| (it.partition_index, it.replica_nodes.to_vec())).collect();
+            let replicas = partitions
+                .map(|it| (it.partition_index, it.replica_nodes.to_vec()))
+                .collect();
             has_change(topic.name.as_deref().unwrap_or_default(), &replicas)
         });
         if is_shown {

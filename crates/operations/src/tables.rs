@@ -50,7 +50,9 @@ impl Table {
     /// Returns how far the table is behind its topic. `None` if that is unknown.
     pub fn delay_ms(&self, now_ms: i64) -> Option<i64> {
         let is_current = self.state == "RUNNING" && self.error.is_none() && self.lag == Some(0);
-        self.waiting_since_ms.map(|since| (now_ms - since).max(0)).or(is_current.then_some(0))
+        self.waiting_since_ms
+            .map(|since| (now_ms - since).max(0))
+            .or(is_current.then_some(0))
     }
 
     /// Adds the report of another task.
@@ -60,7 +62,11 @@ impl Table {
             self.commit_ms = other.commit_ms;
         }
         self.lag = self.lag.zip(other.lag).map(|(one, other)| one + other);
-        self.waiting_since_ms = self.waiting_since_ms.into_iter().chain(other.waiting_since_ms).min();
+        self.waiting_since_ms = self
+            .waiting_since_ms
+            .into_iter()
+            .chain(other.waiting_since_ms)
+            .min();
         self.error = self.error.take().or(other.error);
     }
 }
@@ -68,15 +74,20 @@ impl Table {
 /// Returns all tables in the answer to `GET /connectors` with [`QUERY`], ordered by topic.
 pub fn of_connectors(answer: &Value) -> Vec<Table> {
     let connectors = answer.as_object().into_iter().flatten();
-    let sinks = connectors.filter(|(_, it)| it["info"]["config"]["connector.class"] == CONNECTOR_CLASS);
-    let mut tables: Vec<Table> =
-        sinks.flat_map(|(name, it)| of_connector(name, &it["info"]["config"], &it["status"])).collect();
+    let sinks =
+        connectors.filter(|(_, it)| it["info"]["config"]["connector.class"] == CONNECTOR_CLASS);
+    let mut tables: Vec<Table> = sinks
+        .flat_map(|(name, it)| of_connector(name, &it["info"]["config"], &it["status"]))
+        .collect();
     tables.sort_by(|a, b| (&a.topic, &a.connector).cmp(&(&b.topic, &b.connector)));
     tables
 }
 
 fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
-    let jobs: Vec<&Value> = [&status["connector"]].into_iter().chain(items(&status["tasks"])).collect();
+    let jobs: Vec<&Value> = [&status["connector"]]
+        .into_iter()
+        .chain(items(&status["tasks"]))
+        .collect();
     let mut tables: BTreeMap<String, Table> = BTreeMap::new();
     let reports = jobs.iter().flat_map(|job| items(&job["facts"]["tables"]));
     for report in reports.filter_map(|report| Table::deserialize(report).ok()) {
@@ -85,15 +96,36 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
             None => drop(tables.insert(report.topic.clone(), report)),
         }
     }
-    let pattern = config["topics.regex"].as_str().filter(|_| tables.is_empty());
-    let named = config["topics"].as_str().unwrap_or_default().split(',').map(str::trim);
+    let pattern = config["topics.regex"]
+        .as_str()
+        .filter(|_| tables.is_empty());
+    let named = config["topics"]
+        .as_str()
+        .unwrap_or_default()
+        .split(',')
+        .map(str::trim);
     for topic in named.chain(pattern).filter(|topic| !topic.is_empty()) {
-        tables.entry(topic.to_owned()).or_insert(Table { topic: topic.to_owned(), ..Table::default() });
+        tables.entry(topic.to_owned()).or_insert(Table {
+            topic: topic.to_owned(),
+            ..Table::default()
+        });
     }
     let has = |state: &&str| jobs.iter().any(|job| job["state"] == *state);
-    let worst = ["FAILED", "STOPPED", "PAUSED", "RESTARTING", "UNASSIGNED", "RUNNING"].into_iter().find(has);
+    let worst = [
+        "FAILED",
+        "STOPPED",
+        "PAUSED",
+        "RESTARTING",
+        "UNASSIGNED",
+        "RUNNING",
+    ]
+    .into_iter()
+    .find(has);
     let failure = jobs.iter().find_map(|job| problem(job));
-    let warnings = jobs.iter().flat_map(|job| items(&job["warnings"])).filter_map(Value::as_str);
+    let warnings = jobs
+        .iter()
+        .flat_map(|job| items(&job["warnings"]))
+        .filter_map(Value::as_str);
     let warnings: Vec<String> = warnings.map(str::to_owned).collect();
     let complete = |table: Table| Table {
         connector: name.to_owned(),
@@ -108,9 +140,14 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
 
 /// Returns the messages in the trace of a connector's or task's status as one line.
 pub fn problem(job: &Value) -> Option<String> {
-    let causes = job["trace"].as_str()?.split("\nCaused by: ").filter_map(|cause| cause.lines().next());
+    let causes = job["trace"]
+        .as_str()?
+        .split("\nCaused by: ")
+        .filter_map(|cause| cause.lines().next());
     let messages = causes.map(|line| {
-        line.split_once(": ").map_or(line, |(_, message)| message).trim_end_matches([':', '.', ' '])
+        line.split_once(": ")
+            .map_or(line, |(_, message)| message)
+            .trim_end_matches([':', '.', ' '])
     });
     let messages = messages.filter(|message| !message.starts_with("Exiting WorkerSinkTask"));
     Some(messages.collect::<Vec<_>>().join(": "))
@@ -141,8 +178,13 @@ mod tests {
                 "status": { "connector": { "state": "RUNNING" }, "tasks": [task(9, 70, None), task(5, 60, Some(3)), failed] },
             },
         });
-        let [a, b] = &of_connectors(&answer)[..] else { panic!("two topics are named") };
-        assert_eq!((a.rows, a.lag, a.delay_ms(10), &*a.state), (Some(70), Some(4), Some(7), "FAILED"));
+        let [a, b] = &of_connectors(&answer)[..] else {
+            panic!("two topics are named")
+        };
+        assert_eq!(
+            (a.rows, a.lag, a.delay_ms(10), &*a.state),
+            (Some(70), Some(4), Some(7), "FAILED")
+        );
         assert_eq!(
             (&*b.topic, b.delay_ms(10), b.error.as_deref()),
             ("b", None, Some("the table was dropped"))

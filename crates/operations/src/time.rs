@@ -55,9 +55,17 @@ pub fn parse_datetime(text: &str) -> Option<i64> {
         return None;
     }
     let pieces = Pieces::parse(text).ok()?;
-    let local = pieces.date().to_datetime(pieces.time().unwrap_or(Time::midnight()));
-    let local_ms = i64::try_from(local.duration_since(EPOCH).as_nanos().div_euclid(1_000_000)).ok()?;
-    Some(local_ms - pieces.to_numeric_offset().map_or(0, |zone| i64::from(zone.seconds()) * SECOND_MS))
+    let local = pieces
+        .date()
+        .to_datetime(pieces.time().unwrap_or(Time::midnight()));
+    let local_ms =
+        i64::try_from(local.duration_since(EPOCH).as_nanos().div_euclid(1_000_000)).ok()?;
+    Some(
+        local_ms
+            - pieces
+                .to_numeric_offset()
+                .map_or(0, |zone| i64::from(zone.seconds()) * SECOND_MS),
+    )
 }
 
 /// A duration in milliseconds: units `ms s m h d w`, also several as `1h30m`, or ISO-8601 as `PT1H30M` or
@@ -67,7 +75,14 @@ pub fn parse_duration(text: &str) -> Result<i64, ParseError> {
         Some(iso) => parse_iso_duration(iso),
         None => parse_units(
             text,
-            &[("ms", 1), ("s", SECOND_MS), ("m", MINUTE_MS), ("h", HOUR_MS), ("d", DAY_MS), ("w", WEEK_MS)],
+            &[
+                ("ms", 1),
+                ("s", SECOND_MS),
+                ("m", MINUTE_MS),
+                ("h", HOUR_MS),
+                ("d", DAY_MS),
+                ("w", WEEK_MS),
+            ],
         ),
     };
     parsed.or_else(|| parse_span(text)).ok_or_else(|| {
@@ -79,14 +94,23 @@ pub fn parse_duration(text: &str) -> Result<i64, ParseError> {
 
 fn parse_span(text: &str) -> Option<i64> {
     // A time of day would be read as a duration, and the thousands of 604,800s or 604.800s as a fraction.
-    let has_thousands =
-        text.split('.').skip(1).any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
+    let has_thousands = text
+        .split('.')
+        .skip(1)
+        .any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
     if has_thousands || text.contains([':', ',']) {
         return None;
     }
-    let span = text.parse::<Span>().ok().filter(|span| !span.is_negative())?;
+    let span = text
+        .parse::<Span>()
+        .ok()
+        .filter(|span| !span.is_negative())?;
     let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-    duration.as_millis().try_into().ok().filter(|_| duration.subsec_nanos() % 1_000_000 == 0)
+    duration
+        .as_millis()
+        .try_into()
+        .ok()
+        .filter(|_| duration.subsec_nanos() % 1_000_000 == 0)
 }
 
 /// What follows the `P`.
@@ -95,7 +119,11 @@ fn parse_iso_duration(text: &str) -> Option<i64> {
     if date.is_empty() && time.is_empty() {
         return None;
     }
-    let date_ms = if date.is_empty() { 0 } else { parse_units(date, &[("D", DAY_MS), ("W", WEEK_MS)])? };
+    let date_ms = if date.is_empty() {
+        0
+    } else {
+        parse_units(date, &[("D", DAY_MS), ("W", WEEK_MS)])?
+    };
     let time_ms = if time.is_empty() {
         0
     } else {
@@ -111,7 +139,9 @@ fn parse_units(text: &str, units: &[(&str, i64)]) -> Option<i64> {
     loop {
         let number_end = rest.find(|c: char| !c.is_ascii_digit())?;
         let (number, tail) = rest.split_at(number_end);
-        let unit_end = tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len());
+        let unit_end = tail
+            .find(|c: char| c.is_ascii_digit())
+            .unwrap_or(tail.len());
         let (unit, tail) = tail.split_at(unit_end);
         let (_, unit_ms) = units.iter().find(|(name, _)| *name == unit)?;
         total_ms = total_ms.checked_add(number.parse::<i64>().ok()?.checked_mul(*unit_ms)?)?;
@@ -132,8 +162,15 @@ pub fn format_time(ms: i64) -> String {
 
 /// A duration for people, in its two largest units: `45s`, `3m20s`, `2h5m`, `3d4h`.
 pub fn shown_duration(ms: i64) -> String {
-    let units = [("d", DAY_MS), ("h", HOUR_MS), ("m", MINUTE_MS), ("s", SECOND_MS)];
-    let Some(&[(large, large_ms), (small, small_ms)]) = units.windows(2).find(|pair| ms >= pair[0].1) else {
+    let units = [
+        ("d", DAY_MS),
+        ("h", HOUR_MS),
+        ("m", MINUTE_MS),
+        ("s", SECOND_MS),
+    ];
+    let Some(&[(large, large_ms), (small, small_ms)]) =
+        units.windows(2).find(|pair| ms >= pair[0].1)
+    else {
         return format!("{}s", ms.max(0) / SECOND_MS);
     };
     match ms % large_ms / small_ms {

@@ -56,9 +56,10 @@ pub fn without_unit(scope: Scope, name: &str, value: &str) -> String {
         .is_none_or(|setting| matches!(setting.kind, Kind::Short | Kind::Int | Kind::Long));
     let is_plain = value.parse::<f64>().is_ok();
     let number = match Counts::of(name).filter(|_| is_number && !is_plain) {
-        Some(Counts::Time { unit_ms }) => {
-            parse_duration(value).ok().filter(|ms| ms % unit_ms == 0).map(|ms| ms / unit_ms)
-        }
+        Some(Counts::Time { unit_ms }) => parse_duration(value)
+            .ok()
+            .filter(|ms| ms % unit_ms == 0)
+            .map(|ms| ms / unit_ms),
         Some(Counts::Bytes) => parse_bytes(value),
         None => None,
     };
@@ -67,7 +68,9 @@ pub fn without_unit(scope: Scope, name: &str, value: &str) -> String {
 
 /// A number with a unit of bytes, as `1GiB` or `500 MB`.
 pub fn parse_bytes(text: &str) -> Option<i64> {
-    let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let end = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
     let (number, unit) = (text[..end].parse::<i64>().ok()?, text[end..].trim_start());
     let (_, factor) = BYTES.iter().find(|(name, _)| *name == unit)?;
     number.checked_mul(*factor)
@@ -75,8 +78,12 @@ pub fn parse_bytes(text: &str) -> Option<i64> {
 
 /// The value of a quota; a rate of bytes may have a unit.
 pub fn parse_quota(name: &str, value: &str) -> Result<f64, &'static str> {
-    let bytes = parse_bytes(value).filter(|_| name.ends_with("byte_rate")).map(|bytes| bytes as f64);
-    let number = bytes.or(value.parse().ok()).filter(|number| number.is_finite() && *number > 0.0);
+    let bytes = parse_bytes(value)
+        .filter(|_| name.ends_with("byte_rate"))
+        .map(|bytes| bytes as f64);
+    let number = bytes
+        .or(value.parse().ok())
+        .filter(|number| number.is_finite() && *number > 0.0);
     number.ok_or("expected a number above 0; bytes may have a unit, as 10MB")
 }
 
@@ -117,10 +124,20 @@ mod tests {
             ("no.such.thing", "7d", "7d"),
         ];
         for (name, value, expected) in table {
-            assert_eq!(without_unit(Scope::Topic, name, value), expected, "{name}={value}");
+            assert_eq!(
+                without_unit(Scope::Topic, name, value),
+                expected,
+                "{name}={value}"
+            );
         }
-        assert_eq!(without_unit(Scope::Broker, "log.retention.hours", "2d"), "48");
-        assert_eq!(without_unit(Scope::Broker, "log.retention.hours", "90m"), "90m");
+        assert_eq!(
+            without_unit(Scope::Broker, "log.retention.hours", "2d"),
+            "48"
+        );
+        assert_eq!(
+            without_unit(Scope::Broker, "log.retention.hours", "90m"),
+            "90m"
+        );
     }
 
     #[test]

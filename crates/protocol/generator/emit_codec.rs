@@ -13,7 +13,11 @@ pub(crate) fn decode(out: &mut String, message: &Message, structure: &Struct, is
     let body = decode_body(message, structure);
     let version = version_parameter(&body);
     let name = &structure.name;
-    let generics = if message.borrows(structure) { "<'a>" } else { "" };
+    let generics = if message.borrows(structure) {
+        "<'a>"
+    } else {
+        ""
+    };
     let _ = writeln!(out, "impl<'a> Decode<'a> for {name}{generics} {{");
     if is_top {
         let _ = write!(
@@ -34,7 +38,11 @@ pub(crate) fn decode(out: &mut String, message: &Message, structure: &Struct, is
 /// The parameter's name, marked as unused where the body does without it.
 fn version_parameter(body: &str) -> &'static str {
     let mut words = body.split(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '.' | ':'));
-    if words.any(|word| word == "version") { "version" } else { "_version" }
+    if words.any(|word| word == "version") {
+        "version"
+    } else {
+        "_version"
+    }
 }
 
 /// The fields in the order of the wire, then the tagged section.
@@ -50,7 +58,10 @@ fn decode_body(message: &Message, structure: &Struct) -> String {
     literal.push('}');
     let flex = flex_binding(message, structure);
     let tags = decode_tags(message, structure);
-    match (tags.is_empty(), structure.fields.iter().any(|f| f.tag.is_some())) {
+    match (
+        tags.is_empty(),
+        structure.fields.iter().any(|f| f.tag.is_some()),
+    ) {
         (true, _) => format!("{flex}Ok({literal})\n"),
         (false, true) => format!("{flex}let mut message = {literal};\n{tags}Ok(message)\n"),
         (false, false) => format!("{flex}let message = {literal};\n{tags}Ok(message)\n"),
@@ -70,7 +81,10 @@ fn decode_field(message: &Message, structure: &Struct, field: &Field) -> String 
         When::Never => expr::default_value(field),
         When::If(condition) => {
             let value = read(message, structure, field);
-            format!("if {condition} {{ {value} }} else {{ {} }}", expr::default_value(field))
+            format!(
+                "if {condition} {{ {value} }} else {{ {} }}",
+                expr::default_value(field)
+            )
         }
     }
 }
@@ -81,7 +95,10 @@ fn read(message: &Message, structure: &Struct, field: &Field) -> String {
     if !field.is_optional() {
         return read_plain(&field.ty, flex);
     }
-    let (nullable, plain) = (read_nullable(field, flex), format!("Some({})", read_plain(&field.ty, flex)));
+    let (nullable, plain) = (
+        read_nullable(field, flex),
+        format!("Some({})", read_plain(&field.ty, flex)),
+    );
     match expr::when(field.nullable, structure.versions.and(field.versions)) {
         When::Always => nullable,
         When::Never => plain,
@@ -110,12 +127,19 @@ fn read_nullable(field: &Field, flex: &str) -> String {
         Type::Bytes => format!("r.nullable_bytes({flex})?"),
         Type::Records => format!("r.nullable_records({flex})?"),
         Type::Struct(name) => {
-            let presence = if field.tag.is_some() { "tagged_presence" } else { "presence" };
+            let presence = if field.tag.is_some() {
+                "tagged_presence"
+            } else {
+                "presence"
+            };
             format!("if r.{presence}()? {{ Some({name}::decode(r, version)?) }} else {{ None }}")
         }
         Type::Array(element) => match element.as_ref() {
             Type::Fixed(_) => format!("r.nullable_fixed_array({flex})?"),
-            element => format!("r.nullable_array({flex}, {})?", element_reader(element, flex)),
+            element => format!(
+                "r.nullable_array({flex}, {})?",
+                element_reader(element, flex)
+            ),
         },
     }
 }
@@ -129,11 +153,18 @@ fn element_reader(element: &Type, flex: &str) -> String {
 }
 
 fn decode_tags(message: &Message, structure: &Struct) -> String {
-    let tagged: Vec<&Field> = structure.fields.iter().filter(|f| f.tag.is_some()).collect();
+    let tagged: Vec<&Field> = structure
+        .fields
+        .iter()
+        .filter(|f| f.tag.is_some())
+        .collect();
     let section = if tagged.is_empty() {
         "r.skip_tagged_fields()?;".to_owned()
     } else {
-        let arms: String = tagged.iter().map(|field| decode_tag(message, structure, field)).collect();
+        let arms: String = tagged
+            .iter()
+            .map(|field| decode_tag(message, structure, field))
+            .collect();
         format!(
             "for _ in 0..r.tagged_field_count()? {{\nlet (tag, size) = r.tagged_field()?;\n\
              match tag {{\n{arms}_ => r.skip(size)?,\n}}\n}}"
@@ -153,7 +184,11 @@ fn decode_tag(message: &Message, structure: &Struct, field: &Field) -> String {
         When::If(condition) => format!(" if {condition}"),
     };
     let tag = field.tag.unwrap_or_default();
-    format!("{tag}{guard} => message.{} = {},\n", names::field(&field.name), read(message, structure, field))
+    format!(
+        "{tag}{guard} => message.{} = {},\n",
+        names::field(&field.name),
+        read(message, structure, field)
+    )
 }
 
 /// `impl Encode`.
@@ -163,9 +198,21 @@ pub(crate) fn encode(out: &mut String, message: &Message, structure: &Struct, is
         body.push_str(&encode_field(message, structure, field));
     }
     body.push_str(&encode_tags(message, structure));
-    let elided = if message.borrows(structure) { "<'_>" } else { "" };
-    let check = if is_top { "Self::VERSIONS.check_encode(Self::NAME, version)?;\n" } else { "" };
-    let version = if is_top { "version" } else { version_parameter(&body) };
+    let elided = if message.borrows(structure) {
+        "<'_>"
+    } else {
+        ""
+    };
+    let check = if is_top {
+        "Self::VERSIONS.check_encode(Self::NAME, version)?;\n"
+    } else {
+        ""
+    };
+    let version = if is_top {
+        "version"
+    } else {
+        version_parameter(&body)
+    };
     let _ = write!(
         out,
         "impl Encode for {}{elided} {{\nfn encode(&self, w: &mut Writer, {version}: i16) -> Result<(), EncodeError> {{\n\
@@ -177,12 +224,20 @@ pub(crate) fn encode(out: &mut String, message: &Message, structure: &Struct, is
 /// Writes the field, or refuses where its version has no place for what it holds.
 fn encode_field(message: &Message, structure: &Struct, field: &Field) -> String {
     let write = write(message, structure, field);
-    let refuse =
-        format!("return Err(EncodeError::unsupported(\"{}\", \"{}\", version));", message.name, field.name);
+    let refuse = format!(
+        "return Err(EncodeError::unsupported(\"{}\", \"{}\", version));",
+        message.name, field.name
+    );
     let is_set = expr::is_set(field);
-    match (expr::when(field.versions, structure.versions), field.tag.is_some(), field.ignorable) {
+    match (
+        expr::when(field.versions, structure.versions),
+        field.tag.is_some(),
+        field.ignorable,
+    ) {
         (When::Always, false, _) => format!("{write}\n"),
-        (When::Always, true, _) | (When::Never, _, true) | (When::If(_), true, true) => String::new(),
+        (When::Always, true, _) | (When::Never, _, true) | (When::If(_), true, true) => {
+            String::new()
+        }
         (When::Never, _, false) => format!("if {is_set} {{ {refuse} }}\n"),
         (When::If(there), false, true) => format!("if {there} {{ {write} }}\n"),
         (When::If(there), false, false) => {
@@ -203,7 +258,10 @@ fn write(message: &Message, structure: &Struct, field: &Field) -> String {
         return write_plain(&field.ty, flex, &value, "&");
     }
     let nullable = write_nullable(field, flex, &value);
-    let required = format!("required(&{value}, \"{}\", \"{}\")?", message.name, field.name);
+    let required = format!(
+        "required(&{value}, \"{}\", \"{}\")?",
+        message.name, field.name
+    );
     let plain = write_plain(&field.ty, flex, &required, "");
     match expr::when(field.nullable, structure.versions.and(field.versions)) {
         When::Always => nullable,
@@ -221,7 +279,10 @@ fn write_plain(ty: &Type, flex: &str, value: &str, by: &str) -> String {
         Type::Struct(_) => format!("{value}.encode(w, version)?;"),
         Type::Array(element) => match element.as_ref() {
             Type::Fixed(_) => format!("w.fixed_array({flex}, {by}{value})?;"),
-            element => format!("w.array({flex}, {by}{value}, {})?;", element_writer(element, flex)),
+            element => format!(
+                "w.array({flex}, {by}{value}, {})?;",
+                element_writer(element, flex)
+            ),
         },
     }
 }
@@ -233,7 +294,11 @@ fn write_nullable(field: &Field, flex: &str, value: &str) -> String {
         Type::Bytes => format!("w.nullable_bytes({flex}, {value}.as_deref())?;"),
         Type::Records => format!("w.nullable_records({flex}, {value}.as_ref())?;"),
         Type::Struct(_) => {
-            let presence = if field.tag.is_some() { "tagged_presence" } else { "presence" };
+            let presence = if field.tag.is_some() {
+                "tagged_presence"
+            } else {
+                "presence"
+            };
             format!(
                 "w.{presence}({value}.is_some());\n\
                  if let Some(value) = &{value} {{ value.encode(w, version)?; }}"
@@ -242,7 +307,10 @@ fn write_nullable(field: &Field, flex: &str, value: &str) -> String {
         Type::Array(element) => match element.as_ref() {
             Type::Fixed(_) => format!("w.nullable_fixed_array({flex}, {value}.as_deref())?;"),
             element => {
-                format!("w.nullable_array({flex}, {value}.as_deref(), {})?;", element_writer(element, flex))
+                format!(
+                    "w.nullable_array({flex}, {value}.as_deref(), {})?;",
+                    element_writer(element, flex)
+                )
             }
         },
     }
@@ -257,7 +325,11 @@ fn element_writer(element: &Type, flex: &str) -> String {
 }
 
 fn encode_tags(message: &Message, structure: &Struct) -> String {
-    let mut tagged: Vec<&Field> = structure.fields.iter().filter(|f| f.tag.is_some()).collect();
+    let mut tagged: Vec<&Field> = structure
+        .fields
+        .iter()
+        .filter(|f| f.tag.is_some())
+        .collect();
     tagged.sort_by_key(|field| field.tag);
     let mut section = String::new();
     for field in &tagged {
@@ -265,15 +337,28 @@ fn encode_tags(message: &Message, structure: &Struct) -> String {
             When::If(condition) => format!("{condition} && "),
             _ => String::new(),
         };
-        let _ =
-            writeln!(section, "let has_{} = {there}{};", names::snake_case(&field.name), expr::is_set(field));
+        let _ = writeln!(
+            section,
+            "let has_{} = {there}{};",
+            names::snake_case(&field.name),
+            expr::is_set(field)
+        );
     }
-    let count: Vec<String> =
-        tagged.iter().map(|f| format!("u32::from(has_{})", names::snake_case(&f.name))).collect();
-    let count = if count.is_empty() { "0".into() } else { count.join(" + ") };
+    let count: Vec<String> = tagged
+        .iter()
+        .map(|f| format!("u32::from(has_{})", names::snake_case(&f.name)))
+        .collect();
+    let count = if count.is_empty() {
+        "0".into()
+    } else {
+        count.join(" + ")
+    };
     let _ = writeln!(section, "w.unsigned_varint({count});");
     for field in &tagged {
-        let (name, tag) = (names::snake_case(&field.name), field.tag.unwrap_or_default());
+        let (name, tag) = (
+            names::snake_case(&field.name),
+            field.tag.unwrap_or_default(),
+        );
         let value = write(message, structure, field);
         let _ = writeln!(
             section,

@@ -9,12 +9,17 @@ pub(crate) fn codes(text: &str) -> Result<String, String> {
     let mut expected = -1;
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let [code, name, class] = words[..] else { return Err(format!("errors.txt: {line}")) };
+        let [code, name, class] = words[..] else {
+            return Err(format!("errors.txt: {line}"));
+        };
         if code.parse() != Ok(expected) {
             return Err(format!("errors.txt: {line}: expected code {expected}"));
         }
         expected += 1;
-        let _ = writeln!(constants, "/// `{name}`, {class}.\npub const {name}: Self = Self({code});");
+        let _ = writeln!(
+            constants,
+            "/// `{name}`, {class}.\npub const {name}: Self = Self({code});"
+        );
         let _ = writeln!(table, "(\"{name}\", ErrorClass::{}),", variant(class)?);
     }
     Ok(format!(

@@ -10,17 +10,26 @@ use super::{
 /// `enum ApiKey`, `API_KEYS`, `EXTENSION_KEYS` and the facts behind its methods.
 pub(crate) fn api_keys(kafkas: &[&Message], extensions: &[&Message]) -> Result<String, String> {
     let messages = [kafkas, extensions].concat();
-    let mut requests: Vec<&&Message> = messages.iter().filter(|m| m.kind == Kind::Request).collect();
+    let mut requests: Vec<&&Message> = messages
+        .iter()
+        .filter(|m| m.kind == Kind::Request)
+        .collect();
     requests.sort_by_key(|message| message.key);
     let [mut variants, mut facts, mut all, mut own, mut arms] = [const { String::new() }; 5];
     for request in &requests {
         let (api, key) = (names::api(&request.name), request.number());
-        let has_response = messages.iter().any(|m| m.kind == Kind::Response && m.key == request.key);
+        let has_response = messages
+            .iter()
+            .any(|m| m.kind == Kind::Response && m.key == request.key);
         if !has_response {
             return Err(format!("{}: no response", request.name));
         }
         write_variant(&mut variants, api, key);
-        let list = if extensions.iter().any(|m| m.key == request.key) { &mut own } else { &mut all };
+        let list = if extensions.iter().any(|m| m.key == request.key) {
+            &mut own
+        } else {
+            &mut all
+        };
         let _ = writeln!(list, "ApiKey::{api},");
         let _ = writeln!(arms, "{key} => ApiKey::{api},");
         write_facts(&mut facts, request, api);
@@ -43,7 +52,11 @@ fn write_variant(out: &mut String, api: &str, key: i16) {
 }
 
 fn write_facts(out: &mut String, request: &Message, api: &str) {
-    let flexible = if request.flexible.is_empty() { i16::MAX } else { request.flexible.min };
+    let flexible = if request.flexible.is_empty() {
+        i16::MAX
+    } else {
+        request.flexible.min
+    };
     let _ = writeln!(
         out,
         "ApiKey::{api} => &Facts {{ name: \"{api}\", versions: VersionRange {{ min: {}, max: {} }}, \

@@ -6,7 +6,12 @@ use super::schema::{Kind, Message};
 
 /// The enums of a schema file that holds stored records.
 pub(crate) fn enums(stem: &str, messages: &[Message]) -> Option<String> {
-    let of = |kind| messages.iter().filter(move |m| m.kind == kind).collect::<Vec<_>>();
+    let of = |kind| {
+        messages
+            .iter()
+            .filter(move |m| m.kind == kind)
+            .collect::<Vec<_>>()
+    };
     Some(match stem {
         "metadata-records" => record_enum("MetadataRecord", "Record", &of(Kind::MetadataRecord)),
         "remote-log-records" => record_enum("RemoteLogRecord", "Record", &of(Kind::MetadataRecord)),
@@ -18,9 +23,18 @@ pub(crate) fn enums(stem: &str, messages: &[Message]) -> Option<String> {
 }
 
 fn coordinator_enums(name: &str, messages: &[Message]) -> String {
-    let of = |kind| messages.iter().filter(move |m| m.kind == kind).collect::<Vec<_>>();
+    let of = |kind| {
+        messages
+            .iter()
+            .filter(move |m| m.kind == kind)
+            .collect::<Vec<_>>()
+    };
     let keys = record_enum(&format!("{name}Key"), "Key", &of(Kind::CoordinatorKey));
-    let values = record_enum(&format!("{name}Value"), "Value", &of(Kind::CoordinatorValue));
+    let values = record_enum(
+        &format!("{name}Value"),
+        "Value",
+        &of(Kind::CoordinatorValue),
+    );
     format!("{keys}\n{values}")
 }
 
@@ -30,11 +44,27 @@ fn record_enum(name: &str, suffix: &str, messages: &[&Message]) -> String {
     for message in messages {
         arms.add(name, suffix, message);
     }
-    let Arms { variants, keys, versions, decode, encode, statics } = arms;
+    let Arms {
+        variants,
+        keys,
+        versions,
+        decode,
+        encode,
+        statics,
+    } = arms;
     let count = messages.len();
-    let borrows = messages.iter().any(|message| message.borrows(&message.structs[0]));
-    let froms: String = messages.iter().map(|message| from_impl(name, borrows, suffix, message)).collect();
-    let (generics, owned) = if borrows { ("<'a>", "<'static>") } else { ("", "") };
+    let borrows = messages
+        .iter()
+        .any(|message| message.borrows(&message.structs[0]));
+    let froms: String = messages
+        .iter()
+        .map(|message| from_impl(name, borrows, suffix, message))
+        .collect();
+    let (generics, owned) = if borrows {
+        ("<'a>", "<'static>")
+    } else {
+        ("", "")
+    };
     format!(
         "/// Any of the {count} records of this kind.\n#[derive(Debug, Clone, PartialEq)]\n\
          pub enum {name}{generics} {{\n{variants}}}\n\n\
@@ -69,13 +99,26 @@ impl Arms {
         let variant = variant(suffix, message);
         let key = message.number();
         let borrows = message.borrows(&message.structs[0]);
-        let (generics, owned) = if borrows { ("<'a>", "v.into_static()") } else { ("", "v") };
-        let _ = writeln!(self.variants, "/// Key {key}.\n{variant}({record}{generics}),");
+        let (generics, owned) = if borrows {
+            ("<'a>", "v.into_static()")
+        } else {
+            ("", "v")
+        };
+        let _ = writeln!(
+            self.variants,
+            "/// Key {key}.\n{variant}({record}{generics}),"
+        );
         let _ = writeln!(self.keys, "Self::{variant}(_) => {key},");
         let _ = writeln!(self.versions, "Self::{variant}(_) => {record}::VERSIONS,");
-        let _ = writeln!(self.decode, "{key} => Self::{variant}({record}::decode(r, version)?),");
+        let _ = writeln!(
+            self.decode,
+            "{key} => Self::{variant}({record}::decode(r, version)?),"
+        );
         let _ = writeln!(self.encode, "Self::{variant}(v) => v.encode(w, version),");
-        let _ = writeln!(self.statics, "Self::{variant}(v) => {name}::{variant}({owned}),");
+        let _ = writeln!(
+            self.statics,
+            "Self::{variant}(v) => {name}::{variant}({owned}),"
+        );
     }
 }
 
@@ -86,11 +129,12 @@ fn variant<'m>(suffix: &str, message: &'m Message) -> &'m str {
 /// `From` a record for the enum.
 fn from_impl(name: &str, enum_borrows: bool, suffix: &str, message: &Message) -> String {
     let (record, variant) = (&message.name, variant(suffix, message));
-    let (implementation, record, lifetime) = match (message.borrows(&message.structs[0]), enum_borrows) {
-        (true, _) => ("impl<'a>", format!("{record}<'a>"), "<'a>"),
-        (false, true) => ("impl", record.clone(), "<'_>"),
-        (false, false) => ("impl", record.clone(), ""),
-    };
+    let (implementation, record, lifetime) =
+        match (message.borrows(&message.structs[0]), enum_borrows) {
+            (true, _) => ("impl<'a>", format!("{record}<'a>"), "<'a>"),
+            (false, true) => ("impl", record.clone(), "<'_>"),
+            (false, false) => ("impl", record.clone(), ""),
+        };
     format!(
         "{implementation} From<{record}> for {name}{lifetime} {{\n\
          fn from(record: {record}) -> Self {{\nSelf::{variant}(record)\n}}\n}}\n\n"

@@ -40,7 +40,10 @@ pub(crate) fn index(sources: &[(String, Vec<Message>)]) -> String {
 
 /// Lists Kafka's messages for tests and tools that need them all.
 pub(crate) fn for_each(messages: &[&Message]) -> String {
-    let every: String = messages.iter().flat_map(|message| [" ", message.name.as_str()]).collect();
+    let every: String = messages
+        .iter()
+        .flat_map(|message| [" ", message.name.as_str()])
+        .collect();
     format!(
         "\n/// Calls the macro `$callback` with the names of all messages, for tests and tools that must \
          reach every one.\n#[doc(hidden)]\n#[macro_export]\nmacro_rules! for_each_message {{\n\
@@ -50,15 +53,31 @@ pub(crate) fn for_each(messages: &[&Message]) -> String {
 
 fn definition(out: &mut String, message: &Message, structure: &Struct, is_top: bool) {
     let name = &structure.name;
-    let generics = if message.borrows(structure) { "<'a>" } else { "" };
+    let generics = if message.borrows(structure) {
+        "<'a>"
+    } else {
+        ""
+    };
     let trivial = structure.fields.iter().all(expr::default_is_trivial);
-    let doc = if is_top { top_doc(message) } else { format!("A structure of [`{}`].", message.name) };
+    let doc = if is_top {
+        top_doc(message)
+    } else {
+        format!("A structure of [`{}`].", message.name)
+    };
     let default = if trivial { ", Default" } else { "" };
-    let _ = writeln!(out, "/// {doc}\n#[derive(Debug, Clone, PartialEq{default})]");
+    let _ = writeln!(
+        out,
+        "/// {doc}\n#[derive(Debug, Clone, PartialEq{default})]"
+    );
     let _ = writeln!(out, "pub struct {name}{generics} {{");
     for field in &structure.fields {
         let _ = writeln!(out, "/// {}", field_doc(field, structure));
-        let _ = writeln!(out, "pub {}: {},", names::field(&field.name), expr::field_type(message, field));
+        let _ = writeln!(
+            out,
+            "pub {}: {},",
+            names::field(&field.name),
+            expr::field_type(message, field)
+        );
     }
     out.push_str("}\n\n");
     if !trivial {
@@ -84,7 +103,10 @@ fn top_doc(message: &Message) -> String {
         true => "never flexible".into(),
         false => format!("flexible from {}", message.flexible.min),
     };
-    format!("{what}{key}: versions {}, {flexible}.", range(message.versions))
+    format!(
+        "{what}{key}: versions {}, {flexible}.",
+        range(message.versions)
+    )
 }
 
 fn field_doc(field: &Field, structure: &Struct) -> String {
@@ -94,7 +116,9 @@ fn field_doc(field: &Field, structure: &Struct) -> String {
     }
     match field.nullable {
         nullable if nullable.is_empty() => {}
-        nullable if nullable.covers(field.versions.and(structure.versions)) => doc.push_str(", may be null"),
+        nullable if nullable.covers(field.versions.and(structure.versions)) => {
+            doc.push_str(", may be null")
+        }
         nullable => {
             let _ = write!(doc, ", may be null in {}", range(nullable));
         }
@@ -118,11 +142,23 @@ fn range(versions: Versions) -> String {
 }
 
 fn default_impl(out: &mut String, message: &Message, structure: &Struct) {
-    let generics = if message.borrows(structure) { "<'_>" } else { "" };
-    let _ =
-        writeln!(out, "impl Default for {}{generics} {{\nfn default() -> Self {{\nSelf {{", structure.name);
+    let generics = if message.borrows(structure) {
+        "<'_>"
+    } else {
+        ""
+    };
+    let _ = writeln!(
+        out,
+        "impl Default for {}{generics} {{\nfn default() -> Self {{\nSelf {{",
+        structure.name
+    );
     for field in &structure.fields {
-        let _ = writeln!(out, "{}: {},", names::field(&field.name), expr::default_value(field));
+        let _ = writeln!(
+            out,
+            "{}: {},",
+            names::field(&field.name),
+            expr::default_value(field)
+        );
     }
     out.push_str("}\n}\n}\n\n");
 }
@@ -130,7 +166,10 @@ fn default_impl(out: &mut String, message: &Message, structure: &Struct) {
 fn into_static(out: &mut String, message: &Message, structure: &Struct) {
     let name = &structure.name;
     let _ = writeln!(out, "impl {name}<'_> {{\n/// The same, borrowing nothing.");
-    let _ = writeln!(out, "pub fn into_static(self) -> {name}<'static> {{\n{name} {{");
+    let _ = writeln!(
+        out,
+        "pub fn into_static(self) -> {name}<'static> {{\n{name} {{"
+    );
     for field in &structure.fields {
         let owned = owned(message, field);
         let _ = writeln!(out, "{}: {owned},", names::field(&field.name));
@@ -145,7 +184,9 @@ fn owned(message: &Message, field: &Field) -> String {
     }
     match (&field.ty, field.is_optional()) {
         (Type::String | Type::Bytes, false) => format!("Cow::Owned({value}.into_owned())"),
-        (Type::String | Type::Bytes, true) => format!("{value}.map(|v| Cow::Owned(v.into_owned()))"),
+        (Type::String | Type::Bytes, true) => {
+            format!("{value}.map(|v| Cow::Owned(v.into_owned()))")
+        }
         (Type::Records, _) => format!("{value}.map(Records::into_static)"),
         (Type::Struct(_), false) => format!("{value}.into_static()"),
         (Type::Struct(name), true) => format!("{value}.map({name}::into_static)"),
@@ -197,7 +238,11 @@ fn request_impl(out: &mut String, message: &Message, elided: &str, file: &[Messa
         .iter()
         .find(|other| other.kind == Kind::Response && other.key == message.key)
         .expect("a request and its response stand in one schema file");
-    let generics = if response.borrows(&response.structs[0]) { "<'r>" } else { "" };
+    let generics = if response.borrows(&response.structs[0]) {
+        "<'r>"
+    } else {
+        ""
+    };
     let _ = writeln!(
         out,
         "impl Request for {}{elided} {{\nconst KEY: ApiKey = ApiKey::{api};\n\

@@ -53,7 +53,10 @@ pub(crate) fn flex(message: &Message, structure: &Struct) -> &'static str {
 pub(crate) fn field_flex(message: &Message, structure: &Struct, field: &Field) -> &'static str {
     match field.flexible {
         Some(own) if own.is_empty() => "false",
-        Some(_) => panic!("{}: own flexible versions other than none are not supported", field.name),
+        Some(_) => panic!(
+            "{}: own flexible versions other than none are not supported",
+            field.name
+        ),
         None if field.tag.is_some() => "true",
         None => flex(message, structure),
     }
@@ -86,7 +89,11 @@ pub(crate) fn fixed_method(fixed: Fixed) -> &'static str {
 /// A field's Rust type.
 pub(crate) fn field_type(message: &Message, field: &Field) -> String {
     let plain = rust_type(message, &field.ty);
-    if field.is_optional() { format!("Option<{plain}>") } else { plain }
+    if field.is_optional() {
+        format!("Option<{plain}>")
+    } else {
+        plain
+    }
 }
 
 fn rust_type(message: &Message, ty: &Type) -> String {
@@ -114,7 +121,11 @@ pub(crate) fn default_value(field: &Field) -> String {
         Type::Struct(name) => format!("{name}::default()"),
         Type::Array(_) => "Vec::new()".into(),
     };
-    if field.is_optional() { format!("Some({plain})") } else { plain }
+    if field.is_optional() {
+        format!("Some({plain})")
+    } else {
+        plain
+    }
 }
 
 fn fixed_default(fixed: Fixed, default: Option<&str>) -> String {
@@ -135,7 +146,10 @@ pub(crate) fn default_is_trivial(field: &Field) -> bool {
     if field.is_optional() {
         return field.defaults_to_null();
     }
-    matches!(field.default.as_deref(), None | Some("0" | "false" | "\"\""))
+    matches!(
+        field.default.as_deref(),
+        None | Some("0" | "false" | "\"\"")
+    )
 }
 
 /// The expression for "this field does not hold its default".
@@ -147,14 +161,20 @@ pub(crate) fn is_set(field: &Field) -> String {
     if field.defaults_to_null() {
         return format!("self.{name}.is_some()");
     }
-    format!("self.{name}.as_ref().is_none_or(|value| {})", is_plain_set(field, "value", "*"))
+    format!(
+        "self.{name}.as_ref().is_none_or(|value| {})",
+        is_plain_set(field, "value", "*")
+    )
 }
 
 fn is_plain_set(field: &Field, value: &str, prefix: &str) -> String {
     match &field.ty {
         Type::Fixed(Fixed::Bool) if field.default.as_deref() == Some("true") => format!("!{value}"),
         Type::Fixed(Fixed::Bool) => value.into(),
-        Type::Fixed(fixed) => format!("{value} != {}", fixed_default(*fixed, field.default.as_deref())),
+        Type::Fixed(fixed) => format!(
+            "{value} != {}",
+            fixed_default(*fixed, field.default.as_deref())
+        ),
         Type::Struct(name) if prefix == "*" => format!("*{value} != {name}::default()"),
         Type::Struct(name) => format!("{value} != {name}::default()"),
         Type::String | Type::Bytes | Type::Array(_) => format!("!{value}.is_empty()"),

@@ -27,14 +27,29 @@ pub(crate) fn run(schema_dir: &Path, out_dir: &Path) -> Result<(), Box<dyn Error
     let sources = read(&[schema_dir.join("rpc"), schema_dir.to_owned()])?;
     let extensions = read(&[schema_dir.join("extensions")])?;
     for (stem, messages) in sources.iter().chain(&extensions) {
-        let modules: String = messages.iter().map(|m| emit_struct::module(m, messages)).collect();
+        let modules: String = messages
+            .iter()
+            .map(|m| emit_struct::module(m, messages))
+            .collect();
         fs::write(out_dir.join(format!("{stem}.rs")), modules)?;
     }
     let kafkas: Vec<&Message> = sources.iter().flat_map(|(_, messages)| messages).collect();
-    let own: Vec<&Message> = extensions.iter().flat_map(|(_, messages)| messages).collect();
-    fs::write(out_dir.join("messages.rs"), emit_struct::index(&sources) + &emit_struct::for_each(&kafkas))?;
-    fs::write(out_dir.join("extensions.rs"), emit_struct::index(&extensions))?;
-    fs::write(out_dir.join("api_keys.rs"), emit_keys::api_keys(&kafkas, &own)?)?;
+    let own: Vec<&Message> = extensions
+        .iter()
+        .flat_map(|(_, messages)| messages)
+        .collect();
+    fs::write(
+        out_dir.join("messages.rs"),
+        emit_struct::index(&sources) + &emit_struct::for_each(&kafkas),
+    )?;
+    fs::write(
+        out_dir.join("extensions.rs"),
+        emit_struct::index(&extensions),
+    )?;
+    fs::write(
+        out_dir.join("api_keys.rs"),
+        emit_keys::api_keys(&kafkas, &own)?,
+    )?;
     for (stem, messages) in &sources {
         if let Some(enums) = emit_records::enums(stem, messages) {
             fs::write(out_dir.join(format!("{stem}-enums.rs")), enums)?;
@@ -53,7 +68,10 @@ fn read(folders: &[PathBuf]) -> Result<Vec<Source>, Box<dyn Error>> {
     for path in schema_files(folders)? {
         let text = fs::read_to_string(&path)?;
         let messages = parse::messages(&text).map_err(|e| format!("{}: {e}", path.display()))?;
-        let stem = path.file_stem().and_then(|s| s.to_str()).ok_or("a schema file without a name")?;
+        let stem = path
+            .file_stem()
+            .and_then(|s| s.to_str())
+            .ok_or("a schema file without a name")?;
         sources.push((stem.to_owned(), messages));
     }
     Ok(sources)

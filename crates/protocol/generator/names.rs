@@ -18,10 +18,17 @@ pub(crate) fn snake_case(name: &str) -> String {
 /// A field's name, escaped where it is a word of the language.
 pub(crate) fn field(name: &str) -> String {
     let snake = snake_case(name);
-    if matches!(snake.as_str(), "type" | "match") { format!("r#{snake}") } else { snake }
+    if matches!(snake.as_str(), "type" | "match") {
+        format!("r#{snake}")
+    } else {
+        snake
+    }
 }
 
 /// A request's or response's API: `FetchRequest` → `Fetch`.
 pub(crate) fn api(message: &str) -> &str {
-    message.strip_suffix("Request").or_else(|| message.strip_suffix("Response")).unwrap_or(message)
+    message
+        .strip_suffix("Request")
+        .or_else(|| message.strip_suffix("Response"))
+        .unwrap_or(message)
 }

@@ -4,17 +4,29 @@ use super::schema::{Field, Fixed, Kind, Message, Struct, Type, Versions};
 
 /// The blocks of one schema file.
 pub(crate) fn messages(text: &str) -> Result<Vec<Message>, String> {
-    text.split("\n\n").filter(|block| !block.trim().is_empty()).map(message).collect()
+    text.split("\n\n")
+        .filter(|block| !block.trim().is_empty())
+        .map(message)
+        .collect()
 }
 
 fn message(block: &str) -> Result<Message, String> {
     let mut lines = block.lines().filter(|line| !line.trim().is_empty());
     let head = lines.next().ok_or("an empty block")?;
     let mut message = header(head).map_err(|e| format!("{head}: {e}"))?;
-    let top = Struct { name: message.name.clone(), versions: message.versions, fields: Vec::new() };
-    let mut body = Body { structs: vec![top], open: vec![Open { depth: 1, index: 0 }], last_field: None };
+    let top = Struct {
+        name: message.name.clone(),
+        versions: message.versions,
+        fields: Vec::new(),
+    };
+    let mut body = Body {
+        structs: vec![top],
+        open: vec![Open { depth: 1, index: 0 }],
+        last_field: None,
+    };
     for line in lines {
-        body.line(line).map_err(|e| format!("{}: {line}: {e}", message.name))?;
+        body.line(line)
+            .map_err(|e| format!("{}: {line}: {e}", message.name))?;
     }
     message.structs = body.structs;
     check(&message)?;
@@ -92,13 +104,19 @@ impl Body {
             return Err("a field is tagged in some of its versions only".into());
         }
         self.last_field = Some((depth, field.ty.clone(), field.versions));
-        let index = self.open.last().ok_or("a field outside of a structure")?.index;
+        let index = self
+            .open
+            .last()
+            .ok_or("a field outside of a structure")?
+            .index;
         self.structs[index].fields.push(field);
         Ok(())
     }
 
     fn declared_struct(&mut self, depth: usize, declared: &str) -> Result<(), String> {
-        let (name, range) = declared.split_once(", ").ok_or("a structure without versions")?;
+        let (name, range) = declared
+            .split_once(", ")
+            .ok_or("a structure without versions")?;
         self.open.retain(|open| open.depth <= depth);
         self.begin(depth + 1, name.to_owned(), versions(range)?);
         Ok(())
@@ -112,7 +130,9 @@ impl Body {
         }
         match self.last_field.take() {
             Some((above, ty, range)) if above + 1 == depth => {
-                let name = struct_name(&ty).ok_or("a field below one that is no structure")?.to_owned();
+                let name = struct_name(&ty)
+                    .ok_or("a field below one that is no structure")?
+                    .to_owned();
                 self.begin(depth, name, range);
                 Ok(())
             }
@@ -122,8 +142,15 @@ impl Body {
 
     fn begin(&mut self, depth: usize, name: String, range: Versions) {
         let versions = range.and(self.structs[0].versions);
-        self.structs.push(Struct { name, versions, fields: Vec::new() });
-        self.open.push(Open { depth, index: self.structs.len() - 1 });
+        self.structs.push(Struct {
+            name,
+            versions,
+            fields: Vec::new(),
+        });
+        self.open.push(Open {
+            depth,
+            index: self.structs.len() - 1,
+        });
         self.last_field = None;
     }
 }
@@ -139,7 +166,10 @@ fn struct_name(ty: &Type) -> Option<&str> {
 /// A field, and whether its tag (if it has one) holds in all versions that carry it.
 fn field(text: &str) -> Result<(Field, bool), String> {
     let mut parts = text.split(", ");
-    let (name, type_name) = parts.next().and_then(|p| p.split_once(": ")).ok_or("no `Name: type`")?;
+    let (name, type_name) = parts
+        .next()
+        .and_then(|p| p.split_once(": "))
+        .ok_or("no `Name: type`")?;
     let mut field = Field {
         name: name.to_owned(),
         ty: ty(name, type_name)?,
@@ -199,14 +229,21 @@ fn versions(text: &str) -> Result<Versions, String> {
         return Ok(Versions::NONE);
     }
     if let Some(min) = text.strip_suffix('+') {
-        return Ok(Versions { min: number(min)?, max: i16::MAX });
+        return Ok(Versions {
+            min: number(min)?,
+            max: i16::MAX,
+        });
     }
     let (min, max) = text.split_once('-').unwrap_or((text, text));
-    Ok(Versions { min: number(min)?, max: number(max)? })
+    Ok(Versions {
+        min: number(min)?,
+        max: number(max)?,
+    })
 }
 
 fn number(text: &str) -> Result<i16, String> {
-    text.parse().map_err(|_| format!("{text} is no version or number"))
+    text.parse()
+        .map_err(|_| format!("{text} is no version or number"))
 }
 
 /// What the emitters rely on.
@@ -222,10 +259,20 @@ fn check(message: &Message) -> Result<(), String> {
         for field in &structure.fields {
             let missing = |name| message.structs.iter().all(|s| s.name != name);
             if struct_name(&field.ty).is_some_and(missing) {
-                return Err(format!("{}: {}: its structure is not described", message.name, field.name));
+                return Err(format!(
+                    "{}: {}: its structure is not described",
+                    message.name, field.name
+                ));
             }
-            if field.tag.is_some() && !message.flexible.covers(field.versions.and(structure.versions)) {
-                return Err(format!("{}: {}: tagged in a plain version", message.name, field.name));
+            if field.tag.is_some()
+                && !message
+                    .flexible
+                    .covers(field.versions.and(structure.versions))
+            {
+                return Err(format!(
+                    "{}: {}: tagged in a plain version",
+                    message.name, field.name
+                ));
             }
         }
     }

@@ -8,7 +8,10 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    pub(crate) const ALL: Self = Self { min: 0, max: i16::MAX };
+    pub(crate) const ALL: Self = Self {
+        min: 0,
+        max: i16::MAX,
+    };
     pub(crate) const NONE: Self = Self { min: 1, max: 0 };
 
     pub(crate) fn is_empty(self) -> bool {
@@ -16,7 +19,10 @@ impl Versions {
     }
 
     pub(crate) fn and(self, other: Self) -> Self {
-        let both = Self { min: self.min.max(other.min), max: self.max.min(other.max) };
+        let both = Self {
+            min: self.min.max(other.min),
+            max: self.max.min(other.max),
+        };
         if both.is_empty() { Self::NONE } else { both }
     }
 
@@ -119,7 +125,10 @@ pub(crate) struct Message {
 
 impl Message {
     pub(crate) fn structure(&self, name: &str) -> &Struct {
-        self.structs.iter().find(|s| s.name == name).expect("parse checked that every structure is described")
+        self.structs
+            .iter()
+            .find(|s| s.name == name)
+            .expect("parse checked that every structure is described")
     }
 
     /// The key of a message whose kind always has one.

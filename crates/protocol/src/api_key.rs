@@ -48,7 +48,10 @@ impl ApiKey {
     pub fn advertised_versions(self, unstable: bool) -> VersionRange {
         let VersionRange { min, max } = self.versions();
         let hidden = i16::from(self.is_latest_version_unstable() && !unstable);
-        VersionRange { min: if self == Self::Produce { 0 } else { min }, max: max - hidden }
+        VersionRange {
+            min: if self == Self::Produce { 0 } else { min },
+            max: max - hidden,
+        }
     }
 
     /// Whether the newest version is still under development.
@@ -101,7 +104,13 @@ mod tests {
         assert_eq!(on(ApiKey::is_on_controller), 42);
         for number in -1..100 {
             let known = ApiKey::from_i16(number).map(ApiKey::as_i16);
-            assert_eq!(known, (0..=94).contains(&number).then_some(number).filter(|n| !(4..=7).contains(n)));
+            assert_eq!(
+                known,
+                (0..=94)
+                    .contains(&number)
+                    .then_some(number)
+                    .filter(|n| !(4..=7).contains(n))
+            );
         }
     }
 
@@ -114,7 +123,11 @@ mod tests {
             (ApiKey::InitProducerId, true, 0, 6),
         ];
         for (key, unstable, min, max) in cases {
-            assert_eq!(key.advertised_versions(unstable), VersionRange { min, max }, "{key}");
+            assert_eq!(
+                key.advertised_versions(unstable),
+                VersionRange { min, max },
+                "{key}"
+            );
         }
     }
 }

@@ -3,7 +3,9 @@
 //! The record's key is an int16 version and an int16 type. The value of a transaction marker begins with an
 //! int16 version of its own; the quorum's records hold theirs as their first field.
 
-use crate::{Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Reader, Writer, messages::*};
+use crate::{
+    Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Reader, Writer, messages::*,
+};
 
 const KEY_VERSION: i16 = 0;
 const MARKER_VERSION: i16 = 0;

@@ -4,8 +4,8 @@
 //! int16 version, then the value's fields; which ones, the key says. A null value is a tombstone.
 
 use crate::{
-    Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Message, Reader, VersionRange, Writer,
-    messages::*,
+    Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Message, Reader, VersionRange,
+    Writer, messages::*,
 };
 
 include!(concat!(env!("OUT_DIR"), "/group-records-enums.rs"));

@@ -40,7 +40,9 @@ pub enum DecodeErrorKind {
     #[error("a string has {0} bytes; the limit is 32767")]
     StringTooLong(usize),
     /// More elements than all arrays of a request may have together.
-    #[error("the arrays have {count} elements together; with strings of this length the limit is {max}")]
+    #[error(
+        "the arrays have {count} elements together; with strings of this length the limit is {max}"
+    )]
     TooManyElements {
         /// How many there are, at least.
         count: usize,
@@ -78,13 +80,20 @@ pub enum DecodeErrorKind {
 impl DecodeError {
     #[cold]
     pub(crate) fn at(position: usize, kind: DecodeErrorKind) -> Self {
-        Self { kind, position, message: None }
+        Self {
+            kind,
+            position,
+            message: None,
+        }
     }
 
     /// Names the message; the innermost name stays.
     #[cold]
     pub(crate) fn within(self, message: &'static str, version: i16) -> Self {
-        Self { message: self.message.or(Some((message, version))), ..self }
+        Self {
+            message: self.message.or(Some((message, version))),
+            ..self
+        }
     }
 
     /// What is wrong.
@@ -159,15 +168,27 @@ pub enum EncodeError {
 impl EncodeError {
     #[cold]
     pub(crate) fn unsupported(message: &'static str, field: &'static str, version: i16) -> Self {
-        Self::UnsupportedVersion { message, field, version }
+        Self::UnsupportedVersion {
+            message,
+            field,
+            version,
+        }
     }
 }
 
 impl VersionRange {
-    pub(crate) fn check_encode(self, message: &'static str, version: i16) -> Result<(), EncodeError> {
+    pub(crate) fn check_encode(
+        self,
+        message: &'static str,
+        version: i16,
+    ) -> Result<(), EncodeError> {
         match self.contains(version) {
             true => Ok(()),
-            false => Err(EncodeError::UnknownVersion { message, version, supported: self }),
+            false => Err(EncodeError::UnknownVersion {
+                message,
+                version,
+                supported: self,
+            }),
         }
     }
 }

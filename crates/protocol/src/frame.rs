@@ -17,7 +17,9 @@ pub struct FrameSizeError {
 
 /// The size of the frame that `bytes` begin with, once its prefix is complete.
 pub fn size(bytes: &[u8], max: usize) -> Result<Option<usize>, FrameSizeError> {
-    let Some(prefix) = bytes.first_chunk() else { return Ok(None) };
+    let Some(prefix) = bytes.first_chunk() else {
+        return Ok(None);
+    };
     let size = i32::from_be_bytes(*prefix);
     match usize::try_from(size) {
         Ok(len) if len <= max => Ok(Some(len)),
@@ -27,7 +29,9 @@ pub fn size(bytes: &[u8], max: usize) -> Result<Option<usize>, FrameSizeError> {
 
 /// The frame that `bytes` begin with, without its prefix; once it is complete.
 pub fn complete(bytes: &[u8], max: usize) -> Result<Option<&[u8]>, FrameSizeError> {
-    let Some(len) = size(bytes, max)? else { return Ok(None) };
+    let Some(len) = size(bytes, max)? else {
+        return Ok(None);
+    };
     Ok(bytes[PREFIX_LEN..].get(..len))
 }
 
@@ -43,7 +47,10 @@ pub fn encode(
     w.i32(0);
     write(w)?;
     let length = w.total_len() - before - PREFIX_LEN;
-    let size = i32::try_from(length).map_err(|_| EncodeError::TooLong { what: "a frame", length })?;
+    let size = i32::try_from(length).map_err(|_| EncodeError::TooLong {
+        what: "a frame",
+        length,
+    })?;
     w.patch_i32(position, size);
     Ok(())
 }
@@ -100,17 +107,30 @@ mod tests {
         let mut w = Writer::new();
         let request = ApiVersionsRequest::default();
         encode_request(&mut w, &request, 0, 7, Some("me")).expect("a frame");
-        assert_eq!(w.into_bytes(), [0, 0, 0, 12, 0, 18, 0, 0, 0, 0, 0, 7, 0, 2, b'm', b'e']);
+        assert_eq!(
+            w.into_bytes(),
+            [0, 0, 0, 12, 0, 18, 0, 0, 0, 0, 0, 7, 0, 2, b'm', b'e']
+        );
     }
 
     /// Records that are elsewhere count in the frame's size, and their place is after their length.
     #[test]
     fn external_records_leave_a_gap() {
-        let partition = |len| PartitionData { records: Some(Records::External(len)), ..Default::default() };
+        let partition = |len| PartitionData {
+            records: Some(Records::External(len)),
+            ..Default::default()
+        };
         let topic_id = Uuid::from_u128(1);
         let partitions = vec![partition(1000), partition(0), partition(24)];
-        let topic = FetchableTopicResponse { topic_id, partitions, ..Default::default() };
-        let response = FetchResponse { responses: vec![topic], ..Default::default() };
+        let topic = FetchableTopicResponse {
+            topic_id,
+            partitions,
+            ..Default::default()
+        };
+        let response = FetchResponse {
+            responses: vec![topic],
+            ..Default::default()
+        };
 
         let mut w = Writer::new();
         encode_response(&mut w, ApiKey::Fetch, 13, 7, &response).expect("a frame");
@@ -121,9 +141,13 @@ mod tests {
         let filled = fill(w.as_bytes(), w.gaps());
         let mut r = crate::Reader::new(&filled[PREFIX_LEN..]);
         assert_eq!(header::decode_response(&mut r, ApiKey::Fetch, 13), Ok(7));
-        let decoded = <FetchResponse<'_> as crate::Decode<'_>>::decode(&mut r, 13).expect("a response");
-        let lens: Vec<_> =
-            decoded.responses[0].partitions.iter().map(|p| p.records.as_ref().map(Records::len)).collect();
+        let decoded =
+            <FetchResponse<'_> as crate::Decode<'_>>::decode(&mut r, 13).expect("a response");
+        let lens: Vec<_> = decoded.responses[0]
+            .partitions
+            .iter()
+            .map(|p| p.records.as_ref().map(Records::len))
+            .collect();
         assert_eq!(lens, [Some(1000), Some(0), Some(24)]);
         assert_eq!(r.finish(), Ok(()));
     }

@@ -13,7 +13,10 @@ pub fn decode_request<'a>(r: &mut Reader<'a>) -> Result<(ApiKey, RequestHeader<'
     let Some(key) = ApiKey::from_i16(number) else {
         return Err(DecodeError::new(r, DecodeErrorKind::UnknownApiKey(number)));
     };
-    Ok((key, RequestHeader::decode(r, key.request_header_version(version))?))
+    Ok((
+        key,
+        RequestHeader::decode(r, key.request_header_version(version))?,
+    ))
 }
 
 /// Writes a request's header.
@@ -35,7 +38,8 @@ pub fn encode_request(
 
 /// Reads a response's header and gives its correlation id. The body follows in the reader.
 pub fn decode_response(r: &mut Reader<'_>, key: ApiKey, version: i16) -> Result<i32, DecodeError> {
-    ResponseHeader::decode(r, key.response_header_version(version)).map(|header| header.correlation_id)
+    ResponseHeader::decode(r, key.response_header_version(version))
+        .map(|header| header.correlation_id)
 }
 
 /// Writes a response's header.

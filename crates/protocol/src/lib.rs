@@ -38,7 +38,9 @@ pub use error::{DecodeError, DecodeErrorKind, EncodeError};
 pub use error_code::{ErrorClass, ErrorCode};
 pub use fixed::Fixed;
 pub use message::{Decode, Encode, IntoStatic, Message, Request};
-pub use reader::{ELEMENT_WEIGHT_MIN, REQUEST_ELEMENTS_MAX, REQUEST_WEIGHT_MAX, Reader, STRING_BYTES_MAX};
+pub use reader::{
+    ELEMENT_WEIGHT_MIN, REQUEST_ELEMENTS_MAX, REQUEST_WEIGHT_MAX, Reader, STRING_BYTES_MAX,
+};
 pub use record_bytes::Records;
 pub use uuid::{ParseUuidError, Uuid};
 pub use version_range::VersionRange;

@@ -41,7 +41,11 @@ pub trait Request: Message + Encode {
     /// The number on the wire.
     const KEY: ApiKey;
     /// The response, borrowing from the frame it came in.
-    type Response<'r>: Message + Encode + Decode<'r> + IntoStatic<Static = Self::Response<'static>> + Send;
+    type Response<'r>: Message
+        + Encode
+        + Decode<'r>
+        + IntoStatic<Static = Self::Response<'static>>
+        + Send;
 }
 
 /// Decodes a whole message: checks the version, and names the message in errors.
@@ -52,7 +56,10 @@ pub(crate) fn decode_message<'a, M: Message>(
     body: impl FnOnce(&mut Reader<'a>, i16) -> Result<M, DecodeError>,
 ) -> Result<M, DecodeError> {
     if !M::VERSIONS.contains(version) {
-        let kind = DecodeErrorKind::UnknownVersion { version, supported: M::VERSIONS };
+        let kind = DecodeErrorKind::UnknownVersion {
+            version,
+            supported: M::VERSIONS,
+        };
         return Err(DecodeError::new(r, kind).within(M::NAME, version));
     }
     body(r, version).map_err(|error| error.within(M::NAME, version))
@@ -69,16 +76,27 @@ mod tests {
     /// What a client does with any request: the answer outlives the frame it came in.
     fn owned_answer<R: Request>(_request: &R, frame: &[u8], version: i16) -> R::Response<'static> {
         let mut r = Reader::new(frame);
-        R::Response::decode(&mut r, version).expect("a response").into_static()
+        R::Response::decode(&mut r, version)
+            .expect("a response")
+            .into_static()
     }
 
     #[test]
     fn code_can_be_generic_over_requests() {
         let group = String::from("group");
-        let request = HeartbeatRequest { group_id: group.as_str().into(), ..Default::default() };
+        let request = HeartbeatRequest {
+            group_id: group.as_str().into(),
+            ..Default::default()
+        };
         let error_code = ErrorCode::REBALANCE_IN_PROGRESS;
         let answer = owned_answer(&request, &[0, 27], 0);
-        assert_eq!(answer, HeartbeatResponse { error_code, ..Default::default() });
+        assert_eq!(
+            answer,
+            HeartbeatResponse {
+                error_code,
+                ..Default::default()
+            }
+        );
         let versions = owned_answer(&ApiVersionsRequest::default(), &[0, 0, 0, 0, 0, 0], 0);
         assert_eq!(versions.api_keys, []);
     }
@@ -88,8 +106,13 @@ mod tests {
         let error = HeartbeatRequest::decode(&mut Reader::new(&[]), 5).expect_err("version 5");
         let text = "HeartbeatRequest version 5, byte 0: unknown version 5, supported are 0-4";
         assert_eq!(error.to_string(), text);
-        let error = HeartbeatRequest::default().encode(&mut Writer::new(), -1).expect_err("version -1");
-        assert_eq!(error.to_string(), "HeartbeatRequest has no version -1, only 0-4");
+        let error = HeartbeatRequest::default()
+            .encode(&mut Writer::new(), -1)
+            .expect_err("version -1");
+        assert_eq!(
+            error.to_string(),
+            "HeartbeatRequest has no version -1, only 0-4"
+        );
     }
 
     #[test]

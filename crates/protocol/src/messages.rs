@@ -12,8 +12,8 @@ pub(crate) mod prelude {
     pub(crate) use crate::message::decode_message;
     pub(crate) use crate::writer::required;
     pub(crate) use crate::{
-        ApiKey, Decode, DecodeError, Encode, EncodeError, ErrorCode, IntoStatic, Message, Reader, Records,
-        Request, Uuid, VersionRange, Writer,
+        ApiKey, Decode, DecodeError, Encode, EncodeError, ErrorCode, IntoStatic, Message, Reader,
+        Records, Request, Uuid, VersionRange, Writer,
     };
 }
 

@@ -4,8 +4,8 @@
 //! record itself. Its key, as a record of the log, is null.
 
 use crate::{
-    Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Message, Reader, VersionRange, Writer,
-    messages::*,
+    Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Message, Reader, VersionRange,
+    Writer, messages::*,
 };
 
 const FRAME_VERSION: u32 = 1;
@@ -45,7 +45,10 @@ pub(crate) fn decode_framed<'a, T>(
     let mut r = Reader::stored(value);
     let frame = r.unsigned_varint()?;
     if frame != FRAME_VERSION {
-        return Err(DecodeError::new(&r, DecodeErrorKind::UnknownFrameVersion(frame)));
+        return Err(DecodeError::new(
+            &r,
+            DecodeErrorKind::UnknownFrameVersion(frame),
+        ));
     }
     let key = small_varint(&mut r)?;
     let version = small_varint(&mut r)?;

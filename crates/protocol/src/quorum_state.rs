@@ -29,8 +29,12 @@ pub enum QuorumStateError {
 /// Reads the file's text; gives the state and the version it is written in.
 pub fn from_json(text: &str) -> Result<(QuorumStateData<'static>, i16), QuorumStateError> {
     let object: Value = serde_json::from_str(text)?;
-    let data_version = object[DATA_VERSION].as_i64().ok_or(QuorumStateError::Field(DATA_VERSION))?;
-    let version = i16::try_from(data_version).ok().filter(|v| QuorumStateData::VERSIONS.contains(*v));
+    let data_version = object[DATA_VERSION]
+        .as_i64()
+        .ok_or(QuorumStateError::Field(DATA_VERSION))?;
+    let version = i16::try_from(data_version)
+        .ok()
+        .filter(|v| QuorumStateData::VERSIONS.contains(*v));
     let version = version.ok_or(QuorumStateError::UnknownVersion(data_version))?;
     let mut state = QuorumStateData {
         leader_id: number(&object, "leaderId")?,
@@ -49,7 +53,9 @@ pub fn from_json(text: &str) -> Result<(QuorumStateData<'static>, i16), QuorumSt
 }
 
 fn number<T: TryFrom<i64>>(object: &Value, name: &'static str) -> Result<T, QuorumStateError> {
-    let number = object[name].as_i64().and_then(|number| T::try_from(number).ok());
+    let number = object[name]
+        .as_i64()
+        .and_then(|number| T::try_from(number).ok());
     number.ok_or(QuorumStateError::Field(name))
 }
 
@@ -58,7 +64,9 @@ fn text_of<'v>(object: &'v Value, name: &'static str) -> Result<&'v str, QuorumS
 }
 
 fn id(object: &Value, name: &'static str) -> Result<Uuid, QuorumStateError> {
-    text_of(object, name)?.parse().map_err(|_| QuorumStateError::Field(name))
+    text_of(object, name)?
+        .parse()
+        .map_err(|_| QuorumStateError::Field(name))
 }
 
 fn voters(object: &Value) -> Result<Option<Vec<Voter>>, QuorumStateError> {
@@ -66,10 +74,16 @@ fn voters(object: &Value) -> Result<Option<Vec<Voter>>, QuorumStateError> {
     if voters.is_null() {
         return Ok(None);
     }
-    let voters = voters.as_array().ok_or(QuorumStateError::Field("currentVoters"))?;
+    let voters = voters
+        .as_array()
+        .ok_or(QuorumStateError::Field("currentVoters"))?;
     voters
         .iter()
-        .map(|voter| Ok(Voter { voter_id: number(voter, "voterId")? }))
+        .map(|voter| {
+            Ok(Voter {
+                voter_id: number(voter, "voterId")?,
+            })
+        })
         .collect::<Result<_, _>>()
         .map(Some)
 }
@@ -91,11 +105,21 @@ pub fn to_json(state: &QuorumStateData<'_>, version: i16) -> Result<String, Enco
     field("votedId", &state.voted_id);
     if version == 0 {
         field("appliedOffset", &state.applied_offset);
-        let ids = state.current_voters.iter().flatten().map(|voter| json!({ "voterId": voter.voter_id }));
-        let voters = state.current_voters.as_ref().map(|_| ids.collect::<Vec<_>>());
+        let ids = state
+            .current_voters
+            .iter()
+            .flatten()
+            .map(|voter| json!({ "voterId": voter.voter_id }));
+        let voters = state
+            .current_voters
+            .as_ref()
+            .map(|_| ids.collect::<Vec<_>>());
         field("currentVoters", &json!(voters));
     } else {
-        field("votedDirectoryId", &json!(state.voted_directory_id.to_string()));
+        field(
+            "votedDirectoryId",
+            &json!(state.voted_directory_id.to_string()),
+        );
     }
     field(DATA_VERSION, &version);
     Ok(format!("{{{}}}", fields.join(",")))
@@ -108,23 +132,41 @@ mod tests {
     #[test]
     fn kafkas_files_come_back_byte_for_byte() {
         let cases = [
-            (include_str!("../golden/files/__cluster_metadata-0/quorum-state"), 1),
-            (include_str!("../golden/files/static-quorum-3.3/quorum-state"), 0),
+            (
+                include_str!("../golden/files/__cluster_metadata-0/quorum-state"),
+                1,
+            ),
+            (
+                include_str!("../golden/files/static-quorum-3.3/quorum-state"),
+                0,
+            ),
         ];
         for (text, version) in cases {
             let (state, read) = from_json(text).expect("a quorum state");
             assert_eq!((read, state.leader_id), (version, 1));
-            assert_eq!(to_json(&state, version).expect("the version carries it"), text);
+            assert_eq!(
+                to_json(&state, version).expect("the version carries it"),
+                text
+            );
         }
     }
 
     #[test]
     fn what_is_wrong_is_named() {
         let cases = [
-            ("{", "quorum-state is no JSON: EOF while parsing an object at line 1 column 1"),
+            (
+                "{",
+                "quorum-state is no JSON: EOF while parsing an object at line 1 column 1",
+            ),
             ("{}", "quorum-state: no valid data_version"),
-            (r#"{"data_version":2}"#, "quorum-state: unknown data_version 2"),
-            (r#"{"data_version":1,"leaderId":9999999999}"#, "quorum-state: no valid leaderId"),
+            (
+                r#"{"data_version":2}"#,
+                "quorum-state: unknown data_version 2",
+            ),
+            (
+                r#"{"data_version":1,"leaderId":9999999999}"#,
+                "quorum-state: no valid leaderId",
+            ),
         ];
         for (text, expected) in cases {
             assert_eq!(from_json(text).expect_err(text).to_string(), expected);
@@ -133,7 +175,10 @@ mod tests {
 
     #[test]
     fn version_0_has_no_directory_to_vote_for() {
-        let state = QuorumStateData { voted_directory_id: Uuid::from_u128(1), ..QuorumStateData::default() };
+        let state = QuorumStateData {
+            voted_directory_id: Uuid::from_u128(1),
+            ..QuorumStateData::default()
+        };
         let error = EncodeError::UnsupportedVersion {
             message: "QuorumStateData",
             field: "VotedDirectoryId",

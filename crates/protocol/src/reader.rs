@@ -52,28 +52,46 @@ enum Source {
 impl<'a> Reader<'a> {
     /// A reader of all of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
-        let memory_left = bytes.len().saturating_mul(MEMORY_PER_BYTE).saturating_add(MEMORY_BASE);
+        let memory_left = bytes
+            .len()
+            .saturating_mul(MEMORY_PER_BYTE)
+            .saturating_add(MEMORY_BASE);
         let source = Source::Unknown;
-        Self { rest: bytes, total: bytes.len(), memory_left, source, elements: 0, longest_string: 0 }
+        Self {
+            rest: bytes,
+            total: bytes.len(),
+            memory_left,
+            source,
+            elements: 0,
+            longest_string: 0,
+        }
     }
 
     /// A reader of a request, which also refuses strings that Kafka would not read, more elements than
     /// [`REQUEST_ELEMENTS_MAX`] and more weight than [`REQUEST_WEIGHT_MAX`].
     pub fn request(bytes: &'a [u8]) -> Self {
-        Self { source: Source::Request, ..Self::new(bytes) }
+        Self {
+            source: Source::Request,
+            ..Self::new(bytes)
+        }
     }
 
     /// A reader of a record that a node has stored. Only the record's size bounds its arrays: a record that
     /// is refused would keep its whole log from being replayed.
     pub fn stored(bytes: &'a [u8]) -> Self {
-        Self { source: Source::Stored, memory_left: usize::MAX, ..Self::new(bytes) }
+        Self {
+            source: Source::Stored,
+            memory_left: usize::MAX,
+            ..Self::new(bytes)
+        }
     }
 
     /// Returns the number of array elements read so far times the longest string, or times
     /// [`ELEMENT_WEIGHT_MIN`]. This estimates the work of a request, since its handler may copy a name, such
     /// as a topic's or a group's, for each element.
     pub fn weight(&self) -> usize {
-        self.elements.saturating_mul(self.longest_string.max(ELEMENT_WEIGHT_MIN))
+        self.elements
+            .saturating_mul(self.longest_string.max(ELEMENT_WEIGHT_MIN))
     }
 
     fn check_request(&self) -> Result<(), DecodeError> {
@@ -112,7 +130,9 @@ impl<'a> Reader<'a> {
     /// The next `len` bytes.
     #[inline]
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], DecodeError> {
-        let Some((taken, rest)) = self.rest.split_at_checked(len) else { return Err(self.truncated(len)) };
+        let Some((taken, rest)) = self.rest.split_at_checked(len) else {
+            return Err(self.truncated(len));
+        };
         self.rest = rest;
         Ok(taken)
     }
@@ -124,14 +144,22 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn chunk<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
-        let Some((chunk, rest)) = self.rest.split_first_chunk() else { return Err(self.truncated(N)) };
+        let Some((chunk, rest)) = self.rest.split_first_chunk() else {
+            return Err(self.truncated(N));
+        };
         self.rest = rest;
         Ok(*chunk)
     }
 
     #[cold]
     fn truncated(&self, needed: usize) -> DecodeError {
-        DecodeError::new(self, DecodeErrorKind::Truncated { needed, remaining: self.rest.len() })
+        DecodeError::new(
+            self,
+            DecodeErrorKind::Truncated {
+                needed,
+                remaining: self.rest.len(),
+            },
+        )
     }
 
     #[cold]
@@ -248,13 +276,15 @@ impl Reader<'_> {
     /// A signed number of at most 32 bits, zigzag.
     #[inline]
     pub fn varint(&mut self) -> Result<i32, DecodeError> {
-        self.unsigned_varint().map(|n| (n >> 1).cast_signed() ^ -(n & 1).cast_signed())
+        self.unsigned_varint()
+            .map(|n| (n >> 1).cast_signed() ^ -(n & 1).cast_signed())
     }
 
     /// A signed number of at most 64 bits, zigzag.
     #[inline]
     pub fn varlong(&mut self) -> Result<i64, DecodeError> {
-        self.unsigned_varlong().map(|n| (n >> 1).cast_signed() ^ -(n & 1).cast_signed())
+        self.unsigned_varlong()
+            .map(|n| (n >> 1).cast_signed() ^ -(n & 1).cast_signed())
     }
 }
 
@@ -272,7 +302,11 @@ impl<'a> Reader<'a> {
     /// A string or null.
     #[inline]
     pub fn nullable_string(&mut self, flex: bool) -> Result<Option<Cow<'a, str>>, DecodeError> {
-        let len = if flex { self.compact_len()? } else { usize::try_from(self.i16()?).ok() };
+        let len = if flex {
+            self.compact_len()?
+        } else {
+            usize::try_from(self.i16()?).ok()
+        };
         let Some(len) = len else { return Ok(None) };
         let bytes = self.take(len)?;
         if len > self.longest_string {
@@ -314,7 +348,11 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn byte_slice(&mut self, flex: bool) -> Result<Option<&'a [u8]>, DecodeError> {
-        let len = if flex { self.compact_len()? } else { usize::try_from(self.i32()?).ok() };
+        let len = if flex {
+            self.compact_len()?
+        } else {
+            usize::try_from(self.i32()?).ok()
+        };
         len.map(|len| self.take(len)).transpose()
     }
 
@@ -347,7 +385,9 @@ impl<'a> Reader<'a> {
         flex: bool,
         mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
-        let Some(count) = self.count(flex, 1, size_of::<T>())? else { return Ok(None) };
+        let Some(count) = self.count(flex, 1, size_of::<T>())? else {
+            return Ok(None);
+        };
         let first = FIRST_ALLOCATION / size_of::<T>().max(1);
         let mut array = Vec::with_capacity(count.min(first));
         for _ in 0..count {
@@ -367,15 +407,31 @@ impl<'a> Reader<'a> {
 
     /// An array of values of fixed size, or null.
     #[inline]
-    pub fn nullable_fixed_array<T: Fixed>(&mut self, flex: bool) -> Result<Option<Vec<T>>, DecodeError> {
-        let Some(count) = self.count(flex, T::SIZE, size_of::<T>())? else { return Ok(None) };
+    pub fn nullable_fixed_array<T: Fixed>(
+        &mut self,
+        flex: bool,
+    ) -> Result<Option<Vec<T>>, DecodeError> {
+        let Some(count) = self.count(flex, T::SIZE, size_of::<T>())? else {
+            return Ok(None);
+        };
         let bytes = self.take(count * T::SIZE)?;
-        Ok(Some(bytes.chunks_exact(T::SIZE).map(T::from_wire).collect()))
+        Ok(Some(
+            bytes.chunks_exact(T::SIZE).map(T::from_wire).collect(),
+        ))
     }
 
     /// An array's length, after checking it against all bounds; `wire` and `memory` are an element's sizes.
-    fn count(&mut self, flex: bool, wire: usize, memory: usize) -> Result<Option<usize>, DecodeError> {
-        let count = if flex { self.compact_len()? } else { usize::try_from(self.i32()?).ok() };
+    fn count(
+        &mut self,
+        flex: bool,
+        wire: usize,
+        memory: usize,
+    ) -> Result<Option<usize>, DecodeError> {
+        let count = if flex {
+            self.compact_len()?
+        } else {
+            usize::try_from(self.i32()?).ok()
+        };
         let Some(count) = count else { return Ok(None) };
         if count > ARRAY_ELEMENTS_MAX && self.source != Source::Stored {
             return Err(DecodeError::new(self, DecodeErrorKind::ArrayTooLong(count)));
@@ -413,7 +469,10 @@ impl Reader<'_> {
     pub fn tagged_field_count(&mut self) -> Result<u32, DecodeError> {
         let count = self.unsigned_varint()?;
         if count > TAGGED_FIELDS_MAX {
-            return Err(DecodeError::new(self, DecodeErrorKind::TooManyTaggedFields(count)));
+            return Err(DecodeError::new(
+                self,
+                DecodeErrorKind::TooManyTaggedFields(count),
+            ));
         }
         Ok(count)
     }
@@ -459,15 +518,23 @@ mod tests {
             (63, &[0x7e]),
             (-64, &[0x7f]),
             (64, &[0x80, 0x01]),
-            (i64::MAX, &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01]),
-            (i64::MIN, &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01]),
+            (
+                i64::MAX,
+                &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01],
+            ),
+            (
+                i64::MIN,
+                &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01],
+            ),
         ];
         for (number, bytes) in cases {
             assert_eq!(Reader::new(bytes).varlong(), Ok(number));
             let mut w = Writer::new();
             w.varlong(number);
             assert_eq!(w.as_bytes(), bytes);
-            let Ok(small) = i32::try_from(number) else { continue };
+            let Ok(small) = i32::try_from(number) else {
+                continue;
+            };
             assert_eq!(Reader::new(bytes).varint(), Ok(small));
         }
         for number in [i32::MIN, i32::MAX] {
@@ -480,8 +547,11 @@ mod tests {
 
     #[test]
     fn long_varints_are_refused() {
-        let cases: [&[u8]; 3] =
-            [&[0xff, 0xff, 0xff, 0xff, 0x10], &[0x80; 11], &[0xff, 0xff, 0xff, 0xff, 0xff, 0x01]];
+        let cases: [&[u8]; 3] = [
+            &[0xff, 0xff, 0xff, 0xff, 0x10],
+            &[0x80; 11],
+            &[0xff, 0xff, 0xff, 0xff, 0xff, 0x01],
+        ];
         for bytes in cases {
             assert_eq!(
                 kind(Reader::new(bytes).unsigned_varint()),
@@ -490,26 +560,56 @@ mod tests {
             );
         }
         let past_64_bits = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x02];
-        assert_eq!(kind(Reader::new(&past_64_bits).unsigned_varlong()), DecodeErrorKind::VarintTooLong);
+        assert_eq!(
+            kind(Reader::new(&past_64_bits).unsigned_varlong()),
+            DecodeErrorKind::VarintTooLong
+        );
     }
 
     #[test]
     fn lengths_are_checked_against_what_remains() {
         let truncated = |needed, remaining| DecodeErrorKind::Truncated { needed, remaining };
-        assert_eq!(kind(Reader::new(&[0x7f, 0xff, 1]).string(false)), truncated(32767, 1));
-        assert_eq!(kind(Reader::new(&[0x7f, 0xff, 0xff, 0xff]).bytes(false)), truncated(0x7fff_ffff, 0));
+        assert_eq!(
+            kind(Reader::new(&[0x7f, 0xff, 1]).string(false)),
+            truncated(32767, 1)
+        );
+        assert_eq!(
+            kind(Reader::new(&[0x7f, 0xff, 0xff, 0xff]).bytes(false)),
+            truncated(0x7fff_ffff, 0)
+        );
         let compact = [0xff, 0xff, 0xff, 0xff, 0x0f];
-        assert_eq!(kind(Reader::new(&compact).bytes(true)), truncated(0xffff_fffe, 0));
-        assert_eq!(kind(Reader::new(&[0, 0, 0, 9, 1]).array(false, |r| r.i8())), truncated(9, 1));
-        assert_eq!(kind(Reader::new(&[0, 0, 0, 2, 0, 0, 0]).fixed_array::<i32>(false)), truncated(8, 3));
+        assert_eq!(
+            kind(Reader::new(&compact).bytes(true)),
+            truncated(0xffff_fffe, 0)
+        );
+        assert_eq!(
+            kind(Reader::new(&[0, 0, 0, 9, 1]).array(false, |r| r.i8())),
+            truncated(9, 1)
+        );
+        assert_eq!(
+            kind(Reader::new(&[0, 0, 0, 2, 0, 0, 0]).fixed_array::<i32>(false)),
+            truncated(8, 3)
+        );
     }
 
     #[test]
     fn nulls_and_bad_text_are_refused() {
-        assert_eq!(kind(Reader::new(&[0xff, 0xff]).string(false)), DecodeErrorKind::UnexpectedNull);
-        assert_eq!(kind(Reader::new(&[0]).bytes(true)), DecodeErrorKind::UnexpectedNull);
-        assert_eq!(kind(Reader::new(&[0]).fixed_array::<i32>(true)), DecodeErrorKind::UnexpectedNull);
-        assert_eq!(kind(Reader::new(&[2, 0xff]).string(true)), DecodeErrorKind::InvalidUtf8);
+        assert_eq!(
+            kind(Reader::new(&[0xff, 0xff]).string(false)),
+            DecodeErrorKind::UnexpectedNull
+        );
+        assert_eq!(
+            kind(Reader::new(&[0]).bytes(true)),
+            DecodeErrorKind::UnexpectedNull
+        );
+        assert_eq!(
+            kind(Reader::new(&[0]).fixed_array::<i32>(true)),
+            DecodeErrorKind::UnexpectedNull
+        );
+        assert_eq!(
+            kind(Reader::new(&[2, 0xff]).string(true)),
+            DecodeErrorKind::InvalidUtf8
+        );
     }
 
     #[test]
@@ -526,7 +626,11 @@ mod tests {
     #[test]
     fn memory_stays_in_proportion() {
         let mut element = |r: &mut Reader<'_>| r.u8().map(|byte| [u64::from(byte); 32]);
-        let mut array = |bytes: &[u8]| Reader::new(bytes).array(false, &mut element).map(|array| array.len());
+        let mut array = |bytes: &[u8]| {
+            Reader::new(bytes)
+                .array(false, &mut element)
+                .map(|array| array.len())
+        };
         let bytes_of = |count: i32| [&count.to_be_bytes()[..], &vec![0; count as usize]].concat();
         assert_eq!(array(&bytes_of(200)), Ok(200));
         assert_eq!(kind(array(&bytes_of(300))), DecodeErrorKind::TooMuchMemory);
@@ -534,7 +638,10 @@ mod tests {
         let twice = [bytes_of(200), bytes_of(200)].concat();
         let mut r = Reader::new(&twice);
         assert!(r.array(false, &mut element).is_ok());
-        assert_eq!(kind(r.array(false, &mut element)), DecodeErrorKind::TooMuchMemory);
+        assert_eq!(
+            kind(r.array(false, &mut element)),
+            DecodeErrorKind::TooMuchMemory
+        );
     }
 
     #[test]
@@ -548,10 +655,17 @@ mod tests {
     fn only_requests_refuse_strings_that_kafka_refuses() {
         for (length, is_long) in [(STRING_BYTES_MAX, false), (STRING_BYTES_MAX + 1, true)] {
             let mut w = Writer::new();
-            w.string(true, &"x".repeat(length)).expect("a compact string");
+            w.string(true, &"x".repeat(length))
+                .expect("a compact string");
             assert_eq!(w.has_long_string(), is_long);
-            let refused = Reader::request(w.as_bytes()).string(true).err().map(|error| error.kind());
-            assert_eq!(refused, is_long.then_some(DecodeErrorKind::StringTooLong(length)));
+            let refused = Reader::request(w.as_bytes())
+                .string(true)
+                .err()
+                .map(|error| error.kind());
+            assert_eq!(
+                refused,
+                is_long.then_some(DecodeErrorKind::StringTooLong(length))
+            );
             assert!(Reader::stored(w.as_bytes()).string(true).is_ok());
         }
     }
@@ -561,15 +675,33 @@ mod tests {
         let mut w = Writer::new();
         w.string(false, &"x".repeat(25_600)).expect("a string");
         let array = |count: i32| [&count.to_be_bytes()[..], &vec![0; count as usize]].concat();
-        for (count, refusal) in
-            [(10_000, None), (10_001, Some(DecodeErrorKind::TooManyElements { count: 10_001, max: 10_000 }))]
-        {
-            let (before, behind) =
-                ([w.as_bytes(), &array(count)[..]].concat(), [&array(count)[..], w.as_bytes()].concat());
+        for (count, refusal) in [
+            (10_000, None),
+            (
+                10_001,
+                Some(DecodeErrorKind::TooManyElements {
+                    count: 10_001,
+                    max: 10_000,
+                }),
+            ),
+        ] {
+            let (before, behind) = (
+                [w.as_bytes(), &array(count)[..]].concat(),
+                [&array(count)[..], w.as_bytes()].concat(),
+            );
             let (mut before, mut behind) = (Reader::request(&before), Reader::request(&behind));
             assert!(before.string(false).is_ok() && behind.fixed_array::<i8>(false).is_ok());
-            assert_eq!(before.fixed_array::<i8>(false).err().map(|error| error.kind()), refusal);
-            assert_eq!(behind.string(false).err().map(|error| error.kind()), refusal);
+            assert_eq!(
+                before
+                    .fixed_array::<i8>(false)
+                    .err()
+                    .map(|error| error.kind()),
+                refusal
+            );
+            assert_eq!(
+                behind.string(false).err().map(|error| error.kind()),
+                refusal
+            );
         }
     }
 

@@ -1,7 +1,8 @@
 //! Records of `__remote_log_metadata`: framed like metadata records, with keys of their own.
 
 use crate::{
-    Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Message, Reader, VersionRange, Writer,
+    Decode, DecodeError, DecodeErrorKind, Encode, EncodeError, Message, Reader, VersionRange,
+    Writer,
     messages::*,
     metadata_record::{decode_framed, encode_frame},
 };

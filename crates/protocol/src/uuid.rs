@@ -101,7 +101,10 @@ mod tests {
             (Uuid::ZERO, "AAAAAAAAAAAAAAAAAAAAAA"),
             (Uuid::from_u128(1), "AAAAAAAAAAAAAAAAAAAAAQ"),
             (Uuid([0xff; 16]), "_____________________w"),
-            (Uuid::from_u128(0xbc91_7199_876e_4a19_a6da_cbce_64b7_80f1), "vJFxmYduShmm2svOZLeA8Q"),
+            (
+                Uuid::from_u128(0xbc91_7199_876e_4a19_a6da_cbce_64b7_80f1),
+                "vJFxmYduShmm2svOZLeA8Q",
+            ),
         ];
         for (id, text) in cases {
             assert_eq!(id.to_string(), text);

@@ -19,7 +19,10 @@ impl VersionRange {
 
     /// The versions both ranges have, if any.
     pub fn intersection(self, other: Self) -> Option<Self> {
-        let both = Self { min: self.min.max(other.min), max: self.max.min(other.max) };
+        let both = Self {
+            min: self.min.max(other.min),
+            max: self.max.min(other.max),
+        };
         (both.min <= both.max).then_some(both)
     }
 }

@@ -36,7 +36,10 @@ impl Writer {
 
     /// A writer that appends to `bytes`; a buffer that is used again saves its allocation.
     pub fn appending_to(bytes: Vec<u8>) -> Self {
-        Self { bytes, ..Self::default() }
+        Self {
+            bytes,
+            ..Self::default()
+        }
     }
 
     /// The buffer so far.
@@ -222,13 +225,20 @@ impl Writer {
         match value {
             Records::Bytes(bytes) => self.raw(bytes),
             Records::External(0) => {}
-            Records::External(len) => self.gaps.push(Gap { position: self.bytes.len(), len: *len }),
+            Records::External(len) => self.gaps.push(Gap {
+                position: self.bytes.len(),
+                len: *len,
+            }),
         }
         Ok(())
     }
 
     /// Record batches or null.
-    pub fn nullable_records(&mut self, flex: bool, value: Option<&Records<'_>>) -> Result<(), EncodeError> {
+    pub fn nullable_records(
+        &mut self,
+        flex: bool,
+        value: Option<&Records<'_>>,
+    ) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.records(flex, value),
             None => self.len(flex, None, "records"),
@@ -241,18 +251,26 @@ impl Writer {
             return self.len(flex, len, "a string");
         }
         let plain = match len {
-            Some(length) => {
-                i16::try_from(length).map_err(|_| EncodeError::TooLong { what: "a string", length })?
-            }
+            Some(length) => i16::try_from(length).map_err(|_| EncodeError::TooLong {
+                what: "a string",
+                length,
+            })?,
             None => -1,
         };
         self.i16(plain);
         Ok(())
     }
 
-    fn len(&mut self, flex: bool, len: Option<usize>, what: &'static str) -> Result<(), EncodeError> {
+    fn len(
+        &mut self,
+        flex: bool,
+        len: Option<usize>,
+        what: &'static str,
+    ) -> Result<(), EncodeError> {
         let plain = match len {
-            Some(length) => i32::try_from(length).map_err(|_| EncodeError::TooLong { what, length })?,
+            Some(length) => {
+                i32::try_from(length).map_err(|_| EncodeError::TooLong { what, length })?
+            }
             None => -1,
         };
         if flex {
@@ -357,7 +375,9 @@ pub(crate) fn required<'t, T>(
     message: &'static str,
     field: &'static str,
 ) -> Result<&'t T, EncodeError> {
-    value.as_ref().ok_or(EncodeError::UnexpectedNull { message, field })
+    value
+        .as_ref()
+        .ok_or(EncodeError::UnexpectedNull { message, field })
 }
 
 #[cfg(test)]
@@ -367,7 +387,12 @@ mod tests {
     /// The size comes before the value, and grows where one byte does not hold it.
     #[test]
     fn tagged_fields_have_their_size_in_front() {
-        for (len, size) in [(0, &[0_u8][..]), (127, &[127]), (128, &[0x80, 1]), (20_000, &[0xa0, 0x9c, 1])] {
+        for (len, size) in [
+            (0, &[0_u8][..]),
+            (127, &[127]),
+            (128, &[0x80, 1]),
+            (20_000, &[0xa0, 0x9c, 1]),
+        ] {
             let mut w = Writer::new();
             let start = w.begin_tagged_field(5);
             w.raw(&vec![7; len]);
@@ -382,7 +407,13 @@ mod tests {
         for code in [ErrorCode::NONE, ErrorCode::INVALID_TIMESTAMP, ErrorCode(-1)] {
             w.error_code(code);
         }
-        assert_eq!(w.take_error_codes(), [ErrorCode::INVALID_TIMESTAMP, ErrorCode::UNKNOWN_SERVER_ERROR]);
+        assert_eq!(
+            w.take_error_codes(),
+            [
+                ErrorCode::INVALID_TIMESTAMP,
+                ErrorCode::UNKNOWN_SERVER_ERROR
+            ]
+        );
         assert_eq!(w.take_error_codes(), []);
         assert_eq!(w.into_bytes().len(), 6);
     }
@@ -390,7 +421,10 @@ mod tests {
     #[test]
     fn lengths_that_do_not_fit_are_refused() {
         let text = "x".repeat(32768);
-        let error = EncodeError::TooLong { what: "a string", length: 32768 };
+        let error = EncodeError::TooLong {
+            what: "a string",
+            length: 32768,
+        };
         assert_eq!(Writer::new().string(false, &text), Err(error));
         assert_eq!(Writer::new().string(true, &text), Ok(()));
         assert_eq!(Writer::new().string(false, &text[1..]), Ok(()));

@@ -47,7 +47,9 @@ pub struct ReplicaDescription {
 impl Quorum {
     /// The quorum's state; none where this node does not lead it.
     pub fn describe(&self, now_ms: i64) -> Option<QuorumDescription> {
-        let Role::Leader(leader) = &self.role else { return None };
+        let Role::Leader(leader) = &self.role else {
+            return None;
+        };
         let local = self.config.local.key;
         let own = ReplicaDescription {
             key: local,
@@ -55,18 +57,29 @@ impl Quorum {
             last_fetch_ms: now_ms,
             last_caught_up_ms: now_ms,
         };
-        let voters = self.current_voters().iter().map(|voter| match leader.voters.get(&voter.key.id) {
-            Some(progress) => replica(voter.key, progress),
-            None => ReplicaDescription { key: voter.key, ..own },
-        });
+        let voters =
+            self.current_voters()
+                .iter()
+                .map(|voter| match leader.voters.get(&voter.key.id) {
+                    Some(progress) => replica(voter.key, progress),
+                    None => ReplicaDescription {
+                        key: voter.key,
+                        ..own
+                    },
+                });
         // Where nobody fetches any more, nothing else forgets those that are gone.
-        let observers = leader.observers.iter().filter(|(_, progress)| progress.is_in_session(now_ms));
+        let observers = leader
+            .observers
+            .iter()
+            .filter(|(_, progress)| progress.is_in_session(now_ms));
         Some(QuorumDescription {
             leader_id: local.id,
             leader_epoch: self.epoch,
             high_watermark: leader.high_watermark.unwrap_or(-1),
             voters: voters.collect(),
-            observers: observers.map(|(&key, progress)| replica(key, progress)).collect(),
+            observers: observers
+                .map(|(&key, progress)| replica(key, progress))
+                .collect(),
         })
     }
 }

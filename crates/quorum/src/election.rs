@@ -10,11 +10,18 @@ use crate::role::{Role, Votes};
 impl Quorum {
     /// Answers a request for a vote. The response must not be sent before the outputs are done: a
     /// vote that a crash erases could be given a second time.
-    pub fn handle_vote(&mut self, now_ms: i64, request: &VoteRequest) -> (VoteResponse, Vec<Output>) {
+    pub fn handle_vote(
+        &mut self,
+        now_ms: i64,
+        request: &VoteRequest,
+    ) -> (VoteResponse, Vec<Output>) {
         let mut outputs = Vec::new();
         let result = self.try_vote(now_ms, request, &mut outputs);
         let error = result.err().unwrap_or(ErrorCode::NONE);
-        let response = VoteResponse { info: self.info(error), granted: result == Ok(true) };
+        let response = VoteResponse {
+            info: self.info(error),
+            granted: result == Ok(true),
+        };
         self.send_due(now_ms, &mut outputs);
         (response, outputs)
     }
@@ -25,10 +32,20 @@ impl Quorum {
         request: &VoteRequest,
         outputs: &mut Vec<Output>,
     ) -> Result<bool, ErrorCode> {
-        let VoteRequest { candidate, epoch, log_end, pre_vote, .. } = *request;
+        let VoteRequest {
+            candidate,
+            epoch,
+            log_end,
+            pre_vote,
+            ..
+        } = *request;
         // A candidate has raised its epoch above that of its last record. The sender of a pre-vote
         // has not.
-        let is_epoch_possible = if pre_vote { log_end.epoch <= epoch } else { log_end.epoch < epoch };
+        let is_epoch_possible = if pre_vote {
+            log_end.epoch <= epoch
+        } else {
+            log_end.epoch < epoch
+        };
         if log_end.offset < 0 || log_end.epoch < 0 || candidate.id < 0 || !is_epoch_possible {
             return Err(ErrorCode::INVALID_REQUEST);
         }
@@ -44,7 +61,8 @@ impl Quorum {
         let granted = self.would_vote(request);
         // A pre-vote binds nobody, so only a real vote is stored.
         if granted && !pre_vote {
-            if let Role::Unattached { voted, .. } | Role::Prospective { voted, .. } = &mut self.role {
+            if let Role::Unattached { voted, .. } | Role::Prospective { voted, .. } = &mut self.role
+            {
                 *voted = Some(candidate);
             }
             self.settle(outputs);
@@ -74,11 +92,23 @@ impl Quorum {
     }
 
     /// Takes the answer to a Vote.
-    pub fn handle_vote_response(&mut self, now_ms: i64, from: i32, response: &VoteResponse) -> Vec<Output> {
+    pub fn handle_vote_response(
+        &mut self,
+        now_ms: i64,
+        from: i32,
+        response: &VoteResponse,
+    ) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.answered(from);
         let is_stale = response.info.epoch < self.epoch;
-        if !is_stale && self.learn(now_ms, response.info.epoch, response.info.leader_id, &mut outputs) {
+        if !is_stale
+            && self.learn(
+                now_ms,
+                response.info.epoch,
+                response.info.leader_id,
+                &mut outputs,
+            )
+        {
             match response.info.error {
                 ErrorCode::NONE => self.count_vote(now_ms, from, response.granted, &mut outputs),
                 _ => outputs.extend(self.on_request_failed(now_ms, from)),
@@ -90,10 +120,16 @@ impl Quorum {
 
     fn count_vote(&mut self, now_ms: i64, from: i32, granted: bool, outputs: &mut Vec<Output>) {
         let voters = self.current_voters().clone();
-        let Some(votes) = self.votes_mut() else { return };
+        let Some(votes) = self.votes_mut() else {
+            return;
+        };
         votes.answers.insert(from, granted);
-        let agreed = votes.granted().filter(|&id| voters.get(id).is_some()).count();
-        let may_still_win = voters.len() - votes.rejected_count().min(voters.len()) >= voters.majority();
+        let agreed = votes
+            .granted()
+            .filter(|&id| voters.get(id).is_some())
+            .count();
+        let may_still_win =
+            voters.len() - votes.rejected_count().min(voters.len()) >= voters.majority();
         if agreed >= voters.majority() {
             match self.role {
                 Role::Candidate { .. } => self.become_leader(now_ms, outputs),
@@ -121,7 +157,16 @@ impl Quorum {
         };
         let election_deadline_ms = now_ms + self.election_timeout();
         let votes = self.own_vote();
-        self.enter(self.epoch, Role::Prospective { leader_id, voted, votes, election_deadline_ms }, outputs);
+        self.enter(
+            self.epoch,
+            Role::Prospective {
+                leader_id,
+                voted,
+                votes,
+                election_deadline_ms,
+            },
+            outputs,
+        );
         if self.is_only_voter() {
             self.become_candidate(now_ms, outputs);
         }
@@ -130,14 +175,23 @@ impl Quorum {
     pub(crate) fn become_candidate(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         let election_deadline_ms = now_ms + self.election_timeout();
         let votes = self.own_vote();
-        self.enter(self.epoch + 1, Role::Candidate { votes, election_deadline_ms }, outputs);
+        self.enter(
+            self.epoch + 1,
+            Role::Candidate {
+                votes,
+                election_deadline_ms,
+            },
+            outputs,
+        );
         if self.is_only_voter() {
             self.become_leader(now_ms, outputs);
         }
     }
 
     fn own_vote(&self) -> Votes {
-        Votes { answers: [(self.config.local.key.id, true)].into() }
+        Votes {
+            answers: [(self.config.local.key.id, true)].into(),
+        }
     }
 
     fn votes_mut(&mut self) -> Option<&mut Votes> {
@@ -150,13 +204,18 @@ impl Quorum {
     /// Asks the voters that have not answered yet.
     pub(crate) fn send_votes(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         let pre_vote = matches!(self.role, Role::Prospective { .. });
-        let answered: Vec<_> =
-            self.votes_mut().iter().flat_map(|votes| votes.answers.keys().copied()).collect();
+        let answered: Vec<_> = self
+            .votes_mut()
+            .iter()
+            .flat_map(|votes| votes.answers.keys().copied())
+            .collect();
         for id in self.other_voters() {
             if answered.contains(&id) || !self.is_free(id) {
                 continue;
             }
-            let Some(voter) = self.current_voters().get(id).map(|voter| voter.key) else { continue };
+            let Some(voter) = self.current_voters().get(id).map(|voter| voter.key) else {
+                continue;
+            };
             let request = VoteRequest {
                 voter,
                 candidate: self.config.local.key,

@@ -38,7 +38,10 @@ impl ElectionState {
         let voted_id = self.voted.map_or(-1, |voted| voted.id);
         let leader_id = self.leader_id.unwrap_or(-1);
         if kraft_version == 0 {
-            let voters: Vec<_> = voter_ids.iter().map(|id| format!("{{\"voterId\":{id}}}")).collect();
+            let voters: Vec<_> = voter_ids
+                .iter()
+                .map(|id| format!("{{\"voterId\":{id}}}"))
+                .collect();
             return format!(
                 "{{\"clusterId\":\"\",\"leaderId\":{leader_id},\"leaderEpoch\":{},\"votedId\":{voted_id},\
                  \"appliedOffset\":0,\"currentVoters\":[{}],\"data_version\":0}}",
@@ -57,20 +60,28 @@ impl ElectionState {
 
     /// Reads the file's text.
     pub fn from_json(text: &[u8]) -> Result<Self, ElectionStateError> {
-        let value: Value = serde_json::from_slice(text).map_err(|_| ElectionStateError::NotAnObject)?;
+        let value: Value =
+            serde_json::from_slice(text).map_err(|_| ElectionStateError::NotAnObject)?;
         let object = value.as_object().ok_or(ElectionStateError::NotAnObject)?;
         let number = |name: &'static str| {
-            let number =
-                object.get(name).and_then(Value::as_i64).and_then(|number| i32::try_from(number).ok());
+            let number = object
+                .get(name)
+                .and_then(Value::as_i64)
+                .and_then(|number| i32::try_from(number).ok());
             number.ok_or(ElectionStateError::Field(name))
         };
         let voted_id = number("votedId")?;
         let voted = match object.get("data_version").and_then(Value::as_i64) {
             Some(0) => ReplicaKey::of_id(voted_id),
             Some(1) => {
-                let id =
-                    object.get("votedDirectoryId").and_then(Value::as_str).and_then(|id| id.parse().ok());
-                ReplicaKey::new(voted_id, id.ok_or(ElectionStateError::Field("votedDirectoryId"))?)
+                let id = object
+                    .get("votedDirectoryId")
+                    .and_then(Value::as_str)
+                    .and_then(|id| id.parse().ok());
+                ReplicaKey::new(
+                    voted_id,
+                    id.ok_or(ElectionStateError::Field("votedDirectoryId"))?,
+                )
             }
             Some(other) => return Err(ElectionStateError::Version(other)),
             None => return Err(ElectionStateError::Field("data_version")),
@@ -95,23 +106,39 @@ mod tests {
                 "__cluster_metadata-0",
                 1,
                 r#"{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}"#,
-                ElectionState { epoch: 1, leader_id: Some(1), voted: None },
+                ElectionState {
+                    epoch: 1,
+                    leader_id: Some(1),
+                    voted: None,
+                },
             ),
             (
                 "static-quorum",
                 0,
                 r#"{"clusterId":"","leaderId":1,"leaderEpoch":1,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}"#,
-                ElectionState { epoch: 1, leader_id: Some(1), voted: None },
+                ElectionState {
+                    epoch: 1,
+                    leader_id: Some(1),
+                    voted: None,
+                },
             ),
             (
                 "a vote cast",
                 1,
                 r#"{"leaderId":-1,"leaderEpoch":7,"votedId":3,"votedDirectoryId":"AQEBAQEBAQEBAQEBAQEBAQ","data_version":1}"#,
-                ElectionState { epoch: 7, leader_id: None, voted: Some(ReplicaKey::new(3, Uuid([1; 16]))) },
+                ElectionState {
+                    epoch: 7,
+                    leader_id: None,
+                    voted: Some(ReplicaKey::new(3, Uuid([1; 16]))),
+                },
             ),
         ];
         for (name, kraft_version, text, state) in cases {
-            assert_eq!(ElectionState::from_json(text.as_bytes()).unwrap(), state, "{name}");
+            assert_eq!(
+                ElectionState::from_json(text.as_bytes()).unwrap(),
+                state,
+                "{name}"
+            );
             assert_eq!(state.to_json(kraft_version, &[1]), text, "{name}");
         }
     }
@@ -122,15 +149,27 @@ mod tests {
             ("", "it is not a JSON object"),
             ("[]", "it is not a JSON object"),
             ("{}", "field 'votedId' is missing or wrong"),
-            (r#"{"votedId":-1,"data_version":2}"#, "data_version 2 is not supported"),
-            (r#"{"votedId":-1,"data_version":1}"#, "field 'votedDirectoryId' is missing or wrong"),
+            (
+                r#"{"votedId":-1,"data_version":2}"#,
+                "data_version 2 is not supported",
+            ),
+            (
+                r#"{"votedId":-1,"data_version":1}"#,
+                "field 'votedDirectoryId' is missing or wrong",
+            ),
             (
                 r#"{"votedId":-1,"data_version":0,"leaderId":99999999999}"#,
                 "field 'leaderId' is missing or wrong",
             ),
         ];
         for (text, message) in cases {
-            assert_eq!(ElectionState::from_json(text.as_bytes()).unwrap_err().to_string(), message, "{text}");
+            assert_eq!(
+                ElectionState::from_json(text.as_bytes())
+                    .unwrap_err()
+                    .to_string(),
+                message,
+                "{text}"
+            );
         }
     }
 }

@@ -5,8 +5,8 @@ use klamm_protocol::ErrorCode;
 
 use crate::log_state::OffsetAndEpoch;
 use crate::message::{
-    BeginEpochRequest, EndEpochRequest, EpochInfo, FetchRequest, Fetched, FetchedBatch, FetchedContents,
-    Request,
+    BeginEpochRequest, EndEpochRequest, EpochInfo, FetchRequest, Fetched, FetchedBatch,
+    FetchedContents, Request,
 };
 use crate::output::Output;
 use crate::quorum::{Link, Quorum, VotersSince};
@@ -21,7 +21,8 @@ impl Quorum {
         request: &BeginEpochRequest,
     ) -> (EpochInfo, Vec<Output>) {
         let mut outputs = Vec::new();
-        let error = self.check_epoch_request(now_ms, request.epoch, request.leader_id, &mut outputs);
+        let error =
+            self.check_epoch_request(now_ms, request.epoch, request.leader_id, &mut outputs);
         let is_meant = request.voter.id < 0 || request.voter.matches(self.config.local.key);
         let error = match error {
             ErrorCode::NONE if !is_meant => ErrorCode::INVALID_VOTER_KEY,
@@ -33,13 +34,20 @@ impl Quorum {
 
     /// Handles EndQuorumEpoch, with which the leader resigns. The earlier it names this voter as a
     /// successor, the sooner this voter stands for election.
-    pub fn handle_end_epoch(&mut self, now_ms: i64, request: &EndEpochRequest) -> (EpochInfo, Vec<Output>) {
+    pub fn handle_end_epoch(
+        &mut self,
+        now_ms: i64,
+        request: &EndEpochRequest,
+    ) -> (EpochInfo, Vec<Output>) {
         let mut outputs = Vec::new();
-        let error = self.check_epoch_request(now_ms, request.epoch, request.leader_id, &mut outputs);
+        let error =
+            self.check_epoch_request(now_ms, request.epoch, request.leader_id, &mut outputs);
         let local = self.config.local.key;
         let candidates = &request.preferred_candidates;
-        let position =
-            candidates.iter().position(|candidate| candidate.matches(local)).unwrap_or(candidates.len());
+        let position = candidates
+            .iter()
+            .position(|candidate| candidate.matches(local))
+            .unwrap_or(candidates.len());
         let backoff_ms = self.succession_backoff(position, candidates.len());
         if let (Role::Follower(follower), ErrorCode::NONE) = (&mut self.role, error)
             && follower.leader_id == request.leader_id
@@ -88,13 +96,18 @@ impl Quorum {
         // A fetch tells the leader that all records below its offset are durable, so it waits for
         // the flush.
         if self.log.flushed_offset < self.log.end_offset
-            || self.links.values().any(|link| matches!(link, Link::Waiting(_)))
+            || self
+                .links
+                .values()
+                .any(|link| matches!(link, Link::Waiting(_)))
         {
             return;
         }
         let target = match &self.role {
             Role::Follower(follower) if follower.is_loading_snapshot => None,
-            Role::Follower(follower) if self.is_free(follower.leader_id) => Some(follower.leader_id),
+            Role::Follower(follower) if self.is_free(follower.leader_id) => {
+                Some(follower.leader_id)
+            }
             _ => self.any_free_node(),
         };
         let Some(to) = target else { return };
@@ -110,7 +123,12 @@ impl Quorum {
     }
 
     fn any_free_node(&mut self) -> Option<i32> {
-        let known = self.config.bootstrap_ids.iter().copied().chain(self.other_voters());
+        let known = self
+            .config
+            .bootstrap_ids
+            .iter()
+            .copied()
+            .chain(self.other_voters());
         let free: Vec<_> = known.filter(|&id| self.is_free(id)).collect();
         if free.is_empty() {
             return None;
@@ -121,27 +139,55 @@ impl Quorum {
 
     /// Takes the answer to a Fetch. Batches that do not continue the log, or come from a later epoch, are
     /// dropped: the driver appends only what [`Output::AppendFetched`] names.
-    pub fn handle_fetch_response(&mut self, now_ms: i64, from: i32, response: &Fetched) -> Vec<Output> {
+    pub fn handle_fetch_response(
+        &mut self,
+        now_ms: i64,
+        from: i32,
+        response: &Fetched,
+    ) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.answered(from);
         let is_stale = response.info.epoch < self.epoch;
-        if !is_stale && self.learn(now_ms, response.info.epoch, response.info.leader_id, &mut outputs) {
-            let follows_sender = matches!(&self.role, Role::Follower(follower) if follower.leader_id == from);
+        if !is_stale
+            && self.learn(
+                now_ms,
+                response.info.epoch,
+                response.info.leader_id,
+                &mut outputs,
+            )
+        {
+            let follows_sender =
+                matches!(&self.role, Role::Follower(follower) if follower.leader_id == from);
             match response.info.error {
-                ErrorCode::NONE if follows_sender => self.take_fetched(now_ms, from, response, &mut outputs),
-                ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::NOT_LEADER_OR_FOLLOWER if follows_sender => {}
-                _ => _ = self.links.insert(from, Link::BackingOff(now_ms + self.config.retry_backoff_ms)),
+                ErrorCode::NONE if follows_sender => {
+                    self.take_fetched(now_ms, from, response, &mut outputs)
+                }
+                ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::NOT_LEADER_OR_FOLLOWER
+                    if follows_sender => {}
+                _ => {
+                    _ = self.links.insert(
+                        from,
+                        Link::BackingOff(now_ms + self.config.retry_backoff_ms),
+                    )
+                }
             }
         }
         self.send_due(now_ms, &mut outputs);
         outputs
     }
 
-    fn take_fetched(&mut self, now_ms: i64, from: i32, response: &Fetched, outputs: &mut Vec<Output>) {
+    fn take_fetched(
+        &mut self,
+        now_ms: i64,
+        from: i32,
+        response: &Fetched,
+        outputs: &mut Vec<Output>,
+    ) {
         if let Role::Follower(follower) = &mut self.role {
             follower.fetch_deadline_ms = now_ms + self.config.fetch_timeout_ms;
             follower.has_fetched = true;
-            follower.is_loading_snapshot = matches!(response.contents, FetchedContents::Snapshot(_));
+            follower.is_loading_snapshot =
+                matches!(response.contents, FetchedContents::Snapshot(_));
         }
         match &response.contents {
             FetchedContents::Batches(batches) => {
@@ -149,7 +195,10 @@ impl Quorum {
                 // The high watermark is taken only from a response with records, which proves that
                 // this log is a prefix of the leader's. It stops at the log end, since the leader
                 // may have committed more.
-                self.raise_high_watermark(response.high_watermark.min(self.log.end_offset), outputs);
+                self.raise_high_watermark(
+                    response.high_watermark.min(self.log.end_offset),
+                    outputs,
+                );
             }
             FetchedContents::Diverging(end) => self.truncate_to(*end, outputs),
             FetchedContents::Snapshot(id) => outputs.push(Output::FetchSnapshot { from, id: *id }),
@@ -159,15 +208,20 @@ impl Quorum {
     fn take_batches(&mut self, batches: &[FetchedBatch], outputs: &mut Vec<Output>) {
         let base_offset = self.log.end_offset;
         for batch in batches {
-            let continues = batch.base_offset == self.log.end_offset && batch.end_offset > batch.base_offset;
+            let continues =
+                batch.base_offset == self.log.end_offset && batch.end_offset > batch.base_offset;
             if !continues || batch.epoch > self.epoch || batch.epoch < self.log.last_epoch() {
                 break;
             }
-            self.log.append(batch.epoch, batch.end_offset - batch.base_offset);
+            self.log
+                .append(batch.epoch, batch.end_offset - batch.base_offset);
         }
         let end_offset = self.log.end_offset;
         if end_offset > base_offset {
-            outputs.push(Output::AppendFetched { base_offset, end_offset });
+            outputs.push(Output::AppendFetched {
+                base_offset,
+                end_offset,
+            });
         }
     }
 
@@ -182,7 +236,10 @@ impl Quorum {
         let end_offset = own_end.min(leader_end.offset);
         if end_offset < self.high_watermark {
             let high_watermark = self.high_watermark;
-            return outputs.push(Output::CommittedIsMissing { leader_end, high_watermark });
+            return outputs.push(Output::CommittedIsMissing {
+                leader_end,
+                high_watermark,
+            });
         }
         if end_offset >= self.log.end_offset {
             return;
@@ -190,7 +247,10 @@ impl Quorum {
         self.log.truncate(end_offset);
         // Control records are in force from their append on, so those that were cut off are undone.
         self.restore_kraft_version(end_offset);
-        let kept = self.voters.partition_point(|set| set.offset < end_offset).max(1);
+        let kept = self
+            .voters
+            .partition_point(|set| set.offset < end_offset)
+            .max(1);
         self.voters.truncate(kept);
         outputs.push(Output::Truncate { end_offset });
     }
@@ -216,7 +276,10 @@ impl Quorum {
         self.kraft_version = kraft_version;
         self.older_kraft_version = None;
         if let Some(voters) = voters {
-            self.voters = vec![VotersSince { offset: id.end_offset - 1, voters }];
+            self.voters = vec![VotersSince {
+                offset: id.end_offset - 1,
+                voters,
+            }];
         }
         if let Role::Follower(follower) = &mut self.role {
             follower.is_loading_snapshot = false;

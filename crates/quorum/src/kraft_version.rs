@@ -36,7 +36,9 @@ pub enum KRaftVersionError {
 impl Quorum {
     /// Whether the quorum is at the level, or can be raised to it now.
     pub fn check_kraft_version(&self, level: i16) -> Result<(), KRaftVersionError> {
-        let Role::Leader(leader) = &self.role else { return Err(KRaftVersionError::NotLeader) };
+        let Role::Leader(leader) = &self.role else {
+            return Err(KRaftVersionError::NotLeader);
+        };
         match level.cmp(&self.kraft_version) {
             Ordering::Equal => Ok(()),
             Ordering::Less => Err(KRaftVersionError::Downgrade(self.kraft_version)),
@@ -47,23 +49,38 @@ impl Quorum {
     /// Raises the level. It is in force at once, and stays when the high watermark reaches the log's end.
     pub fn raise_kraft_version(&mut self, level: i16) -> Result<Vec<Output>, KRaftVersionError> {
         self.check_kraft_version(level)?;
-        let Role::Leader(leader) = &self.role else { return Err(KRaftVersionError::NotLeader) };
+        let Role::Leader(leader) = &self.role else {
+            return Err(KRaftVersionError::NotLeader);
+        };
         if level == self.kraft_version {
             return Ok(Vec::new());
         }
         let voters = self.voters_at(leader, level)?;
-        let level = KRaftVersionRecord { version: 0, kraft_version: level };
-        let records = vec![ControlRecord::KRaftVersion(level), ControlRecord::Voters(voters.to_record())];
+        let level = KRaftVersionRecord {
+            version: 0,
+            kraft_version: level,
+        };
+        let records = vec![
+            ControlRecord::KRaftVersion(level),
+            ControlRecord::Voters(voters.to_record()),
+        ];
         Ok(vec![self.append_control(records)])
     }
 
     /// Takes note of what a voter of the settings says of itself, its directory included. Nothing is written,
     /// and a later leader does not know it.
-    pub(crate) fn note_description(&mut self, now_ms: i64, voter: VoterNode) -> Result<(), VoterChangeError> {
+    pub(crate) fn note_description(
+        &mut self,
+        now_ms: i64,
+        voter: VoterNode,
+    ) -> Result<(), VoterChangeError> {
         let id = voter.key.id;
-        let is_other_voter = id != self.config.local.key.id && self.current_voters().get(id).is_some();
+        let is_other_voter =
+            id != self.config.local.key.id && self.current_voters().get(id).is_some();
         self.check_level(&voter)?;
-        let Role::Leader(leader) = &mut self.role else { return Err(VoterChangeError::NotLeader) };
+        let Role::Leader(leader) = &mut self.role else {
+            return Err(VoterChangeError::NotLeader);
+        };
         if leader.high_watermark.is_none() {
             return Err(VoterChangeError::Pending);
         }
@@ -79,7 +96,11 @@ impl Quorum {
     fn voters_at(&self, leader: &Leader, level: i16) -> Result<VoterSet, KRaftVersionError> {
         let local = &self.config.local;
         let described = self.current_voters().ids().map(|id| {
-            let voter = if id == local.key.id { Some(local) } else { leader.described.get(&id) };
+            let voter = if id == local.key.id {
+                Some(local)
+            } else {
+                leader.described.get(&id)
+            };
             let voter = voter.ok_or(KRaftVersionError::Unheard(id))?;
             match voter.supports(level) {
                 true => Ok(voter.clone()),

@@ -21,7 +21,10 @@ impl Quorum {
         if !self.is_leader() {
             return Err(NotLeader);
         }
-        let slot = AppendSlot { base_offset: self.log.end_offset, epoch: self.epoch };
+        let slot = AppendSlot {
+            base_offset: self.log.end_offset,
+            epoch: self.epoch,
+        };
         self.log.append(self.epoch, count as i64);
         Ok(slot)
     }
@@ -29,7 +32,10 @@ impl Quorum {
     /// Everything before `end_offset` in this node's log is on disk.
     pub fn on_log_flushed(&mut self, now_ms: i64, end_offset: i64) -> Vec<Output> {
         let mut outputs = Vec::new();
-        self.log.flushed_offset = self.log.flushed_offset.max(end_offset.min(self.log.end_offset));
+        self.log.flushed_offset = self
+            .log
+            .flushed_offset
+            .max(end_offset.min(self.log.end_offset));
         self.advance_high_watermark(now_ms, &mut outputs);
         self.send_due(now_ms, &mut outputs);
         outputs
@@ -40,7 +46,10 @@ impl Quorum {
             Role::Candidate { votes, .. } => votes.granted().collect(),
             _ => Vec::new(),
         };
-        let unknown = self.other_voters().into_iter().map(|id| (id, Progress::unknown()));
+        let unknown = self
+            .other_voters()
+            .into_iter()
+            .map(|id| (id, Progress::unknown()));
         let leader = Leader {
             epoch_start_offset: self.log.end_offset,
             high_watermark: None,
@@ -67,27 +76,40 @@ impl Quorum {
         for (offset, record) in (base_offset..).zip(&records) {
             self.on_control_record(offset, record);
         }
-        Output::AppendControl { base_offset, epoch, records }
+        Output::AppendControl {
+            base_offset,
+            epoch,
+            records,
+        }
     }
 
     /// Returns the first records of an epoch: the leader change, and the voter set if the log lacks
     /// it or has outdated endpoints for this node.
     fn epoch_start_records(&self, granting: Vec<i32>) -> Vec<ControlRecord> {
-        let voter = |voter_id| Voter { voter_id, ..Voter::default() };
+        let voter = |voter_id| Voter {
+            voter_id,
+            ..Voter::default()
+        };
         let mut records = vec![ControlRecord::LeaderChange(LeaderChangeMessage {
             version: 0,
             leader_id: self.config.local.key.id,
             voters: self.current_voters().ids().map(voter).collect(),
             granting_voters: granting.into_iter().map(voter).collect(),
         })];
-        let VotersSince { offset, voters } = self.voters.last().expect("there is always a voter set");
+        let VotersSince { offset, voters } =
+            self.voters.last().expect("there is always a voter set");
         let local = &self.config.local;
         // A voter can be elected while its own removal is uncommitted. It must not add itself to
         // the voter set again, so only an existing entry is refreshed.
-        let own = voters.get(local.key.id).filter(|own| own.key.matches(local.key));
+        let own = voters
+            .get(local.key.id)
+            .filter(|own| own.key.matches(local.key));
         let is_old = *offset < 0 || own.is_some_and(|own| own != local);
         if self.kraft_version > 0 && is_old {
-            let level = KRaftVersionRecord { version: 0, kraft_version: self.kraft_version };
+            let level = KRaftVersionRecord {
+                version: 0,
+                kraft_version: self.kraft_version,
+            };
             records.push(ControlRecord::KRaftVersion(level));
             let voters = own.map_or_else(|| voters.clone(), |_| voters.with(local.clone()));
             records.push(ControlRecord::Voters(voters.to_record()));
@@ -98,7 +120,11 @@ impl Quorum {
     /// Answers a Fetch of a voter or an observer. Records are the driver's to read, up to the end offset
     /// answered; with none to read and no error it may wait, and ask again when the log grew or the high
     /// watermark moved.
-    pub fn handle_fetch(&mut self, now_ms: i64, request: &FetchRequest) -> (FetchReply, Vec<Output>) {
+    pub fn handle_fetch(
+        &mut self,
+        now_ms: i64,
+        request: &FetchRequest,
+    ) -> (FetchReply, Vec<Output>) {
         let mut outputs = Vec::new();
         let result = self.try_fetch(now_ms, request, &mut outputs);
         let (error, answer) = match result {
@@ -106,7 +132,14 @@ impl Quorum {
             Err(error) => (error, FetchAnswer::Refused),
         };
         let high_watermark = self.leader_high_watermark();
-        (FetchReply { info: self.info(error), high_watermark, answer }, outputs)
+        (
+            FetchReply {
+                info: self.info(error),
+                high_watermark,
+                answer,
+            },
+            outputs,
+        )
     }
 
     fn try_fetch(
@@ -120,7 +153,10 @@ impl Quorum {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         self.check_leads(request.epoch)?;
-        match self.log.fetch_position(request.offset, request.last_fetched_epoch) {
+        match self
+            .log
+            .fetch_position(request.offset, request.last_fetched_epoch)
+        {
             FetchPosition::Diverging(end) => Ok(FetchAnswer::Diverging(end)),
             FetchPosition::Snapshot(id) => Ok(FetchAnswer::Snapshot(id)),
             FetchPosition::Valid => {
@@ -128,7 +164,9 @@ impl Quorum {
                 // offsets.
                 self.note_fetch(now_ms, request.replica, request.offset);
                 self.advance_high_watermark(now_ms, outputs);
-                Ok(FetchAnswer::Records { end_offset: self.log.end_offset })
+                Ok(FetchAnswer::Records {
+                    end_offset: self.log.end_offset,
+                })
             }
         }
     }
@@ -165,14 +203,24 @@ impl Quorum {
         }
         let is_voter = self.current_voters().contains(replica);
         let leader_end = self.log.end_offset;
-        let Role::Leader(leader) = &mut self.role else { return };
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
         let progress = if is_voter {
-            leader.voters.entry(replica.id).or_insert_with(Progress::unknown)
+            leader
+                .voters
+                .entry(replica.id)
+                .or_insert_with(Progress::unknown)
         } else {
-            leader.observers.entry(replica).or_insert_with(Progress::unknown)
+            leader
+                .observers
+                .entry(replica)
+                .or_insert_with(Progress::unknown)
         };
         progress.fetched(now_ms, offset, leader_end);
-        leader.observers.retain(|_, progress| progress.is_in_session(now_ms));
+        leader
+            .observers
+            .retain(|_, progress| progress.is_in_session(now_ms));
         if is_voter {
             leader.acknowledged.insert(replica.id);
             self.note_heard(now_ms, replica.id);
@@ -184,7 +232,9 @@ impl Quorum {
     pub(crate) fn note_heard(&mut self, now_ms: i64, id: i32) {
         let needed = self.current_voters().majority() - usize::from(self.is_voter());
         let deadline_ms = now_ms + self.check_quorum_timeout();
-        let Role::Leader(leader) = &mut self.role else { return };
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
         leader.fetched.insert(id);
         if leader.fetched.len() >= needed {
             leader.fetched.clear();
@@ -194,11 +244,18 @@ impl Quorum {
 
     /// Commits what a majority of the voters has flushed.
     pub(crate) fn advance_high_watermark(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
-        let Role::Leader(leader) = &self.role else { return };
+        let Role::Leader(leader) = &self.role else {
+            return;
+        };
         let voters = self.current_voters();
-        let mut ends: Vec<i64> = voters.ids().filter_map(|id| self.end_offset_of(leader, id)).collect();
+        let mut ends: Vec<i64> = voters
+            .ids()
+            .filter_map(|id| self.end_offset_of(leader, id))
+            .collect();
         ends.sort_unstable_by(|one, other| other.cmp(one));
-        let Some(&end) = ends.get(voters.majority() - 1) else { return };
+        let Some(&end) = ends.get(voters.majority() - 1) else {
+            return;
+        };
         // Nothing is committed until a majority has a record of this epoch. A record of an earlier
         // epoch could still be replaced by another leader, even if a majority has it.
         let known = leader.high_watermark.unwrap_or(leader.epoch_start_offset);
@@ -226,7 +283,9 @@ impl Quorum {
 
     /// Voter sets that a committed one replaced cannot come back by truncation.
     fn forget_old_voters(&mut self) {
-        let committed = self.voters.partition_point(|set| set.offset < self.high_watermark);
+        let committed = self
+            .voters
+            .partition_point(|set| set.offset < self.high_watermark);
         self.voters.drain(..committed.saturating_sub(1));
     }
 
@@ -235,8 +294,18 @@ impl Quorum {
         if id == self.config.local.key.id {
             return Some(self.log.flushed_offset);
         }
-        let observer = || leader.observers.iter().find(|(key, _)| key.id == id).map(|(_, progress)| progress);
-        leader.voters.get(&id).or_else(observer).and_then(|progress| progress.end_offset)
+        let observer = || {
+            leader
+                .observers
+                .iter()
+                .find(|(key, _)| key.id == id)
+                .map(|(_, progress)| progress)
+        };
+        leader
+            .voters
+            .get(&id)
+            .or_else(observer)
+            .and_then(|progress| progress.end_offset)
     }
 
     /// Resigns, so that another voter takes over without waiting for its fetch timeout. A leader
@@ -257,28 +326,42 @@ impl Quorum {
         };
         let unconfirmed = self.other_voters();
         let election_deadline_ms = now_ms + self.election_timeout();
-        let role = Role::Resigned { preferred_candidates, unconfirmed, election_deadline_ms };
+        let role = Role::Resigned {
+            preferred_candidates,
+            unconfirmed,
+            election_deadline_ms,
+        };
         self.enter(self.epoch, role, outputs);
     }
 
     /// Sends BeginQuorumEpoch to the voters that have not fetched for half a fetch timeout.
     pub(crate) fn send_begin_epoch(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         let period_ms = self.config.fetch_timeout_ms / 2;
-        let Role::Leader(leader) = &mut self.role else { return };
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
         if now_ms < leader.begin_epoch_due_ms {
             return;
         }
         leader.begin_epoch_due_ms = now_ms + period_ms;
         let is_silent = |id: &i32| {
-            let last_fetch_ms = leader.voters.get(id).map_or(-1, |progress| progress.last_fetch_ms);
+            let last_fetch_ms = leader
+                .voters
+                .get(id)
+                .map_or(-1, |progress| progress.last_fetch_ms);
             last_fetch_ms < 0 || now_ms - last_fetch_ms >= period_ms
         };
         let silent: Vec<_> = leader.voters.keys().copied().filter(is_silent).collect();
         for id in silent {
-            let Some(voter) = self.current_voters().get(id).map(|voter| voter.key) else { continue };
+            let Some(voter) = self.current_voters().get(id).map(|voter| voter.key) else {
+                continue;
+            };
             if self.is_free(id) {
-                let request =
-                    BeginEpochRequest { voter, leader_id: self.config.local.key.id, epoch: self.epoch };
+                let request = BeginEpochRequest {
+                    voter,
+                    leader_id: self.config.local.key.id,
+                    epoch: self.epoch,
+                };
                 self.send(now_ms, id, Request::BeginEpoch(request), outputs);
             }
         }
@@ -306,7 +389,14 @@ impl Quorum {
 
     /// Tells voters that have not confirmed it that this node stepped down.
     pub(crate) fn send_end_epoch(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
-        let Role::Resigned { preferred_candidates, unconfirmed, .. } = &self.role else { return };
+        let Role::Resigned {
+            preferred_candidates,
+            unconfirmed,
+            ..
+        } = &self.role
+        else {
+            return;
+        };
         let request = EndEpochRequest {
             leader_id: self.config.local.key.id,
             epoch: self.epoch,
@@ -320,13 +410,20 @@ impl Quorum {
     }
 
     /// Takes the answer to an EndQuorumEpoch.
-    pub fn handle_end_epoch_response(&mut self, now_ms: i64, from: i32, response: &EpochInfo) -> Vec<Output> {
+    pub fn handle_end_epoch_response(
+        &mut self,
+        now_ms: i64,
+        from: i32,
+        response: &EpochInfo,
+    ) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.answered(from);
         let is_stale = response.epoch < self.epoch;
         if !is_stale && self.learn(now_ms, response.epoch, response.leader_id, &mut outputs) {
             match (&mut self.role, response.error) {
-                (Role::Resigned { unconfirmed, .. }, ErrorCode::NONE) => _ = unconfirmed.remove(&from),
+                (Role::Resigned { unconfirmed, .. }, ErrorCode::NONE) => {
+                    _ = unconfirmed.remove(&from)
+                }
                 (Role::Resigned { .. }, _) => outputs.extend(self.on_request_failed(now_ms, from)),
                 _ => {}
             }
@@ -351,7 +448,13 @@ impl Quorum {
 
 /// The other voters, the one with the longest log first.
 fn by_log_end(leader: &Leader, voters: &VoterSet) -> Vec<ReplicaKey> {
-    let mut ends: Vec<_> = leader.voters.iter().map(|(&id, progress)| (progress.end_offset, id)).collect();
+    let mut ends: Vec<_> = leader
+        .voters
+        .iter()
+        .map(|(&id, progress)| (progress.end_offset, id))
+        .collect();
     ends.sort_unstable_by_key(|&(end, id)| (std::cmp::Reverse(end), id));
-    ends.into_iter().filter_map(|(_, id)| voters.get(id).map(|voter| voter.key)).collect()
+    ends.into_iter()
+        .filter_map(|(_, id)| voters.get(id).map(|voter| voter.key))
+        .collect()
 }

@@ -67,7 +67,10 @@ pub enum FetchPosition {
 impl LogState {
     /// The log's end with the epoch of its last record.
     pub fn end(&self) -> OffsetAndEpoch {
-        OffsetAndEpoch { offset: self.end_offset, epoch: self.last_epoch() }
+        OffsetAndEpoch {
+            offset: self.end_offset,
+            epoch: self.last_epoch(),
+        }
     }
 
     /// The epoch of the last record, or of the snapshot the log begins after; 0 in an empty log.
@@ -79,7 +82,10 @@ impl LogState {
     /// Accounts for records appended at the end.
     pub fn append(&mut self, epoch: i32, count: i64) {
         if self.epochs.last().is_none_or(|last| last.epoch < epoch) {
-            self.epochs.push(EpochStart { epoch, offset: self.end_offset });
+            self.epochs.push(EpochStart {
+                epoch,
+                offset: self.end_offset,
+            });
         }
         self.end_offset += count;
     }
@@ -99,7 +105,10 @@ impl LogState {
 
     /// Accounts for records before `offset` being deleted; a snapshot holds them.
     pub fn cut_front(&mut self, offset: i64) {
-        let kept = self.epochs.partition_point(|start| start.offset <= offset).saturating_sub(1);
+        let kept = self
+            .epochs
+            .partition_point(|start| start.offset <= offset)
+            .saturating_sub(1);
         self.epochs.drain(..kept);
         if let Some(first) = self.epochs.first_mut() {
             first.offset = first.offset.max(offset);
@@ -121,16 +130,31 @@ impl LogState {
     /// Where `epoch`, or the newest one before it, ends in this log.
     pub fn end_of_epoch(&self, epoch: i32) -> OffsetAndEpoch {
         let next = self.epochs.partition_point(|start| start.epoch <= epoch);
-        let end = self.epochs.get(next).map_or(self.end_offset, |start| start.offset);
+        let end = self
+            .epochs
+            .get(next)
+            .map_or(self.end_offset, |start| start.offset);
         match next.checked_sub(1) {
-            Some(index) => OffsetAndEpoch { offset: end, epoch: self.epochs[index].epoch },
+            Some(index) => OffsetAndEpoch {
+                offset: end,
+                epoch: self.epochs[index].epoch,
+            },
             None => match self.earliest_snapshot {
-                Some(id) if id.epoch == epoch => OffsetAndEpoch { offset: id.end_offset, epoch },
+                Some(id) if id.epoch == epoch => OffsetAndEpoch {
+                    offset: id.end_offset,
+                    epoch,
+                },
                 // Where the log begins with a snapshot, what is before it ends with that, and in its epoch.
                 Some(id) if id.epoch < epoch && id.end_offset == self.start_offset => {
-                    OffsetAndEpoch { offset: id.end_offset, epoch: id.epoch }
+                    OffsetAndEpoch {
+                        offset: id.end_offset,
+                        epoch: id.epoch,
+                    }
                 }
-                _ => OffsetAndEpoch { offset: self.start_offset, epoch: 0 },
+                _ => OffsetAndEpoch {
+                    offset: self.start_offset,
+                    epoch: 0,
+                },
             },
         }
     }
@@ -165,7 +189,8 @@ impl LogState {
     pub fn check_invariants(&self) {
         assert!(self.start_offset <= self.end_offset, "{self:?}");
         assert!(self.flushed_offset <= self.end_offset, "{self:?}");
-        let rising = |pair: &[EpochStart]| pair[0].epoch < pair[1].epoch && pair[0].offset < pair[1].offset;
+        let rising =
+            |pair: &[EpochStart]| pair[0].epoch < pair[1].epoch && pair[0].offset < pair[1].offset;
         assert!(self.epochs.windows(2).all(rising), "{self:?}");
         assert!(self.earliest_snapshot <= self.latest_snapshot, "{self:?}");
     }
@@ -176,8 +201,17 @@ mod tests {
     use super::*;
 
     fn log(start_offset: i64, end_offset: i64, epochs: &[(i32, i64)]) -> LogState {
-        let epochs = epochs.iter().map(|&(epoch, offset)| EpochStart { epoch, offset }).collect();
-        LogState { start_offset, end_offset, flushed_offset: end_offset, epochs, ..LogState::default() }
+        let epochs = epochs
+            .iter()
+            .map(|&(epoch, offset)| EpochStart { epoch, offset })
+            .collect();
+        LogState {
+            start_offset,
+            end_offset,
+            flushed_offset: end_offset,
+            epochs,
+            ..LogState::default()
+        }
     }
 
     #[test]
@@ -196,13 +230,20 @@ mod tests {
             (4, 0, diverging(0, 0)),
         ];
         for (offset, epoch, expected) in cases {
-            assert_eq!(whole.fetch_position(offset, epoch), expected, "{offset} in epoch {epoch}");
+            assert_eq!(
+                whole.fetch_position(offset, epoch),
+                expected,
+                "{offset} in epoch {epoch}"
+            );
         }
     }
 
     #[test]
     fn a_snapshot_stands_in_for_what_the_log_lost() {
-        let id = SnapshotId { end_offset: 10, epoch: 1 };
+        let id = SnapshotId {
+            end_offset: 10,
+            epoch: 1,
+        };
         let mut cut = log(10, 30, &[(3, 10), (4, 20)]);
         cut.add_snapshot(id);
         let cases = [
@@ -213,7 +254,11 @@ mod tests {
             (15, 3, FetchPosition::Valid),
         ];
         for (offset, epoch, expected) in cases {
-            assert_eq!(cut.fetch_position(offset, epoch), expected, "{offset} in epoch {epoch}");
+            assert_eq!(
+                cut.fetch_position(offset, epoch),
+                expected,
+                "{offset} in epoch {epoch}"
+            );
         }
     }
 
@@ -222,7 +267,10 @@ mod tests {
         let mut whole = log(0, 30, &[(1, 0)]);
         whole.add_snapshot(SnapshotId::BOOTSTRAP);
         assert_eq!(whole.fetch_position(0, 0), FetchPosition::Valid);
-        let id = SnapshotId { end_offset: 20, epoch: 1 };
+        let id = SnapshotId {
+            end_offset: 20,
+            epoch: 1,
+        };
         whole.add_snapshot(id);
         assert_eq!(whole.fetch_position(0, 0), FetchPosition::Snapshot(id));
     }
@@ -231,26 +279,62 @@ mod tests {
     fn truncation_forgets_epochs() {
         let mut log = log(0, 30, &[(1, 0), (3, 10), (4, 20)]);
         log.truncate(10);
-        assert_eq!(log.end(), OffsetAndEpoch { offset: 10, epoch: 1 });
+        assert_eq!(
+            log.end(),
+            OffsetAndEpoch {
+                offset: 10,
+                epoch: 1
+            }
+        );
         log.append(5, 2);
-        assert_eq!(log.end(), OffsetAndEpoch { offset: 12, epoch: 5 });
+        assert_eq!(
+            log.end(),
+            OffsetAndEpoch {
+                offset: 12,
+                epoch: 5
+            }
+        );
         log.check_invariants();
     }
 
     /// What a leader wrote alone begins where the snapshot ends that the present leader's log begins with.
     #[test]
     fn a_log_parts_from_one_that_begins_with_a_snapshot_where_that_ends() {
-        let snapshot = Some(SnapshotId { end_offset: 10, epoch: 4 });
+        let snapshot = Some(SnapshotId {
+            end_offset: 10,
+            epoch: 4,
+        });
         let log = LogState {
             start_offset: 10,
             end_offset: 12,
             flushed_offset: 12,
-            epochs: vec![EpochStart { epoch: 7, offset: 10 }],
+            epochs: vec![EpochStart {
+                epoch: 7,
+                offset: 10,
+            }],
             latest_snapshot: snapshot,
             earliest_snapshot: snapshot,
         };
-        assert_eq!(log.end_of_epoch(5), OffsetAndEpoch { offset: 10, epoch: 4 });
-        assert_eq!(log.end_of_epoch(4), OffsetAndEpoch { offset: 10, epoch: 4 });
-        assert_eq!(log.end_of_epoch(7), OffsetAndEpoch { offset: 12, epoch: 7 });
+        assert_eq!(
+            log.end_of_epoch(5),
+            OffsetAndEpoch {
+                offset: 10,
+                epoch: 4
+            }
+        );
+        assert_eq!(
+            log.end_of_epoch(4),
+            OffsetAndEpoch {
+                offset: 10,
+                epoch: 4
+            }
+        );
+        assert_eq!(
+            log.end_of_epoch(7),
+            OffsetAndEpoch {
+                offset: 12,
+                epoch: 7
+            }
+        );
     }
 }

@@ -115,18 +115,34 @@ pub struct Quorum {
 impl Quorum {
     /// Starts a replica. The only voter leads at once.
     pub fn open(config: QuorumConfig, start: QuorumStart, now_ms: i64) -> (Self, Vec<Output>) {
-        let QuorumStart { election, log, kraft_version, older_kraft_version, .. } = start;
-        let QuorumStart { voters, voters_offset, older_voters, .. } = start;
-        let role = Role::Unattached { leader_id: None, voted: None, election_deadline_ms: now_ms };
+        let QuorumStart {
+            election,
+            log,
+            kraft_version,
+            older_kraft_version,
+            ..
+        } = start;
+        let QuorumStart {
+            voters,
+            voters_offset,
+            older_voters,
+            ..
+        } = start;
+        let role = Role::Unattached {
+            leader_id: None,
+            voted: None,
+            election_deadline_ms: now_ms,
+        };
         let mut quorum = Self {
             random: config.seed,
             config,
             epoch: election.epoch,
             role,
             // What is in a snapshot is committed.
-            high_watermark: log
-                .start_offset
-                .max(log.latest_snapshot.map_or(0, |snapshot| snapshot.end_offset)),
+            high_watermark: log.start_offset.max(
+                log.latest_snapshot
+                    .map_or(0, |snapshot| snapshot.end_offset),
+            ),
             log,
             kraft_version,
             older_kraft_version,
@@ -163,7 +179,11 @@ impl Quorum {
                 // The lengths of the others' logs are unknown after a restart, so they are named in
                 // any order.
                 let preferred_candidates = voters.filter(|key| key.id != local.id).collect();
-                self.role = Role::Resigned { preferred_candidates, unconfirmed, election_deadline_ms };
+                self.role = Role::Resigned {
+                    preferred_candidates,
+                    unconfirmed,
+                    election_deadline_ms,
+                };
             }
             Some(leader) if leader != local.id && self.current_voters().get(leader).is_some() => {
                 self.become_follower(now_ms, election.epoch, leader, outputs);
@@ -176,7 +196,11 @@ impl Quorum {
                     _ => self.election_timeout(),
                 };
                 let election_deadline_ms = now_ms + wait_ms;
-                self.role = Role::Unattached { leader_id, voted: election.voted, election_deadline_ms };
+                self.role = Role::Unattached {
+                    leader_id,
+                    voted: election.voted,
+                    election_deadline_ms,
+                };
             }
         }
         self.settle(outputs);
@@ -230,13 +254,19 @@ impl Quorum {
 
     /// The voters in force.
     pub fn current_voters(&self) -> &VoterSet {
-        &self.voters.last().expect("there is always a voter set").voters
+        &self
+            .voters
+            .last()
+            .expect("there is always a voter set")
+            .voters
     }
 
     /// The voters in force behind the records before `offset`.
     pub fn voters_before(&self, offset: i64) -> Option<&VoterSet> {
         let mut newest_first = self.voters.iter().rev();
-        newest_first.find(|set| set.offset < offset).map(|set| &set.voters)
+        newest_first
+            .find(|set| set.offset < offset)
+            .map(|set| &set.voters)
     }
 
     /// This node as a voter would be described.
@@ -268,15 +298,28 @@ impl Quorum {
     /// state.
     pub fn deadline_ms(&self) -> Option<i64> {
         let role = match &self.role {
-            Role::Unattached { election_deadline_ms, .. } => {
-                self.may_stand().then_some(*election_deadline_ms)
+            Role::Unattached {
+                election_deadline_ms,
+                ..
+            } => self.may_stand().then_some(*election_deadline_ms),
+            Role::Prospective {
+                election_deadline_ms,
+                ..
             }
-            Role::Prospective { election_deadline_ms, .. }
-            | Role::Candidate { election_deadline_ms, .. }
-            | Role::Resigned { election_deadline_ms, .. } => Some(*election_deadline_ms),
+            | Role::Candidate {
+                election_deadline_ms,
+                ..
+            }
+            | Role::Resigned {
+                election_deadline_ms,
+                ..
+            } => Some(*election_deadline_ms),
             Role::Follower(follower) => self.may_stand().then_some(follower.fetch_deadline_ms),
-            Role::Leader(leader) => (!self.is_only_voter())
-                .then(|| leader.check_quorum_deadline_ms.min(leader.begin_epoch_due_ms)),
+            Role::Leader(leader) => (!self.is_only_voter()).then(|| {
+                leader
+                    .check_quorum_deadline_ms
+                    .min(leader.begin_epoch_due_ms)
+            }),
         };
         let links = self.links.values().map(|link| match link {
             Link::Waiting(until_ms) | Link::BackingOff(until_ms) => *until_ms,
@@ -288,27 +331,41 @@ impl Quorum {
     pub fn tick(&mut self, now_ms: i64) -> Vec<Output> {
         let mut outputs = Vec::new();
         match &self.role {
-            Role::Unattached { election_deadline_ms, .. }
-                if now_ms >= *election_deadline_ms && self.may_stand() =>
-            {
+            Role::Unattached {
+                election_deadline_ms,
+                ..
+            } if now_ms >= *election_deadline_ms && self.may_stand() => {
                 self.become_prospective(now_ms, &mut outputs);
             }
-            Role::Prospective { election_deadline_ms, .. } if now_ms >= *election_deadline_ms => {
+            Role::Prospective {
+                election_deadline_ms,
+                ..
+            } if now_ms >= *election_deadline_ms => {
                 self.lose_pre_vote(now_ms, &mut outputs);
             }
-            Role::Candidate { election_deadline_ms, .. } if now_ms >= *election_deadline_ms => {
+            Role::Candidate {
+                election_deadline_ms,
+                ..
+            } if now_ms >= *election_deadline_ms => {
                 self.become_prospective(now_ms, &mut outputs);
             }
-            Role::Resigned { election_deadline_ms, .. } if now_ms >= *election_deadline_ms => {
+            Role::Resigned {
+                election_deadline_ms,
+                ..
+            } if now_ms >= *election_deadline_ms => {
                 // A removed voter must not raise the epoch. It would then reject every message of
                 // the others as stale.
                 let epoch = self.epoch + i32::from(self.may_stand());
                 self.become_unattached(now_ms, epoch, None, &mut outputs);
             }
-            Role::Follower(follower) if now_ms >= follower.fetch_deadline_ms && self.may_stand() => {
+            Role::Follower(follower)
+                if now_ms >= follower.fetch_deadline_ms && self.may_stand() =>
+            {
                 self.become_prospective(now_ms, &mut outputs);
             }
-            Role::Leader(leader) if now_ms >= leader.check_quorum_deadline_ms && !self.is_only_voter() => {
+            Role::Leader(leader)
+                if now_ms >= leader.check_quorum_deadline_ms && !self.is_only_voter() =>
+            {
                 self.resign_lead(now_ms, &mut outputs);
             }
             _ => {}
@@ -322,7 +379,8 @@ impl Quorum {
 
     /// A request could not be sent, or was not answered.
     pub fn on_request_failed(&mut self, now_ms: i64, to: i32) -> Vec<Output> {
-        self.links.insert(to, Link::BackingOff(now_ms + self.config.retry_backoff_ms));
+        self.links
+            .insert(to, Link::BackingOff(now_ms + self.config.retry_backoff_ms));
         if let Role::Follower(follower) = &mut self.role
             && follower.leader_id == to
         {
@@ -345,7 +403,9 @@ impl Quorum {
                 follower.fetch_deadline_ms = follower.fetch_deadline_ms.min(now_ms + wait_ms);
             }
             // Those that refused because they heard the leader are asked again: by now they may have noticed.
-            Role::Prospective { leader_id, votes, .. } if *leader_id == Some(id) => {
+            Role::Prospective {
+                leader_id, votes, ..
+            } if *leader_id == Some(id) => {
                 votes.answers.retain(|_, granted| *granted);
             }
             _ => {}
@@ -358,7 +418,10 @@ impl Quorum {
     pub fn on_control_record(&mut self, offset: i64, record: &ControlRecord) {
         match record {
             ControlRecord::Voters(record) => {
-                self.voters.push(VotersSince { offset, voters: VoterSet::from_record(record) });
+                self.voters.push(VotersSince {
+                    offset,
+                    voters: VoterSet::from_record(record),
+                });
                 self.follow_voters();
             }
             ControlRecord::KRaftVersion(record) if record.kraft_version != self.kraft_version => {
@@ -371,14 +434,21 @@ impl Quorum {
 
     /// Undoes a change of `kraft.version` whose record a truncation to `end_offset` has removed.
     pub(crate) fn restore_kraft_version(&mut self, end_offset: i64) {
-        if let Some((_, older)) = self.older_kraft_version.take_if(|(offset, _)| *offset >= end_offset) {
+        if let Some((_, older)) = self
+            .older_kraft_version
+            .take_if(|(offset, _)| *offset >= end_offset)
+        {
             self.kraft_version = older;
         }
     }
 
     /// Takes note of a snapshot of this node that is complete on disk; the log may then lose what is before
     /// `log_start_offset`.
-    pub fn on_snapshot_written(&mut self, id: klamm_metadata::snapshot::SnapshotId, log_start_offset: i64) {
+    pub fn on_snapshot_written(
+        &mut self,
+        id: klamm_metadata::snapshot::SnapshotId,
+        log_start_offset: i64,
+    ) {
         self.log.add_snapshot(id);
         if log_start_offset > self.log.start_offset {
             self.log.cut_front(log_start_offset);
@@ -388,18 +458,38 @@ impl Quorum {
     /// Panics where the machine contradicts itself; for tests and simulation.
     pub fn check_invariants(&self) {
         self.log.check_invariants();
-        assert!(self.epoch >= self.log.last_epoch(), "the log holds no epoch to come");
-        assert!(self.high_watermark <= self.log.end_offset, "only what is there is committed");
-        assert_eq!(self.persisted, self.election_state(), "the election state was persisted");
+        assert!(
+            self.epoch >= self.log.last_epoch(),
+            "the log holds no epoch to come"
+        );
+        assert!(
+            self.high_watermark <= self.log.end_offset,
+            "only what is there is committed"
+        );
+        assert_eq!(
+            self.persisted,
+            self.election_state(),
+            "the election state was persisted"
+        );
         if let Role::Leader(leader) = &self.role {
             let committed = leader.high_watermark.unwrap_or(0);
-            assert!(committed == 0 || committed > leader.epoch_start_offset, "first the epoch's own record");
-            let has_it = |id: i32| self.end_offset_of(leader, id).is_some_and(|end| end >= committed);
+            assert!(
+                committed == 0 || committed > leader.epoch_start_offset,
+                "first the epoch's own record"
+            );
+            let has_it = |id: i32| {
+                self.end_offset_of(leader, id)
+                    .is_some_and(|end| end >= committed)
+            };
             // Voters that are in force but not committed yet may not have what those before them committed.
-            let has_majority =
-                |voters: &VoterSet| voters.ids().filter(|&id| has_it(id)).count() >= voters.majority();
+            let has_majority = |voters: &VoterSet| {
+                voters.ids().filter(|&id| has_it(id)).count() >= voters.majority()
+            };
             let mut sets = self.voters.iter().map(|set| &set.voters);
-            assert!(committed == 0 || sets.any(has_majority), "a majority has it");
+            assert!(
+                committed == 0 || sets.any(has_majority),
+                "a majority has it"
+            );
         }
     }
 
@@ -408,9 +498,15 @@ impl Quorum {
     pub(crate) fn may_stand(&self) -> bool {
         let is_pending = |offset: i64| offset >= self.high_watermark;
         let mut newest_first = self.voters.iter().rev();
-        let Some(VotersSince { offset, voters }) = newest_first.next() else { return false };
+        let Some(VotersSince { offset, voters }) = newest_first.next() else {
+            return false;
+        };
         let local = self.config.local.key;
-        let mut voted_before = || newest_first.next().is_some_and(|before| before.voters.contains(local));
+        let mut voted_before = || {
+            newest_first
+                .next()
+                .is_some_and(|before| before.voters.contains(local))
+        };
         voters.contains(local) || is_pending(*offset) && voted_before()
     }
 
@@ -420,12 +516,19 @@ impl Quorum {
 
     pub(crate) fn other_voters(&self) -> std::collections::BTreeSet<i32> {
         let local = self.config.local.key.id;
-        self.current_voters().ids().filter(|&id| id != local).collect()
+        self.current_voters()
+            .ids()
+            .filter(|&id| id != local)
+            .collect()
     }
 
     /// Error, epoch and leader, as every response carries them.
     pub(crate) fn info(&self, error: ErrorCode) -> EpochInfo {
-        EpochInfo { error, epoch: self.epoch, leader_id: self.leader_id() }
+        EpochInfo {
+            error,
+            epoch: self.epoch,
+            leader_id: self.leader_id(),
+        }
     }
 
     /// Returns how long this voter waits before it stands, when all voters know that there is no
@@ -433,7 +536,11 @@ impl Quorum {
     /// two candidates at once would split the vote.
     fn turn_ms(&self, gone: i32) -> i64 {
         let local = self.config.local.key.id;
-        let rank = self.current_voters().ids().filter(|&voter| voter != gone && voter < local).count();
+        let rank = self
+            .current_voters()
+            .ids()
+            .filter(|&voter| voter != gone && voter < local)
+            .count();
         let turn_ms = (self.config.election_timeout_ms / 10).max(1);
         turn_ms / 2 + turn_ms * rank as i64
     }
@@ -462,19 +569,36 @@ impl Quorum {
         // A running election timeout is kept, because a higher epoch is no sign of a leader.
         // Otherwise a candidate that cannot win could keep all others from standing.
         let waited = match &self.role {
-            Role::Unattached { election_deadline_ms, .. } | Role::Candidate { election_deadline_ms, .. } => {
-                Some(*election_deadline_ms)
+            Role::Unattached {
+                election_deadline_ms,
+                ..
             }
+            | Role::Candidate {
+                election_deadline_ms,
+                ..
+            } => Some(*election_deadline_ms),
             Role::Follower(follower) => Some(follower.fetch_deadline_ms),
             _ => None,
         };
         // A vote holds for its whole epoch, whatever the role.
-        let voted = if epoch == self.epoch { self.voted() } else { None };
+        let voted = if epoch == self.epoch {
+            self.voted()
+        } else {
+            None
+        };
         let election_deadline_ms = match waited.filter(|&deadline_ms| deadline_ms > now_ms) {
             Some(deadline_ms) => deadline_ms,
             None => now_ms + self.election_timeout(),
         };
-        self.enter(epoch, Role::Unattached { leader_id, voted, election_deadline_ms }, outputs);
+        self.enter(
+            epoch,
+            Role::Unattached {
+                leader_id,
+                voted,
+                election_deadline_ms,
+            },
+            outputs,
+        );
     }
 
     pub(crate) fn become_follower(
@@ -484,7 +608,11 @@ impl Quorum {
         leader_id: i32,
         outputs: &mut Vec<Output>,
     ) {
-        let voted = if epoch == self.epoch { self.voted() } else { None };
+        let voted = if epoch == self.epoch {
+            self.voted()
+        } else {
+            None
+        };
         let follower = Follower {
             leader_id,
             voted,
@@ -518,11 +646,15 @@ impl Quorum {
         let leadership = match &self.role {
             Role::Leader(leader) if !leader.is_announced => None,
             Role::Leader(_) => Some(Leadership::Leading { epoch }),
-            Role::Follower(follower) => Some(Leadership::Following { epoch, leader_id: follower.leader_id }),
+            Role::Follower(follower) => Some(Leadership::Following {
+                epoch,
+                leader_id: follower.leader_id,
+            }),
             _ => Some(Leadership::Nobody { epoch }),
         };
         let is_nobody = |leadership| matches!(leadership, None | Some(Leadership::Nobody { .. }));
-        let is_news = leadership != self.announced && !(is_nobody(leadership) && is_nobody(self.announced));
+        let is_news =
+            leadership != self.announced && !(is_nobody(leadership) && is_nobody(self.announced));
         if leadership.is_some() && is_news {
             self.announced = leadership;
             outputs.extend(leadership.map(Output::Leadership));
@@ -543,7 +675,11 @@ impl Quorum {
             0 => ReplicaKey::of_id(voted.id),
             _ => voted,
         });
-        ElectionState { epoch: self.epoch, leader_id: self.leader_id(), voted }
+        ElectionState {
+            epoch: self.epoch,
+            leader_id: self.leader_id(),
+            voted,
+        }
     }
 
     /// Adopts the epoch and the leader that another node reports. Returns false if they contradict
@@ -558,18 +694,24 @@ impl Quorum {
         let known = self.leader_id();
         let local = self.config.local.key.id;
         // Others may not have noticed yet that this node leads no more.
-        let leader_id =
-            leader_id.filter(|&leader| leader != local || epoch > self.epoch || known == Some(local));
-        let contradicts = epoch == self.epoch && leader_id.is_some() && known.is_some() && leader_id != known;
+        let leader_id = leader_id
+            .filter(|&leader| leader != local || epoch > self.epoch || known == Some(local));
+        let contradicts =
+            epoch == self.epoch && leader_id.is_some() && known.is_some() && leader_id != known;
         if contradicts || epoch > self.epoch && leader_id == Some(local) {
             return false;
         }
         // A prospective voter has given up this epoch's leader. A report from a node that has not
         // noticed yet must not end its pre-vote.
         let has_lost_it = matches!(self.role, Role::Prospective { .. }) && known.is_some();
-        let follows = matches!(self.role, Role::Follower(_) | Role::Leader(_) | Role::Resigned { .. });
+        let follows = matches!(
+            self.role,
+            Role::Follower(_) | Role::Leader(_) | Role::Resigned { .. }
+        );
         match leader_id {
-            Some(leader) if epoch > self.epoch => self.become_follower(now_ms, epoch, leader, outputs),
+            Some(leader) if epoch > self.epoch => {
+                self.become_follower(now_ms, epoch, leader, outputs)
+            }
             None if epoch > self.epoch => self.become_unattached(now_ms, epoch, None, outputs),
             Some(leader) if epoch == self.epoch && !follows && !has_lost_it => {
                 self.become_follower(now_ms, epoch, leader, outputs);
@@ -584,8 +726,15 @@ impl Quorum {
         !self.links.contains_key(&id)
     }
 
-    pub(crate) fn send(&mut self, now_ms: i64, to: i32, request: Request, outputs: &mut Vec<Output>) {
-        self.links.insert(to, Link::Waiting(now_ms + self.config.request_timeout_ms));
+    pub(crate) fn send(
+        &mut self,
+        now_ms: i64,
+        to: i32,
+        request: Request,
+        outputs: &mut Vec<Output>,
+    ) {
+        self.links
+            .insert(to, Link::Waiting(now_ms + self.config.request_timeout_ms));
         outputs.push(Output::Send { to, request });
     }
 

@@ -68,7 +68,10 @@ pub struct Votes {
 impl Votes {
     /// Who agreed.
     pub fn granted(&self) -> impl Iterator<Item = i32> + '_ {
-        self.answers.iter().filter(|(_, granted)| **granted).map(|(&id, _)| id)
+        self.answers
+            .iter()
+            .filter(|(_, granted)| **granted)
+            .map(|(&id, _)| id)
     }
 
     /// How many refused.
@@ -136,7 +139,11 @@ const OBSERVER_SESSION_MS: i64 = 300_000;
 impl Progress {
     /// Nothing known yet.
     pub fn unknown() -> Self {
-        Self { last_fetch_ms: -1, last_caught_up_ms: -1, ..Self::default() }
+        Self {
+            last_fetch_ms: -1,
+            last_caught_up_ms: -1,
+            ..Self::default()
+        }
     }
 
     /// Whether it has fetched of late.

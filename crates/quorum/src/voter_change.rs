@@ -99,7 +99,9 @@ impl Quorum {
         voter: VoterNode,
     ) -> Result<(i64, Vec<Output>), VoterChangeError> {
         if self.kraft_version == 0 {
-            return self.note_description(now_ms, voter).map(|()| (self.log.end_offset, Vec::new()));
+            return self
+                .note_description(now_ms, voter)
+                .map(|()| (self.log.end_offset, Vec::new()));
         }
         self.check_change_allowed()?;
         if !self.current_voters().contains(voter.key) {
@@ -110,7 +112,9 @@ impl Quorum {
     }
 
     fn check_change_allowed(&self) -> Result<(), VoterChangeError> {
-        let Role::Leader(leader) = &self.role else { return Err(VoterChangeError::NotLeader) };
+        let Role::Leader(leader) = &self.role else {
+            return Err(VoterChangeError::NotLeader);
+        };
         if self.kraft_version == 0 {
             return Err(VoterChangeError::StaticVoters);
         }
@@ -147,7 +151,9 @@ impl Quorum {
         let voters = self.current_voters().clone();
         let mut newest_first = self.voters.iter().rev().map(|set| &set.voters);
         let before = newest_first.nth(1).cloned().unwrap_or_default();
-        let Role::Leader(leader) = &mut self.role else { return };
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
         for voter in voters.iter().filter(|voter| voter.key.id != local) {
             let known = observer(leader, voter.key).map(|(key, progress)| (*key, *progress));
             if let Some((key, _)) = known {
@@ -156,12 +162,21 @@ impl Quorum {
             let progress = known.map_or_else(Progress::unknown, |(_, progress)| progress);
             leader.voters.entry(voter.key.id).or_insert(progress);
         }
-        let gone: Vec<_> = leader.voters.keys().copied().filter(|&id| voters.get(id).is_none()).collect();
+        let gone: Vec<_> = leader
+            .voters
+            .keys()
+            .copied()
+            .filter(|&id| voters.get(id).is_none())
+            .collect();
         for id in gone {
             let progress = leader.voters.remove(&id);
             leader.fetched.remove(&id);
-            let key = before.get(id).map_or(ReplicaKey::of_id(id), |voter| voter.key);
-            leader.observers.extend(progress.map(|progress| (key, progress)));
+            let key = before
+                .get(id)
+                .map_or(ReplicaKey::of_id(id), |voter| voter.key);
+            leader
+                .observers
+                .extend(progress.map(|progress| (key, progress)));
         }
     }
 
@@ -179,5 +194,8 @@ impl Quorum {
 }
 
 fn observer(leader: &Leader, key: ReplicaKey) -> Option<(&ReplicaKey, &Progress)> {
-    leader.observers.iter().find(|(observer, _)| observer.matches(key))
+    leader
+        .observers
+        .iter()
+        .find(|(observer, _)| observer.matches(key))
 }

@@ -19,12 +19,18 @@ pub struct ReplicaKey {
 impl ReplicaKey {
     /// A replica by id alone.
     pub fn of_id(id: i32) -> Self {
-        Self { id, directory_id: None }
+        Self {
+            id,
+            directory_id: None,
+        }
     }
 
     /// A replica by id and directory; the zero id stands for an unknown directory.
     pub fn new(id: i32, directory_id: Uuid) -> Self {
-        Self { id, directory_id: (directory_id != Uuid::ZERO).then_some(directory_id) }
+        Self {
+            id,
+            directory_id: (directory_id != Uuid::ZERO).then_some(directory_id),
+        }
     }
 
     /// The directory as messages carry it.
@@ -81,7 +87,12 @@ pub struct VoterSet {
 impl VoterSet {
     /// A set of these voters; of two with one id the later stays.
     pub fn new(voters: impl IntoIterator<Item = VoterNode>) -> Self {
-        Self { voters: voters.into_iter().map(|voter| (voter.key.id, voter)).collect() }
+        Self {
+            voters: voters
+                .into_iter()
+                .map(|voter| (voter.key.id, voter))
+                .collect(),
+        }
     }
 
     /// The set a VotersRecord describes.
@@ -91,8 +102,9 @@ impl VoterSet {
             host: endpoint.host.to_string(),
             port: endpoint.port,
         };
-        let levels =
-            |feature: &KRaftVersionFeature| (feature.min_supported_version, feature.max_supported_version);
+        let levels = |feature: &KRaftVersionFeature| {
+            (feature.min_supported_version, feature.max_supported_version)
+        };
         Self::new(record.voters.iter().map(|voter| VoterNode {
             key: ReplicaKey::new(voter.voter_id, voter.voter_directory_id),
             endpoints: voter.endpoints.iter().map(endpoint).collect(),
@@ -116,7 +128,10 @@ impl VoterSet {
                 max_supported_version: voter.kraft_versions.1,
             },
         };
-        VotersRecord { version: 0, voters: self.voters.values().map(voter).collect() }
+        VotersRecord {
+            version: 0,
+            voters: self.voters.values().map(voter).collect(),
+        }
     }
 
     /// Whether the replica is one of the voters.

@@ -8,19 +8,19 @@ use std::borrow::Cow;
 
 use klamm_metadata::snapshot::SnapshotId;
 use klamm_protocol::messages::{
-    BeginQuorumEpochRequest, BeginQuorumEpochResponse, DescribeQuorumResponse, EndQuorumEpochRequest,
-    EndQuorumEpochResponse, FetchRequest as WireFetchRequest, FetchResponse, VoteRequest as WireVoteRequest,
-    VoteResponse as WireVoteResponse, begin_quorum_epoch_request, begin_quorum_epoch_response,
-    describe_quorum_response, end_quorum_epoch_request, end_quorum_epoch_response, fetch_request,
-    fetch_response, vote_request, vote_response,
+    BeginQuorumEpochRequest, BeginQuorumEpochResponse, DescribeQuorumResponse,
+    EndQuorumEpochRequest, EndQuorumEpochResponse, FetchRequest as WireFetchRequest, FetchResponse,
+    VoteRequest as WireVoteRequest, VoteResponse as WireVoteResponse, begin_quorum_epoch_request,
+    begin_quorum_epoch_response, describe_quorum_response, end_quorum_epoch_request,
+    end_quorum_epoch_response, fetch_request, fetch_response, vote_request, vote_response,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
 use crate::describe::{QuorumDescription, ReplicaDescription};
 use crate::log_state::OffsetAndEpoch;
 use crate::message::{
-    BeginEpochRequest, EndEpochRequest, EpochInfo, FetchAnswer, FetchReply, FetchRequest, NodeAddress,
-    VoteRequest, VoteResponse,
+    BeginEpochRequest, EndEpochRequest, EpochInfo, FetchAnswer, FetchReply, FetchRequest,
+    NodeAddress, VoteRequest, VoteResponse,
 };
 use crate::voters::{ReplicaKey, VoterEndpoint, VoterSet};
 
@@ -57,7 +57,11 @@ fn sole<T>(items: &[T]) -> Result<&T, ErrorCode> {
 }
 
 fn check_log(topic_name: &str, partition: i32) -> Result<(), ErrorCode> {
-    if topic_name == TOPIC && partition == PARTITION { Ok(()) } else { Err(ErrorCode::INVALID_REQUEST) }
+    if topic_name == TOPIC && partition == PARTITION {
+        Ok(())
+    } else {
+        Err(ErrorCode::INVALID_REQUEST)
+    }
 }
 
 fn leader_id(id: i32) -> Option<i32> {
@@ -84,7 +88,10 @@ impl VoteRequest {
             voter: ReplicaKey::new(request.voter_id, partition.voter_directory_id),
             candidate: ReplicaKey::new(partition.replica_id, partition.replica_directory_id),
             epoch: partition.replica_epoch,
-            log_end: OffsetAndEpoch { offset: partition.last_offset, epoch: partition.last_offset_epoch },
+            log_end: OffsetAndEpoch {
+                offset: partition.last_offset,
+                epoch: partition.last_offset_epoch,
+            },
             pre_vote: partition.pre_vote,
         })
     }
@@ -104,7 +111,10 @@ impl VoteRequest {
         WireVoteRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
             voter_id: self.voter.id,
-            topics: vec![vote_request::TopicData { topic_name: topic_name(), partitions: vec![partition] }],
+            topics: vec![vote_request::TopicData {
+                topic_name: topic_name(),
+                partitions: vec![partition],
+            }],
         }
     }
 }
@@ -121,7 +131,10 @@ impl VoteResponse {
             epoch: partition.leader_epoch,
             leader_id: leader_id(partition.leader_id),
         };
-        Ok(Self { info, granted: partition.vote_granted })
+        Ok(Self {
+            info,
+            granted: partition.vote_granted,
+        })
     }
 
     /// The response as it is sent; the leader's address is for versions that carry it.
@@ -141,7 +154,10 @@ impl VoteResponse {
         };
         WireVoteResponse {
             error_code: ErrorCode::NONE,
-            topics: vec![vote_response::TopicData { topic_name: topic_name(), partitions: vec![partition] }],
+            topics: vec![vote_response::TopicData {
+                topic_name: topic_name(),
+                partitions: vec![partition],
+            }],
             node_endpoints: leader.map(endpoint).into_iter().collect(),
         }
     }
@@ -161,7 +177,11 @@ impl BeginEpochRequest {
     }
 
     /// The request as it is sent, with the addresses of the leader, which sends it.
-    pub fn to_wire(&self, cluster_id: &str, endpoints: &[VoterEndpoint]) -> BeginQuorumEpochRequest<'static> {
+    pub fn to_wire(
+        &self,
+        cluster_id: &str,
+        endpoints: &[VoterEndpoint],
+    ) -> BeginQuorumEpochRequest<'static> {
         let partition = begin_quorum_epoch_request::PartitionData {
             partition_index: PARTITION,
             voter_directory_id: self.voter.directory_or_zero(),
@@ -173,8 +193,10 @@ impl BeginEpochRequest {
             host: endpoint.host.clone().into(),
             port: endpoint.port,
         };
-        let topic =
-            begin_quorum_epoch_request::TopicData { topic_name: topic_name(), partitions: vec![partition] };
+        let topic = begin_quorum_epoch_request::TopicData {
+            topic_name: topic_name(),
+            partitions: vec![partition],
+        };
         BeginQuorumEpochRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
             voter_id: self.voter.id,
@@ -191,8 +213,12 @@ impl EndEpochRequest {
         let partition = sole(&topic.partitions)?;
         check_log(&topic.topic_name, partition.partition_index)?;
         let by_key = partition.preferred_candidates.iter();
-        let by_key = by_key.map(|info| ReplicaKey::new(info.candidate_id, info.candidate_directory_id));
-        let by_id = partition.preferred_successors.iter().map(|&id| ReplicaKey::of_id(id));
+        let by_key =
+            by_key.map(|info| ReplicaKey::new(info.candidate_id, info.candidate_directory_id));
+        let by_id = partition
+            .preferred_successors
+            .iter()
+            .map(|&id| ReplicaKey::of_id(id));
         Ok(Self {
             leader_id: partition.leader_id,
             epoch: partition.leader_epoch,
@@ -201,7 +227,11 @@ impl EndEpochRequest {
     }
 
     /// The request as it is sent, with the addresses of the leader, which sends it.
-    pub fn to_wire(&self, cluster_id: &str, endpoints: &[VoterEndpoint]) -> EndQuorumEpochRequest<'static> {
+    pub fn to_wire(
+        &self,
+        cluster_id: &str,
+        endpoints: &[VoterEndpoint],
+    ) -> EndQuorumEpochRequest<'static> {
         let candidate = |key: &ReplicaKey| end_quorum_epoch_request::ReplicaInfo {
             candidate_id: key.id,
             candidate_directory_id: key.directory_or_zero(),
@@ -218,8 +248,10 @@ impl EndEpochRequest {
             host: endpoint.host.clone().into(),
             port: endpoint.port,
         };
-        let topic =
-            end_quorum_epoch_request::TopicData { topic_name: topic_name(), partitions: vec![partition] };
+        let topic = end_quorum_epoch_request::TopicData {
+            topic_name: topic_name(),
+            partitions: vec![partition],
+        };
         EndQuorumEpochRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
             topics: vec![topic],
@@ -230,7 +262,10 @@ impl EndEpochRequest {
 
 impl EpochInfo {
     /// The response to a BeginQuorumEpoch.
-    pub fn to_begin_response(&self, leader: Option<&NodeAddress>) -> BeginQuorumEpochResponse<'static> {
+    pub fn to_begin_response(
+        &self,
+        leader: Option<&NodeAddress>,
+    ) -> BeginQuorumEpochResponse<'static> {
         let leader = reachable(self, leader);
         let partition = begin_quorum_epoch_response::PartitionData {
             partition_index: PARTITION,
@@ -243,8 +278,10 @@ impl EpochInfo {
             host: leader.host.clone().into(),
             port: leader.port,
         };
-        let topic =
-            begin_quorum_epoch_response::TopicData { topic_name: topic_name(), partitions: vec![partition] };
+        let topic = begin_quorum_epoch_response::TopicData {
+            topic_name: topic_name(),
+            partitions: vec![partition],
+        };
         BeginQuorumEpochResponse {
             error_code: ErrorCode::NONE,
             topics: vec![topic],
@@ -259,7 +296,11 @@ impl EpochInfo {
         let partition = sole(&topic.partitions)?;
         check_log(&topic.topic_name, partition.partition_index)?;
         let leader_id = leader_id(partition.leader_id);
-        Ok(Self { error: partition.error_code, epoch: partition.leader_epoch, leader_id })
+        Ok(Self {
+            error: partition.error_code,
+            epoch: partition.leader_epoch,
+            leader_id,
+        })
     }
 
     /// The response to an EndQuorumEpoch.
@@ -276,8 +317,10 @@ impl EpochInfo {
             host: leader.host.clone().into(),
             port: leader.port,
         };
-        let topic =
-            end_quorum_epoch_response::TopicData { topic_name: topic_name(), partitions: vec![partition] };
+        let topic = end_quorum_epoch_response::TopicData {
+            topic_name: topic_name(),
+            partitions: vec![partition],
+        };
         EndQuorumEpochResponse {
             error_code: ErrorCode::NONE,
             topics: vec![topic],
@@ -292,7 +335,11 @@ impl EpochInfo {
         let partition = sole(&topic.partitions)?;
         check_log(&topic.topic_name, partition.partition_index)?;
         let leader_id = leader_id(partition.leader_id);
-        Ok(Self { error: partition.error_code, epoch: partition.leader_epoch, leader_id })
+        Ok(Self {
+            error: partition.error_code,
+            epoch: partition.leader_epoch,
+            leader_id,
+        })
     }
 }
 
@@ -316,7 +363,12 @@ impl FetchRequest {
     }
 
     /// The request as it is sent in version 17 or later.
-    pub fn to_wire(&self, cluster_id: &str, max_wait_ms: i32, max_bytes: i32) -> WireFetchRequest<'static> {
+    pub fn to_wire(
+        &self,
+        cluster_id: &str,
+        max_wait_ms: i32,
+        max_bytes: i32,
+    ) -> WireFetchRequest<'static> {
         let partition = fetch_request::FetchPartition {
             partition: PARTITION,
             current_leader_epoch: self.epoch,
@@ -333,7 +385,10 @@ impl FetchRequest {
         };
         WireFetchRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
-            replica_state: fetch_request::ReplicaState { replica_id: self.replica.id, ..Default::default() },
+            replica_state: fetch_request::ReplicaState {
+                replica_id: self.replica.id,
+                ..Default::default()
+            },
             max_wait_ms,
             max_bytes,
             topics: vec![topic],
@@ -344,7 +399,11 @@ impl FetchRequest {
 
 impl FetchReply {
     /// The response as it is sent, yet without records.
-    pub fn to_wire(&self, log_start_offset: i64, leader: Option<&NodeAddress>) -> FetchResponse<'static> {
+    pub fn to_wire(
+        &self,
+        log_start_offset: i64,
+        leader: Option<&NodeAddress>,
+    ) -> FetchResponse<'static> {
         let leader = reachable(&self.info, leader);
         let mut partition = fetch_response::PartitionData {
             partition_index: PARTITION,
@@ -360,7 +419,10 @@ impl FetchReply {
         };
         match self.answer {
             FetchAnswer::Diverging(OffsetAndEpoch { offset, epoch }) => {
-                partition.diverging_epoch = fetch_response::EpochEndOffset { epoch, end_offset: offset };
+                partition.diverging_epoch = fetch_response::EpochEndOffset {
+                    epoch,
+                    end_offset: offset,
+                };
             }
             FetchAnswer::Snapshot(SnapshotId { end_offset, epoch }) => {
                 partition.snapshot_id = fetch_response::SnapshotId { end_offset, epoch };
@@ -388,17 +450,42 @@ impl FetchReply {
 
 /// The leader that a Fetch response tells of: its epoch, and where it listens.
 pub fn leader_in_fetch(response: &FetchResponse<'_>) -> Option<(i32, NodeAddress)> {
-    let leader = &response.responses.first()?.partitions.first()?.current_leader;
-    let node = response.node_endpoints.iter().find(|node| node.node_id == leader.leader_id)?;
+    let leader = &response
+        .responses
+        .first()?
+        .partitions
+        .first()?
+        .current_leader;
+    let node = response
+        .node_endpoints
+        .iter()
+        .find(|node| node.node_id == leader.leader_id)?;
     let port = u16::try_from(node.port).ok()?;
-    Some((leader.leader_epoch, NodeAddress { id: node.node_id, host: node.host.to_string(), port }))
+    Some((
+        leader.leader_epoch,
+        NodeAddress {
+            id: node.node_id,
+            host: node.host.to_string(),
+            port,
+        },
+    ))
 }
 
 /// Where the leader listens that a BeginQuorumEpoch comes from, if it says so.
-pub fn leader_address(request: &BeginQuorumEpochRequest<'_>, listener: &str) -> Option<NodeAddress> {
+pub fn leader_address(
+    request: &BeginQuorumEpochRequest<'_>,
+    listener: &str,
+) -> Option<NodeAddress> {
     let id = request.topics.first()?.partitions.first()?.leader_id;
-    let endpoint = request.leader_endpoints.iter().find(|endpoint| endpoint.name == listener)?;
-    Some(NodeAddress { id, host: endpoint.host.to_string(), port: endpoint.port })
+    let endpoint = request
+        .leader_endpoints
+        .iter()
+        .find(|endpoint| endpoint.name == listener)?;
+    Some(NodeAddress {
+        id,
+        host: endpoint.host.to_string(),
+        port: endpoint.port,
+    })
 }
 
 impl QuorumDescription {
@@ -422,9 +509,15 @@ impl QuorumDescription {
             node_id: voter.key.id,
             listeners: voter.endpoints.iter().map(listener).collect(),
         });
-        let topic =
-            describe_quorum_response::TopicData { topic_name: topic_name(), partitions: vec![partition] };
-        DescribeQuorumResponse { topics: vec![topic], nodes: nodes.collect(), ..Default::default() }
+        let topic = describe_quorum_response::TopicData {
+            topic_name: topic_name(),
+            partitions: vec![partition],
+        };
+        DescribeQuorumResponse {
+            topics: vec![topic],
+            nodes: nodes.collect(),
+            ..Default::default()
+        }
     }
 }
 

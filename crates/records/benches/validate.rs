@@ -13,23 +13,64 @@ use klamm_records::{
 const NOW_MS: i64 = 1_700_000_000_000;
 
 fn main() {
-    println!("{:<44} {:>10} {:>12} {:>9}", "case", "bytes", "ns/batch", "GB/s");
+    println!(
+        "{:<44} {:>10} {:>12} {:>9}",
+        "case", "bytes", "ns/batch", "GB/s"
+    );
     for codec in Compression::ALL {
         let batch = batch_of(codec, 1000, 256 * 1024);
-        measure(&format!("{codec}, 256 KiB of 1 KB records"), &batch, &rules());
+        measure(
+            &format!("{codec}, 256 KiB of 1 KB records"),
+            &batch,
+            &rules(),
+        );
     }
-    measure("none, 256 KiB of 100-byte records", &batch_of(Compression::None, 100, 256 * 1024), &rules());
-    measure("none, one 100-byte record", &batch_of(Compression::None, 100, 1), &rules());
-    measure("lz4, one 100-byte record", &batch_of(Compression::Lz4, 100, 1), &rules());
-    measure("zstd, one 100-byte record", &batch_of(Compression::Zstd, 100, 1), &rules());
-    measure("gzip, one 100-byte record", &batch_of(Compression::Gzip, 100, 1), &rules());
-    let append_time = ProduceRules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
+    measure(
+        "none, 256 KiB of 100-byte records",
+        &batch_of(Compression::None, 100, 256 * 1024),
+        &rules(),
+    );
+    measure(
+        "none, one 100-byte record",
+        &batch_of(Compression::None, 100, 1),
+        &rules(),
+    );
+    measure(
+        "lz4, one 100-byte record",
+        &batch_of(Compression::Lz4, 100, 1),
+        &rules(),
+    );
+    measure(
+        "zstd, one 100-byte record",
+        &batch_of(Compression::Zstd, 100, 1),
+        &rules(),
+    );
+    measure(
+        "gzip, one 100-byte record",
+        &batch_of(Compression::Gzip, 100, 1),
+        &rules(),
+    );
+    let append_time = ProduceRules {
+        timestamp_type: TimestampType::LogAppendTime,
+        ..rules()
+    };
     let large = batch_of(Compression::None, 1000, 256 * 1024);
     measure("none, 256 KiB, LogAppendTime", &large, &append_time);
-    measure("none, one record, LogAppendTime", &batch_of(Compression::None, 100, 1), &append_time);
+    measure(
+        "none, one record, LogAppendTime",
+        &batch_of(Compression::None, 100, 1),
+        &append_time,
+    );
     for target in [Compression::Lz4, Compression::Zstd] {
-        let recompress = ProduceRules { codec: Some(target.into()), ..rules() };
-        measure(&format!("none to {target}, 256 KiB of 1 KB records"), &large, &recompress);
+        let recompress = ProduceRules {
+            codec: Some(target.into()),
+            ..rules()
+        };
+        measure(
+            &format!("none to {target}, 256 KiB of 1 KB records"),
+            &large,
+            &recompress,
+        );
     }
     for (source, target) in [
         (Compression::Lz4, Compression::Snappy),
@@ -37,15 +78,32 @@ fn main() {
         (Compression::Lz4, Compression::Zstd),
         (Compression::Lz4, Compression::Gzip),
     ] {
-        let recompress = ProduceRules { codec: Some(target.into()), ..rules() };
+        let recompress = ProduceRules {
+            codec: Some(target.into()),
+            ..rules()
+        };
         let batch = words(source, 64 * 1024);
-        measure(&format!("{source} to {target}, 64 KiB of text"), &batch, &recompress);
+        measure(
+            &format!("{source} to {target}, 64 KiB of text"),
+            &batch,
+            &recompress,
+        );
     }
-    time("CRC alone, 256 KiB", large.len(), || BatchHeader::parse(&large).unwrap().compute_crc(&large[61..]));
-    let header = BatchHeader::parse(&large).unwrap();
-    time("iteration alone, 256 KiB of 1 KB records", large.len(), || {
-        RecordIter::new(&header, &large[61..]).filter(|record| record.is_ok()).count()
+    time("CRC alone, 256 KiB", large.len(), || {
+        BatchHeader::parse(&large)
+            .unwrap()
+            .compute_crc(&large[61..])
     });
+    let header = BatchHeader::parse(&large).unwrap();
+    time(
+        "iteration alone, 256 KiB of 1 KB records",
+        large.len(),
+        || {
+            RecordIter::new(&header, &large[61..])
+                .filter(|record| record.is_ok())
+                .count()
+        },
+    );
 }
 
 fn rules() -> ProduceRules {
@@ -71,7 +129,11 @@ fn batch_of(codec: Compression, value_size: usize, size_max: usize) -> Vec<u8> {
         for byte in value.iter_mut().step_by(2) {
             *byte = random.next_u64() as u8;
         }
-        let record = NewRecord { timestamp: NOW_MS, value: Some(&value), ..NewRecord::default() };
+        let record = NewRecord {
+            timestamp: NOW_MS,
+            value: Some(&value),
+            ..NewRecord::default()
+        };
         if !builder.is_empty() && builder.size_with(&record) > size_max {
             return builder.build();
         }
@@ -84,7 +146,9 @@ fn words(codec: Compression, size: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).codec(codec);
     let mut random = Random::new(1);
     let mut next = || random.next_u64() as usize;
-    let vocabulary: Vec<[u8; 8]> = (0..1024).map(|_| [0; 8].map(|_| b'a' + (next() % 26) as u8)).collect();
+    let vocabulary: Vec<[u8; 8]> = (0..1024)
+        .map(|_| [0; 8].map(|_| b'a' + (next() % 26) as u8))
+        .collect();
     for _ in 0..size / 1024 {
         let mut value = Vec::with_capacity(1024 + 8);
         while value.len() < 1024 {
@@ -92,14 +156,20 @@ fn words(codec: Compression, size: usize) -> Vec<u8> {
             value.push(b' ');
         }
         value.truncate(1024);
-        builder.append(&NewRecord { timestamp: NOW_MS, value: Some(&value), ..NewRecord::default() });
+        builder.append(&NewRecord {
+            timestamp: NOW_MS,
+            value: Some(&value),
+            ..NewRecord::default()
+        });
     }
     builder.build()
 }
 
 fn measure(name: &str, batch: &[u8], rules: &ProduceRules) {
     time(name, batch.len(), || {
-        validate_produce(black_box(batch), rules).expect("the batch is acceptable").size()
+        validate_produce(black_box(batch), rules)
+            .expect("the batch is acceptable")
+            .size()
     });
 }
 
@@ -114,5 +184,8 @@ fn time<T>(name: &str, bytes: usize, mut run: impl FnMut() -> T) {
         }
         best_ns = best_ns.min(start.elapsed().as_nanos() as f64 / rounds as f64);
     }
-    println!("{name:<44} {bytes:>10} {best_ns:>12.0} {:>9.2}", bytes as f64 / best_ns);
+    println!(
+        "{name:<44} {bytes:>10} {best_ns:>12.0} {:>9.2}",
+        bytes as f64 / best_ns
+    );
 }

@@ -71,7 +71,11 @@ mod tests {
         for len in [0, 1, 100, 70_000] {
             let value = vec![len as u8; len];
             let mut builder = BatchBuilder::new(0);
-            builder.append(&NewRecord { timestamp: 5, value: Some(&value), ..NewRecord::default() });
+            builder.append(&NewRecord {
+                timestamp: 5,
+                value: Some(&value),
+                ..NewRecord::default()
+            });
             let mut batch = builder.finish();
             batch.set_max_timestamp(TimestampType::LogAppendTime, 1_700_000_000_000);
             assert_eq!(batch.header().crc, batch.header().compute_crc(batch.body()));

@@ -122,7 +122,10 @@ impl Attributes {
     /// The same with another timestamp type.
     #[must_use]
     pub fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
-        self.with(Self::LOG_APPEND_TIME, timestamp_type == TimestampType::LogAppendTime)
+        self.with(
+            Self::LOG_APPEND_TIME,
+            timestamp_type == TimestampType::LogAppendTime,
+        )
     }
 
     /// The same with the transactional bit set or cleared.
@@ -144,7 +147,11 @@ impl Attributes {
     }
 
     fn with(self, bit: i16, on: bool) -> Self {
-        if on { Self(self.0 | bit) } else { Self(self.0 & !bit) }
+        if on {
+            Self(self.0 | bit)
+        } else {
+            Self(self.0 & !bit)
+        }
     }
 }
 
@@ -172,7 +179,13 @@ mod tests {
         assert_eq!(base.with_transactional(true).0, 16);
         assert_eq!(base.with_control(true).0, 32);
         assert_eq!(base.with_delete_horizon(true).0, 64);
-        assert_eq!(Attributes(0x7f).with_compression(Compression::Gzip).with_control(false).0, 0x59);
+        assert_eq!(
+            Attributes(0x7f)
+                .with_compression(Compression::Gzip)
+                .with_control(false)
+                .0,
+            0x59
+        );
     }
 
     #[test]
@@ -180,7 +193,10 @@ mod tests {
         for id in 0..=7 {
             assert_eq!(Attributes(id).compression().is_some(), id <= 4);
         }
-        assert_eq!(Compression::from_name("uncompressed"), Some(Compression::None));
+        assert_eq!(
+            Compression::from_name("uncompressed"),
+            Some(Compression::None)
+        );
         assert_eq!(Compression::from_name("brotli"), None);
     }
 }

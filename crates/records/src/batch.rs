@@ -13,7 +13,10 @@ impl<'a> Batch<'a> {
     /// The batch at the front of `bytes`; what follows it is left alone.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(bytes)?;
-        let truncated = BatchError::Truncated { needed: header.size(), available: bytes.len() };
+        let truncated = BatchError::Truncated {
+            needed: header.size(),
+            available: bytes.len(),
+        };
         let bytes = bytes.get(..header.size()).ok_or(truncated)?;
         Ok(Self { header, bytes })
     }
@@ -37,7 +40,11 @@ impl<'a> Batch<'a> {
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = crc32c::crc32c(&self.bytes[BatchHeader::ATTRIBUTES_AT..]);
         let stored = self.header.crc;
-        if stored == computed { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
+        if stored == computed {
+            Ok(())
+        } else {
+            Err(BatchError::Crc { stored, computed })
+        }
     }
 }
 

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use crate::record::Headers;
 use crate::varint::{varint_size, varlong_size, write_varint, write_varlong};
-use crate::{AcceptedBatch, BatchHeader, Codec, Compression, Header, NO_TIMESTAMP, Record, TimestampType};
+use crate::{
+    AcceptedBatch, BatchHeader, Codec, Compression, Header, NO_TIMESTAMP, Record, TimestampType,
+};
 
 /// A record to be appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -35,7 +37,11 @@ pub struct BatchBuilder {
 impl BatchBuilder {
     /// A batch that begins at `base_offset`: 0 for a producer.
     pub fn new(base_offset: i64) -> Self {
-        Self::with_header(BatchHeader { base_offset, last_offset_delta: -1, ..BatchHeader::default() })
+        Self::with_header(BatchHeader {
+            base_offset,
+            last_offset_delta: -1,
+            ..BatchHeader::default()
+        })
     }
 
     /// A batch that takes the place of another, for compaction: same offsets, producer, epoch, flags and
@@ -73,7 +79,10 @@ impl BatchBuilder {
     #[must_use]
     pub fn codec(mut self, codec: impl Into<Codec>) -> Self {
         self.codec = codec.into();
-        self.header.attributes = self.header.attributes.with_compression(self.codec.compression());
+        self.header.attributes = self
+            .header
+            .attributes
+            .with_compression(self.codec.compression());
         self
     }
 
@@ -110,7 +119,10 @@ impl BatchBuilder {
     /// Makes it a LogAppendTime batch of this time in milliseconds.
     #[must_use]
     pub fn log_append_time(mut self, now_ms: i64) -> Self {
-        self.header.attributes = self.header.attributes.with_timestamp_type(TimestampType::LogAppendTime);
+        self.header.attributes = self
+            .header
+            .attributes
+            .with_timestamp_type(TimestampType::LogAppendTime);
         self.append_time = Some(now_ms);
         self
     }
@@ -119,7 +131,10 @@ impl BatchBuilder {
     /// the first record: timestamps become relative to it.
     #[must_use]
     pub fn delete_horizon_ms(mut self, horizon_ms: i64) -> Self {
-        debug_assert!(self.is_empty(), "records already refer to the base timestamp");
+        debug_assert!(
+            self.is_empty(),
+            "records already refer to the base timestamp"
+        );
         self.header.attributes = self.header.attributes.with_delete_horizon(true);
         self.header.base_timestamp = horizon_ms;
         self
@@ -185,15 +200,21 @@ impl BatchBuilder {
     /// Size of the batch in bytes, before compression, if `record` were appended.
     pub fn size_with(&self, record: &NewRecord<'_>) -> usize {
         let fields = Fields::from(record);
-        let body = fields.size(self.header.last_offset_delta + 1, self.base_timestamp(&fields));
+        let body = fields.size(
+            self.header.last_offset_delta + 1,
+            self.base_timestamp(&fields),
+        );
         self.buffer.len() + varint_size(body as i32) + body
     }
 
     /// The batch, ready to be stamped and appended to a log.
     pub fn finish(mut self) -> AcceptedBatch<'static> {
         if self.is_empty() {
-            self.header.attributes =
-                self.header.attributes.with_compression(Compression::None).with_delete_horizon(false);
+            self.header.attributes = self
+                .header
+                .attributes
+                .with_compression(Compression::None)
+                .with_delete_horizon(false);
             self.header.base_timestamp = NO_TIMESTAMP;
             self.header.last_offset_delta = 0;
         } else {
@@ -234,7 +255,8 @@ impl BatchBuilder {
         if self.codec.compression() != Compression::None {
             let mut compressed = Vec::with_capacity(BatchHeader::SIZE + self.buffer.len() / 2);
             compressed.resize(BatchHeader::SIZE, 0);
-            self.codec.compress(&self.buffer[BatchHeader::SIZE..], &mut compressed);
+            self.codec
+                .compress(&self.buffer[BatchHeader::SIZE..], &mut compressed);
             self.buffer = compressed;
         }
     }
@@ -260,15 +282,36 @@ enum HeaderFields<'a> {
 
 impl<'a> From<&NewRecord<'a>> for Fields<'a> {
     fn from(record: &NewRecord<'a>) -> Self {
-        let &NewRecord { timestamp, key, value, headers } = record;
-        Self { timestamp, key, value, headers: HeaderFields::List(headers) }
+        let &NewRecord {
+            timestamp,
+            key,
+            value,
+            headers,
+        } = record;
+        Self {
+            timestamp,
+            key,
+            value,
+            headers: HeaderFields::List(headers),
+        }
     }
 }
 
 impl<'a> From<&Record<'a>> for Fields<'a> {
     fn from(record: &Record<'a>) -> Self {
-        let &Record { timestamp, key, value, headers, .. } = record;
-        Self { timestamp, key, value, headers: HeaderFields::Encoded(headers) }
+        let &Record {
+            timestamp,
+            key,
+            value,
+            headers,
+            ..
+        } = record;
+        Self {
+            timestamp,
+            key,
+            value,
+            headers: HeaderFields::Encoded(headers),
+        }
     }
 }
 

@@ -83,7 +83,11 @@ pub(crate) enum Inflater<'a> {
 impl<'a> Inflater<'a> {
     /// A decompressor of `body`. Old producers wrote LZ4 frames with a wrong header checksum into batches of
     /// magic 0, where it is therefore not looked at.
-    pub(crate) fn new(compression: Compression, body: &'a [u8], magic: i8) -> Result<Self, InflateError> {
+    pub(crate) fn new(
+        compression: Compression,
+        body: &'a [u8],
+        magic: i8,
+    ) -> Result<Self, InflateError> {
         Ok(match compression {
             Compression::None => Self::Stored(body),
             Compression::Gzip => Self::Gzip(gzip::Inflate::new(body)),
@@ -130,8 +134,17 @@ mod tests {
             (state >> 24) as u8
         };
         let random: Vec<u8> = (0..200_000).map(|_| noise()).collect();
-        let text: Vec<u8> = (0..300_000u32).map(|i| b"the quick brown fox "[(i % 20) as usize]).collect();
-        vec![Vec::new(), vec![1], vec![0; 32 * 1024], vec![7; 64 * 1024 + 1], random, text]
+        let text: Vec<u8> = (0..300_000u32)
+            .map(|i| b"the quick brown fox "[(i % 20) as usize])
+            .collect();
+        vec![
+            Vec::new(),
+            vec![1],
+            vec![0; 32 * 1024],
+            vec![7; 64 * 1024 + 1],
+            random,
+            text,
+        ]
     }
 
     #[test]
@@ -153,12 +166,16 @@ mod tests {
     #[test]
     fn levels_change_size_and_stay_readable() {
         let sample = samples().swap_remove(5);
-        for (compression, levels) in
-            [(Compression::Gzip, [1, 9]), (Compression::Lz4, [1, 17]), (Compression::Zstd, [-5, 19])]
-        {
+        for (compression, levels) in [
+            (Compression::Gzip, [1, 9]),
+            (Compression::Lz4, [1, 17]),
+            (Compression::Zstd, [-5, 19]),
+        ] {
             for level in levels {
                 let mut out = Vec::new();
-                Codec::new(compression).with_level(level).compress(&sample, &mut out);
+                Codec::new(compression)
+                    .with_level(level)
+                    .compress(&sample, &mut out);
                 assert_eq!(inflate(compression, &out).as_ref(), Ok(&sample));
             }
         }
@@ -191,25 +208,42 @@ mod tests {
     fn a_higher_level_makes_less_of_text() {
         let size = |compression, level| {
             let mut out = Vec::new();
-            Codec::new(compression).with_level(level).compress(&words(), &mut out);
+            Codec::new(compression)
+                .with_level(level)
+                .compress(&words(), &mut out);
             assert!(inflate(compression, &out).as_ref() == Ok(&words()));
             out.len()
         };
-        for (compression, levels) in [(Compression::Gzip, [1, 6, 9]), (Compression::Lz4, [9, 8, 17])] {
+        for (compression, levels) in [
+            (Compression::Gzip, [1, 6, 9]),
+            (Compression::Lz4, [9, 8, 17]),
+        ] {
             let sizes = levels.map(|level| size(compression, level));
-            assert!(sizes.is_sorted_by(|more, less| more >= less) && sizes[0] > sizes[2], "{sizes:?}");
+            assert!(
+                sizes.is_sorted_by(|more, less| more >= less) && sizes[0] > sizes[2],
+                "{sizes:?}"
+            );
         }
     }
 
     #[test]
     fn cut_streams_are_errors() {
-        for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        for compression in [
+            Compression::Gzip,
+            Compression::Snappy,
+            Compression::Lz4,
+            Compression::Zstd,
+        ] {
             let mut out = Vec::new();
             Codec::new(compression).compress(&samples()[3], &mut out);
             for len in 1..out.len() - 1 {
                 let result = inflate(compression, &out[..len]);
                 let shorter = compression == Compression::Snappy && result.is_ok();
-                assert!(result.is_err() || shorter, "{compression} cut to {len} of {}", out.len());
+                assert!(
+                    result.is_err() || shorter,
+                    "{compression} cut to {len} of {}",
+                    out.len()
+                );
             }
         }
     }

@@ -42,7 +42,10 @@ pub enum ControlError {
 impl ControlType {
     /// The type of a record of a control batch. Versions above 0 are read as version 0.
     pub fn of(record: &Record<'_>) -> Result<Self, ControlError> {
-        let key = record.key.and_then(|key| key.first_chunk::<4>()).ok_or(ControlError::Key)?;
+        let key = record
+            .key
+            .and_then(|key| key.first_chunk::<4>())
+            .ok_or(ControlError::Key)?;
         let version = i16::from_be_bytes([key[0], key[1]]);
         if version < 0 {
             return Err(ControlError::Version(version));
@@ -102,22 +105,37 @@ impl EndTxnMarker {
             ControlType::Abort => false,
             _ => return Err(ControlError::NoMarker),
         };
-        let value = record.value.and_then(|value| value.first_chunk::<6>()).ok_or(ControlError::NoMarker)?;
+        let value = record
+            .value
+            .and_then(|value| value.first_chunk::<6>())
+            .ok_or(ControlError::NoMarker)?;
         let version = i16::from_be_bytes([value[0], value[1]]);
         if version < 0 {
             return Err(ControlError::Version(version));
         }
         let coordinator_epoch = i32::from_be_bytes([value[2], value[3], value[4], value[5]]);
-        Ok(Self { committed, coordinator_epoch })
+        Ok(Self {
+            committed,
+            coordinator_epoch,
+        })
     }
 
     /// Which control record it is.
     pub fn control_type(&self) -> ControlType {
-        if self.committed { ControlType::Commit } else { ControlType::Abort }
+        if self.committed {
+            ControlType::Commit
+        } else {
+            ControlType::Abort
+        }
     }
 
     /// The batch that ends the transaction of this producer, stamped with the time in milliseconds.
-    pub fn to_batch(&self, producer_id: i64, producer_epoch: i16, now_ms: i64) -> AcceptedBatch<'static> {
+    pub fn to_batch(
+        &self,
+        producer_id: i64,
+        producer_epoch: i16,
+        now_ms: i64,
+    ) -> AcceptedBatch<'static> {
         let mut value = [0; 6];
         value[2..].copy_from_slice(&self.coordinator_epoch.to_be_bytes());
         let key = self.control_type().key();
@@ -125,7 +143,12 @@ impl EndTxnMarker {
             .producer(producer_id, producer_epoch, NO_SEQUENCE)
             .transactional(true)
             .control(true);
-        builder.append(&NewRecord { timestamp: now_ms, key: Some(&key), value: Some(&value), headers: &[] });
+        builder.append(&NewRecord {
+            timestamp: now_ms,
+            key: Some(&key),
+            value: Some(&value),
+            headers: &[],
+        });
         builder.finish()
     }
 }

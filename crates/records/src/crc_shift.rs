@@ -49,7 +49,9 @@ mod tests {
 
     #[test]
     fn a_changed_front_shifts_into_the_whole() {
-        let body: Vec<u8> = (0..70_000u32).map(|i| (i.wrapping_mul(i) >> 3) as u8).collect();
+        let body: Vec<u8> = (0..70_000u32)
+            .map(|i| (i.wrapping_mul(i) >> 3) as u8)
+            .collect();
         let (old, new) = (crc32c::crc32c(b"before"), crc32c::crc32c(b"behind"));
         for len in [0, 1, 2, 3, 61, 255, 256, 4096, 65_535, 70_000] {
             let expected = crc32c::crc32c_append(new, &body[..len]);

@@ -3,7 +3,8 @@
 use thiserror::Error;
 
 use crate::{
-    Attributes, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP,
+    Attributes, NO_PARTITION_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE,
+    NO_TIMESTAMP,
 };
 
 /// Why bytes are not a v2 batch.
@@ -109,11 +110,17 @@ impl BatchHeader {
             return Err(BatchError::Magic(magic as i8));
         }
         let Some(bytes) = bytes.first_chunk::<{ Self::SIZE }>() else {
-            return Err(BatchError::Truncated { needed: Self::SIZE, available: bytes.len() });
+            return Err(BatchError::Truncated {
+                needed: Self::SIZE,
+                available: bytes.len(),
+            });
         };
         let header = Self::read(bytes);
         if header.length < Self::LENGTH_MIN {
-            return Err(BatchError::Length { length: header.length, minimum: Self::LENGTH_MIN });
+            return Err(BatchError::Length {
+                length: header.length,
+                minimum: Self::LENGTH_MIN,
+            });
         }
         Ok(header)
     }
@@ -166,7 +173,8 @@ impl BatchHeader {
 
     /// Offset of the last record that the batch was made with.
     pub fn last_offset(&self) -> i64 {
-        self.base_offset.wrapping_add(i64::from(self.last_offset_delta))
+        self.base_offset
+            .wrapping_add(i64::from(self.last_offset_delta))
     }
 
     /// The offset behind the batch.
@@ -189,7 +197,9 @@ impl BatchHeader {
 
     /// When tombstones and markers of this batch may go, in milliseconds (KIP-534).
     pub fn delete_horizon_ms(&self) -> Option<i64> {
-        self.attributes.has_delete_horizon().then_some(self.base_timestamp)
+        self.attributes
+            .has_delete_horizon()
+            .then_some(self.base_timestamp)
     }
 }
 
@@ -241,8 +251,23 @@ mod tests {
         let mut old = good;
         old[16] = 1;
         assert_eq!(BatchHeader::parse(&old), Err(BatchError::Magic(1)));
-        assert_eq!(BatchHeader::parse(&good[..60]), Err(BatchError::Truncated { needed: 61, available: 60 }));
-        let short = BatchHeader { length: 48, ..BatchHeader::default() };
-        assert_eq!(BatchHeader::parse(&short.write()), Err(BatchError::Length { length: 48, minimum: 49 }));
+        assert_eq!(
+            BatchHeader::parse(&good[..60]),
+            Err(BatchError::Truncated {
+                needed: 61,
+                available: 60
+            })
+        );
+        let short = BatchHeader {
+            length: 48,
+            ..BatchHeader::default()
+        };
+        assert_eq!(
+            BatchHeader::parse(&short.write()),
+            Err(BatchError::Length {
+                length: 48,
+                minimum: 49
+            })
+        );
     }
 }

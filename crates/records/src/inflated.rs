@@ -20,7 +20,10 @@ pub struct DecompressLimits {
 impl Default for DecompressLimits {
     /// Kafka's default for a record, which is no limit, and 1 GiB for a batch.
     fn default() -> Self {
-        Self { record_bytes_max: i32::MAX as usize - 8, batch_bytes_max: 1 << 30 }
+        Self {
+            record_bytes_max: i32::MAX as usize - 8,
+            batch_bytes_max: 1 << 30,
+        }
     }
 }
 
@@ -51,14 +54,22 @@ impl<'a> Stream<'a> {
         body: &'a [u8],
         limits: DecompressLimits,
     ) -> Result<Self, RecordError> {
-        let inflater =
-            Inflater::new(compression, body, BatchHeader::MAGIC).map_err(RecordError::Decompress)?;
+        let inflater = Inflater::new(compression, body, BatchHeader::MAGIC)
+            .map_err(RecordError::Decompress)?;
         Ok(Self::over(inflater, limits))
     }
 
     pub(crate) fn over(inflater: Inflater<'a>, limits: DecompressLimits) -> Self {
         let buffer = Vec::new();
-        Self { inflater, limits, buffer, position: 0, inflated: 0, finished: false, keeps: false }
+        Self {
+            inflater,
+            limits,
+            buffer,
+            position: 0,
+            inflated: 0,
+            finished: false,
+            keeps: false,
+        }
     }
 
     /// Everything, in one piece.
@@ -82,10 +93,15 @@ impl<'a> Stream<'a> {
             self.position = 0;
         }
         let before = self.buffer.len();
-        let more = self.inflater.fill(&mut self.buffer).map_err(RecordError::Decompress)?;
+        let more = self
+            .inflater
+            .fill(&mut self.buffer)
+            .map_err(RecordError::Decompress)?;
         self.inflated += self.buffer.len() - before;
         if self.inflated > self.limits.batch_bytes_max {
-            return Err(RecordError::BatchTooLarge { max: self.limits.batch_bytes_max });
+            return Err(RecordError::BatchTooLarge {
+                max: self.limits.batch_bytes_max,
+            });
         }
         self.finished = !more;
         Ok(more)
@@ -101,7 +117,11 @@ impl<'a> Stream<'a> {
 
     pub(crate) fn require(&mut self, len: usize) -> Result<(), RecordError> {
         self.require_or_end(len)?;
-        if self.available().len() < len { Err(RecordError::Ended) } else { Ok(()) }
+        if self.available().len() < len {
+            Err(RecordError::Ended)
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn skip(&mut self, mut len: usize) -> Result<(), RecordError> {
@@ -124,7 +144,9 @@ impl<'a> Stream<'a> {
         let available = self.available();
         let before = available.len().min(len_max);
         let mut cursor = Cursor::new(&available[..before]);
-        let Some(value) = read(&mut cursor) else { return Ok(None) };
+        let Some(value) = read(&mut cursor) else {
+            return Ok(None);
+        };
         let size = before - cursor.bytes.len();
         self.consume(size);
         Ok(Some(Field { value, size }))

@@ -6,8 +6,8 @@
 use crate::codec::Inflater;
 use crate::inflated::Stream;
 use crate::{
-    Attributes, Batch, BatchError, BatchHeader, Compression, DecompressLimits, Headers, NO_TIMESTAMP, Record,
-    RecordError, TimestampType,
+    Attributes, Batch, BatchError, BatchHeader, Compression, DecompressLimits, Headers,
+    NO_TIMESTAMP, Record, RecordError, TimestampType,
 };
 
 /// A batch of any magic.
@@ -112,7 +112,10 @@ pub struct LegacyBatch<'a> {
 impl<'a> LegacyBatch<'a> {
     /// The message at the front of `bytes`.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
-        let truncated = |needed| BatchError::Truncated { needed, available: bytes.len() };
+        let truncated = |needed| BatchError::Truncated {
+            needed,
+            available: bytes.len(),
+        };
         let mut fields = bytes;
         let head = Head::read(&mut fields).ok_or(truncated(Head::SIZE))?;
         let minimum = match head.magic {
@@ -120,7 +123,10 @@ impl<'a> LegacyBatch<'a> {
             1 => 22,
             magic => return Err(BatchError::Magic(magic)),
         };
-        let invalid = BatchError::Length { length: head.length, minimum };
+        let invalid = BatchError::Length {
+            length: head.length,
+            minimum,
+        };
         if head.length < minimum {
             return Err(invalid);
         }
@@ -131,7 +137,11 @@ impl<'a> LegacyBatch<'a> {
 
     fn read(head: &Head, bytes: &'a [u8]) -> Option<Self> {
         let mut fields = &bytes[Head::SIZE..];
-        let timestamp = if head.magic == 0 { NO_TIMESTAMP } else { i64::from_be_bytes(take(&mut fields)?) };
+        let timestamp = if head.magic == 0 {
+            NO_TIMESTAMP
+        } else {
+            i64::from_be_bytes(take(&mut fields)?)
+        };
         Some(Self {
             offset: head.offset,
             magic: head.magic,
@@ -149,12 +159,24 @@ impl<'a> LegacyBatch<'a> {
         let mut crc = flate2::Crc::new();
         crc.update(&self.bytes[BatchHeader::MAGIC_AT..]);
         let (stored, computed) = (self.crc, crc.sum());
-        if stored == computed { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
+        if stored == computed {
+            Ok(())
+        } else {
+            Err(BatchError::Crc { stored, computed })
+        }
     }
 
     pub(crate) fn record(&self, offset: i64, append_time: Option<i64>) -> Record<'a> {
-        let timestamp = append_time.filter(|_| self.magic > 0).unwrap_or(self.timestamp);
-        Record { offset, timestamp, key: self.key, value: self.value, headers: Headers::default() }
+        let timestamp = append_time
+            .filter(|_| self.magic > 0)
+            .unwrap_or(self.timestamp);
+        Record {
+            offset,
+            timestamp,
+            key: self.key,
+            value: self.value,
+            headers: Headers::default(),
+        }
     }
 }
 
@@ -198,10 +220,15 @@ impl WrappedSet {
         limits: DecompressLimits,
     ) -> Result<Self, RecordError> {
         let structure = |what| RecordError::Structure { index: 0, what };
-        let value = wrapper.value.ok_or(structure("a compressed message set is null"))?;
-        let inflater = Inflater::new(codec, value, wrapper.magic).map_err(RecordError::Decompress)?;
+        let value = wrapper
+            .value
+            .ok_or(structure("a compressed message set is null"))?;
+        let inflater =
+            Inflater::new(codec, value, wrapper.magic).map_err(RecordError::Decompress)?;
         let set = Stream::over(inflater, limits).into_whole()?;
-        let last = messages(&set).last().ok_or(structure("a compressed message set is empty"))??;
+        let last = messages(&set)
+            .last()
+            .ok_or(structure("a compressed message set is empty"))??;
         let append_time = wrapper.attributes.timestamp_type() == TimestampType::LogAppendTime;
         Ok(Self {
             base_offset: base_offset(wrapper, last.offset)
@@ -219,11 +246,17 @@ impl WrappedSet {
         };
         if message.attributes.compression() != Some(Compression::None) {
             let what = "a message within a compressed set is compressed itself";
-            return Err(RecordError::Structure { index: self.index, what });
+            return Err(RecordError::Structure {
+                index: self.index,
+                what,
+            });
         }
         self.position += message.bytes.len();
         self.index += 1;
-        Ok(Some(message.record(self.base_offset.wrapping_add(message.offset), self.append_time)))
+        Ok(Some(message.record(
+            self.base_offset.wrapping_add(message.offset),
+            self.append_time,
+        )))
     }
 }
 
@@ -233,7 +266,10 @@ fn base_offset(wrapper: &LegacyBatch<'_>, last_inner_offset: i64) -> Option<i64>
     if wrapper.magic == 0 || wrapper.offset == 0 {
         return Some(0);
     }
-    wrapper.offset.checked_sub(last_inner_offset).filter(|&base| base >= 0)
+    wrapper
+        .offset
+        .checked_sub(last_inner_offset)
+        .filter(|&base| base >= 0)
 }
 
 fn messages(set: &[u8]) -> impl Iterator<Item = Result<LegacyBatch<'_>, RecordError>> {
@@ -249,7 +285,10 @@ fn messages(set: &[u8]) -> impl Iterator<Item = Result<LegacyBatch<'_>, RecordEr
             Err(BatchError::Truncated { .. }) => None,
             Err(_) => {
                 rest = &[];
-                Some(Err(RecordError::Structure { index, what: "a message of a compressed set is invalid" }))
+                Some(Err(RecordError::Structure {
+                    index,
+                    what: "a message of a compressed set is invalid",
+                }))
             }
         }
     })
@@ -262,7 +301,9 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
 }
 
 fn take_nullable<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    let Ok(len) = usize::try_from(i32::from_be_bytes(take(bytes)?)) else { return Some(None) };
+    let Ok(len) = usize::try_from(i32::from_be_bytes(take(bytes)?)) else {
+        return Some(None);
+    };
     let (taken, rest) = bytes.split_at_checked(len)?;
     *bytes = rest;
     Some(Some(taken))
@@ -315,7 +356,11 @@ mod tests {
             batch.check_crc().unwrap();
             let mut records = batch.records(DecompressLimits::default())?;
             while let Some(record) = records.next_record()? {
-                out.push((record.offset, record.timestamp, record.key.map(<[u8]>::to_vec)));
+                out.push((
+                    record.offset,
+                    record.timestamp,
+                    record.key.map(<[u8]>::to_vec),
+                ));
             }
         }
         Ok(out)
@@ -327,18 +372,39 @@ mod tests {
         bytes.extend(message(8, 1, 0, 42, None, b"w"));
         let partial = message(9, 1, 0, 43, None, b"cut");
         bytes.extend(&partial[..partial.len() - 1]);
-        assert_eq!(read(&bytes), Ok(vec![(7, -1, Some(b"k".to_vec())), (8, 42, None)]));
+        assert_eq!(
+            read(&bytes),
+            Ok(vec![(7, -1, Some(b"k".to_vec())), (8, 42, None)])
+        );
     }
 
     #[test]
     fn wrapped_sets_with_relative_and_absolute_offsets() {
         for codec in 1..=3 {
-            let relative = [message(0, 1, 0, 5, None, b"a"), message(2, 1, 0, 6, None, b"b")];
-            assert_eq!(read(&wrapper(12, 1, codec, &relative)), Ok(vec![(10, 5, None), (12, 6, None)]));
-            assert_eq!(read(&wrapper(12, 1, codec | 8, &relative)), Ok(vec![(10, 99, None), (12, 99, None)]));
-            assert_eq!(read(&wrapper(0, 1, codec, &relative)), Ok(vec![(0, 5, None), (2, 6, None)]));
-            let absolute = [message(10, 0, 0, 0, None, b"a"), message(11, 0, 0, 0, None, b"b")];
-            assert_eq!(read(&wrapper(11, 0, codec, &absolute)), Ok(vec![(10, -1, None), (11, -1, None)]));
+            let relative = [
+                message(0, 1, 0, 5, None, b"a"),
+                message(2, 1, 0, 6, None, b"b"),
+            ];
+            assert_eq!(
+                read(&wrapper(12, 1, codec, &relative)),
+                Ok(vec![(10, 5, None), (12, 6, None)])
+            );
+            assert_eq!(
+                read(&wrapper(12, 1, codec | 8, &relative)),
+                Ok(vec![(10, 99, None), (12, 99, None)])
+            );
+            assert_eq!(
+                read(&wrapper(0, 1, codec, &relative)),
+                Ok(vec![(0, 5, None), (2, 6, None)])
+            );
+            let absolute = [
+                message(10, 0, 0, 0, None, b"a"),
+                message(11, 0, 0, 0, None, b"b"),
+            ];
+            assert_eq!(
+                read(&wrapper(11, 0, codec, &absolute)),
+                Ok(vec![(10, -1, None), (11, -1, None)])
+            );
         }
     }
 
@@ -353,14 +419,27 @@ mod tests {
 
     #[test]
     fn every_damage_is_an_error_or_a_view() {
-        let good =
-            wrapper(12, 1, 2, &[message(0, 1, 0, 5, None, b"a"), message(1, 1, 0, 6, Some(b"k"), b"b")]);
+        let good = wrapper(
+            12,
+            1,
+            2,
+            &[
+                message(0, 1, 0, 5, None, b"a"),
+                message(1, 1, 0, 6, Some(b"k"), b"b"),
+            ],
+        );
         for at in 0..good.len() {
-            assert!(any_batches(&good[..at]).next().is_none_or(|batch| batch.is_err()));
+            assert!(
+                any_batches(&good[..at])
+                    .next()
+                    .is_none_or(|batch| batch.is_err())
+            );
             for bit in 0..8 {
                 let mut bad = good.clone();
                 bad[at] ^= 1 << bit;
-                let Some(Ok(batch)) = any_batches(&bad).next() else { continue };
+                let Some(Ok(batch)) = any_batches(&bad).next() else {
+                    continue;
+                };
                 assert!(at < 12 || batch.check_crc().is_err() || batch.bytes() == good);
                 if let Ok(mut records) = batch.records(DecompressLimits::default()) {
                     while let Ok(Some(_)) = records.next_record() {}

@@ -39,7 +39,8 @@ pub use inflated::DecompressLimits;
 pub use legacy::{AnyBatch, AnyBatches, LegacyBatch, any_batches};
 pub use mirror_write::{MirrorAction, MirrorWrite, MirrorWriteError};
 pub use produce::{
-    ProduceError, ProduceRules, RefusalReason, RefusedRecord, validate_and_inspect, validate_produce,
+    ProduceError, ProduceRules, RefusalReason, RefusedRecord, validate_and_inspect,
+    validate_produce,
 };
 pub use record::{Header, Headers, Record, RecordError, RecordIter};
 pub use stream::Records;

@@ -64,14 +64,20 @@ impl<'a> MirrorWrite<'a> {
     pub fn encode(&self, codec: Codec) -> Vec<u8> {
         let (action, end_offset, offset, batches): (u8, i64, i64, &[u8]) = match &self.action {
             MirrorAction::Probe => (0, -1, -1, &[]),
-            MirrorAction::Append { end_offset, log_start_offset, batches } => {
-                (1, *end_offset, *log_start_offset, batches)
-            }
+            MirrorAction::Append {
+                end_offset,
+                log_start_offset,
+                batches,
+            } => (1, *end_offset, *log_start_offset, batches),
             MirrorAction::Truncate { end_offset, offset } => (2, *end_offset, *offset, &[]),
         };
-        let is_plain = BatchHeader::parse(batches).is_ok_and(|first| first.attributes.compression_id() == 0);
-        let codec =
-            if is_plain && batches.len() >= COMPRESSED_BYTES_MIN { codec } else { Compression::None.into() };
+        let is_plain =
+            BatchHeader::parse(batches).is_ok_and(|first| first.attributes.compression_id() == 0);
+        let codec = if is_plain && batches.len() >= COMPRESSED_BYTES_MIN {
+            codec
+        } else {
+            Compression::None.into()
+        };
         let mut bytes = Vec::with_capacity(HEAD_BYTES + batches.len());
         bytes.extend([action, codec.compression().id()]);
         bytes.extend(self.mirror_epoch.to_be_bytes());
@@ -96,24 +102,33 @@ impl<'a> MirrorWrite<'a> {
             0 => MirrorAction::Probe,
             1 => {
                 let batches = inflate(codec, bytes, bytes_max).map_err(MirrorWriteError)?;
-                MirrorAction::Append { end_offset, log_start_offset: offset, batches }
+                MirrorAction::Append {
+                    end_offset,
+                    log_start_offset: offset,
+                    batches,
+                }
             }
             2 => MirrorAction::Truncate { end_offset, offset },
             _ => return Err(MirrorWriteError(format!("unknown action {action}"))),
         };
-        Ok(Self { mirror_epoch, action })
+        Ok(Self {
+            mirror_epoch,
+            action,
+        })
     }
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], MirrorWriteError> {
-    let (field, rest) =
-        bytes.split_first_chunk().ok_or_else(|| MirrorWriteError("it is cut short".into()))?;
+    let (field, rest) = bytes
+        .split_first_chunk()
+        .ok_or_else(|| MirrorWriteError("it is cut short".into()))?;
     *bytes = rest;
     Ok(*field)
 }
 
 fn inflate(codec: u8, bytes: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, String> {
-    let compression = Compression::from_id(codec).ok_or_else(|| format!("unknown codec {codec}"))?;
+    let compression =
+        Compression::from_id(codec).ok_or_else(|| format!("unknown codec {codec}"))?;
     if compression == Compression::None {
         return Ok(bytes.into());
     }
@@ -121,7 +136,9 @@ fn inflate(codec: u8, bytes: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, S
     let mut batches = Vec::new();
     while inflater.fill(&mut batches)? {
         if batches.len() > bytes_max {
-            return Err(format!("its batches inflate to more than {bytes_max} bytes"));
+            return Err(format!(
+                "its batches inflate to more than {bytes_max} bytes"
+            ));
         }
     }
     Ok(batches.into())
@@ -134,11 +151,18 @@ mod tests {
 
     fn append() -> MirrorWrite<'static> {
         let mut builder = BatchBuilder::new(7);
-        builder.append(&NewRecord { value: Some(&[b'a'; 2000]), ..NewRecord::default() });
+        builder.append(&NewRecord {
+            value: Some(&[b'a'; 2000]),
+            ..NewRecord::default()
+        });
         let batches = builder.build().into();
         MirrorWrite {
             mirror_epoch: 3,
-            action: MirrorAction::Append { end_offset: 7, log_start_offset: 2, batches },
+            action: MirrorAction::Append {
+                end_offset: 7,
+                log_start_offset: 2,
+                batches,
+            },
         }
     }
 
@@ -148,7 +172,10 @@ mod tests {
             let bytes = append().encode(compression.into());
             assert_eq!(bytes.len() < 1000, compression != Compression::None);
             assert_eq!(MirrorWrite::decode(&bytes, 4000), Ok(append()));
-            assert_eq!(MirrorWrite::decode(&bytes, 1000).is_err(), compression != Compression::None);
+            assert_eq!(
+                MirrorWrite::decode(&bytes, 1000).is_err(),
+                compression != Compression::None
+            );
         }
     }
 

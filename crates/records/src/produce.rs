@@ -13,8 +13,8 @@ use thiserror::Error;
 
 use crate::stream::{Scan, Summary, compression};
 use crate::{
-    AcceptedBatch, Batch, BatchError, BatchHeader, Codec, Compression, DecompressLimits, NO_TIMESTAMP,
-    Record, RecordError, RecordIter, TimestampType, batches,
+    AcceptedBatch, Batch, BatchError, BatchHeader, Codec, Compression, DecompressLimits,
+    NO_TIMESTAMP, Record, RecordError, RecordIter, TimestampType, batches,
 };
 
 /// What a topic and a request demand of a batch.
@@ -110,7 +110,9 @@ impl fmt::Display for RefusedRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "record {}: ", self.index)?;
         match self.reason {
-            RefusalReason::NoKey => f.write_str("compacted topic cannot accept message without key"),
+            RefusalReason::NoKey => {
+                f.write_str("compacted topic cannot accept message without key")
+            }
             RefusalReason::TimestampOutOfRange(timestamp) => {
                 write!(f, "timestamp {timestamp} is out of range")
             }
@@ -190,7 +192,10 @@ fn accept<'a>(
 
 fn only_batch(bytes: &[u8]) -> Result<Batch<'_>, ProduceError> {
     let mut batches = batches(bytes);
-    let batch = batches.next().ok_or(ProduceError::NoBatch)?.map_err(not_a_batch)?;
+    let batch = batches
+        .next()
+        .ok_or(ProduceError::NoBatch)?
+        .map_err(not_a_batch)?;
     match batches.next() {
         None => Ok(batch),
         Some(Ok(_)) => Err(ProduceError::SeveralBatches),
@@ -219,20 +224,28 @@ fn check_header(batch: &Batch<'_>, rules: &ProduceRules) -> Result<(), ProduceEr
         return Err(ProduceError::Header("the record count is not positive"));
     }
     if header.last_offset_delta != header.count - 1 {
-        return Err(ProduceError::Header("the last offset does not match the record count"));
+        return Err(ProduceError::Header(
+            "the last offset does not match the record count",
+        ));
     }
     if header.attributes.is_control() {
         return Err(ProduceError::Header("control records may not be produced"));
     }
     if header.has_producer_id() && header.base_sequence < 0 {
-        return Err(ProduceError::Header("a producer id comes without a sequence number"));
+        return Err(ProduceError::Header(
+            "a producer id comes without a sequence number",
+        ));
     }
     Ok(())
 }
 
 fn check_size(header: &BatchHeader, rules: &ProduceRules) -> Result<(), ProduceError> {
     let (size, max) = (header.size(), rules.max_message_bytes);
-    if size > max { Err(ProduceError::TooLarge { size, max }) } else { Ok(()) }
+    if size > max {
+        Err(ProduceError::TooLarge { size, max })
+    } else {
+        Ok(())
+    }
 }
 
 fn check_records(batch: &Batch<'_>, rules: &ProduceRules) -> Result<RecordChecks, ProduceError> {
@@ -261,7 +274,12 @@ enum TimestampCheck {
     None,
     /// `now - before ..= now + after`, with Java's wrapping arithmetic. Where the producer claims
     /// LogAppendTime, which a batch does that is sent on as it was read, the records must have a time.
-    Range { now_ms: i64, before_max_ms: i64, after_max_ms: i64, needs_time: bool },
+    Range {
+        now_ms: i64,
+        before_max_ms: i64,
+        after_max_ms: i64,
+        needs_time: bool,
+    },
     /// The producer claims LogAppendTime.
     Refuse,
 }
@@ -306,7 +324,11 @@ impl RecordChecks {
 
     /// Itself, unless a record is refused.
     fn verdict(self) -> Result<Self, ProduceError> {
-        if self.refused.is_empty() { Ok(self) } else { Err(ProduceError::Refused(self.refused)) }
+        if self.refused.is_empty() {
+            Ok(self)
+        } else {
+            Err(ProduceError::Refused(self.refused))
+        }
     }
 
     #[inline]
@@ -324,7 +346,10 @@ impl RecordChecks {
     fn refuse(&mut self, reason: RefusalReason) {
         let decides_error = reason.is_timestamp() && !self.timestamp_refused;
         if self.refused.len() < REFUSED_MAX || decides_error {
-            self.refused.push(RefusedRecord { index: self.index, reason });
+            self.refused.push(RefusedRecord {
+                index: self.index,
+                reason,
+            });
         }
         self.timestamp_refused |= reason.is_timestamp();
     }
@@ -340,7 +365,12 @@ impl RecordChecks {
             TimestampCheck::Range { needs_time, .. } if record.timestamp == NO_TIMESTAMP => {
                 needs_time.then_some(RefusalReason::LogAppendTime)
             }
-            TimestampCheck::Range { now_ms, before_max_ms, after_max_ms, .. } => {
+            TimestampCheck::Range {
+                now_ms,
+                before_max_ms,
+                after_max_ms,
+                ..
+            } => {
                 let age = now_ms.wrapping_sub(record.timestamp);
                 let outside = age > before_max_ms || age.wrapping_neg() > after_max_ms;
                 outside.then_some(RefusalReason::TimestampOutOfRange(record.timestamp))

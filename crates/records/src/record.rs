@@ -73,7 +73,9 @@ impl<'a> Record<'a> {
         let value = cursor.nullable_bytes().ok_or("its value does not fit")?;
         let headers = Headers::parse(&mut cursor)?;
         Ok(Self {
-            offset: origin.base_offset.wrapping_add(i64::from(prelude.offset_delta)),
+            offset: origin
+                .base_offset
+                .wrapping_add(i64::from(prelude.offset_delta)),
             timestamp: origin.timestamp(prelude.timestamp_delta),
             key,
             value,
@@ -94,7 +96,10 @@ impl Prelude {
     #[inline]
     pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Self> {
         cursor.byte()?;
-        Some(Self { timestamp_delta: cursor.varlong()?, offset_delta: cursor.varint()? })
+        Some(Self {
+            timestamp_delta: cursor.varlong()?,
+            offset_delta: cursor.varint()?,
+        })
     }
 }
 
@@ -118,7 +123,8 @@ impl Origin {
 
     #[inline]
     pub(crate) fn timestamp(&self, delta: i64) -> i64 {
-        self.append_time.unwrap_or_else(|| self.base_timestamp.wrapping_add(delta))
+        self.append_time
+            .unwrap_or_else(|| self.base_timestamp.wrapping_add(delta))
     }
 }
 
@@ -139,7 +145,10 @@ impl<'a> Header<'a> {
 
     fn parse(cursor: &mut Cursor<'a>) -> Option<Self> {
         let key = cursor.nullable_bytes()??;
-        Some(Self { key, value: cursor.nullable_bytes()? })
+        Some(Self {
+            key,
+            value: cursor.nullable_bytes()?,
+        })
     }
 }
 
@@ -179,7 +188,11 @@ impl<'a> Headers<'a> {
         for _ in 0..remaining {
             Header::parse(cursor).ok_or("a header does not fit")?;
         }
-        if cursor.bytes.is_empty() { Ok(Self { remaining, bytes }) } else { Err("bytes remain at its end") }
+        if cursor.bytes.is_empty() {
+            Ok(Self { remaining, bytes })
+        } else {
+            Err("bytes remain at its end")
+        }
     }
 }
 
@@ -213,14 +226,22 @@ pub struct RecordIter<'a> {
 impl<'a> RecordIter<'a> {
     /// The records in `body`, which is what the batch of this `header` holds, uncompressed.
     pub fn new(header: &BatchHeader, body: &'a [u8]) -> Self {
-        Self { cursor: Cursor::new(body), origin: Origin::of(header), count: header.count, index: 0 }
+        Self {
+            cursor: Cursor::new(body),
+            origin: Origin::of(header),
+            count: header.count,
+            index: 0,
+        }
     }
 
     #[inline]
     fn read(&mut self) -> Result<Record<'a>, &'static str> {
         let length = self.cursor.varint().ok_or("its length does not fit")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
-        let bytes = self.cursor.take(length).ok_or("it is longer than the batch")?;
+        let bytes = self
+            .cursor
+            .take(length)
+            .ok_or("it is longer than the batch")?;
         Record::parse(bytes, &self.origin)
     }
 
@@ -238,11 +259,20 @@ impl<'a> Iterator for RecordIter<'a> {
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.index >= self.count {
-            return if self.count < 0 { self.fail(RecordError::Count(self.count)) } else { None };
+            return if self.count < 0 {
+                self.fail(RecordError::Count(self.count))
+            } else {
+                None
+            };
         }
         let record = match self.read() {
             Ok(record) => record,
-            Err(what) => return self.fail(RecordError::Structure { index: self.index, what }),
+            Err(what) => {
+                return self.fail(RecordError::Structure {
+                    index: self.index,
+                    what,
+                });
+            }
         };
         self.index += 1;
         if self.index == self.count && !self.cursor.bytes.is_empty() {

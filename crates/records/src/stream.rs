@@ -25,7 +25,9 @@ impl<'a> Batch<'a> {
     pub fn decompress(&self, limits: DecompressLimits) -> Result<Cow<'a, [u8]>, RecordError> {
         match compression(self.header())? {
             Compression::None => Ok(Cow::Borrowed(self.body())),
-            codec => Stream::new(codec, self.body(), limits)?.into_whole().map(Cow::Owned),
+            codec => Stream::new(codec, self.body(), limits)?
+                .into_whole()
+                .map(Cow::Owned),
         }
     }
 }
@@ -33,16 +35,26 @@ impl<'a> Batch<'a> {
 impl Compression {
     /// Decompresses bytes that are not a batch, and fails if that gives more than `bytes_max`.
     pub fn decompress(self, bytes: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, RecordError> {
-        let limits = DecompressLimits { record_bytes_max: bytes_max, batch_bytes_max: bytes_max };
+        let limits = DecompressLimits {
+            record_bytes_max: bytes_max,
+            batch_bytes_max: bytes_max,
+        };
         match self {
             Self::None => Ok(Cow::Borrowed(bytes)),
-            codec => Stream::new(codec, bytes, limits)?.into_whole().map(Cow::Owned),
+            codec => Stream::new(codec, bytes, limits)?
+                .into_whole()
+                .map(Cow::Owned),
         }
     }
 }
 
 pub(crate) fn compression(header: &BatchHeader) -> Result<Compression, RecordError> {
-    let unknown = || RecordError::Decompress(format!("unknown codec {}", header.attributes.compression_id()));
+    let unknown = || {
+        RecordError::Decompress(format!(
+            "unknown codec {}",
+            header.attributes.compression_id()
+        ))
+    };
     header.attributes.compression().ok_or_else(unknown)
 }
 
@@ -61,12 +73,16 @@ enum Inner<'a> {
 impl<'a> Records<'a> {
     /// The record of a message of an old format.
     pub(crate) fn single(record: Record<'a>) -> Self {
-        Self { inner: Inner::Single(Some(record)) }
+        Self {
+            inner: Inner::Single(Some(record)),
+        }
     }
 
     /// The records of a compressed message set.
     pub(crate) fn wrapped(set: WrappedSet) -> Self {
-        Self { inner: Inner::Wrapped(set) }
+        Self {
+            inner: Inner::Wrapped(set),
+        }
     }
 
     /// The next record, or none behind the last. After an error nothing more is to be had.
@@ -91,7 +107,11 @@ pub(crate) struct Summary {
 impl Summary {
     #[inline]
     pub(crate) fn of(record: &Record<'_>) -> Self {
-        Self { offset: record.offset, timestamp: record.timestamp, has_key: record.key.is_some() }
+        Self {
+            offset: record.offset,
+            timestamp: record.timestamp,
+            has_key: record.key.is_some(),
+        }
     }
 }
 
@@ -119,11 +139,19 @@ impl<'a> Scan<'a> {
         }
         let mut stream = Stream::new(compression(header)?, batch.body(), limits)?;
         stream.buffer = IDLE_BUFFER.take();
-        Ok(Self { stream, origin: Origin::of(header), count: header.count, index: 0 })
+        Ok(Self {
+            stream,
+            origin: Origin::of(header),
+            count: header.count,
+            index: 0,
+        })
     }
 
     /// The same, but all that is decompressed stays in memory for [`Scan::kept`].
-    pub(crate) fn keeping(batch: &Batch<'a>, limits: DecompressLimits) -> Result<Self, RecordError> {
+    pub(crate) fn keeping(
+        batch: &Batch<'a>,
+        limits: DecompressLimits,
+    ) -> Result<Self, RecordError> {
         let mut scan = Self::new(batch, limits)?;
         scan.stream.keeps = true;
         Ok(scan)
@@ -137,7 +165,9 @@ impl<'a> Scan<'a> {
 
     /// The next record, whole.
     pub(crate) fn next_record(&mut self) -> Result<Option<Record<'_>>, RecordError> {
-        let Some(size) = self.begin()? else { return Ok(None) };
+        let Some(size) = self.begin()? else {
+            return Ok(None);
+        };
         self.stream.require(size)?;
         let index = self.index;
         self.end(size)?;
@@ -151,13 +181,18 @@ impl<'a> Scan<'a> {
 
     /// The next record, without keeping it in memory. Its structure is checked all the same.
     pub(crate) fn next_summary(&mut self) -> Result<Option<Summary>, RecordError> {
-        let Some(size) = self.begin()? else { return Ok(None) };
+        let Some(size) = self.begin()? else {
+            return Ok(None);
+        };
         if size > PIECE_BYTES && self.stream.available().len() < size {
             return self.skim(size).map(Some);
         }
         self.stream.require(size)?;
         let record = Record::parse(&self.stream.available()[..size], &self.origin);
-        let summary = record.as_ref().map(Summary::of).map_err(|what| self.structure(what))?;
+        let summary = record
+            .as_ref()
+            .map(Summary::of)
+            .map_err(|what| self.structure(what))?;
         self.end(size)?;
         Ok(Some(summary))
     }
@@ -169,10 +204,15 @@ impl<'a> Scan<'a> {
         }
         let length = self.stream.field(usize::MAX, |cursor| cursor.varint())?;
         let length = length.ok_or_else(|| self.structure("its length does not fit"))?;
-        let size = usize::try_from(length.value).map_err(|_| self.structure("its length is negative"))?;
+        let size =
+            usize::try_from(length.value).map_err(|_| self.structure("its length is negative"))?;
         let max = self.stream.limits.record_bytes_max;
         if size > max {
-            return Err(RecordError::TooLarge { index: self.index, size, max });
+            return Err(RecordError::TooLarge {
+                index: self.index,
+                size,
+                max,
+            });
         }
         Ok(Some(size))
     }
@@ -211,7 +251,10 @@ impl<'a> Scan<'a> {
         }
         self.end(0)?;
         Ok(Summary {
-            offset: self.origin.base_offset.wrapping_add(i64::from(prelude.offset_delta)),
+            offset: self
+                .origin
+                .base_offset
+                .wrapping_add(i64::from(prelude.offset_delta)),
             timestamp: self.origin.timestamp(prelude.timestamp_delta),
             has_key,
         })
@@ -233,13 +276,18 @@ impl<'a> Scan<'a> {
         let Ok(size) = usize::try_from(self.skim_field(left, |cursor| cursor.varint())?) else {
             return Ok(false);
         };
-        *left = left.checked_sub(size).ok_or_else(|| self.structure("a field does not fit"))?;
+        *left = left
+            .checked_sub(size)
+            .ok_or_else(|| self.structure("a field does not fit"))?;
         self.stream.skip(size)?;
         Ok(true)
     }
 
     fn structure(&self, what: &'static str) -> RecordError {
-        RecordError::Structure { index: self.index, what }
+        RecordError::Structure {
+            index: self.index,
+            what,
+        }
     }
 }
 
@@ -272,7 +320,10 @@ impl<'a> LegacyBatch<'a> {
             }
             _ => {
                 let id = self.attributes.compression_id();
-                Err(RecordError::Decompress(format!("codec {id} is not one of magic {}", self.magic)))
+                Err(RecordError::Decompress(format!(
+                    "codec {id} is not one of magic {}",
+                    self.magic
+                )))
             }
         }
     }

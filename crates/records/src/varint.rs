@@ -122,7 +122,19 @@ mod tests {
 
     #[test]
     fn edge_values_survive() {
-        for value in [0, -1, 1, 63, -64, 64, -65, 8191, 8192, i64::from(i32::MAX), i64::from(i32::MIN)] {
+        for value in [
+            0,
+            -1,
+            1,
+            63,
+            -64,
+            64,
+            -65,
+            8191,
+            8192,
+            i64::from(i32::MAX),
+            i64::from(i32::MIN),
+        ] {
             let mut out = Vec::new();
             write_varint(&mut out, value as i32);
             assert_eq!(out.len(), varint_size(value as i32));
@@ -142,6 +154,9 @@ mod tests {
         assert_eq!(Cursor::new(&[0xff; 12]).varlong(), None);
         assert_eq!(Cursor::new(&[0x80]).varint(), None);
         assert_eq!(Cursor::new(&[]).varlong(), None);
-        assert_eq!(Cursor::new(&[0x80, 0x80, 0x80, 0x80, 0x00]).varint(), Some(0));
+        assert_eq!(
+            Cursor::new(&[0x80, 0x80, 0x80, 0x80, 0x00]).varint(),
+            Some(0)
+        );
     }
 }

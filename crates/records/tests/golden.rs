@@ -4,23 +4,31 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use klamm_records::{
-    AnyBatch, Batch, BatchBuilder, BatchHeader, Compression, ControlType, DecompressLimits, EndTxnMarker,
-    Header, NewRecord, RecordIter, TimestampType, any_batches, batches,
+    AnyBatch, Batch, BatchBuilder, BatchHeader, Compression, ControlType, DecompressLimits,
+    EndTxnMarker, Header, NewRecord, RecordIter, TimestampType, any_batches, batches,
 };
 
 fn golden(path: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "..", "protocol", "golden", path].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "..", "protocol", "golden", path]
+        .iter()
+        .collect()
 }
 
 fn golden_batches() -> Vec<(String, Vec<u8>)> {
     let text = std::fs::read_to_string(golden("batches.txt")).unwrap();
     let lines = text.lines().filter_map(|line| line.split_once(' '));
-    lines.map(|(name, hex)| (name.to_owned(), bytes_of(hex))).collect()
+    lines
+        .map(|(name, hex)| (name.to_owned(), bytes_of(hex)))
+        .collect()
 }
 
 fn bytes_of(hex: &str) -> Vec<u8> {
     let digit = |byte: u8| char::from(byte).to_digit(16).unwrap() as u8;
-    hex.trim().as_bytes().chunks(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
+    hex.trim()
+        .as_bytes()
+        .chunks(2)
+        .map(|pair| digit(pair[0]) << 4 | digit(pair[1]))
+        .collect()
 }
 
 fn limits() -> DecompressLimits {
@@ -32,7 +40,11 @@ fn rebuilt(batch: &Batch<'_>, codec: Compression) -> Vec<u8> {
     let header = batch.header();
     let mut builder = BatchBuilder::new(header.base_offset)
         .codec(codec)
-        .producer(header.producer_id, header.producer_epoch, header.base_sequence)
+        .producer(
+            header.producer_id,
+            header.producer_epoch,
+            header.base_sequence,
+        )
         .transactional(header.attributes.is_transactional())
         .control(header.attributes.is_control())
         .partition_leader_epoch(header.partition_leader_epoch);
@@ -47,7 +59,12 @@ fn rebuilt(batch: &Batch<'_>, codec: Compression) -> Vec<u8> {
         let record = record.unwrap();
         let headers: Vec<Header<'_>> = record.headers.collect();
         let timestamp = record.timestamp;
-        let new = NewRecord { timestamp, key: record.key, value: record.value, headers: &headers };
+        let new = NewRecord {
+            timestamp,
+            key: record.key,
+            value: record.value,
+            headers: &headers,
+        };
         let size = builder.size_with(&new);
         builder.append_at(record.offset, &new);
         assert_eq!(builder.size(), size);
@@ -91,7 +108,10 @@ fn uncompressed_batches_are_written_as_kafka_writes_them() {
 #[test]
 fn batches_emptied_by_compaction_are_written_as_kafka_writes_them() {
     let all = golden_batches();
-    let (_, bytes) = all.iter().find(|(name, _)| name == "compacted-empty").unwrap();
+    let (_, bytes) = all
+        .iter()
+        .find(|(name, _)| name == "compacted-empty")
+        .unwrap();
     let batch = Batch::parse(bytes).unwrap();
     assert_eq!(&BatchBuilder::rewriting(batch.header()).build(), bytes);
 }
@@ -104,9 +124,16 @@ fn recompressed_batches_hold_the_same_records() {
             let again = rebuilt(&batch, codec);
             let again = Batch::parse(&again).unwrap();
             assert_eq!(again.check_crc(), Ok(()), "{name} {codec}");
-            let (left, right) = (batch.decompress(limits()).unwrap(), again.decompress(limits()).unwrap());
-            let left: Vec<_> = RecordIter::new(batch.header(), &left).map(Result::unwrap).collect();
-            let right: Vec<_> = RecordIter::new(again.header(), &right).map(Result::unwrap).collect();
+            let (left, right) = (
+                batch.decompress(limits()).unwrap(),
+                again.decompress(limits()).unwrap(),
+            );
+            let left: Vec<_> = RecordIter::new(batch.header(), &left)
+                .map(Result::unwrap)
+                .collect();
+            let right: Vec<_> = RecordIter::new(again.header(), &right)
+                .map(Result::unwrap)
+                .collect();
             assert_eq!(left, right, "{name} {codec}");
         }
     }
@@ -114,14 +141,27 @@ fn recompressed_batches_hold_the_same_records() {
 
 #[test]
 fn end_markers_are_read_and_written() {
-    for (name, committed, producer_id, base_offset) in
-        [("control-commit", true, 31, 2), ("control-abort", false, 32, 13)]
-    {
-        let (_, bytes) = golden_batches().into_iter().find(|(golden, _)| golden == name).unwrap();
+    for (name, committed, producer_id, base_offset) in [
+        ("control-commit", true, 31, 2),
+        ("control-abort", false, 32, 13),
+    ] {
+        let (_, bytes) = golden_batches()
+            .into_iter()
+            .find(|(golden, _)| golden == name)
+            .unwrap();
         let batch = Batch::parse(&bytes).unwrap();
-        let record = RecordIter::new(batch.header(), batch.body()).next().unwrap().unwrap();
+        let record = RecordIter::new(batch.header(), batch.body())
+            .next()
+            .unwrap()
+            .unwrap();
         let marker = EndTxnMarker::parse(&record).unwrap();
-        assert_eq!(marker, EndTxnMarker { committed, coordinator_epoch: 0 });
+        assert_eq!(
+            marker,
+            EndTxnMarker {
+                committed,
+                coordinator_epoch: 0
+            }
+        );
         let mut again = marker.to_batch(producer_id, 1, batch.header().max_timestamp);
         again.stamp(base_offset, 0);
         assert_eq!(again.into_bytes(), bytes);
@@ -131,15 +171,23 @@ fn end_markers_are_read_and_written() {
 #[test]
 fn kraft_control_records_have_their_types() {
     let types = |name: &str| -> Vec<ControlType> {
-        let (_, bytes) = golden_batches().into_iter().find(|(golden, _)| golden == name).unwrap();
+        let (_, bytes) = golden_batches()
+            .into_iter()
+            .find(|(golden, _)| golden == name)
+            .unwrap();
         let batch = Batch::parse(&bytes).unwrap();
         let records = RecordIter::new(batch.header(), batch.body());
-        records.map(|record| ControlType::of(&record.unwrap()).unwrap()).collect()
+        records
+            .map(|record| ControlType::of(&record.unwrap()).unwrap())
+            .collect()
     };
     use ControlType::{KRaftVersion, KRaftVoters, LeaderChange, SnapshotFooter, SnapshotHeader};
     let leader_change = types("control-leader-change-kraft-version-voters");
     assert_eq!(leader_change, [LeaderChange, KRaftVersion, KRaftVoters]);
-    assert_eq!(types("control-snapshot-header"), [SnapshotHeader, KRaftVersion, KRaftVoters]);
+    assert_eq!(
+        types("control-snapshot-header"),
+        [SnapshotHeader, KRaftVersion, KRaftVoters]
+    );
     assert_eq!(types("control-snapshot-footer"), [SnapshotFooter]);
 }
 
@@ -147,12 +195,20 @@ fn kraft_control_records_have_their_types() {
 /// there.
 fn expected(file: &str) -> Vec<String> {
     let text = std::fs::read_to_string(golden("files/contents.txt")).unwrap();
-    let lines = text.lines().skip_while(|line| !line.starts_with(&format!("{file} ("))).skip(1);
-    lines.take_while(|line| line.starts_with(' ')).map(|line| line.trim().to_owned()).collect()
+    let lines = text
+        .lines()
+        .skip_while(|line| !line.starts_with(&format!("{file} (")))
+        .skip(1);
+    lines
+        .take_while(|line| line.starts_with(' '))
+        .map(|line| line.trim().to_owned())
+        .collect()
 }
 
 fn text(bytes: Option<&[u8]>) -> String {
-    bytes.map_or("null".to_owned(), |bytes| format!("{:?}", str::from_utf8(bytes).unwrap()))
+    bytes.map_or("null".to_owned(), |bytes| {
+        format!("{:?}", str::from_utf8(bytes).unwrap())
+    })
 }
 
 fn describe(bytes: &[u8]) -> Vec<String> {
@@ -205,7 +261,13 @@ fn describe_records(batch: &Batch<'_>) -> Vec<String> {
             let epoch = marker.coordinator_epoch;
             write!(line, "control {name} v0 {{\"CoordinatorEpoch\": {epoch}}}").unwrap();
         } else {
-            write!(line, "key {} value {}", text(record.key), text(record.value)).unwrap();
+            write!(
+                line,
+                "key {} value {}",
+                text(record.key),
+                text(record.value)
+            )
+            .unwrap();
         }
         let headers: Vec<String> = record
             .headers
@@ -244,7 +306,10 @@ fn log_files_hold_what_contents_txt_says() {
 }
 
 fn drain(batch: &AnyBatch<'_>) {
-    if let Ok(mut records) = batch.records(DecompressLimits { batch_bytes_max: 1 << 20, ..limits() }) {
+    if let Ok(mut records) = batch.records(DecompressLimits {
+        batch_bytes_max: 1 << 20,
+        ..limits()
+    }) {
         while let Ok(Some(record)) = records.next_record() {
             assert_eq!(record.headers.count(), record.headers.len());
         }
@@ -255,7 +320,10 @@ fn drain(batch: &AnyBatch<'_>) {
 fn every_truncation_is_partial() {
     for (name, bytes) in golden_batches() {
         for len in 0..bytes.len() {
-            assert!(batches(&bytes[..len]).next().is_none(), "{name} cut to {len}");
+            assert!(
+                batches(&bytes[..len]).next().is_none(),
+                "{name} cut to {len}"
+            );
         }
     }
 }
@@ -264,11 +332,21 @@ fn every_truncation_is_partial() {
 fn every_damaged_byte_is_an_error_or_a_valid_view() {
     for (name, bytes) in golden_batches() {
         for at in 0..bytes.len() {
-            for value in [0, 1, 0x7f, 0x80, 0xff, bytes[at] ^ 1, bytes[at] ^ 0x80, bytes[at].wrapping_add(1)]
-            {
+            for value in [
+                0,
+                1,
+                0x7f,
+                0x80,
+                0xff,
+                bytes[at] ^ 1,
+                bytes[at] ^ 0x80,
+                bytes[at].wrapping_add(1),
+            ] {
                 let mut bad = bytes.clone();
                 bad[at] = value;
-                let Some(Ok(batch)) = any_batches(&bad).next() else { continue };
+                let Some(Ok(batch)) = any_batches(&bad).next() else {
+                    continue;
+                };
                 // Base offset and leader epoch are outside of the CRC; the length and the magic byte decide
                 // what is read.
                 let covered = at >= 17 && value != bytes[at];

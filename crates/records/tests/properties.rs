@@ -1,8 +1,8 @@
 //! Generated batches survive every codec, and bytes that nobody generated harm nobody.
 
 use klamm_records::{
-    Batch, BatchBuilder, BatchHeader, Codec, Compression, DecompressLimits, Header, NewRecord, ProduceRules,
-    RecordIter, TimestampType, any_batches, validate_produce,
+    Batch, BatchBuilder, BatchHeader, Codec, Compression, DecompressLimits, Header, NewRecord,
+    ProduceRules, RecordIter, TimestampType, any_batches, validate_produce,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -24,9 +24,25 @@ fn bytes(len_max: usize) -> impl Strategy<Value = Vec<u8>> {
 }
 
 fn record() -> impl Strategy<Value = Owned> {
-    let headers = vec((vec(any::<u8>(), 0..10), proptest::option::of(vec(any::<u8>(), 0..20))), 0..4);
-    let fields = (any::<i64>(), proptest::option::of(bytes(20)), proptest::option::of(bytes(3000)), headers);
-    fields.prop_map(|(timestamp, key, value, headers)| Owned { timestamp, key, value, headers })
+    let headers = vec(
+        (
+            vec(any::<u8>(), 0..10),
+            proptest::option::of(vec(any::<u8>(), 0..20)),
+        ),
+        0..4,
+    );
+    let fields = (
+        any::<i64>(),
+        proptest::option::of(bytes(20)),
+        proptest::option::of(bytes(3000)),
+        headers,
+    );
+    fields.prop_map(|(timestamp, key, value, headers)| Owned {
+        timestamp,
+        key,
+        value,
+        headers,
+    })
 }
 
 fn codec() -> impl Strategy<Value = Compression> {
@@ -36,8 +52,14 @@ fn codec() -> impl Strategy<Value = Compression> {
 fn build(records: &[Owned], codec: Compression) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).codec(codec);
     for record in records {
-        let headers: Vec<Header<'_>> =
-            record.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
+        let headers: Vec<Header<'_>> = record
+            .headers
+            .iter()
+            .map(|(key, value)| Header {
+                key,
+                value: value.as_deref(),
+            })
+            .collect();
         builder.append(&NewRecord {
             timestamp: record.timestamp,
             key: record.key.as_deref(),
@@ -76,7 +98,10 @@ fn rules() -> ProduceRules {
         compacted: false,
         codec: None,
         zstd_allowed: true,
-        limits: DecompressLimits { record_bytes_max: 1 << 20, batch_bytes_max: 8 << 20 },
+        limits: DecompressLimits {
+            record_bytes_max: 1 << 20,
+            batch_bytes_max: 8 << 20,
+        },
         now_ms: 5,
     }
 }
@@ -93,8 +118,13 @@ fn exercise(bytes: &[u8]) {
         }
     }
     let _ = validate_produce(bytes, &rules());
-    let _ =
-        validate_produce(bytes, &ProduceRules { codec: Some(Codec::new(Compression::Snappy)), ..rules() });
+    let _ = validate_produce(
+        bytes,
+        &ProduceRules {
+            codec: Some(Codec::new(Compression::Snappy)),
+            ..rules()
+        },
+    );
 }
 
 proptest! {

@@ -9,8 +9,15 @@ use klamm_config::endpoint::HostPort;
 use klamm_net::SecuritySettings;
 use klamm_serdes::ConfigError;
 
-pub(crate) const LEVELS: [&str; 7] =
-    ["NONE", "BACKWARD", "FORWARD", "FULL", "BACKWARD_TRANSITIVE", "FORWARD_TRANSITIVE", "FULL_TRANSITIVE"];
+pub(crate) const LEVELS: [&str; 7] = [
+    "NONE",
+    "BACKWARD",
+    "FORWARD",
+    "FULL",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD_TRANSITIVE",
+    "FULL_TRANSITIVE",
+];
 
 /// Confluent's registry learns this file's name from the JVM's JAAS file.
 pub(crate) const USERS_FILE: &str = "klamm.authentication.file";
@@ -67,10 +74,19 @@ impl Default for Config {
             ("default.api.timeout.ms", "15000"),
         ];
         Self {
-            listeners: vec![("http", HostPort { host: "127.0.0.1".to_owned(), port: 8081 })],
+            listeners: vec![(
+                "http",
+                HostPort {
+                    host: "127.0.0.1".to_owned(),
+                    port: 8081,
+                },
+            )],
             inter_instance_scheme: "http",
             tls: SecuritySettings::default(),
-            login: LoginConfig { roles: vec!["*".to_owned()], ..LoginConfig::default() },
+            login: LoginConfig {
+                roles: vec!["*".to_owned()],
+                ..LoginConfig::default()
+            },
             host_name: None,
             allowed_hosts: Vec::new(),
             allowed_origins: Vec::new(),
@@ -86,7 +102,9 @@ impl Default for Config {
             checks_rights: false,
             name_claim: "sub".to_owned(),
             callers: Vec::new(),
-            client: client.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+            client: client
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
         }
     }
 }
@@ -94,14 +112,19 @@ impl Default for Config {
 impl Config {
     /// Changes a setting. Settings of the Kafka clients have the prefix `kafkastore.`.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        let invalid = |problem: String| ConfigError::Invalid { name: name.to_owned(), problem };
+        let invalid = |problem: String| ConfigError::Invalid {
+            name: name.to_owned(),
+            problem,
+        };
         let value = value.trim();
         let flag = || parsed(&value.to_lowercase(), "true or false").map_err(invalid);
         match name {
             "listeners" => self.listeners = listeners(value).map_err(invalid)?,
             "host.name" => self.host_name = Some(value.to_owned()),
             "klamm.allowed.hosts" => self.allowed_hosts = items(value).map(str::to_owned).collect(),
-            "klamm.allowed.origins" => self.allowed_origins = items(value).map(str::to_owned).collect(),
+            "klamm.allowed.origins" => {
+                self.allowed_origins = items(value).map(str::to_owned).collect()
+            }
             "kafkastore.topic" => self.topic = value.to_owned(),
             "kafkastore.topic.replication.factor" => {
                 self.replication_factor = Some(parsed(value, "a number").map_err(invalid)?)
@@ -112,31 +135,40 @@ impl Config {
             "schema.validate.new.schemas" => self.validates_new_schemas = flag()?,
             "mode.mutability" => self.is_mode_mutable = flag()?,
             "kafkagroup.session.timeout.ms" => {
-                self.session_timeout = Duration::from_millis(parsed(value, "a number").map_err(invalid)?)
+                self.session_timeout =
+                    Duration::from_millis(parsed(value, "a number").map_err(invalid)?)
             }
             "schema.compatibility.level" | "avro.compatibility.level" => {
                 self.compatibility = one_of(value, &LEVELS).map_err(invalid)?.to_owned()
             }
             "kafkastore.bootstrap.servers" => {
-                let servers =
-                    value.split(',').map(|server| server.split_once("://").map_or(server, |(_, rest)| rest));
-                self.client.push(("bootstrap.servers".to_owned(), servers.collect::<Vec<_>>().join(",")));
+                let servers = value
+                    .split(',')
+                    .map(|server| server.split_once("://").map_or(server, |(_, rest)| rest));
+                self.client.push((
+                    "bootstrap.servers".to_owned(),
+                    servers.collect::<Vec<_>>().join(","),
+                ));
             }
             "inter.instance.protocol" | "schema.registry.inter.instance.protocol" => {
                 self.inter_instance_scheme = one_of(value, &SCHEMES).map_err(invalid)?
             }
             "authentication.method" => {
-                self.login.is_required = one_of(value, &["NONE", "BASIC"]).map_err(invalid)? == "BASIC"
+                self.login.is_required =
+                    one_of(value, &["NONE", "BASIC"]).map_err(invalid)? == "BASIC"
             }
             "authentication.realm" => self.login.realm = value.to_owned(),
             "authentication.roles" => self.login.roles = items(value).map(str::to_owned).collect(),
-            "authentication.skip.paths" => self.login.open_paths = items(value).map(str::to_owned).collect(),
+            "authentication.skip.paths" => {
+                self.login.open_paths = items(value).map(str::to_owned).collect()
+            }
             AUTHORIZATION => {
                 self.checks_rights = one_of(value, &["none", "acls"]).map_err(invalid)? == "acls"
             }
             "klamm.callers.name.claim" => self.name_claim = value.to_owned(),
-            _ if let Some(name) =
-                name.strip_prefix("klamm.callers.").filter(|it| AdminConfig::names().contains(it)) =>
+            _ if let Some(name) = name
+                .strip_prefix("klamm.callers.")
+                .filter(|it| AdminConfig::names().contains(it)) =>
             {
                 self.callers.push((name.to_owned(), value.to_owned()));
             }
@@ -152,7 +184,10 @@ impl Config {
                 }
             }
             _ if is_tls_setting(name) => self.tls.set(name, value),
-            _ => match name.strip_prefix("kafkastore.").filter(|name| AdminConfig::names().contains(name)) {
+            _ => match name
+                .strip_prefix("kafkastore.")
+                .filter(|name| AdminConfig::names().contains(name))
+            {
                 Some(name) => self.client.push((name.to_owned(), value.to_owned())),
                 None => return Err(ConfigError::Unknown(name.to_owned())),
             },
@@ -161,25 +196,38 @@ impl Config {
     }
 
     pub(crate) fn client(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.client.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+        self.client
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     pub(crate) fn client_of_callers(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.client().chain(self.callers.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+        self.client().chain(
+            self.callers
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+        )
     }
 }
 
 fn parsed<T: FromStr>(value: &str, wanted: &str) -> Result<T, String> {
-    value.parse().map_err(|_| format!("{value} is not {wanted}"))
+    value
+        .parse()
+        .map_err(|_| format!("{value} is not {wanted}"))
 }
 
 fn one_of(value: &str, choices: &[&'static str]) -> Result<&'static str, String> {
-    let choice = choices.iter().copied().find(|choice| choice.eq_ignore_ascii_case(value));
+    let choice = choices
+        .iter()
+        .copied()
+        .find(|choice| choice.eq_ignore_ascii_case(value));
     choice.ok_or_else(|| format!("{value} is not one of {}", choices.join(", ")))
 }
 
 pub(crate) fn items(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+    list.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
 }
 
 fn is_tls_setting(name: &str) -> bool {
@@ -189,7 +237,10 @@ fn is_tls_setting(name: &str) -> bool {
 fn listeners(value: &str) -> Result<Vec<(&'static str, HostPort)>, String> {
     let listener = |url: &str| {
         let (scheme, address) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
-        Ok((one_of(scheme, &SCHEMES)?, parsed(address.trim_end_matches('/'), "of the form host:port")?))
+        Ok((
+            one_of(scheme, &SCHEMES)?,
+            parsed(address.trim_end_matches('/'), "of the form host:port")?,
+        ))
     };
     value.split(',').map(listener).collect()
 }

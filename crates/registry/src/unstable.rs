@@ -6,7 +6,9 @@ pub use klamm_serdes::unstable::*;
 
 pub use crate::api::routes;
 pub use crate::server::audit::{Audit, Deed};
-pub use crate::server::callers::{Caller, Callers, NoCaller, PASSWORD_MECHANISMS, challenge, host_of};
+pub use crate::server::callers::{
+    Caller, Callers, NoCaller, PASSWORD_MECHANISMS, challenge, host_of,
+};
 pub use crate::server::remembered::Remembered;
 
 pub use crate::store::replayed::{Replayed, StoredVersion};

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
+};
 use object_store::{ClientConfigKey, ClientOptions};
 use reqwest::redirect::{Action, Attempt, Policy};
 
@@ -34,21 +36,32 @@ impl HttpConnector for Client {
             .redirect(Policy::custom(redirect_within_origin))
             .tls_certs_merge(self.authorities.clone())
             .https_only(option(ClientConfigKey::AllowHttp) == "false");
-        if let Some(Ok(seconds)) = option(ClientConfigKey::ConnectTimeout).strip_suffix('s').map(str::parse) {
+        if let Some(Ok(seconds)) = option(ClientConfigKey::ConnectTimeout)
+            .strip_suffix('s')
+            .map(str::parse)
+        {
             builder = builder.connect_timeout(Duration::from_secs(seconds));
         }
         if let Some(proxy) = &self.proxy {
             builder = builder.proxy(proxy.clone());
         }
-        let failed =
-            |error: reqwest::Error| object_store::Error::Generic { store: "HTTP", source: error.into() };
-        builder.build().map(|client| HttpClient::new(Patient(HttpClient::new(client)))).map_err(failed)
+        let failed = |error: reqwest::Error| object_store::Error::Generic {
+            store: "HTTP",
+            source: error.into(),
+        };
+        builder
+            .build()
+            .map(|client| HttpClient::new(Patient(HttpClient::new(client))))
+            .map_err(failed)
     }
 }
 
 /// Another server would get the session token, which reqwest does not know to be a secret.
 fn redirect_within_origin(attempt: Attempt<'_>) -> Action {
-    let is_same_origin = attempt.previous().iter().all(|url| url.origin() == attempt.url().origin());
+    let is_same_origin = attempt
+        .previous()
+        .iter()
+        .all(|url| url.origin() == attempt.url().origin());
     if is_same_origin && attempt.previous().len() <= REDIRECTS_MAX {
         attempt.follow()
     } else {
@@ -61,11 +74,16 @@ fn redirect_within_origin(attempt: Attempt<'_>) -> Action {
 struct Patient(HttpClient);
 
 impl HttpService for Patient {
-    fn call<'s: 'f, 'f>(&'s self, request: HttpRequest) -> BoxFuture<'f, Result<HttpResponse, HttpError>> {
+    fn call<'s: 'f, 'f>(
+        &'s self,
+        request: HttpRequest,
+    ) -> BoxFuture<'f, Result<HttpResponse, HttpError>> {
         Box::pin(async move {
             let response = self.0.execute(request).await?;
             let status = response.status();
-            if let Some(wait) = klamm_http::retry_after(response.headers()).filter(|_| !status.is_success()) {
+            if let Some(wait) =
+                klamm_http::retry_after(response.headers()).filter(|_| !status.is_success())
+            {
                 tracing::warn!("the object store answered {status} and asks to wait for {wait:?}");
                 tokio::time::sleep(wait.min(RETRY_AFTER_MAX)).await;
             }

@@ -40,7 +40,9 @@ pub struct Proxy {
 }
 
 pub(crate) fn s3(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<AmazonS3, OpenError> {
-    s3_builder(config, further)?.build().map_err(|error| failed("S3", error))
+    s3_builder(config, further)?
+        .build()
+        .map_err(|error| failed("S3", error))
 }
 
 pub(crate) fn s3_through(
@@ -51,19 +53,27 @@ pub(crate) fn s3_through(
     let mut credentials = Arc::clone(s3(config, further)?.credentials());
     if let Some(role) = &access.role {
         let http = client(config)?.connect(&ClientOptions::new().with_allow_http(true));
-        let (http, region) =
-            (http.map_err(|error| failed("S3", error))?, required(&config.region, "the region")?);
+        let (http, region) = (
+            http.map_err(|error| failed("S3", error))?,
+            required(&config.region, "the region")?,
+        );
         credentials = Arc::new(AssumedRole::new(role, region, credentials, http)?);
     }
-    let client = Client { proxy: access.proxy.as_ref().map(proxy).transpose()?, ..client(config)? };
-    let builder = s3_builder(config, further)?.with_credentials(credentials).with_http_connector(client);
+    let client = Client {
+        proxy: access.proxy.as_ref().map(proxy).transpose()?,
+        ..client(config)?
+    };
+    let builder = s3_builder(config, further)?
+        .with_credentials(credentials)
+        .with_http_connector(client);
     builder.build().map_err(|error| failed("S3", error))
 }
 
 /// The error does not quote the URL, which may hold a password.
 fn proxy(Proxy { url, login }: &Proxy) -> Result<reqwest::Proxy, OpenError> {
-    let proxy =
-        reqwest::Proxy::all(url).ok().filter(|_| url.starts_with("http://") || url.starts_with("https://"));
+    let proxy = reqwest::Proxy::all(url)
+        .ok()
+        .filter(|_| url.starts_with("http://") || url.starts_with("https://"));
     let proxy = proxy.ok_or_else(|| failed("the proxy", "give an http:// or https:// URL"))?;
     Ok(match login {
         Some((user, password)) => proxy.basic_auth(user, password),
@@ -71,8 +81,13 @@ fn proxy(Proxy { url, login }: &Proxy) -> Result<reqwest::Proxy, OpenError> {
     })
 }
 
-fn s3_builder(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<AmazonS3Builder, OpenError> {
-    use AmazonS3ConfigKey::{AccessKeyId, Region, S3Endpoint, SecretAccessKey, Token, WebIdentityTokenFile};
+fn s3_builder(
+    config: &RemoteConfig,
+    further: &[(&str, &str)],
+) -> Result<AmazonS3Builder, OpenError> {
+    use AmazonS3ConfigKey::{
+        AccessKeyId, Region, S3Endpoint, SecretAccessKey, Token, WebIdentityTokenFile,
+    };
     let mut builder = if config.credentials_from_environment {
         AmazonS3Builder::from_env()
     } else {
@@ -89,18 +104,33 @@ fn s3_builder(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<AmazonS
     }
     let has = |key| builder.get_config_value(&key).is_some();
     check_credentials(config, has(SecretAccessKey))?;
-    let sent = [("the access key id", AccessKeyId), ("the session token", Token), ("the region", Region)];
-    sent.iter().try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
+    let sent = [
+        ("the access key id", AccessKeyId),
+        ("the session token", Token),
+        ("the region", Region),
+    ];
+    sent.iter()
+        .try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
     let profile = std::env::var("AWS_PROFILE").ok();
-    check_profile(profile.as_deref(), has(SecretAccessKey) || has(WebIdentityTokenFile))?;
+    check_profile(
+        profile.as_deref(),
+        has(SecretAccessKey) || has(WebIdentityTokenFile),
+    )?;
     // Not every compatible service has the bulk request.
     let builder = builder.with_disable_bulk_delete(true).with_allow_http(true);
-    let builder = builder.with_bucket_name(bucket(config)?).with_retry(retry(config));
+    let builder = builder
+        .with_bucket_name(bucket(config)?)
+        .with_retry(retry(config));
     Ok(builder.with_http_connector(client(config)?))
 }
 
-pub(crate) fn azure(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<MicrosoftAzure, OpenError> {
-    use AzureConfigKey::{AccessKey, AccountName, AuthorityId, ClientId, ClientSecret, Endpoint, SasKey};
+pub(crate) fn azure(
+    config: &RemoteConfig,
+    further: &[(&str, &str)],
+) -> Result<MicrosoftAzure, OpenError> {
+    use AzureConfigKey::{
+        AccessKey, AccountName, AuthorityId, ClientId, ClientSecret, Endpoint, SasKey,
+    };
     let mut builder = if config.credentials_from_environment {
         MicrosoftAzureBuilder::from_env()
     } else {
@@ -122,49 +152,82 @@ pub(crate) fn azure(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<M
             || has(AzureConfigKey::Token)
             || has(ClientId) && has(ClientSecret) && has(AuthorityId),
     )?;
-    let sent = [("the account's name", AccountName), ("the token", AzureConfigKey::Token)];
-    sent.iter().try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
-    let builder =
-        builder.with_allow_http(true).with_container_name(bucket(config)?).with_retry(retry(config));
-    builder.with_http_connector(client(config)?).build().map_err(|error| failed("Azure", error))
+    let sent = [
+        ("the account's name", AccountName),
+        ("the token", AzureConfigKey::Token),
+    ];
+    sent.iter()
+        .try_for_each(|(name, key)| check_header(name, builder.get_config_value(key)))?;
+    let builder = builder
+        .with_allow_http(true)
+        .with_container_name(bucket(config)?)
+        .with_retry(retry(config));
+    builder
+        .with_http_connector(client(config)?)
+        .build()
+        .map_err(|error| failed("Azure", error))
 }
 
-pub(crate) fn gcs(config: &RemoteConfig, further: &[(&str, &str)]) -> Result<GoogleCloudStorage, OpenError> {
+pub(crate) fn gcs(
+    config: &RemoteConfig,
+    further: &[(&str, &str)],
+) -> Result<GoogleCloudStorage, OpenError> {
     let mut builder = match &config.credentials_file {
         Some(path) => GoogleCloudStorageBuilder::new().with_service_account_key(read(path)?),
         None if config.credentials_from_environment => GoogleCloudStorageBuilder::from_env(),
         None => GoogleCloudStorageBuilder::new(),
     };
     for (name, value) in further {
-        let key = name.parse().map_err(|_| failed(name, "this store has no such option"))?;
+        let key = name
+            .parse()
+            .map_err(|_| failed(name, "this store has no such option"))?;
         builder = builder.with_config(key, *value);
     }
-    let has_token = builder.get_config_value(&GoogleConfigKey::BearerToken).is_some();
+    let has_token = builder
+        .get_config_value(&GoogleConfigKey::BearerToken)
+        .is_some();
     check_credentials(config, has_token || config.credentials_file.is_some())?;
     if let Some(endpoint) = endpoint(config)? {
         builder = builder.with_base_url(endpoint);
     }
     let builder = builder.with_config(GoogleConfigKey::Client(ClientConfigKey::AllowHttp), "true");
-    let builder = builder.with_bucket_name(bucket(config)?).with_retry(retry(config));
-    builder.with_http_connector(client(config)?).build().map_err(|error| failed("GCS", error))
+    let builder = builder
+        .with_bucket_name(bucket(config)?)
+        .with_retry(retry(config));
+    builder
+        .with_http_connector(client(config)?)
+        .build()
+        .map_err(|error| failed("GCS", error))
 }
 
 pub(crate) fn bucket(config: &RemoteConfig) -> Result<&str, OpenError> {
     let name = required(&config.bucket, "klamm.remote.bucket")?;
-    match name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+    match name
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
+    {
         true => Ok(name),
-        false => {
-            Err(failed("klamm.remote.bucket", "give only the name; a path goes into klamm.remote.prefix"))
-        }
+        false => Err(failed(
+            "klamm.remote.bucket",
+            "give only the name; a path goes into klamm.remote.prefix",
+        )),
     }
 }
 
 fn endpoint(config: &RemoteConfig) -> Result<Option<&str>, OpenError> {
-    let Some(text) = &config.endpoint else { return Ok(None) };
-    let is_plain = |url: reqwest::Url| matches!(url.scheme(), "http" | "https") && url.password().is_none();
-    match reqwest::Url::parse(text).is_ok_and(is_plain) && text.chars().all(|c| c.is_ascii_graphic()) {
+    let Some(text) = &config.endpoint else {
+        return Ok(None);
+    };
+    let is_plain =
+        |url: reqwest::Url| matches!(url.scheme(), "http" | "https") && url.password().is_none();
+    match reqwest::Url::parse(text).is_ok_and(is_plain)
+        && text.chars().all(|c| c.is_ascii_graphic())
+    {
         true => Ok(Some(text.trim_end_matches('/'))),
-        false => Err(failed("klamm.remote.endpoint", "give an http:// or https:// URL without a password")),
+        false => Err(failed(
+            "klamm.remote.endpoint",
+            "give an http:// or https:// URL without a password",
+        )),
     }
 }
 
@@ -182,7 +245,9 @@ fn check_credentials(config: &RemoteConfig, are_given: bool) -> Result<(), OpenE
 fn check_header(name: &str, value: Option<String>) -> Result<(), OpenError> {
     match value.is_none_or(|it| it.chars().all(|c| matches!(c, ' '..='~'))) {
         true => Ok(()),
-        false => Err(OpenError(format!("{name} has a control character or a character outside ASCII"))),
+        false => Err(OpenError(format!(
+            "{name} has a control character or a character outside ASCII"
+        ))),
     }
 }
 
@@ -211,14 +276,27 @@ fn options<'c, K: FromStr>(
             } else if counts && !line.is_empty() && !line.starts_with(['#', ';']) {
                 let malformed = || failed(path, format!("line {number} is not name=value"));
                 let (name, value) = line.split_once('=').ok_or_else(malformed)?;
-                let name = name.trim().to_lowercase().replace("aws_security_token", "aws_session_token");
-                options.extend(name.parse().ok().map(|key| (key, value.trim().trim_matches('"').to_owned())));
+                let name = name
+                    .trim()
+                    .to_lowercase()
+                    .replace("aws_security_token", "aws_session_token");
+                options.extend(
+                    name.parse()
+                        .ok()
+                        .map(|key| (key, value.trim().trim_matches('"').to_owned())),
+                );
             }
         }
     }
-    options.extend(settings.into_iter().filter_map(|(key, value)| Some((key, value?.to_owned()))));
+    options.extend(
+        settings
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value?.to_owned()))),
+    );
     for (name, value) in further {
-        let key = name.parse().map_err(|_| failed(name, "this store has no such option"))?;
+        let key = name
+            .parse()
+            .map_err(|_| failed(name, "this store has no such option"))?;
         options.push((key, (*value).to_owned()));
     }
     Ok(options)
@@ -235,18 +313,27 @@ fn timeout(config: &RemoteConfig) -> Duration {
 /// The client repeats nothing after `retry_timeout`, so that must leave room for every attempt to time out.
 fn retry(config: &RemoteConfig) -> RetryConfig {
     let retry_timeout = timeout(config) * (RETRIES_MAX + 1);
-    RetryConfig { max_retries: RETRIES_MAX as usize, retry_timeout, ..RetryConfig::default() }
+    RetryConfig {
+        max_retries: RETRIES_MAX as usize,
+        retry_timeout,
+        ..RetryConfig::default()
+    }
 }
 
 fn client(config: &RemoteConfig) -> Result<Client, OpenError> {
     let mut authorities = Vec::new();
     if let Some(path) = &config.ca_file {
-        authorities = reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();
+        authorities =
+            reqwest::Certificate::from_pem_bundle(read(path)?.as_bytes()).unwrap_or_default();
         if authorities.is_empty() {
             return Err(failed(path, "the file has no certificate in PEM format"));
         }
     }
-    Ok(Client { timeout: timeout(config), authorities, proxy: None })
+    Ok(Client {
+        timeout: timeout(config),
+        authorities,
+        proxy: None,
+    })
 }
 
 #[cfg(test)]
@@ -255,26 +342,49 @@ mod tests {
 
     #[test]
     fn a_profile_that_would_be_passed_over_is_refused() {
-        assert!(check_profile(Some("tiering"), false).unwrap_err().to_string().contains("AWS_PROFILE"));
-        for (profile, has_credentials) in [(Some("tiering"), true), (Some(""), false), (None, false)] {
-            assert!(check_profile(profile, has_credentials).is_ok(), "{profile:?}");
+        assert!(
+            check_profile(Some("tiering"), false)
+                .unwrap_err()
+                .to_string()
+                .contains("AWS_PROFILE")
+        );
+        for (profile, has_credentials) in
+            [(Some("tiering"), true), (Some(""), false), (None, false)]
+        {
+            assert!(
+                check_profile(profile, has_credentials).is_ok(),
+                "{profile:?}"
+            );
         }
     }
 
     #[test]
     fn a_value_that_fits_into_no_header_is_refused() {
+        let settings = [
+            ("bucket", "b"),
+            ("endpoint", "http://127.0.0.1:1"),
+            ("secret.access.key", "c2VjcmV0"),
+        ];
         let settings =
-            [("bucket", "b"), ("endpoint", "http://127.0.0.1:1"), ("secret.access.key", "c2VjcmV0")];
-        let settings = settings.map(|(name, value)| (format!("klamm.remote.{name}"), value.to_owned()));
+            settings.map(|(name, value)| (format!("klamm.remote.{name}"), value.to_owned()));
         let mut config = crate::settings(settings).unwrap();
         config.access_key_id = Some("key".to_owned());
-        let is_refused = |error: Option<OpenError>| error.is_some_and(|it| it.to_string().contains("ASCII"));
+        let is_refused =
+            |error: Option<OpenError>| error.is_some_and(|it| it.to_string().contains("ASCII"));
         for (value, is_wrong) in [("plain", false), ("tést", true), ("line\n", true)] {
             for name in ["aws_access_key_id", "aws_session_token", "aws_region"] {
-                assert_eq!(is_refused(s3(&config, &[(name, value)]).err()), is_wrong, "{name}={value}");
+                assert_eq!(
+                    is_refused(s3(&config, &[(name, value)]).err()),
+                    is_wrong,
+                    "{name}={value}"
+                );
             }
             for name in ["account_name", "bearer_token"] {
-                assert_eq!(is_refused(azure(&config, &[(name, value)]).err()), is_wrong, "{name}={value}");
+                assert_eq!(
+                    is_refused(azure(&config, &[(name, value)]).err()),
+                    is_wrong,
+                    "{name}={value}"
+                );
             }
         }
     }
@@ -283,10 +393,18 @@ mod tests {
     async fn a_client_for_tokens_refuses_plain_http() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
-        let client = Client { timeout: Duration::from_secs(1), authorities: Vec::new(), proxy: None };
-        let client = client.connect(&ClientOptions::new().with_allow_http(false)).unwrap();
+        let client = Client {
+            timeout: Duration::from_secs(1),
+            authorities: Vec::new(),
+            proxy: None,
+        };
+        let client = client
+            .connect(&ClientOptions::new().with_allow_http(false))
+            .unwrap();
         let mut request = object_store::client::HttpRequest::new(Vec::<u8>::new().into());
-        *request.uri_mut() = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        *request.uri_mut() = format!("http://{}", listener.local_addr().unwrap())
+            .parse()
+            .unwrap();
         assert!(client.execute(request).await.is_err());
         assert!(listener.accept().is_err(), "nobody has connected");
     }

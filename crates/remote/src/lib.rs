@@ -54,21 +54,42 @@ fn open_for(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteSto
         Some("s3") => Arc::new(clouds::s3(config, &[])?),
         Some("gcs") => Arc::new(clouds::gcs(config, &[])?),
         Some("azure") => Arc::new(clouds::azure(config, &[])?),
-        _ => return Err(OpenError("set klamm.remote.store to s3, gcs, azure or folder".to_owned())),
+        _ => {
+            return Err(OpenError(
+                "set klamm.remote.store to s3, gcs, azure or folder".to_owned(),
+            ));
+        }
     };
-    let at = config.endpoint.as_ref().or(config.store.as_ref()).map_or("", String::as_str);
+    let at = config
+        .endpoint
+        .as_ref()
+        .or(config.store.as_ref())
+        .map_or("", String::as_str);
     let address = format!("bucket {} at {at}", clouds::bucket(config)?);
-    Ok(Arc::new(Store::start(objects, None, address, config, urgency)?))
+    Ok(Arc::new(Store::start(
+        objects, None, address, config, urgency,
+    )?))
 }
 
 /// The folder is not created: a missing one is more likely a volume that is not mounted.
 fn folder(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore>, OpenError> {
     let path = required(&config.folder, "klamm.remote.folder")?;
-    let files = LocalFileSystem::new_with_prefix(path).ok().filter(|_| Path::new(path).is_dir());
-    let files = files
-        .ok_or_else(|| OpenError(format!("klamm.remote.folder: {path} is no folder; create or mount it")))?;
+    let files = LocalFileSystem::new_with_prefix(path)
+        .ok()
+        .filter(|_| Path::new(path).is_dir());
+    let files = files.ok_or_else(|| {
+        OpenError(format!(
+            "klamm.remote.folder: {path} is no folder; create or mount it"
+        ))
+    })?;
     let files = Arc::new(files.with_fsync(urgency == Urgency::Background));
-    Ok(Arc::new(Store::start(files.clone(), Some(files), format!("folder {path}"), config, urgency)?))
+    Ok(Arc::new(Store::start(
+        files.clone(),
+        Some(files),
+        format!("folder {path}"),
+        config,
+        urgency,
+    )?))
 }
 
 fn failed(subject: &str, reason: impl std::fmt::Display) -> OpenError {
@@ -76,5 +97,7 @@ fn failed(subject: &str, reason: impl std::fmt::Display) -> OpenError {
 }
 
 fn required<'c>(value: &'c Option<String>, name: &str) -> Result<&'c str, OpenError> {
-    value.as_deref().ok_or_else(|| OpenError(format!("{name} must be set")))
+    value
+        .as_deref()
+        .ok_or_else(|| OpenError(format!("{name} must be set")))
 }

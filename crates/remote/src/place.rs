@@ -25,12 +25,19 @@ pub struct Place {
 ///
 /// # Errors
 /// A value is not valid, or a name that begins with `klamm.remote.` is unknown.
-pub fn settings(values: impl IntoIterator<Item = (String, String)>) -> Result<RemoteConfig, OpenError> {
-    let values: Values = values.into_iter().filter(|(name, _)| name.starts_with("klamm.remote.")).collect();
+pub fn settings(
+    values: impl IntoIterator<Item = (String, String)>,
+) -> Result<RemoteConfig, OpenError> {
+    let values: Values = values
+        .into_iter()
+        .filter(|(name, _)| name.starts_with("klamm.remote."))
+        .collect();
     if let Some(name) = values.keys().find(|name| !is_known(name)) {
         return Err(failed(name, "there is no such setting"));
     }
-    Ok(RemoteConfig::new(&Layers::new(values).map_err(|error| OpenError(error.to_string()))?))
+    Ok(RemoteConfig::new(
+        &Layers::new(values).map_err(|error| OpenError(error.to_string()))?,
+    ))
 }
 
 /// Returns the credentials that an S3 client with these settings has, to sign requests to other services of AWS.
@@ -60,15 +67,25 @@ impl Place {
     ///
     /// # Errors
     /// The URL or a setting is wrong, credentials are missing, or the folder does not exist.
-    pub fn open(url: &str, config: &RemoteConfig, options: &[(&str, &str)]) -> Result<Self, OpenError> {
+    pub fn open(
+        url: &str,
+        config: &RemoteConfig,
+        options: &[(&str, &str)],
+    ) -> Result<Self, OpenError> {
         if let Some(folder) = Self::folder_of(url) {
             return Self::open_folder(folder);
         }
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        if bucket.is_empty() || !bucket.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+        if bucket.is_empty()
+            || !bucket
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
+        {
             // The URL is not quoted: it may hold a password.
-            return Err(OpenError(format!("a bucket's name must follow {scheme}://")));
+            return Err(OpenError(format!(
+                "a bucket's name must follow {scheme}://"
+            )));
         }
         let path = object_store::path::Path::parse(prefix).map_err(|error| failed(url, error))?;
         let mut config = config.clone();
@@ -77,9 +94,18 @@ impl Place {
             "s3" | "s3a" => Arc::new(PrefixStore::new(clouds::s3(&config, options)?, path)),
             "gs" | "gcs" => Arc::new(PrefixStore::new(clouds::gcs(&config, options)?, path)),
             "az" | "azure" => Arc::new(PrefixStore::new(clouds::azure(&config, options)?, path)),
-            _ => return Err(failed(url, "give s3://, gs:// or az:// with a bucket, or a folder's path")),
+            _ => {
+                return Err(failed(
+                    url,
+                    "give s3://, gs:// or az:// with a bucket, or a folder's path",
+                ));
+            }
         };
-        Ok(Self { objects, folder: None, url: url.trim_end_matches('/').to_owned() })
+        Ok(Self {
+            objects,
+            folder: None,
+            url: url.trim_end_matches('/').to_owned(),
+        })
     }
 
     /// Returns a whole bucket of S3 that is reached in a role or through a proxy, without contacting it.
@@ -95,7 +121,11 @@ impl Place {
         let mut config = config.clone();
         config.bucket = Some(bucket.to_owned());
         let objects = Arc::new(clouds::s3_through(&config, options, access)?);
-        Ok(Self { objects, folder: None, url: format!("s3://{bucket}") })
+        Ok(Self {
+            objects,
+            folder: None,
+            url: format!("s3://{bucket}"),
+        })
     }
 
     /// Returns the folder that a URL names; `None` for a bucket.
@@ -112,10 +142,25 @@ impl Place {
     /// # Errors
     /// The folder does not exist.
     pub fn open_folder(folder: &Path) -> Result<Self, OpenError> {
-        let missing = || OpenError(format!("{} is no folder; create or mount it", folder.display()));
-        let folder = folder.canonicalize().ok().filter(|it| it.is_dir()).ok_or_else(missing)?;
-        let files = LocalFileSystem::new_with_prefix(&folder).map_err(|_| missing())?.with_fsync(true);
-        Ok(Self { objects: Arc::new(files), url: folder.display().to_string(), folder: Some(folder) })
+        let missing = || {
+            OpenError(format!(
+                "{} is no folder; create or mount it",
+                folder.display()
+            ))
+        };
+        let folder = folder
+            .canonicalize()
+            .ok()
+            .filter(|it| it.is_dir())
+            .ok_or_else(missing)?;
+        let files = LocalFileSystem::new_with_prefix(&folder)
+            .map_err(|_| missing())?
+            .with_fsync(true);
+        Ok(Self {
+            objects: Arc::new(files),
+            url: folder.display().to_string(),
+            folder: Some(folder),
+        })
     }
 
     /// Returns the objects, with names relative to the place.

@@ -50,19 +50,34 @@ impl AssumedRole {
         first: AwsCredentialProvider,
         client: HttpClient,
     ) -> Result<Self, OpenError> {
-        let url = Url::parse(&role.endpoint).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let mut url = url.ok_or_else(|| failed("the token service", "give an http:// or https:// URL"))?;
+        let url = Url::parse(&role.endpoint)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"));
+        let mut url =
+            url.ok_or_else(|| failed("the token service", "give an http:// or https:// URL"))?;
         url.query_pairs_mut()
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
-            .extend_pairs([("RoleArn", &role.arn), ("RoleSessionName", &role.session_name)])
+            .extend_pairs([
+                ("RoleArn", &role.arn),
+                ("RoleSessionName", &role.session_name),
+            ])
             .append_pair("DurationSeconds", &SESSION.as_secs().to_string())
             .extend_pairs(role.external_id.iter().map(|id| ("ExternalId", id)));
-        Ok(Self { url, region: region.to_owned(), first, client, session: Mutex::default() })
+        Ok(Self {
+            url,
+            region: region.to_owned(),
+            first,
+            client,
+            session: Mutex::default(),
+        })
     }
 
     async fn current(&self) -> Result<Arc<AwsCredential>, Failure> {
         let mut session = self.session.lock().await;
-        if let Some((_, credential)) = session.as_ref().filter(|(began, _)| began.elapsed() < RENEW_AFTER) {
+        if let Some((_, credential)) = session
+            .as_ref()
+            .filter(|(began, _)| began.elapsed() < RENEW_AFTER)
+        {
             return Ok(Arc::clone(credential));
         }
         let began = Instant::now();
@@ -89,20 +104,34 @@ impl AssumedRole {
         }
         // The values go into headers, and none of them has a character that XML escapes.
         let value = |name| {
-            let value = element(&body, name).filter(|text| text.bytes().all(|byte| byte.is_ascii_graphic()));
-            value.map(str::to_owned).ok_or_else(|| format!("the token service's answer has no valid {name}"))
+            let value = element(&body, name)
+                .filter(|text| text.bytes().all(|byte| byte.is_ascii_graphic()));
+            value
+                .map(str::to_owned)
+                .ok_or_else(|| format!("the token service's answer has no valid {name}"))
         };
         let token = Some(value("SessionToken")?);
-        Ok(AwsCredential { key_id: value("AccessKeyId")?, secret_key: value("SecretAccessKey")?, token })
+        Ok(AwsCredential {
+            key_id: value("AccessKeyId")?,
+            secret_key: value("SecretAccessKey")?,
+            token,
+        })
     }
 }
 
 impl CredentialProvider for AssumedRole {
     type Credential = AwsCredential;
 
-    fn get_credential<'s: 'f, 'f>(&'s self) -> BoxFuture<'f, object_store::Result<Arc<AwsCredential>>> {
+    fn get_credential<'s: 'f, 'f>(
+        &'s self,
+    ) -> BoxFuture<'f, object_store::Result<Arc<AwsCredential>>> {
         Box::pin(async {
-            self.current().await.map_err(|source| object_store::Error::Generic { store: "S3", source })
+            self.current()
+                .await
+                .map_err(|source| object_store::Error::Generic {
+                    store: "S3",
+                    source,
+                })
         })
     }
 }
@@ -110,5 +139,6 @@ impl CredentialProvider for AssumedRole {
 /// Returns the text of the first XML element of this name.
 fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>")).map(|(text, _)| text.trim())
+    rest.split_once(&format!("</{name}>"))
+        .map(|(text, _)| text.trim())
 }

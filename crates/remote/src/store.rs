@@ -66,11 +66,15 @@ impl Store {
         config: &RemoteConfig,
         urgency: Urgency,
     ) -> Result<Self, OpenError> {
-        let count =
-            std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(CORES_PER_THREAD));
-        let threads = (0..count).map(|_| start_thread(urgency)).collect::<io::Result<_>>();
-        let threads = threads.map_err(|error| OpenError(format!("cannot start a thread: {error}")))?;
-        let patience = Duration::from_millis(config.request_timeout_ms as u64) * TIMEOUTS_PER_OPERATION;
+        let count = std::thread::available_parallelism()
+            .map_or(1, |cores| cores.get().div_ceil(CORES_PER_THREAD));
+        let threads = (0..count)
+            .map(|_| start_thread(urgency))
+            .collect::<io::Result<_>>();
+        let threads =
+            threads.map_err(|error| OpenError(format!("cannot start a thread: {error}")))?;
+        let patience =
+            Duration::from_millis(config.request_timeout_ms as u64) * TIMEOUTS_PER_OPERATION;
         Ok(Self {
             config: config.clone(),
             urgency,
@@ -93,9 +97,13 @@ impl Store {
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
-        let request = request(self.objects.clone(), Path::from(format!("{}/{key}", self.config.prefix)));
+        let request = request(
+            self.objects.clone(),
+            Path::from(format!("{}/{key}", self.config.prefix)),
+        );
         let (key, address, patience) = (key.to_owned(), self.address.clone(), self.patience);
-        let (thread, _) = &self.threads[self.turn.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
+        let (thread, _) =
+            &self.threads[self.turn.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
         let running = thread.spawn(async move { tokio::time::timeout(patience, request).await });
         // An upload that was given up would take the line from the others, outside of their limit.
         let ends_with_reply = self.urgency == Urgency::Prompt || verb == "write";
@@ -111,28 +119,36 @@ impl Store {
                 Ok(Err(_)) => format!("no answer within {} s", patience.as_secs()),
                 Err(error) => error.to_string(),
             };
-            Err(StoreError::Failed(format!("cannot {verb} {key} in {address}: {reason}")))
+            Err(StoreError::Failed(format!(
+                "cannot {verb} {key} in {address}: {reason}"
+            )))
         })
     }
 }
 
 impl RemoteStore for Store {
     fn put(&self, key: &str, content: Bytes) -> StoreReply<()> {
-        self.run(
-            "write",
-            key,
-            |objects, path| async move { objects.put(&path, content.into()).await.map(drop) },
-        )
+        self.run("write", key, |objects, path| async move {
+            objects.put(&path, content.into()).await.map(drop)
+        })
     }
 
     fn get(&self, key: &str, range: Range<u64>) -> StoreReply<Bytes> {
-        self.run("read", key, |objects, path| async move { objects.get_range(&path, range).await })
+        self.run("read", key, |objects, path| async move {
+            objects.get_range(&path, range).await
+        })
     }
 
     fn folders(&self, folder: &str) -> StoreReply<Vec<String>> {
         self.run("list", folder, |objects, path| async move {
-            let folders = objects.list_with_delimiter(Some(&path)).await?.common_prefixes;
-            Ok(folders.iter().filter_map(|folder| Some(folder.filename()?.to_owned())).collect())
+            let folders = objects
+                .list_with_delimiter(Some(&path))
+                .await?
+                .common_prefixes;
+            Ok(folders
+                .iter()
+                .filter_map(|folder| Some(folder.filename()?.to_owned()))
+                .collect())
         })
     }
 
@@ -142,8 +158,10 @@ impl RemoteStore for Store {
             if let Some(files) = files {
                 let path = files.path_to_filesystem(&path)?;
                 let removed = tokio::task::spawn_blocking(move || remove_files(&path)).await?;
-                return removed
-                    .map_err(|error| object_store::Error::Generic { store: "folder", source: error.into() });
+                return removed.map_err(|error| object_store::Error::Generic {
+                    store: "folder",
+                    source: error.into(),
+                });
             }
             let mut removed =
                 objects.delete_stream(objects.list(Some(&path)).map_ok(|it| it.location).boxed());
@@ -158,7 +176,9 @@ impl RemoteStore for Store {
 
     fn prompt(&self) -> Option<Arc<dyn RemoteStore>> {
         let opened = crate::open_for(&self.config, Urgency::Prompt);
-        opened.inspect_err(|error| tracing::warn!("the relay shares the client of the tier: {error}")).ok()
+        opened
+            .inspect_err(|error| tracing::warn!("the relay shares the client of the tier: {error}"))
+            .ok()
     }
 }
 
@@ -171,7 +191,9 @@ impl fmt::Display for Store {
 /// Also removes the half-written files of a killed broker, which the client's listing hides.
 fn remove_files(folder: &std::path::Path) -> io::Result<()> {
     match std::fs::remove_dir_all(folder) {
-        Ok(()) => folder.parent().map_or(Ok(()), |parent| std::fs::File::open(parent)?.sync_all()),
+        Ok(()) => folder
+            .parent()
+            .map_or(Ok(()), |parent| std::fs::File::open(parent)?.sync_all()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
     }
@@ -182,12 +204,20 @@ fn remove_files(folder: &std::path::Path) -> io::Result<()> {
 pub fn describe(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let cause = std::iter::successors(error.source(), |&error| error.source()).last();
-    if let Some(cause) = cause.map(ToString::to_string).filter(|cause| !text.contains(cause)) {
+    if let Some(cause) = cause
+        .map(ToString::to_string)
+        .filter(|cause| !text.contains(cause))
+    {
         text = format!("{text}: {cause}");
     }
-    let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
-    let words = words
-        .map(|word| word.split_once('?').filter(|(url, _)| url.contains("://")).map_or(word, |(url, _)| url));
+    let words = text
+        .split(|c: char| c.is_whitespace() || c.is_control())
+        .filter(|word| !word.is_empty());
+    let words = words.map(|word| {
+        word.split_once('?')
+            .filter(|(url, _)| url.contains("://"))
+            .map_or(word, |(url, _)| url)
+    });
     words.collect::<Vec<_>>().join(" ")
 }
 
@@ -198,11 +228,13 @@ fn start_thread(urgency: Urgency) -> io::Result<(Handle, oneshot::Sender<()>)> {
         .max_blocking_threads(FILE_THREADS_MAX)
         .build()?;
     let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
-    std::thread::Builder::new().name("klamm-remote".to_owned()).spawn(move || {
-        if urgency == Urgency::Background {
-            klamm_system::lower_thread_priority();
-        }
-        runtime.block_on(stopped)
-    })?;
+    std::thread::Builder::new()
+        .name("klamm-remote".to_owned())
+        .spawn(move || {
+            if urgency == Urgency::Background {
+                klamm_system::lower_thread_priority();
+            }
+            runtime.block_on(stopped)
+        })?;
     Ok((handle, stop))
 }

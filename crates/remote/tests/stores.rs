@@ -11,7 +11,9 @@ use klamm_config::{Layers, RemoteConfig};
 use klamm_log::remote::{RemoteStore, StoreError};
 
 fn open(settings: &[(&str, &str)]) -> Result<Arc<dyn RemoteStore>, String> {
-    let values = settings.iter().map(|(name, value)| (format!("klamm.remote.{name}"), value.to_string()));
+    let values = settings
+        .iter()
+        .map(|(name, value)| (format!("klamm.remote.{name}"), value.to_string()));
     klamm_remote::open(&RemoteConfig::new(&Layers::new(values.collect()).unwrap()))
         .map_err(|error| error.to_string())
 }
@@ -23,7 +25,9 @@ fn refusing_server() -> (String, JoinHandle<String>) {
     let serve = move || {
         let (mut socket, _) = listener.accept().unwrap();
         let head = read_head(&socket);
-        socket.write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n").unwrap();
+        socket
+            .write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n")
+            .unwrap();
         head
     };
     (url, std::thread::spawn(serve))
@@ -31,7 +35,8 @@ fn refusing_server() -> (String, JoinHandle<String>) {
 
 /// Returns the URL of a server that leaves its first request unanswered, and has the object `content`.
 fn losing_server() -> String {
-    const ANSWER: &[u8] = b"HTTP/1.1 206 Partial Content\r\netag: 1\r\ncontent-range: bytes 0-6/7\r\n\
+    const ANSWER: &[u8] =
+        b"HTTP/1.1 206 Partial Content\r\netag: 1\r\ncontent-range: bytes 0-6/7\r\n\
         last-modified: Thu, 01 Jan 1970 00:00:00 GMT\r\ncontent-length: 7\r\n\r\ncontent";
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -47,14 +52,22 @@ fn losing_server() -> String {
 }
 
 fn read_head(socket: &TcpStream) -> String {
-    BufReader::new(socket).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect()
+    BufReader::new(socket)
+        .lines()
+        .map_while(Result::ok)
+        .take_while(|line| !line.is_empty())
+        .collect()
 }
 
 #[tokio::test]
 async fn a_folder_is_removed_with_half_written_files_and_without_its_namesakes() {
     let root = tempfile::tempdir().unwrap();
-    let store =
-        open(&[("store", "folder"), ("folder", root.path().to_str().unwrap()), ("prefix", "/p/")]).unwrap();
+    let store = open(&[
+        ("store", "folder"),
+        ("folder", root.path().to_str().unwrap()),
+        ("prefix", "/p/"),
+    ])
+    .unwrap();
     for key in ["c/a/x", "c/ab/x"] {
         store.put(key, "content".into()).await.unwrap();
     }
@@ -64,7 +77,10 @@ async fn a_folder_is_removed_with_half_written_files_and_without_its_namesakes()
     assert_eq!(store.folders("c").await.unwrap(), ["ab"]);
     assert_eq!(store.folders("other").await, Ok(Vec::new()));
     assert_eq!(store.get("c/ab/x", 3..6).await.unwrap(), "ten");
-    assert_eq!(store.get("c/a/x", 0..1).await, Err(StoreError::Missing("c/a/x".to_owned())));
+    assert_eq!(
+        store.get("c/a/x", 0..1).await,
+        Err(StoreError::Missing("c/a/x".to_owned()))
+    );
 }
 
 #[tokio::test]
@@ -75,8 +91,16 @@ async fn credentials_come_from_a_file_and_stay_out_of_errors() {
     let files: [(_, Vec<u8>, _); 4] = [
         ("s3", of_tools.into(), "x-amz-security-token: mine"),
         ("s3", profiles.into(), "Credential=mine/"),
-        ("s3", profiles.encode_utf16().flat_map(u16::to_le_bytes).collect(), "Credential=mine/"),
-        ("azure", "account_name=mine\nsas_token=sv=1&sig=hidden".into(), "sig=hidden"),
+        (
+            "s3",
+            profiles.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            "Credential=mine/",
+        ),
+        (
+            "azure",
+            "account_name=mine\nsas_token=sv=1&sig=hidden".into(),
+            "sig=hidden",
+        ),
     ];
     for (kind, content, sent) in files {
         let (file, (url, request)) = (tempfile::NamedTempFile::new().unwrap(), refusing_server());
@@ -90,8 +114,14 @@ async fn credentials_come_from_a_file_and_stay_out_of_errors() {
         let store = open(&settings).unwrap();
         let error = store.get("key", 0..1).await.unwrap_err().to_string();
         assert!(request.join().unwrap().contains(sent), "{kind}");
-        assert!(error.starts_with(&format!("cannot read key in bucket b at {url}: ")), "{error}");
-        assert!(error.contains("403") && !error.contains("hidden"), "{error}");
+        assert!(
+            error.starts_with(&format!("cannot read key in bucket b at {url}: ")),
+            "{error}"
+        );
+        assert!(
+            error.contains("403") && !error.contains("hidden"),
+            "{error}"
+        );
     }
 }
 
@@ -105,8 +135,11 @@ async fn objects_are_removed_without_the_bulk_request() {
         [LISTING, ""].map(|body| {
             let (mut socket, _) = listener.accept().unwrap();
             let (head, length) = (read_head(&socket), body.len());
-            write!(socket, "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
-                .unwrap();
+            write!(
+                socket,
+                "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+            )
+            .unwrap();
             head
         })
     });
@@ -149,7 +182,10 @@ fn an_upload_that_is_given_up_ends() {
     let settings = [
         ("store", "s3"),
         ("bucket", "b"),
-        ("endpoint", &format!("http://{}", listener.local_addr().unwrap())),
+        (
+            "endpoint",
+            &format!("http://{}", listener.local_addr().unwrap()),
+        ),
         ("access.key.id", "a"),
         ("secret.access.key", "s"),
         ("request.timeout.ms", "600000"),
@@ -159,8 +195,12 @@ fn an_upload_that_is_given_up_ends() {
     let (mut socket, _) = listener.accept().unwrap();
     assert!(read_head(&socket).starts_with("PUT /b/key "));
     drop(reply);
-    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    socket.read_to_end(&mut Vec::new()).expect("the client closes the connection");
+    socket
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
+    socket
+        .read_to_end(&mut Vec::new())
+        .expect("the client closes the connection");
 }
 
 #[test]
@@ -181,10 +221,15 @@ fn wrong_settings_are_named() {
         (("bucket", "b/path"), "klamm.remote.prefix"),
         (("endpoint", &url["http://".len()..]), "http:// or https://"),
         (("ca.file", "Cargo.toml"), "no certificate"),
-        (("credentials.file", "src/lib.rs"), "src/lib.rs: line 1 is not name=value"),
+        (
+            ("credentials.file", "src/lib.rs"),
+            "src/lib.rs: line 1 is not name=value",
+        ),
     ];
     for (setting, part) in wrong {
-        let error = open(&[&right[..], &[setting]].concat()).err().unwrap_or_default();
+        let error = open(&[&right[..], &[setting]].concat())
+            .err()
+            .unwrap_or_default();
         assert!(error.contains(part), "{setting:?}: {error}");
     }
 }
@@ -194,12 +239,26 @@ async fn gcs_gets_a_token_signed_with_the_service_accounts_key() {
     let pem = include_str!("../../net/tests/tls/stores/server-pkcs1.pem");
     let key = &pem[pem.find("-----BEGIN RSA").unwrap()..];
     let (file, (url, request)) = (tempfile::NamedTempFile::new().unwrap(), refusing_server());
-    let account = format!("{{\"private_key\":{key:?},\"private_key_id\":\"1\",\"client_email\":\"broker\"}}");
+    let account =
+        format!("{{\"private_key\":{key:?},\"private_key_id\":\"1\",\"client_email\":\"broker\"}}");
     fs::write(&file, format!("\u{feff}{account}\r\n")).unwrap();
     let path = file.path().to_str().unwrap();
-    let store = open(&[("store", "gcs"), ("bucket", "b"), ("endpoint", &url), ("credentials.file", path)]);
-    let error = store.unwrap().get("key", 0..1).await.unwrap_err().to_string();
+    let store = open(&[
+        ("store", "gcs"),
+        ("bucket", "b"),
+        ("endpoint", &url),
+        ("credentials.file", path),
+    ]);
+    let error = store
+        .unwrap()
+        .get("key", 0..1)
+        .await
+        .unwrap_err()
+        .to_string();
     let head = request.join().unwrap();
-    assert!(head.starts_with("GET /b/key ") && head.contains("Bearer eyJ"), "{head}");
+    assert!(
+        head.starts_with("GET /b/key ") && head.contains("Bearer eyJ"),
+        "{head}"
+    );
     assert!(error.contains("403") && !error.contains("eyJ"), "{error}");
 }

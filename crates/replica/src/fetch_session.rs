@@ -113,7 +113,8 @@ pub struct PartitionAnswer {
 impl PartitionAnswer {
     /// Whether the requester has all committed records, and the answer asks nothing of it.
     pub fn is_idle(&self, wanted: &Wanted) -> bool {
-        self.high_watermark == wanted.fetch_offset && !(self.has_records || self.must_send || self.is_error)
+        self.high_watermark == wanted.fetch_offset
+            && !(self.has_records || self.must_send || self.is_error)
     }
 }
 
@@ -174,7 +175,11 @@ struct Session {
 impl FetchSessions {
     /// A cache with room for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub fn new(slots: usize) -> Self {
-        Self { slots, partitions_max: usize::MAX, sessions: HashMap::default() }
+        Self {
+            slots,
+            partitions_max: usize::MAX,
+            sessions: HashMap::default(),
+        }
     }
 
     /// Sets how many partitions the session of a consumer may have. One that grows beyond that ends.
@@ -235,7 +240,8 @@ impl FetchSessions {
         idle: impl IntoIterator<Item = (&'p PartitionKey, &'p Wanted)>,
     ) {
         if let Some(session) = self.sessions.get_mut(&session_id) {
-            idle.into_iter().for_each(|(key, wanted)| session.park(key, wanted));
+            idle.into_iter()
+                .for_each(|(key, wanted)| session.park(key, wanted));
         }
     }
 
@@ -245,20 +251,34 @@ impl FetchSessions {
         session_id: i32,
         keys: impl IntoIterator<Item = PartitionKey>,
     ) -> Vec<(PartitionKey, Wanted)> {
-        let Some(session) = self.sessions.get_mut(&session_id) else { return Vec::new() };
-        keys.into_iter().filter_map(|key| session.unpark(&key).map(|wanted| (key, wanted))).collect()
+        let Some(session) = self.sessions.get_mut(&session_id) else {
+            return Vec::new();
+        };
+        keys.into_iter()
+            .filter_map(|key| session.unpark(&key).map(|wanted| (key, wanted)))
+            .collect()
     }
 
     /// Frees the sessions that followers have not used for long. Each restart of a follower leaves some.
     pub fn remove_abandoned_by_followers(&mut self, now_ms: i64) {
-        self.sessions.retain(|_, session| !session.privileged || now_ms - session.used_ms <= EVICTION_MS);
+        self.sessions
+            .retain(|_, session| !session.privileged || now_ms - session.used_ms <= EVICTION_MS);
     }
 
     fn begin_full(&mut self, request: SessionRequest, new_id: u32, now_ms: i64) -> FetchPlan {
         self.sessions.remove(&request.session_id);
-        let wants_session = request.session_epoch == INITIAL_EPOCH && !request.partitions.is_empty();
-        let kind = if wants_session { self.create(&request, new_id, now_ms) } else { PlanKind::Sessionless };
-        FetchPlan { kind, session_len: request.partitions.len(), partitions: request.partitions }
+        let wants_session =
+            request.session_epoch == INITIAL_EPOCH && !request.partitions.is_empty();
+        let kind = if wants_session {
+            self.create(&request, new_id, now_ms)
+        } else {
+            PlanKind::Sessionless
+        };
+        FetchPlan {
+            kind,
+            session_len: request.partitions.len(),
+            partitions: request.partitions,
+        }
     }
 
     fn create(&mut self, request: &SessionRequest, new_id: u32, now_ms: i64) -> PlanKind {
@@ -270,29 +290,40 @@ impl FetchSessions {
         while self.sessions.contains_key(&session_id) {
             session_id = session_id.checked_add(1).unwrap_or(1);
         }
-        self.sessions.insert(session_id, Session::new(request, now_ms));
+        self.sessions
+            .insert(session_id, Session::new(request, now_ms));
         PlanKind::Full { session_id }
     }
 
     /// Whether the request's session may have `count` partitions, `added` of them new. Idle sessions of other
     /// consumers give way.
-    fn may_hold(&mut self, request: &SessionRequest, count: usize, added: usize, now_ms: i64) -> bool {
+    fn may_hold(
+        &mut self,
+        request: &SessionRequest,
+        count: usize,
+        added: usize,
+        now_ms: i64,
+    ) -> bool {
         if request.privileged || added == 0 {
             return true;
         }
-        let is_long =
-            |key: &PartitionKey| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
+        let is_long = |key: &PartitionKey| matches!(&key.topic, TopicKey::Name(name) if name.len() > NAME_BYTES_MAX);
         if count > self.partitions_max || request.partitions.iter().any(|(key, _)| is_long(key)) {
             return false;
         }
         if self.consumer_partitions() + added > CONSUMER_PARTITIONS_MAX {
-            self.sessions.retain(|_, session| session.privileged || now_ms - session.used_ms <= EVICTION_MS);
+            self.sessions
+                .retain(|_, session| session.privileged || now_ms - session.used_ms <= EVICTION_MS);
         }
         self.consumer_partitions() + added <= CONSUMER_PARTITIONS_MAX
     }
 
     fn consumer_partitions(&self) -> usize {
-        self.sessions.values().filter(|session| !session.privileged).map(Session::len).sum()
+        self.sessions
+            .values()
+            .filter(|session| !session.privileged)
+            .map(Session::len)
+            .sum()
     }
 
     /// True when a session may be added, perhaps in place of another.
@@ -300,15 +331,26 @@ impl FetchSessions {
         if self.sessions.len() < self.slots {
             return true;
         }
-        let candidates = self.sessions.iter().filter(|(_, session)| session.may_give_way_to(request, now_ms));
-        let victim = candidates.min_by_key(|(id, session)| (session.privileged, session.len(), **id));
+        let candidates = self
+            .sessions
+            .iter()
+            .filter(|(_, session)| session.may_give_way_to(request, now_ms));
+        let victim =
+            candidates.min_by_key(|(id, session)| (session.privileged, session.len(), **id));
         let victim = victim.map(|(id, _)| *id);
         victim.is_some_and(|id| self.sessions.remove(&id).is_some())
     }
 
-    fn begin_incremental(&mut self, request: SessionRequest, now_ms: i64) -> Result<FetchPlan, ErrorCode> {
+    fn begin_incremental(
+        &mut self,
+        request: SessionRequest,
+        now_ms: i64,
+    ) -> Result<FetchPlan, ErrorCode> {
         let session_id = request.session_id;
-        let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
+        let session = self
+            .sessions
+            .get_mut(&session_id)
+            .ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         if session.next_epoch != request.session_epoch {
             return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
         }
@@ -329,16 +371,27 @@ impl FetchSessions {
         if !self.may_hold(&request, count, added, now_ms) {
             self.sessions.remove(&session_id);
         }
-        let session = self.sessions.get_mut(&session_id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
+        let session = self
+            .sessions
+            .get_mut(&session_id)
+            .ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         for (key, wanted) in request.partitions {
             session.upsert(key, wanted);
         }
         let (partitions, session_len) = (session.wanted(), session.len());
         if session_len == 0 {
             self.sessions.remove(&session_id);
-            return Ok(FetchPlan { kind: PlanKind::Sessionless, session_len, partitions });
+            return Ok(FetchPlan {
+                kind: PlanKind::Sessionless,
+                session_len,
+                partitions,
+            });
         }
-        Ok(FetchPlan { kind: PlanKind::Incremental { session_id }, session_len, partitions })
+        Ok(FetchPlan {
+            kind: PlanKind::Incremental { session_id },
+            session_len,
+            partitions,
+        })
     }
 }
 
@@ -367,7 +420,8 @@ impl Session {
         let idle = now_ms - self.used_ms > EVICTION_MS;
         let outranked = request.privileged && !self.privileged;
         let aged = now_ms - self.created_ms > EVICTION_MS;
-        let worth_less = (self.privileged, self.len()) < (request.privileged, request.partitions.len());
+        let worth_less =
+            (self.privileged, self.len()) < (request.privileged, request.partitions.len());
         idle || outranked || (aged && worth_less)
     }
 
@@ -380,7 +434,9 @@ impl Session {
     }
 
     fn park(&mut self, key: &PartitionKey, wanted: &Wanted) {
-        let Some(&position) = self.positions.get(key) else { return };
+        let Some(&position) = self.positions.get(key) else {
+            return;
+        };
         if let Entry::Occupied(entry) = self.order.entry(position)
             && entry.get().1.wanted == *wanted
         {
@@ -396,7 +452,10 @@ impl Session {
     }
 
     fn wanted(&self) -> Vec<(PartitionKey, Wanted)> {
-        self.order.values().map(|(key, cached)| (key.clone(), cached.wanted)).collect()
+        self.order
+            .values()
+            .map(|(key, cached)| (key.clone(), cached.wanted))
+            .collect()
     }
 
     fn remove(&mut self, key: &PartitionKey) {
@@ -408,12 +467,19 @@ impl Session {
 
     fn upsert(&mut self, key: PartitionKey, wanted: Wanted) {
         self.unpark(&key);
-        let known = self.positions.get(&key).and_then(|position| self.order.get_mut(position));
+        let known = self
+            .positions
+            .get(&key)
+            .and_then(|position| self.order.get_mut(position));
         if let Some((_, cached)) = known {
             cached.wanted = wanted;
             return;
         }
-        let cached = CachedPartition { wanted, answered_high_watermark: -1, answered_log_start_offset: -1 };
+        let cached = CachedPartition {
+            wanted,
+            answered_high_watermark: -1,
+            answered_log_start_offset: -1,
+        };
         self.append(key, cached);
     }
 
@@ -424,16 +490,28 @@ impl Session {
     }
 
     fn note_all(&mut self, plan: &FetchPlan, answers: &[PartitionAnswer]) -> Vec<bool> {
-        plan.partitions.iter().zip(answers).map(|((key, _), answer)| self.note(key, answer)).collect()
+        plan.partitions
+            .iter()
+            .zip(answers)
+            .map(|((key, _), answer)| self.note(key, answer))
+            .collect()
     }
 
     /// True when the answer says something new.
     fn note(&mut self, key: &PartitionKey, answer: &PartitionAnswer) -> bool {
-        let Some(&position) = self.positions.get(key) else { return true };
-        let Some((_, cached)) = self.order.get_mut(&position) else { return true };
+        let Some(&position) = self.positions.get(key) else {
+            return true;
+        };
+        let Some((_, cached)) = self.order.get_mut(&position) else {
+            return true;
+        };
         let changed = cached.answered_high_watermark != answer.high_watermark
             || cached.answered_log_start_offset != answer.log_start_offset;
-        cached.answered_high_watermark = if answer.is_error { -1 } else { answer.high_watermark };
+        cached.answered_high_watermark = if answer.is_error {
+            -1
+        } else {
+            answer.high_watermark
+        };
         cached.answered_log_start_offset = answer.log_start_offset;
         if answer.has_records && self.order.len() > 1 {
             self.move_to_end(position);
@@ -458,7 +536,10 @@ mod tests {
     use super::*;
 
     fn key(partition: i32) -> PartitionKey {
-        PartitionKey { topic: TopicKey::Id(Uuid([7; 16])), partition }
+        PartitionKey {
+            topic: TopicKey::Id(Uuid([7; 16])),
+            partition,
+        }
     }
 
     fn wanted(fetch_offset: i64) -> Wanted {
@@ -473,7 +554,10 @@ mod tests {
     }
 
     fn request(session_id: i32, session_epoch: i32, partitions: &[(i32, i64)]) -> SessionRequest {
-        let partitions = partitions.iter().map(|&(index, offset)| (key(index), wanted(offset))).collect();
+        let partitions = partitions
+            .iter()
+            .map(|&(index, offset)| (key(index), wanted(offset)))
+            .collect();
         SessionRequest {
             session_id,
             session_epoch,
@@ -491,23 +575,44 @@ mod tests {
         let three = [(0, 0), (1, 0), (2, 0)];
         let plan = sessions.begin(request(0, 0, &three), 5, 0).unwrap();
         assert_eq!((plan.session_id(), plan.partitions.len()), (NO_SESSION, 3));
-        assert_eq!(sessions.begin(request(0, 0, &three[..2]), 5, 0).unwrap().session_id(), 5);
-        assert_eq!(sessions.begin(request(5, 1, &three[..2]), 0, 0).unwrap().session_id(), 5);
+        assert_eq!(
+            sessions
+                .begin(request(0, 0, &three[..2]), 5, 0)
+                .unwrap()
+                .session_id(),
+            5
+        );
+        assert_eq!(
+            sessions
+                .begin(request(5, 1, &three[..2]), 0, 0)
+                .unwrap()
+                .session_id(),
+            5
+        );
         assert_eq!(
             sessions.begin(request(5, 2, &three[2..]), 0, 0),
             Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)
         );
         assert!(sessions.is_empty());
-        let follower = SessionRequest { privileged: true, ..request(0, 0, &three) };
+        let follower = SessionRequest {
+            privileged: true,
+            ..request(0, 0, &three)
+        };
         assert_eq!(sessions.begin(follower, 6, 0).unwrap().session_id(), 6);
     }
 
     #[test]
     fn consumers_share_one_bound_and_idle_ones_give_way() {
         let mut sessions = FetchSessions::new(10);
-        let all: Vec<_> = (0..CONSUMER_PARTITIONS_MAX as i32).map(|index| (index, 0)).collect();
-        let mut begin =
-            |partitions, now_ms| sessions.begin(request(0, 0, partitions), 5, now_ms).unwrap().session_id();
+        let all: Vec<_> = (0..CONSUMER_PARTITIONS_MAX as i32)
+            .map(|index| (index, 0))
+            .collect();
+        let mut begin = |partitions, now_ms| {
+            sessions
+                .begin(request(0, 0, partitions), 5, now_ms)
+                .unwrap()
+                .session_id()
+        };
         assert_eq!(begin(&all[..1], 0), 5);
         assert_eq!(begin(&all, EVICTION_MS), NO_SESSION);
         assert_eq!(begin(&all, EVICTION_MS + 1), 5);
@@ -524,7 +629,10 @@ mod tests {
     }
 
     fn order(plan: &FetchPlan) -> Vec<(i32, i64)> {
-        plan.partitions.iter().map(|(key, wanted)| (key.partition, wanted.fetch_offset)).collect()
+        plan.partitions
+            .iter()
+            .map(|(key, wanted)| (key.partition, wanted.fetch_offset))
+            .collect()
     }
 
     #[test]
@@ -539,28 +647,44 @@ mod tests {
     #[test]
     fn parked_partitions_return_when_they_are_unparked_or_named() {
         let mut sessions = FetchSessions::new(10);
-        let full = sessions.begin(request(0, 0, &[(0, 1), (1, 1), (2, 1)]), 77, 0).unwrap();
+        let full = sessions
+            .begin(request(0, 0, &[(0, 1), (1, 1), (2, 1)]), 77, 0)
+            .unwrap();
         sessions.finish(&full, &[answer(1, false); 3]);
         let all = || full.partitions.iter().map(|(key, wanted)| (key, wanted));
         sessions.park(77, all());
         let idle = sessions.begin(request(77, 1, &[]), 0, 0).unwrap();
         assert_eq!((idle.session_id(), order(&idle)), (77, vec![]));
 
-        assert_eq!(sessions.unpark(77, [key(2), key(2), key(3)]), [(key(2), wanted(1))]);
-        let next = SessionRequest { forgotten: vec![key(1)], ..request(77, 2, &[(0, 9)]) };
+        assert_eq!(
+            sessions.unpark(77, [key(2), key(2), key(3)]),
+            [(key(2), wanted(1))]
+        );
+        let next = SessionRequest {
+            forgotten: vec![key(1)],
+            ..request(77, 2, &[(0, 9)])
+        };
         let next = sessions.begin(next, 0, 0).unwrap();
         assert_eq!(order(&next), [(2, 1), (0, 9)]);
-        assert_eq!(sessions.finish(&next, &[answer(1, false), answer(9, false)]), [false, true]);
+        assert_eq!(
+            sessions.finish(&next, &[answer(1, false), answer(9, false)]),
+            [false, true]
+        );
 
         sessions.park(77, all());
         sessions.unpark(77, [key(1)]);
-        assert_eq!(order(&sessions.begin(request(77, 3, &[]), 0, 0).unwrap()), [(0, 9)]);
+        assert_eq!(
+            order(&sessions.begin(request(77, 3, &[]), 0, 0).unwrap()),
+            [(0, 9)]
+        );
     }
 
     #[test]
     fn an_incremental_answer_holds_what_changed() {
         let mut sessions = FetchSessions::new(10);
-        let full = sessions.begin(request(0, 0, &[(0, 1), (1, 2), (2, 3)]), 77, 0).unwrap();
+        let full = sessions
+            .begin(request(0, 0, &[(0, 1), (1, 2), (2, 3)]), 77, 0)
+            .unwrap();
         assert_eq!(full.session_id(), 77);
         assert_eq!(sessions.finish(&full, &[answer(1, false); 3]), [true; 3]);
 
@@ -572,14 +696,24 @@ mod tests {
         let mut change = request(77, 2, &[(3, 30)]);
         change.forgotten = vec![key(1)];
         let next = sessions.begin(change, 0, 2).unwrap();
-        assert_eq!(order(&next), [(2, 3), (0, 1), (3, 30)], "what yielded records is served last");
-        let error = PartitionAnswer { is_error: true, ..answer(-1, false) };
+        assert_eq!(
+            order(&next),
+            [(2, 3), (0, 1), (3, 30)],
+            "what yielded records is served last"
+        );
+        let error = PartitionAnswer {
+            is_error: true,
+            ..answer(-1, false)
+        };
         assert_eq!(
             sessions.finish(&next, &[error, answer(1, false), answer(-1, false)]),
             [true, false, true]
         );
         let next = sessions.begin(request(77, 3, &[]), 0, 3).unwrap();
-        assert!(sessions.finish(&next, &[answer(4, false); 3])[0], "after an error all is new");
+        assert!(
+            sessions.finish(&next, &[answer(4, false); 3])[0],
+            "after an error all is new"
+        );
     }
 
     #[test]
@@ -591,10 +725,16 @@ mod tests {
             (77, 2, true, ErrorCode::INVALID_FETCH_SESSION_EPOCH),
             (77, 1, false, ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR),
         ] {
-            let wrong = SessionRequest { by_id, ..request(id, epoch, &[(5, 5)]) };
+            let wrong = SessionRequest {
+                by_id,
+                ..request(id, epoch, &[(5, 5)])
+            };
             assert_eq!(sessions.begin(wrong, 0, 1), Err(error));
         }
-        assert_eq!(order(&sessions.begin(request(77, 1, &[]), 0, 2).unwrap()), [(0, 1)]);
+        assert_eq!(
+            order(&sessions.begin(request(77, 1, &[]), 0, 2).unwrap()),
+            [(0, 1)]
+        );
     }
 
     #[test]
@@ -606,7 +746,10 @@ mod tests {
         sessions.begin(request(0, 0, &[(0, 1)]), 78, 2).unwrap();
         let plan = sessions.begin(request(78, 0, &[(0, 1)]), 79, 3).unwrap();
         assert_eq!((plan.session_id(), sessions.len()), (79, 1));
-        let last = SessionRequest { forgotten: vec![key(0)], ..request(79, 1, &[]) };
+        let last = SessionRequest {
+            forgotten: vec![key(0)],
+            ..request(79, 1, &[])
+        };
         assert_eq!(sessions.begin(last, 0, 4).unwrap().session_id(), 0);
         assert!(sessions.is_empty());
     }
@@ -615,15 +758,26 @@ mod tests {
     fn a_full_cache_gives_way_to_followers_to_larger_sessions_and_after_idling() {
         let begin = |sessions: &mut FetchSessions, privileged, count: i32, id, now_ms| {
             let partitions: Vec<_> = (0..count).map(|index| (index, 0)).collect();
-            let wish = SessionRequest { privileged, ..request(0, 0, &partitions) };
+            let wish = SessionRequest {
+                privileged,
+                ..request(0, 0, &partitions)
+            };
             sessions.begin(wish, id, now_ms).unwrap().session_id()
         };
         let mut sessions = FetchSessions::new(2);
         assert_eq!(begin(&mut sessions, false, 1, 1, 0), 1);
         assert_eq!(begin(&mut sessions, true, 1, 2, 0), 2);
         assert_eq!(begin(&mut sessions, false, 9, 3, 1000), 0, "both are young");
-        assert_eq!(begin(&mut sessions, true, 1, 4, 1000), 4, "a follower displaces a consumer");
-        assert_eq!(begin(&mut sessions, false, 9, 5, EVICTION_MS + 2000), 5, "idle ones give way");
+        assert_eq!(
+            begin(&mut sessions, true, 1, 4, 1000),
+            4,
+            "a follower displaces a consumer"
+        );
+        assert_eq!(
+            begin(&mut sessions, false, 9, 5, EVICTION_MS + 2000),
+            5,
+            "idle ones give way"
+        );
         assert_eq!(sessions.len(), 2);
     }
 

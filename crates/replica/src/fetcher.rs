@@ -107,7 +107,13 @@ impl Fetcher {
 
     /// Follows a partition from `position` on; one that is followed goes on there.
     pub fn follow(&mut self, key: FetchKey, position: Position) {
-        let old = self.partitions.insert(key, Followed { position, not_before_ms: i64::MIN });
+        let old = self.partitions.insert(
+            key,
+            Followed {
+                position,
+                not_before_ms: i64::MIN,
+            },
+        );
         self.note_change(key, old);
     }
 
@@ -120,8 +126,10 @@ impl Fetcher {
     /// Does not ask for a partition before a time, because of an error or because it is throttled; the latest
     /// of several counts.
     pub fn delay(&mut self, key: FetchKey, not_before_ms: i64) {
-        if let Some(followed) =
-            self.partitions.get_mut(&key).filter(|followed| followed.not_before_ms < not_before_ms)
+        if let Some(followed) = self
+            .partitions
+            .get_mut(&key)
+            .filter(|followed| followed.not_before_ms < not_before_ms)
         {
             let old = *followed;
             followed.not_before_ms = not_before_ms;
@@ -132,7 +140,10 @@ impl Fetcher {
 
     /// When the next partition that waits is due; none when none waits.
     pub fn next_due_ms(&self, now_ms: i64) -> Option<i64> {
-        self.delayed.iter().map(|(due_ms, _)| *due_ms).find(|due_ms| *due_ms > now_ms)
+        self.delayed
+            .iter()
+            .map(|(due_ms, _)| *due_ms)
+            .find(|due_ms| *due_ms > now_ms)
     }
 
     /// The next request; none when nothing is to be asked for now.
@@ -148,12 +159,21 @@ impl Fetcher {
             self.changed = self.keys().collect();
         }
         let (session_id, session_epoch) = (self.session_id, self.session_epoch);
-        let mut request =
-            FetcherRequest { session_id, session_epoch, partitions: Vec::new(), forgotten: Vec::new() };
+        let mut request = FetcherRequest {
+            session_id,
+            session_epoch,
+            partitions: Vec::new(),
+            forgotten: Vec::new(),
+        };
         for key in std::mem::take(&mut self.changed) {
-            let due = self.partitions.get(&key).filter(|followed| followed.not_before_ms <= now_ms);
+            let due = self
+                .partitions
+                .get(&key)
+                .filter(|followed| followed.not_before_ms <= now_ms);
             let Some(&Followed { position, .. }) = due else {
-                request.forgotten.extend(self.sent.remove(&key).map(|_| key));
+                request
+                    .forgotten
+                    .extend(self.sent.remove(&key).map(|_| key));
                 continue;
             };
             if self.sent.insert(key, position) != Some(position) {
@@ -198,7 +218,10 @@ impl Fetcher {
 
     /// Panics where the module's invariants do not hold; for tests and simulation.
     pub fn check_invariants(&self) {
-        assert!(self.session_id != NO_SESSION || self.session_epoch == INITIAL_EPOCH, "{self:?}");
+        assert!(
+            self.session_id != NO_SESSION || self.session_epoch == INITIAL_EPOCH,
+            "{self:?}"
+        );
         assert!(self.session_epoch >= INITIAL_EPOCH, "{self:?}");
     }
 
@@ -229,16 +252,27 @@ mod tests {
     use super::*;
 
     fn key(partition: i32) -> FetchKey {
-        FetchKey { topic_id: Uuid([7; 16]), partition }
+        FetchKey {
+            topic_id: Uuid([7; 16]),
+            partition,
+        }
     }
 
     fn at(fetch_offset: i64) -> Position {
-        Position { leader_epoch: 5, fetch_offset, last_fetched_epoch: 4, log_start_offset: 0 }
+        Position {
+            leader_epoch: 5,
+            fetch_offset,
+            last_fetched_epoch: 4,
+            log_start_offset: 0,
+        }
     }
 
     fn fetcher(offsets: &[i64]) -> Fetcher {
         let mut fetcher = Fetcher::default();
-        offsets.iter().zip(0..).for_each(|(offset, index)| fetcher.follow(key(index), at(*offset)));
+        offsets
+            .iter()
+            .zip(0..)
+            .for_each(|(offset, index)| fetcher.follow(key(index), at(*offset)));
         fetcher
     }
 
@@ -248,9 +282,15 @@ mod tests {
 
     /// Session id, epoch, what is named with its offset, what is forgotten.
     fn sent(fetcher: &mut Fetcher, now_ms: i64) -> (i32, i32, Vec<(i32, i64)>, Vec<i32>) {
-        let request = fetcher.next_request(now_ms).expect("there is something to ask for");
+        let request = fetcher
+            .next_request(now_ms)
+            .expect("there is something to ask for");
         fetcher.check_invariants();
-        let named = request.partitions.iter().map(|(key, at)| (key.partition, at.fetch_offset)).collect();
+        let named = request
+            .partitions
+            .iter()
+            .map(|(key, at)| (key.partition, at.fetch_offset))
+            .collect();
         let forgotten = request.forgotten.iter().map(|key| key.partition).collect();
         (request.session_id, request.session_epoch, named, forgotten)
     }
@@ -258,14 +298,20 @@ mod tests {
     #[test]
     fn a_session_names_all_once_and_then_what_changed() {
         let mut fetcher = fetcher(&[10, 20, 30]);
-        assert_eq!(sent(&mut fetcher, 0), (0, 0, vec![(0, 10), (1, 20), (2, 30)], vec![]));
+        assert_eq!(
+            sent(&mut fetcher, 0),
+            (0, 0, vec![(0, 10), (1, 20), (2, 30)], vec![])
+        );
         assert!(fetcher.answered(ErrorCode::NONE, 77, &keys(&[0, 1, 2])));
         assert_eq!(sent(&mut fetcher, 0), (77, 1, vec![], vec![]));
         assert!(fetcher.answered(ErrorCode::NONE, 77, &keys(&[1])));
         fetcher.follow(key(1), at(25));
         fetcher.follow(key(3), at(40));
         fetcher.leave(key(0));
-        assert_eq!(sent(&mut fetcher, 0), (77, 2, vec![(1, 25), (3, 40)], vec![0]));
+        assert_eq!(
+            sent(&mut fetcher, 0),
+            (77, 2, vec![(1, 25), (3, 40)], vec![0])
+        );
     }
 
     #[test]
@@ -280,7 +326,10 @@ mod tests {
         assert_eq!(sent(&mut fetcher, 500), (77, 2, vec![(0, 10)], vec![]));
         fetcher.delay(key(0), 900);
         fetcher.delay(key(1), 800);
-        assert_eq!((fetcher.next_request(600), fetcher.next_due_ms(600)), (None, Some(800)));
+        assert_eq!(
+            (fetcher.next_request(600), fetcher.next_due_ms(600)),
+            (None, Some(800))
+        );
     }
 
     #[test]
@@ -297,14 +346,24 @@ mod tests {
             sent(&mut fetcher, 0);
             assert!(fetcher.answered(ErrorCode::NONE, 77, &keys(&[0, 1])));
             sent(&mut fetcher, 0);
-            assert!(!fetcher.answered(error_code, answered_id, &keys(answered)), "{error_code}");
-            assert_eq!(sent(&mut fetcher, 0), (next_id, 0, vec![(0, 10), (1, 20)], vec![]), "{error_code}");
+            assert!(
+                !fetcher.answered(error_code, answered_id, &keys(answered)),
+                "{error_code}"
+            );
+            assert_eq!(
+                sent(&mut fetcher, 0),
+                (next_id, 0, vec![(0, 10), (1, 20)], vec![]),
+                "{error_code}"
+            );
         }
         let mut fetcher = fetcher(&[10]);
         sent(&mut fetcher, 0);
         fetcher.unanswered();
         assert_eq!(sent(&mut fetcher, 0), (0, 0, vec![(0, 10)], vec![]));
-        assert!(!fetcher.answered(ErrorCode::NONE, 77, &keys(&[])), "a full answer has to be full");
+        assert!(
+            !fetcher.answered(ErrorCode::NONE, 77, &keys(&[])),
+            "a full answer has to be full"
+        );
     }
 
     #[test]

@@ -21,12 +21,19 @@ pub struct Truncation {
 /// leader's, with its end.
 pub fn truncation(leader: EpochEnd, own: Option<EpochEnd>, end_offset: i64) -> Truncation {
     match own {
-        Some(own) if own.epoch == leader.epoch => {
-            Truncation { offset: own.end_offset.min(leader.end_offset).min(end_offset), is_final: true }
-        }
+        Some(own) if own.epoch == leader.epoch => Truncation {
+            offset: own.end_offset.min(leader.end_offset).min(end_offset),
+            is_final: true,
+        },
         // The epoch that both may have is below the one that the leader named.
-        Some(own) => Truncation { offset: own.end_offset.min(end_offset), is_final: false },
-        None => Truncation { offset: leader.end_offset.min(end_offset), is_final: true },
+        Some(own) => Truncation {
+            offset: own.end_offset.min(end_offset),
+            is_final: false,
+        },
+        None => Truncation {
+            offset: leader.end_offset.min(end_offset),
+            is_final: true,
+        },
     }
 }
 
@@ -53,7 +60,9 @@ pub fn out_of_range(end_offset: i64, leader_start: i64, leader_end: i64) -> OutO
     if leader_end < end_offset {
         OutOfRange::Truncate { offset: leader_end }
     } else if leader_start > end_offset {
-        OutOfRange::StartOver { offset: leader_start }
+        OutOfRange::StartOver {
+            offset: leader_start,
+        }
     } else {
         OutOfRange::GoOn
     }
@@ -94,7 +103,10 @@ mod tests {
     #[test]
     fn who_is_outside_of_the_leaders_log_comes_back_into_it() {
         assert_eq!(out_of_range(50, 0, 40), OutOfRange::Truncate { offset: 40 });
-        assert_eq!(out_of_range(50, 60, 90), OutOfRange::StartOver { offset: 60 });
+        assert_eq!(
+            out_of_range(50, 60, 90),
+            OutOfRange::StartOver { offset: 60 }
+        );
         assert_eq!(out_of_range(50, 50, 90), OutOfRange::GoOn);
         assert_eq!(out_of_range(50, 0, 50), OutOfRange::GoOn);
     }

@@ -97,7 +97,9 @@ impl FollowerState {
     /// second rule, constant writes would push every follower out of the ISR. Records that the relay
     /// withholds do not count, for the same reason.
     pub(crate) fn note_fetch(&mut self, fetch: FollowerFetch, moment: LogPosition) {
-        let end_offset = fetch.offered_end_offset.map_or(moment.end_offset, |end| end.min(moment.end_offset));
+        let end_offset = fetch
+            .offered_end_offset
+            .map_or(moment.end_offset, |end| end.min(moment.end_offset));
         if fetch.fetch_offset >= end_offset {
             self.caught_up_ms = self.caught_up_ms.max(moment.now_ms);
         } else if fetch.fetch_offset >= self.leader_end_offset {

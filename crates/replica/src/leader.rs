@@ -170,13 +170,20 @@ impl Leader {
     /// Returns the lowest log start offset of the live replicas; `own` is the leader's. All of them
     /// have deleted the records below it.
     pub fn low_watermark(&self, own: i64) -> i64 {
-        let present = self.followers.values().filter(|state| state.registered_epoch.is_some());
-        present.map(|state| state.log_start_offset).fold(own, i64::min)
+        let present = self
+            .followers
+            .values()
+            .filter(|state| state.registered_epoch.is_some());
+        present
+            .map(|state| state.log_start_offset)
+            .fold(own, i64::min)
     }
 
     /// Returns the offset below which every assigned replica has all records, in sync or not.
     pub fn replicated_offset(&self, high_watermark: i64) -> i64 {
-        self.held_below(high_watermark).map(|(_, offset)| offset).fold(high_watermark, i64::min)
+        self.held_below(high_watermark)
+            .map(|(_, offset)| offset)
+            .fold(high_watermark, i64::min)
     }
 
     /// Returns each follower outside the ISR, with the offset below which it is known to have the committed
@@ -184,7 +191,11 @@ impl Leader {
     pub fn held_below(&self, high_watermark: i64) -> impl Iterator<Item = (i32, i64)> + '_ {
         let outside = self.followers().filter(|(id, _)| !self.isr.contains(id));
         outside.map(move |(id, state)| {
-            let end_offset = if state.may_join() { state.end_offset.max(0) } else { 0 };
+            let end_offset = if state.may_join() {
+                state.end_offset.max(0)
+            } else {
+                0
+            };
             (id, end_offset.min(high_watermark))
         })
     }
@@ -197,7 +208,9 @@ impl Leader {
         moment: LogPosition,
     ) -> LeaderStep {
         self.note_brokers(&broker_epoch);
-        if partition.partition_epoch <= self.partition_epoch && partition.leader_epoch <= self.leader_epoch {
+        if partition.partition_epoch <= self.partition_epoch
+            && partition.leader_epoch <= self.leader_epoch
+        {
             // The pending proposal stays, also at equal epochs, because the controller may still
             // apply it.
             return self.advance(moment);
@@ -240,17 +253,31 @@ impl Leader {
     ///
     /// # Errors
     /// When the fetch does not count.
-    pub fn fetched(&mut self, fetch: FollowerFetch, moment: LogPosition) -> Result<LeaderStep, FetchRefused> {
+    pub fn fetched(
+        &mut self,
+        fetch: FollowerFetch,
+        moment: LogPosition,
+    ) -> Result<LeaderStep, FetchRefused> {
         let id = fetch.replica_id;
-        let state = self.followers.get_mut(&id).ok_or(FetchRefused::NoReplica(id))?;
-        if fetch.broker_epoch >= 0 && state.registered_epoch.is_some_and(|epoch| epoch > fetch.broker_epoch) {
+        let state = self
+            .followers
+            .get_mut(&id)
+            .ok_or(FetchRefused::NoReplica(id))?;
+        if fetch.broker_epoch >= 0
+            && state
+                .registered_epoch
+                .is_some_and(|epoch| epoch > fetch.broker_epoch)
+        {
             return Err(FetchRefused::StaleBroker(id));
         }
         state.note_fetch(fetch, moment);
         // The proposal comes first, so that the new high watermark already waits for the replica
         // that it adds.
         let proposal = self.expansion(id, moment);
-        Ok(LeaderStep { proposal, ..self.advance(moment) })
+        Ok(LeaderStep {
+            proposal,
+            ..self.advance(moment)
+        })
     }
 
     /// Looks for replicas that lag; call it every half of `replica.lag.time.max.ms`.
@@ -272,11 +299,18 @@ impl Leader {
     /// It proposes nothing unless another follower remains.
     pub fn leave_behind(&mut self, offset: i64) -> LeaderStep {
         let has_all = |id: &i32| {
-            *id == self.broker_id || self.followers.get(id).is_some_and(|state| state.end_offset >= offset)
+            *id == self.broker_id
+                || self
+                    .followers
+                    .get(id)
+                    .is_some_and(|state| state.end_offset >= offset)
         };
         let kept: Vec<i32> = self.isr.iter().copied().filter(has_all).collect();
         let is_of_use = self.pending.is_none() && kept.len() > 1 && kept.len() < self.isr.len();
-        LeaderStep { proposal: is_of_use.then(|| self.propose(kept)), ..LeaderStep::default() }
+        LeaderStep {
+            proposal: is_of_use.then(|| self.propose(kept)),
+            ..LeaderStep::default()
+        }
     }
 
     /// Applies the controller's answer. It is ignored if its proposal is no longer pending, since
@@ -295,7 +329,11 @@ impl Leader {
             // been applied.
             ProposalAnswer::Outdated => return LeaderStep::default(),
             ProposalAnswer::NotAttempted => self.pending = None,
-            ProposalAnswer::Altered { leader_epoch, partition_epoch, isr } => {
+            ProposalAnswer::Altered {
+                leader_epoch,
+                partition_epoch,
+                isr,
+            } => {
                 if leader_epoch != self.leader_epoch || partition_epoch < self.partition_epoch {
                     return LeaderStep::default();
                 }
@@ -316,11 +354,20 @@ impl Leader {
     pub fn check_invariants(&self) {
         let pending = self.pending.iter().map(IsrProposal::members);
         for isr in pending.chain([self.isr.clone()]) {
-            assert!(isr.contains(&self.broker_id), "the leader is in sync: {self:?}");
+            assert!(
+                isr.contains(&self.broker_id),
+                "the leader is in sync: {self:?}"
+            );
             let is_replica = |id: &i32| *id == self.broker_id || self.followers.contains_key(id);
-            assert!(isr.iter().all(is_replica), "only replicas are in sync: {self:?}");
+            assert!(
+                isr.iter().all(is_replica),
+                "only replicas are in sync: {self:?}"
+            );
         }
-        assert!(!self.followers.contains_key(&self.broker_id), "nobody follows itself: {self:?}");
+        assert!(
+            !self.followers.contains_key(&self.broker_id),
+            "nobody follows itself: {self:?}"
+        );
     }
 
     /// Starts a new leader epoch. If epochs were skipped, another broker may have led and the
@@ -341,7 +388,9 @@ impl Leader {
         self.followers.retain(|id, _| replicas.contains(id));
         for &id in replicas.iter().filter(|id| **id != self.broker_id) {
             let is_in_sync = self.isr.contains(&id);
-            self.followers.entry(id).or_insert_with(|| FollowerState::new(is_in_sync, moment));
+            self.followers
+                .entry(id)
+                .or_insert_with(|| FollowerState::new(is_in_sync, moment));
         }
     }
 
@@ -353,8 +402,13 @@ impl Leader {
     }
 
     fn advance(&self, moment: LogPosition) -> LeaderStep {
-        let high_watermark = self.committed(moment).filter(|offset| *offset > moment.high_watermark);
-        LeaderStep { high_watermark, proposal: None }
+        let high_watermark = self
+            .committed(moment)
+            .filter(|offset| *offset > moment.high_watermark);
+        LeaderStep {
+            high_watermark,
+            proposal: None,
+        }
     }
 
     /// Returns the offset below which the leader, the maximal ISR and the followers that are about
@@ -368,12 +422,16 @@ impl Leader {
         let is_waited_for = |(id, state): &(i32, &FollowerState)| {
             self.is_in_maximal_isr(*id) || (state.is_catching_up(moment) && state.may_join())
         };
-        let ends = self.followers().filter(is_waited_for).map(|(_, state)| state.end_offset);
+        let ends = self
+            .followers()
+            .filter(is_waited_for)
+            .map(|(_, state)| state.end_offset);
         Some(ends.fold(moment.own_offset, i64::min))
     }
 
     fn is_in_maximal_isr(&self, id: i32) -> bool {
-        let is_pending = |pending: &IsrProposal| pending.isr.iter().any(|(member, _)| *member == id);
+        let is_pending =
+            |pending: &IsrProposal| pending.isr.iter().any(|(member, _)| *member == id);
         self.isr.contains(&id) || self.pending.as_ref().is_some_and(is_pending)
     }
 
@@ -409,6 +467,10 @@ impl Leader {
     }
 
     fn fetched_as(&self, id: i32) -> Option<i64> {
-        if id == self.broker_id { self.own_broker_epoch } else { self.followers.get(&id)?.fetched_epoch }
+        if id == self.broker_id {
+            self.own_broker_epoch
+        } else {
+            self.followers.get(&id)?.fetched_epoch
+        }
     }
 }

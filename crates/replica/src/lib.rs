@@ -27,8 +27,8 @@ pub mod tier;
 
 pub use epoch_end::EpochEnd;
 pub use fetch_session::{
-    CachedPartition, FetchPlan, FetchSessions, PartitionAnswer, PartitionKey, SessionRequest, TopicKey,
-    Wanted,
+    CachedPartition, FetchPlan, FetchSessions, PartitionAnswer, PartitionKey, SessionRequest,
+    TopicKey, Wanted,
 };
 pub use fetcher::{FetchKey, Fetcher, FetcherRequest, Position};
 pub use follower_state::{FollowerFetch, FollowerState, LogPosition};

@@ -20,7 +20,12 @@ impl Throttle {
     /// Without a bound yet, over this many windows of this length.
     pub fn new(window_ms: i64, windows_max: usize) -> Self {
         let (window_ms, windows_max) = (window_ms.max(1), windows_max.max(1));
-        Self { bytes_per_second_max: u64::MAX, window_ms, windows_max, windows: VecDeque::new() }
+        Self {
+            bytes_per_second_max: u64::MAX,
+            window_ms,
+            windows_max,
+            windows: VecDeque::new(),
+        }
     }
 
     /// Sets the bound; `u64::MAX` for none.
@@ -53,11 +58,17 @@ impl Throttle {
     /// it is kept. It is never later than when all windows are forgotten.
     pub fn within_bound_at_ms(&mut self, now_ms: i64) -> i64 {
         self.forget_before(now_ms);
-        let Some(&(oldest_ms, _)) = self.windows.front() else { return now_ms };
+        let Some(&(oldest_ms, _)) = self.windows.front() else {
+            return now_ms;
+        };
         if self.bytes_per_second_max == u64::MAX {
             return now_ms;
         }
-        let bytes: u128 = self.windows.iter().map(|(_, bytes)| u128::from(*bytes)).sum();
+        let bytes: u128 = self
+            .windows
+            .iter()
+            .map(|(_, bytes)| u128::from(*bytes))
+            .sum();
         let needed_ms = match u128::from(self.bytes_per_second_max) {
             0 => u128::MAX,
             bound => (bytes * 1000).div_ceil(bound),
@@ -72,14 +83,18 @@ impl Throttle {
     }
 
     fn elapsed_ms(&self, now_ms: i64) -> i64 {
-        let oldest_ms = self.windows.front().map_or(now_ms, |(began_ms, _)| *began_ms);
+        let oldest_ms = self
+            .windows
+            .front()
+            .map_or(now_ms, |(began_ms, _)| *began_ms);
         (now_ms - oldest_ms).max(self.window_ms)
     }
 
     /// A clock that was put back makes windows of the future, which are forgotten too.
     fn forget_before(&mut self, now_ms: i64) {
         let kept_ms = self.window_ms.saturating_mul(self.windows_max as i64);
-        self.windows.retain(|(began_ms, _)| (0..kept_ms).contains(&(now_ms - began_ms)));
+        self.windows
+            .retain(|(began_ms, _)| (0..kept_ms).contains(&(now_ms - began_ms)));
     }
 }
 
@@ -152,6 +167,9 @@ mod tests {
             }
         }
         let allowed = 50_000 * 60;
-        assert!((allowed * 9 / 10..=allowed * 11 / 10).contains(&sent), "{sent} of {allowed}");
+        assert!(
+            (allowed * 9 / 10..=allowed * 11 / 10).contains(&sent),
+            "{sent} of {allowed}"
+        );
     }
 }

@@ -41,12 +41,20 @@ impl Call {
     /// Returns the type of the body in lower case, without its parameters.
     pub(crate) fn media_type(&self) -> String {
         let named = self.header("content-type").unwrap_or_default();
-        named.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+        named
+            .split(';')
+            .next()
+            .unwrap_or_default()
+            .trim()
+            .to_ascii_lowercase()
     }
 
     pub(crate) fn query<T: FromStr>(&self, name: &str) -> Result<Option<T>> {
-        let mut pairs = url::form_urlencoded::parse(self.head.uri.query().unwrap_or_default().as_bytes());
-        let Some((_, text)) = pairs.find(|(given, _)| given == name) else { return Ok(None) };
+        let mut pairs =
+            url::form_urlencoded::parse(self.head.uri.query().unwrap_or_default().as_bytes());
+        let Some((_, text)) = pairs.find(|(given, _)| given == name) else {
+            return Ok(None);
+        };
         text.parse()
             .map(Some)
             .map_err(|_| Problem::new(400, format!("The parameter {name} cannot be {text:.100}")))
@@ -54,19 +62,31 @@ impl Call {
 
     /// Returns the URL under which the caller reaches this proxy.
     pub(crate) fn base_url(&self) -> String {
-        let own = || format!("{}://{}", self.scheme, self.header("host").unwrap_or("localhost"));
+        let own = || {
+            format!(
+                "{}://{}",
+                self.scheme,
+                self.header("host").unwrap_or("localhost")
+            )
+        };
         self.proxy.config.advertised_url.clone().unwrap_or_else(own)
     }
 
     pub(crate) async fn bytes(&self, body: Body, bytes_max: usize) -> Result<(Vec<u8>, Turn<'_>)> {
         let (mut bytes, turn) =
-            self.proxy.bodies.read(body, bytes_max).await.map_err(|status| match status {
-                StatusCode::PAYLOAD_TOO_LARGE => {
-                    Problem::new(413, format!("The body has more than {bytes_max} bytes"))
-                }
-                status => status.into(),
-            })?;
-        self.proxy.rates.count_bytes(&self.user.account, bytes.len());
+            self.proxy
+                .bodies
+                .read(body, bytes_max)
+                .await
+                .map_err(|status| match status {
+                    StatusCode::PAYLOAD_TOO_LARGE => {
+                        Problem::new(413, format!("The body has more than {bytes_max} bytes"))
+                    }
+                    status => status.into(),
+                })?;
+        self.proxy
+            .rates
+            .count_bytes(&self.user.account, bytes.len());
         if bytes.starts_with(b"\xef\xbb\xbf") {
             bytes.drain(..3);
         }
@@ -76,24 +96,42 @@ impl Call {
     /// Reads a body without records; `None` if it is empty or null.
     pub(crate) async fn optional<T: DeserializeOwned>(&self, body: Body) -> Result<Option<T>> {
         let (bytes, _) = self.bytes(body, PLAIN_BODY_BYTES_MAX).await?;
-        if bytes.trim_ascii().is_empty() { Ok(None) } else { Ok(serde_json::from_slice(&bytes)?) }
+        if bytes.trim_ascii().is_empty() {
+            Ok(None)
+        } else {
+            Ok(serde_json::from_slice(&bytes)?)
+        }
     }
 
     pub(crate) async fn required<T: DeserializeOwned>(&self, body: Body) -> Result<T> {
-        self.optional(body).await?.ok_or_else(|| Problem::new(422, "The request needs a body"))
+        self.optional(body)
+            .await?
+            .ok_or_else(|| Problem::new(422, "The request needs a body"))
     }
 
     /// Describes a topic as it is now, and creates none.
     pub(crate) async fn topic(&self, name: &str) -> Result<Arc<Topic>> {
-        let (_, topic) = self.admin().describe_topics([name]).await?.pop().ok_or(StatusCode::NOT_FOUND)?;
-        topic.map_err(Problem::from).map_err(|problem| match problem.code {
-            NO_TOPIC => Problem::new(NO_TOPIC, "Topic not found."),
-            _ => problem,
-        })
+        let (_, topic) = self
+            .admin()
+            .describe_topics([name])
+            .await?
+            .pop()
+            .ok_or(StatusCode::NOT_FOUND)?;
+        topic
+            .map_err(Problem::from)
+            .map_err(|problem| match problem.code {
+                NO_TOPIC => Problem::new(NO_TOPIC, "Topic not found."),
+                _ => problem,
+            })
     }
 
     pub(crate) async fn cluster_id(&self) -> Result<&str> {
-        let ask = || async { self.admin().describe_cluster(false).await.map(|cluster| cluster.cluster_id) };
+        let ask = || async {
+            self.admin()
+                .describe_cluster(false)
+                .await
+                .map(|cluster| cluster.cluster_id)
+        };
         Ok(self.proxy.cluster_id.get_or_try_init(ask).await?)
     }
 
@@ -101,7 +139,10 @@ impl Call {
     pub(crate) async fn check_cluster(&self) -> Result<()> {
         match self.cluster_id().await? == self.parameters[0] {
             true => Ok(()),
-            false => Err(Problem::new(404, format!("Cluster {} cannot be found.", self.parameters[0]))),
+            false => Err(Problem::new(
+                404,
+                format!("Cluster {} cannot be found.", self.parameters[0]),
+            )),
         }
     }
 }
@@ -110,10 +151,16 @@ pub(crate) fn no_partition() -> Problem {
     Problem::new(NO_PARTITION, "Partition not found.")
 }
 
-pub(crate) fn reply(status: StatusCode, content_type: &'static str, body: impl Into<Body>) -> Response {
+pub(crate) fn reply(
+    status: StatusCode,
+    content_type: &'static str,
+    body: impl Into<Body>,
+) -> Response {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 

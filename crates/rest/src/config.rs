@@ -59,10 +59,19 @@ pub enum ConfigError {
 
 impl Default for Config {
     fn default() -> Self {
-        let owned =
-            |all: &[(&str, &str)]| all.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        let owned = |all: &[(&str, &str)]| {
+            all.iter()
+                .map(|&(name, value)| (name.into(), value.into()))
+                .collect()
+        };
         Self {
-            listeners: vec![(false, HostPort { host: "127.0.0.1".to_owned(), port: 8082 })],
+            listeners: vec![(
+                false,
+                HostPort {
+                    host: "127.0.0.1".to_owned(),
+                    port: 8082,
+                },
+            )],
             advertised_url: None,
             tls: SecuritySettings::default(),
             allowed_hosts: Vec::new(),
@@ -95,31 +104,51 @@ impl Config {
         match self.try_set(name, value.trim()) {
             Ok(true) => Ok(()),
             Ok(false) => Err(ConfigError::Unknown(name.to_owned())),
-            Err(problem) => Err(ConfigError::Invalid { name: name.to_owned(), problem }),
+            Err(problem) => Err(ConfigError::Invalid {
+                name: name.to_owned(),
+                problem,
+            }),
         }
     }
 
     /// Returns whether the name is known.
     fn try_set(&mut self, name: &str, value: &str) -> Result<bool, String> {
-        let items = || value.split(',').map(str::trim).filter(|item| !item.is_empty());
+        let items = || {
+            value
+                .split(',')
+                .map(str::trim)
+                .filter(|item| !item.is_empty())
+        };
         let count = || {
-            value.parse().ok().filter(|count| *count > 0).ok_or(format!("{value} is not a positive number"))
+            value
+                .parse()
+                .ok()
+                .filter(|count| *count > 0)
+                .ok_or(format!("{value} is not a positive number"))
         };
         let time = || count().map(|ms: usize| Duration::from_millis(ms as u64));
         match (name, value.to_ascii_lowercase().as_str()) {
-            ("listeners", _) => self.listeners = value.split(',').map(listener).collect::<Result<_, _>>()?,
+            ("listeners", _) => {
+                self.listeners = value.split(',').map(listener).collect::<Result<_, _>>()?
+            }
             ("advertised.listeners", _) => {
                 self.advertised_url = items().next().map(|it| it.trim_end_matches('/').into())
             }
             ("klamm.allowed.hosts", _) => self.allowed_hosts = items().map(str::to_owned).collect(),
-            ("klamm.allowed.origins", _) => self.allowed_origins = items().map(str::to_owned).collect(),
-            (AUTHENTICATION, choice @ ("callers" | "none")) => self.has_logins = Some(choice == "callers"),
+            ("klamm.allowed.origins", _) => {
+                self.allowed_origins = items().map(str::to_owned).collect()
+            }
+            (AUTHENTICATION, choice @ ("callers" | "none")) => {
+                self.has_logins = Some(choice == "callers")
+            }
             (AUTHENTICATION, _) => return Err(format!("{value} is not one of callers, none")),
             ("klamm.callers.name.claim", _) => self.name_claim = value.to_owned(),
             ("klamm.json.keys", choice @ ("confluent" | "verbatim")) => {
                 self.rewrites_json_keys = choice == "confluent"
             }
-            ("klamm.json.keys", _) => return Err(format!("{value} is not one of confluent, verbatim")),
+            ("klamm.json.keys", _) => {
+                return Err(format!("{value} is not one of confluent, verbatim"));
+            }
             ("authentication.method", "none") => {}
             // Ignoring these would leave the port open.
             (
@@ -137,7 +166,9 @@ impl Config {
                 self.tls.set("ssl.client.auth", choice)
             }
             ("ssl.client.authentication" | "ssl.client.auth", _) => {
-                return Err("set ssl.client.authentication to NONE, REQUESTED or REQUIRED".to_owned());
+                return Err(
+                    "set ssl.client.authentication to NONE, REQUESTED or REQUIRED".to_owned(),
+                );
             }
             ("klamm.request.max.bytes", _) => self.request_bytes_max = count()?,
             ("klamm.requests.per.second", _) => self.requests_per_second = count()?,
@@ -148,9 +179,12 @@ impl Config {
             ("consumer.request.timeout.ms", _) => self.read_timeout = time()?,
             ("consumer.instance.timeout.ms", _) => self.instance_timeout = time()?,
             ("bootstrap.servers", _) => {
-                let servers: Vec<_> =
-                    items().map(|it| it.split_once("://").map_or(it, |(_, rest)| rest)).collect();
-                self.client.set(name, &servers.join(",")).map_err(|error| error.to_string())?;
+                let servers: Vec<_> = items()
+                    .map(|it| it.split_once("://").map_or(it, |(_, rest)| rest))
+                    .collect();
+                self.client
+                    .set(name, &servers.join(","))
+                    .map_err(|error| error.to_string())?;
             }
             _ if name.starts_with("schema.registry.") => {
                 self.registry.push((name.to_owned(), value.to_owned()))
@@ -161,15 +195,20 @@ impl Config {
     }
 
     fn try_set_client(&mut self, name: &str, value: &str) -> Result<bool, String> {
-        let is_shared =
-            |own: &str| ["sasl.", "ssl.", "security.", "bootstrap."].iter().any(|it| own.starts_with(it));
+        let is_shared = |own: &str| {
+            ["sasl.", "ssl.", "security.", "bootstrap."]
+                .iter()
+                .any(|it| own.starts_with(it))
+        };
         let shown = |error: klamm_client::ConfigError| error.to_string();
         match name.split_once('.').unwrap_or_default() {
             ("ssl", _) if AdminConfig::names().contains(&name) => self.tls.set(name, value),
             ("client", own) if AdminConfig::names().contains(&own) => {
                 self.client.set(own, value).map_err(shown)?
             }
-            ("producer" | "consumer", own) if is_shared(own) => return Err(format!("write client.{own}")),
+            ("producer" | "consumer", own) if is_shared(own) => {
+                return Err(format!("write client.{own}"));
+            }
             ("producer", "transactional.id") | ("consumer", "group.id" | "group.instance.id") => {
                 return Err("callers cannot share it".to_owned());
             }
@@ -190,8 +229,13 @@ impl Config {
         &self,
         client: &ClientConfig,
     ) -> Result<ProducerConfig, klamm_client::ConfigError> {
-        let mut config = ProducerConfig { client: client.clone(), ..ProducerConfig::default() };
-        self.producer.iter().try_for_each(|(name, value)| config.set(name, value))?;
+        let mut config = ProducerConfig {
+            client: client.clone(),
+            ..ProducerConfig::default()
+        };
+        self.producer
+            .iter()
+            .try_for_each(|(name, value)| config.set(name, value))?;
         config.validate().map(|()| config)
     }
 
@@ -199,15 +243,26 @@ impl Config {
         &self,
         client: &ClientConfig,
     ) -> Result<ConsumerConfig, klamm_client::ConfigError> {
-        let mut config = ConsumerConfig { client: client.clone(), ..ConsumerConfig::default() };
-        self.consumer.iter().try_for_each(|(name, value)| config.set(name, value)).map(|()| config)
+        let mut config = ConsumerConfig {
+            client: client.clone(),
+            ..ConsumerConfig::default()
+        };
+        self.consumer
+            .iter()
+            .try_for_each(|(name, value)| config.set(name, value))
+            .map(|()| config)
     }
 }
 
 fn listener(url: &str) -> Result<(bool, HostPort), String> {
     let (scheme, address) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
-    match (scheme.to_ascii_lowercase().as_str(), address.trim_end_matches('/').parse()) {
+    match (
+        scheme.to_ascii_lowercase().as_str(),
+        address.trim_end_matches('/').parse(),
+    ) {
         (scheme @ ("http" | "https"), Ok(address)) => Ok((scheme == "https", address)),
-        _ => Err(format!("{url} is not of the form http://host:port or https://host:port")),
+        _ => Err(format!(
+            "{url} is not of the form http://host:port or https://host:port"
+        )),
     }
 }

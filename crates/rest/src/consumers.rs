@@ -55,14 +55,24 @@ struct Place {
 }
 
 pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
-    let invalid = |problem: String| Problem::new(42204, format!("Invalid consumer configuration: {problem}"));
+    let invalid =
+        |problem: String| Problem::new(42204, format!("Invalid consumer configuration: {problem}"));
     let (group, proxy) = (&call.parameters[0], &call.proxy);
     let mut config = proxy.config.consumer(&call.user.caller.client)?;
     let (mut name, mut format, mut read_timeout, mut bytes_min) =
         (None, Format::Binary, proxy.config.read_timeout, 0);
-    for (setting, value) in call.optional::<Map<String, Value>>(body).await?.unwrap_or_default() {
-        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let number = || text.parse::<i32>().map_err(|_| invalid(format!("{setting} is not a number")));
+    for (setting, value) in call
+        .optional::<Map<String, Value>>(body)
+        .await?
+        .unwrap_or_default()
+    {
+        let text = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
+        let number = || {
+            text.parse::<i32>()
+                .map_err(|_| invalid(format!("{setting} is not a number")))
+        };
         match setting.as_str() {
             _ if value.is_null() => {}
             "id" | "name" => name = Some(text).filter(|name| !name.is_empty()),
@@ -73,7 +83,12 @@ pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
             "consumer.request.timeout.ms" | "requestWaitMs" => {
                 read_timeout = Duration::from_millis(number()?.max(0) as u64)
             }
-            _ => return Err(Problem::new(422, format!("Unrecognized field: {setting:.100}"))),
+            _ => {
+                return Err(Problem::new(
+                    422,
+                    format!("Unrecognized field: {setting:.100}"),
+                ));
+            }
         }
     }
     let name = match name {
@@ -81,17 +96,28 @@ pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
             return Err(invalid("name".to_owned()));
         }
         Some(name) => name,
-        None => format!("rest-consumer-{:016x}", getrandom::u64().map_err(|error| Problem::new(500, error))?),
+        None => format!(
+            "rest-consumer-{:016x}",
+            getrandom::u64().map_err(|error| Problem::new(500, error))?
+        ),
     };
     config.set("group.id", group)?;
-    let token = config.client.security.held_token().map(|token| HeldToken::new(&token.get()));
-    token.iter().for_each(|token| config.client.security.hold_token(token.clone()));
-    proxy.instances.add(&call.user, &call.parameters[0], &name, || {
-        let schemas = Deserializer::new(proxy.registry.clone());
-        let mut instance = Instance::new(Consumer::new(config)?, format, schemas, read_timeout);
-        (instance.token, instance.bytes_min) = (token, bytes_min);
-        Ok(instance)
-    })?;
+    let token = config
+        .client
+        .security
+        .held_token()
+        .map(|token| HeldToken::new(&token.get()));
+    token
+        .iter()
+        .for_each(|token| config.client.security.hold_token(token.clone()));
+    proxy
+        .instances
+        .add(&call.user, &call.parameters[0], &name, || {
+            let schemas = Deserializer::new(proxy.registry.clone());
+            let mut instance = Instance::new(Consumer::new(config)?, format, schemas, read_timeout);
+            (instance.token, instance.bytes_min) = (token, bytes_min);
+            Ok(instance)
+        })?;
     let [group, escaped] = [group, &name].map(|part| utf8_percent_encode(part, ESCAPED));
     ok(
         &json!({"instance_id": name, "base_uri": format!("{}/consumers/{group}/instances/{escaped}", call.base_url())}),
@@ -99,11 +125,16 @@ pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
 }
 
 pub(crate) async fn delete(call: Call, _: Body) -> Result<Response> {
-    let mut instance =
-        call.proxy.instances.remove(&call.user, &call.parameters[0], &call.parameters[1]).await?;
+    let mut instance = call
+        .proxy
+        .instances
+        .remove(&call.user, &call.parameters[0], &call.parameters[1])
+        .await?;
     instance.acknowledge();
     // The consumer leaves its group even if the caller hangs up.
-    tokio::spawn(instance.consumer.close()).await.map_err(|error| Problem::new(500, error))??;
+    tokio::spawn(instance.consumer.close())
+        .await
+        .map_err(|error| Problem::new(500, error))??;
     no_content()
 }
 
@@ -125,13 +156,21 @@ pub(crate) async fn subscribe(call: Call, body: Body) -> Result<Response> {
                 .map_err(|error| Problem::new(422, format!("topic_pattern: {error}")))?;
             // Only a pattern that takes linear time is safe from a caller.
             let linear = pattern.to_whole_regex();
-            let linear =
-                linear.ok_or_else(|| Problem::new(422, "topic_pattern may not look around or refer back"))?;
-            instance.change_source(Source::Pattern(Arc::new(move |topic| linear.is_match(topic))));
+            let linear = linear.ok_or_else(|| {
+                Problem::new(422, "topic_pattern may not look around or refer back")
+            })?;
+            instance.change_source(Source::Pattern(Arc::new(move |topic| {
+                linear.is_match(topic)
+            })));
             instance.subscribe()?;
         }
         (Some(_), Some(_)) => return Err(exclusive()),
-        (None, None) => return Err(Problem::new(422, "The request needs topics or topic_pattern")),
+        (None, None) => {
+            return Err(Problem::new(
+                422,
+                "The request needs topics or topic_pattern",
+            ));
+        }
     }
     no_content()
 }
@@ -140,7 +179,12 @@ pub(crate) async fn subscription(call: Call, _: Body) -> Result<Response> {
     let instance = named_instance(&call).await?;
     let topics: BTreeSet<_> = match &instance.source {
         Source::Topics(topics) => topics.iter().cloned().collect(),
-        Source::Pattern(_) => instance.consumer.assignment().iter().map(|it| it.topic.to_string()).collect(),
+        Source::Pattern(_) => instance
+            .consumer
+            .assignment()
+            .iter()
+            .map(|it| it.topic.to_string())
+            .collect(),
         Source::Nothing | Source::Assigned => BTreeSet::new(),
     };
     ok(&json!({"topics": topics}))
@@ -160,9 +204,15 @@ pub(crate) async fn assign(call: Call, body: Body) -> Result<Response> {
         _ => {
             check_visible(&call, partitions.iter().map(|it| &*it.topic)).await?;
             let positions = instance.change_source(Source::Assigned);
-            let start =
-                |it: &TopicPartition| positions.get(it).copied().map_or(StartAt::Committed, StartAt::Offset);
-            instance.consumer.assign(partitions.iter().map(|it| (it.clone(), start(it))))?;
+            let start = |it: &TopicPartition| {
+                positions
+                    .get(it)
+                    .copied()
+                    .map_or(StartAt::Committed, StartAt::Offset)
+            };
+            instance
+                .consumer
+                .assign(partitions.iter().map(|it| (it.clone(), start(it))))?;
         }
     }
     no_content()
@@ -170,24 +220,34 @@ pub(crate) async fn assign(call: Call, body: Body) -> Result<Response> {
 
 pub(crate) async fn assignment(call: Call, _: Body) -> Result<Response> {
     let assigned = named_instance(&call).await?.consumer.assignment();
-    let assigned = assigned.iter().map(|it| json!({"topic": &*it.topic, "partition": it.partition}));
+    let assigned = assigned
+        .iter()
+        .map(|it| json!({"topic": &*it.topic, "partition": it.partition}));
     ok(&json!({"partitions": Value::from_iter(assigned)}))
 }
 
 pub(crate) async fn read(call: Call, _: Body) -> Result<Response> {
-    let timeout =
-        call.query::<i64>("timeout")?.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
-    let bytes_max =
-        call.query::<i64>("max_bytes")?.filter(|bytes| *bytes > 0).map_or(usize::MAX, |it| it as usize);
+    let timeout = call
+        .query::<i64>("timeout")?
+        .and_then(|ms| u64::try_from(ms).ok())
+        .map(Duration::from_millis);
+    let bytes_max = call
+        .query::<i64>("max_bytes")?
+        .filter(|bytes| *bytes > 0)
+        .map_or(usize::MAX, |it| it as usize);
     let mut instance = named_instance(&call).await?;
     let accepted = Format::named_in(call.header("accept").unwrap_or_default());
     if !accepted.is_empty() && !accepted.contains(&instance.format) {
-        let problem =
-            "The requested embedded data format does not match the deserializer for this consumer instance";
+        let problem = "The requested embedded data format does not match the deserializer for this consumer instance";
         return Err(Problem::new(40601, problem));
     }
     let deadline = Instant::now() + timeout.unwrap_or(instance.read_timeout).min(READ_TIME_MAX);
-    let list = instance.read(deadline, bytes_max.min(call.proxy.config.response_bytes_max)).await?;
+    let list = instance
+        .read(
+            deadline,
+            bytes_max.min(call.proxy.config.response_bytes_max),
+        )
+        .await?;
     call.proxy.rates.count_bytes(&call.user.account, list.len());
     Ok(reply(StatusCode::OK, instance.format.media_type(), list))
 }
@@ -201,18 +261,29 @@ pub(crate) async fn commit(call: Call, body: Body) -> Result<Response> {
     });
     let mut instance = named_instance(&call).await?;
     match places {
-        Places { offsets: Some(places), partitions: None, timestamps: None } => {
+        Places {
+            offsets: Some(places),
+            partitions: None,
+            timestamps: None,
+        } => {
             let mut offsets = BTreeMap::new();
             for place in places {
                 let next = GroupOffset::new(place.offset(-1)?.saturating_add(1));
                 offsets.insert(
                     place.partition()?,
-                    GroupOffset { metadata: place.metadata.unwrap_or_default(), ..next },
+                    GroupOffset {
+                        metadata: place.metadata.unwrap_or_default(),
+                        ..next
+                    },
                 );
             }
             instance.consumer.commit_offsets(&offsets).await?;
         }
-        Places { offsets: None, partitions: None, timestamps: None } => {
+        Places {
+            offsets: None,
+            partitions: None,
+            timestamps: None,
+        } => {
             instance.acknowledge();
             instance.consumer.commit().await?;
         }
@@ -223,7 +294,11 @@ pub(crate) async fn commit(call: Call, body: Body) -> Result<Response> {
 
 pub(crate) async fn committed(call: Call, body: Body) -> Result<Response> {
     let partitions = partitions(&call, body).await?;
-    let committed = named_instance(&call).await?.consumer.committed(&partitions).await?;
+    let committed = named_instance(&call)
+        .await?
+        .consumer
+        .committed(&partitions)
+        .await?;
     let offsets = committed.iter().map(|(at, it)| {
         json!({"topic": &*at.topic, "partition": at.partition, "offset": it.offset, "metadata": it.metadata})
     });
@@ -231,7 +306,12 @@ pub(crate) async fn committed(call: Call, body: Body) -> Result<Response> {
 }
 
 pub(crate) async fn seek(call: Call, body: Body) -> Result<Response> {
-    let Places { offsets, timestamps, partitions: None } = call.required(body).await? else {
+    let Places {
+        offsets,
+        timestamps,
+        partitions: None,
+    } = call.required(body).await?
+    else {
         return Err(Problem::new(422, "A seek has offsets or timestamps"));
     };
     let mut starts = Vec::new();
@@ -242,24 +322,43 @@ pub(crate) async fn seek(call: Call, body: Body) -> Result<Response> {
         let time = place
             .timestamp
             .ok_or_else(|| Problem::new(422, "A timestamp has the form 2030-01-02T03:04:05Z"))?;
-        starts.push((place.partition()?, StartAt::Timestamp(time.as_millisecond().max(0))));
+        starts.push((
+            place.partition()?,
+            StartAt::Timestamp(time.as_millisecond().max(0)),
+        ));
     }
     seek_all(&call, starts).await
 }
 
 pub(crate) async fn seek_to_beginning(call: Call, body: Body) -> Result<Response> {
-    seek_all(&call, partitions(&call, body).await?.into_iter().map(|it| (it, StartAt::Earliest)).collect())
-        .await
+    seek_all(
+        &call,
+        partitions(&call, body)
+            .await?
+            .into_iter()
+            .map(|it| (it, StartAt::Earliest))
+            .collect(),
+    )
+    .await
 }
 
 pub(crate) async fn seek_to_end(call: Call, body: Body) -> Result<Response> {
-    seek_all(&call, partitions(&call, body).await?.into_iter().map(|it| (it, StartAt::Latest)).collect())
-        .await
+    seek_all(
+        &call,
+        partitions(&call, body)
+            .await?
+            .into_iter()
+            .map(|it| (it, StartAt::Latest))
+            .collect(),
+    )
+    .await
 }
 
 async fn seek_all(call: &Call, starts: Vec<(TopicPartition, StartAt)>) -> Result<Response> {
     let mut instance = named_instance(call).await?;
-    starts.iter().try_for_each(|(partition, start)| instance.seek(partition, *start))?;
+    starts
+        .iter()
+        .try_for_each(|(partition, start)| instance.seek(partition, *start))?;
     no_content()
 }
 
@@ -277,7 +376,10 @@ async fn check_visible(call: &Call, topics: impl Iterator<Item = &str>) -> Resul
     let topics: BTreeSet<_> = topics.map(str::to_owned).collect();
     for (name, topic) in call.admin().describe_topics(topics).await? {
         if let Some(refusal) = topic.err().filter(|refusal| !refusal.code.is_retriable()) {
-            return Err(Problem::of_kafka(refusal.code, format!("topic {name}: {refusal}")));
+            return Err(Problem::of_kafka(
+                refusal.code,
+                format!("topic {name}: {refusal}"),
+            ));
         }
     }
     Ok(())
@@ -303,13 +405,24 @@ impl Place {
 
     fn offset(&self, least: i64) -> Result<i64> {
         let offset = self.offset.filter(|offset| *offset >= least);
-        offset.ok_or_else(|| Problem::new(422, format!("Each entry needs an offset of at least {least}")))
+        offset.ok_or_else(|| {
+            Problem::new(
+                422,
+                format!("Each entry needs an offset of at least {least}"),
+            )
+        })
     }
 }
 
 /// Waits for the turn of a request with the consumer that its path names.
 async fn named_instance(call: &Call) -> Result<Held> {
-    let mut instance = call.proxy.instances.get(&call.user, &call.parameters[0], &call.parameters[1]).await?;
-    instance.schemas.set_client(call.user.registry(&call.proxy.registry));
+    let mut instance = call
+        .proxy
+        .instances
+        .get(&call.user, &call.parameters[0], &call.parameters[1])
+        .await?;
+    instance
+        .schemas
+        .set_client(call.user.registry(&call.proxy.registry));
     Ok(instance)
 }

@@ -12,8 +12,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 use klamm_client::{
-    AclOperation, AutoOffsetReset, Consumer, ConsumerRecord, IsolationLevel, OffsetSpec, StartAt, Topic,
-    TopicPartition,
+    AclOperation, AutoOffsetReset, Consumer, ConsumerRecord, IsolationLevel, OffsetSpec, StartAt,
+    Topic, TopicPartition,
 };
 use klamm_http::budget::Share;
 use klamm_registry::{Deserializer, Payload};
@@ -42,12 +42,25 @@ struct Events {
 
 pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
     let format = call.query("format")?.unwrap_or(Format::Binary);
-    let key_format =
-        call.query("key_format")?.unwrap_or(if format == Format::Binary { format } else { Format::String });
+    let key_format = call
+        .query("key_format")?
+        .unwrap_or(if format == Format::Binary {
+            format
+        } else {
+            Format::String
+        });
     let (only, name) = (call.query::<i32>("partition")?, &call.parameters[0]);
     let topic = call.topic(name).await?;
-    if !call.admin().authorized_topic_operations(name).await?.contains(&AclOperation::Read) {
-        return Err(Problem::new(FORBIDDEN, format!("Not authorized to read the topic {name}")));
+    if !call
+        .admin()
+        .authorized_topic_operations(name)
+        .await?
+        .contains(&AclOperation::Read)
+    {
+        return Err(Problem::new(
+            FORBIDDEN,
+            format!("Not authorized to read the topic {name}"),
+        ));
     }
     if only.is_some_and(|index| !topic.partitions.iter().any(|it| it.index == index)) {
         return Err(no_partition());
@@ -75,17 +88,31 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
         let (mut events, mut chunk) = (events?, String::new());
         match events.fill(&mut chunk).await {
             Ok(()) => Some((chunk, Some(events))),
-            Err(problem) => Some((format!("{chunk}event: failure\ndata: {}\n\n", problem.to_json()), None)),
+            Err(problem) => Some((
+                format!("{chunk}event: failure\ndata: {}\n\n", problem.to_json()),
+                None,
+            )),
         }
     });
     let chunks = stream::iter([opening]).chain(rest).map(Ok::<_, Infallible>);
-    Ok(reply(StatusCode::OK, "text/event-stream", Body::from_stream(chunks)))
+    Ok(reply(
+        StatusCode::OK,
+        "text/event-stream",
+        Body::from_stream(chunks),
+    ))
 }
 
 impl Events {
     async fn begin(&mut self, topic: &Topic, isolation: IsolationLevel) -> Result<()> {
-        let from = self.call.query::<String>("from")?.unwrap_or("latest".to_owned());
-        let last = self.call.header("last-event-id").filter(|id| !id.is_empty()).map(str::to_owned);
+        let from = self
+            .call
+            .query::<String>("from")?
+            .unwrap_or("latest".to_owned());
+        let last = self
+            .call
+            .header("last-event-id")
+            .filter(|id| !id.is_empty())
+            .map(str::to_owned);
         let spec = match last.as_deref().unwrap_or(&from) {
             "latest" => OffsetSpec::Latest,
             "earliest" => OffsetSpec::Earliest,
@@ -94,13 +121,17 @@ impl Events {
             }
             id => {
                 self.offsets = self.offsets_in(id)?;
-                self.offsets.retain(|index, _| self.only.is_none_or(|only| only == *index));
+                self.offsets
+                    .retain(|index, _| self.only.is_none_or(|only| only == *index));
                 // A partition that the id lacks is newer than the id.
                 OffsetSpec::Earliest
             }
         };
         let ends = self.list(topic, OffsetSpec::Latest, isolation).await?;
-        let (starts, firsts) = (self.list(topic, spec, isolation).await?, self.offsets.clone());
+        let (starts, firsts) = (
+            self.list(topic, spec, isolation).await?,
+            self.offsets.clone(),
+        );
         for (index, end) in ends {
             let start = starts.get(&index).copied().flatten().or(end);
             self.offsets
@@ -110,10 +141,14 @@ impl Events {
         if firsts.keys().any(|index| !starts.contains_key(index)) {
             return Err(no_partition());
         }
-        match firsts.iter().find(|(index, offset)| starts[index].is_some_and(|start| **offset < start)) {
-            Some((index, offset)) => {
-                Err(Problem::new(410, format!("Offset {offset} of partition {index} has been deleted")))
-            }
+        match firsts
+            .iter()
+            .find(|(index, offset)| starts[index].is_some_and(|start| **offset < start))
+        {
+            Some((index, offset)) => Err(Problem::new(
+                410,
+                format!("Offset {offset} of partition {index} has been deleted"),
+            )),
             None => self.assign(),
         }
     }
@@ -127,9 +162,14 @@ impl Events {
         };
         let (topic_id, list) = id.split_once('/').ok_or_else(unknown)?;
         let entry = |text: &str| {
-            text.split_once(':').and_then(|(index, at)| Some((index.parse().ok()?, at.parse().ok()?)))
+            text.split_once(':')
+                .and_then(|(index, at)| Some((index.parse().ok()?, at.parse().ok()?)))
         };
-        let offsets = list.split(',').map(entry).collect::<Option<_>>().ok_or_else(unknown)?;
+        let offsets = list
+            .split(',')
+            .map(entry)
+            .collect::<Option<_>>()
+            .ok_or_else(unknown)?;
         match topic_id == self.topic_id {
             true => Ok(offsets),
             false => Err(Problem::new(
@@ -145,16 +185,26 @@ impl Events {
         spec: OffsetSpec,
         isolation: IsolationLevel,
     ) -> Result<BTreeMap<i32, Option<i64>>> {
-        let wanted = topic.partitions.iter().filter(|it| self.only.is_none_or(|only| only == it.index));
-        let specs = wanted.map(|it| (TopicPartition::new(&topic.name, it.index), spec)).collect();
+        let wanted = topic
+            .partitions
+            .iter()
+            .filter(|it| self.only.is_none_or(|only| only == it.index));
+        let specs = wanted
+            .map(|it| (TopicPartition::new(&topic.name, it.index), spec))
+            .collect();
         let listed = self.call.admin().list_offsets(&specs, isolation).await?;
-        listed.into_iter().map(|(partition, listed)| Ok((partition.partition, listed?.offset))).collect()
+        listed
+            .into_iter()
+            .map(|(partition, listed)| Ok((partition.partition, listed?.offset)))
+            .collect()
     }
 
     fn assign(&self) -> Result<()> {
         let topic = &self.call.parameters[0];
         Ok(self.consumer.assign(
-            self.offsets.iter().map(|(index, at)| (TopicPartition::new(topic, *index), StartAt::Offset(*at))),
+            self.offsets
+                .iter()
+                .map(|(index, at)| (TopicPartition::new(topic, *index), StartAt::Offset(*at))),
         )?)
     }
 
@@ -182,7 +232,11 @@ impl Events {
             }
             chunk.push_str(&event);
         }
-        let pause = self.call.proxy.rates.count_bytes(&self.call.user.account, chunk.len());
+        let pause = self
+            .call
+            .proxy
+            .rates
+            .count_bytes(&self.call.user.account, chunk.len());
         if !pause.is_zero() {
             sleep(pause).await;
         }
@@ -199,27 +253,44 @@ impl Events {
         if self.only.is_some() || topic.partitions.len() <= self.offsets.len() {
             return Ok(());
         }
-        topic.partitions.iter().for_each(|partition| _ = self.offsets.entry(partition.index).or_insert(0));
+        topic
+            .partitions
+            .iter()
+            .for_each(|partition| _ = self.offsets.entry(partition.index).or_insert(0));
         self.assign()
     }
 
     async fn event(&mut self, record: &ConsumerRecord) -> Result<String> {
         let whole = record.as_record();
-        let headers = whole.headers.map(|it| json!({"name": it.key_str(), "value": it.value.map(to_base64)}));
+        let headers = whole
+            .headers
+            .map(|it| json!({"name": it.key_str(), "value": it.value.map(to_base64)}));
         let mut json = json!({
             "topic": record.topic(), "partition": record.partition(), "offset": whole.offset,
             "timestamp": whole.timestamp, "headers": Value::from_iter(headers),
         });
-        let key = self.formats[0].decode(Payload::key_of(&whole), &mut self.schemas).await;
-        match (key, self.formats[1].decode(Payload::value_of(&whole), &mut self.schemas).await) {
+        let key = self.formats[0]
+            .decode(Payload::key_of(&whole), &mut self.schemas)
+            .await;
+        match (
+            key,
+            self.formats[1]
+                .decode(Payload::value_of(&whole), &mut self.schemas)
+                .await,
+        ) {
             (Ok(key), Ok(value)) => {
                 let members = json.to_string();
-                Ok(format!("data: {},\"key\":{key},\"value\":{value}}}\n\n", &members[..members.len() - 1]))
+                Ok(format!(
+                    "data: {},\"key\":{key},\"value\":{value}}}\n\n",
+                    &members[..members.len() - 1]
+                ))
             }
             (Err(problem), _) | (_, Err(problem)) if problem.code == RETRIABLE => Err(problem),
             (Err(problem), _) | (_, Err(problem)) => {
-                (json["key"], json["value"]) =
-                    (whole.key.map(to_base64).into(), whole.value.map(to_base64).into());
+                (json["key"], json["value"]) = (
+                    whole.key.map(to_base64).into(),
+                    whole.value.map(to_base64).into(),
+                );
                 json["error"] = problem.message.into();
                 Ok(format!("event: undecodable\ndata: {json}\n\n"))
             }
@@ -227,8 +298,11 @@ impl Events {
     }
 
     fn id(&self) -> String {
-        let offsets: Vec<_> =
-            self.offsets.iter().map(|(index, offset)| format!("{index}:{offset}")).collect();
+        let offsets: Vec<_> = self
+            .offsets
+            .iter()
+            .map(|(index, offset)| format!("{index}:{offset}"))
+            .collect();
         format!("{}/{}", self.topic_id, offsets.join(","))
     }
 }

@@ -28,22 +28,43 @@ pub(crate) enum Format {
 
 /// Each with its name and its media type in version 2.
 const FORMATS: [(Format, &str, &str); 6] = [
-    (Format::Binary, "BINARY", "application/vnd.kafka.binary.v2+json"),
+    (
+        Format::Binary,
+        "BINARY",
+        "application/vnd.kafka.binary.v2+json",
+    ),
     (Format::Json, "JSON", "application/vnd.kafka.json.v2+json"),
-    (Format::String, "STRING", "application/vnd.kafka.string.v2+json"),
+    (
+        Format::String,
+        "STRING",
+        "application/vnd.kafka.string.v2+json",
+    ),
     (Format::Avro, "AVRO", "application/vnd.kafka.avro.v2+json"),
-    (Format::JsonSchema, "JSONSCHEMA", "application/vnd.kafka.jsonschema.v2+json"),
-    (Format::Protobuf, "PROTOBUF", "application/vnd.kafka.protobuf.v2+json"),
+    (
+        Format::JsonSchema,
+        "JSONSCHEMA",
+        "application/vnd.kafka.jsonschema.v2+json",
+    ),
+    (
+        Format::Protobuf,
+        "PROTOBUF",
+        "application/vnd.kafka.protobuf.v2+json",
+    ),
 ];
 
 impl FromStr for Format {
     type Err = String;
 
     fn from_str(name: &str) -> std::result::Result<Self, String> {
-        let found = FORMATS.iter().find(|(_, own, _)| own.eq_ignore_ascii_case(name));
-        found
-            .map(|it| it.0)
-            .ok_or_else(|| format!("{name:.100} is not one of {}", FORMATS.map(|it| it.1).join(", ")))
+        let found = FORMATS
+            .iter()
+            .find(|(_, own, _)| own.eq_ignore_ascii_case(name));
+        found.map(|it| it.0).ok_or_else(|| {
+            format!(
+                "{name:.100} is not one of {}",
+                FORMATS.map(|it| it.1).join(", ")
+            )
+        })
     }
 }
 
@@ -51,11 +72,18 @@ impl Format {
     /// Returns the formats that a header `Content-Type` or `Accept` names.
     pub(crate) fn named_in(header: &str) -> Vec<Self> {
         let header = header.to_ascii_lowercase();
-        FORMATS.iter().filter(|(.., media_type)| header.contains(media_type)).map(|it| it.0).collect()
+        FORMATS
+            .iter()
+            .filter(|(.., media_type)| header.contains(media_type))
+            .map(|it| it.0)
+            .collect()
     }
 
     pub(crate) fn of_schema(schema_type: &SchemaType) -> Option<Self> {
-        FORMATS.iter().map(|it| it.0).find(|format| format.schema_type().as_ref() == Some(schema_type))
+        FORMATS
+            .iter()
+            .map(|it| it.0)
+            .find(|format| format.schema_type().as_ref() == Some(schema_type))
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -77,14 +105,17 @@ impl Format {
 
     /// Returns the bytes of a value in a format without a schema. Numbers in JSON keep their digits.
     pub(crate) fn encode(self, data: &RawValue) -> Result<Vec<u8>> {
-        let unfit = |wanted| Problem::new(400, format!("data={:.100} is not {wanted}.", data.get()));
+        let unfit =
+            |wanted| Problem::new(400, format!("data={:.100} is not {wanted}.", data.get()));
         let text = || serde_json::from_str::<String>(data.get());
         match self {
             Self::Binary => text()
                 .ok()
                 .and_then(|it| BASE64.decode(it).ok())
                 .ok_or_else(|| unfit("a valid base64 string")),
-            Self::String => text().map(String::into_bytes).map_err(|_| unfit("a string")),
+            Self::String => text()
+                .map(String::into_bytes)
+                .map_err(|_| unfit("a string")),
             _ => Ok(klamm_registry::unstable::compact_json(data.get()).into_bytes()),
         }
     }
@@ -95,15 +126,22 @@ impl Format {
         payload: Option<Payload<'_>>,
         schemas: &mut Deserializer,
     ) -> Result<String> {
-        let Some(payload) = payload else { return Ok("null".to_owned()) };
-        let text = || str::from_utf8(payload.bytes).map_err(|_| Problem::new(UNFIT_VALUE, "it is not UTF-8"));
+        let Some(payload) = payload else {
+            return Ok("null".to_owned());
+        };
+        let text = || {
+            str::from_utf8(payload.bytes).map_err(|_| Problem::new(UNFIT_VALUE, "it is not UTF-8"))
+        };
         match self {
             Self::Binary => Ok(format!("\"{}\"", BASE64.encode(payload.bytes))),
             Self::String => Ok(Value::from(text()?).to_string()),
             Self::Json if payload.bytes.is_empty() => Ok("null".to_owned()),
             Self::Json => match serde_json::from_str::<&RawValue>(text()?) {
                 Ok(json) => Ok(klamm_registry::unstable::compact_json(json.get())),
-                Err(error) => Err(Problem::new(UNFIT_VALUE, format!("it is not JSON: {error}"))),
+                Err(error) => Err(Problem::new(
+                    UNFIT_VALUE,
+                    format!("it is not JSON: {error}"),
+                )),
             },
             _ => Ok(schemas.to_standard_json(payload).await?),
         }

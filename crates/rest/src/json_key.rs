@@ -15,7 +15,12 @@ use crate::problem::{Problem, Result};
 /// Returns a key as Jackson writes it.
 pub(crate) fn rewrite(key: &RawValue) -> Result<Box<RawValue>> {
     let written = Rest(&compact_json(key.get())).value(0);
-    let too_deep = || Problem::new(400, format!("The key is nested more than {KEY_DEPTH_MAX} levels deep"));
+    let too_deep = || {
+        Problem::new(
+            400,
+            format!("The key is nested more than {KEY_DEPTH_MAX} levels deep"),
+        )
+    };
     Ok(RawValue::from_string(written.ok_or_else(too_deep)?)?)
 }
 
@@ -35,7 +40,9 @@ impl Rest<'_> {
         } else if self.skip('{') {
             self.object(depth)
         } else {
-            let (word, rest) = self.0.split_at(self.0.find([',', ']', '}']).unwrap_or(self.0.len()));
+            let (word, rest) = self
+                .0
+                .split_at(self.0.find([',', ']', '}']).unwrap_or(self.0.len()));
             self.0 = rest;
             literal(word)
         }
@@ -105,14 +112,19 @@ impl Rest<'_> {
     }
 
     fn skip(&mut self, expected: char) -> bool {
-        self.0.strip_prefix(expected).map(|rest| self.0 = rest).is_some()
+        self.0
+            .strip_prefix(expected)
+            .map(|rest| self.0 = rest)
+            .is_some()
     }
 }
 
 /// Jackson escapes each half of a surrogate pair, so an emoji is never written as UTF-8.
 fn write_unit(written: &mut String, unit: u16) {
     match char::from_u32(unit.into()) {
-        Some(special @ ('"' | '\\' | '\n' | '\r' | '\t')) => written.extend(special.escape_default()),
+        Some(special @ ('"' | '\\' | '\n' | '\r' | '\t')) => {
+            written.extend(special.escape_default())
+        }
         Some('\x08') => written.push_str("\\b"),
         Some('\x0c') => written.push_str("\\f"),
         Some(plain @ ' '..) => written.push(plain),
@@ -132,15 +144,35 @@ fn literal(word: &str) -> Option<String> {
 /// Prints as Java 19 and later do: as few digits as give the same double, but at least two.
 fn double(number: f64) -> String {
     if number.is_infinite() {
-        return if number < 0.0 { "\"-Infinity\"" } else { "\"Infinity\"" }.to_owned();
+        return if number < 0.0 {
+            "\"-Infinity\""
+        } else {
+            "\"Infinity\""
+        }
+        .to_owned();
     }
     let is_plain = number == 0.0 || (1e-3..1e7).contains(&number.abs());
-    let shortest = if is_plain { format!("{number:?}") } else { format!("{number:E}") };
-    let fraction = shortest.split(['.', 'E']).nth(1).filter(|_| shortest.contains('.'));
+    let shortest = if is_plain {
+        format!("{number:?}")
+    } else {
+        format!("{number:E}")
+    };
+    let fraction = shortest
+        .split(['.', 'E'])
+        .nth(1)
+        .filter(|_| shortest.contains('.'));
     let places = fraction.map_or(1, str::len);
     // Between two such numbers Java takes the nearer one, and at a tie the even one. Rust's shortest form rounds up.
-    let nearest = if is_plain { format!("{number:.places$}") } else { format!("{number:.places$E}") };
-    if nearest.parse() == Ok(number) { nearest } else { shortest }
+    let nearest = if is_plain {
+        format!("{number:.places$}")
+    } else {
+        format!("{number:.places$E}")
+    };
+    if nearest.parse() == Ok(number) {
+        nearest
+    } else {
+        shortest
+    }
 }
 
 #[cfg(test)]
@@ -148,7 +180,9 @@ mod tests {
     use super::*;
 
     fn rewritten(json: &str) -> Option<String> {
-        rewrite(serde_json::from_str(json).unwrap()).ok().map(|key| key.get().to_owned())
+        rewrite(serde_json::from_str(json).unwrap())
+            .ok()
+            .map(|key| key.get().to_owned())
     }
 
     /// The second of each pair was written by Jackson 2.21 on Java 25.
@@ -156,16 +190,31 @@ mod tests {
     fn keys_get_the_bytes_of_jackson() {
         let table = [
             (r#""a\u002Bb\/\u00fc""#, r#""a+b/ü""#),
-            (r#""😀 \ud83d\ude00 \ud83d x \ude00""#, r#""\uD83D\uDE00 \uD83D\uDE00 \uD83D x \uDE00""#),
-            (r#""\u0000\u001f\u007f\b\f\n\r\t\"\\""#, "\"\\u0000\\u001F\x7f\\b\\f\\n\\r\\t\\\"\\\\\""),
+            (
+                r#""😀 \ud83d\ude00 \ud83d x \ude00""#,
+                r#""\uD83D\uDE00 \uD83D\uDE00 \uD83D x \uDE00""#,
+            ),
+            (
+                r#""\u0000\u001f\u007f\b\f\n\r\t\"\\""#,
+                "\"\\u0000\\u001F\x7f\\b\\f\\n\\r\\t\\\"\\\\\"",
+            ),
             (
                 "[1.0, 1.50, 1e2, 1E7, 9999999.0, 0.001, 0.0001]",
                 "[1.0,1.5,100.0,1.0E7,9999999.0,0.001,1.0E-4]",
             ),
-            ("[-0, -0.0, 0e0, 1e999, -1e999, 1e-999]", r#"[0,-0.0,0.0,"Infinity","-Infinity",0.0]"#),
-            ("[4.9e-324, 1.0e-323, 1e23, 0.1000000000000000055511]", "[4.9E-324,9.9E-324,1.0E23,0.1]"),
+            (
+                "[-0, -0.0, 0e0, 1e999, -1e999, 1e-999]",
+                r#"[0,-0.0,0.0,"Infinity","-Infinity",0.0]"#,
+            ),
+            (
+                "[4.9e-324, 1.0e-323, 1e23, 0.1000000000000000055511]",
+                "[4.9E-324,9.9E-324,1.0E23,0.1]",
+            ),
             ("745791494553436.270926364", "7.457914945534362E14"),
-            ("123456789012345678901234567890", "123456789012345678901234567890"),
+            (
+                "123456789012345678901234567890",
+                "123456789012345678901234567890",
+            ),
             (
                 r#"{"b":1, "a":{"😀":null}, "b":[true,false]}"#,
                 r#"{"b":[true,false],"a":{"\uD83D\uDE00":null}}"#,
@@ -178,6 +227,9 @@ mod tests {
 
     #[test]
     fn a_deep_key_is_refused() {
-        assert_eq!(rewritten(&("[".repeat(100_000) + &"]".repeat(100_000))), None);
+        assert_eq!(
+            rewritten(&("[".repeat(100_000) + &"]".repeat(100_000))),
+            None
+        );
     }
 }

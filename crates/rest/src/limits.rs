@@ -67,5 +67,7 @@ pub(crate) const PRODUCER: [(&str, &str); 6] = [
     ("max.block.ms", "5000"),
     ("delivery.timeout.ms", "30000"),
 ];
-pub(crate) const CONSUMER: [(&str, &str); 2] =
-    [("fetch.max.bytes", "4194304"), ("metadata.max.age.ms", "30000")];
+pub(crate) const CONSUMER: [(&str, &str); 2] = [
+    ("fetch.max.bytes", "4194304"),
+    ("metadata.max.age.ms", "30000"),
+];

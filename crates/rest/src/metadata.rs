@@ -19,21 +19,41 @@ pub(crate) async fn brokers(call: Call, _: Body) -> Result<Response> {
 }
 
 pub(crate) async fn topics(call: Call, _: Body) -> Result<Response> {
-    ok(&call.admin().list_topics(false).await?.iter().map(|topic| &*topic.name).collect())
+    ok(&call
+        .admin()
+        .list_topics(false)
+        .await?
+        .iter()
+        .map(|topic| &*topic.name)
+        .collect())
 }
 
 pub(crate) async fn topic(call: Call, _: Body) -> Result<Response> {
     let topic = call.topic(&call.parameters[0]).await?;
     let mut configs = Map::new();
-    for (_, entries) in call.admin().describe_configs(&[ConfigResource::topic(&*topic.name)], false).await? {
-        configs.extend(entries?.into_iter().map(|entry| (entry.name, entry.value.into())));
+    for (_, entries) in call
+        .admin()
+        .describe_configs(&[ConfigResource::topic(&*topic.name)], false)
+        .await?
+    {
+        configs.extend(
+            entries?
+                .into_iter()
+                .map(|entry| (entry.name, entry.value.into())),
+        );
     }
     let partitions: Value = topic.partitions.iter().map(described).collect();
     ok(&json!({"name": &*topic.name, "configs": configs, "partitions": partitions}))
 }
 
 pub(crate) async fn partitions(call: Call, _: Body) -> Result<Response> {
-    ok(&call.topic(&call.parameters[0]).await?.partitions.iter().map(described).collect())
+    ok(&call
+        .topic(&call.parameters[0])
+        .await?
+        .partitions
+        .iter()
+        .map(described)
+        .collect())
 }
 
 pub(crate) async fn partition(call: Call, _: Body) -> Result<Response> {
@@ -43,9 +63,16 @@ pub(crate) async fn partition(call: Call, _: Body) -> Result<Response> {
 pub(crate) async fn offsets(call: Call, _: Body) -> Result<Response> {
     let partition = TopicPartition::new(&call.parameters[0], named_partition(&call).await?.index);
     let mut answer = json!({});
-    for (name, spec) in [("beginning_offset", OffsetSpec::Earliest), ("end_offset", OffsetSpec::Latest)] {
+    for (name, spec) in [
+        ("beginning_offset", OffsetSpec::Earliest),
+        ("end_offset", OffsetSpec::Latest),
+    ] {
         let specs = [(partition.clone(), spec)].into();
-        for (_, listed) in call.admin().list_offsets(&specs, IsolationLevel::ReadUncommitted).await? {
+        for (_, listed) in call
+            .admin()
+            .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+            .await?
+        {
             answer[name] = listed?.offset.into();
         }
     }
@@ -60,7 +87,11 @@ pub(crate) async fn clusters(call: Call, _: Body) -> Result<Response> {
 
 pub(crate) async fn cluster(call: Call, _: Body) -> Result<Response> {
     call.check_cluster().await?;
-    Ok(reply(StatusCode::OK, V3, own_cluster(&call).await?.to_string()))
+    Ok(reply(
+        StatusCode::OK,
+        V3,
+        own_cluster(&call).await?.to_string(),
+    ))
 }
 
 async fn own_cluster(call: &Call) -> Result<Value> {
@@ -72,13 +103,21 @@ async fn own_cluster(call: &Call) -> Result<Value> {
 
 async fn named_partition(call: &Call) -> Result<Partition> {
     let topic = call.topic(&call.parameters[0]).await?;
-    let partition = call.parameters[1].parse().ok().and_then(|index: usize| topic.partitions.get(index));
+    let partition = call.parameters[1]
+        .parse()
+        .ok()
+        .and_then(|index: usize| topic.partitions.get(index));
     partition.cloned().ok_or_else(no_partition)
 }
 
 fn described(partition: &Partition) -> Value {
-    let Partition { index, leader, replicas, isr, .. } = partition;
-    let replica =
-        |id: &i32| json!({"broker": id, "leader": *leader == Some(*id), "in_sync": isr.contains(id)});
+    let Partition {
+        index,
+        leader,
+        replicas,
+        isr,
+        ..
+    } = partition;
+    let replica = |id: &i32| json!({"broker": id, "leader": *leader == Some(*id), "in_sync": isr.contains(id)});
     json!({"partition": index, "leader": leader.unwrap_or(-1), "replicas": Value::from_iter(replicas.iter().map(replica))})
 }

@@ -13,21 +13,36 @@ pub(crate) fn required<'d, D: Deserializer<'d>, T: FromStr>(input: D) -> Result<
     optional(input)?.ok_or_else(|| D::Error::custom("a number is missing"))
 }
 
-pub(crate) fn optional<'d, D: Deserializer<'d>, T: FromStr>(input: D) -> Result<Option<T>, D::Error> {
-    let Some(text) = scalar(input)? else { return Ok(None) };
+pub(crate) fn optional<'d, D: Deserializer<'d>, T: FromStr>(
+    input: D,
+) -> Result<Option<T>, D::Error> {
+    let Some(text) = scalar(input)? else {
+        return Ok(None);
+    };
     let whole = match text.split_once('.') {
         Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
         _ => &text,
     };
-    let unfit = |_| D::Error::custom(format!("{text:.100} is not a whole number in the allowed range"));
+    let unfit = |_| {
+        D::Error::custom(format!(
+            "{text:.100} is not a whole number in the allowed range"
+        ))
+    };
     whole.parse().map(Some).map_err(unfit)
 }
 
 pub(crate) fn time<'d, D: Deserializer<'d>>(input: D) -> Result<Option<Timestamp>, D::Error> {
-    let Some(text) = scalar(input)? else { return Ok(None) };
-    let time = text.parse().ok().or_else(|| since_1970(&text)).filter(|time| *time >= Timestamp::UNIX_EPOCH);
+    let Some(text) = scalar(input)? else {
+        return Ok(None);
+    };
+    let time = text
+        .parse()
+        .ok()
+        .or_else(|| since_1970(&text))
+        .filter(|time| *time >= Timestamp::UNIX_EPOCH);
     let forms = "write 2030-01-02T03:04:05Z, or seconds such as 1893553445.25";
-    time.map(Some).ok_or_else(|| D::Error::custom(format!("{text:.100} is not a time since 1970; {forms}")))
+    time.map(Some)
+        .ok_or_else(|| D::Error::custom(format!("{text:.100} is not a time since 1970; {forms}")))
 }
 
 /// Counts the digits, since a double would round the milliseconds.
@@ -37,7 +52,11 @@ fn since_1970(text: &str) -> Option<Timestamp> {
     let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
     let shift = i64::from(exponent.parse::<i8>().ok()?) + 9 - fraction.len() as i64;
     let factor = 10_i128.checked_pow(shift.unsigned_abs().try_into().ok()?)?;
-    let nanoseconds = if shift < 0 { digits / factor } else { digits.checked_mul(factor)? };
+    let nanoseconds = if shift < 0 {
+        digits / factor
+    } else {
+        digits.checked_mul(factor)?
+    };
     let second = i64::try_from(nanoseconds.div_euclid(1_000_000_000)).ok()?;
     Timestamp::new(second, nanoseconds.rem_euclid(1_000_000_000) as i32).ok()
 }
@@ -74,8 +93,19 @@ mod tests {
 
     #[test]
     fn a_number_is_a_time_in_seconds() {
-        let read = |json: &str| Some(time(&mut Deserializer::from_str(json)).ok()??.as_millisecond());
-        for json in ["1700000000", "1.7e9", r#""1700000000""#, r#""2023-11-14T22:13:20Z""#] {
+        let read = |json: &str| {
+            Some(
+                time(&mut Deserializer::from_str(json))
+                    .ok()??
+                    .as_millisecond(),
+            )
+        };
+        for json in [
+            "1700000000",
+            "1.7e9",
+            r#""1700000000""#,
+            r#""2023-11-14T22:13:20Z""#,
+        ] {
             assert_eq!(read(json), Some(1_700_000_000_000), "{json}");
         }
         assert_eq!(read("1700000000.123456"), Some(1_700_000_000_123));

@@ -30,11 +30,18 @@ pub(crate) struct Problem {
 
 impl Problem {
     pub(crate) fn new(code: u32, message: impl Display) -> Self {
-        Self { code, message: message.to_string() }
+        Self {
+            code,
+            message: message.to_string(),
+        }
     }
 
     pub(crate) fn status(&self) -> StatusCode {
-        let status = if self.code < 1000 { self.code } else { self.code / 100 };
+        let status = if self.code < 1000 {
+            self.code
+        } else {
+            self.code / 100
+        };
         StatusCode::from_u16(status as u16).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
@@ -68,13 +75,23 @@ impl From<StatusCode> for Problem {
 
 impl From<serde_json::Error> for Problem {
     fn from(error: serde_json::Error) -> Self {
-        Self::new(if error.is_data() { 422 } else { 400 }, format!("The body cannot be read: {error}"))
+        Self::new(
+            if error.is_data() { 422 } else { 400 },
+            format!("The body cannot be read: {error}"),
+        )
     }
 }
 
 impl From<NoCaller> for Problem {
     fn from(error: NoCaller) -> Self {
-        Self::new(if matches!(error, NoCaller::Refused) { UNAUTHENTICATED } else { 503 }, error)
+        Self::new(
+            if matches!(error, NoCaller::Refused) {
+                UNAUTHENTICATED
+            } else {
+                503
+            },
+            error,
+        )
     }
 }
 
@@ -89,7 +106,14 @@ impl From<RequestError> for Problem {
         match error {
             RequestError::Refused { code, .. } => Self::of_kafka(code, error),
             _ if error.is_authentication() => Self::new(UNAUTHENTICATED, "Unauthorized"),
-            _ => Self::new(if error.is_retriable() { RETRIABLE } else { KAFKA_ERROR }, error),
+            _ => Self::new(
+                if error.is_retriable() {
+                    RETRIABLE
+                } else {
+                    KAFKA_ERROR
+                },
+                error,
+            ),
         }
     }
 }
@@ -128,7 +152,9 @@ impl From<DeliveryError> for Problem {
         match &error {
             DeliveryError::Refused { code, .. } => Self::of_kafka(*code, error),
             // A user that may write to no topic gets no producer id.
-            DeliveryError::NoProducerId { reason } if reason.contains(&denial) => Self::new(FORBIDDEN, error),
+            DeliveryError::NoProducerId { reason } if reason.contains(&denial) => {
+                Self::new(FORBIDDEN, error)
+            }
             _ => Self::new(RETRIABLE, error),
         }
     }
@@ -163,10 +189,16 @@ impl From<klamm_registry::Error> for Problem {
     fn from(error: klamm_registry::Error) -> Self {
         use klamm_registry::Error;
         let code = match error {
-            Error::Refused { code: 401 | 403 | 40100..40200 | 40300..40400, .. } => FORBIDDEN,
-            Error::Address | Error::Unreachable(_) | Error::Refused { code: 500..600 | 50000.., .. } => {
-                RETRIABLE
-            }
+            Error::Refused {
+                code: 401 | 403 | 40100..40200 | 40300..40400,
+                ..
+            } => FORBIDDEN,
+            Error::Address
+            | Error::Unreachable(_)
+            | Error::Refused {
+                code: 500..600 | 50000..,
+                ..
+            } => RETRIABLE,
             Error::Schema(_) | Error::Refused { code: 42201, .. } => INVALID_SCHEMA,
             Error::Refused { .. } => 42207,
             Error::NoSchemaId | Error::Value(..) => UNFIT_VALUE,

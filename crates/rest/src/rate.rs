@@ -18,7 +18,10 @@ pub(crate) struct Rates {
 
 impl Rates {
     pub(crate) fn new(requests_per_second: usize, bytes_per_second: usize) -> Self {
-        Self { per_second: [requests_per_second, bytes_per_second], paid: Mutex::default() }
+        Self {
+            per_second: [requests_per_second, bytes_per_second],
+            paid: Mutex::default(),
+        }
     }
 
     /// Counts a request, or returns how long the user has to wait.
@@ -38,7 +41,9 @@ impl Rates {
     }
 
     pub(crate) fn forget_idle(&self, now: Instant) {
-        self.paid.lock().retain(|_, paid| paid.iter().any(|at| *at > now));
+        self.paid
+            .lock()
+            .retain(|_, paid| paid.iter().any(|at| *at > now));
     }
 
     fn charge(&self, user: &str, counts: [usize; 2], now: Instant) -> Duration {
@@ -59,7 +64,14 @@ mod tests {
     fn a_user_gets_a_burst_and_then_its_rate() {
         let (rates, now) = (Rates::new(10, 1000), Instant::now());
         let admitted = |user, at| (0..100).filter(|_| rates.admit(user, at).is_ok()).count();
-        assert_eq!([admitted("a", now), admitted("b", now), admitted("a", now + BURST / 2)], [11, 11, 5]);
+        assert_eq!(
+            [
+                admitted("a", now),
+                admitted("b", now),
+                admitted("a", now + BURST / 2)
+            ],
+            [11, 11, 5]
+        );
         rates.charge("c", [0, 3000], now);
         assert_eq!(rates.admit("c", now), Err(2 * BURST));
     }

@@ -57,13 +57,23 @@ pub fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
 /// Returns the handler of a request, and the parameters in its path.
 pub(crate) fn find(head: &Parts) -> Result<(Handler, Vec<String>)> {
     let path = head.uri.path();
-    let path = path.strip_prefix("/kafka").filter(|rest| rest.starts_with("/v3/")).unwrap_or(path);
+    let path = path
+        .strip_prefix("/kafka")
+        .filter(|rest| rest.starts_with("/v3/"))
+        .unwrap_or(path);
     let decoded = |segment| {
         let text = percent_decode_str(segment).decode_utf8().ok()?;
         (!text.is_empty() && !text.contains(char::is_control)).then(|| text.into_owned())
     };
-    let segments: Option<Vec<_>> = path.trim_start_matches('/').split_terminator('/').map(decoded).collect();
-    let (segments, mut status) = (segments.ok_or(StatusCode::BAD_REQUEST)?, StatusCode::NOT_FOUND);
+    let segments: Option<Vec<_>> = path
+        .trim_start_matches('/')
+        .split_terminator('/')
+        .map(decoded)
+        .collect();
+    let (segments, mut status) = (
+        segments.ok_or(StatusCode::BAD_REQUEST)?,
+        StatusCode::NOT_FOUND,
+    );
     for (method, pattern, handler) in ROUTES {
         let pairs = || pattern.split('/').zip(&segments);
         if pattern.split_terminator('/').count() != segments.len()
@@ -74,7 +84,10 @@ pub(crate) fn find(head: &Parts) -> Result<(Handler, Vec<String>)> {
         if *method == head.method {
             return Ok((
                 *handler,
-                pairs().filter(|(part, _)| *part == "*").map(|(_, it)| it.clone()).collect(),
+                pairs()
+                    .filter(|(part, _)| *part == "*")
+                    .map(|(_, it)| it.clone())
+                    .collect(),
             ));
         }
         status = StatusCode::METHOD_NOT_ALLOWED;

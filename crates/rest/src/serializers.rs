@@ -45,8 +45,12 @@ pub(crate) struct Found {
 
 impl Found {
     pub(crate) fn encode(&self, data: &RawValue) -> Result<Vec<u8>> {
-        let unfit =
-            |error| Problem::new(UNFIT_VALUE, format!("Conversion of JSON to Object failed: {error}"));
+        let unfit = |error| {
+            Problem::new(
+                UNFIT_VALUE,
+                format!("Conversion of JSON to Object failed: {error}"),
+            )
+        };
         self.serializer.serialize_json(data.get()).map_err(unfit)
     }
 }

@@ -60,9 +60,15 @@ impl Server {
     /// If a port cannot be opened, or a setting cannot be used.
     pub async fn start(config: Config) -> std::result::Result<Self, ServerError> {
         config.producer(&config.client.client)?;
-        let hosts = config.listeners.iter().map(|(_, address)| address.host.clone());
+        let hosts = config
+            .listeners
+            .iter()
+            .map(|(_, address)| address.host.clone());
         let hosts: Vec<_> = hosts.chain(config.allowed_hosts.iter().cloned()).collect();
-        let registry = config.registry.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let registry = config
+            .registry
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         let proxy = Arc::new(Proxy {
             registry: klamm_registry::Client::from_properties(registry)?,
             users: Users::new(&config)?,
@@ -78,16 +84,25 @@ impl Server {
         let (mut listeners, mut tasks) = (Vec::new(), JoinSet::new());
         for (has_tls, wanted) in &proxy.config.listeners {
             let refused = |error| ServerError::Listen(wanted.to_string(), error);
-            let tls = has_tls.then(|| TlsAcceptor::new(&proxy.config.tls)).transpose()?;
-            let socket = TcpListener::bind((wanted.host.as_str(), wanted.port)).await.map_err(refused)?;
+            let tls = has_tls
+                .then(|| TlsAcceptor::new(&proxy.config.tls))
+                .transpose()?;
+            let socket = TcpListener::bind((wanted.host.as_str(), wanted.port))
+                .await
+                .map_err(refused)?;
             let (scheme, proxy) = (if *has_tls { "https" } else { "http" }, proxy.clone());
             listeners.push((scheme, socket.local_addr().map_err(refused)?));
-            let handler: Handler = Arc::new(move |request| Box::pin(proxy.clone().serve(scheme, request)));
+            let handler: Handler =
+                Arc::new(move |request| Box::pin(proxy.clone().serve(scheme, request)));
             let serving = klamm_http::server::serve(socket, tls.as_ref(), handler);
             tasks.spawn(async move { match serving.await {} });
         }
         tasks.spawn(proxy.clone().keep_sweeping());
-        Ok(Self { listeners, proxy, tasks })
+        Ok(Self {
+            listeners,
+            proxy,
+            tasks,
+        })
     }
 
     /// Returns the address of the first listener.
@@ -97,8 +112,12 @@ impl Server {
 
     /// Returns the URLs of all listeners, separated by commas.
     pub fn urls(&self) -> String {
-        Vec::from_iter(self.listeners.iter().map(|(scheme, address)| format!("{scheme}://{address}")))
-            .join(",")
+        Vec::from_iter(
+            self.listeners
+                .iter()
+                .map(|(scheme, address)| format!("{scheme}://{address}")),
+        )
+        .join(",")
     }
 
     /// Closes the ports, and has the consumers leave their groups.
@@ -112,12 +131,21 @@ impl Proxy {
     async fn serve(self: Arc<Self>, scheme: &'static str, request: Request) -> Response {
         let origin = request.headers().get(header::ORIGIN).cloned();
         let origin = origin.filter(|it| it.to_str().is_ok_and(|it| self.guard.allows_origin(it)));
-        let challenge = challenge(request.headers().get(header::AUTHORIZATION).map(HeaderValue::as_bytes));
+        let challenge = challenge(
+            request
+                .headers()
+                .get(header::AUTHORIZATION)
+                .map(HeaderValue::as_bytes),
+        );
         let answer = self.answer(scheme, request, origin.is_some()).await;
-        let mut response =
-            answer.unwrap_or_else(|problem| reply(problem.status(), V2, problem.to_json().to_string()));
+        let mut response = answer
+            .unwrap_or_else(|problem| reply(problem.status(), V2, problem.to_json().to_string()));
         let status = response.status();
-        let mut set = |name, value| response.headers_mut().insert(name, HeaderValue::from_static(value));
+        let mut set = |name, value| {
+            response
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value))
+        };
         set(header::X_CONTENT_TYPE_OPTIONS, "nosniff");
         set(header::CACHE_CONTROL, "no-store");
         if status == StatusCode::UNAUTHORIZED {
@@ -125,8 +153,13 @@ impl Proxy {
         }
         if let Some(origin) = origin {
             set(header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, DELETE");
-            set(header::ACCESS_CONTROL_ALLOW_HEADERS, "Authorization, Content-Type, Last-Event-ID");
-            response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+            set(
+                header::ACCESS_CONTROL_ALLOW_HEADERS,
+                "Authorization, Content-Type, Last-Event-ID",
+            );
+            response
+                .headers_mut()
+                .insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         }
         response
     }
@@ -144,10 +177,15 @@ impl Proxy {
         if head.method == Method::OPTIONS && is_listed {
             return Ok(Response::new(Body::empty()));
         }
-        let authorization = head.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
+        let authorization = head
+            .headers
+            .get(header::AUTHORIZATION)
+            .and_then(|it| it.to_str().ok());
         let user = self.users.identify(authorization, host_of(&head)).await?;
         if matches!(self.users, Users::Callers(_)) {
-            user.caller.charge(&head).map_err(|spent| Problem::new(429, spent))?;
+            user.caller
+                .charge(&head)
+                .map_err(|spent| Problem::new(429, spent))?;
         }
         if let Err(wait) = self.rates.admit(&user.account, Instant::now()) {
             let problem = Problem::new(
@@ -155,12 +193,25 @@ impl Proxy {
                 "The rate is too high; see klamm.requests.per.second and klamm.bytes.per.second",
             );
             let mut response = reply(problem.status(), V2, problem.to_json().to_string());
-            response.headers_mut().insert(header::RETRY_AFTER, (wait.as_secs() + 1).into());
+            response
+                .headers_mut()
+                .insert(header::RETRY_AFTER, (wait.as_secs() + 1).into());
             return Ok(response);
         }
         let (handler, parameters) = routes::find(&head)?;
         let caller = user.caller.clone();
-        match handler(Call { proxy: self, user, scheme, head, parameters }, body).await {
+        match handler(
+            Call {
+                proxy: self,
+                user,
+                scheme,
+                head,
+                parameters,
+            },
+            body,
+        )
+        .await
+        {
             // A broker hangs up on a token that expires during the request, which looks like an outage.
             Err(problem) if problem.status().is_server_error() && caller.has_expired() => {
                 Err(NoCaller::Refused.into())

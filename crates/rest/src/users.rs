@@ -43,10 +43,19 @@ impl Users {
     pub(crate) fn new(config: &Config) -> std::result::Result<Self, SettingError> {
         let (client, security) = (&config.client.client, &config.client.client.security);
         let is_set = |name: &&str| security.get(name).is_some();
-        let has_sasl = security.get("security.protocol").is_some_and(|it| it.starts_with("SASL_"));
-        let logins = ["sasl.jaas.config", "sasl.username", "sasl.oauthbearer.token.endpoint.url"];
+        let has_sasl = security
+            .get("security.protocol")
+            .is_some_and(|it| it.starts_with("SASL_"));
+        let logins = [
+            "sasl.jaas.config",
+            "sasl.username",
+            "sasl.oauthbearer.token.endpoint.url",
+        ];
         let certificates = ["ssl.keystore.location", "ssl.keystore.key"];
-        let own = if has_sasl { &logins[..] } else { &certificates }.iter().copied().find(is_set);
+        let own = if has_sasl { &logins[..] } else { &certificates }
+            .iter()
+            .copied()
+            .find(is_set);
         match (config.has_logins, own) {
             (None, Some(name)) => {
                 let choice = "set it to none to give its rights to everybody, or to callers";
@@ -57,14 +66,20 @@ impl Users {
             }
             (has_logins, _) if has_logins.unwrap_or(has_sasl) => {
                 let callers = Callers::new(client.clone(), &config.name_claim, "rest");
-                let needs = |error: SettingError| format!("{}; set client.{}", error.reason, error.name);
-                Ok(Self::Callers(Box::new(
-                    callers.map_err(|it| SettingError::new(AUTHENTICATION, needs(it)))?,
-                )))
+                let needs =
+                    |error: SettingError| format!("{}; set client.{}", error.reason, error.name);
+                Ok(Self::Callers(Box::new(callers.map_err(|it| {
+                    SettingError::new(AUTHENTICATION, needs(it))
+                })?)))
             }
             _ => {
                 let (client, admin) = (client.clone(), Admin::new(config.client.clone()));
-                Ok(Self::Everybody(Arc::new(Caller { name: None, client, admin, state: Kept::default() })))
+                Ok(Self::Everybody(Arc::new(Caller {
+                    name: None,
+                    client,
+                    admin,
+                    state: Kept::default(),
+                })))
             }
         }
     }
@@ -74,7 +89,13 @@ impl Users {
             Self::Callers(callers) => callers,
             Self::Everybody(caller) => {
                 let (caller, owner, account) = (caller.clone(), String::new(), host.to_string());
-                return Ok(User { caller, owner, account, authorization: None, host });
+                return Ok(User {
+                    caller,
+                    owner,
+                    account,
+                    authorization: None,
+                    host,
+                });
             }
         };
         let caller = callers.identify(authorization, host).await?;
@@ -90,7 +111,9 @@ impl Users {
 
     /// Fails once the cluster no longer accepts the credentials with which a stream began.
     pub(crate) async fn confirm(&self, user: &User) -> Result<()> {
-        self.identify(user.authorization.as_deref(), user.host).await.map(drop)
+        self.identify(user.authorization.as_deref(), user.host)
+            .await
+            .map(drop)
     }
 
     pub(crate) fn forget_idle(&self) {
@@ -107,7 +130,11 @@ impl User {
             return Ok(producer.clone());
         }
         let producer = config.producer(&self.caller.client).and_then(Producer::new);
-        Ok(kept.insert(Arc::new(producer.map_err(|error| Problem::new(KAFKA_ERROR, error))?)).clone())
+        Ok(kept
+            .insert(Arc::new(
+                producer.map_err(|error| Problem::new(KAFKA_ERROR, error))?,
+            ))
+            .clone())
     }
 
     /// Makes the next request use a new producer, since one that got no producer id stays failed.
@@ -116,12 +143,16 @@ impl User {
     }
 
     pub(crate) fn registry(&self, registry: &klamm_registry::Client) -> klamm_registry::Client {
-        self.authorization.as_ref().map_or_else(|| registry.clone(), |it| registry.with_authorization(it))
+        self.authorization
+            .as_ref()
+            .map_or_else(|| registry.clone(), |it| registry.with_authorization(it))
     }
 
     /// Takes a share of a budget, whose size is this setting.
     pub(crate) fn take(&self, budget: &Budget, setting: &str) -> Result<Share> {
         let owner = Some(self.owner.as_str()).filter(|owner| !owner.is_empty());
-        budget.take(owner).map_err(|spent| Problem::new(429, format!("{spent}; see {setting}")))
+        budget
+            .take(owner)
+            .map_err(|spent| Problem::new(429, format!("{spent}; see {setting}")))
     }
 }

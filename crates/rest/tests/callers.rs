@@ -18,20 +18,35 @@ fn token(life_seconds: i64) -> String {
 #[tokio::test]
 async fn a_token_that_the_broker_still_tolerates_is_refused_once_it_has_expired() {
     let stage = Stage::start(&[]).await;
-    for line in ["GET /topics".to_owned(), format!("GET {}/subjects", stage.registry)] {
-        let ask =
-            async |life| stage.request("", &line, "", "").bearer_auth(token(life)).send().await.unwrap();
+    for line in [
+        "GET /topics".to_owned(),
+        format!("GET {}/subjects", stage.registry),
+    ] {
+        let ask = async |life| {
+            stage
+                .request("", &line, "", "")
+                .bearer_auth(token(life))
+                .send()
+                .await
+                .unwrap()
+        };
         assert_eq!(ask(3600).await.status(), 200, "{line}");
         let refused = ask(-2).await;
         assert_eq!(refused.status(), 401, "{line}");
-        assert_eq!(refused.headers()["www-authenticate"], r#"Bearer realm="Klamm", error="invalid_token""#);
+        assert_eq!(
+            refused.headers()["www-authenticate"],
+            r#"Bearer realm="Klamm", error="invalid_token""#
+        );
     }
 }
 
 #[tokio::test]
 async fn a_user_whose_requests_stall_uses_up_only_her_own_connections() {
     let stage = Stage::start(&[("klamm.requests.per.second", "1000000")]).await;
-    for (url, path) in [(&stage.rest, "/consumers/group"), (&stage.registry, "/subjects/own/versions")] {
+    for (url, path) in [
+        (&stage.rest, "/consumers/group"),
+        (&stage.registry, "/subjects/own/versions"),
+    ] {
         let head = format!(
             "POST {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic {}\r\nContent-Length: 2\r\n\
              Expect: 100-continue\r\n\r\n",
@@ -39,12 +54,18 @@ async fn a_user_whose_requests_stall_uses_up_only_her_own_connections() {
         );
         let (mut stalled, mut status) = (Vec::new(), *b"HTTP/1.1 100");
         while status.ends_with(b"100") && stalled.len() <= USER_CONNECTIONS_MAX {
-            let mut socket = TcpStream::connect(url.trim_start_matches("http://")).await.unwrap();
+            let mut socket = TcpStream::connect(url.trim_start_matches("http://"))
+                .await
+                .unwrap();
             socket.write_all(head.as_bytes()).await.unwrap();
             socket.read_exact(&mut status).await.unwrap();
             stalled.push(socket);
         }
         assert_eq!(str::from_utf8(&status), Ok("HTTP/1.1 429"), "{url}");
-        assert_eq!(stage.call("eve", &format!("GET {url}/"), "", "").await.0, 200, "{url}");
+        assert_eq!(
+            stage.call("eve", &format!("GET {url}/"), "", "").await.0,
+            200,
+            "{url}"
+        );
     }
 }

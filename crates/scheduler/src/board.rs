@@ -72,7 +72,11 @@ struct Problem {
 
 impl Board {
     pub(crate) fn new(config: Config) -> Self {
-        Self { config, notes: Mutex::default(), wants_tick: Notify::new() }
+        Self {
+            config,
+            notes: Mutex::default(),
+            wants_tick: Notify::new(),
+        }
     }
 
     pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
@@ -82,13 +86,21 @@ impl Board {
     /// Notes a problem, or with `None` its end, and logs each change.
     pub(crate) fn set_problem(&self, cause: Cause, text: Option<String>) {
         let (inbox, problems) = (self.config.inbox.name(), &mut self.notes().problems);
-        let before = problems.remove(&cause).filter(|problem| problem.confirmed_at.elapsed() < PROBLEM_LIFE);
+        let before = problems
+            .remove(&cause)
+            .filter(|problem| problem.confirmed_at.elapsed() < PROBLEM_LIFE);
         match (text, before) {
             (Some(text), before) => {
                 if before.is_none_or(|before| before.text != text) {
                     tracing::warn!("{inbox}: {text}");
                 }
-                problems.insert(cause, Problem { text, confirmed_at: Instant::now() });
+                problems.insert(
+                    cause,
+                    Problem {
+                        text,
+                        confirmed_at: Instant::now(),
+                    },
+                );
             }
             (None, Some(before)) => tracing::warn!("{inbox}: this is over: {}", before.text),
             (None, None) => {}
@@ -97,7 +109,10 @@ impl Board {
 
     pub(crate) fn problem(&self) -> Option<String> {
         let notes = self.notes();
-        let current = notes.problems.values().find(|problem| problem.confirmed_at.elapsed() < PROBLEM_LIFE);
+        let current = notes
+            .problems
+            .values()
+            .find(|problem| problem.confirmed_at.elapsed() < PROBLEM_LIFE);
         current.map(|problem| problem.text.clone())
     }
 }

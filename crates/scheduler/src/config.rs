@@ -26,8 +26,13 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("consumer.max.partition.fetch.bytes", "1048576"),
 ];
 /// The promises rest on these, so the user cannot change them.
-const FIXED: [&str; 5] =
-    ["application.id", "processing.guarantee", "num.stream.threads", "auto.offset.reset", "acks"];
+const FIXED: [&str; 5] = [
+    "application.id",
+    "processing.guarantee",
+    "num.stream.threads",
+    "auto.offset.reset",
+    "acks",
+];
 
 /// What a scheduler serves, and how.
 #[derive(Clone)]
@@ -70,11 +75,15 @@ impl Config {
     }
 
     pub(crate) fn now_ms(&self) -> i64 {
-        self.environment.as_ref().map_or_else(time::now_ms, |environment| environment.now_ms())
+        self.environment
+            .as_ref()
+            .map_or_else(time::now_ms, |environment| environment.now_ms())
     }
 
     pub(crate) fn compresses(&self) -> bool {
-        self.settings.iter().any(|(name, codec)| name.ends_with("compression.type") && codec != "none")
+        self.settings
+            .iter()
+            .any(|(name, codec)| name.ends_with("compression.type") && codec != "none")
     }
 
     pub(crate) fn streams(&self) -> Result<StreamsConfig, TopologyError> {
@@ -82,16 +91,24 @@ impl Config {
         streams.processing_guarantee = ProcessingGuarantee::ExactlyOnce;
         let large = MESSAGE_BYTES_MAX.to_string();
         let buffer = (2 * MESSAGE_BYTES_MAX).to_string();
-        let sizes =
-            [("max.request.size", &*large), ("topic.max.message.bytes", &large), ("buffer.memory", &buffer)];
-        DEFAULTS.into_iter().chain(sizes).try_for_each(|(name, value)| streams.set(name, value))?;
+        let sizes = [
+            ("max.request.size", &*large),
+            ("topic.max.message.bytes", &large),
+            ("buffer.memory", &buffer),
+        ];
+        DEFAULTS
+            .into_iter()
+            .chain(sizes)
+            .try_for_each(|(name, value)| streams.set(name, value))?;
         for (name, value) in &self.settings {
             let plain = name
                 .trim_start_matches("main.")
                 .trim_start_matches("consumer.")
                 .trim_start_matches("producer.");
             if FIXED.contains(&plain) {
-                return Err(TopologyError::InvalidArgument(format!("the scheduler sets {name} itself")));
+                return Err(TopologyError::InvalidArgument(format!(
+                    "the scheduler sets {name} itself"
+                )));
             }
             streams.set(name, value)?;
         }
@@ -109,7 +126,10 @@ impl Config {
             }
         }
         // A tick that is written twice does no harm, and one that comes late is of no use.
-        let (timeout, request_timeout) = (TICK_TIMEOUT_MS.to_string(), (TICK_TIMEOUT_MS / 2).to_string());
+        let (timeout, request_timeout) = (
+            TICK_TIMEOUT_MS.to_string(),
+            (TICK_TIMEOUT_MS / 2).to_string(),
+        );
         let own = [
             ("enable.idempotence", "false"),
             ("linger.ms", "0"),
@@ -117,7 +137,8 @@ impl Config {
             ("request.timeout.ms", &request_timeout),
             ("delivery.timeout.ms", &timeout),
         ];
-        own.into_iter().try_for_each(|(name, value)| config.set(name, value))?;
+        own.into_iter()
+            .try_for_each(|(name, value)| config.set(name, value))?;
         config.transactional_id = None;
         match &self.environment {
             Some(environment) => environment.producer(config),

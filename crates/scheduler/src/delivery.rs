@@ -19,9 +19,9 @@ impl Target {
     pub(crate) fn objection(&self, entry: &Entry<'_>) -> Option<String> {
         let size = entry.key.map_or(0, <[u8]>::len) + entry.value.map_or(0, <[u8]>::len);
         match self.message_bytes_max {
-            Some(limit) if size > limit => {
-                Some(format!("the record has {size} bytes, and the target's max.message.bytes is {limit}"))
-            }
+            Some(limit) if size > limit => Some(format!(
+                "the record has {size} bytes, and the target's max.message.bytes is {limit}"
+            )),
             _ if self.needs_key && entry.key.is_none() => {
                 Some("the record has no key, and the target is compacted".to_owned())
             }
@@ -40,22 +40,36 @@ pub(crate) fn deliver(context: &Context<'_>, entry: &Entry<'_>, timestamp: i64) 
 /// The record keeps all its headers, so that it can be sent to the inbox again once its cause is fixed.
 pub(crate) fn set_aside(context: &Context<'_>, entry: &Entry<'_>, reason: &str) -> ProcessResult {
     let mut headers = copy_headers(entry, &[]);
-    let (partition, offset) = (context.task_id().partition.to_string(), entry.offset.to_string());
+    let (partition, offset) = (
+        context.task_id().partition.to_string(),
+        entry.offset.to_string(),
+    );
     for (name, value) in [
         ("topic", context.application_id()),
         ("partition", &partition),
         ("offset", &offset),
         ("message", reason),
     ] {
-        headers.add(format!("{DEAD_LETTER_PREFIX}{name}"), Some(value.as_bytes()));
+        headers.add(
+            format!("{DEAD_LETTER_PREFIX}{name}"),
+            Some(value.as_bytes()),
+        );
     }
-    forward(context, DEAD_LETTER_SINK, entry, &headers, context.wall_clock_time())
+    forward(
+        context,
+        DEAD_LETTER_SINK,
+        entry,
+        &headers,
+        context.wall_clock_time(),
+    )
 }
 
 fn copy_headers(entry: &Entry<'_>, except: &[&str]) -> Headers {
     let mut headers = Headers::default();
-    for header in
-        entry.headers.iter().filter(|header| except.iter().all(|name| name.as_bytes() != header.key))
+    for header in entry
+        .headers
+        .iter()
+        .filter(|header| except.iter().all(|name| name.as_bytes() != header.key))
     {
         headers.add(header.key_str(), header.value);
     }
@@ -69,6 +83,17 @@ fn forward(
     headers: &Headers,
     timestamp: i64,
 ) -> ProcessResult {
-    let (key, value) = (entry.key.map(<[u8]>::to_vec), entry.value.map(<[u8]>::to_vec));
-    context.forward_to(sink, Record { key: key.as_ref(), value: value.as_ref(), timestamp, headers })
+    let (key, value) = (
+        entry.key.map(<[u8]>::to_vec),
+        entry.value.map(<[u8]>::to_vec),
+    );
+    context.forward_to(
+        sink,
+        Record {
+            key: key.as_ref(),
+            value: value.as_ref(),
+            timestamp,
+            headers,
+        },
+    )
 }

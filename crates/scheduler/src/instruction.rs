@@ -35,25 +35,39 @@ pub(crate) fn read<'r>(
     append_ms: i64,
     config: &Config,
 ) -> Result<Instruction<'r>, String> {
-    let mut given =
-        [DELIVER_AT, DELAY_MS, CANCEL, CANCEL_ENTRY, TICK].into_iter().filter_map(|name| headers.last(name));
+    let mut given = [DELIVER_AT, DELAY_MS, CANCEL, CANCEL_ENTRY, TICK]
+        .into_iter()
+        .filter_map(|name| headers.last(name));
     let Some(header) = given.next() else {
         let missing = || format!("the record has neither the header {DELIVER_AT} nor {DELAY_MS}");
         let delay = config.default_delay.ok_or_else(missing)?;
-        return Ok(Instruction::Deliver { due_ms: append_ms.saturating_add(milliseconds(delay)) });
+        return Ok(Instruction::Deliver {
+            due_ms: append_ms.saturating_add(milliseconds(delay)),
+        });
     };
     if let Some(second) = given.next() {
-        return Err(format!("the record has both {} and {}; give one of them", header.name, second.name));
+        return Err(format!(
+            "the record has both {} and {}; give one of them",
+            header.name, second.name
+        ));
     }
     let bytes = header.value.as_deref().unwrap_or_default();
     let wrong = |reason: &str| {
-        let quoted: String = String::from_utf8_lossy(bytes).chars().take(QUOTED_CHARS_MAX).collect();
+        let quoted: String = String::from_utf8_lossy(bytes)
+            .chars()
+            .take(QUOTED_CHARS_MAX)
+            .collect();
         format!("{} is {quoted:?}, which {reason}", header.name)
     };
     if header.name == CANCEL {
-        return cancelled_id(headers, bytes).map(|id| Instruction::Cancel { id }).map_err(wrong);
+        return cancelled_id(headers, bytes)
+            .map(|id| Instruction::Cancel { id })
+            .map_err(wrong);
     }
-    let text = str::from_utf8(bytes).ok().map(str::trim).filter(|text| !text.contains(char::is_control));
+    let text = str::from_utf8(bytes)
+        .ok()
+        .map(str::trim)
+        .filter(|text| !text.contains(char::is_control));
     let text = text.ok_or_else(|| wrong("is not text; write a number with its digits"))?;
     let due_ms = match header.name.as_str() {
         TICK => {
@@ -66,14 +80,17 @@ pub(crate) fn read<'r>(
                 .map(Instruction::CancelEntry)
                 .ok_or_else(|| wrong("is no entry"));
         }
-        DELAY_MS => append_ms
-            .saturating_add(number(text).ok_or_else(|| wrong("is no number of milliseconds from 0 on"))?),
+        DELAY_MS => append_ms.saturating_add(
+            number(text).ok_or_else(|| wrong("is no number of milliseconds from 0 on"))?,
+        ),
         _ => parse_due_time(text).map_err(wrong)?,
     };
     let delay_max_ms = milliseconds(config.delay_max);
     if due_ms.saturating_sub(append_ms) > delay_max_ms {
         let (due, limit) = (format_time(due_ms), shown_duration(delay_max_ms));
-        return Err(wrong(&format!("means {due}, and is beyond the longest delay of {limit}")));
+        return Err(wrong(&format!(
+            "means {due}, and is beyond the longest delay of {limit}"
+        )));
     }
     Ok(Instruction::Deliver { due_ms })
 }
@@ -81,7 +98,10 @@ pub(crate) fn read<'r>(
 /// The id is that of `klamm-schedule-id`, or else the value of `klamm-cancel` itself.
 fn cancelled_id<'r>(headers: &'r Headers, value: &'r [u8]) -> Result<&'r [u8], &'static str> {
     let is_flag = matches!(value, b"" | b"1") || value.eq_ignore_ascii_case(b"true");
-    match headers.last(SCHEDULE_ID).and_then(|header| header.value.as_deref()) {
+    match headers
+        .last(SCHEDULE_ID)
+        .and_then(|header| header.value.as_deref())
+    {
         Some(id) if is_flag || id == value => Ok(id),
         Some(_) => Err("is neither empty, true, nor the record's klamm-schedule-id"),
         None if is_flag => Err("needs the header klamm-schedule-id beside it"),
@@ -105,18 +125,26 @@ fn number(text: &str) -> Option<i64> {
 pub fn parse_due_time(text: &str) -> Result<i64, &'static str> {
     match number(text) {
         // Delivering at once would hide the mistake.
-        Some(1..MILLISECONDS_MIN) => return Err("looks like seconds; give milliseconds since 1970"),
+        Some(1..MILLISECONDS_MIN) => {
+            return Err("looks like seconds; give milliseconds since 1970");
+        }
         Some(ms) => return Ok(ms),
         None => {}
     }
-    let unknown =
-        "is neither milliseconds since 1970 nor a time as in RFC 3339, such as 2027-03-31T18:00:00+02:00";
+    let unknown = "is neither milliseconds since 1970 nor a time as in RFC 3339, such as 2027-03-31T18:00:00+02:00";
     if Pieces::parse(text).map_err(|_| unknown)?.offset().is_none() {
         return Err("has no offset from UTC; add Z, or one such as +02:00");
     }
-    let nanoseconds = text.parse::<Timestamp>().map_err(|_| unknown)?.as_nanosecond();
+    let nanoseconds = text
+        .parse::<Timestamp>()
+        .map_err(|_| unknown)?
+        .as_nanosecond();
     // The parser reads a leap second as the second before it.
-    let leap_ms = if text.get(16..19) == Some(":60") { 1000 } else { 0 };
+    let leap_ms = if text.get(16..19) == Some(":60") {
+        1000
+    } else {
+        0
+    };
     i64::try_from((nanoseconds + 999_999).div_euclid(1_000_000) + leap_ms).map_err(|_| unknown)
 }
 
@@ -129,7 +157,9 @@ mod tests {
 
     fn headers(given: &[(&str, &[u8])]) -> Headers {
         let mut headers = Headers::default();
-        given.iter().for_each(|(name, value)| headers.add(*name, Some(value)));
+        given
+            .iter()
+            .for_each(|(name, value)| headers.add(*name, Some(value)));
         headers
     }
 
@@ -170,8 +200,16 @@ mod tests {
             (DELIVER_AT, b"2027-01-15", "has no offset"),
             (DELIVER_AT, b"2027-02-30T08:01:00Z", "RFC 3339"),
             (DELIVER_AT, b"1800000060", "looks like seconds"),
-            (DELIVER_AT, b"1800000060000000", "beyond the longest delay of 400d"),
-            (DELAY_MS, b"99999999999999999999999", "beyond the longest delay"),
+            (
+                DELIVER_AT,
+                b"1800000060000000",
+                "beyond the longest delay of 400d",
+            ),
+            (
+                DELAY_MS,
+                b"99999999999999999999999",
+                "beyond the longest delay",
+            ),
             (DELAY_MS, b"-1", "no number"),
             (DELAY_MS, b"10m", "no number"),
             (DELAY_MS, &1500_i64.to_be_bytes(), "is not text"),
@@ -186,11 +224,15 @@ mod tests {
     #[test]
     fn a_cancellation_names_its_id_without_doubt() {
         let cancelled =
-            |given: &[(&str, &[u8])]| match read(&headers(given), NOW_MS, &Config::new("t", "h:1")) {
+            |given: &[(&str, &[u8])]| match read(&headers(given), NOW_MS, &Config::new("t", "h:1"))
+            {
                 Ok(Instruction::Cancel { id }) => Some(id.to_vec()),
                 _ => None,
             };
-        assert_eq!(cancelled(&[(CANCEL, b"True"), (SCHEDULE_ID, b"a")]), Some(b"a".to_vec()));
+        assert_eq!(
+            cancelled(&[(CANCEL, b"True"), (SCHEDULE_ID, b"a")]),
+            Some(b"a".to_vec())
+        );
         assert_eq!(cancelled(&[(CANCEL, b"a")]), Some(b"a".to_vec()));
         assert_eq!(cancelled(&[(CANCEL, b"true")]), None);
         assert_eq!(cancelled(&[(CANCEL, b"false")]), None);
@@ -201,8 +243,11 @@ mod tests {
     #[test]
     fn damaged_times_are_refused_or_within_the_longest_delay() {
         let mut random = klamm_random::Random::new(1);
-        let seeds =
-            ["2027-01-15T09:01:00.5+01:00[Europe/Berlin]", "1800000060000.5", "-009999-01-01T23:59:60Z"];
+        let seeds = [
+            "2027-01-15T09:01:00.5+01:00[Europe/Berlin]",
+            "1800000060000.5",
+            "-009999-01-01T23:59:60Z",
+        ];
         for _ in 0..50_000 {
             let mut bytes = seeds[random.index(seeds.len())].as_bytes().to_vec();
             for _ in 0..=random.index(3) {
@@ -213,7 +258,10 @@ mod tests {
                     _ => drop(bytes.remove(at)),
                 }
             }
-            assert!(due_in(DELIVER_AT, &bytes).unwrap_or(0) <= 400 * 86_400_000, "{bytes:?}");
+            assert!(
+                due_in(DELIVER_AT, &bytes).unwrap_or(0) <= 400 * 86_400_000,
+                "{bytes:?}"
+            );
         }
     }
 }

@@ -43,7 +43,10 @@ impl<'c, 't> Ledger<'c, 't> {
     }
 
     pub(crate) fn load(&mut self) -> ProcessResult {
-        *self.totals = self.stored_totals.get(&TOTALS_KEY.to_owned())?.unwrap_or_default();
+        *self.totals = self
+            .stored_totals
+            .get(&TOTALS_KEY.to_owned())?
+            .unwrap_or_default();
         Ok(())
     }
 
@@ -62,15 +65,20 @@ impl<'c, 't> Ledger<'c, 't> {
     }
 
     pub(crate) fn save(&self) -> ProcessResult {
-        self.stored_totals.put(&TOTALS_KEY.to_owned(), Some(self.totals))
+        self.stored_totals
+            .put(&TOTALS_KEY.to_owned(), Some(self.totals))
     }
 
     /// Stores a record that is due at this time, in place of the one with its key and id.
     pub(crate) fn insert(&mut self, time_ms: i64, entry: &Entry<'_>) -> ProcessResult {
-        let key = EntryKey { time_ms: time_ms.max(0) as u64, sequence: self.totals.accepted };
+        let key = EntryKey {
+            time_ms: time_ms.max(0) as u64,
+            sequence: self.totals.accepted,
+        };
         if let Some(id) = entry.id() {
             self.totals.replaced += u64::from(self.remove_by_id(entry.key, id)?);
-            self.ids.put(&id_key(entry.key, id), Some(&key.to_bytes()))?;
+            self.ids
+                .put(&id_key(entry.key, id), Some(&key.to_bytes()))?;
         }
         self.pending.put(&key.to_bytes(), Some(&entry.to_bytes()))?;
         self.totals.accepted += 1;
@@ -82,7 +90,9 @@ impl<'c, 't> Ledger<'c, 't> {
     /// Returns whether there was such an entry.
     pub(crate) fn remove_by_id(&mut self, key: Option<&[u8]>, id: &[u8]) -> ProcessResult<bool> {
         let id_key = id_key(key, id);
-        let Some(entry_key) = self.ids.get(&id_key)? else { return Ok(false) };
+        let Some(entry_key) = self.ids.get(&id_key)? else {
+            return Ok(false);
+        };
         self.ids.put(&id_key, None)?;
         // The id of an entry that was lost stays behind.
         if self.totals.lost > 0 && self.pending.get(&entry_key)?.is_none() {
@@ -95,7 +105,9 @@ impl<'c, 't> Ledger<'c, 't> {
 
     /// Returns whether there was such an entry.
     pub(crate) fn remove_by_key(&mut self, key: EntryKey) -> ProcessResult<bool> {
-        let Some(stored) = self.pending.get(&key.to_bytes())? else { return Ok(false) };
+        let Some(stored) = self.pending.get(&key.to_bytes())? else {
+            return Ok(false);
+        };
         self.erase(key, &read_entry(&stored)?)?;
         self.totals.pending = self.totals.pending.saturating_sub(1);
         Ok(true)
@@ -109,7 +121,9 @@ impl<'c, 't> Ledger<'c, 't> {
         take: &mut dyn FnMut(EntryKey, &Entry<'_>) -> ProcessResult<bool>,
     ) -> ProcessResult {
         // Beginning at the next key skips the tombstones of all that was delivered.
-        let Some(from) = self.totals.next.take() else { return Ok(()) };
+        let Some(from) = self.totals.next.take() else {
+            return Ok(());
+        };
         for row in self.pending.range(Some(&from.to_bytes()), None)? {
             let (key, stored) = row?;
             let (key, entry) = (read_key(&key)?, read_entry(&stored)?);

@@ -33,9 +33,19 @@ struct Site {
 }
 
 /// Answers requests for ever. Browsers may use `host` as the server's name, beside its addresses.
-pub async fn serve_metrics(listener: TcpListener, host: String, admin: Admin, config: &Config) -> Infallible {
+pub async fn serve_metrics(
+    listener: TcpListener,
+    host: String,
+    admin: Admin,
+    config: &Config,
+) -> Infallible {
     let (inbox, readiness) = (config.inbox.clone(), config.readiness.clone());
-    let site = Arc::new(Site { admin: Mutex::new(admin), inbox, readiness, guard: Guard::new(&[host], &[]) });
+    let site = Arc::new(Site {
+        admin: Mutex::new(admin),
+        inbox,
+        readiness,
+        guard: Guard::new(&[host], &[]),
+    });
     let handler: Handler = Arc::new(move |request| {
         let (site, head) = (site.clone(), request.into_parts().0);
         Box::pin(async move { site.answer(&head).await })
@@ -46,20 +56,29 @@ pub async fn serve_metrics(listener: TcpListener, host: String, admin: Admin, co
 impl Site {
     async fn answer(&self, request: &Parts) -> Response {
         if let Err(foreign) = self.guard.check_head(request) {
-            return (StatusCode::FORBIDDEN, format!("{foreign}; use an IP address\n")).into_response();
+            return (
+                StatusCode::FORBIDDEN,
+                format!("{foreign}; use an IP address\n"),
+            )
+                .into_response();
         }
         match request.uri.path() {
             // A restart cures none of the inbox's states, so the process is healthy as long as it runs.
             "/health" => "running\n".into_response(),
             "/ready" if self.readiness.get() => "ready\n".into_response(),
-            "/ready" => (StatusCode::SERVICE_UNAVAILABLE, "joining its group, or restoring its state\n")
+            "/ready" => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "joining its group, or restoring its state\n",
+            )
                 .into_response(),
             "/metrics" => {
-                let describe =
-                    async { schedules::describe(&*self.admin.lock().await, &self.inbox, now_ms()).await };
+                let describe = async {
+                    schedules::describe(&*self.admin.lock().await, &self.inbox, now_ms()).await
+                };
                 let reason = match timeout(SCRAPE_PATIENCE, describe).await {
                     Ok(Ok(schedule)) => {
-                        return ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], page(&schedule)).into_response();
+                        return ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], page(&schedule))
+                            .into_response();
                     }
                     Ok(Err(error)) => error.to_string(),
                     Err(_) => "the cluster does not answer".to_owned(),
@@ -73,13 +92,24 @@ impl Site {
 
 fn page(schedule: &Schedule) -> String {
     let (mut page, inbox) = (Page::default(), ("inbox", schedule.inbox.as_str()));
-    page.family("klamm_schedule_state", Kind::Gauge, "1 for the state of an inbox.");
+    page.family(
+        "klamm_schedule_state",
+        Kind::Gauge,
+        "1 for the state of an inbox.",
+    );
     for state in State::ALL {
-        page.sample(&[inbox, ("state", state.name())], &u8::from(state == schedule.state()));
+        page.sample(
+            &[inbox, ("state", state.name())],
+            &u8::from(state == schedule.state()),
+        );
     }
     let seconds = |ms: i64| ms as f64 / 1000.0;
     let gauges = [
-        ("klamm_schedule_pending_records", "Records that wait for their delivery.", schedule.pending as f64),
+        (
+            "klamm_schedule_pending_records",
+            "Records that wait for their delivery.",
+            schedule.pending as f64,
+        ),
         (
             "klamm_schedule_lateness_seconds",
             "For how long the first pending record is overdue.",
@@ -90,14 +120,22 @@ fn page(schedule: &Schedule) -> String {
             "The age of the oldest unread record of the inbox.",
             seconds(schedule.unread_age_ms),
         ),
-        ("klamm_schedule_schedulers", "The schedulers that serve the inbox.", schedule.schedulers as f64),
+        (
+            "klamm_schedule_schedulers",
+            "The schedulers that serve the inbox.",
+            schedule.schedulers as f64,
+        ),
     ];
     for (name, help, value) in gauges {
         page.family(name, Kind::Gauge, help);
         page.sample(&[inbox], &value);
     }
     let counters = [
-        ("klamm_schedule_delivered_total", "Records that went to the target.", schedule.delivered),
+        (
+            "klamm_schedule_delivered_total",
+            "Records that went to the target.",
+            schedule.delivered,
+        ),
         (
             "klamm_schedule_cancelled_total",
             "Records that were cancelled or replaced.",

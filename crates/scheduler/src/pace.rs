@@ -69,8 +69,14 @@ impl Pace {
     /// Ends the trial of a task that is called again, which proves that its commit has succeeded. Returns whether
     /// there was one. The task then skips this turn, so that all tasks get trials.
     pub(crate) fn confirm(&mut self, partition: i32) -> bool {
-        let Some(search) = &mut self.search else { return false };
-        if search.trial.take_if(|trial| trial.partition == partition && !trial.is_abandoned).is_none() {
+        let Some(search) = &mut self.search else {
+            return false;
+        };
+        if search
+            .trial
+            .take_if(|trial| trial.partition == partition && !trial.is_abandoned)
+            .is_none()
+        {
             return false;
         }
         if !search.is_narrowing {
@@ -83,19 +89,34 @@ impl Pace {
     }
 
     /// `None` if the task must not deliver now.
-    pub(crate) fn turn(&mut self, partition: i32, rate_max: Option<u32>, now: Instant) -> Option<Turn> {
+    pub(crate) fn turn(
+        &mut self,
+        partition: i32,
+        rate_max: Option<u32>,
+        now: Instant,
+    ) -> Option<Turn> {
         let is_busy = |search: &Search| search.trial.is_some_and(|trial| !trial.is_abandoned);
-        if self.paused_until.is_some_and(|until| now < until) || self.search.as_ref().is_some_and(is_busy) {
+        if self.paused_until.is_some_and(|until| now < until)
+            || self.search.as_ref().is_some_and(is_busy)
+        {
             return None;
         }
         // The refused record may have been cancelled, or its task moved.
-        self.search.take_if(|search| now - search.refused_at > PROBLEM_LIFE);
+        self.search
+            .take_if(|search| now - search.refused_at > PROBLEM_LIFE);
         let allowed = self.allowed(rate_max, now);
         let search = self.search.as_ref();
-        let records_max = search.map_or(TURN_RECORDS_MAX, |search| search.trial_records).min(allowed);
-        let culprit =
-            search.and_then(|search| search.culprit.clone()).filter(|culprit| culprit.partition == partition);
-        (records_max > 0).then_some(Turn { records_max, is_trial: search.is_some(), culprit })
+        let records_max = search
+            .map_or(TURN_RECORDS_MAX, |search| search.trial_records)
+            .min(allowed);
+        let culprit = search
+            .and_then(|search| search.culprit.clone())
+            .filter(|culprit| culprit.partition == partition);
+        (records_max > 0).then_some(Turn {
+            records_max,
+            is_trial: search.is_some(),
+            culprit,
+        })
     }
 
     /// A task has sent `count` records in its turn, from `first` on.
@@ -104,13 +125,21 @@ impl Pace {
             *records -= count as f64;
         }
         if let Some(search) = &mut self.search {
-            search.trial = Some(Trial { partition, first, count, is_abandoned: false });
+            search.trial = Some(Trial {
+                partition,
+                first,
+                count,
+                is_abandoned: false,
+            });
         }
     }
 
     /// A task was closed, with or without its commit.
     pub(crate) fn abandon(&mut self, partition: i32) {
-        let trial = self.search.as_mut().and_then(|search| search.trial.as_mut());
+        let trial = self
+            .search
+            .as_mut()
+            .and_then(|search| search.trial.as_mut());
         trial
             .into_iter()
             .filter(|trial| trial.partition == partition)
@@ -122,12 +151,22 @@ impl Pace {
     pub(crate) fn record_refused(&mut self, reason: String, now: Instant) -> Duration {
         let search = self.begin_search(now);
         match search.trial.take() {
-            Some(Trial { partition, first, count: 1, .. }) => {
-                search.culprit = Some(Culprit { partition, key: first, reason });
+            Some(Trial {
+                partition,
+                first,
+                count: 1,
+                ..
+            }) => {
+                search.culprit = Some(Culprit {
+                    partition,
+                    key: first,
+                    reason,
+                });
                 (search.trial_records, search.is_narrowing) = (1, false);
             }
             Some(trial) => {
-                (search.trial_records, search.is_narrowing) = ((trial.count / NARROWING).max(1), true)
+                (search.trial_records, search.is_narrowing) =
+                    ((trial.count / NARROWING).max(1), true)
             }
             None => {}
         }
@@ -156,9 +195,12 @@ impl Pace {
     }
 
     fn allowed(&mut self, rate_max: Option<u32>, now: Instant) -> usize {
-        let Some(rate) = rate_max.map(f64::from) else { return usize::MAX };
+        let Some(rate) = rate_max.map(f64::from) else {
+            return usize::MAX;
+        };
         let (records, since) = self.allowance.get_or_insert((1.0, now));
-        *records = (*records + rate * (now - *since).as_secs_f64()).min((rate * BURST_SECONDS).max(1.0));
+        *records =
+            (*records + rate * (now - *since).as_secs_f64()).min((rate * BURST_SECONDS).max(1.0));
         *since = now;
         *records as usize
     }
@@ -169,7 +211,10 @@ mod tests {
     use super::*;
 
     fn key(sequence: usize) -> EntryKey {
-        EntryKey { time_ms: 0, sequence: sequence as u64 }
+        EntryKey {
+            time_ms: 0,
+            sequence: sequence as u64,
+        }
     }
 
     /// Delivers `count` records to a target that refuses some. Returns those set aside, and the failed transactions.
@@ -180,10 +225,16 @@ mod tests {
             pace.confirm(0);
             let turn = pace.turn(0, None, now).unwrap();
             let records = next..count.min(next + turn.records_max);
-            let is_culprit =
-                |record: &usize| turn.culprit.as_ref().is_some_and(|culprit| culprit.key == key(*record));
+            let is_culprit = |record: &usize| {
+                turn.culprit
+                    .as_ref()
+                    .is_some_and(|culprit| culprit.key == key(*record))
+            };
             pace.sent(0, key(next), records.len());
-            if records.clone().any(|record| refused.contains(&record) && !is_culprit(&record)) {
+            if records
+                .clone()
+                .any(|record| refused.contains(&record) && !is_culprit(&record))
+            {
                 pace.record_refused("no".to_owned(), now);
                 pace.abandon(0);
                 pace.record_refused("no".to_owned(), now);
@@ -218,8 +269,9 @@ mod tests {
         let (mut pace, began) = (Pace::default(), Instant::now());
         let mut count = 0;
         for ms in (0..=10_000).step_by(10) {
-            let allowed =
-                pace.turn(0, Some(50), began + Duration::from_millis(ms)).map_or(0, |turn| turn.records_max);
+            let allowed = pace
+                .turn(0, Some(50), began + Duration::from_millis(ms))
+                .map_or(0, |turn| turn.records_max);
             pace.sent(0, key(count), allowed);
             count += allowed;
         }

@@ -23,15 +23,29 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
             "the inbox {inbox} belongs to {earlier}, and not to {target}"
         )]));
     }
-    let partitions: Vec<_> =
-        totals.keys().map(|partition| TopicPartition::new(inbox.name(), *partition)).collect();
-    let starts = look_up(admin, &partitions, OffsetSpec::Earliest, IsolationLevel::ReadUncommitted).await?;
+    let partitions: Vec<_> = totals
+        .keys()
+        .map(|partition| TopicPartition::new(inbox.name(), *partition))
+        .collect();
+    let starts = look_up(
+        admin,
+        &partitions,
+        OffsetSpec::Earliest,
+        IsolationLevel::ReadUncommitted,
+    )
+    .await?;
     let mut rewound = BTreeMap::new();
     for (partition, start_offset) in starts {
         let read_offset = totals[&partition.partition].read_offset;
         if read_offset < start_offset {
-            board.notes().overtaken_to.insert(partition.partition, start_offset);
-        } else if committed.get(&partition).is_some_and(|committed| committed.offset > read_offset) {
+            board
+                .notes()
+                .overtaken_to
+                .insert(partition.partition, start_offset);
+        } else if committed
+            .get(&partition)
+            .is_some_and(|committed| committed.offset > read_offset)
+        {
             rewound.insert(partition, GroupOffset::new(read_offset));
         }
     }

@@ -17,7 +17,10 @@ pub(crate) async fn run(board: &Board, admin: &Admin) -> Infallible {
     let mut last_error = None;
     loop {
         sleep(PURGE_INTERVAL.min(board.config.inbox_retention.max(PURGE_INTERVAL / 60))).await;
-        let error = purge(board, admin).await.err().map(|error| error.to_string());
+        let error = purge(board, admin)
+            .await
+            .err()
+            .map(|error| error.to_string());
         if let Some(error) = error.as_ref().filter(|_| error != last_error) {
             tracing::warn!(
                 "{} grows, since its old records cannot be deleted: {error}",
@@ -30,23 +33,35 @@ pub(crate) async fn run(board: &Board, admin: &Admin) -> Infallible {
 
 async fn purge(board: &Board, admin: &Admin) -> Result<(), Error> {
     let inbox = &board.config.inbox;
-    let own: Vec<_> =
-        board.notes().clocks.keys().map(|partition| TopicPartition::new(inbox.name(), *partition)).collect();
+    let own: Vec<_> = board
+        .notes()
+        .clocks
+        .keys()
+        .map(|partition| TopicPartition::new(inbox.name(), *partition))
+        .collect();
     if own.is_empty() {
         return Ok(());
     }
     let totals = schedules::totals(admin, inbox).await?;
     let committed = admin.list_group_offsets(inbox.name(), Some(&own)).await?;
     let kept_since = OffsetSpec::Timestamp(
-        board.config.now_ms().saturating_sub(milliseconds(board.config.inbox_retention)).max(0),
+        board
+            .config
+            .now_ms()
+            .saturating_sub(milliseconds(board.config.inbox_retention))
+            .max(0),
     );
     let recent = look_up(admin, &own, kept_since, IsolationLevel::ReadUncommitted).await?;
     let mut before = BTreeMap::new();
     for (partition, committed) in committed {
         // A topic that was created again has no committed offset, and a group that was reset has no such totals.
-        let read_offset = totals.get(&partition.partition).map_or(0, |totals| totals.read_offset);
-        let offset =
-            committed.offset.min(read_offset).min(recent.get(&partition).copied().unwrap_or(i64::MAX));
+        let read_offset = totals
+            .get(&partition.partition)
+            .map_or(0, |totals| totals.read_offset);
+        let offset = committed
+            .offset
+            .min(read_offset)
+            .min(recent.get(&partition).copied().unwrap_or(i64::MAX));
         before.extend((offset > 0).then_some((partition, Some(offset))));
     }
     let refused = admin
@@ -55,5 +70,9 @@ async fn purge(board: &Board, admin: &Admin) -> Result<(), Error> {
         .into_iter()
         .filter_map(|(partition, outcome)| Some((partition.to_string(), outcome.err()?)));
     let refused: Vec<_> = refused.collect();
-    if refused.is_empty() { Ok(()) } else { Err(Error::Refused(refused)) }
+    if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Refused(refused))
+    }
 }

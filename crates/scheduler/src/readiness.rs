@@ -26,10 +26,15 @@ impl Readiness {
     pub(crate) async fn follow(&self, streams: &Streams) -> Infallible {
         let mut good_looks = 0_u32;
         loop {
-            let has_state =
-                streams.tasks().iter().all(|task| task.lag.is_some_and(|lag| lag <= READY_LAG_MAX));
-            good_looks =
-                if has_state && streams.state() == State::Running { good_looks.saturating_add(1) } else { 0 };
+            let has_state = streams
+                .tasks()
+                .iter()
+                .all(|task| task.lag.is_some_and(|lag| lag <= READY_LAG_MAX));
+            good_looks = if has_state && streams.state() == State::Running {
+                good_looks.saturating_add(1)
+            } else {
+                0
+            };
             self.set(good_looks >= READY_LOOKS);
             sleep(READY_LOOK_INTERVAL).await;
         }

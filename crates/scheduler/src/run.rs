@@ -6,8 +6,8 @@ use std::sync::Arc;
 use klamm_client::{Admin, AdminError, ConfigError};
 use klamm_operations::schedules;
 use klamm_streams::{
-    Consumed, OffsetReset, Produced, Streams, StreamsConfig, StreamsError, TimestampExtractor, Topology,
-    TopologyError,
+    Consumed, OffsetReset, Produced, Streams, StreamsConfig, StreamsError, TimestampExtractor,
+    Topology, TopologyError,
 };
 use tokio::time::sleep;
 
@@ -108,7 +108,10 @@ async fn keep_running(
             _ if is_passing(&error) => {}
             _ => return Err(error),
         }
-        tracing::warn!("the scheduler of {} starts again: {error}", board.config.inbox.name());
+        tracing::warn!(
+            "the scheduler of {} starts again: {error}",
+            board.config.inbox.name()
+        );
         tokio::select! {
             biased;
             () = &mut stop => return Ok(()),
@@ -125,7 +128,9 @@ async fn prepare(board: &Board, admin: &Admin) -> Result<(), Error> {
     if !faults.is_empty() {
         return Err(Error::NotPrepared(faults));
     }
-    target::look_up_changelog(board, admin).await.map_err(klamm_operations::Error::from)?;
+    target::look_up_changelog(board, admin)
+        .await
+        .map_err(klamm_operations::Error::from)?;
     Ok(position::reconcile(board, admin).await?)
 }
 
@@ -139,7 +144,8 @@ async fn run_streams(
     config.set_retry_handler(move |error| target::on_failure(&watched, error));
     let (streams, thread) = match &board.config.environment {
         Some(environment) => {
-            let (streams, thread) = Streams::on_this_thread(topology(board)?, config, environment.clone())?;
+            let (streams, thread) =
+                Streams::on_this_thread(topology(board)?, config, environment.clone())?;
             (streams, Some(thread))
         }
         None => (Streams::spawn(topology(board)?, config)?, None),
@@ -174,9 +180,15 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
     let config = &board.config;
     // A record from before the inbox had LogAppendTime may have no timestamp, and must not be skipped for that.
     let timestamps = TimestampExtractor::Custom(Arc::new(|record, partition_time| {
-        if record.timestamp >= 0 { record.timestamp } else { partition_time.max(0) }
+        if record.timestamp >= 0 {
+            record.timestamp
+        } else {
+            partition_time.max(0)
+        }
     }));
-    let consumed = Consumed::<Bytes, Bytes>::new().timestamps(timestamps).offset_reset(OffsetReset::Earliest);
+    let consumed = Consumed::<Bytes, Bytes>::new()
+        .timestamps(timestamps)
+        .offset_reset(OffsetReset::Earliest);
     let (for_tasks, for_partitioner) = (board.clone(), board.clone());
     // With equal counts a record stays with the partition that its producer has chosen, by whichever hash.
     let produced = Produced::<Bytes, Bytes>::new().partitioner(Arc::new(move |_, count| {

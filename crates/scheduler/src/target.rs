@@ -16,13 +16,20 @@ pub(crate) async fn watch(board: &Board, admin: &Admin) -> Infallible {
             board.notes().target = found.as_ref().ok().copied();
             board.set_problem(
                 Cause::Target,
-                found.err().map(|reason| format!("deliveries are paused, since {reason}")),
+                found
+                    .err()
+                    .map(|reason| format!("deliveries are paused, since {reason}")),
             );
             board.wants_tick.notify_one();
         }
         let _ = look_up_changelog(board, admin).await;
         let is_known = board.notes().target.is_some();
-        sleep(if is_known { TARGET_INTERVAL } else { TARGET_INTERVAL / 4 }).await;
+        sleep(if is_known {
+            TARGET_INTERVAL
+        } else {
+            TARGET_INTERVAL / 4
+        })
+        .await;
     }
 }
 
@@ -30,8 +37,10 @@ pub(crate) async fn watch(board: &Board, admin: &Admin) -> Infallible {
 pub(crate) async fn look_up_changelog(board: &Board, admin: &Admin) -> Result<(), AdminError> {
     let [changelog, ..] = board.config.inbox.changelogs();
     for (name, described) in admin.describe_topics([changelog]).await? {
-        let topic =
-            described.map_err(|refusal| AdminError::Refused { what: format!("topic {name}"), refusal })?;
+        let topic = described.map_err(|refusal| AdminError::Refused {
+            what: format!("topic {name}"),
+            refusal,
+        })?;
         board.notes().changelog_id = topic.id.to_string();
     }
     Ok(())
@@ -42,12 +51,19 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
     let config = &board.config;
     let names = [config.target.clone(), config.inbox.dead_letters()];
     let rights = admin.authorized_operations_on_names(&names).await?;
-    if let Some((name, _)) =
-        names.iter().zip(rights).find(|(_, rights)| !rights.contains(&AclOperation::Write))
+    if let Some((name, _)) = names
+        .iter()
+        .zip(rights)
+        .find(|(_, rights)| !rights.contains(&AclOperation::Write))
     {
-        return Ok(Err(format!("the scheduler's user lacks the right Write on the topic {name}")));
+        return Ok(Err(format!(
+            "the scheduler's user lacks the right Write on the topic {name}"
+        )));
     }
-    for (name, described) in admin.describe_topics([&names[0], &names[1], config.inbox.name()]).await? {
+    for (name, described) in admin
+        .describe_topics([&names[0], &names[1], config.inbox.name()])
+        .await?
+    {
         match described {
             Ok(topic) if name == config.inbox.name() => {
                 board.notes().inbox_partitions = topic.partitions.len() as i32
@@ -59,10 +75,21 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
         }
     }
     // Without the right to see the settings, the broker's refusals say the same more slowly.
-    let described = admin.describe_configs(&[ConfigResource::topic(&config.target)], false).await?;
-    let settings: Vec<_> =
-        described.into_iter().filter_map(|(_, settings)| settings.ok()).flatten().collect();
-    let setting = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.as_deref();
+    let described = admin
+        .describe_configs(&[ConfigResource::topic(&config.target)], false)
+        .await?;
+    let settings: Vec<_> = described
+        .into_iter()
+        .filter_map(|(_, settings)| settings.ok())
+        .flatten()
+        .collect();
+    let setting = |name: &str| {
+        settings
+            .iter()
+            .find(|setting| setting.name == name)?
+            .value
+            .as_deref()
+    };
     Ok(Ok(Target {
         message_bytes_max: setting("max.message.bytes")
             .and_then(|bytes| bytes.trim().parse().ok())
@@ -73,16 +100,19 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, String>,
 
 /// Decides about an error that would end the stream thread. Returns whether it is to try again.
 pub(crate) fn on_failure(board: &Board, error: &StreamsError) -> bool {
-    const OF_A_RECORD: [ErrorCode; 3] =
-        [ErrorCode::MESSAGE_TOO_LARGE, ErrorCode::RECORD_LIST_TOO_LARGE, ErrorCode::INVALID_RECORD];
+    const OF_A_RECORD: [ErrorCode; 3] = [
+        ErrorCode::MESSAGE_TOO_LARGE,
+        ErrorCode::RECORD_LIST_TOO_LARGE,
+        ErrorCode::INVALID_RECORD,
+    ];
     match error {
         StreamsError::Delivery(refusal @ DeliveryError::Refused { topic, code, .. })
             if **topic == *board.config.target && OF_A_RECORD.contains(code) =>
         {
-            let searched_for = board
-                .notes()
-                .pace
-                .record_refused(format!("the target refuses the record: {refusal}"), Instant::now());
+            let searched_for = board.notes().pace.record_refused(
+                format!("the target refuses the record: {refusal}"),
+                Instant::now(),
+            );
             if searched_for > SEARCH_TIME_MAX {
                 let problem = format!(
                     "the target refuses many records with {code}, and setting each aside holds the others back"
@@ -93,7 +123,10 @@ pub(crate) fn on_failure(board: &Board, error: &StreamsError) -> bool {
         StreamsError::Delivery(_) | StreamsError::Send(_) => pause(board, error),
         // A task learns of a new target when it starts again. A retry cures none of its other errors.
         StreamsError::Task(failure)
-            if matches!(failure.cause.downcast_ref(), Some(OperatorError::UnknownSinkTopic(_))) =>
+            if matches!(
+                failure.cause.downcast_ref(),
+                Some(OperatorError::UnknownSinkTopic(_))
+            ) =>
         {
             pause(board, error);
         }
@@ -106,6 +139,8 @@ fn pause(board: &Board, error: &StreamsError) {
     board.notes().pace.pause(Instant::now());
     board.set_problem(
         Cause::Refusal,
-        Some(format!("deliveries are paused, and tried again every few seconds: {error}")),
+        Some(format!(
+            "deliveries are paused, and tried again every few seconds: {error}"
+        )),
     );
 }

@@ -9,7 +9,9 @@ use std::time::Duration;
 use klamm_client::Header;
 use klamm_operations::schedules::format::{Entry, RECEIPT, RECORD_BYTES_MAX, Receipt, Totals};
 use klamm_operations::time::format_time;
-use klamm_streams::{ProcessError, ProcessResult, Processor, PunctuationId, PunctuationType, Record};
+use klamm_streams::{
+    ProcessError, ProcessResult, Processor, PunctuationId, PunctuationType, Record,
+};
 use tokio::time::Instant;
 
 use crate::board::{Board, Cause, Clock};
@@ -23,8 +25,7 @@ use crate::limits::{
 
 const CHANGELOG_IS_DELETED: &str = "the changelog of the pending records was deleted; only the running scheduler still has them, and its restart loses them";
 const MINUTE_MS: i64 = 60_000;
-const CLOCK_IS_AHEAD: &str =
-    "the clocks differ: the scheduler's is ahead of the broker's, and deliveries follow the broker's";
+const CLOCK_IS_AHEAD: &str = "the clocks differ: the scheduler's is ahead of the broker's, and deliveries follow the broker's";
 
 pub(crate) struct Task {
     board: Arc<Board>,
@@ -52,7 +53,9 @@ impl Processor<Bytes, Bytes> for Task {
         ledger.load()?;
         let (earlier, target) = (&ledger.totals.target, &self.board.config.target);
         if !earlier.is_empty() && earlier != target {
-            return Err(ProcessError::other(format!("the inbox belongs to {earlier}, and not to {target}")));
+            return Err(ProcessError::other(format!(
+                "the inbox belongs to {earlier}, and not to {target}"
+            )));
         }
         ledger.totals.target.clone_from(target);
         // Another changelog is that of a restore or a mirror, which has the entries, or a new one, which lacks them.
@@ -67,7 +70,11 @@ impl Processor<Bytes, Bytes> for Task {
         Ok(())
     }
 
-    fn process(&mut self, record: Record<'_, Bytes, Bytes>, context: &Context<'_>) -> ProcessResult {
+    fn process(
+        &mut self,
+        record: Record<'_, Bytes, Bytes>,
+        context: &Context<'_>,
+    ) -> ProcessResult {
         let (offset, append_ms) = (context.record_metadata().offset, record.timestamp);
         // The group's offsets can expire or be reset, and the inbox keeps its records for a while. An inbox that was
         // created again has low offsets too, but later times.
@@ -87,7 +94,10 @@ impl Processor<Bytes, Bytes> for Task {
             &mut ledger,
             &read,
             record,
-            Arrival { offset, time_ms: append_ms.min(context.wall_clock_time()) },
+            Arrival {
+                offset,
+                time_ms: append_ms.min(context.wall_clock_time()),
+            },
         )?;
         ledger.save()?;
         if let Ok(Instruction::Tick { sent_ms }) = read {
@@ -102,7 +112,12 @@ impl Processor<Bytes, Bytes> for Task {
         Ok(())
     }
 
-    fn punctuate(&mut self, id: PunctuationId, now_ms: i64, context: &Context<'_>) -> ProcessResult {
+    fn punctuate(
+        &mut self,
+        id: PunctuationId,
+        now_ms: i64,
+        context: &Context<'_>,
+    ) -> ProcessResult {
         if self.report == Some(id) {
             return self.report_problem(now_ms, context);
         }
@@ -134,7 +149,9 @@ impl Task {
     }
 
     fn has_due_entry(&self) -> bool {
-        self.totals.next.is_some_and(|next| next.time() <= self.horizon_ms)
+        self.totals
+            .next
+            .is_some_and(|next| next.time() <= self.horizon_ms)
     }
 
     fn note_tick(&mut self, sent_ms: i64, append_ms: i64, context: &Context<'_>) {
@@ -142,7 +159,8 @@ impl Task {
         self.horizon_ms = sent_ms.min(append_ms).min(context.wall_clock_time());
         self.ahead_ms = sent_ms.saturating_sub(append_ms).max(0);
         let problem = (self.ahead_ms > CLOCK_DIFFERENCE_MS_MAX).then_some(CLOCK_IS_AHEAD);
-        self.board.set_problem(Cause::Clocks, problem.map(str::to_owned));
+        self.board
+            .set_problem(Cause::Clocks, problem.map(str::to_owned));
         self.publish();
     }
 
@@ -156,7 +174,9 @@ impl Task {
         self.horizon_ms = self.horizon_ms.min(now_ms);
         let (horizon_ms, is_due) = (self.horizon_ms, self.has_due_entry());
         let mut notes = board.notes();
-        let turn = notes.pace.turn(partition, board.config.rate_max, Instant::now());
+        let turn = notes
+            .pace
+            .turn(partition, board.config.rate_max, Instant::now());
         let allowed = notes.target.zip(turn);
         notes.delivering_partition = partition;
         drop(notes);
@@ -170,7 +190,9 @@ impl Task {
         let (mut first, mut delivered, mut dead_letters, mut bytes) = (None, 0, 0, 0);
         let mut ledger = Ledger::open(context, &mut self.totals)?;
         ledger.take_first(now_ms, &mut |key, entry| {
-            let Some((target, turn)) = &allowed else { return Ok(false) };
+            let Some((target, turn)) = &allowed else {
+                return Ok(false);
+            };
             let is_full = delivered + dead_letters >= turn.records_max
                 || bytes >= TURN_BYTES_MAX
                 || context.is_output_full();
@@ -182,7 +204,12 @@ impl Task {
                 .as_ref()
                 .filter(|culprit| culprit.key == key)
                 .map(|culprit| culprit.reason.clone());
-            match entry.fault.map(str::to_owned).or(refusal).or_else(|| target.objection(entry)) {
+            match entry
+                .fault
+                .map(str::to_owned)
+                .or(refusal)
+                .or_else(|| target.objection(entry))
+            {
                 Some(reason) => {
                     if dead_letters == 0 {
                         tracing::warn!(
@@ -211,7 +238,10 @@ impl Task {
 
         let mut is_trial = false;
         if let Some((first, (_, turn))) = first.zip(allowed) {
-            board.notes().pace.sent(partition, first, delivered + dead_letters);
+            board
+                .notes()
+                .pace
+                .sent(partition, first, delivered + dead_letters);
             is_trial = turn.is_trial;
         }
         if is_trial {
@@ -222,7 +252,10 @@ impl Task {
     }
 
     fn schedule_turn(&mut self, pause: Option<Duration>, context: &Context<'_>) {
-        self.turn.take().into_iter().for_each(|turn| context.cancel(turn));
+        self.turn
+            .take()
+            .into_iter()
+            .for_each(|turn| context.cancel(turn));
         self.turn = pause.map(|pause| context.schedule(pause, PunctuationType::WallClockTime));
     }
 
@@ -235,13 +268,17 @@ impl Task {
                 "the clocks differ: a broker has dated a record at about {dated}, which the scheduler's clock has not reached, \
                  so deliveries may be late"
             );
-            self.board.set_problem(Cause::Dates(self.partition), Some(problem));
+            self.board
+                .set_problem(Cause::Dates(self.partition), Some(problem));
         }
         if self.totals.pending > 0 && self.totals.changelog_id != self.board.notes().changelog_id {
-            self.board.set_problem(Cause::Changelog, Some(CHANGELOG_IS_DELETED.to_owned()));
+            self.board
+                .set_problem(Cause::Changelog, Some(CHANGELOG_IS_DELETED.to_owned()));
         }
         let (problem, receipts) = (self.board.problem(), self.totals.receipts.len());
-        self.totals.receipts.retain(|receipt| receipt.at_ms.abs_diff(now_ms) < RECEIPT_LIFE_MS as u64);
+        self.totals
+            .receipts
+            .retain(|receipt| receipt.at_ms.abs_diff(now_ms) < RECEIPT_LIFE_MS as u64);
         if !std::mem::take(&mut self.is_unsaved)
             && problem == self.totals.problem
             && receipts == self.totals.receipts.len()
@@ -253,8 +290,10 @@ impl Task {
     }
 
     fn publish(&self) {
-        let clock =
-            Clock { next_due_ms: self.totals.next.map(|next| next.time()), horizon_ms: self.horizon_ms };
+        let clock = Clock {
+            next_due_ms: self.totals.next.map(|next| next.time()),
+            horizon_ms: self.horizon_ms,
+        };
         self.board.notes().clocks.insert(self.partition, clock);
         self.board.wants_tick.notify_one();
     }
@@ -286,8 +325,14 @@ fn carry_out(
     let totals = &mut *ledger.totals;
     totals.cancelled += u64::from(has_found);
     if record.headers.last(RECEIPT).is_some() {
-        totals.receipts.push(Receipt { offset: arrival.offset, at_ms: record.timestamp, has_found });
-        totals.receipts.drain(..totals.receipts.len().saturating_sub(RECEIPTS_MAX));
+        totals.receipts.push(Receipt {
+            offset: arrival.offset,
+            at_ms: record.timestamp,
+            has_found,
+        });
+        totals
+            .receipts
+            .drain(..totals.receipts.len().saturating_sub(RECEIPTS_MAX));
     } else {
         // A cancellation with a receipt goes to all partitions, and misses in all but one.
         totals.missed_cancellations += u64::from(!has_found);
@@ -303,10 +348,10 @@ fn store(
     arrival: Arrival,
 ) -> ProcessResult<bool> {
     let offset = arrival.offset;
-    let headers = record
-        .headers
-        .iter()
-        .map(|header| Header { key: header.name.as_bytes(), value: header.value.as_deref() });
+    let headers = record.headers.iter().map(|header| Header {
+        key: header.name.as_bytes(),
+        value: header.value.as_deref(),
+    });
     let mut entry = Entry {
         due_ms: due_ms.unwrap_or(record.timestamp),
         offset,
@@ -316,13 +361,24 @@ fn store(
         headers: headers.collect(),
     };
     if entry.size() > RECORD_BYTES_MAX {
-        let fault = Some("the record is larger than 8 MiB; this letter only says where it is in the inbox");
-        entry = Entry { due_ms: record.timestamp, offset, fault, ..Entry::default() };
+        let fault =
+            Some("the record is larger than 8 MiB; this letter only says where it is in the inbox");
+        entry = Entry {
+            due_ms: record.timestamp,
+            offset,
+            fault,
+            ..Entry::default()
+        };
     } else if entry.id().is_some_and(|id| is_too_long(entry.key, id)) {
-        entry.fault = Some("the record's key and klamm-schedule-id are longer than 60,000 bytes together");
+        entry.fault =
+            Some("the record's key and klamm-schedule-id are longer than 60,000 bytes together");
     }
     // No key lies before the arrival, so the turns never go back over the tombstones of delivered records.
-    let time_ms = if entry.fault.is_some() { arrival.time_ms } else { entry.due_ms.max(arrival.time_ms) };
+    let time_ms = if entry.fault.is_some() {
+        arrival.time_ms
+    } else {
+        entry.due_ms.max(arrival.time_ms)
+    };
     let replaced_before = ledger.totals.replaced;
     ledger.insert(time_ms, &entry)?;
     Ok(ledger.totals.replaced > replaced_before)

@@ -24,7 +24,9 @@ struct Tick {
 pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
     let mut last_ticks = BTreeMap::<i32, Tick>::new();
     loop {
-        last_ticks.values_mut().for_each(|tick| note_outcome(board, tick));
+        last_ticks
+            .values_mut()
+            .for_each(|tick| note_outcome(board, tick));
         let (clocks, may_deliver) = {
             let notes = board.notes();
             (notes.clocks.clone(), notes.target.is_some())
@@ -36,7 +38,14 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
                 Some(Duration::ZERO) => {
                     let delivery = send(board, producer, partition, now_ms).await;
                     let due_ms = clock.next_due_ms.unwrap_or(now_ms);
-                    last_ticks.insert(partition, Tick { sent_at: Instant::now(), due_ms, delivery });
+                    last_ticks.insert(
+                        partition,
+                        Tick {
+                            sent_at: Instant::now(),
+                            due_ms,
+                            delivery,
+                        },
+                    );
                     pause = pause.min(TICK_INTERVAL);
                 }
                 Some(wait) => pause = pause.min(wait),
@@ -50,33 +59,55 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
 /// `None` if the partition needs no tick.
 fn time_until_tick(clock: Clock, last: Option<&Tick>, now_ms: i64) -> Option<Duration> {
     // A task whose horizon lies ahead of the clock has seen the clock set back, and needs a tick to go on.
-    let due_ms =
-        clock.next_due_ms.filter(|due_ms| *due_ms > clock.horizon_ms || now_ms < clock.horizon_ms)?;
+    let due_ms = clock
+        .next_due_ms
+        .filter(|due_ms| *due_ms > clock.horizon_ms || now_ms < clock.horizon_ms)?;
     let until_due = Duration::from_millis(due_ms.saturating_sub(now_ms).max(0) as u64);
     let until_allowed = last.map_or(Duration::ZERO, |last| {
         let has_helped = clock.horizon_ms >= last.due_ms && now_ms >= clock.horizon_ms;
-        if has_helped { TICK_INTERVAL } else { SLOW_TICK_INTERVAL }.saturating_sub(last.sent_at.elapsed())
+        if has_helped {
+            TICK_INTERVAL
+        } else {
+            SLOW_TICK_INTERVAL
+        }
+        .saturating_sub(last.sent_at.elapsed())
     });
     // One tick at a time is on its way to the broker.
-    let until_written =
-        if last.is_some_and(|last| last.delivery.is_some()) { TICK_INTERVAL / 5 } else { Duration::ZERO };
+    let until_written = if last.is_some_and(|last| last.delivery.is_some()) {
+        TICK_INTERVAL / 5
+    } else {
+        Duration::ZERO
+    };
     Some(until_due.max(until_allowed).max(until_written))
 }
 
 async fn send(board: &Board, producer: &Producer, partition: i32, now_ms: i64) -> Option<Delivery> {
     let time = now_ms.to_string();
-    let headers = [Header { key: TICK.as_bytes(), value: Some(time.as_bytes()) }];
+    let headers = [Header {
+        key: TICK.as_bytes(),
+        value: Some(time.as_bytes()),
+    }];
     let tick = ProducerRecord::new(board.config.inbox.name())
         .partition(partition)
         .headers(&headers)
         .timestamp_ms(now_ms);
-    producer.send(tick).await.map_err(|error| report(board, Some(&error))).ok()
+    producer
+        .send(tick)
+        .await
+        .map_err(|error| report(board, Some(&error)))
+        .ok()
 }
 
 fn note_outcome(board: &Board, tick: &mut Tick) {
     if let Some(outcome) = tick.delivery.as_ref().and_then(Delivery::try_get) {
         tick.delivery = None;
-        report(board, outcome.as_ref().err().map(|error| error as &dyn std::error::Error));
+        report(
+            board,
+            outcome
+                .as_ref()
+                .err()
+                .map(|error| error as &dyn std::error::Error),
+        );
     }
 }
 

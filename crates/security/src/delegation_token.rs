@@ -20,5 +20,6 @@ pub fn token_hmac(secret: &str, token_id: &str) -> Vec<u8> {
 pub fn token_credential(secret: &str, token_id: &str, hash: Hash, salt: &[u8]) -> ScramCredential {
     let password = STANDARD.encode(token_hmac(secret, token_id));
     let iterations = NonZeroU32::new(ITERATIONS_MIN).unwrap_or(NonZeroU32::MIN);
-    ScramCredential::from_password(hash, &password, salt, iterations).expect("an HMAC is never empty")
+    ScramCredential::from_password(hash, &password, salt, iterations)
+        .expect("an HMAC is never empty")
 }

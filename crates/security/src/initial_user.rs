@@ -52,18 +52,35 @@ pub enum InvalidUser {
 impl InitialUser {
     /// Reads a user. `random_salt` is used unless the text has a salt.
     pub fn parse(text: &str, random_salt: &[u8]) -> Result<Self, InvalidUser> {
-        let parts = text.trim().strip_suffix(']').and_then(|text| text.split_once("=["));
+        let parts = text
+            .trim()
+            .strip_suffix(']')
+            .and_then(|text| text.split_once("=["));
         let (mechanism, list) = parts.ok_or(InvalidUser::Shape)?;
-        let hash =
-            *Hash::ALL.iter().find(|hash| hash.mechanism_name() == mechanism).ok_or(InvalidUser::Shape)?;
+        let hash = *Hash::ALL
+            .iter()
+            .find(|hash| hash.mechanism_name() == mechanism)
+            .ok_or(InvalidUser::Shape)?;
         let fields = fields(list)?;
-        let name = fields.get("name").filter(|name| !name.is_empty()).ok_or(InvalidUser::Name)?;
-        Ok(Self { name: (*name).to_owned(), hash, credential: credential(hash, &fields, random_salt)? })
+        let name = fields
+            .get("name")
+            .filter(|name| !name.is_empty())
+            .ok_or(InvalidUser::Name)?;
+        Ok(Self {
+            name: (*name).to_owned(),
+            hash,
+            credential: credential(hash, &fields, random_salt)?,
+        })
     }
 
     /// Returns the metadata record that creates the user.
     pub fn to_record(&self) -> UserScramCredentialRecord<'static> {
-        let ScramCredential { salt, stored_key, server_key, iterations } = self.credential.clone();
+        let ScramCredential {
+            salt,
+            stored_key,
+            server_key,
+            iterations,
+        } = self.credential.clone();
         UserScramCredentialRecord {
             name: self.name.clone().into(),
             mechanism: self.hash.code(),
@@ -81,10 +98,14 @@ fn fields(mut rest: &str) -> Result<BTreeMap<&str, &str>, InvalidUser> {
         let invalid = InvalidUser::Field(fields.len() + 1);
         let (name, tail) = rest.split_once('=').ok_or(invalid)?;
         let quoted = tail.strip_prefix('"');
-        let quoted =
-            quoted.and_then(|tail| tail.split_once("\",").or_else(|| Some((tail.strip_suffix('"')?, ""))));
+        let quoted = quoted.and_then(|tail| {
+            tail.split_once("\",")
+                .or_else(|| Some((tail.strip_suffix('"')?, "")))
+        });
         let value;
-        (value, rest) = quoted.or_else(|| tail.split_once(',')).unwrap_or((tail, ""));
+        (value, rest) = quoted
+            .or_else(|| tail.split_once(','))
+            .unwrap_or((tail, ""));
         if !FIELDS.contains(&name.trim()) || fields.insert(name.trim(), value).is_some() {
             return Err(invalid);
         }
@@ -98,20 +119,35 @@ fn credential(
     random_salt: &[u8],
 ) -> Result<ScramCredential, InvalidUser> {
     let bytes = |name: &'static str| {
-        fields.get(name).map(|text| STANDARD.decode(text)).transpose().map_err(|_| InvalidUser::Base64(name))
+        fields
+            .get(name)
+            .map(|text| STANDARD.decode(text))
+            .transpose()
+            .map_err(|_| InvalidUser::Base64(name))
     };
-    let iterations = fields.get("iterations").map_or(Some(ITERATIONS_MIN), |text| text.parse().ok());
+    let iterations = fields
+        .get("iterations")
+        .map_or(Some(ITERATIONS_MIN), |text| text.parse().ok());
     let iterations = iterations.filter(|count| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(count));
-    let iterations = iterations.and_then(NonZeroU32::new).ok_or(InvalidUser::Iterations)?;
-    match (fields.get("password"), bytes("salt")?, bytes("saltedpassword")?) {
+    let iterations = iterations
+        .and_then(NonZeroU32::new)
+        .ok_or(InvalidUser::Iterations)?;
+    match (
+        fields.get("password"),
+        bytes("salt")?,
+        bytes("saltedpassword")?,
+    ) {
         (Some(password), salt, _) => {
             let salt = salt.as_deref().unwrap_or(random_salt);
             ScramCredential::from_password(hash, password, salt, iterations)
                 .map_err(|_| InvalidUser::Password)
         }
-        (None, Some(salt), Some(salted)) if !salted.is_empty() => {
-            Ok(ScramCredential::from_salted(hash, &salted, &salt, iterations.get()))
-        }
+        (None, Some(salt), Some(salted)) if !salted.is_empty() => Ok(ScramCredential::from_salted(
+            hash,
+            &salted,
+            &salt,
+            iterations.get(),
+        )),
         _ => Err(InvalidUser::Password),
     }
 }
@@ -127,9 +163,16 @@ mod tests {
 
     #[test]
     fn a_password_and_its_salted_form_give_the_same_user() {
-        let salted = salted_password(Hash::Sha256, "a,b=]", b"salt", 4096.try_into().unwrap()).unwrap();
-        let salted = format!("name=\"u\",salt=c2FsdA==,saltedpassword={}", STANDARD.encode(salted));
-        assert_eq!(parse("name=u,password=\"a,b=]\"").unwrap(), parse(&salted).unwrap());
+        let salted =
+            salted_password(Hash::Sha256, "a,b=]", b"salt", 4096.try_into().unwrap()).unwrap();
+        let salted = format!(
+            "name=\"u\",salt=c2FsdA==,saltedpassword={}",
+            STANDARD.encode(salted)
+        );
+        assert_eq!(
+            parse("name=u,password=\"a,b=]\"").unwrap(),
+            parse(&salted).unwrap()
+        );
     }
 
     #[test]
@@ -145,15 +188,19 @@ mod tests {
         ] {
             assert_eq!(parse(list), Err(error), "{list}");
         }
-        assert_eq!(InitialUser::parse("PLAIN=[name=u,password=p]", b""), Err(InvalidUser::Shape));
+        assert_eq!(
+            InitialUser::parse("PLAIN=[name=u,password=p]", b""),
+            Err(InvalidUser::Shape)
+        );
     }
 
     #[test]
     fn no_list_without_a_password_is_accepted() {
         const PIECES: [&str; 7] = ["name", "salt", "=", ",", "\"", "]", "ü"];
         for number in 0..PIECES.len().pow(5) {
-            let list: String =
-                (0..5).map(|place| PIECES[number / PIECES.len().pow(place) % PIECES.len()]).collect();
+            let list: String = (0..5)
+                .map(|place| PIECES[number / PIECES.len().pow(place) % PIECES.len()])
+                .collect();
             assert!(parse(&list).is_err(), "{list}");
         }
     }

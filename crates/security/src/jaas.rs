@@ -23,21 +23,29 @@ pub struct LoginModule {
 impl LoginModule {
     /// Returns an option's value; `None` if it is unset or empty.
     pub fn option(&self, name: &str) -> Option<&str> {
-        self.options.get(name).map(String::as_str).filter(|value| !value.is_empty())
+        self.options
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
     }
 
     /// Returns the options whose names begin with `prefix`, without it.
     pub fn options_under(&self, prefix: &str) -> BTreeMap<String, String> {
         let options = self.options.iter();
         options
-            .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())))
+            .filter_map(|(name, value)| {
+                Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))
+            })
             .collect()
     }
 
     /// Returns the module as a setting holds it, secrets included.
     pub fn to_text(&self) -> String {
         let quote = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
-        let options = self.options.iter().map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
+        let options = self
+            .options
+            .iter()
+            .map(|(name, value)| format!(" {}={}", quote(name), quote(value)));
         format!("{} required{};", self.class, options.collect::<String>())
     }
 }
@@ -91,7 +99,10 @@ pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, Jaas
         while let Some(class) = tokens.next_if(|token| token != "}") {
             modules.push(module(&class, &mut tokens)?);
         }
-        tokens.next().and_then(|_| tokens.next_if_eq(";")).ok_or(error)?;
+        tokens
+            .next()
+            .and_then(|_| tokens.next_if_eq(";"))
+            .ok_or(error)?;
         if sections.insert(name, modules).is_some() {
             return Err(error);
         }
@@ -111,12 +122,18 @@ fn module(class: &str, tokens: &mut Peekable<IntoIter<String>>) -> Result<LoginM
             "}" => return Err(JaasError::NoEnd),
             name => {
                 let error = JaasError::Option(options.len() + 1);
-                let value = tokens.next_if_eq("=").and_then(|_| tokens.next()).ok_or(error)?;
+                let value = tokens
+                    .next_if_eq("=")
+                    .and_then(|_| tokens.next())
+                    .ok_or(error)?;
                 options.insert(name.to_owned(), value);
             }
         }
     }
-    Ok(LoginModule { class: class.rsplit('.').next().unwrap_or_default().to_owned(), options })
+    Ok(LoginModule {
+        class: class.rsplit('.').next().unwrap_or_default().to_owned(),
+        options,
+    })
 }
 
 /// Returns words and `marks`, without comments. Text in quotation marks is one word, with backslash escapes
@@ -127,9 +144,14 @@ fn tokens(text: &str, marks: &str) -> Result<Vec<String>, JaasError> {
     while let Some(c) = rest.next() {
         match c {
             c if c.is_whitespace() => {}
-            '/' if rest.next_if_eq(&'/').is_some() => while rest.next_if(|c| *c != '\n').is_some() {},
+            '/' if rest.next_if_eq(&'/').is_some() => {
+                while rest.next_if(|c| *c != '\n').is_some() {}
+            }
             '/' if rest.next_if_eq(&'*').is_some() => {
-                while rest.next().is_some_and(|c| c != '*' || rest.next_if_eq(&'/').is_none()) {}
+                while rest
+                    .next()
+                    .is_some_and(|c| c != '*' || rest.next_if_eq(&'/').is_none())
+                {}
             }
             c if marks.contains(c) => tokens.push(c.to_string()),
             '"' | '\'' => tokens.push(quoted(&mut rest, c)?),
@@ -169,9 +191,16 @@ fn quoted(rest: &mut Peekable<Chars<'_>>, mark: char) -> Result<String, JaasErro
 
 /// Reads up to three digits, as far as they stay below 256.
 fn octal(first: char, rest: &mut Peekable<Chars<'_>>) -> char {
-    let further =
-        std::iter::from_fn(|| rest.next_if(|c| c.is_digit(8))).take(if first <= '3' { 2 } else { 1 });
-    further.fold(first as u8 - b'0', |code, digit| code * 8 + (digit as u8 - b'0')).into()
+    let further = std::iter::from_fn(|| rest.next_if(|c| c.is_digit(8))).take(if first <= '3' {
+        2
+    } else {
+        1
+    });
+    further
+        .fold(first as u8 - b'0', |code, digit| {
+            code * 8 + (digit as u8 - b'0')
+        })
+        .into()
 }
 
 #[cfg(test)]
@@ -186,7 +215,11 @@ mod tests {
         let modules = parse(&text).unwrap();
         assert_eq!(modules.len(), 1);
         assert_eq!(modules[0].class, "PlainLoginModule");
-        let options: Vec<_> = modules[0].options.iter().map(|(name, value)| (&**name, &**value)).collect();
+        let options: Vec<_> = modules[0]
+            .options
+            .iter()
+            .map(|(name, value)| (&**name, &**value))
+            .collect();
         let expected = [
             ("password", "a;b=\"c"),
             ("serviceName", "kafka"),
@@ -194,31 +227,49 @@ mod tests {
             ("username", "admin"),
         ];
         assert_eq!(options, expected);
-        assert_eq!(format!("{:?}", modules[0]), "PlainLoginModule with 4 options");
+        assert_eq!(
+            format!("{:?}", modules[0]),
+            "PlainLoginModule with 4 options"
+        );
     }
 
     #[test]
     fn users_in_comments_do_not_exist() {
-        let modules = parse("M required /* user_a=\"1\" **/ user_b=\"/*\\t\" //user_c=\"3\"\n;").unwrap();
-        assert_eq!(modules[0].options_under("user_"), [("b".to_owned(), "/*\t".to_owned())].into());
+        let modules =
+            parse("M required /* user_a=\"1\" **/ user_b=\"/*\\t\" //user_c=\"3\"\n;").unwrap();
+        assert_eq!(
+            modules[0].options_under("user_"),
+            [("b".to_owned(), "/*\t".to_owned())].into()
+        );
     }
 
     #[test]
     fn backslashes_are_read_as_java_reads_them() {
         let modules = parse(r#"M required p="\1011\477\78\a\b\f\v\q\u0041";"#).unwrap();
-        assert_eq!(modules[0].option("p"), Some("A1'7\x078\x07\x08\x0c\x0bqu0041"));
+        assert_eq!(
+            modules[0].option("p"),
+            Some("A1'7\x078\x07\x08\x0c\x0bqu0041")
+        );
     }
 
     #[test]
     fn a_file_has_sections_of_modules() {
-        let text =
-            "// users\nKafkaServer{a.Plain required user_a=\"}\";b.Scram optional;};\nin.KafkaServer { };";
+        let text = "// users\nKafkaServer{a.Plain required user_a=\"}\";b.Scram optional;};\nin.KafkaServer { };";
         let sections = parse_file(text).unwrap();
-        let written: Vec<_> = sections["KafkaServer"].iter().map(LoginModule::to_text).collect();
-        assert_eq!(written, [r#"Plain required "user_a"="}";"#, "Scram required;"]);
+        let written: Vec<_> = sections["KafkaServer"]
+            .iter()
+            .map(LoginModule::to_text)
+            .collect();
+        assert_eq!(
+            written,
+            [r#"Plain required "user_a"="}";"#, "Scram required;"]
+        );
         assert_eq!(sections["in.KafkaServer"], []);
         for end in 10..text.len() {
-            assert!(parse_file(&text[..end]).is_err() || text[..end].trim_end().ends_with("};"), "{end}");
+            assert!(
+                parse_file(&text[..end]).is_err() || text[..end].trim_end().ends_with("};"),
+                "{end}"
+            );
         }
         assert_eq!(parse_file("A { M required };"), Err(JaasError::NoEnd));
         assert_eq!(parse_file("A { }; A { };"), Err(JaasError::Section(2)));
@@ -228,13 +279,23 @@ mod tests {
     fn any_password_survives_quoting_and_any_text_is_judged() {
         const PIECES: [&str; 10] = ["a", "ü", " ", "=", ";", "\"", "'", "\\", "/", "*"];
         for number in 0..10_000 {
-            let text = [1, 10, 100, 1000].map(|place| PIECES[number / place % 10]).concat();
+            let text = [1, 10, 100, 1000]
+                .map(|place| PIECES[number / place % 10])
+                .concat();
             let quoted = text.replace('\\', "\\\\").replace('"', "\\\"");
-            assert_eq!(parse(&format!("M required p=\"{quoted}\";")).unwrap()[0].option("p"), Some(&*text));
-            let module =
-                LoginModule { class: "M".to_owned(), options: [(format!("p{text}"), text.clone())].into() };
+            assert_eq!(
+                parse(&format!("M required p=\"{quoted}\";")).unwrap()[0].option("p"),
+                Some(&*text)
+            );
+            let module = LoginModule {
+                class: "M".to_owned(),
+                options: [(format!("p{text}"), text.clone())].into(),
+            };
             assert_eq!(parse(&module.to_text()), Ok(vec![module]));
-            assert!(parse(&format!("M required {text}")).is_err() || text.contains(';'), "{text}");
+            assert!(
+                parse(&format!("M required {text}")).is_err() || text.contains(';'),
+                "{text}"
+            );
         }
     }
 

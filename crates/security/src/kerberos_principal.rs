@@ -45,9 +45,14 @@ impl KerberosRules {
         let grammar = built_in(RULE);
         let rules = rules.iter().map(|&text| match text {
             "DEFAULT" => Ok(None),
-            _ => Rule::parse(text, &grammar).map(Some).ok_or_else(|| InvalidRule(text.to_owned())),
+            _ => Rule::parse(text, &grammar)
+                .map(Some)
+                .ok_or_else(|| InvalidRule(text.to_owned())),
         });
-        Ok(Self { default_realm: default_realm.to_owned(), rules: rules.collect::<Result<_, _>>()? })
+        Ok(Self {
+            default_realm: default_realm.to_owned(),
+            rules: rules.collect::<Result<_, _>>()?,
+        })
     }
 
     /// Returns the user name for `primary[/instance]@REALM`; `None` if no rule gives a name without `/` and
@@ -87,7 +92,11 @@ impl Rule {
     /// `None` if the rule does not apply.
     fn apply(&self, parts: &[&str]) -> Result<Option<String>, MatchError> {
         let text = match self.fill(parts) {
-            Some(text) if parts.len() == self.component_count + 1 && self.filter.matches(&text)? => text,
+            Some(text)
+                if parts.len() == self.component_count + 1 && self.filter.matches(&text)? =>
+            {
+                text
+            }
             _ => return Ok(None),
         };
         Ok(Some(self.case.apply(match &self.substitution {
@@ -102,7 +111,8 @@ impl Rule {
         let mut pieces = self.format.split('$');
         let mut text = pieces.next()?.to_owned();
         for piece in pieces {
-            let (index, rest) = piece.split_at(piece.bytes().take_while(u8::is_ascii_digit).count());
+            let (index, rest) =
+                piece.split_at(piece.bytes().take_while(u8::is_ascii_digit).count());
             text.extend([*parts.get(index.parse::<usize>().ok()?)?, rest]);
         }
         Some(text)
@@ -144,7 +154,13 @@ mod tests {
 
     #[test]
     fn invalid_rules_are_refused() {
-        for rule in ["default", "RULE:[1:$2]", "RULE:[1:$1]([)", "RULE:[1:$1]/X", "RULE:[:$1]"] {
+        for rule in [
+            "default",
+            "RULE:[1:$2]",
+            "RULE:[1:$1]([)",
+            "RULE:[1:$1]/X",
+            "RULE:[:$1]",
+        ] {
             assert!(KerberosRules::parse(&[rule], "").is_err(), "{rule}");
         }
     }

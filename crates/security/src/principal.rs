@@ -26,7 +26,10 @@ impl Principal {
 
     /// A user.
     pub fn user(name: &str) -> Self {
-        Self { kind: Self::USER.into(), name: name.into() }
+        Self {
+            kind: Self::USER.into(),
+            name: name.into(),
+        }
     }
 
     /// Whoever did not log in.
@@ -46,7 +49,10 @@ impl FromStr for Principal {
 
     fn from_str(text: &str) -> Result<Self, InvalidPrincipal> {
         match text.split_once(':') {
-            Some((kind, name)) if !kind.is_empty() => Ok(Self { kind: kind.into(), name: name.into() }),
+            Some((kind, name)) if !kind.is_empty() => Ok(Self {
+                kind: kind.into(),
+                name: name.into(),
+            }),
             _ => Err(InvalidPrincipal(text.to_owned())),
         }
     }

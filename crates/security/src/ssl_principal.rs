@@ -17,7 +17,11 @@ pub struct PrincipalRules(Vec<Rule>);
 #[derive(Clone, Debug)]
 enum Rule {
     Default,
-    Rewrite { pattern: Pattern, replacement: String, case: Case },
+    Rewrite {
+        pattern: Pattern,
+        replacement: String,
+        case: Case,
+    },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +46,9 @@ pub enum MappingError {
     #[error("no rule of ssl.principal.mapping.rules matches '{0}'")]
     NoRule(String),
     /// The matching rule's replacement names a group that its pattern does not have.
-    #[error("the replacement '{0}' in ssl.principal.mapping.rules names a group that does not exist")]
+    #[error(
+        "the replacement '{0}' in ssl.principal.mapping.rules names a group that does not exist"
+    )]
     Replacement(String),
     /// It is unknown whether a rule matches, so no later rule may name the user.
     #[error("ssl.principal.mapping.rules: {0}")]
@@ -54,7 +60,9 @@ impl PrincipalRules {
     pub fn parse(text: &str) -> Result<Self, InvalidRule> {
         let splitter = built_in(&format!(r"\s*({RULE})\s*(?:,\s*|$)"));
         let parser = built_in(&format!("^(?:{RULE})"));
-        let parts = splitter.captures_iter(text.trim()).filter_map(|part| part.get(1));
+        let parts = splitter
+            .captures_iter(text.trim())
+            .filter_map(|part| part.get(1));
         let rules = parts.filter_map(|part| Rule::parse(part.as_str(), &parser).transpose());
         rules.collect::<Result<_, _>>().map(Self)
     }
@@ -62,7 +70,14 @@ impl PrincipalRules {
     /// The user name for a distinguished name.
     pub fn apply(&self, name: &str) -> Result<String, MappingError> {
         for rule in &self.0 {
-            let Rule::Rewrite { pattern, replacement, case } = rule else { return Ok(name.to_owned()) };
+            let Rule::Rewrite {
+                pattern,
+                replacement,
+                case,
+            } = rule
+            else {
+                return Ok(name.to_owned());
+            };
             if pattern.matches(name).map_err(MappingError::GivenUp)? {
                 return match pattern.replace_all(name, replacement) {
                     Ok(text) => Ok(case.apply(text)),
@@ -100,18 +115,32 @@ pub(crate) fn built_in(pattern: &str) -> Regex {
 impl Rule {
     /// `None` for an empty text.
     fn parse(text: &str, parser: &Regex) -> Result<Option<Self>, InvalidRule> {
-        let invalid = |reason: String| InvalidRule { rule: text.to_owned(), reason };
-        let Some(parts) = parser.captures(text).filter(|parts| parts[0].len() == text.len()) else {
-            return Err(invalid("write DEFAULT or RULE:pattern/replacement/[LU]".to_owned()));
+        let invalid = |reason: String| InvalidRule {
+            rule: text.to_owned(),
+            reason,
+        };
+        let Some(parts) = parser
+            .captures(text)
+            .filter(|parts| parts[0].len() == text.len())
+        else {
+            return Err(invalid(
+                "write DEFAULT or RULE:pattern/replacement/[LU]".to_owned(),
+            ));
         };
         if parts.get(1).is_some() {
             return Ok(Some(Self::Default));
         }
-        let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) else { return Ok(None) };
+        let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) else {
+            return Ok(None);
+        };
         let pattern = Pattern::new(pattern.as_str()).map_err(|error| invalid(error.to_string()))?;
         let case = Case::from_letter(parts.get(4).map(|case| case.as_str()));
         let replacement = with_literal_references(replacement.as_str(), &pattern);
-        Ok(Some(Self::Rewrite { pattern, replacement, case }))
+        Ok(Some(Self::Rewrite {
+            pattern,
+            replacement,
+            case,
+        }))
     }
 }
 
@@ -119,12 +148,16 @@ impl Rule {
 /// groups at all.
 pub(crate) fn with_literal_references(replacement: &str, pattern: &Pattern) -> String {
     let count = pattern.group_count();
-    let escaped =
-        |found: &Captures<'_>| match found.get(1).and_then(|digit| digit.as_str().parse::<usize>().ok()) {
-            Some(number) if (1..number).contains(&count) => format!(r"\{}", &found[0]),
-            _ => found[0].to_owned(),
-        };
-    built_in(r"\\.|\$([0-9])").replace_all(replacement, escaped).into_owned()
+    let escaped = |found: &Captures<'_>| match found
+        .get(1)
+        .and_then(|digit| digit.as_str().parse::<usize>().ok())
+    {
+        Some(number) if (1..number).contains(&count) => format!(r"\{}", &found[0]),
+        _ => found[0].to_owned(),
+    };
+    built_in(r"\\.|\$([0-9])")
+        .replace_all(replacement, escaped)
+        .into_owned()
 }
 
 #[cfg(test)]
@@ -134,13 +167,26 @@ mod tests {
     #[test]
     fn patterns_are_in_the_dialect_of_java() {
         let user = |pattern: &str, name| {
-            PrincipalRules::parse(&format!("RULE:{pattern}/$1/,DEFAULT")).unwrap().apply(name)
+            PrincipalRules::parse(&format!("RULE:{pattern}/$1/,DEFAULT"))
+                .unwrap()
+                .apply(name)
         };
-        for pattern in [r"^CN=([\w-.]+),.*$", r"CN=(?!admin)(\p{Alnum}++).*", r"CN=(.*?),OU=\QSales\E"] {
-            assert_eq!(user(pattern, "CN=ann,OU=Sales").as_deref(), Ok("ann"), "{pattern}");
+        for pattern in [
+            r"^CN=([\w-.]+),.*$",
+            r"CN=(?!admin)(\p{Alnum}++).*",
+            r"CN=(.*?),OU=\QSales\E",
+        ] {
+            assert_eq!(
+                user(pattern, "CN=ann,OU=Sales").as_deref(),
+                Ok("ann"),
+                "{pattern}"
+            );
         }
         assert_eq!(user(r"CN=(\w+)", "CN=änn").as_deref(), Ok("CN=änn"));
         let long = format!("CN={}", "a".repeat(60));
-        assert!(matches!(user(r"CN=(a|aa)+\1(?=c)b", &long), Err(MappingError::GivenUp(_))));
+        assert!(matches!(
+            user(r"CN=(a|aa)+\1(?=c)b", &long),
+            Err(MappingError::GivenUp(_))
+        ));
     }
 }

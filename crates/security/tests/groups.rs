@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 
 fn read(claims: &Value, claim: &str) -> Option<String> {
     let token = format!("e30.{}.", BASE64_URL_SAFE_NO_PAD.encode(claims.to_string()));
-    groups(&token, claim).ok().map(|groups| groups.names().join("|"))
+    groups(&token, claim)
+        .ok()
+        .map(|groups| groups.names().join("|"))
 }
 
 #[test]
@@ -17,8 +19,16 @@ fn a_token_gives_all_its_groups_or_is_refused() {
         (json!({"g": ["b", "a", "b", ""]}), "g", Some("a|b")),
         (json!({"g": "a, b"}), "g", Some("a, b")),
         (json!({}), "g", Some("")),
-        (json!({"access": {"my.app": {"roles": ["a"]}}}), "access.my.app.roles", Some("a")),
-        (json!({"https://a.example/g": ["a"]}), "https://a.example/g", Some("a")),
+        (
+            json!({"access": {"my.app": {"roles": ["a"]}}}),
+            "access.my.app.roles",
+            Some("a"),
+        ),
+        (
+            json!({"https://a.example/g": ["a"]}),
+            "https://a.example/g",
+            Some("a"),
+        ),
         (json!({"g": ["a", 1]}), "g", None),
         (json!({"g": {"a": true}}), "g", None),
         (json!({"g": vec!["a"; Groups::COUNT_MAX + 1]}), "g", None),
@@ -34,14 +44,22 @@ fn a_token_gives_all_its_groups_or_is_refused() {
 fn an_entry_for_a_group_counts_for_its_members_only() {
     let entry = |permission, principal: &str, topic| {
         let resource = (ResourceType::Topic, PatternType::Literal, topic);
-        Acl::new(permission, principal.parse().unwrap(), "*", Operation::Write, resource)
+        Acl::new(
+            permission,
+            principal.parse().unwrap(),
+            "*",
+            Operation::Write,
+            resource,
+        )
     };
-    let authorizer = Authorizer::new("Group:operators;Group:*", false).unwrap().with_entries([
-        entry(Permission::Allow, "Group:shop", "orders"),
-        entry(Permission::Allow, "User:boss", "orders"),
-        entry(Permission::Deny, "Group:interns", "*"),
-        entry(Permission::Allow, "Group:*", "news"),
-    ]);
+    let authorizer = Authorizer::new("Group:operators;Group:*", false)
+        .unwrap()
+        .with_entries([
+            entry(Permission::Allow, "Group:shop", "orders"),
+            entry(Permission::Allow, "User:boss", "orders"),
+            entry(Permission::Deny, "Group:interns", "*"),
+            entry(Permission::Allow, "Group:*", "news"),
+        ]);
     let cases: [(&str, &[&str], _); 7] = [
         ("ann", &["shop"], [true, true, true]),
         ("ann", &["shop", "interns"], [false, false, false]),
@@ -52,10 +70,21 @@ fn an_entry_for_a_group_counts_for_its_members_only() {
         ("operators", &[], [false, false, false]),
     ];
     for (user, names, expected) in cases {
-        let (user, groups) = (Principal::user(user), Groups::from_iter(names.iter().copied()));
+        let (user, groups) = (
+            Principal::user(user),
+            Groups::from_iter(names.iter().copied()),
+        );
         let (host, write, kind) = ([127, 0, 0, 1].into(), Operation::Write, ResourceType::Topic);
-        let may = |topic| authorizer.decide_with_groups(&user, &groups, host, write, kind, topic).allowed;
+        let may = |topic| {
+            authorizer
+                .decide_with_groups(&user, &groups, host, write, kind, topic)
+                .allowed
+        };
         let any = authorizer.allows_any_with_groups(&user, &groups, host, write, kind);
-        assert_eq!([may("orders"), may("news"), any], expected, "{user} in {names:?}");
+        assert_eq!(
+            [may("orders"), may("news"), any],
+            expected,
+            "{user} in {names:?}"
+        );
     }
 }

@@ -29,11 +29,15 @@ impl Provider {
         let [x, y] = [&point[..32], &point[32..]].map(|part| URL_SAFE_NO_PAD.encode(part));
         let key = json!({"kty": "EC", "crv": "P-256", "kid": "one", "use": "sig", "x": x, "y": y});
         let secret = json!({"kty": "oct", "kid": "two", "k": "c2VjcmV0"});
-        Jwks::parse(&json!({ "keys": [secret, key] }).to_string(), |_, _, _| false).unwrap()
+        Jwks::parse(&json!({ "keys": [secret, key] }).to_string(), |_, _, _| {
+            false
+        })
+        .unwrap()
     }
 
     fn token(&self, header: &Value, claims: &Value) -> String {
-        let [header, claims] = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+        let [header, claims] =
+            [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
         let signed = format!("{header}.{claims}");
         let signature = self.key.sign(&self.random, signed.as_bytes()).unwrap();
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
@@ -55,7 +59,11 @@ fn header() -> Value {
 
 fn policy() -> SignedPolicy {
     let (issuer, audiences) = (Some("idp".to_owned()), vec!["kafka".to_owned()]);
-    SignedPolicy { issuer, audiences, ..SignedPolicy::default() }
+    SignedPolicy {
+        issuer,
+        audiences,
+        ..SignedPolicy::default()
+    }
 }
 
 #[test]
@@ -73,12 +81,24 @@ fn the_time_of_issue_may_lie_ahead_and_the_type_can_be_required() {
     let provider = Provider::new();
     let is_accepted = |policy: &SignedPolicy, name, value| {
         policy
-            .check(&provider.token(&header(), &with(claims(), name, value)), &provider.keys(), NOW_MS)
+            .check(
+                &provider.token(&header(), &with(claims(), name, value)),
+                &provider.keys(),
+                NOW_MS,
+            )
             .is_ok()
     };
     assert!(is_accepted(&policy(), "iat", json!(NOW_MS / 1000 + 120)));
-    let typed = SignedPolicy { requires_bearer_type: true, ..policy() };
-    let claims = [("typ", "Bearer"), ("token_type", "Bearer"), ("typ", "ID"), ("other", "Bearer")];
+    let typed = SignedPolicy {
+        requires_bearer_type: true,
+        ..policy()
+    };
+    let claims = [
+        ("typ", "Bearer"),
+        ("token_type", "Bearer"),
+        ("typ", "ID"),
+        ("other", "Bearer"),
+    ];
     assert_eq!(
         claims.map(|(name, value)| is_accepted(&typed, name, json!(value))),
         [true, true, false, false]
@@ -90,30 +110,68 @@ fn every_other_token_is_refused() {
     let provider = Provider::new();
     let past = NOW_MS / 1000 - 31;
     let tokens = [
-        ("no algorithm", provider.token(&json!({"alg": "none"}), &claims())),
-        ("another algorithm", provider.token(&json!({"alg": "HS256"}), &claims())),
-        ("unknown key", provider.token(&with(header(), "kid", json!("three")), &claims())),
-        ("unknown extension", provider.token(&with(header(), "crit", json!(["x"])), &claims())),
+        (
+            "no algorithm",
+            provider.token(&json!({"alg": "none"}), &claims()),
+        ),
+        (
+            "another algorithm",
+            provider.token(&json!({"alg": "HS256"}), &claims()),
+        ),
+        (
+            "unknown key",
+            provider.token(&with(header(), "kid", json!("three")), &claims()),
+        ),
+        (
+            "unknown extension",
+            provider.token(&with(header(), "crit", json!(["x"])), &claims()),
+        ),
         ("other signer", Provider::new().token(&header(), &claims())),
-        ("expired", provider.token(&header(), &with(claims(), "exp", json!(past)))),
-        ("not yet", provider.token(&header(), &with(claims(), "nbf", json!(NOW_MS / 1000 + 31)))),
-        ("endless", provider.token(&header(), &with(claims(), "exp", Value::Null))),
-        ("other issuer", provider.token(&header(), &with(claims(), "iss", json!("other")))),
-        ("other audience", provider.token(&header(), &with(claims(), "aud", json!("other")))),
-        ("nobody", provider.token(&header(), &with(claims(), "sub", json!(" ")))),
+        (
+            "expired",
+            provider.token(&header(), &with(claims(), "exp", json!(past))),
+        ),
+        (
+            "not yet",
+            provider.token(&header(), &with(claims(), "nbf", json!(NOW_MS / 1000 + 31))),
+        ),
+        (
+            "endless",
+            provider.token(&header(), &with(claims(), "exp", Value::Null)),
+        ),
+        (
+            "other issuer",
+            provider.token(&header(), &with(claims(), "iss", json!("other"))),
+        ),
+        (
+            "other audience",
+            provider.token(&header(), &with(claims(), "aud", json!("other"))),
+        ),
+        (
+            "nobody",
+            provider.token(&header(), &with(claims(), "sub", json!(" "))),
+        ),
     ];
     let keys = provider.keys();
-    let accepted = tokens.iter().filter(|(_, token)| policy().check(token, &keys, NOW_MS).is_ok());
-    assert_eq!(accepted.map(|(name, _)| *name).collect::<Vec<_>>(), [] as [&str; 0]);
+    let accepted = tokens
+        .iter()
+        .filter(|(_, token)| policy().check(token, &keys, NOW_MS).is_ok());
+    assert_eq!(
+        accepted.map(|(name, _)| *name).collect::<Vec<_>>(),
+        [] as [&str; 0]
+    );
 }
 
 #[test]
 fn a_key_on_p521_checks_only_es512_and_may_lack_leading_zeros() {
     let [x, y] = [65, 66].map(|size| URL_SAFE_NO_PAD.encode(vec![1; size]));
     let set = json!({"keys": [{"kty": "EC", "crv": "P-521", "x": x, "y": y}]}).to_string();
-    let keys = Jwks::parse(&set, |point, _, _| point.len() == 133 && point.starts_with(&[4, 0, 1])).unwrap();
+    let keys = Jwks::parse(&set, |point, _, _| {
+        point.len() == 133 && point.starts_with(&[4, 0, 1])
+    })
+    .unwrap();
     let token = |algorithm: &str| Provider::new().token(&json!({"alg": algorithm}), &claims());
-    let accepted =
-        ["ES512", "ES256", "none"].map(|algorithm| policy().check(&token(algorithm), &keys, NOW_MS).is_ok());
+    let accepted = ["ES512", "ES256", "none"]
+        .map(|algorithm| policy().check(&token(algorithm), &keys, NOW_MS).is_ok());
     assert_eq!(accepted, [true, false, false]);
 }

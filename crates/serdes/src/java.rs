@@ -9,13 +9,23 @@ pub fn hash_order<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<&'a st
 }
 
 /// The same for a set that was made with this capacity.
-pub fn hash_order_from<'a>(capacity: usize, names: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+pub fn hash_order_from<'a>(
+    capacity: usize,
+    names: impl IntoIterator<Item = &'a str>,
+) -> Vec<&'a str> {
     let mut seen = HashSet::new();
-    let mut names: Vec<&str> = names.into_iter().filter(|name| seen.insert(*name)).collect();
-    let buckets = (names.len() * 4).div_ceil(3).max(capacity).next_power_of_two();
+    let mut names: Vec<&str> = names
+        .into_iter()
+        .filter(|name| seen.insert(*name))
+        .collect();
+    let buckets = (names.len() * 4)
+        .div_ceil(3)
+        .max(capacity)
+        .next_power_of_two();
     names.sort_by_cached_key(|name| {
-        let hash =
-            name.encode_utf16().fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+        let hash = name.encode_utf16().fold(0u32, |hash, unit| {
+            hash.wrapping_mul(31).wrapping_add(unit.into())
+        });
         (hash ^ (hash >> 16)) as usize % buckets
     });
     names

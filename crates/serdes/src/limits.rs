@@ -21,10 +21,15 @@ pub(crate) const REFERENCE_BYTES: usize = 1 << 20;
 
 /// Returns the memory, and with it the work, that a broker spends on checking a value of this size.
 pub(crate) fn validated_bytes_max(encoded: usize) -> usize {
-    encoded.saturating_mul(1024).saturating_add(1 << 20).min(DECODED_BYTES_MAX)
+    encoded
+        .saturating_mul(1024)
+        .saturating_add(1 << 20)
+        .min(DECODED_BYTES_MAX)
 }
 
 /// Returns the memory that a value of this encoded size may take once it is decoded.
 pub fn decoded_bytes_max(encoded: usize) -> usize {
-    encoded.saturating_mul(DECODED_GROWTH_MAX).saturating_add(DECODED_BYTES_MAX)
+    encoded
+        .saturating_mul(DECODED_GROWTH_MAX)
+        .saturating_add(DECODED_BYTES_MAX)
 }

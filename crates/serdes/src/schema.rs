@@ -38,7 +38,10 @@ pub struct Schema {
     #[serde(deserialize_with = "null_as_default")]
     pub schema_type: SchemaType,
     /// Other schemas that the text uses.
-    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
+    #[serde(
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "null_as_default"
+    )]
     pub references: Vec<Reference>,
     /// Tags and properties.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -68,13 +71,22 @@ pub struct Reference {
 #[serde(default)]
 pub struct Metadata {
     /// Tags by the path of a field.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "null_as_default")]
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "null_as_default"
+    )]
     pub tags: BTreeMap<String, BTreeSet<String>>,
     /// Free names and values.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "null_as_default")]
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "null_as_default"
+    )]
     pub properties: BTreeMap<String, String>,
     /// Names of properties that are marked as sensitive.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty", deserialize_with = "null_as_default")]
+    #[serde(
+        skip_serializing_if = "BTreeSet::is_empty",
+        deserialize_with = "null_as_default"
+    )]
     pub sensitive: BTreeSet<String>,
 }
 
@@ -85,7 +97,11 @@ pub struct Guid(pub [u8; 16]);
 impl Schema {
     /// Returns a schema without references or metadata.
     pub fn new(schema_type: SchemaType, text: impl Into<String>) -> Self {
-        Self { schema_type, text: text.into(), ..Self::default() }
+        Self {
+            schema_type,
+            text: text.into(),
+            ..Self::default()
+        }
     }
 
     /// Returns the guid. It is the registry's only if the text is the one that the registry keeps.
@@ -98,9 +114,17 @@ impl Schema {
         }
         if let Some(metadata) = &self.metadata {
             hash.update([1]);
-            let tags = metadata.tags.iter().flat_map(|(path, tags)| std::iter::once(path).chain(tags));
-            let properties = metadata.properties.iter().flat_map(|(name, value)| [name, value]);
-            tags.chain(properties).chain(&metadata.sensitive).for_each(|text| hash.update(text));
+            let tags = metadata
+                .tags
+                .iter()
+                .flat_map(|(path, tags)| std::iter::once(path).chain(tags));
+            let properties = metadata
+                .properties
+                .iter()
+                .flat_map(|(name, value)| [name, value]);
+            tags.chain(properties)
+                .chain(&metadata.sensitive)
+                .for_each(|text| hash.update(text));
         }
         if let Some(rules) = &self.rule_set {
             hash.update(rules.to_string());
@@ -110,7 +134,11 @@ impl Schema {
 
     #[doc(hidden)]
     pub fn property(&self, name: &str) -> Option<&str> {
-        self.metadata.as_ref()?.properties.get(name).map(String::as_str)
+        self.metadata
+            .as_ref()?
+            .properties
+            .get(name)
+            .map(String::as_str)
     }
 
     #[doc(hidden)]
@@ -133,7 +161,9 @@ impl Metadata {
 impl Guid {
     #[doc(hidden)]
     pub fn parse(text: &str) -> Option<Self> {
-        u128::from_str_radix(&text.replace('-', ""), 16).ok().map(|number| Self(number.to_be_bytes()))
+        u128::from_str_radix(&text.replace('-', ""), 16)
+            .ok()
+            .map(|number| Self(number.to_be_bytes()))
     }
 }
 
@@ -143,6 +173,8 @@ impl fmt::Display for Guid {
     }
 }
 
-fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }

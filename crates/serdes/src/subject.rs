@@ -18,7 +18,11 @@ pub fn split(subject: &str) -> (&str, &str) {
 
 /// Returns the subject with this name in a context.
 pub fn join(context: &str, name: &str) -> String {
-    if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
+    if context == DEFAULT_CONTEXT {
+        name.to_owned()
+    } else {
+        format!(":{context}:{name}")
+    }
 }
 
 /// Returns the context of a subject.
@@ -30,5 +34,12 @@ pub fn context(subject: &str) -> &str {
 /// one.
 pub fn beside(parent: &str, subject: &str) -> String {
     let (own, name) = split(subject);
-    join(if name.len() == subject.len() { context(parent) } else { own }, name)
+    join(
+        if name.len() == subject.len() {
+            context(parent)
+        } else {
+            own
+        },
+        name,
+    )
 }

@@ -43,14 +43,22 @@ impl Rules {
     /// If the registry cannot tell.
     pub async fn admit(&self, client: &Client, id: SchemaId) -> Result<Admission, Error> {
         match self.look_up(client, id).await {
-            Err(Error::Refused { code: 40403, .. }) => Ok(Err(format!("the registry has no schema {id}"))),
-            Err(Error::Schema(problem)) => Ok(Err(format!("schema {id} cannot be used: {problem}"))),
+            Err(Error::Refused { code: 40403, .. }) => {
+                Ok(Err(format!("the registry has no schema {id}")))
+            }
+            Err(Error::Schema(problem)) => {
+                Ok(Err(format!("schema {id} cannot be used: {problem}")))
+            }
             admission => admission,
         }
     }
 
     async fn look_up(&self, client: &Client, id: SchemaId) -> Result<Admission, Error> {
-        let subjects = Subjects { rules: self.clone(), id, names: subjects_of(client, id).await? };
+        let subjects = Subjects {
+            rules: self.clone(),
+            id,
+            names: subjects_of(client, id).await?,
+        };
         if self.strategy == SubjectStrategy::TopicName {
             let admitted = subjects.admit(None);
             if admitted.is_err() || !self.checks_content {
@@ -61,7 +69,9 @@ impl Rules {
         let parsed = client.parse("", &schema).await?;
         let admitted = match &parsed {
             Parsed::Protobuf(file) => {
-                return Ok(Ok(Some(subjects.of_messages(file.link().map_err(Error::Schema)?))));
+                return Ok(Ok(Some(
+                    subjects.of_messages(file.link().map_err(Error::Schema)?),
+                )));
             }
             _ => subjects.admit(parsed.record_name().as_deref()),
         };
@@ -98,13 +108,25 @@ struct Subjects {
 
 impl Subjects {
     fn admit(&self, record: Option<&str>) -> Result<(), String> {
-        let Self { rules: Rules { topic, is_key, strategy, .. }, id, names } = self;
+        let Self {
+            rules:
+                Rules {
+                    topic,
+                    is_key,
+                    strategy,
+                    ..
+                },
+            id,
+            names,
+        } = self;
         match subject_by(*strategy, topic, *is_key, record) {
             Some(subject) if names.contains(&subject) => Ok(()),
-            Some(subject) => Err(format!("schema {id} is not registered under the subject {subject}")),
-            None => {
-                Err(format!("schema {id} has no record name, which the topic's subject name strategy needs"))
-            }
+            Some(subject) => Err(format!(
+                "schema {id} is not registered under the subject {subject}"
+            )),
+            None => Err(format!(
+                "schema {id} has no record name, which the topic's subject name strategy needs"
+            )),
         }
     }
 
@@ -116,13 +138,17 @@ impl Subjects {
                 Some(header) => message_of(&file, header),
                 None => message_of(&file, &mut bytes),
             };
-            let message = message.ok_or_else(|| unfit("its message indexes name no message".to_owned()))?;
+            let message =
+                message.ok_or_else(|| unfit("its message indexes name no message".to_owned()))?;
             self.admit(Some(message.full_name()))?;
             if !self.rules.checks_content {
                 return Ok(());
             }
-            let decoded = decode_message(message, bytes, validated_bytes_max(bytes.len())).map_err(unfit)?;
-            check_required(&decoded).and_then(|()| check_known(&decoded)).map_err(unfit)
+            let decoded =
+                decode_message(message, bytes, validated_bytes_max(bytes.len())).map_err(unfit)?;
+            check_required(&decoded)
+                .and_then(|()| check_known(&decoded))
+                .map_err(unfit)
         })
     }
 }
@@ -135,12 +161,23 @@ fn message_of(file: &FileDescriptor, prefix: &mut &[u8]) -> Option<MessageDescri
 /// Decoders skip unknown fields, so without this nearly any message would pass for any other.
 fn check_known(message: &DynamicMessage) -> Result<(), String> {
     if let Some(unknown) = message.unknown_fields().next() {
-        return Err(format!("{} has no field {}", message.descriptor().full_name(), unknown.number()));
+        return Err(format!(
+            "{} has no field {}",
+            message.descriptor().full_name(),
+            unknown.number()
+        ));
     }
     message.fields().try_for_each(|(_, value)| {
         let entries = value.as_map().into_iter().flat_map(|map| map.values());
-        let items = value.as_list().into_iter().flatten().chain(entries).chain([value]);
-        items.filter_map(prost_reflect::Value::as_message).try_for_each(check_known)
+        let items = value
+            .as_list()
+            .into_iter()
+            .flatten()
+            .chain(entries)
+            .chain([value]);
+        items
+            .filter_map(prost_reflect::Value::as_message)
+            .try_for_each(check_known)
     })
 }
 
@@ -151,7 +188,8 @@ fn fits(parsed: &Parsed, bytes: &[u8]) -> Result<(), String> {
         Parsed::Json(json) => {
             check_json(bytes, bytes_max)?;
             json.check(
-                &digits::parse(bytes, LongAs::Rounded).map_err(|error| format!("it is not JSON: {error}"))?,
+                &digits::parse(bytes, LongAs::Rounded)
+                    .map_err(|error| format!("it is not JSON: {error}"))?,
             )
         }
         Parsed::Protobuf(_) => Err("a Protobuf record is checked by its message".to_owned()),
@@ -163,24 +201,50 @@ async fn subjects_of(client: &Client, id: SchemaId) -> Result<HashSet<String>, E
         SchemaId::Id(number) => number.to_string(),
         SchemaId::Guid(guid) => number_of(client, guid).await?,
     };
-    let answer = client.request("GET", &["schemas", "ids", &number, "subjects"], "", Value::Null).await?;
+    let answer = client
+        .request(
+            "GET",
+            &["schemas", "ids", &number, "subjects"],
+            "",
+            Value::Null,
+        )
+        .await?;
     let names = listed(&answer)?.iter().filter_map(Value::as_str);
-    Ok(names.map(|name| subject::split(name).1.to_owned()).collect())
+    Ok(names
+        .map(|name| subject::split(name).1.to_owned())
+        .collect())
 }
 
 /// A guid has an id in each context. Only the id that leads back to it is that of the client's context.
 async fn number_of(client: &Client, guid: Guid) -> Result<String, Error> {
-    let ids = client.request("GET", &["schemas", "guids", &guid.to_string(), "ids"], "", Value::Null).await?;
+    let ids = client
+        .request(
+            "GET",
+            &["schemas", "guids", &guid.to_string(), "ids"],
+            "",
+            Value::Null,
+        )
+        .await?;
     for number in listed(&ids)?.iter().map(|it| it["id"].to_string()) {
-        match client.request("GET", &["schemas", "ids", &number], "", Value::Null).await {
-            Ok(schema) if schema["guid"].as_str().and_then(Guid::parse) == Some(guid) => return Ok(number),
+        match client
+            .request("GET", &["schemas", "ids", &number], "", Value::Null)
+            .await
+        {
+            Ok(schema) if schema["guid"].as_str().and_then(Guid::parse) == Some(guid) => {
+                return Ok(number);
+            }
             Ok(_) | Err(Error::Refused { code: 40403, .. }) => {}
             Err(error) => return Err(error),
         }
     }
-    Err(Error::Refused { code: 40403, message: format!("Schema {guid} not found") })
+    Err(Error::Refused {
+        code: 40403,
+        message: format!("Schema {guid} not found"),
+    })
 }
 
 fn listed(answer: &Value) -> Result<&Vec<Value>, Error> {
-    answer.as_array().ok_or_else(|| Error::Unreachable("its answer is not a list".to_owned()))
+    answer
+        .as_array()
+        .ok_or_else(|| Error::Unreachable("its answer is not a list".to_owned()))
 }

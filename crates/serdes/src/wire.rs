@@ -32,7 +32,9 @@ impl SchemaId {
     #[doc(hidden)]
     pub fn take(input: &mut &[u8]) -> Option<Self> {
         match input.split_off_first()? {
-            0 => Some(Self::Id(i32::from_be_bytes(input.split_off(..4)?.try_into().ok()?))),
+            0 => Some(Self::Id(i32::from_be_bytes(
+                input.split_off(..4)?.try_into().ok()?,
+            ))),
             1 => Some(Self::Guid(Guid(input.split_off(..16)?.try_into().ok()?))),
             _ => None,
         }
@@ -54,7 +56,9 @@ pub fn put_message_indexes(out: &mut Vec<u8>, message: &MessageDescriptor) {
     let indexes: Vec<_> = message.path().iter().copied().skip(1).step_by(2).collect();
     let indexes = if indexes == [0] { &[] } else { &indexes[..] };
     out.put_long(indexes.len() as i64);
-    indexes.iter().for_each(|index| out.put_long((*index).into()));
+    indexes
+        .iter()
+        .for_each(|index| out.put_long((*index).into()));
 }
 
 /// Reads the place of a message in its file.

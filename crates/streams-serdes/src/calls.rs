@@ -55,7 +55,9 @@ fn wait_out_with<T>(
     Outage::wait_out(|| {
         let attempt = poll_fn(|context| match calls.as_mut().poll(context) {
             Poll::Ready(value) => Poll::Ready(Ok(value)),
-            Poll::Pending => failure.take().map_or(Poll::Pending, |outage| Poll::Ready(Err(outage))),
+            Poll::Pending => failure
+                .take()
+                .map_or(Poll::Pending, |outage| Poll::Ready(Err(outage))),
         });
         run(silence_max, attempt)?
     })
@@ -65,7 +67,10 @@ fn wait_out_with<T>(
 fn run<T>(silence_max: Duration, call: impl Future<Output = T>) -> Result<T, Outage> {
     let _current = runtime()?.enter();
     // A task of the caller's runtime may have used up its budget, and could not yield here.
-    let mut call = pin!(tokio::task::unconstrained(tokio::time::timeout(silence_max, call)));
+    let mut call = pin!(tokio::task::unconstrained(tokio::time::timeout(
+        silence_max,
+        call
+    )));
     let ended = WAKER.with(|waker| {
         loop {
             match call.as_mut().poll(&mut Context::from_waker(waker)) {
@@ -74,7 +79,11 @@ fn run<T>(silence_max: Duration, call: impl Future<Output = T>) -> Result<T, Out
             }
         }
     });
-    ended.map_err(|_| Outage::passing(format!("no answer from the schema registry within {silence_max:?}")))
+    ended.map_err(|_| {
+        Outage::passing(format!(
+            "no answer from the schema registry within {silence_max:?}"
+        ))
+    })
 }
 
 /// Returns whether a failed call is waited out. Confluent's codes begin with the status of HTTP.
@@ -82,9 +91,10 @@ pub(crate) fn outage(error: &Error, attempt: &str) -> Outage {
     let reason = format!("{attempt}: {error}");
     match error {
         Error::Unreachable(_)
-        | Error::Refused { code: 408 | 429 | 500..600 | 40800..40900 | 42900..43000 | 50000.., .. } => {
-            Outage::passing(reason)
-        }
+        | Error::Refused {
+            code: 408 | 429 | 500..600 | 40800..40900 | 42900..43000 | 50000..,
+            ..
+        } => Outage::passing(reason),
         _ => Outage::lasting(reason),
     }
 }
@@ -93,14 +103,18 @@ fn runtime() -> Result<&'static Handle, Outage> {
     static RUNTIME: OnceLock<std::io::Result<Handle>> = OnceLock::new();
     let started = RUNTIME.get_or_init(|| {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (handle, thread) =
-            (runtime.handle().clone(), std::thread::Builder::new().name("StreamsRegistry".to_owned()));
+        let (handle, thread) = (
+            runtime.handle().clone(),
+            std::thread::Builder::new().name("StreamsRegistry".to_owned()),
+        );
         thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
         Ok(handle)
     });
-    started
-        .as_ref()
-        .map_err(|error| Outage::lasting(format!("cannot start the thread for the schema registry: {error}")))
+    started.as_ref().map_err(|error| {
+        Outage::lasting(format!(
+            "cannot start the thread for the schema registry: {error}"
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -114,7 +128,11 @@ mod tests {
         let ended = wait_out_with(SILENCE, async || {
             started += 1;
             tokio::time::sleep(50 * SILENCE).await;
-            if started == 1 { Err(Outage::passing("no node answers")) } else { Ok(started) }
+            if started == 1 {
+                Err(Outage::passing("no node answers"))
+            } else {
+                Ok(started)
+            }
         });
         assert_eq!(ended.unwrap(), 2);
     }

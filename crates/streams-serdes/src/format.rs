@@ -51,9 +51,13 @@ impl<M: prost::Message + Default> Format<M> for Generated {
 
     fn read(&self, access: &Access, payload: Payload<'_>) -> Result<M, SerdeError> {
         if access.reads_any_message {
-            return payload.to_message().map_err(|error| unreadable::<M>(&error));
+            return payload
+                .to_message()
+                .map_err(|error| unreadable::<M>(&error));
         }
-        read_with(access, async |reader| reader.deserialize_message(payload, &self.message).await)
+        read_with(access, async |reader| {
+            reader.deserialize_message(payload, &self.message).await
+        })
     }
 }
 
@@ -76,9 +80,20 @@ fn read_with<T>(
 
 /// Any other refusal, such as that of a login, would make every record look bad.
 fn is_records_fault(error: &Error) -> bool {
-    matches!(error, Error::NoSchemaId | Error::Value(..) | Error::Refused { code: SCHEMA_NOT_FOUND, .. })
+    matches!(
+        error,
+        Error::NoSchemaId
+            | Error::Value(..)
+            | Error::Refused {
+                code: SCHEMA_NOT_FOUND,
+                ..
+            }
+    )
 }
 
 fn unreadable<T>(error: &Error) -> SerdeError {
-    SerdeError::Unreadable(format!("cannot read {}: {error}", std::any::type_name::<T>()))
+    SerdeError::Unreadable(format!(
+        "cannot read {}: {error}",
+        std::any::type_name::<T>()
+    ))
 }

@@ -31,21 +31,30 @@ impl Registry {
     /// Returns a handle whose serdes use this subject for all topics and stores.
     #[must_use]
     pub fn with_subject(&self, subject: &str) -> Self {
-        Self(Access { subject: Some(subject.to_owned()), ..self.0.clone() })
+        Self(Access {
+            subject: Some(subject.to_owned()),
+            ..self.0.clone()
+        })
     }
 
     /// Returns a handle whose serdes only look their schemas up, like `auto.register.schemas=false`. Types that go
     /// through stores or repartition topics then need [`Registry::with_subject`].
     #[must_use]
     pub fn without_registering(&self) -> Self {
-        Self(Access { registers: false, ..self.0.clone() })
+        Self(Access {
+            registers: false,
+            ..self.0.clone()
+        })
     }
 
     /// Returns a handle whose Protobuf serdes read a record by its field numbers, whichever message it names. That is
     /// needed after a message was renamed.
     #[must_use]
     pub fn with_any_message(&self) -> Self {
-        Self(Access { reads_any_message: true, ..self.0.clone() })
+        Self(Access {
+            reads_any_message: true,
+            ..self.0.clone()
+        })
     }
 
     /// Returns the serde of a type that has this Avro schema.
@@ -54,7 +63,10 @@ impl Registry {
     }
 
     /// Returns the serde of a type that has this JSON Schema. It refuses to write values that violate the schema.
-    pub fn json_schema<T: Serialize + DeserializeOwned + 'static>(&self, schema: &str) -> SharedSerde<T> {
+    pub fn json_schema<T: Serialize + DeserializeOwned + 'static>(
+        &self,
+        schema: &str,
+    ) -> SharedSerde<T> {
         self.serde(Schema::new(SchemaType::Json, schema))
     }
 
@@ -74,12 +86,20 @@ impl Registry {
         schema: Schema,
         message: &str,
     ) -> SharedSerde<M> {
-        self.shared(schema, Generated { message: message.to_owned() })
+        self.shared(
+            schema,
+            Generated {
+                message: message.to_owned(),
+            },
+        )
     }
 
     /// Returns the serde of a serde type for a schema of any language, which may refer to others. Of a Protobuf
     /// schema it writes the first message.
-    pub fn serde<T: Serialize + DeserializeOwned + 'static>(&self, schema: Schema) -> SharedSerde<T> {
+    pub fn serde<T: Serialize + DeserializeOwned + 'static>(
+        &self,
+        schema: Schema,
+    ) -> SharedSerde<T> {
         self.shared(schema, Reflected)
     }
 
@@ -103,6 +123,8 @@ impl From<Client> for Registry {
 /// Leaves out the client, whose URLs may hold passwords.
 impl std::fmt::Debug for Registry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Registry").field("subject", &self.0.subject).finish_non_exhaustive()
+        f.debug_struct("Registry")
+            .field("subject", &self.0.subject)
+            .finish_non_exhaustive()
     }
 }

@@ -25,7 +25,13 @@ pub(crate) struct RegistrySerde<F> {
 impl<F> RegistrySerde<F> {
     pub(crate) fn new(access: Access, schema: Schema, format: F) -> Self {
         let store_subject = format!("klamm-streams-store-{}", schema.guid());
-        Self { access, schema, format, store_subject, writers: RwLock::default() }
+        Self {
+            access,
+            schema,
+            format,
+            store_subject,
+            writers: RwLock::default(),
+        }
     }
 
     fn write<T>(&self, subject: &str, value: &T, bytes: &mut Vec<u8>) -> Result<(), SerdeError>
@@ -34,7 +40,10 @@ impl<F> RegistrySerde<F> {
     {
         let writer = self.writer(self.access.subject.as_deref().unwrap_or(subject))?;
         let written = self.format.write(&writer, value).map_err(|error| {
-            SerdeError::Unwritable(format!("cannot write {}: {error}", std::any::type_name::<T>()))
+            SerdeError::Unwritable(format!(
+                "cannot write {}: {error}",
+                std::any::type_name::<T>()
+            ))
         })?;
         bytes.extend_from_slice(&written);
         Ok(())
@@ -48,12 +57,20 @@ impl<F> RegistrySerde<F> {
             return Ok(Arc::clone(writer));
         }
         let writer = Arc::new(calls::wait_out(async || {
-            let writer = self.resolve(subject).await.and_then(|writer| self.format.adapt(writer));
+            let writer = self
+                .resolve(subject)
+                .await
+                .and_then(|writer| self.format.adapt(writer));
             writer.map_err(|error| {
-                calls::outage(&error, &format!("cannot use the schema for subject {subject}"))
+                calls::outage(
+                    &error,
+                    &format!("cannot use the schema for subject {subject}"),
+                )
             })
         })?);
-        self.writers.write().insert(subject.to_owned(), Arc::clone(&writer));
+        self.writers
+            .write()
+            .insert(subject.to_owned(), Arc::clone(&writer));
         Ok(writer)
     }
 
@@ -91,18 +108,39 @@ impl<T, F: Format<T>> Serde<T> for RegistrySerde<F> {
     }
 
     fn deserialize_in(&self, context: &SerdeContext<'_>, bytes: &[u8]) -> Result<T, SerdeError> {
-        self.format.read(&self.access, Payload { bytes, header: header(context) })
+        self.format.read(
+            &self.access,
+            Payload {
+                bytes,
+                header: header(context),
+            },
+        )
     }
 
     fn schema_prefix<'b>(&self, context: &SerdeContext<'_>, bytes: &'b [u8]) -> Option<&'b [u8]> {
-        bytes.get(..Payload { bytes, header: header(context) }.schema_prefix()?.len())
+        bytes.get(
+            ..Payload {
+                bytes,
+                header: header(context),
+            }
+            .schema_prefix()?
+            .len(),
+        )
     }
 }
 
 fn header<'c>(context: &'c SerdeContext<'_>) -> Option<&'c [u8]> {
-    context.headers().last(header_name(context))?.value.as_deref()
+    context
+        .headers()
+        .last(header_name(context))?
+        .value
+        .as_deref()
 }
 
 fn header_name(context: &SerdeContext<'_>) -> &'static str {
-    if context.is_key() { KEY_HEADER } else { VALUE_HEADER }
+    if context.is_key() {
+        KEY_HEADER
+    } else {
+        VALUE_HEADER
+    }
 }

@@ -21,7 +21,9 @@ async fn main() -> Result<(), BoxError> {
     builder
         .stream::<String, String>("payments")
         .group_by_key()
-        .windowed_by(SlidingWindows::of_difference(Duration::from_secs(10)).grace(Duration::from_secs(5)))
+        .windowed_by(
+            SlidingWindows::of_difference(Duration::from_secs(10)).grace(Duration::from_secs(5)),
+        )
         .count("payments-per-card")
         .to_stream()
         .filter(|_, payments| *payments > PAYMENTS_MAX)
@@ -40,7 +42,9 @@ async fn main() -> Result<(), BoxError> {
         ("4000-02", "7.20", 20),
         ("4000-01", "99.00", 4),
     ];
-    let show = |card: String, payments: i64| format!("card {card}: {payments} payments within 10 seconds");
-    demo.print("card-alerts", 1, demo.send("payments", &payments), show).await?;
+    let show =
+        |card: String, payments: i64| format!("card {card}: {payments} payments within 10 seconds");
+    demo.print("card-alerts", 1, demo.send("payments", &payments), show)
+        .await?;
     Ok(streams.close().await?)
 }

@@ -29,7 +29,10 @@ async fn main() -> Result<(), BoxError> {
         .to_stream()
         .map(|visit: Option<&Windowed<String>>, path| {
             let seconds = visit.map_or(0, |visit| (visit.window.end - visit.window.start) / 1000);
-            (visit.map_or_else(String::new, |visit| visit.key.clone()), format!("{path}in {seconds} s"))
+            (
+                visit.map_or_else(String::new, |visit| visit.key.clone()),
+                format!("{path}in {seconds} s"),
+            )
         })
         .to("visits");
     let mut config = demo.fresh_config("visits", "clicks").await?;
@@ -38,8 +41,14 @@ async fn main() -> Result<(), BoxError> {
     let streams = Streams::start(builder.build()?, config).await?;
 
     // The last click is another visit: it moves the time on, so that the first one can end.
-    let clicks = [("ada", "/", 0), ("ada", "/docs", 5), ("ada", "/docs/streams", 25), ("ada", "/", 90)];
+    let clicks = [
+        ("ada", "/", 0),
+        ("ada", "/docs", 5),
+        ("ada", "/docs/streams", 25),
+        ("ada", "/", 90),
+    ];
     let show = |visitor: String, visit: String| format!("{visitor}: {visit}");
-    demo.print("visits", 1, demo.send("clicks", &clicks), show).await?;
+    demo.print("visits", 1, demo.send("clicks", &clicks), show)
+        .await?;
     Ok(streams.close().await?)
 }

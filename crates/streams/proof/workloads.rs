@@ -8,17 +8,24 @@
 use std::time::Duration;
 
 use klamm_streams::{
-    BoxError, JoinWindows, RestoreStage, Streams, StreamsBuilder, StreamsConfig, TimeWindows, Topology,
+    BoxError, JoinWindows, RestoreStage, Streams, StreamsBuilder, StreamsConfig, TimeWindows,
+    Topology,
 };
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .with_ansi(false)
+        .init();
     let [_, workload, file] = &std::env::args().collect::<Vec<_>>()[..] else {
         return Err("usage: workloads NAME SETTINGS-FILE".into());
     };
     let mut config = StreamsConfig::new("", "");
-    for (name, value) in std::fs::read_to_string(file)?.lines().filter_map(|line| line.split_once('=')) {
+    for (name, value) in std::fs::read_to_string(file)?
+        .lines()
+        .filter_map(|line| line.split_once('='))
+    {
         config.set(name, value)?;
     }
     config.set_restore_listener(|event| match event.stage {
@@ -55,9 +62,13 @@ fn topology(workload: &str, id: &str) -> Result<Topology, BoxError> {
             .to(output),
         "stream-join" => {
             let windows = JoinWindows::of_difference(Duration::from_secs(10));
-            input.join(&builder.stream::<String, String>(other), joiner, windows).to(output);
+            input
+                .join(&builder.stream::<String, String>(other), joiner, windows)
+                .to(output);
         }
-        "table-join" => input.join_table(&builder.table::<String, String>(&other), joiner).to(output),
+        "table-join" => input
+            .join_table(&builder.table::<String, String>(&other), joiner)
+            .to(output),
         _ => return Err(format!("there is no workload {workload}").into()),
     }
     Ok(builder.build()?)

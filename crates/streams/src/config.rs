@@ -152,7 +152,10 @@ impl FromStr for Optimization {
 }
 
 fn invalid(name: &str, value: &str) -> TopologyError {
-    TopologyError::InvalidSetting { name: name.to_owned(), value: value.to_owned() }
+    TopologyError::InvalidSetting {
+        name: name.to_owned(),
+        value: value.to_owned(),
+    }
 }
 
 fn parse<T: FromStr>(name: &str, value: &str) -> Result<T, TopologyError> {
@@ -166,8 +169,9 @@ fn duration(name: &str, value: &str) -> Result<Duration, TopologyError> {
 /// Reads `host:port`; `None` if the value is empty.
 fn address(name: &str, value: &str) -> Result<Option<(String, u16)>, TopologyError> {
     let parts = value.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-    match parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?)))
-    {
+    match parts.and_then(|(host, port)| {
+        Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+    }) {
         None if !value.is_empty() => Err(invalid(name, value)),
         address => Ok(address),
     }
@@ -251,7 +255,9 @@ impl StreamsConfig {
             "replication.factor" => self.replication_factor = parse(name, value)?,
             "topology.optimization" => self.optimization = value.parse()?,
             "ensure.explicit.internal.resource.naming" => self.explicit_names = parse(name, value)?,
-            "errors.dead.letter.queue.topic.name" => self.dead_letter_topic = Some(value.to_owned()),
+            "errors.dead.letter.queue.topic.name" => {
+                self.dead_letter_topic = Some(value.to_owned())
+            }
             "dsl.store.format" => {
                 self.keeps_headers = match value.to_ascii_uppercase().as_str() {
                     "HEADERS" => true,
@@ -287,7 +293,8 @@ impl StreamsConfig {
     fn set_for_runtime(&mut self, name: &str, value: &str) -> Result<(), TopologyError> {
         match name {
             "statestore.uncommitted.max.bytes" => {
-                self.unsaved_bytes_max = usize::try_from(parse::<i64>(name, value)?).unwrap_or(usize::MAX)
+                self.unsaved_bytes_max =
+                    usize::try_from(parse::<i64>(name, value)?).unwrap_or(usize::MAX)
             }
             "klamm.block.cache.bytes" => self.block_cache_bytes = parse(name, value)?,
             "klamm.metrics.listener" => self.metrics_listener = address(name, value)?,
@@ -298,8 +305,9 @@ impl StreamsConfig {
             "task.timeout.ms" => self.task_timeout = duration(name, value)?,
             "state.cleanup.delay.ms" => self.cleanup_delay = duration(name, value)?,
             "state.cleanup.dir.max.age.ms" => {
-                self.folder_age_max =
-                    u64::try_from(parse::<i64>(name, value)?).ok().map(Duration::from_millis)
+                self.folder_age_max = u64::try_from(parse::<i64>(name, value)?)
+                    .ok()
+                    .map(Duration::from_millis)
             }
             "repartition.purge.interval.ms" => self.purge_interval = duration(name, value)?,
             "windowstore.changelog.additional.retention.ms" => {
@@ -311,10 +319,18 @@ impl StreamsConfig {
             }
             "group.protocol" if value.eq_ignore_ascii_case("streams") => {}
             "group.protocol" => return Err(invalid(name, value)),
-            _ => match (name.strip_prefix("topic."), name.strip_prefix("client.tag.")) {
-                (Some(setting), _) => drop(self.topic_settings.insert(setting.to_owned(), value.to_owned())),
+            _ => match (
+                name.strip_prefix("topic."),
+                name.strip_prefix("client.tag."),
+            ) {
+                (Some(setting), _) => drop(
+                    self.topic_settings
+                        .insert(setting.to_owned(), value.to_owned()),
+                ),
                 (_, Some(tag)) => drop(self.tags.insert(tag.to_owned(), value.to_owned())),
-                _ => self.client_settings.push((name.to_owned(), value.to_owned())),
+                _ => self
+                    .client_settings
+                    .push((name.to_owned(), value.to_owned())),
             },
         }
         Ok(())
@@ -347,16 +363,24 @@ impl StreamsConfig {
     /// returns true, the thread keeps its tasks, discards its uncommitted work and continues from the last commit.
     ///
     /// The same records are then processed again, so the handler must change what the processors do with them.
-    pub fn set_retry_handler(&mut self, handler: impl Fn(&StreamsError) -> bool + Send + Sync + 'static) {
+    pub fn set_retry_handler(
+        &mut self,
+        handler: impl Fn(&StreamsError) -> bool + Send + Sync + 'static,
+    ) {
         self.retry_handler = Some(Arc::new(handler));
     }
 
     pub(crate) fn wants_retry(&self, error: &StreamsError) -> bool {
-        self.retry_handler.as_ref().is_some_and(|handler| handler(error))
+        self.retry_handler
+            .as_ref()
+            .is_some_and(|handler| handler(error))
     }
 
     /// Is called on the stream threads as stores of active and standby tasks are restored.
-    pub fn set_restore_listener(&mut self, listener: impl Fn(&RestoreEvent<'_>) + Send + Sync + 'static) {
+    pub fn set_restore_listener(
+        &mut self,
+        listener: impl Fn(&RestoreEvent<'_>) + Send + Sync + 'static,
+    ) {
         self.restore_listener = Some(Arc::new(listener));
     }
 
@@ -364,7 +388,10 @@ impl StreamsConfig {
     /// processor's name, and a function that processes the record.
     pub fn set_processor_interceptor(
         &mut self,
-        interceptor: impl Fn(&str, &mut dyn FnMut() -> ProcessResult) -> ProcessResult + Send + Sync + 'static,
+        interceptor: impl Fn(&str, &mut dyn FnMut() -> ProcessResult) -> ProcessResult
+        + Send
+        + Sync
+        + 'static,
     ) {
         self.interceptor = Some(Arc::new(interceptor));
     }
@@ -384,7 +411,10 @@ impl StreamsConfig {
 
     /// Looks for closed windows at once, as a test wants it, unless another interval was set.
     pub(crate) fn for_tests(mut self) -> Self {
-        for interval in [&mut self.emit_interval_windows_ms, &mut self.emit_interval_joins_ms] {
+        for interval in [
+            &mut self.emit_interval_windows_ms,
+            &mut self.emit_interval_joins_ms,
+        ] {
             interval.get_or_insert(0);
         }
         self

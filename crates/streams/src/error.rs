@@ -79,7 +79,9 @@ pub enum SerdeError {
 impl SerdeError {
     /// Bytes of the wrong size, in the words of Kafka's own deserializers.
     pub(crate) fn size(type_name: &str, expected: usize) -> Self {
-        Self::Unreadable(format!("Size of data received by {type_name}Deserializer is not {expected}"))
+        Self::Unreadable(format!(
+            "Size of data received by {type_name}Deserializer is not {expected}"
+        ))
     }
 }
 
@@ -123,7 +125,9 @@ pub enum OperatorError {
     #[error("{0} cannot buffer a record without key")]
     UnbufferedNullKey(String),
     /// A record has no valid timestamp, and the timestamp extractor does not accept that.
-    #[error("record has invalid timestamp {0}; choose another timestamp extractor to skip or mend it")]
+    #[error(
+        "record has invalid timestamp {0}; choose another timestamp extractor to skip or mend it"
+    )]
     InvalidTimestamp(i64),
     /// A record was forwarded to a child that does not exist.
     #[error("{node} has no child {child}")]
@@ -134,7 +138,9 @@ pub enum OperatorError {
         child: String,
     },
     /// A partitioner needs the partition count of a topic that did not exist when the task started.
-    #[error("topic {0} has a partitioner but does not exist: create it before the application starts")]
+    #[error(
+        "topic {0} has a partitioner but does not exist: create it before the application starts"
+    )]
     UnknownSinkTopic(String),
     /// Stored bytes are damaged or of a newer version.
     #[error("{0}")]
@@ -154,7 +160,9 @@ pub enum TableError {
     #[error("{0}")]
     Disk(String),
     /// A key of this size does not fit a store on disk.
-    #[error("a key of {0} bytes exceeds the {KEY_BYTES_MAX} of stores on disk; use a store in memory")]
+    #[error(
+        "a key of {0} bytes exceeds the {KEY_BYTES_MAX} of stores on disk; use a store in memory"
+    )]
     KeyTooLong(usize),
 }
 
@@ -188,7 +196,12 @@ impl fmt::Display for TaskError {
         if let Some(node) = &self.node {
             write!(f, " in {node}")?;
         }
-        if let Some(RecordOrigin { topic, partition, offset }) = &self.origin {
+        if let Some(RecordOrigin {
+            topic,
+            partition,
+            offset,
+        }) = &self.origin
+        {
             write!(f, " at record {topic}-{partition}@{offset}")?;
         }
         write!(f, ": {}", self.cause)
@@ -260,7 +273,10 @@ impl fmt::Display for ProcessError {
 // have written against the released one.
 impl<E: Error + Send + Sync + 'static> From<E> for ProcessError {
     fn from(error: E) -> Self {
-        Self(Box::new(Raised::Here(std::any::type_name::<E>(), Box::new(error))))
+        Self(Box::new(Raised::Here(
+            std::any::type_name::<E>(),
+            Box::new(error),
+        )))
     }
 }
 

@@ -80,7 +80,10 @@ pub struct LogAndContinue {
 impl ErrorHandler for LogAndFail {
     fn handle(&self, context: &ErrorContext<'_>, error: &BoxError) -> (Decision, Vec<DeadLetter>) {
         tracing::error!(node = context.node, task = context.task, %error, "failed on a record");
-        (Decision::Fail, dead_letters(self.dead_letter_topic.as_deref(), context, error))
+        (
+            Decision::Fail,
+            dead_letters(self.dead_letter_topic.as_deref(), context, error),
+        )
     }
 }
 
@@ -88,12 +91,22 @@ impl ErrorHandler for LogAndContinue {
     fn handle(&self, context: &ErrorContext<'_>, error: &BoxError) -> (Decision, Vec<DeadLetter>) {
         let (topic, partition, offset) = (context.topic, context.partition, context.offset);
         tracing::warn!(node = context.node, topic, partition, offset, %error, "skipped a record");
-        (Decision::Resume, dead_letters(self.dead_letter_topic.as_deref(), context, error))
+        (
+            Decision::Resume,
+            dead_letters(self.dead_letter_topic.as_deref(), context, error),
+        )
     }
 }
 
-fn dead_letters(topic: Option<&str>, context: &ErrorContext<'_>, error: &BoxError) -> Vec<DeadLetter> {
-    topic.map(|topic| DeadLetter::of_source(topic, context, error)).into_iter().collect()
+fn dead_letters(
+    topic: Option<&str>,
+    context: &ErrorContext<'_>,
+    error: &BoxError,
+) -> Vec<DeadLetter> {
+    topic
+        .map(|topic| DeadLetter::of_source(topic, context, error))
+        .into_iter()
+        .collect()
 }
 
 impl DeadLetter {
@@ -121,6 +134,11 @@ impl DeadLetter {
 
 /// The error and its causes, one a line.
 fn chain(error: &BoxError) -> String {
-    let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| error.source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join("\ncaused by: ")
+    let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| {
+        error.source()
+    });
+    causes
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("\ncaused by: ")
 }

@@ -27,30 +27,32 @@ mod windows;
 pub use self::config::{Optimization, ProcessingGuarantee, ProcessorWrapper, StreamsConfig};
 pub use self::dsl::*;
 pub use self::error::{
-    BoxError, OperatorError, ProcessError, ProcessResult, RecordOrigin, SerdeError, TableError, TaskError,
-    TopologyError,
+    BoxError, OperatorError, ProcessError, ProcessResult, RecordOrigin, SerdeError, TableError,
+    TaskError, TopologyError,
 };
-pub use self::error_handler::{DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail};
+pub use self::error_handler::{
+    DeadLetter, Decision, ErrorContext, ErrorHandler, LogAndContinue, LogAndFail,
+};
 pub use self::operators::AsyncCalls;
 pub use self::processor::{
-    FixedKeyContext, FixedKeyProcessor, Processor, ProcessorContext, ProcessorSupplier, RecordMetadata,
-    WithStores, with_stores,
+    FixedKeyContext, FixedKeyProcessor, Processor, ProcessorContext, ProcessorSupplier,
+    RecordMetadata, WithStores, with_stores,
 };
 pub use self::record::{Header, Headers, Record};
 pub use self::restore_event::{RestoreEvent, RestoreStage};
 pub use self::runtime::{
-    Answer, Environment, Instance, KeyMetadata, Metric, Position, QueryError, State, StoreQuery, StoreReader,
-    Streams, TaskMetadata, TaskState,
+    Answer, Environment, Instance, KeyMetadata, Metric, Position, QueryError, State, StoreQuery,
+    StoreReader, Streams, TaskMetadata, TaskState,
 };
 pub use self::serde::*;
 pub use self::streams_error::{FailureResponse, StreamsError};
 pub use self::task::state::{
-    KeyValueStore, RowIter, Scan, SessionStore, Stamped, StoreBuilder, StoreEngine, StoreEntry, StoredRows,
-    Version, VersionedStore, WindowStore,
+    KeyValueStore, RowIter, Scan, SessionStore, Stamped, StoreBuilder, StoreEngine, StoreEntry,
+    StoredRows, Version, VersionedStore, WindowStore,
 };
 pub use self::task::{
-    MulticastFn, PartitionFn, PunctuationId, PunctuationType, SinkTopic, TimestampExtractor, TimestampFn,
-    TopicFn,
+    MulticastFn, PartitionFn, PunctuationId, PunctuationType, SinkTopic, TimestampExtractor,
+    TimestampFn, TopicFn,
 };
 pub use self::task_id::TaskId;
 pub use self::test_driver::{MockProcessorContext, ProducedRecord, TestRecord, TopologyTestDriver};
@@ -58,8 +60,8 @@ pub use self::topology::{
     Consumed, InternalTopic, OffsetReset, Produced, Topics, Topology, TopologyDescription,
 };
 pub use self::windows::{
-    EmitStrategy, JoinWindows, SessionWindows, SlidingWindows, TimeWindows, UnlimitedWindows, Window,
-    Windowed, Windows,
+    EmitStrategy, JoinWindows, SessionWindows, SlidingWindows, TimeWindows, UnlimitedWindows,
+    Window, Windowed, Windows,
 };
 
 /// The guides, which are also in the repository's folder `docs`.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use crate::error::{OperatorError, ProcessResult};
 use crate::record::{Headers, Record};
 use crate::task::state::{
-    Handle, KeyValueStore, SessionStore, StoreBuilder, StoreEntry, StoreKind, VersionedStore, WindowStore,
+    Handle, KeyValueStore, SessionStore, StoreBuilder, StoreEntry, StoreKind, VersionedStore,
+    WindowStore,
 };
 use crate::task::{Context, Flow, Node, PunctuationId, PunctuationType, TaskId};
 use crate::windows::millis;
@@ -88,7 +89,10 @@ pub struct ProcessorContext<'c, K, V> {
 
 impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
     pub(crate) fn new(context: Context<'c>) -> Self {
-        Self { context, forwards: PhantomData }
+        Self {
+            context,
+            forwards: PhantomData,
+        }
     }
 
     /// Gives the record to all children.
@@ -102,7 +106,10 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
     }
 
     /// Opens a key-value store that is connected to this processor, or a global one.
-    pub fn key_value_store<SK, SV>(&self, name: &str) -> Result<KeyValueStore<'c, SK, SV>, OperatorError>
+    pub fn key_value_store<SK, SV>(
+        &self,
+        name: &str,
+    ) -> Result<KeyValueStore<'c, SK, SV>, OperatorError>
     where
         SK: 'static,
         SV: 'static,
@@ -112,7 +119,10 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
     }
 
     /// Opens a versioned store.
-    pub fn versioned_store<SK, SV>(&self, name: &str) -> Result<VersionedStore<'c, SK, SV>, OperatorError>
+    pub fn versioned_store<SK, SV>(
+        &self,
+        name: &str,
+    ) -> Result<VersionedStore<'c, SK, SV>, OperatorError>
     where
         SK: 'static,
         SV: 'static,
@@ -132,7 +142,10 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
     }
 
     /// Opens a session store.
-    pub fn session_store<SK, SV>(&self, name: &str) -> Result<SessionStore<'c, SK, SV>, OperatorError>
+    pub fn session_store<SK, SV>(
+        &self,
+        name: &str,
+    ) -> Result<SessionStore<'c, SK, SV>, OperatorError>
     where
         SK: 'static,
         SV: 'static,
@@ -153,7 +166,12 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
 
     /// Schedules calls at a start time, in milliseconds since the epoch, and every interval after
     /// it.
-    pub fn schedule_from(&self, start_ms: i64, interval: Duration, kind: PunctuationType) -> PunctuationId {
+    pub fn schedule_from(
+        &self,
+        start_ms: i64,
+        interval: Duration,
+        kind: PunctuationType,
+    ) -> PunctuationId {
         self.context.schedule_from(start_ms, millis(interval), kind)
     }
 
@@ -177,7 +195,11 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
     pub fn record_metadata(&self) -> RecordMetadata {
         let source = self.context.graph.source.borrow();
         let topic = source.topic.as_deref().map(str::to_owned);
-        RecordMetadata { topic, partition: source.partition, offset: source.offset }
+        RecordMetadata {
+            topic,
+            partition: source.partition,
+            offset: source.offset,
+        }
     }
 
     /// The highest timestamp that the task has seen; −1 before the first record.
@@ -209,7 +231,10 @@ pub(crate) struct ProcessorNode<P, K, V> {
 
 impl<P, K, V> ProcessorNode<P, K, V> {
     pub(crate) fn new(processor: P) -> Self {
-        Self { processor, takes: PhantomData }
+        Self {
+            processor,
+            takes: PhantomData,
+        }
     }
 }
 
@@ -219,11 +244,16 @@ impl<K: 'static, V: 'static, P: Processor<K, V>> Node for ProcessorNode<P, K, V>
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-        self.processor.process(flow.record(), &ProcessorContext::new(*context))
+        self.processor
+            .process(flow.record(), &ProcessorContext::new(*context))
     }
 
     fn punctuate(&mut self, context: &Context<'_>, id: u64, timestamp: i64) -> ProcessResult {
-        self.processor.punctuate(PunctuationId(id), timestamp, &ProcessorContext::new(*context))
+        self.processor.punctuate(
+            PunctuationId(id),
+            timestamp,
+            &ProcessorContext::new(*context),
+        )
     }
 
     fn close(&mut self) {
@@ -284,7 +314,12 @@ impl<'c, K: 'static, V: 'static> FixedKeyContext<'c, K, V> {
     /// Forwards a value with the record's timestamp and headers.
     pub fn forward(&self, value: Option<&V>) -> ProcessResult {
         let (key, timestamp, headers) = (self.key, self.timestamp, self.headers);
-        self.context.forward(Record { key, value, timestamp, headers })
+        self.context.forward(Record {
+            key,
+            value,
+            timestamp,
+            headers,
+        })
     }
 
     /// Stores, clocks and metadata.
@@ -300,7 +335,10 @@ pub(crate) struct FixedKeyNode<P, K, V> {
 
 impl<P, K, V> FixedKeyNode<P, K, V> {
     pub(crate) fn new(processor: P) -> Self {
-        Self { processor, takes: PhantomData }
+        Self {
+            processor,
+            takes: PhantomData,
+        }
     }
 }
 
@@ -311,12 +349,18 @@ impl<K: 'static, V: 'static, P: FixedKeyProcessor<K, V>> Node for FixedKeyNode<P
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
         let record = flow.record();
-        self.processor
-            .process(record, &FixedKeyContext::of(context.at(record.timestamp, record.headers), record.key))
+        self.processor.process(
+            record,
+            &FixedKeyContext::of(context.at(record.timestamp, record.headers), record.key),
+        )
     }
 
     fn punctuate(&mut self, context: &Context<'_>, id: u64, timestamp: i64) -> ProcessResult {
-        self.processor.punctuate(PunctuationId(id), timestamp, &ProcessorContext::new(*context))
+        self.processor.punctuate(
+            PunctuationId(id),
+            timestamp,
+            &ProcessorContext::new(*context),
+        )
     }
 
     fn close(&mut self) {
@@ -375,5 +419,9 @@ pub fn with_stores<P, F: Fn() -> P + Send + Sync + 'static>(
     connected: &[&str],
 ) -> WithStores<F> {
     let connected = connected.iter().map(|&name| name.to_owned()).collect();
-    WithStores { new, own: own.into_iter().map(Arc::new).collect(), connected }
+    WithStores {
+        new,
+        own: own.into_iter().map(Arc::new).collect(),
+        connected,
+    }
 }

@@ -19,7 +19,10 @@ impl Headers {
 
     /// Appends a header; others of the same name stay.
     pub fn add(&mut self, name: impl Into<String>, value: Option<&[u8]>) {
-        self.0.push(Header { name: name.into(), value: value.map(<[u8]>::to_vec) });
+        self.0.push(Header {
+            name: name.into(),
+            value: value.map(<[u8]>::to_vec),
+        });
     }
 
     /// Removes all headers of the name.
@@ -88,7 +91,12 @@ impl<K, V> Copy for Record<'_, K, V> {}
 impl<'r, K, V> Record<'r, K, V> {
     /// A record without headers.
     pub fn new(key: Option<&'r K>, value: Option<&'r V>, timestamp: i64) -> Self {
-        Self { key, value, timestamp, headers: Headers::NONE }
+        Self {
+            key,
+            value,
+            timestamp,
+            headers: Headers::NONE,
+        }
     }
 
     /// The same record with another key.
@@ -96,7 +104,12 @@ impl<'r, K, V> Record<'r, K, V> {
     where
         'r: 'n,
     {
-        Record { key, value: self.value, timestamp: self.timestamp, headers: self.headers }
+        Record {
+            key,
+            value: self.value,
+            timestamp: self.timestamp,
+            headers: self.headers,
+        }
     }
 
     /// The same record with another value.
@@ -104,7 +117,12 @@ impl<'r, K, V> Record<'r, K, V> {
     where
         'r: 'n,
     {
-        Record { key: self.key, value, timestamp: self.timestamp, headers: self.headers }
+        Record {
+            key: self.key,
+            value,
+            timestamp: self.timestamp,
+            headers: self.headers,
+        }
     }
 
     /// The same record with another timestamp.
@@ -117,6 +135,11 @@ impl<'r, K, V> Record<'r, K, V> {
     where
         'r: 'n,
     {
-        Record { key: self.key, value: self.value, timestamp: self.timestamp, headers }
+        Record {
+            key: self.key,
+            value: self.value,
+            timestamp: self.timestamp,
+            headers,
+        }
     }
 }

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use klamm_client::{
-    AdminError, ConfigError, ConsumeError, DeliveryError, ErrorCode, RecordError, SendError, TopicPartition,
-    TransactionError,
+    AdminError, ConfigError, ConsumeError, DeliveryError, ErrorCode, RecordError, SendError,
+    TopicPartition, TransactionError,
 };
 
 use crate::error::{OperatorError, TableError, TaskError, TopologyError};
@@ -99,7 +99,9 @@ pub enum StreamsError {
     #[error("a stream thread cannot be started: {0}")]
     Thread(std::io::Error),
     /// The brokers did not answer while the application was closing.
-    #[error("closed after {0:?} without a last commit; the next start repeats the uncommitted work")]
+    #[error(
+        "closed after {0:?} without a last commit; the next start repeats the uncommitted work"
+    )]
     CloseTimedOut(Duration),
     /// A processor panicked.
     #[error("a stream thread panicked: {0}")]
@@ -157,7 +159,9 @@ impl StreamsError {
             Self::Fenced
             | Self::Send(SendError::BufferFull { .. } | SendError::NoTransaction { .. })
             | Self::Delivery(DeliveryError::TimedOut { .. } | DeliveryError::Aborted)
-            | Self::Transaction(TransactionError::Fenced | TransactionError::MustAbort { .. }) => true,
+            | Self::Transaction(TransactionError::Fenced | TransactionError::MustAbort { .. }) => {
+                true
+            }
             _ => false,
         }
     }

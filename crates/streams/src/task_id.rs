@@ -13,7 +13,10 @@ pub struct TaskId {
 
 impl TaskId {
     /// The task that fills global stores; it belongs to no sub-topology.
-    pub(crate) const GLOBAL: Self = Self { subtopology: -1, partition: 0 };
+    pub(crate) const GLOBAL: Self = Self {
+        subtopology: -1,
+        partition: 0,
+    };
 
     pub(crate) fn is_global(self) -> bool {
         self == Self::GLOBAL

@@ -1,6 +1,9 @@
 //! Instances of one application come, go and die, against an embedded broker with Kafka's default timeouts.
 
-#![allow(clippy::print_stdout, reason = "the times are shown with --nocapture, and not asserted")]
+#![allow(
+    clippy::print_stdout,
+    reason = "the times are shown with --nocapture, and not asserted"
+)]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,13 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use klamm_client::{
-    Consumer, ConsumerConfig, IsolationLevel, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt,
-    TopicPartition,
+    Consumer, ConsumerConfig, IsolationLevel, NewTopic, Producer, ProducerConfig, ProducerRecord,
+    StartAt, TopicPartition,
 };
 use klamm_embedded::Broker;
 use klamm_streams::{
-    BoxError, Environment, KStream, RestoreStage, State, Streams, StreamsBuilder, StreamsConfig, TaskState,
-    TimeWindows, Topology, unnamed,
+    BoxError, Environment, KStream, RestoreStage, State, Streams, StreamsBuilder, StreamsConfig,
+    TaskState, TimeWindows, Topology, unnamed,
 };
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -26,8 +29,10 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const PARTITIONS: i32 = 4;
 const KEYS: usize = 12;
 /// No test may depend on a session that ends.
-const ENDLESS_SESSIONS: &[(&str, &str)] =
-    &[("group.streams.max.session.timeout.ms", "3600000"), ("group.streams.session.timeout.ms", "3600000")];
+const ENDLESS_SESSIONS: &[(&str, &str)] = &[
+    ("group.streams.max.session.timeout.ms", "3600000"),
+    ("group.streams.session.timeout.ms", "3600000"),
+];
 
 /// A broker with the topics `in`, `other` and `out`, and a reader of the committed counts in `out`.
 struct Stage {
@@ -41,17 +46,32 @@ struct Stage {
 
 impl Stage {
     async fn new(settings: &[(&str, &str)]) -> Outcome<Self> {
-        let broker =
-            Broker::start_with(&[&[("group.streams.initial.rebalance.delay.ms", "0")], settings].concat())?;
+        let broker = Broker::start_with(
+            &[
+                &[("group.streams.initial.rebalance.delay.ms", "0")],
+                settings,
+            ]
+            .concat(),
+        )?;
         let producer = Producer::new(ProducerConfig::new(broker.bootstrap_servers())?)?;
-        let topic = |(name, partitions)| NewTopic { partitions: Some(partitions), ..NewTopic::new(name) };
+        let topic = |(name, partitions)| NewTopic {
+            partitions: Some(partitions),
+            ..NewTopic::new(name)
+        };
         let topics = [("in", PARTITIONS), ("other", 1), ("out", 1)].map(topic);
         producer.admin().create_topics(&topics, false).await?;
         let mut config = ConsumerConfig::new(broker.bootstrap_servers())?;
         config.isolation_level = IsolationLevel::ReadCommitted;
         let out = Consumer::new(config)?;
         out.assign([(TopicPartition::new("out", 0), StartAt::Earliest)])?;
-        Ok(Self { broker, producer, out, folders: TempDir::new()?, rounds: 0, counts: BTreeMap::new() })
+        Ok(Self {
+            broker,
+            producer,
+            out,
+            folders: TempDir::new()?,
+            rounds: 0,
+            counts: BTreeMap::new(),
+        })
     }
 
     fn config(&self, instance: &str) -> Outcome<StreamsConfig> {
@@ -66,13 +86,24 @@ impl Stage {
     }
 
     async fn refusal(&self, topology: Topology) -> String {
-        self.start("refused", topology).await.expect_err("the group refuses the topology").to_string()
+        self.start("refused", topology)
+            .await
+            .expect_err("the group refuses the topology")
+            .to_string()
     }
 
     /// Sends one record for each key.
     async fn send_round(&mut self) -> Outcome {
         for key in 0..KEYS {
-            drop(self.producer.send(ProducerRecord::new("in").key(&key.to_string()).value("click")).await?);
+            drop(
+                self.producer
+                    .send(
+                        ProducerRecord::new("in")
+                            .key(&key.to_string())
+                            .value("click"),
+                    )
+                    .await?,
+            );
         }
         self.rounds += 1;
         Ok(self.producer.try_flush().await?)
@@ -82,7 +113,10 @@ impl Stage {
     async fn await_counts(&mut self) -> Outcome {
         while self.counts.values().sum::<i64>() < self.rounds * KEYS as i64 {
             let record = timeout(PATIENCE, self.out.recv()).await??;
-            let count = self.counts.entry(record.key().unwrap().to_vec()).or_default();
+            let count = self
+                .counts
+                .entry(record.key().unwrap().to_vec())
+                .or_default();
             *count += 1;
             assert_eq!(record.value(), Some(&count.to_be_bytes()[..]));
         }
@@ -115,7 +149,11 @@ fn second_version() -> Topology {
 }
 
 fn tasks_in(streams: &Streams, state: TaskState) -> usize {
-    streams.tasks().iter().filter(|task| task.state == state).count()
+    streams
+        .tasks()
+        .iter()
+        .filter(|task| task.state == state)
+        .count()
 }
 
 async fn until(is_reached: impl Fn() -> bool) -> Outcome {
@@ -142,9 +180,13 @@ impl Mortal {
     async fn start(topology: Topology, config: StreamsConfig) -> Outcome<Self> {
         let ((kill, killed), (started, start)) = (oneshot::channel(), oneshot::channel());
         let thread = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap();
             runtime.block_on(async {
-                let (streams, work) = Streams::on_this_thread(topology, config, Arc::new(Real)).unwrap();
+                let (streams, work) =
+                    Streams::on_this_thread(topology, config, Arc::new(Real)).unwrap();
                 started.send(streams).unwrap();
                 tokio::select! {
                     () = work => {}
@@ -154,7 +196,11 @@ impl Mortal {
         });
         let streams = start.await?;
         until(|| streams.state() == State::Running).await?;
-        Ok(Self { streams, kill, thread })
+        Ok(Self {
+            streams,
+            kill,
+            thread,
+        })
     }
 
     fn kill(self) {
@@ -172,11 +218,17 @@ async fn an_added_store_rolls_out_while_every_record_counts_once() -> Outcome {
     stage.count_round().await?;
 
     let new = stage.start("b", second_version()).await?;
-    assert!(tasks_in(&new, TaskState::Running) > 0, "an instance is ready only when its tasks run");
+    assert!(
+        tasks_in(&new, TaskState::Running) > 0,
+        "an instance is ready only when its tasks run"
+    );
     stage.count_round().await?;
     // The old version may still start again.
     let restarted = stage.start("c", first_version()).await?;
-    assert!(restarted.tasks().is_empty(), "the old version gets no tasks beside the new one");
+    assert!(
+        restarted.tasks().is_empty(),
+        "the old version gets no tasks beside the new one"
+    );
     restarted.close().await?;
 
     stage.send_round().await?;
@@ -189,7 +241,11 @@ async fn an_added_store_rolls_out_while_every_record_counts_once() -> Outcome {
     // The new store counts each record from now on.
     let totals = new.store::<String, i64>("totals").committed();
     stage.count_round().await?;
-    while !totals.get("click".to_owned()).await.is_ok_and(|total| total.value >= Some(KEYS as i64)) {
+    while !totals
+        .get("click".to_owned())
+        .await
+        .is_ok_and(|total| total.value >= Some(KEYS as i64))
+    {
         sleep(Duration::from_millis(20)).await;
     }
 
@@ -210,7 +266,8 @@ async fn an_added_store_rolls_out_while_every_record_counts_once() -> Outcome {
 #[tokio::test]
 async fn a_version_that_cannot_roll_out_leaves_the_running_one_alone() -> Outcome {
     let with_windows = |grace_s| {
-        let windows = TimeWindows::of_size(Duration::from_secs(60)).grace(Duration::from_secs(grace_s));
+        let windows =
+            TimeWindows::of_size(Duration::from_secs(60)).grace(Duration::from_secs(grace_s));
         move |clicks: &KStream<String, String>| {
             drop(clicks.group_by_key().windowed_by(windows).count(unnamed()))
         }
@@ -220,9 +277,16 @@ async fn a_version_that_cannot_roll_out_leaves_the_running_one_alone() -> Outcom
 
     let renamed = version(|clicks| drop(clicks.group_by_key().count("renamed")));
     let refusal = stage.refusal(renamed).await;
-    assert!(refusal.contains("removes, renames or moves topics"), "{refusal}");
+    assert!(
+        refusal.contains("removes, renames or moves topics"),
+        "{refusal}"
+    );
     // The added store would get the number of the one that exists.
-    let shifted = version(|clicks| [5, 1].into_iter().for_each(|grace_s| with_windows(grace_s)(clicks)));
+    let shifted = version(|clicks| {
+        [5, 1]
+            .into_iter()
+            .for_each(|grace_s| with_windows(grace_s)(clicks))
+    });
     let refusal = stage.refusal(shifted).await;
     assert!(refusal.contains("give the new one a name"), "{refusal}");
     let builder = StreamsBuilder::new();
@@ -230,9 +294,19 @@ async fn a_version_that_cannot_roll_out_leaves_the_running_one_alone() -> Outcom
     clicks.group_by_key().count("counts").to_stream().to("out");
     with_windows(1)(&clicks);
     builder.stream::<String, String>("other").to("copies");
-    stage.producer.admin().create_topics(&[NewTopic::new("narrow")], false).await?;
-    let narrow = builder.table_with("narrow", klamm_streams::Consumed::<String, String>::new(), "narrow");
-    clicks.join_table(&narrow, |click, _| click.clone()).to("joined");
+    stage
+        .producer
+        .admin()
+        .create_topics(&[NewTopic::new("narrow")], false)
+        .await?;
+    let narrow = builder.table_with(
+        "narrow",
+        klamm_streams::Consumed::<String, String>::new(),
+        "narrow",
+    );
+    clicks
+        .join_table(&narrow, |click, _| click.clone())
+        .to("joined");
     let refusal = stage.refusal(builder.build()?).await;
     assert!(refusal.contains("differ in partitions"), "{refusal}");
     assert_eq!(running.state(), State::Running);
@@ -248,13 +322,26 @@ async fn a_version_that_cannot_roll_out_leaves_the_running_one_alone() -> Outcom
 async fn the_old_version_goes_on_after_one_that_added_an_input_with_more_partitions() -> Outcome {
     let copying = |inputs: &[&str]| {
         let builder = StreamsBuilder::new();
-        builder.stream::<String, String>("in").group_by_key().count("counts").to_stream().to("out");
-        let streams = inputs.iter().map(|input| builder.stream::<String, String>(*input));
-        streams.reduce(|merged, next| merged.merge(&next)).unwrap().to("copies");
+        builder
+            .stream::<String, String>("in")
+            .group_by_key()
+            .count("counts")
+            .to_stream()
+            .to("out");
+        let streams = inputs
+            .iter()
+            .map(|input| builder.stream::<String, String>(*input));
+        streams
+            .reduce(|merged, next| merged.merge(&next))
+            .unwrap()
+            .to("copies");
         builder.build().unwrap()
     };
     let mut stage = Stage::new(ENDLESS_SESSIONS).await?;
-    let wide = NewTopic { partitions: Some(3), ..NewTopic::new("wide") };
+    let wide = NewTopic {
+        partitions: Some(3),
+        ..NewTopic::new("wide")
+    };
     stage.producer.admin().create_topics(&[wide], false).await?;
     let old = stage.start("a", copying(&["other"])).await?;
     let new = stage.start("b", copying(&["other", "wide"])).await?;
@@ -273,7 +360,10 @@ async fn a_new_instance_gets_tasks_only_after_it_has_their_state() -> Outcome {
     let first = stage.start("a", first_version()).await?;
     stage.count_round().await?;
 
-    let (mut config, restored) = (stage.config("b")?, Arc::new([AtomicU64::new(0), AtomicU64::new(0)]));
+    let (mut config, restored) = (
+        stage.config("b")?,
+        Arc::new([AtomicU64::new(0), AtomicU64::new(0)]),
+    );
     let noted = restored.clone();
     config.set_restore_listener(move |event| {
         if event.stage == RestoreStage::Batch {
@@ -282,15 +372,20 @@ async fn a_new_instance_gets_tasks_only_after_it_has_their_state() -> Outcome {
     });
     let second = timeout(PATIENCE, Streams::start(first_version(), config)).await??;
     assert!(tasks_in(&second, TaskState::Running) >= 2);
-    let [while_stopped, while_running] = [0, 1].map(|index| restored[index].load(Ordering::Relaxed));
-    assert!(while_stopped == 0 && while_running > 0, "{while_stopped} and {while_running} batches");
+    let [while_stopped, while_running] =
+        [0, 1].map(|index| restored[index].load(Ordering::Relaxed));
+    assert!(
+        while_stopped == 0 && while_running > 0,
+        "{while_stopped} and {while_running} batches"
+    );
     stage.count_round().await?;
     second.close().await?;
     Ok(first.close().await?)
 }
 
 #[tokio::test]
-async fn an_instance_that_was_killed_has_its_tasks_back_without_waiting_for_its_session() -> Outcome {
+async fn an_instance_that_was_killed_has_its_tasks_back_without_waiting_for_its_session() -> Outcome
+{
     let mut stage = Stage::new(ENDLESS_SESSIONS).await?;
     let killed = Mortal::start(first_version(), stage.config("a")?).await?;
     stage.count_round().await?;
@@ -300,13 +395,17 @@ async fn an_instance_that_was_killed_has_its_tasks_back_without_waiting_for_its_
     let began = Instant::now();
     let restarted = stage.start("a", first_version()).await?;
     println!("the tasks run again after {:?}", began.elapsed());
-    assert_eq!(tasks_in(&restarted, TaskState::Running), PARTITIONS as usize + 1);
+    assert_eq!(
+        tasks_in(&restarted, TaskState::Running),
+        PARTITIONS as usize + 1
+    );
     stage.count_round().await?;
     Ok(restarted.close().await?)
 }
 
 #[tokio::test]
-async fn a_standby_takes_over_when_a_killed_instances_session_and_transaction_have_ended() -> Outcome {
+async fn a_standby_takes_over_when_a_killed_instances_session_and_transaction_have_ended() -> Outcome
+{
     let mut stage = Stage::new(&[
         ("group.streams.min.session.timeout.ms", "3000"),
         ("group.streams.session.timeout.ms", "3000"),
@@ -314,7 +413,10 @@ async fn a_standby_takes_over_when_a_killed_instances_session_and_transaction_ha
         ("group.streams.heartbeat.interval.ms", "750"),
         ("group.streams.num.standby.replicas", "1"),
         // Only the transaction's own timeout can end it.
-        ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "3600000"),
+        (
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+            "3600000",
+        ),
     ])
     .await?;
     let mut config = stage.config("a")?;
@@ -330,6 +432,9 @@ async fn a_standby_takes_over_when_a_killed_instances_session_and_transaction_ha
 
     let began = Instant::now();
     stage.count_round().await?;
-    println!("the standby has committed all records after {:?}", began.elapsed());
+    println!(
+        "the standby has committed all records after {:?}",
+        began.elapsed()
+    );
     Ok(standby.close().await?)
 }

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use klamm_client::{
-    FeatureUpgrade, NewPartitions, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicPartition,
+    FeatureUpgrade, NewPartitions, NewTopic, Producer, ProducerConfig, ProducerRecord,
+    TopicPartition,
 };
 use klamm_embedded::Cluster;
 use klamm_streams::{
-    Consumed, ProcessError, ProcessResult, Processor, ProcessorContext, PunctuationId, PunctuationType,
-    Record, State, Streams, StreamsBuilder, StreamsConfig, TimeWindows, Topology,
+    Consumed, ProcessError, ProcessResult, Processor, ProcessorContext, PunctuationId,
+    PunctuationType, Record, State, Streams, StreamsBuilder, StreamsConfig, TimeWindows, Topology,
 };
 use tokio::sync::SetOnce;
 use tokio::time::{sleep, timeout};
@@ -24,15 +25,24 @@ const FREQUENT_LOOKUPS: (&str, &str) = ("metadata.max.age.ms", "100");
 pub(crate) async fn replace(stage: &Stage, topic: &str, values: &[&str]) -> Outcome {
     let producer = Producer::new(ProducerConfig::new(stage.broker.bootstrap_servers())?)?;
     producer.admin().delete_topics([topic]).await?;
-    producer.admin().create_topics(&[NewTopic::new(topic)], false).await?;
+    producer
+        .admin()
+        .create_topics(&[NewTopic::new(topic)], false)
+        .await?;
     for value in values {
-        producer.send(ProducerRecord::new(topic).key("key").value(value)).await?.await?;
+        producer
+            .send(ProducerRecord::new(topic).key("key").value(value))
+            .await?
+            .await?;
     }
     Ok(())
 }
 
 pub(crate) async fn failure_of(streams: &Streams) -> Outcome<String> {
-    Ok(timeout(PATIENCE, streams.wait()).await?.expect_err("the instance fails").to_string())
+    Ok(timeout(PATIENCE, streams.wait())
+        .await?
+        .expect_err("the instance fails")
+        .to_string())
 }
 
 #[derive(Default)]
@@ -84,7 +94,14 @@ impl Processor<String, String> for Holding {
 
 fn holding(hold: &Arc<Hold>, crashes: bool) -> Topology {
     let hold = hold.clone();
-    topology(|lines| lines.process(move || Holding { hold: hold.clone(), crashes }).to("out"))
+    topology(|lines| {
+        lines
+            .process(move || Holding {
+                hold: hold.clone(),
+                crashes,
+            })
+            .to("out")
+    })
 }
 
 /// Replaces the input with a longer topic while the thread is blocked. The new topic must be read from its start.
@@ -137,7 +154,11 @@ async fn commit_into_replaced_input(stage: &Stage, guarantee: &str) -> Outcome {
     let (admin, input) = (stage.producer.admin(), TopicPartition::new("in", 0));
     stage.send("in", "key", "first").await?;
     until(async || {
-        Ok(admin.list_group_offsets("app", None).await?.get(&input).is_some_and(|at| at.offset == 1))
+        Ok(admin
+            .list_group_offsets("app", None)
+            .await?
+            .get(&input)
+            .is_some_and(|at| at.offset == 1))
     })
     .await?;
     assert_eq!(stage.next(&streams).await?.as_deref(), Some("first"));
@@ -146,7 +167,11 @@ async fn commit_into_replaced_input(stage: &Stage, guarantee: &str) -> Outcome {
     replace(stage, "in", &["new 0", "new 1", "new 2"]).await?;
     hold.may_end.set(())?;
     // A commit that took the former offset would be followed by the crash.
-    assert_eq!(stage.next(&streams).await?.as_deref(), Some("new 0"), "{guarantee}");
+    assert_eq!(
+        stage.next(&streams).await?.as_deref(),
+        Some("new 0"),
+        "{guarantee}"
+    );
     Ok(streams.close().await?)
 }
 
@@ -161,15 +186,26 @@ async fn every_commit_notices_that_its_input_was_created_again() -> Outcome {
 #[tokio::test]
 async fn so_does_a_transaction_that_can_commit_offsets_only_by_name() -> Outcome {
     let stage = Stage::new().await?;
-    let older = [("transaction.version".to_owned(), (1, FeatureUpgrade::SafeDowngrade))].into();
-    let outcomes = stage.producer.admin().update_features(&older, false).await?;
-    assert!(outcomes.iter().all(|(_, outcome)| outcome.is_ok()), "{outcomes:?}");
+    let older = [(
+        "transaction.version".to_owned(),
+        (1, FeatureUpgrade::SafeDowngrade),
+    )]
+    .into();
+    let outcomes = stage
+        .producer
+        .admin()
+        .update_features(&older, false)
+        .await?;
+    assert!(
+        outcomes.iter().all(|(_, outcome)| outcome.is_ok()),
+        "{outcomes:?}"
+    );
     commit_into_replaced_input(&stage, "exactly_once_v2").await
 }
 
 #[tokio::test]
-async fn an_input_that_is_deleted_before_its_commit_is_named_without_waiting_for_the_task_timeout() -> Outcome
-{
+async fn an_input_that_is_deleted_before_its_commit_is_named_without_waiting_for_the_task_timeout()
+-> Outcome {
     let (stage, hold) = (Stage::new().await?, Arc::new(Hold::default()));
     let streams = stage.start(holding(&hold, false)).await?;
     stage.send("in", "key", "old").await?;
@@ -177,7 +213,10 @@ async fn an_input_that_is_deleted_before_its_commit_is_named_without_waiting_for
     stage.producer.admin().delete_topics(["in"]).await?;
     hold.may_end.set(())?;
     let error = failure_of(&streams).await?;
-    assert!(error.ends_with("Create them before the application starts"), "{error}");
+    assert!(
+        error.ends_with("Create them before the application starts"),
+        "{error}"
+    );
     Ok(())
 }
 
@@ -185,25 +224,41 @@ fn joining_with_global_table() -> Topology {
     let builder = StreamsBuilder::new();
     let names = builder.global_table_with("other", Consumed::<String, String>::new(), "names");
     let ids = builder.stream::<String, String>("in");
-    ids.join_global(&names, |_, id| id.clone(), |_, name| name.clone()).to("out");
+    ids.join_global(&names, |_, id| id.clone(), |_, name| name.clone())
+        .to("out");
     builder.build().unwrap()
 }
 
 #[tokio::test]
-async fn a_global_store_reads_added_partitions_and_fails_when_its_topic_is_created_again() -> Outcome {
+async fn a_global_store_reads_added_partitions_and_fails_when_its_topic_is_created_again() -> Outcome
+{
     let stage = Stage::new().await?;
     stage.send("other", "1", "Ada").await?;
-    let streams = stage.start_with(joining_with_global_table(), &[FREQUENT_LOOKUPS]).await?;
+    let streams = stage
+        .start_with(joining_with_global_table(), &[FREQUENT_LOOKUPS])
+        .await?;
 
     let producer = Producer::new(ProducerConfig::new(stage.broker.bootstrap_servers())?)?;
-    let wider = BTreeMap::from([("other".to_owned(), NewPartitions { total: 2, assignment: None })]);
+    let wider = BTreeMap::from([(
+        "other".to_owned(),
+        NewPartitions {
+            total: 2,
+            assignment: None,
+        },
+    )]);
     producer.admin().create_partitions(&wider, false).await?;
-    let record =
-        ProducerRecord { partition: Some(1), ..ProducerRecord::new("other").key("2").value("Grace") };
+    let record = ProducerRecord {
+        partition: Some(1),
+        ..ProducerRecord::new("other").key("2").value("Grace")
+    };
     producer.send(record).await?.await?;
     let names = streams.store::<String, String>("names");
     let read = async {
-        while !names.get("2".to_owned()).await.is_ok_and(|name| name.value.is_some()) {
+        while !names
+            .get("2".to_owned())
+            .await
+            .is_ok_and(|name| name.value.is_some())
+        {
             sleep(Duration::from_millis(20)).await;
         }
     };
@@ -211,7 +266,10 @@ async fn a_global_store_reads_added_partitions_and_fails_when_its_topic_is_creat
 
     replace(&stage, "other", &["Alan", "Konrad"]).await?;
     let error = failure_of(&streams).await?;
-    assert!(error.starts_with("topic other was deleted and created again"), "{error}");
+    assert!(
+        error.starts_with("topic other was deleted and created again"),
+        "{error}"
+    );
     Ok(())
 }
 
@@ -222,14 +280,22 @@ async fn an_instance_fails_when_the_changelog_of_a_running_task_is_deleted() -> 
     stage.send("in", "key", "click").await?;
     assert_eq!(stage.next(&streams).await?.as_deref(), Some("1"));
     // The coordinator creates it again.
-    stage.producer.admin().delete_topics(["app-counts-changelog"]).await?;
+    stage
+        .producer
+        .admin()
+        .delete_topics(["app-counts-changelog"])
+        .await?;
     let error = failure_of(&streams).await?;
-    assert!(error.starts_with("topic app-counts-changelog was deleted and created again"), "{error}");
+    assert!(
+        error.starts_with("topic app-counts-changelog was deleted and created again"),
+        "{error}"
+    );
     Ok(())
 }
 
 #[tokio::test]
-async fn restores_end_although_retention_has_left_no_record_or_only_a_transaction_marker() -> Outcome {
+async fn restores_end_although_retention_has_left_no_record_or_only_a_transaction_marker() -> Outcome
+{
     let stage = Stage::new().await?;
     let counting = || {
         let builder = StreamsBuilder::new();
@@ -247,18 +313,32 @@ async fn restores_end_although_retention_has_left_no_record_or_only_a_transactio
     streams.close().await?;
 
     let starts = [("app-counts-changelog", None), ("out", Some(1))];
-    let starts = BTreeMap::from(starts.map(|(topic, start)| (TopicPartition::new(topic, 0), start)));
+    let starts =
+        BTreeMap::from(starts.map(|(topic, start)| (TopicPartition::new(topic, 0), start)));
     let deleted = stage.producer.admin().delete_records(&starts).await?;
-    assert!(deleted.iter().all(|(_, outcome)| outcome.is_ok()), "{deleted:?}");
+    assert!(
+        deleted.iter().all(|(_, outcome)| outcome.is_ok()),
+        "{deleted:?}"
+    );
     let streams = timeout(PATIENCE, stage.start_with(counting(), &settings)).await??;
-    assert_eq!(Vec::from_iter(streams.tasks().iter().map(|task| task.lag)), [Some(0)]);
+    assert_eq!(
+        Vec::from_iter(streams.tasks().iter().map(|task| task.lag)),
+        [Some(0)]
+    );
     Ok(streams.close().await?)
 }
 
 /// Creates the topic `wide`, and sends so many records to each of its partitions. A value is its partition.
 async fn fill_wide(stage: &Stage, counts: &[usize]) -> Outcome {
-    let topic = NewTopic { partitions: Some(counts.len() as i32), ..NewTopic::new("wide") };
-    stage.producer.admin().create_topics(&[topic], false).await?;
+    let topic = NewTopic {
+        partitions: Some(counts.len() as i32),
+        ..NewTopic::new("wide")
+    };
+    stage
+        .producer
+        .admin()
+        .create_topics(&[topic], false)
+        .await?;
     for (partition, count) in (0..).zip(counts) {
         for _ in 0..*count {
             send_to_wide(stage, partition).await?;
@@ -269,7 +349,10 @@ async fn fill_wide(stage: &Stage, counts: &[usize]) -> Outcome {
 
 async fn send_to_wide(stage: &Stage, partition: i32) -> Outcome {
     let value = partition.to_string();
-    let record = ProducerRecord { partition: Some(partition), ..ProducerRecord::new("wide").value(&value) };
+    let record = ProducerRecord {
+        partition: Some(partition),
+        ..ProducerRecord::new("wide").value(&value)
+    };
     drop(stage.producer.send(record).await?);
     Ok(())
 }
@@ -287,15 +370,28 @@ async fn slow_tasks_do_not_add_up_to_one_long_block() -> Outcome {
         let _ = began.send(());
         std::thread::sleep(BLOCK);
     };
-    builder.stream::<String, String>("wide").peek(block).to("out");
+    builder
+        .stream::<String, String>("wide")
+        .peek(block)
+        .to("out");
     let offsets_at_second_block = async {
         for _ in 0..2 {
             timeout(PATIENCE, begun.recv()).await?;
         }
-        Outcome::Ok(stage.producer.admin().list_group_offsets("app", None).await?)
+        Outcome::Ok(
+            stage
+                .producer
+                .admin()
+                .list_group_offsets("app", None)
+                .await?,
+        )
     };
-    let (streams, offsets) = tokio::try_join!(stage.start(builder.build()?), offsets_at_second_block)?;
-    assert!(offsets.values().any(|committed| committed.offset == 1), "{offsets:?}");
+    let (streams, offsets) =
+        tokio::try_join!(stage.start(builder.build()?), offsets_at_second_block)?;
+    assert!(
+        offsets.values().any(|committed| committed.offset == 1),
+        "{offsets:?}"
+    );
     Ok(streams.close().await?)
 }
 
@@ -308,12 +404,18 @@ async fn a_slow_task_with_a_backlog_does_not_keep_records_from_the_others() -> O
     fill_wide(&stage, &[BACKLOG, 0]).await?;
     let has_seen_other = Arc::new(AtomicBool::new(false));
     let block = move |_: Option<&String>, partition: Option<&String>| {
-        if !has_seen_other.fetch_or(partition.is_some_and(|partition| partition == "1"), Ordering::Relaxed) {
+        if !has_seen_other.fetch_or(
+            partition.is_some_and(|partition| partition == "1"),
+            Ordering::Relaxed,
+        ) {
             std::thread::sleep(BLOCK);
         }
     };
     let builder = StreamsBuilder::new();
-    builder.stream::<String, String>("wide").peek(block).to("out");
+    builder
+        .stream::<String, String>("wide")
+        .peek(block)
+        .to("out");
     let streams = stage.start(builder.build()?).await?;
     assert_eq!(stage.next(&streams).await?.as_deref(), Some("0"));
     send_to_wide(&stage, 1).await?;
@@ -329,20 +431,30 @@ async fn a_slow_task_with_a_backlog_does_not_keep_records_from_the_others() -> O
 async fn start_impatient(topology: Topology, setting: (&str, &str)) -> Outcome<(Cluster, Streams)> {
     let cluster = Cluster::start_with(1, &[("group.streams.initial.rebalance.delay.ms", "0")])?;
     let producer = Producer::new(ProducerConfig::new(cluster.bootstrap_servers())?)?;
-    producer.admin().create_topics(&[NewTopic::new("in")], false).await?;
+    producer
+        .admin()
+        .create_topics(&[NewTopic::new("in")], false)
+        .await?;
     let mut config = StreamsConfig::new("app", cluster.bootstrap_servers());
     let settings = [("state.dir", ""), ("request.timeout.ms", "2000"), setting];
-    settings.iter().try_for_each(|(name, value)| config.set(name, value))?;
+    settings
+        .iter()
+        .try_for_each(|(name, value)| config.set(name, value))?;
     Ok((cluster, Streams::start(topology, config).await?))
 }
 
 #[tokio::test]
 async fn an_instance_is_not_ready_without_brokers() -> Outcome {
-    let (mut cluster, streams) = start_impatient(topology(|lines| lines.to("out")), FREQUENT_LOOKUPS).await?;
+    let (mut cluster, streams) =
+        start_impatient(topology(|lines| lines.to("out")), FREQUENT_LOOKUPS).await?;
     let mut states = streams.watch_state();
 
     cluster.stop_node(1)?;
-    timeout(PATIENCE, states.wait_for(|state| *state == State::Rebalancing)).await??;
+    timeout(
+        PATIENCE,
+        states.wait_for(|state| *state == State::Rebalancing),
+    )
+    .await??;
     cluster.start_nodes()?;
     timeout(PATIENCE, states.wait_for(|state| *state == State::Running)).await??;
     Ok(streams.close().await?)
@@ -357,49 +469,91 @@ async fn an_idle_instance_is_not_ready_while_its_coordinator_is_gone() -> Outcom
     ];
     let mut cluster = Cluster::start_with(3, &settings)?;
     let admin = Producer::new(ProducerConfig::new(cluster.bootstrap_servers())?)?.admin();
-    admin.create_topics(&[NewTopic { replication_factor: Some(3), ..NewTopic::new("in") }], false).await?;
+    admin
+        .create_topics(
+            &[NewTopic {
+                replication_factor: Some(3),
+                ..NewTopic::new("in")
+            }],
+            false,
+        )
+        .await?;
     let mut config = StreamsConfig::new("app", cluster.bootstrap_servers());
-    let settings = [("state.dir", ""), ("request.timeout.ms", "2000"), FREQUENT_LOOKUPS];
-    settings.iter().try_for_each(|(name, value)| config.set(name, value))?;
+    let settings = [
+        ("state.dir", ""),
+        ("request.timeout.ms", "2000"),
+        FREQUENT_LOOKUPS,
+    ];
+    settings
+        .iter()
+        .try_for_each(|(name, value)| config.set(name, value))?;
     let streams = Streams::start(topology(|lines| lines.to("out")), config).await?;
     let mut states = streams.watch_state();
 
-    let offsets = admin.describe_topics(["__consumer_offsets"]).await?.remove(0).1?;
+    let offsets = admin
+        .describe_topics(["__consumer_offsets"])
+        .await?
+        .remove(0)
+        .1?;
     cluster.stop_node(offsets.partitions[0].replicas[0])?;
-    timeout(PATIENCE, states.wait_for(|state| *state == State::Rebalancing)).await??;
+    timeout(
+        PATIENCE,
+        states.wait_for(|state| *state == State::Rebalancing),
+    )
+    .await??;
     cluster.start_nodes()?;
     timeout(PATIENCE, states.wait_for(|state| *state == State::Running)).await??;
     Ok(streams.close().await?)
 }
 
 #[tokio::test]
-async fn an_instance_with_only_a_global_store_is_not_ready_without_brokers_or_its_topic() -> Outcome {
+async fn an_instance_with_only_a_global_store_is_not_ready_without_brokers_or_its_topic() -> Outcome
+{
     let builder = StreamsBuilder::new();
     builder.global_table::<String, String>("in");
     let (mut cluster, streams) = start_impatient(builder.build()?, FREQUENT_LOOKUPS).await?;
     let mut states = streams.watch_state();
 
     cluster.stop_node(1)?;
-    timeout(PATIENCE, states.wait_for(|state| *state == State::Rebalancing)).await??;
+    timeout(
+        PATIENCE,
+        states.wait_for(|state| *state == State::Rebalancing),
+    )
+    .await??;
     cluster.start_nodes()?;
     timeout(PATIENCE, states.wait_for(|state| *state == State::Running)).await??;
-    Producer::new(ProducerConfig::new(cluster.bootstrap_servers())?)?.admin().delete_topics(["in"]).await?;
-    timeout(PATIENCE, states.wait_for(|state| *state == State::Rebalancing)).await??;
+    Producer::new(ProducerConfig::new(cluster.bootstrap_servers())?)?
+        .admin()
+        .delete_topics(["in"])
+        .await?;
+    timeout(
+        PATIENCE,
+        states.wait_for(|state| *state == State::Rebalancing),
+    )
+    .await??;
     Ok(streams.close().await?)
 }
 
 #[tokio::test]
 async fn an_instance_is_not_ready_while_its_commit_waits_for_brokers() -> Outcome {
     let hold = Arc::new(Hold::default());
-    let (mut cluster, streams) = start_impatient(holding(&hold, false), ("commit.interval.ms", "0")).await?;
+    let (mut cluster, streams) =
+        start_impatient(holding(&hold, false), ("commit.interval.ms", "0")).await?;
     let producer = Producer::new(ProducerConfig::new(cluster.bootstrap_servers())?)?;
-    producer.send(ProducerRecord::new("in").value("old")).await?.await?;
+    producer
+        .send(ProducerRecord::new("in").value("old"))
+        .await?
+        .await?;
     timeout(PATIENCE, hold.has_begun.wait()).await?;
 
     cluster.stop_node(1)?;
     hold.may_end.set(())?;
     let mut states = streams.watch_state();
-    timeout(PATIENCE, states.wait_for(|state| *state == State::Rebalancing)).await??;
+    timeout(
+        PATIENCE,
+        states.wait_for(|state| *state == State::Rebalancing),
+    )
+    .await??;
     cluster.start_nodes()?;
     timeout(PATIENCE, states.wait_for(|state| *state == State::Running)).await??;
     Ok(streams.close().await?)
@@ -412,6 +566,12 @@ async fn an_instance_is_not_ready_without_threads() -> Outcome {
     streams.remove_thread().await;
     assert_eq!(streams.state(), State::Rebalancing);
     streams.add_thread();
-    timeout(PATIENCE, streams.watch_state().wait_for(|state| *state == State::Running)).await??;
+    timeout(
+        PATIENCE,
+        streams
+            .watch_state()
+            .wait_for(|state| *state == State::Running),
+    )
+    .await??;
     Ok(streams.close().await?)
 }

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use klamm_client::{
-    Consumer, ConsumerConfig, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
+    Consumer, ConsumerConfig, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt,
+    TopicPartition,
 };
 use klamm_embedded::Broker;
 use klamm_streams::{
-    AsyncCalls, BoxError, HasSerde, JoinWindows, JsonSerde, KStream, SharedSerde, Streams, StreamsBuilder,
-    StreamsConfig, TimeWindows, Topology, unnamed,
+    AsyncCalls, BoxError, HasSerde, JoinWindows, JsonSerde, KStream, SharedSerde, Streams,
+    StreamsBuilder, StreamsConfig, TimeWindows, Topology, unnamed,
 };
 use tokio::runtime::Handle;
 
@@ -43,17 +44,28 @@ impl Stage {
         ];
         let broker = Broker::start_with(&[&quick, settings].concat())?;
         let producer = Producer::new(ProducerConfig::new(broker.bootstrap_servers())?)?;
-        producer.admin().create_topics(&["in", "other", "out"].map(NewTopic::new), false).await?;
+        producer
+            .admin()
+            .create_topics(&["in", "other", "out"].map(NewTopic::new), false)
+            .await?;
         let out = Consumer::new(ConsumerConfig::new(broker.bootstrap_servers())?)?;
         out.assign([(TopicPartition::new("out", 0), StartAt::Earliest)])?;
-        Ok(Self { broker, producer, out })
+        Ok(Self {
+            broker,
+            producer,
+            out,
+        })
     }
 
     pub(crate) async fn start(&self, topology: Topology) -> Outcome<Streams> {
         self.start_with(topology, &[]).await
     }
 
-    pub(crate) async fn start_with(&self, topology: Topology, settings: &[(&str, &str)]) -> Outcome<Streams> {
+    pub(crate) async fn start_with(
+        &self,
+        topology: Topology,
+        settings: &[(&str, &str)],
+    ) -> Outcome<Streams> {
         Ok(Streams::start(topology, self.config(settings)?).await?)
     }
 
@@ -61,12 +73,17 @@ impl Stage {
         let mut config = StreamsConfig::new("app", self.broker.bootstrap_servers());
         config.set("state.dir", "")?;
         config.set("commit.interval.ms", "50")?;
-        settings.iter().try_for_each(|(name, value)| config.set(name, value))?;
+        settings
+            .iter()
+            .try_for_each(|(name, value)| config.set(name, value))?;
         Ok(config)
     }
 
     pub(crate) async fn send(&self, topic: &str, key: &str, value: &str) -> Outcome {
-        self.producer.send(ProducerRecord::new(topic).key(key).value(value)).await?.await?;
+        self.producer
+            .send(ProducerRecord::new(topic).key(key).value(value))
+            .await?
+            .await?;
         Ok(())
     }
 
@@ -89,12 +106,24 @@ pub(crate) fn topology(build: impl FnOnce(KStream<String, String>)) -> Topology 
 
 /// Counts the records of each key in the store `counts`.
 pub(crate) fn counting() -> Topology {
-    topology(|lines| lines.group_by_key().count("counts").to_stream().map_values(i64::to_string).to("out"))
+    topology(|lines| {
+        lines
+            .group_by_key()
+            .count("counts")
+            .to_stream()
+            .map_values(i64::to_string)
+            .to("out")
+    })
 }
 
 /// Returns the sum of a metric over its threads and tasks.
 pub(crate) fn metric(streams: &Streams, name: &str) -> f64 {
-    streams.metrics().iter().filter(|metric| metric.name == name).map(|metric| metric.value).sum()
+    streams
+        .metrics()
+        .iter()
+        .filter(|metric| metric.name == name)
+        .map(|metric| metric.value)
+        .sum()
 }
 
 /// Waits until the condition holds.
@@ -129,10 +158,19 @@ async fn a_foreign_key_join_finds_every_row_whose_value_has_a_hash_map() -> Outc
         stage.send("in", &id.to_string(), order).await?;
     }
     let builder = StreamsBuilder::new();
-    let (orders, customers) =
-        (builder.table::<String, Order>("in"), builder.table::<String, String>("other"));
-    let joined = orders.join_by(&customers, |_, order| Some(order.customer.clone()), |_, name| name.clone());
-    joined.to_stream().try_map_values(|id, name| Ok(name.and(id).cloned())).to("out");
+    let (orders, customers) = (
+        builder.table::<String, Order>("in"),
+        builder.table::<String, String>("other"),
+    );
+    let joined = orders.join_by(
+        &customers,
+        |_, order| Some(order.customer.clone()),
+        |_, name| name.clone(),
+    );
+    joined
+        .to_stream()
+        .try_map_values(|id, name| Ok(name.and(id).cloned()))
+        .to("out");
     let streams = stage.start(builder.build()?).await?;
     let mut missing: Vec<_> = (0..20).map(|id| Some(id.to_string())).collect();
     while !missing.is_empty() {
@@ -155,10 +193,13 @@ async fn a_processor_waits_for_async_calls_in_all_of_tokios_ways() -> Outcome {
         lines
             .map_values(move |text| program.block_on(web_service(text.clone())))
             .map_values(|text| {
-                tokio::task::block_in_place(|| Handle::current().block_on(web_service(text.clone())))
+                tokio::task::block_in_place(|| {
+                    Handle::current().block_on(web_service(text.clone()))
+                })
             })
             .map_values(|text| {
-                let ((answer, answered), call) = (tokio::sync::oneshot::channel(), web_service(text.clone()));
+                let ((answer, answered), call) =
+                    (tokio::sync::oneshot::channel(), web_service(text.clone()));
                 tokio::spawn(async move { answer.send(call.await) });
                 answered.blocking_recv().unwrap()
             })
@@ -175,7 +216,11 @@ async fn the_refusal_of_a_changed_topology_names_the_store_that_a_reset_would_ab
     let first = topology(|lines| drop(lines.group_by_key().count(unnamed())));
     stage.start(first).await?.close().await?;
     let second = topology(|lines| drop(lines.filter(|_, _| true).group_by_key().count(unnamed())));
-    let refusal = stage.start(second).await.expect_err("the store has another number").to_string();
+    let refusal = stage
+        .start(second)
+        .await
+        .expect_err("the store has another number")
+        .to_string();
     assert!(
         refusal.contains("no store for app-KSTREAM-AGGREGATE-STATE-STORE-0000000001-changelog"),
         "{refusal}"
@@ -207,7 +252,9 @@ async fn async_calls_overlap_up_to_their_bound_and_their_results_keep_the_order(
     let limits = AsyncCalls::at_most(BOUND).timeout(PATIENCE);
     let calling = topology(|lines| lines.map_values_async(limits, call).to("out"));
     // No commit comes, so the last results must be forwarded without one.
-    let streams = stage.start_with(calling, &[("commit.interval.ms", "3600000")]).await?;
+    let streams = stage
+        .start_with(calling, &[("commit.interval.ms", "3600000")])
+        .await?;
     for number in 0..3 * BOUND {
         assert_eq!(stage.next(&streams).await?, Some(number.to_string()));
     }
@@ -222,7 +269,13 @@ async fn a_call_that_times_out_fails_with_its_own_record() -> Outcome {
     }
     let call = |_: Option<&String>, text: &String| {
         let text = text.clone();
-        async move { if text == "hangs" { std::future::pending().await } else { Ok::<_, BoxError>(text) } }
+        async move {
+            if text == "hangs" {
+                std::future::pending().await
+            } else {
+                Ok::<_, BoxError>(text)
+            }
+        }
     };
     let limits = AsyncCalls::at_most(8).timeout(Duration::from_millis(50));
     let calling = topology(|lines| lines.map_values_async(limits, call).to("out"));
@@ -230,7 +283,10 @@ async fn a_call_that_times_out_fails_with_its_own_record() -> Outcome {
         Ok(streams) => streams.wait().await.unwrap_err().to_string(),
         Err(error) => error.to_string(),
     };
-    assert!(error.ends_with("at record in-0@1: the call has not ended within 50ms"), "{error}");
+    assert!(
+        error.ends_with("at record in-0@1: the call has not ended within 50ms"),
+        "{error}"
+    );
     Ok(())
 }
 
@@ -241,7 +297,11 @@ async fn an_input_topic_that_is_created_again_is_read_from_its_start() -> Outcom
     let streams = stage.start(topology(|lines| lines.to("out"))).await?;
     assert_eq!(stage.next(&streams).await?.as_deref(), Some("old"));
     stage.producer.admin().delete_topics(["in"]).await?;
-    stage.producer.admin().create_topics(&[NewTopic::new("in")], false).await?;
+    stage
+        .producer
+        .admin()
+        .create_topics(&[NewTopic::new("in")], false)
+        .await?;
     let producer = Producer::new(ProducerConfig::new(stage.broker.bootstrap_servers())?)?;
     for text in ["new 0", "new 1"] {
         drop(producer.send(ProducerRecord::new("in").value(text)).await?);
@@ -257,15 +317,32 @@ async fn an_inner_foreign_key_join_deletes_a_row_that_changes_again_before_its_a
     stage.send("other", "ada", "Ada").await?;
     stage.send("in", "1", "ada:tea").await?;
     let builder = StreamsBuilder::new();
-    let (orders, customers) =
-        (builder.table::<String, String>("in"), builder.table::<String, String>("other"));
+    let (orders, customers) = (
+        builder.table::<String, String>("in"),
+        builder.table::<String, String>("other"),
+    );
     let customer = |_: &String, order: &String| order.split(':').next().map(str::to_owned);
-    orders.join_by(&customers, customer, |order, name| format!("{order} for {name}")).to_stream().to("out");
-    let streams = stage.start_with(builder.build()?, &[("statestore.cache.max.bytes", "0")]).await?;
-    assert_eq!(stage.next(&streams).await?.as_deref(), Some("ada:tea for Ada"));
+    orders
+        .join_by(&customers, customer, |order, name| {
+            format!("{order} for {name}")
+        })
+        .to_stream()
+        .to("out");
+    let streams = stage
+        .start_with(builder.build()?, &[("statestore.cache.max.bytes", "0")])
+        .await?;
+    assert_eq!(
+        stage.next(&streams).await?.as_deref(),
+        Some("ada:tea for Ada")
+    );
     // One batch is processed as a whole, so the second change comes before the answer to the first.
     for order in ["nobody:tea", "nobody:coffee"] {
-        drop(stage.producer.send(ProducerRecord::new("in").key("1").value(order)).await?);
+        drop(
+            stage
+                .producer
+                .send(ProducerRecord::new("in").key("1").value(order))
+                .await?,
+        );
     }
     while let Some(row) = stage.next(&streams).await? {
         assert_eq!(row, "ada:tea for Ada");
@@ -283,10 +360,25 @@ async fn rate_of_async_calls_of_20_ms_on_four_partitions() -> Outcome {
     stage
         .producer
         .admin()
-        .create_topics(&[NewTopic { partitions: Some(4), ..NewTopic::new("wide") }], false)
+        .create_topics(
+            &[NewTopic {
+                partitions: Some(4),
+                ..NewTopic::new("wide")
+            }],
+            false,
+        )
         .await?;
     for number in 0..RECORDS {
-        drop(stage.producer.send(ProducerRecord::new("wide").key(&number.to_string()).value("text")).await?);
+        drop(
+            stage
+                .producer
+                .send(
+                    ProducerRecord::new("wide")
+                        .key(&number.to_string())
+                        .value("text"),
+                )
+                .await?,
+        );
     }
     stage.producer.try_flush().await?;
     let call = |_: Option<&String>, text: &String| {
@@ -297,19 +389,29 @@ async fn rate_of_async_calls_of_20_ms_on_four_partitions() -> Outcome {
         }
     };
     let builder = StreamsBuilder::new();
-    builder.stream::<String, String>("wide").map_values_async(AsyncCalls::at_most(100), call).to("out");
-    let settings = [("processing.guarantee", "exactly_once_v2"), ("commit.interval.ms", "100")];
+    builder
+        .stream::<String, String>("wide")
+        .map_values_async(AsyncCalls::at_most(100), call)
+        .to("out");
+    let settings = [
+        ("processing.guarantee", "exactly_once_v2"),
+        ("commit.interval.ms", "100"),
+    ];
     let began = std::time::Instant::now();
     let streams = stage.start_with(builder.build()?, &settings).await?;
     for _ in 0..RECORDS {
         assert_eq!(stage.next(&streams).await?.as_deref(), Some("text"));
     }
-    println!("{:.0} records a second", RECORDS as f64 / began.elapsed().as_secs_f64());
+    println!(
+        "{:.0} records a second",
+        RECORDS as f64 / began.elapsed().as_secs_f64()
+    );
     Ok(streams.close().await?)
 }
 
 #[tokio::test]
-async fn the_last_commit_gives_a_topic_that_was_created_again_no_offset_of_the_former_one() -> Outcome {
+async fn the_last_commit_gives_a_topic_that_was_created_again_no_offset_of_the_former_one()
+-> Outcome {
     for guarantee in GUARANTEES {
         let settings = [
             ("processing.guarantee", guarantee),
@@ -318,32 +420,57 @@ async fn the_last_commit_gives_a_topic_that_was_created_again_no_offset_of_the_f
         ];
         let stage = Stage::new().await?;
         stage.send("in", "key", "old").await?;
-        let streams = stage.start_with(topology(|lines| lines.to("out")), &settings).await?;
+        let streams = stage
+            .start_with(topology(|lines| lines.to("out")), &settings)
+            .await?;
         assert_eq!(stage.next(&streams).await?.as_deref(), Some("old"));
         stage.producer.admin().delete_topics(["in"]).await?;
-        stage.producer.admin().create_topics(&[NewTopic::new("in")], false).await?;
+        stage
+            .producer
+            .admin()
+            .create_topics(&[NewTopic::new("in")], false)
+            .await?;
         streams.close().await?;
 
         let producer = Producer::new(ProducerConfig::new(stage.broker.bootstrap_servers())?)?;
         for text in ["new 0", "new 1"] {
-            producer.send(ProducerRecord::new("in").value(text)).await?.await?;
+            producer
+                .send(ProducerRecord::new("in").value(text))
+                .await?
+                .await?;
         }
-        let streams = stage.start_with(topology(|lines| lines.to("out")), &settings).await?;
-        assert_eq!(stage.next(&streams).await?.as_deref(), Some("new 0"), "{guarantee}");
+        let streams = stage
+            .start_with(topology(|lines| lines.to("out")), &settings)
+            .await?;
+        assert_eq!(
+            stage.next(&streams).await?.as_deref(),
+            Some("new 0"),
+            "{guarantee}"
+        );
         streams.close().await?;
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn a_task_that_waits_for_its_calls_does_not_keep_the_others_from_starting_theirs() -> Outcome {
+async fn a_task_that_waits_for_its_calls_does_not_keep_the_others_from_starting_theirs() -> Outcome
+{
     const PARTITIONS: i32 = 4;
     let stage = Stage::new().await?;
-    let topic = NewTopic { partitions: Some(PARTITIONS), ..NewTopic::new("wide") };
-    stage.producer.admin().create_topics(&[topic], false).await?;
+    let topic = NewTopic {
+        partitions: Some(PARTITIONS),
+        ..NewTopic::new("wide")
+    };
+    stage
+        .producer
+        .admin()
+        .create_topics(&[topic], false)
+        .await?;
     for partition in 0..PARTITIONS {
-        let record =
-            ProducerRecord { partition: Some(partition), ..ProducerRecord::new("wide").value("text") };
+        let record = ProducerRecord {
+            partition: Some(partition),
+            ..ProducerRecord::new("wide").value("text")
+        };
         stage.producer.send(record).await?.await?;
     }
     // No call ends before each task has started one.
@@ -357,8 +484,13 @@ async fn a_task_that_waits_for_its_calls_does_not_keep_the_others_from_starting_
     };
     let builder = StreamsBuilder::new();
     let limits = AsyncCalls::at_most(1).timeout(PATIENCE);
-    builder.stream::<String, String>("wide").map_values_async(limits, call).to("out");
-    let streams = stage.start_with(builder.build()?, &[("commit.interval.ms", "3600000")]).await?;
+    builder
+        .stream::<String, String>("wide")
+        .map_values_async(limits, call)
+        .to("out");
+    let streams = stage
+        .start_with(builder.build()?, &[("commit.interval.ms", "3600000")])
+        .await?;
     for _ in 0..PARTITIONS {
         assert_eq!(stage.next(&streams).await?.as_deref(), Some("text"));
     }
@@ -374,8 +506,10 @@ async fn joins_every_result_with(partners: &str) -> Outcome {
     for pair in 0..PAIRS {
         let (name, timestamp_ms) = (pair.to_string(), Some(now_ms - (PAIRS - pair) * GAP_MS));
         for topic in ["in", "other"] {
-            let record =
-                ProducerRecord { timestamp_ms, ..ProducerRecord::new(topic).key(&name).value(&name) };
+            let record = ProducerRecord {
+                timestamp_ms,
+                ..ProducerRecord::new(topic).key(&name).value(&name)
+            };
             stage.producer.send(record).await?.await?;
         }
     }
@@ -389,9 +523,15 @@ async fn joins_every_result_with(partners: &str) -> Outcome {
     let builder = StreamsBuilder::new();
     let names = builder.stream::<String, String>("in");
     let looked_up = names.map_values_async(AsyncCalls::at_most(100), call);
-    let partners = if partners == "in" { names } else { builder.stream(partners) };
+    let partners = if partners == "in" {
+        names
+    } else {
+        builder.stream(partners)
+    };
     let windows = JoinWindows::of_difference(Duration::from_secs(5));
-    looked_up.join(&partners, |name, _| name.clone(), windows).to("out");
+    looked_up
+        .join(&partners, |name, _| name.clone(), windows)
+        .to("out");
     let streams = stage.start(builder.build()?).await?;
     for pair in 0..PAIRS {
         assert_eq!(stage.next(&streams).await?, Some(pair.to_string()));
@@ -428,7 +568,9 @@ async fn calls_before_a_window_overlap_if_nothing_can_overtake_them() -> Outcome
         drop(results.group_by_key().windowed_by(minutes).count("counts"));
         results.to("out");
     });
-    let streams = stage.start_with(counting, &[("commit.interval.ms", "3600000")]).await?;
+    let streams = stage
+        .start_with(counting, &[("commit.interval.ms", "3600000")])
+        .await?;
     assert_eq!(stage.next(&streams).await?.as_deref(), Some("first"));
     Ok(streams.close().await?)
 }

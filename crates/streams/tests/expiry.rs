@@ -15,7 +15,10 @@ use crate::embedded::{EXACTLY_ONCE, Outcome, PATIENCE, Stage, counting, metric, 
 
 fn table_of_names() -> Topology {
     let builder = StreamsBuilder::new();
-    builder.table_with("in", Consumed::<String, String>::new(), "names").to_stream().to("out");
+    builder
+        .table_with("in", Consumed::<String, String>::new(), "names")
+        .to_stream()
+        .to("out");
     builder.build().unwrap()
 }
 
@@ -35,33 +38,50 @@ async fn keys_in(stage: &Stage, topic: &str) -> Outcome<Vec<Vec<u8>>> {
 
 #[tokio::test]
 async fn a_saved_store_does_not_bring_back_a_row_whose_tombstone_has_expired() -> Outcome {
-    let (stage, folder) = (Stage::with(&[("log.cleaner.backoff.ms", "50")]).await?, TempDir::new()?);
+    let (stage, folder) = (
+        Stage::with(&[("log.cleaner.backoff.ms", "50")]).await?,
+        TempDir::new()?,
+    );
     let eager = [
         ("topic.delete.retention.ms", "1"),
         ("topic.segment.ms", "1"),
         ("topic.min.cleanable.dirty.ratio", "0"),
     ];
-    let on_disk = [&eager[..], &[("state.dir", folder.path().to_str().ok_or("no path")?)]].concat();
+    let on_disk = [
+        &eager[..],
+        &[("state.dir", folder.path().to_str().ok_or("no path")?)],
+    ]
+    .concat();
     let first = stage.start_with(table_of_names(), &on_disk).await?;
     stage.send("in", "gone", "Ada").await?;
     assert_eq!(stage.next(&first).await?.as_deref(), Some("Ada"));
     first.close().await?;
 
     let second = stage.start_with(table_of_names(), &eager).await?;
-    stage.producer.send(ProducerRecord::new("in").key("gone")).await?.await?;
+    stage
+        .producer
+        .send(ProducerRecord::new("in").key("gone"))
+        .await?
+        .await?;
     assert_eq!(stage.next(&second).await?, None);
     until(async || {
         // Only a further record closes the segment.
         stage.send("in", "kept", "Grace").await?;
         stage.next(&second).await?;
-        Ok(keys_in(&stage, "app-names-changelog").await?.iter().all(|key| key == b"kept"))
+        Ok(keys_in(&stage, "app-names-changelog")
+            .await?
+            .iter()
+            .all(|key| key == b"kept"))
     })
     .await?;
     second.close().await?;
 
     let back = stage.start_with(table_of_names(), &on_disk).await?;
     let names = back.store::<String, String>("names");
-    assert_eq!(names.get("kept".to_owned()).await?.value.as_deref(), Some("Grace"));
+    assert_eq!(
+        names.get("kept".to_owned()).await?.value.as_deref(),
+        Some("Grace")
+    );
     assert_eq!(names.get("gone".to_owned()).await?.value, None);
     Ok(back.close().await?)
 }
@@ -77,11 +97,18 @@ impl Environment for Ahead {
 }
 
 #[tokio::test]
-async fn a_standby_that_was_away_for_longer_than_tombstones_last_is_restored_from_the_start() -> Outcome {
+async fn a_standby_that_was_away_for_longer_than_tombstones_last_is_restored_from_the_start()
+-> Outcome {
     const TWO_DAYS_MS: i64 = 2 * 24 * 60 * 60 * 1000;
-    let (stage, clock, restored) =
-        (Stage::new().await?, Arc::new(Ahead::default()), Arc::new(AtomicUsize::new(0)));
-    let settings = [("num.standby.replicas", "1"), ("metadata.max.age.ms", "100")];
+    let (stage, clock, restored) = (
+        Stage::new().await?,
+        Arc::new(Ahead::default()),
+        Arc::new(AtomicUsize::new(0)),
+    );
+    let settings = [
+        ("num.standby.replicas", "1"),
+        ("metadata.max.age.ms", "100"),
+    ];
     let active = stage.start_with(table_of_names(), &settings).await?;
     stage.send("in", "key", "Ada").await?;
     let (mut config, batches) = (stage.config(&settings)?, restored.clone());
@@ -116,7 +143,12 @@ async fn state_without_committed_offsets_is_counted_as_a_reset() -> Outcome {
         assert_eq!(metric(&streams, "offset-resets-total"), resets);
         streams.close().await?;
         // The coordinator does the same after `offsets.retention.minutes`.
-        until(async || Ok(stage.producer.admin().delete_groups(["app"]).await?[0].1.is_ok())).await?;
+        until(async || {
+            Ok(stage.producer.admin().delete_groups(["app"]).await?[0]
+                .1
+                .is_ok())
+        })
+        .await?;
     }
     Ok(())
 }
@@ -131,7 +163,11 @@ async fn input_that_retention_has_deleted_unread_is_counted_as_a_reset() -> Outc
     for value in ["expired", "kept"] {
         stage.send("in", "key", value).await?;
     }
-    stage.producer.admin().delete_records(&[(TopicPartition::new("in", 0), Some(2))].into()).await?;
+    stage
+        .producer
+        .admin()
+        .delete_records(&[(TopicPartition::new("in", 0), Some(2))].into())
+        .await?;
     let streams = stage.start(topology(|lines| lines.to("out"))).await?;
     assert_eq!(stage.next(&streams).await?.as_deref(), Some("kept"));
     until(async || Ok(metric(&streams, "offset-resets-total") == 1.0)).await?;
@@ -143,7 +179,10 @@ async fn an_idle_instance_goes_on_exactly_after_its_transactional_id_has_expired
     let stage = Stage::with(&[
         // A slow machine must get from the start of a producer to its first commit within this time.
         ("transactional.id.expiration.ms", "4000"),
-        ("transaction.remove.expired.transaction.cleanup.interval.ms", "100"),
+        (
+            "transaction.remove.expired.transaction.cleanup.interval.ms",
+            "100",
+        ),
     ])
     .await?;
     let streams = stage.start_with(counting(), &[EXACTLY_ONCE]).await?;
@@ -151,11 +190,29 @@ async fn an_idle_instance_goes_on_exactly_after_its_transactional_id_has_expired
     for sent in 1..=2 {
         stage.send("in", "key", "click").await?;
         until(async || {
-            Ok(admin.list_group_offsets("app", None).await?.get(&input).map(|at| at.offset) == Some(sent))
+            Ok(admin
+                .list_group_offsets("app", None)
+                .await?
+                .get(&input)
+                .map(|at| at.offset)
+                == Some(sent))
         })
         .await?;
-        until(async || Ok(admin.list_transactions(&TransactionFilter::default()).await?.is_empty())).await?;
+        until(async || {
+            Ok(admin
+                .list_transactions(&TransactionFilter::default())
+                .await?
+                .is_empty())
+        })
+        .await?;
     }
-    assert_eq!(streams.store::<String, i64>("counts").get("key".to_owned()).await?.value, Some(2));
+    assert_eq!(
+        streams
+            .store::<String, i64>("counts")
+            .get("key".to_owned())
+            .await?
+            .value,
+        Some(2)
+    );
     Ok(streams.close().await?)
 }

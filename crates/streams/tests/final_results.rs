@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use klamm_random::Random;
 use klamm_streams::{
-    EmitStrategy, Materialized, SessionWindows, SlidingWindows, StreamsBuilder, StreamsConfig, TestRecord,
-    TimeWindows, TopologyTestDriver, Windowed,
+    EmitStrategy, Materialized, SessionWindows, SlidingWindows, StreamsBuilder, StreamsConfig,
+    TestRecord, TimeWindows, TopologyTestDriver, Windowed,
 };
 
 const SIZE: Duration = Duration::from_secs(30);
@@ -29,36 +29,62 @@ fn driver((kind, is_in_memory): (Kind, bool), emit: EmitStrategy) -> TopologyTes
     let builder = StreamsBuilder::new();
     let grouped = builder.stream::<String, String>("clicks").group_by_key();
     let store = Materialized::named("counts").without_cache();
-    let store = if is_in_memory { store.in_memory() } else { store };
+    let store = if is_in_memory {
+        store.in_memory()
+    } else {
+        store
+    };
     let tumbling = TimeWindows::of_size(SIZE).grace(GRACE);
     let table = match kind {
-        Kind::Tumbling => grouped.windowed_by(tumbling).emit_strategy(emit).count(store),
-        Kind::Hopping => grouped.windowed_by(tumbling.advance_by(SIZE / 3)).emit_strategy(emit).count(store),
+        Kind::Tumbling => grouped
+            .windowed_by(tumbling)
+            .emit_strategy(emit)
+            .count(store),
+        Kind::Hopping => grouped
+            .windowed_by(tumbling.advance_by(SIZE / 3))
+            .emit_strategy(emit)
+            .count(store),
         Kind::Sliding => {
             let windows = SlidingWindows::of_difference(SIZE).grace(GRACE);
-            grouped.windowed_by(windows).emit_strategy(emit).count(store)
+            grouped
+                .windowed_by(windows)
+                .emit_strategy(emit)
+                .count(store)
         }
         Kind::Sessions => {
             let windows = SessionWindows::of_inactivity_gap(SIZE).grace(GRACE);
-            grouped.windowed_by_sessions(windows).emit_strategy(emit).count(store)
+            grouped
+                .windowed_by_sessions(windows)
+                .emit_strategy(emit)
+                .count(store)
         }
     };
     let as_text = |key: Option<&Windowed<String>>, _: Option<&i64>| Ok(Some(format!("{key:?}")));
     table.to_stream().try_select_key(as_text).to("counts");
     let mut config = StreamsConfig::new("clicks", "");
     // The driver would otherwise look for closed windows at every record.
-    config.set("__emit.interval.ms.kstreams.windowed.aggregation__", "1000").unwrap();
+    config
+        .set("__emit.interval.ms.kstreams.windowed.aggregation__", "1000")
+        .unwrap();
     TopologyTestDriver::new(&builder.build().unwrap(), config).unwrap()
 }
 
 /// Returns the results in their order, each with its key and window as text.
 fn counts(driver: &mut TopologyTestDriver, clicks: &[Click]) -> Vec<(String, Option<i64>)> {
     for (key, time, pause_ms) in clicks {
-        driver.pipe("clicks", TestRecord::new(key.clone(), "/".to_owned(), *time)).unwrap();
+        driver
+            .pipe(
+                "clicks",
+                TestRecord::new(key.clone(), "/".to_owned(), *time),
+            )
+            .unwrap();
         driver.advance_wall_clock(*pause_ms).unwrap();
     }
     let results: Vec<TestRecord<String, i64>> = driver.read("counts").unwrap();
-    results.into_iter().map(|result| (result.key.unwrap(), result.value)).collect()
+    results
+        .into_iter()
+        .map(|result| (result.key.unwrap(), result.value))
+        .collect()
 }
 
 /// Returns clicks with small steps and long jumps of time. The last one closes the windows of all others.
@@ -68,7 +94,11 @@ fn clicks(seed: u64) -> Vec<Click> {
     let mut time = 1_000_000 + draw(60_000);
     let mut clicks = Vec::new();
     for _ in 0..40 {
-        time += if draw(5) == 0 { draw(300_000) } else { draw(20_000) };
+        time += if draw(5) == 0 {
+            draw(300_000)
+        } else {
+            draw(20_000)
+        };
         let pause_ms = if draw(4) == 0 { 1000 } else { 0 };
         clicks.push((format!("visitor-{}", draw(3)), time - draw(4000), pause_ms));
     }
@@ -95,9 +125,17 @@ fn every_closed_window_is_sent_once_with_its_last_update() {
 #[test]
 fn a_late_record_after_a_restart_leaves_an_unsent_result_whole() {
     let click = |key: &str, time| (key.to_owned(), time, 0);
-    let before = [click("ada", 121_000), click("ada", 121_000), click("ada", 121_000), click("bob", 235_000)];
+    let before = [
+        click("ada", 121_000),
+        click("ada", 121_000),
+        click("ada", 121_000),
+        click("bob", 235_000),
+    ];
     let after = [click("ada", 121_000), click("last", 3_600_000)];
-    for store in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
+    for store in KINDS
+        .into_iter()
+        .flat_map(|kind| [(kind, false), (kind, true)])
+    {
         let mut steady = driver(store, EmitStrategy::OnWindowClose);
         let wanted = counts(&mut steady, &[&before[..], &after].concat());
 
@@ -107,6 +145,10 @@ fn a_late_record_after_a_restart_leaves_an_unsent_result_whole() {
         restarted.restore(&stopped.take_produced()).unwrap();
         sent.extend(counts(&mut restarted, &after));
         // The restored driver does not know what was sent, so results may come twice.
-        assert_eq!(BTreeSet::from_iter(sent), BTreeSet::from_iter(wanted), "{store:?}");
+        assert_eq!(
+            BTreeSet::from_iter(sent),
+            BTreeSet::from_iter(wanted),
+            "{store:?}"
+        );
     }
 }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_streams::{
-    BoxError, Buffer, Consumed, EmitStrategy, FixedKeyContext, FixedKeyProcessor, HasSerde, JoinWindows,
-    KStream, Materialized, MockProcessorContext, ProcessResult, Processor, ProcessorContext, Produced,
-    PunctuationId, PunctuationType, Record, SessionWindows, SharedSerde, SlidingWindows, StoreBuilder,
-    StreamsBuilder, StreamsConfig, TestRecord, TimeWindows, TopologyError, TopologyTestDriver, Windowed,
+    BoxError, Buffer, Consumed, EmitStrategy, FixedKeyContext, FixedKeyProcessor, HasSerde,
+    JoinWindows, KStream, Materialized, MockProcessorContext, ProcessResult, Processor,
+    ProcessorContext, Produced, PunctuationId, PunctuationType, Record, SessionWindows,
+    SharedSerde, SlidingWindows, StoreBuilder, StreamsBuilder, StreamsConfig, TestRecord,
+    TimeWindows, TopologyError, TopologyTestDriver, Windowed,
 };
 
 #[test]
@@ -15,7 +16,10 @@ fn a_task_that_ends_lets_go_of_its_cached_stores() -> Result<(), BoxError> {
     let keys: SharedSerde<String> = String::serde();
     let builder = StreamsBuilder::new();
     let consumed = Consumed::with(keys.clone(), String::serde());
-    builder.stream_with("words", consumed).group_by_key().count("counts");
+    builder
+        .stream_with("words", consumed)
+        .group_by_key()
+        .count("counts");
     let topology = builder.build()?;
     let users = Arc::strong_count(&keys);
 
@@ -40,20 +44,32 @@ impl FixedKeyProcessor<String, String> for Echo {
         context: &FixedKeyContext<'_, String, String>,
     ) -> ProcessResult {
         context.forward(record.value)?;
-        context.processor().forward(record.with_timestamp(3_600_000))
+        context
+            .processor()
+            .forward(record.with_timestamp(3_600_000))
     }
 }
 
 #[test]
 fn a_cached_result_is_sent_although_its_window_expires_before_the_commit() -> Result<(), BoxError> {
     let builder = StreamsBuilder::new();
-    let grouped = builder.stream::<String, String>("in").process_values(|| Echo).group_by_key();
-    grouped.windowed_by(TimeWindows::of_size(Duration::from_secs(1))).count("counts").to_stream().to("out");
+    let grouped = builder
+        .stream::<String, String>("in")
+        .process_values(|| Echo)
+        .group_by_key();
+    grouped
+        .windowed_by(TimeWindows::of_size(Duration::from_secs(1)))
+        .count("counts")
+        .to_stream()
+        .to("out");
     let mut driver = TopologyTestDriver::new(&builder.build()?, StreamsConfig::new("app", ""))?;
     driver.pipe("in", TestRecord::new("a".to_owned(), String::new(), 0))?;
     let counts = driver.read::<Windowed<String>, i64>("out")?;
     assert_eq!(
-        counts.iter().map(|it| (it.timestamp, it.value)).collect::<Vec<_>>(),
+        counts
+            .iter()
+            .map(|it| (it.timestamp, it.value))
+            .collect::<Vec<_>>(),
         [(0, Some(1)), (3_600_000, Some(1))]
     );
     Ok(())
@@ -62,8 +78,17 @@ fn a_cached_result_is_sent_although_its_window_expires_before_the_commit() -> Re
 #[test]
 fn map_has_kafkas_name() -> Result<(), BoxError> {
     let builder = StreamsBuilder::new();
-    builder.stream::<String, String>("in").map(|_, value| (value.clone(), 1_i64)).to("out");
-    assert!(builder.build()?.describe().to_string().contains("KSTREAM-MAP-0000000001"));
+    builder
+        .stream::<String, String>("in")
+        .map(|_, value| (value.clone(), 1_i64))
+        .to("out");
+    assert!(
+        builder
+            .build()?
+            .describe()
+            .to_string()
+            .contains("KSTREAM-MAP-0000000001")
+    );
     Ok(())
 }
 
@@ -74,16 +99,29 @@ fn partitions_of_outputs(
 ) -> Result<Vec<Option<i32>>, BoxError> {
     let mut driver = TopologyTestDriver::new(&builder.build()?, config)?;
     driver.pipe("in", TestRecord::new("a".to_owned(), String::new(), 0))?;
-    Ok(driver.take_produced().iter().map(|record| record.partition).collect())
+    Ok(driver
+        .take_produced()
+        .iter()
+        .map(|record| record.partition)
+        .collect())
 }
 
 #[test]
 fn partitioners_get_the_partition_count_and_may_choose_several() -> Result<(), BoxError> {
     let builder = StreamsBuilder::new();
     let input = builder.stream::<String, String>("in");
-    input.to_with("one", Produced::new().partitioner(Arc::new(|_, count| Some(count + 4))));
-    input.to_with("several", Produced::new().multicast(Arc::new(|_, count| vec![0, count])));
-    assert_eq!(partitions_of_outputs(&builder, StreamsConfig::new("app", ""))?, [Some(5), Some(0), Some(1)]);
+    input.to_with(
+        "one",
+        Produced::new().partitioner(Arc::new(|_, count| Some(count + 4))),
+    );
+    input.to_with(
+        "several",
+        Produced::new().multicast(Arc::new(|_, count| vec![0, count])),
+    );
+    assert_eq!(
+        partitions_of_outputs(&builder, StreamsConfig::new("app", ""))?,
+        [Some(5), Some(0), Some(1)]
+    );
     Ok(())
 }
 
@@ -106,14 +144,23 @@ fn a_topic_cannot_be_both_stream_and_table() {
     let builder = StreamsBuilder::new();
     builder.stream::<String, String>("in").to("out");
     builder.table::<String, String>("in");
-    assert_eq!(builder.build().err(), Some(TopologyError::TopicTaken("in".to_owned())));
+    assert_eq!(
+        builder.build().err(),
+        Some(TopologyError::TopicTaken("in".to_owned()))
+    );
 }
 
 #[test]
 fn a_subscription_goes_to_the_partition_that_the_other_table_names() -> Result<(), BoxError> {
     let builder = StreamsBuilder::new();
-    let other = builder.table::<String, String>("other").partitioned_by(|_, _| 7);
-    builder.table::<String, String>("in").join_by(&other, |key, _| Some(key.clone()), |_, row| row.clone());
+    let other = builder
+        .table::<String, String>("other")
+        .partitioned_by(|_, _| 7);
+    builder.table::<String, String>("in").join_by(
+        &other,
+        |key, _| Some(key.clone()),
+        |_, row| row.clone(),
+    );
     assert!(partitions_of_outputs(&builder, StreamsConfig::new("app", ""))?.contains(&Some(7)));
     Ok(())
 }
@@ -132,7 +179,10 @@ fn a_transformer_of_a_table_uses_a_store() -> Result<(), BoxError> {
         .to_stream()
         .to("out");
     let mut driver = TopologyTestDriver::new(&builder.build()?, StreamsConfig::new("app", ""))?;
-    driver.pipe_all("in", [5_i64, 6].map(|value| TestRecord::new("a".to_owned(), value, 0)))?;
+    driver.pipe_all(
+        "in",
+        [5_i64, 6].map(|value| TestRecord::new("a".to_owned(), value, 0)),
+    )?;
     assert_eq!(driver.read::<String, i64>("out")?[1].value, Some(5));
     Ok(())
 }
@@ -154,11 +204,21 @@ impl Processor<String, String> for Reporter {
         record: Record<'_, String, String>,
         context: &ProcessorContext<'_, String, i64>,
     ) -> ProcessResult {
-        let Record { key, timestamp, headers, .. } = record;
+        let Record {
+            key,
+            timestamp,
+            headers,
+            ..
+        } = record;
         context.commit();
         context.forward_to(
             "seen",
-            Record { key, value: Some(&context.record_metadata().offset), timestamp, headers },
+            Record {
+                key,
+                value: Some(&context.record_metadata().offset),
+                timestamp,
+                headers,
+            },
         )
     }
 
@@ -169,7 +229,10 @@ impl Processor<String, String> for Reporter {
         context: &ProcessorContext<'_, String, i64>,
     ) -> ProcessResult {
         context.cancel(id);
-        context.forward_to("ticks", TestRecord::new(String::new(), context.wall_clock_time(), 0).as_record())
+        context.forward_to(
+            "ticks",
+            TestRecord::new(String::new(), context.wall_clock_time(), 0).as_record(),
+        )
     }
 }
 
@@ -177,16 +240,32 @@ impl Processor<String, String> for Reporter {
 fn a_mock_context_keeps_what_a_processor_does() {
     let mock = MockProcessorContext::new().with_children(&["seen", "ticks"]);
     Reporter.init(&mock.context()).unwrap();
-    let [(id, interval, PunctuationType::WallClockTime)] = mock.scheduled()[..] else { panic!() };
+    let [(id, interval, PunctuationType::WallClockTime)] = mock.scheduled()[..] else {
+        panic!()
+    };
     assert_eq!(interval, Duration::from_secs(5));
     mock.set_record_metadata("in", 0, 41);
     mock.set_wall_clock_time(5000);
-    Reporter.process(TestRecord::new("a".to_owned(), String::new(), 7).as_record(), &mock.context()).unwrap();
+    Reporter
+        .process(
+            TestRecord::new("a".to_owned(), String::new(), 7).as_record(),
+            &mock.context(),
+        )
+        .unwrap();
     Reporter.punctuate(id, 5000, &mock.context()).unwrap();
-    assert_eq!(mock.forwarded_to("ticks"), [TestRecord::new(String::new(), 5000, 0)]);
+    assert_eq!(
+        mock.forwarded_to("ticks"),
+        [TestRecord::new(String::new(), 5000, 0)]
+    );
     assert_eq!(mock.forwarded(), [TestRecord::new("a".to_owned(), 41, 7)]);
-    assert!(mock.take_commit_request() && !mock.take_commit_request() && mock.scheduled().is_empty());
-    assert!(mock.context().key_value_store::<String, i64>("absent").is_err());
+    assert!(
+        mock.take_commit_request() && !mock.take_commit_request() && mock.scheduled().is_empty()
+    );
+    assert!(
+        mock.context()
+            .key_value_store::<String, i64>("absent")
+            .is_err()
+    );
 }
 
 /// An operator over time, on the stream `in`.
@@ -197,13 +276,19 @@ const SECOND: Duration = Duration::from_secs(1);
 fn operators_over_time() -> [(&'static str, OverTime); 8] {
     [
         ("hopping", |lines, _| {
-            let windows = TimeWindows::of_size(2 * SECOND).advance_by(SECOND).grace(SECOND);
+            let windows = TimeWindows::of_size(2 * SECOND)
+                .advance_by(SECOND)
+                .grace(SECOND);
             let counts = lines.group_by_key().windowed_by(windows).count("counts");
             counts.suppress_until_window_closes(Buffer::unbounded());
         }),
         ("closing", |lines, _| {
-            let windowed = lines.group_by_key().windowed_by(TimeWindows::of_size(SECOND));
-            windowed.emit_strategy(EmitStrategy::OnWindowClose).count("counts");
+            let windowed = lines
+                .group_by_key()
+                .windowed_by(TimeWindows::of_size(SECOND));
+            windowed
+                .emit_strategy(EmitStrategy::OnWindowClose)
+                .count("counts");
         }),
         ("sliding", |lines, _| {
             lines
@@ -213,19 +298,31 @@ fn operators_over_time() -> [(&'static str, OverTime); 8] {
         }),
         ("sessions", |lines, _| {
             let sessions = SessionWindows::of_inactivity_gap(SECOND).grace(SECOND);
-            lines.group_by_key().windowed_by_sessions(sessions).count("counts");
+            lines
+                .group_by_key()
+                .windowed_by_sessions(sessions)
+                .count("counts");
         }),
         ("final sessions", |lines, _| {
-            let windowed =
-                lines.group_by_key().windowed_by_sessions(SessionWindows::of_inactivity_gap(SECOND));
-            windowed.emit_strategy(EmitStrategy::OnWindowClose).count("counts");
+            let windowed = lines
+                .group_by_key()
+                .windowed_by_sessions(SessionWindows::of_inactivity_gap(SECOND));
+            windowed
+                .emit_strategy(EmitStrategy::OnWindowClose)
+                .count("counts");
         }),
         ("outer join", |lines, builder| {
             let windows = JoinWindows::of_difference(SECOND).grace(SECOND);
-            lines.outer_join(&builder.stream::<String, String>("other"), |_, _| String::new(), windows);
+            lines.outer_join(
+                &builder.stream::<String, String>("other"),
+                |_, _| String::new(),
+                windows,
+            );
         }),
         ("suppress", |lines, _| {
-            lines.to_table("rows").suppress_for(SECOND, Buffer::unbounded());
+            lines
+                .to_table("rows")
+                .suppress_for(SECOND, Buffer::unbounded());
         }),
         ("versions", |lines, _| {
             lines.to_table(Materialized::named("rows").versioned(SECOND));
@@ -240,14 +337,31 @@ fn timestamps_that_jump_to_the_end_of_time_and_back_fail_no_operator() {
         let builder = StreamsBuilder::new();
         operator(builder.stream("in"), &builder);
         let mut driver = TopologyTestDriver::new(&builder.build()?, StreamsConfig::new("app", ""))?;
-        for timestamp in [5000, 0, 1 << 50, i64::MAX - 1500, i64::MAX - 1, i64::MAX, i64::MAX, 5000, 0] {
-            driver.pipe("in", TestRecord::new("key".to_owned(), "value".to_owned(), timestamp))?;
+        for timestamp in [
+            5000,
+            0,
+            1 << 50,
+            i64::MAX - 1500,
+            i64::MAX - 1,
+            i64::MAX,
+            i64::MAX,
+            5000,
+            0,
+        ] {
+            driver.pipe(
+                "in",
+                TestRecord::new("key".to_owned(), "value".to_owned(), timestamp),
+            )?;
             driver.advance_wall_clock(1000)?;
         }
         Ok(())
     };
-    let outcomes =
-        operators_over_time().map(|(name, operator)| (name, std::panic::catch_unwind(|| survives(operator))));
-    let failed = Vec::from_iter(outcomes.iter().filter(|(_, outcome)| !matches!(outcome, Ok(Ok(())))));
+    let outcomes = operators_over_time()
+        .map(|(name, operator)| (name, std::panic::catch_unwind(|| survives(operator))));
+    let failed = Vec::from_iter(
+        outcomes
+            .iter()
+            .filter(|(_, outcome)| !matches!(outcome, Ok(Ok(())))),
+    );
     assert!(failed.is_empty(), "{failed:?}");
 }

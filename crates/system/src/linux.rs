@@ -25,13 +25,20 @@ pub fn syncs_volumes() -> bool {
 
 /// The first two numbers of a kernel's release, as in `5.15.0-91-generic`.
 fn kernel_version(release: &str) -> (u32, u32) {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse().unwrap_or(0));
+    let mut numbers = release
+        .split(|c: char| !c.is_ascii_digit())
+        .map(|number| number.parse().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
 /// Reads one byte without waiting. Where the kernel cannot tell, the page counts as cached, and its reader waits.
 pub fn is_page_cached(file: &File, position: u64) -> bool {
-    match rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT) {
+    match rustix::io::preadv2(
+        file,
+        &mut [IoSliceMut::new(&mut [0])],
+        position,
+        ReadWriteFlags::NOWAIT,
+    ) {
         Err(error) => error != Errno::AGAIN,
         // Linux 5.9 and 5.10 may say so in place of the error.
         Ok(0) => file.metadata().is_ok_and(|found| position >= found.len()),
@@ -55,7 +62,8 @@ pub fn forget_cached(file: &File) {
 /// volume. XFS reserves ahead by itself, and Btrfs would stop compressing.
 pub fn reserve(file: &File, position: u64, length: u64) {
     const EXT4: rustix::fs::FsWord = 0xef53;
-    if rustix::fs::fstatfs(file).is_ok_and(|it| it.f_type == EXT4 && it.f_bavail > it.f_blocks / 10) {
+    if rustix::fs::fstatfs(file).is_ok_and(|it| it.f_type == EXT4 && it.f_bavail > it.f_blocks / 10)
+    {
         let _ = rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, position, length);
     }
 }
@@ -63,14 +71,23 @@ pub fn reserve(file: &File, position: u64, length: u64) {
 /// Sends some of `bytes`. `more` says that something follows at once, so that a packet need not leave yet.
 #[inline]
 pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], more: bool) -> io::Result<usize> {
-    let flags = if more { SendFlags::MORE | SendFlags::NOSIGNAL } else { SendFlags::NOSIGNAL };
+    let flags = if more {
+        SendFlags::MORE | SendFlags::NOSIGNAL
+    } else {
+        SendFlags::NOSIGNAL
+    };
     Ok(rustix::net::send(socket, bytes, flags)?)
 }
 
 /// Sends some of `parts` with one call.
 #[inline]
 pub fn send_vectored(socket: BorrowedFd<'_>, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-    Ok(rustix::net::sendmsg(socket, parts, &mut Default::default(), SendFlags::NOSIGNAL)?)
+    Ok(rustix::net::sendmsg(
+        socket,
+        parts,
+        &mut Default::default(),
+        SendFlags::NOSIGNAL,
+    )?)
 }
 
 /// Sends some of a file's range from the page cache. After [`io::ErrorKind::Unsupported`] the caller has to copy.
@@ -95,7 +112,10 @@ pub fn set_corked(socket: BorrowedFd<'_>, is_corked: bool) {
 
 /// Makes the kernel end a connection whose peer takes none of the sent bytes for `limit`.
 pub fn limit_blocked_writes(socket: BorrowedFd<'_>, limit: Duration) -> io::Result<()> {
-    Ok(sockopt::set_tcp_user_timeout(socket, limit.as_millis() as u32)?)
+    Ok(sockopt::set_tcp_user_timeout(
+        socket,
+        limit.as_millis() as u32,
+    )?)
 }
 
 /// Lets other threads run before the calling one, for good. The threads that it starts inherit that.
@@ -118,7 +138,10 @@ mod tests {
             lower_thread_priority();
             niceness()
         });
-        assert_eq!((lowered.join().unwrap(), niceness()), ((before + 5).min(NICEST), before));
+        assert_eq!(
+            (lowered.join().unwrap(), niceness()),
+            ((before + 5).min(NICEST), before)
+        );
     }
 
     #[test]

@@ -52,7 +52,10 @@ pub fn send_vectored(socket: BorrowedFd<'_>, parts: &[IoSlice<'_>]) -> io::Resul
 /// Sends some of the first part that has bytes.
 #[cfg(windows)]
 pub fn send_vectored(socket: BorrowedFd<'_>, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-    parts.iter().find(|part| !part.is_empty()).map_or(Ok(0), |part| send(socket, part, false))
+    parts
+        .iter()
+        .find(|part| !part.is_empty())
+        .map_or(Ok(0), |part| send(socket, part, false))
 }
 
 /// Always fails with [`io::ErrorKind::Unsupported`], so the caller copies.
@@ -85,10 +88,15 @@ mod tests {
     fn bytes_arrive_in_order_and_a_file_is_left_to_the_caller() {
         let (sender, mut receiver) = UnixStream::pair().unwrap();
         assert_eq!(send(sender.as_fd(), b"ab", true).unwrap(), 2);
-        assert_eq!(send_vectored(sender.as_fd(), &[IoSlice::new(b"c"), IoSlice::new(b"de")]).unwrap(), 3);
+        assert_eq!(
+            send_vectored(sender.as_fd(), &[IoSlice::new(b"c"), IoSlice::new(b"de")]).unwrap(),
+            3
+        );
         let file = tempfile::tempfile().unwrap();
         assert_eq!(
-            send_file(sender.as_fd(), file.as_fd(), 0, 1).unwrap_err().kind(),
+            send_file(sender.as_fd(), file.as_fd(), 0, 1)
+                .unwrap_err()
+                .kind(),
             io::ErrorKind::Unsupported
         );
         drop(sender);

@@ -6,12 +6,19 @@ use std::path::Path;
 use crate::Result;
 
 /// Marker traits that programs on stable Rust cannot name.
-const UNSTABLE_MARKERS: [&str; 3] = [" Freeze for ", " UnsafeUnpin for ", " StructuralPartialEq for "];
+const UNSTABLE_MARKERS: [&str; 3] = [
+    " Freeze for ",
+    " UnsafeUnpin for ",
+    " StructuralPartialEq for ",
+];
 
 /// Returns the lines for a file of rustdoc's JSON.
 pub(crate) fn list(json: &Path) -> Result<BTreeSet<String>> {
-    let api = public_api::Builder::from_rustdoc_json(json).omit_blanket_impls(true).build();
-    let api = api.map_err(|error| format!("{}: {error}; see proof/api/Cargo.toml", json.display()))?;
+    let api = public_api::Builder::from_rustdoc_json(json)
+        .omit_blanket_impls(true)
+        .build();
+    let api =
+        api.map_err(|error| format!("{}: {error}; see proof/api/Cargo.toml", json.display()))?;
     let lines = api.items().map(|item| shorten(&item.to_string()));
     // A trait that a type lacks is no promise.
     let is_promise = |line: &String| {
@@ -35,7 +42,12 @@ fn shorten(line: &str) -> String {
         } else {
             // `Self::Item` and `T::Item` say more than `Item`, and stay.
             let is_module = piece.starts_with(|c: char| c.is_ascii_lowercase());
-            short.push_str(piece.rsplit_once("::").filter(|_| is_module).map_or(piece, |(_, name)| name));
+            short.push_str(
+                piece
+                    .rsplit_once("::")
+                    .filter(|_| is_module)
+                    .map_or(piece, |(_, name)| name),
+            );
         }
     }
     short
@@ -51,8 +63,15 @@ mod tests {
 
     #[test]
     fn only_the_path_of_the_item_is_kept() {
-        let line = "pub fn klamm_x::a::T::f(&self, klamm_x::inner::U<core::time::Duration>) -> Self::Item";
-        assert_eq!(shorten(line), "pub fn klamm_x::a::T::f(&self, U<Duration>) -> Self::Item");
-        assert_eq!(shorten("impl core::marker::Send for klamm_x::inner::U"), "impl Send for U");
+        let line =
+            "pub fn klamm_x::a::T::f(&self, klamm_x::inner::U<core::time::Duration>) -> Self::Item";
+        assert_eq!(
+            shorten(line),
+            "pub fn klamm_x::a::T::f(&self, U<Duration>) -> Self::Item"
+        );
+        assert_eq!(
+            shorten("impl core::marker::Send for klamm_x::inner::U"),
+            "impl Send for U"
+        );
     }
 }

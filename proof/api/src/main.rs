@@ -16,7 +16,15 @@ mod shapes;
 
 /// The libraries under the promise, each with the crates whose items it re-exports.
 const LIBRARIES: [(&str, &[&str]); 8] = [
-    ("klamm_client", &["klamm_net", "klamm_protocol", "klamm_records", "klamm_security"]),
+    (
+        "klamm_client",
+        &[
+            "klamm_net",
+            "klamm_protocol",
+            "klamm_records",
+            "klamm_security",
+        ],
+    ),
     ("klamm_streams", &[]),
     ("klamm_embedded", &[]),
     ("klamm_connect", &["klamm_connect_api"]),
@@ -38,23 +46,44 @@ fn main() -> Result<ExitCode> {
     let mut is_kept = true;
     for (library, inner) in LIBRARIES {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("released/{library}.txt"));
-        let released = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+        let released =
+            fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         let today = describe(docs, library, inner)?;
-        let broken: Vec<&str> = released.lines().filter(|line| !today.contains(*line)).collect();
-        broken.iter().for_each(|line| println!("{library} has changed or lost: {line}"));
-        println!("{library}: {} of {} released lines are broken", broken.len(), released.lines().count());
+        let broken: Vec<&str> = released
+            .lines()
+            .filter(|line| !today.contains(*line))
+            .collect();
+        broken
+            .iter()
+            .for_each(|line| println!("{library} has changed or lost: {line}"));
+        println!(
+            "{library}: {} of {} released lines are broken",
+            broken.len(),
+            released.lines().count()
+        );
         is_kept &= broken.is_empty();
         if is_release && broken.is_empty() {
-            fs::write(file, today.iter().map(|line| format!("{line}\n")).collect::<String>())?;
+            fs::write(
+                file,
+                today
+                    .iter()
+                    .map(|line| format!("{line}\n"))
+                    .collect::<String>(),
+            )?;
         }
     }
-    Ok(if is_kept { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if is_kept {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// Returns the lines of a library. Rustdoc's JSON only names items of other crates, so they are read there.
 fn describe(docs: &Path, library: &str, inner: &[&str]) -> Result<BTreeSet<String>> {
     let json = |name: &str| docs.join(format!("{name}.json"));
-    let lines_of = |name: &str| -> Result<_> { Ok(&items::list(&json(name))? | &shapes::list(&json(name))?) };
+    let lines_of =
+        |name: &str| -> Result<_> { Ok(&items::list(&json(name))? | &shapes::list(&json(name))?) };
     let mut lines = lines_of(library)?;
     for name in inner {
         let reached = reexports::reached((library, &lines), (name, &lines_of(name)?));

@@ -5,8 +5,11 @@ use std::collections::BTreeSet;
 use crate::items::is_in_name;
 
 /// Items that the client exports under another name. Their lines keep the first one.
-const RENAMED: [(&str, &str); 3] =
-    [("Operation", "AclOperation"), ("ResourceType", "AclResourceType"), ("Hash", "ScramMechanism")];
+const RENAMED: [(&str, &str); 3] = [
+    ("Operation", "AclOperation"),
+    ("ResourceType", "AclResourceType"),
+    ("Hash", "ScramMechanism"),
+];
 
 /// A crate's name and its lines.
 type Described<'a> = (&'a str, &'a BTreeSet<String>);
@@ -15,15 +18,25 @@ type Described<'a> = (&'a str, &'a BTreeSet<String>);
 pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'_>) -> Vec<String> {
     let exports_all = own.contains(&format!("pub use {library}::<<{inner}::*>>"));
     let is_exported = |name: &str| {
-        let name = RENAMED.iter().find(|(inner, _)| *inner == name).map_or(name, |(_, outer)| outer);
+        let name = RENAMED
+            .iter()
+            .find(|(inner, _)| *inner == name)
+            .map_or(name, |(_, outer)| outer);
         exports_all || own.contains(&format!("pub use {library}::{name}"))
     };
     let (mut reached, mut names) = (Vec::new(), BTreeSet::new());
     for line in lines {
-        let Some((before, rest)) = line.split_once(&format!("{inner}::")) else { continue };
-        let (path, after) = rest.split_at(rest.find(|c| !is_in_name(c) && c != ':').unwrap_or(rest.len()));
-        let path: Vec<&str> =
-            path.split("::").skip_while(|name| !is_exported(name.trim_end_matches(':'))).collect();
+        let Some((before, rest)) = line.split_once(&format!("{inner}::")) else {
+            continue;
+        };
+        let (path, after) = rest.split_at(
+            rest.find(|c| !is_in_name(c) && c != ':')
+                .unwrap_or(rest.len()),
+        );
+        let path: Vec<&str> = path
+            .split("::")
+            .skip_while(|name| !is_exported(name.trim_end_matches(':')))
+            .collect();
         if !path.is_empty() {
             reached.push(format!("{before}{library}::{}{after}", path.join("::")));
             names.extend(path.into_iter().map(|name| name.trim_end_matches(':')));
@@ -31,7 +44,8 @@ pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'
     }
     // Implementations and shapes name their type without a path.
     let is_reached = |line: &&String| {
-        subject(line).is_some_and(|name| names.contains(name)) || exports_all && line.starts_with("impl")
+        subject(line).is_some_and(|name| names.contains(name))
+            || exports_all && line.starts_with("impl")
     };
     reached.extend(lines.iter().filter(is_reached).cloned());
     reached
@@ -44,8 +58,15 @@ fn subject(line: &str) -> Option<&str> {
         None => {
             let header = line.strip_prefix("impl")?;
             // An inherent implementation names its type first, or after its parameters.
-            let inherent = || header.strip_prefix(' ').or_else(|| Some(header.split_once("> ")?.1));
-            header.split_once(" for ").map(|(_, subject)| subject).or_else(inherent)?
+            let inherent = || {
+                header
+                    .strip_prefix(' ')
+                    .or_else(|| Some(header.split_once("> ")?.1))
+            };
+            header
+                .split_once(" for ")
+                .map(|(_, subject)| subject)
+                .or_else(inherent)?
         }
     };
     rest.split(|c| !is_in_name(c)).next()
@@ -64,7 +85,10 @@ mod tests {
             "impl Send for T",
             "impl Send for Tail",
         ];
-        let reached = reached(("klamm_x", &own), ("klamm_y", &inner.map(str::to_owned).into()));
+        let reached = reached(
+            ("klamm_x", &own),
+            ("klamm_y", &inner.map(str::to_owned).into()),
+        );
         assert_eq!(reached, ["pub fn klamm_x::T::f()", "impl Send for T"]);
     }
 }

@@ -39,7 +39,12 @@ pub(crate) struct Arguments {
     seconds: Option<u32>,
 
     /// What Klamm is compared with
-    #[arg(long, value_delimiter = ',', value_enum, default_value = "kafka,null,sendfile,librdkafka")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_enum,
+        default_value = "kafka,null,sendfile,librdkafka"
+    )]
     against: Vec<Target>,
 
     /// Do not measure Klamm itself
@@ -112,11 +117,20 @@ pub(crate) enum Mode {
 impl Arguments {
     /// The scenarios that are named; or all, or the quick ones.
     pub(crate) fn scenarios(&self) -> Result<Vec<Scenario>> {
-        let named =
-            |scenario: &Scenario| self.names.iter().any(|name| scenario.name.starts_with(name.as_str()));
+        let named = |scenario: &Scenario| {
+            self.names
+                .iter()
+                .any(|name| scenario.name.starts_with(name.as_str()))
+        };
         let all = scenario::all();
-        if let Some(unknown) = self.names.iter().find(|name| !all.iter().any(|s| s.name.starts_with(*name))) {
-            return Err(Failure::Other(format!("there is no scenario {unknown}; --list names all")));
+        if let Some(unknown) = self
+            .names
+            .iter()
+            .find(|name| !all.iter().any(|s| s.name.starts_with(*name)))
+        {
+            return Err(Failure::Other(format!(
+                "there is no scenario {unknown}; --list names all"
+            )));
         }
         let wanted = |scenario: &Scenario| match self.names.is_empty() {
             true => !self.no_run && (scenario.is_quick || !self.quick),
@@ -128,10 +142,22 @@ impl Arguments {
     pub(crate) fn plan(&self) -> Plan {
         let klamm = (!self.without_klamm).then_some(Target::Klamm);
         let other_build = self.other_build.as_ref().map(|_| Target::OtherBuild);
-        let against = self.against.iter().copied().filter(|target| Some(*target) != other_build);
-        let usual = if self.quick { Scale::quick() } else { Scale::full() };
+        let against = self
+            .against
+            .iter()
+            .copied()
+            .filter(|target| Some(*target) != other_build);
+        let usual = if self.quick {
+            Scale::quick()
+        } else {
+            Scale::full()
+        };
         Plan {
-            targets: klamm.into_iter().chain(other_build).chain(against).collect(),
+            targets: klamm
+                .into_iter()
+                .chain(other_build)
+                .chain(against)
+                .collect(),
             rounds: self.rounds(),
             scale: match self.seconds {
                 Some(seconds) => usual.lasting(Duration::from_secs(seconds.into())),
@@ -141,7 +167,8 @@ impl Arguments {
     }
 
     fn rounds(&self) -> u32 {
-        self.rounds.unwrap_or(if self.quick { ROUNDS_QUICK } else { ROUNDS })
+        self.rounds
+            .unwrap_or(if self.quick { ROUNDS_QUICK } else { ROUNDS })
     }
 
     pub(crate) fn data_folder(&self) -> PathBuf {

@@ -19,7 +19,10 @@ pub(crate) enum Failure {
     #[error("an answer: {0}")]
     Frame(#[from] FrameSizeError),
     #[error("{request} was refused: {code}")]
-    Refused { request: &'static str, code: ErrorCode },
+    Refused {
+        request: &'static str,
+        code: ErrorCode,
+    },
     #[error("{0}")]
     Other(String),
 }

@@ -23,8 +23,12 @@ impl Machine {
     pub(crate) fn look() -> Self {
         let info = |path: &str, key: &str| {
             let text = fs::read_to_string(path).unwrap_or_default();
-            let line = text.lines().find(|line| line.starts_with(key)).map(str::to_owned);
-            line.and_then(|line| Some(line.split_once(':')?.1.trim().to_owned())).unwrap_or_default()
+            let line = text
+                .lines()
+                .find(|line| line.starts_with(key))
+                .map(str::to_owned);
+            line.and_then(|line| Some(line.split_once(':')?.1.trim().to_owned()))
+                .unwrap_or_default()
         };
         let memory = info("/proc/meminfo", "MemTotal");
         let kib: u64 = memory.trim_end_matches(" kB").parse().unwrap_or(0);
@@ -58,8 +62,16 @@ impl Machine {
 
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cores, processor, memory_gib, kernel } = self;
-        write!(f, "{cores} cores of {processor}, {memory_gib} GiB, {kernel}, ")?;
+        let Self {
+            cores,
+            processor,
+            memory_gib,
+            kernel,
+        } = self;
+        write!(
+            f,
+            "{cores} cores of {processor}, {memory_gib} GiB, {kernel}, "
+        )?;
         write!(f, "Apache Kafka {KAFKA_VERSION} with a heap of 1 GB")
     }
 }
@@ -67,19 +79,33 @@ impl fmt::Display for Machine {
 /// Returns the time for which a virtual machine's cores wanted to run and its host did not let them, since its start.
 pub(crate) fn stolen_seconds() -> Result<f64> {
     let stat = fs::read_to_string(STAT).map_err(Failure::doing(STAT))?;
-    let ticks = stolen_ticks(&stat).ok_or_else(|| Failure::Other(format!("no stolen time in {STAT}")))?;
+    let ticks =
+        stolen_ticks(&stat).ok_or_else(|| Failure::Other(format!("no stolen time in {STAT}")))?;
     Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
 /// The first line has the sums of all cores: user, nice, system, idle, iowait, irq, softirq and then steal.
 fn stolen_ticks(stat: &str) -> Option<u64> {
-    stat.lines().next()?.strip_prefix("cpu ")?.split_whitespace().nth(7)?.parse().ok()
+    stat.lines()
+        .next()?
+        .strip_prefix("cpu ")?
+        .split_whitespace()
+        .nth(7)?
+        .parse()
+        .ok()
 }
 
 /// The first line of what a program says; empty if it cannot be run.
 pub(crate) fn said(program: &str, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output().map(|output| output.stdout);
-    String::from_utf8_lossy(&output.unwrap_or_default()).lines().next().unwrap_or_default().to_owned()
+    let output = Command::new(program)
+        .args(arguments)
+        .output()
+        .map(|output| output.stdout);
+    String::from_utf8_lossy(&output.unwrap_or_default())
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 #[cfg(test)]
@@ -88,7 +114,10 @@ mod tests {
 
     #[test]
     fn the_stolen_time_is_that_of_all_cores() {
-        assert_eq!(stolen_ticks("cpu  1 2 3 4 5 6 7 80 9 10\ncpu0 1 2 3 4 5 6 7 40 9 10\n"), Some(80));
+        assert_eq!(
+            stolen_ticks("cpu  1 2 3 4 5 6 7 80 9 10\ncpu0 1 2 3 4 5 6 7 40 9 10\n"),
+            Some(80)
+        );
         assert_eq!(stolen_ticks("cpu  1 2 3 4\ncpu0 1 2 3 4\n"), None);
     }
 }

@@ -7,7 +7,11 @@
 //! - Batches are prepared before the clock runs, so that the driver does little; where it was busy
 //!   nonetheless, the figure is marked.
 //! - Latencies count from the time a request was meant to leave.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it measured")]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a program that prints what it measured"
+)]
 
 mod arguments;
 mod counts;
@@ -48,15 +52,20 @@ fn main() -> ExitCode {
 
 fn run(arguments: &Arguments) -> Result<()> {
     match &arguments.mode {
-        Some(Mode::NullBroker { address, data, expired, reader }) => {
-            target::null::serve(*address, data, *expired, *reader)
-        }
+        Some(Mode::NullBroker {
+            address,
+            data,
+            expired,
+            reader,
+        }) => target::null::serve(*address, data, *expired, *reader),
         Some(Mode::SendfileLoop { address, file }) => target::sendfile::serve(*address, file),
         Some(Mode::ClientLoad(load)) => load.run(),
         Some(Mode::Headline(headline)) => headline.run(),
         Some(Mode::Counts(counts)) => counts.run(),
         None if arguments.list => {
-            scenario::all().iter().for_each(|scenario| println!("{:<24}{}", scenario.name, scenario.about));
+            scenario::all()
+                .iter()
+                .for_each(|scenario| println!("{:<24}{}", scenario.name, scenario.about));
             Ok(())
         }
         None => compare(arguments),
@@ -67,15 +76,30 @@ fn compare(arguments: &Arguments) -> Result<()> {
     let scenarios = arguments.scenarios()?;
     process::raise_descriptor_limit()?;
     let other_build = arguments.other_build.as_deref().map(existing).transpose()?;
-    let launcher = Launcher { klamm: klamm_binary(arguments)?, other_build, folder: arguments.data_folder() };
-    let stored = arguments.rest_from.iter().map(|path| read_json(path)).collect::<Result<Vec<_>>>()?;
+    let launcher = Launcher {
+        klamm: klamm_binary(arguments)?,
+        other_build,
+        folder: arguments.data_folder(),
+    };
+    let stored = arguments
+        .rest_from
+        .iter()
+        .map(|path| read_json(path))
+        .collect::<Result<Vec<_>>>()?;
     // A page of earlier figures alone names their machine.
     let earlier = stored.first().filter(|_| scenarios.is_empty());
-    let machine = earlier.and_then(|run| Machine::from_json(&run["machine"])).unwrap_or_else(Machine::look);
+    let machine = earlier
+        .and_then(|run| Machine::from_json(&run["machine"]))
+        .unwrap_or_else(Machine::look);
     println!("{machine}\n");
     // A run that is broken off leaves what it has.
-    let keep =
-        |results: &Results| write(arguments, &machine, &results.with_rest_from(&scenario::all(), &stored));
+    let keep = |results: &Results| {
+        write(
+            arguments,
+            &machine,
+            &results.with_rest_from(&scenario::all(), &stored),
+        )
+    };
     let results = rounds::run(&scenarios, &arguments.plan(), &launcher, keep)?;
     println!("\n{}", table::markdown(&results));
     Ok(())

@@ -14,7 +14,10 @@ pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
 
 /// The part of [`cpu_seconds`] that a JVM's compiler threads have used.
 pub(crate) fn compiler_seconds(pid: u32) -> Result<f64> {
-    thread_stats(pid).filter(|stat| stat.contains(" CompilerThre")).map(|stat| seconds_in(&stat)).sum()
+    thread_stats(pid)
+        .filter(|stat| stat.contains(" CompilerThre"))
+        .map(|stat| seconds_in(&stat))
+        .sum()
 }
 
 /// Whether no thread of the process runs, is ready to run or waits for the disk.
@@ -23,7 +26,10 @@ pub(crate) fn is_asleep(pid: u32) -> bool {
 }
 
 fn thread_stats(pid: u32) -> impl Iterator<Item = String> {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
     // A thread may end while the others are read.
     threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
 }
@@ -32,7 +38,10 @@ fn seconds_in(stat: &str) -> Result<f64> {
     // The name, in parentheses, may hold anything; what follows it is numbers.
     let after_name = stat.rsplit(')').next().unwrap_or_default();
     let fields: Vec<&str> = after_name.split_whitespace().collect();
-    let ticks: Option<u64> = [11, 12].iter().map(|at| fields.get(*at)?.parse::<u64>().ok()).sum();
+    let ticks: Option<u64> = [11, 12]
+        .iter()
+        .map(|at| fields.get(*at)?.parse::<u64>().ok())
+        .sum();
     let ticks = ticks.ok_or_else(|| Failure::Other(format!("no times in {stat}")))?;
     Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
@@ -48,7 +57,14 @@ pub(crate) fn resident_mib(pid: u32) -> Result<f64> {
 /// As many descriptors as the system lets this process have; brokers started from here inherit it.
 pub(crate) fn raise_descriptor_limit() -> Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).map_err(std::io::Error::from)?)
+    Ok(setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    )
+    .map_err(std::io::Error::from)?)
 }
 
 /// Sends SIGKILL to a child that has not been waited for.

@@ -51,7 +51,13 @@ impl Row {
     /// Notes a target's values; without any there is nothing to note.
     pub(crate) fn set(&mut self, target: Target, values: Vec<f64>, is_driver_bound: bool) {
         if let Some(series) = Series::new(values) {
-            self.series.insert(target, Series { is_driver_bound, ..series });
+            self.series.insert(
+                target,
+                Series {
+                    is_driver_bound,
+                    ..series
+                },
+            );
         }
     }
 
@@ -66,17 +72,23 @@ impl Row {
 
     /// A target's median divided by that of another. `None` if that is zero.
     pub(crate) fn ratio_of(&self, target: Target, other: Target) -> Option<f64> {
-        Some(self.series(target)?.median() / self.series(other)?.median()).filter(|ratio| ratio.is_finite())
+        Some(self.series(target)?.median() / self.series(other)?.median())
+            .filter(|ratio| ratio.is_finite())
     }
 
     /// Reads a row from the JSON of a run; `None` if that run did not measure it.
     fn from_json(scenario: &Scenario, metric: &Metric, run: &Value) -> Option<Self> {
-        let is_it = |row: &&Value| row["scenario"] == *scenario.name && row["metric"] == metric.name;
+        let is_it =
+            |row: &&Value| row["scenario"] == *scenario.name && row["metric"] == metric.name;
         let stored = run["rows"].as_array()?.iter().find(is_it)?;
         let mut row = Self::new(scenario, metric);
         for target in Target::value_variants() {
             let series = &stored["targets"][target.to_string()];
-            let values = series["values"].as_array().into_iter().flatten().filter_map(Value::as_f64);
+            let values = series["values"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_f64);
             row.set(*target, values.collect(), series["driver_bound"] == true);
         }
         (!row.series.is_empty()).then_some(row)
@@ -105,7 +117,10 @@ impl Series {
     /// `None` if there are no values.
     pub(crate) fn new(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
-        (!values.is_empty()).then_some(Self { values, is_driver_bound: false })
+        (!values.is_empty()).then_some(Self {
+            values,
+            is_driver_bound: false,
+        })
     }
 
     pub(crate) fn median(&self) -> f64 {
@@ -129,12 +144,20 @@ impl Results {
         let mut rows = Vec::new();
         for scenario in scenarios {
             for metric in &scenario.metrics {
-                let is_it = |row: &&Row| row.scenario == scenario.name && row.metric.name == metric.name;
-                let stored = || runs.iter().find_map(|run| Row::from_json(scenario, metric, run));
+                let is_it =
+                    |row: &&Row| row.scenario == scenario.name && row.metric.name == metric.name;
+                let stored = || {
+                    runs.iter()
+                        .find_map(|run| Row::from_json(scenario, metric, run))
+                };
                 rows.extend(self.rows.iter().find(is_it).cloned().or_else(stored));
             }
         }
-        Self { rows, failures: self.failures.clone(), left: self.left.clone() }
+        Self {
+            rows,
+            failures: self.failures.clone(),
+            left: self.left.clone(),
+        }
     }
 
     pub(crate) fn to_json(&self, machine: &Machine) -> Value {
@@ -160,15 +183,27 @@ mod tests {
             row
         };
         let stored = json!({ "rows": [row(0, 1.0).to_json(), row(1, 2.0).to_json()] });
-        let measured = Results { rows: vec![row(1, 3.0)], ..Results::default() };
+        let measured = Results {
+            rows: vec![row(1, 3.0)],
+            ..Results::default()
+        };
         let rows = measured.with_rest_from(&scenarios, &[stored]).rows;
-        let medians: Vec<_> = rows.iter().map(|row| row.series(Target::Klamm).unwrap().median()).collect();
+        let medians: Vec<_> = rows
+            .iter()
+            .map(|row| row.series(Target::Klamm).unwrap().median())
+            .collect();
         assert_eq!(medians, [1.0, 3.0]);
     }
 
     #[test]
     fn medians_of_odd_and_even_rounds() {
-        let median = |values: &[f64]| Series { values: values.to_vec(), is_driver_bound: false }.median();
+        let median = |values: &[f64]| {
+            Series {
+                values: values.to_vec(),
+                is_driver_bound: false,
+            }
+            .median()
+        };
         assert_eq!(median(&[3.0]), 3.0);
         assert_eq!(median(&[1.0, 2.0, 9.0]), 2.0);
         assert_eq!(median(&[1.0, 2.0, 4.0, 9.0]), 3.0);

@@ -27,8 +27,14 @@ pub(crate) fn run(
 ) -> Result<Results> {
     let shared = Shared::default();
     let topics = Cell::new(0);
-    let left = scenarios.iter().map(|scenario| scenario.name.clone()).collect();
-    let mut results = Results { left, ..Results::default() };
+    let left = scenarios
+        .iter()
+        .map(|scenario| scenario.name.clone())
+        .collect();
+    let mut results = Results {
+        left,
+        ..Results::default()
+    };
     keep(&results)?;
     let begin = Instant::now();
     for scenario in scenarios {
@@ -62,7 +68,11 @@ pub(crate) fn run(
         }
         results.rows.extend(rows(scenario, &runs));
         results.left.retain(|name| *name != scenario.name);
-        eprintln!("{} done after {:.1} minutes", scenario.name, begin.elapsed().as_secs_f64() / 60.0);
+        eprintln!(
+            "{} done after {:.1} minutes",
+            scenario.name,
+            begin.elapsed().as_secs_f64() / 60.0
+        );
         keep(&results)?;
     }
     Ok(results)
@@ -70,7 +80,10 @@ pub(crate) fn run(
 
 fn targets_of(scenario: &Scenario, plan: &Plan) -> impl Iterator<Item = Target> {
     let floor = scenario.floor;
-    plan.targets.iter().copied().filter(move |target| !target.is_floor() || floor == Some(*target))
+    plan.targets
+        .iter()
+        .copied()
+        .filter(move |target| !target.is_floor() || floor == Some(*target))
 }
 
 fn print_progress(scenario: &Scenario, target: Target, round: u32, figures: &Figures) {
@@ -87,7 +100,10 @@ fn rows(scenario: &Scenario, runs: &BTreeMap<Target, Vec<Figures>>) -> Vec<Row> 
     let row = |(at, metric): (usize, &_)| {
         let mut row = Row::new(scenario, metric);
         for (target, figures) in runs {
-            let values = figures.iter().filter_map(|figures| figures.values[at]).collect();
+            let values = figures
+                .iter()
+                .filter_map(|figures| figures.values[at])
+                .collect();
             let is_driver_bound = figures.iter().any(|figures| figures.is_driver_bound);
             row.set(*target, values, is_driver_bound);
         }

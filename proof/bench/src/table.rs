@@ -8,19 +8,40 @@ use crate::target::Target;
 const METHOD: &str = include_str!("method.md");
 /// Causes found by profiles, kept by hand: a run measures them anew and does not know why.
 const CAUSES: &str = include_str!("causes.md");
-const HEAD: [&str; 7] = ["", "", "Klamm", "Apache Kafka", "floor", "to Kafka", "to the floor"];
+const HEAD: [&str; 7] = [
+    "",
+    "",
+    "Klamm",
+    "Apache Kafka",
+    "floor",
+    "to Kafka",
+    "to the floor",
+];
 const OTHER_BUILD_HEAD: [&str; 2] = ["other build", "to the other build"];
 
 /// The rows as a Markdown table that can be read as plain text too.
 pub(crate) fn markdown(results: &Results) -> String {
-    let has_other_build = results.rows.iter().any(|row| row.series(Target::OtherBuild).is_some());
+    let has_other_build = results
+        .rows
+        .iter()
+        .any(|row| row.series(Target::OtherBuild).is_some());
     let line = |usual: [String; 7], other_build: [String; 2]| {
-        Vec::from_iter(usual.into_iter().chain(other_build.into_iter().filter(|_| has_other_build)))
+        Vec::from_iter(
+            usual
+                .into_iter()
+                .chain(other_build.into_iter().filter(|_| has_other_build)),
+        )
     };
-    let mut lines = vec![line(HEAD.map(str::to_owned), OTHER_BUILD_HEAD.map(str::to_owned))];
+    let mut lines = vec![line(
+        HEAD.map(str::to_owned),
+        OTHER_BUILD_HEAD.map(str::to_owned),
+    )];
     let mut previous = "";
     for row in &results.rows {
-        lines.push(line(cells(row, row.scenario != previous), other_build_cells(row)));
+        lines.push(line(
+            cells(row, row.scenario != previous),
+            other_build_cells(row),
+        ));
         previous = &row.scenario;
     }
     aligned(&lines)
@@ -38,7 +59,14 @@ pub(crate) fn page(results: &Results, machine: &Machine) -> String {
     }
     page + &section("Missed", results.rows.iter().flat_map(misses))
         + &format!("\n{CAUSES}")
-        + &section("Not measured", results.failures.iter().cloned().chain(results.left.iter().map(left)))
+        + &section(
+            "Not measured",
+            results
+                .failures
+                .iter()
+                .cloned()
+                .chain(results.left.iter().map(left)),
+        )
 }
 
 fn left(scenario: &String) -> String {
@@ -47,31 +75,61 @@ fn left(scenario: &String) -> String {
 
 /// A list under a heading; nothing where there is nothing to list.
 fn section(heading: &str, lines: impl IntoIterator<Item = String>) -> String {
-    let lines: String = lines.into_iter().map(|line| format!("- {line}\n")).collect();
-    if lines.is_empty() { lines } else { format!("\n## {heading}\n\n{lines}") }
+    let lines: String = lines
+        .into_iter()
+        .map(|line| format!("- {line}\n"))
+        .collect();
+    if lines.is_empty() {
+        lines
+    } else {
+        format!("\n## {heading}\n\n{lines}")
+    }
 }
 
 /// What a figure should be and is not. Where the floor itself misses what is aimed at, that is the reason.
 fn misses(row: &Row) -> Vec<String> {
-    let Row { scenario, metric, .. } = row;
+    let Row {
+        scenario, metric, ..
+    } = row;
     let miss = |value: Option<f64>, goal: Option<Goal>, of: &str| {
         let (value, goal) = (value?, goal?);
-        let missed = format!("`{scenario}`, {}: {}{of}, aimed at {goal}", metric.name, figure(value));
+        let missed = format!(
+            "`{scenario}`, {}: {}{of}, aimed at {goal}",
+            metric.name,
+            figure(value)
+        );
         (!goal.is_met(value)).then_some(missed)
     };
-    let floor = row.floor.and_then(|floor| Some((floor, row.ratio_of(floor, Target::Kafka)?)));
+    let floor = row
+        .floor
+        .and_then(|floor| Some((floor, row.ratio_of(floor, Target::Kafka)?)));
     let reason = match (floor, metric.against_kafka) {
         (Some((floor, ratio)), Some(goal)) if !goal.is_met(ratio) => {
             format!("; the floor ({floor}) is itself at {}", figure(ratio))
         }
         _ => String::new(),
     };
-    let of_floor = row.floor.map(|floor| format!(" of the floor ({floor})")).unwrap_or_default();
-    let against_kafka = miss(row.ratio(Target::Kafka), metric.against_kafka, " of Kafka's");
+    let of_floor = row
+        .floor
+        .map(|floor| format!(" of the floor ({floor})"))
+        .unwrap_or_default();
+    let against_kafka = miss(
+        row.ratio(Target::Kafka),
+        metric.against_kafka,
+        " of Kafka's",
+    );
     [
         against_kafka.map(|missed| missed + &reason),
-        miss(row.floor.and_then(|floor| row.ratio(floor)), metric.against_floor, &of_floor),
-        miss(row.series(Target::Klamm).map(Series::median), metric.absolute, ""),
+        miss(
+            row.floor.and_then(|floor| row.ratio(floor)),
+            metric.against_floor,
+            &of_floor,
+        ),
+        miss(
+            row.series(Target::Klamm).map(Series::median),
+            metric.absolute,
+            "",
+        ),
     ]
     .into_iter()
     .flatten()
@@ -87,18 +145,28 @@ fn cells(row: &Row, is_first: bool) -> [String; 7] {
         _ => String::new(),
     };
     [
-        if is_first { row.scenario.clone() } else { String::new() },
+        if is_first {
+            row.scenario.clone()
+        } else {
+            String::new()
+        },
         row.metric.name.to_owned(),
         figure(Target::Klamm) + &judged,
         figure(Target::Kafka),
         floor,
         ratio_cell(row.ratio(Target::Kafka), row.metric.against_kafka),
-        ratio_cell(row.floor.and_then(|floor| row.ratio(floor)), row.metric.against_floor),
+        ratio_cell(
+            row.floor.and_then(|floor| row.ratio(floor)),
+            row.metric.against_floor,
+        ),
     ]
 }
 
 fn other_build_cells(row: &Row) -> [String; 2] {
-    let figure = row.series(Target::OtherBuild).map(series_cell).unwrap_or_default();
+    let figure = row
+        .series(Target::OtherBuild)
+        .map(series_cell)
+        .unwrap_or_default();
     [figure, ratio_cell(row.ratio(Target::OtherBuild), None)]
 }
 
@@ -106,7 +174,12 @@ pub(crate) fn series_cell(series: &Series) -> String {
     let mark = if series.is_driver_bound { "*" } else { "" };
     match series.spread() {
         (low, high) if low == high => format!("{}{mark}", figure(low)),
-        (low, high) => format!("{}{mark} ({}–{})", figure(series.median()), figure(low), figure(high)),
+        (low, high) => format!(
+            "{}{mark} ({}–{})",
+            figure(series.median()),
+            figure(low),
+            figure(high)
+        ),
     }
 }
 
@@ -141,14 +214,25 @@ pub(crate) fn thousands(value: i64) -> String {
 
 /// Lines of a table, each column as wide as its widest cell.
 fn aligned(lines: &[Vec<String>]) -> String {
-    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
+    let width = |column: usize| {
+        lines
+            .iter()
+            .map(|line| line[column].chars().count())
+            .max()
+            .unwrap_or(0)
+    };
     let widths: Vec<usize> = (0..lines.first().map_or(0, Vec::len)).map(width).collect();
     let mut table = String::new();
     for (number, line) in lines.iter().enumerate() {
-        let padded = line.iter().zip(&widths).map(|(cell, width)| format!(" {cell:<width$} |"));
+        let padded = line
+            .iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!(" {cell:<width$} |"));
         table.push_str(&format!("|{}\n", padded.collect::<String>()));
         if number == 0 {
-            let rule = widths.iter().map(|width| format!("{}|", "-".repeat(width + 2)));
+            let rule = widths
+                .iter()
+                .map(|width| format!("{}|", "-".repeat(width + 2)));
             table.push_str(&format!("|{}\n", rule.collect::<String>()));
         }
     }
@@ -177,9 +261,18 @@ mod tests {
 
     #[test]
     fn goals_are_judged() {
-        assert_eq!(ratio_cell(Some(0.15), Some(Goal::AtMost(0.2))), "0.15 (≤ 0.2)");
-        assert_eq!(ratio_cell(Some(0.25), Some(Goal::AtMost(0.2))), "0.25 (not ≤ 0.2)");
-        assert_eq!(ratio_cell(Some(7.0), Some(Goal::AtLeast(6.0))), "7.00 (≥ 6)");
+        assert_eq!(
+            ratio_cell(Some(0.15), Some(Goal::AtMost(0.2))),
+            "0.15 (≤ 0.2)"
+        );
+        assert_eq!(
+            ratio_cell(Some(0.25), Some(Goal::AtMost(0.2))),
+            "0.25 (not ≤ 0.2)"
+        );
+        assert_eq!(
+            ratio_cell(Some(7.0), Some(Goal::AtLeast(6.0))),
+            "7.00 (≥ 6)"
+        );
         assert_eq!(ratio_cell(None, Some(Goal::AtLeast(6.0))), "");
     }
 
@@ -188,17 +281,32 @@ mod tests {
         let scenario = &crate::scenario::all()[0];
         let mut row = Row::new(scenario, &scenario.metrics[0]);
         row.set(Target::Klamm, vec![0.3], false);
-        let table = |row: &Row| markdown(&Results { rows: vec![row.clone()], ..Results::default() });
+        let table = |row: &Row| {
+            markdown(&Results {
+                rows: vec![row.clone()],
+                ..Results::default()
+            })
+        };
         assert!(!table(&row).contains("other build"));
         row.set(Target::OtherBuild, vec![0.6], false);
-        assert!(table(&row).replace(' ', "").ends_with("|0.60|0.50|\n"), "{}", table(&row));
+        assert!(
+            table(&row).replace(' ', "").ends_with("|0.60|0.50|\n"),
+            "{}",
+            table(&row)
+        );
         row.set(Target::OtherBuild, vec![0.0], false);
-        assert!(table(&row).replace(' ', "").ends_with("|0.0000||\n"), "{}", table(&row));
+        assert!(
+            table(&row).replace(' ', "").ends_with("|0.0000||\n"),
+            "{}",
+            table(&row)
+        );
     }
 
     #[test]
     fn what_is_missed_is_listed_with_the_floor_where_that_is_the_reason() {
-        let metric = Metric::new("CPU").against_kafka(Goal::AtMost(0.2)).against_floor(Goal::AtMost(1.5));
+        let metric = Metric::new("CPU")
+            .against_kafka(Goal::AtMost(0.2))
+            .against_floor(Goal::AtMost(1.5));
         let scenario = Scenario {
             name: "produce".to_owned(),
             about: String::new(),
@@ -212,8 +320,7 @@ mod tests {
         row.set(Target::Klamm, vec![0.5], false);
         row.set(Target::Kafka, vec![1.0], false);
         row.set(Target::Null, vec![0.4], false);
-        let missed =
-            "`produce`, CPU: 0.50 of Kafka's, aimed at ≤ 0.2; the floor (null broker) is itself at 0.40";
+        let missed = "`produce`, CPU: 0.50 of Kafka's, aimed at ≤ 0.2; the floor (null broker) is itself at 0.40";
         assert_eq!(misses(&row), [missed]);
         row.set(Target::Klamm, vec![0.1], false);
         assert_eq!(misses(&row), [""; 0]);

@@ -107,16 +107,23 @@ impl Arguments {
     /// The binary that was named, or the one that the sources make, in the profile in which this program was
     /// made.
     pub(crate) fn klamm(&self) -> Result<PathBuf> {
-        self.klamm.clone().map_or_else(klamm_peers::build_klamm, Ok).map_err(Failure::new)
+        self.klamm
+            .clone()
+            .map_or_else(klamm_peers::build_klamm, Ok)
+            .map_err(Failure::new)
     }
 
     /// Puts the node settings that `--streams` and `--minutes` need before those of `--set`.
     pub(crate) fn with_node_settings(mut self) -> Self {
         if self.minutes.is_some() {
-            self.set.splice(..0, crate::judges::NODE_SETTINGS.iter().map(ToString::to_string));
+            self.set.splice(
+                ..0,
+                crate::judges::NODE_SETTINGS.iter().map(ToString::to_string),
+            );
         }
         if self.streams.or(self.minutes).is_some() {
-            self.set.splice(..0, STREAMS_NODE_SETTINGS.iter().map(ToString::to_string));
+            self.set
+                .splice(..0, STREAMS_NODE_SETTINGS.iter().map(ToString::to_string));
         }
         self
     }
@@ -125,7 +132,11 @@ impl Arguments {
     pub(crate) fn kinds(&self) -> Vec<Kind> {
         match self.faults.as_slice() {
             [] if rustix::process::geteuid().is_root() => Kind::ALL.to_vec(),
-            [] => Kind::ALL.iter().copied().filter(|kind| *kind != Kind::FullDisk).collect(),
+            [] => Kind::ALL
+                .iter()
+                .copied()
+                .filter(|kind| *kind != Kind::FullDisk)
+                .collect(),
             faults => faults.to_vec(),
         }
     }

@@ -34,7 +34,9 @@ fn check_ports(arguments: &Arguments) -> Result<()> {
     for node in 1..=arguments.nodes {
         for port in Ports::of(arguments.base_port, node).all() {
             std::net::TcpListener::bind(("127.0.0.1", port)).map_err(|error| {
-                Failure::new(format!("port {port} cannot be used: {error}; see --base-port"))
+                Failure::new(format!(
+                    "port {port} cannot be used: {error}; see --base-port"
+                ))
             })?;
         }
     }
@@ -43,18 +45,27 @@ fn check_ports(arguments: &Arguments) -> Result<()> {
 
 impl Cluster {
     /// Formats and starts all nodes in this folder.
-    pub(crate) async fn start(arguments: &Arguments, folder: &Path, has_own_disks: bool) -> Result<Self> {
+    pub(crate) async fn start(
+        arguments: &Arguments,
+        folder: &Path,
+        has_own_disks: bool,
+    ) -> Result<Self> {
         check_ports(arguments)?;
         let klamm = arguments.klamm()?;
         let command: Vec<String> = match &arguments.node_command {
             Some(command) => command.split_whitespace().map(str::to_owned).collect(),
             // With their input a node's end follows ours, however that comes.
-            None => [&*klamm.display().to_string(), "start", "--stop-with-stdin", "--config"]
-                .map(str::to_owned)
-                .into(),
+            None => [
+                &*klamm.display().to_string(),
+                "start",
+                "--stop-with-stdin",
+                "--config",
+            ]
+            .map(str::to_owned)
+            .into(),
         };
-        let nodes =
-            (1..=arguments.nodes).map(|id| Node::new(id, folder.join(format!("node-{id}")), command.clone()));
+        let nodes = (1..=arguments.nodes)
+            .map(|id| Node::new(id, folder.join(format!("node-{id}")), command.clone()));
         let mut cluster = Self {
             nodes: nodes.collect::<Result<_>>()?,
             wires: Wires::new(),
@@ -64,13 +75,20 @@ impl Cluster {
             has_static_voters: arguments.static_voters,
         };
         if has_own_disks {
-            cluster.nodes.iter_mut().try_for_each(|node| node.mount_disk(DISK_MEGABYTES))?;
+            cluster
+                .nodes
+                .iter_mut()
+                .try_for_each(|node| node.mount_disk(DISK_MEGABYTES))?;
         }
         cluster.format(arguments)?;
         for node in 1..=arguments.nodes {
             let ports = Ports::of(arguments.base_port, node);
-            cluster.wires.lead(node, ports.brokers_proxy(), ports.brokers());
-            cluster.wires.lead(node, ports.controllers_proxy(), ports.controllers());
+            cluster
+                .wires
+                .lead(node, ports.brokers_proxy(), ports.brokers());
+            cluster
+                .wires
+                .lead(node, ports.controllers_proxy(), ports.controllers());
         }
         cluster.start_all()?;
         Ok(cluster)
@@ -83,7 +101,11 @@ impl Cluster {
             has_static_voters: arguments.static_voters,
             set: &arguments.set,
         };
-        let ids = self.nodes.iter().map(|_| random_uuid(&self.klamm)).collect::<Result<Vec<_>>>()?;
+        let ids = self
+            .nodes
+            .iter()
+            .map(|_| random_uuid(&self.klamm))
+            .collect::<Result<Vec<_>>>()?;
         let voters = settings.initial_controllers(&ids);
         for node in &self.nodes {
             std::fs::write(node.settings(), settings.properties(node.id, &node.data()))?;
@@ -100,7 +122,8 @@ impl Cluster {
 
     /// Where clients reach the nodes, each by itself.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        let address = |node: &Node| format!("127.0.0.1:{}", Ports::of(self.base_port, node.id).clients());
+        let address =
+            |node: &Node| format!("127.0.0.1:{}", Ports::of(self.base_port, node.id).clients());
         self.nodes.iter().map(address).collect()
     }
 
@@ -110,8 +133,10 @@ impl Cluster {
 
     pub(crate) fn admin(&self) -> Result<Admin> {
         let patience = ("default.api.timeout.ms", "20000");
-        let config =
-            AdminConfig::from_properties([("bootstrap.servers", self.bootstrap().as_str()), patience])?;
+        let config = AdminConfig::from_properties([
+            ("bootstrap.servers", self.bootstrap().as_str()),
+            patience,
+        ])?;
         Ok(Admin::new(config))
     }
 
@@ -134,7 +159,11 @@ impl Cluster {
 
     pub(crate) fn start_all(&mut self) -> Result<()> {
         self.nodes.iter_mut().try_for_each(Node::start)?;
-        let pids = self.nodes.iter().filter_map(|node| Some((node.id, node.pid()?))).collect();
+        let pids = self
+            .nodes
+            .iter()
+            .filter_map(|node| Some((node.id, node.pid()?)))
+            .collect();
         self.wires.set_pids(pids);
         Ok(())
     }
@@ -145,7 +174,10 @@ impl Cluster {
         if !node.stop().await? {
             return Err(Failure::new(format!("node {id} does not stop on SIGTERM")));
         }
-        std::fs::write(node.settings(), std::fs::read_to_string(node.settings())? + lines)?;
+        std::fs::write(
+            node.settings(),
+            std::fs::read_to_string(node.settings())? + lines,
+        )?;
         self.start_all()
     }
 
@@ -159,7 +191,11 @@ impl Cluster {
     }
 
     fn others(&self, id: u16) -> Vec<u16> {
-        self.nodes.iter().map(|node| node.id).filter(|other| *other != id).collect()
+        self.nodes
+            .iter()
+            .map(|node| node.id)
+            .filter(|other| *other != id)
+            .collect()
     }
 
     /// Lets the fault happen, last, and be over.
@@ -188,20 +224,35 @@ impl Cluster {
             Kind::KillAll => self.nodes.iter_mut().try_for_each(Node::kill)?,
             Kind::Restart => {
                 if !self.node(draw.node).stop().await? {
-                    return Err(Failure::new(format!("node {} does not stop on SIGTERM", draw.node)));
+                    return Err(Failure::new(format!(
+                        "node {} does not stop on SIGTERM",
+                        draw.node
+                    )));
                 }
             }
             Kind::Pause => self.node(draw.node).pause()?,
             Kind::Wipe => {
                 self.node(draw.node).kill()?;
                 self.node(draw.node).wipe()?;
-                let joins = if self.has_static_voters { &[][..] } else { &["--no-initial-controllers"] };
+                let joins = if self.has_static_voters {
+                    &[][..]
+                } else {
+                    &["--no-initial-controllers"]
+                };
                 self.format_node(&self.nodes[usize::from(draw.node) - 1], joins)?;
             }
-            Kind::Isolate => others.iter().for_each(|other| cut_both(&self.wires, *other, Cut::Reset)),
-            Kind::Silence => others.iter().for_each(|other| cut_both(&self.wires, *other, Cut::Silent)),
-            Kind::Mute => others.iter().for_each(|other| self.wires.cut(draw.node, *other, Cut::Silent)),
-            Kind::Deafen => others.iter().for_each(|other| self.wires.cut(*other, draw.node, Cut::Silent)),
+            Kind::Isolate => others
+                .iter()
+                .for_each(|other| cut_both(&self.wires, *other, Cut::Reset)),
+            Kind::Silence => others
+                .iter()
+                .for_each(|other| cut_both(&self.wires, *other, Cut::Silent)),
+            Kind::Mute => others
+                .iter()
+                .for_each(|other| self.wires.cut(draw.node, *other, Cut::Silent)),
+            Kind::Deafen => others
+                .iter()
+                .for_each(|other| self.wires.cut(*other, draw.node, Cut::Silent)),
             Kind::Part => cut_both(&self.wires, draw.other, Cut::Reset),
             Kind::FullDisk => self.node(draw.node).fill_disk()?,
         }
@@ -236,15 +287,24 @@ impl Cluster {
     /// The directory that a node votes with.
     async fn directory_of(&self, node: u16) -> Result<Uuid> {
         let quorum = self.admin()?.describe_quorum().await?;
-        let voter = quorum.voters.iter().find(|voter| voter.id == i32::from(node));
-        voter.map(|voter| voter.directory_id).ok_or_else(|| Failure::new(format!("node {node} is no voter")))
+        let voter = quorum
+            .voters
+            .iter()
+            .find(|voter| voter.id == i32::from(node));
+        voter
+            .map(|voter| voter.directory_id)
+            .ok_or_else(|| Failure::new(format!("node {node} is no voter")))
     }
 
     /// The directory that a node's disk was formatted as.
     fn own_directory_of(&self, node: u16) -> Result<Uuid> {
-        let path = self.nodes[usize::from(node) - 1].data().join("meta.properties");
+        let path = self.nodes[usize::from(node) - 1]
+            .data()
+            .join("meta.properties");
         let properties = std::fs::read_to_string(path)?;
-        let id = properties.lines().find_map(|line| line.strip_prefix("directory.id="));
+        let id = properties
+            .lines()
+            .find_map(|line| line.strip_prefix("directory.id="));
         id.and_then(|id| id.parse().ok())
             .ok_or_else(|| Failure::new(format!("node {node} has no directory id")))
     }
@@ -258,10 +318,14 @@ impl Cluster {
             match step {
                 Ok(true) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
-                    return Err(Failure::new(format!("node {node} does not get its vote back: {error}")));
+                    return Err(Failure::new(format!(
+                        "node {node} does not get its vote back: {error}"
+                    )));
                 }
                 Ok(false) if Instant::now() >= deadline => {
-                    return Err(Failure::new(format!("node {node} does not follow the metadata log")));
+                    return Err(Failure::new(format!(
+                        "node {node} does not follow the metadata log"
+                    )));
                 }
                 Ok(false) | Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
             }
@@ -271,20 +335,29 @@ impl Cluster {
     /// Whether the node votes with its new disk.
     async fn rejoin_step(&self, admin: &Admin, node: u16, before: Uuid) -> Result<bool> {
         let id = i32::from(node);
-        let Quorum { voters, observers, .. } = admin.describe_quorum().await?;
+        let Quorum {
+            voters, observers, ..
+        } = admin.describe_quorum().await?;
         // The leader remembers observers that are no more, so the disk itself says which is meant.
         let own = self.own_directory_of(node)?;
-        if voters.iter().any(|voter| voter.id == id && voter.directory_id == own) {
+        if voters
+            .iter()
+            .any(|voter| voter.id == id && voter.directory_id == own)
+        {
             return Ok(true);
         }
-        let new = observers.iter().find(|observer| observer.id == id && observer.directory_id == own);
+        let new = observers
+            .iter()
+            .find(|observer| observer.id == id && observer.directory_id == own);
         let Some(new) = new else { return Ok(false) };
         if voters.iter().any(|voter| voter.id == id) {
             admin.remove_raft_voter(id, before).await?;
         }
         let port = Ports::of(self.base_port, node).controllers_proxy();
         let listener = ("CONTROLLER".to_owned(), "127.0.0.1".to_owned(), port);
-        admin.add_raft_voter(id, new.directory_id, &[listener]).await?;
+        admin
+            .add_raft_voter(id, new.directory_id, &[listener])
+            .await?;
         Ok(true)
     }
 }
@@ -294,8 +367,9 @@ fn random_uuid(klamm: &Path) -> Result<String> {
 }
 
 pub(crate) fn output_of(command: &mut Command) -> Result<String> {
-    let output =
-        command.output().map_err(|error| Failure::new(format!("cannot run {command:?}: {error}")))?;
+    let output = command
+        .output()
+        .map_err(|error| Failure::new(format!("cannot run {command:?}: {error}")))?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
         return Err(Failure::new(format!("{command:?}: {}", said.trim())));

@@ -17,7 +17,9 @@ pub(crate) async fn run(arguments: &Arguments, seed: u64, folder: &Path) -> Resu
     let kinds = arguments.kinds();
     let has_own_disks = kinds.contains(&Kind::FullDisk);
     let mut cluster = Cluster::start(arguments, folder, has_own_disks).await?;
-    if let Err(missing) = sync::wait(&cluster.addresses(), arguments.sync_within(), || Ok(())).await? {
+    if let Err(missing) =
+        sync::wait(&cluster.addresses(), arguments.sync_within(), || Ok(())).await?
+    {
         println!("the cluster does not come up: {missing}");
         return Ok(false);
     }
@@ -26,13 +28,27 @@ pub(crate) async fn run(arguments: &Arguments, seed: u64, folder: &Path) -> Resu
         true => Some(ForeignClients::start(&admin, cluster.bootstrap()).await?),
         false => None,
     };
-    let load = Load::start(&admin, &cluster.bootstrap(), arguments.producers, arguments.rate).await?;
+    let load = Load::start(
+        &admin,
+        &cluster.bootstrap(),
+        arguments.producers,
+        arguments.rate,
+    )
+    .await?;
     let mut draws = Draws::new(seed, arguments.nodes, kinds);
     let mut rows = Vec::new();
     let mut complaints = Vec::new();
     print_header();
     for cycle in 1..=arguments.cycles {
-        let row = suffer(&mut cluster, &load, arguments, &mut draws, cycle, &mut complaints).await?;
+        let row = suffer(
+            &mut cluster,
+            &load,
+            arguments,
+            &mut draws,
+            cycle,
+            &mut complaints,
+        )
+        .await?;
         print_row(&row);
         let is_in_sync = row.in_sync_after.is_some();
         if let Some(clients) = foreign.take_if(|_| is_in_sync) {
@@ -73,7 +89,10 @@ async fn suffer(
     load.take_longest_gap();
     cluster.suffer(&draw).await?;
     let addresses = cluster.addresses();
-    let in_sync = sync::wait(&addresses, arguments.sync_within(), || cluster.revive_after(&draw)).await?;
+    let in_sync = sync::wait(&addresses, arguments.sync_within(), || {
+        cluster.revive_after(&draw)
+    })
+    .await?;
     for node in cluster.died()? {
         complaints.push(format!("node {node} ended by itself in cycle {cycle}"));
     }
@@ -91,7 +110,13 @@ async fn suffer(
 }
 
 pub(crate) fn judge(told: Told, mut complaints: Vec<String>) -> bool {
-    let Told { acknowledged, tailed, stored, unknown, complaints: of_consumer } = told;
+    let Told {
+        acknowledged,
+        tailed,
+        stored,
+        unknown,
+        complaints: of_consumer,
+    } = told;
     complaints.extend(of_consumer);
     let count = |part: &crate::history::ByPartition| part.values().map(Vec::len).sum::<usize>();
     println!(
@@ -101,10 +126,24 @@ pub(crate) fn judge(told: Told, mut complaints: Vec<String>) -> bool {
         count(&tailed)
     );
     let readings = vec![Reading::of("klamm-client", &tailed)];
-    let violations = check(&History { acknowledged, readings, stored, ..History::default() });
-    complaints.iter().for_each(|complaint| println!("{complaint}"));
+    let violations = check(&History {
+        acknowledged,
+        readings,
+        stored,
+        ..History::default()
+    });
+    complaints
+        .iter()
+        .for_each(|complaint| println!("{complaint}"));
     print_violations(&Vec::from_iter(violations.iter().map(ToString::to_string)));
     let is_clean = violations.is_empty() && complaints.is_empty();
-    println!("{}", if is_clean { "every promise was kept" } else { "NOT every promise was kept" });
+    println!(
+        "{}",
+        if is_clean {
+            "every promise was kept"
+        } else {
+            "NOT every promise was kept"
+        }
+    );
     is_clean
 }

@@ -61,7 +61,11 @@ impl Kind {
 
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.to_possible_value().as_ref().map_or("", |value| value.get_name()))
+        f.write_str(
+            self.to_possible_value()
+                .as_ref()
+                .map_or("", |value| value.get_name()),
+        )
     }
 }
 
@@ -88,7 +92,11 @@ pub(crate) struct Draws {
 
 impl Draws {
     pub(crate) fn new(seed: u64, nodes: u16, kinds: Vec<Kind>) -> Self {
-        Self { random: Random::new(seed), nodes, kinds }
+        Self {
+            random: Random::new(seed),
+            nodes,
+            kinds,
+        }
     }
 
     pub(crate) fn draw(&mut self) -> Draw {
@@ -120,11 +128,22 @@ mod tests {
         let drawn = draw(7);
         assert_eq!(drawn, draw(7));
         assert_ne!(drawn, draw(8));
-        assert!(Kind::ALL.iter().all(|kind| drawn.iter().any(|draw| draw.kind == *kind)));
+        assert!(
+            Kind::ALL
+                .iter()
+                .all(|kind| drawn.iter().any(|draw| draw.kind == *kind))
+        );
         for draw in drawn {
-            assert!((1..=3).contains(&draw.node) && (1..=3).contains(&draw.other) && draw.node != draw.other);
+            assert!(
+                (1..=3).contains(&draw.node)
+                    && (1..=3).contains(&draw.other)
+                    && draw.node != draw.other
+            );
             let (least, most) = draw.kind.duration_ms();
-            assert!((least..=most).contains(&(draw.lasts.as_millis() as u64)), "{draw:?}");
+            assert!(
+                (least..=most).contains(&(draw.lasts.as_millis() as u64)),
+                "{draw:?}"
+            );
         }
     }
 }

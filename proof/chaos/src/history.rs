@@ -14,7 +14,10 @@ pub(crate) const TRANSACTION_RECORDS: u64 = 4;
 
 impl Number {
     pub(crate) fn transaction(self) -> Transaction {
-        Transaction { producer: self.producer, index: self.sequence / TRANSACTION_RECORDS }
+        Transaction {
+            producer: self.producer,
+            index: self.sequence / TRANSACTION_RECORDS,
+        }
     }
 
     pub(crate) fn to_value(self) -> String {
@@ -23,7 +26,10 @@ impl Number {
 
     pub(crate) fn from_value(value: &[u8]) -> Option<Self> {
         let (producer, sequence) = std::str::from_utf8(value).ok()?.split_once(' ')?;
-        Some(Self { producer: producer.parse().ok()?, sequence: sequence.parse().ok()? })
+        Some(Self {
+            producer: producer.parse().ok()?,
+            sequence: sequence.parse().ok()?,
+        })
     }
 }
 
@@ -97,7 +103,9 @@ impl Reading {
     pub(crate) fn of(client: &'static str, read: &ByPartition) -> Self {
         Self {
             client,
-            steps: records(read).map(|(partition, placed)| Step::Read(partition, placed)).collect(),
+            steps: records(read)
+                .map(|(partition, placed)| Step::Read(partition, placed))
+                .collect(),
         }
     }
 
@@ -109,11 +117,15 @@ impl Reading {
     }
 
     pub(crate) fn assignments(&self) -> usize {
-        self.steps.iter().filter(|step| **step == Step::Assigned).count()
+        self.steps
+            .iter()
+            .filter(|step| **step == Step::Assigned)
+            .count()
     }
 }
 
 /// Returns all records with their partitions.
 pub(crate) fn records(all: &ByPartition) -> impl Iterator<Item = (i32, Placed)> {
-    all.iter().flat_map(|(partition, records)| records.iter().map(|placed| (*partition, *placed)))
+    all.iter()
+        .flat_map(|(partition, records)| records.iter().map(|placed| (*partition, *placed)))
 }

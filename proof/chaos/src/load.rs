@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use klamm_client::{
-    Admin, ConsumeError, Consumer, ConsumerConfig, Delivery, Event, IsolationLevel, NewTopic, OffsetSpec,
-    Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
+    Admin, ConsumeError, Consumer, ConsumerConfig, Delivery, Event, IsolationLevel, NewTopic,
+    OffsetSpec, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -62,16 +62,33 @@ pub(crate) struct Told {
 
 impl Load {
     /// Creates the topic and begins.
-    pub(crate) async fn start(admin: &Admin, bootstrap: &str, producers: u8, rate: u32) -> Result<Self> {
-        let topic =
-            NewTopic { partitions: Some(PARTITIONS), replication_factor: Some(3), ..NewTopic::new(TOPIC) };
+    pub(crate) async fn start(
+        admin: &Admin,
+        bootstrap: &str,
+        producers: u8,
+        rate: u32,
+    ) -> Result<Self> {
+        let topic = NewTopic {
+            partitions: Some(PARTITIONS),
+            replication_factor: Some(3),
+            ..NewTopic::new(TOPIC)
+        };
         for (name, created) in admin.create_topics(&[topic], false).await? {
             created.map_err(|refusal| Failure::new(format!("topic {name}: {refusal}")))?;
         }
         let seen = Arc::new(Seen::default());
         let login = Login::default();
-        let tail = tokio::spawn(tail(Consumer::new(consumer_config(bootstrap, &login)?)?, Arc::clone(&seen)));
-        let mut load = Self { seen, producers: Vec::new(), tail, bootstrap: bootstrap.to_owned(), login };
+        let tail = tokio::spawn(tail(
+            Consumer::new(consumer_config(bootstrap, &login)?)?,
+            Arc::clone(&seen),
+        ));
+        let mut load = Self {
+            seen,
+            producers: Vec::new(),
+            tail,
+            bootstrap: bootstrap.to_owned(),
+            login,
+        };
         load.add_producers(producers, rate)?;
         Ok(load)
     }
@@ -91,8 +108,8 @@ impl Load {
 
     fn add_producers(&mut self, count: u8, rate: u32) -> Result<()> {
         for _ in 0..count {
-            let id =
-                u8::try_from(self.producers.len() + 1).map_err(|_| Failure::new("too many producers"))?;
+            let id = u8::try_from(self.producers.len() + 1)
+                .map_err(|_| Failure::new("too many producers"))?;
             let config = ProducerConfig::from_properties(self.login.with(&[
                 ("bootstrap.servers", &self.bootstrap),
                 ("acks", "all"),
@@ -127,7 +144,9 @@ impl Load {
     pub(crate) async fn finish(self, admin: &Admin) -> Result<Told> {
         self.seen.stopped.store(u8::MAX, Ordering::Relaxed);
         for producer in self.producers {
-            producer.await.map_err(|error| Failure::new(format!("a producer: {error}")))?;
+            producer
+                .await
+                .map_err(|error| Failure::new(format!("a producer: {error}")))?;
         }
         let ends = ends(admin).await?;
         let stored = read_all(consumer_config(&self.bootstrap, &self.login)?, &ends).await?;
@@ -161,12 +180,20 @@ async fn produce(producer: Producer, id: u8, rate: u32, seen: Arc<Seen>) {
     while id > seen.stopped.load(Ordering::Relaxed) {
         bursts.tick().await;
         for _ in 0..rate.div_ceil(BURSTS_PER_SECOND) {
-            let number = Number { producer: id, sequence };
+            let number = Number {
+                producer: id,
+                sequence,
+            };
             let partition = (sequence % PARTITIONS as u64) as i32;
             sequence += 1;
-            let record = ProducerRecord { partition: Some(partition), ..ProducerRecord::new(TOPIC) };
+            let record = ProducerRecord {
+                partition: Some(partition),
+                ..ProducerRecord::new(TOPIC)
+            };
             // What was not taken was not sent, and is no promise.
-            let Ok(delivery) = producer.send(record.value(&number.to_value())).await else { continue };
+            let Ok(delivery) = producer.send(record.value(&number.to_value())).await else {
+                continue;
+            };
             if sender.send((number, delivery)).await.is_err() {
                 return;
             }
@@ -188,7 +215,10 @@ async fn note_deliveries(mut deliveries: mpsc::Receiver<(Number, Delivery)>, see
                 seen.note_time();
                 if let Some(offset) = delivered.offset {
                     let placed = Placed { offset, number };
-                    lock(&seen.acknowledged).entry(delivered.partition).or_default().push(placed);
+                    lock(&seen.acknowledged)
+                        .entry(delivered.partition)
+                        .or_default()
+                        .push(placed);
                 }
             }
             Err(_) => {
@@ -219,7 +249,10 @@ async fn tail(mut consumer: Consumer, seen: Arc<Seen>) {
             Ok(Event::Records(records)) => {
                 let placed = placed(&records);
                 let mut tailed = lock(&seen.tailed);
-                tailed.entry(records.partition().partition).or_default().extend(placed);
+                tailed
+                    .entry(records.partition().partition)
+                    .or_default()
+                    .extend(placed);
             }
             Ok(_) => {}
             // Whoever cannot be asked now is asked again.
@@ -234,16 +267,28 @@ async fn tail(mut consumer: Consumer, seen: Arc<Seen>) {
 
 /// Returns each partition with the offset behind the records that were read of it.
 fn behind(read: &ByPartition) -> Vec<(TopicPartition, StartAt)> {
-    let next = |partition| read.get(&partition).and_then(|it| it.last()).map_or(0, |last| last.offset + 1);
+    let next = |partition| {
+        read.get(&partition)
+            .and_then(|it| it.last())
+            .map_or(0, |last| last.offset + 1)
+    };
     (0..PARTITIONS)
-        .map(|partition| (TopicPartition::new(TOPIC, partition), StartAt::Offset(next(partition))))
+        .map(|partition| {
+            (
+                TopicPartition::new(TOPIC, partition),
+                StartAt::Offset(next(partition)),
+            )
+        })
         .collect()
 }
 
 pub(crate) fn placed(records: &klamm_client::Records) -> Vec<Placed> {
     let records = records.iter().flatten();
     let numbered = records.filter_map(|record| {
-        Some(Placed { offset: record.offset, number: Number::from_value(record.value?)? })
+        Some(Placed {
+            offset: record.offset,
+            number: Number::from_value(record.value?)?,
+        })
     });
     numbered.collect()
 }
@@ -260,11 +305,18 @@ fn consumer_config(bootstrap: &str, login: &Login) -> Result<ConsumerConfig> {
 }
 
 async fn ends(admin: &Admin) -> Result<Vec<(i32, i64)>> {
-    let specs = (0..PARTITIONS).map(|index| (TopicPartition::new(TOPIC, index), OffsetSpec::Latest));
-    let outcomes = admin.list_offsets(&specs.collect(), IsolationLevel::ReadUncommitted).await?;
-    let end = |(partition, listed): (TopicPartition, std::result::Result<klamm_client::ListedOffset, _>)| {
-        let listed = listed
-            .map_err(|refusal: klamm_client::Refusal| Failure::new(format!("{partition}: {refusal}")))?;
+    let specs =
+        (0..PARTITIONS).map(|index| (TopicPartition::new(TOPIC, index), OffsetSpec::Latest));
+    let outcomes = admin
+        .list_offsets(&specs.collect(), IsolationLevel::ReadUncommitted)
+        .await?;
+    let end = |(partition, listed): (
+        TopicPartition,
+        std::result::Result<klamm_client::ListedOffset, _>,
+    )| {
+        let listed = listed.map_err(|refusal: klamm_client::Refusal| {
+            Failure::new(format!("{partition}: {refusal}"))
+        })?;
         Ok((partition.partition, listed.offset.unwrap_or(0)))
     };
     outcomes.into_iter().map(end).collect()
@@ -273,7 +325,9 @@ async fn ends(admin: &Admin) -> Result<Vec<(i32, i64)>> {
 /// Reads every partition from its start to its end.
 async fn read_all(config: ConsumerConfig, ends: &[(i32, i64)]) -> Result<ByPartition> {
     let mut consumer = Consumer::new(config)?;
-    consumer.assign(behind(&ByPartition::new())).map_err(|error| Failure::new(error.to_string()))?;
+    consumer
+        .assign(behind(&ByPartition::new()))
+        .map_err(|error| Failure::new(error.to_string()))?;
     let mut stored = ByPartition::new();
     let deadline = Instant::now() + READ_TIME_MAX;
     let is_done = |stored: &ByPartition| {
@@ -286,7 +340,10 @@ async fn read_all(config: ConsumerConfig, ends: &[(i32, i64)]) -> Result<ByParti
         let event = tokio::time::timeout_at(deadline, consumer.next()).await;
         match event.map_err(|_| Failure::new("the topic cannot be read to its end"))? {
             Ok(Event::Records(records)) => {
-                stored.entry(records.partition().partition).or_default().extend(placed(&records));
+                stored
+                    .entry(records.partition().partition)
+                    .or_default()
+                    .extend(placed(&records));
             }
             Ok(_) | Err(ConsumeError::Request(_)) => {}
             Err(error) => return Err(Failure::new(format!("the topic cannot be read: {error}"))),

@@ -8,7 +8,11 @@
 //! Nodes reach each other only through proxies of this process, which cut connections by who speaks to whom;
 //! clients reach them directly. Nothing here knows whose processes these are: `--node-command` runs another
 //! implementation.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it has seen")]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a program that prints what it has seen"
+)]
 
 mod all_loads;
 mod arguments;
@@ -52,6 +56,8 @@ fn main() -> ExitCode {
 
 /// Whether everything held that has to.
 fn run(arguments: &Arguments) -> Result<bool> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     runtime.block_on(run::run(arguments))
 }

@@ -29,7 +29,13 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn new(id: u16, folder: PathBuf, command: Vec<String>) -> Result<Self> {
-        let node = Self { id, folder, command, process: None, has_own_disk: false };
+        let node = Self {
+            id,
+            folder,
+            command,
+            process: None,
+            has_own_disk: false,
+        };
         fs::create_dir_all(node.data())?;
         Ok(node)
     }
@@ -52,13 +58,19 @@ impl Node {
             return Ok(());
         }
         let log = self.folder.join("log.txt");
-        writeln!(OpenOptions::new().create(true).append(true).open(&log)?, "--- start")?;
-        let (program, arguments) =
-            self.command.split_first().ok_or_else(|| Failure::new("the node command is empty"))?;
+        writeln!(
+            OpenOptions::new().create(true).append(true).open(&log)?,
+            "--- start"
+        )?;
+        let (program, arguments) = self
+            .command
+            .split_first()
+            .ok_or_else(|| Failure::new("the node command is empty"))?;
         let mut command = Command::new(program);
         command.args(arguments).arg(self.settings());
         let spawned = Process::spawn_logged(command.stdin(Stdio::piped()), &log);
-        self.process = Some(spawned.map_err(|error| Failure::new(format!("cannot run {program}: {error}")))?);
+        self.process =
+            Some(spawned.map_err(|error| Failure::new(format!("cannot run {program}: {error}")))?);
         Ok(())
     }
 
@@ -71,14 +83,18 @@ impl Node {
 
     /// SIGTERM; false if it had to be killed.
     pub(crate) async fn stop(&mut self) -> Result<bool> {
-        let Some(mut process) = self.process.take() else { return Ok(true) };
+        let Some(mut process) = self.process.take() else {
+            return Ok(true);
+        };
         let stopping = tokio::task::spawn_blocking(move || process.stop(STOP_TIME_MAX));
         Ok(stopping.await.map_err(io::Error::other)??.is_some())
     }
 
     /// Whether the process has ended though nobody asked it to.
     pub(crate) fn has_died(&mut self) -> Result<bool> {
-        let Some(process) = &mut self.process else { return Ok(false) };
+        let Some(process) = &mut self.process else {
+            return Ok(false);
+        };
         let has_died = process.try_wait()?.is_some();
         if has_died {
             self.process = None;
@@ -105,7 +121,11 @@ impl Node {
     pub(crate) fn wipe(&self) -> Result<()> {
         for entry in fs::read_dir(self.data())? {
             let path = entry?.path();
-            if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
+            if path.is_dir() {
+                fs::remove_dir_all(path)?
+            } else {
+                fs::remove_file(path)?
+            }
         }
         Ok(())
     }
@@ -113,10 +133,14 @@ impl Node {
     /// Gives its data a disk of its own, which can be filled without filling another's.
     pub(crate) fn mount_disk(&mut self, megabytes: u32) -> Result<()> {
         let size = format!("size={megabytes}m");
-        let mounted =
-            Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(self.data()).output()?;
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
+            .arg(self.data())
+            .output()?;
         if !mounted.status.success() {
-            return Err(Failure::new(String::from_utf8_lossy(&mounted.stderr).trim()));
+            return Err(Failure::new(
+                String::from_utf8_lossy(&mounted.stderr).trim(),
+            ));
         }
         self.has_own_disk = true;
         Ok(())
@@ -138,7 +162,9 @@ impl Node {
         while !block.is_empty() {
             match ballast.write(&block) {
                 Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => block.truncate(block.len() / 2),
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                    block.truncate(block.len() / 2)
+                }
                 Err(error) => return Err(error.into()),
             }
         }

@@ -70,7 +70,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 impl Wires {
     pub(crate) fn new() -> Self {
-        Self { cuts: watch::Sender::default(), pids: Arc::default() }
+        Self {
+            cuts: watch::Sender::default(),
+            pids: Arc::default(),
+        }
     }
 
     /// Says which processes the nodes are.
@@ -92,7 +95,13 @@ impl Wires {
 
     /// Leads connections at `port` to a node's own `to_port`, for as long as the node listens there.
     pub(crate) fn lead(&self, node: u16, port: u16, to_port: u16) {
-        let door = Door { node, port, to_port, is_open: watch::Sender::new(false), knocked: Notify::new() };
+        let door = Door {
+            node,
+            port,
+            to_port,
+            is_open: watch::Sender::new(false),
+            knocked: Notify::new(),
+        };
         tokio::spawn(self.clone().keep(Arc::new(door)));
     }
 
@@ -104,7 +113,10 @@ impl Wires {
             match TcpListener::bind(("127.0.0.1", door.port)).await {
                 Ok(listener) => self.accept(listener, &door).await,
                 Err(error) => {
-                    eprintln!("klamm-chaos: the proxy of node {} cannot listen: {error}", door.node);
+                    eprintln!(
+                        "klamm-chaos: the proxy of node {} cannot listen: {error}",
+                        door.node
+                    );
                     tokio::time::sleep(LOOK_AGAIN).await;
                 }
             }
@@ -128,7 +140,9 @@ impl Wires {
     }
 
     async fn serve(self, mut incoming: TcpStream, door: Arc<Door>) {
-        let Some(source) = self.source(&incoming, door.port) else { return };
+        let Some(source) = self.source(&incoming, door.port) else {
+            return;
+        };
         let node = door.node;
         let mut cuts = self.cuts.subscribe();
         if has_reset(&cuts.borrow_and_update(), source, node) {
@@ -150,12 +164,19 @@ impl Wires {
 
     fn source(&self, stream: &TcpStream, port: u16) -> Option<u16> {
         let from = stream.peer_addr().ok()?.port();
-        node_of(from, port, &self.pids.lock().unwrap_or_else(PoisonError::into_inner))
+        node_of(
+            from,
+            port,
+            &self.pids.lock().unwrap_or_else(PoisonError::into_inner),
+        )
     }
 }
 
 fn has_reset(cuts: &Cuts, a: u16, b: u16) -> bool {
-    a != b && [(a, b), (b, a)].iter().any(|link| cuts.get(link) == Some(&Cut::Reset))
+    a != b
+        && [(a, b), (b, a)]
+            .iter()
+            .any(|link| cuts.get(link) == Some(&Cut::Reset))
 }
 
 async fn pump(
@@ -258,7 +279,10 @@ mod tests {
         drop((listener, accepted));
         assert!(stream.read_u8().await.is_err(), "the node is gone");
         let refused = TcpStream::connect(("127.0.0.1", port)).await;
-        assert_eq!(refused.map(drop).unwrap_err().kind(), std::io::ErrorKind::ConnectionRefused);
+        assert_eq!(
+            refused.map(drop).unwrap_err().kind(),
+            std::io::ErrorKind::ConnectionRefused
+        );
         let listener = TcpListener::bind(("127.0.0.1", to_port)).await.unwrap();
         tokio::spawn(serve_echo(listener));
         let mut stream = connect(port).await;

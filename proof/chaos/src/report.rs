@@ -33,13 +33,16 @@ pub(crate) fn print_row(row: &Row) {
         Kind::Part => format!("{}-{}", row.draw.node, row.draw.other),
         _ => row.draw.node.to_string(),
     };
-    let in_sync = row.in_sync_after.map_or_else(|| "never".to_owned(), seconds);
+    let in_sync = row
+        .in_sync_after
+        .map_or_else(|| "never".to_owned(), seconds);
     println!(
         "{:>5}  {:<10} {:>4}  {:>10}  {:>8}  {:>10}  {:>11}  {:>12}",
         row.cycle,
         row.draw.kind.to_string(),
         node,
-        row.controller.map_or_else(|| "-".to_owned(), |id| id.to_string()),
+        row.controller
+            .map_or_else(|| "-".to_owned(), |id| id.to_string()),
         seconds(row.draw.lasts),
         in_sync,
         seconds(row.longest_gap),
@@ -55,13 +58,32 @@ fn seconds(duration: Duration) -> String {
 pub(crate) fn print_summary(rows: &[Row]) {
     let mut kinds: BTreeMap<String, Vec<&Row>> = BTreeMap::new();
     for row in rows {
-        kinds.entry(row.draw.kind.to_string()).or_default().push(row);
+        kinds
+            .entry(row.draw.kind.to_string())
+            .or_default()
+            .push(row);
     }
-    println!("\n{:<10} {:>5}  {:>13}  {:>11}", "FAULT", "TIMES", "SLOWEST SYNC", "LONGEST GAP");
+    println!(
+        "\n{:<10} {:>5}  {:>13}  {:>11}",
+        "FAULT", "TIMES", "SLOWEST SYNC", "LONGEST GAP"
+    );
     for (kind, rows) in kinds {
-        let sync = rows.iter().filter_map(|row| row.in_sync_after).max().unwrap_or_default();
-        let gap = rows.iter().map(|row| row.longest_gap).max().unwrap_or_default();
-        println!("{kind:<10} {:>5}  {:>13}  {:>11}", rows.len(), seconds(sync), seconds(gap));
+        let sync = rows
+            .iter()
+            .filter_map(|row| row.in_sync_after)
+            .max()
+            .unwrap_or_default();
+        let gap = rows
+            .iter()
+            .map(|row| row.longest_gap)
+            .max()
+            .unwrap_or_default();
+        println!(
+            "{kind:<10} {:>5}  {:>13}  {:>11}",
+            rows.len(),
+            seconds(sync),
+            seconds(gap)
+        );
     }
 }
 

@@ -11,13 +11,24 @@ use crate::{cycle, securing};
 pub(crate) async fn run(arguments: &Arguments) -> Result<bool> {
     let seed = arguments.seed.unwrap_or_else(seed_of_now);
     let temporary = tempfile::Builder::new().prefix("klamm-chaos-").tempdir()?;
-    let folder = arguments.folder.clone().unwrap_or_else(|| temporary.path().to_owned());
+    let folder = arguments
+        .folder
+        .clone()
+        .unwrap_or_else(|| temporary.path().to_owned());
     if !arguments.secure {
-        let length = match arguments.minutes.map(|minutes| minutes * 60).or(arguments.streams) {
+        let length = match arguments
+            .minutes
+            .map(|minutes| minutes * 60)
+            .or(arguments.streams)
+        {
             Some(seconds) => format!("{seconds} seconds"),
             None => format!("{} cycles", arguments.cycles),
         };
-        println!("seed {seed}, {} nodes, {length}, in {}", arguments.nodes, folder.display());
+        println!(
+            "seed {seed}, {} nodes, {length}, in {}",
+            arguments.nodes,
+            folder.display()
+        );
     }
     let outcome = match (arguments.streams, arguments.fail_over) {
         _ if arguments.secure => securing::run(arguments, &folder).await,
@@ -30,12 +41,17 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<bool> {
     };
     if arguments.keep || !matches!(outcome, Ok(true)) {
         let kept: PathBuf = temporary.keep();
-        println!("logs and data are kept in {}", arguments.folder.as_ref().unwrap_or(&kept).display());
+        println!(
+            "logs and data are kept in {}",
+            arguments.folder.as_ref().unwrap_or(&kept).display()
+        );
     }
     outcome
 }
 
 fn seed_of_now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     since.subsec_nanos().into()
 }

@@ -43,25 +43,53 @@ struct Securing<'a> {
 /// Whether everything held that has to.
 pub(crate) async fn run(arguments: &Arguments, folder: &Path) -> Result<bool> {
     let cluster = Cluster::start(arguments, folder, false).await?;
-    sync::wait(&cluster.addresses(), arguments.sync_within(), || Ok(())).await?.map_err(Failure::new)?;
-    let mut load =
-        Load::start(&cluster.admin()?, &cluster.bootstrap(), arguments.producers, arguments.rate).await?;
-    let mut it =
-        Securing { arguments, klamm: arguments.klamm()?, certificates: folder.join("certs"), cluster };
-    output_of(Command::new(&it.klamm).args(["cert", "dev"]).arg(&it.certificates))?;
+    sync::wait(&cluster.addresses(), arguments.sync_within(), || Ok(()))
+        .await?
+        .map_err(Failure::new)?;
+    let mut load = Load::start(
+        &cluster.admin()?,
+        &cluster.bootstrap(),
+        arguments.producers,
+        arguments.rate,
+    )
+    .await?;
+    let mut it = Securing {
+        arguments,
+        klamm: arguments.klamm()?,
+        certificates: folder.join("certs"),
+        cluster,
+    };
+    output_of(
+        Command::new(&it.klamm)
+            .args(["cert", "dev"])
+            .arg(&it.certificates),
+    )?;
     for user in ["node", "admin", "load", "stranger"] {
-        it.klamm(&format!("user create {user} --password {PASSWORD}")).await?;
+        it.klamm(&format!("user create {user} --password {PASSWORD}"))
+            .await?;
     }
-    println!("{:<7} {:>4}  {:>11}  {:>12}", "ROLL", "NODE", "LONGEST GAP", "ACKNOWLEDGED");
+    println!(
+        "{:<7} {:>4}  {:>11}  {:>12}",
+        "ROLL", "NODE", "LONGEST GAP", "ACKNOWLEDGED"
+    );
     it.roll(Roll::Open, &load).await?;
-    it.klamm(&format!("acl add --allow load --operation read,write --topic {TOPIC}")).await?;
+    it.klamm(&format!(
+        "acl add --allow load --operation read,write --topic {TOPIC}"
+    ))
+    .await?;
     it.let_work(&load).await?;
-    load.move_to(it.secure_addresses().join(","), it.login("load"), arguments.rate)?;
+    load.move_to(
+        it.secure_addresses().join(","),
+        it.login("load"),
+        arguments.rate,
+    )?;
     it.roll(Roll::Switch, &load).await?;
     it.roll(Roll::Close, &load).await?;
     let mut complaints = it.ways_in().await?;
     let told = load.finish(&it.admin("admin")?).await?;
-    complaints.extend((told.unknown > 0).then(|| format!("{} records were not acknowledged", told.unknown)));
+    complaints.extend(
+        (told.unknown > 0).then(|| format!("{} records were not acknowledged", told.unknown)),
+    );
     Ok(judge(told, complaints))
 }
 
@@ -72,14 +100,22 @@ impl Securing<'_> {
             Roll::Switch | Roll::Close => (self.login("admin"), self.secure_addresses()),
         };
         for node in 1..=self.arguments.nodes {
-            self.cluster.restart_with(node, &self.settings(roll, node)?).await?;
-            let in_sync = sync::wait_as(&login, &addresses, self.arguments.sync_within(), || Ok(())).await?;
+            self.cluster
+                .restart_with(node, &self.settings(roll, node)?)
+                .await?;
+            let in_sync =
+                sync::wait_as(&login, &addresses, self.arguments.sync_within(), || Ok(())).await?;
             in_sync.map_err(|missing| {
-                Failure::new(format!("not in sync after {roll:?} of node {node}: {missing}"))
+                Failure::new(format!(
+                    "not in sync after {roll:?} of node {node}: {missing}"
+                ))
             })?;
             self.let_work(load).await?;
             let (roll, gap) = (format!("{roll:?}"), load.take_longest_gap().as_secs_f64());
-            println!("{roll:<7} {node:>4}  {gap:>9.2} s  {:>12}", load.acknowledged());
+            println!(
+                "{roll:<7} {node:>4}  {gap:>9.2} s  {:>12}",
+                load.acknowledged()
+            );
         }
         Ok(())
     }
@@ -107,7 +143,8 @@ impl Securing<'_> {
         );
         Ok(match roll {
             Roll::Open => {
-                std::fs::read_to_string(self.certificates.join("node.properties"))? + &opening(ports, &secure)
+                std::fs::read_to_string(self.certificates.join("node.properties"))?
+                    + &opening(ports, &secure)
             }
             Roll::Switch => format!(
                 "inter.broker.listener.name=SECURE\ncontroller.listener.names=QUORUM,CONTROLLER\n{}\n",
@@ -123,40 +160,66 @@ impl Securing<'_> {
     fn secure_voters(&self) -> String {
         let is_static = self.arguments.static_voters;
         let voters = (1..=self.arguments.nodes).map(|node| {
-            let id = if is_static { format!("{node}@") } else { String::new() };
+            let id = if is_static {
+                format!("{node}@")
+            } else {
+                String::new()
+            };
             format!("{id}127.0.0.1:{}", self.ports(node).secure_controllers())
         });
-        let name = if is_static { "voters" } else { "bootstrap.servers" };
-        format!("controller.quorum.{name}={}", voters.collect::<Vec<_>>().join(","))
+        let name = if is_static {
+            "voters"
+        } else {
+            "bootstrap.servers"
+        };
+        format!(
+            "controller.quorum.{name}={}",
+            voters.collect::<Vec<_>>().join(",")
+        )
     }
 
     /// Returns a complaint for each way in that should be closed by now.
     async fn ways_in(&self) -> Result<Vec<String>> {
         let nodes = (1..=self.arguments.nodes).map(|node| self.ports(node));
-        let plaintext = nodes.flat_map(|ports| [ports.clients(), ports.brokers(), ports.controllers()]);
+        let plaintext =
+            nodes.flat_map(|ports| [ports.clients(), ports.brokers(), ports.controllers()]);
         let open = plaintext.filter(|port| TcpStream::connect(("127.0.0.1", *port)).is_ok());
         let seen = self.admin("stranger")?.list_topics(true).await?;
-        let seen = seen.iter().map(|topic| format!("a user without ACLs sees topic {}", topic.name));
-        Ok(open.map(|port| format!("plaintext port {port} is still open")).chain(seen).collect())
+        let seen = seen
+            .iter()
+            .map(|topic| format!("a user without ACLs sees topic {}", topic.name));
+        Ok(open
+            .map(|port| format!("plaintext port {port} is still open"))
+            .chain(seen)
+            .collect())
     }
 
     /// Runs a command against the plaintext listeners, on another thread: this one runs the nodes' proxies.
     async fn klamm(&self, words: &str) -> Result<String> {
         let mut command = Command::new(&self.klamm);
-        command.args(words.split(' ')).args(["-b", &self.cluster.bootstrap()]);
-        tokio::task::spawn_blocking(move || output_of(&mut command)).await.map_err(std::io::Error::from)?
+        command
+            .args(words.split(' '))
+            .args(["-b", &self.cluster.bootstrap()]);
+        tokio::task::spawn_blocking(move || output_of(&mut command))
+            .await
+            .map_err(std::io::Error::from)?
     }
 
     fn admin(&self, user: &str) -> Result<Admin> {
         let (login, servers) = (self.login(user), self.secure_addresses().join(","));
-        Ok(Admin::new(AdminConfig::from_properties(login.with(&[("bootstrap.servers", &servers)]))?))
+        Ok(Admin::new(AdminConfig::from_properties(
+            login.with(&[("bootstrap.servers", &servers)]),
+        )?))
     }
 
     fn login(&self, user: &str) -> Login {
         Login(vec![
             ("security.protocol", "SASL_SSL".to_owned()),
             ("ssl.truststore.type", "PEM".to_owned()),
-            ("ssl.truststore.location", self.certificates.join("ca.pem").display().to_string()),
+            (
+                "ssl.truststore.location",
+                self.certificates.join("ca.pem").display().to_string(),
+            ),
             ("sasl.mechanism", "SCRAM-SHA-256".to_owned()),
             ("sasl.jaas.config", jaas(user)),
         ])

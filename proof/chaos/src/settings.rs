@@ -12,7 +12,9 @@ const PORTS_PER_NODE: u16 = 10;
 
 impl Ports {
     pub(crate) fn of(base_port: u16, node: u16) -> Self {
-        Self { base: base_port + (node - 1) * PORTS_PER_NODE }
+        Self {
+            base: base_port + (node - 1) * PORTS_PER_NODE,
+        }
     }
 
     pub(crate) fn clients(self) -> u16 {
@@ -55,7 +57,11 @@ pub(crate) struct Login(pub(crate) Vec<(&'static str, String)>);
 impl Login {
     /// Returns a client's own settings together with those of the login.
     pub(crate) fn with<'a>(&'a self, own: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
-        self.0.iter().map(|(name, value)| (*name, value.as_str())).chain(own.iter().copied()).collect()
+        self.0
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .chain(own.iter().copied())
+            .collect()
     }
 }
 
@@ -72,7 +78,8 @@ impl Settings<'_> {
     /// A node's server.properties.
     pub(crate) fn properties(&self, node: u16, data: &Path) -> String {
         let ports = Ports::of(self.base_port, node);
-        let (clients, brokers, controllers) = (ports.clients(), ports.brokers(), ports.controllers());
+        let (clients, brokers, controllers) =
+            (ports.clients(), ports.brokers(), ports.controllers());
         let (to_broker, to_controller) = (ports.brokers_proxy(), ports.controllers_proxy());
         let data = data.display();
         let voters = self.voters();
@@ -102,16 +109,25 @@ impl Settings<'_> {
     /// The first voters of a quorum in the metadata log, for formatting; one directory id for each node.
     pub(crate) fn initial_controllers(&self, directory_ids: &[String]) -> String {
         let voter = |(node, directory): (u16, &String)| {
-            format!("{node}@127.0.0.1:{}:{directory}", self.controller_address_port(node))
+            format!(
+                "{node}@127.0.0.1:{}:{directory}",
+                self.controller_address_port(node)
+            )
         };
-        (1..).zip(directory_ids).map(voter).collect::<Vec<_>>().join(",")
+        (1..)
+            .zip(directory_ids)
+            .map(voter)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     fn voters(&self) -> String {
         let address = |node: u16| format!("127.0.0.1:{}", self.controller_address_port(node));
         let nodes = 1..=self.nodes;
         if self.has_static_voters {
-            let voters: Vec<_> = nodes.map(|node| format!("{node}@{}", address(node))).collect();
+            let voters: Vec<_> = nodes
+                .map(|node| format!("{node}@{}", address(node)))
+                .collect();
             format!("controller.quorum.voters={}", voters.join(","))
         } else {
             let servers: Vec<_> = nodes.map(address).collect();

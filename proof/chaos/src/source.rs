@@ -20,12 +20,18 @@ pub(crate) fn node_of(port: u16, to_port: u16, pids: &Pids) -> Option<u16> {
     let (near, far) = ((Ipv4Addr::LOCALHOST, port), (Ipv4Addr::LOCALHOST, to_port));
     let socket = find(near, far).ok()??;
     let name = format!("socket:[{}]", socket.inode);
-    pids.iter().find(|(_, pid)| holds(*pid, &name)).map(|(node, _)| *node)
+    pids.iter()
+        .find(|(_, pid)| holds(*pid, &name))
+        .map(|(node, _)| *node)
 }
 
 fn holds(pid: u32, socket: &str) -> bool {
-    let Ok(files) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
-    files.flatten().any(|file| fs::read_link(file.path()).is_ok_and(|link| link.as_os_str() == socket))
+    let Ok(files) = fs::read_dir(format!("/proc/{pid}/fd")) else {
+        return false;
+    };
+    files
+        .flatten()
+        .any(|file| fs::read_link(file.path()).is_ok_and(|link| link.as_os_str() == socket))
 }
 
 /// Whether a process listens at this port of the loopback interface, be it stopped or not.
@@ -70,7 +76,8 @@ fn find(near: (Ipv4Addr, u16), far: (Ipv4Addr, u16)) -> io::Result<Option<Socket
     send(&kernel, &request(near, far), SendFlags::empty())?;
     let mut answer = [0; ANSWER_BYTES_MAX];
     let (length, _) = recv(&kernel, &mut answer, RecvFlags::empty())?;
-    read(&answer[..length]).ok_or_else(|| io::Error::other("sock_diag gave an answer that is cut short"))
+    read(&answer[..length])
+        .ok_or_else(|| io::Error::other("sock_diag gave an answer that is cut short"))
 }
 
 fn request(near: (Ipv4Addr, u16), far: (Ipv4Addr, u16)) -> Vec<u8> {
@@ -99,7 +106,10 @@ fn read(answer: &[u8]) -> Option<Option<Socket>> {
         return Some(None);
     }
     let inode = u32::from_ne_bytes(*answer.get(INODE_AT..)?.first_chunk()?);
-    Some(Some(Socket { state: *answer.get(STATE_AT)?, inode }))
+    Some(Some(Socket {
+        state: *answer.get(STATE_AT)?,
+        inode,
+    }))
 }
 
 #[cfg(test)]
@@ -123,7 +133,10 @@ mod tests {
     fn our_own_connection_is_ours() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (from, to) = (stream.local_addr().unwrap().port(), listener.local_addr().unwrap().port());
+        let (from, to) = (
+            stream.local_addr().unwrap().port(),
+            listener.local_addr().unwrap().port(),
+        );
         let pids = vec![(1, 1), (7, std::process::id())];
         assert_eq!(node_of(from, to, &pids), Some(7));
         assert_eq!(node_of(from, to, &vec![(1, 1)]), None);
@@ -134,7 +147,10 @@ mod tests {
     fn a_connection_that_was_given_up_is_nobodys() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (from, to) = (stream.local_addr().unwrap().port(), listener.local_addr().unwrap().port());
+        let (from, to) = (
+            stream.local_addr().unwrap().port(),
+            listener.local_addr().unwrap().port(),
+        );
         drop(stream);
         assert_eq!(node_of(from, to, &vec![(7, std::process::id())]), None);
     }

@@ -47,7 +47,10 @@ pub(crate) async fn wait_as(
 }
 
 /// What is not in sync; each node is asked by itself, since one that lags behind may not know.
-async fn missing(login: &Login, addresses: &[String]) -> std::result::Result<Option<String>, AdminError> {
+async fn missing(
+    login: &Login,
+    addresses: &[String],
+) -> std::result::Result<Option<String>, AdminError> {
     for (node, address) in (1..).zip(addresses) {
         if let Some(missing) = missing_at(login, address, addresses.len()).await? {
             return Ok(Some(format!("node {node} says: {missing}")));
@@ -61,16 +64,25 @@ async fn missing_at(
     address: &str,
     nodes: usize,
 ) -> std::result::Result<Option<String>, AdminError> {
-    let patience = [("default.api.timeout.ms", "2000"), ("request.timeout.ms", "2000")];
-    let properties = login.with(&[("bootstrap.servers", address)]).into_iter().chain(patience);
-    let Ok(config) = AdminConfig::from_properties(properties) else { return Ok(None) };
+    let patience = [
+        ("default.api.timeout.ms", "2000"),
+        ("request.timeout.ms", "2000"),
+    ];
+    let properties = login
+        .with(&[("bootstrap.servers", address)])
+        .into_iter()
+        .chain(patience);
+    let Ok(config) = AdminConfig::from_properties(properties) else {
+        return Ok(None);
+    };
     let admin = Admin::new(config);
     for topic in admin.list_topics(true).await? {
         for partition in &topic.partitions {
             let all: BTreeSet<_> = partition.replicas.iter().collect();
             let in_sync: BTreeSet<_> = partition.isr.iter().collect();
             if partition.leader.is_none() || all != in_sync {
-                let (replicas, isr, leader) = (&partition.replicas, &partition.isr, partition.leader);
+                let (replicas, isr, leader) =
+                    (&partition.replicas, &partition.isr, partition.leader);
                 return Ok(Some(format!(
                     "{}-{} has replicas {replicas:?}, in sync {isr:?}, leader {leader:?}",
                     topic.name, partition.index
@@ -79,14 +91,21 @@ async fn missing_at(
         }
     }
     let cluster = admin.describe_cluster(true).await?;
-    let serving = cluster.brokers.iter().filter(|broker| !broker.is_fenced).count();
+    let serving = cluster
+        .brokers
+        .iter()
+        .filter(|broker| !broker.is_fenced)
+        .count();
     if serving < nodes {
         return Ok(Some(format!("{serving} of {nodes} brokers serve")));
     }
     missing_voter(&admin, nodes).await
 }
 
-async fn missing_voter(admin: &Admin, nodes: usize) -> std::result::Result<Option<String>, AdminError> {
+async fn missing_voter(
+    admin: &Admin,
+    nodes: usize,
+) -> std::result::Result<Option<String>, AdminError> {
     let quorum = admin.describe_quorum().await?;
     let Some(leader) = quorum.voters.iter().find(|voter| voter.id == quorum.leader) else {
         return Ok(Some("the metadata quorum has no leader".to_owned()));
@@ -95,7 +114,8 @@ async fn missing_voter(admin: &Admin, nodes: usize) -> std::result::Result<Optio
         return Ok(Some(format!("{} of {nodes} voters", quorum.voters.len())));
     }
     let behind = quorum.voters.iter().find(|voter| {
-        voter.id != leader.id && leader.last_caught_up_ms - voter.last_caught_up_ms > VOTER_LAG_MS_MAX
+        voter.id != leader.id
+            && leader.last_caught_up_ms - voter.last_caught_up_ms > VOTER_LAG_MS_MAX
     });
     Ok(behind.map(|voter| format!("voter {} is behind", voter.id)))
 }

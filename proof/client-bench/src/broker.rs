@@ -21,29 +21,62 @@ impl Broker {
     pub fn start(binary: &str) -> Result<Self> {
         let data = std::env::temp_dir().join(format!("klamm-client-bench-{}", std::process::id()));
         let mut command = Command::new(binary);
-        command.args(["start", "--listen", "127.0.0.1:0", "--set", "log.segment.delete.delay.ms=0"]);
-        let mut process = command.arg("--data").arg(&data).stderr(Stdio::piped()).spawn()?;
-        let mut log =
-            BufReader::new(process.stderr.take().ok_or("no pipe")?).lines().map_while(|line| line.ok());
-        let mut broker = Self { process, data, servers: String::new(), created_topics: AtomicUsize::new(0) };
+        command.args([
+            "start",
+            "--listen",
+            "127.0.0.1:0",
+            "--set",
+            "log.segment.delete.delay.ms=0",
+        ]);
+        let mut process = command
+            .arg("--data")
+            .arg(&data)
+            .stderr(Stdio::piped())
+            .spawn()?;
+        let mut log = BufReader::new(process.stderr.take().ok_or("no pipe")?)
+            .lines()
+            .map_while(|line| line.ok());
+        let mut broker = Self {
+            process,
+            data,
+            servers: String::new(),
+            created_topics: AtomicUsize::new(0),
+        };
         let address_in = |line: String| {
             let (_, listeners) = line.split_once("ready on PLAINTEXT://")?;
             listeners.split(',').next().map(str::to_owned)
         };
-        broker.servers = log.find_map(address_in).ok_or("the broker ended before it was ready")?;
+        broker.servers = log
+            .find_map(address_in)
+            .ok_or("the broker ended before it was ready")?;
         std::thread::spawn(move || log.for_each(|line| eprintln!("{line}")));
         Ok(broker)
     }
 
     pub async fn create_topic(&self) -> Result<Target> {
-        let name = format!("load-{}", self.created_topics.fetch_add(1, Ordering::Relaxed));
-        let topic = NewTopic { partitions: Some(PARTITIONS), ..NewTopic::new(name.clone()) };
-        self.admin()?.create_topics(&[topic], false).await?.remove(0).1?;
-        Ok(Target { servers: self.servers.clone(), topic: name })
+        let name = format!(
+            "load-{}",
+            self.created_topics.fetch_add(1, Ordering::Relaxed)
+        );
+        let topic = NewTopic {
+            partitions: Some(PARTITIONS),
+            ..NewTopic::new(name.clone())
+        };
+        self.admin()?
+            .create_topics(&[topic], false)
+            .await?
+            .remove(0)
+            .1?;
+        Ok(Target {
+            servers: self.servers.clone(),
+            topic: name,
+        })
     }
 
     pub async fn delete_topics(&self, targets: &[Target]) -> Result {
-        self.admin()?.delete_topics(targets.iter().map(|target| target.topic.as_str())).await?;
+        self.admin()?
+            .delete_topics(targets.iter().map(|target| target.topic.as_str()))
+            .await?;
         Ok(())
     }
 

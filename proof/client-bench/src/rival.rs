@@ -7,8 +7,8 @@ use std::time::Duration;
 use rdkafka::consumer::{BaseConsumer, Consumer, StreamConsumer};
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{
-    BaseRecord, DeliveryFuture, DeliveryResult, FutureProducer, FutureRecord, Producer, ProducerContext,
-    ThreadedProducer,
+    BaseRecord, DeliveryFuture, DeliveryResult, FutureProducer, FutureRecord, Producer,
+    ProducerContext, ThreadedProducer,
 };
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
@@ -27,7 +27,11 @@ pub async fn produce_awaiting(target: Target) -> Result {
     for number in 0..RECORDS {
         deliveries.push_back(send(&producer, &target, &number.to_be_bytes())?);
         if deliveries.len() == WINDOW {
-            deliveries.pop_front().expect("the window is full").await?.map_err(|(error, _)| error)?;
+            deliveries
+                .pop_front()
+                .expect("the window is full")
+                .await?
+                .map_err(|(error, _)| error)?;
         }
     }
     for delivery in deliveries {
@@ -101,7 +105,11 @@ pub async fn p99_ms(target: Target, linger_ms: &str) -> Result<f64> {
     let consumer: StreamConsumer = consumer_config(&target).create()?;
     consumer.assign(&all_partitions(&target)?)?;
     // librdkafka may take a second to find a topic and get its producer id, which is longer than the warm-up.
-    tokio::task::block_in_place(|| producer.client().fetch_metadata(Some(&target.topic), PATIENCE))?;
+    tokio::task::block_in_place(|| {
+        producer
+            .client()
+            .fetch_metadata(Some(&target.topic), PATIENCE)
+    })?;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let watch = Stopwatch::start();
     let sending = tokio::spawn(async move {

@@ -69,7 +69,11 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) fn selects(&self, check: &Check) -> bool {
-        let is_among = |parts: &[String]| parts.iter().any(|part| check.full_name().contains(part.as_str()));
+        let is_among = |parts: &[String]| {
+            parts
+                .iter()
+                .any(|part| check.full_name().contains(part.as_str()))
+        };
         (self.only.is_empty() || is_among(&self.only)) && !is_among(&self.except)
     }
 }

@@ -53,19 +53,32 @@ fn main() -> ExitCode {
 /// Whether the checks that ran now are clean. Scores of earlier runs neither pass nor fail this one.
 fn run(arguments: &Arguments) -> Result<bool, Box<dyn Error>> {
     let all = clients::all();
-    let checks: Vec<&Check> = all.iter().filter(|check| arguments.selects(check)).collect();
+    let checks: Vec<&Check> = all
+        .iter()
+        .filter(|check| arguments.selects(check))
+        .collect();
     if checks.is_empty() {
         return Err("no check has such a name; --list shows them all".into());
     }
     if arguments.list {
-        checks.iter().try_for_each(|check| say(&format!("{}\n", check.full_name())))?;
+        checks
+            .iter()
+            .try_for_each(|check| say(&format!("{}\n", check.full_name())))?;
         return Ok(true);
     }
-    let earlier = arguments.rest_from.iter().map(|path| read_earlier(path)).collect::<Result<Vec<_>, _>>()?;
+    let earlier = arguments
+        .rest_from
+        .iter()
+        .map(|path| read_earlier(path))
+        .collect::<Result<Vec<_>, _>>()?;
     let peers = Peers::new();
     let transcripts = path::absolute(&arguments.transcripts)?;
-    let run =
-        Run { peers: &peers, is_full: arguments.full, jobs: arguments.jobs.get(), transcripts: &transcripts };
+    let run = Run {
+        peers: &peers,
+        is_full: arguments.full,
+        jobs: arguments.jobs.get(),
+        transcripts: &transcripts,
+    };
     let mut card = Scorecard::new(&checks);
     for subject in subjects(arguments)? {
         let version = subject.version()?;
@@ -75,7 +88,10 @@ fn run(arguments: &Arguments) -> Result<bool, Box<dyn Error>> {
             )
             .into());
         }
-        let origin = Origin { version, was_machine_idle: machine::is_idle() };
+        let origin = Origin {
+            version,
+            was_machine_idle: machine::is_idle(),
+        };
         card.add(subject.name(), subject.run(&checks, &run, &origin, say)?);
     }
     let is_clean = card.is_clean();
@@ -112,7 +128,9 @@ fn subjects(arguments: &Arguments) -> Result<Vec<Subject>, Box<dyn Error>> {
         (Some(address), _) => vec![Subject::Address(address.clone())],
         (None, Some(binary)) => vec![Subject::Software(Software::Klamm(path::absolute(binary)?))],
         (None, None) if arguments.kafka_only => Vec::new(),
-        (None, None) => vec![Subject::Software(Software::Klamm(klamm_peers::build_klamm()?))],
+        (None, None) => vec![Subject::Software(Software::Klamm(
+            klamm_peers::build_klamm()?,
+        ))],
     };
     if arguments.beside_kafka || arguments.kafka_only {
         subjects.push(Subject::Software(Software::Kafka));

@@ -27,7 +27,10 @@ impl Output {
             return Ok(self);
         }
         let said = [self.stdout.trim(), self.stderr.trim()].join("\n");
-        Err(Fault::failed(format!("{command} to exit with 0"), format!("{:?}: {}", self.end, said.trim())))
+        Err(Fault::failed(
+            format!("{command} to exit with 0"),
+            format!("{:?}: {}", self.end, said.trim()),
+        ))
     }
 }
 
@@ -42,8 +45,12 @@ pub(crate) enum End {
 
 /// Runs it with this input. A program that is not done within the limit is killed.
 pub(crate) fn run(command: &mut Command, input: &[u8], limit: Duration) -> io::Result<Output> {
-    let mut child =
-        Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))?;
+    let mut child = Process::spawn(
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped()),
+    )?;
     let read = Reading::begin(&mut child);
     let stdin = child.stdin.take();
     let input = input.to_vec();
@@ -61,7 +68,10 @@ pub(crate) fn run_beside(
     limit: Duration,
     mut beside: impl FnMut() -> Verdict,
 ) -> Verdict<Output> {
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut program = Process::spawn(command)?;
     let read = Reading::begin(&mut program);
     let deadline = Instant::now() + limit;
@@ -69,7 +79,10 @@ pub(crate) fn run_beside(
         beside()?;
         thread::sleep(LOOK);
     }
-    let end = wait(&mut program, deadline.saturating_duration_since(Instant::now()))?;
+    let end = wait(
+        &mut program,
+        deadline.saturating_duration_since(Instant::now()),
+    )?;
     Ok(read.output(end))
 }
 
@@ -81,19 +94,28 @@ struct Reading {
 
 impl Reading {
     fn begin(child: &mut Child) -> Self {
-        Self { stdout: read_aside(child.stdout.take()), stderr: read_aside(child.stderr.take()) }
+        Self {
+            stdout: read_aside(child.stdout.take()),
+            stderr: read_aside(child.stderr.take()),
+        }
     }
 
     /// All of it, once the program has ended so.
     fn output(self, end: End) -> Output {
         let [stdout, stderr] = [self.stdout, self.stderr]
             .map(|reader| String::from_utf8_lossy(&reader.join().unwrap_or_default()).into_owned());
-        Output { end, stdout, stderr }
+        Output {
+            end,
+            stdout,
+            stderr,
+        }
     }
 }
 
 /// Waits for a process that runs already; kills it when the limit is over.
 pub(crate) fn wait(process: &mut Process, limit: Duration) -> io::Result<End> {
     let status = process.wait_at_most(limit)?;
-    Ok(status.map_or(End::TimedOut(limit), |status| status.code().map_or(End::Signal, End::Exit)))
+    Ok(status.map_or(End::TimedOut(limit), |status| {
+        status.code().map_or(End::Signal, End::Exit)
+    }))
 }

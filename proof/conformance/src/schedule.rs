@@ -15,7 +15,10 @@ pub(crate) struct Schedule<'a> {
 impl<'a> Schedule<'a> {
     /// With one job, all checks run alone and in their order.
     pub(crate) fn new(checks: &[&'a Check], jobs: usize) -> Self {
-        let mut schedule = Self { together: vec![Vec::new()], alone: Vec::new() };
+        let mut schedule = Self {
+            together: vec![Vec::new()],
+            alone: Vec::new(),
+        };
         for (row, &check) in checks.iter().enumerate() {
             match check.needs {
                 Needs::Broker if jobs > 1 => schedule.together[0].push((row, check)),

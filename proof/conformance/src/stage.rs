@@ -34,7 +34,12 @@ impl Check {
         needs: Needs,
         run: fn(&Stage<'_>) -> Verdict,
     ) -> Self {
-        Self { client, name, needs, run }
+        Self {
+            client,
+            name,
+            needs,
+            run,
+        }
     }
 
     /// `client/name`, as the command line selects it.
@@ -83,10 +88,23 @@ impl<'a> Stage<'a> {
         is_full: bool,
         transcript: &'a Transcript,
     ) -> io::Result<Self> {
-        let name = format!("{}-{}", check.full_name().replace('/', "-"), std::process::id());
+        let name = format!(
+            "{}-{}",
+            check.full_name().replace('/', "-"),
+            std::process::id()
+        );
         let scratch = tempfile::tempdir()?;
         let figures = RefCell::default();
-        Ok(Self { bootstrap, software, peers, is_full, name, transcript, scratch, figures })
+        Ok(Self {
+            bootstrap,
+            software,
+            peers,
+            is_full,
+            name,
+            transcript,
+            scratch,
+            figures,
+        })
     }
 
     /// A topic or group that no other check and no other run uses.
@@ -137,12 +155,17 @@ impl<'a> Stage<'a> {
 
     /// Runs a program, which must exit with 0.
     pub(crate) fn run(&self, command: &mut Command, input: &str) -> Verdict<Output> {
-        self.run_to_any_end(command, input)?.successful(&format!("{command:?}"))
+        self.run_to_any_end(command, input)?
+            .successful(&format!("{command:?}"))
     }
 
     /// Runs a program, however it ends.
     pub(crate) fn run_to_any_end(&self, command: &mut Command, input: &str) -> Verdict<Output> {
-        let limit = if self.is_full { TIME_MAX_FULL } else { TIME_MAX };
+        let limit = if self.is_full {
+            TIME_MAX_FULL
+        } else {
+            TIME_MAX
+        };
         let output = program::run(command, input.as_bytes(), limit)?;
         self.transcript.ran(&format!("{command:?}"), &output)?;
         Ok(output)
@@ -154,7 +177,11 @@ impl<'a> Stage<'a> {
         command: &mut Command,
         beside: impl FnMut() -> Verdict,
     ) -> Verdict<Output> {
-        let limit = if self.is_full { TIME_MAX_FULL } else { TIME_MAX };
+        let limit = if self.is_full {
+            TIME_MAX_FULL
+        } else {
+            TIME_MAX
+        };
         let output = program::run_beside(command, limit, beside)?;
         self.transcript.ran(&format!("{command:?}"), &output)?;
         Ok(output)
@@ -171,20 +198,34 @@ impl<'a> Stage<'a> {
     }
 
     /// The same for a tool that is expected to refuse.
-    pub(crate) fn tool_ending_somehow(&self, class: &str, args: &str, input: &str) -> Verdict<Output> {
+    pub(crate) fn tool_ending_somehow(
+        &self,
+        class: &str,
+        args: &str,
+        input: &str,
+    ) -> Verdict<Output> {
         let words: Vec<String> = args.split_whitespace().map(str::to_owned).collect();
-        let output = self.peers.run_tool(&full_class(class), &words, input.as_bytes())?;
+        let output = self
+            .peers
+            .run_tool(&full_class(class), &words, input.as_bytes())?;
         self.transcript.ran(&format!("{class} {args}"), &output)?;
         Ok(output)
     }
 
     /// A tool with `--bootstrap-server` and more arguments.
     pub(crate) fn admin(&self, class: &str, args: &str) -> Verdict<String> {
-        self.tool(class, &format!("--bootstrap-server {} {args}", self.bootstrap))
+        self.tool(
+            class,
+            &format!("--bootstrap-server {} {args}", self.bootstrap),
+        )
     }
 }
 
 /// Kafka's tools are in one package unless said otherwise.
 pub(crate) fn full_class(class: &str) -> String {
-    if class.starts_with("kafka.") { class.to_owned() } else { format!("org.apache.kafka.tools.{class}") }
+    if class.starts_with("kafka.") {
+        class.to_owned()
+    } else {
+        format!("org.apache.kafka.tools.{class}")
+    }
 }

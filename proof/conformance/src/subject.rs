@@ -94,7 +94,10 @@ impl Subject {
         };
         let done: io::Result<Vec<_>> = thread::scope(|scope| {
             let workers: Vec<_> = (0..run.jobs).map(|_| scope.spawn(work)).collect();
-            workers.into_iter().map(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
+            workers
+                .into_iter()
+                .map(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)))
+                .collect()
         });
         let mut scores = done?.concat();
         scores.extend(self.run_series(&alone, run, origin, say)?);
@@ -109,17 +112,29 @@ impl Subject {
         origin: &Origin,
         say: Say,
     ) -> io::Result<Vec<(usize, Score)>> {
-        let folder = run.transcripts.join(self.name().to_lowercase().replace([' ', ':'], "-"));
+        let folder = run
+            .transcripts
+            .join(self.name().to_lowercase().replace([' ', ':'], "-"));
         fs::create_dir_all(&folder)?;
         let mut shared = None;
         let mut scores = Vec::new();
         for &(row, check) in series {
-            let transcript = Transcript::create(folder.join(check.full_name().replace('/', "-") + ".txt"))?;
+            let transcript =
+                Transcript::create(folder.join(check.full_name().replace('/', "-") + ".txt"))?;
             let start = Instant::now();
             let mut figures = Vec::new();
-            let outcome = outcome(check, self.verdict(check, run, &transcript, &mut shared, &mut figures));
+            let outcome = outcome(
+                check,
+                self.verdict(check, run, &transcript, &mut shared, &mut figures),
+            );
             let transcript = transcript.path().to_owned();
-            let score = Score { outcome, took: start.elapsed(), figures, transcript, origin: origin.clone() };
+            let score = Score {
+                outcome,
+                took: start.elapsed(),
+                figures,
+                transcript,
+                origin: origin.clone(),
+            };
             say(&progress(&self.name(), check, &score))?;
             scores.push((row, score));
         }
@@ -150,7 +165,14 @@ impl Subject {
             }
             Needs::Program | Needs::Machine => "",
         };
-        let stage = Stage::new(check, bootstrap, software, run.peers, run.is_full, transcript)?;
+        let stage = Stage::new(
+            check,
+            bootstrap,
+            software,
+            run.peers,
+            run.is_full,
+            transcript,
+        )?;
         let verdict = (check.run)(&stage);
         *figures = stage.into_figures();
         verdict
@@ -158,12 +180,18 @@ impl Subject {
 
     fn start(&self, peers: &Peers) -> Verdict<Shared> {
         match self {
-            Self::Address(address) => Ok(Shared { address: address.clone(), _node: None }),
+            Self::Address(address) => Ok(Shared {
+                address: address.clone(),
+                _node: None,
+            }),
             Self::Software(software) => {
                 let root = tempfile::tempdir()?;
                 let folder = NodeFolder::create(root.path().join("node"), &[])?;
                 let node = software.start(&folder, peers)?;
-                Ok(Shared { address: folder.address().to_owned(), _node: Some((node, root)) })
+                Ok(Shared {
+                    address: folder.address().to_owned(),
+                    _node: Some((node, root)),
+                })
             }
         }
     }
@@ -176,9 +204,10 @@ fn outcome(check: &Check, verdict: Verdict) -> Outcome {
         Err(Fault::Skipped(reason)) if skips::is_allowed(&check.full_name(), &reason) => {
             Outcome::Skip(reason)
         }
-        Err(Fault::Skipped(reason)) => {
-            Outcome::Fail { expected: "the check to run".to_owned(), came: reason }
-        }
+        Err(Fault::Skipped(reason)) => Outcome::Fail {
+            expected: "the check to run".to_owned(),
+            came: reason,
+        },
     }
 }
 

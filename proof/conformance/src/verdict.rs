@@ -18,13 +18,19 @@ pub(crate) type Verdict<T = ()> = Result<T, Fault>;
 
 impl Fault {
     pub(crate) fn failed(expected: impl Into<String>, came: impl Into<String>) -> Self {
-        Self::Failed { expected: expected.into(), came: came.into() }
+        Self::Failed {
+            expected: expected.into(),
+            came: came.into(),
+        }
     }
 }
 
 impl From<io::Error> for Fault {
     fn from(error: io::Error) -> Self {
-        Self::failed("the check's own files and processes to work", error.to_string())
+        Self::failed(
+            "the check's own files and processes to work",
+            error.to_string(),
+        )
     }
 }
 
@@ -33,7 +39,10 @@ pub(crate) fn expect_equal<T: Debug + PartialEq>(what: &str, came: T, expected: 
     if came == expected {
         return Ok(());
     }
-    Err(Fault::failed(format!("{what}: {expected:?}"), format!("{came:?}")))
+    Err(Fault::failed(
+        format!("{what}: {expected:?}"),
+        format!("{came:?}"),
+    ))
 }
 
 /// Passes if the text holds all of these.
@@ -54,10 +63,16 @@ pub(crate) fn expect_none(text: &str, unwanted: &[&str]) -> Verdict {
 
 /// Passes if the condition holds; `came` is asked only if not.
 pub(crate) fn expect(holds: bool, expected: &str, came: impl FnOnce() -> String) -> Verdict {
-    if holds { Ok(()) } else { Err(Fault::failed(expected, came())) }
+    if holds {
+        Ok(())
+    } else {
+        Err(Fault::failed(expected, came()))
+    }
 }
 
 /// The lines of a table whose whitespace-separated columns are wanted, not its layout.
 pub(crate) fn rows(text: &str) -> Vec<Vec<&str>> {
-    text.lines().map(|line| line.split_whitespace().collect()).collect()
+    text.lines()
+        .map(|line| line.split_whitespace().collect())
+        .collect()
 }

@@ -47,13 +47,19 @@ klamm_protocol::for_each_message!(checks);
 
 fn encode(message: &impl Encode, version: i16) -> Vec<u8> {
     let mut w = Writer::new();
-    message.encode(&mut w, version).expect("what was decoded encodes");
+    message
+        .encode(&mut w, version)
+        .expect("what was decoded encodes");
     w.into_bytes()
 }
 
 /// Runs a parser that reads from a socket. Its input is in memory, so it never waits.
 fn block_on<T>(parse: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime").block_on(parse)
+    tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .expect("a runtime")
+        .block_on(parse)
 }
 
 /// The check of the message with this name.
@@ -64,10 +70,13 @@ pub fn check(name: &str) -> Check {
 /// Gives every whole batch the CRC of its bytes, so that changes reach what lies behind the check.
 pub fn repair_crcs(mut log: &mut [u8]) {
     while let Ok(header) = BatchHeader::parse(log) {
-        let Some((batch, rest)) = std::mem::take(&mut log).split_at_mut_checked(header.size()) else {
+        let Some((batch, rest)) = std::mem::take(&mut log).split_at_mut_checked(header.size())
+        else {
             return;
         };
-        let Some(body) = batch.get(BatchHeader::SIZE..) else { return };
+        let Some(body) = batch.get(BatchHeader::SIZE..) else {
+            return;
+        };
         let crc = header.compute_crc(body);
         batch[17..21].copy_from_slice(&crc.to_be_bytes());
         log = rest;

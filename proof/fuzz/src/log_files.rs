@@ -6,8 +6,8 @@ use std::path::Path;
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_log::disk::{self, Access, Disk};
 use klamm_log::{
-    CleanShutdown, MetaProperties, PartitionMetadata, dump, read_offset_index, read_offsets, read_snapshot,
-    read_time_index, read_transaction_index,
+    CleanShutdown, MetaProperties, PartitionMetadata, dump, read_offset_index, read_offsets,
+    read_snapshot, read_time_index, read_transaction_index,
 };
 
 /// Runs one input.
@@ -27,7 +27,8 @@ pub fn run(input: &[u8]) {
 /// A disk with one file.
 fn disk_with(name: &str, content: &[u8]) -> SimulatedDisk {
     let disk = SimulatedDisk::seeded(0);
-    disk.create_dir(Path::new("/")).expect("an empty disk takes a folder");
+    disk.create_dir(Path::new("/"))
+        .expect("an empty disk takes a folder");
     disk::replace_file(&disk, &Path::new("/").join(name), content, false)
         .expect("an empty disk takes a file");
     disk
@@ -35,7 +36,9 @@ fn disk_with(name: &str, content: &[u8]) -> SimulatedDisk {
 
 fn index(kind: u8, content: &[u8]) {
     let disk = disk_with("index", content);
-    let file = disk.open(Path::new("/index"), Access::Read).expect("the file is there");
+    let file = disk
+        .open(Path::new("/index"), Access::Read)
+        .expect("the file is there");
     let _ = match kind {
         0 => read_offset_index(&*file, 1 << 40).map(|entries| entries.len()),
         1 => read_time_index(&*file, 1 << 40).map(|entries| entries.len()),
@@ -61,22 +64,34 @@ fn checkpoint(content: &[u8]) {
 
 fn meta_properties(content: &[u8]) {
     let disk = disk_with("meta.properties", content);
-    let Ok(Some(properties)) = MetaProperties::read(&disk, Path::new("/")) else { return };
-    properties.write(&disk, Path::new("/")).expect("what was read can be written");
+    let Ok(Some(properties)) = MetaProperties::read(&disk, Path::new("/")) else {
+        return;
+    };
+    properties
+        .write(&disk, Path::new("/"))
+        .expect("what was read can be written");
     let again = MetaProperties::read(&disk, Path::new("/")).expect("what was written can be read");
     assert_eq!(again, Some(properties));
 }
 
 fn partition_metadata(content: &[u8]) {
     let disk = disk_with("partition.metadata", content);
-    let Ok(Some(metadata)) = PartitionMetadata::read(&disk, Path::new("/")) else { return };
-    metadata.write(&disk, Path::new("/"), false).expect("what was read can be written");
-    let again = PartitionMetadata::read(&disk, Path::new("/")).expect("what was written can be read");
+    let Ok(Some(metadata)) = PartitionMetadata::read(&disk, Path::new("/")) else {
+        return;
+    };
+    metadata
+        .write(&disk, Path::new("/"), false)
+        .expect("what was read can be written");
+    let again =
+        PartitionMetadata::read(&disk, Path::new("/")).expect("what was written can be read");
     assert_eq!(again, Some(metadata));
 }
 
 /// Its presence counts, whatever is in it.
 fn clean_shutdown(content: &[u8]) {
     let disk = disk_with(".kafka_cleanshutdown", content);
-    assert!(matches!(CleanShutdown::read(&disk, Path::new("/")), Ok(Some(_))));
+    assert!(matches!(
+        CleanShutdown::read(&disk, Path::new("/")),
+        Ok(Some(_))
+    ));
 }

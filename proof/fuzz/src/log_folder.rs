@@ -10,8 +10,8 @@ use std::sync::Arc;
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_log::disk::{self, Access, Disk};
 use klamm_log::{
-    FileKind, Finding, LeaderAppend, Log, LogConfig, LogOpening, OpenFiles, dump::LEADER_EPOCH_CHECKPOINT,
-    file_name, verify,
+    FileKind, Finding, LeaderAppend, Log, LogConfig, LogOpening, OpenFiles,
+    dump::LEADER_EPOCH_CHECKPOINT, file_name, verify,
 };
 use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord, batches};
 
@@ -22,10 +22,13 @@ const SUFFIXES: [&str; 4] = ["", ".swap", ".cleaned", ".deleted"];
 pub fn run(input: &[u8]) {
     let [choices, files @ ..] = input else { return };
     let disk = SimulatedDisk::seeded(0);
-    disk.create_dir(Path::new(DIR)).expect("an empty disk takes a folder");
+    disk.create_dir(Path::new(DIR))
+        .expect("an empty disk takes a folder");
     write_files(&disk, files, choices >> 1 & 1 == 1);
     let was_clean = choices & 1 == 1;
-    let Ok((log, _)) = open(&disk, was_clean, choices >> 2 & 1 == 1) else { return };
+    let Ok((log, _)) = open(&disk, was_clean, choices >> 2 & 1 == 1) else {
+        return;
+    };
     log.check_invariants();
     let read = read_all(&log);
     if was_clean {
@@ -40,7 +43,9 @@ fn goes_on(disk: &SimulatedDisk, log: Log) {
     let end_offset = log.log_end_offset();
     let epoch = log.latest_epoch().unwrap_or(0).max(0);
     // A log at the end of all offsets takes nothing more.
-    let appended = log.append_as_leader(&[batch()], LeaderAppend::client(epoch, 0)).is_ok();
+    let appended = log
+        .append_as_leader(&[batch()], LeaderAppend::client(epoch, 0))
+        .is_ok();
     log.close(true).expect("an intact disk");
     let mut findings = verify(disk, Path::new(DIR)).expect("an intact disk");
     findings.retain(is_mendable);
@@ -62,8 +67,12 @@ fn open(
     was_clean: bool,
     compact: bool,
 ) -> Result<(Log, klamm_log::RecoveryReport), klamm_log::StorageError> {
-    let config =
-        LogConfig { segment_bytes: 1200, index_interval_bytes: 100, compact, ..LogConfig::default() };
+    let config = LogConfig {
+        segment_bytes: 1200,
+        index_interval_bytes: 100,
+        compact,
+        ..LogConfig::default()
+    };
     let opening = LogOpening {
         dir: DIR.into(),
         config: Arc::new(config),
@@ -78,7 +87,12 @@ fn open(
 
 fn batch() -> AcceptedBatch<'static> {
     let mut builder = BatchBuilder::new(0);
-    builder.append(&NewRecord { timestamp: 0, key: None, value: Some(b"one more"), headers: &[] });
+    builder.append(&NewRecord {
+        timestamp: 0,
+        key: None,
+        value: Some(b"one more"),
+        headers: &[],
+    });
     builder.finish()
 }
 
@@ -88,14 +102,19 @@ fn write_files(disk: &dyn Disk, mut input: &[u8], repair_crcs: bool) {
         let (content, rest) = rest.split_at(length);
         let mut content = content.to_vec();
         let name = match FileKind::ALL.get(usize::from(name & 7)) {
-            Some(kind) => file_name(i64::from(*offset), *kind) + SUFFIXES[usize::from(name >> 3 & 3)],
+            Some(kind) => {
+                file_name(i64::from(*offset), *kind) + SUFFIXES[usize::from(name >> 3 & 3)]
+            }
             None => LEADER_EPOCH_CHECKPOINT.to_owned(),
         };
         if repair_crcs && name.contains(FileKind::Log.extension()) {
             crate::repair_crcs(&mut content);
         }
-        let file = disk.open(&Path::new(DIR).join(name), Access::Create).expect("an intact disk");
-        disk::write_all_at(&*file, &mut [std::io::IoSlice::new(&content)], 0).expect("an intact disk");
+        let file = disk
+            .open(&Path::new(DIR).join(name), Access::Create)
+            .expect("an intact disk");
+        disk::write_all_at(&*file, &mut [std::io::IoSlice::new(&content)], 0)
+            .expect("an intact disk");
         input = rest;
     }
 }

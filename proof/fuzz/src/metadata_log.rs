@@ -24,12 +24,24 @@ pub fn run(input: &[u8]) {
 
 /// What a snapshot holds makes an image, and an image makes a snapshot that holds the same.
 fn snapshot(bytes: &[u8]) {
-    let Ok(snapshot) = Snapshot::decode(bytes) else { return };
-    let Ok(image) = MetadataImage::from_snapshot(&snapshot.records, Provenance::default()) else { return };
+    let Ok(snapshot) = Snapshot::decode(bytes) else {
+        return;
+    };
+    let Ok(image) = MetadataImage::from_snapshot(&snapshot.records, Provenance::default()) else {
+        return;
+    };
     let records = image.to_records();
-    let written = Snapshot { records, ..snapshot };
-    let id = SnapshotId { end_offset: 1, epoch: 1 };
-    let bytes = written.encode(id, 0, image.metadata_version()).expect("an image can be written");
+    let written = Snapshot {
+        records,
+        ..snapshot
+    };
+    let id = SnapshotId {
+        end_offset: 1,
+        epoch: 1,
+    };
+    let bytes = written
+        .encode(id, 0, image.metadata_version())
+        .expect("an image can be written");
     let read = Snapshot::decode(&bytes).expect("what was written can be read");
     let again = MetadataImage::from_snapshot(&read.records, Provenance::default());
     let again = again.expect("an image's records can be applied");
@@ -39,8 +51,12 @@ fn snapshot(bytes: &[u8]) {
 fn log(bytes: &[u8]) {
     let mut loader = MetadataLoader::default();
     for batch in batches(bytes).map_while(Result::ok) {
-        let Ok(batch) = decode_batch(&batch) else { return };
-        let BatchContents::Metadata(records) = &batch.contents else { continue };
+        let Ok(batch) = decode_batch(&batch) else {
+            return;
+        };
+        let BatchContents::Metadata(records) = &batch.contents else {
+            continue;
+        };
         let provenance = Provenance {
             last_offset: batch.last_offset,
             last_epoch: batch.leader_epoch,
@@ -48,7 +64,11 @@ fn log(bytes: &[u8]) {
         };
         let before = loader.image().clone();
         if loader.apply(records, provenance).is_err() {
-            assert_eq!(loader.image(), &before, "a batch that cannot be applied changes nothing");
+            assert_eq!(
+                loader.image(),
+                &before,
+                "a batch that cannot be applied changes nothing"
+            );
         }
     }
 }

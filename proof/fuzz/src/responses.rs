@@ -5,8 +5,12 @@ use klamm_protocol::{ApiKey, Reader, header};
 /// Runs one input.
 pub fn run(input: &[u8]) {
     let mut r = Reader::new(input);
-    let (Ok(key), Ok(version)) = (r.i16(), r.i16()) else { return };
-    let Some(key) = ApiKey::from_i16(key) else { return };
+    let (Ok(key), Ok(version)) = (r.i16(), r.i16()) else {
+        return;
+    };
+    let Some(key) = ApiKey::from_i16(key) else {
+        return;
+    };
     if header::decode_response(&mut r, key, version).is_err() {
         return;
     }

@@ -50,9 +50,16 @@ fn certificates(corpus: &Path) -> Result<(), Box<dyn Error>> {
     for (kind, before) in [("chains", &[][..]), ("lists", &ordinary[..])] {
         for entry in fs::read_dir(golden.join(kind))? {
             let entry = entry?;
-            if entry.path().extension().is_some_and(|extension| extension == "pem") {
+            if entry
+                .path()
+                .extension()
+                .is_some_and(|extension| extension == "pem")
+            {
                 let name = format!("{kind}-{}", entry.file_name().display());
-                fs::write(folder.join(name), [before, &der_of(&entry.path())?].concat())?;
+                fs::write(
+                    folder.join(name),
+                    [before, &der_of(&entry.path())?].concat(),
+                )?;
             }
         }
     }
@@ -64,7 +71,11 @@ fn der_of(pem: &Path) -> Result<Vec<u8>, Box<dyn Error>> {
     let mut der = Vec::new();
     for block in fs::read_to_string(pem)?.split("-----BEGIN ") {
         if block.starts_with("CERTIFICATE") || block.starts_with("X509 CRL") {
-            let text: String = block.lines().skip(1).take_while(|line| !line.starts_with("-----")).collect();
+            let text: String = block
+                .lines()
+                .skip(1)
+                .take_while(|line| !line.starts_with("-----"))
+                .collect();
             der.extend(BASE64_STANDARD.decode(text)?);
         }
     }
@@ -75,11 +86,19 @@ fn exchanges(corpus: &Path) -> Result<(), Box<dyn Error>> {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden/rpc");
     for entry in fs::read_dir(golden)? {
         let path = entry?.path();
-        let stem = path.file_stem().and_then(|s| s.to_str()).ok_or("a file without a name")?;
+        let stem = path
+            .file_stem()
+            .and_then(|s| s.to_str())
+            .ok_or("a file without a name")?;
         let key: i16 = stem[..2].parse()?;
-        for line in fs::read_to_string(&path)?.lines().filter(|line| !line.is_empty()) {
+        for line in fs::read_to_string(&path)?
+            .lines()
+            .filter(|line| !line.is_empty())
+        {
             let words: Vec<&str> = line.split(' ').collect();
-            let [_, version, kind, hex] = words[..] else { return Err(format!("{stem}: {line}").into()) };
+            let [_, version, kind, hex] = words[..] else {
+                return Err(format!("{stem}: {line}").into());
+            };
             let mut input = Vec::new();
             if kind == "response" {
                 input.extend(key.to_be_bytes());
@@ -95,17 +114,24 @@ fn exchanges(corpus: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 fn batches(corpus: &Path) -> Result<(), Box<dyn Error>> {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden/batches.txt");
+    let golden =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/golden/batches.txt");
     let (folder, bodies) = (corpus.join("record_batches"), corpus.join("compression"));
     fs::create_dir_all(&folder)?;
     fs::create_dir_all(&bodies)?;
     for line in fs::read_to_string(golden)?.lines() {
-        let Some((name, hex)) = line.split_once(' ') else { continue };
+        let Some((name, hex)) = line.split_once(' ') else {
+            continue;
+        };
         let mut batch = unhex(hex)?;
         // Base offset 0, as producers send it; repaired, recompressed with the first codec.
         batch[..8].fill(0);
         if let Ok(header) = BatchHeader::parse(&batch) {
-            let body = [&[header.attributes.compression_id()], &batch[BatchHeader::SIZE..]].concat();
+            let body = [
+                &[header.attributes.compression_id()],
+                &batch[BatchHeader::SIZE..],
+            ]
+            .concat();
             fs::write(bodies.join(name), body)?;
         }
         batch.insert(0, 0b0011);
@@ -133,10 +159,17 @@ fn stored_records(corpus: &Path) -> Result<(), Box<dyn Error>> {
         for batch in klamm_records::batches(&bytes) {
             let batch = batch?;
             let body = batch.decompress(DecompressLimits::default())?;
-            let log = if batch.header().attributes.is_control() { CONTROL } else { log };
+            let log = if batch.header().attributes.is_control() {
+                CONTROL
+            } else {
+                log
+            };
             for record in RecordIter::new(batch.header(), &body) {
                 let record = record?;
-                let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+                let (key, value) = (
+                    record.key.unwrap_or_default(),
+                    record.value.unwrap_or_default(),
+                );
                 let input = [&[log, u8::try_from(key.len())?], key, value].concat();
                 fs::write(folder.join(format!("{log}-{}", record.offset)), input)?;
             }
@@ -170,19 +203,28 @@ fn folders(corpus: &Path) -> Result<(), Box<dyn Error>> {
         if !entry.file_type()?.is_dir() {
             continue;
         }
-        let folder = entry.file_name().into_string().map_err(|name| format!("{name:?} is no text"))?;
+        let folder = entry
+            .file_name()
+            .into_string()
+            .map_err(|name| format!("{name:?} is no text"))?;
         // Unclean, CRCs repaired.
         let mut input = vec![0b010];
         for file in fs::read_dir(entry.path())? {
             let file = file?;
-            let name = file.file_name().into_string().map_err(|name| format!("{name:?} is no text"))?;
+            let name = file
+                .file_name()
+                .into_string()
+                .map_err(|name| format!("{name:?} is no text"))?;
             if !file.file_type()?.is_file() {
                 continue;
             }
             let content = fs::read(file.path())?;
             push_file(&mut input, &name, &content);
             if let Some((_, kind)) = LOG_FILES.iter().find(|(end, _)| name.ends_with(end)) {
-                fs::write(files.join(format!("{folder}-{name}")), [&[*kind], &content[..]].concat())?;
+                fs::write(
+                    files.join(format!("{folder}-{name}")),
+                    [&[*kind], &content[..]].concat(),
+                )?;
             }
         }
         if input.len() <= FOLDER_BYTES_MAX {
@@ -195,13 +237,19 @@ fn folders(corpus: &Path) -> Result<(), Box<dyn Error>> {
 /// A file as `log_folder` reads it; others than a log's own are left out.
 fn push_file(input: &mut Vec<u8>, name: &str, content: &[u8]) {
     let (kind, offset) = match klamm_log::parse_file_name(name) {
-        Some((offset, kind, "")) => {
-            (FileKind::ALL.iter().position(|other| *other == kind).unwrap_or(0), offset)
-        }
+        Some((offset, kind, "")) => (
+            FileKind::ALL
+                .iter()
+                .position(|other| *other == kind)
+                .unwrap_or(0),
+            offset,
+        ),
         _ if name == klamm_log::dump::LEADER_EPOCH_CHECKPOINT => (FileKind::ALL.len(), 0),
         _ => return,
     };
-    let (Ok(offset), Ok(length)) = (u8::try_from(offset), u16::try_from(content.len())) else { return };
+    let (Ok(offset), Ok(length)) = (u8::try_from(offset), u16::try_from(content.len())) else {
+        return;
+    };
     input.extend([kind as u8, offset]);
     input.extend(length.to_be_bytes());
     input.extend(content);
@@ -212,9 +260,18 @@ const METADATA: [(&str, u8); 6] = [
     ("__cluster_metadata-0/00000000000000000000.log", 0b10),
     ("static-quorum/00000000000000000000.log", 0b10),
     ("static-quorum-3.3/00000000000000000000.log", 0b10),
-    ("__cluster_metadata-0/00000000000000000289-0000000001.checkpoint", 0b11),
-    ("__cluster_metadata-0/00000000000000000564-0000000001.checkpoint", 0b11),
-    ("static-quorum-3.3/00000000000000000000-0000000000.checkpoint", 0b11),
+    (
+        "__cluster_metadata-0/00000000000000000289-0000000001.checkpoint",
+        0b11,
+    ),
+    (
+        "__cluster_metadata-0/00000000000000000564-0000000001.checkpoint",
+        0b11,
+    ),
+    (
+        "static-quorum-3.3/00000000000000000000-0000000000.checkpoint",
+        0b11,
+    ),
 ];
 
 fn metadata_logs(corpus: &Path) -> Result<(), Box<dyn Error>> {
@@ -224,7 +281,10 @@ fn metadata_logs(corpus: &Path) -> Result<(), Box<dyn Error>> {
     for (file, choices) in METADATA {
         let bytes = fs::read(golden.join(file))?;
         let bytes = &bytes[..bytes.len().min(FOLDER_BYTES_MAX)];
-        fs::write(folder.join(file.replace('/', "-")), [&[choices], bytes].concat())?;
+        fs::write(
+            folder.join(file.replace('/', "-")),
+            [&[choices], bytes].concat(),
+        )?;
     }
     Ok(())
 }
@@ -235,7 +295,11 @@ fn settings(corpus: &Path) -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(&folder)?;
     fs::write(folder.join("node"), NODE)?;
     for setting in klamm_config::table::all(Scope::Broker) {
-        let line = format!("{NODE}{}={}\n", setting.name, setting.default_text().unwrap_or_default());
+        let line = format!(
+            "{NODE}{}={}\n",
+            setting.name,
+            setting.default_text().unwrap_or_default()
+        );
         fs::write(folder.join(setting.name), line)?;
     }
     Ok(())
@@ -254,5 +318,8 @@ log.dirs=/tmp/a,\\
 ";
 
 fn unhex(hex: &str) -> Result<Vec<u8>, std::num::ParseIntError> {
-    (0..hex.len()).step_by(2).map(|i| u8::from_str_radix(&hex[i..i + 2], 16)).collect()
+    (0..hex.len())
+        .step_by(2)
+        .map(|i| u8::from_str_radix(&hex[i..i + 2], 16))
+        .collect()
 }

@@ -28,20 +28,27 @@ fn inputs(target: &str) -> Vec<PathBuf> {
 
 /// Runs a target with its inputs. The same ones every time.
 fn replay<T>(target: &str, run: fn(&[u8]) -> T, usual_changes: u64) {
-    let changes = env::var("FUZZ_CHANGES").map_or(usual_changes, |count| count.parse().expect("a number"));
+    let changes =
+        env::var("FUZZ_CHANGES").map_or(usual_changes, |count| count.parse().expect("a number"));
     let mut failures = Vec::new();
     for path in inputs(target) {
         let input = fs::read(&path).expect("an input");
         let fails = |number: &u64| catch_unwind(|| drop(run(&changed(&input, *number)))).is_err();
-        failures
-            .extend((0..=changes).find(fails).map(|number| format!("{}, change {number}", path.display())));
+        failures.extend(
+            (0..=changes)
+                .find(fails)
+                .map(|number| format!("{}, change {number}", path.display())),
+        );
     }
     assert!(failures.is_empty(), "{target}: {failures:#?}");
 }
 
 /// Returns the inputs that a parser refuses. Changes of such an input would test only its first check.
 fn refused(target: &str, run: fn(&[u8]) -> bool) -> Vec<PathBuf> {
-    inputs(target).into_iter().filter(|path| !run(&fs::read(path).expect("an input"))).collect()
+    inputs(target)
+        .into_iter()
+        .filter(|path| !run(&fs::read(path).expect("an input")))
+        .collect()
 }
 
 /// An input with some bytes replaced, cut out or put in; number 0 is the input itself.
@@ -62,12 +69,20 @@ fn changed(input: &[u8], number: u64) -> Vec<u8> {
             2 => drop(bytes.drain(at..(at + 1 + random(8)).min(bytes.len()))),
             // The next two keep a text a text: they repeat a piece of it, or put one of its bytes elsewhere.
             3 => {
-                let piece: Vec<u8> =
-                    bytes.iter().skip(random(bytes.len())).take(1 + random(24)).copied().collect();
+                let piece: Vec<u8> = bytes
+                    .iter()
+                    .skip(random(bytes.len()))
+                    .take(1 + random(24))
+                    .copied()
+                    .collect();
                 bytes.splice(at..at, piece).for_each(drop);
             }
             4 | 5 if !bytes.is_empty() => bytes[at] = bytes[random(bytes.len())],
-            _ => bytes.iter_mut().skip(at).take(1 + random(4)).for_each(|place| *place = byte),
+            _ => bytes
+                .iter_mut()
+                .skip(at)
+                .take(1 + random(4))
+                .for_each(|place| *place = byte),
         }
     }
     bytes

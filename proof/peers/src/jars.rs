@@ -27,7 +27,11 @@ const LOGGING_FILE: &str = "quiet.xml";
 
 impl Jars {
     /// The release that Klamm is compatible with.
-    pub const BROKER: Self = Self { name: "broker", version: "4.4.0", artifacts: &["kafka_2.13"] };
+    pub const BROKER: Self = Self {
+        name: "broker",
+        version: "4.4.0",
+        artifacts: &["kafka_2.13"],
+    };
     /// The newest release whose tools are all in the registry.
     pub const TOOLS: Self = Self {
         name: "tools",
@@ -43,8 +47,13 @@ impl Jars {
     };
 
     fn pom(&self) -> String {
-        let kafka = self.artifacts.iter().map(|artifact| dependency(KAFKA, artifact, self.version));
-        let log4j = LOG4J_ARTIFACTS.iter().map(|artifact| dependency(LOG4J, artifact, LOG4J_VERSION));
+        let kafka = self
+            .artifacts
+            .iter()
+            .map(|artifact| dependency(KAFKA, artifact, self.version));
+        let log4j = LOG4J_ARTIFACTS
+            .iter()
+            .map(|artifact| dependency(LOG4J, artifact, LOG4J_VERSION));
         let dependencies: Vec<String> = kafka.chain(log4j).collect();
         include_str!("pom.xml").replace("{dependencies}", &dependencies.join("\n"))
     }
@@ -70,9 +79,15 @@ pub fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
         let pom = work.path().join("pom.xml");
         fs::write(&pom, jars.pom()).map_err(said)?;
         let mut maven = Command::new("mvn");
-        maven.args(["-q", "-B", "-f"]).arg(&pom).arg("dependency:copy-dependencies");
+        maven
+            .args(["-q", "-B", "-f"])
+            .arg(&pom)
+            .arg("dependency:copy-dependencies");
         maven.arg(format!("-DoutputDirectory={}", folder.display()));
-        fetch_step(&mut maven, "Apache Kafka's jars could not be fetched with mvn")?;
+        fetch_step(
+            &mut maven,
+            "Apache Kafka's jars could not be fetched with mvn",
+        )?;
         fs::write(folder.join(".done"), "").map_err(said)?;
     }
     Ok(folder)
@@ -81,19 +96,36 @@ pub fn fetch(peers: &Path, jars: &Jars) -> Result<PathBuf, String> {
 /// Returns the command of a Java program that uses [`Jars::TOOLS`]. It is compiled when its source is new.
 pub fn program(class: &str, source: &str, options: &[&str]) -> Result<Command, String> {
     let peers = crate::folder();
-    let (jars, classes) = (fetch(&peers, &Jars::TOOLS)?, peers.join("classes").join(class));
-    let (file, compiled) = (classes.join(format!("{class}.java")), classes.join("compiled"));
+    let (jars, classes) = (
+        fetch(&peers, &Jars::TOOLS)?,
+        peers.join("classes").join(class),
+    );
+    let (file, compiled) = (
+        classes.join(format!("{class}.java")),
+        classes.join("compiled"),
+    );
     if fs::read_to_string(&compiled).ok().as_deref() != Some(source) {
         let said = |error: std::io::Error| format!("{}: {error}", classes.display());
-        fs::create_dir_all(&classes).and_then(|()| fs::write(&file, source)).map_err(said)?;
+        fs::create_dir_all(&classes)
+            .and_then(|()| fs::write(&file, source))
+            .map_err(said)?;
         let mut javac = Command::new("javac");
-        javac.args(["-proc:none", "-cp"]).arg(jars.join("*")).arg(&file);
-        fetch_step(&mut javac, &format!("{class}.java could not be compiled with javac"))?;
+        javac
+            .args(["-proc:none", "-cp"])
+            .arg(jars.join("*"))
+            .arg(&file);
+        fetch_step(
+            &mut javac,
+            &format!("{class}.java could not be compiled with javac"),
+        )?;
         fs::rename(file, compiled).map_err(said)?;
     }
     let mut command = jvm(&jars, options);
     // The last class path counts.
-    command.arg("-cp").arg(format!("{}/*:{}", jars.display(), classes.display())).arg(class);
+    command
+        .arg("-cp")
+        .arg(format!("{}/*:{}", jars.display(), classes.display()))
+        .arg(class);
     Ok(command)
 }
 
@@ -108,7 +140,9 @@ pub fn java(folder: &Path, class: &str) -> Command {
 pub fn jvm(folder: &Path, options: &[&str]) -> Command {
     let mut command = Command::new("java");
     let logging = folder.with_file_name(LOGGING_FILE);
-    command.args(options).arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
+    command
+        .args(options)
+        .arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
     command.arg("-cp").arg(folder.join("*"));
     command
 }

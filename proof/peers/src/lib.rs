@@ -18,7 +18,8 @@ pub mod streams;
 
 /// Returns the folder for fetched software: `$KLAMM_PEERS`, or `~/.cache/klamm-peers`.
 pub fn folder() -> PathBuf {
-    let cache = || PathBuf::from(env::var_os("HOME").unwrap_or_default()).join(".cache/klamm-peers");
+    let cache =
+        || PathBuf::from(env::var_os("HOME").unwrap_or_default()).join(".cache/klamm-peers");
     env::var_os("KLAMM_PEERS").map_or_else(cache, PathBuf::from)
 }
 
@@ -38,14 +39,21 @@ fn build(package: &str, target: &[&str]) -> Result<PathBuf, String> {
         env::current_exe().map_err(|error| format!("cannot find this program's path: {error}"))?;
     folder.pop();
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--quiet"]).args(target).current_dir(env!("CARGO_MANIFEST_DIR"));
+    cargo
+        .args(["build", "--quiet"])
+        .args(target)
+        .current_dir(env!("CARGO_MANIFEST_DIR"));
     match folder.ends_with("release") {
         // A binary that is measured has the features that users get.
         true => cargo.args(["--release", "-p", package]),
         // The whole workspace has the features of the tests, so nothing is compiled twice.
         false => cargo.arg("--workspace"),
     };
-    match cargo.status().map_err(|error| format!("cannot run cargo: {error}"))?.success() {
+    match cargo
+        .status()
+        .map_err(|error| format!("cannot run cargo: {error}"))?
+        .success()
+    {
         true => Ok(folder),
         false => Err(format!("cargo build {} failed", target.join(" "))),
     }
@@ -53,12 +61,17 @@ fn build(package: &str, target: &[&str]) -> Result<PathBuf, String> {
 
 /// Runs one step of fetching. If it fails, the error is `what` and the last line of its output.
 pub fn fetch_step(command: &mut Command, what: &str) -> Result<(), String> {
-    let output = command.output().map_err(|error| format!("{what}: {error}"))?;
+    let output = command
+        .output()
+        .map_err(|error| format!("{what}: {error}"))?;
     if output.status.success() {
         return Ok(());
     }
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said);
-    let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
+    let last = said
+        .lines()
+        .rfind(|line| !line.trim().is_empty())
+        .unwrap_or("it said nothing");
     Err(format!("{what}: {last}"))
 }

@@ -12,7 +12,10 @@ pub fn fetch(peers: &Path) -> Result<PathBuf, String> {
     let folder = peers.join("python").join(PACKAGE.replace("==", "-"));
     let python = folder.join("bin/python");
     if !imports(&python) {
-        fetch_step(Command::new("python3").args(["-m", "venv"]).arg(&folder), "python3 with venv is needed")?;
+        fetch_step(
+            Command::new("python3").args(["-m", "venv"]).arg(&folder),
+            "python3 with venv is needed",
+        )?;
         install(&python, PACKAGE)?;
     }
     Ok(python)
@@ -30,11 +33,23 @@ pub fn add_opentelemetry(python: &Path) -> Result<(), String> {
 
 fn install(python: &Path, package: &str) -> Result<(), String> {
     let mut pip = Command::new(python);
-    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", package]);
-    fetch_step(&mut pip, &format!("{package} could not be fetched with pip"))
+    pip.args([
+        "-m",
+        "pip",
+        "install",
+        "--quiet",
+        "--disable-pip-version-check",
+        package,
+    ]);
+    fetch_step(
+        &mut pip,
+        &format!("{package} could not be fetched with pip"),
+    )
 }
 
 fn imports(python: &Path) -> bool {
-    let result = Command::new(python).args(["-c", "import confluent_kafka"]).output();
+    let result = Command::new(python)
+        .args(["-c", "import confluent_kafka"])
+        .output();
     result.is_ok_and(|output| output.status.success())
 }

@@ -18,7 +18,9 @@ impl Random {
     /// Returns the stream of one named part of a run, so that a part that takes one number more does not
     /// change what the others get.
     pub fn of_part(seed: u64, part: &str) -> Self {
-        Self(part.bytes().fold(seed ^ 0x51_7c_c1_b7, |state, byte| mix(state ^ u64::from(byte))))
+        Self(part.bytes().fold(seed ^ 0x51_7c_c1_b7, |state, byte| {
+            mix(state ^ u64::from(byte))
+        }))
     }
 
     /// Returns the next number.
@@ -73,7 +75,14 @@ mod tests {
     fn the_sequence_is_that_of_splitmix64() {
         let mut random = Random::new(0);
         let first = [random.next_u64(), random.next_u64(), random.next_u64()];
-        assert_eq!(first, [0xe220_a839_7b1d_cdaf, 0x6e78_9e6a_a1b9_65f4, 0x06c4_5d18_8009_454f]);
+        assert_eq!(
+            first,
+            [
+                0xe220_a839_7b1d_cdaf,
+                0x6e78_9e6a_a1b9_65f4,
+                0x06c4_5d18_8009_454f
+            ]
+        );
     }
 
     #[test]

@@ -28,6 +28,7 @@ pub(crate) fn beside(server: &Server, network: Arc<dyn Network>, trace: Trace) -
         ..ClientConfig::default()
     };
     balancer.network = network;
-    balancer.report = Box::new(move |_, text| trace.note(format_args!("on broker {node_id} {text}")));
+    balancer.report =
+        Box::new(move |_, text| trace.note(format_args!("on broker {node_id} {text}")));
     balancer
 }

@@ -22,7 +22,11 @@ pub(crate) struct WallClock {
 impl WallClock {
     /// A clock that is right now.
     pub(crate) fn new(drift_ppm: i64) -> Self {
-        Self { start: Instant::now(), drift_ppm, set_by_ms: Arc::default() }
+        Self {
+            start: Instant::now(),
+            drift_ppm,
+            set_by_ms: Arc::default(),
+        }
     }
 
     /// Sets it to so much ahead of true time.

@@ -86,7 +86,18 @@ impl Cluster {
     ) -> Self {
         let nodes = machines.into_iter().map(Node::new).collect();
         let (changes, look_at) = (JoinSet::new(), Instant::now());
-        Self { nodes, net, checks, trace, dice, is_durable, changes, look_at, is_fair: true, may_fail: true }
+        Self {
+            nodes,
+            net,
+            checks,
+            trace,
+            dice,
+            is_durable,
+            changes,
+            look_at,
+            is_fair: true,
+            may_fail: true,
+        }
     }
 
     /// From now on things go wrong, or no longer do.
@@ -125,7 +136,11 @@ impl Cluster {
                 self.start(node);
             }
         }
-        while !self.nodes.iter().all(|node| matches!(node.state, State::Up(_))) {
+        while !self
+            .nodes
+            .iter()
+            .all(|node| matches!(node.state, State::Up(_)))
+        {
             self.turn().await?;
         }
         Ok(())
@@ -139,7 +154,11 @@ impl Cluster {
         for node in 0..self.nodes.len() {
             self.stop(node, None);
         }
-        while !self.nodes.iter().all(|node| matches!(node.state, State::Down { .. })) {
+        while !self
+            .nodes
+            .iter()
+            .all(|node| matches!(node.state, State::Down { .. }))
+        {
             self.turn().await?;
         }
         Ok(())
@@ -150,8 +169,12 @@ impl Cluster {
     /// # Errors
     /// What must not happen to a node.
     pub(crate) async fn turn(&mut self) -> Result<(), String> {
-        let due =
-            self.nodes.iter().filter_map(Node::due).min().map_or(self.look_at, |due| due.min(self.look_at));
+        let due = self
+            .nodes
+            .iter()
+            .filter_map(Node::due)
+            .min()
+            .map_or(self.look_at, |due| due.min(self.look_at));
         tokio::select! {
             biased;
             Some(Ok((node, life, change))) = self.changes.join_next(), if !self.changes.is_empty() => {
@@ -170,7 +193,8 @@ impl Cluster {
             if self.nodes[node].resume_at.is_some_and(|at| at <= now) {
                 self.resume(node);
             }
-            if matches!(self.nodes[node].state, State::Down { until: Some(until) } if until <= now) {
+            if matches!(self.nodes[node].state, State::Down { until: Some(until) } if until <= now)
+            {
                 self.net.cut_from(node, Cut::Reset);
                 if self.dice.percent(50) {
                     self.heal_node(node);
@@ -187,13 +211,19 @@ impl Cluster {
     /// A node that cannot go on ends itself, and whoever looks after it has the disk repaired and starts it
     /// again.
     fn end_if_failed(&mut self, index: usize) {
-        let State::Up(running) = &self.nodes[index].state else { return };
+        let State::Up(running) = &self.nodes[index].state else {
+            return;
+        };
         if let Some(reason) = running.server().failure() {
-            self.trace.note(format_args!("node {index} cannot go on: {reason}"));
+            self.trace
+                .note(format_args!("node {index} cannot go on: {reason}"));
             // A full metadata log may end a node. Only an I/O error may take a directory offline.
-            let is_needlessly_offline = reason.contains("offline") && !self.nodes[index].has_broken_disk;
+            let is_needlessly_offline =
+                reason.contains("offline") && !self.nodes[index].has_broken_disk;
             if !self.may_fail || is_needlessly_offline {
-                self.trace.violation(format_args!("node {index} gives up, and no disk is broken: {reason}"));
+                self.trace.violation(format_args!(
+                    "node {index} gives up, and no disk is broken: {reason}"
+                ));
             }
             self.stop(index, Some(FAILED_DOWN_MS));
         }
@@ -205,7 +235,8 @@ impl Cluster {
         node.state = State::Starting;
         let (life, starting) = (node.life, node.machine.start());
         let process = node.machine.process.clone();
-        self.changes.spawn_local(async move { (index, life, Change::Started(starting.await)) });
+        self.changes
+            .spawn_local(async move { (index, life, Change::Started(starting.await)) });
         self.changes.spawn_local(async move {
             process.dead().await;
             (index, life, Change::Died)
@@ -218,12 +249,14 @@ impl Cluster {
         if !matches!(node.state, State::Up(_)) {
             return;
         }
-        let State::Up(running) = std::mem::replace(&mut node.state, State::Stopping { down_ms }) else {
+        let State::Up(running) = std::mem::replace(&mut node.state, State::Stopping { down_ms })
+        else {
             return;
         };
         self.trace.note(format_args!("node {index} is stopped"));
         let (life, stopping) = (node.life, node.machine.stop(running));
-        self.changes.spawn_local(async move { (index, life, Change::Stopped(stopping.await)) });
+        self.changes
+            .spawn_local(async move { (index, life, Change::Stopped(stopping.await)) });
     }
 
     async fn changed(&mut self, index: usize, change: Change) -> Result<(), String> {
@@ -236,11 +269,15 @@ impl Cluster {
                 self.nodes[index].is_healed = false;
                 Ok(())
             }
-            (Change::Started(Err(reason)), State::Starting) => self.start_failed(index, &reason).await,
+            (Change::Started(Err(reason)), State::Starting) => {
+                self.start_failed(index, &reason).await
+            }
             (Change::Stopped(stopped), State::Stopping { down_ms }) => {
                 let down_ms = *down_ms;
                 if let Err(reason) = &stopped {
-                    self.trace.note(format_args!("node {index} does not stop in order: {reason}"));
+                    self.trace.note(format_args!(
+                        "node {index} does not stop in order: {reason}"
+                    ));
                 }
                 let crash = self.fallen(index).unwrap_or(Crash::Process);
                 self.end(index, crash, Some(Cut::Reset), down_ms).await;
@@ -257,10 +294,17 @@ impl Cluster {
 
     /// What is wrong with the disk may keep a node from starting; once that is put right nothing may.
     async fn start_failed(&mut self, index: usize, reason: &str) -> Result<(), String> {
-        self.trace.note(format_args!("node {index} does not start: {reason}"));
+        self.trace
+            .note(format_args!("node {index} does not start: {reason}"));
         let fallen = self.fallen(index);
         let was_healed = self.nodes[index].is_healed;
-        self.end(index, fallen.unwrap_or(Crash::Process), Some(Cut::Reset), Some(0)).await;
+        self.end(
+            index,
+            fallen.unwrap_or(Crash::Process),
+            Some(Cut::Reset),
+            Some(0),
+        )
+        .await;
         if fallen.is_none() && was_healed && (self.is_fair || self.nodes.len() == 1) {
             return Err(format!("node {index} does not start again: {reason}"));
         }
@@ -277,7 +321,13 @@ impl Cluster {
     }
 
     /// Kills a node, and brings its disk to what it is after that.
-    pub(crate) async fn kill(&mut self, index: usize, crash: Crash, cut: Option<Cut>, down_ms: u64) {
+    pub(crate) async fn kill(
+        &mut self,
+        index: usize,
+        crash: Crash,
+        cut: Option<Cut>,
+        down_ms: u64,
+    ) {
         if matches!(self.nodes[index].state, State::Down { .. }) {
             return;
         }
@@ -308,7 +358,8 @@ impl Cluster {
         if crash == Crash::Power && !self.is_durable && self.nodes.len() == 1 {
             self.checks.forgive_losses();
         }
-        self.checks.process_ended(index, &self.nodes[index].machine.disk);
+        self.checks
+            .process_ended(index, &self.nodes[index].machine.disk);
     }
 
     /// A machine will go down after so many operations of its disk.
@@ -319,7 +370,8 @@ impl Cluster {
 
     /// No machine goes down any more that has not done so yet.
     fn cancel_falls(&self) {
-        self.machines().for_each(|machine| machine.disk.crash_after(u64::MAX));
+        self.machines()
+            .for_each(|machine| machine.disk.crash_after(u64::MAX));
     }
 
     /// A process stands still for a while.
@@ -343,11 +395,15 @@ impl Cluster {
     /// A node falls sick until the next healing.
     pub(crate) fn sicken(&self, node: usize, sickness: Sickness) {
         let (machine, sick) = (self.machine(node), Party::Node(node));
-        let others = (0..self.nodes.len()).map(Party::Node).filter(|other| *other != sick);
+        let others = (0..self.nodes.len())
+            .map(Party::Node)
+            .filter(|other| *other != sick);
         machine.health.set(Some(sickness));
         match sickness {
             Sickness::Full => machine.disk.set_capacity(machine.disk.used_bytes()),
-            Sickness::CutOff => self.net.block(others.flat_map(|other| [(sick, other), (other, sick)])),
+            Sickness::CutOff => self
+                .net
+                .block(others.flat_map(|other| [(sick, other), (other, sick)])),
             Sickness::Deaf => self.net.block(others.map(|other| (other, sick))),
             Sickness::OneWay => self.net.make_unreachable(sick),
             Sickness::NearlyFull | Sickness::Refusing | Sickness::Slow | Sickness::Frozen => {}
@@ -386,7 +442,10 @@ impl Cluster {
         self.set_fair(true);
         self.start_all().await?;
         for node in 0..self.nodes.len() {
-            if self.observer(node).is_some_and(|observer| observer.has_offline_directory()) {
+            if self
+                .observer(node)
+                .is_some_and(|observer| observer.has_offline_directory())
+            {
                 if !self.nodes[node].has_broken_disk {
                     return Err(format!(
                         "a log directory of node {node} is offline, though its disk had no I/O error"
@@ -407,15 +466,23 @@ impl Cluster {
     }
 
     fn heal_disk(&mut self, index: usize) {
-        self.trace.note(format_args!("the disk of node {index} is well"));
+        self.trace
+            .note(format_args!("the disk of node {index} is well"));
         let machine = &self.nodes[index].machine;
         machine.disk.heal();
         machine.health.set(None);
         machine.overload.set(None);
         machine.disk.set_capacity(CAPACITY_BYTES);
-        machine.disk.set_open_files_max(machine.descriptors_max.unwrap_or(u64::MAX));
-        machine.name_server.iter().for_each(|server| server.set(None));
-        machine.disk_delay_ms_max.store(DISK_DELAY_MS_MAX, Ordering::Relaxed);
+        machine
+            .disk
+            .set_open_files_max(machine.descriptors_max.unwrap_or(u64::MAX));
+        machine
+            .name_server
+            .iter()
+            .for_each(|server| server.set(None));
+        machine
+            .disk_delay_ms_max
+            .store(DISK_DELAY_MS_MAX, Ordering::Relaxed);
     }
 
     /// The run is over.

@@ -58,17 +58,25 @@ impl ProcessDisk {
     fn check_cut(&self, path: &Path, size: u64) {
         let checked = self.journals.lock().check_cut(path, size);
         if let Err(fault) = checked {
-            self.trace.violation(format_args!("node {}: {fault}", self.node));
+            self.trace
+                .violation(format_args!("node {}: {fault}", self.node));
         }
     }
 
-    fn run<T>(&self, what: &str, path: &Path, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    fn run<T>(
+        &self,
+        what: &str,
+        path: &Path,
+        act: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
         if self.process.is_dead() {
             return Err(io::Error::other("the process is dead"));
         }
         let result = act();
         if self.must_have_descriptors
-            && result.as_ref().is_err_and(|error| error.raw_os_error() == Some(EMFILE))
+            && result
+                .as_ref()
+                .is_err_and(|error| error.raw_os_error() == Some(EMFILE))
         {
             self.trace.violation(format_args!(
                 "connections leave node {} no descriptor for {}",
@@ -77,10 +85,15 @@ impl ProcessDisk {
             ));
         }
         match &result {
-            Ok(_) => self.trace.detail(format_args!("disk {} {what} {}", self.node, path.display())),
-            Err(error) => {
-                self.trace.detail(format_args!("disk {} {what} {}: {error}", self.node, path.display()))
+            Ok(_) => {
+                self.trace
+                    .detail(format_args!("disk {} {what} {}", self.node, path.display()))
             }
+            Err(error) => self.trace.detail(format_args!(
+                "disk {} {what} {}: {error}",
+                self.node,
+                path.display()
+            )),
         }
         if self.disk.is_down() {
             self.process.die();
@@ -91,13 +104,20 @@ impl ProcessDisk {
 
 impl Disk for ProcessDisk {
     fn open(&self, path: &Path, access: Access) -> io::Result<Box<dyn File>> {
-        let is_refused =
-            || access == Access::Create && self.health.refuses_new(path) && self.disk.metadata(path).is_err();
+        let is_refused = || {
+            access == Access::Create
+                && self.health.refuses_new(path)
+                && self.disk.metadata(path).is_err()
+        };
         let file = self.run("open", path, || match is_refused() {
             true => Err(io::ErrorKind::QuotaExceeded.into()),
             false => self.disk.open(path, access),
         })?;
-        Ok(Box::new(ProcessFile { file, view: self.clone(), path: path.to_owned() }))
+        Ok(Box::new(ProcessFile {
+            file,
+            view: self.clone(),
+            path: path.to_owned(),
+        }))
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
@@ -124,13 +144,21 @@ impl Disk for ProcessDisk {
         self.run("rename to", to, || {
             self.check_cut(to, 0);
             self.journals.lock().forget(from);
-            if self.plants.swallows_rename(to) { Ok(()) } else { self.disk.rename(from, to) }
+            if self.plants.swallows_rename(to) {
+                Ok(())
+            } else {
+                self.disk.rename(from, to)
+            }
         })
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.run("sync folder", dir, || {
-            if self.plants.swallows_folder_sync() { Ok(()) } else { self.disk.sync_dir(dir) }
+            if self.plants.swallows_folder_sync() {
+                Ok(())
+            } else {
+                self.disk.sync_dir(dir)
+            }
         })
     }
 
@@ -143,11 +171,16 @@ impl Disk for ProcessDisk {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        self.run("ask for room", path, || self.disk.space(path)).map(|real| self.health.space(real))
+        self.run("ask for room", path, || self.disk.space(path))
+            .map(|real| self.health.space(real))
     }
 
     fn open_files_max(&self) -> u64 {
-        if self.is_crowded { 16 } else { self.disk.open_files_max() }
+        if self.is_crowded {
+            16
+        } else {
+            self.disk.open_files_max()
+        }
     }
 
     fn journal_file_bytes(&self) -> u64 {
@@ -155,7 +188,11 @@ impl Disk for ProcessDisk {
     }
 
     fn many_logs(&self) -> usize {
-        if self.is_crowded { 1 } else { self.disk.many_logs() }
+        if self.is_crowded {
+            1
+        } else {
+            self.disk.many_logs()
+        }
     }
 }
 
@@ -169,19 +206,27 @@ struct ProcessFile {
 impl ProcessFile {
     fn write_to_journal(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
-        self.view.plants.forge_entries(&mut self.view.forgery.lock(), &self.path, position, &mut bytes);
+        self.view.plants.forge_entries(
+            &mut self.view.forgery.lock(),
+            &self.path,
+            position,
+            &mut bytes,
+        );
         let entries = journal::entries(&bytes);
         // The rest of a short write begins inside an entry, and must not replace what is known.
         if !entries.is_empty() {
             self.view.journals.lock().written(&self.path, entries);
         }
-        self.file.write_vectored_at(&[IoSlice::new(&bytes)], position)
+        self.file
+            .write_vectored_at(&[IoSlice::new(&bytes)], position)
     }
 }
 
 impl File for ProcessFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let read = self.view.run("read", &self.path, || self.file.read_at(buffer, position))?;
+        let read = self
+            .view
+            .run("read", &self.path, || self.file.read_at(buffer, position))?;
         self.view.plants.after_read(&self.path, &mut buffer[..read]);
         Ok(read)
     }
@@ -190,12 +235,16 @@ impl File for ProcessFile {
         let length: usize = parts.iter().map(|part| part.len()).sum();
         let what = format!("write {length} at {position} of");
         self.view.run(&what, &self.path, || {
-            let is_segment = self.path.extension().is_some_and(|extension| extension == "log");
+            let is_segment = self
+                .path
+                .extension()
+                .is_some_and(|extension| extension == "log");
             if is_segment && position < self.file.size()? && !self.view.process.is_starting() {
                 // The rest of the old bytes could pass for records at the next recovery.
-                self.view
-                    .trace
-                    .violation(format_args!("{what} {}: its tail was not cut off", self.path.display()));
+                self.view.trace.violation(format_args!(
+                    "{what} {}: its tail was not cut off",
+                    self.path.display()
+                ));
             }
             if self.view.health.refuses(&self.path) {
                 return Err(io::ErrorKind::QuotaExceeded.into());
@@ -217,7 +266,11 @@ impl File for ProcessFile {
     fn set_size(&self, size: u64) -> io::Result<()> {
         self.view.run(&format!("cut to {size}"), &self.path, || {
             self.view.check_cut(&self.path, size);
-            if self.view.plants.swallows_truncation(&self.path) { Ok(()) } else { self.file.set_size(size) }
+            if self.view.plants.swallows_truncation(&self.path) {
+                Ok(())
+            } else {
+                self.file.set_size(size)
+            }
         })
     }
 

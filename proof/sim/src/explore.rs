@@ -28,14 +28,20 @@ impl Explorer {
     /// Returns the run for a number: the fresh seed with that number, or a variation of a run in a rare state.
     pub fn next(&self, number: u64) -> Scenario {
         let dice = Dice::new(number, "exploration");
-        let rare: Vec<_> = self.states.values().filter(|reached| reached.runs <= RARE_RUNS_MAX).collect();
+        let rare: Vec<_> = self
+            .states
+            .values()
+            .filter(|reached| reached.runs <= RARE_RUNS_MAX)
+            .collect();
         if rare.is_empty() || dice.percent(60) {
             let shapes = [Shape::Three, Shape::Three, Shape::Separate, Shape::Five];
             return Scenario::of_seed(number, *dice.pick(&shapes));
         }
         let (kept, from_ms) = dice.pick(&rare).first;
         let mut varied = self.kept[kept].0.clone();
-        varied.variations.retain(|variation| variation.from_ms < from_ms);
+        varied
+            .variations
+            .retain(|variation| variation.from_ms < from_ms);
         varied.variations.push(Variation { from_ms, number });
         varied
     }
@@ -44,25 +50,43 @@ impl Explorer {
     pub fn note(&mut self, scenario: &Scenario, outcome: &Outcome) {
         let (index, known) = (self.kept.len(), self.states.len());
         for (state, at_ms) in &outcome.states {
-            self.states.entry(*state).or_insert(Reached { runs: 0, first: (index, *at_ms) }).runs += 1;
+            self.states
+                .entry(*state)
+                .or_insert(Reached {
+                    runs: 0,
+                    first: (index, *at_ms),
+                })
+                .runs += 1;
         }
         if self.states.len() > known {
-            self.kept.push((scenario.clone(), outcome.states.keys().copied().collect()));
+            self.kept
+                .push((scenario.clone(), outcome.states.keys().copied().collect()));
         }
     }
 
     /// Returns how many states were reached, and how many of them are rare.
     pub fn counts(&self) -> (usize, usize) {
-        (self.states.len(), self.states.values().filter(|reached| reached.runs <= RARE_RUNS_MAX).count())
+        (
+            self.states.len(),
+            self.states
+                .values()
+                .filter(|reached| reached.runs <= RARE_RUNS_MAX)
+                .count(),
+        )
     }
 
     /// Returns few runs that together reach all states, the most fruitful first.
     pub fn cover(&self) -> Vec<&Scenario> {
-        let (mut left, mut cover): (Vec<State>, _) = (self.states.keys().copied().collect(), Vec::new());
+        let (mut left, mut cover): (Vec<State>, _) =
+            (self.states.keys().copied().collect(), Vec::new());
         while !left.is_empty() {
-            let gain =
-                |states: &[State]| left.iter().filter(|state| states.binary_search(state).is_ok()).count();
-            let Some((scenario, states)) = self.kept.iter().max_by_key(|(_, states)| gain(states)) else {
+            let gain = |states: &[State]| {
+                left.iter()
+                    .filter(|state| states.binary_search(state).is_ok())
+                    .count()
+            };
+            let Some((scenario, states)) = self.kept.iter().max_by_key(|(_, states)| gain(states))
+            else {
                 break;
             };
             left.retain(|state| states.binary_search(state).is_err());

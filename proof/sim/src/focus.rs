@@ -38,9 +38,9 @@ impl Focus {
         let dice = Dice::new(seed, "focus");
         match dice.percent(60) {
             true => Swarm,
-            false => {
-                *dice.pick(&[Mixed, Mixed, Power, Unflushed, Failover, Deposed, Dwindling, Stranded, Sick])
-            }
+            false => *dice.pick(&[
+                Mixed, Mixed, Power, Unflushed, Failover, Deposed, Dwindling, Stranded, Sick,
+            ]),
         }
     }
 
@@ -71,20 +71,23 @@ impl Focus {
         if !self.is_swarm() {
             return all.to_vec();
         }
-        (0..dice.within(2..6)).map(|_| *dice.pick(all)).chain([Kind::Heal]).collect()
+        (0..dice.within(2..6))
+            .map(|_| *dice.pick(all))
+            .chain([Kind::Heal])
+            .collect()
     }
 
     fn all_kinds(self) -> &'static [Kind] {
         use Kind::*;
         match self {
             Self::Swarm | Self::Long => &[
-                Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Weather, SlowDisk, Pause,
-                DiskFails, Block, Block, Sick, Sick, Sick, Reject, Overload, Overload, Storm, LookUps,
-                LookUps,
+                Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Weather, SlowDisk,
+                Pause, DiskFails, Block, Block, Sick, Sick, Sick, Reject, Overload, Overload,
+                Storm, LookUps, LookUps,
             ],
             Self::Mixed => &[
-                Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Cut, Weather, SlowDisk,
-                Pause, Heal, DiskFails, Block, Block, Block, Block,
+                Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Cut, Weather,
+                SlowDisk, Pause, Heal, DiskFails, Block, Block, Block, Block,
             ],
             Self::Deposed | Self::Stranded | Self::Sick => &[Cut, Cut, Pause, Clock],
             Self::Storm => &[Storm, Storm, Heal, Restart],
@@ -92,7 +95,9 @@ impl Focus {
             Self::Dwindling => &[Cut, SlowDisk, Clock],
             Self::Power => &[Power, Power, Fall, SlowDisk],
             Self::Unflushed => &[Power, Power, Fall, Weather, Block],
-            Self::Failover => &[Kill, Kill, Restart, Pause, Block, Block, Weather, Weather, Heal],
+            Self::Failover => &[
+                Kill, Kill, Restart, Pause, Block, Block, Weather, Weather, Heal,
+            ],
         }
     }
 }

@@ -37,7 +37,9 @@ pub(crate) enum Kind {
 }
 
 pub(crate) fn is_journal(path: &Path) -> bool {
-    path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(".klamm-journal"))
+    path.file_name()
+        .and_then(|name| name.to_str())
+        .is_some_and(|name| name.starts_with(".klamm-journal"))
 }
 
 /// Returns the entries of one write. The zeros of a new file have none.
@@ -55,14 +57,22 @@ fn entry_at(bytes: &[u8], at: usize) -> Option<Entry> {
             let (base_offset, rest) = rest.get(TOPIC_ID_BYTES..)?.split_first_chunk()?;
             let (position, batches) = rest.split_first_chunk()?;
             let end = u64::from_le_bytes(*position).checked_add(batches.len() as u64)?;
-            Kind::Records { base_offset: i64::from_le_bytes(*base_offset), end }
+            Kind::Records {
+                base_offset: i64::from_le_bytes(*base_offset),
+                end,
+            }
         }
         VOID => Kind::Void,
         RETIRED => Kind::Retired,
         _ => return None,
     };
     let generation = u64::from_le_bytes(entry[GENERATION].try_into().ok()?);
-    Some(Entry { place: at..at + length, generation, folder: str::from_utf8(folder).ok()?.to_owned(), kind })
+    Some(Entry {
+        place: at..at + length,
+        generation,
+        folder: str::from_utf8(folder).ok()?.to_owned(),
+        kind,
+    })
 }
 
 /// Gives an entry the checksum that continues the one before it, and returns that checksum.

@@ -105,7 +105,11 @@ impl Machine {
     }
 
     /// The same for one of several clusters.
-    pub(crate) fn format_as(&self, cluster_id: &str, controllers: InitialControllers) -> Result<(), String> {
+    pub(crate) fn format_as(
+        &self,
+        cluster_id: &str,
+        controllers: InitialControllers,
+    ) -> Result<(), String> {
         let options = FormatOptions {
             cluster_id: cluster_id.to_owned(),
             controllers,
@@ -189,18 +193,23 @@ impl Machine {
 
     /// Looks at every partition's folder as the log's own verifier does. The node must be stopped.
     pub(crate) fn verify(&self) {
-        LOG_DIRS.iter().for_each(|dir| self.verify_in(Path::new(dir)));
+        LOG_DIRS
+            .iter()
+            .for_each(|dir| self.verify_in(Path::new(dir)));
     }
 
     fn verify_in(&self, dir: &Path) {
         let folders = self.disk.list(dir).unwrap_or_default();
         let is_partition = |name: &str| klamm_log::parse_folder_name(name).is_some();
-        for folder in folders.iter().filter(|entry| entry.is_dir && is_partition(&entry.name)) {
+        for folder in folders
+            .iter()
+            .filter(|entry| entry.is_dir && is_partition(&entry.name))
+        {
             let place = format!("folder {} of node {}", folder.name, self.node);
             match klamm_log::verify(&self.disk, &dir.join(&folder.name)) {
-                Ok(findings) => {
-                    findings.iter().for_each(|it| self.trace.violation(format_args!("{place}: {it}")))
-                }
+                Ok(findings) => findings
+                    .iter()
+                    .for_each(|it| self.trace.violation(format_args!("{place}: {it}"))),
                 Err(error) => self.trace.violation(format_args!("{place}: {error}")),
             }
         }
@@ -208,7 +217,10 @@ impl Machine {
 }
 
 /// Waits for what a process is asked to do, as long as it lives and is not too slow.
-async fn wait<T, E, F>(process: &Arc<Process>, task: impl FnOnce() -> F + Send + 'static) -> Result<T, String>
+async fn wait<T, E, F>(
+    process: &Arc<Process>,
+    task: impl FnOnce() -> F + Send + 'static,
+) -> Result<T, String>
 where
     T: Send + 'static,
     E: std::fmt::Display + Send + 'static,
@@ -226,19 +238,31 @@ where
 }
 
 pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plants) -> Machine {
-    let Workload { layout, net, trace, store, .. } = workload;
+    let Workload {
+        layout,
+        net,
+        trace,
+        store,
+        ..
+    } = workload;
     let dice = Dice::new(seed, &format!("machine {node}"));
     let mut settings = layout.settings(node, layout.is_durable && !plants.ignores_flushing());
     settings.extend(workload.upkeep_settings());
     settings.extend(plants.settings());
     settings.extend(
-        crate::balancer::SETTINGS.iter().filter(|_| workload.is_balanced()).map(|it| (*it).to_owned()),
+        crate::balancer::SETTINGS
+            .iter()
+            .filter(|_| workload.is_balanced())
+            .map(|it| (*it).to_owned()),
     );
     settings.extend(store.iter().flat_map(|_| workload.tier_settings()));
     settings.extend(workload.rack_settings(node));
     let is_crowded = Dice::new(seed, "crowded").percent(33);
-    let options =
-        simulated::Options { seed: dice.next(), capacity_bytes: CAPACITY_BYTES, ..Default::default() };
+    let options = simulated::Options {
+        seed: dice.next(),
+        capacity_bytes: CAPACITY_BYTES,
+        ..Default::default()
+    };
     Machine {
         node,
         disk: SimulatedDisk::new(options),

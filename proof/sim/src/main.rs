@@ -1,5 +1,9 @@
 //! `klamm-sim`: runs simulations, and shows the history of those that fail.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints what it found")]
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a program that prints what it found"
+)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use klamm_sim::{
-    Explorer, Focus, Outcome, Plant, Scenario, Shape, Suite, Variation, Without, plants, shrunk, simulate,
+    Explorer, Focus, Outcome, Plant, Scenario, Shape, Suite, Variation, Without, plants, shrunk,
+    simulate,
 };
 use parking_lot::Mutex;
 
@@ -80,7 +85,9 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
 }
 
 fn parse_variation(text: &str) -> Result<Variation, String> {
-    let numbers = text.split_once(':').and_then(|(from, number)| from.parse().ok().zip(number.parse().ok()));
+    let numbers = text
+        .split_once(':')
+        .and_then(|(from, number)| from.parse().ok().zip(number.parse().ok()));
     numbers
         .map(|(from_ms, number)| Variation { from_ms, number })
         .ok_or_else(|| "write it as 4000:1".to_owned())
@@ -93,10 +100,16 @@ fn parse_plant(name: &str) -> Result<Plant, String> {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let is_fine = if arguments.list_plants {
-        plants::ALL.iter().for_each(|bug| println!("{:<28}{}", bug.name, bug.about));
+        plants::ALL
+            .iter()
+            .for_each(|bug| println!("{:<28}{}", bug.name, bug.about));
         true
     } else if arguments.plants {
-        let fits = |shape| arguments.nodes.is_none_or(|nodes| (nodes == Shape::One) == (shape == Shape::One));
+        let fits = |shape| {
+            arguments
+                .nodes
+                .is_none_or(|nodes| (nodes == Shape::One) == (shape == Shape::One))
+        };
         let fitting = plants::ALL.iter().filter(|bug| fits(bug.shape));
         let fitting = fitting.filter(|bug| arguments.suite.is_none_or(|suite| suite == bug.suite));
         let verdicts = CleanVerdicts::default();
@@ -105,7 +118,12 @@ fn main() -> ExitCode {
         let is_found = |index| find(&arguments, bugs[index as usize].plant, 1, &verdicts);
         run_all(arguments.threads, 0..bugs.len() as u64, false, is_found).is_none()
     } else if let Some(plant) = arguments.plant {
-        find(&arguments, plant, arguments.threads, &CleanVerdicts::default())
+        find(
+            &arguments,
+            plant,
+            arguments.threads,
+            &CleanVerdicts::default(),
+        )
     } else if let Some(file) = &arguments.explore {
         explore(&arguments, file)
     } else if let Some(file) = &arguments.kept {
@@ -113,7 +131,11 @@ fn main() -> ExitCode {
     } else {
         run_clean(&arguments)
     };
-    if is_fine { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if is_fine {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 impl Arguments {
@@ -123,12 +145,23 @@ impl Arguments {
 
     fn scenario(&self, seed: u64, plant: Option<Plant>) -> Scenario {
         let number_set = |numbers: &[usize]| numbers.iter().copied().collect::<BTreeSet<_>>();
-        let without =
-            Without { steps: number_set(&self.without_steps), clients: number_set(&self.without_clients) };
+        let without = Without {
+            steps: number_set(&self.without_steps),
+            clients: number_set(&self.without_clients),
+        };
         let bug = plant.map(Plant::description);
-        let suite = self.suite.or(bug.map(|bug| bug.suite)).unwrap_or_else(|| Suite::of_seed(seed));
-        let focus = self.focus.or(bug.map(|bug| bug.focus)).unwrap_or_else(|| Focus::of_seed(seed));
-        let shape = self.nodes.or(bug.map(|bug| bug.shape)).unwrap_or(Shape::One);
+        let suite = self
+            .suite
+            .or(bug.map(|bug| bug.suite))
+            .unwrap_or_else(|| Suite::of_seed(seed));
+        let focus = self
+            .focus
+            .or(bug.map(|bug| bug.focus))
+            .unwrap_or_else(|| Focus::of_seed(seed));
+        let shape = self
+            .nodes
+            .or(bug.map(|bug| bug.shape))
+            .unwrap_or(Shape::One);
         Scenario {
             seed,
             shape,
@@ -152,8 +185,16 @@ fn find(arguments: &Arguments, plant: Plant, threads: usize, verdicts: &CleanVer
     let violation = |scenario: &Scenario| simulate(scenario).recorded.violations.into_iter().next();
     let failed = run_all(threads, arguments.seeds(), true, |seed| {
         let scenario = arguments.scenario(seed, Some(plant));
-        let Some(found) = violation(&scenario) else { return true };
-        let (flags, clean) = (scenario.flags(), Scenario { plant: None, ..scenario });
+        let Some(found) = violation(&scenario) else {
+            return true;
+        };
+        let (flags, clean) = (
+            scenario.flags(),
+            Scenario {
+                plant: None,
+                ..scenario
+            },
+        );
         let known = verdicts.lock().get(&flags).copied();
         let is_clean = known.unwrap_or_else(|| violation(&clean).is_none());
         verdicts.lock().insert(flags, is_clean);
@@ -166,9 +207,15 @@ fn find(arguments: &Arguments, plant: Plant, threads: usize, verdicts: &CleanVer
     let seconds = began.elapsed().as_secs_f64();
     match failed {
         Some(seed) => {
-            println!("{name:<28}found by seed {seed} after {seconds:.1} s: {:.120}", findings.lock()[&seed])
+            println!(
+                "{name:<28}found by seed {seed} after {seconds:.1} s: {:.120}",
+                findings.lock()[&seed]
+            )
         }
-        None => println!("{name:<28}NOT FOUND by {:?}, {seconds:.1} s", arguments.seeds()),
+        None => println!(
+            "{name:<28}NOT FOUND by {:?}, {seconds:.1} s",
+            arguments.seeds()
+        ),
     }
     failed.is_some()
 }
@@ -194,27 +241,49 @@ fn explore(arguments: &Arguments, file: &Path) -> bool {
     let explorer = Mutex::new(Explorer::default());
     let failed = run_all(arguments.threads, arguments.seeds(), false, |number| {
         let scenario = explorer.lock().next(number);
-        run(arguments, &scenario).map(|outcome| explorer.lock().note(&scenario, &outcome)).is_some()
+        run(arguments, &scenario)
+            .map(|outcome| explorer.lock().note(&scenario, &outcome))
+            .is_some()
     });
     let explorer = explorer.into_inner();
     let ((states, rare), cover) = (explorer.counts(), explorer.cover());
-    println!("{states} states were reached, of which {rare} are rare; {} runs reach them all", cover.len());
-    let written =
-        std::fs::write(file, cover.iter().map(|scenario| scenario.flags() + "\n").collect::<String>());
-    written.inspect_err(|error| eprintln!("{}: {error}", file.display())).is_ok() && failed.is_none()
+    println!(
+        "{states} states were reached, of which {rare} are rare; {} runs reach them all",
+        cover.len()
+    );
+    let written = std::fs::write(
+        file,
+        cover
+            .iter()
+            .map(|scenario| scenario.flags() + "\n")
+            .collect::<String>(),
+    );
+    written
+        .inspect_err(|error| eprintln!("{}: {error}", file.display()))
+        .is_ok()
+        && failed.is_none()
 }
 
 fn run_kept(arguments: &Arguments, file: &Path) -> bool {
-    let text = std::fs::read_to_string(file).inspect_err(|error| eprintln!("{}: {error}", file.display()));
-    let parse = |line: &str| Arguments::parse_from(["klamm-sim"].into_iter().chain(line.split_whitespace()));
+    let text =
+        std::fs::read_to_string(file).inspect_err(|error| eprintln!("{}: {error}", file.display()));
+    let parse = |line: &str| {
+        Arguments::parse_from(["klamm-sim"].into_iter().chain(line.split_whitespace()))
+    };
     let kept: Vec<_> = text.unwrap_or_default().lines().map(parse).collect();
     let explorer = Mutex::new(Explorer::default());
     let failed = run_all(arguments.threads, 0..kept.len() as u64, false, |line| {
         let flags = &kept[line as usize];
         let scenario = flags.scenario(flags.seeds().start, None);
-        run(arguments, &scenario).map(|outcome| explorer.lock().note(&scenario, &outcome)).is_some()
+        run(arguments, &scenario)
+            .map(|outcome| explorer.lock().note(&scenario, &outcome))
+            .is_some()
     });
-    println!("{} kept runs have reached {} states", kept.len(), explorer.lock().counts().0);
+    println!(
+        "{} kept runs have reached {} states",
+        kept.len(),
+        explorer.lock().counts().0
+    );
     !kept.is_empty() && failed.is_none()
 }
 
@@ -247,7 +316,11 @@ fn run(arguments: &Arguments, scenario: &Scenario) -> Option<Outcome> {
     let outcome = simulate(scenario);
     let is_fine = outcome.recorded.violations.is_empty();
     if arguments.trace {
-        outcome.recorded.history.iter().for_each(|line| println!("{line}"));
+        outcome
+            .recorded
+            .history
+            .iter()
+            .for_each(|line| println!("{line}"));
     }
     if arguments.seed.is_some() || !is_fine {
         report(scenario, &outcome);
@@ -259,10 +332,22 @@ fn run(arguments: &Arguments, scenario: &Scenario) -> Option<Outcome> {
 }
 
 fn report(scenario: &Scenario, outcome: &Outcome) {
-    let Outcome { recorded, counts, virtual_ms, .. } = outcome;
+    let Outcome {
+        recorded,
+        counts,
+        virtual_ms,
+        ..
+    } = outcome;
     let (flags, hash, entries) = (scenario.flags(), recorded.hash, recorded.entries);
-    let violations: String = recorded.violations.iter().take(2).map(|it| format!("\n  {it}")).collect();
-    println!("{flags}: trace {hash:016x} of {entries} entries, {virtual_ms} ms, {counts:?}{violations}");
+    let violations: String = recorded
+        .violations
+        .iter()
+        .take(2)
+        .map(|it| format!("\n  {it}"))
+        .collect();
+    println!(
+        "{flags}: trace {hash:016x} of {entries} entries, {virtual_ms} ms, {counts:?}{violations}"
+    );
 }
 
 /// Prints the shortest failing run that is found, with its history, as one piece.
@@ -287,8 +372,15 @@ fn repeats(scenario: &Scenario, outcome: &Outcome) -> bool {
     let Ok(again) = again else { return false };
     let (first, second) = (&outcome.recorded, &again.recorded);
     if first.hash != second.hash {
-        println!("seed {}: {} entries, then {}", scenario.seed, first.entries, second.entries);
-        let parted = first.history.iter().zip(&second.history).find(|(first, second)| first != second);
+        println!(
+            "seed {}: {} entries, then {}",
+            scenario.seed, first.entries, second.entries
+        );
+        let parted = first
+            .history
+            .iter()
+            .zip(&second.history)
+            .find(|(first, second)| first != second);
         if let Some((first, second)) = parted {
             println!("  first:  {first}\n  second: {second}");
         }

@@ -38,7 +38,11 @@ struct State {
 
 impl Overload {
     pub(crate) fn new(dice: Dice) -> Self {
-        Self(Arc::new(Mutex::new(State { dice, cost: None, busy_until: [None; THREADS] })))
+        Self(Arc::new(Mutex::new(State {
+            dice,
+            cost: None,
+            busy_until: [None; THREADS],
+        })))
     }
 
     pub(crate) fn set(&self, cost: Option<Cost>) {
@@ -59,7 +63,12 @@ impl Overload {
             let mut waiting: Option<Pin<Box<Sleep>>> = None;
             Box::pin(poll_fn(move |cx| -> Poll<()> {
                 while let Some(until) = overload.busy_until(thread) {
-                    ready!(waiting.insert(Box::pin(sleep_until(until))).as_mut().poll(cx));
+                    ready!(
+                        waiting
+                            .insert(Box::pin(sleep_until(until)))
+                            .as_mut()
+                            .poll(cx)
+                    );
                 }
                 waiting = None;
                 let polled = task.as_mut().poll(cx);

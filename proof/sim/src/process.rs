@@ -59,7 +59,14 @@ impl Process {
     pub(crate) fn begin(dice: Dice) -> Arc<Self> {
         let process = Arc::new(Self::default());
         let (tasks, moment) = (BTreeMap::new(), Instant::now());
-        let threads = Threads { process: process.clone(), dice, tasks, next_number: 0, moment, polls: 0 };
+        let threads = Threads {
+            process: process.clone(),
+            dice,
+            tasks,
+            next_number: 0,
+            moment,
+            polls: 0,
+        };
         *process.threads.lock() = Some(spawn_local(threads));
         process
     }
@@ -154,9 +161,16 @@ struct Threads {
 impl Threads {
     fn count_poll(&mut self) {
         let now = Instant::now();
-        self.polls = if now == self.moment { self.polls + 1 } else { 0 };
+        self.polls = if now == self.moment {
+            self.polls + 1
+        } else {
+            0
+        };
         self.moment = now;
-        assert!(self.polls < POLLS_AT_ONE_MOMENT_MAX, "a process goes in circles, and no time passes");
+        assert!(
+            self.polls < POLLS_AT_ONE_MOMENT_MAX,
+            "a process goes in circles, and no time passes"
+        );
     }
 
     fn take_new(&mut self) {
@@ -172,15 +186,25 @@ impl Threads {
     fn pick(&self) -> Option<(u64, bool)> {
         let mut queue = self.process.queue.lock();
         let count = queue.ready.len() as u64;
-        let number = queue.ready.iter().nth(self.dice.below(count) as usize).copied()?;
+        let number = queue
+            .ready
+            .iter()
+            .nth(self.dice.below(count) as usize)
+            .copied()?;
         queue.ready.remove(&number);
         Some((number, count > 1))
     }
 
     fn poll_task(&mut self, number: u64) {
-        let alarm = Waker::from(Arc::new(Alarm { process: self.process.clone(), number }));
+        let alarm = Waker::from(Arc::new(Alarm {
+            process: self.process.clone(),
+            number,
+        }));
         if let Some(task) = self.tasks.get_mut(&number)
-            && task.as_mut().poll(&mut Context::from_waker(&alarm)).is_ready()
+            && task
+                .as_mut()
+                .poll(&mut Context::from_waker(&alarm))
+                .is_ready()
         {
             self.tasks.remove(&number);
         }
@@ -254,13 +278,18 @@ impl Executors for OneThread {
     }
 
     fn is_load_light(&self, now: Instant) -> bool {
-        (now.duration_since(self.started).as_millis() as u64 / self.load_change_ms).is_multiple_of(2)
+        (now.duration_since(self.started).as_millis() as u64 / self.load_change_ms)
+            .is_multiple_of(2)
     }
 
     fn spawn(&self, place: Place, task: TaskMaker) {
         let task = self.overload.gate(place, task);
         let never_writes = matches!(place, Place::Watch | Place::Spare);
-        self.process.spawn(if never_writes { task } else { self.health.gate(task) });
+        self.process.spawn(if never_writes {
+            task
+        } else {
+            self.health.gate(task)
+        });
     }
 
     fn disk_threads(&self, _: usize) -> usize {
@@ -280,7 +309,9 @@ impl Executors for OneThread {
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        let delay_ms = self.dice.below(self.disk_delay_ms_max.load(Ordering::Relaxed));
+        let delay_ms = self
+            .dice
+            .below(self.disk_delay_ms_max.load(Ordering::Relaxed));
         let delay = Duration::from_millis(delay_ms + self.health.delay_ms());
         self.spawn(
             Place::Control,

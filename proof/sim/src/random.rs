@@ -14,7 +14,9 @@ pub(crate) struct Dice(Arc<Mutex<klamm_random::Random>>);
 impl Dice {
     /// The stream of one part of a simulation.
     pub(crate) fn new(seed: u64, part: &str) -> Self {
-        Self(Arc::new(Mutex::new(klamm_random::Random::of_part(seed, part))))
+        Self(Arc::new(Mutex::new(klamm_random::Random::of_part(
+            seed, part,
+        ))))
     }
 
     /// The next number.

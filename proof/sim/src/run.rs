@@ -52,8 +52,11 @@ const STORM_DESCRIPTORS_MAX: u64 = 400;
 pub fn simulate(scenario: &Scenario) -> Outcome {
     panics::watch();
     let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime =
-        builder.enable_time().start_paused(true).build().expect("a runtime without I/O needs nothing");
+    let runtime = builder
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .expect("a runtime without I/O needs nothing");
     let run: Pin<Box<dyn Future<Output = Outcome>>> = match scenario.suite {
         Suite::Mirrors => Box::pin(crate::mirrors::simulate(scenario)),
         Suite::Remedies => Box::pin(crate::remedies::simulate(scenario)),
@@ -81,24 +84,49 @@ struct Run {
 
 impl Run {
     fn new(scenario: &Scenario) -> Self {
-        let Scenario { seed, shape, suite, focus, plant, without, has_details, .. } = scenario.clone();
+        let Scenario {
+            seed,
+            shape,
+            suite,
+            focus,
+            plant,
+            without,
+            has_details,
+            ..
+        } = scenario.clone();
         let trace = Trace::new(has_details);
         let dice = Dice::new(seed, "misfortunes");
         let is_durable = dice.percent(focus.durable_percent());
-        let min_isr = if focus.is_swarm() { settings::min_isr(seed, is_durable) } else { MIN_ISR };
+        let min_isr = if focus.is_swarm() {
+            settings::min_isr(seed, is_durable)
+        } else {
+            MIN_ISR
+        };
         let checks = Checks::new(trace.clone(), min_isr);
         let plants = Plants::new(plant, Dice::new(seed, "plants"));
         let tap = Tap::new(checks.clone(), plants.clone());
         let net = Net::new(Dice::new(seed, "network"), trace.clone(), tap);
         let schedule = Schedule::draw(&dice, scenario, is_durable);
         let has_dynamic_voters = shape != Shape::One && Dice::new(seed, "quorum").percent(50);
-        let layout = Layout { shape, has_dynamic_voters, is_durable, min_isr };
+        let layout = Layout {
+            shape,
+            has_dynamic_voters,
+            is_durable,
+            min_isr,
+        };
         let is_relayed = shape != Shape::One
             && (suite == Suite::Relay || Dice::new(seed, "relay").percent(RELAYED_PERCENT));
-        let store =
-            (suite.is_tiered() || is_relayed).then(|| Store::new(seed, plants.clone(), trace.clone()));
-        let mut workload =
-            Workload::new(seed, suite, layout, net.clone(), checks.clone(), trace.clone(), store);
+        let store = (suite.is_tiered() || is_relayed)
+            .then(|| Store::new(seed, plants.clone(), trace.clone()));
+        let mut workload = Workload::new(
+            seed,
+            suite,
+            layout,
+            net.clone(),
+            checks.clone(),
+            trace.clone(),
+            store,
+        );
         workload.is_stranded = scenario.is_stranded();
         workload.is_relayed = is_relayed;
         workload.is_calm = focus == Focus::Calm;
@@ -107,19 +135,38 @@ impl Run {
         let machine = |node| {
             let mut machine = machine(seed, node, &workload, &plants);
             machine.settings.extend(
-                sickness::SETTINGS.iter().filter(|_| focus == Focus::Sick).map(|it| (*it).to_owned()),
+                sickness::SETTINGS
+                    .iter()
+                    .filter(|_| focus == Focus::Sick)
+                    .map(|it| (*it).to_owned()),
             );
-            machine.settings.extend(focus.is_swarm().then(|| settings::drawn(seed)).into_iter().flatten());
+            machine.settings.extend(
+                focus
+                    .is_swarm()
+                    .then(|| settings::drawn(seed))
+                    .into_iter()
+                    .flatten(),
+            );
             machine.bounds = settings::bounds(seed, focus.is_swarm(), machine.is_crowded);
             machine.name_server = schedule.has_look_ups().then(NameServer::default);
             machine.descriptors_max = schedule.has_storm().then_some(STORM_DESCRIPTORS_MAX);
-            machine.disk.set_open_files_max(machine.descriptors_max.unwrap_or(u64::MAX));
+            machine
+                .disk
+                .set_open_files_max(machine.descriptors_max.unwrap_or(u64::MAX));
             machine
         };
         let machines = (0..shape.nodes()).map(machine).collect();
-        let cluster = Cluster::new(machines, net.clone(), checks.clone(), trace.clone(), dice, is_durable);
+        let cluster = Cluster::new(
+            machines,
+            net.clone(),
+            checks.clone(),
+            trace.clone(),
+            dice,
+            is_durable,
+        );
         // After a power loss without flushing, kills would make every replica one that may have lost records.
-        let ends_with_kills = (is_durable || shape == Shape::One) && Dice::new(seed, "end").percent(70);
+        let ends_with_kills =
+            (is_durable || shape == Shape::One) && Dice::new(seed, "end").percent(70);
         let (states, sick) = (States::new(), None);
         Self {
             cluster,
@@ -139,13 +186,19 @@ impl Run {
 
     async fn whole(mut self) -> Outcome {
         let _logs = self.trace.capture_logs();
-        self.trace.note(format_args!("flushing before answers: {}", self.is_durable));
-        self.trace.note(format_args!("settings: {:?}", self.cluster.machine(0).settings));
+        self.trace
+            .note(format_args!("flushing before answers: {}", self.is_durable));
+        self.trace.note(format_args!(
+            "settings: {:?}",
+            self.cluster.machine(0).settings
+        ));
         if let Err(reason) = self.play().await {
             self.trace.violation(reason);
         }
         self.cluster.bury().await;
-        panics::take().iter().for_each(|panic| self.trace.violation(panic));
+        panics::take()
+            .iter()
+            .for_each(|panic| self.trace.violation(panic));
         Outcome {
             recorded: self.trace.recorded(),
             counts: self.checks.counts(),
@@ -159,10 +212,14 @@ impl Run {
         let steps = self.schedule.steps.iter().enumerate();
         let left = steps.filter(|(number, _)| !self.without.steps.contains(number));
         let describe = |step: &Step| match step.trigger {
-            Some(trigger) => format!("{} ms, or its node at the next {trigger:?}: {}", step.at_ms, step.what),
+            Some(trigger) => format!(
+                "{} ms, or its node at the next {trigger:?}: {}",
+                step.at_ms, step.what
+            ),
             None => format!("{} ms: {}", step.at_ms, step.what),
         };
-        left.map(|(number, step)| (number, describe(step))).collect()
+        left.map(|(number, step)| (number, describe(step)))
+            .collect()
     }
 
     async fn play(&mut self) -> Result<(), String> {
@@ -174,22 +231,28 @@ impl Run {
         self.workload.prepare().await?;
         let clients = self.workload.start(&self.without.clients);
         self.cluster.set_fair(false);
-        self.cluster.expect_failures(self.schedule.has_disk_faults());
-        let relay = self.workload.is_relayed.then(|| self.workload.watch_relay());
+        self.cluster
+            .expect_failures(self.schedule.has_disk_faults());
+        let relay = self
+            .workload
+            .is_relayed
+            .then(|| self.workload.watch_relay());
         self.misfortunes().await?;
         if self.trace.is_violated() {
             return Ok(());
         }
         self.check_given_way()?;
         if let Some(relay) = relay.filter(|_| self.workload.is_calm) {
-            let nodes = (0..self.workload.shape.nodes()).filter_map(|node| self.cluster.observer(node));
+            let nodes =
+                (0..self.workload.shape.nodes()).filter_map(|node| self.cluster.observer(node));
             relay.judge_calm(&nodes.collect::<Vec<_>>())?;
         }
         self.workload.store.iter().for_each(Store::heal);
         // A slow follower stays in sync. With flushes each write then takes up to two seconds, and a transaction of
         // several writes takes longer than these clients' time-outs allow.
-        let outlasts_timeouts =
-            self.is_durable && self.schedule.has_slow_node() && self.workload.suite().is_transactional();
+        let outlasts_timeouts = self.is_durable
+            && self.schedule.has_slow_node()
+            && self.workload.suite().is_transactional();
         if self.workload.is_stranded && self.without.clients.is_empty() && !outlasts_timeouts {
             self.workload.demand_progress().await?;
         }
@@ -216,22 +279,28 @@ impl Run {
     async fn misfortunes(&mut self) -> Result<(), String> {
         let began = Instant::now();
         for (number, step) in self.schedule.steps.clone().into_iter().enumerate() {
-            if self.until(began, began + Duration::from_millis(step.at_ms)).await? {
+            if self
+                .until(began, began + Duration::from_millis(step.at_ms))
+                .await?
+            {
                 break;
             }
             if self.without.steps.contains(&number) {
                 continue;
             }
             let what = match step.trigger {
-                Some(trigger) => {
-                    self.wait_for(trigger).await?.map_or(step.what.clone(), |node| step.what.aimed_at(node))
-                }
+                Some(trigger) => self
+                    .wait_for(trigger)
+                    .await?
+                    .map_or(step.what.clone(), |node| step.what.aimed_at(node)),
                 None => step.what,
             };
             self.trace.note(&what);
             self.befall(what).await;
         }
-        self.until(began, began + Duration::from_millis(self.schedule.end_ms)).await.map(drop)
+        self.until(began, began + Duration::from_millis(self.schedule.end_ms))
+            .await
+            .map(drop)
     }
 
     /// As [`Cluster::until`], and notes the states on the way.
@@ -240,8 +309,10 @@ impl Run {
         loop {
             let next = time.min(Instant::now() + LOOK_EVERY * self.focus.stretch() as u32);
             let is_over = self.cluster.until(next).await?;
-            if let Some(image) =
-                self.checks.newest_image().filter(|it| it.provenance.last_offset != noted_offset)
+            if let Some(image) = self
+                .checks
+                .newest_image()
+                .filter(|it| it.provenance.last_offset != noted_offset)
             {
                 noted_offset = image.provenance.last_offset;
                 states::note(&mut self.states, &image, began.elapsed().as_millis() as u64);
@@ -254,11 +325,21 @@ impl Run {
 
     /// Returns the node that an event concerns, or `None` if it does not happen soon.
     async fn wait_for(&mut self, trigger: Trigger) -> Result<Option<usize>, String> {
-        let (deadline, mut before) = (Instant::now() + TRIGGER_PATIENCE, self.checks.newest_image());
-        while Instant::now() < deadline && !self.cluster.until(Instant::now() + TRIGGER_LOOK_EVERY).await? {
+        let (deadline, mut before) = (
+            Instant::now() + TRIGGER_PATIENCE,
+            self.checks.newest_image(),
+        );
+        while Instant::now() < deadline
+            && !self
+                .cluster
+                .until(Instant::now() + TRIGGER_LOOK_EVERY)
+                .await?
+        {
             let after = self.checks.newest_image();
-            let changed =
-                before.as_ref().zip(after.as_ref()).filter(|(before, after)| !Arc::ptr_eq(before, after));
+            let changed = before
+                .as_ref()
+                .zip(after.as_ref())
+                .filter(|(before, after)| !Arc::ptr_eq(before, after));
             if let Some(node) = changed.and_then(|(before, after)| trigger.victim(before, after)) {
                 return Ok(Some(node));
             }
@@ -269,15 +350,23 @@ impl Run {
 
     async fn befall(&mut self, what: Misfortune) {
         match what {
-            Misfortune::Crash { nodes, crash, cut, down_ms } => {
+            Misfortune::Crash {
+                nodes,
+                crash,
+                cut,
+                down_ms,
+            } => {
                 for node in nodes {
                     self.cluster.kill(node, crash, cut, down_ms).await;
                 }
             }
             Misfortune::Restart { node, down_ms } => self.cluster.stop(node, Some(down_ms)),
-            Misfortune::Fall { node, operations, crash, down_ms } => {
-                self.cluster.fall(node, operations, crash, down_ms)
-            }
+            Misfortune::Fall {
+                node,
+                operations,
+                crash,
+                down_ms,
+            } => self.cluster.fall(node, operations, crash, down_ms),
             Misfortune::Full { node, bytes_left } => {
                 let disk = &self.cluster.machine(node).disk;
                 disk.set_capacity(disk.used_bytes() + bytes_left);
@@ -291,27 +380,46 @@ impl Run {
                     .for_each(|address| self.net.storm(address, connections));
             }
             Misfortune::LookUps { node, trouble } => {
-                self.cluster.machine(node).name_server.iter().for_each(|server| server.set(Some(trouble)));
+                self.cluster
+                    .machine(node)
+                    .name_server
+                    .iter()
+                    .for_each(|server| server.set(Some(trouble)));
             }
             Misfortune::Descriptors { node, count } => {
                 self.cluster.machine(node).disk.set_open_files_max(count);
             }
-            Misfortune::IoError { node, operation, path } => {
+            Misfortune::IoError {
+                node,
+                operation,
+                path,
+            } => {
                 let fault = Fault::once(operation, path, std::io::ErrorKind::Other);
                 self.cluster.break_disk(node, fault);
             }
             Misfortune::DiskFails { node } => {
-                self.trace.note(format_args!("{} of node {node} is broken", LOG_DIRS[1]));
+                self.trace
+                    .note(format_args!("{} of node {node} is broken", LOG_DIRS[1]));
                 let path = format!("{}/", LOG_DIRS[1]);
-                for operation in [Operation::Write, Operation::Sync, Operation::Truncate, Operation::Name] {
+                for operation in [
+                    Operation::Write,
+                    Operation::Sync,
+                    Operation::Truncate,
+                    Operation::Name,
+                ] {
                     let fault = Fault::always(operation, &path, std::io::ErrorKind::Other);
                     self.cluster.break_disk(node, fault);
                 }
             }
             Misfortune::SlowDisk { node, delay_ms_max } => {
-                self.cluster.machine(node).disk_delay_ms_max.store(delay_ms_max, Ordering::Relaxed);
+                self.cluster
+                    .machine(node)
+                    .disk_delay_ms_max
+                    .store(delay_ms_max, Ordering::Relaxed);
             }
-            Misfortune::Overload { node, cost } => self.cluster.machine(node).overload.set(Some(cost)),
+            Misfortune::Overload { node, cost } => {
+                self.cluster.machine(node).overload.set(Some(cost))
+            }
             Misfortune::Clock { node, by_ms } => self.cluster.machine(node).clock.jump(by_ms),
             Misfortune::Pause { node, for_ms } => self.cluster.pause(node, for_ms),
             Misfortune::Connections { how, one_of } => self.net.cut(how, one_of),
@@ -331,19 +439,26 @@ impl Run {
     }
 
     fn check_given_way(&self) -> Result<(), String> {
-        let Some((node, sickness, before)) = &self.sick else { return Ok(()) };
-        let image = self.image_beside(*node).ok_or("a node that is well has ended")?;
+        let Some((node, sickness, before)) = &self.sick else {
+            return Ok(());
+        };
+        let image = self
+            .image_beside(*node)
+            .ok_or("a node that is well has ended")?;
         sickness::check_given_way(before, &image, *node, *sickness)
     }
 
     fn image_beside(&self, node: usize) -> Option<Arc<MetadataImage>> {
-        self.checks.image_of(&name(Party::Node((node + 1) % self.workload.shape.nodes())))
+        self.checks
+            .image_of(&name(Party::Node((node + 1) % self.workload.shape.nodes())))
     }
 
     /// Kills and starts the nodes one after the other.
     async fn kill_in_turn(&mut self) -> Result<(), String> {
         for node in 0..self.workload.shape.nodes() {
-            self.cluster.kill(node, Crash::Process, Some(Cut::Reset), 0).await;
+            self.cluster
+                .kill(node, Crash::Process, Some(Cut::Reset), 0)
+                .await;
             self.cluster.start_all().await?;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
@@ -387,31 +502,42 @@ impl Run {
             // A tiered replica may have no local batch left to tell its end.
             self.compare(&partition.to_string(), !self.workload.suite().is_tiered())?;
         }
-        for topic in
-            ["__consumer_offsets", "__transaction_state", "__share_group_state", crate::names::CHANGELOG]
-        {
+        for topic in [
+            "__consumer_offsets",
+            "__transaction_state",
+            "__share_group_state",
+            crate::names::CHANGELOG,
+        ] {
             for folder in (0..2).map(|index| format!("{topic}-{index}")) {
-                lost_by_compaction(&self.held(&folder))?.iter().for_each(|lost| self.trace.violation(lost));
+                lost_by_compaction(&self.held(&folder))?
+                    .iter()
+                    .for_each(|lost| self.trace.violation(lost));
                 if !self.workload.is_compacting() {
                     self.compare(&folder, false)?;
                 }
             }
         }
         let deleting = self.held(&format!("{}-0", workload::DELETING_TOPIC));
-        lost_by_compaction(&deleting)?.iter().for_each(|lost| self.trace.violation(lost));
+        lost_by_compaction(&deleting)?
+            .iter()
+            .for_each(|lost| self.trace.violation(lost));
         self.compare(&format!("{}-0", crate::names::UNCLEAN_TOPIC), false)?;
         self.compare("__cluster_metadata-0", false)
     }
 
     fn compare(&self, folder: &str, are_in_sync: bool) -> Result<(), String> {
         let found = differences(&self.held(folder), are_in_sync)?;
-        found.iter().for_each(|difference| self.trace.violation(difference));
+        found
+            .iter()
+            .for_each(|difference| self.trace.violation(difference));
         Ok(())
     }
 
     /// Returns the replicas of a partition: the node, its disk, and the folder on it.
     fn held(&self, folder: &str) -> Vec<(usize, &SimulatedDisk, PathBuf)> {
         let machines = self.cluster.machines();
-        machines.filter_map(|it| Some((it.node, &it.disk, it.replica_dir(folder)?))).collect()
+        machines
+            .filter_map(|it| Some((it.node, &it.disk, it.replica_dir(folder)?)))
+            .collect()
     }
 }

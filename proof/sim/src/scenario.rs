@@ -57,12 +57,25 @@ impl Scenario {
 
     /// Returns the flags of `klamm-sim` that repeat it.
     pub fn flags(&self) -> String {
-        let Self { shape, suite, focus, seed, .. } = self;
+        let Self {
+            shape,
+            suite,
+            focus,
+            seed,
+            ..
+        } = self;
         let mut flags =
-            format!("--nodes {shape:?} --suite {suite:?} --focus {focus:?} --seed {seed}").to_lowercase();
+            format!("--nodes {shape:?} --suite {suite:?} --focus {focus:?} --seed {seed}")
+                .to_lowercase();
         let numbers = |numbers: &BTreeSet<usize>| numbers.iter().map(ToString::to_string).collect();
         let lists: [(&str, Vec<String>); 3] = [
-            ("vary", self.variations.iter().map(|it| format!("{}:{}", it.from_ms, it.number)).collect()),
+            (
+                "vary",
+                self.variations
+                    .iter()
+                    .map(|it| format!("{}:{}", it.from_ms, it.number))
+                    .collect(),
+            ),
             ("without-steps", numbers(&self.without.steps)),
             ("without-clients", numbers(&self.without.clients)),
         ];

@@ -22,11 +22,21 @@ const STRANDED_GRACE_MS: u64 = 6000;
 #[derive(Clone, Debug)]
 pub(crate) enum Misfortune {
     /// Processes die, or lose their machines' power, all at the same moment.
-    Crash { nodes: Vec<usize>, crash: Crash, cut: Option<Cut>, down_ms: u64 },
+    Crash {
+        nodes: Vec<usize>,
+        crash: Crash,
+        cut: Option<Cut>,
+        down_ms: u64,
+    },
     /// A broker is stopped in order, and started again.
     Restart { node: usize, down_ms: u64 },
     /// The machine goes down in the middle of an operation of the disk.
-    Fall { node: usize, operations: u64, crash: Crash, down_ms: u64 },
+    Fall {
+        node: usize,
+        operations: u64,
+        crash: Crash,
+        down_ms: u64,
+    },
     /// A disk has only so many bytes left.
     Full { node: usize, bytes_left: u64 },
     /// Only so many files may be open.
@@ -36,7 +46,11 @@ pub(crate) enum Misfortune {
     /// The look-ups of a node go wrong.
     LookUps { node: usize, trouble: LookUps },
     /// An operation fails once.
-    IoError { node: usize, operation: Operation, path: &'static str },
+    IoError {
+        node: usize,
+        operation: Operation,
+        path: &'static str,
+    },
     /// The second log directory's disk takes no more changes, until somebody puts it right.
     DiskFails { node: usize },
     /// A disk takes its time.
@@ -74,7 +88,11 @@ pub(crate) struct Step {
 
 impl Step {
     fn at(at_ms: u64, what: Misfortune) -> Self {
-        Self { at_ms, what, trigger: None }
+        Self {
+            at_ms,
+            what,
+            trigger: None,
+        }
     }
 }
 
@@ -93,50 +111,91 @@ impl Schedule {
     }
 
     pub(crate) fn has_slow_node(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step.what, Misfortune::Sick { sickness: Sickness::Slow, .. }))
+        self.steps.iter().any(|step| {
+            matches!(
+                step.what,
+                Misfortune::Sick {
+                    sickness: Sickness::Slow,
+                    ..
+                }
+            )
+        })
     }
 
     /// Whether sockets have to take descriptors.
     pub(crate) fn has_storm(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step.what, Misfortune::Storm { .. }))
+        self.steps
+            .iter()
+            .any(|step| matches!(step.what, Misfortune::Storm { .. }))
     }
 
     /// Whether nodes have to look their addresses up.
     pub(crate) fn has_look_ups(&self) -> bool {
-        self.steps.iter().any(|step| matches!(step.what, Misfortune::LookUps { .. }))
+        self.steps
+            .iter()
+            .any(|step| matches!(step.what, Misfortune::LookUps { .. }))
     }
 
     /// Returns the sum of all jumps of clocks, forward or back.
     pub(crate) fn clock_jumps_ms(&self) -> i64 {
-        let jump =
-            |step: &Step| if let Misfortune::Clock { by_ms, .. } = step.what { by_ms.abs() } else { 0 };
+        let jump = |step: &Step| {
+            if let Misfortune::Clock { by_ms, .. } = step.what {
+                by_ms.abs()
+            } else {
+                0
+            }
+        };
         self.steps.iter().map(jump).sum()
     }
 
     /// Draws the schedule of a run.
     pub(crate) fn draw(dice: &Dice, scenario: &Scenario, is_durable: bool) -> Self {
         let (nodes, focus) = (scenario.shape.nodes(), scenario.focus);
-        let may_lose_records = nodes == 1 && matches!(scenario.suite, Suite::Records | Suite::Tiered);
+        let may_lose_records =
+            nodes == 1 && matches!(scenario.suite, Suite::Records | Suite::Tiered);
         let promises_all = is_durable || nodes == 1;
-        let power_losses = (!promises_all && (focus == Focus::Unflushed || dice.percent(50))).then_some(1);
+        let power_losses =
+            (!promises_all && (focus == Focus::Unflushed || dice.percent(50))).then_some(1);
         let has_disk_faults = power_losses.is_none();
         let kinds = focus.kinds(dice);
         let variations = scenario.variations.iter();
-        let other_dice: Vec<_> =
-            variations.map(|it| (it.from_ms, Dice::new(scenario.seed, &format!("{it:?}")))).collect();
-        let mut draw =
-            Draw { dice, nodes, focus, kinds, may_lose_records, power_losses, is_durable, has_disk_faults };
+        let other_dice: Vec<_> = variations
+            .map(|it| (it.from_ms, Dice::new(scenario.seed, &format!("{it:?}"))))
+            .collect();
+        let mut draw = Draw {
+            dice,
+            nodes,
+            focus,
+            kinds,
+            may_lose_records,
+            power_losses,
+            is_durable,
+            has_disk_faults,
+        };
         if scenario.is_stranded() && focus == Focus::Sick {
-            let (node, sickness) = (*dice.pick(&scenario.shape.brokers()), *dice.pick(&Sickness::ALL));
+            let (node, sickness) = (
+                *dice.pick(&scenario.shape.brokers()),
+                *dice.pick(&Sickness::ALL),
+            );
             let step = Step::at(dice.within(1500..4000), Misfortune::Sick { node, sickness });
-            return Self { end_ms: step.at_ms + GIVING_WAY_MS, steps: beside_bad_look_ups(scenario, step) };
+            return Self {
+                end_ms: step.at_ms + GIVING_WAY_MS,
+                steps: beside_bad_look_ups(scenario, step),
+            };
         }
         if scenario.is_stranded() {
             let cut = draw.isolation();
-            return Self { end_ms: cut.at_ms + STRANDED_GRACE_MS, steps: beside_bad_look_ups(scenario, cut) };
+            return Self {
+                end_ms: cut.at_ms + STRANDED_GRACE_MS,
+                steps: beside_bad_look_ups(scenario, cut),
+            };
         }
         let is_long = matches!(focus, Focus::Deposed | Focus::Dwindling) && nodes > 1;
-        let end_ms = dice.within(if is_long { 12_000..20_000 } else { 6_000..15_000 }) * focus.stretch();
+        let end_ms = dice.within(if is_long {
+            12_000..20_000
+        } else {
+            6_000..15_000
+        }) * focus.stretch();
         let (mut at_ms, mut steps) = (0, draw.opening());
         loop {
             at_ms += draw.dice.within(50..2500) * focus.stretch();
@@ -150,7 +209,10 @@ impl Schedule {
             }
             match draw.misfortune() {
                 Misfortune::Blocked(pairs) if draw.dice.percent(25) => {
-                    steps.extend(draw.flapping(at_ms, pairs).filter(|step| step.at_ms < end_ms));
+                    steps.extend(
+                        draw.flapping(at_ms, pairs)
+                            .filter(|step| step.at_ms < end_ms),
+                    );
                 }
                 what if focus.is_swarm() && nodes > 1 => steps.extend(draw.swarming(at_ms, what)),
                 what => steps.push(Step::at(at_ms, what)),
@@ -162,10 +224,19 @@ impl Schedule {
 /// In some runs the look-ups of all nodes go wrong before the only other fault. The clients must be served all the same.
 fn beside_bad_look_ups(scenario: &Scenario, fault: Step) -> Vec<Step> {
     let dice = Dice::new(scenario.seed, "look-ups");
-    let (nodes, trouble) =
-        (if dice.percent(40) { scenario.shape.nodes() } else { 0 }, *dice.pick(&LookUps::ALL));
+    let (nodes, trouble) = (
+        if dice.percent(40) {
+            scenario.shape.nodes()
+        } else {
+            0
+        },
+        *dice.pick(&LookUps::ALL),
+    );
     let at_ms = fault.at_ms;
-    (0..nodes).map(|node| Step::at(at_ms, Misfortune::LookUps { node, trouble })).chain([fault]).collect()
+    (0..nodes)
+        .map(|node| Step::at(at_ms, Misfortune::LookUps { node, trouble }))
+        .chain([fault])
+        .collect()
 }
 
 struct Draw<'d> {
@@ -189,47 +260,84 @@ impl Draw<'_> {
         let node = dice.below(self.nodes as u64) as usize;
         let kind = *dice.pick(&self.kinds);
         let drawn = self.any_misfortune(node, kind);
-        if drawn.is_of_disk() && !self.has_disk_faults { Misfortune::Heal } else { drawn }
+        if drawn.is_of_disk() && !self.has_disk_faults {
+            Misfortune::Heal
+        } else {
+            drawn
+        }
     }
 
     fn any_misfortune(&mut self, node: usize, kind: Kind) -> Misfortune {
         let dice = self.dice;
         match kind {
-            Kind::DiskFails | Kind::Block | Kind::Sick | Kind::Reject | Kind::LookUps if self.nodes == 1 => {
+            Kind::DiskFails | Kind::Block | Kind::Sick | Kind::Reject | Kind::LookUps
+                if self.nodes == 1 =>
+            {
                 self.misfortune()
             }
             Kind::Kill => self.crash(Crash::Process, node),
             Kind::Power => self.crash(Crash::Power, node),
-            Kind::Restart => Misfortune::Restart { node, down_ms: self.down_ms() },
+            Kind::Restart => Misfortune::Restart {
+                node,
+                down_ms: self.down_ms(),
+            },
             Kind::Fall => self.fall(node),
-            Kind::Shortage if dice.percent(40) => {
-                Misfortune::Descriptors { node, count: dice.within(12..40) }
-            }
-            Kind::Shortage => Misfortune::Full { node, bytes_left: dice.below(20_000) },
-            Kind::Storm => Misfortune::Storm { node, connections: dice.within(50..600) },
-            Kind::LookUps => Misfortune::LookUps { node, trouble: *dice.pick(&LookUps::ALL) },
+            Kind::Shortage if dice.percent(40) => Misfortune::Descriptors {
+                node,
+                count: dice.within(12..40),
+            },
+            Kind::Shortage => Misfortune::Full {
+                node,
+                bytes_left: dice.below(20_000),
+            },
+            Kind::Storm => Misfortune::Storm {
+                node,
+                connections: dice.within(50..600),
+            },
+            Kind::LookUps => Misfortune::LookUps {
+                node,
+                trouble: *dice.pick(&LookUps::ALL),
+            },
             Kind::IoError => io_error(dice, node),
-            Kind::Clock => Misfortune::Clock { node, by_ms: dice.below(7_200_000) as i64 - 3_600_000 },
+            Kind::Clock => Misfortune::Clock {
+                node,
+                by_ms: dice.below(7_200_000) as i64 - 3_600_000,
+            },
             Kind::Cut => {
                 let how = *dice.pick(&[Cut::Reset, Cut::Deaf]);
-                Misfortune::Connections { how, one_of: dice.within(1..4) }
+                Misfortune::Connections {
+                    how,
+                    one_of: dice.within(1..4),
+                }
             }
             Kind::Weather => Misfortune::Weather(Weather {
                 slow_percent: dice.below(60),
                 slow_ms_max: dice.within(1..400),
                 is_deaf: dice.percent(20),
             }),
-            Kind::SlowDisk => Misfortune::SlowDisk { node, delay_ms_max: dice.within(5..300) },
+            Kind::SlowDisk => Misfortune::SlowDisk {
+                node,
+                delay_ms_max: dice.within(5..300),
+            },
             Kind::Overload => {
                 // Many short steps make a slow machine, and few long ones a thread that stalls.
                 let (one_of, ms_max) = *dice.pick(&[(2, 2), (10, 30), (100, 1500)]);
-                Misfortune::Overload { node, cost: Cost { one_of, ms_max } }
+                Misfortune::Overload {
+                    node,
+                    cost: Cost { one_of, ms_max },
+                }
             }
-            Kind::Pause => Misfortune::Pause { node, for_ms: dice.within(100..3000) },
+            Kind::Pause => Misfortune::Pause {
+                node,
+                for_ms: dice.within(100..3000),
+            },
             Kind::Heal => Misfortune::Heal,
             Kind::DiskFails => Misfortune::DiskFails { node },
             Kind::Block => Misfortune::Blocked(self.blocked()),
-            Kind::Sick => Misfortune::Sick { node, sickness: *dice.pick(&Sickness::ALL) },
+            Kind::Sick => Misfortune::Sick {
+                node,
+                sickness: *dice.pick(&Sickness::ALL),
+            },
             Kind::Reject => Misfortune::Rejected(self.blocked()),
         }
     }
@@ -237,7 +345,11 @@ impl Draw<'_> {
     /// Lets a misfortune wait for an event, or hit two or all nodes at once.
     fn swarming(&self, at_ms: u64, what: Misfortune) -> Vec<Step> {
         if self.dice.percent(35) {
-            return vec![Step { at_ms, what, trigger: Some(*self.dice.pick(&Trigger::ALL)) }];
+            return vec![Step {
+                at_ms,
+                what,
+                trigger: Some(*self.dice.pick(&Trigger::ALL)),
+            }];
         }
         // Crashes have drawn their nodes within the losses of power that a run may have.
         let is_counted = matches!(what, Misfortune::Crash { .. } | Misfortune::Fall { .. });
@@ -264,8 +376,20 @@ impl Draw<'_> {
     fn dwindling(&self) -> Vec<Step> {
         let [first, second, third] = [1, 2, 3].map(|turn| self.nodes - turn);
         let misfortunes = [
-            (1500, Misfortune::Restart { node: first, down_ms: 4000 }),
-            (3000, Misfortune::Restart { node: second, down_ms: 8000 }),
+            (
+                1500,
+                Misfortune::Restart {
+                    node: first,
+                    down_ms: 4000,
+                },
+            ),
+            (
+                3000,
+                Misfortune::Restart {
+                    node: second,
+                    down_ms: 8000,
+                },
+            ),
             (
                 4500,
                 Misfortune::Crash {
@@ -276,24 +400,38 @@ impl Draw<'_> {
                 },
             ),
         ];
-        misfortunes.map(|(at_ms, what)| Step::at(at_ms + self.dice.below(500), what)).into()
+        misfortunes
+            .map(|(at_ms, what)| Step::at(at_ms + self.dice.below(500), what))
+            .into()
     }
 
     /// One node loses all others. Clients reach both sides.
     fn isolation(&self) -> Step {
         let alone = Party::Node(self.dice.below(self.nodes as u64) as usize);
-        let others = (0..self.nodes).map(Party::Node).filter(|other| *other != alone);
+        let others = (0..self.nodes)
+            .map(Party::Node)
+            .filter(|other| *other != alone);
         let pairs = others.flat_map(|other| [(alone, other), (other, alone)]);
-        Step::at(self.dice.within(1500..4000), Misfortune::Blocked(pairs.collect()))
+        Step::at(
+            self.dice.within(1500..4000),
+            Misfortune::Blocked(pairs.collect()),
+        )
     }
 
     /// The same way closes and opens again and again.
-    fn flapping(&self, from_ms: u64, pairs: Vec<(Party, Party)>) -> impl Iterator<Item = Step> + use<> {
+    fn flapping(
+        &self,
+        from_ms: u64,
+        pairs: Vec<(Party, Party)>,
+    ) -> impl Iterator<Item = Step> + use<> {
         let (closed_ms, open_ms) = (self.dice.within(20..600), self.dice.within(20..600));
         (0..self.dice.within(2..8)).flat_map(move |turn| {
             let at_ms = from_ms + turn * (closed_ms + open_ms);
             let closed = Step::at(at_ms, Misfortune::Blocked(pairs.clone()));
-            [closed, Step::at(at_ms + closed_ms, Misfortune::Blocked(Vec::new()))]
+            [
+                closed,
+                Step::at(at_ms + closed_ms, Misfortune::Blocked(Vec::new())),
+            ]
         })
     }
 
@@ -304,24 +442,44 @@ impl Draw<'_> {
 
     fn crash(&mut self, wanted: Crash, node: usize) -> Misfortune {
         let Some(crash) = self.admitted(wanted) else {
-            return Misfortune::Restart { node, down_ms: self.down_ms() };
+            return Misfortune::Restart {
+                node,
+                down_ms: self.down_ms(),
+            };
         };
         let is_single_loss = crash == Crash::Power && !self.is_durable;
-        let count = if is_single_loss || self.dice.percent(70) { 1 } else { self.nodes };
+        let count = if is_single_loss || self.dice.percent(70) {
+            1
+        } else {
+            self.nodes
+        };
         let nodes = self.some_nodes(1..count + 1);
         let cut = match crash {
             Crash::Power => Some(Cut::Deaf),
             Crash::Process => self.dice.percent(50).then_some(Cut::Reset),
         };
-        Misfortune::Crash { nodes, crash, cut, down_ms: self.down_ms() }
+        Misfortune::Crash {
+            nodes,
+            crash,
+            cut,
+            down_ms: self.down_ms(),
+        }
     }
 
     fn fall(&mut self, node: usize) -> Misfortune {
         let wanted = *self.dice.pick(&[Crash::Process, Crash::Power]);
         let operations = self.dice.below(300);
         match self.admitted(wanted) {
-            Some(crash) => Misfortune::Fall { node, operations, crash, down_ms: self.down_ms() },
-            None => Misfortune::Restart { node, down_ms: self.down_ms() },
+            Some(crash) => Misfortune::Fall {
+                node,
+                operations,
+                crash,
+                down_ms: self.down_ms(),
+            },
+            None => Misfortune::Restart {
+                node,
+                down_ms: self.down_ms(),
+            },
         }
     }
 
@@ -332,7 +490,9 @@ impl Draw<'_> {
         if self.is_durable || self.may_lose_records {
             return Some(wanted);
         }
-        let Some(left) = &mut self.power_losses else { return Some(Crash::Process) };
+        let Some(left) = &mut self.power_losses else {
+            return Some(Crash::Process);
+        };
         *left = left.checked_sub(1)?;
         Some(Crash::Power)
     }
@@ -340,8 +500,9 @@ impl Draw<'_> {
     fn some_nodes(&self, count: Range<usize>) -> Vec<usize> {
         let count = self.dice.within(count.start as u64..count.end as u64) as usize;
         let mut left: Vec<usize> = (0..self.nodes).collect();
-        let mut chosen: Vec<usize> =
-            (0..count).map(|_| left.swap_remove(self.dice.below(left.len() as u64) as usize)).collect();
+        let mut chosen: Vec<usize> = (0..count)
+            .map(|_| left.swap_remove(self.dice.below(left.len() as u64) as usize))
+            .collect();
         chosen.sort_unstable();
         chosen
     }
@@ -350,12 +511,16 @@ impl Draw<'_> {
     /// side, or with both.
     fn blocked(&self) -> Vec<(Party, Party)> {
         let away = self.some_nodes(1..self.nodes);
-        let mut others: Vec<Party> =
-            (0..self.nodes).filter(|node| !away.contains(node)).map(Party::Node).collect();
+        let mut others: Vec<Party> = (0..self.nodes)
+            .filter(|node| !away.contains(node))
+            .map(Party::Node)
+            .collect();
         if self.dice.percent(30) {
             others.push(Party::Client);
         }
-        let (outwards, inwards) = *self.dice.pick(&[(true, true), (true, false), (false, true)]);
+        let (outwards, inwards) = *self
+            .dice
+            .pick(&[(true, true), (true, false), (false, true)]);
         let pairs = away.into_iter().map(Party::Node);
         let pairs = pairs.flat_map(|near| others.iter().map(move |far| (near, *far)));
         pairs
@@ -368,7 +533,12 @@ impl Draw<'_> {
 }
 
 fn io_error(dice: &Dice, node: usize) -> Misfortune {
-    let operations = [Operation::Write, Operation::Sync, Operation::Read, Operation::Open];
+    let operations = [
+        Operation::Write,
+        Operation::Sync,
+        Operation::Read,
+        Operation::Open,
+    ];
     let operation = *dice.pick(&operations);
     let path = *dice.pick(&[
         "topic-a",
@@ -378,7 +548,11 @@ fn io_error(dice: &Dice, node: usize) -> Misfortune {
         "__share_group_state",
         "checkpoint",
     ]);
-    Misfortune::IoError { node, operation, path }
+    Misfortune::IoError {
+        node,
+        operation,
+        path,
+    }
 }
 
 impl Misfortune {
@@ -386,7 +560,10 @@ impl Misfortune {
     fn is_of_disk(&self) -> bool {
         match self {
             Self::Sick { sickness, .. } => sickness.refuses_writes(),
-            _ => matches!(self, Self::Full { .. } | Self::IoError { .. } | Self::DiskFails { .. }),
+            _ => matches!(
+                self,
+                Self::Full { .. } | Self::IoError { .. } | Self::DiskFails { .. }
+            ),
         }
     }
 
@@ -423,33 +600,73 @@ impl Misfortune {
 impl fmt::Display for Misfortune {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Crash { nodes, crash, cut, down_ms } => {
-                let what = if *crash == Crash::Power { "lose their power" } else { "are killed" };
-                write!(f, "nodes {nodes:?} {what} for {down_ms} ms, connections: {cut:?}")
+            Self::Crash {
+                nodes,
+                crash,
+                cut,
+                down_ms,
+            } => {
+                let what = if *crash == Crash::Power {
+                    "lose their power"
+                } else {
+                    "are killed"
+                };
+                write!(
+                    f,
+                    "nodes {nodes:?} {what} for {down_ms} ms, connections: {cut:?}"
+                )
             }
             Self::Restart { node, down_ms } => write!(f, "node {node} is stopped for {down_ms} ms"),
-            Self::Fall { node, operations, crash, .. } => {
-                write!(f, "node {node} goes down after {operations} operations of its disk: {crash:?}")
+            Self::Fall {
+                node,
+                operations,
+                crash,
+                ..
+            } => {
+                write!(
+                    f,
+                    "node {node} goes down after {operations} operations of its disk: {crash:?}"
+                )
             }
             Self::Full { node, bytes_left } => {
                 write!(f, "the disk of node {node} has {bytes_left} bytes left")
             }
-            Self::Descriptors { node, count } => write!(f, "node {node} may have {count} files open"),
-            Self::Storm { node, connections } => write!(f, "node {node} gets {connections} idle connections"),
-            Self::LookUps { node, trouble } => write!(f, "the look-ups of node {node} are {trouble:?}"),
-            Self::IoError { node, operation, path } => {
+            Self::Descriptors { node, count } => {
+                write!(f, "node {node} may have {count} files open")
+            }
+            Self::Storm { node, connections } => {
+                write!(f, "node {node} gets {connections} idle connections")
+            }
+            Self::LookUps { node, trouble } => {
+                write!(f, "the look-ups of node {node} are {trouble:?}")
+            }
+            Self::IoError {
+                node,
+                operation,
+                path,
+            } => {
                 write!(f, "{operation:?} of {path} on node {node} fails once")
             }
             Self::DiskFails { node } => write!(f, "the second disk of node {node} fails"),
             Self::SlowDisk { node, delay_ms_max } => {
                 write!(f, "the disk of node {node} takes up to {delay_ms_max} ms")
             }
-            Self::Overload { node, cost: Cost { one_of, ms_max } } => {
-                write!(f, "one step in {one_of} takes up to {ms_max} ms on node {node}")
+            Self::Overload {
+                node,
+                cost: Cost { one_of, ms_max },
+            } => {
+                write!(
+                    f,
+                    "one step in {one_of} takes up to {ms_max} ms on node {node}"
+                )
             }
-            Self::Clock { node, by_ms } => write!(f, "the clock of node {node} jumps by {by_ms} ms"),
+            Self::Clock { node, by_ms } => {
+                write!(f, "the clock of node {node} jumps by {by_ms} ms")
+            }
             Self::Pause { node, for_ms } => write!(f, "node {node} stands still for {for_ms} ms"),
-            Self::Connections { how, one_of } => write!(f, "one connection in {one_of} is cut: {how:?}"),
+            Self::Connections { how, one_of } => {
+                write!(f, "one connection in {one_of} is cut: {how:?}")
+            }
             Self::Weather(weather) => write!(f, "the network changes: {weather:?}"),
             Self::Blocked(pairs) if pairs.is_empty() => write!(f, "everything gets through"),
             Self::Blocked(pairs) => write!(f, "nothing gets through: {pairs:?}"),

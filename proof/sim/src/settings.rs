@@ -7,8 +7,14 @@ use crate::random::Dice;
 /// Each entry is drawn on its own, and all nodes get the same.
 const CHOICES: &[&[&[&str]]] = &[
     &[
-        &["broker.session.timeout.ms=9000", "broker.heartbeat.interval.ms=2000"],
-        &["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500"],
+        &[
+            "broker.session.timeout.ms=9000",
+            "broker.heartbeat.interval.ms=2000",
+        ],
+        &[
+            "broker.session.timeout.ms=3000",
+            "broker.heartbeat.interval.ms=500",
+        ],
     ],
     &[
         &["replica.lag.time.max.ms=30000"],
@@ -16,11 +22,20 @@ const CHOICES: &[&[&[&str]]] = &[
         &["replica.lag.time.max.ms=1000"],
     ],
     &[&["num.replica.fetchers=1"], &["num.replica.fetchers=3"]],
-    &[&[], &["replica.fetch.max.bytes=2000", "replica.fetch.response.max.bytes=4000"]],
+    &[
+        &[],
+        &[
+            "replica.fetch.max.bytes=2000",
+            "replica.fetch.response.max.bytes=4000",
+        ],
+    ],
     &[&[], &["replica.fetch.wait.max.ms=200"]],
     &[&[], &["max.incremental.fetch.session.cache.slots=2"]],
     &[&[], &["leader.imbalance.check.interval.seconds=2"]],
-    &[&[], &["metadata.log.max.record.bytes.between.snapshots=2000"]],
+    &[
+        &[],
+        &["metadata.log.max.record.bytes.between.snapshots=2000"],
+    ],
     &[&[], &["klamm.disk.timeout.ms=600"]],
     &[&[], &["klamm.cut.off.timeout.ms=1500"]],
     &[&[], &[], &[], &["klamm.step.down.enable=false"]],
@@ -30,19 +45,31 @@ const CHOICES: &[&[&[&str]]] = &[
 /// Returns the settings of a seed, `name=value`.
 pub(crate) fn drawn(seed: u64) -> Vec<String> {
     let dice = Dice::new(seed, "settings");
-    CHOICES.iter().flat_map(|choices| *dice.pick(choices)).map(|setting| (*setting).to_owned()).collect()
+    CHOICES
+        .iter()
+        .flat_map(|choices| *dice.pick(choices))
+        .map(|setting| (*setting).to_owned())
+        .collect()
 }
 
 /// Returns `min.insync.replicas`. With Kafka's default of 1, only a flush keeps a record through a power loss.
 pub(crate) fn min_isr(seed: u64, is_durable: bool) -> usize {
-    if is_durable && Dice::new(seed, "minimum").percent(50) { 1 } else { crate::shape::MIN_ISR }
+    if is_durable && Dice::new(seed, "minimum").percent(50) {
+        1
+    } else {
+        crate::shape::MIN_ISR
+    }
 }
 
 /// Returns the bounds of all nodes. A swarm draws each on its own, from the real one and ones that a run reaches.
 pub(crate) fn bounds(seed: u64, is_swarm: bool, is_crowded: bool) -> Bounds {
     let (dice, real) = (Dice::new(seed, "bounds"), Bounds::default());
     let draw = |real: usize, low: [usize; 2]| {
-        if is_swarm { *dice.pick(&[real, real, low[0], low[1]]) } else { real }
+        if is_swarm {
+            *dice.pick(&[real, real, low[0], low[1]])
+        } else {
+            real
+        }
     };
     Bounds {
         requests_in_flight_max: draw(real.requests_in_flight_max, [2, 4]),

@@ -57,8 +57,10 @@ impl Shape {
 
     /// Where clients may begin, in an order that depends on `turn`.
     pub(crate) fn bootstrap_servers(self, turn: u64) -> String {
-        let mut brokers: Vec<String> =
-            (0..self.nodes()).filter(|node| self.is_broker(*node)).map(broker_address).collect();
+        let mut brokers: Vec<String> = (0..self.nodes())
+            .filter(|node| self.is_broker(*node))
+            .map(broker_address)
+            .collect();
         let first = (turn % brokers.len() as u64) as usize;
         brokers.rotate_left(first);
         brokers.join(",")
@@ -71,7 +73,9 @@ impl Shape {
 
     /// Returns the nodes that are brokers.
     pub(crate) fn brokers(self) -> Vec<usize> {
-        (0..self.nodes()).filter(|node| self.is_broker(*node)).collect()
+        (0..self.nodes())
+            .filter(|node| self.is_broker(*node))
+            .collect()
     }
 
     /// Whether a node is a controller.
@@ -144,7 +148,11 @@ impl Layout {
         let controllers = self.shape.controllers().map(|node| {
             let (_, host, port) = controller_listener(node);
             let address = HostPort { host, port };
-            InitialController { node_id: node_id(node), address, directory_id: directory_id(node) }
+            InitialController {
+                node_id: node_id(node),
+                address,
+                directory_id: directory_id(node),
+            }
         });
         InitialControllers::Named(controllers.collect())
     }
@@ -199,7 +207,11 @@ pub(crate) fn node_named(name: &str) -> Option<usize> {
 /// Small internal topics, and sessions that end several times within a run.
 fn coordinator_settings(replicas: usize, min_isr: usize) -> Vec<String> {
     let mut settings = Vec::new();
-    for topic in ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
+    for topic in [
+        "offsets.topic",
+        "transaction.state.log",
+        "share.coordinator.state.topic",
+    ] {
         settings.push(format!("{topic}.num.partitions=2"));
         settings.push(format!("{topic}.replication.factor={replicas}"));
         if topic != "offsets.topic" {

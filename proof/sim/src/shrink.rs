@@ -14,11 +14,19 @@ use crate::workload::client_count;
 /// The shortest scenario found in so much (real) time that fails as this one does, with its outcome. The
 /// scenario given must fail.
 pub fn shrunk(scenario: &Scenario, patience: Duration) -> (Scenario, Outcome) {
-    let mut search =
-        Search { best: scenario.clone(), outcome: simulate(scenario), deadline: Instant::now() + patience };
+    let mut search = Search {
+        best: scenario.clone(),
+        outcome: simulate(scenario),
+        deadline: Instant::now() + patience,
+    };
     loop {
         let before = search.best.without.clone();
-        let steps: Vec<usize> = search.outcome.schedule.iter().map(|(number, _)| *number).collect();
+        let steps: Vec<usize> = search
+            .outcome
+            .schedule
+            .iter()
+            .map(|(number, _)| *number)
+            .collect();
         search.leave_out(&steps, |without| &mut without.steps);
         let clients: Vec<usize> = (0..client_count(scenario.suite))
             .filter(|client| !search.best.without.clients.contains(client))

@@ -83,27 +83,40 @@ impl Health {
 
     /// Returns how much longer each piece of work on the disk takes.
     pub(crate) fn delay_ms(&self) -> u64 {
-        if self.0.lock().0 == Some(Sickness::Slow) { 900 } else { 0 }
+        if self.0.lock().0 == Some(Sickness::Slow) {
+            900
+        } else {
+            0
+        }
     }
 
     /// Whether the disk refuses a write to this file.
     pub(crate) fn refuses(&self, path: &Path) -> bool {
-        let is_growing = path.extension().is_some_and(|it| it == "log") || path.ends_with(".klamm-probe-new");
+        let is_growing =
+            path.extension().is_some_and(|it| it == "log") || path.ends_with(".klamm-probe-new");
         self.0.lock().0.is_some_and(Sickness::refuses_writes) && is_growing && !is_metadata(path)
     }
 
     /// Whether the disk refuses to create this file.
     pub(crate) fn refuses_new(&self, path: &Path) -> bool {
-        let is_of_partition =
-            path.parent().and_then(Path::parent).is_some_and(|above| above != Path::new("/"));
+        let is_of_partition = path
+            .parent()
+            .and_then(Path::parent)
+            .is_some_and(|above| above != Path::new("/"));
         self.0.lock().0 == Some(Sickness::Refusing) && is_of_partition && !is_metadata(path)
     }
 
     /// Returns the room that the disk claims to have, as if another program had filled it.
     pub(crate) fn space(&self, real: Space) -> Space {
         match self.0.lock().0 {
-            Some(Sickness::NearlyFull) => Space { usable_bytes: 10 << 20, ..real },
-            Some(Sickness::Full) => Space { total_bytes: CAPACITY_BYTES, ..real },
+            Some(Sickness::NearlyFull) => Space {
+                usable_bytes: 10 << 20,
+                ..real
+            },
+            Some(Sickness::Full) => Space {
+                total_bytes: CAPACITY_BYTES,
+                ..real
+            },
             _ => real,
         }
     }
@@ -125,7 +138,8 @@ impl Health {
 }
 
 fn is_metadata(path: &Path) -> bool {
-    path.parent().is_some_and(|folder| folder.ends_with("__cluster_metadata-0"))
+    path.parent()
+        .is_some_and(|folder| folder.ends_with("__cluster_metadata-0"))
 }
 
 /// Checks the partitions that existed `before` the sickness, with the metadata of a node that is well. Only a node
@@ -138,7 +152,12 @@ pub(crate) fn check_given_way(
 ) -> Result<(), String> {
     let id = node_id(node);
     for topic in image.topics.iter() {
-        let old = topic.partitions().take(before.topics.by_id(topic.id).map_or(0, |it| it.partition_count()));
+        let old = topic.partitions().take(
+            before
+                .topics
+                .by_id(topic.id)
+                .map_or(0, |it| it.partition_count()),
+        );
         for (index, state) in old.filter(|(_, state)| state.replicas.contains(&id)) {
             let is_kept = state.leader == id || sickness.is_disabling() && state.isr.contains(&id);
             // Nothing shows that a disk refuses writes before one is tried, so only the clients' progress judges that.

@@ -29,17 +29,24 @@ pub struct State {
 pub(crate) fn note(states: &mut States, image: &MetadataImage, at_ms: u64) {
     for topic in image.topics.iter() {
         for (_, partition) in topic.partitions() {
-            let brokers = || partition.replicas.iter().filter_map(|id| image.cluster.broker(*id));
+            let brokers = || {
+                partition
+                    .replicas
+                    .iter()
+                    .filter_map(|id| image.cluster.broker(*id))
+            };
             let state = State {
                 is_internal: topic.name.starts_with("__"),
                 in_sync: partition.isr.len(),
                 eligible: partition.elr.len(),
                 has_leader: partition.has_leader(),
                 has_last_known_leader: !partition.last_known_elr.is_empty(),
-                is_moving: !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty(),
+                is_moving: !partition.adding_replicas.is_empty()
+                    || !partition.removing_replicas.is_empty(),
                 is_recovering: partition.leader_recovery_state == LeaderRecoveryState::Recovering,
                 fenced: brokers().filter(|broker| broker.fenced).count(),
-                is_any_stopping: brokers().any(|broker| broker.in_controlled_shutdown && !broker.fenced),
+                is_any_stopping: brokers()
+                    .any(|broker| broker.in_controlled_shutdown && !broker.fenced),
             };
             states.entry(state).or_insert(at_ms);
         }

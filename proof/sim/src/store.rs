@@ -40,12 +40,22 @@ impl Store {
     /// Returns an empty store.
     pub(crate) fn new(seed: u64, plants: Plants, trace: Trace) -> Self {
         let dice = Dice::new(seed, "store");
-        Self { objects: Arc::default(), is_healed: Arc::default(), seed, dice, plants, trace }
+        Self {
+            objects: Arc::default(),
+            is_healed: Arc::default(),
+            seed,
+            dice,
+            plants,
+            trace,
+        }
     }
 
     /// Returns another store, without objects, that fails and heals with this one.
     pub(crate) fn empty_twin(&self) -> Self {
-        Self { objects: Arc::default(), ..self.clone() }
+        Self {
+            objects: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// No request fails from now on.
@@ -71,8 +81,15 @@ impl Store {
     ) -> StoreReply<T> {
         let is_ill = !self.is_healed.load(Ordering::Relaxed);
         let is_down = is_ill
-            && Dice::new(self.seed, &format!("outage {}", self.trace.now_ms() / OUTAGE_MS)).percent(15);
-        let (fails, is_slow) = (is_ill && self.dice.percent(2), is_ill && self.dice.percent(2));
+            && Dice::new(
+                self.seed,
+                &format!("outage {}", self.trace.now_ms() / OUTAGE_MS),
+            )
+            .percent(15);
+        let (fails, is_slow) = (
+            is_ill && self.dice.percent(2),
+            is_ill && self.dice.percent(2),
+        );
         let delay_ms = self.dice.below(if fails {
             LATE_MS_MAX
         } else if is_slow {
@@ -80,7 +97,9 @@ impl Store {
         } else {
             10
         });
-        self.trace.detail(format_args!("store: {what}: down {is_down}, fails {fails}, after {delay_ms} ms"));
+        self.trace.detail(format_args!(
+            "store: {what}: down {is_down}, fails {fails}, after {delay_ms} ms"
+        ));
         let objects = self.objects.clone();
         let carried_out = (!is_down).then(|| {
             tokio::spawn(async move {
@@ -100,7 +119,10 @@ impl Store {
 
 impl RemoteStore for Store {
     fn put(&self, key: &str, content: Bytes) -> StoreReply<()> {
-        let object = self.plants.stored(key, content).map(|content| (key.to_owned(), content));
+        let object = self
+            .plants
+            .stored(key, content)
+            .map(|content| (key.to_owned(), content));
         self.request(format!("write {key}"), move |objects| {
             objects.extend(object);
             Ok(())
@@ -109,24 +131,42 @@ impl RemoteStore for Store {
 
     fn get(&self, key: &str, range: Range<u64>) -> StoreReply<Bytes> {
         let is_ill = key.contains(RELAY_FOLDER) && !self.is_healed.load(Ordering::Relaxed);
-        let (is_emptied, is_mixed_up) = (is_ill && self.dice.percent(2), is_ill && self.dice.percent(3));
+        let (is_emptied, is_mixed_up) = (
+            is_ill && self.dice.percent(2),
+            is_ill && self.dice.percent(3),
+        );
         let (key, forged) = (key.to_owned(), self.plants.forged(key));
         self.request(format!("read {key}"), move |objects| {
             if is_emptied {
                 objects.retain(|key, _| !key.contains(RELAY_FOLDER));
             }
-            let before =
-                objects.range(..key.clone()).next_back().filter(|_| is_mixed_up).map(|(_, content)| content);
-            let content = forged.as_ref().or(before).or(objects.get(&key)).ok_or(StoreError::Missing(key))?;
-            Ok(content.slice(content.len().min(range.start as usize)..content.len().min(range.end as usize)))
+            let before = objects
+                .range(..key.clone())
+                .next_back()
+                .filter(|_| is_mixed_up)
+                .map(|(_, content)| content);
+            let content = forged
+                .as_ref()
+                .or(before)
+                .or(objects.get(&key))
+                .ok_or(StoreError::Missing(key))?;
+            Ok(content.slice(
+                content.len().min(range.start as usize)..content.len().min(range.end as usize),
+            ))
         })
     }
 
     fn folders(&self, folder: &str) -> StoreReply<Vec<String>> {
         let prefix = format!("{folder}/");
         self.request(format!("list {folder}"), move |objects| {
-            let names = objects.keys().filter_map(|key| Some(key.strip_prefix(&prefix)?.split_once('/')?.0));
-            Ok(names.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect())
+            let names = objects
+                .keys()
+                .filter_map(|key| Some(key.strip_prefix(&prefix)?.split_once('/')?.0));
+            Ok(names
+                .collect::<BTreeSet<_>>()
+                .into_iter()
+                .map(str::to_owned)
+                .collect())
         })
     }
 

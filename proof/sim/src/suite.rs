@@ -52,7 +52,10 @@ impl Suite {
 
     /// Whether its records are written in transactions.
     pub(crate) fn is_transactional(self) -> bool {
-        matches!(self, Self::Transactions | Self::Streams | Self::TieredTransactions)
+        matches!(
+            self,
+            Self::Transactions | Self::Streams | Self::TieredTransactions
+        )
     }
 
     /// Whether its topics are tiered.

@@ -29,7 +29,11 @@ struct Conversation {
 impl Tap {
     /// A tap that tells the checks what it sees.
     pub(crate) fn new(checks: Checks, plants: Plants) -> Self {
-        Self { checks, plants, links: BTreeMap::new() }
+        Self {
+            checks,
+            plants,
+            links: BTreeMap::new(),
+        }
     }
 
     /// Bytes of one side of a connection between those named; returns what passes on: whole frames only.
@@ -46,7 +50,12 @@ impl Tap {
         let mut passed = Vec::new();
         while let Some(whole) = next_frame(&mut conversation.partial[side]) {
             let whole = if side == 0 {
-                conversation.request((link, names, is_server_done), whole, &self.checks, &self.plants)
+                conversation.request(
+                    (link, names, is_server_done),
+                    whole,
+                    &self.checks,
+                    &self.plants,
+                )
             } else {
                 conversation.response(whole, &self.checks, &self.plants)
             };
@@ -66,7 +75,9 @@ impl Conversation {
         plants: &Plants,
     ) -> Vec<u8> {
         let mut reader = Reader::new(&whole);
-        let Ok((key, head)) = header::decode_request(&mut reader) else { return whole };
+        let Ok((key, head)) = header::decode_request(&mut reader) else {
+            return whole;
+        };
         let version = head.request_api_version;
         let head_length = whole.len() - reader.remaining().len();
         let request = whole[head_length..].to_vec();
@@ -95,7 +106,9 @@ impl Conversation {
     }
 
     fn response(&mut self, whole: Vec<u8>, checks: &Checks, plants: &Plants) -> Vec<u8> {
-        let Some(call) = self.unanswered.pop_front() else { return whole };
+        let Some(call) = self.unanswered.pop_front() else {
+            return whole;
+        };
         let mut reader = Reader::new(&whole);
         if header::decode_response(&mut reader, call.key, call.version).is_err() {
             return whole;
@@ -109,7 +122,8 @@ impl Conversation {
 }
 
 fn expects_answer(body: &[u8], version: i16) -> bool {
-    ProduceRequest::decode(&mut Reader::new(body), version).map_or(true, |request| request.acks != 0)
+    ProduceRequest::decode(&mut Reader::new(body), version)
+        .map_or(true, |request| request.acks != 0)
 }
 
 /// Cuts the next frame off, without its size.

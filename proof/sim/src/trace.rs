@@ -60,8 +60,13 @@ impl Trace {
     /// Adds the log lines of brokers and clients to a history with details, until the guard is dropped.
     pub(crate) fn capture_logs(&self) -> Option<DefaultGuard> {
         let trace = self.0.lock().has_details.then(|| self.clone())?;
-        let lines = tracing_subscriber::fmt().with_max_level(Level::DEBUG).without_time().with_ansi(false);
-        Some(tracing::subscriber::set_default(lines.with_writer(move || LogLines(trace.clone())).finish()))
+        let lines = tracing_subscriber::fmt()
+            .with_max_level(Level::DEBUG)
+            .without_time()
+            .with_ansi(false);
+        Some(tracing::subscriber::set_default(
+            lines.with_writer(move || LogLines(trace.clone())).finish(),
+        ))
     }
 
     /// Something worth reading.
@@ -78,7 +83,11 @@ impl Trace {
 
     /// A detail with bytes, of which the history has only their number and hash.
     pub(crate) fn bytes(&self, what: impl Display, bytes: &[u8]) {
-        self.detail(format_args!("{what} {} bytes {:08x}", bytes.len(), crc32c::crc32c(bytes)));
+        self.detail(format_args!(
+            "{what} {} bytes {:08x}",
+            bytes.len(),
+            crc32c::crc32c(bytes)
+        ));
     }
 
     /// Something that must not happen.
@@ -138,7 +147,11 @@ struct LogLines(Trace);
 impl io::Write for LogLines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let Self(trace) = self;
-        let entry = format!("{:>7} {}", trace.now_ms(), String::from_utf8_lossy(line).trim());
+        let entry = format!(
+            "{:>7} {}",
+            trace.now_ms(),
+            String::from_utf8_lossy(line).trim()
+        );
         trace.0.lock().history.push(entry);
         Ok(line.len())
     }

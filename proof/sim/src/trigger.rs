@@ -20,13 +20,21 @@ pub(crate) enum Trigger {
 }
 
 impl Trigger {
-    pub(crate) const ALL: [Self; 4] = [Self::Election, Self::IsrShrinks, Self::IsrGrows, Self::Reassignment];
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Election,
+        Self::IsrShrinks,
+        Self::IsrGrows,
+        Self::Reassignment,
+    ];
 
     /// Returns the node to hit, if the event lies between the two images.
     pub(crate) fn victim(self, before: &MetadataImage, after: &MetadataImage) -> Option<usize> {
         after.topics.iter().find_map(|topic| {
             topic.partitions().find_map(|(partition, now)| {
-                let then = before.topics.partition(TopicIdPartition { topic_id: topic.id, partition })?;
+                let then = before.topics.partition(TopicIdPartition {
+                    topic_id: topic.id,
+                    partition,
+                })?;
                 node_of(self.broker(then, now)?)
             })
         })

@@ -10,7 +10,9 @@ fn scenario(seed: u64) -> Scenario {
 
 fn run(seed: u64) -> Outcome {
     // A thread of its own, so that nothing that a thread keeps is shared between runs.
-    std::thread::spawn(move || simulate(&scenario(seed))).join().expect("a run that ends")
+    std::thread::spawn(move || simulate(&scenario(seed)))
+        .join()
+        .expect("a run that ends")
 }
 
 /// One seed of each suite.
@@ -30,8 +32,13 @@ fn a_seed_gives_the_same_trace_twice() {
 fn a_cluster_gives_the_same_trace_twice() {
     for shape in [Shape::Three, Shape::Five, Shape::Separate] {
         let run = || {
-            let scenario = Scenario { shape, ..scenario(1) };
-            std::thread::spawn(move || simulate(&scenario)).join().expect("a run that ends")
+            let scenario = Scenario {
+                shape,
+                ..scenario(1)
+            };
+            std::thread::spawn(move || simulate(&scenario))
+                .join()
+                .expect("a run that ends")
         };
         assert_eq!(run(), run(), "{shape:?}");
     }
@@ -42,10 +49,16 @@ fn a_cluster_gives_the_same_trace_twice() {
 fn a_seed_gives_the_same_trace_in_another_process() {
     for seed in REPEATED {
         let program = env!("CARGO_BIN_EXE_klamm-sim");
-        let output = Command::new(program).args(["--seed", &seed.to_string()]).output().expect("it runs");
+        let output = Command::new(program)
+            .args(["--seed", &seed.to_string()])
+            .output()
+            .expect("it runs");
         let printed = String::from_utf8_lossy(&output.stdout);
         let trace = format!("trace {:016x} ", run(seed).recorded.hash);
-        assert!(printed.contains(&trace), "seed {seed}: {trace} here, and there {printed}");
+        assert!(
+            printed.contains(&trace),
+            "seed {seed}: {trace} here, and there {printed}"
+        );
     }
 }
 
@@ -54,7 +67,11 @@ fn a_seed_gives_the_same_trace_in_another_process() {
 fn nothing_goes_wrong_in_a_few_seeds() {
     for seed in 0..8 {
         let outcome = run(seed);
-        assert!(outcome.recorded.violations.is_empty(), "seed {seed}: {:?}", outcome.recorded.violations);
+        assert!(
+            outcome.recorded.violations.is_empty(),
+            "seed {seed}: {:?}",
+            outcome.recorded.violations
+        );
         assert!(outcome.counts.seen > 0, "seed {seed} did nothing");
     }
 }
@@ -62,7 +79,11 @@ fn nothing_goes_wrong_in_a_few_seeds() {
 #[test]
 fn a_failing_run_gets_shorter_and_still_fails() {
     let plant = klamm_sim::Plant::named("wrong-offset");
-    let whole = Scenario { plant, suite: Suite::Records, ..scenario(1) };
+    let whole = Scenario {
+        plant,
+        suite: Suite::Records,
+        ..scenario(1)
+    };
     let (shorter, outcome) = klamm_sim::shrunk(&whole, std::time::Duration::from_secs(120));
     assert!(!outcome.recorded.violations.is_empty());
     assert!(shorter.without.clients.len() > 2, "{:?}", shorter.without);

@@ -54,7 +54,10 @@ pub(crate) struct Extent {
 
 impl Pack {
     pub(crate) fn bytes(&self) -> u64 {
-        self.extents.iter().map(|extent| u64::from(extent.bytes)).sum()
+        self.extents
+            .iter()
+            .map(|extent| u64::from(extent.bytes))
+            .sum()
     }
 
     /// Returns each extent with its position in the object.
@@ -84,7 +87,11 @@ impl Extent {
         };
         Err(Error::damaged(
             key,
-            format!("has other bytes for offsets {} to {}: {fault}", self.start, self.end - 1),
+            format!(
+                "has other bytes for offsets {} to {}: {fault}",
+                self.start,
+                self.end - 1
+            ),
         ))
     }
 }
@@ -107,7 +114,10 @@ pub(crate) fn checksum_after(mut crc: u32, bytes: &[u8]) -> Result<u32, BatchErr
     }
     match bytes.len() - checked {
         0 => Ok(crc),
-        available => Err(BatchError::Truncated { needed: available + 1, available }),
+        available => Err(BatchError::Truncated {
+            needed: available + 1,
+            available,
+        }),
     }
 }
 
@@ -121,20 +131,33 @@ mod tests {
     fn every_changed_bit_and_every_cut_of_an_extent_is_noticed() {
         let batch = |offset| {
             let mut builder = BatchBuilder::new(offset);
-            builder.append(&NewRecord { value: Some(b"value"), ..NewRecord::default() });
+            builder.append(&NewRecord {
+                value: Some(b"value"),
+                ..NewRecord::default()
+            });
             builder.build()
         };
         let bytes = [batch(0), batch(1)].concat();
         let crc = checksum(&bytes).unwrap();
-        let extent =
-            Extent { log: 1, start: 0, end: 2, bytes: bytes.len() as u32, crc, oldest_ms: 0, newest_ms: 0 };
+        let extent = Extent {
+            log: 1,
+            start: 0,
+            end: 2,
+            bytes: bytes.len() as u32,
+            crc,
+            oldest_ms: 0,
+            newest_ms: 0,
+        };
         assert_eq!(extent.check("key", &bytes), Ok(()));
         for at in 0..bytes.len() {
             assert!(extent.check("key", &bytes[..at]).is_err(), "cut at {at}");
             for bit in 0..8 {
                 let mut damaged = bytes.clone();
                 damaged[at] ^= 1 << bit;
-                assert!(extent.check("key", &damaged).is_err(), "bit {bit} of byte {at}");
+                assert!(
+                    extent.check("key", &damaged).is_err(),
+                    "bit {bit} of byte {at}"
+                );
             }
         }
     }

@@ -190,36 +190,63 @@ pub(crate) struct Notice {
 impl Manifest {
     /// Returns the number and the time of the newest restore point up to this manifest.
     pub(crate) fn newest_point(&self) -> Option<(u64, i64)> {
-        if self.is_point { Some((self.number, self.taken_ms)) } else { self.earlier_point }
+        if self.is_point {
+            Some((self.number, self.taken_ms))
+        } else {
+            self.earlier_point
+        }
     }
 
     /// Returns a sentence for each part that it lacks.
     pub(crate) fn lacks(&self) -> Vec<String> {
         let of_topics = self.topics.iter().flat_map(|(name, topic)| {
             let logs = topic.partitions.iter().zip(0..);
-            logs.filter_map(move |(log, index): (_, i32)| Some(format!("{name}-{index} {}", log.lack()?)))
+            logs.filter_map(move |(log, index): (_, i32)| {
+                Some(format!("{name}-{index} {}", log.lack()?))
+            })
         });
         let since = self.earlier_point.map_or(0, |(number, _)| number);
-        let gaps = self.gaps.iter().filter(|gap| gap.number > since).map(|gap| gap.text.clone());
-        let torn = self.torn_transactions().filter(|_| !self.allows_torn_transactions());
-        self.problems.iter().chain(&self.damage).cloned().chain(gaps).chain(torn).chain(of_topics).collect()
+        let gaps = self
+            .gaps
+            .iter()
+            .filter(|gap| gap.number > since)
+            .map(|gap| gap.text.clone());
+        let torn = self
+            .torn_transactions()
+            .filter(|_| !self.allows_torn_transactions());
+        self.problems
+            .iter()
+            .chain(&self.damage)
+            .cloned()
+            .chain(gaps)
+            .chain(torn)
+            .chain(of_topics)
+            .collect()
     }
 
     /// Returns a sentence if no moment between the commits of transactions was found.
     pub(crate) fn torn_transactions(&self) -> Option<String> {
         let ids = self.committing.join(", ");
-        (!ids.is_empty())
-            .then(|| format!("the last transaction of {ids} may be committed in only some partitions"))
+        (!ids.is_empty()).then(|| {
+            format!("the last transaction of {ids} may be committed in only some partitions")
+        })
     }
 
     pub(crate) fn allows_torn_transactions(&self) -> bool {
-        self.policy.as_ref().is_some_and(|policy| policy.allows_torn_transactions)
+        self.policy
+            .as_ref()
+            .is_some_and(|policy| policy.allows_torn_transactions)
     }
 
     /// Returns the time of an earlier manifest, as corrected by the setbacks since. These times never fall.
     pub(crate) fn time_of(&self, earlier: &Self) -> i64 {
-        let later = self.setbacks.iter().filter(|setback| setback.number > earlier.number);
-        later.map(|setback| setback.to_ms).fold(earlier.taken_ms, i64::min)
+        let later = self
+            .setbacks
+            .iter()
+            .filter(|setback| setback.number > earlier.number);
+        later
+            .map(|setback| setback.to_ms)
+            .fold(earlier.taken_ms, i64::min)
     }
 
     pub(crate) fn is_whole_point(&self) -> bool {
@@ -228,7 +255,11 @@ impl Manifest {
 
     /// Returns the number and the time of the newest whole restore point up to this manifest.
     pub(crate) fn newest_whole_point(&self) -> Option<(u64, i64)> {
-        if self.is_whole_point() { Some((self.number, self.taken_ms)) } else { self.earlier_whole_point }
+        if self.is_whole_point() {
+            Some((self.number, self.taken_ms))
+        } else {
+            self.earlier_whole_point
+        }
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -238,16 +269,23 @@ impl Manifest {
 
 impl TopicState {
     pub(crate) fn setting(&self, name: &str) -> Option<&str> {
-        self.settings.get(name).or_else(|| self.inherited.get(name)).map(String::as_str)
+        self.settings
+            .get(name)
+            .or_else(|| self.inherited.get(name))
+            .map(String::as_str)
     }
 
     pub(crate) fn is_compacted(&self) -> bool {
-        self.setting("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+        self.setting("cleanup.policy")
+            .is_some_and(|policy| policy.contains("compact"))
     }
 
     /// Whether its records say how far a program has written other topics. It must never be ahead of those.
     pub(crate) fn holds_positions(&self, name: &str) -> bool {
-        self.is_compacted() && POSITION_WORDS.iter().any(|word| name.to_ascii_lowercase().contains(word))
+        self.is_compacted()
+            && POSITION_WORDS
+                .iter()
+                .any(|word| name.to_ascii_lowercase().contains(word))
     }
 }
 
@@ -255,7 +293,10 @@ impl Log {
     /// Returns the rest of a sentence about the partition if it has not reached its target.
     pub(crate) fn lack(&self) -> Option<String> {
         match &self.problem {
-            Some(problem) => Some(format!("is copied only up to offset {}: {problem}", self.end)),
+            Some(problem) => Some(format!(
+                "is copied only up to offset {}: {problem}",
+                self.end
+            )),
             None if self.end < self.target => {
                 Some(format!("lacks offsets {} to {}", self.end, self.target - 1))
             }

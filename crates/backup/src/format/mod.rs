@@ -21,7 +21,8 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use self::catalog::{Catalog, CatalogRef, Extent, Pack, checksum, checksum_after};
 pub(crate) use self::manifest::{
-    Gap, Gone, Group, Hold, LastBatch, Log, Manifest, Notice, Policy, SCHEMAS_TOPIC, Setback, TopicState,
+    Gap, Gone, Group, Hold, LastBatch, Log, Manifest, Notice, Policy, SCHEMAS_TOPIC, Setback,
+    TopicState,
 };
 use crate::Error;
 use crate::limits::JSON_BYTES_MAX;
@@ -44,7 +45,12 @@ pub(crate) fn manifest_key(number: u64) -> String {
 }
 
 pub(crate) fn manifest_number(key: &str) -> Option<u64> {
-    let number = key.strip_prefix(MANIFESTS)?.strip_prefix('/')?.strip_suffix(JSON_SUFFIX)?.parse().ok()?;
+    let number = key
+        .strip_prefix(MANIFESTS)?
+        .strip_prefix('/')?
+        .strip_suffix(JSON_SUFFIX)?
+        .parse()
+        .ok()?;
     (manifest_key(number) == key).then_some(number)
 }
 
@@ -61,15 +67,18 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Error> {
         encoder.write_all(&serde_json::to_vec(value)?)?;
         encoder.finish()
     };
-    encode().map_err(|error| Error::Refused(format!("a manifest or catalog cannot be encoded: {error}")))
+    encode().map_err(|error| {
+        Error::Refused(format!("a manifest or catalog cannot be encoded: {error}"))
+    })
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, Error> {
     let mut json = Vec::new();
-    let inflated =
-        zstd::Decoder::with_buffer(bytes).and_then(|it| it.take(JSON_BYTES_MAX).read_to_end(&mut json));
+    let inflated = zstd::Decoder::with_buffer(bytes)
+        .and_then(|it| it.take(JSON_BYTES_MAX).read_to_end(&mut json));
     inflated.map_err(|error| Error::damaged(key, format!("cannot be decompressed: {error}")))?;
-    serde_json::from_slice(&json).map_err(|error| Error::damaged(key, format!("cannot be read: {error}")))
+    serde_json::from_slice(&json)
+        .map_err(|error| Error::damaged(key, format!("cannot be read: {error}")))
 }
 
 #[cfg(test)]
@@ -78,15 +87,27 @@ mod tests {
 
     #[test]
     fn a_damaged_manifest_is_refused_or_read_unchanged() {
-        let manifest = Manifest { number: 7, cluster_id: "cluster".to_owned(), ..Manifest::default() };
+        let manifest = Manifest {
+            number: 7,
+            cluster_id: "cluster".to_owned(),
+            ..Manifest::default()
+        };
         let bytes = encode(&manifest).unwrap();
         assert_eq!(decode("key", &bytes), Ok(manifest.clone()));
         for at in 0..bytes.len() {
-            assert!(decode::<Manifest>("key", &bytes[..at]).is_err(), "cut at {at}");
+            assert!(
+                decode::<Manifest>("key", &bytes[..at]).is_err(),
+                "cut at {at}"
+            );
             for bit in 0..8 {
                 let mut damaged = bytes.clone();
                 damaged[at] ^= 1 << bit;
-                assert!(decode::<Manifest>("key", &damaged).ok().is_none_or(|it| it == manifest), "{at}");
+                assert!(
+                    decode::<Manifest>("key", &damaged)
+                        .ok()
+                        .is_none_or(|it| it == manifest),
+                    "{at}"
+                );
             }
         }
     }
@@ -94,7 +115,11 @@ mod tests {
     #[test]
     fn only_a_manifests_own_name_has_a_number() {
         assert_eq!(manifest_number(&manifest_key(42)), Some(42));
-        for key in ["manifests/42.json.zst", "manifests/000000000042.json.zst.bak", "manifests/.DS_Store"] {
+        for key in [
+            "manifests/42.json.zst",
+            "manifests/000000000042.json.zst.bak",
+            "manifests/.DS_Store",
+        ] {
             assert_eq!(manifest_number(key), None, "{key}");
         }
     }

@@ -20,7 +20,9 @@ use super::source::{self, Piece, Span};
 use super::{Restore, tier};
 use crate::Error;
 use crate::cluster::Led;
-use crate::limits::{APPENDS_IN_FLIGHT_MAX, COMMIT_TIMEOUT_MS, CONNECTIONS_PER_LEADER, WRITE_BYTES};
+use crate::limits::{
+    APPENDS_IN_FLIGHT_MAX, COMMIT_TIMEOUT_MS, CONNECTIONS_PER_LEADER, WRITE_BYTES,
+};
 
 /// A leader, and a number below [`CONNECTIONS_PER_LEADER`].
 type Route = (i32, usize);
@@ -43,17 +45,46 @@ impl<'a> Appends<'a> {
         partitions: &'a [Led],
         mirror_epoch: i32,
     ) -> Result<Self, Error> {
-        let (connections, in_flight, ends) = (BTreeMap::new(), VecDeque::new(), vec![0; partitions.len()]);
-        let mut appends = Self { admin, partitions, mirror_epoch, connections, in_flight, ends };
-        appends.send((0..partitions.len()).map(|at| (at, MirrorAction::Probe)).collect()).await?;
+        let (connections, in_flight, ends) =
+            (BTreeMap::new(), VecDeque::new(), vec![0; partitions.len()]);
+        let mut appends = Self {
+            admin,
+            partitions,
+            mirror_epoch,
+            connections,
+            in_flight,
+            ends,
+        };
+        appends
+            .send(
+                (0..partitions.len())
+                    .map(|at| (at, MirrorAction::Probe))
+                    .collect(),
+            )
+            .await?;
         appends.settle(0).await?;
         Ok(appends)
     }
 
-    pub(super) async fn send(&mut self, actions: Vec<(usize, MirrorAction<'_>)>) -> Result<(), Error> {
+    pub(super) async fn send(
+        &mut self,
+        actions: Vec<(usize, MirrorAction<'_>)>,
+    ) -> Result<(), Error> {
         let mirror_epoch = self.mirror_epoch;
-        let encode = |action| MirrorWrite { mirror_epoch, action }.encode(Compression::None.into());
-        self.send_encoded(actions.into_iter().map(|(at, action)| (at, encode(action))).collect()).await
+        let encode = |action| {
+            MirrorWrite {
+                mirror_epoch,
+                action,
+            }
+            .encode(Compression::None.into())
+        };
+        self.send_encoded(
+            actions
+                .into_iter()
+                .map(|(at, action)| (at, encode(action)))
+                .collect(),
+        )
+        .await
     }
 
     async fn send_encoded(&mut self, writes: Vec<(usize, Vec<u8>)>) -> Result<(), Error> {
@@ -61,9 +92,14 @@ impl<'a> Appends<'a> {
         let mut sizes = BTreeMap::<Route, usize>::new();
         for (at, bytes) in writes {
             let led = &self.partitions[at];
-            let leader = led.leader.ok_or_else(|| Error::Cluster(format!("{} has no leader", led.name)))?;
+            let leader = led
+                .leader
+                .ok_or_else(|| Error::Cluster(format!("{} has no leader", led.name)))?;
             let route = (leader, at % CONNECTIONS_PER_LEADER);
-            let (size, writes) = (sizes.entry(route).or_default(), unsent.entry(route).or_default());
+            let (size, writes) = (
+                sizes.entry(route).or_default(),
+                unsent.entry(route).or_default(),
+            );
             *size += bytes.len();
             writes.push((at, bytes));
             if *size >= WRITE_BYTES {
@@ -86,24 +122,34 @@ impl<'a> Appends<'a> {
         let numbers = writes.iter().map(|(at, _)| *at).collect();
         let writes = writes.into_iter().map(|(at, bytes)| {
             let led = &self.partitions[at];
-            Write { topic_id: led.topic_id, partition: led.name.partition, bytes }
+            Write {
+                topic_id: led.topic_id,
+                partition: led.name.partition,
+                bytes,
+            }
         });
         let writes = writes.collect();
         let connection = match self.connections.entry(route) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.admin.dedicated_connection(leader).await?),
         };
-        Ok((send_mirror_writes(connection, writes, COMMIT_TIMEOUT_MS).await?, numbers))
+        Ok((
+            send_mirror_writes(connection, writes, COMMIT_TIMEOUT_MS).await?,
+            numbers,
+        ))
     }
 
     /// Waits until at most `left` calls of `send` are unanswered.
     pub(super) async fn settle(&mut self, left: usize) -> Result<(), Error> {
-        let due: Vec<_> = self.in_flight.drain(..self.in_flight.len().saturating_sub(left)).collect();
+        let due: Vec<_> = self
+            .in_flight
+            .drain(..self.in_flight.len().saturating_sub(left))
+            .collect();
         for (sent, numbers) in due.into_iter().flatten() {
             for (at, outcome) in numbers.into_iter().zip(sent.outcomes().await?) {
                 let name = &self.partitions[at].name;
-                let offsets =
-                    outcome.map_err(|code| Error::Cluster(format!("{name}: its leader answers {code}")))?;
+                let offsets = outcome
+                    .map_err(|code| Error::Cluster(format!("{name}: its leader answers {code}")))?;
                 self.ends[at] = offsets.end;
             }
         }
@@ -120,38 +166,64 @@ impl Restore {
         sent: &dyn Fn(u64),
     ) -> Result<(), Error> {
         let mut ends = appends.ends.clone();
-        let needed: Vec<_> =
-            spans.iter().zip(&ends).map(|(span, end)| Cell::new(span.offsets.start.max(*end))).collect();
-        let mut pieces = source::pieces(&self.store, &self.stages, spans, &needed).chain(tier::pieces(
-            &self.store,
-            spans,
-            &needed,
-        ));
+        let needed: Vec<_> = spans
+            .iter()
+            .zip(&ends)
+            .map(|(span, end)| Cell::new(span.offsets.start.max(*end)))
+            .collect();
+        let mut pieces = source::pieces(&self.store, &self.stages, spans, &needed)
+            .chain(tier::pieces(&self.store, spans, &needed));
         while let Some(pieces) = pieces.try_next().await? {
             let (mut writes, mut bytes) = (Vec::new(), 0);
-            for piece in pieces.into_iter().filter(|piece| needed[piece.span].get() < i64::MAX) {
+            for piece in pieces
+                .into_iter()
+                .filter(|piece| needed[piece.span].get() < i64::MAX)
+            {
                 let (at, span, end_offset) = (piece.span, spans[piece.span], ends[piece.span]);
                 let unreadable = |error| {
                     Error::Refused(format!(
                         "a batch after offset {end_offset} cannot be cut at the time: {error}"
                     ))
                 };
-                let (batches, end, is_cut) = take(piece, span, end_offset, self.cut).map_err(unreadable)?;
+                let (batches, end, is_cut) =
+                    take(piece, span, end_offset, self.cut).map_err(unreadable)?;
                 needed[at].set(if is_cut { i64::MAX } else { end });
                 (ends[at], bytes) = (end, bytes + batches.len() as u64);
                 if end > end_offset {
-                    writes
-                        .push((at, batches.into_write(appends.mirror_epoch, end_offset, span.offsets.start)));
+                    writes.push((
+                        at,
+                        batches.into_write(appends.mirror_epoch, end_offset, span.offsets.start),
+                    ));
                 }
             }
             appends.send_encoded(writes).await?;
             sent(bytes);
         }
-        let last = spans.iter().zip(ends).enumerate().map(|(at, (span, end_offset))| {
-            let goal = if needed[at].get() == i64::MAX { span.floor } else { span.offsets.end };
-            let batches = if goal > end_offset { bridge(end_offset, goal, &[]) } else { Vec::new() }.into();
-            (at, MirrorAction::Append { end_offset, log_start_offset: span.offsets.start, batches })
-        });
+        let last = spans
+            .iter()
+            .zip(ends)
+            .enumerate()
+            .map(|(at, (span, end_offset))| {
+                let goal = if needed[at].get() == i64::MAX {
+                    span.floor
+                } else {
+                    span.offsets.end
+                };
+                let batches = if goal > end_offset {
+                    bridge(end_offset, goal, &[])
+                } else {
+                    Vec::new()
+                }
+                .into();
+                (
+                    at,
+                    MirrorAction::Append {
+                        end_offset,
+                        log_start_offset: span.offsets.start,
+                        batches,
+                    },
+                )
+            });
         appends.send(last.collect()).await?;
         appends.settle(0).await
     }
@@ -159,7 +231,12 @@ impl Restore {
 
 /// Returns the batches of a piece for a log that ends at `log_end`, the end after them, and whether the cut
 /// follows.
-fn take(piece: Piece, span: &Span, log_end: i64, at: Cut) -> Result<(Batches, i64, bool), RecordError> {
+fn take(
+    piece: Piece,
+    span: &Span,
+    log_end: i64,
+    at: Cut,
+) -> Result<(Batches, i64, bool), RecordError> {
     let time_ms = at.time_ms;
     let (mut new, mut end, mut cut) = (0..0, log_end, None);
     for batch in any_batches(&piece.bytes).flatten() {
@@ -184,11 +261,17 @@ fn take(piece: Piece, span: &Span, log_end: i64, at: Cut) -> Result<(Batches, i6
     }
     let mut batches = piece.bytes;
     batches.keep(new);
-    if let Some((rest, header)) = cut.as_ref().and_then(|rest| Some((rest, BatchHeader::parse(rest).ok()?))) {
+    if let Some((rest, header)) = cut
+        .as_ref()
+        .and_then(|rest| Some((rest, BatchHeader::parse(rest).ok()?)))
+    {
         batches.append(rest);
         end = header.next_offset();
     }
-    if let Some(first) = BatchHeader::parse(&batches).ok().filter(|first| first.base_offset > log_end) {
+    if let Some(first) = BatchHeader::parse(&batches)
+        .ok()
+        .filter(|first| first.base_offset > log_end)
+    {
         batches.prepend(bridge(log_end, first.base_offset, &[]));
     }
     Ok((batches, end, cut.is_some()))
@@ -212,11 +295,15 @@ fn cut_at(
     log_end: i64,
     time_ms: i64,
 ) -> Result<Option<Vec<u8>>, RecordError> {
-    let AnyBatch::V2(batch) = batch else { return Ok(Some(Vec::new())) };
+    let AnyBatch::V2(batch) = batch else {
+        return Ok(Some(Vec::new()));
+    };
     let (header, mut records) = (batch.header(), batch.records(DecompressLimits::default())?);
     let cut = loop {
         match records.next_record()? {
-            Some(record) if record.offset >= floor && record.timestamp > time_ms => break record.offset,
+            Some(record) if record.offset >= floor && record.timestamp > time_ms => {
+                break record.offset;
+            }
             Some(_) => {}
             None => return Ok(None),
         }
@@ -225,7 +312,10 @@ fn cut_at(
         return Ok(Some(Vec::new()));
     }
     let last_offset_delta = (cut - 1 - header.base_offset) as i32;
-    let mut part = BatchBuilder::rewriting(&BatchHeader { last_offset_delta, ..*header });
+    let mut part = BatchBuilder::rewriting(&BatchHeader {
+        last_offset_delta,
+        ..*header
+    });
     let mut records = batch.records(DecompressLimits::default())?;
     while let Some(record) = records.next_record()?.filter(|record| record.offset < cut) {
         part.retain(&record);

@@ -20,7 +20,9 @@ impl Batches {
     /// [`WRITE_BYTES`]. Nothing is checked here: damaged lengths only move the cuts.
     pub(super) fn parts(mut source: Take<impl Read>) -> impl Iterator<Item = io::Result<Self>> {
         std::iter::from_fn(move || {
-            Self::part(&mut source).map(|it| (!it.is_empty()).then_some(it)).transpose()
+            Self::part(&mut source)
+                .map(|it| (!it.is_empty()).then_some(it))
+                .transpose()
         })
     }
 
@@ -28,10 +30,14 @@ impl Batches {
         let (mut part, mut end) = (Self(vec![0; ROOM]), 0);
         while end < WRITE_BYTES {
             part.read_up_to(end + BatchHeader::LOG_OVERHEAD, source)?;
-            let Some(length) = part.get(end + size_of::<i64>()..).and_then(<[u8]>::first_chunk) else {
+            let Some(length) = part
+                .get(end + size_of::<i64>()..)
+                .and_then(<[u8]>::first_chunk)
+            else {
                 break;
             };
-            end = (end + BatchHeader::LOG_OVERHEAD).saturating_add(u32::from_be_bytes(*length) as usize);
+            end = (end + BatchHeader::LOG_OVERHEAD)
+                .saturating_add(u32::from_be_bytes(*length) as usize);
             part.read_up_to(end.max(WRITE_BYTES), source)?;
         }
         Ok(part)
@@ -42,9 +48,13 @@ impl Batches {
         let left = source.limit() as usize;
         let missing = size.saturating_sub(self.len()).min(left);
         if missing > self.0.capacity() - self.0.len() {
-            self.0.reserve_exact(missing.saturating_add(missing / SPARE_SHARE).min(left));
+            self.0
+                .reserve_exact(missing.saturating_add(missing / SPARE_SHARE).min(left));
         }
-        source.take(missing as u64).read_to_end(&mut self.0).map(drop)
+        source
+            .take(missing as u64)
+            .read_to_end(&mut self.0)
+            .map(drop)
     }
 
     pub(super) fn keep(&mut self, part: Range<usize>) {
@@ -63,9 +73,25 @@ impl Batches {
     }
 
     /// Returns the encoded append of these batches.
-    pub(super) fn into_write(mut self, mirror_epoch: i32, end_offset: i64, log_start_offset: i64) -> Vec<u8> {
-        let action = MirrorAction::Append { end_offset, log_start_offset, batches: Vec::new().into() };
-        self.0.splice(..ROOM, MirrorWrite { mirror_epoch, action }.encode(Compression::None.into()));
+    pub(super) fn into_write(
+        mut self,
+        mirror_epoch: i32,
+        end_offset: i64,
+        log_start_offset: i64,
+    ) -> Vec<u8> {
+        let action = MirrorAction::Append {
+            end_offset,
+            log_start_offset,
+            batches: Vec::new().into(),
+        };
+        self.0.splice(
+            ..ROOM,
+            MirrorWrite {
+                mirror_epoch,
+                action,
+            }
+            .encode(Compression::None.into()),
+        );
         self.0
     }
 }
@@ -85,12 +111,19 @@ mod tests {
     use super::*;
 
     fn parts(bytes: &[u8]) -> Vec<Batches> {
-        Batches::parts(bytes.take(bytes.len() as u64)).collect::<io::Result<_>>().unwrap()
+        Batches::parts(bytes.take(bytes.len() as u64))
+            .collect::<io::Result<_>>()
+            .unwrap()
     }
 
     fn batch(size: usize) -> Vec<u8> {
         let length = (size - BatchHeader::LOG_OVERHEAD) as u32;
-        [&[7; 8][..], &length.to_be_bytes(), &vec![9; length as usize]].concat()
+        [
+            &[7; 8][..],
+            &length.to_be_bytes(),
+            &vec![9; length as usize],
+        ]
+        .concat()
     }
 
     #[test]
@@ -105,8 +138,18 @@ mod tests {
             (&[full / 2, full / 2, full / 2], &[full, full / 2]),
         ];
         for (sizes, expected) in cases {
-            let bytes = sizes.iter().map(|size| batch(*size)).collect::<Vec<_>>().concat();
-            assert_eq!(parts(&bytes).iter().map(|part| part.len()).collect::<Vec<_>>(), expected);
+            let bytes = sizes
+                .iter()
+                .map(|size| batch(*size))
+                .collect::<Vec<_>>()
+                .concat();
+            assert_eq!(
+                parts(&bytes)
+                    .iter()
+                    .map(|part| part.len())
+                    .collect::<Vec<_>>(),
+                expected
+            );
         }
     }
 
@@ -119,8 +162,19 @@ mod tests {
             let head = [0, WRITE_BYTES - 5, WRITE_BYTES + 65][random.index(3)];
             bytes[head + 8 + random.index(4)] = random.below(256) as u8;
             let parts = parts(&bytes);
-            assert!(parts.iter().all(|part| part.0.capacity() <= ROOM + bytes.len()));
-            assert!(parts.iter().map(|part| &**part).collect::<Vec<_>>().concat() == bytes);
+            assert!(
+                parts
+                    .iter()
+                    .all(|part| part.0.capacity() <= ROOM + bytes.len())
+            );
+            assert!(
+                parts
+                    .iter()
+                    .map(|part| &**part)
+                    .collect::<Vec<_>>()
+                    .concat()
+                    == bytes
+            );
         }
     }
 
@@ -130,8 +184,16 @@ mod tests {
         batches.keep(1..4);
         batches.append(b"Z");
         batches.prepend(b"XY".to_vec());
-        let action = MirrorAction::Append { end_offset: 7, log_start_offset: 2, batches: b"XYbcdZ".into() };
-        let expected = MirrorWrite { mirror_epoch: 3, action }.encode(Compression::None.into());
+        let action = MirrorAction::Append {
+            end_offset: 7,
+            log_start_offset: 2,
+            batches: b"XYbcdZ".into(),
+        };
+        let expected = MirrorWrite {
+            mirror_epoch: 3,
+            action,
+        }
+        .encode(Compression::None.into());
         assert_eq!(expected.len(), ROOM + batches.len());
         assert_eq!(batches.into_write(3, 7, 2), expected);
     }

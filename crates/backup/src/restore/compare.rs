@@ -37,7 +37,10 @@ impl Restore {
         Box::pin(async move {
             let targets: Vec<_> = self.targets.iter().collect();
             let spans: Vec<_> = targets.iter().flat_map(|target| &target.spans).collect();
-            let starts: Vec<_> = spans.iter().map(|span| Cell::new(span.offsets.start)).collect();
+            let starts: Vec<_> = spans
+                .iter()
+                .map(|span| Cell::new(span.offsets.start))
+                .collect();
             let mut expected = vec![Digest::default(); spans.len()];
             let mut pieces = source::pieces(&self.store, &self.stages, &spans, &starts);
             while let Some(pieces) = pieces.try_next().await? {
@@ -48,7 +51,8 @@ impl Restore {
                     own.for_each(|batch| expected[piece.span].add(&batch));
                 }
             }
-            let (partitions, mut comparison) = (self.partitions(&targets).await?, Comparison::default());
+            let (partitions, mut comparison) =
+                (self.partitions(&targets).await?, Comparison::default());
             for ((led, span), expected) in partitions.iter().zip(&spans).zip(expected) {
                 let mut found = Digest::default();
                 let add = |batch: &AnyBatch<'_>| {
@@ -66,24 +70,40 @@ impl Restore {
                     )
                 }));
             }
-            let ends = partitions.iter().zip(&spans).map(|(led, span)| (led.name.clone(), span.offsets.end));
-            comparison.differences.extend(self.compare_groups(&ends.collect()).await?);
+            let ends = partitions
+                .iter()
+                .zip(&spans)
+                .map(|(led, span)| (led.name.clone(), span.offsets.end));
+            comparison
+                .differences
+                .extend(self.compare_groups(&ends.collect()).await?);
             Ok(comparison)
         })
     }
 
-    async fn compare_groups(&self, ends: &BTreeMap<TopicPartition, i64>) -> Result<Vec<String>, Error> {
+    async fn compare_groups(
+        &self,
+        ends: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<Vec<String>, Error> {
         let mut differences = Vec::new();
         for (name, group) in &self.groups {
-            let kind = if group.is_share_group { "share" } else { "consumer" };
+            let kind = if group.is_share_group {
+                "share"
+            } else {
+                "consumer"
+            };
             let stored = GroupOffsets::new(&self.admin, name, kind).list().await?;
             for (topic, offsets) in &group.offsets {
                 for (index, (offset, _)) in offsets {
                     let partition = TopicPartition::new(topic, *index);
-                    let Some(wanted) = ends.get(&partition).map(|end| offset.min(end)) else { continue };
+                    let Some(wanted) = ends.get(&partition).map(|end| offset.min(end)) else {
+                        continue;
+                    };
                     let is_right = stored.get(&partition) == Some(wanted);
                     differences.extend(
-                        (!is_right).then(|| format!("group {name} is not at offset {wanted} of {partition}")),
+                        (!is_right).then(|| {
+                            format!("group {name} is not at offset {wanted} of {partition}")
+                        }),
                     );
                 }
             }
@@ -99,8 +119,15 @@ impl Digest {
             AnyBatch::V2(v2) if v2.header().count == 0 => return,
             // The leader epoch before the content is the cluster's own.
             AnyBatch::V2(v2) => {
-                let records = if v2.header().attributes.is_control() { 0 } else { v2.header().count };
-                (records.max(0) as u64, &batch.bytes()[BatchHeader::ATTRIBUTES_AT..])
+                let records = if v2.header().attributes.is_control() {
+                    0
+                } else {
+                    v2.header().count
+                };
+                (
+                    records.max(0) as u64,
+                    &batch.bytes()[BatchHeader::ATTRIBUTES_AT..],
+                )
             }
             AnyBatch::Legacy(_) => (1, batch.bytes()),
         };

@@ -31,24 +31,50 @@ impl Restore {
             if !self.plan.obstacles.is_empty() {
                 return Err(Error::Refused(self.plan.obstacles.join("\n")));
             }
-            let (cluster, mut outcome) =
-                (Cluster { admin: &self.admin, registry: self.registry.as_ref() }, Outcome::default());
+            let (cluster, mut outcome) = (
+                Cluster {
+                    admin: &self.admin,
+                    registry: self.registry.as_ref(),
+                },
+                Outcome::default(),
+            );
             for user in &self.users {
                 retry(RESTORE_PATIENCE, async || user.write(&self.admin).await).await?;
             }
             self.changes[0].apply(cluster, &mut |_| {}).await?;
-            let new = self.targets.iter().filter(|it| it.step == Step::Create).map(|it| it.topic.clone());
+            let new = self
+                .targets
+                .iter()
+                .filter(|it| it.step == Step::Create)
+                .map(|it| it.topic.clone());
             for topics in new.collect::<Vec<_>>().chunks(TOPICS_PER_REQUEST_MAX) {
                 all("topic", self.admin.create_topics(topics, false).await?)?;
             }
-            let copies: Vec<_> = self.targets.iter().filter(|it| it.role == MirrorRole::Copy).collect();
+            let copies: Vec<_> = self
+                .targets
+                .iter()
+                .filter(|it| it.role == MirrorRole::Copy)
+                .collect();
             retry(RESTORE_PATIENCE, async || self.pin(&copies).await).await?;
             let ends = self.write_records(&copies, &mut outcome, progress).await?;
             self.commit_offsets(&ends).await?;
-            retry(RESTORE_PATIENCE, async || self.set_role(&copies, MirrorRole::Promoting).await).await?;
-            let open: Vec<_> = self.targets.iter().filter(|it| it.step != Step::Done).collect();
-            retry(RESTORE_PATIENCE, async || self.reset_producers(&open, &mut outcome).await).await?;
-            retry(RESTORE_PATIENCE, async || self.set_role(&open, MirrorRole::Promoted).await).await?;
+            retry(RESTORE_PATIENCE, async || {
+                self.set_role(&copies, MirrorRole::Promoting).await
+            })
+            .await?;
+            let open: Vec<_> = self
+                .targets
+                .iter()
+                .filter(|it| it.step != Step::Done)
+                .collect();
+            retry(RESTORE_PATIENCE, async || {
+                self.reset_producers(&open, &mut outcome).await
+            })
+            .await?;
+            retry(RESTORE_PATIENCE, async || {
+                self.set_role(&open, MirrorRole::Promoted).await
+            })
+            .await?;
             self.changes[1].apply(cluster, &mut |_| {}).await?;
             Ok(outcome)
         })
@@ -57,12 +83,17 @@ impl Restore {
     /// Sets the settings that a topic had inherited, if this cluster's differ: they might keep less.
     async fn pin(&self, targets: &[&Target]) -> Result<(), Error> {
         let names: Vec<_> = targets.iter().map(|it| it.topic.name.as_str()).collect();
-        let present = cluster::configs(&self.admin, &names, Some(&PINNED), |configs| configs).await?;
+        let present =
+            cluster::configs(&self.admin, &names, Some(&PINNED), |configs| configs).await?;
         for target in targets {
             let name = &target.topic.name;
-            let Some(Ok(present)) = present.get(name) else { return Err(not_shown(name)) };
+            let Some(Ok(present)) = present.get(name) else {
+                return Err(not_shown(name));
+            };
             let has = |name: &str, value: &str| {
-                present.iter().any(|it| it.name == name && it.value.as_deref() == Some(value))
+                present
+                    .iter()
+                    .any(|it| it.name == name && it.value.as_deref() == Some(value))
             };
             let changes: Vec<_> = target
                 .inherited
@@ -71,7 +102,12 @@ impl Restore {
                 .map(|(name, value)| set(name, value))
                 .collect();
             if !changes.is_empty() {
-                all("", self.admin.alter_configs(&[(ConfigResource::topic(name), changes)], false).await?)?;
+                all(
+                    "",
+                    self.admin
+                        .alter_configs(&[(ConfigResource::topic(name), changes)], false)
+                        .await?,
+                )?;
             }
         }
         Ok(())
@@ -97,13 +133,18 @@ impl Restore {
                     (furthest, since) = (reached, None);
                 }
                 filled?;
-                Ok(partitions.iter().map(|led| led.name.clone()).zip(appends.ends).collect())
+                Ok(partitions
+                    .iter()
+                    .map(|led| led.name.clone())
+                    .zip(appends.ends)
+                    .collect())
             };
             let result = attempt.await;
             let first_failure = *since.get_or_insert_with(Instant::now);
             match result {
                 Err(Error::Cluster(reason))
-                    if first_failure.elapsed() < RESTORE_PATIENCE && !reason.contains("AUTHORIZATION") =>
+                    if first_failure.elapsed() < RESTORE_PATIENCE
+                        && !reason.contains("AUTHORIZATION") =>
                 {
                     tracing::info!("the restore tries again: {reason}");
                     cluster::pause_after(first_failure).await;
@@ -122,8 +163,12 @@ impl Restore {
         let names: Vec<_> = targets.iter().map(|it| it.topic.name.as_str()).collect();
         let (states, mut partitions) = (super::states(&self.admin, &names).await?, Vec::new());
         for (target, name) in targets.iter().zip(names) {
-            let is_own = states.get(name).is_some_and(|state| target.state(state.role) == *state);
-            let topic = topics.get(name).filter(|it| is_own && it.partitions.len() >= target.spans.len());
+            let is_own = states
+                .get(name)
+                .is_some_and(|state| target.state(state.role) == *state);
+            let topic = topics
+                .get(name)
+                .filter(|it| is_own && it.partitions.len() >= target.spans.len());
             partitions.extend(
                 cluster::partitions_of(topic.ok_or_else(|| not_shown(name))?)
                     .into_iter()
@@ -137,20 +182,34 @@ impl Restore {
     async fn commit_offsets(&self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
         for (name, group) in &self.groups {
             let offsets = group.offsets.iter().flat_map(|(topic, offsets)| {
-                offsets.iter().filter_map(move |(index, (offset, metadata))| {
-                    let partition = TopicPartition::new(topic, *index);
-                    let offset = GroupOffset::new(*offset.min(ends.get(&partition)?));
-                    Some((partition, GroupOffset { metadata: metadata.clone(), ..offset }))
-                })
+                offsets
+                    .iter()
+                    .filter_map(move |(index, (offset, metadata))| {
+                        let partition = TopicPartition::new(topic, *index);
+                        let offset = GroupOffset::new(*offset.min(ends.get(&partition)?));
+                        Some((
+                            partition,
+                            GroupOffset {
+                                metadata: metadata.clone(),
+                                ..offset
+                            },
+                        ))
+                    })
             });
             let offsets: BTreeMap<_, _> = offsets.collect();
-            let starts = offsets.iter().map(|(partition, it)| (partition.clone(), it.offset)).collect();
+            let starts = offsets
+                .iter()
+                .map(|(partition, it)| (partition.clone(), it.offset))
+                .collect();
             let commit = async || {
                 let outcomes = match group.is_share_group {
                     true => self.admin.alter_share_group_offsets(name, &starts).await?,
                     false => self.admin.alter_group_offsets(name, &offsets).await?,
                 };
-                all(&format!("the offsets of group {name}, which must have no members, for"), outcomes)
+                all(
+                    &format!("the offsets of group {name}, which must have no members, for"),
+                    outcomes,
+                )
             };
             if !offsets.is_empty() {
                 retry(RESTORE_PATIENCE, commit).await?;
@@ -164,7 +223,9 @@ impl Restore {
         for targets in targets.chunks(TOPICS_PER_REQUEST_MAX) {
             let names: Vec<_> = targets.iter().map(|it| it.topic.name.as_str()).collect();
             let states = super::states(&self.admin, &names).await?;
-            let due = targets.iter().filter(|it| states.get(&it.topic.name) != Some(&it.state(role)));
+            let due = targets
+                .iter()
+                .filter(|it| states.get(&it.topic.name) != Some(&it.state(role)));
             let changes: Vec<_> = due
                 .map(|it| {
                     (
@@ -179,26 +240,47 @@ impl Restore {
                     .map_err(|it| Error::Cluster(it.to_string()))?;
             }
         }
-        let Some(epoch) = targets.first().map(|it| it.state(role).epoch) else { return Ok(()) };
-        let probe =
-            async || Appends::probe(&self.admin, &self.partitions(targets).await?, epoch).await.map(drop);
+        let Some(epoch) = targets.first().map(|it| it.state(role).epoch) else {
+            return Ok(());
+        };
+        let probe = async || {
+            Appends::probe(&self.admin, &self.partitions(targets).await?, epoch)
+                .await
+                .map(drop)
+        };
         retry(RESTORE_PATIENCE, probe).await
     }
 
     /// This cluster gives the same producer ids to its own producers, whose records would be taken for duplicates.
-    async fn reset_producers(&self, targets: &[&Target], outcome: &mut Outcome) -> Result<(), Error> {
+    async fn reset_producers(
+        &self,
+        targets: &[&Target],
+        outcome: &mut Outcome,
+    ) -> Result<(), Error> {
         let partitions = self.partitions(targets).await?;
         let mut appends = Appends::probe(&self.admin, &partitions, 1).await?;
-        let numbers: BTreeMap<_, _> = partitions.iter().map(|led| led.name.clone()).zip(0..).collect();
-        for (name, described) in
-            self.admin.describe_producers(&numbers.keys().cloned().collect::<Vec<_>>()).await?
+        let numbers: BTreeMap<_, _> = partitions
+            .iter()
+            .map(|led| led.name.clone())
+            .zip(0..)
+            .collect();
+        for (name, described) in self
+            .admin
+            .describe_producers(&numbers.keys().cloned().collect::<Vec<_>>())
+            .await?
         {
             let mut described =
                 described.map_err(|it| Error::Cluster(format!("the producers of {name}: {it}")))?;
             described.retain(|producer| producer.producer_epoch >= 0);
-            let open = described.iter().filter_map(|it| it.current_transaction_start_offset);
-            outcome.aborted.extend(open.map(|offset| format!("{name} from offset {offset}")));
-            let Some(&at) = numbers.get(&name) else { continue };
+            let open = described
+                .iter()
+                .filter_map(|it| it.current_transaction_start_offset);
+            outcome
+                .aborted
+                .extend(open.map(|offset| format!("{name} from offset {offset}")));
+            let Some(&at) = numbers.get(&name) else {
+                continue;
+            };
             let states = described.iter().map(|it| ProducerState {
                 producer_id: it.producer_id,
                 last_timestamp: it.last_timestamp_ms,
@@ -208,7 +290,14 @@ impl Restore {
             for producers in states.collect::<Vec<_>>().chunks(MARKERS_MAX) {
                 let batches = resets(end_offset, producers).into();
                 appends
-                    .send(vec![(at, MirrorAction::Append { end_offset, log_start_offset: -1, batches })])
+                    .send(vec![(
+                        at,
+                        MirrorAction::Append {
+                            end_offset,
+                            log_start_offset: -1,
+                            batches,
+                        },
+                    )])
                     .await?;
                 end_offset += producers.len() as i64;
             }
@@ -218,19 +307,29 @@ impl Restore {
 }
 
 fn set(name: &str, value: &str) -> AlterConfig {
-    AlterConfig { name: name.to_owned(), change: ConfigChange::Set(value.to_owned()) }
+    AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Set(value.to_owned()),
+    }
 }
 
 fn not_shown(topic: &str) -> Error {
-    Error::Cluster(format!("the cluster does not show topic {topic} as this restore has created it"))
+    Error::Cluster(format!(
+        "the cluster does not show topic {topic} as this restore has created it"
+    ))
 }
 
 /// Returns the first refusal as an error.
 fn all<K: std::fmt::Debug, T>(what: &str, outcomes: Outcomes<K, T>) -> Result<(), Error> {
-    let Some((item, Err(refusal))) = outcomes.into_iter().find(|(_, outcome)| outcome.is_err()) else {
+    let Some((item, Err(refusal))) = outcomes.into_iter().find(|(_, outcome)| outcome.is_err())
+    else {
         return Ok(());
     };
     let text = format!("the cluster refuses {what} {item:?}: {refusal}");
     let may_pass = refusal.code.is_retriable() || refusal.code == ErrorCode::UNKNOWN_TOPIC_ID;
-    Err(if may_pass { Error::Cluster(text) } else { Error::Refused(text) })
+    Err(if may_pass {
+        Error::Cluster(text)
+    } else {
+        Error::Refused(text)
+    })
 }

@@ -156,52 +156,96 @@ impl Restore {
     pub fn prepare(admin: Admin, store: Store, options: &RestoreOptions) -> Work<'_, Self> {
         Box::pin(async move {
             let present = cluster::topics(&admin).await?;
-            let states = states(&admin, &present.keys().map(|name| &**name).collect::<Vec<_>>()).await?;
+            let states = states(
+                &admin,
+                &present.keys().map(|name| &**name).collect::<Vec<_>>(),
+            )
+            .await?;
             let (mut source, moment) = open(&store, options, &states).await?;
-            let (cut, life) = (Cut::of(&source, moment, options), Life::of_cluster(&admin).await?);
-            let goes_on = source.life.as_ref().is_some_and(|earlier| earlier.goes_on_in(&life));
-            let point =
-                Some((source.manifest.number, source.manifest.taken_ms)).filter(|(number, _)| *number > 0);
+            let (cut, life) = (
+                Cut::of(&source, moment, options),
+                Life::of_cluster(&admin).await?,
+            );
+            let goes_on = source
+                .life
+                .as_ref()
+                .is_some_and(|earlier| earlier.goes_on_in(&life));
+            let point = Some((source.manifest.number, source.manifest.taken_ms))
+                .filter(|(number, _)| *number > 0);
             let warnings = std::mem::take(&mut source.warnings);
-            let mut plan = Plan { point, is_whole: source.is_whole, warnings, ..Plan::default() };
+            let mut plan = Plan {
+                point,
+                is_whole: source.is_whole,
+                warnings,
+                ..Plan::default()
+            };
 
             let has_schemas = source.topics.contains_key(SCHEMAS_TOPIC);
             let restores_schemas = has_schemas
                 && options.selection.has(SCHEMAS_TOPIC)
                 && !options.renames.contains_key(SCHEMAS_TOPIC);
             // A cluster that has gone on still has the ids that its records had, whether or not the backup has them.
-            let arrival =
-                if restores_schemas || options.skips_schemas || point.is_none() || goes_on && !has_schemas {
-                    Arrival::Imports(Vec::new())
-                } else {
-                    let is_own = states.get(SCHEMAS_TOPIC).is_some_and(MirrorState::is_being_restored);
-                    let topic = present
-                        .get(SCHEMAS_TOPIC)
-                        .filter(|_| !is_own)
-                        .map(|topic| cluster::partitions_of(topic));
-                    schemas::plan(&admin, &store, &source, topic, options, &mut plan).await?
-                };
+            let arrival = if restores_schemas
+                || options.skips_schemas
+                || point.is_none()
+                || goes_on && !has_schemas
+            {
+                Arrival::Imports(Vec::new())
+            } else {
+                let is_own = states
+                    .get(SCHEMAS_TOPIC)
+                    .is_some_and(MirrorState::is_being_restored);
+                let topic = present
+                    .get(SCHEMAS_TOPIC)
+                    .filter(|_| !is_own)
+                    .map(|topic| cluster::partitions_of(topic));
+                schemas::plan(&admin, &store, &source, topic, options, &mut plan).await?
+            };
             let (selection, imports) = match arrival {
                 Arrival::WithTopic => (options.selection.clone().with_schemas(), Vec::new()),
                 Arrival::Imports(imports) => (options.selection.clone(), imports),
             };
             choose_topics(&store, &mut source, &selection, cut).await?;
             let unmatched = selection.unmatched(source.topics.keys().map(String::as_str));
-            plan.obstacles
-                .extend(unmatched.iter().map(|name| format!("the backup has no topic {name} at this time")));
+            plan.obstacles.extend(
+                unmatched
+                    .iter()
+                    .map(|name| format!("the backup has no topic {name} at this time")),
+            );
             plan.judge_point(&source, options);
             plan.judge_time(&source, cut);
 
-            let Source { topics, mut manifest, stages, .. } = source;
+            let Source {
+                topics,
+                mut manifest,
+                stages,
+                ..
+            } = source;
             let (registry, (targets, groups, users, changes)) =
                 (options.registry.clone(), Default::default());
-            let mut restore =
-                Self { admin, store, stages, registry, cut, targets, groups, users, changes, plan };
+            let mut restore = Self {
+                admin,
+                store,
+                stages,
+                registry,
+                cut,
+                targets,
+                groups,
+                users,
+                changes,
+                plan,
+            };
             let brokers = restore.admin.describe_cluster(false).await?.brokers.len() as i16;
-            let restored =
-                states.values().filter(|it| it.peer_cluster_id == RESTORE_PEER && it.role.is_writable());
-            let restored: BTreeSet<_> = restored.map(|state| state.peer_topic_id.to_string()).collect();
-            let repeated = topics.values().filter(|(state, _)| restored.contains(&state.id)).count();
+            let restored = states
+                .values()
+                .filter(|it| it.peer_cluster_id == RESTORE_PEER && it.role.is_writable());
+            let restored: BTreeSet<_> = restored
+                .map(|state| state.peer_topic_id.to_string())
+                .collect();
+            let repeated = topics
+                .values()
+                .filter(|(state, _)| restored.contains(&state.id))
+                .count();
             // A cluster that got these topics from an earlier restore got their rights too, and has gone on since.
             let goes_on = goes_on || repeated > 0 && repeated == topics.len();
             if repeated > 0 && !goes_on && !options.is_only_topics && !options.revives_rights {
@@ -213,27 +257,45 @@ impl Restore {
             }
             for (name, (state, spans)) in topics {
                 let target = restore.target(&name, state, spans, moment, brokers, options);
-                let (state, exists) =
-                    (states.get(&target.topic.name), present.contains_key(&*target.topic.name));
+                let (state, exists) = (
+                    states.get(&target.topic.name),
+                    present.contains_key(&*target.topic.name),
+                );
                 restore.add_target(name, target, state, exists);
             }
-            restore.validate_topics(|name| present.contains_key(name)).await?;
+            restore
+                .validate_topics(|name| present.contains_key(name))
+                .await?;
             restore.plan_groups(&mut manifest, options).await?;
-            restore.plan.changes.extend(imports.iter().map(ToString::to_string));
+            restore
+                .plan
+                .changes
+                .extend(imports.iter().map(ToString::to_string));
             restore.changes[0].changes.extend(imports);
-            let (is_whole, keeps_rights) = (selection.is_whole_cluster(), goes_on && !options.revives_rights);
+            let (is_whole, keeps_rights) = (
+                selection.is_whole_cluster(),
+                goes_on && !options.revives_rights,
+            );
             if is_whole && !options.is_only_topics {
                 restore.plan_users(&manifest, keeps_rights).await?;
             }
             if !options.is_only_topics {
-                restore.plan_definitions(manifest.definitions, is_whole, keeps_rights).await?;
+                restore
+                    .plan_definitions(manifest.definitions, is_whole, keeps_rights)
+                    .await?;
             }
             Ok(restore)
         })
     }
 
     /// `state` is that of the cluster's topic with the target's name, which tells how far an earlier run has come.
-    fn add_target(&mut self, source: String, mut target: Target, state: Option<&MirrorState>, exists: bool) {
+    fn add_target(
+        &mut self,
+        source: String,
+        mut target: Target,
+        state: Option<&MirrorState>,
+        exists: bool,
+    ) {
         let name = target.topic.name.clone();
         match state.filter(|state| target.state(state.role) == **state) {
             Some(state) if state.role.is_writable() => (target.role, target.step) = (state.role, Step::Done),
@@ -246,8 +308,17 @@ impl Restore {
             )),
             None => {}
         }
-        let (partitions, bytes) = (target.spans.len(), target.spans.iter().map(|span| span.bytes).sum());
-        self.plan.topics.push(TopicPlan { name, source, partitions, bytes, step: target.step });
+        let (partitions, bytes) = (
+            target.spans.len(),
+            target.spans.iter().map(|span| span.bytes).sum(),
+        );
+        self.plan.topics.push(TopicPlan {
+            name,
+            source,
+            partitions,
+            bytes,
+            step: target.step,
+        });
         self.targets.push(target);
     }
 
@@ -265,7 +336,11 @@ impl Restore {
         brokers: i16,
         options: &RestoreOptions,
     ) -> Target {
-        let Plan { warnings, obstacles, .. } = &mut self.plan;
+        let Plan {
+            warnings,
+            obstacles,
+            ..
+        } = &mut self.plan;
         for lack in spans.iter().filter_map(|span| span.lack.clone()) {
             match options.is_partial {
                 true => warnings.push(lack),
@@ -278,7 +353,8 @@ impl Restore {
         configs.extend(options.settings.clone());
         inherited.retain(|name, _| !configs.contains_key(name));
         let is_unknown = |it: &String| {
-            klamm_config::table::find(Scope::Topic, it).is_none() && !options.settings.contains_key(it)
+            klamm_config::table::find(Scope::Topic, it).is_none()
+                && !options.settings.contains_key(it)
         };
         warnings.extend(
             configs
@@ -286,8 +362,9 @@ impl Restore {
                 .map(|(it, _)| format!("topic {name} loses {it}, which Klamm does not have")),
         );
         let setting = |name: &str| configs.get(name).or(inherited.get(name));
-        let retention_ms =
-            setting("retention.ms").and_then(|ms| ms.parse::<i64>().ok()).filter(|ms| *ms >= 0);
+        let retention_ms = setting("retention.ms")
+            .and_then(|ms| ms.parse::<i64>().ok())
+            .filter(|ms| *ms >= 0);
         let is_old = |ms| {
             spans
                 .iter()
@@ -302,11 +379,18 @@ impl Restore {
             ));
         }
         if options.replication_factor.is_none() && state.replicas > brokers {
-            warnings.push(format!("topic {name} gets {brokers} of its {} replicas", state.replicas));
+            warnings.push(format!(
+                "topic {name} gets {brokers} of its {} replicas",
+                state.replicas
+            ));
         }
-        let replication_factor =
-            options.replication_factor.or(Some(state.replicas.min(brokers)).filter(|it| *it > 0));
-        let (peer_topic_id, peer_alias) = (state.id.parse().unwrap_or_default(), format!("backup-{moment}"));
+        let replication_factor = options
+            .replication_factor
+            .or(Some(state.replicas.min(brokers)).filter(|it| *it > 0));
+        let (peer_topic_id, peer_alias) = (
+            state.id.parse().unwrap_or_default(),
+            format!("backup-{moment}"),
+        );
         let copy = MirrorState {
             role: MirrorRole::Copy,
             epoch: 0,
@@ -322,18 +406,32 @@ impl Restore {
             configs,
             ..NewTopic::new(name)
         };
-        Target { topic, inherited, spans, copy, role: MirrorRole::Copy, step: Step::Create }
+        Target {
+            topic,
+            inherited,
+            spans,
+            copy,
+            role: MirrorRole::Copy,
+            step: Step::Create,
+        }
     }
 
     async fn validate_topics(&mut self, exists: impl Fn(&str) -> bool) -> Result<(), Error> {
-        let new: Vec<_> =
-            self.targets.iter().map(|it| it.topic.clone()).filter(|it| !exists(&it.name)).collect();
+        let new: Vec<_> = self
+            .targets
+            .iter()
+            .map(|it| it.topic.clone())
+            .filter(|it| !exists(&it.name))
+            .collect();
         for topics in new.chunks(TOPICS_PER_REQUEST_MAX) {
             for (name, outcome) in self.admin.create_topics(topics, true).await? {
-                let Err(refusal) = outcome.map_err(|it| it.to_string()) else { continue };
+                let Err(refusal) = outcome.map_err(|it| it.to_string()) else {
+                    continue;
+                };
                 if refusal.contains(&format!("Unknown topic config name: {MIRROR_STATE}")) {
                     return Err(Error::Refused(
-                        "this cluster cannot take records at their offsets; restore into Klamm".to_owned(),
+                        "this cluster cannot take records at their offsets; restore into Klamm"
+                            .to_owned(),
                     ));
                 }
                 self.plan.obstacles.push(format!(
@@ -347,8 +445,15 @@ impl Restore {
 
 impl Target {
     fn state(&self, role: MirrorRole) -> MirrorState {
-        let epoch = [MirrorRole::Copy, MirrorRole::Promoting].iter().position(|it| *it == role).unwrap_or(2);
-        MirrorState { role, epoch: epoch as i32, ..self.copy.clone() }
+        let epoch = [MirrorRole::Copy, MirrorRole::Promoting]
+            .iter()
+            .position(|it| *it == role)
+            .unwrap_or(2);
+        MirrorState {
+            role,
+            epoch: epoch as i32,
+            ..self.copy.clone()
+        }
     }
 }
 
@@ -360,7 +465,11 @@ async fn choose_topics(
     cut: Cut,
 ) -> Result<(), Error> {
     source.topics.retain(|name, _| selection.has(name));
-    let mut spans: Vec<_> = source.topics.values_mut().flat_map(|(_, spans)| spans).collect();
+    let mut spans: Vec<_> = source
+        .topics
+        .values_mut()
+        .flat_map(|(_, spans)| spans)
+        .collect();
     source::measure(store, &source.stages, source.manifest.number, &mut spans).await?;
     // A topic that only a later point has did not exist at the time, unless a record says so.
     let existed = |span: &Span| {
@@ -369,7 +478,9 @@ async fn choose_topics(
             || span.oldest_ms.is_some_and(|ms| ms <= cut.time_ms)
     };
     if source.life.is_some() && cut.time_ms != i64::MAX {
-        source.topics.retain(|_, (_, spans)| spans.iter().any(existed));
+        source
+            .topics
+            .retain(|_, (_, spans)| spans.iter().any(existed));
     }
     Ok(())
 }
@@ -390,32 +501,51 @@ async fn open(
             )));
         }
         if let Moment::Point(_) = options.moment {
-            return Err(Error::Refused(format!("{} is a tier, which has no restore points", store.place)));
+            return Err(Error::Refused(format!(
+                "{} is a tier, which has no restore points",
+                store.place
+            )));
         }
-        return Ok((tier::read(store, &folder, &options.selection).await?, options.moment));
+        return Ok((
+            tier::read(store, &folder, &options.selection).await?,
+            options.moment,
+        ));
     }
     points::required_cluster_id(store).await?;
     // An interrupted restore stays with its point, although the backup may have newer ones by now.
-    let is_chosen =
-        |name: &String| options.selection.has(name) || options.renames.values().any(|it| it == name);
-    let begun = states
-        .iter()
-        .filter(|(name, it)| it.peer_cluster_id == RESTORE_PEER && it.role.is_mirrored() && is_chosen(name));
+    let is_chosen = |name: &String| {
+        options.selection.has(name) || options.renames.values().any(|it| it == name)
+    };
+    let begun = states.iter().filter(|(name, it)| {
+        it.peer_cluster_id == RESTORE_PEER && it.role.is_mirrored() && is_chosen(name)
+    });
     let mut begun = begun.filter_map(|(_, it)| it.peer_alias.strip_prefix("backup-")?.parse().ok());
     let moment = begun
         .find(|it| matches!(it, Moment::Point(_)))
         .filter(|_| options.moment == Moment::Newest)
         .unwrap_or(options.moment);
     let source = Source::of_backup(store, moment).await?;
-    let moment = if moment == Moment::Newest { Moment::Point(source.manifest.number) } else { moment };
+    let moment = if moment == Moment::Newest {
+        Moment::Point(source.manifest.number)
+    } else {
+        moment
+    };
     Ok((source, moment))
 }
 
 /// Returns the mirror states of the topics that have one.
 async fn states(admin: &Admin, topics: &[&str]) -> Result<BTreeMap<String, MirrorState>, Error> {
     let state = |configs: cluster::Configs| {
-        configs.into_iter().find(|it| it.name == MIRROR_STATE)?.value?.parse().ok()
+        configs
+            .into_iter()
+            .find(|it| it.name == MIRROR_STATE)?
+            .value?
+            .parse()
+            .ok()
     };
     let states = cluster::configs(admin, topics, Some(&[MIRROR_STATE]), state).await?;
-    Ok(states.into_iter().filter_map(|(name, state)| Some((name, state.ok()??))).collect())
+    Ok(states
+        .into_iter()
+        .filter_map(|(name, state)| Some((name, state.ok()??)))
+        .collect())
 }

@@ -20,8 +20,15 @@ pub(super) struct Cut {
 
 impl Cut {
     pub(super) fn of(source: &Source, moment: Moment, options: &RestoreOptions) -> Self {
-        let time_ms = if let Moment::Time(ms) = moment { ms } else { i64::MAX };
-        Self { time_ms, is_before_commits: source.next_ms.is_some() && !options.allows_torn_transactions }
+        let time_ms = if let Moment::Time(ms) = moment {
+            ms
+        } else {
+            i64::MAX
+        };
+        Self {
+            time_ms,
+            is_before_commits: source.next_ms.is_some() && !options.allows_torn_transactions,
+        }
     }
 }
 
@@ -29,26 +36,50 @@ impl Plan {
     /// Adds the faults of the restore point, and the earlier lives of the chosen topics.
     pub(super) fn judge_point(&mut self, source: &Source, options: &RestoreOptions) {
         let manifest = &source.manifest;
-        for gone in manifest.gone.iter().filter(|gone| options.selection.has(&gone.topic)) {
-            let size = gone.offsets.map(|offsets| format!(" with {offsets} offsets")).unwrap_or_default();
+        for gone in manifest
+            .gone
+            .iter()
+            .filter(|gone| options.selection.has(&gone.topic))
+        {
+            let size = gone
+                .offsets
+                .map(|offsets| format!(" with {offsets} offsets"))
+                .unwrap_or_default();
             let (name, time, point) = (&gone.topic, format_time(gone.at_ms), gone.point);
-            self.warnings
-                .push(format!("an earlier topic {name}{size} was deleted by {time}; --point {point} has it"));
+            self.warnings.push(format!(
+                "an earlier topic {name}{size} was deleted by {time}; --point {point} has it"
+            ));
         }
-        let faults = manifest.problems.iter().chain(&manifest.damage).chain(&manifest.unread);
-        self.warnings.extend(faults.map(|fault| format!("in the backup, {fault}")));
+        let faults = manifest
+            .problems
+            .iter()
+            .chain(&manifest.damage)
+            .chain(&manifest.unread);
+        self.warnings
+            .extend(faults.map(|fault| format!("in the backup, {fault}")));
         for gap in &manifest.gaps {
             // Nobody who has lost a cluster wants the empty one that took its place.
             let is_obstacle = gap.is_total && options.moment == Moment::Newest;
-            let list = if is_obstacle { &mut self.obstacles } else { &mut self.warnings };
+            let list = if is_obstacle {
+                &mut self.obstacles
+            } else {
+                &mut self.warnings
+            };
             list.push(format!("in the backup, {}", gap.text));
         }
-        let Some(torn) = manifest.torn_transactions() else { return };
+        let Some(torn) = manifest.torn_transactions() else {
+            return;
+        };
         if options.allows_torn_transactions || manifest.allows_torn_transactions() {
             return self.warnings.push(torn);
         }
-        let whole = manifest.earlier_whole_point.map(|(point, _)| format!("take --point {point}, or "));
-        self.obstacles.push(format!("{torn}; {}add --allow-torn-transactions", whole.unwrap_or_default()));
+        let whole = manifest
+            .earlier_whole_point
+            .map(|(point, _)| format!("take --point {point}, or "));
+        self.obstacles.push(format!(
+            "{torn}; {}add --allow-torn-transactions",
+            whole.unwrap_or_default()
+        ));
     }
 
     /// Adds what a cut at a time cannot give. The spans must have been measured.
@@ -60,11 +91,12 @@ impl Plan {
                  {point}, so a partition also ends before its first later commit; --allow-torn-transactions keeps those"
             ));
         } else if cut.time_ms != i64::MAX && (source.next_ms.is_some() || !source.is_past) {
-            let torn =
-                "a transaction that was committing at this time may be committed in only some partitions";
+            let torn = "a transaction that was committing at this time may be committed in only some partitions";
             self.warnings.push(torn.to_owned());
         }
-        let Some(next_ms) = source.next_ms else { return };
+        let Some(next_ms) = source.next_ms else {
+            return;
+        };
         let topics_that = |test: &dyn Fn(i64, i64) -> bool| {
             let topics = source.topics.iter().filter(|(_, (_, spans))| {
                 spans
@@ -75,7 +107,8 @@ impl Plan {
             Some(abridged(topics.map(|(name, _)| name.clone()).collect()).join(", "))
                 .filter(|names| !names.is_empty())
         };
-        if let Some(names) = topics_that(&|oldest_ms, _| oldest_ms < taken_ms - TIMESTAMP_SLACK_MS) {
+        if let Some(names) = topics_that(&|oldest_ms, _| oldest_ms < taken_ms - TIMESTAMP_SLACK_MS)
+        {
             self.warnings.push(format!(
                 "records of {names} carry timestamps from before they were written, so --at may restore some that \
                  came after its time; --point {point} has none of them"

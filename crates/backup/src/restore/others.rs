@@ -15,14 +15,22 @@ impl Restore {
         options: &RestoreOptions,
     ) -> Result<(), Error> {
         let open = self.plan.topics.iter().filter(|it| it.step != Step::Done);
-        let names: BTreeMap<_, _> = open.map(|it| (it.source.clone(), it.name.clone())).collect();
+        let names: BTreeMap<_, _> = open
+            .map(|it| (it.source.clone(), it.name.clone()))
+            .collect();
         let listed = self.admin.list_groups(&[], &[]).await?.into_iter();
-        let active: BTreeSet<_> =
-            listed.filter(|it| !matches!(&*it.state, "Empty" | "Dead")).map(|it| it.id).collect();
-        for (name, mut group) in
-            std::mem::take(&mut manifest.groups).into_iter().filter(|_| !options.skips_groups)
+        let active: BTreeSet<_> = listed
+            .filter(|it| !matches!(&*it.state, "Empty" | "Dead"))
+            .map(|it| it.id)
+            .collect();
+        for (name, mut group) in std::mem::take(&mut manifest.groups)
+            .into_iter()
+            .filter(|_| !options.skips_groups)
         {
-            let keeps_a_name = group.offsets.keys().any(|topic| names.get(topic) == Some(topic));
+            let keeps_a_name = group
+                .offsets
+                .keys()
+                .any(|topic| names.get(topic) == Some(topic));
             group.offsets = group
                 .offsets
                 .into_iter()
@@ -30,13 +38,13 @@ impl Restore {
                 .collect();
             match (group.offsets.is_empty(), active.contains(&name)) {
                 (true, _) => {}
-                (_, true) if keeps_a_name => self
+                (_, true) if keeps_a_name => self.plan.obstacles.push(format!(
+                    "group {name} has members; stop them, or add --no-groups"
+                )),
+                (_, true) => self
                     .plan
-                    .obstacles
-                    .push(format!("group {name} has members; stop them, or add --no-groups")),
-                (_, true) => {
-                    self.plan.warnings.push(format!("group {name} has members, and gets no offsets"))
-                }
+                    .warnings
+                    .push(format!("group {name} has members, and gets no offsets")),
                 _ => drop(self.groups.insert(name, group)),
             }
         }
@@ -44,25 +52,34 @@ impl Restore {
         Ok(())
     }
 
-    pub(super) async fn plan_users(&mut self, manifest: &Manifest, keeps_rights: bool) -> Result<(), Error> {
-        let present = if manifest.users.is_empty() { Vec::new() } else { users::read(&self.admin).await?.0 };
+    pub(super) async fn plan_users(
+        &mut self,
+        manifest: &Manifest,
+        keeps_rights: bool,
+    ) -> Result<(), Error> {
+        let present = if manifest.users.is_empty() {
+            Vec::new()
+        } else {
+            users::read(&self.admin).await?.0
+        };
         // A user with another password must not get the old one back through another mechanism.
         let is_restored = |it: &users::Credential| manifest.users.contains(it);
         // A user has a credential for each mechanism.
         let mut warnings = BTreeSet::new();
         for credential in &manifest.users {
             let user = &credential.user;
-            if present
-                .iter()
-                .any(|it| it.user == *user && (it.mechanism == credential.mechanism || !is_restored(it)))
-            {
+            if present.iter().any(|it| {
+                it.user == *user && (it.mechanism == credential.mechanism || !is_restored(it))
+            }) {
                 warnings.insert(format!("user {user} exists, and keeps its password"));
             } else if keeps_rights {
                 warnings.insert(format!(
                     "user {user} was deleted since, and stays so; --old-rights brings it back"
                 ));
             } else if credential.keys.is_none() {
-                warnings.insert(format!("user {user} needs a new password: the backup has none"));
+                warnings.insert(format!(
+                    "user {user} needs a new password: the backup has none"
+                ));
             } else {
                 self.plan.users.push(user.clone());
                 self.users.push(credential.clone());
@@ -87,41 +104,67 @@ impl Restore {
         }
         let present = match keeps_rights {
             true => {
-                let like = Definitions { acls: Some(BTreeSet::new()), ..Definitions::default() };
+                let like = Definitions {
+                    acls: Some(BTreeSet::new()),
+                    ..Definitions::default()
+                };
                 Some(
-                    Definitions::read_like(Cluster { admin: &self.admin, registry: None }, &like)
-                        .await?
-                        .acls
-                        .unwrap_or_default(),
+                    Definitions::read_like(
+                        Cluster {
+                            admin: &self.admin,
+                            registry: None,
+                        },
+                        &like,
+                    )
+                    .await?
+                    .acls
+                    .unwrap_or_default(),
                 )
             }
             false => None,
         };
         let wanted = rights::wanted(&stored, present.as_ref(), is_whole, &mut self.plan);
         want.acls = Some(wanted).filter(|acls| !acls.is_empty());
-        let have = Definitions::read_like(Cluster { admin: &self.admin, registry: None }, &want).await?;
+        let have = Definitions::read_like(
+            Cluster {
+                admin: &self.admin,
+                registry: None,
+            },
+            &want,
+        )
+        .await?;
         // A single broker's settings name its listeners and files, which another broker need not have.
         let of_one = want
             .brokers
             .iter_mut()
             .flat_map(|it| it.extract_if(.., |name, _| name != definitions::ALL_BROKERS));
         for (id, settings) in of_one.filter(|(_, settings)| !settings.is_empty()) {
-            self.plan.warnings.push(format!("the own settings of broker {id} are left out: {settings:?}"));
+            self.plan.warnings.push(format!(
+                "the own settings of broker {id} are left out: {settings:?}"
+            ));
         }
         let plan = definitions::Plan::between(&have, &want, &definitions::Options::default());
-        self.plan.obstacles.extend(plan.obstacles.iter().map(|it| format!("{it}, or add --only-topics")));
+        self.plan.obstacles.extend(
+            plan.obstacles
+                .iter()
+                .map(|it| format!("{it}, or add --only-topics")),
+        );
         for mut change in plan.changes {
             if let Change::Settings(_, differences) | Change::Quotas(_, differences) = &mut change {
-                let kept = differences.extract_if(.., |it| it.old.is_some()).filter(|it| it.new.is_some());
-                self.plan.warnings.extend(
-                    kept.map(|it| format!("the cluster keeps its own value, and not the backup's: {it}")),
-                );
+                let kept = differences
+                    .extract_if(.., |it| it.old.is_some())
+                    .filter(|it| it.new.is_some());
+                self.plan.warnings.extend(kept.map(|it| {
+                    format!("the cluster keeps its own value, and not the backup's: {it}")
+                }));
                 if differences.is_empty() {
                     continue;
                 }
             }
             self.plan.changes.push(change.to_string());
-            self.changes[usize::from(matches!(change, Change::Quotas(..)))].changes.push(change);
+            self.changes[usize::from(matches!(change, Change::Quotas(..)))]
+                .changes
+                .push(change);
         }
         Ok(())
     }

@@ -13,19 +13,34 @@ use crate::cluster::abridged;
 type Acls = BTreeSet<AclEntry>;
 
 /// Returns the ACLs to add. `stored` are the backup's, and `present` those of a cluster that has gone on since.
-pub(super) fn wanted(stored: &Acls, present: Option<&Acls>, is_whole: bool, plan: &mut Plan) -> Acls {
-    let mut wanted = if is_whole && present.is_none() { stored.clone() } else { Acls::new() };
+pub(super) fn wanted(
+    stored: &Acls,
+    present: Option<&Acls>,
+    is_whole: bool,
+    plan: &mut Plan,
+) -> Acls {
+    let mut wanted = if is_whole && present.is_none() {
+        stored.clone()
+    } else {
+        Acls::new()
+    };
     let mut widening = Vec::new();
     for topic in &plan.topics {
-        for acl in present.unwrap_or(stored).iter().filter(|acl| applies(acl, &topic.source)) {
+        for acl in present
+            .unwrap_or(stored)
+            .iter()
+            .filter(|acl| applies(acl, &topic.source))
+        {
             // Where the ACL itself is in force for the new name too, the topic needs none of its own.
             if !(applies(acl, &topic.name) && (is_whole || present.is_some())) {
                 wanted.insert(on_topic(acl, &topic.name));
             }
         }
         // Denials are often deleted with their topic, and its records must not return without them.
-        let deleted =
-            present.filter(|_| topic.step != Step::Done).into_iter().flat_map(|it| stored.difference(it));
+        let deleted = present
+            .filter(|_| topic.step != Step::Done)
+            .into_iter()
+            .flat_map(|it| stored.difference(it));
         let denials = deleted.filter(|acl| acl.permission == "DENY" && applies(acl, &topic.source));
         wanted.extend(denials.map(|acl| on_topic(acl, &topic.name)));
         let only_new = present
@@ -34,9 +49,12 @@ pub(super) fn wanted(stored: &Acls, present: Option<&Acls>, is_whole: bool, plan
             .filter(|acl| applies(acl, &topic.name) && !applies(acl, &topic.source));
         // An earlier run of this restore has added the others.
         let foreign = only_new.filter(|acl| acl.permission == "ALLOW" && !wanted.contains(acl));
-        widening.extend(
-            foreign.map(|acl| format!("{} has a right that {} lacks: {acl}", topic.name, topic.source)),
-        );
+        widening.extend(foreign.map(|acl| {
+            format!(
+                "{} has a right that {} lacks: {acl}",
+                topic.name, topic.source
+            )
+        }));
     }
     plan.warnings.extend(abridged(widening));
     let is_concerned =
@@ -46,15 +64,20 @@ pub(super) fn wanted(stored: &Acls, present: Option<&Acls>, is_whole: bool, plan
         .flat_map(|present| stored.difference(present))
         .filter(is_concerned)
         .filter(|acl| !wanted.contains(acl));
-    let removed =
-        removed.map(|acl| format!("this ACL was deleted since, and only --old-rights brings it back: {acl}"));
+    let removed = removed.map(|acl| {
+        format!("this ACL was deleted since, and only --old-rights brings it back: {acl}")
+    });
     let removed = abridged(removed.collect());
     plan.warnings.extend(removed);
     wanted
 }
 
 fn on_topic(acl: &AclEntry, topic: &str) -> AclEntry {
-    AclEntry { name: topic.to_owned(), pattern_type: "LITERAL".to_owned(), ..acl.clone() }
+    AclEntry {
+        name: topic.to_owned(),
+        pattern_type: "LITERAL".to_owned(),
+        ..acl.clone()
+    }
 }
 
 fn applies(acl: &AclEntry, topic: &str) -> bool {
@@ -74,9 +97,19 @@ mod tests {
     fn acls(words: &str) -> Acls {
         let acl = |word: &str| AclEntry {
             principal: "User:reader".to_owned(),
-            permission: if word.starts_with('+') { "ALLOW" } else { "DENY" }.to_owned(),
+            permission: if word.starts_with('+') {
+                "ALLOW"
+            } else {
+                "DENY"
+            }
+            .to_owned(),
             resource_type: "TOPIC".to_owned(),
-            pattern_type: if word.ends_with('.') { "PREFIXED" } else { "LITERAL" }.to_owned(),
+            pattern_type: if word.ends_with('.') {
+                "PREFIXED"
+            } else {
+                "LITERAL"
+            }
+            .to_owned(),
             name: word[1..].to_owned(),
             host: "*".to_owned(),
             operation: "READ".to_owned(),
@@ -97,10 +130,23 @@ mod tests {
         ];
         for (stored, present, name, expected, warnings) in cases {
             let (name, source) = (name.to_owned(), "pay.orders".to_owned());
-            let topics = vec![TopicPlan { name, source, partitions: 1, bytes: 0, step: Step::Create }];
-            let mut plan = Plan { topics, ..Plan::default() };
+            let topics = vec![TopicPlan {
+                name,
+                source,
+                partitions: 1,
+                bytes: 0,
+                step: Step::Create,
+            }];
+            let mut plan = Plan {
+                topics,
+                ..Plan::default()
+            };
             let added = wanted(&acls(stored), present.map(acls).as_ref(), false, &mut plan);
-            assert_eq!((added, plan.warnings.len()), (acls(expected), warnings), "{stored} and {present:?}");
+            assert_eq!(
+                (added, plan.warnings.len()),
+                (acls(expected), warnings),
+                "{stored} and {present:?}"
+            );
         }
     }
 }

@@ -45,31 +45,47 @@ pub(super) async fn plan(
         plan.warnings.extend(present.map(|_| warning));
         return Ok(nothing);
     }
-    let left_out: BTreeSet<&str> =
-        source.topics.keys().map(String::as_str).filter(|name| !options.selection.has(name)).collect();
+    let left_out: BTreeSet<&str> = source
+        .topics
+        .keys()
+        .map(String::as_str)
+        .filter(|name| !options.selection.has(name))
+        .collect();
     let needed = needed(of_backup(store, source).await?, &left_out);
     if needed.is_empty() {
         return Ok(nothing);
     }
     let have = match (&options.registry, present) {
         (Some(registry), _) => {
-            let like = Definitions { schemas: Some(as_schemas(&needed)), ..Definitions::default() };
-            Definitions::read_like(Cluster { admin, registry: Some(registry) }, &like)
-                .await?
-                .schemas
-                .unwrap_or_default()
+            let like = Definitions {
+                schemas: Some(as_schemas(&needed)),
+                ..Definitions::default()
+            };
+            Definitions::read_like(
+                Cluster {
+                    admin,
+                    registry: Some(registry),
+                },
+                &like,
+            )
+            .await?
+            .schemas
+            .unwrap_or_default()
         }
-        (None, Some(partitions)) => as_schemas(&of_cluster(admin, &partitions).await.map_err(|error| {
-            Error::Cluster(format!(
-                "the schema ids cannot be compared; add --registry or --no-schemas: {error}"
-            ))
-        })?),
+        (None, Some(partitions)) => {
+            as_schemas(&of_cluster(admin, &partitions).await.map_err(|error| {
+                Error::Cluster(format!(
+                    "the schema ids cannot be compared; add --registry or --no-schemas: {error}"
+                ))
+            })?)
+        }
         (None, None) if options.selection.clone().with_schemas().has(SCHEMAS_TOPIC) => {
             return Ok(Arrival::WithTopic);
         }
         (None, None) => {
             plan.warnings.push(
-                "the schemas are left out, and a new registry will give their ids to others".to_owned(),
+                "the schemas are left out, and a new registry will give their ids to others"
+                    .to_owned(),
             );
             return Ok(nothing);
         }
@@ -97,17 +113,29 @@ fn needed(versions: Vec<StoredVersion>, left_out: &BTreeSet<&str>) -> Vec<Stored
             .is_some_and(|topic| left_out.contains(topic))
     };
     let own = versions.iter().filter(|version| !is_anothers(version));
-    with_references(own.collect(), &versions).into_iter().cloned().collect()
+    with_references(own.collect(), &versions)
+        .into_iter()
+        .cloned()
+        .collect()
 }
 
-fn with_references<'v>(mut due: Vec<&'v StoredVersion>, all: &'v [StoredVersion]) -> Vec<&'v StoredVersion> {
-    let by_name: BTreeMap<_, _> =
-        all.iter().map(|version| ((version.subject.clone(), version.number), version)).collect();
+fn with_references<'v>(
+    mut due: Vec<&'v StoredVersion>,
+    all: &'v [StoredVersion],
+) -> Vec<&'v StoredVersion> {
+    let by_name: BTreeMap<_, _> = all
+        .iter()
+        .map(|version| ((version.subject.clone(), version.number), version))
+        .collect();
     let mut found = BTreeMap::new();
     while let Some(version) = due.pop() {
-        if found.insert((&version.subject, version.number), version).is_none() {
+        if found
+            .insert((&version.subject, version.number), version)
+            .is_none()
+        {
             let references = version.schema.references.iter();
-            let names = references.map(|to| (subject::beside(&version.subject, &to.subject), to.version));
+            let names =
+                references.map(|to| (subject::beside(&version.subject, &to.subject), to.version));
             due.extend(names.filter_map(|name| by_name.get(&name)));
         }
     }
@@ -119,10 +147,12 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
     let mut ids = BTreeMap::new();
     for (name, present) in &have.subjects {
         let versions = present.versions.iter();
-        ids.extend(
-            versions
-                .filter_map(|version| Some(((subject::context(name), version.id?), (name, &version.schema)))),
-        );
+        ids.extend(versions.filter_map(|version| {
+            Some((
+                (subject::context(name), version.id?),
+                (name, &version.schema),
+            ))
+        }));
     }
     let (mut missing, mut obstacles) = (Vec::new(), Vec::new());
     for version in needed {
@@ -142,15 +172,22 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
     let mut want = as_schemas(with_references(missing, needed));
     // A restore only adds, so what the registry has stays as it is.
     for (name, wanted) in &mut want.subjects {
-        let Some(present) = have.subjects.get(name) else { continue };
+        let Some(present) = have.subjects.get(name) else {
+            continue;
+        };
         wanted.settings.clone_from(&present.settings);
         for version in &mut wanted.versions {
-            let same = present.versions.iter().find(|present| present.version == version.version);
+            let same = present
+                .versions
+                .iter()
+                .find(|present| present.version == version.version);
             version.is_deleted = same.map_or(version.is_deleted, |same| same.is_deleted);
         }
     }
-    let [have, want] =
-        [have, want].map(|schemas| Definitions { schemas: Some(schemas), ..Definitions::default() });
+    let [have, want] = [have, want].map(|schemas| Definitions {
+        schemas: Some(schemas),
+        ..Definitions::default()
+    });
     let plan = definitions::Plan::between(&have, &want, &definitions::Options::default());
     let obstacles = plan
         .obstacles
@@ -161,27 +198,45 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
 
 fn as_schemas<'v>(versions: impl IntoIterator<Item = &'v StoredVersion>) -> Schemas {
     let mut schemas = Schemas::default();
-    for StoredVersion { subject, number, id, schema, is_deleted } in versions {
+    for StoredVersion {
+        subject,
+        number,
+        id,
+        schema,
+        is_deleted,
+    } in versions
+    {
         let version = Version {
             version: Some(*number),
             id: Some(*id),
             is_deleted: *is_deleted,
             schema: schema.clone(),
         };
-        schemas.subjects.entry(subject.clone()).or_default().versions.push(version);
+        schemas
+            .subjects
+            .entry(subject.clone())
+            .or_default()
+            .versions
+            .push(version);
     }
     schemas
 }
 
 async fn of_backup(store: &Store, source: &Source) -> Result<Vec<StoredVersion>, Error> {
     let spans: Vec<_> = source.topics[SCHEMAS_TOPIC].1.iter().collect();
-    let needed: Vec<_> = spans.iter().map(|span| Cell::new(span.offsets.start)).collect();
-    let (mut pieces, mut replayed) =
-        (source::pieces(store, &source.stages, &spans, &needed), Replayed::default());
+    let needed: Vec<_> = spans
+        .iter()
+        .map(|span| Cell::new(span.offsets.start))
+        .collect();
+    let (mut pieces, mut replayed) = (
+        source::pieces(store, &source.stages, &spans, &needed),
+        Replayed::default(),
+    );
     while let Some(pieces) = pieces.try_next().await? {
         for piece in pieces {
-            let mut batches =
-                any_batches(&piece.bytes).flatten().filter(|batch| batch.last_offset() < piece.end);
+            let mut batches = any_batches(&piece.bytes)
+                .flatten()
+                .filter(|batch| batch.last_offset() < piece.end);
             batches.try_for_each(|batch| replay(&mut replayed, &batch))?;
         }
     }
@@ -189,10 +244,13 @@ async fn of_backup(store: &Store, source: &Source) -> Result<Vec<StoredVersion>,
 }
 
 async fn of_cluster(admin: &Admin, partitions: &[Led]) -> Result<Vec<StoredVersion>, Error> {
-    let (ranges, mut replayed) =
-        (cluster::ranges(admin, &Vec::from_iter(partitions)).await, Replayed::default());
+    let (ranges, mut replayed) = (
+        cluster::ranges(admin, &Vec::from_iter(partitions)).await,
+        Replayed::default(),
+    );
     for (led, offsets) in partitions.iter().zip(ranges) {
-        let offsets = offsets.map_err(|reason| Error::Cluster(format!("{}: {reason}", led.name)))?;
+        let offsets =
+            offsets.map_err(|reason| Error::Cluster(format!("{}: {reason}", led.name)))?;
         cluster::read(admin, led, offsets, |batch| replay(&mut replayed, batch)).await?;
     }
     Ok(replayed.versions())
@@ -200,15 +258,23 @@ async fn of_cluster(admin: &Admin, partitions: &[Led]) -> Result<Vec<StoredVersi
 
 fn replay(replayed: &mut Replayed, batch: &AnyBatch<'_>) -> Result<(), Error> {
     let unreadable = |error: &dyn std::fmt::Display| {
-        Error::Refused(format!("the topic {SCHEMAS_TOPIC} cannot be read, so add --no-schemas: {error}"))
+        Error::Refused(format!(
+            "the topic {SCHEMAS_TOPIC} cannot be read, so add --no-schemas: {error}"
+        ))
     };
     if matches!(batch, AnyBatch::V2(batch) if batch.header().attributes.is_control()) {
         return Ok(());
     }
-    let mut records = batch.records(DecompressLimits::default()).map_err(|error| unreadable(&error))?;
+    let mut records = batch
+        .records(DecompressLimits::default())
+        .map_err(|error| unreadable(&error))?;
     while let Some(record) = records.next_record().map_err(|error| unreadable(&error))? {
         replayed
-            .apply(record.key.unwrap_or_default(), record.value, record.timestamp)
+            .apply(
+                record.key.unwrap_or_default(),
+                record.value,
+                record.timestamp,
+            )
             .map_err(|error| unreadable(&error))?;
     }
     Ok(())

@@ -66,7 +66,9 @@ impl Source {
     pub(super) async fn of_backup(store: &Store, moment: Moment) -> Result<Self, Error> {
         let time_ms = match moment {
             Moment::Newest => return Ok(Self::of_point(points::newest(store).await?, true)),
-            Moment::Point(number) => return Ok(Self::of_point(points::numbered(store, number).await?, true)),
+            Moment::Point(number) => {
+                return Ok(Self::of_point(points::numbered(store, number).await?, true));
+            }
             Moment::Time(ms) => ms,
         };
         let (mut source, warning) = match points::around(store, time_ms).await? {
@@ -74,28 +76,41 @@ impl Source {
             (Some(before), None) => (Self::of_point(before, true), Some("has nothing later than")),
             (None, Some(after)) => (
                 Self::of_point(after, false),
-                Some("has only the topics, records and group offsets that the cluster still had at"),
+                Some(
+                    "has only the topics, records and group offsets that the cluster still had at",
+                ),
             ),
             (None, None) => (Self::of_point(points::newest(store).await?, true), None),
         };
         let taken = format_time(source.manifest.taken_ms);
-        source.warnings.extend(warning.map(|it| format!("the backup {it} {taken}")));
+        source
+            .warnings
+            .extend(warning.map(|it| format!("the backup {it} {taken}")));
         Ok(source)
     }
 
     /// Without `is_past` the point is later than the chosen time.
     fn of_point(mut manifest: Manifest, is_past: bool) -> Self {
-        let (life, is_whole) = (Some(Life::of_manifest(&manifest)), manifest.is_whole_point());
+        let (life, is_whole) = (
+            Some(Life::of_manifest(&manifest)),
+            manifest.is_whole_point(),
+        );
         let (key, mut topics) = (format::manifest_key(manifest.number), BTreeMap::new());
         for (name, mut state) in std::mem::take(&mut manifest.topics) {
-            let spans = state.partitions.drain(..).zip(0..).map(|(log, index): (_, i32)| Span {
-                offsets: log.start..log.end,
-                floor: if is_past { log.end } else { log.start },
-                is_past,
-                logs: [(0, (log.id, log.start..log.end))].into(),
-                lack: log.lack().map(|lack| format!("in {key}, {name}-{index} {lack}")),
-                ..Span::default()
-            });
+            let spans = state
+                .partitions
+                .drain(..)
+                .zip(0..)
+                .map(|(log, index): (_, i32)| Span {
+                    offsets: log.start..log.end,
+                    floor: if is_past { log.end } else { log.start },
+                    is_past,
+                    logs: [(0, (log.id, log.start..log.end))].into(),
+                    lack: log
+                        .lack()
+                        .map(|lack| format!("in {key}, {name}-{index} {lack}")),
+                    ..Span::default()
+                });
             let spans = spans.collect();
             topics.insert(name, (state, spans));
         }
@@ -115,11 +130,17 @@ impl Source {
         let next = Self::of_point(next, false);
         self.next_ms = Some(next.manifest.taken_ms);
         self.stages.extend(next.stages);
-        let mut ending: Vec<_> =
-            self.topics.keys().filter(|it| !next.topics.contains_key(*it)).cloned().collect();
+        let mut ending: Vec<_> = self
+            .topics
+            .keys()
+            .filter(|it| !next.topics.contains_key(*it))
+            .cloned()
+            .collect();
         for (name, (state, later)) in next.topics {
-            let (known, spans) =
-                self.topics.entry(name.clone()).or_insert_with(|| (state.clone(), Vec::new()));
+            let (known, spans) = self
+                .topics
+                .entry(name.clone())
+                .or_insert_with(|| (state.clone(), Vec::new()));
             if known.id != state.id {
                 ending.push(name);
                 continue;
@@ -129,10 +150,16 @@ impl Source {
                 continue;
             }
             for (index, mut later) in later.into_iter().enumerate() {
-                let Some((_, (log, offsets))) = later.logs.pop_first() else { continue };
-                let is_next = |span: &Span| span.logs[&0].0 == log && offsets.start <= span.offsets.end;
+                let Some((_, (log, offsets))) = later.logs.pop_first() else {
+                    continue;
+                };
+                let is_next =
+                    |span: &Span| span.logs[&0].0 == log && offsets.start <= span.offsets.end;
                 match spans.get_mut(index) {
-                    None => spans.push(Span { logs: [(1, (log, offsets))].into(), ..later }),
+                    None => spans.push(Span {
+                        logs: [(1, (log, offsets))].into(),
+                        ..later
+                    }),
                     Some(span) if is_next(span) => {
                         span.logs.insert(1, (log, span.offsets.end..offsets.end));
                         (span.offsets.end, span.lack) = (offsets.end, later.lack);
@@ -142,10 +169,13 @@ impl Source {
             }
         }
         if !ending.is_empty() {
-            let (taken, names) =
-                (format_time(self.manifest.taken_ms), crate::cluster::abridged(ending).join(", "));
-            self.warnings
-                .push(format!("the next point does not continue these, so they end at {taken}: {names}"));
+            let (taken, names) = (
+                format_time(self.manifest.taken_ms),
+                crate::cluster::abridged(ending).join(", "),
+            );
+            self.warnings.push(format!(
+                "the next point does not continue these, so they end at {taken}: {names}"
+            ));
         }
         self
     }
@@ -154,7 +184,11 @@ impl Source {
 /// Fails unless the catalogs have every offset of a manifest, and all their objects have their sizes.
 pub(crate) async fn check_coverage(store: &Store, manifest: &Manifest) -> Result<(), Error> {
     let mut source = Source::of_point(manifest.clone(), true);
-    let mut spans: Vec<_> = source.topics.values_mut().flat_map(|(_, spans)| spans).collect();
+    let mut spans: Vec<_> = source
+        .topics
+        .values_mut()
+        .flat_map(|(_, spans)| spans)
+        .collect();
     measure(store, &source.stages, manifest.number, &mut spans).await
 }
 
@@ -178,7 +212,9 @@ pub(super) async fn measure(
             for pack in store.catalog(catalog).await?.packs {
                 let mut is_needed = false;
                 for extent in &pack.extents {
-                    let Some((at, offsets)) = left.get_mut(&extent.log).filter(|it| extent.overlaps(&it.1))
+                    let Some((at, offsets)) = left
+                        .get_mut(&extent.log)
+                        .filter(|it| extent.overlaps(&it.1))
                     else {
                         continue;
                     };
@@ -187,17 +223,25 @@ pub(super) async fn measure(
                     }
                     (offsets.start, is_needed) = (extent.end, true);
                     spans[*at].bytes += u64::from(extent.bytes);
-                    spans[*at].oldest_ms =
-                        Some(spans[*at].oldest_ms.unwrap_or(i64::MAX).min(extent.oldest_ms));
+                    spans[*at].oldest_ms = Some(
+                        spans[*at]
+                            .oldest_ms
+                            .unwrap_or(i64::MAX)
+                            .min(extent.oldest_ms),
+                    );
                     if stage > 0 && extent.bytes > 0 {
-                        let (oldest_ms, newest_ms) = spans[*at].between_ms.unwrap_or((i64::MAX, i64::MIN));
-                        spans[*at].between_ms =
-                            Some((oldest_ms.min(extent.oldest_ms), newest_ms.max(extent.newest_ms)));
+                        let (oldest_ms, newest_ms) =
+                            spans[*at].between_ms.unwrap_or((i64::MAX, i64::MIN));
+                        spans[*at].between_ms = Some((
+                            oldest_ms.min(extent.oldest_ms),
+                            newest_ms.max(extent.newest_ms),
+                        ));
                     }
                 }
                 needed.extend(is_needed.then_some(pack));
             }
-            let checks = stream::iter(&needed).map(|pack| store.check_size(&pack.key, pack.bytes()));
+            let checks =
+                stream::iter(&needed).map(|pack| store.check_size(&pack.key, pack.bytes()));
             checks.buffered(CONCURRENCY_MAX).try_collect::<()>().await?;
         }
         if let Some((_, offsets)) = left.values().find(|(_, offsets)| !offsets.is_empty()) {
@@ -208,9 +252,15 @@ pub(super) async fn measure(
 }
 
 /// Returns the span's number and the offsets for each log of a stage.
-fn logs_of<'s>(stage: usize, spans: impl Iterator<Item = &'s Span>) -> HashMap<u64, (usize, Range<i64>)> {
-    let logs = spans.enumerate().filter_map(|(at, span)| Some((at, span.logs.get(&stage)?)));
-    logs.map(|(at, (log, offsets))| (*log, (at, offsets.clone()))).collect()
+fn logs_of<'s>(
+    stage: usize,
+    spans: impl Iterator<Item = &'s Span>,
+) -> HashMap<u64, (usize, Range<i64>)> {
+    let logs = spans
+        .enumerate()
+        .filter_map(|(at, span)| Some((at, span.logs.get(&stage)?)));
+    logs.map(|(at, (log, offsets))| (*log, (at, offsets.clone())))
+        .collect()
 }
 
 /// Returns the pieces of each object of a backup, in the order of their offsets, from each span's `needed` on.
@@ -223,14 +273,20 @@ pub(super) fn pieces<'a>(
     let reads = stream::iter(stages.iter().enumerate()).flat_map(move |(stage, catalogs)| {
         let logs = logs_of(stage, spans.iter().copied());
         let catalogs = stream::iter(catalogs).then(|catalog| store.catalog(catalog));
-        let packs =
-            catalogs.map_ok(|it| stream::iter(interleaved(it.packs)).map(Ok::<Pack, Error>)).try_flatten();
+        let packs = catalogs
+            .map_ok(|it| stream::iter(interleaved(it.packs)).map(Ok::<Pack, Error>))
+            .try_flatten();
         packs.map_ok(move |pack| {
             let wanted = pack.positions().filter_map(|(extent, position)| {
                 let (span, offsets) = logs.get(&extent.log)?;
                 let offsets = offsets.start.max(needed[*span].get())..offsets.end;
                 let is_wanted = extent.overlaps(&offsets);
-                is_wanted.then_some(Wanted { span: *span, end: offsets.end, extent, position })
+                is_wanted.then_some(Wanted {
+                    span: *span,
+                    end: offsets.end,
+                    extent,
+                    position,
+                })
             });
             let wanted = wanted.collect();
             // A task of its own goes on while the writer waits for the cluster.
@@ -238,7 +294,11 @@ pub(super) fn pieces<'a>(
             async move { joined(read.await) }
         })
     });
-    let ahead = if store.place.folder().is_some() { FILES_AHEAD_MAX } else { READS_AHEAD_MAX };
+    let ahead = if store.place.folder().is_some() {
+        FILES_AHEAD_MAX
+    } else {
+        READS_AHEAD_MAX
+    };
     reads.try_buffered(ahead).boxed_local()
 }
 
@@ -247,7 +307,12 @@ pub(super) fn pieces<'a>(
 fn interleaved(packs: Vec<Pack>) -> Vec<Pack> {
     let mut next_turns: HashMap<u64, usize> = HashMap::new();
     let turns = packs.iter().map(|pack| {
-        let turn = pack.extents.iter().filter_map(|it| next_turns.get(&it.log)).max().map_or(0, |it| *it);
+        let turn = pack
+            .extents
+            .iter()
+            .filter_map(|it| next_turns.get(&it.log))
+            .max()
+            .map_or(0, |it| *it);
         next_turns.extend(pack.extents.iter().map(|it| (it.log, turn + 1)));
         turn
     });
@@ -267,7 +332,9 @@ struct Wanted {
 
 /// Reads and checks extents of one object.
 async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piece>, Error> {
-    let Some((first, last)) = wanted.first().zip(wanted.last()) else { return Ok(Vec::new()) };
+    let Some((first, last)) = wanted.first().zip(wanted.last()) else {
+        return Ok(Vec::new());
+    };
     let (from, file) = (first.position.start, store.file(&key).await?);
     let fetched = match file {
         Some(_) => Bytes::new(),
@@ -282,7 +349,11 @@ async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piec
                         .map_err(|error| unreadable(&store, &key, &error))?;
                     it.read(&store, &key, file)?
                 }
-                None => it.read(&store, &key, &fetched[(it.position.start - from) as usize..])?,
+                None => it.read(
+                    &store,
+                    &key,
+                    &fetched[(it.position.start - from) as usize..],
+                )?,
             });
         }
         Ok(pieces)
@@ -297,10 +368,18 @@ impl Wanted {
         for part in Batches::parts(source.take(self.extent.bytes.into())) {
             let bytes = part.map_err(|error| unreadable(store, key, &error))?;
             crc = crc.and_then(|crc| checksum_after(crc, &bytes));
-            pieces.push(Piece { span: self.span, end: self.end, bytes });
+            pieces.push(Piece {
+                span: self.span,
+                end: self.end,
+                bytes,
+            });
         }
-        if pieces.iter().map(|piece| piece.bytes.len()).sum::<usize>() < self.extent.bytes as usize {
-            return Err(Error::damaged(key, format!("has fewer than {} bytes", self.position.end)));
+        if pieces.iter().map(|piece| piece.bytes.len()).sum::<usize>() < self.extent.bytes as usize
+        {
+            return Err(Error::damaged(
+                key,
+                format!("has fewer than {} bytes", self.position.end),
+            ));
         }
         self.extent.compare(key, crc).map(|()| pieces)
     }
@@ -327,10 +406,18 @@ mod tests {
         };
         let pack = |key: &str| Pack {
             key: key.to_owned(),
-            extents: key.bytes().filter(u8::is_ascii_lowercase).map(extent).collect(),
+            extents: key
+                .bytes()
+                .filter(u8::is_ascii_lowercase)
+                .map(extent)
+                .collect(),
             outdated_ms: None,
         };
-        let packs = interleaved(["a1", "a2", "a3", "b1", "a4b2", "b3", "c1", "c2"].map(pack).into());
+        let packs = interleaved(
+            ["a1", "a2", "a3", "b1", "a4b2", "b3", "c1", "c2"]
+                .map(pack)
+                .into(),
+        );
         let keys: Vec<_> = packs.iter().map(|pack| pack.key.as_str()).collect();
         assert_eq!(keys, ["a1", "b1", "c1", "a2", "c2", "a3", "a4b2", "b3"]);
     }

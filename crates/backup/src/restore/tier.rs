@@ -52,12 +52,23 @@ pub(super) async fn cluster_folder(store: &Store) -> Result<Option<String>, Erro
     }
 }
 
-pub(super) async fn read(store: &Store, cluster: &str, selection: &Selection) -> Result<Source, Error> {
-    let mut source = Source { warnings: vec![CAVEAT.to_owned()], ..Source::default() };
+pub(super) async fn read(
+    store: &Store,
+    cluster: &str,
+    selection: &Selection,
+) -> Result<Source, Error> {
+    let mut source = Source {
+        warnings: vec![CAVEAT.to_owned()],
+        ..Source::default()
+    };
     let mut topics: BTreeMap<String, BTreeMap<String, Vec<(usize, String)>>> = BTreeMap::new();
     for folder in store.folders(cluster).await? {
-        let Some((index, id)) = parse_partition_folder(&folder).filter(|it| it.0 < 1 << 20) else { continue };
-        let Some(name) = folder.strip_suffix(&format!("-{index}-{id}")) else { continue };
+        let Some((index, id)) = parse_partition_folder(&folder).filter(|it| it.0 < 1 << 20) else {
+            continue;
+        };
+        let Some(name) = folder.strip_suffix(&format!("-{index}-{id}")) else {
+            continue;
+        };
         topics
             .entry(name.to_owned())
             .or_default()
@@ -68,20 +79,43 @@ pub(super) async fn read(store: &Store, cluster: &str, selection: &Selection) ->
     for (name, ids) in topics {
         let is_ambiguous = ids.len() > 1;
         for (id, folders) in ids {
-            let name = if is_ambiguous { format!("{name}.{id}") } else { name.clone() };
+            let name = if is_ambiguous {
+                format!("{name}.{id}")
+            } else {
+                name.clone()
+            };
             if !selection.has(&name) {
                 continue;
             }
             source.warnings.extend(
-                is_ambiguous.then(|| format!("{name} has its id, because several topics had its name")),
+                is_ambiguous
+                    .then(|| format!("{name} has its id, because several topics had its name")),
             );
-            let mut spans = vec![Span::default(); folders.iter().map(|it| it.0 + 1).max().unwrap_or(0)];
+            let mut spans =
+                vec![Span::default(); folders.iter().map(|it| it.0 + 1).max().unwrap_or(0)];
             for (index, folder) in folders {
-                spans[index] = span(store, &format!("{cluster}{folder}"), &mut source.warnings).await?;
+                spans[index] =
+                    span(store, &format!("{cluster}{folder}"), &mut source.warnings).await?;
             }
-            let settings = [("retention.ms", "-1"), ("retention.bytes", "-1"), ("cleanup.policy", "delete")];
-            let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-            source.topics.insert(name, (TopicState { id, settings, ..TopicState::default() }, spans));
+            let settings = [
+                ("retention.ms", "-1"),
+                ("retention.bytes", "-1"),
+                ("cleanup.policy", "delete"),
+            ];
+            let settings = settings
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into();
+            source.topics.insert(
+                name,
+                (
+                    TopicState {
+                        id,
+                        settings,
+                        ..TopicState::default()
+                    },
+                    spans,
+                ),
+            );
         }
     }
     Ok(source)
@@ -90,27 +124,50 @@ pub(super) async fn read(store: &Store, cluster: &str, selection: &Selection) ->
 async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result<Span, Error> {
     let mut listed: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
     for object in store.list(folder).await? {
-        let Some((segment, _)) = object.location.as_ref().rsplit_once('/') else { continue };
-        listed.entry(segment.to_owned()).or_default().insert(object.location.to_string(), object.size);
+        let Some((segment, _)) = object.location.as_ref().rsplit_once('/') else {
+            continue;
+        };
+        listed
+            .entry(segment.to_owned())
+            .or_default()
+            .insert(object.location.to_string(), object.size);
     }
     let read = stream::iter(&listed).map(|(folder, objects)| segment(store, folder, objects));
     let found: Vec<_> = read.buffered(CONCURRENCY_MAX).try_collect().await?;
     let mut whole: Vec<_> = found.iter().flatten().cloned().collect();
-    let newest = whole.iter().max_by_key(|it| (it.epochs.last().map(|last| last.epoch), it.offsets.end));
-    let (history, end) = newest.map_or_else(Default::default, |it| (it.epochs.clone(), it.offsets.end));
+    let newest = whole
+        .iter()
+        .max_by_key(|it| (it.epochs.last().map(|last| last.epoch), it.offsets.end));
+    let (history, end) =
+        newest.map_or_else(Default::default, |it| (it.epochs.clone(), it.offsets.end));
     for segment in &mut whole {
-        let from = segment.offsets.start.max(history.first().map_or(0, |it| it.start_offset));
-        let changes = segment.epochs.iter().chain(&history).map(|it| it.start_offset.max(from));
-        let diverging = changes.filter(|at| epoch_at(&segment.epochs, *at) != epoch_at(&history, *at)).min();
+        let from = segment
+            .offsets
+            .start
+            .max(history.first().map_or(0, |it| it.start_offset));
+        let changes = segment
+            .epochs
+            .iter()
+            .chain(&history)
+            .map(|it| it.start_offset.max(from));
+        let diverging = changes
+            .filter(|at| epoch_at(&segment.epochs, *at) != epoch_at(&history, *at))
+            .min();
         segment.offsets = from..segment.offsets.end.min(end).min(diverging.unwrap_or(end));
     }
     whole.retain(|segment| !segment.offsets.is_empty());
     let start = whole.first().map_or(0, |first| first.offsets.start);
-    let mut span = Span { offsets: start..start, floor: start, ..Span::default() };
+    let mut span = Span {
+        offsets: start..start,
+        floor: start,
+        ..Span::default()
+    };
     for segment in whole {
         if segment.offsets.start > span.offsets.end {
             let (first, last) = (span.offsets.end, segment.offsets.start - 1);
-            span.lack = Some(format!("{folder} has no whole segment for offsets {first} to {last}"));
+            span.lack = Some(format!(
+                "{folder} has no whole segment for offsets {first} to {last}"
+            ));
         }
         if segment.offsets.end > span.offsets.end {
             span.offsets.end = segment.offsets.end;
@@ -118,7 +175,11 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
             span.segments.push(segment);
         }
     }
-    let unfinished = listed.keys().zip(found).filter(|(_, segment)| segment.is_none()).map(|it| it.0);
+    let unfinished = listed
+        .keys()
+        .zip(found)
+        .filter(|(_, segment)| segment.is_none())
+        .map(|it| it.0);
     let is_outside =
         |offsets: Range<i64>| offsets.start < span.offsets.start || offsets.end > span.offsets.end;
     let lost = unfinished.filter(|folder| offsets_of(folder).is_some_and(is_outside));
@@ -132,7 +193,10 @@ fn offsets_of(folder: &str) -> Option<Range<i64>> {
 }
 
 fn epoch_at(epochs: &[EpochStart], offset: i64) -> Option<i32> {
-    epochs.iter().rfind(|it| it.start_offset <= offset).map(|it| it.epoch)
+    epochs
+        .iter()
+        .rfind(|it| it.start_offset <= offset)
+        .map(|it| it.epoch)
 }
 
 /// `None` if objects are missing, as after a copy or a removal that was interrupted.
@@ -141,27 +205,49 @@ async fn segment(
     folder: &str,
     objects: &BTreeMap<String, u64>,
 ) -> Result<Option<Segment>, Error> {
-    let Some(offsets) = offsets_of(folder) else { return Ok(None) };
+    let Some(offsets) = offsets_of(folder) else {
+        return Ok(None);
+    };
     let file = |name: String| -> Vec<(String, u64)> {
         let first = format!("{folder}/{name}");
         let count = objects.keys().filter(|key| key.starts_with(&first)).count();
-        let keys = (0..count).map(|at| if at == 0 { first.clone() } else { format!("{first}.{at:07}") });
-        keys.map(|key| objects.get(&key).map(|size| (key, *size))).collect::<Option<_>>().unwrap_or_default()
+        let keys = (0..count).map(|at| {
+            if at == 0 {
+                first.clone()
+            } else {
+                format!("{first}.{at:07}")
+            }
+        });
+        keys.map(|key| objects.get(&key).map(|size| (key, *size)))
+            .collect::<Option<_>>()
+            .unwrap_or_default()
     };
-    let (parts, mut small) = (file(format!("{:020}.log", offsets.start)), [Vec::new(), Vec::new()]);
-    let names = ["leader-epoch-checkpoint".to_owned(), format!("{:020}.snapshot", offsets.end)];
+    let (parts, mut small) = (
+        file(format!("{:020}.log", offsets.start)),
+        [Vec::new(), Vec::new()],
+    );
+    let names = [
+        "leader-epoch-checkpoint".to_owned(),
+        format!("{:020}.snapshot", offsets.end),
+    ];
     for (name, content) in names.into_iter().zip(&mut small) {
         for (key, size) in file(name) {
             content.extend(store.get_range(&key, 0..size).await?);
         }
     }
-    let (Some(last), Ok(start)) = (parts.last(), TierStart::parse(offsets.clone(), &small[0], &small[1]))
-    else {
+    let (Some(last), Ok(start)) = (
+        parts.last(),
+        TierStart::parse(offsets.clone(), &small[0], &small[1]),
+    ) else {
         return Ok(None);
     };
     // A last object of the full size may have a successor that is missing.
     let is_doubtful = last.1.is_power_of_two() && last.1 == parts[0].1;
-    let segment = Segment { offsets, parts, epochs: start.epochs };
+    let segment = Segment {
+        offsets,
+        parts,
+        epochs: start.epochs,
+    };
     if is_doubtful {
         let (mut pieces, mut last) = (segment.pieces(store, 0), None);
         while let Some(read) = pieces.next().await {
@@ -169,7 +255,9 @@ async fn segment(
                 Err(Error::Damaged { .. }) => return Ok(None),
                 read => {
                     let read = read?;
-                    let batches = read.iter().flat_map(|piece| any_batches(&piece.bytes).flatten());
+                    let batches = read
+                        .iter()
+                        .flat_map(|piece| any_batches(&piece.bytes).flatten());
                     last = batches.last().map(|it| it.last_offset()).or(last);
                 }
             }
@@ -181,20 +269,41 @@ async fn segment(
 
 impl Segment {
     /// Objects are cut anywhere, so the rest of each goes in front of the next.
-    fn pieces<'a>(&'a self, store: &'a Store, span: usize) -> LocalBoxStream<'a, Result<Vec<Piece>, Error>> {
+    fn pieces<'a>(
+        &'a self,
+        store: &'a Store,
+        span: usize,
+    ) -> LocalBoxStream<'a, Result<Vec<Piece>, Error>> {
         let reads = stream::iter(&self.parts).map(|(key, size)| store.get_range(key, 0..*size));
         let mut rest = Bytes::new();
-        let pieces = reads.buffered(READS_AHEAD_MAX).enumerate().map(move |(at, read)| {
-            let mut bytes = Bytes::from([&rest[..], &read?[..]].concat());
-            if at + 1 < self.parts.len() {
-                rest = bytes.split_off(any_batches(&bytes).flatten().map(|batch| batch.bytes().len()).sum());
-            }
-            checksum(&bytes)
-                .map_err(|error| Error::damaged(&self.parts[at].0, format!("has a wrong batch: {error}")))?;
-            let parts = Batches::parts((&bytes[..]).take(bytes.len() as u64));
-            let pieces = parts.map(|part| part.map(|bytes| Piece { span, end: self.offsets.end, bytes }));
-            pieces.collect::<io::Result<_>>().map_err(|error| unreadable(store, &self.parts[at].0, &error))
-        });
+        let pieces = reads
+            .buffered(READS_AHEAD_MAX)
+            .enumerate()
+            .map(move |(at, read)| {
+                let mut bytes = Bytes::from([&rest[..], &read?[..]].concat());
+                if at + 1 < self.parts.len() {
+                    rest = bytes.split_off(
+                        any_batches(&bytes)
+                            .flatten()
+                            .map(|batch| batch.bytes().len())
+                            .sum(),
+                    );
+                }
+                checksum(&bytes).map_err(|error| {
+                    Error::damaged(&self.parts[at].0, format!("has a wrong batch: {error}"))
+                })?;
+                let parts = Batches::parts((&bytes[..]).take(bytes.len() as u64));
+                let pieces = parts.map(|part| {
+                    part.map(|bytes| Piece {
+                        span,
+                        end: self.offsets.end,
+                        bytes,
+                    })
+                });
+                pieces
+                    .collect::<io::Result<_>>()
+                    .map_err(|error| unreadable(store, &self.parts[at].0, &error))
+            });
         pieces.boxed_local()
     }
 }
@@ -205,8 +314,12 @@ pub(super) fn pieces<'a>(
     spans: &'a [&'a Span],
     needed: &'a [Cell<i64>],
 ) -> LocalBoxStream<'a, Result<Vec<Piece>, Error>> {
-    let segments =
-        spans.iter().enumerate().flat_map(|(at, span)| span.segments.iter().map(move |it| (at, it)));
+    let segments = spans
+        .iter()
+        .enumerate()
+        .flat_map(|(at, span)| span.segments.iter().map(move |it| (at, it)));
     let segments = segments.filter(|(at, segment)| needed[*at].get() < segment.offsets.end);
-    stream::iter(segments).flat_map(|(at, segment)| segment.pieces(store, at)).boxed_local()
+    stream::iter(segments)
+        .flat_map(|(at, segment)| segment.pieces(store, at))
+        .boxed_local()
 }

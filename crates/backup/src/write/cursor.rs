@@ -41,11 +41,31 @@ pub(super) type Ids = std::cell::Cell<u64>;
 impl Cursor {
     /// `log` is the partition's in the last manifest. `is_first` says that the backup cannot have missed its first
     /// offsets, and `is_known` that this process has compared the log already.
-    pub(super) fn new(led: Led, log: Option<Log>, ids: &Ids, is_first: bool, is_known: bool) -> Self {
+    pub(super) fn new(
+        led: Led,
+        log: Option<Log>,
+        ids: &Ids,
+        is_first: bool,
+        is_known: bool,
+    ) -> Self {
         let is_fresh = is_first && log.as_ref().is_none_or(|log| log.end == 0);
-        let log = log.map_or_else(|| new_log(ids, 0), |log| Log { problem: None, ..log });
+        let log = log.map_or_else(
+            || new_log(ids, 0),
+            |log| Log {
+                problem: None,
+                ..log
+            },
+        );
         let must_compare = !is_known || log.leader_epoch != led.leader_epoch;
-        Self { led, log, is_compacted: false, must_compare, is_fresh, notices: Vec::new(), gaps: Vec::new() }
+        Self {
+            led,
+            log,
+            is_compacted: false,
+            must_compare,
+            is_fresh,
+            notices: Vec::new(),
+            gaps: Vec::new(),
+        }
     }
 
     /// Aims at the end of the offsets that the partition has.
@@ -62,24 +82,40 @@ impl Cursor {
             self.log.start = offsets.start;
             self.diverge(&format!("it ends at offset {}", offsets.end), ids);
         }
-        self.log.target = self.log.target.min(offsets.end).max(self.log.end).max(offsets.start);
+        self.log.target = self
+            .log
+            .target
+            .min(offsets.end)
+            .max(self.log.end)
+            .max(offsets.start);
         if offsets.start > self.log.end {
             if !self.is_fresh {
                 let (name, first, last) = (&self.led.name, self.log.end, offsets.start - 1);
                 // Kafka Streams deletes the records of these topics as soon as it has read them.
-                let list =
-                    if name.topic.ends_with("-repartition") { &mut self.notices } else { &mut self.gaps };
-                list.push(format!("{name}: offsets {first} to {last} were deleted before they were copied"));
+                let list = if name.topic.ends_with("-repartition") {
+                    &mut self.notices
+                } else {
+                    &mut self.gaps
+                };
+                list.push(format!(
+                    "{name}: offsets {first} to {last} were deleted before they were copied"
+                ));
             }
             (self.log.start, self.log.end) = (offsets.start, offsets.start);
         }
-        self.must_compare &= self.log.last.is_some_and(|last| last.offset >= offsets.start);
+        self.must_compare &= self
+            .log
+            .last
+            .is_some_and(|last| last.offset >= offsets.start);
         self.is_fresh = false;
     }
 
     /// Begins another log, without a notice.
     pub(super) fn begin_anew(&mut self, ids: &Ids) {
-        self.log = Log { target: self.log.target, ..new_log(ids, self.log.start) };
+        self.log = Log {
+            target: self.log.target,
+            ..new_log(ids, self.log.start)
+        };
         self.must_compare = false;
     }
 
@@ -94,7 +130,10 @@ impl Cursor {
     }
 
     pub(super) fn fetch_offset(&self) -> i64 {
-        self.log.last.filter(|_| self.must_compare).map_or(self.log.end, |last| last.offset)
+        self.log
+            .last
+            .filter(|_| self.must_compare)
+            .map_or(self.log.end, |last| last.offset)
     }
 
     /// Takes the answer to a fetch from [`Self::fetch_offset`].
@@ -112,13 +151,19 @@ impl Cursor {
             }
             if mark.offset < end && new.is_empty() {
                 new = new.end + batch.bytes().len()..new.end + batch.bytes().len();
-            } else if end >= self.log.target || base_offset.is_some_and(|base| base >= self.log.target) {
+            } else if end >= self.log.target
+                || base_offset.is_some_and(|base| base >= self.log.target)
+            {
                 // Compaction has removed any offsets that are left below the target.
                 end = end.max(self.log.target);
                 break;
             } else {
                 new.end += batch.bytes().len();
-                (end, last, oldest_ms) = (mark.offset.saturating_add(1), Some(mark), oldest_ms.min(first_ms));
+                (end, last, oldest_ms) = (
+                    mark.offset.saturating_add(1),
+                    Some(mark),
+                    oldest_ms.min(first_ms),
+                );
                 newest_ms = newest_ms.max(batch.max_timestamp());
             }
         }
@@ -128,23 +173,43 @@ impl Cursor {
         let (log, start, crc) = (self.log.id, self.log.end, checksum(&bytes[new.clone()])?);
         self.log.bytes += new.len() as u64;
         (self.log.end, self.log.last, self.log.leader_epoch) = (end, last, self.led.leader_epoch);
-        Ok(Taken::Extent(Extent { log, start, end, bytes: new.len() as u32, crc, oldest_ms, newest_ms }, new))
+        Ok(Taken::Extent(
+            Extent {
+                log,
+                start,
+                end,
+                bytes: new.len() as u32,
+                crc,
+                oldest_ms,
+                newest_ms,
+            },
+            new,
+        ))
     }
 
     /// Whether the log goes on. `found` is the partition's first batch that reaches the last copied offset.
     fn compare(&mut self, base_offset: Option<i64>, found: LastBatch, ids: &Ids) -> bool {
-        let Some(last) = self.log.last else { return true };
+        let Some(last) = self.log.last else {
+            return true;
+        };
         // Compaction keeps a batch's offsets and epoch, or removes it whole.
-        let is_rewritten = self.is_compacted && (found.offset, found.epoch) == (last.offset, last.epoch);
+        let is_rewritten =
+            self.is_compacted && (found.offset, found.epoch) == (last.offset, last.epoch);
         let is_removed = self.is_compacted && base_offset.is_some_and(|base| base > last.offset);
-        if found == last || is_rewritten || is_removed && self.log.leader_epoch == self.led.leader_epoch {
+        if found == last
+            || is_rewritten
+            || is_removed && self.log.leader_epoch == self.led.leader_epoch
+        {
             (self.must_compare, self.log.leader_epoch) = (false, self.led.leader_epoch);
             return true;
         }
         match is_removed {
             // Nothing proves that the new leader has the same history.
             true => self.begin_anew(ids),
-            false => self.diverge(&format!("it has other records at offset {}", last.offset), ids),
+            false => self.diverge(
+                &format!("it has other records at offset {}", last.offset),
+                ids,
+            ),
         }
         false
     }
@@ -161,7 +226,14 @@ impl Cursor {
 
 fn new_log(ids: &Ids, start: i64) -> Log {
     ids.set(ids.get() + 1);
-    Log { id: ids.get(), start, end: start, target: start, leader_epoch: -1, ..Log::default() }
+    Log {
+        id: ids.get(),
+        start,
+        end: start,
+        target: start,
+        leader_epoch: -1,
+        ..Log::default()
+    }
 }
 
 /// Returns a batch's base offset if it has one, its first timestamp, and its mark.
@@ -170,14 +242,27 @@ fn describe(batch: &AnyBatch<'_>) -> (Option<i64>, i64, LastBatch) {
     match batch {
         AnyBatch::V2(batch) => {
             let header = batch.header();
-            let first_ms =
-                if header.count > 0 { header.base_timestamp.min(header.max_timestamp) } else { i64::MAX };
-            let mark = LastBatch { offset, epoch: header.partition_leader_epoch, crc: header.crc };
+            let first_ms = if header.count > 0 {
+                header.base_timestamp.min(header.max_timestamp)
+            } else {
+                i64::MAX
+            };
+            let mark = LastBatch {
+                offset,
+                epoch: header.partition_leader_epoch,
+                crc: header.crc,
+            };
             (Some(header.base_offset), first_ms, mark)
         }
-        AnyBatch::Legacy(_) => {
-            (None, batch.max_timestamp(), LastBatch { offset, epoch: -1, crc: crc32c::crc32c(batch.bytes()) })
-        }
+        AnyBatch::Legacy(_) => (
+            None,
+            batch.max_timestamp(),
+            LastBatch {
+                offset,
+                epoch: -1,
+                crc: crc32c::crc32c(batch.bytes()),
+            },
+        ),
     }
 }
 
@@ -191,10 +276,16 @@ mod tests {
 
     /// Returns a batch for each letter, from offset 0 on. Compaction has removed those that are `-`.
     fn batches(letters: &str, from: i64) -> Vec<u8> {
-        let kept = letters.bytes().zip(0..).filter(|(letter, offset)| *letter != b'-' && *offset >= from);
+        let kept = letters
+            .bytes()
+            .zip(0..)
+            .filter(|(letter, offset)| *letter != b'-' && *offset >= from);
         let batches = kept.flat_map(|(letter, offset)| {
             let mut builder = BatchBuilder::new(offset);
-            builder.append(&NewRecord { value: Some(&[letter]), ..NewRecord::default() });
+            builder.append(&NewRecord {
+                value: Some(&[letter]),
+                ..NewRecord::default()
+            });
             builder.build()
         });
         batches.collect()
@@ -207,14 +298,21 @@ mod tests {
         offsets: Range<i64>,
         leader_epoch: i32,
     ) -> (Cursor, Vec<Range<i64>>) {
-        let led =
-            Led { name: TopicPartition::new("t", 0), topic_id: Uuid::ZERO, leader: Some(1), leader_epoch };
+        let led = Led {
+            name: TopicPartition::new("t", 0),
+            topic_id: Uuid::ZERO,
+            leader: Some(1),
+            leader_epoch,
+        };
         let ids = Ids::new(log.as_ref().map_or(0, |log| log.id));
         let (mut cursor, mut extents) = (Cursor::new(led, log, &ids, true, false), Vec::new());
         cursor.is_compacted = letters.contains('-');
         cursor.aim(offsets, &ids);
         while cursor.has_work() {
-            match cursor.take(&batches(letters, cursor.fetch_offset()), &ids).unwrap() {
+            match cursor
+                .take(&batches(letters, cursor.fetch_offset()), &ids)
+                .unwrap()
+            {
                 Taken::Extent(extent, _) => extents.push(extent.start..extent.end),
                 taken => assert_eq!(taken, Taken::Moved),
             }
@@ -233,7 +331,14 @@ mod tests {
             ("abx", 0..3, 0, 2, Some(0..3), "other records at offset 2"),
             ("abxyz", 1..5, 1, 2, Some(1..5), "other records at offset 2"),
             ("abcde", 3..5, 0, 1, Some(3..5), ""),
-            ("abcdef", 5..6, 0, 1, Some(5..6), "offsets 3 to 4 were deleted"),
+            (
+                "abcdef",
+                5..6,
+                0,
+                1,
+                Some(5..6),
+                "offsets 3 to 4 were deleted",
+            ),
             ("a--de", 0..5, 0, 1, Some(3..5), ""),
             ("a--de", 0..5, 1, 2, Some(0..5), ""),
             ("abc--f", 0..5, 0, 1, Some(3..5), ""),
@@ -241,11 +346,22 @@ mod tests {
         for (letters, offsets, epoch, id, new, notice) in cases {
             let first = round(None, "abc", 0..3, 0).0.log;
             let (cursor, extents) = round(Some(first), letters, offsets.clone(), epoch);
-            assert_eq!((cursor.log.id, extents), (id, Vec::from_iter(new)), "{letters} {offsets:?}");
+            assert_eq!(
+                (cursor.log.id, extents),
+                (id, Vec::from_iter(new)),
+                "{letters} {offsets:?}"
+            );
             assert_eq!(cursor.log.start..cursor.log.end, offsets, "{letters}");
-            assert_eq!(cursor.gaps.len(), usize::from(notice.contains("deleted")), "{letters}");
+            assert_eq!(
+                cursor.gaps.len(),
+                usize::from(notice.contains("deleted")),
+                "{letters}"
+            );
             let said = cursor.notices.concat() + &cursor.gaps.concat();
-            assert!(said.contains(notice) && said.is_empty() == notice.is_empty(), "{letters}: {said}");
+            assert!(
+                said.contains(notice) && said.is_empty() == notice.is_empty(),
+                "{letters}: {said}"
+            );
         }
     }
 

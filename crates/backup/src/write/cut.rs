@@ -18,7 +18,9 @@ use tokio::time::{Instant, timeout};
 
 use super::survey::{Surveyed, is_own};
 use crate::format::{Group, Manifest, SCHEMAS_TOPIC};
-use crate::limits::{CONCURRENCY_MAX, HOLD_AFTER, HOLD_MAX, SETTLING_PATIENCE, SETTLING_PATIENCE_IF_ALLOWED};
+use crate::limits::{
+    CONCURRENCY_MAX, HOLD_AFTER, HOLD_MAX, SETTLING_PATIENCE, SETTLING_PATIENCE_IF_ALLOWED,
+};
 use crate::{Error, cluster};
 
 /// The state, epoch and start time of each transactional id.
@@ -46,7 +48,11 @@ pub(super) async fn read(
 ) -> Vec<String> {
     let (began, listed) = (Instant::now(), admin.list_groups(&[], &[]).await);
     let may_hold = !draft.allows_torn_transactions();
-    let patience = if may_hold { SETTLING_PATIENCE } else { SETTLING_PATIENCE_IF_ALLOWED };
+    let patience = if may_hold {
+        SETTLING_PATIENCE
+    } else {
+        SETTLING_PATIENCE_IF_ALLOWED
+    };
     let (mut before, mut hold) = (transactions(admin).await, None::<Hold>);
     loop {
         let mut problems = match &listed {
@@ -55,13 +61,18 @@ pub(super) async fn read(
         };
         read_ends(admin, topics).await;
         let after = transactions(admin).await;
-        let outcome = before.as_ref().and_then(|before| Ok(committing(before, after.as_ref()?)));
+        let outcome = before
+            .as_ref()
+            .and_then(|before| Ok(committing(before, after.as_ref()?)));
         if outcome.as_ref().is_ok_and(Vec::is_empty) || began.elapsed() > patience {
             if let Some(hold) = hold {
                 hold.end(admin).await;
             }
             problems.extend(
-                outcome.as_ref().err().map(|error| format!("the transactions cannot be read: {error}")),
+                outcome
+                    .as_ref()
+                    .err()
+                    .map(|error| format!("the transactions cannot be read: {error}")),
             );
             draft.committing = cluster::abridged(outcome.unwrap_or_default());
             return problems;
@@ -94,8 +105,15 @@ async fn read_ends(admin: &Admin, topics: &mut BTreeMap<String, Surveyed>) {
         turns.entry(turn).or_default().extend(&mut topic.partitions);
     }
     for partitions in turns.into_values() {
-        let ranges = cluster::ranges(admin, &partitions.iter().map(|(led, _)| led).collect::<Vec<_>>()).await;
-        partitions.into_iter().zip(ranges).for_each(|((_, offsets), range)| *offsets = range);
+        let ranges = cluster::ranges(
+            admin,
+            &partitions.iter().map(|(led, _)| led).collect::<Vec<_>>(),
+        )
+        .await;
+        partitions
+            .into_iter()
+            .zip(ranges)
+            .for_each(|((_, offsets), range)| *offsets = range);
     }
 }
 
@@ -108,10 +126,19 @@ struct Hold {
 impl Hold {
     /// `None` unless all brokers hold: the others would delay their producers for nothing.
     async fn begin(admin: &Admin) -> Option<Self> {
-        let all: Vec<_> =
-            admin.describe_cluster(false).await.ok()?.brokers.iter().map(|node| node.broker.id).collect();
+        let all: Vec<_> = admin
+            .describe_cluster(false)
+            .await
+            .ok()?
+            .brokers
+            .iter()
+            .map(|node| node.broker.id)
+            .collect();
         let began = Instant::now();
-        let hold = Self { brokers: ask(admin, &all, HOLD_MAX.as_millis() as i32).await, began };
+        let hold = Self {
+            brokers: ask(admin, &all, HOLD_MAX.as_millis() as i32).await,
+            began,
+        };
         if hold.brokers == all {
             return Some(hold);
         }
@@ -126,40 +153,80 @@ impl Hold {
 
 /// Returns the brokers that have agreed.
 async fn ask(admin: &Admin, brokers: &[i32], duration_ms: i32) -> Vec<i32> {
-    let ask_one =
-        async |broker: i32| hold_commits(&admin.connection(Some(broker)).await.ok()?, duration_ms).await.ok();
-    let answers = join_all(brokers.iter().map(|broker| timeout(HOLD_MAX, ask_one(*broker)))).await;
-    let agreed =
-        brokers.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Some(ErrorCode::NONE))));
+    let ask_one = async |broker: i32| {
+        hold_commits(&admin.connection(Some(broker)).await.ok()?, duration_ms)
+            .await
+            .ok()
+    };
+    let answers = join_all(
+        brokers
+            .iter()
+            .map(|broker| timeout(HOLD_MAX, ask_one(*broker))),
+    )
+    .await;
+    let agreed = brokers
+        .iter()
+        .zip(answers)
+        .filter(|(_, answer)| matches!(answer, Ok(Some(ErrorCode::NONE))));
     agreed.map(|(broker, _)| *broker).collect()
 }
 
 /// Whether this user may describe every transactional id. A list leaves the others out without an error.
 pub(super) async fn sees_all_transactions(admin: &Admin) -> Result<bool, Error> {
-    let request = DescribeTransactionsRequest { transactional_ids: vec![UNUSED_TRANSACTIONAL_ID.into()] };
-    let states = admin.connection(None).await?.call(&request).await?.transaction_states;
-    Ok(states.iter().all(|state| state.error_code != ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED))
+    let request = DescribeTransactionsRequest {
+        transactional_ids: vec![UNUSED_TRANSACTIONAL_ID.into()],
+    };
+    let states = admin
+        .connection(None)
+        .await?
+        .call(&request)
+        .await?
+        .transaction_states;
+    Ok(states
+        .iter()
+        .all(|state| state.error_code != ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED))
 }
 
 /// Returns the transactional ids that may have written commit markers between the two readings.
 fn committing(before: &Transactions, after: &Transactions) -> Vec<String> {
-    let moving = after.iter().filter(|(id, now)| before.get(*id) != Some(now) || now.0 == "PrepareCommit");
+    let moving = after
+        .iter()
+        .filter(|(id, now)| before.get(*id) != Some(now) || now.0 == "PrepareCommit");
     moving.map(|(id, _)| id.clone()).collect()
 }
 
 async fn transactions(admin: &Admin) -> Result<Transactions, Error> {
     let mut by_coordinator: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-    for listed in admin.list_transactions(&TransactionFilter::default()).await? {
-        by_coordinator.entry(listed.coordinator).or_default().push(listed.transactional_id.into());
+    for listed in admin
+        .list_transactions(&TransactionFilter::default())
+        .await?
+    {
+        by_coordinator
+            .entry(listed.coordinator)
+            .or_default()
+            .push(listed.transactional_id.into());
     }
     let mut transactions = Transactions::new();
     for (coordinator, transactional_ids) in by_coordinator {
         let request = DescribeTransactionsRequest { transactional_ids };
-        for it in admin.connection(Some(coordinator)).await?.call(&request).await?.transaction_states {
+        for it in admin
+            .connection(Some(coordinator))
+            .await?
+            .call(&request)
+            .await?
+            .transaction_states
+        {
             if it.error_code.is_error() && it.error_code != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND {
-                return Err(Error::Cluster(format!("{}: {}", it.transactional_id, it.error_code)));
+                return Err(Error::Cluster(format!(
+                    "{}: {}",
+                    it.transactional_id, it.error_code
+                )));
             }
-            let state = (it.transaction_state.into_owned(), it.producer_epoch, it.transaction_start_time_ms);
+            let state = (
+                it.transaction_state.into_owned(),
+                it.producer_epoch,
+                it.transaction_start_time_ms,
+            );
             transactions.insert(it.transactional_id.into_owned(), state);
         }
     }
@@ -174,14 +241,19 @@ async fn read_groups(
 ) -> Vec<String> {
     let (mut earlier, mut problems) = (std::mem::take(groups), Vec::new());
     let listed = stream::iter(listed.iter().filter(|group| !is_own(&group.id)));
-    let mut read = listed.map(async |it| (&it.id, read_group(admin, it).await)).buffered(CONCURRENCY_MAX);
+    let mut read = listed
+        .map(async |it| (&it.id, read_group(admin, it).await))
+        .buffered(CONCURRENCY_MAX);
     while let Some((name, group)) = read.next().await {
         match group {
             Ok(group) => groups.extend((!group.offsets.is_empty()).then(|| (name.clone(), group))),
-            Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND => {}
+            Err(AdminError::Refused { refusal, .. })
+                if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND => {}
             Err(error) => {
                 groups.extend(earlier.remove_entry(name));
-                problems.push(format!("the offsets of group {name} cannot be read: {error}"));
+                problems.push(format!(
+                    "the offsets of group {name} cannot be read: {error}"
+                ));
             }
         }
     }
@@ -189,16 +261,33 @@ async fn read_groups(
 }
 
 async fn read_group(admin: &Admin, listed: &GroupListing) -> Result<Group, AdminError> {
-    let mut group = Group { is_share_group: listed.protocol_type == "share", ..Group::default() };
+    let mut group = Group {
+        is_share_group: listed.protocol_type == "share",
+        ..Group::default()
+    };
     let offsets: Vec<(TopicPartition, (i64, String))> = if group.is_share_group {
-        let offsets = admin.list_share_group_offsets(&listed.id).await?.into_iter();
-        offsets.filter_map(|(name, it)| Some((name, (it.start_offset?, String::new())))).collect()
+        let offsets = admin
+            .list_share_group_offsets(&listed.id)
+            .await?
+            .into_iter();
+        offsets
+            .filter_map(|(name, it)| Some((name, (it.start_offset?, String::new()))))
+            .collect()
     } else {
-        let offsets = admin.list_group_offsets(&listed.id, None).await?.into_iter();
-        offsets.map(|(name, it)| (name, (it.offset, it.metadata))).collect()
+        let offsets = admin
+            .list_group_offsets(&listed.id, None)
+            .await?
+            .into_iter();
+        offsets
+            .map(|(name, it)| (name, (it.offset, it.metadata)))
+            .collect()
     };
     for (name, offset) in offsets.into_iter().filter(|(_, (offset, _))| *offset >= 0) {
-        group.offsets.entry(name.topic.to_string()).or_default().insert(name.partition, offset);
+        group
+            .offsets
+            .entry(name.topic.to_string())
+            .or_default()
+            .insert(name.partition, offset);
     }
     Ok(group)
 }

@@ -32,30 +32,54 @@ impl Manifest {
         watched: Option<&Selection>,
     ) -> Vec<Task> {
         self.taken_ms = self.taken_ms.max(survey.taken_ms);
-        let is_gone = |name: &String, id: &String| survey.topics.get(name).is_none_or(|now| now.id != *id);
-        let gone = self.topics.iter().filter(|(name, topic)| is_gone(name, &topic.id));
+        let is_gone =
+            |name: &String, id: &String| survey.topics.get(name).is_none_or(|now| now.id != *id);
+        let gone = self
+            .topics
+            .iter()
+            .filter(|(name, topic)| is_gone(name, &topic.id));
         for name in gone.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.remove_topic(&name, survey.topics.contains_key(&name));
         }
         let (mut tasks, mut classes) = (Vec::new(), BTreeMap::new());
-        for (name, Surveyed { id, state, is_copy, partitions }) in survey.topics {
-            let new = || TopicState { since_number: self.number, ..TopicState::default() };
+        for (
+            name,
+            Surveyed {
+                id,
+                state,
+                is_copy,
+                partitions,
+            },
+        ) in survey.topics
+        {
+            let new = || TopicState {
+                since_number: self.number,
+                ..TopicState::default()
+            };
             let mut earlier = self.topics.remove(&name).unwrap_or_else(new);
             let mut logs = std::mem::take(&mut earlier.partitions).into_iter();
-            let mut topic = TopicState { id, since_number: earlier.since_number, ..state.unwrap_or(earlier) };
+            let mut topic = TopicState {
+                id,
+                since_number: earlier.since_number,
+                ..state.unwrap_or(earlier)
+            };
             let (is_compacted, count) = (topic.is_compacted(), classes.len() + 1);
-            let class = *classes.entry(topic.setting("retention.ms").map(str::to_owned)).or_insert(count);
+            let class = *classes
+                .entry(topic.setting("retention.ms").map(str::to_owned))
+                .or_insert(count);
             // A restore or a mirror begins a topic at the first offset that its source still has.
             let is_unwatched = logs.len() == 0 && watched.is_none_or(|watched| !watched.has(&name));
             let is_first = is_unwatched || is_copy;
             for (led, offsets) in partitions {
-                let mut cursor = Cursor::new(led, logs.next(), ids, is_first, trust == Trust::Known);
+                let mut cursor =
+                    Cursor::new(led, logs.next(), ids, is_first, trust == Trust::Known);
                 cursor.is_compacted = is_compacted;
                 match offsets {
                     Ok(offsets) => cursor.aim(offsets, ids),
                     Err(problem) => cursor.log.problem = Some(problem),
                 }
-                let is_stale = trust == Trust::None || is_compacted && self.is_stale(&topic, &cursor.log);
+                let is_stale =
+                    trust == Trust::None || is_compacted && self.is_stale(&topic, &cursor.log);
                 if is_stale && cursor.log.problem.is_none() {
                     cursor.begin_anew(ids);
                 }
@@ -78,7 +102,12 @@ impl Manifest {
             let text = format!(
                 "the cluster has lost all its topics, and has kept its id; --point {point} restores them"
             );
-            self.gaps.push(Gap { number: self.number, at_ms, text, is_total: true });
+            self.gaps.push(Gap {
+                number: self.number,
+                at_ms,
+                text,
+                is_total: true,
+            });
         }
         self.metadata_offset = now.metadata_offset.unwrap_or(self.metadata_offset);
         self.own_topic_ids.clone_from(&now.own_topic_ids);
@@ -87,22 +116,38 @@ impl Manifest {
     /// Whether the log of a compacted partition may miss tombstones, holds mostly records that are replaced, or
     /// has kept records that compaction has erased for as long as the policy allows.
     fn is_stale(&self, topic: &TopicState, log: &Log) -> bool {
-        let Some(first_bytes) = log.first_bytes else { return false };
-        let kept_ms = topic.setting("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0);
+        let Some(first_bytes) = log.first_bytes else {
+            return false;
+        };
+        let kept_ms = topic
+            .setting("delete.retention.ms")
+            .and_then(|ms| ms.parse().ok())
+            .unwrap_or(0);
         log.end < log.target && self.taken_ms - log.copied_ms > kept_ms
             || log.bytes > 2 * first_bytes + REGROWTH_BYTES_MIN
-            || log.bytes > 0 && log.began_ms.is_some_and(|began_ms| self.is_erasure_due(began_ms))
+            || log.bytes > 0
+                && log
+                    .began_ms
+                    .is_some_and(|began_ms| self.is_erasure_due(began_ms))
     }
 
     pub(super) fn remove_topic(&mut self, name: &str, is_made_again: bool) {
-        let Some(topic) = self.topics.remove(name) else { return };
+        let Some(topic) = self.topics.remove(name) else {
+            return;
+        };
         self.groups
             .values_mut()
             .filter(|_| !is_made_again)
             .for_each(|group| drop(group.offsets.remove(name)));
-        let what =
-            if is_made_again { "was deleted and made again" } else { "is gone, or no longer selected" };
-        let Some((point, _)) = self.earlier_point.filter(|(point, _)| *point >= topic.since_number) else {
+        let what = if is_made_again {
+            "was deleted and made again"
+        } else {
+            "is gone, or no longer selected"
+        };
+        let Some((point, _)) = self
+            .earlier_point
+            .filter(|(point, _)| *point >= topic.since_number)
+        else {
             return self.notice(format!("topic {name} {what}"));
         };
         let offsets = Some(topic.partitions.iter().map(|log| log.end - log.start).sum());
@@ -110,8 +155,17 @@ impl Manifest {
             "topic {name} {what}; restore points up to {point} keep its records of their time"
         ));
         // Each life of a name stays listed, because the last one may be an accident of a producer.
-        self.gone.push(Gone { topic: name.to_owned(), point, at_ms: self.taken_ms, offsets });
-        let mut lives = self.gone.iter().enumerate().filter(|(_, gone)| gone.topic == name);
+        self.gone.push(Gone {
+            topic: name.to_owned(),
+            point,
+            at_ms: self.taken_ms,
+            offsets,
+        });
+        let mut lives = self
+            .gone
+            .iter()
+            .enumerate()
+            .filter(|(_, gone)| gone.topic == name);
         if let Some((oldest, _)) = lives.nth_back(SENTENCES_MAX) {
             self.gone.remove(oldest);
         }
@@ -136,7 +190,12 @@ impl Manifest {
 
     fn gap(&mut self, text: String) {
         tracing::warn!("{text}");
-        self.gaps.push(Gap { number: self.number, at_ms: self.taken_ms, text, is_total: false });
+        self.gaps.push(Gap {
+            number: self.number,
+            at_ms: self.taken_ms,
+            text,
+            is_total: false,
+        });
         if self.gaps.len() > NOTICES_MAX
             && let Some(oldest) = self.gaps.iter().position(|gap| !gap.is_total)
         {
@@ -146,7 +205,12 @@ impl Manifest {
 
     fn notice(&mut self, text: String) {
         tracing::warn!("{text}");
-        self.notices.push(Notice { number: self.number, at_ms: self.taken_ms, text });
-        self.notices.drain(..self.notices.len().saturating_sub(NOTICES_MAX));
+        self.notices.push(Notice {
+            number: self.number,
+            at_ms: self.taken_ms,
+            text,
+        });
+        self.notices
+            .drain(..self.notices.len().saturating_sub(NOTICES_MAX));
     }
 }

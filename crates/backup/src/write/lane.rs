@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 use super::cursor::{Cursor, Ids, Taken};
 use crate::format::{Extent, Pack};
 use crate::limits::{
-    CATALOG_EXTENTS_MAX, FETCH_BYTES, FETCH_OFFSETS_MAX, FETCH_PARTITIONS_MAX, FETCHES_IN_MEMORY_MAX,
-    FOLLOWER_PATIENCE, LEADER_PATIENCE, RECORDS_PATIENCE, RETRY_PAUSE_MIN,
+    CATALOG_EXTENTS_MAX, FETCH_BYTES, FETCH_OFFSETS_MAX, FETCH_PARTITIONS_MAX,
+    FETCHES_IN_MEMORY_MAX, FOLLOWER_PATIENCE, LEADER_PATIENCE, RECORDS_PATIENCE, RETRY_PAUSE_MIN,
 };
 use crate::store::{Store, joined};
 use crate::{Error, cluster};
@@ -76,20 +76,37 @@ struct Lent {
 
 impl Task {
     pub(super) fn new(cursor: Cursor, class: usize) -> Self {
-        Self { cursor, class, stalled_since: None, has_failed: false, needs_leader: false }
+        Self {
+            cursor,
+            class,
+            stalled_since: None,
+            has_failed: false,
+            needs_leader: false,
+        }
     }
 
     /// Returns the replica in the backup's rack, or else the leader; `None` if there is no leader.
     pub(super) fn source(&self, admin: &Admin) -> Option<Source> {
-        let leader = Source { broker_id: self.cursor.led.leader?, rack: String::new() };
+        let leader = Source {
+            broker_id: self.cursor.led.leader?,
+            rack: String::new(),
+        };
         let nearby = nearby_replica(admin, &self.cursor.led.name).filter(|_| !self.needs_leader);
-        Some(nearby.map_or(leader, |nearby| Source { broker_id: nearby.broker_id, rack: nearby.rack }))
+        Some(nearby.map_or(leader, |nearby| Source {
+            broker_id: nearby.broker_id,
+            rack: nearby.rack,
+        }))
     }
 
     /// Gives the partition up for this round once it has failed for long.
     pub(super) fn fail(&mut self, reason: String) {
         (self.has_failed, self.needs_leader) = (true, true);
-        if self.stalled_since.get_or_insert_with(Instant::now).elapsed() > LEADER_PATIENCE {
+        if self
+            .stalled_since
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            > LEADER_PATIENCE
+        {
             self.cursor.log.problem = Some(reason);
         }
     }
@@ -121,15 +138,27 @@ impl Slice<'_> {
                 Ok((extents, parts)) => {
                     let (store, key) = (self.store.clone(), (self.next_key)(".batches"));
                     self.extents.set(self.extents.get() + extents.len());
-                    packs.push(Pack { key: key.clone(), extents, outdated_ms: None });
-                    uploads.spawn(async move { store.put(&key, parts.into_iter().collect()).await });
+                    packs.push(Pack {
+                        key: key.clone(),
+                        extents,
+                        outdated_ms: None,
+                    });
+                    uploads
+                        .spawn(async move { store.put(&key, parts.into_iter().collect()).await });
                 }
                 Err(error) => {
-                    listed.iter_mut().chain(&mut tasks).for_each(|task| task.fail(error.to_string()));
+                    listed
+                        .iter_mut()
+                        .chain(&mut tasks)
+                        .for_each(|task| task.fail(error.to_string()));
                     break;
                 }
             }
-            listed.into_iter().rev().filter(|task| task.is_due()).for_each(|task| tasks.push_front(task));
+            listed
+                .into_iter()
+                .rev()
+                .filter(|task| task.is_due())
+                .for_each(|task| tasks.push_front(task));
             while let Some(outcome) = uploads.try_join_next() {
                 joined(outcome)?;
             }
@@ -153,20 +182,40 @@ impl Slice<'_> {
         let buffer = self.buffers.free.lock().pop();
         let buffer = buffer.unwrap_or_else(|| Vec::with_capacity(FETCH_BYTES + FRAME_HEAD_BYTES));
         // A throttled fetch takes at most a second's worth, so that it is no burst.
-        let bytes_max = self.bandwidth.bytes_per_second().map_or(FETCH_BYTES, |rate| rate as usize);
+        let bytes_max = self
+            .bandwidth
+            .bytes_per_second()
+            .map_or(FETCH_BYTES, |rate| rate as usize);
         let fetch = cluster::fetch(
-            tasks.iter().map(|task| (&task.cursor.led, task.cursor.fetch_offset())),
+            tasks
+                .iter()
+                .map(|task| (&task.cursor.led, task.cursor.fetch_offset())),
             bytes_max,
         );
-        let fetch = Fetch { rack: &source.rack, ..fetch };
+        let fetch = Fetch {
+            rack: &source.rack,
+            ..fetch
+        };
         let fetched = fetch.send(connection, buffer).await?;
-        self.bandwidth.spend(fetched.partitions.iter().map(|partition| partition.batches.len()).sum());
-        fetched.error_code.check().map_err(|code| Error::Cluster(cluster::answered(code)))?;
+        self.bandwidth.spend(
+            fetched
+                .partitions
+                .iter()
+                .map(|partition| partition.batches.len())
+                .sum(),
+        );
+        fetched
+            .error_code
+            .check()
+            .map_err(|code| Error::Cluster(cluster::answered(code)))?;
         let answers = fetched.in_order_of(&fetch);
         let (taken, has_moved) = self.take(&fetched, answers, tasks);
         if !has_moved {
             let first = &mut tasks[0];
-            let stalled = first.stalled_since.get_or_insert_with(Instant::now).elapsed();
+            let stalled = first
+                .stalled_since
+                .get_or_insert_with(Instant::now)
+                .elapsed();
             if first.cursor.led.leader != Some(source.broker_id) && stalled > FOLLOWER_PATIENCE {
                 first.fail("the replica in this rack sends no records".to_owned());
             } else if stalled > RECORDS_PATIENCE {
@@ -179,7 +228,10 @@ impl Slice<'_> {
             free: self.buffers.free.clone(),
             _room: room,
         });
-        Ok(taken.into_iter().map(|(extent, at)| (extent, frame.slice(at))).unzip())
+        Ok(taken
+            .into_iter()
+            .map(|(extent, at)| (extent, frame.slice(at)))
+            .unzip())
     }
 
     /// Returns the new extents with their places in the frame, and whether any partition has had an answer.
@@ -193,7 +245,11 @@ impl Slice<'_> {
         for (task, answer) in tasks.iter_mut().zip(answers) {
             let Some(data) = answer else { continue };
             let records = fetched.batches(data);
-            match data.error_code.check().map(|()| task.cursor.take(records, self.ids)) {
+            match data
+                .error_code
+                .check()
+                .map(|()| task.cursor.take(records, self.ids))
+            {
                 Ok(Ok(Taken::Nothing)) => continue,
                 Ok(Ok(Taken::Moved)) => task.stalled_since = None,
                 Ok(Ok(Taken::Extent(extent, new))) => {
@@ -202,7 +258,8 @@ impl Slice<'_> {
                     task.stalled_since = None;
                 }
                 Ok(Err(error)) => {
-                    task.cursor.log.problem = Some(format!("its leader sends a damaged batch: {error}"))
+                    task.cursor.log.problem =
+                        Some(format!("its leader sends a damaged batch: {error}"))
                 }
                 Err(code @ ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
                     task.cursor.log.problem = Some(cluster::answered(code))
@@ -222,7 +279,8 @@ fn list<'t>(tasks: &mut VecDeque<&'t mut Task>) -> Vec<&'t mut Task> {
     let (mut listed, mut offsets): (Vec<&mut Task>, i64) = (Vec::new(), 0);
     while listed.len() < FETCH_PARTITIONS_MAX && offsets < FETCH_OFFSETS_MAX {
         let class = listed.first().map(|first| first.class);
-        let Some(task) = tasks.pop_front_if(|task| class.is_none_or(|class| class == task.class)) else {
+        let Some(task) = tasks.pop_front_if(|task| class.is_none_or(|class| class == task.class))
+        else {
             break;
         };
         offsets = offsets.saturating_add(task.cursor.log.target - task.cursor.log.end);
@@ -233,7 +291,10 @@ fn list<'t>(tasks: &mut VecDeque<&'t mut Task>) -> Vec<&'t mut Task> {
 
 impl Buffers {
     pub(super) fn new() -> Self {
-        Self { room: Arc::new(Semaphore::new(FETCHES_IN_MEMORY_MAX)), free: Arc::default() }
+        Self {
+            room: Arc::new(Semaphore::new(FETCHES_IN_MEMORY_MAX)),
+            free: Arc::default(),
+        }
     }
 }
 

@@ -29,16 +29,27 @@ impl Ledger {
         let (place, marker) = (&store.place, store.marker(cluster_id));
         // The marker goes first, so that a wrong key is named as such and not as damage.
         let owner = store.cluster_id().await?;
-        let numbers = if is_anew { store.numbers().await? } else { store.checked_numbers().await? };
+        let numbers = if is_anew {
+            store.numbers().await?
+        } else {
+            store.checked_numbers().await?
+        };
         let last = match numbers.last() {
             Some(number) => store.manifest(*number).await?,
-            None => Manifest { cluster_id: cluster_id.to_owned(), ..Manifest::default() },
+            None => Manifest {
+                cluster_id: cluster_id.to_owned(),
+                ..Manifest::default()
+            },
         };
         if last.cluster_id == cluster_id && owner.is_none() {
             store.create(format::MARKER, marker.clone()).await?;
         }
         let owners = [Some(last.cluster_id.clone()), store.cluster_id().await?];
-        if let Some(other) = owners.into_iter().flatten().find(|owner| owner != cluster_id) {
+        if let Some(other) = owners
+            .into_iter()
+            .flatten()
+            .find(|owner| owner != cluster_id)
+        {
             return Err(Error::Refused(format!(
                 "{place} holds the backup of cluster {other}, and this is cluster {cluster_id}; choose another location"
             )));
@@ -49,9 +60,15 @@ impl Ledger {
                  choose another store"
             )));
         }
-        let random =
-            getrandom::u64().map_err(|error| Error::Refused(format!("no random numbers: {error}")))?;
-        Ok(Self { store, last, process: format!("{random:016x}"), attempts: 0, objects: Cell::new(0) })
+        let random = getrandom::u64()
+            .map_err(|error| Error::Refused(format!("no random numbers: {error}")))?;
+        Ok(Self {
+            store,
+            last,
+            process: format!("{random:016x}"),
+            attempts: 0,
+            objects: Cell::new(0),
+        })
     }
 
     /// Takes a new name, after a failure that may have left requests on their way.
@@ -88,7 +105,9 @@ impl Ledger {
             return Ok(());
         }
         let (place, key) = (&self.store.place, format::manifest_key(manifest.number));
-        Err(Error::Refused(format!("another backup writes to {place}: it has written {key}; this one stops")))
+        Err(Error::Refused(format!(
+            "another backup writes to {place}: it has written {key}; this one stops"
+        )))
     }
 
     /// Returns the next manifest, with the content of the last.
@@ -117,27 +136,50 @@ impl Ledger {
     }
 
     /// Writes the draft, with a catalog of the new objects.
-    pub(super) async fn commit(&mut self, mut draft: Manifest, packs: Vec<Pack>) -> Result<(), Error> {
+    pub(super) async fn commit(
+        &mut self,
+        mut draft: Manifest,
+        packs: Vec<Pack>,
+    ) -> Result<(), Error> {
         self.merge_catalogs(&mut draft).await?;
         if !packs.is_empty() {
-            draft.catalogs.push(self.write_catalog(Catalog { packs }, 0).await?);
+            draft
+                .catalogs
+                .push(self.write_catalog(Catalog { packs }, 0).await?);
         }
-        let (key, bytes) = (format::manifest_key(draft.number), Bytes::from(format::encode(&draft)?));
+        let (key, bytes) = (
+            format::manifest_key(draft.number),
+            Bytes::from(format::encode(&draft)?),
+        );
         // An empty mount point takes writes too, and retention frees the numbers of old manifests.
-        if self.last.number > 0 && self.store.size(&format::manifest_key(self.last.number)).await?.is_none() {
+        if self.last.number > 0
+            && self
+                .store
+                .size(&format::manifest_key(self.last.number))
+                .await?
+                .is_none()
+        {
             self.check_alone().await?;
         }
         if !self.store.create(&key, bytes.clone()).await? && self.occupant(&key).await? != bytes {
             let winner = self.store.manifest(draft.number).await?;
             self.store
-                .delete_folder(&format!("{}/{}", format::data_folder(draft.number), draft.writer))
+                .delete_folder(&format!(
+                    "{}/{}",
+                    format::data_folder(draft.number),
+                    draft.writer
+                ))
                 .await?;
             self.check_own(&winner)?;
-            return Err(Error::Store(format!("an earlier attempt has written {key} after all")));
+            return Err(Error::Store(format!(
+                "an earlier attempt has written {key} after all"
+            )));
         }
         let is_new_writer = draft.writer != self.last.writer;
         self.last = draft;
-        self.store.put(format::NEWEST, format!("{}\n", self.last.number).into()).await?;
+        self.store
+            .put(format::NEWEST, format!("{}\n", self.last.number).into())
+            .await?;
         // A writer that slept while retention freed its number must not take the other's objects for strays.
         if is_new_writer && self.store.numbers().await?.last() == Some(&self.last.number) {
             self.delete_strays(&self.last).await?;
@@ -147,25 +189,51 @@ impl Ledger {
 
     /// Returns the object for which a write was refused. S3 also refuses while another write is on its way.
     async fn occupant(&self, key: &str) -> Result<Bytes, Error> {
-        let pending = || Error::Store(format!("another write of {}/{key} is on its way", self.store.place));
+        let pending = || {
+            Error::Store(format!(
+                "another write of {}/{key} is on its way",
+                self.store.place
+            ))
+        };
         self.store.get(key).await?.ok_or_else(pending)
     }
 
     /// Deletes the objects that other writers wrote for a manifest's number. None of them can commit any more.
     pub(super) async fn delete_strays(&self, manifest: &Manifest) -> Result<(), Error> {
         let folder = format::data_folder(manifest.number);
-        for writer in self.store.folders(&folder).await?.iter().filter(|writer| **writer != manifest.writer) {
-            self.store.delete_folder(&format!("{folder}/{writer}")).await?;
+        for writer in self
+            .store
+            .folders(&folder)
+            .await?
+            .iter()
+            .filter(|writer| **writer != manifest.writer)
+        {
+            self.store
+                .delete_folder(&format!("{folder}/{writer}"))
+                .await?;
         }
         Ok(())
     }
 
-    pub(super) async fn write_catalog(&self, catalog: Catalog, level: u8) -> Result<CatalogRef, Error> {
-        let (key, bytes) = (self.next_key(format::JSON_SUFFIX), format::encode(&catalog)?);
+    pub(super) async fn write_catalog(
+        &self,
+        catalog: Catalog,
+        level: u8,
+    ) -> Result<CatalogRef, Error> {
+        let (key, bytes) = (
+            self.next_key(format::JSON_SUFFIX),
+            format::encode(&catalog)?,
+        );
         let crc = crc32c::crc32c(&bytes);
         self.store.put(&key, bytes.into()).await?;
         let extents = catalog.packs.iter().map(|pack| pack.extents.len()).sum();
-        Ok(CatalogRef { key, crc, level, extents, pack_bytes: catalog.packs.iter().map(Pack::bytes).sum() })
+        Ok(CatalogRef {
+            key,
+            crc,
+            level,
+            extents,
+            pack_bytes: catalog.packs.iter().map(Pack::bytes).sum(),
+        })
     }
 
     /// Merges neighbouring catalogs of one level, so that a manifest names few of them however many rounds it spans.
@@ -177,10 +245,19 @@ impl Ledger {
         while let Some(at) = draft.catalogs.windows(CATALOGS_MERGED).position(is_due) {
             let (run, mut merged) = (at..at + CATALOGS_MERGED, Catalog::default());
             for catalog in &draft.catalogs[run.clone()] {
-                merged.packs.append(&mut self.store.catalog(catalog).await?.packs);
+                merged
+                    .packs
+                    .append(&mut self.store.catalog(catalog).await?.packs);
             }
-            let merged = self.write_catalog(merged, draft.catalogs[at].level.saturating_add(1)).await?;
-            draft.dropped.extend(draft.catalogs.splice(run, [merged]).map(|catalog| catalog.key));
+            let merged = self
+                .write_catalog(merged, draft.catalogs[at].level.saturating_add(1))
+                .await?;
+            draft.dropped.extend(
+                draft
+                    .catalogs
+                    .splice(run, [merged])
+                    .map(|catalog| catalog.key),
+            );
         }
         Ok(())
     }

@@ -107,7 +107,11 @@ impl Backup {
                 report::check_history(&admin, &store).await?;
             }
             let ledger = Ledger::open(store, &cluster_id, options.is_anew).await?;
-            let trust = if options.is_anew { Trust::None } else { Trust::Stored };
+            let trust = if options.is_anew {
+                Trust::None
+            } else {
+                Trust::Stored
+            };
             let stored = ledger.policy().await?;
             let policy = stored.clone().with(&options);
             Ok(Self {
@@ -165,7 +169,9 @@ impl Backup {
                         sleep_until(began + interval).await;
                     }
                     Err(error) if error.is_transient() => {
-                        tracing::warn!("the backup has made no restore point, and tries again: {error}");
+                        tracing::warn!(
+                            "the backup has made no restore point, and tries again: {error}"
+                        );
                         sleep(interval.min(FAILED_ROUND_PAUSE_MAX)).await;
                     }
                     Err(error) => return Err(error),
@@ -182,18 +188,28 @@ impl Backup {
         // The gaps of an unfinished round belong to the point that this round makes, even if they are accepted.
         let open = gaps::open(&self.ledger.store, &draft).await?;
         let last_point = draft.earlier_point.map_or(0, |(number, _)| number);
-        draft.gaps.retain(|gap| gap.number > last_point || open.contains(gap));
-        let watched =
-            draft.policy.replace(self.policy.clone()).map(|policy| policy.selection()).transpose()?;
+        draft
+            .gaps
+            .retain(|gap| gap.number > last_point || open.contains(gap));
+        let watched = draft
+            .policy
+            .replace(self.policy.clone())
+            .map(|policy| policy.selection())
+            .transpose()?;
         let survey = survey::take(&self.admin, &self.selection, &mut draft).await?;
         self.check_cluster().await?;
-        let (ids, before_ms, surveyed_ms) = (Ids::new(draft.last_log_id), draft.taken_ms, survey.taken_ms);
+        let (ids, before_ms, surveyed_ms) =
+            (Ids::new(draft.last_log_id), draft.taken_ms, survey.taken_ms);
         draft.check_life(&life, surveyed_ms);
         let mut tasks = draft.adopt(survey, &ids, self.trust, watched.as_ref());
         let is_intact = self.check_objects(&mut draft).await?;
-        let horizon_ms = self.due_horizon(&mut draft, before_ms, surveyed_ms).filter(|_| is_intact);
+        let horizon_ms = self
+            .due_horizon(&mut draft, before_ms, surveyed_ms)
+            .filter(|_| is_intact);
         if horizon_ms.is_some() || self.trust == Trust::None {
-            self.ledger.drop_unneeded(&mut draft, self.trust == Trust::None).await?;
+            self.ledger
+                .drop_unneeded(&mut draft, self.trust == Trust::None)
+                .await?;
         }
         if let Some(horizon_ms) = horizon_ms {
             draft.swept_ms = draft.taken_ms;
@@ -203,7 +219,9 @@ impl Backup {
         let (buffers, mut length, mut copied_bytes) = (Buffers::new(), SLICE_MIN, 0);
         loop {
             let began = Instant::now();
-            let packs = self.copy_slice(&mut tasks, &ids, &buffers, began + length).await?;
+            let packs = self
+                .copy_slice(&mut tasks, &ids, &buffers, began + length)
+                .await?;
             copied_bytes += packs.iter().map(Pack::bytes).sum::<u64>();
             let refreshed = self.refresh(&mut tasks, &mut draft, &ids).await;
             draft.record(&mut tasks, &ids);
@@ -232,12 +250,19 @@ impl Backup {
         }
         let last = &self.ledger.last;
         let problems = report::problems(&self.ledger.store, last);
-        Ok(Round { point: Point::of(last), copied_bytes, unread: last.unread.clone(), problems })
+        Ok(Round {
+            point: Point::of(last),
+            copied_bytes,
+            unread: last.unread.clone(),
+            problems,
+        })
     }
 
     /// Returns whether the objects that the draft builds on exist, and names the others in its problems.
     async fn check_objects(&mut self, draft: &mut Manifest) -> Result<bool, Error> {
-        let is_recent = self.objects_found_at.is_some_and(|at| at.elapsed() < OBJECT_CHECK_INTERVAL);
+        let is_recent = self
+            .objects_found_at
+            .is_some_and(|at| at.elapsed() < OBJECT_CHECK_INTERVAL);
         if is_recent || self.trust == Trust::None {
             return Ok(true);
         }
@@ -285,8 +310,9 @@ impl Backup {
                 None => task.fail("it has no leader".to_owned()),
             }
         }
-        let (admin, store, next_key) =
-            (&self.admin, &self.ledger.store, &|suffix: &str| self.ledger.next_key(suffix));
+        let (admin, store, next_key) = (&self.admin, &self.ledger.store, &|suffix: &str| {
+            self.ledger.next_key(suffix)
+        });
         let slice = Slice {
             admin,
             store,
@@ -297,23 +323,45 @@ impl Backup {
             ends,
             extents: Cell::new(0),
         };
-        let packs = try_join_all(lanes.into_iter().map(|(source, tasks)| slice.copy(source, tasks))).await?;
+        let packs = try_join_all(
+            lanes
+                .into_iter()
+                .map(|(source, tasks)| slice.copy(source, tasks)),
+        )
+        .await?;
         Ok(packs.concat())
     }
 
     /// Looks up the leaders and the offsets of the partitions that have failed. It fails if the cluster is gone,
     /// so that its end leaves no restore point that lacks everything.
-    async fn refresh(&self, tasks: &mut Vec<Task>, draft: &mut Manifest, ids: &Ids) -> Result<(), Error> {
+    async fn refresh(
+        &self,
+        tasks: &mut Vec<Task>,
+        draft: &mut Manifest,
+        ids: &Ids,
+    ) -> Result<(), Error> {
         if !tasks.iter().any(|task| task.has_failed) {
             return Ok(());
         }
-        let topics = cluster::retry(LEADER_PATIENCE, async || cluster::topics(&self.admin).await).await?;
+        let topics =
+            cluster::retry(LEADER_PATIENCE, async || cluster::topics(&self.admin).await).await?;
         self.check_cluster().await?;
         let mut leaders = BTreeMap::new();
-        for name in tasks.iter().filter(|task| task.has_failed).map(|task| &task.cursor.led.name.topic) {
+        for name in tasks
+            .iter()
+            .filter(|task| task.has_failed)
+            .map(|task| &task.cursor.led.name.topic)
+        {
             let known = draft.topics.get(&**name).map(|topic| &topic.id);
-            match topics.get(name).filter(|now| Some(&now.id.to_string()) == known) {
-                Some(now) => drop(leaders.entry(name.clone()).or_insert_with(|| cluster::partitions_of(now))),
+            match topics
+                .get(name)
+                .filter(|now| Some(&now.id.to_string()) == known)
+            {
+                Some(now) => drop(
+                    leaders
+                        .entry(name.clone())
+                        .or_insert_with(|| cluster::partitions_of(now)),
+                ),
                 None if known.is_some() => draft.remove_topic(name, false),
                 None => {}
             }
@@ -322,15 +370,23 @@ impl Backup {
         let mut failed: Vec<_> = tasks.iter_mut().filter(|task| task.has_failed).collect();
         for task in &mut failed {
             let name = &task.cursor.led.name;
-            if let Some(led) = leaders.get(&name.topic).and_then(|all| all.get(name.partition as usize)) {
+            if let Some(led) = leaders
+                .get(&name.topic)
+                .and_then(|all| all.get(name.partition as usize))
+            {
                 task.cursor.follow(led.clone());
             }
             task.has_failed = false;
         }
-        let ranges =
-            cluster::ranges(&self.admin, &failed.iter().map(|it| &it.cursor.led).collect::<Vec<_>>()).await;
+        let ranges = cluster::ranges(
+            &self.admin,
+            &failed.iter().map(|it| &it.cursor.led).collect::<Vec<_>>(),
+        )
+        .await;
         for (task, range) in failed.into_iter().zip(ranges) {
-            range.into_iter().for_each(|range| task.cursor.align(range, ids));
+            range
+                .into_iter()
+                .for_each(|range| task.cursor.align(range, ids));
         }
         Ok(())
     }

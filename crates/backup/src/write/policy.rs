@@ -28,8 +28,9 @@ impl Policy {
             Some(Retention::Ms(ms)) => self.retention_ms = Some(ms),
             None => {}
         }
-        self.allows_torn_transactions =
-            options.allows_torn_transactions.unwrap_or(self.allows_torn_transactions);
+        self.allows_torn_transactions = options
+            .allows_torn_transactions
+            .unwrap_or(self.allows_torn_transactions);
         self.interval_ms = options.interval_ms.or(self.interval_ms);
         self
     }
@@ -59,14 +60,22 @@ impl Ledger {
             }
             _ => Some(RETENTION_MS_DEFAULT),
         };
-        Ok(Policy { retention_ms, ..Policy::default() })
+        Ok(Policy {
+            retention_ms,
+            ..Policy::default()
+        })
     }
 }
 
 /// Returns a sentence for each loss, and for the lifted exclusions, if `next` replaces the policy `stored`.
-pub(super) fn narrowing(last: &Manifest, stored: &Policy, next: &Policy) -> Result<Vec<String>, Error> {
+pub(super) fn narrowing(
+    last: &Manifest,
+    stored: &Policy,
+    next: &Policy,
+) -> Result<Vec<String>, Error> {
     let mut sentences = Vec::new();
-    let is_shorter = |ms: &i64| last.number > 0 && stored.retention_ms.is_none_or(|before| *ms < before);
+    let is_shorter =
+        |ms: &i64| last.number > 0 && stored.retention_ms.is_none_or(|before| *ms < before);
     if let Some(ms) = next.retention_ms.filter(is_shorter) {
         sentences.push(format!(
             "The retention falls from {} to {}, which deletes the restore points before {} except the last whole one.",
@@ -76,17 +85,30 @@ pub(super) fn narrowing(last: &Manifest, stored: &Policy, next: &Policy) -> Resu
         ));
     }
     let selection = next.selection()?;
-    let dropped: Vec<&str> =
-        last.topics.keys().map(String::as_str).filter(|name| !selection.has(name)).collect();
+    let dropped: Vec<&str> = last
+        .topics
+        .keys()
+        .map(String::as_str)
+        .filter(|name| !selection.has(name))
+        .collect();
     if !dropped.is_empty() {
-        let more = if dropped.len() > SENTENCES_MAX { " and more" } else { "" };
+        let more = if dropped.len() > SENTENCES_MAX {
+            " and more"
+        } else {
+            ""
+        };
         sentences.push(format!(
             "These topics are no longer copied, and their records are deleted when their restore points expire: {}{more}.",
             dropped[..dropped.len().min(SENTENCES_MAX)].join(", ")
         ));
     }
     let is_lifted = |name: &&String| !next.excluded.contains(name) && selection.has(name);
-    let lifted: Vec<&str> = stored.excluded.iter().filter(is_lifted).map(String::as_str).collect();
+    let lifted: Vec<&str> = stored
+        .excluded
+        .iter()
+        .filter(is_lifted)
+        .map(String::as_str)
+        .collect();
     if !lifted.is_empty() {
         sentences.push(format!(
             "These are no longer excluded, and their records enter the backup: {}.",
@@ -106,7 +128,11 @@ impl Manifest {
 
     /// Fails if this machine's clock would misdate the draft. If the manifests before it are the misdated ones, it
     /// takes their times back.
-    pub(super) fn check_clock(&mut self, now_ms: i64, controller_ms: Option<i64>) -> Result<(), Error> {
+    pub(super) fn check_clock(
+        &mut self,
+        now_ms: i64,
+        controller_ms: Option<i64>,
+    ) -> Result<(), Error> {
         let wrong = |ms: i64, relation: &str| {
             let by = shown_duration(ms);
             Err(Error::Cluster(format!(
@@ -119,14 +145,27 @@ impl Manifest {
         } else if self.taken_ms - now_ms <= CLOCK_LEAD_MS_MAX {
             return Ok(());
         } else if -lead_ms > CLOCK_LEAD_MS_MAX {
-            return wrong(-lead_ms, "behind the controller's, and behind the last restore point");
+            return wrong(
+                -lead_ms,
+                "behind the controller's, and behind the last restore point",
+            );
         }
-        self.setbacks.push(Setback { number: self.number, to_ms: now_ms });
+        self.setbacks.push(Setback {
+            number: self.number,
+            to_ms: now_ms,
+        });
         (self.taken_ms, self.swept_ms, self.hold) = (now_ms, self.swept_ms.min(now_ms), None);
-        for point in [&mut self.earlier_point, &mut self.earlier_whole_point].into_iter().flatten() {
+        for point in [&mut self.earlier_point, &mut self.earlier_whole_point]
+            .into_iter()
+            .flatten()
+        {
             point.1 = point.1.min(now_ms);
         }
-        for log in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+        for log in self
+            .topics
+            .values_mut()
+            .flat_map(|topic| &mut topic.partitions)
+        {
             // Nobody knows how long ago these were, so a compacted partition is copied again.
             (log.copied_ms, log.began_ms) = (0, log.began_ms.map(|_| 0));
         }
@@ -139,10 +178,18 @@ impl Manifest {
     /// length, so that the history outlives the mistake.
     pub(super) fn horizon_ms(&mut self, retention_ms: i64, before_ms: i64, now_ms: i64) -> i64 {
         self.hold = self.hold.filter(|hold| now_ms < hold.until_ms);
-        if self.hold.is_none() && before_ms > 0 && now_ms - before_ms > retention_ms.max(JUMP_MS_MIN) {
-            self.hold = Some(Hold { since_ms: before_ms, until_ms: now_ms.saturating_add(retention_ms) });
+        if self.hold.is_none()
+            && before_ms > 0
+            && now_ms - before_ms > retention_ms.max(JUMP_MS_MIN)
+        {
+            self.hold = Some(Hold {
+                since_ms: before_ms,
+                until_ms: now_ms.saturating_add(retention_ms),
+            });
         }
-        self.hold.map_or(now_ms, |hold| hold.since_ms.min(now_ms)).saturating_sub(retention_ms)
+        self.hold
+            .map_or(now_ms, |hold| hold.since_ms.min(now_ms))
+            .saturating_sub(retention_ms)
     }
 }
 
@@ -154,42 +201,93 @@ mod tests {
     const DAY: i64 = 86_400_000;
 
     fn stored() -> Policy {
-        Policy { excluded: vec!["^tmp".to_owned()], interval_ms: Some(5), ..Policy::default() }
+        Policy {
+            excluded: vec!["^tmp".to_owned()],
+            interval_ms: Some(5),
+            ..Policy::default()
+        }
     }
 
     #[test]
     fn a_run_without_options_follows_the_location() {
         assert_eq!(stored().with(&BackupOptions::default()), stored());
-        let options = BackupOptions { retention: Some(Retention::Ms(DAY)), ..BackupOptions::default() };
-        assert_eq!(stored().with(&options), Policy { retention_ms: Some(DAY), ..stored() });
-        let options = BackupOptions { selection: Some(Selection::default()), ..BackupOptions::default() };
-        assert_eq!(stored().with(&options), Policy { excluded: Vec::new(), ..stored() });
+        let options = BackupOptions {
+            retention: Some(Retention::Ms(DAY)),
+            ..BackupOptions::default()
+        };
+        assert_eq!(
+            stored().with(&options),
+            Policy {
+                retention_ms: Some(DAY),
+                ..stored()
+            }
+        );
+        let options = BackupOptions {
+            selection: Some(Selection::default()),
+            ..BackupOptions::default()
+        };
+        assert_eq!(
+            stored().with(&options),
+            Policy {
+                excluded: Vec::new(),
+                ..stored()
+            }
+        );
     }
 
     #[test]
     fn only_a_narrower_policy_or_a_lifted_exclusion_is_named() {
-        let topics = ["a", "b"].map(|name| (name.to_owned(), TopicState::default())).into();
-        let last = Manifest { number: 1, topics, ..Manifest::default() };
-        let week = Policy { retention_ms: Some(7 * DAY), ..stored() };
+        let topics = ["a", "b"]
+            .map(|name| (name.to_owned(), TopicState::default()))
+            .into();
+        let last = Manifest {
+            number: 1,
+            topics,
+            ..Manifest::default()
+        };
+        let week = Policy {
+            retention_ms: Some(7 * DAY),
+            ..stored()
+        };
         assert!(narrowing(&last, &week, &stored()).unwrap().is_empty());
         assert!(narrowing(&last, &week, &week).unwrap().is_empty());
         assert!(narrowing(&last, &stored(), &week).unwrap()[0].contains("from forever"));
-        let other = Policy { excluded: vec!["other".to_owned()], ..week.clone() };
+        let other = Policy {
+            excluded: vec!["other".to_owned()],
+            ..week.clone()
+        };
         assert!(narrowing(&last, &week, &other).unwrap()[0].ends_with("enter the backup: ^tmp."));
-        let only_a = Policy { included: vec!["a".to_owned()], ..week.clone() };
+        let only_a = Policy {
+            included: vec!["a".to_owned()],
+            ..week.clone()
+        };
         assert!(narrowing(&last, &week, &only_a).unwrap()[0].ends_with("expire: b."));
     }
 
     #[test]
     fn a_wrong_clock_dates_no_point_and_a_corrected_one_takes_the_times_back() {
-        let ahead = Manifest { number: 2, taken_ms: 465 * DAY, ..Manifest::default() };
-        let mut draft = Manifest { number: 3, ..ahead.clone() };
+        let ahead = Manifest {
+            number: 2,
+            taken_ms: 465 * DAY,
+            ..Manifest::default()
+        };
+        let mut draft = Manifest {
+            number: 3,
+            ..ahead.clone()
+        };
         assert!(draft.check_clock(466 * DAY, Some(100 * DAY)).is_err());
         assert!(draft.check_clock(100 * DAY, Some(466 * DAY)).is_err());
         assert_eq!(draft.time_of(&ahead), 465 * DAY);
         assert_eq!(draft.check_clock(100 * DAY, Some(100 * DAY)), Ok(()));
-        let before = Manifest { number: 1, taken_ms: 99 * DAY, ..Manifest::default() };
-        assert_eq!([&before, &ahead, &draft].map(|manifest| draft.time_of(manifest) / DAY), [99, 100, 100]);
+        let before = Manifest {
+            number: 1,
+            taken_ms: 99 * DAY,
+            ..Manifest::default()
+        };
+        assert_eq!(
+            [&before, &ahead, &draft].map(|manifest| draft.time_of(manifest) / DAY),
+            [99, 100, 100]
+        );
     }
 
     #[test]

@@ -14,8 +14,14 @@ use crate::{Error, cluster, gaps};
 
 /// Returns the reasons why a backup whose newest manifest this is counts as failing, with what to do.
 pub(super) fn problems(store: &Store, last: &Manifest) -> Vec<String> {
-    let mut lacks = if last.is_point { last.lacks() } else { Vec::new() };
-    let is_torn = last.torn_transactions().is_some_and(|torn| lacks.contains(&torn));
+    let mut lacks = if last.is_point {
+        last.lacks()
+    } else {
+        Vec::new()
+    };
+    let is_torn = last
+        .torn_transactions()
+        .is_some_and(|torn| lacks.contains(&torn));
     // Gaps stand once, with their time.
     lacks.retain(|lack| last.gaps.iter().all(|gap| gap.text != *lack));
     let mut problems = cluster::abridged(lacks);
@@ -35,7 +41,11 @@ pub(super) async fn check_history(admin: &Admin, store: &Store) -> Result<(), Er
         return Ok(());
     }
     // A user who may not read the reports can still make a backup.
-    let reports = timeout(REPORT_PATIENCE, backups::list(admin)).await.into_iter().flatten().flatten();
+    let reports = timeout(REPORT_PATIENCE, backups::list(admin))
+        .await
+        .into_iter()
+        .flatten()
+        .flatten();
     let place = store.place.to_string();
     let mut own = reports.filter(|report| report.place == place);
     let Some((point, mut report)) = own.find_map(|report| Some((report.point?, report))) else {
@@ -45,7 +55,8 @@ pub(super) async fn check_history(admin: &Admin, store: &Store) -> Result<(), Er
         "{place} is empty, and held restore point {point}; is it still mounted? To begin again, add --anew and give \
          the retention and the topics again"
     );
-    (report.problems, report.is_copying, report.reported_ms) = (vec![problem.clone()], false, now_ms());
+    (report.problems, report.is_copying, report.reported_ms) =
+        (vec![problem.clone()], false, now_ms());
     // The caller gets the problem even if the cluster does not.
     let _ = timeout(REPORT_PATIENCE, publish(&report, admin)).await;
     Err(Error::Refused(problem))
@@ -64,10 +75,23 @@ impl Backup {
         (report.point, report.point_ms) = last.newest_point().unzip();
         (report.topics, report.bytes) = (last.topics.len() as u64, last.bytes());
         report.is_copying = !last.is_point && failure.is_none();
-        report.problems =
-            failure.iter().map(ToString::to_string).chain(problems(&self.ledger.store, last)).collect();
-        let notices = last.notices.iter().rev().map(|it| format!("{}: {}", format_time(it.at_ms), it.text));
-        report.notices = last.unread.iter().cloned().chain(notices).take(SENTENCES_MAX).collect();
+        report.problems = failure
+            .iter()
+            .map(ToString::to_string)
+            .chain(problems(&self.ledger.store, last))
+            .collect();
+        let notices = last
+            .notices
+            .iter()
+            .rev()
+            .map(|it| format!("{}: {}", format_time(it.at_ms), it.text));
+        report.notices = last
+            .unread
+            .iter()
+            .cloned()
+            .chain(notices)
+            .take(SENTENCES_MAX)
+            .collect();
         let failure = match timeout(REPORT_PATIENCE, publish(&report, &self.admin)).await {
             Ok(outcome) => outcome.err().map(|error| error.to_string()),
             Err(_) => Some("the cluster does not answer".to_owned()),

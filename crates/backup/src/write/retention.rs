@@ -30,18 +30,29 @@ fn offsets_of_logs(manifest: &Manifest) -> Logs {
 }
 
 fn is_needed(pack: &Pack, logs: &Logs) -> bool {
-    pack.extents.iter().any(|extent| logs.get(&extent.log).is_some_and(|log| extent.overlaps(log)))
+    pack.extents.iter().any(|extent| {
+        logs.get(&extent.log)
+            .is_some_and(|log| extent.overlaps(log))
+    })
 }
 
 impl Ledger {
     /// Drops the objects that have no offset of the draft's logs. `is_anew` also drops damaged catalogs.
-    pub(super) async fn drop_unneeded(&self, draft: &mut Manifest, is_anew: bool) -> Result<(), Error> {
+    pub(super) async fn drop_unneeded(
+        &self,
+        draft: &mut Manifest,
+        is_anew: bool,
+    ) -> Result<(), Error> {
         let logs = offsets_of_logs(draft);
         draft.damage.clear();
         for entry in std::mem::take(&mut draft.catalogs) {
             let catalog = match self.store.catalog(&entry).await {
                 // A log that could not be begun anew still needs it.
-                Err(Error::Damaged { .. }) if is_anew && logs.values().all(|log| log.is_empty()) => continue,
+                Err(Error::Damaged { .. })
+                    if is_anew && logs.values().all(|log| log.is_empty()) =>
+                {
+                    continue;
+                }
                 catalog => catalog?,
             };
             let mut packs = Vec::new();
@@ -50,9 +61,11 @@ impl Ledger {
                     true => Some(self.without_erased(pack, &logs, draft).await?),
                     false => None,
                 };
-                draft
-                    .dropped
-                    .extend(kept.as_ref().is_none_or(|kept| kept.key != pack.key).then(|| pack.key.clone()));
+                draft.dropped.extend(
+                    kept.as_ref()
+                        .is_none_or(|kept| kept.key != pack.key)
+                        .then(|| pack.key.clone()),
+                );
                 packs.extend(kept);
             }
             if packs == catalog.packs {
@@ -60,7 +73,9 @@ impl Ledger {
                 continue;
             }
             if !packs.is_empty() {
-                draft.catalogs.push(self.write_catalog(Catalog { packs }, entry.level).await?);
+                draft
+                    .catalogs
+                    .push(self.write_catalog(Catalog { packs }, entry.level).await?);
             }
             draft.dropped.push(entry.key);
         }
@@ -69,12 +84,22 @@ impl Ledger {
 
     /// Returns the pack as the draft is to name it. One that has records which the cluster has erased gets the time of
     /// that, and later a successor without them. Most packs lose all their records before, and are never rewritten.
-    async fn without_erased(&self, pack: &Pack, logs: &Logs, draft: &mut Manifest) -> Result<Pack, Error> {
-        let is_erased = |extent: &Extent| logs.get(&extent.log).is_none_or(|log| extent.start < log.start);
+    async fn without_erased(
+        &self,
+        pack: &Pack,
+        logs: &Logs,
+        draft: &mut Manifest,
+    ) -> Result<Pack, Error> {
+        let is_erased = |extent: &Extent| {
+            logs.get(&extent.log)
+                .is_none_or(|log| extent.start < log.start)
+        };
         if !pack.extents.iter().any(is_erased) {
             return Ok(pack.clone());
         }
-        let outdated_ms = pack.outdated_ms.map_or(draft.taken_ms, |ms| ms.min(draft.taken_ms));
+        let outdated_ms = pack
+            .outdated_ms
+            .map_or(draft.taken_ms, |ms| ms.min(draft.taken_ms));
         if draft.is_erasure_due(outdated_ms) {
             match self.rewrite(pack, logs).await {
                 Err(Error::Damaged { object, fault }) if draft.damage.len() < SENTENCES_MAX => {
@@ -84,7 +109,10 @@ impl Ledger {
                 rewritten => return rewritten,
             }
         }
-        Ok(Pack { outdated_ms: Some(outdated_ms), ..pack.clone() })
+        Ok(Pack {
+            outdated_ms: Some(outdated_ms),
+            ..pack.clone()
+        })
     }
 
     /// Writes the batches of a pack that the logs still have as a new one.
@@ -92,11 +120,15 @@ impl Ledger {
         let object = self.store.get_range(&pack.key, 0..pack.bytes()).await?;
         let (mut extents, mut parts) = (Vec::new(), Vec::new());
         for (extent, position) in pack.positions() {
-            let Some(log) = logs.get(&extent.log).filter(|log| extent.overlaps(log)) else { continue };
+            let Some(log) = logs.get(&extent.log).filter(|log| extent.overlaps(log)) else {
+                continue;
+            };
             let whole = object.slice(position.start as usize..position.end as usize);
             // The new checksum must not cover up damage.
             extent.check(&pack.key, &whole)?;
-            let erased = any_batches(&whole).flatten().take_while(|batch| batch.last_offset() < log.start);
+            let erased = any_batches(&whole)
+                .flatten()
+                .take_while(|batch| batch.last_offset() < log.start);
             let kept = whole.slice(erased.map(|batch| batch.bytes().len()).sum::<usize>()..);
             let crc = format::checksum(&kept).map_err(|error| Error::damaged(&pack.key, error))?;
             extents.push(Extent {
@@ -109,7 +141,11 @@ impl Ledger {
         }
         let key = self.next_key(".batches");
         self.store.put(&key, parts.into_iter().collect()).await?;
-        Ok(Pack { key, extents, outdated_ms: None })
+        Ok(Pack {
+            key,
+            extents,
+            outdated_ms: None,
+        })
     }
 
     /// Returns a sentence for each object that the draft needs and that is missing, has another size, or has failed
@@ -133,7 +169,10 @@ impl Ledger {
             let checks = needed.map(async |pack| {
                 self.store.check_size(&pack.key, pack.bytes()).await?;
                 match damaged.contains(&pack.key) {
-                    true => Err(Error::damaged(&pack.key, "has failed a check of its content")),
+                    true => Err(Error::damaged(
+                        &pack.key,
+                        "has failed a check of its content",
+                    )),
                     false => Ok(()),
                 }
             });
@@ -159,9 +198,15 @@ impl Ledger {
         // Each manifest is the oldest when its turn comes, and is deleted after the objects that it lists.
         for number in numbers.into_iter().take_while(|number| *number <= kept) {
             if let Some(manifest) = self.of_chain(number).await? {
-                let dropped = manifest.dropped.iter().filter(|key| key.starts_with(format::DATA));
+                let dropped = manifest
+                    .dropped
+                    .iter()
+                    .filter(|key| key.starts_with(format::DATA));
                 let deleted = stream::iter(dropped).map(|key| self.store.delete(key));
-                deleted.buffer_unordered(CONCURRENCY_MAX).try_collect::<()>().await?;
+                deleted
+                    .buffer_unordered(CONCURRENCY_MAX)
+                    .try_collect::<()>()
+                    .await?;
                 self.delete_strays(&manifest).await?;
             }
             if number < kept {
@@ -176,7 +221,10 @@ impl Ledger {
         let manifest = self.readable(number).await?;
         let writer = match number == self.last.number {
             true => Some(self.last.writer.clone()),
-            false => self.readable(number + 1).await?.map(|next| next.parent_writer),
+            false => self
+                .readable(number + 1)
+                .await?
+                .map(|next| next.parent_writer),
         };
         Ok(manifest.filter(|manifest| Some(&manifest.writer) == writer.as_ref()))
     }

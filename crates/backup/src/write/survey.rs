@@ -22,8 +22,12 @@ use crate::{Error, Selection, users};
 const OWN_PREFIXES: [&str; 3] = ["__klamm", "__remote_log_metadata", backups::TOPIC];
 
 /// Kafka's own topics, which are never copied.
-const INTERNAL_TOPICS: [&str; 4] =
-    ["__cluster_metadata", "__consumer_offsets", "__share_group_state", TRANSACTIONS_TOPIC];
+const INTERNAL_TOPICS: [&str; 4] = [
+    "__cluster_metadata",
+    "__consumer_offsets",
+    "__share_group_state",
+    TRANSACTIONS_TOPIC,
+];
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub(super) struct Survey {
@@ -54,18 +58,27 @@ pub(super) async fn take(
             draft.users = users;
             draft.unread.extend(unread);
         }
-        Err(error) => draft.problems.push(format!("the users cannot be read: {error}")),
+        Err(error) => draft
+            .problems
+            .push(format!("the users cannot be read: {error}")),
     }
     let began = Instant::now();
     loop {
         let mut topics = read_topics(admin, selection).await?;
         let problems = cut::read(admin, &mut topics, draft).await;
         let mut partitions = topics.values().flat_map(|topic| &topic.partitions);
-        let is_waiting =
-            partitions.any(|(_, range)| range.as_ref().is_err_and(|it| !it.contains("AUTHORIZATION")));
+        let is_waiting = partitions.any(|(_, range)| {
+            range
+                .as_ref()
+                .is_err_and(|it| !it.contains("AUTHORIZATION"))
+        });
         if !is_waiting || began.elapsed() > LEADER_PATIENCE {
             let unmatched = selection.unmatched(topics.keys().map(String::as_str));
-            draft.problems.extend(unmatched.iter().map(|name| format!("the cluster has no topic {name}")));
+            draft.problems.extend(
+                unmatched
+                    .iter()
+                    .map(|name| format!("the cluster has no topic {name}")),
+            );
             draft.problems.extend(problems);
             let taken_ms = klamm_operations::time::now_ms();
             if let Err(error) = check_rights(admin, selection, &topics, draft).await {
@@ -83,7 +96,9 @@ async fn read_definitions(admin: &Admin, draft: &mut Manifest) {
     let parts: [Part; 5] = [
         ("settings of brokers", |to, from| to.brokers = from.brokers),
         ("settings of groups", |to, from| to.groups = from.groups),
-        ("subscriptions to metrics", |to, from| to.client_metrics = from.client_metrics),
+        ("subscriptions to metrics", |to, from| {
+            to.client_metrics = from.client_metrics
+        }),
         ("ACLs", |to, from| to.acls = from.acls),
         ("quotas", |to, from| to.quotas = from.quotas),
     ];
@@ -98,39 +113,70 @@ async fn read_definitions(admin: &Admin, draft: &mut Manifest) {
     for (name, take) in parts {
         let mut like = Definitions::default();
         take(&mut like, all.clone());
-        match Definitions::read_like(definitions::Cluster { admin, registry: None }, &like).await {
+        match Definitions::read_like(
+            definitions::Cluster {
+                admin,
+                registry: None,
+            },
+            &like,
+        )
+        .await
+        {
             Ok(mut read) => {
                 draft.unread.append(&mut read.unread);
                 take(&mut draft.definitions, read);
             }
-            Err(error) => draft.problems.push(format!("the {name} cannot be read: {error}")),
+            Err(error) => draft
+                .problems
+                .push(format!("the {name} cannot be read: {error}")),
         }
     }
 }
 
-async fn read_topics(admin: &Admin, selection: &Selection) -> Result<BTreeMap<String, Surveyed>, Error> {
+async fn read_topics(
+    admin: &Admin,
+    selection: &Selection,
+) -> Result<BTreeMap<String, Surveyed>, Error> {
     let mut topics = cluster::topics(admin).await?;
     topics.retain(|name, _| selection.has(name) && !is_own(name));
     let names: Vec<_> = topics.keys().map(|name| &**name).collect();
-    let mut states =
-        cluster::configs(admin, &names, None, |configs| (is_copy(&configs), state_of(configs))).await?;
+    let mut states = cluster::configs(admin, &names, None, |configs| {
+        (is_copy(&configs), state_of(configs))
+    })
+    .await?;
     // A partition that moves has the replicas of both places.
-    let moves = admin.list_partition_reassignments(None).await.unwrap_or_default();
+    let moves = admin
+        .list_partition_reassignments(None)
+        .await
+        .unwrap_or_default();
     let surveyed = topics.values().map(|topic| {
         let replicas = topic.partitions.iter().map(|partition| {
             let moving = moves.get(&TopicPartition::new(&topic.name, partition.index));
             moving.map_or(partition.replicas.len(), |it| it.target().len())
         });
         let replicas = replicas.min().unwrap_or(1) as i16;
-        let state = states.remove(&*topic.name).unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
+        let state = states
+            .remove(&*topic.name)
+            .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
         let unread = match &state {
             Ok(_) => Ok(0..0),
             Err(code) => Err(format!("its settings cannot be read: {code}")),
         };
-        let partitions = cluster::partitions_of(topic).into_iter().map(|led| (led, unread.clone())).collect();
+        let partitions = cluster::partitions_of(topic)
+            .into_iter()
+            .map(|led| (led, unread.clone()))
+            .collect();
         let is_copy = state.as_ref().is_ok_and(|(is_copy, _)| *is_copy);
         let state = state.map(|(_, state)| TopicState { replicas, ..state });
-        (topic.name.to_string(), Surveyed { id: topic.id.to_string(), state, is_copy, partitions })
+        (
+            topic.name.to_string(),
+            Surveyed {
+                id: topic.id.to_string(),
+                state,
+                is_copy,
+                partitions,
+            },
+        )
     });
     Ok(surveyed.collect())
 }
@@ -144,7 +190,9 @@ async fn check_rights(
     draft: &mut Manifest,
 ) -> Result<(), Error> {
     let brokers = admin.describe_cluster(false).await?.brokers;
-    let asked = brokers.iter().map(|node| timeout(LEADER_PATIENCE, admin.describe_log_dirs(node.broker.id)));
+    let asked = brokers
+        .iter()
+        .map(|node| timeout(LEADER_PATIENCE, admin.describe_log_dirs(node.broker.id)));
     let mut unlisted = BTreeSet::new();
     let (mut has_answer, mut failure) = (false, Error::Cluster("no broker answers".to_owned()));
     for answer in join_all(asked).await.into_iter().flatten() {
@@ -153,7 +201,11 @@ async fn check_rights(
                 has_answer = true;
                 let replicas = directories.iter().flat_map(|directory| &directory.replicas);
                 let names = replicas.map(|replica| &*replica.partition.topic);
-                unlisted.extend(names.filter(|name| !visible.contains_key(*name)).map(str::to_owned));
+                unlisted.extend(
+                    names
+                        .filter(|name| !visible.contains_key(*name))
+                        .map(str::to_owned),
+                );
             }
             Err(error) => failure = error.into(),
         }
@@ -162,28 +214,43 @@ async fn check_rights(
         return Err(failure);
     }
     if unlisted.contains(TRANSACTIONS_TOPIC) && !cut::sees_all_transactions(admin).await? {
-        draft.committing.push("each transactional id that this user may not describe".to_owned());
+        draft
+            .committing
+            .push("each transactional id that this user may not describe".to_owned());
     }
-    unlisted.retain(|name| selection.has(name) && !is_own(name) && !INTERNAL_TOPICS.contains(&name.as_str()));
+    unlisted.retain(|name| {
+        selection.has(name) && !is_own(name) && !INTERNAL_TOPICS.contains(&name.as_str())
+    });
     if unlisted.is_empty() {
         return Ok(());
     }
     // Asking by name tells them from topics that were created or deleted in between.
-    let outcomes = admin.describe_topics(Vec::from_iter(unlisted)).await?.into_iter();
+    let outcomes = admin
+        .describe_topics(Vec::from_iter(unlisted))
+        .await?
+        .into_iter();
     let denied = outcomes.filter(|(_, outcome)| {
-        outcome.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        outcome
+            .as_ref()
+            .is_err_and(|refusal| refusal.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
     });
     // The options of a run replace the whole stored selection, so the advice repeats it.
     let (included, excluded) = selection.names();
-    let options =
-        included.iter().map(|name| ("topic", name)).chain(excluded.iter().map(|name| ("exclude", name)));
-    let stored: String = options.map(|(option, name)| format!(" --{option} {}", word(name))).collect();
+    let options = included
+        .iter()
+        .map(|name| ("topic", name))
+        .chain(excluded.iter().map(|name| ("exclude", name)));
+    let stored: String = options
+        .map(|(option, name)| format!(" --{option} {}", word(name)))
+        .collect();
     let sentence = |(name, _)| {
         format!(
             "topic {name} is left out: this user may not describe it; allow that, or add --exclude {name}{stored}"
         )
     };
-    draft.problems.extend(cluster::abridged(denied.map(sentence).collect()));
+    draft
+        .problems
+        .extend(cluster::abridged(denied.map(sentence).collect()));
     Ok(())
 }
 
@@ -193,18 +260,27 @@ pub(super) fn is_own(name: &str) -> bool {
 
 fn is_copy(configs: &Configs) -> bool {
     let has_value = |value: &str| !value.is_empty();
-    configs.iter().any(|config| config.name == MIRROR_STATE && config.value.as_deref().is_some_and(has_value))
+    configs
+        .iter()
+        .any(|config| config.name == MIRROR_STATE && config.value.as_deref().is_some_and(has_value))
 }
 
 fn state_of(configs: Configs) -> TopicState {
     let mut state = TopicState::default();
-    for config in configs.into_iter().filter(|config| definitions::is_managed(&config.name)) {
+    for config in configs
+        .into_iter()
+        .filter(|config| definitions::is_managed(&config.name))
+    {
         let settings = match config.config_source {
             TOPIC_SOURCE => &mut state.settings,
             _ if PINNED.contains(&&*config.name) => &mut state.inherited,
             _ => continue,
         };
-        settings.extend(config.value.map(|value| (config.name.into_owned(), value.into_owned())));
+        settings.extend(
+            config
+                .value
+                .map(|value| (config.name.into_owned(), value.into_owned())),
+        );
     }
     state
 }

@@ -24,12 +24,19 @@ impl Work {
 
     /// Reads the kernel's line: requests, merges, sectors and ticks of reads, then the same of writes.
     fn parse(line: &str) -> Option<Self> {
-        let numbers = line.split_ascii_whitespace().take(7).map(|number| number.parse::<u64>().ok());
-        let [reads, _, read, _, writes, _, written] = numbers.collect::<Option<Vec<_>>>()?[..] else {
+        let numbers = line
+            .split_ascii_whitespace()
+            .take(7)
+            .map(|number| number.parse::<u64>().ok());
+        let [reads, _, read, _, writes, _, written] = numbers.collect::<Option<Vec<_>>>()?[..]
+        else {
             return None;
         };
         let bytes = read.saturating_add(written).saturating_mul(SECTOR_BYTES);
-        Some(Self { requests: reads.saturating_add(writes), bytes })
+        Some(Self {
+            requests: reads.saturating_add(writes),
+            bytes,
+        })
     }
 }
 
@@ -41,10 +48,16 @@ impl Device {
     /// Returns the device of a file. `None` where there is none, as on NFS, ZFS or an overlay, or where it
     /// counts nothing.
     pub(crate) fn of(file: BorrowedFd<'_>) -> Option<Self> {
-        let number = std::fs::File::from(file.try_clone_to_owned().ok()?).metadata().ok()?.dev();
+        let number = std::fs::File::from(file.try_clone_to_owned().ok()?)
+            .metadata()
+            .ok()?
+            .dev();
         let (major, minor) = (number >> 8 & 0xfff, number & 0xff | number >> 12 & 0xf_ff00);
         let device = Self(format!("/sys/dev/block/{major}:{minor}/stat").into());
-        device.work().is_some_and(|work| work.requests > 0).then_some(device)
+        device
+            .work()
+            .is_some_and(|work| work.requests > 0)
+            .then_some(device)
     }
 
     pub(crate) fn work(&self) -> Option<Work> {
@@ -58,9 +71,14 @@ mod tests {
 
     #[test]
     fn reads_and_writes_are_summed() {
-        let line =
-            "     120       3     2048      77       30       9     1024      55        0     100     132\n";
-        assert_eq!(Work::parse(line), Some(Work { requests: 150, bytes: 3072 * 512 }));
+        let line = "     120       3     2048      77       30       9     1024      55        0     100     132\n";
+        assert_eq!(
+            Work::parse(line),
+            Some(Work {
+                requests: 150,
+                bytes: 3072 * 512
+            })
+        );
         assert_eq!(["", "1 2 3 4", "1 2 3 4 5 6 x"].map(Work::parse), [None; 3]);
     }
 }

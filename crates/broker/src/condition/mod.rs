@@ -34,7 +34,13 @@ pub(crate) enum DiskState {
 }
 
 impl DiskState {
-    pub(crate) const ALL: [Self; 5] = [Self::Well, Self::NearlyFull, Self::Slow, Self::Full, Self::Silent];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Well,
+        Self::NearlyFull,
+        Self::Slow,
+        Self::Full,
+        Self::Silent,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -130,7 +136,8 @@ impl Condition {
     }
 
     pub(crate) fn set_verdicts(&self, verdicts: Verdicts) {
-        self.verdicts.send_if_modified(|known| std::mem::replace(known, verdicts) != *known);
+        self.verdicts
+            .send_if_modified(|known| std::mem::replace(known, verdicts) != *known);
     }
 
     pub(crate) fn disks(&self) -> Vec<DiskReport> {
@@ -143,10 +150,24 @@ impl Condition {
 
     /// Returns a sentence for each thing that is wrong.
     pub(crate) fn troubles(&self) -> Vec<String> {
-        let disks = self.disks().into_iter().map(|disk| disk.trouble).filter(|trouble| !trouble.is_empty());
+        let disks = self
+            .disks()
+            .into_iter()
+            .map(|disk| disk.trouble)
+            .filter(|trouble| !trouble.is_empty());
         let verdicts = self.verdicts.borrow().clone();
-        let others = [(verdicts.is_stuck(), STUCK), (verdicts.is_unreachable, UNREACHABLE)];
-        disks.chain(others.into_iter().filter(|(is, _)| *is).map(|(_, text)| text.to_owned())).collect()
+        let others = [
+            (verdicts.is_stuck(), STUCK),
+            (verdicts.is_unreachable, UNREACHABLE),
+        ];
+        disks
+            .chain(
+                others
+                    .into_iter()
+                    .filter(|(is, _)| *is)
+                    .map(|(_, text)| text.to_owned()),
+            )
+            .collect()
     }
 
     pub(crate) fn hand_over(&self) -> &Arc<HandOver> {
@@ -171,7 +192,11 @@ impl Condition {
 
     /// Notes a follower's Fetch. One that names no partition and no session is a knock.
     pub(crate) fn note_fetch(&self, is_knock: bool) {
-        let flag = if is_knock { &self.has_knock } else { &self.has_fetch };
+        let flag = if is_knock {
+            &self.has_knock
+        } else {
+            &self.has_fetch
+        };
         // A store alone would move the cache line between the workers at each fetch.
         if !flag.load(Relaxed) {
             flag.store(true, Relaxed);
@@ -188,7 +213,10 @@ impl Condition {
 
     /// Returns whether a fetch, and whether a knock, has arrived since the last call.
     pub(crate) fn take_fetches(&self) -> (bool, bool) {
-        (self.has_fetch.swap(false, Relaxed), self.has_knock.swap(false, Relaxed))
+        (
+            self.has_fetch.swap(false, Relaxed),
+            self.has_knock.swap(false, Relaxed),
+        )
     }
 
     /// Returns for how long the other brokers have not reached this one, or 0 unless it counts as unreachable.
@@ -211,7 +239,10 @@ impl Condition {
 
     /// Whether a partition waits to be created in this log directory.
     pub(crate) fn refuses_partitions(&self, directory: &Path) -> bool {
-        self.refused_partitions.lock().iter().any(|path| path.starts_with(directory))
+        self.refused_partitions
+            .lock()
+            .iter()
+            .any(|path| path.starts_with(directory))
     }
 
     pub(crate) fn set_refused_partitions(&self, paths: Vec<PathBuf>) {
@@ -232,4 +263,5 @@ impl Condition {
 }
 
 pub(crate) const STUCK: &str = "a thread of this node hangs in a disk operation";
-pub(crate) const UNREACHABLE: &str = "this broker reaches the other brokers, but they do not reach it";
+pub(crate) const UNREACHABLE: &str =
+    "this broker reaches the other brokers, but they do not reach it";

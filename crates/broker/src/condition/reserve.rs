@@ -29,7 +29,9 @@ pub(crate) fn keep(
     let size = disk.metadata(&path).map_or(0, |found| found.size);
     // A volume whose size follows its use, as with ZFS, must not make each call a write.
     if size > wanted + wanted / 8 {
-        disk.open(&path, Access::Write)?.set_size(wanted).map(|()| true)
+        disk.open(&path, Access::Write)?
+            .set_size(wanted)
+            .map(|()| true)
     } else if size < wanted - wanted / 8 && space.usable_bytes >= 2 * wanted - size {
         disk.open(&path, access)?.allocate(wanted).map(|()| true)
     } else {
@@ -53,7 +55,12 @@ struct Reserve {
 impl ReserveDisk {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path, log_folder: &str) -> Self {
         let (dir, log_folder) = (dir.to_owned(), dir.join(log_folder));
-        Self(Arc::new(Reserve { disk, dir, log_folder, has_warned: AtomicBool::new(false) }))
+        Self(Arc::new(Reserve {
+            disk,
+            dir,
+            log_folder,
+            has_warned: AtomicBool::new(false),
+        }))
     }
 }
 
@@ -63,16 +70,24 @@ impl Reserve {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         match path.parent() {
             Some(folder) if folder == self.log_folder => !name.contains(".checkpoint."),
-            Some(folder) => folder == self.dir && name.starts_with("recovery-point-offset-checkpoint"),
+            Some(folder) => {
+                folder == self.dir && name.starts_with("recovery-point-offset-checkpoint")
+            }
             None => false,
         }
     }
 
-    fn retry<T>(&self, bytes: usize, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    fn retry<T>(
+        &self,
+        bytes: usize,
+        mut operation: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut needed = bytes as u64 + BLOCK_BYTES;
         loop {
             match operation() {
-                Err(error) if is_full(&error) && self.release(needed).unwrap_or(false) => needed *= 2,
+                Err(error) if is_full(&error) && self.release(needed).unwrap_or(false) => {
+                    needed *= 2
+                }
                 done => return done,
             }
         }
@@ -94,7 +109,10 @@ impl Reserve {
 }
 
 pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 impl Disk for ReserveDisk {
@@ -108,7 +126,11 @@ impl Disk for ReserveDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let rename = || self.0.disk.rename(from, to);
-        if self.0.serves(to) { self.0.retry(0, rename) } else { rename() }
+        if self.0.serves(to) {
+            self.0.retry(0, rename)
+        } else {
+            rename()
+        }
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
@@ -178,7 +200,8 @@ struct ReserveFile(Box<dyn File>, Arc<Reserve>);
 impl File for ReserveFile {
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let bytes = parts.iter().map(|part| part.len()).sum();
-        self.1.retry(bytes, || self.0.write_vectored_at(parts, position))
+        self.1
+            .retry(bytes, || self.0.write_vectored_at(parts, position))
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
@@ -226,14 +249,28 @@ mod tests {
         let (simulated, dir) = (SimulatedDisk::seeded(1), Path::new("/data"));
         simulated.set_capacity(5_000_000);
         let disk = ReserveDisk::new(Arc::new(simulated.clone()), dir, "metadata-0");
-        ["/data/metadata-0", "/data/t-0"].iter().for_each(|it| disk.create_dir(Path::new(it)).unwrap());
+        ["/data/metadata-0", "/data/t-0"]
+            .iter()
+            .for_each(|it| disk.create_dir(Path::new(it)).unwrap());
         let kept = || {
-            keep(&disk, dir, disk.space(dir).unwrap(), 1 << 20, Access::Create).unwrap();
+            keep(
+                &disk,
+                dir,
+                disk.space(dir).unwrap(),
+                1 << 20,
+                Access::Create,
+            )
+            .unwrap();
             disk.metadata(&dir.join(FILE_NAME)).unwrap().size
         };
         let write = |name: &str, bytes: usize| {
             let file = disk.open(&dir.join(name), Access::Create).unwrap();
-            write_all_at(&*file, &mut [IoSlice::new(&vec![1; bytes])], file.size().unwrap()).is_ok()
+            write_all_at(
+                &*file,
+                &mut [IoSlice::new(&vec![1; bytes])],
+                file.size().unwrap(),
+            )
+            .is_ok()
         };
         assert_eq!(kept(), 100_000);
         assert!(!write("t-0/0.log", 5_000_000) && !write("metadata-0/1.checkpoint.part", 10));

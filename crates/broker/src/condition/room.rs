@@ -24,8 +24,14 @@ impl Room {
         self.limit_bytes = free_bytes_min.min(space.total_bytes / 20);
         let full_bytes = FULL_DISK_BYTES.min(self.limit_bytes / 4);
         // Leaving a state takes more room than entering it, so that catching up does not bring it back at once.
-        let is_below =
-            |bytes, state| space.usable_bytes < if self.state >= state { with_margin(bytes) } else { bytes };
+        let is_below = |bytes, state| {
+            space.usable_bytes
+                < if self.state >= state {
+                    with_margin(bytes)
+                } else {
+                    bytes
+                }
+        };
         self.state = if is_below(full_bytes, DiskState::Full) {
             DiskState::Full
         } else if is_below(self.limit_bytes, DiskState::NearlyFull) {
@@ -34,7 +40,11 @@ impl Room {
             DiskState::Well
         };
         (self.space, self.measured_ms) = (Some(space), now_ms);
-        if self.samples.back().is_none_or(|(at_ms, _)| now_ms - at_ms >= GROWTH_SAMPLE_MS) {
+        if self
+            .samples
+            .back()
+            .is_none_or(|(at_ms, _)| now_ms - at_ms >= GROWTH_SAMPLE_MS)
+        {
             if self.samples.len() == GROWTH_SAMPLES_MAX {
                 self.samples.pop_front();
             }
@@ -60,7 +70,10 @@ impl Room {
         let Some((&(at_ms, usable_bytes), space)) = self.samples.front().zip(self.space) else {
             return (0, 0);
         };
-        (usable_bytes as i64 - space.usable_bytes as i64, self.measured_ms - at_ms)
+        (
+            usable_bytes as i64 - space.usable_bytes as i64,
+            self.measured_ms - at_ms,
+        )
     }
 }
 
@@ -73,12 +86,19 @@ mod tests {
     use super::DiskState::{Full, NearlyFull, Well};
     use super::*;
 
-    fn states<const N: usize>(total_mib: u64, limit_mib: u64, usable_mib: [u64; N]) -> [DiskState; N] {
+    fn states<const N: usize>(
+        total_mib: u64,
+        limit_mib: u64,
+        usable_mib: [u64; N],
+    ) -> [DiskState; N] {
         let mut room = Room::default();
         usable_mib.map(|mib| {
             room.measured(
                 0,
-                Space { total_bytes: total_mib << 20, usable_bytes: mib << 20 },
+                Space {
+                    total_bytes: total_mib << 20,
+                    usable_bytes: mib << 20,
+                },
                 limit_mib << 20,
             );
             room.state()
@@ -88,8 +108,15 @@ mod tests {
     #[test]
     fn a_disk_is_well_again_only_with_a_margin() {
         let expected = [Well, NearlyFull, Full, Full, NearlyFull, NearlyFull, Well];
-        assert_eq!(states(100_000, 1000, [1000, 999, 3, 5, 6, 1499, 1500]), expected);
-        assert_eq!(states(1000, 1000, [50, 49]), [Well, NearlyFull], "a small volume keeps 5 %");
+        assert_eq!(
+            states(100_000, 1000, [1000, 999, 3, 5, 6, 1499, 1500]),
+            expected
+        );
+        assert_eq!(
+            states(1000, 1000, [50, 49]),
+            [Well, NearlyFull],
+            "a small volume keeps 5 %"
+        );
         assert_eq!(states(1000, 0, [0]), [Well], "the setting turns it off");
     }
 
@@ -97,7 +124,10 @@ mod tests {
     fn growth_is_measured_over_a_bounded_time() {
         let mut room = Room::default();
         for minute in 0..1000 {
-            let space = Space { total_bytes: 1 << 40, usable_bytes: 1_000_000 - 10 * minute as u64 };
+            let space = Space {
+                total_bytes: 1 << 40,
+                usable_bytes: 1_000_000 - 10 * minute as u64,
+            };
             room.measured(minute * GROWTH_SAMPLE_MS, space, 0);
         }
         let minutes = GROWTH_SAMPLES_MAX as i64 - 1;

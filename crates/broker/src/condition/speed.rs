@@ -39,7 +39,10 @@ impl Speed {
 
     /// Whether the disk is sick, or has been late for a third of the time-out.
     pub(crate) fn is_suspect(&self, now_ms: i64, timeout_ms: i64) -> bool {
-        self.state != DiskState::Well || self.late_since_ms.is_some_and(|ms| now_ms - ms >= timeout_ms / 3)
+        self.state != DiskState::Well
+            || self
+                .late_since_ms
+                .is_some_and(|ms| now_ms - ms >= timeout_ms / 3)
     }
 
     /// A disk whose probes are prompt again is only doubtful. Disks recover from a shared fault at slightly different
@@ -73,7 +76,9 @@ impl Speed {
     }
 
     pub(crate) fn returned(&mut self, now_ms: i64, began_ms: i64, timeout_ms: i64) {
-        let waited_ms = self.late_since_ms.map_or(0, |late_since_ms| now_ms - began_ms.max(late_since_ms));
+        let waited_ms = self
+            .late_since_ms
+            .map_or(0, |late_since_ms| now_ms - began_ms.max(late_since_ms));
         if waited_ms > timeout_ms / 3 {
             // It is not silent any more, but may still be slow.
             self.state = self.state.min(DiskState::Slow);
@@ -90,9 +95,14 @@ impl Speed {
     /// A slow disk looks well as soon as its load has left, so each relapse doubles the wait.
     fn fall_sick(&mut self, now_ms: i64, state: DiskState) {
         if self.state == DiskState::Well {
-            let is_relapse = self.recovered_ms.is_some_and(|ms| now_ms - ms < DISK_RELAPSE_MS);
-            self.relapses =
-                if is_relapse { (self.relapses + 1).min(DISK_CALM_FACTOR_MAX.ilog2()) } else { 0 };
+            let is_relapse = self
+                .recovered_ms
+                .is_some_and(|ms| now_ms - ms < DISK_RELAPSE_MS);
+            self.relapses = if is_relapse {
+                (self.relapses + 1).min(DISK_CALM_FACTOR_MAX.ilog2())
+            } else {
+                0
+            };
         }
         self.state = self.state.max(state);
     }
@@ -121,7 +131,11 @@ mod tests {
                 self.work.requests += requests;
                 self.speed.waiting(
                     self.now_ms,
-                    Waiting { began_ms, is_writing, work: Some(self.work) },
+                    Waiting {
+                        began_ms,
+                        is_writing,
+                        work: Some(self.work),
+                    },
                     TIMEOUT_MS,
                 );
                 worst = worst.max(self.speed.state());
@@ -155,10 +169,21 @@ mod tests {
     fn a_disk_is_doubtful_on_its_way_down_and_on_its_way_up() {
         let mut speed = Speed::default();
         let mut health_at = |now_ms| {
-            speed.waiting(now_ms, Waiting { began_ms: 0, is_writing: true, work: None }, TIMEOUT_MS);
+            speed.waiting(
+                now_ms,
+                Waiting {
+                    began_ms: 0,
+                    is_writing: true,
+                    work: None,
+                },
+                TIMEOUT_MS,
+            );
             speed.health(now_ms, TIMEOUT_MS)
         };
-        assert_eq!([100, 500, 1500].map(&mut health_at), [Health::Well, Health::Doubtful, Health::Failed]);
+        assert_eq!(
+            [100, 500, 1500].map(&mut health_at),
+            [Health::Well, Health::Doubtful, Health::Failed]
+        );
         let recovery = [(2000, 0), (2100, 2000), (5100, 5000)].map(|(now_ms, began_ms)| {
             speed.returned(now_ms, began_ms, TIMEOUT_MS);
             speed.health(now_ms, TIMEOUT_MS)
@@ -169,12 +194,18 @@ mod tests {
     #[test]
     fn a_disk_that_does_little_and_is_late_again_and_again_is_slow() {
         let mut script = Script::default();
-        assert_eq!([(); 4].map(|()| script.probe(800, false, 1)), [Well, Well, Well, Slow]);
+        assert_eq!(
+            [(); 4].map(|()| script.probe(800, false, 1)),
+            [Well, Well, Well, Slow]
+        );
     }
 
     #[test]
     fn a_busy_disk_is_never_sick_however_long_a_probe_waits() {
         let mut script = Script::default();
-        assert_eq!([true, false].map(|is_writing| script.probe(60_000, is_writing, 10)), [Well; 2]);
+        assert_eq!(
+            [true, false].map(|is_writing| script.probe(60_000, is_writing, 10)),
+            [Well; 2]
+        );
     }
 }

@@ -65,7 +65,13 @@ pub(crate) enum Closed {
 
 /// Serves a connection until it ends or moves to another worker.
 pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
-    let Client { seat, peer, stream, unread, mut hang_ups } = client;
+    let Client {
+        seat,
+        peer,
+        stream,
+        unread,
+        mut hang_ups,
+    } = client;
     let (resetter, role) = (Resetter::of(&stream), peer.role);
     let mut connection = Connection::new(broker.clone(), seat, stream, peer, unread);
     let ended = {
@@ -78,28 +84,50 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     };
     let closed = match ended {
         Ok(place) => {
-            let Connection { seat, peer, stream, inbound, .. } = connection;
-            return Client { seat, peer, stream, unread: inbound.pending().to_vec(), hang_ups }
-                .move_to(broker, place);
+            let Connection {
+                seat,
+                peer,
+                stream,
+                inbound,
+                ..
+            } = connection;
+            return Client {
+                seat,
+                peer,
+                stream,
+                unread: inbound.pending().to_vec(),
+                hang_ups,
+            }
+            .move_to(broker, place);
         }
         Err(closed) => closed,
     };
     // Requests before the one that ends the connection are answered, as they are where they come one at a
     // time.
-    if matches!(closed, Closed::Unauthenticated | Closed::Request(RequestError::LoginFailed(_))) {
+    if matches!(
+        closed,
+        Closed::Unauthenticated | Closed::Request(RequestError::LoginFailed(_))
+    ) {
         // Whoever tries passwords gets few answers.
         tokio::time::sleep(connection.failed_login_delay()).await;
     }
-    if matches!(closed, Closed::Unauthenticated | Closed::Stopping | Closed::Frame(_) | Closed::Request(_)) {
+    if matches!(
+        closed,
+        Closed::Unauthenticated | Closed::Stopping | Closed::Frame(_) | Closed::Request(_)
+    ) {
         connection.send_what_is_ready().await;
     }
     connection.report(&closed);
-    broker.shared_partitions().disconnected(connection.peer.connection_id);
+    broker
+        .shared_partitions()
+        .disconnected(connection.peer.connection_id);
     if matches!(closed, Closed::ByPeer | Closed::Io(_)) {
         connection.tell_of_lost_broker();
     }
-    if matches!(closed, Closed::CutOff | Closed::Request(RequestError::CutOff))
-        && connection.peer.is_franz_go()
+    if matches!(
+        closed,
+        Closed::CutOff | Closed::Request(RequestError::CutOff)
+    ) && connection.peer.is_franz_go()
     {
         resetter.arm();
     }
@@ -107,7 +135,11 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
 
 /// Waits until the node ends the connection. Clients are cut once when it loses its cluster: their requests wait
 /// for what will not come, and a lost connection makes every client look for leaders and coordinators again.
-async fn hang_up(broker: &Broker, hang_ups: &mut watch::Receiver<()>, role: ListenerRole) -> Closed {
+async fn hang_up(
+    broker: &Broker,
+    hang_ups: &mut watch::Receiver<()>,
+    role: ListenerRole,
+) -> Closed {
     while !broker.is_stopping() && hang_ups.changed().await.is_ok() {
         if role == ListenerRole::Broker && !broker.is_stopping() {
             return Closed::CutOff;
@@ -152,15 +184,23 @@ enum Answer {
 }
 
 impl Connection {
-    fn new(broker: Arc<Broker>, seat: Seat, stream: Stream, peer: Arc<Peer>, unread: Vec<u8>) -> Self {
+    fn new(
+        broker: Arc<Broker>,
+        seat: Seat,
+        stream: Stream,
+        peer: Arc<Peer>,
+        unread: Vec<u8>,
+    ) -> Self {
         let (config, bounds) = (broker.config(), broker.environment().bounds());
-        let idle_limit = u64::try_from(config.connections_max_idle_ms).map_or(NEVER, Duration::from_millis);
+        let idle_limit =
+            u64::try_from(config.connections_max_idle_ms).map_or(NEVER, Duration::from_millis);
         let awaits_login = peer.session.awaits_login();
         let frame_bytes_max = match awaits_login {
             true => broker.security().config().sasl_server_max_receive_size,
             false => config.socket_request_max_bytes,
         };
-        let login_limit = awaits_login.then(|| idle_limit.min(Duration::from_millis(AUTHENTICATION_MS_MAX)));
+        let login_limit =
+            awaits_login.then(|| idle_limit.min(Duration::from_millis(AUTHENTICATION_MS_MAX)));
         Self {
             inbound: Inbound::resume(worker_pool(), frame_bytes_max.max(0) as usize, unread),
             peer,
@@ -186,8 +226,9 @@ impl Connection {
     /// Does all that can be done now. Ready when the connection has ended, or can move to another worker.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Place, Closed>> {
         self.try_poll(cx)?;
-        let is_done =
-            self.unanswered.is_empty() && self.outbound.pending_bytes() == 0 && !self.stream.has_unsent();
+        let is_done = self.unanswered.is_empty()
+            && self.outbound.pending_bytes() == 0
+            && !self.stream.has_unsent();
         match self.moving_to.filter(|_| is_done && self.muted.is_none()) {
             Some(place) => Poll::Ready(Ok(place)),
             None => self.poll_idle(cx).map(Err),
@@ -245,7 +286,9 @@ impl Connection {
     /// some are left.
     fn handle_frames(&mut self) -> Result<bool, Closed> {
         while self.may_handle() {
-            let Some(range) = self.inbound.next_frame()? else { return Ok(true) };
+            let Some(range) = self.inbound.next_frame()? else {
+                return Ok(true);
+            };
             self.handle_frame(range)?;
         }
         Ok(false)
@@ -255,10 +298,17 @@ impl Connection {
     /// does.
     fn poll_muted(&mut self, cx: &mut Context<'_>) {
         if let Some(until) = self.peer.muted_until.lock().take() {
-            let until = self.muted.as_ref().map_or(until, |wait| wait.deadline().max(until));
+            let until = self
+                .muted
+                .as_ref()
+                .map_or(until, |wait| wait.deadline().max(until));
             self.muted = Some(Box::pin(tokio::time::sleep_until(until)));
         }
-        if self.muted.as_mut().is_some_and(|wait| wait.as_mut().poll(cx).is_ready()) {
+        if self
+            .muted
+            .as_mut()
+            .is_some_and(|wait| wait.as_mut().poll(cx).is_ready())
+        {
             self.muted = None;
         }
     }
@@ -279,7 +329,13 @@ impl Connection {
         if let Some(spans) = self.broker.metrics().spans()
             && self.login_deadline.is_none()
         {
-            outcome = spans.trace(self.broker.metrics(), &self.peer, frame, self.last_read, outcome);
+            outcome = spans.trace(
+                self.broker.metrics(),
+                &self.peer,
+                frame,
+                self.last_read,
+                outcome,
+            );
         }
         match outcome {
             Outcome::Respond(response) if self.unanswered.is_empty() => self.queue(response),
@@ -301,13 +357,18 @@ impl Connection {
         }
         if self.login_deadline.is_some() && !self.peer.session.awaits_login() {
             self.login_deadline = None;
-            self.inbound.allow_frames(self.broker.config().socket_request_max_bytes.max(0) as usize);
+            self.inbound
+                .allow_frames(self.broker.config().socket_request_max_bytes.max(0) as usize);
         }
         Ok(())
     }
 
     fn failed_login_delay(&self) -> Duration {
-        let delay_ms = self.broker.security().config().connection_failed_authentication_delay_ms;
+        let delay_ms = self
+            .broker
+            .security()
+            .config()
+            .connection_failed_authentication_delay_ms;
         Duration::from_millis(delay_ms.max(0) as u64)
     }
 
@@ -315,8 +376,12 @@ impl Connection {
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
         for at in 0..self.unanswered.len() {
             let answer = &mut self.unanswered[at];
-            let (Answer::Waiting(waiting) | Answer::Holding(waiting)) = answer else { continue };
-            let Poll::Ready(response) = waiting.as_mut().poll(cx) else { continue };
+            let (Answer::Waiting(waiting) | Answer::Holding(waiting)) = answer else {
+                continue;
+            };
+            let Poll::Ready(response) = waiting.as_mut().poll(cx) else {
+                continue;
+            };
             let response = match response {
                 Ok(response) => response,
                 Err(fault) => {
@@ -338,12 +403,24 @@ impl Connection {
     }
 
     fn queue(&mut self, response: Response) {
-        let Response { bytes, slices, api, received_at, error_codes } = response;
-        self.broker.metrics().answered(api, received_at.elapsed(), &error_codes);
+        let Response {
+            bytes,
+            slices,
+            api,
+            received_at,
+            error_codes,
+        } = response;
+        self.broker
+            .metrics()
+            .answered(api, received_at.elapsed(), &error_codes);
         let record_bytes: usize = slices.iter().map(|(_, slice)| slice.length).sum();
         self.peer.meter.answered(bytes.len() + record_bytes);
         if record_bytes > 0 && self.peer.meter.is_follower() {
-            self.broker.replicas().counts().replicated_out.fetch_add(record_bytes as u64, Relaxed);
+            self.broker
+                .replicas()
+                .counts()
+                .replicated_out
+                .fetch_add(record_bytes as u64, Relaxed);
         }
         let mut sent = 0;
         for (at, slice) in slices {
@@ -356,7 +433,9 @@ impl Connection {
 
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
         while self.idle.as_mut().poll(cx).is_ready() {
-            let deadline = self.login_deadline.unwrap_or(self.last_active + self.idle_limit);
+            let deadline = self
+                .login_deadline
+                .unwrap_or(self.last_active + self.idle_limit);
             if deadline <= Instant::now() {
                 return Poll::Ready(Closed::Idle);
             }

@@ -15,7 +15,9 @@ use crate::security::peer::Peer;
 /// refused or gone.
 pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> Option<Stream> {
     let security = broker.security().listener(&peer.listener)?;
-    let Some(tls) = &security.tls else { return Some(stream) };
+    let Some(tls) = &security.tls else {
+        return Some(stream);
+    };
     let idle_ms = u64::try_from(broker.config().connections_max_idle_ms).unwrap_or(u64::MAX);
     let limit = Duration::from_millis(AUTHENTICATION_MS_MAX.min(idle_ms));
     let accepted = tokio::time::timeout(limit, Box::pin(tls.acceptor.accept(stream))).await;
@@ -28,7 +30,8 @@ pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> 
         .ok()?;
     if let Some(subject) = subject.filter(|_| !security.protocol.has_sasl()) {
         let principal = tls.principal(&subject);
-        let principal = principal.inspect_err(|error| audit.failed_login(peer, "TLS", Some(&subject), error));
+        let principal =
+            principal.inspect_err(|error| audit.failed_login(peer, "TLS", Some(&subject), error));
         peer.session = Session::begin(Some(&security), principal.ok()?);
     }
     Some(stream)

@@ -59,12 +59,17 @@ pub(crate) async fn accept_all(
                 }
             }
             Ok(accepted) => {
-                let Some(accepted) = pacer.admit(broker.security(), broker.connections(), accepted).await
+                let Some(accepted) = pacer
+                    .admit(broker.security(), broker.connections(), accepted)
+                    .await
                 else {
                     continue;
                 };
                 if is_limited {
-                    broker.connections().place(|| connections_max(&broker)).await;
+                    broker
+                        .connections()
+                        .place(|| connections_max(&broker))
+                        .await;
                 }
                 let admitted = admit(&broker, accepted.peer, is_limited);
                 hand_over(&broker, accepted, admitted, (&name, role), next_number);
@@ -116,7 +121,9 @@ fn hand_over(
     };
     let note = move |broker: &Broker, peer: &Peer, cutter| {
         if role == ListenerRole::Broker {
-            broker.open_connections().insert(connection_id, peer.meter.clone(), cutter);
+            broker
+                .open_connections()
+                .insert(connection_id, peer.meter.clone(), cutter);
         }
     };
     // The worker may be stuck already, and never take the connection.
@@ -128,21 +135,37 @@ fn hand_over(
     } else {
         broker.environment().worker_for(number, Instant::now())
     };
-    broker.clone().environment().spawn(place, move || async move {
-        let seat = Seat { _permit: permit, number, place };
-        let sizes = broker.socket_buffers();
-        match accepted.attach(sizes) {
-            Ok(stream) => {
-                note(&broker, &peer, stream.cutter().or(cutter));
-                if let Some(stream) = handshake::secure(&broker, stream, &mut peer).await {
-                    let (peer, hang_ups) = (Arc::new(peer), broker.hang_ups());
-                    connection::serve(broker, Client { seat, peer, stream, unread: Vec::new(), hang_ups })
+    broker
+        .clone()
+        .environment()
+        .spawn(place, move || async move {
+            let seat = Seat {
+                _permit: permit,
+                number,
+                place,
+            };
+            let sizes = broker.socket_buffers();
+            match accepted.attach(sizes) {
+                Ok(stream) => {
+                    note(&broker, &peer, stream.cutter().or(cutter));
+                    if let Some(stream) = handshake::secure(&broker, stream, &mut peer).await {
+                        let (peer, hang_ups) = (Arc::new(peer), broker.hang_ups());
+                        connection::serve(
+                            broker,
+                            Client {
+                                seat,
+                                peer,
+                                stream,
+                                unread: Vec::new(),
+                                hang_ups,
+                            },
+                        )
                         .await;
+                    }
                 }
+                Err(error) => tracing::warn!("cannot serve the connection from {address}: {error}"),
             }
-            Err(error) => tracing::warn!("cannot serve the connection from {address}: {error}"),
-        }
-    });
+        });
 }
 
 fn admit(
@@ -159,7 +182,15 @@ fn admit(
         broker.connections().give_back();
     }
     let connection_id = admitted?;
-    Ok((connection_id, ConnectionPermit { broker: broker.clone(), connection_id, ip, is_limited }))
+    Ok((
+        connection_id,
+        ConnectionPermit {
+            broker: broker.clone(),
+            connection_id,
+            ip,
+            is_limited,
+        },
+    ))
 }
 
 /// Opens a listening socket with an error that names the listener and its address. A socket gets its
@@ -171,10 +202,17 @@ pub(crate) async fn open(
     backlog: u32,
 ) -> Result<Box<dyn Listener>, ListenError> {
     let (network, (done, opened)) = (environment.network.clone(), oneshot::channel());
-    environment
-        .spawn(Place::Watch, move || async move { _ = done.send(network.listen(address, backlog).await) });
-    let opened = opened.await.unwrap_or_else(|_| Err(io::Error::other(ExecutorStopped)));
-    opened.map_err(|error| ListenError { name: name.to_owned(), address, error })
+    environment.spawn(Place::Watch, move || async move {
+        _ = done.send(network.listen(address, backlog).await)
+    });
+    let opened = opened
+        .await
+        .unwrap_or_else(|_| Err(io::Error::other(ExecutorStopped)));
+    opened.map_err(|error| ListenError {
+        name: name.to_owned(),
+        address,
+        error,
+    })
 }
 
 /// A listener cannot be opened.

@@ -43,20 +43,27 @@ impl Client {
     /// Has another worker serve the connection from now on.
     pub(super) fn move_to(mut self, broker: Arc<Broker>, place: Place) {
         self.seat.place = place;
-        broker.clone().environment().spawn(place, move || async move {
-            // After an error the stream reads as closed, so the connection ends in the usual way.
-            if let Err(error) = self.stream.move_to_this_thread() {
-                tracing::warn!("cannot serve the connection from {} any longer: {error}", self.peer.address);
-                self.unread.clear();
-            }
-            if let (Some(cutter), ListenerRole::Broker) = (self.stream.cutter(), self.peer.role) {
-                broker.open_connections().insert(
-                    self.peer.connection_id,
-                    self.peer.meter.clone(),
-                    Some(cutter),
-                );
-            }
-            connection::serve(broker, self).await;
-        });
+        broker
+            .clone()
+            .environment()
+            .spawn(place, move || async move {
+                // After an error the stream reads as closed, so the connection ends in the usual way.
+                if let Err(error) = self.stream.move_to_this_thread() {
+                    tracing::warn!(
+                        "cannot serve the connection from {} any longer: {error}",
+                        self.peer.address
+                    );
+                    self.unread.clear();
+                }
+                if let (Some(cutter), ListenerRole::Broker) = (self.stream.cutter(), self.peer.role)
+                {
+                    broker.open_connections().insert(
+                        self.peer.connection_id,
+                        self.peer.meter.clone(),
+                        Some(cutter),
+                    );
+                }
+                connection::serve(broker, self).await;
+            });
     }
 }

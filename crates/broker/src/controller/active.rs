@@ -51,7 +51,9 @@ impl Driver {
     /// dropped, which its caller sees as NOT_CONTROLLER.
     pub(super) fn decide(&mut self, cause: Cause, request: Decide) -> Result<(), DriverError> {
         let now_ms = self.now_ms();
-        let Some(controller) = &mut self.controller else { return Ok(()) };
+        let Some(controller) = &mut self.controller else {
+            return Ok(());
+        };
         let random = self.parts.environment.random.clone();
         let mut step = Step {
             now_ms,
@@ -65,7 +67,9 @@ impl Driver {
     /// Fences a broker whose session has expired, or else runs the periodic elections that are due.
     pub(super) fn decide_what_is_due(&mut self) -> Result<(), DriverError> {
         let now_ms = self.now_ms();
-        let Some(controller) = &self.controller else { return Ok(()) };
+        let Some(controller) = &self.controller else {
+            return Ok(());
+        };
         if let Some(overdue) = controller.overdue_broker(now_ms) {
             let records = controller.fence_overdue(overdue).records;
             return self.append_because(Cause::Overdue { broker_id: overdue }, records, None);
@@ -82,10 +86,16 @@ impl Driver {
     /// Writes a no-op record, so that a node which has fallen behind can be told from an idle
     /// cluster. A controller that is the only node writes none.
     fn end_idleness(&mut self, now_ms: i64) -> Result<(), DriverError> {
-        let Some(controller) = &self.controller else { return Ok(()) };
+        let Some(controller) = &self.controller else {
+            return Ok(());
+        };
         let own_id = self.parts.quorum.local().key.id;
         let is_alone = self.parts.quorum.current_voters().len() == 1
-            && controller.image().cluster.brokers().all(|broker| broker.id == own_id);
+            && controller
+                .image()
+                .cluster
+                .brokers()
+                .all(|broker| broker.id == own_id);
         self.parts.noop_records.begin(now_ms);
         if is_alone {
             return Ok(());
@@ -104,12 +114,20 @@ impl Driver {
         let is_voter_alone = self.parts.quorum.current_voters().len() == 1;
         // The start and the stop of a node that is alone need no explanation. That it fences itself does.
         let is_worth_telling = |controller: &&Controller| {
-            let has_others = controller.image().cluster.brokers().any(|broker| broker.id != own_id);
+            let has_others = controller
+                .image()
+                .cluster
+                .brokers()
+                .any(|broker| broker.id != own_id);
             !is_voter_alone || has_others || matches!(cause, Cause::Overdue { .. })
         };
         if let Some(controller) = self.controller.as_ref().filter(is_worth_telling) {
             let end_offset = self.parts.quorum.log().end_offset + records.len() as i64;
-            self.explanations.appended(end_offset, cause, Changes::of(controller.image(), &records));
+            self.explanations.appended(
+                end_offset,
+                cause,
+                Changes::of(controller.image(), &records),
+            );
         }
         self.append(records, answer)
     }
@@ -117,24 +135,36 @@ impl Driver {
     /// Tells the events that are due.
     pub(super) fn explain(&mut self) {
         let (high_watermark, now_ms) = (self.parts.quorum.high_watermark(), self.now_ms());
-        let events = self.explanations.due(high_watermark, now_ms, self.parts.status.elections());
-        events.into_iter().for_each(|event| self.parts.events.tell(self.timestamp_ms(), event));
+        let events = self
+            .explanations
+            .due(high_watermark, now_ms, self.parts.status.elections());
+        events
+            .into_iter()
+            .for_each(|event| self.parts.events.tell(self.timestamp_ms(), event));
     }
 
     pub(super) fn end_explanations(&mut self) {
         let events = self.explanations.end();
-        events.into_iter().for_each(|event| self.parts.events.tell(self.timestamp_ms(), event));
+        events
+            .into_iter()
+            .for_each(|event| self.parts.events.tell(self.timestamp_ms(), event));
     }
 
     fn tell_of_takeover(&mut self, epoch: i32) {
         let own_id = self.parts.quorum.local().key.id;
-        let reason = match self.former_leader.replace(FormerLeader { id: own_id, end: LeadEnd::Own }) {
+        let reason = match self.former_leader.replace(FormerLeader {
+            id: own_id,
+            end: LeadEnd::Own,
+        }) {
             Some(FormerLeader { id, end }) => format!("controller {id} {}", end.text()),
             None => "no other was active".to_owned(),
         };
         if self.parts.quorum.current_voters().len() > 1 {
             let text = format!("controller {own_id} is elected in epoch {epoch}, because {reason}");
-            self.parts.events.tell(self.timestamp_ms(), Event::new(EventKind::Controller, own_id, &text));
+            self.parts.events.tell(
+                self.timestamp_ms(),
+                Event::new(EventKind::Controller, own_id, &text),
+            );
         }
     }
 
@@ -159,17 +189,37 @@ impl Driver {
     }
 
     /// False when this node does not lead, and nothing was appended.
-    fn append_records(&mut self, records: Vec<MetadataRecord<'static>>) -> Result<bool, DriverError> {
+    fn append_records(
+        &mut self,
+        records: Vec<MetadataRecord<'static>>,
+    ) -> Result<bool, DriverError> {
         let (now_ms, timestamp_ms) = (self.now_ms(), self.timestamp_ms());
-        let Some(controller) = &mut self.controller else { return Ok(false) };
+        let Some(controller) = &mut self.controller else {
+            return Ok(false);
+        };
         let version = controller.image().metadata_version();
-        let Ok(slot) = self.parts.quorum.append(records.len()) else { return Ok(false) };
-        let bytes = encode_metadata_batch(slot.base_offset, slot.epoch, timestamp_ms, &records, version)?;
+        let Ok(slot) = self.parts.quorum.append(records.len()) else {
+            return Ok(false);
+        };
+        let bytes = encode_metadata_batch(
+            slot.base_offset,
+            slot.epoch,
+            timestamp_ms,
+            &records,
+            version,
+        )?;
         self.parts.log.append(&bytes, slot.epoch, timestamp_ms)?;
         self.parts.noop_records.begin(now_ms);
         // The controller applies its records before they are committed, so that the next decision
         // builds on them.
-        controller.apply_all(Appended { offset: slot.base_offset, timestamp_ms, now_ms }, &records)?;
+        controller.apply_all(
+            Appended {
+                offset: slot.base_offset,
+                timestamp_ms,
+                now_ms,
+            },
+            &records,
+        )?;
         self.uncommitted.push_back(LogBatch {
             base_offset: slot.base_offset,
             last_offset: slot.base_offset + records.len() as i64 - 1,
@@ -189,7 +239,10 @@ impl Driver {
                 tracing::info!("the controller of this node is no longer active");
             }
             if let Leadership::Following { leader_id, .. } = leadership {
-                self.former_leader = Some(FormerLeader { id: leader_id, end: LeadEnd::Silent });
+                self.former_leader = Some(FormerLeader {
+                    id: leader_id,
+                    end: LeadEnd::Silent,
+                });
             }
             self.end_explanations();
             // The next leader may still commit these decisions, so their callers learn only
@@ -206,8 +259,16 @@ impl Driver {
             self.parts.min_insync_replicas,
         );
         let quorum_node_ids = self.parts.quorum.current_voters().ids().collect();
-        let config = ControllerConfig { quorum_node_ids, ..self.parts.controller_config.clone() };
-        self.controller = Some(Controller::new(config, self.parts.rules.clone(), image, now_ms));
+        let config = ControllerConfig {
+            quorum_node_ids,
+            ..self.parts.controller_config.clone()
+        };
+        self.controller = Some(Controller::new(
+            config,
+            self.parts.rules.clone(),
+            image,
+            now_ms,
+        ));
         self.parts.elections.begin(now_ms);
         self.parts.noop_records.begin(now_ms);
         self.append(first, None)

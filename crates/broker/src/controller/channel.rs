@@ -6,10 +6,11 @@ use std::time::Duration;
 use klamm_controller::{Controller, Decision, Step, is_leaving};
 use klamm_protocol::extensions::{ReportHealthRequest, ReportHealthResponse};
 use klamm_protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
-    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
-    BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
-    ControllerRegistrationRequest, ControllerRegistrationResponse, CreateTopicsRequest, CreateTopicsResponse,
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
+    AlterPartitionResponse, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
+    BrokerRegistrationResponse, ControllerRegistrationRequest, ControllerRegistrationResponse,
+    CreateTopicsRequest, CreateTopicsResponse,
 };
 use klamm_protocol::{ApiKey, ErrorCode, Request};
 use parking_lot::Mutex;
@@ -28,7 +29,11 @@ const RETRY_MS: u64 = 50;
 /// over the wire or not.
 pub(crate) trait ControllerRequest: Request + Clone + Send + 'static {
     /// The controller's decision.
-    fn decide(&self, controller: &mut Controller, step: &mut Step<'_>) -> Decision<Self::Response<'static>>;
+    fn decide(
+        &self,
+        controller: &mut Controller,
+        step: &mut Step<'_>,
+    ) -> Decision<Self::Response<'static>>;
 
     /// The cause that the events of the decision name.
     fn cause(&self) -> Cause {
@@ -64,7 +69,11 @@ pub(crate) struct ControllerClient {
 
 impl ControllerClient {
     pub(crate) fn new(node: Arc<Node>, handle: ControllerHandle, controllers: Peers) -> Self {
-        Self { node, handle, controllers }
+        Self {
+            node,
+            handle,
+            controllers,
+        }
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {
@@ -107,7 +116,11 @@ impl ControllerClient {
             // If no controller was known, nobody was asked. The search for one has the reasons then.
             let last = last.into_inner().map(|error| error.to_string());
             let last = last.or_else(|| self.controllers.dialer().last_errors());
-            ControllerUnavailable { api: R::KEY, after_ms, last }
+            ControllerUnavailable {
+                api: R::KEY,
+                after_ms,
+                last,
+            }
         })
     }
 
@@ -130,7 +143,8 @@ impl ControllerClient {
                     },
                     _ = active.changed() => continue,
                 }
-                let _ = tokio::time::timeout(Duration::from_millis(RETRY_MS), active.changed()).await;
+                let _ =
+                    tokio::time::timeout(Duration::from_millis(RETRY_MS), active.changed()).await;
             }
         };
         tokio::time::timeout_at(deadline, asking).await.ok()
@@ -145,12 +159,16 @@ impl ControllerClient {
     ) -> Result<Option<R::Response<'static>>, PeerError> {
         if controller.is_here {
             let cause = request.cause();
-            let decide =
-                move |controller: &mut Controller, step: &mut Step<'_>| request.decide(controller, step);
+            let decide = move |controller: &mut Controller, step: &mut Step<'_>| {
+                request.decide(controller, step)
+            };
             return Ok(self.handle.decide_because(cause, decide).await.ok());
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        let response = self.controllers.call(&controller.host, controller.port, &request, left).await?;
+        let response = self
+            .controllers
+            .call(&controller.host, controller.port, &request, left)
+            .await?;
         Ok(Some(response).filter(|response| R::error_code(response) != ErrorCode::NOT_CONTROLLER))
     }
 }
@@ -166,8 +184,15 @@ impl ControllerRequest for CreateTopicsRequest<'static> {
     }
 
     fn error_code(response: &CreateTopicsResponse<'_>) -> ErrorCode {
-        let is_refused = response.topics.iter().any(|topic| topic.error_code == ErrorCode::NOT_CONTROLLER);
-        if is_refused { ErrorCode::NOT_CONTROLLER } else { ErrorCode::NONE }
+        let is_refused = response
+            .topics
+            .iter()
+            .any(|topic| topic.error_code == ErrorCode::NOT_CONTROLLER);
+        if is_refused {
+            ErrorCode::NOT_CONTROLLER
+        } else {
+            ErrorCode::NONE
+        }
     }
 }
 
@@ -216,8 +241,14 @@ node_requests! {
 }
 
 fn isr_cause(request: &AlterPartitionRequest) -> Cause {
-    let (broker_id, first) =
-        (request.broker_id, request.topics.iter().flat_map(|topic| &topic.partitions).next());
+    let (broker_id, first) = (
+        request.broker_id,
+        request
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .next(),
+    );
     if first.is_some_and(|proposal| is_leaving(broker_id, proposal)) {
         Cause::Sick { broker_id }
     } else {
@@ -228,8 +259,13 @@ fn isr_cause(request: &AlterPartitionRequest) -> Cause {
 fn heartbeat_cause(request: &BrokerHeartbeatRequest) -> Cause {
     let broker_id = request.broker_id;
     match request {
-        BrokerHeartbeatRequest { want_shut_down: true, .. } => Cause::Stop { broker_id },
-        BrokerHeartbeatRequest { want_fence: true, .. } => Cause::Sick { broker_id },
+        BrokerHeartbeatRequest {
+            want_shut_down: true,
+            ..
+        } => Cause::Stop { broker_id },
+        BrokerHeartbeatRequest {
+            want_fence: true, ..
+        } => Cause::Sick { broker_id },
         _ if !request.offline_log_dirs.is_empty() => Cause::FailedDirectory { broker_id },
         _ => Cause::Heartbeat { broker_id },
     }

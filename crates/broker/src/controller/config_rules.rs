@@ -43,7 +43,9 @@ impl ConfigRules for NodeConfigRules {
     ) -> Result<(), String> {
         let stored = |resource: &ConfigResource| values(stored.of(resource).into_iter().flatten());
         let current = stored(resource);
-        let (layers, _) = self.layers.with_dynamic(&stored(&ConfigResource::all_brokers()), &Values::new());
+        let (layers, _) = self
+            .layers
+            .with_dynamic(&stored(&ConfigResource::all_brokers()), &Values::new());
         let defaults = TopicConfig::defaults(&layers);
         let altered = match resource.kind {
             ConfigResourceType::Topic => Resource::Topic(&defaults),
@@ -53,11 +55,16 @@ impl ConfigRules for NodeConfigRules {
             ConfigResourceType::Group => Resource::Group(&layers),
             ConfigResourceType::ClientMetrics => Resource::ClientMetrics,
             ConfigResourceType::BrokerLogger | ConfigResourceType::Other(_) => {
-                return Err(format!("resources of type {} have no settings", resource.kind.code()));
+                return Err(format!(
+                    "resources of type {} have no settings",
+                    resource.kind.code()
+                ));
             }
         };
         let changes: Vec<_> = changes.iter().map(change).collect();
-        alter::incremental(altered, &current, &changes).map(|_| ()).map_err(|error| error.to_string())
+        alter::incremental(altered, &current, &changes)
+            .map(|_| ())
+            .map_err(|error| error.to_string())
     }
 
     fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool {
@@ -72,7 +79,10 @@ impl ConfigRules for NodeConfigRules {
             ConfigResourceType::ClientMetrics => describe::client_metrics(&Values::new()),
             _ => describe::broker(&self.layers),
         };
-        entries.into_iter().find(|entry| entry.name == name).and_then(|entry| entry.value)
+        entries
+            .into_iter()
+            .find(|entry| entry.name == name)
+            .and_then(|entry| entry.value)
     }
 
     fn number(&self, name: &str, text: &str) -> Option<i64> {
@@ -95,7 +105,9 @@ impl ConfigRules for NodeConfigRules {
         node: &ConfigMap,
         cluster: &ConfigMap,
     ) -> Vec<EffectiveConfig> {
-        let (layers, _) = self.layers.with_dynamic(&values(cluster.iter()), &values(node.iter()));
+        let (layers, _) = self
+            .layers
+            .with_dynamic(&values(cluster.iter()), &values(node.iter()));
         let entries = describe::topic(&layers, &values(overrides.iter()));
         let effective = entries.into_iter().map(|entry| EffectiveConfig {
             source: entry.source.code(),
@@ -109,13 +121,23 @@ impl ConfigRules for NodeConfigRules {
 }
 
 fn change<'c>((name, value): (&'c Arc<str>, &'c Option<Arc<str>>)) -> Change<'c> {
-    let operation = if value.is_some() { Operation::Set } else { Operation::Delete };
-    Change { name, operation, value: value.as_deref() }
+    let operation = if value.is_some() {
+        Operation::Set
+    } else {
+        Operation::Delete
+    };
+    Change {
+        name,
+        operation,
+        value: value.as_deref(),
+    }
 }
 
 /// Settings as the table takes them.
 pub(crate) fn values<'a>(settings: impl Iterator<Item = (&'a Arc<str>, &'a Arc<str>)>) -> Values {
-    settings.map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    settings
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect()
 }
 
 #[cfg(test)]
@@ -143,16 +165,30 @@ mod tests {
                 name: name.into(),
                 value: Some(value.into()),
             };
-            image.replay(&MetadataRecord::Config(record), &mut MetadataDelta::default()).unwrap();
+            image
+                .replay(
+                    &MetadataRecord::Config(record),
+                    &mut MetadataDelta::default(),
+                )
+                .unwrap();
         }
         image.configs
     }
 
-    fn is_accepted(stored: &ConfigsImage, resource: (i8, &str), name: &str, value: Option<&str>) -> bool {
-        let resource =
-            ConfigResource { kind: ConfigResourceType::from_code(resource.0), name: resource.1.into() };
+    fn is_accepted(
+        stored: &ConfigsImage,
+        resource: (i8, &str),
+        name: &str,
+        value: Option<&str>,
+    ) -> bool {
+        let resource = ConfigResource {
+            kind: ConfigResourceType::from_code(resource.0),
+            name: resource.1.into(),
+        };
         let changes = ConfigChanges::from([(name.into(), value.map(Into::into))]);
-        NodeConfigRules::new(Layers::default()).validate(stored, &resource, &changes, false).is_ok()
+        NodeConfigRules::new(Layers::default())
+            .validate(stored, &resource, &changes, false)
+            .is_ok()
     }
 
     /// A controller that took `2 ` for 1 would remember no eligible leaders.
@@ -160,7 +196,10 @@ mod tests {
     fn the_controller_reads_values_as_brokers_do() {
         let rules = NodeConfigRules::new(Layers::default());
         assert_eq!(rules.number("min.insync.replicas", "2 "), Some(2));
-        assert_eq!(rules.boolean("unclean.leader.election.enable", " TRUE"), Some(true));
+        assert_eq!(
+            rules.boolean("unclean.leader.election.enable", " TRUE"),
+            Some(true)
+        );
     }
 
     #[test]
@@ -199,8 +238,14 @@ mod tests {
             (GROUP, ("consumer.session.timeout.ms", "50000")),
         ];
         for (resource, (name, value)) in known {
-            assert!(is_accepted(&stored, resource, name, Some(value)), "{resource:?} {name}={value}");
-            assert!(is_accepted(&stored, resource, unknown.0, None), "{resource:?}: removed");
+            assert!(
+                is_accepted(&stored, resource, name, Some(value)),
+                "{resource:?} {name}={value}"
+            );
+            assert!(
+                is_accepted(&stored, resource, unknown.0, None),
+                "{resource:?}: removed"
+            );
             // Brokers' settings may be those of plug-ins, as in Kafka.
             let may_be_unknown = resource == ALL || resource == BROKER;
             let set_anew = is_accepted(&stored, resource, unknown.0, Some("2"));

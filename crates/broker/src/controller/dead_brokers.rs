@@ -33,20 +33,34 @@ pub(crate) struct Incarnation {
 /// A connection has ended over which a broker's heartbeats came.
 pub(crate) fn connection_ended(client: &Arc<ControllerClient>, incarnation: Incarnation) {
     let losing = client.clone();
-    client.node().environment().spawn(Place::Control, move || async move {
-        let is_enabled = losing.node().config().klamm_dead_broker_detection_enable;
-        if lose_contact(&losing, incarnation).await.is_ok() && is_enabled {
-            fence_if_dead(&losing, incarnation).await;
-        }
-    });
+    client
+        .node()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            let is_enabled = losing.node().config().klamm_dead_broker_detection_enable;
+            if lose_contact(&losing, incarnation).await.is_ok() && is_enabled {
+                fence_if_dead(&losing, incarnation).await;
+            }
+        });
 }
 
-async fn lose_contact(client: &ControllerClient, incarnation: Incarnation) -> Result<(), Unavailable> {
-    let Incarnation { broker_id, broker_epoch } = incarnation;
-    let noted = client.handle().decide_because(Cause::Upkeep, move |controller, _| {
-        controller.lose_contact(broker_id, broker_epoch);
-        Decision { records: Vec::new(), response: () }
-    });
+async fn lose_contact(
+    client: &ControllerClient,
+    incarnation: Incarnation,
+) -> Result<(), Unavailable> {
+    let Incarnation {
+        broker_id,
+        broker_epoch,
+    } = incarnation;
+    let noted = client
+        .handle()
+        .decide_because(Cause::Upkeep, move |controller, _| {
+            controller.lose_contact(broker_id, broker_epoch);
+            Decision {
+                records: Vec::new(),
+                response: (),
+            }
+        });
     noted.await
 }
 
@@ -54,7 +68,10 @@ async fn lose_contact(client: &ControllerClient, incarnation: Incarnation) -> Re
 pub(crate) async fn look_on_takeover(client: Arc<ControllerClient>) {
     let mut active = client.handle().active_controller();
     while active.changed().await.is_ok() {
-        let is_here = active.borrow_and_update().as_ref().is_some_and(|active| active.is_here);
+        let is_here = active
+            .borrow_and_update()
+            .as_ref()
+            .is_some_and(|active| active.is_here);
         if is_here {
             let image = client.node().image().clone();
             for incarnation in others_alive(&image, client.node().node_id()) {
@@ -73,26 +90,41 @@ pub(crate) async fn look_on_takeover(client: Arc<ControllerClient>) {
 /// had no connection here that could end, and a firewall may reject this controller.
 fn await_first_heartbeat(client: &Arc<ControllerClient>, incarnation: Incarnation) {
     let waiting = client.clone();
-    client.node().environment().spawn(Place::Control, move || async move {
-        if lose_contact(&waiting, incarnation).await.is_err() {
-            return;
-        }
-        let session_ms = u64::try_from(waiting.node().config().broker_session_timeout_ms).unwrap_or(0);
-        tokio::time::sleep(Duration::from_millis(session_ms / 2)).await;
-        let has_contact = waiting.handle().decide_because(Cause::Upkeep, move |controller, _| Decision {
-            records: Vec::new(),
-            response: controller.has_contact(incarnation.broker_id),
+    client
+        .node()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            if lose_contact(&waiting, incarnation).await.is_err() {
+                return;
+            }
+            let session_ms =
+                u64::try_from(waiting.node().config().broker_session_timeout_ms).unwrap_or(0);
+            tokio::time::sleep(Duration::from_millis(session_ms / 2)).await;
+            let has_contact =
+                waiting
+                    .handle()
+                    .decide_because(Cause::Upkeep, move |controller, _| Decision {
+                        records: Vec::new(),
+                        response: controller.has_contact(incarnation.broker_id),
+                    });
+            let is_enabled = waiting.node().config().klamm_dead_broker_detection_enable;
+            if is_enabled && matches!(has_contact.await, Ok(false)) {
+                fence_if_dead(&waiting, incarnation).await;
+            }
         });
-        let is_enabled = waiting.node().config().klamm_dead_broker_detection_enable;
-        if is_enabled && matches!(has_contact.await, Ok(false)) {
-            fence_if_dead(&waiting, incarnation).await;
-        }
-    });
 }
 
 fn others_alive(image: &MetadataImage, node_id: i32) -> Vec<Incarnation> {
-    let others = image.cluster.brokers().filter(|other| other.id != node_id && !other.fenced);
-    others.map(|other| Incarnation { broker_id: other.id, broker_epoch: other.epoch }).collect()
+    let others = image
+        .cluster
+        .brokers()
+        .filter(|other| other.id != node_id && !other.fenced);
+    others
+        .map(|other| Incarnation {
+            broker_id: other.id,
+            broker_epoch: other.epoch,
+        })
+        .collect()
 }
 
 /// Fences the broker if all its ports refuse connections: one of them alone may be meant for networks that
@@ -118,12 +150,19 @@ async fn fence_if_dead(client: &ControllerClient, incarnation: Incarnation) {
 async fn reaches_another(client: &ControllerClient, suspect_id: i32) -> bool {
     let (node, limit) = (client.node(), Duration::from_millis(DIAL_MS_MAX));
     let image = node.image().clone();
-    let alive = image.cluster.brokers().filter(|broker| broker.id != suspect_id && !broker.fenced);
+    let alive = image
+        .cluster
+        .brokers()
+        .filter(|broker| broker.id != suspect_id && !broker.fenced);
     let (own, others): (Vec<_>, Vec<_>) = alive.partition(|broker| broker.id == node.node_id());
     let compared = if others.is_empty() { own } else { others };
-    let endpoints = compared.into_iter().take(COMPARED_MAX).flat_map(|broker| broker.endpoints.iter());
-    let mut dials: FuturesUnordered<_> =
-        endpoints.map(|endpoint| reach(node.environment(), &endpoint.host, endpoint.port, limit)).collect();
+    let endpoints = compared
+        .into_iter()
+        .take(COMPARED_MAX)
+        .flat_map(|broker| broker.endpoints.iter());
+    let mut dials: FuturesUnordered<_> = endpoints
+        .map(|endpoint| reach(node.environment(), &endpoint.host, endpoint.port, limit))
+        .collect();
     while let Some(reached) = dials.next().await {
         if reached == Reach::Accepts {
             return true;
@@ -135,9 +174,17 @@ async fn reaches_another(client: &ControllerClient, suspect_id: i32) -> bool {
 /// Where a broker listens that is not fenced yet.
 fn addresses_of(image: &MetadataImage, incarnation: Incarnation) -> Vec<PeerAddress> {
     let registered = image.cluster.broker(incarnation.broker_id);
-    let registered = registered.filter(|broker| broker.epoch == incarnation.broker_epoch && !broker.fenced);
-    let endpoints = registered.into_iter().flat_map(|registered| registered.endpoints.iter());
-    endpoints.map(|endpoint| PeerAddress { host: endpoint.host.to_string(), port: endpoint.port }).collect()
+    let registered =
+        registered.filter(|broker| broker.epoch == incarnation.broker_epoch && !broker.fenced);
+    let endpoints = registered
+        .into_iter()
+        .flat_map(|registered| registered.endpoints.iter());
+    endpoints
+        .map(|endpoint| PeerAddress {
+            host: endpoint.host.to_string(),
+            port: endpoint.port,
+        })
+        .collect()
 }
 
 async fn all_refuse(client: &ControllerClient, addresses: &[PeerAddress]) -> bool {
@@ -151,15 +198,29 @@ async fn all_refuse(client: &ControllerClient, addresses: &[PeerAddress]) -> boo
 
 async fn refuses(client: &ControllerClient, address: &PeerAddress) -> bool {
     let limit = Duration::from_millis(DIAL_MS_MAX);
-    reach(client.node().environment(), &address.host, address.port, limit).await == Reach::Refuses
+    reach(
+        client.node().environment(),
+        &address.host,
+        address.port,
+        limit,
+    )
+    .await
+        == Reach::Refuses
 }
 
 async fn fence(client: &ControllerClient, incarnation: Incarnation) {
-    let Incarnation { broker_id, broker_epoch } = incarnation;
-    let fenced = client.handle().decide_because(Cause::Gone { broker_id }, move |controller, _| {
-        controller.fence_gone(broker_id, broker_epoch)
-    });
+    let Incarnation {
+        broker_id,
+        broker_epoch,
+    } = incarnation;
+    let fenced = client
+        .handle()
+        .decide_because(Cause::Gone { broker_id }, move |controller, _| {
+            controller.fence_gone(broker_id, broker_epoch)
+        });
     if fenced.await.is_err() {
-        tracing::debug!("broker {broker_id} was not fenced: the controller is not active here any more");
+        tracing::debug!(
+            "broker {broker_id} was not fenced: the controller is not active here any more"
+        );
     }
 }

@@ -22,7 +22,10 @@ pub(crate) enum Request {
     /// A decision of the controller.
     Decide(Cause, Decide),
     /// A change of feature levels.
-    UpdateFeatures(UpdateFeaturesRequest<'static>, oneshot::Sender<UpdateFeaturesResponse<'static>>),
+    UpdateFeatures(
+        UpdateFeaturesRequest<'static>,
+        oneshot::Sender<UpdateFeaturesResponse<'static>>,
+    ),
     /// The state of the quorum; none where this node does not lead it.
     DescribeQuorum(oneshot::Sender<Option<QuorumDescription>>),
     /// What other replicas of the metadata log ask.
@@ -56,7 +59,13 @@ impl ControllerHandle {
     /// A handle, and where its requests come out.
     pub(crate) fn new() -> (Self, Requests) {
         let (requests, received) = mpsc::unbounded_channel();
-        (Self { requests, status: Arc::default() }, received)
+        (
+            Self {
+                requests,
+                status: Arc::default(),
+            },
+            received,
+        )
     }
 
     pub(crate) fn status(&self) -> &Arc<Status> {
@@ -65,7 +74,11 @@ impl ControllerHandle {
 
     /// The node whose controller is active, −1 when none is known.
     pub(crate) fn leader_id(&self) -> i32 {
-        self.status.active().borrow().as_ref().map_or(-1, |active| active.node_id)
+        self.status
+            .active()
+            .borrow()
+            .as_ref()
+            .map_or(-1, |active| active.node_id)
     }
 
     /// The active controller; none while nobody is known to lead the quorum, or where the leader listens. One
@@ -87,7 +100,10 @@ impl ControllerHandle {
         &self,
         decide: impl FnOnce(&Controller, &mut Step<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<R, Unavailable> {
-        self.decide_because(Cause::Upkeep, move |controller, step| decide(controller, step)).await
+        self.decide_because(Cause::Upkeep, move |controller, step| {
+            decide(controller, step)
+        })
+        .await
     }
 
     /// The same with the cause that its events name. It may also touch the controller's soft state (heartbeats).
@@ -103,7 +119,9 @@ impl ControllerHandle {
             let answer = Box::new(move || drop(respond.send(response)));
             Decided { records, answer }
         });
-        self.requests.send(Request::Decide(cause, request)).map_err(|_| Unavailable)?;
+        self.requests
+            .send(Request::Decide(cause, request))
+            .map_err(|_| Unavailable)?;
         response.await.map_err(|_| Unavailable)
     }
 
@@ -116,14 +134,18 @@ impl ControllerHandle {
         request: UpdateFeaturesRequest<'static>,
     ) -> Result<UpdateFeaturesResponse<'static>, Unavailable> {
         let (respond, response) = oneshot::channel();
-        self.requests.send(Request::UpdateFeatures(request, respond)).map_err(|_| Unavailable)?;
+        self.requests
+            .send(Request::UpdateFeatures(request, respond))
+            .map_err(|_| Unavailable)?;
         response.await.map_err(|_| Unavailable)
     }
 
     /// The quorum as its leader sees it; none where this node does not lead it.
     pub(crate) async fn describe_quorum(&self) -> Result<Option<QuorumDescription>, Unavailable> {
         let (respond, response) = oneshot::channel();
-        self.requests.send(Request::DescribeQuorum(respond)).map_err(|_| Unavailable)?;
+        self.requests
+            .send(Request::DescribeQuorum(respond))
+            .map_err(|_| Unavailable)?;
         response.await.map_err(|_| Unavailable)
     }
 
@@ -133,7 +155,9 @@ impl ControllerHandle {
         request: impl FnOnce(Reply<T>) -> ReplicaRequest,
     ) -> Result<Told<T>, Unavailable> {
         let (respond, response) = oneshot::channel();
-        self.requests.send(Request::Replica(Box::new(request(respond)))).map_err(|_| Unavailable)?;
+        self.requests
+            .send(Request::Replica(Box::new(request(respond))))
+            .map_err(|_| Unavailable)?;
         response.await.map_err(|_| Unavailable)
     }
 

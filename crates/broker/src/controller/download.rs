@@ -65,7 +65,9 @@ pub(super) struct Source {
 
 impl Download {
     pub(super) fn start(outbound: &Outbound, log: Arc<MetadataLog>, source: Source) -> Self {
-        let Source { id, from, epoch, .. } = source;
+        let Source {
+            id, from, epoch, ..
+        } = source;
         let loader = Loader {
             environment: outbound.environment().clone(),
             peers: outbound.peers().clone(),
@@ -75,7 +77,12 @@ impl Download {
             log,
             source,
         };
-        Self { id, from, epoch, loading: Box::pin(loader.load()) }
+        Self {
+            id,
+            from,
+            epoch,
+            loading: Box::pin(loader.load()),
+        }
     }
 }
 
@@ -92,7 +99,10 @@ struct Loader {
 impl Loader {
     async fn load(self) -> Result<Snapshot, DownloadError> {
         let (log, id) = (self.log.clone(), self.source.id);
-        let file = self.environment.blocking(move || log.begin_snapshot(id)).await??;
+        let file = self
+            .environment
+            .blocking(move || log.begin_snapshot(id))
+            .await??;
         let file: Arc<dyn File> = Arc::from(file);
         let mut position = 0;
         loop {
@@ -100,21 +110,45 @@ impl Loader {
             position += piece.length as i64;
             let (to, at) = (file.clone(), piece.position as u64);
             let write = move || disk::write_all_at(&*to, &mut [std::io::IoSlice::new(&bytes)], at);
-            self.environment.blocking(write).await?.map_err(DownloadError::Write)?;
+            self.environment
+                .blocking(write)
+                .await?
+                .map_err(DownloadError::Write)?;
             // The loop, which holds the other end, may be gone.
-            let _ = self.answers.send(PeerAnswer::snapshot_progress(self.source.from));
+            let _ = self
+                .answers
+                .send(PeerAnswer::snapshot_progress(self.source.from));
             if position >= piece.size {
                 break;
             }
         }
         let log = self.log.clone();
-        Ok(self.environment.blocking(move || log.check_snapshot(id, &*file)).await??)
+        Ok(self
+            .environment
+            .blocking(move || log.check_snapshot(id, &*file))
+            .await??)
     }
 
     async fn piece(&self, position: i64) -> Result<(SnapshotPiece, Vec<u8>), DownloadError> {
-        let Source { id, epoch, replica, piece_bytes_max, .. } = self.source;
-        let HostPort { host, port } = self.source.address.as_ref().ok_or(DownloadError::NoAddress)?;
-        let request = SnapshotRequest { replica, epoch, id, position, max_bytes: piece_bytes_max };
+        let Source {
+            id,
+            epoch,
+            replica,
+            piece_bytes_max,
+            ..
+        } = self.source;
+        let HostPort { host, port } = self
+            .source
+            .address
+            .as_ref()
+            .ok_or(DownloadError::NoAddress)?;
+        let request = SnapshotRequest {
+            replica,
+            epoch,
+            id,
+            position,
+            max_bytes: piece_bytes_max,
+        };
         let request = request.to_wire(&self.cluster_id);
         let response: FetchSnapshotResponse<'static> =
             self.peers.call(host, *port, &request, self.timeout).await?;

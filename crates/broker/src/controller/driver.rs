@@ -175,7 +175,9 @@ impl Driver {
         let now_ms = parts.environment.clock.monotonic_ms();
         let (publications, received) = mpsc::unbounded_channel();
         let waiting_max = parts.environment.bounds().publications_waiting_max;
-        parts.environment.spawn(Place::Control, move || publish_all(publisher, received, waiting_max));
+        parts.environment.spawn(Place::Control, move || {
+            publish_all(publisher, received, waiting_max)
+        });
         let local = parts.quorum.local();
         let (outbound, peer_answers) = Outbound::new(
             parts.environment.clone(),
@@ -235,12 +237,23 @@ impl Driver {
             running.await??;
         }
         let (log, timestamp_ms) = (self.parts.log.clone(), self.timestamp_ms());
-        let job =
-            self.parts.snapshots.last_job(log.clone(), &self.parts.quorum, self.loader.image(), timestamp_ms);
+        let job = self.parts.snapshots.last_job(
+            log.clone(),
+            &self.parts.quorum,
+            self.loader.image(),
+            timestamp_ms,
+        );
         let Some(job) = job else { return Ok(()) };
         // A follower may have applied records that are not on its device yet.
-        self.parts.environment.blocking(move || log.flush()).await??;
-        self.parts.environment.blocking(move || job.run()).await?.map(drop)
+        self.parts
+            .environment
+            .blocking(move || log.flush())
+            .await??;
+        self.parts
+            .environment
+            .blocking(move || job.run())
+            .await?
+            .map(drop)
     }
 
     async fn run_until_stopped(&mut self) -> Result<(), DriverError> {
@@ -286,9 +299,18 @@ impl Driver {
     /// Returns the time until the next timer is due.
     fn time_to_deadline(&self) -> Duration {
         let quorum = self.parts.quorum.deadline_ms();
-        let session = self.controller.as_ref().and_then(Controller::next_session_end_ms);
-        let idle = self.controller.as_ref().and_then(|_| self.parts.noop_records.due_ms());
-        let next = [quorum, session, idle].into_iter().flatten().fold(self.next_tick_ms, i64::min);
+        let session = self
+            .controller
+            .as_ref()
+            .and_then(Controller::next_session_end_ms);
+        let idle = self
+            .controller
+            .as_ref()
+            .and_then(|_| self.parts.noop_records.due_ms());
+        let next = [quorum, session, idle]
+            .into_iter()
+            .flatten()
+            .fold(self.next_tick_ms, i64::min);
         let wait_ms = next.saturating_sub(self.now_ms()).clamp(0, TICK_MS);
         Duration::from_millis(wait_ms as u64)
     }
@@ -299,11 +321,16 @@ impl Driver {
         let outputs = self.parts.quorum.tick(now_ms);
         self.carry_out(outputs).await?;
         let carried_out_ms = self.now_ms();
-        if let Some(controller) = self.controller.as_mut().filter(|_| carried_out_ms - due_ms >= STALL_MS) {
+        if let Some(controller) = self
+            .controller
+            .as_mut()
+            .filter(|_| carried_out_ms - due_ms >= STALL_MS)
+        {
             controller.resume_sessions(carried_out_ms);
         }
         self.decide_what_is_due()?;
-        self.joining.tick(now_ms, &self.parts.quorum, &self.outbound);
+        self.joining
+            .tick(now_ms, &self.parts.quorum, &self.outbound);
         self.known_commits.forget_silent(now_ms);
         self.start_snapshot();
         Ok(())
@@ -325,7 +352,9 @@ impl Driver {
                 // Whoever asked may be gone.
                 let _ = respond.send(self.describe_quorum());
             }
-            Request::UpdateFeatures(request, respond) => self.update_features(&request, respond).await?,
+            Request::UpdateFeatures(request, respond) => {
+                self.update_features(&request, respond).await?
+            }
             Request::Replica(request) => self.serve(*request).await?,
             Request::Resign(done) => self.resign(done).await?,
         }
@@ -352,12 +381,14 @@ impl Driver {
 
     /// Shows others where the quorum is.
     fn tell_status(&mut self) {
-        self.parts.status.update(&self.parts.quorum, self.leadership, &self.outbound);
+        self.parts
+            .status
+            .update(&self.parts.quorum, self.leadership, &self.outbound);
         let is_telling = match self.parts.quorum.role() {
             Role::Resigned { unconfirmed, .. } => !unconfirmed.is_empty(),
-            Role::Leader(_) if !self.resigned.is_empty() => {
-                self.known_commits.is_any_below(self.parts.quorum.leader_high_watermark())
-            }
+            Role::Leader(_) if !self.resigned.is_empty() => self
+                .known_commits
+                .is_any_below(self.parts.quorum.leader_high_watermark()),
             _ => false,
         };
         if !is_telling {
@@ -370,11 +401,16 @@ impl Driver {
         let log = &self.parts.log;
         if self.flush.is_none() && log.log().recovery_point() < log.log().log_end_offset() {
             let (environment, log) = (self.parts.environment.clone(), log.clone());
-            self.flush = Some(Box::pin(async move { environment.blocking(move || log.flush()).await }));
+            self.flush = Some(Box::pin(async move {
+                environment.blocking(move || log.flush()).await
+            }));
         }
     }
 
-    async fn on_flushed(&mut self, flushed: Result<i64, MetadataLogError>) -> Result<(), DriverError> {
+    async fn on_flushed(
+        &mut self,
+        flushed: Result<i64, MetadataLogError>,
+    ) -> Result<(), DriverError> {
         self.flush = None;
         let end_offset = flushed?;
         if std::mem::take(&mut self.is_flush_outdated) {
@@ -400,14 +436,26 @@ impl Driver {
         }
         let (log, times) = (self.parts.log.clone(), (self.now_ms(), self.timestamp_ms()));
         let image = self.loader.image();
-        let Some(job) = self.parts.snapshots.next_job(log, &self.parts.quorum, image, times) else { return };
+        let Some(job) = self
+            .parts
+            .snapshots
+            .next_job(log, &self.parts.quorum, image, times)
+        else {
+            return;
+        };
         let environment = self.parts.environment.clone();
-        self.snapshot = Some(Box::pin(async move { environment.blocking(move || job.run()).await }));
+        self.snapshot = Some(Box::pin(async move {
+            environment.blocking(move || job.run()).await
+        }));
     }
 
     fn on_snapshot_written(&mut self, written: Option<WrittenSnapshot>) {
         self.snapshot = None;
-        if let Some(WrittenSnapshot { id, log_start_offset }) = written {
+        if let Some(WrittenSnapshot {
+            id,
+            log_start_offset,
+        }) = written
+        {
             self.parts.quorum.on_snapshot_written(id, log_start_offset);
         }
     }
@@ -462,7 +510,9 @@ impl Driver {
                 if fetched.high_watermark >= 0 {
                     self.heard_high_watermark = Some(fetched.high_watermark);
                 }
-                self.parts.quorum.handle_fetch_response(now_ms, from, &fetched)
+                self.parts
+                    .quorum
+                    .handle_fetch_response(now_ms, from, &fetched)
             }
             Err(FetchedError::Records(error)) => return Err(error.into()),
             Err(error) => {
@@ -476,8 +526,16 @@ impl Driver {
         Ok(())
     }
 
-    async fn on_downloaded(&mut self, loaded: Result<Snapshot, DownloadError>) -> Result<(), DriverError> {
-        let Some(Download { id, from, epoch, .. }) = self.download.take() else { return Ok(()) };
+    async fn on_downloaded(
+        &mut self,
+        loaded: Result<Snapshot, DownloadError>,
+    ) -> Result<(), DriverError> {
+        let Some(Download {
+            id, from, epoch, ..
+        }) = self.download.take()
+        else {
+            return Ok(());
+        };
         // The download may have outlasted the leader or its epoch. The snapshot is then dropped.
         let leader_id = match self.parts.quorum.role() {
             Role::Follower(follower) => Some(follower.leader_id),

@@ -93,23 +93,35 @@ impl Explanations {
     }
 
     /// Returns the events that are due.
-    pub(super) fn due(&mut self, high_watermark: i64, now_ms: i64, counts: &ElectionCounts) -> Vec<Event> {
+    pub(super) fn due(
+        &mut self,
+        high_watermark: i64,
+        now_ms: i64,
+        counts: &ElectionCounts,
+    ) -> Vec<Event> {
         let mut events = Vec::new();
-        while let Some((_, cause, changes)) =
-            self.uncommitted.pop_front_if(|(end_offset, ..)| *end_offset <= high_watermark)
+        while let Some((_, cause, changes)) = self
+            .uncommitted
+            .pop_front_if(|(end_offset, ..)| *end_offset <= high_watermark)
         {
-            counts.all.fetch_add(changes.elected.0 + changes.unclean.0, Relaxed);
+            counts
+                .all
+                .fetch_add(changes.elected.0 + changes.unclean.0, Relaxed);
             counts.unclean.fetch_add(changes.unclean.0, Relaxed);
             if changes.broker.is_some() {
                 events.extend(self.take_sums());
                 events.push(changes.event(cause));
-            } else if let Some((_, _, sum)) = self.sums.iter_mut().find(|(_, known, _)| *known == cause) {
+            } else if let Some((_, _, sum)) =
+                self.sums.iter_mut().find(|(_, known, _)| *known == cause)
+            {
                 sum.add(changes);
             } else {
                 self.sums.push((now_ms, cause, changes));
             }
         }
-        let ripe = self.sums.extract_if(.., |(since_ms, ..)| now_ms - *since_ms >= EVENT_SUM_MS);
+        let ripe = self
+            .sums
+            .extract_if(.., |(since_ms, ..)| now_ms - *since_ms >= EVENT_SUM_MS);
         events.extend(ripe.map(|(_, cause, sum)| sum.event(cause)));
         events
     }
@@ -121,7 +133,10 @@ impl Explanations {
     }
 
     fn take_sums(&mut self) -> Vec<Event> {
-        self.sums.drain(..).map(|(_, cause, sum)| sum.event(cause)).collect()
+        self.sums
+            .drain(..)
+            .map(|(_, cause, sum)| sum.event(cause))
+            .collect()
     }
 }
 
@@ -151,8 +166,15 @@ impl Changes {
     }
 
     fn note(&mut self, image: &MetadataImage, change: &PartitionChangeRecord) {
-        let id = TopicIdPartition { topic_id: change.topic_id, partition: change.partition_id };
-        let Some((topic, before)) = image.topics.by_id(id.topic_id).zip(image.topics.partition(id)) else {
+        let id = TopicIdPartition {
+            topic_id: change.topic_id,
+            partition: change.partition_id,
+        };
+        let Some((topic, before)) = image
+            .topics
+            .by_id(id.topic_id)
+            .zip(image.topics.partition(id))
+        else {
             return;
         };
         let one = || Partitions(1, Some((topic.name.clone(), id.partition)));
@@ -165,8 +187,18 @@ impl Changes {
             _ => self.elected.add(one()),
         }
         let Some(isr) = &change.isr else { return };
-        let is_replica = |id: &&i32| change.replicas.as_ref().is_none_or(|replicas| replicas.contains(id));
-        for id in before.isr.iter().filter(is_replica).filter(|id| !isr.contains(id)) {
+        let is_replica = |id: &&i32| {
+            change
+                .replicas
+                .as_ref()
+                .is_none_or(|replicas| replicas.contains(id))
+        };
+        for id in before
+            .isr
+            .iter()
+            .filter(is_replica)
+            .filter(|id| !isr.contains(id))
+        {
             self.left.entry(*id).or_default().add(one());
         }
         for id in isr.iter().filter(|id| !before.isr.contains(id)) {
@@ -178,8 +210,14 @@ impl Changes {
         self.elected.add(other.elected);
         self.unclean.add(other.unclean);
         self.leaderless.add(other.leaderless);
-        other.left.into_iter().for_each(|(id, more)| self.left.entry(id).or_default().add(more));
-        other.joined.into_iter().for_each(|(id, more)| self.joined.entry(id).or_default().add(more));
+        other
+            .left
+            .into_iter()
+            .for_each(|(id, more)| self.left.entry(id).or_default().add(more));
+        other
+            .joined
+            .into_iter()
+            .for_each(|(id, more)| self.joined.entry(id).or_default().add(more));
     }
 
     fn event(&self, cause: Cause) -> Event {
@@ -190,9 +228,15 @@ impl Changes {
             }
             cause => cause,
         };
-        let mut parts = Vec::from_iter(self.broker.map(|(id, state)| format!("broker {id} {state}")));
+        let mut parts = Vec::from_iter(
+            self.broker
+                .map(|(id, state)| format!("broker {id} {state}")),
+        );
         let elections = [
-            (&self.unclean, "an unclean leader, which may have lost records, for"),
+            (
+                &self.unclean,
+                "an unclean leader, which may have lost records, for",
+            ),
             (&self.leaderless, "no leader for"),
             (&self.elected, "a new leader for"),
         ];
@@ -208,25 +252,35 @@ impl Changes {
             None => EventKind::Election,
         };
         parts.extend(
-            self.left.iter().map(|(id, partitions)| format!("broker {id} left the ISR of {partitions}")),
+            self.left
+                .iter()
+                .map(|(id, partitions)| format!("broker {id} left the ISR of {partitions}")),
         );
         parts.extend(
-            self.joined.iter().map(|(id, partitions)| format!("broker {id} joined the ISR of {partitions}")),
+            self.joined
+                .iter()
+                .map(|(id, partitions)| format!("broker {id} joined the ISR of {partitions}")),
         );
         parts[0] = format!("{}, because {}", parts[0], self.reason(cause));
-        let has_lost = self.broker.is_some_and(|(_, state)| state == FENCED) || !self.left.is_empty();
-        let is_warning =
-            self.unclean.0 + self.leaderless.0 > 0 || has_lost && !matches!(cause, Cause::Stop { .. });
+        let has_lost =
+            self.broker.is_some_and(|(_, state)| state == FENCED) || !self.left.is_empty();
+        let is_warning = self.unclean.0 + self.leaderless.0 > 0
+            || has_lost && !matches!(cause, Cause::Stop { .. });
         let first_of_isr = self.left.keys().chain(self.joined.keys()).next().copied();
-        let subject =
-            self.broker.map(|(id, _)| id).or(first_of_isr).map_or(String::new(), |id| id.to_string());
+        let subject = self
+            .broker
+            .map(|(id, _)| id)
+            .or(first_of_isr)
+            .map_or(String::new(), |id| id.to_string());
         Event::new(kind, subject, &parts.join("; ")).warning_if(is_warning)
     }
 
     fn reason(&self, cause: Cause) -> String {
         let (broker_id, what) = match cause {
             Cause::Request(api) => return format!("of the request {api}"),
-            Cause::Followers if self.left.is_empty() => return "followers have caught up".to_owned(),
+            Cause::Followers if self.left.is_empty() => {
+                return "followers have caught up".to_owned();
+            }
             Cause::Followers => {
                 return "followers did not catch up within replica.lag.time.max.ms, or before a hand-over"
                     .to_owned();
@@ -243,11 +297,15 @@ impl Changes {
             Cause::Stop { broker_id } => (broker_id, "is stopping"),
             Cause::Sick { broker_id } => (broker_id, "is sick and gives way"),
             Cause::FailedDirectory { broker_id } => (broker_id, "has an offline log directory"),
-            Cause::Overdue { broker_id } => (broker_id, "sent no heartbeat within broker.session.timeout.ms"),
+            Cause::Overdue { broker_id } => (
+                broker_id,
+                "sent no heartbeat within broker.session.timeout.ms",
+            ),
             Cause::Gone { broker_id } => (broker_id, "refuses connections: its process has ended"),
-            Cause::Unreachable { broker_id } => {
-                (broker_id, "is silent and cannot be reached (klamm.cut.off.timeout.ms)")
-            }
+            Cause::Unreachable { broker_id } => (
+                broker_id,
+                "is silent and cannot be reached (klamm.cut.off.timeout.ms)",
+            ),
         };
         match self.broker.is_some_and(|(id, _)| id == broker_id) {
             true => format!("it {what}"),
@@ -267,7 +325,9 @@ impl fmt::Display for Partitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self(1, Some((topic, index))) => write!(f, "{topic}-{index}"),
-            Self(count, Some((topic, index))) => write!(f, "{topic}-{index} and {} more", count - 1),
+            Self(count, Some((topic, index))) => {
+                write!(f, "{topic}-{index} and {} more", count - 1)
+            }
             Self(_, None) => f.write_str("no partition"),
         }
     }
@@ -296,9 +356,18 @@ mod tests {
             };
             MetadataRecord::Partition(record)
         };
-        let topic = MetadataRecord::Topic(TopicRecord { name: "t".into(), topic_id: TOPIC_ID });
+        let topic = MetadataRecord::Topic(TopicRecord {
+            name: "t".into(),
+            topic_id: TOPIC_ID,
+        });
         let before = [topic, partition(0), partition(1)];
-        Changes::of(&MetadataImage::default().apply(&before, Provenance::default()).unwrap().0, records)
+        Changes::of(
+            &MetadataImage::default()
+                .apply(&before, Provenance::default())
+                .unwrap()
+                .0,
+            records,
+        )
     }
 
     fn only(partition_id: i32, leader: i32) -> MetadataRecord<'static> {
@@ -315,14 +384,21 @@ mod tests {
     #[test]
     fn a_fencing_is_told_once_it_is_committed_and_shrunk_isrs_are_summed_up() {
         let (mut explanations, counts) = (Explanations::default(), ElectionCounts::default());
-        let fence = BrokerRegistrationChangeRecord { broker_id: 1, fenced: 1, ..Default::default() };
+        let fence = BrokerRegistrationChangeRecord {
+            broker_id: 1,
+            fenced: 1,
+            ..Default::default()
+        };
         let fencing = changes(&[only(0, 2), MetadataRecord::BrokerRegistrationChange(fence)]);
         explanations.appended(10, Cause::Overdue { broker_id: 1 }, fencing);
         explanations.appended(11, Cause::Followers, changes(&[only(0, 1)]));
         explanations.appended(12, Cause::Followers, changes(&[only(1, 1)]));
         let mut due = |high_watermark, now_ms| {
             Vec::from_iter(
-                explanations.due(high_watermark, now_ms, &counts).into_iter().map(|event| event.text),
+                explanations
+                    .due(high_watermark, now_ms, &counts)
+                    .into_iter()
+                    .map(|event| event.text),
             )
         };
         assert_eq!(due(9, 0), [""; 0]);

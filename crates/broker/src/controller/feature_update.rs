@@ -15,13 +15,27 @@ impl Driver {
         request: &UpdateFeaturesRequest<'_>,
         respond: oneshot::Sender<UpdateFeaturesResponse<'static>>,
     ) -> Result<(), DriverError> {
-        let (Some(controller), quorum) = (&self.controller, &self.parts.quorum) else { return Ok(()) };
-        let check = |level| quorum.check_kraft_version(level).map_err(|error| error.to_string());
-        let kraft_version = KRaftVersion { level: quorum.kraft_version(), check: &check };
+        let (Some(controller), quorum) = (&self.controller, &self.parts.quorum) else {
+            return Ok(());
+        };
+        let check = |level| {
+            quorum
+                .check_kraft_version(level)
+                .map_err(|error| error.to_string())
+        };
+        let kraft_version = KRaftVersion {
+            level: quorum.kraft_version(),
+            check: &check,
+        };
         let Decision { records, response } = controller.update_features(request, &kraft_version);
-        let FeatureUpdate { response, kraft_version } = response;
+        let FeatureUpdate {
+            response,
+            kraft_version,
+        } = response;
         if let Some(level) = kraft_version {
-            let Ok(outputs) = self.parts.quorum.raise_kraft_version(level) else { return Ok(()) };
+            let Ok(outputs) = self.parts.quorum.raise_kraft_version(level) else {
+                return Ok(());
+            };
             tracing::info!("kraft.version is raised to {level}");
             self.carry_out(outputs).await?;
         }

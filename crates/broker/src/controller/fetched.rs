@@ -41,16 +41,24 @@ pub(super) struct FetchedBatches {
 impl FetchedBatches {
     /// The batches before an offset, which are the first ones: their bytes and their contents.
     pub(super) fn take_before(&mut self, end_offset: i64) -> (&[u8], Vec<LogBatch>) {
-        let count = self.batches.partition_point(|(batch, _)| batch.last_offset < end_offset);
+        let count = self
+            .batches
+            .partition_point(|(batch, _)| batch.last_offset < end_offset);
         let end = count.checked_sub(1).map_or(0, |last| self.batches[last].1);
-        let taken = self.batches.drain(..count).map(|(batch, _)| batch).collect();
+        let taken = self
+            .batches
+            .drain(..count)
+            .map(|(batch, _)| batch)
+            .collect();
         (&self.bytes[..end], taken)
     }
 }
 
 /// Reads an answer. Of a batch that is cut short at the end, and comes whole with the next Fetch, nothing is
 /// kept.
-pub(super) fn read(response: FetchResponse<'static>) -> Result<(Fetched, FetchedBatches), FetchedError> {
+pub(super) fn read(
+    response: FetchResponse<'static>,
+) -> Result<(Fetched, FetchedBatches), FetchedError> {
     let mut topics = response.responses;
     let (Some(mut topic), true) = (topics.pop(), topics.is_empty()) else {
         return Err(FetchedError::OtherLog);
@@ -72,17 +80,36 @@ pub(super) fn read(response: FetchResponse<'static>) -> Result<(Fetched, Fetched
     let contents = if info.error != ErrorCode::NONE {
         FetchedContents::Batches(Vec::new())
     } else if diverging.epoch >= 0 || diverging.end_offset >= 0 {
-        FetchedContents::Diverging(OffsetAndEpoch { offset: diverging.end_offset, epoch: diverging.epoch })
+        FetchedContents::Diverging(OffsetAndEpoch {
+            offset: diverging.end_offset,
+            epoch: diverging.epoch,
+        })
     } else if snapshot.end_offset >= 0 {
-        FetchedContents::Snapshot(SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch })
+        FetchedContents::Snapshot(SnapshotId {
+            end_offset: snapshot.end_offset,
+            epoch: snapshot.epoch,
+        })
     } else {
         if let Some(Records::Bytes(bytes)) = partition.records {
             fetched.bytes = bytes.into_owned();
         }
         fetched.batches = decode(&fetched.bytes)?;
-        FetchedContents::Batches(fetched.batches.iter().map(|(batch, _)| summary(batch)).collect())
+        FetchedContents::Batches(
+            fetched
+                .batches
+                .iter()
+                .map(|(batch, _)| summary(batch))
+                .collect(),
+        )
     };
-    Ok((Fetched { info, high_watermark: partition.high_watermark, contents }, fetched))
+    Ok((
+        Fetched {
+            info,
+            high_watermark: partition.high_watermark,
+            contents,
+        },
+        fetched,
+    ))
 }
 
 fn decode(bytes: &[u8]) -> Result<Vec<(LogBatch, usize)>, FetchedError> {

@@ -53,9 +53,15 @@ impl Joining {
             return;
         }
         self.next_ms = now_ms + self.period_ms;
-        let Role::Follower(follower) = quorum.role() else { return };
-        let Some(wish) = self.wish(quorum) else { return };
-        let Some(address) = outbound.address(follower.leader_id, quorum.current_voters()) else { return };
+        let Role::Follower(follower) = quorum.role() else {
+            return;
+        };
+        let Some(wish) = self.wish(quorum) else {
+            return;
+        };
+        let Some(address) = outbound.address(follower.leader_id, quorum.current_voters()) else {
+            return;
+        };
         let asking = Asking {
             peers: outbound.peers().clone(),
             cluster_id: outbound.config().cluster_id.clone(),
@@ -64,7 +70,9 @@ impl Joining {
             local: quorum.local().clone(),
             described_in: self.described_in.clone(),
         };
-        outbound.environment().spawn(Place::Control, move || asking.run(wish));
+        outbound
+            .environment()
+            .spawn(Place::Control, move || asking.run(wish));
     }
 
     fn wish(&self, quorum: &Quorum) -> Option<Wish> {
@@ -75,9 +83,9 @@ impl Joining {
             return is_unknown.then_some(Wish::Update { epoch });
         }
         match quorum.current_voters().get(local.key.id) {
-            Some(voter) if voter.key == local.key => {
-                (voter != local).then_some(Wish::Update { epoch: quorum.epoch() })
-            }
+            Some(voter) if voter.key == local.key => (voter != local).then_some(Wish::Update {
+                epoch: quorum.epoch(),
+            }),
             Some(voter) => self.is_automatic.then_some(Wish::Remove(voter.key)),
             None => self.is_automatic.then_some(Wish::Add),
         }
@@ -103,8 +111,12 @@ impl Asking {
             self.described_in.fetch_max(*epoch, Ordering::Relaxed);
         }
         match answer {
-            Ok(ErrorCode::NONE) => tracing::info!("the leader of the metadata quorum granted {wish:?}"),
-            Ok(error) => tracing::debug!("the leader of the metadata quorum refused {wish:?}: {error}"),
+            Ok(ErrorCode::NONE) => {
+                tracing::info!("the leader of the metadata quorum granted {wish:?}")
+            }
+            Ok(error) => {
+                tracing::debug!("the leader of the metadata quorum refused {wish:?}: {error}")
+            }
             Err(error) => {
                 tracing::debug!("the leader of the metadata quorum was not asked {wish:?}: {error}")
             }
@@ -117,19 +129,34 @@ impl Asking {
                 let request = self.local.to_update_request(&self.cluster_id, *epoch);
                 Ok(self.call(&request).await?.error_code)
             }
-            Wish::Remove(key) => Ok(self.call(&removal(*key, &self.cluster_id)).await?.error_code),
+            Wish::Remove(key) => Ok(self
+                .call(&removal(*key, &self.cluster_id))
+                .await?
+                .error_code),
             Wish::Add => {
                 // Not until it is committed: the leader counts this node's vote for that, and this node
                 // fetches meanwhile.
                 let endpoints = self.local.endpoints.clone();
-                let addition = AddVoter { key: self.local.key, endpoints, ack_when_committed: false };
+                let addition = AddVoter {
+                    key: self.local.key,
+                    endpoints,
+                    ack_when_committed: false,
+                };
                 let timeout_ms = self.timeout.as_millis() as i32;
-                Ok(self.call(&addition.to_wire(&self.cluster_id, timeout_ms)).await?.error_code)
+                Ok(self
+                    .call(&addition.to_wire(&self.cluster_id, timeout_ms))
+                    .await?
+                    .error_code)
             }
         }
     }
 
-    async fn call<R: klamm_protocol::Request>(&self, request: &R) -> Result<R::Response<'static>, PeerError> {
-        self.peers.call(&self.address.host, self.address.port, request, self.timeout).await
+    async fn call<R: klamm_protocol::Request>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response<'static>, PeerError> {
+        self.peers
+            .call(&self.address.host, self.address.port, request, self.timeout)
+            .await
     }
 }

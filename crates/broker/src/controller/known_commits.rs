@@ -22,14 +22,23 @@ struct Fetched {
 impl KnownCommits {
     pub(super) fn on_fetch(&mut self, request: &FetchRequest, now_ms: i64) {
         let high_watermark = request.high_watermark.min(request.offset);
-        self.0.insert(request.replica.id, Fetched { high_watermark, at_ms: now_ms });
+        self.0.insert(
+            request.replica.id,
+            Fetched {
+                high_watermark,
+                at_ms: now_ms,
+            },
+        );
     }
 
     pub(super) fn forget_silent(&mut self, now_ms: i64) {
-        self.0.retain(|_, fetched| now_ms - fetched.at_ms < SILENCE_MS_MAX);
+        self.0
+            .retain(|_, fetched| now_ms - fetched.at_ms < SILENCE_MS_MAX);
     }
 
     pub(super) fn is_any_below(&self, high_watermark: i64) -> bool {
-        self.0.values().any(|fetched| fetched.high_watermark < high_watermark)
+        self.0
+            .values()
+            .any(|fetched| fetched.high_watermark < high_watermark)
     }
 }

@@ -139,12 +139,21 @@ impl MetadataLog {
         log: Arc<Log>,
         now_ms: i64,
     ) -> Result<Self, MetadataLogError> {
-        let log = Self { disk, dir: log.dir(), log, dirs };
+        let log = Self {
+            disk,
+            dir: log.dir(),
+            log,
+            dirs,
+        };
         log.remove_unfinished_snapshots()?;
-        let Some(latest) = log.snapshots()?.last().copied() else { return Ok(log) };
+        let Some(latest) = log.snapshots()?.last().copied() else {
+            return Ok(log);
+        };
         if log.is_behind(latest) {
-            log.dirs.lower_recovery_point(&metadata_name(), latest.end_offset)?;
-            log.log.truncate_fully_and_start_at(latest.end_offset, latest.end_offset, now_ms)?;
+            log.dirs
+                .lower_recovery_point(&metadata_name(), latest.end_offset)?;
+            log.log
+                .truncate_fully_and_start_at(latest.end_offset, latest.end_offset, now_ms)?;
         }
         log.remove_superseded_snapshots(latest)?;
         Ok(log)
@@ -155,7 +164,10 @@ impl MetadataLog {
     /// beginning.
     fn remove_superseded_snapshots(&self, latest: SnapshotId) -> Result<(), MetadataLogError> {
         let begin = self.log.log_start_offset().min(latest.end_offset);
-        let mut superseded = self.snapshots()?.into_iter().filter(|id| id.end_offset < begin);
+        let mut superseded = self
+            .snapshots()?
+            .into_iter()
+            .filter(|id| id.end_offset < begin);
         superseded.try_for_each(|id| self.remove_file(&id.to_string()))
     }
 
@@ -171,8 +183,14 @@ impl MetadataLog {
     }
 
     fn remove_unfinished_snapshots(&self) -> Result<(), MetadataLogError> {
-        let entries = self.disk.list(&self.dir).map_err(|source| self.file_error("", source))?;
-        for entry in entries.iter().filter(|entry| entry.name.ends_with(UNFINISHED_SUFFIX)) {
+        let entries = self
+            .disk
+            .list(&self.dir)
+            .map_err(|source| self.file_error("", source))?;
+        for entry in entries
+            .iter()
+            .filter(|entry| entry.name.ends_with(UNFINISHED_SUFFIX))
+        {
             self.remove_file(&entry.name)?;
         }
         Ok(())
@@ -181,7 +199,9 @@ impl MetadataLog {
     /// Removes a file, unless another has.
     fn remove_file(&self, name: &str) -> Result<(), MetadataLogError> {
         match self.disk.remove(&self.dir.join(name)) {
-            Err(source) if source.kind() != io::ErrorKind::NotFound => Err(self.file_error(name, source)),
+            Err(source) if source.kind() != io::ErrorKind::NotFound => {
+                Err(self.file_error(name, source))
+            }
             _ => Ok(()),
         }
     }
@@ -193,11 +213,10 @@ impl MetadataLog {
     /// The log's shape, for the quorum.
     pub(crate) fn state(&self) -> Result<LogState, MetadataLogError> {
         let snapshots = self.snapshots()?;
-        let epochs = self
-            .log
-            .epochs()
-            .into_iter()
-            .map(|start| EpochStart { epoch: start.epoch, offset: start.start_offset });
+        let epochs = self.log.epochs().into_iter().map(|start| EpochStart {
+            epoch: start.epoch,
+            offset: start.start_offset,
+        });
         Ok(LogState {
             start_offset: self.log.log_start_offset(),
             end_offset: self.log.log_end_offset(),
@@ -209,7 +228,12 @@ impl MetadataLog {
     }
 
     /// Appends a batch that has its offset and epoch.
-    pub(crate) fn append(&self, batch: &[u8], epoch: i32, now_ms: i64) -> Result<(), MetadataLogError> {
+    pub(crate) fn append(
+        &self,
+        batch: &[u8],
+        epoch: i32,
+        now_ms: i64,
+    ) -> Result<(), MetadataLogError> {
         self.log.append_as_follower(batch, epoch, now_ms)?;
         Ok(())
     }
@@ -229,11 +253,17 @@ impl MetadataLog {
             for batch in batches(&bytes) {
                 let intact = batch.and_then(|batch| batch.check_crc().map(|()| batch));
                 let batch = intact.map_err(|source| self.damaged(next, source))?;
-                let batch = decode_batch(&batch)
-                    .map_err(|source| MetadataLogError::Records { dir: self.dir.clone(), source })?;
+                let batch = decode_batch(&batch).map_err(|source| MetadataLogError::Records {
+                    dir: self.dir.clone(),
+                    source,
+                })?;
                 if batch.base_offset > next {
                     let (dir, found) = (self.dir.clone(), batch.base_offset);
-                    return Err(MetadataLogError::Gap { dir, offset: next, found });
+                    return Err(MetadataLogError::Gap {
+                        dir,
+                        offset: next,
+                        found,
+                    });
                 }
                 next = batch.last_offset + 1;
                 if next > offset {
@@ -243,7 +273,11 @@ impl MetadataLog {
             if next == offset {
                 let end = self.log.log_end_offset();
                 return match offset < end {
-                    true => Err(MetadataLogError::Unreadable { dir: self.dir.clone(), offset, end }),
+                    true => Err(MetadataLogError::Unreadable {
+                        dir: self.dir.clone(),
+                        offset,
+                        end,
+                    }),
                     false => Ok(decoded),
                 };
             }
@@ -252,12 +286,18 @@ impl MetadataLog {
     }
 
     fn damaged(&self, offset: i64, source: BatchError) -> MetadataLogError {
-        MetadataLogError::Batch { dir: self.dir.clone(), offset, source }
+        MetadataLogError::Batch {
+            dir: self.dir.clone(),
+            offset,
+            source,
+        }
     }
 
     fn read(&self, offset: i64, bytes_max: usize) -> Result<Vec<u8>, MetadataLogError> {
         let slice = self.log.read(offset, i64::MAX, bytes_max, true, None)?;
-        let Some(data) = slice.data else { return Ok(Vec::new()) };
+        let Some(data) = slice.data else {
+            return Ok(Vec::new());
+        };
         let mut bytes = vec![0; data.length];
         disk::read_exact_at(&*data.file, &mut bytes, data.position)
             .map_err(|source| self.file_error("", source))?;
@@ -291,7 +331,11 @@ impl MetadataLog {
     }
 
     /// Writes a snapshot, durable on return.
-    pub(crate) fn save_snapshot(&self, id: SnapshotId, bytes: &[u8]) -> Result<(), MetadataLogError> {
+    pub(crate) fn save_snapshot(
+        &self,
+        id: SnapshotId,
+        bytes: &[u8],
+    ) -> Result<(), MetadataLogError> {
         let name = id.to_string();
         let saved = disk::replace_file(&*self.disk, &self.dir.join(&name), bytes, true);
         if saved.is_err() {
@@ -316,7 +360,8 @@ impl MetadataLog {
         file: &dyn File,
     ) -> Result<Snapshot, MetadataLogError> {
         let name = format!("{id}{UNFINISHED_SUFFIX}");
-        file.sync_data().map_err(|source| self.file_error(&name, source))?;
+        file.sync_data()
+            .map_err(|source| self.file_error(&name, source))?;
         let path = self.dir.join(&name);
         let bytes = disk::read_file(&*self.disk, &path, SNAPSHOT_BYTES_MAX)
             .map_err(|source| self.file_error(&name, source))?;
@@ -324,22 +369,32 @@ impl MetadataLog {
     }
 
     /// Has a snapshot that was loaded and checked replace the log and the snapshots before it.
-    pub(crate) fn install_snapshot(&self, id: SnapshotId, now_ms: i64) -> Result<(), MetadataLogError> {
+    pub(crate) fn install_snapshot(
+        &self,
+        id: SnapshotId,
+        now_ms: i64,
+    ) -> Result<(), MetadataLogError> {
         let name = id.to_string();
         let unfinished = format!("{id}{UNFINISHED_SUFFIX}");
-        let renamed = self.disk.rename(&self.dir.join(&unfinished), &self.dir.join(&name));
+        let renamed = self
+            .disk
+            .rename(&self.dir.join(&unfinished), &self.dir.join(&name));
         renamed
             .and_then(|()| self.disk.sync_dir(&self.dir))
             .map_err(|source| self.file_error(&name, source))?;
         // The snapshot is durable before the log goes. After a crash in between, `new` finds the
         // log behind it and finishes the job.
-        self.log.truncate_fully_and_start_at(id.end_offset, id.end_offset, now_ms)?;
+        self.log
+            .truncate_fully_and_start_at(id.end_offset, id.end_offset, now_ms)?;
         self.dirs.checkpoint_offsets()?;
         self.remove_snapshots_before(id)
     }
 
     /// A snapshot's file; none where there is no such snapshot.
-    pub(crate) fn open_snapshot(&self, id: SnapshotId) -> Result<Option<SnapshotFile>, MetadataLogError> {
+    pub(crate) fn open_snapshot(
+        &self,
+        id: SnapshotId,
+    ) -> Result<Option<SnapshotFile>, MetadataLogError> {
         let name = id.to_string();
         let opened = self.disk.open(&self.dir.join(&name), Access::Read);
         match opened.and_then(|file| file.size().map(|size| SnapshotFile { file, size })) {
@@ -365,9 +420,16 @@ impl MetadataLog {
 
     /// The time of the last record in the oldest snapshot but the one that formatting wrote, in milliseconds.
     pub(crate) fn oldest_snapshot_ms(&self) -> Result<Option<i64>, MetadataLogError> {
-        let mut taken = self.snapshots()?.into_iter().filter(|id| *id != SnapshotId::BOOTSTRAP);
-        let Some(oldest) = taken.next() else { return Ok(None) };
-        let Some(SnapshotFile { file, .. }) = self.open_snapshot(oldest)? else { return Ok(None) };
+        let mut taken = self
+            .snapshots()?
+            .into_iter()
+            .filter(|id| *id != SnapshotId::BOOTSTRAP);
+        let Some(oldest) = taken.next() else {
+            return Ok(None);
+        };
+        let Some(SnapshotFile { file, .. }) = self.open_snapshot(oldest)? else {
+            return Ok(None);
+        };
         let mut bytes = vec![0; SNAPSHOT_HEADER_BYTES];
         let read = disk::read_up_to_at(&*file, &mut bytes, 0)
             .map_err(|source| self.file_error(&oldest.to_string(), source))?;
@@ -382,7 +444,11 @@ impl MetadataLog {
     }
 
     /// Deletes the log before `snapshot`, and the snapshots before it, which it replaces.
-    pub(crate) fn delete_before(&self, snapshot: SnapshotId, now_ms: i64) -> Result<(), MetadataLogError> {
+    pub(crate) fn delete_before(
+        &self,
+        snapshot: SnapshotId,
+        now_ms: i64,
+    ) -> Result<(), MetadataLogError> {
         // The quorum keeps the real high watermark. The log's own is set only because the log start
         // cannot pass it.
         self.log.set_high_watermark(self.log.recovery_point());
@@ -415,27 +481,47 @@ impl MetadataLog {
 
     /// Writes the election state, durable on return.
     pub(crate) fn save_election_state(&self, text: &str) -> Result<(), MetadataLogError> {
-        let saved = disk::replace_file(&*self.disk, &self.dir.join(QUORUM_STATE_FILE), text.as_bytes(), true);
+        let saved = disk::replace_file(
+            &*self.disk,
+            &self.dir.join(QUORUM_STATE_FILE),
+            text.as_bytes(),
+            true,
+        );
         saved.map_err(|source| self.file_error(QUORUM_STATE_FILE, source))
     }
 
     fn file_error(&self, name: &str, source: io::Error) -> MetadataLogError {
-        MetadataLogError::File { path: self.dir.join(name), source }
+        MetadataLogError::File {
+            path: self.dir.join(name),
+            source,
+        }
     }
 }
 
 fn snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotId>, MetadataLogError> {
-    let entries = disk.list(dir).map_err(|source| MetadataLogError::File { path: dir.to_owned(), source })?;
-    let mut ids: Vec<_> =
-        entries.iter().filter_map(|entry| SnapshotId::from_file_name(&entry.name)).collect();
+    let entries = disk.list(dir).map_err(|source| MetadataLogError::File {
+        path: dir.to_owned(),
+        source,
+    })?;
+    let mut ids: Vec<_> = entries
+        .iter()
+        .filter_map(|entry| SnapshotId::from_file_name(&entry.name))
+        .collect();
     ids.sort_unstable();
     Ok(ids)
 }
 
 /// Makes the folder with the snapshot that a cluster begins with. Leaves alone what is there.
-pub(crate) fn format(disk: &dyn Disk, log_dir: &Path, snapshot: &[u8]) -> Result<(), MetadataLogError> {
+pub(crate) fn format(
+    disk: &dyn Disk,
+    log_dir: &Path,
+    snapshot: &[u8],
+) -> Result<(), MetadataLogError> {
     let dir = log_dir.join(FOLDER);
-    let error = |source| MetadataLogError::File { path: dir.clone(), source };
+    let error = |source| MetadataLogError::File {
+        path: dir.clone(),
+        source,
+    };
     disk.create_dir(&dir).map_err(error)?;
     make_private(disk, &dir);
     disk.sync_dir(log_dir).map_err(error)?;
@@ -449,7 +535,10 @@ pub(crate) fn format(disk: &dyn Disk, log_dir: &Path, snapshot: &[u8]) -> Result
 /// Closes the metadata log's folder to other users: it holds SCRAM credentials and the passwords of settings.
 pub(crate) fn make_private(disk: &dyn Disk, dir: &Path) {
     if let Err(error) = disk.make_private(dir) {
-        tracing::warn!("{} holds credentials, and cannot be closed to other users: {error}", dir.display());
+        tracing::warn!(
+            "{} holds credentials, and cannot be closed to other users: {error}",
+            dir.display()
+        );
     }
 }
 
@@ -466,10 +555,17 @@ mod tests {
     fn open(disk: &SimulatedDisk) -> (Arc<LogDirs>, Arc<Log>) {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let dirs = Arc::new(LogDirs::open(disk, &["/data".into()], 100).unwrap());
-        dirs.format(CLUSTER, 1, || klamm_protocol::Uuid::from_u128(7 << 64)).unwrap();
+        dirs.format(CLUSTER, 1, || klamm_protocol::Uuid::from_u128(7 << 64))
+            .unwrap();
         let directory = dirs.directories()[0].clone();
-        let (log, _) =
-            dirs.open_separately(&directory, &metadata_name(), Arc::new(LogConfig::default()), 0).unwrap();
+        let (log, _) = dirs
+            .open_separately(
+                &directory,
+                &metadata_name(),
+                Arc::new(LogConfig::default()),
+                0,
+            )
+            .unwrap();
         dirs.begin(&directory).unwrap();
         (dirs, log)
     }
@@ -477,7 +573,12 @@ mod tests {
     fn batch(offset: i64, epoch: i32) -> Vec<u8> {
         let value = "v".repeat(700);
         let mut builder = BatchBuilder::new(0);
-        builder.append(&NewRecord { timestamp: 1, key: None, value: Some(value.as_bytes()), headers: &[] });
+        builder.append(&NewRecord {
+            timestamp: 1,
+            key: None,
+            value: Some(value.as_bytes()),
+            headers: &[],
+        });
         let batch = builder.finish();
         let mut header = *batch.header();
         (header.base_offset, header.partition_leader_epoch) = (offset, epoch);
@@ -486,7 +587,8 @@ mod tests {
 
     fn append(log: &Log, offsets: std::ops::Range<i64>, epoch: i32) {
         for offset in offsets {
-            log.append_as_follower(&batch(offset, epoch), epoch, 0).unwrap();
+            log.append_as_follower(&batch(offset, epoch), epoch, 0)
+                .unwrap();
         }
     }
 
@@ -497,10 +599,17 @@ mod tests {
             let disk = SimulatedDisk::seeded(1);
             let (dirs, log) = open(&disk);
             append(&log, 0..10, epoch);
-            let name = SnapshotId { end_offset: 10, epoch: 1 }.to_string();
+            let name = SnapshotId {
+                end_offset: 10,
+                epoch: 1,
+            }
+            .to_string();
             disk::replace_file(&disk, &log.dir().join(name), b"replaces the log", true).unwrap();
             let log = MetadataLog::new(Arc::new(disk.clone()), dirs, log, 0).unwrap();
-            assert_eq!((log.log().log_start_offset(), log.log().log_end_offset()), (begin, 10));
+            assert_eq!(
+                (log.log().log_start_offset(), log.log().log_end_offset()),
+                (begin, 10)
+            );
         }
     }
 
@@ -513,13 +622,20 @@ mod tests {
         append(&log, 0..30, 1);
         log.flush(30).unwrap();
         dirs.checkpoint_offsets().unwrap();
-        let name = SnapshotId { end_offset: 10, epoch: 2 }.to_string();
+        let name = SnapshotId {
+            end_offset: 10,
+            epoch: 2,
+        }
+        .to_string();
         disk::replace_file(&disk, &log.dir().join(name), b"replaces the log", true).unwrap();
         drop((dirs, log));
         disk.restart(Crash::Power);
         let (dirs, log) = open(&disk);
         let log = MetadataLog::new(Arc::new(disk.clone()), dirs, log, 0).unwrap();
-        assert_eq!((log.log().log_start_offset(), log.log().log_end_offset()), (10, 10));
+        assert_eq!(
+            (log.log().log_start_offset(), log.log().log_end_offset()),
+            (10, 10)
+        );
         append(log.log(), 10..20, 2);
         drop(log);
         disk.restart(Crash::Power);

@@ -10,7 +10,10 @@ pub(crate) struct NoopRecords {
 impl NoopRecords {
     /// With 0, a controller may be idle for ever.
     pub(crate) fn new(interval_ms: i32) -> Self {
-        Self { interval_ms: Some(i64::from(interval_ms)).filter(|ms| *ms > 0), since_ms: 0 }
+        Self {
+            interval_ms: Some(i64::from(interval_ms)).filter(|ms| *ms > 0),
+            since_ms: 0,
+        }
     }
 
     /// Something was written, or a controller takes over.
@@ -20,7 +23,8 @@ impl NoopRecords {
 
     /// When something has to be written, if nothing is until then.
     pub(super) fn due_ms(&self) -> Option<i64> {
-        self.interval_ms.map(|interval_ms| self.since_ms.saturating_add(interval_ms))
+        self.interval_ms
+            .map(|interval_ms| self.since_ms.saturating_add(interval_ms))
     }
 
     /// Whether it is that late.
@@ -37,7 +41,10 @@ mod tests {
     fn idleness_ends_an_interval_after_the_last_record() {
         let mut noop_records = NoopRecords::new(500);
         noop_records.begin(1000);
-        assert_eq!((noop_records.is_over(1499), noop_records.is_over(1500)), (false, true));
+        assert_eq!(
+            (noop_records.is_over(1499), noop_records.is_over(1500)),
+            (false, true)
+        );
         noop_records.begin(1200);
         assert_eq!(noop_records.due_ms(), Some(1700));
         let mut never = NoopRecords::new(0);

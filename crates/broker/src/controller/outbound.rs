@@ -23,7 +23,9 @@ const FIRST_BOOTSTRAP_ID: i32 = -2;
 
 /// Ids for so many bootstrap servers, whose own ids are not known.
 pub(crate) fn bootstrap_ids(count: usize) -> Vec<i32> {
-    (0..count as i32).map(|index| FIRST_BOOTSTRAP_ID - index).collect()
+    (0..count as i32)
+        .map(|index| FIRST_BOOTSTRAP_ID - index)
+        .collect()
 }
 
 /// What the requests of the quorum need to know.
@@ -75,11 +77,15 @@ impl LatestRequests {
         if is_fetch {
             self.fetch = self.sent;
         }
-        SentRequest { number: self.sent, is_fetch }
+        SentRequest {
+            number: self.sent,
+            is_fetch,
+        }
     }
 
     fn contains(&self, to: i32, request: SentRequest) -> bool {
-        self.by_node.get(&to) == Some(&request.number) && (!request.is_fetch || request.number == self.fetch)
+        self.by_node.get(&to) == Some(&request.number)
+            && (!request.is_fetch || request.number == self.fetch)
     }
 }
 
@@ -155,7 +161,13 @@ impl Outbound {
     /// Takes note of where a node listens.
     pub(super) fn learn(&mut self, address: NodeAddress) {
         if address.id >= 0 {
-            self.learned.insert(address.id, HostPort { host: address.host, port: address.port });
+            self.learned.insert(
+                address.id,
+                HostPort {
+                    host: address.host,
+                    port: address.port,
+                },
+            );
         }
     }
 
@@ -173,9 +185,17 @@ impl Outbound {
         }
         let endpoint = || {
             let endpoints = &voters.get(id)?.endpoints;
-            endpoints.iter().find(|endpoint| endpoint.name == self.config.listener).or(endpoints.first())
+            endpoints
+                .iter()
+                .find(|endpoint| endpoint.name == self.config.listener)
+                .or(endpoints.first())
         };
-        let described = || endpoint().map(|at| HostPort { host: at.host.clone(), port: at.port });
+        let described = || {
+            endpoint().map(|at| HostPort {
+                host: at.host.clone(),
+                port: at.port,
+            })
+        };
         self.learned.get(&id).cloned().or_else(described)
     }
 
@@ -185,26 +205,52 @@ impl Outbound {
         let answers = self.answers.clone();
         let Some(address) = self.address(to, voters) else {
             // The loop, which holds the other end, may be gone.
-            let _ = answers.send(PeerAnswer { from: to, answer: Answered::Failed, request: sent });
+            let _ = answers.send(PeerAnswer {
+                from: to,
+                answer: Answered::Failed,
+                request: sent,
+            });
             return;
         };
-        let (peers, config, endpoints) = (self.peers.clone(), self.config.clone(), self.endpoints.clone());
+        let (peers, config, endpoints) = (
+            self.peers.clone(),
+            self.config.clone(),
+            self.endpoints.clone(),
+        );
         self.environment.spawn(Place::Control, move || async move {
-            let exchange = Exchange { peers: &peers, config: &config, endpoints: &endpoints, address };
-            let answer = exchange.run(request).await.unwrap_or_else(|failed| failed.report(to));
-            let _ = answers.send(PeerAnswer { from: to, answer, request: sent });
+            let exchange = Exchange {
+                peers: &peers,
+                config: &config,
+                endpoints: &endpoints,
+                address,
+            };
+            let answer = exchange
+                .run(request)
+                .await
+                .unwrap_or_else(|failed| failed.report(to));
+            let _ = answers.send(PeerAnswer {
+                from: to,
+                answer,
+                request: sent,
+            });
         });
     }
 
     /// Whether an answer still counts.
     pub(super) fn is_current(&self, answer: &PeerAnswer) -> bool {
-        answer.request.is_none_or(|request| self.latest.contains(answer.from, request))
+        answer
+            .request
+            .is_none_or(|request| self.latest.contains(answer.from, request))
     }
 }
 
 impl PeerAnswer {
     pub(super) fn snapshot_progress(from: i32) -> Self {
-        Self { from, answer: Answered::SnapshotProgress, request: None }
+        Self {
+            from,
+            answer: Answered::SnapshotProgress,
+            request: None,
+        }
     }
 }
 
@@ -241,28 +287,45 @@ impl Exchange<'_> {
         match request {
             Request::Vote(request) => {
                 let response = self.call(&request.to_wire(cluster_id)).await?;
-                Ok(Answered::Vote(VoteResponse::from_wire(&response).map_err(refused)?))
+                Ok(Answered::Vote(
+                    VoteResponse::from_wire(&response).map_err(refused)?,
+                ))
             }
             Request::BeginEpoch(request) => {
-                let response = self.call(&request.to_wire(cluster_id, self.endpoints)).await?;
-                Ok(Answered::BeginEpoch(EpochInfo::from_begin_response(&response).map_err(refused)?))
+                let response = self
+                    .call(&request.to_wire(cluster_id, self.endpoints))
+                    .await?;
+                Ok(Answered::BeginEpoch(
+                    EpochInfo::from_begin_response(&response).map_err(refused)?,
+                ))
             }
             Request::EndEpoch(request) => {
-                let response = self.call(&request.to_wire(cluster_id, self.endpoints)).await?;
-                Ok(Answered::EndEpoch(EpochInfo::from_end_response(&response).map_err(refused)?))
+                let response = self
+                    .call(&request.to_wire(cluster_id, self.endpoints))
+                    .await?;
+                Ok(Answered::EndEpoch(
+                    EpochInfo::from_end_response(&response).map_err(refused)?,
+                ))
             }
             Request::Fetch(request) => {
                 let bytes_max = self.config.fetch_bytes_max;
-                let response = self.call(&request.to_wire(cluster_id, FETCH_WAIT_MS_MAX, bytes_max)).await?;
+                let response = self
+                    .call(&request.to_wire(cluster_id, FETCH_WAIT_MS_MAX, bytes_max))
+                    .await?;
                 response.error_code.check().map_err(refused)?;
                 Ok(Answered::Fetch(Box::new(response)))
             }
         }
     }
 
-    async fn call<R: klamm_protocol::Request>(&self, request: &R) -> Result<R::Response<'static>, PeerError> {
+    async fn call<R: klamm_protocol::Request>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response<'static>, PeerError> {
         let HostPort { host, port } = &self.address;
-        self.peers.call(host, *port, request, self.config.request_timeout).await
+        self.peers
+            .call(host, *port, request, self.config.request_timeout)
+            .await
     }
 }
 
@@ -275,6 +338,9 @@ mod tests {
         let mut latest = LatestRequests::default();
         let requests = [(1, false), (2, false), (3, true), (1, true)];
         let sent = requests.map(|(to, is_fetch)| (to, latest.add(to, is_fetch)));
-        assert_eq!(sent.map(|(to, request)| latest.contains(to, request)), [false, true, false, true]);
+        assert_eq!(
+            sent.map(|(to, request)| latest.contains(to, request)),
+            [false, true, false, true]
+        );
     }
 }

@@ -21,21 +21,35 @@ impl Driver {
                 Output::PersistElectionState(state) => {
                     let text = self.parts.quorum.election_state_json(&state);
                     let log = self.parts.log.clone();
-                    self.parts.environment.blocking(move || log.save_election_state(&text)).await??;
+                    self.parts
+                        .environment
+                        .blocking(move || log.save_election_state(&text))
+                        .await??;
                 }
                 Output::Truncate { end_offset } => self.truncate(end_offset).await?,
-                Output::AppendControl { base_offset, epoch, records } => {
+                Output::AppendControl {
+                    base_offset,
+                    epoch,
+                    records,
+                } => {
                     self.append_control(base_offset, epoch, records)?;
                 }
                 Output::AppendFetched { end_offset, .. } => self.append_fetched(end_offset)?,
                 Output::Send { to, request } => {
-                    self.outbound.send(to, request, self.parts.quorum.current_voters());
+                    self.outbound
+                        .send(to, request, self.parts.quorum.current_voters());
                 }
                 Output::FetchSnapshot { from, id } => self.download(from, id),
                 Output::HighWatermark(high_watermark) => self.commit(high_watermark)?,
                 Output::Leadership(leadership) => self.follow(leadership)?,
-                Output::CommittedIsMissing { leader_end, high_watermark } => {
-                    return Err(DriverError::CommittedIsMissing { leader_end, high_watermark });
+                Output::CommittedIsMissing {
+                    leader_end,
+                    high_watermark,
+                } => {
+                    return Err(DriverError::CommittedIsMissing {
+                        leader_end,
+                        high_watermark,
+                    });
                 }
             }
         }
@@ -45,10 +59,14 @@ impl Driver {
     /// Removes uncommitted records that the current leader does not have.
     async fn truncate(&mut self, end_offset: i64) -> Result<(), DriverError> {
         tracing::info!("truncated the metadata log to offset {end_offset} to match its leader");
-        self.uncommitted.retain(|batch| batch.last_offset < end_offset);
+        self.uncommitted
+            .retain(|batch| batch.last_offset < end_offset);
         self.log_was_cut();
         let (log, timestamp_ms) = (self.parts.log.clone(), self.timestamp_ms());
-        self.parts.environment.blocking(move || log.truncate(end_offset, timestamp_ms)).await??;
+        self.parts
+            .environment
+            .blocking(move || log.truncate(end_offset, timestamp_ms))
+            .await??;
         Ok(())
     }
 
@@ -76,7 +94,9 @@ impl Driver {
     fn append_fetched(&mut self, end_offset: i64) -> Result<(), DriverError> {
         let timestamp_ms = self.timestamp_ms();
         let (bytes, batches) = self.fetched.take_before(end_offset);
-        self.parts.log.append(bytes, self.parts.quorum.epoch(), timestamp_ms)?;
+        self.parts
+            .log
+            .append(bytes, self.parts.quorum.epoch(), timestamp_ms)?;
         for batch in batches {
             for (offset, record) in control_records(&batch) {
                 self.parts.quorum.on_control_record(offset, record);
@@ -88,7 +108,8 @@ impl Driver {
     }
 
     fn note_voters(&mut self, batch: &LogBatch) {
-        let is_voters = |(_, record): (i64, &ControlRecord)| matches!(record, ControlRecord::Voters(_));
+        let is_voters =
+            |(_, record): (i64, &ControlRecord)| matches!(record, ControlRecord::Voters(_));
         if control_records(batch).any(is_voters) {
             let voters = self.parts.quorum.current_voters();
             self.outbound.voters_changed(voters);
@@ -100,8 +121,9 @@ impl Driver {
 
     fn download(&mut self, from: i32, id: SnapshotId) {
         let quorum = &self.parts.quorum;
-        let is_same =
-            |download: &Download| (download.id, download.from, download.epoch) == (id, from, quorum.epoch());
+        let is_same = |download: &Download| {
+            (download.id, download.from, download.epoch) == (id, from, quorum.epoch())
+        };
         if self.download.as_ref().is_some_and(is_same) {
             return;
         }
@@ -114,11 +136,19 @@ impl Driver {
             replica: quorum.local().key,
             piece_bytes_max: self.parts.snapshot_piece_bytes_max,
         };
-        self.download = Some(Download::start(&self.outbound, self.parts.log.clone(), source));
+        self.download = Some(Download::start(
+            &self.outbound,
+            self.parts.log.clone(),
+            source,
+        ));
     }
 
     /// Has a snapshot replace the log and the image.
-    pub(super) async fn install(&mut self, id: SnapshotId, snapshot: Snapshot) -> Result<(), DriverError> {
+    pub(super) async fn install(
+        &mut self,
+        id: SnapshotId,
+        snapshot: Snapshot,
+    ) -> Result<(), DriverError> {
         let provenance = Provenance {
             last_offset: id.end_offset - 1,
             last_epoch: id.epoch,
@@ -128,12 +158,19 @@ impl Driver {
         self.uncommitted.clear();
         self.log_was_cut();
         let (log, timestamp_ms) = (self.parts.log.clone(), self.timestamp_ms());
-        self.parts.environment.blocking(move || log.install_snapshot(id, timestamp_ms)).await??;
+        self.parts
+            .environment
+            .blocking(move || log.install_snapshot(id, timestamp_ms))
+            .await??;
         let old = std::mem::replace(&mut self.loader, MetadataLoader::new(image.clone()));
         let voters = snapshot.quorum.voters.as_ref().map(VoterSet::from_record);
         let kraft_version = snapshot.quorum.kraft_version;
-        let outputs = self.parts.quorum.on_snapshot_loaded(self.now_ms(), id, kraft_version, voters);
-        self.outbound.voters_changed(self.parts.quorum.current_voters());
+        let outputs =
+            self.parts
+                .quorum
+                .on_snapshot_loaded(self.now_ms(), id, kraft_version, voters);
+        self.outbound
+            .voters_changed(self.parts.quorum.current_voters());
         if self.has_published {
             let delta = MetadataDelta::between(old.image(), &image);
             self.publish(image, Some(delta));
@@ -146,8 +183,14 @@ impl Driver {
     /// Applies the newly committed batches, and queues their images and then the answers that
     /// waited for them.
     fn commit(&mut self, high_watermark: i64) -> Result<(), DriverError> {
-        while self.uncommitted.front().is_some_and(|batch| batch.last_offset < high_watermark) {
-            let Some(batch) = self.uncommitted.pop_front() else { break };
+        while self
+            .uncommitted
+            .front()
+            .is_some_and(|batch| batch.last_offset < high_watermark)
+        {
+            let Some(batch) = self.uncommitted.pop_front() else {
+                break;
+            };
             self.parts.snapshots.note(&batch);
             if let Some(Published { image, delta }) = self.replay(batch)?
                 && self.has_published
@@ -185,7 +228,8 @@ impl Driver {
             false => self.heard_high_watermark,
         };
         let image = self.loader.image();
-        let is_caught_up = committed.is_some_and(|committed| image.provenance.last_offset + 1 >= committed);
+        let is_caught_up =
+            committed.is_some_and(|committed| image.provenance.last_offset + 1 >= committed);
         if !self.has_published && is_caught_up {
             self.publish(image.clone(), None);
         }
@@ -194,15 +238,19 @@ impl Driver {
     fn publish(&mut self, image: MetadataImage, delta: Option<MetadataDelta>) {
         self.has_published = true;
         // The publishing task may have been stopped before this one.
-        let _ = self
-            .publications
-            .send(Publication { image: Some((Arc::new(image), delta)), answers: Vec::new() });
+        let _ = self.publications.send(Publication {
+            image: Some((Arc::new(image), delta)),
+            answers: Vec::new(),
+        });
     }
 
     /// Queues answers behind the images that were published before.
     pub(super) fn give(&mut self, answers: Vec<Answer>) {
         if !answers.is_empty() {
-            let _ = self.publications.send(Publication { image: None, answers });
+            let _ = self.publications.send(Publication {
+                image: None,
+                answers,
+            });
         }
     }
 

@@ -28,20 +28,29 @@ struct Planned {
 
 impl Planned {
     fn at(next_ms: i64) -> Self {
-        Self { next_ms, is_announced: false }
+        Self {
+            next_ms,
+            is_announced: false,
+        }
     }
 
     /// Returns the announcements of a decision, or its own records if those are out.
     fn step(
         &mut self,
         controller: &Controller,
-        Decision { records, response: may_be_more }: Decision<bool>,
+        Decision {
+            records,
+            response: may_be_more,
+        }: Decision<bool>,
         now_ms: i64,
         interval_ms: i64,
     ) -> Vec<MetadataRecord<'static>> {
         let announcements = controller.announcements(&records);
         if !self.is_announced && !announcements.is_empty() {
-            *self = Self { next_ms: now_ms + ANNOUNCEMENT_MS as i64, is_announced: true };
+            *self = Self {
+                next_ms: now_ms + ANNOUNCEMENT_MS as i64,
+                is_announced: true,
+            };
             return announcements;
         }
         *self = Self::at(now_ms.saturating_add(if may_be_more { 0 } else { interval_ms }));
@@ -53,7 +62,9 @@ impl PeriodicElections {
     pub(crate) fn new(config: &BrokerConfig) -> Self {
         let seconds = config.leader_imbalance_check_interval_seconds;
         Self {
-            balance_interval_ms: config.auto_leader_rebalance_enable.then(|| seconds.saturating_mul(1000)),
+            balance_interval_ms: config
+                .auto_leader_rebalance_enable
+                .then(|| seconds.saturating_mul(1000)),
             unclean_interval_ms: config.unclean_leader_election_interval_ms,
             balance: Planned::at(i64::MAX),
             next_unclean_ms: i64::MAX,
@@ -63,7 +74,10 @@ impl PeriodicElections {
 
     /// A controller takes over: the intervals begin.
     pub(super) fn begin(&mut self, now_ms: i64) {
-        self.balance = Planned::at(self.balance_interval_ms.map_or(i64::MAX, |ms| now_ms.saturating_add(ms)));
+        self.balance = Planned::at(
+            self.balance_interval_ms
+                .map_or(i64::MAX, |ms| now_ms.saturating_add(ms)),
+        );
         self.next_unclean_ms = now_ms.saturating_add(self.unclean_interval_ms);
         self.maintenance = Planned::at(now_ms);
     }
@@ -74,18 +88,32 @@ impl PeriodicElections {
         now_ms: i64,
         controller: &Controller,
     ) -> Option<Vec<MetadataRecord<'static>>> {
-        if let Some(interval_ms) = self.balance_interval_ms.filter(|_| now_ms >= self.balance.next_ms) {
-            return Some(self.balance.step(controller, controller.balance_leaders(), now_ms, interval_ms));
+        if let Some(interval_ms) = self
+            .balance_interval_ms
+            .filter(|_| now_ms >= self.balance.next_ms)
+        {
+            return Some(self.balance.step(
+                controller,
+                controller.balance_leaders(),
+                now_ms,
+                interval_ms,
+            ));
         }
         if now_ms >= self.next_unclean_ms {
             let elected = controller.elect_unclean_leaders();
-            let wait_ms = if elected.response { 0 } else { self.unclean_interval_ms };
+            let wait_ms = if elected.response {
+                0
+            } else {
+                self.unclean_interval_ms
+            };
             self.next_unclean_ms = now_ms.saturating_add(wait_ms);
             return Some(elected.records);
         }
         if now_ms >= self.maintenance.next_ms {
             let moved = controller.move_leaders_out_of_maintenance();
-            let records = self.maintenance.step(controller, moved, now_ms, MAINTENANCE_INTERVAL_MS);
+            let records = self
+                .maintenance
+                .step(controller, moved, now_ms, MAINTENANCE_INTERVAL_MS);
             return Some(records).filter(|records| !records.is_empty());
         }
         None

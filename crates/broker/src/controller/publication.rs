@@ -41,7 +41,9 @@ pub(super) async fn publish_all(
             Some(image) => match timeout_at(retry_at, receiving).await {
                 Ok(count) => count,
                 Err(_) => {
-                    publisher.publish(image, Some(MetadataDelta::default())).await;
+                    publisher
+                        .publish(image, Some(MetadataDelta::default()))
+                        .await;
                     retry_at = next_attempt();
                     continue;
                 }
@@ -66,7 +68,10 @@ pub(super) async fn publish_all(
 
 /// All of them as one step from the image that was published before.
 fn merged(published: Option<&Arc<MetadataImage>>, all: Vec<Publication>) -> Publication {
-    let mut merged = Publication { image: None, answers: Vec::new() };
+    let mut merged = Publication {
+        image: None,
+        answers: Vec::new(),
+    };
     for Publication { image, answers } in all {
         merged.image = image.or(merged.image);
         merged.answers.extend(answers);
@@ -100,25 +105,41 @@ mod tests {
             image: Arc<MetadataImage>,
             delta: Option<MetadataDelta>,
         ) -> Pin<Box<dyn Future<Output = ()> + '_>> {
-            self.0.lock().push((image.provenance.last_offset, delta.is_some()));
+            self.0
+                .lock()
+                .push((image.provenance.last_offset, delta.is_some()));
             Box::pin(std::future::ready(()))
         }
     }
 
     fn run(count: i64) -> (Vec<(i64, bool)>, Vec<i64>) {
         let (send, received) = mpsc::unbounded_channel();
-        let (seen, answered) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(Vec::new())));
+        let (seen, answered) = (
+            Arc::new(Mutex::new(Vec::new())),
+            Arc::new(Mutex::new(Vec::new())),
+        );
         for offset in 0..count {
-            let provenance = Provenance { last_offset: offset, ..Provenance::default() };
-            let image = Arc::new(MetadataImage { provenance, ..MetadataImage::default() });
+            let provenance = Provenance {
+                last_offset: offset,
+                ..Provenance::default()
+            };
+            let image = Arc::new(MetadataImage {
+                provenance,
+                ..MetadataImage::default()
+            });
             let delta = (offset > 0).then(MetadataDelta::default);
             let answered = answered.clone();
             let answer: Answer = Box::new(move || answered.lock().push(offset));
-            let sent = send.send(Publication { image: Some((image, delta)), answers: vec![answer] });
+            let sent = send.send(Publication {
+                image: Some((image, delta)),
+                answers: vec![answer],
+            });
             assert!(sent.is_ok());
         }
         drop(send);
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
         runtime.block_on(publish_all(Seen(seen.clone()), received, WAITING_MAX));
         let (seen, answered) = (seen.lock().clone(), answered.lock().clone());
         (seen, answered)
@@ -126,7 +147,10 @@ mod tests {
 
     #[test]
     fn images_are_published_in_order_and_then_the_answers_given() {
-        assert_eq!(run(3), (vec![(0, false), (1, true), (2, true)], vec![0, 1, 2]));
+        assert_eq!(
+            run(3),
+            (vec![(0, false), (1, true), (2, true)], vec![0, 1, 2])
+        );
     }
 
     #[test]

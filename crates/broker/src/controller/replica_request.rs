@@ -5,8 +5,8 @@ use std::sync::Arc;
 use klamm_config::endpoint::HostPort;
 use klamm_protocol::ErrorCode;
 use klamm_quorum::message::{
-    BeginEpochRequest, EndEpochRequest, EpochInfo, FetchReply, FetchRequest, NodeAddress, VoteRequest,
-    VoteResponse,
+    BeginEpochRequest, EndEpochRequest, EpochInfo, FetchReply, FetchRequest, NodeAddress,
+    VoteRequest, VoteResponse,
 };
 use klamm_quorum::wire::SnapshotRequest;
 use klamm_quorum::{ReplicaKey, VoterChangeError, VoterEndpoint, VoterNode};
@@ -56,8 +56,15 @@ impl LeaderEndpoints {
     /// Returns the leader's address for a node that asked on this listener: others may speak another
     /// protocol.
     pub(crate) fn on(&self, listener: &str) -> Option<NodeAddress> {
-        let endpoint = self.endpoints.iter().find(|endpoint| endpoint.name == listener)?;
-        Some(NodeAddress { id: self.id, host: endpoint.host.clone(), port: endpoint.port })
+        let endpoint = self
+            .endpoints
+            .iter()
+            .find(|endpoint| endpoint.name == listener)?;
+        Some(NodeAddress {
+            id: self.id,
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+        })
     }
 }
 
@@ -125,7 +132,11 @@ impl Driver {
     }
 
     fn told<T>(&self, answer: T) -> Told<T> {
-        Told { answer, leader: self.leader_endpoints().unwrap_or_default(), log: self.parts.log.clone() }
+        Told {
+            answer,
+            leader: self.leader_endpoints().unwrap_or_default(),
+            log: self.parts.log.clone(),
+        }
     }
 
     fn leader_endpoints(&self) -> Option<LeaderEndpoints> {
@@ -133,17 +144,35 @@ impl Driver {
         let (id, local) = (quorum.leader_id()?, quorum.local());
         if id == local.key.id {
             // A leader that has been removed from the voters leads until that is committed.
-            return Some(LeaderEndpoints { id, endpoints: local.endpoints.clone() });
+            return Some(LeaderEndpoints {
+                id,
+                endpoints: local.endpoints.clone(),
+            });
         }
         let HostPort { host, port } = self.outbound.address(id, quorum.current_voters())?;
-        let in_use = VoterEndpoint { name: self.outbound.config().listener.clone(), host, port };
-        let described = quorum.current_voters().get(id).into_iter().flat_map(|voter| voter.endpoints.clone());
-        Some(LeaderEndpoints { id, endpoints: std::iter::once(in_use).chain(described).collect() })
+        let in_use = VoterEndpoint {
+            name: self.outbound.config().listener.clone(),
+            host,
+            port,
+        };
+        let described = quorum
+            .current_voters()
+            .get(id)
+            .into_iter()
+            .flat_map(|voter| voter.endpoints.clone());
+        Some(LeaderEndpoints {
+            id,
+            endpoints: std::iter::once(in_use).chain(described).collect(),
+        })
     }
 
     fn epoch_info(&self, error: ErrorCode) -> EpochInfo {
         let quorum = &self.parts.quorum;
-        EpochInfo { error, epoch: quorum.epoch(), leader_id: quorum.leader_id() }
+        EpochInfo {
+            error,
+            epoch: quorum.epoch(),
+            leader_id: quorum.leader_id(),
+        }
     }
 
     /// Carries a change out, and answers once it is committed, or at once if nobody waits for that.
@@ -168,7 +197,11 @@ impl Driver {
         Ok(())
     }
 
-    async fn update_voter(&mut self, voter: VoterNode, epoch: i32) -> Result<ErrorCode, DriverError> {
+    async fn update_voter(
+        &mut self,
+        voter: VoterNode,
+        epoch: i32,
+    ) -> Result<ErrorCode, DriverError> {
         let now_ms = self.now_ms();
         let quorum = &mut self.parts.quorum;
         if let Err(error) = quorum.check_leads(epoch) {

@@ -62,9 +62,16 @@ pub(super) struct WrittenSnapshot {
 }
 
 impl SnapshotPolicy {
-    pub(crate) fn new(config: &BrokerConfig, log: &MetadataLog, last: &MetadataImage, now_ms: i64) -> Self {
+    pub(crate) fn new(
+        config: &BrokerConfig,
+        log: &MetadataLog,
+        last: &MetadataImage,
+        now_ms: i64,
+    ) -> Self {
         Self {
-            bytes_max: config.metadata_log_max_record_bytes_between_snapshots.max(1) as u64,
+            bytes_max: config
+                .metadata_log_max_record_bytes_between_snapshots
+                .max(1) as u64,
             interval_ms: config.metadata_log_max_snapshot_interval_ms,
             retention: Retention {
                 bytes: u64::try_from(config.metadata_max_retention_bytes).unwrap_or(u64::MAX),
@@ -100,7 +107,11 @@ impl SnapshotPolicy {
         if removes {
             self.next_removal_ms = now_ms + REMOVAL_INTERVAL_MS;
         }
-        (removes || snapshot.is_some()).then_some(SnapshotJob { log, snapshot, timestamp_ms })
+        (removes || snapshot.is_some()).then_some(SnapshotJob {
+            log,
+            snapshot,
+            timestamp_ms,
+        })
     }
 
     /// Returns the snapshot of a stopping node, if it saves the next start from replaying many records.
@@ -111,18 +122,31 @@ impl SnapshotPolicy {
         image: &MetadataImage,
         timestamp_ms: i64,
     ) -> Option<SnapshotJob> {
-        let is_due =
-            self.has_new && image.provenance.last_offset - self.last_offset >= STOP_SNAPSHOT_RECORDS_MIN;
-        is_due.then(|| SnapshotJob { log, snapshot: Some(self.take(quorum, image)), timestamp_ms })
+        let is_due = self.has_new
+            && image.provenance.last_offset - self.last_offset >= STOP_SNAPSHOT_RECORDS_MIN;
+        is_due.then(|| SnapshotJob {
+            log,
+            snapshot: Some(self.take(quorum, image)),
+            timestamp_ms,
+        })
     }
 
     fn take(&mut self, quorum: &Quorum, image: &MetadataImage) -> DueSnapshot {
         self.last_offset = image.provenance.last_offset;
         let end_offset = image.provenance.last_offset + 1;
         let kraft_version = quorum.kraft_version_before(end_offset);
-        let voters = quorum.voters_before(end_offset).filter(|_| kraft_version > 0);
-        let quorum = QuorumRecords { kraft_version, voters: voters.map(VoterSet::to_record) };
-        DueSnapshot { image: image.clone(), quorum, retention: self.retention }
+        let voters = quorum
+            .voters_before(end_offset)
+            .filter(|_| kraft_version > 0);
+        let quorum = QuorumRecords {
+            kraft_version,
+            voters: voters.map(VoterSet::to_record),
+        };
+        DueSnapshot {
+            image: image.clone(),
+            quorum,
+            retention: self.retention,
+        }
     }
 
     fn is_due(&self, log: &MetadataLog, now_ms: i64) -> bool {
@@ -135,11 +159,20 @@ impl SnapshotPolicy {
 impl SnapshotJob {
     /// Writes the snapshot, and forgets what it replaces.
     pub(super) fn run(self) -> Result<Option<WrittenSnapshot>, DriverError> {
-        let Self { log, snapshot, timestamp_ms } = self;
+        let Self {
+            log,
+            snapshot,
+            timestamp_ms,
+        } = self;
         let written = match snapshot.map(|due| due.write(&log, timestamp_ms)) {
             // The log has all records, and the next snapshot may find room.
-            Some(Err(DriverError::Log(MetadataLogError::File { path, source }))) if is_full(&source) => {
-                tracing::warn!("the disk is full, so the metadata snapshot {} is left out", path.display());
+            Some(Err(DriverError::Log(MetadataLogError::File { path, source })))
+                if is_full(&source) =>
+            {
+                tracing::warn!(
+                    "the disk is full, so the metadata snapshot {} is left out",
+                    path.display()
+                );
                 None
             }
             written => written.transpose()?,
@@ -151,19 +184,32 @@ impl SnapshotJob {
 
 impl DueSnapshot {
     fn write(self, log: &MetadataLog, timestamp_ms: i64) -> Result<WrittenSnapshot, DriverError> {
-        let Self { image, quorum, retention } = self;
+        let Self {
+            image,
+            quorum,
+            retention,
+        } = self;
         let provenance = image.provenance;
-        let id = SnapshotId { end_offset: provenance.last_offset + 1, epoch: provenance.last_epoch };
+        let id = SnapshotId {
+            end_offset: provenance.last_offset + 1,
+            epoch: provenance.last_epoch,
+        };
         let snapshot = Snapshot {
             last_contained_log_timestamp_ms: provenance.last_timestamp_ms,
             quorum,
             records: image.to_records(),
         };
-        log.save_snapshot(id, &snapshot.encode(id, timestamp_ms, image.metadata_version())?)?;
+        log.save_snapshot(
+            id,
+            &snapshot.encode(id, timestamp_ms, image.metadata_version())?,
+        )?;
         if retention.is_exceeded(log, timestamp_ms)? {
             log.delete_before(id, timestamp_ms)?;
         }
-        Ok(WrittenSnapshot { id, log_start_offset: log.log().log_start_offset() })
+        Ok(WrittenSnapshot {
+            id,
+            log_start_offset: log.log().log_start_offset(),
+        })
     }
 }
 
@@ -171,7 +217,9 @@ impl Retention {
     fn is_exceeded(&self, log: &MetadataLog, timestamp_ms: i64) -> Result<bool, DriverError> {
         let bytes = log.snapshot_bytes()?;
         let oldest_ms = log.oldest_snapshot_ms()?.unwrap_or(timestamp_ms);
-        let is_old = self.ms.is_some_and(|ms| timestamp_ms.saturating_sub(oldest_ms) > ms);
+        let is_old = self
+            .ms
+            .is_some_and(|ms| timestamp_ms.saturating_sub(oldest_ms) > ms);
         Ok(is_old || bytes.saturating_add(log.log().size()) > self.bytes)
     }
 }

@@ -86,11 +86,17 @@ impl Status {
     }
 
     /// Takes over how the quorum is now; who waits for a change is woken where there is one.
-    pub(super) fn update(&self, quorum: &Quorum, leadership: Option<Leadership>, outbound: &Outbound) {
+    pub(super) fn update(
+        &self,
+        quorum: &Quorum,
+        leadership: Option<Leadership>,
+        outbound: &Outbound,
+    ) {
         let active = leadership.and_then(|leadership| active(quorum, leadership, outbound));
         set(&self.active, active);
         set(&self.replica, replica(quorum, outbound));
-        self.kraft_version.store(quorum.kraft_version(), Ordering::Relaxed);
+        self.kraft_version
+            .store(quorum.kraft_version(), Ordering::Relaxed);
     }
 }
 
@@ -102,7 +108,11 @@ fn set<T: PartialEq>(shown: &watch::Sender<T>, value: T) {
     });
 }
 
-fn active(quorum: &Quorum, leadership: Leadership, outbound: &Outbound) -> Option<ActiveController> {
+fn active(
+    quorum: &Quorum,
+    leadership: Leadership,
+    outbound: &Outbound,
+) -> Option<ActiveController> {
     let local = quorum.local();
     let (node_id, epoch) = match leadership {
         Leadership::Leading { epoch } => (local.key.id, epoch),
@@ -117,7 +127,13 @@ fn active(quorum: &Quorum, leadership: Leadership, outbound: &Outbound) -> Optio
             (address.host, address.port)
         }
     };
-    Some(ActiveController { node_id, epoch, is_here, host, port })
+    Some(ActiveController {
+        node_id,
+        epoch,
+        is_here,
+        host,
+        port,
+    })
 }
 
 fn replica(quorum: &Quorum, outbound: &Outbound) -> ReplicaStatus {
@@ -128,7 +144,9 @@ fn replica(quorum: &Quorum, outbound: &Outbound) -> ReplicaStatus {
         epoch: quorum.epoch(),
         leader_id: quorum.leader_id().unwrap_or(-1),
         voter_count: voters.len(),
-        voter_hosts: others.filter_map(|id| Some(outbound.address(id, voters)?.host)).collect(),
+        voter_hosts: others
+            .filter_map(|id| Some(outbound.address(id, voters)?.host))
+            .collect(),
         end_offset: quorum.log().end_offset,
         high_watermark: quorum.high_watermark(),
         leader_high_watermark: quorum.leader_high_watermark(),

@@ -12,41 +12,67 @@ pub(crate) type Failures = Vec<(String, String)>;
 impl ControllerClient {
     /// Creates topics that a client needs without having asked for them. Says which could not be.
     pub(crate) async fn create_topics(&self, topics: Vec<CreatableTopic<'static>>) -> Failures {
-        let request = CreateTopicsRequest { topics, timeout_ms: i32::MAX, ..CreateTopicsRequest::default() };
-        let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
+        let request = CreateTopicsRequest {
+            topics,
+            timeout_ms: i32::MAX,
+            ..CreateTopicsRequest::default()
+        };
+        let names: Vec<String> = request
+            .topics
+            .iter()
+            .map(|topic| topic.name.to_string())
+            .collect();
         if self.node().is_cut_off() {
             return names
                 .into_iter()
                 .map(|name| (name, "this broker has lost its cluster".to_owned()))
                 .collect();
         }
-        let asked = self.ask_controller(request, self.node().controller_timeout()).await;
+        let asked = self
+            .ask_controller(request, self.node().controller_timeout())
+            .await;
         let response = match asked {
             Ok(response) => response,
             Err(error) => {
                 let reason = error.to_string();
-                names
-                    .iter()
-                    .for_each(|name| tracing::warn!("topic {name} was not created automatically: {reason}"));
-                return names.into_iter().map(|name| (name, reason.clone())).collect();
+                names.iter().for_each(|name| {
+                    tracing::warn!("topic {name} was not created automatically: {reason}")
+                });
+                return names
+                    .into_iter()
+                    .map(|name| (name, reason.clone()))
+                    .collect();
             }
         };
-        let failed = response.topics.iter().filter(|topic| topic.error_code.is_error());
+        let failed = response
+            .topics
+            .iter()
+            .filter(|topic| topic.error_code.is_error());
         // Another request may have been faster.
         let failed = failed.filter(|topic| topic.error_code != ErrorCode::TOPIC_ALREADY_EXISTS);
         let failures: Failures = failed
             .map(|topic| {
                 let message = topic.error_message.as_deref().unwrap_or_default();
-                (topic.name.to_string(), format!("{}: {message}", topic.error_code))
+                (
+                    topic.name.to_string(),
+                    format!("{}: {message}", topic.error_code),
+                )
             })
             .collect();
         for (name, reason) in &failures {
             tracing::warn!("topic {name} was not created automatically: {reason}");
         }
-        let created = response.topics.iter().filter(|topic| !topic.error_code.is_error());
+        let created = response
+            .topics
+            .iter()
+            .filter(|topic| !topic.error_code.is_error());
         let created: Vec<_> = created.map(|topic| &*topic.name).collect();
         self.node()
-            .wait_for_image(|image| created.iter().all(|name| image.topics.by_name(name).is_some()))
+            .wait_for_image(|image| {
+                created
+                    .iter()
+                    .all(|name| image.topics.by_name(name).is_some())
+            })
             .await;
         failures
     }

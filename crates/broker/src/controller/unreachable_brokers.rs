@@ -26,13 +26,23 @@ const COMPARED_MAX: usize = 2;
 
 /// Runs until the node stops.
 pub(crate) async fn watch(client: Arc<ControllerClient>) {
-    let (node, mut active, mut images) =
-        (client.node(), client.handle().active_controller(), client.node().image_changes());
+    let (node, mut active, mut images) = (
+        client.node(),
+        client.handle().active_controller(),
+        client.node().image_changes(),
+    );
     let mut reached: BTreeMap<i32, Instant> = BTreeMap::new();
     while let Some(predecessor) = become_active(&mut active).await {
         let timeout = Duration::from_millis(node.config().klamm_cut_off_timeout_ms as u64);
-        let others = |broker: &&Arc<BrokerRegistration>| broker.id != node.node_id() && !broker.fenced;
-        let brokers: Vec<_> = node.image().cluster.brokers().filter(others).cloned().collect();
+        let others =
+            |broker: &&Arc<BrokerRegistration>| broker.id != node.node_id() && !broker.fenced;
+        let brokers: Vec<_> = node
+            .image()
+            .cluster
+            .brokers()
+            .filter(others)
+            .cloned()
+            .collect();
         if brokers.len() < 2 {
             let _ = images.changed().await;
             continue;
@@ -44,12 +54,19 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
             Predecessor::Lost { node_id, .. } => id == node_id,
             Predecessor::None => !heard.contains(&id) && !reached.contains_key(&id),
         };
-        let (suspects, compared): (Vec<_>, Vec<_>) =
-            brokers.into_iter().partition(|broker| is_suspect(broker.id));
+        let (suspects, compared): (Vec<_>, Vec<_>) = brokers
+            .into_iter()
+            .partition(|broker| is_suspect(broker.id));
         if !suspects.is_empty() {
             let compared = &compared[..compared.len().min(COMPARED_MAX)];
-            let answering =
-                examine(&client, &suspects, compared, timeout, predecessor.dial_limit(timeout)).await;
+            let answering = examine(
+                &client,
+                &suspects,
+                compared,
+                timeout,
+                predecessor.dial_limit(timeout),
+            )
+            .await;
             reached.extend(answering.into_iter().map(|id| (id, Instant::now())));
         }
         sleep(timeout / 20).await;
@@ -69,7 +86,11 @@ pub(crate) async fn look_up_brokers(client: Arc<ControllerClient>) {
         {
             for endpoint in &broker.endpoints {
                 // The look-up goes on without its caller.
-                let _ = node.environment().network.resolve(&endpoint.host, endpoint.port).now_or_never();
+                let _ = node
+                    .environment()
+                    .network
+                    .resolve(&endpoint.host, endpoint.port)
+                    .now_or_never();
             }
         }
         drop(image);
@@ -99,8 +120,10 @@ impl Predecessor {
 async fn become_active(active: &mut Receiver<Option<ActiveController>>) -> Option<Predecessor> {
     let (mut former_id, mut lost_at) = (None, None::<Instant>);
     loop {
-        let known =
-            active.borrow_and_update().as_ref().map(|controller| (controller.is_here, controller.node_id));
+        let known = active
+            .borrow_and_update()
+            .as_ref()
+            .map(|controller| (controller.is_here, controller.node_id));
         match known {
             Some((true, _)) => break,
             Some((false, node_id)) => (former_id, lost_at) = (Some(node_id), None),
@@ -109,7 +132,10 @@ async fn become_active(active: &mut Receiver<Option<ActiveController>>) -> Optio
         active.changed().await.ok()?;
     }
     Some(match former_id.zip(lost_at) {
-        Some((node_id, lost_at)) => Predecessor::Lost { node_id, since: lost_at.elapsed() },
+        Some((node_id, lost_at)) => Predecessor::Lost {
+            node_id,
+            since: lost_at.elapsed(),
+        },
         None => Predecessor::None,
     })
 }
@@ -118,8 +144,13 @@ async fn become_active(active: &mut Receiver<Option<ActiveController>>) -> Optio
 async fn heard(client: &ControllerClient, within: Duration) -> BTreeSet<i32> {
     let quorum = client.handle().describe_quorum().await.ok().flatten();
     let since_ms = client.node().environment().clock.now_ms() - within.as_millis() as i64;
-    let replicas = quorum.iter().flat_map(|quorum| quorum.voters.iter().chain(&quorum.observers));
-    replicas.filter(|replica| replica.last_fetch_ms >= since_ms).map(|replica| replica.key.id).collect()
+    let replicas = quorum
+        .iter()
+        .flat_map(|quorum| quorum.voters.iter().chain(&quorum.observers));
+    replicas
+        .filter(|replica| replica.last_fetch_ms >= since_ms)
+        .map(|replica| replica.key.id)
+        .collect()
 }
 
 /// Fences the suspects that are cut off. Returns those that answer.
@@ -130,8 +161,12 @@ async fn examine(
     timeout: Duration,
     limit: Duration,
 ) -> Vec<i32> {
-    let dials =
-        join_all(suspects.iter().chain(compared).map(|broker| is_reached(client.node(), broker, limit)));
+    let dials = join_all(
+        suspects
+            .iter()
+            .chain(compared)
+            .map(|broker| is_reached(client.node(), broker, limit)),
+    );
     // A dial that fails at once must not shorten the time that a broker has.
     let (answers, ()) = join(dials, sleep(limit)).await;
     let heard = heard(client, timeout).await;
@@ -145,7 +180,9 @@ async fn examine(
         let cause = Cause::Unreachable { broker_id };
         let _ = client
             .handle()
-            .decide_because(cause, move |controller, _| controller.fence_unreachable(broker_id, epoch))
+            .decide_because(cause, move |controller, _| {
+                controller.fence_unreachable(broker_id, epoch)
+            })
             .await;
     }
     answering
@@ -170,7 +207,13 @@ mod tests {
     use super::*;
 
     fn controller(node_id: i32, is_here: bool) -> Option<ActiveController> {
-        Some(ActiveController { node_id, epoch: 1, is_here, host: String::new(), port: 0 })
+        Some(ActiveController {
+            node_id,
+            epoch: 1,
+            is_here,
+            host: String::new(),
+            port: 0,
+        })
     }
 
     #[test]
@@ -185,13 +228,22 @@ mod tests {
             }
             waiting.now_or_never().flatten()
         };
-        assert!(matches!(found, Some(Predecessor::Lost { node_id: 2, .. })), "{found:?}");
-        assert_eq!(become_active(&mut active).now_or_never().flatten(), Some(Predecessor::None));
+        assert!(
+            matches!(found, Some(Predecessor::Lost { node_id: 2, .. })),
+            "{found:?}"
+        );
+        assert_eq!(
+            become_active(&mut active).now_or_never().flatten(),
+            Some(Predecessor::None)
+        );
     }
 
     #[test]
     fn the_election_counts_towards_the_dial_up_to_a_floor() {
-        let lost = |ms| Predecessor::Lost { node_id: 1, since: Duration::from_millis(ms) };
+        let lost = |ms| Predecessor::Lost {
+            node_id: 1,
+            since: Duration::from_millis(ms),
+        };
         let limits = [Predecessor::None, lost(200), lost(1600)];
         assert_eq!(
             limits.map(|limits| limits.dial_limit(Duration::from_secs(3)).as_millis()),

@@ -15,7 +15,12 @@ impl Coordinators {
     pub(crate) async fn create_topics_automatically(&self, names: Vec<String>) -> Failures {
         self.replicas()
             .controller_client()
-            .create_topics(names.into_iter().map(|name| self.automatic_topic(name)).collect())
+            .create_topics(
+                names
+                    .into_iter()
+                    .map(|name| self.automatic_topic(name))
+                    .collect(),
+            )
             .await
     }
 
@@ -51,12 +56,20 @@ impl Coordinators {
                 vec![
                     setting("cleanup.policy", "delete"),
                     setting("compression.type", "producer"),
-                    setting("segment.bytes", config.share_coordinator_state_topic_segment_bytes),
-                    setting("min.insync.replicas", config.share_coordinator_state_topic_min_isr),
+                    setting(
+                        "segment.bytes",
+                        config.share_coordinator_state_topic_segment_bytes,
+                    ),
+                    setting(
+                        "min.insync.replicas",
+                        config.share_coordinator_state_topic_min_isr,
+                    ),
                     setting("retention.ms", -1),
                 ],
             ),
-            METADATA_TOPIC => new_metadata_topic(&klamm_config::RemoteConfig::new(&self.node().layers())),
+            METADATA_TOPIC => {
+                new_metadata_topic(&klamm_config::RemoteConfig::new(&self.node().layers()))
+            }
             TRANSACTION_STATE => topic(
                 name,
                 config.transaction_state_log_num_partitions,
@@ -72,10 +85,22 @@ impl Coordinators {
             _ => {
                 // What this broker's file does not say is for the controller's.
                 let is_set = |setting| self.node().layers().text(setting).is_some();
-                let partitions = if is_set("num.partitions") { config.num_partitions } else { -1 };
-                let replicas =
-                    if is_set("default.replication.factor") { config.default_replication_factor } else { -1 };
-                topic(name, partitions, i16::try_from(replicas).unwrap_or(i16::MAX), Vec::new())
+                let partitions = if is_set("num.partitions") {
+                    config.num_partitions
+                } else {
+                    -1
+                };
+                let replicas = if is_set("default.replication.factor") {
+                    config.default_replication_factor
+                } else {
+                    -1
+                };
+                topic(
+                    name,
+                    partitions,
+                    i16::try_from(replicas).unwrap_or(i16::MAX),
+                    Vec::new(),
+                )
             }
         }
     }
@@ -89,9 +114,18 @@ fn topic(
     configs: Vec<CreatableTopicConfig<'static>>,
 ) -> CreatableTopic<'static> {
     let name = name.into();
-    CreatableTopic { name, num_partitions, replication_factor, configs, ..CreatableTopic::default() }
+    CreatableTopic {
+        name,
+        num_partitions,
+        replication_factor,
+        configs,
+        ..CreatableTopic::default()
+    }
 }
 
 fn setting(name: &'static str, value: impl ToString) -> CreatableTopicConfig<'static> {
-    CreatableTopicConfig { name: name.into(), value: Some(value.to_string().into()) }
+    CreatableTopicConfig {
+        name: name.into(),
+        value: Some(value.to_string().into()),
+    }
 }

@@ -24,13 +24,16 @@ impl GroupProtocol {
             Self::Streams => (STREAMS_VERSION.name, Some("streams")),
         };
         if node.image().features.level(feature) == 0 {
-            return Some(format!("the cluster's feature {feature} is at level 0; upgrade it to 1"));
+            return Some(format!(
+                "the cluster's feature {feature} is at level 0; upgrade it to 1"
+            ));
         }
         let (name, config) = (name?, node.config());
         let is_served = config
             .group_coordinator_rebalance_protocols
             .iter()
             .any(|enabled| enabled.eq_ignore_ascii_case(name));
-        (!is_served).then(|| format!("the broker's group.coordinator.rebalance.protocols lacks {name}"))
+        (!is_served)
+            .then(|| format!("the broker's group.coordinator.rebalance.protocols lacks {name}"))
     }
 }

@@ -3,8 +3,8 @@
 use klamm_config::BrokerConfig;
 use klamm_coordinator::assignor::ConsumerAssignor;
 use klamm_coordinator::{
-    ConsumerGroupSettings, GroupSettings, MigrationPolicy, Ranged, ShareGroupSettings, ShareStateSettings,
-    StreamsGroupSettings,
+    ConsumerGroupSettings, GroupSettings, MigrationPolicy, Ranged, ShareGroupSettings,
+    ShareStateSettings, StreamsGroupSettings,
 };
 
 pub(crate) fn read(config: &BrokerConfig) -> GroupSettings {
@@ -50,7 +50,9 @@ pub(crate) fn read_share_state(config: &BrokerConfig) -> ShareStateSettings {
     ShareStateSettings {
         updates_per_snapshot: config.share_coordinator_snapshot_update_records_per_snapshot,
         write_timeout_ms: i64::from(config.share_coordinator_write_timeout_ms),
-        cold_snapshot_interval_ms: i64::from(config.share_coordinator_cold_partition_snapshot_interval_ms),
+        cold_snapshot_interval_ms: i64::from(
+            config.share_coordinator_cold_partition_snapshot_interval_ms,
+        ),
     }
 }
 

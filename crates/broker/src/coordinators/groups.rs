@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use klamm_coordinator::{
-    Answer, EndMarker, GroupSettings, Moment, OffsetsProducer, Rebalance, RequestContext as ShardContext,
-    RequestId, Response, Shard, Step, TransactionalBatch, Write,
+    Answer, EndMarker, GroupSettings, Moment, OffsetsProducer, Rebalance,
+    RequestContext as ShardContext, RequestId, Response, Shard, Step, TransactionalBatch, Write,
 };
 use klamm_log::VerificationGuard;
 use klamm_metadata::{MetadataDelta, MetadataImage};
@@ -46,8 +46,15 @@ impl GroupCoordinator {
 
     /// Writes the marker that ends a producer's transaction, in order with the offsets that it decides about.
     pub(crate) fn end_transaction(&self, now: Moment, partition: i32, marker: EndMarker) -> Reply {
-        let caller = Caller { api_version: 0, client_id: "", client_host: "", now };
-        self.call(&caller, partition, |shard, context| shard.end_transaction(context, marker))
+        let caller = Caller {
+            api_version: 0,
+            client_id: "",
+            client_host: "",
+            now,
+        };
+        self.call(&caller, partition, |shard, context| {
+            shard.end_transaction(context, marker)
+        })
     }
 }
 
@@ -79,12 +86,18 @@ impl<'c> Caller<'c> {
 
 impl<'a> From<Step<'a>> for machine::Step<'a, Shard> {
     fn from(step: Step<'a>) -> Self {
-        Self { answers: pairs(step.answers), write: step.write }
+        Self {
+            answers: pairs(step.answers),
+            write: step.write,
+        }
     }
 }
 
 fn pairs(answers: Vec<Answer>) -> Answers<Shard> {
-    answers.into_iter().map(|answer| (answer.request, answer.response)).collect()
+    answers
+        .into_iter()
+        .map(|answer| (answer.request, answer.response))
+        .collect()
 }
 
 impl Machine for Shard {
@@ -127,12 +140,20 @@ impl Machine for Shard {
         let mut builder = BatchBuilder::new(0);
         match write.transactional_batch() {
             Some(TransactionalBatch::Marker(marker)) => {
-                let end =
-                    EndTxnMarker { committed: marker.is_commit, coordinator_epoch: marker.coordinator_epoch };
+                let end = EndTxnMarker {
+                    committed: marker.is_commit,
+                    coordinator_epoch: marker.coordinator_epoch,
+                };
                 return Ok(end.to_batch(marker.producer_id, marker.producer_epoch, now_ms));
             }
-            Some(TransactionalBatch::Offsets(OffsetsProducer { producer_id, producer_epoch, .. })) => {
-                builder = builder.producer(producer_id, producer_epoch, NO_SEQUENCE).transactional(true);
+            Some(TransactionalBatch::Offsets(OffsetsProducer {
+                producer_id,
+                producer_epoch,
+                ..
+            })) => {
+                builder = builder
+                    .producer(producer_id, producer_epoch, NO_SEQUENCE)
+                    .transactional(true);
             }
             None => {}
         }
@@ -150,12 +171,15 @@ impl Machine for Shard {
     fn transaction_rules(write: &Write<'_>) -> TransactionRules {
         match write.transactional_batch() {
             Some(TransactionalBatch::Offsets(producer)) => TransactionRules {
-                verification: producer.verification.map(|number| number.map(VerificationGuard::from_number)),
+                verification: producer
+                    .verification
+                    .map(|number| number.map(VerificationGuard::from_number)),
                 ..TransactionRules::default()
             },
-            Some(TransactionalBatch::Marker(marker)) => {
-                TransactionRules { raises_epoch: marker.transaction_version >= 2, ..Default::default() }
-            }
+            Some(TransactionalBatch::Marker(marker)) => TransactionRules {
+                raises_epoch: marker.transaction_version >= 2,
+                ..Default::default()
+            },
             None => TransactionRules::default(),
         }
     }
@@ -165,8 +189,13 @@ impl Machine for Shard {
     }
 
     fn take_event(&mut self) -> Option<Event> {
-        let Rebalance { group_id, epoch, reason } = self.take_rebalance()?;
-        let text = format!("group {group_id} is rebalanced in generation {epoch}, because {reason}");
+        let Rebalance {
+            group_id,
+            epoch,
+            reason,
+        } = self.take_rebalance()?;
+        let text =
+            format!("group {group_id} is rebalanced in generation {epoch}, because {reason}");
         Some(Event::new(EventKind::Rebalance, group_id, &text))
     }
 

@@ -85,7 +85,12 @@ pub(crate) trait Machine: Sized + Send + 'static {
     }
 
     /// The write of the last step could not be appended.
-    fn append_failed(&mut self, write: Self::Write<'_>, error: ErrorCode, now: Moment) -> Answers<Self>;
+    fn append_failed(
+        &mut self,
+        write: Self::Write<'_>,
+        error: ErrorCode,
+        now: Moment,
+    ) -> Answers<Self>;
 
     /// Everything below `end_offset` is committed.
     fn committed(&mut self, end_offset: i64, now: Moment) -> Answers<Self>;
@@ -130,10 +135,18 @@ pub(crate) fn append_record(
     let has_value = encode_value(&mut value)?;
     if has_value && (key.has_long_string() || value.has_long_string()) {
         let length = key.total_len() + value.total_len();
-        return Err(EncodeError::TooLong { what: "a string in a record", length });
+        return Err(EncodeError::TooLong {
+            what: "a string in a record",
+            length,
+        });
     }
     let (key, value) = (Some(key.as_bytes()), has_value.then_some(value.as_bytes()));
-    builder.append(&NewRecord { timestamp: now_ms, key, value, headers: &[] });
+    builder.append(&NewRecord {
+        timestamp: now_ms,
+        key,
+        value,
+        headers: &[],
+    });
     Ok(())
 }
 

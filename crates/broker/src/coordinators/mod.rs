@@ -55,7 +55,13 @@ impl Coordinators {
     pub(crate) fn new(replicas: Arc<Replicas>) -> Self {
         let machines = Machines::new(replicas.node(), &replicas.node().config());
         let (producer_ids, producer_id_takers, commit_hold) = Default::default();
-        Self { replicas, machines, producer_ids, producer_id_takers, commit_hold }
+        Self {
+            replicas,
+            machines,
+            producer_ids,
+            producer_id_takers,
+            commit_hold,
+        }
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {
@@ -89,12 +95,16 @@ impl Coordinators {
 
     /// The partition of `__consumer_offsets` that a group belongs to.
     pub(crate) fn group_partition(&self, group_id: &str) -> i32 {
-        self.machines.groups.partition_for(group_id, &self.node().image())
+        self.machines
+            .groups
+            .partition_for(group_id, &self.node().image())
     }
 
     /// The partition of `__transaction_state` that a transactional id belongs to.
     pub(crate) fn transaction_partition(&self, transactional_id: &str) -> i32 {
-        self.machines.transactions.partition_for(transactional_id, &self.node().image())
+        self.machines
+            .transactions
+            .partition_for(transactional_id, &self.node().image())
     }
 
     pub(crate) fn commit_hold(&self) -> &CommitHold {
@@ -111,8 +121,11 @@ impl Machines {
     fn new(node: &Node, config: &BrokerConfig) -> Self {
         let environment = node.environment();
         let offsets_partitions = config.offsets_topic_num_partitions;
-        let groups =
-            GroupCoordinator::new(environment.clone(), group_settings::read(config), offsets_partitions);
+        let groups = GroupCoordinator::new(
+            environment.clone(),
+            group_settings::read(config),
+            offsets_partitions,
+        );
         let share_states = ShareCoordinator::new(
             environment.clone(),
             group_settings::read_share_state(config),
@@ -160,9 +173,14 @@ impl Machines {
     /// may have been made anew under the same name at once.
     pub(crate) fn topics_deleted(&self, deleted: &BTreeMap<Uuid, Arc<Topic>>) {
         for topic in deleted.values().filter(|topic| is_internal(&topic.name)) {
-            topic.partitions().for_each(|(index, _)| self.lost(&topic.name, index));
+            topic
+                .partitions()
+                .for_each(|(index, _)| self.lost(&topic.name, index));
         }
-        let gone: Vec<(Uuid, &str)> = deleted.values().map(|topic| (topic.id, &*topic.name)).collect();
+        let gone: Vec<(Uuid, &str)> = deleted
+            .values()
+            .map(|topic| (topic.id, &*topic.name))
+            .collect();
         if !gone.is_empty() {
             self.groups.topics_deleted(&gone);
             self.share_states.topics_deleted(&gone);
@@ -201,22 +219,47 @@ mod tests {
     #[test]
     fn an_offsets_topic_that_was_made_anew_at_once_is_coordinated() {
         let topic_id = Uuid::from_u128(1);
-        let topic = TopicRecord { name: CONSUMER_OFFSETS.into(), topic_id };
-        let state = PartitionRecord { partition_id: 0, topic_id, replicas: vec![1], ..Default::default() };
-        let records = [MetadataRecord::Topic(topic), MetadataRecord::Partition(state)];
-        let image = MetadataImage::default().apply(&records, Provenance::default()).unwrap().0;
+        let topic = TopicRecord {
+            name: CONSUMER_OFFSETS.into(),
+            topic_id,
+        };
+        let state = PartitionRecord {
+            partition_id: 0,
+            topic_id,
+            replicas: vec![1],
+            ..Default::default()
+        };
+        let records = [
+            MetadataRecord::Topic(topic),
+            MetadataRecord::Partition(state),
+        ];
+        let image = MetadataImage::default()
+            .apply(&records, Provenance::default())
+            .unwrap()
+            .0;
         let deleted = [(topic_id, image.topics.by_id(topic_id).unwrap().clone())].into();
-        let groups = Arc::new(GroupCoordinator::new(environment(), GroupSettings::default(), 1));
+        let groups = Arc::new(GroupCoordinator::new(
+            environment(),
+            GroupSettings::default(),
+            1,
+        ));
         let settings = TransactionSettings::default();
         let coordinators = Machines {
             groups: groups.clone(),
-            share_states: Arc::new(ShareCoordinator::new(environment(), ShareStateSettings::default(), 1)),
+            share_states: Arc::new(ShareCoordinator::new(
+                environment(),
+                ShareStateSettings::default(),
+                1,
+            )),
             transactions: Arc::new(TransactionCoordinator::new(environment(), settings, 1)),
         };
         coordinators.led(partition(CONSUMER_OFFSETS));
         coordinators.topics_deleted(&deleted);
         coordinators.led(partition(CONSUMER_OFFSETS));
-        assert!(groups.read(0, Shard::is_loading), "the shard of the new topic is there");
+        assert!(
+            groups.read(0, Shard::is_loading),
+            "the shard of the new topic is there"
+        );
         coordinators.topics_deleted(&deleted);
         assert!(!groups.read(0, Shard::is_loading));
     }

@@ -50,8 +50,15 @@ impl Taken {
     fn at(self, now_ms: i64) -> Self {
         match (now_ms - self.since_ms) / HOUR_MS {
             0 => self,
-            1 => Self { since_ms: self.since_ms + HOUR_MS, former_count: self.count, ..Self::default() },
-            _ => Self { since_ms: now_ms, ..Self::default() },
+            1 => Self {
+                since_ms: self.since_ms + HOUR_MS,
+                former_count: self.count,
+                ..Self::default()
+            },
+            _ => Self {
+                since_ms: now_ms,
+                ..Self::default()
+            },
         }
     }
 
@@ -72,16 +79,23 @@ impl ProducerIdTakers {
         let name = (user.to_owned(), stem(client_id));
         let mut takers = self.0.lock();
         if takers.len() >= PRODUCER_ID_TAKERS_MAX && !takers.contains_key(&name) {
-            let least = takers.iter().min_by_key(|(_, taken)| taken.at(now_ms).per_hour());
+            let least = takers
+                .iter()
+                .min_by_key(|(_, taken)| taken.at(now_ms).per_hour());
             if let Some(least) = least.map(|(name, _)| name.clone()) {
                 takers.remove(&least);
             }
         }
-        let taken = takers.entry(name).or_insert(Taken { since_ms: now_ms, ..Taken::default() });
+        let taken = takers.entry(name).or_insert(Taken {
+            since_ms: now_ms,
+            ..Taken::default()
+        });
         *taken = taken.at(now_ms);
         if per_hour_max > 0 && taken.count >= per_hour_max {
             taken.refused += 1;
-            return Err(TooManyIds { is_first: taken.refused == 1 });
+            return Err(TooManyIds {
+                is_first: taken.refused == 1,
+            });
         }
         // The limit may have been raised.
         (taken.count, taken.refused) = (taken.count + 1, 0);
@@ -93,9 +107,20 @@ impl ProducerIdTakers {
         let taker = |((user, client_id), taken): (&Name, &Taken)| {
             let taken = taken.at(now_ms);
             let (user, client_id) = (user.clone(), client_id.clone());
-            Taker { user, client_id, per_hour: taken.per_hour(), refused: taken.refused }
+            Taker {
+                user,
+                client_id,
+                per_hour: taken.per_hour(),
+                refused: taken.refused,
+            }
         };
-        let mut all: Vec<_> = self.0.lock().iter().map(taker).filter(|taker| taker.per_hour > 0).collect();
+        let mut all: Vec<_> = self
+            .0
+            .lock()
+            .iter()
+            .map(taker)
+            .filter(|taker| taker.per_hour > 0)
+            .collect();
         all.sort_by_key(|taker| std::cmp::Reverse(taker.per_hour));
         all.truncate(count_max);
         all
@@ -109,10 +134,12 @@ fn stem(client_id: &str) -> String {
     let mut stem = String::new();
     for piece in client_id.split_inclusive(|char| !may_be_random(char)) {
         let run = piece.trim_end_matches(|char| !may_be_random(char));
-        let is_random = run.len() >= RANDOM_CHARS_MIN && run.contains(|char: char| char.is_ascii_digit());
+        let is_random =
+            run.len() >= RANDOM_CHARS_MIN && run.contains(|char: char| char.is_ascii_digit());
         stem.extend([if is_random { "*" } else { run }, &piece[run.len()..]]);
     }
-    stem.trim_end_matches(|last: char| last.is_ascii_digit()).to_owned()
+    stem.trim_end_matches(|last: char| last.is_ascii_digit())
+        .to_owned()
 }
 
 #[cfg(test)]
@@ -121,22 +148,37 @@ mod tests {
 
     #[test]
     fn the_random_parts_of_client_ids_do_not_count() {
-        let ids =
-            ["app-6fa459ea-ee8a-3ca4-894e-db77e160355e", "sink_0123abcd_x", "producer-12", "décade-feed"];
-        assert_eq!(ids.map(stem), ["app*", "sink_*_x", "producer-", "décade-feed"]);
+        let ids = [
+            "app-6fa459ea-ee8a-3ca4-894e-db77e160355e",
+            "sink_0123abcd_x",
+            "producer-12",
+            "décade-feed",
+        ];
+        assert_eq!(
+            ids.map(stem),
+            ["app*", "sink_*_x", "producer-", "décade-feed"]
+        );
     }
 
     #[test]
     fn numbered_producers_share_a_limit_that_ends_with_the_hour() {
         let takers = ProducerIdTakers::default();
         let refused = |is_first| Err(TooManyIds { is_first });
-        let taken = [1, 2, 3, 4].map(|number| takers.take("alice", &format!("producer-{number}"), 2, 1000));
+        let taken =
+            [1, 2, 3, 4].map(|number| takers.take("alice", &format!("producer-{number}"), 2, 1000));
         assert_eq!(taken, [Ok(()), Ok(()), refused(true), refused(false)]);
         assert_eq!(takers.take("bob", "producer-5", 2, 1000), Ok(()));
-        let alice =
-            |refused| Taker { user: "alice".into(), client_id: "producer-".into(), per_hour: 2, refused };
+        let alice = |refused| Taker {
+            user: "alice".into(),
+            client_id: "producer-".into(),
+            per_hour: 2,
+            refused,
+        };
         assert_eq!(takers.greediest(1, 1000), [alice(2)]);
-        assert_eq!(takers.take("alice", "producer-6", 2, 1000 + HOUR_MS), Ok(()));
+        assert_eq!(
+            takers.take("alice", "producer-6", 2, 1000 + HOUR_MS),
+            Ok(())
+        );
         assert_eq!(takers.greediest(1, 1000 + HOUR_MS), [alice(0)]);
         assert_eq!(takers.greediest(9, 1000 + 3 * HOUR_MS), []);
     }
@@ -148,6 +190,9 @@ mod tests {
         (0..2 * PRODUCER_ID_TAKERS_MAX)
             .for_each(|number| takers.take(&number.to_string(), "c", 0, 0).unwrap());
         let all = takers.greediest(usize::MAX, 0);
-        assert_eq!((all.len(), &*all[0].client_id), (PRODUCER_ID_TAKERS_MAX, "greedy"));
+        assert_eq!(
+            (all.len(), &*all[0].client_id),
+            (PRODUCER_ID_TAKERS_MAX, "greedy")
+        );
     }
 }

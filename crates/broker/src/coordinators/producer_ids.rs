@@ -24,7 +24,10 @@ impl ProducerIds {
     /// # Errors
     /// The controller's refusal, or `COORDINATOR_LOAD_IN_PROGRESS` while there is no controller; both can be
     /// tried again.
-    pub(crate) async fn take_or_allocate(&self, controller: &ControllerClient) -> Result<i64, ErrorCode> {
+    pub(crate) async fn take_or_allocate(
+        &self,
+        controller: &ControllerClient,
+    ) -> Result<i64, ErrorCode> {
         let _turn = self.allocating.lock().await;
         loop {
             if let Some(id) = self.take() {
@@ -43,7 +46,9 @@ async fn allocate(controller: &ControllerClient) -> Result<std::ops::Range<i64>,
         broker_id: controller.node().node_id(),
         broker_epoch: controller.node().epoch(),
     };
-    let asked = controller.ask_controller(request, controller.node().controller_timeout()).await;
+    let asked = controller
+        .ask_controller(request, controller.node().controller_timeout())
+        .await;
     let response = asked.map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
     response.error_code.check()?;
     let start = response.producer_id_start;

@@ -21,8 +21,12 @@ pub(crate) type StateErrors = BTreeMap<(Uuid, i32), ErrorCode>;
 impl Coordinators {
     /// Initialises states and tells the group's coordinator. What could not be initialised is tried again
     /// with a later heartbeat.
-    pub(crate) async fn start_share_states(self: &Arc<Self>, start: &ShareStateStart) -> StateErrors {
-        let (mut errors, mut done, mut failed) = (StateErrors::new(), Partitions::new(), Partitions::new());
+    pub(crate) async fn start_share_states(
+        self: &Arc<Self>,
+        start: &ShareStateStart,
+    ) -> StateErrors {
+        let (mut errors, mut done, mut failed) =
+            (StateErrors::new(), Partitions::new(), Partitions::new());
         for partition in &start.partitions {
             let key = ShareStateKey {
                 group_id: start.group_id.to_string(),
@@ -30,7 +34,10 @@ impl Coordinators {
                 partition: partition.partition,
             };
             let (state_epoch, start_offset) = (start.state_epoch, partition.start_offset);
-            let request = ShareStateRequest::Initialize { state_epoch, start_offset };
+            let request = ShareStateRequest::Initialize {
+                state_epoch,
+                start_offset,
+            };
             let outcome = match self.ask_share_coordinator(&key, request).await {
                 Ok(_) => &mut done,
                 Err(error) => {
@@ -38,7 +45,10 @@ impl Coordinators {
                     &mut failed
                 }
             };
-            outcome.entry(key.topic_id).or_default().insert(key.partition);
+            outcome
+                .entry(key.topic_id)
+                .or_default()
+                .insert(key.partition);
         }
         for (partitions, is_done) in [(done, true), (failed, false)] {
             if !partitions.is_empty() {
@@ -57,9 +67,17 @@ impl Coordinators {
         for (topic_id, partitions) in &end.partitions {
             let before = errors.len();
             for partition in partitions {
-                let (group_id, topic_id, partition) = (end.group_id.to_string(), *topic_id, *partition);
-                let key = ShareStateKey { group_id, topic_id, partition };
-                if let Err(error) = self.ask_share_coordinator(&key, ShareStateRequest::Delete).await {
+                let (group_id, topic_id, partition) =
+                    (end.group_id.to_string(), *topic_id, *partition);
+                let key = ShareStateKey {
+                    group_id,
+                    topic_id,
+                    partition,
+                };
+                if let Err(error) = self
+                    .ask_share_coordinator(&key, ShareStateRequest::Delete)
+                    .await
+                {
                     errors.insert((topic_id, partition), error);
                 }
             }
@@ -81,9 +99,16 @@ impl Coordinators {
         group_id: &str,
         input: impl FnOnce(&mut Shard, &RequestContext<'_>) -> Step<'static>,
     ) {
-        let caller =
-            Caller { api_version: 0, client_id: "", client_host: "", now: moment(self.node().environment()) };
-        let reply = match self.groups().call(&caller, self.group_partition(group_id), input) {
+        let caller = Caller {
+            api_version: 0,
+            client_id: "",
+            client_host: "",
+            now: moment(self.node().environment()),
+        };
+        let reply = match self
+            .groups()
+            .call(&caller, self.group_partition(group_id), input)
+        {
             Reply::Now(response) => Some(response),
             Reply::Later(receiver) => receiver.await.ok(),
         };

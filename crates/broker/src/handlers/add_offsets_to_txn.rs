@@ -15,19 +15,34 @@ const FENCED_SINCE: i16 = 2;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: AddOffsetsToTxnRequest<'_> = context.decode(&mut body)?;
-    let (request, broker, version) = (request.into_static(), context.broker.clone(), context.version);
+    let (request, broker, version) = (
+        request.into_static(),
+        context.broker.clone(),
+        context.version,
+    );
     context.respond_after(async move {
         let producer = TransactionalProducer {
             transactional_id: &request.transactional_id,
             producer_id: request.producer_id,
             producer_epoch: request.producer_epoch,
         };
-        let partition = (CONSUMER_OFFSETS, broker.coordinators().group_partition(&request.group_id));
+        let partition = (
+            CONSUMER_OFFSETS,
+            broker.coordinators().group_partition(&request.group_id),
+        );
         // Producers of transaction version 2 leave this request out.
-        let error =
-            add_here(broker.coordinators(), &producer, [partition], 0, retry_deadline(broker.coordinators()))
-                .await;
+        let error = add_here(
+            broker.coordinators(),
+            &producer,
+            [partition],
+            0,
+            retry_deadline(broker.coordinators()),
+        )
+        .await;
         let error_code = known_error(error, version, FENCED_SINCE);
-        Ok(AddOffsetsToTxnResponse { error_code, ..AddOffsetsToTxnResponse::default() })
+        Ok(AddOffsetsToTxnResponse {
+            error_code,
+            ..AddOffsetsToTxnResponse::default()
+        })
     })
 }

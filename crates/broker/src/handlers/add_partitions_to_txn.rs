@@ -54,14 +54,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         (transaction.into_static(), answer)
     });
     let answers: Vec<_> = answers.collect();
-    let (broker, deadline) = (context.broker.clone(), retry_deadline(context.broker.coordinators()));
+    let (broker, deadline) = (
+        context.broker.clone(),
+        retry_deadline(context.broker.coordinators()),
+    );
     context.respond_after(async move {
         let mut results = Vec::with_capacity(answers.len());
         for (transaction, answer) in answers {
             let errors = match answer {
                 Answer::Known(errors) => errors,
                 Answer::Awaited(reply) => {
-                    let mut error = error_of(markers::wait(reply).await.ok_or(RequestError::Stopping)?);
+                    let mut error =
+                        error_of(markers::wait(reply).await.ok_or(RequestError::Stopping)?);
                     if error == ErrorCode::CONCURRENT_TRANSACTIONS {
                         let (producer, added) = (producer(&transaction), partitions(&transaction));
                         error = add_here(
@@ -73,7 +77,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                         )
                         .await;
                     }
-                    vec![known_error(error, version, FENCED_SINCE); partitions(&transaction).count()]
+                    vec![
+                        known_error(error, version, FENCED_SINCE);
+                        partitions(&transaction).count()
+                    ]
                 }
             };
             results.push(result(transaction, errors));
@@ -93,7 +100,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 fn partitions<'t>(
     transaction: &'t AddPartitionsToTxnTransaction<'_>,
 ) -> impl Iterator<Item = (&'t str, i32)> + Clone {
-    transaction.topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.name, *index)))
+    transaction
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.name, *index)))
 }
 
 /// Returns an error for each partition if any may not be written or does not exist: all are added, or none.
@@ -108,8 +118,9 @@ fn refuse(
         return Some(vec![error; partitions(transaction).count()]);
     }
     let image = context.broker.image();
-    let may_write =
-        |topic: &str| !is_internal(topic) && context.authorize(Operation::Write, Resource::Topic(topic));
+    let may_write = |topic: &str| {
+        !is_internal(topic) && context.authorize(Operation::Write, Resource::Topic(topic))
+    };
     let error = |(topic, index): (&str, i32)| match image
         .topics
         .by_name(topic)
@@ -120,7 +131,10 @@ fn refuse(
         Some(_) => ErrorCode::OPERATION_NOT_ATTEMPTED,
     };
     let errors: Vec<_> = partitions(transaction).map(error).collect();
-    errors.iter().any(|error| *error != ErrorCode::OPERATION_NOT_ATTEMPTED).then_some(errors)
+    errors
+        .iter()
+        .any(|error| *error != ErrorCode::OPERATION_NOT_ATTEMPTED)
+        .then_some(errors)
 }
 
 fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction<'_>) -> Answer {
@@ -135,12 +149,19 @@ fn add(context: &RequestContext<'_>, transaction: &AddPartitionsToTxnTransaction
             .broker
             .coordinators()
             .transactions()
-            .read(at, |shard| shard.verify_partitions(&producer, partitions(transaction)));
+            .read(at, |shard| {
+                shard.verify_partitions(&producer, partitions(transaction))
+            });
         let all = |error| vec![error; partitions(transaction).count()];
         return Answer::Known(verified.unwrap_or_else(all));
     }
     Answer::Awaited(transaction_reply::call(context, id, |shard, caller| {
-        shard.add_partitions(caller, &producer, partitions(transaction), client_version(context.version))
+        shard.add_partitions(
+            caller,
+            &producer,
+            partitions(transaction),
+            client_version(context.version),
+        )
     }))
 }
 
@@ -153,7 +174,11 @@ fn producer<'t>(transaction: &'t AddPartitionsToTxnTransaction<'_>) -> Transacti
 }
 
 fn client_version(api_version: i16) -> i16 {
-    if api_version >= BROKERS_SINCE { ADDING_VERSION } else { 0 }
+    if api_version >= BROKERS_SINCE {
+        ADDING_VERSION
+    } else {
+        0
+    }
 }
 
 fn result(
@@ -166,15 +191,21 @@ fn result(
         AddPartitionsToTxnTopicResult {
             name: topic.name,
             results_by_partition: partitions
-                .map(|(partition_index, partition_error_code)| AddPartitionsToTxnPartitionResult {
-                    partition_index,
-                    partition_error_code,
-                })
+                .map(
+                    |(partition_index, partition_error_code)| AddPartitionsToTxnPartitionResult {
+                        partition_index,
+                        partition_error_code,
+                    },
+                )
                 .collect(),
         }
     };
     AddPartitionsToTxnResult {
         transactional_id: transaction.transactional_id,
-        topic_results: transaction.topics.into_iter().map(&mut topic_result).collect(),
+        topic_results: transaction
+            .topics
+            .into_iter()
+            .map(&mut topic_result)
+            .collect(),
     }
 }

@@ -35,19 +35,29 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 /// A controller that does not lead the quorum says so in the quorum's words.
-pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
+pub(crate) fn refuse(
+    context: &RequestContext<'_>,
+    _: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
     let error_code = match error_code {
         ErrorCode::NOT_CONTROLLER => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         other => other,
     };
-    context.respond(&Response { error_code, ..Default::default() })
+    context.respond(&Response {
+        error_code,
+        ..Default::default()
+    })
 }
 
 async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, RequestError> {
     let patience_ms = broker.config().controller_quorum_request_timeout_ms.max(1) as u64;
     let deadline = Instant::now() + Duration::from_millis(patience_ms);
     let id = addition.key.id;
-    let asked = broker.controller().ask_replica(|reply| ReplicaRequest::CheckAddition(id, reply)).await;
+    let asked = broker
+        .controller()
+        .ask_replica(|reply| ReplicaRequest::CheckAddition(id, reply))
+        .await;
     if let Err(error) = asked.map_err(|_| RequestError::NotController)?.answer {
         return answer(&error);
     }
@@ -56,9 +66,13 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Reque
         Err(error_message) => return Ok(late(error_message)),
     };
     let waits = addition.ack_when_committed;
-    let adding = broker.controller().ask_replica(|reply| ReplicaRequest::AddVoter(voter, waits, reply));
+    let adding = broker
+        .controller()
+        .ask_replica(|reply| ReplicaRequest::AddVoter(voter, waits, reply));
     match timeout_at(deadline, adding).await {
-        Err(_) => Ok(late("the change of the voters was not committed in time".to_owned())),
+        Err(_) => Ok(late(
+            "the change of the voters was not committed in time".to_owned(),
+        )),
         Ok(added) => match added.map_err(|_| RequestError::NotController)?.answer {
             Ok(()) => Ok(Response::default()),
             Err(error) => answer(&error),
@@ -67,8 +81,15 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Reque
 }
 
 /// The new voter with the levels that it says it supports.
-async fn described(broker: &Broker, addition: &AddVoter, deadline: Instant) -> Result<VoterNode, String> {
-    let endpoint = addition.endpoints.iter().find(|endpoint| endpoint.name == broker.controller_listener());
+async fn described(
+    broker: &Broker,
+    addition: &AddVoter,
+    deadline: Instant,
+) -> Result<VoterNode, String> {
+    let endpoint = addition
+        .endpoints
+        .iter()
+        .find(|endpoint| endpoint.name == broker.controller_listener());
     let endpoint = endpoint.ok_or("the new voter does not say where it listens")?;
     let left = deadline.saturating_duration_since(Instant::now());
     let request = ApiVersionsRequest {
@@ -76,12 +97,19 @@ async fn described(broker: &Broker, addition: &AddVoter, deadline: Instant) -> R
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    let called =
-        broker.controller_client().controllers().call(&endpoint.host, endpoint.port, &request, left).await;
+    let called = broker
+        .controller_client()
+        .controllers()
+        .call(&endpoint.host, endpoint.port, &request, left)
+        .await;
     let response =
         called.map_err(|error| format!("the new voter was not asked what it supports: {error}"))?;
     let kraft_versions = kraft_versions(&response);
-    Ok(VoterNode { key: addition.key, endpoints: addition.endpoints.clone(), kraft_versions })
+    Ok(VoterNode {
+        key: addition.key,
+        endpoints: addition.endpoints.clone(),
+        kraft_versions,
+    })
 }
 
 /// What says nothing of it supports only the level without voters in the log.
@@ -104,5 +132,9 @@ fn answer(error: &VoterChangeError) -> Result<Response, RequestError> {
 
 fn late(error_message: String) -> Response {
     let error_code = ErrorCode::REQUEST_TIMED_OUT;
-    Response { error_code, error_message: Some(error_message.into()), ..Default::default() }
+    Response {
+        error_code,
+        error_message: Some(error_message.into()),
+        ..Default::default()
+    }
 }

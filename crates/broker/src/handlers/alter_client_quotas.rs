@@ -25,8 +25,14 @@ pub(crate) fn refuse(
         entity: entry
             .entity
             .into_iter()
-            .map(|part| EntityData { entity_type: part.entity_type, entity_name: part.entity_name })
+            .map(|part| EntityData {
+                entity_type: part.entity_type,
+                entity_name: part.entity_name,
+            })
             .collect(),
     });
-    context.respond(&AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() })
+    context.respond(&AlterClientQuotasResponse {
+        entries: entries.collect(),
+        ..Default::default()
+    })
 }

@@ -2,7 +2,9 @@
 
 use klamm_protocol::messages::AlterConfigsRequest;
 use klamm_protocol::messages::alter_configs_request::AlterConfigsResource;
-use klamm_protocol::messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
+use klamm_protocol::messages::alter_configs_response::{
+    AlterConfigsResourceResponse, AlterConfigsResponse,
+};
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
@@ -41,8 +43,15 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
     let order = Order::of(&asked);
     let verdicts = config_changes::judge(context, &asked, validate_only);
     let (resources, answered) = config_changes::part(request.resources, verdicts);
-    let answered: Vec<_> = answered.into_iter().map(|(resource, result)| answer(resource, result)).collect();
-    let left = AlterConfigsRequest { resources, validate_only }.into_static();
+    let answered: Vec<_> = answered
+        .into_iter()
+        .map(|(resource, result)| answer(resource, result))
+        .collect();
+    let left = AlterConfigsRequest {
+        resources,
+        validate_only,
+    }
+    .into_static();
     let others = match left.resources.is_empty() {
         true => None,
         false => Some(forwarding::forward_request(context, &left)?),
@@ -53,13 +62,18 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
             None => AlterConfigsResponse::default(),
         };
         response.responses.extend(answered);
-        response.responses.sort_by_key(|result| order.position(result.resource_type, &result.resource_name));
+        response
+            .responses
+            .sort_by_key(|result| order.position(result.resource_type, &result.resource_name));
         Ok(response)
     })
 }
 
 fn asked<'r>(resource: &'r AlterConfigsResource<'_>) -> Asked<'r> {
-    let settings = resource.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
+    let settings = resource
+        .configs
+        .iter()
+        .map(|config| (&*config.name, config.value.as_deref()));
     Asked {
         resource_type: resource.resource_type,
         resource_name: &resource.resource_name,
@@ -86,6 +100,11 @@ pub(crate) fn refuse(
 ) -> HandlerResult {
     let request: AlterConfigsRequest<'_> = context.decode(&mut body)?;
     let resources = request.resources.into_iter();
-    let responses = resources.map(|resource| answer(resource, (error_code, None))).collect();
-    context.respond(&AlterConfigsResponse { responses, ..Default::default() })
+    let responses = resources
+        .map(|resource| answer(resource, (error_code, None)))
+        .collect();
+    context.respond(&AlterConfigsResponse {
+        responses,
+        ..Default::default()
+    })
 }

@@ -24,15 +24,20 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let mut moves: Vec<Move> = Vec::new();
     for dir in &request.dirs {
         for topic in &dir.topics {
-            let replicas =
-                topic.partitions.iter().map(|&partition| TopicPartition::new(&*topic.name, partition));
+            let replicas = topic
+                .partitions
+                .iter()
+                .map(|&partition| TopicPartition::new(&*topic.name, partition));
             moves.extend(replicas.map(|replica| (replica, dir.path.to_string())));
         }
     }
     let broker = context.broker.clone();
     context.respond_after(async move {
         let starting = broker.clone();
-        let started = broker.environment().blocking(move || start_all(&starting, moves)).await;
+        let started = broker
+            .environment()
+            .blocking(move || start_all(&starting, moves))
+            .await;
         Ok(answer(started.map_err(|_| RequestError::Stopping)?))
     })
 }
@@ -50,18 +55,30 @@ fn start_all(broker: &Arc<Broker>, moves: Vec<Move>) -> Vec<(TopicPartition, Err
 }
 
 fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<(), ErrorCode> {
-    let target = broker.replicas().log_dirs().directories().iter().find(|directory| directory.path() == path);
+    let target = broker
+        .replicas()
+        .log_dirs()
+        .directories()
+        .iter()
+        .find(|directory| directory.path() == path);
     if target.is_some_and(|directory| broker.replicas().log_dirs().is_cordoned(directory)) {
         return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
     }
-    let target = target.and_then(|directory| directory.id()).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
-    let found = broker.replicas().partition_by_name(&replica.topic, replica.partition);
+    let target = target
+        .and_then(|directory| directory.id())
+        .ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
+    let found = broker
+        .replicas()
+        .partition_by_name(&replica.topic, replica.partition);
     let partition = found.map_err(|error_code| match error_code {
         ErrorCode::NOT_LEADER_OR_FOLLOWER => ErrorCode::REPLICA_NOT_AVAILABLE,
         error_code => error_code,
     })?;
-    let started =
-        broker.replicas().log_dirs().start_move(replica, target, broker.environment().clock.now_ms());
+    let started = broker.replicas().log_dirs().start_move(
+        replica,
+        target,
+        broker.environment().clock.now_ms(),
+    );
     match started {
         Ok(true) => replica_move::start(broker.replicas(), partition, target),
         Ok(false) => {}
@@ -78,8 +95,14 @@ fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<
 fn answer(results: Vec<(TopicPartition, ErrorCode)>) -> AlterReplicaLogDirsResponse<'static> {
     let mut topics: Vec<AlterReplicaLogDirTopicResult<'static>> = Vec::new();
     for (replica, error_code) in results {
-        let result = AlterReplicaLogDirPartitionResult { partition_index: replica.partition, error_code };
-        match topics.iter_mut().find(|topic| topic.topic_name == replica.topic) {
+        let result = AlterReplicaLogDirPartitionResult {
+            partition_index: replica.partition,
+            error_code,
+        };
+        match topics
+            .iter_mut()
+            .find(|topic| topic.topic_name == replica.topic)
+        {
             Some(topic) => topic.partitions.push(result),
             None => topics.push(AlterReplicaLogDirTopicResult {
                 topic_name: replica.topic.into(),
@@ -87,5 +110,8 @@ fn answer(results: Vec<(TopicPartition, ErrorCode)>) -> AlterReplicaLogDirsRespo
             }),
         }
     }
-    AlterReplicaLogDirsResponse { results: topics, ..AlterReplicaLogDirsResponse::default() }
+    AlterReplicaLogDirsResponse {
+        results: topics,
+        ..AlterReplicaLogDirsResponse::default()
+    }
 }

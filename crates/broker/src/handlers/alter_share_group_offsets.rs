@@ -60,20 +60,28 @@ fn take_refused(
 ) -> Vec<AlterShareGroupOffsetsResponseTopic<'static>> {
     let error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     let may_read = |topic: &str| context.authorize(Operation::Read, Resource::Topic(topic));
-    let refused = request.topics.extract_if(.., |topic| !may_read(&topic.topic_name)).map(|topic| {
-        let partitions = topic.partitions.iter().map(|partition| AlterShareGroupOffsetsResponsePartition {
-            partition_index: partition.partition_index,
-            error_code,
-            error_message: Some(access::reason(error_code).into()),
-        });
-        let image = context.broker.image();
-        let known =
-            image.topics.by_name(&topic.topic_name).filter(|it| context.may_list(Resource::Topic(&it.name)));
-        AlterShareGroupOffsetsResponseTopic {
-            topic_name: topic.topic_name.to_string().into(),
-            topic_id: known.map(|known| known.id).unwrap_or_default(),
-            partitions: partitions.collect(),
-        }
-    });
+    let refused =
+        request
+            .topics
+            .extract_if(.., |topic| !may_read(&topic.topic_name))
+            .map(|topic| {
+                let partitions = topic.partitions.iter().map(|partition| {
+                    AlterShareGroupOffsetsResponsePartition {
+                        partition_index: partition.partition_index,
+                        error_code,
+                        error_message: Some(access::reason(error_code).into()),
+                    }
+                });
+                let image = context.broker.image();
+                let known = image
+                    .topics
+                    .by_name(&topic.topic_name)
+                    .filter(|it| context.may_list(Resource::Topic(&it.name)));
+                AlterShareGroupOffsetsResponseTopic {
+                    topic_name: topic.topic_name.to_string().into(),
+                    topic_id: known.map(|known| known.id).unwrap_or_default(),
+                    partitions: partitions.collect(),
+                }
+            });
     refused.collect()
 }

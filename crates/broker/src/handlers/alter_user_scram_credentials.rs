@@ -3,7 +3,9 @@
 use klamm_controller::ScramKeys;
 use klamm_protocol::extensions::old_spellings::alter_scram_keys;
 use klamm_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-use klamm_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+use klamm_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::sasl::scram::{Hash, ScramCredential};
 
@@ -13,22 +15,35 @@ use crate::response::HandlerResult;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: AlterUserScramCredentialsRequest<'_> = context.decode(&mut body)?;
     let mut request = request.into_static();
-    let derive = if alter_scram_keys::read_request(&mut request) { given_keys } else { derived_keys };
+    let derive = if alter_scram_keys::read_request(&mut request) {
+        given_keys
+    } else {
+        derived_keys
+    };
     context.decide(move |controller, _| controller.alter_user_scram_credentials(&request, &derive))
 }
 
 /// The keys of an AlterScramKeys, which reaches the controller in its old spelling.
 fn given_keys(_mechanism: i8, salted_password: &[u8]) -> ScramKeys {
     let (stored_key, server_key) = alter_scram_keys::split_keys(salted_password);
-    ScramKeys { stored_key: stored_key.to_vec(), server_key: server_key.to_vec() }
+    ScramKeys {
+        stored_key: stored_key.to_vec(),
+        server_key: server_key.to_vec(),
+    }
 }
 
 /// The keys of a salted password. The controller has checked the mechanism.
 fn derived_keys(mechanism: i8, salted_password: &[u8]) -> ScramKeys {
     let hash = Hash::from_code(mechanism).unwrap_or(Hash::Sha256);
-    let ScramCredential { stored_key, server_key, .. } =
-        ScramCredential::from_salted(hash, salted_password, &[], 0);
-    ScramKeys { stored_key, server_key }
+    let ScramCredential {
+        stored_key,
+        server_key,
+        ..
+    } = ScramCredential::from_salted(hash, salted_password, &[], 0);
+    ScramKeys {
+        stored_key,
+        server_key,
+    }
 }
 
 pub(crate) fn refuse(
@@ -38,11 +53,19 @@ pub(crate) fn refuse(
 ) -> HandlerResult {
     let request: AlterUserScramCredentialsRequest<'_> = context.decode(&mut body)?;
     let deleted = request.deletions.into_iter().map(|deletion| deletion.name);
-    let users = deleted.chain(request.upsertions.into_iter().map(|upsertion| upsertion.name));
+    let users = deleted.chain(
+        request
+            .upsertions
+            .into_iter()
+            .map(|upsertion| upsertion.name),
+    );
     let results = users.map(|user| AlterUserScramCredentialsResult {
         user,
         error_code,
         error_message: Some(access::reason(error_code).into()),
     });
-    context.respond(&AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() })
+    context.respond(&AlterUserScramCredentialsResponse {
+        results: results.collect(),
+        ..Default::default()
+    })
 }

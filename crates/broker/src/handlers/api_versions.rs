@@ -32,8 +32,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         });
     }
     match check(context.broker, context.version, &request) {
-        Ok(()) => context.respond(&answer(context, request.client_software_name == SOFTWARE_NAME)),
-        Err(error_code) => context.respond(&ApiVersionsResponse { error_code, ..Default::default() }),
+        Ok(()) => context.respond(&answer(
+            context,
+            request.client_software_name == SOFTWARE_NAME,
+        )),
+        Err(error_code) => context.respond(&ApiVersionsResponse {
+            error_code,
+            ..Default::default()
+        }),
     }
 }
 
@@ -50,14 +56,19 @@ pub(crate) fn handle_unknown_version(context: &RequestContext<'_>) -> HandlerRes
 
 fn check(broker: &Broker, version: i16, request: &ApiVersionsRequest<'_>) -> Result<(), ErrorCode> {
     let named = version >= 3;
-    let software = [&request.client_software_name, &request.client_software_version];
+    let software = [
+        &request.client_software_name,
+        &request.client_software_version,
+    ];
     if named && !software.into_iter().all(|text| is_software_text(text)) {
         return Err(ErrorCode::INVALID_REQUEST);
     }
     match (&request.cluster_id, request.node_id) {
         (None, -1) => Ok(()),
         (None, _) | (Some(_), -1) => Err(ErrorCode::INVALID_REQUEST),
-        (Some(cluster_id), node_id) if cluster_id == broker.cluster_id() && node_id == broker.node_id() => {
+        (Some(cluster_id), node_id)
+            if cluster_id == broker.cluster_id() && node_id == broker.node_id() =>
+        {
             Ok(())
         }
         (Some(_), _) => Err(ErrorCode::REBOOTSTRAP_REQUIRED),
@@ -70,16 +81,21 @@ fn is_software_text(text: &str) -> bool {
     let bytes = text.as_bytes();
     alphanumeric(bytes.first())
         && alphanumeric(bytes.last())
-        && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
+        && bytes
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
 }
 
 fn answer(context: &RequestContext<'_>, shows_extensions: bool) -> ApiVersionsResponse<'static> {
     let image = context.broker.image();
     let unstable = context.broker.config().unstable_api_versions_enable;
     // The quorum's own feature is in no metadata record; like Kafka, level 0 is not worth a word.
-    let kraft_version = Some(context.broker.controller().kraft_version()).filter(|level| *level > 0);
-    let levels =
-        image.features.iter().chain(kraft_version.map(|level| (features::KRAFT_VERSION.name, level)));
+    let kraft_version =
+        Some(context.broker.controller().kraft_version()).filter(|level| *level > 0);
+    let levels = image
+        .features
+        .iter()
+        .chain(kraft_version.map(|level| (features::KRAFT_VERSION.name, level)));
     let finalized = levels.map(|(name, level)| FinalizedFeatureKey {
         name: name.to_owned().into(),
         max_version_level: level,
@@ -101,13 +117,19 @@ fn answer(context: &RequestContext<'_>, shows_extensions: bool) -> ApiVersionsRe
 
 /// As in Kafka, clients are offered the telemetry APIs only if their metrics would be shown somewhere.
 fn is_offered(broker: &Broker, api_key: i16) -> bool {
-    ![ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry].map(ApiKey::as_i16).contains(&api_key)
-        || broker.layers().text("klamm.metrics.listener").is_some_and(|address| !address.is_empty())
+    ![ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry]
+        .map(ApiKey::as_i16)
+        .contains(&api_key)
+        || broker
+            .layers()
+            .text("klamm.metrics.listener")
+            .is_some_and(|address| !address.is_empty())
 }
 
 fn supported_features(version: i16) -> Vec<SupportedFeatureKey<'static>> {
     let supported = features::supported_features().into_iter();
-    let readable = supported.filter(|(_, range)| range.min > 0 || version >= ZERO_MIN_FEATURES_SINCE);
+    let readable =
+        supported.filter(|(_, range)| range.min > 0 || version >= ZERO_MIN_FEATURES_SINCE);
     readable
         .map(|(name, range)| SupportedFeatureKey {
             name: name.into(),

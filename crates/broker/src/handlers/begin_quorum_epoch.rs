@@ -16,14 +16,24 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let begin = match checked {
         Ok(begin) => begin,
         Err(error_code) => {
-            return context.respond(&BeginQuorumEpochResponse { error_code, ..Default::default() });
+            return context.respond(&BeginQuorumEpochResponse {
+                error_code,
+                ..Default::default()
+            });
         }
     };
     let address = leader_address(&request, context.broker.controller_listener());
-    let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
+    let (controller, listener) = (
+        context.broker.controller().clone(),
+        context.peer.listener.clone(),
+    );
     context.respond_later(async move {
-        let asked = controller.ask_replica(|reply| ReplicaRequest::BeginEpoch(begin, address, reply)).await;
+        let asked = controller
+            .ask_replica(|reply| ReplicaRequest::BeginEpoch(begin, address, reply))
+            .await;
         let told = asked.map_err(|_| RequestError::Stopping)?;
-        Ok(told.answer.to_begin_response(told.leader.on(&listener).as_ref()))
+        Ok(told
+            .answer
+            .to_begin_response(told.leader.on(&listener).as_ref()))
     })
 }

@@ -9,7 +9,14 @@ use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: BrokerHeartbeatRequest = context.decode(&mut body)?;
-    let BrokerHeartbeatRequest { broker_id, broker_epoch, .. } = request;
-    *context.peer.heartbeats_of.lock() = Some(Incarnation { broker_id, broker_epoch });
+    let BrokerHeartbeatRequest {
+        broker_id,
+        broker_epoch,
+        ..
+    } = request;
+    *context.peer.heartbeats_of.lock() = Some(Incarnation {
+        broker_id,
+        broker_epoch,
+    });
     context.decide_for_node(request)
 }

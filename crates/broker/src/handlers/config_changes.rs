@@ -53,13 +53,22 @@ pub(crate) struct Order(HashMap<(i8, String), usize>);
 
 impl Order {
     pub(crate) fn of(resources: &[Asked<'_>]) -> Self {
-        let names = resources.iter().map(|asked| (asked.resource_type, asked.resource_name.to_owned()));
-        Self(names.enumerate().map(|(index, name)| (name, index)).collect())
+        let names = resources
+            .iter()
+            .map(|asked| (asked.resource_type, asked.resource_name.to_owned()));
+        Self(
+            names
+                .enumerate()
+                .map(|(index, name)| (name, index))
+                .collect(),
+        )
     }
 
     /// Where a resource stood.
     pub(crate) fn position(&self, resource_type: i8, resource_name: &str) -> Option<usize> {
-        self.0.get(&(resource_type, resource_name.to_owned())).copied()
+        self.0
+            .get(&(resource_type, resource_name.to_owned()))
+            .copied()
     }
 }
 
@@ -70,7 +79,9 @@ pub(crate) fn part<R>(resources: Vec<R>, verdicts: Vec<Verdict>) -> (Vec<R>, Vec
         match verdict {
             Verdict::ForController => left.push(resource),
             Verdict::Done(Ok(())) => answered.push((resource, (ErrorCode::NONE, None))),
-            Verdict::Done(Err((code, message))) => answered.push((resource, (code, Some(message.into())))),
+            Verdict::Done(Err((code, message))) => {
+                answered.push((resource, (code, Some(message.into()))))
+            }
         }
     }
     (left, answered)
@@ -83,7 +94,9 @@ pub(crate) fn judge(
     validate_only: bool,
 ) -> Vec<Verdict> {
     let mut seen = HashSet::new();
-    let names = resources.iter().map(|asked| (asked.resource_type, asked.resource_name));
+    let names = resources
+        .iter()
+        .map(|asked| (asked.resource_type, asked.resource_name));
     let repeated: HashSet<_> = names.filter(|name| !seen.insert(*name)).collect();
     let judged = resources.iter().map(|asked| {
         if repeated.contains(&(asked.resource_type, asked.resource_name)) {
@@ -91,11 +104,15 @@ pub(crate) fn judge(
             return Verdict::Done(Err((ErrorCode::INVALID_REQUEST, message)));
         }
         let (kind, name) = (asked.resource_type, asked.resource_name);
-        if let Err(error_code) = access::check_config(context, Permitted::AlterConfigs, kind, name) {
+        if let Err(error_code) = access::check_config(context, Permitted::AlterConfigs, kind, name)
+        {
             return Verdict::Done(Err((error_code, access::reason(error_code).to_owned())));
         }
         let broker = context.broker;
-        match (ConfigResourceType::from_code(asked.resource_type), context.peer.role) {
+        match (
+            ConfigResourceType::from_code(asked.resource_type),
+            context.peer.role,
+        ) {
             (ConfigResourceType::BrokerLogger, _) => {
                 Verdict::Done(set_log_level(broker, asked, validate_only))
             }
@@ -131,21 +148,35 @@ fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
     }
     let (after, _) = layers.with_dynamic(layers.cluster(), &alter::apply(&current, &edits));
     let names: Vec<_> = edits.iter().map(|edit| edit.name.as_str()).collect();
-    let checked = broker.security().transport().check(&after, &names, broker.environment().clock.now_ms());
+    let checked =
+        broker
+            .security()
+            .transport()
+            .check(&after, &names, broker.environment().clock.now_ms());
     checked.map_err(|error| error.to_string())
 }
 
-fn change<'r>(&(name, operation, value): &(&'r str, i8, Option<&'r str>)) -> Result<Change<'r>, String> {
+fn change<'r>(
+    &(name, operation, value): &(&'r str, i8, Option<&'r str>),
+) -> Result<Change<'r>, String> {
     let operation =
         Operation::from_code(operation).ok_or_else(|| format!("unknown operation {operation}"))?;
-    Ok(Change { name, operation, value })
+    Ok(Change {
+        name,
+        operation,
+        value,
+    })
 }
 
 fn check_is_here(broker: &Broker, name: &str) -> Result<(), String> {
-    let id = name.parse::<i32>().map_err(|_| format!("'{name}' is not a node id"))?;
+    let id = name
+        .parse::<i32>()
+        .map_err(|_| format!("'{name}' is not a node id"))?;
     match broker.node_id() {
         node_id if node_id == id => Ok(()),
-        node_id => Err(format!("this is node {node_id}; what belongs to node {id} is changed there")),
+        node_id => Err(format!(
+            "this is node {node_id}; what belongs to node {id} is changed there"
+        )),
     }
 }
 
@@ -153,20 +184,28 @@ fn set_log_level(broker: &Broker, asked: &Asked<'_>, validate_only: bool) -> Res
     let refused = |message| (ErrorCode::INVALID_REQUEST, message);
     check_is_here(broker, asked.resource_name).map_err(refused)?;
     let Wanted::Single(changes) = &asked.wanted else {
-        return Err(refused("loggers change one by one, with IncrementalAlterConfigs".to_owned()));
+        return Err(refused(
+            "loggers change one by one, with IncrementalAlterConfigs".to_owned(),
+        ));
     };
     let mut level = None;
     for &(logger, operation, value) in changes {
         if logger != log_level::ROOT {
-            let message = format!("there is no logger {logger}; the one there is, is {}", log_level::ROOT);
+            let message = format!(
+                "there is no logger {logger}; the one there is, is {}",
+                log_level::ROOT
+            );
             return Err((ErrorCode::INVALID_CONFIG, message));
         }
         if Operation::from_code(operation) != Some(Operation::Set) || level.is_some() {
-            return Err(refused(format!("the level of {logger} can be set once, nothing else")));
+            return Err(refused(format!(
+                "the level of {logger} can be set once, nothing else"
+            )));
         }
         let value = value.unwrap_or_default();
         let unknown = || format!("{value} is not a level; levels are {}", log_level::names());
-        level = Some(log_level::named(value).ok_or_else(|| (ErrorCode::INVALID_CONFIG, unknown()))?);
+        level =
+            Some(log_level::named(value).ok_or_else(|| (ErrorCode::INVALID_CONFIG, unknown()))?);
     }
     if let Some(level) = level.filter(|_| !validate_only) {
         broker.environment().log_level.set(level);

@@ -20,9 +20,17 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         });
     }
     let request: ConsumerGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
-    context
-        .leave_worker_if(request.subscribed_topic_regex.as_ref().is_some_and(|regex| !regex.is_empty()))?;
-    let random = if request.member_id.is_empty() { context.broker.random_u128() } else { 0 };
+    context.leave_worker_if(
+        request
+            .subscribed_topic_regex
+            .as_ref()
+            .is_some_and(|regex| !regex.is_empty()),
+    )?;
+    let random = if request.member_id.is_empty() {
+        context.broker.random_u128()
+    } else {
+        0
+    };
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.consumer_group_heartbeat(
             caller,

@@ -11,7 +11,11 @@ use crate::response::HandlerResult;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: CreateAclsRequest<'_> = context.decode(&mut body)?;
     if context.broker.security().authorizer().is_none() {
-        return context.respond(&refusal(&request, ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER));
+        return context.respond(&refusal(
+            &request,
+            ErrorCode::SECURITY_DISABLED,
+            NO_AUTHORIZER,
+        ));
     }
     let request = request.into_static();
     context.decide(move |controller, step| controller.create_acls(step, &request))
@@ -31,6 +35,12 @@ fn refusal(
     error_code: ErrorCode,
     message: &'static str,
 ) -> CreateAclsResponse<'static> {
-    let refused = AclCreationResult { error_code, error_message: Some(message.into()) };
-    CreateAclsResponse { results: vec![refused; request.creations.len()], ..Default::default() }
+    let refused = AclCreationResult {
+        error_code,
+        error_message: Some(message.into()),
+    };
+    CreateAclsResponse {
+        results: vec![refused; request.creations.len()],
+        ..Default::default()
+    }
 }

@@ -28,7 +28,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     });
     let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
     context.decide(move |controller, step| {
-        let mut decision = controller.create_partitions(step, &request, &mut |count| mutations.charge(count));
+        let mut decision =
+            controller.create_partitions(step, &request, &mut |count| mutations.charge(count));
         decision.response.throttle_time_ms = mutations.wait_ms;
         decision.response.results.extend(refused);
         decision
@@ -41,10 +42,16 @@ pub(crate) fn refuse(
     error_code: ErrorCode,
 ) -> HandlerResult {
     let request: CreatePartitionsRequest<'_> = context.decode(&mut body)?;
-    let results = request.topics.into_iter().map(|topic| CreatePartitionsTopicResult {
-        name: topic.name,
-        error_code,
-        ..CreatePartitionsTopicResult::default()
-    });
-    context.respond(&CreatePartitionsResponse { results: results.collect(), ..Default::default() })
+    let results = request
+        .topics
+        .into_iter()
+        .map(|topic| CreatePartitionsTopicResult {
+            name: topic.name,
+            error_code,
+            ..CreatePartitionsTopicResult::default()
+        });
+    context.respond(&CreatePartitionsResponse {
+        results: results.collect(),
+        ..Default::default()
+    })
 }

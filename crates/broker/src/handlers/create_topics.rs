@@ -1,7 +1,9 @@
 //! CreateTopics v2–7: topics with a number of partitions or with replicas placed by hand.
 
 use klamm_protocol::messages::CreateTopicsRequest;
-use klamm_protocol::messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
+use klamm_protocol::messages::create_topics_response::{
+    CreatableTopicResult, CreateTopicsResponse,
+};
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
@@ -14,17 +16,27 @@ const STRICT_QUOTA_SINCE: i16 = 6;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: CreateTopicsRequest<'_> = context.decode(&mut body)?;
-    let may_create =
-        |name: &str| context.broker.security().may_create(context.peer, ApiKey::CreateTopics, name);
-    let refused = request.topics.extract_if(.., |topic| !may_create(&topic.name));
+    let may_create = |name: &str| {
+        context
+            .broker
+            .security()
+            .may_create(context.peer, ApiKey::CreateTopics, name)
+    };
+    let refused = request
+        .topics
+        .extract_if(.., |topic| !may_create(&topic.name));
     let refused: Vec<_> = refused.map(|topic| unauthorized(&topic.name)).collect();
     let (broker, peer) = (context.broker.clone(), context.peer.clone());
     let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
     context.decide(move |controller, step| {
-        let may_describe =
-            |name: &str| broker.security().may_see(&peer, Operation::DescribeConfigs, Resource::Topic(name));
-        let mut decision =
-            controller.create_topics(step, &request, &may_describe, &mut |count| mutations.charge(count));
+        let may_describe = |name: &str| {
+            broker
+                .security()
+                .may_see(&peer, Operation::DescribeConfigs, Resource::Topic(name))
+        };
+        let mut decision = controller.create_topics(step, &request, &may_describe, &mut |count| {
+            mutations.charge(count)
+        });
         decision.response.throttle_time_ms = mutations.wait_ms;
         decision.response.topics.extend(refused);
         decision
@@ -47,10 +59,16 @@ pub(crate) fn refuse(
     error_code: ErrorCode,
 ) -> HandlerResult {
     let request: CreateTopicsRequest<'_> = context.decode(&mut body)?;
-    let topics = request.topics.into_iter().map(|topic| CreatableTopicResult {
-        name: topic.name,
-        error_code,
-        ..CreatableTopicResult::default()
-    });
-    context.respond(&CreateTopicsResponse { topics: topics.collect(), ..CreateTopicsResponse::default() })
+    let topics = request
+        .topics
+        .into_iter()
+        .map(|topic| CreatableTopicResult {
+            name: topic.name,
+            error_code,
+            ..CreatableTopicResult::default()
+        });
+    context.respond(&CreateTopicsResponse {
+        topics: topics.collect(),
+        ..CreateTopicsResponse::default()
+    })
 }

@@ -36,8 +36,17 @@ fn check_login(context: &RequestContext<'_>) -> Result<(), ErrorCode> {
 /// Returns the key that signs tokens, if the client may ask about tokens and the cluster has them.
 fn secret(context: &RequestContext<'_>) -> Result<String, ErrorCode> {
     check_login(context)?;
-    let secret = context.broker.security().token_secret().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
-    match context.broker.image().metadata_version().supports_delegation_tokens() {
+    let secret = context
+        .broker
+        .security()
+        .token_secret()
+        .ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
+    match context
+        .broker
+        .image()
+        .metadata_version()
+        .supports_delegation_tokens()
+    {
         true => Ok(secret.to_owned()),
         false => Err(ErrorCode::UNSUPPORTED_VERSION),
     }
@@ -51,12 +60,19 @@ macro_rules! preparation {
                 return $refuse(context, body, error_code);
             }
             let request: $request<'_> = context.decode(&mut body)?;
-            context.respond_after(forwarding::forward_request(context, &request.into_static())?)
+            context.respond_after(forwarding::forward_request(
+                context,
+                &request.into_static(),
+            )?)
         }
     };
 }
 
-preparation!(prepare_creation, CreateDelegationTokenRequest, refuse_creation);
+preparation!(
+    prepare_creation,
+    CreateDelegationTokenRequest,
+    refuse_creation
+);
 preparation!(prepare_renewal, RenewDelegationTokenRequest, refuse_renewal);
 preparation!(prepare_expiry, ExpireDelegationTokenRequest, refuse_expiry);
 
@@ -75,7 +91,11 @@ fn token_request(context: &RequestContext<'_>) -> TokenRequest {
 fn token_id(broker: &Broker, secret: &str, hmac: &[u8]) -> Option<String> {
     let image = broker.image();
     let is_its = |id: &str| klamm_security::is_equal(&token_hmac(secret, id), hmac);
-    image.delegation_tokens.iter().find(|(id, _)| is_its(id)).map(|(id, _)| id.to_string())
+    image
+        .delegation_tokens
+        .iter()
+        .find(|(id, _)| is_its(id))
+        .map(|(id, _)| id.to_string())
 }
 
 pub(crate) fn create(context: &RequestContext<'_>, body: Reader<'_>) -> HandlerResult {
@@ -84,10 +104,16 @@ pub(crate) fn create(context: &RequestContext<'_>, body: Reader<'_>) -> HandlerR
         Ok(secret) => secret,
         Err(error_code) => return refuse_creation(context, body, error_code),
     };
-    let (request, token_request, version) = (request.into_static(), token_request(context), context.version);
+    let (request, token_request, version) = (
+        request.into_static(),
+        token_request(context),
+        context.version,
+    );
     context.decide(move |controller, step| {
         let mut decision =
-            controller.create_delegation_token(step, &token_request, &request, &|id| token_hmac(&secret, id));
+            controller.create_delegation_token(step, &token_request, &request, &|id| {
+                token_hmac(&secret, id)
+            });
         decision.response = in_version(decision.response, version);
         decision
     })
@@ -104,15 +130,29 @@ fn check_creation(
         context.check(Operation::CreateTokens, Resource::User(&owner.to_string()))?;
     }
     // A token logs in as the user of its owner's name, so a right on `Group:admin` must not lead there.
-    let mut kinds = request.renewers.iter().map(|renewer| &*renewer.principal_type).chain([&*owner.kind]);
-    if kinds.all(|kind| kind == Principal::USER) { Ok(()) } else { Err(ErrorCode::INVALID_PRINCIPAL_TYPE) }
+    let mut kinds = request
+        .renewers
+        .iter()
+        .map(|renewer| &*renewer.principal_type)
+        .chain([&*owner.kind]);
+    if kinds.all(|kind| kind == Principal::USER) {
+        Ok(())
+    } else {
+        Err(ErrorCode::INVALID_PRINCIPAL_TYPE)
+    }
 }
 
 fn owner(context: &RequestContext<'_>, request: &CreateDelegationTokenRequest<'_>) -> Principal {
-    let kind = request.owner_principal_type.as_deref().unwrap_or(Principal::USER);
+    let kind = request
+        .owner_principal_type
+        .as_deref()
+        .unwrap_or(Principal::USER);
     match request.owner_principal_name.as_deref() {
         None | Some("") => Principal::clone(&context.peer.session.client().principal),
-        Some(name) => Principal { kind: kind.into(), name: name.into() },
+        Some(name) => Principal {
+            kind: kind.into(),
+            name: name.into(),
+        },
     }
 }
 
@@ -121,8 +161,10 @@ fn in_version(
     version: i16,
 ) -> CreateDelegationTokenResponse<'_> {
     if version < REQUESTER_SINCE {
-        (response.token_requester_principal_type, response.token_requester_principal_name) =
-            Default::default();
+        (
+            response.token_requester_principal_type,
+            response.token_requester_principal_name,
+        ) = Default::default();
     }
     response
 }
@@ -158,12 +200,17 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
     let secret = match secret(context) {
         Ok(secret) => secret,
         Err(error_code) => {
-            return context.respond(&DescribeDelegationTokenResponse { error_code, ..Default::default() });
+            return context.respond(&DescribeDelegationTokenResponse {
+                error_code,
+                ..Default::default()
+            });
         }
     };
     let owners = request.owners.map(|owners| {
         let owners = owners.into_iter();
-        owners.map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect::<Vec<_>>()
+        owners
+            .map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name))
+            .collect::<Vec<_>>()
     });
     let own = context.peer.session.client().principal.to_string();
     let is_wanted = |token: &DelegationTokenRecord<'_>| {
@@ -173,18 +220,32 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
                 .chain(&token.renewers)
                 .any(|party| party == principal)
         };
-        let is_named = owners.as_ref().is_none_or(|owners| owners.iter().any(is_party));
-        let may_see =
-            |operation, resource| context.broker.security().may_see(context.peer, operation, resource);
+        let is_named = owners
+            .as_ref()
+            .is_none_or(|owners| owners.iter().any(is_party));
+        let may_see = |operation, resource| {
+            context
+                .broker
+                .security()
+                .may_see(context.peer, operation, resource)
+        };
         is_named
             && (is_party(&own)
                 || may_see(Operation::Describe, Resource::Token(&token.token_id))
                 || may_see(Operation::DescribeTokens, Resource::User(&token.owner)))
     };
     let image = context.broker.image();
-    let tokens = image.delegation_tokens.iter().filter(|(_, token)| is_wanted(token));
-    let tokens = tokens.map(|(_, token)| described(token, &secret, context.version)).collect();
-    context.respond(&DescribeDelegationTokenResponse { tokens, ..Default::default() })
+    let tokens = image
+        .delegation_tokens
+        .iter()
+        .filter(|(_, token)| is_wanted(token));
+    let tokens = tokens
+        .map(|(_, token)| described(token, &secret, context.version))
+        .collect();
+    context.respond(&DescribeDelegationTokenResponse {
+        tokens,
+        ..Default::default()
+    })
 }
 
 fn described(
@@ -193,15 +254,24 @@ fn described(
     version: i16,
 ) -> DescribedDelegationToken<'static> {
     let split = |principal: &str| {
-        let (kind, name) = principal.split_once(':').unwrap_or((Principal::USER, principal));
+        let (kind, name) = principal
+            .split_once(':')
+            .unwrap_or((Principal::USER, principal));
         (kind.to_owned().into(), name.to_owned().into())
     };
     let (principal_type, principal_name) = split(&token.owner);
     let (token_requester_principal_type, token_requester_principal_name) =
-        if version >= REQUESTER_SINCE { split(&token.requester) } else { Default::default() };
+        if version >= REQUESTER_SINCE {
+            split(&token.requester)
+        } else {
+            Default::default()
+        };
     let renewers = token.renewers.iter().map(|renewer| {
         let (principal_type, principal_name) = split(renewer);
-        DescribedDelegationTokenRenewer { principal_type, principal_name }
+        DescribedDelegationTokenRenewer {
+            principal_type,
+            principal_name,
+        }
     });
     DescribedDelegationToken {
         principal_type,
@@ -222,8 +292,10 @@ pub(crate) fn refuse_creation(
     mut body: Reader<'_>,
     error_code: ErrorCode,
 ) -> HandlerResult {
-    let (owner, requester) =
-        (owner(context, &context.decode(&mut body)?), context.peer.session.client().principal);
+    let (owner, requester) = (
+        owner(context, &context.decode(&mut body)?),
+        context.peer.session.client().principal,
+    );
     let timestamp_ms = refusal_timestamp_ms(error_code);
     let response = CreateDelegationTokenResponse {
         error_code,
@@ -253,7 +325,11 @@ pub(crate) fn refuse_renewal(
     error_code: ErrorCode,
 ) -> HandlerResult {
     let expiry_timestamp_ms = refusal_timestamp_ms(error_code);
-    context.respond(&RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() })
+    context.respond(&RenewDelegationTokenResponse {
+        error_code,
+        expiry_timestamp_ms,
+        ..Default::default()
+    })
 }
 
 pub(crate) fn refuse_expiry(
@@ -262,5 +338,9 @@ pub(crate) fn refuse_expiry(
     error_code: ErrorCode,
 ) -> HandlerResult {
     let expiry_timestamp_ms = refusal_timestamp_ms(error_code);
-    context.respond(&ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, ..Default::default() })
+    context.respond(&ExpireDelegationTokenResponse {
+        error_code,
+        expiry_timestamp_ms,
+        ..Default::default()
+    })
 }

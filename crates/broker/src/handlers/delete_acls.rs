@@ -11,7 +11,11 @@ use crate::response::HandlerResult;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DeleteAclsRequest<'_> = context.decode(&mut body)?;
     if context.broker.security().authorizer().is_none() {
-        return context.respond(&refusal(&request, ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER));
+        return context.respond(&refusal(
+            &request,
+            ErrorCode::SECURITY_DISABLED,
+            NO_AUTHORIZER,
+        ));
     }
     let request = request.into_static();
     context.decide(move |controller, _| controller.delete_acls(&request))
@@ -31,7 +35,13 @@ fn refusal(
     error_code: ErrorCode,
     message: &'static str,
 ) -> DeleteAclsResponse<'static> {
-    let refused =
-        DeleteAclsFilterResult { error_code, error_message: Some(message.into()), matching_acls: Vec::new() };
-    DeleteAclsResponse { filter_results: vec![refused; request.filters.len()], ..Default::default() }
+    let refused = DeleteAclsFilterResult {
+        error_code,
+        error_message: Some(message.into()),
+        matching_acls: Vec::new(),
+    };
+    DeleteAclsResponse {
+        filter_results: vec![refused; request.filters.len()],
+        ..Default::default()
+    }
 }

@@ -20,15 +20,25 @@ use crate::security::authorization::Resource;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DeleteGroupsRequest<'_> = context.decode(&mut body)?;
     let ending = |group_id: &str| {
-        let reply = context.check(Operation::Delete, Resource::Group(group_id)).map(|()| {
-            group_reply::call(context, group_id, |shard, caller| shard.end_share_group(caller, group_id))
-        });
+        let reply = context
+            .check(Operation::Delete, Resource::Group(group_id))
+            .map(|()| {
+                group_reply::call(context, group_id, |shard, caller| {
+                    shard.end_share_group(caller, group_id)
+                })
+            });
         (group_id.to_owned(), reply)
     };
     let mut seen = HashSet::new();
-    let once = request.groups_names.iter().filter(|group_id| seen.insert(&***group_id));
+    let once = request
+        .groups_names
+        .iter()
+        .filter(|group_id| seen.insert(&***group_id));
     let groups: Vec<_> = once.map(|group_id| ending(group_id)).collect();
-    let (broker, caller) = (context.broker.clone(), group_reply::OwnedCaller::of(context));
+    let (broker, caller) = (
+        context.broker.clone(),
+        group_reply::OwnedCaller::of(context),
+    );
     context.respond_after(async move {
         let mut results = Vec::with_capacity(groups.len());
         for (group_id, ended) in groups {
@@ -38,22 +48,35 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             };
             if let Err(error_code) = ended {
                 let group_id = group_id.into();
-                results.push(DeletableGroupResult { group_id, error_code, ..Default::default() });
+                results.push(DeletableGroupResult {
+                    group_id,
+                    error_code,
+                    ..Default::default()
+                });
                 continue;
             }
-            let deleted =
-                caller.call(&broker, &group_id, |shard, caller| shard.delete_groups(caller, &[&group_id]));
+            let deleted = caller.call(&broker, &group_id, |shard, caller| {
+                shard.delete_groups(caller, &[&group_id])
+            });
             if let GroupResponse::DeleteGroups(deleted) = group_reply::wait(deleted).await? {
                 results.extend(deleted);
             }
         }
-        Ok(DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() })
+        Ok(DeleteGroupsResponse {
+            results,
+            ..DeleteGroupsResponse::default()
+        })
     })
 }
 
 /// Deletes what share coordinators have of a group.
-async fn end_states(broker: &Arc<Broker>, ended: Reply) -> Result<Result<(), ErrorCode>, RequestError> {
-    let GroupResponse::EndedShareGroup(ended) = group_reply::wait(ended).await? else { return Ok(Ok(())) };
+async fn end_states(
+    broker: &Arc<Broker>,
+    ended: Reply,
+) -> Result<Result<(), ErrorCode>, RequestError> {
+    let GroupResponse::EndedShareGroup(ended) = group_reply::wait(ended).await? else {
+        return Ok(Ok(()));
+    };
     let end = match ended {
         Ok(end) => end,
         Err(error_code) => return Ok(Err(error_code)),

@@ -27,26 +27,37 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .iter()
         .map(|topic| {
             let wishes = topic.partitions.iter().map(|partition| {
-                let known = context.partition(Operation::Delete, &topic.name, partition.partition_index);
+                let known =
+                    context.partition(Operation::Delete, &topic.name, partition.partition_index);
                 (partition.partition_index, known, partition.offset)
             });
             (topic.name.to_string(), wishes.collect())
         })
         .collect();
-    let (environment, replicas) = (context.broker.environment().clone(), context.broker.replicas().clone());
+    let (environment, replicas) = (
+        context.broker.environment().clone(),
+        context.broker.replicas().clone(),
+    );
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
     context.respond_after(async move {
-        let begun =
-            environment.blocking(move || store(&replicas, topics.into_iter().map(begin).collect())).await;
+        let begun = environment
+            .blocking(move || store(&replicas, topics.into_iter().map(begin).collect()))
+            .await;
         let mut topics = Vec::new();
         for (name, begun) in begun.map_err(|_| crate::response::RequestError::Stopping)? {
             let mut partitions = Vec::with_capacity(begun.len());
             for (partition_index, begun) in begun {
                 partitions.push(finish(partition_index, begun, deadline).await);
             }
-            topics.push(DeleteRecordsTopicResult { name: name.into(), partitions });
+            topics.push(DeleteRecordsTopicResult {
+                name: name.into(),
+                partitions,
+            });
         }
-        Ok(DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() })
+        Ok(DeleteRecordsResponse {
+            topics,
+            ..DeleteRecordsResponse::default()
+        })
     })
 }
 
@@ -66,7 +77,10 @@ fn begin((name, wishes): (String, Vec<Wish>)) -> Begun {
 
 /// Writes the new log starts down, so that no crash brings the records back. Waits for the disk.
 fn store(replicas: &Replicas, mut topics: Vec<Begun>) -> Vec<Begun> {
-    let all = topics.iter_mut().flat_map(|(_, begun)| begun).map(|(_, begun)| begun);
+    let all = topics
+        .iter_mut()
+        .flat_map(|(_, begun)| begun)
+        .map(|(_, begun)| begun);
     let moved: Vec<_> = all.filter(|begun| begun.is_ok()).collect();
     let logs: Vec<_> = moved
         .iter()
@@ -76,7 +90,9 @@ fn store(replicas: &Replicas, mut topics: Vec<Begun>) -> Vec<Begun> {
     // The deletion holds until a crash all the same, so it frees a full disk, and its repetition then succeeds.
     if let Err(error) = replicas.log_dirs().checkpoint_starts_of(&logs) {
         replicas.note_storage_error(&error);
-        moved.into_iter().for_each(|begun| *begun = Err(ErrorCode::KAFKA_STORAGE_ERROR));
+        moved
+            .into_iter()
+            .for_each(|begun| *begun = Err(ErrorCode::KAFKA_STORAGE_ERROR));
     }
     topics
 }
@@ -91,10 +107,16 @@ async fn finish(
         Err(error_code) => Err(error_code),
     };
     match done {
-        Ok(low_watermark) => {
-            DeleteRecordsPartitionResult { partition_index, low_watermark, ..Default::default() }
-        }
-        Err(error_code) => DeleteRecordsPartitionResult { partition_index, low_watermark: -1, error_code },
+        Ok(low_watermark) => DeleteRecordsPartitionResult {
+            partition_index,
+            low_watermark,
+            ..Default::default()
+        },
+        Err(error_code) => DeleteRecordsPartitionResult {
+            partition_index,
+            low_watermark: -1,
+            error_code,
+        },
     }
 }
 
@@ -107,7 +129,10 @@ fn delete(partition: &Partition, offset: i64) -> Result<i64, ErrorCode> {
     if !partition.config().cleanup_policy.delete && partition.config().cleanup_policy.compact {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
-    if partition.mirror_role().is_some_and(|role| !role.is_writable()) {
+    if partition
+        .mirror_role()
+        .is_some_and(|role| !role.is_writable())
+    {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
     partition.delete_records(offset)

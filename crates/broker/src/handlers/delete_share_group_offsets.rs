@@ -25,20 +25,27 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         });
     }
     let may_read = |topic: &str| context.authorize(Operation::Read, Resource::Topic(topic));
-    let refused = request.topics.extract_if(.., |topic| !may_read(&topic.topic_name));
-    let refused: Vec<_> = refused.map(|topic| refused_topic(&topic.topic_name)).collect();
+    let refused = request
+        .topics
+        .extract_if(.., |topic| !may_read(&topic.topic_name));
+    let refused: Vec<_> = refused
+        .map(|topic| refused_topic(&topic.topic_name))
+        .collect();
     let reply = group_reply::call(context, &request.group_id, |shard, caller| {
         shard.delete_share_group_offsets(caller, &request)
     });
     let broker = context.broker.clone();
     context.respond_after(async move {
-        let GroupResponse::DeleteShareGroupOffsets(deleted) = group_reply::wait(reply).await? else {
+        let GroupResponse::DeleteShareGroupOffsets(deleted) = group_reply::wait(reply).await?
+        else {
             return Ok(DeleteShareGroupOffsetsResponse::default());
         };
         let (mut response, end) = *deleted;
         if let Some(end) = end {
             let errors = broker.coordinators().end_share_states(&end).await;
-            response.responses.extend(ended_topics(&broker.image(), &end, &errors));
+            response
+                .responses
+                .extend(ended_topics(&broker.image(), &end, &errors));
         }
         if !response.error_code.is_error() {
             response.responses.extend(refused);
@@ -63,8 +70,14 @@ fn ended_topics(
     errors: &StateErrors,
 ) -> Vec<DeleteShareGroupOffsetsResponseTopic<'static>> {
     let topics = end.partitions.keys().map(|topic_id| {
-        let error = errors.iter().find(|((topic, _), _)| topic == topic_id).map(|(_, error)| *error);
-        let name = image.topics.by_id(*topic_id).map(|topic| topic.name.to_string());
+        let error = errors
+            .iter()
+            .find(|((topic, _), _)| topic == topic_id)
+            .map(|(_, error)| *error);
+        let name = image
+            .topics
+            .by_id(*topic_id)
+            .map(|topic| topic.name.to_string());
         DeleteShareGroupOffsetsResponseTopic {
             topic_name: name.unwrap_or_default().into(),
             topic_id: *topic_id,

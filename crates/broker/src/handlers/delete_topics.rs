@@ -26,14 +26,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
     let mut refused = Vec::new();
     let mut may_delete = |name: Option<&str>, topic_id: Uuid| {
-        let refusal =
-            refuse_topic(context, name, topic_id).or_else(|| refuse_tier_metadata(context, name, topic_id));
+        let refusal = refuse_topic(context, name, topic_id)
+            .or_else(|| refuse_tier_metadata(context, name, topic_id));
         let may_delete = refusal.is_none();
         refused.extend(refusal);
         may_delete
     };
-    request.topic_names.retain(|name| may_delete(Some(name), Uuid::ZERO));
-    request.topics.retain(|topic| may_delete(topic.name.as_deref(), topic.topic_id));
+    request
+        .topic_names
+        .retain(|name| may_delete(Some(name), Uuid::ZERO));
+    request
+        .topics
+        .retain(|topic| may_delete(topic.name.as_deref(), topic.topic_id));
     let (request, mut mutations) = (request.into_static(), context.mutations(STRICT_QUOTA_SINCE));
     context.decide(move |controller, _| {
         let mut decision = controller.delete_topics(&request, &mut |count| mutations.charge(count));
@@ -51,23 +55,39 @@ fn refuse_topic(
     topic_id: Uuid,
 ) -> Option<DeletableTopicResult<'static>> {
     let is_malformed = name.is_some() != topic_id.is_zero();
-    if is_malformed || context.broker.security().may_see(context.peer, Operation::Delete, Resource::Cluster) {
+    if is_malformed
+        || context
+            .broker
+            .security()
+            .may_see(context.peer, Operation::Delete, Resource::Cluster)
+    {
         return None;
     }
     let image = context.broker.image();
-    let known = name.map_or_else(|| image.topics.by_id(topic_id), |name| image.topics.by_name(name));
+    let known = name.map_or_else(
+        || image.topics.by_id(topic_id),
+        |name| image.topics.by_name(name),
+    );
     let found = name.or(known.map(|topic| &*topic.name));
     let is_visible = found.is_some_and(|name| context.may_list(Resource::Topic(name)));
-    let error_code = match found.map(|name| context.check(Operation::Delete, Resource::Topic(name))) {
+    let error_code = match found.map(|name| context.check(Operation::Delete, Resource::Topic(name)))
+    {
         // The controller's image is newer, and may have a name for the id that was never checked.
         None => ErrorCode::UNKNOWN_TOPIC_ID,
         Some(Ok(())) if is_visible || name.is_none() => return None,
         Some(_) if is_visible && known.is_none() => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         Some(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
     };
-    let shown = name.or(found.filter(|_| is_visible)).map(|name| name.to_owned().into());
+    let shown = name
+        .or(found.filter(|_| is_visible))
+        .map(|name| name.to_owned().into());
     let error_message = Some(access::reason(error_code).into());
-    Some(DeletableTopicResult { name: shown, topic_id, error_code, error_message })
+    Some(DeletableTopicResult {
+        name: shown,
+        topic_id,
+        error_code,
+        error_message,
+    })
 }
 
 /// Without `__remote_log_metadata` no remote segment can be read.
@@ -82,16 +102,21 @@ fn refuse_tier_metadata(
         .by_name(METADATA_TOPIC)
         .filter(|topic| name == Some(METADATA_TOPIC) || topic.id == topic_id)?;
     let layers = context.broker.layers();
-    let is_tiered =
-        |topic: &str| crate::stored_settings::of_topic(&image, topic, &layers).remote_storage_enable;
-    image.topics.iter().any(|topic| is_tiered(&topic.name)).then(|| DeletableTopicResult {
-        name: Some(METADATA_TOPIC.into()),
-        topic_id,
-        error_code: ErrorCode::POLICY_VIOLATION,
-        error_message: Some(
-            "it lists the remote segments of tiered topics; delete those topics first".into(),
-        ),
-    })
+    let is_tiered = |topic: &str| {
+        crate::stored_settings::of_topic(&image, topic, &layers).remote_storage_enable
+    };
+    image
+        .topics
+        .iter()
+        .any(|topic| is_tiered(&topic.name))
+        .then(|| DeletableTopicResult {
+            name: Some(METADATA_TOPIC.into()),
+            topic_id,
+            error_code: ErrorCode::POLICY_VIOLATION,
+            error_message: Some(
+                "it lists the remote segments of tiered topics; delete those topics first".into(),
+            ),
+        })
 }
 
 pub(crate) fn refuse(
@@ -103,14 +128,28 @@ pub(crate) fn refuse(
     context.respond(&refusal(&request, error_code))
 }
 
-fn refusal<'r>(request: &'r DeleteTopicsRequest<'_>, error_code: ErrorCode) -> DeleteTopicsResponse<'r> {
-    let by_name = request.topic_names.iter().map(|name| (Some(name), Default::default()));
-    let by_either = request.topics.iter().map(|topic| (topic.name.as_ref(), topic.topic_id));
-    let responses = by_name.chain(by_either).map(|(name, topic_id)| DeletableTopicResult {
-        name: name.map(|name| name.as_ref().into()),
-        topic_id,
-        error_code,
-        ..DeletableTopicResult::default()
-    });
-    DeleteTopicsResponse { responses: responses.collect(), ..DeleteTopicsResponse::default() }
+fn refusal<'r>(
+    request: &'r DeleteTopicsRequest<'_>,
+    error_code: ErrorCode,
+) -> DeleteTopicsResponse<'r> {
+    let by_name = request
+        .topic_names
+        .iter()
+        .map(|name| (Some(name), Default::default()));
+    let by_either = request
+        .topics
+        .iter()
+        .map(|topic| (topic.name.as_ref(), topic.topic_id));
+    let responses = by_name
+        .chain(by_either)
+        .map(|(name, topic_id)| DeletableTopicResult {
+            name: name.map(|name| name.as_ref().into()),
+            topic_id,
+            error_code,
+            ..DeletableTopicResult::default()
+        });
+    DeleteTopicsResponse {
+        responses: responses.collect(),
+        ..DeleteTopicsResponse::default()
+    }
 }

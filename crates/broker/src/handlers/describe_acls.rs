@@ -31,7 +31,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let image = context.broker.image();
     let mut resources: BTreeMap<(i8, String, i8), Vec<AclDescription<'static>>> = BTreeMap::new();
     for (_, entry) in image.acls.iter().filter(|(_, entry)| filter.matches(entry)) {
-        let resource = (entry.resource_type, entry.resource_name.to_string(), entry.pattern_type);
+        let resource = (
+            entry.resource_type,
+            entry.resource_name.to_string(),
+            entry.pattern_type,
+        );
         resources.entry(resource).or_default().push(AclDescription {
             principal: entry.principal.to_string().into(),
             host: entry.host.to_string().into(),
@@ -39,8 +43,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             permission_type: entry.permission_type,
         });
     }
-    let resources = resources.into_iter().map(|((resource_type, name, pattern_type), acls)| {
-        DescribeAclsResource { resource_type, resource_name: name.into(), pattern_type, acls }
-    });
-    context.respond(&DescribeAclsResponse { resources: resources.collect(), ..Default::default() })
+    let resources = resources
+        .into_iter()
+        .map(
+            |((resource_type, name, pattern_type), acls)| DescribeAclsResource {
+                resource_type,
+                resource_name: name.into(),
+                pattern_type,
+                acls,
+            },
+        );
+    context.respond(&DescribeAclsResponse {
+        resources: resources.collect(),
+        ..Default::default()
+    })
 }

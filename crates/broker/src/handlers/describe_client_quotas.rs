@@ -21,16 +21,26 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: DescribeClientQuotasRequest<'_> = context.decode(&mut body)?;
     if let Err((error_code, message)) = check(&request.components) {
         let error_message = Some(message.into());
-        let refused =
-            DescribeClientQuotasResponse { error_code, error_message, entries: None, ..Default::default() };
+        let refused = DescribeClientQuotasResponse {
+            error_code,
+            error_message,
+            entries: None,
+            ..Default::default()
+        };
         return context.respond(&refused);
     }
     let image = context.broker.image();
     let is_wanted = |entity: &QuotaEntity| {
         (!request.strict || entity.0.len() == request.components.len())
-            && request.components.iter().all(|component| has(entity, component))
+            && request
+                .components
+                .iter()
+                .all(|component| has(entity, component))
     };
-    let entries = image.client_quotas.iter().filter(|(entity, _)| is_wanted(entity));
+    let entries = image
+        .client_quotas
+        .iter()
+        .filter(|(entity, _)| is_wanted(entity));
     let entries = entries.map(|(entity, quotas)| EntryData {
         entity: entity
             .0
@@ -43,7 +53,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         values: values(quotas),
     });
     let entries = Some(entries.collect());
-    context.respond(&DescribeClientQuotasResponse { entries, ..Default::default() })
+    context.respond(&DescribeClientQuotasResponse {
+        entries,
+        ..Default::default()
+    })
 }
 
 /// The values in the order in which Kafka tells them.
@@ -55,12 +68,22 @@ fn values(quotas: &OrdMap<Arc<str>, f64>) -> Vec<ValueData<'static>> {
         "controller_mutation_rate",
         "connection_creation_rate",
     ];
-    let known = ORDER.iter().filter_map(|key| Some((*key, *quotas.get(*key)?)));
-    known.map(|(key, value)| ValueData { key: key.into(), value }).collect()
+    let known = ORDER
+        .iter()
+        .filter_map(|key| Some((*key, *quotas.get(*key)?)));
+    known
+        .map(|(key, value)| ValueData {
+            key: key.into(),
+            value,
+        })
+        .collect()
 }
 
 fn has(entity: &QuotaEntity, component: &ComponentData<'_>) -> bool {
-    let part = entity.0.iter().find(|(kind, _)| **kind == *component.entity_type);
+    let part = entity
+        .0
+        .iter()
+        .find(|(kind, _)| **kind == *component.entity_type);
     part.is_some_and(|(_, name)| match component.match_type {
         ANY => true,
         _ => name.as_deref() == component.r#match.as_deref(),
@@ -71,9 +94,15 @@ fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static st
     let invalid = |message| Err((ErrorCode::INVALID_REQUEST, message));
     for (index, component) in components.iter().enumerate() {
         if !matches!(&*component.entity_type, "user" | "client-id" | "ip") {
-            return Err((ErrorCode::UNSUPPORTED_VERSION, "quotas are for entities user, client-id and ip"));
+            return Err((
+                ErrorCode::UNSUPPORTED_VERSION,
+                "quotas are for entities user, client-id and ip",
+            ));
         }
-        if components[..index].iter().any(|other| other.entity_type == component.entity_type) {
+        if components[..index]
+            .iter()
+            .any(|other| other.entity_type == component.entity_type)
+        {
             return invalid("an entity type is there twice");
         }
         match (component.match_type, &component.r#match) {
@@ -83,7 +112,11 @@ fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static st
             _ => return invalid("the match type is none of 0 (exact), 1 (default) and 2 (any)"),
         }
     }
-    if components.len() > 1 && components.iter().any(|component| component.entity_type == "ip") {
+    if components.len() > 1
+        && components
+            .iter()
+            .any(|component| component.entity_type == "ip")
+    {
         return invalid("an ip cannot be combined with a user or client id");
     }
     Ok(())

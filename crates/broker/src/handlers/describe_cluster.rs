@@ -5,7 +5,9 @@ use std::borrow::Cow;
 
 use klamm_metadata::image::MetadataImage;
 use klamm_protocol::messages::describe_cluster_request::DescribeClusterRequest;
-use klamm_protocol::messages::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
+use klamm_protocol::messages::describe_cluster_response::{
+    DescribeClusterBroker, DescribeClusterResponse,
+};
 use klamm_protocol::{ErrorCode, Reader};
 
 use crate::requests::RequestContext;
@@ -31,15 +33,19 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         ListenerRole::Broker => {
             let mut brokers = brokers(&image, context.peer, request.include_fenced_brokers);
             brokers.retain(|broker| !context.broker.is_shunned(broker.broker_id));
-            let live: Vec<_> =
-                brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.broker_id).collect();
+            let live: Vec<_> = brokers
+                .iter()
+                .filter(|broker| !broker.is_fenced)
+                .map(|broker| broker.broker_id)
+                .collect();
             let index = context.peer.connection_id % live.len().max(1) as u64;
             let some = live.get(index as usize).copied().unwrap_or(-1);
             (brokers, some)
         }
-        ListenerRole::Controller => {
-            (controllers(&image, context.peer), context.broker.controller().leader_id())
-        }
+        ListenerRole::Controller => (
+            controllers(&image, context.peer),
+            context.broker.controller().leader_id(),
+        ),
     };
     context.respond(&DescribeClusterResponse {
         endpoint_type: request.endpoint_type,
@@ -70,11 +76,22 @@ fn wrong_endpoint_type(asked: i8) -> DescribeClusterResponse<'static> {
             "the endpoint type is neither 1 (brokers) nor 2 (controllers)",
         ),
     };
-    DescribeClusterResponse { error_code, error_message: Some(message.into()), ..Default::default() }
+    DescribeClusterResponse {
+        error_code,
+        error_message: Some(message.into()),
+        ..Default::default()
+    }
 }
 
-fn brokers(image: &MetadataImage, peer: &Peer, with_fenced: bool) -> Vec<DescribeClusterBroker<'static>> {
-    let wanted = image.cluster.brokers().filter(|broker| with_fenced || !broker.fenced);
+fn brokers(
+    image: &MetadataImage,
+    peer: &Peer,
+    with_fenced: bool,
+) -> Vec<DescribeClusterBroker<'static>> {
+    let wanted = image
+        .cluster
+        .brokers()
+        .filter(|broker| with_fenced || !broker.fenced);
     wanted
         .filter_map(|broker| {
             let endpoint = broker.endpoint(&peer.listener)?;
@@ -92,7 +109,10 @@ fn brokers(image: &MetadataImage, peer: &Peer, with_fenced: bool) -> Vec<Describ
 fn controllers(image: &MetadataImage, peer: &Peer) -> Vec<DescribeClusterBroker<'static>> {
     let all = image.cluster.controllers();
     all.filter_map(|controller| {
-        let endpoint = controller.endpoints.iter().find(|endpoint| *endpoint.name == *peer.listener)?;
+        let endpoint = controller
+            .endpoints
+            .iter()
+            .find(|endpoint| *endpoint.name == *peer.listener)?;
         Some(DescribeClusterBroker {
             broker_id: controller.id,
             host: endpoint.host.clone().into(),

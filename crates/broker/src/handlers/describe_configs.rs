@@ -14,7 +14,8 @@ use klamm_protocol::extensions::old_spellings::{describe_node, describe_scram_ke
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
+    DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
+    DescribeConfigsSynonym,
 };
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
@@ -34,13 +35,31 @@ type Refusal = (ErrorCode, String);
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeConfigsRequest<'_> = context.decode(&mut body)?;
     context.leave_worker_if(request.resources.len() > LIGHT_CONFIG_RESOURCES_MAX)?;
-    context
-        .check_repeats(request.resources.iter().map(|asked| (asked.resource_type, &asked.resource_name)))?;
-    let kinds = request.resources.iter().map(|asked| ConfigResourceType::from_code(asked.resource_type));
-    let others = kinds.filter(|kind| *kind != ConfigResourceType::Topic).count();
+    context.check_repeats(
+        request
+            .resources
+            .iter()
+            .map(|asked| (asked.resource_type, &asked.resource_name)),
+    )?;
+    let kinds = request
+        .resources
+        .iter()
+        .map(|asked| ConfigResourceType::from_code(asked.resource_type));
+    let others = kinds
+        .filter(|kind| *kind != ConfigResourceType::Topic)
+        .count();
     context.check_count(others, CONFIG_RESOURCES_MAX, "resources other than topics")?;
-    context.leave_worker_if(request.resources.iter().any(|asked| named_facts(asked).next().is_some()))?;
-    let keys = request.resources.iter().filter(|asked| describe_scram_keys::is_meant(asked)).count();
+    context.leave_worker_if(
+        request
+            .resources
+            .iter()
+            .any(|asked| named_facts(asked).next().is_some()),
+    )?;
+    let keys = request
+        .resources
+        .iter()
+        .filter(|asked| describe_scram_keys::is_meant(asked))
+        .count();
     context.check_count(keys, 1, "resources of SCRAM keys")?;
     context.leave_worker_if(keys > 0)?;
     let mut facts_left = FACTS.len();
@@ -59,18 +78,28 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             Ok(()) => entries(context.broker, &image, &layers, asked),
             Err(error_code) => Err((error_code, access::reason(error_code).to_owned())),
         };
-        let mut result = result(asked, entries, request.include_synonyms, request.include_documentation);
+        let mut result = result(
+            asked,
+            entries,
+            request.include_synonyms,
+            request.include_documentation,
+        );
         if !result.error_code.is_error() {
             // Facts are large, so a request that repeats its resource gets no more of them.
             for (name, take) in named_facts(asked).take(facts_left) {
                 facts_left -= 1;
-                result.configs.extend(pieces(name, &take(context.broker.metrics()).to_string()));
+                result
+                    .configs
+                    .extend(pieces(name, &take(context.broker.metrics()).to_string()));
             }
         }
         result
     });
     let results = results.collect();
-    context.respond(&DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() })
+    context.respond(&DescribeConfigsResponse {
+        results,
+        ..DescribeConfigsResponse::default()
+    })
 }
 
 fn entries(
@@ -84,7 +113,10 @@ fn entries(
     let dynamic = || dynamic_values(image, kind, name);
     match kind {
         ConfigResourceType::Topic => match image.topics.by_name(name) {
-            Some(_) => Ok(describe::topic(layers, &without_mirror_state(dynamic(), asked))),
+            Some(_) => Ok(describe::topic(
+                layers,
+                &without_mirror_state(dynamic(), asked),
+            )),
             None => Err(unknown_topic(name)),
         },
         ConfigResourceType::Broker if name.is_empty() => Ok(describe::cluster_default(layers)),
@@ -100,24 +132,32 @@ fn entries(
                 broker.node_id()
             ),
         )),
-        ConfigResourceType::Group if name.is_empty() => {
-            Err((ErrorCode::INVALID_REQUEST, "a group's name must not be empty".into()))
-        }
+        ConfigResourceType::Group if name.is_empty() => Err((
+            ErrorCode::INVALID_REQUEST,
+            "a group's name must not be empty".into(),
+        )),
         ConfigResourceType::Group => Ok(describe::group(layers, &dynamic())),
-        ConfigResourceType::ClientMetrics if name.is_empty() => {
-            Err((ErrorCode::INVALID_REQUEST, "a client metrics subscription's name must not be empty".into()))
-        }
+        ConfigResourceType::ClientMetrics if name.is_empty() => Err((
+            ErrorCode::INVALID_REQUEST,
+            "a client metrics subscription's name must not be empty".into(),
+        )),
         ConfigResourceType::ClientMetrics => Ok(describe::client_metrics(&dynamic())),
         ConfigResourceType::BrokerLogger if name.parse() == Ok(broker.node_id()) => {
             Ok(vec![root_logger(broker)])
         }
         ConfigResourceType::BrokerLogger => Err((
             ErrorCode::INVALID_REQUEST,
-            format!("this is node {}; the loggers of node '{name}' must be asked of it", broker.node_id()),
+            format!(
+                "this is node {}; the loggers of node '{name}' must be asked of it",
+                broker.node_id()
+            ),
         )),
         ConfigResourceType::Other(_) => Err((
             ErrorCode::INVALID_REQUEST,
-            format!("resources of type {} have no settings here", asked.resource_type),
+            format!(
+                "resources of type {} have no settings here",
+                asked.resource_type
+            ),
         )),
     }
 }
@@ -132,19 +172,41 @@ fn without_mirror_state(mut overrides: Values, asked: &DescribeConfigsResource<'
 }
 
 fn is_named(asked: &DescribeConfigsResource<'_>, setting: &str) -> bool {
-    asked.configuration_keys.iter().flatten().any(|name| name == setting)
+    asked
+        .configuration_keys
+        .iter()
+        .flatten()
+        .any(|name| name == setting)
 }
 
 fn named_facts(asked: &DescribeConfigsResource<'_>) -> impl Iterator<Item = Fact> {
-    FACTS.into_iter().filter(move |(name, _)| describe_node::is_meant(asked, name))
+    FACTS
+        .into_iter()
+        .filter(move |(name, _)| describe_node::is_meant(asked, name))
 }
 
 fn pieces(fact: &str, document: &str) -> Vec<DescribeConfigsResourceResult<'static>> {
-    let piece = |(name, value)| config(&Entry { name, value: Some(value), ..version_entry() }, false, false);
-    describe_node::settings(fact, document).into_iter().map(piece).collect()
+    let piece = |(name, value)| {
+        config(
+            &Entry {
+                name,
+                value: Some(value),
+                ..version_entry()
+            },
+            false,
+            false,
+        )
+    };
+    describe_node::settings(fact, document)
+        .into_iter()
+        .map(piece)
+        .collect()
 }
 
-fn scram_key_entries(context: &RequestContext<'_>, image: &MetadataImage) -> Result<Vec<Entry>, ErrorCode> {
+fn scram_key_entries(
+    context: &RequestContext<'_>,
+    image: &MetadataImage,
+) -> Result<Vec<Entry>, ErrorCode> {
     let credentials = scram_keys::credentials(context, image)?;
     let entry = |(name, value)| Entry {
         name,
@@ -153,7 +215,11 @@ fn scram_key_entries(context: &RequestContext<'_>, image: &MetadataImage) -> Res
         documentation: "",
         ..version_entry()
     };
-    Ok(credentials.iter().map(describe_scram_keys::setting).map(entry).collect())
+    Ok(credentials
+        .iter()
+        .map(describe_scram_keys::setting)
+        .map(entry)
+        .collect())
 }
 
 fn version_entry() -> Entry {
@@ -185,16 +251,28 @@ fn root_logger(broker: &Broker) -> Entry {
 
 fn unknown_topic(name: &str) -> Refusal {
     match topic_name::reason_invalid(name) {
-        None => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("there is no topic '{name}'")),
+        None => (
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            format!("there is no topic '{name}'"),
+        ),
         Some(reason) => (ErrorCode::INVALID_TOPIC_EXCEPTION, reason),
     }
 }
 
 /// What the metadata log sets for a resource.
-pub(crate) fn dynamic_values(image: &MetadataImage, kind: ConfigResourceType, name: &str) -> Values {
-    let settings = image.configs.of(&ConfigResource { kind, name: name.into() });
+pub(crate) fn dynamic_values(
+    image: &MetadataImage,
+    kind: ConfigResourceType,
+    name: &str,
+) -> Values {
+    let settings = image.configs.of(&ConfigResource {
+        kind,
+        name: name.into(),
+    });
     let settings = settings.into_iter().flat_map(|settings| settings.iter());
-    settings.map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    settings
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect()
 }
 
 fn result(
@@ -210,17 +288,28 @@ fn result(
         ..DescribeConfigsResult::default()
     };
     match entries {
-        Err((error_code, message)) => {
-            DescribeConfigsResult { error_code, error_message: Some(message.into()), ..described }
-        }
+        Err((error_code, message)) => DescribeConfigsResult {
+            error_code,
+            error_message: Some(message.into()),
+            ..described
+        },
         Ok(entries) => {
-            let wanted: Option<BTreeSet<&str>> =
-                asked.configuration_keys.as_ref().map(|keys| keys.iter().map(|key| &**key).collect());
+            let wanted: Option<BTreeSet<&str>> = asked
+                .configuration_keys
+                .as_ref()
+                .map(|keys| keys.iter().map(|key| &**key).collect());
             let shown = entries.iter().filter(|entry| {
-                wanted.as_ref().is_none_or(|wanted| wanted.is_empty() || wanted.contains(&*entry.name))
+                wanted
+                    .as_ref()
+                    .is_none_or(|wanted| wanted.is_empty() || wanted.contains(&*entry.name))
             });
-            let configs = shown.map(|entry| config(entry, with_synonyms, with_documentation)).collect();
-            DescribeConfigsResult { configs, ..described }
+            let configs = shown
+                .map(|entry| config(entry, with_synonyms, with_documentation))
+                .collect();
+            DescribeConfigsResult {
+                configs,
+                ..described
+            }
         }
     }
 }
@@ -230,11 +319,15 @@ fn config(
     with_synonyms: bool,
     with_documentation: bool,
 ) -> DescribeConfigsResourceResult<'static> {
-    let synonyms = entry.synonyms.iter().filter(|_| with_synonyms).map(|synonym| DescribeConfigsSynonym {
-        name: synonym.name.clone().into(),
-        value: synonym.value.clone().map(Into::into),
-        source: synonym.source.code(),
-    });
+    let synonyms = entry
+        .synonyms
+        .iter()
+        .filter(|_| with_synonyms)
+        .map(|synonym| DescribeConfigsSynonym {
+            name: synonym.name.clone().into(),
+            value: synonym.value.clone().map(Into::into),
+            source: synonym.source.code(),
+        });
     DescribeConfigsResourceResult {
         name: entry.name.clone().into(),
         value: entry.value.clone().map(Into::into),

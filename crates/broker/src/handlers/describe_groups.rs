@@ -22,14 +22,22 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 ..DescribedGroup::default()
             };
         }
-        let mut group =
-            broker.coordinators().groups().read(broker.coordinators().group_partition(group_id), |shard| {
+        let mut group = broker
+            .coordinators()
+            .groups()
+            .read(broker.coordinators().group_partition(group_id), |shard| {
                 shard.describe_group(group_id, version)
             });
         let is_asked = request.include_authorized_operations && !group.error_code.is_error();
-        group.authorized_operations = broker.security().operations_if_asked(context.peer, is_asked, resource);
+        group.authorized_operations =
+            broker
+                .security()
+                .operations_if_asked(context.peer, is_asked, resource);
         group
     });
     let groups = described.collect();
-    context.respond(&DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() })
+    context.respond(&DescribeGroupsResponse {
+        groups,
+        ..DescribeGroupsResponse::default()
+    })
 }

@@ -16,13 +16,21 @@ use crate::security::authorization::Resource;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeProducersRequest<'_> = context.decode(&mut body)?;
     let topics = request.topics.iter();
-    context.check_repeats(
-        topics.flat_map(|topic| topic.partition_indexes.iter().map(move |index| (&topic.name, index))),
-    )?;
+    context.check_repeats(topics.flat_map(|topic| {
+        topic
+            .partition_indexes
+            .iter()
+            .map(move |index| (&topic.name, index))
+    }))?;
     let topics = request.topics.iter().map(|topic| {
         let may_read = context.check(Operation::Read, Resource::Topic(&topic.name));
         let partitions = topic.partition_indexes.iter().map(|&index| {
-            match may_read.and_then(|()| context.broker.replicas().partition_by_name(&topic.name, index)) {
+            match may_read.and_then(|()| {
+                context
+                    .broker
+                    .replicas()
+                    .partition_by_name(&topic.name, index)
+            }) {
                 Ok(partition) => PartitionResponse {
                     partition_index: index,
                     active_producers: partition.log().producers().iter().map(describe).collect(),
@@ -31,16 +39,27 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 Err(error_code) => failed(index, error_code),
             }
         });
-        TopicResponse { name: topic.name.clone(), partitions: partitions.collect() }
+        TopicResponse {
+            name: topic.name.clone(),
+            partitions: partitions.collect(),
+        }
     });
     let topics = topics.collect();
-    context.respond(&DescribeProducersResponse { topics, ..DescribeProducersResponse::default() })
+    context.respond(&DescribeProducersResponse {
+        topics,
+        ..DescribeProducersResponse::default()
+    })
 }
 
 fn failed(partition_index: i32, error_code: ErrorCode) -> PartitionResponse<'static> {
     let is_refused = error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     let error_message = is_refused.then(|| access::reason(error_code).into());
-    PartitionResponse { partition_index, error_code, error_message, ..PartitionResponse::default() }
+    PartitionResponse {
+        partition_index,
+        error_code,
+        error_message,
+        ..PartitionResponse::default()
+    }
 }
 
 fn describe(producer: &Remembered) -> ProducerState {

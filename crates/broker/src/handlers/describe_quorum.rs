@@ -21,7 +21,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .topics
         .iter()
         .map(|topic| {
-            let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+            let indexes = topic
+                .partitions
+                .iter()
+                .map(|partition| partition.partition_index);
             (topic.topic_name.to_string(), indexes.collect())
         })
         .collect();
@@ -32,12 +35,17 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
     let (broker, version) = (context.broker.clone(), context.version);
     context.respond_later(async move {
-        let described = broker.controller().describe_quorum().await.map_err(|_| RequestError::Stopping)?;
+        let described = broker
+            .controller()
+            .describe_quorum()
+            .await
+            .map_err(|_| RequestError::Stopping)?;
         Ok(match described {
             Some(quorum) => answer(&quorum, &broker.image(), version),
-            None => {
-                DescribeQuorumResponse { error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER, ..Default::default() }
-            }
+            None => DescribeQuorumResponse {
+                error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                ..Default::default()
+            },
         })
     })
 }
@@ -49,9 +57,15 @@ fn nothing_known_of(topics: Vec<(String, Vec<i32>)>) -> DescribeQuorumResponse<'
             error_code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             ..PartitionData::default()
         });
-        TopicData { topic_name: name.into(), partitions: partitions.collect() }
+        TopicData {
+            topic_name: name.into(),
+            partitions: partitions.collect(),
+        }
     });
-    DescribeQuorumResponse { topics: topics.collect(), ..DescribeQuorumResponse::default() }
+    DescribeQuorumResponse {
+        topics: topics.collect(),
+        ..DescribeQuorumResponse::default()
+    }
 }
 
 fn answer(
@@ -78,14 +92,24 @@ fn answer(
         ..PartitionData::default()
     };
     DescribeQuorumResponse {
-        topics: vec![TopicData { topic_name: METADATA_TOPIC.into(), partitions: vec![partition] }],
-        nodes: if version >= DIRECTORIES_SINCE { nodes(quorum, image) } else { Vec::new() },
+        topics: vec![TopicData {
+            topic_name: METADATA_TOPIC.into(),
+            partitions: vec![partition],
+        }],
+        nodes: if version >= DIRECTORIES_SINCE {
+            nodes(quorum, image)
+        } else {
+            Vec::new()
+        },
         ..DescribeQuorumResponse::default()
     }
 }
 
 fn nodes(quorum: &QuorumDescription, image: &MetadataImage) -> Vec<Node<'static>> {
-    let voters = quorum.voters.iter().filter_map(|voter| image.cluster.controller(voter.key.id));
+    let voters = quorum
+        .voters
+        .iter()
+        .filter_map(|voter| image.cluster.controller(voter.key.id));
     voters
         .map(|controller| Node {
             node_id: controller.id,
@@ -102,6 +126,13 @@ fn nodes(quorum: &QuorumDescription, image: &MetadataImage) -> Vec<Node<'static>
         .collect()
 }
 
-pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
-    context.respond(&DescribeQuorumResponse { error_code, ..Default::default() })
+pub(crate) fn refuse(
+    context: &RequestContext<'_>,
+    _: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
+    context.respond(&DescribeQuorumResponse {
+        error_code,
+        ..Default::default()
+    })
 }

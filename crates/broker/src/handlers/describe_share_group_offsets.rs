@@ -38,8 +38,11 @@ type Asked = (String, Result<Option<Uuid>, ErrorCode>, Vec<i32>);
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
     context.check_repeats(request.groups.iter().map(|group| &group.group_id))?;
-    let groups: Vec<_> =
-        request.groups.iter().map(|group| (group.group_id.to_string(), asked_of(context, group))).collect();
+    let groups: Vec<_> = request
+        .groups
+        .iter()
+        .map(|group| (group.group_id.to_string(), asked_of(context, group)))
+        .collect();
     let broker = context.broker.clone();
     context.respond_later(async move {
         let mut described = Vec::with_capacity(groups.len());
@@ -53,7 +56,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 },
             });
         }
-        Ok(DescribeShareGroupOffsetsResponse { groups: described, ..Default::default() })
+        Ok(DescribeShareGroupOffsetsResponse {
+            groups: described,
+            ..Default::default()
+        })
     })
 }
 
@@ -70,19 +76,32 @@ fn asked_of(
     let image = broker.image();
     if let Some(topics) = &group.topics {
         let asked = topics.iter().map(|topic| {
-            let id = image.topics.by_name(&topic.topic_name).map(|known| known.id);
-            let id = context.check(Operation::Describe, Resource::Topic(&topic.topic_name)).map(|()| id);
+            let id = image
+                .topics
+                .by_name(&topic.topic_name)
+                .map(|known| known.id);
+            let id = context
+                .check(Operation::Describe, Resource::Topic(&topic.topic_name))
+                .map(|()| id);
             (topic.topic_name.to_string(), id, topic.partitions.clone())
         });
         return Ok(asked.collect());
     }
     let index = broker.coordinators().group_partition(&group.group_id);
-    let consumed: Partitions =
-        broker.coordinators().groups().read(index, |shard| shard.share_group_partitions(&group.group_id))?;
+    let consumed: Partitions = broker
+        .coordinators()
+        .groups()
+        .read(index, |shard| shard.share_group_partitions(&group.group_id))?;
     let existing = consumed.into_iter().filter_map(|(topic_id, partitions)| {
-        let topic =
-            image.topics.by_id(topic_id).filter(|topic| context.may_list(Resource::Topic(&topic.name)))?;
-        Some((topic.name.to_string(), Ok(Some(topic_id)), partitions.into_iter().collect()))
+        let topic = image
+            .topics
+            .by_id(topic_id)
+            .filter(|topic| context.may_list(Resource::Topic(&topic.name)))?;
+        Some((
+            topic.name.to_string(),
+            Ok(Some(topic_id)),
+            partitions.into_iter().collect(),
+        ))
     });
     Ok(existing.collect())
 }
@@ -100,11 +119,17 @@ async fn describe(
                 partition_index,
                 start_offset: UNKNOWN,
                 error_code: topic_id.err().unwrap_or_default(),
-                error_message: topic_id.err().map(|error_code| access::reason(error_code).into()),
+                error_message: topic_id
+                    .err()
+                    .map(|error_code| access::reason(error_code).into()),
                 ..DescribeShareGroupOffsetsResponsePartition::default()
             };
             if let Ok(Some(topic_id)) = topic_id {
-                let key = ShareStateKey { group_id: group_id.clone(), topic_id, partition: partition_index };
+                let key = ShareStateKey {
+                    group_id: group_id.clone(),
+                    topic_id,
+                    partition: partition_index,
+                };
                 describe_partition(broker, &key, &name, &mut described).await;
             }
             partitions.push(described);
@@ -129,8 +154,16 @@ async fn describe_partition(
     topic: &str,
     described: &mut DescribeShareGroupOffsetsResponsePartition<'static>,
 ) {
-    let summary = broker.coordinators().ask_share_coordinator(key, ShareStateRequest::ReadSummary).await;
-    let Ok(ShareStateReply::Summary { leader_epoch, start_offset, delivery_complete_count, .. }) = summary
+    let summary = broker
+        .coordinators()
+        .ask_share_coordinator(key, ShareStateRequest::ReadSummary)
+        .await;
+    let Ok(ShareStateReply::Summary {
+        leader_epoch,
+        start_offset,
+        delivery_complete_count,
+        ..
+    }) = summary
     else {
         return;
     };
@@ -139,7 +172,9 @@ async fn describe_partition(
         return;
     }
     match end_offset(broker, key.topic_id, topic, key.partition).await {
-        Ok(end_offset) => described.lag = end_offset - start_offset - i64::from(delivery_complete_count),
+        Ok(end_offset) => {
+            described.lag = end_offset - start_offset - i64::from(delivery_complete_count)
+        }
         Err(error_code) => {
             described.error_code = error_code;
             (described.start_offset, described.leader_epoch) = (0, 0);
@@ -148,7 +183,12 @@ async fn describe_partition(
 }
 
 /// The end of what is committed of a partition, which its leader knows.
-async fn end_offset(broker: &Broker, topic_id: Uuid, topic: &str, index: i32) -> Result<i64, ErrorCode> {
+async fn end_offset(
+    broker: &Broker,
+    topic_id: Uuid,
+    topic: &str,
+    index: i32,
+) -> Result<i64, ErrorCode> {
     if let Ok(partition) = broker.replicas().partition_by_id(topic_id, index)
         && partition.leadership().is_here
     {
@@ -156,17 +196,36 @@ async fn end_offset(broker: &Broker, topic_id: Uuid, topic: &str, index: i32) ->
     }
     let endpoint = {
         let image = broker.image();
-        let state = image.topics.by_id(topic_id).and_then(|topic| topic.partition(index));
+        let state = image
+            .topics
+            .by_id(topic_id)
+            .and_then(|topic| topic.partition(index));
         let leader = state.and_then(|state| image.cluster.broker(state.leader));
-        leader.and_then(|leader| leader.endpoint(broker.inter_broker_listener())).cloned()
+        leader
+            .and_then(|leader| leader.endpoint(broker.inter_broker_listener()))
+            .cloned()
     };
     let endpoint = endpoint.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
-    let partition =
-        ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..ListOffsetsPartition::default() };
-    let topic = ListOffsetsTopic { name: topic.into(), partitions: vec![partition] };
-    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..ListOffsetsRequest::default() };
+    let partition = ListOffsetsPartition {
+        partition_index: index,
+        timestamp: LATEST,
+        ..ListOffsetsPartition::default()
+    };
+    let topic = ListOffsetsTopic {
+        name: topic.into(),
+        partitions: vec![partition],
+    };
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        topics: vec![topic],
+        ..ListOffsetsRequest::default()
+    };
     let patience = Duration::from_millis(broker.config().request_timeout_ms.max(1) as u64);
-    let response = broker.replicas().peers().call(&endpoint.host, endpoint.port, &request, patience).await;
+    let response = broker
+        .replicas()
+        .peers()
+        .call(&endpoint.host, endpoint.port, &request, patience)
+        .await;
     let response = response.map_err(|_| ErrorCode::LEADER_NOT_AVAILABLE)?;
     let mut answers = response.topics.iter().flat_map(|topic| &topic.partitions);
     let answer = answers.next().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;

@@ -29,8 +29,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let limit = context.broker.config().max_request_partition_size_limit;
     let limit = request.response_partition_limit.clamp(1, limit.max(1)) as usize;
     let image = context.broker.image();
-    let first =
-        request.cursor.as_ref().map_or(("", 0), |cursor| (&*cursor.topic_name, cursor.partition_index));
+    let first = request.cursor.as_ref().map_or(("", 0), |cursor| {
+        (&*cursor.topic_name, cursor.partition_index)
+    });
     let names: Vec<&str> = if request.topics.is_empty() {
         let names = image.topics.iter_from(first.0).map(|topic| &*topic.name);
         names.filter(|name| may_see(context, name)).collect()
@@ -38,36 +39,66 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let asked: BTreeSet<&str> = request.topics.iter().map(|topic| &*topic.name).collect();
         asked.into_iter().filter(|name| *name >= first.0).collect()
     };
-    let mut page = Page { context, image: &image, room: limit, topics: Vec::new(), next: None };
+    let mut page = Page {
+        context,
+        image: &image,
+        room: limit,
+        topics: Vec::new(),
+        next: None,
+    };
     for name in names {
         let from = if name == first.0 { first.1.max(0) } else { 0 };
         if !page.add(name, from) {
             break;
         }
     }
-    let Page { topics, next: next_cursor, .. } = page;
-    context.respond(&DescribeTopicPartitionsResponse { topics, next_cursor, ..Default::default() })
+    let Page {
+        topics,
+        next: next_cursor,
+        ..
+    } = page;
+    context.respond(&DescribeTopicPartitionsResponse {
+        topics,
+        next_cursor,
+        ..Default::default()
+    })
 }
 
 /// A cursor names a partition of a topic that is asked for.
 fn is_cursor_valid(request: &DescribeTopicPartitionsRequest<'_>) -> bool {
-    let Some(cursor) = &request.cursor else { return true };
-    let is_asked_for =
-        request.topics.is_empty() || request.topics.iter().any(|topic| topic.name == cursor.topic_name);
+    let Some(cursor) = &request.cursor else {
+        return true;
+    };
+    let is_asked_for = request.topics.is_empty()
+        || request
+            .topics
+            .iter()
+            .any(|topic| topic.name == cursor.topic_name);
     is_asked_for && cursor.partition_index >= 0
 }
 
-fn refused<'r>(request: &'r DescribeTopicPartitionsRequest<'_>) -> DescribeTopicPartitionsResponse<'r> {
-    let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-        error_code: ErrorCode::INVALID_REQUEST,
-        name: Some((&*topic.name).into()),
+fn refused<'r>(
+    request: &'r DescribeTopicPartitionsRequest<'_>,
+) -> DescribeTopicPartitionsResponse<'r> {
+    let topics = request
+        .topics
+        .iter()
+        .map(|topic| DescribeTopicPartitionsResponseTopic {
+            error_code: ErrorCode::INVALID_REQUEST,
+            name: Some((&*topic.name).into()),
+            ..Default::default()
+        });
+    DescribeTopicPartitionsResponse {
+        topics: topics.collect(),
         ..Default::default()
-    });
-    DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
+    }
 }
 
 fn may_see(context: &RequestContext<'_>, name: &str) -> bool {
-    context.broker.security().may_see(context.peer, Operation::Describe, Resource::Topic(name))
+    context
+        .broker
+        .security()
+        .may_see(context.peer, Operation::Describe, Resource::Topic(name))
 }
 
 struct Page<'p> {
@@ -83,10 +114,16 @@ impl<'p> Page<'p> {
     /// Adds a topic from a partition on. False when the page is full.
     fn add(&mut self, name: &'p str, from: i32) -> bool {
         if self.room == 0 {
-            self.next = Some(Cursor { topic_name: name.into(), partition_index: from });
+            self.next = Some(Cursor {
+                topic_name: name.into(),
+                partition_index: from,
+            });
             return false;
         }
-        if let Err(error_code) = self.context.check(Operation::Describe, Resource::Topic(name)) {
+        if let Err(error_code) = self
+            .context
+            .check(Operation::Describe, Resource::Topic(name))
+        {
             self.topics.push(failed(name, error_code));
             return true;
         }
@@ -116,16 +153,32 @@ impl<'p> Page<'p> {
         });
         let complete = end >= topic.partition_count() as i32;
         if !complete {
-            self.next = Some(Cursor { topic_name: name.into(), partition_index: end });
+            self.next = Some(Cursor {
+                topic_name: name.into(),
+                partition_index: end,
+            });
         }
         complete
     }
 
-    fn describe(&self, index: i32, partition: &Partition) -> DescribeTopicPartitionsResponsePartition {
-        let alive = |id: i32| self.image.cluster.broker(id).is_some_and(|broker| !broker.fenced);
+    fn describe(
+        &self,
+        index: i32,
+        partition: &Partition,
+    ) -> DescribeTopicPartitionsResponsePartition {
+        let alive = |id: i32| {
+            self.image
+                .cluster
+                .broker(id)
+                .is_some_and(|broker| !broker.fenced)
+        };
         let led = alive(partition.leader);
         DescribeTopicPartitionsResponsePartition {
-            error_code: if led { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE },
+            error_code: if led {
+                ErrorCode::NONE
+            } else {
+                ErrorCode::LEADER_NOT_AVAILABLE
+            },
             partition_index: index,
             leader_id: if led { partition.leader } else { -1 },
             leader_epoch: partition.leader_epoch,
@@ -147,5 +200,9 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic<'_> {
 }
 
 fn failed(name: &str, error_code: ErrorCode) -> DescribeTopicPartitionsResponseTopic<'_> {
-    DescribeTopicPartitionsResponseTopic { error_code, name: Some(name.into()), ..Default::default() }
+    DescribeTopicPartitionsResponseTopic {
+        error_code,
+        name: Some(name.into()),
+        ..Default::default()
+    }
 }

@@ -19,19 +19,36 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let states = request.transactional_ids.iter().map(|id| {
         let partition = broker.coordinators().transaction_partition(id);
         let right = context.check(Operation::Describe, Resource::TransactionalId(id));
-        let read = || broker.coordinators().transactions().read(partition, |shard| shard.describe(id));
+        let read = || {
+            broker
+                .coordinators()
+                .transactions()
+                .read(partition, |shard| shard.describe(id))
+        };
         let state = match right.and_then(|()| read()) {
             Ok(description) => described(context, description),
-            Err(error_code) => TransactionState { error_code, ..TransactionState::default() },
+            Err(error_code) => TransactionState {
+                error_code,
+                ..TransactionState::default()
+            },
         };
-        TransactionState { transactional_id: id.clone(), ..state }
+        TransactionState {
+            transactional_id: id.clone(),
+            ..state
+        }
     });
     let transaction_states = states.collect();
-    context.respond(&DescribeTransactionsResponse { transaction_states, ..Default::default() })
+    context.respond(&DescribeTransactionsResponse {
+        transaction_states,
+        ..Default::default()
+    })
 }
 
 /// Without the topics that the client may not know of.
-fn described(context: &RequestContext<'_>, description: TransactionDescription) -> TransactionState<'static> {
+fn described(
+    context: &RequestContext<'_>,
+    description: TransactionDescription,
+) -> TransactionState<'static> {
     let topics = description.partitions.into_iter();
     let topics = topics.filter(|(topic, _)| context.may_list(Resource::Topic(topic)));
     TransactionState {
@@ -41,7 +58,10 @@ fn described(context: &RequestContext<'_>, description: TransactionDescription) 
         producer_id: description.producer_id,
         producer_epoch: description.producer_epoch,
         topics: topics
-            .map(|(topic, partitions)| TopicData { topic: topic.into_string().into(), partitions })
+            .map(|(topic, partitions)| TopicData {
+                topic: topic.into_string().into(),
+                partitions,
+            })
             .collect(),
         ..TransactionState::default()
     }

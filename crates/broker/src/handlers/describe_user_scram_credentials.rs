@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use klamm_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
-use klamm_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
+use klamm_protocol::messages::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+};
 use klamm_protocol::{ErrorCode, Reader};
 
 use crate::requests::RequestContext;
@@ -16,7 +18,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let image = context.broker.image();
     let mut users: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
     for (key, credential) in image.scram.iter() {
-        let info = CredentialInfo { mechanism: key.mechanism, iterations: credential.iterations };
+        let info = CredentialInfo {
+            mechanism: key.mechanism,
+            iterations: credential.iterations,
+        };
         users.entry(&key.user).or_default().push(info);
     }
     let mut asked: BTreeMap<&str, usize> = BTreeMap::new();
@@ -29,10 +34,17 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         ..Default::default()
     };
     let results = match asked.is_empty() {
-        true => users.iter().map(|(user, infos)| found(user, infos)).collect(),
+        true => users
+            .iter()
+            .map(|(user, infos)| found(user, infos))
+            .collect(),
         false => {
             let answer = |(user, times): (&&str, &usize)| match users.get(user) {
-                _ if *times > 1 => failed(user, ErrorCode::DUPLICATE_RESOURCE, "the user is there twice"),
+                _ if *times > 1 => failed(
+                    user,
+                    ErrorCode::DUPLICATE_RESOURCE,
+                    "the user is there twice",
+                ),
                 Some(infos) => found(user, infos),
                 None => {
                     let message = "the user has no SCRAM credentials";
@@ -42,7 +54,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             asked.iter().map(answer).collect()
         }
     };
-    context.respond(&DescribeUserScramCredentialsResponse { results, ..Default::default() })
+    context.respond(&DescribeUserScramCredentialsResponse {
+        results,
+        ..Default::default()
+    })
 }
 
 fn failed(

@@ -41,60 +41,179 @@ struct Served {
 }
 
 const fn served(api: ApiKey, on: On, handler: Handler) -> Served {
-    Served { api, on, handler, refusal: None, preparation: None }
+    Served {
+        api,
+        on,
+        handler,
+        refusal: None,
+        preparation: None,
+    }
 }
 
 /// What brokers hand on to the active controller, and controllers refuse where they are not active.
 const fn by_controller(api: ApiKey, handler: Handler, refusal: Refusal) -> Served {
-    Served { api, on: On::Both, handler, refusal: Some(refusal), preparation: None }
+    Served {
+        api,
+        on: On::Both,
+        handler,
+        refusal: Some(refusal),
+        preparation: None,
+    }
 }
 
 /// The same for what is decided in part by the node that is asked.
 const fn prepared(api: ApiKey, preparation: Handler, handler: Handler, refusal: Refusal) -> Served {
-    Served { preparation: Some(preparation), ..by_controller(api, handler, refusal) }
+    Served {
+        preparation: Some(preparation),
+        ..by_controller(api, handler, refusal)
+    }
 }
 
 /// Everything that is served, by key.
 const SERVED: &[Served] = &[
     served(ApiKey::Produce, On::Broker, handlers::produce::handle),
     served(ApiKey::Fetch, On::Broker, handlers::fetch::handle),
-    served(ApiKey::Fetch, On::Controller, handlers::metadata_fetch::handle),
-    served(ApiKey::ListOffsets, On::Broker, handlers::list_offsets::handle),
+    served(
+        ApiKey::Fetch,
+        On::Controller,
+        handlers::metadata_fetch::handle,
+    ),
+    served(
+        ApiKey::ListOffsets,
+        On::Broker,
+        handlers::list_offsets::handle,
+    ),
     served(ApiKey::Metadata, On::Broker, handlers::metadata::handle),
-    served(ApiKey::OffsetCommit, On::Broker, handlers::offset_commit::handle),
-    served(ApiKey::OffsetFetch, On::Broker, handlers::offset_fetch::handle),
-    served(ApiKey::FindCoordinator, On::Broker, handlers::find_coordinator::handle),
+    served(
+        ApiKey::OffsetCommit,
+        On::Broker,
+        handlers::offset_commit::handle,
+    ),
+    served(
+        ApiKey::OffsetFetch,
+        On::Broker,
+        handlers::offset_fetch::handle,
+    ),
+    served(
+        ApiKey::FindCoordinator,
+        On::Broker,
+        handlers::find_coordinator::handle,
+    ),
     served(ApiKey::JoinGroup, On::Broker, handlers::join_group::handle),
     served(ApiKey::Heartbeat, On::Broker, handlers::heartbeat::handle),
-    served(ApiKey::LeaveGroup, On::Broker, handlers::leave_group::handle),
+    served(
+        ApiKey::LeaveGroup,
+        On::Broker,
+        handlers::leave_group::handle,
+    ),
     served(ApiKey::SyncGroup, On::Broker, handlers::sync_group::handle),
-    served(ApiKey::DescribeGroups, On::Broker, handlers::describe_groups::handle),
-    served(ApiKey::ListGroups, On::Broker, handlers::list_groups::handle),
-    served(ApiKey::SaslHandshake, On::Both, handlers::sasl_handshake::handle),
-    served(ApiKey::ApiVersions, On::Both, handlers::api_versions::handle),
-    by_controller(ApiKey::CreateTopics, handlers::create_topics::handle, handlers::create_topics::refuse),
-    by_controller(ApiKey::DeleteTopics, handlers::delete_topics::handle, handlers::delete_topics::refuse),
-    served(ApiKey::DeleteRecords, On::Broker, handlers::delete_records::handle),
-    served(ApiKey::InitProducerId, On::Broker, handlers::init_producer_id::handle),
-    served(ApiKey::OffsetForLeaderEpoch, On::Broker, handlers::offset_for_leader_epoch::handle),
-    served(ApiKey::DescribeAcls, On::Both, handlers::describe_acls::handle),
-    by_controller(ApiKey::CreateAcls, handlers::create_acls::handle, handlers::create_acls::refuse),
-    by_controller(ApiKey::DeleteAcls, handlers::delete_acls::handle, handlers::delete_acls::refuse),
-    served(ApiKey::AddPartitionsToTxn, On::Broker, handlers::add_partitions_to_txn::handle),
-    served(ApiKey::AddOffsetsToTxn, On::Broker, handlers::add_offsets_to_txn::handle),
+    served(
+        ApiKey::DescribeGroups,
+        On::Broker,
+        handlers::describe_groups::handle,
+    ),
+    served(
+        ApiKey::ListGroups,
+        On::Broker,
+        handlers::list_groups::handle,
+    ),
+    served(
+        ApiKey::SaslHandshake,
+        On::Both,
+        handlers::sasl_handshake::handle,
+    ),
+    served(
+        ApiKey::ApiVersions,
+        On::Both,
+        handlers::api_versions::handle,
+    ),
+    by_controller(
+        ApiKey::CreateTopics,
+        handlers::create_topics::handle,
+        handlers::create_topics::refuse,
+    ),
+    by_controller(
+        ApiKey::DeleteTopics,
+        handlers::delete_topics::handle,
+        handlers::delete_topics::refuse,
+    ),
+    served(
+        ApiKey::DeleteRecords,
+        On::Broker,
+        handlers::delete_records::handle,
+    ),
+    served(
+        ApiKey::InitProducerId,
+        On::Broker,
+        handlers::init_producer_id::handle,
+    ),
+    served(
+        ApiKey::OffsetForLeaderEpoch,
+        On::Broker,
+        handlers::offset_for_leader_epoch::handle,
+    ),
+    served(
+        ApiKey::DescribeAcls,
+        On::Both,
+        handlers::describe_acls::handle,
+    ),
+    by_controller(
+        ApiKey::CreateAcls,
+        handlers::create_acls::handle,
+        handlers::create_acls::refuse,
+    ),
+    by_controller(
+        ApiKey::DeleteAcls,
+        handlers::delete_acls::handle,
+        handlers::delete_acls::refuse,
+    ),
+    served(
+        ApiKey::AddPartitionsToTxn,
+        On::Broker,
+        handlers::add_partitions_to_txn::handle,
+    ),
+    served(
+        ApiKey::AddOffsetsToTxn,
+        On::Broker,
+        handlers::add_offsets_to_txn::handle,
+    ),
     served(ApiKey::EndTxn, On::Broker, handlers::end_txn::handle),
-    served(ApiKey::WriteTxnMarkers, On::Broker, handlers::write_txn_markers::handle),
-    served(ApiKey::TxnOffsetCommit, On::Broker, handlers::txn_offset_commit::handle),
-    served(ApiKey::DescribeConfigs, On::Both, handlers::describe_configs::handle),
+    served(
+        ApiKey::WriteTxnMarkers,
+        On::Broker,
+        handlers::write_txn_markers::handle,
+    ),
+    served(
+        ApiKey::TxnOffsetCommit,
+        On::Broker,
+        handlers::txn_offset_commit::handle,
+    ),
+    served(
+        ApiKey::DescribeConfigs,
+        On::Both,
+        handlers::describe_configs::handle,
+    ),
     prepared(
         ApiKey::AlterConfigs,
         handlers::alter_configs::prepare,
         handlers::alter_configs::handle,
         handlers::alter_configs::refuse,
     ),
-    served(ApiKey::AlterReplicaLogDirs, On::Broker, handlers::alter_replica_log_dirs::handle),
-    served(ApiKey::DescribeLogDirs, On::Broker, handlers::describe_log_dirs::handle),
-    served(ApiKey::SaslAuthenticate, On::Both, handlers::sasl_authenticate::handle),
+    served(
+        ApiKey::AlterReplicaLogDirs,
+        On::Broker,
+        handlers::alter_replica_log_dirs::handle,
+    ),
+    served(
+        ApiKey::DescribeLogDirs,
+        On::Broker,
+        handlers::describe_log_dirs::handle,
+    ),
+    served(
+        ApiKey::SaslAuthenticate,
+        On::Both,
+        handlers::sasl_authenticate::handle,
+    ),
     by_controller(
         ApiKey::CreatePartitions,
         handlers::create_partitions::handle,
@@ -118,9 +237,21 @@ const SERVED: &[Served] = &[
         handlers::delegation_tokens::expire,
         handlers::delegation_tokens::refuse_expiry,
     ),
-    served(ApiKey::DescribeDelegationToken, On::Broker, handlers::delegation_tokens::describe),
-    served(ApiKey::DeleteGroups, On::Broker, handlers::delete_groups::handle),
-    by_controller(ApiKey::ElectLeaders, handlers::elect_leaders::handle, handlers::elect_leaders::refuse),
+    served(
+        ApiKey::DescribeDelegationToken,
+        On::Broker,
+        handlers::delegation_tokens::describe,
+    ),
+    served(
+        ApiKey::DeleteGroups,
+        On::Broker,
+        handlers::delete_groups::handle,
+    ),
+    by_controller(
+        ApiKey::ElectLeaders,
+        handlers::elect_leaders::handle,
+        handlers::elect_leaders::refuse,
+    ),
     prepared(
         ApiKey::IncrementalAlterConfigs,
         handlers::incremental_alter_configs::prepare,
@@ -137,8 +268,16 @@ const SERVED: &[Served] = &[
         handlers::list_partition_reassignments::handle,
         handlers::list_partition_reassignments::refuse,
     ),
-    served(ApiKey::OffsetDelete, On::Broker, handlers::offset_delete::handle),
-    served(ApiKey::DescribeClientQuotas, On::Broker, handlers::describe_client_quotas::handle),
+    served(
+        ApiKey::OffsetDelete,
+        On::Broker,
+        handlers::offset_delete::handle,
+    ),
+    served(
+        ApiKey::DescribeClientQuotas,
+        On::Broker,
+        handlers::describe_client_quotas::handle,
+    ),
     by_controller(
         ApiKey::AlterClientQuotas,
         handlers::alter_client_quotas::handle,
@@ -155,62 +294,202 @@ const SERVED: &[Served] = &[
         handlers::alter_user_scram_credentials::refuse,
     ),
     served(ApiKey::Vote, On::Controller, handlers::vote::handle),
-    served(ApiKey::BeginQuorumEpoch, On::Controller, handlers::begin_quorum_epoch::handle),
-    served(ApiKey::EndQuorumEpoch, On::Controller, handlers::end_quorum_epoch::handle),
+    served(
+        ApiKey::BeginQuorumEpoch,
+        On::Controller,
+        handlers::begin_quorum_epoch::handle,
+    ),
+    served(
+        ApiKey::EndQuorumEpoch,
+        On::Controller,
+        handlers::end_quorum_epoch::handle,
+    ),
     by_controller(
         ApiKey::DescribeQuorum,
         handlers::describe_quorum::handle,
         handlers::describe_quorum::refuse,
     ),
-    served(ApiKey::AlterPartition, On::Controller, handlers::alter_partition::handle),
+    served(
+        ApiKey::AlterPartition,
+        On::Controller,
+        handlers::alter_partition::handle,
+    ),
     by_controller(
         ApiKey::UpdateFeatures,
         handlers::update_features::handle,
         handlers::update_features::refuse,
     ),
     served(ApiKey::Envelope, On::Controller, handlers::envelope::handle),
-    served(ApiKey::FetchSnapshot, On::Controller, handlers::fetch_snapshot::handle),
-    served(ApiKey::DescribeCluster, On::Both, handlers::describe_cluster::handle),
-    served(ApiKey::DescribeProducers, On::Broker, handlers::describe_producers::handle),
-    served(ApiKey::BrokerRegistration, On::Controller, handlers::broker_registration::handle),
-    served(ApiKey::BrokerHeartbeat, On::Controller, handlers::broker_heartbeat::handle),
+    served(
+        ApiKey::FetchSnapshot,
+        On::Controller,
+        handlers::fetch_snapshot::handle,
+    ),
+    served(
+        ApiKey::DescribeCluster,
+        On::Both,
+        handlers::describe_cluster::handle,
+    ),
+    served(
+        ApiKey::DescribeProducers,
+        On::Broker,
+        handlers::describe_producers::handle,
+    ),
+    served(
+        ApiKey::BrokerRegistration,
+        On::Controller,
+        handlers::broker_registration::handle,
+    ),
+    served(
+        ApiKey::BrokerHeartbeat,
+        On::Controller,
+        handlers::broker_heartbeat::handle,
+    ),
     by_controller(
         ApiKey::UnregisterBroker,
         handlers::unregister_broker::handle,
         handlers::unregister_broker::refuse,
     ),
-    served(ApiKey::DescribeTransactions, On::Broker, handlers::describe_transactions::handle),
-    served(ApiKey::ListTransactions, On::Broker, handlers::list_transactions::handle),
-    served(ApiKey::AllocateProducerIds, On::Controller, handlers::allocate_producer_ids::handle),
-    served(ApiKey::ConsumerGroupHeartbeat, On::Broker, handlers::consumer_group_heartbeat::handle),
-    served(ApiKey::ConsumerGroupDescribe, On::Broker, handlers::consumer_group_describe::handle),
-    served(ApiKey::ControllerRegistration, On::Controller, handlers::controller_registration::handle),
-    served(ApiKey::GetTelemetrySubscriptions, On::Broker, handlers::get_telemetry_subscriptions::handle),
-    served(ApiKey::PushTelemetry, On::Broker, handlers::push_telemetry::handle),
-    served(ApiKey::AssignReplicasToDirs, On::Controller, handlers::assign_replicas_to_dirs::handle),
-    by_controller(ApiKey::AddRaftVoter, handlers::add_raft_voter::handle, handlers::add_raft_voter::refuse),
+    served(
+        ApiKey::DescribeTransactions,
+        On::Broker,
+        handlers::describe_transactions::handle,
+    ),
+    served(
+        ApiKey::ListTransactions,
+        On::Broker,
+        handlers::list_transactions::handle,
+    ),
+    served(
+        ApiKey::AllocateProducerIds,
+        On::Controller,
+        handlers::allocate_producer_ids::handle,
+    ),
+    served(
+        ApiKey::ConsumerGroupHeartbeat,
+        On::Broker,
+        handlers::consumer_group_heartbeat::handle,
+    ),
+    served(
+        ApiKey::ConsumerGroupDescribe,
+        On::Broker,
+        handlers::consumer_group_describe::handle,
+    ),
+    served(
+        ApiKey::ControllerRegistration,
+        On::Controller,
+        handlers::controller_registration::handle,
+    ),
+    served(
+        ApiKey::GetTelemetrySubscriptions,
+        On::Broker,
+        handlers::get_telemetry_subscriptions::handle,
+    ),
+    served(
+        ApiKey::PushTelemetry,
+        On::Broker,
+        handlers::push_telemetry::handle,
+    ),
+    served(
+        ApiKey::AssignReplicasToDirs,
+        On::Controller,
+        handlers::assign_replicas_to_dirs::handle,
+    ),
+    by_controller(
+        ApiKey::AddRaftVoter,
+        handlers::add_raft_voter::handle,
+        handlers::add_raft_voter::refuse,
+    ),
     by_controller(
         ApiKey::RemoveRaftVoter,
         handlers::remove_raft_voter::handle,
         handlers::remove_raft_voter::refuse,
     ),
-    served(ApiKey::UpdateRaftVoter, On::Controller, handlers::update_raft_voter::handle),
-    served(ApiKey::ShareGroupHeartbeat, On::Broker, handlers::share_group_heartbeat::handle),
-    served(ApiKey::ShareGroupDescribe, On::Broker, handlers::share_group_describe::handle),
-    served(ApiKey::ShareFetch, On::Broker, handlers::share_fetch::handle),
-    served(ApiKey::ShareAcknowledge, On::Broker, handlers::share_acknowledge::handle),
-    served(ApiKey::InitializeShareGroupState, On::Broker, handlers::share_state::initialize),
-    served(ApiKey::ReadShareGroupState, On::Broker, handlers::share_state::read),
-    served(ApiKey::WriteShareGroupState, On::Broker, handlers::share_state::write),
-    served(ApiKey::DeleteShareGroupState, On::Broker, handlers::share_state::delete),
-    served(ApiKey::ReadShareGroupStateSummary, On::Broker, handlers::share_state::read_summary),
-    served(ApiKey::DescribeShareGroupOffsets, On::Broker, handlers::describe_share_group_offsets::handle),
-    served(ApiKey::AlterShareGroupOffsets, On::Broker, handlers::alter_share_group_offsets::handle),
-    served(ApiKey::DeleteShareGroupOffsets, On::Broker, handlers::delete_share_group_offsets::handle),
-    served(ApiKey::StreamsGroupHeartbeat, On::Broker, handlers::streams_group_heartbeat::handle),
-    served(ApiKey::StreamsGroupDescribe, On::Broker, handlers::streams_group_describe::handle),
-    served(ApiKey::ListConfigResources, On::Broker, handlers::list_config_resources::handle),
-    served(ApiKey::DescribeTopicPartitions, On::Broker, handlers::describe_topic_partitions::handle),
+    served(
+        ApiKey::UpdateRaftVoter,
+        On::Controller,
+        handlers::update_raft_voter::handle,
+    ),
+    served(
+        ApiKey::ShareGroupHeartbeat,
+        On::Broker,
+        handlers::share_group_heartbeat::handle,
+    ),
+    served(
+        ApiKey::ShareGroupDescribe,
+        On::Broker,
+        handlers::share_group_describe::handle,
+    ),
+    served(
+        ApiKey::ShareFetch,
+        On::Broker,
+        handlers::share_fetch::handle,
+    ),
+    served(
+        ApiKey::ShareAcknowledge,
+        On::Broker,
+        handlers::share_acknowledge::handle,
+    ),
+    served(
+        ApiKey::InitializeShareGroupState,
+        On::Broker,
+        handlers::share_state::initialize,
+    ),
+    served(
+        ApiKey::ReadShareGroupState,
+        On::Broker,
+        handlers::share_state::read,
+    ),
+    served(
+        ApiKey::WriteShareGroupState,
+        On::Broker,
+        handlers::share_state::write,
+    ),
+    served(
+        ApiKey::DeleteShareGroupState,
+        On::Broker,
+        handlers::share_state::delete,
+    ),
+    served(
+        ApiKey::ReadShareGroupStateSummary,
+        On::Broker,
+        handlers::share_state::read_summary,
+    ),
+    served(
+        ApiKey::DescribeShareGroupOffsets,
+        On::Broker,
+        handlers::describe_share_group_offsets::handle,
+    ),
+    served(
+        ApiKey::AlterShareGroupOffsets,
+        On::Broker,
+        handlers::alter_share_group_offsets::handle,
+    ),
+    served(
+        ApiKey::DeleteShareGroupOffsets,
+        On::Broker,
+        handlers::delete_share_group_offsets::handle,
+    ),
+    served(
+        ApiKey::StreamsGroupHeartbeat,
+        On::Broker,
+        handlers::streams_group_heartbeat::handle,
+    ),
+    served(
+        ApiKey::StreamsGroupDescribe,
+        On::Broker,
+        handlers::streams_group_describe::handle,
+    ),
+    served(
+        ApiKey::ListConfigResources,
+        On::Broker,
+        handlers::list_config_resources::handle,
+    ),
+    served(
+        ApiKey::DescribeTopicPartitions,
+        On::Broker,
+        handlers::describe_topic_partitions::handle,
+    ),
     by_controller(
         ApiKey::UnregisterController,
         handlers::unregister_controller::handle,
@@ -221,20 +500,60 @@ const SERVED: &[Served] = &[
         On::Broker,
         handlers::streams_group_topology_description_update::handle,
     ),
-    served(ApiKey::MirrorWrite, On::Broker, handlers::produce_from_mirror::handle),
-    served(ApiKey::DescribeNode, On::Both, handlers::describe_node::handle),
-    served(ApiKey::DescribeScramKeys, On::Both, handlers::scram_keys::describe),
-    served(ApiKey::AlterScramKeys, On::Both, handlers::scram_keys::alter),
-    served(ApiKey::MirrorCommit, On::Broker, handlers::respelled::commit),
-    served(ApiKey::ListRecordTimes, On::Broker, handlers::respelled::list_times),
-    served(ApiKey::HoldCommits, On::Broker, handlers::hold_commits::handle),
-    served(ApiKey::ReportHealth, On::Controller, handlers::report_health::handle),
-    served(ApiKey::RelayPointers, On::Broker, handlers::relay_pointers::handle),
+    served(
+        ApiKey::MirrorWrite,
+        On::Broker,
+        handlers::produce_from_mirror::handle,
+    ),
+    served(
+        ApiKey::DescribeNode,
+        On::Both,
+        handlers::describe_node::handle,
+    ),
+    served(
+        ApiKey::DescribeScramKeys,
+        On::Both,
+        handlers::scram_keys::describe,
+    ),
+    served(
+        ApiKey::AlterScramKeys,
+        On::Both,
+        handlers::scram_keys::alter,
+    ),
+    served(
+        ApiKey::MirrorCommit,
+        On::Broker,
+        handlers::respelled::commit,
+    ),
+    served(
+        ApiKey::ListRecordTimes,
+        On::Broker,
+        handlers::respelled::list_times,
+    ),
+    served(
+        ApiKey::HoldCommits,
+        On::Broker,
+        handlers::hold_commits::handle,
+    ),
+    served(
+        ApiKey::ReportHealth,
+        On::Controller,
+        handlers::report_health::handle,
+    ),
+    served(
+        ApiKey::RelayPointers,
+        On::Broker,
+        handlers::relay_pointers::handle,
+    ),
 ];
 
 /// The requests with which a follower gets the last records of a leader whose workers hang.
-const RESCUE: [ApiKey; 4] =
-    [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate, ApiKey::Fetch];
+const RESCUE: [ApiKey; 4] = [
+    ApiKey::ApiVersions,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::Fetch,
+];
 
 /// Handles one request frame, whose last bytes were read at `received_at`.
 ///
@@ -264,42 +583,71 @@ pub(crate) fn handle(
             other => other,
         });
     }
-    let (version, now_ms) = (header.request_api_version, broker.environment().clock.now_ms());
+    let (version, now_ms) = (
+        header.request_api_version,
+        broker.environment().clock.now_ms(),
+    );
     if api == ApiKey::ApiVersions && !is_served(broker, api, version) {
-        let header = RequestHeader { request_api_version: 0, ..header };
+        let header = RequestHeader {
+            request_api_version: 0,
+            ..header
+        };
         let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
         return handlers::api_versions::handle_unknown_version(&context);
     }
     check_version(broker, api, version)?;
     let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
     if !peer.session.awaits_login() {
-        let name =
-            || (shortened(&peer.session.client().principal.name).into(), shortened(context.client_id).into());
+        let name = || {
+            (
+                shortened(&peer.session.client().principal.name).into(),
+                shortened(context.client_id).into(),
+            )
+        };
         peer.meter.received(frame.len(), name);
     }
     let context = context.on_worker();
     let is_heavy = heavy::is_heavy(broker, api, frame.len()) && !peer.session.awaits_login();
-    match context.leave_worker_if(is_heavy).and_then(|()| begin(&context, entry, frame, reader)) {
+    match context
+        .leave_worker_if(is_heavy)
+        .and_then(|()| begin(&context, entry, frame, reader))
+    {
         Err(RequestError::Heavy) => Ok(heavy::hand_over(&context, frame, handle_heavy)),
         handled => handled,
     }
 }
 
 /// Goes on with a request that was admitted on its worker.
-fn handle_heavy(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &[u8], received_at: Instant) -> HandlerResult {
+fn handle_heavy(
+    broker: &Arc<Broker>,
+    peer: &Arc<Peer>,
+    frame: &[u8],
+    received_at: Instant,
+) -> HandlerResult {
     let mut reader = Reader::request(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
     let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     let now_ms = broker.environment().clock.now_ms();
-    begin(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), entry, frame, reader)
+    begin(
+        &RequestContext::new(broker, peer, &header, api, now_ms, received_at),
+        entry,
+        frame,
+        reader,
+    )
 }
 
 /// Serves a request here, or sends it on to the active controller.
-fn begin(context: &RequestContext<'_>, entry: &Served, frame: &[u8], body: Reader<'_>) -> HandlerResult {
+fn begin(
+    context: &RequestContext<'_>,
+    entry: &Served,
+    frame: &[u8],
+    body: Reader<'_>,
+) -> HandlerResult {
     request_quota::metered(context, || match (entry.preparation, entry.refusal) {
         (Some(prepare), _) => prepare(context, body),
         (None, Some(_)) => {
-            let forwarded = forwarding::forward(context.broker, context.peer, frame, context.received_at());
+            let forwarded =
+                forwarding::forward(context.broker, context.peer, frame, context.received_at());
             Ok(Outcome::BlocksConnection(forwarded))
         }
         (None, None) => serve(context, entry, body),
@@ -321,7 +669,11 @@ pub(crate) fn run(
     let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     check_version(broker, api, header.request_api_version)?;
     let now_ms = broker.environment().clock.now_ms();
-    serve(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), entry, reader)
+    serve(
+        &RequestContext::new(broker, peer, &header, api, now_ms, received_at),
+        entry,
+        reader,
+    )
 }
 
 /// Answers a request that only the active controller carries out with an error.
@@ -337,9 +689,15 @@ pub(crate) fn refuse(
 ) -> HandlerResult {
     let mut reader = Reader::request(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
-    let refusal = find(api, peer.role).and_then(|entry| entry.refusal).ok_or(RequestError::NotServed(api))?;
+    let refusal = find(api, peer.role)
+        .and_then(|entry| entry.refusal)
+        .ok_or(RequestError::NotServed(api))?;
     let now_ms = broker.environment().clock.now_ms();
-    refusal(&RequestContext::new(broker, peer, &header, api, now_ms, received_at), reader, error_code)
+    refusal(
+        &RequestContext::new(broker, peer, &header, api, now_ms, received_at),
+        reader,
+        error_code,
+    )
 }
 
 /// Runs the handler, if the client may send the request at all.
@@ -361,7 +719,9 @@ fn check_version(broker: &Broker, api: ApiKey, version: i16) -> Result<(), Reque
 }
 
 fn find(api: ApiKey, role: ListenerRole) -> Option<&'static Served> {
-    SERVED.iter().find(|entry| entry.api == api && entry.is_on(role))
+    SERVED
+        .iter()
+        .find(|entry| entry.api == api && entry.is_on(role))
 }
 
 fn is_served(broker: &Broker, api: ApiKey, version: i16) -> bool {
@@ -371,15 +731,24 @@ fn is_served(broker: &Broker, api: ApiKey, version: i16) -> bool {
 
 /// Whether only the active controller carries it out.
 pub(crate) fn is_by_controller(api: ApiKey) -> bool {
-    SERVED.iter().any(|entry| entry.api == api && entry.refusal.is_some())
+    SERVED
+        .iter()
+        .any(|entry| entry.api == api && entry.refusal.is_some())
 }
 
 /// What ApiVersions tells on a listener. `unstable` is `unstable.api.versions.enable`.
 pub(crate) fn advertised(role: ListenerRole, unstable: bool) -> impl Iterator<Item = ApiVersion> {
-    SERVED.iter().filter(move |entry| entry.is_on(role)).map(move |entry| {
-        let versions = entry.api.advertised_versions(unstable);
-        ApiVersion { api_key: entry.api.as_i16(), min_version: versions.min, max_version: versions.max }
-    })
+    SERVED
+        .iter()
+        .filter(move |entry| entry.is_on(role))
+        .map(move |entry| {
+            let versions = entry.api.advertised_versions(unstable);
+            ApiVersion {
+                api_key: entry.api.as_i16(),
+                min_version: versions.min,
+                max_version: versions.max,
+            }
+        })
 }
 
 impl Served {

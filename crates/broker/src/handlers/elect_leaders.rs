@@ -29,7 +29,11 @@ pub(crate) fn refuse(
     error_code: ErrorCode,
 ) -> HandlerResult {
     let request: ElectLeadersRequest<'_> = context.decode(&mut body)?;
-    let of_all = if context.version >= 1 { error_code } else { ErrorCode::NONE };
+    let of_all = if context.version >= 1 {
+        error_code
+    } else {
+        ErrorCode::NONE
+    };
     let results = request.topic_partitions.into_iter().flatten().map(|topic| {
         let of_partition = |partition_id| PartitionResult {
             partition_id,
@@ -37,7 +41,10 @@ pub(crate) fn refuse(
             error_message: Some(access::reason(error_code).into()),
         };
         let partition_result = topic.partitions.into_iter().map(of_partition).collect();
-        ReplicaElectionResult { topic: topic.topic, partition_result }
+        ReplicaElectionResult {
+            topic: topic.topic,
+            partition_result,
+        }
     });
     context.respond(&ElectLeadersResponse {
         error_code: of_all,

@@ -17,13 +17,23 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let end = match checked {
         Ok(end) => end,
         Err(error_code) => {
-            return context.respond(&EndQuorumEpochResponse { error_code, ..Default::default() });
+            return context.respond(&EndQuorumEpochResponse {
+                error_code,
+                ..Default::default()
+            });
         }
     };
-    let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
+    let (controller, listener) = (
+        context.broker.controller().clone(),
+        context.peer.listener.clone(),
+    );
     context.respond_later(async move {
-        let asked = controller.ask_replica(|reply| ReplicaRequest::EndEpoch(end, reply)).await;
+        let asked = controller
+            .ask_replica(|reply| ReplicaRequest::EndEpoch(end, reply))
+            .await;
         let told = asked.map_err(|_| RequestError::Stopping)?;
-        Ok(told.answer.to_end_response(told.leader.on(&listener).as_ref()))
+        Ok(told
+            .answer
+            .to_end_response(told.leader.on(&listener).as_ref()))
     })
 }

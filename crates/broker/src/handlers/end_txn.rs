@@ -18,24 +18,35 @@ const FENCED_SINCE: i16 = 2;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: EndTxnRequest<'_> = context.decode(&mut body)?;
-    let (request, broker, version) = (request.into_static(), context.broker.clone(), context.version);
+    let (request, broker, version) = (
+        request.into_static(),
+        context.broker.clone(),
+        context.version,
+    );
     context.respond_after(async move {
         if request.committed {
             broker.coordinators().commit_hold().wait().await;
         }
         let raises_epoch = version >= EPOCH_BUMP_SINCE;
-        let partition = broker.coordinators().transaction_partition(&request.transactional_id);
+        let partition = broker
+            .coordinators()
+            .transaction_partition(&request.transactional_id);
         let wants_id = || {
             broker
                 .coordinators()
                 .transactions()
-                .read(partition, |shard| shard.wants_producer_id(&request.transactional_id))
+                .read(partition, |shard| {
+                    shard.wants_producer_id(&request.transactional_id)
+                })
         };
         // A producer that is not known is refused, and needs none.
         let unused = match raises_epoch && wants_id() {
-            true => {
-                broker.coordinators().producer_ids().take_or_allocate(broker.controller_client()).await.ok()
-            }
+            true => broker
+                .coordinators()
+                .producer_ids()
+                .take_or_allocate(broker.controller_client())
+                .await
+                .ok(),
             false => None,
         };
         let producer = TransactionalProducer {
@@ -45,18 +56,33 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         };
         let client_version = if raises_epoch { 2 } else { 0 };
         let now = moment(broker.environment());
-        let reply = broker.coordinators().transactions().call(now, partition, |shard, context| {
-            shard.end_transaction(context, &producer, request.committed, client_version, unused)
-        });
-        Ok(answer(markers::wait(reply).await.ok_or(RequestError::Stopping)?, version))
+        let reply = broker
+            .coordinators()
+            .transactions()
+            .call(now, partition, |shard, context| {
+                shard.end_transaction(
+                    context,
+                    &producer,
+                    request.committed,
+                    client_version,
+                    unused,
+                )
+            });
+        Ok(answer(
+            markers::wait(reply).await.ok_or(RequestError::Stopping)?,
+            version,
+        ))
     })
 }
 
 fn answer(response: TransactionResponse, version: i16) -> EndTxnResponse {
     match response {
-        TransactionResponse::Producer(Ok((producer_id, producer_epoch))) => {
-            EndTxnResponse { error_code: ErrorCode::NONE, producer_id, producer_epoch, ..Default::default() }
-        }
+        TransactionResponse::Producer(Ok((producer_id, producer_epoch))) => EndTxnResponse {
+            error_code: ErrorCode::NONE,
+            producer_id,
+            producer_epoch,
+            ..Default::default()
+        },
         other => EndTxnResponse {
             error_code: known_error(error_of(other), version, FENCED_SINCE),
             producer_id: -1,

@@ -22,14 +22,21 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(client) => Arc::new(client),
         Err(error_code) => return context.respond(&failed(error_code)),
     };
-    let carried_out =
-        forwarding::carry_out(context.broker, &client, &envelope.request_data, context.received_at());
+    let carried_out = forwarding::carry_out(
+        context.broker,
+        &client,
+        &envelope.request_data,
+        context.received_at(),
+    );
     context.respond_after(async move {
         Ok(match carried_out.await {
             Ok(response) if forwarding::is_refused(&response) => failed(ErrorCode::NOT_CONTROLLER),
             Ok(response) => {
                 let response_data = Some(response.bytes[frame::PREFIX_LEN..].to_vec().into());
-                EnvelopeResponse { response_data, error_code: ErrorCode::NONE }
+                EnvelopeResponse {
+                    response_data,
+                    error_code: ErrorCode::NONE,
+                }
             }
             Err(fault) => failed(error_code(&fault)),
         })
@@ -37,14 +44,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 fn failed(error_code: ErrorCode) -> EnvelopeResponse<'static> {
-    EnvelopeResponse { response_data: None, error_code }
+    EnvelopeResponse {
+        response_data: None,
+        error_code,
+    }
 }
 
 /// The client that the envelope was written for.
 fn unwrap_client(broker: &Peer, envelope: &EnvelopeRequest<'_>) -> Result<Peer, ErrorCode> {
     let ip = client_ip(&envelope.client_host_address).ok_or(ErrorCode::INVALID_REQUEST)?;
     let principal = envelope.request_principal.as_deref().unwrap_or_default();
-    let session = forwarded::decode(principal).ok_or(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
+    let session =
+        forwarded::decode(principal).ok_or(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
     Ok(Peer {
         connection_id: broker.connection_id,
         address: SocketAddr::new(ip, 0),
@@ -62,19 +73,20 @@ fn unwrap_client(broker: &Peer, envelope: &EnvelopeRequest<'_>) -> Result<Peer, 
 
 fn client_ip(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+        .ok()
 }
 
 /// What is wrong with a request that could not be carried out at all.
 fn error_code(fault: &RequestError) -> ErrorCode {
     match fault {
-        RequestError::Header(_) | RequestError::UnsupportedVersion { .. } | RequestError::Body { .. } => {
-            ErrorCode::UNSUPPORTED_VERSION
-        }
+        RequestError::Header(_)
+        | RequestError::UnsupportedVersion { .. }
+        | RequestError::Body { .. } => ErrorCode::UNSUPPORTED_VERSION,
         RequestError::NotServed(_) | RequestError::NotAllowed(_) => ErrorCode::INVALID_REQUEST,
-        RequestError::NotAuthenticated(_) | RequestError::SessionExpired | RequestError::LoginFailed(_) => {
-            ErrorCode::ILLEGAL_SASL_STATE
-        }
+        RequestError::NotAuthenticated(_)
+        | RequestError::SessionExpired
+        | RequestError::LoginFailed(_) => ErrorCode::ILLEGAL_SASL_STATE,
         RequestError::NotController | RequestError::CutOff | RequestError::Stopping => {
             ErrorCode::NOT_CONTROLLER
         }

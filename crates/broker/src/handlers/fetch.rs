@@ -49,17 +49,31 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
     let reader = reader(&request, context.version);
     let is_follower = matches!(reader, Reader::Follower { .. });
     if let Reader::Follower { replica_id, .. } = reader {
-        context.note_follower(replica_id, request.topics.is_empty() && request.session_epoch == -1);
+        context.note_follower(
+            replica_id,
+            request.topics.is_empty() && request.session_epoch == -1,
+        );
     }
-    let account = if is_follower { None } else { context.account(Quota::Fetch) };
+    let account = if is_follower {
+        None
+    } else {
+        context.account(Quota::Fetch)
+    };
     let mut limits = Limits::new(context.broker, &request, account.as_ref());
     let nearby = Nearby::of(context.broker.replicas(), reader, &request.rack_id);
     let (plan, session) = match plan(context, &request, reader) {
         Ok(planned) => planned,
-        Err(error_code) => return context.respond(&FetchResponse { error_code, ..FetchResponse::default() }),
+        Err(error_code) => {
+            return context.respond(&FetchResponse {
+                error_code,
+                ..FetchResponse::default()
+            });
+        }
     };
     if let Some(wait_ms) = session.as_ref().and_then(SessionFetch::wait_ms_max) {
-        limits.deadline = limits.deadline.min(Instant::now() + Duration::from_millis(wait_ms));
+        limits.deadline = limits
+            .deadline
+            .min(Instant::now() + Duration::from_millis(wait_ms));
     }
     let fetch = Fetch {
         broker: context.broker.clone(),
@@ -74,19 +88,21 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         reader,
         nearby,
         distance: match reader {
-            Reader::Follower { replica_id, .. } => {
-                context.broker.distance_to_broker(&context.broker.image(), replica_id)
-            }
-            Reader::Consumer { .. } => {
-                context.broker.distance_to_client(context.peer.address, &request.rack_id)
-            }
+            Reader::Follower { replica_id, .. } => context
+                .broker
+                .distance_to_broker(&context.broker.image(), replica_id),
+            Reader::Consumer { .. } => context
+                .broker
+                .distance_to_client(context.peer.address, &request.rack_id),
         },
         // A request that waits would not be woken by the end of a beat.
         finished_beat: Some(request.klamm_relayed_beat)
             .filter(|beat| *beat != NO_BEAT && request.max_wait_ms == 0),
     };
     let is_refused = |found: &Found| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
-    context.is_exempt.set(is_follower && !fetch.found.iter().any(is_refused));
+    context
+        .is_exempt
+        .set(is_follower && !fetch.found.iter().any(is_refused));
     // The worker must not wait for the disk. So the bytes are loaded on a helper thread before the
     // log is read.
     let cold = fetch.cold_parts();
@@ -119,7 +135,10 @@ impl Limits {
     fn new(broker: &Broker, request: &FetchRequest<'_>, account: Option<&Account>) -> Self {
         let quota_bytes = account.map_or(usize::MAX, Account::fetch_bytes_max);
         let wait_ms = request.max_wait_ms.max(0) as u64;
-        let max_bytes = request.max_bytes.min(broker.config().fetch_max_bytes).max(0) as usize;
+        let max_bytes = request
+            .max_bytes
+            .min(broker.config().fetch_max_bytes)
+            .max(0) as usize;
         let max_bytes = max_bytes.min(quota_bytes);
         Self {
             min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
@@ -185,7 +204,10 @@ pub(super) async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), Re
     if cold.is_empty() {
         return Ok(());
     }
-    let warmed = broker.environment().blocking(move || cold.iter().try_for_each(FileSlice::warm)).await;
+    let warmed = broker
+        .environment()
+        .blocking(move || cold.iter().try_for_each(FileSlice::warm))
+        .await;
     if let Err(error) = warmed.map_err(|_| RequestError::Stopping)? {
         // The connection meets the same error when it sends, and ends.
         tracing::error!("a log cannot be read: {error}");
@@ -200,7 +222,10 @@ impl Fetch {
         let mut room = self.limits.max_bytes;
         let mut cold = Vec::new();
         for (_, wanted, partition) in self.served() {
-            if self.offered_end(partition).is_some_and(|end| end <= wanted.fetch_offset) {
+            if self
+                .offered_end(partition)
+                .is_some_and(|end| end <= wanted.fetch_offset)
+            {
                 continue;
             }
             let bytes_max = room.min(wanted.max_bytes.max(0) as usize);
@@ -215,7 +240,11 @@ impl Fetch {
     async fn read_cold(self, cold: Vec<FileSlice>) -> Result<Response, RequestError> {
         warm(&self.broker, cold).await?;
         let fetched = self.read(Pass::First);
-        if self.is_complete(&fetched) { self.answer(fetched) } else { self.wait().await }
+        if self.is_complete(&fetched) {
+            self.answer(fetched)
+        } else {
+            self.wait().await
+        }
     }
 
     /// Reads each partition once. The order matters: earlier partitions use up the room of later
@@ -253,10 +282,28 @@ impl Fetch {
         fetched
     }
 
-    fn remote_wish<'a>(&'a self, wanted: &Wanted, room: Option<usize>, pass: Pass<'a>) -> RemoteWish<'a> {
-        let wanted = Wanted { max_bytes: wanted.max_bytes.min(self.limits.max_bytes as i32), ..*wanted };
-        let woken = if let Pass::Again(woken) = pass { Some(woken) } else { None };
-        RemoteWish { wanted, reader: self.reader, room, tier: self.broker.tier(), woken }
+    fn remote_wish<'a>(
+        &'a self,
+        wanted: &Wanted,
+        room: Option<usize>,
+        pass: Pass<'a>,
+    ) -> RemoteWish<'a> {
+        let wanted = Wanted {
+            max_bytes: wanted.max_bytes.min(self.limits.max_bytes as i32),
+            ..*wanted
+        };
+        let woken = if let Pass::Again(woken) = pass {
+            Some(woken)
+        } else {
+            None
+        };
+        RemoteWish {
+            wanted,
+            reader: self.reader,
+            room,
+            tier: self.broker.tier(),
+            woken,
+        }
     }
 
     fn read_one(
@@ -273,23 +320,39 @@ impl Fetch {
             false => (max_bytes, min_one_batch),
         };
         let offered_end = self.offered_end(partition);
-        let mut fetched = partition.fetch_below(offered_end, wanted, max_bytes, min_one_batch, self.reader);
+        let mut fetched =
+            partition.fetch_below(offered_end, wanted, max_bytes, min_one_batch, self.reader);
         fetched.has_more &= !is_held_up;
         fetched.is_throttled = self.is_throttled(partition);
         match self.reader {
-            Reader::Follower { replica_id, broker_epoch } if matches!(pass, Pass::First) => {
+            Reader::Follower {
+                replica_id,
+                broker_epoch,
+            } if matches!(pass, Pass::First) => {
                 // This comes after the read, which has checked that the follower's log does not diverge.
-                if let Some(proposal) =
-                    partition.count_follower(replica_id, broker_epoch, wanted, offered_end, &mut fetched)
-                {
-                    self.broker.replicas().isr_changes().propose(partition.clone(), proposal);
+                if let Some(proposal) = partition.count_follower(
+                    replica_id,
+                    broker_epoch,
+                    wanted,
+                    offered_end,
+                    &mut fetched,
+                ) {
+                    self.broker
+                        .replicas()
+                        .isr_changes()
+                        .propose(partition.clone(), proposal);
                 }
                 fetched
             }
             // franz-go goes to the leader that an answer names only with this code. Otherwise it asks for metadata,
             // and waits five seconds if that broker has not heard of the new leader yet.
-            Reader::Consumer { .. } if self.is_led_elsewhere(&fetched) && self.peer.is_franz_go() => {
-                FetchedPartition { error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER, ..fetched }
+            Reader::Consumer { .. }
+                if self.is_led_elsewhere(&fetched) && self.peer.is_franz_go() =>
+            {
+                FetchedPartition {
+                    error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                    ..fetched
+                }
             }
             Reader::Consumer { .. } if !fetched.is_urgent() => {
                 let nearby = self.nearby.as_ref();
@@ -311,8 +374,9 @@ impl Fetch {
 
     /// Whether the reader's leader epoch is outdated, and another broker leads now.
     fn is_led_elsewhere(&self, fetched: &FetchedPartition) -> bool {
-        let is_other =
-            |leader: &LeaderIdAndEpoch| leader.leader_id >= 0 && leader.leader_id != self.broker.node_id();
+        let is_other = |leader: &LeaderIdAndEpoch| {
+            leader.leader_id >= 0 && leader.leader_id != self.broker.node_id()
+        };
         fetched.error_code == ErrorCode::FENCED_LEADER_EPOCH
             && fetched.current_leader.as_ref().is_some_and(is_other)
     }
@@ -320,7 +384,9 @@ impl Fetch {
     /// Returns the offset from which the relay withholds a partition's records.
     fn offered_end(&self, partition: &Partition) -> Option<i64> {
         let (finished_beat, relay) = (self.finished_beat?, self.broker.replicas().relay()?);
-        let Reader::Follower { replica_id, .. } = self.reader else { return None };
+        let Reader::Follower { replica_id, .. } = self.reader else {
+            return None;
+        };
         relay
             .offered_end(partition, replica_id, finished_beat)
             .filter(|_| self.distance == Distance::OtherRack)
@@ -338,7 +404,9 @@ impl Fetch {
     /// Whether a follower has to wait because the throttle is exceeded. In-sync replicas never
     /// wait, so a throttle cannot push one out of the ISR.
     fn is_held_up(&self, partition: &Partition) -> bool {
-        let Reader::Follower { replica_id, .. } = self.reader else { return false };
+        let Reader::Follower { replica_id, .. } = self.reader else {
+            return false;
+        };
         self.is_throttled(partition)
             && self
                 .broker
@@ -347,7 +415,9 @@ impl Fetch {
                 .leader
                 .due_ms(self.broker.environment().clock.monotonic_ms())
                 .is_some()
-            && partition.as_leader(|leader| !leader.isr().contains(&replica_id)).unwrap_or(false)
+            && partition
+                .as_leader(|leader| !leader.isr().contains(&replica_id))
+                .unwrap_or(false)
     }
 
     /// The partitions of the plan that are here.
@@ -360,7 +430,8 @@ impl Fetch {
     fn catch_up(&mut self) {
         if let Some(session) = &self.session {
             let changed = session.take_changed(self.broker.replicas());
-            self.found.extend(find_all(&self.broker, &self.peer, self.reader, &changed));
+            self.found
+                .extend(find_all(&self.broker, &self.peer, self.reader, &changed));
             self.plan.partitions.extend(changed);
         }
         if self.broker.is_cut_off() {
@@ -380,11 +451,17 @@ impl Fetch {
         let state = state.filter(|state| {
             error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER && !self.broker.is_shunned(state.leader)
         });
-        let current_leader =
-            state.map(|state| LeaderIdAndEpoch { leader_id: state.leader, leader_epoch: state.leader_epoch });
+        let current_leader = state.map(|state| LeaderIdAndEpoch {
+            leader_id: state.leader,
+            leader_epoch: state.leader_epoch,
+        });
         let is_refused = error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         let aborted_transactions = is_refused.then(Vec::new);
-        FetchedPartition { current_leader, aborted_transactions, ..FetchedPartition::failed(error_code) }
+        FetchedPartition {
+            current_leader,
+            aborted_transactions,
+            ..FetchedPartition::failed(error_code)
+        }
     }
 
     /// Whether the response can be sent without waiting for more records.
@@ -396,15 +473,21 @@ impl Fetch {
             || fetched.is_urgent
             || fetched.is_cut
             || fetched.bytes >= self.limits.min_bytes
-            || self.session.as_ref().map_or(self.plan.partitions.is_empty(), SessionFetch::is_outdated)
+            || self
+                .session
+                .as_ref()
+                .map_or(self.plan.partitions.is_empty(), SessionFetch::is_outdated)
     }
 
     /// Returns the time until which a follower's answer is held for more records, if the node is busy.
     fn held_until(&self, fetched: &Fetched) -> Option<Instant> {
         let small_bytes = self.broker.environment().bounds().gathered_bytes_max;
         let is_small = !fetched.is_urgent && !fetched.is_cut && fetched.bytes < small_bytes;
-        let may_hold = matches!(self.reader, Reader::Follower { .. }) && self.limits.may_gather && is_small;
-        may_hold.then(|| self.broker.replicas().gathering().next_beat()).flatten()
+        let may_hold =
+            matches!(self.reader, Reader::Follower { .. }) && self.limits.may_gather && is_small;
+        may_hold
+            .then(|| self.broker.replicas().gathering().next_beat())
+            .flatten()
     }
 
     /// Sleeps until the beat, so that no append wakes it, and then answers with all that has come.
@@ -412,22 +495,39 @@ impl Fetch {
         sleep_until(beat).await;
         self.catch_up();
         let fetched = self.read(Pass::Gathered);
-        if self.is_complete(&fetched) { self.answer(fetched) } else { self.wait().await }
+        if self.is_complete(&fetched) {
+            self.answer(fetched)
+        } else {
+            self.wait().await
+        }
     }
 
     /// Waits for enough bytes, for an error, or for the request's time to pass.
     async fn wait(mut self) -> Result<Response, RequestError> {
-        let woken = self.session.as_ref().map(SessionFetch::woken).unwrap_or_default();
-        let remote_wait_ms = self.broker.tier().map_or(0, |tier| tier.config().fetch_wait_ms_max);
-        let remote_deadline =
-            self.limits.deadline.max(Instant::now() + Duration::from_millis(remote_wait_ms as u64));
+        let woken = self
+            .session
+            .as_ref()
+            .map(SessionFetch::woken)
+            .unwrap_or_default();
+        let remote_wait_ms = self
+            .broker
+            .tier()
+            .map_or(0, |tier| tier.config().fetch_wait_ms_max);
+        let remote_deadline = self
+            .limits
+            .deadline
+            .max(Instant::now() + Duration::from_millis(remote_wait_ms as u64));
         // Registering comes before each read that is followed by a wait. An append in between is
         // then either read, or wakes this task.
         let mut places = self.register(&woken);
         let mut is_registered = true;
         loop {
             let fetched = self.read(Pass::Again(&woken));
-            let deadline = if fetched.awaiting_remote > 0 { remote_deadline } else { self.limits.deadline };
+            let deadline = if fetched.awaiting_remote > 0 {
+                remote_deadline
+            } else {
+                self.limits.deadline
+            };
             if self.is_complete(&fetched) || Instant::now() >= deadline {
                 return self.answer(fetched);
             }
@@ -447,46 +547,81 @@ impl Fetch {
     /// Registers `woken` with each partition, for records beyond the fetch offset. Throttled
     /// partitions are left out; they are read again when the request times out.
     fn register(&self, woken: &Arc<Notify>) -> Vec<Waiting> {
-        let wanted = self.served().filter(|(_, _, partition)| !self.is_held_up(partition));
+        let wanted = self
+            .served()
+            .filter(|(_, _, partition)| !self.is_held_up(partition));
         wanted
-            .map(|(_, wanted, partition)| partition.wake_beyond(wanted.fetch_offset, self.reader, woken))
+            .map(|(_, wanted, partition)| {
+                partition.wake_beyond(wanted.fetch_offset, self.reader, woken)
+            })
             .collect()
     }
 
     /// Encodes the response. In a session it has only the partitions that have changed.
     fn answer(&self, fetched: Fetched) -> Result<Response, RequestError> {
         let bytes = fetched.bytes;
-        let notes: Vec<PartitionAnswer> = fetched.partitions.iter().map(FetchedPartition::note).collect();
-        let is_sent = self.broker.replicas().fetch_sessions().finish(&self.plan, &notes);
+        let notes: Vec<PartitionAnswer> = fetched
+            .partitions
+            .iter()
+            .map(FetchedPartition::note)
+            .collect();
+        let is_sent = self
+            .broker
+            .replicas()
+            .fetch_sessions()
+            .finish(&self.plan, &notes);
         if let Some(session) = &self.session {
-            let planned = self.plan.partitions.iter().zip(&self.found).zip(&notes).take(self.planned_len);
+            let planned = self
+                .plan
+                .partitions
+                .iter()
+                .zip(&self.found)
+                .zip(&notes)
+                .take(self.planned_len);
             let idle = planned.filter_map(|(((key, wanted), found), note)| {
-                Some((key, wanted, &**found.as_ref().ok().filter(|_| note.is_idle(wanted))?))
+                Some((
+                    key,
+                    wanted,
+                    &**found.as_ref().ok().filter(|_| note.is_idle(wanted))?,
+                ))
             });
             session.park(self.broker.replicas(), idle);
         }
         // Throttle and metrics are charged here and not in `read`, because only the last read is
         // sent.
-        let throttled = fetched.partitions.iter().filter(|partition| partition.is_throttled);
+        let throttled = fetched
+            .partitions
+            .iter()
+            .filter(|partition| partition.is_throttled);
         let throttled_bytes = throttled.map(FetchedPartition::record_bytes).sum();
-        self.broker
-            .replicas()
-            .throttles()
-            .leader
-            .record(throttled_bytes, self.broker.environment().clock.monotonic_ms());
+        self.broker.replicas().throttles().leader.record(
+            throttled_bytes,
+            self.broker.environment().clock.monotonic_ms(),
+        );
         if matches!(self.reader, Reader::Follower { .. }) {
             for (partition, answer) in self.found.iter().zip(&fetched.partitions) {
                 if let (Ok(partition), bytes @ 1..) = (partition, answer.record_bytes()) {
-                    partition.traffic().place_replicated(self.distance, bytes as u64);
+                    partition
+                        .traffic()
+                        .place_replicated(self.distance, bytes as u64);
                 }
             }
         }
         let (mut slices, mut leaders) = (Vec::new(), BTreeSet::new());
         let mut responses: Vec<FetchableTopicResponse<'static>> = Vec::new();
-        let answers = self.plan.partitions.iter().zip(fetched.partitions).zip(is_sent);
+        let answers = self
+            .plan
+            .partitions
+            .iter()
+            .zip(fetched.partitions)
+            .zip(is_sent);
         for (((key, _), partition), _) in answers.filter(|(_, sent)| *sent) {
             if let Some(traffic) = &partition.traffic {
-                self.broker.metrics().fetched(traffic, self.distance, partition.record_bytes() as u64);
+                self.broker.metrics().fetched(
+                    traffic,
+                    self.distance,
+                    partition.record_bytes() as u64,
+                );
             }
             let mut data = partition_data(key.partition, partition, &mut slices);
             if self.responder.version < EPOCHS_SINCE {
@@ -503,8 +638,12 @@ impl Fetch {
         if self.responder.version < NODE_ENDPOINTS_SINCE {
             leaders.clear();
         }
-        let node_endpoints = leader_endpoints(&self.broker, &self.peer.listener, &leaders, node_endpoint);
-        let throttle_time_ms = self.account.as_ref().map_or(0, |account| account.charge(bytes as f64));
+        let node_endpoints =
+            leader_endpoints(&self.broker, &self.peer.listener, &leaders, node_endpoint);
+        let throttle_time_ms = self
+            .account
+            .as_ref()
+            .map_or(0, |account| account.charge(bytes as f64));
         let response = FetchResponse {
             session_id,
             responses,
@@ -535,12 +674,16 @@ fn is_topic(response: &FetchableTopicResponse<'_>, key: &TopicKey) -> bool {
 fn topic_response(key: &TopicKey, data: PartitionData<'static>) -> FetchableTopicResponse<'static> {
     let partitions = vec![data];
     match key {
-        TopicKey::Id(topic_id) => {
-            FetchableTopicResponse { topic_id: *topic_id, partitions, ..Default::default() }
-        }
-        TopicKey::Name(name) => {
-            FetchableTopicResponse { topic: name.to_string().into(), partitions, ..Default::default() }
-        }
+        TopicKey::Id(topic_id) => FetchableTopicResponse {
+            topic_id: *topic_id,
+            partitions,
+            ..Default::default()
+        },
+        TopicKey::Name(name) => FetchableTopicResponse {
+            topic: name.to_string().into(),
+            partitions,
+            ..Default::default()
+        },
     }
 }
 

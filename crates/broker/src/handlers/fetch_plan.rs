@@ -32,10 +32,16 @@ pub(super) type Found = Result<Arc<Partition>, ErrorCode>;
 pub(super) fn reader(request: &FetchRequest<'_>, version: i16) -> Reader {
     let (replica_id, broker_epoch) = match version {
         ..REPLICA_STATE_SINCE => (request.replica_id, -1),
-        _ => (request.replica_state.replica_id, request.replica_state.replica_epoch),
+        _ => (
+            request.replica_state.replica_id,
+            request.replica_state.replica_epoch,
+        ),
     };
     match replica_id {
-        0.. => Reader::Follower { replica_id, broker_epoch },
+        0.. => Reader::Follower {
+            replica_id,
+            broker_epoch,
+        },
         _ => Reader::Consumer {
             isolation: Isolation::from_wire(request.isolation_level),
             from_follower: version >= FOLLOWER_READS_SINCE,
@@ -50,8 +56,20 @@ pub(super) fn plan(
     reader: Reader,
 ) -> Result<(FetchPlan, Option<SessionFetch>), ErrorCode> {
     let by_id = context.version >= TOPIC_IDS_SINCE;
-    let key = |id, name: &str| if by_id { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
-    let mut partitions = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
+    let key = |id, name: &str| {
+        if by_id {
+            TopicKey::Id(id)
+        } else {
+            TopicKey::Name(name.into())
+        }
+    };
+    let mut partitions = Vec::with_capacity(
+        request
+            .topics
+            .iter()
+            .map(|topic| topic.partitions.len())
+            .sum(),
+    );
     for topic in &request.topics {
         let topic_key = key(topic.topic_id, &topic.topic);
         for partition in &topic.partitions {
@@ -63,33 +81,51 @@ pub(super) fn plan(
                 log_start_offset: partition.log_start_offset,
                 high_watermark: partition.high_watermark,
             };
-            partitions
-                .push((PartitionKey { topic: topic_key.clone(), partition: partition.partition }, wanted));
+            partitions.push((
+                PartitionKey {
+                    topic: topic_key.clone(),
+                    partition: partition.partition,
+                },
+                wanted,
+            ));
         }
     }
     let gone = request.forgotten_topics_data.iter();
     let forgotten = gone
         .flat_map(|topic| {
             let topic_key = key(topic.topic_id, &topic.topic);
-            topic
-                .partitions
-                .iter()
-                .map(move |&partition| PartitionKey { topic: topic_key.clone(), partition })
+            topic.partitions.iter().map(move |&partition| PartitionKey {
+                topic: topic_key.clone(),
+                partition,
+            })
         })
         .collect();
     let has_session = context.version >= SESSIONS_SINCE;
     let request = SessionRequest {
         session_id: if has_session { request.session_id } else { 0 },
-        session_epoch: if has_session { request.session_epoch } else { -1 },
+        session_epoch: if has_session {
+            request.session_epoch
+        } else {
+            -1
+        },
         privileged: matches!(reader, Reader::Follower { .. })
-            && context.broker.security().may_see(context.peer, Operation::ClusterAction, Resource::Cluster),
+            && context.broker.security().may_see(
+                context.peer,
+                Operation::ClusterAction,
+                Resource::Cluster,
+            ),
         by_id,
         partitions,
         forgotten,
     };
     // Only a request that begins a session needs a number from the system.
-    let new_id = if request.session_epoch == 0 { context.broker.random_u32() } else { 0 };
-    let partitions_max = context.broker.image().topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX;
+    let new_id = if request.session_epoch == 0 {
+        context.broker.random_u32()
+    } else {
+        0
+    };
+    let partitions_max =
+        context.broker.image().topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX;
     let replicas = context.broker.replicas();
     replicas.fetch_sessions().set_partitions_max(partitions_max);
     replicas.parking().begin(replicas, request, reader, new_id)
@@ -104,8 +140,14 @@ pub(super) fn find_all(
 ) -> Vec<Found> {
     let is_guarded = broker.security().authorizer().is_some();
     let may = |operation, resource: Resource<'_>| {
-        let is_allowed = broker.security().may(peer, ApiKey::Fetch, operation, resource);
-        if is_allowed { Ok(()) } else { Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) }
+        let is_allowed = broker
+            .security()
+            .may(peer, ApiKey::Fetch, operation, resource);
+        if is_allowed {
+            Ok(())
+        } else {
+            Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        }
     };
     let mut may_follow = None;
     let mut may_read = |topic: &TopicKey| match (reader, topic) {
@@ -123,7 +165,9 @@ pub(super) fn find_all(
     let mut found = Vec::with_capacity(planned.len());
     for (key, _) in planned {
         let verdict = match is_guarded {
-            true => *verdicts.entry(&key.topic).or_insert_with(|| may_read(&key.topic)),
+            true => *verdicts
+                .entry(&key.topic)
+                .or_insert_with(|| may_read(&key.topic)),
             false => Ok(()),
         };
         found.push(verdict.and_then(|()| match &key.topic {

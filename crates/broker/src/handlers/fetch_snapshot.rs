@@ -28,7 +28,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let wanted = match checked {
         Ok(wanted) => wanted,
         Err(error_code) => {
-            return context.respond(&FetchSnapshotResponse { error_code, ..Default::default() });
+            return context.respond(&FetchSnapshotResponse {
+                error_code,
+                ..Default::default()
+            });
         }
     };
     Ok(Outcome::Later(Box::pin(run(
@@ -45,11 +48,21 @@ async fn run(
     listener: Arc<str>,
     wanted: SnapshotRequest,
 ) -> Result<Response, RequestError> {
-    let asked = broker.controller().ask_replica(|reply| ReplicaRequest::FetchSnapshot(wanted, reply)).await;
-    let Told { answer: info, leader, log } = asked.map_err(|_| RequestError::Stopping)?;
+    let asked = broker
+        .controller()
+        .ask_replica(|reply| ReplicaRequest::FetchSnapshot(wanted, reply))
+        .await;
+    let Told {
+        answer: info,
+        leader,
+        log,
+    } = asked.map_err(|_| RequestError::Stopping)?;
     let found = match info.error {
         ErrorCode::NONE => {
-            let opened = broker.environment().blocking(move || find(&log, &wanted)).await;
+            let opened = broker
+                .environment()
+                .blocking(move || find(&log, &wanted))
+                .await;
             opened.map_err(|_| RequestError::Stopping)?
         }
         error => Err(error),
@@ -57,12 +70,31 @@ async fn run(
     let (piece, slices) = match found {
         Ok((size, slice)) => {
             let (id, position, length) = (wanted.id, wanted.position, slice.length);
-            let slices = Some(slice).filter(|slice| slice.length > 0).into_iter().collect();
-            (SnapshotPiece { info, id, size, position, length }, slices)
+            let slices = Some(slice)
+                .filter(|slice| slice.length > 0)
+                .into_iter()
+                .collect();
+            (
+                SnapshotPiece {
+                    info,
+                    id,
+                    size,
+                    position,
+                    length,
+                },
+                slices,
+            )
         }
-        Err(error) => (SnapshotPiece::refused(EpochInfo { error, ..info }, wanted.id), Vec::new()),
+        Err(error) => (
+            SnapshotPiece::refused(EpochInfo { error, ..info }, wanted.id),
+            Vec::new(),
+        ),
     };
-    let cold = slices.iter().filter(|slice| !slice.is_cached()).cloned().collect();
+    let cold = slices
+        .iter()
+        .filter(|slice| !slice.is_cached())
+        .cloned()
+        .collect();
     warm(&broker, cold).await?;
     responder.encode_with_slices(&piece.to_wire(leader.on(&listener).as_ref()), slices)
 }
@@ -78,9 +110,19 @@ fn find(log: &MetadataLog, wanted: &SnapshotRequest) -> Result<(i64, FileSlice),
     };
     let SnapshotFile { file, size } = opened.ok_or(ErrorCode::SNAPSHOT_NOT_FOUND)?;
     let position = u64::try_from(wanted.position).map_err(|_| ErrorCode::POSITION_OUT_OF_RANGE)?;
-    let left = size.checked_sub(position).filter(|left| *left > 0).ok_or(ErrorCode::POSITION_OUT_OF_RANGE)?;
+    let left = size
+        .checked_sub(position)
+        .filter(|left| *left > 0)
+        .ok_or(ErrorCode::POSITION_OUT_OF_RANGE)?;
     let length = left.min(wanted.max_bytes.max(0) as u64) as usize;
-    Ok((size as i64, FileSlice { source: Arc::new(SentFile(file)), position, length }))
+    Ok((
+        size as i64,
+        FileSlice {
+            source: Arc::new(SentFile(file)),
+            position,
+            length,
+        },
+    ))
 }
 
 /// A snapshot's file that answers are sent from.

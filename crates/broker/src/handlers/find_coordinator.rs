@@ -35,12 +35,23 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     // A client without rights must not cause the topic to be created.
     let topic = topic_of(request.key_type).filter(|_| may_find_any(context, &request));
     let missing = topic.filter(|name| context.broker.image().topics.by_name(name).is_none());
-    let names_any = move |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, topic, leaders);
+    let names_any =
+        move |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, topic, leaders);
     let is_settled = !context.broker.replicas().names_lost_leader(names_any);
     if missing.is_none() && is_settled {
-        return context.respond(&answer(context.broker, context.peer, context.version, &request, None));
+        return context.respond(&answer(
+            context.broker,
+            context.peer,
+            context.version,
+            &request,
+            None,
+        ));
     }
-    let (broker, peer, responder) = (context.broker.clone(), context.peer.clone(), context.responder());
+    let (broker, peer, responder) = (
+        context.broker.clone(),
+        context.peer.clone(),
+        context.responder(),
+    );
     let request = request.into_static();
     let Some(missing) = missing else {
         return Ok(Outcome::Later(Box::pin(async move {
@@ -49,8 +60,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         })));
     };
     Ok(Outcome::BlocksConnection(Box::pin(async move {
-        let failures = broker.coordinators().create_topics_automatically(vec![missing.to_owned()]).await;
-        let reason = failures.first().map(|(name, reason)| format!("{name} was not created: {reason}"));
+        let failures = broker
+            .coordinators()
+            .create_topics_automatically(vec![missing.to_owned()])
+            .await;
+        let reason = failures
+            .first()
+            .map(|(name, reason)| format!("{name} was not created: {reason}"));
         responder.encode(&answer(&broker, &peer, responder.version, &request, reason))
     })))
 }
@@ -66,8 +82,17 @@ fn right(key_type: i8, key: &str) -> (Operation, Resource<'_>) {
 
 fn may_find_any(context: &RequestContext<'_>, request: &FindCoordinatorRequest<'_>) -> bool {
     let only = Some(&request.key).filter(|_| context.version < KEYS_SINCE);
-    let mut rights = request.coordinator_keys.iter().chain(only).map(|key| right(request.key_type, key));
-    rights.any(|(operation, resource)| context.broker.security().may_see(context.peer, operation, resource))
+    let mut rights = request
+        .coordinator_keys
+        .iter()
+        .chain(only)
+        .map(|key| right(request.key_type, key));
+    rights.any(|(operation, resource)| {
+        context
+            .broker
+            .security()
+            .may_see(context.peer, operation, resource)
+    })
 }
 
 /// Where coordinators of this kind keep what they know.
@@ -83,7 +108,11 @@ fn topic_of(key_type: i8) -> Option<&'static str> {
 /// Whether one of these brokers leads a partition of the coordinators' topic.
 fn is_led_by(image: &MetadataImage, topic: Option<&str>, leaders: &BTreeSet<i32>) -> bool {
     let topic = topic.and_then(|name| image.topics.by_name(name));
-    topic.is_some_and(|topic| topic.partitions().any(|(_, partition)| leaders.contains(&partition.leader)))
+    topic.is_some_and(|topic| {
+        topic
+            .partitions()
+            .any(|(_, partition)| leaders.contains(&partition.leader))
+    })
 }
 
 fn answer(
@@ -96,15 +125,23 @@ fn answer(
     let find = |key: &str| {
         let found = coordinator(broker, peer, version, request.key_type, key);
         match &not_created {
-            Some(reason) if found.error_code.is_error() => {
-                Coordinator { error_message: Some(reason.clone().into()), ..found }
-            }
+            Some(reason) if found.error_code.is_error() => Coordinator {
+                error_message: Some(reason.clone().into()),
+                ..found
+            },
             _ => found,
         }
     };
     if version >= KEYS_SINCE {
-        let coordinators = request.coordinator_keys.iter().map(|key| find(key)).collect();
-        return FindCoordinatorResponse { coordinators, ..FindCoordinatorResponse::default() };
+        let coordinators = request
+            .coordinator_keys
+            .iter()
+            .map(|key| find(key))
+            .collect();
+        return FindCoordinatorResponse {
+            coordinators,
+            ..FindCoordinatorResponse::default()
+        };
     }
     let found = find(&request.key);
     FindCoordinatorResponse {
@@ -117,16 +154,36 @@ fn answer(
     }
 }
 
-fn coordinator(broker: &Broker, peer: &Peer, version: i16, key_type: i8, key: &str) -> Coordinator<'static> {
+fn coordinator(
+    broker: &Broker,
+    peer: &Peer,
+    version: i16,
+    key_type: i8,
+    key: &str,
+) -> Coordinator<'static> {
     let (operation, resource) = right(key_type, key);
     let found = match key_type {
         GROUP | TRANSACTION | SHARE
-            if !broker.security().may(peer, ApiKey::FindCoordinator, operation, resource) =>
+            if !broker
+                .security()
+                .may(peer, ApiKey::FindCoordinator, operation, resource) =>
         {
             let is_worded = version < KEYS_SINCE || key_type == SHARE;
-            Err((resource.refusal(), if is_worded { access::reason(resource.refusal()) } else { "" }))
+            Err((
+                resource.refusal(),
+                if is_worded {
+                    access::reason(resource.refusal())
+                } else {
+                    ""
+                },
+            ))
         }
-        GROUP => leader(broker, peer, CONSUMER_OFFSETS, broker.coordinators().group_partition(key)),
+        GROUP => leader(
+            broker,
+            peer,
+            CONSUMER_OFFSETS,
+            broker.coordinators().group_partition(key),
+        ),
         SHARE if version >= SHARE_SINCE => match ShareStateKey::from_coordinator_key(key) {
             Some(key) => {
                 let partition = broker
@@ -135,15 +192,25 @@ fn coordinator(broker: &Broker, peer: &Peer, version: i16, key_type: i8, key: &s
                     .partition_for(&key.coordinator_key(), &broker.image());
                 leader(broker, peer, SHARE_GROUP_STATE, partition)
             }
-            None => Err((ErrorCode::INVALID_REQUEST, "the key is not groupId:topicId:partition")),
+            None => Err((
+                ErrorCode::INVALID_REQUEST,
+                "the key is not groupId:topicId:partition",
+            )),
         },
-        SHARE => Err((ErrorCode::INVALID_REQUEST, "share partitions are looked for since version 6")),
-        TRANSACTION => {
-            leader(broker, peer, TRANSACTION_STATE, broker.coordinators().transaction_partition(key))
-        }
-        _ => {
-            Err((ErrorCode::INVALID_REQUEST, "the key type is none of 0 (group), 1 (transaction), 2 (share)"))
-        }
+        SHARE => Err((
+            ErrorCode::INVALID_REQUEST,
+            "share partitions are looked for since version 6",
+        )),
+        TRANSACTION => leader(
+            broker,
+            peer,
+            TRANSACTION_STATE,
+            broker.coordinators().transaction_partition(key),
+        ),
+        _ => Err((
+            ErrorCode::INVALID_REQUEST,
+            "the key type is none of 0 (group), 1 (transaction), 2 (share)",
+        )),
     };
     let found = found.unwrap_or_else(|(error_code, message)| Coordinator {
         node_id: -1,
@@ -152,7 +219,10 @@ fn coordinator(broker: &Broker, peer: &Peer, version: i16, key_type: i8, key: &s
         error_message: Some(message.into()),
         ..Coordinator::default()
     });
-    Coordinator { key: key.to_owned().into(), ..found }
+    Coordinator {
+        key: key.to_owned().into(),
+        ..found
+    }
 }
 
 /// Whoever leads the partition in which a coordinator keeps what was asked for.
@@ -162,12 +232,18 @@ fn leader(
     topic: &str,
     partition: i32,
 ) -> Result<Coordinator<'static>, (ErrorCode, &'static str)> {
-    const UNAVAILABLE: (ErrorCode, &str) =
-        (ErrorCode::COORDINATOR_NOT_AVAILABLE, "the coordinator's partition has no leader yet");
+    const UNAVAILABLE: (ErrorCode, &str) = (
+        ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        "the coordinator's partition has no leader yet",
+    );
     let image = broker.image();
     let topic = image.topics.by_name(topic).ok_or(UNAVAILABLE)?;
     let partition = topic.partition(partition).ok_or(UNAVAILABLE)?;
-    let leader = image.cluster.broker(partition.leader).filter(|leader| !leader.fenced).ok_or(UNAVAILABLE)?;
+    let leader = image
+        .cluster
+        .broker(partition.leader)
+        .filter(|leader| !leader.fenced)
+        .ok_or(UNAVAILABLE)?;
     if broker.is_shunned(leader.id) {
         return Err((
             ErrorCode::COORDINATOR_NOT_AVAILABLE,

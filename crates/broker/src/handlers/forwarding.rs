@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_protocol::messages::EnvelopeRequest;
-use klamm_protocol::{ApiKey, Decode, ErrorCode, IntoStatic, Reader, Request, Writer, frame, header};
+use klamm_protocol::{
+    ApiKey, Decode, ErrorCode, IntoStatic, Reader, Request, Writer, frame, header,
+};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -42,7 +44,12 @@ pub(crate) fn forward(
     received_at: Instant,
 ) -> CarriedOut {
     let (broker, peer, frame) = (broker.clone(), peer.clone(), frame.to_vec());
-    let forwarded = Forwarded { broker, peer, frame, received_at };
+    let forwarded = Forwarded {
+        broker,
+        peer,
+        frame,
+        received_at,
+    };
     Box::pin(async move {
         let mut response = match forwarded.peer.role {
             ListenerRole::Broker => forwarded.carry_out_anywhere().await,
@@ -62,19 +69,27 @@ pub(crate) fn forward(
 pub(crate) fn forward_request<R: Request>(
     context: &RequestContext<'_>,
     request: &R,
-) -> Result<impl Future<Output = Result<R::Response<'static>, RequestError>> + use<R>, RequestError> {
+) -> Result<impl Future<Output = Result<R::Response<'static>, RequestError>> + use<R>, RequestError>
+{
     let (api, version) = (R::KEY, context.version);
     let mut writer = Writer::new();
     frame::encode_request(&mut writer, request, version, 0, Some(context.client_id))
         .map_err(|error| RequestError::Answer { api, error })?;
     let bytes = writer.into_bytes();
-    let answer = forward(context.broker, context.peer, &bytes[frame::PREFIX_LEN..], context.received_at());
+    let answer = forward(
+        context.broker,
+        context.peer,
+        &bytes[frame::PREFIX_LEN..],
+        context.received_at(),
+    );
     Ok(async move {
         let response = answer.await?;
         let mut reader = Reader::new(&response.bytes[frame::PREFIX_LEN..]);
         let decoded = header::decode_response(&mut reader, api, version)
             .and_then(|_| R::Response::decode(&mut reader, version));
-        Ok(decoded.map_err(|error| RequestError::Body { api, error })?.into_static())
+        Ok(decoded
+            .map_err(|error| RequestError::Body { api, error })?
+            .into_static())
     })
 }
 
@@ -87,11 +102,19 @@ pub(crate) fn carry_out(
 ) -> CarriedOut {
     let (broker, peer, frame) = (broker.clone(), peer.clone(), frame.to_vec());
     Box::pin(async move {
-        let (api, _) = header::decode_request(&mut Reader::new(&frame)).map_err(RequestError::Header)?;
+        let (api, _) =
+            header::decode_request(&mut Reader::new(&frame)).map_err(RequestError::Header)?;
         if !dispatch::is_by_controller(api) {
             return Err(RequestError::NotServed(api));
         }
-        Forwarded { broker, peer, frame, received_at }.carry_out_here().await
+        Forwarded {
+            broker,
+            peer,
+            frame,
+            received_at,
+        }
+        .carry_out_here()
+        .await
     })
 }
 
@@ -120,7 +143,11 @@ impl Forwarded {
                 false => self.try_there(&controller, deadline).await.transpose(),
             }
         };
-        let answer = self.broker.controller_client().until_controller_answers(deadline, attempt).await;
+        let answer = self
+            .broker
+            .controller_client()
+            .until_controller_answers(deadline, attempt)
+            .await;
         answer.unwrap_or_else(|| self.refuse(ErrorCode::REQUEST_TIMED_OUT))
     }
 
@@ -162,21 +189,30 @@ impl Forwarded {
             }
         };
         match answer.error_code {
-            ErrorCode::NONE => self.unwrap(answer.response_data.as_deref().unwrap_or_default()).map(Some),
+            ErrorCode::NONE => self
+                .unwrap(answer.response_data.as_deref().unwrap_or_default())
+                .map(Some),
             ErrorCode::NOT_CONTROLLER => Ok(None),
             ErrorCode::UNSUPPORTED_VERSION => {
                 let (api, version) = self.api()?;
                 Err(RequestError::UnsupportedVersion { api, version })
             }
             error_code => {
-                tracing::warn!("controller {} refuses an envelope: {error_code}", controller.node_id);
+                tracing::warn!(
+                    "controller {} refuses an envelope: {error_code}",
+                    controller.node_id
+                );
                 self.refuse(ErrorCode::UNKNOWN_SERVER_ERROR).map(Some)
             }
         }
     }
 
     fn envelope(&self) -> Result<EnvelopeRequest<'_>, RequestError> {
-        let client = match self.broker.security().forwarded_address(&self.peer, self.api()?.0) {
+        let client = match self
+            .broker
+            .security()
+            .forwarded_address(&self.peer, self.api()?.0)
+        {
             IpAddr::V4(ip) => ip.octets().to_vec(),
             IpAddr::V6(ip) => ip.octets().to_vec(),
         };
@@ -202,7 +238,13 @@ impl Forwarded {
     }
 
     fn refuse(&self, error_code: ErrorCode) -> Result<Response, RequestError> {
-        match dispatch::refuse(&self.broker, &self.peer, &self.frame, self.received_at, error_code)? {
+        match dispatch::refuse(
+            &self.broker,
+            &self.peer,
+            &self.frame,
+            self.received_at,
+            error_code,
+        )? {
             Outcome::Respond(response) => Ok(response),
             _ => Err(RequestError::NotController),
         }
@@ -217,6 +259,8 @@ impl Forwarded {
 
 /// Encodes the client that asks.
 fn principal(peer: &Peer) -> Result<Vec<u8>, RequestError> {
-    forwarded::encode(&peer.session.client())
-        .map_err(|error| RequestError::Answer { api: ApiKey::Envelope, error })
+    forwarded::encode(&peer.session.client()).map_err(|error| RequestError::Answer {
+        api: ApiKey::Envelope,
+        error,
+    })
 }

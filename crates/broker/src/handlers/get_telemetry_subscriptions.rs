@@ -1,6 +1,8 @@
 //! GetTelemetrySubscriptions v0: the metrics that a client is to push, and its instance id (KIP-714).
 
-use klamm_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
+use klamm_protocol::messages::{
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
+};
 use klamm_protocol::{Reader, Uuid};
 use klamm_records::Compression;
 
@@ -8,14 +10,22 @@ use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
 /// In Kafka's order of preference.
-const CODECS: [Compression; 4] =
-    [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
+const CODECS: [Compression; 4] = [
+    Compression::Zstd,
+    Compression::Lz4,
+    Compression::Gzip,
+    Compression::Snappy,
+];
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: GetTelemetrySubscriptionsRequest = context.decode(&mut body)?;
     let known = Some(request.client_instance_id).filter(|id| !id.is_zero());
     let client_instance_id = known.unwrap_or_else(|| Uuid::from_u128(context.broker.random_u128()));
-    let subscription = context.broker.metrics().clients().subscription(&context.pusher(), client_instance_id);
+    let subscription = context
+        .broker
+        .metrics()
+        .clients()
+        .subscription(&context.pusher(), client_instance_id);
     context.respond(&GetTelemetrySubscriptionsResponse {
         client_instance_id,
         subscription_id: subscription.id(),

@@ -9,8 +9,10 @@ macro_rules! describe_groups {
         let protocol = $crate::coordinators::group_protocols::GroupProtocol::$protocol;
         let is_off = protocol.refusal($context.broker).is_some();
         let describe = |group_id: &str| {
-            let (broker, resource) =
-                ($context.broker, $crate::security::authorization::Resource::Group(group_id));
+            let (broker, resource) = (
+                $context.broker,
+                $crate::security::authorization::Resource::Group(group_id),
+            );
             let refused = |error_code, message: Option<&'static str>| DescribedGroup {
                 error_code,
                 error_message: message.map(Into::into),
@@ -20,7 +22,9 @@ macro_rules! describe_groups {
             if is_off {
                 return refused(klamm_protocol::ErrorCode::UNSUPPORTED_VERSION, None);
             }
-            if let Err(error_code) = $context.check(klamm_security::acl::Operation::Describe, resource) {
+            if let Err(error_code) =
+                $context.check(klamm_security::acl::Operation::Describe, resource)
+            {
                 return refused(error_code, None);
             }
             if group_id.is_empty() {
@@ -29,16 +33,27 @@ macro_rules! describe_groups {
             let mut group = broker
                 .coordinators()
                 .groups()
-                .read(broker.coordinators().group_partition(group_id), |it| it.$describe(group_id));
+                .read(broker.coordinators().group_partition(group_id), |it| {
+                    it.$describe(group_id)
+                });
             if let Err(error_code) = $context.check_visible($topics(&group)) {
-                return refused(error_code, Some("the group uses topics that the client may not describe"));
+                return refused(
+                    error_code,
+                    Some("the group uses topics that the client may not describe"),
+                );
             }
             let is_asked = $request.include_authorized_operations && !group.error_code.is_error();
             group.authorized_operations =
-                broker.security().operations_if_asked($context.peer, is_asked, resource);
+                broker
+                    .security()
+                    .operations_if_asked($context.peer, is_asked, resource);
             group
         };
-        $request.group_ids.iter().map(|group_id| describe(group_id)).collect()
+        $request
+            .group_ids
+            .iter()
+            .map(|group_id| describe(group_id))
+            .collect()
     }};
 }
 

@@ -57,7 +57,11 @@ impl OwnedCaller {
             client_host: &self.client_host,
             now: moment(broker.environment()),
         };
-        broker.coordinators().groups().call(&caller, broker.coordinators().group_partition(group_id), input)
+        broker.coordinators().groups().call(
+            &caller,
+            broker.coordinators().group_partition(group_id),
+            input,
+        )
     }
 }
 

@@ -21,7 +21,9 @@ type Handle = fn(&Arc<Broker>, &Arc<Peer>, &[u8], Instant) -> HandlerResult;
 /// Whether a request of this size is heavy, whatever it holds.
 pub(super) fn is_heavy(broker: &Broker, api: ApiKey, frame_bytes: usize) -> bool {
     match api {
-        ApiKey::Produce | ApiKey::Fetch | ApiKey::MirrorWrite => frame_bytes > LIGHT_RECORDS_BYTES_MAX,
+        ApiKey::Produce | ApiKey::Fetch | ApiKey::MirrorWrite => {
+            frame_bytes > LIGHT_RECORDS_BYTES_MAX
+        }
         // Their answers grow with the node's partitions, connections or users.
         ApiKey::DescribeNode | ApiKey::DescribeScramKeys => true,
         // It reads logs.
@@ -55,6 +57,9 @@ pub(super) fn run(
         };
         let _ = respond.send(answer);
     };
-    broker.environment().executors.spawn_heavy(Box::new(move || Box::pin(task())));
+    broker
+        .environment()
+        .executors
+        .spawn_heavy(Box::new(move || Box::pin(task())));
     Box::pin(async move { response.await.unwrap_or(Err(RequestError::Stopping)) })
 }

@@ -22,5 +22,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Ok(ms) if hold.begin(Duration::from_millis(ms), Instant::now()) => ErrorCode::NONE,
         Ok(_) => ErrorCode::THROTTLING_QUOTA_EXCEEDED,
     };
-    context.respond(&HoldCommitsResponse { error_code, ..Default::default() })
+    context.respond(&HoldCommitsResponse {
+        error_code,
+        ..Default::default()
+    })
 }

@@ -43,8 +43,15 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
     let order = Order::of(&asked);
     let verdicts = config_changes::judge(context, &asked, validate_only);
     let (resources, answered) = config_changes::part(request.resources, verdicts);
-    let answered: Vec<_> = answered.into_iter().map(|(resource, result)| answer(resource, result)).collect();
-    let left = IncrementalAlterConfigsRequest { resources, validate_only }.into_static();
+    let answered: Vec<_> = answered
+        .into_iter()
+        .map(|(resource, result)| answer(resource, result))
+        .collect();
+    let left = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only,
+    }
+    .into_static();
     let others = match left.resources.is_empty() {
         true => None,
         false => Some(forwarding::forward_request(context, &left)?),
@@ -55,16 +62,21 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
             None => IncrementalAlterConfigsResponse::default(),
         };
         response.responses.extend(answered);
-        response.responses.sort_by_key(|result| order.position(result.resource_type, &result.resource_name));
+        response
+            .responses
+            .sort_by_key(|result| order.position(result.resource_type, &result.resource_name));
         Ok(response)
     })
 }
 
 fn asked<'r>(resource: &'r AlterConfigsResource<'_>) -> Asked<'r> {
-    let changes = resource
-        .configs
-        .iter()
-        .map(|config| (&*config.name, config.config_operation, config.value.as_deref()));
+    let changes = resource.configs.iter().map(|config| {
+        (
+            &*config.name,
+            config.config_operation,
+            config.value.as_deref(),
+        )
+    });
     Asked {
         resource_type: resource.resource_type,
         resource_name: &resource.resource_name,
@@ -91,6 +103,11 @@ pub(crate) fn refuse(
 ) -> HandlerResult {
     let request: IncrementalAlterConfigsRequest<'_> = context.decode(&mut body)?;
     let resources = request.resources.into_iter();
-    let responses = resources.map(|resource| answer(resource, (error_code, None))).collect();
-    context.respond(&IncrementalAlterConfigsResponse { responses, ..Default::default() })
+    let responses = resources
+        .map(|resource| answer(resource, (error_code, None)))
+        .collect();
+    context.respond(&IncrementalAlterConfigsResponse {
+        responses,
+        ..Default::default()
+    })
 }

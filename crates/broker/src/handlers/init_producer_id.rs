@@ -25,11 +25,15 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context.respond(&refusal(ErrorCode::INVALID_REQUEST));
     }
     let (broker, version) = (context.broker.clone(), context.version);
-    let (user, client_id) = (context.peer.session.client().principal.name.clone(), context.client_id);
+    let (user, client_id) = (
+        context.peer.session.client().principal.name.clone(),
+        context.client_id,
+    );
     let taker = [shortened(&user).to_owned(), shortened(client_id).to_owned()];
     if request.transactional_id.is_some() {
         let request = request.into_static();
-        return context.respond_after(async move { transactional(&broker, &taker, &request, version).await });
+        return context
+            .respond_after(async move { transactional(&broker, &taker, &request, version).await });
     }
     if let Err(error_code) = count_id(&broker, &taker) {
         return context.respond(&refusal(error_code));
@@ -38,17 +42,26 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context.respond(&granted(producer_id, 0));
     }
     context.respond_later(async move {
-        Ok(match broker.coordinators().producer_ids().take_or_allocate(broker.controller_client()).await {
-            Ok(producer_id) => granted(producer_id, 0),
-            Err(error_code) => refusal(error_code),
-        })
+        Ok(
+            match broker
+                .coordinators()
+                .producer_ids()
+                .take_or_allocate(broker.controller_client())
+                .await
+            {
+                Ok(producer_id) => granted(producer_id, 0),
+                Err(error_code) => refusal(error_code),
+            },
+        )
     })
 }
 
 /// Counts a new id for a user and a client id. Refuses one beyond `klamm.producer.ids.per.hour.max`.
 fn count_id(broker: &Broker, [user, client_id]: &[String; 2]) -> Result<(), ErrorCode> {
-    let (limit, now_ms) =
-        (broker.config().klamm_producer_ids_per_hour_max, broker.environment().clock.monotonic_ms());
+    let (limit, now_ms) = (
+        broker.config().klamm_producer_ids_per_hour_max,
+        broker.environment().clock.monotonic_ms(),
+    );
     broker.coordinators().producer_id_takers().take(user, client_id, limit, now_ms).map_err(|too_many| {
         if too_many.is_first {
             let text = format!(
@@ -63,7 +76,11 @@ fn count_id(broker: &Broker, [user, client_id]: &[String; 2]) -> Result<(), Erro
 
 async fn new_id(broker: &Broker, taker: &[String; 2]) -> Result<i64, ErrorCode> {
     count_id(broker, taker)?;
-    broker.coordinators().producer_ids().take_or_allocate(broker.controller_client()).await
+    broker
+        .coordinators()
+        .producer_ids()
+        .take_or_allocate(broker.controller_client())
+        .await
 }
 
 async fn transactional(
@@ -73,7 +90,9 @@ async fn transactional(
     version: i16,
 ) -> Result<InitProducerIdResponse, RequestError> {
     let transactional_id = request.transactional_id.as_deref().unwrap_or_default();
-    let partition = broker.coordinators().transaction_partition(transactional_id);
+    let partition = broker
+        .coordinators()
+        .transaction_partition(transactional_id);
     let transactions = broker.coordinators().transactions();
     let unused_producer_id =
         match transactions.read(partition, |shard| shard.wants_producer_id(transactional_id)) {
@@ -88,11 +107,14 @@ async fn transactional(
         timeout_ms: request.transaction_timeout_ms,
         enable_two_phase_commit: request.enable2_pc,
         keep_prepared: request.keep_prepared_txn,
-        expected: (request.producer_id != -1).then_some((request.producer_id, request.producer_epoch)),
+        expected: (request.producer_id != -1)
+            .then_some((request.producer_id, request.producer_epoch)),
         unused_producer_id,
     };
     let now = moment(broker.environment());
-    let reply = transactions.call(now, partition, |shard, context| shard.init_producer_id(context, &init));
+    let reply = transactions.call(now, partition, |shard, context| {
+        shard.init_producer_id(context, &init)
+    });
     match markers::wait(reply).await.ok_or(RequestError::Stopping)? {
         TransactionResponse::Producer(Ok((producer_id, epoch))) => Ok(granted(producer_id, epoch)),
         other => {
@@ -103,7 +125,11 @@ async fn transactional(
 }
 
 fn granted(producer_id: i64, producer_epoch: i16) -> InitProducerIdResponse {
-    InitProducerIdResponse { producer_id, producer_epoch, ..InitProducerIdResponse::default() }
+    InitProducerIdResponse {
+        producer_id,
+        producer_epoch,
+        ..InitProducerIdResponse::default()
+    }
 }
 
 fn refusal(error_code: ErrorCode) -> InitProducerIdResponse {

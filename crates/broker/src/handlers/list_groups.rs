@@ -10,17 +10,30 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ListGroupsRequest<'_> = context.decode(&mut body)?;
-    let listed = context.broker.coordinators().groups().read_all(|shard| shard.list_groups(&request));
+    let listed = context
+        .broker
+        .coordinators()
+        .groups()
+        .read_all(|shard| shard.list_groups(&request));
     context.respond(&match listed {
         Ok(groups) => {
             let may = |resource: Resource<'_>| {
-                context.broker.security().may_see(context.peer, Operation::Describe, resource)
+                context
+                    .broker
+                    .security()
+                    .may_see(context.peer, Operation::Describe, resource)
             };
             let sees_all = may(Resource::Cluster);
             let groups = groups.into_iter().flatten();
             let seen = groups.filter(|group| sees_all || may(Resource::Group(&group.group_id)));
-            ListGroupsResponse { groups: seen.collect(), ..Default::default() }
+            ListGroupsResponse {
+                groups: seen.collect(),
+                ..Default::default()
+            }
         }
-        Err(error_code) => ListGroupsResponse { error_code, ..Default::default() },
+        Err(error_code) => ListGroupsResponse {
+            error_code,
+            ..Default::default()
+        },
     })
 }

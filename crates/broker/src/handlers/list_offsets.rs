@@ -52,12 +52,36 @@ struct Special {
 }
 
 const SPECIALS: &[Special] = &[
-    Special { timestamp: LATEST, since: 0, find: latest },
-    Special { timestamp: EARLIEST, since: 0, find: earliest },
-    Special { timestamp: MAX_TIMESTAMP, since: 7, find: max_timestamp },
-    Special { timestamp: -4, since: 8, find: earliest_local },
-    Special { timestamp: LATEST_TIERED, since: 9, find: nothing_tiered },
-    Special { timestamp: EARLIEST_PENDING_UPLOAD, since: 11, find: nothing_tiered },
+    Special {
+        timestamp: LATEST,
+        since: 0,
+        find: latest,
+    },
+    Special {
+        timestamp: EARLIEST,
+        since: 0,
+        find: earliest,
+    },
+    Special {
+        timestamp: MAX_TIMESTAMP,
+        since: 7,
+        find: max_timestamp,
+    },
+    Special {
+        timestamp: -4,
+        since: 8,
+        find: earliest_local,
+    },
+    Special {
+        timestamp: LATEST_TIERED,
+        since: 9,
+        find: nothing_tiered,
+    },
+    Special {
+        timestamp: EARLIEST_PENDING_UPLOAD,
+        since: 11,
+        find: nothing_tiered,
+    },
 ];
 
 /// An offset with its time and leader epoch, each −1 where it has none.
@@ -68,15 +92,24 @@ struct Found {
 }
 
 impl Found {
-    const NONE: Self = Self { timestamp: -1, offset: -1, leader_epoch: -1 };
+    const NONE: Self = Self {
+        timestamp: -1,
+        offset: -1,
+        leader_epoch: -1,
+    };
 }
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ListOffsetsRequest<'_> = context.decode(&mut body)?;
-    let mut times = request.topics.iter().flat_map(|topic| &topic.partitions).map(|asked| asked.timestamp);
+    let mut times = request
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|asked| asked.timestamp);
     context.leave_worker_if(times.any(|timestamp| offset_in_question(timestamp).is_some()))?;
     let asker = Asker {
-        view: (request.replica_id == CONSUMER).then(|| Isolation::from_wire(request.isolation_level)),
+        view: (request.replica_id == CONSUMER)
+            .then(|| Isolation::from_wire(request.isolation_level)),
         needs_leader: request.replica_id != DEBUGGER,
         version: context.version,
     };
@@ -104,23 +137,44 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 };
                 if may_be_remote && partition.config().remote_storage_enable {
                     let place = (response.topics.len(), partitions.len());
-                    searches.push(TierSearch { place, partition, timestamp, view: asker.view });
+                    searches.push(TierSearch {
+                        place,
+                        partition,
+                        timestamp,
+                        view: asker.view,
+                    });
                 }
                 Ok(found)
             });
             partitions.push(answer(asked.partition_index, found, context.version));
         }
-        response.topics.push(ListOffsetsTopicResponse { name: topic.name.to_string().into(), partitions });
+        response.topics.push(ListOffsetsTopicResponse {
+            name: topic.name.to_string().into(),
+            partitions,
+        });
     }
     if searches.is_empty() {
         return context.respond(&response);
     }
     let (broker, timeout_ms) = (context.broker.clone(), request.timeout_ms);
     context.respond_later(async move {
-        let found =
-            join_all(searches.iter().map(|search| search.run(broker.tier().cloned(), timeout_ms))).await;
-        for (TierSearch { place: (topic, at), partition, .. }, found) in searches.iter().zip(found) {
-            response.topics[*topic].partitions[*at] = answer(partition.index(), found, asker.version);
+        let found = join_all(
+            searches
+                .iter()
+                .map(|search| search.run(broker.tier().cloned(), timeout_ms)),
+        )
+        .await;
+        for (
+            TierSearch {
+                place: (topic, at),
+                partition,
+                ..
+            },
+            found,
+        ) in searches.iter().zip(found)
+        {
+            response.topics[*topic].partitions[*at] =
+                answer(partition.index(), found, asker.version);
         }
         Ok(response)
     })
@@ -138,13 +192,22 @@ struct TierSearch {
 impl TierSearch {
     async fn run(&self, tier: Option<Tier>, timeout_ms: i32) -> Result<Found, ErrorCode> {
         let tier = tier.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
-        let timeout_ms =
-            if timeout_ms > 0 { timeout_ms.into() } else { tier.config().list_offsets_timeout_ms };
-        let found = tokio::time::timeout(Duration::from_millis(timeout_ms as u64), self.find(&tier)).await;
-        found.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?.unwrap_or_else(|error| {
-            tracing::warn!("{}: cannot look up an offset in tiered storage: {error}", self.partition.name());
-            Err(ErrorCode::KAFKA_STORAGE_ERROR)
-        })
+        let timeout_ms = if timeout_ms > 0 {
+            timeout_ms.into()
+        } else {
+            tier.config().list_offsets_timeout_ms
+        };
+        let found =
+            tokio::time::timeout(Duration::from_millis(timeout_ms as u64), self.find(&tier)).await;
+        found
+            .map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?
+            .unwrap_or_else(|error| {
+                tracing::warn!(
+                    "{}: cannot look up an offset in tiered storage: {error}",
+                    self.partition.name()
+                );
+                Err(ErrorCode::KAFKA_STORAGE_ERROR)
+            })
     }
 
     async fn find(&self, tier: &Tier) -> Result<Result<Found, ErrorCode>, TierError> {
@@ -153,8 +216,16 @@ impl TierSearch {
             EARLIEST => Ok(at_offset(&log, tier.log_start_offset(partition).await?)),
             EARLIEST_PENDING_UPLOAD => Ok(at_offset(&log, tier.copied_to(partition).await?)),
             LATEST_TIERED => Ok(at_offset(&log, tier.last_copied(partition).await?)),
-            MAX_TIMESTAMP => visible(&log, Ok(tier.max_timestamp_record(partition).await?), self.view),
-            time => visible(&log, Ok(tier.offset_for_timestamp(partition, time).await?), self.view),
+            MAX_TIMESTAMP => visible(
+                &log,
+                Ok(tier.max_timestamp_record(partition).await?),
+                self.view,
+            ),
+            time => visible(
+                &log,
+                Ok(tier.offset_for_timestamp(partition, time).await?),
+                self.view,
+            ),
         })
     }
 }
@@ -162,10 +233,12 @@ impl TierSearch {
 /// Partitions that the request names more than once.
 fn duplicates<'r>(request: &'r ListOffsetsRequest<'_>) -> HashSet<(&'r str, i32)> {
     let mut seen = HashSet::new();
-    let all = request
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|partition| (&*topic.name, partition.partition_index)));
+    let all = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|partition| (&*topic.name, partition.partition_index))
+    });
     all.filter(|partition| !seen.insert(*partition)).collect()
 }
 
@@ -176,7 +249,11 @@ struct Asker {
     version: i16,
 }
 
-fn find(partition: &Partition, asked: &ListOffsetsPartition, asker: &Asker) -> Result<Found, ErrorCode> {
+fn find(
+    partition: &Partition,
+    asked: &ListOffsetsPartition,
+    asker: &Asker,
+) -> Result<Found, ErrorCode> {
     match asker.needs_leader {
         true => partition.check_leader(asked.current_leader_epoch)?,
         false => partition.check_replica(asked.current_leader_epoch)?,
@@ -189,11 +266,19 @@ fn find(partition: &Partition, asked: &ListOffsetsPartition, asker: &Asker) -> R
     };
     if asked.timestamp >= 0 {
         let found = at_time(&log, asked.timestamp, asker.view)?;
-        return if found.offset < 0 && !end_is_known { Err(not_available) } else { Ok(found) };
+        return if found.offset < 0 && !end_is_known {
+            Err(not_available)
+        } else {
+            Ok(found)
+        };
     }
     if let Some(offset) = offset_in_question(asked.timestamp) {
         let (offset, timestamp) = partition.first_waiting_batch(offset).ok_or(not_available)?;
-        return Ok(Found { timestamp, offset, leader_epoch: -1 });
+        return Ok(Found {
+            timestamp,
+            offset,
+            leader_epoch: -1,
+        });
     }
     let special = SPECIALS
         .iter()
@@ -216,12 +301,20 @@ fn visible_end(log: &Log, view: View) -> i64 {
 
 fn latest(log: &Log, view: View) -> Result<Found, ErrorCode> {
     let leader_epoch = log.latest_epoch().unwrap_or(-1);
-    Ok(Found { timestamp: -1, offset: visible_end(log, view), leader_epoch })
+    Ok(Found {
+        timestamp: -1,
+        offset: visible_end(log, view),
+        leader_epoch,
+    })
 }
 
 fn earliest(log: &Log, _: View) -> Result<Found, ErrorCode> {
     let leader_epoch = log.earliest_epoch().unwrap_or(-1);
-    Ok(Found { timestamp: -1, offset: log.log_start_offset(), leader_epoch })
+    Ok(Found {
+        timestamp: -1,
+        offset: log.log_start_offset(),
+        leader_epoch,
+    })
 }
 
 fn max_timestamp(log: &Log, view: View) -> Result<Found, ErrorCode> {
@@ -234,7 +327,11 @@ fn earliest_local(log: &Log, _: View) -> Result<Found, ErrorCode> {
 }
 
 fn at_offset(log: &Log, offset: i64) -> Found {
-    Found { timestamp: -1, offset, leader_epoch: log.epoch_for_offset(offset).unwrap_or(-1) }
+    Found {
+        timestamp: -1,
+        offset,
+        leader_epoch: log.epoch_for_offset(offset).unwrap_or(-1),
+    }
 }
 
 /// The answer for a topic that is not tiered.
@@ -280,6 +377,10 @@ fn answer(
         error_code,
         timestamp: found.timestamp,
         offset: found.offset,
-        leader_epoch: if version >= LEADER_EPOCH_SINCE { found.leader_epoch } else { -1 },
+        leader_epoch: if version >= LEADER_EPOCH_SINCE {
+            found.leader_epoch
+        } else {
+            -1
+        },
     }
 }

@@ -1,7 +1,9 @@
 //! ListPartitionReassignments v0: the moves under way.
 
 use klamm_controller::Decision;
-use klamm_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
+use klamm_protocol::messages::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
 use klamm_protocol::{ErrorCode, Reader};
 
 use crate::requests::RequestContext;
@@ -12,10 +14,20 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request = request.into_static();
     context.decide(move |controller, _| {
         let response = controller.list_partition_reassignments(&request);
-        Decision { records: Vec::new(), response }
+        Decision {
+            records: Vec::new(),
+            response,
+        }
     })
 }
 
-pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
-    context.respond(&ListPartitionReassignmentsResponse { error_code, ..Default::default() })
+pub(crate) fn refuse(
+    context: &RequestContext<'_>,
+    _: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
+    context.respond(&ListPartitionReassignmentsResponse {
+        error_code,
+        ..Default::default()
+    })
 }

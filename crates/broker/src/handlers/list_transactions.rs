@@ -6,7 +6,9 @@ use std::collections::HashSet;
 use klamm_coordinator::re2::TopicPattern;
 use klamm_coordinator::{ListedTransaction, TransactionShard, TransactionState as State};
 use klamm_protocol::messages::ListTransactionsRequest;
-use klamm_protocol::messages::list_transactions_response::{ListTransactionsResponse, TransactionState};
+use klamm_protocol::messages::list_transactions_response::{
+    ListTransactionsResponse, TransactionState,
+};
 use klamm_protocol::{ErrorCode, Reader};
 
 use crate::requests::RequestContext;
@@ -18,24 +20,40 @@ const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ListTransactionsRequest<'_> = context.decode(&mut body)?;
-    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    let pattern = request
+        .transactional_id_pattern
+        .as_deref()
+        .filter(|pattern| !pattern.is_empty());
     context.leave_worker_if(pattern.is_some())?;
     let pattern = match pattern.map(TopicPattern::new).transpose() {
         Ok(pattern) => pattern,
         Err(_) => return context.respond(&refusal(ErrorCode::INVALID_REGULAR_EXPRESSION)),
     };
     let filter = Filter::new(&request, context.now_ms);
-    let listed = context.broker.coordinators().transactions().read_all(|shard| filter.list(shard));
-    let may_know =
-        |state: &TransactionState<'_>| context.may_list(Resource::TransactionalId(&state.transactional_id));
+    let listed = context
+        .broker
+        .coordinators()
+        .transactions()
+        .read_all(|shard| filter.list(shard));
+    let may_know = |state: &TransactionState<'_>| {
+        context.may_list(Resource::TransactionalId(&state.transactional_id))
+    };
     // A pattern can be slow, so it is matched outside the locks of the shards.
-    let matches =
-        |state: &TransactionState<'_>| pattern.as_ref().is_none_or(|it| it.matches(&state.transactional_id));
+    let matches = |state: &TransactionState<'_>| {
+        pattern
+            .as_ref()
+            .is_none_or(|it| it.matches(&state.transactional_id))
+    };
     let unknown = request.state_filters.iter().filter(|name| !is_state(name));
     context.respond(&match listed {
         Ok(lists) => ListTransactionsResponse {
             unknown_state_filters: unknown.cloned().collect(),
-            transaction_states: lists.into_iter().flatten().filter(may_know).filter(matches).collect(),
+            transaction_states: lists
+                .into_iter()
+                .flatten()
+                .filter(may_know)
+                .filter(matches)
+                .collect(),
             ..ListTransactionsResponse::default()
         },
         Err(error_code) => refusal(error_code),
@@ -43,7 +61,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 fn refusal(error_code: ErrorCode) -> ListTransactionsResponse<'static> {
-    ListTransactionsResponse { error_code, ..ListTransactionsResponse::default() }
+    ListTransactionsResponse {
+        error_code,
+        ..ListTransactionsResponse::default()
+    }
 }
 
 fn is_state(name: &str) -> bool {
@@ -61,7 +82,12 @@ impl<'r> Filter<'r> {
     fn new(request: &'r ListTransactionsRequest<'_>, now_ms: i64) -> Self {
         let producers = request.producer_id_filters.iter().copied().collect();
         let states = request.state_filters.iter().map(|name| &**name).collect();
-        Self { producers, states, duration_ms: request.duration_filter, now_ms }
+        Self {
+            producers,
+            states,
+            duration_ms: request.duration_filter,
+            now_ms,
+        }
     }
 
     fn list(&self, shard: &TransactionShard) -> Result<Vec<TransactionState<'static>>, ErrorCode> {
@@ -75,7 +101,12 @@ impl<'r> Filter<'r> {
     }
 
     fn takes(&self, listed: &ListedTransaction<'_>) -> bool {
-        let Self { producers, states, duration_ms, now_ms } = self;
+        let Self {
+            producers,
+            states,
+            duration_ms,
+            now_ms,
+        } = self;
         let is_long = *duration_ms < 0 || now_ms - listed.start_ms > *duration_ms;
         (producers.is_empty() || producers.contains(&listed.producer_id))
             && (states.is_empty() || states.contains(listed.state.name()))

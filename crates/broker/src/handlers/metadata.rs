@@ -37,26 +37,38 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     keep_each_once(&mut request);
     // franz-go acts on an answer for five seconds. Other clients ask again at once, and their Produce and Fetch
     // requests would queue behind an answer that waits.
-    let asks_for_brokers_only = context.version > 0 && request.topics.as_ref().is_some_and(Vec::is_empty);
+    let asks_for_brokers_only =
+        context.version > 0 && request.topics.as_ref().is_some_and(Vec::is_empty);
     let needs_lasting_leaders = context.peer.is_franz_go() && !asks_for_brokers_only;
     // The refusal ends after a while, since a client may know no other broker.
     if needs_lasting_leaders && context.broker.is_newly_cut_off() {
         return Err(RequestError::CutOff);
     }
     let missing = topics_to_create(context, &request);
-    let names_any = |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, &request, leaders);
+    let names_any =
+        |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, &request, leaders);
     let names_lost_leader = context.broker.replicas().names_lost_leader(names_any);
     let names_doubted_leader =
         needs_lasting_leaders && context.broker.replicas().names_doubted_leader(names_any);
     if missing.is_empty() && !names_lost_leader && !names_doubted_leader {
-        return context.respond(&answer(context.broker, context.peer, context.version, &request));
+        return context.respond(&answer(
+            context.broker,
+            context.peer,
+            context.version,
+            &request,
+        ));
     }
-    let (broker, peer, responder) = (context.broker.clone(), context.peer.clone(), context.responder());
+    let (broker, peer, responder) = (
+        context.broker.clone(),
+        context.peer.clone(),
+        context.responder(),
+    );
     let request = request.into_static();
     if missing.is_empty() {
         return Ok(Outcome::Later(Box::pin(async move {
-            let names_any =
-                |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, &request, leaders);
+            let names_any = |image: &MetadataImage, leaders: &BTreeSet<i32>| {
+                is_led_by(image, &request, leaders)
+            };
             if names_doubted_leader {
                 broker.replicas().wait_out_doubts(names_any).await;
             }
@@ -65,7 +77,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         })));
     }
     Ok(Outcome::BlocksConnection(Box::pin(async move {
-        broker.coordinators().create_topics_automatically(missing).await;
+        broker
+            .coordinators()
+            .create_topics_automatically(missing)
+            .await;
         responder.encode(&answer(&broker, &peer, responder.version, &request))
     })))
 }
@@ -74,7 +89,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 /// errors.
 fn refuse(version: i16, request: &MetadataRequest<'_>) -> Option<MetadataResponse<'static>> {
     let topics = request.topics.as_ref().filter(|_| version < BY_ID_SINCE)?;
-    let is_wrong = |topic: &MetadataRequestTopic<'_>| topic.name.is_none() || !topic.topic_id.is_zero();
+    let is_wrong =
+        |topic: &MetadataRequestTopic<'_>| topic.name.is_none() || !topic.topic_id.is_zero();
     if !topics.iter().any(is_wrong) {
         return None;
     }
@@ -82,13 +98,18 @@ fn refuse(version: i16, request: &MetadataRequest<'_>) -> Option<MetadataRespons
         let name = topic.name.as_deref().unwrap_or_default();
         missing_topic(ErrorCode::INVALID_REQUEST, Some(name), topic.topic_id)
     });
-    Some(MetadataResponse { topics: refused.collect(), ..MetadataResponse::default() })
+    Some(MetadataResponse {
+        topics: refused.collect(),
+        ..MetadataResponse::default()
+    })
 }
 
 /// Answers hold each topic once, however often it is asked for. Where any is named by id, those without an id
 /// are left out.
 fn keep_each_once(request: &mut MetadataRequest<'_>) {
-    let Some(topics) = &mut request.topics else { return };
+    let Some(topics) = &mut request.topics else {
+        return;
+    };
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_zero());
     let mut seen = HashSet::new();
     topics.retain_mut(|topic| {
@@ -105,24 +126,48 @@ fn topics_to_create(context: &RequestContext<'_>, request: &MetadataRequest<'_>)
         return Vec::new();
     }
     let image = context.broker.image();
-    let names = request.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
+    let names = request
+        .topics
+        .iter()
+        .flatten()
+        .filter_map(|topic| topic.name.as_deref());
     let may = |operation, resource: Resource<'_>| {
-        context.broker.security().may_see(context.peer, operation, resource)
+        context
+            .broker
+            .security()
+            .may_see(context.peer, operation, resource)
     };
     let may_create = |name: &&str| {
         may(Operation::Describe, Resource::Topic(name))
-            && (may(Operation::Create, Resource::Cluster) || may(Operation::Create, Resource::Topic(name)))
+            && (may(Operation::Create, Resource::Cluster)
+                || may(Operation::Create, Resource::Topic(name)))
     };
-    let missing = names.filter(|name| image.topics.by_name(name).is_none()).filter(may_create);
+    let missing = names
+        .filter(|name| image.topics.by_name(name).is_none())
+        .filter(may_create);
     let creatable = missing.filter(|name| topic_name::reason_invalid(name).is_none());
     // A client over its mutation quota finds the topic missing, and asks again.
-    let (mut mutations, partitions) = (context.mutations(0), context.broker.config().num_partitions.max(1));
-    creatable.filter(|_| mutations.charge(partitions as usize)).map(str::to_owned).collect()
+    let (mut mutations, partitions) = (
+        context.mutations(0),
+        context.broker.config().num_partitions.max(1),
+    );
+    creatable
+        .filter(|_| mutations.charge(partitions as usize))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Whether one of these brokers leads a partition that the request is about.
-fn is_led_by(image: &MetadataImage, request: &MetadataRequest<'_>, leaders: &BTreeSet<i32>) -> bool {
-    let is_led = |topic: &Topic| topic.partitions().any(|(_, partition)| leaders.contains(&partition.leader));
+fn is_led_by(
+    image: &MetadataImage,
+    request: &MetadataRequest<'_>,
+    leaders: &BTreeSet<i32>,
+) -> bool {
+    let is_led = |topic: &Topic| {
+        topic
+            .partitions()
+            .any(|(_, partition)| leaders.contains(&partition.leader))
+    };
     match &request.topics {
         Some(topics) if !topics.is_empty() => topics.iter().any(|wanted| {
             let topic = match &wanted.name {
@@ -144,13 +189,25 @@ fn answer<'r>(
     let image = broker.image();
     let operations = request.include_topic_authorized_operations;
     let creates = request.allow_auto_topic_creation && broker.config().auto_create_topics_enable;
-    let view = View { broker, image: &image, peer, version, operations, creates };
+    let view = View {
+        broker,
+        image: &image,
+        peer,
+        version,
+        operations,
+        creates,
+    };
     let topics = match &request.topics {
-        Some(topics) if !(topics.is_empty() && version == 0) => {
-            topics.iter().map(|topic| view.requested_topic(topic)).collect()
-        }
+        Some(topics) if !(topics.is_empty() && version == 0) => topics
+            .iter()
+            .map(|topic| view.requested_topic(topic))
+            .collect(),
         _ => {
-            let may_see = |name| broker.security().may_see(peer, Operation::Describe, Resource::Topic(name));
+            let may_see = |name| {
+                broker
+                    .security()
+                    .may_see(peer, Operation::Describe, Resource::Topic(name))
+            };
             let seen = image.topics.iter().filter(|topic| may_see(&topic.name));
             seen.map(|topic| view.topic(topic)).collect()
         }
@@ -180,7 +237,9 @@ fn answer<'r>(
 /// Any live broker forwards what a controller must do; different connections are given different ones.
 fn some_broker(brokers: &[MetadataResponseBroker<'_>], peer: &Peer) -> i32 {
     let count = brokers.len().max(1) as u64;
-    brokers.get((peer.connection_id % count) as usize).map_or(-1, |broker| broker.node_id)
+    brokers
+        .get((peer.connection_id % count) as usize)
+        .map_or(-1, |broker| broker.node_id)
 }
 
 /// The image as one client sees it.
@@ -195,8 +254,15 @@ struct View<'v> {
 }
 
 impl View<'_> {
-    fn brokers(&self, is_listed: impl Fn(i32, bool) -> bool) -> Vec<MetadataResponseBroker<'static>> {
-        let listed = self.image.cluster.brokers().filter(|broker| is_listed(broker.id, broker.fenced));
+    fn brokers(
+        &self,
+        is_listed: impl Fn(i32, bool) -> bool,
+    ) -> Vec<MetadataResponseBroker<'static>> {
+        let listed = self
+            .image
+            .cluster
+            .brokers()
+            .filter(|broker| is_listed(broker.id, broker.fenced));
         listed
             .filter_map(|broker| {
                 let endpoint = broker.endpoint(&self.peer.listener)?;
@@ -226,7 +292,10 @@ impl View<'_> {
             Some(name) => match self.image.topics.by_name(name) {
                 Some(topic) => self.topic(topic),
                 None if self.creates
-                    && !self.broker.security().may_create(self.peer, ApiKey::Metadata, name) =>
+                    && !self
+                        .broker
+                        .security()
+                        .may_create(self.peer, ApiKey::Metadata, name) =>
                 {
                     missing_topic(refused, Some(name), Uuid::ZERO)
                 }
@@ -236,7 +305,9 @@ impl View<'_> {
                 },
             },
             None => match self.image.topics.by_id(wanted.topic_id) {
-                Some(topic) if !may_see(&topic.name) => missing_topic(refused, None, wanted.topic_id),
+                Some(topic) if !may_see(&topic.name) => {
+                    missing_topic(refused, None, wanted.topic_id)
+                }
                 Some(topic) => self.topic(topic),
                 None => missing_topic(ErrorCode::UNKNOWN_TOPIC_ID, None, wanted.topic_id),
             },
@@ -244,8 +315,10 @@ impl View<'_> {
     }
 
     fn topic(&self, topic: &Topic) -> MetadataResponseTopic<'static> {
-        let partitions =
-            topic.partitions().map(|(index, partition)| self.partition(index, partition)).collect();
+        let partitions = topic
+            .partitions()
+            .map(|(index, partition)| self.partition(index, partition))
+            .collect();
         MetadataResponseTopic {
             error_code: ErrorCode::NONE,
             name: Some(topic.name.to_string().into()),
@@ -257,12 +330,20 @@ impl View<'_> {
     }
 
     fn authorized_operations(&self, topic: &str) -> i32 {
-        self.broker.security().operations_if_asked(self.peer, self.operations, Resource::Topic(topic))
+        self.broker.security().operations_if_asked(
+            self.peer,
+            self.operations,
+            Resource::Topic(topic),
+        )
     }
 
     fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {
         let error_code = self.leader_error(partition.leader);
-        let leader_id = if error_code == ErrorCode::NONE { partition.leader } else { -1 };
+        let leader_id = if error_code == ErrorCode::NONE {
+            partition.leader
+        } else {
+            -1
+        };
         let answer = MetadataResponsePartition {
             error_code,
             partition_index: index,
@@ -272,12 +353,24 @@ impl View<'_> {
             isr_nodes: partition.isr.to_vec(),
             offline_replicas: self.image.cluster.offline_replicas(partition),
         };
-        if self.version == 0 { self.without_dead_replicas(answer) } else { answer }
+        if self.version == 0 {
+            self.without_dead_replicas(answer)
+        } else {
+            answer
+        }
     }
 
     /// The oldest clients take every replica they are told of for alive.
-    fn without_dead_replicas(&self, mut answer: MetadataResponsePartition) -> MetadataResponsePartition {
-        let is_alive = |id: &i32| self.image.cluster.broker(*id).is_some_and(|broker| !broker.fenced);
+    fn without_dead_replicas(
+        &self,
+        mut answer: MetadataResponsePartition,
+    ) -> MetadataResponsePartition {
+        let is_alive = |id: &i32| {
+            self.image
+                .cluster
+                .broker(*id)
+                .is_some_and(|broker| !broker.fenced)
+        };
         let count = answer.replica_nodes.len() + answer.isr_nodes.len();
         answer.replica_nodes.retain(is_alive);
         answer.isr_nodes.retain(is_alive);
@@ -290,7 +383,8 @@ impl View<'_> {
 
     fn leader_error(&self, leader: i32) -> ErrorCode {
         let registered = self.image.cluster.broker(leader);
-        let Some(broker) = registered.filter(|broker| !broker.fenced && !self.broker.is_shunned(broker.id))
+        let Some(broker) =
+            registered.filter(|broker| !broker.fenced && !self.broker.is_shunned(broker.id))
         else {
             return ErrorCode::LEADER_NOT_AVAILABLE;
         };

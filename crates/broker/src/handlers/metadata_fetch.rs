@@ -29,7 +29,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: WireRequest<'_> = context.decode(&mut body)?;
     let fetch = match checked(context, &request) {
         Ok(fetch) => fetch,
-        Err(error_code) => return context.respond(&WireResponse { error_code, ..WireResponse::default() }),
+        Err(error_code) => {
+            return context.respond(&WireResponse {
+                error_code,
+                ..WireResponse::default()
+            });
+        }
     };
     let fetch = MetadataFetch {
         broker: context.broker.clone(),
@@ -42,7 +47,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     Ok(Outcome::Later(Box::pin(fetch.run())))
 }
 
-fn checked(context: &RequestContext<'_>, request: &WireRequest<'_>) -> Result<FetchRequest, ErrorCode> {
+fn checked(
+    context: &RequestContext<'_>,
+    request: &WireRequest<'_>,
+) -> Result<FetchRequest, ErrorCode> {
     check_cluster_id(request.cluster_id.as_deref(), context.broker.cluster_id())?;
     if context.version < TOPIC_IDS_SINCE || request.max_wait_ms < 0 {
         return Err(ErrorCode::INVALID_REQUEST);
@@ -64,8 +72,11 @@ impl MetadataFetch {
         let mut status = self.broker.controller().replica_status();
         loop {
             let fetch = self.fetch.clone();
-            let asked =
-                self.broker.controller().ask_replica(|reply| ReplicaRequest::Fetch(fetch, reply)).await;
+            let asked = self
+                .broker
+                .controller()
+                .ask_replica(|reply| ReplicaRequest::Fetch(fetch, reply))
+                .await;
             let told = asked.map_err(|_| RequestError::Stopping)?;
             if self.is_complete(&told.answer) || Instant::now() >= self.deadline {
                 return self.respond(told).await;
@@ -94,24 +105,42 @@ impl MetadataFetch {
     }
 
     async fn respond(self, told: Told<FetchReply>) -> Result<Response, RequestError> {
-        let Told { answer: reply, leader, log } = told;
-        let mut response = reply.to_wire(log.log().log_start_offset(), leader.on(&self.listener).as_ref());
+        let Told {
+            answer: reply,
+            leader,
+            log,
+        } = told;
+        let mut response = reply.to_wire(
+            log.log().log_start_offset(),
+            leader.on(&self.listener).as_ref(),
+        );
         let mut slices = Vec::new();
-        let partition = response.responses.first_mut().and_then(|topic| topic.partitions.first_mut());
+        let partition = response
+            .responses
+            .first_mut()
+            .and_then(|topic| topic.partitions.first_mut());
         if let (FetchAnswer::Records { end_offset }, Some(partition)) = (reply.answer, partition) {
             match self.read(&log, end_offset) {
                 Ok(slice) => slices.extend(slice),
                 Err(error_code) => partition.error_code = error_code,
             }
-            partition.records = Some(Records::External(slices.iter().map(|slice| slice.length).sum()));
+            partition.records = Some(Records::External(
+                slices.iter().map(|slice| slice.length).sum(),
+            ));
         }
-        let cold = slices.iter().filter(|slice| !slice.is_cached()).cloned().collect();
+        let cold = slices
+            .iter()
+            .filter(|slice| !slice.is_cached())
+            .cloned()
+            .collect();
         warm(&self.broker, cold).await?;
         self.responder.encode_with_slices(&response, slices)
     }
 
     fn read(&self, log: &MetadataLog, end_offset: i64) -> Result<Option<FileSlice>, ErrorCode> {
-        let slice = log.log().read(self.fetch.offset, end_offset, self.bytes_max, true, None);
+        let slice = log
+            .log()
+            .read(self.fetch.offset, end_offset, self.bytes_max, true, None);
         let slice = slice.map_err(|error| {
             tracing::error!("the metadata log cannot be read for another node: {error}");
             ErrorCode::UNKNOWN_SERVER_ERROR

@@ -48,10 +48,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         unknown.extend(missing);
     }
     if request.topics.is_empty() && !unknown.is_empty() {
-        return context.respond(&OffsetCommitResponse { topics: unknown, ..OffsetCommitResponse::default() });
+        return context.respond(&OffsetCommitResponse {
+            topics: unknown,
+            ..OffsetCommitResponse::default()
+        });
     }
-    let reply =
-        group_reply::call(context, &request.group_id, |shard, caller| shard.offset_commit(caller, &request));
+    let reply = group_reply::call(context, &request.group_id, |shard, caller| {
+        shard.offset_commit(caller, &request)
+    });
     if unknown.is_empty() {
         return group_reply::respond(context, reply);
     }
@@ -59,9 +63,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 /// Fences an exact mirror that missed a promotion: its offsets would set back the groups that failed over.
-fn check_mirror(image: &MetadataImage, topic: &mut OffsetCommitRequestTopic<'_>) -> Result<(), ErrorCode> {
+fn check_mirror(
+    image: &MetadataImage,
+    topic: &mut OffsetCommitRequestTopic<'_>,
+) -> Result<(), ErrorCode> {
     for partition in &mut topic.partitions {
-        let Some(epoch) = mirror_commit::mirror_epoch(partition.committed_leader_epoch) else { continue };
+        let Some(epoch) = mirror_commit::mirror_epoch(partition.committed_leader_epoch) else {
+            continue;
+        };
         if MirrorState::of(image, &topic.name).is_none_or(|state| state.epoch != epoch) {
             return Err(ErrorCode::FENCED_LEADER_EPOCH);
         }
@@ -82,7 +91,9 @@ pub(super) fn may_read(
         true => image.topics.by_id(topic.topic_id).map(|topic| &*topic.name),
         false => Some(&*topic.name),
     };
-    name.map_or(Ok(()), |name| context.check(Operation::Read, Resource::Topic(name)))
+    name.map_or(Ok(()), |name| {
+        context.check(Operation::Read, Resource::Topic(name))
+    })
 }
 
 /// The answer for a topic whose offsets are not stored.
@@ -90,7 +101,11 @@ pub(super) fn refuse_topic(
     topic: &OffsetCommitRequestTopic<'_>,
     error: ErrorCode,
 ) -> OffsetCommitResponseTopic<'static> {
-    let indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
+    let indexes: Vec<i32> = topic
+        .partitions
+        .iter()
+        .map(|partition| partition.partition_index)
+        .collect();
     refused(topic, &indexes, error)
 }
 
@@ -99,11 +114,26 @@ pub(super) fn resolve<'r>(
     image: &MetadataImage,
     by_id: bool,
     mut asked: OffsetCommitRequestTopic<'r>,
-) -> (Option<OffsetCommitRequestTopic<'r>>, Option<OffsetCommitResponseTopic<'static>>) {
-    let topic = if by_id { image.topics.by_id(asked.topic_id) } else { image.topics.by_name(&asked.name) };
+) -> (
+    Option<OffsetCommitRequestTopic<'r>>,
+    Option<OffsetCommitResponseTopic<'static>>,
+) {
+    let topic = if by_id {
+        image.topics.by_id(asked.topic_id)
+    } else {
+        image.topics.by_name(&asked.name)
+    };
     let Some(topic) = topic else {
-        let error = if by_id { ErrorCode::UNKNOWN_TOPIC_ID } else { ErrorCode::UNKNOWN_TOPIC_OR_PARTITION };
-        let indexes: Vec<i32> = asked.partitions.iter().map(|partition| partition.partition_index).collect();
+        let error = if by_id {
+            ErrorCode::UNKNOWN_TOPIC_ID
+        } else {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        };
+        let indexes: Vec<i32> = asked
+            .partitions
+            .iter()
+            .map(|partition| partition.partition_index)
+            .collect();
         return (None, Some(refused(&asked, &indexes, error)));
     };
     if by_id {
@@ -118,8 +148,8 @@ pub(super) fn resolve<'r>(
         })
         .map(|partition| partition.partition_index)
         .collect();
-    let unknown =
-        (!missing.is_empty()).then(|| refused(&asked, &missing, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    let unknown = (!missing.is_empty())
+        .then(|| refused(&asked, &missing, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
     ((!asked.partitions.is_empty()).then_some(asked), unknown)
 }
 
@@ -128,8 +158,12 @@ fn refused(
     indexes: &[i32],
     error_code: ErrorCode,
 ) -> OffsetCommitResponseTopic<'static> {
-    let partitions =
-        indexes.iter().map(|&partition_index| OffsetCommitResponsePartition { partition_index, error_code });
+    let partitions = indexes
+        .iter()
+        .map(|&partition_index| OffsetCommitResponsePartition {
+            partition_index,
+            error_code,
+        });
     OffsetCommitResponseTopic {
         name: asked.name.to_string().into(),
         topic_id: asked.topic_id,
@@ -143,10 +177,17 @@ pub(super) fn refuse(
     error_code: ErrorCode,
 ) -> OffsetCommitResponse<'static> {
     let topics = request.topics.iter().map(|topic| {
-        let indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
+        let indexes: Vec<i32> = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.partition_index)
+            .collect();
         refused(topic, &indexes, error_code)
     });
-    OffsetCommitResponse { topics: topics.collect(), ..OffsetCommitResponse::default() }
+    OffsetCommitResponse {
+        topics: topics.collect(),
+        ..OffsetCommitResponse::default()
+    }
 }
 
 fn respond_with(
@@ -169,11 +210,15 @@ pub(super) fn merge(
     unknown: Vec<OffsetCommitResponseTopic<'static>>,
 ) -> OffsetCommitResponse<'static> {
     let known = response.topics.iter().enumerate().rev();
-    let mut places: HashMap<_, _> =
-        known.map(|(place, topic)| ((topic.name.clone(), topic.topic_id), place)).collect();
+    let mut places: HashMap<_, _> = known
+        .map(|(place, topic)| ((topic.name.clone(), topic.topic_id), place))
+        .collect();
     for topic in unknown {
         let end = response.topics.len();
-        match *places.entry((topic.name.clone(), topic.topic_id)).or_insert(end) {
+        match *places
+            .entry((topic.name.clone(), topic.topic_id))
+            .or_insert(end)
+        {
             place if place < end => response.topics[place].partitions.extend(topic.partitions),
             _ => response.topics.push(topic),
         }

@@ -23,12 +23,15 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .topics
         .iter_mut()
         .filter_map(|topic| {
-            let refusal = context.check(Operation::Read, Resource::Topic(&topic.name)).err();
+            let refusal = context
+                .check(Operation::Read, Resource::Topic(&topic.name))
+                .err();
             take_unknown(&image, topic, refusal)
         })
         .collect();
-    let reply =
-        group_reply::call(context, &request.group_id, |shard, caller| shard.offset_delete(caller, &request));
+    let reply = group_reply::call(context, &request.group_id, |shard, caller| {
+        shard.offset_delete(caller, &request)
+    });
     if unknown.is_empty() {
         return group_reply::respond(context, reply);
     }
@@ -51,9 +54,13 @@ fn take_unknown(
     topic: &mut OffsetDeleteRequestTopic<'_>,
     refusal: Option<ErrorCode>,
 ) -> Option<OffsetDeleteResponseTopic<'static>> {
-    let count = image.topics.by_name(&topic.name).map_or(0, |known| known.partition_count());
-    let is_unknown =
-        |index: i32| refusal.is_some() || usize::try_from(index).map_or(true, |index| index >= count);
+    let count = image
+        .topics
+        .by_name(&topic.name)
+        .map_or(0, |known| known.partition_count());
+    let is_unknown = |index: i32| {
+        refusal.is_some() || usize::try_from(index).map_or(true, |index| index >= count)
+    };
     let unknown: Vec<_> = topic
         .partitions
         .extract_if(.., |partition| is_unknown(partition.partition_index))
@@ -63,13 +70,23 @@ fn take_unknown(
         })
         .collect();
     let name = topic.name.to_string().into();
-    (!unknown.is_empty()).then_some(OffsetDeleteResponseTopic { name, partitions: unknown })
+    (!unknown.is_empty()).then_some(OffsetDeleteResponseTopic {
+        name,
+        partitions: unknown,
+    })
 }
 
 /// Puts the answers for a topic together.
-fn add(response: &mut OffsetDeleteResponse<'static>, unknown: Vec<OffsetDeleteResponseTopic<'static>>) {
+fn add(
+    response: &mut OffsetDeleteResponse<'static>,
+    unknown: Vec<OffsetDeleteResponseTopic<'static>>,
+) {
     for topic in unknown {
-        match response.topics.iter_mut().find(|known| known.name == topic.name) {
+        match response
+            .topics
+            .iter_mut()
+            .find(|known| known.name == topic.name)
+        {
             Some(known) => known.partitions.extend(topic.partitions),
             None => response.topics.push(topic),
         }

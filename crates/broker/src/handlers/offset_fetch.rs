@@ -8,7 +8,9 @@ use std::time::Duration;
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::image::MetadataImage;
 use klamm_protocol::messages::OffsetFetchRequest;
-use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use klamm_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use klamm_protocol::messages::offset_fetch_response::{
     OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
@@ -39,12 +41,19 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: OffsetFetchRequest<'_> = context.decode(&mut body)?;
     let require_stable = request.require_stable;
     let image = context.broker.image();
-    let groups = if context.version >= GROUPS_SINCE { request.groups } else { vec![only_group(request)] };
+    let groups = if context.version >= GROUPS_SINCE {
+        request.groups
+    } else {
+        vec![only_group(request)]
+    };
     context.check_repeats(groups.iter().map(|group| &group.group_id))?;
     for group in &groups {
         let topics = group.topics.iter().flatten();
         context.check_repeats(topics.flat_map(|topic| {
-            topic.partition_indexes.iter().map(move |index| (topic.topic_id, &topic.name, index))
+            topic
+                .partition_indexes
+                .iter()
+                .map(move |index| (topic.topic_id, &topic.name, index))
         }))?;
     }
     let may_wait = groups.len() == 1 && context.peer.is_librdkafka();
@@ -53,22 +62,37 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     for mut group in groups {
         if context.version < GROUP_ERROR_SINCE {
             let topics = group.topics.iter().flatten();
-            asked = topics.map(|topic| (topic.name.to_string(), topic.partition_indexes.clone())).collect();
+            asked = topics
+                .map(|topic| (topic.name.to_string(), topic.partition_indexes.clone()))
+                .collect();
         }
-        if let Err(error_code) = context.check(Operation::Describe, Resource::Group(&group.group_id)) {
+        if let Err(error_code) =
+            context.check(Operation::Describe, Resource::Group(&group.group_id))
+        {
             let group_id = group.group_id.into_owned().into();
-            let refused = OffsetFetchResponseGroup { group_id, error_code, ..Default::default() };
+            let refused = OffsetFetchResponseGroup {
+                group_id,
+                error_code,
+                ..Default::default()
+            };
             replies.push((Reply::Now(GroupResponse::OffsetFetch(refused)), Vec::new()));
             continue;
         }
-        let mut unknown =
-            if context.version >= TOPIC_IDS_SINCE { take_unknown(&image, &mut group) } else { Vec::new() };
+        let mut unknown = if context.version >= TOPIC_IDS_SINCE {
+            take_unknown(&image, &mut group)
+        } else {
+            Vec::new()
+        };
         unknown.extend(take_refused(context, &mut group));
         let reply = group_reply::call(context, &group.group_id, |shard, caller| {
             shard.offset_fetch(caller, &group, require_stable)
         });
         if may_wait && is_early(context.broker, &reply) {
-            let (broker, peer, version) = (context.broker.clone(), context.peer.clone(), context.version);
+            let (broker, peer, version) = (
+                context.broker.clone(),
+                context.peer.clone(),
+                context.version,
+            );
             let (caller, group) = (OwnedCaller::of(context), group.into_static());
             return context.respond_later(async move {
                 let response = ask_again(&broker, &caller, &group, require_stable).await?;
@@ -83,9 +107,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
 /// Whether this broker may be about to coordinate the group that it has refused.
 fn is_early(broker: &Broker, reply: &Reply) -> bool {
-    let Reply::Now(GroupResponse::OffsetFetch(group)) = reply else { return false };
-    matches!(group.error_code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
-        && !broker.is_cut_off()
+    let Reply::Now(GroupResponse::OffsetFetch(group)) = reply else {
+        return false;
+    };
+    matches!(
+        group.error_code,
+        ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+    ) && !broker.is_cut_off()
 }
 
 /// Asks until the group is served here, for as long as metadata may take to arrive.
@@ -98,8 +126,9 @@ async fn ask_again(
     let deadline = Instant::now() + Duration::from_millis(METADATA_WAIT_MS_MAX);
     loop {
         sleep(EARLY_POLL).await;
-        let reply = caller
-            .call(broker, &group.group_id, |shard, caller| shard.offset_fetch(caller, group, require_stable));
+        let reply = caller.call(broker, &group.group_id, |shard, caller| {
+            shard.offset_fetch(caller, group, require_stable)
+        });
         if !is_early(broker, &reply) || Instant::now() >= deadline {
             return group_reply::wait(reply).await;
         }
@@ -118,7 +147,11 @@ fn only_group(request: OffsetFetchRequest<'_>) -> OffsetFetchRequestGroup<'_> {
             })
             .collect()
     });
-    OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() }
+    OffsetFetchRequestGroup {
+        group_id: request.group_id,
+        topics,
+        ..OffsetFetchRequestGroup::default()
+    }
 }
 
 /// Gives topics that are named by id their names, and takes out those that do not exist.
@@ -126,15 +159,21 @@ fn take_unknown(
     image: &MetadataImage,
     group: &mut OffsetFetchRequestGroup<'_>,
 ) -> Vec<OffsetFetchResponseTopics<'static>> {
-    let Some(topics) = &mut group.topics else { return Vec::new() };
-    let unknown: Vec<_> =
-        topics.extract_if(.., |topic| image.topics.by_id(topic.topic_id).is_none()).collect();
+    let Some(topics) = &mut group.topics else {
+        return Vec::new();
+    };
+    let unknown: Vec<_> = topics
+        .extract_if(.., |topic| image.topics.by_id(topic.topic_id).is_none())
+        .collect();
     for topic in topics.iter_mut() {
         if let Some(known) = image.topics.by_id(topic.topic_id) {
             topic.name = known.name.to_string().into();
         }
     }
-    unknown.iter().map(|topic| failed_topic(topic, ErrorCode::UNKNOWN_TOPIC_ID)).collect()
+    unknown
+        .iter()
+        .map(|topic| failed_topic(topic, ErrorCode::UNKNOWN_TOPIC_ID))
+        .collect()
 }
 
 /// Takes out topics that the client may not see.
@@ -142,27 +181,40 @@ fn take_refused(
     context: &RequestContext<'_>,
     group: &mut OffsetFetchRequestGroup<'_>,
 ) -> Vec<OffsetFetchResponseTopics<'static>> {
-    let Some(topics) = &mut group.topics else { return Vec::new() };
+    let Some(topics) = &mut group.topics else {
+        return Vec::new();
+    };
     let is_refused = |topic: &mut OffsetFetchRequestTopics<'_>| {
         !context.authorize(Operation::Describe, Resource::Topic(&topic.name))
     };
     let refused: Vec<_> = topics.extract_if(.., is_refused).collect();
-    refused.iter().map(|topic| failed_topic(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED)).collect()
+    refused
+        .iter()
+        .map(|topic| failed_topic(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED))
+        .collect()
 }
 
 fn failed_topic(
     topic: &OffsetFetchRequestTopics<'_>,
     error_code: ErrorCode,
 ) -> OffsetFetchResponseTopics<'static> {
-    let partitions = topic.partition_indexes.iter().map(|&partition_index| OffsetFetchResponsePartitions {
-        partition_index,
-        committed_offset: -1,
-        committed_leader_epoch: -1,
-        metadata: Some("".into()),
-        error_code,
-    });
+    let partitions =
+        topic
+            .partition_indexes
+            .iter()
+            .map(|&partition_index| OffsetFetchResponsePartitions {
+                partition_index,
+                committed_offset: -1,
+                committed_leader_epoch: -1,
+                metadata: Some("".into()),
+                error_code,
+            });
     let name = topic.name.to_string().into();
-    OffsetFetchResponseTopics { name, topic_id: topic.topic_id, partitions: partitions.collect() }
+    OffsetFetchResponseTopics {
+        name,
+        topic_id: topic.topic_id,
+        partitions: partitions.collect(),
+    }
 }
 
 /// A topic and its partitions, as they were asked for.
@@ -171,19 +223,41 @@ type Asked = (String, Vec<i32>);
 type Pending = (Reply, Vec<OffsetFetchResponseTopics<'static>>);
 
 /// `asked` is what gets the group's error where the answer has no place for it.
-fn respond(context: &RequestContext<'_>, replies: Vec<Pending>, asked: Vec<Asked>) -> HandlerResult {
-    let (broker, peer, version) = (context.broker.clone(), context.peer.clone(), context.version);
-    if replies.iter().all(|(reply, _)| matches!(reply, Reply::Now(_))) {
-        let groups = replies.into_iter().filter_map(|(reply, unknown)| match reply {
-            Reply::Now(response) => group_of((&broker, &peer), response, unknown),
-            Reply::Later(_) => None,
-        });
-        return context.respond(&put_together(&broker.image(), version, groups.collect(), &asked));
+fn respond(
+    context: &RequestContext<'_>,
+    replies: Vec<Pending>,
+    asked: Vec<Asked>,
+) -> HandlerResult {
+    let (broker, peer, version) = (
+        context.broker.clone(),
+        context.peer.clone(),
+        context.version,
+    );
+    if replies
+        .iter()
+        .all(|(reply, _)| matches!(reply, Reply::Now(_)))
+    {
+        let groups = replies
+            .into_iter()
+            .filter_map(|(reply, unknown)| match reply {
+                Reply::Now(response) => group_of((&broker, &peer), response, unknown),
+                Reply::Later(_) => None,
+            });
+        return context.respond(&put_together(
+            &broker.image(),
+            version,
+            groups.collect(),
+            &asked,
+        ));
     }
     context.respond_later(async move {
         let mut groups = Vec::with_capacity(replies.len());
         for (reply, unknown) in replies {
-            groups.extend(group_of((&broker, &peer), group_reply::wait(reply).await?, unknown));
+            groups.extend(group_of(
+                (&broker, &peer),
+                group_reply::wait(reply).await?,
+                unknown,
+            ));
         }
         Ok(put_together(&broker.image(), version, groups, &asked))
     })
@@ -195,10 +269,14 @@ fn group_of(
     response: GroupResponse,
     unknown: Vec<OffsetFetchResponseTopics<'static>>,
 ) -> Option<OffsetFetchResponseGroup<'static>> {
-    let GroupResponse::OffsetFetch(mut group) = response else { return None };
-    group
-        .topics
-        .retain(|topic| broker.security().may_see(peer, Operation::Describe, Resource::Topic(&topic.name)));
+    let GroupResponse::OffsetFetch(mut group) = response else {
+        return None;
+    };
+    group.topics.retain(|topic| {
+        broker
+            .security()
+            .may_see(peer, Operation::Describe, Resource::Topic(&topic.name))
+    });
     group.topics.extend(unknown);
     Some(group)
 }
@@ -213,45 +291,72 @@ fn put_together(
         groups.iter_mut().for_each(|group| name_by_id(image, group));
     }
     if version >= GROUPS_SINCE {
-        return OffsetFetchResponse { groups, ..OffsetFetchResponse::default() };
+        return OffsetFetchResponse {
+            groups,
+            ..OffsetFetchResponse::default()
+        };
     }
     let group = groups.into_iter().next().unwrap_or_default();
     let error_code = group.error_code;
     let topics = match version < GROUP_ERROR_SINCE && error_code.is_error() {
-        true => asked.iter().map(|asked| old_failed_topic(asked, error_code)).collect(),
+        true => asked
+            .iter()
+            .map(|asked| old_failed_topic(asked, error_code))
+            .collect(),
         false => group.topics.into_iter().map(old_topic).collect(),
     };
-    OffsetFetchResponse { topics, error_code, ..OffsetFetchResponse::default() }
+    OffsetFetchResponse {
+        topics,
+        error_code,
+        ..OffsetFetchResponse::default()
+    }
 }
 
 /// Offsets of topics that are gone, or are other topics of the same name, are left out.
 fn name_by_id(image: &MetadataImage, group: &mut OffsetFetchResponseGroup<'static>) {
     group.topics.retain_mut(|topic| {
         if topic.topic_id.is_zero() {
-            topic.topic_id = image.topics.by_name(&topic.name).map_or(Uuid::ZERO, |known| known.id);
+            topic.topic_id = image
+                .topics
+                .by_name(&topic.name)
+                .map_or(Uuid::ZERO, |known| known.id);
         }
         !topic.topic_id.is_zero()
     });
 }
 
-fn old_failed_topic((name, indexes): &Asked, error_code: ErrorCode) -> OffsetFetchResponseTopic<'static> {
-    let partitions = indexes.iter().map(|&partition_index| OffsetFetchResponsePartition {
-        partition_index,
-        committed_offset: -1,
-        committed_leader_epoch: -1,
-        metadata: Some("".into()),
-        error_code,
-    });
-    OffsetFetchResponseTopic { name: name.clone().into(), partitions: partitions.collect() }
+fn old_failed_topic(
+    (name, indexes): &Asked,
+    error_code: ErrorCode,
+) -> OffsetFetchResponseTopic<'static> {
+    let partitions = indexes
+        .iter()
+        .map(|&partition_index| OffsetFetchResponsePartition {
+            partition_index,
+            committed_offset: -1,
+            committed_leader_epoch: -1,
+            metadata: Some("".into()),
+            error_code,
+        });
+    OffsetFetchResponseTopic {
+        name: name.clone().into(),
+        partitions: partitions.collect(),
+    }
 }
 
 fn old_topic(topic: OffsetFetchResponseTopics<'static>) -> OffsetFetchResponseTopic<'static> {
-    let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
-        partition_index: partition.partition_index,
-        committed_offset: partition.committed_offset,
-        committed_leader_epoch: partition.committed_leader_epoch,
-        metadata: partition.metadata,
-        error_code: partition.error_code,
-    });
-    OffsetFetchResponseTopic { name: topic.name, partitions: partitions.collect() }
+    let partitions = topic
+        .partitions
+        .into_iter()
+        .map(|partition| OffsetFetchResponsePartition {
+            partition_index: partition.partition_index,
+            committed_offset: partition.committed_offset,
+            committed_leader_epoch: partition.committed_leader_epoch,
+            metadata: partition.metadata,
+            error_code: partition.error_code,
+        });
+    OffsetFetchResponseTopic {
+        name: topic.name,
+        partitions: partitions.collect(),
+    }
 }

@@ -16,12 +16,18 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: OffsetForLeaderEpochRequest<'_> = context.decode(&mut body)?;
-    let is_broker =
-        context.broker.security().may_see(context.peer, Operation::ClusterAction, Resource::Cluster);
+    let is_broker = context.broker.security().may_see(
+        context.peer,
+        Operation::ClusterAction,
+        Resource::Cluster,
+    );
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|asked| {
             let partition = match is_broker {
-                true => context.broker.replicas().partition_by_name(&topic.topic, asked.partition),
+                true => context
+                    .broker
+                    .replicas()
+                    .partition_by_name(&topic.topic, asked.partition),
                 false => context.partition(Operation::Describe, &topic.topic, asked.partition),
             };
             let end = partition.and_then(|known| find(&known, asked));
@@ -31,15 +37,29 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 ..EpochEndOffset::default()
             })
         });
-        OffsetForLeaderTopicResult { topic: topic.topic.clone(), partitions: partitions.collect() }
+        OffsetForLeaderTopicResult {
+            topic: topic.topic.clone(),
+            partitions: partitions.collect(),
+        }
     });
     let topics = topics.collect();
-    context.respond(&OffsetForLeaderEpochResponse { topics, ..Default::default() })
+    context.respond(&OffsetForLeaderEpochResponse {
+        topics,
+        ..Default::default()
+    })
 }
 
-fn find(partition: &Partition, asked: &OffsetForLeaderPartition) -> Result<EpochEndOffset, ErrorCode> {
+fn find(
+    partition: &Partition,
+    asked: &OffsetForLeaderPartition,
+) -> Result<EpochEndOffset, ErrorCode> {
     partition.check_leader(asked.current_leader_epoch)?;
     let end = partition.log().end_offset_for_epoch(asked.leader_epoch);
     let (leader_epoch, end_offset) = end.map_or((-1, -1), |end| (end.epoch, end.end_offset));
-    Ok(EpochEndOffset { partition: asked.partition, leader_epoch, end_offset, ..EpochEndOffset::default() })
+    Ok(EpochEndOffset {
+        partition: asked.partition,
+        leader_epoch,
+        end_offset,
+        ..EpochEndOffset::default()
+    })
 }

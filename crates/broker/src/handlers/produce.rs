@@ -14,15 +14,17 @@ use std::time::Duration;
 
 use klamm_config::TopicConfig;
 use klamm_protocol::extensions::old_spellings::mirror_write;
-use klamm_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use klamm_protocol::messages::produce_request::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
 use klamm_protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
-    TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    ProduceResponse, TopicProduceResponse,
 };
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_records::{
-    AcceptedBatch, BatchHeader, ProduceError, ProduceRules, RecordError, RefusedRecord, validate_and_inspect,
-    validate_produce,
+    AcceptedBatch, BatchHeader, ProduceError, ProduceRules, RecordError, RefusedRecord,
+    validate_and_inspect, validate_produce,
 };
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
@@ -60,7 +62,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if mirror_write::is_meant(&request, context.version) {
         return produce_from_mirror::handle_old_spelling(context, request);
     }
-    context.broker.replicas().gathering().count_produce_request();
+    context
+        .broker
+        .replicas()
+        .gathering()
+        .count_produce_request();
     let may_transact = may_transact(context, &request);
     if request.transactional_id.is_some() && may_transact.is_ok() && !context.broker.is_cut_off() {
         let checks = produce_in_transaction::checks(context, &request);
@@ -77,23 +83,35 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 /// Records of a transaction need the right to its id.
-fn may_transact(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> Result<(), ErrorCode> {
+fn may_transact(
+    context: &RequestContext<'_>,
+    request: &ProduceRequest<'_>,
+) -> Result<(), ErrorCode> {
     let is_transactional =
         |batch| BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional());
     if !batches(request).any(is_transactional) {
         return Ok(());
     }
-    let id = request.transactional_id.as_deref().ok_or(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)?;
+    let id = request
+        .transactional_id
+        .as_deref()
+        .ok_or(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)?;
     context.check(Operation::Write, Resource::TransactionalId(id))
 }
 
 fn batches<'r>(request: &'r ProduceRequest<'_>) -> impl Iterator<Item = &'r [u8]> {
-    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    let partitions = request
+        .topic_data
+        .iter()
+        .flat_map(|topic| &topic.partition_data);
     partitions.filter_map(|partition| partition.records.as_ref()?.as_bytes())
 }
 
 /// Whether the client may write to the topic.
-pub(super) fn may_write(context: &RequestContext<'_>, data: &TopicProduceData<'_>) -> Result<(), ErrorCode> {
+pub(super) fn may_write(
+    context: &RequestContext<'_>,
+    data: &TopicProduceData<'_>,
+) -> Result<(), ErrorCode> {
     match context.version >= TOPIC_IDS_SINCE {
         true => context.check_topic_id(Operation::Write, data.topic_id),
         false => context.check(Operation::Write, Resource::Topic(&data.name)),
@@ -102,7 +120,9 @@ pub(super) fn may_write(context: &RequestContext<'_>, data: &TopicProduceData<'_
 
 /// Counts the records' bytes against the client's quota. Returns the throttle time in milliseconds.
 pub(super) fn throttle(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> i32 {
-    let Some(account) = context.account(Quota::Produce) else { return 0 };
+    let Some(account) = context.account(Quota::Produce) else {
+        return 0;
+    };
     account.charge(batches(request).map(<[u8]>::len).sum::<usize>() as f64)
 }
 
@@ -122,10 +142,21 @@ pub(super) struct Produced {
 }
 
 impl Produced {
-    pub(super) fn answer(self, context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> HandlerResult {
-        let Self { response, waits, first_error, awaits_hand_over } = self;
+    pub(super) fn answer(
+        self,
+        context: &RequestContext<'_>,
+        request: &ProduceRequest<'_>,
+    ) -> HandlerResult {
+        let Self {
+            response,
+            waits,
+            first_error,
+            awaits_hand_over,
+        } = self;
         if request.acks == 0 {
-            return first_error.map_or(Ok(Outcome::Silent), |error| Err(RequestError::Unacknowledged(error)));
+            return first_error.map_or(Ok(Outcome::Silent), |error| {
+                Err(RequestError::Unacknowledged(error))
+            });
         }
         if waits.is_empty() && !awaits_hand_over {
             return context.respond(&response);
@@ -202,19 +233,41 @@ pub(super) fn append(
     // Second pass: append. From here on the request cannot start again.
     let mut checked = checked.into_iter();
     let topics = request.topic_data.iter().enumerate();
-    let responses = topics.map(|(topic_at, topic)| produce.topic(topic_at, topic, &mut checked)).collect();
-    let Produce { waits, due_flushes, first_error, leaders, awaits_hand_over, .. } = produce;
+    let responses = topics
+        .map(|(topic_at, topic)| produce.topic(topic_at, topic, &mut checked))
+        .collect();
+    let Produce {
+        waits,
+        due_flushes,
+        first_error,
+        leaders,
+        awaits_hand_over,
+        ..
+    } = produce;
     drop(due_flushes);
-    let node_endpoints =
-        leader_endpoints(context.broker, &context.peer.listener, &leaders, |broker, endpoint| NodeEndpoint {
+    let node_endpoints = leader_endpoints(
+        context.broker,
+        &context.peer.listener,
+        &leaders,
+        |broker, endpoint| NodeEndpoint {
             node_id: broker.id,
             host: endpoint.host.clone().into(),
             port: i32::from(endpoint.port),
             rack: broker.rack.clone().map(Into::into),
-        });
+        },
+    );
     let throttle_time_ms = throttle(context, request);
-    let response = ProduceResponse { responses, node_endpoints, throttle_time_ms };
-    Ok(Appending::Done(Produced { response, waits, first_error, awaits_hand_over }))
+    let response = ProduceResponse {
+        responses,
+        node_endpoints,
+        throttle_time_ms,
+    };
+    Ok(Appending::Done(Produced {
+        response,
+        waits,
+        first_error,
+        awaits_hand_over,
+    }))
 }
 
 /// The position of a partition in a request. Its entry in the response has the same two indexes.
@@ -236,9 +289,13 @@ pub(super) struct CommitWait {
 impl CommitWait {
     async fn end(&self, deadline: Instant) -> Result<(), ErrorCode> {
         self.partition.settled(&self.appended, deadline).await?;
-        let Some(hand_over) = &self.hand_over else { return Ok(()) };
+        let Some(hand_over) = &self.hand_over else {
+            return Ok(());
+        };
         let outlasted = self.partition.outlast_hand_over(&self.appended, hand_over);
-        tokio::time::timeout_at(deadline, outlasted).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
+        tokio::time::timeout_at(deadline, outlasted)
+            .await
+            .unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
     }
 }
 
@@ -252,8 +309,8 @@ pub(super) async fn finish(
     // the slowest.
     for wait in waits {
         if let Err(error_code) = wait.end(deadline).await {
-            let answer =
-                &mut response.responses[wait.place.topic_at].partition_responses[wait.place.partition_at];
+            let answer = &mut response.responses[wait.place.topic_at].partition_responses
+                [wait.place.partition_at];
             *answer = PartitionProduceResponse {
                 index: answer.index,
                 error_code,
@@ -304,7 +361,13 @@ pub(super) struct Refusal {
 
 impl From<ErrorCode> for Refusal {
     fn from(error_code: ErrorCode) -> Self {
-        Self { error_code, message: None, records: Vec::new(), leader: None, log_start_offset: -1 }
+        Self {
+            error_code,
+            message: None,
+            records: Vec::new(),
+            leader: None,
+            log_start_offset: -1,
+        }
     }
 }
 
@@ -317,18 +380,31 @@ impl<'p> Produce<'p> {
         checked: &mut impl Iterator<Item = Checked<'p, 'r>>,
     ) -> TopicProduceResponse<'static> {
         let mut partition_responses = Vec::with_capacity(data.partition_data.len());
-        for ((partition_at, partition_data), checked) in data.partition_data.iter().enumerate().zip(checked) {
-            let place = PlaceInRequest { topic_at, partition_at };
-            let outcome = checked
-                .and_then(|(partition, batch)| Ok((partition, self.append_batch(partition, batch, place)?)));
+        for ((partition_at, partition_data), checked) in
+            data.partition_data.iter().enumerate().zip(checked)
+        {
+            let place = PlaceInRequest {
+                topic_at,
+                partition_at,
+            };
+            let outcome = checked.and_then(|(partition, batch)| {
+                Ok((partition, self.append_batch(partition, batch, place)?))
+            });
             partition_responses.push(match outcome {
                 Ok((partition, appended)) => {
                     let answer = success(partition_data.index, &appended);
                     let hand_over = self.context.broker.condition().hand_over();
-                    let is_held = self.acks == Ok(Acks::Leader) && !partition.promise(&appended, hand_over);
+                    let is_held =
+                        self.acks == Ok(Acks::Leader) && !partition.promise(&appended, hand_over);
                     if is_held || !appended.is_settled() {
-                        let (partition, hand_over) = (partition.clone(), is_held.then(|| hand_over.clone()));
-                        self.waits.push(CommitWait { place, partition, appended, hand_over });
+                        let (partition, hand_over) =
+                            (partition.clone(), is_held.then(|| hand_over.clone()));
+                        self.waits.push(CommitWait {
+                            place,
+                            partition,
+                            appended,
+                            hand_over,
+                        });
                     }
                     answer
                 }
@@ -359,7 +435,9 @@ impl<'p> Produce<'p> {
         {
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         }
-        Ok(topic.filter(|_| !self.context.broker.is_cut_off()).map(|topic| &**topic))
+        Ok(topic
+            .filter(|_| !self.context.broker.is_cut_off())
+            .map(|topic| &**topic))
     }
 
     fn count_refused(&self, topic: &TopicProduceData<'_>, data: &PartitionProduceData<'_>) {
@@ -368,9 +446,14 @@ impl<'p> Produce<'p> {
         } else {
             self.hosted.by_name(&topic.name)
         };
-        let traffic =
-            here.and_then(|here| here.partition(data.index)).map(|partition| &**partition.traffic());
-        let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).map_or(0, <[u8]>::len);
+        let traffic = here
+            .and_then(|here| here.partition(data.index))
+            .map(|partition| &**partition.traffic());
+        let bytes = data
+            .records
+            .as_ref()
+            .and_then(|records| records.as_bytes())
+            .map_or(0, <[u8]>::len);
         self.context.broker.metrics().refused(traffic, bytes as u64);
     }
 
@@ -396,7 +479,9 @@ impl<'p> Produce<'p> {
         rules.zstd_allowed = self.context.version >= ZSTD_SINCE;
         if self.context.is_on_worker() {
             // The even share keeps a small batch that compresses well from making the request heavy.
-            let by_size = records.len().saturating_mul(LIGHT_INFLATED_BYTES_MAX / self.bytes.max(1));
+            let by_size = records
+                .len()
+                .saturating_mul(LIGHT_INFLATED_BYTES_MAX / self.bytes.max(1));
             let share = by_size.max(LIGHT_INFLATED_BYTES_MAX / self.batch_count.max(1));
             rules.limits.batch_bytes_max = rules.limits.batch_bytes_max.min(share);
         }
@@ -414,8 +499,12 @@ impl<'p> Produce<'p> {
             batch,
             Err(ProduceError::Records(RecordError::BatchTooLarge { .. }))
         ))?;
-        let batch = batch.map_err(Refusal::invalid).and_then(|batch| self.follow(verdict).map(|()| batch));
-        Ok(batch.map(|batch| (partition, batch)).map_err(|refusal| refusal.by(partition)))
+        let batch = batch
+            .map_err(Refusal::invalid)
+            .and_then(|batch| self.follow(verdict).map(|()| batch));
+        Ok(batch
+            .map(|batch| (partition, batch))
+            .map_err(|refusal| refusal.by(partition)))
     }
 
     /// Validates a batch of a topic whose records have to name a schema.
@@ -427,11 +516,21 @@ impl<'p> Produce<'p> {
         mut rules: ProduceRules,
     ) -> (Result<AcceptedBatch<'r>, ProduceError>, Verdict) {
         let broker = self.context.broker;
-        let began_ms = *self.began_ms.get_or_insert_with(|| broker.environment().clock.monotonic_ms());
+        let began_ms = *self
+            .began_ms
+            .get_or_insert_with(|| broker.environment().clock.monotonic_ms());
         rules.limits.record_bytes_max = rules.limits.record_bytes_max.min(SCHEMA_RECORD_BYTES_MAX);
-        let mut inspection = Inspection::new(broker.validation(), partition, config, self.answers, began_ms);
+        let mut inspection = Inspection::new(
+            broker.validation(),
+            partition,
+            config,
+            self.answers,
+            began_ms,
+        );
         let batch = validate_and_inspect(records, &rules, |record| inspection.see(record));
-        let verdict = batch.as_ref().map_or(Verdict::Passed, |batch| inspection.verdict(batch.header()));
+        let verdict = batch
+            .as_ref()
+            .map_or(Verdict::Passed, |batch| inspection.verdict(batch.header()));
         (batch, verdict)
     }
 
@@ -445,7 +544,9 @@ impl<'p> Produce<'p> {
             Verdict::PutOff(reason) => Err(Refusal::new(ErrorCode::NOT_ENOUGH_REPLICAS, reason)),
             Verdict::Unknown(questions) => {
                 for question in questions {
-                    if self.questions.len() < SCHEMA_LOOKUPS_MAX && !self.questions.contains(&question) {
+                    if self.questions.len() < SCHEMA_LOOKUPS_MAX
+                        && !self.questions.contains(&question)
+                    {
                         self.questions.push(question);
                     }
                 }
@@ -469,12 +570,18 @@ impl<'p> Produce<'p> {
             true => image.topics.by_id(topic.topic_id),
             false => image.topics.by_name(&topic.name),
         };
-        let state =
-            known.and_then(|topic| topic.partition(index)).filter(|state| !broker.is_shunned(state.leader));
-        let leader =
-            state.map(|state| LeaderIdAndEpoch { leader_id: state.leader, leader_epoch: state.leader_epoch });
+        let state = known
+            .and_then(|topic| topic.partition(index))
+            .filter(|state| !broker.is_shunned(state.leader));
+        let leader = state.map(|state| LeaderIdAndEpoch {
+            leader_id: state.leader,
+            leader_epoch: state.leader_epoch,
+        });
         let is_elsewhere = error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER;
-        Refusal { leader: leader.filter(|_| is_elsewhere), ..error_code.into() }
+        Refusal {
+            leader: leader.filter(|_| is_elsewhere),
+            ..error_code.into()
+        }
     }
 
     fn append_batch(
@@ -491,7 +598,13 @@ impl<'p> Produce<'p> {
         };
         let records = batch.header().count;
         let bytes = batch.size();
-        let appended = partition.append(batch, acks, rules, self.context.now_ms, &mut self.due_flushes);
+        let appended = partition.append(
+            batch,
+            acks,
+            rules,
+            self.context.now_ms,
+            &mut self.due_flushes,
+        );
         if matches!(&appended, Err(AppendError::Log(klamm_log::AppendError::Storage(error))) if error.is_full())
             && partition.leadership().has_followers()
         {
@@ -499,10 +612,17 @@ impl<'p> Produce<'p> {
         }
         let appended = appended.map_err(|error| match Refusal::not_appended(error) {
             // Kafka refuses this batch during verification, before it reaches the log.
-            fenced if is_transactional && fenced.error_code == ErrorCode::INVALID_PRODUCER_EPOCH => fenced,
+            fenced
+                if is_transactional && fenced.error_code == ErrorCode::INVALID_PRODUCER_EPOCH =>
+            {
+                fenced
+            }
             refusal => refusal.by(partition),
         })?;
-        let producer = self.context.broker.distance_to_client(self.context.peer.address, "");
+        let producer = self
+            .context
+            .broker
+            .distance_to_client(self.context.peer.address, "");
         self.context.broker.metrics().produced(
             partition.traffic(),
             producer,
@@ -520,11 +640,17 @@ impl<'p> Produce<'p> {
         refusal: Refusal,
     ) -> PartitionProduceResponse<'static> {
         if self.first_error.is_none() {
-            let reason = refusal.message.clone().unwrap_or_else(|| refusal.error_code.to_string());
+            let reason = refusal
+                .message
+                .clone()
+                .unwrap_or_else(|| refusal.error_code.to_string());
             let client_id = &self.context.client_id;
             self.first_error = Some(match self.is_by_id() {
                 true => {
-                    format!("client {client_id:?}, topic {}, partition {index}: {reason}", topic.topic_id)
+                    format!(
+                        "client {client_id:?}, topic {}, partition {index}: {reason}",
+                        topic.topic_id
+                    )
                 }
                 false => format!("client {client_id:?}, {}-{index}: {reason}", topic.name),
             });
@@ -558,7 +684,10 @@ fn success(index: i32, appended: &Appended) -> PartitionProduceResponse<'static>
 
 impl Refusal {
     pub(super) fn new(error_code: ErrorCode, message: String) -> Self {
-        Self { message: Some(message), ..error_code.into() }
+        Self {
+            message: Some(message),
+            ..error_code.into()
+        }
     }
 
     /// Adds the log start offset, for the same errors as Kafka. It tells an idempotent producer
@@ -570,7 +699,10 @@ impl Refusal {
             | ErrorCode::RECORD_LIST_TOO_LARGE
             | ErrorCode::CORRUPT_MESSAGE
             | ErrorCode::KAFKA_STORAGE_ERROR => self,
-            _ => Self { log_start_offset: partition.log().log_start_offset(), ..self },
+            _ => Self {
+                log_start_offset: partition.log().log_start_offset(),
+                ..self
+            },
         }
     }
 
@@ -588,7 +720,9 @@ impl Refusal {
                 ErrorCode::UNKNOWN_SERVER_ERROR
             }
             ProduceError::Records(_) => ErrorCode::INVALID_RECORD,
-            ProduceError::Refused(records) if records.iter().any(|record| record.reason.is_timestamp()) => {
+            ProduceError::Refused(records)
+                if records.iter().any(|record| record.reason.is_timestamp()) =>
+            {
                 ErrorCode::INVALID_TIMESTAMP
             }
             ProduceError::Refused(_) => ErrorCode::INVALID_RECORD,
@@ -597,29 +731,49 @@ impl Refusal {
             ProduceError::Refused(records) => records.iter().map(record_error).collect(),
             _ => Vec::new(),
         };
-        Self { message, records, ..error_code.into() }
+        Self {
+            message,
+            records,
+            ..error_code.into()
+        }
     }
 
     fn against_schemas(faults: Vec<(i32, String)>) -> Self {
-        let message = faults.first().map(|(index, reason)| format!("record {index}: {reason}"));
-        let records = faults.into_iter().map(|(batch_index, reason)| BatchIndexAndErrorMessage {
-            batch_index,
-            batch_index_error_message: Some(reason.into()),
-        });
-        Self { message, records: records.collect(), ..ErrorCode::INVALID_RECORD.into() }
+        let message = faults
+            .first()
+            .map(|(index, reason)| format!("record {index}: {reason}"));
+        let records = faults
+            .into_iter()
+            .map(|(batch_index, reason)| BatchIndexAndErrorMessage {
+                batch_index,
+                batch_index_error_message: Some(reason.into()),
+            });
+        Self {
+            message,
+            records: records.collect(),
+            ..ErrorCode::INVALID_RECORD.into()
+        }
     }
 
     fn not_appended(error: AppendError) -> Self {
         let leader = match error {
-            AppendError::NotLeader { leader_id, leader_epoch } => {
-                Some(LeaderIdAndEpoch { leader_id, leader_epoch })
-            }
+            AppendError::NotLeader {
+                leader_id,
+                leader_epoch,
+            } => Some(LeaderIdAndEpoch {
+                leader_id,
+                leader_epoch,
+            }),
             _ => None,
         };
         // Producers know what their own epochs, sequences and transactions mean.
         let is_known = matches!(error, AppendError::Log(klamm_log::AppendError::Producer(_)));
         let message = (!is_known).then(|| error.to_string());
-        Self { message, leader, ..error.error_code().into() }
+        Self {
+            message,
+            leader,
+            ..error.error_code().into()
+        }
     }
 }
 

@@ -26,8 +26,15 @@ use crate::security::client_quotas::Quota;
 
 /// The part of a write that has to wait.
 enum Rest {
-    Commit { end: MirrorEnd, log_start_offset: i64 },
-    Truncate { mirror_epoch: i32, offset: i64, end_offset: i64 },
+    Commit {
+        end: MirrorEnd,
+        log_start_offset: i64,
+    },
+    Truncate {
+        mirror_epoch: i32,
+        offset: i64,
+        end_offset: i64,
+    },
 }
 
 /// What the writes of one request may still inflate to, and what they have.
@@ -47,7 +54,11 @@ pub(super) fn handle_old_spelling(
     context: &RequestContext<'_>,
     request: ProduceRequest<'_>,
 ) -> HandlerResult {
-    serve(context, &mirror_write::read_request(request), mirror_write::response)
+    serve(
+        context,
+        &mirror_write::read_request(request),
+        mirror_write::response,
+    )
 }
 
 /// Carries out the writes. `spell` turns the response into that of the client's request.
@@ -80,7 +91,10 @@ fn serve<M: Encode + 'static>(
     let mut topics = Vec::with_capacity(writes.len());
     for (topic_id, partitions) in writes {
         let begun = partitions.into_iter().map(|(index, write)| {
-            (index, write.and_then(|(partition, write)| begin(context, partition, write)))
+            (
+                index,
+                write.and_then(|(partition, write)| begin(context, partition, write)),
+            )
         });
         topics.push((topic_id, begun.collect::<Vec<_>>()));
     }
@@ -93,26 +107,44 @@ fn serve<M: Encode + 'static>(
             for (index, begun) in partitions {
                 partition_responses.push(answer(index, finish(begun, deadline).await));
             }
-            responses.push(TopicResults { topic_id, partitions: partition_responses });
+            responses.push(TopicResults {
+                topic_id,
+                partitions: partition_responses,
+            });
         }
-        Ok(spell(MirrorWriteResponse { throttle_time_ms, topics: responses }))
+        Ok(spell(MirrorWriteResponse {
+            throttle_time_ms,
+            topics: responses,
+        }))
     })
 }
 
 /// Counts the writes' bytes against the client's quota for producing.
 fn throttle(context: &RequestContext<'_>, request: &MirrorWriteRequest<'_>) -> i32 {
-    let Some(account) = context.account(Quota::Produce) else { return 0 };
+    let Some(account) = context.account(Quota::Produce) else {
+        return 0;
+    };
     let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-    account.charge(partitions.filter_map(|data| data.write.as_ref()).map(Records::len).sum::<usize>() as f64)
+    account.charge(
+        partitions
+            .filter_map(|data| data.write.as_ref())
+            .map(Records::len)
+            .sum::<usize>() as f64,
+    )
 }
 
 /// Returns the mirror epoch in the published image. Logs enter a state's leader epoch before it is published,
 /// so no append of an earlier state can follow.
 fn published_epoch(context: &RequestContext<'_>, topic_id: Uuid) -> Result<i32, ErrorCode> {
     let image = context.broker.image();
-    let topic = image.topics.by_id(topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+    let topic = image
+        .topics
+        .by_id(topic_id)
+        .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
     context.check_topic_id(Operation::Describe, topic_id)?;
-    MirrorState::of(&image, &topic.name).map(|state| state.epoch).ok_or(ErrorCode::FENCED_LEADER_EPOCH)
+    MirrorState::of(&image, &topic.name)
+        .map(|state| state.epoch)
+        .ok_or(ErrorCode::FENCED_LEADER_EPOCH)
 }
 
 /// Checks the rights for one partition's write, and inflates it.
@@ -123,13 +155,24 @@ fn read<'r>(
     data: &'r PartitionWrite<'_>,
     room: &mut Room,
 ) -> Result<(Arc<Partition>, MirrorWrite<'r>), ErrorCode> {
-    let partition = context.broker.replicas().partition_by_id(topic_id, data.index)?;
-    let bytes = data.write.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+    let partition = context
+        .broker
+        .replicas()
+        .partition_by_id(topic_id, data.index)?;
+    let bytes = data
+        .write
+        .as_ref()
+        .and_then(|records| records.as_bytes())
+        .unwrap_or_default();
     if !MirrorWrite::is_probe(bytes) {
         context.check_topic_id(Operation::Write, topic_id)?;
         context.check_topic_id(Operation::Delete, topic_id)?;
     }
-    let bytes_max = if context.is_on_worker() { room.bytes.min(LIGHT_RECORDS_BYTES_MAX) } else { room.bytes };
+    let bytes_max = if context.is_on_worker() {
+        room.bytes.min(LIGHT_RECORDS_BYTES_MAX)
+    } else {
+        room.bytes
+    };
     let Ok(write) = MirrorWrite::decode(bytes, bytes_max) else {
         // It may only have been too large for a worker.
         (room.bytes, room.inflated) = (0, usize::MAX);
@@ -153,20 +196,36 @@ fn count_batches(mut bytes: &[u8]) -> usize {
         bytes = bytes.get(BatchHeader::LOG_OVERHEAD + length as usize..)?;
         Some(())
     };
-    std::iter::from_fn(next).take(LIGHT_ELEMENTS_MAX + 1).count()
+    std::iter::from_fn(next)
+        .take(LIGHT_ELEMENTS_MAX + 1)
+        .count()
 }
 
 fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorWrite<'_>) -> Begun {
-    let MirrorWrite { mirror_epoch, action } = write;
+    let MirrorWrite {
+        mirror_epoch,
+        action,
+    } = write;
     let rest = match action {
-        MirrorAction::Probe => {
-            Rest::Commit { end: partition.probe_for_mirror(mirror_epoch)?, log_start_offset: -1 }
-        }
-        MirrorAction::Truncate { end_offset, offset } => Rest::Truncate { mirror_epoch, offset, end_offset },
-        MirrorAction::Append { end_offset, log_start_offset, batches } => {
-            let end = partition.append_for_mirror(mirror_epoch, end_offset, &batches, context.now_ms)?;
-            let records =
-                klamm_records::batches(&batches).flatten().map(|batch| batch.header().count.max(0) as u64);
+        MirrorAction::Probe => Rest::Commit {
+            end: partition.probe_for_mirror(mirror_epoch)?,
+            log_start_offset: -1,
+        },
+        MirrorAction::Truncate { end_offset, offset } => Rest::Truncate {
+            mirror_epoch,
+            offset,
+            end_offset,
+        },
+        MirrorAction::Append {
+            end_offset,
+            log_start_offset,
+            batches,
+        } => {
+            let end =
+                partition.append_for_mirror(mirror_epoch, end_offset, &batches, context.now_ms)?;
+            let records = klamm_records::batches(&batches)
+                .flatten()
+                .map(|batch| batch.header().count.max(0) as u64);
             let mirror = context.broker.distance_to_client(context.peer.address, "");
             context.broker.metrics().produced(
                 partition.traffic(),
@@ -174,7 +233,10 @@ fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorW
                 records.sum(),
                 batches.len() as u64,
             );
-            Rest::Commit { end, log_start_offset }
+            Rest::Commit {
+                end,
+                log_start_offset,
+            }
         }
     };
     Ok((partition, rest))
@@ -184,12 +246,26 @@ fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorW
 async fn finish(begun: Begun, deadline: Instant) -> Result<(i64, i64), ErrorCode> {
     let (partition, rest) = begun?;
     let (end, log_start_offset) = match rest {
-        Rest::Commit { end, log_start_offset } => (end, log_start_offset),
-        Rest::Truncate { mirror_epoch, offset, end_offset } => {
-            (partition.truncate_for_mirror(mirror_epoch, (offset, end_offset), deadline).await?, -1)
-        }
+        Rest::Commit {
+            end,
+            log_start_offset,
+        } => (end, log_start_offset),
+        Rest::Truncate {
+            mirror_epoch,
+            offset,
+            end_offset,
+        } => (
+            partition
+                .truncate_for_mirror(mirror_epoch, (offset, end_offset), deadline)
+                .await?,
+            -1,
+        ),
     };
-    let committed = timeout_at(deadline, partition.commits(end.end_offset, end.leader_epoch)).await;
+    let committed = timeout_at(
+        deadline,
+        partition.commits(end.end_offset, end.leader_epoch),
+    )
+    .await;
     committed.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))?;
     if log_start_offset > partition.log_start_offset() {
         partition.delete_records(log_start_offset.min(end.end_offset))?;
@@ -200,5 +276,10 @@ async fn finish(begun: Begun, deadline: Instant) -> Result<(i64, i64), ErrorCode
 fn answer(index: i32, offsets: Result<(i64, i64), ErrorCode>) -> PartitionResult {
     let (log_start_offset, log_end_offset) = offsets.unwrap_or((-1, -1));
     let error_code = offsets.err().unwrap_or_default();
-    PartitionResult { index, error_code, log_start_offset, log_end_offset }
+    PartitionResult {
+        index,
+        error_code,
+        log_start_offset,
+        log_end_offset,
+    }
 }

@@ -55,12 +55,19 @@ impl Verified {
             // partition.
             None => Some(None),
         };
-        Ok(TransactionRules { verification, ..TransactionRules::default() })
+        Ok(TransactionRules {
+            verification,
+            ..TransactionRules::default()
+        })
     }
 }
 
 fn is_checked(context: &RequestContext<'_>) -> bool {
-    context.version >= ADDS_SINCE || context.broker.config().transaction_partition_verification_enable
+    context.version >= ADDS_SINCE
+        || context
+            .broker
+            .config()
+            .transaction_partition_verification_enable
 }
 
 /// The partitions that the coordinator has to be asked about.
@@ -73,20 +80,35 @@ pub(super) fn checks(context: &RequestContext<'_>, request: &ProduceRequest<'_>)
     let mut checks = Vec::new();
     for (topic_at, topic) in request.topic_data.iter().enumerate() {
         let by_id = !topic.topic_id.is_zero();
-        let found = if by_id { hosted.by_id(topic.topic_id) } else { hosted.by_name(&topic.name) };
+        let found = if by_id {
+            hosted.by_id(topic.topic_id)
+        } else {
+            hosted.by_name(&topic.name)
+        };
         if produce::may_write(context, topic).is_err() {
             continue;
         }
         for (partition_at, data) in topic.partition_data.iter().enumerate() {
             let partition = found.and_then(|topic| topic.partition(data.index));
-            let records = data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
-            let (Some(partition), Ok(header)) = (partition, BatchHeader::parse(records)) else { continue };
+            let records = data
+                .records
+                .as_ref()
+                .and_then(|records| records.as_bytes())
+                .unwrap_or_default();
+            let (Some(partition), Ok(header)) = (partition, BatchHeader::parse(records)) else {
+                continue;
+            };
             if !header.attributes.is_transactional() || !header.has_producer_id() {
                 continue;
             }
-            let guard = partition.log().start_verification(&header, adds, context.now_ms);
+            let guard = partition
+                .log()
+                .start_verification(&header, adds, context.now_ms);
             checks.extend(guard.map(|guard| Check {
-                place: PlaceInRequest { topic_at, partition_at },
+                place: PlaceInRequest {
+                    topic_at,
+                    partition_at,
+                },
                 topic: partition.topic().to_string(),
                 index: data.index,
                 producer_id: header.producer_id,
@@ -106,7 +128,13 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let mut waiting = Waiting::new(context, request, Ok(()));
     Ok(Outcome::BlocksConnection(Box::pin(async move {
-        waiting.verified = ask(&waiting.broker, &waiting.request, waiting.responder.version, checks).await;
+        waiting.verified = ask(
+            &waiting.broker,
+            &waiting.request,
+            waiting.responder.version,
+            checks,
+        )
+        .await;
         waiting.append().await
     })))
 }
@@ -117,14 +145,26 @@ async fn ask(
     version: i16,
     checks: Vec<Check>,
 ) -> Verified {
-    let Some(&Check { producer_id, producer_epoch, .. }) = checks.first() else {
+    let Some(&Check {
+        producer_id,
+        producer_epoch,
+        ..
+    }) = checks.first()
+    else {
         return Verified::default();
     };
     let membership = Membership {
-        transactional_id: request.transactional_id.as_deref().unwrap_or_default().to_owned(),
+        transactional_id: request
+            .transactional_id
+            .as_deref()
+            .unwrap_or_default()
+            .to_owned(),
         producer_id,
         producer_epoch,
-        partitions: checks.iter().map(|check| (check.topic.clone(), check.index)).collect(),
+        partitions: checks
+            .iter()
+            .map(|check| (check.topic.clone(), check.index))
+            .collect(),
         adds: version >= ADDS_SINCE,
     };
     let errors = membership.confirm(broker.coordinators()).await;
@@ -145,8 +185,9 @@ async fn ask(
 /// Translates the coordinator's error into one that producers of this request version understand.
 fn refusal(error: ErrorCode, version: i16) -> Refusal {
     let retried = || {
-        let reason =
-            format!("the partition could not be verified with the transaction's coordinator: {error}");
+        let reason = format!(
+            "the partition could not be verified with the transaction's coordinator: {error}"
+        );
         // Old producers try again after this one, without looking for another leader.
         Refusal::new(ErrorCode::NOT_ENOUGH_REPLICAS, reason)
     };

@@ -60,21 +60,44 @@ impl Waiting {
 
     /// Appends, and waits for the response.
     pub(super) fn append(self) -> LaterResponse {
-        let Responder { api, received_at, .. } = self.responder;
+        let Responder {
+            api, received_at, ..
+        } = self.responder;
         Box::pin(async move { self.attempt()?.response(api, received_at).await })
     }
 
     fn attempt(mut self) -> HandlerResult {
-        let (broker, now_ms) = (self.broker.clone(), self.broker.environment().clock.now_ms());
-        let context = RequestContext::resume(&broker, &self.peer, &self.client_id, self.responder, now_ms);
-        let context = if self.is_on_worker { context.on_worker() } else { context };
-        match produce::append(&context, &self.request, self.right, &self.verified, self.answers.as_ref()) {
+        let (broker, now_ms) = (
+            self.broker.clone(),
+            self.broker.environment().clock.now_ms(),
+        );
+        let context =
+            RequestContext::resume(&broker, &self.peer, &self.client_id, self.responder, now_ms);
+        let context = if self.is_on_worker {
+            context.on_worker()
+        } else {
+            context
+        };
+        match produce::append(
+            &context,
+            &self.request,
+            self.right,
+            &self.verified,
+            self.answers.as_ref(),
+        ) {
             Ok(Appending::Done(produced)) => produced.answer(&context, &self.request),
             Ok(Appending::NeedsSchemas(questions)) => Ok(self.after_lookups(questions)),
             Err(RequestError::Heavy) => {
                 self.is_on_worker = false;
-                let Responder { api, received_at, .. } = self.responder;
-                Ok(Outcome::BlocksConnection(heavy::run(&broker, api, received_at, move || self.attempt())))
+                let Responder {
+                    api, received_at, ..
+                } = self.responder;
+                Ok(Outcome::BlocksConnection(heavy::run(
+                    &broker,
+                    api,
+                    received_at,
+                    move || self.attempt(),
+                )))
             }
             Err(error) => Err(error),
         }

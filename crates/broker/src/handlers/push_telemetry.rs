@@ -8,12 +8,20 @@ use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
-    let error_code = push(context, &context.decode(&mut body)?).err().unwrap_or(ErrorCode::NONE);
-    context.respond(&PushTelemetryResponse { error_code, throttle_time_ms: 0 })
+    let error_code = push(context, &context.decode(&mut body)?)
+        .err()
+        .unwrap_or(ErrorCode::NONE);
+    context.respond(&PushTelemetryResponse {
+        error_code,
+        throttle_time_ms: 0,
+    })
 }
 
 fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Result<(), ErrorCode> {
-    let (clients, instance) = (context.broker.metrics().clients(), request.client_instance_id);
+    let (clients, instance) = (
+        context.broker.metrics().clients(),
+        request.client_instance_id,
+    );
     // Kafka reserves the ids 0 and 1.
     if instance.as_u128() <= 1 {
         return Err(ErrorCode::INVALID_REQUEST);
@@ -35,6 +43,8 @@ fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Res
     if request.metrics.is_empty() || subscription.prefixes.is_empty() {
         return Ok(());
     }
-    let metrics = codec.decompress(&request.metrics, bytes_max).map_err(|_| ErrorCode::INVALID_RECORD)?;
+    let metrics = codec
+        .decompress(&request.metrics, bytes_max)
+        .map_err(|_| ErrorCode::INVALID_RECORD)?;
     clients.push(&context.pusher(), instance, &subscription, &metrics)
 }

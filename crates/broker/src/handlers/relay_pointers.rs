@@ -14,10 +14,21 @@ use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
-    let RelayPointersRequest { replica_id, after_beat, max_wait_ms } = context.decode(&mut body)?;
-    let refuse = |error_code| context.respond(&RelayPointersResponse { error_code, ..Default::default() });
+    let RelayPointersRequest {
+        replica_id,
+        after_beat,
+        max_wait_ms,
+    } = context.decode(&mut body)?;
+    let refuse = |error_code| {
+        context.respond(&RelayPointersResponse {
+            error_code,
+            ..Default::default()
+        })
+    };
     let replicas = context.broker.replicas().clone();
-    let Some(relay) = replicas.relay().cloned() else { return refuse(ErrorCode::INVALID_CONFIG) };
+    let Some(relay) = replicas.relay().cloned() else {
+        return refuse(ErrorCode::INVALID_CONFIG);
+    };
     if context.broker.image().cluster.broker(replica_id).is_none() {
         return refuse(ErrorCode::BROKER_ID_NOT_REGISTERED);
     }
@@ -25,15 +36,44 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.is_exempt.set(true);
     let wait = Duration::from_millis((max_wait_ms.max(0) as u64).min(RELAY_POINTERS_WAIT_MS));
     context.respond_later(async move {
-        let news = relay.news_for(&replicas, replica_id, after_beat, Instant::now() + wait).await;
-        let News { last_beat, direct_through_beat, pointers } =
-            news.unwrap_or(News { last_beat: after_beat, direct_through_beat: 0, pointers: Vec::new() });
+        let news = relay
+            .news_for(&replicas, replica_id, after_beat, Instant::now() + wait)
+            .await;
+        let News {
+            last_beat,
+            direct_through_beat,
+            pointers,
+        } = news.unwrap_or(News {
+            last_beat: after_beat,
+            direct_through_beat: 0,
+            pointers: Vec::new(),
+        });
         let pointers = pointers.into_iter().map(to_wire).collect();
-        Ok(RelayPointersResponse { last_beat, direct_through_beat, pointers, ..Default::default() })
+        Ok(RelayPointersResponse {
+            last_beat,
+            direct_through_beat,
+            pointers,
+            ..Default::default()
+        })
     })
 }
 
-fn to_wire((beat, Pointer { key, bytes, checksum }): (i64, Pointer)) -> RelayPointer<'static> {
+fn to_wire(
+    (
+        beat,
+        Pointer {
+            key,
+            bytes,
+            checksum,
+        },
+    ): (i64, Pointer),
+) -> RelayPointer<'static> {
     let (position, length) = (bytes.start as i64, (bytes.end - bytes.start) as i32);
-    RelayPointer { beat, key: key.into(), position, length, checksum }
+    RelayPointer {
+        beat,
+        key: key.into(),
+        position,
+        length,
+        checksum,
+    }
 }

@@ -22,13 +22,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Err(error_code) => return refuse(context, body, error_code),
     };
     let controller = context.broker.controller().clone();
-    let patience_ms = context.broker.config().controller_quorum_request_timeout_ms.max(1) as u64;
+    let patience_ms = context
+        .broker
+        .config()
+        .controller_quorum_request_timeout_ms
+        .max(1) as u64;
     context.respond_later(async move {
         let removing = controller.ask_replica(|reply| ReplicaRequest::RemoveVoter(key, reply));
         match tokio::time::timeout(Duration::from_millis(patience_ms), removing).await {
-            Err(_) => {
-                Ok(refused(ErrorCode::REQUEST_TIMED_OUT, "the change was not committed in time".into()))
-            }
+            Err(_) => Ok(refused(
+                ErrorCode::REQUEST_TIMED_OUT,
+                "the change was not committed in time".into(),
+            )),
             Ok(removed) => match removed.map_err(|_| RequestError::NotController)?.answer {
                 Ok(()) => Ok(Response::default()),
                 Err(VoterChangeError::NotLeader) => Err(RequestError::NotController),
@@ -39,14 +44,25 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 /// A controller that does not lead the quorum says so in the quorum's words.
-pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
+pub(crate) fn refuse(
+    context: &RequestContext<'_>,
+    _: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
     let error_code = match error_code {
         ErrorCode::NOT_CONTROLLER => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         other => other,
     };
-    context.respond(&Response { error_code, ..Default::default() })
+    context.respond(&Response {
+        error_code,
+        ..Default::default()
+    })
 }
 
 fn refused(error_code: ErrorCode, error_message: String) -> Response {
-    Response { error_code, error_message: Some(error_message.into()), ..Default::default() }
+    Response {
+        error_code,
+        error_message: Some(error_message.into()),
+        ..Default::default()
+    }
 }

@@ -13,15 +13,22 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         error_message: Some(message.into()),
         ..Default::default()
     };
-    match context.peer.session.authenticate(context.broker.security(), context.peer, &request.auth_bytes) {
+    match context.peer.session.authenticate(
+        context.broker.security(),
+        context.peer,
+        &request.auth_bytes,
+    ) {
         Some(Ok(step)) => context.respond(&SaslAuthenticateResponse {
             auth_bytes: step.bytes.into(),
             session_lifetime_ms: step.lifetime_ms,
             ..Default::default()
         }),
-        Some(Err(message)) => context.respond_last(&refusal(ErrorCode::SASL_AUTHENTICATION_FAILED, message)),
+        Some(Err(message)) => {
+            context.respond_last(&refusal(ErrorCode::SASL_AUTHENTICATION_FAILED, message))
+        }
         None => {
-            let message = "the client has logged in already, and has not begun to do so again".to_owned();
+            let message =
+                "the client has logged in already, and has not begun to do so again".to_owned();
             context.respond(&refusal(ErrorCode::ILLEGAL_SASL_STATE, message))
         }
     }

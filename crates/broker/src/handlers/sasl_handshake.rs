@@ -14,19 +14,35 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: SaslHandshakeRequest<'_> = context.decode(&mut body)?;
     let listener = context.broker.security().listener(&context.peer.listener);
     let logins = listener.as_ref().map(|listener| &listener.logins);
-    let enabled = logins.map(|logins| &logins.mechanisms[..]).unwrap_or_default();
-    let mechanisms = enabled.iter().map(|mechanism| mechanism.name().into()).collect();
-    let answer = |error_code| SaslHandshakeResponse { error_code, mechanisms };
+    let enabled = logins
+        .map(|logins| &logins.mechanisms[..])
+        .unwrap_or_default();
+    let mechanisms = enabled
+        .iter()
+        .map(|mechanism| mechanism.name().into())
+        .collect();
+    let answer = |error_code| SaslHandshakeResponse {
+        error_code,
+        mechanisms,
+    };
     if enabled.is_empty() {
         return context.respond(&answer(ErrorCode::ILLEGAL_SASL_STATE));
     }
-    let wanted = request.mechanism.parse().ok().filter(|mechanism| enabled.contains(mechanism));
+    let wanted = request
+        .mechanism
+        .parse()
+        .ok()
+        .filter(|mechanism| enabled.contains(mechanism));
     let Some((mechanism, logins)) = wanted.zip(logins) else {
         return context.respond_last(&answer(ErrorCode::UNSUPPORTED_SASL_MECHANISM));
     };
     let nonce = format!("{:032x}", context.broker.random_u128());
     let is_raw = context.version < REQUESTS_SINCE;
-    match context.peer.session.choose(mechanism, logins.server(mechanism, nonce), is_raw) {
+    match context
+        .peer
+        .session
+        .choose(mechanism, logins.server(mechanism, nonce), is_raw)
+    {
         true => context.respond(&answer(ErrorCode::NONE)),
         false => context.respond(&answer(ErrorCode::ILLEGAL_SASL_STATE)),
     }

@@ -18,8 +18,14 @@ use crate::security::authorization::Resource;
 pub(crate) fn describe(context: &RequestContext<'_>, _: Reader<'_>) -> HandlerResult {
     let image = context.broker.image();
     context.respond(&match credentials(context, &image) {
-        Ok(credentials) => DescribeScramKeysResponse { credentials, ..Default::default() },
-        Err(error_code) => DescribeScramKeysResponse { error_code, ..Default::default() },
+        Ok(credentials) => DescribeScramKeysResponse {
+            credentials,
+            ..Default::default()
+        },
+        Err(error_code) => DescribeScramKeysResponse {
+            error_code,
+            ..Default::default()
+        },
     })
 }
 

@@ -5,14 +5,17 @@ use std::collections::BTreeSet;
 use klamm_metadata::cluster::{BrokerRegistration, Endpoint};
 use klamm_protocol::messages::ShareAcknowledgeRequest;
 use klamm_protocol::messages::share_acknowledge_response::{
-    LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse,
+    ShareAcknowledgeTopicResponse,
 };
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_replica::share::ShareSessionKey;
 
 use crate::broker::Broker;
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
+use crate::handlers::share_acknowledgements::{
+    Acknowledged, Acknowledgements, check_member, leader_hint,
+};
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 use crate::share::ShareSettings;
@@ -26,7 +29,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let session = match begin(&broker, &request) {
         Ok(session) => session,
         Err(error_code) => {
-            return context.respond(&ShareAcknowledgeResponse { error_code, ..Default::default() });
+            return context.respond(&ShareAcknowledgeResponse {
+                error_code,
+                ..Default::default()
+            });
         }
     };
     let acknowledgements =
@@ -37,15 +43,27 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let acknowledged = acknowledgements.outcomes().await;
         if is_last {
             let closed = broker.shared_partitions().sessions().close(&session);
-            broker.shared_partitions().release(&session, &closed.unwrap_or_default());
+            broker
+                .shared_partitions()
+                .release(&session, &closed.unwrap_or_default());
         }
         Ok(answer(&broker, &listener, &session, acknowledged))
     })
 }
 
-fn begin(broker: &Broker, request: &ShareAcknowledgeRequest<'_>) -> Result<ShareSessionKey, ErrorCode> {
-    let session = check_member(broker, request.group_id.as_deref(), request.member_id.as_deref())?;
-    broker.shared_partitions().sessions().acknowledge(&session, request.share_session_epoch)?;
+fn begin(
+    broker: &Broker,
+    request: &ShareAcknowledgeRequest<'_>,
+) -> Result<ShareSessionKey, ErrorCode> {
+    let session = check_member(
+        broker,
+        request.group_id.as_deref(),
+        request.member_id.as_deref(),
+    )?;
+    broker
+        .shared_partitions()
+        .sessions()
+        .acknowledge(&session, request.share_session_epoch)?;
     Ok(session)
 }
 
@@ -65,18 +83,27 @@ fn answer(
             ..PartitionData::default()
         };
         if let Some((leader_id, leader_epoch)) = leader_hint(broker, at, data.error_code) {
-            data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            data.current_leader = LeaderIdAndEpoch {
+                leader_id,
+                leader_epoch,
+            };
             leaders.insert(leader_id);
         }
-        match responses.last_mut().filter(|topic| topic.topic_id == at.topic_id) {
+        match responses
+            .last_mut()
+            .filter(|topic| topic.topic_id == at.topic_id)
+        {
             Some(topic) => topic.partitions.push(data),
-            None => responses
-                .push(ShareAcknowledgeTopicResponse { topic_id: at.topic_id, partitions: vec![data] }),
+            None => responses.push(ShareAcknowledgeTopicResponse {
+                topic_id: at.topic_id,
+                partitions: vec![data],
+            }),
         }
     }
     let settings = ShareSettings::of(&session.group_id, &image, &broker.config());
     ShareAcknowledgeResponse {
-        acquisition_lock_timeout_ms: settings.map_or(0, |it| it.records.record_lock_duration_ms as i32),
+        acquisition_lock_timeout_ms: settings
+            .map_or(0, |it| it.records.record_lock_duration_ms as i32),
         responses,
         node_endpoints: leader_endpoints(broker, listener, &leaders, node_endpoint),
         ..ShareAcknowledgeResponse::default()

@@ -36,9 +36,14 @@ pub(crate) fn check_member(
         return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
     let is_valid = |id: &&str| (1..=MEMBER_ID_LENGTH_MAX).contains(&id.encode_utf16().count());
-    let member_id = member_id.filter(is_valid).ok_or(ErrorCode::INVALID_REQUEST)?;
+    let member_id = member_id
+        .filter(is_valid)
+        .ok_or(ErrorCode::INVALID_REQUEST)?;
     let group_id = group_id.ok_or(ErrorCode::INVALID_REQUEST)?;
-    Ok(ShareSessionKey { group_id: group_id.into(), member_id: member_id.into() })
+    Ok(ShareSessionKey {
+        group_id: group_id.into(),
+        member_id: member_id.into(),
+    })
 }
 
 /// Returns the leader and epoch that go with a partition's error.
@@ -54,7 +59,10 @@ pub(crate) fn leader_hint(
     match error_code {
         ErrorCode::NOT_LEADER_OR_FOLLOWER => {
             let image = broker.image();
-            let state = image.topics.by_id(at.topic_id).and_then(|topic| topic.partition(at.partition));
+            let state = image
+                .topics
+                .by_id(at.topic_id)
+                .and_then(|topic| topic.partition(at.partition));
             let state = state.filter(|state| !broker.is_shunned(state.leader));
             Some(state.map_or(UNKNOWN, |state| (state.leader, state.leader_epoch)))
         }
@@ -77,12 +85,19 @@ impl Acknowledgements {
         let mut all = Vec::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
-                let at = SessionPartition { topic_id: topic.topic_id, partition: partition.partition_index };
-                let batches = partition.acknowledgement_batches.iter().map(|batch| Acknowledgement {
-                    first_offset: batch.first_offset,
-                    last_offset: batch.last_offset,
-                    types: &batch.acknowledge_types,
-                });
+                let at = SessionPartition {
+                    topic_id: topic.topic_id,
+                    partition: partition.partition_index,
+                };
+                let batches =
+                    partition
+                        .acknowledgement_batches
+                        .iter()
+                        .map(|batch| Acknowledgement {
+                            first_offset: batch.first_offset,
+                            last_offset: batch.last_offset,
+                            types: &batch.acknowledge_types,
+                        });
                 all.push((at, batches.collect()));
             }
         }
@@ -93,12 +108,19 @@ impl Acknowledgements {
         let mut all = Vec::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
-                let at = SessionPartition { topic_id: topic.topic_id, partition: partition.partition_index };
-                let batches = partition.acknowledgement_batches.iter().map(|batch| Acknowledgement {
-                    first_offset: batch.first_offset,
-                    last_offset: batch.last_offset,
-                    types: &batch.acknowledge_types,
-                });
+                let at = SessionPartition {
+                    topic_id: topic.topic_id,
+                    partition: partition.partition_index,
+                };
+                let batches =
+                    partition
+                        .acknowledgement_batches
+                        .iter()
+                        .map(|batch| Acknowledgement {
+                            first_offset: batch.first_offset,
+                            last_offset: batch.last_offset,
+                            types: &batch.acknowledge_types,
+                        });
                 all.push((at, batches.collect()));
             }
         }
@@ -110,7 +132,9 @@ impl Acknowledgements {
         let mut all = self.settled.clone();
         let waiting = std::mem::take(&mut *self.waiting.lock());
         for (at, stored) in waiting {
-            let outcome = stored.await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+            let outcome = stored
+                .await
+                .unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
             all.insert(at, (outcome.err().unwrap_or(ErrorCode::NONE), None));
         }
         all
@@ -156,10 +180,14 @@ fn acknowledge(
     if !are_well_formed(batches, may_renew) {
         return Err((ErrorCode::INVALID_REQUEST, None));
     }
-    context.check_topic_id(Operation::Read, at.topic_id).map_err(|error| (error, None))?;
+    context
+        .check_topic_id(Operation::Read, at.topic_id)
+        .map_err(|error| (error, None))?;
     let broker = context.broker;
-    let partition =
-        broker.replicas().partition_by_id(at.topic_id, at.partition).map_err(|error| (error, None))?;
+    let partition = broker
+        .replicas()
+        .partition_by_id(at.topic_id, at.partition)
+        .map_err(|error| (error, None))?;
     if !partition.leadership().is_here {
         return Err((ErrorCode::NOT_LEADER_OR_FOLLOWER, None));
     }
@@ -168,13 +196,15 @@ fn acknowledge(
     }
     let shared = broker.shared_partitions().known(&session.group_id, at);
     let shared = shared.ok_or((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None))?;
-    shared.acknowledge(broker.shared_partitions(), &session.member_id, batches).map_err(|error| {
-        let code = match error {
-            AcknowledgeError::NeverDelivered(_) => ErrorCode::INVALID_REQUEST,
-            AcknowledgeError::NotAcquired(_) | AcknowledgeError::RenewDisabled => {
-                ErrorCode::INVALID_RECORD_STATE
-            }
-        };
-        (code, Some(error.to_string()))
-    })
+    shared
+        .acknowledge(broker.shared_partitions(), &session.member_id, batches)
+        .map_err(|error| {
+            let code = match error {
+                AcknowledgeError::NeverDelivered(_) => ErrorCode::INVALID_REQUEST,
+                AcknowledgeError::NotAcquired(_) | AcknowledgeError::RenewDisabled => {
+                    ErrorCode::INVALID_RECORD_STATE
+                }
+            };
+            (code, Some(error.to_string()))
+        })
 }

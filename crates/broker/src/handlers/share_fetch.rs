@@ -24,7 +24,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::broker::Broker;
 use crate::handlers::fetch::warm;
 use crate::handlers::leader_endpoints::leader_endpoints;
-use crate::handlers::share_acknowledgements::{Acknowledged, Acknowledgements, check_member, leader_hint};
+use crate::handlers::share_acknowledgements::{
+    Acknowledged, Acknowledgements, check_member, leader_hint,
+};
 use crate::limits::SESSION_UNKNOWN_PARTITIONS_MAX;
 use crate::node::Distance;
 use crate::replicas::partition::{Reader, Waiting};
@@ -43,8 +45,15 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: BytesReader<'_>) ->
         Err(error_code) => {
             // Whoever finds no room for its session asks again at once, unless it is made to wait.
             let is_full = error_code == ErrorCode::SHARE_SESSION_LIMIT_REACHED;
-            let wait_ms = if is_full { request.max_wait_ms.max(0) as u64 } else { 0 };
-            let response = ShareFetchResponse { error_code, ..ShareFetchResponse::default() };
+            let wait_ms = if is_full {
+                request.max_wait_ms.max(0) as u64
+            } else {
+                0
+            };
+            let response = ShareFetchResponse {
+                error_code,
+                ..ShareFetchResponse::default()
+            };
             context.respond_later(async move {
                 tokio::time::sleep(Duration::from_millis(wait_ms)).await;
                 Ok(response)
@@ -78,11 +87,23 @@ struct ShareFetch {
 }
 
 impl ShareFetch {
-    fn begin(context: &RequestContext<'_>, request: &ShareFetchRequest<'_>) -> Result<Self, ErrorCode> {
+    fn begin(
+        context: &RequestContext<'_>,
+        request: &ShareFetchRequest<'_>,
+    ) -> Result<Self, ErrorCode> {
         let broker = context.broker;
-        let session = check_member(broker, request.group_id.as_deref(), request.member_id.as_deref())?;
+        let session = check_member(
+            broker,
+            request.group_id.as_deref(),
+            request.member_id.as_deref(),
+        )?;
         let settings = ShareSettings::of(&session.group_id, &broker.image(), &broker.config())?;
-        let limits = [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms];
+        let limits = [
+            request.max_bytes,
+            request.min_bytes,
+            request.max_records,
+            request.max_wait_ms,
+        ];
         if request.is_renew_ack && limits != [0; 4] {
             return Err(ErrorCode::INVALID_REQUEST);
         }
@@ -91,16 +112,24 @@ impl ShareFetch {
             .topics
             .iter()
             .flat_map(|topic| {
-                let at = |partition| SessionPartition { topic_id: topic.topic_id, partition };
-                topic.partitions.iter().map(move |partition| at(partition.partition_index))
+                let at = |partition| SessionPartition {
+                    topic_id: topic.topic_id,
+                    partition,
+                };
+                topic
+                    .partitions
+                    .iter()
+                    .map(move |partition| at(partition.partition_index))
             })
             .collect();
         let forgotten: Vec<_> = request
             .forgotten_topics_data
             .iter()
             .flat_map(|topic| {
-                let at =
-                    |partition: &i32| SessionPartition { topic_id: topic.topic_id, partition: *partition };
+                let at = |partition: &i32| SessionPartition {
+                    topic_id: topic.topic_id,
+                    partition: *partition,
+                };
                 topic.partitions.iter().map(at)
             })
             .collect();
@@ -112,9 +141,13 @@ impl ShareFetch {
             acknowledgements.has_any(),
             context.peer.connection_id,
         )?;
-        if partitions.len() > broker.image().topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX {
+        if partitions.len()
+            > broker.image().topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX
+        {
             let held = broker.shared_partitions().sessions().close(&session);
-            broker.shared_partitions().release(&session, &held.unwrap_or_default());
+            broker
+                .shared_partitions()
+                .release(&session, &held.unwrap_or_default());
             return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
         }
         let mode = match request.share_acquire_mode {
@@ -123,11 +156,23 @@ impl ShareFetch {
             _ => return Err(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
         let acknowledgements = acknowledgements.apply(context, &session, request.is_renew_ack);
-        let max_bytes = request.max_bytes.min(broker.config().fetch_max_bytes).max(0) as usize;
+        let max_bytes = request
+            .max_bytes
+            .min(broker.config().fetch_max_bytes)
+            .max(0) as usize;
         let account = context.account(Quota::Fetch);
-        let max_bytes = max_bytes.min(account.as_ref().map_or(usize::MAX, Account::fetch_bytes_max));
+        let max_bytes = max_bytes.min(
+            account
+                .as_ref()
+                .map_or(usize::MAX, Account::fetch_bytes_max),
+        );
         let topics: BTreeSet<Uuid> = partitions.iter().map(|at| at.topic_id).collect();
-        let refusal = |topic_id| Some((topic_id, context.check_topic_id(Operation::Read, topic_id).err()?));
+        let refusal = |topic_id| {
+            Some((
+                topic_id,
+                context.check_topic_id(Operation::Read, topic_id).err()?,
+            ))
+        };
         let refused = topics.into_iter().filter_map(refusal).collect();
         Ok(Self {
             refused,
@@ -139,7 +184,11 @@ impl ShareFetch {
             settings,
             session,
             epoch: request.share_session_epoch,
-            partitions: if request.is_renew_ack { Vec::new() } else { partitions },
+            partitions: if request.is_renew_ack {
+                Vec::new()
+            } else {
+                partitions
+            },
             acknowledgements,
             mode,
             batch_size: i64::from(request.batch_size),
@@ -152,12 +201,22 @@ impl ShareFetch {
 
     async fn run(self) -> Result<Response, RequestError> {
         let is_empty = self.partitions.is_empty() || self.records_max <= 0 || self.max_bytes == 0;
-        let taken = if is_empty { Vec::new() } else { self.fetch().await? };
+        let taken = if is_empty {
+            Vec::new()
+        } else {
+            self.fetch().await?
+        };
         let acknowledged = self.acknowledgements.outcomes().await;
         if self.epoch == FINAL_EPOCH {
-            let closed = self.broker.shared_partitions().sessions().close(&self.session);
+            let closed = self
+                .broker
+                .shared_partitions()
+                .sessions()
+                .close(&self.session);
             let held = closed.unwrap_or_default();
-            self.broker.shared_partitions().release(&self.session, &held);
+            self.broker
+                .shared_partitions()
+                .release(&self.session, &held);
         }
         self.answer(taken, acknowledged)
     }
@@ -166,14 +225,25 @@ impl ShareFetch {
     async fn fetch(&self) -> Result<Vec<(SessionPartition, Taken)>, RequestError> {
         let woken = Arc::new(Notify::new());
         loop {
-            let shared: Vec<_> = self.partitions.iter().map(|at| (*at, self.find(*at))).collect();
+            let shared: Vec<_> = self
+                .partitions
+                .iter()
+                .map(|at| (*at, self.find(*at)))
+                .collect();
             let known = || shared.iter().filter_map(|(_, shared)| shared.as_ref().ok());
-            warm(&self.broker, known().filter_map(|shared| shared.cold_part(self.max_bytes)).collect())
-                .await?;
-            let places: Vec<Waiting> =
-                known().flat_map(|shared| shared.wake(self.reader(), &woken)).collect();
+            warm(
+                &self.broker,
+                known()
+                    .filter_map(|shared| shared.cold_part(self.max_bytes))
+                    .collect(),
+            )
+            .await?;
+            let places: Vec<Waiting> = known()
+                .flat_map(|shared| shared.wake(self.reader(), &woken))
+                .collect();
             let is_last = Instant::now() >= self.deadline;
-            let available = || known().map(|shared| shared.available_bytes(&self.settings, self.max_bytes));
+            let available =
+                || known().map(|shared| shared.available_bytes(&self.settings, self.max_bytes));
             if is_last || self.min_bytes <= 1 || available().sum::<usize>() >= self.min_bytes {
                 let taken = self.take(&shared, &woken);
                 if is_last || taken.iter().any(|(_, taken)| taken.is_urgent()) {
@@ -189,11 +259,16 @@ impl ShareFetch {
         if let Some(error_code) = self.refused.get(&at.topic_id) {
             return Err(*error_code);
         }
-        self.broker.shared_partitions().find(&self.session.group_id, at)
+        self.broker
+            .shared_partitions()
+            .find(&self.session.group_id, at)
     }
 
     fn reader(&self) -> Reader {
-        Reader::Consumer { isolation: self.settings.isolation, from_follower: false }
+        Reader::Consumer {
+            isolation: self.settings.isolation,
+            from_follower: false,
+        }
     }
 
     /// Asks every partition once, within what is left of the limits.
@@ -252,11 +327,17 @@ impl ShareFetch {
                 continue;
             }
             if let Some(traffic) = &taken.traffic {
-                self.broker.metrics().fetched(traffic, self.distance, taken.record_bytes() as u64);
+                self.broker
+                    .metrics()
+                    .fetched(traffic, self.distance, taken.record_bytes() as u64);
             }
             let mut data = partition_data(at.partition, taken, &mut slices);
-            if let Some((leader_id, leader_epoch)) = leader_hint(&self.broker, at, data.error_code) {
-                data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            if let Some((leader_id, leader_epoch)) = leader_hint(&self.broker, at, data.error_code)
+            {
+                data.current_leader = LeaderIdAndEpoch {
+                    leader_id,
+                    leader_epoch,
+                };
                 leaders.insert(leader_id);
             }
             if let Some((error_code, message)) = outcome {
@@ -273,7 +354,10 @@ impl ShareFetch {
         }
         let bytes: usize = slices.iter().map(|slice| slice.length).sum();
         let response = ShareFetchResponse {
-            throttle_time_ms: self.account.as_ref().map_or(0, |account| account.charge(bytes as f64)),
+            throttle_time_ms: self
+                .account
+                .as_ref()
+                .map_or(0, |account| account.charge(bytes as f64)),
             acquisition_lock_timeout_ms: self.settings.records.record_lock_duration_ms as i32,
             responses,
             node_endpoints: leader_endpoints(&self.broker, &self.listener, &leaders, node_endpoint),
@@ -288,13 +372,23 @@ fn push(
     topic_id: Uuid,
     data: PartitionData<'static>,
 ) {
-    match responses.iter_mut().find(|topic| topic.topic_id == topic_id) {
+    match responses
+        .iter_mut()
+        .find(|topic| topic.topic_id == topic_id)
+    {
         Some(topic) => topic.partitions.push(data),
-        None => responses.push(ShareFetchableTopicResponse { topic_id, partitions: vec![data] }),
+        None => responses.push(ShareFetchableTopicResponse {
+            topic_id,
+            partitions: vec![data],
+        }),
     }
 }
 
-fn partition_data(partition_index: i32, taken: Taken, slices: &mut Vec<FileSlice>) -> PartitionData<'static> {
+fn partition_data(
+    partition_index: i32,
+    taken: Taken,
+    slices: &mut Vec<FileSlice>,
+) -> PartitionData<'static> {
     let length = taken.record_bytes();
     let acquired = taken.acquired.iter().map(|range| AcquiredRecords {
         first_offset: range.first_offset,

@@ -11,7 +11,10 @@ use crate::response::HandlerResult;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ShareGroupDescribeRequest<'_> = context.decode(&mut body)?;
     let groups = describe_groups!(context, request, Share, describe_share_group, topics);
-    context.respond(&ShareGroupDescribeResponse { groups, ..ShareGroupDescribeResponse::default() })
+    context.respond(&ShareGroupDescribeResponse {
+        groups,
+        ..ShareGroupDescribeResponse::default()
+    })
 }
 
 fn topics<'g>(group: &'g DescribedGroup<'_>) -> impl Iterator<Item = &'g str> {

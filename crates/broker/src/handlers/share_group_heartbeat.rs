@@ -30,14 +30,17 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     // The states are initialised even if the member does not wait for its answer.
     let (sender, answered) = oneshot::channel();
     let broker = context.broker.clone();
-    broker.clone().environment().spawn(Place::Control, move || async move {
-        if let Ok(GroupResponse::ShareGroupHeartbeat(beat)) = group_reply::wait(reply).await {
-            let (response, start) = *beat;
-            let _ = sender.send(response);
-            if let Some(start) = start {
-                broker.coordinators().start_share_states(&start).await;
+    broker
+        .clone()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            if let Ok(GroupResponse::ShareGroupHeartbeat(beat)) = group_reply::wait(reply).await {
+                let (response, start) = *beat;
+                let _ = sender.send(response);
+                if let Some(start) = start {
+                    broker.coordinators().start_share_states(&start).await;
+                }
             }
-        }
-    });
+        });
     context.respond_later(async move { answered.await.map_err(|_| RequestError::Stopping) })
 }

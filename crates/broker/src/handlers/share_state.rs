@@ -14,10 +14,10 @@ use klamm_coordinator::{
 use klamm_protocol::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, InitializeShareGroupStateRequest,
     InitializeShareGroupStateResponse, ReadShareGroupStateRequest, ReadShareGroupStateResponse,
-    ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse, WriteShareGroupStateRequest,
-    WriteShareGroupStateResponse, delete_share_group_state_response, initialize_share_group_state_response,
-    read_share_group_state_response, read_share_group_state_summary_response,
-    write_share_group_state_response,
+    ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse,
+    WriteShareGroupStateRequest, WriteShareGroupStateResponse, delete_share_group_state_response,
+    initialize_share_group_state_response, read_share_group_state_response,
+    read_share_group_state_summary_response, write_share_group_state_response,
 };
 use klamm_protocol::{ErrorCode, Reader, Uuid};
 
@@ -35,21 +35,33 @@ pub(crate) fn initialize(context: &RequestContext<'_>, mut body: Reader<'_>) -> 
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter().map(|partition| {
             let (state_epoch, start_offset) = (partition.state_epoch, partition.start_offset);
-            (partition.partition, ShareStateRequest::Initialize { state_epoch, start_offset })
+            (
+                partition.partition,
+                ShareStateRequest::Initialize {
+                    state_epoch,
+                    start_offset,
+                },
+            )
         });
         (topic.topic_id, asked.collect())
     });
     let asking = ask(context.broker, &request.group_id, topics.collect());
     context.respond_later(async move {
-        let results = asking.await.into_iter().map(|(topic_id, partitions)| InitializeStateResult {
-            topic_id,
-            partitions: answered(partitions, |partition, error_code, _| PartitionResult {
-                partition,
-                error_code,
-                ..PartitionResult::default()
-            }),
-        });
-        Ok(InitializeShareGroupStateResponse { results: results.collect() })
+        let results =
+            asking
+                .await
+                .into_iter()
+                .map(|(topic_id, partitions)| InitializeStateResult {
+                    topic_id,
+                    partitions: answered(partitions, |partition, error_code, _| PartitionResult {
+                        partition,
+                        error_code,
+                        ..PartitionResult::default()
+                    }),
+                });
+        Ok(InitializeShareGroupStateResponse {
+            results: results.collect(),
+        })
     })
 }
 
@@ -58,7 +70,12 @@ pub(crate) fn read(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handle
     let request: ReadShareGroupStateRequest<'_> = context.decode(&mut body)?;
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter().map(|partition| {
-            (partition.partition, ShareStateRequest::Read { leader_epoch: partition.leader_epoch })
+            (
+                partition.partition,
+                ShareStateRequest::Read {
+                    leader_epoch: partition.leader_epoch,
+                },
+            )
         });
         (topic.topic_id, asked.collect())
     });
@@ -70,21 +87,34 @@ pub(crate) fn read(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handle
         delivery_count: batch.delivery_count,
     };
     let result = move |partition, error_code, reply| match reply {
-        Some(ShareStateReply::State { state_epoch, start_offset, batches }) => PartitionResult {
+        Some(ShareStateReply::State {
+            state_epoch,
+            start_offset,
+            batches,
+        }) => PartitionResult {
             partition,
             state_epoch,
             start_offset,
             state_batches: batches.into_iter().map(batch).collect(),
             ..PartitionResult::default()
         },
-        _ => PartitionResult { partition, error_code, ..PartitionResult::default() },
+        _ => PartitionResult {
+            partition,
+            error_code,
+            ..PartitionResult::default()
+        },
     };
     context.respond_later(async move {
-        let results = asking.await.into_iter().map(|(topic_id, partitions)| ReadStateResult {
-            topic_id,
-            partitions: answered(partitions, result),
-        });
-        Ok(ReadShareGroupStateResponse { results: results.collect() })
+        let results = asking
+            .await
+            .into_iter()
+            .map(|(topic_id, partitions)| ReadStateResult {
+                topic_id,
+                partitions: answered(partitions, result),
+            });
+        Ok(ReadShareGroupStateResponse {
+            results: results.collect(),
+        })
     })
 }
 
@@ -112,15 +142,20 @@ pub(crate) fn write(context: &RequestContext<'_>, mut body: Reader<'_>) -> Handl
     });
     let asking = ask(context.broker, &request.group_id, topics.collect());
     context.respond_later(async move {
-        let results = asking.await.into_iter().map(|(topic_id, partitions)| WriteStateResult {
-            topic_id,
-            partitions: answered(partitions, |partition, error_code, _| PartitionResult {
-                partition,
-                error_code,
-                ..PartitionResult::default()
-            }),
-        });
-        Ok(WriteShareGroupStateResponse { results: results.collect() })
+        let results = asking
+            .await
+            .into_iter()
+            .map(|(topic_id, partitions)| WriteStateResult {
+                topic_id,
+                partitions: answered(partitions, |partition, error_code, _| PartitionResult {
+                    partition,
+                    error_code,
+                    ..PartitionResult::default()
+                }),
+            });
+        Ok(WriteShareGroupStateResponse {
+            results: results.collect(),
+        })
     })
 }
 
@@ -129,19 +164,29 @@ pub(crate) fn delete(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request: DeleteShareGroupStateRequest<'_> = context.decode(&mut body)?;
     let topics = request.topics.iter().map(|topic| {
         let asked = topic.partitions.iter();
-        (topic.topic_id, asked.map(|partition| (partition.partition, ShareStateRequest::Delete)).collect())
+        (
+            topic.topic_id,
+            asked
+                .map(|partition| (partition.partition, ShareStateRequest::Delete))
+                .collect(),
+        )
     });
     let asking = ask(context.broker, &request.group_id, topics.collect());
     context.respond_later(async move {
-        let results = asking.await.into_iter().map(|(topic_id, partitions)| DeleteStateResult {
-            topic_id,
-            partitions: answered(partitions, |partition, error_code, _| PartitionResult {
-                partition,
-                error_code,
-                ..PartitionResult::default()
-            }),
-        });
-        Ok(DeleteShareGroupStateResponse { results: results.collect() })
+        let results = asking
+            .await
+            .into_iter()
+            .map(|(topic_id, partitions)| DeleteStateResult {
+                topic_id,
+                partitions: answered(partitions, |partition, error_code, _| PartitionResult {
+                    partition,
+                    error_code,
+                    ..PartitionResult::default()
+                }),
+            });
+        Ok(DeleteShareGroupStateResponse {
+            results: results.collect(),
+        })
     })
 }
 
@@ -168,14 +213,24 @@ pub(crate) fn read_summary(context: &RequestContext<'_>, mut body: Reader<'_>) -
             delivery_complete_count,
             ..PartitionResult::default()
         },
-        _ => PartitionResult { partition, error_code, ..PartitionResult::default() },
+        _ => PartitionResult {
+            partition,
+            error_code,
+            ..PartitionResult::default()
+        },
     };
     context.respond_later(async move {
-        let results = asking.await.into_iter().map(|(topic_id, partitions)| ReadStateSummaryResult {
-            topic_id,
-            partitions: answered(partitions, result),
-        });
-        Ok(ReadShareGroupStateSummaryResponse { results: results.collect() })
+        let results =
+            asking
+                .await
+                .into_iter()
+                .map(|(topic_id, partitions)| ReadStateSummaryResult {
+                    topic_id,
+                    partitions: answered(partitions, result),
+                });
+        Ok(ReadShareGroupStateSummaryResponse {
+            results: results.collect(),
+        })
     })
 }
 
@@ -192,10 +247,18 @@ fn ask(
         for (topic_id, partitions) in topics {
             let mut answers = Vec::with_capacity(partitions.len());
             for (partition, request) in partitions {
-                let key = ShareStateKey { group_id: group_id.clone(), topic_id, partition };
+                let key = ShareStateKey {
+                    group_id: group_id.clone(),
+                    topic_id,
+                    partition,
+                };
                 answers.push((
                     partition,
-                    broker.coordinators().share_states().call(&broker, &key, &request).await,
+                    broker
+                        .coordinators()
+                        .share_states()
+                        .call(&broker, &key, &request)
+                        .await,
                 ));
             }
             results.push((topic_id, answers));

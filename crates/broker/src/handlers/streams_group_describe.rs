@@ -11,14 +11,28 @@ use crate::response::HandlerResult;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: StreamsGroupDescribeRequest<'_> = context.decode(&mut body)?;
     let groups = describe_groups!(context, request, Streams, describe_streams_group, topics);
-    context.respond(&StreamsGroupDescribeResponse { groups, ..StreamsGroupDescribeResponse::default() })
+    context.respond(&StreamsGroupDescribeResponse {
+        groups,
+        ..StreamsGroupDescribeResponse::default()
+    })
 }
 
 fn topics<'g>(group: &'g DescribedGroup<'_>) -> impl Iterator<Item = &'g str> {
-    let subtopologies = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+    let subtopologies = group
+        .topology
+        .iter()
+        .flat_map(|topology| topology.subtopologies.iter().flatten());
     subtopologies.flat_map(|subtopology| {
-        let names = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
-        let infos = subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics);
-        names.map(|name| &**name).chain(infos.map(|topic| &*topic.name))
+        let names = subtopology
+            .source_topics
+            .iter()
+            .chain(&subtopology.repartition_sink_topics);
+        let infos = subtopology
+            .repartition_source_topics
+            .iter()
+            .chain(&subtopology.state_changelog_topics);
+        names
+            .map(|name| &**name)
+            .chain(infos.map(|topic| &*topic.name))
     })
 }

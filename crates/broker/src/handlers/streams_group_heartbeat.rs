@@ -44,7 +44,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..StreamsGroupHeartbeatResponse::default()
         });
     }
-    let named = request.topology.iter().flat_map(|topology| topology.subtopologies.iter().flat_map(topics));
+    let named = request
+        .topology
+        .iter()
+        .flat_map(|topology| topology.subtopologies.iter().flat_map(topics));
     if let Err(error_code) = context.check_visible(named) {
         return context.respond(&StreamsGroupHeartbeatResponse {
             error_code,
@@ -55,22 +58,36 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         shard.streams_group_heartbeat(caller, &request)
     });
     let (broker, peer) = (context.broker.clone(), context.peer.clone());
-    context.respond_later(async move { Ok(finish(&broker, &peer, group_reply::wait(reply).await?).await) })
+    context.respond_later(async move {
+        Ok(finish(&broker, &peer, group_reply::wait(reply).await?).await)
+    })
 }
 
 /// Why one of the topology's topics cannot be.
 fn unusable_topic(topology: &Topology<'_>) -> Option<String> {
-    topology.subtopologies.iter().flat_map(topics).find_map(|name| {
-        let is_internal = internal_topics::is_internal(name);
-        let internal = is_internal.then(|| format!("topic {name} is the brokers' own"));
-        internal.or_else(|| topic_name::reason_invalid(name))
-    })
+    topology
+        .subtopologies
+        .iter()
+        .flat_map(topics)
+        .find_map(|name| {
+            let is_internal = internal_topics::is_internal(name);
+            let internal = is_internal.then(|| format!("topic {name} is the brokers' own"));
+            internal.or_else(|| topic_name::reason_invalid(name))
+        })
 }
 
 fn topics<'t>(subtopology: &'t Subtopology<'_>) -> impl Iterator<Item = &'t str> {
-    let names = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
-    let infos = subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics);
-    names.map(|name| &**name).chain(infos.map(|topic| &*topic.name))
+    let names = subtopology
+        .source_topics
+        .iter()
+        .chain(&subtopology.repartition_sink_topics);
+    let infos = subtopology
+        .repartition_source_topics
+        .iter()
+        .chain(&subtopology.state_changelog_topics);
+    names
+        .map(|name| &**name)
+        .chain(infos.map(|topic| &*topic.name))
 }
 
 /// The answer. The topics that are missing are created meanwhile; a later heartbeat finds them.
@@ -88,7 +105,10 @@ async fn finish(
     {
         let statuses = response.status.get_or_insert_default();
         statuses.retain(|status| status.status_code != MISSING_INTERNAL_TOPICS);
-        statuses.push(Status { status_code: MISSING_INTERNAL_TOPICS, status_detail: detail.into() });
+        statuses.push(Status {
+            status_code: MISSING_INTERNAL_TOPICS,
+            status_detail: detail.into(),
+        });
     }
     response
 }
@@ -101,7 +121,11 @@ async fn create(
 ) -> Result<(), String> {
     let names = missing.iter().map(|topic| &*topic.name);
     let refused: Vec<_> = names
-        .filter(|name| !broker.security().may_create(peer, ApiKey::StreamsGroupHeartbeat, name))
+        .filter(|name| {
+            !broker
+                .security()
+                .may_create(peer, ApiKey::StreamsGroupHeartbeat, name)
+        })
         .collect();
     if !refused.is_empty() {
         return Err(format!(
@@ -110,11 +134,15 @@ async fn create(
         ));
     }
     let (asked, (sender, failures)) = (broker.controller_client().clone(), oneshot::channel());
-    broker.environment().spawn(Place::Control, move || async move {
-        drop(sender.send(asked.create_topics(missing).await));
-    });
-    let Ok(Ok(failures)) = tokio::time::timeout(REFUSAL_WAIT, failures).await else { return Ok(()) };
-    failures
-        .first()
-        .map_or(Ok(()), |(name, reason)| Err(format!("Internal topic {name} cannot be created: {reason}")))
+    broker
+        .environment()
+        .spawn(Place::Control, move || async move {
+            drop(sender.send(asked.create_topics(missing).await));
+        });
+    let Ok(Ok(failures)) = tokio::time::timeout(REFUSAL_WAIT, failures).await else {
+        return Ok(());
+    };
+    failures.first().map_or(Ok(()), |(name, reason)| {
+        Err(format!("Internal topic {name} cannot be created: {reason}"))
+    })
 }

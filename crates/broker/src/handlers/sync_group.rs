@@ -9,7 +9,8 @@ use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: SyncGroupRequest<'_> = context.decode(&mut body)?;
-    let reply =
-        group_reply::call(context, &request.group_id, |shard, caller| shard.sync_group(caller, &request));
+    let reply = group_reply::call(context, &request.group_id, |shard, caller| {
+        shard.sync_group(caller, &request)
+    });
     group_reply::respond(context, reply)
 }

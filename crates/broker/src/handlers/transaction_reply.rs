@@ -14,8 +14,13 @@ pub(crate) fn call(
     input: impl FnOnce(&mut TransactionShard, &ShardContext<'_>) -> TransactionStep,
 ) -> Reply {
     let broker = context.broker;
-    let partition = broker.coordinators().transaction_partition(transactional_id);
-    broker.coordinators().transactions().call(moment(broker.environment()), partition, input)
+    let partition = broker
+        .coordinators()
+        .transaction_partition(transactional_id);
+    broker
+        .coordinators()
+        .transactions()
+        .call(moment(broker.environment()), partition, input)
 }
 
 /// The error as a request of this version knows it: before `fenced_since` a fenced producer has an invalid

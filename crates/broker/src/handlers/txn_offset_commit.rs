@@ -40,11 +40,16 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let by_id = context.version >= TOPIC_IDS_SINCE;
     let (mut topics, mut unknown) = (Vec::new(), Vec::new());
     let right = context
-        .check(Operation::Write, Resource::TransactionalId(&request.transactional_id))
+        .check(
+            Operation::Write,
+            Resource::TransactionalId(&request.transactional_id),
+        )
         .and_then(|()| context.check(Operation::Read, Resource::Group(&request.group_id)));
     for topic in std::mem::take(&mut request.topics) {
         let topic = offsets(topic);
-        if let Err(error) = right.and_then(|()| offset_commit::may_read(context, &image, by_id, &topic)) {
+        if let Err(error) =
+            right.and_then(|()| offset_commit::may_read(context, &image, by_id, &topic))
+        {
             unknown.push(offset_commit::refuse_topic(&topic, error));
             continue;
         }
@@ -53,7 +58,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         unknown.extend(missing);
     }
     if topics.is_empty() && !unknown.is_empty() {
-        let refused = OffsetCommitResponse { topics: unknown, ..OffsetCommitResponse::default() };
+        let refused = OffsetCommitResponse {
+            topics: unknown,
+            ..OffsetCommitResponse::default()
+        };
         return context.respond(&answer(refused, context.version));
     }
     let commit = OffsetCommitRequest {
@@ -65,45 +73,61 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         ..OffsetCommitRequest::default()
     };
     let (request, commit) = (request.into_static(), commit.into_static());
-    let (broker, responder, client_id) =
-        (context.broker.clone(), context.responder(), context.client_id.to_owned());
+    let (broker, responder, client_id) = (
+        context.broker.clone(),
+        context.responder(),
+        context.client_id.to_owned(),
+    );
     let client_host = format!("/{}", context.peer.address.ip());
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         let version = responder.version;
         let partition = broker.coordinators().group_partition(&request.group_id);
-        let response = match verify(&broker, &request, partition, version).await {
-            Err(error) => offset_commit::refuse(&commit, error),
-            Ok(verification) => {
-                let producer = OffsetsProducer {
-                    producer_id: request.producer_id,
-                    producer_epoch: request.producer_epoch,
-                    verification,
-                };
-                let now = moment(broker.environment());
-                let caller =
-                    Caller { api_version: version, client_id: &client_id, client_host: &client_host, now };
-                let reply: Reply =
-                    broker.coordinators().groups().call(&caller, partition, |shard, context| {
-                        shard.txn_offset_commit(context, producer, &commit)
-                    });
-                match group_reply::wait(reply).await? {
-                    GroupResponse::OffsetCommit(response) => response,
-                    _ => offset_commit::refuse(&commit, ErrorCode::UNKNOWN_SERVER_ERROR),
+        let response =
+            match verify(&broker, &request, partition, version).await {
+                Err(error) => offset_commit::refuse(&commit, error),
+                Ok(verification) => {
+                    let producer = OffsetsProducer {
+                        producer_id: request.producer_id,
+                        producer_epoch: request.producer_epoch,
+                        verification,
+                    };
+                    let now = moment(broker.environment());
+                    let caller = Caller {
+                        api_version: version,
+                        client_id: &client_id,
+                        client_host: &client_host,
+                        now,
+                    };
+                    let reply: Reply = broker.coordinators().groups().call(
+                        &caller,
+                        partition,
+                        |shard, context| shard.txn_offset_commit(context, producer, &commit),
+                    );
+                    match group_reply::wait(reply).await? {
+                        GroupResponse::OffsetCommit(response) => response,
+                        _ => offset_commit::refuse(&commit, ErrorCode::UNKNOWN_SERVER_ERROR),
+                    }
                 }
-            }
-        };
+            };
         responder.encode(&answer(offset_commit::merge(response, unknown), version))
     })))
 }
 
 fn offsets(topic: TxnOffsetCommitRequestTopic<'_>) -> OffsetCommitRequestTopic<'_> {
-    let partitions = topic.partitions.into_iter().map(|partition| OffsetCommitRequestPartition {
-        partition_index: partition.partition_index,
-        committed_offset: partition.committed_offset,
-        committed_leader_epoch: partition.committed_leader_epoch,
-        committed_metadata: partition.committed_metadata,
-    });
-    OffsetCommitRequestTopic { name: topic.name, topic_id: topic.topic_id, partitions: partitions.collect() }
+    let partitions = topic
+        .partitions
+        .into_iter()
+        .map(|partition| OffsetCommitRequestPartition {
+            partition_index: partition.partition_index,
+            committed_offset: partition.committed_offset,
+            committed_leader_epoch: partition.committed_leader_epoch,
+            committed_metadata: partition.committed_metadata,
+        });
+    OffsetCommitRequestTopic {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partitions: partitions.collect(),
+    }
 }
 
 /// Asks the transaction's coordinator, where this would be its first batch in the group's partition.
@@ -117,7 +141,10 @@ async fn verify(
     if !adds && !broker.config().transaction_partition_verification_enable {
         return Ok(None);
     }
-    let Ok(log) = broker.replicas().partition_by_name(CONSUMER_OFFSETS, partition) else {
+    let Ok(log) = broker
+        .replicas()
+        .partition_by_name(CONSUMER_OFFSETS, partition)
+    else {
         return Err(ErrorCode::NOT_COORDINATOR);
     };
     let header = BatchHeader {
@@ -127,7 +154,9 @@ async fn verify(
         ..BatchHeader::default()
     };
     let now_ms = broker.environment().clock.now_ms();
-    let Some(guard) = log.log().start_verification(&header, adds, now_ms) else { return Ok(Some(None)) };
+    let Some(guard) = log.log().start_verification(&header, adds, now_ms) else {
+        return Ok(Some(None));
+    };
     let membership = Membership {
         transactional_id: request.transactional_id.to_string(),
         producer_id: request.producer_id,
@@ -135,34 +164,51 @@ async fn verify(
         partitions: vec![(CONSUMER_OFFSETS.to_owned(), partition)],
         adds,
     };
-    match membership.confirm(broker.coordinators()).await.first().copied().unwrap_or_default() {
+    match membership
+        .confirm(broker.coordinators())
+        .await
+        .first()
+        .copied()
+        .unwrap_or_default()
+    {
         ErrorCode::NONE => Ok(Some(Some(guard.number()))),
         ErrorCode::PRODUCER_FENCED => Err(ErrorCode::INVALID_PRODUCER_EPOCH),
-        ErrorCode::TRANSACTION_ABORTABLE if version < ABORTABLE_SINCE => Err(ErrorCode::INVALID_TXN_STATE),
+        ErrorCode::TRANSACTION_ABORTABLE if version < ABORTABLE_SINCE => {
+            Err(ErrorCode::INVALID_TXN_STATE)
+        }
         // Producers try again after this one, without looking for another coordinator.
         ErrorCode::NETWORK_EXCEPTION => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
         error => Err(error),
     }
 }
 
-fn answer(response: OffsetCommitResponse<'static>, version: i16) -> TxnOffsetCommitResponse<'static> {
+fn answer(
+    response: OffsetCommitResponse<'static>,
+    version: i16,
+) -> TxnOffsetCommitResponse<'static> {
     let known = |error| match error {
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS if version < LOADING_SINCE => {
             ErrorCode::COORDINATOR_NOT_AVAILABLE
         }
         other => other,
     };
-    let topics = response.topics.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
-        name: topic.name,
-        topic_id: topic.topic_id,
-        partitions: topic
-            .partitions
-            .into_iter()
-            .map(|partition| TxnOffsetCommitResponsePartition {
-                partition_index: partition.partition_index,
-                error_code: known(partition.error_code),
-            })
-            .collect(),
-    });
-    TxnOffsetCommitResponse { topics: topics.collect(), ..TxnOffsetCommitResponse::default() }
+    let topics = response
+        .topics
+        .into_iter()
+        .map(|topic| TxnOffsetCommitResponseTopic {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            partitions: topic
+                .partitions
+                .into_iter()
+                .map(|partition| TxnOffsetCommitResponsePartition {
+                    partition_index: partition.partition_index,
+                    error_code: known(partition.error_code),
+                })
+                .collect(),
+        });
+    TxnOffsetCommitResponse {
+        topics: topics.collect(),
+        ..TxnOffsetCommitResponse::default()
+    }
 }

@@ -11,6 +11,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.decide(move |controller, _| controller.unregister_broker(&request))
 }
 
-pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
-    context.respond(&UnregisterBrokerResponse { error_code, ..Default::default() })
+pub(crate) fn refuse(
+    context: &RequestContext<'_>,
+    _: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
+    context.respond(&UnregisterBrokerResponse {
+        error_code,
+        ..Default::default()
+    })
 }

@@ -11,6 +11,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.decide(move |controller, _| controller.unregister_controller(&request))
 }
 
-pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
-    context.respond(&UnregisterControllerResponse { error_code, ..Default::default() })
+pub(crate) fn refuse(
+    context: &RequestContext<'_>,
+    _: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
+    context.respond(&UnregisterControllerResponse {
+        error_code,
+        ..Default::default()
+    })
 }

@@ -11,10 +11,20 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let request = request.into_static();
     let controller = context.broker.controller().clone();
     context.respond_after(async move {
-        controller.update_features(request).await.map_err(|_| RequestError::NotController)
+        controller
+            .update_features(request)
+            .await
+            .map_err(|_| RequestError::NotController)
     })
 }
 
-pub(crate) fn refuse(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
-    context.respond(&UpdateFeaturesResponse { error_code, ..Default::default() })
+pub(crate) fn refuse(
+    context: &RequestContext<'_>,
+    _: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
+    context.respond(&UpdateFeaturesResponse {
+        error_code,
+        ..Default::default()
+    })
 }

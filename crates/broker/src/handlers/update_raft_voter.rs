@@ -20,16 +20,36 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         Err(error) => return refuse(context, error),
     };
     let epoch = request.current_leader_epoch;
-    let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
+    let (controller, listener) = (
+        context.broker.controller().clone(),
+        context.peer.listener.clone(),
+    );
     context.respond_later(async move {
-        let asked = controller.ask_replica(|reply| ReplicaRequest::UpdateVoter(voter, epoch, reply)).await;
+        let asked = controller
+            .ask_replica(|reply| ReplicaRequest::UpdateVoter(voter, epoch, reply))
+            .await;
         let told = asked.map_err(|_| RequestError::Stopping)?;
-        Ok(told.answer.to_update_response(told.leader.on(&listener).as_ref()))
+        Ok(told
+            .answer
+            .to_update_response(told.leader.on(&listener).as_ref()))
     })
 }
 
 fn refuse(context: &RequestContext<'_>, error: ErrorCode) -> HandlerResult {
-    let active = context.broker.controller().active_controller().borrow().clone();
-    let (epoch, leader_id) = active.map_or((-1, None), |active| (active.epoch, Some(active.node_id)));
-    context.respond(&EpochInfo { error, epoch, leader_id }.to_update_response(None))
+    let active = context
+        .broker
+        .controller()
+        .active_controller()
+        .borrow()
+        .clone();
+    let (epoch, leader_id) =
+        active.map_or((-1, None), |active| (active.epoch, Some(active.node_id)));
+    context.respond(
+        &EpochInfo {
+            error,
+            epoch,
+            leader_id,
+        }
+        .to_update_response(None),
+    )
 }

@@ -16,11 +16,21 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .and_then(|()| VoteRequest::from_wire(&request));
     let vote = match checked {
         Ok(vote) => vote,
-        Err(error_code) => return context.respond(&WireResponse { error_code, ..WireResponse::default() }),
+        Err(error_code) => {
+            return context.respond(&WireResponse {
+                error_code,
+                ..WireResponse::default()
+            });
+        }
     };
-    let (controller, listener) = (context.broker.controller().clone(), context.peer.listener.clone());
+    let (controller, listener) = (
+        context.broker.controller().clone(),
+        context.peer.listener.clone(),
+    );
     context.respond_later(async move {
-        let asked = controller.ask_replica(|reply| ReplicaRequest::Vote(vote, reply)).await;
+        let asked = controller
+            .ask_replica(|reply| ReplicaRequest::Vote(vote, reply))
+            .await;
         let told = asked.map_err(|_| RequestError::Stopping)?;
         Ok(told.answer.to_wire(told.leader.on(&listener).as_ref()))
     })

@@ -26,12 +26,19 @@ pub(super) struct Reports {
 /// Waits for the disk.
 pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let (hosted, mut reports) = (metrics.replicas().hosted(), metrics.backup_reports.lock());
-    match hosted.partition(TOPIC, 0).filter(|partition| partition.check_leader(-1).is_ok()) {
+    match hosted
+        .partition(TOPIC, 0)
+        .filter(|partition| partition.check_leader(-1).is_ok())
+    {
         Some(partition) => reports.catch_up(partition),
         None => *reports = Reports::default(),
     }
     let now_ms = metrics.node().environment().clock.now_ms();
-    let mut family = page.family("klamm_backup_state", Kind::Gauge, "1 for the state of a backup.");
+    let mut family = page.family(
+        "klamm_backup_state",
+        Kind::Gauge,
+        "1 for the state of a backup.",
+    );
     for (location, report) in &reports.by_location {
         for state in Verdict::ALL {
             let labels = [("location", shortened(location)), ("state", state.name())];
@@ -41,8 +48,12 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let help = "The time of a backup's newest whole restore point, in seconds since 1970.";
     let mut family = page.family("klamm_backup_whole_point_seconds", Kind::Gauge, help);
     for (location, report) in &reports.by_location {
-        let point_ms = report.whole_point_ms.or(report.point_ms.filter(|_| !report.has_problems));
-        point_ms.into_iter().for_each(|ms| family.sample(&[("location", shortened(location))], ms / 1000));
+        let point_ms = report
+            .whole_point_ms
+            .or(report.point_ms.filter(|_| !report.has_problems));
+        point_ms
+            .into_iter()
+            .for_each(|ms| family.sample(&[("location", shortened(location))], ms / 1000));
     }
 }
 
@@ -51,16 +62,27 @@ impl Reports {
     fn catch_up(&mut self, partition: &Partition) {
         let log = (partition.topic_id(), partition.leadership().leader_epoch);
         if self.log != log || self.next_offset < partition.log_start_offset() {
-            *self = Self { log, next_offset: partition.log_start_offset(), by_location: BTreeMap::new() };
+            *self = Self {
+                log,
+                next_offset: partition.log_start_offset(),
+                by_location: BTreeMap::new(),
+            };
         }
         let end_offset = partition.high_watermark();
         while self.next_offset < end_offset {
-            let Ok(bytes) = partition.read_bytes(self.next_offset, METRICS_BACKUP_READ_BYTES) else { return };
+            let Ok(bytes) = partition.read_bytes(self.next_offset, METRICS_BACKUP_READ_BYTES)
+            else {
+                return;
+            };
             let before = self.next_offset;
-            for batch in batches(&bytes).flatten().take_while(|batch| batch.header().base_offset < end_offset)
+            for batch in batches(&bytes)
+                .flatten()
+                .take_while(|batch| batch.header().base_offset < end_offset)
             {
                 self.next_offset = batch.header().next_offset();
-                let Ok(mut records) = batch.records(DecompressLimits::default()) else { continue };
+                let Ok(mut records) = batch.records(DecompressLimits::default()) else {
+                    continue;
+                };
                 while let Ok(Some(record)) = records.next_record() {
                     self.replay(record.key.unwrap_or_default(), record.value);
                 }
@@ -75,15 +97,21 @@ impl Reports {
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) {
         let location = String::from_utf8_lossy(key).into_owned();
         self.by_location.remove(&location);
-        let json = value.and_then(|value| serde_json::from_slice(value).ok()).filter(Value::is_object);
-        let Some(json) = json.filter(|_| self.by_location.len() < METRICS_BACKUPS_MAX) else { return };
+        let json = value
+            .and_then(|value| serde_json::from_slice(value).ok())
+            .filter(Value::is_object);
+        let Some(json) = json.filter(|_| self.by_location.len() < METRICS_BACKUPS_MAX) else {
+            return;
+        };
         let report = Report {
             reported_ms: json["reported_ms"].as_i64().unwrap_or(0),
             interval_ms: json["interval_ms"].as_i64(),
             point_ms: json["point_ms"].as_i64(),
             whole_point_ms: json["whole_point_ms"].as_i64(),
             is_copying: json["is_copying"] == true,
-            has_problems: json["problems"].as_array().is_some_and(|problems| !problems.is_empty()),
+            has_problems: json["problems"]
+                .as_array()
+                .is_some_and(|problems| !problems.is_empty()),
         };
         self.by_location.insert(location, report);
     }

@@ -9,19 +9,44 @@ use crate::metrics::Metrics;
 pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let node = metrics.node();
     let status = node.balancer().lock().clone().unwrap_or_default();
-    page.gauge("klamm_balancer_steps_left", "Steps that the balancer's plan has left.", status.steps_left);
-    page.gauge("klamm_balancer_bytes_left", "Bytes that they have yet to copy.", status.bytes_left);
-    page.counter("klamm_balancer_steps_total", "Steps of the waves that have ended.", status.steps_total);
+    page.gauge(
+        "klamm_balancer_steps_left",
+        "Steps that the balancer's plan has left.",
+        status.steps_left,
+    );
+    page.gauge(
+        "klamm_balancer_bytes_left",
+        "Bytes that they have yet to copy.",
+        status.bytes_left,
+    );
+    page.counter(
+        "klamm_balancer_steps_total",
+        "Steps of the waves that have ended.",
+        status.steps_total,
+    );
     let help = "1 while the balancer's last look at the cluster has failed.";
-    page.gauge("klamm_balancer_failing", help, u8::from(!status.failure.is_empty()));
-    let mut family = page.family("klamm_broker_mode", Kind::Gauge, "1 while this broker is in the mode.");
+    page.gauge(
+        "klamm_balancer_failing",
+        help,
+        u8::from(!status.failure.is_empty()),
+    );
+    let mut family = page.family(
+        "klamm_broker_mode",
+        Kind::Gauge,
+        "1 while this broker is in the mode.",
+    );
     for (mode, list) in [("draining", DRAINING), ("maintenance", MAINTENANCE)] {
-        family.sample(&[("mode", mode)], u8::from(brokers_in(&node.image(), list).contains(&node.node_id())));
+        family.sample(
+            &[("mode", mode)],
+            u8::from(brokers_in(&node.image(), list).contains(&node.node_id())),
+        );
     }
 }
 
 pub(super) fn fact(metrics: &Metrics) -> Value {
-    let Some(status) = metrics.node().balancer().lock().clone() else { return Value::Null };
+    let Some(status) = metrics.node().balancer().lock().clone() else {
+        return Value::Null;
+    };
     let controller_id = metrics.replicas().controller_client().handle().leader_id();
     json!({
         "is_in_charge": metrics.node().is_in_charge_of_balance(controller_id),

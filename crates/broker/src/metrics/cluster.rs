@@ -19,13 +19,24 @@ pub(super) struct ClusterSample {
 
 impl ClusterSample {
     pub(super) fn of(image: &MetadataImage) -> Self {
-        let partitions =
-            || image.topics.iter().flat_map(|topic| topic.partitions()).map(|(_, partition)| partition);
-        let fenced_brokers = image.cluster.brokers().filter(|broker| broker.fenced).count();
+        let partitions = || {
+            image
+                .topics
+                .iter()
+                .flat_map(|topic| topic.partitions())
+                .map(|(_, partition)| partition)
+        };
+        let fenced_brokers = image
+            .cluster
+            .brokers()
+            .filter(|broker| broker.fenced)
+            .count();
         Self {
             topics: image.topics.len(),
             partitions: image.topics.partition_count(),
-            offline_partitions: partitions().filter(|partition| partition.leader == NO_LEADER).count(),
+            offline_partitions: partitions()
+                .filter(|partition| partition.leader == NO_LEADER)
+                .count(),
             not_led_by_preferred: partitions()
                 .filter(|partition| partition.replicas.first() != Some(&partition.leader))
                 .count(),
@@ -44,7 +55,11 @@ impl ClusterSample {
                 "1 where the active controller is.",
                 active,
             ),
-            ("kafka_controller_kafkacontroller_globaltopiccount", "Topics of the cluster.", self.topics),
+            (
+                "kafka_controller_kafkacontroller_globaltopiccount",
+                "Topics of the cluster.",
+                self.topics,
+            ),
             (
                 "kafka_controller_kafkacontroller_globalpartitioncount",
                 "Partitions of the cluster.",
@@ -94,18 +109,36 @@ mod tests {
 
     fn partition(partition_id: i32, leader: i32) -> MetadataRecord<'static> {
         let (topic_id, replicas) = (Uuid([7; 16]), vec![1, 2]);
-        let isr = if leader == NO_LEADER { Vec::new() } else { vec![leader] };
-        let record = PartitionRecord { partition_id, topic_id, replicas, isr, leader, ..Default::default() };
+        let isr = if leader == NO_LEADER {
+            Vec::new()
+        } else {
+            vec![leader]
+        };
+        let record = PartitionRecord {
+            partition_id,
+            topic_id,
+            replicas,
+            isr,
+            leader,
+            ..Default::default()
+        };
         MetadataRecord::Partition(record)
     }
 
     fn broker(broker_id: i32, fenced: bool) -> MetadataRecord<'static> {
-        MetadataRecord::RegisterBroker(RegisterBrokerRecord { broker_id, fenced, ..Default::default() })
+        MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+            broker_id,
+            fenced,
+            ..Default::default()
+        })
     }
 
     #[test]
     fn an_image_is_counted() {
-        let topic = TopicRecord { name: "t".into(), topic_id: Uuid([7; 16]) };
+        let topic = TopicRecord {
+            name: "t".into(),
+            topic_id: Uuid([7; 16]),
+        };
         let records = [
             broker(1, false),
             broker(2, true),
@@ -114,8 +147,13 @@ mod tests {
             partition(1, 2),
             partition(2, NO_LEADER),
         ];
-        let provenance = Provenance { last_offset: 41, ..Provenance::default() };
-        let (image, _) = MetadataImage::default().apply(&records, provenance).unwrap();
+        let provenance = Provenance {
+            last_offset: 41,
+            ..Provenance::default()
+        };
+        let (image, _) = MetadataImage::default()
+            .apply(&records, provenance)
+            .unwrap();
         let expected = ClusterSample {
             topics: 1,
             partitions: 3,

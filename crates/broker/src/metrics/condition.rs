@@ -10,22 +10,49 @@ use crate::metrics::Metrics;
 pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let node = metrics.node();
     let is_sick = node.is_cut_off() || !node.condition().troubles().is_empty();
-    page.gauge("klamm_node_giving_way", "1 while the node is sick or cut off.", u8::from(is_sick));
-    let mut family =
-        page.family("klamm_log_directory_state", Kind::Gauge, "1 for the state of a directory's disk.");
+    page.gauge(
+        "klamm_node_giving_way",
+        "1 while the node is sick or cut off.",
+        u8::from(is_sick),
+    );
+    let mut family = page.family(
+        "klamm_log_directory_state",
+        Kind::Gauge,
+        "1 for the state of a directory's disk.",
+    );
     for disk in node.condition().disks() {
         let path = disk.path.display().to_string();
         for state in DiskState::ALL {
-            family.sample(&[("logDirectory", &path), ("state", state.name())], u8::from(state == disk.state));
+            family.sample(
+                &[("logDirectory", &path), ("state", state.name())],
+                u8::from(state == disk.state),
+            );
         }
     }
     let help = "Rebalances of the groups that are coordinated here.";
-    page.counter("klamm_group_rebalances_total", help, node.events().count(EventKind::Rebalance));
-    let elections = metrics.replicas().controller_client().handle().status().elections();
+    page.counter(
+        "klamm_group_rebalances_total",
+        help,
+        node.events().count(EventKind::Rebalance),
+    );
+    let elections = metrics
+        .replicas()
+        .controller_client()
+        .handle()
+        .status()
+        .elections();
     let help = "Leaders that this node has elected as the active controller.";
-    page.counter("klamm_leader_elections_total", help, elections.all.load(Relaxed));
+    page.counter(
+        "klamm_leader_elections_total",
+        help,
+        elections.all.load(Relaxed),
+    );
     let name = "kafka_controller_controllerstats_uncleanleaderelections_total";
-    page.counter(name, "Those of them that were not in sync.", elections.unclean.load(Relaxed));
+    page.counter(
+        name,
+        "Those of them that were not in sync.",
+        elections.unclean.load(Relaxed),
+    );
     let help = "Time for which quotas have held clients back.";
     let mut family = page.family("klamm_quota_throttle_seconds_total", Kind::Counter, help);
     for (quota, throttled_ms) in metrics.security.throttled_ms() {

@@ -16,7 +16,11 @@ const PROTOCOLS: [(&str, &str, &[&str]); 3] = [
         "kafka_server_group_coordinator_metrics_consumer_group_count",
         &["Empty", "Assigning", "Reconciling", "Stable"],
     ),
-    ("share", "kafka_server_group_coordinator_metrics_share_group_count", &["Empty", "Stable"]),
+    (
+        "share",
+        "kafka_server_group_coordinator_metrics_share_group_count",
+        &["Empty", "Stable"],
+    ),
     (
         "streams",
         "kafka_server_group_coordinator_metrics_streams_group_count",
@@ -28,7 +32,11 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     write_groups(page, metrics);
     write_transactions(page, metrics);
     let sessions = metrics.shared_partitions.sessions().len();
-    page.gauge("kafka_server_sharesessioncache_sharesessionscount", "Share sessions.", sessions);
+    page.gauge(
+        "kafka_server_sharesessioncache_sharesessionscount",
+        "Share sessions.",
+        sessions,
+    );
     write_share_backlogs(page, metrics);
 }
 
@@ -36,12 +44,19 @@ fn write_share_backlogs(page: &mut Page, metrics: &Metrics) {
     let backlogs = metrics.shared_partitions.backlogs();
     let help = "Records of a share group that wait for their next delivery.";
     let mut family = page.family("klamm_share_backing_off_records", Kind::Gauge, help);
-    for (group, backlog) in backlogs.iter().filter(|(_, backlog)| backlog.backing_off > 0) {
+    for (group, backlog) in backlogs
+        .iter()
+        .filter(|(_, backlog)| backlog.backing_off > 0)
+    {
         family.sample(&[("group", shortened(group))], backlog.backing_off);
     }
-    let help = "Records that a share group has given up and that are not in its dead-letter topic yet.";
+    let help =
+        "Records that a share group has given up and that are not in its dead-letter topic yet.";
     let mut family = page.family("klamm_share_unwritten_dead_letters", Kind::Gauge, help);
-    for (group, backlog) in backlogs.iter().filter(|(_, backlog)| backlog.dead_letters_due > 0) {
+    for (group, backlog) in backlogs
+        .iter()
+        .filter(|(_, backlog)| backlog.dead_letters_due > 0)
+    {
         family.sample(&[("group", shortened(group))], backlog.dead_letters_due);
     }
 }
@@ -49,7 +64,10 @@ fn write_share_backlogs(page: &mut Page, metrics: &Metrics) {
 fn write_groups(page: &mut Page, metrics: &Metrics) {
     let mut counts: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
     let Ok(_) = metrics.coordinators.groups().read_all(|shard| {
-        for group in shard.list_groups(&ListGroupsRequest::default()).unwrap_or_default() {
+        for group in shard
+            .list_groups(&ListGroupsRequest::default())
+            .unwrap_or_default()
+        {
             let states = counts.entry(group.group_type.into_owned()).or_default();
             *states.entry(group.group_state.into_owned()).or_default() += 1;
         }
@@ -58,11 +76,17 @@ fn write_groups(page: &mut Page, metrics: &Metrics) {
     let name = "kafka_server_group_coordinator_metrics_group_count";
     let mut family = page.family(name, Kind::Gauge, "Groups coordinated here.");
     for protocol in ["classic", "consumer", "share", "streams"] {
-        let count: usize = counts.get(protocol).map_or(0, |states| states.values().sum());
+        let count: usize = counts
+            .get(protocol)
+            .map_or(0, |states| states.values().sum());
         family.sample(&[("protocol", protocol)], count);
     }
     for (protocol, name, states) in PROTOCOLS {
-        let mut family = page.family(name, Kind::Gauge, &format!("Groups of protocol {protocol} by state."));
+        let mut family = page.family(
+            name,
+            Kind::Gauge,
+            &format!("Groups of protocol {protocol} by state."),
+        );
         for state in states {
             let count = counts.get(protocol).and_then(|counts| counts.get(*state));
             family.sample(&[("state", state)], count.unwrap_or(&0));
@@ -83,10 +107,18 @@ fn write_transactions(page: &mut Page, metrics: &Metrics) {
         }
         Ok::<_, Infallible>(())
     });
-    let mut family = page.family("klamm_transactional_ids", Kind::Gauge, "Transactional ids by state.");
+    let mut family = page.family(
+        "klamm_transactional_ids",
+        Kind::Gauge,
+        "Transactional ids by state.",
+    );
     for (state, count) in counts {
         family.sample(&[("state", state.name())], count);
     }
     let help = "Age of the oldest transaction that is not complete.";
-    page.gauge("klamm_transaction_age_seconds_max", help, age_ms_max as f64 / 1000.0);
+    page.gauge(
+        "klamm_transaction_age_seconds_max",
+        help,
+        age_ms_max as f64 / 1000.0,
+    );
 }

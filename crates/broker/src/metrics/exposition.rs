@@ -20,7 +20,10 @@ pub(super) struct Family<'p>(&'p mut Page);
 
 impl Page {
     pub(super) fn with_points(points: Points) -> Self {
-        Self { points: Some(points), ..Self::default() }
+        Self {
+            points: Some(points),
+            ..Self::default()
+        }
     }
 
     pub(super) fn into_points(self) -> Option<Points> {
@@ -53,7 +56,11 @@ impl Page {
     /// The samples without the heads.
     #[cfg(test)]
     pub(super) fn samples(&self) -> Vec<&str> {
-        self.text.as_str().lines().filter(|line| !line.starts_with('#')).collect()
+        self.text
+            .as_str()
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .collect()
     }
 }
 
@@ -65,7 +72,11 @@ impl Family<'_> {
     /// A sample whose name is the family's with a suffix, as histograms have.
     pub(super) fn sample_of(&mut self, suffix: &str, labels: &[Label<'_>], value: impl Display) {
         match &mut self.0.points {
-            Some(points) => points.sample(suffix, labels, value.to_string().parse().unwrap_or(f64::NAN)),
+            Some(points) => points.sample(
+                suffix,
+                labels,
+                value.to_string().parse().unwrap_or(f64::NAN),
+            ),
             None => self.0.text.sample_of(suffix, labels, &value),
         }
     }

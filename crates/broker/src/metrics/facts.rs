@@ -38,20 +38,29 @@ fn events(metrics: &Metrics) -> Value {
 }
 
 fn counters(metrics: &Metrics, rows: impl Iterator<Item = Value>) -> Value {
-    let mut counters =
-        json!({ "at_ms": metrics.node().environment().clock.now_ms(), "since_ms": metrics.started_ms });
+    let mut counters = json!({ "at_ms": metrics.node().environment().clock.now_ms(), "since_ms": metrics.started_ms });
     counters["rows"] = rows.collect();
     counters
 }
 
 fn traffic(topic: &str, partition: Option<i32>, sample: TrafficSample) -> Value {
-    let TrafficSample { messages_in, bytes_in, bytes_out, .. } = sample;
+    let TrafficSample {
+        messages_in,
+        bytes_in,
+        bytes_out,
+        ..
+    } = sample;
     json!({ "topic": topic, "partition": partition, "bytes_in": bytes_in, "bytes_out": bytes_out, "records_in": messages_in })
 }
 
 fn topics(metrics: &Metrics) -> Value {
     let topics = metrics.replicas().topic_traffic().samples();
-    counters(metrics, topics.iter().map(|(topic, sample)| traffic(topic, None, *sample)))
+    counters(
+        metrics,
+        topics
+            .iter()
+            .map(|(topic, sample)| traffic(topic, None, *sample)),
+    )
 }
 
 fn partitions(metrics: &Metrics) -> Value {
@@ -82,21 +91,34 @@ fn condition(metrics: &Metrics) -> Value {
     let node = metrics.node();
     let mut troubles = node.condition().troubles();
     troubles.extend(super::health::offline_directories(metrics));
-    troubles.extend(node.is_cut_off().then(|| "this broker has lost its cluster".to_owned()));
-    let offline = metrics.replicas().log_dirs().directories().iter().filter(|it| !it.is_online());
+    troubles.extend(
+        node.is_cut_off()
+            .then(|| "this broker has lost its cluster".to_owned()),
+    );
+    let offline = metrics
+        .replicas()
+        .log_dirs()
+        .directories()
+        .iter()
+        .filter(|it| !it.is_online());
     let offline = offline.map(|it| (it.path().to_owned(), "offline", None, (0, 0)));
-    let online =
-        node.condition().disks().into_iter().map(|it| (it.path, it.state.name(), it.space, it.growth));
-    let disks = online.chain(offline).map(|(path, state, space, (growth_bytes, growth_ms))| {
-        json!({
-            "path": path.to_string_lossy(),
-            "state": state,
-            "total_bytes": space.map_or(0, |it| it.total_bytes),
-            "usable_bytes": space.map_or(0, |it| it.usable_bytes),
-            "growth_bytes": growth_bytes,
-            "growth_ms": growth_ms,
-        })
-    });
+    let online = node
+        .condition()
+        .disks()
+        .into_iter()
+        .map(|it| (it.path, it.state.name(), it.space, it.growth));
+    let disks = online
+        .chain(offline)
+        .map(|(path, state, space, (growth_bytes, growth_ms))| {
+            json!({
+                "path": path.to_string_lossy(),
+                "state": state,
+                "total_bytes": space.map_or(0, |it| it.total_bytes),
+                "usable_bytes": space.map_or(0, |it| it.usable_bytes),
+                "growth_bytes": growth_bytes,
+                "growth_ms": growth_ms,
+            })
+        });
     let certificates = metrics.security.transport().certificates().into_iter().map(|(listener, names)| {
         json!({ "listener": listener, "subject": names.subject, "expires_ms": names.expires_ms })
     });
@@ -117,8 +139,11 @@ fn condition(metrics: &Metrics) -> Value {
 
 fn producer_ids(metrics: &Metrics) -> Value {
     let now_ms = metrics.node().environment().clock.monotonic_ms();
-    let takers =
-        metrics.coordinators.producer_id_takers().greediest(CONDITION_ENTRIES_MAX, now_ms).into_iter();
+    let takers = metrics
+        .coordinators
+        .producer_id_takers()
+        .greediest(CONDITION_ENTRIES_MAX, now_ms)
+        .into_iter();
     takers
         .map(|it| json!({ "user": it.user, "client_id": it.client_id, "per_hour": it.per_hour, "refused": it.refused }))
         .collect()
@@ -127,8 +152,12 @@ fn producer_ids(metrics: &Metrics) -> Value {
 fn uncleanable(metrics: &Metrics) -> Value {
     let hosted = metrics.replicas().hosted();
     let compacted = hosted.partitions_of_topics(|it| it.log().config().compact);
-    let damaged = compacted.filter(|it| it.log().is_uncleanable()).take(CONDITION_ENTRIES_MAX);
-    damaged.map(|it| it.log().dir().to_string_lossy().into_owned()).collect()
+    let damaged = compacted
+        .filter(|it| it.log().is_uncleanable())
+        .take(CONDITION_ENTRIES_MAX);
+    damaged
+        .map(|it| it.log().dir().to_string_lossy().into_owned())
+        .collect()
 }
 
 /// Lists the followers for which compaction keeps the most offsets.
@@ -138,7 +167,11 @@ fn held_compactions(metrics: &Metrics) -> Value {
     }
     let hosted = metrics.replicas().hosted();
     let compacted = hosted.partitions_of_topics(|it| it.log().config().compact);
-    let held = compacted.flat_map(|led| led.held_back_offsets().into_iter().map(move |held| (led, held)));
+    let held = compacted.flat_map(|led| {
+        led.held_back_offsets()
+            .into_iter()
+            .map(move |held| (led, held))
+    });
     let mut held: Vec<_> = held.filter(|(_, (_, offsets))| *offsets > 0).collect();
     held.sort_by_key(|(_, (_, offsets))| std::cmp::Reverse(*offsets));
     let rows = held.into_iter().take(CONDITION_ENTRIES_MAX).map(|(led, (replica, offsets))| {

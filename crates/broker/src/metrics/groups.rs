@@ -52,7 +52,10 @@ impl GroupSamples {
 
     /// Counts the shown offsets whose lag in records or in seconds is not known.
     pub(super) fn unknown_lags(&self) -> usize {
-        self.shown.iter().filter(|sample| sample.lag_ms.is_none()).count()
+        self.shown
+            .iter()
+            .filter(|sample| sample.lag_ms.is_none())
+            .count()
     }
 
     fn add(&mut self, shard: &Shard) {
@@ -60,7 +63,12 @@ impl GroupSamples {
             *self.states.entry(state).or_default() += count;
         }
         let room = METRICS_GROUP_OFFSETS_MAX - self.members.len();
-        self.members.extend(shard.member_counts().take(room).map(|(group, count)| (group.to_owned(), count)));
+        self.members.extend(
+            shard
+                .member_counts()
+                .take(room)
+                .map(|(group, count)| (group.to_owned(), count)),
+        );
         shard.visit_committed_offsets(|group, topic, partition, committed| {
             self.offsets += 1;
             if self.shown.len() < METRICS_GROUP_OFFSETS_MAX {
@@ -85,7 +93,10 @@ impl GroupSamples {
 
     pub(super) fn write(&self, page: &mut Page) {
         let states = [
-            ("kafka_coordinator_group_groupmetadatamanager_numgroupsempty", "Empty"),
+            (
+                "kafka_coordinator_group_groupmetadatamanager_numgroupsempty",
+                "Empty",
+            ),
             (
                 "kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance",
                 "PreparingRebalance",
@@ -94,7 +105,10 @@ impl GroupSamples {
                 "kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance",
                 "CompletingRebalance",
             ),
-            ("kafka_coordinator_group_groupmetadatamanager_numgroupsstable", "Stable"),
+            (
+                "kafka_coordinator_group_groupmetadatamanager_numgroupsstable",
+                "Stable",
+            ),
         ];
         let total: usize = self.states.values().sum();
         page.gauge(
@@ -104,10 +118,18 @@ impl GroupSamples {
         );
         for (name, state) in states {
             let count = self.states.get(state).copied().unwrap_or_default();
-            page.gauge(name, &format!("Groups coordinated here in state {state}."), count);
+            page.gauge(
+                name,
+                &format!("Groups coordinated here in state {state}."),
+                count,
+            );
         }
         let help = "Committed offsets kept here.";
-        page.gauge("kafka_coordinator_group_groupmetadatamanager_numoffsets", help, self.offsets);
+        page.gauge(
+            "kafka_coordinator_group_groupmetadatamanager_numoffsets",
+            help,
+            self.offsets,
+        );
         self.write_offsets(
             page,
             "kafka_consumergroup_current_offset",
@@ -121,12 +143,26 @@ impl GroupSamples {
             Some(it.lag_ms? as f64 / 1000.0)
         });
         let help = "Sum of the offsets that a group committed in a topic.";
-        self.write_sums(page, "kafka_consumergroup_current_offset_sum", help, |sample| {
-            Some(sample.committed)
-        });
-        self.write_sums(page, "kafka_consumergroup_lag_sum", "Sum of its lags there.", OffsetSample::lag);
-        let mut family = page.family("kafka_consumergroup_members", Kind::Gauge, "Members of a group.");
-        self.members.iter().for_each(|(group, count)| family.sample(&[("consumergroup", group)], count));
+        self.write_sums(
+            page,
+            "kafka_consumergroup_current_offset_sum",
+            help,
+            |sample| Some(sample.committed),
+        );
+        self.write_sums(
+            page,
+            "kafka_consumergroup_lag_sum",
+            "Sum of its lags there.",
+            OffsetSample::lag,
+        );
+        let mut family = page.family(
+            "kafka_consumergroup_members",
+            Kind::Gauge,
+            "Members of a group.",
+        );
+        self.members
+            .iter()
+            .for_each(|(group, count)| family.sample(&[("consumergroup", group)], count));
     }
 
     /// A sum that lacks a partition would be silently too low, and is left out.
@@ -138,16 +174,25 @@ impl GroupSamples {
         value: fn(&OffsetSample) -> Option<i64>,
     ) {
         let mut family = page.family(name, Kind::Gauge, help);
-        let mut topics =
-            self.shown.chunk_by(|one, next| (&one.group, &one.topic) == (&next.group, &next.topic));
+        let mut topics = self
+            .shown
+            .chunk_by(|one, next| (&one.group, &one.topic) == (&next.group, &next.topic));
         if self.omitted() > 0 {
             topics.next_back();
         }
         for of_topic in topics {
-            if let Some(sum) =
-                of_topic.iter().map(|sample| value(sample).map(i128::from)).sum::<Option<i128>>()
+            if let Some(sum) = of_topic
+                .iter()
+                .map(|sample| value(sample).map(i128::from))
+                .sum::<Option<i128>>()
             {
-                family.sample(&[("consumergroup", &of_topic[0].group), ("topic", &of_topic[0].topic)], sum);
+                family.sample(
+                    &[
+                        ("consumergroup", &of_topic[0].group),
+                        ("topic", &of_topic[0].topic),
+                    ],
+                    sum,
+                );
             }
         }
     }
@@ -161,10 +206,18 @@ impl GroupSamples {
     ) {
         let mut family = page.family(name, Kind::Gauge, help);
         for sample in &self.shown {
-            let OffsetSample { group, topic, partition, .. } = sample;
+            let OffsetSample {
+                group,
+                topic,
+                partition,
+                ..
+            } = sample;
             if let Some(value) = value(sample) {
-                let labels =
-                    [("consumergroup", &**group), ("topic", topic), ("partition", &partition.to_string())];
+                let labels = [
+                    ("consumergroup", &**group),
+                    ("topic", topic),
+                    ("partition", &partition.to_string()),
+                ];
                 family.sample(&labels, value);
             }
         }
@@ -190,8 +243,15 @@ mod tests {
         let mut shard = Shard::new(GroupSettings::default());
         shard.start_loading();
         for (at, &(group, partition, offset)) in (0..).zip(offsets) {
-            let key = OffsetCommitKey { group: group.into(), topic: "t".into(), partition };
-            let value = OffsetCommitValue { offset, ..OffsetCommitValue::default() };
+            let key = OffsetCommitKey {
+                group: group.into(),
+                topic: "t".into(),
+                partition,
+            };
+            let value = OffsetCommitValue {
+                offset,
+                ..OffsetCommitValue::default()
+            };
             shard.replay(at, -1, &GroupKey::from(key), Some(&GroupValue::from(value)));
         }
         shard.finish_loading(offsets.len() as i64, Default::default());
@@ -236,8 +296,9 @@ mod tests {
 
     #[test]
     fn offsets_beyond_the_bound_are_counted_and_not_shown() {
-        let offsets: Vec<_> =
-            (0..METRICS_GROUP_OFFSETS_MAX as i32 + 3).map(|partition| ("g", partition, 1)).collect();
+        let offsets: Vec<_> = (0..METRICS_GROUP_OFFSETS_MAX as i32 + 3)
+            .map(|partition| ("g", partition, 1))
+            .collect();
         let mut samples = GroupSamples::default();
         samples.add(&shard(&offsets));
         assert_eq!(samples.shown.len(), METRICS_GROUP_OFFSETS_MAX);

@@ -9,12 +9,17 @@ use crate::metrics::Metrics;
 /// Returns a line for each log directory that is offline.
 pub(super) fn offline_directories(metrics: &Metrics) -> Vec<String> {
     let directories = metrics.replicas().log_dirs().directories().iter();
-    directories.filter_map(|directory| offline(directory)).collect()
+    directories
+        .filter_map(|directory| offline(directory))
+        .collect()
 }
 
 fn offline(directory: &LogDirectory) -> Option<String> {
     let error = directory.error()?;
-    Some(format!("log directory {} is offline: {error}", directory.path().display()))
+    Some(format!(
+        "log directory {} is offline: {error}",
+        directory.path().display()
+    ))
 }
 
 /// Why clients are better served elsewhere now; nothing when the broker is ready.
@@ -31,9 +36,19 @@ pub(crate) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
         false => is_stopping.then_some("the node is stopping"),
     };
     let loading = loading_problem(metrics.coordinators.groups().loading_count());
-    let cut_off = metrics.node().is_cut_off().then_some("the broker has lost its cluster");
-    let cut_off = cut_off.or(metrics.node().condition().is_closed().then_some("the broker is sick"));
-    [place.or(cut_off).map(str::to_owned), loading].into_iter().flatten().collect()
+    let cut_off = metrics
+        .node()
+        .is_cut_off()
+        .then_some("the broker has lost its cluster");
+    let cut_off = cut_off.or(metrics
+        .node()
+        .condition()
+        .is_closed()
+        .then_some("the broker is sick"));
+    [place.or(cut_off).map(str::to_owned), loading]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Returns why the cluster cannot yet do without another node; nothing once this one has caught up.
@@ -47,7 +62,8 @@ pub(super) fn sync_problems(metrics: &Metrics) -> Vec<String> {
         let has_leader = metrics.replicas().controller_client().handle().leader_id() >= 0;
         // A metadata.version before 3.7 has no registrations of controllers.
         let registration = image.cluster.controller(node.node_id());
-        if !has_leader || registration.is_some_and(|it| it.incarnation_id != node.incarnation_id()) {
+        if !has_leader || registration.is_some_and(|it| it.incarnation_id != node.incarnation_id())
+        {
             problems.push("the controller has not caught up with the metadata quorum".to_owned());
         }
     }
@@ -57,14 +73,21 @@ pub(super) fn sync_problems(metrics: &Metrics) -> Vec<String> {
 
 /// A replica that a reassignment adds has never been in the ISR, so nothing depends on it yet.
 fn isr_problem(image: &MetadataImage, node_id: i32) -> Option<String> {
-    let partitions = image.topics.iter().flat_map(|topic| topic.partitions().map(move |it| (topic, it)));
+    let partitions = image
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions().map(move |it| (topic, it)));
     let mut behind = partitions.filter(|(_, (_, partition))| {
         partition.replicas.contains(&node_id)
             && !partition.isr.contains(&node_id)
             && !partition.adding_replicas.contains(&node_id)
     });
     let (topic, (index, _)) = behind.next()?;
-    Some(format!("replicas outside their ISR: {}, first {}-{index}", behind.count() + 1, topic.name))
+    Some(format!(
+        "replicas outside their ISR: {}, first {}-{index}",
+        behind.count() + 1,
+        topic.name
+    ))
 }
 
 /// What keeps the broker out of the cluster, given its registration and the epoch that it registered with.
@@ -118,12 +141,28 @@ mod tests {
                 ..PartitionRecord::default()
             })
         };
-        let topic = MetadataRecord::Topic(TopicRecord { name: "t".into(), topic_id });
-        let records = [topic, partition(0, &[1, 2]), partition(1, &[1]), partition(2, &[1])];
-        let provenance = Provenance { last_offset: 3, ..Provenance::default() };
-        let (image, _) = MetadataImage::default().apply(&records, provenance).unwrap();
+        let topic = MetadataRecord::Topic(TopicRecord {
+            name: "t".into(),
+            topic_id,
+        });
+        let records = [
+            topic,
+            partition(0, &[1, 2]),
+            partition(1, &[1]),
+            partition(2, &[1]),
+        ];
+        let provenance = Provenance {
+            last_offset: 3,
+            ..Provenance::default()
+        };
+        let (image, _) = MetadataImage::default()
+            .apply(&records, provenance)
+            .unwrap();
         let behind = Some("replicas outside their ISR: 2, first t-1".to_owned());
-        assert_eq!([1, 2, 3, 4].map(|node| isr_problem(&image, node)), [None, behind, None, None]);
+        assert_eq!(
+            [1, 2, 3, 4].map(|node| isr_problem(&image, node)),
+            [None, behind, None, None]
+        );
     }
 
     #[test]
@@ -140,21 +179,52 @@ mod tests {
         };
         let cases = [
             (None, 7, false, Some("the broker is not registered")),
-            (Some(registered(false, false)), 8, false, Some("the broker is not registered")),
-            (Some(registered(false, false)), -1, false, Some("the broker is not registered")),
-            (Some(registered(true, false)), 7, false, Some("the broker is fenced")),
-            (Some(registered(false, true)), 7, false, Some("the broker is stopping")),
-            (Some(registered(false, false)), 7, true, Some("the broker is stopping")),
+            (
+                Some(registered(false, false)),
+                8,
+                false,
+                Some("the broker is not registered"),
+            ),
+            (
+                Some(registered(false, false)),
+                -1,
+                false,
+                Some("the broker is not registered"),
+            ),
+            (
+                Some(registered(true, false)),
+                7,
+                false,
+                Some("the broker is fenced"),
+            ),
+            (
+                Some(registered(false, true)),
+                7,
+                false,
+                Some("the broker is stopping"),
+            ),
+            (
+                Some(registered(false, false)),
+                7,
+                true,
+                Some("the broker is stopping"),
+            ),
             (Some(registered(false, false)), 7, false, None),
         ];
         for (registration, epoch, is_stopping, expected) in cases {
-            assert_eq!(place_problem(registration.as_ref(), epoch, is_stopping), expected);
+            assert_eq!(
+                place_problem(registration.as_ref(), epoch, is_stopping),
+                expected
+            );
         }
     }
 
     #[test]
     fn a_coordinator_that_loads_is_not_ready() {
         assert_eq!(loading_problem(0), None);
-        assert_eq!(loading_problem(2).unwrap(), "2 partitions of __consumer_offsets are being loaded");
+        assert_eq!(
+            loading_problem(2).unwrap(),
+            "2 partitions of __consumer_offsets are being loaded"
+        );
     }
 }

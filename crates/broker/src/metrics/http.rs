@@ -24,7 +24,11 @@ pub(super) struct Reply {
 impl Reply {
     /// An answer for people.
     pub(super) fn text(status: &'static str, body: impl Into<String>) -> Self {
-        Self { status, content_type: "text/plain; charset=utf-8", body: body.into() }
+        Self {
+            status,
+            content_type: "text/plain; charset=utf-8",
+            body: body.into(),
+        }
     }
 }
 
@@ -86,36 +90,71 @@ fn is_whole(head: &[u8]) -> bool {
 
 fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
     if !is_whole(head) && head.len() >= HEAD_BYTES_MAX {
-        return Err(Reply::text("431 Request Header Fields Too Large", "the request is too large\n"));
+        return Err(Reply::text(
+            "431 Request Header Fields Too Large",
+            "the request is too large\n",
+        ));
     }
     let bad = || Reply::text("400 Bad Request", "this is no HTTP request\n");
-    let line = head.split(|byte| *byte == b'\r').next().filter(|_| is_whole(head)).ok_or_else(bad)?;
-    let words: Vec<&str> = std::str::from_utf8(line).map_err(|_| bad())?.split(' ').collect();
-    let [method, target, version] = words[..] else { return Err(bad()) };
+    let line = head
+        .split(|byte| *byte == b'\r')
+        .next()
+        .filter(|_| is_whole(head))
+        .ok_or_else(bad)?;
+    let words: Vec<&str> = std::str::from_utf8(line)
+        .map_err(|_| bad())?
+        .split(' ')
+        .collect();
+    let [method, target, version] = words[..] else {
+        return Err(bad());
+    };
     if !version.starts_with("HTTP/1.") || !target.starts_with('/') {
         return Err(bad());
     }
     if !["GET", "HEAD"].contains(&method) {
-        return Err(Reply::text("405 Method Not Allowed", "only GET and HEAD are served\n"));
+        return Err(Reply::text(
+            "405 Method Not Allowed",
+            "only GET and HEAD are served\n",
+        ));
     }
-    let refuse = |foreign| Reply::text("403 Forbidden", format!("{foreign}; see klamm.console.hosts\n"));
-    guard.check(method, &|name| header(head, name)).map_err(refuse)?;
+    let refuse = |foreign| {
+        Reply::text(
+            "403 Forbidden",
+            format!("{foreign}; see klamm.console.hosts\n"),
+        )
+    };
+    guard
+        .check(method, &|name| header(head, name))
+        .map_err(refuse)?;
     let path = target.split('?').next().unwrap_or_default().to_owned();
-    Ok(Request { path, wants_body: method == "GET" })
+    Ok(Request {
+        path,
+        wants_body: method == "GET",
+    })
 }
 
 /// Returns the value of the first header of this name.
 fn header<'h>(head: &'h [u8], name: &str) -> Option<&'h [u8]> {
     head.split(|byte| *byte == b'\n').skip(1).find_map(|line| {
         let (given, value) = line.split_at(line.iter().position(|byte| *byte == b':')?);
-        given.eq_ignore_ascii_case(name.as_bytes()).then(|| value[1..].trim_ascii())
+        given
+            .eq_ignore_ascii_case(name.as_bytes())
+            .then(|| value[1..].trim_ascii())
     })
 }
 
 async fn send(stream: &mut Stream, reply: &Reply, with_body: bool) -> io::Result<()> {
-    let Reply { status, content_type, body } = reply;
+    let Reply {
+        status,
+        content_type,
+        body,
+    } = reply;
     let length = body.len();
-    let allow = if status.starts_with("405") { "Allow: GET, HEAD\r\n" } else { "" };
+    let allow = if status.starts_with("405") {
+        "Allow: GET, HEAD\r\n"
+    } else {
+        ""
+    };
     let head = format!(
         "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n{allow}Connection: close\r\n\r\n"
     );
@@ -138,10 +177,15 @@ mod tests {
         let (near, mut far) = tokio::io::duplex(64);
         let mut stream = Stream::Other(Box::new(near));
         let serve = async move {
-            let (place, guard) = (klamm_http::places::Places::default().take().await, Guard::new(&[], &[]));
-            serve(&mut stream, &place, &guard, async |path| Reply::text("200 OK", format!("path {path}")))
-                .await
-                .unwrap();
+            let (place, guard) = (
+                klamm_http::places::Places::default().take().await,
+                Guard::new(&[], &[]),
+            );
+            serve(&mut stream, &place, &guard, async |path| {
+                Reply::text("200 OK", format!("path {path}"))
+            })
+            .await
+            .unwrap();
         };
         let ask = async {
             let (mut reader, mut writer) = tokio::io::split(&mut far);
@@ -174,22 +218,36 @@ mod tests {
         let whole = exchange(&[request]).await;
         assert_eq!(whole, expected("200 OK", "path /metrics"));
         for at in 1..request.len() {
-            assert_eq!(exchange(&[&request[..at], &request[at..]]).await, whole, "cut at {at}");
+            assert_eq!(
+                exchange(&[&request[..at], &request[at..]]).await,
+                whole,
+                "cut at {at}"
+            );
         }
     }
 
     #[tokio::test]
     async fn head_gets_the_head_only() {
         let answer = exchange(&[b"HEAD /health HTTP/1.1\r\n\r\n"]).await;
-        assert_eq!(answer, expected("200 OK", "path /health").trim_end_matches("path /health"));
+        assert_eq!(
+            answer,
+            expected("200 OK", "path /health").trim_end_matches("path /health")
+        );
     }
 
     #[tokio::test]
     async fn a_scraper_uses_any_host_name_and_a_browser_does_not() {
-        for (agent, status) in [("Prometheus/3.5.0", "HTTP/1.1 200"), ("Gecko/20100101", "HTTP/1.1 403")] {
-            let request =
-                format!("GET /metrics HTTP/1.1\r\nHOST: a.example:9404\r\nUser-Agent: {agent}\r\n\r\n");
-            assert!(exchange(&[request.as_bytes()]).await.starts_with(status), "{agent}");
+        for (agent, status) in [
+            ("Prometheus/3.5.0", "HTTP/1.1 200"),
+            ("Gecko/20100101", "HTTP/1.1 403"),
+        ] {
+            let request = format!(
+                "GET /metrics HTTP/1.1\r\nHOST: a.example:9404\r\nUser-Agent: {agent}\r\n\r\n"
+            );
+            assert!(
+                exchange(&[request.as_bytes()]).await.starts_with(status),
+                "{agent}"
+            );
         }
     }
 
@@ -208,7 +266,11 @@ mod tests {
         ];
         for (request, status) in cases {
             let answer = exchange(&[request]).await;
-            assert!(answer.starts_with(status), "{} got {answer}", request.escape_ascii());
+            assert!(
+                answer.starts_with(status),
+                "{} got {answer}",
+                request.escape_ascii()
+            );
         }
         assert_eq!(exchange(&[]).await, "");
     }

@@ -36,26 +36,51 @@ pub(super) async fn look_up(replicas: &Arc<Replicas>, samples: &mut [OffsetSampl
     let image = replicas.node().image().clone();
     let mut by_leader: BTreeMap<i32, Vec<&mut OffsetSample>> = BTreeMap::new();
     for sample in samples {
-        let state = image.topics.by_name(&sample.topic).and_then(|topic| topic.partition(sample.partition));
+        let state = image
+            .topics
+            .by_name(&sample.topic)
+            .and_then(|topic| topic.partition(sample.partition));
         if let Some(state) = state.filter(|state| state.has_leader()) {
             by_leader.entry(state.leader).or_default().push(sample);
         }
     }
-    join_all(by_leader.into_iter().map(|(leader_id, samples)| look_up_at(replicas, leader_id, samples)))
-        .await;
+    join_all(
+        by_leader
+            .into_iter()
+            .map(|(leader_id, samples)| look_up_at(replicas, leader_id, samples)),
+    )
+    .await;
 }
 
 async fn look_up_at(replicas: &Arc<Replicas>, leader_id: i32, mut samples: Vec<&mut OffsetSample>) {
     let deadline = Instant::now() + Duration::from_millis(METRICS_LAG_MS_MAX);
     let end = |sample: &OffsetSample| (sample.topic.clone(), sample.partition, LATEST);
-    let ends = ask(replicas, leader_id, samples.iter().map(|it| end(it)).collect(), deadline).await;
+    let ends = ask(
+        replicas,
+        leader_id,
+        samples.iter().map(|it| end(it)).collect(),
+        deadline,
+    )
+    .await;
     for sample in &mut samples {
         sample.end_offset = ends.get(&end(sample)).map(|(offset, _)| *offset);
         sample.lag_ms = (sample.lag() == Some(0)).then_some(0);
     }
     samples.retain(|sample| sample.lag().is_some_and(|lag| lag > 0));
-    let time = |sample: &OffsetSample| (sample.topic.clone(), sample.partition, sample.committed.max(0));
-    let times = ask(replicas, leader_id, samples.iter().map(|it| time(it)).collect(), deadline).await;
+    let time = |sample: &OffsetSample| {
+        (
+            sample.topic.clone(),
+            sample.partition,
+            sample.committed.max(0),
+        )
+    };
+    let times = ask(
+        replicas,
+        leader_id,
+        samples.iter().map(|it| time(it)).collect(),
+        deadline,
+    )
+    .await;
     let now_ms = replicas.node().environment().clock.now_ms();
     for sample in samples {
         sample.lag_ms = match times.get(&time(sample)) {
@@ -74,7 +99,10 @@ async fn ask(
 ) -> Answers {
     if leader_id == replicas.node().node_id() {
         let here = replicas.clone();
-        let answered = replicas.node().environment().blocking(move || answer(&here, questions));
+        let answered = replicas
+            .node()
+            .environment()
+            .blocking(move || answer(&here, questions));
         return tokio::time::timeout_at(deadline, answered)
             .await
             .ok()
@@ -82,20 +110,33 @@ async fn ask(
             .unwrap_or_default();
     }
     let mut answers = Answers::new();
-    let Some((host, port)) = replicas.node().peer_address(leader_id) else { return answers };
+    let Some((host, port)) = replicas.node().peer_address(leader_id) else {
+        return answers;
+    };
     while !questions.is_empty() {
         // A request may name each partition only once.
-        let round: BTreeMap<_, _> =
-            questions.iter().map(|(topic, index, time)| ((topic.clone(), *index), *time)).collect();
+        let round: BTreeMap<_, _> = questions
+            .iter()
+            .map(|(topic, index, time)| ((topic.clone(), *index), *time))
+            .collect();
         questions.retain(|(topic, index, time)| round.get(&(topic.clone(), *index)) != Some(time));
-        let Ok(response) = call(replicas, &host, port, &round, deadline).await else { break };
+        let Ok(response) = call(replicas, &host, port, &round, deadline).await else {
+            break;
+        };
         for topic in &response.topics {
             let name: Arc<str> = (*topic.name).into();
-            for found in topic.partitions.iter().filter(|found| !found.error_code.is_error()) {
+            for found in topic
+                .partitions
+                .iter()
+                .filter(|found| !found.error_code.is_error())
+            {
                 let asked = round.get(&(name.clone(), found.index));
-                answers.extend(
-                    asked.map(|time| ((name.clone(), found.index, *time), (found.offset, found.timestamp))),
-                );
+                answers.extend(asked.map(|time| {
+                    (
+                        (name.clone(), found.index, *time),
+                        (found.offset, found.timestamp),
+                    )
+                }));
             }
         }
     }
@@ -120,16 +161,26 @@ async fn call(
             answered => return answered,
         }
     };
-    replicas.peers().call(host, port, &list_offsets, left()).await.map(list_record_times::read_response)
+    replicas
+        .peers()
+        .call(host, port, &list_offsets, left())
+        .await
+        .map(list_record_times::read_response)
 }
 
 fn times_request(round: &Round) -> ListRecordTimesRequest<'static> {
     let mut topics: Vec<TopicOffsets<'static>> = Vec::new();
     for ((name, index), offset) in round {
-        let asked = PartitionOffset { index: *index, offset: *offset };
+        let asked = PartitionOffset {
+            index: *index,
+            offset: *offset,
+        };
         match topics.last_mut().filter(|topic| *topic.name == **name) {
             Some(topic) => topic.partitions.push(asked),
-            None => topics.push(TopicOffsets { name: name.to_string().into(), partitions: vec![asked] }),
+            None => topics.push(TopicOffsets {
+                name: name.to_string().into(),
+                partitions: vec![asked],
+            }),
         }
     }
     ListRecordTimesRequest { topics }
@@ -142,9 +193,16 @@ fn ends_request(round: &Round) -> ListOffsetsRequest<'static> {
             current_leader_epoch: -1,
             timestamp: LATEST,
         });
-        ListOffsetsTopic { partitions: partitions.collect(), name: topic.name }
+        ListOffsetsTopic {
+            partitions: partitions.collect(),
+            name: topic.name,
+        }
     });
-    ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..ListOffsetsRequest::default() }
+    ListOffsetsRequest {
+        replica_id: -1,
+        topics: topics.collect(),
+        ..ListOffsetsRequest::default()
+    }
 }
 
 /// Answers for the partitions that are led here. Waits for the disk.

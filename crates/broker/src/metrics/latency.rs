@@ -63,11 +63,14 @@ impl LatencySample {
 
     /// Each bound in milliseconds with the number of durations up to it.
     pub(super) fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> + '_ {
-        let bounds = (0..BOUNDS as u32).map(|at| (1_u64 << (at + FIRST_BOUND_BITS)) as f64 / 1000.0);
-        bounds.zip(&self.buckets).scan(0, |total, (bound_ms, count)| {
-            *total += count;
-            Some((bound_ms, *total))
-        })
+        let bounds =
+            (0..BOUNDS as u32).map(|at| (1_u64 << (at + FIRST_BOUND_BITS)) as f64 / 1000.0);
+        bounds
+            .zip(&self.buckets)
+            .scan(0, |total, (bound_ms, count)| {
+                *total += count;
+                Some((bound_ms, *total))
+            })
     }
 }
 

@@ -89,7 +89,10 @@ impl Metrics {
         security: Arc<Security>,
     ) -> Self {
         let environment = coordinators.node().environment();
-        let (threads, started_ms) = (environment.executors.workers() + 1, environment.clock.now_ms());
+        let (threads, started_ms) = (
+            environment.executors.workers() + 1,
+            environment.clock.now_ms(),
+        );
         let traffic = (0..threads).map(|_| Traffic::default()).collect();
         let started_monotonic_ms = coordinators.node().environment().clock.monotonic_ms();
         Self {
@@ -137,7 +140,13 @@ impl Metrics {
     }
 
     /// Records were appended to a partition whose counters are `partition`.
-    pub(crate) fn produced(&self, partition: &Traffic, producer: Distance, records: u64, bytes: u64) {
+    pub(crate) fn produced(
+        &self,
+        partition: &Traffic,
+        producer: Distance,
+        records: u64,
+        bytes: u64,
+    ) {
         partition.add_in(records, bytes);
         partition.place_in(producer, bytes);
         self.traffic[thread_number() % self.traffic.len()].add_in(records, bytes);
@@ -145,7 +154,9 @@ impl Metrics {
 
     /// A batch was refused. `partition` has the counters of its partition, if that is here.
     pub(crate) fn refused(&self, partition: Option<&Traffic>, bytes: u64) {
-        partition.into_iter().for_each(|traffic| traffic.add_refused(bytes));
+        partition
+            .into_iter()
+            .for_each(|traffic| traffic.add_refused(bytes));
         self.traffic[thread_number() % self.traffic.len()].add_refused(bytes);
     }
 

@@ -38,7 +38,10 @@ impl ReplicaSamples {
         let mut samples = Self::default();
         for topic in image.topics.iter() {
             let here = hosted.by_id(topic.id);
-            for (index, state) in topic.partitions().filter(|(_, state)| state.replicas.contains(&node_id)) {
+            for (index, state) in topic
+                .partitions()
+                .filter(|(_, state)| state.replicas.contains(&node_id))
+            {
                 samples.replicas += 1;
                 if state.leader == node_id {
                     samples.leaders += 1;
@@ -67,8 +70,16 @@ impl ReplicaSamples {
 
     pub(super) fn write(&self, page: &mut Page) {
         let gauges = [
-            ("kafka_server_replicamanager_partitioncount", "Replicas on this broker.", self.replicas),
-            ("kafka_server_replicamanager_leadercount", "Partitions led by this broker.", self.leaders),
+            (
+                "kafka_server_replicamanager_partitioncount",
+                "Replicas on this broker.",
+                self.replicas,
+            ),
+            (
+                "kafka_server_replicamanager_leadercount",
+                "Partitions led by this broker.",
+                self.leaders,
+            ),
             (
                 "kafka_server_replicamanager_offlinereplicacount",
                 "Replicas of this broker that cannot be used.",
@@ -83,23 +94,50 @@ impl ReplicaSamples {
         for (name, help, value) in gauges {
             page.gauge(name, help, value);
         }
-        self.write_logs(page, "kafka_log_log_size", "Bytes of a log.", |log| log.size_bytes as i64);
-        self.write_logs(page, "kafka_log_log_numlogsegments", "Segments of a log.", |log| {
-            log.segments as i64
+        self.write_logs(page, "kafka_log_log_size", "Bytes of a log.", |log| {
+            log.size_bytes as i64
         });
-        self.write_logs(page, "kafka_log_log_logstartoffset", "First offset of a log.", |log| {
-            log.start_offset
-        });
+        self.write_logs(
+            page,
+            "kafka_log_log_numlogsegments",
+            "Segments of a log.",
+            |log| log.segments as i64,
+        );
+        self.write_logs(
+            page,
+            "kafka_log_log_logstartoffset",
+            "First offset of a log.",
+            |log| log.start_offset,
+        );
         let help = "Offset that a log's next record gets.";
-        self.write_logs(page, "kafka_log_log_logendoffset", help, |log| log.end_offset);
+        self.write_logs(page, "kafka_log_log_logendoffset", help, |log| {
+            log.end_offset
+        });
         let help = "Offsets that open transactions hold back from read_committed consumers.";
-        self.write_logs(page, "kafka_cluster_partition_laststableoffsetlag", help, |log| log.unstable);
+        self.write_logs(
+            page,
+            "kafka_cluster_partition_laststableoffsetlag",
+            help,
+            |log| log.unstable,
+        );
     }
 
-    fn write_logs(&self, page: &mut Page, name: &'static str, help: &str, value: fn(&LogSample) -> i64) {
+    fn write_logs(
+        &self,
+        page: &mut Page,
+        name: &'static str,
+        help: &str,
+        value: fn(&LogSample) -> i64,
+    ) {
         let mut family = page.family(name, Kind::Gauge, help);
         for log in &self.logs {
-            family.sample(&[("topic", &log.topic), ("partition", &log.partition.to_string())], value(log));
+            family.sample(
+                &[
+                    ("topic", &log.topic),
+                    ("partition", &log.partition.to_string()),
+                ],
+                value(log),
+            );
         }
     }
 }
@@ -155,15 +193,25 @@ mod tests {
             })
         };
         let records = [
-            MetadataRecord::Topic(TopicRecord { name: "t".into(), topic_id }),
+            MetadataRecord::Topic(TopicRecord {
+                name: "t".into(),
+                topic_id,
+            }),
             partition(0, &[1, 2], &[1], 1),
             partition(1, &[2, 1], &[2, 1], 2),
             partition(2, &[2, 3], &[2, 3], 2),
         ];
-        let (image, _) = MetadataImage::default().apply(&records, Provenance::default()).unwrap();
+        let (image, _) = MetadataImage::default()
+            .apply(&records, Provenance::default())
+            .unwrap();
         let samples = ReplicaSamples::of(&image, &HostedTopics::default(), 1);
-        let expected =
-            ReplicaSamples { replicas: 2, leaders: 1, offline: 2, under_replicated: 1, logs: Vec::new() };
+        let expected = ReplicaSamples {
+            replicas: 2,
+            leaders: 1,
+            offline: 2,
+            under_replicated: 1,
+            logs: Vec::new(),
+        };
         assert_eq!(samples, expected);
         assert_eq!(samples.omitted(), 0);
     }
@@ -171,7 +219,13 @@ mod tests {
     #[test]
     fn logs_are_families_by_topic_and_partition() {
         let logs = vec![log("a", 0), log("b", 3)];
-        let samples = ReplicaSamples { replicas: 4, leaders: 3, offline: 1, under_replicated: 0, logs };
+        let samples = ReplicaSamples {
+            replicas: 4,
+            leaders: 3,
+            offline: 1,
+            under_replicated: 0,
+            logs,
+        };
         assert_eq!(samples.omitted(), 1);
         let mut page = Page::default();
         samples.write(&mut page);

@@ -4,8 +4,15 @@ use super::exposition::{Kind, Page};
 use crate::controller::ReplicaStatus;
 
 /// What a replica of the metadata log can be.
-const STATES: [&str; 7] =
-    ["unattached", "prospective", "candidate", "leader", "follower", "resigned", "observer"];
+const STATES: [&str; 7] = [
+    "unattached",
+    "prospective",
+    "candidate",
+    "leader",
+    "follower",
+    "resigned",
+    "observer",
+];
 
 /// Writes where the replica is.
 pub(super) fn write(page: &mut Page, status: &ReplicaStatus) {
@@ -53,10 +60,23 @@ mod tests {
     #[test]
     fn one_state_is_the_present_one() {
         let mut page = Page::default();
-        write(&mut page, &ReplicaStatus { role: "follower", leader_id: 2, ..ReplicaStatus::default() });
+        write(
+            &mut page,
+            &ReplicaStatus {
+                role: "follower",
+                leader_id: 2,
+                ..ReplicaStatus::default()
+            },
+        );
         let text = page.into_string();
         let present: Vec<_> = text.lines().filter(|line| line.ends_with("} 1")).collect();
-        assert_eq!(present, ["kafka_server_raft_metrics_current_state{state=\"follower\"} 1"]);
-        assert!(text.contains("kafka_server_raft_metrics_current_leader 2\n"), "{text}");
+        assert_eq!(
+            present,
+            ["kafka_server_raft_metrics_current_state{state=\"follower\"} 1"]
+        );
+        assert!(
+            text.contains("kafka_server_raft_metrics_current_leader 2\n"),
+            "{text}"
+        );
     }
 }

@@ -31,13 +31,24 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics, topics: &[(Arc<str>, Tra
     let help = "Bytes of record batches, by the way that they take between racks.";
     let mut family = page.family("klamm_rack_bytes_total", Kind::Counter, help);
     for (topic, sample) in topics {
-        for (route, traffic, way) in ROUTES.into_iter().filter(|(route, ..)| sample.on_route(*route) > 0) {
-            family.sample(&[("topic", topic), ("traffic", traffic), ("route", way)], sample.on_route(route));
+        for (route, traffic, way) in ROUTES
+            .into_iter()
+            .filter(|(route, ..)| sample.on_route(*route) > 0)
+        {
+            family.sample(
+                &[("topic", topic), ("traffic", traffic), ("route", way)],
+                sample.on_route(route),
+            );
         }
     }
-    let Some(requests) = metrics.replicas().relay().map(|relay| relay.requests()) else { return };
-    let mut family =
-        page.family("klamm_relay_requests_total", Kind::Counter, "The relay's requests to the store.");
+    let Some(requests) = metrics.replicas().relay().map(|relay| relay.requests()) else {
+        return;
+    };
+    let mut family = page.family(
+        "klamm_relay_requests_total",
+        Kind::Counter,
+        "The relay's requests to the store.",
+    );
     for request in StoreRequest::ALL {
         family.sample(&[("request", request.name())], requests.made(request));
     }
@@ -53,12 +64,19 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
     let hosted = replicas.hosted();
     let (present, deleted) = replicas.topic_traffic().samples_and_deleted();
     let topics = present.into_iter().map(|(topic, sample)| {
-        let some_partition = hosted.by_name(&topic).and_then(|topic| topic.partitions().next());
+        let some_partition = hosted
+            .by_name(&topic)
+            .and_then(|topic| topic.partitions().next());
         let is_relayed = some_partition.is_some_and(|partition| partition.is_relayed());
         json!({ "topic": &*topic, "is_relayed": is_relayed, "bytes": bytes(&sample) })
     });
-    let made = |request| replicas.relay().map_or(0, |relay| relay.requests().made(request));
-    let requests = StoreRequest::ALL.map(|request| (request.name().to_owned(), made(request).into()));
+    let made = |request| {
+        replicas
+            .relay()
+            .map_or(0, |relay| relay.requests().made(request))
+    };
+    let requests =
+        StoreRequest::ALL.map(|request| (request.name().to_owned(), made(request).into()));
     json!({
         "uptime_ms": node.environment().clock.monotonic_ms() - metrics.started_monotonic_ms,
         "since_ms": metrics.started_ms,
@@ -87,5 +105,7 @@ fn bytes(sample: &TrafficSample) -> Value {
 /// Returns the racks that `klamm.rack.subnets` names.
 fn subnet_racks(layers: &Layers) -> Vec<String> {
     let text = layers.text("klamm.rack.subnets").unwrap_or_default();
-    text.split(',').filter_map(|entry| Some(entry.split_once('=')?.1.trim().to_owned())).collect()
+    text.split(',')
+        .filter_map(|entry| Some(entry.split_once('=')?.1.trim().to_owned()))
+        .collect()
 }

@@ -52,7 +52,8 @@ impl RequestCounters {
     /// A version that does not exist counts as the nearest.
     pub(super) fn received(&self, thread: usize, api: ApiKey, version: i16) {
         let range = api.versions();
-        let at = self.first_slots[slot(api)] + (version.clamp(range.min, range.max) - range.min) as usize;
+        let at = self.first_slots[slot(api)]
+            + (version.clamp(range.min, range.max) - range.min) as usize;
         self.thread(thread).received[at].fetch_add(1, Ordering::Relaxed);
     }
 
@@ -64,10 +65,12 @@ impl RequestCounters {
         if error_codes.is_empty() {
             return;
         }
-        let counters =
-            self.errors[slot(api)].get_or_init(|| (0..ERROR_CODES).map(|_| AtomicU64::new(0)).collect());
+        let counters = self.errors[slot(api)]
+            .get_or_init(|| (0..ERROR_CODES).map(|_| AtomicU64::new(0)).collect());
         for code in error_codes {
-            if let Some(counter) = usize::try_from(i32::from(code.0) + 1).ok().and_then(|at| counters.get(at))
+            if let Some(counter) = usize::try_from(i32::from(code.0) + 1)
+                .ok()
+                .and_then(|at| counters.get(at))
             {
                 counter.fetch_add(1, Ordering::Relaxed);
             }
@@ -87,13 +90,23 @@ impl RequestCounters {
 
     fn write_received(&self, page: &mut Page) {
         let name = "kafka_network_requestmetrics_requests_total";
-        let mut family = page.family(name, Kind::Counter, "Requests received, by API and version.");
+        let mut family = page.family(
+            name,
+            Kind::Counter,
+            "Requests received, by API and version.",
+        );
         for api in apis() {
             for (at, version) in (self.first_slots[slot(*api)]..).zip(versions(*api)) {
-                let count: u64 =
-                    self.threads.iter().map(|thread| thread.received[at].load(Ordering::Relaxed)).sum();
+                let count: u64 = self
+                    .threads
+                    .iter()
+                    .map(|thread| thread.received[at].load(Ordering::Relaxed))
+                    .sum();
                 if count > 0 {
-                    family.sample(&[("request", api.name()), ("version", &version.to_string())], count);
+                    family.sample(
+                        &[("request", api.name()), ("version", &version.to_string())],
+                        count,
+                    );
                 }
             }
         }
@@ -104,7 +117,11 @@ impl RequestCounters {
         let help = "Milliseconds from a request's arrival to its answer, waiting included.";
         let mut family = page.family(name, Kind::Histogram, help);
         for api in apis() {
-            let sample = LatencySample::of(self.threads.iter().map(|thread| &thread.latency[slot(*api)]));
+            let sample = LatencySample::of(
+                self.threads
+                    .iter()
+                    .map(|thread| &thread.latency[slot(*api)]),
+            );
             if sample.count() == 0 {
                 continue;
             }
@@ -120,14 +137,23 @@ impl RequestCounters {
 
     fn write_errors(&self, page: &mut Page) {
         let name = "kafka_network_requestmetrics_errors_total";
-        let mut family =
-            page.family(name, Kind::Counter, "Errors in answers, by API; one answer may hold several.");
+        let mut family = page.family(
+            name,
+            Kind::Counter,
+            "Errors in answers, by API; one answer may hold several.",
+        );
         for api in apis() {
             let counters = self.errors[slot(*api)].get().into_iter().flatten();
             for (code, counter) in (-1..).zip(counters) {
                 let count = counter.load(Ordering::Relaxed);
                 if count > 0 {
-                    family.sample(&[("request", api.name()), ("error", &ErrorCode(code).to_string())], count);
+                    family.sample(
+                        &[
+                            ("request", api.name()),
+                            ("error", &ErrorCode(code).to_string()),
+                        ],
+                        count,
+                    );
                 }
             }
         }
@@ -199,9 +225,12 @@ mod tests {
     #[test]
     fn every_version_of_every_api_has_a_counter_of_its_own() {
         let counters = RequestCounters::new(1);
-        let all: Vec<_> =
-            ApiKey::ALL.iter().flat_map(|api| versions(*api).map(move |version| (*api, version))).collect();
-        all.iter().for_each(|(api, version)| counters.received(0, *api, *version));
+        let all: Vec<_> = ApiKey::ALL
+            .iter()
+            .flat_map(|api| versions(*api).map(move |version| (*api, version)))
+            .collect();
+        all.iter()
+            .for_each(|(api, version)| counters.received(0, *api, *version));
         let samples = samples(&counters);
         assert_eq!(samples.len(), all.len());
         assert!(samples.iter().all(|sample| sample.ends_with(" 1")));
@@ -222,15 +251,22 @@ mod tests {
             "kafka_network_requestmetrics_totaltimems_sum{request=\"Fetch\"} 1",
             "kafka_network_requestmetrics_totaltimems_count{request=\"Fetch\"} 2",
         ] {
-            assert!(samples.iter().any(|sample| sample == line), "{line} in {samples:#?}");
+            assert!(
+                samples.iter().any(|sample| sample == line),
+                "{line} in {samples:#?}"
+            );
         }
     }
 
     #[test]
     fn errors_count_by_api_and_code() {
         let counters = RequestCounters::new(1);
-        let codes =
-            [ErrorCode::INVALID_TIMESTAMP, ErrorCode(-1), ErrorCode::INVALID_TIMESTAMP, ErrorCode(i16::MAX)];
+        let codes = [
+            ErrorCode::INVALID_TIMESTAMP,
+            ErrorCode(-1),
+            ErrorCode::INVALID_TIMESTAMP,
+            ErrorCode(i16::MAX),
+        ];
         counters.failed(ApiKey::Produce, &codes);
         counters.failed(ApiKey::Fetch, &[]);
         assert_eq!(

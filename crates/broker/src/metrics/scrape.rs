@@ -17,8 +17,13 @@ use crate::replicas::traffic::TrafficSample;
 
 /// Fills a page. The parts that take as long as there are partitions and offsets run on a helper thread.
 pub(super) async fn fill(metrics: Arc<Metrics>, mut page: Page) -> Stopped<Page> {
-    let (environment, coordinators) = (metrics.node().environment().clone(), metrics.coordinators.clone());
-    let mut groups = environment.blocking(move || GroupSamples::of(coordinators.groups())).await?;
+    let (environment, coordinators) = (
+        metrics.node().environment().clone(),
+        metrics.coordinators.clone(),
+    );
+    let mut groups = environment
+        .blocking(move || GroupSamples::of(coordinators.groups()))
+        .await?;
     super::lag::look_up(metrics.replicas(), groups.offsets_mut()).await;
     let filled = environment.blocking(move || {
         write(&mut page, &metrics, &groups);
@@ -36,9 +41,19 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
     let topics_omitted = write_traffic(page, metrics);
     let replicas = ReplicaSamples::of(&image, &hosted, metrics.node().node_id());
     replicas.write(page);
-    ClusterSample::of(&image)
-        .write(page, metrics.replicas().controller_client().handle().leader_id() == metrics.node().node_id());
-    quorum::write(page, &metrics.replicas().controller_client().handle().replica_status().borrow());
+    ClusterSample::of(&image).write(
+        page,
+        metrics.replicas().controller_client().handle().leader_id() == metrics.node().node_id(),
+    );
+    quorum::write(
+        page,
+        &metrics
+            .replicas()
+            .controller_client()
+            .handle()
+            .replica_status()
+            .borrow(),
+    );
     let leaders_omitted = super::topics::write(page, metrics.replicas());
     super::condition::write(page, metrics);
     super::balancer::write(page, metrics);
@@ -50,10 +65,15 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
     let help = "Things whose series are left out, because there are more than the page may show.";
     let mut omitted = page.family("klamm_metrics_omitted", Kind::Gauge, help);
     omitted.sample(&[("of", "topics")], topics_omitted);
-    omitted.sample(&[("of", "partitions")], replicas.omitted().max(leaders_omitted));
+    omitted.sample(
+        &[("of", "partitions")],
+        replicas.omitted().max(leaders_omitted),
+    );
     omitted.sample(&[("of", "committed_offsets")], groups.omitted());
     omitted.sample(&[("of", "lags")], groups.unknown_lags());
-    metrics.clients().write(page, metrics.node().environment().clock.monotonic_ms());
+    metrics
+        .clients()
+        .write(page, metrics.node().environment().clock.monotonic_ms());
 }
 
 fn write_process(page: &mut Page, metrics: &Metrics) {
@@ -70,10 +90,18 @@ fn write_process(page: &mut Page, metrics: &Metrics) {
 
 fn write_broker(page: &mut Page, metrics: &Metrics) {
     let help = "1 starting, 3 running, 7 shutting down.";
-    page.gauge("kafka_server_kafkaserver_brokerstate", help, broker_state(metrics));
+    page.gauge(
+        "kafka_server_kafkaserver_brokerstate",
+        help,
+        broker_state(metrics),
+    );
     let connections = &metrics.connections;
     let help = "Connections that are open.";
-    page.gauge("kafka_server_socket_server_metrics_connection_count", help, connections.open());
+    page.gauge(
+        "kafka_server_socket_server_metrics_connection_count",
+        help,
+        connections.open(),
+    );
     let help = "Connections accepted.";
     page.counter(
         "kafka_server_socket_server_metrics_connection_creation_total",
@@ -81,21 +109,40 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         connections.accepted(),
     );
     let help = "Connections that have ended.";
-    page.counter("kafka_server_socket_server_metrics_connection_close_total", help, connections.closed());
+    page.counter(
+        "kafka_server_socket_server_metrics_connection_close_total",
+        help,
+        connections.closed(),
+    );
     let help = "Connections refused over a limit.";
-    page.counter("klamm_connections_refused_total", help, connections.refused());
+    page.counter(
+        "klamm_connections_refused_total",
+        help,
+        connections.refused(),
+    );
     let help = "Incremental fetch sessions.";
     let sessions = metrics.replicas().fetch_sessions().len();
-    page.gauge("kafka_server_fetchsessioncache_numincrementalfetchsessions", help, sessions);
+    page.gauge(
+        "kafka_server_fetchsessioncache_numincrementalfetchsessions",
+        help,
+        sessions,
+    );
     let directories = metrics.replicas().log_dirs().directories();
-    let offline = directories.iter().filter(|directory| !directory.is_online()).count();
+    let offline = directories
+        .iter()
+        .filter(|directory| !directory.is_online())
+        .count();
     page.gauge(
         "kafka_log_logmanager_offlinelogdirectorycount",
         "Log directories that cannot be used.",
         offline,
     );
     let help = "1 where a log directory cannot be used.";
-    let mut family = page.family("kafka_log_logmanager_logdirectoryoffline", Kind::Gauge, help);
+    let mut family = page.family(
+        "kafka_log_logmanager_logdirectoryoffline",
+        Kind::Gauge,
+        help,
+    );
     for directory in directories {
         let path = directory.path().display().to_string();
         family.sample(&[("logDirectory", &path)], u8::from(!directory.is_online()));
@@ -105,12 +152,19 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
 fn write_disk_space(page: &mut Page, metrics: &Metrics) {
     let help = "The share of a log directory's volume that is free, from 0 to 1.";
     let mut family = page.family("klamm_log_directory_free_ratio", Kind::Gauge, help);
-    for directory in
-        metrics.replicas().log_dirs().directories().iter().filter(|directory| directory.is_online())
+    for directory in metrics
+        .replicas()
+        .log_dirs()
+        .directories()
+        .iter()
+        .filter(|directory| directory.is_online())
     {
         if let Ok(space) = metrics.node().environment().disk.space(directory.path()) {
             let ratio = space.usable_bytes as f64 / space.total_bytes.max(1) as f64;
-            family.sample(&[("logDirectory", &directory.path().display().to_string())], ratio);
+            family.sample(
+                &[("logDirectory", &directory.path().display().to_string())],
+                ratio,
+            );
         }
     }
 }
@@ -122,8 +176,9 @@ fn broker_state(metrics: &Metrics) -> u8 {
         return 7;
     }
     let registration = image.cluster.broker(metrics.node().node_id());
-    let is_running = registration
-        .is_some_and(|broker_here| broker_here.epoch == metrics.node().epoch() && !broker_here.fenced);
+    let is_running = registration.is_some_and(|broker_here| {
+        broker_here.epoch == metrics.node().epoch() && !broker_here.fenced
+    });
     if is_running { 3 } else { 1 }
 }
 

@@ -6,7 +6,11 @@ use crate::security::audit::AuditLog;
 pub(super) fn write(page: &mut Page, audit: &AuditLog) {
     let (logins, changes) = (audit.failed_logins.counts(), audit.changes.counts());
     let name = "kafka_server_socket_server_metrics_failed_authentication_total";
-    page.counter(name, "Logins and TLS handshakes that failed.", logins.values().sum::<u64>());
+    page.counter(
+        name,
+        "Logins and TLS handshakes that failed.",
+        logins.values().sum::<u64>(),
+    );
     let families = [
         (
             "klamm_failed_logins_total",
@@ -14,7 +18,12 @@ pub(super) fn write(page: &mut Page, audit: &AuditLog) {
             "listener",
             logins,
         ),
-        ("klamm_administrative_requests_total", "Requests to change the cluster.", "request", changes),
+        (
+            "klamm_administrative_requests_total",
+            "Requests to change the cluster.",
+            "request",
+            changes,
+        ),
     ];
     for (name, help, label, counts) in families {
         let mut family = page.family(name, Kind::Counter, help);

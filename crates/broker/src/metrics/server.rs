@@ -28,12 +28,22 @@ struct Port {
 /// node stops. The connections are served on the control thread.
 pub(crate) async fn serve(metrics: Arc<Metrics>, mut listener: Box<dyn Listener>) {
     let (guard, scrapes) = (guard(&metrics), Semaphore::new(METRICS_SCRAPES_MAX));
-    let (port, mut places) = (Arc::new(Port { metrics: metrics.clone(), guard, scrapes }), Places::default());
+    let (port, mut places) = (
+        Arc::new(Port {
+            metrics: metrics.clone(),
+            guard,
+            scrapes,
+        }),
+        Places::default(),
+    );
     loop {
         match listener.accept().await {
             Ok(accepted) => {
                 let (port, place) = (port.clone(), places.take().await);
-                metrics.node().environment().spawn(Place::Control, move || exchange(port, place, accepted));
+                metrics
+                    .node()
+                    .environment()
+                    .spawn(Place::Control, move || exchange(port, place, accepted));
             }
             Err(error) => {
                 tracing::warn!("the metrics listener cannot accept a connection: {error}");
@@ -46,9 +56,12 @@ pub(crate) async fn serve(metrics: Arc<Metrics>, mut listener: Box<dyn Listener>
 /// Browsers may use the listener's host, and the names under which they may open the node's console.
 fn guard(metrics: &Metrics) -> Guard {
     let layers = metrics.node().layers();
-    let lists =
-        ["klamm.metrics.listener", "klamm.console.hosts"].map(|name| layers.text(name).unwrap_or_default());
-    let hosts = lists.iter().flat_map(|list| list.split(',')).map(|host| host.trim().to_owned());
+    let lists = ["klamm.metrics.listener", "klamm.console.hosts"]
+        .map(|name| layers.text(name).unwrap_or_default());
+    let hosts = lists
+        .iter()
+        .flat_map(|list| list.split(','))
+        .map(|host| host.trim().to_owned());
     Guard::new(&Vec::from_iter(hosts), &[])
 }
 
@@ -75,7 +88,11 @@ async fn exchange(port: Arc<Port>, place: places::Place, accepted: Accepted) {
 async fn reply(metrics: Arc<Metrics>, path: String) -> Reply {
     match path.as_str() {
         "/metrics" => match scrape::fill(metrics, Page::default()).await {
-            Ok(page) => Reply { status: "200 OK", content_type: CONTENT_TYPE, body: page.into_string() },
+            Ok(page) => Reply {
+                status: "200 OK",
+                content_type: CONTENT_TYPE,
+                body: page.into_string(),
+            },
             Err(stopped) => verdict(&[stopped.to_string()]),
         },
         "/health" => {
@@ -85,11 +102,18 @@ async fn reply(metrics: Arc<Metrics>, path: String) -> Reply {
         "/in-sync" => {
             // This reads every partition of the cluster, which is too long for the control thread.
             let asked = metrics.clone();
-            let problems = metrics.node().environment().blocking(move || health::sync_problems(&asked)).await;
+            let problems = metrics
+                .node()
+                .environment()
+                .blocking(move || health::sync_problems(&asked))
+                .await;
             verdict(&problems.unwrap_or_else(|stopped| vec![stopped.to_string()]))
         }
         "/ready" => verdict(&health::readiness_problems(&metrics)),
-        _ => Reply::text("404 Not Found", "there are /metrics, /health, /ready and /in-sync\n"),
+        _ => Reply::text(
+            "404 Not Found",
+            "there are /metrics, /health, /ready and /in-sync\n",
+        ),
     }
 }
 
@@ -117,7 +141,10 @@ mod tests {
     fn problems_make_a_service_unavailable() {
         assert_eq!(verdict(&[]), Reply::text("200 OK", "ok\n"));
         let problems = ["disk a is gone".to_owned(), "disk b is gone".to_owned()];
-        let expected = Reply::text("503 Service Unavailable", "disk a is gone\ndisk b is gone\n");
+        let expected = Reply::text(
+            "503 Service Unavailable",
+            "disk a is gone\ndisk b is gone\n",
+        );
         assert_eq!(verdict(&problems), expected);
     }
 
@@ -125,7 +152,13 @@ mod tests {
     fn a_node_with_one_good_disk_lives_and_names_the_bad_one() {
         let offline = ["disk a is gone".to_owned()];
         assert_eq!(liveness(&[], 2), Reply::text("200 OK", "ok\n"));
-        assert_eq!(liveness(&offline, 2), Reply::text("200 OK", "disk a is gone\n"));
-        assert_eq!(liveness(&offline, 1), Reply::text("503 Service Unavailable", "disk a is gone\n"));
+        assert_eq!(
+            liveness(&offline, 2),
+            Reply::text("200 OK", "disk a is gone\n")
+        );
+        assert_eq!(
+            liveness(&offline, 1),
+            Reply::text("503 Service Unavailable", "disk a is gone\n")
+        );
     }
 }

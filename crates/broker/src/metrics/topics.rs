@@ -26,7 +26,8 @@ struct Shown<'a> {
 impl Shown<'_> {
     /// Returns how many in-sync replicas it has beyond `min.insync.replicas`.
     fn spare(&self) -> Option<i64> {
-        let min_isr = (self.led?.config().min_insync_replicas.max(1) as usize).min(self.state.replicas.len());
+        let min_isr =
+            (self.led?.config().min_insync_replicas.max(1) as usize).min(self.state.replicas.len());
         Some(self.state.isr.len() as i64 - min_isr as i64)
     }
 
@@ -38,52 +39,128 @@ impl Shown<'_> {
 type Gauge = (&'static str, &'static str, fn(&Shown<'_>) -> Option<i64>);
 
 const GAUGES: [Gauge; 10] = [
-    ("kafka_topic_partition_current_offset", "High watermark.", |it| Some(it.led?.high_watermark())),
-    ("kafka_topic_partition_oldest_offset", "First offset.", |it| Some(it.led?.log_start_offset())),
-    ("kafka_topic_partition_leader", "The leader, -1 for none.", |it| Some(it.state.leader.into())),
-    ("kafka_topic_partition_leader_is_preferred", "1 if the first replica leads.", |it| {
-        Some(it.state.has_preferred_leader().into())
+    (
+        "kafka_topic_partition_current_offset",
+        "High watermark.",
+        |it| Some(it.led?.high_watermark()),
+    ),
+    (
+        "kafka_topic_partition_oldest_offset",
+        "First offset.",
+        |it| Some(it.led?.log_start_offset()),
+    ),
+    (
+        "kafka_topic_partition_leader",
+        "The leader, -1 for none.",
+        |it| Some(it.state.leader.into()),
+    ),
+    (
+        "kafka_topic_partition_leader_is_preferred",
+        "1 if the first replica leads.",
+        |it| Some(it.state.has_preferred_leader().into()),
+    ),
+    ("kafka_topic_partition_replicas", "Replicas.", |it| {
+        Some(it.state.replicas.len() as i64)
     }),
-    ("kafka_topic_partition_replicas", "Replicas.", |it| Some(it.state.replicas.len() as i64)),
-    ("kafka_topic_partition_in_sync_replica", "In-sync replicas.", |it| Some(it.state.isr.len() as i64)),
-    ("kafka_topic_partition_under_replicated_partition", "1 if a replica is out of sync.", |it| {
-        it.under_replicated()
-    }),
-    ("kafka_cluster_partition_underreplicated", "1 if a replica is out of sync.", |it| it.under_replicated()),
-    ("kafka_cluster_partition_underminisr", "1 below min.insync.replicas.", |it| {
-        Some((it.spare()? < 0).into())
-    }),
-    ("kafka_cluster_partition_atminisr", "1 at min.insync.replicas.", |it| Some((it.spare()? == 0).into())),
+    (
+        "kafka_topic_partition_in_sync_replica",
+        "In-sync replicas.",
+        |it| Some(it.state.isr.len() as i64),
+    ),
+    (
+        "kafka_topic_partition_under_replicated_partition",
+        "1 if a replica is out of sync.",
+        |it| it.under_replicated(),
+    ),
+    (
+        "kafka_cluster_partition_underreplicated",
+        "1 if a replica is out of sync.",
+        |it| it.under_replicated(),
+    ),
+    (
+        "kafka_cluster_partition_underminisr",
+        "1 below min.insync.replicas.",
+        |it| Some((it.spare()? < 0).into()),
+    ),
+    (
+        "kafka_cluster_partition_atminisr",
+        "1 at min.insync.replicas.",
+        |it| Some((it.spare()? == 0).into()),
+    ),
 ];
 
 /// Returns how many partitions are left out.
 pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
-    let (image, hosted, own_id) = (replicas.node().image(), replicas.hosted(), replicas.node().node_id());
-    let is_first = image.cluster.brokers().filter(|it| !it.fenced).map(|it| it.id).min() == Some(own_id);
-    write_cluster(page, is_first.then_some(&**image), replicas.node().inter_broker_listener());
+    let (image, hosted, own_id) = (
+        replicas.node().image(),
+        replicas.hosted(),
+        replicas.node().node_id(),
+    );
+    let is_first = image
+        .cluster
+        .brokers()
+        .filter(|it| !it.fenced)
+        .map(|it| it.id)
+        .min()
+        == Some(own_id);
+    write_cluster(
+        page,
+        is_first.then_some(&**image),
+        replicas.node().inter_broker_listener(),
+    );
     let mut all = Vec::new();
     for topic in image.topics.iter() {
         let here = hosted.by_id(topic.id);
-        for (index, state) in
-            topic.partitions().filter(|(_, it)| it.leader == own_id || is_first && !it.has_leader())
+        for (index, state) in topic
+            .partitions()
+            .filter(|(_, it)| it.leader == own_id || is_first && !it.has_leader())
         {
-            let led = here.and_then(|here| here.partition(index)).filter(|_| state.has_leader());
-            all.push(Shown { topic: &topic.name, index, state, led });
+            let led = here
+                .and_then(|here| here.partition(index))
+                .filter(|_| state.has_leader());
+            all.push(Shown {
+                topic: &topic.name,
+                index,
+                state,
+                led,
+            });
         }
     }
-    let count =
-        |test: fn(i64) -> bool| all.iter().filter_map(Shown::spare).filter(|spare| test(*spare)).count();
+    let count = |test: fn(i64) -> bool| {
+        all.iter()
+            .filter_map(Shown::spare)
+            .filter(|spare| test(*spare))
+            .count()
+    };
     let help = "Partitions led here that refuse acks=all, since too few replicas are in sync.";
-    page.gauge("kafka_server_replicamanager_underminisrpartitioncount", help, count(|spare| spare < 0));
+    page.gauge(
+        "kafka_server_replicamanager_underminisrpartitioncount",
+        help,
+        count(|spare| spare < 0),
+    );
     let help = "Partitions led here that cannot do without any of their in-sync replicas.";
-    page.gauge("kafka_server_replicamanager_atminisrpartitioncount", help, count(|spare| spare == 0));
-    let moving = all.iter().filter(|it| it.led.is_some() && it.state.is_reassigning()).count();
-    page.gauge("kafka_server_replicamanager_reassigningpartitions", "Partitions led here that move.", moving);
+    page.gauge(
+        "kafka_server_replicamanager_atminisrpartitioncount",
+        help,
+        count(|spare| spare == 0),
+    );
+    let moving = all
+        .iter()
+        .filter(|it| it.led.is_some() && it.state.is_reassigning())
+        .count();
+    page.gauge(
+        "kafka_server_replicamanager_reassigningpartitions",
+        "Partitions led here that move.",
+        moving,
+    );
     let shown = &all[..all.len().min(METRICS_PARTITIONS_MAX)];
     for (name, help, value) in GAUGES {
         let mut family = page.family(name, Kind::Gauge, help);
         for (it, value) in shown.iter().filter_map(|it| Some((it, value(it)?))) {
-            family.sample(&[("topic", it.topic), ("partition", &it.index.to_string())], value);
+            family.sample(
+                &[("topic", it.topic), ("partition", &it.index.to_string())],
+                value,
+            );
         }
     }
     write_followers(page, shown);
@@ -93,7 +170,12 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
 }
 
 fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str) {
-    let brokers = || image.into_iter().flat_map(|image| image.cluster.brokers()).filter(|it| !it.fenced);
+    let brokers = || {
+        image
+            .into_iter()
+            .flat_map(|image| image.cluster.brokers())
+            .filter(|it| !it.fenced)
+    };
     let mut family = page.family("kafka_brokers", Kind::Gauge, "Brokers that are not fenced.");
     if image.is_some() {
         family.sample(&[], brokers().count());
@@ -101,12 +183,23 @@ fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str)
     let mut family = page.family("kafka_broker_info", Kind::Gauge, "Each of them, in labels.");
     for (id, endpoint) in brokers().filter_map(|it| Some((it.id, it.endpoint(listener)?))) {
         family.sample(
-            &[("address", &format!("{}:{}", endpoint.host, endpoint.port)), ("id", &id.to_string())],
+            &[
+                ("address", &format!("{}:{}", endpoint.host, endpoint.port)),
+                ("id", &id.to_string()),
+            ],
             1,
         );
     }
-    let mut family = page.family("kafka_topic_partitions", Kind::Gauge, "Partitions of a topic.");
-    for topic in image.into_iter().flat_map(|image| image.topics.iter()).take(METRICS_TOPICS_MAX) {
+    let mut family = page.family(
+        "kafka_topic_partitions",
+        Kind::Gauge,
+        "Partitions of a topic.",
+    );
+    for topic in image
+        .into_iter()
+        .flat_map(|image| image.topics.iter())
+        .take(METRICS_TOPICS_MAX)
+    {
         family.sample(&[("topic", &topic.name)], topic.partition_count());
     }
 }
@@ -114,31 +207,46 @@ fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str)
 fn write_followers(page: &mut Page, shown: &[Shown<'_>]) {
     let help = "Records that a follower outside the ISR lacks, as of its latest fetch.";
     let mut family = page.family("klamm_follower_lag", Kind::Gauge, help);
-    for (it, led) in
-        shown.iter().filter(|it| it.under_replicated() == Some(1)).filter_map(|it| Some((it, it.led?)))
+    for (it, led) in shown
+        .iter()
+        .filter(|it| it.under_replicated() == Some(1))
+        .filter_map(|it| Some((it, it.led?)))
     {
-        let ends = led
-            .as_leader(|leader| Vec::from_iter(leader.followers().map(|(id, state)| (id, state.end_offset))));
-        for (id, end_offset) in
-            ends.into_iter().flatten().filter(|(id, end)| !it.state.isr.contains(id) && *end >= 0)
+        let ends = led.as_leader(|leader| {
+            Vec::from_iter(leader.followers().map(|(id, state)| (id, state.end_offset)))
+        });
+        for (id, end_offset) in ends
+            .into_iter()
+            .flatten()
+            .filter(|(id, end)| !it.state.isr.contains(id) && *end >= 0)
         {
-            let labels =
-                [("topic", it.topic), ("partition", &it.index.to_string()), ("replica", &id.to_string())];
+            let labels = [
+                ("topic", it.topic),
+                ("partition", &it.index.to_string()),
+                ("replica", &id.to_string()),
+            ];
             family.sample(&labels, (led.log().log_end_offset() - end_offset).max(0));
         }
     }
 }
 
 fn write_held_compactions(page: &mut Page, shown: &[Shown<'_>]) {
-    let help =
-        "Offsets in which compaction keeps tombstones and markers, because this follower may lack them.";
+    let help = "Offsets in which compaction keeps tombstones and markers, because this follower may lack them.";
     let mut family = page.family("klamm_compaction_held_back_offsets", Kind::Gauge, help);
-    for partition in shown.iter().filter(|partition| partition.under_replicated() == Some(1)) {
-        let Some(led) = partition.led.filter(|led| led.log().config().compact) else { continue };
+    for partition in shown
+        .iter()
+        .filter(|partition| partition.under_replicated() == Some(1))
+    {
+        let Some(led) = partition.led.filter(|led| led.log().config().compact) else {
+            continue;
+        };
         let index = partition.index.to_string();
         for (replica_id, offsets) in led.held_back_offsets() {
-            let labels =
-                [("topic", partition.topic), ("partition", &index), ("replica", &replica_id.to_string())];
+            let labels = [
+                ("topic", partition.topic),
+                ("partition", &index),
+                ("replica", &replica_id.to_string()),
+            ];
             family.sample(&labels, offsets);
         }
     }
@@ -171,15 +279,34 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
     for (name, help, counter) in counters {
         page.counter(name, help, counter.load(Relaxed));
     }
-    let lag = hosted.partitions().filter(|it| !it.leadership().is_here).map(|it| it.follower_lag()).max();
+    let lag = hosted
+        .partitions()
+        .filter(|it| !it.leadership().is_here)
+        .map(|it| it.follower_lag())
+        .max();
     let help = "The most records that a follower here lacked at its latest fetch.";
-    let mut family = page.family("kafka_server_replicafetchermanager_maxlag", Kind::Gauge, help);
+    let mut family = page.family(
+        "kafka_server_replicafetchermanager_maxlag",
+        Kind::Gauge,
+        help,
+    );
     family.sample(&[("clientId", "Replica")], lag.unwrap_or(0));
-    let producers: usize = hosted.partitions().map(|partition| partition.log().producer_count()).sum();
+    let producers: usize = hosted
+        .partitions()
+        .map(|partition| partition.log().producer_count())
+        .sum();
     let help = "Producer ids that the replicas here remember, counted once for each partition.";
-    page.gauge("kafka_server_replicamanager_produceridcount", help, producers);
+    page.gauge(
+        "kafka_server_replicamanager_produceridcount",
+        help,
+        producers,
+    );
     let resting = hosted.partitions().filter(|it| it.is_resting()).count();
-    page.gauge("klamm_resting_replicas", "Followers whose disk has refused their latest append.", resting);
+    page.gauge(
+        "klamm_resting_replicas",
+        "Followers whose disk has refused their latest append.",
+        resting,
+    );
     let compacted = hosted.partitions_of_topics(|it| it.log().config().compact);
     let name = "kafka_log_logcleanermanager_uncleanable_partitions_count";
     page.gauge(
@@ -188,7 +315,16 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
         compacted.filter(|it| it.log().is_uncleanable()).count(),
     );
     let help = "The largest share of a log that was due for compaction in the latest round.";
-    page.gauge("kafka_log_logcleanermanager_max_dirty_percent", help, counts.dirty_percent_max.load(Relaxed));
-    let idle_ms = replicas.node().environment().clock.monotonic_ms() - counts.cleaner_ran_ms.load(Relaxed);
-    page.gauge("kafka_log_logcleanermanager_time_since_last_run_ms", "Time since that round began.", idle_ms);
+    page.gauge(
+        "kafka_log_logcleanermanager_max_dirty_percent",
+        help,
+        counts.dirty_percent_max.load(Relaxed),
+    );
+    let idle_ms =
+        replicas.node().environment().clock.monotonic_ms() - counts.cleaner_ran_ms.load(Relaxed);
+    page.gauge(
+        "kafka_log_logcleanermanager_time_since_last_run_ms",
+        "Time since that round began.",
+        idle_ms,
+    );
 }

@@ -42,7 +42,10 @@ struct Failure {
 
 impl Dialer {
     pub(crate) fn new(listener: Option<Arc<dyn Outgoing>>) -> Self {
-        Self { listener, failures: Mutex::default() }
+        Self {
+            listener,
+            failures: Mutex::default(),
+        }
     }
 
     /// Opens a connection. `client_id` is how this node names itself.
@@ -54,10 +57,25 @@ impl Dialer {
         client_id: &str,
         timeout: Duration,
     ) -> Result<PeerConnection, PeerError> {
-        let security = self.listener.as_ref().map(|listener| listener.outgoing()).unwrap_or_default();
+        let security = self
+            .listener
+            .as_ref()
+            .map(|listener| listener.outgoing())
+            .unwrap_or_default();
         let began = Instant::now();
-        let link = Link::dial(&*environment.network, host, port, client_id, &security, timeout).await;
-        let address = PeerAddress { host: host.to_owned(), port };
+        let link = Link::dial(
+            &*environment.network,
+            host,
+            port,
+            client_id,
+            &security,
+            timeout,
+        )
+        .await;
+        let address = PeerAddress {
+            host: host.to_owned(),
+            port,
+        };
         match &link {
             Ok(_) => drop(self.failures.lock().remove(&address)),
             Err(error) => {
@@ -66,22 +84,40 @@ impl Dialer {
                 }
             }
         }
-        Ok(PeerConnection::resume(link?, worker_pool(), PEER_FRAME_BYTES_MAX))
+        Ok(PeerConnection::resume(
+            link?,
+            worker_pool(),
+            PEER_FRAME_BYTES_MAX,
+        ))
     }
 
     /// Returns the last error of each address that cannot be dialled at present; `None` if there is none.
     pub(crate) fn last_errors(&self) -> Option<String> {
         let failures = self.failures.lock();
-        let present = failures.values().filter(|failure| failure.last_at.elapsed() < REPEAT_AFTER);
+        let present = failures
+            .values()
+            .filter(|failure| failure.last_at.elapsed() < REPEAT_AFTER);
         let errors: Vec<_> = present.map(|failure| failure.last_error.as_str()).collect();
         (!errors.is_empty()).then(|| errors.join("; "))
     }
 
     /// Notes a failed dial. Returns the warning that is due.
-    fn note(&self, address: PeerAddress, error: &PeerError, began: Instant, now: Instant) -> Option<String> {
+    fn note(
+        &self,
+        address: PeerAddress,
+        error: &PeerError,
+        began: Instant,
+        now: Instant,
+    ) -> Option<String> {
         let mut failures = self.failures.lock();
-        failures.retain(|_, failure| began.saturating_duration_since(failure.last_at) < REPEAT_AFTER);
-        let first = Failure { since: began, last_at: now, warned_at: None, last_error: String::new() };
+        failures
+            .retain(|_, failure| began.saturating_duration_since(failure.last_at) < REPEAT_AFTER);
+        let first = Failure {
+            since: began,
+            last_at: now,
+            warned_at: None,
+            last_error: String::new(),
+        };
         let failure = failures.entry(address).or_insert(first);
         (failure.last_at, failure.last_error) = (now, error.to_string());
         let has_rested = |interval| failure.warned_at.is_none_or(|at| now - at >= interval);
@@ -89,10 +125,15 @@ impl Dialer {
         let warning = match error {
             // A refused login needs the operator, so it is logged at once.
             PeerError::Authentication { .. } | PeerError::NoCredentials { .. } => {
-                has_rested(Duration::from_millis(PEER_REFUSAL_LOG_INTERVAL_MS)).then(|| error.to_string())
+                has_rested(Duration::from_millis(PEER_REFUSAL_LOG_INTERVAL_MS))
+                    .then(|| error.to_string())
             }
-            _ => (lasted >= WARN_AFTER && has_rested(REPEAT_AFTER))
-                .then(|| format!("{error}; this node has tried for {} s, and goes on", lasted.as_secs())),
+            _ => (lasted >= WARN_AFTER && has_rested(REPEAT_AFTER)).then(|| {
+                format!(
+                    "{error}; this node has tried for {} s, and goes on",
+                    lasted.as_secs()
+                )
+            }),
         }?;
         failure.warned_at = Some(now);
         Some(warning)
@@ -112,18 +153,29 @@ mod tests {
     #[test]
     fn a_failure_that_lasts_is_named_once_a_minute() {
         let (dialer, start) = (Dialer::new(None), Instant::now());
-        let peer = PeerAddress { host: "node.test".to_owned(), port: 9093 };
-        let error =
-            PeerError::Refused { peer: peer.clone(), source: std::io::ErrorKind::ConnectionRefused.into() };
+        let peer = PeerAddress {
+            host: "node.test".to_owned(),
+            port: 9093,
+        };
+        let error = PeerError::Refused {
+            peer: peer.clone(),
+            source: std::io::ErrorKind::ConnectionRefused.into(),
+        };
         let warning_at = |seconds| {
             let now = start + Duration::from_secs(seconds);
             dialer.note(peer.clone(), &error, now, now)
         };
-        let warnings: Vec<_> = [0, 4, 5, 6, 64, 65, 200].into_iter().filter_map(warning_at).collect();
+        let warnings: Vec<_> = [0, 4, 5, 6, 64, 65, 200]
+            .into_iter()
+            .filter_map(warning_at)
+            .collect();
         let expected = [5, 65].map(|seconds| {
             format!("node.test:9093 refuses connections; this node has tried for {seconds} s, and goes on")
         });
         assert_eq!(warnings, expected);
-        assert_eq!(dialer.last_errors().unwrap(), "node.test:9093 refuses connections");
+        assert_eq!(
+            dialer.last_errors().unwrap(),
+            "node.test:9093 refuses connections"
+        );
     }
 }

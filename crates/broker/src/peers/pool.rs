@@ -36,7 +36,12 @@ impl Idle {
 impl Peers {
     /// No connections yet. `client_id` is how this node names itself.
     pub(crate) fn new(environment: Environment, dialer: Arc<Dialer>, client_id: String) -> Self {
-        Self { environment, dialer, client_id, idle: Mutex::default() }
+        Self {
+            environment,
+            dialer,
+            client_id,
+            idle: Mutex::default(),
+        }
     }
 
     /// Opens connections that stay out of the pool.
@@ -54,10 +59,17 @@ impl Peers {
         timeout: Duration,
     ) -> Result<R::Response<'static>, PeerError> {
         let deadline = Instant::now() + timeout;
-        let address = PeerAddress { host: host.to_owned(), port };
+        let address = PeerAddress {
+            host: host.to_owned(),
+            port,
+        };
         let mut connection = match self.take(&address) {
             Some(link) => PeerConnection::resume(link, worker_pool(), PEER_FRAME_BYTES_MAX),
-            None => self.dialer.dial(&self.environment, host, port, &self.client_id, timeout).await?,
+            None => {
+                self.dialer
+                    .dial(&self.environment, host, port, &self.client_id, timeout)
+                    .await?
+            }
         };
         let left = deadline.saturating_duration_since(Instant::now());
         let response = connection.call(request, left).await;
@@ -83,13 +95,18 @@ impl Peers {
     }
 
     fn give_back(&self, address: PeerAddress, connection: PeerConnection) {
-        let Some(link) = connection.rest() else { return };
+        let Some(link) = connection.rest() else {
+            return;
+        };
         let mut idle = self.idle.lock();
         if idle.len() >= PEERS_IDLE_MAX && !idle.contains_key(&address) {
             idle.pop_first();
         }
         let links = idle.entry(address).or_default();
-        links.push_back(Idle { link, since: Instant::now() });
+        links.push_back(Idle {
+            link,
+            since: Instant::now(),
+        });
         let idle_max = self.environment.bounds().peer_connections_idle_max;
         while links.len() > idle_max || links.front().is_some_and(|it| !it.is_fresh()) {
             links.pop_front();

@@ -16,7 +16,12 @@ pub(crate) enum Reach {
 }
 
 /// Dials a port. The limit begins once the host has an address, because slow name servers say nothing of the host.
-pub(crate) async fn reach(environment: &Environment, host: &str, port: u16, limit: Duration) -> Reach {
+pub(crate) async fn reach(
+    environment: &Environment,
+    host: &str,
+    port: u16,
+    limit: Duration,
+) -> Reach {
     if environment.network.resolve(host, port).await.is_err() {
         return Reach::Silent;
     }

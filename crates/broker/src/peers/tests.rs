@@ -24,7 +24,10 @@ async fn serve(mut stream: TcpStream) {
     while let Ok(size) = stream.read_u32().await {
         let mut request = vec![0; size as usize];
         stream.read_exact(&mut request).await.unwrap();
-        if request.windows(4).any(|bytes| bytes == UNHEARD.to_be_bytes()) {
+        if request
+            .windows(4)
+            .any(|bytes| bytes == UNHEARD.to_be_bytes())
+        {
             continue;
         }
         let (api, header) = header::decode_request(&mut Reader::new(&request)).unwrap();
@@ -41,7 +44,9 @@ async fn serve(mut stream: TcpStream) {
         let mut writer = Writer::new();
         match api {
             ApiKey::ApiVersions => frame::encode_response(&mut writer, api, version, id, &versions),
-            _ => frame::encode_response(&mut writer, api, version, id, &HeartbeatResponse::default()),
+            _ => {
+                frame::encode_response(&mut writer, api, version, id, &HeartbeatResponse::default())
+            }
         }
         .unwrap();
         stream.write_all(writer.as_bytes()).await.unwrap();
@@ -53,13 +58,18 @@ fn a_pooled_connection_is_used_again_until_one_to_its_node_fails() {
     let threads = Arc::new(WorkerThreads::start(1).unwrap());
     let environment = Environment {
         network: Arc::new(TcpNetwork),
-        disk: Arc::new(klamm_log::disk::simulated::SimulatedDisk::new(Default::default())),
+        disk: Arc::new(klamm_log::disk::simulated::SimulatedDisk::new(
+            Default::default(),
+        )),
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom),
         executors: threads.clone(),
         log_level: Arc::default(),
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     runtime.block_on(async {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -74,13 +84,20 @@ fn a_pooled_connection_is_used_again_until_one_to_its_node_fails() {
         let peers = Peers::new(environment, Arc::new(Dialer::new(None)), "7".to_owned());
         for _ in 0..3 {
             let patience = Duration::from_secs(10);
-            let called = peers.call("127.0.0.1", port, &HeartbeatRequest::default(), patience).await;
+            let called = peers
+                .call("127.0.0.1", port, &HeartbeatRequest::default(), patience)
+                .await;
             assert_eq!(called.unwrap(), HeartbeatResponse::default());
         }
         assert_eq!(connections.load(Ordering::Relaxed), 1);
 
-        let (heard, unheard) =
-            (HeartbeatRequest::default(), HeartbeatRequest { generation_id: UNHEARD, ..Default::default() });
+        let (heard, unheard) = (
+            HeartbeatRequest::default(),
+            HeartbeatRequest {
+                generation_id: UNHEARD,
+                ..Default::default()
+            },
+        );
         let call = |request, ms| peers.call("127.0.0.1", port, request, Duration::from_millis(ms));
         tokio::try_join!(call(&heard, 10_000), call(&heard, 10_000)).unwrap();
         assert_eq!(connections.load(Ordering::Relaxed), 2);

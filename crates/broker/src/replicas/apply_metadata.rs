@@ -24,7 +24,9 @@ use crate::internal_topics::is_internal;
 use crate::replicas::catching_up::is_announcement;
 use crate::replicas::partition::{HostedTopics, Partition, PartitionSettings};
 use crate::replicas::replication::key_of;
-use crate::replicas::{Dependents, Replicas, catching_up, directory_assignments, offline_directories};
+use crate::replicas::{
+    Dependents, Replicas, catching_up, directory_assignments, offline_directories,
+};
 
 /// Applies each committed image to this broker's replicas, and then publishes it to the request
 /// handlers.
@@ -74,26 +76,40 @@ impl Publisher for MetadataPublisher {
 /// Returns the delta from an empty image to this one.
 fn everything(image: &MetadataImage) -> MetadataDelta {
     let partitions = image.topics.iter().flat_map(|topic| {
-        topic.partitions().map(|(partition, _)| TopicIdPartition { topic_id: topic.id, partition })
+        topic.partitions().map(|(partition, _)| TopicIdPartition {
+            topic_id: topic.id,
+            partition,
+        })
     });
     MetadataDelta {
         created_topics: image.topics.iter().map(|topic| topic.id).collect(),
         changed_partitions: partitions.collect(),
-        configs: image.configs.iter().map(|(resource, _)| resource.clone()).collect(),
+        configs: image
+            .configs
+            .iter()
+            .map(|(resource, _)| resource.clone())
+            .collect(),
         ..MetadataDelta::default()
     }
 }
 
 impl MetadataPublisher {
     pub(crate) fn new(replicas: Arc<Replicas>, dependents: Arc<dyn Dependents>) -> Self {
-        Self { replicas, dependents, is_registered: false, unopened: Unopened::new() }
+        Self {
+            replicas,
+            dependents,
+            is_registered: false,
+            unopened: Unopened::new(),
+        }
     }
 
     /// Applies one image. The order of the steps is what the module's head promises.
     async fn follow(&mut self, image: Arc<MetadataImage>, mut delta: MetadataDelta) {
-        delta
-            .changed_partitions
-            .extend(self.unopened.keys().filter(|id| image.topics.partition(**id).is_some()));
+        delta.changed_partitions.extend(
+            self.unopened
+                .keys()
+                .filter(|id| image.topics.partition(**id).is_some()),
+        );
         let replicas = self.replicas.clone();
         let _following = replicas.hold_metadata().await;
         // Settings come first: a partition that is created or led below must start with the new
@@ -109,8 +125,12 @@ impl MetadataPublisher {
         let is_renewed = |gone: &TopicPartition| image.topics.by_name(&gone.topic).is_some();
         let (renewed, deleted): (Vec<_>, Vec<_>) = deleted.into_iter().partition(is_renewed);
         self.remove_files(renewed).await;
-        self.create_missing(&image, &delta.changed_partitions, &mut hosted).await;
-        self.replicas.node().condition().set_refused_partitions(self.unopened.values().cloned().collect());
+        self.create_missing(&image, &delta.changed_partitions, &mut hosted)
+            .await;
+        self.replicas
+            .node()
+            .condition()
+            .set_refused_partitions(self.unopened.values().cloned().collect());
         // Replicas in a failed directory are dropped before any of them can be given a leadership.
         offline_directories::leave_replicas(&self.replicas, &*self.dependents, &mut hosted);
         let coordinating = self.follow_leaders(&image, &delta.changed_partitions, &hosted);
@@ -140,24 +160,42 @@ impl MetadataPublisher {
 
     /// Rebuilds the settings that a change touches: the broker's with all topics', or single topics'.
     fn follow_configs(&self, image: &MetadataImage, changed: &BTreeSet<ConfigResource>) {
-        if changed.iter().any(|resource| resource.kind == ConfigResourceType::Broker) {
+        if changed
+            .iter()
+            .any(|resource| resource.kind == ConfigResourceType::Broker)
+        {
             self.follow_broker_config(image);
             let hosted = self.replicas.hosted();
-            hosted.topics().for_each(|topic| self.configure(image, topic.name(), topic.partitions()));
-            return self.replicas.fetchers().spread_again(&self.replicas, image, hosted.partitions());
+            hosted
+                .topics()
+                .for_each(|topic| self.configure(image, topic.name(), topic.partitions()));
+            return self.replicas.fetchers().spread_again(
+                &self.replicas,
+                image,
+                hosted.partitions(),
+            );
         }
         let hosted = self.replicas.hosted();
-        for resource in changed.iter().filter(|resource| resource.kind == ConfigResourceType::Topic) {
+        for resource in changed
+            .iter()
+            .filter(|resource| resource.kind == ConfigResourceType::Topic)
+        {
             if let Some(topic) = hosted.by_name(&resource.name) {
                 self.configure(image, topic.name(), topic.partitions());
-                self.replicas.fetchers().spread_again(&self.replicas, image, topic.partitions());
+                self.replicas
+                    .fetchers()
+                    .spread_again(&self.replicas, image, topic.partitions());
             }
         }
     }
 
     fn follow_broker_config(&self, image: &MetadataImage) {
         let dynamic = |resource| {
-            image.configs.of(&resource).map(|settings| values(settings.iter())).unwrap_or_default()
+            image
+                .configs
+                .of(&resource)
+                .map(|settings| values(settings.iter()))
+                .unwrap_or_default()
         };
         let cluster = dynamic(ConfigResource::all_brokers());
         let own = dynamic(ConfigResource::broker(self.replicas.node().node_id()));
@@ -171,7 +209,9 @@ impl MetadataPublisher {
                 self.replicas.throttles().follow(&config);
                 self.replicas.node().set_config(config);
             }
-            Err(conflict) => tracing::warn!("ignoring the broker settings from the metadata log: {conflict}"),
+            Err(conflict) => {
+                tracing::warn!("ignoring the broker settings from the metadata log: {conflict}")
+            }
         }
 
         self.replicas.node().set_layers(layers);
@@ -183,18 +223,24 @@ impl MetadataPublisher {
     fn tell_of_settings(&self, image: &MetadataImage) {
         let (node, mut names) = (self.replicas.node(), BTreeSet::new());
         let before = node.image();
-        for resource in [ConfigResource::all_brokers(), ConfigResource::broker(node.node_id())] {
+        for resource in [
+            ConfigResource::all_brokers(),
+            ConfigResource::broker(node.node_id()),
+        ] {
             let all = [&**before, image]
                 .into_iter()
                 .filter_map(|image| image.configs.of(&resource))
                 .flat_map(|settings| settings.keys());
-            let changed =
-                all.filter(|name| before.configs.get(&resource, name) != image.configs.get(&resource, name));
+            let changed = all.filter(|name| {
+                before.configs.get(&resource, name) != image.configs.get(&resource, name)
+            });
             names.extend(changed.map(ToString::to_string));
         }
         if self.is_registered && !names.is_empty() {
             let names = Vec::from_iter(names).join(", ");
-            let text = format!("the broker has reloaded its settings, because these were changed: {names}");
+            let text = format!(
+                "the broker has reloaded its settings, because these were changed: {names}"
+            );
             node.tell(Event::new(EventKind::Reload, node.node_id(), &text));
         }
     }
@@ -225,7 +271,10 @@ impl MetadataPublisher {
     ) -> Vec<TopicPartition> {
         let mut gone = Vec::new();
         for (id, topic) in deleted {
-            hosted.remove(*id).iter().for_each(|partition| give_up(&self.replicas, partition));
+            hosted
+                .remove(*id)
+                .iter()
+                .for_each(|partition| give_up(&self.replicas, partition));
             self.replicas.topic_traffic().remove(*id);
             // The list comes from the metadata and not from `hosted`, which lacks the partitions
             // whose folders could not be loaded.
@@ -246,7 +295,8 @@ impl MetadataPublisher {
     ) -> Vec<TopicPartition> {
         let node_id = self.replicas.node().node_id();
         let elsewhere = with_topics(image, hosted, changed).filter_map(|(id, topic, local)| {
-            (local.is_some() && !topic.partition(id.partition)?.replicas.contains(&node_id)).then_some(id)
+            (local.is_some() && !topic.partition(id.partition)?.replicas.contains(&node_id))
+                .then_some(id)
         });
         let left = elsewhere.collect::<Vec<_>>().into_iter().filter_map(|id| {
             let partition = hosted.remove_partition(id.topic_id, id.partition)?;
@@ -264,12 +314,17 @@ impl MetadataPublisher {
         changed: &BTreeSet<TopicIdPartition>,
         hosted: &mut HostedTopics,
     ) {
-        let (wanted, told) = (self.missing(image, changed, hosted), std::mem::take(&mut self.unopened));
+        let (wanted, told) = (
+            self.missing(image, changed, hosted),
+            std::mem::take(&mut self.unopened),
+        );
         if wanted.is_empty() {
             return;
         }
-        let (dirs, clock) =
-            (self.replicas.log_dirs().clone(), self.replicas.node().environment().clock.clone());
+        let (dirs, clock) = (
+            self.replicas.log_dirs().clone(),
+            self.replicas.node().environment().clock.clone(),
+        );
         let opened = self
             .replicas
             .node()
@@ -280,15 +335,29 @@ impl MetadataPublisher {
         let (opened, unopened) = opened.unwrap_or_default();
         self.unopened = unopened;
         for (wanted, replica) in opened {
-            let Wanted { name, id, settings, .. } = wanted;
+            let Wanted {
+                name, id, settings, ..
+            } = wanted;
             let environment = self.replicas.node().environment().clone();
             let dirs = self.replicas.log_dirs().clone();
             let (topic_id, index) = (id.topic_id, id.partition);
             let queues = self.replicas.flush_queues.clone();
-            let partition =
-                Partition::new(name.clone(), id, replica.log, settings, dirs, queues, environment);
-            self.replicas.topic_traffic().add(&name, topic_id, index, partition.traffic().clone());
-            by_topic.entry((name, id.topic_id)).or_default().push(Arc::new(partition));
+            let partition = Partition::new(
+                name.clone(),
+                id,
+                replica.log,
+                settings,
+                dirs,
+                queues,
+                environment,
+            );
+            self.replicas
+                .topic_traffic()
+                .add(&name, topic_id, index, partition.traffic().clone());
+            by_topic
+                .entry((name, id.topic_id))
+                .or_default()
+                .push(Arc::new(partition));
         }
         for ((name, id), partitions) in by_topic {
             hosted.insert(&name, id, partitions);
@@ -303,15 +372,26 @@ impl MetadataPublisher {
     ) -> Vec<Wanted> {
         let mut settings: BTreeMap<Uuid, Arc<PartitionSettings>> = BTreeMap::new();
         let mut wanted = Vec::new();
-        for (id, topic, _) in with_topics(image, hosted, changed).filter(|(_, _, local)| local.is_none()) {
-            let Some(partition) = topic.partition(id.partition) else { continue };
+        for (id, topic, _) in
+            with_topics(image, hosted, changed).filter(|(_, _, local)| local.is_none())
+        {
+            let Some(partition) = topic.partition(id.partition) else {
+                continue;
+            };
             let Some(directory) = partition.directory(self.replicas.node().node_id()) else {
                 continue;
             };
-            let settings =
-                settings.entry(id.topic_id).or_insert_with(|| self.settings_of(image, &topic.name));
+            let settings = settings
+                .entry(id.topic_id)
+                .or_insert_with(|| self.settings_of(image, &topic.name));
             let (name, is_alone) = (topic.name.clone(), partition.replicas.len() == 1);
-            wanted.push(Wanted { name, id, directory, is_alone, settings: settings.clone() });
+            wanted.push(Wanted {
+                name,
+                id,
+                directory,
+                is_alone,
+                settings: settings.clone(),
+            });
         }
         wanted
     }
@@ -336,13 +416,19 @@ impl MetadataPublisher {
         let all = (!self.is_registered).then(|| everything(image).changed_partitions);
         self.is_registered = true;
         for (id, topic, local) in with_topics(image, hosted, all.as_ref().unwrap_or(changed)) {
-            let (Some(local), Some(state)) = (local, topic.partition(id.partition)) else { continue };
+            let (Some(local), Some(state)) = (local, topic.partition(id.partition)) else {
+                continue;
+            };
             let had_lead = local.leadership().is_here;
             let has_lead = state.leader == self.replicas.node().node_id();
             if has_lead {
                 self.count_isr_change(id, state.isr.len());
                 let before = self.replicas.node().image();
-                if before.topics.partition(id).is_some_and(|before| is_announcement(before, state)) {
+                if before
+                    .topics
+                    .partition(id)
+                    .is_some_and(|before| is_announcement(before, state))
+                {
                     announced.push(local.clone());
                 }
             }
@@ -354,13 +440,18 @@ impl MetadataPublisher {
             if has_lead || !state.has_leader() {
                 self.replicas.fetchers().leave(key_of(local));
             } else if followed.is_new_epoch {
-                self.replicas.fetchers().follow(&self.replicas, image, local.clone(), state.leader);
+                self.replicas
+                    .fetchers()
+                    .follow(&self.replicas, image, local.clone(), state.leader);
             }
             // Images were skipped, and another broker may have led in one of them. So the
             // coordinator loads the partition again.
             let is_led_again = all.is_some() && has_lead && followed.is_new_epoch;
             if (had_lead != has_lead || is_led_again) && is_internal(local.topic()) {
-                coordinating.push(LeadershipChange { partition: local.clone(), is_led: has_lead });
+                coordinating.push(LeadershipChange {
+                    partition: local.clone(),
+                    is_led: has_lead,
+                });
             }
         }
         catching_up::prepare_announced_hand_over(&self.replicas, announced);
@@ -373,18 +464,31 @@ impl MetadataPublisher {
     }
 
     fn count_isr_change(&self, id: TopicIdPartition, isr_len: usize) {
-        let before =
-            self.replicas.node().image().topics.partition(id).map_or(isr_len, |state| state.isr.len());
-        self.replicas.counts().isr_shrinks.fetch_add((isr_len < before).into(), Relaxed);
-        self.replicas.counts().isr_expands.fetch_add((isr_len > before).into(), Relaxed);
+        let before = self
+            .replicas
+            .node()
+            .image()
+            .topics
+            .partition(id)
+            .map_or(isr_len, |state| state.isr.len());
+        self.replicas
+            .counts()
+            .isr_shrinks
+            .fetch_add((isr_len < before).into(), Relaxed);
+        self.replicas
+            .counts()
+            .isr_expands
+            .fetch_add((isr_len > before).into(), Relaxed);
     }
 
     async fn remove_files(&self, gone: Vec<TopicPartition>) {
         if gone.is_empty() {
             return;
         }
-        let (dirs, clock) =
-            (self.replicas.log_dirs().clone(), self.replicas.node().environment().clock.clone());
+        let (dirs, clock) = (
+            self.replicas.log_dirs().clone(),
+            self.replicas.node().environment().clock.clone(),
+        );
         let gone: BTreeSet<TopicPartition> = gone.into_iter().collect();
         let removed = self.replicas.node().environment().blocking(move || {
             for error in dirs.delete_all(&gone, clock.now_ms()) {
@@ -407,15 +511,32 @@ fn with_topics<'a>(
             topic = image.topics.by_id(id.topic_id);
             here = hosted.by_id(id.topic_id);
         }
-        Some((id, topic?, here.and_then(|here| here.partition(id.partition))))
+        Some((
+            id,
+            topic?,
+            here.and_then(|here| here.partition(id.partition)),
+        ))
     })
 }
 
-fn tell_of_brokers(image: &MetadataImage, hosted: &HostedTopics, told: Option<&BTreeSet<TopicIdPartition>>) {
+fn tell_of_brokers(
+    image: &MetadataImage,
+    hosted: &HostedTopics,
+    told: Option<&BTreeSet<TopicIdPartition>>,
+) {
     for (topic_id, here) in hosted.topics().map(|topic| (topic.id(), topic)) {
-        let states = image.topics.by_id(topic_id).into_iter().flat_map(|topic| topic.partitions());
+        let states = image
+            .topics
+            .by_id(topic_id)
+            .into_iter()
+            .flat_map(|topic| topic.partitions());
         for (partition, state) in states {
-            let is_told = told.is_some_and(|told| told.contains(&TopicIdPartition { topic_id, partition }));
+            let is_told = told.is_some_and(|told| {
+                told.contains(&TopicIdPartition {
+                    topic_id,
+                    partition,
+                })
+            });
             if let Some(local) = here.partition(partition).filter(|_| !is_told) {
                 local.brokers_changed(state, &image.cluster);
             }
@@ -430,7 +551,10 @@ pub(crate) fn give_up(replicas: &Replicas, partition: &Partition) {
 }
 
 fn name_of(topic: &Arc<str>, partition: i32) -> TopicPartition {
-    TopicPartition { topic: topic.to_string(), partition }
+    TopicPartition {
+        topic: topic.to_string(),
+        partition,
+    }
 }
 
 /// Renames the folders of replicas that the metadata does not have on this broker. Their topics
@@ -449,9 +573,11 @@ pub(crate) fn set_strays_aside(replicas: &Replicas) {
         tracing::warn!(
             "{name}: the metadata has no such replica on this broker; renamed its folder to -stray"
         );
-        if let Err(error) =
-            dirs.set_aside(&name, replica.topic_id, replicas.node().environment().clock.now_ms())
-        {
+        if let Err(error) = dirs.set_aside(
+            &name,
+            replica.topic_id,
+            replicas.node().environment().clock.now_ms(),
+        ) {
             replicas.note_storage_error(&error);
         }
     }
@@ -481,7 +607,11 @@ fn open_all(
             Ok(replica) => opened.push((wanted, replica)),
             // Told when the directory went offline.
             Err(CreateError::NoDirectory) => {
-                tracing::debug!("{}-{} has no usable directory", wanted.name, wanted.id.partition)
+                tracing::debug!(
+                    "{}-{} has no usable directory",
+                    wanted.name,
+                    wanted.id.partition
+                )
             }
             Err(CreateError::Storage(error)) if error.is_full() || error.is_shortage() => {
                 if !told.contains_key(&wanted.id) {
@@ -493,7 +623,11 @@ fn open_all(
                 unopened.insert(wanted.id, error.path);
             }
             Err(error) => {
-                tracing::error!("{}-{} cannot be opened: {error}", wanted.name, wanted.id.partition)
+                tracing::error!(
+                    "{}-{} cannot be opened: {error}",
+                    wanted.name,
+                    wanted.id.partition
+                )
             }
         }
     }
@@ -505,7 +639,10 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
     let topic_id = wanted.id.topic_id;
     dirs.choose(&partition, topic_id);
     let here = dirs.get(&partition);
-    if here.as_ref().is_some_and(|here| !here.directory.is_online()) {
+    if here
+        .as_ref()
+        .is_some_and(|here| !here.directory.is_online())
+    {
         return Err(CreateError::NoDirectory);
     }
     let failed = dirs.failed(&partition).and_then(|failed| failed.topic_id);
@@ -513,7 +650,9 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
     match is_of_topic(known, topic_id, wanted.is_alone) {
         false => {
             let whose = match known {
-                Some(Uuid::ZERO) => "lost its topic's id with the power, and may be another topic's",
+                Some(Uuid::ZERO) => {
+                    "lost its topic's id with the power, and may be another topic's"
+                }
                 _ => "belongs to another topic of that name",
             };
             tracing::warn!("the folder of {partition} {whose}: it is set aside as stray");
@@ -531,7 +670,13 @@ fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateE
         }
     }
     let directory = Some(wanted.directory).filter(|id| !is_left_to_us(dirs, *id));
-    dirs.create(&partition, Some(topic_id), directory, wanted.settings.log.clone(), now_ms)
+    dirs.create(
+        &partition,
+        Some(topic_id),
+        directory,
+        wanted.settings.log.clone(),
+        now_ms,
+    )
 }
 
 /// Whether a folder with the id `known` belongs to the topic.
@@ -564,10 +709,14 @@ mod tests {
     fn a_directory_that_is_gone_leaves_the_choice_to_the_broker() {
         let folder = tempfile::tempdir().unwrap();
         let dirs = LogDirs::open(Arc::new(RealDisk), &[folder.path().to_owned()], 10).unwrap();
-        dirs.format("cluster", 1, || Uuid::from_u128(7 << 64)).unwrap();
+        dirs.format("cluster", 1, || Uuid::from_u128(7 << 64))
+            .unwrap();
         let ours = dirs.directories()[0].id().unwrap();
         assert!(!is_left_to_us(&dirs, ours));
         assert!(is_left_to_us(&dirs, directory_id::UNASSIGNED));
-        assert!(is_left_to_us(&dirs, Uuid::from_u128(8 << 64)), "the disk was replaced");
+        assert!(
+            is_left_to_us(&dirs, Uuid::from_u128(8 << 64)),
+            "the disk was replaced"
+        );
     }
 }

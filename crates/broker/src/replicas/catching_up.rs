@@ -23,12 +23,17 @@ pub(crate) async fn wait_for_followers(replicas: &Replicas) -> Vec<LaggingFollow
         partition_index: partition.index(),
         broker_ids: partition.lagging_followers(),
     });
-    lagging.filter(|lagging| !lagging.broker_ids.is_empty()).collect()
+    lagging
+        .filter(|lagging| !lagging.broker_ids.is_empty())
+        .collect()
 }
 
 /// Gives the followers their time, and then takes those out of the ISR that still lack acknowledged records, so that
 /// the controller chooses another successor. Call it while the partitions are handed over.
-pub(crate) async fn leave_only_complete_followers(replicas: &Replicas, mut partitions: Vec<Arc<Partition>>) {
+pub(crate) async fn leave_only_complete_followers(
+    replicas: &Replicas,
+    mut partitions: Vec<Arc<Partition>>,
+) {
     hurry_relay(replicas);
     keep_lagging(&mut partitions).await;
     for partition in &partitions {
@@ -65,23 +70,38 @@ pub(super) fn is_announcement(before: &Registration, after: &Registration) -> bo
     before.partition_epoch < after.partition_epoch
         && before.leader_epoch == after.leader_epoch
         && before.isr == after.isr
-        && *after == Registration { partition_epoch: after.partition_epoch, ..before.clone() }
+        && *after
+            == Registration {
+                partition_epoch: after.partition_epoch,
+                ..before.clone()
+            }
 }
 
 /// Acknowledges only the committed records of these partitions, until the election has had its time.
-pub(super) fn prepare_announced_hand_over(replicas: &Arc<Replicas>, partitions: Vec<Arc<Partition>>) {
+pub(super) fn prepare_announced_hand_over(
+    replicas: &Arc<Replicas>,
+    partitions: Vec<Arc<Partition>>,
+) {
     if partitions.is_empty() || !replicas.node().config().klamm_step_down_enable {
         return;
     }
-    partitions.iter().for_each(|partition| partition.begin_announcement());
+    partitions
+        .iter()
+        .for_each(|partition| partition.begin_announcement());
     let replicas = replicas.clone();
-    replicas.node().clone().environment().spawn(Place::Control, move || async move {
-        let held = sleep(Duration::from_millis(ANNOUNCED_HOLD_MS));
-        leave_only_complete_followers(&replicas, partitions.clone()).await;
-        held.await;
-        partitions.iter().for_each(|partition| partition.end_announcement());
-        replicas.node().condition().hand_over().wake();
-    });
+    replicas
+        .node()
+        .clone()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            let held = sleep(Duration::from_millis(ANNOUNCED_HOLD_MS));
+            leave_only_complete_followers(&replicas, partitions.clone()).await;
+            held.await;
+            partitions
+                .iter()
+                .for_each(|partition| partition.end_announcement());
+            replicas.node().condition().hand_over().wake();
+        });
 }
 
 /// Prepares the hand-over that follows if a proposal completes a reassignment, and takes this broker's replica away.
@@ -89,7 +109,9 @@ pub(super) async fn prepare_completion(replicas: &Arc<Replicas>, proposed: Vec<A
     let (node, mut leaving) = (replicas.node(), proposed);
     leaving.retain(|partition| {
         let image = node.image();
-        let state = image.topics.partition(super::replication::key_of(partition));
+        let state = image
+            .topics
+            .partition(super::replication::key_of(partition));
         state.is_some_and(|state| state.removing_replicas.contains(&node.node_id()))
     });
     if leaving.is_empty() || !node.config().klamm_step_down_enable {

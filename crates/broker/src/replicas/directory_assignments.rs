@@ -17,7 +17,9 @@ use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataImage, TopicIdPartition, directory_id};
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::AssignReplicasToDirsRequest;
-use klamm_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use klamm_protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
 use parking_lot::Mutex;
 
 use crate::environment::Place;
@@ -69,23 +71,35 @@ pub(crate) fn report<'r>(
         return;
     }
     let replicas = replicas.clone();
-    replicas.clone().node().environment().spawn(Place::Control, move || async move {
-        let mut stopping = replicas.node().stopping();
-        tokio::select! {
-            biased;
-            () = tell_all(&replicas) => {}
-            _ = stopping.wait_for(|stopping| *stopping) => {}
-        }
-    });
+    replicas
+        .clone()
+        .node()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            let mut stopping = replicas.node().stopping();
+            tokio::select! {
+                biased;
+                () = tell_all(&replicas) => {}
+                _ = stopping.wait_for(|stopping| *stopping) => {}
+            }
+        });
 }
 
 /// Until the controller has heard of all: a replica whose directory it takes for lost is never elected.
 async fn tell_all(replicas: &Replicas) {
-    let count_max = replicas.node().environment().bounds().assignments_per_request_max;
+    let count_max = replicas
+        .node()
+        .environment()
+        .bounds()
+        .assignments_per_request_max;
     while let Some(ids) = replicas.directory_assignments.take(count_max) {
-        let (image, dirs, broker_id) =
-            (replicas.node().image(), replicas.log_dirs(), replicas.node().node_id());
-        let directory = |id: &TopicIdPartition| Some((*id, untold_directory(&image, dirs, broker_id, *id)?));
+        let (image, dirs, broker_id) = (
+            replicas.node().image(),
+            replicas.log_dirs(),
+            replicas.node().node_id(),
+        );
+        let directory =
+            |id: &TopicIdPartition| Some((*id, untold_directory(&image, dirs, broker_id, *id)?));
         let directories = by_directory(ids.iter().filter_map(directory));
         if !directories.is_empty() && !is_told(replicas, directories).await {
             replicas.directory_assignments.add(ids);
@@ -96,10 +110,21 @@ async fn tell_all(replicas: &Replicas) {
 
 async fn is_told(replicas: &Replicas, directories: Vec<DirectoryData>) -> bool {
     let (broker_id, broker_epoch) = (replicas.node().node_id(), replicas.node().epoch());
-    let request = AssignReplicasToDirsRequest { broker_id, broker_epoch, directories };
-    match replicas.controller_client().ask_controller(request, replicas.node().controller_timeout()).await {
+    let request = AssignReplicasToDirsRequest {
+        broker_id,
+        broker_epoch,
+        directories,
+    };
+    match replicas
+        .controller_client()
+        .ask_controller(request, replicas.node().controller_timeout())
+        .await
+    {
         Ok(response) if !response.error_code.is_error() => return true,
-        Ok(response) => tracing::debug!("the directories of replicas are refused: {}", response.error_code),
+        Ok(response) => tracing::debug!(
+            "the directories of replicas are refused: {}",
+            response.error_code
+        ),
         Err(error) => tracing::debug!("the directories of replicas could not be told: {error}"),
     }
     false
@@ -120,8 +145,13 @@ fn untold_directory(
         return None;
     }
     let replica = dirs.get(&TopicPartition::new(&*topic.name, id.partition))?;
-    let is_of_topic = replica.topic_id.is_none_or(|topic_id| topic_id == id.topic_id);
-    let actual = replica.directory.id().filter(|actual| is_of_topic && *actual != known)?;
+    let is_of_topic = replica
+        .topic_id
+        .is_none_or(|topic_id| topic_id == id.topic_id);
+    let actual = replica
+        .directory
+        .id()
+        .filter(|actual| is_of_topic && *actual != known)?;
     let is_empty = replica.log.log_end_offset() == 0;
     if is_empty && counts_on_lost_copy(state, broker_id, |directory| is_lost(dirs, directory)) {
         tracing::warn!(
@@ -138,7 +168,9 @@ fn untold_directory(
 /// empty replica in its place must not pass for it: as the leader it would have all others cut their logs.
 /// Where there are no others it can do no harm.
 fn counts_on_lost_copy(state: &Partition, broker_id: i32, is_lost: impl Fn(Uuid) -> bool) -> bool {
-    let may_be_elected = [&state.elr, &state.last_known_elr].iter().any(|ids| ids.contains(&broker_id));
+    let may_be_elected = [&state.elr, &state.last_known_elr]
+        .iter()
+        .any(|ids| ids.contains(&broker_id));
     state.replicas.len() > 1
         && state.directory(broker_id).is_some_and(is_lost)
         && (state.isr.contains(&broker_id) || may_be_elected && !state.has_leader())
@@ -146,18 +178,32 @@ fn counts_on_lost_copy(state: &Partition, broker_id: i32, is_lost: impl Fn(Uuid)
 
 /// Whether a directory in which the metadata has a replica of this broker is none of its own any more.
 fn is_lost(dirs: &LogDirs, directory: Uuid) -> bool {
-    directory == directory_id::LOST || !directory_id::is_reserved(directory) && is_left_to_us(dirs, directory)
+    directory == directory_id::LOST
+        || !directory_id::is_reserved(directory) && is_left_to_us(dirs, directory)
 }
 
 fn by_directory(ids: impl Iterator<Item = (TopicIdPartition, Uuid)>) -> Vec<DirectoryData> {
     let mut directories: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
     for (id, directory) in ids {
-        let partition = PartitionData { partition_index: id.partition };
-        directories.entry(directory).or_default().entry(id.topic_id).or_default().push(partition);
+        let partition = PartitionData {
+            partition_index: id.partition,
+        };
+        directories
+            .entry(directory)
+            .or_default()
+            .entry(id.topic_id)
+            .or_default()
+            .push(partition);
     }
     let directories = directories.into_iter().map(|(id, topics)| {
-        let topics = topics.into_iter().map(|(topic_id, partitions)| TopicData { topic_id, partitions });
-        DirectoryData { id, topics: topics.collect() }
+        let topics = topics.into_iter().map(|(topic_id, partitions)| TopicData {
+            topic_id,
+            partitions,
+        });
+        DirectoryData {
+            id,
+            topics: topics.collect(),
+        }
     });
     directories.collect()
 }
@@ -174,10 +220,16 @@ mod tests {
     use super::*;
     use crate::replicas::partition::tests::environment;
 
-    const ID: TopicIdPartition = TopicIdPartition { topic_id: Uuid([5; 16]), partition: 0 };
+    const ID: TopicIdPartition = TopicIdPartition {
+        topic_id: Uuid([5; 16]),
+        partition: 0,
+    };
 
     fn image(directory: Uuid) -> MetadataImage {
-        let topic = TopicRecord { name: "t".into(), topic_id: ID.topic_id };
+        let topic = TopicRecord {
+            name: "t".into(),
+            topic_id: ID.topic_id,
+        };
         let state = PartitionRecord {
             topic_id: ID.topic_id,
             partition_id: ID.partition,
@@ -185,8 +237,14 @@ mod tests {
             directories: vec![directory],
             ..PartitionRecord::default()
         };
-        let records = [MetadataRecord::Topic(topic), MetadataRecord::Partition(state)];
-        MetadataImage::default().apply(&records, Provenance::default()).unwrap().0
+        let records = [
+            MetadataRecord::Topic(topic),
+            MetadataRecord::Partition(state),
+        ];
+        MetadataImage::default()
+            .apply(&records, Provenance::default())
+            .unwrap()
+            .0
     }
 
     #[test]
@@ -194,13 +252,28 @@ mod tests {
         let paths = ["/a", "/b"].map(PathBuf::from);
         let dirs = LogDirs::open(environment().disk, &paths, 10).unwrap();
         let mut ids = 1000..;
-        dirs.format("cluster", 1, || Uuid::from_u128(ids.next().unwrap())).unwrap();
+        dirs.format("cluster", 1, || Uuid::from_u128(ids.next().unwrap()))
+            .unwrap();
         let [a, b] = [0, 1].map(|index| dirs.directories()[index].id().unwrap());
         let told = |known: Uuid, broker_id| untold_directory(&image(known), &dirs, broker_id, ID);
-        assert_eq!(told(directory_id::UNASSIGNED, 1), None, "it is not here yet");
+        assert_eq!(
+            told(directory_id::UNASSIGNED, 1),
+            None,
+            "it is not here yet"
+        );
         let name = TopicPartition::new("t", 0);
-        dirs.create(&name, Some(ID.topic_id), Some(a), Arc::new(LogConfig::default()), 0).unwrap();
-        assert_eq!([told(directory_id::UNASSIGNED, 1), told(a, 1)], [Some(a), None]);
+        dirs.create(
+            &name,
+            Some(ID.topic_id),
+            Some(a),
+            Arc::new(LogConfig::default()),
+            0,
+        )
+        .unwrap();
+        assert_eq!(
+            [told(directory_id::UNASSIGNED, 1), told(a, 1)],
+            [Some(a), None]
+        );
         dirs.start_move(&name, b, 0).unwrap();
         let moving = dirs.move_of(&name).unwrap();
         assert_eq!(told(a, 1), None, "it is still where it was");
@@ -209,15 +282,26 @@ mod tests {
         assert_eq!([told(a, 1), told(b, 1)], [Some(b), None]);
         assert_eq!(told(a, 2), None, "the metadata has it on another broker");
         let gone = Uuid::from_u128(8 << 64);
-        assert!([gone, directory_id::LOST].iter().all(|&directory| is_lost(&dirs, directory)));
-        assert!([a, directory_id::UNASSIGNED].iter().all(|&directory| !is_lost(&dirs, directory)));
+        assert!(
+            [gone, directory_id::LOST]
+                .iter()
+                .all(|&directory| is_lost(&dirs, directory))
+        );
+        assert!(
+            [a, directory_id::UNASSIGNED]
+                .iter()
+                .all(|&directory| !is_lost(&dirs, directory))
+        );
     }
 
     #[test]
     fn one_teller_takes_all_that_wait_and_what_comes_meanwhile() {
         let untold = DirectoryAssignments::default();
         let ids = |partitions: &[i32]| -> BTreeSet<_> {
-            partitions.iter().map(|&partition| TopicIdPartition { partition, ..ID }).collect()
+            partitions
+                .iter()
+                .map(|&partition| TopicIdPartition { partition, ..ID })
+                .collect()
         };
         assert!(!untold.add(ids(&[])));
         assert!(untold.add(ids(&[1, 2])));
@@ -241,12 +325,24 @@ mod tests {
         let counts = |state: &_| counts_on_lost_copy(state, 1, |directory| directory == lost);
         assert!(counts(&state(&[1], &[], -1)), "only this broker had all");
         assert!(counts(&state(&[], &[1], -1)), "it was eligible");
-        assert!(!counts(&state(&[2], &[1], 2)), "another leads: it is copied anew");
+        assert!(
+            !counts(&state(&[2], &[1], 2)),
+            "another leads: it is copied anew"
+        );
         assert!(!counts(&state(&[2], &[], 2)));
-        let known = Partition { last_known_elr: [1].into(), ..state(&[], &[], -1) };
+        let known = Partition {
+            last_known_elr: [1].into(),
+            ..state(&[], &[], -1)
+        };
         assert!(counts(&known), "it led last");
-        let alone = Partition { replicas: [1].into(), ..state(&[1], &[], -1) };
+        let alone = Partition {
+            replicas: [1].into(),
+            ..state(&[1], &[], -1)
+        };
         assert!(!counts(&alone), "nobody else has a copy");
-        assert!(!counts_on_lost_copy(&state(&[1], &[], -1), 1, |_| false), "it is where it was");
+        assert!(
+            !counts_on_lost_copy(&state(&[1], &[], -1), 1, |_| false),
+            "it is where it was"
+        );
     }
 }

@@ -13,14 +13,21 @@ impl Replicas {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_ID`, and as [`Replicas::partition_by_name`].
-    pub(crate) fn partition_by_id(&self, topic: Uuid, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+    pub(crate) fn partition_by_id(
+        &self,
+        topic: Uuid,
+        index: i32,
+    ) -> Result<Arc<Partition>, ErrorCode> {
         let hosted = self.hosted();
         match hosted.by_id(topic).and_then(|topic| topic.partition(index)) {
             Some(_) if self.node().is_cut_off() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Some(partition) => Ok(partition.clone()),
             None => {
                 let image = self.node().image();
-                let known = image.topics.by_id(topic).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+                let known = image
+                    .topics
+                    .by_id(topic)
+                    .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
                 Err(self.why_not_here(known, index))
             }
         }
@@ -31,14 +38,21 @@ impl Replicas {
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION` where there is no such partition, `KAFKA_STORAGE_ERROR` where its log
     /// cannot be used, `NOT_LEADER_OR_FOLLOWER` where it is elsewhere or this broker is cut off.
-    pub(crate) fn partition_by_name(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
+    pub(crate) fn partition_by_name(
+        &self,
+        topic: &str,
+        index: i32,
+    ) -> Result<Arc<Partition>, ErrorCode> {
         let hosted = self.hosted();
         match hosted.partition(topic, index) {
             Some(_) if self.node().is_cut_off() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Some(partition) => Ok(partition.clone()),
             None => {
                 let image = self.node().image();
-                let known = image.topics.by_name(topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+                let known = image
+                    .topics
+                    .by_name(topic)
+                    .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
                 Err(self.why_not_here(known, index))
             }
         }
@@ -47,7 +61,9 @@ impl Replicas {
     fn why_not_here(&self, topic: &Topic, index: i32) -> ErrorCode {
         match topic.partition(index) {
             None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-            Some(state) if state.replicas.contains(&self.node().node_id()) => ErrorCode::KAFKA_STORAGE_ERROR,
+            Some(state) if state.replicas.contains(&self.node().node_id()) => {
+                ErrorCode::KAFKA_STORAGE_ERROR
+            }
             Some(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         }
     }

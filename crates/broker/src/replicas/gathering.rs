@@ -43,9 +43,18 @@ pub(crate) struct Gathering {
 impl Gathering {
     /// The node is busy from `busy_per_second` produce requests on.
     pub(crate) fn new(busy_per_second: u64, wall_clock_ms: i64) -> Self {
-        let origin = Instant::now() + Duration::from_millis(BEAT_MS - wall_clock_ms.unsigned_abs() % BEAT_MS);
-        let pace = Mutex::new(Pace { busy_per_second, ..Pace::default() });
-        Self { origin, produce_requests: AtomicU64::new(0), pace, timers_ahead: Mutex::default() }
+        let origin = Instant::now()
+            + Duration::from_millis(BEAT_MS - wall_clock_ms.unsigned_abs() % BEAT_MS);
+        let pace = Mutex::new(Pace {
+            busy_per_second,
+            ..Pace::default()
+        });
+        Self {
+            origin,
+            produce_requests: AtomicU64::new(0),
+            pace,
+            timers_ahead: Mutex::default(),
+        }
     }
 
     pub(crate) fn count_produce_request(&self) {
@@ -55,8 +64,8 @@ impl Gathering {
     /// Returns the next beat, if answers wait for it.
     pub(crate) fn next_beat(&self) -> Option<Instant> {
         let number = self.gathering_ms()? / BEAT_MS + 1;
-        let [beat, after] =
-            [number, number + 1].map(|number| self.origin + Duration::from_millis(number * BEAT_MS));
+        let [beat, after] = [number, number + 1]
+            .map(|number| self.origin + Duration::from_millis(number * BEAT_MS));
         let timer = &mut self.timers_ahead.lock()[(number % 2) as usize];
         if timer.as_ref().is_none_or(|timer| timer.deadline() != after) {
             let _ = timer
@@ -79,7 +88,11 @@ impl Gathering {
         let mut pace = self.pace.lock();
         // Read under the lock, so that neither goes back for the next caller.
         let ms = self.origin.elapsed().as_millis() as u64;
-        pace.gathers(Count { ms, requests: self.produce_requests.load(Relaxed) }).then_some(ms)
+        pace.gathers(Count {
+            ms,
+            requests: self.produce_requests.load(Relaxed),
+        })
+        .then_some(ms)
     }
 }
 
@@ -122,7 +135,10 @@ impl Pace {
             None => {
                 let is_busy = window.requests * 1000 >= self.busy_per_second * window.ms;
                 let begins = is_over && is_busy && now.ms >= self.paused_until_ms;
-                begins.then_some(Beat { since_ms: now.ms, before: window })
+                begins.then_some(Beat {
+                    since_ms: now.ms,
+                    before: window,
+                })
             }
         };
         if is_over || was_gathering != self.beat.is_some() {
@@ -158,8 +174,15 @@ mod tests {
 
     impl Node {
         fn new() -> Self {
-            let pace = Pace { busy_per_second: 400, ..Pace::default() };
-            Self { pace, now: Count::default(), gathers: false }
+            let pace = Pace {
+                busy_per_second: 400,
+                ..Pace::default()
+            };
+            Self {
+                pace,
+                now: Count::default(),
+                gathers: false,
+            }
         }
 
         /// Runs a load, which is told the time and whether answers are gathered. Returns the percent of the time
@@ -189,7 +212,9 @@ mod tests {
     #[test]
     fn a_load_that_comes_at_its_own_pace_is_gathered() {
         let mut dice = klamm_random::Random::new(1);
-        let percent = Node::new().run(60, |_, _| (0..20).filter(|_| dice.below(30) == 0).count() as u64);
+        let percent = Node::new().run(60, |_, _| {
+            (0..20).filter(|_| dice.below(30) == 0).count() as u64
+        });
         assert!(percent >= 80, "{percent}");
     }
 
@@ -215,6 +240,9 @@ mod tests {
         let mut node = Node::new();
         node.run(1, |_, _| 1);
         assert!(node.gathers);
-        assert!(!node.pace.gathers(Count { ms: node.now.ms + 500, requests: node.now.requests + 1 }));
+        assert!(!node.pace.gathers(Count {
+            ms: node.now.ms + 500,
+            requests: node.now.requests + 1
+        }));
     }
 }

@@ -71,15 +71,37 @@ const TASKS: &[PeriodicTask] = &[
     },
     PeriodicTask {
         name: "high watermark checkpoint",
-        interval_ms: |replicas| replicas.node().config().replica_high_watermark_checkpoint_interval_ms,
-        first_delay_ms: |replicas| replicas.node().config().replica_high_watermark_checkpoint_interval_ms,
+        interval_ms: |replicas| {
+            replicas
+                .node()
+                .config()
+                .replica_high_watermark_checkpoint_interval_ms
+        },
+        first_delay_ms: |replicas| {
+            replicas
+                .node()
+                .config()
+                .replica_high_watermark_checkpoint_interval_ms
+        },
         work: checkpoint_high_watermarks,
     },
     PeriodicTask {
         name: "producer expiration",
-        interval_ms: |replicas| i64::from(replicas.node().config().producer_id_expiration_check_interval_ms),
+        interval_ms: |replicas| {
+            i64::from(
+                replicas
+                    .node()
+                    .config()
+                    .producer_id_expiration_check_interval_ms,
+            )
+        },
         first_delay_ms: |replicas| {
-            i64::from(replicas.node().config().producer_id_expiration_check_interval_ms)
+            i64::from(
+                replicas
+                    .node()
+                    .config()
+                    .producer_id_expiration_check_interval_ms,
+            )
         },
         work: forget_producers,
     },
@@ -124,11 +146,20 @@ const TASKS: &[PeriodicTask] = &[
 /// Starts all tasks.
 pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>>) {
     for task in TASKS {
-        let context = MaintenanceContext { replicas: replicas.clone(), metadata_dirs: metadata_dirs.clone() };
-        replicas.node().environment().spawn(Place::Control, move || run(context, task));
+        let context = MaintenanceContext {
+            replicas: replicas.clone(),
+            metadata_dirs: metadata_dirs.clone(),
+        };
+        replicas
+            .node()
+            .environment()
+            .spawn(Place::Control, move || run(context, task));
     }
     let storing = replicas.clone();
-    replicas.node().environment().spawn(Place::Control, move || store_followers_log_starts(storing));
+    replicas
+        .node()
+        .environment()
+        .spawn(Place::Control, move || store_followers_log_starts(storing));
 }
 
 /// The logs whose start a follower has moved, and that are not in a checkpoint yet.
@@ -140,7 +171,9 @@ pub(super) struct MovedLogStarts {
 
 impl MovedLogStarts {
     pub(super) fn note(&self, partition: &Partition) {
-        self.logs.lock().insert(key_of(partition), partition.log().clone());
+        self.logs
+            .lock()
+            .insert(key_of(partition), partition.log().clone());
         self.added.notify_one();
     }
 }
@@ -153,8 +186,9 @@ async fn store_followers_log_starts(replicas: Arc<Replicas>) {
         let storing = replicas.clone();
         let store = move || {
             let moved = std::mem::take(&mut *storing.moved_log_starts.logs.lock());
-            if let Err(error) =
-                storing.log_dirs().checkpoint_starts_of(&Vec::from_iter(moved.values().cloned()))
+            if let Err(error) = storing
+                .log_dirs()
+                .checkpoint_starts_of(&Vec::from_iter(moved.values().cloned()))
             {
                 storing.note_storage_error(&error);
                 // A full disk may have room by the next time.
@@ -176,7 +210,13 @@ async fn run(context: MaintenanceContext, task: &'static PeriodicTask) {
     loop {
         tokio::time::sleep(Duration::from_millis(wait_ms.max(1) as u64)).await;
         let context = context.clone();
-        if replicas.node().environment().blocking(move || (task.work)(&context)).await.is_err() {
+        if replicas
+            .node()
+            .environment()
+            .blocking(move || (task.work)(&context))
+            .await
+            .is_err()
+        {
             return tracing::debug!("no more {}: the broker is stopping", task.name);
         }
         wait_ms = (task.interval_ms)(&replicas);
@@ -199,7 +239,9 @@ fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext)
         // Without the checkpoint, a tiered log keeps the segments below its start. The tier knows which of them
         // can go without leaving a gap, and evicts them.
         let start = replicas.log_dirs().checkpoint_start(&partition.log());
-        let start = start.inspect_err(|error| replicas.note_storage_error(error)).unwrap_or(0);
+        let start = start
+            .inspect_err(|error| replicas.note_storage_error(error))
+            .unwrap_or(0);
         match partition.log().delete_old_segments_up_to(start, now_ms) {
             Ok(deleted) if deleted.count > 0 => tracing::info!(
                 "{}-{}: {} old segments of {} bytes deleted, the log begins at {} now",
@@ -227,9 +269,17 @@ fn compact(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
         .filter_map(|partition| due_compaction(replicas, partition, now_ms))
         .collect();
     due.sort_by(|(_, one), (_, other)| other.dirty_ratio().total_cmp(&one.dirty_ratio()));
-    let dirty_percent = due.first().map_or(0.0, |(_, cleanable)| cleanable.dirty_ratio() * 100.0);
-    replicas.counts().dirty_percent_max.store(dirty_percent as u64, Relaxed);
-    replicas.counts().cleaner_ran_ms.store(replicas.node().environment().clock.monotonic_ms(), Relaxed);
+    let dirty_percent = due
+        .first()
+        .map_or(0.0, |(_, cleanable)| cleanable.dirty_ratio() * 100.0);
+    replicas
+        .counts()
+        .dirty_percent_max
+        .store(dirty_percent as u64, Relaxed);
+    replicas
+        .counts()
+        .cleaner_ran_ms
+        .store(replicas.node().environment().clock.monotonic_ms(), Relaxed);
     for (partition, cleanable) in due {
         compact_partition(replicas, &partition, &cleanable);
     }
@@ -261,7 +311,11 @@ fn due_compaction(
 
 fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cleanable) {
     let (topic, index) = (partition.topic(), partition.index());
-    let map_bytes = replicas.node().config().log_cleaner_dedupe_buffer_size.max(0) as u64;
+    let map_bytes = replicas
+        .node()
+        .config()
+        .log_cleaner_dedupe_buffer_size
+        .max(0) as u64;
     let now_ms = replicas.node().environment().clock.now_ms();
     let cleanable = cleanable.replicated_below(replicated_offset(replicas, partition));
     match partition.log().compact(&cleanable, map_bytes, now_ms) {
@@ -278,9 +332,13 @@ fn compact_partition(replicas: &Replicas, partition: &Partition, cleanable: &Cle
             }
         }
         Err(CompactionError::Storage(error)) => replicas.note_storage_error(&error),
-        Err(CompactionError::Interrupted) => tracing::debug!("{topic}-{index} is compacted another time"),
+        Err(CompactionError::Interrupted) => {
+            tracing::debug!("{topic}-{index} is compacted another time")
+        }
         Err(error) => {
-            tracing::error!("{topic}-{index} cannot be compacted, and is tried again later: {error}");
+            tracing::error!(
+                "{topic}-{index} cannot be compacted, and is tried again later: {error}"
+            );
         }
     }
 }
@@ -302,7 +360,12 @@ fn replicated_offset(replicas: &Replicas, partition: &Partition) -> i64 {
     })
 }
 
-fn checkpoint_offsets(MaintenanceContext { replicas, metadata_dirs }: &MaintenanceContext) {
+fn checkpoint_offsets(
+    MaintenanceContext {
+        replicas,
+        metadata_dirs,
+    }: &MaintenanceContext,
+) {
     if let Err(error) = replicas.log_dirs().checkpoint_offsets() {
         replicas.note_storage_error(&error);
     }
@@ -323,21 +386,36 @@ fn sync_new_folders(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     }
 }
 
-fn note_failed_syncs(MaintenanceContext { replicas, metadata_dirs }: &MaintenanceContext) {
+fn note_failed_syncs(
+    MaintenanceContext {
+        replicas,
+        metadata_dirs,
+    }: &MaintenanceContext,
+) {
     replicas.log_dirs().note_failed_syncs();
     if let Some(dirs) = metadata_dirs {
         dirs.note_failed_syncs();
     }
 }
 
-fn release_idle_tails(MaintenanceContext { replicas, metadata_dirs }: &MaintenanceContext) {
+fn release_idle_tails(
+    MaintenanceContext {
+        replicas,
+        metadata_dirs,
+    }: &MaintenanceContext,
+) {
     replicas.log_dirs().release_idle_tails();
     if let Some(dirs) = metadata_dirs {
         dirs.release_idle_tails();
     }
 }
 
-fn close_unused_files(MaintenanceContext { replicas, metadata_dirs }: &MaintenanceContext) {
+fn close_unused_files(
+    MaintenanceContext {
+        replicas,
+        metadata_dirs,
+    }: &MaintenanceContext,
+) {
     replicas.log_dirs().close_unused_files();
     if let Some(dirs) = metadata_dirs {
         dirs.close_unused_files();
@@ -346,7 +424,10 @@ fn close_unused_files(MaintenanceContext { replicas, metadata_dirs }: &Maintenan
 
 fn forget_producers(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     let now_ms = replicas.node().environment().clock.now_ms();
-    replicas.hosted().partitions().for_each(|partition| partition.log().remove_expired_producers(now_ms));
+    replicas
+        .hosted()
+        .partitions()
+        .for_each(|partition| partition.log().remove_expired_producers(now_ms));
 }
 
 fn delete_files(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
@@ -365,9 +446,18 @@ fn flush_period_ms(replicas: &Replicas) -> i64 {
 }
 
 fn flush_by_time(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
-    let (now_ms, period_ms) = (replicas.node().environment().clock.monotonic_ms(), flush_period_ms(replicas));
-    for partition in replicas.hosted().partitions_of_topics(Partition::flushes_by_time) {
+    let (now_ms, period_ms) = (
+        replicas.node().environment().clock.monotonic_ms(),
+        flush_period_ms(replicas),
+    );
+    for partition in replicas
+        .hosted()
+        .partitions_of_topics(Partition::flushes_by_time)
+    {
         partition.flush_if_due(now_ms, period_ms);
     }
-    replicas.hosted().partitions_of_topics(Partition::is_relayed).for_each(Partition::flush_if_grown);
+    replicas
+        .hosted()
+        .partitions_of_topics(Partition::is_relayed)
+        .for_each(Partition::flush_if_grown);
 }

@@ -99,9 +99,13 @@ impl Replicas {
         let sessions_max = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
         let cleaner_ran_ms = node.environment().clock.monotonic_ms().into();
         let busy_per_second = node.environment().bounds().busy_requests_per_second;
-        let gathering = Arc::new(Gathering::new(busy_per_second, node.environment().clock.now_ms()));
-        let relay =
-            store.filter(|_| node.rack().is_some()).map(|store| Arc::new(Relay::new(node.clone(), store)));
+        let gathering = Arc::new(Gathering::new(
+            busy_per_second,
+            node.environment().clock.now_ms(),
+        ));
+        let relay = store
+            .filter(|_| node.rack().is_some())
+            .map(|store| Arc::new(Relay::new(node.clone(), store)));
         Self {
             node,
             controller_client,
@@ -123,7 +127,10 @@ impl Replicas {
             relay,
             moved_log_starts: Default::default(),
             topic_traffic: TopicTraffic::default(),
-            counts: ReplicaCounts { cleaner_ran_ms, ..ReplicaCounts::default() },
+            counts: ReplicaCounts {
+                cleaner_ran_ms,
+                ..ReplicaCounts::default()
+            },
         }
     }
 

@@ -48,7 +48,10 @@ impl OfflineDirectories {
 
     /// How long the controller has not heard of a failure.
     fn unreported(&self, offline: &[Uuid], now: Instant) -> Duration {
-        let Reports { reported, unreported_since } = &mut *self.reports.lock();
+        let Reports {
+            reported,
+            unreported_since,
+        } = &mut *self.reports.lock();
         if offline.iter().all(|directory| reported.contains(directory)) {
             *unreported_since = None;
             return Duration::ZERO;
@@ -66,26 +69,41 @@ pub(crate) fn watch(replicas: &Arc<Replicas>, dependents: Arc<dyn Dependents>) {
         }
     });
     let replicas = replicas.clone();
-    replicas.clone().node().environment().spawn(Place::Control, move || async move {
-        loop {
-            replicas.offline_directories.failed.notified().await;
-            let mut hosted = HostedTopics::clone(&replicas.hosted());
-            leave_replicas(&replicas, &*dependents, &mut hosted);
-            replicas.hosted.store(Arc::new(hosted));
-            replicas.node().heartbeat_soon();
-        }
-    });
+    replicas
+        .clone()
+        .node()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            loop {
+                replicas.offline_directories.failed.notified().await;
+                let mut hosted = HostedTopics::clone(&replicas.hosted());
+                leave_replicas(&replicas, &*dependents, &mut hosted);
+                replicas.hosted.store(Arc::new(hosted));
+                replicas.node().heartbeat_soon();
+            }
+        });
 }
 
 /// Gives up the replicas that are in directories which are offline. Whoever replaces the partitions that are
 /// here calls this at the last moment, on the control thread, so that a failure meanwhile is not undone.
-pub(crate) fn leave_replicas(replicas: &Replicas, dependents: &dyn Dependents, hosted: &mut HostedTopics) {
+pub(crate) fn leave_replicas(
+    replicas: &Replicas,
+    dependents: &dyn Dependents,
+    hosted: &mut HostedTopics,
+) {
     let dirs = replicas.log_dirs();
-    if dirs.directories().iter().all(|directory| directory.is_online()) {
+    if dirs
+        .directories()
+        .iter()
+        .all(|directory| directory.is_online())
+    {
         return;
     }
-    let lost: Vec<_> =
-        hosted.partitions().filter(|partition| dirs.is_offline(&partition.log().dir())).cloned().collect();
+    let lost: Vec<_> = hosted
+        .partitions()
+        .filter(|partition| dirs.is_offline(&partition.log().dir()))
+        .cloned()
+        .collect();
     for partition in &lost {
         hosted.remove_partition(partition.topic_id(), partition.index());
         apply_metadata::give_up(replicas, partition);
@@ -101,28 +119,50 @@ pub(crate) fn leave_replicas(replicas: &Replicas, dependents: &dyn Dependents, h
 
 /// The directories that are offline, as far as their ids are known.
 pub(crate) fn offline(replicas: &Replicas) -> Vec<Uuid> {
-    let offline = replicas.log_dirs().directories().iter().filter(|directory| !directory.is_online());
+    let offline = replicas
+        .log_dirs()
+        .directories()
+        .iter()
+        .filter(|directory| !directory.is_online());
     offline.filter_map(|directory| directory.id()).collect()
 }
 
 /// All directories, as far as their ids are known. Those offline are among them: a heartbeat tells of their
 /// failure, and only of what is registered does the controller take note.
 pub(crate) fn known(replicas: &Replicas) -> Vec<Uuid> {
-    replicas.log_dirs().directories().iter().filter_map(|directory| directory.id()).collect()
+    replicas
+        .log_dirs()
+        .directories()
+        .iter()
+        .filter_map(|directory| directory.id())
+        .collect()
 }
 
 /// The directories that get no new replicas, where the cluster's metadata has room for them.
 pub(crate) fn cordoned(replicas: &Replicas) -> Option<Vec<Uuid>> {
     let dirs = replicas.log_dirs();
-    let cordoned = dirs.directories().iter().filter(|directory| dirs.is_cordoned(directory));
-    let is_supported = replicas.node().image().metadata_version().supports_cordoned_log_dirs();
+    let cordoned = dirs
+        .directories()
+        .iter()
+        .filter(|directory| dirs.is_cordoned(directory));
+    let is_supported = replicas
+        .node()
+        .image()
+        .metadata_version()
+        .supports_cordoned_log_dirs();
     is_supported.then(|| cordoned.filter_map(|directory| directory.id()).collect())
 }
 
 /// Cordons the directories that the settings name, and no others; the controller is told.
 pub(crate) fn cordon(replicas: &Replicas) {
     let config = replicas.node().config();
-    let all = || replicas.log_dirs().directories().iter().map(|directory| directory.path().to_owned());
+    let all = || {
+        replicas
+            .log_dirs()
+            .directories()
+            .iter()
+            .map(|directory| directory.path().to_owned())
+    };
     let paths = match config.cordoned_log_dirs.iter().any(|path| path == ALL) {
         true => all().collect(),
         false => config.cordoned_log_dirs.iter().map(PathBuf::from).collect(),
@@ -135,13 +175,26 @@ pub(crate) fn cordon(replicas: &Replicas) {
 /// Why the broker cannot go on with the directories that are left, if that is so.
 pub(crate) fn reason_to_stop(replicas: &Replicas) -> Option<String> {
     let directories = replicas.log_dirs().directories();
-    if let Some(errors) = directories.iter().map(|directory| directory.error()).collect::<Option<Vec<_>>>() {
-        return Some(format!("all log directories are offline: {}", errors.first()?));
+    if let Some(errors) = directories
+        .iter()
+        .map(|directory| directory.error())
+        .collect::<Option<Vec<_>>>()
+    {
+        return Some(format!(
+            "all log directories are offline: {}",
+            errors.first()?
+        ));
     }
-    let limit = Duration::from_millis(replicas.node().config().log_dir_failure_timeout_ms.max(0) as u64);
-    let waiting = replicas.offline_directories.unreported(&offline(replicas), Instant::now());
+    let limit =
+        Duration::from_millis(replicas.node().config().log_dir_failure_timeout_ms.max(0) as u64);
+    let waiting = replicas
+        .offline_directories
+        .unreported(&offline(replicas), Instant::now());
     (replicas.node().roles().broker && waiting >= limit).then(|| {
-        format!("no controller has heard for {} ms that a log directory is offline", waiting.as_millis())
+        format!(
+            "no controller has heard for {} ms that a log directory is offline",
+            waiting.as_millis()
+        )
     })
 }
 
@@ -157,11 +210,20 @@ mod tests {
         let (one, other) = (Uuid::from_u128(1), Uuid::from_u128(2));
         assert_eq!(directories.unreported(&[], after(0)), Duration::ZERO);
         assert_eq!(directories.unreported(&[one], after(10)), Duration::ZERO);
-        assert_eq!(directories.unreported(&[one], after(30)), Duration::from_millis(20));
+        assert_eq!(
+            directories.unreported(&[one], after(30)),
+            Duration::from_millis(20)
+        );
         directories.reported(&[one]);
         assert_eq!(directories.unreported(&[one], after(40)), Duration::ZERO);
-        assert_eq!(directories.unreported(&[one, other], after(50)), Duration::ZERO);
+        assert_eq!(
+            directories.unreported(&[one, other], after(50)),
+            Duration::ZERO
+        );
         directories.reported(&[one]);
-        assert_eq!(directories.unreported(&[one, other], after(60)), Duration::from_millis(10));
+        assert_eq!(
+            directories.unreported(&[one, other], after(60)),
+            Duration::from_millis(10)
+        );
     }
 }

@@ -97,8 +97,12 @@ impl Parking {
         new_id: u32,
     ) -> Result<(FetchPlan, Option<SessionFetch>), ErrorCode> {
         let began_ms = replicas.node().environment().clock.monotonic_ms();
-        let known =
-            self.sessions.lock().get(&request.session_id).filter(|_| request.is_incremental()).cloned();
+        let known = self
+            .sessions
+            .lock()
+            .get(&request.session_id)
+            .filter(|_| request.is_incremental())
+            .cloned();
         let Some(session) = known else {
             let plan = replicas.fetch_sessions().begin(request, new_id, began_ms)?;
             let session_id = plan.session_id();
@@ -111,17 +115,25 @@ impl Parking {
         };
         let mut parked = session.parked.lock();
         let (woken, mut spots, must_return_all) = session.changes.lock().begin(reader);
-        let due_ms = if must_return_all || replicas.node().is_cut_off() { i64::MAX } else { began_ms };
+        let due_ms = if must_return_all || replicas.node().is_cut_off() {
+            i64::MAX
+        } else {
+            began_ms
+        };
         spots.extend(parked.by_spot.keys().take_while(|spot| spot.0 <= due_ms));
-        let named = request.partitions.iter().map(|(key, _)| key).chain(&request.forgotten);
+        let named = request
+            .partitions
+            .iter()
+            .map(|(key, _)| key)
+            .chain(&request.forgotten);
         spots.extend(named.filter_map(|key| parked.spots.get(key)));
         let returning = parked.take(spots);
         let mut sessions = replicas.fetch_sessions();
         sessions.unpark(request.session_id, returning);
         let plan = sessions.begin(request, new_id, began_ms)?;
         drop((sessions, parked));
-        let fetch =
-            (plan.session_id() != 0).then(|| self.fetch(replicas, &plan, session, reader, woken, began_ms));
+        let fetch = (plan.session_id() != 0)
+            .then(|| self.fetch(replicas, &plan, session, reader, woken, began_ms));
         Ok((plan, fetch))
     }
 
@@ -131,8 +143,10 @@ impl Parking {
         let mut sessions = self.sessions.lock();
         let mut cache = replicas.fetch_sessions();
         cache.remove_abandoned_by_followers(now_ms);
-        let mut ended: Vec<_> =
-            sessions.extract_if(.., |id, _| !cache.contains(*id)).map(|(_, session)| session).collect();
+        let mut ended: Vec<_> = sessions
+            .extract_if(.., |id, _| !cache.contains(*id))
+            .map(|(_, session)| session)
+            .collect();
         ended.extend(sessions.insert(session_id, session.clone()));
         drop((cache, sessions));
         session
@@ -147,11 +161,22 @@ impl Parking {
         woken: Arc<Notify>,
         began_ms: i64,
     ) -> SessionFetch {
-        let large = replicas.node().environment().bounds().large_session_partitions;
+        let large = replicas
+            .node()
+            .environment()
+            .bounds()
+            .large_session_partitions;
         let is_large = matches!(reader, Reader::Follower { .. }) && plan.session_len() >= large;
         session.changes.lock().is_large = is_large;
         let must_be_short = is_large && began_ms < self.short_waits_until_ms.load(Ordering::SeqCst);
-        SessionFetch { session_id: plan.session_id(), session, reader, woken, began_ms, must_be_short }
+        SessionFetch {
+            session_id: plan.session_id(),
+            session,
+            reader,
+            woken,
+            began_ms,
+            must_be_short,
+        }
     }
 
     /// Returns all partitions of followers whose registration has changed. A follower that was fenced has
@@ -170,7 +195,8 @@ impl Parking {
     /// Ends the waiting fetches of large sessions and keeps the next ones short, because followers are about
     /// to ask for a partition that this broker has begun to lead.
     pub(crate) fn expect_new_partitions(&self, now_ms: i64) {
-        self.short_waits_until_ms.store(now_ms + NEW_LEADERSHIP_MS, Ordering::SeqCst);
+        self.short_waits_until_ms
+            .store(now_ms + NEW_LEADERSHIP_MS, Ordering::SeqCst);
         for session in self.sessions.lock().values() {
             let mut changes = session.changes.lock();
             if changes.is_large {
@@ -183,9 +209,17 @@ impl Parking {
 impl Changes {
     /// Begins a fetch. Returns its signal, the changed spots, and whether all others have to return too.
     fn begin(&mut self, reader: Reader) -> (Arc<Notify>, Vec<Spot>, bool) {
-        let new = Self { reader: Some(reader), is_large: self.is_large, ..Self::default() };
+        let new = Self {
+            reader: Some(reader),
+            is_large: self.is_large,
+            ..Self::default()
+        };
         let old = std::mem::replace(self, new);
-        (self.woken.clone(), old.spots, old.must_return_all || old.reader != self.reader)
+        (
+            self.woken.clone(),
+            old.spots,
+            old.must_return_all || old.reader != self.reader,
+        )
     }
 
     fn end_wait(&mut self) {

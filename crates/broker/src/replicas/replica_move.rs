@@ -55,13 +55,20 @@ pub(crate) fn start(replicas: &Arc<Replicas>, partition: Arc<Partition>, target:
     tracing::info!("{} moves to log directory {target}", partition.name());
     if replicas.moves.add(partition) {
         let replicas = replicas.clone();
-        replicas.clone().node().environment().spawn(Place::Control, move || run(replicas));
+        replicas
+            .clone()
+            .node()
+            .environment()
+            .spawn(Place::Control, move || run(replicas));
     }
 }
 
 /// Goes on with the moves that the last stop interrupted.
 pub(crate) fn resume(replicas: &Arc<Replicas>) {
-    let (dirs, now_ms) = (replicas.log_dirs(), replicas.node().environment().clock.now_ms());
+    let (dirs, now_ms) = (
+        replicas.log_dirs(),
+        replicas.node().environment().clock.now_ms(),
+    );
     for (name, future) in dirs.futures() {
         let hosted = replicas.hosted();
         let current = hosted.partition(&name.topic, name.partition);
@@ -69,7 +76,9 @@ pub(crate) fn resume(replicas: &Arc<Replicas>) {
         match (same_topic(future.topic_id), future.directory.id()) {
             (Some(partition), Some(target)) => start(replicas, partition.clone(), target),
             _ => {
-                tracing::info!("cancelled the move of {name}: the replica is no longer on this broker");
+                tracing::info!(
+                    "cancelled the move of {name}: the replica is no longer on this broker"
+                );
                 if let Err(error) = dirs.cancel_move(&name, now_ms) {
                     replicas.note_storage_error(&error);
                 }
@@ -90,14 +99,24 @@ async fn move_one(replicas: &Arc<Replicas>, partition: Arc<Partition>) {
     loop {
         wait_for_bound(replicas).await;
         let (worker, moving) = (replicas.clone(), partition.clone());
-        match replicas.node().environment().blocking(move || step(&worker, &moving)).await {
+        match replicas
+            .node()
+            .environment()
+            .blocking(move || step(&worker, &moving))
+            .await
+        {
             Ok(Ok(None)) => {}
             Ok(Ok(Some(target))) => {
                 tracing::info!("{name} was moved to log directory {target}");
-                let id = TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() };
+                let id = TopicIdPartition {
+                    topic_id: partition.topic_id(),
+                    partition: partition.index(),
+                };
                 return directory_assignments::report(replicas, &replicas.node().image(), [&id]);
             }
-            Ok(Err(MoveError::NoReplica(_))) => return tracing::info!("cancelled the move of {name}"),
+            Ok(Err(MoveError::NoReplica(_))) => {
+                return tracing::info!("cancelled the move of {name}");
+            }
             Ok(Err(error)) => {
                 if let MoveError::Storage(error) = &error {
                     replicas.log_dirs().note_error(error);
@@ -121,14 +140,24 @@ async fn wait_for_bound(replicas: &Replicas) {
 /// One step; the new directory when it was the last. The partition gets the copy at once: until then it takes
 /// no appends.
 fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, MoveError> {
-    let (dirs, now_ms) = (replicas.log_dirs(), replicas.node().environment().clock.now_ms());
+    let (dirs, now_ms) = (
+        replicas.log_dirs(),
+        replicas.node().environment().clock.now_ms(),
+    );
     let bound = &replicas.throttles().moves;
-    let allowed =
-        bound.bytes_per_second().map_or(STEP_BYTES, |bytes| bytes.clamp(1, STEP_BYTES as u64) as usize);
+    let allowed = bound.bytes_per_second().map_or(STEP_BYTES, |bytes| {
+        bytes.clamp(1, STEP_BYTES as u64) as usize
+    });
     let moving = move_of(dirs, partition)?;
     let copied = dirs.copy_step(&moving, allowed, now_ms).and_then(|copied| {
-        bound.record(copied.bytes, replicas.node().environment().clock.monotonic_ms());
-        copied.is_caught_up.then(|| dirs.finish_move(&moving, now_ms)).transpose()
+        bound.record(
+            copied.bytes,
+            replicas.node().environment().clock.monotonic_ms(),
+        );
+        copied
+            .is_caught_up
+            .then(|| dirs.finish_move(&moving, now_ms))
+            .transpose()
     });
     // Until a move is over the log is not compacted, so one that failed must not stay.
     let moved = copied.inspect_err(|_| {
@@ -145,7 +174,9 @@ fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, Move
 /// The move of this partition, and not of one that has its name since it was deleted.
 fn move_of(dirs: &LogDirs, partition: &Partition) -> Result<Move, MoveError> {
     let name = partition.name();
-    let moving = dirs.move_of(&name).filter(|moving| Arc::ptr_eq(moving.current(), &partition.log()));
+    let moving = dirs
+        .move_of(&name)
+        .filter(|moving| Arc::ptr_eq(moving.current(), &partition.log()));
     moving.ok_or(MoveError::NoReplica(name))
 }
 
@@ -164,12 +195,17 @@ mod tests {
         let paths = ["/a", "/b"].map(PathBuf::from);
         let dirs = Arc::new(LogDirs::open(environment().disk, &paths, 10).unwrap());
         let mut ids = 1..;
-        dirs.format("cluster", 1, || Uuid::from_u128(ids.next().unwrap())).unwrap();
+        dirs.format("cluster", 1, || Uuid::from_u128(ids.next().unwrap()))
+            .unwrap();
         let old = partition_on(&dirs, "t");
         let name = old.name();
         dirs.delete(&name, 0).unwrap();
-        let log = dirs.create(&name, None, None, Arc::new(LogConfig::default()), 0).unwrap().log;
-        dirs.start_move(&name, dirs.directories()[1].id().unwrap(), 0).unwrap();
+        let log = dirs
+            .create(&name, None, None, Arc::new(LogConfig::default()), 0)
+            .unwrap()
+            .log;
+        dirs.start_move(&name, dirs.directories()[1].id().unwrap(), 0)
+            .unwrap();
         assert!(matches!(move_of(&dirs, &old), Err(MoveError::NoReplica(_))));
         old.replace_log(log);
         assert!(move_of(&dirs, &old).is_ok());
@@ -182,7 +218,10 @@ mod tests {
         assert!(!moves.add(2));
         assert_eq!(moves.next(), Some(1));
         assert!(!moves.add(3), "the mover is at work on the first");
-        assert_eq!([moves.next(), moves.next(), moves.next()], [Some(2), Some(3), None]);
+        assert_eq!(
+            [moves.next(), moves.next(), moves.next()],
+            [Some(2), Some(3), None]
+        );
         assert!(moves.add(4), "it has gone");
     }
 }

@@ -49,8 +49,10 @@ impl Throttles {
     /// Takes the bounds that the settings have now.
     pub(crate) fn follow(&self, config: &BrokerConfig) {
         self.leader.set(config.leader_replication_throttled_rate);
-        self.follower.set(config.follower_replication_throttled_rate);
-        self.moves.set(config.replica_alter_log_dirs_io_max_bytes_per_second);
+        self.follower
+            .set(config.follower_replication_throttled_rate);
+        self.moves
+            .set(config.replica_alter_log_dirs_io_max_bytes_per_second);
     }
 }
 
@@ -64,12 +66,19 @@ fn windows(count: i32) -> usize {
 
 impl Bound {
     fn new(throttle: Throttle) -> Self {
-        Self { is_set: AtomicBool::new(false), throttle: Mutex::new(throttle) }
+        Self {
+            is_set: AtomicBool::new(false),
+            throttle: Mutex::new(throttle),
+        }
     }
 
     /// The greatest number stands for no bound, as in the settings.
     fn set(&self, bytes_per_second: i64) {
-        let bound = if bytes_per_second == i64::MAX { u64::MAX } else { bytes_per_second.max(0) as u64 };
+        let bound = if bytes_per_second == i64::MAX {
+            u64::MAX
+        } else {
+            bytes_per_second.max(0) as u64
+        };
         self.throttle.lock().set_bound(bound);
         self.is_set.store(bound != u64::MAX, Ordering::Relaxed);
     }

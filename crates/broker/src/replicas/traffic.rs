@@ -75,12 +75,28 @@ impl Traffic {
 
     /// Notes where the producer of bytes is that [`Traffic::add_in`] has counted.
     pub(crate) fn place_in(&self, producer: Distance, bytes: u64) {
-        self.place(producer, [Route::ProducedInRack, Route::ProducedAcross, Route::ProducedUnknown], bytes);
+        self.place(
+            producer,
+            [
+                Route::ProducedInRack,
+                Route::ProducedAcross,
+                Route::ProducedUnknown,
+            ],
+            bytes,
+        );
     }
 
     /// The same for a consumer and [`Traffic::add_out`].
     pub(crate) fn place_out(&self, consumer: Distance, bytes: u64) {
-        self.place(consumer, [Route::ConsumedInRack, Route::ConsumedAcross, Route::ConsumedUnknown], bytes);
+        self.place(
+            consumer,
+            [
+                Route::ConsumedInRack,
+                Route::ConsumedAcross,
+                Route::ConsumedUnknown,
+            ],
+            bytes,
+        );
     }
 
     /// Counts the bytes that a follower has fetched, unless they stay in the rack.
@@ -127,7 +143,10 @@ impl TrafficSample {
 
     /// The sum of several counters.
     pub(crate) fn of<'t>(counters: impl IntoIterator<Item = &'t Traffic>) -> Self {
-        counters.into_iter().map(Traffic::sample).fold(Self::default(), Self::add)
+        counters
+            .into_iter()
+            .map(Traffic::sample)
+            .fold(Self::default(), Self::add)
     }
 }
 
@@ -177,11 +196,15 @@ impl OfTopic {
 impl TopicTraffic {
     /// Adds the counters of a replica that is new here.
     pub(crate) fn add(&self, name: &Arc<str>, topic_id: Uuid, index: i32, traffic: Arc<Traffic>) {
-        let new =
-            || OfTopic { name: name.clone(), partitions: BTreeMap::new(), earlier: TrafficSample::default() };
+        let new = || OfTopic {
+            name: name.clone(),
+            partitions: BTreeMap::new(),
+            earlier: TrafficSample::default(),
+        };
         let mut topics = self.0.lock();
         let topic = topics.present.entry(topic_id).or_insert_with(new);
-        topic.earlier = topic.earlier + TrafficSample::of(topic.partitions.insert(index, traffic).as_deref());
+        topic.earlier =
+            topic.earlier + TrafficSample::of(topic.partitions.insert(index, traffic).as_deref());
     }
 
     /// Moves a topic's traffic to the sum of the deleted ones.
@@ -200,8 +223,11 @@ impl TopicTraffic {
     /// Also returns the sum of the deleted topics at the same moment.
     pub(crate) fn samples_and_deleted(&self) -> (Vec<(Arc<str>, TrafficSample)>, TrafficSample) {
         let topics = self.0.lock();
-        let mut samples: Vec<_> =
-            topics.present.values().map(|topic| (topic.name.clone(), topic.sum())).collect();
+        let mut samples: Vec<_> = topics
+            .present
+            .values()
+            .map(|topic| (topic.name.clone(), topic.sum()))
+            .collect();
         let deleted = topics.deleted;
         drop(topics);
         samples.retain(|(_, sample)| *sample != TrafficSample::default());

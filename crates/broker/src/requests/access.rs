@@ -6,7 +6,8 @@
 
 use klamm_metadata::configs::ConfigResourceType;
 use klamm_protocol::messages::{
-    AddOffsetsToTxnRequest, ConsumerGroupHeartbeatRequest, InitProducerIdRequest, ShareGroupHeartbeatRequest,
+    AddOffsetsToTxnRequest, ConsumerGroupHeartbeatRequest, InitProducerIdRequest,
+    ShareGroupHeartbeatRequest,
 };
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use klamm_security::acl::{Operation, ResourceType};
@@ -44,7 +45,9 @@ enum Need {
 
 fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
     use ApiKey as A;
-    use Operation::{Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, Read, Write};
+    use Operation::{
+        Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, Read, Write,
+    };
     match api {
         A::ApiVersions | A::SaslHandshake | A::SaslAuthenticate => Need::Nothing,
         A::GetTelemetrySubscriptions | A::PushTelemetry => Need::Nothing,
@@ -107,7 +110,9 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         A::ShareGroupHeartbeat => Need::Checked(may_join_share_group),
         A::EndTxn => Need::TransactionalId(Write),
         A::InitProducerId => Need::Checked(may_get_producer_id),
-        A::AddPartitionsToTxn if version >= BROKERS_ADD_PARTITIONS_SINCE => Need::Cluster(ClusterAction),
+        A::AddPartitionsToTxn if version >= BROKERS_ADD_PARTITIONS_SINCE => {
+            Need::Cluster(ClusterAction)
+        }
         A::AddOffsetsToTxn => Need::Checked(may_add_offsets),
         A::Produce
         | A::MirrorWrite
@@ -148,14 +153,20 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
 }
 
 /// Checks the rights for a request as a whole.
-pub(crate) fn check(context: &RequestContext<'_>, body: &Reader<'_>) -> Result<Verdict, RequestError> {
+pub(crate) fn check(
+    context: &RequestContext<'_>,
+    body: &Reader<'_>,
+) -> Result<Verdict, RequestError> {
     if context.broker.security().authorizer().is_none() {
         return Ok(Ok(()));
     }
     let api = context.responder().api;
     let first_text = || {
-        let text = body.clone().nullable_string(api.is_flexible(context.version));
-        text.map(Option::unwrap_or_default).map_err(|error| RequestError::Body { api, error })
+        let text = body
+            .clone()
+            .nullable_string(api.is_flexible(context.version));
+        text.map(Option::unwrap_or_default)
+            .map_err(|error| RequestError::Body { api, error })
     };
     Ok(match need(api, context.version, context.peer.role) {
         Need::Nothing | Need::EachResource => Ok(()),
@@ -172,9 +183,16 @@ pub(crate) fn check(context: &RequestContext<'_>, body: &Reader<'_>) -> Result<V
 pub(super) fn is_between_nodes(context: &RequestContext<'_>) -> bool {
     let api = context.responder().api;
     let is_for_nodes = api == ApiKey::WriteTxnMarkers
-        || matches!(need(api, context.version, context.peer.role), Need::Cluster(Operation::ClusterAction));
+        || matches!(
+            need(api, context.version, context.peer.role),
+            Need::Cluster(Operation::ClusterAction)
+        );
     is_for_nodes
-        && context.broker.security().may_see(context.peer, Operation::ClusterAction, Resource::Cluster)
+        && context.broker.security().may_see(
+            context.peer,
+            Operation::ClusterAction,
+            Resource::Cluster,
+        )
 }
 
 /// Returns the error message that goes with a refusal.
@@ -183,8 +201,12 @@ pub(crate) fn reason(error_code: ErrorCode) -> &'static str {
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "the client may not do this to the cluster",
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => "the client may not do this to the topic",
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "the client may not do this to the group",
-        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => "the client may not use the transactional id",
-        ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => "there is no such topic",
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => {
+            "the client may not use the transactional id"
+        }
+        ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            "there is no such topic"
+        }
         ErrorCode::ILLEGAL_SASL_STATE => "the client has not finished its login",
         _ => "the request is refused",
     }
@@ -207,30 +229,56 @@ pub(crate) fn check_config(
 
 /// Markers are written by brokers, and by administrators who abort a hanging transaction.
 fn may_write_markers(context: &RequestContext<'_>, _: Reader<'_>) -> Result<Verdict, RequestError> {
-    Ok(match context.broker.security().may_see(context.peer, Operation::Alter, Resource::Cluster) {
-        true => Ok(()),
-        false => context.check(Operation::ClusterAction, Resource::Cluster),
-    })
+    Ok(
+        match context
+            .broker
+            .security()
+            .may_see(context.peer, Operation::Alter, Resource::Cluster)
+        {
+            true => Ok(()),
+            false => context.check(Operation::ClusterAction, Resource::Cluster),
+        },
+    )
 }
 
 /// Producers without a transactional id need no right but to write somewhere.
-fn may_get_producer_id(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, RequestError> {
+fn may_get_producer_id(
+    context: &RequestContext<'_>,
+    mut body: Reader<'_>,
+) -> Result<Verdict, RequestError> {
     let request: InitProducerIdRequest<'_> = context.decode(&mut body)?;
-    Ok(match request.transactional_id.as_deref().map(Resource::TransactionalId) {
-        Some(id) if request.enable2_pc => {
-            context.check(Operation::Write, id).and_then(|()| context.check(Operation::TwoPhaseCommit, id))
-        }
-        Some(id) => context.check(Operation::Write, id),
-        None if context.broker.security().may_to_any(context.peer, Operation::Write, ResourceType::Topic) => {
-            Ok(())
-        }
-        None => context.check(Operation::IdempotentWrite, Resource::Cluster),
-    })
+    Ok(
+        match request
+            .transactional_id
+            .as_deref()
+            .map(Resource::TransactionalId)
+        {
+            Some(id) if request.enable2_pc => context
+                .check(Operation::Write, id)
+                .and_then(|()| context.check(Operation::TwoPhaseCommit, id)),
+            Some(id) => context.check(Operation::Write, id),
+            None if context.broker.security().may_to_any(
+                context.peer,
+                Operation::Write,
+                ResourceType::Topic,
+            ) =>
+            {
+                Ok(())
+            }
+            None => context.check(Operation::IdempotentWrite, Resource::Cluster),
+        },
+    )
 }
 
-fn may_add_offsets(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, RequestError> {
+fn may_add_offsets(
+    context: &RequestContext<'_>,
+    mut body: Reader<'_>,
+) -> Result<Verdict, RequestError> {
     let request: AddOffsetsToTxnRequest<'_> = context.decode(&mut body)?;
-    let of_id = context.check(Operation::Write, Resource::TransactionalId(&request.transactional_id));
+    let of_id = context.check(
+        Operation::Write,
+        Resource::TransactionalId(&request.transactional_id),
+    );
     Ok(of_id.and_then(|()| context.check(Operation::Read, Resource::Group(&request.group_id))))
 }
 
@@ -239,12 +287,23 @@ fn may_join_consumer_group(
     mut body: Reader<'_>,
 ) -> Result<Verdict, RequestError> {
     let request: ConsumerGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
-    Ok(may_join(context, &request.group_id, &request.subscribed_topic_names.unwrap_or_default()))
+    Ok(may_join(
+        context,
+        &request.group_id,
+        &request.subscribed_topic_names.unwrap_or_default(),
+    ))
 }
 
-fn may_join_share_group(context: &RequestContext<'_>, mut body: Reader<'_>) -> Result<Verdict, RequestError> {
+fn may_join_share_group(
+    context: &RequestContext<'_>,
+    mut body: Reader<'_>,
+) -> Result<Verdict, RequestError> {
     let request: ShareGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
-    Ok(may_join(context, &request.group_id, &request.subscribed_topic_names.unwrap_or_default()))
+    Ok(may_join(
+        context,
+        &request.group_id,
+        &request.subscribed_topic_names.unwrap_or_default(),
+    ))
 }
 
 /// A member reads in the group's name, and may describe each topic that it subscribes to.

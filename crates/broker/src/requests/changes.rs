@@ -28,7 +28,10 @@ pub(crate) fn audited(
         return handler(context, body);
     }
     let outcome = handler(context, body)?;
-    let (security, principal) = (context.broker.security().clone(), context.peer.session.client().principal);
+    let (security, principal) = (
+        context.broker.security().clone(),
+        context.peer.session.client().principal,
+    );
     let is_minor = security.authorizer().is_none() && *principal == Principal::anonymous();
     let change = Change {
         principal,
@@ -37,7 +40,12 @@ pub(crate) fn audited(
         subjects,
         is_minor,
     };
-    let mut pending = Pending { security, change, version: context.version, errors: None };
+    let mut pending = Pending {
+        security,
+        change,
+        version: context.version,
+        errors: None,
+    };
     Ok(match outcome {
         Outcome::Later(later) => Outcome::Later(pending.until(later)),
         Outcome::BlocksConnection(later) => Outcome::BlocksConnection(pending.until(later)),
@@ -61,7 +69,10 @@ struct Pending {
 
 impl Pending {
     fn answered(&mut self, response: &Response) {
-        self.errors = Some(self.errors_of_topics(response).unwrap_or_else(|| response.error_codes.clone()));
+        self.errors = Some(
+            self.errors_of_topics(response)
+                .unwrap_or_else(|| response.error_codes.clone()),
+        );
     }
 
     /// CreateTopics also has an error for a topic that was created, if the client may not see its settings.
@@ -69,8 +80,16 @@ impl Pending {
         (response.api == ApiKey::CreateTopics).then_some(())?;
         let mut reader = Reader::new(response.bytes.get(frame::PREFIX_LEN..)?);
         header::decode_response(&mut reader, response.api, self.version).ok()?;
-        let topics = messages::CreateTopicsResponse::decode(&mut reader, self.version).ok()?.topics;
-        Some(topics.iter().map(|topic| topic.error_code).filter(|code| code.is_error()).collect())
+        let topics = messages::CreateTopicsResponse::decode(&mut reader, self.version)
+            .ok()?
+            .topics;
+        Some(
+            topics
+                .iter()
+                .map(|topic| topic.error_code)
+                .filter(|code| code.is_error())
+                .collect(),
+        )
     }
 
     fn until(self, later: LaterResponse) -> LaterResponse {
@@ -86,7 +105,9 @@ impl Pending {
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        self.security.audit().change(&self.change, self.errors.as_deref());
+        self.security
+            .audit()
+            .change(&self.change, self.errors.as_deref());
     }
 }
 
@@ -100,47 +121,106 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
     }
     Ok(match context.responder().api {
         ApiKey::CreateTopics => {
-            of!(CreateTopicsRequest<'_>, |it| real(it.validate_only, &it.topics).map(|it| &it.name))
+            of!(CreateTopicsRequest<'_>, |it| real(
+                it.validate_only,
+                &it.topics
+            )
+            .map(|it| &it.name))
         }
         ApiKey::CreatePartitions => {
-            of!(CreatePartitionsRequest<'_>, |it| real(it.validate_only, &it.topics).map(|it| &it.name))
+            of!(CreatePartitionsRequest<'_>, |it| real(
+                it.validate_only,
+                &it.topics
+            )
+            .map(|it| &it.name))
         }
         ApiKey::DeleteTopics => deleted_topics(context, context.decode(body)?),
         // Kafka Streams trims its repartition topics all the time.
         ApiKey::DeleteRecords => of!(DeleteRecordsRequest<'_>, |it| {
-            let topics = it.topics.iter().filter(|topic| !topic.name.ends_with("-repartition"));
+            let topics = it
+                .topics
+                .iter()
+                .filter(|topic| !topic.name.ends_with("-repartition"));
             topics.flat_map(|topic| {
-                topic
-                    .partitions
-                    .iter()
-                    .map(move |it| format!("{:.249}-{} before {}", topic.name, it.partition_index, it.offset))
+                topic.partitions.iter().map(move |it| {
+                    format!(
+                        "{:.249}-{} before {}",
+                        topic.name, it.partition_index, it.offset
+                    )
+                })
             })
         }),
         ApiKey::CreateAcls => of!(CreateAclsRequest<'_>, |it| it.creations.iter().map(|it| {
-            let codes = [it.permission_type, it.operation, it.resource_type, it.resource_pattern_type];
-            acl(codes, [Some(&*it.principal), Some(&*it.host), Some(&*it.resource_name)])
-        })),
-        ApiKey::DeleteAcls => of!(DeleteAclsRequest<'_>, |it| it.filters.iter().map(|it| {
-            let codes = [it.permission_type, it.operation, it.resource_type_filter, it.pattern_type_filter];
+            let codes = [
+                it.permission_type,
+                it.operation,
+                it.resource_type,
+                it.resource_pattern_type,
+            ];
             acl(
                 codes,
-                [&it.principal_filter, &it.host_filter, &it.resource_name_filter].map(Option::as_deref),
+                [
+                    Some(&*it.principal),
+                    Some(&*it.host),
+                    Some(&*it.resource_name),
+                ],
+            )
+        })),
+        ApiKey::DeleteAcls => of!(DeleteAclsRequest<'_>, |it| it.filters.iter().map(|it| {
+            let codes = [
+                it.permission_type,
+                it.operation,
+                it.resource_type_filter,
+                it.pattern_type_filter,
+            ];
+            acl(
+                codes,
+                [
+                    &it.principal_filter,
+                    &it.host_filter,
+                    &it.resource_name_filter,
+                ]
+                .map(Option::as_deref),
             )
         })),
         ApiKey::AlterConfigs => {
-            of!(AlterConfigsRequest<'_>, |it| real(it.validate_only, &it.resources).map(|it| {
-                settings(it.resource_type, &it.resource_name, it.configs.iter().map(|it| &it.name))
+            of!(AlterConfigsRequest<'_>, |it| real(
+                it.validate_only,
+                &it.resources
+            )
+            .map(|it| {
+                settings(
+                    it.resource_type,
+                    &it.resource_name,
+                    it.configs.iter().map(|it| &it.name),
+                )
             }))
         }
         ApiKey::IncrementalAlterConfigs => {
-            of!(IncrementalAlterConfigsRequest<'_>, |it| real(it.validate_only, &it.resources).map(|it| {
-                settings(it.resource_type, &it.resource_name, it.configs.iter().map(|it| &it.name))
+            of!(IncrementalAlterConfigsRequest<'_>, |it| real(
+                it.validate_only,
+                &it.resources
+            )
+            .map(|it| {
+                settings(
+                    it.resource_type,
+                    &it.resource_name,
+                    it.configs.iter().map(|it| &it.name),
+                )
             }))
         }
         ApiKey::AlterClientQuotas => {
-            of!(AlterClientQuotasRequest<'_>, |it| real(it.validate_only, &it.entries).map(|it| {
+            of!(AlterClientQuotasRequest<'_>, |it| real(
+                it.validate_only,
+                &it.entries
+            )
+            .map(|it| {
                 list(it.entity.iter().map(|it| {
-                    format!("{}={}", it.entity_type, it.entity_name.as_deref().unwrap_or("<default>"))
+                    format!(
+                        "{}={}",
+                        it.entity_type,
+                        it.entity_name.as_deref().unwrap_or("<default>")
+                    )
                 }))
             }))
         }
@@ -149,12 +229,17 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
             deleted.chain(it.upsertions.iter().map(|it| format!("set {}", it.name)))
         }),
         ApiKey::CreateDelegationToken => {
-            of!(CreateDelegationTokenRequest<'_>, |it| once(it.owner_principal_name.unwrap_or_default()))
+            of!(CreateDelegationTokenRequest<'_>, |it| once(
+                it.owner_principal_name.unwrap_or_default()
+            ))
         }
         ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken => once("a token").collect(),
         ApiKey::AlterPartitionReassignments => of!(AlterPartitionReassignmentsRequest<'_>, |it| {
             it.topics.iter().flat_map(|topic| {
-                partitions(&topic.name, topic.partitions.iter().map(|it| it.partition_index))
+                partitions(
+                    &topic.name,
+                    topic.partitions.iter().map(|it| it.partition_index),
+                )
             })
         }),
         ApiKey::AlterReplicaLogDirs => of!(AlterReplicaLogDirsRequest<'_>, |it| {
@@ -164,7 +249,10 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
                 .flat_map(|it| partitions(&it.name, it.partitions.iter().copied()))
         }),
         ApiKey::ElectLeaders => {
-            match context.decode::<messages::ElectLeadersRequest<'_>>(body)?.topic_partitions {
+            match context
+                .decode::<messages::ElectLeadersRequest<'_>>(body)?
+                .topic_partitions
+            {
                 Some(topics) => topics
                     .iter()
                     .flat_map(|it| partitions(&it.topic, it.partitions.iter().copied()))
@@ -177,13 +265,19 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
                 .map(|it| format!("{}={}", it.feature, it.max_version_level))
         }),
         ApiKey::UnregisterBroker => of!(UnregisterBrokerRequest, |it| once(it.broker_id)),
-        ApiKey::UnregisterController => of!(UnregisterControllerRequest, |it| once(it.controller_id)),
+        ApiKey::UnregisterController => {
+            of!(UnregisterControllerRequest, |it| once(it.controller_id))
+        }
         ApiKey::AddRaftVoter => of!(AddRaftVoterRequest<'_>, |it| once(it.voter_id)),
         ApiKey::RemoveRaftVoter => of!(RemoveRaftVoterRequest<'_>, |it| once(it.voter_id)),
         ApiKey::DeleteGroups => of!(DeleteGroupsRequest<'_>, |it| it.groups_names.iter()),
         ApiKey::OffsetDelete => of!(OffsetDeleteRequest<'_>, |it| once(it.group_id)),
-        ApiKey::AlterShareGroupOffsets => of!(AlterShareGroupOffsetsRequest<'_>, |it| once(it.group_id)),
-        ApiKey::DeleteShareGroupOffsets => of!(DeleteShareGroupOffsetsRequest<'_>, |it| once(it.group_id)),
+        ApiKey::AlterShareGroupOffsets => {
+            of!(AlterShareGroupOffsetsRequest<'_>, |it| once(it.group_id))
+        }
+        ApiKey::DeleteShareGroupOffsets => {
+            of!(DeleteShareGroupOffsetsRequest<'_>, |it| once(it.group_id))
+        }
         _ => Subjects::default(),
     })
 }
@@ -193,13 +287,25 @@ fn real<T>(only_validates: bool, items: &[T]) -> impl Iterator<Item = &T> {
     items.iter().filter(move |_| !only_validates)
 }
 
-fn deleted_topics(context: &RequestContext<'_>, request: messages::DeleteTopicsRequest<'_>) -> Subjects {
+fn deleted_topics(
+    context: &RequestContext<'_>,
+    request: messages::DeleteTopicsRequest<'_>,
+) -> Subjects {
     let image = context.broker.image();
     let by_id = request.topics.iter().map(|topic| {
         let known = image.topics.by_id(topic.topic_id).map(|known| &*known.name);
-        topic.name.as_deref().or(known).map_or_else(|| topic.topic_id.to_string(), str::to_owned)
+        topic
+            .name
+            .as_deref()
+            .or(known)
+            .map_or_else(|| topic.topic_id.to_string(), str::to_owned)
     });
-    request.topic_names.iter().map(ToString::to_string).chain(by_id).collect()
+    request
+        .topic_names
+        .iter()
+        .map(ToString::to_string)
+        .chain(by_id)
+        .collect()
 }
 
 /// The name is cut first, since a request can repeat it for many partitions at four bytes each.
@@ -220,9 +326,16 @@ fn acl([permission, operation, kind, pattern]: [i8; 4], texts: [Option<&str>; 3]
 }
 
 fn settings(kind: i8, name: &str, settings: impl Iterator<Item = impl Display>) -> String {
-    format!("{:?} {name}: {}", ConfigResourceType::from_code(kind), list(settings))
+    format!(
+        "{:?} {name}: {}",
+        ConfigResourceType::from_code(kind),
+        list(settings)
+    )
 }
 
 fn list(items: impl Iterator<Item = impl Display>) -> String {
-    items.map(|item| item.to_string()).collect::<Vec<_>>().join(",")
+    items
+        .map(|item| item.to_string())
+        .collect::<Vec<_>>()
+        .join(",")
 }

@@ -50,7 +50,12 @@ impl<'c> RequestContext<'c> {
         received_at: Instant,
     ) -> Self {
         let version = header.request_api_version;
-        let responder = Responder { api, version, correlation_id: header.correlation_id, received_at };
+        let responder = Responder {
+            api,
+            version,
+            correlation_id: header.correlation_id,
+            received_at,
+        };
         let client_id = header.client_id.as_deref().unwrap_or_default();
         Self::resume(broker, peer, client_id, responder, now_ms)
     }
@@ -77,16 +82,23 @@ impl<'c> RequestContext<'c> {
 
     /// Reads the request's body. Bytes after it are ignored, as Kafka does. A heavy request leaves the
     /// worker here, so nothing may have an effect before this call.
-    pub(crate) fn decode<'a, T: Decode<'a>>(&self, body: &mut Reader<'a>) -> Result<T, RequestError> {
+    pub(crate) fn decode<'a, T: Decode<'a>>(
+        &self,
+        body: &mut Reader<'a>,
+    ) -> Result<T, RequestError> {
         let api = self.responder.api;
-        let request = T::decode(body, self.version).map_err(|error| RequestError::Body { api, error })?;
+        let request =
+            T::decode(body, self.version).map_err(|error| RequestError::Body { api, error })?;
         self.leave_worker_if(body.weight() > LIGHT_ELEMENTS_MAX * ELEMENT_WEIGHT_MIN)?;
         Ok(request)
     }
 
     /// Lets the handler leave the worker.
     pub(crate) fn on_worker(self) -> Self {
-        Self { may_leave_worker: true, ..self }
+        Self {
+            may_leave_worker: true,
+            ..self
+        }
     }
 
     /// Whether the handler runs on its connection's worker.
@@ -97,7 +109,11 @@ impl<'c> RequestContext<'c> {
     /// Has a heavy request begin again on the thread for those, unless it is there. Call it before the request
     /// has any effect.
     pub(crate) fn leave_worker_if(&self, is_heavy: bool) -> Result<(), RequestError> {
-        if is_heavy && self.may_leave_worker { Err(RequestError::Heavy) } else { Ok(()) }
+        if is_heavy && self.may_leave_worker {
+            Err(RequestError::Heavy)
+        } else {
+            Ok(())
+        }
     }
 
     /// Refuses a request that asks for the description of the same things over and over.
@@ -107,7 +123,11 @@ impl<'c> RequestContext<'c> {
     ) -> Result<(), RequestError> {
         let mut seen = HashSet::new();
         let repeats = names.map(|name| seen.insert(name)).filter(|is_new| !is_new);
-        self.check_count(repeats.count(), REPEATS_MAX, "names that it has named before")
+        self.check_count(
+            repeats.count(),
+            REPEATS_MAX,
+            "names that it has named before",
+        )
     }
 
     /// Refuses a request with more than `max` of something.
@@ -117,7 +137,15 @@ impl<'c> RequestContext<'c> {
         max: usize,
         what: &'static str,
     ) -> Result<(), RequestError> {
-        if count > max { Err(RequestError::OverLimit { api: self.responder.api, max, what }) } else { Ok(()) }
+        if count > max {
+            Err(RequestError::OverLimit {
+                api: self.responder.api,
+                max,
+                what,
+            })
+        } else {
+            Ok(())
+        }
     }
 
     /// Answers at once.
@@ -136,7 +164,9 @@ impl<'c> RequestContext<'c> {
         wait: impl Future<Output = Result<M, RequestError>> + 'static,
     ) -> HandlerResult {
         let responder = self.responder;
-        Ok(Outcome::Later(Box::pin(async move { responder.encode(&wait.await?) })))
+        Ok(Outcome::Later(Box::pin(async move {
+            responder.encode(&wait.await?)
+        })))
     }
 
     /// Answers when `work` is done; later requests of the connection wait for it.
@@ -145,7 +175,9 @@ impl<'c> RequestContext<'c> {
         work: impl Future<Output = Result<M, RequestError>> + 'static,
     ) -> HandlerResult {
         let responder = self.responder;
-        Ok(Outcome::BlocksConnection(Box::pin(async move { responder.encode(&work.await?) })))
+        Ok(Outcome::BlocksConnection(Box::pin(async move {
+            responder.encode(&work.await?)
+        })))
     }
 
     /// Answers with what the controller decides, once it is committed.
@@ -153,9 +185,13 @@ impl<'c> RequestContext<'c> {
         &self,
         decide: impl FnOnce(&Controller, &mut Step<'_>) -> Decision<M> + Send + 'static,
     ) -> HandlerResult {
-        let (controller, cause) = (self.broker.controller().clone(), Cause::Request(self.responder.api));
+        let (controller, cause) = (
+            self.broker.controller().clone(),
+            Cause::Request(self.responder.api),
+        );
         self.respond_after(async move {
-            let decided = controller.decide_because(cause, move |controller, step| decide(controller, step));
+            let decided =
+                controller.decide_because(cause, move |controller, step| decide(controller, step));
             decided.await.map_err(|_| RequestError::NotController)
         })
     }
@@ -165,14 +201,23 @@ impl<'c> RequestContext<'c> {
         &self,
         decide: impl Fn(&Controller) -> Decision<M> + Send + Sync + 'static,
     ) -> HandlerResult {
-        let (controller, cause) = (self.broker.controller().clone(), Cause::Request(self.responder.api));
+        let (controller, cause) = (
+            self.broker.controller().clone(),
+            Cause::Request(self.responder.api),
+        );
         let decide = Arc::new(decide);
         let plan = decide.clone();
         let announce = move |controller: &mut Controller, _: &mut Step<'_>| {
             let Decision { records, response } = plan(controller);
             match controller.announcements(&records) {
-                announcements if announcements.is_empty() => Decision { records, response: Some(response) },
-                announcements => Decision { records: announcements, response: None },
+                announcements if announcements.is_empty() => Decision {
+                    records,
+                    response: Some(response),
+                },
+                announcements => Decision {
+                    records: announcements,
+                    response: None,
+                },
             }
         };
         self.respond_after(async move {
@@ -191,16 +236,22 @@ impl<'c> RequestContext<'c> {
     pub(crate) fn decide_for_node<R: NodeRequest>(&self, request: R) -> HandlerResult {
         let controller = self.broker.controller().clone();
         self.respond_later(async move {
-            let decided = controller
-                .decide_because(request.cause(), move |controller, step| request.decide(controller, step));
-            Ok(decided.await.unwrap_or_else(|_| R::refused(ErrorCode::NOT_CONTROLLER)))
+            let decided = controller.decide_because(request.cause(), move |controller, step| {
+                request.decide(controller, step)
+            });
+            Ok(decided
+                .await
+                .unwrap_or_else(|_| R::refused(ErrorCode::NOT_CONTROLLER)))
         })
     }
 
     /// Notes a follower's Fetch: another broker reaches this one, and its connection is no client's.
     pub(crate) fn note_follower(&self, replica_id: i32, is_knock: bool) {
-        let may_follow =
-            || self.broker.security().may_see(self.peer, Operation::ClusterAction, Resource::Cluster);
+        let may_follow = || {
+            self.broker
+                .security()
+                .may_see(self.peer, Operation::ClusterAction, Resource::Cluster)
+        };
         if !self.peer.meter.is_follower() && may_follow() {
             self.peer.meter.note_follower();
         }
@@ -215,7 +266,11 @@ impl<'c> RequestContext<'c> {
 
     /// Returns the client as its metrics know it.
     pub(crate) fn pusher(&self) -> Pusher<'_> {
-        Pusher { node: self.broker, peer: self.peer, client_id: self.client_id }
+        Pusher {
+            node: self.broker,
+            peer: self.peer,
+            client_id: self.client_id,
+        }
     }
 
     /// When the request's last bytes were read.

@@ -26,15 +26,23 @@ macro_rules! refuse_share_states {
             let request: $request<'_> = context.decode(&mut body)?;
             let results = request.topics.iter().map(|topic| {
                 #[allow(clippy::needless_update)]
-                let partitions = topic.partitions.iter().map(|asked| $module::PartitionResult {
-                    partition: asked.partition,
-                    error_code,
-                    error_message: Some(reason(error_code).into()),
-                    ..Default::default()
-                });
-                $module::$topic { topic_id: topic.topic_id, partitions: partitions.collect() }
+                let partitions = topic
+                    .partitions
+                    .iter()
+                    .map(|asked| $module::PartitionResult {
+                        partition: asked.partition,
+                        error_code,
+                        error_message: Some(reason(error_code).into()),
+                        ..Default::default()
+                    });
+                $module::$topic {
+                    topic_id: topic.topic_id,
+                    partitions: partitions.collect(),
+                }
             });
-            context.respond(&$response { results: results.collect() })
+            context.respond(&$response {
+                results: results.collect(),
+            })
         }
     };
 }
@@ -54,7 +62,11 @@ macro_rules! worded {
     ($response:ident) => {
         |context, _, error_code| {
             let error_message = Some(reason(error_code).into());
-            context.respond(&$response { error_code, error_message, ..Default::default() })
+            context.respond(&$response {
+                error_code,
+                error_message,
+                ..Default::default()
+            })
         }
     };
 }
@@ -87,7 +99,9 @@ pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
         ApiKey::ConsumerGroupHeartbeat => bare!(ConsumerGroupHeartbeatResponse),
         ApiKey::ShareGroupHeartbeat => bare!(ShareGroupHeartbeatResponse),
         ApiKey::StreamsGroupHeartbeat => bare!(StreamsGroupHeartbeatResponse),
-        ApiKey::StreamsGroupTopologyDescriptionUpdate => bare!(StreamsGroupTopologyDescriptionUpdateResponse),
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
+            bare!(StreamsGroupTopologyDescriptionUpdateResponse)
+        }
         ApiKey::DescribeNode => bare!(DescribeNodeResponse),
         ApiKey::DescribeScramKeys => bare!(DescribeScramKeysResponse),
         ApiKey::HoldCommits => bare!(HoldCommitsResponse),
@@ -95,7 +109,9 @@ pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
         ApiKey::RelayPointers => bare!(RelayPointersResponse),
         ApiKey::ShareFetch => bare!(ShareFetchResponse),
         ApiKey::ShareAcknowledge => bare!(ShareAcknowledgeResponse),
-        ApiKey::InitProducerId => bare!(InitProducerIdResponse, producer_id: -1, producer_epoch: -1),
+        ApiKey::InitProducerId => {
+            bare!(InitProducerIdResponse, producer_id: -1, producer_epoch: -1)
+        }
         ApiKey::DescribeClientQuotas => {
             bare!(DescribeClientQuotasResponse, error_message: None, entries: None)
         }
@@ -147,9 +163,17 @@ pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
     Some(refusal)
 }
 
-fn refuse_join(context: &RequestContext<'_>, _: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
+fn refuse_join(
+    context: &RequestContext<'_>,
+    _: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
     let protocol_name = (context.version < NULL_PROTOCOL_SINCE).then(|| "".into());
-    context.respond(&JoinGroupResponse { error_code, protocol_name, ..Default::default() })
+    context.respond(&JoinGroupResponse {
+        error_code,
+        protocol_name,
+        ..Default::default()
+    })
 }
 
 /// Kafka checks the protocol's name before the rights.
@@ -159,10 +183,15 @@ fn refuse_sync(
     mut error_code: ErrorCode,
 ) -> HandlerResult {
     let request: SyncGroupRequest<'_> = context.decode(&mut body)?;
-    if context.version >= SYNC_PROTOCOL_SINCE && request.protocol_type.and(request.protocol_name).is_none() {
+    if context.version >= SYNC_PROTOCOL_SINCE
+        && request.protocol_type.and(request.protocol_name).is_none()
+    {
         error_code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
     }
-    context.respond(&SyncGroupResponse { error_code, ..Default::default() })
+    context.respond(&SyncGroupResponse {
+        error_code,
+        ..Default::default()
+    })
 }
 
 fn refuse_reassignments(
@@ -170,7 +199,9 @@ fn refuse_reassignments(
     mut body: Reader<'_>,
     error_code: ErrorCode,
 ) -> HandlerResult {
-    use alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse};
+    use alter_partition_reassignments_response::{
+        ReassignablePartitionResponse, ReassignableTopicResponse,
+    };
     let request: AlterPartitionReassignmentsRequest<'_> = context.decode(&mut body)?;
     let message = || Some(reason(error_code).into());
     let refused = |partition_index| ReassignablePartitionResponse {
@@ -178,10 +209,17 @@ fn refuse_reassignments(
         error_code,
         error_message: message(),
     };
-    let topics = request.topics.into_iter().map(|topic| ReassignableTopicResponse {
-        name: topic.name,
-        partitions: topic.partitions.iter().map(|partition| refused(partition.partition_index)).collect(),
-    });
+    let topics = request
+        .topics
+        .into_iter()
+        .map(|topic| ReassignableTopicResponse {
+            name: topic.name,
+            partitions: topic
+                .partitions
+                .iter()
+                .map(|partition| refused(partition.partition_index))
+                .collect(),
+        });
     context.respond(&AlterPartitionReassignmentsResponse {
         error_code,
         error_message: message(),
@@ -191,11 +229,18 @@ fn refuse_reassignments(
 }
 
 /// The response has an entry for each user that was asked for, without its name.
-fn refuse_users(context: &RequestContext<'_>, mut body: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
+fn refuse_users(
+    context: &RequestContext<'_>,
+    mut body: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
     use describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
     let request: DescribeUserScramCredentialsRequest<'_> = context.decode(&mut body)?;
-    let refused =
-        DescribeUserScramCredentialsResult { error_code, error_message: None, ..Default::default() };
+    let refused = DescribeUserScramCredentialsResult {
+        error_code,
+        error_message: None,
+        ..Default::default()
+    };
     let results = vec![refused; request.users.iter().flatten().count()];
     context.respond(&DescribeUserScramCredentialsResponse {
         error_code,
@@ -205,16 +250,28 @@ fn refuse_users(context: &RequestContext<'_>, mut body: Reader<'_>, error_code: 
     })
 }
 
-fn refuse_moves(context: &RequestContext<'_>, mut body: Reader<'_>, error_code: ErrorCode) -> HandlerResult {
-    use alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
+fn refuse_moves(
+    context: &RequestContext<'_>,
+    mut body: Reader<'_>,
+    error_code: ErrorCode,
+) -> HandlerResult {
+    use alter_replica_log_dirs_response::{
+        AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+    };
     let request: AlterReplicaLogDirsRequest<'_> = context.decode(&mut body)?;
-    let refused = |partition_index| AlterReplicaLogDirPartitionResult { partition_index, error_code };
+    let refused = |partition_index| AlterReplicaLogDirPartitionResult {
+        partition_index,
+        error_code,
+    };
     let topics = request.dirs.into_iter().flat_map(|dir| dir.topics);
     let results = topics.map(|topic| AlterReplicaLogDirTopicResult {
         topic_name: topic.name,
         partitions: topic.partitions.into_iter().map(refused).collect(),
     });
-    context.respond(&AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() })
+    context.respond(&AlterReplicaLogDirsResponse {
+        results: results.collect(),
+        ..Default::default()
+    })
 }
 
 fn refuse_markers(
@@ -226,13 +283,24 @@ fn refuse_markers(
         WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     };
     let request: WriteTxnMarkersRequest<'_> = context.decode(&mut body)?;
-    let refused = |partition_index| WritableTxnMarkerPartitionResult { partition_index, error_code };
+    let refused = |partition_index| WritableTxnMarkerPartitionResult {
+        partition_index,
+        error_code,
+    };
     let markers = request.markers.into_iter().map(|marker| {
-        let topics = marker.topics.into_iter().map(|topic| WritableTxnMarkerTopicResult {
-            name: topic.name,
-            partitions: topic.partition_indexes.into_iter().map(refused).collect(),
-        });
-        WritableTxnMarkerResult { producer_id: marker.producer_id, topics: topics.collect() }
+        let topics = marker
+            .topics
+            .into_iter()
+            .map(|topic| WritableTxnMarkerTopicResult {
+                name: topic.name,
+                partitions: topic.partition_indexes.into_iter().map(refused).collect(),
+            });
+        WritableTxnMarkerResult {
+            producer_id: marker.producer_id,
+            topics: topics.collect(),
+        }
     });
-    context.respond(&WriteTxnMarkersResponse { markers: markers.collect() })
+    context.respond(&WriteTxnMarkersResponse {
+        markers: markers.collect(),
+    })
 }

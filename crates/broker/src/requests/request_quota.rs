@@ -15,13 +15,23 @@ use crate::response::{HandlerResult, LaterResponse, Outcome, Response};
 use crate::security::client_quotas::{Account, Quota};
 
 /// Handles a request, and charges the client for the thread's time if it has a quota.
-pub(crate) fn metered(context: &RequestContext<'_>, handle: impl FnOnce() -> HandlerResult) -> HandlerResult {
-    let Some(account) = context.account(Quota::Request).filter(|_| !is_exempt(context)) else {
+pub(crate) fn metered(
+    context: &RequestContext<'_>,
+    handle: impl FnOnce() -> HandlerResult,
+) -> HandlerResult {
+    let Some(account) = context
+        .account(Quota::Request)
+        .filter(|_| !is_exempt(context))
+    else {
         return handle();
     };
     let began = Instant::now();
     let outcome = handle()?;
-    let meter = Meter { account, version: context.version, used: began.elapsed() };
+    let meter = Meter {
+        account,
+        version: context.version,
+        used: began.elapsed(),
+    };
     Ok(match outcome {
         _ if context.is_exempt.get() => outcome,
         Outcome::Respond(response) => Outcome::Respond(meter.settle(response)),

@@ -14,24 +14,44 @@ use crate::security::client_quotas::{Account, Mutations, Quota};
 impl RequestContext<'_> {
     /// Whether the client may do this. The decision goes to the audit log.
     pub(crate) fn authorize(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.broker.security().may(self.peer, audited_as(self.responder().api), operation, resource)
+        self.broker.security().may(
+            self.peer,
+            audited_as(self.responder().api),
+            operation,
+            resource,
+        )
     }
 
     /// The same as a result, with the error that the client gets.
-    pub(crate) fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
-        if self.authorize(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
+    pub(crate) fn check(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), ErrorCode> {
+        if self.authorize(operation, resource) {
+            Ok(())
+        } else {
+            Err(resource.refusal())
+        }
     }
 
     /// The same for a topic that is named by its id. An id that the published image lacks is refused, because
     /// its partitions may be here a moment before their name is.
-    pub(crate) fn check_topic_id(&self, operation: Operation, topic_id: Uuid) -> Result<(), ErrorCode> {
+    pub(crate) fn check_topic_id(
+        &self,
+        operation: Operation,
+        topic_id: Uuid,
+    ) -> Result<(), ErrorCode> {
         if self.broker.security().authorizer().is_none() {
             return Ok(());
         }
         let image = self.broker.image();
-        image.topics.by_id(topic_id).map_or(Err(ErrorCode::UNKNOWN_TOPIC_ID), |topic| {
-            self.check(operation, Resource::Topic(&topic.name))
-        })
+        image
+            .topics
+            .by_id(topic_id)
+            .map_or(Err(ErrorCode::UNKNOWN_TOPIC_ID), |topic| {
+                self.check(operation, Resource::Topic(&topic.name))
+            })
     }
 
     /// Checks that the client may describe all of these topics.
@@ -44,7 +64,9 @@ impl RequestContext<'_> {
 
     /// Whether a list may show the resource to the client. Nothing goes to the audit log.
     pub(crate) fn may_list(&self, resource: Resource<'_>) -> bool {
-        self.broker.security().may_see(self.peer, Operation::Describe, resource)
+        self.broker
+            .security()
+            .may_see(self.peer, Operation::Describe, resource)
     }
 
     /// The partition of a topic that is named by its name, if the client may do this to the topic.
@@ -63,7 +85,9 @@ impl RequestContext<'_> {
 
     /// Returns the account that the client's use is charged to; `None` if it has no such quota.
     pub(crate) fn account(&self, quota: Quota) -> Option<Account> {
-        self.broker.security().account(self.peer, self.client_id, quota)
+        self.broker
+            .security()
+            .account(self.peer, self.client_id, quota)
     }
 
     /// Begins counting the partitions that this request creates or deletes. From version `strict_since` on

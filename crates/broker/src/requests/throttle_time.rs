@@ -5,7 +5,8 @@
 
 use klamm_protocol::messages::{
     ApiVersionsResponse, CreateDelegationTokenResponse, DescribeDelegationTokenResponse,
-    ExpireDelegationTokenResponse, OffsetDeleteResponse, ProduceResponse, RenewDelegationTokenResponse,
+    ExpireDelegationTokenResponse, OffsetDeleteResponse, ProduceResponse,
+    RenewDelegationTokenResponse,
 };
 use klamm_protocol::{ApiKey, Decode, Encode, Reader, Writer, frame, header};
 

@@ -18,7 +18,9 @@ use parking_lot::Mutex;
 use super::authorization::Resource;
 use super::peer::Peer;
 use crate::environment::Clock;
-use crate::limits::{AUDIT_LINES_PER_SECOND_MAX, AUDIT_NAME_CHARS_MAX, AUDIT_SERIES_MAX, AUDIT_SUBJECTS_MAX};
+use crate::limits::{
+    AUDIT_LINES_PER_SECOND_MAX, AUDIT_NAME_CHARS_MAX, AUDIT_SERIES_MAX, AUDIT_SUBJECTS_MAX,
+};
 
 const TARGET: &str = "klamm::audit";
 
@@ -75,7 +77,14 @@ struct Second {
 impl AuditLog {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         let (refusals, logins, flawed_changes, failed_logins, changes) = Default::default();
-        Self { clock, refusals, logins, flawed_changes, failed_logins, changes }
+        Self {
+            clock,
+            refusals,
+            logins,
+            flawed_changes,
+            failed_logins,
+            changes,
+        }
     }
 
     pub(super) fn write(&self, entry: &Entry<'_>) {
@@ -113,18 +122,26 @@ impl AuditLog {
             Some([]) => "done".to_owned(),
             Some(errors) => {
                 let kinds: BTreeSet<_> = errors.iter().map(ToString::to_string).collect();
-                format!("errors: {} ({})", errors.len(), Vec::from_iter(kinds).join(", "))
+                format!(
+                    "errors: {} ({})",
+                    errors.len(),
+                    Vec::from_iter(kinds).join(", ")
+                )
             }
         };
         if change.is_minor {
             tracing::debug!(target: TARGET, "change {change} result={result:?}");
-        } else if matches!(errors, Some([])) || self.has_room(&self.flawed_changes, "changes with errors") {
+        } else if matches!(errors, Some([]))
+            || self.has_room(&self.flawed_changes, "changes with errors")
+        {
             tracing::info!(target: TARGET, "change {change} result={result:?}");
         }
     }
 
     fn has_room(&self, second: &Mutex<Second>, what: &str) -> bool {
-        let Some(skipped) = second.lock().count(self.clock.monotonic_ms() / 1000) else { return false };
+        let Some(skipped) = second.lock().count(self.clock.monotonic_ms() / 1000) else {
+            return false;
+        };
         if skipped > 0 {
             tracing::info!(target: TARGET, "{skipped} more {what} came too fast to be logged");
         }
@@ -149,15 +166,32 @@ impl Tally {
 impl<T: Display> FromIterator<T> for Subjects {
     fn from_iter<I: IntoIterator<Item = T>>(subjects: I) -> Self {
         let mut subjects = subjects.into_iter().fuse();
-        let names: Vec<_> = subjects.by_ref().take(AUDIT_SUBJECTS_MAX).map(cut).collect();
-        Self { count: names.len() + subjects.count(), names }
+        let names: Vec<_> = subjects
+            .by_ref()
+            .take(AUDIT_SUBJECTS_MAX)
+            .map(cut)
+            .collect();
+        Self {
+            count: names.len() + subjects.count(),
+            names,
+        }
     }
 }
 
 impl Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { principal, host, api, subjects: Subjects { names, count }, .. } = self;
-        write!(f, "principal={:?} host={host} api={api} count={count} names={names:?}", cut(principal))
+        let Self {
+            principal,
+            host,
+            api,
+            subjects: Subjects { names, count },
+            ..
+        } = self;
+        write!(
+            f,
+            "principal={:?} host={host} api={api} count={count} names={names:?}",
+            cut(principal)
+        )
     }
 }
 
@@ -165,7 +199,13 @@ impl Second {
     /// Counts a refusal. Returns how many were skipped before it, or `None` if it is skipped itself.
     fn count(&mut self, number: i64) -> Option<u64> {
         if number > self.number {
-            let before = std::mem::replace(self, Self { number, refusals: 1 });
+            let before = std::mem::replace(
+                self,
+                Self {
+                    number,
+                    refusals: 1,
+                },
+            );
             return Some(before.refusals.saturating_sub(AUDIT_LINES_PER_SECOND_MAX));
         }
         self.refusals += 1;
@@ -175,10 +215,27 @@ impl Second {
 
 impl Display for Entry<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { principal, host, api, operation, resource, decision } = self;
+        let Self {
+            principal,
+            host,
+            api,
+            operation,
+            resource,
+            decision,
+        } = self;
         write!(f, "principal={:?} host={host} api={api} ", cut(principal))?;
-        write!(f, "operation={} resource={} ", operation.name(), resource.kind().name())?;
-        write!(f, "name={:?} rule={:?}", cut(resource.name()), cut(&decision.rule))
+        write!(
+            f,
+            "operation={} resource={} ",
+            operation.name(),
+            resource.kind().name()
+        )?;
+        write!(
+            f,
+            "name={:?} rule={:?}",
+            cut(resource.name()),
+            cut(&decision.rule)
+        )
     }
 }
 
@@ -201,7 +258,10 @@ mod tests {
             api: ApiKey::JoinGroup,
             operation: Operation::Read,
             resource: Resource::Group(&name),
-            decision: &Decision { allowed: false, rule: Rule::NoEntry },
+            decision: &Decision {
+                allowed: false,
+                rule: Rule::NoEntry,
+            },
         };
         let line = entry.to_string();
         assert!(
@@ -218,15 +278,23 @@ mod tests {
         }
         let counts = tally.counts();
         let of = |address: Option<IpAddr>| counts[&("A".to_owned(), address)];
-        assert_eq!((counts.len(), of(None), of(Some([0_u8; 4].into()))), (AUDIT_SERIES_MAX + 1, 7, 2));
+        assert_eq!(
+            (counts.len(), of(None), of(Some([0_u8; 4].into()))),
+            (AUDIT_SERIES_MAX + 1, 7, 2)
+        );
         let subjects: Subjects = (0..1000).collect();
-        assert_eq!((subjects.names.len(), subjects.count), (AUDIT_SUBJECTS_MAX, 1000));
+        assert_eq!(
+            (subjects.names.len(), subjects.count),
+            (AUDIT_SUBJECTS_MAX, 1000)
+        );
     }
 
     #[test]
     fn a_flood_of_refusals_is_counted() {
         let mut second = Second::default();
-        let written = (0..AUDIT_LINES_PER_SECOND_MAX + 7).filter_map(|_| second.count(1)).count();
+        let written = (0..AUDIT_LINES_PER_SECOND_MAX + 7)
+            .filter_map(|_| second.count(1))
+            .count();
         assert_eq!(written as u64, AUDIT_LINES_PER_SECOND_MAX);
         assert_eq!([second.count(5), second.count(5)], [Some(7), Some(0)]);
     }

@@ -99,20 +99,36 @@ impl Session {
     /// certificate, or anonymous.
     pub(crate) fn begin(listener: Option<&ListenerSecurity>, principal: Principal) -> Self {
         let needs_login = listener.is_some_and(|listener| listener.protocol.has_sasl());
-        let state = if needs_login { State::Closed } else { State::Open(Client::unauthenticated(principal)) };
+        let state = if needs_login {
+            State::Closed
+        } else {
+            State::Open(Client::unauthenticated(principal))
+        };
         Self(Mutex::new(state))
     }
 
     /// The session of a client that another broker has authenticated.
-    pub(crate) fn forwarded(principal: Principal, groups: Groups, by_delegation_token: bool) -> Self {
-        let client = Client { groups, by_delegation_token, ..Client::unauthenticated(principal) };
+    pub(crate) fn forwarded(
+        principal: Principal,
+        groups: Groups,
+        by_delegation_token: bool,
+    ) -> Self {
+        let client = Client {
+            groups,
+            by_delegation_token,
+            ..Client::unauthenticated(principal)
+        };
         Self(Mutex::new(State::Open(client)))
     }
 
     /// Who the client is; anonymous until its first login is complete.
     pub(crate) fn client(&self) -> Client {
         match &*self.0.lock() {
-            State::Open(client) | State::LoggingIn(Login { previous: Some(client), .. }) => client.clone(),
+            State::Open(client)
+            | State::LoggingIn(Login {
+                previous: Some(client),
+                ..
+            }) => client.clone(),
             _ => Client::unauthenticated(Principal::anonymous()),
         }
     }
@@ -124,14 +140,19 @@ impl Session {
 
     /// Whether the next frame is a message of a login without a header.
     pub(crate) fn awaits_raw_message(&self) -> bool {
-        matches!(&*self.0.lock(), State::LoggingIn(Login { is_raw: true, .. }))
+        matches!(
+            &*self.0.lock(),
+            State::LoggingIn(Login { is_raw: true, .. })
+        )
     }
 
     /// Whether a request of this kind may be handled now.
     pub(crate) fn admit(&self, api: ApiKey) -> Result<Admission, RequestError> {
         let is_login = matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
         match &*self.0.lock() {
-            State::Open(client) if is_login || client.expires.is_none_or(|end| Instant::now() < end) => {
+            State::Open(client)
+                if is_login || client.expires.is_none_or(|end| Instant::now() < end) =>
+            {
                 Ok(Admission::Granted)
             }
             State::Open(_) => Err(RequestError::SessionExpired),
@@ -175,31 +196,56 @@ impl Session {
         message: &[u8],
     ) -> Option<Result<LoginStep, String>> {
         let mut state = self.0.lock();
-        let State::LoggingIn(login) = &mut *state else { return None };
+        let State::LoggingIn(login) = &mut *state else {
+            return None;
+        };
         let listener = &*security.listener(&peer.listener)?;
         let now_ms = security.node().environment().clock.now_ms();
-        let credentials = ListenerCredentials { security, listener, token_refusal: Default::default() };
+        let credentials = ListenerCredentials {
+            security,
+            listener,
+            token_refusal: Default::default(),
+        };
         let mechanism = login.mechanism;
         if login.claimed_user.is_none() {
             login.claimed_user = claimed_user(mechanism, message);
         }
         let step = match login.server.respond(message, &credentials, now_ms) {
-            Ok(Step::Done(bytes, identity)) => {
-                login.finish(identity, listener, now_ms).map(|client| (bytes, Some(client)))
-            }
+            Ok(Step::Done(bytes, identity)) => login
+                .finish(identity, listener, now_ms)
+                .map(|client| (bytes, Some(client))),
             Ok(Step::Challenge(bytes)) => Ok((bytes, None)),
             Err(refusal) => Err(refusal),
         };
-        let failure = credentials.token_refusal.take().or(step.as_ref().err().map(Refusal::to_string));
+        let failure = credentials
+            .token_refusal
+            .take()
+            .or(step.as_ref().err().map(Refusal::to_string));
         if let Some(reason) = failure.filter(|_| !login.has_failed) {
             login.has_failed = true;
-            security.audit().failed_login(peer, mechanism.name(), login.claimed_user.as_deref(), &reason);
+            security.audit().failed_login(
+                peer,
+                mechanism.name(),
+                login.claimed_user.as_deref(),
+                &reason,
+            );
         }
         Some(match step {
-            Ok((bytes, None)) => Ok(LoginStep { bytes, lifetime_ms: 0 }),
+            Ok((bytes, None)) => Ok(LoginStep {
+                bytes,
+                lifetime_ms: 0,
+            }),
             Ok((bytes, Some((client, lifetime_ms)))) => {
-                let deed = if login.previous.is_some() { "renewed its session" } else { "logged in" };
-                tracing::debug!("{} has {deed} as {} by {mechanism}", peer.address, client.principal);
+                let deed = if login.previous.is_some() {
+                    "renewed its session"
+                } else {
+                    "logged in"
+                };
+                tracing::debug!(
+                    "{} has {deed} as {} by {mechanism}",
+                    peer.address,
+                    client.principal
+                );
                 *state = State::Open(client);
                 Ok(LoginStep { bytes, lifetime_ms })
             }
@@ -232,13 +278,24 @@ impl Login {
                     previous.principal
                 )));
             }
-            if previous.login.is_some_and(|(mechanism, _)| mechanism != self.mechanism) {
-                return Err(Refusal::Told("Cannot change the mechanism during re-authentication".to_owned()));
+            if previous
+                .login
+                .is_some_and(|(mechanism, _)| mechanism != self.mechanism)
+            {
+                return Err(Refusal::Told(
+                    "Cannot change the mechanism during re-authentication".to_owned(),
+                ));
             }
         }
-        let of_credential = identity.expires_ms.map(|expires_ms| (expires_ms - now_ms).max(0));
+        let of_credential = identity
+            .expires_ms
+            .map(|expires_ms| (expires_ms - now_ms).max(0));
         let of_listener = listener.logins.session_ms_max.get(&self.mechanism).copied();
-        let pause = if self.previous.is_some() { RELOGIN_AFTER } else { Duration::ZERO };
+        let pause = if self.previous.is_some() {
+            RELOGIN_AFTER
+        } else {
+            Duration::ZERO
+        };
         let lifetime_ms = [of_credential, of_listener].into_iter().flatten().min();
         let client = Client {
             principal: Arc::new(principal),

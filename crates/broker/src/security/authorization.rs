@@ -63,12 +63,23 @@ impl Resource<'_> {
 
 impl Security {
     /// Whether a client may do this in a request of `api`. The decision goes to the audit log.
-    pub(crate) fn may(&self, peer: &Peer, api: ApiKey, operation: Operation, resource: Resource<'_>) -> bool {
+    pub(crate) fn may(
+        &self,
+        peer: &Peer,
+        api: ApiKey,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
         self.decide(peer, operation, resource, Some(api))
     }
 
     /// The same without the audit log, for filtering lists and for rights that have an alternative.
-    pub(crate) fn may_see(&self, peer: &Peer, operation: Operation, resource: Resource<'_>) -> bool {
+    pub(crate) fn may_see(
+        &self,
+        peer: &Peer,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
         self.decide(peer, operation, resource, None)
     }
 
@@ -80,8 +91,12 @@ impl Security {
 
     /// Whether a client may do this to any resource of the type, whatever its name.
     pub(crate) fn may_to_any(&self, peer: &Peer, operation: Operation, kind: ResourceType) -> bool {
-        let Some(authorizer) = self.authorizer() else { return true };
-        let Client { principal, groups, .. } = peer.session.client();
+        let Some(authorizer) = self.authorizer() else {
+            return true;
+        };
+        let Client {
+            principal, groups, ..
+        } = peer.session.client();
         authorizer.allows_any_with_groups(&principal, &groups, peer.address.ip(), operation, kind)
     }
 
@@ -93,7 +108,12 @@ impl Security {
     }
 
     /// The same if the request asks for them. Those on the cluster need the right to describe it.
-    pub(crate) fn operations_if_asked(&self, peer: &Peer, is_asked: bool, resource: Resource<'_>) -> i32 {
+    pub(crate) fn operations_if_asked(
+        &self,
+        peer: &Peer,
+        is_asked: bool,
+        resource: Resource<'_>,
+    ) -> i32 {
         match resource {
             _ if !is_asked => NOT_ASKED,
             Resource::Cluster if !self.may_see(peer, Operation::Describe, resource) => 0,
@@ -108,7 +128,9 @@ impl Security {
         resource: Resource<'_>,
         audited: Option<ApiKey>,
     ) -> bool {
-        let Some(authorizer) = self.authorizer() else { return true };
+        let Some(authorizer) = self.authorizer() else {
+            return true;
+        };
         let client = peer.session.client();
         let (principal, host) = (&*client.principal, peer.address.ip());
         let mut decision = authorizer.decide_with_groups(
@@ -122,7 +144,12 @@ impl Security {
         match decision.rule {
             // Before the first image no resource has an ACL. Only elections cannot wait for it.
             Rule::Default if decision.allowed => {
-                let has_acls = self.node().image().features.metadata_version_if_set().is_some();
+                let has_acls = self
+                    .node()
+                    .image()
+                    .features
+                    .metadata_version_if_set()
+                    .is_some();
                 decision.allowed = has_acls || operation == Operation::ClusterAction;
             }
             Rule::Default | Rule::NoEntry
@@ -134,7 +161,14 @@ impl Security {
             _ => {}
         }
         if let Some(api) = audited {
-            let entry = audit::Entry { principal, host, api, operation, resource, decision: &decision };
+            let entry = audit::Entry {
+                principal,
+                host,
+                api,
+                operation,
+                resource,
+                decision: &decision,
+            };
             self.audit.write(&entry);
         }
         decision.allowed

@@ -24,16 +24,22 @@ impl Security {
         resource: Resource<'_>,
     ) -> bool {
         let is_needed = match (operation, resource) {
-            (Operation::Describe | Operation::DescribeConfigs, Resource::Cluster | Resource::Topic(_)) => {
-                true
-            }
-            (Operation::Alter | Operation::AlterConfigs, Resource::Cluster | Resource::Topic(_)) => {
-                api.is_some_and(is_of_balancing)
-            }
+            (
+                Operation::Describe | Operation::DescribeConfigs,
+                Resource::Cluster | Resource::Topic(_),
+            ) => true,
+            (
+                Operation::Alter | Operation::AlterConfigs,
+                Resource::Cluster | Resource::Topic(_),
+            ) => api.is_some_and(is_of_balancing),
             _ => false,
         };
         is_needed
-            && if peer.is_enveloped { peer.address.ip().is_unspecified() } else { self.is_balancer(peer) }
+            && if peer.is_enveloped {
+                peer.address.ip().is_unspecified()
+            } else {
+                self.is_balancer(peer)
+            }
     }
 
     /// Returns the client's address for the envelope of a request.

@@ -64,8 +64,10 @@ pub(crate) struct ClientQuotas {
 impl ClientQuotas {
     pub(super) fn new(config: &SecurityConfig) -> Self {
         let windows = Windows::new(config.quota_window_num, config.quota_window_size_seconds);
-        let mutation_windows =
-            Windows::new(config.controller_quota_window_num, config.controller_quota_window_size_seconds);
+        let mutation_windows = Windows::new(
+            config.controller_quota_window_num,
+            config.controller_quota_window_size_seconds,
+        );
         Self {
             connections: ConnectionRates::new(windows),
             tables: ArcSwap::default(),
@@ -73,7 +75,9 @@ impl ClientQuotas {
             mutation_windows,
             hasher: RandomState::new(),
             throttled_ms: Default::default(),
-            rates: std::array::from_fn(|_| Mutex::new(Ledger::new(QUOTA_ACCOUNTS_MAX, windows.span_ms()))),
+            rates: std::array::from_fn(|_| {
+                Mutex::new(Ledger::new(QUOTA_ACCOUNTS_MAX, windows.span_ms()))
+            }),
             buckets: Mutex::new(Ledger::new(QUOTA_ACCOUNTS_MAX, mutation_windows.span_ms())),
         }
     }
@@ -104,7 +108,12 @@ impl ClientQuotas {
 impl Security {
     /// Returns each quota's name with the sum of the waits that it has imposed.
     pub(crate) fn throttled_ms(&self) -> [(&'static str, u64); 3] {
-        let of = |quota: Quota| (quota.name(), self.quotas.throttled_ms[quota as usize].load(Relaxed));
+        let of = |quota: Quota| {
+            (
+                quota.name(),
+                self.quotas.throttled_ms[quota as usize].load(Relaxed),
+            )
+        };
         [Quota::Produce, Quota::Fetch, Quota::Request].map(of)
     }
 
@@ -118,9 +127,16 @@ impl Security {
         let quotas = &self.quotas;
         let tables = quotas.tables.load();
         let table = Some(&tables[quota as usize]).filter(|table| !table.is_empty())?;
-        let Applied { limit, shared_by } = table.find(&peer.session.client().principal.name, client_id);
+        let Applied { limit, shared_by } =
+            table.find(&peer.session.client().principal.name, client_id);
         let (limit, key) = (limit?, quotas.hasher.hash_one(shared_by));
-        Some(Account { security: self.clone(), peer: peer.clone(), quota, key, limit })
+        Some(Account {
+            security: self.clone(),
+            peer: peer.clone(),
+            quota,
+            key,
+            limit,
+        })
     }
 }
 
@@ -138,7 +154,8 @@ impl Account {
     pub(crate) fn charge(&self, amount: f64) -> i32 {
         let wait_ms = self.record(amount);
         if wait_ms > 0 {
-            self.security.quotas.throttled_ms[self.quota as usize].fetch_add(wait_ms as u64, Relaxed);
+            self.security.quotas.throttled_ms[self.quota as usize]
+                .fetch_add(wait_ms as u64, Relaxed);
         }
         self.peer.mute(wait_ms.into());
         wait_ms
@@ -149,17 +166,33 @@ impl Account {
     pub(crate) fn fetch_bytes_max(&self) -> usize {
         let windows = self.security.quotas.windows;
         let period_ms = (windows.span_ms() - windows.length_ms).max(windows.length_ms);
-        if self.record(0.0) > 0 { 0 } else { (self.limit * period_ms as f64 / 1000.0).ceil() as usize }
+        if self.record(0.0) > 0 {
+            0
+        } else {
+            (self.limit * period_ms as f64 / 1000.0).ceil() as usize
+        }
     }
 
     fn record(&self, amount: f64) -> i32 {
-        let (quotas, now_ms) =
-            (&self.security.quotas, self.security.node().environment().clock.monotonic_ms());
+        let (quotas, now_ms) = (
+            &self.security.quotas,
+            self.security.node().environment().clock.monotonic_ms(),
+        );
         // A pause of the whole process looks like thread time, and must not stop a client for long.
-        let wait_ms_max = if self.quota == Quota::Request { quotas.windows.length_ms } else { i64::MAX };
-        let record =
-            |rate: &mut Rate| rate.record(amount, self.limit, quotas.windows, now_ms).min(wait_ms_max);
-        throttle_time_ms(quotas.rates[self.quota as usize].lock().charge(self.key, now_ms, record))
+        let wait_ms_max = if self.quota == Quota::Request {
+            quotas.windows.length_ms
+        } else {
+            i64::MAX
+        };
+        let record = |rate: &mut Rate| {
+            rate.record(amount, self.limit, quotas.windows, now_ms)
+                .min(wait_ms_max)
+        };
+        throttle_time_ms(
+            quotas.rates[self.quota as usize]
+                .lock()
+                .charge(self.key, now_ms, record),
+        )
     }
 }
 
@@ -174,13 +207,28 @@ pub(crate) struct Mutations {
 impl Mutations {
     /// A client over its quota is refused if `is_strict`, and otherwise only waits.
     pub(crate) fn new(account: Option<Account>, is_strict: bool) -> Self {
-        Self { account, is_strict, wait_ms: 0 }
+        Self {
+            account,
+            is_strict,
+            wait_ms: 0,
+        }
     }
 
     /// Counts the partitions of one topic. Returns false, and counts nothing, if they are refused.
     pub(crate) fn charge(&mut self, partitions: usize) -> bool {
-        let Some(Account { security, key, limit, .. }) = &self.account else { return true };
-        let (quotas, now_ms) = (&security.quotas, security.node().environment().clock.monotonic_ms());
+        let Some(Account {
+            security,
+            key,
+            limit,
+            ..
+        }) = &self.account
+        else {
+            return true;
+        };
+        let (quotas, now_ms) = (
+            &security.quotas,
+            security.node().environment().clock.monotonic_ms(),
+        );
         let (amount, windows) = (partitions as f64, quotas.mutation_windows);
         let mut taken = Ok(0);
         quotas.buckets.lock().charge(*key, now_ms, |bucket| {

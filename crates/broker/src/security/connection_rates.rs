@@ -45,7 +45,10 @@ impl ConnectionRates {
         let limits = image.iter().filter_map(|(entity, quotas)| {
             let (_, name) = entity.0.iter().find(|(kind, _)| &**kind == "ip")?;
             let address = name.as_deref().map(str::parse::<IpAddr>).transpose().ok()?;
-            Some((address.map(|address| address.to_canonical()), *quotas.get("connection_creation_rate")?))
+            Some((
+                address.map(|address| address.to_canonical()),
+                *quotas.get("connection_creation_rate")?,
+            ))
         });
         *self.limits.lock() = limits.collect();
     }
@@ -53,7 +56,9 @@ impl ConnectionRates {
     /// Counts a connection unless its address is over its quota; then returns how long to hold it.
     fn count_address(&self, address: IpAddr, now_ms: i64) -> i64 {
         let limits = self.limits.lock();
-        let Some(&limit) = limits.get(&Some(address)).or(limits.get(&None)) else { return 0 };
+        let Some(&limit) = limits.get(&Some(address)).or(limits.get(&None)) else {
+            return 0;
+        };
         self.of_addresses.lock().charge(address, now_ms, |rate| {
             let wait_ms = self.count(rate, limit, now_ms);
             if wait_ms > 0 {
@@ -65,7 +70,8 @@ impl ConnectionRates {
 
     /// Counts a connection, and returns a wait of at most one window.
     fn count(&self, rate: &mut Rate, limit: f64, now_ms: i64) -> i64 {
-        rate.record(1.0, limit, self.windows, now_ms).min(self.windows.length_ms)
+        rate.record(1.0, limit, self.windows, now_ms)
+            .min(self.windows.length_ms)
     }
 }
 
@@ -80,8 +86,15 @@ pub(crate) struct Pacer {
 
 impl Pacer {
     pub(crate) fn new(listener: &str, is_for_clients: bool) -> Self {
-        let setting = format!("listener.name.{}.max.connection.creation.rate", listener.to_lowercase());
-        Self { setting, is_for_clients, rate: Rate::default() }
+        let setting = format!(
+            "listener.name.{}.max.connection.creation.rate",
+            listener.to_lowercase()
+        );
+        Self {
+            setting,
+            is_for_clients,
+            rate: Rate::default(),
+        }
     }
 
     /// Waits until a connection may be served. `None` if its address connects too often.
@@ -91,8 +104,10 @@ impl Pacer {
         count: &ConnectionCount,
         accepted: Accepted,
     ) -> Option<Accepted> {
-        let (rates, now_ms) =
-            (&security.quotas.connections, security.node().environment().clock.monotonic_ms());
+        let (rates, now_ms) = (
+            &security.quotas.connections,
+            security.node().environment().clock.monotonic_ms(),
+        );
         let mut wait_ms = 0;
         if self.is_for_clients {
             if let hold_ms @ 1.. = rates.count_address(accepted.peer.ip().to_canonical(), now_ms) {
@@ -103,8 +118,11 @@ impl Pacer {
             let limit = security.node().config().max_connection_creation_rate;
             wait_ms = rates.count(&mut rates.of_broker.lock(), limit.into(), now_ms);
         }
-        if let Some(limit) =
-            security.node().layers().text(&self.setting).and_then(|text| text.trim().parse().ok())
+        if let Some(limit) = security
+            .node()
+            .layers()
+            .text(&self.setting)
+            .and_then(|text| text.trim().parse().ok())
         {
             wait_ms = wait_ms.max(rates.count(&mut self.rate, limit, now_ms));
         }
@@ -121,11 +139,16 @@ fn close_after(security: &Security, accepted: Accepted, hold_ms: i64) {
         "closing the connection from {}: its connection_creation_rate is exceeded",
         accepted.peer
     );
-    let Ok(place) = security.quotas.connections.held.clone().try_acquire_owned() else { return };
-    security.node().environment().spawn(Place::Control, move || async move {
-        tokio::time::sleep(Duration::from_millis(hold_ms as u64)).await;
-        drop((accepted, place));
-    });
+    let Ok(place) = security.quotas.connections.held.clone().try_acquire_owned() else {
+        return;
+    };
+    security
+        .node()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            tokio::time::sleep(Duration::from_millis(hold_ms as u64)).await;
+            drop((accepted, place));
+        });
 }
 
 #[cfg(test)]
@@ -137,9 +160,15 @@ mod tests {
         let rates = ConnectionRates::new(Windows::new(2, 1));
         let [busy, named, other] = [1, 2, 3].map(|last| IpAddr::from([127, 0, 0, last]));
         *rates.limits.lock() = [(None, 2.0), (Some(named), 5.0)].into();
-        let admitted =
-            |address, now_ms| (0..100).filter(|_| rates.count_address(address, now_ms) == 0).count();
-        assert_eq!([busy, named, other].map(|address| admitted(address, 0)), [2, 5, 2]);
+        let admitted = |address, now_ms| {
+            (0..100)
+                .filter(|_| rates.count_address(address, now_ms) == 0)
+                .count()
+        };
+        assert_eq!(
+            [busy, named, other].map(|address| admitted(address, 0)),
+            [2, 5, 2]
+        );
         assert_eq!(admitted(busy, 1500), 1);
     }
 }

@@ -24,12 +24,17 @@ pub(super) struct ListenerCredentials<'b> {
 impl Credentials for ListenerCredentials<'_> {
     fn is_password(&self, user: &str, password: &str) -> bool {
         let expected = self.listener.logins.passwords.get(user);
-        expected.is_some_and(|expected| klamm_security::is_equal(expected.as_bytes(), password.as_bytes()))
+        expected.is_some_and(|expected| {
+            klamm_security::is_equal(expected.as_bytes(), password.as_bytes())
+        })
     }
 
     fn scram(&self, hash: Hash, user: &str) -> Option<Arc<ScramCredential>> {
         let image = self.security.node().image();
-        let key = ScramKey { mechanism: hash.code(), user: user.into() };
+        let key = ScramKey {
+            mechanism: hash.code(),
+            user: user.into(),
+        };
         let record = self.security.stored_credentials.find(&image, &key)?;
         Some(Arc::new(ScramCredential {
             salt: record.salt.to_vec(),
@@ -43,14 +48,26 @@ impl Credentials for ListenerCredentials<'_> {
         let secret = self.security.token_secret()?;
         let image = self.security.node().image();
         let now_ms = self.security.node().environment().clock.now_ms();
-        let token =
-            image.delegation_tokens.get(token_id).filter(|token| token.expiration_timestamp > now_ms)?;
+        let token = image
+            .delegation_tokens
+            .get(token_id)
+            .filter(|token| token.expiration_timestamp > now_ms)?;
         let expires_ms = token.expiration_timestamp;
-        let owner = token.owner.split_once(':').map_or(&*token.owner, |(_, name)| name).into();
+        let owner = token
+            .owner
+            .split_once(':')
+            .map_or(&*token.owner, |(_, name)| name)
+            .into();
         // The salt need not be secret, and one for each token is as good as one for each login.
         let salt = token_id.as_bytes();
-        let credential = Arc::new(delegation_token::token_credential(secret, token_id, hash, salt));
-        Some(TokenLogin { owner, credential, expires_ms })
+        let credential = Arc::new(delegation_token::token_credential(
+            secret, token_id, hash, salt,
+        ));
+        Some(TokenLogin {
+            owner,
+            credential,
+            expires_ms,
+        })
     }
 
     fn bearer_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {

@@ -21,7 +21,11 @@ pub(crate) fn encode(client: &Client) -> Result<Vec<u8>, EncodeError> {
         token_authenticated: client.by_delegation_token,
     };
     let mut writer = Writer::new();
-    writer.i16(if client.groups.is_empty() { 0 } else { WITH_GROUPS });
+    writer.i16(if client.groups.is_empty() {
+        0
+    } else {
+        WITH_GROUPS
+    });
     principal.encode(&mut writer, 0)?;
     for group in client.groups.names() {
         writer.string(true, group)?;
@@ -31,12 +35,27 @@ pub(crate) fn encode(client: &Client) -> Result<Vec<u8>, EncodeError> {
 
 pub(crate) fn decode(bytes: &[u8]) -> Option<Session> {
     let mut reader = Reader::request(bytes);
-    let version = reader.i16().ok().filter(|version| matches!(*version, 0 | WITH_GROUPS))?;
+    let version = reader
+        .i16()
+        .ok()
+        .filter(|version| matches!(*version, 0 | WITH_GROUPS))?;
     let data = DefaultPrincipalData::decode(&mut reader, 0).ok()?;
     let mut groups = Vec::new();
     while version == WITH_GROUPS && !reader.remaining().is_empty() {
-        groups.push(reader.string(true).ok().filter(|_| groups.len() < Groups::COUNT_MAX)?);
+        groups.push(
+            reader
+                .string(true)
+                .ok()
+                .filter(|_| groups.len() < Groups::COUNT_MAX)?,
+        );
     }
-    let principal = Principal { kind: Arc::from(&*data.r#type), name: Arc::from(&*data.name) };
-    Some(Session::forwarded(principal, Groups::from_iter(groups), data.token_authenticated))
+    let principal = Principal {
+        kind: Arc::from(&*data.r#type),
+        name: Arc::from(&*data.name),
+    };
+    Some(Session::forwarded(
+        principal,
+        Groups::from_iter(groups),
+        data.token_authenticated,
+    ))
 }

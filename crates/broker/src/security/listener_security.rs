@@ -55,14 +55,18 @@ pub struct ListenerSecurityError {
 
 impl ListenerUse {
     pub(super) fn settings(&self, layers: &Layers, mechanism: Option<&str>) -> SecuritySettings {
-        let mut settings: SecuritySettings =
-            SecurityConfig::texts(layers, &self.name, mechanism).iter().collect();
+        let mut settings: SecuritySettings = SecurityConfig::texts(layers, &self.name, mechanism)
+            .iter()
+            .collect();
         settings.set("security.protocol", self.protocol.name());
         settings.set("sasl.mechanism", mechanism.unwrap_or_default());
         // As in Kafka, a SASL_SSL listener asks for certificates only by a setting with its own name
         // (KIP-684).
         if self.protocol.has_sasl() {
-            let own = layers.text(&format!("listener.name.{}.{CLIENT_AUTH}", self.name.to_lowercase()));
+            let own = layers.text(&format!(
+                "listener.name.{}.{CLIENT_AUTH}",
+                self.name.to_lowercase()
+            ));
             settings.set(CLIENT_AUTH, own.unwrap_or("none"));
         }
         if asks_for_certificates(&settings)
@@ -75,8 +79,11 @@ impl ListenerUse {
 
     /// Returns whether a mechanism has a JAAS line that Kafka would read.
     pub(super) fn has_own_line(&self, layers: &Layers, mechanism: Mechanism) -> bool {
-        let name = format!("listener.name.{}.{}.{JAAS}", self.name, mechanism.name()).to_lowercase();
-        layers.text(&name).is_some_and(|line| !line.trim().is_empty())
+        let name =
+            format!("listener.name.{}.{}.{JAAS}", self.name, mechanism.name()).to_lowercase();
+        layers
+            .text(&name)
+            .is_some_and(|line| !line.trim().is_empty())
     }
 
     /// Returns the settings of a mechanism, with its module of the JAAS file unless a setting holds one, and
@@ -103,8 +110,13 @@ impl ListenerUse {
 
     /// Returns the settings by which this node logs in to others.
     pub(super) fn own_settings(&self, layers: &Layers) -> Result<SecuritySettings, SettingError> {
-        let name = self.mechanism_setting.map(|name| layers.text(name).unwrap_or("GSSAPI").trim());
-        match name.and_then(|name| name.parse().ok()).filter(|_| self.protocol.has_sasl()) {
+        let name = self
+            .mechanism_setting
+            .map(|name| layers.text(name).unwrap_or("GSSAPI").trim());
+        match name
+            .and_then(|name| name.parse().ok())
+            .filter(|_| self.protocol.has_sasl())
+        {
             Some(mechanism) => self.sasl_settings(layers, mechanism),
             None => Ok(self.settings(layers, name)),
         }
@@ -112,11 +124,16 @@ impl ListenerUse {
 
     /// Returns the layers with the present values of config providers. Waits for the disk.
     pub(super) fn with_current_secrets(&self, layers: &Layers) -> Result<Layers, SettingError> {
-        layers.with_current_secrets(&self.name).map_err(|error| SettingError::new(error.name, error.reason))
+        layers
+            .with_current_secrets(&self.name)
+            .map_err(|error| SettingError::new(error.name, error.reason))
     }
 
     pub(super) fn error(&self, error: SettingError) -> ListenerSecurityError {
-        ListenerSecurityError { listener: self.name.clone(), error }
+        ListenerSecurityError {
+            listener: self.name.clone(),
+            error,
+        }
     }
 }
 
@@ -146,30 +163,56 @@ impl ListenerSecurity {
         let outgoing = outgoing(listener, &own, &logins.mechanisms)?;
         let dialled = tls.as_ref().filter(|_| outgoing.tls.is_some());
         let own_refusal = dialled.and_then(|tls| tls.acceptor.check_accepts(&tls.settings).err());
-        Ok(Self { protocol, tls, logins, outgoing, own_principal, own_refusal })
+        Ok(Self {
+            protocol,
+            tls,
+            logins,
+            outgoing,
+            own_principal,
+            own_refusal,
+        })
     }
 
     /// Reads the revocation lists again, for both directions. Waits for the disk.
-    pub(super) fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
-        self.tls.as_ref().map_or(Ok(()), |tls| tls.acceptor.reload_revocations(settings))?;
-        self.outgoing.tls.as_ref().map_or(Ok(()), |connector| connector.reload_revocations(settings))
+    pub(super) fn reload_revocations(
+        &self,
+        settings: &SecuritySettings,
+    ) -> Result<(), SettingError> {
+        self.tls
+            .as_ref()
+            .map_or(Ok(()), |tls| tls.acceptor.reload_revocations(settings))?;
+        self.outgoing
+            .tls
+            .as_ref()
+            .map_or(Ok(()), |connector| connector.reload_revocations(settings))
     }
 
     /// Returns whether every client has to show a certificate or log in.
     pub(crate) fn authenticates(&self) -> bool {
-        let requires_certificate = |tls: &ListenerTls| tls.settings.get(CLIENT_AUTH) == Some("required");
+        let requires_certificate =
+            |tls: &ListenerTls| tls.settings.get(CLIENT_AUTH) == Some("required");
         self.protocol.has_sasl() || self.tls.as_ref().is_some_and(requires_certificate)
     }
 
     /// Checks at the start that nodes with this listener's stores could connect to each other. Their stores
     /// may differ, so only a certificate that lacks a use is sure to be refused.
-    pub(super) fn check_between_nodes(&self, name: &str, has_peers: bool) -> Result<(), SettingError> {
-        let (Some(tls), Some(error)) = (&self.tls, &self.own_refusal) else { return Ok(()) };
+    pub(super) fn check_between_nodes(
+        &self,
+        name: &str,
+        has_peers: bool,
+    ) -> Result<(), SettingError> {
+        let (Some(tls), Some(error)) = (&self.tls, &self.own_refusal) else {
+            return Ok(());
+        };
         match Chain::of_key_store(&tls.settings)?.map(|chain| chain.check_both_uses()) {
-            Some(Err(reason)) if has_peers && asks_for_certificates(&tls.settings) => Err(SettingError::new(
-                KEY_STORE,
-                format!("nodes show this certificate to each other as servers and as clients, but {reason}"),
-            )),
+            Some(Err(reason)) if has_peers && asks_for_certificates(&tls.settings) => {
+                Err(SettingError::new(
+                    KEY_STORE,
+                    format!(
+                        "nodes show this certificate to each other as servers and as clients, but {reason}"
+                    ),
+                ))
+            }
             _ => {
                 tracing::warn!("listener {name}: {error}");
                 Ok(())
@@ -180,7 +223,9 @@ impl ListenerSecurity {
     /// Checks that replacing `before` locks out neither clients nor other nodes.
     pub(super) fn check_replaces(&self, before: &Self, now_ms: i64) -> Result<(), SettingError> {
         let was_refused = before.own_refusal.is_some();
-        let (Some(tls), Some(before)) = (&self.tls, &before.tls) else { return Ok(()) };
+        let (Some(tls), Some(before)) = (&self.tls, &before.tls) else {
+            return Ok(());
+        };
         let (new, old) = (tls.acceptor.names(), before.acceptor.names());
         let refuse = |reason: String| Err(SettingError::new(KEY_STORE, reason));
         if new != old && new.expires_ms < now_ms {
@@ -216,7 +261,11 @@ impl ListenerTls {
         check_revocation_lists(&settings)?;
         let rules = PrincipalRules::parse(settings.get(RULES).unwrap_or("DEFAULT"));
         let rules = rules.map_err(|error| SettingError::new(RULES, error))?;
-        Ok(Self { acceptor: TlsAcceptor::new(&settings)?, rules, settings })
+        Ok(Self {
+            acceptor: TlsAcceptor::new(&settings)?,
+            rules,
+            settings,
+        })
     }
 
     /// Returns the principal for a certificate's distinguished name.
@@ -233,14 +282,17 @@ impl ListenerTls {
 }
 
 fn asks_for_certificates(settings: &SecuritySettings) -> bool {
-    settings.get(CLIENT_AUTH).is_some_and(|demand| demand != "none")
+    settings
+        .get(CLIENT_AUTH)
+        .is_some_and(|demand| demand != "none")
 }
 
 /// Java fetches revocation lists if a system property says so. Starting without any would let revoked clients in.
 fn check_revocation_lists(settings: &SecuritySettings) -> Result<(), SettingError> {
     if settings.is_true(CHECK_REVOCATION) && !Judge::new(settings)?.has_revocation_lists() {
-        let reason =
-            format!("KAFKA_OPTS sets {CHECK_REVOCATION}, and Klamm fetches no lists; name a file with them");
+        let reason = format!(
+            "KAFKA_OPTS sets {CHECK_REVOCATION}, and Klamm fetches no lists; name a file with them"
+        );
         return Err(SettingError::new("klamm.ssl.crl.location", reason));
     }
     Ok(())
@@ -264,7 +316,13 @@ fn outgoing(
         ));
     }
     klamm_login::link_security(own).map_err(|error| match error.name {
-        "sasl.mechanism" => SettingError { name: setting, ..error },
-        name => SettingError::new(name, format!("{} (for connections to other nodes)", error.reason)),
+        "sasl.mechanism" => SettingError {
+            name: setting,
+            ..error
+        },
+        name => SettingError::new(
+            name,
+            format!("{} (for connections to other nodes)", error.reason),
+        ),
     })
 }

@@ -50,14 +50,21 @@ impl Logins {
         before: Option<&Self>,
     ) -> Result<Self, SettingError> {
         let config = SecurityConfig::for_listener(layers, &listener.name);
-        let mut logins = Self { mechanisms: enabled(&config)?, ..Self::default() };
+        let mut logins = Self {
+            mechanisms: enabled(&config)?,
+            ..Self::default()
+        };
         for mechanism in logins.mechanisms.clone() {
             let settings = listener.sasl_settings(layers, mechanism)?;
             built_in_class(&settings, HANDLER)?;
             let limit_ms = settings.number("connections.max.reauth.ms", 0)?;
-            logins.session_ms_max.extend((limit_ms > 0).then_some((mechanism, limit_ms)));
+            logins
+                .session_ms_max
+                .extend((limit_ms > 0).then_some((mechanism, limit_ms)));
             match mechanism {
-                Mechanism::Plain => logins.passwords = login_module(&settings)?.options_under("user_"),
+                Mechanism::Plain => {
+                    logins.passwords = login_module(&settings)?.options_under("user_")
+                }
                 Mechanism::OauthBearer => {
                     logins.tokens = Some(token_policy(&config, &settings, before)?);
                     logins.groups_claim = settings.get(GROUPS_CLAIM).map(str::to_owned);
@@ -75,7 +82,9 @@ impl Logins {
     fn warn_of_surprises(&self, layers: &Layers, listener: &ListenerUse) {
         let name = &listener.name;
         if let Some(TokenPolicy::Unsecured(_)) = self.tokens {
-            tracing::warn!("listener {name} accepts unsecured bearer tokens, which anybody can make");
+            tracing::warn!(
+                "listener {name} accepts unsecured bearer tokens, which anybody can make"
+            );
         }
         let setting = format!("listener.name.{}.plain.{JAAS}", name.to_lowercase());
         let line = login_module(&listener.settings(layers, Some(Mechanism::Plain.name())));
@@ -105,7 +114,9 @@ impl Logins {
     /// Returns the server for one login.
     pub(crate) fn server(&self, mechanism: Mechanism, nonce: String) -> Server {
         match mechanism {
-            Mechanism::Gssapi => Server::Gssapi(self.kerberos.as_ref().map(|(service, _)| service.accept())),
+            Mechanism::Gssapi => {
+                Server::Gssapi(self.kerberos.as_ref().map(|(service, _)| service.accept()))
+            }
             _ => Server::new(mechanism, nonce),
         }
     }
@@ -113,7 +124,9 @@ impl Logins {
     /// Returns the principal of an authenticated user; `None` for a Kerberos principal that no rule maps.
     pub(super) fn principal(&self, mechanism: Mechanism, user: &str) -> Option<Principal> {
         match (mechanism, &self.kerberos) {
-            (Mechanism::Gssapi, Some((_, rules))) => rules.apply(user).map(|user| Principal::user(&user)),
+            (Mechanism::Gssapi, Some((_, rules))) => {
+                rules.apply(user).map(|user| Principal::user(&user))
+            }
             _ => Some(Principal::user(user)),
         }
     }
@@ -138,11 +151,17 @@ impl Logins {
         }
     }
 
-    pub(super) fn check_token(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
+    pub(super) fn check_token(
+        &self,
+        token: &str,
+        now_ms: i64,
+    ) -> Result<AcceptedToken, TokenRefusal> {
         let mut accepted = match &self.tokens {
             Some(TokenPolicy::Signed(policy, keys)) => keys.check(policy, token, now_ms),
             Some(TokenPolicy::Unsecured(policy)) => policy.check(token, now_ms),
-            None => Err(TokenRefusal::InvalidToken("no token is accepted here".to_owned())),
+            None => Err(TokenRefusal::InvalidToken(
+                "no token is accepted here".to_owned(),
+            )),
         }?;
         if let Some(claim) = &self.groups_claim {
             accepted.groups = groups(token, claim)?;
@@ -152,9 +171,16 @@ impl Logins {
 }
 
 fn enabled(config: &SecurityConfig) -> Result<Vec<Mechanism>, SettingError> {
-    let known: Vec<_> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
-    let unknown =
-        |name: &str| SettingError::new(ENABLED, format!("'{name}' is not one of {}", known.join(", ")));
+    let known: Vec<_> = Mechanism::ALL
+        .iter()
+        .map(|mechanism| mechanism.name())
+        .collect();
+    let unknown = |name: &str| {
+        SettingError::new(
+            ENABLED,
+            format!("'{name}' is not one of {}", known.join(", ")),
+        )
+    };
     if config.sasl_enabled_mechanisms.is_empty() {
         return Err(unknown(""));
     }
@@ -165,10 +191,16 @@ fn enabled(config: &SecurityConfig) -> Result<Vec<Mechanism>, SettingError> {
         .collect()
 }
 
-fn kerberos_service(settings: &SecuritySettings) -> Result<(Box<dyn Service>, KerberosRules), SettingError> {
+fn kerberos_service(
+    settings: &SecuritySettings,
+) -> Result<(Box<dyn Service>, KerberosRules), SettingError> {
     const RULES: &str = "sasl.kerberos.principal.to.local.rules";
     let service = kerberos::service(&login_module(settings)?)?;
-    let rules = if settings.get(RULES).is_some() { settings.list(RULES) } else { vec!["DEFAULT"] };
+    let rules = if settings.get(RULES).is_some() {
+        settings.list(RULES)
+    } else {
+        vec!["DEFAULT"]
+    };
     let rules = KerberosRules::parse(&rules, service.default_realm())
         .map_err(|error| SettingError::new(RULES, error))?;
     Ok((service, rules))
@@ -184,7 +216,10 @@ fn token_policy(
         None => SigningKeys::new(settings)?.map(Arc::new),
         Some(before) if before.tokens.is_some() => before.signing_keys().cloned(),
         Some(_) => {
-            return Err(SettingError::new(ENABLED, "add OAUTHBEARER in the node's file, and restart it"));
+            return Err(SettingError::new(
+                ENABLED,
+                "add OAUTHBEARER in the node's file, and restart it",
+            ));
         }
     };
     if keys.as_ref().map(|keys| &keys.provider) != signing_keys::provider(settings)?.as_ref() {
@@ -199,8 +234,10 @@ fn token_policy(
     // Neither a forgotten URL nor a removed plugin must turn into a listener that accepts everybody. Options
     // that Kafka's own module does not read were meant for a plugin.
     let module = login_module(settings)?;
-    let is_kafkas =
-        module.options.keys().all(|name| name.starts_with("unsecured") || name.starts_with("extension_"));
+    let is_kafkas = module
+        .options
+        .keys()
+        .all(|name| name.starts_with("unsecured") || name.starts_with("extension_"));
     let asks_for_unsecured = match built_in_class(settings, HANDLER)? {
         Some(class) => class == "OAuthBearerUnsecuredValidatorCallbackHandler",
         None => {
@@ -210,19 +247,32 @@ fn token_policy(
         }
     };
     if !asks_for_unsecured {
-        return Err(SettingError::new(JWKS_URL, "OAUTHBEARER needs it to check the signatures of tokens"));
+        return Err(SettingError::new(
+            JWKS_URL,
+            "OAUTHBEARER needs it to check the signatures of tokens",
+        ));
     }
     let policy = UnsecuredPolicy::from_options(&module.options_under("unsecuredValidator"));
-    policy.map(TokenPolicy::Unsecured).map_err(|error| SettingError::new(JAAS, error))
+    policy
+        .map(TokenPolicy::Unsecured)
+        .map_err(|error| SettingError::new(JAAS, error))
 }
 
-fn signed_policy(config: &SecurityConfig, settings: &SecuritySettings) -> Result<SignedPolicy, SettingError> {
+fn signed_policy(
+    config: &SecurityConfig,
+    settings: &SecuritySettings,
+) -> Result<SignedPolicy, SettingError> {
     // These texts are set only by the translation of Strimzi's options.
-    let translated = |name: &str| settings.get(&format!("sasl.oauthbearer.{name}")).map(str::to_owned);
+    let translated = |name: &str| {
+        settings
+            .get(&format!("sasl.oauthbearer.{name}"))
+            .map(str::to_owned)
+    };
     let issuer = translated("expected.issuer").or(config.sasl_oauthbearer_expected_issuer.clone());
     let audience = translated("expected.audience").map(|audience| vec![audience]);
     let policy = SignedPolicy {
-        sub_claim: translated("sub.claim.name").unwrap_or(config.sasl_oauthbearer_sub_claim_name.clone()),
+        sub_claim: translated("sub.claim.name")
+            .unwrap_or(config.sasl_oauthbearer_sub_claim_name.clone()),
         scope_claim: config.sasl_oauthbearer_scope_claim_name.clone(),
         clock_skew_seconds: config.sasl_oauthbearer_clock_skew_seconds.max(0) as u32,
         issuer: issuer.filter(|issuer| !issuer.is_empty()),
@@ -231,7 +281,10 @@ fn signed_policy(config: &SecurityConfig, settings: &SecuritySettings) -> Result
     };
     let require = |is_set: bool, name, waiver| match is_set || settings.is_true(waiver) {
         true => Ok(()),
-        false => Err(SettingError::new(name, "set it, so that tokens made for other services are refused")),
+        false => Err(SettingError::new(
+            name,
+            "set it, so that tokens made for other services are refused",
+        )),
     };
     require(
         policy.issuer.is_some(),

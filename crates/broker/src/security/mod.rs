@@ -80,13 +80,25 @@ impl SecuritySetup {
         let authorizer = authorizer(layers, &config)?;
         let transport = Transport::new(layers, node)?;
         transport.fetch_signing_keys().await?;
-        Ok(Self { config, authorizer, transport })
+        Ok(Self {
+            config,
+            authorizer,
+            transport,
+        })
     }
 }
 
 impl Security {
-    pub(crate) fn new(node: Arc<Node>, setup: SecuritySetup, stored_credentials: StoredCredentials) -> Self {
-        let SecuritySetup { config, authorizer, transport } = setup;
+    pub(crate) fn new(
+        node: Arc<Node>,
+        setup: SecuritySetup,
+        stored_credentials: StoredCredentials,
+    ) -> Self {
+        let SecuritySetup {
+            config,
+            authorizer,
+            transport,
+        } = setup;
         Self {
             audit: AuditLog::new(node.environment().clock.clone()),
             node,
@@ -128,7 +140,8 @@ impl Security {
     /// Whether this principal is who this node itself is on a listener. All nodes of a cluster belong to
     /// it, also before the first ACL exists.
     pub(crate) fn is_own_identity(&self, listener: &str, principal: &Principal) -> bool {
-        self.listener(listener).is_some_and(|security| security.own_principal.as_ref() == Some(principal))
+        self.listener(listener)
+            .is_some_and(|security| security.own_principal.as_ref() == Some(principal))
     }
 
     /// Makes authorizer and quotas follow the metadata.
@@ -137,10 +150,16 @@ impl Security {
         if let Some(authorizer) = &self.authorizer
             && before.acls != image.acls
         {
-            let next = authorizer.load().with_entries(image.acls.iter().filter_map(|(id, record)| {
-                let acl = Acl::from_record(record);
-                acl.inspect_err(|error| tracing::error!("ACL {id} is not in force: {error}")).ok()
-            }));
+            let next =
+                authorizer
+                    .load()
+                    .with_entries(image.acls.iter().filter_map(|(id, record)| {
+                        let acl = Acl::from_record(record);
+                        acl.inspect_err(|error| {
+                            tracing::error!("ACL {id} is not in force: {error}")
+                        })
+                        .ok()
+                    }));
             authorizer.store(Arc::new(next));
         }
         if before.client_quotas != image.client_quotas {
@@ -149,11 +168,19 @@ impl Security {
     }
 }
 
-fn authorizer(layers: &Layers, config: &SecurityConfig) -> Result<Option<Authorizer>, SecurityError> {
+fn authorizer(
+    layers: &Layers,
+    config: &SecurityConfig,
+) -> Result<Option<Authorizer>, SecurityError> {
     if config.authorizer_class_name.is_empty() {
         return Ok(None);
     }
-    let allows = layers.text("allow.everyone.if.no.acl.found").unwrap_or_default();
+    let allows = layers
+        .text("allow.everyone.if.no.acl.found")
+        .unwrap_or_default();
     let super_users = layers.text("super.users").unwrap_or_default();
-    Ok(Some(Authorizer::new(super_users, allows.trim().eq_ignore_ascii_case("true"))?))
+    Ok(Some(Authorizer::new(
+        super_users,
+        allows.trim().eq_ignore_ascii_case("true"),
+    )?))
 }

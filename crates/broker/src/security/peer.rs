@@ -48,9 +48,9 @@ pub(crate) struct Software {
 impl Peer {
     /// Whether the client is librdkafka or one of its bindings.
     pub(crate) fn is_librdkafka(&self) -> bool {
-        self.software
-            .get()
-            .is_some_and(|it| it.name.contains("rdkafka") || it.name.starts_with("confluent-kafka-"))
+        self.software.get().is_some_and(|it| {
+            it.name.contains("rdkafka") || it.name.starts_with("confluent-kafka-")
+        })
     }
 
     /// Whether the client is franz-go, which asks for metadata at most once in five seconds.

@@ -24,8 +24,13 @@ pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
 
 /// Returns the settings that say where and how keys are fetched; `None` if they name no URL.
-pub(super) fn provider(settings: &SecuritySettings) -> Result<Option<SecuritySettings>, SettingError> {
-    let mut provider: SecuritySettings = login_module(settings)?.options_under("ssl.").into_iter().collect();
+pub(super) fn provider(
+    settings: &SecuritySettings,
+) -> Result<Option<SecuritySettings>, SettingError> {
+    let mut provider: SecuritySettings = login_module(settings)?
+        .options_under("ssl.")
+        .into_iter()
+        .collect();
     for name in [JWKS_URL, REFRESH, strimzi::KEYS_EXPIRY] {
         provider.set(name, settings.get(name).unwrap_or_default());
     }
@@ -49,10 +54,19 @@ pub(super) struct SigningKeys {
 impl SigningKeys {
     /// Returns an empty set; `None` if the settings name no URL.
     pub(super) fn new(settings: &SecuritySettings) -> Result<Option<Self>, SettingError> {
-        let Some(endpoint) = Endpoint::new(settings, JWKS_URL)? else { return Ok(None) };
-        let duration =
-            |name, default| settings.number(name, default).map(|ms: u64| Duration::from_millis(ms.max(1)));
-        let refresh_ms = if endpoint.is_file() { STORE_CHECK_MS } else { 3_600_000 };
+        let Some(endpoint) = Endpoint::new(settings, JWKS_URL)? else {
+            return Ok(None);
+        };
+        let duration = |name, default| {
+            settings
+                .number(name, default)
+                .map(|ms: u64| Duration::from_millis(ms.max(1)))
+        };
+        let refresh_ms = if endpoint.is_file() {
+            STORE_CHECK_MS
+        } else {
+            3_600_000
+        };
         Ok(Some(Self {
             provider: provider(settings)?.unwrap_or_default(),
             expiry: duration(strimzi::KEYS_EXPIRY, u64::MAX)?,
@@ -62,7 +76,10 @@ impl SigningKeys {
             outdated: Notify::new(),
             refresh: duration(REFRESH, refresh_ms)?,
             backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
-            patience: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
+            patience: duration(
+                "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
+                10_000,
+            )?,
         }))
     }
 
@@ -104,7 +121,9 @@ impl SigningKeys {
                 format!("{}, so no token is accepted", JwksError::Empty),
             ));
         }
-        self.keys.store(Arc::new(keys.map_err(|error| SettingError::new(JWKS_URL, error))?));
+        self.keys.store(Arc::new(
+            keys.map_err(|error| SettingError::new(JWKS_URL, error))?,
+        ));
         *self.fetched_at.lock() = Instant::now();
         Ok(())
     }
@@ -132,10 +151,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn keys_expire_where_strimzi_would_let_them() {
-        let settings = SecuritySettings::from_iter([(JWKS_URL, "file:keys"), (strimzi::KEYS_EXPIRY, "1000")]);
+        let settings =
+            SecuritySettings::from_iter([(JWKS_URL, "file:keys"), (strimzi::KEYS_EXPIRY, "1000")]);
         let keys = SigningKeys::new(&settings).unwrap().unwrap();
-        let has_expired =
-            || keys.check(&SignedPolicy::default(), "", 0).unwrap_err().to_string().contains("older");
+        let has_expired = || {
+            keys.check(&SignedPolicy::default(), "", 0)
+                .unwrap_err()
+                .to_string()
+                .contains("older")
+        };
         assert!(!has_expired());
         tokio::time::advance(Duration::from_secs(2)).await;
         assert!(has_expired());

@@ -27,8 +27,15 @@ impl StoredCredentials {
         batches: &[LogBatch],
         bootstrap: &[MetadataRecord<'static>],
     ) -> Self {
-        let credentials = image.scram.iter().map(|(key, record)| (key.clone(), record.clone())).collect();
-        let mut stored = Self { credentials, last: position(image) };
+        let credentials = image
+            .scram
+            .iter()
+            .map(|(key, record)| (key.clone(), record.clone()))
+            .collect();
+        let mut stored = Self {
+            credentials,
+            last: position(image),
+        };
         if is_empty(image) {
             bootstrap.iter().for_each(|record| stored.replay(record));
         }
@@ -42,7 +49,11 @@ impl StoredCredentials {
     }
 
     /// Returns a credential: from the published image as soon as that is no older than the disk was.
-    pub(super) fn find<'c>(&'c self, image: &'c MetadataImage, key: &ScramKey) -> Option<&'c Credential> {
+    pub(super) fn find<'c>(
+        &'c self,
+        image: &'c MetadataImage,
+        key: &ScramKey,
+    ) -> Option<&'c Credential> {
         if is_empty(image) || position(image) < self.last {
             self.credentials.get(key)
         } else {
@@ -51,13 +62,18 @@ impl StoredCredentials {
     }
 
     fn replay(&mut self, record: &MetadataRecord<'static>) {
-        let key = |mechanism, user: &str| ScramKey { mechanism, user: user.into() };
+        let key = |mechanism, user: &str| ScramKey {
+            mechanism,
+            user: user.into(),
+        };
         match record {
             MetadataRecord::UserScramCredential(set) => {
-                self.credentials.insert(key(set.mechanism, &set.name), Arc::new(set.clone()));
+                self.credentials
+                    .insert(key(set.mechanism, &set.name), Arc::new(set.clone()));
             }
             MetadataRecord::RemoveUserScramCredential(removed) => {
-                self.credentials.remove(&key(removed.mechanism, &removed.name));
+                self.credentials
+                    .remove(&key(removed.mechanism, &removed.name));
             }
             _ => {}
         }

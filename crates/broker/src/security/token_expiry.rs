@@ -11,7 +11,10 @@ use crate::environment::Place;
 impl Security {
     /// Returns the key that signs delegation tokens; `None` if they are disabled.
     pub(crate) fn token_secret(&self) -> Option<&str> {
-        self.config.delegation_token_secret_key.as_deref().filter(|secret| !secret.is_empty())
+        self.config
+            .delegation_token_secret_key
+            .as_deref()
+            .filter(|secret| !secret.is_empty())
     }
 }
 
@@ -22,7 +25,9 @@ pub(crate) fn start(security: &Arc<Security>, controller: ControllerHandle) {
         security
             .node()
             .environment()
-            .spawn(Place::Control, move || sweep_until_stopped(sweeping, controller));
+            .spawn(Place::Control, move || {
+                sweep_until_stopped(sweeping, controller)
+            });
     }
 }
 
@@ -30,7 +35,10 @@ async fn sweep_until_stopped(security: Arc<Security>, controller: ControllerHand
     let interval_ms = security.config.delegation_token_expiry_check_interval_ms;
     let interval = Duration::from_millis(interval_ms.max(1) as u64);
     let mut stopping = security.node().stopping();
-    while tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping)).await.is_err() {
+    while tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping))
+        .await
+        .is_err()
+    {
         let now_ms = security.node().environment().clock.now_ms();
         let sweep = || controller.decide(move |it, _| it.remove_expired_delegation_tokens(now_ms));
         while let Ok(count @ 1..) = sweep().await {

@@ -62,13 +62,19 @@ impl Transport {
         let mut listeners = BTreeMap::new();
         let has_peers = !node.roles.controller || node.voters.len() != 1;
         for listener in uses(node) {
-            listeners.insert(listener.name.clone(), Arc::new(Reloadable::new(layers, listener, has_peers)?));
+            listeners.insert(
+                listener.name.clone(),
+                Arc::new(Reloadable::new(layers, listener, has_peers)?),
+            );
         }
         let dialer = |setting| {
-            let is_dialled =
-                |listener: &ListenerUse| listener.dials && listener.mechanism_setting == Some(setting);
+            let is_dialled = |listener: &ListenerUse| {
+                listener.dials && listener.mechanism_setting == Some(setting)
+            };
             let dialled = listeners.values().find(|found| is_dialled(&found.listener));
-            Arc::new(Dialer::new(dialled.map(|listener| listener.clone() as Arc<dyn Outgoing>)))
+            Arc::new(Dialer::new(
+                dialled.map(|listener| listener.clone() as Arc<dyn Outgoing>),
+            ))
         };
         let (to_brokers, to_controllers) = (dialer(BROKER_MECHANISM), dialer(CONTROLLER_MECHANISM));
         Ok(Self {
@@ -81,29 +87,44 @@ impl Transport {
     }
 
     pub(super) fn listener(&self, name: &str) -> Option<Arc<ListenerSecurity>> {
-        self.listeners.get(name).map(|listener| listener.current.load_full())
+        self.listeners
+            .get(name)
+            .map(|listener| listener.current.load_full())
     }
 
     /// Returns the settings by which this node connects to a listener of others. Waits for the disk.
-    pub(crate) fn own_settings(&self, name: &str, layers: &Layers) -> Result<SecuritySettings, String> {
-        let listener =
-            &self.listeners.get(name).ok_or_else(|| format!("there is no listener {name}"))?.listener;
-        let settings =
-            listener.with_current_secrets(layers).and_then(|layers| listener.own_settings(&layers));
+    pub(crate) fn own_settings(
+        &self,
+        name: &str,
+        layers: &Layers,
+    ) -> Result<SecuritySettings, String> {
+        let listener = &self
+            .listeners
+            .get(name)
+            .ok_or_else(|| format!("there is no listener {name}"))?
+            .listener;
+        let settings = listener
+            .with_current_secrets(layers)
+            .and_then(|layers| listener.own_settings(&layers));
         settings.map_err(|error| listener.error(error).to_string())
     }
 
     /// Returns the TLS listeners, each with the certificate that it shows.
     pub(crate) fn certificates(&self) -> Vec<(String, CertificateNames)> {
-        let names = |it: &Reloadable| Some(it.current.load().tls.as_ref()?.acceptor.names().clone());
-        self.secured().filter_map(|it| Some((it.listener.name.clone(), names(it)?))).collect()
+        let names =
+            |it: &Reloadable| Some(it.current.load().tls.as_ref()?.acceptor.names().clone());
+        self.secured()
+            .filter_map(|it| Some((it.listener.name.clone(), names(it)?)))
+            .collect()
     }
 
     /// Fetches the keys of identity providers for the first time.
     pub(crate) async fn fetch_signing_keys(&self) -> Result<(), ListenerSecurityError> {
         for secured in self.secured() {
             if let Some(keys) = secured.current.load_full().logins.signing_keys() {
-                keys.fetch().await.map_err(|error| secured.listener.error(error))?;
+                keys.fetch()
+                    .await
+                    .map_err(|error| secured.listener.error(error))?;
             }
         }
         Ok(())
@@ -120,7 +141,9 @@ impl Transport {
         for secured in self.secured() {
             let own = format!("listener.name.{}.", secured.listener.name.to_lowercase());
             if names.iter().any(|name| {
-                [&own, "sasl.", "principal.", "klamm.ssl."].iter().any(|prefix| name.starts_with(*prefix))
+                [&own, "sasl.", "principal.", "klamm.ssl."]
+                    .iter()
+                    .any(|prefix| name.starts_with(*prefix))
             }) {
                 let checked = secured
                     .listener
@@ -144,7 +167,9 @@ impl Transport {
     }
 
     fn secured(&self) -> impl Iterator<Item = &Arc<Reloadable>> {
-        self.listeners.values().filter(|found| found.listener.protocol != SecurityProtocol::Plaintext)
+        self.listeners
+            .values()
+            .filter(|found| found.listener.protocol != SecurityProtocol::Plaintext)
     }
 }
 
@@ -159,7 +184,10 @@ pub(crate) fn watch(security: &Arc<Security>) {
             .as_ref()
             .is_some_and(|tls| tls.acceptor.names().expires_ms < environment.clock.now_ms())
         {
-            tracing::warn!("the certificate of listener {} has expired; replace it", secured.listener.name);
+            tracing::warn!(
+                "the certificate of listener {} has expired; replace it",
+                secured.listener.name
+            );
         }
         if let Some(keys) = current.logins.signing_keys().cloned() {
             environment.spawn(Place::Control, move || keys.keep_current());
@@ -176,14 +204,21 @@ async fn keep_current(security: Arc<Security>) {
     while !node.is_stopping() {
         let had_metadata = node.image().features.metadata_version_if_set().is_some();
         let changed = transport.settings_changed.notified();
-        let is_calm = tokio::time::timeout(Duration::from_millis(STORE_CHECK_MS), changed).await.is_err();
+        let is_calm = tokio::time::timeout(Duration::from_millis(STORE_CHECK_MS), changed)
+            .await
+            .is_err();
         let is_asked = transport.is_reload_asked.swap(false, Ordering::SeqCst);
         for secured in transport.secured() {
             let (secured, layers) = (secured.clone(), node.layers().clone());
             let now_ms = node.environment().clock.now_ms();
-            let reloaded =
-                node.environment().blocking(move || secured.reload(&layers, now_ms, is_asked)).await;
-            reloaded.into_iter().flatten().for_each(|event| node.tell(event));
+            let reloaded = node
+                .environment()
+                .blocking(move || secured.reload(&layers, now_ms, is_asked))
+                .await;
+            reloaded
+                .into_iter()
+                .flatten()
+                .for_each(|event| node.tell(event));
         }
         // Users may stand in the metadata, so they are counted once the node has had time to read it.
         if had_metadata && is_calm && !std::mem::replace(&mut has_counted_users, true) {
@@ -194,7 +229,12 @@ async fn keep_current(security: Arc<Security>) {
 
 fn warn_of_listeners_without_users(security: &Security) {
     let image = security.node().image();
-    let has_credentials = |hash: Hash| image.scram.iter().any(|(key, _)| key.mechanism == hash.code());
+    let has_credentials = |hash: Hash| {
+        image
+            .scram
+            .iter()
+            .any(|(key, _)| key.mechanism == hash.code())
+    };
     for secured in security.transport.secured() {
         let logins = &secured.current.load().logins;
         if !logins.mechanisms.is_empty() && !logins.has_users(has_credentials) {
@@ -208,47 +248,71 @@ fn warn_of_listeners_without_users(security: &Security) {
 }
 
 impl Reloadable {
-    fn new(layers: &Layers, listener: ListenerUse, has_peers: bool) -> Result<Self, ListenerSecurityError> {
-        let loaded = Mutex::new(Loaded { inputs: Inputs::read(layers, &listener), failure: None });
-        let security =
-            ListenerSecurity::new(layers, &listener, None).map_err(|error| listener.error(error))?;
-        security.check_between_nodes(&listener.name, has_peers).map_err(|error| listener.error(error))?;
-        Ok(Self { listener, current: ArcSwap::from_pointee(security), loaded })
+    fn new(
+        layers: &Layers,
+        listener: ListenerUse,
+        has_peers: bool,
+    ) -> Result<Self, ListenerSecurityError> {
+        let loaded = Mutex::new(Loaded {
+            inputs: Inputs::read(layers, &listener),
+            failure: None,
+        });
+        let security = ListenerSecurity::new(layers, &listener, None)
+            .map_err(|error| listener.error(error))?;
+        security
+            .check_between_nodes(&listener.name, has_peers)
+            .map_err(|error| listener.error(error))?;
+        Ok(Self {
+            listener,
+            current: ArcSwap::from_pointee(security),
+            loaded,
+        })
     }
 
     /// Returns the event, if there is anything to tell.
     fn reload(&self, layers: &Layers, now_ms: i64, is_asked: bool) -> Option<Event> {
         let (mut loaded, name, mut reason) = (self.loaded.lock(), &self.listener.name, None);
-        let reloaded = self.listener.with_current_secrets(layers).and_then(|layers| {
-            let inputs = Inputs::read(&layers, &self.listener);
-            if is_asked || inputs != loaded.inputs {
-                let next = self.successor(&layers, now_ms).or_else(|error| {
-                    // Revocations hold whatever else is refused, even that of the node's own certificate.
-                    self.current
-                        .load()
-                        .reload_revocations(&self.listener.settings(&layers, None))
-                        .and(Err(error))
-                });
-                self.current.store(Arc::new(next?));
-                reason = Some(match (inputs.0 == loaded.inputs.0, inputs.1 == loaded.inputs.1) {
-                    (false, _) => "its settings have changed",
-                    (true, false) => "its files have changed",
-                    (true, true) => "that was asked for",
-                });
-                loaded.inputs = inputs;
-            }
-            Ok(())
-        });
+        let reloaded = self
+            .listener
+            .with_current_secrets(layers)
+            .and_then(|layers| {
+                let inputs = Inputs::read(&layers, &self.listener);
+                if is_asked || inputs != loaded.inputs {
+                    let next = self.successor(&layers, now_ms).or_else(|error| {
+                        // Revocations hold whatever else is refused, even that of the node's own certificate.
+                        self.current
+                            .load()
+                            .reload_revocations(&self.listener.settings(&layers, None))
+                            .and(Err(error))
+                    });
+                    self.current.store(Arc::new(next?));
+                    reason = Some(
+                        match (inputs.0 == loaded.inputs.0, inputs.1 == loaded.inputs.1) {
+                            (false, _) => "its settings have changed",
+                            (true, false) => "its files have changed",
+                            (true, true) => "that was asked for",
+                        },
+                    );
+                    loaded.inputs = inputs;
+                }
+                Ok(())
+            });
         let before = std::mem::replace(&mut loaded.failure, reloaded.err());
-        if let Some(error) = loaded.failure.clone().filter(|error| is_asked || before.as_ref() != Some(error))
+        if let Some(error) = loaded
+            .failure
+            .clone()
+            .filter(|error| is_asked || before.as_ref() != Some(error))
         {
             let error = self.listener.error(error);
-            let text =
-                format!("{error}; keeping the certificates and credentials from before, and trying again");
+            let text = format!(
+                "{error}; keeping the certificates and credentials from before, and trying again"
+            );
             return Some(Event::new(EventKind::Reload, name, &text).warning_if(true));
         }
-        let text =
-            format!("listener {name} has reloaded its certificates and credentials, because {}", reason?);
+        let text = format!(
+            "listener {name} has reloaded its certificates and credentials, because {}",
+            reason?
+        );
         Some(Event::new(EventKind::Reload, name, &text))
     }
 
@@ -269,27 +333,58 @@ impl Inputs {
     fn read(layers: &Layers, listener: &ListenerUse) -> Self {
         let common = listener.settings(layers, None);
         let digest = StoreDigest::read(&common);
-        let mechanisms = Mechanism::ALL.iter().filter(|_| listener.protocol.has_sasl());
+        let mechanisms = Mechanism::ALL
+            .iter()
+            .filter(|_| listener.protocol.has_sasl());
         let of_mechanisms = mechanisms.map(|mechanism| listener.sasl_settings(layers, *mechanism));
-        Self(of_mechanisms.chain([Ok(common), listener.own_settings(layers)]).collect(), digest)
+        Self(
+            of_mechanisms
+                .chain([Ok(common), listener.own_settings(layers)])
+                .collect(),
+            digest,
+        )
     }
 }
 
 /// Returns the listeners that a node listens or dials on.
 fn uses(node: &NodeConfig) -> Vec<ListenerUse> {
-    let first = node.controller_listener_names.first().map(|name| name.to_uppercase()).unwrap_or_default();
+    let first = node
+        .controller_listener_names
+        .first()
+        .map(|name| name.to_uppercase())
+        .unwrap_or_default();
     let of_brokers = node.broker_listeners.iter().map(|listener| {
-        let (name, dials) = (listener.name.clone(), listener.name == node.inter_broker_listener);
+        let (name, dials) = (
+            listener.name.clone(),
+            listener.name == node.inter_broker_listener,
+        );
         let mechanism_setting = dials.then_some(BROKER_MECHANISM);
-        ListenerUse { name, protocol: listener.protocol, listens: true, dials, mechanism_setting }
+        ListenerUse {
+            name,
+            protocol: listener.protocol,
+            listens: true,
+            dials,
+            mechanism_setting,
+        }
     });
     let controllers = |name: &str, protocol, listens| {
         let mechanism_setting = Some(CONTROLLER_MECHANISM);
-        ListenerUse { name: name.to_owned(), protocol, listens, dials: name == first, mechanism_setting }
+        ListenerUse {
+            name: name.to_owned(),
+            protocol,
+            listens,
+            dials: name == first,
+            mechanism_setting,
+        }
     };
-    let of_controllers =
-        node.controller_listeners.iter().map(|listener| controllers(&listener.name, listener.protocol, true));
-    let only_dials = node.controller_listeners.iter().all(|listener| listener.name != first);
+    let of_controllers = node
+        .controller_listeners
+        .iter()
+        .map(|listener| controllers(&listener.name, listener.protocol, true));
+    let only_dials = node
+        .controller_listeners
+        .iter()
+        .all(|listener| listener.name != first);
     of_brokers
         .chain(of_controllers)
         .chain(only_dials.then(|| controllers(&first, node.controller_protocol, false)))
@@ -301,15 +396,24 @@ mod tests {
     use super::*;
 
     fn chain(name: &str) -> String {
-        let path = format!("{}/../net/tests/tls/java/chains/{name}.pem", env!("CARGO_MANIFEST_DIR"));
+        let path = format!(
+            "{}/../net/tests/tls/java/chains/{name}.pem",
+            env!("CARGO_MANIFEST_DIR")
+        );
         std::fs::read_to_string(path).unwrap()
     }
 
     #[test]
     fn a_revocation_holds_although_it_makes_the_listener_refuse_its_own_certificate() {
-        let (own, list) = (tempfile::NamedTempFile::new().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let (own, list) = (
+            tempfile::NamedTempFile::new().unwrap(),
+            tempfile::NamedTempFile::new().unwrap(),
+        );
         let revoke = |name: &str| {
-            let path = format!("{}/../net/tests/tls/java/lists/{name}.pem", env!("CARGO_MANIFEST_DIR"));
+            let path = format!(
+                "{}/../net/tests/tls/java/lists/{name}.pem",
+                env!("CARGO_MANIFEST_DIR")
+            );
             std::fs::copy(path, &list).unwrap();
         };
         let ordinary = chain("ordinary");
@@ -323,14 +427,36 @@ mod tests {
         ];
         let client = SecuritySettings::from_iter(values.clone());
         values.push(("klamm.ssl.crl.location", list.path().to_str().unwrap()));
-        let layers =
-            Layers::new(values.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
-                .unwrap();
-        let (name, protocol, mechanism_setting) =
-            ("A".to_owned(), SecurityProtocol::Ssl, Some(BROKER_MECHANISM));
-        let listener = ListenerUse { name, protocol, listens: true, dials: true, mechanism_setting };
+        let layers = Layers::new(
+            values
+                .into_iter()
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect(),
+        )
+        .unwrap();
+        let (name, protocol, mechanism_setting) = (
+            "A".to_owned(),
+            SecurityProtocol::Ssl,
+            Some(BROKER_MECHANISM),
+        );
+        let listener = ListenerUse {
+            name,
+            protocol,
+            listens: true,
+            dials: true,
+            mechanism_setting,
+        };
         let listener = Reloadable::new(&layers, listener, true).unwrap();
-        let connect = || listener.current.load().tls.as_ref().unwrap().acceptor.check_accepts(&client);
+        let connect = || {
+            listener
+                .current
+                .load()
+                .tls
+                .as_ref()
+                .unwrap()
+                .acceptor
+                .check_accepts(&client)
+        };
         connect().unwrap();
         revoke("ordinary");
         listener.reload(&layers, 0, false);
@@ -340,19 +466,43 @@ mod tests {
     #[test]
     fn a_certificate_from_the_future_is_taken_up_once_it_is_valid() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let values =
-            [("ssl.keystore.location", file.path().to_str().unwrap()), ("ssl.allow.dn.changes", "true")];
-        let layers =
-            Layers::new(values.map(|(name, value)| (name.to_owned(), value.to_owned())).into()).unwrap();
+        let values = [
+            ("ssl.keystore.location", file.path().to_str().unwrap()),
+            ("ssl.allow.dn.changes", "true"),
+        ];
+        let layers = Layers::new(
+            values
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+        )
+        .unwrap();
         let (name, protocol) = ("A".to_owned(), SecurityProtocol::Ssl);
-        let listener = ListenerUse { name, protocol, listens: true, dials: false, mechanism_setting: None };
+        let listener = ListenerUse {
+            name,
+            protocol,
+            listens: true,
+            dials: false,
+            mechanism_setting: None,
+        };
         std::fs::write(&file, chain("ordinary")).unwrap();
         let listener = Reloadable::new(&layers, listener, false).unwrap();
         std::fs::write(&file, chain("not-yet")).unwrap();
         let served_in = |year: i64| {
             listener.reload(&layers, (year - 1970) * 31_557_600_000, false);
-            listener.current.load().tls.as_ref().unwrap().acceptor.names().subject.clone()
+            listener
+                .current
+                .load()
+                .tls
+                .as_ref()
+                .unwrap()
+                .acceptor
+                .names()
+                .subject
+                .clone()
         };
-        assert_eq!([served_in(2109), served_in(2111)], ["CN=ordinary", "CN=not-yet"]);
+        assert_eq!(
+            [served_in(2109), served_in(2111)],
+            ["CN=ordinary", "CN=not-yet"]
+        );
     }
 }

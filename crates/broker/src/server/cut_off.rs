@@ -66,7 +66,10 @@ async fn isolated(broker: &Broker) {
         broker.condition().isolation.notified().await;
         let limit = Duration::from_millis(broker.config().klamm_cut_off_timeout_ms as u64) / 3;
         let image = broker.image().clone();
-        let others = image.cluster.brokers().filter(|other| other.id != broker.node_id());
+        let others = image
+            .cluster
+            .brokers()
+            .filter(|other| other.id != broker.node_id());
         let others = others.filter_map(|other| broker.peer_address(other.id));
         let witnesses = join_all(others.map(|(host, port)| async move {
             match reach(broker.environment(), &host, port, limit).await {
@@ -75,10 +78,16 @@ async fn isolated(broker: &Broker) {
                 Reach::Silent => Witness::Silent,
             }
         }));
-        let ((witnesses, reaches_controller), ()) =
-            join(join(witnesses, reaches_controller(broker, limit)), sleep(limit)).await;
+        let ((witnesses, reaches_controller), ()) = join(
+            join(witnesses, reaches_controller(broker, limit)),
+            sleep(limit),
+        )
+        .await;
         let leads_quorum = broker.controller().leader_id() == broker.node_id();
-        if is_cut_off(&witnesses) && !reaches_controller && !leads_quorum && broker.condition().is_isolated()
+        if is_cut_off(&witnesses)
+            && !reaches_controller
+            && !leads_quorum
+            && broker.condition().is_isolated()
         {
             return;
         }
@@ -87,14 +96,19 @@ async fn isolated(broker: &Broker) {
 
 async fn reaches_controller(broker: &Broker, limit: Duration) -> bool {
     let active = broker.controller().active_controller().borrow().clone();
-    let Some(active) = active.filter(|active| !active.is_here) else { return false };
+    let Some(active) = active.filter(|active| !active.is_here) else {
+        return false;
+    };
     reach(broker.environment(), &active.host, active.port, limit).await == Reach::Accepts
 }
 
 async fn ask_again_and_again(broker: &Broker) -> Infallible {
     loop {
         let image = broker.image().clone();
-        let others = image.cluster.brokers().filter(|other| other.id != broker.node_id() && !other.fenced);
+        let others = image
+            .cluster
+            .brokers()
+            .filter(|other| other.id != broker.node_id() && !other.fenced);
         let witnesses = join_all(others.map(|other| ask(broker, other.id))).await;
         set(broker, is_cut_off(&witnesses));
         sleep(Duration::from_millis(heartbeat_interval_ms(broker))).await;
@@ -102,13 +116,25 @@ async fn ask_again_and_again(broker: &Broker) -> Infallible {
 }
 
 async fn ask(broker: &Broker, other_id: i32) -> Witness {
-    let Some((host, port)) = broker.peer_address(other_id) else { return Witness::Gone };
+    let Some((host, port)) = broker.peer_address(other_id) else {
+        return Witness::Gone;
+    };
     let request = DescribeClusterRequest::default();
-    match broker.replicas().peers().call(&host, port, &request, session(broker) / 3).await {
+    match broker
+        .replicas()
+        .peers()
+        .call(&host, port, &request, session(broker) / 3)
+        .await
+    {
         Ok(answer) if answer.error_code.is_error() || answer.cluster_id != broker.cluster_id() => {
             Witness::Silent
         }
-        Ok(answer) if answer.brokers.iter().any(|alive| alive.broker_id == broker.node_id()) => {
+        Ok(answer)
+            if answer
+                .brokers
+                .iter()
+                .any(|alive| alive.broker_id == broker.node_id()) =>
+        {
             Witness::Confirms
         }
         Ok(_) => Witness::Denies,
@@ -146,9 +172,18 @@ mod tests {
 
     #[test]
     fn a_broker_serves_while_it_is_with_the_majority_and_nobody_has_it_as_fenced() {
-        let serving: [&[Witness]; 4] = [&[], &[Gone, Gone], &[Confirms, Confirms], &[Confirms, Silent]];
-        let cut_off: [&[Witness]; 4] =
-            [&[Silent], &[Gone, Silent], &[Confirms, Silent, Silent], &[Confirms, Confirms, Denies]];
+        let serving: [&[Witness]; 4] = [
+            &[],
+            &[Gone, Gone],
+            &[Confirms, Confirms],
+            &[Confirms, Silent],
+        ];
+        let cut_off: [&[Witness]; 4] = [
+            &[Silent],
+            &[Gone, Silent],
+            &[Confirms, Silent, Silent],
+            &[Confirms, Confirms, Denies],
+        ];
         assert_eq!(serving.map(is_cut_off), [false; 4]);
         assert_eq!(cut_off.map(is_cut_off), [true; 4]);
     }

@@ -80,7 +80,11 @@ impl FromStr for InitialController {
         let (node_id, rest) = text.split_once('@').ok_or_else(refused)?;
         let (address, directory_id) = rest.rsplit_once(':').ok_or_else(refused)?;
         Ok(Self {
-            node_id: node_id.parse().ok().filter(|id| *id >= 0).ok_or_else(refused)?,
+            node_id: node_id
+                .parse()
+                .ok()
+                .filter(|id| *id >= 0)
+                .ok_or_else(refused)?,
             address: address.parse().map_err(|_| refused())?,
             directory_id: directory_id.parse().map_err(|_| refused())?,
         })
@@ -221,21 +225,33 @@ pub fn format_with_users(
         return Err(FormatError::ScramVersion);
     }
     let mut records = feature_records(version, options)?;
-    records.extend(users.iter().map(|user| MetadataRecord::UserScramCredential(user.to_record())));
+    records.extend(
+        users
+            .iter()
+            .map(|user| MetadataRecord::UserScramCredential(user.to_record())),
+    );
     let voters = initial_voters(environment, node, &options.controllers)?;
     let dirs = open(environment, node)?;
     check_owner(&dirs, node, options)?;
     let own_voter = voters.as_ref().and_then(|voters| voters.get(node.node_id));
     let own_directory = own_voter.and_then(|voter| voter.key.directory_id);
     let voters = voters.as_ref().map(VoterSet::to_record);
-    let quorum = QuorumRecords { kraft_version: quorum_level, voters };
+    let quorum = QuorumRecords {
+        kraft_version: quorum_level,
+        voters,
+    };
     let now_ms = environment.clock.now_ms();
-    let snapshot = Snapshot { last_contained_log_timestamp_ms: now_ms, quorum, records };
+    let snapshot = Snapshot {
+        last_contained_log_timestamp_ms: now_ms,
+        quorum,
+        records,
+    };
     let format_one = |directory: &LogDirectory| -> Result<FormattedDirectory, FormatError> {
         let is_metadata = directory.path() == node.metadata_log_dir;
         let known = directory.id();
-        let directory_id =
-            known.or(own_directory.filter(|_| is_metadata)).unwrap_or_else(|| random_uuid(environment));
+        let directory_id = known
+            .or(own_directory.filter(|_| is_metadata))
+            .unwrap_or_else(|| random_uuid(environment));
         if directory.meta().is_none() {
             if is_metadata && node.roles.controller {
                 write_snapshot(environment, directory, &snapshot, version, now_ms)?;
@@ -244,9 +260,18 @@ pub fn format_with_users(
         }
         let path = directory.path().to_owned();
         let was_formatted = known.is_some();
-        Ok(FormattedDirectory { path, directory_id, is_metadata, was_formatted, metadata_version: version })
+        Ok(FormattedDirectory {
+            path,
+            directory_id,
+            is_metadata,
+            was_formatted,
+            metadata_version: version,
+        })
     };
-    dirs.directories().iter().map(|directory| format_one(directory)).collect()
+    dirs.directories()
+        .iter()
+        .map(|directory| format_one(directory))
+        .collect()
 }
 
 fn write_snapshot(
@@ -256,8 +281,14 @@ fn write_snapshot(
     version: MetadataVersion,
     now_ms: i64,
 ) -> Result<(), FormatError> {
-    let bytes = snapshot.encode(SnapshotId::BOOTSTRAP, now_ms, version).map_err(DriverError::from)?;
-    Ok(metadata_start::begin_log(&*environment.disk, directory.path(), &bytes)?)
+    let bytes = snapshot
+        .encode(SnapshotId::BOOTSTRAP, now_ms, version)
+        .map_err(DriverError::from)?;
+    Ok(metadata_start::begin_log(
+        &*environment.disk,
+        directory.path(),
+        &bytes,
+    )?)
 }
 
 fn metadata_version(options: &FormatOptions) -> Result<MetadataVersion, FormatError> {
@@ -285,13 +316,19 @@ fn feature_records(
     options: &FormatOptions,
 ) -> Result<Vec<MetadataRecord<'static>>, FormatError> {
     let record = |name: &'static str, feature_level| {
-        MetadataRecord::FeatureLevel(FeatureLevelRecord { name: name.into(), feature_level })
+        MetadataRecord::FeatureLevel(FeatureLevelRecord {
+            name: name.into(),
+            feature_level,
+        })
     };
     for (name, &level) in &options.features {
         check_feature(name, level, version)?;
     }
     let mut records = vec![record(MetadataVersion::FEATURE_NAME, version.level())];
-    for feature in FEATURES.into_iter().filter(|feature| **feature != KRAFT_VERSION) {
+    for feature in FEATURES
+        .into_iter()
+        .filter(|feature| **feature != KRAFT_VERSION)
+    {
         let asked = options.features.get(feature.name).copied();
         let level = asked.unwrap_or_else(|| feature.default_level(version));
         if level > 0 {
@@ -305,13 +342,20 @@ fn check_feature(name: &str, level: i16, version: MetadataVersion) -> Result<(),
     if name == MetadataVersion::FEATURE_NAME {
         return Ok(());
     }
-    let feature = Feature::from_name(name).ok_or_else(|| FormatError::UnknownFeature(name.to_owned()))?;
+    let feature =
+        Feature::from_name(name).ok_or_else(|| FormatError::UnknownFeature(name.to_owned()))?;
     let name = name.to_owned();
     match feature.needs_metadata_version(level) {
-        None => Err(FormatError::Level { name, level, max: feature.supported().max }),
-        Some(needed) if needed > version.level() => {
-            Err(FormatError::NeedsMetadataVersion { name, level, needed })
-        }
+        None => Err(FormatError::Level {
+            name,
+            level,
+            max: feature.supported().max,
+        }),
+        Some(needed) if needed > version.level() => Err(FormatError::NeedsMetadataVersion {
+            name,
+            level,
+            needed,
+        }),
         Some(_) => Ok(()),
     }
 }
@@ -322,7 +366,10 @@ fn initial_voters(
     node: &NodeConfig,
     controllers: &InitialControllers,
 ) -> Result<Option<VoterSet>, FormatError> {
-    let is_named = matches!(controllers, InitialControllers::Standalone | InitialControllers::Named(_));
+    let is_named = matches!(
+        controllers,
+        InitialControllers::Standalone | InitialControllers::Named(_)
+    );
     if is_named && !node.voters.is_empty() {
         return Err(FormatError::TwoVoterSets);
     }
@@ -333,8 +380,12 @@ fn initial_voters(
         InitialControllers::Configured | InitialControllers::Nobody => Ok(None),
         InitialControllers::Standalone if !node.roles.controller => Err(FormatError::NoController),
         InitialControllers::Standalone => {
-            let local =
-                metadata_start::local_voter(environment, node, &BTreeMap::new(), random_uuid(environment));
+            let local = metadata_start::local_voter(
+                environment,
+                node,
+                &BTreeMap::new(),
+                random_uuid(environment),
+            );
             Ok(Some(VoterSet::new([local])))
         }
         InitialControllers::Named(named) => named_voters(node, named).map(Some),
@@ -342,7 +393,11 @@ fn initial_voters(
 }
 
 fn named_voters(node: &NodeConfig, named: &[InitialController]) -> Result<VoterSet, FormatError> {
-    let name = node.controller_listener_names.first().cloned().unwrap_or_default();
+    let name = node
+        .controller_listener_names
+        .first()
+        .cloned()
+        .unwrap_or_default();
     for (index, one) in named.iter().enumerate() {
         let same = |other: &&InitialController| {
             other.node_id == one.node_id || other.directory_id == one.directory_id
@@ -355,7 +410,11 @@ fn named_voters(node: &NodeConfig, named: &[InitialController]) -> Result<VoterS
         let HostPort { host, port } = controller.address.clone();
         VoterNode {
             key: ReplicaKey::new(controller.node_id, controller.directory_id),
-            endpoints: vec![VoterEndpoint { name: name.clone(), host, port }],
+            endpoints: vec![VoterEndpoint {
+                name: name.clone(),
+                host,
+                port,
+            }],
             kraft_versions: KRAFT_VERSIONS,
         }
     })))
@@ -367,20 +426,38 @@ fn open(environment: &Environment, node: &NodeConfig) -> Result<LogDirs, FormatE
     if !paths.contains(&node.metadata_log_dir) {
         paths.push(node.metadata_log_dir.clone());
     }
-    let dirs = LogDirs::open(environment.disk.clone(), &paths, open_files_max(&*environment.disk))?;
-    match dirs.directories().iter().find_map(|directory| directory.error()) {
+    let dirs = LogDirs::open(
+        environment.disk.clone(),
+        &paths,
+        open_files_max(&*environment.disk),
+    )?;
+    match dirs
+        .directories()
+        .iter()
+        .find_map(|directory| directory.error())
+    {
         Some(error) => Err(error.into()),
         None => Ok(dirs),
     }
 }
 
-fn check_owner(dirs: &LogDirs, node: &NodeConfig, options: &FormatOptions) -> Result<(), FormatError> {
+fn check_owner(
+    dirs: &LogDirs,
+    node: &NodeConfig,
+    options: &FormatOptions,
+) -> Result<(), FormatError> {
     for directory in dirs.directories() {
-        let Some(meta) = directory.meta() else { continue };
+        let Some(meta) = directory.meta() else {
+            continue;
+        };
         let path = directory.path().to_owned();
         if meta.node_id != node.node_id || meta.cluster_id != options.cluster_id {
             let (node_id, cluster_id) = (meta.node_id, meta.cluster_id);
-            return Err(FormatError::OtherOwner { path, node_id, cluster_id });
+            return Err(FormatError::OtherOwner {
+                path,
+                node_id,
+                cluster_id,
+            });
         }
         if !options.ignore_formatted {
             return Err(FormatError::Formatted(path));

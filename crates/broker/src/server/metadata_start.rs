@@ -49,13 +49,25 @@ pub(crate) fn format(
     let now_ms = environment.clock.now_ms();
     let version = MetadataVersion::LATEST;
     let quorum = if node.voters.is_empty() {
-        let voters = VoterSet::new([local_voter(environment, node, &BTreeMap::new(), directory_id)]);
-        QuorumRecords { kraft_version: 1, voters: Some(voters.to_record()) }
+        let voters = VoterSet::new([local_voter(
+            environment,
+            node,
+            &BTreeMap::new(),
+            directory_id,
+        )]);
+        QuorumRecords {
+            kraft_version: 1,
+            voters: Some(voters.to_record()),
+        }
     } else {
         QuorumRecords::default()
     };
     let snapshot = Snapshot::bootstrap(version, now_ms, quorum);
-    begin_log(&*environment.disk, dir, &snapshot.encode(SnapshotId::BOOTSTRAP, now_ms, version)?)
+    begin_log(
+        &*environment.disk,
+        dir,
+        &snapshot.encode(SnapshotId::BOOTSTRAP, now_ms, version)?,
+    )
 }
 
 /// Makes the metadata log's folder with the snapshot that a cluster begins with.
@@ -66,7 +78,9 @@ pub(crate) fn begin_log(disk: &dyn Disk, dir: &Path, snapshot: &[u8]) -> Result<
 
 /// Removes the snapshot of a formatting that did not come to its end: it names a voter that never was.
 fn remove_unfinished(disk: &dyn Disk, dir: &Path) -> Result<(), DriverError> {
-    let path = dir.join(metadata_name().to_string()).join(SnapshotId::BOOTSTRAP.to_string());
+    let path = dir
+        .join(metadata_name().to_string())
+        .join(SnapshotId::BOOTSTRAP.to_string());
     match disk.remove(&path) {
         Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
             Err(MetadataLogError::File { path, source }.into())
@@ -104,17 +118,34 @@ pub(crate) fn open(
         start.voters = VoterSet::from_record(record);
         // Those of the formatting snapshot are in no log yet; those of a later one are as old as its last
         // record.
-        start.voters_offset = if is_formatting { -1 } else { latest.end_offset - 1 };
+        start.voters_offset = if is_formatting {
+            -1
+        } else {
+            latest.end_offset - 1
+        };
     }
-    batches.iter().for_each(|batch| note_control_records(batch, &mut start));
+    batches
+        .iter()
+        .for_each(|batch| note_control_records(batch, &mut start));
     let local = local_voter(environment, node, ports, directory_id);
     if !start.voters.contains(local.key) && !finds_others(node, ports, &start.voters) {
         let (path, node_id) = (log.log().dir(), node.node_id);
-        return Err(DirectoryError::NoVoter { path, node_id, directory_id }.into());
+        return Err(DirectoryError::NoVoter {
+            path,
+            node_id,
+            directory_id,
+        }
+        .into());
     }
     let config = quorum_config(environment, node, broker, local);
     let (quorum, outputs) = Quorum::open(config, start, environment.clock.monotonic_ms());
-    Ok(Metadata { quorum, outputs, image, batches, bootstrap })
+    Ok(Metadata {
+        quorum,
+        outputs,
+        image,
+        batches,
+        bootstrap,
+    })
 }
 
 /// What a new cluster begins with: as the folder was formatted, by this software or by Kafka's, whose
@@ -156,11 +187,15 @@ fn other_servers(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> (usize, us
     let is_loopback = |host: &str| matches!(host, "localhost" | "127.0.0.1" | "::1");
     let (mut foreign, mut doubtful) = (0, 0);
     for HostPort { host, port } in &node.bootstrap_servers {
-        let listeners = node.controller_listeners.iter().chain(&node.advertised_controller_listeners);
+        let listeners = node
+            .controller_listeners
+            .iter()
+            .chain(&node.advertised_controller_listeners);
         let listeners = listeners.filter(|it| it.port == *port || port_of(it, ports) == *port);
         let hosts: Vec<_> = listeners.map(|listener| listener.host.as_deref()).collect();
-        let is_same =
-            |own: &Option<&str>| *own == Some(host) || is_loopback(host) && own.is_none_or(is_loopback);
+        let is_same = |own: &Option<&str>| {
+            *own == Some(host) || is_loopback(host) && own.is_none_or(is_loopback)
+        };
         match (hosts.iter().any(is_same), hosts.contains(&None)) {
             (true, _) => {}
             (false, true) => doubtful += 1,
@@ -193,7 +228,11 @@ fn check_contiguous(log: &MetadataLog, latest: SnapshotId) -> Result<(), Directo
     let (log_start_offset, snapshot_end_offset) = (log.log().log_start_offset(), latest.end_offset);
     if log_start_offset > snapshot_end_offset {
         let path = log.log().dir();
-        return Err(DirectoryError::MetadataGap { path, log_start_offset, snapshot_end_offset });
+        return Err(DirectoryError::MetadataGap {
+            path,
+            log_start_offset,
+            snapshot_end_offset,
+        });
     }
     Ok(())
 }
@@ -217,16 +256,23 @@ fn load(
         last_epoch: latest.epoch,
         last_timestamp_ms: snapshot.last_contained_log_timestamp_ms,
     };
-    Ok((MetadataImage::from_snapshot(&snapshot.records, provenance)?, snapshot.quorum))
+    Ok((
+        MetadataImage::from_snapshot(&snapshot.records, provenance)?,
+        snapshot.quorum,
+    ))
 }
 
 fn note_control_records(batch: &LogBatch, start: &mut QuorumStart) {
-    let BatchContents::Control(records) = &batch.contents else { return };
+    let BatchContents::Control(records) = &batch.contents else {
+        return;
+    };
     for (offset, record) in (batch.base_offset..).zip(records) {
         match record {
             ControlRecord::Voters(record) => {
                 let older = std::mem::replace(&mut start.voters, VoterSet::from_record(record));
-                start.older_voters.push((std::mem::replace(&mut start.voters_offset, offset), older));
+                start
+                    .older_voters
+                    .push((std::mem::replace(&mut start.voters_offset, offset), older));
             }
             ControlRecord::KRaftVersion(record) if record.kraft_version != start.kraft_version => {
                 start.older_kraft_version = Some((offset, start.kraft_version));
@@ -238,7 +284,11 @@ fn note_control_records(batch: &LogBatch, start: &mut QuorumStart) {
 }
 
 fn configured_voters(node: &NodeConfig) -> VoterSet {
-    let name = node.controller_listener_names.first().cloned().unwrap_or_default();
+    let name = node
+        .controller_listener_names
+        .first()
+        .cloned()
+        .unwrap_or_default();
     VoterSet::new(node.voters.iter().map(|voter| VoterNode {
         key: ReplicaKey::of_id(voter.id),
         endpoints: vec![VoterEndpoint {
@@ -257,11 +307,14 @@ pub(crate) fn local_voter(
     ports: &BTreeMap<String, u16>,
     directory_id: Uuid,
 ) -> VoterNode {
-    let endpoints = node.advertised_controller_listeners.iter().map(|listener| VoterEndpoint {
-        name: listener.name.clone(),
-        host: environment.advertised_host(listener),
-        port: port_of(listener, ports),
-    });
+    let endpoints = node
+        .advertised_controller_listeners
+        .iter()
+        .map(|listener| VoterEndpoint {
+            name: listener.name.clone(),
+            host: environment.advertised_host(listener),
+            port: port_of(listener, ports),
+        });
     VoterNode {
         key: ReplicaKey::new(node.node_id, directory_id),
         endpoints: endpoints.collect(),
@@ -279,8 +332,9 @@ fn port_of(listener: &Listener, ports: &BTreeMap<String, u16>) -> u16 {
 
 /// The settings of the metadata log.
 pub(crate) fn log_config(broker: &BrokerConfig) -> Arc<LogConfig> {
-    let segment_bytes =
-        broker.internal_metadata_log_segment_bytes.unwrap_or(broker.metadata_log_segment_bytes);
+    let segment_bytes = broker
+        .internal_metadata_log_segment_bytes
+        .unwrap_or(broker.metadata_log_segment_bytes);
     Arc::new(LogConfig {
         segment_bytes: segment_bytes.max(0) as u64,
         segment_ms: broker.metadata_log_segment_ms,
@@ -310,9 +364,21 @@ mod tests {
                 "listeners=PLAINTEXT://:9092,CONTROLLER://:9093".to_owned(),
                 format!("controller.quorum.bootstrap.servers={servers}"),
             ];
-            let (node, ports) = (load(&Options { set, ..Options::default() }).unwrap().node, BTreeMap::new());
+            let (node, ports) = (
+                load(&Options {
+                    set,
+                    ..Options::default()
+                })
+                .unwrap()
+                .node,
+                BTreeMap::new(),
+            );
             assert_eq!(stands_alone(&node, &ports), is_alone, "{servers}");
-            assert_eq!(finds_others(&node, &ports, &VoterSet::new([])), may_join, "{servers}");
+            assert_eq!(
+                finds_others(&node, &ports, &VoterSet::new([])),
+                may_join,
+                "{servers}"
+            );
         }
     }
 }

@@ -143,7 +143,12 @@ pub async fn start_with_progress(
     store: Option<Arc<dyn RemoteStore>>,
     progress: Arc<StartProgress>,
 ) -> Result<Server, StartError> {
-    let Loaded { mut layers, node, broker: config, .. } = loaded;
+    let Loaded {
+        mut layers,
+        node,
+        broker: config,
+        ..
+    } = loaded;
     let tier = node
         .roles
         .broker
@@ -153,14 +158,35 @@ pub async fn start_with_progress(
     let sockets = sockets::open(&environment, &node, &config).await?;
     let metrics_socket = sockets::open_metrics(&environment, &node, &config).await?;
     let opened = {
-        let (opening, node, settings) = (environment.clone(), node.clone(), (layers.clone(), config.clone()));
+        let (opening, node, settings) = (
+            environment.clone(),
+            node.clone(),
+            (layers.clone(), config.clone()),
+        );
         let (ports, progress) = (sockets::ports(&sockets), progress.clone());
-        let open = move || storage::open(&opening, &node, (&settings.0, &settings.1), &ports, &progress);
+        let open = move || {
+            storage::open(
+                &opening,
+                &node,
+                (&settings.0, &settings.1),
+                &ports,
+                &progress,
+            )
+        };
         environment.blocking(open).await??
     };
-    Starting { layers, node, config, security, environment, sockets, metrics_socket, opened }
-        .finish(tier, &progress)
-        .await
+    Starting {
+        layers,
+        node,
+        config,
+        security,
+        environment,
+        sockets,
+        metrics_socket,
+        opened,
+    }
+    .finish(tier, &progress)
+    .await
 }
 
 /// Everything that is open when the tasks begin.
@@ -181,45 +207,91 @@ impl Starting {
         tier: Option<Arc<TierState>>,
         progress: &StartProgress,
     ) -> Result<Server, StartError> {
-        let Self { layers, node, config, security, environment, sockets, metrics_socket, opened } = self;
-        let shared =
-            Arc::new(Node::new(environment.clone(), &node, opened.cluster_id, layers.clone(), config));
-        let metadata_start::Metadata { image, batches, bootstrap, .. } = &opened.metadata;
-        let security =
-            Security::new(shared.clone(), security, StoredCredentials::new(image, batches, bootstrap));
+        let Self {
+            layers,
+            node,
+            config,
+            security,
+            environment,
+            sockets,
+            metrics_socket,
+            opened,
+        } = self;
+        let shared = Arc::new(Node::new(
+            environment.clone(),
+            &node,
+            opened.cluster_id,
+            layers.clone(),
+            config,
+        ));
+        let metadata_start::Metadata {
+            image,
+            batches,
+            bootstrap,
+            ..
+        } = &opened.metadata;
+        let security = Security::new(
+            shared.clone(),
+            security,
+            StoredCredentials::new(image, batches, bootstrap),
+        );
         let (controller, requests) = ControllerHandle::new();
-        let broker = Arc::new(Broker::new(shared, security, controller, opened.dirs.clone(), tier));
+        let broker = Arc::new(Broker::new(
+            shared,
+            security,
+            controller,
+            opened.dirs.clone(),
+            tier,
+        ));
         offline_directories::cordon(broker.replicas());
         offline_directories::watch(broker.replicas(), broker.clone());
         transport::watch(broker.security());
-        let metrics_address = metrics_socket.as_ref().and_then(|socket| socket.local_addr().ok());
+        let metrics_address = metrics_socket
+            .as_ref()
+            .and_then(|socket| socket.local_addr().ok());
         if let Some(socket) = metrics_socket {
             let asked = broker.metrics().clone();
             environment.spawn(Place::Watch, move || metrics::serve(asked, socket));
         }
         if broker.roles().controller {
             let looking = broker.controller_client().clone();
-            environment.spawn(Place::Control, move || dead_brokers::look_on_takeover(looking));
+            environment.spawn(Place::Control, move || {
+                dead_brokers::look_on_takeover(looking)
+            });
         }
         if broker.roles().controller && broker.config().klamm_cut_off_detection_enable {
             let looking = broker.controller_client().clone();
             let naming = looking.clone();
-            environment.spawn(Place::Control, move || unreachable_brokers::look_up_brokers(naming));
+            environment.spawn(Place::Control, move || {
+                unreachable_brokers::look_up_brokers(naming)
+            });
             environment.spawn(Place::Control, move || unreachable_brokers::watch(looking));
         }
-        let mut ended =
-            run_controller(&broker, &node, layers, opened.metadata_log, opened.metadata, requests);
+        let mut ended = run_controller(
+            &broker,
+            &node,
+            layers,
+            opened.metadata_log,
+            opened.metadata,
+            requests,
+        );
         let registration = Arc::new(Registration {
             previous_broker_epoch: previous_epoch(&opened.dirs),
             ports: sockets::ports(&sockets),
             node,
         });
         sockets::warn_of_exposure(&sockets, broker.security());
-        let addresses = sockets.iter().map(|socket| (socket.name.clone(), socket.address)).collect();
-        let (of_controller, of_broker): (Vec<_>, Vec<_>) =
-            sockets.into_iter().partition(|socket| socket.role == ListenerRole::Controller);
+        let addresses = sockets
+            .iter()
+            .map(|socket| (socket.name.clone(), socket.address))
+            .collect();
+        let (of_controller, of_broker): (Vec<_>, Vec<_>) = sockets
+            .into_iter()
+            .partition(|socket| socket.role == ListenerRole::Controller);
         // The other controllers need this one to elect a leader, and without a leader no broker registers.
-        of_controller.into_iter().for_each(|socket| socket.accept(&broker));
+        of_controller
+            .into_iter()
+            .for_each(|socket| socket.accept(&broker));
         progress.accept_controllers();
         if let Err(error) = join(&broker, &registration, &mut ended).await {
             broker.begin_stop();
@@ -231,17 +303,36 @@ impl Starting {
         watch::start(&broker, opened.metadata_dir.clone());
         token_expiry::start(broker.security(), broker.controller().clone());
         log_maintenance::start(broker.replicas(), opened.metadata_dirs.clone());
-        of_broker.into_iter().for_each(|socket| socket.accept(&broker));
-        let Storage { metadata_dirs, metadata_dir, .. } = opened;
-        Ok(Server { broker, addresses, metrics_address, metadata_dirs, metadata_dir, ended })
+        of_broker
+            .into_iter()
+            .for_each(|socket| socket.accept(&broker));
+        let Storage {
+            metadata_dirs,
+            metadata_dir,
+            ..
+        } = opened;
+        Ok(Server {
+            broker,
+            addresses,
+            metrics_address,
+            metadata_dirs,
+            metadata_dir,
+            ended,
+        })
     }
 }
 
 /// The epoch at the last clean stop of all directories, −1 if there is one that was never stopped cleanly.
 /// The controller knows whether the broker has had another one since.
 fn previous_epoch(dirs: &LogDirs) -> i64 {
-    let epochs = dirs.directories().iter().map(|directory| directory.previous_broker_epoch());
-    epochs.collect::<Option<Vec<_>>>().and_then(|epochs| epochs.into_iter().min()).unwrap_or(-1)
+    let epochs = dirs
+        .directories()
+        .iter()
+        .map(|directory| directory.previous_broker_epoch());
+    epochs
+        .collect::<Option<Vec<_>>>()
+        .and_then(|epochs| epochs.into_iter().min())
+        .unwrap_or(-1)
 }
 
 fn run_controller(
@@ -274,7 +365,9 @@ fn run_controller(
             listener: broker.controller_listener().to_owned(),
             bootstrap_servers: node.bootstrap_servers.clone(),
             dialer: broker.security().transport().to_controllers.clone(),
-            request_timeout: Duration::from_millis(config.controller_quorum_request_timeout_ms.max(1) as u64),
+            request_timeout: Duration::from_millis(
+                config.controller_quorum_request_timeout_ms.max(1) as u64,
+            ),
             fetch_bytes_max: config.controller_quorum_fetch_max_bytes,
         },
         joins_automatically: node.roles.controller && config.controller_quorum_auto_join_enable,
@@ -287,15 +380,21 @@ fn run_controller(
     };
     let publisher = MetadataPublisher::new(broker.replicas().clone(), broker.clone());
     let (report, ended) = channel(None);
-    broker.environment().spawn(Place::Control, move || async move {
-        if let Err(error) = Driver::new(parts, publisher).run().await {
-            report.send_replace(Some(error.to_string()));
-        }
-    });
+    broker
+        .environment()
+        .spawn(Place::Control, move || async move {
+            if let Err(error) = Driver::new(parts, publisher).run().await {
+                report.send_replace(Some(error.to_string()));
+            }
+        });
     ended
 }
 
-fn controller_config(broker: &Broker, node: &NodeConfig, config: &BrokerConfig) -> ControllerConfig {
+fn controller_config(
+    broker: &Broker,
+    node: &NodeConfig,
+    config: &BrokerConfig,
+) -> ControllerConfig {
     let supported = features::supported_features().into_iter();
     ControllerConfig {
         node_id: node.node_id,
@@ -304,7 +403,9 @@ fn controller_config(broker: &Broker, node: &NodeConfig, config: &BrokerConfig) 
         default_replication_factor: config.default_replication_factor as i16,
         session_timeout_ms: i64::from(config.broker_session_timeout_ms),
         elections_per_step_max: broker.environment().bounds().elections_per_step_max,
-        features: supported.map(|(name, range)| (name.to_owned(), range)).collect(),
+        features: supported
+            .map(|(name, range)| (name.to_owned(), range))
+            .collect(),
         quorum_node_ids: [node.node_id].into(),
     }
 }
@@ -340,8 +441,14 @@ async fn join(
 }
 
 fn say_what_is_waited_for(broker: &Broker) {
-    let errors = broker.controller_client().controllers().dialer().last_errors();
-    let errors = errors.map(|errors| format!(": {errors}")).unwrap_or_default();
+    let errors = broker
+        .controller_client()
+        .controllers()
+        .dialer()
+        .last_errors();
+    let errors = errors
+        .map(|errors| format!(": {errors}"))
+        .unwrap_or_default();
     match broker.controller().leader_id() {
         -1 => tracing::warn!("waiting for an active controller{errors}"),
         controller_id => {
@@ -373,13 +480,22 @@ async fn end_of_controller(ended: &mut Receiver<Option<String>>) -> String {
 }
 
 fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
-    broker.coordinators().machines().start_timers(broker.environment());
+    broker
+        .coordinators()
+        .machines()
+        .start_timers(broker.environment());
     let locking = broker.shared_partitions().clone();
-    broker.environment().spawn(Place::Control, move || locking.run_timers());
+    broker
+        .environment()
+        .spawn(Place::Control, move || locking.run_timers());
     let (alive, watching, (answered, answers)) = (broker.clone(), broker.clone(), channel(()));
-    broker.environment().spawn(Place::Control, move || registration.keep_alive(alive, answered));
+    broker.environment().spawn(Place::Control, move || {
+        registration.keep_alive(alive, answered)
+    });
     if broker.config().klamm_cut_off_detection_enable {
-        broker.environment().spawn(Place::Control, move || cut_off::watch(watching, answers));
+        broker
+            .environment()
+            .spawn(Place::Control, move || cut_off::watch(watching, answers));
     }
     replication::start(broker.replicas());
     relay::start_sweeps(broker.replicas());
@@ -430,7 +546,11 @@ impl Server {
 
     /// Returns the source of OpenTelemetry exports, whose `resource` attributes describe this node. With
     /// `sampling`, requests are traced from now on.
-    pub fn telemetry(&self, resource: &[(String, String)], sampling: Option<Sampling>) -> Telemetry {
+    pub fn telemetry(
+        &self,
+        resource: &[(String, String)],
+        sampling: Option<Sampling>,
+    ) -> Telemetry {
         Telemetry::new(self.broker.metrics(), resource, sampling)
     }
 
@@ -451,13 +571,18 @@ impl Server {
 
     /// Why the broker can no longer go on, if that is so already.
     pub fn failure(&self) -> Option<String> {
-        self.ended.borrow().clone().or_else(|| self.lost_directory())
+        self.ended
+            .borrow()
+            .clone()
+            .or_else(|| self.lost_directory())
     }
 
     /// Why the broker cannot go on with the directories that are left, if that is so.
     fn lost_directory(&self) -> Option<String> {
         if let Some(error) = self.metadata_dir.error() {
-            return Some(format!("the directory of the metadata log is offline: {error}"));
+            return Some(format!(
+                "the directory of the metadata log is offline: {error}"
+            ));
         }
         offline_directories::reason_to_stop(self.broker.replicas())
     }
@@ -467,7 +592,12 @@ impl Server {
     /// # Errors
     /// When not all logs could be closed; they are recovered on the next start.
     pub async fn stop(self) -> Result<(), StorageError> {
-        let Self { broker, metadata_dirs, mut ended, .. } = self;
+        let Self {
+            broker,
+            metadata_dirs,
+            mut ended,
+            ..
+        } = self;
         if broker.roles().broker && broker.config().controlled_shutdown_enable {
             registration::leave(&broker).await;
         }
@@ -476,7 +606,10 @@ impl Server {
         let snapshot_time = Duration::from_millis(STOP_SNAPSHOT_MS_MAX);
         let _ = tokio::time::timeout(snapshot_time, end_of_controller(&mut ended)).await;
         let closing = broker.clone();
-        let closed = broker.environment().blocking(move || close(&closing, metadata_dirs)).await;
+        let closed = broker
+            .environment()
+            .blocking(move || close(&closing, metadata_dirs))
+            .await;
         closed.unwrap_or(Ok(()))
     }
 }
@@ -485,9 +618,11 @@ impl Server {
 /// observers.
 async fn resign(broker: &Broker) {
     let mut resigned = std::pin::pin!(broker.controller().resign());
-    let is_late =
-        tokio::time::timeout(Duration::from_millis(RESIGNATION_MS_MAX), &mut resigned).await.is_err();
-    if is_late && broker.roles().broker && broker.controller().replica_status().borrow().is_leader() {
+    let is_late = tokio::time::timeout(Duration::from_millis(RESIGNATION_MS_MAX), &mut resigned)
+        .await
+        .is_err();
+    if is_late && broker.roles().broker && broker.controller().replica_status().borrow().is_leader()
+    {
         let _ = tokio::time::timeout(Duration::from_millis(LAST_COMMIT_MS_MAX), resigned).await;
     }
 }

@@ -14,7 +14,9 @@ impl StartProgress {
     /// Returns the number of partitions that the loading has not reached yet. `None` before and after the
     /// loading of logs, which includes their recovery.
     pub fn logs_left(&self) -> Option<usize> {
-        self.is_loading_logs.load(Ordering::SeqCst).then(|| self.logs_left.load(Ordering::SeqCst))
+        self.is_loading_logs
+            .load(Ordering::SeqCst)
+            .then(|| self.logs_left.load(Ordering::SeqCst))
     }
 
     /// Whether the controller listeners accept connections. The quorum need not have a leader yet.
@@ -28,7 +30,11 @@ impl StartProgress {
     }
 
     pub(super) fn reach_log(&self) {
-        let _ = self.logs_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        let _ = self
+            .logs_left
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+                left.checked_sub(1)
+            });
     }
 
     pub(super) fn end_loading(&self) {

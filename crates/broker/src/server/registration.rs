@@ -17,7 +17,8 @@ use klamm_protocol::messages::controller_registration_request::{
     Feature as ControllerFeature, Listener as ControllerListener,
 };
 use klamm_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ControllerRegistrationRequest,
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
+    ControllerRegistrationRequest,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -102,7 +103,10 @@ impl Registration {
     /// One that died without a word may still count as alive: its session is waited for.
     async fn register_incarnation(&self, broker: &Arc<Broker>) -> Result<(), RegistrationError> {
         let broker_id = broker.node_id();
-        let patience_ms = broker.config().initial_broker_registration_timeout_ms.max(0) as u64;
+        let patience_ms = broker
+            .config()
+            .initial_broker_registration_timeout_ms
+            .max(0) as u64;
         let deadline = Instant::now() + Duration::from_millis(patience_ms);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -119,11 +123,20 @@ impl Registration {
                     tracing::debug!("the controller takes broker {broker_id} for alive already");
                     error_code.to_string()
                 }
-                Ok((error_code, _)) => return Err(RegistrationError::Refused { broker_id, error_code }),
+                Ok((error_code, _)) => {
+                    return Err(RegistrationError::Refused {
+                        broker_id,
+                        error_code,
+                    });
+                }
                 Err(unavailable) => unavailable.to_string(),
             };
             if Instant::now() >= deadline {
-                return Err(RegistrationError::TimedOut { broker_id, patience_ms, reason });
+                return Err(RegistrationError::TimedOut {
+                    broker_id,
+                    patience_ms,
+                    reason,
+                });
             }
             sleep_ms(DUPLICATE_RETRY_MS).await;
         }
@@ -133,21 +146,30 @@ impl Registration {
     pub(crate) async fn register_controller(&self, broker: &Arc<Broker>) {
         let answer = loop {
             let request = self.controller_request(broker);
-            if let Ok(response) =
-                broker.controller_client().ask_controller(request, broker.controller_timeout()).await
+            if let Ok(response) = broker
+                .controller_client()
+                .ask_controller(request, broker.controller_timeout())
+                .await
             {
                 break response;
             }
         };
         if answer.error_code.is_error() {
             let reason = answer.error_message.as_deref().unwrap_or_default();
-            tracing::warn!("the controller was not registered: {} {reason}", answer.error_code);
+            tracing::warn!(
+                "the controller was not registered: {} {reason}",
+                answer.error_code
+            );
         }
     }
 
     /// Heartbeats until the broker stops: at every interval, and at once where the controller waits to hear
     /// something. Signals `answered` at each answer.
-    pub(crate) async fn keep_alive(self: Arc<Self>, broker: Arc<Broker>, answered: watch::Sender<()>) {
+    pub(crate) async fn keep_alive(
+        self: Arc<Self>,
+        broker: Arc<Broker>,
+        answered: watch::Sender<()>,
+    ) {
         let mut wait_ms = heartbeat_interval_ms(&broker);
         let mut departures = Departures::new(&broker);
         let mut answered_at = Instant::now();
@@ -170,14 +192,22 @@ impl Registration {
             {
                 self.name_directories(&broker).await;
             }
-            let Some(response) = heartbeat(&broker, Wish::Serve).await else { continue };
+            let Some(response) = heartbeat(&broker, Wish::Serve).await else {
+                continue;
+            };
             answered.send_replace(());
-            explain_silence(&broker, std::mem::replace(&mut answered_at, Instant::now()).elapsed(), late_by);
+            explain_silence(
+                &broker,
+                std::mem::replace(&mut answered_at, Instant::now()).elapsed(),
+                late_by,
+            );
             match response.error_code {
                 ErrorCode::NONE if response.is_fenced => wait_ms = wait_ms.min(FENCED_RETRY_MS),
                 ErrorCode::NONE => {}
                 ErrorCode::STALE_BROKER_EPOCH => self.register_again(&broker).await,
-                code => tracing::warn!("the controller does not accept this broker's heartbeat: {code}"),
+                code => {
+                    tracing::warn!("the controller does not accept this broker's heartbeat: {code}")
+                }
             }
         }
     }
@@ -201,17 +231,23 @@ impl Registration {
     }
 
     fn request(&self, broker: &Broker) -> BrokerRegistrationRequest<'static> {
-        let listeners = self.node.advertised_broker_listeners.iter().map(|listener| BrokerListener {
-            name: listener.name.clone().into(),
-            host: broker.environment().advertised_host(listener).into(),
-            port: self.port(listener),
-            security_protocol: security_protocol(listener.protocol),
-        });
-        let features = features::supported_features().into_iter().map(|(name, range)| Feature {
-            name: name.into(),
-            min_supported_version: range.min,
-            max_supported_version: range.max,
-        });
+        let listeners = self
+            .node
+            .advertised_broker_listeners
+            .iter()
+            .map(|listener| BrokerListener {
+                name: listener.name.clone().into(),
+                host: broker.environment().advertised_host(listener).into(),
+                port: self.port(listener),
+                security_protocol: security_protocol(listener.protocol),
+            });
+        let features = features::supported_features()
+            .into_iter()
+            .map(|(name, range)| Feature {
+                name: name.into(),
+                min_supported_version: range.min,
+                max_supported_version: range.max,
+            });
         BrokerRegistrationRequest {
             broker_id: broker.node_id(),
             cluster_id: broker.cluster_id().to_owned().into(),
@@ -226,17 +262,23 @@ impl Registration {
     }
 
     fn controller_request(&self, broker: &Broker) -> ControllerRegistrationRequest<'static> {
-        let listeners = self.node.advertised_controller_listeners.iter().map(|listener| ControllerListener {
-            name: listener.name.clone().into(),
-            host: broker.environment().advertised_host(listener).into(),
-            port: self.port(listener),
-            security_protocol: security_protocol(listener.protocol),
-        });
-        let features = features::supported_features().into_iter().map(|(name, range)| ControllerFeature {
-            name: name.into(),
-            min_supported_version: range.min,
-            max_supported_version: range.max,
-        });
+        let listeners = self
+            .node
+            .advertised_controller_listeners
+            .iter()
+            .map(|listener| ControllerListener {
+                name: listener.name.clone().into(),
+                host: broker.environment().advertised_host(listener).into(),
+                port: self.port(listener),
+                security_protocol: security_protocol(listener.protocol),
+            });
+        let features = features::supported_features()
+            .into_iter()
+            .map(|(name, range)| ControllerFeature {
+                name: name.into(),
+                min_supported_version: range.min,
+                max_supported_version: range.max,
+            });
         ControllerRegistrationRequest {
             controller_id: broker.node_id(),
             incarnation_id: broker.incarnation_id(),
@@ -279,7 +321,10 @@ fn explain_silence(broker: &Broker, silence: Duration, late_by: Duration) {
 
 /// Whether a broker is registered without log directories although there is room for them.
 fn lacks_directories(image: &MetadataImage, broker_id: i32) -> bool {
-    let lacks_them = image.cluster.broker(broker_id).is_some_and(|broker| broker.directories.is_empty());
+    let lacks_them = image
+        .cluster
+        .broker(broker_id)
+        .is_some_and(|broker| broker.directories.is_empty());
     image.metadata_version().supports_directory_assignment() && lacks_them
 }
 
@@ -295,16 +340,24 @@ struct Departures {
 
 impl Departures {
     fn new(broker: &Broker) -> Self {
-        Self { images: broker.image_changes(), known: BTreeSet::new() }
+        Self {
+            images: broker.image_changes(),
+            known: BTreeSet::new(),
+        }
     }
 
     /// Waits until one more wants to stop.
     async fn next(&mut self, broker: &Broker) {
         while self.images.changed().await.is_ok() {
             let image = broker.image();
-            let leaving =
-                image.cluster.brokers().filter(|other| other.in_controlled_shutdown && !other.fenced);
-            let leaving = leaving.map(|other| other.id).filter(|id| *id != broker.node_id()).collect();
+            let leaving = image
+                .cluster
+                .brokers()
+                .filter(|other| other.in_controlled_shutdown && !other.fenced);
+            let leaving = leaving
+                .map(|other| other.id)
+                .filter(|id| *id != broker.node_id())
+                .collect();
             let known = std::mem::replace(&mut self.known, leaving);
             if !self.known.is_subset(&known) {
                 return;
@@ -335,7 +388,9 @@ async fn heartbeat_until(
     loop {
         match heartbeat(broker, wish).await {
             Some(response) if response.error_code == ErrorCode::STALE_BROKER_EPOCH => return false,
-            Some(response) if !response.error_code.is_error() && is_as_wanted(&response) => return true,
+            Some(response) if !response.error_code.is_error() && is_as_wanted(&response) => {
+                return true;
+            }
             _ => sleep_ms(RETRY_MS).await,
         }
     }
@@ -360,8 +415,13 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
         // So that an answer that got lost does not cost the session.
         Wish::StayFenced | Wish::Serve => broker.controller_timeout().min(session(broker) / 3),
     };
-    let asked = broker.controller_client().ask_controller(request, timeout).await;
-    let answer = asked.inspect_err(|unavailable| tracing::debug!("no heartbeat: {unavailable}")).ok()?;
+    let asked = broker
+        .controller_client()
+        .ask_controller(request, timeout)
+        .await;
+    let answer = asked
+        .inspect_err(|unavailable| tracing::debug!("no heartbeat: {unavailable}"))
+        .ok()?;
     if !answer.error_code.is_error() {
         broker.replicas().offline_directories().reported(&offline);
     }
@@ -371,9 +431,13 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
 /// Has this broker's leaderships moved away, as far as others can take them, and the broker fenced. Takes no
 /// longer than a session: after that the controller takes them away anyway.
 pub(crate) async fn leave(broker: &Broker) {
-    let is_alone =
-        !broker.image().cluster.brokers().any(|other| other.id != broker.node_id() && !other.fenced);
-    let records_ms = (broker.image().topics.partition_count() / CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS) as u64;
+    let is_alone = !broker
+        .image()
+        .cluster
+        .brokers()
+        .any(|other| other.id != broker.node_id() && !other.fenced);
+    let records_ms =
+        (broker.image().topics.partition_count() / CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS) as u64;
     let grace = if is_alone {
         Duration::from_millis(CONTROLLED_SHUTDOWN_ALONE_MS_MAX + records_ms)
     } else {

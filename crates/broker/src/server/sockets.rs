@@ -27,7 +27,10 @@ pub(super) struct Socket {
 
 /// The ports that the listeners really have, by name.
 pub(super) fn ports(sockets: &[Socket]) -> BTreeMap<String, u16> {
-    sockets.iter().map(|socket| (socket.name.clone(), socket.address.port())).collect()
+    sockets
+        .iter()
+        .map(|socket| (socket.name.clone(), socket.address.port()))
+        .collect()
 }
 
 /// Opens the sockets of all listeners, those for clients first.
@@ -37,8 +40,14 @@ pub(super) async fn open(
     config: &BrokerConfig,
 ) -> Result<Vec<Socket>, StartError> {
     let backlog = backlog(config);
-    let brokers = node.broker_listeners.iter().map(|listener| (listener, ListenerRole::Broker));
-    let controllers = node.controller_listeners.iter().map(|listener| (listener, ListenerRole::Controller));
+    let brokers = node
+        .broker_listeners
+        .iter()
+        .map(|listener| (listener, ListenerRole::Broker));
+    let controllers = node
+        .controller_listeners
+        .iter()
+        .map(|listener| (listener, ListenerRole::Controller));
     let mut sockets = Vec::new();
     for (listener, role) in brokers.chain(controllers) {
         let host = listener.host.as_deref().unwrap_or("0.0.0.0");
@@ -46,22 +55,40 @@ pub(super) async fn open(
         let socket = listener::open(environment, &listener.name, wanted, backlog).await?;
         let address = socket.local_addr().unwrap_or(wanted);
         let is_only = node.broker_listeners.len() == 1;
-        sockets.push(Socket { name: listener.name.clone(), role, address, is_only, listener: socket });
+        sockets.push(Socket {
+            name: listener.name.clone(),
+            role,
+            address,
+            is_only,
+            listener: socket,
+        });
     }
     Ok(sockets)
 }
 
 /// Says in one line which listeners let in other machines without a login.
 pub(super) fn warn_of_exposure(sockets: &[Socket], security: &Security) {
-    let is_open = |socket: &&Socket| !security.listener(&socket.name).is_some_and(|it| it.authenticates());
-    if let Some(warning) = exposure(sockets.iter().filter(is_open).map(|it| (&*it.name, it.address))) {
+    let is_open = |socket: &&Socket| {
+        !security
+            .listener(&socket.name)
+            .is_some_and(|it| it.authenticates())
+    };
+    if let Some(warning) = exposure(
+        sockets
+            .iter()
+            .filter(is_open)
+            .map(|it| (&*it.name, it.address)),
+    ) {
         tracing::warn!("{warning}");
     }
 }
 
 fn exposure<'s>(open: impl Iterator<Item = (&'s str, SocketAddr)>) -> Option<String> {
     let exposed = open.filter(|(_, address)| !address.ip().to_canonical().is_loopback());
-    let names = exposed.map(|(name, address)| format!("{name}://{address}")).collect::<Vec<_>>().join(", ");
+    let names = exposed
+        .map(|(name, address)| format!("{name}://{address}"))
+        .collect::<Vec<_>>()
+        .join(", ");
     (!names.is_empty()).then(|| {
         format!(
             "no authentication on {names}: other machines are let in without a login; see docs/security.md"
@@ -80,9 +107,13 @@ pub(super) async fn open_metrics(
     config: &BrokerConfig,
 ) -> Result<Option<Box<dyn klamm_net::Listener>>, StartError> {
     const NAME: &str = "klamm.metrics.listener";
-    let Some(wanted) = &node.metrics_listener else { return Ok(None) };
+    let Some(wanted) = &node.metrics_listener else {
+        return Ok(None);
+    };
     let address = bind_address(environment, NAME, &wanted.host, wanted.port).await?;
-    Ok(Some(listener::open(environment, NAME, address, backlog(config)).await?))
+    Ok(Some(
+        listener::open(environment, NAME, address, backlog(config)).await?,
+    ))
 }
 
 /// The address to listen on.
@@ -93,9 +124,17 @@ async fn bind_address(
     port: u16,
 ) -> Result<SocketAddr, StartError> {
     let resolved = environment.network.resolve(host, port).await;
-    let first =
-        resolved.and_then(|found| found.into_iter().next().ok_or_else(|| io::ErrorKind::NotFound.into()));
-    first.map_err(|source| StartError::Address { name: name.to_owned(), host: host.to_owned(), source })
+    let first = resolved.and_then(|found| {
+        found
+            .into_iter()
+            .next()
+            .ok_or_else(|| io::ErrorKind::NotFound.into())
+    });
+    first.map_err(|source| StartError::Address {
+        name: name.to_owned(),
+        host: host.to_owned(),
+        source,
+    })
 }
 
 impl Socket {
@@ -110,7 +149,12 @@ impl Socket {
     pub(super) fn accept(self, broker: &Arc<Broker>) {
         let accepting = broker.clone();
         let is_limited = self.is_limited(broker);
-        let Self { name, role, listener, .. } = self;
+        let Self {
+            name,
+            role,
+            listener,
+            ..
+        } = self;
         broker.environment().spawn(Place::Watch, move || {
             listener::accept_all(accepting, listener, name.into(), role, is_limited)
         });
@@ -123,10 +167,14 @@ mod tests {
 
     #[test]
     fn only_listeners_beyond_loopback_are_exposed() {
-        let of = |addresses: [&str; 2]| exposure(addresses.into_iter().map(|it| ("L", it.parse().unwrap())));
+        let of = |addresses: [&str; 2]| {
+            exposure(addresses.into_iter().map(|it| ("L", it.parse().unwrap())))
+        };
         assert_eq!(of(["127.0.0.1:1", "[::1]:2"]), None);
         assert!(
-            of(["127.0.0.1:1", "0.0.0.0:2"]).unwrap().starts_with("no authentication on L://0.0.0.0:2: ")
+            of(["127.0.0.1:1", "0.0.0.0:2"])
+                .unwrap()
+                .starts_with("no authentication on L://0.0.0.0:2: ")
         );
     }
 }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use klamm_config::{BrokerConfig, Layers, NodeConfig};
 use klamm_log::disk::Disk;
 use klamm_log::{
-    DirsError, FileKind, FolderKind, LoadReport, Loading, LogConfig, LogDirectory, LogDirs, StorageError,
-    parse_file_name, parse_folder_name,
+    DirsError, FileKind, FolderKind, LoadReport, Loading, LogConfig, LogDirectory, LogDirs,
+    StorageError, parse_file_name, parse_folder_name,
 };
 use klamm_metadata::configs::ConfigResource;
 use klamm_metadata::log_batch::{BatchContents, LogBatch};
@@ -119,19 +119,34 @@ pub(crate) fn open(
 ) -> Result<Storage, StartError> {
     let now_ms = environment.clock.now_ms();
     let open_files_max = open_files_max(&*environment.disk);
-    let dirs = Arc::new(LogDirs::open(with_reserve(environment, node), &node.log_dirs, open_files_max)?);
+    let dirs = Arc::new(LogDirs::open(
+        with_reserve(environment, node),
+        &node.log_dirs,
+        open_files_max,
+    )?);
     let metadata_dirs = open_metadata_dirs(environment, node)?;
     let of_metadata = metadata_dirs.as_ref().unwrap_or(&dirs);
     if let Some(metadata_dirs) = &metadata_dirs {
         dirs.check_same_node_as(metadata_dirs)?;
     }
     dirs.make_room(&metadata_name());
-    let metadata_dir = of_metadata.directories().iter().find(|dir| dir.path() == node.metadata_log_dir);
+    let metadata_dir = of_metadata
+        .directories()
+        .iter()
+        .find(|dir| dir.path() == node.metadata_log_dir);
     let metadata_dir = metadata_dir.cloned().ok_or(DirsError::None)?;
     if let Some(error) = metadata_dir.error() {
         return Err(error.into());
     }
-    let cluster_id = identify(environment, node, &dirs, of_metadata, &metadata_dir, ports, progress)?;
+    let cluster_id = identify(
+        environment,
+        node,
+        &dirs,
+        of_metadata,
+        &metadata_dir,
+        ports,
+        progress,
+    )?;
     dirs.format(&cluster_id, node.node_id, || random_uuid(environment))?;
     let name = metadata_name();
     let log_config = metadata_start::log_config(config);
@@ -140,11 +155,24 @@ pub(crate) fn open(
         tracing::warn!("{name} was recovered: {report}");
     }
     crate::controller::make_private(&*environment.disk, &log.dir());
-    let metadata_log = MetadataLog::new(of_metadata.disk().clone(), of_metadata.clone(), log, now_ms)?;
+    let metadata_log =
+        MetadataLog::new(of_metadata.disk().clone(), of_metadata.clone(), log, now_ms)?;
     let directory_id = metadata_dir.id().unwrap_or(Uuid::ZERO);
-    let metadata = metadata_start::open(environment, &metadata_log, node, config, ports, directory_id)?;
+    let metadata = metadata_start::open(
+        environment,
+        &metadata_log,
+        node,
+        config,
+        ports,
+        directory_id,
+    )?;
     of_metadata.begin(&metadata_dir)?;
-    let settings = StoredSettings::new(layers, config, node.node_id, (&metadata.image, &metadata.batches));
+    let settings = StoredSettings::new(
+        layers,
+        config,
+        node.node_id,
+        (&metadata.image, &metadata.batches),
+    );
     let loading = Loading {
         config_of: &|partition| {
             progress.reach_log();
@@ -156,17 +184,32 @@ pub(crate) fn open(
     };
     load_partitions(&dirs, &loading)?;
     // Loading can take directories offline too.
-    let errors: Option<Vec<_>> = dirs.directories().iter().map(|directory| directory.error()).collect();
+    let errors: Option<Vec<_>> = dirs
+        .directories()
+        .iter()
+        .map(|directory| directory.error())
+        .collect();
     if let Some(error) = metadata_dir.error().or_else(|| errors?.pop()) {
         return Err(error.into());
     }
     progress.end_loading();
     let metadata_log = Arc::new(metadata_log);
-    Ok(Storage { dirs, metadata_dirs, metadata_dir, cluster_id, metadata_log, metadata })
+    Ok(Storage {
+        dirs,
+        metadata_dirs,
+        metadata_dir,
+        cluster_id,
+        metadata_log,
+        metadata,
+    })
 }
 
 fn with_reserve(environment: &Environment, node: &NodeConfig) -> Arc<dyn Disk> {
-    Arc::new(ReserveDisk::new(environment.disk.clone(), &node.metadata_log_dir, &metadata_name().to_string()))
+    Arc::new(ReserveDisk::new(
+        environment.disk.clone(),
+        &node.metadata_log_dir,
+        &metadata_name().to_string(),
+    ))
 }
 
 fn open_metadata_dirs(
@@ -178,7 +221,11 @@ fn open_metadata_dirs(
     }
     let path = std::slice::from_ref(&node.metadata_log_dir);
     let open_files_max = open_files_max(&*environment.disk);
-    Ok(Some(Arc::new(LogDirs::open(with_reserve(environment, node), path, open_files_max)?)))
+    Ok(Some(Arc::new(LogDirs::open(
+        with_reserve(environment, node),
+        path,
+        open_files_max,
+    )?)))
 }
 
 /// How many log files are kept open: half of the files that the process may have. The others are for
@@ -199,24 +246,39 @@ fn identify(
 ) -> Result<String, StartError> {
     let disk = &*environment.disk;
     let mut all: Vec<&LogDirectory> = vec![metadata_dir];
-    let others = dirs.directories().iter().filter(|dir| dir.path() != metadata_dir.path());
+    let others = dirs
+        .directories()
+        .iter()
+        .filter(|dir| dir.path() != metadata_dir.path());
     all.extend(others.filter(|dir| dir.is_online()).map(|dir| &**dir));
-    let found = all.into_iter().map(|dir| Found::look(disk, dir)).collect::<Result<Vec<_>, _>>()?;
+    let found = all
+        .into_iter()
+        .map(|dir| Found::look(disk, dir))
+        .collect::<Result<Vec<_>, _>>()?;
     check(disk, node, &found)?;
     progress.begin_loading(found.iter().map(|found| found.folders.len()).sum());
     if let Some(meta) = metadata_dir.meta() {
         return Ok(meta.cluster_id);
     }
     if !metadata_start::stands_alone(node, ports) {
-        return Err(DirectoryError::Unformatted { path: metadata_dir.path().to_owned() }.into());
+        return Err(DirectoryError::Unformatted {
+            path: metadata_dir.path().to_owned(),
+        }
+        .into());
     }
-    let (cluster_id, directory_id) = (random_uuid(environment).to_string(), random_uuid(environment));
+    let (cluster_id, directory_id) = (
+        random_uuid(environment).to_string(),
+        random_uuid(environment),
+    );
     // The voter in the snapshot is this node's metadata directory, so the snapshot must know the id that it
     // will get. And the snapshot comes first: a directory counts as formatted once it has its
     // meta.properties.
     metadata_start::format(environment, metadata_dir.path(), directory_id, node)?;
     of_metadata.format_directory(metadata_dir, &cluster_id, node.node_id, directory_id)?;
-    tracing::info!("formatted {} for a new cluster {cluster_id}", metadata_dir.path().display());
+    tracing::info!(
+        "formatted {} for a new cluster {cluster_id}",
+        metadata_dir.path().display()
+    );
     Ok(cluster_id)
 }
 
@@ -232,8 +294,12 @@ struct Found<'d> {
 impl<'d> Found<'d> {
     fn look(disk: &dyn Disk, directory: &'d LogDirectory) -> Result<Self, StorageError> {
         let metadata = metadata_name().to_string();
-        let mut found =
-            Self { directory, folders: Vec::new(), has_metadata_log: false, has_kafka_bootstrap: false };
+        let mut found = Self {
+            directory,
+            folders: Vec::new(),
+            has_metadata_log: false,
+            has_kafka_bootstrap: false,
+        };
         for entry in list(disk, directory.path())? {
             match entry.is_dir {
                 true if entry.name == metadata => found.has_metadata_log = true,
@@ -263,15 +329,27 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<klamm_log::disk::Entry>, Stor
 fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), StartError> {
     let metadata = &found[0];
     let metadata_dir = metadata.directory.path().to_owned();
-    for Found { directory, folders, .. } in found {
+    for Found {
+        directory, folders, ..
+    } in found
+    {
         let path = directory.path().to_owned();
         match (directory.meta(), folders.first()) {
             (Some(meta), _) if meta.node_id != node.node_id => {
                 let (found, expected) = (meta.node_id, node.node_id);
-                return Err(DirectoryError::OtherNode { path, found, expected }.into());
+                return Err(DirectoryError::OtherNode {
+                    path,
+                    found,
+                    expected,
+                }
+                .into());
             }
             (None, Some(folder)) => {
-                return Err(DirectoryError::NotFormatted { path, folder: folder.clone() }.into());
+                return Err(DirectoryError::NotFormatted {
+                    path,
+                    folder: folder.clone(),
+                }
+                .into());
             }
             _ => {}
         }
@@ -285,17 +363,28 @@ fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), 
     let formatted = found.iter().find(|found| found.directory.meta().is_some());
     let missing = |formatted: &Found<'_>, what| {
         let path = formatted.directory.path().to_owned();
-        Err(DirectoryError::MetadataMissing { path, metadata_dir: metadata_dir.clone(), what }.into())
+        Err(DirectoryError::MetadataMissing {
+            path,
+            metadata_dir: metadata_dir.clone(),
+            what,
+        }
+        .into())
     };
     match formatted {
-        Some(formatted) if metadata.directory.meta().is_none() => missing(formatted, "no meta.properties"),
+        Some(formatted) if metadata.directory.meta().is_none() => {
+            missing(formatted, "no meta.properties")
+        }
         // A broker that is no controller gets the metadata log from those.
         Some(formatted) if node.roles.controller && content == Content::Nothing && !is_new => {
             missing(formatted, "no metadata log")
         }
         None if content == Content::Records => {
             let folder = metadata_name().to_string();
-            Err(DirectoryError::NotFormatted { path: metadata_dir, folder }.into())
+            Err(DirectoryError::NotFormatted {
+                path: metadata_dir,
+                folder,
+            }
+            .into())
         }
         _ => Ok(()),
     }
@@ -319,7 +408,10 @@ fn metadata_content(disk: &dyn Disk, metadata: &Found<'_>) -> Result<Content, St
     let dir = metadata.directory.path().join(metadata_name().to_string());
     let mut content = Content::Nothing;
     for entry in list(disk, &dir)? {
-        let holds = match (SnapshotId::from_file_name(&entry.name), parse_file_name(&entry.name)) {
+        let holds = match (
+            SnapshotId::from_file_name(&entry.name),
+            parse_file_name(&entry.name),
+        ) {
             (Some(SnapshotId::BOOTSTRAP), _) => Content::Formatted,
             (Some(_), _) => Content::Records,
             (None, Some((_, FileKind::Log, _))) if has_bytes(disk, &dir.join(&entry.name)) => {
@@ -354,40 +446,58 @@ impl StoredSettings {
     ) -> Self {
         let mut image = snapshot.clone();
         for batch in batches {
-            let BatchContents::Metadata(records) = &batch.contents else { continue };
+            let BatchContents::Metadata(records) = &batch.contents else {
+                continue;
+            };
             for record in records.iter().filter(|record| !is_about_partition(record)) {
                 // What does not fit is reported when the metadata is published.
                 let _ = image.replay(record, &mut MetadataDelta::default());
             }
         }
         let dynamic = |resource| {
-            image.configs.of(&resource).map(|settings| values(settings.iter())).unwrap_or_default()
+            image
+                .configs
+                .of(&resource)
+                .map(|settings| values(settings.iter()))
+                .unwrap_or_default()
         };
-        let (cluster, own) =
-            (dynamic(ConfigResource::all_brokers()), dynamic(ConfigResource::broker(node_id)));
+        let (cluster, own) = (
+            dynamic(ConfigResource::all_brokers()),
+            dynamic(ConfigResource::broker(node_id)),
+        );
         let (layers, _) = layers.with_dynamic(&cluster, &own);
         let config = BrokerConfig::new(&layers).unwrap_or_else(|_| config.clone());
-        Self { layers, config, image, known: Mutex::default() }
+        Self {
+            layers,
+            config,
+            image,
+            known: Mutex::default(),
+        }
     }
 
     fn of(&self, topic: &str) -> Arc<LogConfig> {
         if let Some(known) = self.known.lock().get(topic) {
             return known.clone();
         }
-        let (mut settings, _) = PartitionSettings::stored(&self.image, topic, &self.layers, &self.config);
+        let (mut settings, _) =
+            PartitionSettings::stored(&self.image, topic, &self.layers, &self.config);
         // The topic may be tiered, whatever this node's settings and its copy of the metadata say. A log start
         // that was guessed from the first local segment would delete all remote records, so a log keeps its
         // start until current metadata denies that it is tiered.
         if !crate::internal_topics::is_internal(topic) {
             Arc::make_mut(&mut settings.log).is_tiered = true;
         }
-        self.known.lock().insert(topic.to_owned(), settings.log.clone());
+        self.known
+            .lock()
+            .insert(topic.to_owned(), settings.log.clone());
         settings.log
     }
 }
 
 fn load_partitions(dirs: &LogDirs, loading: &Loading<'_>) -> Result<(), StorageError> {
-    let LoadReport { recovered, failed, .. } = dirs.load(loading)?;
+    let LoadReport {
+        recovered, failed, ..
+    } = dirs.load(loading)?;
     for (partition, report) in recovered {
         tracing::warn!("{partition} was recovered: {report}");
     }
@@ -404,9 +514,16 @@ fn load_partitions(dirs: &LogDirs, loading: &Loading<'_>) -> Result<(), StorageE
 }
 
 /// How many threads open and close logs.
-pub(crate) fn log_threads(environment: &Environment, config: &BrokerConfig, dirs: &LogDirs) -> usize {
-    let wanted = config.num_recovery_threads_per_data_dir.max(1) as usize * dirs.directories().len();
-    environment.executors.disk_threads(wanted.min(LOAD_THREADS_MAX))
+pub(crate) fn log_threads(
+    environment: &Environment,
+    config: &BrokerConfig,
+    dirs: &LogDirs,
+) -> usize {
+    let wanted =
+        config.num_recovery_threads_per_data_dir.max(1) as usize * dirs.directories().len();
+    environment
+        .executors
+        .disk_threads(wanted.min(LOAD_THREADS_MAX))
 }
 
 #[cfg(test)]
@@ -416,7 +533,12 @@ mod tests {
 
     use super::*;
 
-    fn config(resource_type: i8, resource: &str, name: &str, value: &str) -> MetadataRecord<'static> {
+    fn config(
+        resource_type: i8,
+        resource: &str,
+        name: &str,
+        value: &str,
+    ) -> MetadataRecord<'static> {
         MetadataRecord::Config(ConfigRecord {
             resource_type,
             resource_name: resource.to_owned().into(),
@@ -433,15 +555,28 @@ mod tests {
             config(4, "", "producer.id.expiration.ms", "1987200000"),
         ];
         let contents = BatchContents::Metadata(records);
-        let batch = LogBatch { base_offset: 0, last_offset: 1, leader_epoch: 1, timestamp_ms: 0, contents };
+        let batch = LogBatch {
+            base_offset: 0,
+            last_offset: 1,
+            leader_epoch: 1,
+            timestamp_ms: 0,
+            contents,
+        };
         let layers = Layers::default();
         let broker = BrokerConfig::new(&layers).unwrap();
-        let settings = StoredSettings::new(&layers, &broker, 1, (&MetadataImage::default(), &[batch]));
+        let settings =
+            StoredSettings::new(&layers, &broker, 1, (&MetadataImage::default(), &[batch]));
         let of = |topic| {
             let log = settings.of(topic);
             (log.compact, log.producer_id_expiration_ms)
         };
-        assert_eq!((of("keyed"), of("other")), ((true, 1_987_200_000), (false, 1_987_200_000)));
-        assert!(settings.of("keyed").is_tiered && settings.of("other").is_tiered, "no log start is guessed");
+        assert_eq!(
+            (of("keyed"), of("other")),
+            ((true, 1_987_200_000), (false, 1_987_200_000))
+        );
+        assert!(
+            settings.of("keyed").is_tiered && settings.of("other").is_tiered,
+            "no log start is guessed"
+        );
     }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
 use klamm_replica::Wanted;
-use klamm_replica::share::{AcquiredRecords, Acquisition, FetchedBatches, SharePartition, mark_aborted};
+use klamm_replica::share::{
+    AcquiredRecords, Acquisition, FetchedBatches, SharePartition, mark_aborted,
+};
 use tokio::sync::Notify;
 
 use super::SharedPartitions;
@@ -43,7 +45,10 @@ pub(crate) struct Taken {
 
 impl Taken {
     pub(crate) fn failed(error_code: ErrorCode) -> Self {
-        Self { error_code, ..Self::default() }
+        Self {
+            error_code,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn record_bytes(&self) -> usize {
@@ -51,7 +56,10 @@ impl Taken {
     }
 
     pub(crate) fn record_count(&self) -> i64 {
-        self.acquired.iter().map(|range| range.last_offset - range.first_offset + 1).sum()
+        self.acquired
+            .iter()
+            .map(|range| range.last_offset - range.first_offset + 1)
+            .sum()
     }
 
     /// True when the answer must not wait for more.
@@ -71,7 +79,9 @@ impl SharedPartition {
         };
         machine.set_settings(settings.records.clone());
         let taken = loop {
-            let Some(offset) = machine.next_fetch_offset() else { break Taken::default() };
+            let Some(offset) = machine.next_fetch_offset() else {
+                break Taken::default();
+            };
             let taken = self.take_from(offset, machine, wish, settings, now_ms);
             // Where all that was read belongs to aborted transactions there may be more behind it.
             if taken.is_urgent() || machine.next_fetch_offset() == Some(offset) {
@@ -95,26 +105,55 @@ impl SharedPartition {
             return Taken::default();
         }
         let wanted = self.wanted(fetch_offset, wish.bytes_max);
-        let reader = Reader::Consumer { isolation: settings.isolation, from_follower: false };
-        let mut fetched = self.partition.fetch(&wanted, wish.bytes_max, wish.min_one_batch, reader);
+        let reader = Reader::Consumer {
+            isolation: settings.isolation,
+            from_follower: false,
+        };
+        let mut fetched = self
+            .partition
+            .fetch(&wanted, wish.bytes_max, wish.min_one_batch, reader);
         if fetched.is_remote {
             let wanted = self.wanted(fetch_offset, wish.request_bytes_max);
-            let (room, woken) = ((!wish.min_one_batch).then_some(wish.bytes_max), Some(wish.woken));
-            RemoteWish { wanted, reader, room, tier: wish.shares.tier.as_ref(), woken }
-                .serve(&self.partition, &mut fetched);
+            let (room, woken) = (
+                (!wish.min_one_batch).then_some(wish.bytes_max),
+                Some(wish.woken),
+            );
+            RemoteWish {
+                wanted,
+                reader,
+                room,
+                tier: wish.shares.tier.as_ref(),
+                woken,
+            }
+            .serve(&self.partition, &mut fetched);
         }
         match fetched.error_code {
             ErrorCode::NONE => {}
             ErrorCode::OFFSET_OUT_OF_RANGE => {
                 machine.log_start_moved(self.partition.log_start_offset());
-                return Taken { is_out_of_range: true, ..Taken::default() };
+                return Taken {
+                    is_out_of_range: true,
+                    ..Taken::default()
+                };
             }
             error_code => return Taken::failed(error_code),
         }
-        let Some(mut slice) = fetched.slice else { return Taken::default() };
-        let records_max = wish.acquisition.records_max.min(settings.records.max_record_locks);
-        let last_offset = machine.last_offset_to_read(fetch_offset).unwrap_or(i64::MAX);
-        let reach = Reach { fetch_offset, next_offset: machine.next_offset(), records_max, last_offset };
+        let Some(mut slice) = fetched.slice else {
+            return Taken::default();
+        };
+        let records_max = wish
+            .acquisition
+            .records_max
+            .min(settings.records.max_record_locks);
+        let last_offset = machine
+            .last_offset_to_read(fetch_offset)
+            .unwrap_or(i64::MAX);
+        let reach = Reach {
+            fetch_offset,
+            next_offset: machine.next_offset(),
+            records_max,
+            last_offset,
+        };
         let mut batches = match log_batches(&mut slice, reach) {
             Ok(batches) => batches,
             Err(error) => {
@@ -124,25 +163,48 @@ impl SharedPartition {
             }
         };
         let aborted = fetched.aborted_transactions.iter().flatten();
-        let aborted: Vec<_> = aborted.map(|aborted| (aborted.producer_id, aborted.first_offset)).collect();
+        let aborted: Vec<_> = aborted
+            .map(|aborted| (aborted.producer_id, aborted.first_offset))
+            .collect();
         mark_aborted(&mut batches, &aborted);
-        let read = FetchedBatches { fetch_offset, batches: &batches };
+        let read = FetchedBatches {
+            fetch_offset,
+            batches: &batches,
+        };
         let acquired = machine.acquire(&wish.acquisition, read, now_ms);
         if acquired.is_empty() {
             return Taken::default();
         }
         let slice = Some(narrow(slice, &batches, &acquired));
-        Taken { slice, acquired, traffic: fetched.traffic, ..Taken::default() }
+        Taken {
+            slice,
+            acquired,
+            traffic: fetched.traffic,
+            ..Taken::default()
+        }
     }
 
     /// How many bytes there are to acquire, up to `bytes_max`.
     pub(crate) fn available_bytes(&self, settings: &ShareSettings, bytes_max: usize) -> usize {
         let mut phase = self.phase.lock();
-        let Phase::Active(machine) = &mut *phase else { return 0 };
-        let Some(offset) = machine.next_fetch_offset() else { return 0 };
-        let reader = Reader::Consumer { isolation: settings.isolation, from_follower: false };
-        let fetched = self.partition.fetch(&self.wanted(offset, bytes_max), bytes_max, true, reader);
-        if fetched.is_remote { bytes_max } else { fetched.record_bytes() }
+        let Phase::Active(machine) = &mut *phase else {
+            return 0;
+        };
+        let Some(offset) = machine.next_fetch_offset() else {
+            return 0;
+        };
+        let reader = Reader::Consumer {
+            isolation: settings.isolation,
+            from_follower: false,
+        };
+        let fetched =
+            self.partition
+                .fetch(&self.wanted(offset, bytes_max), bytes_max, true, reader);
+        if fetched.is_remote {
+            bytes_max
+        } else {
+            fetched.record_bytes()
+        }
     }
 
     /// What has to be read from the device before the next records can be acquired.

@@ -38,14 +38,26 @@ impl KeptWaits {
         self.by_partition.insert(key.clone(), kept);
         let mut count: usize = self.by_partition.values().map(Kept::weight).sum();
         while count > SHARE_KEPT_WAITS_MAX {
-            let oldest = self.by_partition.iter().min_by_key(|(_, kept)| kept.kept_at_ms);
-            let Some(oldest) = oldest.map(|(key, _)| key.clone()) else { return };
-            count -= self.by_partition.remove(&oldest).map_or(0, |kept| kept.weight());
+            let oldest = self
+                .by_partition
+                .iter()
+                .min_by_key(|(_, kept)| kept.kept_at_ms);
+            let Some(oldest) = oldest.map(|(key, _)| key.clone()) else {
+                return;
+            };
+            count -= self
+                .by_partition
+                .remove(&oldest)
+                .map_or(0, |kept| kept.weight());
         }
     }
 
     /// Returns the waits of a partition that is loaded again; `None` if they are not known.
-    pub(super) fn take(&mut self, key: &ShareStateKey, machine: &SharePartition) -> Option<Vec<Wait>> {
+    pub(super) fn take(
+        &mut self,
+        key: &ShareStateKey,
+        machine: &SharePartition,
+    ) -> Option<Vec<Wait>> {
         let kept = self.by_partition.remove(key)?;
         (kept.leader_epoch == machine.leader_epoch() && kept.state_epoch == machine.state_epoch())
             .then_some(kept.waits)

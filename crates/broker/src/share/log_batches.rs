@@ -35,9 +35,14 @@ pub(super) fn log_batches(slice: &mut FileSlice, reach: Reach) -> io::Result<Vec
             (window, window_start) = (read_part(slice, position, WINDOW_BYTES)?, position);
         }
         let head = read_head(&window[position - window_start..], offset);
-        let (batch, size) = head.filter(|(_, size)| position + size <= slice.length).ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("the batch at offset {offset} is damaged"))
-        })?;
+        let (batch, size) = head
+            .filter(|(_, size)| position + size <= slice.length)
+            .ok_or_else(|| {
+                io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("the batch at offset {offset} is damaged"),
+                )
+            })?;
         batches.push(LogBatch { position, ..batch });
         position += size;
         offset = batch.last_offset + 1;
@@ -48,11 +53,18 @@ pub(super) fn log_batches(slice: &mut FileSlice, reach: Reach) -> io::Result<Vec
 }
 
 /// Returns up to `bytes_max` of the slice from `position` on.
-pub(super) fn read_part(slice: &FileSlice, position: usize, bytes_max: usize) -> io::Result<Vec<u8>> {
+pub(super) fn read_part(
+    slice: &FileSlice,
+    position: usize,
+    bytes_max: usize,
+) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; bytes_max.min(slice.length - position)];
     let mut filled = 0;
     while filled < bytes.len() {
-        match slice.source.read_at(&mut bytes[filled..], slice.position + (position + filled) as u64)? {
+        match slice.source.read_at(
+            &mut bytes[filled..],
+            slice.position + (position + filled) as u64,
+        )? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             count => filled += count,
         }
@@ -69,7 +81,10 @@ fn read_head(bytes: &[u8], offset: i64) -> Option<(LogBatch, usize)> {
     let batch = LogBatch {
         base_offset: header.base_offset,
         last_offset: header.last_offset(),
-        transactional_producer: header.attributes.is_transactional().then_some(header.producer_id),
+        transactional_producer: header
+            .attributes
+            .is_transactional()
+            .then_some(header.producer_id),
         is_abort_marker: header.attributes.is_control() && is_abort(&AnyBatch::parse(bytes).ok()?),
         ..LogBatch::default()
     };
@@ -80,23 +95,42 @@ fn read_head(bytes: &[u8], offset: i64) -> Option<(LogBatch, usize)> {
 fn read_legacy_head(bytes: &[u8], base_offset: i64) -> Option<(LogBatch, usize)> {
     let (last_offset, rest) = bytes.split_first_chunk()?;
     let length = usize::try_from(i32::from_be_bytes(*rest.first_chunk()?)).ok()?;
-    let batch =
-        LogBatch { base_offset, last_offset: i64::from_be_bytes(*last_offset), ..LogBatch::default() };
+    let batch = LogBatch {
+        base_offset,
+        last_offset: i64::from_be_bytes(*last_offset),
+        ..LogBatch::default()
+    };
     Some((batch, BatchHeader::LOG_OVERHEAD + length))
 }
 
 fn is_abort(batch: &AnyBatch<'_>) -> bool {
-    let Ok(mut records) = batch.records(DecompressLimits::default()) else { return false };
+    let Ok(mut records) = batch.records(DecompressLimits::default()) else {
+        return false;
+    };
     let record = records.next_record().ok().flatten();
     record.is_some_and(|record| ControlType::of(&record) == Ok(ControlType::Abort))
 }
 
 /// The part of `slice` with the batches that hold the acquired records.
-pub(super) fn narrow(slice: FileSlice, batches: &[LogBatch], acquired: &[AcquiredRecords]) -> FileSlice {
-    let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return slice };
-    let wanted = batches.iter().find(|batch| batch.last_offset >= first.first_offset);
+pub(super) fn narrow(
+    slice: FileSlice,
+    batches: &[LogBatch],
+    acquired: &[AcquiredRecords],
+) -> FileSlice {
+    let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
+        return slice;
+    };
+    let wanted = batches
+        .iter()
+        .find(|batch| batch.last_offset >= first.first_offset);
     let start = wanted.map_or(0, |batch| batch.position);
-    let behind = batches.iter().find(|batch| batch.base_offset > last.last_offset);
+    let behind = batches
+        .iter()
+        .find(|batch| batch.base_offset > last.last_offset);
     let end = behind.map_or(slice.length, |batch| batch.position);
-    FileSlice { position: slice.position + start as u64, length: end - start, ..slice }
+    FileSlice {
+        position: slice.position + start as u64,
+        length: end - start,
+        ..slice
+    }
 }

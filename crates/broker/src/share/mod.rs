@@ -58,7 +58,11 @@ pub(crate) struct Backlog {
 impl SharedPartitions {
     /// None yet.
     pub(crate) fn new(coordinators: Arc<Coordinators>, tier: Option<Tier>) -> Self {
-        let sessions_max = coordinators.node().config().group_share_max_share_sessions.max(0) as usize;
+        let sessions_max = coordinators
+            .node()
+            .config()
+            .group_share_max_share_sessions
+            .max(0) as usize;
         Self {
             coordinators,
             tier,
@@ -86,7 +90,11 @@ impl SharedPartitions {
     }
 
     /// What a group has of a partition, if anybody has fetched it.
-    pub(crate) fn known(&self, group_id: &str, at: SessionPartition) -> Option<Arc<SharedPartition>> {
+    pub(crate) fn known(
+        &self,
+        group_id: &str,
+        at: SessionPartition,
+    ) -> Option<Arc<SharedPartition>> {
         self.partitions.lock().get(&key(group_id, at)).cloned()
     }
 
@@ -111,22 +119,31 @@ impl SharedPartitions {
         {
             return Ok(known.clone());
         }
-        let shared =
-            SharedPartition::new(key.clone(), partition, leadership.leader_epoch, self.rescheduled.clone());
+        let shared = SharedPartition::new(
+            key.clone(),
+            partition,
+            leadership.leader_epoch,
+            self.rescheduled.clone(),
+        );
         let shared = Arc::new(shared);
         if let Some(earlier) = partitions.insert(key, shared.clone()) {
             earlier.end(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         drop(partitions);
         let (shares, loading) = (self.clone(), shared.clone());
-        self.node().environment().spawn(Place::Control, move || loading.load(shares));
+        self.node()
+            .environment()
+            .spawn(Place::Control, move || loading.load(shares));
         Ok(shared)
     }
 
     /// Forgets a shared partition: whoever fetches next has it loaded anew.
     pub(crate) fn forget(&self, shared: &Arc<SharedPartition>, reason: ErrorCode) {
         let mut partitions = self.partitions.lock();
-        if partitions.get(shared.key()).is_some_and(|known| Arc::ptr_eq(known, shared)) {
+        if partitions
+            .get(shared.key())
+            .is_some_and(|known| Arc::ptr_eq(known, shared))
+        {
             partitions.remove(shared.key());
         }
         drop(partitions);
@@ -134,16 +151,26 @@ impl SharedPartitions {
     }
 
     /// Gives back what a member holds of these partitions, whose session is over.
-    pub(crate) fn release(self: &Arc<Self>, session: &ShareSessionKey, partitions: &[SessionPartition]) {
-        let held = partitions.iter().filter_map(|at| self.known(&session.group_id, *at));
-        let stored: Vec<_> = held.filter_map(|shared| shared.release(self, &session.member_id)).collect();
+    pub(crate) fn release(
+        self: &Arc<Self>,
+        session: &ShareSessionKey,
+        partitions: &[SessionPartition],
+    ) {
+        let held = partitions
+            .iter()
+            .filter_map(|at| self.known(&session.group_id, *at));
+        let stored: Vec<_> = held
+            .filter_map(|shared| shared.release(self, &session.member_id))
+            .collect();
         let (all, group_id) = (self.clone(), session.group_id.clone());
-        self.node().environment().spawn(Place::Control, move || async move {
-            for outcome in stored {
-                let _ = outcome.await;
-            }
-            all.forget_group_without_sessions(&group_id);
-        });
+        self.node()
+            .environment()
+            .spawn(Place::Control, move || async move {
+                for outcome in stored {
+                    let _ = outcome.await;
+                }
+                all.forget_group_without_sessions(&group_id);
+            });
     }
 
     /// Its offsets may be altered while nobody is there, so nothing that is known of it counts any more.
@@ -153,8 +180,11 @@ impl SharedPartitions {
             return;
         }
         let partitions = self.partitions.lock();
-        let of_group: Vec<_> =
-            partitions.values().filter(|shared| shared.key().group_id == group_id).cloned().collect();
+        let of_group: Vec<_> = partitions
+            .values()
+            .filter(|shared| shared.key().group_id == group_id)
+            .cloned()
+            .collect();
         drop(partitions);
         let now_ms = self.node().environment().clock.monotonic_ms();
         for shared in &of_group {
@@ -172,8 +202,10 @@ impl SharedPartitions {
         for shared in partitions {
             if let Phase::Active(machine) = &*shared.phase.lock() {
                 let backlog = backlogs.entry(shared.key().group_id.clone()).or_default();
-                backlog.backing_off +=
-                    machine.waits().map(|wait| wait.last_offset - wait.first_offset + 1).sum::<i64>();
+                backlog.backing_off += machine
+                    .waits()
+                    .map(|wait| wait.last_offset - wait.first_offset + 1)
+                    .sum::<i64>();
                 backlog.dead_letters_due += machine.dead_letters_due();
             }
         }
@@ -188,7 +220,9 @@ impl SharedPartitions {
         }
         let ended = sessions.disconnected(connection_id);
         drop(sessions);
-        ended.iter().for_each(|(session, partitions)| self.release(session, partitions));
+        ended
+            .iter()
+            .for_each(|(session, partitions)| self.release(session, partitions));
     }
 
     /// Runs the locks' timers for ever.
@@ -198,5 +232,9 @@ impl SharedPartitions {
 }
 
 fn key(group_id: &str, at: SessionPartition) -> ShareStateKey {
-    ShareStateKey { group_id: group_id.to_owned(), topic_id: at.topic_id, partition: at.partition }
+    ShareStateKey {
+        group_id: group_id.to_owned(),
+        topic_id: at.topic_id,
+        partition: at.partition,
+    }
 }

@@ -54,15 +54,20 @@ impl SharedPartition {
         let log_start_offset = self.partition.log_start_offset();
         if first_offset < log_start_offset {
             let last_offset = last_offset.min(log_start_offset - 1);
-            return Ok(Originals { records: Vec::new(), last_offset, are_deleted: true });
+            return Ok(Originals {
+                records: Vec::new(),
+                last_offset,
+                are_deleted: true,
+            });
         }
         let bytes = self.read_batches(shares, first_offset).await?;
         let (mut records, mut read_up_to) = (Vec::new(), None);
         for batch in any_batches(&bytes).map_while(Result::ok) {
-            let is_marker =
-                BatchHeader::parse(batch.bytes()).is_ok_and(|header| header.attributes.is_control());
-            let mut of_batch =
-                batch.records(DecompressLimits::default()).map_err(|error| error.to_string())?;
+            let is_marker = BatchHeader::parse(batch.bytes())
+                .is_ok_and(|header| header.attributes.is_control());
+            let mut of_batch = batch
+                .records(DecompressLimits::default())
+                .map_err(|error| error.to_string())?;
             while let Some(record) = of_batch.next_record().map_err(|error| error.to_string())? {
                 if !is_marker && (first_offset..=last_offset).contains(&record.offset) {
                     records.push(Original::of(&record));
@@ -74,23 +79,44 @@ impl SharedPartition {
             }
         }
         let last_offset = read_up_to.ok_or("the log has no whole batch there")?;
-        Ok(Originals { records, last_offset, are_deleted: false })
+        Ok(Originals {
+            records,
+            last_offset,
+            are_deleted: false,
+        })
     }
 
-    async fn read_batches(&self, shares: &SharedPartitions, offset: i64) -> Result<Vec<u8>, String> {
-        let reader = Reader::Consumer { isolation: Isolation::ReadUncommitted, from_follower: false };
+    async fn read_batches(
+        &self,
+        shares: &SharedPartitions,
+        offset: i64,
+    ) -> Result<Vec<u8>, String> {
+        let reader = Reader::Consumer {
+            isolation: Isolation::ReadUncommitted,
+            from_follower: false,
+        };
         let (wanted, woken) = (self.wanted(offset, READ_BYTES), Arc::new(Notify::new()));
         let fetched = loop {
             let mut fetched = self.partition.fetch(&wanted, READ_BYTES, true, reader);
             if fetched.is_remote {
-                RemoteWish { wanted, reader, room: None, tier: shares.tier.as_ref(), woken: Some(&woken) }
-                    .serve(&self.partition, &mut fetched);
+                RemoteWish {
+                    wanted,
+                    reader,
+                    room: None,
+                    tier: shares.tier.as_ref(),
+                    woken: Some(&woken),
+                }
+                .serve(&self.partition, &mut fetched);
             }
             if !fetched.is_remote || fetched.error_code != ErrorCode::NONE {
                 break fetched;
             }
             // The tier starts no read while too many are running, and wakes nobody then.
-            let _ = tokio::time::timeout(Duration::from_millis(DEAD_LETTER_RETRY_MS), woken.notified()).await;
+            let _ = tokio::time::timeout(
+                Duration::from_millis(DEAD_LETTER_RETRY_MS),
+                woken.notified(),
+            )
+            .await;
         };
         match fetched.slice {
             _ if fetched.error_code != ErrorCode::NONE => Err(fetched.error_code.to_string()),
@@ -103,9 +129,10 @@ impl SharedPartition {
 impl Original {
     fn of(record: &Record<'_>) -> Self {
         let copy = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-        let headers = record
-            .headers
-            .map(|header| OriginalHeader { key: header.key.to_vec(), value: copy(header.value) });
+        let headers = record.headers.map(|header| OriginalHeader {
+            key: header.key.to_vec(),
+            value: copy(header.value),
+        });
         Self {
             offset: record.offset,
             key: copy(record.key),

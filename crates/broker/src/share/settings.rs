@@ -36,7 +36,8 @@ impl ShareSettings {
         image: &MetadataImage,
         broker: &BrokerConfig,
     ) -> Result<Self, ErrorCode> {
-        let own = stored_settings::of_group(image, group_id).map_err(|_| ErrorCode::INVALID_CONFIG)?;
+        let own =
+            stored_settings::of_group(image, group_id).map_err(|_| ErrorCode::INVALID_CONFIG)?;
         let number = |own, default, min, max| Ranged { default, min, max }.with_override(own);
         let has_dead_letters = image.features.level(SHARE_VERSION.name) >= DEAD_LETTERS_SINCE;
         if own.keeps_dead_letters && !has_dead_letters {
@@ -99,15 +100,26 @@ mod tests {
 
     fn settings(name: &str, text: &str) -> Result<ShareSettings, ErrorCode> {
         let image = stored_settings::tests::image(ConfigResourceType::Group, "g", &[(name, text)]);
-        ShareSettings::of("g", &image, &BrokerConfig::new(&klamm_config::Layers::default()).unwrap())
+        ShareSettings::of(
+            "g",
+            &image,
+            &BrokerConfig::new(&klamm_config::Layers::default()).unwrap(),
+        )
     }
 
     #[test]
     fn a_value_counts_as_it_was_checked_or_not_at_all() {
-        let isolation = settings("share.isolation.level", "read_committed ").unwrap().isolation;
+        let isolation = settings("share.isolation.level", "read_committed ")
+            .unwrap()
+            .isolation;
         assert!(matches!(isolation, Isolation::ReadCommitted));
-        let reset = settings("share.auto.offset.reset", "by_duration:PT1H").unwrap().offset_reset;
+        let reset = settings("share.auto.offset.reset", "by_duration:PT1H")
+            .unwrap()
+            .offset_reset;
         assert_eq!(reset, OffsetReset::ByDuration { ms: 3_600_000 });
-        assert_eq!(settings("share.isolation.level", "committed").err(), Some(ErrorCode::INVALID_CONFIG));
+        assert_eq!(
+            settings("share.isolation.level", "committed").err(),
+            Some(ErrorCode::INVALID_CONFIG)
+        );
     }
 }

@@ -7,7 +7,8 @@ use klamm_config::OffsetReset;
 use klamm_coordinator::{ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateReply};
 use klamm_protocol::ErrorCode;
 use klamm_replica::share::{
-    AcknowledgeError, Acknowledgement, DeadLetter, RecordState, SharePartition, StateBatch, StateWrite,
+    AcknowledgeError, Acknowledgement, DeadLetter, RecordState, SharePartition, StateBatch,
+    StateWrite,
 };
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -84,17 +85,29 @@ impl SharedPartition {
     /// Has `notify` notified when there may be records to acquire. Look again after this call.
     pub(crate) fn wake(&self, reader: Reader, notify: &Arc<Notify>) -> Vec<Waiting> {
         let changed = self.changed.register(0, notify);
-        let written =
-            self.next_fetch_offset().map(|offset| self.partition.wake_beyond(offset, reader, notify));
+        let written = self
+            .next_fetch_offset()
+            .map(|offset| self.partition.wake_beyond(offset, reader, notify));
         written.into_iter().chain([changed]).collect()
     }
 
     /// Begins with what the share coordinator has.
     pub(super) async fn load(self: Arc<Self>, shares: Arc<SharedPartitions>) {
-        let request = ShareStateRequest::Read { leader_epoch: self.leader_epoch };
-        let loaded = match shares.coordinators().ask_share_coordinator(&self.key, request).await {
-            Ok(ShareStateReply::State { state_epoch, start_offset, batches }) => {
-                self.begin(&shares, state_epoch, start_offset, &batches).await
+        let request = ShareStateRequest::Read {
+            leader_epoch: self.leader_epoch,
+        };
+        let loaded = match shares
+            .coordinators()
+            .ask_share_coordinator(&self.key, request)
+            .await
+        {
+            Ok(ShareStateReply::State {
+                state_epoch,
+                start_offset,
+                batches,
+            }) => {
+                self.begin(&shares, state_epoch, start_offset, &batches)
+                    .await
             }
             Ok(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
             Err(error) => Err(of_coordinator(error)),
@@ -115,16 +128,23 @@ impl SharedPartition {
         start_offset: i64,
         batches: &[ShareStateBatch],
     ) -> Result<Vec<DeadLetter>, ErrorCode> {
-        let settings =
-            ShareSettings::of(&self.key.group_id, &shares.node().image(), &shares.node().config())?;
+        let settings = ShareSettings::of(
+            &self.key.group_id,
+            &shares.node().image(),
+            &shares.node().config(),
+        )?;
         let start_offset = match start_offset {
             0.. => start_offset,
-            _ => self.choose_start(shares, settings.offset_reset, state_epoch).await?,
+            _ => {
+                self.choose_start(shares, settings.offset_reset, state_epoch)
+                    .await?
+            }
         };
         let batches: Option<Vec<_>> = batches.iter().map(read_state).collect();
         let epochs = (self.leader_epoch, state_epoch);
-        let loaded = batches
-            .and_then(|batches| SharePartition::load(settings.records, epochs, start_offset, &batches).ok());
+        let loaded = batches.and_then(|batches| {
+            SharePartition::load(settings.records, epochs, start_offset, &batches).ok()
+        });
         let Some((mut machine, letters)) = loaded else {
             let (topic, index) = (self.partition.topic(), self.partition.index());
             tracing::error!(
@@ -134,7 +154,10 @@ impl SharedPartition {
             return Err(ErrorCode::UNKNOWN_SERVER_ERROR);
         };
         let known = shares.kept_waits.lock().take(&self.key, &machine);
-        machine.resume_waits(known.as_deref(), shares.node().environment().clock.monotonic_ms());
+        machine.resume_waits(
+            known.as_deref(),
+            shares.node().environment().clock.monotonic_ms(),
+        );
         let mut phase = self.phase.lock();
         if matches!(*phase, Phase::Loading) {
             self.reschedule(&machine);
@@ -182,7 +205,12 @@ impl SharedPartition {
             OffsetReset::Earliest => return Ok(log.log_start_offset()),
             OffsetReset::Latest => None,
             OffsetReset::ByDuration { ms } => {
-                let timestamp = shares.node().environment().clock.now_ms().saturating_sub(ms);
+                let timestamp = shares
+                    .node()
+                    .environment()
+                    .clock
+                    .now_ms()
+                    .saturating_sub(ms);
                 let found = match &shares.tier {
                     Some(tier) => tier.offset_for_timestamp(&self.partition, timestamp).await,
                     None => log.offset_for_timestamp(timestamp).map_err(Into::into),
@@ -247,23 +275,34 @@ impl SharedPartition {
     }
 
     /// Brings state to the share coordinator, whatever becomes of whoever caused it.
-    pub(super) fn store(self: &Arc<Self>, shares: &Arc<SharedPartitions>, write: StateWrite) -> Stored {
+    pub(super) fn store(
+        self: &Arc<Self>,
+        shares: &Arc<SharedPartitions>,
+        write: StateWrite,
+    ) -> Stored {
         let (sender, receiver) = oneshot::channel();
         let (shared, shares) = (self.clone(), shares.clone());
-        shares.clone().node().environment().spawn(Place::Control, move || async move {
-            let id = write.id;
-            let stored = shares.coordinators().ask_share_coordinator(&shared.key, change_of(write)).await;
-            let outcome = stored.map(|_| ()).map_err(of_coordinator);
-            let letters = shared.written(id, outcome.is_ok());
-            if let Err(error) = outcome
-                && is_final(error)
-            {
-                shares.forget(&shared, error);
-            }
-            shared.changed.wake_all();
-            let _ = sender.send(outcome);
-            shared.bury(&shares, letters);
-        });
+        shares
+            .clone()
+            .node()
+            .environment()
+            .spawn(Place::Control, move || async move {
+                let id = write.id;
+                let stored = shares
+                    .coordinators()
+                    .ask_share_coordinator(&shared.key, change_of(write))
+                    .await;
+                let outcome = stored.map(|_| ()).map_err(of_coordinator);
+                let letters = shared.written(id, outcome.is_ok());
+                if let Err(error) = outcome
+                    && is_final(error)
+                {
+                    shares.forget(&shared, error);
+                }
+                shared.changed.wake_all();
+                let _ = sender.send(outcome);
+                shared.bury(&shares, letters);
+            });
         receiver
     }
 
@@ -279,7 +318,11 @@ impl SharedPartition {
     }
 
     /// The records are in the dead-letter topic, or cannot be brought there.
-    pub(super) fn dead_lettered(self: &Arc<Self>, shares: &Arc<SharedPartitions>, letter: &DeadLetter) {
+    pub(super) fn dead_lettered(
+        self: &Arc<Self>,
+        shares: &Arc<SharedPartitions>,
+        letter: &DeadLetter,
+    ) {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => machine.dead_lettered(letter),
             Phase::Loading | Phase::Ended(_) => None,
@@ -304,9 +347,19 @@ impl SharedPartition {
 }
 
 fn read_state(batch: &ShareStateBatch) -> Option<StateBatch> {
-    let ShareStateBatch { first_offset, last_offset, delivery_state, delivery_count } = *batch;
+    let ShareStateBatch {
+        first_offset,
+        last_offset,
+        delivery_state,
+        delivery_count,
+    } = *batch;
     let state = RecordState::from_id(delivery_state)?;
-    Some(StateBatch { first_offset, last_offset, state, delivery_count })
+    Some(StateBatch {
+        first_offset,
+        last_offset,
+        state,
+        delivery_count,
+    })
 }
 
 fn change_of(write: StateWrite) -> ShareStateRequest {
@@ -331,7 +384,9 @@ fn of_coordinator(error: ErrorCode) -> ErrorCode {
         ErrorCode::NOT_COORDINATOR
         | ErrorCode::COORDINATOR_NOT_AVAILABLE
         | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => ErrorCode::COORDINATOR_NOT_AVAILABLE,
-        ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::FENCED_STATE_EPOCH => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::FENCED_STATE_EPOCH => {
+            ErrorCode::NOT_LEADER_OR_FOLLOWER
+        }
         ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => error,
         _ => ErrorCode::UNKNOWN_SERVER_ERROR,
     }

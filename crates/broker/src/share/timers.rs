@@ -13,7 +13,11 @@ pub(super) async fn run(shares: &Arc<SharedPartitions>) {
             .iter()
             .filter(|shared| shared.deadline_ms() <= now_ms)
             .for_each(|shared| shared.run_timer(shares, now_ms));
-        let next_ms = partitions.iter().map(|shared| shared.deadline_ms()).min().unwrap_or(i64::MAX);
+        let next_ms = partitions
+            .iter()
+            .map(|shared| shared.deadline_ms())
+            .min()
+            .unwrap_or(i64::MAX);
         let rescheduled = shares.rescheduled.notified();
         if next_ms == i64::MAX {
             rescheduled.await;

@@ -72,7 +72,8 @@ impl Entries {
 
     /// Drops blocks that were read ahead for a consumer that has stopped.
     fn drop_unclaimed(&mut self) {
-        while let Some((Rank::Ahead(since, _), block)) = self.by_rank.range(Rank::Used(u64::MAX)..).next()
+        while let Some((Rank::Ahead(since, _), block)) =
+            self.by_rank.range(Rank::Used(u64::MAX)..).next()
             && since.elapsed() > Duration::from_millis(TIER_UNCLAIMED_MS_MAX)
         {
             self.remove(&block.clone());
@@ -82,7 +83,11 @@ impl Entries {
 
 impl Cache {
     pub(super) fn new(store: Arc<dyn RemoteStore>, bytes_max: u64) -> Self {
-        Self { store, bytes_max, entries: Mutex::default() }
+        Self {
+            store,
+            bytes_max,
+            entries: Mutex::default(),
+        }
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -93,30 +98,46 @@ impl Cache {
     pub(super) fn read_ahead(&self, block: Block) -> Option<impl Future<Output = ()> + '_> {
         let mut entries = self.entries.lock();
         entries.drop_unclaimed();
-        if entries.by_block.contains_key(&block) || entries.bytes_ahead + block.bytes > self.bytes_max / 2 {
+        if entries.by_block.contains_key(&block)
+            || entries.bytes_ahead + block.bytes > self.bytes_max / 2
+        {
             return None;
         }
-        let content = entries.touch(&block, |turn| Rank::Ahead(Instant::now(), turn), self.bytes_max);
+        let content = entries.touch(
+            &block,
+            |turn| Rank::Ahead(Instant::now(), turn),
+            self.bytes_max,
+        );
         Some(async move { drop(self.load(block, content).await) })
     }
 
     /// Forgets a segment's blocks, so that a repaired object is read again.
     pub(super) fn forget(&self, key: &str) {
         let mut entries = self.entries.lock();
-        let blocks: Vec<_> =
-            entries.by_block.keys().filter(|block| block.key.starts_with(key)).cloned().collect();
+        let blocks: Vec<_> = entries
+            .by_block
+            .keys()
+            .filter(|block| block.key.starts_with(key))
+            .cloned()
+            .collect();
         blocks.iter().for_each(|block| drop(entries.remove(block)));
     }
 
     async fn load(&self, block: Block, content: Content) -> Result<Bytes, StoreError> {
-        let loaded = content.get_or_init(|| self.store.block(block.clone())).await.clone();
+        let loaded = content
+            .get_or_init(|| self.store.block(block.clone()))
+            .await
+            .clone();
         loaded.inspect_err(|_| drop(self.entries.lock().remove(&block)))
     }
 }
 
 impl BlockSource for Cache {
     async fn block(&self, block: Block) -> Result<Bytes, StoreError> {
-        let content = self.entries.lock().touch(&block, Rank::Used, self.bytes_max);
+        let content = self
+            .entries
+            .lock()
+            .touch(&block, Rank::Used, self.bytes_max);
         self.load(block, content).await
     }
 }

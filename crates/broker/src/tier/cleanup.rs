@@ -19,8 +19,11 @@ impl Tier {
         let deleted: Vec<_> = {
             let (replay, image) = (self.state.replay.lock(), self.replicas.node().image());
             let (catalog, hosted) = (&replay.catalog, self.replicas.hosted());
-            let is_led =
-                |home| hosted.partition(METADATA_TOPIC, home).is_some_and(|it| it.leadership().is_here);
+            let is_led = |home| {
+                hosted
+                    .partition(METADATA_TOPIC, home)
+                    .is_some_and(|it| it.leadership().is_here)
+            };
             let is_due = |id| {
                 replay.is_current(id)
                     && catalog.is_deleted(id, &image)
@@ -41,7 +44,10 @@ impl Tier {
         for (id, topic) in deleted {
             match self.remove_partition(&topic, id).await {
                 Ok(()) => {
-                    tracing::info!("{topic}-{}: removed the deleted topic's remote segments", id.partition)
+                    tracing::info!(
+                        "{topic}-{}: removed the deleted topic's remote segments",
+                        id.partition
+                    )
                 }
                 Err(error) => failures.push(format!("{topic}-{}: {error}", id.partition)),
             }
@@ -55,22 +61,36 @@ impl Tier {
     }
 
     async fn remove_partition(&self, topic: &str, id: TopicIdPartition) -> Result<(), TierError> {
-        let folder = partition_folder(self.replicas.node().cluster_id(), topic, id.partition, id.topic_id);
+        let folder = partition_folder(
+            self.replicas.node().cluster_id(),
+            topic,
+            id.partition,
+            id.topic_id,
+        );
         self.state.store.remove_folder(&folder).await?;
-        self.write(id, &self.author(topic, id).partition_removed()).await
+        self.write(id, &self.author(topic, id).partition_removed())
+            .await
     }
 
     /// The first sweep also tells the operator at once whether the store can be reached, and is the cluster's.
     pub(super) async fn sweep_for_ever(self) {
         loop {
-            match self.state.store.folders(self.replicas.node().cluster_id()).await {
+            match self
+                .state
+                .store
+                .folders(self.replicas.node().cluster_id())
+                .await
+            {
                 Ok(folders) => self.sweep(folders).await,
                 Err(error) => tracing::error!(
                     "the remote store cannot be reached, so segments stay on the local disk; \
                      check the klamm.remote.* settings: {error}"
                 ),
             }
-            tokio::time::sleep(Duration::from_millis(self.config().sweep_interval_ms as u64)).await;
+            tokio::time::sleep(Duration::from_millis(
+                self.config().sweep_interval_ms as u64,
+            ))
+            .await;
         }
     }
 
@@ -82,15 +102,28 @@ impl Tier {
         }
         let mut failures = Vec::new();
         for name in folders {
-            let Some((partition, topic_id)) = parse_partition_folder(&name) else { continue };
+            let Some((partition, topic_id)) = parse_partition_folder(&name) else {
+                continue;
+            };
             let folder = format!("{}/{name}", self.replicas.node().cluster_id());
-            if let Err(error) = self.sweep_partition(&folder, TopicIdPartition { topic_id, partition }).await
+            if let Err(error) = self
+                .sweep_partition(
+                    &folder,
+                    TopicIdPartition {
+                        topic_id,
+                        partition,
+                    },
+                )
+                .await
             {
                 failures.push(error);
             }
         }
         if let Some(first) = failures.first() {
-            tracing::warn!("{} folders of the remote store are swept next time: {first}", failures.len());
+            tracing::warn!(
+                "{} folders of the remote store are swept next time: {first}",
+                failures.len()
+            );
         }
         self.trim_metadata_topic();
     }
@@ -104,12 +137,18 @@ impl Tier {
         if was_removed {
             return Ok(store.remove_folder(folder).await?);
         }
-        let Some(log_start) = led(&self.replicas.hosted(), id).map(|it| it.log_start_offset()) else {
+        let Some(log_start) = led(&self.replicas.hosted(), id).map(|it| it.log_start_offset())
+        else {
             return Ok(());
         };
         let is_orphan = |name: &String| {
-            let is_orphan =
-                |(last, segment)| replay.lock().catalog.log(id).is_orphan(segment, last, log_start);
+            let is_orphan = |(last, segment)| {
+                replay
+                    .lock()
+                    .catalog
+                    .log(id)
+                    .is_orphan(segment, last, log_start)
+            };
             parse_segment_folder(name).is_some_and(is_orphan)
         };
         let names = store.folders(folder).await?;
@@ -129,8 +168,17 @@ impl Tier {
     /// Deletes the records of segments that are long gone, so that a start does not take ever longer.
     fn trim_metadata_topic(&self) {
         let hosted = self.replicas.hosted();
-        for partition in hosted.by_name(METADATA_TOPIC).into_iter().flat_map(|topic| topic.partitions()) {
-            let needed_from = self.state.replay.lock().catalog.needed_from(partition.index());
+        for partition in hosted
+            .by_name(METADATA_TOPIC)
+            .into_iter()
+            .flat_map(|topic| topic.partitions())
+        {
+            let needed_from = self
+                .state
+                .replay
+                .lock()
+                .catalog
+                .needed_from(partition.index());
             // This fails on a follower, and while there are few records.
             let _ = partition.delete_records((needed_from - TIER_HISTORY_RECORDS_MAX).max(0));
         }

@@ -54,29 +54,47 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn forget_all_but(&mut self, hosted: &HostedTopics, due: &BTreeSet<TopicIdPartition>) {
+    pub(super) fn forget_all_but(
+        &mut self,
+        hosted: &HostedTopics,
+        due: &BTreeSet<TopicIdPartition>,
+    ) {
         for topics in self.counted.0.values_mut() {
-            topics.retain(|topic, _| topic.as_ref().is_none_or(|topic| hosted.by_name(topic).is_some()));
+            topics.retain(|topic, _| {
+                topic
+                    .as_ref()
+                    .is_none_or(|topic| hosted.by_name(topic).is_some())
+            });
         }
-        self.copied_to.retain(|id, _| led(hosted, *id).is_some_and(super::is_tiered));
+        self.copied_to
+            .retain(|id, _| led(hosted, *id).is_some_and(super::is_tiered));
         self.troubles.retain(|id, _| due.contains(id));
     }
 }
 
 /// Returns the partition if this broker leads it.
 pub(super) fn led(hosted: &HostedTopics, id: TopicIdPartition) -> Option<&Arc<Partition>> {
-    hosted.by_id(id.topic_id)?.partition(id.partition).filter(|partition| partition.leadership().is_here)
+    hosted
+        .by_id(id.topic_id)?
+        .partition(id.partition)
+        .filter(|partition| partition.leadership().is_here)
 }
 
 impl Tier {
     pub(super) fn count(&self, partition: &Partition, figure: Figure, amount: u64) {
-        self.state.counters.lock().counted.add(partition.topic(), figure, amount);
+        self.state
+            .counters
+            .lock()
+            .counted
+            .add(partition.topic(), figure, amount);
     }
 
     pub(super) fn set_trouble(&self, partition: &Partition, trouble: Option<&str>) {
         let troubles = &mut self.state.counters.lock().troubles;
         match trouble {
-            Some(trouble) => troubles.insert(id_of(partition), format!("{}: {trouble}", partition.name())),
+            Some(trouble) => {
+                troubles.insert(id_of(partition), format!("{}: {trouble}", partition.name()))
+            }
             None => troubles.remove(&id_of(partition)),
         };
     }
@@ -102,12 +120,22 @@ impl TierState {
         };
         let copied_to = self.counters.lock().copied_to.clone();
         for (id, offset) in copied_to {
-            let Some(partition) = led(hosted, id) else { continue };
-            let waiting = offset.into_iter().flat_map(|offset| partition.log().closed_sizes_from(offset));
-            add(partition, (Figure::CopyLagSegments, Figure::CopyLagBytes), waiting.collect());
+            let Some(partition) = led(hosted, id) else {
+                continue;
+            };
+            let waiting = offset
+                .into_iter()
+                .flat_map(|offset| partition.log().closed_sizes_from(offset));
+            add(
+                partition,
+                (Figure::CopyLagSegments, Figure::CopyLagBytes),
+                waiting.collect(),
+            );
         }
         for (id, remote) in self.replay.lock().catalog.logs() {
-            let Some(partition) = led(hosted, id) else { continue };
+            let Some(partition) = led(hosted, id) else {
+                continue;
+            };
             let sum = |states: &[SegmentState]| {
                 remote
                     .segments()
@@ -115,9 +143,17 @@ impl TierState {
                     .map(|(it, _)| it.bytes())
                     .collect()
             };
-            add(partition, (Figure::Segments, Figure::SizeBytes), sum(&[SegmentState::Copied]));
+            add(
+                partition,
+                (Figure::Segments, Figure::SizeBytes),
+                sum(&[SegmentState::Copied]),
+            );
             let doomed = sum(&[SegmentState::Abandoned, SegmentState::Expired]);
-            add(partition, (Figure::DeleteLagSegments, Figure::DeleteLagBytes), doomed);
+            add(
+                partition,
+                (Figure::DeleteLagSegments, Figure::DeleteLagBytes),
+                doomed,
+            );
         }
         figures
     }

@@ -68,22 +68,35 @@ pub(super) struct Fetches {
 
 impl Fetches {
     pub(super) fn pending(&self) -> usize {
-        self.reads.values().filter(|read| matches!(read, Read::Running(_))).count()
+        self.reads
+            .values()
+            .filter(|read| matches!(read, Read::Running(_)))
+            .count()
     }
 
     /// Drops the results that no client has come back for within this time.
     pub(super) fn drop_unclaimed(&mut self, age_ms: u64) {
         let age = Duration::from_millis(age_ms);
-        self.reads.retain(|_, read| !matches!(read, Read::Done(at, _) if at.elapsed() > age));
+        self.reads
+            .retain(|_, read| !matches!(read, Read::Done(at, _) if at.elapsed() > age));
     }
 }
 
 impl RemoteWish<'_> {
     /// Completes a partition's answer whose offset is remote. It stays `is_remote` while the read is running.
     pub(crate) fn serve(&self, partition: &Arc<Partition>, fetched: &mut FetchedPartition) {
-        let is_read_committed =
-            matches!(self.reader, Reader::Consumer { isolation: Isolation::ReadCommitted, .. });
-        let end_offset = if is_read_committed { fetched.last_stable_offset } else { fetched.high_watermark };
+        let is_read_committed = matches!(
+            self.reader,
+            Reader::Consumer {
+                isolation: Isolation::ReadCommitted,
+                ..
+            }
+        );
+        let end_offset = if is_read_committed {
+            fetched.last_stable_offset
+        } else {
+            fetched.high_watermark
+        };
         let key = Key {
             partition: id_of(partition),
             leader_epoch: partition.leadership().leader_epoch,
@@ -104,7 +117,11 @@ impl RemoteWish<'_> {
                 partition.take_remote(slice, is_read_committed.then_some(&aborted[..]), fetched);
             }
             Some(Outcome::NothingBelow(fetch_offset)) => {
-                let wanted = Wanted { fetch_offset, last_fetched_epoch: -1, ..self.wanted };
+                let wanted = Wanted {
+                    fetch_offset,
+                    last_fetched_epoch: -1,
+                    ..self.wanted
+                };
                 let bytes_max = self.room.unwrap_or(usize::MAX).min(key.bytes_max as usize);
                 *fetched = partition.fetch(&wanted, bytes_max, self.room.is_none(), self.reader);
             }
@@ -112,19 +129,28 @@ impl RemoteWish<'_> {
     }
 
     /// Takes the read's result if it is there and fits. Starts the read if there is none.
-    fn claim(&self, tier: Tier, partition: &Arc<Partition>, key: Key, end_offset: i64) -> Option<Outcome> {
+    fn claim(
+        &self,
+        tier: Tier,
+        partition: &Arc<Partition>,
+        key: Key,
+        end_offset: i64,
+    ) -> Option<Outcome> {
         let (state, waiter) = (tier.state.clone(), self.woken.map(Arc::downgrade));
         let mut fetches = state.fetches.lock();
         match fetches.reads.get_mut(&key) {
             Some(Read::Running(waiters)) => {
-                waiters
-                    .retain(|it| it.strong_count() > 0 && waiter.as_ref().is_none_or(|own| !own.ptr_eq(it)));
+                waiters.retain(|it| {
+                    it.strong_count() > 0 && waiter.as_ref().is_none_or(|own| !own.ptr_eq(it))
+                });
                 waiters.extend(waiter);
             }
             Some(Read::Done(_, Outcome::Records(slice, _)))
                 if self.room.is_some_and(|room| room < slice.length) => {}
             Some(Read::Done(..)) => {
-                let Read::Done(_, outcome) = fetches.reads.remove(&key)? else { return None };
+                let Read::Done(_, outcome) = fetches.reads.remove(&key)? else {
+                    return None;
+                };
                 return Some(outcome);
             }
             None => {
@@ -133,7 +159,9 @@ impl RemoteWish<'_> {
                     fetches.drop_unclaimed(TIER_RETRY_MS);
                 }
                 if fetches.reads.len() < reads_max {
-                    fetches.reads.insert(key, Read::Running(waiter.into_iter().collect()));
+                    fetches
+                        .reads
+                        .insert(key, Read::Running(waiter.into_iter().collect()));
                     fetches.started += 1;
                     let (place, partition) = (Place::Worker(fetches.started), partition.clone());
                     let environment = tier.replicas.node().environment().clone();
@@ -157,11 +185,21 @@ impl Tier {
                 (Outcome::Failed, Vec::new())
             }
         };
-        let ahead: Vec<_> =
-            ahead.into_iter().filter_map(|block| self.state.cache.read_ahead(block)).collect();
-        let running = self.state.fetches.lock().reads.insert(key, Read::Done(Instant::now(), outcome));
+        let ahead: Vec<_> = ahead
+            .into_iter()
+            .filter_map(|block| self.state.cache.read_ahead(block))
+            .collect();
+        let running = self
+            .state
+            .fetches
+            .lock()
+            .reads
+            .insert(key, Read::Done(Instant::now(), outcome));
         if let Some(Read::Running(waiters)) = running {
-            waiters.iter().filter_map(Weak::upgrade).for_each(|waiter| waiter.notify_one());
+            waiters
+                .iter()
+                .filter_map(Weak::upgrade)
+                .for_each(|waiter| waiter.notify_one());
         }
         join_all(ahead).await;
     }
@@ -173,22 +211,34 @@ impl Tier {
         end_offset: i64,
     ) -> Result<(Outcome, Vec<Block>), TierError> {
         let slot = self.state.reads.take().await;
-        let (batches, ahead) =
-            match self.batches(partition, key.offset..end_offset, key.bytes_max as u64).await? {
-                Ok(found) => found,
-                Err(offset) => return Ok((Outcome::NothingBelow(offset), Vec::new())),
-            };
+        let (batches, ahead) = match self
+            .batches(partition, key.offset..end_offset, key.bytes_max as u64)
+            .await?
+        {
+            Ok(found) => found,
+            Err(offset) => return Ok((Outcome::NothingBelow(offset), Vec::new())),
+        };
         let aborted = match key.is_read_committed && batches.has_transactions {
-            true => self.aborted(partition, key.offset..batches.end_offset).await?,
+            true => {
+                self.aborted(partition, key.offset..batches.end_offset)
+                    .await?
+            }
             false => Vec::new(),
         };
         drop(slot);
         let length: usize = batches.pieces.iter().map(Bytes::len).sum();
-        let waited_ms =
-            self.state.fetch_quota.spend(length as u64, &*self.replicas.node().environment().clock).await;
+        let waited_ms = self
+            .state
+            .fetch_quota
+            .spend(length as u64, &*self.replicas.node().environment().clock)
+            .await;
         self.count(partition, Figure::FetchThrottleMs, waited_ms);
         self.count(partition, Figure::FetchBytes, length as u64);
-        let slice = FileSlice { source: Arc::new(Pieces(batches.pieces)), position: 0, length };
+        let slice = FileSlice {
+            source: Arc::new(Pieces(batches.pieces)),
+            position: 0,
+            length,
+        };
         Ok((Outcome::Records(slice, aborted), ahead))
     }
 
@@ -204,7 +254,10 @@ impl Tier {
         let warned_at = &mut self.state.fetches.lock().warned_at;
         if warned_at.is_none_or(|at| at.elapsed() > Duration::from_millis(TIER_UNCLAIMED_MS_MAX)) {
             *warned_at = Some(Instant::now());
-            tracing::warn!("{}: cannot read offset {offset} from tiered storage: {error}", partition.name());
+            tracing::warn!(
+                "{}: cannot read offset {offset} from tiered storage: {error}",
+                partition.name()
+            );
         }
     }
 }

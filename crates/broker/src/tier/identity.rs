@@ -22,7 +22,11 @@ const MARKER: &str = "klamm-store 1\n\
 impl Tier {
     /// Fails unless the store is the cluster's. A cluster without remote segments makes it so.
     pub(super) async fn claim_store(&self) -> Result<(), TierError> {
-        if self.recognize_store().await? { Ok(()) } else { self.mark_store().await }
+        if self.recognize_store().await? {
+            Ok(())
+        } else {
+            self.mark_store().await
+        }
     }
 
     /// Returns whether the store is the cluster's; `false` if the cluster has no store yet.
@@ -71,12 +75,19 @@ impl Tier {
     fn witnesses(&self) -> Vec<SegmentObjects> {
         let (replay, node) = (self.state.replay.lock(), self.replicas.node());
         let segments = replay.catalog.newest_segments().take(TIER_WITNESSES_MAX);
-        segments.map(|(id, topic, segment)| segment_objects(node.cluster_id(), topic, id, segment)).collect()
+        segments
+            .map(|(id, topic, segment)| segment_objects(node.cluster_id(), topic, id, segment))
+            .collect()
     }
 
     async fn mark_store(&self) -> Result<(), TierError> {
-        let (store, key) = (&self.state.store, marker_key(self.replicas.node().cluster_id()));
-        store.put(&key, Bytes::from_static(MARKER.as_bytes())).await?;
+        let (store, key) = (
+            &self.state.store,
+            marker_key(self.replicas.node().cluster_id()),
+        );
+        store
+            .put(&key, Bytes::from_static(MARKER.as_bytes()))
+            .await?;
         if !self.state.has_seen_marker.swap(true, Ordering::AcqRel) {
             tracing::info!("marked {store} as this cluster's remote store");
         }
@@ -84,6 +95,9 @@ impl Tier {
     }
 
     fn other_store(&self, key: String) -> TierError {
-        TierError::OtherStore { store: self.state.store.to_string(), key }
+        TierError::OtherStore {
+            store: self.state.store.to_string(),
+            key,
+        }
     }
 }

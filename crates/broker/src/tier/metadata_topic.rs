@@ -62,12 +62,21 @@ impl Replay {
     }
 
     fn apply(&mut self, home: i32, bytes: &[u8], end_offset: i64) -> Result<(), ErrorCode> {
-        for batch in any_batches(bytes).map_while(Result::ok).take_while(|it| it.last_offset() < end_offset) {
+        for batch in any_batches(bytes)
+            .map_while(Result::ok)
+            .take_while(|it| it.last_offset() < end_offset)
+        {
             batch.check_crc().map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
-            let mut records =
-                batch.records(DecompressLimits::default()).map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
-            while let Some(record) = records.next_record().map_err(|_| ErrorCode::CORRUPT_MESSAGE)? {
-                if let Err(error) = self.catalog.replay(home, record.offset, record.value.unwrap_or_default())
+            let mut records = batch
+                .records(DecompressLimits::default())
+                .map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
+            while let Some(record) = records
+                .next_record()
+                .map_err(|_| ErrorCode::CORRUPT_MESSAGE)?
+            {
+                if let Err(error) =
+                    self.catalog
+                        .replay(home, record.offset, record.value.unwrap_or_default())
                 {
                     tracing::warn!(
                         "{METADATA_TOPIC}-{home}: skipping the record at {}: {error}",
@@ -108,7 +117,10 @@ pub(crate) fn new_metadata_topic(config: &RemoteConfig) -> CreatableTopic<'stati
         num_partitions: config.metadata_partitions,
         replication_factor: config.metadata_replication_factor,
         configs: settings
-            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) })
+            .map(|(name, value)| CreatableTopicConfig {
+                name: name.into(),
+                value: Some(value.into()),
+            })
             .into(),
         ..CreatableTopic::default()
     }
@@ -117,7 +129,14 @@ pub(crate) fn new_metadata_topic(config: &RemoteConfig) -> CreatableTopic<'stati
 impl Tier {
     /// Returns whether the topic exists now.
     pub(super) async fn create_metadata_topic(&self) -> bool {
-        if self.replicas.node().image().topics.by_name(METADATA_TOPIC).is_some() {
+        if self
+            .replicas
+            .node()
+            .image()
+            .topics
+            .by_name(METADATA_TOPIC)
+            .is_some()
+        {
             return true;
         }
         let is_created = self
@@ -147,13 +166,18 @@ impl Tier {
             let mut result = Ok(());
             for index in indexes {
                 match result {
-                    Err(TierError::Peer(_)) => _ = self.state.replay.lock().caught_up.remove(&index),
+                    Err(TierError::Peer(_)) => {
+                        _ = self.state.replay.lock().caught_up.remove(&index)
+                    }
                     _ => result = self.catch_up_home(index).await.and(result),
                 }
             }
             result
         };
-        join_all(by_leader.into_values().map(of_leader)).await.into_iter().collect()
+        join_all(by_leader.into_values().map(of_leader))
+            .await
+            .into_iter()
+            .collect()
     }
 
     /// Replays the records about one partition to their end.
@@ -213,7 +237,12 @@ impl Tier {
     }
 
     pub(super) fn author<'a>(&self, topic: &'a str, partition: TopicIdPartition) -> Author<'a> {
-        Author { topic, partition, broker_id: self.replicas.node().node_id(), now_ms: self.now_ms() }
+        Author {
+            topic,
+            partition,
+            broker_id: self.replicas.node().node_id(),
+            now_ms: self.now_ms(),
+        }
     }
 
     /// Writes records about a partition and reads them back. After an error they may be written all the same.
@@ -227,7 +256,9 @@ impl Tier {
         }
         let mut batch = BatchBuilder::new(0);
         for record in records {
-            let value = record.to_bytes(0).map_err(|_| Metadata(ErrorCode::INVALID_RECORD))?;
+            let value = record
+                .to_bytes(0)
+                .map_err(|_| Metadata(ErrorCode::INVALID_RECORD))?;
             batch.append(&NewRecord {
                 timestamp: self.now_ms(),
                 key: None,
@@ -247,10 +278,15 @@ impl Tier {
     fn home(&self, index: i32) -> Result<Home, TierError> {
         let mut replay = self.state.replay.lock();
         let image = self.replicas.node().image();
-        let topic =
-            image.topics.by_name(METADATA_TOPIC).ok_or(Metadata(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
+        let topic = image
+            .topics
+            .by_name(METADATA_TOPIC)
+            .ok_or(Metadata(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
         if replay.topic_id != topic.id {
-            *replay = Replay { topic_id: topic.id, ..Replay::default() };
+            *replay = Replay {
+                topic_id: topic.id,
+                ..Replay::default()
+            };
         }
         replay.partition_count = topic.partition_count();
         let state = topic.partition(index).filter(|state| state.has_leader());
@@ -258,7 +294,13 @@ impl Tier {
         let led = (state.leader == self.replicas.node().node_id())
             .then(|| self.replicas.partition_by_id(topic.id, index));
         let led = led.transpose().map_err(Metadata)?;
-        Ok(Home { topic_id: topic.id, index, leader_id: state.leader, leader_epoch: state.leader_epoch, led })
+        Ok(Home {
+            topic_id: topic.id,
+            index,
+            leader_id: state.leader,
+            leader_epoch: state.leader_epoch,
+            led,
+        })
     }
 
     async fn offset_of(&self, home: &Home, timestamp: i64) -> Result<i64, TierError> {
@@ -274,9 +316,15 @@ impl Tier {
                 .map_err(Metadata);
         };
         let is_known = led.knows_committed_end();
-        let offset = if timestamp == LATEST { led.high_watermark() } else { led.log_start_offset() };
+        let offset = if timestamp == LATEST {
+            led.high_watermark()
+        } else {
+            led.log_start_offset()
+        };
         led.check_leader(home.leader_epoch).map_err(Metadata)?;
-        is_known.then_some(offset).ok_or(Metadata(ErrorCode::OFFSET_NOT_AVAILABLE))
+        is_known
+            .then_some(offset)
+            .ok_or(Metadata(ErrorCode::OFFSET_NOT_AVAILABLE))
     }
 
     pub(super) async fn list_offset(
@@ -286,9 +334,20 @@ impl Tier {
         topic: &str,
         asked: ListOffsetsPartition,
     ) -> Result<Result<i64, ErrorCode>, TierError> {
-        let topics = vec![ListOffsetsTopic { name: topic.into(), partitions: vec![asked] }];
-        let response =
-            self.ask(leader_id, &ListOffsetsRequest { replica_id, topics, ..Default::default() }).await?;
+        let topics = vec![ListOffsetsTopic {
+            name: topic.into(),
+            partitions: vec![asked],
+        }];
+        let response = self
+            .ask(
+                leader_id,
+                &ListOffsetsRequest {
+                    replica_id,
+                    topics,
+                    ..Default::default()
+                },
+            )
+            .await?;
         let found = only(response.topics.iter().flat_map(|topic| &topic.partitions))?;
         Ok(found.error_code.check().map(|()| found.offset))
     }
@@ -298,7 +357,9 @@ impl Tier {
             if fetch_offset < led.log_start_offset() {
                 return Err(Metadata(ErrorCode::OFFSET_OUT_OF_RANGE));
             }
-            let read = self.on_disk(move || led.read_bytes(fetch_offset, READ_BYTES as usize)).await?;
+            let read = self
+                .on_disk(move || led.read_bytes(fetch_offset, READ_BYTES as usize))
+                .await?;
             return read.map_err(|_| Metadata(ErrorCode::KAFKA_STORAGE_ERROR));
         }
         let partitions = vec![FetchPartition {
@@ -308,38 +369,77 @@ impl Tier {
             partition_max_bytes: READ_BYTES,
             ..FetchPartition::default()
         }];
-        let topics = vec![FetchTopic { topic_id: home.topic_id, partitions, ..FetchTopic::default() }];
-        let response = self.ask(home.leader_id, &FetchRequest { topics, ..FetchRequest::default() }).await?;
-        let data = only(response.responses.iter().flat_map(|topic| &topic.partitions))?;
+        let topics = vec![FetchTopic {
+            topic_id: home.topic_id,
+            partitions,
+            ..FetchTopic::default()
+        }];
+        let response = self
+            .ask(
+                home.leader_id,
+                &FetchRequest {
+                    topics,
+                    ..FetchRequest::default()
+                },
+            )
+            .await?;
+        let data = only(
+            response
+                .responses
+                .iter()
+                .flat_map(|topic| &topic.partitions),
+        )?;
         data.error_code.check().map_err(Metadata)?;
-        Ok(data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default().to_vec())
+        Ok(data
+            .records
+            .as_ref()
+            .and_then(|records| records.as_bytes())
+            .unwrap_or_default()
+            .to_vec())
     }
 
     async fn append(&self, home: &Home, batch: BatchBuilder) -> Result<(), TierError> {
         if let Some(led) = &home.led {
-            let appended = led.append_own(batch.finish(), TransactionRules::default(), self.now_ms());
+            let appended =
+                led.append_own(batch.finish(), TransactionRules::default(), self.now_ms());
             let appended = appended.map_err(|error| Metadata(error.error_code()))?;
-            return led.settled(&appended, Instant::now() + self.patience()).await.map_err(Metadata);
+            return led
+                .settled(&appended, Instant::now() + self.patience())
+                .await
+                .map_err(Metadata);
         }
-        let data =
-            PartitionProduceData { index: home.index, records: Some(Records::Bytes(batch.build().into())) };
+        let data = PartitionProduceData {
+            index: home.index,
+            records: Some(Records::Bytes(batch.build().into())),
+        };
         let topic = TopicProduceData {
             name: METADATA_TOPIC.into(),
             topic_id: home.topic_id,
             partition_data: vec![data],
         };
         let timeout_ms = self.patience().as_millis() as i32;
-        let request =
-            ProduceRequest { acks: -1, timeout_ms, topic_data: vec![topic], ..ProduceRequest::default() };
+        let request = ProduceRequest {
+            acks: -1,
+            timeout_ms,
+            topic_data: vec![topic],
+            ..ProduceRequest::default()
+        };
         let response = self.ask(home.leader_id, &request).await?;
-        only(response.responses.iter().flat_map(|topic| &topic.partition_responses))?
-            .error_code
-            .check()
-            .map_err(Metadata)
+        only(
+            response
+                .responses
+                .iter()
+                .flat_map(|topic| &topic.partition_responses),
+        )?
+        .error_code
+        .check()
+        .map_err(Metadata)
     }
 }
 
 /// Returns the answer for the one partition that was asked about.
 pub(super) fn only<T>(mut partitions: impl Iterator<Item = T>) -> Result<T, TierError> {
-    partitions.next().ok_or(TierError::Leader(ErrorCode::UNKNOWN_SERVER_ERROR))
+    partitions
+        .next()
+        .ok_or(TierError::Leader(ErrorCode::UNKNOWN_SERVER_ERROR))
 }

@@ -23,7 +23,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use klamm_config::{Layers, RemoteConfig};
-use klamm_log::remote::{RemoteStore, SegmentObjects, StoreError, partition_folder, segment_folder};
+use klamm_log::remote::{
+    RemoteStore, SegmentObjects, StoreError, partition_folder, segment_folder,
+};
 use klamm_log::{EpochStart, StorageError};
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::{ErrorCode, Request};
@@ -35,7 +37,9 @@ pub(crate) use fetches::RemoteWish;
 pub(crate) use metadata_topic::new_metadata_topic;
 
 use crate::environment::{ExecutorStopped, Place};
-use crate::limits::{TIER_DISK_JOBS_MAX, TIER_PEER_WAIT_MS_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX};
+use crate::limits::{
+    TIER_DISK_JOBS_MAX, TIER_PEER_WAIT_MS_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX,
+};
 use crate::peers::PeerError;
 use crate::replicas::partition::Partition;
 use crate::replicas::{Replicas, StartFromTier};
@@ -115,7 +119,9 @@ impl TierState {
     ) -> Option<Arc<Self>> {
         let config = Some(RemoteConfig::new(layers)).filter(|config| config.is_enabled)?;
         if store.is_none() {
-            tracing::warn!("tiered storage is off: set klamm.remote.store to s3, gcs, azure or folder");
+            tracing::warn!(
+                "tiered storage is off: set klamm.remote.store to s3, gcs, azure or folder"
+            );
             let mut file = layers.file().clone();
             file.remove("remote.log.storage.system.enable");
             *layers = Layers::new(file).ok()?;
@@ -140,7 +146,10 @@ impl TierState {
             removals: Slots::new(),
             reads: Slots::new(),
             copy_quota: Quota::new(config.copy_quota_window_seconds, config.copy_quota_windows),
-            fetch_quota: Quota::new(config.fetch_quota_window_seconds, config.fetch_quota_windows),
+            fetch_quota: Quota::new(
+                config.fetch_quota_window_seconds,
+                config.fetch_quota_windows,
+            ),
             config: arc_swap::ArcSwap::from_pointee(config.clone()),
         };
         state.configure(config);
@@ -161,11 +170,15 @@ impl TierState {
     /// Follows the settings that can change while the broker runs.
     pub(crate) fn configure(&self, config: RemoteConfig) {
         self.copies.resize(config.copiers);
-        self.uploads.configure(config.copiers, Duration::from_millis(config.request_timeout_ms as u64));
+        self.uploads.configure(
+            config.copiers,
+            Duration::from_millis(config.request_timeout_ms as u64),
+        );
         self.removals.resize(config.removers);
         self.reads.resize(config.readers);
         self.copy_quota.set_bound(config.copy_bytes_per_second_max);
-        self.fetch_quota.set_bound(config.fetch_bytes_per_second_max);
+        self.fetch_quota
+            .set_bound(config.fetch_bytes_per_second_max);
         self.config.store(Arc::new(config));
     }
 
@@ -184,7 +197,11 @@ pub(crate) struct Tier {
 /// Starts the rounds, or says which topics lack them.
 pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
     let Some(tier) = tier else {
-        for topic in replicas.hosted().topics().filter(|topic| topic.partitions().take(1).any(is_tiered)) {
+        for topic in replicas
+            .hosted()
+            .topics()
+            .filter(|topic| topic.partitions().take(1).any(is_tiered))
+        {
             tracing::error!(
                 "topic {} is tiered: its remote records can neither be read nor expire \
                  until remote.log.storage.system.enable=true and klamm.remote.store are set",
@@ -194,15 +211,19 @@ pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
         return;
     };
     tier.spawn(Job::Sweep, Tier::sweep_for_ever);
-    replicas.node().environment().spawn(Place::Control, move || async move {
-        loop {
-            let interval = Duration::from_millis(tier.config().task_interval_ms as u64);
-            let pause = interval.min(Duration::from_millis(TIER_RETRY_MS));
-            tier.round().await;
-            tokio::time::sleep(pause).await;
-            let _ = tokio::time::timeout(interval - pause, tier.state.round_due.notified()).await;
-        }
-    });
+    replicas
+        .node()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            loop {
+                let interval = Duration::from_millis(tier.config().task_interval_ms as u64);
+                let pause = interval.min(Duration::from_millis(TIER_RETRY_MS));
+                tier.round().await;
+                tokio::time::sleep(pause).await;
+                let _ =
+                    tokio::time::timeout(interval - pause, tier.state.round_due.notified()).await;
+            }
+        });
 }
 
 impl Tier {
@@ -220,8 +241,12 @@ impl Tier {
 
     async fn round(&self) {
         let hosted = self.replicas.hosted().clone();
-        let tiered = hosted.topics().filter(|topic| topic.partitions().take(1).any(is_tiered));
-        let mut due: Vec<_> = tiered.flat_map(|topic| topic.partitions().cloned()).collect();
+        let tiered = hosted
+            .topics()
+            .filter(|topic| topic.partitions().take(1).any(is_tiered));
+        let mut due: Vec<_> = tiered
+            .flat_map(|topic| topic.partitions().cloned())
+            .collect();
         if !due.is_empty() && !self.create_metadata_topic().await {
             return;
         }
@@ -230,15 +255,25 @@ impl Tier {
             self.state.round_due.notify_one();
         }
         for (id, remote) in self.state.replay.lock().catalog.logs() {
-            let here = hosted.by_id(id.topic_id).and_then(|topic| topic.partition(id.partition));
-            due.extend(here.filter(|it| !is_tiered(it) && remote.segments().next().is_some()).cloned());
+            let here = hosted
+                .by_id(id.topic_id)
+                .and_then(|topic| topic.partition(id.partition));
+            due.extend(
+                here.filter(|it| !is_tiered(it) && remote.segments().next().is_some())
+                    .cloned(),
+            );
         }
         let due_ids = BTreeSet::from_iter(due.iter().map(|partition| id_of(partition)));
         for partition in due {
-            self.spawn(Job::Replica(id_of(&partition)), move |tier| replica_task::run(tier, partition));
+            self.spawn(Job::Replica(id_of(&partition)), move |tier| {
+                replica_task::run(tier, partition)
+            });
         }
         self.spawn(Job::DeletedTopics, Self::remove_deleted_topics);
-        self.state.fetches.lock().drop_unclaimed(TIER_UNCLAIMED_MS_MAX);
+        self.state
+            .fetches
+            .lock()
+            .drop_unclaimed(TIER_UNCLAIMED_MS_MAX);
         self.state.counters.lock().forget_all_but(&hosted, &due_ids);
         self.state.uploads.forget_all_but(&due_ids);
     }
@@ -251,10 +286,13 @@ impl Tier {
     ) {
         if self.state.running.lock().insert(job) {
             let tier = self.clone();
-            self.replicas.node().environment().spawn(Place::Control, move || async move {
-                work(tier.clone()).await;
-                tier.state.running.lock().remove(&job);
-            });
+            self.replicas
+                .node()
+                .environment()
+                .spawn(Place::Control, move || async move {
+                    work(tier.clone()).await;
+                    tier.state.running.lock().remove(&job);
+                });
         }
     }
 
@@ -267,14 +305,25 @@ impl Tier {
         Ok(self.replicas.node().environment().blocking(work).await?)
     }
 
-    async fn ask<R: Request>(&self, broker_id: i32, request: &R) -> Result<R::Response<'static>, TierError> {
+    async fn ask<R: Request>(
+        &self,
+        broker_id: i32,
+        request: &R,
+    ) -> Result<R::Response<'static>, TierError> {
         let address = self.replicas.node().peer_address(broker_id);
         let (host, port) = address.ok_or(TierError::Leader(ErrorCode::BROKER_NOT_AVAILABLE))?;
-        Ok(self.replicas.peers().call(&host, port, request, self.patience()).await?)
+        Ok(self
+            .replicas
+            .peers()
+            .call(&host, port, request, self.patience())
+            .await?)
     }
 
     fn patience(&self) -> Duration {
-        self.replicas.node().request_timeout().min(Duration::from_millis(TIER_PEER_WAIT_MS_MAX))
+        self.replicas
+            .node()
+            .request_timeout()
+            .min(Duration::from_millis(TIER_PEER_WAIT_MS_MAX))
     }
 
     fn now_ms(&self) -> i64 {
@@ -282,7 +331,12 @@ impl Tier {
     }
 
     fn objects(&self, partition: &Partition, segment: &RemoteSegment) -> SegmentObjects {
-        segment_objects(self.replicas.node().cluster_id(), partition.topic(), id_of(partition), segment)
+        segment_objects(
+            self.replicas.node().cluster_id(),
+            partition.topic(),
+            id_of(partition),
+            segment,
+        )
     }
 }
 
@@ -307,9 +361,15 @@ fn is_tiered(partition: &Arc<Partition>) -> bool {
 }
 
 fn id_of(partition: &Partition) -> TopicIdPartition {
-    TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() }
+    TopicIdPartition {
+        topic_id: partition.topic_id(),
+        partition: partition.index(),
+    }
 }
 
 fn epochs_of(epochs: &[EpochStart]) -> Epochs {
-    epochs.iter().map(|entry| (entry.epoch, entry.start_offset)).collect()
+    epochs
+        .iter()
+        .map(|entry| (entry.epoch, entry.start_offset))
+        .collect()
 }

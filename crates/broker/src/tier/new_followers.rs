@@ -25,19 +25,28 @@ impl Tier {
         if partition.position() != Some(asked) || !is_tiered(&partition) {
             return;
         }
-        self.spawn(Job::NewFollower(id_of(&partition)), move |tier| async move {
-            tier.count(&partition, Figure::FollowerStarts, 1);
-            match tier.start_behind_segment(partition.clone(), asked).await {
-                Ok(offset) => {
-                    tracing::info!("{}: starting at {offset}; earlier records are tiered", partition.name())
+        self.spawn(
+            Job::NewFollower(id_of(&partition)),
+            move |tier| async move {
+                tier.count(&partition, Figure::FollowerStarts, 1);
+                match tier.start_behind_segment(partition.clone(), asked).await {
+                    Ok(offset) => {
+                        tracing::info!(
+                            "{}: starting at {offset}; earlier records are tiered",
+                            partition.name()
+                        )
+                    }
+                    Err(TierError::Outdated) => {}
+                    Err(error) => {
+                        tier.count(&partition, Figure::FollowerErrors, 1);
+                        tracing::warn!(
+                            "{} cannot start from tiered storage yet: {error}",
+                            partition.name()
+                        );
+                    }
                 }
-                Err(TierError::Outdated) => {}
-                Err(error) => {
-                    tier.count(&partition, Figure::FollowerErrors, 1);
-                    tracing::warn!("{} cannot start from tiered storage yet: {error}", partition.name());
-                }
-            }
-        });
+            },
+        );
     }
 
     async fn start_behind_segment(
@@ -47,15 +56,28 @@ impl Tier {
     ) -> Result<i64, TierError> {
         let _slot = self.state.reads.take().await;
         let log_start = self.leader_offset(&partition, asked, EARLIEST).await?;
-        let local_start = self.leader_offset(&partition, asked, EARLIEST_LOCAL).await?;
+        let local_start = self
+            .leader_offset(&partition, asked, EARLIEST_LOCAL)
+            .await?;
         if !(log_start..local_start).contains(&asked.fetch_offset) {
             return Err(TierError::Outdated);
         }
-        let segment = self.segment_reaching(&partition, asked, local_start).await?;
+        let segment = self
+            .segment_reaching(&partition, asked, local_start)
+            .await?;
         let objects = self.objects(&partition, &segment);
-        let start = SegmentReader::new(&objects, &*self.state.store).state_at_end(log_start).await?;
-        let started = self.on_disk(move || partition.start_from_tier(asked, &start)).await?;
-        started.map_err(|error| error.storage().cloned().map_or(TierError::Outdated, TierError::Storage))?;
+        let start = SegmentReader::new(&objects, &*self.state.store)
+            .state_at_end(log_start)
+            .await?;
+        let started = self
+            .on_disk(move || partition.start_from_tier(asked, &start))
+            .await?;
+        started.map_err(|error| {
+            error
+                .storage()
+                .cloned()
+                .map_or(TierError::Outdated, TierError::Storage)
+        })?;
         Ok(segment.offsets.end)
     }
 
@@ -68,8 +90,15 @@ impl Tier {
     ) -> Result<Arc<RemoteSegment>, TierError> {
         let id = id_of(partition);
         self.catch_up(id).await?;
-        let mut segments: Vec<_> =
-            self.state.replay.lock().catalog.log(id).copied_beyond(offset - 1).cloned().collect();
+        let mut segments: Vec<_> = self
+            .state
+            .replay
+            .lock()
+            .catalog
+            .log(id)
+            .copied_beyond(offset - 1)
+            .cloned()
+            .collect();
         if self.config().followers_skip_tiered {
             segments.reverse();
         }
@@ -87,15 +116,22 @@ impl Tier {
         asked: Position,
         segment: &RemoteSegment,
     ) -> Result<bool, TierError> {
-        let Some(&(leader_epoch, _)) = segment.epochs.last() else { return Ok(true) };
+        let Some(&(leader_epoch, _)) = segment.epochs.last() else {
+            return Ok(true);
+        };
         let wanted = OffsetForLeaderPartition {
             partition: partition.index(),
             current_leader_epoch: asked.leader_epoch,
             leader_epoch,
         };
-        let topics =
-            vec![OffsetForLeaderTopic { topic: (&**partition.topic()).into(), partitions: vec![wanted] }];
-        let request = OffsetForLeaderEpochRequest { replica_id: self.replicas.node().node_id(), topics };
+        let topics = vec![OffsetForLeaderTopic {
+            topic: (&**partition.topic()).into(),
+            partitions: vec![wanted],
+        }];
+        let request = OffsetForLeaderEpochRequest {
+            replica_id: self.replicas.node().node_id(),
+            topics,
+        };
         let response = self.ask(partition.leadership().leader_id, &request).await?;
         let end = only(response.topics.iter().flat_map(|topic| &topic.partitions))?;
         end.error_code.check().map_err(TierError::Leader)?;
@@ -113,7 +149,12 @@ impl Tier {
             current_leader_epoch: asked.leader_epoch,
             timestamp,
         };
-        let (leader_id, replica_id) = (partition.leadership().leader_id, self.replicas.node().node_id());
-        self.list_offset(leader_id, replica_id, partition.topic(), wanted).await?.map_err(TierError::Leader)
+        let (leader_id, replica_id) = (
+            partition.leadership().leader_id,
+            self.replicas.node().node_id(),
+        );
+        self.list_offset(leader_id, replica_id, partition.topic(), wanted)
+            .await?
+            .map_err(TierError::Leader)
     }
 }

@@ -24,21 +24,34 @@ impl Tier {
         mut offsets: Range<i64>,
         bytes_max: u64,
     ) -> Result<Result<(RemoteBatches, Vec<Block>), i64>, TierError> {
-        while let Some(span) =
-            self.next_span(partition, offsets.start, |span| span.offsets.start < offsets.end).await?
+        while let Some(span) = self
+            .next_span(partition, offsets.start, |span| {
+                span.offsets.start < offsets.end
+            })
+            .await?
         {
-            let (objects, end) = (self.objects(partition, &span.segment), span.offsets.end.min(offsets.end));
+            let (objects, end) = (
+                self.objects(partition, &span.segment),
+                span.offsets.end.min(offsets.end),
+            );
             let mut reader = SegmentReader::new(&objects, &self.state.cache);
             if let Some(batches) = reader.batches(offsets.start..end, bytes_max).await? {
-                let next = self.look(partition, |remote, lineage| remote.spans(end, lineage).next());
-                let next =
-                    next.filter(|next| next.segment.offsets.start == end && partition.log().is_remote(end));
+                let next = self.look(partition, |remote, lineage| {
+                    remote.spans(end, lineage).next()
+                });
+                let next = next.filter(|next| {
+                    next.segment.offsets.start == end && partition.log().is_remote(end)
+                });
                 let next = next.map(|next| self.objects(partition, &next.segment));
                 let ahead = objects.blocks(RemoteFile::Log, batches.end_position);
-                let ahead = ahead.chain(next.iter().flat_map(|next| next.blocks(RemoteFile::Log, 0)));
+                let ahead =
+                    ahead.chain(next.iter().flat_map(|next| next.blocks(RemoteFile::Log, 0)));
                 return Ok(Ok((
                     batches,
-                    ahead.take(TIER_READ_AHEAD_BLOCKS).map(|(_, block)| block).collect(),
+                    ahead
+                        .take(TIER_READ_AHEAD_BLOCKS)
+                        .map(|(_, block)| block)
+                        .collect(),
                 )));
             }
             offsets.start = end;
@@ -54,12 +67,21 @@ impl Tier {
         offsets: Range<i64>,
     ) -> Result<Vec<AbortedTransaction>, TierError> {
         let (log, Range { mut start, end }) = (partition.log().clone(), offsets);
-        let mut found = self.on_disk(move || log.aborted_transactions(start, end)).await??;
-        while let Some(span) = self.next_span(partition, start, |span| span.segment.has_aborts()).await? {
+        let mut found = self
+            .on_disk(move || log.aborted_transactions(start, end))
+            .await??;
+        while let Some(span) = self
+            .next_span(partition, start, |span| span.segment.has_aborts())
+            .await?
+        {
             start = span.offsets.end;
             let objects = self.objects(partition, &span.segment);
             let mut reader = SegmentReader::new(&objects, &self.state.cache);
-            if reader.collect_aborted(span.offsets, end, &mut found).await?.is_break() {
+            if reader
+                .collect_aborted(span.offsets, end, &mut found)
+                .await?
+                .is_break()
+            {
                 break;
             }
         }
@@ -75,10 +97,15 @@ impl Tier {
         timestamp: i64,
     ) -> Result<Option<RecordPosition>, TierError> {
         let log = partition.log().clone();
-        let local = self.on_disk(move || log.offset_for_timestamp(timestamp)).await??;
+        let local = self
+            .on_disk(move || log.offset_for_timestamp(timestamp))
+            .await??;
         let mut offset = partition.log_start_offset();
-        while let Some(span) =
-            self.next_span(partition, offset, |span| span.segment.max_timestamp >= timestamp).await?
+        while let Some(span) = self
+            .next_span(partition, offset, |span| {
+                span.segment.max_timestamp >= timestamp
+            })
+            .await?
         {
             let _slot = self.state.reads.take().await;
             let objects = self.objects(partition, &span.segment);
@@ -103,10 +130,16 @@ impl Tier {
         let start = partition.log_start_offset();
         self.next_span(partition, start, |_| false).await?;
         let largest = self.look(partition, |remote, lineage| {
-            remote.spans(start, lineage).map(|it| it.segment.max_timestamp).max()
+            remote
+                .spans(start, lineage)
+                .map(|it| it.segment.max_timestamp)
+                .max()
         });
         match largest.filter(|largest| local.is_none_or(|local| local.timestamp <= *largest)) {
-            Some(largest) => Ok(self.offset_for_timestamp(partition, largest).await?.or(local)),
+            Some(largest) => Ok(self
+                .offset_for_timestamp(partition, largest)
+                .await?
+                .or(local)),
             None => Ok(local),
         }
     }
@@ -117,7 +150,9 @@ impl Tier {
             self.catch_up(id_of(partition)).await?;
         }
         let start = partition.log().local_log_start_offset();
-        Ok(self.look(partition, |remote, lineage| remote.copied_to(start, lineage)))
+        Ok(self.look(partition, |remote, lineage| {
+            remote.copied_to(start, lineage)
+        }))
     }
 
     /// Returns the last offset that was copied, or −1. As in Kafka, it may lie below the log start.
@@ -131,7 +166,9 @@ impl Tier {
     pub(crate) async fn log_start_offset(&self, partition: &Partition) -> Result<i64, TierError> {
         self.first_replay(partition).await?;
         let offsets = partition.log_start_offset()..partition.log().local_log_start_offset();
-        let start = self.look(partition, |remote, lineage| remote.known_start(offsets, lineage));
+        let start = self.look(partition, |remote, lineage| {
+            remote.known_start(offsets, lineage)
+        });
         Ok(start.min(partition.high_watermark()))
     }
 
@@ -157,8 +194,12 @@ impl Tier {
         let find = || {
             let (local_start, mut reached) = (partition.log().local_log_start_offset(), offset);
             let found = self.look(partition, |remote, lineage| {
-                let spans = remote.spans(offset, lineage).take_while(|span| span.offsets.start < local_start);
-                spans.inspect(|span| reached = span.offsets.end).find(&is_wanted)
+                let spans = remote
+                    .spans(offset, lineage)
+                    .take_while(|span| span.offsets.start < local_start);
+                spans
+                    .inspect(|span| reached = span.offsets.end)
+                    .find(&is_wanted)
             });
             if found.is_some() || reached >= local_start {
                 Ok(found)
@@ -180,6 +221,12 @@ impl Tier {
     fn look<T>(&self, partition: &Partition, look: impl FnOnce(&RemoteLog, Lineage<'_>) -> T) -> T {
         let log = partition.log();
         let (end_offset, epochs) = (log.log_end_offset(), epochs_of(&log.epochs()));
-        look(self.state.replay.lock().catalog.log(id_of(partition)), Lineage { epochs: &epochs, end_offset })
+        look(
+            self.state.replay.lock().catalog.log(id_of(partition)),
+            Lineage {
+                epochs: &epochs,
+                end_offset,
+            },
+        )
     }
 }

@@ -10,7 +10,8 @@ use klamm_log::remote::{RemoteFile, SegmentObjects};
 use klamm_log::{ClosedSegment, EpochStart, LocalSegments, Log, SegmentSummary, StorageError};
 use klamm_protocol::Uuid;
 use klamm_replica::tier::{
-    Limit, LocalLog, LocalSegment, Plan, Policy, RemoteSegment, SegmentState, Span, Stamp, Transition, plan,
+    Limit, LocalLog, LocalSegment, Plan, Policy, RemoteSegment, SegmentState, Span, Stamp,
+    Transition, plan,
 };
 
 use super::counters::Figure;
@@ -33,7 +34,9 @@ pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
             tracing::info!("{}: tiered storage tries again: {error}", partition.name());
         }
         Err(TierError::Storage(error)) => tier.replicas.note_storage_error(&error),
-        Err(error @ TierError::OtherStore { .. }) => tracing::error!("{}: {error}", partition.name()),
+        Err(error @ TierError::OtherStore { .. }) => {
+            tracing::error!("{}: {error}", partition.name())
+        }
         Err(error) => tracing::warn!("{}: tiered storage tries again: {error}", partition.name()),
     }
 }
@@ -42,7 +45,11 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
     let mut previous = Plan::default();
     loop {
         let (step, plan) = Step::decide(tier, partition).await?;
-        tier.state.counters.lock().copied_to.insert(id_of(partition), plan.copied_to);
+        tier.state
+            .counters
+            .lock()
+            .copied_to
+            .insert(id_of(partition), plan.copied_to);
         let gap = plan.unlisted_offset.map(|offset| {
             format!(
                 "offset {offset} is neither local nor in a segment that __remote_log_metadata lists: that topic \
@@ -88,7 +95,10 @@ impl<'a> Step<'a> {
         };
         let (log, now_ms) = (Arc::clone(&partition.log()), tier.now_ms());
         let looked_at = log.clone();
-        let seen = Arc::new(tier.on_disk(move || looked_at.local_segments(now_ms)).await??);
+        let seen = Arc::new(
+            tier.on_disk(move || looked_at.local_segments(now_ms))
+                .await??,
+        );
         let local = LocalLog {
             log_start_offset: seen.log_start_offset,
             high_watermark: log.high_watermark(),
@@ -97,10 +107,20 @@ impl<'a> Step<'a> {
             segments: seen.segments.iter().cloned().map(local_segment).collect(),
             leads_at: leadership.is_here.then_some(metadata_offset),
         };
-        let step = Self { tier, partition, leadership, policy, log, seen, local };
+        let step = Self {
+            tier,
+            partition,
+            leadership,
+            policy,
+            log,
+            seen,
+            local,
+        };
         step.check_unchanged()?;
         let (replay, id) = (tier.state.replay.lock(), id_of(partition));
-        let plan = replay.is_current(id).then(|| plan(replay.catalog.log(id), &step.local, &policy, now_ms));
+        let plan = replay
+            .is_current(id)
+            .then(|| plan(replay.catalog.log(id), &step.local, &policy, now_ms));
         Ok((step, plan.ok_or(TierError::Outdated)?))
     }
 
@@ -116,13 +136,21 @@ impl<'a> Step<'a> {
     async fn carry_out(&self, plan: &Plan) -> Result<(), TierError> {
         let name = self.partition.name();
         if !plan.earlier_epochs.is_empty() {
-            let epochs =
-                plan.earlier_epochs.iter().map(|&(epoch, start_offset)| EpochStart { epoch, start_offset });
-            self.log.restore_epochs(&self.seen, &epochs.collect::<Vec<_>>());
+            let epochs = plan
+                .earlier_epochs
+                .iter()
+                .map(|&(epoch, start_offset)| EpochStart {
+                    epoch,
+                    start_offset,
+                });
+            self.log
+                .restore_epochs(&self.seen, &epochs.collect::<Vec<_>>());
             tracing::info!("{name}: restored leader epochs from tiered storage");
         }
         if let Some(offset) = plan.log_start_offset {
-            self.partition.delete_records(offset).map_err(|_| TierError::Outdated)?;
+            self.partition
+                .delete_records(offset)
+                .map_err(|_| TierError::Outdated)?;
             tracing::info!("{name}: the tiered log begins at {offset} now");
         }
         if plan.roll {
@@ -130,10 +158,13 @@ impl<'a> Step<'a> {
         }
         let mut found = Ok(());
         if let Some(mut offset) = plan.evict_below {
-            found = self.find_copies(&plan.evicted_copies).await.map_err(|(missing_from, error)| {
-                offset = missing_from;
-                error
-            });
+            found =
+                self.find_copies(&plan.evicted_copies)
+                    .await
+                    .map_err(|(missing_from, error)| {
+                        offset = missing_from;
+                        error
+                    });
             self.evict(offset).await?;
         }
         self.check_unchanged()?;
@@ -141,19 +172,29 @@ impl<'a> Step<'a> {
         // A store that refuses removals must not stop copies: the local disk would fill.
         match (self.remove(&plan.remove).await, &plan.copy) {
             (removed, None) => found.and(removed),
-            (_, Some(segment)) => {
-                self.copy(segment, plan.copy_follows.as_deref()).await.inspect_err(|error| {
-                    self.count(Figure::CopyErrors, u64::from(!matches!(error, TierError::Outdated)));
-                })
-            }
+            (_, Some(segment)) => self
+                .copy(segment, plan.copy_follows.as_deref())
+                .await
+                .inspect_err(|error| {
+                    self.count(
+                        Figure::CopyErrors,
+                        u64::from(!matches!(error, TierError::Outdated)),
+                    );
+                }),
         }
     }
 
     /// Deletes the local segments below `offset`. Those below the log start may have no copy, so the log start is
     /// stored first. A full disk cannot store it and needs the eviction most: it loses what leaves no gap.
     async fn evict(&self, mut offset: i64) -> Result<(), TierError> {
-        let (name, dirs) = (self.partition.name(), Arc::clone(self.tier.replicas.log_dirs()));
-        match self.on_log(move |log, _, _| dirs.checkpoint_start(log)).await {
+        let (name, dirs) = (
+            self.partition.name(),
+            Arc::clone(self.tier.replicas.log_dirs()),
+        );
+        match self
+            .on_log(move |log, _, _| dirs.checkpoint_start(log))
+            .await
+        {
             Ok(_) => {}
             Err(TierError::Storage(error)) if error.is_full() => {
                 let safe = self.evictable_without_checkpoint(offset)?;
@@ -167,8 +208,13 @@ impl<'a> Step<'a> {
             }
             Err(error) => return Err(error),
         }
-        let evicted = self.on_log(move |log, seen, now_ms| log.evict(seen, offset, now_ms)).await?;
-        tracing::debug!("{name}: {} segments below {offset} left the local disk", evicted.count);
+        let evicted = self
+            .on_log(move |log, seen, now_ms| log.evict(seen, offset, now_ms))
+            .await?;
+        tracing::debug!(
+            "{name}: {} segments below {offset} left the local disk",
+            evicted.count
+        );
         Ok(())
     }
 
@@ -182,18 +228,33 @@ impl<'a> Step<'a> {
         let (remote, lineage) = (replay.catalog.log(id), self.local.lineage());
         // This counts on the first leader epoch, which the log stores before it deletes a segment.
         let start = remote.known_start(0..offset, lineage);
-        let reached = remote.spans(start, lineage).last().map_or(start, |span| span.offsets.end);
+        let reached = remote
+            .spans(start, lineage)
+            .last()
+            .map_or(start, |span| span.offsets.end);
         // A copy that is announced may still be finished, and would then be readable before the gap.
-        let announced = remote.segments().filter(|(_, state)| *state == SegmentState::Copying);
-        Ok(announced.map(|(segment, _)| segment.offsets.end).fold(reached.min(offset), i64::min))
+        let announced = remote
+            .segments()
+            .filter(|(_, state)| *state == SegmentState::Copying);
+        Ok(announced
+            .map(|(segment, _)| segment.offsets.end)
+            .fold(reached.min(offset), i64::min))
     }
 
     /// Looks for the remote copies in this broker's store. The error has the first offset without one.
     async fn find_copies(&self, copies: &[Span]) -> Result<(), (i64, TierError)> {
-        let Some(first) = copies.first() else { return Ok(()) };
-        self.tier.claim_store().await.map_err(|error| (first.offsets.start, error))?;
+        let Some(first) = copies.first() else {
+            return Ok(());
+        };
+        self.tier
+            .claim_store()
+            .await
+            .map_err(|error| (first.offsets.start, error))?;
         for span in copies {
-            let found = self.tier.find_segment(&self.tier.objects(self.partition, &span.segment)).await;
+            let found = self
+                .tier
+                .find_segment(&self.tier.objects(self.partition, &span.segment))
+                .await;
             found.map_err(|error| (span.offsets.start, error))?;
         }
         Ok(())
@@ -204,25 +265,39 @@ impl<'a> Step<'a> {
         work: impl FnOnce(&Log, &LocalSegments, i64) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, TierError> {
         let (log, seen, now_ms) = (self.log.clone(), self.seen.clone(), self.tier.now_ms());
-        Ok(self.tier.on_disk(move || work(&log, &seen, now_ms)).await??)
+        Ok(self
+            .tier
+            .on_disk(move || work(&log, &seen, now_ms))
+            .await??)
     }
 
     async fn write(&self, changes: &[(Uuid, Transition)]) -> Result<(), TierError> {
-        let author = self.tier.author(self.partition.topic(), id_of(self.partition));
-        let records: Vec<_> = changes.iter().map(|(id, change)| author.change(*id, *change)).collect();
+        let author = self
+            .tier
+            .author(self.partition.topic(), id_of(self.partition));
+        let records: Vec<_> = changes
+            .iter()
+            .map(|(id, change)| author.change(*id, *change))
+            .collect();
         self.tier.write(author.partition, &records).await
     }
 
     async fn remove(&self, segments: &[Arc<RemoteSegment>]) -> Result<(), TierError> {
         if !segments.is_empty() {
             // In another store every removal succeeds, and the objects would stay for ever.
-            self.tier.recognize_store().await.inspect_err(|_| self.count(Figure::DeleteErrors, 1))?;
+            self.tier
+                .recognize_store()
+                .await
+                .inspect_err(|_| self.count(Figure::DeleteErrors, 1))?;
         }
         let (state, mut removed, mut result) = (&self.tier.state, Vec::new(), Ok(()));
         for segment in segments {
             let _slot = state.removals.take().await;
             self.count(Figure::DeleteRequests, 1);
-            result = state.store.remove_folder(&self.tier.objects(self.partition, segment).folder).await;
+            result = state
+                .store
+                .remove_folder(&self.tier.objects(self.partition, segment).folder)
+                .await;
             if result.is_err() {
                 self.count(Figure::DeleteErrors, 1);
                 break;
@@ -233,18 +308,25 @@ impl<'a> Step<'a> {
         Ok(result?)
     }
 
-    async fn copy(&self, local: &LocalSegment, follows: Option<&RemoteSegment>) -> Result<(), TierError> {
+    async fn copy(
+        &self,
+        local: &LocalSegment,
+        follows: Option<&RemoteSegment>,
+    ) -> Result<(), TierError> {
         let tier = self.tier;
         let uploads = tier.state.uploads.of_segment(id_of(self.partition)).await;
         let _slot = tier.state.copies.take().await;
         self.count(Figure::CopyRequests, 1);
         tier.claim_store().await?;
         if let Some(before) = follows {
-            tier.find_segment(&tier.objects(self.partition, before)).await?;
+            tier.find_segment(&tier.objects(self.partition, before))
+                .await?;
         }
         self.check_unchanged()?;
         let (log, seen, offsets) = (self.log.clone(), self.seen.clone(), local.offsets.clone());
-        let closed = tier.on_disk(move || log.closed_segment(&seen, offsets)).await??;
+        let closed = tier
+            .on_disk(move || log.closed_segment(&seen, offsets))
+            .await??;
         let closed = Arc::new(closed.ok_or(TierError::Outdated)?);
         let segment = RemoteSegment {
             id: random_uuid(tier.replicas.node().environment()),
@@ -259,17 +341,25 @@ impl<'a> Step<'a> {
             },
         };
         let author = tier.author(self.partition.topic(), id_of(self.partition));
-        tier.write(author.partition, &[author.announce(&segment)]).await?;
+        tier.write(author.partition, &[author.announce(&segment)])
+            .await?;
         let objects = tier.objects(self.partition, &segment);
-        let parts =
-            stream::iter(objects.parts()).map(|part| self.upload(&uploads, closed.clone(), &objects, part));
-        parts.buffer_unordered(TIER_REQUESTS_PER_REPLICA_MAX).try_collect::<()>().await?;
+        let parts = stream::iter(objects.parts())
+            .map(|part| self.upload(&uploads, closed.clone(), &objects, part));
+        parts
+            .buffer_unordered(TIER_REQUESTS_PER_REPLICA_MAX)
+            .try_collect::<()>()
+            .await?;
         uploads.finish();
         // The store may have been unmounted during the upload.
         tier.claim_store().await?;
         self.write(&[(segment.id, Transition::Finish)]).await?;
         self.count(Figure::CopyBytes, segment.bytes());
-        tracing::debug!("{}: copied a segment to {}", self.partition.name(), objects.folder);
+        tracing::debug!(
+            "{}: copied a segment to {}",
+            self.partition.name(),
+            objects.folder
+        );
         Ok(())
     }
 
@@ -283,9 +373,14 @@ impl<'a> Step<'a> {
         let (state, key) = (&self.tier.state, objects.key(file, range.start));
         let _turn = uploads.turn().await;
         let clock = &*self.tier.replicas.node().environment().clock;
-        self.count(Figure::CopyThrottleMs, state.copy_quota.spend(range.end - range.start, clock).await);
-        let (executors, bytes) =
-            (self.tier.replicas.node().environment().executors.clone(), range.end - range.start);
+        self.count(
+            Figure::CopyThrottleMs,
+            state.copy_quota.spend(range.end - range.start, clock).await,
+        );
+        let (executors, bytes) = (
+            self.tier.replicas.node().environment().executors.clone(),
+            range.end - range.start,
+        );
         let read = move || {
             let mut content = Ok(None);
             executors.run_at_low_priority(&mut || content = closed.read(file, range.clone()));
@@ -295,7 +390,11 @@ impl<'a> Step<'a> {
             self.check_unchanged()?;
             let content = self.tier.on_disk(read).await??.ok_or(TierError::Outdated)?;
             let began_ms = clock.monotonic_ms();
-            state.store.put(&key, content).await.inspect_err(|_| uploads.note_failure())?;
+            state
+                .store
+                .put(&key, content)
+                .await
+                .inspect_err(|_| uploads.note_failure())?;
             let took = Duration::from_millis((clock.monotonic_ms() - began_ms) as u64);
             uploads.note_success(took, file == RemoteFile::Log);
             Ok(())
@@ -309,15 +408,30 @@ impl<'a> Step<'a> {
 }
 
 fn local_segment(
-    SegmentSummary { offsets, bytes, max_timestamp, written_ms }: SegmentSummary,
+    SegmentSummary {
+        offsets,
+        bytes,
+        max_timestamp,
+        written_ms,
+    }: SegmentSummary,
 ) -> LocalSegment {
-    LocalSegment { offsets, bytes, max_timestamp, written_ms }
+    LocalSegment {
+        offsets,
+        bytes,
+        max_timestamp,
+        written_ms,
+    }
 }
 
 fn policy(topic: &TopicConfig) -> Policy {
-    let retention = Limit { ms: topic.retention_ms, bytes: topic.retention_bytes };
-    let local =
-        Limit { ms: topic.effective_local_retention_ms(), bytes: topic.effective_local_retention_bytes() };
+    let retention = Limit {
+        ms: topic.retention_ms,
+        bytes: topic.retention_bytes,
+    };
+    let local = Limit {
+        ms: topic.effective_local_retention_ms(),
+        bytes: topic.effective_local_retention_bytes(),
+    };
     let or_local = |lag, local| if lag < 0 { local } else { lag };
     let lag = Limit {
         ms: or_local(topic.remote_copy_lag_ms, local.ms),
@@ -325,8 +439,16 @@ fn policy(topic: &TopicConfig) -> Policy {
     };
     Policy {
         is_tiered: topic.remote_storage_enable,
-        retention: if topic.cleanup_policy.delete { retention } else { Limit::NONE },
+        retention: if topic.cleanup_policy.delete {
+            retention
+        } else {
+            Limit::NONE
+        },
         local_retention: local,
-        copy_lag: if topic.remote_log_copy_disable { Limit::NONE } else { lag },
+        copy_lag: if topic.remote_log_copy_disable {
+            Limit::NONE
+        } else {
+            lag
+        },
     }
 }

@@ -19,7 +19,10 @@ pub(super) struct Slots {
 
 impl Slots {
     pub(super) fn new() -> Self {
-        Self { free: Semaphore::new(0), counts: Mutex::default() }
+        Self {
+            free: Semaphore::new(0),
+            counts: Mutex::default(),
+        }
     }
 
     pub(super) fn resize(&self, count: i32) {
@@ -71,7 +74,10 @@ pub(super) struct Quota(Mutex<Throttle>);
 
 impl Quota {
     pub(super) fn new(window_seconds: i32, windows: i32) -> Self {
-        Self(Mutex::new(Throttle::new(i64::from(window_seconds) * 1000, windows as usize)))
+        Self(Mutex::new(Throttle::new(
+            i64::from(window_seconds) * 1000,
+            windows as usize,
+        )))
     }
 
     pub(super) fn set_bound(&self, bytes_per_second: i64) {
@@ -84,7 +90,8 @@ impl Quota {
         let mut waited_ms = 0;
         loop {
             let now_ms = clock.monotonic_ms();
-            let wait_ms = ((self.0.lock().within_bound_at_ms(now_ms) - now_ms) as u64).min(TIER_RETRY_MS);
+            let wait_ms =
+                ((self.0.lock().within_bound_at_ms(now_ms) - now_ms) as u64).min(TIER_RETRY_MS);
             if wait_ms == 0 {
                 self.0.lock().record(bytes, now_ms);
                 return waited_ms;
@@ -119,6 +126,9 @@ mod tests {
         assert_eq!(beginnings(2, large, 20).await, [0, 20, 40]);
         assert_eq!(beginnings(4, large, 20).await, [0, 0, 20]);
         assert_eq!(beginnings(1, large, 1000).await, [0, 50, 100]);
-        assert_eq!(beginnings(2, TIER_LARGE_UPLOAD_BYTES - 1, 20).await, [0, 0, 0]);
+        assert_eq!(
+            beginnings(2, TIER_LARGE_UPLOAD_BYTES - 1, 20).await,
+            [0, 0, 0]
+        );
     }
 }

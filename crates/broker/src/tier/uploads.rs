@@ -50,7 +50,12 @@ pub(super) struct SegmentUploads<'a> {
 
 impl Uploads {
     pub(super) fn new() -> Self {
-        Self { all: Slots::new(), further: Slots::new(), window: Slots::new(), pace: Mutex::default() }
+        Self {
+            all: Slots::new(),
+            further: Slots::new(),
+            window: Slots::new(),
+            pace: Mutex::default(),
+        }
     }
 
     pub(super) fn configure(&self, slots: i32, request_timeout: Duration) {
@@ -68,7 +73,11 @@ impl Uploads {
     /// Waits until the partition may copy a segment.
     pub(super) async fn of_segment(&self, partition: TopicIdPartition) -> SegmentUploads<'_> {
         let is_strained = self.pace.lock().strained.contains(&partition);
-        let place_in_window = if is_strained { self.window.take().await } else { None };
+        let place_in_window = if is_strained {
+            self.window.take().await
+        } else {
+            None
+        };
         SegmentUploads {
             uploads: self,
             partition,
@@ -79,7 +88,10 @@ impl Uploads {
     }
 
     pub(super) fn forget_all_but(&self, partitions: &BTreeSet<TopicIdPartition>) {
-        self.pace.lock().strained.retain(|id| partitions.contains(id));
+        self.pace
+            .lock()
+            .strained
+            .retain(|id| partitions.contains(id));
     }
 
     fn change_window(&self, change: impl FnOnce(i32) -> i32) {
@@ -105,8 +117,13 @@ impl SegmentUploads<'_> {
         let mut slowest = self.slowest.lock();
         *slowest = took.max(*slowest);
         let is_slow = took > self.uploads.pace.lock().slow;
-        self.uploads
-            .change_window(|window| if is_slow { window - 1 } else { window + i32::from(has_records) });
+        self.uploads.change_window(|window| {
+            if is_slow {
+                window - 1
+            } else {
+                window + i32::from(has_records)
+            }
+        });
     }
 
     pub(super) fn note_failure(&self) {
@@ -143,20 +160,32 @@ mod tests {
 
     /// Begins the copies that need not wait.
     fn copies(uploads: &Uploads, partitions: std::ops::Range<i32>) -> Vec<SegmentUploads<'_>> {
-        let id = |partition| TopicIdPartition { topic_id: Uuid::from_u128(1), partition };
-        partitions.filter_map(|partition| uploads.of_segment(id(partition)).now_or_never()).collect()
+        let id = |partition| TopicIdPartition {
+            topic_id: Uuid::from_u128(1),
+            partition,
+        };
+        partitions
+            .filter_map(|partition| uploads.of_segment(id(partition)).now_or_never())
+            .collect()
     }
 
     /// Begins all uploads that need not wait.
     fn running<'a>(copies: &'a [SegmentUploads<'_>]) -> Vec<[Option<SemaphorePermit<'a>>; 2]> {
-        let asked = copies.iter().flat_map(|copy| [copy; TIER_REQUESTS_PER_REPLICA_MAX]);
-        asked.filter_map(|copy| copy.turn().now_or_never()).collect()
+        let asked = copies
+            .iter()
+            .flat_map(|copy| [copy; TIER_REQUESTS_PER_REPLICA_MAX]);
+        asked
+            .filter_map(|copy| copy.turn().now_or_never())
+            .collect()
     }
 
     #[test]
     fn four_copies_that_hang_leave_a_slot() {
         let uploads = uploads();
-        assert_eq!(running(&copies(&uploads, 0..1)).len(), TIER_REQUESTS_PER_REPLICA_MAX);
+        assert_eq!(
+            running(&copies(&uploads, 0..1)).len(),
+            TIER_REQUESTS_PER_REPLICA_MAX
+        );
         assert_eq!(running(&copies(&uploads, 0..20)).len(), SLOTS as usize);
         let hanging = copies(&uploads, 0..4);
         let _hanging = running(&hanging);
@@ -168,7 +197,9 @@ mod tests {
         let uploads = uploads();
         uploads.configure(2 * SLOTS, TIMEOUT);
         assert_eq!(uploads.pace.lock().window, 2 * SLOTS);
-        copies(&uploads, 0..10).iter().for_each(SegmentUploads::note_failure);
+        copies(&uploads, 0..10)
+            .iter()
+            .for_each(SegmentUploads::note_failure);
         uploads.configure(SLOTS, TIMEOUT);
         assert_eq!(copies(&uploads, 0..10).len(), 1);
     }
@@ -176,12 +207,19 @@ mod tests {
     #[test]
     fn partitions_whose_uploads_failed_take_turns_until_the_store_is_quick() {
         let uploads = uploads();
-        copies(&uploads, 0..10).iter().for_each(SegmentUploads::note_failure);
+        copies(&uploads, 0..10)
+            .iter()
+            .for_each(SegmentUploads::note_failure);
         let mut strained = copies(&uploads, 0..10);
         assert_eq!(running(&strained).len(), 1);
-        assert_eq!(running(&copies(&uploads, 10..11)).len(), TIER_REQUESTS_PER_REPLICA_MAX);
+        assert_eq!(
+            running(&copies(&uploads, 10..11)).len(),
+            TIER_REQUESTS_PER_REPLICA_MAX
+        );
 
-        let (first, others) = (strained.remove(0), || running(&copies(&uploads, 1..10)).len());
+        let (first, others) = (strained.remove(0), || {
+            running(&copies(&uploads, 1..10)).len()
+        });
         first.note_success(QUICK, false);
         assert_eq!(others(), 0);
         first.note_success(QUICK, true);
@@ -193,6 +231,9 @@ mod tests {
         let mut again = copies(&uploads, 0..1);
         assert_eq!(running(&again).len(), 1, "its last copy had a slow upload");
         again.remove(0).finish();
-        assert_eq!(running(&copies(&uploads, 0..1)).len(), TIER_REQUESTS_PER_REPLICA_MAX);
+        assert_eq!(
+            running(&copies(&uploads, 0..1)).len(),
+            TIER_REQUESTS_PER_REPLICA_MAX
+        );
     }
 }

@@ -38,7 +38,9 @@ impl Gaps {
         let (mut first, now_ms) = (self.first.lock(), now_ms());
         first.retain(|_, (_, at_ms)| now_ms - *at_ms < SCHEMA_GAP_AGE_MAX_MS);
         let writer = (partition, header.producer_id, header.producer_epoch);
-        let is_behind = first.get(&writer).is_some_and(|(sequence, _)| header.base_sequence > *sequence);
+        let is_behind = first
+            .get(&writer)
+            .is_some_and(|(sequence, _)| header.base_sequence > *sequence);
         if !is_behind {
             first.remove(&writer);
             if is_put_off && first.len() < SCHEMA_GAPS_MAX {

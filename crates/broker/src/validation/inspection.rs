@@ -6,7 +6,9 @@ use klamm_config::TopicConfig;
 use klamm_records::{BatchHeader, Record};
 
 use super::{Answers, Validation};
-use crate::limits::{SCHEMA_CONTENT_MS_MAX, SCHEMA_FAULTS_MAX, SCHEMA_LOOKUPS_MAX, SCHEMA_REASON_CHARS_MAX};
+use crate::limits::{
+    SCHEMA_CONTENT_MS_MAX, SCHEMA_FAULTS_MAX, SCHEMA_LOOKUPS_MAX, SCHEMA_REASON_CHARS_MAX,
+};
 use crate::replicas::partition::Partition;
 use crate::schemas::{Answer, Question, SchemaId};
 
@@ -47,7 +49,18 @@ impl<'i> Inspection<'i> {
     ) -> Self {
         let deadline_ms = began_ms + SCHEMA_CONTENT_MS_MAX;
         let (plain, index, faults, unknown, obstacle) = Default::default();
-        Self { validation, partition, config, answers, plain, deadline_ms, index, faults, unknown, obstacle }
+        Self {
+            validation,
+            partition,
+            config,
+            answers,
+            plain,
+            deadline_ms,
+            index,
+            faults,
+            unknown,
+            obstacle,
+        }
     }
 
     /// Looks at the next record. A missing key or value passes, since a tombstone has no schema.
@@ -81,7 +94,9 @@ impl<'i> Inspection<'i> {
 
     pub(crate) fn verdict(self, header: &BatchHeader) -> Verdict {
         let verdict = match self.obstacle {
-            _ if self.answers.is_none() && !self.unknown.is_empty() => return Verdict::Unknown(self.unknown),
+            _ if self.answers.is_none() && !self.unknown.is_empty() => {
+                return Verdict::Unknown(self.unknown);
+            }
             _ if !self.faults.is_empty() => Verdict::Refused(self.faults),
             Some(reason) => Verdict::PutOff(reason),
             // The answers so far are remembered, so each attempt gets further.
@@ -90,21 +105,40 @@ impl<'i> Inspection<'i> {
             }
             None => Verdict::Passed,
         };
-        let (validation, place) = (self.validation, (self.partition.topic_id(), self.partition.index()));
+        let (validation, place) = (
+            self.validation,
+            (self.partition.topic_id(), self.partition.index()),
+        );
         let is_put_off = matches!(verdict, Verdict::PutOff(_));
-        match validation.gaps.is_behind(place, header, is_put_off, || validation.now_ms()) && !is_put_off {
-            true => Verdict::PutOff("an earlier batch still waits for the schema registry".to_owned()),
+        match validation
+            .gaps
+            .is_behind(place, header, is_put_off, || validation.now_ms())
+            && !is_put_off
+        {
+            true => {
+                Verdict::PutOff("an earlier batch still waits for the schema registry".to_owned())
+            }
             false => verdict,
         }
     }
 
     #[inline]
     fn refuses(&mut self, record: &Record<'_>, is_key: bool) -> bool {
-        let Some(bytes) = (if is_key { record.key } else { record.value }) else { return false };
-        let name: &[u8] = if is_key { b"__key_schema_id" } else { b"__value_schema_id" };
+        let Some(bytes) = (if is_key { record.key } else { record.value }) else {
+            return false;
+        };
+        let name: &[u8] = if is_key {
+            b"__key_schema_id"
+        } else {
+            b"__value_schema_id"
+        };
         let header = match record.headers.len() {
             0 => None,
-            _ => record.headers.filter(|header| header.key == name).last().and_then(|it| it.value),
+            _ => record
+                .headers
+                .filter(|header| header.key == name)
+                .last()
+                .and_then(|it| it.value),
         };
         let id = schema_id(header.unwrap_or(bytes));
         if id.is_some() && id == self.plain[usize::from(is_key)] {
@@ -131,7 +165,10 @@ impl<'i> Inspection<'i> {
         };
         let Err(reason) = checked else { return false };
         let part = if is_key { "key" } else { "value" };
-        self.faults.push((self.index, format!("the {part} is refused: {reason:.SCHEMA_REASON_CHARS_MAX$}")));
+        self.faults.push((
+            self.index,
+            format!("the {part} is refused: {reason:.SCHEMA_REASON_CHARS_MAX$}"),
+        ));
         true
     }
 
@@ -143,13 +180,28 @@ impl<'i> Inspection<'i> {
         bytes: &[u8],
     ) -> Result<(), String> {
         let config = self.config;
-        let strategy = if is_key { config.key_subject_strategy } else { config.value_subject_strategy };
+        let strategy = if is_key {
+            config.key_subject_strategy
+        } else {
+            config.value_subject_strategy
+        };
         let topic = self.partition.topic().clone();
-        let question = Question { topic, is_key, strategy, checks_content: config.validates_content, id };
-        let own = self.answers.and_then(|answers| answers.get(&question)).cloned();
+        let question = Question {
+            topic,
+            is_key,
+            strategy,
+            checks_content: config.validates_content,
+            id,
+        };
+        let own = self
+            .answers
+            .and_then(|answers| answers.get(&question))
+            .cloned();
         match own.or_else(|| self.validation.remembered(&question)) {
             Some(Answer::Registered(None)) => self.plain[usize::from(is_key)] = Some(id),
-            Some(Answer::Registered(Some(check))) if self.validation.now_ms() < self.deadline_ms => {
+            Some(Answer::Registered(Some(check)))
+                if self.validation.now_ms() < self.deadline_ms =>
+            {
                 return check(header, bytes);
             }
             Some(Answer::Registered(Some(_))) => {
@@ -159,10 +211,12 @@ impl<'i> Inspection<'i> {
             }
             Some(Answer::Refused(reason)) => return Err(reason),
             Some(Answer::Unavailable(reason)) => {
-                self.obstacle
-                    .get_or_insert_with(|| format!("the schema registry is not available: {reason}"));
+                self.obstacle.get_or_insert_with(|| {
+                    format!("the schema registry is not available: {reason}")
+                });
             }
-            None if self.unknown.len() >= SCHEMA_LOOKUPS_MAX || self.unknown.contains(&question) => {}
+            None if self.unknown.len() >= SCHEMA_LOOKUPS_MAX
+                || self.unknown.contains(&question) => {}
             None => self.unknown.push(question),
         }
         Ok(())

@@ -47,10 +47,18 @@ struct Known {
 impl Validation {
     pub(crate) fn new(node: Arc<Node>) -> Self {
         let setting = klamm_config::table::find(klamm_config::setting::Scope::Broker, CACHE_SIZE);
-        let size = setting.and_then(|setting| node.layers().effective(setting).to_text()?.parse().ok());
+        let size =
+            setting.and_then(|setting| node.layers().effective(setting).to_text()?.parse().ok());
         let known_max = size.expect("the table has a positive size");
         let (slot, known, gaps, warned_ms) = Default::default();
-        Self { node, slot, known, known_max, gaps, warned_ms }
+        Self {
+            node,
+            slot,
+            known,
+            known_max,
+            gaps,
+            warned_ms,
+        }
     }
 
     pub(crate) fn slot(&self) -> &SchemasSlot {
@@ -66,7 +74,9 @@ impl Validation {
     /// Returns the answer that is remembered, and has it renewed if that is due.
     fn remembered(self: &Arc<Self>, question: &Question) -> Option<Answer> {
         let (all, now_ms) = (self.known.load(), self.now_ms());
-        let known = all.get(question).filter(|it| now_ms - it.answered_ms < SCHEMA_ANSWER_AGE_MAX_MS)?;
+        let known = all
+            .get(question)
+            .filter(|it| now_ms - it.answered_ms < SCHEMA_ANSWER_AGE_MAX_MS)?;
         if takes_turn(&known.asked_ms, now_ms) {
             let (validation, question) = (self.clone(), question.clone());
             let renew = move || async move { drop(validation.ask(&question).await) };
@@ -79,16 +89,23 @@ impl Validation {
         let asked_ms = self.now_ms();
         let limit = Duration::from_millis(SCHEMA_LOOKUP_TIMEOUT_MS);
         let answer = tokio::time::timeout(limit, self.slot.look_up(question.clone())).await;
-        let answer = answer.unwrap_or_else(|_| Answer::Unavailable(format!("no answer within {limit:?}")));
+        let answer =
+            answer.unwrap_or_else(|_| Answer::Unavailable(format!("no answer within {limit:?}")));
         match &answer {
             Answer::Registered(check) => {
-                let known = Known { check: check.clone(), answered_ms: asked_ms, asked_ms: asked_ms.into() };
+                let known = Known {
+                    check: check.clone(),
+                    answered_ms: asked_ms,
+                    asked_ms: asked_ms.into(),
+                };
                 self.remember(question, &Arc::new(known));
             }
             Answer::Refused(_) => drop(self.known.rcu(|all| all.without(question))),
             Answer::Unavailable(reason) if takes_turn(&self.warned_ms, asked_ms) => {
                 let topic = &question.topic;
-                tracing::warn!("the schema registry cannot validate the records of {topic}: {reason}");
+                tracing::warn!(
+                    "the schema registry cannot validate the records of {topic}: {reason}"
+                );
             }
             Answer::Unavailable(_) => {}
         }
@@ -115,5 +132,7 @@ impl Validation {
 fn takes_turn(last_ms: &AtomicI64, now_ms: i64) -> bool {
     let last = last_ms.load(Ordering::Relaxed);
     now_ms - last >= SCHEMA_RENEWAL_MS
-        && last_ms.compare_exchange(last, now_ms, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+        && last_ms
+            .compare_exchange(last, now_ms, Ordering::Relaxed, Ordering::Relaxed)
+            .is_ok()
 }

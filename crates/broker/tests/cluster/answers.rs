@@ -7,12 +7,15 @@ use klamm_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use klamm_protocol::messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use klamm_protocol::messages::describe_producers_request::{
+    DescribeProducersRequest, TopicRequest,
+};
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_protocol::messages::metadata_response::MetadataResponsePartition;
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use klamm_protocol::messages::{
-    ApiVersionsRequest, CreateTopicsRequest, FindCoordinatorRequest, MetadataRequest, OffsetFetchRequest,
+    ApiVersionsRequest, CreateTopicsRequest, FindCoordinatorRequest, MetadataRequest,
+    OffsetFetchRequest,
 };
 use std::path::Path;
 
@@ -22,7 +25,10 @@ const SPLIT: &[Role] = &[Role::Controller, Role::Broker, Role::Broker];
 
 /// Makes the topic `t` of one partition with these replicas.
 fn create(cluster: &Cluster, replicas: &[i32]) {
-    let assignment = CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() };
+    let assignment = CreatableReplicaAssignment {
+        partition_index: 0,
+        broker_ids: replicas.to_vec(),
+    };
     let topic = CreatableTopic {
         name: "t".into(),
         num_partitions: -1,
@@ -30,9 +36,18 @@ fn create(cluster: &Cluster, replicas: &[i32]) {
         assignments: vec![assignment],
         ..CreatableTopic::default()
     };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-    assert_eq!(cluster.ask(2, &request, 7).topics[0].error_code, ErrorCode::NONE);
-    eventually("both brokers know it", || (2..=3).all(|id| !partitions(cluster, id, "t", 12).is_empty()));
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: 10_000,
+        ..Default::default()
+    };
+    assert_eq!(
+        cluster.ask(2, &request, 7).topics[0].error_code,
+        ErrorCode::NONE
+    );
+    eventually("both brokers know it", || {
+        (2..=3).all(|id| !partitions(cluster, id, "t", 12).is_empty())
+    });
 }
 
 fn partitions(
@@ -41,10 +56,18 @@ fn partitions(
     topic: &'static str,
     version: i16,
 ) -> Vec<MetadataResponsePartition> {
-    let topic = MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
-    let request =
-        MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: true, ..Default::default() };
-    cluster.ask(by, &request, version).topics[0].partitions.clone()
+    let topic = MetadataRequestTopic {
+        name: Some(topic.into()),
+        ..Default::default()
+    };
+    let request = MetadataRequest {
+        topics: Some(vec![topic]),
+        allow_auto_topic_creation: true,
+        ..Default::default()
+    };
+    cluster.ask(by, &request, version).topics[0]
+        .partitions
+        .clone()
 }
 
 #[test]
@@ -56,7 +79,12 @@ fn a_topic_made_on_first_use_is_as_the_file_of_the_broker_that_is_asked_says() {
     eventually("both brokers are alive", || cluster.alive(2) == [2, 3]);
     let shape = |by, topic| {
         let partitions = partitions(&cluster, by, topic, 12);
-        (partitions.len(), partitions.first().map(|partition| partition.replica_nodes.len()))
+        (
+            partitions.len(),
+            partitions
+                .first()
+                .map(|partition| partition.replica_nodes.len()),
+        )
     };
     assert_eq!(shape(2, "five"), (5, Some(2)));
     assert_eq!(shape(3, "one"), (1, Some(1)));
@@ -68,7 +96,9 @@ fn the_oldest_clients_are_not_told_of_dead_replicas() {
     create(&cluster, &[2, 3]);
     cluster.kill(3);
     eventually("the dead replica is left out", || {
-        let [partition] = &partitions(&cluster, 2, "t", 0)[..] else { return false };
+        let [partition] = &partitions(&cluster, 2, "t", 0)[..] else {
+            return false;
+        };
         partition.replica_nodes == [2] && partition.error_code == ErrorCode::REPLICA_NOT_AVAILABLE
     });
     assert_eq!(partitions(&cluster, 2, "t", 1)[0].replica_nodes, [2, 3]);
@@ -77,16 +107,30 @@ fn the_oldest_clients_are_not_told_of_dead_replicas() {
 #[test]
 fn any_replica_describes_its_producers() {
     let asked = |cluster: &Cluster, by| {
-        let topic = |name: &'static str| TopicRequest { name: name.into(), partition_indexes: vec![0] };
-        let request = DescribeProducersRequest { topics: vec![topic("t"), topic("none")] };
+        let topic = |name: &'static str| TopicRequest {
+            name: name.into(),
+            partition_indexes: vec![0],
+        };
+        let request = DescribeProducersRequest {
+            topics: vec![topic("t"), topic("none")],
+        };
         let response = cluster.ask(by, &request, 0);
         [0, 1].map(|topic: usize| response.topics[topic].partitions[0].error_code)
     };
-    for (replicas, of_other) in [(&[2, 3][..], ErrorCode::NONE), (&[2], ErrorCode::NOT_LEADER_OR_FOLLOWER)] {
+    for (replicas, of_other) in [
+        (&[2, 3][..], ErrorCode::NONE),
+        (&[2], ErrorCode::NOT_LEADER_OR_FOLLOWER),
+    ] {
         let cluster = Cluster::started(SPLIT);
         create(&cluster, replicas);
-        assert_eq!(asked(&cluster, 2), [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
-        assert_eq!(asked(&cluster, 3), [of_other, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
+        assert_eq!(
+            asked(&cluster, 2),
+            [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]
+        );
+        assert_eq!(
+            asked(&cluster, 3),
+            [of_other, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]
+        );
     }
 }
 
@@ -95,13 +139,23 @@ fn a_partition_that_does_not_exist_cannot_be_moved_to_another_directory() {
     let cluster = Cluster::started(SPLIT);
     create(&cluster, &[2]);
     let moved = |by: i32, partition: i32| {
-        let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![partition] };
+        let topic = AlterReplicaLogDirTopic {
+            name: "t".into(),
+            partitions: vec![partition],
+        };
         let request = AlterReplicaLogDirsRequest {
-            dirs: vec![AlterReplicaLogDir { path: "/data".into(), topics: vec![topic] }],
+            dirs: vec![AlterReplicaLogDir {
+                path: "/data".into(),
+                topics: vec![topic],
+            }],
         };
         cluster.ask(by, &request, 2).results[0].partitions[0].error_code
     };
-    let expected = [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::REPLICA_NOT_AVAILABLE];
+    let expected = [
+        ErrorCode::NONE,
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        ErrorCode::REPLICA_NOT_AVAILABLE,
+    ];
     assert_eq!([moved(2, 0), moved(2, 9), moved(3, 0)], expected);
 }
 
@@ -109,19 +163,30 @@ fn a_partition_that_does_not_exist_cannot_be_moved_to_another_directory() {
 #[test]
 fn offset_fetch_v1_puts_the_error_of_a_group_on_every_partition() {
     let cluster = Cluster::started(SPLIT);
-    let topic = OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0, 1] };
-    let request =
-        OffsetFetchRequest { group_id: "g".into(), topics: Some(vec![topic]), ..Default::default() };
+    let topic = OffsetFetchRequestTopic {
+        name: "t".into(),
+        partition_indexes: vec![0, 1],
+    };
+    let request = OffsetFetchRequest {
+        group_id: "g".into(),
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
     let response = cluster.ask(2, &request, 1);
     let told = response.topics[0].partitions.iter();
-    let told: Vec<_> = told.map(|partition| (partition.committed_offset, partition.error_code)).collect();
+    let told: Vec<_> = told
+        .map(|partition| (partition.committed_offset, partition.error_code))
+        .collect();
     assert_eq!(told, [(-1, ErrorCode::NOT_COORDINATOR); 2]);
 }
 
 #[test]
 fn find_coordinator_says_why_there_is_none() {
     let cluster = Cluster::started(SPLIT);
-    let request = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() };
+    let request = FindCoordinatorRequest {
+        coordinator_keys: vec!["g".into()],
+        ..Default::default()
+    };
     let response = cluster.ask(2, &request, 4);
     let found = &response.coordinators[0];
     assert_eq!(found.error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -148,6 +213,8 @@ fn the_features_that_kafka_formatted_a_folder_with_are_those_of_the_cluster() {
     };
     let response = cluster.ask(1, &request, 3);
     let levels = response.finalized_features.iter();
-    let levels: Vec<_> = levels.map(|feature| (&*feature.name, feature.max_version_level)).collect();
+    let levels: Vec<_> = levels
+        .map(|feature| (&*feature.name, feature.max_version_level))
+        .collect();
     assert_eq!(levels, [("metadata.version", 20)]);
 }

@@ -8,50 +8,90 @@ use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use klamm_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use klamm_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
 use klamm_protocol::messages::{
     ConsumerGroupDescribeRequest, FetchRequest, FindCoordinatorRequest, ListGroupsRequest,
-    OffsetCommitRequest, OffsetFetchRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
+    OffsetCommitRequest, OffsetFetchRequest, StreamsGroupDescribeRequest,
+    StreamsGroupHeartbeatRequest,
 };
 
 use crate::cluster::nodes::{Cluster, PATIENCE, Role, eventually, receive, send};
 use crate::cluster::replicated::Replicated;
 
 fn coordinator(cluster: &Cluster, by: i32) -> i32 {
-    let request =
-        FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..FindCoordinatorRequest::default() };
+    let request = FindCoordinatorRequest {
+        coordinator_keys: vec!["g".into()],
+        ..FindCoordinatorRequest::default()
+    };
     cluster.ask(by, &request, 4).coordinators[0].node_id
 }
 
 fn commit(cluster: &Cluster, to: i32, offset: i64) -> ErrorCode {
-    let partition = OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
-    let topic =
-        OffsetCommitRequestTopic { name: "t".into(), partitions: vec![partition], ..Default::default() };
-    let request = OffsetCommitRequest { group_id: "g".into(), topics: vec![topic], ..Default::default() };
+    let partition = OffsetCommitRequestPartition {
+        committed_offset: offset,
+        ..Default::default()
+    };
+    let topic = OffsetCommitRequestTopic {
+        name: "t".into(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let request = OffsetCommitRequest {
+        group_id: "g".into(),
+        topics: vec![topic],
+        ..Default::default()
+    };
     cluster.ask(to, &request, 8).topics[0].partitions[0].error_code
 }
 
 fn committed(cluster: &Cluster, from: i32) -> Result<i64, ErrorCode> {
-    let topic =
-        OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0], ..Default::default() };
-    let group =
-        OffsetFetchRequestGroup { group_id: "g".into(), topics: Some(vec![topic]), ..Default::default() };
-    let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
+    let topic = OffsetFetchRequestTopics {
+        name: "t".into(),
+        partition_indexes: vec![0],
+        ..Default::default()
+    };
+    let group = OffsetFetchRequestGroup {
+        group_id: "g".into(),
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
+    let request = OffsetFetchRequest {
+        groups: vec![group],
+        ..OffsetFetchRequest::default()
+    };
     let response = cluster.ask(from, &request, 8);
     let group = &response.groups[0];
-    group.error_code.check().map(|()| group.topics[0].partitions[0].committed_offset)
+    group
+        .error_code
+        .check()
+        .map(|()| group.topics[0].partitions[0].committed_offset)
 }
 
 /// Asks a new broker for offsets, and only then makes it their coordinator.
 fn ask_early(software: &'static str) -> ErrorCode {
     let cluster = Cluster::started_with(&[Role::Both], &["offsets.topic.replication.factor=1"]);
     let mut stream = cluster.connect_as(1, software);
-    let group = OffsetFetchRequestGroup { group_id: "g".into(), ..Default::default() };
-    send(&mut stream, &OffsetFetchRequest { groups: vec![group], ..Default::default() }, 8);
+    let group = OffsetFetchRequestGroup {
+        group_id: "g".into(),
+        ..Default::default()
+    };
     send(
         &mut stream,
-        &FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() },
+        &OffsetFetchRequest {
+            groups: vec![group],
+            ..Default::default()
+        },
+        8,
+    );
+    send(
+        &mut stream,
+        &FindCoordinatorRequest {
+            coordinator_keys: vec!["g".into()],
+            ..Default::default()
+        },
         4,
     );
     receive::<OffsetFetchRequest<'_>>(&mut stream, 8).groups[0].error_code
@@ -61,14 +101,18 @@ fn ask_early(software: &'static str) -> ErrorCode {
 fn librdkafka_gets_its_offsets_from_a_broker_that_is_about_to_coordinate_them() {
     assert_eq!(ask_early("apache-kafka-java"), ErrorCode::NOT_COORDINATOR);
     // The wait is limited, and a busy machine may need longer.
-    eventually("the request waits for the coordinator", || ask_early("librdkafka") == ErrorCode::NONE);
+    eventually("the request waits for the coordinator", || {
+        ask_early("librdkafka") == ErrorCode::NONE
+    });
 }
 
 #[test]
 fn committed_offsets_outlive_their_coordinator() {
     let mut replicated = Replicated::new("1");
     replicated.produce_until_acknowledged(1, "a");
-    eventually("there is a coordinator", || coordinator(&replicated.cluster, 1) > 0);
+    eventually("there is a coordinator", || {
+        coordinator(&replicated.cluster, 1) > 0
+    });
     let mut latest = 0;
     for round in 0..2 {
         let running: Vec<i32> = (1..=3).filter(|id| replicated.cluster.is_up(*id)).collect();
@@ -109,24 +153,44 @@ fn a_streams_member_learns_why_its_internal_topic_is_not_created() {
         warmup_tasks: Some(Vec::new()),
         ..Default::default()
     };
-    let changelog = TopicInfo { name: "g-changelog".into(), replication_factor: 4, ..Default::default() };
-    request.topology.get_or_insert_default().subtopologies.push(Subtopology {
-        subtopology_id: "0".into(),
-        source_topics: vec!["t".into()],
-        state_changelog_topics: vec![changelog],
+    let changelog = TopicInfo {
+        name: "g-changelog".into(),
+        replication_factor: 4,
         ..Default::default()
-    });
+    };
+    request
+        .topology
+        .get_or_insert_default()
+        .subtopologies
+        .push(Subtopology {
+            subtopology_id: "0".into(),
+            source_topics: vec!["t".into()],
+            state_changelog_topics: vec![changelog],
+            ..Default::default()
+        });
     eventually("there is a coordinator", || coordinator(&cluster, 1) > 0);
     eventually("the status names the cause", || {
-        let statuses = cluster.ask(coordinator(&cluster, 1), &request, 0).status.unwrap_or_default();
-        statuses.iter().any(|status| status.status_detail.contains("INVALID_REPLICATION_FACTOR"))
+        let statuses = cluster
+            .ask(coordinator(&cluster, 1), &request, 0)
+            .status
+            .unwrap_or_default();
+        statuses
+            .iter()
+            .any(|status| status.status_detail.contains("INVALID_REPLICATION_FACTOR"))
     });
 }
 
 fn fetch_error(cluster: &Cluster, from: i32) -> ErrorCode {
     let partitions = vec![FetchPartition::default()];
-    let topic = FetchTopic { topic: "t".into(), partitions, ..FetchTopic::default() };
-    let request = FetchRequest { topics: vec![topic], ..FetchRequest::default() };
+    let topic = FetchTopic {
+        topic: "t".into(),
+        partitions,
+        ..FetchTopic::default()
+    };
+    let request = FetchRequest {
+        topics: vec![topic],
+        ..FetchRequest::default()
+    };
     cluster.ask(from, &request, 12).responses[0].partitions[0].error_code
 }
 
@@ -150,8 +214,13 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
     eventually("1 asks 2", || cluster.dialled(2) > 0);
     cluster.kill(2);
     let dialled = cluster.dialled(2);
-    eventually("1 has found that 2 is gone", || cluster.dialled(2) > dialled + 1);
-    assert_eq!((coordinator(&cluster, 1), committed(&cluster, 1)), (1, Ok(7)));
+    eventually("1 has found that 2 is gone", || {
+        cluster.dialled(2) > dialled + 1
+    });
+    assert_eq!(
+        (coordinator(&cluster, 1), committed(&cluster, 1)),
+        (1, Ok(7))
+    );
     assert_eq!(fetch_error(&cluster, 1), ErrorCode::NONE);
 
     let mut waiting = TcpStream::connect(cluster.address(1, 9092)).unwrap();
@@ -159,27 +228,63 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
     // With one worker, the first connection is served before a later one.
     cluster.metadata(1);
     cluster.make_unreachable(2);
-    assert_eq!(waiting.read(&mut [0]).unwrap(), 0, "open connections are closed");
-    assert_eq!((coordinator(&cluster, 1), committed(&cluster, 1)), (-1, Err(ErrorCode::NOT_COORDINATOR)));
+    assert_eq!(
+        waiting.read(&mut [0]).unwrap(),
+        0,
+        "open connections are closed"
+    );
+    assert_eq!(
+        (coordinator(&cluster, 1), committed(&cluster, 1)),
+        (-1, Err(ErrorCode::NOT_COORDINATOR))
+    );
     assert_eq!(commit(&cluster, 1, 8), ErrorCode::NOT_COORDINATOR);
     assert_eq!(fetch_error(&cluster, 1), ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    assert_eq!(cluster.create_topic(1, "other", 1), ErrorCode::NOT_CONTROLLER);
+    assert_eq!(
+        cluster.create_topic(1, "other", 1),
+        ErrorCode::NOT_CONTROLLER
+    );
     assert_eq!(cluster.alive(1), [2]);
-    assert!(cluster.ask(1, &ListGroupsRequest::default(), 4).groups.is_empty());
+    assert!(
+        cluster
+            .ask(1, &ListGroupsRequest::default(), 4)
+            .groups
+            .is_empty()
+    );
     let topics = cluster.metadata(1).topics;
-    assert!(topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader_id == -1));
+    assert!(
+        topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .all(|partition| partition.leader_id == -1)
+    );
 
     cluster.start_all(&[3]);
     eventually("1 serves again", || committed(&cluster, 1) == Ok(7));
-    eventually("1 leads again", || fetch_error(&cluster, 1) == ErrorCode::NONE);
+    eventually("1 leads again", || {
+        fetch_error(&cluster, 1) == ErrorCode::NONE
+    });
 }
 
 #[test]
 fn groups_of_a_protocol_that_is_off_and_groups_without_a_name_are_not_described() {
-    let cluster =
-        Cluster::started_with(&[Role::Both], &["group.coordinator.rebalance.protocols=classic,consumer"]);
-    let request = ConsumerGroupDescribeRequest { group_ids: vec!["".into()], ..Default::default() };
-    assert_eq!(cluster.ask(1, &request, 0).groups[0].error_code, ErrorCode::INVALID_GROUP_ID);
-    let request = StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    assert_eq!(cluster.ask(1, &request, 0).groups[0].error_code, ErrorCode::UNSUPPORTED_VERSION);
+    let cluster = Cluster::started_with(
+        &[Role::Both],
+        &["group.coordinator.rebalance.protocols=classic,consumer"],
+    );
+    let request = ConsumerGroupDescribeRequest {
+        group_ids: vec!["".into()],
+        ..Default::default()
+    };
+    assert_eq!(
+        cluster.ask(1, &request, 0).groups[0].error_code,
+        ErrorCode::INVALID_GROUP_ID
+    );
+    let request = StreamsGroupDescribeRequest {
+        group_ids: vec!["g".into()],
+        ..Default::default()
+    };
+    assert_eq!(
+        cluster.ask(1, &request, 0).groups[0].error_code,
+        ErrorCode::UNSUPPORTED_VERSION
+    );
 }

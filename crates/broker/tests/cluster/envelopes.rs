@@ -20,8 +20,11 @@ fn inner<R: Request>(request: &R, version: i16) -> Vec<u8> {
 }
 
 fn principal() -> Vec<u8> {
-    let principal =
-        DefaultPrincipalData { r#type: "User".into(), name: "ANONYMOUS".into(), ..Default::default() };
+    let principal = DefaultPrincipalData {
+        r#type: "User".into(),
+        name: "ANONYMOUS".into(),
+        ..Default::default()
+    };
     let mut writer = Writer::new();
     writer.i16(0);
     principal.encode(&mut writer, 0).unwrap();
@@ -37,9 +40,17 @@ fn envelope(request_data: Vec<u8>) -> EnvelopeRequest<'static> {
 }
 
 fn new_topic() -> CreateTopicsRequest<'static> {
-    let topic =
-        CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
-    CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() }
+    let topic = CreatableTopic {
+        name: "t".into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: 10_000,
+        ..Default::default()
+    }
 }
 
 #[test]
@@ -49,9 +60,15 @@ fn what_is_in_an_envelope_is_carried_out_and_answered_in_one() {
     assert_eq!(answer.error_code, ErrorCode::NONE);
     let data = answer.response_data.unwrap();
     let mut reader = Reader::new(&data);
-    assert_eq!(header::decode_response(&mut reader, ApiKey::CreateTopics, 7).unwrap(), 77);
+    assert_eq!(
+        header::decode_response(&mut reader, ApiKey::CreateTopics, 7).unwrap(),
+        77
+    );
     let created = CreateTopicsResponse::decode(&mut reader, 7).unwrap();
-    assert_eq!((&*created.topics[0].name, created.topics[0].error_code), ("t", ErrorCode::NONE));
+    assert_eq!(
+        (&*created.topics[0].name, created.topics[0].error_code),
+        ("t", ErrorCode::NONE)
+    );
     assert_eq!(cluster.metadata(1).topics.len(), 1);
 }
 
@@ -66,16 +83,25 @@ fn envelopes_that_cannot_be_opened_are_told_apart() {
     };
     let cases = [
         (
-            EnvelopeRequest { client_host_address: vec![1, 2, 3].into(), ..whole.clone() },
+            EnvelopeRequest {
+                client_host_address: vec![1, 2, 3].into(),
+                ..whole.clone()
+            },
             ErrorCode::INVALID_REQUEST,
         ),
         (
-            EnvelopeRequest { request_principal: None, ..whole.clone() },
+            EnvelopeRequest {
+                request_principal: None,
+                ..whole.clone()
+            },
             ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE,
         ),
         (envelope(vec![0, 19, 0]), ErrorCode::UNSUPPORTED_VERSION),
         (envelope(unknown_version), ErrorCode::UNSUPPORTED_VERSION),
-        (envelope(inner(&FetchRequest::default(), 17)), ErrorCode::INVALID_REQUEST),
+        (
+            envelope(inner(&FetchRequest::default(), 17)),
+            ErrorCode::INVALID_REQUEST,
+        ),
         (envelope(inner(&whole, 0)), ErrorCode::INVALID_REQUEST),
     ];
     for (envelope, expected) in cases {
@@ -91,7 +117,10 @@ fn a_standby_controller_opens_no_envelope() {
     let active = cluster.active_controller(1);
     for id in (1..=3).filter(|id| *id != active) {
         let answer = cluster.ask_controller(id, &envelope(inner(&new_topic(), 7)), 0);
-        assert_eq!((answer.error_code, answer.response_data), (ErrorCode::NOT_CONTROLLER, None));
+        assert_eq!(
+            (answer.error_code, answer.response_data),
+            (ErrorCode::NOT_CONTROLLER, None)
+        );
     }
 }
 
@@ -106,7 +135,11 @@ fn brokers_of_other_clusters_and_unknown_ones_are_refused() {
     let refused = cluster.ask_controller(1, &stranger, 4);
     assert_eq!(refused.error_code, ErrorCode::INCONSISTENT_CLUSTER_ID);
     let heartbeat = |broker_id, broker_epoch| {
-        let request = BrokerHeartbeatRequest { broker_id, broker_epoch, ..Default::default() };
+        let request = BrokerHeartbeatRequest {
+            broker_id,
+            broker_epoch,
+            ..Default::default()
+        };
         cluster.ask_controller(1, &request, 1).error_code
     };
     assert_eq!(heartbeat(7, 1), ErrorCode::STALE_BROKER_EPOCH);

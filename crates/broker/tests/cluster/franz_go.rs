@@ -15,14 +15,25 @@ use crate::cluster::replicated::Replicated;
 const LONG_SESSION: &str = "broker.session.timeout.ms=600000";
 
 /// Returns a connection on which a client library has asked for the metadata of these topics.
-fn asking(cluster: &Cluster, id: i32, software: &'static str, topics: &[&'static str]) -> TcpStream {
+fn asking(
+    cluster: &Cluster,
+    id: i32,
+    software: &'static str,
+    topics: &[&'static str],
+) -> TcpStream {
     let mut stream = cluster.connect_as(id, software);
-    let topic =
-        |name: &&'static str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
+    let topic = |name: &&'static str| MetadataRequestTopic {
+        name: Some((*name).into()),
+        ..Default::default()
+    };
     let topics = Some(topics.iter().map(topic).collect());
     send(
         &mut stream,
-        &MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() },
+        &MetadataRequest {
+            topics,
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        },
         12,
     );
     stream
@@ -33,7 +44,9 @@ fn is_held(cluster: &Cluster, id: i32, software: &'static str, topics: &[&'stati
     let stream = asking(cluster, id, software, topics);
     receive::<MetadataRequest<'_>>(&mut asking(cluster, id, "other", &[]), 12);
     stream.set_nonblocking(true).unwrap();
-    stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    stream
+        .peek(&mut [0])
+        .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
 fn create_topic_on(cluster: &Cluster, name: &'static str, broker_id: i32) {
@@ -41,10 +54,17 @@ fn create_topic_on(cluster: &Cluster, name: &'static str, broker_id: i32) {
         name: name.into(),
         num_partitions: -1,
         replication_factor: -1,
-        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![broker_id] }],
+        assignments: vec![CreatableReplicaAssignment {
+            partition_index: 0,
+            broker_ids: vec![broker_id],
+        }],
         ..Default::default()
     };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: 10_000,
+        ..Default::default()
+    };
     eventually("the topic is made", || {
         let code = cluster.ask(broker_id, &request, 7).topics[0].error_code;
         matches!(code, ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)
@@ -58,7 +78,9 @@ fn metadata_that_names_an_unreachable_leader_waits_for_franz_go_alone() {
     create_topic_on(&cluster, "t1", 1);
     create_topic_on(&cluster, "t2", 2);
     create_topic_on(&cluster, "t3", 3);
-    eventually("all know the topics", || (1..=3).all(|id| cluster.metadata(id).topics.len() == 3));
+    eventually("all know the topics", || {
+        (1..=3).all(|id| cluster.metadata(id).topics.len() == 3)
+    });
     let mut lost = -1;
     eventually("all know the controller", || {
         lost = cluster.active_controller(1);
@@ -69,7 +91,9 @@ fn metadata_that_names_an_unreachable_leader_waits_for_franz_go_alone() {
 
     cluster.make_unreachable(lost);
     cluster.kill(lost);
-    eventually("the answer waits", || is_held(&cluster, asked, "kgo", &[lost_topic]));
+    eventually("the answer waits", || {
+        is_held(&cluster, asked, "kgo", &[lost_topic])
+    });
     eventually("others do not", || {
         !is_held(&cluster, asked, "apache-kafka-java", &[lost_topic])
             && !is_held(&cluster, asked, "kgo", &[other_topic])
@@ -79,7 +103,10 @@ fn metadata_that_names_an_unreachable_leader_waits_for_franz_go_alone() {
 
 #[test]
 fn a_broker_that_is_cut_off_resets_the_connection_of_franz_go_and_answers_others() {
-    let mut cluster = Cluster::started_with(&[Role::Broker, Role::Broker, Role::Controller], &[LONG_SESSION]);
+    let mut cluster = Cluster::started_with(
+        &[Role::Broker, Role::Broker, Role::Controller],
+        &[LONG_SESSION],
+    );
     create_topic_on(&cluster, "t", 1);
     eventually("1 knows of 2", || cluster.alive(1) == [1, 2]);
     let mut waiting = asking(&cluster, 1, "other", &[]);
@@ -87,13 +114,20 @@ fn a_broker_that_is_cut_off_resets_the_connection_of_franz_go_and_answers_others
     cluster.kill(3);
     cluster.make_unreachable(2);
     cluster.kill(2);
-    assert_eq!(waiting.read(&mut [0]).unwrap(), 0, "it sends its clients away");
+    assert_eq!(
+        waiting.read(&mut [0]).unwrap(),
+        0,
+        "it sends its clients away"
+    );
 
     let refused = asking(&cluster, 1, "kgo", &["t"]).read(&mut [0]);
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionReset);
     for (software, topics) in [("kgo", &[][..]), ("apache-kafka-java", &["t"])] {
         let answer = receive::<MetadataRequest<'_>>(&mut asking(&cluster, 1, software, topics), 12);
-        assert_eq!((answer.brokers.len(), answer.topics.len()), (1, topics.len()));
+        assert_eq!(
+            (answer.brokers.len(), answer.topics.len()),
+            (1, topics.len())
+        );
     }
 }
 
@@ -104,20 +138,49 @@ fn a_fetch_with_an_old_leader_epoch_sends_franz_go_to_the_new_leader() {
     let witness = old_leader % 3 + 1;
     topic.cluster.stop(old_leader);
     let others = Vec::from_iter((1..=3).filter(|id| *id != old_leader));
-    eventually("both know the successor", || others.iter().all(|id| others.contains(&topic.leader(*id))));
+    eventually("both know the successor", || {
+        others.iter().all(|id| others.contains(&topic.leader(*id)))
+    });
     let leader = topic.leader(witness);
     let follower = others.into_iter().find(|id| *id != leader).unwrap();
     let topic_id = topic.cluster.metadata(witness).topics[0].topic_id;
     let fetch = |from, software| {
-        let partitions = vec![FetchPartition { current_leader_epoch: 0, ..Default::default() }];
-        let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
+        let partitions = vec![FetchPartition {
+            current_leader_epoch: 0,
+            ..Default::default()
+        }];
+        let topics = vec![FetchTopic {
+            topic_id,
+            partitions,
+            ..Default::default()
+        }];
         let mut stream = topic.cluster.connect_as(from, software);
-        send(&mut stream, &FetchRequest { topics, ..Default::default() }, 16);
+        send(
+            &mut stream,
+            &FetchRequest {
+                topics,
+                ..Default::default()
+            },
+            16,
+        );
         let response = receive::<FetchRequest<'_>>(&mut stream, 16);
         let answer = &response.responses[0].partitions[0];
-        (answer.error_code, answer.current_leader.leader_id, response.node_endpoints[0].node_id)
+        (
+            answer.error_code,
+            answer.current_leader.leader_id,
+            response.node_endpoints[0].node_id,
+        )
     };
-    assert_eq!(fetch(follower, "kgo"), (ErrorCode::NOT_LEADER_OR_FOLLOWER, leader, leader));
-    assert_eq!(fetch(leader, "kgo"), (ErrorCode::FENCED_LEADER_EPOCH, leader, leader));
-    assert_eq!(fetch(follower, "apache-kafka-java"), (ErrorCode::FENCED_LEADER_EPOCH, leader, leader));
+    assert_eq!(
+        fetch(follower, "kgo"),
+        (ErrorCode::NOT_LEADER_OR_FOLLOWER, leader, leader)
+    );
+    assert_eq!(
+        fetch(leader, "kgo"),
+        (ErrorCode::FENCED_LEADER_EPOCH, leader, leader)
+    );
+    assert_eq!(
+        fetch(follower, "apache-kafka-java"),
+        (ErrorCode::FENCED_LEADER_EPOCH, leader, leader)
+    );
 }

@@ -19,7 +19,11 @@ pub(crate) struct Names {
 impl Names {
     /// The socket that stands for a node's port.
     pub(crate) fn real(&self, host: &str, port: u16) -> Option<SocketAddr> {
-        self.sockets.lock().unwrap().get(&named(host, port)).copied()
+        self.sockets
+            .lock()
+            .unwrap()
+            .get(&named(host, port))
+            .copied()
     }
 
     /// From now on nodes that dial this port get no sign of whether anybody listens.
@@ -28,13 +32,24 @@ impl Names {
     }
 
     /// Leads the name of a port that listens to a relay, which shows `inspect` each request before it goes on.
-    pub(crate) fn intercept(&self, host: &str, port: u16, inspect: impl Fn(&[u8]) + Clone + Send + 'static) {
+    pub(crate) fn intercept(
+        &self,
+        host: &str,
+        port: u16,
+        inspect: impl Fn(&[u8]) + Clone + Send + 'static,
+    ) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let real = self.sockets.lock().unwrap().insert(named(host, port), listener.local_addr().unwrap());
+        let real = self
+            .sockets
+            .lock()
+            .unwrap()
+            .insert(named(host, port), listener.local_addr().unwrap());
         let real = real.expect("it has listened");
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (Ok(server), inspect) = (TcpStream::connect(real), inspect.clone()) else { continue };
+                let (Ok(server), inspect) = (TcpStream::connect(real), inspect.clone()) else {
+                    continue;
+                };
                 thread::spawn(move || relay(&client, &server, inspect));
             }
         });
@@ -43,7 +58,12 @@ impl Names {
     /// How often nodes have connected to a node's port.
     pub(crate) fn dialled(&self, host: &str, port: u16) -> usize {
         let address = named(host, port);
-        self.dialled.lock().unwrap().iter().filter(|dialled| **dialled == address).count()
+        self.dialled
+            .lock()
+            .unwrap()
+            .iter()
+            .filter(|dialled| **dialled == address)
+            .count()
     }
 }
 
@@ -70,30 +90,53 @@ fn relay(mut client: &TcpStream, mut server: &TcpStream, inspect: impl Fn(&[u8])
 
 /// `node7` is 10.0.0.7.
 fn named(host: &str, port: u16) -> SocketAddr {
-    let number = host.trim_start_matches("node").parse().expect("a host is called node and its number");
+    let number = host
+        .trim_start_matches("node")
+        .parse()
+        .expect("a host is called node and its number");
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)), port)
 }
 
 impl Network for Names {
-    fn listen(&self, address: SocketAddr, backlog: u32) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+    fn listen(
+        &self,
+        address: SocketAddr,
+        backlog: u32,
+    ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            let listener = TcpNetwork.listen((Ipv4Addr::LOCALHOST, 0).into(), backlog).await?;
-            self.sockets.lock().unwrap().insert(address, listener.local_addr()?);
+            let listener = TcpNetwork
+                .listen((Ipv4Addr::LOCALHOST, 0).into(), backlog)
+                .await?;
+            self.sockets
+                .lock()
+                .unwrap()
+                .insert(address, listener.local_addr()?);
             Ok(listener)
         })
     }
 
-    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+    fn resolve<'a>(
+        &'a self,
+        host: &'a str,
+        port: u16,
+    ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         Box::pin(std::future::ready(Ok(vec![named(host, port)])))
     }
 
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Stream>> {
         Box::pin(async move {
             self.dialled.lock().unwrap().push(named(host, port));
-            if self.unreachable.lock().unwrap().contains(&named(host, port)) {
+            if self
+                .unreachable
+                .lock()
+                .unwrap()
+                .contains(&named(host, port))
+            {
                 return Err(io::ErrorKind::HostUnreachable.into());
             }
-            let real = self.real(host, port).ok_or(io::ErrorKind::ConnectionRefused)?;
+            let real = self
+                .real(host, port)
+                .ok_or(io::ErrorKind::ConnectionRefused)?;
             TcpNetwork.dial(&real.ip().to_string(), real.port()).await
         })
     }

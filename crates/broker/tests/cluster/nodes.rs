@@ -15,7 +15,9 @@ use klamm_config::load::{Loaded, Options, load};
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_protocol::messages::create_topics_request::CreatableTopic;
-use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use klamm_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use klamm_protocol::messages::{
     ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest, DescribeClusterResponse,
     IncrementalAlterConfigsRequest, MetadataRequest, MetadataResponse,
@@ -144,17 +146,33 @@ impl Cluster {
             };
             let _ = end.send(result);
         });
-        self.nodes.insert(id, Node { threads, started, stop: Some(stop), ended });
+        self.nodes.insert(
+            id,
+            Node {
+                threads,
+                started,
+                stop: Some(stop),
+                ended,
+            },
+        );
     }
 
     /// Why a node does not start.
     pub(crate) fn refusal(&self, id: i32) -> String {
-        self.nodes[&id].started.recv_timeout(PATIENCE).expect("a start ends").unwrap_err()
+        self.nodes[&id]
+            .started
+            .recv_timeout(PATIENCE)
+            .expect("a start ends")
+            .unwrap_err()
     }
 
     /// Waits until a node is ready.
     pub(crate) fn ready(&self, id: i32) {
-        self.nodes[&id].started.recv_timeout(PATIENCE).expect("a start ends").unwrap();
+        self.nodes[&id]
+            .started
+            .recv_timeout(PATIENCE)
+            .expect("a start ends")
+            .unwrap();
     }
 
     /// Whether a node that began to start has become ready; tells it once.
@@ -169,7 +187,10 @@ impl Cluster {
     pub(crate) fn stop(&mut self, id: i32) {
         let mut node = self.nodes.remove(&id).expect("it runs");
         drop(node.stop.take());
-        node.ended.recv_timeout(PATIENCE).expect("a stop ends").unwrap();
+        node.ended
+            .recv_timeout(PATIENCE)
+            .expect("a stop ends")
+            .unwrap();
     }
 
     /// Ends a node in the middle of whatever it does.
@@ -180,7 +201,10 @@ impl Cluster {
     /// Waits until a node that stops by itself has ended; why it did.
     pub(crate) fn end(&mut self, id: i32) -> String {
         let node = self.nodes.remove(&id).expect("it runs");
-        node.ended.recv_timeout(PATIENCE).expect("it ends").unwrap_err()
+        node.ended
+            .recv_timeout(PATIENCE)
+            .expect("it ends")
+            .unwrap_err()
     }
 
     /// A node's disk.
@@ -204,12 +228,15 @@ impl Cluster {
         let (roles, listeners) = match role {
             Role::Broker => ("broker", format!("PLAINTEXT://node{id}:9092")),
             Role::Controller => ("controller", format!("CONTROLLER://node{id}:9093")),
-            Role::Both => {
-                ("broker,controller", format!("PLAINTEXT://node{id}:9092,CONTROLLER://node{id}:9093"))
-            }
+            Role::Both => (
+                "broker,controller",
+                format!("PLAINTEXT://node{id}:9092,CONTROLLER://node{id}:9093"),
+            ),
         };
         let voters = self.roles.iter().filter(|(_, role)| **role != Role::Broker);
-        let voters: Vec<_> = voters.map(|(id, _)| format!("{id}@node{id}:9093")).collect();
+        let voters: Vec<_> = voters
+            .map(|(id, _)| format!("{id}@node{id}:9093"))
+            .collect();
         let set = [
             format!("node.id={id}"),
             format!("process.roles={roles}"),
@@ -219,11 +246,16 @@ impl Cluster {
             "log.dirs=/data".to_owned(),
             "offsets.topic.num.partitions=3".to_owned(),
             format!("broker.rack=rack{id}"),
-            "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector".to_owned(),
+            "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"
+                .to_owned(),
         ];
         let own = self.own.get(&id).into_iter().flatten();
         let set = set.into_iter().chain(self.set.iter().chain(own).cloned());
-        load(&Options { set: set.collect(), ..Options::default() }).unwrap()
+        load(&Options {
+            set: set.collect(),
+            ..Options::default()
+        })
+        .unwrap()
     }
 
     /// How often nodes have connected to a broker.
@@ -238,12 +270,20 @@ impl Cluster {
 
     /// Shows `inspect` each request on the connections that are opened to a running controller from now on. The
     /// request goes on when it returns.
-    pub(crate) fn intercept_controller(&self, id: i32, inspect: impl Fn(&[u8]) + Clone + Send + 'static) {
+    pub(crate) fn intercept_controller(
+        &self,
+        id: i32,
+        inspect: impl Fn(&[u8]) + Clone + Send + 'static,
+    ) {
         self.names.intercept(&format!("node{id}"), 9093, inspect);
     }
 
     /// The same for a running broker's port.
-    pub(crate) fn intercept_broker(&self, id: i32, inspect: impl Fn(&[u8]) + Clone + Send + 'static) {
+    pub(crate) fn intercept_broker(
+        &self,
+        id: i32,
+        inspect: impl Fn(&[u8]) + Clone + Send + 'static,
+    ) {
         self.names.intercept(&format!("node{id}"), 9092, inspect);
     }
 
@@ -263,11 +303,18 @@ impl Cluster {
     }
 
     pub(crate) fn address(&self, id: i32, port: u16) -> SocketAddr {
-        self.names.real(&format!("node{id}"), port).expect("it has listened")
+        self.names
+            .real(&format!("node{id}"), port)
+            .expect("it has listened")
     }
 
     /// Asks a broker as a client does.
-    pub(crate) fn ask<R: Request>(&self, id: i32, request: &R, version: i16) -> R::Response<'static> {
+    pub(crate) fn ask<R: Request>(
+        &self,
+        id: i32,
+        request: &R,
+        version: i16,
+    ) -> R::Response<'static> {
         ask(self.address(id, 9092), request, version)
     }
 
@@ -294,8 +341,11 @@ impl Cluster {
             replication_factor: replicas,
             ..CreatableTopic::default()
         };
-        let request =
-            CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..CreateTopicsRequest::default() };
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: 10_000,
+            ..CreateTopicsRequest::default()
+        };
         self.ask(by, &request, 7).topics[0].error_code
     }
 
@@ -313,35 +363,60 @@ impl Cluster {
             Resource::AllBrokers => (4, String::new()),
         };
         let config_operation = if value.is_some() { 0 } else { 1 };
-        let config = AlterableConfig { name: name.into(), config_operation, value: value.map(Into::into) };
+        let config = AlterableConfig {
+            name: name.into(),
+            config_operation,
+            value: value.map(Into::into),
+        };
         let resource = AlterConfigsResource {
             resource_type,
             resource_name: resource_name.into(),
             configs: vec![config],
         };
-        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![resource],
+            validate_only: false,
+        };
         self.ask(by, &request, 1).responses[0].error_code
     }
 
     pub(crate) fn metadata(&self, id: i32) -> MetadataResponse<'static> {
-        self.ask(id, &MetadataRequest { topics: None, ..MetadataRequest::default() }, 12)
+        self.ask(
+            id,
+            &MetadataRequest {
+                topics: None,
+                ..MetadataRequest::default()
+            },
+            12,
+        )
     }
 
     pub(crate) fn describe(&self, id: i32) -> DescribeClusterResponse<'static> {
-        let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+        let request = DescribeClusterRequest {
+            include_fenced_brokers: true,
+            ..Default::default()
+        };
         self.ask(id, &request, 2)
     }
 
     /// The ids of the brokers that a broker calls alive.
     pub(crate) fn alive(&self, id: i32) -> Vec<i32> {
-        let mut ids: Vec<_> = self.metadata(id).brokers.iter().map(|broker| broker.node_id).collect();
+        let mut ids: Vec<_> = self
+            .metadata(id)
+            .brokers
+            .iter()
+            .map(|broker| broker.node_id)
+            .collect();
         ids.sort_unstable();
         ids
     }
 
     /// The active controller, as a controller knows it; −1 if it knows none.
     pub(crate) fn active_controller(&self, asked: i32) -> i32 {
-        let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
+        let request = DescribeClusterRequest {
+            endpoint_type: 2,
+            ..Default::default()
+        };
         self.ask_controller(asked, &request, 2).controller_id
     }
 }
@@ -356,7 +431,10 @@ impl Drop for Node {
 pub(crate) fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(
+            began.elapsed() < PATIENCE,
+            "not within {PATIENCE:?}: {what}"
+        );
         std::thread::yield_now();
     }
 }
@@ -393,6 +471,11 @@ pub(crate) fn receive<R: Request>(stream: &mut TcpStream, version: i16) -> R::Re
     let mut response = vec![0; u32::from_be_bytes(size) as usize];
     stream.read_exact(&mut response).unwrap();
     let mut reader = Reader::new(&response);
-    assert_eq!(header::decode_response(&mut reader, R::KEY, version).unwrap(), 1);
-    R::Response::decode(&mut reader, version).unwrap().into_static()
+    assert_eq!(
+        header::decode_response(&mut reader, R::KEY, version).unwrap(),
+        1
+    );
+    R::Response::decode(&mut reader, version)
+        .unwrap()
+        .into_static()
 }

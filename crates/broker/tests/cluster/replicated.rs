@@ -42,7 +42,11 @@ impl Replicated {
     }
 
     /// The same as the first of so many partitions, of which the others stay idle.
-    pub(crate) fn among(num_partitions: i32, set: &[&str], min_insync_replicas: &'static str) -> Self {
+    pub(crate) fn among(
+        num_partitions: i32,
+        set: &[&str],
+        min_insync_replicas: &'static str,
+    ) -> Self {
         let cluster = Cluster::started_with(THREE, set);
         eventually("all brokers are alive", || cluster.alive(1) == [1, 2, 3]);
         let config = CreatableTopicConfig {
@@ -56,22 +60,40 @@ impl Replicated {
             configs: vec![config],
             ..CreatableTopic::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: 10_000,
+            ..Default::default()
+        };
         let created = cluster.ask(1, &request, 7);
         assert_eq!(created.topics[0].error_code, ErrorCode::NONE);
-        let replicated = Self { cluster, topic_id: created.topics[0].topic_id };
+        let replicated = Self {
+            cluster,
+            topic_id: created.topics[0].topic_id,
+        };
         for id in 1..=3 {
-            eventually("the topic is led", || replicated.seen(id).is_some_and(|seen| seen.leader > 0));
+            eventually("the topic is led", || {
+                replicated.seen(id).is_some_and(|seen| seen.leader > 0)
+            });
         }
         replicated
     }
 
     pub(crate) fn seen(&self, by: i32) -> Option<Seen> {
         let metadata = self.cluster.metadata(by);
-        let topic = metadata.topics.iter().find(|topic| topic.topic_id == self.topic_id)?;
-        let partition = topic.partitions.iter().find(|partition| partition.partition_index == 0)?;
+        let topic = metadata
+            .topics
+            .iter()
+            .find(|topic| topic.topic_id == self.topic_id)?;
+        let partition = topic
+            .partitions
+            .iter()
+            .find(|partition| partition.partition_index == 0)?;
         let isr = partition.isr_nodes.iter().copied().collect();
-        Some(Seen { leader: partition.leader_id, isr })
+        Some(Seen {
+            leader: partition.leader_id,
+            isr,
+        })
     }
 
     pub(crate) fn leader(&self, by: i32) -> i32 {
@@ -83,18 +105,30 @@ impl Replicated {
         let mut builder = BatchBuilder::new(0);
         for value in values {
             let value = Some(value.as_bytes());
-            builder.append(&NewRecord { timestamp: 1000, key: None, value, headers: &[] });
+            builder.append(&NewRecord {
+                timestamp: 1000,
+                key: None,
+                value,
+                headers: &[],
+            });
         }
         let batch = builder.finish();
         let records = [&batch.header().write()[..], batch.body()].concat();
-        let partition = PartitionProduceData { index: 0, records: Some(Records::from(records)) };
+        let partition = PartitionProduceData {
+            index: 0,
+            records: Some(Records::from(records)),
+        };
         let topic = TopicProduceData {
             topic_id: self.topic_id,
             partition_data: vec![partition],
             ..TopicProduceData::default()
         };
-        let request =
-            ProduceRequest { acks, timeout_ms: 5000, topic_data: vec![topic], ..ProduceRequest::default() };
+        let request = ProduceRequest {
+            acks,
+            timeout_ms: 5000,
+            topic_data: vec![topic],
+            ..ProduceRequest::default()
+        };
         let response = self.cluster.ask(to, &request, 13);
         let answer = &response.responses[0].partition_responses[0];
         answer.error_code.check().map(|()| answer.base_offset)
@@ -110,10 +144,22 @@ impl Replicated {
     }
 
     /// What a node answers to a consumer in a rack.
-    pub(crate) fn fetch(&self, from: i32, offset: i64, rack: &'static str) -> PartitionData<'static> {
-        let wanted =
-            FetchPartition { fetch_offset: offset, partition_max_bytes: 1 << 20, ..Default::default() };
-        let topic = FetchTopic { topic_id: self.topic_id, partitions: vec![wanted], ..FetchTopic::default() };
+    pub(crate) fn fetch(
+        &self,
+        from: i32,
+        offset: i64,
+        rack: &'static str,
+    ) -> PartitionData<'static> {
+        let wanted = FetchPartition {
+            fetch_offset: offset,
+            partition_max_bytes: 1 << 20,
+            ..Default::default()
+        };
+        let topic = FetchTopic {
+            topic_id: self.topic_id,
+            partitions: vec![wanted],
+            ..FetchTopic::default()
+        };
         let request = FetchRequest {
             max_wait_ms: 0,
             topics: vec![topic],
@@ -121,8 +167,16 @@ impl Replicated {
             ..FetchRequest::default()
         };
         let response = self.cluster.ask(from, &request, 16);
-        let topic = response.responses.into_iter().next().expect("the topic is answered");
-        topic.partitions.into_iter().next().expect("the partition is answered")
+        let topic = response
+            .responses
+            .into_iter()
+            .next()
+            .expect("the topic is answered");
+        topic
+            .partitions
+            .into_iter()
+            .next()
+            .expect("the partition is answered")
     }
 
     /// The bytes that a node gives a consumer, up to its high watermark; leader or not.
@@ -131,7 +185,11 @@ impl Replicated {
         let mut offset = 0;
         loop {
             let answer = self.fetch(from, offset, "");
-            let records = answer.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+            let records = answer
+                .records
+                .as_ref()
+                .and_then(|records| records.as_bytes())
+                .unwrap_or_default();
             if answer.error_code.is_error() || records.is_empty() {
                 return (answer.high_watermark, bytes);
             }
@@ -162,7 +220,10 @@ impl Replicated {
     pub(crate) fn settles(&self) {
         let all: BTreeSet<i32> = [1, 2, 3].into();
         eventually("all are in sync", || {
-            (1..=3).all(|id| self.seen(id).is_some_and(|seen| seen.isr == all && seen.leader > 0))
+            (1..=3).all(|id| {
+                self.seen(id)
+                    .is_some_and(|seen| seen.isr == all && seen.leader > 0)
+            })
         });
         eventually("all replicas are equal", || {
             let first = self.read(1);

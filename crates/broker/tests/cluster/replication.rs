@@ -6,7 +6,9 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use klamm_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use klamm_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use klamm_protocol::messages::{
     AlterPartitionReassignmentsRequest, DeleteRecordsRequest, UnregisterBrokerRequest,
 };
@@ -54,10 +56,14 @@ fn leader_dies_ahead(replicated: &mut Replicated) -> (i32, i32) {
     let witness = old % 3 + 1;
     let large = "x".repeat(900_000);
     for n in 0..20 {
-        replicated.produce(old, LEADER, &[format!("{n}{large}")]).unwrap();
+        replicated
+            .produce(old, LEADER, &[format!("{n}{large}")])
+            .unwrap();
     }
     replicated.cluster.kill(old);
-    eventually("another one leads", || ![old, -1].contains(&replicated.leader(witness)));
+    eventually("another one leads", || {
+        ![old, -1].contains(&replicated.leader(witness))
+    });
     (old, witness)
 }
 
@@ -72,8 +78,16 @@ fn a_leader_that_comes_back_follows_the_new_one() {
     replicated.settles();
     for id in 1..=3 {
         let found = replicated.values(id);
-        assert_eq!(found.first().map(String::as_str), Some("everywhere"), "node {id}");
-        assert_eq!(found.last().map(String::as_str), Some("without it"), "node {id}");
+        assert_eq!(
+            found.first().map(String::as_str),
+            Some("everywhere"),
+            "node {id}"
+        );
+        assert_eq!(
+            found.last().map(String::as_str),
+            Some("without it"),
+            "node {id}"
+        );
     }
 }
 
@@ -84,17 +98,30 @@ fn too_few_replicas_take_no_records_that_all_are_to_have() {
     let leader = replicated.leader(1);
     let killed = leader % 3 + 1;
     replicated.cluster.kill(killed);
-    eventually("two are in sync", || replicated.seen(leader).is_some_and(|seen| seen.isr.len() == 2));
+    eventually("two are in sync", || {
+        replicated
+            .seen(leader)
+            .is_some_and(|seen| seen.isr.len() == 2)
+    });
     let value = ["with two".to_owned()];
     eventually("a record for all is refused", || {
         replicated.produce(leader, ALL, &value) == Err(ErrorCode::NOT_ENOUGH_REPLICAS)
     });
     assert!(replicated.produce(leader, LEADER, &value).is_ok());
     let seen = replicated.values(leader);
-    assert_eq!(seen.last().map(String::as_str), Some("with all"), "it is not committed");
+    assert_eq!(
+        seen.last().map(String::as_str),
+        Some("with all"),
+        "it is not committed"
+    );
     replicated.cluster.start_all(&[killed]);
     replicated.settles();
-    eventually("it is committed", || replicated.values(leader).last().is_some_and(|last| last == "with two"));
+    eventually("it is committed", || {
+        replicated
+            .values(leader)
+            .last()
+            .is_some_and(|last| last == "with two")
+    });
 }
 
 #[test]
@@ -108,8 +135,15 @@ fn a_replica_that_is_not_wanted_leaves_and_comes_again() {
         let gone = (1..=3).filter(|id| !wanted.contains(id));
         for id in gone {
             let answer = replicated.fetch(id, 0, "");
-            assert_eq!(answer.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER, "node {id}");
-            assert!(wanted.contains(&answer.current_leader.leader_id), "node {id}");
+            assert_eq!(
+                answer.error_code,
+                ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                "node {id}"
+            );
+            assert!(
+                wanted.contains(&answer.current_leader.leader_id),
+                "node {id}"
+            );
         }
         replicated.produce_until_acknowledged(1, &format!("{replicas:?}"));
     }
@@ -121,11 +155,23 @@ fn a_replica_that_is_not_wanted_leaves_and_comes_again() {
 
 /// Puts the partition on these nodes, and waits until every node knows that it is there.
 pub(crate) fn reassign(replicated: &Replicated, replicas: &[i32]) {
-    let partition = ReassignablePartition { replicas: Some(replicas.to_vec()), ..Default::default() };
-    let topic = ReassignableTopic { name: "t".into(), partitions: vec![partition] };
-    let request =
-        AlterPartitionReassignmentsRequest { timeout_ms: 10_000, topics: vec![topic], ..Default::default() };
-    assert_eq!(replicated.cluster.ask(1, &request, 1).error_code, ErrorCode::NONE);
+    let partition = ReassignablePartition {
+        replicas: Some(replicas.to_vec()),
+        ..Default::default()
+    };
+    let topic = ReassignableTopic {
+        name: "t".into(),
+        partitions: vec![partition],
+    };
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: 10_000,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    assert_eq!(
+        replicated.cluster.ask(1, &request, 1).error_code,
+        ErrorCode::NONE
+    );
     let wanted = replicas.iter().copied().collect();
     for id in 1..=3 {
         eventually("the replicas have moved", || {
@@ -144,13 +190,24 @@ fn consumers_are_sent_to_a_replica_in_their_rack() {
     let near = leader % 3 + 1;
     let rack = ["", "rack1", "rack2", "rack3"][near as usize];
     let sent_on = replicated.fetch(leader, 0, rack);
-    assert_eq!((sent_on.error_code, sent_on.preferred_read_replica), (ErrorCode::NONE, near));
+    assert_eq!(
+        (sent_on.error_code, sent_on.preferred_read_replica),
+        (ErrorCode::NONE, near)
+    );
     let stays = replicated.fetch(leader, 0, ["", "rack1", "rack2", "rack3"][leader as usize]);
     assert_eq!(stays.preferred_read_replica, -1);
     assert!(stays.records.is_some_and(|records| !records.is_empty()));
-    assert_eq!(replicated.fetch(leader, 0, "elsewhere").preferred_read_replica, -1);
+    assert_eq!(
+        replicated
+            .fetch(leader, 0, "elsewhere")
+            .preferred_read_replica,
+        -1
+    );
     let read = replicated.fetch(near, 0, rack);
-    assert_eq!((read.error_code, read.preferred_read_replica), (ErrorCode::NONE, -1));
+    assert_eq!(
+        (read.error_code, read.preferred_read_replica),
+        (ErrorCode::NONE, -1)
+    );
     assert!(read.records.is_some_and(|records| !records.is_empty()));
 }
 
@@ -163,7 +220,11 @@ fn deleted_records_are_deleted_everywhere() {
     replicated.settles();
     delete_records(&replicated, 1, 3);
     for id in 1..=3 {
-        assert_eq!(replicated.fetch(id, 2, "").error_code, ErrorCode::OFFSET_OUT_OF_RANGE, "node {id}");
+        assert_eq!(
+            replicated.fetch(id, 2, "").error_code,
+            ErrorCode::OFFSET_OUT_OF_RANGE,
+            "node {id}"
+        );
         assert_eq!(replicated.fetch(id, 3, "").log_start_offset, 3, "node {id}");
     }
 }
@@ -171,7 +232,10 @@ fn deleted_records_are_deleted_everywhere() {
 /// With this lag time no parked partition returns by itself: each step needs its own wake-up.
 #[test]
 fn a_partition_among_many_idle_ones_is_replicated_when_it_changes() {
-    let set = ["replica.lag.time.max.ms=36000000", "replica.fetch.wait.max.ms=20"];
+    let set = [
+        "replica.lag.time.max.ms=36000000",
+        "replica.fetch.wait.max.ms=20",
+    ];
     let mut replicated = Replicated::among(270, &set, "2");
     for n in 0..5 {
         replicated.produce_until_acknowledged(1, &n.to_string());
@@ -185,21 +249,40 @@ fn a_partition_among_many_idle_ones_is_replicated_when_it_changes() {
     replicated.cluster.start_all(&[old]);
     eventually("every partition has all replicas in sync", || {
         let metadata = replicated.cluster.metadata(witness);
-        metadata.topics[0].partitions.iter().all(|partition| partition.isr_nodes.len() == 3)
+        metadata.topics[0]
+            .partitions
+            .iter()
+            .all(|partition| partition.isr_nodes.len() == 3)
     });
-    eventually("it has the new record", || replicated.fetch(old, 3, "").high_watermark >= 6);
+    eventually("it has the new record", || {
+        replicated.fetch(old, 3, "").high_watermark >= 6
+    });
 }
 
 /// Has the records before an offset deleted, when they are committed.
 fn delete_records(replicated: &Replicated, witness: i32, offset: i64) {
     let leader = replicated.leader(witness);
-    eventually("they are committed", || replicated.fetch(leader, 0, "").high_watermark >= offset);
-    let partition = DeleteRecordsPartition { partition_index: 0, offset };
-    let topic = DeleteRecordsTopic { name: "t".into(), partitions: vec![partition] };
-    let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 30_000 };
+    eventually("they are committed", || {
+        replicated.fetch(leader, 0, "").high_watermark >= offset
+    });
+    let partition = DeleteRecordsPartition {
+        partition_index: 0,
+        offset,
+    };
+    let topic = DeleteRecordsTopic {
+        name: "t".into(),
+        partitions: vec![partition],
+    };
+    let request = DeleteRecordsRequest {
+        topics: vec![topic],
+        timeout_ms: 30_000,
+    };
     let response = replicated.cluster.ask(leader, &request, 2);
     let answer = &response.topics[0].partitions[0];
-    assert_eq!((answer.error_code, answer.low_watermark), (ErrorCode::NONE, offset));
+    assert_eq!(
+        (answer.error_code, answer.low_watermark),
+        (ErrorCode::NONE, offset)
+    );
 }
 
 /// What is deleted ends in the middle of a batch: a new replica gets that batch whole, and has the same log
@@ -208,14 +291,22 @@ fn delete_records(replicated: &Replicated, witness: i32, offset: i64) {
 fn a_new_replica_begins_in_the_middle_of_a_batch() {
     let replicated = Replicated::new("1");
     let values: Vec<String> = (0..5).map(|n| n.to_string()).collect();
-    replicated.produce(replicated.leader(1), ALL, &values).unwrap();
+    replicated
+        .produce(replicated.leader(1), ALL, &values)
+        .unwrap();
     replicated.settles();
     delete_records(&replicated, 1, 3);
     reassign(&replicated, &[replicated.leader(1)]);
     reassign(&replicated, &[1, 2, 3]);
     for id in 1..=3 {
-        eventually("it has what the leader has", || replicated.fetch(id, 3, "").log_start_offset == 3);
-        assert_eq!(replicated.fetch(id, 2, "").error_code, ErrorCode::OFFSET_OUT_OF_RANGE, "node {id}");
+        eventually("it has what the leader has", || {
+            replicated.fetch(id, 3, "").log_start_offset == 3
+        });
+        assert_eq!(
+            replicated.fetch(id, 2, "").error_code,
+            ErrorCode::OFFSET_OUT_OF_RANGE,
+            "node {id}"
+        );
     }
     replicated.settles();
 }
@@ -229,10 +320,12 @@ fn a_diverged_replica_goes_on_in_the_middle_of_a_batch() {
     let values: Vec<String> = (0..30).map(|n| n.to_string()).collect();
     let mut base_offset = -1;
     eventually("it takes records", || {
-        replicated.produce(new, LEADER, &values).is_ok_and(|offset| {
-            base_offset = offset;
-            true
-        })
+        replicated
+            .produce(new, LEADER, &values)
+            .is_ok_and(|offset| {
+                base_offset = offset;
+                true
+            })
     });
     delete_records(&replicated, witness, base_offset + 3);
     replicated.cluster.start_all(&[old]);
@@ -255,9 +348,14 @@ fn a_leader_that_was_unregistered_follows_when_it_is_registered_again() {
     replicated.produce_until_acknowledged(1, "a");
     let old = replicated.leader(1);
     let request = UnregisterBrokerRequest { broker_id: old };
-    assert_eq!(replicated.cluster.ask(old, &request, 0).error_code, ErrorCode::NONE);
+    assert_eq!(
+        replicated.cluster.ask(old, &request, 0).error_code,
+        ErrorCode::NONE
+    );
     let witness = old % 3 + 1;
-    eventually("another one leads", || ![old, -1].contains(&replicated.leader(witness)));
+    eventually("another one leads", || {
+        ![old, -1].contains(&replicated.leader(witness))
+    });
     replicated.settles();
     let refused = replicated.produce(old, LEADER, &["lost".to_owned()]);
     assert!(

@@ -7,7 +7,9 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_configs_request as whole;
 use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use klamm_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use klamm_protocol::messages::{
     AlterConfigsRequest, ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest,
     DescribeConfigsRequest, IncrementalAlterConfigsRequest,
@@ -23,15 +25,30 @@ fn setting(
     name: &'static str,
     value: &'static str,
 ) -> AlterConfigsResource<'static> {
-    let config = AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) };
-    AlterConfigsResource { resource_type, resource_name: resource_name.into(), configs: vec![config] }
+    let config = AlterableConfig {
+        name: name.into(),
+        config_operation: 0,
+        value: Some(value.into()),
+    };
+    AlterConfigsResource {
+        resource_type,
+        resource_name: resource_name.into(),
+        configs: vec![config],
+    }
 }
 
 /// What a broker answers for each resource.
 fn change(cluster: &Cluster, resources: Vec<AlterConfigsResource<'static>>) -> Vec<ErrorCode> {
-    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let request = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only: false,
+    };
     let response = cluster.ask(2, &request, 1);
-    response.responses.iter().map(|result| result.error_code).collect()
+    response
+        .responses
+        .iter()
+        .map(|result| result.error_code)
+        .collect()
 }
 
 #[test]
@@ -44,7 +61,12 @@ fn a_broker_checks_its_settings_against_its_own_file() {
         ("2", "num.io.threads", "81", ErrorCode::INVALID_REQUEST),
         ("2", "num.io.threads", "abc", ErrorCode::INVALID_REQUEST),
         ("2", "node.id", "7", ErrorCode::INVALID_REQUEST),
-        ("2", "cordoned.log.dirs", "/no/such", ErrorCode::INVALID_REQUEST),
+        (
+            "2",
+            "cordoned.log.dirs",
+            "/no/such",
+            ErrorCode::INVALID_REQUEST,
+        ),
         ("2", "cordoned.log.dirs", "/data", ErrorCode::NONE),
         ("1", "num.io.threads", "9", ErrorCode::INVALID_REQUEST),
         ("77", "num.io.threads", "9", ErrorCode::INVALID_REQUEST),
@@ -56,16 +78,25 @@ fn a_broker_checks_its_settings_against_its_own_file() {
         assert_eq!(got, [expected], "broker '{broker}': {name}={value}");
     }
     let whole = |value: &'static str| {
-        let config = whole::AlterableConfig { name: "num.io.threads".into(), value: Some(value.into()) };
+        let config = whole::AlterableConfig {
+            name: "num.io.threads".into(),
+            value: Some(value.into()),
+        };
         let resource = whole::AlterConfigsResource {
             resource_type: BROKER,
             resource_name: "2".into(),
             configs: vec![config],
         };
-        let request = AlterConfigsRequest { resources: vec![resource], validate_only: true };
+        let request = AlterConfigsRequest {
+            resources: vec![resource],
+            validate_only: true,
+        };
         cluster.ask(2, &request, 2).responses[0].error_code
     };
-    assert_eq!([whole("20"), whole("500")], [ErrorCode::NONE, ErrorCode::INVALID_REQUEST]);
+    assert_eq!(
+        [whole("20"), whole("500")],
+        [ErrorCode::NONE, ErrorCode::INVALID_REQUEST]
+    );
 }
 
 #[test]
@@ -98,11 +129,15 @@ fn the_level_of_the_log_is_that_of_the_logger_root() {
             resource_name: "2".into(),
             configuration_keys: None,
         };
-        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let request = DescribeConfigsRequest {
+            resources: vec![resource],
+            ..Default::default()
+        };
         let response = cluster.ask(2, &request, 4);
         let configs = response.results[0].configs.iter();
-        let described: Vec<_> =
-            configs.map(|config| format!("{}={}", config.name, config.value.as_deref().unwrap())).collect();
+        let described: Vec<_> = configs
+            .map(|config| format!("{}={}", config.name, config.value.as_deref().unwrap()))
+            .collect();
         described.join(",")
     };
     assert_eq!(level(), "root=INFO");
@@ -113,7 +148,11 @@ fn the_level_of_the_log_is_that_of_the_logger_root() {
         ("1", "root", "INFO", ErrorCode::INVALID_REQUEST),
     ];
     for (node, logger, value, expected) in cases {
-        assert_eq!(change(&cluster, vec![setting((LOGGER, node), logger, value)]), [expected], "{value}");
+        assert_eq!(
+            change(&cluster, vec![setting((LOGGER, node), logger, value)]),
+            [expected],
+            "{value}"
+        );
     }
     assert_eq!(level(), "root=TRACE");
 }
@@ -122,7 +161,10 @@ fn the_level_of_the_log_is_that_of_the_logger_root() {
 #[test]
 fn more_fetchers_take_their_share_of_what_is_followed_already() {
     let cluster = Cluster::started(&[Role::Both, Role::Broker]);
-    let assignment = |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![1, 2] };
+    let assignment = |partition_index| CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: vec![1, 2],
+    };
     let topic = CreatableTopic {
         name: "t".into(),
         num_partitions: -1,
@@ -130,9 +172,15 @@ fn more_fetchers_take_their_share_of_what_is_followed_already() {
         assignments: (0..4).map(assignment).collect(),
         ..CreatableTopic::default()
     };
-    let request =
-        CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..CreateTopicsRequest::default() };
-    assert_eq!(cluster.ask(1, &request, 7).topics[0].error_code, ErrorCode::NONE);
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: 10_000,
+        ..CreateTopicsRequest::default()
+    };
+    assert_eq!(
+        cluster.ask(1, &request, 7).topics[0].error_code,
+        ErrorCode::NONE
+    );
     eventually("the follower fetches", || cluster.dialled(1) > 0);
     let before = cluster.dialled(1);
     let set = cluster.set(2, Resource::AllBrokers, "num.replica.fetchers", Some("2"));
@@ -152,11 +200,22 @@ fn at_max_connections_clients_wait_and_controllers_are_served() {
     }
     let mut waiting = connect();
     send(&mut waiting, &request, 0);
-    let asked = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
-    assert_eq!(cluster.ask_controller(1, &asked, 2).error_code, ErrorCode::NONE);
-    waiting.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+    let asked = DescribeClusterRequest {
+        endpoint_type: 2,
+        ..Default::default()
+    };
+    assert_eq!(
+        cluster.ask_controller(1, &asked, 2).error_code,
+        ErrorCode::NONE
+    );
+    waiting
+        .set_read_timeout(Some(Duration::from_millis(50)))
+        .unwrap();
     assert!(waiting.peek(&mut [0]).is_err(), "it has no place yet");
     drop(served);
     waiting.set_read_timeout(Some(PATIENCE)).unwrap();
-    assert_eq!(receive::<ApiVersionsRequest<'_>>(&mut waiting, 0).error_code, ErrorCode::NONE);
+    assert_eq!(
+        receive::<ApiVersionsRequest<'_>>(&mut waiting, 0).error_code,
+        ErrorCode::NONE
+    );
 }

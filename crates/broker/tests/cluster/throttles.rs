@@ -21,13 +21,24 @@ fn with_one_replica() -> (Replicated, i32) {
     let leader = replicated.leader(1);
     reassign(&replicated, &[leader]);
     for _ in 0..RECORDS {
-        replicated.produce(leader, LEADER, &["x".repeat(RECORD_BYTES)]).unwrap();
+        replicated
+            .produce(leader, LEADER, &["x".repeat(RECORD_BYTES)])
+            .unwrap();
     }
     (replicated, leader)
 }
 
-fn set(replicated: &Replicated, resource: Resource, name: &'static str, value: Option<&'static str>) {
-    assert_eq!(replicated.cluster.set(1, resource, name, value), ErrorCode::NONE, "{name}");
+fn set(
+    replicated: &Replicated,
+    resource: Resource,
+    name: &'static str,
+    value: Option<&'static str>,
+) {
+    assert_eq!(
+        replicated.cluster.set(1, resource, name, value),
+        ErrorCode::NONE,
+        "{name}"
+    );
 }
 
 /// How long the others take to get what one has.
@@ -43,13 +54,30 @@ fn time_to_replicate(replicated: &Replicated, leader: i32) -> Duration {
 #[test]
 fn a_leader_sends_followers_that_are_behind_no_more_than_the_bound() {
     let (replicated, leader) = with_one_replica();
-    set(&replicated, Resource::Topic("t"), "leader.replication.throttled.replicas", Some("*"));
-    set(&replicated, Resource::AllBrokers, "leader.replication.throttled.rate", Some(RATE));
+    set(
+        &replicated,
+        Resource::Topic("t"),
+        "leader.replication.throttled.replicas",
+        Some("*"),
+    );
+    set(
+        &replicated,
+        Resource::AllBrokers,
+        "leader.replication.throttled.rate",
+        Some(RATE),
+    );
     let throttled = time_to_replicate(&replicated, leader);
     assert!(throttled > Duration::from_secs(3), "{throttled:?}");
     // In sync now, they are not held up, whatever the bound is. At this one, the record would take hours.
-    set(&replicated, Resource::AllBrokers, "leader.replication.throttled.rate", Some("1"));
-    replicated.produce(leader, ALL, &["y".repeat(RECORD_BYTES)]).unwrap();
+    set(
+        &replicated,
+        Resource::AllBrokers,
+        "leader.replication.throttled.rate",
+        Some("1"),
+    );
+    replicated
+        .produce(leader, ALL, &["y".repeat(RECORD_BYTES)])
+        .unwrap();
     replicated.settles();
 }
 
@@ -57,13 +85,33 @@ fn a_leader_sends_followers_that_are_behind_no_more_than_the_bound() {
 fn a_follower_that_is_behind_fetches_no_more_than_the_bound() {
     let (replicated, leader) = with_one_replica();
     let named = ["", "0:2,0:3", "0:1,0:3", "0:1,0:2"][leader as usize];
-    set(&replicated, Resource::Topic("t"), "follower.replication.throttled.replicas", Some(named));
-    set(&replicated, Resource::AllBrokers, "follower.replication.throttled.rate", Some(RATE));
+    set(
+        &replicated,
+        Resource::Topic("t"),
+        "follower.replication.throttled.replicas",
+        Some(named),
+    );
+    set(
+        &replicated,
+        Resource::AllBrokers,
+        "follower.replication.throttled.rate",
+        Some(RATE),
+    );
     let throttled = time_to_replicate(&replicated, leader);
     assert!(throttled > Duration::from_secs(1), "{throttled:?}");
     reassign(&replicated, &[leader]);
-    set(&replicated, Resource::AllBrokers, "follower.replication.throttled.rate", Some("1000"));
-    set(&replicated, Resource::Topic("t"), "follower.replication.throttled.replicas", None);
+    set(
+        &replicated,
+        Resource::AllBrokers,
+        "follower.replication.throttled.rate",
+        Some("1000"),
+    );
+    set(
+        &replicated,
+        Resource::Topic("t"),
+        "follower.replication.throttled.replicas",
+        None,
+    );
     // A throttled replica would need more than an hour at this rate, and the wait would fail.
     time_to_replicate(&replicated, leader);
     replicated.settles();

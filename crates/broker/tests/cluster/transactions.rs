@@ -20,8 +20,9 @@ fn accepted<R: Request>(
 ) -> (i32, R::Response<'static>) {
     let mut found = None;
     eventually(R::KEY.name(), || {
-        let mut answers =
-            (1..=3).filter(|id| cluster.is_up(*id)).map(|id| (id, cluster.ask(id, request, version)));
+        let mut answers = (1..=3)
+            .filter(|id| cluster.is_up(*id))
+            .map(|id| (id, cluster.ask(id, request, version)));
         found = answers.find(|(_, answer)| !error(answer).is_error());
         found.is_some()
     });
@@ -29,24 +30,69 @@ fn accepted<R: Request>(
 }
 
 fn produce(cluster: &Cluster, producer_id: i64, producer_epoch: i16) {
-    let mut batch = BatchBuilder::new(0).producer(producer_id, producer_epoch, 0).transactional(true);
-    batch.append(&NewRecord { timestamp: 1000, ..NewRecord::default() });
-    let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build().into()) }];
-    let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-    let request =
-        ProduceRequest { transactional_id: Some("id".into()), acks: ALL, timeout_ms: 5000, topic_data };
-    accepted(cluster, &request, 12, |answer| answer.responses[0].partition_responses[0].error_code);
+    let mut batch = BatchBuilder::new(0)
+        .producer(producer_id, producer_epoch, 0)
+        .transactional(true);
+    batch.append(&NewRecord {
+        timestamp: 1000,
+        ..NewRecord::default()
+    });
+    let partition_data = vec![PartitionProduceData {
+        index: 0,
+        records: Some(batch.build().into()),
+    }];
+    let topic_data = vec![TopicProduceData {
+        name: "t".into(),
+        partition_data,
+        ..Default::default()
+    }];
+    let request = ProduceRequest {
+        transactional_id: Some("id".into()),
+        acks: ALL,
+        timeout_ms: 5000,
+        topic_data,
+    };
+    accepted(cluster, &request, 12, |answer| {
+        answer.responses[0].partition_responses[0].error_code
+    });
 }
 
 /// Returns the high watermark, whether records come, and the producers of aborted transactions.
 fn read_committed(cluster: &Cluster, from: i32) -> (i64, bool, Vec<i64>) {
-    let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
-    let topics = vec![FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
-    let response = cluster.ask(from, &FetchRequest { isolation_level: 1, topics, ..Default::default() }, 12);
+    let partitions = vec![FetchPartition {
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    }];
+    let topics = vec![FetchTopic {
+        topic: "t".into(),
+        partitions,
+        ..Default::default()
+    }];
+    let response = cluster.ask(
+        from,
+        &FetchRequest {
+            isolation_level: 1,
+            topics,
+            ..Default::default()
+        },
+        12,
+    );
     let answer = &response.responses[0].partitions[0];
-    let records = answer.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
-    let aborted = answer.aborted_transactions.iter().flatten().map(|aborted| aborted.producer_id);
-    (answer.high_watermark, !records.is_empty(), aborted.collect())
+    let records = answer
+        .records
+        .as_ref()
+        .and_then(|records| records.as_bytes())
+        .unwrap_or_default();
+    let aborted = answer
+        .aborted_transactions
+        .iter()
+        .flatten()
+        .map(|aborted| aborted.producer_id);
+    (
+        answer.high_watermark,
+        !records.is_empty(),
+        aborted.collect(),
+    )
 }
 
 #[test]
@@ -57,7 +103,11 @@ fn every_replica_hides_a_transaction_until_the_next_coordinator_aborts_it() {
         "log.retention.ms=-1",
     ];
     let mut cluster = Replicated::with(&settings, "2").cluster;
-    let find = FindCoordinatorRequest { key: "id".into(), key_type: 1, ..Default::default() };
+    let find = FindCoordinatorRequest {
+        key: "id".into(),
+        key_type: 1,
+        ..Default::default()
+    };
     accepted(&cluster, &find, 3, |answer| answer.error_code);
     let init = InitProducerIdRequest {
         transactional_id: Some("id".into()),
@@ -72,8 +122,12 @@ fn every_replica_hides_a_transaction_until_the_next_coordinator_aborts_it() {
     });
 
     cluster.kill(coordinator);
-    let abort =
-        EndTxnRequest { transactional_id: "id".into(), producer_id, producer_epoch, committed: false };
+    let abort = EndTxnRequest {
+        transactional_id: "id".into(),
+        producer_id,
+        producer_epoch,
+        committed: false,
+    };
     accepted(&cluster, &abort, 5, |answer| answer.error_code);
     cluster.start_all(&[coordinator]);
     eventually("the record comes as aborted", || {

@@ -33,7 +33,13 @@ impl<'a> Connection<'a> {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(ANSWER_TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
-        Self { layouts, stream, client_id: format!("flow-{name}"), sent: 0, unanswered: VecDeque::new() }
+        Self {
+            layouts,
+            stream,
+            client_id: format!("flow-{name}"),
+            sent: 0,
+            unanswered: VecDeque::new(),
+        }
     }
 
     pub(crate) fn send(&mut self, api: &str, version: i16, body: &Value) {
@@ -48,12 +54,19 @@ impl<'a> Connection<'a> {
         });
         written.unwrap();
         self.stream.write_all(writer.as_bytes()).unwrap();
-        self.unanswered.push_back(Unanswered { api: api.to_owned(), version, correlation_id: self.sent });
+        self.unanswered.push_back(Unanswered {
+            api: api.to_owned(),
+            version,
+            correlation_id: self.sent,
+        });
     }
 
     /// The next answer with every field, and its API. `None` if the broker closed the connection.
     pub(crate) fn receive(&mut self) -> Option<(String, Value)> {
-        let request = self.unanswered.pop_front().expect("a request without an answer");
+        let request = self
+            .unanswered
+            .pop_front()
+            .expect("a request without an answer");
         let response = match self.read_frame() {
             Ok(response) => response,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

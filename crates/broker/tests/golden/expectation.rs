@@ -21,11 +21,23 @@ struct Goal<'a> {
 
 /// What the names stand for if the answer is the expected one.
 pub(crate) fn unify(expected: &Value, actual: &Value, bindings: &Bindings) -> Option<Bindings> {
-    solve(vec![Goal { expected, actual, is_ordered: false }], bindings.clone())
+    solve(
+        vec![Goal {
+            expected,
+            actual,
+            is_ordered: false,
+        }],
+        bindings.clone(),
+    )
 }
 
 fn solve(mut goals: Vec<Goal<'_>>, mut bindings: Bindings) -> Option<Bindings> {
-    while let Some(Goal { expected, actual, is_ordered }) = goals.pop() {
+    while let Some(Goal {
+        expected,
+        actual,
+        is_ordered,
+    }) = goals.pop()
+    {
         match (expected, actual) {
             (Value::String(text), _) if text.starts_with('$') => {
                 if !bind(&text[1..], actual, &mut bindings) {
@@ -36,16 +48,24 @@ fn solve(mut goals: Vec<Goal<'_>>, mut bindings: Bindings) -> Option<Bindings> {
                 if !expected.keys().eq(actual.keys()) {
                     return None;
                 }
-                goals.extend(expected.iter().zip(actual.values()).map(|((name, expected), actual)| Goal {
-                    expected,
-                    actual,
-                    is_ordered: ORDERED.contains(&name.as_str()),
-                }));
+                goals.extend(expected.iter().zip(actual.values()).map(
+                    |((name, expected), actual)| Goal {
+                        expected,
+                        actual,
+                        is_ordered: ORDERED.contains(&name.as_str()),
+                    },
+                ));
             }
-            (Value::Array(expected), Value::Array(actual)) if expected.len() != actual.len() => return None,
+            (Value::Array(expected), Value::Array(actual)) if expected.len() != actual.len() => {
+                return None;
+            }
             (Value::Array(expected), Value::Array(actual)) if is_ordered => {
                 let pairs = expected.iter().zip(actual);
-                goals.extend(pairs.map(|(expected, actual)| Goal { expected, actual, is_ordered }));
+                goals.extend(pairs.map(|(expected, actual)| Goal {
+                    expected,
+                    actual,
+                    is_ordered,
+                }));
             }
             (Value::Array(expected), Value::Array(actual)) => {
                 return solve_set(
@@ -69,7 +89,9 @@ fn solve_set(
     goals: Vec<Goal<'_>>,
     bindings: Bindings,
 ) -> Option<Bindings> {
-    let Some((first, others)) = expected.split_first() else { return solve(goals, bindings) };
+    let Some((first, others)) = expected.split_first() else {
+        return solve(goals, bindings);
+    };
     (0..actual.len()).find_map(|index| {
         let bindings = unify(first, actual[index], &bindings)?;
         let mut rest = actual.to_vec();
@@ -83,18 +105,33 @@ fn bind(name: &str, actual: &Value, bindings: &mut Bindings) -> bool {
     match name {
         "any" => !actual.is_null(),
         "text" => actual.is_string(),
-        _ => bindings.entry(name.to_owned()).or_insert_with(|| actual.clone()) == actual,
+        _ => {
+            bindings
+                .entry(name.to_owned())
+                .or_insert_with(|| actual.clone())
+                == actual
+        }
     }
 }
 
 /// The request with the broker's values in place of their names.
 pub(crate) fn fill(value: &Value, bindings: &Bindings) -> Value {
-    replace(value, &|name| bindings.get(name).unwrap_or_else(|| panic!("${name} is not known yet")).clone())
+    replace(value, &|name| {
+        bindings
+            .get(name)
+            .unwrap_or_else(|| panic!("${name} is not known yet"))
+            .clone()
+    })
 }
 
 /// The same where names may be unknown yet: they stay.
 pub(crate) fn fill_known(value: &Value, bindings: &Bindings) -> Value {
-    replace(value, &|name| bindings.get(name).cloned().unwrap_or_else(|| Value::String(format!("${name}"))))
+    replace(value, &|name| {
+        bindings
+            .get(name)
+            .cloned()
+            .unwrap_or_else(|| Value::String(format!("${name}")))
+    })
 }
 
 fn replace(value: &Value, named: &dyn Fn(&str) -> Value) -> Value {
@@ -102,7 +139,9 @@ fn replace(value: &Value, named: &dyn Fn(&str) -> Value) -> Value {
         Value::String(text) if text.starts_with('$') => named(&text[1..]),
         Value::Array(items) => items.iter().map(|item| replace(item, named)).collect(),
         Value::Object(fields) => {
-            let fields = fields.iter().map(|(name, value)| (name.clone(), replace(value, named)));
+            let fields = fields
+                .iter()
+                .map(|(name, value)| (name.clone(), replace(value, named)));
             Value::Object(fields.collect())
         }
         _ => value.clone(),
@@ -120,7 +159,10 @@ mod tests {
         let expected = json!([{"id": "$a", "leads": true}, {"id": "$b", "leads": false}]);
         let actual = json!([{"id": 7, "leads": false}, {"id": 8, "leads": true}]);
         let bindings = unify(&expected, &actual, &Bindings::new()).unwrap();
-        assert_eq!(bindings, Bindings::from([("a".into(), json!(8)), ("b".into(), json!(7))]));
+        assert_eq!(
+            bindings,
+            Bindings::from([("a".into(), json!(8)), ("b".into(), json!(7))])
+        );
         assert_eq!(unify(&json!("$a"), &json!(7), &bindings), None);
         assert_eq!(fill(&json!(["$a", 1]), &bindings), json!([8, 1]));
     }

@@ -12,9 +12,15 @@ pub(crate) struct Layouts(Vec<Message>);
 impl Layouts {
     pub(crate) fn load() -> Self {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../protocol/schema/rpc");
-        let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        let paths = std::fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         let texts = paths.map(|path| std::fs::read_to_string(path).unwrap());
-        Self(texts.flat_map(|text| parse::messages(&text).unwrap()).collect())
+        Self(
+            texts
+                .flat_map(|text| parse::messages(&text).unwrap())
+                .collect(),
+        )
     }
 
     pub(crate) fn request(&self, api: &str) -> Layout<'_> {
@@ -26,7 +32,10 @@ impl Layouts {
     }
 
     fn find(&self, kind: Kind, name: &str) -> Layout<'_> {
-        let found = self.0.iter().find(|message| message.kind == kind && message.name == name);
+        let found = self
+            .0
+            .iter()
+            .find(|message| message.kind == kind && message.name == name);
         Layout(found.unwrap_or_else(|| panic!("no message {name}")))
     }
 }
@@ -41,7 +50,11 @@ impl Layout<'_> {
     }
 
     pub(crate) fn encode(self, writer: &mut Writer, version: i16, body: &Value) {
-        assert!(contains(self.0.versions, version), "{} has no version {version}", self.0.name);
+        assert!(
+            contains(self.0.versions, version),
+            "{} has no version {version}",
+            self.0.name
+        );
         self.encode_struct(writer, version, &self.0.structs[0], body);
     }
 
@@ -60,14 +73,24 @@ impl Layout<'_> {
     fn encode_struct(self, writer: &mut Writer, version: i16, structure: &Struct, value: &Value) {
         let value = self.complete_struct(structure, value);
         let present = |field: &&Field| contains(field.versions, version);
-        for field in structure.fields.iter().filter(|field| field.tag.is_none()).filter(present) {
+        for field in structure
+            .fields
+            .iter()
+            .filter(|field| field.tag.is_none())
+            .filter(present)
+        {
             self.encode_field(writer, version, field, &value[&field.name]);
         }
         if !contains(self.0.flexible, version) {
             return;
         }
-        let is_set = |field: &&Field| value[&field.name] != self.complete_value(&field.ty, &default(field));
-        let tagged = structure.fields.iter().filter(|field| field.tag.is_some()).filter(present);
+        let is_set =
+            |field: &&Field| value[&field.name] != self.complete_value(&field.ty, &default(field));
+        let tagged = structure
+            .fields
+            .iter()
+            .filter(|field| field.tag.is_some())
+            .filter(present);
         let mut tagged: Vec<_> = tagged.filter(is_set).collect();
         tagged.sort_by_key(|field| field.tag);
         writer.unsigned_varint(tagged.len() as u32);
@@ -91,10 +114,23 @@ impl Layout<'_> {
             }
         }
         let flexible = field.flexible.unwrap_or(self.0.flexible);
-        self.encode_value(writer, version, contains(flexible, version), &field.ty, value);
+        self.encode_value(
+            writer,
+            version,
+            contains(flexible, version),
+            &field.ty,
+            value,
+        );
     }
 
-    fn encode_value(self, writer: &mut Writer, version: i16, flexible: bool, ty: &Type, value: &Value) {
+    fn encode_value(
+        self,
+        writer: &mut Writer,
+        version: i16,
+        flexible: bool,
+        ty: &Type,
+        value: &Value,
+    ) {
         match ty {
             Type::Fixed(fixed) => encode_fixed(writer, *fixed, value),
             Type::String => writer.nullable_string(flexible, value.as_str()).unwrap(),
@@ -103,10 +139,13 @@ impl Layout<'_> {
                 writer.nullable_bytes(flexible, bytes.as_deref()).unwrap();
             }
             Type::Records => {
-                let bytes = (!value.is_null()).then(|| Records::Bytes(records::encode(value).into()));
+                let bytes =
+                    (!value.is_null()).then(|| Records::Bytes(records::encode(value).into()));
                 writer.nullable_records(flexible, bytes.as_ref()).unwrap();
             }
-            Type::Struct(name) => self.encode_struct(writer, version, self.0.structure(name), value),
+            Type::Struct(name) => {
+                self.encode_struct(writer, version, self.0.structure(name), value)
+            }
             Type::Array(element) => {
                 let items = value.as_array().map(Vec::as_slice);
                 let item = |writer: &mut Writer, item: &Value| {
@@ -122,7 +161,10 @@ impl Layout<'_> {
         let mut value = Map::new();
         for field in structure.fields.iter().filter(|field| field.tag.is_none()) {
             if contains(field.versions, version) {
-                value.insert(field.name.clone(), self.decode_field(reader, version, field));
+                value.insert(
+                    field.name.clone(),
+                    self.decode_field(reader, version, field),
+                );
             }
         }
         if contains(self.0.flexible, version) {
@@ -130,7 +172,10 @@ impl Layout<'_> {
                 let (tag, size) = reader.tagged_field().unwrap();
                 match structure.fields.iter().find(|field| field.tag == Some(tag)) {
                     Some(field) => {
-                        value.insert(field.name.clone(), self.decode_field(reader, version, field));
+                        value.insert(
+                            field.name.clone(),
+                            self.decode_field(reader, version, field),
+                        );
                     }
                     None => reader.skip(size).unwrap(),
                 }
@@ -142,7 +187,11 @@ impl Layout<'_> {
     fn decode_field(self, reader: &mut Reader<'_>, version: i16, field: &Field) -> Value {
         if let (Type::Struct(_), true) = (&field.ty, contains(field.nullable, version)) {
             let is_tagged = field.tag.is_some();
-            let is_there = if is_tagged { reader.tagged_presence() } else { reader.presence() };
+            let is_there = if is_tagged {
+                reader.tagged_presence()
+            } else {
+                reader.presence()
+            };
             if !is_there.unwrap() {
                 return Value::Null;
             }
@@ -151,34 +200,53 @@ impl Layout<'_> {
         self.decode_value(reader, version, contains(flexible, version), &field.ty)
     }
 
-    fn decode_value(self, reader: &mut Reader<'_>, version: i16, flexible: bool, ty: &Type) -> Value {
+    fn decode_value(
+        self,
+        reader: &mut Reader<'_>,
+        version: i16,
+        flexible: bool,
+        ty: &Type,
+    ) -> Value {
         match ty {
             Type::Fixed(fixed) => decode_fixed(reader, *fixed),
             Type::String => json!(reader.nullable_string(flexible).unwrap()),
             Type::Bytes => {
-                json!(reader.nullable_bytes(flexible).unwrap().map(|bytes| base64::encode(&bytes)))
+                json!(
+                    reader
+                        .nullable_bytes(flexible)
+                        .unwrap()
+                        .map(|bytes| base64::encode(&bytes))
+                )
             }
             Type::Records => {
                 let found = reader.nullable_records(flexible).unwrap();
-                found.map_or(Value::Null, |found| records::decode(found.as_bytes().unwrap_or_default()))
+                found.map_or(Value::Null, |found| {
+                    records::decode(found.as_bytes().unwrap_or_default())
+                })
             }
             Type::Struct(name) => self.decode_struct(reader, version, self.0.structure(name)),
             Type::Array(element) => {
-                let item =
-                    |reader: &mut Reader<'_>| Ok(self.decode_value(reader, version, flexible, element));
+                let item = |reader: &mut Reader<'_>| {
+                    Ok(self.decode_value(reader, version, flexible, element))
+                };
                 json!(reader.nullable_array(flexible, item).unwrap())
             }
         }
     }
 
     fn complete_struct(self, structure: &Struct, value: &Value) -> Value {
-        let given = value.as_object().unwrap_or_else(|| panic!("{}: {value}", structure.name));
+        let given = value
+            .as_object()
+            .unwrap_or_else(|| panic!("{}: {value}", structure.name));
         for name in given.keys() {
             let is_known = structure.fields.iter().any(|field| field.name == *name);
             assert!(is_known, "{} has no field {name}", structure.name);
         }
         let fields = structure.fields.iter().map(|field| {
-            let value = given.get(&field.name).cloned().unwrap_or_else(|| default(field));
+            let value = given
+                .get(&field.name)
+                .cloned()
+                .unwrap_or_else(|| default(field));
             (field.name.clone(), self.complete_value(&field.ty, &value))
         });
         Value::Object(fields.collect())
@@ -186,10 +254,13 @@ impl Layout<'_> {
 
     fn complete_value(self, ty: &Type, value: &Value) -> Value {
         match (ty, value) {
-            (Type::Struct(name), Value::Object(_)) => self.complete_struct(self.0.structure(name), value),
-            (Type::Array(element), Value::Array(items)) => {
-                items.iter().map(|item| self.complete_value(element, item)).collect()
+            (Type::Struct(name), Value::Object(_)) => {
+                self.complete_struct(self.0.structure(name), value)
             }
+            (Type::Array(element), Value::Array(items)) => items
+                .iter()
+                .map(|item| self.complete_value(element, item))
+                .collect(),
             _ => value.clone(),
         }
     }
@@ -218,7 +289,11 @@ fn default(field: &Field) -> Value {
 }
 
 fn encode_fixed(writer: &mut Writer, fixed: Fixed, value: &Value) {
-    let number = || value.as_i64().unwrap_or_else(|| panic!("{value} is no number"));
+    let number = || {
+        value
+            .as_i64()
+            .unwrap_or_else(|| panic!("{value} is no number"))
+    };
     match fixed {
         Fixed::Bool => writer.bool(value.as_bool().unwrap()),
         Fixed::Int8 => writer.i8(number() as i8),

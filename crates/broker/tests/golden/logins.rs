@@ -12,11 +12,19 @@ use crate::golden::steps::assert_no_error;
 const ITERATIONS: u32 = 4096;
 
 fn hash(mechanism: &str) -> Hash {
-    *Hash::ALL.iter().find(|hash| hash.mechanism_name() == mechanism).expect("a SCRAM mechanism")
+    *Hash::ALL
+        .iter()
+        .find(|hash| hash.mechanism_name() == mechanism)
+        .expect("a SCRAM mechanism")
 }
 
 /// `user NAME PASSWORD MECHANISM`
-pub(crate) fn create_user(control: &mut Connection<'_>, name: &str, password: &str, mechanism: &str) {
+pub(crate) fn create_user(
+    control: &mut Connection<'_>,
+    name: &str,
+    password: &str,
+    mechanism: &str,
+) {
     let hash = hash(mechanism);
     let salted = salted_password(hash, password, b"salt", ITERATIONS.try_into().unwrap()).unwrap();
     let upsertion = json!({
@@ -29,7 +37,9 @@ pub(crate) fn create_user(control: &mut Connection<'_>, name: &str, password: &s
 
 /// `acl ALLOW|DENY PRINCIPAL HOST OPERATION TYPE PATTERN NAME` creates an ACL, `noacl …` removes it.
 pub(crate) fn change_acl(control: &mut Connection<'_>, is_removed: bool, words: &[&str]) {
-    let &[permission, principal, host, operation, kind, pattern, name] = words else { panic!("{words:?}") };
+    let &[permission, principal, host, operation, kind, pattern, name] = words else {
+        panic!("{words:?}")
+    };
     let permission = Permission::from_name(permission).unwrap().code();
     let operation = Operation::from_name(operation).unwrap().code();
     let kind = ResourceType::from_name(kind).unwrap().code();
@@ -55,9 +65,19 @@ pub(crate) fn change_acl(control: &mut Connection<'_>, is_removed: bool, words: 
 }
 
 /// Logs in over a connection; returns the last answer's error code.
-pub(crate) fn log_in(connection: &mut Connection<'_>, user: &str, password: &str, mechanism: &str) -> Value {
+pub(crate) fn log_in(
+    connection: &mut Connection<'_>,
+    user: &str,
+    password: &str,
+    mechanism: &str,
+) -> Value {
     let (user, password) = (user.to_owned(), password.to_owned());
-    let login = Login::Scram { hash: hash(mechanism), user, password, is_token: false };
+    let login = Login::Scram {
+        hash: hash(mechanism),
+        user,
+        password,
+        is_token: false,
+    };
     assert_no_error(&connection.call("SaslHandshake", 1, &json!({"Mechanism": mechanism})));
     let (mut client, first) = login.start("nonce");
     let mut next = Some(first);
@@ -67,7 +87,9 @@ pub(crate) fn log_in(connection: &mut Connection<'_>, user: &str, password: &str
         if answer["ErrorCode"] != 0 {
             return json!({"ErrorCode": answer["ErrorCode"]});
         }
-        next = client.respond(&base64::decode(answer["AuthBytes"].as_str().unwrap())).unwrap();
+        next = client
+            .respond(&base64::decode(answer["AuthBytes"].as_str().unwrap()))
+            .unwrap();
     }
     json!({"ErrorCode": 0})
 }

@@ -56,7 +56,10 @@ struct Flow {
 
 impl Flow {
     fn settings(&self) -> &str {
-        self.text.lines().find_map(|line| line.strip_prefix("broker ")).expect("a `broker` line")
+        self.text
+            .lines()
+            .find_map(|line| line.strip_prefix("broker "))
+            .expect("a `broker` line")
     }
 }
 
@@ -73,8 +76,14 @@ fn flows(kind: &str) -> BTreeMap<String, Vec<Flow>> {
         let path = entry.unwrap().path();
         let name = format!("{kind}-{}", path.file_stem().unwrap().to_str().unwrap());
         if name.contains(&only) {
-            let flow = Flow { name, text: std::fs::read_to_string(path).unwrap() };
-            flows.entry(flow.settings().to_owned()).or_default().push(flow);
+            let flow = Flow {
+                name,
+                text: std::fs::read_to_string(path).unwrap(),
+            };
+            flows
+                .entry(flow.settings().to_owned())
+                .or_default()
+                .push(flow);
         }
     }
     flows
@@ -90,7 +99,8 @@ fn play_folder(kind: &str) {
             for _ in 0..AT_ONCE {
                 scope.spawn(|| {
                     while let Some(flow) = next(&waiting) {
-                        let played = catch_unwind(AssertUnwindSafe(|| player::play(&node, &layouts, &flow)));
+                        let played =
+                            catch_unwind(AssertUnwindSafe(|| player::play(&node, &layouts, &flow)));
                         if played.is_err() {
                             failures.lock().unwrap().push(flow.name);
                         }
@@ -100,7 +110,11 @@ fn play_folder(kind: &str) {
         });
     }
     let failures = failures.into_inner().unwrap();
-    assert!(failures.is_empty(), "answered differently: {}", failures.join(", "));
+    assert!(
+        failures.is_empty(),
+        "answered differently: {}",
+        failures.join(", ")
+    );
 }
 
 fn next(waiting: &Mutex<Vec<Flow>>) -> Option<Flow> {
@@ -111,9 +125,14 @@ fn next(waiting: &Mutex<Vec<Flow>>) -> Option<Flow> {
 #[test]
 fn every_folder_has_its_test() {
     let folders =
-        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/flows")).unwrap();
-    let folders = folders.map(|entry| entry.unwrap()).filter(|entry| entry.path().is_dir());
-    let mut names: Vec<_> = folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
+        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/flows"))
+            .unwrap();
+    let folders = folders
+        .map(|entry| entry.unwrap())
+        .filter(|entry| entry.path().is_dir());
+    let mut names: Vec<_> = folders
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .collect();
     names.sort();
     assert_eq!(names, KINDS);
 }

@@ -34,7 +34,8 @@ const SYNC: &str = "group.consumer.assignment.interval.ms=0 group.share.assignme
 const DEFAULT: &str = "offsets.topic.num.partitions=4";
 const SMALL: &str = "group.max.size=2 group.consumer.max.size=2 group.share.max.size=2 \
     group.streams.max.size=2 group.consumer.migration.policy=disabled";
-const TWO_PHASE: &str = "unstable.api.versions.enable=true transaction.two.phase.commit.enable=true";
+const TWO_PHASE: &str =
+    "unstable.api.versions.enable=true transaction.two.phase.commit.enable=true";
 
 const SECURE: &str = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0 \
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT \
@@ -74,8 +75,16 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn start(name: &str, layouts: &Layouts) -> Self {
         let data = tempfile::tempdir().unwrap();
-        let set = settings(name).split_whitespace().map(str::to_owned).collect();
-        let options = Options { file: None, set, data: Some(data.path().to_owned()), listen: None };
+        let set = settings(name)
+            .split_whitespace()
+            .map(str::to_owned)
+            .collect();
+        let options = Options {
+            file: None,
+            set,
+            data: Some(data.path().to_owned()),
+            listen: None,
+        };
         let loaded = load(&options).unwrap();
         let threads = Arc::new(WorkerThreads::start(2).unwrap());
         let environment = Environment {
@@ -92,15 +101,28 @@ impl Node {
             let server: Server = klamm_broker::start(loaded, starting).await.unwrap();
             let addresses = server.addresses().iter();
             let address = |wanted: &str| {
-                addresses.clone().find(|(name, _)| name == wanted).map(|(_, address)| *address)
+                addresses
+                    .clone()
+                    .find(|(name, _)| name == wanted)
+                    .map(|(_, address)| *address)
             };
             report
-                .send((address("PLAINTEXT").unwrap(), address("SASL_PLAINTEXT"), address("QUORUM")))
+                .send((
+                    address("PLAINTEXT").unwrap(),
+                    address("SASL_PLAINTEXT"),
+                    address("QUORUM"),
+                ))
                 .unwrap();
             std::future::pending::<()>().await;
         });
         let (address, sasl_address, quorum_address) = started.recv().unwrap();
-        let node = Self { threads, address, sasl_address, quorum_address, _data: data };
+        let node = Self {
+            threads,
+            address,
+            sasl_address,
+            quorum_address,
+            _data: data,
+        };
         if let Some(level) = name.strip_prefix("tv") {
             node.lower_transaction_version(level.parse().unwrap(), layouts);
         }

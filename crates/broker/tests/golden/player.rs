@@ -50,7 +50,10 @@ pub(crate) fn play(node: &Node, layouts: &Layouts, flow: &Flow) {
         if line.starts_with('#') || line.starts_with("broker ") {
             continue;
         }
-        let _place = Place { flow: &flow.name, number: index + 1 };
+        let _place = Place {
+            flow: &flow.name,
+            number: index + 1,
+        };
         player.line(line);
     }
 }
@@ -73,7 +76,13 @@ impl Drop for Place<'_> {
 impl<'a> Player<'a> {
     /// The first requests to a coordinator would otherwise be answered with an error now and then.
     fn wait_for_coordinators(&mut self, flow: &Flow) {
-        self.wait_for_coordinator(&flow.name, 0, "DescribeGroups", 5, &json!({"Groups": [flow.name]}));
+        self.wait_for_coordinator(
+            &flow.name,
+            0,
+            "DescribeGroups",
+            5,
+            &json!({"Groups": [flow.name]}),
+        );
         if flow.text.contains("TransactionalId") {
             let request = json!({"TransactionalIds": [flow.name]});
             self.wait_for_coordinator(&flow.name, 1, "DescribeTransactions", 0, &request);
@@ -85,7 +94,14 @@ impl<'a> Player<'a> {
         });
     }
 
-    fn wait_for_coordinator(&mut self, key: &str, key_type: i8, api: &str, version: i16, request: &Value) {
+    fn wait_for_coordinator(
+        &mut self,
+        key: &str,
+        key_type: i8,
+        api: &str,
+        version: i16,
+        request: &Value,
+    ) {
         let find = json!({"KeyType": key_type, "CoordinatorKeys": [key]});
         until("a coordinator", || {
             let found = self.control.call("FindCoordinator", 4, &find);
@@ -93,7 +109,10 @@ impl<'a> Player<'a> {
         });
         until(api, || {
             let answer = self.control.call(api, version, request);
-            let described = answer.get("Groups").or(answer.get("TransactionStates")).unwrap();
+            let described = answer
+                .get("Groups")
+                .or(answer.get("TransactionStates"))
+                .unwrap();
             let error_code = described[0]["ErrorCode"].as_i64().unwrap();
             (!COORDINATOR_ERRORS.contains(&error_code)).then_some(answer)
         });
@@ -136,7 +155,11 @@ impl<'a> Player<'a> {
     }
 
     fn open_sasl(&self, name: &str) -> Connection<'a> {
-        Connection::open(self.node.sasl_address.expect("a SASL listener"), name, self.layouts)
+        Connection::open(
+            self.node.sasl_address.expect("a SASL listener"),
+            name,
+            self.layouts,
+        )
     }
 
     fn connection(&mut self, name: &str) -> &mut Connection<'a> {
@@ -146,7 +169,8 @@ impl<'a> Player<'a> {
 
     fn send(&mut self, name: &str, request: &Request) {
         let body = fill(&request.body, &self.bindings);
-        self.connection(name).send(&request.api, request.version, &body);
+        self.connection(name)
+            .send(&request.api, request.version, &body);
     }
 
     fn answer(&mut self, name: &str, expected: &Value) {
@@ -154,7 +178,9 @@ impl<'a> Player<'a> {
             return assert_eq!(login, *expected);
         }
         let Some(mut request) = self.repeated.take() else {
-            return self.compare(name, expected).unwrap_or_else(|difference| panic!("{difference}"));
+            return self
+                .compare(name, expected)
+                .unwrap_or_else(|difference| panic!("{difference}"));
         };
         let deadline = Instant::now() + REPEAT_TIMEOUT;
         loop {
@@ -169,9 +195,15 @@ impl<'a> Player<'a> {
     }
 
     /// Reads the next answer and learns from it if it is the expected one.
-    #[expect(clippy::result_large_err, reason = "a difference is rare, and holds both answers")]
+    #[expect(
+        clippy::result_large_err,
+        reason = "a difference is rare, and holds both answers"
+    )]
     fn compare(&mut self, name: &str, expected: &Value) -> Result<(), Difference> {
-        let (api, mut actual) = self.connection(name).receive().expect("an answer, not the end");
+        let (api, mut actual) = self
+            .connection(name)
+            .receive()
+            .expect("an answer, not the end");
         let mut expected = self.layouts.response(&api).complete(expected);
         for body in [&mut actual, &mut expected] {
             body.as_object_mut().unwrap().remove("ThrottleTimeMs");
@@ -188,7 +220,12 @@ impl<'a> Player<'a> {
         }
         match unify(&expected, &actual, &self.bindings) {
             Some(bindings) => self.bindings = bindings,
-            None => return Err(Difference { expected: fill_known(&expected, &self.bindings), actual }),
+            None => {
+                return Err(Difference {
+                    expected: fill_known(&expected, &self.bindings),
+                    actual,
+                });
+            }
         }
         Ok(())
     }
@@ -202,7 +239,11 @@ struct Difference {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "another answer\nexpected {}\nreceived {}", self.expected, self.actual)
+        write!(
+            f,
+            "another answer\nexpected {}\nreceived {}",
+            self.expected, self.actual
+        )
     }
 }
 
@@ -216,14 +257,24 @@ impl Request {
     /// Reads `Api version {body}`.
     fn parse(text: &str) -> Self {
         let parts: Vec<&str> = text.splitn(3, ' ').collect();
-        let [api, version, body] = parts[..] else { panic!("no request") };
-        let (version, body) = (version.parse().unwrap(), serde_json::from_str(body).unwrap());
-        Self { api: api.to_owned(), version, body }
+        let [api, version, body] = parts[..] else {
+            panic!("no request")
+        };
+        let (version, body) = (
+            version.parse().unwrap(),
+            serde_json::from_str(body).unwrap(),
+        );
+        Self {
+            api: api.to_owned(),
+            version,
+            body,
+        }
     }
 
     /// A member goes on with the epoch that it was told last.
     fn follow_epoch(&mut self, answer: &Value) {
-        if let (Some(epoch), Some(told)) = (self.body.get_mut("MemberEpoch"), answer.get("MemberEpoch"))
+        if let (Some(epoch), Some(told)) =
+            (self.body.get_mut("MemberEpoch"), answer.get("MemberEpoch"))
             && answer["ErrorCode"] == 0
         {
             *epoch = told.clone();
@@ -234,7 +285,10 @@ impl Request {
 /// With a partition's error Kafka names the leader 0, and Klamm none, as `docs/differences.md` says.
 fn name_no_leader(answer: &mut Value) {
     let topics = answer["Responses"].as_array_mut().into_iter().flatten();
-    for partition in topics.filter_map(|topic| topic["Partitions"].as_array_mut()).flatten() {
+    for partition in topics
+        .filter_map(|topic| topic["Partitions"].as_array_mut())
+        .flatten()
+    {
         if partition["ErrorCode"] != 0
             && partition["CurrentLeader"] == json!({"LeaderId": 0, "LeaderEpoch": 0})
         {

@@ -10,13 +10,24 @@ use serde_json::{Map, Value, json};
 
 /// Bytes of the batches, stamped with the present time.
 pub(crate) fn encode(described: &Value) -> Vec<u8> {
-    described.as_array().expect("batches").iter().flat_map(batch).collect()
+    described
+        .as_array()
+        .expect("batches")
+        .iter()
+        .flat_map(batch)
+        .collect()
 }
 
 fn batch(described: &Value) -> Vec<u8> {
-    let number =
-        |name: &str, absent: i64| described.get(name).map_or(absent, |value| value.as_i64().unwrap());
-    let timestamp = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
+    let number = |name: &str, absent: i64| {
+        described
+            .get(name)
+            .map_or(absent, |value| value.as_i64().unwrap())
+    };
+    let timestamp = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_millis() as i64;
     let mut builder = BatchBuilder::new(0)
         .producer(
             number("ProducerId", NO_PRODUCER_ID),
@@ -25,10 +36,22 @@ fn batch(described: &Value) -> Vec<u8> {
         )
         .transactional(described.get("Transactional") == Some(&json!(true)));
     let keys = described.get("Keys");
-    for (index, value) in described["Values"].as_array().expect("values").iter().enumerate() {
-        let key = keys.and_then(|keys| keys[index].as_str()).map(str::as_bytes);
+    for (index, value) in described["Values"]
+        .as_array()
+        .expect("values")
+        .iter()
+        .enumerate()
+    {
+        let key = keys
+            .and_then(|keys| keys[index].as_str())
+            .map(str::as_bytes);
         let value = value.as_str().map(str::as_bytes);
-        builder.append(&NewRecord { timestamp, key, value, headers: &[] });
+        builder.append(&NewRecord {
+            timestamp,
+            key,
+            value,
+            headers: &[],
+        });
     }
     builder.build()
 }
@@ -45,29 +68,59 @@ pub(crate) fn decode(bytes: &[u8]) -> Value {
                 fields.insert(name.to_owned(), value);
             }
         };
-        put("ProducerId", json!(header.producer_id), json!(NO_PRODUCER_ID));
-        put("ProducerEpoch", json!(header.producer_epoch), json!(NO_PRODUCER_EPOCH));
-        put("BaseSequence", json!(header.base_sequence), json!(NO_SEQUENCE));
-        put("Transactional", json!(header.attributes.is_transactional()), json!(false));
+        put(
+            "ProducerId",
+            json!(header.producer_id),
+            json!(NO_PRODUCER_ID),
+        );
+        put(
+            "ProducerEpoch",
+            json!(header.producer_epoch),
+            json!(NO_PRODUCER_EPOCH),
+        );
+        put(
+            "BaseSequence",
+            json!(header.base_sequence),
+            json!(NO_SEQUENCE),
+        );
+        put(
+            "Transactional",
+            json!(header.attributes.is_transactional()),
+            json!(false),
+        );
         let (mut keys, mut values, mut headers) = (Vec::new(), Vec::new(), Vec::new());
         let mut records = batch.records(DecompressLimits::default()).unwrap();
         while let Some(record) = records.next_record().unwrap() {
             if header.attributes.is_control() {
                 let marker = EndTxnMarker::parse(&record).unwrap();
-                let name = if marker.control_type() == ControlType::Commit { "COMMIT" } else { "ABORT" };
+                let name = if marker.control_type() == ControlType::Commit {
+                    "COMMIT"
+                } else {
+                    "ABORT"
+                };
                 put("Control", json!(name), Value::Null);
-                put("CoordinatorEpoch", json!(marker.coordinator_epoch), Value::Null);
+                put(
+                    "CoordinatorEpoch",
+                    json!(marker.coordinator_epoch),
+                    Value::Null,
+                );
                 continue;
             }
             keys.push(text(record.key));
             values.push(text(record.value));
-            let named =
-                record.headers.into_iter().map(|header| (header.key_str().into_owned(), text(header.value)));
+            let named = record
+                .headers
+                .into_iter()
+                .map(|header| (header.key_str().into_owned(), text(header.value)));
             headers.push(Value::Object(named.collect()));
         }
         put("Values", json!(values), json!([]));
         put("Keys", json!(keys), json!(vec![Value::Null; keys.len()]));
-        put("Headers", json!(headers), json!(vec![json!({}); headers.len()]));
+        put(
+            "Headers",
+            json!(headers),
+            json!(vec![json!({}); headers.len()]),
+        );
         described.push(Value::Object(fields));
     }
     json!(described)

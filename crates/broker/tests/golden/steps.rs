@@ -18,9 +18,9 @@ pub(crate) fn assert_no_error(answer: &Value) {
 
 fn has_error(answer: &Value) -> bool {
     match answer {
-        Value::Object(fields) => {
-            fields.iter().any(|(name, value)| (name == "ErrorCode" && *value != 0) || has_error(value))
-        }
+        Value::Object(fields) => fields
+            .iter()
+            .any(|(name, value)| (name == "ErrorCode" && *value != 0) || has_error(value)),
         Value::Array(items) => items.iter().any(has_error),
         _ => false,
     }
@@ -44,7 +44,9 @@ pub(crate) fn carry_out(line: &str, control: &mut Connection<'_>, bindings: &mut
     match words[..] {
         ["wait", ms] => std::thread::sleep(Duration::from_millis(ms.parse().unwrap())),
         ["topic", name, partitions] => create_topic(control, bindings, name, partitions, "{}"),
-        ["topic", name, partitions, configs] => create_topic(control, bindings, name, partitions, configs),
+        ["topic", name, partitions, configs] => {
+            create_topic(control, bindings, name, partitions, configs)
+        }
         ["grow", name, partitions] => grow_topic(control, name, partitions),
         ["holds", name, count] => wait_for_records(control, name, count.parse().unwrap()),
         ["drop", name] => drop_topic(control, name),
@@ -64,24 +66,36 @@ fn create_topic(
 ) {
     let count: i32 = partitions.parse().unwrap();
     let configs: Map<String, Value> = serde_json::from_str(configs).unwrap();
-    let configs: Vec<_> = configs.iter().map(|(name, value)| json!({"Name": name, "Value": value})).collect();
-    let topic = json!({"Name": name, "NumPartitions": count, "ReplicationFactor": 1, "Configs": configs});
+    let configs: Vec<_> = configs
+        .iter()
+        .map(|(name, value)| json!({"Name": name, "Value": value}))
+        .collect();
+    let topic =
+        json!({"Name": name, "NumPartitions": count, "ReplicationFactor": 1, "Configs": configs});
     assert_no_error(&control.call("CreateTopics", 7, &json!({"Topics": [topic]})));
     let topic = wait_for_leaders(control, name, count as usize);
-    let times = (1..).find(|times| !bindings.contains_key(&id_name(name, *times))).unwrap();
+    let times = (1..)
+        .find(|times| !bindings.contains_key(&id_name(name, *times)))
+        .unwrap();
     bindings.insert(id_name(name, times), topic["TopicId"].clone());
 }
 
 /// The name of a topic's id, which is another each time that the topic is made.
 fn id_name(topic: &str, times: i32) -> String {
-    if times == 1 { format!("id.{topic}") } else { format!("id.{topic}.{times}") }
+    if times == 1 {
+        format!("id.{topic}")
+    } else {
+        format!("id.{topic}.{times}")
+    }
 }
 
 fn wait_for_leaders(control: &mut Connection<'_>, name: &str, count: usize) -> Value {
     until(name, || {
         let topic = describe_topic(control, name);
         let partitions = topic["Partitions"].as_array().unwrap();
-        let led = partitions.iter().filter(|partition| partition["LeaderId"].as_i64() >= Some(0));
+        let led = partitions
+            .iter()
+            .filter(|partition| partition["LeaderId"].as_i64() >= Some(0));
         (led.count() == count).then_some(topic)
     })
 }
@@ -89,7 +103,8 @@ fn wait_for_leaders(control: &mut Connection<'_>, name: &str, count: usize) -> V
 /// Waits until the first partition of a topic has this many records.
 fn wait_for_records(control: &mut Connection<'_>, name: &str, count: i64) {
     const LATEST: i64 = -1;
-    let request = json!({"ReplicaId": -1, "Topics": [{"Name": name, "Partitions": [{"Timestamp": LATEST}]}]});
+    let request =
+        json!({"ReplicaId": -1, "Topics": [{"Name": name, "Partitions": [{"Timestamp": LATEST}]}]});
     until(name, || {
         let answer = control.call("ListOffsets", 7, &request);
         (answer["Topics"][0]["Partitions"][0]["Offset"] == count).then_some(answer)
@@ -103,7 +118,11 @@ fn describe_topic(control: &mut Connection<'_>, name: &str) -> Value {
 fn grow_topic(control: &mut Connection<'_>, name: &str, partitions: &str) {
     let count: i32 = partitions.parse().unwrap();
     let topic = json!({"Name": name, "Count": count, "Assignments": null});
-    assert_no_error(&control.call("CreatePartitions", 3, &json!({"TimeoutMs": 10_000, "Topics": [topic]})));
+    assert_no_error(&control.call(
+        "CreatePartitions",
+        3,
+        &json!({"TimeoutMs": 10_000, "Topics": [topic]}),
+    ));
     wait_for_leaders(control, name, count as usize);
 }
 
@@ -120,7 +139,14 @@ fn drop_topic(control: &mut Connection<'_>, name: &str) {
 fn configure(control: &mut Connection<'_>, kind: &str, name: &str, configs: &str) {
     let resource_type = if kind == "group" { 32 } else { 2 };
     let configs: Map<String, Value> = serde_json::from_str(configs).unwrap();
-    let configs: Vec<_> = configs.iter().map(|(name, value)| json!({"Name": name, "Value": value})).collect();
+    let configs: Vec<_> = configs
+        .iter()
+        .map(|(name, value)| json!({"Name": name, "Value": value}))
+        .collect();
     let resource = json!({"ResourceType": resource_type, "ResourceName": name, "Configs": configs});
-    assert_no_error(&control.call("IncrementalAlterConfigs", 1, &json!({"Resources": [resource]})));
+    assert_no_error(&control.call(
+        "IncrementalAlterConfigs",
+        1,
+        &json!({"Resources": [resource]}),
+    ));
 }

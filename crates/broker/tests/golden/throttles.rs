@@ -23,14 +23,21 @@ impl<'a> Throttling<'a> {
         steps::carry_out("topic t 1", &mut admin, &mut Bindings::new());
         let entry = json!({"Entity": [{"EntityType": kind, "EntityName": name}], "Ops": [{"Key": quota, "Value": value}]});
         assert_no_error(&admin.call("AlterClientQuotas", 1, &json!({"Entries": [entry]})));
-        Self { node, layouts, admin }
+        Self {
+            node,
+            layouts,
+            admin,
+        }
     }
 
     /// Calls as the client with the quota. Each call has its own connection, since a throttled one is muted.
     fn call(&self, api: &str, version: i16, body: &Value) -> Value {
         let mut connection = Connection::open(self.node.address, "limited", self.layouts);
         connection.send(api, version, body);
-        connection.receive().unwrap_or_else(|| panic!("{api} {version} closes the connection")).1
+        connection
+            .receive()
+            .unwrap_or_else(|| panic!("{api} {version} closes the connection"))
+            .1
     }
 }
 
@@ -63,7 +70,13 @@ fn a_consumer_over_its_quota_gets_no_records_on_a_new_connection() {
     (0..3).for_each(|_| assert_no_error(&it.admin.call("Produce", 12, &produce(5000))));
     let fetch = json!({"Topics": [{"Topic": "t", "Partitions": [{"PartitionMaxBytes": 100_000}]}]});
     let seen = |answer: Value| {
-        (answer["Responses"][0]["Partitions"][0]["Records"].as_array().unwrap().len(), is_throttled(&answer))
+        (
+            answer["Responses"][0]["Partitions"][0]["Records"]
+                .as_array()
+                .unwrap()
+                .len(),
+            is_throttled(&answer),
+        )
     };
     assert_eq!(seen(it.call("Fetch", 12, &fetch)), (1, true));
     assert_eq!(seen(it.call("Fetch", 12, &fetch)), (0, true));
@@ -75,7 +88,10 @@ fn mutations_count_for_valid_topics_and_stop_all_three_requests() {
     let layouts = Layouts::load();
     let it = Throttling::start(&layouts, LIMITED, "controller_mutation_rate", 0.001);
     let create = |name: &str| json!({"Topics": [{"Name": name, "NumPartitions": 3, "ReplicationFactor": 1}]});
-    assert_eq!(it.call("CreateTopics", 7, &create("t"))["Topics"][0]["ErrorCode"], 36);
+    assert_eq!(
+        it.call("CreateTopics", 7, &create("t"))["Topics"][0]["ErrorCode"],
+        36
+    );
     assert_no_error(&it.call("CreateTopics", 7, &create("u")));
     for (api, version, request, results) in [
         ("CreateTopics", 7, create("v"), "Topics"),
@@ -88,7 +104,10 @@ fn mutations_count_for_valid_topics_and_stop_all_three_requests() {
         ("DeleteTopics", 5, json!({"TopicNames": ["t"]}), "Responses"),
     ] {
         let answer = it.call(api, version, &request);
-        assert!(answer[results][0]["ErrorCode"] == 89 && is_throttled(&answer), "{answer}");
+        assert!(
+            answer[results][0]["ErrorCode"] == 89 && is_throttled(&answer),
+            "{answer}"
+        );
     }
 }
 
@@ -96,27 +115,42 @@ fn mutations_count_for_valid_topics_and_stop_all_three_requests() {
 fn every_response_with_a_throttle_time_reports_the_request_quota() {
     let layouts = Layouts::load();
     let mut it = Throttling::start(&layouts, LIMITED, "request_percentage", 1e-12);
-    let sample =
-        Sample { name: "no such name", topic_id: &json!("AAAAAAAAAAAAAAAAAAABAQ"), has_nulls: false };
+    let sample = Sample {
+        name: "no such name",
+        topic_id: &json!("AAAAAAAAAAAAAAAAAAABAQ"),
+        has_nulls: false,
+    };
     for (api, version) in served(&mut it.admin) {
         let mut fields = layouts.response(api).0.structs[0].fields.iter();
-        let has_field = fields.any(|field| field.name == "ThrottleTimeMs" && field.versions.min <= version);
+        let has_field =
+            fields.any(|field| field.name == "ThrottleTimeMs" && field.versions.min <= version);
         let is_from_broker = api == "AddPartitionsToTxn" && version >= 4;
         let answer = it.call(api, version, &sample.request(layouts.request(api), version));
-        assert_eq!(is_throttled(&answer), has_field && !is_from_broker, "{api} {version}: {answer}");
+        assert_eq!(
+            is_throttled(&answer),
+            has_field && !is_from_broker,
+            "{api} {version}: {answer}"
+        );
     }
 }
 
 #[test]
 fn an_address_that_connects_too_often_is_turned_away() {
     let layouts = Layouts::load();
-    let mut it = Throttling::start(&layouts, ("ip", "127.0.0.1"), "connection_creation_rate", 1.0);
+    let mut it = Throttling::start(
+        &layouts,
+        ("ip", "127.0.0.1"),
+        "connection_creation_rate",
+        1.0,
+    );
     let is_closed = |_: &usize| {
         let mut connection = Connection::open(it.node.address, "eager", &layouts);
         connection.send("ApiVersions", 0, &json!({}));
         connection.receive().is_none()
     };
-    let admitted = (0..2000).find(is_closed).expect("a connection that is closed");
+    let admitted = (0..2000)
+        .find(is_closed)
+        .expect("a connection that is closed");
     assert!(admitted >= 100, "{admitted}");
     assert_no_error(&it.admin.call("ApiVersions", 0, &json!({})));
 }

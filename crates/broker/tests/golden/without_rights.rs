@@ -52,13 +52,23 @@ const REFUSALS: [i64; 4] = [29, 30, 31, 53];
 fn every_api_refuses_a_user_without_rights() {
     let layouts = Layouts::load();
     let node = Node::start("tokens", &layouts);
-    player::play(&node, &layouts, &Flow { name: "secret".to_owned(), text: SECRETS.to_owned() });
+    player::play(
+        &node,
+        &layouts,
+        &Flow {
+            name: "secret".to_owned(),
+            text: SECRETS.to_owned(),
+        },
+    );
     let mut admin = Connection::open(node.address, "admin", &layouts);
-    let topic_id =
-        &admin.call("Metadata", 12, &json!({"Topics": [{"Name": "secret"}]}))["Topics"][0]["TopicId"];
+    let topic_id = &admin.call("Metadata", 12, &json!({"Topics": [{"Name": "secret"}]}))["Topics"]
+        [0]["TopicId"];
     let before = everything(&mut admin, &layouts, topic_id);
     let listeners = [node.sasl_address, node.quorum_address];
-    let faults: Vec<_> = listeners.iter().flat_map(|it| call_all(it.unwrap(), &layouts, topic_id)).collect();
+    let faults: Vec<_> = listeners
+        .iter()
+        .flat_map(|it| call_all(it.unwrap(), &layouts, topic_id))
+        .collect();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
     assert_eq!(everything(&mut admin, &layouts, topic_id), before);
 }
@@ -66,7 +76,10 @@ fn every_api_refuses_a_user_without_rights() {
 /// Returns a line for each answer that is wrong.
 fn call_all(address: SocketAddr, layouts: &Layouts, topic_id: &Value) -> Vec<String> {
     let mut nobody = Connection::open(address, "nobody", layouts);
-    assert_eq!(logins::log_in(&mut nobody, "nobody", "pw", "SCRAM-SHA-256")["ErrorCode"], 0);
+    assert_eq!(
+        logins::log_in(&mut nobody, "nobody", "pw", "SCRAM-SHA-256")["ErrorCode"],
+        0
+    );
     let mut faults = Vec::new();
     for (api, version) in served(&mut nobody) {
         let [existing, absent, all] =
@@ -74,9 +87,17 @@ fn call_all(address: SocketAddr, layouts: &Layouts, topic_id: &Value) -> Vec<Str
                 nobody.send(
                     api,
                     version,
-                    &Sample { name, topic_id, has_nulls }.request(layouts.request(api), version),
+                    &Sample {
+                        name,
+                        topic_id,
+                        has_nulls,
+                    }
+                    .request(layouts.request(api), version),
                 );
-                nobody.receive().unwrap_or_else(|| panic!("{api} {version} closes the connection")).1
+                nobody
+                    .receive()
+                    .unwrap_or_else(|| panic!("{api} {version} closes the connection"))
+                    .1
             });
         // Old versions of these have no error code for the request as a whole.
         let is_empty = matches!((api, version), ("DescribeLogDirs", ..3) | ("Fetch", ..7))
@@ -86,7 +107,9 @@ fn call_all(address: SocketAddr, layouts: &Layouts, topic_id: &Value) -> Vec<Str
         }
         let (existing, absent) = (existing.to_string(), absent.to_string());
         if api != "ApiVersions" && existing.replace("secret", "absent") != absent {
-            faults.push(format!("{api} {version} reveals what exists: {existing} and {absent}"));
+            faults.push(format!(
+                "{api} {version} reveals what exists: {existing} and {absent}"
+            ));
         }
         if all.to_string().contains("secret") {
             faults.push(format!("{api} {version} reveals a name or a record: {all}"));
@@ -96,12 +119,13 @@ fn call_all(address: SocketAddr, layouts: &Layouts, topic_id: &Value) -> Vec<Str
 }
 
 fn is_refused(answer: &Value) -> bool {
-    let is_refusal =
-        |name: &str, value: &Value| name.ends_with("ErrorCode") && REFUSALS.iter().any(|code| value == code);
+    let is_refusal = |name: &str, value: &Value| {
+        name.ends_with("ErrorCode") && REFUSALS.iter().any(|code| value == code)
+    };
     match answer {
-        Value::Object(fields) => {
-            fields.iter().any(|(name, value)| is_refusal(name, value) || is_refused(value))
-        }
+        Value::Object(fields) => fields
+            .iter()
+            .any(|(name, value)| is_refusal(name, value) || is_refused(value)),
         Value::Array(items) => items.iter().any(is_refused),
         _ => false,
     }
@@ -109,7 +133,11 @@ fn is_refused(answer: &Value) -> bool {
 
 /// Returns the state as the super user sees it. The same samples do reveal the secrets to that user.
 fn everything(admin: &mut Connection<'_>, layouts: &Layouts, topic_id: &Value) -> Vec<Value> {
-    let sample = Sample { name: "secret", topic_id, has_nulls: true };
+    let sample = Sample {
+        name: "secret",
+        topic_id,
+        has_nulls: true,
+    };
     let views = [
         ("Metadata", 12),
         ("Fetch", 13),
@@ -121,7 +149,10 @@ fn everything(admin: &mut Connection<'_>, layouts: &Layouts, topic_id: &Value) -
     ];
     let view = |(api, version)| {
         let answer = admin.call(api, version, &sample.request(layouts.request(api), version));
-        assert!(answer.to_string().contains("secret") && !is_refused(&answer), "{api}: {answer}");
+        assert!(
+            answer.to_string().contains("secret") && !is_refused(&answer),
+            "{api}: {answer}"
+        );
         answer
     };
     views.map(view).into()
@@ -131,9 +162,19 @@ fn everything(admin: &mut Connection<'_>, layouts: &Layouts, topic_id: &Value) -
 fn a_user_without_rights_gets_no_token_that_kafka_could_not_read() {
     let layouts = Layouts::load();
     let node = Node::start("tokens", &layouts);
-    player::play(&node, &layouts, &Flow { name: "secret".to_owned(), text: SECRETS.to_owned() });
+    player::play(
+        &node,
+        &layouts,
+        &Flow {
+            name: "secret".to_owned(),
+            text: SECRETS.to_owned(),
+        },
+    );
     let mut nobody = Connection::open(node.sasl_address.unwrap(), "nobody", &layouts);
-    assert_eq!(logins::log_in(&mut nobody, "nobody", "pw", "SCRAM-SHA-256")["ErrorCode"], 0);
+    assert_eq!(
+        logins::log_in(&mut nobody, "nobody", "pw", "SCRAM-SHA-256")["ErrorCode"],
+        0
+    );
     for (length, error_code) in [(1000, 0), (32_767, 42)] {
         let renewer = json!({"PrincipalType": "User", "PrincipalName": "x".repeat(length)});
         let answer = nobody.call("CreateDelegationToken", 2, &json!({"Renewers": [renewer]}));

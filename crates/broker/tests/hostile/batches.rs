@@ -57,7 +57,10 @@ fn check_readable(client: &mut Client, offset: i64, what: &str) -> i64 {
     assert_eq!(batch.header().base_offset, offset, "{what}");
     let mut records = batch.records(DecompressLimits::default()).unwrap();
     let mut expected = offset;
-    while let Some(record) = records.next_record().unwrap_or_else(|error| panic!("{what}: {error}")) {
+    while let Some(record) = records
+        .next_record()
+        .unwrap_or_else(|error| panic!("{what}: {error}"))
+    {
         assert_eq!(record.offset, expected, "{what}");
         expected += 1;
     }
@@ -70,7 +73,10 @@ fn a_changed_header_is_refused_or_harmless() {
     let running = Running::start(&[]);
     let mut client = running.client();
     for (name, batch) in golden_batches() {
-        assert!(send(&mut client, &batch, &name).is_some(), "{name} as it is");
+        assert!(
+            send(&mut client, &batch, &name).is_some(),
+            "{name} as it is"
+        );
         for (start, end) in FIELDS {
             for value in [0x00, 0x01, 0x7f, 0x80, 0xff] {
                 for sealed in [false, true] {
@@ -84,7 +90,8 @@ fn a_changed_header_is_refused_or_harmless() {
                     if sealed && start != 17 {
                         seal(&mut changed);
                     }
-                    let what = format!("{name}: bytes {start}..{end} are {value:#x}, sealed: {sealed}");
+                    let what =
+                        format!("{name}: bytes {start}..{end} are {value:#x}, sealed: {sealed}");
                     let taken = send(&mut client, &changed, &what);
                     assert!(!(is_unsealed && taken.is_some()), "{what} was taken");
                 }
@@ -132,7 +139,11 @@ fn what_is_not_one_whole_batch_is_refused() {
         let whole = send(&mut client, &batch, &name);
         for more in [1, 11, 12, 60, 61] {
             let longer = &twice[..batch.len() + more];
-            assert_eq!(send(&mut client, longer, &name), whole, "{name} and {more} bytes of another");
+            assert_eq!(
+                send(&mut client, longer, &name),
+                whole,
+                "{name} and {more} bytes of another"
+            );
         }
     }
     running.serves_others();
@@ -154,11 +165,19 @@ fn a_batch_that_would_decompress_without_end_is_bounded() {
 /// Small batches whose one record announces, and decompresses to, hundreds of megabytes.
 fn bombs() -> Vec<Vec<u8>> {
     use klamm_records::{BatchBuilder, Compression, NewRecord};
-    let codecs = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+    let codecs = [
+        Compression::Gzip,
+        Compression::Snappy,
+        Compression::Lz4,
+        Compression::Zstd,
+    ];
     let value = vec![0; 20 << 20];
     let bombs = codecs.into_iter().map(|compression| {
         let mut builder = BatchBuilder::new(0).codec(compression);
-        builder.append(&NewRecord { value: Some(&value), ..NewRecord::default() });
+        builder.append(&NewRecord {
+            value: Some(&value),
+            ..NewRecord::default()
+        });
         builder.build()
     });
     bombs.filter(|bomb| bomb.len() < 1 << 20).collect()

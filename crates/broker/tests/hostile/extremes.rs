@@ -14,10 +14,13 @@ pub(crate) type Path = Vec<String>;
 /// Returns the schema of every request.
 pub(crate) fn requests() -> Vec<Message> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../protocol/schema/rpc");
-    let texts =
-        std::fs::read_dir(folder).unwrap().map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap());
+    let texts = std::fs::read_dir(folder)
+        .unwrap()
+        .map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap());
     let messages = texts.flat_map(|text| parse::messages(&text).unwrap());
-    messages.filter(|message| message.kind == Kind::Request).collect()
+    messages
+        .filter(|message| message.kind == Kind::Request)
+        .collect()
 }
 
 /// How the field at a path is made large.
@@ -54,7 +57,11 @@ enum Place<'p> {
 }
 
 /// Returns the paths of a request's arrays and strings, each with whether it is an array and whether it holds text.
-pub(crate) fn paths(message: &Message, structure: &Struct, version: i16) -> Vec<(Path, bool, bool)> {
+pub(crate) fn paths(
+    message: &Message,
+    structure: &Struct,
+    version: i16,
+) -> Vec<(Path, bool, bool)> {
     let mut found = Vec::new();
     for field in fields(structure, version) {
         let (is_array, ty) = match &field.ty {
@@ -75,7 +82,10 @@ pub(crate) fn paths(message: &Message, structure: &Struct, version: i16) -> Vec<
 }
 
 fn fields(structure: &Struct, version: i16) -> impl Iterator<Item = &Field> {
-    structure.fields.iter().filter(move |field| field.tag.is_none() && has(field.versions, version))
+    structure
+        .fields
+        .iter()
+        .filter(move |field| field.tag.is_none() && has(field.versions, version))
 }
 
 fn has(versions: Versions, version: i16) -> bool {
@@ -89,13 +99,20 @@ impl Sample<'_> {
 
     /// Returns the frame, with its size.
     pub(crate) fn frame(&self) -> Vec<u8> {
-        let (mut writer, api) = (Writer::new(), ApiKey::from_i16(self.message.number()).unwrap());
+        let (mut writer, api) = (
+            Writer::new(),
+            ApiKey::from_i16(self.message.number()).unwrap(),
+        );
         let written = frame::encode(&mut writer, |writer| {
             header::encode_request(writer, api, self.version, 5, Some("limits"))?;
             self.fields(writer, &self.message.structs[0], Place::Towards(self.path));
             if self.is_flexible() {
                 // Without padding, small elements would be refused for the memory that they take.
-                let padding = if let Extreme::Distinct(count) = self.extreme { count * 8 } else { 0 };
+                let padding = if let Extreme::Distinct(count) = self.extreme {
+                    count * 8
+                } else {
+                    0
+                };
                 [1, PADDING_TAG, padding as u32]
                     .into_iter()
                     .for_each(|number| writer.unsigned_varint(number));
@@ -119,16 +136,24 @@ impl Sample<'_> {
     }
 
     fn value(&self, writer: &mut Writer, field: &Field, ty: &Type, place: Place<'_>) {
-        let is_flexible = has(field.flexible.unwrap_or(self.message.flexible), self.version);
+        let is_flexible = has(
+            field.flexible.unwrap_or(self.message.flexible),
+            self.version,
+        );
         let is_nullable = has(field.nullable, self.version) && *ty == field.ty;
         match ty {
             Type::Fixed(fixed) => self.fixed(writer, field, *fixed, place),
             Type::String => {
-                let is_unwanted =
-                    matches!(&*field.name, "ServerAssignor" | "SubscribedTopicRegex" | "InstanceId");
+                let is_unwanted = matches!(
+                    &*field.name,
+                    "ServerAssignor" | "SubscribedTopicRegex" | "InstanceId"
+                );
                 let is_null = is_nullable && is_unwanted && !matches!(place, Place::Towards(_));
                 writer
-                    .nullable_string(is_flexible, (!is_null).then(|| self.text(field, place)).as_deref())
+                    .nullable_string(
+                        is_flexible,
+                        (!is_null).then(|| self.text(field, place)).as_deref(),
+                    )
                     .unwrap();
             }
             Type::Bytes | Type::Records => writer.bytes(is_flexible, &[]).unwrap(),
@@ -147,18 +172,24 @@ impl Sample<'_> {
                     self.value(writer, field, element, *place);
                     Ok(())
                 };
-                writer.nullable_array(is_flexible, Some(&places[..]), write).unwrap();
+                writer
+                    .nullable_array(is_flexible, Some(&places[..]), write)
+                    .unwrap();
             }
         }
     }
 
     fn elements<'p>(&self, field: &Field, place: Place<'p>) -> Vec<Place<'p>> {
         // A member joins without partitions and tasks.
-        let is_subscription =
-            matches!(&*field.name, "SubscribedTopicNames" | "Subtopologies" | "SourceTopics");
+        let is_subscription = matches!(
+            &*field.name,
+            "SubscribedTopicNames" | "Subtopologies" | "SourceTopics"
+        );
         let is_empty = self.message.name.ends_with("GroupHeartbeatRequest") && !is_subscription;
         match (place, self.extreme) {
-            (Place::Towards([]), Extreme::Distinct(count)) => (0..count).map(Place::Element).collect(),
+            (Place::Towards([]), Extreme::Distinct(count)) => {
+                (0..count).map(Place::Element).collect()
+            }
             (Place::Towards([]), Extreme::Repeated(count, _)) => vec![Place::Element(0); count],
             (Place::Aside | Place::Element(_), _) if is_empty => Vec::new(),
             _ => vec![place],
@@ -167,7 +198,9 @@ impl Sample<'_> {
 
     fn text(&self, field: &Field, place: Place<'_>) -> String {
         let usual = match (&*field.name, &*self.message.name) {
-            ("MemberId", "JoinGroupRequest") if !matches!(place, Place::Towards(_)) => return String::new(),
+            ("MemberId", "JoinGroupRequest") if !matches!(place, Place::Towards(_)) => {
+                return String::new();
+            }
             ("GroupId", _) => self.group,
             ("Principal", _) => "User:t",
             ("EntityType", _) => "client-id",
@@ -176,19 +209,28 @@ impl Sample<'_> {
         };
         let filled = |length: usize| usual.to_owned() + &"x".repeat(length - usual.len());
         match (place, self.extreme) {
-            (Place::Towards(_), Extreme::Long(length)) | (Place::Aside, Extreme::Repeated(_, length)) => {
-                filled(length)
-            }
+            (Place::Towards(_), Extreme::Long(length))
+            | (Place::Aside, Extreme::Repeated(_, length)) => filled(length),
             (Place::Element(index @ 1..), _) => format!("{usual}{index}"),
             _ => usual.to_owned(),
         }
     }
 
     fn fixed(&self, writer: &mut Writer, field: &Field, fixed: Fixed, place: Place<'_>) {
-        let index = if let Place::Element(index) = place { index as i64 } else { 0 };
+        let index = if let Place::Element(index) = place {
+            index as i64
+        } else {
+            0
+        };
         let number = match &*field.name {
-            "Acks" | "ReplicaId" | "GenerationIdOrMemberEpoch" | "GenerationId" | "NumPartitions" => -1,
-            "SessionTimeoutMs" | "RebalanceTimeoutMs" | "TransactionTimeoutMs" | "TimeoutMs" => 30_000,
+            "Acks"
+            | "ReplicaId"
+            | "GenerationIdOrMemberEpoch"
+            | "GenerationId"
+            | "NumPartitions" => -1,
+            "SessionTimeoutMs" | "RebalanceTimeoutMs" | "TransactionTimeoutMs" | "TimeoutMs" => {
+                30_000
+            }
             "ResourceType" | "Operation" | "PermissionType" => 2,
             "ResourcePatternType" => 3,
             // No topic is created.

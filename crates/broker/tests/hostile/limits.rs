@@ -10,7 +10,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use klamm_protocol::messages::{
-    ApiVersionsRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest, MetadataRequest,
+    ApiVersionsRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest,
+    MetadataRequest,
 };
 use klamm_protocol::{ErrorCode, REQUEST_WEIGHT_MAX, STRING_BYTES_MAX, Uuid};
 use klamm_records::{BatchBuilder, Codec, Compression, NewRecord};
@@ -42,11 +43,21 @@ const SETTINGS: [&str; 7] = [
 #[test]
 #[ignore = "takes minutes; `.ci/long slow` runs it"]
 fn every_api_bears_its_arrays_and_strings_at_their_limits() {
-    let elements = std::env::var("KLAMM_LIMITS_ELEMENTS").map_or(ELEMENTS, |text| text.parse().unwrap());
+    let elements =
+        std::env::var("KLAMM_LIMITS_ELEMENTS").map_or(ELEMENTS, |text| text.parse().unwrap());
     let folder = std::env::var_os("KLAMM_LIMITS_FOLDER").map(PathBuf::from);
     let with_rights = [&SETTINGS[..], &["super.users=User:ANONYMOUS"]].concat();
     let mut running = Running::start_alone_in(folder, &with_rights);
-    let topics = running.client().ask(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
+    let topics = running
+        .client()
+        .ask(
+            &MetadataRequest {
+                topics: None,
+                ..Default::default()
+            },
+            12,
+        )
+        .topics;
     let mut run = Run {
         requests: extremes::requests(),
         topic_id: topics[0].topic_id,
@@ -55,8 +66,11 @@ fn every_api_bears_its_arrays_and_strings_at_their_limits() {
         faults: Vec::new(),
     };
     for key_type in [0, 1] {
-        let request =
-            FindCoordinatorRequest { key_type, coordinator_keys: vec!["g".into()], ..Default::default() };
+        let request = FindCoordinatorRequest {
+            key_type,
+            coordinator_keys: vec!["g".into()],
+            ..Default::default()
+        };
         running.client().ask(&request, 4);
     }
     loaded_groups(&running);
@@ -65,12 +79,18 @@ fn every_api_bears_its_arrays_and_strings_at_their_limits() {
     run.call_all(&running, running.address);
     run.call_all(&running, running.controller_address);
     let groups = loaded_groups(&running);
-    assert!(groups > 20, "only {groups} requests were valid enough to store a group");
+    assert!(
+        groups > 20,
+        "only {groups} requests were valid enough to store a group"
+    );
     running.restart(&SETTINGS);
     run.call_all(&running, running.address);
     assert!(run.faults.is_empty(), "{}", run.faults.join("\n"));
     let grown = peak_resident_bytes().saturating_sub(before);
-    assert!(grown < (128 << 20) + elements * ELEMENT_BYTES_MAX, "the memory grew by {grown} bytes");
+    assert!(
+        grown < (128 << 20) + elements * ELEMENT_BYTES_MAX,
+        "the memory grew by {grown} bytes"
+    );
 
     running.restart(&with_rights);
     assert_eq!(loaded_groups(&running), groups);
@@ -87,7 +107,10 @@ fn loaded_groups(running: &Running) -> usize {
         if (groups.error_code, transactions.error_code) == (ErrorCode::NONE, ErrorCode::NONE) {
             return groups.groups.len();
         }
-        assert!(began.elapsed() < Duration::from_secs(120), "a coordinator does not load");
+        assert!(
+            began.elapsed() < Duration::from_secs(120),
+            "a coordinator does not load"
+        );
         std::thread::yield_now();
     }
 }
@@ -103,23 +126,47 @@ struct Run {
 impl Run {
     /// Calls the latest version of each API that a listener advertises, which is the dispatch table.
     fn call_all(&mut self, running: &Running, address: SocketAddr) {
-        for served in running.client_of(address).ask(&ApiVersionsRequest::default(), 0).api_keys {
-            let message =
-                self.requests.iter().find(|message| message.number() == served.api_key).unwrap().clone();
+        for served in running
+            .client_of(address)
+            .ask(&ApiVersionsRequest::default(), 0)
+            .api_keys
+        {
+            let message = self
+                .requests
+                .iter()
+                .find(|message| message.number() == served.api_key)
+                .unwrap()
+                .clone();
             let version = served.max_version;
-            for (path, is_array, is_text) in extremes::paths(&message, &message.structs[0], version) {
+            for (path, is_array, is_text) in extremes::paths(&message, &message.structs[0], version)
+            {
                 let repeats = self.elements / 10;
                 let length = (self.elements * 256 / repeats).min(REQUEST_WEIGHT_MAX / repeats / 2);
-                let of_arrays = [Extreme::Distinct(self.elements), Extreme::Repeated(repeats, length)];
-                let of_text = [Extreme::Long(STRING_BYTES_MAX), Extreme::Long(STRING_BYTES_MAX + 1)];
-                let extremes =
-                    of_arrays.into_iter().filter(|_| is_array).chain(of_text.into_iter().filter(|_| is_text));
+                let of_arrays = [
+                    Extreme::Distinct(self.elements),
+                    Extreme::Repeated(repeats, length),
+                ];
+                let of_text = [
+                    Extreme::Long(STRING_BYTES_MAX),
+                    Extreme::Long(STRING_BYTES_MAX + 1),
+                ];
+                let extremes = of_arrays
+                    .into_iter()
+                    .filter(|_| is_array)
+                    .chain(of_text.into_iter().filter(|_| is_text));
                 for extreme in extremes {
                     self.sent += 1;
                     let (group, topic_id) = (&format!("g{}-", self.sent), self.topic_id);
                     self.call(
                         address,
-                        &Sample { message: &message, version, path: &path, extreme, group, topic_id },
+                        &Sample {
+                            message: &message,
+                            version,
+                            path: &path,
+                            extreme,
+                            group,
+                            topic_id,
+                        },
                     );
                 }
             }
@@ -127,16 +174,26 @@ impl Run {
     }
 
     fn call(&mut self, address: SocketAddr, sample: &Sample<'_>) {
-        let is_too_long = matches!(sample.extreme, Extreme::Long(length) if length > STRING_BYTES_MAX);
+        let is_too_long =
+            matches!(sample.extreme, Extreme::Long(length) if length > STRING_BYTES_MAX);
         if is_too_long && !sample.is_flexible() {
             return;
         }
-        let what = format!("{} {} {:?}", sample.message.name, sample.path.join("."), sample.extreme);
+        let what = format!(
+            "{} {} {:?}",
+            sample.message.name,
+            sample.path.join("."),
+            sample.extreme
+        );
         let frame = sample.frame();
         let before = (processor_ms("klamm-worker"), processor_ms("klamm-"));
         let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
-        let answer = stream.write_all(&frame).and_then(|()| read_frame(&mut stream));
+        stream
+            .set_read_timeout(Some(Duration::from_secs(120)))
+            .unwrap();
+        let answer = stream
+            .write_all(&frame)
+            .and_then(|()| read_frame(&mut stream));
         let worker_ms = processor_ms("klamm-worker").saturating_sub(before.0);
         let all_ms = processor_ms("klamm-").saturating_sub(before.1);
         let fault = match answer {
@@ -146,7 +203,9 @@ impl Run {
                 "is answered with its string".to_owned()
             }
             _ if worker_ms > WORKER_MS_MAX => format!("holds the worker for {worker_ms} ms"),
-            _ if all_ms > self.elements as u64 * ELEMENT_US_MAX / 1000 => format!("takes {all_ms} ms"),
+            _ if all_ms > self.elements as u64 * ELEMENT_US_MAX / 1000 => {
+                format!("takes {all_ms} ms")
+            }
             _ => return,
         };
         self.faults.push(format!("{what} {fault}"));
@@ -160,29 +219,57 @@ fn processor_ms(prefix: &str) -> u64 {
         let stat = std::fs::read_to_string(thread.join("stat")).ok()?;
         let (name, rest) = stat.split_once('(')?.1.rsplit_once(')')?;
         let user_and_system = rest.split_whitespace().skip(11).take(2);
-        name.starts_with(prefix)
-            .then(|| user_and_system.map(|ticks| ticks.parse::<u64>().unwrap()).sum::<u64>())
+        name.starts_with(prefix).then(|| {
+            user_and_system
+                .map(|ticks| ticks.parse::<u64>().unwrap())
+                .sum::<u64>()
+        })
     };
     let threads = std::fs::read_dir("/proc/self/task").unwrap();
-    threads.filter_map(|thread| of_thread(thread.ok()?.path())).sum::<u64>() * TICK_MS
+    threads
+        .filter_map(|thread| of_thread(thread.ok()?.path()))
+        .sum::<u64>()
+        * TICK_MS
 }
 
 fn peak_resident_bytes() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() * 1024
+    let line = status
+        .lines()
+        .find(|line| line.starts_with("VmHWM:"))
+        .unwrap();
+    line.split_whitespace()
+        .nth(1)
+        .unwrap()
+        .parse::<usize>()
+        .unwrap()
+        * 1024
 }
 
 #[test]
 fn a_string_that_kafka_would_not_read_closes_the_connection() {
     let running = Running::start(&[]);
     let requests = extremes::requests();
-    let message = requests.iter().find(|message| message.name == "ConsumerGroupHeartbeatRequest").unwrap();
+    let message = requests
+        .iter()
+        .find(|message| message.name == "ConsumerGroupHeartbeatRequest")
+        .unwrap();
     let is_answered = |length| {
         let (path, extreme) = (&["RackId".to_owned()], Extreme::Long(length));
-        let frame = Sample { message, version: 1, path, extreme, group: "g", topic_id: Uuid::ZERO }.frame();
+        let frame = Sample {
+            message,
+            version: 1,
+            path,
+            extreme,
+            group: "g",
+            topic_id: Uuid::ZERO,
+        }
+        .frame();
         let mut stream = running.connect();
-        stream.write_all(&frame).and_then(|()| read_frame(&mut stream)).is_ok()
+        stream
+            .write_all(&frame)
+            .and_then(|()| read_frame(&mut stream))
+            .is_ok()
     };
     assert!(is_answered(STRING_BYTES_MAX));
     assert!(!is_answered(STRING_BYTES_MAX + 1));
@@ -193,12 +280,20 @@ fn records_that_inflate_to_much_are_checked_off_the_worker_and_appended_once() {
     let running = Running::start_alone(&[]);
     let mut batch = BatchBuilder::new(0).codec(Codec::new(Compression::Zstd));
     let value = vec![0; 1 << 20];
-    (0..200).for_each(|_| batch.append(&NewRecord { value: Some(&value), ..NewRecord::default() }));
+    (0..200).for_each(|_| {
+        batch.append(&NewRecord {
+            value: Some(&value),
+            ..NewRecord::default()
+        })
+    });
     let batch = batch.build();
     let mut client = running.client();
     let mut offsets = (0..).step_by(200);
     while processor_ms("klamm-heavy") < 200 {
-        assert_eq!(client.produce("t", &batch), (ErrorCode::NONE, offsets.next().unwrap()));
+        assert_eq!(
+            client.produce("t", &batch),
+            (ErrorCode::NONE, offsets.next().unwrap())
+        );
         assert!(processor_ms("klamm-worker") < WORKER_MS_MAX);
     }
     running.serves_others();

@@ -14,7 +14,9 @@ use klamm_log::disk::RealDisk;
 use klamm_net::TcpNetwork;
 use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use klamm_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use klamm_protocol::messages::produce_request::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
 use klamm_protocol::messages::{CreateTopicsResponse, FetchResponse, ProduceResponse};
 use klamm_protocol::{
     Decode, Encode, ErrorCode, IntoStatic, Reader, Records, Request, Writer, frame, header,
@@ -29,8 +31,12 @@ static MEMORY: RwLock<()> = RwLock::new(());
 
 /// What a broker holds of [`MEMORY`] while it runs.
 enum Beside {
-    Others { _guard: RwLockReadGuard<'static, ()> },
-    Nobody { _guard: RwLockWriteGuard<'static, ()> },
+    Others {
+        _guard: RwLockReadGuard<'static, ()>,
+    },
+    Nobody {
+        _guard: RwLockWriteGuard<'static, ()>,
+    },
 }
 
 /// A broker in a folder of its own, stopped when dropped.
@@ -65,7 +71,14 @@ impl Running {
         let data = tempfile::tempdir().unwrap();
         let folder = folder.unwrap_or_else(|| data.path().to_owned());
         let (node, [address, controller_address]) = Node::start(&folder, settings);
-        let running = Self { node, address, controller_address, folder, _data: data, _beside: beside };
+        let running = Self {
+            node,
+            address,
+            controller_address,
+            folder,
+            _data: data,
+            _beside: beside,
+        };
         running.client().create_topic("t");
         running
     }
@@ -93,7 +106,9 @@ impl Running {
 
     /// A client of one of the listeners.
     pub(crate) fn client_of(&self, address: SocketAddr) -> Client {
-        Client { stream: connect(address) }
+        Client {
+            stream: connect(address),
+        }
     }
 
     /// A client that comes now can write, and reads what it wrote.
@@ -111,7 +126,9 @@ impl Running {
 
 fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    stream
+        .set_read_timeout(Some(Duration::from_secs(20)))
+        .unwrap();
     stream.set_nodelay(true).unwrap();
     stream
 }
@@ -127,8 +144,17 @@ impl Node {
     /// Returns the node, and the addresses of its broker and its controller.
     fn start(folder: &Path, settings: &[&str]) -> (Self, [SocketAddr; 2]) {
         let listeners = ["listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"];
-        let set = listeners.iter().chain(settings).map(|setting| (*setting).to_owned()).collect();
-        let options = Options { file: None, set, data: Some(folder.to_owned()), listen: None };
+        let set = listeners
+            .iter()
+            .chain(settings)
+            .map(|setting| (*setting).to_owned())
+            .collect();
+        let options = Options {
+            file: None,
+            set,
+            data: Some(folder.to_owned()),
+            listen: None,
+        };
         let loaded = load(&options).unwrap();
         let threads = Arc::new(WorkerThreads::start(1).unwrap());
         let environment = Environment {
@@ -144,14 +170,29 @@ impl Node {
         let starting = environment.clone();
         environment.spawn(Place::Control, move || async move {
             let server: Server = klamm_broker::start(loaded, starting).await.unwrap();
-            let address =
-                |wanted: &str| server.addresses().iter().find(|(name, _)| name == wanted).unwrap().1;
-            report.send(["PLAINTEXT", "CONTROLLER"].map(address)).unwrap();
+            let address = |wanted: &str| {
+                server
+                    .addresses()
+                    .iter()
+                    .find(|(name, _)| name == wanted)
+                    .unwrap()
+                    .1
+            };
+            report
+                .send(["PLAINTEXT", "CONTROLLER"].map(address))
+                .unwrap();
             let _ = stopping.await;
             server.stop().await.unwrap();
             let _ = end.send(());
         });
-        (Self { threads, stop: Some(stop), stopped }, started.recv().unwrap())
+        (
+            Self {
+                threads,
+                stop: Some(stop),
+                stopped,
+            },
+            started.recv().unwrap(),
+        )
     }
 }
 
@@ -174,7 +215,11 @@ impl Client {
         read_frame(&mut self.stream).unwrap()
     }
 
-    pub(crate) fn ask<R: Request + Encode>(&mut self, request: &R, version: i16) -> R::Response<'static> {
+    pub(crate) fn ask<R: Request + Encode>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> R::Response<'static> {
         decode::<R, R::Response<'_>>(&self.call(request, version), version).into_static()
     }
 
@@ -185,7 +230,11 @@ impl Client {
             replication_factor: 1,
             ..CreatableTopic::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: 10_000,
+            ..Default::default()
+        };
         let response = self.call(&request, CREATE_TOPICS_VERSION);
         let response: CreateTopicsResponse<'_> =
             decode::<CreateTopicsRequest<'_>, _>(&response, CREATE_TOPICS_VERSION);
@@ -196,7 +245,8 @@ impl Client {
     pub(crate) fn produce(&mut self, topic: &str, batch: &[u8]) -> (ErrorCode, i64) {
         let request = produce_request(topic, batch);
         let response = self.call(&request, PRODUCE_VERSION);
-        let response: ProduceResponse<'_> = decode::<ProduceRequest<'_>, _>(&response, PRODUCE_VERSION);
+        let response: ProduceResponse<'_> =
+            decode::<ProduceRequest<'_>, _>(&response, PRODUCE_VERSION);
         let partition = &response.responses[0].partition_responses[0];
         (partition.error_code, partition.base_offset)
     }
@@ -206,22 +256,44 @@ impl Client {
         let response = self.call(&fetch_request(topic, offset), FETCH_VERSION);
         let response: FetchResponse<'_> = decode::<FetchRequest<'_>, _>(&response, FETCH_VERSION);
         let partition = &response.responses[0].partitions[0];
-        let records = partition.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+        let records = partition
+            .records
+            .as_ref()
+            .and_then(|records| records.as_bytes())
+            .unwrap_or_default();
         (partition.error_code, records.to_owned())
     }
 }
 
 fn produce_request<'a>(topic: &'a str, batch: &'a [u8]) -> ProduceRequest<'a> {
-    let partition = PartitionProduceData { index: 0, records: Some(Records::Bytes(batch.into())) };
-    let topic =
-        TopicProduceData { name: topic.into(), partition_data: vec![partition], ..Default::default() };
-    ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
+    let partition = PartitionProduceData {
+        index: 0,
+        records: Some(Records::Bytes(batch.into())),
+    };
+    let topic = TopicProduceData {
+        name: topic.into(),
+        partition_data: vec![partition],
+        ..Default::default()
+    };
+    ProduceRequest {
+        acks: -1,
+        timeout_ms: 10_000,
+        topic_data: vec![topic],
+        ..Default::default()
+    }
 }
 
 fn fetch_request(topic: &str, offset: i64) -> FetchRequest<'_> {
-    let partition =
-        FetchPartition { fetch_offset: offset, partition_max_bytes: 1 << 20, ..FetchPartition::default() };
-    let topic = FetchTopic { topic: topic.into(), partitions: vec![partition], ..FetchTopic::default() };
+    let partition = FetchPartition {
+        fetch_offset: offset,
+        partition_max_bytes: 1 << 20,
+        ..FetchPartition::default()
+    };
+    let topic = FetchTopic {
+        topic: topic.into(),
+        partitions: vec![partition],
+        ..FetchTopic::default()
+    };
     FetchRequest {
         max_wait_ms: 0,
         min_bytes: 0,
@@ -234,13 +306,23 @@ fn fetch_request(topic: &str, offset: i64) -> FetchRequest<'_> {
 /// The frame of a fetch, with its size.
 pub(crate) fn fetch_frame(topic: &str, offset: i64) -> Vec<u8> {
     let mut writer = Writer::new();
-    frame::encode_request(&mut writer, &fetch_request(topic, offset), FETCH_VERSION, 5, None).unwrap();
+    frame::encode_request(
+        &mut writer,
+        &fetch_request(topic, offset),
+        FETCH_VERSION,
+        5,
+        None,
+    )
+    .unwrap();
     writer.into_bytes()
 }
 
 fn decode<'a, R: Request, T: Decode<'a>>(response: &'a [u8], version: i16) -> T {
     let mut reader = Reader::new(response);
-    assert_eq!(header::decode_response(&mut reader, R::KEY, version).unwrap(), 5);
+    assert_eq!(
+        header::decode_response(&mut reader, R::KEY, version).unwrap(),
+        5
+    );
     T::decode(&mut reader, version).unwrap()
 }
 
@@ -268,28 +350,41 @@ pub(crate) enum Reaction {
 /// Sends the bytes and nothing more.
 pub(crate) fn reaction(stream: &mut TcpStream, bytes: &[u8]) -> Reaction {
     // The broker may have closed it already.
-    let sent = stream.write_all(bytes).and_then(|()| stream.shutdown(std::net::Shutdown::Write));
+    let sent = stream
+        .write_all(bytes)
+        .and_then(|()| stream.shutdown(std::net::Shutdown::Write));
     match sent.and_then(|()| read_frame(stream)) {
         Ok(_) => Reaction::Answered,
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => panic!("neither answered nor closed"),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            panic!("neither answered nor closed")
+        }
         Err(_) => Reaction::Closed,
     }
 }
 
 fn golden(path: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/golden").join(path);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../protocol/golden")
+        .join(path);
     std::fs::read_to_string(path).unwrap()
 }
 
 fn bytes_of(hex: &str) -> Vec<u8> {
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+    (0..hex.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
+        .collect()
 }
 
 /// Requests of real clients, by file name and version.
 pub(crate) fn golden_request(file: &str, version: i16) -> Vec<u8> {
     let text = golden(&format!("rpc/{file}.txt"));
     let prefix = format!("version {version} request ");
-    bytes_of(text.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap())
+    bytes_of(
+        text.lines()
+            .find_map(|line| line.strip_prefix(&prefix))
+            .unwrap(),
+    )
 }
 
 /// Real batches of every codec, as a producer without idempotence sends them again and again.
@@ -318,12 +413,22 @@ pub(crate) fn seal(batch: &mut [u8]) {
 
 fn crc32c(bytes: &[u8]) -> u32 {
     let step = |crc: u32, _| (crc >> 1) ^ (0x82f6_3b78 & 0_u32.wrapping_sub(crc & 1));
-    !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), step))
+    !bytes
+        .iter()
+        .fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), step))
 }
 
 /// The memory of this process, in which the broker runs: only of use while it runs alone.
 pub(crate) fn resident_bytes() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() * 1024
+    let line = status
+        .lines()
+        .find(|line| line.starts_with("VmRSS:"))
+        .unwrap();
+    line.split_whitespace()
+        .nth(1)
+        .unwrap()
+        .parse::<usize>()
+        .unwrap()
+        * 1024
 }

@@ -12,8 +12,14 @@ use crate::running::{
 
 /// Writes the same again and again until the other side takes no more, or `bytes_max`; how many bytes it
 /// took.
-fn write_until_stuck(stream: &mut TcpStream, bytes: &[u8], bytes_max: usize) -> Result<usize, ErrorKind> {
-    stream.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
+fn write_until_stuck(
+    stream: &mut TcpStream,
+    bytes: &[u8],
+    bytes_max: usize,
+) -> Result<usize, ErrorKind> {
+    stream
+        .set_write_timeout(Some(Duration::from_millis(200)))
+        .unwrap();
     let mut written = 0;
     while written < bytes_max {
         match stream.write(&bytes[written % bytes.len()..]) {
@@ -32,7 +38,11 @@ fn a_peer_that_never_reads_is_held_back_and_costs_little() {
     // The system's own buffers grow to megabytes, which an unoptimised broker takes seconds to fill with answers.
     let running = Running::start_alone(&["socket.send.buffer.bytes=102400"]);
     let mut client = running.client();
-    let large = golden_batches().into_iter().find(|(name, _)| name == "codec-none").unwrap().1;
+    let large = golden_batches()
+        .into_iter()
+        .find(|(name, _)| name == "codec-none")
+        .unwrap()
+        .1;
     for _ in 0..200 {
         assert_eq!(client.produce("t", &large).0, ErrorCode::NONE);
     }
@@ -61,7 +71,8 @@ fn a_frame_that_is_announced_and_never_sent_costs_little() {
     let before = resident_bytes();
     let mut peers: Vec<_> = (0..300).map(|_| running.connect()).collect();
     for peer in &mut peers {
-        peer.write_all(&[&(100_i32 << 20).to_be_bytes()[..], &[0; 10]].concat()).unwrap();
+        peer.write_all(&[&(100_i32 << 20).to_be_bytes()[..], &[0; 10]].concat())
+            .unwrap();
     }
     running.serves_others();
     let grown = resident_bytes().saturating_sub(before);
@@ -89,7 +100,11 @@ fn a_connection_without_progress_ends() {
         silent.write_all(begun).unwrap();
         let began = Instant::now();
         assert_eq!(silent.read(&mut [0]).unwrap(), 0);
-        assert!(began.elapsed() >= Duration::from_millis(200), "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() >= Duration::from_millis(200),
+            "{:?}",
+            began.elapsed()
+        );
     }
     // One that does not read what it asked for makes no progress either.
     let mut deaf = running.connect();
@@ -108,7 +123,9 @@ fn thousands_of_connections_are_cheap() {
     let mut peers = Vec::new();
     for _ in 0..3000 {
         // As many as this process may open.
-        let Ok(mut peer) = TcpStream::connect(running.address) else { break };
+        let Ok(mut peer) = TcpStream::connect(running.address) else {
+            break;
+        };
         peer.write_all(&request).unwrap();
         peers.push(peer);
     }
@@ -119,7 +136,11 @@ fn thousands_of_connections_are_cheap() {
     }
     running.serves_others();
     let grown = resident_bytes().saturating_sub(before);
-    assert!(grown < peers.len() * 32 * 1024, "{grown} bytes for {} connections", peers.len());
+    assert!(
+        grown < peers.len() * 32 * 1024,
+        "{grown} bytes for {} connections",
+        peers.len()
+    );
 }
 
 /// Whether a new connection is served.

@@ -16,11 +16,13 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use klamm_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use klamm_protocol::messages::produce_request::{
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
 use klamm_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, GetTelemetrySubscriptionsRequest,
-    GetTelemetrySubscriptionsResponse, ListOffsetsRequest, ListOffsetsResponse, PushTelemetryRequest,
-    PushTelemetryResponse,
+    GetTelemetrySubscriptionsResponse, ListOffsetsRequest, ListOffsetsResponse,
+    PushTelemetryRequest, PushTelemetryResponse,
 };
 use klamm_protocol::{Decode, ErrorCode, Reader, Records, Request, Writer, frame};
 use klamm_records::{BatchBuilder, NewRecord};
@@ -55,24 +57,43 @@ impl Node {
             data: Some(PathBuf::from("/data")),
             listen: Some(format!("127.0.0.1:{KAFKA_PORT}")),
         };
-        let server = klamm_broker::start(load(&options).unwrap(), environment).await.unwrap();
-        Self { network, disk, threads, server }
+        let server = klamm_broker::start(load(&options).unwrap(), environment)
+            .await
+            .unwrap();
+        Self {
+            network,
+            disk,
+            threads,
+            server,
+        }
     }
 
     async fn get(&self, path: &str) -> Answer {
         let mut stream = self.network.dial("localhost", HTTP_PORT).await.unwrap();
-        write(&mut stream, format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await;
+        write(
+            &mut stream,
+            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(),
+        )
+        .await;
         let text = String::from_utf8(read(&mut stream, usize::MAX).await).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         let status = head.lines().next().unwrap().to_owned();
-        assert!(head.contains(&format!("\r\nContent-Length: {}\r\n", body.len())), "{head}");
-        Answer { status, body: body.to_owned() }
+        assert!(
+            head.contains(&format!("\r\nContent-Length: {}\r\n", body.len())),
+            "{head}"
+        );
+        Answer {
+            status,
+            body: body.to_owned(),
+        }
     }
 
     async fn stop(self) {
         self.server.stop().await.unwrap();
         // Waiting for threads must not hold up the test's own.
-        tokio::task::spawn_blocking(move || self.threads.stop()).await.unwrap();
+        tokio::task::spawn_blocking(move || self.threads.stop())
+            .await
+            .unwrap();
     }
 }
 
@@ -119,21 +140,46 @@ fn batch() -> Vec<u8> {
     let mut builder = BatchBuilder::new(0);
     for value in [b"one", b"two", b"six"] {
         let timestamp = 1_700_000_000_000;
-        builder.append(&NewRecord { timestamp, key: None, value: Some(value), headers: &[] });
+        builder.append(&NewRecord {
+            timestamp,
+            key: None,
+            value: Some(value),
+            headers: &[],
+        });
     }
     builder.finish().into_bytes()
 }
 
 fn produce(topic: &'static str, records: &[u8]) -> ProduceRequest<'static> {
-    let data = PartitionProduceData { index: 0, records: Some(Records::Bytes(records.to_vec().into())) };
-    let topic = TopicProduceData { name: topic.into(), partition_data: vec![data], ..Default::default() };
-    ProduceRequest { acks: -1, timeout_ms: 5000, topic_data: vec![topic], ..ProduceRequest::default() }
+    let data = PartitionProduceData {
+        index: 0,
+        records: Some(Records::Bytes(records.to_vec().into())),
+    };
+    let topic = TopicProduceData {
+        name: topic.into(),
+        partition_data: vec![data],
+        ..Default::default()
+    };
+    ProduceRequest {
+        acks: -1,
+        timeout_ms: 5000,
+        topic_data: vec![topic],
+        ..ProduceRequest::default()
+    }
 }
 
 fn fetch(topic: &'static str) -> FetchRequest<'static> {
-    let partition =
-        FetchPartition { partition: 0, fetch_offset: 0, partition_max_bytes: 1 << 20, ..Default::default() };
-    let topic = FetchTopic { topic: topic.into(), partitions: vec![partition], ..FetchTopic::default() };
+    let partition = FetchPartition {
+        partition: 0,
+        fetch_offset: 0,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    let topic = FetchTopic {
+        topic: topic.into(),
+        partitions: vec![partition],
+        ..FetchTopic::default()
+    };
     FetchRequest {
         max_wait_ms: 0,
         min_bytes: 0,
@@ -144,7 +190,10 @@ fn fetch(topic: &'static str) -> FetchRequest<'static> {
 }
 
 async fn make_topic(stream: &mut Stream, name: &'static str) {
-    let topic = MetadataRequestTopic { name: Some(name.into()), ..MetadataRequestTopic::default() };
+    let topic = MetadataRequestTopic {
+        name: Some(name.into()),
+        ..MetadataRequestTopic::default()
+    };
     let request = MetadataRequest {
         topics: Some(vec![topic]),
         allow_auto_topic_creation: true,
@@ -185,7 +234,11 @@ async fn what_clients_do_is_counted() {
         "kafka_server_socket_server_metrics_connection_creation_total 1",
         "klamm_metrics_omitted{of=\"partitions\"} 0",
     ] {
-        assert!(page.body.lines().any(|shown| shown == line), "no {line} in\n{}", page.body);
+        assert!(
+            page.body.lines().any(|shown| shown == line),
+            "no {line} in\n{}",
+            page.body
+        );
     }
     drop(stream);
     node.stop().await;
@@ -196,24 +249,49 @@ async fn wrong_pushes_of_client_metrics_get_kafkas_errors() {
     let node = Node::start().await;
     let mut stream = node.network.dial("localhost", KAFKA_PORT).await.unwrap();
     let answer = call(&mut stream, &GetTelemetrySubscriptionsRequest::default(), 0).await;
-    let given = GetTelemetrySubscriptionsResponse::decode(&mut Reader::new(&answer[5..]), 0).unwrap();
-    assert_eq!((given.requested_metrics.len(), given.push_interval_ms), (0, 300_000));
+    let given =
+        GetTelemetrySubscriptionsResponse::decode(&mut Reader::new(&answer[5..]), 0).unwrap();
+    assert_eq!(
+        (given.requested_metrics.len(), given.push_interval_ms),
+        (0, 300_000)
+    );
     let (client_instance_id, subscription_id) = (given.client_instance_id, given.subscription_id);
-    let right = || PushTelemetryRequest { client_instance_id, subscription_id, ..Default::default() };
+    let right = || PushTelemetryRequest {
+        client_instance_id,
+        subscription_id,
+        ..Default::default()
+    };
     let too_large = vec![0; given.telemetry_max_bytes as usize + 1];
     for (request, expected) in [
         (right(), ErrorCode::NONE),
         (PushTelemetryRequest::default(), ErrorCode::INVALID_REQUEST),
         (
-            PushTelemetryRequest { subscription_id: !subscription_id, ..right() },
+            PushTelemetryRequest {
+                subscription_id: !subscription_id,
+                ..right()
+            },
             ErrorCode::UNKNOWN_SUBSCRIPTION_ID,
         ),
-        (PushTelemetryRequest { compression_type: -1, ..right() }, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE),
-        (PushTelemetryRequest { metrics: too_large.into(), ..right() }, ErrorCode::TELEMETRY_TOO_LARGE),
+        (
+            PushTelemetryRequest {
+                compression_type: -1,
+                ..right()
+            },
+            ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
+        ),
+        (
+            PushTelemetryRequest {
+                metrics: too_large.into(),
+                ..right()
+            },
+            ErrorCode::TELEMETRY_TOO_LARGE,
+        ),
     ] {
         let answer = call(&mut stream, &request, 0).await;
         assert_eq!(
-            PushTelemetryResponse::decode(&mut Reader::new(&answer[5..]), 0).unwrap().error_code,
+            PushTelemetryResponse::decode(&mut Reader::new(&answer[5..]), 0)
+                .unwrap()
+                .error_code,
             expected
         );
     }
@@ -227,16 +305,30 @@ async fn all_families_are_documented() {
     let documentation = include_str!("../../../../docs/metrics.md");
     let node = Node::start().await;
     let page = node.get("/metrics").await.body;
-    let names: Vec<&str> =
-        page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
+    let names: Vec<&str> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
+        .collect();
     assert!(names.len() > 30, "{names:?}");
     for name in &names {
-        assert!(documentation.contains(&format!("`{name}`")), "{name} is not in docs/metrics.md");
-        assert_eq!(names.iter().filter(|other| *other == name).count(), 1, "{name} begins twice");
+        assert!(
+            documentation.contains(&format!("`{name}`")),
+            "{name} is not in docs/metrics.md"
+        );
+        assert_eq!(
+            names.iter().filter(|other| *other == name).count(),
+            1,
+            "{name} begins twice"
+        );
     }
-    let documented = documentation.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    let documented = documentation
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     for name in documented.filter(|name| !name.starts_with('/')) {
-        assert!(names.contains(&name) || cfg!(not(target_os = "linux")), "{name} is not on the page");
+        assert!(
+            names.contains(&name) || cfg!(not(target_os = "linux")),
+            "{name} is not on the page"
+        );
     }
     node.stop().await;
 }
@@ -246,19 +338,37 @@ async fn a_broken_disk_is_no_health() {
     let node = Node::start().await;
     for path in ["/health", "/ready", "/in-sync"] {
         let answer = node.get(path).await;
-        assert_eq!((answer.status.as_str(), answer.body.as_str()), ("HTTP/1.1 200 OK", "ok\n"), "{path}");
+        assert_eq!(
+            (answer.status.as_str(), answer.body.as_str()),
+            ("HTTP/1.1 200 OK", "ok\n"),
+            "{path}"
+        );
     }
-    assert_eq!(node.get("/elsewhere").await.status, "HTTP/1.1 404 Not Found");
+    assert_eq!(
+        node.get("/elsewhere").await.status,
+        "HTTP/1.1 404 Not Found"
+    );
 
     let mut stream = node.network.dial("localhost", KAFKA_PORT).await.unwrap();
     make_topic(&mut stream, "words").await;
-    node.disk.inject(Fault::always(Operation::Write, "words-0", io::ErrorKind::Other));
+    node.disk.inject(Fault::always(
+        Operation::Write,
+        "words-0",
+        io::ErrorKind::Other,
+    ));
     call(&mut stream, &produce("words", &batch()), 9).await;
     let answer = node.get("/health").await;
     assert_eq!(answer.status, "HTTP/1.1 503 Service Unavailable");
-    assert!(answer.body.starts_with("log directory /data is offline: "), "{}", answer.body);
+    assert!(
+        answer.body.starts_with("log directory /data is offline: "),
+        "{}",
+        answer.body
+    );
     let page = node.get("/metrics").await.body;
-    assert!(page.contains("\nkafka_log_logmanager_offlinelogdirectorycount 1\n"), "{page}");
+    assert!(
+        page.contains("\nkafka_log_logmanager_offlinelogdirectorycount 1\n"),
+        "{page}"
+    );
     node.disk.heal();
     drop(stream);
     node.stop().await;
@@ -276,7 +386,11 @@ async fn silent_connections_make_way_for_a_probe() {
     // The youngest is still served, so the probe did not merely wait for the time limit.
     let youngest = silent.last_mut().unwrap();
     write(youngest, b"GET /health HTTP/1.1\r\n\r\n").await;
-    assert!(read(youngest, usize::MAX).await.starts_with(b"HTTP/1.1 200 OK"));
+    assert!(
+        read(youngest, usize::MAX)
+            .await
+            .starts_with(b"HTTP/1.1 200 OK")
+    );
     node.stop().await;
 }
 
@@ -288,12 +402,21 @@ async fn facts_are_shown_only_by_name_and_lag_has_its_time() {
     call(&mut stream, &produce("words", &batch()), 9).await;
     let mut facts = async |name: Option<&'static str>| {
         let configuration_keys = name.map(|name| vec![name.into()]);
-        let resource =
-            DescribeConfigsResource { resource_type: 4, resource_name: "1".into(), configuration_keys };
-        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let resource = DescribeConfigsResource {
+            resource_type: 4,
+            resource_name: "1".into(),
+            configuration_keys,
+        };
+        let request = DescribeConfigsRequest {
+            resources: vec![resource],
+            ..Default::default()
+        };
         let answer = call(&mut stream, &request, 1).await;
         let response = DescribeConfigsResponse::decode(&mut Reader::new(&answer[4..]), 1).unwrap();
-        let facts = response.results[0].configs.iter().filter(|it| it.name.starts_with("klamm.node."));
+        let facts = response.results[0]
+            .configs
+            .iter()
+            .filter(|it| it.name.starts_with("klamm.node."));
         serde_json::from_str::<serde_json::Value>(&String::from_iter(
             facts.filter_map(|it| it.value.as_deref()),
         ))
@@ -305,20 +428,44 @@ async fn facts_are_shown_only_by_name_and_lag_has_its_time() {
         Some(serde_json::json!([])),
         "a lone start is no event"
     );
-    assert_eq!(facts(Some("klamm.node.topics")).await.unwrap()["rows"][0]["records_in"], 3);
+    assert_eq!(
+        facts(Some("klamm.node.topics")).await.unwrap()["rows"][0]["records_in"],
+        3
+    );
     let client = facts(Some("klamm.node.clients")).await.unwrap()["rows"][0].take();
     assert_eq!(
-        [&client["user"], &client["client_id"], &client["topics_written"][0]],
+        [
+            &client["user"],
+            &client["client_id"],
+            &client["topics_written"][0]
+        ],
         ["ANONYMOUS", "test", "words"]
     );
     for (offset, expected) in [(1, (0, 1_700_000_000_000)), (3, (-1, -1))] {
-        let asked = ListOffsetsPartition { timestamp: i64::MIN + offset, ..Default::default() };
-        let topics = vec![ListOffsetsTopic { name: "words".into(), partitions: vec![asked] }];
-        let answer =
-            call(&mut stream, &ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 2).await;
+        let asked = ListOffsetsPartition {
+            timestamp: i64::MIN + offset,
+            ..Default::default()
+        };
+        let topics = vec![ListOffsetsTopic {
+            name: "words".into(),
+            partitions: vec![asked],
+        }];
+        let answer = call(
+            &mut stream,
+            &ListOffsetsRequest {
+                replica_id: -1,
+                topics,
+                ..Default::default()
+            },
+            2,
+        )
+        .await;
         let response = ListOffsetsResponse::decode(&mut Reader::new(&answer[4..]), 2).unwrap();
         let found = &response.topics[0].partitions[0];
-        assert_eq!((found.error_code, (found.offset, found.timestamp)), (ErrorCode::NONE, expected));
+        assert_eq!(
+            (found.error_code, (found.offset, found.timestamp)),
+            (ErrorCode::NONE, expected)
+        );
     }
     drop(stream);
     node.stop().await;

@@ -25,7 +25,10 @@ struct MemoryListener {
 impl Network for MemoryNetwork {
     fn listen(&self, address: SocketAddr, _: u32) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         let (sender, accepted) = unbounded_channel();
-        self.listeners.lock().unwrap().insert(address.port(), sender);
+        self.listeners
+            .lock()
+            .unwrap()
+            .insert(address.port(), sender);
         let listener: Box<dyn Listener> = Box::new(MemoryListener { address, accepted });
         Box::pin(async { Ok(listener) })
     }
@@ -41,7 +44,9 @@ impl Network for MemoryNetwork {
             let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
             let listeners = self.listeners.lock().unwrap();
             let listener = listeners.get(&port).ok_or_else(refused)?;
-            listener.send(Accepted::new(peer, Stream::Other(Box::new(far)))).map_err(|_| refused())?;
+            listener
+                .send(Accepted::new(peer, Stream::Other(Box::new(far))))
+                .map_err(|_| refused())?;
             Ok(Stream::Other(Box::new(near)))
         })
     }

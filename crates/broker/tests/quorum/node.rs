@@ -78,7 +78,14 @@ impl Node {
             others.to_owned(),
         ];
         let disk = SimulatedDisk::seeded(id as u64);
-        Self { id, port, disk, clock: SetClock::default(), settings: settings.to_vec(), running: None }
+        Self {
+            id,
+            port,
+            disk,
+            clock: SetClock::default(),
+            settings: settings.to_vec(),
+            running: None,
+        }
     }
 
     /// Adds a setting.
@@ -88,7 +95,11 @@ impl Node {
     }
 
     fn loaded(&self) -> Loaded {
-        load(&Options { set: self.settings.clone(), ..Options::default() }).unwrap()
+        load(&Options {
+            set: self.settings.clone(),
+            ..Options::default()
+        })
+        .unwrap()
     }
 
     fn environment(&self, threads: &Arc<WorkerThreads>) -> Environment {
@@ -140,7 +151,11 @@ impl Node {
             };
             let _ = end.send(result);
         });
-        self.running = Some(Running { threads, stop: Some(stop), ended });
+        self.running = Some(Running {
+            threads,
+            stop: Some(stop),
+            ended,
+        });
     }
 
     /// Stops it in order.
@@ -153,8 +168,14 @@ impl Node {
 
     /// From its next start on it listens elsewhere.
     pub(crate) fn move_to(&mut self, port: u16) {
-        let (old, new) = (format!("127.0.0.1:{}", self.port), format!("127.0.0.1:{port}"));
-        let listeners = self.settings.iter_mut().find(|setting| setting.starts_with("listeners="));
+        let (old, new) = (
+            format!("127.0.0.1:{}", self.port),
+            format!("127.0.0.1:{port}"),
+        );
+        let listeners = self
+            .settings
+            .iter_mut()
+            .find(|setting| setting.starts_with("listeners="));
         let listeners = listeners.unwrap();
         *listeners = listeners.replace(&old, &new);
         self.port = port;
@@ -172,8 +193,14 @@ impl Node {
             ControlRecord::Voters(record) => Some(record),
             _ => None,
         });
-        let voters = newest.last().map(|record| record.voters).unwrap_or_default();
-        voters.iter().map(|voter| (voter.voter_id, voter.endpoints[0].port)).collect()
+        let voters = newest
+            .last()
+            .map(|record| record.voters)
+            .unwrap_or_default();
+        voters
+            .iter()
+            .map(|voter| (voter.voter_id, voter.endpoints[0].port))
+            .collect()
     }
 
     /// Ends it at once, as a kill does.
@@ -197,7 +224,11 @@ impl Node {
     }
 
     /// Sends a request and waits for the answer; none where nobody answers.
-    pub(crate) fn ask<R: Request>(&self, request: &R, version: i16) -> Option<R::Response<'static>> {
+    pub(crate) fn ask<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+    ) -> Option<R::Response<'static>> {
         let mut stream = TcpStream::connect(self.address()).ok()?;
         stream.set_read_timeout(Some(PATIENCE)).ok()?;
         let mut writer = Writer::new();
@@ -209,7 +240,11 @@ impl Node {
         stream.read_exact(&mut response).ok()?;
         let mut reader = Reader::new(&response);
         header::decode_response(&mut reader, R::KEY, version).unwrap();
-        Some(R::Response::decode(&mut reader, version).unwrap().into_static())
+        Some(
+            R::Response::decode(&mut reader, version)
+                .unwrap()
+                .into_static(),
+        )
     }
 
     /// The bytes of the first segment of its metadata log.
@@ -220,7 +255,10 @@ impl Node {
 
     /// The names of its metadata snapshots.
     pub(crate) fn snapshots(&self) -> Vec<String> {
-        let entries = self.disk.list(Path::new("/data/__cluster_metadata-0")).unwrap_or_default();
+        let entries = self
+            .disk
+            .list(Path::new("/data/__cluster_metadata-0"))
+            .unwrap_or_default();
         let names = entries.into_iter().map(|entry| entry.name);
         names.filter(|name| name.ends_with(".checkpoint")).collect()
     }
@@ -229,7 +267,10 @@ impl Node {
     pub(crate) fn directory_id(&self) -> klamm_protocol::Uuid {
         let meta = disk::read_file(&self.disk, Path::new("/data/meta.properties"), 10_000).unwrap();
         let meta = String::from_utf8(meta).unwrap();
-        let id = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
+        let id = meta
+            .lines()
+            .find_map(|line| line.strip_prefix("directory.id="))
+            .unwrap();
         id.replace('\\', "").parse().unwrap()
     }
 }

@@ -5,7 +5,9 @@ use klamm_broker::environment::Clock;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::add_raft_voter_request::Listener;
 use klamm_protocol::messages::update_features_request::FeatureUpdateKey;
-use klamm_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest};
+use klamm_protocol::messages::{
+    AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest,
+};
 
 use crate::quorum::cluster::Cluster;
 use crate::quorum::node::{CLUSTER_ID, Node, free_port};
@@ -16,11 +18,18 @@ const PATIENT: &str = "controller.quorum.fetch.timeout.ms=60000";
 
 /// The nodes' metadata logs are the same bytes.
 fn assert_same_logs(cluster: &Cluster) {
-    let logs: Vec<_> = cluster.nodes.iter().map(|node| (node.id, node.log_bytes())).collect();
+    let logs: Vec<_> = cluster
+        .nodes
+        .iter()
+        .map(|node| (node.id, node.log_bytes()))
+        .collect();
     let shortest = logs.iter().map(|(_, log)| log.len()).min().unwrap();
     assert!(shortest > 0);
     for (id, log) in &logs {
-        assert!(log[..shortest] == logs[0].1[..shortest], "the log of node {id} is another");
+        assert!(
+            log[..shortest] == logs[0].1[..shortest],
+            "the log of node {id} is another"
+        );
     }
 }
 
@@ -55,11 +64,18 @@ fn a_wall_clock_that_is_set_moves_nothing_but_timestamps() {
         cluster.decide(2);
         cluster.decide(3);
         let after = cluster.in_step();
-        assert_eq!((after.leader_id, after.leader_epoch), (before.leader_id, before.leader_epoch));
+        assert_eq!(
+            (after.leader_id, after.leader_epoch),
+            (before.leader_id, before.leader_epoch)
+        );
         let now_ms = cluster.node(after.leader_id).clock.now_ms();
         for voter in after.current_voters {
             let age_ms = now_ms - voter.last_fetch_timestamp;
-            assert!((0..60_000).contains(&age_ms), "node {} fetched {age_ms} ms ago", voter.replica_id);
+            assert!(
+                (0..60_000).contains(&age_ms),
+                "node {} fetched {age_ms} ms ago",
+                voter.replica_id
+            );
         }
     }
 }
@@ -101,7 +117,9 @@ fn what_only_the_old_leader_had_is_cut_back() {
 fn standalone(settings: &[&str]) -> Cluster {
     let port = free_port();
     let first = member(1, port, port);
-    let mut first = settings.iter().fold(first, |node, setting| node.with(setting));
+    let mut first = settings
+        .iter()
+        .fold(first, |node, setting| node.with(setting));
     first.format(InitialControllers::Standalone);
     first.start();
     Cluster { nodes: vec![first] }
@@ -115,7 +133,9 @@ fn member(id: i32, port: u16, first_port: u16) -> Node {
 fn join(cluster: &mut Cluster, id: i32, settings: &[&str]) {
     let first_port = cluster.node(1).port;
     let node = member(id, free_port(), first_port);
-    let mut node = settings.iter().fold(node, |node, setting| node.with(setting));
+    let mut node = settings
+        .iter()
+        .fold(node, |node, setting| node.with(setting));
     node.format(InitialControllers::Nobody);
     node.start();
     cluster.nodes.push(node);
@@ -124,7 +144,11 @@ fn join(cluster: &mut Cluster, id: i32, settings: &[&str]) {
 
 fn add_voter(cluster: &mut Cluster, id: i32) -> ErrorCode {
     let (port, voter_directory_id) = (cluster.node(id).port, cluster.node(id).directory_id());
-    let listener = Listener { name: "CONTROLLER".into(), host: "127.0.0.1".into(), port };
+    let listener = Listener {
+        name: "CONTROLLER".into(),
+        host: "127.0.0.1".into(),
+        port,
+    };
     let request = AddRaftVoterRequest {
         cluster_id: Some(CLUSTER_ID.into()),
         timeout_ms: 10_000,
@@ -138,13 +162,21 @@ fn add_voter(cluster: &mut Cluster, id: i32) -> ErrorCode {
 
 fn remove_voter(cluster: &mut Cluster, id: i32) -> ErrorCode {
     let voter_directory_id = cluster.node(id).directory_id();
-    let request =
-        RemoveRaftVoterRequest { cluster_id: Some(CLUSTER_ID.into()), voter_id: id, voter_directory_id };
+    let request = RemoveRaftVoterRequest {
+        cluster_id: Some(CLUSTER_ID.into()),
+        voter_id: id,
+        voter_directory_id,
+    };
     cluster.ask(&request, 0).error_code
 }
 
 fn voters(cluster: &Cluster) -> Vec<i32> {
-    let mut ids: Vec<_> = cluster.in_step().current_voters.iter().map(|voter| voter.replica_id).collect();
+    let mut ids: Vec<_> = cluster
+        .in_step()
+        .current_voters
+        .iter()
+        .map(|voter| voter.replica_id)
+        .collect();
     ids.sort_unstable();
     ids
 }
@@ -153,10 +185,18 @@ fn voters(cluster: &Cluster) -> Vec<i32> {
 fn a_quorum_of_one_grows_to_three_and_shrinks() {
     let mut cluster = standalone(&[]);
     cluster.decide(1);
-    cluster.wait_for("a snapshot", |cluster| (cluster.nodes[0].snapshots().len() > 1).then_some(()));
+    cluster.wait_for("a snapshot", |cluster| {
+        (cluster.nodes[0].snapshots().len() > 1).then_some(())
+    });
     // An empty folder gets the snapshot first, and then the log.
     join(&mut cluster, 2, &[]);
-    assert!(cluster.node(2).snapshots().iter().all(|name| !name.starts_with("00000000000000000000-")));
+    assert!(
+        cluster
+            .node(2)
+            .snapshots()
+            .iter()
+            .all(|name| !name.starts_with("00000000000000000000-"))
+    );
     join(&mut cluster, 3, &[]);
     assert_eq!(voters(&cluster), [1]);
     assert_eq!(add_voter(&mut cluster, 2), ErrorCode::NONE);
@@ -185,8 +225,14 @@ fn a_quorum_of_one_grows_to_three_and_shrinks() {
 #[test]
 fn controllers_join_by_themselves_where_they_are_told_to() {
     let mut cluster = standalone(&[]);
-    join(&mut cluster, 2, &["controller.quorum.auto.join.enable=true"]);
-    cluster.wait_for("joining", |cluster| (cluster.describe()?.current_voters.len() == 2).then_some(()));
+    join(
+        &mut cluster,
+        2,
+        &["controller.quorum.auto.join.enable=true"],
+    );
+    cluster.wait_for("joining", |cluster| {
+        (cluster.describe()?.current_voters.len() == 2).then_some(())
+    });
     cluster.decide(1);
     cluster.in_step();
 }
@@ -198,10 +244,16 @@ fn raise_kraft_version(cluster: &Cluster) -> (ErrorCode, String) {
         upgrade_type: 1,
         ..FeatureUpdateKey::default()
     };
-    let request =
-        UpdateFeaturesRequest { timeout_ms: 10_000, feature_updates: vec![key], ..Default::default() };
+    let request = UpdateFeaturesRequest {
+        timeout_ms: 10_000,
+        feature_updates: vec![key],
+        ..Default::default()
+    };
     let response = cluster.ask(&request, 2);
-    (response.error_code, response.error_message.unwrap_or_default().into_owned())
+    (
+        response.error_code,
+        response.error_message.unwrap_or_default().into_owned(),
+    )
 }
 
 #[test]
@@ -210,16 +262,25 @@ fn voters_of_the_settings_move_to_the_log_and_may_change_from_then_on() {
     cluster.in_step();
     let leader = cluster.leader();
     let other = (1..=3).find(|id| *id != leader).unwrap();
-    assert_eq!(remove_voter(&mut cluster, other), ErrorCode::UNSUPPORTED_VERSION);
+    assert_eq!(
+        remove_voter(&mut cluster, other),
+        ErrorCode::UNSUPPORTED_VERSION
+    );
     // Each voter tells the leader what it is, in its time.
-    let raised = cluster.wait_for("the voters' descriptions", |cluster| match raise_kraft_version(cluster) {
-        (ErrorCode::INVALID_UPDATE_VERSION | ErrorCode::NOT_CONTROLLER, _) => None,
-        raised => Some(raised),
-    });
+    let raised = cluster.wait_for(
+        "the voters' descriptions",
+        |cluster| match raise_kraft_version(cluster) {
+            (ErrorCode::INVALID_UPDATE_VERSION | ErrorCode::NOT_CONTROLLER, _) => None,
+            raised => Some(raised),
+        },
+    );
     assert_eq!(raised, (ErrorCode::NONE, String::new()));
     let described = cluster.in_step();
     for voter in &described.current_voters {
-        assert_eq!(voter.replica_directory_id, cluster.node(voter.replica_id).directory_id());
+        assert_eq!(
+            voter.replica_directory_id,
+            cluster.node(voter.replica_id).directory_id()
+        );
     }
     assert_same_logs(&cluster);
     let leader = cluster.leader();
@@ -232,16 +293,24 @@ fn voters_of_the_settings_move_to_the_log_and_may_change_from_then_on() {
     cluster.nodes.iter_mut().for_each(Node::start);
     cluster.decide(1);
     assert_eq!(voters(&cluster), [1, 2, 3]);
-    assert_eq!(raise_kraft_version(&cluster).0, ErrorCode::NONE, "it is at that level");
+    assert_eq!(
+        raise_kraft_version(&cluster).0,
+        ErrorCode::NONE,
+        "it is at that level"
+    );
 }
 
 #[test]
 fn a_level_is_refused_while_voters_have_not_said_what_they_support() {
     // They tell it after as long as they wait for a leader.
     let cluster = Cluster::of_static_voters(3, &[PATIENT]);
-    let silent = cluster.wait_for("registration", |cluster| match raise_kraft_version(cluster) {
-        (ErrorCode::INVALID_UPDATE_VERSION, message) if message.contains("not registered") => None,
-        (error, message) => Some((error, message)),
+    let silent = cluster.wait_for("registration", |cluster| {
+        match raise_kraft_version(cluster) {
+            (ErrorCode::INVALID_UPDATE_VERSION, message) if message.contains("not registered") => {
+                None
+            }
+            (error, message) => Some((error, message)),
+        }
     });
     assert_eq!(silent.0, ErrorCode::INVALID_UPDATE_VERSION);
     assert!(silent.1.contains("has not yet reported"), "{}", silent.1);
@@ -279,7 +348,10 @@ fn a_voter_that_listens_elsewhere_has_its_description_replaced() {
     cluster.node(2).move_to(port);
     cluster.node(2).start();
     cluster.wait_for("the new description", |cluster| {
-        cluster.nodes[0].voter_ports().contains(&(2, port)).then_some(())
+        cluster.nodes[0]
+            .voter_ports()
+            .contains(&(2, port))
+            .then_some(())
     });
     cluster.decide(1);
     cluster.in_step();

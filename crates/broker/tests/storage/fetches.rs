@@ -26,8 +26,13 @@ struct Case {
 }
 
 fn cases() -> impl Strategy<Value = Case> {
-    (vec(vec(1..3000usize, 0..7), 1..7), 0..8000, 0..12_000)
-        .prop_map(|(values, partition_max_bytes, max_bytes)| Case { values, partition_max_bytes, max_bytes })
+    (vec(vec(1..3000usize, 0..7), 1..7), 0..8000, 0..12_000).prop_map(
+        |(values, partition_max_bytes, max_bytes)| Case {
+            values,
+            partition_max_bytes,
+            max_bytes,
+        },
+    )
 }
 
 /// A client with a fetch session.
@@ -47,7 +52,11 @@ struct Client<'a> {
 fn a_limit_cuts_between_batches_and_is_not_waited_at() {
     let disk = klamm_log::disk::simulated::SimulatedDisk::seeded(1);
     let node = Node::start(&disk, &["log.dirs=/a"]).unwrap();
-    let config = ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() };
+    let config = ProptestConfig {
+        cases: 40,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    };
     let number = Cell::new(0);
     proptest!(config, |(case in cases())| {
         number.set(number.get() + 1);
@@ -69,14 +78,29 @@ impl<'a> Client<'a> {
             replication_factor: 1,
             ..CreatableTopic::default()
         };
-        let request =
-            CreateTopicsRequest { topics: vec![new], timeout_ms: 10_000, ..CreateTopicsRequest::default() };
+        let request = CreateTopicsRequest {
+            topics: vec![new],
+            timeout_ms: 10_000,
+            ..CreateTopicsRequest::default()
+        };
         assert_eq!(node.ask(&request, 5).topics[0].error_code, ErrorCode::NONE);
         let mut left = vec![Vec::new(); count];
         for (index, values) in case.values.iter().enumerate() {
-            left[index].extend(values.iter().map(|value| write(node, &topic, index as i32, *value)));
+            left[index].extend(
+                values
+                    .iter()
+                    .map(|value| write(node, &topic, index as i32, *value)),
+            );
         }
-        Self { node, case, topic, session_id: 0, session_epoch: 0, left, passed_over: vec![0; count] }
+        Self {
+            node,
+            case,
+            topic,
+            session_id: 0,
+            session_epoch: 0,
+            left,
+            passed_over: vec![0; count],
+        }
     }
 
     /// Fetches once and checks what comes.
@@ -86,13 +110,27 @@ impl<'a> Client<'a> {
         (self.session_id, self.session_epoch) = (response.session_id, self.session_epoch + 1);
         let had: Vec<bool> = self.left.iter().map(|left| !left.is_empty()).collect();
         let mut yielded = vec![0; self.left.len()];
-        for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
+        for partition in response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+        {
             let index = partition.partition_index as usize;
-            yielded[index] = self.take(index, partition.records.as_ref().and_then(Records::as_bytes));
+            yielded[index] = self.take(
+                index,
+                partition.records.as_ref().and_then(Records::as_bytes),
+            );
         }
-        assert!(yielded.iter().any(|bytes| *bytes > 0), "the first partition with records yields a batch");
+        assert!(
+            yielded.iter().any(|bytes| *bytes > 0),
+            "the first partition with records yields a batch"
+        );
         for (index, passed_over) in self.passed_over.iter_mut().enumerate() {
-            *passed_over = if had[index] && yielded[index] == 0 { *passed_over + 1 } else { 0 };
+            *passed_over = if had[index] && yielded[index] == 0 {
+                *passed_over + 1
+            } else {
+                0
+            };
             assert!(*passed_over < had.len(), "partition {index} starves");
         }
     }
@@ -100,10 +138,18 @@ impl<'a> Client<'a> {
     /// The request; it asks for a wait of weeks where the limits let through less than there is. One batch
     /// passes whatever they are.
     fn request(&self) -> FetchRequest<'static> {
-        let Case { partition_max_bytes, max_bytes, .. } = *self.case;
-        let is_cut =
-            |sizes: &[usize], limit: i32| sizes.len() > 1 && sizes.iter().sum::<usize>() > limit as usize;
-        let is_cut = self.left.iter().any(|left| is_cut(left, partition_max_bytes))
+        let Case {
+            partition_max_bytes,
+            max_bytes,
+            ..
+        } = *self.case;
+        let is_cut = |sizes: &[usize], limit: i32| {
+            sizes.len() > 1 && sizes.iter().sum::<usize>() > limit as usize
+        };
+        let is_cut = self
+            .left
+            .iter()
+            .any(|left| is_cut(left, partition_max_bytes))
             || is_cut(&self.left.concat(), max_bytes);
         let partition = |(index, left): (usize, &Vec<usize>)| FetchPartition {
             partition: index as i32,
@@ -130,9 +176,14 @@ impl<'a> Client<'a> {
     /// Takes whole batches off what is left of a partition; their bytes.
     fn take(&mut self, index: usize, bytes: Option<&[u8]>) -> usize {
         let bytes = bytes.unwrap_or_default();
-        let sizes: Vec<usize> =
-            klamm_records::batches(bytes).map(|batch| batch.unwrap().header().size()).collect();
-        assert_eq!(sizes.iter().sum::<usize>(), bytes.len(), "a piece of a batch came");
+        let sizes: Vec<usize> = klamm_records::batches(bytes)
+            .map(|batch| batch.unwrap().header().size())
+            .collect();
+        assert_eq!(
+            sizes.iter().sum::<usize>(),
+            bytes.len(),
+            "a piece of a batch came"
+        );
         let taken: Vec<usize> = self.left[index].drain(..sizes.len()).collect();
         assert_eq!(sizes, taken);
         bytes.len()
@@ -143,17 +194,29 @@ impl<'a> Client<'a> {
 fn write(node: &Node, topic: &str, index: i32, value_bytes: usize) -> usize {
     let mut batch = BatchBuilder::new(0);
     let value = vec![7; value_bytes];
-    batch.append(&NewRecord { timestamp: 0, key: None, value: Some(&value), headers: &[] });
+    batch.append(&NewRecord {
+        timestamp: 0,
+        key: None,
+        value: Some(&value),
+        headers: &[],
+    });
     let bytes = batch.build();
     let size = bytes.len();
-    let partition = PartitionProduceData { index, records: Some(Records::Bytes(bytes.into())) };
+    let partition = PartitionProduceData {
+        index,
+        records: Some(Records::Bytes(bytes.into())),
+    };
     let data = TopicProduceData {
         name: topic.to_owned().into(),
         partition_data: vec![partition],
         ..TopicProduceData::default()
     };
-    let request =
-        ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![data], ..ProduceRequest::default() };
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: 10_000,
+        topic_data: vec![data],
+        ..ProduceRequest::default()
+    };
     let response = &node.ask(&request, 9).responses[0].partition_responses[0];
     assert_eq!(response.error_code, ErrorCode::NONE);
     size

@@ -21,12 +21,21 @@ struct Session {
 impl Session {
     /// Begins a session on empty topics.
     fn begin(node: &Node) -> Self {
-        TOPICS.iter().for_each(|topic| node.create_topic(topic, &[]));
+        TOPICS
+            .iter()
+            .for_each(|topic| node.create_topic(topic, &[]));
         let request = Self { id: 0, epoch: 0 }.request(&TOPICS.map(|topic| (topic, 0)), 0);
-        Self { id: node.ask(&request, 12).session_id, epoch: 1 }
+        Self {
+            id: node.ask(&request, 12).session_id,
+            epoch: 1,
+        }
     }
 
-    fn request(&mut self, offsets: &[(&'static str, i64)], max_wait_ms: i32) -> FetchRequest<'static> {
+    fn request(
+        &mut self,
+        offsets: &[(&'static str, i64)],
+        max_wait_ms: i32,
+    ) -> FetchRequest<'static> {
         let topic = |&(name, fetch_offset): &(&'static str, i64)| FetchTopic {
             topic: name.into(),
             partitions: vec![FetchPartition {
@@ -48,15 +57,31 @@ impl Session {
     }
 
     /// Fetches without a limit on the wait, while `change` happens.
-    fn fetch(&mut self, node: &Node, offsets: &[(&'static str, i64)], change: impl FnOnce()) -> Vec<Told> {
+    fn fetch(
+        &mut self,
+        node: &Node,
+        offsets: &[(&'static str, i64)],
+        change: impl FnOnce(),
+    ) -> Vec<Told> {
         let answer = node.send(&self.request(offsets, i32::MAX), 12);
         change();
         let response = answer();
-        assert_eq!((response.error_code, response.session_id), (ErrorCode::NONE, self.id));
+        assert_eq!(
+            (response.error_code, response.session_id),
+            (ErrorCode::NONE, self.id)
+        );
         let told = response.responses.iter().map(|topic| {
             let partition = &topic.partitions[0];
-            let bytes = partition.records.as_ref().and_then(Records::as_bytes).unwrap_or_default();
-            (topic.topic.to_string(), partition.error_code, !bytes.is_empty())
+            let bytes = partition
+                .records
+                .as_ref()
+                .and_then(Records::as_bytes)
+                .unwrap_or_default();
+            (
+                topic.topic.to_string(),
+                partition.error_code,
+                !bytes.is_empty(),
+            )
         });
         told.collect()
     }
@@ -76,11 +101,18 @@ fn a_record_or_a_deletion_ends_the_wait() {
             produce();
             session.fetch(&node, &read, || ())
         };
-        assert_eq!(told, [(topic.to_owned(), ErrorCode::NONE, true)], "round {round}");
+        assert_eq!(
+            told,
+            [(topic.to_owned(), ErrorCode::NONE, true)],
+            "round {round}"
+        );
         read = vec![(topic, round as i64 / 3 + 1)];
     }
     let told = session.fetch(&node, &read, || node.delete_topic("a"));
-    assert!(matches!(&told[..], [(topic, error, false)] if topic == "a" && error.is_error()), "{told:?}");
+    assert!(
+        matches!(&told[..], [(topic, error, false)] if topic == "a" && error.is_error()),
+        "{told:?}"
+    );
     node.stop();
 }
 
@@ -103,10 +135,18 @@ fn a_right_that_was_lost_meanwhile_lets_no_record_through() {
         permission_type: 3,
     };
     let told = session.fetch(&node, &[], || {
-        let response = node.ask(&CreateAclsRequest { creations: vec![only_write] }, 3);
+        let response = node.ask(
+            &CreateAclsRequest {
+                creations: vec![only_write],
+            },
+            3,
+        );
         assert_eq!(response.results[0].error_code, ErrorCode::NONE);
         node.produce("b", "secret").unwrap();
     });
-    assert_eq!(told, [("b".to_owned(), ErrorCode::TOPIC_AUTHORIZATION_FAILED, false)]);
+    assert_eq!(
+        told,
+        [("b".to_owned(), ErrorCode::TOPIC_AUTHORIZATION_FAILED, false)]
+    );
     node.stop();
 }

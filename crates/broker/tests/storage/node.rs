@@ -15,7 +15,9 @@ use klamm_net::TcpNetwork;
 use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, ProduceRequest};
-use klamm_protocol::{Decode, ErrorCode, IntoStatic, Reader, Records, Request, Writer, frame, header};
+use klamm_protocol::{
+    Decode, ErrorCode, IntoStatic, Reader, Records, Request, Writer, frame, header,
+};
 use klamm_records::{BatchBuilder, NewRecord};
 use tokio::sync::oneshot;
 
@@ -43,8 +45,16 @@ impl Node {
         store: Option<Arc<dyn RemoteStore>>,
     ) -> Result<Self, String> {
         let listeners = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
-        let set = [&listeners].into_iter().chain(settings).map(ToString::to_string).collect();
-        let loaded = load(&Options { set, ..Options::default() }).unwrap();
+        let set = [&listeners]
+            .into_iter()
+            .chain(settings)
+            .map(ToString::to_string)
+            .collect();
+        let loaded = load(&Options {
+            set,
+            ..Options::default()
+        })
+        .unwrap();
         let threads = Arc::new(WorkerThreads::start(1).unwrap());
         let environment = Environment {
             network: Arc::new(TcpNetwork),
@@ -70,7 +80,12 @@ impl Node {
             let _ = end.send(result);
         });
         match started.recv_timeout(PATIENCE).expect("a start ends") {
-            Ok(address) => Ok(Self { threads, address, stop: Some(stop), ended }),
+            Ok(address) => Ok(Self {
+                threads,
+                address,
+                stop: Some(stop),
+                ended,
+            }),
             Err(reason) => {
                 threads.stop();
                 Err(reason)
@@ -112,12 +127,18 @@ impl Node {
             stream.read_exact(&mut response).unwrap();
             let mut reader = Reader::new(&response);
             header::decode_response(&mut reader, R::KEY, version).unwrap();
-            R::Response::decode(&mut reader, version).unwrap().into_static()
+            R::Response::decode(&mut reader, version)
+                .unwrap()
+                .into_static()
         }
     }
 
     /// Makes a topic of one partition.
-    pub(crate) fn create_topic(&self, name: &'static str, settings: &[(&'static str, &'static str)]) {
+    pub(crate) fn create_topic(
+        &self,
+        name: &'static str,
+        settings: &[(&'static str, &'static str)],
+    ) {
         let setting = |&(name, value): &(&'static str, &'static str)| CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),
@@ -129,8 +150,11 @@ impl Node {
             configs: settings.iter().map(setting).collect(),
             ..CreatableTopic::default()
         };
-        let request =
-            CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..CreateTopicsRequest::default() };
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: 10_000,
+            ..CreateTopicsRequest::default()
+        };
         assert_eq!(self.ask(&request, 5).topics[0].error_code, ErrorCode::NONE);
     }
 
@@ -140,15 +164,25 @@ impl Node {
             timeout_ms: 10_000,
             ..DeleteTopicsRequest::default()
         };
-        assert_eq!(self.ask(&request, 4).responses[0].error_code, ErrorCode::NONE);
+        assert_eq!(
+            self.ask(&request, 4).responses[0].error_code,
+            ErrorCode::NONE
+        );
     }
 
     /// Writes a record to a topic's partition 0; its offset, or why it was refused.
     pub(crate) fn produce(&self, topic: &'static str, value: &str) -> Result<i64, ErrorCode> {
         let mut batch = BatchBuilder::new(0);
-        batch.append(&NewRecord { timestamp: 0, key: None, value: Some(value.as_bytes()), headers: &[] });
-        let partition =
-            PartitionProduceData { index: 0, records: Some(Records::Bytes(batch.build().into())) };
+        batch.append(&NewRecord {
+            timestamp: 0,
+            key: None,
+            value: Some(value.as_bytes()),
+            headers: &[],
+        });
+        let partition = PartitionProduceData {
+            index: 0,
+            records: Some(Records::Bytes(batch.build().into())),
+        };
         let topic = TopicProduceData {
             name: topic.into(),
             partition_data: vec![partition],

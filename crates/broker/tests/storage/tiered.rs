@@ -9,7 +9,9 @@ use std::{fmt, future, io};
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::remote::{Bytes, RemoteStore, StoreError, StoreReply};
-use klamm_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use klamm_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::{DeleteRecordsRequest, FetchRequest, ListOffsetsRequest};
@@ -43,11 +45,17 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
     node.create_topic("uncopied", &TIERED);
     node.create_topic("partly", &TIERED);
     produce(&node, "partly", 0..3);
-    eventually("both closed segments are copied", || offset_at(&node, "partly", LATEST_TIERED) == Some(1));
+    eventually("both closed segments are copied", || {
+        offset_at(&node, "partly", LATEST_TIERED) == Some(1)
+    });
 
     // From here on no copy is announced or expired, and no log start is stored.
     for file in ["__remote_log_metadata", "log-start-offset-checkpoint"] {
-        disk.inject(Fault::always(Operation::Write, file, io::ErrorKind::StorageFull));
+        disk.inject(Fault::always(
+            Operation::Write,
+            file,
+            io::ErrorKind::StorageFull,
+        ));
     }
     produce(&node, "partly", 3..6);
     produce(&node, "uncopied", 0..6);
@@ -55,13 +63,19 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
     assert_eq!(delete_records(&node, "partly", 5), NOT_STORED);
     assert_eq!(delete_records(&node, "uncopied", 5), NOT_STORED);
     eventually("copied segments go", || local_start(&disk, "partly") >= 2);
-    eventually("segments behind no copy go", || local_start(&disk, "uncopied") == 5);
+    eventually("segments behind no copy go", || {
+        local_start(&disk, "uncopied") == 5
+    });
     // Between these deletions a whole round of retention passes over the tiered logs.
     for offset in [1, 2, 3] {
         assert_eq!(delete_records(&node, "plain", offset), NOT_STORED);
         eventually("retention runs", || local_start(&disk, "plain") == offset);
     }
-    assert_eq!(local_start(&disk, "partly"), 2, "the segments without a copy stay");
+    assert_eq!(
+        local_start(&disk, "partly"),
+        2,
+        "the segments without a copy stay"
+    );
 
     drop(node);
     disk.restart(Crash::Process);
@@ -70,12 +84,15 @@ fn a_full_disk_loses_only_the_deleted_segments_that_leave_no_gap() {
     for topic in ["partly", "uncopied"] {
         eventually("every offset from the log start on can be read", || {
             let start = offset_at(&node, topic, EARLIEST);
-            start
-                .is_some_and(|start| start <= 5 && (start..6).all(|offset| is_readable(&node, topic, offset)))
+            start.is_some_and(|start| {
+                start <= 5 && (start..6).all(|offset| is_readable(&node, topic, offset))
+            })
         });
     }
     assert_eq!(delete_records(&node, "partly", 5), ErrorCode::NONE);
-    eventually("the rest goes once there is room", || local_start(&disk, "partly") == 5);
+    eventually("the rest goes once there is room", || {
+        local_start(&disk, "partly") == 5
+    });
 }
 
 fn produce(node: &Node, topic: &'static str, offsets: Range<i64>) {
@@ -85,33 +102,80 @@ fn produce(node: &Node, topic: &'static str, offsets: Range<i64>) {
 }
 
 fn delete_records(node: &Node, topic: &'static str, offset: i64) -> ErrorCode {
-    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
-    let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
-    let response = node.ask(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
+    let partitions = vec![DeleteRecordsPartition {
+        partition_index: 0,
+        offset,
+    }];
+    let topics = vec![DeleteRecordsTopic {
+        name: topic.into(),
+        partitions,
+    }];
+    let response = node.ask(
+        &DeleteRecordsRequest {
+            topics,
+            timeout_ms: 10_000,
+        },
+        2,
+    );
     response.topics[0].partitions[0].error_code
 }
 
 fn offset_at(node: &Node, topic: &'static str, timestamp: i64) -> Option<i64> {
-    let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
-    let topics = vec![ListOffsetsTopic { name: topic.into(), partitions }];
-    let response = node.ask(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 9);
+    let partitions = vec![ListOffsetsPartition {
+        timestamp,
+        ..Default::default()
+    }];
+    let topics = vec![ListOffsetsTopic {
+        name: topic.into(),
+        partitions,
+    }];
+    let response = node.ask(
+        &ListOffsetsRequest {
+            replica_id: -1,
+            topics,
+            ..Default::default()
+        },
+        9,
+    );
     let found = &response.topics[0].partitions[0];
     (found.error_code == ErrorCode::NONE).then_some(found.offset)
 }
 
 fn is_readable(node: &Node, topic: &'static str, fetch_offset: i64) -> bool {
-    let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes: 4000, ..Default::default() }];
-    let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
-    let response =
-        node.ask(&FetchRequest { topics, max_wait_ms: 100, min_bytes: 1, ..Default::default() }, 12);
-    let records = response.responses[0].partitions[0].records.as_ref().and_then(Records::as_bytes);
+    let partitions = vec![FetchPartition {
+        fetch_offset,
+        partition_max_bytes: 4000,
+        ..Default::default()
+    }];
+    let topics = vec![FetchTopic {
+        topic: topic.into(),
+        partitions,
+        ..Default::default()
+    }];
+    let response = node.ask(
+        &FetchRequest {
+            topics,
+            max_wait_ms: 100,
+            min_bytes: 1,
+            ..Default::default()
+        },
+        12,
+    );
+    let records = response.responses[0].partitions[0]
+        .records
+        .as_ref()
+        .and_then(Records::as_bytes);
     records.is_some_and(|batches| batches.starts_with(&fetch_offset.to_be_bytes()))
 }
 
 /// Returns the base offset of a topic's first segment on the disk.
 fn local_start(disk: &SimulatedDisk, topic: &str) -> i64 {
     let entries = disk.list(Path::new(&format!("/a/{topic}-0"))).unwrap();
-    entries.iter().filter_map(|entry| entry.name.strip_suffix(".log")?.parse().ok()).min().unwrap()
+    entries
+        .iter()
+        .filter_map(|entry| entry.name.strip_suffix(".log")?.parse().ok())
+        .min()
+        .unwrap()
 }
 
 /// An object store in memory.
@@ -131,10 +195,13 @@ impl RemoteStore for Store {
     }
 
     fn get(&self, key: &str, range: Range<u64>) -> StoreReply<Bytes> {
-        let part =
-            |it: &Bytes| it.slice(it.len().min(range.start as usize)..it.len().min(range.end as usize));
+        let part = |it: &Bytes| {
+            it.slice(it.len().min(range.start as usize)..it.len().min(range.end as usize))
+        };
         let found = self.0.lock().unwrap().get(key).map(part);
-        Box::pin(future::ready(found.ok_or_else(|| StoreError::Missing(key.to_owned()))))
+        Box::pin(future::ready(
+            found.ok_or_else(|| StoreError::Missing(key.to_owned())),
+        ))
     }
 
     fn folders(&self, folder: &str) -> StoreReply<Vec<String>> {
@@ -145,7 +212,10 @@ impl RemoteStore for Store {
     }
 
     fn remove_folder(&self, folder: &str) -> StoreReply<()> {
-        self.0.lock().unwrap().retain(|key, _| !key.starts_with(&format!("{folder}/")));
+        self.0
+            .lock()
+            .unwrap()
+            .retain(|key, _| !key.starts_with(&format!("{folder}/")));
         Box::pin(future::ready(Ok(())))
     }
 }

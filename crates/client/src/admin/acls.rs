@@ -13,8 +13,8 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Uuid};
 
 use super::{
-    Acl, AclOperation, AclResourceType, Admin, AdminError, Outcomes, PatternType, Permission, Principal,
-    Refusal, first_error,
+    Acl, AclOperation, AclResourceType, Admin, AdminError, Outcomes, PatternType, Permission,
+    Principal, Refusal, first_error,
 };
 use crate::erased::erased;
 
@@ -80,7 +80,10 @@ impl AclFilter {
                 PatternFilter::Match => MATCH,
                 PatternFilter::Only(pattern) => pattern.code(),
             },
-            principal_filter: self.principal.as_ref().map(|principal| principal.to_string().into()),
+            principal_filter: self
+                .principal
+                .as_ref()
+                .map(|principal| principal.to_string().into()),
             host_filter: self.host.clone().map(Into::into),
             operation: self.operation.map_or(ANY, AclOperation::code),
             permission_type: self.permission.map_or(ANY, Permission::code),
@@ -93,12 +96,17 @@ erased!(
     impl Admin {
         /// Creates ACLs. One that exists already counts as created.
         pub async fn create_acls(&self, acls: &[Acl]) -> Result<Outcomes<Acl, ()>, AdminError> {
-            let request = CreateAclsRequest { creations: acls.iter().map(creation).collect() };
-            let call = self
-                .cluster
-                .call_controller(&request, |it| first_error(it.results.iter().map(|it| it.error_code)));
-            let results =
-                call.await?.results.into_iter().map(|it| Refusal::check(it.error_code, it.error_message));
+            let request = CreateAclsRequest {
+                creations: acls.iter().map(creation).collect(),
+            };
+            let call = self.cluster.call_controller(&request, |it| {
+                first_error(it.results.iter().map(|it| it.error_code))
+            });
+            let results = call
+                .await?
+                .results
+                .into_iter()
+                .map(|it| Refusal::check(it.error_code, it.error_message));
             Ok(acls.iter().cloned().zip(results).collect())
         }
 
@@ -114,31 +122,49 @@ erased!(
                 operation: filter.operation,
                 permission_type: filter.permission_type,
             };
-            let response = self.cluster.call_broker_or_controller(&request, |it| it.error_code).await?;
-            AdminError::check(SUBJECT, response.error_code, response.error_message.as_deref())?;
+            let response = self
+                .cluster
+                .call_broker_or_controller(&request, |it| it.error_code)
+                .await?;
+            AdminError::check(
+                SUBJECT,
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
             let records = response.resources.into_iter().flat_map(|resource| {
-                resource.acls.into_iter().map(move |acl| AccessControlEntryRecord {
-                    resource_type: resource.resource_type,
-                    resource_name: resource.resource_name.clone(),
-                    pattern_type: resource.pattern_type,
-                    principal: acl.principal,
-                    host: acl.host,
-                    operation: acl.operation,
-                    permission_type: acl.permission_type,
-                    ..Default::default()
-                })
+                resource
+                    .acls
+                    .into_iter()
+                    .map(move |acl| AccessControlEntryRecord {
+                        resource_type: resource.resource_type,
+                        resource_name: resource.resource_name.clone(),
+                        pattern_type: resource.pattern_type,
+                        principal: acl.principal,
+                        host: acl.host,
+                        operation: acl.operation,
+                        permission_type: acl.permission_type,
+                        ..Default::default()
+                    })
             });
             records
-                .map(|record| known(&record).map_err(|refusal| AdminError::refused(SUBJECT, refusal)))
+                .map(|record| {
+                    known(&record).map_err(|refusal| AdminError::refused(SUBJECT, refusal))
+                })
                 .collect()
         }
 
         /// Returns the operations on the cluster that this client is allowed; none without DESCRIBE.
         pub async fn authorized_cluster_operations(&self) -> Result<Vec<AclOperation>, AdminError> {
-            let request =
-                DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+            let request = DescribeClusterRequest {
+                include_cluster_authorized_operations: true,
+                ..Default::default()
+            };
             let response = self.cluster.call_any(&request).await?;
-            AdminError::check("the cluster", response.error_code, response.error_message.as_deref())?;
+            AdminError::check(
+                "the cluster",
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
             Ok(operations(response.cluster_authorized_operations))
         }
 
@@ -148,13 +174,18 @@ erased!(
             topic: &str,
         ) -> Result<Vec<AclOperation>, AdminError> {
             let request = MetadataRequest {
-                topics: Some(vec![MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some(topic.into()) }]),
+                topics: Some(vec![MetadataRequestTopic {
+                    topic_id: Uuid::ZERO,
+                    name: Some(topic.into()),
+                }]),
                 allow_auto_topic_creation: false,
                 include_topic_authorized_operations: true,
                 ..Default::default()
             };
             let response = self.cluster.call_any(&request).await?;
-            let Some(answer) = response.topics.first() else { return Ok(Vec::new()) };
+            let Some(answer) = response.topics.first() else {
+                return Ok(Vec::new());
+            };
             AdminError::check(&format!("topic {topic}"), answer.error_code, None)?;
             Ok(operations(answer.topic_authorized_operations))
         }
@@ -182,7 +213,10 @@ erased!(
                 .iter()
                 .filter_map(|it| Some((it.name.as_deref()?, it.topic_authorized_operations)));
             let bits: HashMap<&str, i32> = bits.collect();
-            Ok(names.iter().map(|name| operations(bits.get(name.as_str()).copied().unwrap_or(0))).collect())
+            Ok(names
+                .iter()
+                .map(|name| operations(bits.get(name.as_str()).copied().unwrap_or(0)))
+                .collect())
         }
 
         /// Deletes the ACLs that each filter selects, and returns them.
@@ -190,7 +224,9 @@ erased!(
             &self,
             filters: &[AclFilter],
         ) -> Result<Outcomes<AclFilter, Vec<Acl>>, AdminError> {
-            let request = DeleteAclsRequest { filters: filters.iter().map(AclFilter::to_wire).collect() };
+            let request = DeleteAclsRequest {
+                filters: filters.iter().map(AclFilter::to_wire).collect(),
+            };
             let call = self.cluster.call_controller(&request, |it| {
                 first_error(it.filter_results.iter().map(|it| it.error_code))
             });
@@ -204,7 +240,11 @@ erased!(
 );
 
 fn operations(bits: i32) -> Vec<AclOperation> {
-    AclOperation::ALL.iter().copied().filter(|it| bits & (1 << it.code()) != 0).collect()
+    AclOperation::ALL
+        .iter()
+        .copied()
+        .filter(|it| bits & (1 << it.code()) != 0)
+        .collect()
 }
 
 fn creation(acl: &Acl) -> AclCreation<'static> {
@@ -235,6 +275,8 @@ fn deleted(acl: DeleteAclsMatchingAcl<'_>) -> Result<Acl, Refusal> {
 
 /// A newer cluster may have ACLs that this client has no words for. A list without them would mislead.
 fn known(record: &AccessControlEntryRecord<'_>) -> Result<Acl, Refusal> {
-    Acl::from_record(record)
-        .map_err(|error| Refusal { code: ErrorCode::UNSUPPORTED_VERSION, message: Some(error.to_string()) })
+    Acl::from_record(record).map_err(|error| Refusal {
+        code: ErrorCode::UNSUPPORTED_VERSION,
+        message: Some(error.to_string()),
+    })
 }

@@ -94,10 +94,17 @@ erased!(
     impl Admin {
         /// The brokers of the cluster; fenced ones too if asked for and the broker knows how. The
         /// controllers, where controllers are asked.
-        pub async fn describe_cluster(&self, include_fenced: bool) -> Result<ClusterDescription, AdminError> {
+        pub async fn describe_cluster(
+            &self,
+            include_fenced: bool,
+        ) -> Result<ClusterDescription, AdminError> {
             let asks_controllers = self.cluster.config().asks_controllers();
             let request = |include_fenced_brokers| DescribeClusterRequest {
-                endpoint_type: if asks_controllers { CONTROLLER_ENDPOINTS } else { BROKER_ENDPOINTS },
+                endpoint_type: if asks_controllers {
+                    CONTROLLER_ENDPOINTS
+                } else {
+                    BROKER_ENDPOINTS
+                },
                 include_fenced_brokers: include_fenced_brokers && !asks_controllers,
                 ..DescribeClusterRequest::default()
             };
@@ -128,9 +135,11 @@ erased!(
         pub async fn describe_features(&self) -> Result<Features, AdminError> {
             let connection = self
                 .cluster
-                .retrying(self.cluster.api_deadline(), RequestError::is_retriable, || async {
-                    Ok(self.cluster.any_broker().await?)
-                })
+                .retrying(
+                    self.cluster.api_deadline(),
+                    RequestError::is_retriable,
+                    || async { Ok(self.cluster.any_broker().await?) },
+                )
                 .await?;
             // The negotiated picture may be old on a connection that has been open for long.
             let fresh = connection.features().await?;
@@ -147,27 +156,36 @@ erased!(
             levels: &BTreeMap<String, (i16, FeatureUpgrade)>,
             validate_only: bool,
         ) -> Result<Outcomes<String, ()>, AdminError> {
-            let update = |(feature, (level, upgrade)): (&String, &(i16, FeatureUpgrade))| FeatureUpdateKey {
-                feature: feature.clone().into(),
-                max_version_level: *level,
-                upgrade_type: match upgrade {
-                    FeatureUpgrade::Upgrade => 1,
-                    FeatureUpgrade::SafeDowngrade => 2,
-                    FeatureUpgrade::UnsafeDowngrade => 3,
-                },
-                ..FeatureUpdateKey::default()
-            };
+            let update =
+                |(feature, (level, upgrade)): (&String, &(i16, FeatureUpgrade))| FeatureUpdateKey {
+                    feature: feature.clone().into(),
+                    max_version_level: *level,
+                    upgrade_type: match upgrade {
+                        FeatureUpgrade::Upgrade => 1,
+                        FeatureUpgrade::SafeDowngrade => 2,
+                        FeatureUpgrade::UnsafeDowngrade => 3,
+                    },
+                    ..FeatureUpdateKey::default()
+                };
             let request = UpdateFeaturesRequest {
                 timeout_ms: self.operation_timeout_ms(),
                 feature_updates: levels.iter().map(update).collect(),
                 validate_only,
             };
-            let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
+            let response = self
+                .cluster
+                .call_controller(&request, |response| response.error_code)
+                .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused("feature levels", refusal))?;
             let results = response.results.into_iter();
             let mut outcomes: Outcomes<String, ()> = results
-                .map(|r| (r.feature.into_owned(), Refusal::check(r.error_code, r.error_message)))
+                .map(|r| {
+                    (
+                        r.feature.into_owned(),
+                        Refusal::check(r.error_code, r.error_message),
+                    )
+                })
                 .collect();
             // Since version 2 what is not refused as a whole is done.
             let silent: Vec<String> = levels
@@ -188,10 +206,11 @@ erased!(
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
             let topics = partitions.map(|partitions| {
                 let topics = by_topic(partitions.iter().map(|p| (p, ()))).into_iter();
-                let topic = |(topic, partitions): (std::sync::Arc<str>, Vec<(i32, ())>)| TopicPartitions {
-                    topic: topic.to_string().into(),
-                    partitions: partitions.into_iter().map(|(index, ())| index).collect(),
-                };
+                let topic =
+                    |(topic, partitions): (std::sync::Arc<str>, Vec<(i32, ())>)| TopicPartitions {
+                        topic: topic.to_string().into(),
+                        partitions: partitions.into_iter().map(|(index, ())| index).collect(),
+                    };
                 topics.map(topic).collect()
             });
             let request = ElectLeadersRequest {
@@ -199,22 +218,31 @@ erased!(
                 topic_partitions: topics,
                 timeout_ms: self.operation_timeout_ms(),
             };
-            let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
+            let response = self
+                .cluster
+                .call_controller(&request, |response| response.error_code)
+                .await?;
             Refusal::check(response.error_code, None::<&str>)
                 .map_err(|refusal| AdminError::refused("the election", refusal))?;
-            let results = response.replica_election_results.into_iter().flat_map(|topic| {
-                topic.partition_result.into_iter().map(move |p| {
-                    let partition = TopicPartition::new(&topic.topic, p.partition_id);
-                    (partition, Refusal::check(p.error_code, p.error_message))
-                })
-            });
+            let results = response
+                .replica_election_results
+                .into_iter()
+                .flat_map(|topic| {
+                    topic.partition_result.into_iter().map(move |p| {
+                        let partition = TopicPartition::new(&topic.topic, p.partition_id);
+                        (partition, Refusal::check(p.error_code, p.error_message))
+                    })
+                });
             Ok(results.collect())
         }
 
         /// Forgets a broker that is down for good. Its replicas stay assigned to it: move them away before.
         pub async fn unregister_broker(&self, broker: i32) -> Result<(), AdminError> {
             let request = UnregisterBrokerRequest { broker_id: broker };
-            let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
+            let response = self
+                .cluster
+                .call_broker_or_controller(&request, |r| r.error_code)
+                .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused(format!("broker {broker}"), refusal))
         }
@@ -224,24 +252,37 @@ erased!(
             &self,
             partitions: &[TopicPartition],
         ) -> Result<Outcomes<TopicPartition, Vec<ProducerState>>, AdminError> {
-            self.ask_leaders(partitions.to_vec(), |cluster, leader, partitions| async move {
-                let topics =
-                    by_topic(partitions.iter().map(|p| (p, ()))).into_iter().map(|(name, partitions)| {
-                        let partition_indexes = partitions.into_iter().map(|(index, ())| index).collect();
-                        TopicRequest { name: name.to_string().into(), partition_indexes }
+            self.ask_leaders(
+                partitions.to_vec(),
+                |cluster, leader, partitions| async move {
+                    let topics = by_topic(partitions.iter().map(|p| (p, ())))
+                        .into_iter()
+                        .map(|(name, partitions)| {
+                            let partition_indexes =
+                                partitions.into_iter().map(|(index, ())| index).collect();
+                            TopicRequest {
+                                name: name.to_string().into(),
+                                partition_indexes,
+                            }
+                        });
+                    let request = DescribeProducersRequest {
+                        topics: topics.collect(),
+                    };
+                    let connection = cluster.broker(leader).await.map_err(RequestError::from)?;
+                    let response = connection.call(&request).await?;
+                    let results = response.topics.into_iter().flat_map(|topic| {
+                        topic.partitions.into_iter().map(move |p| {
+                            let partition = TopicPartition::new(&topic.name, p.partition_index);
+                            let producers = p.active_producers.iter().map(producer).collect();
+                            (
+                                partition,
+                                Refusal::check(p.error_code, p.error_message).map(|()| producers),
+                            )
+                        })
                     });
-                let request = DescribeProducersRequest { topics: topics.collect() };
-                let connection = cluster.broker(leader).await.map_err(RequestError::from)?;
-                let response = connection.call(&request).await?;
-                let results = response.topics.into_iter().flat_map(|topic| {
-                    topic.partitions.into_iter().map(move |p| {
-                        let partition = TopicPartition::new(&topic.name, p.partition_index);
-                        let producers = p.active_producers.iter().map(producer).collect();
-                        (partition, Refusal::check(p.error_code, p.error_message).map(|()| producers))
-                    })
-                });
-                Ok(results.collect())
-            })
+                    Ok(results.collect())
+                },
+            )
             .await
         }
     }
@@ -254,6 +295,7 @@ fn producer(state: &describe_producers_response::ProducerState) -> ProducerState
         last_sequence: state.last_sequence,
         last_timestamp_ms: state.last_timestamp,
         coordinator_epoch: state.coordinator_epoch,
-        current_transaction_start_offset: Some(state.current_txn_start_offset).filter(|offset| *offset >= 0),
+        current_transaction_start_offset: Some(state.current_txn_start_offset)
+            .filter(|offset| *offset >= 0),
     }
 }

@@ -4,7 +4,9 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
 };
-use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use klamm_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use klamm_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
 use super::{Admin, AdminError, Outcomes, Refusal, owned};
@@ -35,11 +37,17 @@ impl ResourceType {
     ];
 
     fn code(self) -> i8 {
-        Self::CODES.iter().find(|(kind, _)| *kind == self).map_or(0, |(_, code)| *code)
+        Self::CODES
+            .iter()
+            .find(|(kind, _)| *kind == self)
+            .map_or(0, |(_, code)| *code)
     }
 
     fn from_code(code: i8) -> Option<Self> {
-        Self::CODES.iter().find(|(_, known)| *known == code).map(|(kind, _)| *kind)
+        Self::CODES
+            .iter()
+            .find(|(_, known)| *known == code)
+            .map(|(kind, _)| *kind)
     }
 }
 
@@ -55,17 +63,26 @@ pub struct ConfigResource {
 impl ConfigResource {
     /// A topic's settings.
     pub fn topic(name: impl Into<String>) -> Self {
-        Self { kind: ResourceType::Topic, name: name.into() }
+        Self {
+            kind: ResourceType::Topic,
+            name: name.into(),
+        }
     }
 
     /// A broker's settings; `None` for the default of all brokers.
     pub fn broker(id: Option<i32>) -> Self {
-        Self { kind: ResourceType::Broker, name: id.map_or(String::new(), |id| id.to_string()) }
+        Self {
+            kind: ResourceType::Broker,
+            name: id.map_or(String::new(), |id| id.to_string()),
+        }
     }
 
     /// A group's settings.
     pub fn group(name: impl Into<String>) -> Self {
-        Self { kind: ResourceType::Group, name: name.into() }
+        Self {
+            kind: ResourceType::Group,
+            name: name.into(),
+        }
     }
 
     /// Settings of one broker are asked of and told to that broker itself.
@@ -209,11 +226,15 @@ erased!(
             changes: &[(ConfigResource, Vec<AlterConfig>)],
             validate_only: bool,
         ) -> Result<Outcomes<ConfigResource, ()>, AdminError> {
-            let resources: Vec<ConfigResource> =
-                changes.iter().map(|(resource, _)| resource.clone()).collect();
+            let resources: Vec<ConfigResource> = changes
+                .iter()
+                .map(|(resource, _)| resource.clone())
+                .collect();
             let mut all = Vec::new();
             for (broker, group) in by_broker(&resources) {
-                let chosen = changes.iter().filter(|(resource, _)| group.contains(&resource));
+                let chosen = changes
+                    .iter()
+                    .filter(|(resource, _)| group.contains(&resource));
                 let request = IncrementalAlterConfigsRequest {
                     resources: chosen.map(alteration).collect(),
                     validate_only,
@@ -224,7 +245,10 @@ erased!(
                 };
                 all.extend(response.responses.into_iter().filter_map(|r| {
                     let kind = ResourceType::from_code(r.resource_type)?;
-                    let resource = ConfigResource { kind, name: r.resource_name.into_owned() };
+                    let resource = ConfigResource {
+                        kind,
+                        name: r.resource_name.into_owned(),
+                    };
                     Some((resource, Refusal::check(r.error_code, r.error_message)))
                 }));
             }
@@ -235,14 +259,20 @@ erased!(
 
 /// The resources by whom to ask: a certain broker, or any.
 fn by_broker(resources: &[ConfigResource]) -> Vec<(Option<i32>, Vec<&ConfigResource>)> {
-    let mut groups: std::collections::BTreeMap<Option<i32>, Vec<&ConfigResource>> = Default::default();
+    let mut groups: std::collections::BTreeMap<Option<i32>, Vec<&ConfigResource>> =
+        Default::default();
     for resource in resources {
-        groups.entry(resource.broker_id()).or_default().push(resource);
+        groups
+            .entry(resource.broker_id())
+            .or_default()
+            .push(resource);
     }
     groups.into_iter().collect()
 }
 
-fn alteration((resource, changes): &(ConfigResource, Vec<AlterConfig>)) -> AlterConfigsResource<'_> {
+fn alteration(
+    (resource, changes): &(ConfigResource, Vec<AlterConfig>),
+) -> AlterConfigsResource<'_> {
     let config = |alter: &'_ AlterConfig| {
         let (config_operation, value) = match &alter.change {
             ConfigChange::Set(value) => (0, Some(value.clone().into())),
@@ -250,7 +280,11 @@ fn alteration((resource, changes): &(ConfigResource, Vec<AlterConfig>)) -> Alter
             ConfigChange::Append(value) => (2, Some(value.clone().into())),
             ConfigChange::Subtract(value) => (3, Some(value.clone().into())),
         };
-        AlterableConfig { name: alter.name.clone().into(), config_operation, value }
+        AlterableConfig {
+            name: alter.name.clone().into(),
+            config_operation,
+            value,
+        }
     };
     AlterConfigsResource {
         resource_type: resource.kind.code(),
@@ -263,9 +297,15 @@ fn described(
     result: DescribeConfigsResult<'_>,
 ) -> Option<(ConfigResource, Result<Vec<ConfigEntry>, Refusal>)> {
     let kind = ResourceType::from_code(result.resource_type)?;
-    let resource = ConfigResource { kind, name: result.resource_name.into_owned() };
+    let resource = ConfigResource {
+        kind,
+        name: result.resource_name.into_owned(),
+    };
     let checked = Refusal::check(result.error_code, result.error_message);
-    Some((resource, checked.map(|()| result.configs.into_iter().map(entry).collect())))
+    Some((
+        resource,
+        checked.map(|()| result.configs.into_iter().map(entry).collect()),
+    ))
 }
 
 fn entry(config: DescribeConfigsResourceResult<'_>) -> ConfigEntry {

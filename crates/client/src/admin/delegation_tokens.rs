@@ -71,7 +71,10 @@ erased!(
                 request.owner_principal_type = Some(owner.kind.to_string().into());
                 request.owner_principal_name = Some(owner.name.to_string().into());
             }
-            let token = self.cluster.call_controller(&request, |it| it.error_code).await?;
+            let token = self
+                .cluster
+                .call_controller(&request, |it| it.error_code)
+                .await?;
             AdminError::check(SUBJECT, token.error_code, None)?;
             Ok(DelegationToken {
                 id: token.token_id.into_owned(),
@@ -86,7 +89,10 @@ erased!(
 
         /// Returns the tokens that the client owns, has requested, may renew or may describe.
         pub async fn describe_delegation_tokens(&self) -> Result<Vec<DelegationToken>, AdminError> {
-            let response = self.cluster.call_any(&DescribeDelegationTokenRequest { owners: None }).await?;
+            let response = self
+                .cluster
+                .call_any(&DescribeDelegationTokenRequest { owners: None })
+                .await?;
             AdminError::check("the delegation tokens", response.error_code, None)?;
             let tokens = response.tokens.into_iter().map(|token| DelegationToken {
                 id: token.token_id.into_owned(),
@@ -114,8 +120,12 @@ erased!(
                 hmac: hmac.to_vec().into(),
                 renew_period_ms: period_ms.unwrap_or(-1),
             };
-            let response = self.cluster.call_controller(&request, |it| it.error_code).await?;
-            AdminError::check(SUBJECT, response.error_code, None).map(|()| response.expiry_timestamp_ms)
+            let response = self
+                .cluster
+                .call_controller(&request, |it| it.error_code)
+                .await?;
+            AdminError::check(SUBJECT, response.error_code, None)
+                .map(|()| response.expiry_timestamp_ms)
         }
 
         /// Expires a token after a period, or at once if `None`. Returns when it expires.
@@ -128,12 +138,19 @@ erased!(
                 hmac: hmac.to_vec().into(),
                 expiry_time_period_ms: period_ms.unwrap_or(-1),
             };
-            let response = self.cluster.call_controller(&request, |it| it.error_code).await?;
-            AdminError::check(SUBJECT, response.error_code, None).map(|()| response.expiry_timestamp_ms)
+            let response = self
+                .cluster
+                .call_controller(&request, |it| it.error_code)
+                .await?;
+            AdminError::check(SUBJECT, response.error_code, None)
+                .map(|()| response.expiry_timestamp_ms)
         }
     }
 );
 
 fn principal(kind: &str, name: &str) -> Principal {
-    Principal { kind: kind.into(), name: name.into() }
+    Principal {
+        kind: kind.into(),
+        name: name.into(),
+    }
 }

@@ -35,7 +35,10 @@ erased!(
     /// Connections for requests of the caller's own.
     impl Admin {
         /// Returns this client's connection to a broker, or to any broker.
-        pub async fn connection(&self, broker: Option<i32>) -> Result<BrokerConnection, RequestError> {
+        pub async fn connection(
+            &self,
+            broker: Option<i32>,
+        ) -> Result<BrokerConnection, RequestError> {
             Ok(BrokerConnection(match broker {
                 Some(id) => self.cluster.broker(id).await?,
                 None => self.cluster.any_broker().await?,
@@ -43,7 +46,10 @@ erased!(
         }
 
         /// Opens a connection for the caller alone, for requests that would hold up others.
-        pub async fn dedicated_connection(&self, broker: i32) -> Result<BrokerConnection, RequestError> {
+        pub async fn dedicated_connection(
+            &self,
+            broker: i32,
+        ) -> Result<BrokerConnection, RequestError> {
             Ok(BrokerConnection(self.cluster.dedicated(broker).await?))
         }
     }
@@ -51,14 +57,24 @@ erased!(
 
 impl BrokerConnection {
     /// Sends a request in the newest version that both sides speak, and waits for its response.
-    pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response<'static>, RequestError> {
+    pub async fn call<R: Request>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response<'static>, RequestError> {
         self.0.call(request).await
     }
 
     /// Sends a request in a version up to `version_max`, behind all that were sent before.
-    pub async fn send<R: Request>(&self, request: &R, version_max: i16) -> Result<SentRequest, RequestError> {
+    pub async fn send<R: Request>(
+        &self,
+        request: &R,
+        version_max: i16,
+    ) -> Result<SentRequest, RequestError> {
         let version = self.0.version_of(R::KEY)?.min(version_max);
-        self.0.enqueue(request, version, self.0.timeout()).await.map(SentRequest)
+        self.0
+            .enqueue(request, version, self.0.timeout())
+            .await
+            .map(SentRequest)
     }
 
     /// Sends a request like [`send`](Self::send), with the caller's memory. `external` holds the batches that
@@ -70,8 +86,18 @@ impl BrokerConnection {
         external: Vec<Arc<Vec<u8>>>,
         response: Vec<u8>,
     ) -> Result<SentRequest, RequestError> {
-        let (version, buffers) = (self.0.version_of(R::KEY)?, Buffers { capacity: 0, external, response });
-        self.0.enqueue_with(request, version, Some(self.0.timeout()), buffers).await.map(SentRequest)
+        let (version, buffers) = (
+            self.0.version_of(R::KEY)?,
+            Buffers {
+                capacity: 0,
+                external,
+                response,
+            },
+        );
+        self.0
+            .enqueue_with(request, version, Some(self.0.timeout()), buffers)
+            .await
+            .map(SentRequest)
     }
 
     /// Whether the connection has ended.

@@ -89,14 +89,18 @@ erased!(
                 let id = node.broker.id;
                 let response = self
                     .cluster
-                    .retrying(self.cluster.api_deadline(), AdminError::is_retriable, || async {
-                        let response = self.cluster.call_broker(id, &request).await?;
-                        let checked = Refusal::check(response.error_code, None::<&str>);
-                        checked.map_err(|refusal| {
-                            AdminError::refused(format!("groups of broker {id}"), refusal)
-                        })?;
-                        Ok(response)
-                    })
+                    .retrying(
+                        self.cluster.api_deadline(),
+                        AdminError::is_retriable,
+                        || async {
+                            let response = self.cluster.call_broker(id, &request).await?;
+                            let checked = Refusal::check(response.error_code, None::<&str>);
+                            checked.map_err(|refusal| {
+                                AdminError::refused(format!("groups of broker {id}"), refusal)
+                            })?;
+                            Ok(response)
+                        },
+                    )
                     .await?;
                 groups.extend(response.groups.into_iter().map(|group| GroupListing {
                     id: group.group_id.into_owned(),
@@ -113,11 +117,17 @@ erased!(
         /// The broker that coordinates a group, or will when it has members.
         pub async fn find_group_coordinator(&self, group: &str) -> Result<i32, AdminError> {
             self.cluster
-                .retrying(self.cluster.api_deadline(), AdminError::is_retriable, || async {
-                    let (_, found) =
-                        self.cluster.find_coordinator(CoordinatorType::Group, group, None).await?;
-                    found.map_err(|(code, message)| refused(group, Refusal { code, message }))
-                })
+                .retrying(
+                    self.cluster.api_deadline(),
+                    AdminError::is_retriable,
+                    || async {
+                        let (_, found) = self
+                            .cluster
+                            .find_coordinator(CoordinatorType::Group, group, None)
+                            .await?;
+                        found.map_err(|(code, message)| refused(group, Refusal { code, message }))
+                    },
+                )
                 .await
         }
 
@@ -160,7 +170,8 @@ erased!(
             partitions: &[TopicPartition],
         ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
             let committer = offsets::Committer::of(member);
-            self.fetch_group_offsets(&member.group_id, Some(&committer), Some(partitions)).await
+            self.fetch_group_offsets(&member.group_id, Some(&committer), Some(partitions))
+                .await
         }
 
         /// Sets a group's offsets. The group must have no members.
@@ -177,8 +188,19 @@ erased!(
                     let connection = coordinator.side_connection().await?;
                     let nobody = offsets::Committer::none();
                     let read_from = BTreeMap::new();
-                    let commit = offsets::Commit { offsets, read_from: &read_from };
-                    offsets::commit(&self.cluster, coordinator, &connection, group, &nobody, commit).await
+                    let commit = offsets::Commit {
+                        offsets,
+                        read_from: &read_from,
+                    };
+                    offsets::commit(
+                        &self.cluster,
+                        coordinator,
+                        &connection,
+                        group,
+                        &nobody,
+                        commit,
+                    )
+                    .await
                 })
                 .await
                 .map_err(|error| offsets_error(group, error))?;
@@ -192,15 +214,20 @@ erased!(
             group: &str,
             partitions: &[TopicPartition],
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-            let topics =
-                by_topic(partitions.iter().map(|p| (p, ()))).into_iter().map(|(name, partitions)| {
-                    let partition = |(partition_index, ())| OffsetDeleteRequestPartition { partition_index };
+            let topics = by_topic(partitions.iter().map(|p| (p, ())))
+                .into_iter()
+                .map(|(name, partitions)| {
+                    let partition =
+                        |(partition_index, ())| OffsetDeleteRequestPartition { partition_index };
                     OffsetDeleteRequestTopic {
                         name: name.to_string().into(),
                         partitions: partitions.into_iter().map(partition).collect(),
                     }
                 });
-            let request = OffsetDeleteRequest { group_id: group.into(), topics: topics.collect() };
+            let request = OffsetDeleteRequest {
+                group_id: group.into(),
+                topics: topics.collect(),
+            };
             let (_, topics) = self
                 .of_coordinator(group, &request, |response| {
                     Refusal::check(response.error_code, None::<&str>).map(|()| response.topics)
@@ -219,16 +246,24 @@ erased!(
 
 impl Admin {
     async fn describe_classic_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
-        let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
+        let request = DescribeGroupsRequest {
+            groups: vec![group.into()],
+            ..Default::default()
+        };
         let (coordinator, described) = self
             .of_coordinator(group, &request, |response| {
                 let described = response.groups.into_iter().next();
-                let code = described.as_ref().map_or(ErrorCode::GROUP_ID_NOT_FOUND, |d| d.error_code);
+                let code = described
+                    .as_ref()
+                    .map_or(ErrorCode::GROUP_ID_NOT_FOUND, |d| d.error_code);
                 let message = described.as_ref().and_then(|d| d.error_message.clone());
                 Refusal::check(code, message).map(|()| described)
             })
             .await?;
-        let missing = Refusal { code: ErrorCode::GROUP_ID_NOT_FOUND, message: None };
+        let missing = Refusal {
+            code: ErrorCode::GROUP_ID_NOT_FOUND,
+            message: None,
+        };
         let described = described.ok_or_else(|| refused(group, missing.clone()))?;
         // Older brokers describe a group that does not exist as a dead one.
         if described.group_state == "Dead" {
@@ -245,14 +280,18 @@ impl Admin {
         let mut outcomes = Vec::new();
         for group in groups {
             let group = group.as_ref();
-            let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
+            let request = DeleteGroupsRequest {
+                groups_names: vec![group.into()],
+            };
             let deleted = self
                 .of_coordinator(group, &request, |response| {
                     response
                         .results
                         .into_iter()
                         .next()
-                        .map_or(Ok(()), |result| Refusal::check(result.error_code, result.error_message))
+                        .map_or(Ok(()), |result| {
+                            Refusal::check(result.error_code, result.error_message)
+                        })
                 })
                 .await;
             outcomes.push((group.to_owned(), refusal_of(deleted.map(|_| ()))?));
@@ -267,15 +306,21 @@ impl Admin {
         partitions: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
         let cluster = &self.cluster;
-        let fetched =
-            cluster.retrying(cluster.api_deadline(), offsets::OffsetsError::is_retriable, || async {
+        let fetched = cluster.retrying(
+            cluster.api_deadline(),
+            offsets::OffsetsError::is_retriable,
+            || async {
                 // A client that only watches offsets has no other way to learn that their coordinator is fenced.
                 if cluster.metadata().generation > 0 && cluster.is_stale() {
                     cluster.refresh(Topics::None, false).await?;
                 }
                 offsets::fetch(cluster, group, member, partitions).await
-            });
-        fetched.await.map(|fetched| fetched.offsets).map_err(|error| offsets_error(group, error))
+            },
+        );
+        fetched
+            .await
+            .map(|fetched| fetched.offsets)
+            .map_err(|error| offsets_error(group, error))
     }
 
     /// Asks a group's coordinator, looking it up again as long as answers say that it is worth it.
@@ -286,13 +331,22 @@ impl Admin {
         check: impl Fn(R::Response<'static>) -> Result<T, Refusal>,
     ) -> Result<(i32, T), AdminError> {
         self.cluster
-            .retrying(self.cluster.api_deadline(), AdminError::is_retriable, || async {
-                let coordinator = self.cluster.group_coordinator(group).await?;
-                let checked = check(coordinator.side_connection().await?.call(request).await?);
-                let node = coordinator.node;
-                coordinator.answered(checked.as_ref().err().map_or(ErrorCode::NONE, |refusal| refusal.code));
-                Ok((node, checked.map_err(|refusal| refused(group, refusal))?))
-            })
+            .retrying(
+                self.cluster.api_deadline(),
+                AdminError::is_retriable,
+                || async {
+                    let coordinator = self.cluster.group_coordinator(group).await?;
+                    let checked = check(coordinator.side_connection().await?.call(request).await?);
+                    let node = coordinator.node;
+                    coordinator.answered(
+                        checked
+                            .as_ref()
+                            .err()
+                            .map_or(ErrorCode::NONE, |refusal| refusal.code),
+                    );
+                    Ok((node, checked.map_err(|refusal| refused(group, refusal))?))
+                },
+            )
             .await
     }
 }
@@ -312,7 +366,13 @@ fn refusal_of(result: Result<(), AdminError>) -> Result<Result<(), Refusal>, Adm
 fn offsets_error(group: &str, error: offsets::OffsetsError) -> AdminError {
     match error {
         offsets::OffsetsError::Request(error) => error.into(),
-        offsets::OffsetsError::Refused(code) => refused(group, Refusal { code, message: None }),
+        offsets::OffsetsError::Refused(code) => refused(
+            group,
+            Refusal {
+                code,
+                message: None,
+            },
+        ),
     }
 }
 
@@ -324,14 +384,22 @@ fn description(group: DescribedGroup<'_>, coordinator: i32) -> GroupDescription 
         protocol_type: group.protocol_type.into_owned(),
         assignor: group.protocol_data.into_owned(),
         coordinator,
-        members: group.members.into_iter().map(|m| member(m, is_consumer)).collect(),
+        members: group
+            .members
+            .into_iter()
+            .map(|m| member(m, is_consumer))
+            .collect(),
     }
 }
 
 fn member(member: DescribedGroupMember<'_>, is_consumer: bool) -> GroupMember {
     // What cannot be read is another program's, and not ours to complain about.
-    let subscribed = subscription::decode_subscription(&member.member_metadata).ok().filter(|_| is_consumer);
-    let assigned = subscription::decode_assignment(&member.member_assignment).ok().filter(|_| is_consumer);
+    let subscribed = subscription::decode_subscription(&member.member_metadata)
+        .ok()
+        .filter(|_| is_consumer);
+    let assigned = subscription::decode_assignment(&member.member_assignment)
+        .ok()
+        .filter(|_| is_consumer);
     GroupMember {
         id: member.member_id.into_owned(),
         instance_id: super::owned(member.group_instance_id),

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use klamm_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use klamm_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
 use klamm_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use klamm_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 
@@ -46,7 +48,10 @@ erased!(
     impl Admin {
         /// A broker's log directories with all that lies in them.
         pub async fn describe_log_dirs(&self, broker: i32) -> Result<Vec<LogDir>, AdminError> {
-            let response = self.cluster.call_broker(broker, &DescribeLogDirsRequest { topics: None }).await?;
+            let response = self
+                .cluster
+                .call_broker(broker, &DescribeLogDirsRequest { topics: None })
+                .await?;
             Refusal::check(response.error_code, None::<&str>).map_err(|refusal| {
                 AdminError::refused(format!("log directories of broker {broker}"), refusal)
             })?;
@@ -64,15 +69,25 @@ erased!(
             paths.sort();
             paths.dedup();
             let directory = |path: &String| {
-                let moved =
-                    directories.iter().filter(|(_, to)| *to == path).map(|(partition, _)| (partition, ()));
-                let topics = by_topic(moved).into_iter().map(|(name, partitions)| AlterReplicaLogDirTopic {
-                    name: name.to_string().into(),
-                    partitions: partitions.into_iter().map(|(index, ())| index).collect(),
-                });
-                AlterReplicaLogDir { path: path.clone().into(), topics: topics.collect() }
+                let moved = directories
+                    .iter()
+                    .filter(|(_, to)| *to == path)
+                    .map(|(partition, _)| (partition, ()));
+                let topics =
+                    by_topic(moved)
+                        .into_iter()
+                        .map(|(name, partitions)| AlterReplicaLogDirTopic {
+                            name: name.to_string().into(),
+                            partitions: partitions.into_iter().map(|(index, ())| index).collect(),
+                        });
+                AlterReplicaLogDir {
+                    path: path.clone().into(),
+                    topics: topics.collect(),
+                }
             };
-            let request = AlterReplicaLogDirsRequest { dirs: paths.into_iter().map(directory).collect() };
+            let request = AlterReplicaLogDirsRequest {
+                dirs: paths.into_iter().map(directory).collect(),
+            };
             let response = self.cluster.call_broker(broker, &request).await?;
             let results = response.results.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |p| {

@@ -39,7 +39,8 @@ pub use self::cluster::{
     ClusterDescription, ClusterNode, ElectionType, FeatureUpgrade, Features, ProducerState,
 };
 pub use self::configs::{
-    AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym, ResourceType,
+    AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym,
+    ResourceType,
 };
 pub use self::delegation_tokens::{DelegationToken, NewDelegationToken};
 pub use self::direct::{BrokerConnection, ResponseFrame, SentRequest};
@@ -86,7 +87,10 @@ impl Refusal {
     fn check(code: ErrorCode, message: Option<impl AsRef<str>>) -> Result<(), Self> {
         if code.is_error() {
             let message = message.map(|message| message.as_ref().to_owned());
-            Err(Self { code, message: message.filter(|message| !message.is_empty()) })
+            Err(Self {
+                code,
+                message: message.filter(|message| !message.is_empty()),
+            })
         } else {
             Ok(())
         }
@@ -111,7 +115,10 @@ pub enum AdminError {
 
 impl AdminError {
     fn refused(what: impl Into<String>, refusal: Refusal) -> Self {
-        Self::Refused { what: what.into(), refusal }
+        Self::Refused {
+            what: what.into(),
+            refusal,
+        }
     }
 
     /// `Ok` unless the cluster has refused `what`.
@@ -139,7 +146,9 @@ pub struct Admin {
 impl Admin {
     /// A client for the cluster that `config` names. Connects when first needed.
     pub fn new(config: AdminConfig) -> Self {
-        Self { cluster: Cluster::new(config.client) }
+        Self {
+            cluster: Cluster::new(config.client),
+        }
     }
 
     /// Returns the latest failure of a broker's address that has not answered since. The client retries by
@@ -160,7 +169,9 @@ impl Admin {
 
 impl fmt::Debug for Admin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Admin").field("servers", &self.cluster.config().bootstrap_servers).finish()
+        f.debug_struct("Admin")
+            .field("servers", &self.cluster.config().bootstrap_servers)
+            .finish()
     }
 }
 
@@ -170,5 +181,7 @@ fn owned(text: Option<std::borrow::Cow<'_, str>>) -> Option<String> {
 
 /// Returns the first error of a response's items. A node that is not the controller refuses them all.
 fn first_error(mut codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
-    codes.find(|code| code.is_error()).unwrap_or(ErrorCode::NONE)
+    codes
+        .find(|code| code.is_error())
+        .unwrap_or(ErrorCode::NONE)
 }

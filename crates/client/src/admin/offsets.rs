@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use klamm_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use klamm_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 
@@ -63,25 +65,35 @@ erased!(
             specs: &BTreeMap<TopicPartition, OffsetSpec>,
             isolation_level: IsolationLevel,
         ) -> Result<Outcomes<TopicPartition, ListedOffset>, AdminError> {
-            self.ask_leaders(specs.keys().cloned().collect(), |cluster, leader, partitions| async move {
-                let chosen = partitions.iter().filter_map(|p| Some((p, *specs.get(p)?)));
-                let timeout_ms = cluster.config().request_timeout_ms;
-                let request = list_offsets_request(chosen, isolation_level, timeout_ms);
-                let response =
-                    cluster.broker(leader).await.map_err(crate::RequestError::from)?.call(&request).await?;
-                let results = response.topics.into_iter().flat_map(|topic| {
-                    topic.partitions.into_iter().map(move |p| {
-                        let partition = TopicPartition::new(&topic.name, p.partition_index);
-                        let listed = ListedOffset {
-                            offset: (p.offset >= 0).then_some(p.offset),
-                            timestamp_ms: (p.timestamp >= 0).then_some(p.timestamp),
-                            leader_epoch: p.leader_epoch,
-                        };
-                        (partition, Refusal::check(p.error_code, None::<&str>).map(|()| listed))
-                    })
-                });
-                Ok(results.collect())
-            })
+            self.ask_leaders(
+                specs.keys().cloned().collect(),
+                |cluster, leader, partitions| async move {
+                    let chosen = partitions.iter().filter_map(|p| Some((p, *specs.get(p)?)));
+                    let timeout_ms = cluster.config().request_timeout_ms;
+                    let request = list_offsets_request(chosen, isolation_level, timeout_ms);
+                    let response = cluster
+                        .broker(leader)
+                        .await
+                        .map_err(crate::RequestError::from)?
+                        .call(&request)
+                        .await?;
+                    let results = response.topics.into_iter().flat_map(|topic| {
+                        topic.partitions.into_iter().map(move |p| {
+                            let partition = TopicPartition::new(&topic.name, p.partition_index);
+                            let listed = ListedOffset {
+                                offset: (p.offset >= 0).then_some(p.offset),
+                                timestamp_ms: (p.timestamp >= 0).then_some(p.timestamp),
+                                leader_epoch: p.leader_epoch,
+                            };
+                            (
+                                partition,
+                                Refusal::check(p.error_code, None::<&str>).map(|()| listed),
+                            )
+                        })
+                    });
+                    Ok(results.collect())
+                },
+            )
             .await
         }
 
@@ -92,29 +104,44 @@ erased!(
             before: &BTreeMap<TopicPartition, Option<i64>>,
         ) -> Result<Outcomes<TopicPartition, i64>, AdminError> {
             let timeout_ms = self.operation_timeout_ms();
-            self.ask_leaders(before.keys().cloned().collect(), |cluster, leader, partitions| async move {
-                let chosen = partitions.iter().filter_map(|p| Some((p, before.get(p)?.unwrap_or(-1))));
-                let topic = |(name, partitions): (std::sync::Arc<str>, Vec<(i32, i64)>)| DeleteRecordsTopic {
-                    name: name.to_string().into(),
-                    partitions: partitions
-                        .into_iter()
-                        .map(|(partition_index, offset)| DeleteRecordsPartition { partition_index, offset })
-                        .collect(),
-                };
-                let request = DeleteRecordsRequest {
-                    topics: by_topic(chosen).into_iter().map(topic).collect(),
-                    timeout_ms,
-                };
-                let response =
-                    cluster.broker(leader).await.map_err(crate::RequestError::from)?.call(&request).await?;
-                let results = response.topics.into_iter().flat_map(|topic| {
-                    topic.partitions.into_iter().map(move |p| {
-                        let checked = Refusal::check(p.error_code, None::<&str>).map(|()| p.low_watermark);
-                        (TopicPartition::new(&topic.name, p.partition_index), checked)
-                    })
-                });
-                Ok(results.collect())
-            })
+            self.ask_leaders(
+                before.keys().cloned().collect(),
+                |cluster, leader, partitions| async move {
+                    let chosen = partitions
+                        .iter()
+                        .filter_map(|p| Some((p, before.get(p)?.unwrap_or(-1))));
+                    let topic = |(name, partitions): (std::sync::Arc<str>, Vec<(i32, i64)>)| {
+                        DeleteRecordsTopic {
+                            name: name.to_string().into(),
+                            partitions: partitions
+                                .into_iter()
+                                .map(|(partition_index, offset)| DeleteRecordsPartition {
+                                    partition_index,
+                                    offset,
+                                })
+                                .collect(),
+                        }
+                    };
+                    let request = DeleteRecordsRequest {
+                        topics: by_topic(chosen).into_iter().map(topic).collect(),
+                        timeout_ms,
+                    };
+                    let response = cluster
+                        .broker(leader)
+                        .await
+                        .map_err(crate::RequestError::from)?
+                        .call(&request)
+                        .await?;
+                    let results = response.topics.into_iter().flat_map(|topic| {
+                        topic.partitions.into_iter().map(move |p| {
+                            let checked = Refusal::check(p.error_code, None::<&str>)
+                                .map(|()| p.low_watermark);
+                            (TopicPartition::new(&topic.name, p.partition_index), checked)
+                        })
+                    });
+                    Ok(results.collect())
+                },
+            )
             .await
         }
     }
@@ -131,10 +158,12 @@ pub(crate) fn list_offsets_request<'p>(
         timestamp: spec.timestamp(),
         ..ListOffsetsPartition::default()
     };
-    let topics = by_topic(specs).into_iter().map(|(name, partitions)| ListOffsetsTopic {
-        name: name.to_string().into(),
-        partitions: partitions.into_iter().map(partition).collect(),
-    });
+    let topics = by_topic(specs)
+        .into_iter()
+        .map(|(name, partitions)| ListOffsetsTopic {
+            name: name.to_string().into(),
+            partitions: partitions.into_iter().map(partition).collect(),
+        });
     ListOffsetsRequest {
         replica_id: -1,
         isolation_level: isolation_level.code(),

@@ -44,7 +44,10 @@ impl Admin {
                     Ok(outcomes) => sort_out(outcomes, &mut done, &mut again),
                     Err(error) if error.is_retriable() => {
                         let code = ErrorCode::NETWORK_EXCEPTION;
-                        let refusal = Refusal { code, message: Some(error.to_string()) };
+                        let refusal = Refusal {
+                            code,
+                            message: Some(error.to_string()),
+                        };
                         again.extend(partitions.into_iter().map(|p| (p, refusal.clone())));
                         last_error = Some(error);
                     }
@@ -58,7 +61,10 @@ impl Admin {
             if Instant::now() + pause >= deadline {
                 return match last_error {
                     Some(error) if done.is_empty() => Err(error),
-                    _ => Ok(done.into_iter().chain(again.into_iter().map(|(p, r)| (p, Err(r)))).collect()),
+                    _ => Ok(done
+                        .into_iter()
+                        .chain(again.into_iter().map(|(p, r)| (p, Err(r))))
+                        .collect()),
                 };
             }
             open = again.into_iter().map(|(partition, _)| partition).collect();
@@ -70,15 +76,23 @@ impl Admin {
     async fn by_leader(
         &self,
         partitions: &[TopicPartition],
-    ) -> Result<(BTreeMap<i32, Vec<TopicPartition>>, Vec<(TopicPartition, Refusal)>), AdminError> {
+    ) -> Result<
+        (
+            BTreeMap<i32, Vec<TopicPartition>>,
+            Vec<(TopicPartition, Refusal)>,
+        ),
+        AdminError,
+    > {
         let mut names: Vec<Arc<str>> = partitions.iter().map(|p| Arc::clone(&p.topic)).collect();
         names.sort();
         names.dedup();
         let metadata = self
             .cluster
-            .retrying(self.cluster.api_deadline(), crate::RequestError::is_retriable, || {
-                self.cluster.fetch_topics(&names)
-            })
+            .retrying(
+                self.cluster.api_deadline(),
+                crate::RequestError::is_retriable,
+                || self.cluster.fetch_topics(&names),
+            )
             .await?;
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let mut unknown = Vec::new();
@@ -86,13 +100,21 @@ impl Admin {
             match metadata.leader(&partition.topic, partition.partition) {
                 Some(leader) => by_leader.entry(leader).or_default().push(partition.clone()),
                 None => {
-                    let exists = metadata.partition(&partition.topic, partition.partition).is_some();
+                    let exists = metadata
+                        .partition(&partition.topic, partition.partition)
+                        .is_some();
                     let code = match metadata.topic_error(&partition.topic) {
                         Some(code) => code,
                         None if exists => ErrorCode::LEADER_NOT_AVAILABLE,
                         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                     };
-                    unknown.push((partition.clone(), Refusal { code, message: None }));
+                    unknown.push((
+                        partition.clone(),
+                        Refusal {
+                            code,
+                            message: None,
+                        },
+                    ));
                 }
             }
         }

@@ -35,13 +35,18 @@ impl Admin {
         &self,
         topics: impl IntoIterator<Item = S>,
     ) -> Result<Vec<PartitionDescription>, AdminError> {
-        let mut names: Vec<String> = topics.into_iter().map(|name| name.as_ref().to_owned()).collect();
+        let mut names: Vec<String> = topics
+            .into_iter()
+            .map(|name| name.as_ref().to_owned())
+            .collect();
         names.sort();
         let mut described = Vec::new();
         let mut cursor = None;
         // Without a name the request means every topic there is.
         while !names.is_empty() {
-            let name = |name: &String| TopicRequest { name: name.clone().into() };
+            let name = |name: &String| TopicRequest {
+                name: name.clone().into(),
+            };
             let request = DescribeTopicPartitionsRequest {
                 topics: names.iter().map(name).collect(),
                 cursor: cursor.take(),
@@ -50,17 +55,30 @@ impl Admin {
             let response = self.cluster.call_any(&request).await?;
             for topic in response.topics {
                 let topic_name = topic.name.unwrap_or_default();
-                described.extend(topic.partitions.into_iter().map(|p| description(&topic_name, p)));
+                described.extend(
+                    topic
+                        .partitions
+                        .into_iter()
+                        .map(|p| description(&topic_name, p)),
+                );
             }
-            let Some(next) = response.next_cursor else { break };
+            let Some(next) = response.next_cursor else {
+                break;
+            };
             names.retain(|name| **name >= *next.topic_name);
-            cursor = Some(Cursor { topic_name: next.topic_name, partition_index: next.partition_index });
+            cursor = Some(Cursor {
+                topic_name: next.topic_name,
+                partition_index: next.partition_index,
+            });
         }
         Ok(described)
     }
 }
 
-fn description(topic: &str, partition: DescribeTopicPartitionsResponsePartition) -> PartitionDescription {
+fn description(
+    topic: &str,
+    partition: DescribeTopicPartitionsResponsePartition,
+) -> PartitionDescription {
     PartitionDescription {
         partition: TopicPartition::new(topic, partition.partition_index),
         leader: (partition.leader_id >= 0).then_some(partition.leader_id),

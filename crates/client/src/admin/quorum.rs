@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use klamm_protocol::messages::add_raft_voter_request::Listener;
 use klamm_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use klamm_protocol::messages::describe_quorum_response::ReplicaState;
-use klamm_protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
+use klamm_protocol::messages::{
+    AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest,
+};
 use klamm_protocol::{ErrorCode, Uuid};
 
 use super::{Admin, AdminError, Refusal};
@@ -56,16 +58,29 @@ erased!(
                     partitions: vec![PartitionData { partition_index: 0 }],
                 }],
             };
-            let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
+            let response = self
+                .cluster
+                .call_broker_or_controller(&request, |r| r.error_code)
+                .await?;
             let refused = |refusal| AdminError::refused("the metadata quorum", refusal);
             Refusal::check(response.error_code, response.error_message).map_err(refused)?;
             let endpoints = response.nodes.into_iter().map(|node| {
-                let listeners = node.listeners.into_iter().map(|l| (l.host.into_owned(), l.port));
+                let listeners = node
+                    .listeners
+                    .into_iter()
+                    .map(|l| (l.host.into_owned(), l.port));
                 (node.node_id, listeners.collect())
             });
             let endpoints = endpoints.collect();
-            let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-            let missing = Refusal { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message: None };
+            let partition = response
+                .topics
+                .into_iter()
+                .flat_map(|topic| topic.partitions)
+                .next();
+            let missing = Refusal {
+                code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                message: None,
+            };
             let partition = partition.ok_or_else(|| refused(missing))?;
             Refusal::check(partition.error_code, partition.error_message).map_err(refused)?;
             Ok(Quorum {
@@ -99,19 +114,29 @@ erased!(
                 listeners: listeners.iter().map(listener).collect(),
                 ..AddRaftVoterRequest::default()
             };
-            let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
+            let response = self
+                .cluster
+                .call_broker_or_controller(&request, |r| r.error_code)
+                .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused(format!("voter {voter}"), refusal))
         }
 
         /// Makes a voter an observer.
-        pub async fn remove_raft_voter(&self, voter: i32, directory_id: Uuid) -> Result<(), AdminError> {
+        pub async fn remove_raft_voter(
+            &self,
+            voter: i32,
+            directory_id: Uuid,
+        ) -> Result<(), AdminError> {
             let request = RemoveRaftVoterRequest {
                 cluster_id: None,
                 voter_id: voter,
                 voter_directory_id: directory_id,
             };
-            let response = self.cluster.call_broker_or_controller(&request, |r| r.error_code).await?;
+            let response = self
+                .cluster
+                .call_broker_or_controller(&request, |r| r.error_code)
+                .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused(format!("voter {voter}"), refusal))
         }

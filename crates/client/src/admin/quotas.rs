@@ -32,17 +32,25 @@ pub enum QuotaName {
 impl QuotaEntity {
     /// Returns Kafka's entity type and the name of each part; the default has no name.
     pub fn parts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
-        let parts = [("user", &self.user), ("client-id", &self.client_id), ("ip", &self.ip)];
-        parts.into_iter().filter_map(|(kind, name)| match name.as_ref()? {
-            QuotaName::Default => Some((kind, None)),
-            QuotaName::Named(name) => Some((kind, Some(name.as_str()))),
-        })
+        let parts = [
+            ("user", &self.user),
+            ("client-id", &self.client_id),
+            ("ip", &self.ip),
+        ];
+        parts
+            .into_iter()
+            .filter_map(|(kind, name)| match name.as_ref()? {
+                QuotaName::Default => Some((kind, None)),
+                QuotaName::Named(name) => Some((kind, Some(name.as_str()))),
+            })
     }
 }
 
 impl fmt::Display for QuotaEntity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let parts = self.parts().map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>")));
+        let parts = self
+            .parts()
+            .map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>")));
         f.write_str(&parts.collect::<Vec<_>>().join(","))
     }
 }
@@ -54,17 +62,38 @@ erased!(
         pub async fn describe_client_quotas(
             &self,
         ) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, AdminError> {
-            let response = self.cluster.call_any(&DescribeClientQuotasRequest::default()).await?;
-            AdminError::check("the quotas", response.error_code, response.error_message.as_deref())?;
+            let response = self
+                .cluster
+                .call_any(&DescribeClientQuotasRequest::default())
+                .await?;
+            AdminError::check(
+                "the quotas",
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
             let entries = response.entries.into_iter().flatten().map(|entry| {
                 let part = |kind: &str| {
-                    let name = &entry.entity.iter().find(|part| part.entity_type == kind)?.entity_name;
-                    Some(name.as_ref().map_or(QuotaName::Default, |name| QuotaName::Named(name.to_string())))
+                    let name = &entry
+                        .entity
+                        .iter()
+                        .find(|part| part.entity_type == kind)?
+                        .entity_name;
+                    Some(name.as_ref().map_or(QuotaName::Default, |name| {
+                        QuotaName::Named(name.to_string())
+                    }))
                 };
-                let entity = QuotaEntity { user: part("user"), client_id: part("client-id"), ip: part("ip") };
+                let entity = QuotaEntity {
+                    user: part("user"),
+                    client_id: part("client-id"),
+                    ip: part("ip"),
+                };
                 (
                     entity,
-                    entry.values.into_iter().map(|quota| (quota.key.into_owned(), quota.value)).collect(),
+                    entry
+                        .values
+                        .into_iter()
+                        .map(|quota| (quota.key.into_owned(), quota.value))
+                        .collect(),
                 )
             });
             Ok(entries.collect())
@@ -85,15 +114,21 @@ erased!(
                 value: value.unwrap_or(0.0),
                 remove: value.is_none(),
             });
-            let entries = vec![EntryData { entity: parts.collect(), ops: ops.collect() }];
-            let request = AlterClientQuotasRequest { entries, validate_only: false };
-            let call = self
-                .cluster
-                .call_controller(&request, |it| first_error(it.entries.iter().map(|it| it.error_code)));
+            let entries = vec![EntryData {
+                entity: parts.collect(),
+                ops: ops.collect(),
+            }];
+            let request = AlterClientQuotasRequest {
+                entries,
+                validate_only: false,
+            };
+            let call = self.cluster.call_controller(&request, |it| {
+                first_error(it.entries.iter().map(|it| it.error_code))
+            });
             let (results, subject) = (call.await?.entries, format!("the quotas of {entity}"));
-            results
-                .iter()
-                .try_for_each(|it| AdminError::check(&subject, it.error_code, it.error_message.as_deref()))
+            results.iter().try_for_each(|it| {
+                AdminError::check(&subject, it.error_code, it.error_message.as_deref())
+            })
         }
     }
 );

@@ -6,7 +6,9 @@ use klamm_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use klamm_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
-use klamm_protocol::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
+use klamm_protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
+};
 
 use super::{Admin, AdminError, Outcomes, Refusal};
 use crate::TopicPartition;
@@ -27,7 +29,11 @@ pub struct Reassignment {
 impl Reassignment {
     /// Who will hold the partition when it is done.
     pub fn target(&self) -> Vec<i32> {
-        self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
+        self.replicas
+            .iter()
+            .copied()
+            .filter(|id| !self.removing.contains(id))
+            .collect()
     }
 }
 
@@ -41,16 +47,22 @@ erased!(
             &self,
             replicas: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-            let topics = by_topic(replicas).into_iter().map(|(name, partitions)| ReassignableTopic {
-                name: name.to_string().into(),
-                partitions: partitions.into_iter().map(reassignable).collect(),
-            });
+            let topics =
+                by_topic(replicas)
+                    .into_iter()
+                    .map(|(name, partitions)| ReassignableTopic {
+                        name: name.to_string().into(),
+                        partitions: partitions.into_iter().map(reassignable).collect(),
+                    });
             let request = AlterPartitionReassignmentsRequest {
                 timeout_ms: self.operation_timeout_ms(),
                 topics: topics.collect(),
                 ..AlterPartitionReassignmentsRequest::default()
             };
-            let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
+            let response = self
+                .cluster
+                .call_controller(&request, |response| response.error_code)
+                .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused("the reassignment", refusal))?;
             let results = response.responses.into_iter().flat_map(|topic| {
@@ -68,16 +80,26 @@ erased!(
             partitions: Option<&[TopicPartition]>,
         ) -> Result<BTreeMap<TopicPartition, Reassignment>, AdminError> {
             let topics = partitions.map(|partitions| {
-                let topics = by_topic(partitions.iter().map(|partition| (partition, ()))).into_iter();
+                let topics =
+                    by_topic(partitions.iter().map(|partition| (partition, ()))).into_iter();
                 let topic = |(name, partitions): (std::sync::Arc<str>, Vec<(i32, ())>)| {
-                    let partition_indexes = partitions.into_iter().map(|(index, ())| index).collect();
-                    ListPartitionReassignmentsTopics { name: name.to_string().into(), partition_indexes }
+                    let partition_indexes =
+                        partitions.into_iter().map(|(index, ())| index).collect();
+                    ListPartitionReassignmentsTopics {
+                        name: name.to_string().into(),
+                        partition_indexes,
+                    }
                 };
                 topics.map(topic).collect()
             });
-            let request =
-                ListPartitionReassignmentsRequest { timeout_ms: self.operation_timeout_ms(), topics };
-            let response = self.cluster.call_controller(&request, |response| response.error_code).await?;
+            let request = ListPartitionReassignmentsRequest {
+                timeout_ms: self.operation_timeout_ms(),
+                topics,
+            };
+            let response = self
+                .cluster
+                .call_controller(&request, |response| response.error_code)
+                .await?;
             Refusal::check(response.error_code, response.error_message)
                 .map_err(|refusal| AdminError::refused("the reassignments", refusal))?;
             let moves = response.topics.into_iter().flat_map(|topic| {
@@ -87,7 +109,10 @@ erased!(
                         adding: p.adding_replicas,
                         removing: p.removing_replicas,
                     };
-                    (TopicPartition::new(&topic.name, p.partition_index), reassignment)
+                    (
+                        TopicPartition::new(&topic.name, p.partition_index),
+                        reassignment,
+                    )
                 })
             });
             Ok(moves.collect())
@@ -96,5 +121,8 @@ erased!(
 );
 
 fn reassignable((partition_index, replicas): (i32, &Option<Vec<i32>>)) -> ReassignablePartition {
-    ReassignablePartition { partition_index, replicas: replicas.clone() }
+    ReassignablePartition {
+        partition_index,
+        replicas: replicas.clone(),
+    }
 }

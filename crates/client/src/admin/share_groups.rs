@@ -9,8 +9,9 @@ use klamm_protocol::messages::alter_share_group_offsets_request::{
 use klamm_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use klamm_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use klamm_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
-    ShareGroupDescribeRequest, delete_share_group_offsets_response, share_group_describe_response,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+    delete_share_group_offsets_response, share_group_describe_response,
 };
 
 use super::{Admin, AdminError, GroupDescription, GroupMember, Outcomes, Refusal};
@@ -38,15 +39,23 @@ erased!(
             &self,
             group: &str,
         ) -> Result<BTreeMap<TopicPartition, ShareGroupOffset>, AdminError> {
-            let asked = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
-            let request = DescribeShareGroupOffsetsRequest { groups: vec![asked] };
+            let asked = DescribeShareGroupOffsetsRequestGroup {
+                group_id: group.into(),
+                topics: None,
+            };
+            let request = DescribeShareGroupOffsetsRequest {
+                groups: vec![asked],
+            };
             let (_, topics) = self
                 .of_coordinator(group, &request, |response| {
-                    let Some(described) = response.groups.into_iter().next() else { return Ok(Vec::new()) };
+                    let Some(described) = response.groups.into_iter().next() else {
+                        return Ok(Vec::new());
+                    };
                     for partition in described.topics.iter().flat_map(|topic| &topic.partitions) {
                         Refusal::check(partition.error_code, partition.error_message.clone())?;
                     }
-                    Refusal::check(described.error_code, described.error_message).map(|()| described.topics)
+                    Refusal::check(described.error_code, described.error_message)
+                        .map(|()| described.topics)
                 })
                 .await?;
             let known = |number: i64| Some(number).filter(|number| *number >= 0);
@@ -69,27 +78,41 @@ erased!(
             group: &str,
             offsets: &BTreeMap<TopicPartition, i64>,
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-            let topics = by_topic(offsets.iter().map(|(partition, offset)| (partition, *offset))).into_iter();
+            let topics = by_topic(
+                offsets
+                    .iter()
+                    .map(|(partition, offset)| (partition, *offset)),
+            )
+            .into_iter();
             let topics = topics.map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
                 topic_name: name.to_string().into(),
                 partitions: partitions
                     .into_iter()
-                    .map(|(partition_index, start_offset)| AlterShareGroupOffsetsRequestPartition {
-                        partition_index,
-                        start_offset,
-                    })
+                    .map(
+                        |(partition_index, start_offset)| AlterShareGroupOffsetsRequestPartition {
+                            partition_index,
+                            start_offset,
+                        },
+                    )
                     .collect(),
             });
-            let request = AlterShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };
+            let request = AlterShareGroupOffsetsRequest {
+                group_id: group.into(),
+                topics: topics.collect(),
+            };
             let (_, topics) = self
                 .of_coordinator(group, &request, |response| {
-                    Refusal::check(response.error_code, response.error_message).map(|()| response.responses)
+                    Refusal::check(response.error_code, response.error_message)
+                        .map(|()| response.responses)
                 })
                 .await?;
             let outcomes = topics.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |partition| {
                     let name = TopicPartition::new(&topic.topic_name, partition.partition_index);
-                    (name, Refusal::check(partition.error_code, partition.error_message))
+                    (
+                        name,
+                        Refusal::check(partition.error_code, partition.error_message),
+                    )
                 })
             });
             Ok(outcomes.collect())
@@ -98,13 +121,23 @@ erased!(
 );
 
 impl Admin {
-    pub(super) async fn describe_share_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
-        let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+    pub(super) async fn describe_share_group(
+        &self,
+        group: &str,
+    ) -> Result<GroupDescription, AdminError> {
+        let request = ShareGroupDescribeRequest {
+            group_ids: vec![group.into()],
+            ..Default::default()
+        };
         let (coordinator, described) = self
             .of_coordinator(group, &request, |response| {
-                let missing = Refusal { code: ErrorCode::GROUP_ID_NOT_FOUND, message: None };
+                let missing = Refusal {
+                    code: ErrorCode::GROUP_ID_NOT_FOUND,
+                    message: None,
+                };
                 let described = response.groups.into_iter().next().ok_or(missing)?;
-                Refusal::check(described.error_code, described.error_message.clone()).map(|()| described)
+                Refusal::check(described.error_code, described.error_message.clone())
+                    .map(|()| described)
             })
             .await?;
         Ok(GroupDescription {
@@ -123,13 +156,18 @@ impl Admin {
         group: &str,
         topics: impl IntoIterator<Item = S>,
     ) -> Result<Outcomes<String, ()>, AdminError> {
-        let topic =
-            |name: S| DeleteShareGroupOffsetsRequestTopic { topic_name: name.as_ref().to_owned().into() };
+        let topic = |name: S| DeleteShareGroupOffsetsRequestTopic {
+            topic_name: name.as_ref().to_owned().into(),
+        };
         let topics = topics.into_iter().map(topic).collect();
-        let request = DeleteShareGroupOffsetsRequest { group_id: group.into(), topics };
+        let request = DeleteShareGroupOffsetsRequest {
+            group_id: group.into(),
+            topics,
+        };
         let (_, topics) = self
             .of_coordinator(group, &request, |response| {
-                Refusal::check(response.error_code, response.error_message).map(|()| response.responses)
+                Refusal::check(response.error_code, response.error_message)
+                    .map(|()| response.responses)
             })
             .await?;
         Ok(topics.into_iter().map(outcome).collect())
@@ -139,19 +177,29 @@ impl Admin {
 fn outcome(
     topic: delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic<'_>,
 ) -> (String, Result<(), Refusal>) {
-    (topic.topic_name.into_owned(), Refusal::check(topic.error_code, topic.error_message))
+    (
+        topic.topic_name.into_owned(),
+        Refusal::check(topic.error_code, topic.error_message),
+    )
 }
 
 fn member(member: share_group_describe_response::Member<'_>) -> GroupMember {
     let assigned = member.assignment.topic_partitions.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| TopicPartition::new(&topic.topic_name, *partition))
+        topic
+            .partitions
+            .iter()
+            .map(|partition| TopicPartition::new(&topic.topic_name, *partition))
     });
     GroupMember {
         id: member.member_id.into_owned(),
         instance_id: None,
         client_id: member.client_id.into_owned(),
         client_host: member.client_host.into_owned(),
-        subscribed_topics: member.subscribed_topic_names.iter().map(ToString::to_string).collect(),
+        subscribed_topics: member
+            .subscribed_topic_names
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         assignment: assigned.collect(),
     }
 }

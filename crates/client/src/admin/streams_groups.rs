@@ -1,6 +1,8 @@
 //! Streams groups (KIP-1071) with their topologies and tasks.
 
-use klamm_protocol::messages::{StreamsGroupDescribeRequest, streams_group_describe_response as wire};
+use klamm_protocol::messages::{
+    StreamsGroupDescribeRequest, streams_group_describe_response as wire,
+};
 
 use super::assigned_groups::only;
 use super::{Admin, AdminError, NewTopic};
@@ -43,13 +45,20 @@ erased!(
     /// Streams applications.
     impl Admin {
         /// Describes an application that uses `group.protocol=streams`.
-        pub async fn describe_streams_application(&self, id: &str) -> Result<StreamsApplication, AdminError> {
+        pub async fn describe_streams_application(
+            &self,
+            id: &str,
+        ) -> Result<StreamsApplication, AdminError> {
             let (coordinator, group) = self.streams_group(id).await?;
             let subtopologies = group.topology.and_then(|topology| topology.subtopologies);
             Ok(StreamsApplication {
                 state: group.group_state.into_owned(),
                 coordinator,
-                subtopologies: subtopologies.into_iter().flatten().map(subtopology).collect(),
+                subtopologies: subtopologies
+                    .into_iter()
+                    .flatten()
+                    .map(subtopology)
+                    .collect(),
                 members: group.members.into_iter().map(thread).collect(),
             })
         }
@@ -62,9 +71,14 @@ impl Admin {
         &self,
         id: &str,
     ) -> Result<(i32, wire::DescribedGroup<'static>), AdminError> {
-        let request = StreamsGroupDescribeRequest { group_ids: vec![id.into()], ..Default::default() };
+        let request = StreamsGroupDescribeRequest {
+            group_ids: vec![id.into()],
+            ..Default::default()
+        };
         self.of_coordinator(id, &request, |response| {
-            only(response.groups, |group| (group.error_code, group.error_message.clone()))
+            only(response.groups, |group| {
+                (group.error_code, group.error_message.clone())
+            })
         })
         .await
     }
@@ -77,9 +91,21 @@ fn subtopology(described: wire::Subtopology<'_>) -> Subtopology {
     };
     Subtopology {
         id: described.subtopology_id.into_owned(),
-        source_topics: described.source_topics.into_iter().map(Into::into).collect(),
-        repartition_sources: described.repartition_source_topics.iter().map(topic).collect(),
-        repartition_sinks: described.repartition_sink_topics.into_iter().map(Into::into).collect(),
+        source_topics: described
+            .source_topics
+            .into_iter()
+            .map(Into::into)
+            .collect(),
+        repartition_sources: described
+            .repartition_source_topics
+            .iter()
+            .map(topic)
+            .collect(),
+        repartition_sinks: described
+            .repartition_sink_topics
+            .into_iter()
+            .map(Into::into)
+            .collect(),
         changelogs: described.state_changelog_topics.iter().map(topic).collect(),
         copartitioned: Vec::new(),
     }
@@ -87,7 +113,11 @@ fn subtopology(described: wire::Subtopology<'_>) -> Subtopology {
 
 fn thread(member: wire::Member<'_>) -> StreamsThread {
     let tasks = &member.assignment;
-    let lists = [&tasks.active_tasks[..], &tasks.standby_tasks, &tasks.warmup_tasks];
+    let lists = [
+        &tasks.active_tasks[..],
+        &tasks.standby_tasks,
+        &tasks.warmup_tasks,
+    ];
     StreamsThread {
         tasks: StreamsTasks::read(lists, |ids| (&ids.subtopology_id, &ids.partitions)),
         id: member.member_id.into_owned(),
@@ -95,6 +125,8 @@ fn thread(member: wire::Member<'_>) -> StreamsThread {
         process_id: member.process_id.into_owned(),
         client_id: member.client_id.into_owned(),
         client_host: member.client_host.into_owned(),
-        endpoint: member.user_endpoint.map(|endpoint| (endpoint.host.into_owned(), endpoint.port)),
+        endpoint: member
+            .user_endpoint
+            .map(|endpoint| (endpoint.host.into_owned(), endpoint.port)),
     }
 }

@@ -23,9 +23,15 @@ impl StreamsTasks {
     pub(crate) fn read<T>(lists: [&[T]; 3], parts: impl Fn(&T) -> (&str, &[i32])) -> Self {
         let [active, standby, warmup] = lists.map(|list| {
             let parts = list.iter().map(&parts);
-            parts.flat_map(|(id, partitions)| partitions.iter().map(|it| (id.to_owned(), *it))).collect()
+            parts
+                .flat_map(|(id, partitions)| partitions.iter().map(|it| (id.to_owned(), *it)))
+                .collect()
         });
-        Self { active, standby, warmup }
+        Self {
+            active,
+            standby,
+            warmup,
+        }
     }
 
     pub(crate) fn union(&self, other: &Self) -> Self {

@@ -35,7 +35,10 @@ pub struct NewTopic {
 impl NewTopic {
     /// A topic by Kafka's defaults.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), ..Self::default() }
+        Self {
+            name: name.into(),
+            ..Self::default()
+        }
     }
 }
 
@@ -72,7 +75,10 @@ erased!(
         /// }
         /// # Ok(()) }
         /// ```
-        pub async fn list_topics(&self, include_internal: bool) -> Result<Vec<Arc<Topic>>, AdminError> {
+        pub async fn list_topics(
+            &self,
+            include_internal: bool,
+        ) -> Result<Vec<Arc<Topic>>, AdminError> {
             let retriable = |error: &AdminError| error.is_retriable();
             let metadata = self
                 .cluster
@@ -80,7 +86,9 @@ erased!(
                     Ok(self.cluster.refresh(Topics::All, false).await?)
                 })
                 .await?;
-            let wanted = metadata.topics().filter(|topic| include_internal || !topic.is_internal);
+            let wanted = metadata
+                .topics()
+                .filter(|topic| include_internal || !topic.is_internal);
             let mut topics: Vec<Arc<Topic>> = wanted.cloned().collect();
             topics.sort_by(|a, b| a.name.cmp(&b.name));
             Ok(topics)
@@ -99,10 +107,18 @@ erased!(
                 })
                 .await?;
             let describe = |name: &Arc<str>| {
-                let code = metadata.topic_error(name).unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-                metadata.topic(name).cloned().ok_or(Refusal { code, message: None })
+                let code = metadata
+                    .topic_error(name)
+                    .unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+                metadata.topic(name).cloned().ok_or(Refusal {
+                    code,
+                    message: None,
+                })
             };
-            Ok(names.iter().map(|name| (name.to_string(), describe(name))).collect())
+            Ok(names
+                .iter()
+                .map(|name| (name.to_string(), describe(name)))
+                .collect())
         }
 
         /// Creates topics; with `validate_only` the cluster only says whether it would.
@@ -142,7 +158,8 @@ erased!(
                     partitions: topic.num_partitions,
                     replication_factor: topic.replication_factor,
                 };
-                let checked = Refusal::check(topic.error_code, topic.error_message).map(|()| created);
+                let checked =
+                    Refusal::check(topic.error_code, topic.error_message).map(|()| created);
                 (topic.name.into_owned(), checked)
             });
             Ok(results.collect())
@@ -160,7 +177,9 @@ erased!(
                 assignments: new.assignment.as_ref().map(|partitions| {
                     partitions
                         .iter()
-                        .map(|ids| CreatePartitionsAssignment { broker_ids: ids.clone() })
+                        .map(|ids| CreatePartitionsAssignment {
+                            broker_ids: ids.clone(),
+                        })
                         .collect()
                 }),
             };
@@ -177,7 +196,12 @@ erased!(
                 .await?;
             let results = response.results.into_iter();
             Ok(results
-                .map(|r| (r.name.into_owned(), Refusal::check(r.error_code, r.error_message)))
+                .map(|r| {
+                    (
+                        r.name.into_owned(),
+                        Refusal::check(r.error_code, r.error_message),
+                    )
+                })
                 .collect())
         }
     }
@@ -189,7 +213,10 @@ impl Admin {
         &self,
         names: impl IntoIterator<Item = S>,
     ) -> Result<Outcomes<String, Arc<Topic>>, AdminError> {
-        let names: Vec<Arc<str>> = names.into_iter().map(|name| Arc::from(name.as_ref())).collect();
+        let names: Vec<Arc<str>> = names
+            .into_iter()
+            .map(|name| Arc::from(name.as_ref()))
+            .collect();
         self.describe_named(&names).await
     }
 
@@ -198,9 +225,14 @@ impl Admin {
         &self,
         names: impl IntoIterator<Item = S>,
     ) -> Result<Outcomes<String, ()>, AdminError> {
-        let names: Vec<String> = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
-        let state =
-            |name: &String| DeleteTopicState { name: Some(name.clone().into()), topic_id: Uuid::ZERO };
+        let names: Vec<String> = names
+            .into_iter()
+            .map(|name| name.as_ref().to_owned())
+            .collect();
+        let state = |name: &String| DeleteTopicState {
+            name: Some(name.clone().into()),
+            topic_id: Uuid::ZERO,
+        };
         let request = DeleteTopicsRequest {
             topics: names.iter().map(state).collect(),
             topic_names: names.iter().map(|name| name.into()).collect(),
@@ -208,10 +240,15 @@ impl Admin {
         };
         let response = self
             .cluster
-            .call_controller(&request, |response| first_code(response.responses.iter().map(|t| t.error_code)))
+            .call_controller(&request, |response| {
+                first_code(response.responses.iter().map(|t| t.error_code))
+            })
             .await?;
         let results = response.responses.into_iter().map(|topic| {
-            (owned(topic.name).unwrap_or_default(), Refusal::check(topic.error_code, topic.error_message))
+            (
+                owned(topic.name).unwrap_or_default(),
+                Refusal::check(topic.error_code, topic.error_message),
+            )
         });
         Ok(results.collect())
     }
@@ -234,8 +271,16 @@ fn creatable(topic: &NewTopic) -> CreatableTopic<'_> {
     };
     CreatableTopic {
         name: topic.name.as_str().into(),
-        num_partitions: if is_assigned { -1 } else { topic.partitions.unwrap_or(-1) },
-        replication_factor: if is_assigned { -1 } else { topic.replication_factor.unwrap_or(-1) },
+        num_partitions: if is_assigned {
+            -1
+        } else {
+            topic.partitions.unwrap_or(-1)
+        },
+        replication_factor: if is_assigned {
+            -1
+        } else {
+            topic.replication_factor.unwrap_or(-1)
+        },
         assignments: topic.assignment.iter().map(assignment).collect(),
         configs: topic.configs.iter().map(config).collect(),
     }

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use klamm_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use klamm_protocol::messages::{
-    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, WriteTxnMarkersRequest,
+    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
+    WriteTxnMarkersRequest,
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
@@ -88,7 +91,11 @@ erased!(
             filter: &TransactionFilter,
         ) -> Result<Vec<TransactionListing>, AdminError> {
             let request = ListTransactionsRequest {
-                state_filters: filter.states.iter().map(|state| state.as_str().into()).collect(),
+                state_filters: filter
+                    .states
+                    .iter()
+                    .map(|state| state.as_str().into())
+                    .collect(),
                 producer_id_filters: filter.producer_ids.clone(),
                 duration_filter: filter.longer_than_ms.unwrap_or(-1),
                 transactional_id_pattern: filter.pattern.as_deref().map(Into::into),
@@ -108,21 +115,35 @@ erased!(
             &self,
             transactional_id: &str,
         ) -> Result<TransactionDescription, AdminError> {
-            let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.into()] };
+            let request = DescribeTransactionsRequest {
+                transactional_ids: vec![transactional_id.into()],
+            };
             let cluster = &self.cluster;
             cluster
                 .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
-                    let asked = cluster.coordinator(CoordinatorType::Transaction, transactional_id).await?;
+                    let asked = cluster
+                        .coordinator(CoordinatorType::Transaction, transactional_id)
+                        .await?;
                     let response = asked.side_connection().await?.call(&request).await?;
-                    let state = response.transaction_states.into_iter().next().unwrap_or_default();
+                    let state = response
+                        .transaction_states
+                        .into_iter()
+                        .next()
+                        .unwrap_or_default();
                     let coordinator = asked.node;
                     asked.answered(state.error_code);
                     let refused = |refusal| {
-                        AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
+                        AdminError::refused(
+                            format!("transactional id `{transactional_id}`"),
+                            refusal,
+                        )
                     };
                     Refusal::check(state.error_code, None::<&str>).map_err(refused)?;
                     let partitions = state.topics.iter().flat_map(|topic| {
-                        topic.partitions.iter().map(|index| TopicPartition::new(&topic.topic, *index))
+                        topic
+                            .partitions
+                            .iter()
+                            .map(|index| TopicPartition::new(&topic.topic, *index))
                     });
                     Ok(TransactionDescription {
                         transactional_id: transactional_id.to_owned(),
@@ -153,11 +174,21 @@ erased!(
             let cluster = &self.cluster;
             cluster
                 .retrying(cluster.api_deadline(), AdminError::is_retriable, || async {
-                    let asked = cluster.coordinator(CoordinatorType::Transaction, transactional_id).await?;
-                    let code = asked.side_connection().await?.call(&request).await?.error_code;
+                    let asked = cluster
+                        .coordinator(CoordinatorType::Transaction, transactional_id)
+                        .await?;
+                    let code = asked
+                        .side_connection()
+                        .await?
+                        .call(&request)
+                        .await?
+                        .error_code;
                     asked.answered(code);
                     Refusal::check(code, None::<&str>).map_err(|refusal| {
-                        AdminError::refused(format!("transactional id `{transactional_id}`"), refusal)
+                        AdminError::refused(
+                            format!("transactional id `{transactional_id}`"),
+                            refusal,
+                        )
                     })
                 })
                 .await
@@ -169,39 +200,53 @@ erased!(
             &self,
             transactions: &[OpenTransaction],
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
-            let by_partition: BTreeMap<_, _> =
-                transactions.iter().map(|it| (it.partition.clone(), it)).collect();
-            self.ask_leaders(by_partition.keys().cloned().collect(), |cluster, leader, partitions| {
-                let markers =
-                    partitions.iter().filter_map(|partition| by_partition.get(partition)).map(|open| {
-                        let topic = WritableTxnMarkerTopic {
-                            name: open.partition.topic.to_string().into(),
-                            partition_indexes: vec![open.partition.partition],
-                        };
-                        WritableTxnMarker {
-                            producer_id: open.producer_id,
-                            producer_epoch: open.producer_epoch,
-                            transaction_result: false,
-                            topics: vec![topic],
-                            // That of a producer's first transaction is 0.
-                            coordinator_epoch: open.coordinator_epoch.max(0),
-                            transaction_version: 0,
-                        }
-                    });
-                let request = WriteTxnMarkersRequest { markers: markers.collect() };
-                async move {
-                    let connection = cluster.broker(leader).await.map_err(RequestError::from)?;
-                    let response = connection.call(&request).await?;
-                    let topics = response.markers.into_iter().flat_map(|marker| marker.topics);
-                    let results = topics.flat_map(|topic| {
-                        topic.partitions.into_iter().map(move |result| {
-                            let partition = TopicPartition::new(&topic.name, result.partition_index);
-                            (partition, Refusal::check(result.error_code, None::<&str>))
-                        })
-                    });
-                    Ok(results.collect())
-                }
-            })
+            let by_partition: BTreeMap<_, _> = transactions
+                .iter()
+                .map(|it| (it.partition.clone(), it))
+                .collect();
+            self.ask_leaders(
+                by_partition.keys().cloned().collect(),
+                |cluster, leader, partitions| {
+                    let markers = partitions
+                        .iter()
+                        .filter_map(|partition| by_partition.get(partition))
+                        .map(|open| {
+                            let topic = WritableTxnMarkerTopic {
+                                name: open.partition.topic.to_string().into(),
+                                partition_indexes: vec![open.partition.partition],
+                            };
+                            WritableTxnMarker {
+                                producer_id: open.producer_id,
+                                producer_epoch: open.producer_epoch,
+                                transaction_result: false,
+                                topics: vec![topic],
+                                // That of a producer's first transaction is 0.
+                                coordinator_epoch: open.coordinator_epoch.max(0),
+                                transaction_version: 0,
+                            }
+                        });
+                    let request = WriteTxnMarkersRequest {
+                        markers: markers.collect(),
+                    };
+                    async move {
+                        let connection =
+                            cluster.broker(leader).await.map_err(RequestError::from)?;
+                        let response = connection.call(&request).await?;
+                        let topics = response
+                            .markers
+                            .into_iter()
+                            .flat_map(|marker| marker.topics);
+                        let results = topics.flat_map(|topic| {
+                            topic.partitions.into_iter().map(move |result| {
+                                let partition =
+                                    TopicPartition::new(&topic.name, result.partition_index);
+                                (partition, Refusal::check(result.error_code, None::<&str>))
+                            })
+                        });
+                        Ok(results.collect())
+                    }
+                },
+            )
             .await
         }
 
@@ -216,8 +261,8 @@ erased!(
         ) -> Result<Vec<OpenTransaction>, AdminError> {
             let mut open = Vec::new();
             for (partition, producers) in self.describe_producers(partitions).await? {
-                let producers =
-                    producers.map_err(|refusal| AdminError::refused(partition.to_string(), refusal))?;
+                let producers = producers
+                    .map_err(|refusal| AdminError::refused(partition.to_string(), refusal))?;
                 let old = producers.into_iter().filter(|producer| {
                     producer.current_transaction_start_offset.is_some()
                         && now_ms - producer.last_timestamp_ms > longer_than_ms
@@ -232,8 +277,14 @@ erased!(
             if open.is_empty() {
                 return Ok(open);
             }
-            let producer_ids = open.iter().map(|transaction| transaction.producer_id).collect();
-            let filter = TransactionFilter { producer_ids, ..TransactionFilter::default() };
+            let producer_ids = open
+                .iter()
+                .map(|transaction| transaction.producer_id)
+                .collect();
+            let filter = TransactionFilter {
+                producer_ids,
+                ..TransactionFilter::default()
+            };
             let mut known = Vec::new();
             for listed in self.list_transactions(&filter).await? {
                 match self.describe_transaction(&listed.transactional_id).await {

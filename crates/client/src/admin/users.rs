@@ -8,7 +8,9 @@ use klamm_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use klamm_protocol::messages::describe_user_scram_credentials_request::UserName;
-use klamm_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use klamm_protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+};
 use klamm_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, salted_password};
 use ring::rand::{SecureRandom, SystemRandom};
 
@@ -32,12 +34,22 @@ erased!(
             &self,
             users: &[&str],
         ) -> Result<BTreeMap<String, Vec<ScramCredentialInfo>>, AdminError> {
-            let names = users.iter().map(|user| UserName { name: user.to_string().into() });
-            let request = DescribeUserScramCredentialsRequest { users: Some(names.collect()) };
+            let names = users.iter().map(|user| UserName {
+                name: user.to_string().into(),
+            });
+            let request = DescribeUserScramCredentialsRequest {
+                users: Some(names.collect()),
+            };
             let response = self.cluster.call_any(&request).await?;
-            AdminError::check("the users", response.error_code, response.error_message.as_deref())?;
-            let found =
-                response.results.into_iter().filter(|it| it.error_code != ErrorCode::RESOURCE_NOT_FOUND);
+            AdminError::check(
+                "the users",
+                response.error_code,
+                response.error_message.as_deref(),
+            )?;
+            let found = response
+                .results
+                .into_iter()
+                .filter(|it| it.error_code != ErrorCode::RESOURCE_NOT_FOUND);
             let users = found.map(|result| {
                 AdminError::check(
                     &subject(&result.user),
@@ -46,7 +58,10 @@ erased!(
                 )?;
                 let infos = result.credential_infos.iter().filter_map(|info| {
                     let mechanism = ScramMechanism::from_code(info.mechanism)?;
-                    Some(ScramCredentialInfo { mechanism, iterations: info.iterations.unsigned_abs() })
+                    Some(ScramCredentialInfo {
+                        mechanism,
+                        iterations: info.iterations.unsigned_abs(),
+                    })
                 });
                 Ok((result.user.to_string(), infos.collect()))
             });
@@ -61,7 +76,10 @@ erased!(
             password: &str,
         ) -> Result<(), AdminError> {
             let upsertion = upsertion(user, info, password).map_err(|message| {
-                let refusal = Refusal { code: ErrorCode::UNACCEPTABLE_CREDENTIAL, message: Some(message) };
+                let refusal = Refusal {
+                    code: ErrorCode::UNACCEPTABLE_CREDENTIAL,
+                    message: Some(message),
+                };
                 AdminError::refused(subject(user), refusal)
             })?;
             self.alter_user(AlterUserScramCredentialsRequest {
@@ -77,21 +95,34 @@ erased!(
             user: &str,
             mechanism: ScramMechanism,
         ) -> Result<(), AdminError> {
-            let deletions =
-                vec![ScramCredentialDeletion { name: user.to_owned().into(), mechanism: mechanism.code() }];
-            self.alter_user(AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await
+            let deletions = vec![ScramCredentialDeletion {
+                name: user.to_owned().into(),
+                mechanism: mechanism.code(),
+            }];
+            self.alter_user(AlterUserScramCredentialsRequest {
+                deletions,
+                upsertions: Vec::new(),
+            })
+            .await
         }
     }
 );
 
 impl Admin {
-    async fn alter_user(&self, request: AlterUserScramCredentialsRequest<'static>) -> Result<(), AdminError> {
-        let call = self
-            .cluster
-            .call_controller(&request, |it| first_error(it.results.iter().map(|it| it.error_code)));
+    async fn alter_user(
+        &self,
+        request: AlterUserScramCredentialsRequest<'static>,
+    ) -> Result<(), AdminError> {
+        let call = self.cluster.call_controller(&request, |it| {
+            first_error(it.results.iter().map(|it| it.error_code))
+        });
         let results = call.await?.results;
         results.iter().try_for_each(|it| {
-            AdminError::check(&subject(&it.user), it.error_code, it.error_message.as_deref())
+            AdminError::check(
+                &subject(&it.user),
+                it.error_code,
+                it.error_message.as_deref(),
+            )
         })
     }
 }
@@ -107,12 +138,14 @@ fn upsertion(
 ) -> Result<ScramCredentialUpsertion<'static>, String> {
     let iterations = NonZeroU32::new(info.iterations)
         .filter(|count| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&count.get()));
-    let iterations =
-        iterations.ok_or_else(|| format!("iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}"))?;
+    let iterations = iterations
+        .ok_or_else(|| format!("iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}"))?;
     let mut salt = vec![0; 24];
-    SystemRandom::new().fill(&mut salt).map_err(|_| "the system has no random numbers for a salt")?;
-    let salted =
-        salted_password(info.mechanism, password, &salt, iterations).map_err(|error| error.to_string())?;
+    SystemRandom::new()
+        .fill(&mut salt)
+        .map_err(|_| "the system has no random numbers for a salt")?;
+    let salted = salted_password(info.mechanism, password, &salt, iterations)
+        .map_err(|error| error.to_string())?;
     Ok(ScramCredentialUpsertion {
         name: user.to_owned().into(),
         mechanism: info.mechanism.code(),

@@ -42,11 +42,16 @@ erased!(
     /// The choice of a broker.
     impl Cluster {
         /// Returns a connection to any broker; to the `doubted` one only if no other lets us in.
-        pub(super) async fn any_broker_but(&self, doubted: Option<i32>) -> Result<Connection, ConnectError> {
+        pub(super) async fn any_broker_but(
+            &self,
+            doubted: Option<i32>,
+        ) -> Result<Connection, ConnectError> {
             let start = self.turn.questions.fetch_add(1, Ordering::Relaxed);
             let (mut known, bootstrap) = self.candidates(start);
             let has_choice = known.len() != 1;
-            let doubted = doubted.filter(|_| has_choice).and_then(|id| self.name_of(id).ok());
+            let doubted = doubted
+                .filter(|_| has_choice)
+                .and_then(|id| self.name_of(id).ok());
             let mut open = self.open_connections(&known);
             open.retain(|connection| Some(connection.broker()) != doubted.as_ref());
             if open.is_empty() && doubted.is_none() {
@@ -90,18 +95,29 @@ impl Cluster {
 
     /// Returns the known brokers, beginning with the one whose turn it is, and the bootstrap addresses.
     fn candidates(&self, start: usize) -> (Vec<Candidate>, Vec<Candidate>) {
-        let name = |id, host: &str, port| BrokerName { id, host: Arc::from(host), port };
+        let name = |id, host: &str, port| BrokerName {
+            id,
+            host: Arc::from(host),
+            port,
+        };
         let metadata = self.metadata();
         let known = metadata.brokers.values();
         let mut known: Vec<_> = known
-            .map(|broker| (NodeKey::Broker(broker.id), name(Some(broker.id), &broker.host, broker.port)))
+            .map(|broker| {
+                (
+                    NodeKey::Broker(broker.id),
+                    name(Some(broker.id), &broker.host, broker.port),
+                )
+            })
             .collect();
         known.rotate_left(start % metadata.brokers.len().max(1));
         let bootstrap = self.config.bootstrap();
         let bootstrap = bootstrap.iter().enumerate();
         (
             known,
-            bootstrap.map(|(at, (host, port))| (NodeKey::Bootstrap(at), name(None, host, *port))).collect(),
+            bootstrap
+                .map(|(at, (host, port))| (NodeKey::Bootstrap(at), name(None, host, *port)))
+                .collect(),
         )
     }
 
@@ -128,14 +144,21 @@ impl Cluster {
                 Some((key, name)) => attempts.push(Box::pin(self.connect(key, name))),
                 None if attempts.is_empty() => {
                     // A refused login says more than an address that is down.
-                    let last = failures.iter().max_by_key(|failure| failure.is_authentication()).cloned();
+                    let last = failures
+                        .iter()
+                        .max_by_key(|failure| failure.is_authentication())
+                        .cloned();
                     let last = last.unwrap_or(ConnectError::UnknownBroker { id: -1 });
                     self.outage.note(failures);
                     return Err(last);
                 }
                 None => {}
             }
-            let limit = if candidates.len() > 0 { ALONE } else { Duration::MAX };
+            let limit = if candidates.len() > 0 {
+                ALONE
+            } else {
+                Duration::MAX
+            };
             match tokio::time::timeout(limit, first_ended(&mut attempts)).await {
                 Ok(Ok(connection)) => {
                     self.outage.end();

@@ -59,7 +59,11 @@ impl Cluster {
         let broker = || connection.broker().clone();
         match code(&response) {
             code @ (ErrorCode::NOT_CONTROLLER | ErrorCode::NOT_LEADER_OR_FOLLOWER) => {
-                Err(RequestError::Refused { broker: broker(), api: R::KEY, code })
+                Err(RequestError::Refused {
+                    broker: broker(),
+                    api: R::KEY,
+                    code,
+                })
             }
             _ => Ok(response),
         }
@@ -70,7 +74,10 @@ impl Cluster {
             self.refresh(Topics::None, false).await?;
         }
         let metadata = self.metadata();
-        match metadata.controller.filter(|id| metadata.brokers.contains_key(id)) {
+        match metadata
+            .controller
+            .filter(|id| metadata.brokers.contains_key(id))
+        {
             Some(id) if self.config().asks_controllers() => Ok(self.broker(id).await?),
             // Brokers pass it on, so one that hangs need not be waited for.
             Some(id) => match tokio::time::timeout(ALONE, self.broker(id)).await {
@@ -93,7 +100,11 @@ impl Cluster {
         let response = connection.call(&request).await?;
         if response.error_code.is_error() {
             let (broker, code) = (connection.broker().clone(), response.error_code);
-            return Err(RequestError::Refused { broker, api: ApiKey::DescribeCluster, code });
+            return Err(RequestError::Refused {
+                broker,
+                api: ApiKey::DescribeCluster,
+                code,
+            });
         }
         let next = Arc::new(self.metadata().of_controllers(&response, now_ms()));
         self.metadata.store(Arc::clone(&next));

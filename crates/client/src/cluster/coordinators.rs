@@ -58,7 +58,12 @@ impl Coordinators {
     }
 
     fn doubt(&self, key: &Key, node: i32) {
-        if let Some(known) = self.0.lock().get_mut(key).filter(|known| **known == Known::Trusted(node)) {
+        if let Some(known) = self
+            .0
+            .lock()
+            .get_mut(key)
+            .filter(|known| **known == Known::Trusted(node))
+        {
             *known = Known::Doubted(node);
         }
     }
@@ -76,7 +81,10 @@ pub(crate) struct Coordinator<'c> {
 impl Coordinator<'_> {
     /// Returns the connection for a member's requests, on which a join may wait for all other members.
     pub(crate) async fn connection(&self) -> Result<Connection, RequestError> {
-        Ok(self.cluster.connect_to(NodeKey::Coordinator(self.node), self.node).await?)
+        Ok(self
+            .cluster
+            .connect_to(NodeKey::Coordinator(self.node), self.node)
+            .await?)
     }
 
     /// Returns the connection for requests that must not wait behind a join.
@@ -89,7 +97,10 @@ impl Coordinator<'_> {
     pub(crate) fn answered(mut self, code: ErrorCode) {
         self.is_kept = !code.is_error()
             || !code.is_retriable()
-            || matches!(code, ErrorCode::CONCURRENT_TRANSACTIONS | ErrorCode::UNSTABLE_OFFSET_COMMIT);
+            || matches!(
+                code,
+                ErrorCode::CONCURRENT_TRANSACTIONS | ErrorCode::UNSTABLE_OFFSET_COMMIT
+            );
     }
 }
 
@@ -104,11 +115,15 @@ impl Drop for Coordinator<'_> {
 impl Cluster {
     /// Uses the other client's coordinators from now on. Both must be clients of the same cluster.
     pub(crate) fn share_coordinators(&self, other: &Self) {
-        self.coordinators.store(Arc::clone(&other.coordinators.load()));
+        self.coordinators
+            .store(Arc::clone(&other.coordinators.load()));
     }
 
     /// Returns the coordinator of a group.
-    pub(crate) async fn group_coordinator(&self, group: &str) -> Result<Coordinator<'_>, RequestError> {
+    pub(crate) async fn group_coordinator(
+        &self,
+        group: &str,
+    ) -> Result<Coordinator<'_>, RequestError> {
         self.coordinator(CoordinatorType::Group, group).await
     }
 
@@ -119,13 +134,22 @@ impl Cluster {
         key: &str,
     ) -> Result<Coordinator<'_>, RequestError> {
         let node = self.coordinator_id(kind, key).await?;
-        Ok(Coordinator { node, cluster: self, key: (kind, key.to_owned()), is_kept: false })
+        Ok(Coordinator {
+            node,
+            cluster: self,
+            key: (kind, key.to_owned()),
+            is_kept: false,
+        })
     }
 
     /// Returns whether the latest metadata names a broker, after a refresh if it does not.
     async fn has_broker(&self, node: i32) -> Result<bool, RequestError> {
         Ok(self.metadata().brokers.contains_key(&node)
-            || self.refresh(Topics::None, false).await?.brokers.contains_key(&node))
+            || self
+                .refresh(Topics::None, false)
+                .await?
+                .brokers
+                .contains_key(&node))
     }
 }
 
@@ -149,9 +173,11 @@ erased!(
             let doubted = known.map(|(Known::Trusted(node) | Known::Doubted(node))| node);
             match self.find_coordinator(kind, key, doubted).await? {
                 (_, Ok(node)) => Ok(coordinators.adopt(entry, node)),
-                (broker, Err((code, _))) => {
-                    Err(RequestError::Refused { broker, api: ApiKey::FindCoordinator, code })
-                }
+                (broker, Err((code, _))) => Err(RequestError::Refused {
+                    broker,
+                    api: ApiKey::FindCoordinator,
+                    code,
+                }),
             }
         }
 
@@ -167,16 +193,27 @@ erased!(
             let request = FindCoordinatorRequest {
                 key: if batched { "".into() } else { key.into() },
                 key_type: kind as i8,
-                coordinator_keys: if batched { vec![key.into()] } else { Vec::new() },
+                coordinator_keys: if batched {
+                    vec![key.into()]
+                } else {
+                    Vec::new()
+                },
             };
             let response = connection.call(&request).await?;
             let (code, node, message) = match response.coordinators.into_iter().next() {
                 Some(named) => (named.error_code, named.node_id, named.error_message),
-                None => (response.error_code, response.node_id, response.error_message),
+                None => (
+                    response.error_code,
+                    response.node_id,
+                    response.error_message,
+                ),
             };
             let broker = connection.broker().clone();
             if code.is_error() {
-                return Ok((broker, Err((code, message.map(|message| message.into_owned())))));
+                return Ok((
+                    broker,
+                    Err((code, message.map(|message| message.into_owned()))),
+                ));
             }
             // The broker that knows of the move also knows whether the former coordinator is fenced. Its
             // metadata takes that one out of the turn, so that it is not asked the next time.

@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use klamm_protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use klamm_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use klamm_protocol::messages::metadata_response::{
+    MetadataResponsePartition, MetadataResponseTopic,
+};
 use klamm_protocol::messages::{DescribeClusterResponse, MetadataResponse};
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -94,22 +96,40 @@ impl Metadata {
     }
 
     pub(crate) fn partition(&self, topic: &str, partition: i32) -> Option<&Partition> {
-        self.topics.get(topic)?.partitions.get(usize::try_from(partition).ok()?)
+        self.topics
+            .get(topic)?
+            .partitions
+            .get(usize::try_from(partition).ok()?)
     }
 
     /// The leader of a partition, if it is a broker that is known.
     pub(crate) fn leader(&self, topic: &str, partition: i32) -> Option<i32> {
-        self.partition(topic, partition)?.leader.filter(|id| self.brokers.contains_key(id))
+        self.partition(topic, partition)?
+            .leader
+            .filter(|id| self.brokers.contains_key(id))
     }
 
     /// The next picture. With `all_topics`, what the answer does not name does not exist.
     #[must_use]
-    pub(crate) fn updated(&self, response: &MetadataResponse<'_>, all_topics: bool, now_ms: i64) -> Self {
+    pub(crate) fn updated(
+        &self,
+        response: &MetadataResponse<'_>,
+        all_topics: bool,
+        now_ms: i64,
+    ) -> Self {
         let mut next = Self {
             cluster_id: response.cluster_id.as_deref().map(Arc::from),
-            brokers: response.brokers.iter().map(|b| (b.node_id, broker(b))).collect(),
+            brokers: response
+                .brokers
+                .iter()
+                .map(|b| (b.node_id, broker(b)))
+                .collect(),
             controller: (response.controller_id >= 0).then_some(response.controller_id),
-            topics: if all_topics { HashMap::new() } else { self.topics.clone() },
+            topics: if all_topics {
+                HashMap::new()
+            } else {
+                self.topics.clone()
+            },
             names: HashMap::new(),
             errors: HashMap::new(),
             generation: self.generation + 1,
@@ -129,9 +149,17 @@ impl Metadata {
 
     /// The next picture where controllers were asked, who know of each other and nothing of topics.
     #[must_use]
-    pub(crate) fn of_controllers(&self, response: &DescribeClusterResponse<'_>, now_ms: i64) -> Self {
+    pub(crate) fn of_controllers(
+        &self,
+        response: &DescribeClusterResponse<'_>,
+        now_ms: i64,
+    ) -> Self {
         Self {
-            brokers: response.brokers.iter().map(|b| (b.broker_id, controller(b))).collect(),
+            brokers: response
+                .brokers
+                .iter()
+                .map(|b| (b.broker_id, controller(b)))
+                .collect(),
             controller: (response.controller_id >= 0).then_some(response.controller_id),
             generation: self.generation + 1,
             fetched_at_ms: now_ms,
@@ -141,36 +169,55 @@ impl Metadata {
 
     fn set_topic(&mut self, topic: &MetadataResponseTopic<'_>, before: &Self) {
         let known_name = topic.name.as_deref().map(Arc::from);
-        let Some(name) = known_name.or_else(|| before.topic_name(topic.topic_id).cloned()) else { return };
+        let Some(name) = known_name.or_else(|| before.topic_name(topic.topic_id).cloned()) else {
+            return;
+        };
         if topic.error_code.is_error() {
             self.topics.remove(&name);
             self.errors.insert(name, topic.error_code);
             return;
         }
-        let known = before.topics.get(&name).filter(|known| known.id == topic.topic_id);
+        let known = before
+            .topics
+            .get(&name)
+            .filter(|known| known.id == topic.topic_id);
         let mut partitions: Vec<Partition> = topic.partitions.iter().map(partition).collect();
         partitions.sort_by_key(|partition| partition.index);
         for partition in &mut partitions {
-            let known = known.and_then(|topic| topic.partitions.get(usize::try_from(partition.index).ok()?));
+            let known = known
+                .and_then(|topic| topic.partitions.get(usize::try_from(partition.index).ok()?));
             if let Some(known) = known.filter(|known| known.leader_epoch > partition.leader_epoch) {
                 *partition = known.clone();
             }
         }
-        let topic =
-            Topic { name: Arc::clone(&name), id: topic.topic_id, is_internal: topic.is_internal, partitions };
+        let topic = Topic {
+            name: Arc::clone(&name),
+            id: topic.topic_id,
+            is_internal: topic.is_internal,
+            partitions,
+        };
         self.topics.insert(name, Arc::new(topic));
     }
 
     /// Returns a topic's error if waiting does not cure it: the topic is forbidden, or its name is invalid.
     pub(crate) fn topic_refusal(&self, name: &str) -> Option<ErrorCode> {
         self.topic_error(name).filter(|code| {
-            matches!(*code, ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::INVALID_TOPIC_EXCEPTION)
+            matches!(
+                *code,
+                ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::INVALID_TOPIC_EXCEPTION
+            )
         })
     }
 
     /// The next picture after a broker has named a partition's leader in its answer (KIP-951).
     #[must_use]
-    pub(crate) fn with_leader(&self, topic: &str, index: i32, leader: i32, epoch: i32) -> Option<Self> {
+    pub(crate) fn with_leader(
+        &self,
+        topic: &str,
+        index: i32,
+        leader: i32,
+        epoch: i32,
+    ) -> Option<Self> {
         let known = self.partition(topic, index)?;
         if epoch <= known.leader_epoch || !self.brokers.contains_key(&leader) {
             return None;
@@ -183,7 +230,9 @@ impl Metadata {
     }
 }
 
-fn broker(broker: &klamm_protocol::messages::metadata_response::MetadataResponseBroker<'_>) -> Broker {
+fn broker(
+    broker: &klamm_protocol::messages::metadata_response::MetadataResponseBroker<'_>,
+) -> Broker {
     Broker {
         id: broker.node_id,
         host: broker.host.to_string(),
@@ -233,8 +282,12 @@ mod tests {
     use super::*;
 
     fn response(id: u128, leader: i32, epoch: i32) -> MetadataResponse<'static> {
-        let broker =
-            |node_id| MetadataResponseBroker { node_id, host: "h".into(), port: 9092, ..Default::default() };
+        let broker = |node_id| MetadataResponseBroker {
+            node_id,
+            host: "h".into(),
+            port: 9092,
+            ..Default::default()
+        };
         MetadataResponse {
             brokers: vec![broker(1), broker(2)],
             topics: vec![MetadataResponseTopic {
@@ -265,10 +318,17 @@ mod tests {
         let mut metadata = Metadata::default();
         for (id, leader, epoch, believed) in table {
             metadata = metadata.updated(&response(id, leader, epoch), false, 0);
-            assert_eq!(metadata.leader("t", 0), believed, "id {id} leader {leader} epoch {epoch}");
+            assert_eq!(
+                metadata.leader("t", 0),
+                believed,
+                "id {id} leader {leader} epoch {epoch}"
+            );
         }
         assert_eq!(metadata.topic_name(Uuid::from_u128(7)), None);
-        assert_eq!(metadata.topic_name(Uuid::from_u128(8)).map(|n| &**n), Some("t"));
+        assert_eq!(
+            metadata.topic_name(Uuid::from_u128(8)).map(|n| &**n),
+            Some("t")
+        );
     }
 
     #[test]
@@ -278,7 +338,10 @@ mod tests {
         gone.topics[0].error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         let metadata = metadata.updated(&gone, false, 0);
         assert!(metadata.topic("t").is_none());
-        assert_eq!(metadata.topic_error("t"), Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+        assert_eq!(
+            metadata.topic_error("t"),
+            Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        );
     }
 
     #[test]
@@ -287,6 +350,9 @@ mod tests {
         assert!(metadata.with_leader("t", 0, 2, 5).is_none());
         let next = metadata.with_leader("t", 0, 2, 6).expect("newer");
         assert_eq!(next.leader("t", 0), Some(2));
-        assert!(metadata.with_leader("t", 1, 2, 6).is_none(), "no such partition");
+        assert!(
+            metadata.with_leader("t", 1, 2, 6).is_none(),
+            "no such partition"
+        );
     }
 }

@@ -105,7 +105,10 @@ impl Cluster {
 
     /// The pause between attempts of a request.
     pub(crate) fn retry_backoff(&self) -> Backoff {
-        Backoff::new(self.config.retry_backoff_ms, self.config.retry_backoff_max_ms)
+        Backoff::new(
+            self.config.retry_backoff_ms,
+            self.config.retry_backoff_max_ms,
+        )
     }
 
     /// When a call that begins now has used up its patience.
@@ -128,7 +131,14 @@ impl Cluster {
     }
 
     async fn open(&self, name: BrokerName) -> Result<Connection, ConnectError> {
-        Connection::open(&*self.network, name, &self.config, &self.security, &self.troubles).await
+        Connection::open(
+            &*self.network,
+            name,
+            &self.config,
+            &self.security,
+            &self.troubles,
+        )
+        .await
     }
 
     /// Returns the latest failure of an address that has not answered since.
@@ -143,13 +153,24 @@ impl Cluster {
     /// Returns the first bootstrap address, for errors that concern no broker in particular.
     pub(crate) fn bootstrap_name(&self) -> BrokerName {
         let (host, port) = self.config.bootstrap().first().cloned().unwrap_or_default();
-        BrokerName { id: None, host: host.into(), port }
+        BrokerName {
+            id: None,
+            host: host.into(),
+            port,
+        }
     }
 
     fn name_of(&self, id: i32) -> Result<BrokerName, ConnectError> {
         let metadata = self.metadata();
-        let broker = metadata.brokers.get(&id).ok_or(ConnectError::UnknownBroker { id })?;
-        Ok(BrokerName { id: Some(id), host: Arc::from(broker.host.as_str()), port: broker.port })
+        let broker = metadata
+            .brokers
+            .get(&id)
+            .ok_or(ConnectError::UnknownBroker { id })?;
+        Ok(BrokerName {
+            id: Some(id),
+            host: Arc::from(broker.host.as_str()),
+            port: broker.port,
+        })
     }
 
     /// Fetches metadata. Calls at the same time share one request where it serves them all.
@@ -169,13 +190,18 @@ impl Cluster {
         if serves && now.generation > before {
             return Ok(now);
         }
-        self.fetch_from(&self.any_broker().await?, topics, allow_auto_topic_creation).await
+        self.fetch_from(&self.any_broker().await?, topics, allow_auto_topic_creation)
+            .await
     }
 
     /// Fetches these topics' metadata even if another answer has just told of them.
-    pub(crate) async fn fetch_topics(&self, names: &[Arc<str>]) -> Result<Arc<Metadata>, RequestError> {
+    pub(crate) async fn fetch_topics(
+        &self,
+        names: &[Arc<str>],
+    ) -> Result<Arc<Metadata>, RequestError> {
         let _turn = self.refreshing.lock().await;
-        self.fetch_from(&self.any_broker().await?, Topics::Named(names), false).await
+        self.fetch_from(&self.any_broker().await?, Topics::Named(names), false)
+            .await
     }
 
     /// Takes over a leader that a broker has named in its answer.
@@ -211,7 +237,8 @@ impl Cluster {
                 Err(error) => error,
             };
             let pause = backoff.next();
-            if !is_retriable(&error) || Instant::now() + pause >= deadline || self.is_nobody_there() {
+            if !is_retriable(&error) || Instant::now() + pause >= deadline || self.is_nobody_there()
+            {
                 return Err(error);
             }
             self.outage.tell();
@@ -244,7 +271,10 @@ impl Cluster {
     ) -> Result<R::Response<'static>, RequestError> {
         let retriable = |error: &RequestError| {
             error.is_retriable()
-                && !matches!(error, RequestError::Connect(ConnectError::UnknownBroker { .. }))
+                && !matches!(
+                    error,
+                    RequestError::Connect(ConnectError::UnknownBroker { .. })
+                )
         };
         self.retrying(self.api_deadline(), retriable, || async {
             if !self.metadata().brokers.contains_key(&id) {
@@ -264,7 +294,11 @@ erased!(
             self.open(self.name_of(id)?).await
         }
 
-        async fn connect(&self, key: NodeKey, name: BrokerName) -> Result<Connection, ConnectError> {
+        async fn connect(
+            &self,
+            key: NodeKey,
+            name: BrokerName,
+        ) -> Result<Connection, ConnectError> {
             let slot = Arc::clone(self.slots.lock().entry(key).or_insert_with(|| {
                 Arc::new(tokio::sync::Mutex::new(Slot {
                     connection: None,
@@ -296,7 +330,8 @@ erased!(
                     slot.not_before = Instant::now() + slot.backoff.next();
                     slot.connection = None;
                     // A running client retries in the background, where no caller sees the error.
-                    let was_refused = std::mem::replace(&mut slot.is_refused, error.is_authentication());
+                    let was_refused =
+                        std::mem::replace(&mut slot.is_refused, error.is_authentication());
                     if slot.is_refused && !was_refused && self.metadata().generation > 0 {
                         tracing::warn!("{error}");
                     }
@@ -318,9 +353,17 @@ erased!(
             let response = connection.call(&request).await?;
             if response.error_code.is_error() {
                 let (broker, code) = (connection.broker().clone(), response.error_code);
-                return Err(RequestError::Refused { broker, api: ApiKey::Metadata, code });
+                return Err(RequestError::Refused {
+                    broker,
+                    api: ApiKey::Metadata,
+                    code,
+                });
             }
-            let next = Arc::new(self.metadata().updated(&response, topics == Topics::All, now_ms()));
+            let next = Arc::new(self.metadata().updated(
+                &response,
+                topics == Topics::All,
+                now_ms(),
+            ));
             self.metadata.store(Arc::clone(&next));
             Ok(next)
         }
@@ -332,8 +375,10 @@ pub(crate) fn metadata_request<'t>(
     allow_auto_topic_creation: bool,
 ) -> MetadataRequest<'t> {
     let named = |names: &'t [Arc<str>]| {
-        let topic =
-            |name: &'t Arc<str>| MetadataRequestTopic { topic_id: Uuid::ZERO, name: Some((&**name).into()) };
+        let topic = |name: &'t Arc<str>| MetadataRequestTopic {
+            topic_id: Uuid::ZERO,
+            name: Some((&**name).into()),
+        };
         names.iter().map(topic).collect()
     };
     MetadataRequest {

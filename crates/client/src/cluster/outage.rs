@@ -31,7 +31,10 @@ impl Outage {
         if !answers.iter().all(is_refusal) {
             *refused = None;
         } else if refused.is_none() {
-            *refused = Some(Refused { since: Instant::now(), answers });
+            *refused = Some(Refused {
+                since: Instant::now(),
+                answers,
+            });
         }
     }
 
@@ -42,13 +45,20 @@ impl Outage {
 
     /// Says in the log who refuses and why, once for each outage.
     pub(super) fn tell(&self) {
-        let answers = self.0.lock().as_mut().map(|refused| std::mem::take(&mut refused.answers));
+        let answers = self
+            .0
+            .lock()
+            .as_mut()
+            .map(|refused| std::mem::take(&mut refused.answers));
         for answer in answers.into_iter().flatten() {
             tracing::warn!("{answer}; trying again");
         }
     }
 
     pub(super) fn has_lasted(&self, limit: Duration) -> bool {
-        self.0.lock().as_ref().is_some_and(|refused| refused.since.elapsed() >= limit)
+        self.0
+            .lock()
+            .as_ref()
+            .is_some_and(|refused| refused.since.elapsed() >= limit)
     }
 }

@@ -35,13 +35,19 @@ pub struct ConfigBuilder<C> {
 /// Shows only the names, since values may be passwords.
 impl<C> std::fmt::Debug for ConfigBuilder<C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_list().entries(self.settings.iter().map(|(name, _)| name)).finish()
+        f.debug_list()
+            .entries(self.settings.iter().map(|(name, _)| name))
+            .finish()
     }
 }
 
 impl<C> ConfigBuilder<C> {
     fn new(bootstrap_servers: &str) -> Self {
-        Self { settings: Vec::new(), config: PhantomData }.set("bootstrap.servers", bootstrap_servers)
+        Self {
+            settings: Vec::new(),
+            config: PhantomData,
+        }
+        .set("bootstrap.servers", bootstrap_servers)
     }
 
     /// Sets any setting by Kafka's name for it. The last value of a setting counts.
@@ -58,8 +64,13 @@ impl<C> ConfigBuilder<C> {
     /// assert_eq!(ProducerConfig::builder("localhost:9092").set_all(&settings).build()?.linger_ms, 20);
     /// # Ok::<_, ConfigError>(())
     /// ```
-    pub fn set_all(self, settings: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> Self {
-        settings.into_iter().fold(self, |builder, (name, value)| builder.set(name.as_ref(), value.as_ref()))
+    pub fn set_all(
+        self,
+        settings: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
+    ) -> Self {
+        settings.into_iter().fold(self, |builder, (name, value)| {
+            builder.set(name.as_ref(), value.as_ref())
+        })
     }
 
     /// `client.id`: the name in the brokers' logs and quotas.
@@ -92,7 +103,9 @@ impl<C> ConfigBuilder<C> {
     }
 
     fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+        self.settings
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 }
 
@@ -163,7 +176,14 @@ impl ConfigBuilder<ConsumerConfig> {
 
     /// `group.protocol`: whether the members or the coordinator assign the partitions.
     pub fn group_protocol(self, protocol: GroupProtocol) -> Self {
-        self.set("group.protocol", if protocol == GroupProtocol::Classic { "classic" } else { "consumer" })
+        self.set(
+            "group.protocol",
+            if protocol == GroupProtocol::Classic {
+                "classic"
+            } else {
+                "consumer"
+            },
+        )
     }
 
     /// `auto.offset.reset`: where to begin without a committed offset.
@@ -172,7 +192,9 @@ impl ConfigBuilder<ConsumerConfig> {
             AutoOffsetReset::Earliest => "earliest".to_owned(),
             AutoOffsetReset::Latest => "latest".to_owned(),
             AutoOffsetReset::None => "none".to_owned(),
-            AutoOffsetReset::ByDuration { ms } => format!("by_duration:PT{}.{:03}S", ms / 1000, ms % 1000),
+            AutoOffsetReset::ByDuration { ms } => {
+                format!("by_duration:PT{}.{:03}S", ms / 1000, ms % 1000)
+            }
         };
         self.set("auto.offset.reset", &text)
     }
@@ -180,15 +202,22 @@ impl ConfigBuilder<ConsumerConfig> {
     /// `isolation.level`: whether records of aborted and open transactions are seen.
     pub fn isolation_level(self, level: IsolationLevel) -> Self {
         let is_committed = level == IsolationLevel::ReadCommitted;
-        self.set("isolation.level", if is_committed { "read_committed" } else { "read_uncommitted" })
+        self.set(
+            "isolation.level",
+            if is_committed {
+                "read_committed"
+            } else {
+                "read_uncommitted"
+            },
+        )
     }
 
     /// `enable.auto.commit` and `auto.commit.interval.ms`; with `None` the program commits.
     pub fn auto_commit(self, interval: Option<Duration>) -> Self {
         match interval {
-            Some(interval) => {
-                self.set("enable.auto.commit", "true").time("auto.commit.interval.ms", interval)
-            }
+            Some(interval) => self
+                .set("enable.auto.commit", "true")
+                .time("auto.commit.interval.ms", interval),
             None => self.set("enable.auto.commit", "false"),
         }
     }
@@ -249,31 +278,64 @@ mod tests {
 
     #[test]
     fn each_call_of_a_producer_sets_its_field() {
-        let common = ProducerConfig::builder("a:1").client_id("c").request_timeout(ms(1)).api_timeout(ms(2));
-        let builder = common.retry_backoff(ms(3)).metadata_max_age(ms(4)).linger(Duration::from_micros(4001));
-        let builder = builder.max_block(ms(6)).delivery_timeout(ms(7)).transaction_timeout(ms(8));
+        let common = ProducerConfig::builder("a:1")
+            .client_id("c")
+            .request_timeout(ms(1))
+            .api_timeout(ms(2));
+        let builder = common
+            .retry_backoff(ms(3))
+            .metadata_max_age(ms(4))
+            .linger(Duration::from_micros(4001));
+        let builder = builder
+            .max_block(ms(6))
+            .delivery_timeout(ms(7))
+            .transaction_timeout(ms(8));
         let mut expected = ProducerConfig::new("a:1").unwrap();
         let client = &mut expected.client;
-        (client.client_id, client.request_timeout_ms, client.default_api_timeout_ms) = ("c".into(), 1, 2);
+        (
+            client.client_id,
+            client.request_timeout_ms,
+            client.default_api_timeout_ms,
+        ) = ("c".into(), 1, 2);
         (client.retry_backoff_ms, client.metadata_max_age_ms) = (3, 4);
         (expected.linger_ms, expected.max_block_ms) = (5, 6);
-        (expected.delivery_timeout_ms, expected.transaction_timeout_ms) = (7, 8);
+        (
+            expected.delivery_timeout_ms,
+            expected.transaction_timeout_ms,
+        ) = (7, 8);
         (expected.compression, expected.transactional_id) = (Compression::Lz4, Some("t".into()));
         let builder = builder.compression(Compression::Lz4).transactional_id("t");
         assert_eq!(builder.build().unwrap(), expected);
-        assert!(matches!(builder.clone().acks(Acks::Leader).build(), Err(ConfigError::Conflict { .. })));
+        assert!(matches!(
+            builder.clone().acks(Acks::Leader).build(),
+            Err(ConfigError::Conflict { .. })
+        ));
         assert!(builder.transaction_timeout(Duration::MAX).build().is_err());
     }
 
     #[test]
     fn each_call_of_a_consumer_sets_its_field() {
         let reset = AutoOffsetReset::ByDuration { ms: 90_005 };
-        let builder = ConsumerConfig::builder("a:1").group_id("g").auto_offset_reset(reset);
-        let builder = builder.isolation_level(IsolationLevel::ReadCommitted).auto_commit(Some(ms(1)));
-        let consumer =
-            builder.clone().group_protocol(GroupProtocol::Consumer).auto_commit(None).build().unwrap();
-        assert_eq!((consumer.group_protocol, consumer.enable_auto_commit), (GroupProtocol::Consumer, false));
-        let builder = builder.heartbeat_interval(ms(2)).session_timeout(ms(3)).max_poll_interval(ms(4));
+        let builder = ConsumerConfig::builder("a:1")
+            .group_id("g")
+            .auto_offset_reset(reset);
+        let builder = builder
+            .isolation_level(IsolationLevel::ReadCommitted)
+            .auto_commit(Some(ms(1)));
+        let consumer = builder
+            .clone()
+            .group_protocol(GroupProtocol::Consumer)
+            .auto_commit(None)
+            .build()
+            .unwrap();
+        assert_eq!(
+            (consumer.group_protocol, consumer.enable_auto_commit),
+            (GroupProtocol::Consumer, false)
+        );
+        let builder = builder
+            .heartbeat_interval(ms(2))
+            .session_timeout(ms(3))
+            .max_poll_interval(ms(4));
         let expected = ConsumerConfig {
             group_id: Some("g".into()),
             auto_offset_reset: reset,

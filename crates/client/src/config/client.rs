@@ -92,8 +92,13 @@ impl ClientConfig {
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        match (self.bootstrap_servers.is_empty(), self.bootstrap_controllers.is_empty()) {
-            (true, true) => Err(ConfigError::Missing { name: "bootstrap.servers" }),
+        match (
+            self.bootstrap_servers.is_empty(),
+            self.bootstrap_controllers.is_empty(),
+        ) {
+            (true, true) => Err(ConfigError::Missing {
+                name: "bootstrap.servers",
+            }),
             (false, false) => Err(ConfigError::Conflict {
                 name: "bootstrap.controllers",
                 other: "bootstrap.servers",
@@ -110,7 +115,11 @@ impl ClientConfig {
 
     /// Whom to ask first.
     pub(crate) fn bootstrap(&self) -> &[(String, u16)] {
-        if self.asks_controllers() { &self.bootstrap_controllers } else { &self.bootstrap_servers }
+        if self.asks_controllers() {
+            &self.bootstrap_controllers
+        } else {
+            &self.bootstrap_servers
+        }
     }
 }
 
@@ -163,7 +172,9 @@ pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
         },
         Setting {
             name: "socket.connection.setup.timeout.ms",
-            set: |c, v| parse::number(v, 1..).map(|v| c.client_mut().connection_setup_timeout_ms = v),
+            set: |c, v| {
+                parse::number(v, 1..).map(|v| c.client_mut().connection_setup_timeout_ms = v)
+            },
         },
         Setting {
             name: "connections.max.idle.ms",
@@ -214,7 +225,17 @@ impl AdminConfig {
 
     /// Sets one setting by Kafka's name for it.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        set_in(self, &[settings(), security::settings(), librdkafka::settings(), ADMIN_SETTINGS], name, value)
+        set_in(
+            self,
+            &[
+                settings(),
+                security::settings(),
+                librdkafka::settings(),
+                ADMIN_SETTINGS,
+            ],
+            name,
+            value,
+        )
     }
 
     /// The names of all settings.

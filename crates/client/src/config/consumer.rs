@@ -129,17 +129,32 @@ impl HasClient for ConsumerConfig {
 }
 
 const SETTINGS: &[Setting<ConsumerConfig>] = &[
-    Setting { name: "group.id", set: |c, v| name(v).map(|v| c.group_id = Some(v)) },
-    Setting { name: "group.instance.id", set: |c, v| name(v).map(|v| c.group_instance_id = Some(v)) },
+    Setting {
+        name: "group.id",
+        set: |c, v| name(v).map(|v| c.group_id = Some(v)),
+    },
+    Setting {
+        name: "group.instance.id",
+        set: |c, v| name(v).map(|v| c.group_instance_id = Some(v)),
+    },
     Setting {
         name: "group.protocol",
         set: |c, v| {
-            let choices = [("classic", GroupProtocol::Classic), ("consumer", GroupProtocol::Consumer)];
+            let choices = [
+                ("classic", GroupProtocol::Classic),
+                ("consumer", GroupProtocol::Consumer),
+            ];
             parse::one_of(v, &choices).map(|v| c.group_protocol = v)
         },
     },
-    Setting { name: "group.remote.assignor", set: |c, v| name(v).map(|v| c.group_remote_assignor = Some(v)) },
-    Setting { name: "partition.assignment.strategy", set: |c, v| assignors(v).map(|v| c.assignors = v) },
+    Setting {
+        name: "group.remote.assignor",
+        set: |c, v| name(v).map(|v| c.group_remote_assignor = Some(v)),
+    },
+    Setting {
+        name: "partition.assignment.strategy",
+        set: |c, v| assignors(v).map(|v| c.assignors = v),
+    },
     Setting {
         name: "session.timeout.ms",
         set: |c, v| parse::number(v, 1..).map(|v| c.session_timeout_ms = v),
@@ -152,12 +167,18 @@ const SETTINGS: &[Setting<ConsumerConfig>] = &[
         name: "max.poll.interval.ms",
         set: |c, v| parse::number(v, 1..).map(|v| c.max_poll_interval_ms = v),
     },
-    Setting { name: "enable.auto.commit", set: |c, v| parse::boolean(v).map(|v| c.enable_auto_commit = v) },
+    Setting {
+        name: "enable.auto.commit",
+        set: |c, v| parse::boolean(v).map(|v| c.enable_auto_commit = v),
+    },
     Setting {
         name: "auto.commit.interval.ms",
         set: |c, v| parse::number(v, 0..).map(|v| c.auto_commit_interval_ms = v),
     },
-    Setting { name: "auto.offset.reset", set: |c, v| offset_reset(v).map(|v| c.auto_offset_reset = v) },
+    Setting {
+        name: "auto.offset.reset",
+        set: |c, v| offset_reset(v).map(|v| c.auto_offset_reset = v),
+    },
     Setting {
         name: "isolation.level",
         set: |c, v| {
@@ -168,9 +189,18 @@ const SETTINGS: &[Setting<ConsumerConfig>] = &[
             parse::one_of(v, &choices).map(|v| c.isolation_level = v)
         },
     },
-    Setting { name: "fetch.min.bytes", set: |c, v| parse::number(v, 0..).map(|v| c.fetch_min_bytes = v) },
-    Setting { name: "fetch.max.bytes", set: |c, v| parse::number(v, 0..).map(|v| c.fetch_max_bytes = v) },
-    Setting { name: "fetch.max.wait.ms", set: |c, v| parse::number(v, 0..).map(|v| c.fetch_max_wait_ms = v) },
+    Setting {
+        name: "fetch.min.bytes",
+        set: |c, v| parse::number(v, 0..).map(|v| c.fetch_min_bytes = v),
+    },
+    Setting {
+        name: "fetch.max.bytes",
+        set: |c, v| parse::number(v, 0..).map(|v| c.fetch_max_bytes = v),
+    },
+    Setting {
+        name: "fetch.max.wait.ms",
+        set: |c, v| parse::number(v, 0..).map(|v| c.fetch_max_wait_ms = v),
+    },
     Setting {
         name: "max.partition.fetch.bytes",
         set: |c, v| parse::number(v, 0..).map(|v| c.max_partition_fetch_bytes = v),
@@ -181,7 +211,10 @@ const SETTINGS: &[Setting<ConsumerConfig>] = &[
     },
     rack::setting(),
     rack::ENDS,
-    Setting { name: "check.crcs", set: |c, v| parse::boolean(v).map(|v| c.check_crcs = v) },
+    Setting {
+        name: "check.crcs",
+        set: |c, v| parse::boolean(v).map(|v| c.check_crcs = v),
+    },
     Setting {
         name: "enable.partition.eof",
         set: |c, v| parse::boolean(v).map(|v| c.enable_partition_eof = v),
@@ -189,7 +222,11 @@ const SETTINGS: &[Setting<ConsumerConfig>] = &[
 ];
 
 fn name(text: &str) -> Result<String, String> {
-    if text.is_empty() { Err("expected a name".to_owned()) } else { Ok(text.to_owned()) }
+    if text.is_empty() {
+        Err("expected a name".to_owned())
+    } else {
+        Ok(text.to_owned())
+    }
 }
 
 fn offset_reset(text: &str) -> Result<AutoOffsetReset, String> {
@@ -207,8 +244,9 @@ fn offset_reset(text: &str) -> Result<AutoOffsetReset, String> {
         ("end", AutoOffsetReset::Latest),
         ("error", AutoOffsetReset::None),
     ];
-    parse::one_of(text, &choices)
-        .map_err(|_| "expected one of earliest, latest, none, by_duration:<ISO-8601 duration>".to_owned())
+    parse::one_of(text, &choices).map_err(|_| {
+        "expected one of earliest, latest, none, by_duration:<ISO-8601 duration>".to_owned()
+    })
 }
 
 /// Short names as they travel in JoinGroup, or the Java classes' full names.
@@ -222,7 +260,11 @@ fn assignors(text: &str) -> Result<Vec<Assignor>, String> {
             .map_or_else(|| parse::one_of(item, &choices), Ok)
     });
     let parsed: Vec<Assignor> = parsed.collect::<Result<_, _>>()?;
-    if parsed.is_empty() { Err("expected at least one assignor".to_owned()) } else { Ok(parsed) }
+    if parsed.is_empty() {
+        Err("expected at least one assignor".to_owned())
+    } else {
+        Ok(parsed)
+    }
 }
 
 impl ConsumerConfig {
@@ -257,7 +299,10 @@ impl ConsumerConfig {
 
     /// The names of all settings.
     pub fn names() -> Vec<&'static str> {
-        let common = client::settings::<Self>().iter().chain(security::settings()).map(|row| row.name);
+        let common = client::settings::<Self>()
+            .iter()
+            .chain(security::settings())
+            .map(|row| row.name);
         SETTINGS.iter().map(|row| row.name).chain(common).collect()
     }
 

@@ -20,8 +20,14 @@ const RENAMED: &[(&str, &str)] = &[
     ("metadata.broker.list", "bootstrap.servers"),
     ("queue.buffering.max.ms", "linger.ms"),
     ("request.required.acks", "acks"),
-    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
-    ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
+    (
+        "sasl.oauthbearer.client.id",
+        "sasl.oauthbearer.client.credentials.client.id",
+    ),
+    (
+        "sasl.oauthbearer.client.secret",
+        "sasl.oauthbearer.client.credentials.client.secret",
+    ),
     ("socket.timeout.ms", "request.timeout.ms"),
     ("ssl.ca.location", "ssl.truststore.location"),
     ("ssl.ca.pem", "ssl.truststore.certificates"),
@@ -52,7 +58,10 @@ pub(super) const WITHOUT_EFFECT: &[&str] = &[
 const PEM_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) fn kafka_name(name: &str) -> &str {
-    RENAMED.iter().find(|(theirs, _)| *theirs == name).map_or(name, |(_, ours)| ours)
+    RENAMED
+        .iter()
+        .find(|(theirs, _)| *theirs == name)
+        .map_or(name, |(_, ours)| ours)
 }
 
 pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
@@ -61,26 +70,35 @@ pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
             name: "ssl.certificate.location",
             set: |c, v| read_pem(c, "ssl.keystore.certificate.chain", v),
         },
-        Setting { name: "ssl.key.location", set: |c, v| read_pem(c, "ssl.keystore.key", v) },
+        Setting {
+            name: "ssl.key.location",
+            set: |c, v| read_pem(c, "ssl.keystore.key", v),
+        },
     ]
 }
 
-pub(super) const PRODUCER: &[Setting<ProducerConfig>] =
-    &[
-        Setting { name: "message.timeout.ms", set: set_message_timeout },
-        Setting {
-            name: "queue.buffering.max.kbytes",
-            set: |c, v| parse::number(v, 1_usize..).map(|kib| c.buffer_memory = kib.saturating_mul(1024)),
+pub(super) const PRODUCER: &[Setting<ProducerConfig>] = &[
+    Setting {
+        name: "message.timeout.ms",
+        set: set_message_timeout,
+    },
+    Setting {
+        name: "queue.buffering.max.kbytes",
+        set: |c, v| {
+            parse::number(v, 1_usize..).map(|kib| c.buffer_memory = kib.saturating_mul(1024))
         },
-        Setting {
-            name: "partitioner",
-            set: |_, v| match v {
-                "murmur2_random" => Ok(()),
-                _ => Err("call Producer::with_partitioner; crc32_partition_for_key is librdkafka's default"
-                    .to_owned()),
-            },
+    },
+    Setting {
+        name: "partitioner",
+        set: |_, v| match v {
+            "murmur2_random" => Ok(()),
+            _ => Err(
+                "call Producer::with_partitioner; crc32_partition_for_key is librdkafka's default"
+                    .to_owned(),
+            ),
         },
-    ];
+    },
+];
 
 pub(super) const CONSUMER: &[Setting<ConsumerConfig>] = &[Setting {
     name: "enable.auto.offset.store",
@@ -99,7 +117,10 @@ fn set_message_timeout(config: &mut ProducerConfig, value: &str) -> Result<(), S
     config.delivery_timeout_ms = timeout_ms.into();
     // In librdkafka the limit also covers the wait for the topic's metadata.
     config.max_block_ms = config.max_block_ms.min(timeout_ms as u64);
-    config.client.request_timeout_ms = config.client.request_timeout_ms.min((timeout_ms as u64).div_ceil(2));
+    config.client.request_timeout_ms = config
+        .client
+        .request_timeout_ms
+        .min((timeout_ms as u64).div_ceil(2));
     Ok(())
 }
 
@@ -124,9 +145,16 @@ mod tests {
 
     #[test]
     fn settings_that_move_records_or_commits_are_refused_with_their_replacement() {
-        let error = ProducerConfig::default().set("partitioner", "consistent_random").unwrap_err();
+        let error = ProducerConfig::default()
+            .set("partitioner", "consistent_random")
+            .unwrap_err();
         assert!(error.to_string().contains("with_partitioner"), "{error}");
-        let error = ConsumerConfig::default().set("enable.auto.offset.store", "false").unwrap_err();
-        assert!(error.to_string().contains("with_manual_offset_store"), "{error}");
+        let error = ConsumerConfig::default()
+            .set("enable.auto.offset.store", "false")
+            .unwrap_err();
+        assert!(
+            error.to_string().contains("with_manual_offset_store"),
+            "{error}"
+        );
     }
 }

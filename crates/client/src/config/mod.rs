@@ -126,7 +126,12 @@ const WITHOUT_EFFECT: &[&str] = &[
 ];
 
 /// Sets `name` by the first of the tables that knows it.
-fn set_in<C>(config: &mut C, tables: &[&[Setting<C>]], name: &str, value: &str) -> Result<(), ConfigError> {
+fn set_in<C>(
+    config: &mut C,
+    tables: &[&[Setting<C>]],
+    name: &str,
+    value: &str,
+) -> Result<(), ConfigError> {
     let rows = || tables.iter().flat_map(|table| table.iter());
     let kafka_name = librdkafka::kafka_name(name);
     if let Some(row) = rows().find(|row| row.name == kafka_name) {
@@ -141,10 +146,14 @@ fn set_in<C>(config: &mut C, tables: &[&[Setting<C>]], name: &str, value: &str) 
         return Ok(());
     }
     // A setting of another client is no typing error, and a similar name may mean something else.
-    let is_of_other_client =
-        [ProducerConfig::names(), ConsumerConfig::names()].concat().contains(&kafka_name);
+    let is_of_other_client = [ProducerConfig::names(), ConsumerConfig::names()]
+        .concat()
+        .contains(&kafka_name);
     let nearest = nearest(name, rows().map(|row| row.name)).filter(|_| !is_of_other_client);
-    Err(ConfigError::Unknown { name: name.to_owned(), nearest })
+    Err(ConfigError::Unknown {
+        name: name.to_owned(),
+        nearest,
+    })
 }
 
 /// The candidate with the smallest edit distance, if it is near enough to be a typing error.
@@ -177,12 +186,32 @@ mod tests {
     #[test]
     fn errors_name_what_is_wrong() {
         let cases = [
-            ("linger.m", "5", "unknown setting `linger.m`; did you mean `linger.ms`?"),
-            ("session.timeout.ms", "5", "unknown setting `session.timeout.ms`"),
+            (
+                "linger.m",
+                "5",
+                "unknown setting `linger.m`; did you mean `linger.ms`?",
+            ),
+            (
+                "session.timeout.ms",
+                "5",
+                "unknown setting `session.timeout.ms`",
+            ),
             ("zzz", "5", "unknown setting `zzz`"),
-            ("linger.ms", "soon", "setting `linger.ms` cannot be `soon`: expected a whole number"),
-            ("linger.ms", "-1", "setting `linger.ms` cannot be `-1`: expected at least 0"),
-            ("acks", "2", "setting `acks` cannot be `2`: expected one of all, -1, 0, 1"),
+            (
+                "linger.ms",
+                "soon",
+                "setting `linger.ms` cannot be `soon`: expected a whole number",
+            ),
+            (
+                "linger.ms",
+                "-1",
+                "setting `linger.ms` cannot be `-1`: expected at least 0",
+            ),
+            (
+                "acks",
+                "2",
+                "setting `acks` cannot be `2`: expected one of all, -1, 0, 1",
+            ),
             (
                 "enable.idempotence",
                 "yes",
@@ -210,7 +239,10 @@ mod tests {
             ("client.id", "me"),
         ])
         .expect("valid");
-        assert_eq!(config.client.bootstrap_servers, [("a".to_owned(), 9092), ("::1".to_owned(), 9093)]);
+        assert_eq!(
+            config.client.bootstrap_servers,
+            [("a".to_owned(), 9092), ("::1".to_owned(), 9093)]
+        );
         assert_eq!((config.linger_ms, config.acks), (20, Acks::All));
         assert_eq!(config.client.client_id, "me");
 
@@ -223,29 +255,45 @@ mod tests {
         .expect("valid");
         assert_eq!(consumer.group_id.as_deref(), Some("g"));
         assert_eq!(consumer.isolation_level, IsolationLevel::ReadCommitted);
-        assert_eq!(consumer.auto_offset_reset, AutoOffsetReset::ByDuration { ms: 5_400_000 });
+        assert_eq!(
+            consumer.auto_offset_reset,
+            AutoOffsetReset::ByDuration { ms: 5_400_000 }
+        );
     }
 
     #[test]
     fn what_depends_on_two_settings_is_checked_together() {
-        let missing = ProducerConfig::from_properties([("linger.ms", "1")]).expect_err("no servers");
-        assert_eq!(missing, ConfigError::Missing { name: "bootstrap.servers" });
+        let missing =
+            ProducerConfig::from_properties([("linger.ms", "1")]).expect_err("no servers");
+        assert_eq!(
+            missing,
+            ConfigError::Missing {
+                name: "bootstrap.servers"
+            }
+        );
         let conflict = ProducerConfig::from_properties([
             ("bootstrap.servers", "a:1"),
             ("enable.idempotence", "true"),
             ("acks", "1"),
         ])
         .expect_err("idempotence needs acks=all");
-        assert!(matches!(conflict, ConfigError::Conflict { name: "acks", .. }), "{conflict}");
+        assert!(
+            matches!(conflict, ConfigError::Conflict { name: "acks", .. }),
+            "{conflict}"
+        );
         // Not asked for explicitly, idempotence gives way, as it does in the Java client.
-        let config =
-            ProducerConfig::from_properties([("bootstrap.servers", "a:1"), ("acks", "1")]).expect("valid");
+        let config = ProducerConfig::from_properties([("bootstrap.servers", "a:1"), ("acks", "1")])
+            .expect("valid");
         assert!(!config.idempotent());
     }
 
     #[test]
     fn names_are_unique_and_near_names_are_found() {
-        for names in [ProducerConfig::names(), ConsumerConfig::names(), AdminConfig::names()] {
+        for names in [
+            ProducerConfig::names(),
+            ConsumerConfig::names(),
+            AdminConfig::names(),
+        ] {
             let mut sorted = names.clone();
             sorted.sort_unstable();
             sorted.dedup();

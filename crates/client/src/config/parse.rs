@@ -10,7 +10,9 @@ where
     T: FromStr + PartialOrd + Display,
 {
     use std::ops::Bound::{Excluded, Included, Unbounded};
-    let value: T = text.parse().map_err(|_| "expected a whole number".to_owned())?;
+    let value: T = text
+        .parse()
+        .map_err(|_| "expected a whole number".to_owned())?;
     match (range.start_bound(), range.end_bound()) {
         (Included(min), _) if value < *min => Err(format!("expected at least {min}")),
         (_, Included(max)) if value > *max => Err(format!("expected at most {max}")),
@@ -29,7 +31,9 @@ pub(super) fn boolean(text: &str) -> Result<bool, String> {
 
 /// The value whose name `text` is.
 pub(super) fn one_of<T: Copy>(text: &str, choices: &[(&str, T)]) -> Result<T, String> {
-    let found = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
+    let found = choices
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(text));
     found.map(|(_, value)| *value).ok_or_else(|| {
         let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
         format!("expected one of {}", names.join(", "))
@@ -38,7 +42,9 @@ pub(super) fn one_of<T: Copy>(text: &str, choices: &[(&str, T)]) -> Result<T, St
 
 /// Trimmed, non-empty items of a comma-separated list.
 pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+    text.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
 }
 
 /// `host:port,host:port`; an IPv6 address stands in brackets.
@@ -68,16 +74,27 @@ pub(super) fn duration_ms(text: &str) -> Result<i64, String> {
     let rest = text.strip_prefix('P').ok_or_else(wrong)?;
     let (days, times) = rest.split_once('T').unwrap_or((rest, ""));
     let mut total = parts_ms(days, &[('D', 86_400_000.0)]).ok_or_else(wrong)?;
-    total += parts_ms(times, &[('H', 3_600_000.0), ('M', 60_000.0), ('S', 1000.0)]).ok_or_else(wrong)?;
-    if total > 0.0 { Ok(total as i64) } else { Err(wrong()) }
+    total +=
+        parts_ms(times, &[('H', 3_600_000.0), ('M', 60_000.0), ('S', 1000.0)]).ok_or_else(wrong)?;
+    if total > 0.0 {
+        Ok(total as i64)
+    } else {
+        Err(wrong())
+    }
 }
 
 fn parts_ms(text: &str, units: &[(char, f64)]) -> Option<f64> {
     let mut total = 0.0;
     let mut rest = text;
     while let Some(end) = rest.find(|c: char| c.is_ascii_alphabetic()) {
-        let (_, factor) = units.iter().find(|(unit, _)| rest[end..].starts_with(*unit))?;
-        total += rest[..end].parse::<f64>().ok().filter(|n| n.is_finite() && *n >= 0.0)? * factor;
+        let (_, factor) = units
+            .iter()
+            .find(|(unit, _)| rest[end..].starts_with(*unit))?;
+        total += rest[..end]
+            .parse::<f64>()
+            .ok()
+            .filter(|n| n.is_finite() && *n >= 0.0)?
+            * factor;
         rest = &rest[end + 1..];
     }
     rest.is_empty().then_some(total)
@@ -89,7 +106,11 @@ mod tests {
 
     #[test]
     fn durations() {
-        let cases = [("PT1H", Some(3_600_000)), ("P1DT0.5S", Some(86_400_500)), ("P2D", Some(172_800_000))];
+        let cases = [
+            ("PT1H", Some(3_600_000)),
+            ("P1DT0.5S", Some(86_400_500)),
+            ("P2D", Some(172_800_000)),
+        ];
         for (text, expected) in cases {
             assert_eq!(duration_ms(text).ok(), expected, "{text}");
         }

@@ -106,14 +106,31 @@ const SETTINGS: &[Setting<ProducerConfig>] = &[
     Setting {
         name: "acks",
         set: |c, v| {
-            let choices = [("all", Acks::All), ("-1", Acks::All), ("0", Acks::None), ("1", Acks::Leader)];
+            let choices = [
+                ("all", Acks::All),
+                ("-1", Acks::All),
+                ("0", Acks::None),
+                ("1", Acks::Leader),
+            ];
             parse::one_of(v, &choices).map(|v| c.acks = v)
         },
     },
-    Setting { name: "linger.ms", set: |c, v| parse::number(v, 0..).map(|v| c.linger_ms = v) },
-    Setting { name: "batch.size", set: |c, v| parse::number(v, 0..=(1 << 30)).map(|v| c.batch_size = v) },
-    Setting { name: "buffer.memory", set: |c, v| parse::number(v, 1..).map(|v| c.buffer_memory = v) },
-    Setting { name: "max.block.ms", set: |c, v| parse::number(v, 0..).map(|v| c.max_block_ms = v) },
+    Setting {
+        name: "linger.ms",
+        set: |c, v| parse::number(v, 0..).map(|v| c.linger_ms = v),
+    },
+    Setting {
+        name: "batch.size",
+        set: |c, v| parse::number(v, 0..=(1 << 30)).map(|v| c.batch_size = v),
+    },
+    Setting {
+        name: "buffer.memory",
+        set: |c, v| parse::number(v, 1..).map(|v| c.buffer_memory = v),
+    },
+    Setting {
+        name: "max.block.ms",
+        set: |c, v| parse::number(v, 0..).map(|v| c.max_block_ms = v),
+    },
     Setting {
         name: "max.request.size",
         set: |c, v| parse::number(v, 1..=(1 << 30)).map(|v| c.max_request_size = v),
@@ -131,7 +148,10 @@ const SETTINGS: &[Setting<ProducerConfig>] = &[
             parse::one_of(v, &choices).map(|v| c.compression = v)
         },
     },
-    Setting { name: "compression.gzip.level", set: |c, v| gzip_level(v).map(|v| c.gzip_level = Some(v)) },
+    Setting {
+        name: "compression.gzip.level",
+        set: |c, v| gzip_level(v).map(|v| c.gzip_level = Some(v)),
+    },
     Setting {
         name: "compression.lz4.level",
         set: |c, v| parse::number(v, 1..=17).map(|v| c.lz4_level = Some(v)),
@@ -144,7 +164,10 @@ const SETTINGS: &[Setting<ProducerConfig>] = &[
         name: "delivery.timeout.ms",
         set: |c, v| parse::number(v, 0..=i64::from(i32::MAX)).map(|v| c.delivery_timeout_ms = v),
     },
-    Setting { name: "retries", set: |c, v| parse::number(v, 0..=i32::MAX as u32).map(|v| c.retries = v) },
+    Setting {
+        name: "retries",
+        set: |c, v| parse::number(v, 0..=i32::MAX as u32).map(|v| c.retries = v),
+    },
     Setting {
         name: "max.in.flight.requests.per.connection",
         set: |c, v| parse::number(v, 1..=1_000_000).map(|v| c.max_in_flight = v),
@@ -177,7 +200,11 @@ const SETTINGS: &[Setting<ProducerConfig>] = &[
 
 /// 1 to 9, or −1 for the codec's default.
 fn gzip_level(text: &str) -> Result<i32, String> {
-    if text == "-1" { Ok(-1) } else { parse::number(text, 1..=9) }
+    if text == "-1" {
+        Ok(-1)
+    } else {
+        parse::number(text, 1..=9)
+    }
 }
 
 impl ProducerConfig {
@@ -212,7 +239,10 @@ impl ProducerConfig {
 
     /// The names of all settings.
     pub fn names() -> Vec<&'static str> {
-        let common = client::settings::<Self>().iter().chain(security::settings()).map(|row| row.name);
+        let common = client::settings::<Self>()
+            .iter()
+            .chain(security::settings())
+            .map(|row| row.name);
         SETTINGS.iter().map(|row| row.name).chain(common).collect()
     }
 
@@ -231,13 +261,15 @@ impl ProducerConfig {
     /// Whether batches carry producer id and sequence: on by default, off where another setting
     /// rules it out and it was not asked for.
     pub fn idempotent(&self) -> bool {
-        self.enable_idempotence.unwrap_or(self.against_idempotence().is_none())
+        self.enable_idempotence
+            .unwrap_or(self.against_idempotence().is_none())
     }
 
     /// Checks what depends on more than one setting.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.client.validate()?;
-        if let (Some(true), Some(conflict)) = (self.enable_idempotence, self.against_idempotence()) {
+        if let (Some(true), Some(conflict)) = (self.enable_idempotence, self.against_idempotence())
+        {
             return Err(conflict);
         }
         if self.transactional_id.is_some() && !self.idempotent() {
@@ -247,7 +279,9 @@ impl ProducerConfig {
                 reason: "transactions need idempotence",
             }));
         }
-        let least_ms = self.linger_ms.saturating_add(self.client.request_timeout_ms as i64);
+        let least_ms = self
+            .linger_ms
+            .saturating_add(self.client.request_timeout_ms as i64);
         if self.delivery_timeout_ms < least_ms {
             return Err(ConfigError::Conflict {
                 name: "delivery.timeout.ms",
@@ -259,8 +293,13 @@ impl ProducerConfig {
     }
 
     fn against_idempotence(&self) -> Option<ConfigError> {
-        let conflict =
-            |name, reason| Some(ConfigError::Conflict { name, other: "enable.idempotence", reason });
+        let conflict = |name, reason| {
+            Some(ConfigError::Conflict {
+                name,
+                other: "enable.idempotence",
+                reason,
+            })
+        };
         if self.acks != Acks::All {
             return conflict("acks", "idempotence needs acks=all");
         }
@@ -268,7 +307,10 @@ impl ProducerConfig {
             return conflict("retries", "idempotence needs retries");
         }
         if self.max_in_flight > MAX_IN_FLIGHT_IDEMPOTENT {
-            return conflict("max.in.flight.requests.per.connection", "idempotence allows at most 5");
+            return conflict(
+                "max.in.flight.requests.per.connection",
+                "idempotence allows at most 5",
+            );
         }
         None
     }

@@ -30,7 +30,8 @@ pub(super) const PARTITIONER: Setting<ProducerConfig> = Setting {
 pub(super) const ENDS: Setting<ConsumerConfig> = Setting {
     name: FOLLOWER_EOF,
     set: |config, text| {
-        parse::boolean(text).map(|is_on| config.client.security.set(FOLLOWER_EOF, &is_on.to_string()))
+        parse::boolean(text)
+            .map(|is_on| config.client.security.set(FOLLOWER_EOF, &is_on.to_string()))
     },
 };
 

@@ -50,7 +50,11 @@ pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
 
 fn set_protocol<C: HasClient>(config: &mut C, value: &str) -> Result<(), String> {
     let protocols = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].map(|name| (name, name));
-    set_text(config, "security.protocol", parse::one_of(value, &protocols)?)
+    set_text(
+        config,
+        "security.protocol",
+        parse::one_of(value, &protocols)?,
+    )
 }
 
 fn set_text<C: HasClient>(config: &mut C, name: &str, value: &str) -> Result<(), String> {

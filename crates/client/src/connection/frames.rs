@@ -33,10 +33,18 @@ struct LargeFrame {
 impl LargeFrame {
     fn new(size: usize, start: &[u8], recycled: Vec<u8>) -> Self {
         // A small frame must not keep a much larger buffer alive.
-        let mut bytes = if recycled.capacity() / 4 <= size { recycled } else { Vec::new() };
+        let mut bytes = if recycled.capacity() / 4 <= size {
+            recycled
+        } else {
+            Vec::new()
+        };
         bytes.resize(bytes.len().clamp(start.len(), size), 0);
         bytes[..start.len()].copy_from_slice(start);
-        Self { bytes, filled: start.len(), size }
+        Self {
+            bytes,
+            filled: start.len(),
+            size,
+        }
     }
 
     /// Room for what is missing, at most as much again as has arrived.
@@ -79,7 +87,11 @@ impl FrameReader {
 
     /// The next complete frame, without its prefix. Call until it gives none before filling more.
     pub(super) fn next_frame(&mut self) -> Result<Option<Vec<u8>>, FrameError> {
-        if self.large.as_ref().is_some_and(|large| large.filled == large.size) {
+        if self
+            .large
+            .as_ref()
+            .is_some_and(|large| large.filled == large.size)
+        {
             return Ok(self.large.take().map(|large| large.bytes));
         }
         if self.large.is_some() {
@@ -93,7 +105,10 @@ impl FrameReader {
         let size = i32::from_be_bytes(*prefix);
         let size = usize::try_from(size).map_err(|_| FrameError::NegativeSize(size))?;
         if size > FRAME_BYTES_MAX {
-            return Err(FrameError::TooLarge { size, max: FRAME_BYTES_MAX });
+            return Err(FrameError::TooLarge {
+                size,
+                max: FRAME_BYTES_MAX,
+            });
         }
         let recycled = std::mem::take(&mut self.recycled);
         if let Some(frame) = rest.get(..size) {
@@ -123,10 +138,16 @@ mod tests {
         let sizes = [0, 1, 3, 65_531, 65_532, 65_533, 300_000, 5];
         let stream: Vec<u8> = sizes
             .iter()
-            .flat_map(|&size| (size as i32).to_be_bytes().into_iter().chain((0..size).map(|at| at as u8)))
+            .flat_map(|&size| {
+                (size as i32)
+                    .to_be_bytes()
+                    .into_iter()
+                    .chain((0..size).map(|at| at as u8))
+            })
             .collect();
         for step in [1, 7, 4096, 1 << 20] {
-            let (mut reader, mut seen, mut rest) = (FrameReader::default(), Vec::new(), stream.as_slice());
+            let (mut reader, mut seen, mut rest) =
+                (FrameReader::default(), Vec::new(), stream.as_slice());
             while !rest.is_empty() {
                 if step > 7 {
                     reader.recycle(vec![0xee; 100_000]);

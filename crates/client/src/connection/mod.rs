@@ -100,10 +100,21 @@ impl Connection {
         };
         let timeout = Duration::from_millis(config.connection_setup_timeout_ms);
         let security = security.get(&config.security).await;
-        let security = security
-            .map_err(|error| failed(ConnectError::authentication(broker.clone(), error.to_string())))?;
-        let dialled =
-            Link::dial(network, &broker.host, broker.port, &config.client_id, &security, timeout).await;
+        let security = security.map_err(|error| {
+            failed(ConnectError::authentication(
+                broker.clone(),
+                error.to_string(),
+            ))
+        })?;
+        let dialled = Link::dial(
+            network,
+            &broker.host,
+            broker.port,
+            &config.client_id,
+            &security,
+            timeout,
+        )
+        .await;
         let link = dialled.map_err(|error| failed(not_opened(&broker, error)))?;
         let versions = link.versions().clone();
         let (requests, receiver) = mpsc::channel(QUEUE_MAX);
@@ -121,7 +132,9 @@ impl Connection {
             is_given_up: AtomicBool::new(false),
             task,
         };
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self {
+            inner: Arc::new(inner),
+        })
     }
 
     /// Whom it leads to.
@@ -143,11 +156,20 @@ impl Connection {
     /// The newest version of a request that both sides speak.
     pub(crate) fn version_of(&self, api: ApiKey) -> Result<i16, RequestError> {
         let broker = || self.broker().clone();
-        self.inner.versions.newest(api).ok_or_else(|| RequestError::Unsupported { broker: broker(), api })
+        self.inner
+            .versions
+            .newest(api)
+            .ok_or_else(|| RequestError::Unsupported {
+                broker: broker(),
+                api,
+            })
     }
 
     /// Sends a request and waits for its response, detached from the bytes it came in.
-    pub(crate) async fn call<R: Request>(&self, request: &R) -> Result<R::Response<'static>, RequestError> {
+    pub(crate) async fn call<R: Request>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response<'static>, RequestError> {
         let version = self.version_of(R::KEY)?;
         self.call_version(request, version).await
     }
@@ -158,7 +180,11 @@ impl Connection {
         request: &R,
         version: i16,
     ) -> Result<R::Response<'static>, RequestError> {
-        let response = self.enqueue(request, version, self.inner.timeout).await?.response().await?;
+        let response = self
+            .enqueue(request, version, self.inner.timeout)
+            .await?
+            .response()
+            .await?;
         Ok(response.decode::<R>()?.into_static())
     }
 
@@ -169,7 +195,8 @@ impl Connection {
         version: i16,
         timeout: Duration,
     ) -> Result<Pending, RequestError> {
-        self.enqueue_with(request, version, Some(timeout), Buffers::default()).await
+        self.enqueue_with(request, version, Some(timeout), Buffers::default())
+            .await
     }
 
     /// `request.timeout.ms`.
@@ -187,9 +214,20 @@ impl Connection {
         buffers: Buffers,
     ) -> Result<Pending, RequestError> {
         let mut writer = Writer::appending_to(Vec::with_capacity(buffers.capacity));
-        frame::encode_request(&mut writer, request, version, 0, Some(&self.inner.client_id))
-            .map_err(|source| RequestError::Encode { broker: self.broker().clone(), api: R::KEY, source })?;
-        self.enqueue_frame(R::KEY, version, writer, response_within, buffers).await
+        frame::encode_request(
+            &mut writer,
+            request,
+            version,
+            0,
+            Some(&self.inner.client_id),
+        )
+        .map_err(|source| RequestError::Encode {
+            broker: self.broker().clone(),
+            api: R::KEY,
+            source,
+        })?;
+        self.enqueue_frame(R::KEY, version, writer, response_within, buffers)
+            .await
     }
 
     async fn enqueue_frame(
@@ -210,8 +248,18 @@ impl Connection {
             expects_response: response_within.is_some(),
         };
         let sent = self.inner.requests.send(outgoing).await;
-        sent.map_err(|_| RequestError::Disconnected { broker: self.broker().clone(), api })?;
-        Ok(Pending { connection: self.clone(), api, version, timeout, deadline, answer })
+        sent.map_err(|_| RequestError::Disconnected {
+            broker: self.broker().clone(),
+            api,
+        })?;
+        Ok(Pending {
+            connection: self.clone(),
+            api,
+            version,
+            timeout,
+            deadline,
+            answer,
+        })
     }
 
     /// Closes the connection. All that wait for an answer get an error.
@@ -225,9 +273,18 @@ impl Connection {
 impl Pending {
     /// Waits for the response.
     pub(crate) async fn response(self) -> Result<Response, RequestError> {
-        let Self { connection, api, version, timeout, mut deadline, mut answer } = self;
+        let Self {
+            connection,
+            api,
+            version,
+            timeout,
+            mut deadline,
+            mut answer,
+        } = self;
         let broker = connection.broker().clone();
-        let Inner { throttle, troubles, .. } = &*connection.inner;
+        let Inner {
+            throttle, troubles, ..
+        } = &*connection.inner;
         let mut answered = tokio::time::timeout_at(deadline, &mut answer).await;
         while answered.is_err()
             && let Some(later) = throttle.postpone(deadline, timeout)
@@ -239,7 +296,11 @@ impl Pending {
             Ok(Ok(bytes)) => {
                 throttle.note(api, version, &bytes, Instant::now());
                 troubles.answered(&broker);
-                return Ok(Response { bytes, version, broker });
+                return Ok(Response {
+                    bytes,
+                    version,
+                    broker,
+                });
             }
             Ok(Err(_)) => {
                 connection.inner.is_given_up.store(true, Ordering::Relaxed);
@@ -249,7 +310,14 @@ impl Pending {
             Err(_) => {
                 connection.close();
                 let after_ms = connection.inner.timeout.as_millis() as u64;
-                (RequestError::TimedOut { broker, api, after_ms }, deadline - timeout)
+                (
+                    RequestError::TimedOut {
+                        broker,
+                        api,
+                        after_ms,
+                    },
+                    deadline - timeout,
+                )
             }
         };
         troubles.failed(connection.broker(), began, error.clone());
@@ -293,20 +361,32 @@ fn not_opened(broker: &BrokerName, error: PeerError) -> ConnectError {
     let broker = broker.clone();
     match error {
         PeerError::Refused { source, .. } | PeerError::Unreachable { source, .. } => {
-            ConnectError::Dial { broker, source: Arc::new(source) }
+            ConnectError::Dial {
+                broker,
+                source: Arc::new(source),
+            }
         }
         PeerError::Authentication { reason, .. } => ConnectError::authentication(broker, reason),
-        PeerError::NoCredentials { reason, .. } => {
-            ConnectError::Dial { broker, source: Arc::new(std::io::Error::other(reason)) }
-        }
+        PeerError::NoCredentials { reason, .. } => ConnectError::Dial {
+            broker,
+            source: Arc::new(std::io::Error::other(reason)),
+        },
         PeerError::Disconnected { .. } => ConnectError::Closed { broker },
         PeerError::TimedOut { after_ms, .. } => ConnectError::TimedOut { broker, after_ms },
-        PeerError::Unreadable { reason: Unreadable::Refusal(code), .. } => {
-            ConnectError::Negotiation { broker, reason: code.to_string() }
-        }
-        PeerError::Unreadable { reason, .. } => {
-            ConnectError::Negotiation { broker, reason: reason.to_string() }
-        }
-        error => ConnectError::Negotiation { broker, reason: error.to_string() },
+        PeerError::Unreadable {
+            reason: Unreadable::Refusal(code),
+            ..
+        } => ConnectError::Negotiation {
+            broker,
+            reason: code.to_string(),
+        },
+        PeerError::Unreadable { reason, .. } => ConnectError::Negotiation {
+            broker,
+            reason: reason.to_string(),
+        },
+        error => ConnectError::Negotiation {
+            broker,
+            reason: error.to_string(),
+        },
     }
 }

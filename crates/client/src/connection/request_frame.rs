@@ -28,8 +28,15 @@ pub(super) struct RequestFrame {
 impl RequestFrame {
     pub(super) fn new(writer: Writer, external: Vec<Arc<Vec<u8>>>) -> Self {
         let (bytes, gaps) = writer.into_parts();
-        debug_assert!(gaps.iter().map(|gap| gap.len).eq(external.iter().map(|batch| batch.len())));
-        Self { bytes, external: gaps.iter().map(|gap| gap.position).zip(external).collect() }
+        debug_assert!(
+            gaps.iter()
+                .map(|gap| gap.len)
+                .eq(external.iter().map(|batch| batch.len()))
+        );
+        Self {
+            bytes,
+            external: gaps.iter().map(|gap| gap.position).zip(external).collect(),
+        }
     }
 
     pub(super) fn set_correlation_id(&mut self, id: i32) {
@@ -48,7 +55,9 @@ impl RequestFrame {
             }
             start = *position;
         }
-        self.bytes.get(start + written..).filter(|rest| !rest.is_empty())
+        self.bytes
+            .get(start + written..)
+            .filter(|rest| !rest.is_empty())
     }
 }
 
@@ -58,8 +67,12 @@ mod tests {
 
     #[test]
     fn external_batches_leave_in_their_places_however_writes_are_cut() {
-        let external = [(2, "XYZ"), (3, "UV"), (5, "W")].map(|(at, text)| (at, Arc::new(text.into())));
-        let frame = RequestFrame { bytes: b"abcde".into(), external: external.into() };
+        let external =
+            [(2, "XYZ"), (3, "UV"), (5, "W")].map(|(at, text)| (at, Arc::new(text.into())));
+        let frame = RequestFrame {
+            bytes: b"abcde".into(),
+            external: external.into(),
+        };
         for step in 1..5 {
             let mut sent: Vec<u8> = Vec::new();
             while let Some(part) = frame.after(sent.len()) {

@@ -15,15 +15,22 @@ pub(crate) struct SecurityCache(Mutex<Option<Loaded>>);
 
 impl SecurityCache {
     /// Returns how to secure a new connection.
-    pub(super) async fn get(&self, settings: &SecuritySettings) -> Result<LinkSecurity, SettingError> {
+    pub(super) async fn get(
+        &self,
+        settings: &SecuritySettings,
+    ) -> Result<LinkSecurity, SettingError> {
         const PROTOCOL: &str = "security.protocol";
-        if settings.get(PROTOCOL).is_none_or(|protocol| protocol.eq_ignore_ascii_case("PLAINTEXT")) {
+        if settings
+            .get(PROTOCOL)
+            .is_none_or(|protocol| protocol.eq_ignore_ascii_case("PLAINTEXT"))
+        {
             return Ok(LinkSecurity::default());
         }
         let mut cached = self.0.lock().await;
         let (settings, before) = (settings.clone(), cached.clone());
         let loaded = tokio::task::spawn_blocking(move || load(&settings, before)).await;
-        let (_, security) = cached.insert(loaded.map_err(|error| SettingError::new(PROTOCOL, error))??);
+        let (_, security) =
+            cached.insert(loaded.map_err(|error| SettingError::new(PROTOCOL, error))??);
         Ok(security.clone())
     }
 }

@@ -148,10 +148,15 @@ impl Task {
     }
 
     fn finish_writing(&mut self) {
-        let Some(request) = self.writing.take() else { return };
+        let Some(request) = self.writing.take() else {
+            return;
+        };
         if request.expects_response {
             self.reader.recycle(request.response_buffer);
-            self.in_flight.push_back(InFlight { correlation_id: self.correlation_id, reply: request.reply });
+            self.in_flight.push_back(InFlight {
+                correlation_id: self.correlation_id,
+                reply: request.reply,
+            });
         } else {
             // Nobody waiting any more is fine.
             let _ = request.reply.send(Vec::new());
@@ -186,7 +191,9 @@ impl Task {
             }
             expected => {
                 let expected = expected.map(|request| request.correlation_id);
-                Err(io::Error::other(format!("response {id:?} where {expected:?} was due")))
+                Err(io::Error::other(format!(
+                    "response {id:?} where {expected:?} was due"
+                )))
             }
         }
     }

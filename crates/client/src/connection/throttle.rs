@@ -29,14 +29,21 @@ impl Throttle {
 
     /// Returns a later deadline for a request, if the connection was muted within its `timeout`.
     pub(super) fn postpone(&self, deadline: Instant, timeout: Duration) -> Option<Instant> {
-        self.muted_until.lock().map(|until| until + timeout).filter(|later| *later > deadline)
+        self.muted_until
+            .lock()
+            .map(|until| until + timeout)
+            .filter(|later| *later > deadline)
     }
 }
 
 /// `None` for the APIs that only `request_percentage` throttles, which is for a second at most.
 fn throttle_time_ms(api: ApiKey, version: i16, response: &[u8]) -> Option<i32> {
     match api {
-        ApiKey::Produce => Some(decode::<ProduceRequest<'_>>(response, version).ok()?.throttle_time_ms),
+        ApiKey::Produce => Some(
+            decode::<ProduceRequest<'_>>(response, version)
+                .ok()?
+                .throttle_time_ms,
+        ),
         ApiKey::Fetch
         | ApiKey::MirrorWrite
         | ApiKey::ShareFetch
@@ -44,7 +51,9 @@ fn throttle_time_ms(api: ApiKey, version: i16, response: &[u8]) -> Option<i32> {
         | ApiKey::CreatePartitions
         | ApiKey::DeleteTopics => {
             let mut reader = Reader::new(response);
-            header::decode_response(&mut reader, api, version).and_then(|_| reader.i32()).ok()
+            header::decode_response(&mut reader, api, version)
+                .and_then(|_| reader.i32())
+                .ok()
         }
         _ => None,
     }
@@ -66,13 +75,28 @@ mod tests {
     #[test]
     fn a_timeout_begins_when_the_throttle_ends() {
         let (now, timeout, throttle_time_ms) = (Instant::now(), Duration::from_secs(30), 60_000);
-        let produced = bytes(ApiKey::Produce, &ProduceResponse { throttle_time_ms, ..Default::default() });
-        let fetched = bytes(ApiKey::Fetch, &FetchResponse { throttle_time_ms, ..Default::default() });
+        let produced = bytes(
+            ApiKey::Produce,
+            &ProduceResponse {
+                throttle_time_ms,
+                ..Default::default()
+            },
+        );
+        let fetched = bytes(
+            ApiKey::Fetch,
+            &FetchResponse {
+                throttle_time_ms,
+                ..Default::default()
+            },
+        );
         for (api, response) in [(ApiKey::Produce, produced), (ApiKey::Fetch, fetched)] {
             let throttle = Throttle::default();
             assert_eq!(throttle.postpone(now + timeout, timeout), None);
             throttle.note(api, 12, &response, now);
-            assert_eq!(throttle.postpone(now + timeout, timeout), Some(now + timeout * 3));
+            assert_eq!(
+                throttle.postpone(now + timeout, timeout),
+                Some(now + timeout * 3)
+            );
             assert_eq!(throttle.postpone(now + timeout * 3, timeout), None);
         }
     }

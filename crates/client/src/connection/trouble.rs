@@ -47,19 +47,38 @@ impl Troubles {
     }
 
     /// Returns the warning that is due.
-    fn note(&self, broker: &BrokerName, began: Instant, now: Instant, error: RequestError) -> Option<String> {
+    fn note(
+        &self,
+        broker: &BrokerName,
+        began: Instant,
+        now: Instant,
+        error: RequestError,
+    ) -> Option<String> {
         let mut troubles = self.by_address.lock();
-        troubles.retain(|_, trouble| began.saturating_duration_since(trouble.last_at) < REPEAT_AFTER);
+        troubles
+            .retain(|_, trouble| began.saturating_duration_since(trouble.last_at) < REPEAT_AFTER);
         self.has_any.store(true, Ordering::Relaxed);
-        let first = || Trouble { since: began, last_at: now, warned_at: None, last: error.clone() };
-        let trouble = troubles.entry((Arc::clone(&broker.host), broker.port)).or_insert_with(first);
+        let first = || Trouble {
+            since: began,
+            last_at: now,
+            warned_at: None,
+            last: error.clone(),
+        };
+        let trouble = troubles
+            .entry((Arc::clone(&broker.host), broker.port))
+            .or_insert_with(first);
         (trouble.last_at, trouble.last) = (now, error);
         let lasted = now - trouble.since;
         if lasted < WARN_AFTER || trouble.warned_at.is_some_and(|at| now - at < REPEAT_AFTER) {
             return None;
         }
         trouble.warned_at = Some(now);
-        Some(format!("{}; failing for {} s{}", trouble.last, lasted.as_secs(), advice(&trouble.last)))
+        Some(format!(
+            "{}; failing for {} s{}",
+            trouble.last,
+            lasted.as_secs(),
+            advice(&trouble.last)
+        ))
     }
 
     /// Notes an answer.
@@ -79,8 +98,12 @@ impl Troubles {
     /// Returns the latest failure of an address that has not answered since.
     pub(crate) fn last(&self) -> Option<RequestError> {
         let troubles = self.by_address.lock();
-        let recent = troubles.values().filter(|trouble| trouble.last_at.elapsed() < REPEAT_AFTER);
-        recent.max_by_key(|trouble| trouble.last_at).map(|trouble| trouble.last.clone())
+        let recent = troubles
+            .values()
+            .filter(|trouble| trouble.last_at.elapsed() < REPEAT_AFTER);
+        recent
+            .max_by_key(|trouble| trouble.last_at)
+            .map(|trouble| trouble.last.clone())
     }
 }
 
@@ -88,15 +111,14 @@ impl Troubles {
 fn advice(error: &RequestError) -> &'static str {
     match error {
         _ if error.is_authentication() => "",
-        RequestError::Connect(ConnectError::Dial { broker, .. } | ConnectError::TimedOut { broker, .. })
-            if broker.id.is_some() =>
-        {
-            "; if the broker runs, check its advertised.listeners"
-        }
+        RequestError::Connect(
+            ConnectError::Dial { broker, .. } | ConnectError::TimedOut { broker, .. },
+        ) if broker.id.is_some() => "; if the broker runs, check its advertised.listeners",
         RequestError::Connect(ConnectError::Closed { .. } | ConnectError::Negotiation { .. })
-        | RequestError::Disconnected { api: ApiKey::Metadata | ApiKey::FindCoordinator, .. } => {
-            "; if the broker runs, check that security.protocol fits this port"
-        }
+        | RequestError::Disconnected {
+            api: ApiKey::Metadata | ApiKey::FindCoordinator,
+            ..
+        } => "; if the broker runs, check that security.protocol fits this port",
         _ => "",
     }
 }
@@ -108,9 +130,16 @@ mod tests {
     #[test]
     fn a_failure_is_warned_of_when_it_lasts_and_forgotten_with_an_answer() {
         let (troubles, start) = (Troubles::default(), Instant::now());
-        let broker = BrokerName { id: Some(1), host: "kafka".into(), port: 9092 };
+        let broker = BrokerName {
+            id: Some(1),
+            host: "kafka".into(),
+            port: 9092,
+        };
         let fail_at = |second| {
-            let error = ConnectError::TimedOut { broker: broker.clone(), after_ms: 10 };
+            let error = ConnectError::TimedOut {
+                broker: broker.clone(),
+                after_ms: 10,
+            };
             let at = start + Duration::from_secs(second);
             troubles.note(&broker, at, at, error.into())
         };
@@ -118,7 +147,10 @@ mod tests {
         let expected = "cannot connect to kafka:9092 (broker 1) within 10 ms; failing for 5 s; \
                         if the broker runs, check its advertised.listeners";
         assert_eq!(fail_at(5).as_deref(), Some(expected));
-        assert_eq!([fail_at(30).is_some(), fail_at(65).is_some()], [false, true]);
+        assert_eq!(
+            [fail_at(30).is_some(), fail_at(65).is_some()],
+            [false, true]
+        );
         assert!(troubles.last().is_some());
         troubles.answered(&broker);
         assert!(troubles.last().is_none());

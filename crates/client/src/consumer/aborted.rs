@@ -25,13 +25,19 @@ pub(crate) struct AbortedFilter {
 impl AbortedFilter {
     pub(crate) fn new(mut aborted: Vec<AbortedTransaction>) -> Self {
         aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-        Self { coming: aborted, active: BTreeSet::new() }
+        Self {
+            coming: aborted,
+            active: BTreeSet::new(),
+        }
     }
 
     /// Whether the next batch is void. Batches are given in order, control batches too.
     pub(crate) fn is_aborted(&mut self, batch: &Batch<'_>) -> bool {
         let header = batch.header();
-        while let Some(transaction) = self.coming.pop_if(|next| next.first_offset <= header.last_offset()) {
+        while let Some(transaction) = self
+            .coming
+            .pop_if(|next| next.first_offset <= header.last_offset())
+        {
             self.active.insert(transaction.producer_id);
         }
         if header.attributes.is_control() {
@@ -47,8 +53,13 @@ impl AbortedFilter {
 /// A control record's key is an int16 version and an int16 type; type 0 is an abort.
 fn is_abort_marker(batch: &Batch<'_>) -> bool {
     // A marker has a few bytes.
-    let limits = DecompressLimits { batch_bytes_max: 1 << 20, ..DecompressLimits::default() };
-    let Ok(body) = batch.decompress(limits) else { return false };
+    let limits = DecompressLimits {
+        batch_bytes_max: 1 << 20,
+        ..DecompressLimits::default()
+    };
+    let Ok(body) = batch.decompress(limits) else {
+        return false;
+    };
     let first = RecordIter::new(batch.header(), &body).next();
     let key = first.and_then(Result::ok).and_then(|record| record.key);
     key.is_some_and(|key| key.get(2..4) == Some(&[0, 0]))
@@ -61,15 +72,22 @@ mod tests {
     use super::*;
 
     fn data(offset: i64, producer: i64, transactional: bool) -> Vec<u8> {
-        let mut builder = BatchBuilder::new(offset).producer(producer, 0, 0).transactional(transactional);
+        let mut builder = BatchBuilder::new(offset)
+            .producer(producer, 0, 0)
+            .transactional(transactional);
         builder.append(&NewRecord::default());
         builder.build()
     }
 
     fn marker(offset: i64, producer: i64, kind: u8) -> Vec<u8> {
-        let mut builder =
-            BatchBuilder::new(offset).producer(producer, 0, -1).transactional(true).control(true);
-        builder.append(&NewRecord { key: Some(&[0, 0, 0, kind]), ..NewRecord::default() });
+        let mut builder = BatchBuilder::new(offset)
+            .producer(producer, 0, -1)
+            .transactional(true)
+            .control(true);
+        builder.append(&NewRecord {
+            key: Some(&[0, 0, 0, kind]),
+            ..NewRecord::default()
+        });
         builder.build()
     }
 
@@ -92,7 +110,10 @@ mod tests {
         let aborted = [(1, 2), (2, 1), (1, 11)];
         let mut filter = AbortedFilter::new(
             aborted
-                .map(|(producer_id, first_offset)| AbortedTransaction { producer_id, first_offset })
+                .map(|(producer_id, first_offset)| AbortedTransaction {
+                    producer_id,
+                    first_offset,
+                })
                 .to_vec(),
         );
         for (bytes, expected) in &batches {

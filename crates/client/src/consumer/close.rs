@@ -19,7 +19,11 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub async fn close(mut self) -> Result<(), CommitError> {
-        let committed = if self.commits_at_close() { self.commit().await } else { Ok(()) };
+        let committed = if self.commits_at_close() {
+            self.commit().await
+        } else {
+            Ok(())
+        };
         self.end_driver().await;
         committed
     }
@@ -44,13 +48,23 @@ impl Consumer {
         if commits {
             // Taken first, since a failed commit may end with the loss of the partitions.
             let offsets = self.shared.state.lock().positions.to_commit(false);
-            let offsets = offsets.into_iter().map(|(partition, at)| (partition, at.offset)).collect();
+            let offsets = offsets
+                .into_iter()
+                .map(|(partition, at)| (partition, at.offset))
+                .collect();
             committed = match timeout(patience, self.commit()).await {
                 Ok(result) => result.map_err(|error| CloseError::commit_failed(offsets, error)),
-                Err(_) => Err(CloseError::commit_timed_out(offsets, patience, self.last_error())),
+                Err(_) => Err(CloseError::commit_timed_out(
+                    offsets,
+                    patience,
+                    self.last_error(),
+                )),
             };
         }
-        if timeout(patience.saturating_sub(began.elapsed()), self.end_driver()).await.is_err() {
+        if timeout(patience.saturating_sub(began.elapsed()), self.end_driver())
+            .await
+            .is_err()
+        {
             self.driver.iter().for_each(tokio::task::JoinHandle::abort);
         }
         committed

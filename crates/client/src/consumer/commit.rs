@@ -34,21 +34,28 @@ pub enum CommitError {
 
 fn refusal(code: ErrorCode) -> String {
     match code {
-        ErrorCode::ILLEGAL_GENERATION => format!("a rebalance or a seek has outdated the commit ({code})"),
+        ErrorCode::ILLEGAL_GENERATION => {
+            format!("a rebalance or a seek has outdated the commit ({code})")
+        }
         ErrorCode::UNKNOWN_TOPIC_ID => format!("the topic that was read no longer exists ({code})"),
         _ => format!("the coordinator answered {code}"),
     }
 }
 
 fn of(partition: &Option<TopicPartition>) -> String {
-    partition.as_ref().map_or(String::new(), |partition| format!(" for {partition}"))
+    partition
+        .as_ref()
+        .map_or(String::new(), |partition| format!(" for {partition}"))
 }
 
 impl From<OffsetsError> for CommitError {
     fn from(error: OffsetsError) -> Self {
         match error {
             OffsetsError::Request(error) => Self::Request(error),
-            OffsetsError::Refused(code) => Self::Refused { code, partition: None },
+            OffsetsError::Refused(code) => Self::Refused {
+                code,
+                partition: None,
+            },
         }
     }
 }
@@ -85,8 +92,16 @@ pub(super) async fn commit_positions(shared: &Shared, done: Done) -> Result<(), 
         (offsets, read_from, state.committer.clone())
     };
     // A position in a former topic is worth nothing. The partition moves to the new topic with its next fetch.
-    for partition in
-        commit(shared, Commit { offsets: &offsets, read_from: &read_from }, &committer).await?.keys()
+    for partition in commit(
+        shared,
+        Commit {
+            offsets: &offsets,
+            read_from: &read_from,
+        },
+        &committer,
+    )
+    .await?
+    .keys()
     {
         tracing::warn!(%partition, "the topic was deleted and created again; not committing the former one's offset");
     }
@@ -102,12 +117,26 @@ pub(super) async fn commit_offsets(
     let (read_from, committer) = {
         let state = shared.state.lock();
         check_membership(&state, offsets)?;
-        (state.positions.topics_of_deliveries(offsets), state.committer.clone())
+        (
+            state.positions.topics_of_deliveries(offsets),
+            state.committer.clone(),
+        )
     };
-    let replaced = commit(shared, Commit { offsets, read_from: &read_from }, &committer).await?;
+    let replaced = commit(
+        shared,
+        Commit {
+            offsets,
+            read_from: &read_from,
+        },
+        &committer,
+    )
+    .await?;
     match replaced.into_keys().next() {
         None => Ok(()),
-        partition => Err(CommitError::Refused { code: ErrorCode::UNKNOWN_TOPIC_ID, partition }),
+        partition => Err(CommitError::Refused {
+            code: ErrorCode::UNKNOWN_TOPIC_ID,
+            partition,
+        }),
     }
 }
 
@@ -121,15 +150,26 @@ fn check_membership(
 ) -> Result<(), CommitError> {
     let lacks_generation = !offsets.is_empty() && state.committer.generation < 0;
     if !state.topics.is_empty() && (lacks_generation || state.has_unreported_loss()) {
-        return Err(CommitError::Refused { code: ErrorCode::ILLEGAL_GENERATION, partition: None });
+        return Err(CommitError::Refused {
+            code: ErrorCode::ILLEGAL_GENERATION,
+            partition: None,
+        });
     }
     Ok(())
 }
 
 /// Commits offsets unless there are none, and counts the outcome. Returns the partitions that were left out, since
 /// their topics were created again.
-async fn commit(shared: &Shared, commit: Commit<'_>, committer: &Committer) -> Result<TopicIds, CommitError> {
-    let group = shared.config.group_id.as_deref().ok_or(CommitError::NoGroup)?;
+async fn commit(
+    shared: &Shared,
+    commit: Commit<'_>,
+    committer: &Committer,
+) -> Result<TopicIds, CommitError> {
+    let group = shared
+        .config
+        .group_id
+        .as_deref()
+        .ok_or(CommitError::NoGroup)?;
     if commit.offsets.is_empty() {
         return Ok(TopicIds::new());
     }
@@ -156,12 +196,16 @@ async fn commit_with_retries(
 ) -> Result<TopicIds, CommitError> {
     let Answers { codes, replaced } = shared
         .cluster
-        .retrying(shared.cluster.api_deadline(), OffsetsError::is_retriable, || async {
-            if shared.state.lock().committer.losses != committer.losses {
-                return Err(OffsetsError::Refused(ErrorCode::ILLEGAL_GENERATION));
-            }
-            attempt(&shared.cluster, group, committer, commit).await
-        })
+        .retrying(
+            shared.cluster.api_deadline(),
+            OffsetsError::is_retriable,
+            || async {
+                if shared.state.lock().committer.losses != committer.losses {
+                    return Err(OffsetsError::Refused(ErrorCode::ILLEGAL_GENERATION));
+                }
+                attempt(&shared.cluster, group, committer, commit).await
+            },
+        )
         .await?;
     let mut state = shared.state.lock();
     for (partition, code) in &codes {
@@ -171,7 +215,10 @@ async fn commit_with_retries(
     }
     let refused = codes.into_iter().find(|(_, code)| code.is_error());
     refused.map_or(Ok(replaced), |(partition, code)| {
-        Err(CommitError::Refused { code, partition: Some(partition) })
+        Err(CommitError::Refused {
+            code,
+            partition: Some(partition),
+        })
     })
 }
 
@@ -183,7 +230,8 @@ pub(super) async fn committed(
 ) -> Result<Fetched, OffsetsError> {
     // The answer to the heartbeat that has raised the epoch may still be on its way.
     let is_retriable = |error: &OffsetsError| {
-        error.is_retriable() || matches!(error, OffsetsError::Refused(ErrorCode::STALE_MEMBER_EPOCH))
+        error.is_retriable()
+            || matches!(error, OffsetsError::Refused(ErrorCode::STALE_MEMBER_EPOCH))
     };
     let has_epochs = shared.config.group_protocol == GroupProtocol::Consumer;
     let cluster = &shared.cluster;

@@ -36,10 +36,23 @@ const LEADERLESS_WARN_INTERVAL_MS: i64 = 60_000;
 
 /// The result of a background step.
 pub(super) enum Event {
-    Fetched { node: i32, asked: Vec<Fetchable>, result: Result<Response, RequestError> },
-    Committed { asked: Vec<CommittedLookup>, result: Result<Fetched, OffsetsError> },
-    Listed { lookups: Vec<Lookup>, result: Result<Outcomes<TopicPartition, ListedOffset>, AdminError> },
-    EndsListed { checks: Vec<EndCheck>, ends: HashMap<TopicPartition, i64> },
+    Fetched {
+        node: i32,
+        asked: Vec<Fetchable>,
+        result: Result<Response, RequestError>,
+    },
+    Committed {
+        asked: Vec<CommittedLookup>,
+        result: Result<Fetched, OffsetsError>,
+    },
+    Listed {
+        lookups: Vec<Lookup>,
+        result: Result<Outcomes<TopicPartition, ListedOffset>, AdminError>,
+    },
+    EndsListed {
+        checks: Vec<EndCheck>,
+        ends: HashMap<TopicPartition, i64>,
+    },
     Refreshed(Result<Arc<Metadata>, RequestError>),
     TopicsListed(Result<Arc<Metadata>, RequestError>),
     Group(GroupEvent),
@@ -56,7 +69,10 @@ struct Node {
 impl Node {
     fn take_unused_buffer(&mut self) -> Vec<u8> {
         let mut unused = self.frames.iter_mut().filter_map(Arc::get_mut);
-        unused.find(|buffer| !buffer.is_empty()).map(std::mem::take).unwrap_or_default()
+        unused
+            .find(|buffer| !buffer.is_empty())
+            .map(std::mem::take)
+            .unwrap_or_default()
     }
 
     fn keep(&mut self, frame: &Arc<Vec<u8>>) {
@@ -114,7 +130,11 @@ async fn drive(shared: Arc<Shared>) {
             "client.rack has no effect with enable.partition.eof, unless enable.follower.eof is set"
         );
     }
-    let group = shared.config.group_id.as_ref().map(|group| GroupDriver::new(group, &shared.config));
+    let group = shared
+        .config
+        .group_id
+        .as_ref()
+        .map(|group| GroupDriver::new(group, &shared.config));
     let mut driver = Driver {
         shared,
         events: JoinSet::new(),
@@ -161,7 +181,9 @@ impl Driver {
         self.check_ends(now);
         self.fetch(now);
         // The refresh comes after the steps that may ask for one.
-        self.wants_refresh |= self.unknown_topics.take_due(&self.shared.state.lock().topics, now);
+        self.wants_refresh |= self
+            .unknown_topics
+            .take_due(&self.shared.state.lock().topics, now);
         let refresh_at = self.refresh(now);
         let positions_at = self.shared.state.lock().positions.next_ms(now);
         let pattern_at = pattern::act(&self.shared, &mut self.events, now);
@@ -186,18 +208,29 @@ impl Driver {
             metadata.leader(topic, *partition).is_none()
                 && (metadata.topic(topic).is_some() || metadata.topic_error(topic).is_some())
         };
-        let Some(partition) = self.shared.state.lock().positions.partitions().find(is_leaderless).cloned()
+        let Some(partition) = self
+            .shared
+            .state
+            .lock()
+            .positions
+            .partitions()
+            .find(is_leaderless)
+            .cloned()
         else {
             self.leaderless_warn_at_ms = None;
             return;
         };
-        if now >= *self.leaderless_warn_at_ms.get_or_insert(now + LEADERLESS_WARN_AFTER_MS) {
+        if now
+            >= *self
+                .leaderless_warn_at_ms
+                .get_or_insert(now + LEADERLESS_WARN_AFTER_MS)
+        {
             self.leaderless_warn_at_ms = Some(now + LEADERLESS_WARN_INTERVAL_MS);
             let code = match metadata.partition(&partition.topic, partition.partition) {
                 Some(_) => ErrorCode::LEADER_NOT_AVAILABLE,
-                None => {
-                    metadata.topic_error(&partition.topic).unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                }
+                None => metadata
+                    .topic_error(&partition.topic)
+                    .unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             };
             tracing::warn!("waiting for a leader of the assigned partition {partition}: {code}");
         }
@@ -234,15 +267,19 @@ impl Driver {
     }
 
     fn look_up_committed(&mut self, now: i64) {
-        let Some(group) = self.shared.config.group_id.clone() else { return };
+        let Some(group) = self.shared.config.group_id.clone() else {
+            return;
+        };
         let asked = self.shared.state.lock().positions.take_uncommitted(now);
         if asked.is_empty() {
             return;
         }
         let shared = Arc::clone(&self.shared);
         self.events.spawn(async move {
-            let partitions: Vec<TopicPartition> =
-                asked.iter().map(|lookup| lookup.partition.clone()).collect();
+            let partitions: Vec<TopicPartition> = asked
+                .iter()
+                .map(|lookup| lookup.partition.clone())
+                .collect();
             let result = super::commit::committed(&shared, &group, &partitions).await;
             Event::Committed { asked, result }
         });
@@ -256,7 +293,10 @@ impl Driver {
         let admin = Admin::over(Arc::clone(&self.shared.cluster));
         let isolation_level = self.shared.config.isolation_level;
         self.events.spawn(async move {
-            let specs = lookups.iter().map(|lookup| (lookup.partition.clone(), lookup.spec)).collect();
+            let specs = lookups
+                .iter()
+                .map(|lookup| (lookup.partition.clone(), lookup.spec))
+                .collect();
             let result = admin.list_offsets(&specs, isolation_level).await;
             Event::Listed { lookups, result }
         });
@@ -267,8 +307,11 @@ impl Driver {
         let checks = self.shared.state.lock().positions.take_end_checks(now);
         let mut by_leader: BTreeMap<Option<i32>, Vec<EndCheck>> = BTreeMap::new();
         for check in checks {
-            let leader =
-                self.shared.cluster.metadata().leader(&check.partition.topic, check.partition.partition);
+            let leader = self
+                .shared
+                .cluster
+                .metadata()
+                .leader(&check.partition.topic, check.partition.partition);
             by_leader.entry(leader).or_default().push(check);
         }
         for (leader, checks) in by_leader {
@@ -279,16 +322,25 @@ impl Driver {
                     None => Ok(HashMap::new()),
                 };
                 let listed = listed.inspect_err(|error| tracing::debug!(%error, "ends not listed"));
-                Event::EndsListed { checks, ends: listed.unwrap_or_default() }
+                Event::EndsListed {
+                    checks,
+                    ends: listed.unwrap_or_default(),
+                }
             });
         }
     }
 
     fn ends_listed(&mut self, checks: &[EndCheck], ends: &HashMap<TopicPartition, i64>, now: i64) {
-        self.wants_refresh |= checks.iter().any(|check| !ends.contains_key(&check.partition));
+        self.wants_refresh |= checks
+            .iter()
+            .any(|check| !ends.contains_key(&check.partition));
         let mut state = self.shared.state.lock();
         for check in checks {
-            state.positions.end_checked(check, ends.get(&check.partition).copied(), self.retry_at(now));
+            state.positions.end_checked(
+                check,
+                ends.get(&check.partition).copied(),
+                self.retry_at(now),
+            );
         }
         drop(state);
         self.shared.ready.notify_waiters();
@@ -309,16 +361,26 @@ impl Driver {
         for fetchable in fetchables.ready {
             let TopicPartition { topic, partition } = &fetchable.partition;
             let topic_id = metadata.topic(topic).map_or(Uuid::ZERO, |known| known.id);
-            if !self.shared.state.lock().positions.is_in_topic(&fetchable.partition, topic_id) {
+            if !self
+                .shared
+                .state
+                .lock()
+                .positions
+                .is_in_topic(&fetchable.partition, topic_id)
+            {
                 match self.former_topic_ids.contains(&topic_id) {
                     true => self.wants_refresh = true,
-                    false => self.former_topic_ids.extend(begin_new_topic(&self.shared, &fetchable)),
+                    false => self
+                        .former_topic_ids
+                        .extend(begin_new_topic(&self.shared, &fetchable)),
                 }
                 continue;
             }
             // A deposed leader may not know that it is, and have less than was read already. So a leader whose
             // epoch is below that of the fetched records is not asked (KIP-320).
-            let known_epoch = metadata.partition(topic, *partition).map_or(-1, |known| known.leader_epoch);
+            let known_epoch = metadata
+                .partition(topic, *partition)
+                .map_or(-1, |known| known.leader_epoch);
             match source(&fetchable.partition).filter(|_| known_epoch >= fetchable.fetched_epoch) {
                 Some(node) => by_node.entry(node).or_default().push(fetchable),
                 None => self.wants_refresh = true,
@@ -331,7 +393,10 @@ impl Driver {
             }
         }
         // A broker whose partitions are paused or gone must not keep its buffers.
-        let idle = self.nodes.iter_mut().filter(|(id, node)| !node.is_fetching && !held_up.contains(id));
+        let idle = self
+            .nodes
+            .iter_mut()
+            .filter(|(id, node)| !node.is_fetching && !held_up.contains(id));
         idle.for_each(|(_, node)| node.frames = Default::default());
     }
 
@@ -342,7 +407,9 @@ impl Driver {
         }
         let mut state = self.shared.state.lock();
         for (name, id) in &mut self.topic_ids {
-            let Some(topic) = metadata.topic(name).filter(|topic| topic.id != *id) else { continue };
+            let Some(topic) = metadata.topic(name).filter(|topic| topic.id != *id) else {
+                continue;
+            };
             state.positions.forget_epochs(name);
             *id = topic.id;
         }
@@ -360,17 +427,29 @@ impl Driver {
             names_rack: config.may_read_followers() && self.read_replicas.are_wanted(now),
         };
         // The application may have moved or removed a partition since the lock was last held.
-        asked.retain(|fetchable| state.positions.fetching(&fetchable.partition, fetchable.version));
+        asked.retain(|fetchable| {
+            state
+                .positions
+                .fetching(&fetchable.partition, fetchable.version)
+        });
         drop(state);
         if asked.is_empty() {
             return;
         }
-        let topics = asked.iter().filter_map(|fetchable| metadata.topic(&fetchable.partition.topic));
-        self.topic_ids.extend(topics.map(|topic| (Arc::clone(&topic.name), topic.id)));
+        let topics = asked
+            .iter()
+            .filter_map(|fetchable| metadata.topic(&fetchable.partition.topic));
+        self.topic_ids
+            .extend(topics.map(|topic| (Arc::clone(&topic.name), topic.id)));
         let tells_ends = self.shared.config.enable_partition_eof;
         let wanted = asked
             .iter()
-            .map(|fetchable| (fetchable.partition.clone(), partition_fetch(fetchable, metadata, tells_ends)))
+            .map(|fetchable| {
+                (
+                    fetchable.partition.clone(),
+                    partition_fetch(fetchable, metadata, tells_ends),
+                )
+            })
             .collect();
         let entry = self.nodes.entry(node).or_default();
         entry.is_fetching = true;
@@ -379,10 +458,16 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         self.requests.push(node, async move {
             let result = match shared.cluster.broker_for_fetches(node).await {
-                Ok(connection) => fetch::fetch(&connection, &shared.config, options, session, buffer).await,
+                Ok(connection) => {
+                    fetch::fetch(&connection, &shared.config, options, session, buffer).await
+                }
                 Err(error) => Err(error.into()),
             };
-            Event::Fetched { node, asked, result }
+            Event::Fetched {
+                node,
+                asked,
+                result,
+            }
         });
     }
 
@@ -392,15 +477,22 @@ impl Driver {
             return None;
         }
         let is_periodic = !self.wants_refresh;
-        let stale_at = self.refreshed_at_ms.saturating_add(self.shared.config.client.metadata_max_age_ms);
-        let due_at = self.refresh_not_before_ms.max(if is_periodic { stale_at } else { now });
+        let stale_at = self
+            .refreshed_at_ms
+            .saturating_add(self.shared.config.client.metadata_max_age_ms);
+        let due_at = self
+            .refresh_not_before_ms
+            .max(if is_periodic { stale_at } else { now });
         if now < due_at {
             return Some(due_at);
         }
         (self.wants_refresh, self.is_refreshing) = (false, true);
         self.refresh_not_before_ms = self.retry_at(now);
         let state = self.shared.state.lock();
-        let assigned = state.positions.partitions().map(|partition| Arc::clone(&partition.topic));
+        let assigned = state
+            .positions
+            .partitions()
+            .map(|partition| Arc::clone(&partition.topic));
         let subscribed = state.topics.iter().map(|topic| Arc::from(topic.as_str()));
         let of_members = self.group.iter().flat_map(GroupDriver::assigned_topics);
         let of_members = of_members.map(|topic| Arc::from(topic.as_str()));
@@ -413,7 +505,12 @@ impl Driver {
         self.events.spawn(async move {
             Event::Refreshed(match is_periodic {
                 true => shared.cluster.fetch_topics(&topics).await,
-                false => shared.cluster.refresh(Topics::Named(&topics), auto_create).await,
+                false => {
+                    shared
+                        .cluster
+                        .refresh(Topics::Named(&topics), auto_create)
+                        .await
+                }
             })
         });
         None
@@ -422,7 +519,11 @@ impl Driver {
     fn handle(&mut self, event: Event) {
         let now = now_ms();
         match event {
-            Event::Fetched { node, asked, result } => self.fetched(node, &asked, result, now),
+            Event::Fetched {
+                node,
+                asked,
+                result,
+            } => self.fetched(node, &asked, result, now),
             Event::Committed { asked, result } => self.committed(&asked, result, now),
             Event::Listed { lookups, result } => self.listed(&lookups, result, now),
             Event::EndsListed { checks, ends } => self.ends_listed(&checks, &ends, now),
@@ -455,7 +556,9 @@ impl Driver {
         let refusals = self.unknown_topics.looked_up(metadata, now);
         // A pattern has only found the topic, and drops it by itself.
         if self.shared.state.lock().pattern.is_none() {
-            refusals.into_iter().for_each(|refusal| self.report(refusal));
+            refusals
+                .into_iter()
+                .for_each(|refusal| self.report(refusal));
         }
         self.fail_refused_partitions(metadata, now);
     }
@@ -467,9 +570,15 @@ impl Driver {
         if !state.topics.is_empty() {
             return;
         }
-        for Fetchable { partition, version, .. } in state.positions.fetchable(now).ready {
+        for Fetchable {
+            partition, version, ..
+        } in state.positions.fetchable(now).ready
+        {
             if let Some(code) = metadata.topic_refusal(&partition.topic) {
-                let error = ConsumeError::Partition { partition: partition.clone(), code };
+                let error = ConsumeError::Partition {
+                    partition: partition.clone(),
+                    code,
+                };
                 state.positions.failed(&partition, version, error);
                 self.shared.ready.notify_waiters();
             }
@@ -481,13 +590,23 @@ impl Driver {
         self.wants_refresh = true;
     }
 
-    fn fetched(&mut self, id: i32, asked: &[Fetchable], result: Result<Response, RequestError>, now: i64) {
+    fn fetched(
+        &mut self,
+        id: i32,
+        asked: &[Fetchable],
+        result: Result<Response, RequestError>,
+        now: i64,
+    ) {
         let metadata = self.shared.cluster.metadata();
         let read = result.and_then(|response| {
             let broker = response.broker().clone();
             let decoded = fetch::read(response, asked, &self.shared.config, &metadata);
             let api = klamm_protocol::ApiKey::Fetch;
-            decoded.map_err(|source| RequestError::Decode { broker, api, source })
+            decoded.map_err(|source| RequestError::Decode {
+                broker,
+                api,
+                source,
+            })
         });
         let node = self.nodes.entry(id).or_default();
         node.is_fetching = false;
@@ -503,7 +622,11 @@ impl Driver {
                     ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR,
                 ]
                 .contains(&answer.code);
-                let at = if is_session_error { now } else { self.retry_at(now) };
+                let at = if is_session_error {
+                    now
+                } else {
+                    self.retry_at(now)
+                };
                 self.fetch_again(asked, at);
             }
             Err(error) => {
@@ -520,32 +643,49 @@ impl Driver {
 
     fn fetch_again(&self, asked: &[Fetchable], at: i64) {
         let mut state = self.shared.state.lock();
-        asked.iter().for_each(|fetchable| state.positions.retry(&fetchable.partition, fetchable.version, at));
+        asked.iter().for_each(|fetchable| {
+            state
+                .positions
+                .retry(&fetchable.partition, fetchable.version, at)
+        });
     }
 
     fn take_in(&mut self, node: i32, asked: &[Fetchable], answer: FetchAnswer, now: i64) {
-        let mut answers: HashMap<TopicPartition, PartitionAnswer> = answer.partitions.into_iter().collect();
+        let mut answers: HashMap<TopicPartition, PartitionAnswer> =
+            answer.partitions.into_iter().collect();
         for fetchable in asked {
             match answers.remove(&fetchable.partition) {
                 None => {
-                    self.shared.state.lock().positions.note_answered(&fetchable.partition, now);
+                    self.shared
+                        .state
+                        .lock()
+                        .positions
+                        .note_answered(&fetchable.partition, now);
                     self.fetch_again(std::slice::from_ref(fetchable), 0);
                 }
                 Some(PartitionAnswer::Data(data)) => {
                     let mut state = self.shared.state.lock();
                     state.positions.note_answered(&fetchable.partition, now);
-                    state.positions.fetched(&fetchable.partition, fetchable.version, data);
+                    state
+                        .positions
+                        .fetched(&fetchable.partition, fetchable.version, data);
                 }
-                Some(PartitionAnswer::Redirected(replica)) => self.redirected(fetchable, replica, now),
+                Some(PartitionAnswer::Redirected(replica)) => {
+                    self.redirected(fetchable, replica, now)
+                }
                 Some(_) if self.read_replicas.failed(&fetchable.partition, node, now) => {
                     self.fetch_again(std::slice::from_ref(fetchable), 0);
                 }
                 Some(PartitionAnswer::Diverged(end)) => {
                     tracing::info!(partition = %fetchable.partition, ?end, "the leader's log was truncated below the consumer's position");
                     let mut state = self.shared.state.lock();
-                    state.positions.diverged(&fetchable.partition, fetchable.version, end, now);
+                    state
+                        .positions
+                        .diverged(&fetchable.partition, fetchable.version, end, now);
                 }
-                Some(PartitionAnswer::Refused { code, leader }) => self.refused(fetchable, code, leader, now),
+                Some(PartitionAnswer::Refused { code, leader }) => {
+                    self.refused(fetchable, code, leader, now)
+                }
             }
         }
         self.shared.ready.notify_waiters();
@@ -554,7 +694,11 @@ impl Driver {
     fn redirected(&mut self, asked: &Fetchable, replica: i32, now: i64) {
         let until_ms = now.saturating_add(self.shared.config.client.metadata_max_age_ms);
         self.read_replicas.name(&asked.partition, replica, until_ms);
-        if self.read_replicas.of(&asked.partition, &self.shared.cluster.metadata(), now).is_none() {
+        if self
+            .read_replicas
+            .of(&asked.partition, &self.shared.cluster.metadata(), now)
+            .is_none()
+        {
             // The leader knows more than the metadata. It serves the partition itself for a while.
             self.read_replicas.failed(&asked.partition, replica, now);
             self.wants_refresh = true;
@@ -562,13 +706,23 @@ impl Driver {
         self.fetch_again(std::slice::from_ref(asked), 0);
     }
 
-    fn refused(&mut self, asked: &Fetchable, code: ErrorCode, leader: Option<NamedLeader>, now: i64) {
+    fn refused(
+        &mut self,
+        asked: &Fetchable,
+        code: ErrorCode,
+        leader: Option<NamedLeader>,
+        now: i64,
+    ) {
         let partition = &asked.partition;
         let is_moved = leader.is_some_and(|NamedLeader { id, epoch }| {
-            self.shared.cluster.note_leader(&partition.topic, partition.partition, id, epoch)
+            self.shared
+                .cluster
+                .note_leader(&partition.topic, partition.partition, id, epoch)
         });
         match fetch_failure(code) {
-            FetchFailure::Later { .. } if is_moved => self.fetch_again(std::slice::from_ref(asked), 0),
+            FetchFailure::Later { .. } if is_moved => {
+                self.fetch_again(std::slice::from_ref(asked), 0)
+            }
             FetchFailure::Later { refresh } => {
                 self.wants_refresh |= refresh;
                 self.fetch_again(std::slice::from_ref(asked), self.retry_at(now));
@@ -579,16 +733,32 @@ impl Driver {
                     let offset = asked.offset;
                     tracing::warn!(%partition, "offset {offset} is not in the log; going on as auto.offset.reset says, which may skip or repeat records");
                 }
-                self.shared.state.lock().positions.out_of_range(partition, asked.version, now);
+                self.shared
+                    .state
+                    .lock()
+                    .positions
+                    .out_of_range(partition, asked.version, now);
             }
             FetchFailure::Fatal => {
-                let error = ConsumeError::Partition { partition: partition.clone(), code };
-                self.shared.state.lock().positions.failed(partition, asked.version, error);
+                let error = ConsumeError::Partition {
+                    partition: partition.clone(),
+                    code,
+                };
+                self.shared
+                    .state
+                    .lock()
+                    .positions
+                    .failed(partition, asked.version, error);
             }
         }
     }
 
-    fn committed(&mut self, asked: &[CommittedLookup], result: Result<Fetched, OffsetsError>, now: i64) {
+    fn committed(
+        &mut self,
+        asked: &[CommittedLookup],
+        result: Result<Fetched, OffsetsError>,
+        now: i64,
+    ) {
         match &result {
             Err(
                 OffsetsError::Refused(code @ ErrorCode::GROUP_AUTHORIZATION_FAILED)
@@ -598,7 +768,8 @@ impl Driver {
                 }),
             ) => {
                 let group = self.shared.config.group_id.clone().unwrap_or_default();
-                self.shared.report_lasting(ConsumeError::Group { group, code: *code });
+                self.shared
+                    .report_lasting(ConsumeError::Group { group, code: *code });
             }
             Err(OffsetsError::Request(error)) => self.shared.note_failure(error),
             _ => {}
@@ -612,12 +783,16 @@ impl Driver {
             Err(error) => {
                 tracing::debug!(%error, "committed offsets not fetched");
                 let at = now + self.shared.config.client.retry_backoff_max_ms as i64;
-                asked.iter().for_each(|lookup| state.positions.retry(&lookup.partition, lookup.version, at));
+                asked.iter().for_each(|lookup| {
+                    state.positions.retry(&lookup.partition, lookup.version, at)
+                });
                 Vec::new()
             }
         };
         drop(state);
-        stuck.into_iter().for_each(|partition| self.report(ConsumeError::NoOffset { partition }));
+        stuck
+            .into_iter()
+            .for_each(|partition| self.report(ConsumeError::NoOffset { partition }));
     }
 
     fn listed(
@@ -645,7 +820,9 @@ impl Driver {
                     self.report(ConsumeError::Partition { partition, code });
                 }
                 _ => {
-                    state.positions.retry(&lookup.partition, lookup.version, retry_at);
+                    state
+                        .positions
+                        .retry(&lookup.partition, lookup.version, retry_at);
                     self.wants_refresh = true;
                 }
             }
@@ -656,8 +833,14 @@ impl Driver {
 /// Moves a partition whose topic was created again. Returns the id of the former topic, unless the application has
 /// moved the partition meanwhile.
 fn begin_new_topic(shared: &Shared, fetchable: &Fetchable) -> Option<Uuid> {
-    let Fetchable { partition, offset, .. } = fetchable;
-    let former = shared.state.lock().positions.start_in_new_topic(partition, fetchable.version)?;
+    let Fetchable {
+        partition, offset, ..
+    } = fetchable;
+    let former = shared
+        .state
+        .lock()
+        .positions
+        .start_in_new_topic(partition, fetchable.version)?;
     tracing::warn!(%partition, "the topic was deleted and created again; giving up offset {offset} of the former one");
     shared.ready.notify_waiters();
     shared.wake.notify_one();
@@ -670,7 +853,9 @@ fn partition_fetch(fetchable: &Fetchable, metadata: &Metadata, tells_ends: bool)
         start: if tells_ends { fetchable.version } else { 0 },
         topic_id: metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id),
         offset: fetchable.offset,
-        current_leader_epoch: metadata.partition(topic, *partition).map_or(-1, |known| known.leader_epoch),
+        current_leader_epoch: metadata
+            .partition(topic, *partition)
+            .map_or(-1, |known| known.leader_epoch),
         last_fetched_epoch: fetchable.fetched_epoch,
     }
 }

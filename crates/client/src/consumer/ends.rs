@@ -13,13 +13,27 @@ pub(super) async fn list(
     leader: i32,
     checks: &[EndCheck],
 ) -> Result<HashMap<TopicPartition, i64>, RequestError> {
-    let specs = checks.iter().map(|check| (&check.partition, OffsetSpec::Latest));
+    let specs = checks
+        .iter()
+        .map(|check| (&check.partition, OffsetSpec::Latest));
     let config = &shared.config;
-    let request = list_offsets_request(specs, config.isolation_level, config.client.request_timeout_ms);
+    let request = list_offsets_request(
+        specs,
+        config.isolation_level,
+        config.client.request_timeout_ms,
+    );
     let response = shared.cluster.broker(leader).await?.call(&request).await?;
     let ends = response.topics.iter().flat_map(|topic| {
-        let named = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());
-        named.map(|partition| (TopicPartition::new(&topic.name, partition.partition_index), partition.offset))
+        let named = topic
+            .partitions
+            .iter()
+            .filter(|partition| !partition.error_code.is_error());
+        named.map(|partition| {
+            (
+                TopicPartition::new(&topic.name, partition.partition_index),
+                partition.offset,
+            )
+        })
     });
     Ok(ends.collect())
 }

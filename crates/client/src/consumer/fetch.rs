@@ -64,12 +64,27 @@ pub(super) async fn fetch(
 ) -> Result<Response, RequestError> {
     let newest = connection.version_of(ApiKey::Fetch)?;
     let ids = session.changed.values().map(|fetch| fetch.topic_id);
-    let ids_known = ids.chain(session.forgotten.iter().map(|(_, id)| *id)).all(|id| !id.is_zero());
-    let version = if ids_known { newest } else { newest.min(FIRST_VERSION_WITH_IDS - 1) };
-    let timeout = connection.timeout() + std::time::Duration::from_millis(config.fetch_max_wait_ms as u64);
-    let buffers = Buffers { response: response_buffer, ..Buffers::default() };
+    let ids_known = ids
+        .chain(session.forgotten.iter().map(|(_, id)| *id))
+        .all(|id| !id.is_zero());
+    let version = if ids_known {
+        newest
+    } else {
+        newest.min(FIRST_VERSION_WITH_IDS - 1)
+    };
+    let timeout =
+        connection.timeout() + std::time::Duration::from_millis(config.fetch_max_wait_ms as u64);
+    let buffers = Buffers {
+        response: response_buffer,
+        ..Buffers::default()
+    };
     connection
-        .enqueue_with(&request(config, options, session, version), version, Some(timeout), buffers)
+        .enqueue_with(
+            &request(config, options, session, version),
+            version,
+            Some(timeout),
+            buffers,
+        )
         .await?
         .response()
         .await
@@ -83,23 +98,33 @@ fn request(
 ) -> FetchRequest<'static> {
     let mut topics: BTreeMap<Arc<str>, FetchTopic<'static>> = BTreeMap::new();
     for (partition, fetch) in session.changed {
-        let topic = topics.entry(Arc::clone(&partition.topic)).or_insert_with(|| FetchTopic {
-            topic: partition.topic.to_string().into(),
-            topic_id: fetch.topic_id,
-            ..FetchTopic::default()
-        });
-        topic.partitions.push(fetch_partition(config, &partition, fetch, version));
+        let topic = topics
+            .entry(Arc::clone(&partition.topic))
+            .or_insert_with(|| FetchTopic {
+                topic: partition.topic.to_string().into(),
+                topic_id: fetch.topic_id,
+                ..FetchTopic::default()
+            });
+        topic
+            .partitions
+            .push(fetch_partition(config, &partition, fetch, version));
     }
     let mut forgotten: BTreeMap<(Arc<str>, [u8; 16]), Vec<i32>> = BTreeMap::new();
     for (partition, id) in session.forgotten {
-        forgotten.entry((partition.topic, id.0)).or_default().push(partition.partition);
+        forgotten
+            .entry((partition.topic, id.0))
+            .or_default()
+            .push(partition.partition);
     }
     let forget = |((topic, id), partitions): ((Arc<str>, [u8; 16]), Vec<i32>)| ForgottenTopic {
         topic: topic.to_string().into(),
         topic_id: Uuid(id),
         partitions,
     };
-    let rack = config.client.rack().filter(|_| options.names_rack && version >= FIRST_VERSION_WITH_RACKS);
+    let rack = config
+        .client
+        .rack()
+        .filter(|_| options.names_rack && version >= FIRST_VERSION_WITH_RACKS);
     FetchRequest {
         max_wait_ms: options.max_wait_ms,
         rack_id: rack.unwrap_or_default().to_owned().into(),
@@ -125,7 +150,11 @@ fn fetch_partition(
         partition: partition.partition,
         current_leader_epoch: fetch.current_leader_epoch,
         fetch_offset: fetch.offset,
-        last_fetched_epoch: if compares_epochs { fetch.last_fetched_epoch } else { -1 },
+        last_fetched_epoch: if compares_epochs {
+            fetch.last_fetched_epoch
+        } else {
+            -1
+        },
         partition_max_bytes: config.max_partition_fetch_bytes,
         ..FetchPartition::default()
     }
@@ -141,16 +170,29 @@ pub(super) fn read(
     let version = response.version();
     let frame = Arc::new(response.into_bytes());
     let decoded = connection::decode::<FetchRequest<'_>>(&frame, version)?;
-    let asked: HashMap<_, _> = asked.iter().map(|asked| (&asked.partition, asked.offset)).collect();
+    let asked: HashMap<_, _> = asked
+        .iter()
+        .map(|asked| (&asked.partition, asked.offset))
+        .collect();
     let mut partitions = Vec::new();
     for topic in decoded.responses {
-        let by_id = metadata.topic_name(topic.topic_id).filter(|_| topic.topic.is_empty());
+        let by_id = metadata
+            .topic_name(topic.topic_id)
+            .filter(|_| topic.topic.is_empty());
         let name: Arc<str> = by_id.cloned().unwrap_or_else(|| Arc::from(&*topic.topic));
         for partition in topic.partitions {
-            let key = TopicPartition { topic: Arc::clone(&name), partition: partition.partition_index };
+            let key = TopicPartition {
+                topic: Arc::clone(&name),
+                partition: partition.partition_index,
+            };
             if let Some(offset) = asked.get(&key) {
-                let epoch = metadata.partition(&name, key.partition).map_or(-1, |known| known.leader_epoch);
-                partitions.push((key, partition_answer(&frame, partition, *offset, epoch, config)));
+                let epoch = metadata
+                    .partition(&name, key.partition)
+                    .map_or(-1, |known| known.leader_epoch);
+                partitions.push((
+                    key,
+                    partition_answer(&frame, partition, *offset, epoch, config),
+                ));
             }
         }
     }
@@ -170,22 +212,40 @@ fn partition_answer(
     config: &ConsumerConfig,
 ) -> PartitionAnswer {
     if response.error_code.is_error() {
-        let leader =
-            NamedLeader::new(response.current_leader.leader_id, response.current_leader.leader_epoch);
-        return PartitionAnswer::Refused { code: response.error_code, leader };
+        let leader = NamedLeader::new(
+            response.current_leader.leader_id,
+            response.current_leader.leader_epoch,
+        );
+        return PartitionAnswer::Refused {
+            code: response.error_code,
+            leader,
+        };
     }
     let end = &response.diverging_epoch;
     if end.end_offset >= 0 {
-        return PartitionAnswer::Diverged(EpochEnd { epoch: end.epoch, end_offset: end.end_offset });
+        return PartitionAnswer::Diverged(EpochEnd {
+            epoch: end.epoch,
+            end_offset: end.end_offset,
+        });
     }
     if response.preferred_read_replica >= 0 && config.client.rack().is_some() {
         return PartitionAnswer::Redirected(response.preferred_read_replica);
     }
     let (contents, corrupt) = contents(frame, &response, offset, config);
     let committed_only = config.isolation_level == IsolationLevel::ReadCommitted;
-    let end_offset = if committed_only { response.last_stable_offset } else { response.high_watermark };
+    let end_offset = if committed_only {
+        response.last_stable_offset
+    } else {
+        response.high_watermark
+    };
     let high_watermark = response.high_watermark;
-    PartitionAnswer::Data(PartitionData { contents, corrupt, high_watermark, end_offset, leader_epoch })
+    PartitionAnswer::Data(PartitionData {
+        contents,
+        corrupt,
+        high_watermark,
+        end_offset,
+        leader_epoch,
+    })
 }
 
 /// Returns the batches up to the first damaged one, and what is wrong with that. The damage must be reported from
@@ -196,11 +256,19 @@ fn contents(
     offset: i64,
     config: &ConsumerConfig,
 ) -> (Vec<Content>, Option<CorruptBatch>) {
-    let bytes = response.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
-    let aborted = response.aborted_transactions.iter().flatten().map(|transaction| AbortedTransaction {
-        producer_id: transaction.producer_id,
-        first_offset: transaction.first_offset,
-    });
+    let bytes = response
+        .records
+        .as_ref()
+        .and_then(|records| records.as_bytes())
+        .unwrap_or_default();
+    let aborted = response
+        .aborted_transactions
+        .iter()
+        .flatten()
+        .map(|transaction| AbortedTransaction {
+            producer_id: transaction.producer_id,
+            first_offset: transaction.first_offset,
+        });
     let mut filter = AbortedFilter::new(aborted.collect());
     let mut contents = Vec::new();
     // The first batch may begin before the offset asked for, or even end there.
@@ -208,7 +276,10 @@ fn contents(
     for batch in klamm_records::any_batches(bytes) {
         match checked(batch, due, config) {
             Ok(batch) => {
-                due = Due { base_offset: batch.last_offset() + 1, last_offset: offset };
+                due = Due {
+                    base_offset: batch.last_offset() + 1,
+                    last_offset: offset,
+                };
                 contents.push(content(frame, &batch, &mut filter));
             }
             Err(corrupt) => return (contents, Some(corrupt)),
@@ -249,21 +320,36 @@ fn check_offsets(batch: &AnyBatch<'_>, due: Due) -> Result<(), CorruptBatch> {
     if is_in_order && due.base_offset <= base_offset && due.last_offset <= last_offset {
         return Ok(());
     }
-    Err(CorruptBatch::Offsets { base_offset, last_offset, due: due.base_offset.max(due.last_offset) })
+    Err(CorruptBatch::Offsets {
+        base_offset,
+        last_offset,
+        due: due.base_offset.max(due.last_offset),
+    })
 }
 
 fn content(frame: &Arc<Vec<u8>>, batch: &AnyBatch<'_>, filter: &mut AbortedFilter) -> Content {
     let next_offset = batch.last_offset() + 1;
     // Before format v2 batches name no leader.
     let (is_void, leader_epoch) = match batch {
-        AnyBatch::V2(batch) => (is_void(batch, filter), batch.header().partition_leader_epoch),
+        AnyBatch::V2(batch) => (
+            is_void(batch, filter),
+            batch.header().partition_leader_epoch,
+        ),
         AnyBatch::Legacy(_) => (false, -1),
     };
     if is_void {
-        return Content::Skip { next_offset, leader_epoch };
+        return Content::Skip {
+            next_offset,
+            leader_epoch,
+        };
     }
     let range = range_within(frame, batch.bytes());
-    Content::Batch { frame: Arc::clone(frame), range, next_offset, leader_epoch }
+    Content::Batch {
+        frame: Arc::clone(frame),
+        range,
+        next_offset,
+        leader_epoch,
+    }
 }
 
 /// Whether there is nothing to deliver of a batch.
@@ -295,9 +381,9 @@ pub(super) fn fetch_failure(code: ErrorCode) -> FetchFailure {
         ErrorCode::OFFSET_OUT_OF_RANGE => FetchFailure::OutOfRange,
         // Retriable for a producer, who sends again; what is damaged in the log stays so.
         ErrorCode::CORRUPT_MESSAGE => FetchFailure::Fatal,
-        code if code.is_retriable() => {
-            FetchFailure::Later { refresh: crate::cluster::asks_for_refresh(code) }
-        }
+        code if code.is_retriable() => FetchFailure::Later {
+            refresh: crate::cluster::asks_for_refresh(code),
+        },
         ErrorCode::UNKNOWN_SERVER_ERROR => FetchFailure::Later { refresh: false },
         _ => FetchFailure::Fatal,
     }
@@ -312,13 +398,22 @@ mod tests {
     use super::*;
 
     fn batch(offset: i64, producer: i64) -> Vec<u8> {
-        let mut builder = BatchBuilder::new(offset).producer(producer, 0, 0).transactional(producer >= 0);
-        builder.append(&NewRecord { value: Some(b"v"), ..NewRecord::default() });
+        let mut builder = BatchBuilder::new(offset)
+            .producer(producer, 0, 0)
+            .transactional(producer >= 0);
+        builder.append(&NewRecord {
+            value: Some(b"v"),
+            ..NewRecord::default()
+        });
         builder.build()
     }
 
     /// Whether each content of an answer to a fetch at `offset` is to be delivered, and the offset behind it.
-    fn read_at(offset: i64, bytes: &[u8], aborted: Vec<Aborted>) -> (Vec<(bool, i64)>, Option<CorruptBatch>) {
+    fn read_at(
+        offset: i64,
+        bytes: &[u8],
+        aborted: Vec<Aborted>,
+    ) -> (Vec<(bool, i64)>, Option<CorruptBatch>) {
         let frame = Arc::new(bytes.to_vec());
         let response = PartitionResponse {
             records: Some(Records::Bytes(frame.as_slice().into())),
@@ -329,8 +424,13 @@ mod tests {
         let offsets = contents
             .iter()
             .map(|content| match content {
-                Content::Batch { range, next_offset, .. } => {
-                    assert_eq!(Batch::parse(&frame[range.clone()]).map(|b| b.bytes().len()), Ok(range.len()));
+                Content::Batch {
+                    range, next_offset, ..
+                } => {
+                    assert_eq!(
+                        Batch::parse(&frame[range.clone()]).map(|b| b.bytes().len()),
+                        Ok(range.len())
+                    );
                     (true, *next_offset)
                 }
                 Content::Skip { next_offset, .. } => (false, *next_offset),
@@ -344,8 +444,14 @@ mod tests {
     fn whole_batches_are_taken_and_aborted_ones_skipped() {
         let mut bytes = [batch(5, -1), batch(6, 9), batch(7, -1)].concat();
         bytes.extend(&batch(8, -1)[..40]);
-        let aborted = vec![Aborted { producer_id: 9, first_offset: 6 }];
-        assert_eq!(read_at(5, &bytes, aborted), (vec![(true, 6), (false, 7), (true, 8)], None));
+        let aborted = vec![Aborted {
+            producer_id: 9,
+            first_offset: 6,
+        }];
+        assert_eq!(
+            read_at(5, &bytes, aborted),
+            (vec![(true, 6), (false, 7), (true, 8)], None)
+        );
         assert_eq!(read_at(5, &[], Vec::new()), (Vec::new(), None));
     }
 
@@ -355,21 +461,47 @@ mod tests {
         *bytes.last_mut().expect("not empty") ^= 1;
         let (good, corrupt) = read_at(4, &[batch(4, -1), bytes].concat(), Vec::new());
         assert_eq!(good, [(true, 5)], "what is good is delivered first");
-        assert!(matches!(corrupt, Some(CorruptBatch::Batch(_))), "{corrupt:?}");
+        assert!(
+            matches!(corrupt, Some(CorruptBatch::Batch(_))),
+            "{corrupt:?}"
+        );
     }
 
     #[test]
     fn offsets_grow_from_batch_to_batch() {
-        let misfit =
-            |offset, due| Some(CorruptBatch::Offsets { base_offset: offset, last_offset: offset, due });
+        let misfit = |offset, due| {
+            Some(CorruptBatch::Offsets {
+                base_offset: offset,
+                last_offset: offset,
+                due,
+            })
+        };
         let table = [
             ("gaps", 3, vec![5, 7, 1 << 40], 3, None),
-            ("the first ends before what was asked for", 5, vec![2, 5], 2, None),
+            (
+                "the first ends before what was asked for",
+                5,
+                vec![2, 5],
+                2,
+                None,
+            ),
             ("so does the second", 5, vec![2, 3], 1, misfit(3, 5)),
-            ("one is below its predecessor", 5, vec![5, 6, 1, 7], 2, misfit(1, 7)),
+            (
+                "one is below its predecessor",
+                5,
+                vec![5, 6, 1, 7],
+                2,
+                misfit(1, 7),
+            ),
             ("one is there twice", 5, vec![5, 5], 1, misfit(5, 6)),
             ("the first is negative", 5, vec![-5, 6], 0, misfit(-5, 0)),
-            ("nothing can come behind the first", 5, vec![i64::MAX], 0, misfit(i64::MAX, 0)),
+            (
+                "nothing can come behind the first",
+                5,
+                vec![i64::MAX],
+                0,
+                misfit(i64::MAX, 0),
+            ),
         ];
         for (name, offset, bases, good, expected) in table {
             let bytes: Vec<u8> = bases.into_iter().flat_map(|base| batch(base, -1)).collect();
@@ -384,8 +516,14 @@ mod tests {
             (ErrorCode::OFFSET_OUT_OF_RANGE, FetchFailure::OutOfRange),
             (ErrorCode::CORRUPT_MESSAGE, FetchFailure::Fatal),
             (ErrorCode::TOPIC_AUTHORIZATION_FAILED, FetchFailure::Fatal),
-            (ErrorCode::KAFKA_STORAGE_ERROR, FetchFailure::Later { refresh: true }),
-            (ErrorCode::UNKNOWN_SERVER_ERROR, FetchFailure::Later { refresh: false }),
+            (
+                ErrorCode::KAFKA_STORAGE_ERROR,
+                FetchFailure::Later { refresh: true },
+            ),
+            (
+                ErrorCode::UNKNOWN_SERVER_ERROR,
+                FetchFailure::Later { refresh: false },
+            ),
         ];
         for (code, expected) in table {
             assert_eq!(fetch_failure(code), expected, "{code}");

@@ -46,26 +46,47 @@ pub(super) struct FetchSession {
 
 impl FetchSession {
     /// The request that makes the session fetch exactly `wanted`.
-    pub(super) fn request(&mut self, wanted: BTreeMap<TopicPartition, PartitionFetch>) -> SessionFetch {
+    pub(super) fn request(
+        &mut self,
+        wanted: BTreeMap<TopicPartition, PartitionFetch>,
+    ) -> SessionFetch {
         // A broker says nothing of a partition that has not changed for it, except in answer to a full request.
         if wanted.iter().any(|(partition, fetch)| {
-            self.known.get(partition).is_some_and(|known| known.start != fetch.start)
+            self.known
+                .get(partition)
+                .is_some_and(|known| known.start != fetch.start)
         }) {
             self.lost();
         }
         let is_full = self.epoch == 0;
         let same_id = |partition, fetch: &PartitionFetch| {
-            wanted.get(partition).is_some_and(|wanted: &PartitionFetch| wanted.topic_id == fetch.topic_id)
+            wanted
+                .get(partition)
+                .is_some_and(|wanted: &PartitionFetch| wanted.topic_id == fetch.topic_id)
         };
-        let gone = self.known.iter().filter(|(partition, fetch)| !is_full && !same_id(*partition, fetch));
-        let forgotten = gone.map(|(partition, fetch)| (partition.clone(), fetch.topic_id)).collect();
+        let gone = self
+            .known
+            .iter()
+            .filter(|(partition, fetch)| !is_full && !same_id(*partition, fetch));
+        let forgotten = gone
+            .map(|(partition, fetch)| (partition.clone(), fetch.topic_id))
+            .collect();
         let is_changed = |partition: &TopicPartition, fetch: &PartitionFetch| {
             is_full || self.known.get(partition) != Some(fetch)
         };
-        let changed = wanted.iter().filter(|(partition, fetch)| is_changed(partition, fetch));
-        let changed = changed.map(|(partition, fetch)| (partition.clone(), *fetch)).collect();
+        let changed = wanted
+            .iter()
+            .filter(|(partition, fetch)| is_changed(partition, fetch));
+        let changed = changed
+            .map(|(partition, fetch)| (partition.clone(), *fetch))
+            .collect();
         self.known = wanted;
-        SessionFetch { session_id: self.id, session_epoch: self.epoch, changed, forgotten }
+        SessionFetch {
+            session_id: self.id,
+            session_epoch: self.epoch,
+            changed,
+            forgotten,
+        }
     }
 
     /// Takes in the answer's header. False means that the answer holds nothing and a new session must be
@@ -81,7 +102,11 @@ impl FetchSession {
         } else if self.epoch == 0 {
             (self.id, self.epoch) = (session_id, 1);
         } else {
-            self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
+            self.epoch = if self.epoch == i32::MAX {
+                1
+            } else {
+                self.epoch + 1
+            };
         }
         true
     }
@@ -113,13 +138,21 @@ mod tests {
     }
 
     fn wanted(partitions: &[(i32, i64)]) -> BTreeMap<TopicPartition, PartitionFetch> {
-        partitions.iter().map(|(p, offset)| (TopicPartition::new("t", *p), fetch(*offset))).collect()
+        partitions
+            .iter()
+            .map(|(p, offset)| (TopicPartition::new("t", *p), fetch(*offset)))
+            .collect()
     }
 
     fn shown(request: &SessionFetch) -> (i32, i32, Vec<i32>, Vec<i32>) {
         let changed = request.changed.keys().map(|p| p.partition).collect();
         let forgotten = request.forgotten.iter().map(|(p, _)| p.partition).collect();
-        (request.session_id, request.session_epoch, changed, forgotten)
+        (
+            request.session_id,
+            request.session_epoch,
+            changed,
+            forgotten,
+        )
     }
 
     #[test]
@@ -129,7 +162,10 @@ mod tests {
         assert!(session.answered(ErrorCode::NONE, 77));
         let mut again = wanted(&[(0, 4), (1, 4)]);
         again.values_mut().next().unwrap().start = 1;
-        assert_eq!(shown(&session.request(again.clone())), (77, 0, vec![0, 1], vec![]));
+        assert_eq!(
+            shown(&session.request(again.clone())),
+            (77, 0, vec![0, 1], vec![])
+        );
         assert!(session.answered(ErrorCode::NONE, 78));
         assert_eq!(shown(&session.request(again)), (78, 1, vec![], vec![]));
     }
@@ -137,13 +173,25 @@ mod tests {
     #[test]
     fn only_changes_are_told() {
         let mut session = FetchSession::default();
-        assert_eq!(shown(&session.request(wanted(&[(0, 0), (1, 0)]))), (0, 0, vec![0, 1], vec![]));
+        assert_eq!(
+            shown(&session.request(wanted(&[(0, 0), (1, 0)]))),
+            (0, 0, vec![0, 1], vec![])
+        );
         assert!(session.answered(ErrorCode::NONE, 77));
-        assert_eq!(shown(&session.request(wanted(&[(0, 5), (1, 0)]))), (77, 1, vec![0], vec![]));
+        assert_eq!(
+            shown(&session.request(wanted(&[(0, 5), (1, 0)]))),
+            (77, 1, vec![0], vec![])
+        );
         assert!(session.answered(ErrorCode::NONE, 77));
-        assert_eq!(shown(&session.request(wanted(&[(1, 0), (2, 0)]))), (77, 2, vec![2], vec![0]));
+        assert_eq!(
+            shown(&session.request(wanted(&[(1, 0), (2, 0)]))),
+            (77, 2, vec![2], vec![0])
+        );
         assert!(session.answered(ErrorCode::NONE, 77));
-        assert_eq!(shown(&session.request(wanted(&[(1, 0), (2, 0)]))), (77, 3, vec![], vec![]));
+        assert_eq!(
+            shown(&session.request(wanted(&[(1, 0), (2, 0)]))),
+            (77, 3, vec![], vec![])
+        );
     }
 
     #[test]
@@ -153,11 +201,17 @@ mod tests {
         session.answered(ErrorCode::NONE, 77);
         session.request(wanted(&[(0, 1)]));
         assert!(!session.answered(ErrorCode::FETCH_SESSION_ID_NOT_FOUND, 0));
-        assert_eq!(shown(&session.request(wanted(&[(0, 1)]))), (0, 0, vec![0], vec![]));
+        assert_eq!(
+            shown(&session.request(wanted(&[(0, 1)]))),
+            (0, 0, vec![0], vec![])
+        );
         session.answered(ErrorCode::NONE, 78);
         session.request(wanted(&[(0, 2)]));
         session.lost();
-        assert_eq!(shown(&session.request(wanted(&[(0, 2)]))), (78, 0, vec![0], vec![]));
+        assert_eq!(
+            shown(&session.request(wanted(&[(0, 2)]))),
+            (78, 0, vec![0], vec![])
+        );
     }
 
     #[test]
@@ -165,12 +219,19 @@ mod tests {
         let mut session = FetchSession::default();
         session.request(wanted(&[(0, 0)]));
         assert!(session.answered(ErrorCode::NONE, 0));
-        assert_eq!(shown(&session.request(wanted(&[(0, 1)]))), (0, 0, vec![0], vec![]));
+        assert_eq!(
+            shown(&session.request(wanted(&[(0, 1)]))),
+            (0, 0, vec![0], vec![])
+        );
     }
 
     #[test]
     fn epochs_wrap_to_one() {
-        let mut session = FetchSession { id: 5, epoch: i32::MAX, known: BTreeMap::new() };
+        let mut session = FetchSession {
+            id: 5,
+            epoch: i32::MAX,
+            known: BTreeMap::new(),
+        };
         session.answered(ErrorCode::NONE, 5);
         assert_eq!(session.request(BTreeMap::new()).session_epoch, 1);
     }
@@ -180,7 +241,10 @@ mod tests {
         let mut session = FetchSession::default();
         session.request(wanted(&[(0, 5)]));
         session.answered(ErrorCode::NONE, 77);
-        let epoch_known = PartitionFetch { last_fetched_epoch: 1, ..fetch(5) };
+        let epoch_known = PartitionFetch {
+            last_fetched_epoch: 1,
+            ..fetch(5)
+        };
         let request = session.request([(TopicPartition::new("t", 0), epoch_known)].into());
         assert_eq!(shown(&request), (77, 1, vec![0], vec![]));
     }
@@ -190,7 +254,10 @@ mod tests {
         let mut session = FetchSession::default();
         session.request(wanted(&[(0, 0)]));
         session.answered(ErrorCode::NONE, 77);
-        let again = PartitionFetch { topic_id: Uuid::from_u128(2), ..fetch(0) };
+        let again = PartitionFetch {
+            topic_id: Uuid::from_u128(2),
+            ..fetch(0)
+        };
         let request = session.request([(TopicPartition::new("t", 0), again)].into());
         assert_eq!(shown(&request), (77, 1, vec![0], vec![0]));
     }

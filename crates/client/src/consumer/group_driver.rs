@@ -15,7 +15,9 @@ use tokio::task::JoinSet;
 use super::driver::Event as DriverEvent;
 use super::group::assigned::{AssignedMembership, Beaten};
 use super::group::member::GroupMember;
-use super::group::membership::{Action, Identity, Join, Joined, Membership, MembershipConfig, Sync};
+use super::group::membership::{
+    Action, Identity, Join, Joined, Membership, MembershipConfig, Sync,
+};
 use super::positions::StartAt;
 use super::{CommitError, ConsumeError, Event, Revocation, Shared, State, commit, group_heartbeat};
 use crate::clock::now_ms;
@@ -37,7 +39,10 @@ pub(super) enum GroupEvent {
     Synced(Result<(ErrorCode, Vec<u8>), RequestError>),
     Heartbeat(Result<ErrorCode, RequestError>),
     Beaten(Result<Beaten, RequestError>),
-    Committed { result: Result<(), CommitError>, before_revocation: bool },
+    Committed {
+        result: Result<(), CommitError>,
+        before_revocation: bool,
+    },
 }
 
 impl GroupEvent {
@@ -123,7 +128,10 @@ impl GroupDriver {
         }
         self.hold_join(shared);
         self.publish_identity(shared);
-        [poll_at, revoke_at, commit_at, self.membership.next_ms()].into_iter().flatten().min()
+        [poll_at, revoke_at, commit_at, self.membership.next_ms()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Tells the membership what to be a member for: nothing while the application is not polling, so that
@@ -133,7 +141,11 @@ impl GroupDriver {
         if std::mem::take(&mut state.has_unsubscribed) {
             self.membership.subscribe(Vec::new());
         }
-        self.membership.subscribe(if state.has_timed_out { Vec::new() } else { state.topics.clone() });
+        self.membership.subscribe(if state.has_timed_out {
+            Vec::new()
+        } else {
+            state.topics.clone()
+        });
     }
 
     fn hold_join(&mut self, shared: &Shared) {
@@ -151,7 +163,9 @@ impl GroupDriver {
         let is_late = !state.is_polling && !state.topics.is_empty() && now >= deadline_ms;
         let was_late = std::mem::replace(&mut state.has_timed_out, is_late);
         if is_late && !was_late && self.membership.identity().is_some() {
-            state.notices.push_back(Err(ConsumeError::PollTimeout { after_ms: interval_ms }));
+            state.notices.push_back(Err(ConsumeError::PollTimeout {
+                after_ms: interval_ms,
+            }));
         }
         (!state.is_polling && !is_late).then_some(deadline_ms)
     }
@@ -167,7 +181,10 @@ impl GroupDriver {
         match action {
             Action::FindCoordinator => {
                 events.spawn(async move {
-                    let found = shared.cluster.coordinator_id(CoordinatorType::Group, &group).await;
+                    let found = shared
+                        .cluster
+                        .coordinator_id(CoordinatorType::Group, &group)
+                        .await;
                     DriverEvent::Group(GroupEvent::CoordinatorFound(found))
                 });
             }
@@ -191,12 +208,16 @@ impl GroupDriver {
             }
             Action::Heartbeat(identity) => {
                 events.spawn(async move {
-                    DriverEvent::Group(GroupEvent::Heartbeat(send_heartbeat(&shared, &group, identity).await))
+                    DriverEvent::Group(GroupEvent::Heartbeat(
+                        send_heartbeat(&shared, &group, identity).await,
+                    ))
                 });
             }
             Action::Beat(beat) => {
                 events.spawn(async move {
-                    DriverEvent::Group(GroupEvent::Beaten(group_heartbeat::send(&shared, &group, beat).await))
+                    DriverEvent::Group(GroupEvent::Beaten(
+                        group_heartbeat::send(&shared, &group, beat).await,
+                    ))
                 });
             }
             Action::GiveUp(partitions) => self.begin_giving_up(&shared, partitions, now),
@@ -206,7 +227,11 @@ impl GroupDriver {
                 tokio::spawn(async move { leave(&shared, &group, &member_id).await });
             }
             Action::Failed(code) => {
-                shared.state.lock().notices.push_back(Err(ConsumeError::Group { group, code }));
+                shared
+                    .state
+                    .lock()
+                    .notices
+                    .push_back(Err(ConsumeError::Group { group, code }));
                 shared.ready.notify_waiters();
             }
         }
@@ -218,7 +243,9 @@ impl GroupDriver {
         self.is_committed_before_revocation = false;
         let mut state = shared.state.lock();
         state.revocation = Revocation::Announced;
-        state.notices.push_back(Ok(Event::Revoked(partitions.clone())));
+        state
+            .notices
+            .push_back(Ok(Event::Revoked(partitions.clone())));
         drop(state);
         self.giving_up = partitions;
         shared.ready.notify_waiters();
@@ -240,7 +267,11 @@ impl GroupDriver {
         let is_late = now >= self.give_up_deadline_ms;
         let auto_commit = shared.config.enable_auto_commit;
         let is_taken = matches!(revocation, Revocation::Taken | Revocation::Done);
-        if is_taken && auto_commit && !self.is_committed_before_revocation && !self.is_committing && !is_late
+        if is_taken
+            && auto_commit
+            && !self.is_committed_before_revocation
+            && !self.is_committing
+            && !is_late
         {
             self.commit(shared, events, true);
         }
@@ -267,7 +298,9 @@ impl GroupDriver {
         // What the application has given up by itself is no loss.
         partitions.retain(|partition| state.positions.contains(partition));
         self.finish_giving_up(&mut state);
-        state.notices.retain(|notice| !matches!(notice, Ok(Event::Revoked(_))));
+        state
+            .notices
+            .retain(|notice| !matches!(notice, Ok(Event::Revoked(_))));
         if state.remove_group_partitions(&partitions) && !partitions.is_empty() {
             state.notices.push_back(Ok(Event::Lost(partitions)));
         }
@@ -292,7 +325,12 @@ impl GroupDriver {
         Some(self.auto_commit_at_ms.max(now + 1))
     }
 
-    fn commit(&mut self, shared: &Arc<Shared>, events: &mut JoinSet<DriverEvent>, before_revocation: bool) {
+    fn commit(
+        &mut self,
+        shared: &Arc<Shared>,
+        events: &mut JoinSet<DriverEvent>,
+        before_revocation: bool,
+    ) {
         if shared.state.lock().positions.to_commit(true).is_empty() {
             self.is_committed_before_revocation |= before_revocation;
             return;
@@ -301,7 +339,10 @@ impl GroupDriver {
         let shared = Arc::clone(shared);
         events.spawn(async move {
             let result = commit::commit_positions(&shared, commit::Done::Processed).await;
-            DriverEvent::Group(GroupEvent::Committed { result, before_revocation })
+            DriverEvent::Group(GroupEvent::Committed {
+                result,
+                before_revocation,
+            })
         });
     }
 
@@ -310,7 +351,8 @@ impl GroupDriver {
             GroupEvent::CoordinatorFound(found) => {
                 self.membership.coordinator_found(found.is_ok(), now);
                 if let Err(RequestError::Refused {
-                    code: code @ ErrorCode::GROUP_AUTHORIZATION_FAILED, ..
+                    code: code @ ErrorCode::GROUP_AUTHORIZATION_FAILED,
+                    ..
                 }) = found
                 {
                     self.membership.fail(code);
@@ -322,18 +364,25 @@ impl GroupDriver {
             }
             GroupEvent::Counted(counts) => {
                 self.classic(|member| member.counted(&counts));
-                self.counts.iter_mut().for_each(|(topic, count)| *count = counts.get(topic).copied());
+                self.counts
+                    .iter_mut()
+                    .for_each(|(topic, count)| *count = counts.get(topic).copied());
             }
             GroupEvent::Synced(Ok((code, assignment))) => {
                 self.classic(|member| member.synced(code, &assignment, now));
             }
-            GroupEvent::Heartbeat(Ok(code)) => self.classic(|member| member.heartbeat_answered(code, now)),
+            GroupEvent::Heartbeat(Ok(code)) => {
+                self.classic(|member| member.heartbeat_answered(code, now))
+            }
             GroupEvent::Beaten(answer) => self.beaten(answer, now),
             GroupEvent::Joined(Err(_)) | GroupEvent::Synced(Err(_)) => {
                 self.classic(|member| member.unanswered(false, now));
             }
             GroupEvent::Heartbeat(Err(_)) => self.classic(|member| member.unanswered(true, now)),
-            GroupEvent::Committed { result, before_revocation } => {
+            GroupEvent::Committed {
+                result,
+                before_revocation,
+            } => {
                 self.is_committing = false;
                 self.is_committed_before_revocation |= before_revocation;
                 if let Err(error) = result {
@@ -354,7 +403,9 @@ impl GroupDriver {
     }
 
     fn beaten(&mut self, answer: Result<Beaten, RequestError>, now: i64) {
-        let Some(member) = self.membership.consumer() else { return };
+        let Some(member) = self.membership.consumer() else {
+            return;
+        };
         match answer {
             Ok(answer) => member.answered(answer, now),
             Err(_) => member.unanswered(now),
@@ -368,8 +419,15 @@ impl GroupDriver {
 
     /// Joins again if the numbers of partitions are not those the assignment was made from.
     pub(super) fn metadata_changed(&mut self, metadata: &Metadata) {
-        let count = |topic: &String| metadata.topic(topic).map(|known| known.partitions.len() as i32);
-        let has_changed = self.counts.iter().any(|(topic, counted)| count(topic) != *counted);
+        let count = |topic: &String| {
+            metadata
+                .topic(topic)
+                .map(|known| known.partitions.len() as i32)
+        };
+        let has_changed = self
+            .counts
+            .iter()
+            .any(|(topic, counted)| count(topic) != *counted);
         if has_changed {
             self.classic(Membership::topics_changed);
         }
@@ -379,13 +437,20 @@ impl GroupDriver {
     fn publish_identity(&self, shared: &Shared) {
         let instance_id = self.membership.instance_id().map(str::to_owned);
         let committer = match self.membership.identity() {
-            Some(Identity { member_id, generation }) => Committer {
+            Some(Identity {
+                member_id,
+                generation,
+            }) => Committer {
                 member_id: member_id.clone(),
                 instance_id,
                 generation: *generation,
                 losses: self.losses,
             },
-            None => Committer { instance_id, losses: self.losses, ..Committer::none() },
+            None => Committer {
+                instance_id,
+                losses: self.losses,
+                ..Committer::none()
+            },
         };
         shared.state.lock().committer = committer;
     }
@@ -431,10 +496,13 @@ async fn send_join(
 ) -> Result<Joined, RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
-    let protocols = join.protocols.iter().map(|(name, metadata)| JoinGroupRequestProtocol {
-        name: (*name).into(),
-        metadata: metadata.as_slice().into(),
-    });
+    let protocols = join
+        .protocols
+        .iter()
+        .map(|(name, metadata)| JoinGroupRequestProtocol {
+            name: (*name).into(),
+            metadata: metadata.as_slice().into(),
+        });
     let request = JoinGroupRequest {
         group_id: group.into(),
         session_timeout_ms: shared.config.session_timeout_ms,
@@ -447,8 +515,13 @@ async fn send_join(
     };
     let version = connection.version_of(ApiKey::JoinGroup)?;
     // The coordinator answers when all members have joined, at the latest after the rebalance timeout.
-    let patience = connection.timeout() + std::time::Duration::from_millis(rebalance_timeout_ms as u64);
-    let response = connection.enqueue(&request, version, patience).await?.response().await?;
+    let patience =
+        connection.timeout() + std::time::Duration::from_millis(rebalance_timeout_ms as u64);
+    let response = connection
+        .enqueue(&request, version, patience)
+        .await?
+        .response()
+        .await?;
     let joined = joined(response.decode::<JoinGroupRequest<'_>>()?.into_static());
     coordinator.answered(joined.code);
     Ok(joined)
@@ -457,12 +530,19 @@ async fn send_join(
 fn joined(response: JoinGroupResponse<'static>) -> Joined {
     let members = response.members.into_iter().map(|member| {
         let instance_id = member.group_instance_id.map(std::borrow::Cow::into_owned);
-        (member.member_id.into_owned(), instance_id, member.metadata.into_owned())
+        (
+            member.member_id.into_owned(),
+            instance_id,
+            member.metadata.into_owned(),
+        )
     });
     Joined {
         code: response.error_code,
         generation: response.generation_id,
-        protocol: response.protocol_name.map(std::borrow::Cow::into_owned).unwrap_or_default(),
+        protocol: response
+            .protocol_name
+            .map(std::borrow::Cow::into_owned)
+            .unwrap_or_default(),
         leader: response.leader.into_owned(),
         skip_assignment: response.skip_assignment,
         member_id: response.member_id.into_owned(),
@@ -471,13 +551,18 @@ fn joined(response: JoinGroupResponse<'static>) -> Joined {
 }
 
 async fn count_partitions(shared: &Shared, topics: Vec<String>) -> BTreeMap<String, i32> {
-    let names: Vec<Arc<str>> = topics.iter().map(|topic| Arc::from(topic.as_str())).collect();
+    let names: Vec<Arc<str>> = topics
+        .iter()
+        .map(|topic| Arc::from(topic.as_str()))
+        .collect();
     let auto_create = shared.creates_topics();
     let refreshed = shared
         .cluster
-        .retrying(shared.cluster.api_deadline(), RequestError::is_retriable, || {
-            shared.cluster.refresh(Topics::Named(&names), auto_create)
-        })
+        .retrying(
+            shared.cluster.api_deadline(),
+            RequestError::is_retriable,
+            || shared.cluster.refresh(Topics::Named(&names), auto_create),
+        )
         .await;
     let metadata = refreshed.unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot refresh metadata; assigning partitions from the cached metadata");
@@ -490,13 +575,20 @@ async fn count_partitions(shared: &Shared, topics: Vec<String>) -> BTreeMap<Stri
     topics.into_iter().filter_map(count).collect()
 }
 
-async fn send_sync(shared: &Shared, group: &str, sync: Sync) -> Result<(ErrorCode, Vec<u8>), RequestError> {
+async fn send_sync(
+    shared: &Shared,
+    group: &str,
+    sync: Sync,
+) -> Result<(ErrorCode, Vec<u8>), RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
-    let assignments = sync.assignments.iter().map(|(member, assignment)| SyncGroupRequestAssignment {
-        member_id: member.as_str().into(),
-        assignment: assignment.as_slice().into(),
-    });
+    let assignments =
+        sync.assignments
+            .iter()
+            .map(|(member, assignment)| SyncGroupRequestAssignment {
+                member_id: member.as_str().into(),
+                assignment: assignment.as_slice().into(),
+            });
     let request = SyncGroupRequest {
         group_id: group.into(),
         generation_id: sync.identity.generation,
@@ -511,7 +603,11 @@ async fn send_sync(shared: &Shared, group: &str, sync: Sync) -> Result<(ErrorCod
     Ok((response.error_code, response.assignment.into_owned()))
 }
 
-async fn send_heartbeat(shared: &Shared, group: &str, identity: Identity) -> Result<ErrorCode, RequestError> {
+async fn send_heartbeat(
+    shared: &Shared,
+    group: &str,
+    identity: Identity,
+) -> Result<ErrorCode, RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
     let request = HeartbeatRequest {
@@ -530,10 +626,17 @@ async fn send_leave(shared: &Shared, group: &str, member_id: &str) -> Result<(),
     let connection = coordinator.connection().await?;
     let version = connection.version_of(ApiKey::LeaveGroup)?;
     let is_batched = version >= 3;
-    let member = MemberIdentity { member_id: member_id.into(), ..MemberIdentity::default() };
+    let member = MemberIdentity {
+        member_id: member_id.into(),
+        ..MemberIdentity::default()
+    };
     let request = LeaveGroupRequest {
         group_id: group.into(),
-        member_id: if is_batched { "".into() } else { member_id.into() },
+        member_id: if is_batched {
+            "".into()
+        } else {
+            member_id.into()
+        },
         members: if is_batched { vec![member] } else { Vec::new() },
     };
     coordinator.answered(connection.call(&request).await?.error_code);

@@ -24,9 +24,10 @@ const NAMES_MEMBERS_UNTIL: i16 = 0;
 /// Sends a heartbeat. A broker that does not know this protocol has answered all there is to say.
 pub(super) async fn send(shared: &Shared, group: &str, beat: Beat) -> Result<Beaten, RequestError> {
     match try_send(shared, group, beat).await {
-        Err(RequestError::Unsupported { .. }) => {
-            Ok(Beaten { code: ErrorCode::UNSUPPORTED_VERSION, ..Beaten::default() })
-        }
+        Err(RequestError::Unsupported { .. }) => Ok(Beaten {
+            code: ErrorCode::UNSUPPORTED_VERSION,
+            ..Beaten::default()
+        }),
         other => other,
     }
 }
@@ -35,14 +36,22 @@ async fn try_send(shared: &Shared, group: &str, beat: Beat) -> Result<Beaten, Re
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
     let newest = connection.version_of(ApiKey::ConsumerGroupHeartbeat)?;
-    let version = if beat.identity.member_id.is_empty() { NAMES_MEMBERS_UNTIL } else { newest };
+    let version = if beat.identity.member_id.is_empty() {
+        NAMES_MEMBERS_UNTIL
+    } else {
+        newest
+    };
     let request = request(shared, group, &beat);
     let response = connection.call_version(&request, version).await?;
     coordinator.answered(response.error_code);
     beaten(shared, response).await
 }
 
-fn request<'b>(shared: &'b Shared, group: &'b str, beat: &'b Beat) -> ConsumerGroupHeartbeatRequest<'b> {
+fn request<'b>(
+    shared: &'b Shared,
+    group: &'b str,
+    beat: &'b Beat,
+) -> ConsumerGroupHeartbeatRequest<'b> {
     let config = &shared.config;
     let names = beat.topics.as_ref();
     ConsumerGroupHeartbeatRequest {
@@ -50,11 +59,22 @@ fn request<'b>(shared: &'b Shared, group: &'b str, beat: &'b Beat) -> ConsumerGr
         member_id: beat.identity.member_id.as_str().into(),
         member_epoch: beat.identity.generation,
         instance_id: config.group_instance_id.as_deref().map(Into::into),
-        rebalance_timeout_ms: if names.is_some() { config.max_poll_interval_ms } else { -1 },
+        rebalance_timeout_ms: if names.is_some() {
+            config.max_poll_interval_ms
+        } else {
+            -1
+        },
         subscribed_topic_names: names
             .map(|names| names.iter().map(|name| Cow::from(name.as_str())).collect()),
-        server_assignor: config.group_remote_assignor.as_deref().filter(|_| names.is_some()).map(Into::into),
-        topic_partitions: beat.owned.as_ref().map(|owned| with_ids(&shared.cluster.metadata(), owned)),
+        server_assignor: config
+            .group_remote_assignor
+            .as_deref()
+            .filter(|_| names.is_some())
+            .map(Into::into),
+        topic_partitions: beat
+            .owned
+            .as_ref()
+            .map(|owned| with_ids(&shared.cluster.metadata(), owned)),
         ..ConsumerGroupHeartbeatRequest::default()
     }
 }
@@ -64,17 +84,30 @@ fn with_ids(metadata: &Metadata, owned: &[TopicPartition]) -> Vec<TopicPartition
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
     for partition in owned {
         if let Some(topic) = metadata.topic(&partition.topic) {
-            topics.entry(topic.id).or_default().push(partition.partition);
+            topics
+                .entry(topic.id)
+                .or_default()
+                .push(partition.partition);
         }
     }
-    topics.into_iter().map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions }).collect()
+    topics
+        .into_iter()
+        .map(|(topic_id, partitions)| TopicPartitions {
+            topic_id,
+            partitions,
+        })
+        .collect()
 }
 
 async fn beaten(
     shared: &Shared,
     response: ConsumerGroupHeartbeatResponse<'static>,
 ) -> Result<Beaten, RequestError> {
-    if let Some(reason) = response.error_message.as_deref().filter(|_| response.error_code.is_error()) {
+    if let Some(reason) = response
+        .error_message
+        .as_deref()
+        .filter(|_| response.error_code.is_error())
+    {
         tracing::debug!("heartbeat refused: {reason}");
     }
     let mut answer = Beaten {
@@ -103,8 +136,13 @@ async fn named(
     if known.is_some() {
         return Ok(known);
     }
-    let topics: Vec<Arc<str>> =
-        shared.state.lock().topics.iter().map(|topic| topic.as_str().into()).collect();
+    let topics: Vec<Arc<str>> = shared
+        .state
+        .lock()
+        .topics
+        .iter()
+        .map(|topic| topic.as_str().into())
+        .collect();
     let metadata = shared.cluster.fetch_topics(&topics).await?;
     Ok(names_of(&metadata, assignment))
 }
@@ -113,20 +151,33 @@ fn names_of(metadata: &Metadata, assignment: &Assignment) -> Option<Vec<TopicPar
     let mut named = Vec::new();
     for topic in &assignment.topic_partitions {
         let name = metadata.topic_name(topic.topic_id)?;
-        named.extend(topic.partitions.iter().map(|partition| TopicPartition::new(name, *partition)));
+        named.extend(
+            topic
+                .partitions
+                .iter()
+                .map(|partition| TopicPartition::new(name, *partition)),
+        );
     }
     Some(named)
 }
 
 /// Tells the coordinator that a member goes. A static one is expected back.
-pub(super) async fn leave(shared: &Shared, group: &str, member_id: &str) -> Result<(), RequestError> {
+pub(super) async fn leave(
+    shared: &Shared,
+    group: &str,
+    member_id: &str,
+) -> Result<(), RequestError> {
     let coordinator = shared.cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
     let instance_id = shared.config.group_instance_id.as_deref();
     let request = ConsumerGroupHeartbeatRequest {
         group_id: group.into(),
         member_id: member_id.into(),
-        member_epoch: if instance_id.is_some() { AWAY_EPOCH } else { LEAVING_EPOCH },
+        member_epoch: if instance_id.is_some() {
+            AWAY_EPOCH
+        } else {
+            LEAVING_EPOCH
+        },
         instance_id: instance_id.map(Into::into),
         ..ConsumerGroupHeartbeatRequest::default()
     };

@@ -29,7 +29,11 @@ impl Consumer {
 
     /// Marks the records before `offset` as processed, if the partition's position still has this version.
     pub(crate) fn store_before(&self, partition: &TopicPartition, version: u64, offset: i64) {
-        self.shared.state.lock().positions.store_before(partition, Some(version), offset);
+        self.shared
+            .state
+            .lock()
+            .positions
+            .store_before(partition, Some(version), offset);
     }
 
     /// Marks all that was delivered of a partition as processed, and the transaction markers behind it.

@@ -136,13 +136,19 @@ pub enum ConsumeError {
 fn group_refusal(code: ErrorCode) -> String {
     match code {
         // The client may know this from the broker's versions, without asking.
-        ErrorCode::UNSUPPORTED_VERSION => format!("the broker does not support this group.protocol ({code})"),
+        ErrorCode::UNSUPPORTED_VERSION => {
+            format!("the broker does not support this group.protocol ({code})")
+        }
         _ => format!("the coordinator answered {code}"),
     }
 }
 
 fn partition_or_topic(partition: &TopicPartition) -> String {
-    if partition.partition < 0 { format!("topic `{}`", partition.topic) } else { partition.to_string() }
+    if partition.partition < 0 {
+        format!("topic `{}`", partition.topic)
+    } else {
+        partition.to_string()
+    }
 }
 
 /// How far the application is with giving partitions up.
@@ -194,7 +200,9 @@ impl State {
     fn remove_group_partitions(&mut self, partitions: &[TopicPartition]) -> bool {
         let is_subscribed = !self.topics.is_empty();
         if is_subscribed {
-            partitions.iter().for_each(|partition| self.positions.remove(partition));
+            partitions
+                .iter()
+                .for_each(|partition| self.positions.remove(partition));
         }
         is_subscribed
     }
@@ -224,7 +232,8 @@ impl State {
 
     fn remove_all(&mut self) {
         let all: Vec<_> = self.positions.partitions().cloned().collect();
-        all.iter().for_each(|partition| self.positions.remove(partition));
+        all.iter()
+            .for_each(|partition| self.positions.remove(partition));
     }
 }
 
@@ -310,10 +319,16 @@ impl Consumer {
 
     /// Makes a consumer that uses another network, such as one that dials through a proxy, or a simulated
     /// one. See [`network`](crate::network).
-    pub fn with_network(config: ConsumerConfig, network: Arc<dyn Network>) -> Result<Self, ConfigError> {
+    pub fn with_network(
+        config: ConsumerConfig,
+        network: Arc<dyn Network>,
+    ) -> Result<Self, ConfigError> {
         config.validate()?;
         let positions = Positions::new(limits(&config));
-        let committer = Committer { instance_id: config.group_instance_id.clone(), ..Committer::none() };
+        let committer = Committer {
+            instance_id: config.group_instance_id.clone(),
+            ..Committer::none()
+        };
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
                 positions,
@@ -340,7 +355,10 @@ impl Consumer {
             is_closing: AtomicBool::new(false),
         });
         let driver = tokio::spawn(driver::run(Arc::clone(&shared)));
-        Ok(Self { shared, driver: Some(driver) })
+        Ok(Self {
+            shared,
+            driver: Some(driver),
+        })
     }
 
     /// Reads these topics as a member of the group: the group says which of their partitions. Takes the place
@@ -352,16 +370,29 @@ impl Consumer {
     /// consumer.subscribe(["orders", "returns"])?;
     /// # Ok(()) }
     /// ```
-    pub fn subscribe<S: AsRef<str>>(&self, topics: impl IntoIterator<Item = S>) -> Result<(), ConsumeError> {
-        let group = self.shared.config.group_id.as_deref().ok_or(ConsumeError::NoGroup)?;
-        let topics: Vec<String> = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
+    pub fn subscribe<S: AsRef<str>>(
+        &self,
+        topics: impl IntoIterator<Item = S>,
+    ) -> Result<(), ConsumeError> {
+        let group = self
+            .shared
+            .config
+            .group_id
+            .as_deref()
+            .ok_or(ConsumeError::NoGroup)?;
+        let topics: Vec<String> = topics
+            .into_iter()
+            .map(|topic| topic.as_ref().to_owned())
+            .collect();
         if topics.is_empty() {
             self.unsubscribe();
             return Ok(());
         }
         // librdkafka takes such a name for a regular expression. Here it would silently match nothing.
         if let Some(topic) = topics.iter().find(|topic| topic.starts_with('^')) {
-            tracing::warn!("{topic} is not a topic's name; use Consumer::subscribe_matching for patterns");
+            tracing::warn!(
+                "{topic} is not a topic's name; use Consumer::subscribe_matching for patterns"
+            );
             return Err(ConsumeError::Group {
                 group: group.to_owned(),
                 code: ErrorCode::INVALID_TOPIC_EXCEPTION,
@@ -410,7 +441,8 @@ impl Consumer {
             .filter(|partition| !wanted.contains_key(partition))
             .cloned()
             .collect();
-        gone.iter().for_each(|partition| state.positions.remove(partition));
+        gone.iter()
+            .for_each(|partition| state.positions.remove(partition));
         for (partition, start) in wanted {
             state.positions.start(partition, start);
         }
@@ -489,8 +521,9 @@ impl Consumer {
         }
         let bytes_max = state.decompressed_bytes_max;
         let delivery = delivery?;
-        let version =
-            delivery.partition_of_records().and_then(|partition| state.positions.version(partition));
+        let version = delivery
+            .partition_of_records()
+            .and_then(|partition| state.positions.version(partition));
         // Decompression is slow, and must not hold up the driver.
         drop(state);
         let mut event = self.deliver(delivery, bytes_max);
@@ -505,11 +538,24 @@ impl Consumer {
             Delivery::End { partition, offset } => Ok(Event::EndOfPartition { partition, offset }),
             Delivery::Failed(error) => Err(error),
             Delivery::Rest(unread) => Ok(Event::Records(unread.into_records())),
-            Delivery::Batch { partition, frame, range, from_offset } => {
+            Delivery::Batch {
+                partition,
+                frame,
+                range,
+                from_offset,
+            } => {
                 let read = Records::read(partition.clone(), &frame, range, from_offset, bytes_max);
                 read.map(Event::Records).map_err(|source| {
-                    self.shared.state.lock().positions.halt(&partition, from_offset);
-                    ConsumeError::Corrupt { partition, offset: from_offset, source }
+                    self.shared
+                        .state
+                        .lock()
+                        .positions
+                        .halt(&partition, from_offset);
+                    ConsumeError::Corrupt {
+                        partition,
+                        offset: from_offset,
+                        source,
+                    }
                 })
             }
         }
@@ -536,7 +582,9 @@ impl Consumer {
     pub fn seek(&self, partition: &TopicPartition, start: StartAt) -> Result<(), ConsumeError> {
         let mut state = self.shared.state.lock();
         if !state.positions.contains(partition) {
-            return Err(ConsumeError::NotAssigned { partition: partition.clone() });
+            return Err(ConsumeError::NotAssigned {
+                partition: partition.clone(),
+            });
         }
         state.positions.start(partition.clone(), start);
         drop(state);
@@ -565,11 +613,17 @@ impl Consumer {
         Ok(())
     }
 
-    fn set_paused(&self, partitions: &[TopicPartition], is_paused: bool) -> Result<(), ConsumeError> {
+    fn set_paused(
+        &self,
+        partitions: &[TopicPartition],
+        is_paused: bool,
+    ) -> Result<(), ConsumeError> {
         let mut state = self.shared.state.lock();
         for partition in partitions {
             if !state.positions.set_paused(partition, is_paused) {
-                return Err(ConsumeError::NotAssigned { partition: partition.clone() });
+                return Err(ConsumeError::NotAssigned {
+                    partition: partition.clone(),
+                });
             }
         }
         drop(state);
@@ -579,7 +633,13 @@ impl Consumer {
 
     /// The assigned partitions.
     pub fn assignment(&self) -> Vec<TopicPartition> {
-        self.shared.state.lock().positions.partitions().cloned().collect()
+        self.shared
+            .state
+            .lock()
+            .positions
+            .partitions()
+            .cloned()
+            .collect()
     }
 
     /// The consumer's group and its place in it, for
@@ -597,7 +657,9 @@ impl Consumer {
     fn place_in_group(&self) -> Option<GroupMetadata> {
         let group_id = self.shared.config.group_id.clone()?;
         let state = self.shared.state.lock();
-        if !state.topics.is_empty() && (state.committer.generation < 0 || state.has_unreported_loss()) {
+        if !state.topics.is_empty()
+            && (state.committer.generation < 0 || state.has_unreported_loss())
+        {
             // Generation −1 would pass as a producer without a consumer, whose offsets always count.
             return Some(GroupMetadata {
                 group_id,
@@ -606,15 +668,37 @@ impl Consumer {
                 instance_id: None,
             });
         }
-        let Committer { member_id, instance_id, generation, .. } = state.committer.clone();
-        Some(GroupMetadata { group_id, generation, member_id, instance_id })
+        let Committer {
+            member_id,
+            instance_id,
+            generation,
+            ..
+        } = state.committer.clone();
+        Some(GroupMetadata {
+            group_id,
+            generation,
+            member_id,
+            instance_id,
+        })
     }
 
     /// Returns these offsets with the consumer's place in its group and the topics that it has read, for
     /// [`Producer::send_consumed_offsets`](crate::Producer::send_consumed_offsets). `None` without a group.
-    pub fn consumed(&self, offsets: BTreeMap<TopicPartition, GroupOffset>) -> Option<ConsumedOffsets> {
-        let read_from = self.shared.state.lock().positions.topics_of_deliveries(&offsets);
-        Some(ConsumedOffsets { offsets, read_from, group: self.place_in_group()? })
+    pub fn consumed(
+        &self,
+        offsets: BTreeMap<TopicPartition, GroupOffset>,
+    ) -> Option<ConsumedOffsets> {
+        let read_from = self
+            .shared
+            .state
+            .lock()
+            .positions
+            .topics_of_deliveries(&offsets);
+        Some(ConsumedOffsets {
+            offsets,
+            read_from,
+            group: self.place_in_group()?,
+        })
     }
 
     /// The offset of the record to be delivered next, once it is known.
@@ -660,15 +744,28 @@ impl Consumer {
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
         let group = self.shared.config.group_id.as_deref().unwrap_or_default();
-        self.admin().list_group_offsets(group, Some(partitions)).await
+        self.admin()
+            .list_group_offsets(group, Some(partitions))
+            .await
     }
 
     /// A topic with its partitions.
     pub async fn topic(&self, topic: &str) -> Result<Arc<Topic>, AdminError> {
-        let described = self.admin().describe_topics([topic]).await?.into_iter().next();
-        let missing = crate::Refusal { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message: None };
+        let described = self
+            .admin()
+            .describe_topics([topic])
+            .await?
+            .into_iter()
+            .next();
+        let missing = crate::Refusal {
+            code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            message: None,
+        };
         let described = described.map_or(Err(missing), |(_, described)| described);
-        described.map_err(|refusal| AdminError::Refused { what: format!("topic `{topic}`"), refusal })
+        described.map_err(|refusal| AdminError::Refused {
+            what: format!("topic `{topic}`"),
+            refusal,
+        })
     }
 
     /// Looks up an offset of each partition.
@@ -676,13 +773,17 @@ impl Consumer {
         &self,
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
     ) -> Result<Outcomes<TopicPartition, ListedOffset>, AdminError> {
-        self.admin().list_offsets(specs, self.shared.config.isolation_level).await
+        self.admin()
+            .list_offsets(specs, self.shared.config.isolation_level)
+            .await
     }
 
     /// Makes this consumer use the coordinators of another consumer of the same cluster. When a request of
     /// either fails, both move on, so that neither stays with a broker that is cut off from its cluster.
     pub fn share_coordinators(&self, other: &Self) {
-        self.shared.cluster.share_coordinators(&other.shared.cluster);
+        self.shared
+            .cluster
+            .share_coordinators(&other.shared.cluster);
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {
@@ -724,6 +825,8 @@ impl Drop for Consumer {
 
 impl fmt::Debug for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Consumer").field("config", &self.shared.config).finish_non_exhaustive()
+        f.debug_struct("Consumer")
+            .field("config", &self.shared.config)
+            .finish_non_exhaustive()
     }
 }

@@ -34,7 +34,10 @@ impl Consumer {
 impl ConsumerMonitor {
     /// Returns [`Consumer::metrics`]; `None` once the consumer has ended.
     pub fn metrics(&self) -> Option<ConsumerMetrics> {
-        let shared = self.0.upgrade().filter(|shared| !shared.state.lock().has_ended)?;
+        let shared = self
+            .0
+            .upgrade()
+            .filter(|shared| !shared.state.lock().has_ended)?;
         Some(shared.metrics())
     }
 

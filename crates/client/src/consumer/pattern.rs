@@ -28,7 +28,10 @@ impl Consumer {
         }
         let mut state = self.shared.state.lock();
         state.begin_subscription();
-        state.pattern = Some(Pattern { matches: Box::new(matches), due_ms: Some(i64::MIN) });
+        state.pattern = Some(Pattern {
+            matches: Box::new(matches),
+            due_ms: Some(i64::MIN),
+        });
         self.shared.wake.notify_one();
         Ok(())
     }
@@ -36,7 +39,9 @@ impl Consumer {
 
 impl Pattern {
     fn topics(&self, metadata: &Metadata) -> Vec<String> {
-        let matching = metadata.topics().filter(|topic| !topic.is_internal && (self.matches)(&topic.name));
+        let matching = metadata
+            .topics()
+            .filter(|topic| !topic.is_internal && (self.matches)(&topic.name));
         let mut topics: Vec<_> = matching.map(|topic| topic.name.to_string()).collect();
         topics.sort();
         topics
@@ -57,10 +62,18 @@ pub(super) fn act(shared: &Arc<Shared>, events: &mut JoinSet<Event>, now: i64) -
 /// Subscribes to the matching topics. `metadata` is `None` if they could not be listed.
 pub(super) fn listed(shared: &Shared, metadata: Option<&Metadata>) {
     let (mut state, config) = (shared.state.lock(), &shared.config.client);
-    let Some(pattern) = &mut state.pattern else { return };
-    let pause_ms = if metadata.is_some() { config.metadata_max_age_ms } else { 0 };
+    let Some(pattern) = &mut state.pattern else {
+        return;
+    };
+    let pause_ms = if metadata.is_some() {
+        config.metadata_max_age_ms
+    } else {
+        0
+    };
     pattern.due_ms = Some(now_ms().saturating_add(pause_ms.max(config.retry_backoff_ms as i64)));
-    let Some(topics) = metadata.map(|metadata| pattern.topics(metadata)) else { return };
+    let Some(topics) = metadata.map(|metadata| pattern.topics(metadata)) else {
+        return;
+    };
     if topics.is_empty() {
         state.remove_all();
     }

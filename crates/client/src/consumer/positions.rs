@@ -63,7 +63,12 @@ pub(super) struct Fetched {
 #[derive(Debug, Clone)]
 pub(super) enum Content {
     /// A batch in a response's frame, and the offset behind it.
-    Batch { frame: Arc<Vec<u8>>, range: Range<usize>, next_offset: i64, leader_epoch: i32 },
+    Batch {
+        frame: Arc<Vec<u8>>,
+        range: Range<usize>,
+        next_offset: i64,
+        leader_epoch: i32,
+    },
     /// The rest of a batch that the application takes record by record.
     Rest(Unread),
     /// Nothing to deliver up to this offset: control batches, aborted records.
@@ -92,9 +97,17 @@ pub(super) struct PartitionData {
 /// What to deliver next.
 #[derive(Debug, Clone)]
 pub(super) enum Delivery {
-    Batch { partition: TopicPartition, frame: Arc<Vec<u8>>, range: Range<usize>, from_offset: i64 },
+    Batch {
+        partition: TopicPartition,
+        frame: Arc<Vec<u8>>,
+        range: Range<usize>,
+        from_offset: i64,
+    },
     Rest(Unread),
-    End { partition: TopicPartition, offset: i64 },
+    End {
+        partition: TopicPartition,
+        offset: i64,
+    },
     Failed(ConsumeError),
 }
 
@@ -215,7 +228,11 @@ impl State {
         (self.leader_epoch, self.fetched_epoch) = (epoch, epoch);
         (self.position, self.fetch_offset) = (offset, offset);
         let has_stored = self.is_store_manual && self.processed != UNKNOWN;
-        self.processed = if has_stored { self.processed.min(offset) } else { offset };
+        self.processed = if has_stored {
+            self.processed.min(offset)
+        } else {
+            offset
+        };
     }
 
     fn is_free(&self, now_ms: i64) -> bool {
@@ -270,8 +287,15 @@ impl Positions {
     /// Adds a partition, or moves one that is there.
     pub(super) fn start(&mut self, partition: TopicPartition, start: StartAt) {
         self.next_version += 1;
-        let processed = self.states.get(&partition).map_or(UNKNOWN, |before| before.processed);
-        let mut state = State::new(start, self.next_version, self.is_store_manual.then_some(processed));
+        let processed = self
+            .states
+            .get(&partition)
+            .map_or(UNKNOWN, |before| before.processed);
+        let mut state = State::new(
+            start,
+            self.next_version,
+            self.is_store_manual.then_some(processed),
+        );
         if let Some(before) = self.states.get(&partition) {
             state.is_paused = before.is_paused;
             state.committed = before.committed;
@@ -302,7 +326,8 @@ impl Positions {
     fn drop_buffered(&mut self, partition: &TopicPartition) {
         if let Some(state) = self.states.get_mut(partition) {
             self.buffered_bytes -= std::mem::take(&mut state.buffered_bytes);
-            self.buffer.retain(|fetched| fetched.partition != *partition);
+            self.buffer
+                .retain(|fetched| fetched.partition != *partition);
         }
     }
 
@@ -316,11 +341,17 @@ impl Positions {
 
     /// False if the partition is not assigned.
     pub(super) fn set_paused(&mut self, partition: &TopicPartition, is_paused: bool) -> bool {
-        self.states.get_mut(partition).map(|state| state.is_paused = is_paused).is_some()
+        self.states
+            .get_mut(partition)
+            .map(|state| state.is_paused = is_paused)
+            .is_some()
     }
 
     pub(super) fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.states.get(partition).map(|state| state.position).filter(|position| *position >= 0)
+        self.states
+            .get(partition)
+            .map(|state| state.position)
+            .filter(|position| *position >= 0)
     }
 
     pub(super) fn high_watermark(&self, partition: &TopicPartition) -> Option<i64> {
@@ -338,12 +369,24 @@ impl Positions {
     pub(super) fn metrics(&self, now_ms: i64) -> ConsumerMetrics {
         let lag = |state: &State| {
             // With a manual store the position runs ahead of workers that may hang.
-            let done_to = if state.is_store_manual { state.processed } else { state.position };
+            let done_to = if state.is_store_manual {
+                state.processed
+            } else {
+                state.position
+            };
             state.high_watermark.map(|end| (end - done_to).max(0))
         };
-        let oldest_ms = self.states.values().filter_map(|state| state.fetched_at_ms).min();
+        let oldest_ms = self
+            .states
+            .values()
+            .filter_map(|state| state.fetched_at_ms)
+            .min();
         ConsumerMetrics {
-            lags: self.states.iter().map(|(partition, state)| (partition.clone(), lag(state))).collect(),
+            lags: self
+                .states
+                .iter()
+                .map(|(partition, state)| (partition.clone(), lag(state)))
+                .collect(),
             lag_age: oldest_ms.map(|at_ms| Duration::from_millis((now_ms - at_ms).max(0) as u64)),
             fetched_bytes: self.fetched_bytes,
             buffered_bytes: self.buffered_bytes,
@@ -358,7 +401,10 @@ impl Positions {
         waiting
             .map(|(partition, state)| {
                 state.is_blocked = true;
-                CommittedLookup { partition: partition.clone(), version: state.version }
+                CommittedLookup {
+                    partition: partition.clone(),
+                    version: state.version,
+                }
             })
             .collect()
     }
@@ -373,7 +419,11 @@ impl Positions {
     ) -> Vec<TopicPartition> {
         let mut stuck = Vec::new();
         for CommittedLookup { partition, version } in asked {
-            let Some(state) = self.states.get_mut(partition).filter(|state| state.version == *version) else {
+            let Some(state) = self
+                .states
+                .get_mut(partition)
+                .filter(|state| state.version == *version)
+            else {
                 continue;
             };
             if let Some(offset) = offsets.get(partition) {
@@ -396,7 +446,11 @@ impl Positions {
         for (partition, state) in &mut self.states {
             if let (Step::NeedsOffset(spec), true) = (state.step, state.is_free(now_ms)) {
                 state.is_blocked = true;
-                lookups.push(Lookup { partition: partition.clone(), version: state.version, spec });
+                lookups.push(Lookup {
+                    partition: partition.clone(),
+                    version: state.version,
+                    spec,
+                });
             }
         }
         lookups
@@ -404,8 +458,10 @@ impl Positions {
 
     /// The answer to a look-up.
     pub(super) fn found(&mut self, lookup: &Lookup, listed: &ListedOffset) {
-        let Some(state) =
-            self.states.get_mut(&lookup.partition).filter(|state| state.version == lookup.version)
+        let Some(state) = self
+            .states
+            .get_mut(&lookup.partition)
+            .filter(|state| state.version == lookup.version)
         else {
             return;
         };
@@ -419,7 +475,11 @@ impl Positions {
 
     /// Lets a partition's look-up or fetch be repeated at `at_ms`.
     pub(super) fn retry(&mut self, partition: &TopicPartition, version: u64, at_ms: i64) {
-        if let Some(state) = self.states.get_mut(partition).filter(|state| state.version == version) {
+        if let Some(state) = self
+            .states
+            .get_mut(partition)
+            .filter(|state| state.version == version)
+        {
             (state.is_blocked, state.retry_at_ms) = (false, at_ms);
         }
     }
@@ -441,8 +501,18 @@ impl Positions {
             if state.buffered_bytes >= self.limits.partition_bytes_max {
                 fetchables.full.push(partition);
             } else {
-                let State { version, fetch_offset: offset, fetched_epoch, .. } = *state;
-                fetchables.ready.push(Fetchable { partition, version, offset, fetched_epoch });
+                let State {
+                    version,
+                    fetch_offset: offset,
+                    fetched_epoch,
+                    ..
+                } = *state;
+                fetchables.ready.push(Fetchable {
+                    partition,
+                    version,
+                    offset,
+                    fetched_epoch,
+                });
             }
         }
         fetchables
@@ -450,7 +520,10 @@ impl Positions {
 
     /// The topic is another one of the same name: its leader epochs begin at 0 again.
     pub(super) fn forget_epochs(&mut self, topic: &str) {
-        let of_topic = self.states.iter_mut().filter(|(partition, _)| *partition.topic == *topic);
+        let of_topic = self
+            .states
+            .iter_mut()
+            .filter(|(partition, _)| *partition.topic == *topic);
         for (_, state) in of_topic {
             (state.leader_epoch, state.fetched_epoch) = (NO_EPOCH, NO_EPOCH);
             state.end.forget();
@@ -460,13 +533,25 @@ impl Positions {
     /// A fetch of this partition is about to go out. False if it moved on in the meantime: then nobody would
     /// take the answer.
     pub(super) fn fetching(&mut self, partition: &TopicPartition, version: u64) -> bool {
-        let state = self.states.get_mut(partition).filter(|state| state.version == version);
+        let state = self
+            .states
+            .get_mut(partition)
+            .filter(|state| state.version == version);
         state.map(|state| state.is_blocked = true).is_some()
     }
 
     /// A fetch brought data.
-    pub(super) fn fetched(&mut self, partition: &TopicPartition, version: u64, data: PartitionData) {
-        let Some(state) = self.states.get_mut(partition).filter(|state| state.version == version) else {
+    pub(super) fn fetched(
+        &mut self,
+        partition: &TopicPartition,
+        version: u64,
+        data: PartitionData,
+    ) {
+        let Some(state) = self
+            .states
+            .get_mut(partition)
+            .filter(|state| state.version == version)
+        else {
             return;
         };
         (state.is_blocked, state.retry_at_ms) = (false, 0);
@@ -480,11 +565,18 @@ impl Positions {
             }
             state.fetch_offset = state.fetch_offset.max(next_offset(&content));
             state.fetched_epoch = leader_epoch(&content).unwrap_or(state.fetched_epoch);
-            self.buffer.push_back(Fetched { partition: partition.clone(), version, content });
+            self.buffer.push_back(Fetched {
+                partition: partition.clone(),
+                version,
+                content,
+            });
         }
         if let Some(source) = data.corrupt {
-            let error =
-                ConsumeError::Corrupt { partition: partition.clone(), offset: state.fetch_offset, source };
+            let error = ConsumeError::Corrupt {
+                partition: partition.clone(),
+                offset: state.fetch_offset,
+                source,
+            };
             self.failed(partition, version, error);
             return;
         }
@@ -501,17 +593,29 @@ impl Positions {
     /// The broker has no such offset: once what has been fetched is delivered, start over as
     /// `auto.offset.reset` says. If it says nothing, that is an error.
     pub(super) fn out_of_range(&mut self, partition: &TopicPartition, version: u64, now_ms: i64) {
-        let error = || Content::Failed(ConsumeError::NoOffset { partition: partition.clone() });
+        let error = || {
+            Content::Failed(ConsumeError::NoOffset {
+                partition: partition.clone(),
+            })
+        };
         let content = reset_spec(self.limits.reset, now_ms).map_or_else(error, Content::Restart);
         self.end_with(partition, version, content);
     }
 
     /// Puts the last thing of a partition into the buffer. It is not fetched meanwhile.
     fn end_with(&mut self, partition: &TopicPartition, version: u64, content: Content) {
-        if let Some(state) = self.states.get_mut(partition).filter(|state| state.version == version) {
+        if let Some(state) = self
+            .states
+            .get_mut(partition)
+            .filter(|state| state.version == version)
+        {
             state.is_blocked = true;
             state.end.forget();
-            self.buffer.push_back(Fetched { partition: partition.clone(), version, content });
+            self.buffer.push_back(Fetched {
+                partition: partition.clone(),
+                version,
+                content,
+            });
         }
     }
 
@@ -546,7 +650,9 @@ impl Positions {
                 at += 1;
                 continue;
             }
-            let Some(fetched) = self.buffer.remove(at) else { break };
+            let Some(fetched) = self.buffer.remove(at) else {
+                break;
+            };
             // A fetch returns whole batches, so the first may begin before the position.
             let from_offset = state.position;
             state.position = state.position.max(next_offset(&fetched.content));
@@ -558,7 +664,10 @@ impl Positions {
                 Content::Skip { .. } => {}
                 Content::Rest(unread) => return Some(Delivery::Rest(unread)),
                 Content::End { offset } => {
-                    return Some(Delivery::End { partition: fetched.partition, offset });
+                    return Some(Delivery::End {
+                        partition: fetched.partition,
+                        offset,
+                    });
                 }
                 Content::Failed(error) => {
                     state.former_topic_id = None;
@@ -575,7 +684,12 @@ impl Positions {
                     let has_room = state.buffered_bytes < self.limits.partition_bytes_max;
                     self.has_work |= has_room && !state.is_blocked;
                     let partition = fetched.partition;
-                    return Some(Delivery::Batch { partition, frame, range, from_offset });
+                    return Some(Delivery::Batch {
+                        partition,
+                        frame,
+                        range,
+                        from_offset,
+                    });
                 }
             }
         }
@@ -590,13 +704,27 @@ impl Positions {
     /// What to commit: of everything delivered, or only of what has been processed for sure.
     pub(super) fn to_commit(&self, only_processed: bool) -> BTreeMap<TopicPartition, GroupOffset> {
         let only_processed = only_processed || self.is_store_manual;
-        let offset = |state: &State| if only_processed { state.processed } else { state.position };
-        let changed =
-            self.states.iter().filter(|(_, state)| offset(state) >= 0 && offset(state) != state.committed);
+        let offset = |state: &State| {
+            if only_processed {
+                state.processed
+            } else {
+                state.position
+            }
+        };
+        let changed = self
+            .states
+            .iter()
+            .filter(|(_, state)| offset(state) >= 0 && offset(state) != state.committed);
         changed
             .map(|(partition, state)| {
                 let leader_epoch = Some(state.leader_epoch).filter(|epoch| *epoch >= 0);
-                (partition.clone(), GroupOffset { leader_epoch, ..GroupOffset::new(offset(state)) })
+                (
+                    partition.clone(),
+                    GroupOffset {
+                        leader_epoch,
+                        ..GroupOffset::new(offset(state))
+                    },
+                )
             })
             .collect()
     }
@@ -610,14 +738,26 @@ impl Positions {
 
     /// Makes the next commit repeat the offsets that have not moved.
     pub(super) fn forget_commits(&mut self) {
-        self.states.values_mut().for_each(|state| state.committed = UNKNOWN);
+        self.states
+            .values_mut()
+            .for_each(|state| state.committed = UNKNOWN);
     }
 
     /// When a look-up or fetch that had to wait is due.
     pub(super) fn next_ms(&self, now_ms: i64) -> Option<i64> {
-        let waiting = self.states.values().filter(|state| !state.is_blocked && !state.is_paused);
-        let end_checks = self.states.values().filter_map(|state| state.end.check_at_ms());
-        waiting.map(|state| state.retry_at_ms).chain(end_checks).filter(|at| *at > now_ms).min()
+        let waiting = self
+            .states
+            .values()
+            .filter(|state| !state.is_blocked && !state.is_paused);
+        let end_checks = self
+            .states
+            .values()
+            .filter_map(|state| state.end.check_at_ms());
+        waiting
+            .map(|state| state.retry_at_ms)
+            .chain(end_checks)
+            .filter(|at| *at > now_ms)
+            .min()
     }
 
     #[cfg(test)]
@@ -644,7 +784,9 @@ fn next_offset(content: &Content) -> i64 {
 /// The epoch of the leader that wrote a content; `None` if it is not of the log.
 fn leader_epoch(content: &Content) -> Option<i32> {
     match content {
-        Content::Batch { leader_epoch, .. } | Content::Skip { leader_epoch, .. } => Some(*leader_epoch),
+        Content::Batch { leader_epoch, .. } | Content::Skip { leader_epoch, .. } => {
+            Some(*leader_epoch)
+        }
         Content::Rest(_) | Content::End { .. } | Content::Failed(_) | Content::Restart(_) => None,
     }
 }

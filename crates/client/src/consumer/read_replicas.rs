@@ -26,24 +26,40 @@ struct Named {
 impl ReadReplicas {
     /// Returns whether fetches should name the rack.
     pub(super) fn are_wanted(&self, now_ms: i64) -> bool {
-        self.leaders_only_until_ms.is_none_or(|until_ms| now_ms >= until_ms)
+        self.leaders_only_until_ms
+            .is_none_or(|until_ms| now_ms >= until_ms)
     }
 
     /// Takes the replica that a leader has named.
     pub(super) fn name(&mut self, partition: &TopicPartition, node: i32, until_ms: i64) {
-        self.named.insert(partition.clone(), Named { node, until_ms });
+        self.named
+            .insert(partition.clone(), Named { node, until_ms });
     }
 
     /// Returns the replica to fetch from in place of the leader, as long as it is known to be in sync.
-    pub(super) fn of(&self, partition: &TopicPartition, metadata: &Metadata, now_ms: i64) -> Option<i32> {
-        let Named { node, .. } = self.named.get(partition).filter(|named| now_ms < named.until_ms)?;
-        let is_in_sync = metadata.partition(&partition.topic, partition.partition)?.isr.contains(node);
+    pub(super) fn of(
+        &self,
+        partition: &TopicPartition,
+        metadata: &Metadata,
+        now_ms: i64,
+    ) -> Option<i32> {
+        let Named { node, .. } = self
+            .named
+            .get(partition)
+            .filter(|named| now_ms < named.until_ms)?;
+        let is_in_sync = metadata
+            .partition(&partition.topic, partition.partition)?
+            .isr
+            .contains(node);
         (is_in_sync && metadata.brokers.contains_key(node)).then_some(*node)
     }
 
     /// Notes that a node has not served a partition. Returns whether it was asked in place of the leader.
     pub(super) fn failed(&mut self, partition: &TopicPartition, node: i32, now_ms: i64) -> bool {
-        let is_replica = self.named.remove(partition).is_some_and(|named| named.node == node);
+        let is_replica = self
+            .named
+            .remove(partition)
+            .is_some_and(|named| named.node == node);
         if is_replica {
             self.leaders_only_until_ms = Some(now_ms + LEADERS_ONLY_MS);
         }

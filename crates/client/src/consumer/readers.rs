@@ -27,8 +27,13 @@ struct Reader {
 pub(super) fn note(consumer: &Arc<Shared>, group: &GroupMetadata) {
     let consumer = Arc::downgrade(consumer);
     let mut readers = READERS.lock();
-    readers.retain(|reader| reader.consumer.strong_count() > 0 && !reader.consumer.ptr_eq(&consumer));
-    readers.push(Reader { consumer, group_id: group.group_id.clone(), member_id: group.member_id.clone() });
+    readers
+        .retain(|reader| reader.consumer.strong_count() > 0 && !reader.consumer.ptr_eq(&consumer));
+    readers.push(Reader {
+        consumer,
+        group_id: group.group_id.clone(),
+        member_id: group.member_id.clone(),
+    });
 }
 
 /// Returns the topics that these offsets were read from. It has none if no consumer of this process has handed
@@ -48,7 +53,13 @@ pub(crate) fn topics_read(
     // Consumers that are no members share the empty id. If two have a partition, the later one counts.
     for consumer in consumers {
         if cluster_id.is_some() && consumer.cluster.metadata().cluster_id.as_deref() == cluster_id {
-            topics.extend(consumer.state.lock().positions.topics_of_deliveries(offsets));
+            topics.extend(
+                consumer
+                    .state
+                    .lock()
+                    .positions
+                    .topics_of_deliveries(offsets),
+            );
         }
     }
     topics

@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use klamm_records::{
-    AnyBatch, BatchBuilder, BatchError, BatchHeader, DecompressLimits, NewRecord, Record, RecordError,
-    RecordIter,
+    AnyBatch, BatchBuilder, BatchError, BatchHeader, DecompressLimits, NewRecord, Record,
+    RecordError, RecordIter,
 };
 
 pub use self::single::ConsumerRecord;
@@ -89,17 +89,29 @@ impl Records {
             Err(RecordError::BatchTooLarge { max }) if bytes_max.is_some() => Body::TooLarge(max),
             Err(error) => return Err(error.into()),
         };
-        Ok(Self { partition, body, header: *batch.header(), from_offset, only: None, version: None })
+        Ok(Self {
+            partition,
+            body,
+            header: *batch.header(),
+            from_offset,
+            only: None,
+            version: None,
+        })
     }
 
     /// The same, with the records in these ranges only.
     pub(super) fn only(self, ranges: Arc<[(i64, i64)]>) -> Self {
-        Self { only: Some(ranges), ..self }
+        Self {
+            only: Some(ranges),
+            ..self
+        }
     }
 
     /// Returns the batch with bytes of its own, so that it does not keep its whole response in memory.
     pub(crate) fn detached(self) -> Self {
-        let Body::Received(frame, range) = &self.body else { return self };
+        let Body::Received(frame, range) = &self.body else {
+            return self;
+        };
         let body = Body::Received(Arc::new(frame[range.clone()].to_vec()), 0..range.len());
         Self { body, ..self }
     }
@@ -116,10 +128,29 @@ impl Records {
 
     /// The records, in order.
     pub fn iter(&self) -> Iter<'_> {
-        let exceeded = if let Body::TooLarge(max) = self.body { Some(max) } else { None };
-        let count = if exceeded.is_some() { 0 } else { self.header.count };
-        let records = RecordIter::new(&BatchHeader { count, ..self.header }, self.body());
-        Iter { records, exceeded, from_offset: self.from_offset, only: self.only.as_deref() }
+        let exceeded = if let Body::TooLarge(max) = self.body {
+            Some(max)
+        } else {
+            None
+        };
+        let count = if exceeded.is_some() {
+            0
+        } else {
+            self.header.count
+        };
+        let records = RecordIter::new(
+            &BatchHeader {
+                count,
+                ..self.header
+            },
+            self.body(),
+        );
+        Iter {
+            records,
+            exceeded,
+            from_offset: self.from_offset,
+            only: self.only.as_deref(),
+        }
     }
 
     /// The offset behind the last record.
@@ -163,16 +194,29 @@ fn rewrite(batch: &AnyBatch<'_>, limits: DecompressLimits) -> Result<Vec<u8>, Co
     while let Some(record) = records.next_record()? {
         let (timestamp, key, value) = (record.timestamp, record.key, record.value);
         let builder = builder.get_or_insert_with(|| BatchBuilder::new(record.offset));
-        builder.append_at(record.offset, &NewRecord { timestamp, key, value, headers: &[] });
+        builder.append_at(
+            record.offset,
+            &NewRecord {
+                timestamp,
+                key,
+                value,
+                headers: &[],
+            },
+        );
     }
-    Ok(builder.unwrap_or_else(|| BatchBuilder::new(batch.last_offset())).build())
+    Ok(builder
+        .unwrap_or_else(|| BatchBuilder::new(batch.last_offset()))
+        .build())
 }
 
 impl fmt::Debug for Records {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Records")
             .field("partition", &self.partition)
-            .field("offsets", &(self.header.base_offset..self.header.next_offset()))
+            .field(
+                "offsets",
+                &(self.header.base_offset..self.header.next_offset()),
+            )
             .field("count", &self.header.count)
             .finish()
     }
@@ -214,7 +258,12 @@ impl<'r> Iterator for Iter<'r> {
         loop {
             match self.records.next() {
                 Some(Ok(record)) if !self.has(record.offset) => {}
-                None => return self.exceeded.take().map(|max| Err(RecordError::BatchTooLarge { max })),
+                None => {
+                    return self
+                        .exceeded
+                        .take()
+                        .map(|max| Err(RecordError::BatchTooLarge { max }));
+                }
                 item => return item,
             }
         }
@@ -230,20 +279,36 @@ mod tests {
     fn read(bytes: Vec<u8>, from_offset: i64) -> Vec<(i64, i64, Vec<u8>)> {
         let frame = Arc::new([b"header".to_vec(), bytes].concat());
         let range = 6..frame.len();
-        let records =
-            Records::read(TopicPartition::new("t", 0), &frame, range, from_offset, None).expect("readable");
+        let records = Records::read(
+            TopicPartition::new("t", 0),
+            &frame,
+            range,
+            from_offset,
+            None,
+        )
+        .expect("readable");
         let records = records.iter().map(|record| record.expect("a record"));
-        records.map(|r| (r.offset, r.timestamp, r.value.unwrap_or_default().to_vec())).collect()
+        records
+            .map(|r| (r.offset, r.timestamp, r.value.unwrap_or_default().to_vec()))
+            .collect()
     }
 
     #[test]
     fn records_are_the_same_under_every_codec() {
-        for codec in
-            [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd]
-        {
+        for codec in [
+            Compression::None,
+            Compression::Gzip,
+            Compression::Snappy,
+            Compression::Lz4,
+            Compression::Zstd,
+        ] {
             let mut builder = BatchBuilder::new(10).codec(codec);
             for value in [&b"a"[..], b"b", b"c"] {
-                builder.append(&NewRecord { timestamp: 7, value: Some(value), ..NewRecord::default() });
+                builder.append(&NewRecord {
+                    timestamp: 7,
+                    value: Some(value),
+                    ..NewRecord::default()
+                });
             }
             let expected = [(11, 7, b"b".to_vec()), (12, 7, b"c".to_vec())];
             assert_eq!(read(builder.build(), 11), expected, "{codec}");
@@ -253,22 +318,54 @@ mod tests {
     #[test]
     fn messages_of_old_formats_are_records_too() {
         // Offset 9, size, CRC, magic 1, no codec, timestamp 5, no key, the value "v".
-        let body = [&[0; 4][..], &[1, 0], &5_i64.to_be_bytes(), &[0xff; 4], &[0, 0, 0, 1], b"v"].concat();
-        let message = [&9_i64.to_be_bytes()[..], &(body.len() as i32).to_be_bytes(), &body].concat();
+        let body = [
+            &[0; 4][..],
+            &[1, 0],
+            &5_i64.to_be_bytes(),
+            &[0xff; 4],
+            &[0, 0, 0, 1],
+            b"v",
+        ]
+        .concat();
+        let message = [
+            &9_i64.to_be_bytes()[..],
+            &(body.len() as i32).to_be_bytes(),
+            &body,
+        ]
+        .concat();
         assert_eq!(read(message, 0), [(9, 5, b"v".to_vec())]);
     }
 
     #[test]
     fn a_batch_beyond_the_limit_has_an_error_in_place_of_its_records() {
-        for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        for codec in [
+            Compression::Gzip,
+            Compression::Snappy,
+            Compression::Lz4,
+            Compression::Zstd,
+        ] {
             let mut builder = BatchBuilder::new(10).codec(codec);
-            builder.append(&NewRecord { value: Some(&[0; 2000]), ..NewRecord::default() });
+            builder.append(&NewRecord {
+                value: Some(&[0; 2000]),
+                ..NewRecord::default()
+            });
             let frame = Arc::new(builder.build());
-            let read = |max| Records::read(TopicPartition::new("t", 0), &frame, 0..frame.len(), 0, Some(max));
+            let read = |max| {
+                Records::read(
+                    TopicPartition::new("t", 0),
+                    &frame,
+                    0..frame.len(),
+                    0,
+                    Some(max),
+                )
+            };
             let (fits, exceeds) = (read(3000).expect("readable"), read(1000).expect("readable"));
             assert!(matches!(Vec::from_iter(&fits)[..], [Ok(_)]), "{codec}");
             let error = RecordError::BatchTooLarge { max: 1000 };
-            assert_eq!((Vec::from_iter(&exceeds), exceeds.next_offset()), (vec![Err(error.clone())], 11));
+            assert_eq!(
+                (Vec::from_iter(&exceeds), exceeds.next_offset()),
+                (vec![Err(error.clone())], 11)
+            );
             assert_eq!(Unread::new(exceeds).err(), Some(error));
         }
     }

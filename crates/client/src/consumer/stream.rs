@@ -13,7 +13,9 @@ use futures_core::{FusedStream, Stream};
 
 use super::positions::{Delivery, Positions};
 use super::records::Unread;
-use super::{CommitError, ConsumeError, Consumer, ConsumerRecord, Event, Records, Revocation, Shared};
+use super::{
+    CommitError, ConsumeError, Consumer, ConsumerRecord, Event, Records, Revocation, Shared,
+};
 use crate::{ErrorCode, GroupOffset};
 
 type Received = Result<ConsumerRecord, ConsumeError>;
@@ -63,12 +65,20 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub fn stream(&self) -> RecordStream<&Self> {
-        RecordStream { shared: Arc::clone(&self.shared), consumer: self, waiting: None }
+        RecordStream {
+            shared: Arc::clone(&self.shared),
+            consumer: self,
+            waiting: None,
+        }
     }
 
     /// Returns a stream of records that owns the consumer.
     pub fn into_stream(self) -> RecordStream<Self> {
-        RecordStream { shared: Arc::clone(&self.shared), consumer: self, waiting: None }
+        RecordStream {
+            shared: Arc::clone(&self.shared),
+            consumer: self,
+            waiting: None,
+        }
     }
 
     /// Commits a record and all earlier ones of its partition. Fails if the record is from before a seek or
@@ -89,8 +99,10 @@ impl Consumer {
                 partition: Some(partition),
             });
         }
-        let offset =
-            GroupOffset { leader_epoch: record.leader_epoch(), ..GroupOffset::new(record.offset() + 1) };
+        let offset = GroupOffset {
+            leader_epoch: record.leader_epoch(),
+            ..GroupOffset::new(record.offset() + 1)
+        };
         self.commit_offsets(&[(partition, offset)].into()).await
     }
 }
@@ -159,13 +171,23 @@ fn next_record(positions: &mut Positions, bytes_max: Option<usize>) -> Option<Re
             Delivery::End { .. } => {}
             Delivery::Failed(error) => return Some(Err(error)),
             Delivery::Rest(unread) => positions.put_back(unread),
-            Delivery::Batch { partition, frame, range, from_offset } => {
-                let records = Records::read(partition.clone(), &frame, range, from_offset, bytes_max);
+            Delivery::Batch {
+                partition,
+                frame,
+                range,
+                from_offset,
+            } => {
+                let records =
+                    Records::read(partition.clone(), &frame, range, from_offset, bytes_max);
                 match records.and_then(|records| Ok(Unread::new(records)?)) {
                     Ok(unread) => positions.put_back(unread),
                     Err(source) => {
                         positions.halt(&partition, from_offset);
-                        return Some(Err(ConsumeError::Corrupt { partition, offset: from_offset, source }));
+                        return Some(Err(ConsumeError::Corrupt {
+                            partition,
+                            offset: from_offset,
+                            source,
+                        }));
                     }
                 }
             }
@@ -189,12 +211,15 @@ impl<C: Unpin> Stream for RecordStream<C> {
     type Item = Result<ConsumerRecord, ConsumeError>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Received>> {
-        let Self { shared, waiting, .. } = self.get_mut();
+        let Self {
+            shared, waiting, ..
+        } = self.get_mut();
         let budget = ready!(tokio::task::coop::poll_proceed(cx));
         let received = match shared.take_record() {
             Some(received) => received,
             None => {
-                let waiting = waiting.get_or_insert_with(|| Box::pin(Arc::clone(shared).wait_for_record()));
+                let waiting =
+                    waiting.get_or_insert_with(|| Box::pin(Arc::clone(shared).wait_for_record()));
                 ready!(waiting.as_mut().poll(cx))
             }
         };

@@ -36,7 +36,11 @@ impl UnknownTopics {
     pub(super) fn take_due(&mut self, subscription: &[String], now_ms: i64) -> bool {
         if self.subscription != subscription {
             let due_ms = (!subscription.is_empty()).then_some(now_ms);
-            *self = Self { subscription: subscription.to_vec(), unknown: BTreeMap::new(), due_ms };
+            *self = Self {
+                subscription: subscription.to_vec(),
+                unknown: BTreeMap::new(),
+                due_ms,
+            };
         }
         self.due_ms.take_if(|due_ms| *due_ms <= now_ms).is_some()
     }
@@ -47,25 +51,40 @@ impl UnknownTopics {
 
     /// Takes the answer to a look-up. Returns the refusals that are new.
     pub(super) fn looked_up(&mut self, metadata: &Metadata, now_ms: i64) -> Vec<ConsumeError> {
-        self.unknown.retain(|topic, _| metadata.topic(topic).is_none());
+        self.unknown
+            .retain(|topic, _| metadata.topic(topic).is_none());
         let mut refusals = Vec::new();
-        for topic in self.subscription.iter().filter(|topic| metadata.topic(topic).is_none()) {
-            let unknown =
-                self.unknown.entry(topic.clone()).or_insert(Unknown { since_ms: now_ms, told: None });
-            let Some(code) = metadata.topic_error(topic).filter(|code| unknown.told != Some(*code)) else {
+        for topic in self
+            .subscription
+            .iter()
+            .filter(|topic| metadata.topic(topic).is_none())
+        {
+            let unknown = self.unknown.entry(topic.clone()).or_insert(Unknown {
+                since_ms: now_ms,
+                told: None,
+            });
+            let Some(code) = metadata
+                .topic_error(topic)
+                .filter(|code| unknown.told != Some(*code))
+            else {
                 continue;
             };
             if metadata.topic_refusal(topic).is_some() {
-                refusals.push(ConsumeError::Partition { partition: TopicPartition::new(topic, -1), code });
+                refusals.push(ConsumeError::Partition {
+                    partition: TopicPartition::new(topic, -1),
+                    code,
+                });
                 unknown.told = Some(code);
             } else if now_ms - unknown.since_ms >= WARN_AFTER_MS {
-                tracing::warn!("waiting for the subscribed topic `{topic}`: the broker answers {code}");
+                tracing::warn!(
+                    "waiting for the subscribed topic `{topic}`: the broker answers {code}"
+                );
                 unknown.told = Some(code);
             }
         }
         let latest_ms = self.unknown.values().map(|unknown| unknown.since_ms).max();
-        self.due_ms =
-            latest_ms.map(|since_ms| now_ms + (now_ms - since_ms).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS));
+        self.due_ms = latest_ms
+            .map(|since_ms| now_ms + (now_ms - since_ms).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS));
         refusals
     }
 }

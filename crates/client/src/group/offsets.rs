@@ -33,7 +33,11 @@ pub struct GroupOffset {
 impl GroupOffset {
     /// An offset and nothing else.
     pub fn new(offset: i64) -> Self {
-        Self { offset, leader_epoch: None, metadata: String::new() }
+        Self {
+            offset,
+            leader_epoch: None,
+            metadata: String::new(),
+        }
     }
 }
 
@@ -53,7 +57,12 @@ pub struct GroupMetadata {
 impl GroupMetadata {
     /// A group of which nobody is a member.
     pub fn new(group_id: &str) -> Self {
-        Self { group_id: group_id.to_owned(), generation: -1, member_id: String::new(), instance_id: None }
+        Self {
+            group_id: group_id.to_owned(),
+            generation: -1,
+            member_id: String::new(),
+            instance_id: None,
+        }
     }
 }
 
@@ -97,12 +106,27 @@ pub(crate) struct Committer {
 impl Committer {
     /// Nobody: for groups without members.
     pub(crate) fn none() -> Self {
-        Self { member_id: String::new(), instance_id: None, generation: -1, losses: 0 }
+        Self {
+            member_id: String::new(),
+            instance_id: None,
+            generation: -1,
+            losses: 0,
+        }
     }
 
     pub(crate) fn of(member: &GroupMetadata) -> Self {
-        let GroupMetadata { generation, member_id, instance_id, .. } = member.clone();
-        Self { member_id, instance_id, generation, losses: 0 }
+        let GroupMetadata {
+            generation,
+            member_id,
+            instance_id,
+            ..
+        } = member.clone();
+        Self {
+            member_id,
+            instance_id,
+            generation,
+            losses: 0,
+        }
     }
 }
 
@@ -114,10 +138,17 @@ const FIRST_VERSION_WITH_GROUPS: i16 = 8;
 /// The version to use: the newest, or the last by name if some topic's id is not known.
 fn version(connection: &Connection, api: ApiKey, ids_known: bool) -> Result<i16, RequestError> {
     let newest = connection.version_of(api)?;
-    Ok(if ids_known { newest } else { newest.min(FIRST_VERSION_WITH_IDS - 1) })
+    Ok(if ids_known {
+        newest
+    } else {
+        newest.min(FIRST_VERSION_WITH_IDS - 1)
+    })
 }
 
-fn ids_known<'p>(metadata: &Metadata, mut partitions: impl Iterator<Item = &'p TopicPartition>) -> bool {
+fn ids_known<'p>(
+    metadata: &Metadata,
+    mut partitions: impl Iterator<Item = &'p TopicPartition>,
+) -> bool {
     partitions.all(|partition| !topic_id(metadata, &partition.topic).is_zero())
 }
 
@@ -127,7 +158,11 @@ fn topic_id(metadata: &Metadata, name: &str) -> Uuid {
 
 /// A topic's name, which an answer gives as such or by its id.
 fn topic_name(metadata: &Metadata, name: &str, id: Uuid) -> Option<Arc<str>> {
-    if name.is_empty() { metadata.topic_name(id).cloned() } else { Some(Arc::from(name)) }
+    if name.is_empty() {
+        metadata.topic_name(id).cloned()
+    } else {
+        Some(Arc::from(name))
+    }
 }
 
 /// Committed offsets.
@@ -160,8 +195,9 @@ pub(crate) async fn fetch(
     }
     let offsets = offsets.map_err(OffsetsError::Refused)?;
     let by_id = offsets.keys().filter(|_| version >= FIRST_VERSION_WITH_IDS);
-    let topic_ids =
-        by_id.map(|partition| (partition.clone(), topic_id(&metadata, &partition.topic))).collect();
+    let topic_ids = by_id
+        .map(|partition| (partition.clone(), topic_id(&metadata, &partition.topic)))
+        .collect();
     Ok(Fetched { offsets, topic_ids })
 }
 
@@ -173,9 +209,15 @@ fn fetch_request<'r>(
     partitions: Option<&[TopicPartition]>,
 ) -> OffsetFetchRequest<'r> {
     let topics = partitions.map(|partitions| {
-        let indexes = |list: Vec<(i32, ())>| list.into_iter().map(|(index, ())| index).collect::<Vec<i32>>();
+        let indexes = |list: Vec<(i32, ())>| {
+            list.into_iter()
+                .map(|(index, ())| index)
+                .collect::<Vec<i32>>()
+        };
         let topics = by_topic(partitions.iter().map(|partition| (partition, ()))).into_iter();
-        topics.map(|(name, list)| (name, indexes(list))).collect::<Vec<_>>()
+        topics
+            .map(|(name, list)| (name, indexes(list)))
+            .collect::<Vec<_>>()
     });
     if version < FIRST_VERSION_WITH_GROUPS {
         let topic = |(name, partition_indexes): (Arc<str>, Vec<i32>)| OffsetFetchRequestTopic {
@@ -200,7 +242,11 @@ fn fetch_request<'r>(
         member_epoch: member.map_or(-1, |member| member.generation),
         topics: topics.map(|topics| topics.into_iter().map(topic).collect()),
     };
-    OffsetFetchRequest { groups: vec![asked], require_stable: true, ..OffsetFetchRequest::default() }
+    OffsetFetchRequest {
+        groups: vec![asked],
+        require_stable: true,
+        ..OffsetFetchRequest::default()
+    }
 }
 
 fn committed(
@@ -214,18 +260,26 @@ fn committed(
         for p in topic.partitions {
             p.error_code.check()?;
             let offset = group_offset(p.committed_offset, p.committed_leader_epoch, p.metadata);
-            let partition = TopicPartition { topic: Arc::clone(&name), partition: p.partition_index };
+            let partition = TopicPartition {
+                topic: Arc::clone(&name),
+                partition: p.partition_index,
+            };
             offsets.extend(offset.map(|offset| (partition, offset)));
         }
     }
     for group in response.groups {
         group.error_code.check()?;
         for topic in group.topics {
-            let Some(name) = topic_name(metadata, &topic.name, topic.topic_id) else { continue };
+            let Some(name) = topic_name(metadata, &topic.name, topic.topic_id) else {
+                continue;
+            };
             for p in topic.partitions {
                 p.error_code.check()?;
                 let offset = group_offset(p.committed_offset, p.committed_leader_epoch, p.metadata);
-                let partition = TopicPartition { topic: Arc::clone(&name), partition: p.partition_index };
+                let partition = TopicPartition {
+                    topic: Arc::clone(&name),
+                    partition: p.partition_index,
+                };
                 offsets.extend(offset.map(|offset| (partition, offset)));
             }
         }
@@ -234,10 +288,18 @@ fn committed(
 }
 
 /// A partition without a committed offset has −1.
-fn group_offset(offset: i64, leader_epoch: i32, metadata: Option<Cow<'_, str>>) -> Option<GroupOffset> {
+fn group_offset(
+    offset: i64,
+    leader_epoch: i32,
+    metadata: Option<Cow<'_, str>>,
+) -> Option<GroupOffset> {
     let leader_epoch = Some(leader_epoch).filter(|epoch| *epoch >= 0);
     let metadata = metadata.map_or(String::new(), Cow::into_owned);
-    (offset >= 0).then_some(GroupOffset { offset, leader_epoch, metadata })
+    (offset >= 0).then_some(GroupOffset {
+        offset,
+        leader_epoch,
+        metadata,
+    })
 }
 
 /// Offsets to commit.
@@ -265,38 +327,72 @@ pub(crate) async fn commit(
     committer: &Committer,
     Commit { offsets, read_from }: Commit<'_>,
 ) -> Result<Answers, OffsetsError> {
-    let ids = CommitTopics { read_from, metadata: cluster.metadata() };
+    let ids = CommitTopics {
+        read_from,
+        metadata: cluster.metadata(),
+    };
     let version = version(connection, ApiKey::OffsetCommit, ids.knows_ids(offsets))?;
     let is_by_id = version >= FIRST_VERSION_WITH_IDS;
-    let mut replaced = if is_by_id { TopicIds::new() } else { ids.replaced(connection).await? };
-    let topics =
-        ids.group(offsets.iter().filter(|(partition, _)| !replaced.contains_key(partition)), is_by_id);
+    let mut replaced = if is_by_id {
+        TopicIds::new()
+    } else {
+        ids.replaced(connection).await?
+    };
+    let topics = ids.group(
+        offsets
+            .iter()
+            .filter(|(partition, _)| !replaced.contains_key(partition)),
+        is_by_id,
+    );
     if topics.is_empty() && !replaced.is_empty() {
-        return Ok(Answers { codes: Vec::new(), replaced });
+        return Ok(Answers {
+            codes: Vec::new(),
+            replaced,
+        });
     }
-    let response = connection.call_version(&commit_request(group, committer, &topics), version).await?;
+    let response = connection
+        .call_version(&commit_request(group, committer, &topics), version)
+        .await?;
     let mut codes = Vec::new();
     for answered in response.topics {
         let is_it = |topic: &&TopicOffsets<'_>| {
-            if is_by_id { topic.id == answered.topic_id } else { *topic.name == *answered.name }
+            if is_by_id {
+                topic.id == answered.topic_id
+            } else {
+                *topic.name == *answered.name
+            }
         };
-        let Some(topic) = topics.iter().find(is_it) else { continue };
+        let Some(topic) = topics.iter().find(is_it) else {
+            continue;
+        };
         for p in answered.partitions {
-            let partition = TopicPartition { topic: Arc::clone(&topic.name), partition: p.partition_index };
+            let partition = TopicPartition {
+                topic: Arc::clone(&topic.name),
+                partition: p.partition_index,
+            };
             codes.push((partition, p.error_code));
         }
     }
-    let unknown = codes.iter().filter(|(_, code)| *code == ErrorCode::UNKNOWN_TOPIC_ID);
+    let unknown = codes
+        .iter()
+        .filter(|(_, code)| *code == ErrorCode::UNKNOWN_TOPIC_ID);
     let unknown: Vec<_> = unknown.map(|(partition, _)| partition.clone()).collect();
     if !unknown.is_empty() {
         replaced = ids.replaced(connection).await?;
         codes.retain(|(partition, _)| !replaced.contains_key(partition));
-        let cached = names_of(unknown.iter().filter(|partition| !read_from.contains_key(partition)));
+        let cached = names_of(
+            unknown
+                .iter()
+                .filter(|partition| !read_from.contains_key(partition)),
+        );
         topic_ids::refresh(cluster, &cached).await;
     }
     // Most refusals concern the whole group and come with every partition.
     let all_refused = codes.iter().all(|(_, code)| code.is_error());
-    let code = codes.first().filter(|_| all_refused).map_or(ErrorCode::NONE, |(_, code)| *code);
+    let code = codes
+        .first()
+        .filter(|_| all_refused)
+        .map_or(ErrorCode::NONE, |(_, code)| *code);
     coordinator.answered(code);
     if code.is_error() && code.is_retriable() {
         return Err(OffsetsError::Refused(code));
@@ -309,12 +405,13 @@ fn commit_request<'r>(
     committer: &'r Committer,
     topics: &[TopicOffsets<'_>],
 ) -> OffsetCommitRequest<'r> {
-    let partition = |&(partition_index, offset): &(i32, &GroupOffset)| OffsetCommitRequestPartition {
-        partition_index,
-        committed_offset: offset.offset,
-        committed_leader_epoch: offset.leader_epoch.unwrap_or(-1),
-        committed_metadata: Some(offset.metadata.clone().into()),
-    };
+    let partition =
+        |&(partition_index, offset): &(i32, &GroupOffset)| OffsetCommitRequestPartition {
+            partition_index,
+            committed_offset: offset.offset,
+            committed_leader_epoch: offset.leader_epoch.unwrap_or(-1),
+            committed_metadata: Some(offset.metadata.clone().into()),
+        };
     let topics = topics.iter().map(|topic| OffsetCommitRequestTopic {
         topic_id: topic.id,
         name: topic.name.to_string().into(),

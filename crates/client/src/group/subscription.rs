@@ -23,12 +23,18 @@ pub(crate) fn encode_subscription(
     owned: &[TopicPartition],
     generation: i32,
 ) -> Result<Vec<u8>, EncodeError> {
-    let owned_partitions =
-        by_topic(owned.iter().map(|partition| (partition, ()))).into_iter().map(|(topic, partitions)| {
+    let owned_partitions = by_topic(owned.iter().map(|partition| (partition, ())))
+        .into_iter()
+        .map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(index, ())| index).collect();
-            OwnedTopic { topic: topic.to_string().into(), partitions }
+            OwnedTopic {
+                topic: topic.to_string().into(),
+                partitions,
+            }
         });
-    let user_data = assignor.is_cooperative().then(|| generation.to_be_bytes().to_vec().into());
+    let user_data = assignor
+        .is_cooperative()
+        .then(|| generation.to_be_bytes().to_vec().into());
     let subscription = ConsumerProtocolSubscription {
         topics: topics.iter().map(|topic| topic.as_str().into()).collect(),
         user_data,
@@ -43,10 +49,17 @@ pub(crate) fn encode_subscription(
 pub(crate) fn decode_subscription(bytes: &[u8]) -> Result<Member, DecodeError> {
     let subscription: ConsumerProtocolSubscription<'_> = decode(bytes)?;
     let owned = subscription.owned_partitions.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| TopicPartition::new(&topic.topic, *partition))
+        topic
+            .partitions
+            .iter()
+            .map(|partition| TopicPartition::new(&topic.topic, *partition))
     });
     Ok(Member {
-        topics: subscription.topics.iter().map(ToString::to_string).collect(),
+        topics: subscription
+            .topics
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         owned: owned.collect(),
         generation: generation_of(&subscription),
         ..Member::default()
@@ -55,7 +68,10 @@ pub(crate) fn decode_subscription(bytes: &[u8]) -> Result<Member, DecodeError> {
 
 /// Before version 2 the cooperative assignor had the generation in its own data.
 fn generation_of(subscription: &ConsumerProtocolSubscription<'_>) -> i32 {
-    let user_data = subscription.user_data.as_ref().and_then(|data| data.first_chunk::<4>());
+    let user_data = subscription
+        .user_data
+        .as_ref()
+        .and_then(|data| data.first_chunk::<4>());
     match (subscription.generation_id, user_data) {
         (-1, Some(generation)) => i32::from_be_bytes(*generation),
         (generation, _) => generation,
@@ -64,13 +80,19 @@ fn generation_of(subscription: &ConsumerProtocolSubscription<'_>) -> i32 {
 
 /// Writes what the leader gives to a member.
 pub(crate) fn encode_assignment(partitions: &[TopicPartition]) -> Result<Vec<u8>, EncodeError> {
-    let topics = by_topic(partitions.iter().map(|partition| (partition, ()))).into_iter().map(
-        |(topic, partitions)| {
+    let topics = by_topic(partitions.iter().map(|partition| (partition, ())))
+        .into_iter()
+        .map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(index, ())| index).collect();
-            AssignedTopic { topic: topic.to_string().into(), partitions }
-        },
-    );
-    encode(&ConsumerProtocolAssignment { assigned_partitions: topics.collect(), user_data: None })
+            AssignedTopic {
+                topic: topic.to_string().into(),
+                partitions,
+            }
+        });
+    encode(&ConsumerProtocolAssignment {
+        assigned_partitions: topics.collect(),
+        user_data: None,
+    })
 }
 
 /// Reads what the leader gave. No bytes are no partitions.
@@ -80,7 +102,10 @@ pub(crate) fn decode_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>, Dec
     }
     let assignment: ConsumerProtocolAssignment<'_> = decode(bytes)?;
     let partitions = assignment.assigned_partitions.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|partition| TopicPartition::new(&topic.topic, *partition))
+        topic
+            .partitions
+            .iter()
+            .map(|partition| TopicPartition::new(&topic.topic, *partition))
     });
     Ok(partitions.collect())
 }
@@ -104,11 +129,19 @@ mod tests {
 
     #[test]
     fn a_subscription_is_read_back() {
-        let owned = [TopicPartition::new("t", 1), TopicPartition::new("t", 2), TopicPartition::new("u", 0)];
+        let owned = [
+            TopicPartition::new("t", 1),
+            TopicPartition::new("t", 2),
+            TopicPartition::new("u", 0),
+        ];
         let topics = ["t".to_owned(), "u".to_owned()];
-        let bytes = encode_subscription(Assignor::CooperativeSticky, &topics, &owned, 7).expect("encodes");
+        let bytes =
+            encode_subscription(Assignor::CooperativeSticky, &topics, &owned, 7).expect("encodes");
         let member = decode_subscription(&bytes).expect("decodes");
-        assert_eq!((member.topics.as_slice(), member.owned.as_slice()), (&topics[..], &owned[..]));
+        assert_eq!(
+            (member.topics.as_slice(), member.owned.as_slice()),
+            (&topics[..], &owned[..])
+        );
         assert_eq!(member.generation, 7);
     }
 
@@ -124,7 +157,10 @@ mod tests {
         let mut newer = encode_assignment(&[TopicPartition::new("t", 3)]).expect("encodes");
         newer[1] = 9;
         newer.extend([1, 2, 3]);
-        assert_eq!(decode_assignment(&newer), Ok(vec![TopicPartition::new("t", 3)]));
+        assert_eq!(
+            decode_assignment(&newer),
+            Ok(vec![TopicPartition::new("t", 3)])
+        );
         assert_eq!(decode_assignment(&[]), Ok(Vec::new()));
         assert!(decode_assignment(&[0, 3, 0]).is_err());
     }

@@ -33,12 +33,21 @@ pub(crate) struct CommitTopics<'t> {
 
 impl CommitTopics<'_> {
     fn id(&self, partition: &TopicPartition) -> Uuid {
-        let cached = || self.metadata.topic(&partition.topic).map_or(Uuid::ZERO, |topic| topic.id);
-        self.read_from.get(partition).copied().unwrap_or_else(cached)
+        let cached = || {
+            self.metadata
+                .topic(&partition.topic)
+                .map_or(Uuid::ZERO, |topic| topic.id)
+        };
+        self.read_from
+            .get(partition)
+            .copied()
+            .unwrap_or_else(cached)
     }
 
     pub(crate) fn knows_ids(&self, offsets: &BTreeMap<TopicPartition, GroupOffset>) -> bool {
-        offsets.keys().all(|partition| !self.id(partition).is_zero())
+        offsets
+            .keys()
+            .all(|partition| !self.id(partition).is_zero())
     }
 
     pub(crate) fn group<'o>(
@@ -48,20 +57,39 @@ impl CommitTopics<'_> {
     ) -> Vec<TopicOffsets<'o>> {
         let mut topics = BTreeMap::<_, Vec<_>>::new();
         for (partition, offset) in offsets {
-            let id = if is_by_id { self.id(partition) } else { Uuid::ZERO };
-            topics.entry((Arc::clone(&partition.topic), id)).or_default().push((partition.partition, offset));
+            let id = if is_by_id {
+                self.id(partition)
+            } else {
+                Uuid::ZERO
+            };
+            topics
+                .entry((Arc::clone(&partition.topic), id))
+                .or_default()
+                .push((partition.partition, offset));
         }
-        topics.into_iter().map(|((name, id), partitions)| TopicOffsets { name, id, partitions }).collect()
+        topics
+            .into_iter()
+            .map(|((name, id), partitions)| TopicOffsets {
+                name,
+                id,
+                partitions,
+            })
+            .collect()
     }
 
     /// Returns the partitions that were read from a former topic, with the ids that their topics have now. The
     /// coordinator's own broker is asked, since another one may lag behind it.
-    pub(crate) async fn replaced(&self, coordinator: &Connection) -> Result<TopicIds, RequestError> {
+    pub(crate) async fn replaced(
+        &self,
+        coordinator: &Connection,
+    ) -> Result<TopicIds, RequestError> {
         if self.read_from.is_empty() {
             return Ok(TopicIds::new());
         }
         let names = names_of(self.read_from.keys());
-        let response = coordinator.call(&metadata_request(Topics::Named(&names), false)).await?;
+        let response = coordinator
+            .call(&metadata_request(Topics::Named(&names), false))
+            .await?;
         let now = Metadata::default().updated(&response, false, 0);
         let other_id = |(partition, id): (&TopicPartition, &Uuid)| {
             let current = now.topic(&partition.topic)?.id;
@@ -81,6 +109,8 @@ pub(crate) async fn refresh(cluster: &Cluster, names: &[Arc<str>]) {
 }
 
 pub(crate) fn names_of<'p>(partitions: impl Iterator<Item = &'p TopicPartition>) -> Vec<Arc<str>> {
-    let names: BTreeSet<_> = partitions.map(|partition| Arc::clone(&partition.topic)).collect();
+    let names: BTreeSet<_> = partitions
+        .map(|partition| Arc::clone(&partition.topic))
+        .collect();
     names.into_iter().collect()
 }

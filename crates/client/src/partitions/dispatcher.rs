@@ -65,7 +65,13 @@ impl Dispatcher {
         streams: mpsc::UnboundedSender<PartitionStream>,
         news: Arc<News>,
     ) -> Self {
-        Self { consumer: consumer.with_manual_offset_store(), options, feeds: BTreeMap::new(), streams, news }
+        Self {
+            consumer: consumer.with_manual_offset_store(),
+            options,
+            feeds: BTreeMap::new(),
+            streams,
+            news,
+        }
     }
 
     /// Runs until `stop` gives the time for closing, or is dropped.
@@ -79,9 +85,15 @@ impl Dispatcher {
         let began = Instant::now();
         // The commit needs some of the time, also if a worker hangs.
         let drain_patience = patience / 4 * 3;
-        let left = self.drain(&Vec::from_iter(self.feeds.keys().cloned()), drain_patience).await;
+        let left = self
+            .drain(&Vec::from_iter(self.feeds.keys().cloned()), drain_patience)
+            .await;
         let commits = self.consumer.config().group_id.is_some();
-        match self.consumer.close_after_commit(commits, patience.saturating_sub(began.elapsed())).await {
+        match self
+            .consumer
+            .close_after_commit(commits, patience.saturating_sub(began.elapsed()))
+            .await
+        {
             Ok(()) if left == 0 => Ok(()),
             Ok(()) => Err(CloseError::unacknowledged(left, drain_patience, None)),
             Err(error) => Err(error.with_unacknowledged(left)),
@@ -118,10 +130,25 @@ impl Dispatcher {
 
     /// Begins a stream, in place of one that the partition has.
     fn open(&mut self, partition: &TopicPartition) {
-        let PartitionOptions { in_flight_max, orders_keys, buffer_bytes, .. } = self.options;
+        let PartitionOptions {
+            in_flight_max,
+            orders_keys,
+            buffer_bytes,
+            ..
+        } = self.options;
         let window = Window::new(in_flight_max, orders_keys);
-        let lane = Lane::new(partition.clone(), window, buffer_bytes / 2, Arc::clone(&self.news));
-        let feed = Feed { lane: Arc::clone(&lane), fed: None, is_paused: false, stall: None };
+        let lane = Lane::new(
+            partition.clone(),
+            window,
+            buffer_bytes / 2,
+            Arc::clone(&self.news),
+        );
+        let feed = Feed {
+            lane: Arc::clone(&lane),
+            fed: None,
+            is_paused: false,
+            stall: None,
+        };
         self.feeds.insert(partition.clone(), feed);
         // Without a receiver the dispatcher is about to close.
         let _ = self.streams.send(PartitionStream(lane));
@@ -129,30 +156,52 @@ impl Dispatcher {
 
     fn feed(&mut self, records: Records) {
         let partition = records.partition().clone();
-        let Some(version) = self.consumer.position_version(&partition) else { return };
+        let Some(version) = self.consumer.position_version(&partition) else {
+            return;
+        };
         let next_offset = records.next_offset();
         let batch = Unread::new(records.detached());
-        let first_offset = batch.as_ref().ok().and_then(Unread::offset).unwrap_or(next_offset);
+        let first_offset = batch
+            .as_ref()
+            .ok()
+            .and_then(Unread::offset)
+            .unwrap_or(next_offset);
         // Offsets begin again in a truncated log or a new topic. Earlier acknowledgements say nothing of them.
         let continues = |fed: Fed| fed.version == version && fed.next_offset <= first_offset;
-        if !self.feeds.get(&partition).is_some_and(|feed| feed.fed.is_none_or(continues)) {
+        if !self
+            .feeds
+            .get(&partition)
+            .is_some_and(|feed| feed.fed.is_none_or(continues))
+        {
             self.open(&partition);
         }
-        let Some(feed) = self.feeds.get_mut(&partition) else { return };
-        feed.fed = Some(Fed { version, next_offset });
+        let Some(feed) = self.feeds.get_mut(&partition) else {
+            return;
+        };
+        feed.fed = Some(Fed {
+            version,
+            next_offset,
+        });
         match batch {
             Ok(batch) => feed.lane.change(|window| window.push(batch)),
             Err(error) => {
                 feed.lane.change(Window::end);
-                let message =
-                    format!("{partition}: the batch before offset {next_offset} is damaged: {error}");
+                let message = format!(
+                    "{partition}: the batch before offset {next_offset} is damaged: {error}"
+                );
                 self.news.report(Error::new(ErrorKind::Corrupt, message));
             }
         }
         let buffer_bytes = self.options.buffer_bytes;
-        if feed.lane.read(|window| window.is_ending() || window.held_bytes() >= buffer_bytes) {
+        if feed
+            .lane
+            .read(|window| window.is_ending() || window.held_bytes() >= buffer_bytes)
+        {
             // A partition that is lost meanwhile needs no pause.
-            feed.is_paused = self.consumer.pause(std::slice::from_ref(&partition)).is_ok();
+            feed.is_paused = self
+                .consumer
+                .pause(std::slice::from_ref(&partition))
+                .is_ok();
             // The stream may have made room before the pause, when nobody was to be woken.
             self.resume();
         }
@@ -193,17 +242,28 @@ impl Dispatcher {
     fn report_stalls(&mut self) {
         let limit = self.poll_interval();
         for (partition, feed) in &mut self.feeds {
-            let oldest = feed.lane.read(|window| window.oldest().filter(|_| !window.is_ending()));
+            let oldest = feed
+                .lane
+                .read(|window| window.oldest().filter(|_| !window.is_ending()));
             if feed.stall.as_ref().map(|stall| stall.offset) != oldest {
-                feed.stall = oldest.map(|offset| Stall { offset, since: Instant::now(), is_reported: false });
+                feed.stall = oldest.map(|offset| Stall {
+                    offset,
+                    since: Instant::now(),
+                    is_reported: false,
+                });
             }
-            let Some(stall) = feed.stall.as_mut().filter(|stall| stall.since.elapsed() >= limit) else {
+            let Some(stall) = feed
+                .stall
+                .as_mut()
+                .filter(|stall| stall.since.elapsed() >= limit)
+            else {
                 continue;
             };
             if !std::mem::replace(&mut stall.is_reported, true) {
                 let offset = stall.offset;
-                let message =
-                    format!("{partition}: offset {offset} is not acknowledged after max.poll.interval.ms");
+                let message = format!(
+                    "{partition}: offset {offset} is not acknowledged after max.poll.interval.ms"
+                );
                 self.news.report(Error::new(ErrorKind::TimedOut, message));
             }
         }
@@ -215,7 +275,11 @@ impl Dispatcher {
 
     /// The partitions stay this member's until the consumer is read again.
     async fn revoke(&mut self, partitions: &[TopicPartition]) {
-        self.drain(partitions, self.options.drain_timeout.min(self.poll_interval() / 2)).await;
+        self.drain(
+            partitions,
+            self.options.drain_timeout.min(self.poll_interval() / 2),
+        )
+        .await;
         if let Err(error) = self.consumer.commit().await {
             self.news.report(error.into());
         }
@@ -223,7 +287,9 @@ impl Dispatcher {
     }
 
     fn remove(&mut self, partitions: &[TopicPartition]) {
-        partitions.iter().for_each(|partition| drop(self.feeds.remove(partition)));
+        partitions
+            .iter()
+            .for_each(|partition| drop(self.feeds.remove(partition)));
         self.resume();
     }
 
@@ -232,8 +298,12 @@ impl Dispatcher {
     async fn drain(&self, partitions: &[TopicPartition], patience: Duration) -> usize {
         // An ending window no longer tells whether it has caught up.
         self.store();
-        let lanes =
-            || partitions.iter().filter_map(|partition| self.feeds.get(partition)).map(|feed| &feed.lane);
+        let lanes = || {
+            partitions
+                .iter()
+                .filter_map(|partition| self.feeds.get(partition))
+                .map(|feed| &feed.lane)
+        };
         lanes().for_each(|lane| lane.change(Window::end));
         let drained = async {
             while !lanes().all(|lane| lane.read(Window::is_drained)) {

@@ -44,23 +44,35 @@ impl PartitionOptions {
     /// Hands out a record only when the one before it with the same key is acknowledged. Records of other keys
     /// pass it, and records without a key never wait.
     pub fn ordered_by_key(self) -> Self {
-        Self { orders_keys: true, ..self }
+        Self {
+            orders_keys: true,
+            ..self
+        }
     }
 
     /// Limits how many records a stream gets ahead of its oldest unacknowledged one. The default is 1024.
     pub fn in_flight_max(self, records: usize) -> Self {
-        Self { in_flight_max: records.max(1), ..self }
+        Self {
+            in_flight_max: records.max(1),
+            ..self
+        }
     }
 
     /// Pauses a partition whose unacknowledged batches have this size. The default is 4 MiB.
     pub fn buffer_bytes(self, bytes: usize) -> Self {
-        Self { buffer_bytes: bytes.max(1), ..self }
+        Self {
+            buffer_bytes: bytes.max(1),
+            ..self
+        }
     }
 
     /// Limits how long a revocation waits for acknowledgements. The default is 30 s, and half of
     /// `max.poll.interval.ms` is the most.
     pub fn drain_timeout(self, timeout: Duration) -> Self {
-        Self { drain_timeout: timeout, ..self }
+        Self {
+            drain_timeout: timeout,
+            ..self
+        }
     }
 }
 
@@ -102,7 +114,12 @@ impl Consumer {
         let ((opened, streams), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());
         let news = Arc::new(News::default());
         let dispatcher = Dispatcher::new(self, options, opened, Arc::clone(&news));
-        Partitions { streams, news, stop, dispatcher: tokio::spawn(dispatcher.run(stopped)) }
+        Partitions {
+            streams,
+            news,
+            stop,
+            dispatcher: tokio::spawn(dispatcher.run(stopped)),
+        }
     }
 }
 
@@ -132,7 +149,9 @@ impl Partitions {
     pub async fn close_within(self, patience: Duration) -> Result<(), CloseError> {
         // A dispatcher that no longer listens has ended with its runtime, which the next line reports.
         let _ = self.stop.send(patience);
-        self.dispatcher.await.unwrap_or_else(|ended| Err(CloseError::caused_by(ended)))
+        self.dispatcher
+            .await
+            .unwrap_or_else(|ended| Err(CloseError::caused_by(ended)))
     }
 }
 

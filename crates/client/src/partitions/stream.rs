@@ -37,7 +37,10 @@ impl Lane {
             partition,
             resume_at_bytes,
             news,
-            state: Mutex::new(LaneState { window, reader: None }),
+            state: Mutex::new(LaneState {
+                window,
+                reader: None,
+            }),
         })
     }
 
@@ -50,7 +53,8 @@ impl Lane {
         let mut state = self.state.lock();
         let had_room = self.has_room(&state.window);
         let result = change(&mut state.window);
-        let concerns_dispatcher = state.window.is_drained() || (!had_room && self.has_room(&state.window));
+        let concerns_dispatcher =
+            state.window.is_drained() || (!had_room && self.has_room(&state.window));
         let reader = state.reader.take();
         drop(state);
         reader.into_iter().for_each(Waker::wake);
@@ -72,8 +76,10 @@ impl Lane {
             was_ending
         });
         if !was_ending {
-            let message =
-                format!("{}: {what}, so the partition stops until it is assigned again", self.partition);
+            let message = format!(
+                "{}: {what}, so the partition stops until it is assigned again",
+                self.partition
+            );
             self.news.report(Error::new(ErrorKind::Usage, message));
         }
     }
@@ -108,7 +114,11 @@ impl Stream for PartitionStream {
             Taken::Record(record) => {
                 budget.made_progress();
                 let key = state.window.ordered_key(&record);
-                let ack = Ack { lane: Some(Arc::clone(&self.0)), offset: record.offset(), key };
+                let ack = Ack {
+                    lane: Some(Arc::clone(&self.0)),
+                    offset: record.offset(),
+                    key,
+                };
                 Poll::Ready(Some((record, ack)))
             }
             Taken::Wait => {
@@ -122,7 +132,8 @@ impl Stream for PartitionStream {
 
 impl Drop for PartitionStream {
     fn drop(&mut self) {
-        self.0.stop(Window::abandon, format_args!("its stream was dropped"));
+        self.0
+            .stop(Window::abandon, format_args!("its stream was dropped"));
     }
 }
 
@@ -156,13 +167,18 @@ impl Ack {
 impl Drop for Ack {
     fn drop(&mut self) {
         if let Some(lane) = self.lane.take() {
-            lane.stop(Window::dropped, format_args!("the Ack of offset {} was dropped", self.offset));
+            lane.stop(
+                Window::dropped,
+                format_args!("the Ack of offset {} was dropped", self.offset),
+            );
         }
     }
 }
 
 impl fmt::Debug for Ack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ack").field("offset", &self.offset).finish_non_exhaustive()
+        f.debug_struct("Ack")
+            .field("offset", &self.offset)
+            .finish_non_exhaustive()
     }
 }

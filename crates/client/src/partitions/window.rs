@@ -77,7 +77,9 @@ impl Window {
 
     /// Adds a batch behind the others.
     pub(super) fn push(&mut self, batch: Unread) {
-        let Some(last_offset) = batch.last_offset().filter(|_| !self.is_ending) else { return };
+        let Some(last_offset) = batch.last_offset().filter(|_| !self.is_ending) else {
+            return;
+        };
         let bytes = batch.batch().body_size() + BATCH_OVERHEAD_BYTES;
         self.held.push_back(Held { last_offset, bytes });
         self.held_bytes += bytes;
@@ -86,7 +88,12 @@ impl Window {
 
     /// Hands out the oldest record that may be worked on.
     pub(super) fn take(&mut self) -> Taken {
-        let Some(record) = self.ready.pop_first().map(|(_, record)| record).or_else(|| self.admit()) else {
+        let Some(record) = self
+            .ready
+            .pop_first()
+            .map(|(_, record)| record)
+            .or_else(|| self.admit())
+        else {
             let has_ended = self.is_ending && self.busy_keys.values().all(VecDeque::is_empty);
             return if has_ended { Taken::End } else { Taken::Wait };
         };
@@ -103,8 +110,13 @@ impl Window {
                 self.queued.pop_front();
                 continue;
             };
-            self.slots.push_back(Slot { offset: record.offset(), is_done: false });
-            let Some(key) = self.ordered_key(&record) else { return Some(record) };
+            self.slots.push_back(Slot {
+                offset: record.offset(),
+                is_done: false,
+            });
+            let Some(key) = self.ordered_key(&record) else {
+                return Some(record);
+            };
             match self.busy_keys.entry(key) {
                 Entry::Occupied(waiting) => waiting.into_mut().push_back(record),
                 Entry::Vacant(free) => {
@@ -118,7 +130,11 @@ impl Window {
 
     /// Returns the key that the record's acknowledgement frees.
     pub(super) fn ordered_key(&self, record: &ConsumerRecord) -> Option<Vec<u8>> {
-        if self.orders_keys { record.key().map(<[u8]>::to_vec) } else { None }
+        if self.orders_keys {
+            record.key().map(<[u8]>::to_vec)
+        } else {
+            None
+        }
     }
 
     /// Takes the acknowledgement of a record that was handed out.
@@ -135,7 +151,10 @@ impl Window {
         }
         while let Some(slot) = self.slots.pop_front_if(|slot| slot.is_done) {
             self.done_to = Some(slot.offset + 1);
-            if let Some(batch) = self.held.pop_front_if(|batch| batch.last_offset == slot.offset) {
+            if let Some(batch) = self
+                .held
+                .pop_front_if(|batch| batch.last_offset == slot.offset)
+            {
                 self.held_bytes -= batch.bytes;
             }
         }
@@ -154,7 +173,9 @@ impl Window {
         let last = self.last_handed_out;
         let is_needed = |record: &ConsumerRecord| Some(record.offset()) < last;
         self.ready.retain(|_, record| is_needed(record));
-        self.busy_keys.values_mut().for_each(|waiting| waiting.retain(is_needed));
+        self.busy_keys
+            .values_mut()
+            .for_each(|waiting| waiting.retain(is_needed));
     }
 
     /// Hands out nothing more.
@@ -181,7 +202,9 @@ impl Window {
 
     /// Returns the number of records that are handed out or must still be, and are not acknowledged.
     pub(super) fn unacknowledged(&self) -> usize {
-        self.outstanding + self.ready.len() + self.busy_keys.values().map(VecDeque::len).sum::<usize>()
+        self.outstanding
+            + self.ready.len()
+            + self.busy_keys.values().map(VecDeque::len).sum::<usize>()
     }
 
     /// Returns the offset to commit; `None` before the first record is done.
@@ -191,7 +214,10 @@ impl Window {
 
     /// Returns the offset of the first record that is not done.
     pub(super) fn oldest(&self) -> Option<i64> {
-        self.slots.front().map(|slot| slot.offset).or_else(|| self.queued.iter().find_map(Unread::offset))
+        self.slots
+            .front()
+            .map(|slot| slot.offset)
+            .or_else(|| self.queued.iter().find_map(Unread::offset))
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -218,10 +244,14 @@ mod tests {
         for base_offset in (0..RECORDS).step_by(5) {
             let mut builder = BatchBuilder::new(base_offset);
             for _ in 0..5 {
-                builder.append(&NewRecord { key: Some(&[random.below(4) as u8]), ..NewRecord::default() });
+                builder.append(&NewRecord {
+                    key: Some(&[random.below(4) as u8]),
+                    ..NewRecord::default()
+                });
             }
             let frame = Arc::new(builder.build());
-            let records = Records::read(TopicPartition::new("t", 0), &frame, 0..frame.len(), 0, None);
+            let records =
+                Records::read(TopicPartition::new("t", 0), &frame, 0..frame.len(), 0, None);
             window.push(Unread::new(records.unwrap()).unwrap());
         }
         window
@@ -242,7 +272,8 @@ mod tests {
                 if random.percent(60) {
                     match window.take() {
                         Taken::Record(record) => {
-                            let earlier = last_of_key.insert(record.key().unwrap().to_vec(), record.offset());
+                            let earlier =
+                                last_of_key.insert(record.key().unwrap().to_vec(), record.offset());
                             assert!(earlier < Some(record.offset()), "seed {seed}");
                             assert!(
                                 !orders_keys || earlier.is_none_or(|offset| done.contains(&offset)),
@@ -257,7 +288,10 @@ mod tests {
                         Taken::End if working.is_empty() => break,
                         Taken::End => {}
                         Taken::Wait => {
-                            assert!(!working.is_empty() || done.len() as i64 == RECORDS, "seed {seed}")
+                            assert!(
+                                !working.is_empty() || done.len() as i64 == RECORDS,
+                                "seed {seed}"
+                            )
                         }
                     }
                 } else if !working.is_empty() {
@@ -266,11 +300,23 @@ mod tests {
                     done.insert(record.offset());
                 }
                 let first_undone = (0..).find(|offset| !done.contains(offset));
-                assert_eq!(Some(window.done_to().unwrap_or(0)), first_undone, "seed {seed}");
+                assert_eq!(
+                    Some(window.done_to().unwrap_or(0)),
+                    first_undone,
+                    "seed {seed}"
+                );
             }
             assert!(window.is_drained(), "seed {seed}");
-            assert_eq!(window.done_to().unwrap_or(0), done.len() as i64, "seed {seed}");
-            assert_eq!(window.held_bytes() == 0, done.len() as i64 == RECORDS, "seed {seed}");
+            assert_eq!(
+                window.done_to().unwrap_or(0),
+                done.len() as i64,
+                "seed {seed}"
+            );
+            assert_eq!(
+                window.held_bytes() == 0,
+                done.len() as i64 == RECORDS,
+                "seed {seed}"
+            );
         }
     }
 }

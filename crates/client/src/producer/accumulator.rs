@@ -195,16 +195,21 @@ impl Accumulator {
         if count <= 0 {
             return;
         }
-        let seed = self.seed.wrapping_add((self.topics.len() as u64).wrapping_mul(SEED_STEP));
+        let seed = self
+            .seed
+            .wrapping_add((self.topics.len() as u64).wrapping_mul(SEED_STEP));
         let name: Arc<str> = Arc::from(topic);
-        let entry = self.topics.entry(Arc::clone(&name)).or_insert_with(|| Topic {
-            name,
-            id,
-            partition_count: count,
-            queues: Vec::new(),
-            sticky: StickyPartition::new(seed, count),
-            nearby: Vec::new(),
-        });
+        let entry = self
+            .topics
+            .entry(Arc::clone(&name))
+            .or_insert_with(|| Topic {
+                name,
+                id,
+                partition_count: count,
+                queues: Vec::new(),
+                sticky: StickyPartition::new(seed, count),
+                nearby: Vec::new(),
+            });
         let is_new_topic = std::mem::replace(&mut entry.id, id) != id;
         if is_new_topic && count < entry.partition_count {
             (entry.partition_count, entry.sticky) = (count, StickyPartition::new(seed, count));
@@ -235,7 +240,9 @@ impl Accumulator {
     /// All partitions number their batches from 0 again, with this identity. No batch may be in flight.
     pub(crate) fn begin_epoch(&mut self, identity: ProducerIdentity) {
         self.identity = Some(identity);
-        self.queues.iter_mut().for_each(|queue| queue.sequences = Sequences::default());
+        self.queues
+            .iter_mut()
+            .for_each(|queue| queue.sequences = Sequences::default());
     }
 
     pub(crate) fn phase(&self) -> Option<&Phase> {
@@ -261,7 +268,10 @@ impl Accumulator {
     }
 
     pub(crate) fn metrics(&self) -> ProducerMetrics {
-        ProducerMetrics { buffered_bytes: self.buffered_bytes, ..self.counts }
+        ProducerMetrics {
+            buffered_bytes: self.buffered_bytes,
+            ..self.counts
+        }
     }
 
     /// The topics records were sent to, by name.
@@ -275,7 +285,9 @@ impl Accumulator {
     pub(crate) fn waiting_topics(&self) -> Vec<Arc<str>> {
         let queues = self.active.iter().map(|index| &self.queues[*index]);
         let firsts = queues.filter_map(|queue| queue.closed.front().or(queue.open.as_ref()));
-        BTreeSet::from_iter(firsts.map(|batch| Arc::clone(&batch.topic))).into_iter().collect()
+        BTreeSet::from_iter(firsts.map(|batch| Arc::clone(&batch.topic)))
+            .into_iter()
+            .collect()
     }
 
     /// Puts a record into its partition's open batch.
@@ -291,10 +303,17 @@ impl Accumulator {
         }
         match &self.phase {
             None | Some(Phase::Open { .. }) => {}
-            Some(phase) => return Err(AppendError::NoTransaction { state: phase.name() }),
+            Some(phase) => {
+                return Err(AppendError::NoTransaction {
+                    state: phase.name(),
+                });
+            }
         }
         let bytes = self.check_size(record)?;
-        let topic = self.topics.get_mut(topic).ok_or(AppendError::UnknownTopic)?;
+        let topic = self
+            .topics
+            .get_mut(topic)
+            .ok_or(AppendError::UnknownTopic)?;
         let count = topic.partition_count;
         let sticky = partition.is_none() && (record.key.is_none() || self.limits.ignore_keys);
         let partition = match (partition, record.key) {
@@ -313,7 +332,11 @@ impl Accumulator {
             return Err(AppendError::Full);
         }
         if sticky {
-            let choices = if topic.nearby.is_empty() { count } else { topic.nearby.len() as i32 };
+            let choices = if topic.nearby.is_empty() {
+                count
+            } else {
+                topic.nearby.len() as i32
+            };
             topic.sticky.record(bytes, self.limits.batch_size, choices);
         }
         let name = Arc::clone(&topic.name);
@@ -326,13 +349,23 @@ impl Accumulator {
         let headers: usize = record
             .headers
             .iter()
-            .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len) + HEADER_OVERHEAD_MAX)
+            .map(|header| {
+                header.key.len() + header.value.map_or(0, <[u8]>::len) + HEADER_OVERHEAD_MAX
+            })
             .sum();
-        let content = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + headers;
+        let content =
+            record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + headers;
         let size = content + RECORD_OVERHEAD_MAX;
         let max = self.limits.max_request_size;
         let in_batch = size + klamm_records::BatchHeader::SIZE;
-        if in_batch > max { Err(AppendError::TooLarge { size: in_batch, max }) } else { Ok(size) }
+        if in_batch > max {
+            Err(AppendError::TooLarge {
+                size: in_batch,
+                max,
+            })
+        } else {
+            Ok(size)
+        }
     }
 
     fn append_to(
@@ -345,7 +378,11 @@ impl Accumulator {
     ) -> Appended {
         let queue = &mut self.queues[index];
         let mut wake_sender = false;
-        if queue.open.as_ref().is_some_and(|open| !open.has_room(record, self.limits.batch_size)) {
+        if queue
+            .open
+            .as_ref()
+            .is_some_and(|open| !open.has_room(record, self.limits.batch_size))
+        {
             queue.closed.extend(queue.open.take());
             wake_sender = true;
         }
@@ -364,7 +401,10 @@ impl Accumulator {
             queue.is_active = true;
             self.active.push_back(index);
         }
-        Appended { delivery, wake_sender }
+        Appended {
+            delivery,
+            wake_sender,
+        }
     }
 
     /// Lets everything appended so far go without waiting for `linger.ms`. Returns the mark for
@@ -381,7 +421,10 @@ impl Accumulator {
 
     /// Whether all batches below the mark are settled.
     pub(crate) fn is_flushed(&self, mark: u64) -> bool {
-        self.incomplete.keys().next().is_none_or(|first| *first >= mark)
+        self.incomplete
+            .keys()
+            .next()
+            .is_none_or(|first| *first >= mark)
     }
 
     /// Hands out what is due at `now_ms`. `leader_of` names a partition's leader, `can_take` says whether a
@@ -400,7 +443,9 @@ impl Accumulator {
         let mut sizes: BTreeMap<i32, usize> = BTreeMap::new();
         let mut served = Vec::new();
         for _ in 0..self.active.len() {
-            let Some(index) = self.active.pop_front() else { break };
+            let Some(index) = self.active.pop_front() else {
+                break;
+            };
             self.expire(index, now_ms, &mut drained);
             if let Some(due_ms) = self.due_ms(index) {
                 if due_ms > now_ms {
@@ -413,7 +458,9 @@ impl Accumulator {
             self.requeue(index, &mut drained);
         }
         // Behind those that got nothing, so that each has its turn.
-        served.into_iter().for_each(|index| self.requeue(index, &mut drained));
+        served
+            .into_iter()
+            .for_each(|index| self.requeue(index, &mut drained));
         drained
     }
 
@@ -423,7 +470,10 @@ impl Accumulator {
         let oldest = queue.closed.front().or(queue.open.as_ref());
         queue.is_active = oldest.is_some();
         if let Some(batch) = oldest {
-            drained.next_ms = earliest(drained.next_ms, batch.created_ms + self.limits.delivery_timeout_ms);
+            drained.next_ms = earliest(
+                drained.next_ms,
+                batch.created_ms + self.limits.delivery_timeout_ms,
+            );
             self.active.push_back(index);
         }
     }
@@ -442,7 +492,11 @@ impl Accumulator {
         // could overtake it.
         let is_unknown = queue.known_producer_id != self.identity.map(|identity| identity.id);
         let goes_alone = is_recovering || is_unknown;
-        let in_flight_max = if goes_alone && limits.idempotent { 1 } else { limits.partition_in_flight_max };
+        let in_flight_max = if goes_alone && limits.idempotent {
+            1
+        } else {
+            limits.partition_in_flight_max
+        };
         if queue.in_flight >= in_flight_max {
             return None;
         }
@@ -450,8 +504,14 @@ impl Accumulator {
             return Some(batch.retry_at_ms);
         }
         let open = queue.open.as_ref()?;
-        let is_due = is_room_needed || open.ordinal < flush_below || open.buffered_bytes >= limits.batch_size;
-        Some(if is_due { i64::MIN } else { open.created_ms + limits.linger_ms })
+        let is_due = is_room_needed
+            || open.ordinal < flush_below
+            || open.buffered_bytes >= limits.batch_size;
+        Some(if is_due {
+            i64::MIN
+        } else {
+            open.created_ms + limits.linger_ms
+        })
     }
 
     /// Hands out the queue's first batch if its leader can take it. Says whether it did.
@@ -464,7 +524,9 @@ impl Accumulator {
         drained: &mut Drained,
     ) -> bool {
         let queue = &mut self.queues[index];
-        let Some(first) = queue.closed.front().or(queue.open.as_ref()) else { return false };
+        let Some(first) = queue.closed.front().or(queue.open.as_ref()) else {
+            return false;
+        };
         let Some(node) = leader_of(&first.topic, first.partition) else {
             drained.leader_unknown = true;
             return false;
@@ -494,7 +556,10 @@ impl Accumulator {
     fn number_first(&mut self, index: usize) -> bool {
         let queue = &mut self.queues[index];
         // A waiting batch with a sequence may be in the log. Under a new epoch it would be there twice.
-        let is_first_undecided = queue.closed.front().is_some_and(|batch| batch.sequence.is_some());
+        let is_first_undecided = queue
+            .closed
+            .front()
+            .is_some_and(|batch| batch.sequence.is_some());
         // The next epoch of a transactional producer belongs to its next transaction.
         let may_start_over = self.phase.is_none() && queue.in_flight == 0;
         if queue.sequences.is_broken() && may_start_over && !is_first_undecided {
@@ -502,10 +567,17 @@ impl Accumulator {
                 self.identity = None;
             }
             // The first is not in the log, so none behind it is.
-            queue.closed.iter_mut().for_each(|batch| batch.sequence = None);
+            queue
+                .closed
+                .iter_mut()
+                .for_each(|batch| batch.sequence = None);
         }
-        let Some(identity) = self.identity else { return false };
-        let Some(first) = queue.closed.front_mut().or(queue.open.as_mut()) else { return false };
+        let Some(identity) = self.identity else {
+            return false;
+        };
+        let Some(first) = queue.closed.front_mut().or(queue.open.as_mut()) else {
+            return false;
+        };
         if first.sequence.is_none() {
             first.sequence = queue.sequences.assign(identity, first.count);
         }
@@ -520,7 +592,13 @@ impl Accumulator {
             let queue = &mut self.queues[index];
             let batch = queue.closed.pop_front_if(overdue);
             let none_before = queue.closed.is_empty();
-            let batch = batch.or_else(|| if none_before { queue.open.take_if(overdue) } else { None });
+            let batch = batch.or_else(|| {
+                if none_before {
+                    queue.open.take_if(overdue)
+                } else {
+                    None
+                }
+            });
             let Some(batch) = batch else { return };
             drained.freed = true;
             self.give_up_timed_out(&batch, now_ms);
@@ -573,9 +651,19 @@ impl Accumulator {
         self.queues[batch.queue].in_flight -= 1;
         match answer {
             Answer::Acknowledged(ack) => self.acknowledge(&batch, ack, now_ms),
-            Answer::Refused { code: ErrorCode::DUPLICATE_SEQUENCE_NUMBER, .. } => {
+            Answer::Refused {
+                code: ErrorCode::DUPLICATE_SEQUENCE_NUMBER,
+                ..
+            } => {
                 // It is in the log, but too far back for the broker to know where.
-                self.acknowledge(&batch, BatchAck { base_offset: None, log_append_time_ms: None }, now_ms)
+                self.acknowledge(
+                    &batch,
+                    BatchAck {
+                        base_offset: None,
+                        log_append_time_ms: None,
+                    },
+                    now_ms,
+                )
             }
             Answer::Lost { reason } => self.retry_or_time_out(batch, reason, now_ms),
             Answer::Refused { code, message } => self.refused(batch, code, message, now_ms),
@@ -585,7 +673,8 @@ impl Accumulator {
     fn acknowledge(&mut self, batch: &Batch, ack: BatchAck, now_ms: i64) -> Settled {
         self.counts.delivered_records += batch.count as u64;
         self.counts.delivered_batches += 1;
-        self.counts.batch_latency_total += Duration::from_millis((now_ms - batch.created_ms).max(0) as u64);
+        self.counts.batch_latency_total +=
+            Duration::from_millis((now_ms - batch.created_ms).max(0) as u64);
         if let Some(sequence) = batch.sequence {
             let queue = &mut self.queues[batch.queue];
             queue.sequences.acknowledged(sequence);
@@ -618,7 +707,15 @@ impl Accumulator {
             return Settled::Retried;
         }
         let (topic, partition) = (Arc::clone(&batch.topic), batch.partition);
-        self.give_up(&batch, DeliveryError::Refused { topic, partition, code, message });
+        self.give_up(
+            &batch,
+            DeliveryError::Refused {
+                topic,
+                partition,
+                code,
+                message,
+            },
+        );
         Settled::GivenUp
     }
 
@@ -636,7 +733,9 @@ impl Accumulator {
             // All before it are decided, and one of them is missing there.
             ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
                 sequences.is_broken()
-                    && batch.sequence.is_some_and(|sequence| sequences.is_first_outstanding(sequence))
+                    && batch
+                        .sequence
+                        .is_some_and(|sequence| sequences.is_first_outstanding(sequence))
             }
             _ => false,
         }
@@ -645,17 +744,22 @@ impl Accumulator {
     /// An out-of-order answer to a batch behind one that has failed says nothing about the batch itself.
     fn waits_for_earlier(&self, batch: &Batch, code: ErrorCode) -> bool {
         let sequences = &self.queues[batch.queue].sequences;
-        let later = batch
-            .sequence
-            .is_some_and(|sequence| sequences.is_broken() || !sequences.is_first_outstanding(sequence));
+        let later = batch.sequence.is_some_and(|sequence| {
+            sequences.is_broken() || !sequences.is_first_outstanding(sequence)
+        });
         code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER && later
     }
 
     /// Puts the halves of a batch where it stood, to go at once.
     fn take_parts(&mut self, batch: &Batch, mut parts: [Batch; 2]) {
         if let Some(sequence) = batch.sequence {
-            let sequences = self.queues[batch.queue].sequences.split(sequence, parts[0].count);
-            parts.iter_mut().zip(sequences).for_each(|(part, sequence)| part.sequence = Some(sequence));
+            let sequences = self.queues[batch.queue]
+                .sequences
+                .split(sequence, parts[0].count);
+            parts
+                .iter_mut()
+                .zip(sequences)
+                .for_each(|(part, sequence)| part.sequence = Some(sequence));
         }
         *self.incomplete.entry(batch.ordinal).or_default() += 1;
         self.buffered_bytes -= batch.buffered_bytes;
@@ -667,7 +771,9 @@ impl Accumulator {
     fn put_back(&mut self, batch: Batch) {
         let index = batch.queue;
         let queue = &mut self.queues[index];
-        let at = queue.closed.partition_point(|other| other.place() < batch.place());
+        let at = queue
+            .closed
+            .partition_point(|other| other.place() < batch.place());
         queue.closed.insert(at, batch);
         if !queue.is_active {
             queue.is_active = true;
@@ -689,21 +795,31 @@ impl Accumulator {
     }
 
     fn backoff_ms(&self, attempts: u32) -> i64 {
-        let doubled =
-            self.limits.retry_backoff_ms.saturating_mul(1 << (attempts - 1).min(BACKOFF_DOUBLINGS_MAX));
+        let doubled = self
+            .limits
+            .retry_backoff_ms
+            .saturating_mul(1 << (attempts - 1).min(BACKOFF_DOUBLINGS_MAX));
         doubled.min(self.limits.retry_backoff_max_ms)
     }
 
     /// Gives up all that is waiting, because no producer id is to be had.
     pub(crate) fn give_up_waiting(&mut self, reason: &str) {
-        self.drop_waiting(&DeliveryError::NoProducerId { reason: reason.to_owned() });
+        self.drop_waiting(&DeliveryError::NoProducerId {
+            reason: reason.to_owned(),
+        });
     }
 
     /// Gives up the waiting batches of a topic that can never be sent: all of them if the cluster has a `refusal`
     /// for it, and otherwise those for partitions that only a former topic of this name had.
     pub(crate) fn give_up_undeliverable(&mut self, topic: &str, refusal: Option<ErrorCode>) {
-        let Some(topic) = self.topics.get(topic) else { return };
-        let first = if refusal.is_some() { 0 } else { topic.partition_count as usize };
+        let Some(topic) = self.topics.get(topic) else {
+            return;
+        };
+        let first = if refusal.is_some() {
+            0
+        } else {
+            topic.partition_count as usize
+        };
         let code = refusal.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         let mut waiting = Vec::new();
         for index in &topic.queues[first..] {
@@ -712,7 +828,15 @@ impl Accumulator {
         }
         for batch in waiting {
             let (topic, partition) = (Arc::clone(&batch.topic), batch.partition);
-            self.give_up(&batch, DeliveryError::Refused { topic, partition, code, message: None });
+            self.give_up(
+                &batch,
+                DeliveryError::Refused {
+                    topic,
+                    partition,
+                    code,
+                    message: None,
+                },
+            );
         }
     }
 
@@ -730,13 +854,16 @@ impl Accumulator {
     /// Fails everything that is still here. Nothing is accepted or handed out after it.
     pub(crate) fn close(&mut self) {
         self.is_closed = true;
-        self.counts.failed_records += std::mem::take(&mut self.counts.unacknowledged_records) as u64;
+        self.counts.failed_records +=
+            std::mem::take(&mut self.counts.unacknowledged_records) as u64;
         if !self.incomplete.is_empty() {
             self.fail_transaction("the producer has ended");
             self.first_failure.get_or_insert(DeliveryError::Closed);
         }
         // A batch fails its deliveries when it is dropped.
-        self.queues.iter_mut().for_each(|queue| *queue = Queue::default());
+        self.queues
+            .iter_mut()
+            .for_each(|queue| *queue = Queue::default());
         self.active.clear();
         self.incomplete.clear();
         self.buffered_bytes = 0;
@@ -745,10 +872,25 @@ impl Accumulator {
     #[cfg(test)]
     pub(crate) fn check_invariants(&self) {
         for (index, queue) in self.queues.iter().enumerate() {
-            let ordinals: Vec<_> = queue.closed.iter().chain(queue.open.as_ref()).map(Batch::place).collect();
-            assert!(ordinals.is_sorted(), "queue {index} is out of order: {ordinals:?}");
-            assert_eq!(queue.is_active, self.active.contains(&index), "queue {index}");
-            assert!(queue.is_active || ordinals.is_empty(), "queue {index} is forgotten");
+            let ordinals: Vec<_> = queue
+                .closed
+                .iter()
+                .chain(queue.open.as_ref())
+                .map(Batch::place)
+                .collect();
+            assert!(
+                ordinals.is_sorted(),
+                "queue {index} is out of order: {ordinals:?}"
+            );
+            assert_eq!(
+                queue.is_active,
+                self.active.contains(&index),
+                "queue {index}"
+            );
+            assert!(
+                queue.is_active || ordinals.is_empty(),
+                "queue {index} is forgotten"
+            );
         }
         let queued: usize = self
             .queues

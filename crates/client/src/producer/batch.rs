@@ -47,7 +47,13 @@ enum Content {
 }
 
 impl Batch {
-    pub(crate) fn new(topic: Arc<str>, partition: i32, queue: usize, ordinal: u64, now_ms: i64) -> Self {
+    pub(crate) fn new(
+        topic: Arc<str>,
+        partition: i32,
+        queue: usize,
+        ordinal: u64,
+        now_ms: i64,
+    ) -> Self {
         Self {
             topic,
             partition,
@@ -107,12 +113,16 @@ impl Batch {
     /// it has only one record.
     pub(crate) fn split(&self) -> Option<[Self; 2]> {
         let at = u32::try_from(self.count / 2).ok().filter(|at| *at > 0)?;
-        let Content::Sealed { bytes, .. } = &self.content else { return None };
+        let Content::Sealed { bytes, .. } = &self.content else {
+            return None;
+        };
         let sealed = klamm_records::Batch::parse(bytes).ok()?;
         let mut records = sealed.records(DecompressLimits::default()).ok()?;
         let mut parts = [self.part(0), self.part(at)];
         for index in 0.. {
-            let Ok(Some(record)) = records.next_record() else { break };
+            let Ok(Some(record)) = records.next_record() else {
+                break;
+            };
             let headers: Vec<_> = record.headers.collect();
             let (timestamp, key, value) = (record.timestamp, record.key, record.value);
             drop(parts[usize::from(index >= at)].append(&NewRecord {
@@ -125,14 +135,20 @@ impl Batch {
         if parts[0].count + parts[1].count != self.count {
             return None;
         }
-        self.outcome.split(at, parts.each_ref().map(|part| Arc::clone(&part.outcome)));
+        self.outcome
+            .split(at, parts.each_ref().map(|part| Arc::clone(&part.outcome)));
         Some(parts)
     }
 
     /// An empty batch for the records from this index on.
     fn part(&self, from: u32) -> Self {
-        let mut part =
-            Self::new(Arc::clone(&self.topic), self.partition, self.queue, self.ordinal, self.created_ms);
+        let mut part = Self::new(
+            Arc::clone(&self.topic),
+            self.partition,
+            self.queue,
+            self.ordinal,
+            self.created_ms,
+        );
         (part.part, part.attempts) = (self.part + from, self.attempts);
         part.last_failure.clone_from(&self.last_failure);
         part
@@ -142,17 +158,28 @@ impl Batch {
     /// is stamped again. Costs a compression, so it is not done under the accumulator's lock.
     pub(crate) fn seal(&mut self, codec: Codec, is_transactional: bool) {
         let sequence = self.sequence;
-        let content =
-            std::mem::replace(&mut self.content, Content::Sealed { bytes: Arc::default(), stamped: None });
+        let content = std::mem::replace(
+            &mut self.content,
+            Content::Sealed {
+                bytes: Arc::default(),
+                stamped: None,
+            },
+        );
         let (id, epoch, first) = numbers(sequence);
         let bytes = match content {
-            Content::Open(builder) => {
-                builder.codec(codec).producer(id, epoch, first).transactional(is_transactional).build().into()
-            }
+            Content::Open(builder) => builder
+                .codec(codec)
+                .producer(id, epoch, first)
+                .transactional(is_transactional)
+                .build()
+                .into(),
             Content::Sealed { bytes, stamped } if stamped == sequence => bytes,
             Content::Sealed { bytes, .. } => Arc::new(stamp(Arc::unwrap_or_clone(bytes), sequence)),
         };
-        self.content = Content::Sealed { bytes, stamped: sequence };
+        self.content = Content::Sealed {
+            bytes,
+            stamped: sequence,
+        };
     }
 
     /// The sealed bytes; empty before [`Batch::seal`].
@@ -202,7 +229,11 @@ impl Drop for Batch {
 /// Writes other numbers into a batch's bytes, which `seal` has made.
 fn stamp(mut bytes: Vec<u8>, sequence: Option<Sequence>) -> Vec<u8> {
     if let Ok(mut header) = BatchHeader::parse(&bytes) {
-        (header.producer_id, header.producer_epoch, header.base_sequence) = numbers(sequence);
+        (
+            header.producer_id,
+            header.producer_epoch,
+            header.base_sequence,
+        ) = numbers(sequence);
         header.crc = header.compute_crc(&bytes[BatchHeader::SIZE..]);
         bytes[..BatchHeader::SIZE].copy_from_slice(&header.write());
     }
@@ -211,7 +242,8 @@ fn stamp(mut bytes: Vec<u8>, sequence: Option<Sequence>) -> Vec<u8> {
 
 fn numbers(sequence: Option<Sequence>) -> (i64, i16, i32) {
     use klamm_records::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE};
-    sequence.map_or((NO_PRODUCER_ID, NO_PRODUCER_EPOCH, NO_SEQUENCE), |Sequence { identity, first }| {
-        (identity.id, identity.epoch, first)
-    })
+    sequence.map_or(
+        (NO_PRODUCER_ID, NO_PRODUCER_EPOCH, NO_SEQUENCE),
+        |Sequence { identity, first }| (identity.id, identity.epoch, first),
+    )
 }

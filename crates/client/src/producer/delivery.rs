@@ -63,7 +63,9 @@ pub enum DeliveryError {
 }
 
 fn detail(message: &Option<String>) -> String {
-    message.as_ref().map_or(String::new(), |message| format!(": {message}"))
+    message
+        .as_ref()
+        .map_or(String::new(), |message| format!(": {message}"))
 }
 
 /// A batch's acknowledgement.
@@ -121,8 +123,11 @@ impl BatchOutcome {
 
     /// An abort is the program's own wish.
     fn unseen_failure(&self) -> Option<&DeliveryError> {
-        let Decided::Settled(Err(error)) = self.state.get()? else { return None };
-        (*error != DeliveryError::Aborted && !self.is_failure_seen.load(Ordering::Relaxed)).then_some(error)
+        let Decided::Settled(Err(error)) = self.state.get()? else {
+            return None;
+        };
+        (*error != DeliveryError::Aborted && !self.is_failure_seen.load(Ordering::Relaxed))
+            .then_some(error)
     }
 
     fn decide(&self, state: Decided) {
@@ -190,7 +195,9 @@ impl Delivery {
                 self.outcome.is_failure_seen.store(true, Ordering::Relaxed);
                 return Some(Err(error.clone()));
             }
-            Decided::Split { first, at, .. } if self.index < *at => self.outcome = Arc::clone(first),
+            Decided::Split { first, at, .. } if self.index < *at => {
+                self.outcome = Arc::clone(first)
+            }
             Decided::Split { second, at, .. } => {
                 self.outcome = Arc::clone(second);
                 self.index -= at;
@@ -206,7 +213,9 @@ impl Future for Delivery {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         loop {
             let outcome = Arc::clone(&self.outcome);
-            let Poll::Ready(state) = outcome.poll(cx) else { return Poll::Pending };
+            let Poll::Ready(state) = outcome.poll(cx) else {
+                return Poll::Pending;
+            };
             if let Some(result) = self.follow(state) {
                 return Poll::Ready(result);
             }
@@ -220,11 +229,24 @@ mod tests {
 
     #[test]
     fn a_failure_is_unseen_until_a_delivery_of_its_part_has_returned_it() {
-        let (whole, parts) = (Arc::new(BatchOutcome::default()), [Arc::default(), Arc::default()]);
+        let (whole, parts) = (
+            Arc::new(BatchOutcome::default()),
+            [Arc::default(), Arc::default()],
+        );
         whole.split(1, parts.clone());
-        parts.iter().for_each(|part: &Arc<BatchOutcome>| part.complete(Err(DeliveryError::Closed)));
-        let second = Delivery { outcome: whole, partition: 0, index: 1, timestamp_ms: 0 };
+        parts
+            .iter()
+            .for_each(|part: &Arc<BatchOutcome>| part.complete(Err(DeliveryError::Closed)));
+        let second = Delivery {
+            outcome: whole,
+            partition: 0,
+            index: 1,
+            timestamp_ms: 0,
+        };
         assert_eq!(second.try_get(), Some(Err(DeliveryError::Closed)));
-        assert_eq!(parts.each_ref().map(|part| part.unseen_failure().is_some()), [true, false]);
+        assert_eq!(
+            parts.each_ref().map(|part| part.unseen_failure().is_some()),
+            [true, false]
+        );
     }
 }

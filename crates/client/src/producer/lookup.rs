@@ -32,7 +32,8 @@ impl Shared {
     /// Asks once whether a known topic has gained partitions. After a failure the known number stays.
     pub(super) async fn look_up_again(&self, name: &str, deadline: Instant) {
         let names = [Arc::from(name)];
-        if let Ok(Ok(metadata)) = tokio::time::timeout_at(deadline, self.cluster.fetch_topics(&names)).await
+        if let Ok(Ok(metadata)) =
+            tokio::time::timeout_at(deadline, self.cluster.fetch_topics(&names)).await
             && let Some(topic) = metadata.topic(name)
         {
             self.note_topic(topic, &metadata);
@@ -48,7 +49,8 @@ impl Shared {
             lookups.insert(name.to_owned(), self.runtime.spawn(lookup));
             return Ok(());
         };
-        let Poll::Ready(ended) = Pin::new(running).poll(&mut Context::from_waker(Waker::noop())) else {
+        let Poll::Ready(ended) = Pin::new(running).poll(&mut Context::from_waker(Waker::noop()))
+        else {
             return Ok(());
         };
         lookups.remove(name);
@@ -66,43 +68,76 @@ impl Shared {
     pub(super) fn note_topic(&self, topic: &Topic, metadata: &Metadata) {
         let mut accumulator = self.accumulator.lock();
         accumulator.set_partition_count(&topic.name, topic.id, topic.partitions.len() as i32);
-        if let Some(rack) = self.config.client.rack().filter(|_| self.config.is_rack_aware()) {
+        if let Some(rack) = self
+            .config
+            .client
+            .rack()
+            .filter(|_| self.config.is_rack_aware())
+        {
             let rack_of = |leader: Option<i32>| metadata.brokers.get(&leader?)?.rack.as_deref();
-            let nearby = topic.partitions.iter().filter(|partition| rack_of(partition.leader) == Some(rack));
-            accumulator.set_nearby(&topic.name, nearby.map(|partition| partition.index).collect());
+            let nearby = topic
+                .partitions
+                .iter()
+                .filter(|partition| rack_of(partition.leader) == Some(rack));
+            accumulator.set_nearby(
+                &topic.name,
+                nearby.map(|partition| partition.index).collect(),
+            );
         }
     }
 
     /// Waits for a topic. No attempt begins after `deadline`, and none outlasts the delivery timeout as well.
-    pub(super) async fn topic_until(&self, topic: &str, deadline: Instant) -> Result<Arc<Topic>, SendError> {
+    pub(super) async fn topic_until(
+        &self,
+        topic: &str,
+        deadline: Instant,
+    ) -> Result<Arc<Topic>, SendError> {
         let cluster = &self.cluster;
         let names = [Arc::from(topic)];
-        let failed = |source| SendError::Lookup { topic: topic.to_owned(), source };
+        let failed = |source| SendError::Lookup {
+            topic: topic.to_owned(),
+            source,
+        };
         let attempts = cluster.retrying(deadline, is_worth_waiting, || async {
             if let Some(known) = cluster.metadata().topic(topic) {
                 return Ok(Arc::clone(known));
             }
-            let metadata = cluster.refresh(Topics::Named(&names), true).await.map_err(failed)?;
-            let code = metadata.topic_error(topic).unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-            let unknown = || SendError::UnknownTopic { topic: topic.to_owned(), code };
+            let metadata = cluster
+                .refresh(Topics::Named(&names), true)
+                .await
+                .map_err(failed)?;
+            let code = metadata
+                .topic_error(topic)
+                .unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+            let unknown = || SendError::UnknownTopic {
+                topic: topic.to_owned(),
+                code,
+            };
             metadata.topic(topic).cloned().ok_or_else(unknown)
         });
-        let after_ms = self.config.max_block_ms.max(self.config.delivery_timeout_ms as u64);
-        tokio::time::timeout(Duration::from_millis(after_ms), attempts).await.unwrap_or_else(|_| {
-            let silence = || RequestError::TimedOut {
-                broker: cluster.bootstrap_name(),
-                api: ApiKey::Metadata,
-                after_ms,
-            };
-            Err(failed(cluster.last_error().unwrap_or_else(silence)))
-        })
+        let after_ms = self
+            .config
+            .max_block_ms
+            .max(self.config.delivery_timeout_ms as u64);
+        tokio::time::timeout(Duration::from_millis(after_ms), attempts)
+            .await
+            .unwrap_or_else(|_| {
+                let silence = || RequestError::TimedOut {
+                    broker: cluster.bootstrap_name(),
+                    api: ApiKey::Metadata,
+                    after_ms,
+                };
+                Err(failed(cluster.last_error().unwrap_or_else(silence)))
+            })
     }
 }
 
 /// A topic may be about to be created; one we may not see, or that cannot exist, is not.
 fn is_worth_waiting(error: &SendError) -> bool {
     match error {
-        SendError::UnknownTopic { code, .. } => code.class() == ErrorClass::Refresh || code.is_retriable(),
+        SendError::UnknownTopic { code, .. } => {
+            code.class() == ErrorClass::Refresh || code.is_retriable()
+        }
         SendError::Lookup { source, .. } => source.is_retriable(),
         _ => false,
     }

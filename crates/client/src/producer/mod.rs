@@ -67,31 +67,46 @@ pub struct ProducerRecord<'a> {
 impl<'a> ProducerRecord<'a> {
     /// A record without key, value and headers.
     pub fn new(topic: &'a str) -> Self {
-        Self { topic, ..Self::default() }
+        Self {
+            topic,
+            ..Self::default()
+        }
     }
 
     /// With this key.
     #[must_use]
     pub fn key(self, key: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
-        Self { key: Some(key.as_ref()), ..self }
+        Self {
+            key: Some(key.as_ref()),
+            ..self
+        }
     }
 
     /// With this value.
     #[must_use]
     pub fn value(self, value: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
-        Self { value: Some(value.as_ref()), ..self }
+        Self {
+            value: Some(value.as_ref()),
+            ..self
+        }
     }
 
     /// For this partition.
     #[must_use]
     pub fn partition(self, partition: i32) -> Self {
-        Self { partition: Some(partition), ..self }
+        Self {
+            partition: Some(partition),
+            ..self
+        }
     }
 
     /// With this timestamp, in milliseconds since 1970.
     #[must_use]
     pub fn timestamp_ms(self, timestamp_ms: i64) -> Self {
-        Self { timestamp_ms: Some(timestamp_ms), ..self }
+        Self {
+            timestamp_ms: Some(timestamp_ms),
+            ..self
+        }
     }
 
     /// With these headers.
@@ -209,7 +224,10 @@ impl Producer {
 
     /// Makes a producer that uses another network, such as one that dials through a proxy, or a simulated
     /// one. See [`network`](crate::network).
-    pub fn with_network(config: ProducerConfig, network: Arc<dyn Network>) -> Result<Self, ConfigError> {
+    pub fn with_network(
+        config: ProducerConfig,
+        network: Arc<dyn Network>,
+    ) -> Result<Self, ConfigError> {
         config.validate()?;
         // A rack alone is usual, since producers and consumers share files of settings.
         if config.is_rack_aware() && config.client.rack().is_none() {
@@ -217,7 +235,8 @@ impl Producer {
         }
         let transactional_id = config.transactional_id.as_deref();
         let shared = Arc::new(Shared {
-            transactions: transactional_id.map(|id| Transactions::new(id, config.transaction_timeout_ms)),
+            transactions: transactional_id
+                .map(|id| Transactions::new(id, config.transaction_timeout_ms)),
             accumulator: Mutex::new(Accumulator::new(limits(&config), now_ms() as u64)),
             cluster: Cluster::with_network(config.client.clone(), network),
             config,
@@ -229,7 +248,13 @@ impl Producer {
             runtime: Handle::current(),
         });
         let task = Some(tokio::spawn(sender::run(Arc::clone(&shared))));
-        Ok(Self { sender: Arc::new(SenderGuard { shared: Arc::clone(&shared), task }), shared })
+        Ok(Self {
+            sender: Arc::new(SenderGuard {
+                shared: Arc::clone(&shared),
+                task,
+            }),
+            shared,
+        })
     }
 
     /// Replaces [`partition_for_key`], also in clones. The function gets a key and the number of partitions.
@@ -259,9 +284,9 @@ impl Producer {
         tokio::task::consume_budget().await;
         match self.append(&record) {
             Ok(delivery) => Ok(delivery),
-            Err(AppendError::UnknownTopic | AppendError::Full | AppendError::NoSuchPartition { .. }) => {
-                self.send_slowly(&record).await
-            }
+            Err(
+                AppendError::UnknownTopic | AppendError::Full | AppendError::NoSuchPartition { .. },
+            ) => self.send_slowly(&record).await,
             Err(error) => Err(self.send_error(&record, error)),
         }
     }
@@ -271,7 +296,10 @@ impl Producer {
     pub fn try_send(&self, record: &ProducerRecord<'_>) -> Result<Option<Delivery>, SendError> {
         match self.append(record) {
             Ok(delivery) => Ok(Some(delivery)),
-            Err(AppendError::UnknownTopic) => self.shared.look_up_in_background(record.topic).map(|()| None),
+            Err(AppendError::UnknownTopic) => self
+                .shared
+                .look_up_in_background(record.topic)
+                .map(|()| None),
             Err(AppendError::Full) => Ok(None),
             Err(error @ AppendError::NoSuchPartition { .. }) => {
                 // The topic may have gained the partition, and then a later call succeeds.
@@ -291,8 +319,18 @@ impl Producer {
             value: record.value,
             headers: record.headers,
         };
-        let appended = self.shared.accumulator.lock().append(record.topic, record.partition, &new, now);
-        if matches!(&appended, Ok(Appended { wake_sender: true, .. }) | Err(AppendError::Full)) {
+        let appended =
+            self.shared
+                .accumulator
+                .lock()
+                .append(record.topic, record.partition, &new, now);
+        if matches!(
+            &appended,
+            Ok(Appended {
+                wake_sender: true,
+                ..
+            }) | Err(AppendError::Full)
+        ) {
             self.shared.wake.notify_one();
         }
         appended.map(|appended| appended.delivery)
@@ -309,15 +347,18 @@ impl Producer {
             settled.as_mut().enable();
             match self.append(record) {
                 Ok(delivery) => return Ok(delivery),
-                Err(AppendError::UnknownTopic) => self.shared.look_up(record.topic, deadline).await?,
+                Err(AppendError::UnknownTopic) => {
+                    self.shared.look_up(record.topic, deadline).await?
+                }
                 Err(AppendError::NoSuchPartition { .. }) if !has_looked_up_again => {
                     has_looked_up_again = true;
                     self.shared.look_up_again(record.topic, deadline).await;
                 }
                 Err(AppendError::Full) => {
                     let waited = tokio::time::timeout_at(deadline, settled).await;
-                    waited
-                        .map_err(|_| SendError::BufferFull { waited_ms: self.shared.config.max_block_ms })?;
+                    waited.map_err(|_| SendError::BufferFull {
+                        waited_ms: self.shared.config.max_block_ms,
+                    })?;
                 }
                 Err(error) => return Err(self.send_error(record, error)),
             }
@@ -326,22 +367,27 @@ impl Producer {
 
     /// A topic with its partitions; waits for it, as `send` does, when it is about to be created.
     pub async fn topic(&self, topic: &str) -> Result<Arc<Topic>, SendError> {
-        self.shared.topic_until(topic, self.shared.block_deadline()).await
+        self.shared
+            .topic_until(topic, self.shared.block_deadline())
+            .await
     }
 
     fn send_error(&self, record: &ProducerRecord<'_>, error: AppendError) -> SendError {
         let topic = record.topic.to_owned();
         match error {
-            AppendError::NoSuchPartition { count } => {
-                SendError::NoSuchPartition { topic, partition: record.partition.unwrap_or(-1), count }
-            }
+            AppendError::NoSuchPartition { count } => SendError::NoSuchPartition {
+                topic,
+                partition: record.partition.unwrap_or(-1),
+                count,
+            },
             AppendError::TooLarge { size, max } => SendError::TooLarge { size, max },
             AppendError::Closed => SendError::Closed,
             AppendError::Full => SendError::BufferFull { waited_ms: 0 },
             AppendError::NoTransaction { state } => SendError::NoTransaction { state },
-            AppendError::UnknownTopic => {
-                SendError::UnknownTopic { topic, code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION }
-            }
+            AppendError::UnknownTopic => SendError::UnknownTopic {
+                topic,
+                code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            },
         }
     }
 
@@ -393,7 +439,12 @@ impl Producer {
     /// ```
     pub async fn try_flush(&self) -> Result<(), DeliveryError> {
         self.flush().await;
-        self.shared.accumulator.lock().first_failure.take().map_or(Ok(()), Err)
+        self.shared
+            .accumulator
+            .lock()
+            .first_failure
+            .take()
+            .map_or(Ok(()), Err)
     }
 
     /// Flushes. If this is the last clone, it also ends the producer and waits until its task has ended.
@@ -435,7 +486,11 @@ impl Producer {
             Ok(flushed) => flushed.map_err(CloseError::caused_by),
             Err(_) => {
                 let records = self.metrics().unacknowledged_records;
-                Err(CloseError::unacknowledged(records, patience, self.last_error()))
+                Err(CloseError::unacknowledged(
+                    records,
+                    patience,
+                    self.last_error(),
+                ))
             }
         };
         if let Some(task) = Arc::into_inner(self.sender).and_then(|mut sender| sender.task.take()) {
@@ -457,14 +512,19 @@ impl Drop for SenderGuard {
 
 impl fmt::Debug for Producer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Producer").field("config", &self.shared.config).finish_non_exhaustive()
+        f.debug_struct("Producer")
+            .field("config", &self.shared.config)
+            .finish_non_exhaustive()
     }
 }
 
 impl Shared {
     fn metrics(&self) -> ProducerMetrics {
         let counts = self.accumulator.lock().metrics();
-        ProducerMetrics { connection_errors: self.cluster.connection_errors(), ..counts }
+        ProducerMetrics {
+            connection_errors: self.cluster.connection_errors(),
+            ..counts
+        }
     }
 
     fn flush(&self) -> impl Future<Output = ()> + '_ {

@@ -28,7 +28,10 @@ pub struct OwnedRecord {
 impl OwnedRecord {
     /// Returns a record without key, value and headers.
     pub fn new(topic: impl Into<Arc<str>>) -> Self {
-        Self { topic: topic.into(), ..Self::default() }
+        Self {
+            topic: topic.into(),
+            ..Self::default()
+        }
     }
 
     /// Copies key, value, headers and timestamp of a consumed record, for another topic.
@@ -38,19 +41,28 @@ impl OwnedRecord {
             timestamp_ms: Some(record.timestamp),
             key: record.key.map(Vec::from),
             value: record.value.map(Vec::from),
-            headers: record.headers.map(|header| (header.key.into(), header.value.map(Vec::from))).collect(),
+            headers: record
+                .headers
+                .map(|header| (header.key.into(), header.value.map(Vec::from)))
+                .collect(),
             ..Self::new(topic)
         }
     }
 
     /// Sets the key.
     pub fn key(self, key: impl Into<Vec<u8>>) -> Self {
-        Self { key: Some(key.into()), ..self }
+        Self {
+            key: Some(key.into()),
+            ..self
+        }
     }
 
     /// Sets the value.
     pub fn value(self, value: impl Into<Vec<u8>>) -> Self {
-        Self { value: Some(value.into()), ..self }
+        Self {
+            value: Some(value.into()),
+            ..self
+        }
     }
 
     /// Adds a header.
@@ -63,8 +75,14 @@ impl OwnedRecord {
 impl Producer {
     /// Accepts a record, as [`Producer::send`] does.
     pub async fn send_owned(&self, record: &OwnedRecord) -> Result<Delivery, SendError> {
-        let headers: Vec<_> =
-            record.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
+        let headers: Vec<_> = record
+            .headers
+            .iter()
+            .map(|(key, value)| Header {
+                key,
+                value: value.as_deref(),
+            })
+            .collect();
         let borrowed = ProducerRecord {
             topic: &record.topic,
             partition: record.partition,

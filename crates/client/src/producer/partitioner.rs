@@ -38,7 +38,9 @@ pub fn partition_for_key(key: &[u8], partition_count: i32) -> i32 {
 pub fn crc32_partition_for_key(key: &[u8], partition_count: i32) -> i32 {
     const POLYNOMIAL: u32 = 0xedb8_8320;
     let shift = |crc: u32, _| (crc >> 1) ^ (POLYNOMIAL * (crc & 1));
-    let crc = !key.iter().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift));
+    let crc = !key.iter().fold(u32::MAX, |crc, byte| {
+        (0..8).fold(crc ^ u32::from(*byte), shift)
+    });
     (crc % partition_count.unsigned_abs()) as i32
 }
 
@@ -53,7 +55,11 @@ pub(crate) struct StickyPartition {
 impl StickyPartition {
     /// `seed` decides the order in which partitions are visited.
     pub(crate) fn new(seed: u64, partition_count: i32) -> Self {
-        let mut sticky = Self { current: 0, bytes: 0, random: seed | 1 };
+        let mut sticky = Self {
+            current: 0,
+            bytes: 0,
+            random: seed | 1,
+        };
         sticky.switch(partition_count);
         sticky
     }
@@ -94,7 +100,10 @@ mod tests {
             (b"foobar", -790_332_482),
             (b"a-little-bit-long-string", -985_981_536),
             (b"a-little-bit-longer-string", -1_486_304_829),
-            (b"lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8", -58_897_971),
+            (
+                b"lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8",
+                -58_897_971,
+            ),
             (b"abc", 479_470_107),
         ];
         for (key, hash) in cases {

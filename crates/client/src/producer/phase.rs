@@ -34,12 +34,17 @@ impl Phase {
     /// Notes that a part of the open transaction is lost.
     pub(crate) fn fail(&mut self, reason: &str) {
         if matches!(self, Self::Open { .. }) {
-            *self = Self::Failed { reason: reason.to_owned() };
+            *self = Self::Failed {
+                reason: reason.to_owned(),
+            };
         }
     }
 
     /// Whether what still waits to be sent has no transaction to go into.
     pub(crate) fn drops_waiting(&self) -> bool {
-        matches!(self, Self::Failed { .. } | Self::Ending { is_commit: false } | Self::Fenced)
+        matches!(
+            self,
+            Self::Failed { .. } | Self::Ending { is_commit: false } | Self::Fenced
+        )
     }
 }

@@ -43,8 +43,15 @@ const FIRST_VERSION_WITH_ZSTD: i16 = 7;
 
 /// The result of a background step.
 enum Event {
-    Connected { node: i32, result: Result<Connection, ConnectError> },
-    Answered { node: i32, batches: Vec<Batch>, answers: Result<Answers, RequestError> },
+    Connected {
+        node: i32,
+        result: Result<Connection, ConnectError>,
+    },
+    Answered {
+        node: i32,
+        batches: Vec<Batch>,
+        answers: Result<Answers, RequestError>,
+    },
     Refreshed(Result<Arc<Metadata>, RequestError>),
     Identified(Result<ProducerIdentity, RequestError>),
 }
@@ -75,7 +82,10 @@ struct Node {
 impl Node {
     fn is_ready(&self, in_flight_max: usize) -> bool {
         self.in_flight < in_flight_max
-            && self.connection.as_ref().is_some_and(|connection| !connection.is_closed())
+            && self
+                .connection
+                .as_ref()
+                .is_some_and(|connection| !connection.is_closed())
     }
 }
 
@@ -143,7 +153,8 @@ pub(super) fn linger_timer_ms(linger_ms: i64) -> i64 {
 
 impl Sender {
     fn is_done(&self) -> bool {
-        self.shared.is_closing.load(Ordering::Acquire) && self.shared.accumulator.lock().is_flushed(u64::MAX)
+        self.shared.is_closing.load(Ordering::Acquire)
+            && self.shared.accumulator.lock().is_flushed(u64::MAX)
     }
 
     fn drain(&mut self, now: i64) -> Round {
@@ -162,14 +173,24 @@ impl Sender {
             state.is_some_and(|node| node.is_ready(in_flight_max))
         };
         let mut accumulator = self.shared.accumulator.lock();
-        let drained = accumulator.drain(now, |topic, partition| metadata.leader(topic, partition), can_take);
+        let drained = accumulator.drain(
+            now,
+            |topic, partition| metadata.leader(topic, partition),
+            can_take,
+        );
         drop(accumulator);
-        Round { drained, unconnected: unconnected.into_inner() }
+        Round {
+            drained,
+            unconnected: unconnected.into_inner(),
+        }
     }
 
     /// Carries out what the drain asked for and says when to look again.
     async fn act(&mut self, round: Round, now: i64) -> Option<i64> {
-        let Round { drained, unconnected } = round;
+        let Round {
+            drained,
+            unconnected,
+        } = round;
         if drained.freed {
             self.shared.settled.notify_waiters();
         }
@@ -223,13 +244,19 @@ impl Sender {
         // Without answers, a closed connection is the only sign that a broker no longer leads.
         self.wants_refresh |= self.shared.config.acks == Acks::None;
         let cluster = Arc::clone(&self.shared.cluster);
-        self.events.spawn(async move { Event::Connected { node: id, result: cluster.broker(id).await } });
+        self.events.spawn(async move {
+            Event::Connected {
+                node: id,
+                result: cluster.broker(id).await,
+            }
+        });
     }
 
     fn identify(&mut self) {
         if !std::mem::replace(&mut self.is_identifying, true) {
             let cluster = Arc::clone(&self.shared.cluster);
-            self.events.spawn(async move { Event::Identified(init_producer_id(&cluster).await) });
+            self.events
+                .spawn(async move { Event::Identified(init_producer_id(&cluster).await) });
         }
     }
 
@@ -244,7 +271,8 @@ impl Sender {
         (self.wants_refresh, self.is_refreshing) = (false, true);
         self.refresh_not_before_ms = now + self.shared.config.client.retry_backoff_ms as i64;
         let shared = Arc::clone(&self.shared);
-        self.events.spawn(async move { Event::Refreshed(refresh_topics(&shared).await) });
+        self.events
+            .spawn(async move { Event::Refreshed(refresh_topics(&shared).await) });
         None
     }
 
@@ -253,10 +281,16 @@ impl Sender {
         batches.sort_by(|left, right| left.topic.cmp(&right.topic));
         let codec = self.shared.config.codec();
         let is_transactional = self.shared.transactions.is_some();
-        batches.iter_mut().for_each(|batch| batch.seal(codec, is_transactional));
-        let Some(connection) = self.nodes.get(&id).and_then(|node| node.connection.clone()) else { return };
+        batches
+            .iter_mut()
+            .for_each(|batch| batch.seal(codec, is_transactional));
+        let Some(connection) = self.nodes.get(&id).and_then(|node| node.connection.clone()) else {
+            return;
+        };
         let metadata = self.shared.cluster.metadata();
-        let partitions = batches.iter().map(|batch| (Arc::clone(&batch.topic), batch.partition));
+        let partitions = batches
+            .iter()
+            .map(|batch| (Arc::clone(&batch.topic), batch.partition));
         // A broker refuses transactional records for a partition that the coordinator does not know of yet.
         let queued = match self.shared.announce(partitions).await {
             Ok(()) => self.enqueue(&connection, &batches, &metadata).await,
@@ -270,7 +304,11 @@ impl Sender {
                 Ok(pending) => answers(pending, expects_answers, &metadata).await,
                 Err(error) => Err(error),
             };
-            Event::Answered { node: id, batches, answers }
+            Event::Answered {
+                node: id,
+                batches,
+                answers,
+            }
         });
     }
 
@@ -279,8 +317,10 @@ impl Sender {
         let mut accumulator = self.shared.accumulator.lock();
         accumulator.fail_transaction(&error.to_string());
         for batch in batches {
-            let answer =
-                Answer::Refused { code: ErrorCode::INVALID_TXN_STATE, message: Some(error.to_string()) };
+            let answer = Answer::Refused {
+                code: ErrorCode::INVALID_TXN_STATE,
+                message: Some(error.to_string()),
+            };
             accumulator.settle(batch, answer, now_ms());
         }
         self.shared.settled.notify_waiters();
@@ -293,7 +333,10 @@ impl Sender {
         metadata: &Metadata,
     ) -> Result<Pending, RequestError> {
         let request = self.request(batches, metadata);
-        let ids_known = request.topic_data.iter().all(|topic| !topic.topic_id.is_zero());
+        let ids_known = request
+            .topic_data
+            .iter()
+            .all(|topic| !topic.topic_id.is_zero());
         let newest = connection.version_of(ApiKey::Produce)?;
         if self.shared.config.compression == Compression::Zstd && newest < FIRST_VERSION_WITH_ZSTD {
             // Such a broker cannot read the batch, and has no error code that says so.
@@ -302,29 +345,48 @@ impl Sender {
                 api: ApiKey::Produce,
             });
         }
-        let adds = self.shared.transactions.as_ref().is_none_or(Transactions::adds_partitions);
-        let newest = if adds { newest } else { newest.min(FIRST_VERSION_THAT_ADDS - 1) };
-        let version = if ids_known { newest } else { newest.min(FIRST_VERSION_WITH_IDS - 1) };
+        let adds = self
+            .shared
+            .transactions
+            .as_ref()
+            .is_none_or(Transactions::adds_partitions);
+        let newest = if adds {
+            newest
+        } else {
+            newest.min(FIRST_VERSION_THAT_ADDS - 1)
+        };
+        let version = if ids_known {
+            newest
+        } else {
+            newest.min(FIRST_VERSION_WITH_IDS - 1)
+        };
         let response_within = (self.shared.config.acks != Acks::None).then(|| connection.timeout());
-        connection.enqueue_with(&request, version, response_within, buffers(batches)).await
+        connection
+            .enqueue_with(&request, version, response_within, buffers(batches))
+            .await
     }
 
     fn request<'b>(&self, batches: &'b [Batch], metadata: &Metadata) -> ProduceRequest<'b> {
         let mut topics: BTreeMap<&'b str, Vec<PartitionProduceData<'b>>> = BTreeMap::new();
         for batch in batches {
-            topics.entry(&batch.topic).or_default().push(PartitionProduceData {
-                index: batch.partition,
-                records: Some(match batch.external() {
-                    Some(bytes) => Records::External(bytes.len()),
-                    None => Records::Bytes(batch.bytes().into()),
-                }),
-            });
+            topics
+                .entry(&batch.topic)
+                .or_default()
+                .push(PartitionProduceData {
+                    index: batch.partition,
+                    records: Some(match batch.external() {
+                        Some(bytes) => Records::External(bytes.len()),
+                        None => Records::Bytes(batch.bytes().into()),
+                    }),
+                });
         }
-        let topic_data = topics.into_iter().map(|(name, partition_data)| TopicProduceData {
-            name: name.into(),
-            topic_id: metadata.topic(name).map_or(Uuid::ZERO, |topic| topic.id),
-            partition_data,
-        });
+        let topic_data = topics
+            .into_iter()
+            .map(|(name, partition_data)| TopicProduceData {
+                name: name.into(),
+                topic_id: metadata.topic(name).map_or(Uuid::ZERO, |topic| topic.id),
+                partition_data,
+            });
         ProduceRequest {
             transactional_id: self
                 .shared
@@ -332,7 +394,8 @@ impl Sender {
                 .as_ref()
                 .map(|transactions| transactions.id().to_owned().into()),
             acks: self.shared.config.acks.code(),
-            timeout_ms: i32::try_from(self.shared.config.client.request_timeout_ms).unwrap_or(i32::MAX),
+            timeout_ms: i32::try_from(self.shared.config.client.request_timeout_ms)
+                .unwrap_or(i32::MAX),
             topic_data: topic_data.collect(),
         }
     }
@@ -340,7 +403,11 @@ impl Sender {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Connected { node, result } => self.connected(node, result),
-            Event::Answered { node, batches, answers } => self.answered(node, batches, answers),
+            Event::Answered {
+                node,
+                batches,
+                answers,
+            } => self.answered(node, batches, answers),
             Event::Refreshed(result) => self.refreshed(result),
             Event::Identified(result) => {
                 self.is_identifying = false;
@@ -378,7 +445,10 @@ impl Sender {
                     self.shared.note_topic(topic, &metadata);
                 }
                 for name in &names {
-                    self.shared.accumulator.lock().give_up_undeliverable(name, metadata.topic_refusal(name));
+                    self.shared
+                        .accumulator
+                        .lock()
+                        .give_up_undeliverable(name, metadata.topic_refusal(name));
                 }
                 self.shared.settled.notify_waiters();
             }
@@ -415,27 +485,46 @@ impl Sender {
     /// Returns what a failed request means for each of its batches.
     fn answer_without_response(&self, error: &RequestError) -> Answer {
         // These requests were not sent, and no retry makes the broker newer.
-        if !matches!(error, RequestError::Unsupported { .. } | RequestError::Encode { .. }) {
-            return Answer::Lost { reason: error.to_string() };
+        if !matches!(
+            error,
+            RequestError::Unsupported { .. } | RequestError::Encode { .. }
+        ) {
+            return Answer::Lost {
+                reason: error.to_string(),
+            };
         }
-        let needed =
-            if self.shared.config.compression == Compression::Zstd { "; zstd needs Kafka 2.1" } else { "" };
-        Answer::Refused { code: ErrorCode::UNSUPPORTED_VERSION, message: Some(format!("{error}{needed}")) }
+        let needed = if self.shared.config.compression == Compression::Zstd {
+            "; zstd needs Kafka 2.1"
+        } else {
+            ""
+        };
+        Answer::Refused {
+            code: ErrorCode::UNSUPPORTED_VERSION,
+            message: Some(format!("{error}{needed}")),
+        }
     }
 
     fn answer_for(&self, batch: &Batch, answers: &mut Result<Answers, Answer>) -> Answer {
         match answers {
             Err(answer) => answer.clone(),
-            Ok(None) => Answer::Acknowledged(BatchAck { base_offset: None, log_append_time_ms: None }),
-            Ok(Some(answers)) => match answers.remove(&(Arc::clone(&batch.topic), batch.partition)) {
+            Ok(None) => Answer::Acknowledged(BatchAck {
+                base_offset: None,
+                log_append_time_ms: None,
+            }),
+            Ok(Some(answers)) => match answers.remove(&(Arc::clone(&batch.topic), batch.partition))
+            {
                 Some(PartitionAnswer { answer, leader }) => {
                     // Noted before the batch is settled, so that its retry goes to the new leader.
                     if let Some(NamedLeader { id, epoch }) = leader {
-                        self.shared.cluster.note_leader(&batch.topic, batch.partition, id, epoch);
+                        self.shared
+                            .cluster
+                            .note_leader(&batch.topic, batch.partition, id, epoch);
                     }
                     answer
                 }
-                None => Answer::Lost { reason: "the broker's answer leaves the partition out".to_owned() },
+                None => Answer::Lost {
+                    reason: "the broker's answer leaves the partition out".to_owned(),
+                },
             },
         }
     }
@@ -444,10 +533,18 @@ impl Sender {
 fn buffers(batches: &[Batch]) -> Buffers {
     /// A guess at the size of a request's header, and of the fields around each batch.
     const FIELDS_BYTES: usize = 128;
-    let inline: usize = batches.iter().filter(|batch| batch.external().is_none()).map(Batch::size).sum();
+    let inline: usize = batches
+        .iter()
+        .filter(|batch| batch.external().is_none())
+        .map(Batch::size)
+        .sum();
     Buffers {
         capacity: inline + FIELDS_BYTES * (batches.len() + 1),
-        external: batches.iter().filter_map(Batch::external).cloned().collect(),
+        external: batches
+            .iter()
+            .filter_map(Batch::external)
+            .cloned()
+            .collect(),
         ..Buffers::default()
     }
 }
@@ -455,7 +552,10 @@ fn buffers(batches: &[Batch]) -> Buffers {
 /// Looks up all topics that records were sent to. A deleted one is created again only if a batch waits for it.
 async fn refresh_topics(shared: &Shared) -> Result<Arc<Metadata>, RequestError> {
     let topics = shared.accumulator.lock().topics();
-    let metadata = shared.cluster.refresh(Topics::Named(&topics), false).await?;
+    let metadata = shared
+        .cluster
+        .refresh(Topics::Named(&topics), false)
+        .await?;
     let mut missing = shared.accumulator.lock().waiting_topics();
     missing.retain(|topic| metadata.topic(topic).is_none());
     if missing.is_empty() {
@@ -478,15 +578,26 @@ async fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdentity, Request
             let connection = cluster.any_broker().await?;
             let response = connection.call(&request).await?;
             let broker = connection.broker().clone();
-            let refused = |code| RequestError::Refused { broker, api: ApiKey::InitProducerId, code };
+            let refused = |code| RequestError::Refused {
+                broker,
+                api: ApiKey::InitProducerId,
+                code,
+            };
             response.error_code.check().map_err(refused)?;
-            Ok(ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch })
+            Ok(ProducerIdentity {
+                id: response.producer_id,
+                epoch: response.producer_epoch,
+            })
         })
         .await
 }
 
 /// Waits for a response and sorts it by partition.
-async fn answers(pending: Pending, expected: bool, metadata: &Metadata) -> Result<Answers, RequestError> {
+async fn answers(
+    pending: Pending,
+    expected: bool,
+    metadata: &Metadata,
+) -> Result<Answers, RequestError> {
     let response = pending.response().await?;
     if !expected {
         return Ok(None);
@@ -494,10 +605,15 @@ async fn answers(pending: Pending, expected: bool, metadata: &Metadata) -> Resul
     let response = response.decode::<ProduceRequest<'_>>()?;
     let mut answers = HashMap::new();
     for topic in response.responses {
-        let by_id = metadata.topic_name(topic.topic_id).filter(|_| topic.name.is_empty());
+        let by_id = metadata
+            .topic_name(topic.topic_id)
+            .filter(|_| topic.name.is_empty());
         let name = by_id.cloned().unwrap_or_else(|| Arc::from(&*topic.name));
         for partition in topic.partition_responses {
-            answers.insert((Arc::clone(&name), partition.index), partition_answer(partition));
+            answers.insert(
+                (Arc::clone(&name), partition.index),
+                partition_answer(partition),
+            );
         }
     }
     Ok(Some(answers))
@@ -505,12 +621,23 @@ async fn answers(pending: Pending, expected: bool, metadata: &Metadata) -> Resul
 
 fn partition_answer(response: PartitionProduceResponse<'_>) -> PartitionAnswer {
     let known = |value: i64| Some(value).filter(|value| *value >= 0);
-    let leader = NamedLeader::new(response.current_leader.leader_id, response.current_leader.leader_epoch);
+    let leader = NamedLeader::new(
+        response.current_leader.leader_id,
+        response.current_leader.leader_epoch,
+    );
     let answer = if response.error_code.is_error() {
         let record_errors = response.record_errors.into_iter();
-        let first = record_errors.filter_map(|error| error.batch_index_error_message).next();
-        let message = response.error_message.or(first).map(std::borrow::Cow::into_owned);
-        Answer::Refused { code: response.error_code, message }
+        let first = record_errors
+            .filter_map(|error| error.batch_index_error_message)
+            .next();
+        let message = response
+            .error_message
+            .or(first)
+            .map(std::borrow::Cow::into_owned);
+        Answer::Refused {
+            code: response.error_code,
+            message,
+        }
     } else {
         Answer::Acknowledged(BatchAck {
             base_offset: known(response.base_offset),

@@ -50,8 +50,14 @@ impl Sequences {
 
     /// The batch comes as two, the first of `count` records: each takes its share of the numbers.
     pub(crate) fn split(&mut self, sequence: Sequence, count: i32) -> [Sequence; 2] {
-        let second = Sequence { first: klamm_records::increment_sequence(sequence.first, count), ..sequence };
-        let at = self.outstanding.iter().position(|first| *first == sequence.first);
+        let second = Sequence {
+            first: klamm_records::increment_sequence(sequence.first, count),
+            ..sequence
+        };
+        let at = self
+            .outstanding
+            .iter()
+            .position(|first| *first == sequence.first);
         if let Some(at) = at.filter(|_| self.identity == Some(sequence.identity)) {
             self.outstanding.insert(at + 1, second.first);
         }
@@ -72,7 +78,8 @@ impl Sequences {
 
     /// Whether no earlier batch is undecided, so that an error about its number is about itself.
     pub(crate) fn is_first_outstanding(&self, sequence: Sequence) -> bool {
-        self.identity == Some(sequence.identity) && self.outstanding.front() == Some(&sequence.first)
+        self.identity == Some(sequence.identity)
+            && self.outstanding.front() == Some(&sequence.first)
     }
 
     /// Whether the partition must start over before it can number a batch.
@@ -87,7 +94,10 @@ impl Sequences {
         self.outstanding.clear();
         self.broken = false;
         self.identity = self.identity.and_then(|identity| {
-            let epoch = identity.epoch.checked_add(1).filter(|epoch| *epoch < i16::MAX)?;
+            let epoch = identity
+                .epoch
+                .checked_add(1)
+                .filter(|epoch| *epoch < i16::MAX)?;
             Some(ProducerIdentity { epoch, ..identity })
         });
         self.identity
@@ -95,8 +105,13 @@ impl Sequences {
 
     fn forget(&mut self, sequence: Sequence) -> bool {
         let ours = self.identity == Some(sequence.identity);
-        let at = self.outstanding.iter().position(|first| *first == sequence.first);
-        at.filter(|_| ours).and_then(|at| self.outstanding.remove(at)).is_some()
+        let at = self
+            .outstanding
+            .iter()
+            .position(|first| *first == sequence.first);
+        at.filter(|_| ours)
+            .and_then(|at| self.outstanding.remove(at))
+            .is_some()
     }
 }
 
@@ -119,8 +134,14 @@ mod tests {
 
     #[test]
     fn numbers_wrap_after_the_largest() {
-        let mut sequences = Sequences { next: i32::MAX, ..Sequences::default() };
-        assert_eq!(sequences.assign(PRODUCER, 2).map(|s| s.first), Some(i32::MAX));
+        let mut sequences = Sequences {
+            next: i32::MAX,
+            ..Sequences::default()
+        };
+        assert_eq!(
+            sequences.assign(PRODUCER, 2).map(|s| s.first),
+            Some(i32::MAX)
+        );
         assert_eq!(sequences.assign(PRODUCER, 1).map(|s| s.first), Some(1));
     }
 
@@ -133,16 +154,25 @@ mod tests {
         sequences.given_up(first);
         assert_eq!(sequences.assign(PRODUCER, 1), None);
         sequences.acknowledged(second);
-        assert_eq!(sequences.start_over(), Some(ProducerIdentity { id: 7, epoch: 1 }));
+        assert_eq!(
+            sequences.start_over(),
+            Some(ProducerIdentity { id: 7, epoch: 1 })
+        );
         let again = sequences.assign(PRODUCER, 1).expect("numbered");
         assert_eq!((again.first, again.identity.epoch), (0, 1));
         sequences.given_up(second);
-        assert!(!sequences.is_broken(), "a batch of an older epoch leaves no hole in this one");
+        assert!(
+            !sequences.is_broken(),
+            "a batch of an older epoch leaves no hole in this one"
+        );
     }
 
     #[test]
     fn used_up_epochs_need_a_new_identity() {
-        let last = ProducerIdentity { id: 7, epoch: i16::MAX - 1 };
+        let last = ProducerIdentity {
+            id: 7,
+            epoch: i16::MAX - 1,
+        };
         let mut sequences = Sequences::default();
         let batch = sequences.assign(last, 1).expect("numbered");
         sequences.given_up(batch);

@@ -41,7 +41,11 @@ pub enum ProduceError {
 impl Producer {
     /// Returns a sink that sends through a clone of this producer.
     pub fn sink(&self) -> ProducerSink {
-        ProducerSink { producer: self.clone(), sending: None, unchecked: VecDeque::new() }
+        ProducerSink {
+            producer: self.clone(),
+            sending: None,
+            unchecked: VecDeque::new(),
+        }
     }
 }
 
@@ -59,7 +63,10 @@ impl ProducerSink {
 impl Sink<OwnedRecord> for ProducerSink {
     type Error = ProduceError;
 
-    fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), ProduceError>> {
+    fn poll_ready(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ProduceError>> {
         match self.as_mut().poll_flush(cx) {
             Poll::Pending if self.sending.is_none() && self.unchecked.len() < UNCHECKED_MAX => {
                 Poll::Ready(Ok(()))
@@ -69,14 +76,20 @@ impl Sink<OwnedRecord> for ProducerSink {
     }
 
     fn start_send(mut self: Pin<&mut Self>, record: OwnedRecord) -> Result<(), ProduceError> {
-        assert!(self.sending.is_none(), "start_send was called without poll_ready");
+        assert!(
+            self.sending.is_none(),
+            "start_send was called without poll_ready"
+        );
         let producer = self.producer.clone();
         self.sending = Some(Box::pin(async move { producer.send_owned(&record).await }));
         Ok(())
     }
 
     /// Batches still wait for `linger.ms`, because `forward` flushes whenever its stream pauses.
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), ProduceError>> {
+    fn poll_flush(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ProduceError>> {
         ready!(self.poll_accepted(cx))?;
         while let Some(oldest) = self.unchecked.front_mut() {
             let delivered = ready!(Pin::new(oldest).poll(cx));
@@ -86,7 +99,10 @@ impl Sink<OwnedRecord> for ProducerSink {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), ProduceError>> {
+    fn poll_close(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), ProduceError>> {
         ready!(self.poll_accepted(cx))?;
         self.producer.shared.accumulator.lock().begin_flush();
         self.producer.shared.wake.notify_one();
@@ -96,6 +112,8 @@ impl Sink<OwnedRecord> for ProducerSink {
 
 impl fmt::Debug for ProducerSink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProducerSink").field("unchecked", &self.unchecked.len()).finish_non_exhaustive()
+        f.debug_struct("ProducerSink")
+            .field("unchecked", &self.unchecked.len())
+            .finish_non_exhaustive()
     }
 }

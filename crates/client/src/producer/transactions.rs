@@ -147,7 +147,9 @@ impl From<CallError> for TransactionError {
                 | ErrorCode::UNKNOWN_MEMBER_ID
                 | ErrorCode::STALE_MEMBER_EPOCH
                 | ErrorCode::FENCED_INSTANCE_ID),
-            ) => Self::MustAbort { reason: format!("the coordinator answered {code}") },
+            ) => Self::MustAbort {
+                reason: format!("the coordinator answered {code}"),
+            },
             CallError::Refused(code) => Self::Refused { code },
         }
     }
@@ -169,7 +171,8 @@ erased!(
         pub async fn init_transactions(&self) -> Result<(), TransactionError> {
             let transactions = self.shared.transactions()?;
             let _turn = transactions.turn.lock().await;
-            self.shared.expect("init_transactions", |phase| *phase == Phase::Uninitialized)?;
+            self.shared
+                .expect("init_transactions", |phase| *phase == Phase::Uninitialized)?;
             let identity = self.shared.init_producer_id(None).await?;
             self.shared.begin_epoch(identity);
             Ok(())
@@ -190,7 +193,9 @@ erased!(
         ) -> Result<(), TransactionError> {
             let cluster_id = self.shared.cluster.metadata().cluster_id.clone();
             let read_from = &readers::topics_read(cluster_id.as_deref(), group, offsets);
-            self.shared.add_offsets_or_fail(Commit { offsets, read_from }, group).await
+            self.shared
+                .add_offsets_or_fail(Commit { offsets, read_from }, group)
+                .await
         }
 
         /// Commits a consumer's offsets as part of the transaction. They stay bound to the topics that they were
@@ -202,8 +207,14 @@ erased!(
             &self,
             consumed: &ConsumedOffsets,
         ) -> Result<(), TransactionError> {
-            let ConsumedOffsets { offsets, read_from, group } = consumed;
-            self.shared.add_offsets_or_fail(Commit { offsets, read_from }, group).await
+            let ConsumedOffsets {
+                offsets,
+                read_from,
+                group,
+            } = consumed;
+            self.shared
+                .add_offsets_or_fail(Commit { offsets, read_from }, group)
+                .await
         }
 
         /// Waits for all records and commits the transaction. After [`TransactionError::Request`] it is open
@@ -241,12 +252,15 @@ erased!(
             }
             let reason = match self.shared.end_transaction(true).await {
                 Err(TransactionError::MustAbort { reason }) => reason,
-                Err(TransactionError::Refused { code: ErrorCode::INVALID_TXN_STATE }) => {
-                    "the coordinator has aborted it, as it does after transaction.timeout.ms".to_owned()
-                }
+                Err(TransactionError::Refused {
+                    code: ErrorCode::INVALID_TXN_STATE,
+                }) => "the coordinator has aborted it, as it does after transaction.timeout.ms"
+                    .to_owned(),
                 ended => return ended,
             };
-            self.shared.set_phase(Phase::Failed { reason: reason.clone() });
+            self.shared.set_phase(Phase::Failed {
+                reason: reason.clone(),
+            });
             Err(TransactionError::MustAbort { reason })
         }
 
@@ -275,7 +289,11 @@ erased!(
                     Phase::Open { .. } | Phase::Failed { .. } | Phase::Ending { is_commit: false }
                 )
             };
-            self.shared.change("abort_transaction", may_abort, Phase::Ending { is_commit: false })?;
+            self.shared.change(
+                "abort_transaction",
+                may_abort,
+                Phase::Ending { is_commit: false },
+            )?;
             // Batches in flight must be answered first, or they could land behind the abort's marker.
             self.flush().await;
             self.shared.end_transaction(false).await
@@ -293,7 +311,11 @@ impl Producer {
         read_from: &TopicIds,
         group: &GroupMetadata,
     ) -> Result<TopicIds, TransactionError> {
-        Box::pin(self.shared.add_offsets(Commit { offsets, read_from }, group)).await
+        Box::pin(
+            self.shared
+                .add_offsets(Commit { offsets, read_from }, group),
+        )
+        .await
     }
 
     /// Begins a transaction. All records are sent in it until it is committed or aborted.
@@ -310,11 +332,17 @@ impl Producer {
 /// The phase, which lives beside the records that depend on it.
 impl Shared {
     fn transactions(&self) -> Result<&Transactions, TransactionError> {
-        self.transactions.as_ref().ok_or(TransactionError::NotTransactional)
+        self.transactions
+            .as_ref()
+            .ok_or(TransactionError::NotTransactional)
     }
 
     fn phase(&self) -> Phase {
-        self.accumulator.lock().phase().cloned().unwrap_or(Phase::Uninitialized)
+        self.accumulator
+            .lock()
+            .phase()
+            .cloned()
+            .unwrap_or(Phase::Uninitialized)
     }
 
     fn set_phase(&self, phase: Phase) {
@@ -322,11 +350,18 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    fn expect(&self, call: &'static str, fits: impl Fn(&Phase) -> bool) -> Result<(), TransactionError> {
+    fn expect(
+        &self,
+        call: &'static str,
+        fits: impl Fn(&Phase) -> bool,
+    ) -> Result<(), TransactionError> {
         match self.phase() {
             phase if fits(&phase) => Ok(()),
             Phase::Fenced => Err(TransactionError::Fenced),
-            phase => Err(TransactionError::NotNow { call, state: phase.name() }),
+            phase => Err(TransactionError::NotNow {
+                call,
+                state: phase.name(),
+            }),
         }
     }
 
@@ -385,7 +420,9 @@ impl Shared {
         let transactions = self.transactions()?;
         let deadline = Instant::now() + Duration::from_millis(self.config.max_block_ms);
         let attempt = || self.ask_once(request, transactions.id(), version_max, &check);
-        let asked = self.cluster.retrying(deadline, CallError::is_retriable, attempt);
+        let asked = self
+            .cluster
+            .retrying(deadline, CallError::is_retriable, attempt);
         let asked = asked.await.map_err(TransactionError::from);
         if matches!(asked, Err(TransactionError::Fenced)) {
             self.set_phase(Phase::Fenced);
@@ -400,11 +437,20 @@ impl Shared {
         version_max: i16,
         check: impl Fn(&R::Response<'static>) -> ErrorCode,
     ) -> Result<R::Response<'static>, CallError> {
-        let coordinator = self.cluster.coordinator(CoordinatorType::Transaction, id).await;
+        let coordinator = self
+            .cluster
+            .coordinator(CoordinatorType::Transaction, id)
+            .await;
         let coordinator = coordinator.map_err(CallError::Request)?;
         let connection = coordinator.connection().await.map_err(CallError::Request)?;
-        let version = connection.version_of(R::KEY).map_err(CallError::Request)?.min(version_max);
-        let response = connection.call_version(request, version).await.map_err(CallError::Request)?;
+        let version = connection
+            .version_of(R::KEY)
+            .map_err(CallError::Request)?
+            .min(version_max);
+        let response = connection
+            .call_version(request, version)
+            .await
+            .map_err(CallError::Request)?;
         let code = check(&response);
         coordinator.answered(code);
         code.check().map_err(CallError::Refused)?;
@@ -418,14 +464,22 @@ impl Shared {
     ) -> Result<ProducerIdentity, TransactionError> {
         let transactions = self.transactions()?;
         let deadline = Instant::now() + Duration::from_millis(self.config.max_block_ms);
-        let asked = self.cluster.retrying(deadline, RequestError::is_retriable, || async {
-            let any = self.cluster.any_broker().await?;
-            let features = any.features().await?;
-            Ok((any, features))
-        });
+        let asked = self
+            .cluster
+            .retrying(deadline, RequestError::is_retriable, || async {
+                let any = self.cluster.any_broker().await?;
+                let features = any.features().await?;
+                Ok((any, features))
+            });
         let (any, features) = asked.await?;
-        let level = features.finalized.get("transaction.version").copied().unwrap_or(0);
-        transactions.adds_partitions.store(level >= ADDS_PARTITIONS_SINCE, Ordering::Relaxed);
+        let level = features
+            .finalized
+            .get("transaction.version")
+            .copied()
+            .unwrap_or(0);
+        transactions
+            .adds_partitions
+            .store(level >= ADDS_PARTITIONS_SINCE, Ordering::Relaxed);
         let goes_on = any.version_of(ApiKey::InitProducerId)? >= INIT_PRODUCER_ID_GOES_ON_SINCE;
         let current = current.filter(|_| goes_on).unwrap_or(NO_IDENTITY);
         let request = InitProducerIdRequest {
@@ -435,8 +489,13 @@ impl Shared {
             producer_epoch: current.epoch,
             ..InitProducerIdRequest::default()
         };
-        let response = self.ask(&request, i16::MAX, |response| response.error_code).await?;
-        Ok(ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch })
+        let response = self
+            .ask(&request, i16::MAX, |response| response.error_code)
+            .await?;
+        Ok(ProducerIdentity {
+            id: response.producer_id,
+            epoch: response.producer_epoch,
+        })
     }
 
     async fn end_transaction(&self, committed: bool) -> Result<(), TransactionError> {
@@ -449,14 +508,22 @@ impl Shared {
             committed,
         };
         if transactions.adds_partitions() {
-            let response = self.ask(&request, i16::MAX, |response| response.error_code).await?;
-            let next = ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch };
+            let response = self
+                .ask(&request, i16::MAX, |response| response.error_code)
+                .await?;
+            let next = ProducerIdentity {
+                id: response.producer_id,
+                epoch: response.producer_epoch,
+            };
             self.begin_epoch(next);
             return Ok(());
         }
         let has_begun = !transactions.announced.lock().is_empty();
         if has_begun {
-            self.ask(&request, END_TXN_ANNOUNCED_MAX, |response| response.error_code).await?;
+            self.ask(&request, END_TXN_ANNOUNCED_MAX, |response| {
+                response.error_code
+            })
+            .await?;
             transactions.announced.lock().clear();
         }
         if committed {
@@ -473,15 +540,18 @@ impl Shared {
         &self,
         partitions: impl Iterator<Item = (Arc<str>, i32)>,
     ) -> Result<(), TransactionError> {
-        let Some(transactions) =
-            self.transactions.as_ref().filter(|transactions| !transactions.adds_partitions())
+        let Some(transactions) = self
+            .transactions
+            .as_ref()
+            .filter(|transactions| !transactions.adds_partitions())
         else {
             return Ok(());
         };
         let new: Vec<TopicPartition> = {
             let announced = transactions.announced.lock();
             let new = partitions.filter(|partition| !announced.contains(partition));
-            new.map(|(topic, partition)| TopicPartition { topic, partition }).collect()
+            new.map(|(topic, partition)| TopicPartition { topic, partition })
+                .collect()
         };
         if new.is_empty() {
             return Ok(());
@@ -505,11 +575,15 @@ impl Shared {
                 .flat_map(|topic| &topic.results_by_partition)
                 .map(|result| result.partition_error_code);
             // One that fails keeps the others from being tried.
-            let failed = |code: &ErrorCode| code.is_error() && *code != ErrorCode::OPERATION_NOT_ATTEMPTED;
+            let failed =
+                |code: &ErrorCode| code.is_error() && *code != ErrorCode::OPERATION_NOT_ATTEMPTED;
             codes.find(failed).unwrap_or(ErrorCode::NONE)
         })
         .await?;
-        transactions.announced.lock().extend(new.into_iter().map(|added| (added.topic, added.partition)));
+        transactions
+            .announced
+            .lock()
+            .extend(new.into_iter().map(|added| (added.topic, added.partition)));
         Ok(())
     }
 
@@ -520,8 +594,13 @@ impl Shared {
         group: &GroupMetadata,
     ) -> Result<(), TransactionError> {
         let replaced = self.add_offsets(commit, group).await?;
-        let Some(partition) = replaced.keys().next() else { return Ok(()) };
-        let reason = format!("topic `{}` was deleted and created again since it was read", partition.topic);
+        let Some(partition) = replaced.keys().next() else {
+            return Ok(());
+        };
+        let reason = format!(
+            "topic `{}` was deleted and created again since it was read",
+            partition.topic
+        );
         self.accumulator.lock().fail_transaction(&reason);
         Err(TransactionError::MustAbort { reason })
     }
@@ -556,14 +635,18 @@ impl Shared {
                 producer_epoch: identity.epoch,
                 group_id: group.group_id.as_str().into(),
             };
-            self.ask(&request, i16::MAX, |response| response.error_code).await?;
+            self.ask(&request, i16::MAX, |response| response.error_code)
+                .await?;
             // Offsets have begun the transaction too. No topic has this name, so it hides no partition.
             transactions.announced.lock().insert((Arc::from(""), -1));
         }
         let deadline = Instant::now() + Duration::from_millis(self.config.max_block_ms);
-        let sent = self.cluster.retrying(deadline, CallError::is_retriable, || async {
-            self.send_offsets(transactions, identity, commit, group).await
-        });
+        let sent = self
+            .cluster
+            .retrying(deadline, CallError::is_retriable, || async {
+                self.send_offsets(transactions, identity, commit, group)
+                    .await
+            });
         let sent = sent.await.map_err(TransactionError::from);
         if matches!(sent, Err(TransactionError::Fenced)) {
             self.set_phase(Phase::Fenced);
@@ -578,38 +661,71 @@ impl Shared {
         Commit { offsets, read_from }: Commit<'_>,
         group: &GroupMetadata,
     ) -> Result<TopicIds, CallError> {
-        let coordinator =
-            self.cluster.group_coordinator(&group.group_id).await.map_err(CallError::Request)?;
+        let coordinator = self
+            .cluster
+            .group_coordinator(&group.group_id)
+            .await
+            .map_err(CallError::Request)?;
         let connection = coordinator.connection().await.map_err(CallError::Request)?;
-        let ids = CommitTopics { read_from, metadata: self.cluster.metadata() };
+        let ids = CommitTopics {
+            read_from,
+            metadata: self.cluster.metadata(),
+        };
         let version_max = match (transactions.adds_partitions(), ids.knows_ids(offsets)) {
             (false, _) => TXN_OFFSET_COMMIT_ANNOUNCED_MAX,
             (true, false) => TXN_OFFSET_COMMIT_NAMES_MAX,
             (true, true) => i16::MAX,
         };
-        let version =
-            connection.version_of(ApiKey::TxnOffsetCommit).map_err(CallError::Request)?.min(version_max);
+        let version = connection
+            .version_of(ApiKey::TxnOffsetCommit)
+            .map_err(CallError::Request)?
+            .min(version_max);
         let is_by_id = version > TXN_OFFSET_COMMIT_NAMES_MAX;
-        let request = txn_offset_commit(transactions, identity, &ids.group(offsets.iter(), is_by_id), group);
-        let response = connection.call_version(&request, version).await.map_err(CallError::Request)?;
-        let mut codes =
-            response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
-        let code = codes.find(|code| code.is_error()).unwrap_or(ErrorCode::NONE);
+        let request = txn_offset_commit(
+            transactions,
+            identity,
+            &ids.group(offsets.iter(), is_by_id),
+            group,
+        );
+        let response = connection
+            .call_version(&request, version)
+            .await
+            .map_err(CallError::Request)?;
+        let mut codes = response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|partition| partition.error_code);
+        let code = codes
+            .find(|code| code.is_error())
+            .unwrap_or(ErrorCode::NONE);
         coordinator.answered(code);
         // A name that has its id after the request had it during the request too. The offsets count only with the
         // transaction, so this check is not too late.
-        let is_unknown = matches!(code, ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        let is_unknown = matches!(
+            code,
+            ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        );
         if is_unknown || !(is_by_id || code.is_error()) {
-            let replaced = ids.replaced(&connection).await.map_err(CallError::Request)?;
+            let replaced = ids
+                .replaced(&connection)
+                .await
+                .map_err(CallError::Request)?;
             if !replaced.is_empty() {
                 return Ok(replaced);
             }
         }
         if code == ErrorCode::UNKNOWN_TOPIC_ID {
-            let cached = names_of(offsets.keys().filter(|partition| !read_from.contains_key(partition)));
+            let cached = names_of(
+                offsets
+                    .keys()
+                    .filter(|partition| !read_from.contains_key(partition)),
+            );
             topic_ids::refresh(&self.cluster, &cached).await;
         }
-        code.check().map(|()| TopicIds::new()).map_err(CallError::Refused)
+        code.check()
+            .map(|()| TopicIds::new())
+            .map_err(CallError::Refused)
     }
 }
 
@@ -619,12 +735,13 @@ fn txn_offset_commit<'r>(
     topics: &[TopicOffsets<'_>],
     group: &'r GroupMetadata,
 ) -> TxnOffsetCommitRequest<'r> {
-    let partition = |&(partition_index, offset): &(i32, &GroupOffset)| TxnOffsetCommitRequestPartition {
-        partition_index,
-        committed_offset: offset.offset,
-        committed_leader_epoch: offset.leader_epoch.unwrap_or(-1),
-        committed_metadata: Some(offset.metadata.clone().into()),
-    };
+    let partition =
+        |&(partition_index, offset): &(i32, &GroupOffset)| TxnOffsetCommitRequestPartition {
+            partition_index,
+            committed_offset: offset.offset,
+            committed_leader_epoch: offset.leader_epoch.unwrap_or(-1),
+            committed_metadata: Some(offset.metadata.clone().into()),
+        };
     let topics = topics.iter().map(|topic| TxnOffsetCommitRequestTopic {
         topic_id: topic.id,
         name: topic.name.to_string().into(),

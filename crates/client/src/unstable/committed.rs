@@ -22,10 +22,16 @@ impl Committed {
         from: FetchFrom<'_>,
         max_bytes: i32,
     ) -> Result<Result<Self, ErrorCode>, RequestError> {
-        let fetch = Fetch { is_committed_only: true, ..Fetch::new(vec![from], max_bytes, 0) };
+        let fetch = Fetch {
+            is_committed_only: true,
+            ..Fetch::new(vec![from], max_bytes, 0)
+        };
         let fetched = fetch.send(leader, Vec::new()).await?;
         Ok(fetched.error_code.check().and_then(|()| {
-            let answer = fetched.partitions.first().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+            let answer = fetched
+                .partitions
+                .first()
+                .ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
             answer.error_code.check()?;
             let aborted = answer.aborted.iter();
             let aborted = aborted.map(|run| AbortedTransaction {

@@ -23,7 +23,10 @@ pub async fn mirror_commit(
         return coordinator.call(request).await;
     }
     let old = old_spellings::mirror_commit::request(request);
-    coordinator.call(&old).await.map(old_spellings::mirror_commit::read_response)
+    coordinator
+        .call(&old)
+        .await
+        .map(old_spellings::mirror_commit::read_response)
 }
 
 /// Asks a node for one of its facts. Apache Kafka answers with an empty document.
@@ -35,7 +38,9 @@ pub async fn describe_node(
         return node.call(request).await;
     }
     let old = old_spellings::describe_node::request(request);
-    node.call(&old).await.map(old_spellings::describe_node::read_response)
+    node.call(&old)
+        .await
+        .map(old_spellings::describe_node::read_response)
 }
 
 /// Asks for the stored keys of all SCRAM users. Apache Kafka refuses.
@@ -46,7 +51,9 @@ pub async fn describe_scram_keys(
         return node.call(&DescribeScramKeysRequest::default()).await;
     }
     let old = old_spellings::describe_scram_keys::request();
-    node.call(&old).await.map(old_spellings::describe_scram_keys::read_response)
+    node.call(&old)
+        .await
+        .map(old_spellings::describe_scram_keys::read_response)
 }
 
 /// Stores the keys of SCRAM users. Apache Kafka refuses.
@@ -58,14 +65,22 @@ pub async fn alter_scram_keys(
         return node.call(request).await;
     }
     let old = old_spellings::alter_scram_keys::request(request);
-    node.call(&old).await.map(old_spellings::alter_scram_keys::read_response)
+    node.call(&old)
+        .await
+        .map(old_spellings::alter_scram_keys::read_response)
 }
 
 /// Asks a broker to delay the commits of its transactions for at most this long; 0 ends the delay. A node that does
 /// not offer the request answers `UNSUPPORTED_VERSION`.
-pub async fn hold_commits(broker: &BrokerConnection, duration_ms: i32) -> Result<ErrorCode, RequestError> {
+pub async fn hold_commits(
+    broker: &BrokerConnection,
+    duration_ms: i32,
+) -> Result<ErrorCode, RequestError> {
     if !offers(broker, ApiKey::HoldCommits) {
         return Ok(ErrorCode::UNSUPPORTED_VERSION);
     }
-    Ok(broker.call(&HoldCommitsRequest { duration_ms }).await?.error_code)
+    Ok(broker
+        .call(&HoldCommitsRequest { duration_ms })
+        .await?
+        .error_code)
 }

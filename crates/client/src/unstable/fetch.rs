@@ -111,17 +111,27 @@ impl<'a> Fetch<'a> {
     }
 
     /// Sends the fetch and waits for its answer. A large answer is read into `buffer`.
-    pub async fn send(&self, leader: &BrokerConnection, buffer: Vec<u8>) -> Result<Fetched, RequestError> {
+    pub async fn send(
+        &self,
+        leader: &BrokerConnection,
+        buffer: Vec<u8>,
+    ) -> Result<Fetched, RequestError> {
         let request = self.request();
-        let frame = leader.send_with(&request, Vec::new(), buffer).await?.response().await?;
+        let frame = leader
+            .send_with(&request, Vec::new(), buffer)
+            .await?
+            .response()
+            .await?;
         let response = frame.decode::<FetchRequest<'_>>()?;
         let mut partitions = Vec::new();
         for topic in &response.responses {
             partitions.extend(topic.partitions.iter().map(|data| {
                 let batches = data.records.as_ref().and_then(|records| records.as_bytes());
                 let aborted = data.aborted_transactions.iter().flatten();
-                let aborted = aborted
-                    .map(|run| AbortedRun { producer_id: run.producer_id, first_offset: run.first_offset });
+                let aborted = aborted.map(|run| AbortedRun {
+                    producer_id: run.producer_id,
+                    first_offset: run.first_offset,
+                });
                 FetchedPartition {
                     aborted: aborted.collect(),
                     topic: topic.topic.to_string(),
@@ -136,21 +146,33 @@ impl<'a> Fetch<'a> {
         }
         let (error_code, session_id) = (response.error_code, response.session_id);
         drop(response);
-        Ok(Fetched { frame: frame.into_bytes(), error_code, session_id, partitions })
+        Ok(Fetched {
+            frame: frame.into_bytes(),
+            error_code,
+            session_id,
+            partitions,
+        })
     }
 
     fn request(&self) -> FetchRequest<'static> {
-        let topics = self.partitions.chunk_by(|one, next| one.name.topic == next.name.topic).map(|run| {
-            let partitions = run.iter().map(|from| FetchPartition {
-                partition: from.name.partition,
-                current_leader_epoch: from.leader_epoch,
-                fetch_offset: from.offset,
-                partition_max_bytes: self.partition_max_bytes,
-                ..FetchPartition::default()
+        let topics = self
+            .partitions
+            .chunk_by(|one, next| one.name.topic == next.name.topic)
+            .map(|run| {
+                let partitions = run.iter().map(|from| FetchPartition {
+                    partition: from.name.partition,
+                    current_leader_epoch: from.leader_epoch,
+                    fetch_offset: from.offset,
+                    partition_max_bytes: self.partition_max_bytes,
+                    ..FetchPartition::default()
+                });
+                let topic = run[0].name.topic.to_string().into();
+                FetchTopic {
+                    topic,
+                    topic_id: run[0].topic_id,
+                    partitions: partitions.collect(),
+                }
             });
-            let topic = run[0].name.topic.to_string().into();
-            FetchTopic { topic, topic_id: run[0].topic_id, partitions: partitions.collect() }
-        });
         FetchRequest {
             max_wait_ms: self.max_wait_ms,
             min_bytes: 1,
@@ -175,7 +197,12 @@ impl Fetched {
     pub fn in_order_of(&self, fetch: &Fetch<'_>) -> Vec<Option<&FetchedPartition>> {
         let answers = self.partitions.iter();
         let answers: BTreeMap<_, _> = answers
-            .map(|answer| ((answer.topic.as_str(), answer.topic_id, answer.partition), answer))
+            .map(|answer| {
+                (
+                    (answer.topic.as_str(), answer.topic_id, answer.partition),
+                    answer,
+                )
+            })
             .collect();
         let mut ordered = Vec::with_capacity(fetch.partitions.len());
         for from in &fetch.partitions {
@@ -199,11 +226,19 @@ pub async fn fetch_one(
     max_bytes: i32,
     max_wait_ms: i32,
 ) -> Result<Result<Batches, ErrorCode>, RequestError> {
-    let fetched = Fetch::new(vec![from], max_bytes, max_wait_ms).send(leader, Vec::new()).await?;
+    let fetched = Fetch::new(vec![from], max_bytes, max_wait_ms)
+        .send(leader, Vec::new())
+        .await?;
     Ok(fetched.error_code.check().and_then(|()| {
-        let answer = fetched.partitions.first().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+        let answer = fetched
+            .partitions
+            .first()
+            .ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
         answer.error_code.check()?;
-        Ok(Batches { bytes: fetched.batches(answer).to_vec(), high_watermark: answer.high_watermark })
+        Ok(Batches {
+            bytes: fetched.batches(answer).to_vec(),
+            high_watermark: answer.high_watermark,
+        })
     }))
 }
 

@@ -12,7 +12,9 @@ pub use self::committed::Committed;
 pub use self::extensions::{
     alter_scram_keys, describe_node, describe_scram_keys, hold_commits, mirror_commit, offers,
 };
-pub use self::fetch::{AbortedRun, Batches, Fetch, FetchFrom, Fetched, FetchedPartition, fetch_one};
+pub use self::fetch::{
+    AbortedRun, Batches, Fetch, FetchFrom, Fetched, FetchedPartition, fetch_one,
+};
 pub use self::nearby::{Nearby, nearby_replica};
 pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};
 pub use crate::group::topic_ids::TopicIds;

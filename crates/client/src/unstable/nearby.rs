@@ -18,9 +18,16 @@ pub struct Nearby {
 pub fn nearby_replica(admin: &Admin, name: &TopicPartition) -> Option<Nearby> {
     let (rack, metadata) = (admin.cluster.config().rack()?, admin.cluster.metadata());
     let partition = metadata.partition(&name.topic, name.partition)?;
-    let is_here =
-        |id: &i32| metadata.brokers.get(id).is_some_and(|broker| broker.rack.as_deref() == Some(rack));
+    let is_here = |id: &i32| {
+        metadata
+            .brokers
+            .get(id)
+            .is_some_and(|broker| broker.rack.as_deref() == Some(rack))
+    };
     let lowest_follower = || partition.isr.iter().copied().filter(is_here).min();
     let broker_id = partition.leader.filter(is_here).or_else(lowest_follower)?;
-    Some(Nearby { broker_id, rack: rack.to_owned() })
+    Some(Nearby {
+        broker_id,
+        rack: rack.to_owned(),
+    })
 }

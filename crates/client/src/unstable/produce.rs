@@ -44,12 +44,29 @@ pub async fn produce(
     batch: Vec<u8>,
     timeout_ms: i32,
 ) -> Result<Result<(), ErrorCode>, RequestError> {
-    let partition_data = vec![PartitionProduceData { index: name.partition, records: Some(batch.into()) }];
-    let topic_data = vec![TopicProduceData { name: name.topic.to_string().into(), topic_id, partition_data }];
-    let request = ProduceRequest { transactional_id: None, acks: ACKS_ALL, timeout_ms, topic_data };
+    let partition_data = vec![PartitionProduceData {
+        index: name.partition,
+        records: Some(batch.into()),
+    }];
+    let topic_data = vec![TopicProduceData {
+        name: name.topic.to_string().into(),
+        topic_id,
+        partition_data,
+    }];
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks: ACKS_ALL,
+        timeout_ms,
+        topic_data,
+    };
     let response = leader.call(&request).await?;
-    let answer = response.responses.first().and_then(|topic| topic.partition_responses.first());
-    Ok(answer.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |answer| answer.error_code).check())
+    let answer = response
+        .responses
+        .first()
+        .and_then(|topic| topic.partition_responses.first());
+    Ok(answer
+        .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |answer| answer.error_code)
+        .check())
 }
 
 /// Sends writes behind all that were sent on this connection before. The leader waits at most `timeout_ms` for
@@ -60,9 +77,17 @@ pub async fn send_mirror_writes(
     timeout_ms: i32,
 ) -> Result<SentWrites, RequestError> {
     let count = writes.len();
-    let mut request = MirrorWriteRequest { timeout_ms, topics: Vec::new() };
+    let mut request = MirrorWriteRequest {
+        timeout_ms,
+        topics: Vec::new(),
+    };
     let mut external = Vec::new();
-    for Write { topic_id, partition, bytes } in writes {
+    for Write {
+        topic_id,
+        partition,
+        bytes,
+    } in writes
+    {
         let write = match bytes.len() {
             size if size <= COPIED_BYTES_MAX => Records::from(bytes),
             size => {
@@ -70,18 +95,32 @@ pub async fn send_mirror_writes(
                 Records::External(size)
             }
         };
-        let write = PartitionWrite { index: partition, write: Some(write) };
+        let write = PartitionWrite {
+            index: partition,
+            write: Some(write),
+        };
         match request.topics.last_mut() {
             Some(topic) if topic.topic_id == topic_id => topic.partitions.push(write),
-            _ => request.topics.push(TopicWrites { topic_id, partitions: vec![write] }),
+            _ => request.topics.push(TopicWrites {
+                topic_id,
+                partitions: vec![write],
+            }),
         }
     }
     let is_old_spelling = !offers(leader, ApiKey::MirrorWrite);
     let request = match is_old_spelling {
-        true => leader.send_with(&mirror_write::request(request), external, Vec::new()).await?,
+        true => {
+            leader
+                .send_with(&mirror_write::request(request), external, Vec::new())
+                .await?
+        }
         false => leader.send_with(&request, external, Vec::new()).await?,
     };
-    Ok(SentWrites { request, count, is_old_spelling })
+    Ok(SentWrites {
+        request,
+        count,
+        is_old_spelling,
+    })
 }
 
 impl SentWrites {
@@ -94,7 +133,12 @@ impl SentWrites {
         };
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let mut outcomes: Vec<_> = results
-            .map(|result| result.error_code.check().map(|()| result.log_start_offset..result.log_end_offset))
+            .map(|result| {
+                result
+                    .error_code
+                    .check()
+                    .map(|()| result.log_start_offset..result.log_end_offset)
+            })
             .collect();
         // A write without an answer has not been acknowledged.
         outcomes.resize(self.count, Err(ErrorCode::UNKNOWN_SERVER_ERROR));

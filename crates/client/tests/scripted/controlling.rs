@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use klamm_client::{Admin, AdminConfig, TopicPartition};
 use klamm_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use klamm_protocol::messages::{
-    AlterPartitionReassignmentsResponse, DescribeClusterRequest, DescribeClusterResponse, MetadataResponse,
-    UnregisterBrokerResponse,
+    AlterPartitionReassignmentsResponse, DescribeClusterRequest, DescribeClusterResponse,
+    MetadataResponse, UnregisterBrokerResponse,
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
@@ -23,23 +23,46 @@ async fn a_change_follows_the_controller() {
     let has_moved = AtomicBool::new(false);
     let cluster = FakeCluster::start(2, 1, move |request| match request.key {
         ApiKey::Metadata => {
-            let controller_id = if has_moved.load(Ordering::Relaxed) { 1 } else { 2 };
+            let controller_id = if has_moved.load(Ordering::Relaxed) {
+                1
+            } else {
+                2
+            };
             let metadata = metadata(&request.ports, 1, |_| (1, 0));
-            Some(Reply::answer(MetadataResponse { controller_id, ..metadata }))
+            Some(Reply::answer(MetadataResponse {
+                controller_id,
+                ..metadata
+            }))
         }
         ApiKey::AlterPartitionReassignments => {
             let is_late = has_moved.swap(true, Ordering::Relaxed);
-            let error_code = if is_late { ErrorCode::NONE } else { ErrorCode::NOT_CONTROLLER };
-            Some(Reply::answer(AlterPartitionReassignmentsResponse { error_code, ..Default::default() }))
+            let error_code = if is_late {
+                ErrorCode::NONE
+            } else {
+                ErrorCode::NOT_CONTROLLER
+            };
+            Some(Reply::answer(AlterPartitionReassignmentsResponse {
+                error_code,
+                ..Default::default()
+            }))
         }
         _ => None,
     })
     .await;
     let moves = BTreeMap::from([(TopicPartition::new("t", 0), Some(vec![1, 2]))]);
     let admin = admin("bootstrap.servers", &cluster.bootstrap());
-    admin.alter_partition_reassignments(&moves).await.expect("the new controller does it");
+    admin
+        .alter_partition_reassignments(&moves)
+        .await
+        .expect("the new controller does it");
     let asked = cluster.received(ApiKey::AlterPartitionReassignments);
-    assert_eq!(asked.iter().map(|request| request.broker).collect::<Vec<_>>(), [2, 1]);
+    assert_eq!(
+        asked
+            .iter()
+            .map(|request| request.broker)
+            .collect::<Vec<_>>(),
+        [2, 1]
+    );
 }
 
 #[tokio::test]
@@ -52,7 +75,10 @@ async fn another_broker_passes_on_what_the_named_one_does_not_take() {
             let mut named = metadata.brokers[0].clone();
             (named.node_id, named.port) = (2, i32::from(hanging));
             metadata.brokers.push(named);
-            Some(Reply::answer(MetadataResponse { controller_id: 2, ..metadata }))
+            Some(Reply::answer(MetadataResponse {
+                controller_id: 2,
+                ..metadata
+            }))
         }
         ApiKey::AlterPartitionReassignments => {
             Some(Reply::answer(AlterPartitionReassignmentsResponse::default()))
@@ -62,10 +88,19 @@ async fn another_broker_passes_on_what_the_named_one_does_not_take() {
     .await;
     let moves = BTreeMap::from([(TopicPartition::new("t", 0), Some(vec![1, 2]))]);
     let servers = cluster.bootstrap();
-    let patient = [("bootstrap.servers", servers.as_str()), ("socket.connection.setup.timeout.ms", "600000")];
+    let patient = [
+        ("bootstrap.servers", servers.as_str()),
+        ("socket.connection.setup.timeout.ms", "600000"),
+    ];
     let admin = Admin::new(AdminConfig::from_properties(patient).expect("valid"));
-    admin.alter_partition_reassignments(&moves).await.expect("the other broker passes it on");
-    assert_eq!(cluster.received(ApiKey::AlterPartitionReassignments).len(), 1);
+    admin
+        .alter_partition_reassignments(&moves)
+        .await
+        .expect("the other broker passes it on");
+    assert_eq!(
+        cluster.received(ApiKey::AlterPartitionReassignments).len(),
+        1
+    );
 }
 
 #[tokio::test]
@@ -77,10 +112,22 @@ async fn controllers_are_asked_for_the_active_one() {
     })
     .await;
     let admin = admin("bootstrap.controllers", &cluster.bootstrap());
-    admin.unregister_broker(7).await.expect("the active controller does it");
+    admin
+        .unregister_broker(7)
+        .await
+        .expect("the active controller does it");
     let asked = cluster.received(ApiKey::UnregisterBroker);
-    assert_eq!(asked.iter().map(|request| request.broker).collect::<Vec<_>>(), [2]);
-    assert!(cluster.received(ApiKey::Metadata).is_empty(), "controllers know no topics");
+    assert_eq!(
+        asked
+            .iter()
+            .map(|request| request.broker)
+            .collect::<Vec<_>>(),
+        [2]
+    );
+    assert!(
+        cluster.received(ApiKey::Metadata).is_empty(),
+        "controllers know no topics"
+    );
 }
 
 /// Both nodes as controllers, the second one active.
@@ -93,5 +140,10 @@ fn controllers(request: &Incoming) -> DescribeClusterResponse<'static> {
         ..Default::default()
     };
     let brokers = request.ports.iter().enumerate().map(node).collect();
-    DescribeClusterResponse { endpoint_type: 2, controller_id: 2, brokers, ..Default::default() }
+    DescribeClusterResponse {
+        endpoint_type: 2,
+        controller_id: 2,
+        brokers,
+        ..Default::default()
+    }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klamm_client::{Consumer, ConsumerConfig, ErrorCode, GroupMetadata, GroupOffset, TopicPartition};
+use klamm_client::{
+    Consumer, ConsumerConfig, ErrorCode, GroupMetadata, GroupOffset, TopicPartition,
+};
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::find_coordinator_response::Coordinator;
 use klamm_protocol::messages::{FindCoordinatorResponse, OffsetFetchRequest};
@@ -20,9 +22,14 @@ async fn cut_cluster(is_cut: Arc<AtomicBool>) -> FakeCluster {
         let has_moved = is_cut && request.broker != 1;
         match request.key {
             ApiKey::FindCoordinator => {
-                let coordinators =
-                    vec![Coordinator { node_id: 1 + i32::from(has_moved), ..Default::default() }];
-                Some(Reply::answer(FindCoordinatorResponse { coordinators, ..Default::default() }))
+                let coordinators = vec![Coordinator {
+                    node_id: 1 + i32::from(has_moved),
+                    ..Default::default()
+                }];
+                Some(Reply::answer(FindCoordinatorResponse {
+                    coordinators,
+                    ..Default::default()
+                }))
             }
             ApiKey::Metadata if has_moved => {
                 let mut answer = metadata(&request.ports, 1, |_| (2, 1));
@@ -30,7 +37,9 @@ async fn cut_cluster(is_cut: Arc<AtomicBool>) -> FakeCluster {
                 Some(Reply::answer(answer))
             }
             ApiKey::OffsetFetch => Some(offset_fetch()),
-            ApiKey::OffsetCommit if is_cut && !has_moved => Some(offset_commit(ErrorCode::REQUEST_TIMED_OUT)),
+            ApiKey::OffsetCommit if is_cut && !has_moved => {
+                Some(offset_commit(ErrorCode::REQUEST_TIMED_OUT))
+            }
             ApiKey::OffsetCommit => Some(offset_commit(ErrorCode::NONE)),
             _ => None,
         }
@@ -40,12 +49,20 @@ async fn cut_cluster(is_cut: Arc<AtomicBool>) -> FakeCluster {
 
 fn consumer(cluster: &FakeCluster) -> Consumer {
     let servers = cluster.bootstrap();
-    let settings = [("bootstrap.servers", servers.as_str()), ("group.id", "g"), ("retry.backoff.ms", "1")];
+    let settings = [
+        ("bootstrap.servers", servers.as_str()),
+        ("group.id", "g"),
+        ("retry.backoff.ms", "1"),
+    ];
     Consumer::new(ConsumerConfig::from_properties(settings).unwrap()).unwrap()
 }
 
 fn brokers(cluster: &FakeCluster, key: ApiKey) -> Vec<i32> {
-    cluster.received(key).iter().map(|request| request.broker).collect()
+    cluster
+        .received(key)
+        .iter()
+        .map(|request| request.broker)
+        .collect()
 }
 
 #[tokio::test]
@@ -65,7 +82,10 @@ async fn offsets_are_read_where_they_were_committed_by_all_that_share_a_coordina
         reader.committed(&partitions).await.unwrap();
     }
     assert_eq!(brokers(&cluster, ApiKey::OffsetCommit), [1, 1, 2]);
-    assert_eq!(brokers(&cluster, ApiKey::OffsetFetch), [1, 2, 2, 2, 2, 2, 2]);
+    assert_eq!(
+        brokers(&cluster, ApiKey::OffsetFetch),
+        [1, 2, 2, 2, 2, 2, 2]
+    );
 }
 
 #[tokio::test]
@@ -83,7 +103,11 @@ async fn a_bootstrap_server_that_is_fenced_leaves_the_turn() {
 #[tokio::test]
 async fn a_member_names_itself_when_it_asks_for_offsets() {
     let cluster = cut_cluster(Arc::default()).await;
-    let member = GroupMetadata { generation: 5, member_id: "m".into(), ..GroupMetadata::new("g") };
+    let member = GroupMetadata {
+        generation: 5,
+        member_id: "m".into(),
+        ..GroupMetadata::new("g")
+    };
     consumer(&cluster)
         .admin()
         .list_group_offsets_as(&member, &[TopicPartition::new(TOPIC, 0)])
@@ -91,5 +115,8 @@ async fn a_member_names_itself_when_it_asks_for_offsets() {
         .unwrap();
     let received = cluster.received(ApiKey::OffsetFetch);
     let asked = &received[0].decode::<OffsetFetchRequest<'_>>().groups[0];
-    assert_eq!((asked.member_id.as_deref(), asked.member_epoch), (Some("m"), 5));
+    assert_eq!(
+        (asked.member_id.as_deref(), asked.member_epoch),
+        (Some("m"), 5)
+    );
 }

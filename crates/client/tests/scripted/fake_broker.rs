@@ -39,7 +39,8 @@ pub(crate) struct Incoming {
 impl Incoming {
     /// The request itself.
     pub(crate) fn decode<'a, R: Decode<'a>>(&'a self) -> R {
-        R::decode(&mut Reader::new(&self.body), self.version).expect("the client sends what it means")
+        R::decode(&mut Reader::new(&self.body), self.version)
+            .expect("the client sends what it means")
     }
 }
 
@@ -91,7 +92,10 @@ impl FakeCluster {
         for _ in 0..brokers {
             listeners.push(TcpListener::bind("127.0.0.1:0").await.expect("a free port"));
         }
-        let ports: Vec<u16> = listeners.iter().map(|l| l.local_addr().expect("bound").port()).collect();
+        let ports: Vec<u16> = listeners
+            .iter()
+            .map(|l| l.local_addr().expect("bound").port())
+            .collect();
         let (script, log): (Arc<Script>, _) = (Arc::new(script), Arc::default());
         for (index, listener) in listeners.into_iter().enumerate() {
             let broker = Broker {
@@ -113,7 +117,13 @@ impl FakeCluster {
 
     /// All requests of a kind, in the order in which they came.
     pub(crate) fn received(&self, key: ApiKey) -> Vec<Incoming> {
-        self.log.lock().expect("no panic").iter().filter(|request| request.key == key).cloned().collect()
+        self.log
+            .lock()
+            .expect("no panic")
+            .iter()
+            .filter(|request| request.key == key)
+            .cloned()
+            .collect()
     }
 }
 
@@ -132,8 +142,14 @@ impl Broker {
             let (key, header) = header::decode_request(&mut reader).expect("a request");
             let version = header.request_api_version;
             let body = reader.remaining().to_vec();
-            let request =
-                Incoming { broker: self.id, ports: self.ports.clone(), connection, key, version, body };
+            let request = Incoming {
+                broker: self.id,
+                ports: self.ports.clone(),
+                connection,
+                key,
+                version,
+                body,
+            };
             self.log.lock().expect("no panic").push(request.clone());
             let reply = (self.script)(&request).unwrap_or_else(|| self.healthy(&request));
             let id = header.correlation_id;
@@ -154,9 +170,10 @@ impl Broker {
         match request.key {
             ApiKey::ApiVersions => Reply::answer(api_versions(ApiKey::ALL)),
             ApiKey::Metadata => Reply::answer(metadata(&self.ports, self.partitions, |_| (1, 0))),
-            ApiKey::InitProducerId => {
-                Reply::answer(InitProducerIdResponse { producer_id: 500, ..Default::default() })
-            }
+            ApiKey::InitProducerId => Reply::answer(InitProducerIdResponse {
+                producer_id: 500,
+                ..Default::default()
+            }),
             ApiKey::FindCoordinator => Reply::answer(FindCoordinatorResponse {
                 coordinators: vec![find_coordinator_response::Coordinator {
                     node_id: 1,
@@ -176,7 +193,10 @@ pub(crate) fn api_versions(keys: &[ApiKey]) -> ApiVersionsResponse<'static> {
         min_version: key.advertised_versions(false).min,
         max_version: key.advertised_versions(false).max,
     };
-    ApiVersionsResponse { api_keys: keys.iter().map(api).collect(), ..Default::default() }
+    ApiVersionsResponse {
+        api_keys: keys.iter().map(api).collect(),
+        ..Default::default()
+    }
 }
 
 /// A metadata answer; `leader` gives each partition's leader and its epoch.
@@ -217,7 +237,12 @@ async fn read_frame(socket: &mut TcpStream) -> Option<Vec<u8>> {
     Some(frame)
 }
 
-fn response_frame(key: ApiKey, version: i16, correlation_id: i32, response: &dyn Encode) -> Vec<u8> {
+fn response_frame(
+    key: ApiKey,
+    version: i16,
+    correlation_id: i32,
+    response: &dyn Encode,
+) -> Vec<u8> {
     let mut writer = Writer::new();
     frame::encode(&mut writer, |w| {
         header::encode_response(w, key, version, correlation_id)?;

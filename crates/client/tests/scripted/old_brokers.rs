@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use klamm_client::{
-    Consumer, ConsumerConfig, Error, ErrorKind, Producer, ProducerConfig, ProducerRecord, ShareConsumer,
+    Consumer, ConsumerConfig, Error, ErrorKind, Producer, ProducerConfig, ProducerRecord,
+    ShareConsumer,
 };
 use klamm_protocol::ApiKey;
 
@@ -22,7 +23,10 @@ async fn old_broker() -> FakeCluster {
                 ApiKey::FindCoordinator,
                 ApiKey::InitProducerId,
             ]);
-            (versions.api_keys[0].max_version, versions.api_keys[1].max_version) = (5, 2);
+            (
+                versions.api_keys[0].max_version,
+                versions.api_keys[1].max_version,
+            ) = (5, 2);
             Reply::answer(versions)
         })
     })
@@ -31,7 +35,10 @@ async fn old_broker() -> FakeCluster {
 
 fn assert_unsupported(error: impl Into<Error>, named: &str) {
     let error = error.into();
-    assert!(error.kind() == ErrorKind::Unsupported && error.to_string().contains(named), "{error:?}");
+    assert!(
+        error.kind() == ErrorKind::Unsupported && error.to_string().contains(named),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
@@ -39,7 +46,10 @@ async fn zstd_is_refused_without_a_request() {
     let broker = old_broker().await;
     let config = ProducerConfig::builder(&broker.bootstrap()).set("compression.type", "zstd");
     let producer = Producer::new(config.build().unwrap()).unwrap();
-    let delivery = producer.send(ProducerRecord::new(TOPIC).value("tea")).await.unwrap();
+    let delivery = producer
+        .send(ProducerRecord::new(TOPIC).value("tea"))
+        .await
+        .unwrap();
     assert_unsupported(soon(delivery).await.unwrap_err(), "zstd needs Kafka 2.1");
     assert!(broker.received(ApiKey::Produce).is_empty());
 }
@@ -48,15 +58,19 @@ async fn zstd_is_refused_without_a_request() {
 async fn newer_kinds_of_members_are_refused() {
     let broker = old_broker().await;
     let config = || ConsumerConfig::builder(&broker.bootstrap()).group_id("billing");
-    for (name, value, named) in
-        [("group.instance.id", "one", "JoinGroup"), ("group.protocol", "consumer", "group.protocol")]
-    {
+    for (name, value, named) in [
+        ("group.instance.id", "one", "JoinGroup"),
+        ("group.protocol", "consumer", "group.protocol"),
+    ] {
         let consumer = Consumer::new(config().set(name, value).build().unwrap()).unwrap();
         consumer.subscribe([TOPIC]).unwrap();
         assert_unsupported(soon(consumer.recv()).await.unwrap_err(), named);
     }
     let mut sharer = ShareConsumer::new(config().build().unwrap()).unwrap();
     sharer.subscribe([TOPIC]);
-    assert_unsupported(soon(sharer.next()).await.unwrap_err(), "ShareGroupHeartbeat");
+    assert_unsupported(
+        soon(sharer.next()).await.unwrap_err(),
+        "ShareGroupHeartbeat",
+    );
     sharer.close_within(Duration::from_secs(40)).await.unwrap();
 }

@@ -25,13 +25,19 @@ fn producer(cluster: &FakeCluster, settings: &[(&str, &str)]) -> Producer {
 }
 
 async fn send(producer: &Producer, value: &str) -> Delivery {
-    producer.send(ProducerRecord::new(TOPIC).partition(0).value(value)).await.expect("accepted")
+    producer
+        .send(ProducerRecord::new(TOPIC).partition(0).value(value))
+        .await
+        .expect("accepted")
 }
 
 /// The header of the only batch in a produce request.
 fn batch(request: &Incoming) -> BatchHeader {
     let request: ProduceRequest<'_> = request.decode();
-    let records = request.topic_data[0].partition_data[0].records.as_ref().and_then(|r| r.as_bytes());
+    let records = request.topic_data[0].partition_data[0]
+        .records
+        .as_ref()
+        .and_then(|r| r.as_bytes());
     BatchHeader::parse(records.expect("records")).expect("a batch")
 }
 
@@ -41,26 +47,45 @@ fn answer(partition: PartitionProduceResponse<'static>) -> Reply {
         partition_responses: vec![partition],
         ..Default::default()
     };
-    Reply::answer(ProduceResponse { responses: vec![topic], ..Default::default() })
+    Reply::answer(ProduceResponse {
+        responses: vec![topic],
+        ..Default::default()
+    })
 }
 
 fn stored_at(base_offset: i64) -> Reply {
-    answer(PartitionProduceResponse { base_offset, ..Default::default() })
+    answer(PartitionProduceResponse {
+        base_offset,
+        ..Default::default()
+    })
 }
 
 fn refused(error_code: ErrorCode) -> Reply {
-    answer(PartitionProduceResponse { error_code, ..Default::default() })
+    answer(PartitionProduceResponse {
+        error_code,
+        ..Default::default()
+    })
 }
 
 #[tokio::test]
 async fn a_record_is_acknowledged_with_its_offset() {
-    let cluster =
-        FakeCluster::start(1, 1, |request| (request.key == ApiKey::Produce).then(|| stored_at(41))).await;
+    let cluster = FakeCluster::start(1, 1, |request| {
+        (request.key == ApiKey::Produce).then(|| stored_at(41))
+    })
+    .await;
     let producer = producer(&cluster, &[]);
     let delivered = send(&producer, "v").await.await.expect("stored");
     assert_eq!((delivered.partition, delivered.offset), (0, Some(41)));
     let sent = batch(&cluster.received(ApiKey::Produce)[0]);
-    assert_eq!((sent.producer_id, sent.producer_epoch, sent.base_sequence, sent.count), (500, 0, 0, 1));
+    assert_eq!(
+        (
+            sent.producer_id,
+            sent.producer_epoch,
+            sent.base_sequence,
+            sent.count
+        ),
+        (500, 0, 0, 1)
+    );
     producer.close().await;
 }
 
@@ -77,7 +102,10 @@ async fn a_cut_connection_repeats_the_batch_under_its_number() {
     })
     .await;
     let producer = producer(&cluster, &[]);
-    assert_eq!(send(&producer, "v").await.await.map(|d| d.offset), Ok(Some(7)));
+    assert_eq!(
+        send(&producer, "v").await.await.map(|d| d.offset),
+        Ok(Some(7))
+    );
     let sent = cluster.received(ApiKey::Produce);
     assert_eq!(sent.len(), 2);
     assert_eq!(batch(&sent[0]), batch(&sent[1]));
@@ -94,8 +122,15 @@ async fn a_silent_broker_is_given_up_and_asked_again() {
     })
     .await;
     let producer = producer(&cluster, &[("request.timeout.ms", "50")]);
-    assert_eq!(send(&producer, "v").await.await.map(|d| d.offset), Ok(Some(7)));
-    let connections: Vec<usize> = cluster.received(ApiKey::Produce).iter().map(|r| r.connection).collect();
+    assert_eq!(
+        send(&producer, "v").await.await.map(|d| d.offset),
+        Ok(Some(7))
+    );
+    let connections: Vec<usize> = cluster
+        .received(ApiKey::Produce)
+        .iter()
+        .map(|r| r.connection)
+        .collect();
     assert!(connections[0] < connections[1], "{connections:?}");
 }
 
@@ -135,7 +170,10 @@ async fn a_moved_leader_is_followed_at_its_own_word() {
     let cluster = FakeCluster::start(2, 1, |request| match (request.key, request.broker) {
         (ApiKey::Produce, 1) => Some(answer(PartitionProduceResponse {
             error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER,
-            current_leader: LeaderIdAndEpoch { leader_id: 2, leader_epoch: 1 },
+            current_leader: LeaderIdAndEpoch {
+                leader_id: 2,
+                leader_epoch: 1,
+            },
             ..Default::default()
         })),
         (ApiKey::Produce, _) => Some(stored_at(3)),
@@ -143,8 +181,15 @@ async fn a_moved_leader_is_followed_at_its_own_word() {
     })
     .await;
     let producer = producer(&cluster, &[]);
-    assert_eq!(send(&producer, "v").await.await.map(|d| d.offset), Ok(Some(3)));
-    let brokers: Vec<i32> = cluster.received(ApiKey::Produce).iter().map(|r| r.broker).collect();
+    assert_eq!(
+        send(&producer, "v").await.await.map(|d| d.offset),
+        Ok(Some(3))
+    );
+    let brokers: Vec<i32> = cluster
+        .received(ApiKey::Produce)
+        .iter()
+        .map(|r| r.broker)
+        .collect();
     assert_eq!(brokers, [1, 2]);
 }
 
@@ -161,15 +206,22 @@ async fn a_final_refusal_names_what_was_refused() {
     .await;
     let producer = producer(&cluster, &[]);
     let error = send(&producer, "v").await.await.expect_err("refused");
-    assert_eq!(error.to_string(), "t-0: the broker answered INVALID_RECORD: no key");
+    assert_eq!(
+        error.to_string(),
+        "t-0: the broker answered INVALID_RECORD: no key"
+    );
 }
 
 #[tokio::test]
 async fn without_a_producer_id_records_fail_and_say_why() {
     let cluster = FakeCluster::start(1, 1, |request| {
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-        (request.key == ApiKey::InitProducerId)
-            .then(|| Reply::answer(InitProducerIdResponse { error_code, ..Default::default() }))
+        (request.key == ApiKey::InitProducerId).then(|| {
+            Reply::answer(InitProducerIdResponse {
+                error_code,
+                ..Default::default()
+            })
+        })
     })
     .await;
     let producer = producer(&cluster, &[]);
@@ -182,34 +234,52 @@ async fn without_a_producer_id_records_fail_and_say_why() {
 
 #[tokio::test]
 async fn without_acknowledgements_nothing_is_waited_for() {
-    let cluster =
-        FakeCluster::start(1, 1, |request| (request.key == ApiKey::Produce).then_some(Reply::Silence)).await;
+    let cluster = FakeCluster::start(1, 1, |request| {
+        (request.key == ApiKey::Produce).then_some(Reply::Silence)
+    })
+    .await;
     let producer = producer(&cluster, &[("acks", "0")]);
     assert_eq!(send(&producer, "v").await.await.map(|d| d.offset), Ok(None));
     assert_eq!(send(&producer, "v").await.await.map(|d| d.offset), Ok(None));
-    assert!(cluster.received(ApiKey::InitProducerId).is_empty(), "not idempotent");
+    assert!(
+        cluster.received(ApiKey::InitProducerId).is_empty(),
+        "not idempotent"
+    );
 }
 
 #[tokio::test]
 async fn without_acks_a_closed_connection_makes_the_producer_ask_for_the_leader() {
-    let cluster =
-        FakeCluster::start(1, 1, |request| (request.key == ApiKey::Produce).then_some(Reply::Close)).await;
+    let cluster = FakeCluster::start(1, 1, |request| {
+        (request.key == ApiKey::Produce).then_some(Reply::Close)
+    })
+    .await;
     let producer = producer(&cluster, &[("acks", "0")]);
     while cluster.received(ApiKey::Metadata).len() < 4 {
-        assert!(cluster.received(ApiKey::Produce).len() < 200, "the producer never asks again");
+        assert!(
+            cluster.received(ApiKey::Produce).len() < 200,
+            "the producer never asks again"
+        );
         drop(send(&producer, "v").await.await);
     }
 }
 
 #[tokio::test]
 async fn a_full_buffer_holds_the_sender_back() {
-    let cluster =
-        FakeCluster::start(1, 1, |request| (request.key == ApiKey::Produce).then_some(Reply::Silence)).await;
-    let producer = producer(&cluster, &[("buffer.memory", "1000"), ("max.block.ms", "20")]);
+    let cluster = FakeCluster::start(1, 1, |request| {
+        (request.key == ApiKey::Produce).then_some(Reply::Silence)
+    })
+    .await;
+    let producer = producer(
+        &cluster,
+        &[("buffer.memory", "1000"), ("max.block.ms", "20")],
+    );
     let value = "v".repeat(600);
     drop(send(&producer, &value).await);
     let record = ProducerRecord::new(TOPIC).partition(0).value(&value);
     let error = producer.send(record).await.expect_err("full").to_string();
-    assert_eq!(error, "no room in buffer.memory for 20 ms: the brokers do not keep up");
+    assert_eq!(
+        error,
+        "no room in buffer.memory for 20 ms: the brokers do not keep up"
+    );
     assert!(matches!(producer.try_send(&record), Ok(None)));
 }

@@ -28,9 +28,19 @@ async fn an_older_broker_is_asked_again_in_its_own_version() {
         })
     })
     .await;
-    let topics = admin(&cluster.bootstrap()).list_topics(false).await.expect("answered");
-    assert_eq!(topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>(), [TOPIC]);
-    let versions: Vec<i16> = cluster.received(ApiKey::ApiVersions).iter().map(|r| r.version).collect();
+    let topics = admin(&cluster.bootstrap())
+        .list_topics(false)
+        .await
+        .expect("answered");
+    assert_eq!(
+        topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>(),
+        [TOPIC]
+    );
+    let versions: Vec<i16> = cluster
+        .received(ApiKey::ApiVersions)
+        .iter()
+        .map(|r| r.version)
+        .collect();
     assert_eq!(versions, [5, 3]);
 }
 
@@ -41,20 +51,26 @@ async fn an_api_the_broker_lacks_is_named() {
             .then(|| Reply::answer(api_versions(&[ApiKey::ApiVersions, ApiKey::Metadata])))
     })
     .await;
-    let error = admin(&cluster.bootstrap()).describe_quorum().await.expect_err("not served");
-    let expected =
-        format!("{} does not support DescribeQuorum in a version this client speaks", cluster.bootstrap());
+    let error = admin(&cluster.bootstrap())
+        .describe_quorum()
+        .await
+        .expect_err("not served");
+    let expected = format!(
+        "{} does not support DescribeQuorum in a version this client speaks",
+        cluster.bootstrap()
+    );
     assert_eq!(error.to_string(), expected);
 }
 
 #[tokio::test]
 async fn refusals_stand_beside_what_they_are_about() {
     let cluster = FakeCluster::start(1, 1, |request| {
-        let result = |name: &'static str, error_code| delete_topics_response::DeletableTopicResult {
-            name: Some(name.into()),
-            error_code,
-            ..Default::default()
-        };
+        let result =
+            |name: &'static str, error_code| delete_topics_response::DeletableTopicResult {
+                name: Some(name.into()),
+                error_code,
+                ..Default::default()
+            };
         (request.key == ApiKey::DeleteTopics).then(|| {
             Reply::answer(DeleteTopicsResponse {
                 responses: vec![
@@ -66,45 +82,82 @@ async fn refusals_stand_beside_what_they_are_about() {
         })
     })
     .await;
-    let outcomes = admin(&cluster.bootstrap()).delete_topics(["a", "b"]).await.expect("answered");
+    let outcomes = admin(&cluster.bootstrap())
+        .delete_topics(["a", "b"])
+        .await
+        .expect("answered");
     let codes: Vec<_> = outcomes
         .iter()
         .map(|(name, outcome)| (name.as_str(), outcome.as_ref().map_err(|r| r.code)))
         .collect();
-    assert_eq!(codes, [("a", Ok(&())), ("b", Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))]);
+    assert_eq!(
+        codes,
+        [
+            ("a", Ok(&())),
+            ("b", Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
+        ]
+    );
 }
 
 #[tokio::test]
 async fn an_answer_to_another_request_ends_the_connection() {
     let cluster = FakeCluster::start(1, 1, |request| {
         let confused = request.key == ApiKey::Metadata && request.connection == 0;
-        confused.then(|| Reply::Confused(Box::new(klamm_protocol::messages::MetadataResponse::default())))
+        confused.then(|| {
+            Reply::Confused(Box::new(
+                klamm_protocol::messages::MetadataResponse::default(),
+            ))
+        })
     })
     .await;
-    let topics =
-        admin(&cluster.bootstrap()).list_topics(false).await.expect("answered by the second connection");
+    let topics = admin(&cluster.bootstrap())
+        .list_topics(false)
+        .await
+        .expect("answered by the second connection");
     assert_eq!(topics.len(), 1);
-    let connections: Vec<usize> = cluster.received(ApiKey::Metadata).iter().map(|r| r.connection).collect();
+    let connections: Vec<usize> = cluster
+        .received(ApiKey::Metadata)
+        .iter()
+        .map(|r| r.connection)
+        .collect();
     assert_eq!(connections, [0, 1]);
 }
 
 #[tokio::test]
 async fn a_silent_broker_is_not_waited_for_for_ever() {
-    let cluster =
-        FakeCluster::start(1, 1, |request| (request.key == ApiKey::Metadata).then_some(Reply::Silence)).await;
-    let error = admin(&cluster.bootstrap()).list_topics(false).await.expect_err("silence");
-    assert!(matches!(error, AdminError::Request(RequestError::TimedOut { after_ms: 100, .. })), "{error}");
+    let cluster = FakeCluster::start(1, 1, |request| {
+        (request.key == ApiKey::Metadata).then_some(Reply::Silence)
+    })
+    .await;
+    let error = admin(&cluster.bootstrap())
+        .list_topics(false)
+        .await
+        .expect_err("silence");
+    assert!(
+        matches!(
+            error,
+            AdminError::Request(RequestError::TimedOut { after_ms: 100, .. })
+        ),
+        "{error}"
+    );
 }
 
 #[tokio::test]
 async fn what_does_not_speak_kafka_is_told_apart() {
     let cluster = FakeCluster::start(1, 1, |request| {
         let error_code = ErrorCode::INVALID_REQUEST;
-        (request.key == ApiKey::ApiVersions)
-            .then(|| Reply::answer(ApiVersionsResponse { error_code, ..Default::default() }))
+        (request.key == ApiKey::ApiVersions).then(|| {
+            Reply::answer(ApiVersionsResponse {
+                error_code,
+                ..Default::default()
+            })
+        })
     })
     .await;
-    let error = admin(&cluster.bootstrap()).list_topics(false).await.expect_err("refused");
+    let error = admin(&cluster.bootstrap())
+        .list_topics(false)
+        .await
+        .expect_err("refused");
     let connect = ConnectError::Negotiation {
         broker: klamm_client::BrokerName {
             id: None,
@@ -127,25 +180,43 @@ async fn a_broker_that_closes_at_once_is_asked_again() {
         (request.key == ApiKey::ApiVersions && request.connection < 2).then_some(Reply::Close)
     })
     .await;
-    let topics = admin(&cluster.bootstrap()).list_topics(false).await.expect("answered");
+    let topics = admin(&cluster.bootstrap())
+        .list_topics(false)
+        .await
+        .expect("answered");
     assert_eq!(topics.len(), 1);
 }
 
 #[tokio::test]
 async fn a_broker_that_always_closes_is_named() {
     let cluster = FakeCluster::start(1, 1, |_| Some(Reply::Close)).await;
-    let error = admin(&cluster.bootstrap()).list_topics(false).await.expect_err("closed");
-    assert_eq!(error.to_string(), format!("{} closed the connection at once", cluster.bootstrap()));
+    let error = admin(&cluster.bootstrap())
+        .list_topics(false)
+        .await
+        .expect_err("closed");
+    assert_eq!(
+        error.to_string(),
+        format!("{} closed the connection at once", cluster.bootstrap())
+    );
 }
 
 #[tokio::test]
 async fn a_closed_port_is_named() {
     // A socket that is bound and does not listen refuses connections, and keeps the port from other tests.
     let reserved = tokio::net::TcpSocket::new_v4().expect("a socket");
-    reserved.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    reserved
+        .bind(([127, 0, 0, 1], 0).into())
+        .expect("a free port");
     let address = reserved.local_addr().expect("bound").to_string();
-    let error = admin(&address).list_topics(false).await.expect_err("closed").to_string();
-    assert!(error.starts_with(&format!("cannot connect to {address}: ")), "{error}");
+    let error = admin(&address)
+        .list_topics(false)
+        .await
+        .expect_err("closed")
+        .to_string();
+    assert!(
+        error.starts_with(&format!("cannot connect to {address}: ")),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -159,6 +230,9 @@ async fn another_broker_is_tried_beside_one_that_hangs() {
         ("bootstrap.servers", servers.as_str()),
         ("socket.connection.setup.timeout.ms", "600000"),
     ]);
-    let topics = Admin::new(config.expect("valid")).list_topics(false).await.expect("the other answers");
+    let topics = Admin::new(config.expect("valid"))
+        .list_topics(false)
+        .await
+        .expect("the other answers");
     assert_eq!(topics.len(), 1);
 }

@@ -40,7 +40,10 @@ const OF_JAVA: &[(&str, &str)] = &[
     ("javaSpaceChar", r"\p{Z}"),
     ("javaTitleCase", r"\p{Lt}"),
     ("javaUpperCase", r"\p{Uppercase}"),
-    ("javaWhitespace", r"[\t-\r\x1c-\x1f\p{Z}--[\xa0\u2007\u202f]]"),
+    (
+        "javaWhitespace",
+        r"[\t-\r\x1c-\x1f\p{Z}--[\xa0\u2007\u202f]]",
+    ),
 ];
 
 /// A member of a class, or what an escape stands for.
@@ -56,7 +59,10 @@ pub(super) fn bracketed(reader: &mut Reader<'_>) -> Result<ClassUnicode, Pattern
     // The intersection of the operands before the last `&&`, and the union of the members after it.
     let (mut earlier, mut operand) = (None::<ClassUnicode>, None::<ClassUnicode>);
     loop {
-        let member = match reader.take().ok_or_else(|| reader.error("Unclosed character class"))? {
+        let member = match reader
+            .take()
+            .ok_or_else(|| reader.error("Unclosed character class"))?
+        {
             ']' if earlier.is_some() || operand.is_some() => break,
             '&' if reader.eat('&') => {
                 earlier = intersection(earlier, operand.take());
@@ -65,10 +71,15 @@ pub(super) fn bracketed(reader: &mut Reader<'_>) -> Result<ClassUnicode, Pattern
             '[' => posix(reader).map_or_else(|| bracketed(reader), Ok)?,
             first => range(reader, first)?,
         };
-        operand.get_or_insert_with(ClassUnicode::empty).union(&member);
+        operand
+            .get_or_insert_with(ClassUnicode::empty)
+            .union(&member);
     }
     reader.leave();
-    Ok(negated_if(is_negated, intersection(earlier, operand).unwrap_or_else(ClassUnicode::empty)))
+    Ok(negated_if(
+        is_negated,
+        intersection(earlier, operand).unwrap_or_else(ClassUnicode::empty),
+    ))
 }
 
 fn intersection(one: Option<ClassUnicode>, other: Option<ClassUnicode>) -> Option<ClassUnicode> {
@@ -80,12 +91,19 @@ fn intersection(one: Option<ClassUnicode>, other: Option<ClassUnicode>) -> Optio
 
 /// Reads `:alpha:]` or `:^alpha:]`, if that follows.
 fn posix(reader: &mut Reader<'_>) -> Option<ClassUnicode> {
-    let ahead: String = (0..":^xdigit:]".len()).map_while(|count| reader.ahead(count)).collect();
+    let ahead: String = (0..":^xdigit:]".len())
+        .map_while(|count| reader.ahead(count))
+        .collect();
     let (written, _) = ahead.strip_prefix(':')?.split_once(":]")?;
     let name = written.strip_prefix('^').unwrap_or(written);
-    let (_, ascii, _) = POSIX.iter().find(|(known, ..)| known.to_ascii_lowercase() == name)?;
+    let (_, ascii, _) = POSIX
+        .iter()
+        .find(|(known, ..)| known.to_ascii_lowercase() == name)?;
     reader.at += written.len() + 3;
-    Some(negated_if(written != name, with_cases(built_in(ascii), reader.flags)))
+    Some(negated_if(
+        written != name,
+        with_cases(built_in(ascii), reader.flags),
+    ))
 }
 
 /// Reads one member. A `-` after a set, as in `[\w-.]`, begins no range and is the next member.
@@ -115,8 +133,9 @@ fn range(reader: &mut Reader<'_>, first: char) -> Result<ClassUnicode, PatternEr
 
 /// Reads an escape that stands for characters. Its backslash was taken.
 pub(super) fn escape(reader: &mut Reader<'_>) -> Result<Item, PatternError> {
-    let letter =
-        reader.take_raw().ok_or_else(|| reader.error_at(reader.at, "Unescaped trailing backslash"))?;
+    let letter = reader
+        .take_raw()
+        .ok_or_else(|| reader.error_at(reader.at, "Unescaped trailing backslash"))?;
     let is_unicode = reader.flags.unicode_classes;
     let set = match letter.to_ascii_lowercase() {
         'd' => built_in(if is_unicode { r"\d" } else { "[0-9]" }),
@@ -132,15 +151,20 @@ pub(super) fn escape(reader: &mut Reader<'_>) -> Result<Item, PatternError> {
 
 fn property(reader: &mut Reader<'_>) -> Result<ClassUnicode, PatternError> {
     let is_braced = reader.eat('{');
-    let name = if is_braced { reader.take_while(|c| c != '}') } else { reader.take().into_iter().collect() };
+    let name = if is_braced {
+        reader.take_while(|c| c != '}')
+    } else {
+        reader.take().into_iter().collect()
+    };
     if is_braced && !reader.eat('}') {
         return Err(reader.error_at(reader.at, "Unclosed character family"));
     }
     let flags = reader.flags;
     let bare = name.strip_prefix("Is").unwrap_or(&name);
     let is_unicode = flags.unicode_classes || bare != name;
-    let posix =
-        POSIX.iter().find(|(known, ..)| *known == bare || is_unicode && known.eq_ignore_ascii_case(bare));
+    let posix = POSIX
+        .iter()
+        .find(|(known, ..)| *known == bare || is_unicode && known.eq_ignore_ascii_case(bare));
     let text = match (posix, OF_JAVA.iter().find(|(known, _)| *known == bare)) {
         (Some((_, ascii, unicode)), _) => (if is_unicode { *unicode } else { *ascii }).to_owned(),
         (None, Some((_, text))) => (*text).to_owned(),
@@ -162,15 +186,24 @@ pub(super) fn between(start: u32, end: u32, flags: Flags) -> ClassUnicode {
     // Surrogates are no characters, so a bound among them moves inwards.
     let start = char::from_u32(start).unwrap_or('\u{e000}');
     let end = char::from_u32(end).unwrap_or('\u{d7ff}');
-    with_cases(ClassUnicode::new((start <= end).then(|| ClassUnicodeRange::new(start, end))), flags)
+    with_cases(
+        ClassUnicode::new((start <= end).then(|| ClassUnicodeRange::new(start, end))),
+        flags,
+    )
 }
 
 fn with_cases(mut set: ClassUnicode, flags: Flags) -> ClassUnicode {
     if flags.ignores_case && flags.unicode_case {
         set.case_fold_simple();
     } else if flags.ignores_case {
-        let has = |c: &u8| set.iter().any(|range| (range.start()..=range.end()).contains(&char::from(*c)));
-        let others = (b'A'..=b'Z').chain(b'a'..=b'z').filter(has).map(|c| char::from(c ^ 0x20));
+        let has = |c: &u8| {
+            set.iter()
+                .any(|range| (range.start()..=range.end()).contains(&char::from(*c)))
+        };
+        let others = (b'A'..=b'Z')
+            .chain(b'a'..=b'z')
+            .filter(has)
+            .map(|c| char::from(c ^ 0x20));
         let others = ClassUnicode::new(others.map(|c| ClassUnicodeRange::new(c, c)));
         set.union(&others);
     }
@@ -195,7 +228,9 @@ fn set_of(text: &str) -> Option<ClassUnicode> {
         // The parser turns a class of one character, such as `\p{Zl}`, into a literal.
         HirKind::Literal(literal) => {
             let chars = std::str::from_utf8(&literal.0).ok()?.chars();
-            Some(ClassUnicode::new(chars.map(|c| ClassUnicodeRange::new(c, c))))
+            Some(ClassUnicode::new(
+                chars.map(|c| ClassUnicodeRange::new(c, c)),
+            ))
         }
         _ => None,
     }

@@ -79,7 +79,9 @@ pub struct PatternError(String);
 #[non_exhaustive]
 pub enum MatchError {
     /// The match was given up, so it is unknown whether the text matches.
-    #[error("the regular expression '{pattern}' was given up on a text of {text_bytes} bytes: {reason}")]
+    #[error(
+        "the regular expression '{pattern}' was given up on a text of {text_bytes} bytes: {reason}"
+    )]
     #[non_exhaustive]
     GivenUp {
         /// The pattern as it was written.
@@ -101,12 +103,22 @@ impl Pattern {
     /// Compiles a pattern. Flags are written into it, as in `(?i)orders`.
     pub fn new(source: &str) -> Result<Self, PatternError> {
         if source.len() > PATTERN_BYTES_MAX {
-            return Err(PatternError(format!("a regular expression has at most {PATTERN_BYTES_MAX} bytes")));
+            return Err(PatternError(format!(
+                "a regular expression has at most {PATTERN_BYTES_MAX} bytes"
+            )));
         }
         let linear = translate::translate(source, Target::Linear)
             .or_else(|error| translate::as_written(source).ok_or(error))?;
-        let target = if linear.needs_backtracking { Target::Backtracking } else { Target::Linear };
-        let pattern = Self(Arc::new(Compiled { source: source.to_owned(), linear, engines: <_>::default() }));
+        let target = if linear.needs_backtracking {
+            Target::Backtracking
+        } else {
+            Target::Linear
+        };
+        let pattern = Self(Arc::new(Compiled {
+            source: source.to_owned(),
+            linear,
+            engines: <_>::default(),
+        }));
         pattern.engine(Extent::Whole, target)?;
         Ok(pattern)
     }
@@ -133,7 +145,9 @@ impl Pattern {
 
     /// Whether the whole text matches one of the patterns.
     pub fn any_matches(patterns: &[Self], text: &str) -> Result<bool, MatchError> {
-        patterns.iter().try_fold(false, |found, pattern| Ok(found || pattern.matches(text)?))
+        patterns
+            .iter()
+            .try_fold(false, |found, pattern| Ok(found || pattern.matches(text)?))
     }
 
     /// Replaces the first match. In `replacement`, `$1` and `${name}` are groups, and a backslash escapes.
@@ -150,7 +164,9 @@ impl Pattern {
     /// Returns a `Regex` that matches the same whole texts, if these have no line breaks. `None` if the
     /// pattern needs backtracking.
     pub fn to_whole_regex(&self) -> Option<regex::Regex> {
-        match (!self.0.linear.needs_backtracking).then(|| self.engine(Extent::Whole, Target::Linear))? {
+        match (!self.0.linear.needs_backtracking)
+            .then(|| self.engine(Extent::Whole, Target::Linear))?
+        {
             Ok(Engine::Linear(regex)) => Some(regex.clone()),
             _ => None,
         }
@@ -159,18 +175,35 @@ impl Pattern {
     fn test(&self, extent: Extent, text: &str) -> Result<bool, MatchError> {
         match self.engine_for(extent, text)? {
             Engine::Linear(regex) => Ok(regex.is_match(text)),
-            Engine::Backtracking(regex) => regex.is_match(text).map_err(|_| self.out_of_steps(text)),
+            Engine::Backtracking(regex) => {
+                regex.is_match(text).map_err(|_| self.out_of_steps(text))
+            }
         }
     }
 
-    fn replace(&self, text: &str, replacement: &str, count_max: usize) -> Result<String, MatchError> {
+    fn replace(
+        &self,
+        text: &str,
+        replacement: &str,
+        count_max: usize,
+    ) -> Result<String, MatchError> {
         let engine = self.engine_for(Extent::Part, text)?;
         let (mut result, mut copied, mut from) = (String::new(), 0, 0);
         for _ in 0..count_max {
-            let Some(groups) = self.search(engine, text, from)? else { break };
-            let Some(found) = groups[0].clone() else { break };
+            let Some(groups) = self.search(engine, text, from)? else {
+                break;
+            };
+            let Some(found) = groups[0].clone() else {
+                break;
+            };
             result.push_str(&text[copied..found.start]);
-            let group = |index: usize| groups.get(index).cloned().flatten().map_or("", |place| &text[place]);
+            let group = |index: usize| {
+                groups
+                    .get(index)
+                    .cloned()
+                    .flatten()
+                    .map_or("", |place| &text[place])
+            };
             replacement::expand(replacement, &self.0.linear.group_names, &group, &mut result)?;
             copied = found.end;
             from = match text[found.end..].chars().next() {
@@ -182,7 +215,12 @@ impl Pattern {
         Ok(result + &text[copied..])
     }
 
-    fn search(&self, engine: &Engine, text: &str, from: usize) -> Result<Option<Groups>, MatchError> {
+    fn search(
+        &self,
+        engine: &Engine,
+        text: &str,
+        from: usize,
+    ) -> Result<Option<Groups>, MatchError> {
         Ok(match engine {
             Engine::Linear(regex) => regex
                 .captures_at(text, from)
@@ -197,17 +235,25 @@ impl Pattern {
     fn engine_for(&self, extent: Extent, text: &str) -> Result<&Engine, MatchError> {
         let linear = &self.0.linear;
         if linear.needs_backtracking && text.len() > LOOK_AROUND_TEXT_BYTES_MAX {
-            let reason =
-                format!("a pattern that backtracks reads at most {LOOK_AROUND_TEXT_BYTES_MAX} bytes");
+            let reason = format!(
+                "a pattern that backtracks reads at most {LOOK_AROUND_TEXT_BYTES_MAX} bytes"
+            );
             return Err(self.given_up(text, reason));
         }
-        let target = if linear.is_exact_for(text) { Target::Linear } else { Target::Backtracking };
-        self.engine(extent, target).map_err(|error| self.given_up(text, error.0))
+        let target = if linear.is_exact_for(text) {
+            Target::Linear
+        } else {
+            Target::Backtracking
+        };
+        self.engine(extent, target)
+            .map_err(|error| self.given_up(text, error.0))
     }
 
     fn engine(&self, extent: Extent, target: Target) -> Result<&Engine, PatternError> {
         let slot = &self.0.engines[extent as usize][target as usize];
-        slot.get_or_init(|| self.compile(extent, target)).as_ref().map_err(PatternError::clone)
+        slot.get_or_init(|| self.compile(extent, target))
+            .as_ref()
+            .map_err(PatternError::clone)
     }
 
     fn compile(&self, extent: Extent, target: Target) -> Result<Engine, PatternError> {
@@ -219,23 +265,31 @@ impl Pattern {
             Target::Linear => regex::Regex::new(&anchored(&self.0.linear.text))
                 .map(Engine::Linear)
                 .map_err(|error| error.to_string()),
-            Target::Backtracking => {
-                fancy_regex::RegexBuilder::new(&anchored(&translate::translate(self.as_str(), target)?.text))
-                    .backtrack_limit(BACKTRACKS_MAX)
-                    .build()
-                    .map(Engine::Backtracking)
-                    .map_err(reason_of)
-            }
+            Target::Backtracking => fancy_regex::RegexBuilder::new(&anchored(
+                &translate::translate(self.as_str(), target)?.text,
+            ))
+            .backtrack_limit(BACKTRACKS_MAX)
+            .build()
+            .map(Engine::Backtracking)
+            .map_err(reason_of),
         };
-        engine.map_err(|reason| PatternError(format!("{} is not supported: {reason}", self.as_str())))
+        engine
+            .map_err(|reason| PatternError(format!("{} is not supported: {reason}", self.as_str())))
     }
 
     fn out_of_steps(&self, text: &str) -> MatchError {
-        self.given_up(text, format!("it backtracks more than {BACKTRACKS_MAX} times; simplify the pattern"))
+        self.given_up(
+            text,
+            format!("it backtracks more than {BACKTRACKS_MAX} times; simplify the pattern"),
+        )
     }
 
     fn given_up(&self, text: &str, reason: String) -> MatchError {
-        MatchError::GivenUp { pattern: self.as_str().to_owned(), text_bytes: text.len(), reason }
+        MatchError::GivenUp {
+            pattern: self.as_str().to_owned(),
+            text_bytes: text.len(),
+            reason,
+        }
     }
 }
 
@@ -243,7 +297,10 @@ fn reason_of(error: fancy_regex::Error) -> String {
     use fancy_regex::CompileError::{LookBehindNotConst, VariableLookBehindRequiresFeature};
     match error {
         fancy_regex::Error::CompileError(error)
-            if matches!(*error, LookBehindNotConst | VariableLookBehindRequiresFeature) =>
+            if matches!(
+                *error,
+                LookBehindNotConst | VariableLookBehindRequiresFeature
+            ) =>
         {
             "each alternative of a look-behind needs a fixed length".to_owned()
         }

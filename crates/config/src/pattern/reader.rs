@@ -66,7 +66,13 @@ pub(super) fn write_char(c: char, out: &mut String) {
 
 impl<'s> Reader<'s> {
     pub(super) fn new(source: &'s str) -> Self {
-        Self { source, chars: unquoted(source).chars().collect(), at: 0, flags: Flags::default(), depth: 0 }
+        Self {
+            source,
+            chars: unquoted(source).chars().collect(),
+            at: 0,
+            flags: Flags::default(),
+            depth: 0,
+        }
     }
 
     /// Returns the character that many places ahead, even if it is in a comment.
@@ -103,7 +109,12 @@ impl<'s> Reader<'s> {
     }
 
     pub(super) fn take_while(&mut self, is_wanted: fn(char) -> bool) -> String {
-        std::iter::from_fn(|| self.peek().filter(|c| is_wanted(*c)).inspect(|_| self.at += 1)).collect()
+        std::iter::from_fn(|| {
+            self.peek()
+                .filter(|c| is_wanted(*c))
+                .inspect(|_| self.at += 1)
+        })
+        .collect()
     }
 
     /// Enters a group or class. The parser recurses there, so the depth is limited.
@@ -130,17 +141,31 @@ impl<'s> Reader<'s> {
             'r' => return Ok(0x0d),
             't' => return Ok(0x09),
             '0' => {
-                let count_max = if matches!(self.peek(), Some('0'..='3')) { 3 } else { 2 };
-                (self.number(8, 1, count_max), "Illegal octal escape sequence")
+                let count_max = if matches!(self.peek(), Some('0'..='3')) {
+                    3
+                } else {
+                    2
+                };
+                (
+                    self.number(8, 1, count_max),
+                    "Illegal octal escape sequence",
+                )
             }
-            'c' => (self.take().map(|c| u32::from(c) ^ 64), "Illegal control escape sequence"),
+            'c' => (
+                self.take().map(|c| u32::from(c) ^ 64),
+                "Illegal control escape sequence",
+            ),
             'u' => (self.utf16(), "Illegal Unicode escape sequence"),
             'x' if self.eat('{') => {
-                let code = self.number(16, 1, 8).filter(|code| *code <= char::MAX.into() && self.eat('}'));
+                let code = self
+                    .number(16, 1, 8)
+                    .filter(|code| *code <= char::MAX.into() && self.eat('}'));
                 (code, "Illegal hexadecimal escape sequence")
             }
             'x' => (self.number(16, 2, 2), "Illegal hexadecimal escape sequence"),
-            c if c.is_ascii_alphanumeric() => return Err(self.error("Illegal/unsupported escape sequence")),
+            c if c.is_ascii_alphanumeric() => {
+                return Err(self.error("Illegal/unsupported escape sequence"));
+            }
             c => return Ok(c.into()),
         };
         code.ok_or_else(|| self.error_at(self.at, problem))
@@ -162,7 +187,11 @@ impl<'s> Reader<'s> {
 
     fn number(&mut self, radix: u32, count_min: usize, count_max: usize) -> Option<u32> {
         let (mut number, mut count) = (0, 0);
-        while let Some(digit) = self.peek().and_then(|c| c.to_digit(radix)).filter(|_| count < count_max) {
+        while let Some(digit) = self
+            .peek()
+            .and_then(|c| c.to_digit(radix))
+            .filter(|_| count < count_max)
+        {
             (number, count, self.at) = (number * radix + digit, count + 1, self.at + 1);
         }
         (count >= count_min).then_some(number)
@@ -175,8 +204,16 @@ impl<'s> Reader<'s> {
 
     pub(super) fn error_at(&self, index: usize, problem: &str) -> PatternError {
         let length = self.source.chars().count();
-        let mark = if index < length { format!("\n{}^", " ".repeat(index)) } else { String::new() };
-        PatternError(format!("{problem} near index {}\n{}{mark}", index.min(length), self.source))
+        let mark = if index < length {
+            format!("\n{}^", " ".repeat(index))
+        } else {
+            String::new()
+        };
+        PatternError(format!(
+            "{problem} near index {}\n{}{mark}",
+            index.min(length),
+            self.source
+        ))
     }
 }
 

@@ -21,7 +21,10 @@ pub(super) fn expand<'t>(
             rest
         } else {
             let mut rest = after.chars();
-            out.push(rest.next().ok_or_else(|| malformed("character to be escaped is missing"))?);
+            out.push(
+                rest.next()
+                    .ok_or_else(|| malformed("character to be escaped is missing"))?,
+            );
             rest.as_str()
         };
     }
@@ -31,29 +34,44 @@ pub(super) fn expand<'t>(
 
 /// A number takes as many digits as still name a group.
 fn by_number(text: &str, group_count: usize) -> Result<(usize, &str), MatchError> {
-    let mut digits = text.bytes().take_while(u8::is_ascii_digit).map(|digit| usize::from(digit - b'0'));
+    let mut digits = text
+        .bytes()
+        .take_while(u8::is_ascii_digit)
+        .map(|digit| usize::from(digit - b'0'));
     let mut index = match digits.next() {
-        None if text.is_empty() => return Err(malformed("Illegal group reference: group index is missing")),
+        None if text.is_empty() => {
+            return Err(malformed("Illegal group reference: group index is missing"));
+        }
         None => return Err(malformed("Illegal group reference")),
         Some(index) if index > group_count => return Err(MatchError::NoGroup(index)),
         Some(index) => index,
     };
     let mut length = 1;
-    while let Some(longer) = digits.next().map(|digit| index * 10 + digit).filter(|it| *it <= group_count) {
+    while let Some(longer) = digits
+        .next()
+        .map(|digit| index * 10 + digit)
+        .filter(|it| *it <= group_count)
+    {
         (index, length) = (longer, length + 1);
     }
     Ok((index, &text[length..]))
 }
 
 fn by_name<'r>(text: &'r str, names: &[Option<String>]) -> Result<(usize, &'r str), MatchError> {
-    let (name, rest) =
-        text.split_once('}').ok_or_else(|| malformed("named capturing group is missing trailing '}'"))?;
-    match (names.iter().position(|known| known.as_deref() == Some(name)), name.chars().next()) {
+    let (name, rest) = text
+        .split_once('}')
+        .ok_or_else(|| malformed("named capturing group is missing trailing '}'"))?;
+    match (
+        names
+            .iter()
+            .position(|known| known.as_deref() == Some(name)),
+        name.chars().next(),
+    ) {
         (Some(index), _) => Ok((index + 1, rest)),
         (None, None) => Err(malformed("named capturing group has 0 length name")),
-        (None, Some('0'..='9')) => {
-            Err(malformed(&format!("capturing group name {{{name}}} starts with digit character")))
-        }
+        (None, Some('0'..='9')) => Err(malformed(&format!(
+            "capturing group name {{{name}}} starts with digit character"
+        ))),
         (None, Some(_)) => Err(malformed(&format!("No group with name {{{name}}}"))),
     }
 }

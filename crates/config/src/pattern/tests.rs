@@ -13,18 +13,35 @@ fn random_patterns_mean_the_same_to_both_engines() {
     let mut compared = 0;
     for seed in 0..4000 {
         let mut random = Random::new(seed);
-        let source: String = (0..random.within(1..7)).map(|_| *random.pick(&pieces)).collect();
-        let Ok(pattern) = Pattern::new(&source) else { continue };
+        let source: String = (0..random.within(1..7))
+            .map(|_| *random.pick(&pieces))
+            .collect();
+        let Ok(pattern) = Pattern::new(&source) else {
+            continue;
+        };
         let is_java = translate::translate(&source, Target::Linear).is_ok();
         for _ in 0..4 {
             let letters = ['a', 'b', 'A', 'é', '1', '-', ' ', '\n', '\r'];
-            let text: String = (0..random.below(4)).map(|_| *random.pick(&letters)).collect();
+            let text: String = (0..random.below(4))
+                .map(|_| *random.pick(&letters))
+                .collect();
             let found = pattern.is_found_in(&text).unwrap();
-            assert!(found || !pattern.matches(&text).unwrap(), "{source} {text:?}");
-            assert_eq!(pattern.replace_all(&text, "<$0>").unwrap() != text, found, "{source} {text:?}");
+            assert!(
+                found || !pattern.matches(&text).unwrap(),
+                "{source} {text:?}"
+            );
+            assert_eq!(
+                pattern.replace_all(&text, "<$0>").unwrap() != text,
+                found,
+                "{source} {text:?}"
+            );
             if is_java && pattern.0.linear.is_exact_for(&text) {
                 let other = pattern.engine(Extent::Part, Target::Backtracking).unwrap();
-                assert_eq!(pattern.search(other, &text, 0).unwrap().is_some(), found, "{source} {text:?}");
+                assert_eq!(
+                    pattern.search(other, &text, 0).unwrap().is_some(),
+                    found,
+                    "{source} {text:?}"
+                );
                 compared += 1;
             }
         }

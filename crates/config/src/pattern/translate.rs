@@ -34,7 +34,8 @@ impl Translation {
     /// line. That takes look-around, but only for the few texts in which it makes a difference.
     pub(super) fn is_exact_for(&self, text: &str) -> bool {
         let ends_line = text.ends_with(is_line_end);
-        let has_odd_lines = || ends_line || text.is_empty() || text.contains(|c| c != '\n' && is_line_end(c));
+        let has_odd_lines =
+            || ends_line || text.is_empty() || text.contains(|c| c != '\n' && is_line_end(c));
         !(self.needs_backtracking
             || self.has_end_anchor && ends_line
             || self.has_line_anchor && has_odd_lines())
@@ -42,7 +43,11 @@ impl Translation {
 }
 
 pub(super) fn translate(source: &str, target: Target) -> Result<Translation, PatternError> {
-    let mut translator = Translator { reader: Reader::new(source), target, out: Translation::default() };
+    let mut translator = Translator {
+        reader: Reader::new(source),
+        target,
+        out: Translation::default(),
+    };
     translator.alternatives()?;
     match translator.reader.peek() {
         Some(_) => Err(translator.reader.error("Unmatched closing ')'")),
@@ -54,8 +59,16 @@ pub(super) fn translate(source: &str, target: Target) -> Result<Translation, Pat
 pub(super) fn as_written(source: &str) -> Option<Translation> {
     let text = unquoted(source);
     let regex = regex::Regex::new(&text).ok()?;
-    let group_names = regex.capture_names().skip(1).map(|name| name.map(str::to_owned)).collect();
-    Some(Translation { text, group_names, ..Translation::default() })
+    let group_names = regex
+        .capture_names()
+        .skip(1)
+        .map(|name| name.map(str::to_owned))
+        .collect();
+    Some(Translation {
+        text,
+        group_names,
+        ..Translation::default()
+    })
 }
 
 struct Translator<'s> {
@@ -88,7 +101,11 @@ impl Translator<'_> {
                 continue;
             }
             // Java lets a count without an atom repeat the empty text.
-            let atom = if c == '{' { Atom::ZeroWidth } else { self.atom()? };
+            let atom = if c == '{' {
+                Atom::ZeroWidth
+            } else {
+                self.atom()?
+            };
             consumes |= atom == Atom::Consuming;
             if atom != Atom::Flags {
                 self.quantifier(start, &atom)?;
@@ -118,12 +135,17 @@ impl Translator<'_> {
     }
 
     fn literal(&mut self, code: u32) {
-        classes::write(&classes::between(code, code, self.reader.flags), &mut self.out.text);
+        classes::write(
+            &classes::between(code, code, self.reader.flags),
+            &mut self.out.text,
+        );
     }
 
     /// Applies the quantifier that follows, if any, to the atom that was written from `start` on.
     fn quantifier(&mut self, start: usize, atom: &Atom) -> Result<(), PatternError> {
-        let Some(sign) = self.reader.peek().filter(|c| "?*+{".contains(*c)) else { return Ok(()) };
+        let Some(sign) = self.reader.peek().filter(|c| "?*+{".contains(*c)) else {
+            return Ok(());
+        };
         self.reader.at += 1;
         let (min, max) = match sign {
             '?' => (0, Some(1)),
@@ -142,7 +164,10 @@ impl Translator<'_> {
             return Ok(());
         }
         let max = max.map(|max| max.to_string()).unwrap_or_default();
-        self.write(&format!("{{{min},{max}}}{}", if is_lazy { "?" } else { "" }));
+        self.write(&format!(
+            "{{{min},{max}}}{}",
+            if is_lazy { "?" } else { "" }
+        ));
         if is_possessive {
             self.out.needs_backtracking = true;
             self.out.text.insert_str(start, "(?>");
@@ -158,11 +183,18 @@ impl Translator<'_> {
             return Err(reader.error_at(reader.at, "Illegal repetition"));
         }
         let min = reader.take_while(|c| c.is_ascii_digit());
-        let max = if reader.eat(',') { reader.take_while(|c| c.is_ascii_digit()) } else { min.clone() };
+        let max = if reader.eat(',') {
+            reader.take_while(|c| c.is_ascii_digit())
+        } else {
+            min.clone()
+        };
         if !reader.eat('}') {
             return Err(reader.error_at(reader.at, "Unclosed counted closure"));
         }
-        match (min.parse::<i32>(), (!max.is_empty()).then(|| max.parse::<i32>()).transpose()) {
+        match (
+            min.parse::<i32>(),
+            (!max.is_empty()).then(|| max.parse::<i32>()).transpose(),
+        ) {
             (Ok(min), Ok(max)) if max.is_none_or(|max| max >= min) => Ok((min, max)),
             _ => Err(reader.error("Illegal repetition range")),
         }
@@ -171,7 +203,9 @@ impl Translator<'_> {
     /// Translates a group whose `(` was taken.
     fn group(&mut self) -> Result<Atom, PatternError> {
         let outer = self.reader.flags;
-        let Some(opening) = self.opening()? else { return Ok(Atom::Flags) };
+        let Some(opening) = self.opening()? else {
+            return Ok(Atom::Flags);
+        };
         let is_look_around = ["(?=", "(?!", "(?<=", "(?<!"].contains(&&*opening);
         self.out.needs_backtracking |= is_look_around || opening == "(?>";
         self.write(&opening);
@@ -183,7 +217,11 @@ impl Translator<'_> {
         }
         self.write(")");
         self.reader.flags = outer;
-        Ok(if consumes && !is_look_around { Atom::Consuming } else { Atom::ZeroWidth })
+        Ok(if consumes && !is_look_around {
+            Atom::Consuming
+        } else {
+            Atom::ZeroWidth
+        })
     }
 
     /// Returns how the group opens for the engine. `None` for flags that last to the end of the outer group.
@@ -193,10 +231,16 @@ impl Translator<'_> {
             return Ok(Some("(".to_owned()));
         }
         let is_behind = self.reader.eat('<');
-        if let Some(kind) = self.reader.peek().filter(|c| (if is_behind { "=!" } else { "=!>" }).contains(*c))
+        if let Some(kind) = self
+            .reader
+            .peek()
+            .filter(|c| (if is_behind { "=!" } else { "=!>" }).contains(*c))
         {
             self.reader.at += 1;
-            return Ok(Some(format!("(?{}{kind}", if is_behind { "<" } else { "" })));
+            return Ok(Some(format!(
+                "(?{}{kind}",
+                if is_behind { "<" } else { "" }
+            )));
         }
         if is_behind {
             return self.named_opening().map(Some);
@@ -216,10 +260,16 @@ impl Translator<'_> {
     fn named_opening(&mut self) -> Result<String, PatternError> {
         let name = self.name()?;
         if self.number_of(&name).is_some() {
-            return Err(self.reader.error(&format!("Named capturing group <{name}> is already defined")));
+            return Err(self.reader.error(&format!(
+                "Named capturing group <{name}> is already defined"
+            )));
         }
         // The backtracking engine refuses references by number once a group has a name.
-        let opening = if self.target == Target::Linear { format!("(?<{name}>") } else { "(".to_owned() };
+        let opening = if self.target == Target::Linear {
+            format!("(?<{name}>")
+        } else {
+            "(".to_owned()
+        };
         self.out.group_names.push(Some(name));
         Ok(opening)
     }
@@ -229,25 +279,35 @@ impl Translator<'_> {
         let start = self.reader.at;
         let name = self.reader.take_while(|c| c.is_ascii_alphanumeric());
         if !name.starts_with(|c: char| c.is_ascii_alphabetic()) {
-            return Err(self
-                .reader
-                .error_at(start, "capturing group name does not start with a Latin letter"));
+            return Err(self.reader.error_at(
+                start,
+                "capturing group name does not start with a Latin letter",
+            ));
         }
         if !self.reader.eat('>') {
-            return Err(self
-                .reader
-                .error_at(self.reader.at, "named capturing group is missing trailing '>'"));
+            return Err(self.reader.error_at(
+                self.reader.at,
+                "named capturing group is missing trailing '>'",
+            ));
         }
         Ok(name)
     }
 
     fn number_of(&self, name: &str) -> Option<usize> {
-        self.out.group_names.iter().position(|known| known.as_deref() == Some(name)).map(|index| index + 1)
+        self.out
+            .group_names
+            .iter()
+            .position(|known| known.as_deref() == Some(name))
+            .map(|index| index + 1)
     }
 
     /// Translates an escape whose backslash was taken.
     fn escape(&mut self) -> Result<Atom, PatternError> {
-        let Some(letter) = self.reader.ahead(0).filter(|c| "123456789ABRZbkz".contains(*c)) else {
+        let Some(letter) = self
+            .reader
+            .ahead(0)
+            .filter(|c| "123456789ABRZbkz".contains(*c))
+        else {
             match classes::escape(&mut self.reader)? {
                 Item::Char(code) => self.literal(code),
                 Item::Set(set) => classes::write(&set, &mut self.out.text),
@@ -274,19 +334,35 @@ impl Translator<'_> {
             None if self.reader.eat('<') => {
                 let name = self.name()?;
                 let missing = format!("named capturing group <{name}> does not exist");
-                self.number_of(&name).ok_or_else(|| self.reader.error(&missing))?
+                self.number_of(&name)
+                    .ok_or_else(|| self.reader.error(&missing))?
             }
-            None => return Err(self.reader.error("\\k is not followed by '<' for named capturing group")),
+            None => {
+                return Err(self
+                    .reader
+                    .error("\\k is not followed by '<' for named capturing group"));
+            }
         };
         // A number takes as many digits as name a group that was opened before.
-        while let Some(digit) = self.reader.peek().and_then(|c| c.to_digit(10)).filter(|_| first != 'k')
+        while let Some(digit) = self
+            .reader
+            .peek()
+            .and_then(|c| c.to_digit(10))
+            .filter(|_| first != 'k')
             && number * 10 + digit as usize <= self.out.group_names.len()
         {
             number = number * 10 + digit as usize;
             self.reader.at += 1;
         }
         self.out.needs_backtracking = true;
-        self.write(&format!(r"(?{}:\{number})", if self.reader.flags.ignores_case { "i" } else { "" }));
+        self.write(&format!(
+            r"(?{}:\{number})",
+            if self.reader.flags.ignores_case {
+                "i"
+            } else {
+                ""
+            }
+        ));
         Ok(Atom::Consuming)
     }
 
@@ -294,8 +370,13 @@ impl Translator<'_> {
         if self.reader.flags.unicode_classes {
             return self.assertion(&format!(r"\{letter}"), &format!(r"\{letter}"));
         }
-        let (after_word, after_other) = if letter == 'b' { ('!', '=') } else { ('=', '!') };
-        let exact = format!("(?:(?<={WORD})(?{after_word}{WORD})|(?<!{WORD})(?{after_other}{WORD}))");
+        let (after_word, after_other) = if letter == 'b' {
+            ('!', '=')
+        } else {
+            ('=', '!')
+        };
+        let exact =
+            format!("(?:(?<={WORD})(?{after_word}{WORD})|(?<!{WORD})(?{after_other}{WORD}))");
         self.assertion(&format!(r"(?-u:\{letter})"), &exact)
     }
 
@@ -305,9 +386,10 @@ impl Translator<'_> {
         match (flags.multiline, flags.unix_lines) {
             (false, _) => self.assertion(r"\A", r"\A"),
             (true, true) => self.assertion("(?m:^)", r"(?:(?<![^\n])(?!\z))"),
-            (true, false) => {
-                self.assertion("(?m:^)", &format!(r"(?:(?<![^{LINE_ENDS}]){NOT_IN_CRLF}(?!\z))"))
-            }
+            (true, false) => self.assertion(
+                "(?m:^)",
+                &format!(r"(?:(?<![^{LINE_ENDS}]){NOT_IN_CRLF}(?!\z))"),
+            ),
         }
     }
 
@@ -316,16 +398,23 @@ impl Translator<'_> {
         self.out.has_line_anchor |= multiline;
         match (multiline, self.reader.flags.unix_lines) {
             (false, true) => self.assertion(r"\z", r"(?=\n?\z)"),
-            (false, false) => {
-                self.assertion(r"\z", &format!(r"(?:{NOT_IN_CRLF}(?=(?:\r\n|[{LINE_ENDS}])?\z))"))
-            }
+            (false, false) => self.assertion(
+                r"\z",
+                &format!(r"(?:{NOT_IN_CRLF}(?=(?:\r\n|[{LINE_ENDS}])?\z))"),
+            ),
             (true, true) => self.assertion("(?m:$)", "(?m:$)"),
-            (true, false) => self.assertion("(?m:$)", &format!("(?:{NOT_IN_CRLF}(?![^{LINE_ENDS}]))")),
+            (true, false) => {
+                self.assertion("(?m:$)", &format!("(?:{NOT_IN_CRLF}(?![^{LINE_ENDS}]))"))
+            }
         }
     }
 
     fn assertion(&mut self, linear: &str, backtracking: &str) -> Atom {
-        self.write(if self.target == Target::Linear { linear } else { backtracking });
+        self.write(if self.target == Target::Linear {
+            linear
+        } else {
+            backtracking
+        });
         Atom::ZeroWidth
     }
 

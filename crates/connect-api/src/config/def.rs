@@ -161,19 +161,29 @@ impl Setting {
     /// The same, but it may be missing, and then there is no value.
     #[must_use]
     pub fn optional(self) -> Self {
-        Self { is_required: false, ..self }
+        Self {
+            is_required: false,
+            ..self
+        }
     }
 
     /// The same with a value for those who do not set it.
     #[must_use]
     pub fn default(self, value: impl Into<String>) -> Self {
-        Self { is_required: false, default: Some(value.into()), ..self }
+        Self {
+            is_required: false,
+            default: Some(value.into()),
+            ..self
+        }
     }
 
     /// The same with a description: what it is for, in a sentence or two.
     #[must_use]
     pub fn doc(self, doc: impl Into<String>) -> Self {
-        Self { doc: doc.into(), ..self }
+        Self {
+            doc: doc.into(),
+            ..self
+        }
     }
 
     /// The same with another importance; medium is what it has from the start.
@@ -185,13 +195,22 @@ impl Setting {
     /// The same in a group of a form: its name, the place in it, the field's width and its label.
     #[must_use]
     pub fn shown(self, group: &str, order: i32, width: Width, display_name: &str) -> Self {
-        Self { group: Some(group.to_owned()), order, width, display_name: display_name.to_owned(), ..self }
+        Self {
+            group: Some(group.to_owned()),
+            order,
+            width,
+            display_name: display_name.to_owned(),
+            ..self
+        }
     }
 
     /// The same with values that tools propose.
     #[must_use]
     pub fn recommended(self, values: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { recommended: values.into_iter().map(Into::into).collect(), ..self }
+        Self {
+            recommended: values.into_iter().map(Into::into).collect(),
+            ..self
+        }
     }
 
     /// The same with a check, which says what is wrong with a value. It sees only values that are of the
@@ -229,10 +248,12 @@ impl Setting {
     /// The same, limited to these values.
     #[must_use]
     pub fn one_of(self, values: &'static [&'static str]) -> Self {
-        self.check_any(move |value| match value.is_some_and(|value| values.contains(&value)) {
-            true => Ok(()),
-            false => Err(format!("String must be one of: {}", values.join(", "))),
-        })
+        self.check_any(
+            move |value| match value.is_some_and(|value| values.contains(&value)) {
+                true => Ok(()),
+                false => Err(format!("String must be one of: {}", values.join(", "))),
+            },
+        )
     }
 
     /// The same, limited to numbers from `min` on.
@@ -248,7 +269,13 @@ impl Setting {
     /// The same, but its text may not be empty.
     #[must_use]
     pub fn non_empty(self) -> Self {
-        self.check(|value| if value.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) })
+        self.check(|value| {
+            if value.is_empty() {
+                Err("String must be non-empty".to_owned())
+            } else {
+                Ok(())
+            }
+        })
     }
 
     /// The setting's name.
@@ -277,7 +304,11 @@ impl ConfigDef {
     /// The same with one more setting. One of the same name is replaced where it stands.
     #[must_use]
     pub fn define(mut self, setting: Setting) -> Self {
-        match self.settings.iter_mut().find(|known| known.name == setting.name) {
+        match self
+            .settings
+            .iter_mut()
+            .find(|known| known.name == setting.name)
+        {
             Some(known) => *known = setting,
             None => self.settings.push(setting),
         }
@@ -294,7 +325,11 @@ impl ConfigDef {
     #[doc(hidden)]
     #[must_use]
     pub fn formerly(mut self, name: &str, former_name: &'static str) -> Self {
-        if let Some(setting) = self.settings.iter_mut().find(|setting| setting.name == name) {
+        if let Some(setting) = self
+            .settings
+            .iter_mut()
+            .find(|setting| setting.name == name)
+        {
             setting.former_name = Some(former_name);
         }
         self
@@ -312,7 +347,8 @@ impl ConfigDef {
 
     /// Whether the setting of this name is of [`Kind::Password`].
     pub fn is_password(&self, name: &str) -> bool {
-        self.setting(name).is_some_and(|setting| setting.kind == Kind::Password)
+        self.setting(name)
+            .is_some_and(|setting| setting.kind == Kind::Password)
     }
 
     /// Fails with the first setting that is missing or wrong.
@@ -320,7 +356,9 @@ impl ConfigDef {
         for setting in &self.settings {
             let given = setting.given(settings).map(String::as_str);
             let value = setting.read(given).map_err(Error::config)?;
-            setting.run_checks(value.as_deref()).map_err(Error::config)?;
+            setting
+                .run_checks(value.as_deref())
+                .map_err(Error::config)?;
         }
         Ok(())
     }
@@ -329,7 +367,9 @@ impl ConfigDef {
 impl Setting {
     /// Returns the value under the present name, or else under the former one.
     pub(crate) fn given<'s, T>(&self, settings: &'s BTreeMap<String, T>) -> Option<&'s T> {
-        settings.get(&self.name).or_else(|| settings.get(self.former_name?))
+        settings
+            .get(&self.name)
+            .or_else(|| settings.get(self.former_name?))
     }
 
     /// The given text or the default in its plain form: numbers without blanks, lists without blanks around
@@ -337,11 +377,16 @@ impl Setting {
     pub(crate) fn read(&self, given: Option<&str>) -> Result<Option<String>, String> {
         match given.or(self.default_text()) {
             Some(text) => parse::normal(self.kind, text).map(Some).map_err(|problem| {
-                format!("Invalid value {} for configuration {}: {problem}", self.shown_value(text), self.name)
+                format!(
+                    "Invalid value {} for configuration {}: {problem}",
+                    self.shown_value(text),
+                    self.name
+                )
             }),
-            None if self.is_required => {
-                Err(format!("Missing required configuration \"{}\" which has no default value.", self.name))
-            }
+            None if self.is_required => Err(format!(
+                "Missing required configuration \"{}\" which has no default value.",
+                self.name
+            )),
             None => Ok(None),
         }
     }

@@ -36,7 +36,10 @@ impl Config {
     /// wrong.
     pub fn new(definition: ConfigDef, settings: Settings) -> Result<Self, Error> {
         definition.check(&settings)?;
-        Ok(Self { definition: Arc::new(definition), settings: Arc::new(settings) })
+        Ok(Self {
+            definition: Arc::new(definition),
+            settings: Arc::new(settings),
+        })
     }
 
     /// A setting's value, or its default. `Option` stands for settings that may be missing.
@@ -57,7 +60,10 @@ impl Config {
         let given = self.settings.get(name).map(String::as_str);
         let otherwise = || {
             let setting = self.definition.setting(name)?;
-            setting.given(&self.settings).map(String::as_str).or(setting.default_text())
+            setting
+                .given(&self.settings)
+                .map(String::as_str)
+                .or(setting.default_text())
         };
         T::from_setting(name, given.or_else(otherwise))
     }
@@ -69,9 +75,13 @@ impl Config {
 
     /// The settings whose names begin with `prefix`, without it.
     pub fn with_prefix(&self, prefix: &str) -> Settings {
-        let matching =
-            self.settings.range(prefix.to_owned()..).take_while(|(name, _)| name.starts_with(prefix));
-        matching.map(|(name, value)| (name[prefix.len()..].to_owned(), value.clone())).collect()
+        let matching = self
+            .settings
+            .range(prefix.to_owned()..)
+            .take_while(|(name, _)| name.starts_with(prefix));
+        matching
+            .map(|(name, value)| (name[prefix.len()..].to_owned(), value.clone()))
+            .collect()
     }
 }
 

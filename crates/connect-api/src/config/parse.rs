@@ -34,13 +34,20 @@ pub(super) fn normal(kind: Kind, text: &str) -> Result<String, String> {
 
 /// What stands between commas, without blanks around it.
 pub fn items(text: &str) -> impl Iterator<Item = &str> {
-    let items = if text.trim().is_empty() { None } else { Some(text.split(',').map(str::trim)) };
+    let items = if text.trim().is_empty() {
+        None
+    } else {
+        Some(text.split(',').map(str::trim))
+    };
     items.into_iter().flatten()
 }
 
 fn required<'t>(name: &str, text: Option<&'t str>) -> Result<&'t str, Error> {
-    let missing =
-        || Error::config(format!("Missing required configuration \"{name}\" which has no default value."));
+    let missing = || {
+        Error::config(format!(
+            "Missing required configuration \"{name}\" which has no default value."
+        ))
+    };
     text.ok_or_else(missing)
 }
 
@@ -60,8 +67,8 @@ impl FromSetting for Vec<String> {
 impl FromSetting for bool {
     fn from_setting(name: &str, text: Option<&str>) -> Result<Self, Error> {
         let text = required(name, text)?;
-        let truth =
-            normal(Kind::Boolean, text).map_err(|problem| Error::invalid_value(name, text, problem))?;
+        let truth = normal(Kind::Boolean, text)
+            .map_err(|problem| Error::invalid_value(name, text, problem))?;
         Ok(truth == "true")
     }
 }
@@ -75,7 +82,8 @@ impl FromSetting for Duration {
 
 impl<T: FromSetting> FromSetting for Option<T> {
     fn from_setting(name: &str, text: Option<&str>) -> Result<Self, Error> {
-        text.map(|text| T::from_setting(name, Some(text))).transpose()
+        text.map(|text| T::from_setting(name, Some(text)))
+            .transpose()
     }
 }
 

@@ -22,8 +22,11 @@ pub(crate) fn setting(name: &str) -> Setting {
 /// Compiles a pattern in Java's syntax that matches only whole texts. A `Regex` cannot backtrack, so
 /// look-around and back-references are refused; [`Pattern`] has them.
 pub fn whole(pattern: &str) -> Result<Regex, Error> {
-    let refused =
-        || Error::config(format!("{pattern} has look-around or the like, which is not supported here"));
+    let refused = || {
+        Error::config(format!(
+            "{pattern} has look-around or the like, which is not supported here"
+        ))
+    };
     Pattern::new(pattern)?.to_whole_regex().ok_or_else(refused)
 }
 

@@ -57,12 +57,21 @@ impl NameRule {
 
     /// Names that the connector obeys and that keep data out, so a misspelling [exposes](Harm::Exposes) it.
     pub const fn hiding(names: &'static [&'static str]) -> Self {
-        Self { harm: Harm::Exposes, ..Self::accepted(names) }
+        Self {
+            harm: Harm::Exposes,
+            ..Self::accepted(names)
+        }
     }
 
     /// Names that the connector does not obey. `advice` says what to do instead.
     pub const fn ignored(names: &'static [&'static str], harm: Harm, advice: &'static str) -> Self {
-        Self { names, harm, advice, values: &[], is_obeyed: |_, _| false }
+        Self {
+            names,
+            harm,
+            advice,
+            values: &[],
+            is_obeyed: |_, _| false,
+        }
     }
 
     /// The same, except for these values, which say what the connector does anyway. Case does not count.
@@ -79,7 +88,10 @@ impl NameRule {
 
     fn accepts(&self, value: &str, settings: &Settings) -> bool {
         value.is_empty()
-            || self.values.iter().any(|known| known.eq_ignore_ascii_case(value))
+            || self
+                .values
+                .iter()
+                .any(|known| known.eq_ignore_ascii_case(value))
             || (self.is_obeyed)(value, settings)
     }
 }
@@ -100,39 +112,66 @@ pub struct Remark {
 pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Settings) -> Vec<Remark> {
     let rule_for = |name: &str| rules.iter().find(|rule| covers(rule.names, name));
     let is_of_converter = |name: &str| {
-        let aliases = settings.get(CONVERTERS).filter(|_| defined.setting(CONVERTERS).is_some());
+        let aliases = settings
+            .get(CONVERTERS)
+            .filter(|_| defined.setting(CONVERTERS).is_some());
         let alias = name.split_once('.').map(|(alias, _)| alias);
-        aliases.is_some_and(|aliases| aliases.split(',').any(|listed| Some(listed.trim()) == alias))
+        aliases.is_some_and(|aliases| {
+            aliases
+                .split(',')
+                .any(|listed| Some(listed.trim()) == alias)
+        })
     };
     let remark = |(name, value): (&String, &String)| {
-        let renamed = defined.settings().iter().find(|setting| setting.former_name == Some(name.as_str()));
+        let renamed = defined
+            .settings()
+            .iter()
+            .find(|setting| setting.former_name == Some(name.as_str()));
         let (harm, message) = match rule_for(name) {
-            _ if renamed.is_some_and(|setting| setting.given(settings) == Some(value)) => return None,
-            Some(rule) if rule.accepts(value.trim(), settings) => return None,
-            Some(rule) => {
-                (rule.harm, format!("this connector does not obey {name} as it is set; {}", rule.advice))
+            _ if renamed.is_some_and(|setting| setting.given(settings) == Some(value)) => {
+                return None;
             }
+            Some(rule) if rule.accepts(value.trim(), settings) => return None,
+            Some(rule) => (
+                rule.harm,
+                format!(
+                    "this connector does not obey {name} as it is set; {}",
+                    rule.advice
+                ),
+            ),
             None if defined.setting(name).is_some() || covers(WORKER_NAMES, name) => return None,
             None if is_of_converter(name) => return None,
             None => match resembled(name, defined, rules) {
-                None => (Harm::Unknown, format!("{name} is no setting of this connector and has no effect")),
+                None => (
+                    Harm::Unknown,
+                    format!("{name} is no setting of this connector and has no effect"),
+                ),
                 Some(meant) => {
-                    let hides =
-                        meant == TRANSFORMS || rule_for(meant).is_some_and(|it| it.harm == Harm::Exposes);
+                    let hides = meant == TRANSFORMS
+                        || rule_for(meant).is_some_and(|it| it.harm == Harm::Exposes);
                     let harm = if hides { Harm::Exposes } else { Harm::Misleads };
-                    (harm, format!("{name} is no setting of this connector; did you mean {meant}?"))
+                    (
+                        harm,
+                        format!("{name} is no setting of this connector; did you mean {meant}?"),
+                    )
                 }
             },
         };
-        Some(Remark { name: name.clone(), harm, message })
+        Some(Remark {
+            name: name.clone(),
+            harm,
+            message,
+        })
     };
     settings.iter().filter_map(remark).collect()
 }
 
 fn covers(names: &[&str], name: &str) -> bool {
-    names
-        .iter()
-        .any(|known| known.strip_suffix('*').map_or(*known == name, |prefix| name.starts_with(prefix)))
+    names.iter().any(|known| {
+        known
+            .strip_suffix('*')
+            .map_or(*known == name, |prefix| name.starts_with(prefix))
+    })
 }
 
 /// Returns the name that differs only in case, in its separators and in at most two characters.
@@ -142,12 +181,21 @@ fn resembled<'n>(name: &str, defined: &'n ConfigDef, rules: &[NameRule]) -> Opti
         return None;
     }
     let plain = name.trim().to_lowercase().replace(['_', '-'], ".");
-    let ruled = rules.iter().filter(|rule| rule.harm != Harm::Unknown).flat_map(|rule| rule.names);
-    let mut names: Vec<&'n str> = defined.settings().iter().map(|setting| setting.name()).collect();
+    let ruled = rules
+        .iter()
+        .filter(|rule| rule.harm != Harm::Unknown)
+        .flat_map(|rule| rule.names);
+    let mut names: Vec<&'n str> = defined
+        .settings()
+        .iter()
+        .map(|setting| setting.name())
+        .collect();
     names.extend(ruled.copied());
     let prefixed = names.iter().copied().find(|known| {
         known.strip_suffix('*').is_some_and(|prefix| {
-            plain.get(..prefix.len()).is_some_and(|start| nearest(start, [prefix], 1).is_some())
+            plain
+                .get(..prefix.len())
+                .is_some_and(|start| nearest(start, [prefix], 1).is_some())
         })
     });
     nearest(&plain, names, (plain.len() / 5).min(2)).or(prefixed)

@@ -36,7 +36,9 @@ pub fn is_secret(name: &str, value: &str) -> bool {
     }
     SECRET_WORDS.iter().any(|word| name.contains(word))
         || name.ends_with("key")
-        || ["password=", "pwd=", "key=", "secret=", "token="].iter().any(|part| value.contains(part))
+        || ["password=", "pwd=", "key=", "secret=", "token="]
+            .iter()
+            .any(|part| value.contains(part))
         || (value.contains("://") || value.starts_with("jdbc:")) && value.contains(['@', '?', ';'])
 }
 
@@ -50,10 +52,15 @@ pub struct Secrets {
 impl Secrets {
     /// Finds the settings that the plug-in declares as passwords, and those that [look secret](is_secret).
     pub fn of(settings: &Settings, is_declared: impl Fn(&str) -> bool) -> Self {
-        let mut secrets = Self { shown: settings.clone(), values: Vec::new() };
+        let mut secrets = Self {
+            shown: settings.clone(),
+            values: Vec::new(),
+        };
         for (name, value) in &mut secrets.shown {
             if !value.is_empty() && (is_declared(name) || is_secret(name, value)) {
-                secrets.values.push(std::mem::replace(value, HIDDEN.to_owned()));
+                secrets
+                    .values
+                    .push(std::mem::replace(value, HIDDEN.to_owned()));
             }
         }
         secrets.values.sort_by_key(|secret| Reverse(secret.len()));
@@ -67,7 +74,9 @@ impl Secrets {
 
     /// Returns a message or a trace without the secrets that it quotes.
     pub fn redact(&self, text: &str) -> String {
-        self.values.iter().fold(text.to_owned(), |text, secret| without(&text, secret))
+        self.values
+            .iter()
+            .fold(text.to_owned(), |text, secret| without(&text, secret))
     }
 }
 
@@ -76,8 +85,8 @@ fn without(text: &str, secret: &str) -> String {
     let (mut out, mut done) = (String::new(), 0);
     for (start, _) in text.match_indices(secret) {
         let end = start + secret.len();
-        let is_in_word =
-            text[..start].ends_with(char::is_alphanumeric) || text[end..].starts_with(char::is_alphanumeric);
+        let is_in_word = text[..start].ends_with(char::is_alphanumeric)
+            || text[end..].starts_with(char::is_alphanumeric);
         if secret.len() > SHORT_BYTES_MAX || !is_in_word {
             out.extend([&text[done..start], HIDDEN]);
             done = end;
@@ -93,12 +102,29 @@ mod tests {
 
     #[test]
     fn headers_are_secret_and_quotes_of_secrets_are_hidden() {
-        let settings = [("http.header.Cookie", "crumbs"), ("header.converter", "Simple"), ("password", "e")];
-        let secrets =
-            Secrets::of(&settings.map(|(name, value)| (name.into(), value.into())).into(), |_| false);
-        assert_eq!(Vec::from_iter(secrets.shown().values()), ["Simple", HIDDEN, HIDDEN]);
-        assert!(!is_secret("errors.deadletterqueue.context.headers.enable", "true"));
-        assert_eq!(secrets.redact("refused: e, 2crumbs"), "refused: [hidden], 2[hidden]");
+        let settings = [
+            ("http.header.Cookie", "crumbs"),
+            ("header.converter", "Simple"),
+            ("password", "e"),
+        ];
+        let secrets = Secrets::of(
+            &settings
+                .map(|(name, value)| (name.into(), value.into()))
+                .into(),
+            |_| false,
+        );
+        assert_eq!(
+            Vec::from_iter(secrets.shown().values()),
+            ["Simple", HIDDEN, HIDDEN]
+        );
+        assert!(!is_secret(
+            "errors.deadletterqueue.context.headers.enable",
+            "true"
+        ));
+        assert_eq!(
+            secrets.redact("refused: e, 2crumbs"),
+            "refused: [hidden], 2[hidden]"
+        );
     }
 
     #[test]
@@ -110,9 +136,18 @@ mod tests {
             ("topic", "orders"),
         ];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let config = Config::new(ConfigDef::new().define(Setting::password("pin")), settings.into()).unwrap();
+        let config = Config::new(
+            ConfigDef::new().define(Setting::password("pin")),
+            settings.into(),
+        )
+        .unwrap();
         let text = format!("{config:?}");
-        assert!(["declared", "named", "within"].iter().all(|secret| !text.contains(secret)), "{text}");
+        assert!(
+            ["declared", "named", "within"]
+                .iter()
+                .all(|secret| !text.contains(secret)),
+            "{text}"
+        );
         assert!(text.contains("orders"), "{text}");
     }
 }

@@ -30,10 +30,17 @@ impl Report {
     /// A connector's own `validate` uses it for what no single setting can say: two that exclude each other,
     /// a server that cannot be reached.
     pub fn error(&mut self, name: &str, message: impl Into<String>) {
-        let index = self.values.iter().position(|value| value.name == name).unwrap_or_else(|| {
-            self.values.push(ConfigValue { name: name.to_owned(), ..ConfigValue::default() });
-            self.values.len() - 1
-        });
+        let index = self
+            .values
+            .iter()
+            .position(|value| value.name == name)
+            .unwrap_or_else(|| {
+                self.values.push(ConfigValue {
+                    name: name.to_owned(),
+                    ..ConfigValue::default()
+                });
+                self.values.len() - 1
+            });
         self.values[index].errors.push(message.into());
     }
 
@@ -45,12 +52,15 @@ impl Report {
         settings: &Settings,
         build: fn(&Config) -> Result<T, Error>,
     ) {
-        let Ok(Err(error)) = Config::new(definition.clone(), settings.clone()).map(|config| build(&config))
+        let Ok(Err(error)) =
+            Config::new(definition.clone(), settings.clone()).map(|config| build(&config))
         else {
             return;
         };
         let message = error.to_string();
-        let name = message.split([' ', ':', '=', ',']).find(|word| definition.setting(word).is_some());
+        let name = message
+            .split([' ', ':', '=', ','])
+            .find(|word| definition.setting(word).is_some());
         self.error(name.unwrap_or("connector.class"), &message);
     }
 
@@ -68,7 +78,13 @@ impl Report {
 impl ConfigDef {
     /// Reads and checks every defined setting. A value of `None` is a null that somebody wrote.
     pub fn validate(&self, settings: &BTreeMap<String, Option<String>>) -> Report {
-        Report { values: self.settings().iter().map(|setting| setting.validate(settings)).collect() }
+        Report {
+            values: self
+                .settings()
+                .iter()
+                .map(|setting| setting.validate(settings))
+                .collect(),
+        }
     }
 }
 
@@ -77,12 +93,19 @@ impl Setting {
         let mut errors = Vec::new();
         let value = match self.given(settings) {
             Some(None) => None,
-            given => self.read(given.and_then(Option::as_deref)).unwrap_or_else(|problem| {
-                errors.push(problem);
-                None
-            }),
+            given => self
+                .read(given.and_then(Option::as_deref))
+                .unwrap_or_else(|problem| {
+                    errors.push(problem);
+                    None
+                }),
         };
         errors.extend(self.run_checks(value.as_deref()).err());
-        ConfigValue { name: self.name.clone(), value, errors, recommended: self.recommended.clone() }
+        ConfigValue {
+            name: self.name.clone(),
+            value,
+            errors,
+            recommended: self.recommended.clone(),
+        }
     }
 }

@@ -52,9 +52,15 @@ impl Converter for BooleanConverter {
     fn decode(&self, _: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Error> {
         let problem = match bytes {
             None | Some([0 | 1]) => {
-                return Ok(SchemaAndValue::new(self.0.clone(), bytes.map(|bytes| bytes == [1])));
+                return Ok(SchemaAndValue::new(
+                    self.0.clone(),
+                    bytes.map(|bytes| bytes == [1]),
+                ));
             }
-            Some([byte]) => format!("Unexpected byte received by BooleanDeserializer: {}", *byte as i8),
+            Some([byte]) => format!(
+                "Unexpected byte received by BooleanDeserializer: {}",
+                *byte as i8
+            ),
             Some(_) => "Size of data received by BooleanDeserializer is not 1".to_owned(),
         };
         Err(Error::data("Failed to deserialize boolean: ").caused_by(serialization(problem)))
@@ -63,11 +69,16 @@ impl Converter for BooleanConverter {
 
 fn require_type(converter: &str, kind: Type, data: &SchemaAndValue) -> Result<(), Error> {
     if let Some(schema) = data.schema.as_ref().filter(|schema| schema.kind() != kind) {
-        return Err(Error::data(format!("Invalid schema type for {converter}: {}", schema.kind())));
+        return Err(Error::data(format!(
+            "Invalid schema type for {converter}: {}",
+            schema.kind()
+        )));
     }
     if !data.value.is_null() && data.value.kind() != Some(kind) {
         let class = class_name(&data.value);
-        return Err(Error::data(format!("{converter} is not compatible with objects of type class {class}")));
+        return Err(Error::data(format!(
+            "{converter} is not compatible with objects of type class {class}"
+        )));
     }
     Ok(())
 }
@@ -116,6 +127,9 @@ fn wrong_class(class: &str, value: &Value) -> Error {
 }
 
 fn wrong_size(class: &str, size: usize) -> Error {
-    Error::data(format!("Failed to deserialize {}: ", class.to_lowercase()))
-        .caused_by(serialization(format!("Size of data received by {class}Deserializer is not {size}")))
+    Error::data(format!("Failed to deserialize {}: ", class.to_lowercase())).caused_by(
+        serialization(format!(
+            "Size of data received by {class}Deserializer is not {size}"
+        )),
+    )
 }

@@ -28,7 +28,8 @@ pub(crate) fn plugins() -> Vec<Plugin> {
 
 /// The setting that all of Kafka's converters for keys and values list.
 fn base_config() -> ConfigDef {
-    let role =
-        Setting::string("converter.type").one_of(&["key", "value", "header"]).importance(Importance::Low);
+    let role = Setting::string("converter.type")
+        .one_of(&["key", "value", "header"])
+        .importance(Importance::Low);
     ConfigDef::new().define(role.doc("The part of a record that is converted. The worker sets it."))
 }

@@ -25,7 +25,9 @@ impl Converter for SimpleHeaderConverter {
     }
 
     fn decode(&self, _: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Error> {
-        Ok(bytes.map(|bytes| literal::parse(&String::from_utf8_lossy(bytes))).unwrap_or_default())
+        Ok(bytes
+            .map(|bytes| literal::parse(&String::from_utf8_lossy(bytes)))
+            .unwrap_or_default())
     }
 }
 
@@ -36,10 +38,12 @@ pub(super) struct StringConverter {
 
 impl ConverterPlugin for StringConverter {
     fn config() -> ConfigDef {
-        let mut encoding =
-            Setting::string("converter.encoding").default("UTF-8").importance(Importance::High);
+        let mut encoding = Setting::string("converter.encoding")
+            .default("UTF-8")
+            .importance(Importance::High);
         (encoding.width, encoding.display_name) = (Width::Medium, "Encoding".to_owned());
-        base_config().define(encoding.doc("UTF-8, UTF-16, UTF-16BE, UTF-16LE, ISO-8859-1 or US-ASCII."))
+        base_config()
+            .define(encoding.doc("UTF-8, UTF-16, UTF-16BE, UTF-16LE, ISO-8859-1 or US-ASCII."))
     }
 
     fn new(config: &Config, _: bool) -> Result<Self, Error> {
@@ -60,7 +64,10 @@ impl Converter for StringConverter {
     }
 
     fn decode(&self, _: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Error> {
-        Ok(SchemaAndValue::new(self.schema.clone(), bytes.map(|bytes| self.charset.decode(bytes))))
+        Ok(SchemaAndValue::new(
+            self.schema.clone(),
+            bytes.map(|bytes| self.charset.decode(bytes)),
+        ))
     }
 }
 
@@ -85,8 +92,12 @@ impl Charset {
             "UTF16LE" => Ok(Self::Utf16Little),
             "ISO88591" | "LATIN1" => Ok(Self::Narrow(0xff)),
             "USASCII" | "ASCII" => Ok(Self::Narrow(0x7f)),
-            _ => Err(serialization(format!("Unsupported encoding {name}"))
-                .caused_by(Error::of_class("java.nio.charset.UnsupportedCharsetException", name))),
+            _ => Err(
+                serialization(format!("Unsupported encoding {name}")).caused_by(Error::of_class(
+                    "java.nio.charset.UnsupportedCharsetException",
+                    name,
+                )),
+            ),
         }
     }
 
@@ -94,31 +105,39 @@ impl Charset {
         match self {
             Self::Utf8 => text.into(),
             Self::Utf16 if !text.is_empty() => Self::Utf16Big.encode(&format!("\u{feff}{text}")),
-            Self::Utf16 | Self::Utf16Big => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            Self::Utf16 | Self::Utf16Big => {
+                text.encode_utf16().flat_map(u16::to_be_bytes).collect()
+            }
             Self::Utf16Little => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            Self::Narrow(max) => text.chars().map(|c| if c <= max.into() { c as u8 } else { b'?' }).collect(),
+            Self::Narrow(max) => text
+                .chars()
+                .map(|c| if c <= max.into() { c as u8 } else { b'?' })
+                .collect(),
         }
     }
 
     fn decode(self, bytes: &[u8]) -> String {
         let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-            let units: Vec<_> = bytes.chunks(2).map(|pair| pair.try_into().map_or(0xfffd, unit)).collect();
+            let units: Vec<_> = bytes
+                .chunks(2)
+                .map(|pair| pair.try_into().map_or(0xfffd, unit))
+                .collect();
             String::from_utf16_lossy(&units)
         };
         match (self, bytes) {
             // Validation alone is several times faster than the lossy conversion.
-            (Self::Utf8, _) => {
-                str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), str::to_owned)
-            }
+            (Self::Utf8, _) => str::from_utf8(bytes)
+                .map_or_else(|_| String::from_utf8_lossy(bytes).into(), str::to_owned),
             (Self::Utf16, [0xff, 0xfe, rest @ ..]) | (Self::Utf16Little, rest) => {
                 wide(rest, u16::from_le_bytes)
             }
             (Self::Utf16, [0xfe, 0xff, rest @ ..]) | (Self::Utf16 | Self::Utf16Big, rest) => {
                 wide(rest, u16::from_be_bytes)
             }
-            (Self::Narrow(max), _) => {
-                bytes.iter().map(|&byte| if byte <= max { byte.into() } else { '\u{fffd}' }).collect()
-            }
+            (Self::Narrow(max), _) => bytes
+                .iter()
+                .map(|&byte| if byte <= max { byte.into() } else { '\u{fffd}' })
+                .collect(),
         }
     }
 }

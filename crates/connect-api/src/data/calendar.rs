@@ -30,8 +30,15 @@ pub struct Civil {
     pub weekday: u32,
 }
 
-pub(super) const WEEKDAYS: [&str; 7] =
-    ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
+pub(super) const WEEKDAYS: [&str; 7] = [
+    "Monday",
+    "Tuesday",
+    "Wednesday",
+    "Thursday",
+    "Friday",
+    "Saturday",
+    "Sunday",
+];
 pub(super) const MONTHS: [&str; 12] = [
     "January",
     "February",
@@ -60,7 +67,9 @@ impl Civil {
 
     /// The day's number in its year, from 1.
     pub fn day_of_year(&self) -> i64 {
-        days_from_civil(self.year, self.month.into(), self.day.into()) - days_from_civil(self.year, 1, 1) + 1
+        days_from_civil(self.year, self.month.into(), self.day.into())
+            - days_from_civil(self.year, 1, 1)
+            + 1
     }
 }
 
@@ -87,9 +96,13 @@ pub fn ms_from_civil(year: i64, month: i64, day: i64, [hour, minute, second, ms]
 }
 
 fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let (years, month) = (year - 1970 + (month - 1).div_euclid(12), (month - 1).rem_euclid(12) + 1);
+    let (years, month) = (
+        year - 1970 + (month - 1).div_euclid(12),
+        (month - 1).rem_euclid(12) + 1,
+    );
     let first = date(1970 + years.rem_euclid(PERIOD_YEARS) as i16, month as i8, 1);
-    years.div_euclid(PERIOD_YEARS) * PERIOD_DAYS + first.duration_since(EPOCH).as_hours() / 24 + day - 1
+    years.div_euclid(PERIOD_YEARS) * PERIOD_DAYS + first.duration_since(EPOCH).as_hours() / 24 + day
+        - 1
 }
 
 #[cfg(test)]
@@ -98,10 +111,14 @@ mod tests {
 
     #[test]
     fn years_beyond_9999_are_those_of_java() {
-        let day = |ms| Some(civil_from_ms(ms)).map(|at| (at.year, at.month, at.day, at.weekday_name()));
+        let day =
+            |ms| Some(civil_from_ms(ms)).map(|at| (at.year, at.month, at.day, at.weekday_name()));
         assert_eq!(day(i64::MAX), Some((292_278_994, 8, 17, "Sunday")));
         assert_eq!(day(i64::MIN), Some((-292_275_055, 5, 16, "Sunday")));
-        assert_eq!(ms_from_civil(292_278_994, 8, 17, [7, 12, 55, 807]), i64::MAX);
+        assert_eq!(
+            ms_from_civil(292_278_994, 8, 17, [7, 12, 55, 807]),
+            i64::MAX
+        );
         assert_eq!(ms_from_civil(10_000, 1, 1, [0; 4]), 253_402_300_800_000);
         assert_eq!(ms_from_civil(1, 1, 1, [0; 4]), -62_135_596_800_000);
         assert_eq!(ms_from_civil(1970, 0, 32, [0; 4]), 0);
@@ -112,9 +129,15 @@ mod tests {
         for ms in (-3_000_000_000_000..3_000_000_000_000).step_by(7_654_321_987) {
             let at = civil_from_ms(ms);
             let time = [at.hour, at.minute, at.second, at.ms].map(i64::from);
-            assert_eq!(ms_from_civil(at.year, at.month.into(), at.day.into(), time), ms);
+            assert_eq!(
+                ms_from_civil(at.year, at.month.into(), at.day.into(), time),
+                ms
+            );
         }
         assert_eq!(civil_from_ms(0).weekday_name(), "Thursday");
-        assert_eq!(ms_from_civil(2024, 2, 30, [0; 4]), ms_from_civil(2024, 3, 1, [0; 4]));
+        assert_eq!(
+            ms_from_civil(2024, 2, 30, [0; 4]),
+            ms_from_civil(2024, 3, 1, [0; 4])
+        );
     }
 }

@@ -29,17 +29,25 @@ const DIGITS_MAX: i64 = 100_000;
 impl Decimal {
     /// `unscaled` divided by ten to the power of `scale`.
     pub fn new(unscaled: impl Into<BigInt>, scale: i32) -> Self {
-        Self { unscaled: unscaled.into(), scale }
+        Self {
+            unscaled: unscaled.into(),
+            scale,
+        }
     }
 
     /// From Kafka's stored form: the unscaled number's two's complement, most significant byte first.
     pub fn from_bytes(bytes: &[u8], scale: i32) -> Self {
-        Self { unscaled: BigInt::from_signed_bytes_be(bytes), scale }
+        Self {
+            unscaled: BigInt::from_signed_bytes_be(bytes),
+            scale,
+        }
     }
 
     /// The unscaled number's two's complement, most significant byte first.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Ok(small) = i64::try_from(&self.unscaled) else { return self.unscaled.to_signed_bytes_be() };
+        let Ok(small) = i64::try_from(&self.unscaled) else {
+            return self.unscaled.to_signed_bytes_be();
+        };
         let sign_bits = (small ^ (small >> 63)).leading_zeros() as usize;
         small.to_be_bytes()[(sign_bits - 1) / 8..].to_vec()
     }
@@ -62,21 +70,33 @@ impl Decimal {
         }
         let factor = BigInt::from(10).pow(more.unsigned_abs() as u32);
         if more >= 0 {
-            return Some(Self { unscaled: &self.unscaled * factor, scale });
+            return Some(Self {
+                unscaled: &self.unscaled * factor,
+                scale,
+            });
         }
         let whole = &self.unscaled / &factor;
-        (&whole * &factor == self.unscaled).then_some(Self { unscaled: whole, scale })
+        (&whole * &factor == self.unscaled).then_some(Self {
+            unscaled: whole,
+            scale,
+        })
     }
 
     /// The number without what stands after the point.
     pub fn to_integer(&self) -> BigInt {
         let power = BigInt::from(10).pow(self.scale.unsigned_abs().min(DIGITS_MAX as u32));
-        if self.scale >= 0 { &self.unscaled / power } else { &self.unscaled * power }
+        if self.scale >= 0 {
+            &self.unscaled / power
+        } else {
+            &self.unscaled * power
+        }
     }
 
     /// The nearest double.
     pub fn to_f64(&self) -> f64 {
-        format!("{}e{}", self.unscaled, -i64::from(self.scale)).parse().unwrap_or(f64::NAN)
+        format!("{}e{}", self.unscaled, -i64::from(self.scale))
+            .parse()
+            .unwrap_or(f64::NAN)
     }
 
     /// The number without an exponent, as in `0.00000012`, unless that takes more than 100,000 zeros.
@@ -86,7 +106,11 @@ impl Decimal {
             return format!("{sign}{digits}E{:+}", -i64::from(self.scale));
         }
         if self.scale <= 0 {
-            let zeros = if digits == "0" { 0 } else { self.scale.unsigned_abs() as usize };
+            let zeros = if digits == "0" {
+                0
+            } else {
+                self.scale.unsigned_abs() as usize
+            };
             return format!("{sign}{digits}{}", "0".repeat(zeros));
         }
         let scale = self.scale as usize;
@@ -96,7 +120,11 @@ impl Decimal {
     }
 
     fn digits(&self) -> (&'static str, String) {
-        let sign = if self.unscaled.sign() == Sign::Minus { "-" } else { "" };
+        let sign = if self.unscaled.sign() == Sign::Minus {
+            "-"
+        } else {
+            ""
+        };
         (sign, self.unscaled.magnitude().to_string())
     }
 }
@@ -111,7 +139,11 @@ impl fmt::Display for Decimal {
         }
         let point = if digits.len() > 1 { "." } else { "" };
         write!(f, "{sign}{}{point}{}", &digits[..1], &digits[1..])?;
-        if exponent == 0 { Ok(()) } else { write!(f, "E{exponent:+}") }
+        if exponent == 0 {
+            Ok(())
+        } else {
+            write!(f, "E{exponent:+}")
+        }
     }
 }
 
@@ -130,16 +162,30 @@ fn parse(text: &str) -> Option<Decimal> {
     };
     let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let (digits, count) = (|| whole.bytes().chain(fraction.bytes()), (whole.len() + fraction.len()) as i64);
+    let (digits, count) = (
+        || whole.bytes().chain(fraction.bytes()),
+        (whole.len() + fraction.len()) as i64,
+    );
     if !(1..=DIGITS_MAX).contains(&count) || !digits().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     let unscaled: BigInt = match count <= u64::MAX.ilog10().into() {
-        true => digits().fold(0, |number: u64, digit| number * 10 + u64::from(digit - b'0')).into(),
+        true => digits()
+            .fold(0, |number: u64, digit| {
+                number * 10 + u64::from(digit - b'0')
+            })
+            .into(),
         false => [whole, fraction].concat().parse().ok()?,
     };
     let scale = i32::try_from(fraction.len() as i64 - i64::from(exponent)).ok()?;
-    Some(Decimal { unscaled: if mantissa.starts_with('-') { -unscaled } else { unscaled }, scale })
+    Some(Decimal {
+        unscaled: if mantissa.starts_with('-') {
+            -unscaled
+        } else {
+            unscaled
+        },
+        scale,
+    })
 }
 
 #[cfg(test)]
@@ -148,11 +194,17 @@ mod tests {
 
     #[test]
     fn short_numbers_are_read_and_stored_as_long_ones() {
-        let powers = (0..70).map(|bits| 1_i128 << bits).chain((0..22).map(|zeros| 10_i128.pow(zeros)));
+        let powers = (0..70)
+            .map(|bits| 1_i128 << bits)
+            .chain((0..22).map(|zeros| 10_i128.pow(zeros)));
         for number in powers.flat_map(|it| [it - 1, it, it + 1, 1 - it, -it, -1 - it]) {
             let decimal: Decimal = number.to_string().parse().unwrap();
             assert_eq!(decimal, Decimal::new(number, 0));
-            assert_eq!(decimal.to_bytes(), BigInt::from(number).to_signed_bytes_be(), "{number}");
+            assert_eq!(
+                decimal.to_bytes(),
+                BigInt::from(number).to_signed_bytes_be(),
+                "{number}"
+            );
         }
     }
 
@@ -172,7 +224,10 @@ mod tests {
                 (decimal.to_string(), decimal.to_plain_string()),
                 (shown.to_owned(), plain.to_owned())
             );
-            assert_eq!(Decimal::from_bytes(&decimal.to_bytes(), decimal.scale()), decimal);
+            assert_eq!(
+                Decimal::from_bytes(&decimal.to_bytes(), decimal.scale()),
+                decimal
+            );
         }
         for text in ["", "-", ".", "1x", "1e", "0x5", "1e99999999999"] {
             assert!(text.parse::<Decimal>().is_err(), "{text:?} is no number");

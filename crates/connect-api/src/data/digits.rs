@@ -25,11 +25,20 @@ impl Digits {
         if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let (exponent, significant) = (i64::from(exponent.parse::<i32>().ok()?), all.trim_matches('0'));
+        let (exponent, significant) = (
+            i64::from(exponent.parse::<i32>().ok()?),
+            all.trim_matches('0'),
+        );
         let zeros = all.len() - all.trim_end_matches('0').len();
-        let exponent =
-            if significant.is_empty() { 0 } else { exponent + zeros as i64 - fraction.len() as i64 };
-        Some(Self { significant: significant.to_owned(), exponent })
+        let exponent = if significant.is_empty() {
+            0
+        } else {
+            exponent + zeros as i64 - fraction.len() as i64
+        };
+        Some(Self {
+            significant: significant.to_owned(),
+            exponent,
+        })
     }
 
     /// Returns the digits that it needs after the point; negative for a multiple of ten.
@@ -40,16 +49,18 @@ impl Digits {
     /// Whether the nearest double prints as these digits, in its shortest form or with up to 17.
     pub fn fits_f64(&self) -> bool {
         self.is_short(f64::DIGITS, 290)
-            || self.text().parse().is_ok_and(|float: f64| self.is_print_of(float, 17))
+            || self
+                .text()
+                .parse()
+                .is_ok_and(|float: f64| self.is_print_of(float, 17))
     }
 
     /// The same for a float of 32 bits, which may also have been widened to a double.
     pub fn fits_f32(&self) -> bool {
         self.is_short(f32::DIGITS, 30)
-            || self
-                .text()
-                .parse()
-                .is_ok_and(|float: f32| self.is_print_of(float, 9) || self.is_print_of(f64::from(float), 0))
+            || self.text().parse().is_ok_and(|float: f32| {
+                self.is_print_of(float, 9) || self.is_print_of(f64::from(float), 0)
+            })
     }
 
     fn is_short(&self, digits_max: u32, exponent_max: i64) -> bool {
@@ -108,7 +119,10 @@ mod tests {
         for _ in 0..2000 {
             let bits = random.next_u64();
             let (wide, narrow) = (f64::from_bits(bits), f32::from_bits(bits as u32));
-            assert!(!wide.is_finite() || Digits::parse(&wide.to_string()).unwrap().fits_f64(), "{wide:e}");
+            assert!(
+                !wide.is_finite() || Digits::parse(&wide.to_string()).unwrap().fits_f64(),
+                "{wide:e}"
+            );
             assert!(
                 !narrow.is_finite() || Digits::parse(&narrow.to_string()).unwrap().fits_f32(),
                 "{narrow:e}"

@@ -40,11 +40,17 @@ pub(crate) fn illegal_argument(message: impl Into<String>) -> Error {
 }
 
 pub(crate) fn serialization(message: impl Into<String>) -> Error {
-    Error::of_class("org.apache.kafka.common.errors.SerializationException", message)
+    Error::of_class(
+        "org.apache.kafka.common.errors.SerializationException",
+        message,
+    )
 }
 
 pub(crate) fn number_format(text: &str) -> Error {
-    Error::of_class("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
+    Error::of_class(
+        "java.lang.NumberFormatException",
+        format!("For input string: \"{text}\""),
+    )
 }
 
 /// A schema as errors name it, such as `Schema{STRING}`.
@@ -79,14 +85,18 @@ impl fmt::Display for Value {
             }
             Self::Map(map) => {
                 f.write_str("{")?;
-                separated(f, ", ", map.iter(), |f, (key, value)| write!(f, "{key}={value}"))?;
+                separated(f, ", ", map.iter(), |f, (key, value)| {
+                    write!(f, "{key}={value}")
+                })?;
                 f.write_str("}")
             }
             Self::Struct(value) => {
                 let fields = value.schema().fields().iter().zip(value.values());
                 let set = fields.filter(|(_, value)| !value.is_null());
                 f.write_str("Struct{")?;
-                separated(f, ",", set, |f, (field, value)| write!(f, "{}={value}", field.name))?;
+                separated(f, ",", set, |f, (field, value)| {
+                    write!(f, "{}={value}", field.name)
+                })?;
                 f.write_str("}")
             }
             Self::Decimal(value) => write!(f, "{value}"),
@@ -111,17 +121,27 @@ fn separated<T>(
 /// Java prints an array's identity, which says nothing; a number made of its content at least tells two
 /// apart.
 fn identity(bytes: &[u8]) -> u32 {
-    bytes.iter().fold(1, |hash: u32, byte| hash.wrapping_mul(31).wrapping_add(u32::from(*byte)))
+    bytes.iter().fold(1, |hash: u32, byte| {
+        hash.wrapping_mul(31).wrapping_add(u32::from(*byte))
+    })
 }
 
 /// A float as Java prints it, such as `1.0E10`.
 pub(crate) fn float_text(value: f32) -> String {
-    if value.is_finite() { number_text(&format!("{value:e}")) } else { special_text(value.into()) }
+    if value.is_finite() {
+        number_text(&format!("{value:e}"))
+    } else {
+        special_text(value.into())
+    }
 }
 
 /// A double as Java prints it.
 pub(crate) fn double_text(value: f64) -> String {
-    if value.is_finite() { number_text(&format!("{value:e}")) } else { special_text(value) }
+    if value.is_finite() {
+        number_text(&format!("{value:e}"))
+    } else {
+        special_text(value)
+    }
 }
 
 fn special_text(value: f64) -> String {
@@ -138,14 +158,22 @@ fn special_text(value: f64) -> String {
 /// From the shortest digits as in `-1.25e-7`. Java writes numbers from a thousandth to ten million without an
 /// exponent.
 fn number_text(scientific: &str) -> String {
-    let (sign, scientific) = scientific.strip_prefix('-').map_or(("", scientific), |rest| ("-", rest));
+    let (sign, scientific) = scientific
+        .strip_prefix('-')
+        .map_or(("", scientific), |rest| ("-", rest));
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let digits = mantissa.replace('.', "");
     if digits == "0" {
         return format!("{sign}0.0");
     }
-    let or_zero = |text: &str| if text.is_empty() { "0".to_owned() } else { text.to_owned() };
+    let or_zero = |text: &str| {
+        if text.is_empty() {
+            "0".to_owned()
+        } else {
+            text.to_owned()
+        }
+    };
     match exponent {
         -3..=-1 => format!("{sign}0.{}{digits}", "0".repeat((-exponent - 1) as usize)),
         0..=6 => {
@@ -153,7 +181,11 @@ fn number_text(scientific: &str) -> String {
             let padded = format!("{digits:0<whole$}");
             format!("{sign}{}.{}", &padded[..whole], or_zero(&padded[whole..]))
         }
-        _ => format!("{sign}{}.{}E{exponent}", &digits[..1], or_zero(&digits[1..])),
+        _ => format!(
+            "{sign}{}.{}E{exponent}",
+            &digits[..1],
+            or_zero(&digits[1..])
+        ),
     }
 }
 
@@ -199,6 +231,9 @@ mod tests {
 
     #[test]
     fn dates_look_as_in_java() {
-        assert_eq!(Value::Timestamp(0).to_string(), "Thu Jan 01 00:00:00 UTC 1970");
+        assert_eq!(
+            Value::Timestamp(0).to_string(),
+            "Thu Jan 01 00:00:00 UTC 1970"
+        );
     }
 }

@@ -57,19 +57,24 @@ pub fn with_long_numbers_quoted(json: &[u8]) -> Cow<'_, [u8]> {
             }
         }
     }
-    if copied == 0 { Cow::Borrowed(json) } else { Cow::Owned([&quoted, &json[copied..]].concat()) }
+    if copied == 0 {
+        Cow::Borrowed(json)
+    } else {
+        Cow::Owned([&quoted, &json[copied..]].concat())
+    }
 }
 
 fn is_long(token: &[u8]) -> bool {
-    if token.len() <= f64::DIGITS as usize && !token.iter().any(|byte| matches!(byte, b'e' | b'E')) {
+    if token.len() <= f64::DIGITS as usize && !token.iter().any(|byte| matches!(byte, b'e' | b'E'))
+    {
         return false;
     }
-    serde_json::from_slice::<&RawValue>(token).map(RawValue::get).is_ok_and(|text| {
-        match text.contains(['.', 'e', 'E']) {
+    serde_json::from_slice::<&RawValue>(token)
+        .map(RawValue::get)
+        .is_ok_and(|text| match text.contains(['.', 'e', 'E']) {
             true => Digits::parse(text).is_none_or(|digits| !digits.fits_f64()),
             false => text.parse::<i64>().is_err(),
-        }
-    })
+        })
 }
 
 /// Converts a JSON tree: objects become maps, numbers become integers or floats of 64 bits.
@@ -80,12 +85,17 @@ pub fn from_json(json: Json) -> Value {
         Json::Bool(truth) => truth.into(),
         // A float would change an unsigned id.
         Json::Number(number) if number.is_u64() && !number.is_i64() => number.to_string().into(),
-        Json::Number(number) => number.as_i64().map_or_else(|| number.as_f64().into(), Value::Int64),
+        Json::Number(number) => number
+            .as_i64()
+            .map_or_else(|| number.as_f64().into(), Value::Int64),
         Json::String(text) => text.into(),
         Json::Array(items) => Value::Array(items.into_iter().map(from_json).collect()),
-        Json::Object(members) => {
-            Value::Map(members.into_iter().map(|(key, value)| (key.into(), from_json(value))).collect())
-        }
+        Json::Object(members) => Value::Map(
+            members
+                .into_iter()
+                .map(|(key, value)| (key.into(), from_json(value)))
+                .collect(),
+        ),
     }
 }
 
@@ -97,7 +107,10 @@ pub fn to_unquoted(value: &Value) -> String {
     };
     let time = |ms| {
         let at = civil_from_ms(ms);
-        format!("{:02}:{:02}:{:02}.{:03}", at.hour, at.minute, at.second, at.ms)
+        format!(
+            "{:02}:{:02}:{:02}.{:03}",
+            at.hour, at.minute, at.second, at.ms
+        )
     };
     match value {
         Value::String(text) => text.clone(),
@@ -115,15 +128,24 @@ impl Serialize for Value {
         match self {
             Self::Null => out.serialize_unit(),
             Self::Boolean(truth) => truth.serialize(out),
-            Self::Int8(_) | Self::Int16(_) | Self::Int32(_) | Self::Int64(_) => self.as_i64().serialize(out),
+            Self::Int8(_) | Self::Int16(_) | Self::Int32(_) | Self::Int64(_) => {
+                self.as_i64().serialize(out)
+            }
             Self::Float32(number) if number.is_finite() => number.serialize(out),
             Self::Float64(number) if number.is_finite() => number.serialize(out),
             Self::String(text) => text.serialize(out),
             Self::Array(items) => items.serialize(out),
-            Self::Map(map) => out.collect_map(map.iter().map(|(key, value)| (to_unquoted(key), value))),
-            Self::Struct(value) => {
-                out.collect_map(value.schema().fields().iter().map(|field| &field.name).zip(value.values()))
+            Self::Map(map) => {
+                out.collect_map(map.iter().map(|(key, value)| (to_unquoted(key), value)))
             }
+            Self::Struct(value) => out.collect_map(
+                value
+                    .schema()
+                    .fields()
+                    .iter()
+                    .map(|field| &field.name)
+                    .zip(value.values()),
+            ),
             Self::Decimal(number) => RawValue::from_string(number.to_plain_string())
                 .map_err(serde::ser::Error::custom)?
                 .serialize(out),
@@ -141,9 +163,13 @@ mod tests {
     #[test]
     fn numbers_keep_their_digits() {
         let read = |text: &str| from_slice(text.as_bytes()).map(|value| to_string(&value));
-        for long in
-            ["99999999999999.99", "-12345678901234567890123", "1234.123456789012345678", "1e400", "1e-400"]
-        {
+        for long in [
+            "99999999999999.99",
+            "-12345678901234567890123",
+            "1234.123456789012345678",
+            "1e400",
+            "1e-400",
+        ] {
             assert_eq!(
                 read(&format!(r#"["\"{long}",{long}]"#)).unwrap(),
                 format!(r#"["\"{long}","{long}"]"#)
@@ -157,12 +183,26 @@ mod tests {
 
     #[test]
     fn quoting_makes_no_text_valid_or_invalid() {
-        const PARTS: [&str; 12] =
-            ["[", "]", "{", "}", ":", ",", "\"", "\\", "-", ".", "0", "99999999999999999999"];
+        const PARTS: [&str; 12] = [
+            "[",
+            "]",
+            "{",
+            "}",
+            ":",
+            ",",
+            "\"",
+            "\\",
+            "-",
+            ".",
+            "0",
+            "99999999999999999999",
+        ];
         let mut random = Random::new(1);
         for _ in 0..20_000 {
             let count = 1 + random.next_u64() % 6;
-            let text: String = (0..count).map(|_| PARTS[random.next_u64() as usize % PARTS.len()]).collect();
+            let text: String = (0..count)
+                .map(|_| PARTS[random.next_u64() as usize % PARTS.len()])
+                .collect();
             assert_eq!(
                 from_slice(text.as_bytes()).is_ok(),
                 serde_json::from_str::<Json>(&text).is_ok(),

@@ -13,7 +13,10 @@ impl Label {
         let (mut text, length) = ([b'"'; 32], name.len() + 3);
         *text.get_mut(length - 1)? = b':';
         text[1..][..name.len()].copy_from_slice(name.as_bytes());
-        find_escaped(name).is_none().then_some(Self { text, length: length as u8 })
+        find_escaped(name).is_none().then_some(Self {
+            text,
+            length: length as u8,
+        })
     }
 }
 
@@ -34,10 +37,24 @@ pub(crate) fn find_escaped(text: &str) -> Option<usize> {
         table
     };
     // Without an early exit, the bytes of a chunk are tested at once.
-    let is_plain =
-        |chunk: &&[u8; 16]| chunk.iter().fold(0, |found, it| found | u8::from(is_escaped(*it))) == 0;
-    let start = 16 * text.as_bytes().as_chunks().0.iter().take_while(is_plain).count();
-    text.as_bytes()[start..].iter().position(|byte| TABLE[usize::from(*byte)]).map(|at| start + at)
+    let is_plain = |chunk: &&[u8; 16]| {
+        chunk
+            .iter()
+            .fold(0, |found, it| found | u8::from(is_escaped(*it)))
+            == 0
+    };
+    let start = 16
+        * text
+            .as_bytes()
+            .as_chunks()
+            .0
+            .iter()
+            .take_while(is_plain)
+            .count();
+    text.as_bytes()[start..]
+        .iter()
+        .position(|byte| TABLE[usize::from(*byte)])
+        .map(|at| start + at)
 }
 
 #[cfg(test)]

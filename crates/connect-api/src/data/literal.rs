@@ -7,28 +7,45 @@ use std::sync::LazyLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use super::{DAY_MS, DEPTH_MAX, DateFormat, Decimal, Map, Schema, SchemaAndValue, Type, Value, numbers};
+use super::{
+    DAY_MS, DEPTH_MAX, DateFormat, Decimal, Map, Schema, SchemaAndValue, Type, Value, numbers,
+};
 
 /// Formats of times, dates and timestamps.
 static FORMATS: LazyLock<[DateFormat; 3]> = LazyLock::new(|| {
-    ["HH:mm:ss.SSS'Z'", "yyyy-MM-dd", "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"]
-        .map(|pattern| DateFormat::new(pattern).expect("the patterns are valid"))
+    [
+        "HH:mm:ss.SSS'Z'",
+        "yyyy-MM-dd",
+        "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'",
+    ]
+    .map(|pattern| DateFormat::new(pattern).expect("the patterns are valid"))
 });
 
 /// Numeric types from narrow to wide.
-const WIDTHS: [Type; 6] = [Type::Int8, Type::Int16, Type::Int32, Type::Int64, Type::Float32, Type::Float64];
+const WIDTHS: [Type; 6] = [
+    Type::Int8,
+    Type::Int16,
+    Type::Int32,
+    Type::Int64,
+    Type::Float32,
+    Type::Float64,
+];
 
 /// Returns the text of a value. Strings are quoted only inside of arrays and maps.
 pub(crate) fn print(value: &Value) -> String {
-    let pair = |(key, value): (&Value, &Value)| format!("{}:{}", print_nested(key), print_nested(value));
+    let pair =
+        |(key, value): (&Value, &Value)| format!("{}:{}", print_nested(key), print_nested(value));
     match value {
         Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes),
-        Value::Array(items) => format!("[{}]", items.iter().map(print_nested).collect::<Vec<_>>().join(",")),
+        Value::Array(items) => format!(
+            "[{}]",
+            items.iter().map(print_nested).collect::<Vec<_>>().join(",")
+        ),
         Value::Map(map) => format!("{{{}}}", map.iter().map(pair).collect::<Vec<_>>().join(",")),
         Value::Struct(value) => {
             let fields = value.schema().fields().iter().enumerate();
-            let pairs =
-                fields.map(|(index, field)| pair((&field.name.as_str().into(), value.value_at(index))));
+            let pairs = fields
+                .map(|(index, field)| pair((&field.name.as_str().into(), value.value_at(index))));
             format!("{{{}}}", pairs.collect::<Vec<_>>().join(","))
         }
         Value::Date(ms) | Value::Time(ms) | Value::Timestamp(ms) => {
@@ -46,7 +63,10 @@ pub(crate) fn print(value: &Value) -> String {
 fn print_nested(value: &Value) -> String {
     match value {
         Value::String(_) | Value::Bytes(_) => {
-            format!("\"{}\"", print(value).replace('\\', "\\\\").replace('"', "\\\""))
+            format!(
+                "\"{}\"",
+                print(value).replace('\\', "\\\\").replace('"', "\\\"")
+            )
         }
         _ => print(value),
     }
@@ -78,7 +98,9 @@ impl<'t> Tokens<'t> {
     /// Skips a blank token, then consumes the next one if it is `word`.
     fn accept(&mut self, word: &str) -> bool {
         let mut ahead = *self;
-        let Some(token) = ahead.next().map(str::trim) else { return false };
+        let Some(token) = ahead.next().map(str::trim) else {
+            return false;
+        };
         if token.is_empty() || token == word {
             *self = ahead;
         }
@@ -102,10 +124,13 @@ impl<'t> Tokens<'t> {
         let is_whole = depth > 0 || self.0.is_empty();
         match token {
             "null" if is_whole => Some(SchemaAndValue::null()),
-            "true" | "false" if is_whole => Some(SchemaAndValue::new(Schema::boolean(), token == "true")),
-            _ if token.starts_with(|first: char| first.is_ascii_digit()) => {
-                self.time_with_colons(token).or_else(|| temporal(token)).or_else(|| number(token))
+            "true" | "false" if is_whole => {
+                Some(SchemaAndValue::new(Schema::boolean(), token == "true"))
             }
+            _ if token.starts_with(|first: char| first.is_ascii_digit()) => self
+                .time_with_colons(token)
+                .or_else(|| temporal(token))
+                .or_else(|| number(token)),
             _ if token.starts_with(['+', '-']) => number(token),
             _ => None,
         }
@@ -133,13 +158,19 @@ impl<'t> Tokens<'t> {
         }
         let schema = widest(&items);
         let items = widened(items, schema.as_ref())?;
-        Some(SchemaAndValue::new(schema.map_or_else(|| Schema::new(Type::Array), Schema::array), items))
+        Some(SchemaAndValue::new(
+            schema.map_or_else(|| Schema::new(Type::Array), Schema::array),
+            items,
+        ))
     }
 
     fn map(&mut self, depth: usize) -> Option<SchemaAndValue> {
         let (mut keys, mut values) = (Vec::new(), Vec::new());
         while !self.accept("}") {
-            keys.push(self.value(depth).filter(|key| !key.value.is_null() && self.accept(":"))?);
+            keys.push(
+                self.value(depth)
+                    .filter(|key| !key.value.is_null() && self.accept(":"))?,
+            );
             values.push(self.value(depth)?);
             self.accept(",");
         }
@@ -148,8 +179,9 @@ impl<'t> Tokens<'t> {
             (Some(keys), None) => Schema::map_of_keys(keys),
             (None, _) => Schema::new(Type::Map),
         };
-        let pairs =
-            widened(keys, schema.key_schema())?.into_iter().zip(widened(values, schema.value_schema())?);
+        let pairs = widened(keys, schema.key_schema())?
+            .into_iter()
+            .zip(widened(values, schema.value_schema())?);
         Some(SchemaAndValue::new(schema, Map::merged(pairs)))
     }
 }
@@ -161,7 +193,11 @@ fn widest(items: &[SchemaAndValue]) -> Option<Schema> {
     let first = schemas.next()?;
     schemas
         .try_fold(first, |old, new| {
-            Some(if old.kind() == new.kind() || width(old)? < width(new)? { new } else { old })
+            Some(if old.kind() == new.kind() || width(old)? < width(new)? {
+                new
+            } else {
+                old
+            })
         })
         .cloned()
 }
@@ -169,7 +205,9 @@ fn widest(items: &[SchemaAndValue]) -> Option<Schema> {
 /// Converts the items to their schema; `None` if one is null, since guessed schemas are required.
 fn widened(items: Vec<SchemaAndValue>, schema: Option<&Schema>) -> Option<Vec<Value>> {
     let widen = |item: SchemaAndValue| match schema {
-        Some(schema) if item.schema?.kind() != schema.kind() => numbers::convert(&item.value, schema.kind()),
+        Some(schema) if item.schema?.kind() != schema.kind() => {
+            numbers::convert(&item.value, schema.kind())
+        }
         _ => Some(item.value),
     };
     items.into_iter().map(widen).collect()
@@ -181,7 +219,10 @@ fn temporal(text: &str) -> Option<SchemaAndValue> {
     Some(match text.len() {
         10 => SchemaAndValue::new(Schema::date(), Value::Date(date.parse(&text)?)),
         13 => SchemaAndValue::new(Schema::time(), Value::Time(time.parse(&text)?)),
-        24 => SchemaAndValue::new(Schema::timestamp(), Value::Timestamp(timestamp.parse(&text)?)),
+        24 => SchemaAndValue::new(
+            Schema::timestamp(),
+            Value::Timestamp(timestamp.parse(&text)?),
+        ),
         _ => return None,
     })
 }
@@ -190,7 +231,9 @@ fn number(text: &str) -> Option<SchemaAndValue> {
     let decimal: Decimal = text.parse().ok()?;
     let whole = match decimal.to_f64().abs() {
         _ if decimal.unscaled().bits() == 0 => Some(0),
-        1.0..1e19 => decimal.with_scale(0).and_then(|whole| i64::try_from(whole.unscaled()).ok()),
+        1.0..1e19 => decimal
+            .with_scale(0)
+            .and_then(|whole| i64::try_from(whole.unscaled()).ok()),
         _ => None,
     };
     let (scale, exact) = (decimal.scale(), Value::Decimal(decimal));

@@ -51,12 +51,16 @@ impl Map {
 
     /// The value of this text key.
     pub fn get(&self, key: &str) -> Option<&Value> {
-        self.iter().find(|(known, _)| known.as_str() == Some(key)).map(|(_, value)| value)
+        self.iter()
+            .find(|(known, _)| known.as_str() == Some(key))
+            .map(|(_, value)| value)
     }
 
     /// The value of this key.
     pub fn get_value(&self, key: &Value) -> Option<&Value> {
-        self.iter().find(|(known, _)| *known == key).map(|(_, value)| value)
+        self.iter()
+            .find(|(known, _)| *known == key)
+            .map(|(_, value)| value)
     }
 
     /// Sets a value and returns the one that it replaces.
@@ -74,7 +78,9 @@ impl Map {
 
     /// Takes out the value of this text key.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
-        let index = self.iter().position(|(known, _)| known.as_str() == Some(key))?;
+        let index = self
+            .iter()
+            .position(|(known, _)| known.as_str() == Some(key))?;
         Some(self.own().remove(index).1)
     }
 
@@ -108,12 +114,14 @@ impl Map {
 
     /// Sorts the pairs as a Java `HashMap` of this initial capacity does.
     pub(crate) fn in_hash_order(mut self, capacity: usize) -> Self {
-        let buckets = capacity.max((self.len() * 4).div_ceil(3)).next_power_of_two();
+        let buckets = capacity
+            .max((self.len() * 4).div_ceil(3))
+            .next_power_of_two();
         self.own().sort_by_cached_key(|(key, _)| {
             let hash = match key.as_str() {
-                Some(text) => text
-                    .encode_utf16()
-                    .fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into())),
+                Some(text) => text.encode_utf16().fold(0u32, |hash, unit| {
+                    hash.wrapping_mul(31).wrapping_add(unit.into())
+                }),
                 None => key.as_i64().unwrap_or(0) as u32,
             };
             (hash ^ (hash >> 16)) as usize % buckets
@@ -125,7 +133,13 @@ impl Map {
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Value, &Value)> {
         let (pairs, values) = self.parts();
         pairs.iter().enumerate().map(|(index, (key, value))| {
-            (key, values.get(index).filter(|own| !own.is_null()).unwrap_or(value))
+            (
+                key,
+                values
+                    .get(index)
+                    .filter(|own| !own.is_null())
+                    .unwrap_or(value),
+            )
         })
     }
 
@@ -150,9 +164,14 @@ impl Map {
     /// Ends the sharing of the pairs.
     fn own(&mut self) -> &mut Vec<(Value, Value)> {
         if let Pairs::Like(..) = self.0 {
-            *self = self.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
+            *self = self
+                .iter()
+                .map(|(key, value)| (key.clone(), value.clone()))
+                .collect();
         }
-        let Pairs::Own(pairs) = &mut self.0 else { unreachable!("the pairs were copied") };
+        let Pairs::Own(pairs) = &mut self.0 else {
+            unreachable!("the pairs were copied")
+        };
         pairs
     }
 
@@ -169,25 +188,34 @@ impl Default for Pairs {
 
 impl fmt::Debug for Map {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Map").field(&Vec::from_iter(self.iter())).finish()
+        f.debug_tuple("Map")
+            .field(&Vec::from_iter(self.iter()))
+            .finish()
     }
 }
 
 impl PartialEq for Map {
     fn eq(&self, other: &Self) -> bool {
-        if let (Pairs::Like(model, values), Pairs::Like(other_model, other_values)) = (&self.0, &other.0)
+        if let (Pairs::Like(model, values), Pairs::Like(other_model, other_values)) =
+            (&self.0, &other.0)
             && Arc::ptr_eq(&model.0, &other_model.0)
             && values == other_values
         {
             return true;
         }
-        self.len() == other.len() && self.iter().all(|(key, value)| other.get_value(key) == Some(value))
+        self.len() == other.len()
+            && self
+                .iter()
+                .all(|(key, value)| other.get_value(key) == Some(value))
     }
 }
 
 impl<const N: usize> From<[(&str, Value); N]> for Map {
     fn from(pairs: [(&str, Value); N]) -> Self {
-        pairs.into_iter().map(|(key, value)| (Value::from(key), value)).collect()
+        pairs
+            .into_iter()
+            .map(|(key, value)| (Value::from(key), value))
+            .collect()
     }
 }
 
@@ -216,7 +244,10 @@ mod tests {
         let plain = |b: i32| Map::from([("a", 1.into()), ("b", b.into()), ("c", 3.into())]);
         let model = MapModel::new(plain(2));
         let mut map = model.with([Value::Null, 7.into()]);
-        assert_eq!((&map, map.get("b"), map.len()), (&plain(7), Some(&7.into()), 3));
+        assert_eq!(
+            (&map, map.get("b"), map.len()),
+            (&plain(7), Some(&7.into()), 3)
+        );
         assert_eq!(format!("{map:?}"), format!("{:?}", plain(7)));
         assert_eq!(Map::from_iter(map.clone()), plain(7));
         assert_ne!(map, model.with([]));

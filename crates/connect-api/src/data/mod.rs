@@ -47,12 +47,18 @@ pub struct SchemaAndValue {
 impl SchemaAndValue {
     /// A value with its schema.
     pub fn new(schema: Schema, value: impl Into<Value>) -> Self {
-        Self { schema: Some(schema), value: value.into() }
+        Self {
+            schema: Some(schema),
+            value: value.into(),
+        }
     }
 
     /// A value without a schema.
     pub fn schemaless(value: impl Into<Value>) -> Self {
-        Self { schema: None, value: value.into() }
+        Self {
+            schema: None,
+            value: value.into(),
+        }
     }
 
     /// Neither schema nor value: the key of a record without one, or the value of a tombstone.
@@ -63,7 +69,10 @@ impl SchemaAndValue {
 
 impl From<Struct> for SchemaAndValue {
     fn from(value: Struct) -> Self {
-        Self { schema: Some(value.schema().clone()), value: Value::Struct(value) }
+        Self {
+            schema: Some(value.schema().clone()),
+            value: Value::Struct(value),
+        }
     }
 }
 

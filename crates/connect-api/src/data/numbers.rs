@@ -10,7 +10,9 @@ use crate::Error;
 pub(crate) fn convert(value: &Value, target: Type) -> Option<Value> {
     let whole = || match value {
         Value::Decimal(number) => Some(low_bits(number)),
-        Value::Float32(_) | Value::Float64(_) if target == Type::Int64 => Some(value.as_f64()? as i64),
+        Value::Float32(_) | Value::Float64(_) if target == Type::Int64 => {
+            Some(value.as_f64()? as i64)
+        }
         Value::Float32(_) | Value::Float64(_) => Some((value.as_f64()? as i32).into()),
         _ => value.as_i64(),
     };
@@ -35,7 +37,11 @@ fn low_bits(number: &Decimal) -> i64 {
     }
     let whole = number.to_integer();
     let low = whole.iter_u64_digits().next().unwrap_or(0) as i64;
-    if whole.sign() == Sign::Minus { low.wrapping_neg() } else { low }
+    if whole.sign() == Sign::Minus {
+        low.wrapping_neg()
+    } else {
+        low
+    }
 }
 
 /// Returns the integer that stands for `ms` in the logical type of this name.

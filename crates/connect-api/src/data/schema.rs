@@ -41,9 +41,26 @@ pub enum Type {
 impl Type {
     /// Returns the type with this [name](Type::name).
     pub fn named(name: &str) -> Option<Self> {
-        let numbers = [Self::Int8, Self::Int16, Self::Int32, Self::Int64, Self::Float32, Self::Float64];
-        let others = [Self::Boolean, Self::String, Self::Bytes, Self::Array, Self::Map, Self::Struct];
-        numbers.into_iter().chain(others).find(|kind| kind.name() == name)
+        let numbers = [
+            Self::Int8,
+            Self::Int16,
+            Self::Int32,
+            Self::Int64,
+            Self::Float32,
+            Self::Float64,
+        ];
+        let others = [
+            Self::Boolean,
+            Self::String,
+            Self::Bytes,
+            Self::Array,
+            Self::Map,
+            Self::Struct,
+        ];
+        numbers
+            .into_iter()
+            .chain(others)
+            .find(|kind| kind.name() == name)
     }
 
     /// The name in lower case, as in `int32`.
@@ -206,7 +223,10 @@ impl Schema {
 
     /// An exact decimal with this many digits after the point; its values are [`Value::Decimal`].
     pub fn decimal(scale: i32) -> Self {
-        Self::bytes().named(DECIMAL).version(1).parameter("scale", scale.to_string())
+        Self::bytes()
+            .named(DECIMAL)
+            .version(1)
+            .parameter("scale", scale.to_string())
     }
 
     /// The same, but null is allowed.
@@ -283,9 +303,14 @@ impl Schema {
 
     /// Sets a default that comes from a user. Fails if it does not fit the schema.
     pub(crate) fn try_default(self, value: Value) -> Result<Self, Error> {
-        let invalid = |error| Error::of_class(SCHEMA_BUILDER, "Invalid default value").caused_by(error);
+        let invalid =
+            |error| Error::of_class(SCHEMA_BUILDER, "Invalid default value").caused_by(error);
         super::validate(None, &self, &value).map_err(invalid)?;
-        Ok(if value.is_null() { self } else { self.with_default(value) })
+        Ok(if value.is_null() {
+            self
+        } else {
+            self.with_default(value)
+        })
     }
 
     /// A map with such keys, whose values may be of any type.
@@ -302,7 +327,9 @@ impl Schema {
             definition.version = self.0.version;
             definition.doc.clone_from(&self.0.doc);
             definition.parameters.clone_from(&self.0.parameters);
-            definition.parameter_order.clone_from(&self.0.parameter_order);
+            definition
+                .parameter_order
+                .clone_from(&self.0.parameter_order);
         })
     }
 
@@ -354,7 +381,11 @@ impl Schema {
 
     /// The parameters in the order in which they were added, which for an enum is that of its symbols.
     pub fn parameters_in_order(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.parameter_order.0.iter().map(|name| (name.as_str(), self.0.parameters[name].as_str()))
+        self.0
+            .parameter_order
+            .0
+            .iter()
+            .map(|name| (name.as_str(), self.0.parameters[name].as_str()))
     }
 
     /// The fields of a struct, in their order.
@@ -373,7 +404,8 @@ impl Schema {
 
     /// The schema of the field of this name.
     pub fn field_schema(&self, name: &str) -> Option<&Self> {
-        self.field_index(name).map(|index| &self.0.fields[index].schema)
+        self.field_index(name)
+            .map(|index| &self.0.fields[index].schema)
     }
 
     /// The schema of a map's keys.
@@ -404,7 +436,13 @@ impl fmt::Debug for Schema {
             write!(f, " {name}")?;
         }
         if !self.fields().is_empty() {
-            f.debug_map().entries(self.fields().iter().map(|field| (&field.name, &field.schema))).finish()?;
+            f.debug_map()
+                .entries(
+                    self.fields()
+                        .iter()
+                        .map(|field| (&field.name, &field.schema)),
+                )
+                .finish()?;
         }
         f.write_str(if self.is_optional() { "?" } else { "" })
     }

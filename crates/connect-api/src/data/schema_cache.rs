@@ -15,14 +15,22 @@ pub struct SchemaCache<T = Schema> {
 
 impl<T: Clone> SchemaCache<T> {
     pub(crate) fn new(capacity: usize) -> Self {
-        Self { entries: Mutex::default(), capacity }
+        Self {
+            entries: Mutex::default(),
+            capacity,
+        }
     }
 
     /// Returns the entry of this schema, and derives it if there is none.
-    pub fn get(&self, schema: &Schema, derive: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    pub fn get(
+        &self,
+        schema: &Schema,
+        derive: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let mut entries = self.entries.lock();
         let same = entries.iter().position(|(known, _)| known.is_same(schema));
-        if let Some(index) = same.or_else(|| entries.iter().position(|(known, _)| known == schema)) {
+        if let Some(index) = same.or_else(|| entries.iter().position(|(known, _)| known == schema))
+        {
             // The next look-up then compares pointers only.
             entries[index].0 = schema.clone();
             return Ok(entries[index].1.clone());

@@ -22,13 +22,23 @@ pub struct Struct {
 impl Struct {
     /// A struct whose fields are all null.
     pub fn new(schema: &Schema) -> Self {
-        Self { schema: schema.clone(), values: vec![Value::Null; schema.fields().len()] }
+        Self {
+            schema: schema.clone(),
+            values: vec![Value::Null; schema.fields().len()],
+        }
     }
 
     /// A struct with these values, which must be as many as the schema has fields. They are not validated.
     pub fn from_values(schema: &Schema, values: Vec<Value>) -> Self {
-        assert_eq!(schema.fields().len(), values.len(), "a struct needs one value for each field");
-        Self { schema: schema.clone(), values }
+        assert_eq!(
+            schema.fields().len(),
+            values.len(),
+            "a struct needs one value for each field"
+        );
+        Self {
+            schema: schema.clone(),
+            values,
+        }
     }
 
     /// The same with this field set.
@@ -41,7 +51,8 @@ impl Struct {
     pub fn put(&mut self, field: &str, value: impl Into<Value>) -> Result<(), Error> {
         let value = value.into();
         let index = self.schema.field_index(field);
-        let index = index.ok_or_else(|| Error::data(format!("{field} is not a valid field name")))?;
+        let index =
+            index.ok_or_else(|| Error::data(format!("{field} is not a valid field name")))?;
         validate(Some(field), &self.schema.fields()[index].schema, &value)?;
         self.values[index] = value;
         Ok(())
@@ -64,18 +75,25 @@ impl Struct {
 
     /// A field's value, or its schema's default if it is null. `None` if there is no such field.
     pub fn get(&self, field: &str) -> Option<&Value> {
-        self.schema.field_index(field).map(|index| self.value_at(index))
+        self.schema
+            .field_index(field)
+            .map(|index| self.value_at(index))
     }
 
     /// A field's value as it was set. `None` if there is no such field.
     pub fn get_without_default(&self, field: &str) -> Option<&Value> {
-        self.schema.field_index(field).map(|index| &self.values[index])
+        self.schema
+            .field_index(field)
+            .map(|index| &self.values[index])
     }
 
     /// The value of the field at this place, or its schema's default if it is null.
     pub fn value_at(&self, index: usize) -> &Value {
         match &self.values[index] {
-            Value::Null => self.schema.fields()[index].schema.default_value().unwrap_or(&Value::Null),
+            Value::Null => self.schema.fields()[index]
+                .schema
+                .default_value()
+                .unwrap_or(&Value::Null),
             value => value,
         }
     }
@@ -83,7 +101,9 @@ impl Struct {
     /// Fails if a field is null that may not be.
     pub fn validate(&self) -> Result<(), Error> {
         for (field, value) in self.schema.fields().iter().zip(&self.values) {
-            if value.is_null() && (field.schema.is_optional() || field.schema.default_value().is_some()) {
+            if value.is_null()
+                && (field.schema.is_optional() || field.schema.default_value().is_some())
+            {
                 continue;
             }
             validate(Some(&field.name), &field.schema, value)?;

@@ -17,12 +17,18 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
         if schema.is_optional() {
             return Ok(());
         }
-        let message =
-            format!("Invalid value: null used for required {}, schema type: {}", place(), schema.kind());
+        let message = format!(
+            "Invalid value: null used for required {}, schema type: {}",
+            place(),
+            schema.kind()
+        );
         return Err(Error::data(message));
     }
     if !has_type(schema, value) {
-        let name = schema.name().map(|name| format!(" \"{name}\"")).unwrap_or_default();
+        let name = schema
+            .name()
+            .map(|name| format!(" \"{name}\""))
+            .unwrap_or_default();
         return Err(Error::data(format!(
             "Invalid Java object for schema{name} with type {}: class {} for {}",
             schema.kind(),
@@ -31,16 +37,22 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
         )));
     }
     match value {
-        Value::Struct(value) if !schema.describes(value) => Err(Error::data("Struct schemas do not match.")),
+        Value::Struct(value) if !schema.describes(value) => {
+            Err(Error::data("Struct schemas do not match."))
+        }
         Value::Struct(value) => value.validate(),
         Value::Array(items) => {
             let place = || format!("element of array {}", place());
             let schema = present(schema.value_schema(), &place)?;
-            items.iter().try_for_each(|item| validate_at(schema, item, &place))
+            items
+                .iter()
+                .try_for_each(|item| validate_at(schema, item, &place))
         }
         Value::Map(map) => {
-            let (key_place, value_place) =
-                (|| format!("key of map {}", place()), || format!("value of map {}", place()));
+            let (key_place, value_place) = (
+                || format!("key of map {}", place()),
+                || format!("value of map {}", place()),
+            );
             let keys = present(schema.key_schema(), &key_place)?;
             let values = present(schema.value_schema(), &value_place)?;
             map.iter().try_for_each(|(key, value)| {
@@ -52,7 +64,10 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
     }
 }
 
-fn present<'s>(schema: Option<&'s Schema>, place: &dyn Fn() -> String) -> Result<&'s Schema, Error> {
+fn present<'s>(
+    schema: Option<&'s Schema>,
+    place: &dyn Fn() -> String,
+) -> Result<&'s Schema, Error> {
     schema.ok_or_else(|| Error::data(format!("No schema defined for {}", place())))
 }
 

@@ -35,7 +35,10 @@ impl Value {
         let content = match self {
             Self::Array(items) => items.iter().map(Self::memory_size).sum(),
             Self::Struct(value) => value.values().iter().map(Self::memory_size).sum(),
-            Self::Map(map) => map.iter().map(|(key, value)| key.memory_size() + value.memory_size()).sum(),
+            Self::Map(map) => map
+                .iter()
+                .map(|(key, value)| key.memory_size() + value.memory_size())
+                .sum(),
             _ => self.as_bytes().map_or(0, <[u8]>::len),
         };
         size_of::<Self>() + content

@@ -13,7 +13,8 @@ use super::{file_name, file_setting};
 use crate::config::{Config, ConfigDef, Importance, Setting, Settings};
 use crate::data::{Map, Value};
 use crate::{
-    Context, Error, SourceConnector, SourceConnectorContext, SourceRecord, SourceTask, SourceTaskContext,
+    Context, Error, SourceConnector, SourceConnectorContext, SourceRecord, SourceTask,
+    SourceTaskContext,
 };
 
 /// The pause at the end of the file, and while there is no file.
@@ -28,9 +29,14 @@ impl SourceConnector for FileStreamSource {
 
     fn config() -> ConfigDef {
         ConfigDef::new()
-            .define(file_setting("File to follow; standard input if there is none."))
+            .define(file_setting(
+                "File to follow; standard input if there is none.",
+            ))
             .define(
-                Setting::string("topic").non_empty().importance(Importance::High).doc("Topic for the lines."),
+                Setting::string("topic")
+                    .non_empty()
+                    .importance(Importance::High)
+                    .doc("Topic for the lines."),
             )
             .define(
                 Setting::int("batch.size")
@@ -52,15 +58,19 @@ impl SourceConnector for FileStreamSource {
         Some(file_name(config).is_some())
     }
 
-    async fn alter_offsets(config: &Settings, offsets: &[(Map, Option<Map>)]) -> Result<bool, Error> {
+    async fn alter_offsets(
+        config: &Settings,
+        offsets: &[(Map, Option<Map>)],
+    ) -> Result<bool, Error> {
         if file_name(config).is_none() {
             return Err(Error::new(
                 "Offsets cannot be modified if the 'file' configuration is unspecified. This is because stdin is used \
                  for input and offsets are not tracked.",
             ));
         }
-        let problem =
-            offsets.iter().find_map(|(partition, offset)| offset_problem(partition, offset.as_ref()?));
+        let problem = offsets
+            .iter()
+            .find_map(|(partition, offset)| offset_problem(partition, offset.as_ref()?));
         problem.map_or(Ok(true), |problem| Err(Error::new(problem)))
     }
 }
@@ -68,9 +78,15 @@ impl SourceConnector for FileStreamSource {
 fn offset_problem(partition: &Map, offset: &Map) -> Option<&'static str> {
     Some(match offset.get("position").map(Value::as_i64) {
         None => "Offset objects should either be null or contain the key 'position'",
-        Some(None) => "The value for the 'position' key in the offset is expected to be a Long value",
-        Some(Some(..0)) => "The value for the 'position' key in the offset should be a non-negative value",
-        _ if partition.get("filename").is_none() => "Partition objects should contain the key 'filename'",
+        Some(None) => {
+            "The value for the 'position' key in the offset is expected to be a Long value"
+        }
+        Some(Some(..0)) => {
+            "The value for the 'position' key in the offset should be a non-negative value"
+        }
+        _ if partition.get("filename").is_none() => {
+            "Partition objects should contain the key 'filename'"
+        }
         _ => return None,
     })
 }
@@ -88,39 +104,66 @@ impl SourceTask for Task {
     async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
         let file = file_name(config.settings()).map(str::to_owned);
         let partition = Map::from([("filename", file.clone().into())]);
-        let start = match context.offset(&partition).await?.unwrap_or_default().get("position") {
+        let start = match context
+            .offset(&partition)
+            .await?
+            .unwrap_or_default()
+            .get("position")
+        {
             None | Some(Value::Null) => 0,
-            Some(position) => {
-                position.as_i64().ok_or_else(|| Error::new("Offset position is the incorrect type"))?
-            }
+            Some(position) => position
+                .as_i64()
+                .ok_or_else(|| Error::new("Offset position is the incorrect type"))?,
         };
         let (sender, chunks) = mpsc::channel(2);
         let name = file.clone();
-        std::thread::Builder::new().name("file-stream".to_owned()).spawn(move || {
-            if let Err(error) = follow(name.as_deref(), start, &sender) {
-                let _ = sender.blocking_send(Err(error));
-            }
-        })?;
-        let (topic, batch_size) =
-            (config.get::<String>("topic")?.into(), config.get::<i32>("batch.size")?.max(1) as usize);
-        Ok(Self { file, topic, partition, batch_size, chunks, lines: Vec::new().into_iter() })
+        std::thread::Builder::new()
+            .name("file-stream".to_owned())
+            .spawn(move || {
+                if let Err(error) = follow(name.as_deref(), start, &sender) {
+                    let _ = sender.blocking_send(Err(error));
+                }
+            })?;
+        let (topic, batch_size) = (
+            config.get::<String>("topic")?.into(),
+            config.get::<i32>("batch.size")?.max(1) as usize,
+        );
+        Ok(Self {
+            file,
+            topic,
+            partition,
+            batch_size,
+            chunks,
+            lines: Vec::new().into_iter(),
+        })
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
         while self.lines.len() == 0 {
-            let chunk = self.chunks.recv().await.unwrap_or_else(|| Err(io::ErrorKind::BrokenPipe.into()));
+            let chunk = self
+                .chunks
+                .recv()
+                .await
+                .unwrap_or_else(|| Err(io::ErrorKind::BrokenPipe.into()));
             self.lines = chunk
-                .context(format!("could not read {}", self.file.as_deref().unwrap_or("standard input")))?
+                .context(format!(
+                    "could not read {}",
+                    self.file.as_deref().unwrap_or("standard input")
+                ))?
                 .into_iter();
         }
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        let records = self.lines.by_ref().take(self.batch_size).map(|(line, position)| {
-            let offset = Map::from([("position", self.file.as_ref().map(|_| position).into())]);
-            let mut record =
-                SourceRecord::new(Arc::clone(&self.topic), line).at(self.partition.clone(), offset);
-            record.timestamp_ms = Some(now_ms);
-            record
-        });
+        let records = self
+            .lines
+            .by_ref()
+            .take(self.batch_size)
+            .map(|(line, position)| {
+                let offset = Map::from([("position", self.file.as_ref().map(|_| position).into())]);
+                let mut record = SourceRecord::new(Arc::clone(&self.topic), line)
+                    .at(self.partition.clone(), offset);
+                record.timestamp_ms = Some(now_ms);
+                record
+            });
         Ok(records.collect())
     }
 }
@@ -128,7 +171,11 @@ impl SourceTask for Task {
 /// Sends lines until the task is gone.
 fn follow(name: Option<&str>, start: i64, sender: &mpsc::Sender<Chunk>) -> io::Result<()> {
     let input: Box<dyn Read> = match name {
-        Some(name) => Box::new(Growing { name, file: None, sender }),
+        Some(name) => Box::new(Growing {
+            name,
+            file: None,
+            sender,
+        }),
         None => Box::new(io::stdin()),
     };
     let mut lines = Lines::new(TextReader::new(input), start);

@@ -17,8 +17,13 @@ const EXACTLY_ONCE: &str = "Exactly Once Support";
 
 /// Returns Connect's settings for a source or a sink.
 pub fn for_connector(plugin: &Plugin) -> ConfigDef {
-    let own = if matches!(plugin.kind(), PluginKind::Source(_)) { source() } else { sink() };
-    own.into_iter().fold(for_any_connector(plugin), ConfigDef::define)
+    let own = if matches!(plugin.kind(), PluginKind::Source(_)) {
+        source()
+    } else {
+        sink()
+    };
+    own.into_iter()
+        .fold(for_any_connector(plugin), ConfigDef::define)
 }
 
 pub fn for_any_connector(plugin: &Plugin) -> ConfigDef {
@@ -76,14 +81,23 @@ fn converter(label: &str, order: i32) -> Vec<Setting> {
         Setting::class(format!("{part}.converter"))
             .optional()
             .importance(Low)
-            .shown(COMMON, order, Width::Short, &format!("{label} converter class"))
-            .doc(format!("The format of {part}s in topics, in place of the worker's.")),
-        version(&format!("{part}.converter.plugin.version")).importance(Low).shown(
-            COMMON,
-            order + 1,
-            Width::Short,
-            &format!("{label} converter version"),
-        ),
+            .shown(
+                COMMON,
+                order,
+                Width::Short,
+                &format!("{label} converter class"),
+            )
+            .doc(format!(
+                "The format of {part}s in topics, in place of the worker's."
+            )),
+        version(&format!("{part}.converter.plugin.version"))
+            .importance(Low)
+            .shown(
+                COMMON,
+                order + 1,
+                Width::Short,
+                &format!("{label} converter version"),
+            ),
     ]
 }
 
@@ -112,7 +126,12 @@ fn errors() -> Vec<Setting> {
             .doc("Milliseconds for which a converter or transform is retried; -1 for no limit."),
         Setting::long("errors.retry.delay.max.ms")
             .default("60000")
-            .shown(ERRORS, 2, Width::Medium, "Maximum Delay Between Retries for Errors")
+            .shown(
+                ERRORS,
+                2,
+                Width::Medium,
+                "Maximum Delay Between Retries for Errors",
+            )
             .doc("The longest pause between two retries."),
         Setting::string("errors.tolerance")
             .default("none")
@@ -177,12 +196,19 @@ fn sink() -> Vec<Setting> {
             .doc("The topic that gets bad records as they were read."),
         Setting::short("errors.deadletterqueue.topic.replication.factor")
             .default("3")
-            .shown(ERRORS, 7, Width::Medium, "Dead Letter Queue Topic Replication Factor")
+            .shown(
+                ERRORS,
+                7,
+                Width::Medium,
+                "Dead Letter Queue Topic Replication Factor",
+            )
             .doc("Replicas of that topic, if it has to be created."),
         Setting::boolean("errors.deadletterqueue.context.headers.enable")
             .default("false")
             .shown(ERRORS, 8, Width::Medium, "Enable Error Context Headers")
-            .doc("Whether dead letters get __connect.errors.* headers with their origin and error."),
+            .doc(
+                "Whether dead letters get __connect.errors.* headers with their origin and error.",
+            ),
     ]
 }
 
@@ -209,21 +235,29 @@ pub fn version(name: &str) -> Setting {
 }
 
 pub fn version_of(setting: Setting, plugin: &Plugin) -> Setting {
-    setting.default(plugin.plugin_version()).recommended([plugin.plugin_version()])
+    setting
+        .default(plugin.plugin_version())
+        .recommended([plugin.plugin_version()])
 }
 
 fn aliases(name: &str) -> Setting {
-    Setting::list(name).default("").importance(Low).check_any(|list| match list {
-        None => Err("entry must be non null".to_owned()),
-        Some(list) if has_duplicates(list) => Err("Duplicate alias provided.".to_owned()),
-        Some(_) => Ok(()),
-    })
+    Setting::list(name)
+        .default("")
+        .importance(Low)
+        .check_any(|list| match list {
+            None => Err("entry must be non null".to_owned()),
+            Some(list) if has_duplicates(list) => Err("Duplicate alias provided.".to_owned()),
+            Some(_) => Ok(()),
+        })
 }
 
 fn word(name: &str, words: &'static [&'static str]) -> Setting {
     Setting::string(name).check(|text| match words.contains(&&*text.to_uppercase()) {
         true => Ok(()),
-        false => Err(format!("String must be one of (case insensitive): {}", words.join(", "))),
+        false => Err(format!(
+            "String must be one of (case insensitive): {}",
+            words.join(", ")
+        )),
     })
 }
 
@@ -239,15 +273,22 @@ fn check_topics(list: Option<&str>) -> Result<(), String> {
         Some(list) if !list.is_empty() && list.split(',').any(str::is_empty) => "empty",
         Some(_) => return Ok(()),
     };
-    Err(format!("Configuration 'topics' values must not be {problem}."))
+    Err(format!(
+        "Configuration 'topics' values must not be {problem}."
+    ))
 }
 
 fn check_name(name: &str) -> Result<(), String> {
-    let controls: Vec<_> =
-        name.chars().filter(|c| c.is_control()).map(|c| u32::from(c).to_string()).collect();
+    let controls: Vec<_> = name
+        .chars()
+        .filter(|c| c.is_control())
+        .map(|c| u32::from(c).to_string())
+        .collect();
     match name.len() {
         0 => Err("String may not be empty".to_owned()),
-        NAME_BYTES_MAX.. => Err(format!("String must be shorter than {NAME_BYTES_MAX} bytes")),
+        NAME_BYTES_MAX.. => Err(format!(
+            "String must be shorter than {NAME_BYTES_MAX} bytes"
+        )),
         _ if controls.is_empty() => Ok(()),
         _ => Err(format!(
             "String may not contain control sequences but had the following ASCII chars: {}",

@@ -11,8 +11,14 @@ use crate::{Converter, Error, Predicate, Transform};
 impl Plugin {
     /// Creates a converter for keys or for values. Fails if a setting is wrong or the plug-in is no
     /// converter.
-    pub fn new_converter(&self, mut settings: Settings, is_key: bool) -> Result<Arc<dyn Converter>, Error> {
-        let PluginKind::Converter(new) = self.kind() else { return Err(self.is_no("converter")) };
+    pub fn new_converter(
+        &self,
+        mut settings: Settings,
+        is_key: bool,
+    ) -> Result<Arc<dyn Converter>, Error> {
+        let PluginKind::Converter(new) = self.kind() else {
+            return Err(self.is_no("converter"));
+        };
         settings
             .entry("converter.type".to_owned())
             .or_insert_with(|| if is_key { "key" } else { "value" }.to_owned());
@@ -21,7 +27,9 @@ impl Plugin {
 
     /// Creates a transform. Fails if a setting is wrong or the plug-in is no transform.
     pub fn new_transform(&self, settings: Settings) -> Result<Arc<dyn Transform>, Error> {
-        let PluginKind::Transform(new) = self.kind() else { return Err(self.is_no("transformation")) };
+        let PluginKind::Transform(new) = self.kind() else {
+            return Err(self.is_no("transformation"));
+        };
         if self.is_strict() {
             self.refuse_unknown(&settings)?;
         }
@@ -30,21 +38,34 @@ impl Plugin {
 
     /// Creates a predicate. Fails if a setting is wrong or the plug-in is no predicate.
     pub fn new_predicate(&self, settings: Settings) -> Result<Arc<dyn Predicate>, Error> {
-        let PluginKind::Predicate(new) = self.kind() else { return Err(self.is_no("predicate")) };
+        let PluginKind::Predicate(new) = self.kind() else {
+            return Err(self.is_no("predicate"));
+        };
         new(&Config::new(self.config(), settings)?)
     }
 
     fn refuse_unknown(&self, settings: &Settings) -> Result<(), Error> {
         let defined = self.config();
         let own = defined.settings().iter().map(|setting| setting.name());
-        let known: Vec<_> = own.chain(["type", "plugin.version", "predicate", "negate"]).collect();
-        let Some(name) = settings.keys().find(|name| !known.contains(&name.as_str())) else { return Ok(()) };
-        let advice =
-            nearest(name, known, 3).map_or("remove it".to_owned(), |it| format!("did you mean {it}?"));
-        Err(Error::config(format!("{name} is no setting of {}; {advice}", self.class())))
+        let known: Vec<_> = own
+            .chain(["type", "plugin.version", "predicate", "negate"])
+            .collect();
+        let Some(name) = settings.keys().find(|name| !known.contains(&name.as_str())) else {
+            return Ok(());
+        };
+        let advice = nearest(name, known, 3)
+            .map_or("remove it".to_owned(), |it| format!("did you mean {it}?"));
+        Err(Error::config(format!(
+            "{name} is no setting of {}; {advice}",
+            self.class()
+        )))
     }
 
     fn is_no(&self, wanted: &str) -> Error {
-        Error::config(format!("{} is a {}, not a {wanted}", self.class(), self.type_name()))
+        Error::config(format!(
+            "{} is a {}, not a {wanted}",
+            self.class(),
+            self.type_name()
+        ))
     }
 }

@@ -17,8 +17,8 @@ use self::sink::SinkFactory;
 use self::source::SourceFactory;
 use crate::config::{Config, ConfigDef, NameRule, Remark, Settings, review};
 use crate::{
-    Converter, ConverterPlugin, Error, Predicate, PredicatePlugin, Reader, ReaderConnector, SinkConnector,
-    SourceConnector, Transform, TransformPlugin, Writer, WriterConnector,
+    Converter, ConverterPlugin, Error, Predicate, PredicatePlugin, Reader, ReaderConnector,
+    SinkConnector, SourceConnector, Transform, TransformPlugin, Writer, WriterConnector,
 };
 
 /// The version of Kafka Connect that the worker and the plug-ins with Kafka's class names report.
@@ -74,7 +74,8 @@ impl Plugin {
 
     /// A converter of this class.
     pub fn converter<C: ConverterPlugin>(class: &str) -> Self {
-        let new = |config: &Config, is_key| Ok(Arc::new(C::new(config, is_key)?) as Arc<dyn Converter>);
+        let new =
+            |config: &Config, is_key| Ok(Arc::new(C::new(config, is_key)?) as Arc<dyn Converter>);
         Self::new(class, C::config, PluginKind::Converter(Arc::new(new)))
     }
 
@@ -90,10 +91,17 @@ impl Plugin {
         Self::new(class, P::config, PluginKind::Predicate(Arc::new(new)))
     }
 
-    fn new(class: &str, config: impl Fn() -> ConfigDef + Send + Sync + 'static, kind: PluginKind) -> Self {
-        let version =
-            if class.starts_with("org.apache.kafka.") { KAFKA_VERSION } else { env!("CARGO_PKG_VERSION") }
-                .to_owned();
+    fn new(
+        class: &str,
+        config: impl Fn() -> ConfigDef + Send + Sync + 'static,
+        kind: PluginKind,
+    ) -> Self {
+        let version = if class.starts_with("org.apache.kafka.") {
+            KAFKA_VERSION
+        } else {
+            env!("CARGO_PKG_VERSION")
+        }
+        .to_owned();
         Self {
             class: class.to_owned(),
             aliases: Vec::new(),
@@ -114,7 +122,10 @@ impl Plugin {
     /// The same with a version of its own.
     #[must_use]
     pub fn version(self, version: &str) -> Self {
-        Self { version: version.to_owned(), ..self }
+        Self {
+            version: version.to_owned(),
+            ..self
+        }
     }
 
     /// The same for a connector that reads only the settings that it defines or that these rules accept. The
@@ -122,13 +133,22 @@ impl Plugin {
     /// does not define, and validation creates it.
     #[must_use]
     pub fn strict(self, rules: &'static [NameRule]) -> Self {
-        Self { rules: Some(rules), ..self }
+        Self {
+            rules: Some(rules),
+            ..self
+        }
     }
 
     /// Returns the settings that a [strict](Self::strict) connector would ignore.
     pub fn review(&self, settings: &Settings) -> Vec<Remark> {
-        let Some(rules) = self.rules else { return Vec::new() };
-        review::review(&definitions::for_connector(self).and(self.config()), rules, settings)
+        let Some(rules) = self.rules else {
+            return Vec::new();
+        };
+        review::review(
+            &definitions::for_connector(self).and(self.config()),
+            rules,
+            settings,
+        )
     }
 
     /// The class name that tools are shown.
@@ -180,7 +200,11 @@ impl Plugin {
         let is_short = self.is_connector() && simple.strip_suffix("Connector") == Some(name);
         // Transforms need their whole name, as in Kafka.
         is_short
-            || (simple == name && !matches!(self.kind, PluginKind::Transform(_) | PluginKind::Predicate(_)))
+            || (simple == name
+                && !matches!(
+                    self.kind,
+                    PluginKind::Transform(_) | PluginKind::Predicate(_)
+                ))
     }
 }
 
@@ -227,7 +251,9 @@ impl Plugins {
 
     /// The connector of this name.
     pub fn connector(&self, name: &str) -> Option<&Plugin> {
-        self.plugins.iter().find(|plugin| plugin.is_connector() && plugin.is_named(name))
+        self.plugins
+            .iter()
+            .find(|plugin| plugin.is_connector() && plugin.is_named(name))
     }
 
     /// The plug-in of this name, whatever it is.

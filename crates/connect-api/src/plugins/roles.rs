@@ -47,7 +47,9 @@ impl Plugin {
     /// Kafka's converters for numbers work, but its REST API does not list them.
     #[doc(hidden)]
     pub fn is_listed(&self) -> bool {
-        let name = self.class.strip_prefix("org.apache.kafka.connect.converters.");
+        let name = self
+            .class
+            .strip_prefix("org.apache.kafka.connect.converters.");
         name.is_none_or(|name| ["BooleanConverter", "ByteArrayConverter"].contains(&name))
     }
 }
@@ -55,6 +57,7 @@ impl Plugin {
 impl Plugins {
     #[doc(hidden)]
     pub fn listed(&self, role: PluginRole) -> impl Iterator<Item = &Plugin> {
-        self.iter().filter(move |plugin| plugin.is_listed() && plugin.roles().contains(&role))
+        self.iter()
+            .filter(move |plugin| plugin.is_listed() && plugin.roles().contains(&role))
     }
 }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use crate::config::{Config, Report, Settings};
 use crate::data::Map;
-use crate::source::{RecordMetadata, SourceConnector, SourceConnectorContext, SourceTask, SourceTaskContext};
+use crate::source::{
+    RecordMetadata, SourceConnector, SourceConnectorContext, SourceTask, SourceTaskContext,
+};
 use crate::{Copied, Error, MetricSource, Problem, SourceRecord, TopicPartition};
 
 pub(crate) type Later<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

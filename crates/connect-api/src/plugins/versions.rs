@@ -17,7 +17,10 @@ pub struct VersionRange {
 impl VersionRange {
     /// Reads `1.2`, `[1.2]` or `[1,2),(3,)`. `None` and `latest` match every version.
     pub fn parse(text: Option<&str>) -> Result<Self, String> {
-        let text = text.map(str::trim).filter(|text| *text != "latest").unwrap_or("(,)");
+        let text = text
+            .map(str::trim)
+            .filter(|text| *text != "latest")
+            .unwrap_or("(,)");
         if !text.starts_with(['[', '(']) {
             let exactly = Bound::Included(numbers(text));
             return Ok(Self {
@@ -29,9 +32,15 @@ impl VersionRange {
             let part = part.trim_start_matches([',', ' ']);
             let inner = part.strip_prefix(['[', '('])?.strip_suffix([']', ')'])?;
             let (low, high) = inner.split_once(',').unwrap_or((inner, inner));
-            Some((bound(low, part.starts_with('[')), bound(high, part.ends_with(']'))))
+            Some((
+                bound(low, part.starts_with('[')),
+                bound(high, part.ends_with(']')),
+            ))
         };
-        let intervals = text.split_inclusive([']', ')']).map(interval).collect::<Option<_>>();
+        let intervals = text
+            .split_inclusive([']', ')'])
+            .map(interval)
+            .collect::<Option<_>>();
         Ok(Self {
             text: text.to_owned(),
             intervals: intervals.ok_or_else(|| format!("Unbounded range: {text}"))?,
@@ -51,7 +60,9 @@ impl VersionRange {
     }
 
     fn contains(&self, version: &str) -> bool {
-        self.intervals.iter().any(|interval| interval.contains(&numbers(version)))
+        self.intervals
+            .iter()
+            .any(|interval| interval.contains(&numbers(version)))
     }
 }
 
@@ -64,7 +75,10 @@ fn bound(version: &str, is_included: bool) -> Bound<Numbers> {
 }
 
 fn numbers(version: &str) -> Numbers {
-    let mut numbers: Numbers = version.split(['.', '-']).map_while(|part| part.parse().ok()).collect();
+    let mut numbers: Numbers = version
+        .split(['.', '-'])
+        .map_while(|part| part.parse().ok())
+        .collect();
     while numbers.pop_if(|last| *last == 0).is_some() {}
     numbers
 }
@@ -75,9 +89,19 @@ mod tests {
 
     #[test]
     fn ranges_compare_numbers_and_respect_their_brackets() {
-        let matches = |range| VersionRange::parse(Some(range)).map(|range| range.contains("4.10.0")).ok();
-        assert_eq!(["4.10", "[4.9,)", "(,1],[4.10]", "latest"].map(matches), [Some(true); 4]);
-        assert_eq!(["4.1", "[4.9,4.10)", "(4.10,)", ""].map(matches), [Some(false); 4]);
+        let matches = |range| {
+            VersionRange::parse(Some(range))
+                .map(|range| range.contains("4.10.0"))
+                .ok()
+        };
+        assert_eq!(
+            ["4.10", "[4.9,)", "(,1],[4.10]", "latest"].map(matches),
+            [Some(true); 4]
+        );
+        assert_eq!(
+            ["4.1", "[4.9,4.10)", "(4.10,)", ""].map(matches),
+            [Some(false); 4]
+        );
         assert_eq!(["[", "[1]x", "(é", "[1]]"].map(matches), [None; 4]);
     }
 }

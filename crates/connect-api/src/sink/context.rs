@@ -79,7 +79,10 @@ pub enum Question {
     /// See [`SinkTaskContext::committed_offsets`].
     Committed(Vec<TopicPartition>, oneshot::Sender<Result<Offsets, Error>>),
     /// See [`SinkTaskContext::epoch_ends`].
-    EpochEnds(BTreeMap<TopicPartition, i32>, oneshot::Sender<Result<Offsets, Error>>),
+    EpochEnds(
+        BTreeMap<TopicPartition, i32>,
+        oneshot::Sender<Result<Offsets, Error>>,
+    ),
     /// See [`SinkTaskContext::tombstone_retention`].
     TombstoneRetention(Arc<str>, oneshot::Sender<Result<Option<Duration>, Error>>),
 }
@@ -128,7 +131,10 @@ impl SinkTaskContext {
 
     /// Reads these partitions from their first record after the running call.
     pub fn seek_to_start(&self, partitions: &[TopicPartition]) {
-        self.wishes.lock().seek_start.extend(partitions.iter().cloned());
+        self.wishes
+            .lock()
+            .seek_start
+            .extend(partitions.iter().cloned());
     }
 
     /// Declares that the sink stores its offsets with its data, to write each record exactly once. It works
@@ -176,7 +182,10 @@ impl SinkTaskContext {
 
     /// Goes on reading these partitions.
     pub fn resume(&self, partitions: &[TopicPartition]) {
-        self.wishes.lock().pause.retain(|partition| !partitions.contains(partition));
+        self.wishes
+            .lock()
+            .pause
+            .retain(|partition| !partitions.contains(partition));
     }
 
     /// The partitions that are this task's now.
@@ -201,33 +210,45 @@ impl SinkTaskContext {
     /// Asks a partition's leader for the offset behind its last record. It works only within `put`, and returns
     /// `None` in a [detached](Self::detached) context.
     pub async fn end_offset(&self, partition: &TopicPartition) -> Result<Option<i64>, Error> {
-        self.ask(|reply| Question::End(partition.clone(), reply)).await
+        self.ask(|reply| Question::End(partition.clone(), reply))
+            .await
     }
 
     /// Asks the group's coordinator for the offsets that the connector has committed. It works only within `put`,
     /// and returns none in a [detached](Self::detached) context.
     pub async fn committed_offsets(&self, partitions: &[TopicPartition]) -> Result<Offsets, Error> {
-        self.ask(|reply| Question::Committed(partitions.to_vec(), reply)).await.map(Option::unwrap_or_default)
+        self.ask(|reply| Question::Committed(partitions.to_vec(), reply))
+            .await
+            .map(Option::unwrap_or_default)
     }
 
     /// Asks the leaders where these [leader epochs](SinkRecord::leader_epoch) end. If a record's epoch ends at or
     /// before its offset, the log was cut there and has lost the record. A partition whose leader does not know
     /// the epoch is left out. It works only within `put`, and returns none in a [detached](Self::detached) context.
-    pub async fn epoch_ends(&self, epochs: BTreeMap<TopicPartition, i32>) -> Result<Offsets, Error> {
-        self.ask(|reply| Question::EpochEnds(epochs, reply)).await.map(Option::unwrap_or_default)
+    pub async fn epoch_ends(
+        &self,
+        epochs: BTreeMap<TopicPartition, i32>,
+    ) -> Result<Offsets, Error> {
+        self.ask(|reply| Question::EpochEnds(epochs, reply))
+            .await
+            .map(Option::unwrap_or_default)
     }
 
     /// Asks how long a topic keeps its tombstones; `None` if it is not compacted. It works only within `put`.
     #[doc(hidden)]
     pub async fn tombstone_retention(&self, topic: &str) -> Result<Option<Duration>, Error> {
-        self.ask(|reply| Question::TombstoneRetention(topic.into(), reply)).await.map(Option::flatten)
+        self.ask(|reply| Question::TombstoneRetention(topic.into(), reply))
+            .await
+            .map(Option::flatten)
     }
 
     async fn ask<T>(
         &self,
         question: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Question,
     ) -> Result<Option<T>, Error> {
-        let Some(questions) = self.wishes.lock().questions.clone() else { return Ok(None) };
+        let Some(questions) = self.wishes.lock().questions.clone() else {
+            return Ok(None);
+        };
         let (reply, answer) = oneshot::channel();
         drop(questions.send(question(reply)));
         answer

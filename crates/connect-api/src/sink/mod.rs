@@ -34,7 +34,10 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Self, Error>> + Send;
 
     /// Settings for each task, at most `max_tasks` of them.
-    fn task_configs(&self, max_tasks: usize) -> impl Future<Output = Result<Vec<Settings>, Error>> + Send;
+    fn task_configs(
+        &self,
+        max_tasks: usize,
+    ) -> impl Future<Output = Result<Vec<Settings>, Error>> + Send;
 
     /// Stops what `start` began.
     fn stop(&self) -> impl Future<Output = ()> + Send {
@@ -42,7 +45,10 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
     }
 
     /// Adds problems to the report of the single settings: what they contradict, whom they cannot reach.
-    fn validate(_config: &Settings, _report: &mut config::Report) -> impl Future<Output = ()> + Send {
+    fn validate(
+        _config: &Settings,
+        _report: &mut config::Report,
+    ) -> impl Future<Output = ()> + Send {
         async {}
     }
 
@@ -73,10 +79,16 @@ pub trait SinkConnector: Sized + Send + Sync + 'static {
 /// returns. After a crash records come again from the committed offsets on.
 pub trait SinkTask: Sized + Send + 'static {
     /// Opens the destination.
-    fn start(config: Config, context: SinkTaskContext) -> impl Future<Output = Result<Self, Error>> + Send;
+    fn start(
+        config: Config,
+        context: SinkTaskContext,
+    ) -> impl Future<Output = Result<Self, Error>> + Send;
 
     /// These partitions are this task's from now on. A sink that keeps offsets itself seeks here.
-    fn open(&mut self, _partitions: &[TopicPartition]) -> impl Future<Output = Result<(), Error>> + Send {
+    fn open(
+        &mut self,
+        _partitions: &[TopicPartition],
+    ) -> impl Future<Output = Result<(), Error>> + Send {
         async { Ok(()) }
     }
 
@@ -96,7 +108,10 @@ pub trait SinkTask: Sized + Send + 'static {
     ///
     /// It is also called after `put` has failed, and has to fail if records of earlier calls were lost. After
     /// a retriable error the partitions are closed, rewound to their committed offsets and opened again.
-    fn pre_commit(&mut self, offsets: Offsets) -> impl Future<Output = Result<Offsets, Error>> + Send {
+    fn pre_commit(
+        &mut self,
+        offsets: Offsets,
+    ) -> impl Future<Output = Result<Offsets, Error>> + Send {
         async move {
             self.flush(&offsets).await?;
             Ok(offsets)
@@ -105,7 +120,10 @@ pub trait SinkTask: Sized + Send + 'static {
 
     /// These partitions are given to others. Offsets were committed before, unless the partitions are lost
     /// already.
-    fn close(&mut self, _partitions: &[TopicPartition]) -> impl Future<Output = Result<(), Error>> + Send {
+    fn close(
+        &mut self,
+        _partitions: &[TopicPartition],
+    ) -> impl Future<Output = Result<(), Error>> + Send {
         async { Ok(()) }
     }
 

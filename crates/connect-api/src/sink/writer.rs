@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::config::{Config, ConfigDef, Report, Setting, Settings};
 use crate::limits::{BACKOFF_MAX, WRITE_BYTES};
 use crate::{
-    Error, Offsets, Problem, SinkConnector, SinkConnectorContext, SinkRecord, SinkTask, SinkTaskContext,
-    TopicPartition,
+    Error, Offsets, Problem, SinkConnector, SinkConnectorContext, SinkRecord, SinkTask,
+    SinkTaskContext, TopicPartition,
 };
 
 /// A sink that writes one batch at a time. Register it with [`Plugin::writer`](crate::Plugin::writer); the
@@ -61,10 +61,23 @@ impl<W: Writer> SinkConnector for WriterConnector<W> {
 
     fn config() -> ConfigDef {
         W::config()
-            .define(Setting::int("batch.size").default("1000").at_least(1).doc("Most records in one write."))
-            .define(Setting::long("write.timeout.ms").default("60000").at_least(1).doc("Time for one write."))
             .define(
-                Setting::int("max.retries").default("5").at_least(0).doc("Retries before the task fails."),
+                Setting::int("batch.size")
+                    .default("1000")
+                    .at_least(1)
+                    .doc("Most records in one write."),
+            )
+            .define(
+                Setting::long("write.timeout.ms")
+                    .default("60000")
+                    .at_least(1)
+                    .doc("Time for one write."),
+            )
+            .define(
+                Setting::int("max.retries")
+                    .default("5")
+                    .at_least(0)
+                    .doc("Retries before the task fails."),
             )
             .define(
                 Setting::long("retry.backoff.ms")
@@ -131,11 +144,18 @@ impl<W: Writer> SinkTask for WriterTask<W> {
         if let Some((error, _)) = &self.failure {
             return Err(error.clone());
         }
-        records.retain(|record| self.written.get(&record.origin()).is_none_or(|next| record.offset >= *next));
+        records.retain(|record| {
+            self.written
+                .get(&record.origin())
+                .is_none_or(|next| record.offset >= *next)
+        });
         let mut rest = records.as_slice();
         if let Err(error) = self.write_all(&mut rest).await {
             let done = &records[..records.len() - rest.len()];
-            self.written.extend(done.iter().map(|record| (record.origin(), record.offset + 1)));
+            self.written.extend(
+                done.iter()
+                    .map(|record| (record.origin(), record.offset + 1)),
+            );
             let error = self.count_retry(error);
             if error.is_retriable() || self.written.is_empty() {
                 return Err(error);
@@ -151,12 +171,17 @@ impl<W: Writer> SinkTask for WriterTask<W> {
     }
 
     async fn pre_commit(&mut self, mut offsets: Offsets) -> Result<Offsets, Error> {
-        offsets.extend(self.failure.iter().flat_map(|(_, unwritten)| unwritten.clone()));
+        offsets.extend(
+            self.failure
+                .iter()
+                .flat_map(|(_, unwritten)| unwritten.clone()),
+        );
         Ok(offsets)
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
-        self.written.retain(|partition, _| !partitions.contains(partition));
+        self.written
+            .retain(|partition, _| !partitions.contains(partition));
         Ok(())
     }
 }
@@ -167,8 +192,12 @@ impl<W: Writer> WriterTask<W> {
         let mut count = self.batch_size;
         while !rest.is_empty() {
             let batch = first_batch(rest, count);
-            let late = |_| Error::retriable("the destination did not answer within write.timeout.ms");
-            match tokio::time::timeout(self.timeout, self.writer.write(batch)).await.map_err(late)? {
+            let late =
+                |_| Error::retriable("the destination did not answer within write.timeout.ms");
+            match tokio::time::timeout(self.timeout, self.writer.write(batch))
+                .await
+                .map_err(late)?
+            {
                 Ok(()) => count = self.batch_size.min(count * 2),
                 Err(error) if !error.is_data() => return Err(error),
                 Err(error) if batch.len() == 1 => self.context.reject(&batch[0], error).await?,
@@ -188,10 +217,14 @@ impl<W: Writer> WriterTask<W> {
             return error;
         }
         if self.retries >= self.retries_max {
-            return Error::new(format!("{error} (after {} retries)", self.retries)).retry_after(error.wait());
+            return Error::new(format!("{error} (after {} retries)", self.retries))
+                .retry_after(error.wait());
         }
-        let pause = self.backoff.saturating_mul(2u32.saturating_pow(self.retries));
-        self.context.retry_after(pause.min(BACKOFF_MAX.max(self.backoff)).max(error.wait()));
+        let pause = self
+            .backoff
+            .saturating_mul(2u32.saturating_pow(self.retries));
+        self.context
+            .retry_after(pause.min(BACKOFF_MAX.max(self.backoff)).max(error.wait()));
         self.retries += 1;
         error
     }

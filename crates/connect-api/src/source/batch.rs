@@ -23,7 +23,11 @@ impl SourceRecord {
     /// With `ByteArrayConverter` and no transforms, their bytes go straight to the producer. The task learns
     /// of them through [`SourceTask::commit_copies`](crate::SourceTask::commit_copies).
     pub fn of_batch(records: Records, topic: Arc<str>, source_partition: Map) -> Self {
-        let record = Record { topic, partition: Some(records.partition().partition), ..Record::default() };
+        let record = Record {
+            topic,
+            partition: Some(records.partition().partition),
+            ..Record::default()
+        };
         Self {
             record,
             source_partition,
@@ -45,7 +49,10 @@ pub fn unpack(place: &Record, read: &klamm_client::Record<'_>) -> Record {
         timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
         headers: read
             .headers
-            .map(|it| Header { key: it.key_str().into_owned(), value: data(it.value) })
+            .map(|it| Header {
+                key: it.key_str().into_owned(),
+                value: data(it.value),
+            })
             .collect(),
     }
 }

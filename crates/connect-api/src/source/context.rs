@@ -26,7 +26,9 @@ impl OffsetReader {
     where
         F: Future<Output = Result<Option<Map>, Error>> + Send + 'static,
     {
-        Self(Arc::new(move |partitions| Box::pin(try_join_all(partitions.into_iter().map(&lookup)))))
+        Self(Arc::new(move |partitions| {
+            Box::pin(try_join_all(partitions.into_iter().map(&lookup)))
+        }))
     }
 
     #[doc(hidden)]
@@ -38,8 +40,10 @@ impl OffsetReader {
     pub fn fixed(offsets: impl IntoIterator<Item = (Map, Map)>) -> Self {
         let offsets: Arc<Vec<(Map, Map)>> = Arc::new(offsets.into_iter().collect());
         Self::new(move |partition| {
-            let found =
-                offsets.iter().find(|(known, _)| *known == partition).map(|(_, offset)| offset.clone());
+            let found = offsets
+                .iter()
+                .find(|(known, _)| *known == partition)
+                .map(|(_, offset)| offset.clone());
             async { Ok(found) }
         })
     }

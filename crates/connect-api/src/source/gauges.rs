@@ -58,7 +58,10 @@ impl SourceGauges {
 
     /// `None` until the task has said how far it has read.
     pub fn lag_ms(&self, now_ms: i64) -> Option<i64> {
-        self.0.lock().read_until_ms.map(|time_ms| now_ms.saturating_sub(time_ms).max(0))
+        self.0
+            .lock()
+            .read_until_ms
+            .map(|time_ms| now_ms.saturating_sub(time_ms).max(0))
     }
 }
 
@@ -67,7 +70,12 @@ impl MetricSource for ReaderMetrics {
         if let Some(bytes) = self.gauges.0.lock().lag_bytes {
             let help = "The size of the database's log that the task has not read yet.";
             let labels = [("connector", self.connector.as_str()), ("task", &self.task)];
-            samples.gauge("kafka_connect_source_task_lag_bytes", help, &labels, bytes as f64);
+            samples.gauge(
+                "kafka_connect_source_task_lag_bytes",
+                help,
+                &labels,
+                bytes as f64,
+            );
         }
     }
 }

@@ -11,7 +11,10 @@ pub struct CommonHeaders(Arc<OnceLock<(Vec<Header>, Vec<String>)>>);
 impl CommonHeaders {
     /// Sets the headers of all topics but `others`. A task does so once, before its first record.
     pub fn set(&self, headers: Vec<Header>, others: Vec<String>) {
-        assert!(self.0.set((headers, others)).is_ok(), "a task sets its common headers once");
+        assert!(
+            self.0.set((headers, others)).is_ok(),
+            "a task sets its common headers once"
+        );
     }
 
     /// Returns the headers, whatever the topic.
@@ -21,6 +24,8 @@ impl CommonHeaders {
 
     /// Whether the records of this topic get them.
     pub fn are_for(&self, topic: &str) -> bool {
-        self.0.get().is_some_and(|(_, others)| others.iter().all(|other| other != topic))
+        self.0
+            .get()
+            .is_some_and(|(_, others)| others.iter().all(|other| other != topic))
     }
 }

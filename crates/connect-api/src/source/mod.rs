@@ -12,7 +12,9 @@ use std::future::Future;
 use std::sync::Arc;
 
 pub use self::batch::Copied;
-pub use self::context::{OffsetReader, SourceConnectorContext, SourceTaskContext, TransactionContext};
+pub use self::context::{
+    OffsetReader, SourceConnectorContext, SourceTaskContext, TransactionContext,
+};
 pub use self::reader::{Outbox, Reader, ReaderConnector, ReaderTask};
 use crate::config::{Config, ConfigDef, Report, Settings};
 use crate::data::Map;
@@ -36,7 +38,10 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Self, Error>> + Send;
 
     /// Settings for each task, at most `max_tasks` of them.
-    fn task_configs(&self, max_tasks: usize) -> impl Future<Output = Result<Vec<Settings>, Error>> + Send;
+    fn task_configs(
+        &self,
+        max_tasks: usize,
+    ) -> impl Future<Output = Result<Vec<Settings>, Error>> + Send;
 
     /// Stops what `start` began.
     fn stop(&self) -> impl Future<Output = ()> + Send {
@@ -77,7 +82,10 @@ pub trait SourceConnector: Sized + Send + Sync + 'static {
 /// A task of a source connector.
 pub trait SourceTask: Sized + Send + 'static {
     /// Opens the source where the last run stopped, which [`SourceTaskContext::offset`] tells.
-    fn start(config: Config, context: SourceTaskContext) -> impl Future<Output = Result<Self, Error>> + Send;
+    fn start(
+        config: Config,
+        context: SourceTaskContext,
+    ) -> impl Future<Output = Result<Self, Error>> + Send;
 
     /// Waits for the next records and returns them. An empty list is fine too.
     ///

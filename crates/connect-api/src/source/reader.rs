@@ -84,7 +84,11 @@ impl Outbox {
         async move {
             // After the task's end, `wait_for` overlooks a count that was not announced.
             drop(delivered.wait_for(|count| *count >= sent).await);
-            if *delivered.borrow() >= sent { Ok(()) } else { Err(stopping()) }
+            if *delivered.borrow() >= sent {
+                Ok(())
+            } else {
+                Err(stopping())
+            }
         }
     }
 
@@ -184,7 +188,15 @@ impl<R: Reader> SourceTask for ReaderTask<R> {
             gauges: context.gauges().clone(),
         });
         let running = JoinSet::from_iter([R::new(&config)?.run(context, outbox)]);
-        Ok(Self { batches, delivered, awaited, stored, running, metrics, reader: PhantomData })
+        Ok(Self {
+            batches,
+            delivered,
+            awaited,
+            stored,
+            running,
+            metrics,
+            reader: PhantomData,
+        })
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {

@@ -53,7 +53,9 @@ impl SweepOrder {
     /// Returns a record [without a topic](SourceRecord::offset_only) that also carries the orders.
     pub fn attach(orders: &[Self], mut record: SourceRecord) -> SourceRecord {
         if !orders.is_empty() {
-            record.value = serde_json::to_string(orders).expect("texts and lists are JSON").into();
+            record.value = serde_json::to_string(orders)
+                .expect("texts and lists are JSON")
+                .into();
         }
         record
     }
@@ -61,7 +63,14 @@ impl SweepOrder {
     /// Returns the orders of a record; `None` if it carries none.
     #[inline]
     pub fn of(record: &SourceRecord) -> Option<Vec<Self>> {
-        serde_json::from_str(record.value.value.as_str().filter(|_| record.is_offset_only())?).ok()
+        serde_json::from_str(
+            record
+                .value
+                .value
+                .as_str()
+                .filter(|_| record.is_offset_only())?,
+        )
+        .ok()
     }
 }
 

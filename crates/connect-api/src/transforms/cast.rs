@@ -36,7 +36,11 @@ impl PartTransform for Cast {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let spec = parse(&config.get::<String>("spec")?).map_err(Error::config)?;
-        Ok(Self { spec, nulls: Nulls::new(config)?, schemas: SchemaCache::default() })
+        Ok(Self {
+            spec,
+            nulls: Nulls::new(config)?,
+            schemas: SchemaCache::default(),
+        })
     }
 
     fn apply(&self, part: SchemaAndValue, _: Rest<'_>) -> Result<SchemaAndValue, Error> {
@@ -44,22 +48,28 @@ impl PartTransform for Cast {
             return Ok(part);
         }
         let old = part.schema.as_ref();
-        let schema = old.map(|old| self.schemas.get(old, || self.schema(old))).transpose()?;
+        let schema = old
+            .map(|old| self.schemas.get(old, || self.schema(old)))
+            .transpose()?;
         match (&self.spec, schema) {
-            (Spec::Whole(target), schema) => {
-                Ok(SchemaAndValue { schema, value: cast(old, part.value, *target)? })
-            }
+            (Spec::Whole(target), schema) => Ok(SchemaAndValue {
+                schema,
+                value: cast(old, part.value, *target)?,
+            }),
             (Spec::Fields(targets), None) => edit_map(part.value, PURPOSE, |map| {
-                targets
-                    .iter()
-                    .try_for_each(|(name, target)| update(map, name, |value| cast(None, value, *target)))
+                targets.iter().try_for_each(|(name, target)| {
+                    update(map, name, |value| cast(None, value, *target))
+                })
             }),
             (Spec::Fields(targets), Some(schema)) => {
                 let change = |field: &Field, value| match targets.get(&field.name) {
                     Some(target) => cast(Some(&field.schema), value, *target).map(Some),
                     None => Ok(Some(value)),
                 };
-                Ok(self.nulls.rebuild(into_struct(part.value, PURPOSE)?, &schema, change)?.into())
+                Ok(self
+                    .nulls
+                    .rebuild(into_struct(part.value, PURPOSE)?, &schema, change)?
+                    .into())
             }
         }
     }
@@ -133,7 +143,8 @@ fn cast(schema: Option<&Schema>, mut value: Value, target: Type) -> Result<Value
     if value.is_null() {
         return Ok(value);
     }
-    let source = schema.map_or_else(|| inferred_type(&value, "Cast"), |schema| Ok(schema.kind()))?;
+    let source =
+        schema.map_or_else(|| inferred_type(&value, "Cast"), |schema| Ok(schema.kind()))?;
     if !source.is_primitive() {
         return Err(Error::data(format!(
             "Cast transformation does not support casting from {source}; supported types are [{TARGETS}, BYTES]"
@@ -159,7 +170,10 @@ fn cast(schema: Option<&Schema>, mut value: Value, target: Type) -> Result<Value
         _ => numbers::convert(&value, target),
     };
     converted.ok_or_else(|| {
-        Error::data(format!("Unexpected type in Cast transformation: class {}", class_name(&value)))
+        Error::data(format!(
+            "Unexpected type in Cast transformation: class {}",
+            class_name(&value)
+        ))
     })
 }
 
@@ -180,5 +194,6 @@ fn java_float(text: &str) -> Option<&str> {
     if text.ends_with("NaN") || text.ends_with("Infinity") {
         return Some(text);
     }
-    Some(text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text)).filter(|text| !text.contains(['n', 'N']))
+    Some(text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text))
+        .filter(|text| !text.contains(['n', 'N']))
 }

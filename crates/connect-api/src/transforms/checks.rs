@@ -12,7 +12,10 @@ pub(crate) fn one_of_any_case(setting: Setting, values: &'static [&'static str])
     setting.check_any(move |value| {
         match values.contains(&value.unwrap_or_default().to_uppercase().as_str()) {
             true => Ok(()),
-            false => Err(format!("String must be one of (case insensitive): {}", values.join(", "))),
+            false => Err(format!(
+                "String must be one of (case insensitive): {}",
+                values.join(", ")
+            )),
         }
     })
 }
@@ -39,7 +42,9 @@ pub(super) fn required_names(name: &'static str) -> Setting {
 }
 
 pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(move |_| !list.is_empty())
+    list.split(',')
+        .map(str::trim)
+        .filter(move |_| !list.is_empty())
 }
 
 /// Splits at colons as Java does, which drops empty parts at the end.

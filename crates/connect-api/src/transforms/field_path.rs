@@ -15,14 +15,25 @@ pub(super) struct FieldPath {
 
 impl FieldPath {
     pub(super) fn syntax() -> Setting {
-        let version = Setting::string("field.syntax.version").default("V1").importance(Importance::High);
+        let version = Setting::string("field.syntax.version")
+            .default("V1")
+            .importance(Importance::High);
         one_of_any_case(version, &["V1", "V2"])
             .doc("With V2, a.b is the field b inside of a, and `a.b` is one name.")
     }
 
     pub(super) fn new(text: String, config: &Config) -> Result<Self, Error> {
-        let is_nested = config.get::<String>("field.syntax.version")?.eq_ignore_ascii_case("V2");
-        Ok(Self { steps: if is_nested { steps(&text)? } else { vec![text.clone()] }, text })
+        let is_nested = config
+            .get::<String>("field.syntax.version")?
+            .eq_ignore_ascii_case("V2");
+        Ok(Self {
+            steps: if is_nested {
+                steps(&text)?
+            } else {
+                vec![text.clone()]
+            },
+            text,
+        })
     }
 
     /// Returns the field's schema; `None` if there is no such field.
@@ -31,7 +42,9 @@ impl FieldPath {
             if schema.kind() != Type::Struct {
                 return Err(Error::data("Cannot look up fields on non-struct type"));
             }
-            let Some(inner) = schema.field_schema(step) else { return Ok(None) };
+            let Some(inner) = schema.field_schema(step) else {
+                return Ok(None);
+            };
             schema = inner;
         }
         Ok(Some(schema.clone()))
@@ -64,7 +77,10 @@ fn steps(path: &str) -> Result<Vec<String>, Error> {
             rest = after;
             continue;
         };
-        let Some((end, _)) = quoted.match_indices("`.").find(|(at, _)| !quoted[..*at].ends_with('\\')) else {
+        let Some((end, _)) = quoted
+            .match_indices("`.")
+            .find(|(at, _)| !quoted[..*at].ends_with('\\'))
+        else {
             return Err(Error::config(format!(
                 "Incomplete backtick pair in path: [{path}], consider adding a backslash before backtick at position {} to escape it",
                 ended.chars().count() - rest.chars().count()

@@ -12,15 +12,23 @@ pub(super) struct Nulls {
 }
 
 impl Nulls {
-    pub(super) const REPLACED: Self = Self { takes_default: true };
+    pub(super) const REPLACED: Self = Self {
+        takes_default: true,
+    };
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
-        Ok(Self { takes_default: config.get("replace.null.with.default")? })
+        Ok(Self {
+            takes_default: config.get("replace.null.with.default")?,
+        })
     }
 
     pub(super) fn get<'v>(self, value: &'v Struct, field: &str) -> &'v Value {
-        if self.takes_default { value.get(field) } else { value.get_without_default(field) }
-            .unwrap_or(&Value::Null)
+        if self.takes_default {
+            value.get(field)
+        } else {
+            value.get_without_default(field)
+        }
+        .unwrap_or(&Value::Null)
     }
 
     /// Moves the fields into a struct of `schema` in their order, except those for which `change` returns
@@ -33,8 +41,13 @@ impl Nulls {
     ) -> Result<Struct, Error> {
         let mut values = Vec::with_capacity(schema.fields().len());
         for (field, value) in old.schema().clone().fields().iter().zip(old.into_values()) {
-            let default = field.schema.default_value().filter(|_| self.takes_default && value.is_null());
-            let Some(value) = change(field, default.cloned().unwrap_or(value))? else { continue };
+            let default = field
+                .schema
+                .default_value()
+                .filter(|_| self.takes_default && value.is_null());
+            let Some(value) = change(field, default.cloned().unwrap_or(value))? else {
+                continue;
+            };
             let target = schema
                 .fields()
                 .get(values.len())
@@ -53,12 +66,13 @@ pub(super) fn rebuild_schema(
     old: &Schema,
     change: impl Fn(Field) -> Result<Option<Field>, Error>,
 ) -> Result<Schema, Error> {
-    fields_of(old)?.iter().try_fold(old.described_as(Type::Struct), |schema, field| {
-        match change(field.clone())? {
+    fields_of(old)?.iter().try_fold(
+        old.described_as(Type::Struct),
+        |schema, field| match change(field.clone())? {
             Some(field) => schema.try_field(&field.name, field.schema),
             None => Ok(schema),
-        }
-    })
+        },
+    )
 }
 
 pub(super) fn fields_of(schema: &Schema) -> Result<&[Field], Error> {
@@ -69,11 +83,19 @@ pub(super) fn fields_of(schema: &Schema) -> Result<&[Field], Error> {
 }
 
 pub(super) fn into_map(value: Value, purpose: &str) -> Result<Map, Error> {
-    if let Value::Map(map) = value { Ok(map) } else { Err(no_map(&value, purpose)) }
+    if let Value::Map(map) = value {
+        Ok(map)
+    } else {
+        Err(no_map(&value, purpose))
+    }
 }
 
 pub(super) fn into_struct(value: Value, purpose: &str) -> Result<Struct, Error> {
-    if let Value::Struct(value) = value { Ok(value) } else { Err(no_struct(&value, purpose)) }
+    if let Value::Struct(value) = value {
+        Ok(value)
+    } else {
+        Err(no_struct(&value, purpose))
+    }
 }
 
 pub(super) fn no_map(value: &Value, purpose: &str) -> Error {
@@ -84,11 +106,15 @@ pub(super) fn no_map(value: &Value, purpose: &str) -> Error {
 }
 
 pub(super) fn no_struct(value: &Value, purpose: &str) -> Error {
-    Error::data(format!("Only Struct objects supported for [{purpose}], found: {}", class_name(value)))
+    Error::data(format!(
+        "Only Struct objects supported for [{purpose}], found: {}",
+        class_name(value)
+    ))
 }
 
 pub(super) fn key_name(key: &Value) -> Result<&str, Error> {
-    key.as_str().ok_or_else(|| class_cast(key, "java.lang.String"))
+    key.as_str()
+        .ok_or_else(|| class_cast(key, "java.lang.String"))
 }
 
 /// Edits a map. The result has the order of the copy that Kafka makes.
@@ -98,7 +124,11 @@ pub(super) fn edit_map(
     edit: impl FnOnce(&mut Map) -> Result<(), Error>,
 ) -> Result<SchemaAndValue, Error> {
     let mut map = into_map(value, purpose)?;
-    let capacity = if map.is_empty() { 16 } else { map.len() * 4 / 3 + 1 };
+    let capacity = if map.is_empty() {
+        16
+    } else {
+        map.len() * 4 / 3 + 1
+    };
     edit(&mut map)?;
     Ok(SchemaAndValue::schemaless(map.in_hash_order(capacity)))
 }

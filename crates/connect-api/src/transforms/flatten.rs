@@ -16,12 +16,18 @@ pub(super) struct Flatten {
 
 impl PartTransform for Flatten {
     fn config() -> ConfigDef {
-        ConfigDef::new()
-            .define(Setting::string("delimiter").default(".").doc("Text between the steps of a path."))
+        ConfigDef::new().define(
+            Setting::string("delimiter")
+                .default(".")
+                .doc("Text between the steps of a path."),
+        )
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        Ok(Self { delimiter: config.get("delimiter")?, schemas: SchemaCache::default() })
+        Ok(Self {
+            delimiter: config.get("delimiter")?,
+            schemas: SchemaCache::default(),
+        })
     }
 
     fn apply(&self, part: SchemaAndValue, _: Rest<'_>) -> Result<SchemaAndValue, Error> {
@@ -34,9 +40,9 @@ impl PartTransform for Flatten {
             return Ok(SchemaAndValue::schemaless(Map::merged(pairs)));
         };
         let nested = into_struct(part.value, PURPOSE)?;
-        let mut flat = Struct::new(
-            &self.schemas.get(old, || self.lift_fields(old, "", old.described_as(Type::Struct)))?,
-        );
+        let mut flat = Struct::new(&self.schemas.get(old, || {
+            self.lift_fields(old, "", old.described_as(Type::Struct))
+        })?);
         self.lift_values(&nested, "", &mut flat)?;
         Ok(flat.into())
     }
@@ -44,10 +50,19 @@ impl PartTransform for Flatten {
 
 impl Flatten {
     fn path(&self, prefix: &str, name: &str) -> String {
-        if prefix.is_empty() { name.to_owned() } else { [prefix, &self.delimiter, name].concat() }
+        if prefix.is_empty() {
+            name.to_owned()
+        } else {
+            [prefix, &self.delimiter, name].concat()
+        }
     }
 
-    fn lift_entries(&self, map: Map, prefix: &str, pairs: &mut Vec<(Value, Value)>) -> Result<(), Error> {
+    fn lift_entries(
+        &self,
+        map: Map,
+        prefix: &str,
+        pairs: &mut Vec<(Value, Value)>,
+    ) -> Result<(), Error> {
         for (key, value) in map {
             let path = self.path(prefix, key_name(&key)?);
             match value {
@@ -55,7 +70,13 @@ impl Flatten {
                 _ if value.is_null() || inferred_type(&value, "Flatten")? != Type::Struct => {
                     pairs.push((path.into(), value))
                 }
-                _ => return Err(unsupported(&format!("class {}", class_name(&value)), "without", &path)),
+                _ => {
+                    return Err(unsupported(
+                        &format!("class {}", class_name(&value)),
+                        "without",
+                        &path,
+                    ));
+                }
             }
         }
         Ok(())
@@ -65,9 +86,14 @@ impl Flatten {
     fn lift_fields(&self, parent: &Schema, prefix: &str, flat: Schema) -> Result<Schema, Error> {
         parent.fields().iter().try_fold(flat, |flat, field| {
             let path = self.path(prefix, &field.name);
-            let mut schema =
-                field.schema.clone().set_optional(parent.is_optional() || field.schema.is_optional());
-            let default = field.schema.default_value().or_else(|| parent.default_value()?.field(&field.name));
+            let mut schema = field
+                .schema
+                .clone()
+                .set_optional(parent.is_optional() || field.schema.is_optional());
+            let default = field
+                .schema
+                .default_value()
+                .or_else(|| parent.default_value()?.field(&field.name));
             if let Some(default) = default.filter(|default| !default.is_null()) {
                 schema = schema.with_default(default.clone());
             }
@@ -80,14 +106,19 @@ impl Flatten {
     }
 
     fn lift_values(&self, nested: &Struct, prefix: &str, flat: &mut Struct) -> Result<(), Error> {
-        nested.schema().fields().iter().enumerate().try_for_each(|(index, field)| {
-            let path = self.path(prefix, &field.name);
-            match nested.value_at(index) {
-                Value::Struct(inner) => self.lift_values(inner, &path, flat),
-                Value::Null if field.schema.kind() == Type::Struct => Ok(()),
-                value => flat.put(&path, value.clone()),
-            }
-        })
+        nested
+            .schema()
+            .fields()
+            .iter()
+            .enumerate()
+            .try_for_each(|(index, field)| {
+                let path = self.path(prefix, &field.name);
+                match nested.value_at(index) {
+                    Value::Struct(inner) => self.lift_values(inner, &path, flat),
+                    Value::Null if field.schema.kind() == Type::Struct => Ok(()),
+                    value => flat.put(&path, value.clone()),
+                }
+            })
     }
 }
 

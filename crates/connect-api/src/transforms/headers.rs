@@ -21,7 +21,9 @@ impl TransformPlugin for DropHeaders {
 
 impl Transform for DropHeaders {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
-        record.headers.retain(|header| !self.0.contains(&header.key));
+        record
+            .headers
+            .retain(|header| !self.0.contains(&header.key));
         Ok(Some(record))
     }
 }
@@ -33,7 +35,11 @@ impl TransformPlugin for InsertHeader {
         let required = |name| {
             Setting::string(name)
                 .importance(Importance::High)
-                .check_any(|value| value.map(drop).ok_or_else(|| "entry must be non null".to_owned()))
+                .check_any(|value| {
+                    value
+                        .map(drop)
+                        .ok_or_else(|| "entry must be non null".to_owned())
+                })
         };
         ConfigDef::new()
             .define(required("header").doc("Header to add."))
@@ -66,12 +72,16 @@ pub(super) struct HeaderFrom {
 impl PartTransform for HeaderFrom {
     fn config() -> ConfigDef {
         let list = |name| {
-            Setting::list(name).importance(Importance::High).check_any(|value| match value {
-                None | Some("") => Err("Empty list".to_owned()),
-                Some(_) => Ok(()),
-            })
+            Setting::list(name)
+                .importance(Importance::High)
+                .check_any(|value| match value {
+                    None | Some("") => Err("Empty list".to_owned()),
+                    Some(_) => Ok(()),
+                })
         };
-        let operation = Setting::string("operation").one_of(&["move", "copy"]).importance(Importance::High);
+        let operation = Setting::string("operation")
+            .one_of(&["move", "copy"])
+            .importance(Importance::High);
         ConfigDef::new()
             .define(list("fields").doc("Fields that become headers."))
             .define(list("headers").doc("One header name for each field."))
@@ -87,11 +97,21 @@ impl PartTransform for HeaderFrom {
             ));
         }
         let is_move = config.get::<String>("operation")? == "move";
-        Ok(Self { fields, headers, is_move, nulls: Nulls::new(config)?, schemas: SchemaCache::default() })
+        Ok(Self {
+            fields,
+            headers,
+            is_move,
+            nulls: Nulls::new(config)?,
+            schemas: SchemaCache::default(),
+        })
     }
 
     fn apply(&self, part: SchemaAndValue, rest: Rest<'_>) -> Result<SchemaAndValue, Error> {
-        let purpose = if self.is_move { "header move" } else { "header copy" };
+        let purpose = if self.is_move {
+            "header move"
+        } else {
+            "header copy"
+        };
         let pairs = self.fields.iter().zip(self.headers.iter().cloned());
         if part.schema.is_none() {
             return edit_map(part.value, purpose, |map| {
@@ -107,23 +127,33 @@ impl PartTransform for HeaderFrom {
         }
         let old = into_struct(part.value, purpose)?;
         for (field, key) in pairs {
-            let schema = old.schema().field_schema(field).ok_or_else(|| unknown_field(field))?;
+            let schema = old
+                .schema()
+                .field_schema(field)
+                .ok_or_else(|| unknown_field(field))?;
             rest.record.headers.push(Header {
                 key,
                 value: SchemaAndValue::new(schema.clone(), self.nulls.get(&old, field).clone()),
             });
         }
-        Ok(if self.is_move { self.without_fields(old)? } else { old }.into())
+        Ok(if self.is_move {
+            self.without_fields(old)?
+        } else {
+            old
+        }
+        .into())
     }
 }
 
 impl HeaderFrom {
     fn without_fields(&self, old: Struct) -> Result<Struct, Error> {
         let stays = |field: &Field| !self.fields.contains(&field.name);
-        let schema = self
-            .schemas
-            .get(old.schema(), || rebuild_schema(old.schema(), |field| Ok(Some(field).filter(stays))))?;
-        self.nulls.rebuild(old, &schema, |field, value| Ok(stays(field).then_some(value)))
+        let schema = self.schemas.get(old.schema(), || {
+            rebuild_schema(old.schema(), |field| Ok(Some(field).filter(stays)))
+        })?;
+        self.nulls.rebuild(old, &schema, |field, value| {
+            Ok(stays(field).then_some(value))
+        })
     }
 }
 

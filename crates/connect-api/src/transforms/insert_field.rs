@@ -36,20 +36,31 @@ pub(super) struct InsertField {
 impl PartTransform for InsertField {
     fn config() -> ConfigDef {
         let field = |(name, _, content)| {
-            Setting::string(name)
-                .optional()
-                .doc(format!("Field for {content}. A name that ends in ! is required."))
+            Setting::string(name).optional().doc(format!(
+                "Field for {content}. A name that ends in ! is required."
+            ))
         };
-        let fields = SOURCES.into_iter().map(field).fold(ConfigDef::new(), ConfigDef::define);
+        let fields = SOURCES
+            .into_iter()
+            .map(field)
+            .fold(ConfigDef::new(), ConfigDef::define);
         fields
-            .define(Setting::string("static.value").optional().doc("The text of static.field."))
+            .define(
+                Setting::string("static.value")
+                    .optional()
+                    .doc("The text of static.field."),
+            )
             .define(null_replacement())
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
         let mut fields = Vec::new();
         for (setting, source, _) in SOURCES {
-            fields.extend(config.get::<Option<String>>(setting)?.map(|spec| (source.field(&spec), source)));
+            fields.extend(
+                config
+                    .get::<Option<String>>(setting)?
+                    .map(|spec| (source.field(&spec), source)),
+            );
         }
         let text: Option<String> = config.get("static.value")?;
         match fields.last() {
@@ -59,7 +70,12 @@ impl PartTransform for InsertField {
                 "null",
                 format!("No value specified for static field: {}", field.name),
             )),
-            _ => Ok(Self { fields, text, nulls: Nulls::new(config)?, schemas: SchemaCache::default() }),
+            _ => Ok(Self {
+                fields,
+                text,
+                nulls: Nulls::new(config)?,
+                schemas: SchemaCache::default(),
+            }),
         }
     }
 
@@ -78,11 +94,13 @@ impl PartTransform for InsertField {
         let old = into_struct(part.value, PURPOSE)?;
         let schema = self.schemas.get(old.schema(), || {
             let copy = rebuild_schema(old.schema(), |field| Ok(Some(field)))?;
-            self.fields
-                .iter()
-                .try_fold(copy, |schema, (field, _)| schema.try_field(&field.name, field.schema.clone()))
+            self.fields.iter().try_fold(copy, |schema, (field, _)| {
+                schema.try_field(&field.name, field.schema.clone())
+            })
         })?;
-        let mut new = self.nulls.rebuild(old, &schema, |_, value| Ok(Some(value)))?;
+        let mut new = self
+            .nulls
+            .rebuild(old, &schema, |_, value| Ok(Some(value)))?;
         self.insert(&rest, |name, value| new.put(name, value))?;
         Ok(new.into())
     }
@@ -107,7 +125,11 @@ impl InsertField {
                 Source::Timestamp => rest.record.timestamp_ms.map(Value::Timestamp).into(),
                 Source::Static => self.text.clone().into(),
             };
-            if value.is_null() { Ok(()) } else { put(&field.name, value) }
+            if value.is_null() {
+                Ok(())
+            } else {
+                put(&field.name, value)
+            }
         })
     }
 }

@@ -18,10 +18,16 @@ pub(super) struct MaskField {
 
 impl PartTransform for MaskField {
     fn config() -> ConfigDef {
-        let replacement = Setting::string("replacement").optional().non_empty().importance(Importance::Low);
+        let replacement = Setting::string("replacement")
+            .optional()
+            .non_empty()
+            .importance(Importance::Low);
         ConfigDef::new()
             .define(required_names("fields").doc("Fields whose values are hidden."))
-            .define(replacement.doc("Value for numbers and strings, instead of 0 and the empty string."))
+            .define(
+                replacement
+                    .doc("Value for numbers and strings, instead of 0 and the empty string."),
+            )
             .define(null_replacement())
     }
 
@@ -41,13 +47,22 @@ impl PartTransform for MaskField {
         };
         let Some(schema) = &part.schema else {
             return edit_map(part.value, PURPOSE, |map| {
-                self.fields.iter().try_for_each(|name| update(map, name, mask))
+                self.fields
+                    .iter()
+                    .try_for_each(|name| update(map, name, mask))
             });
         };
         let change = |field: &Field, value| {
-            Ok(Some(if self.fields.contains(&field.name) { mask(value)? } else { value }))
+            Ok(Some(if self.fields.contains(&field.name) {
+                mask(value)?
+            } else {
+                value
+            }))
         };
-        Ok(self.nulls.rebuild(into_struct(part.value, PURPOSE)?, schema, change)?.into())
+        Ok(self
+            .nulls
+            .rebuild(into_struct(part.value, PURPOSE)?, schema, change)?
+            .into())
     }
 }
 
@@ -61,7 +76,10 @@ fn zero(value: &Value) -> Result<Value, Error> {
         Value::Time(_) => Value::Time(0),
         Value::Timestamp(_) => Value::Timestamp(0),
         Value::Bytes(_) | Value::Struct(_) => {
-            return Err(Error::data(format!("Cannot mask value of type: class {}", class_name(value))));
+            return Err(Error::data(format!(
+                "Cannot mask value of type: class {}",
+                class_name(value)
+            )));
         }
         _ => replaced(value, "0")?,
     })
@@ -70,8 +88,10 @@ fn zero(value: &Value) -> Result<Value, Error> {
 fn replaced(value: &Value, text: &str) -> Result<Value, Error> {
     let number = |noun| {
         let failed = |_| {
-            Error::data(format!("Unable to convert {text} (class java.lang.String) to {noun}"))
-                .caused_by(number_format(text))
+            Error::data(format!(
+                "Unable to convert {text} (class java.lang.String) to {noun}"
+            ))
+            .caused_by(number_format(text))
         };
         text.parse::<Decimal>().map(Value::Decimal).map_err(failed)
     };

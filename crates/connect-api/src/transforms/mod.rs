@@ -46,7 +46,10 @@ fn plugin<T: TransformPlugin>(name: &str) -> Plugin {
 }
 
 fn for_key_and_value<T: PartTransform>(name: &str) -> [Plugin; 2] {
-    [plugin::<OnPart<T, true>>(&format!("{name}$Key")), plugin::<OnPart<T, false>>(&format!("{name}$Value"))]
+    [
+        plugin::<OnPart<T, true>>(&format!("{name}$Key")),
+        plugin::<OnPart<T, false>>(&format!("{name}$Value")),
+    ]
 }
 
 /// A transform that exists once for keys and once for values.
@@ -79,8 +82,28 @@ impl<T: PartTransform, const IS_KEY: bool> TransformPlugin for OnPart<T, IS_KEY>
 
 impl<T: PartTransform, const IS_KEY: bool> Transform for OnPart<T, IS_KEY> {
     fn apply(&self, mut record: Record, offset: Option<i64>) -> Result<Option<Record>, Error> {
-        let part = std::mem::take(if IS_KEY { &mut record.key } else { &mut record.value });
-        let part = self.0.apply(part, Rest { record: &mut record, offset })?;
-        Ok(Some(if IS_KEY { Record { key: part, ..record } } else { Record { value: part, ..record } }))
+        let part = std::mem::take(if IS_KEY {
+            &mut record.key
+        } else {
+            &mut record.value
+        });
+        let part = self.0.apply(
+            part,
+            Rest {
+                record: &mut record,
+                offset,
+            },
+        )?;
+        Ok(Some(if IS_KEY {
+            Record {
+                key: part,
+                ..record
+            }
+        } else {
+            Record {
+                value: part,
+                ..record
+            }
+        }))
     }
 }

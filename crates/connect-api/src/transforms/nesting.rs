@@ -16,18 +16,27 @@ pub(super) struct HoistField {
 
 impl PartTransform for HoistField {
     fn config() -> ConfigDef {
-        ConfigDef::new().define(Setting::string("field").doc("The only field of the new struct or map."))
+        ConfigDef::new()
+            .define(Setting::string("field").doc("The only field of the new struct or map."))
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        Ok(Self { field: config.get("field")?, schemas: SchemaCache::default() })
+        Ok(Self {
+            field: config.get("field")?,
+            schemas: SchemaCache::default(),
+        })
     }
 
     fn apply(&self, part: SchemaAndValue, _: Rest<'_>) -> Result<SchemaAndValue, Error> {
         let Some(inner) = &part.schema else {
-            return Ok(SchemaAndValue::schemaless(Map::from([(self.field.as_str(), part.value)])));
+            return Ok(SchemaAndValue::schemaless(Map::from([(
+                self.field.as_str(),
+                part.value,
+            )])));
         };
-        let schema = self.schemas.get(inner, || Schema::structure().try_field(&self.field, inner.clone()))?;
+        let schema = self.schemas.get(inner, || {
+            Schema::structure().try_field(&self.field, inner.clone())
+        })?;
         Ok(Struct::new(&schema).with(&self.field, part.value)?.into())
     }
 }
@@ -40,11 +49,17 @@ pub(super) struct ExtractField {
 impl PartTransform for ExtractField {
     fn config() -> ConfigDef {
         let field = Setting::string("field").doc("The field that replaces the key or value.");
-        ConfigDef::new().define(field).define(null_replacement()).define(FieldPath::syntax())
+        ConfigDef::new()
+            .define(field)
+            .define(null_replacement())
+            .define(FieldPath::syntax())
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        Ok(Self { path: FieldPath::new(config.get("field")?, config)?, nulls: Nulls::new(config)? })
+        Ok(Self {
+            path: FieldPath::new(config.get("field")?, config)?,
+            nulls: Nulls::new(config)?,
+        })
     }
 
     fn apply(&self, part: SchemaAndValue, _: Rest<'_>) -> Result<SchemaAndValue, Error> {
@@ -52,8 +67,14 @@ impl PartTransform for ExtractField {
             require_fields(&part, "field extraction")?;
         }
         let unknown = || illegal_argument(format!("Unknown field: {}", self.path.text));
-        let schema = part.schema.map(|outer| self.path.schema(&outer)?.ok_or_else(unknown)).transpose()?;
-        Ok(SchemaAndValue { schema, value: self.path.value(&part.value, self.nulls)? })
+        let schema = part
+            .schema
+            .map(|outer| self.path.schema(&outer)?.ok_or_else(unknown))
+            .transpose()?;
+        Ok(SchemaAndValue {
+            schema,
+            value: self.path.value(&part.value, self.nulls)?,
+        })
     }
 }
 
@@ -66,7 +87,10 @@ pub(super) struct ValueToKey {
 impl TransformPlugin for ValueToKey {
     fn config() -> ConfigDef {
         let fields = required_names("fields").doc("Fields of the value that make up the key.");
-        ConfigDef::new().define(fields).define(null_replacement()).define(FieldPath::syntax())
+        ConfigDef::new()
+            .define(fields)
+            .define(null_replacement())
+            .define(FieldPath::syntax())
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -76,7 +100,11 @@ impl TransformPlugin for ValueToKey {
                 paths.push(FieldPath::new(field, config)?);
             }
         }
-        Ok(Self { paths, nulls: Nulls::new(config)?, schemas: SchemaCache::default() })
+        Ok(Self {
+            paths,
+            nulls: Nulls::new(config)?,
+            schemas: SchemaCache::default(),
+        })
     }
 }
 
@@ -86,10 +114,20 @@ impl Transform for ValueToKey {
         let read = |path: &FieldPath| path.value(&record.value.value, self.nulls);
         let key = if let Some(outer) = &record.value.schema {
             let empty = Struct::new(&self.schemas.get(outer, || self.key_schema(outer))?);
-            self.paths.iter().try_fold(empty, |key, path| key.with(&path.text, read(path)?))?.into()
+            self.paths
+                .iter()
+                .try_fold(empty, |key, path| key.with(&path.text, read(path)?))?
+                .into()
         } else {
-            let pairs = self.paths.iter().map(|path| Ok((path.text.as_str().into(), read(path)?)));
-            SchemaAndValue::schemaless(pairs.collect::<Result<Map, Error>>()?.in_hash_order(self.paths.len()))
+            let pairs = self
+                .paths
+                .iter()
+                .map(|path| Ok((path.text.as_str().into(), read(path)?)));
+            SchemaAndValue::schemaless(
+                pairs
+                    .collect::<Result<Map, Error>>()?
+                    .in_hash_order(self.paths.len()),
+            )
         };
         Ok(Some(Record { key, ..record }))
     }
@@ -97,10 +135,12 @@ impl Transform for ValueToKey {
 
 impl ValueToKey {
     fn key_schema(&self, outer: &Schema) -> Result<Schema, Error> {
-        self.paths.iter().try_fold(Schema::structure(), |key, path| {
-            let missing = || Error::data(format!("Field does not exist: {}", path.text));
-            key.try_field(&path.text, path.schema(outer)?.ok_or_else(missing)?)
-        })
+        self.paths
+            .iter()
+            .try_fold(Schema::structure(), |key, path| {
+                let missing = || Error::data(format!("Field does not exist: {}", path.text));
+                key.try_field(&path.text, path.schema(outer)?.ok_or_else(missing)?)
+            })
     }
 }
 

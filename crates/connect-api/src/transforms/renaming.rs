@@ -20,8 +20,16 @@ pub(super) struct ReplaceField {
 impl PartTransform for ReplaceField {
     fn config() -> ConfigDef {
         ConfigDef::new()
-            .define(names("exclude").default("").doc("Fields to drop, even if they are included."))
-            .define(names("include").default("").doc("Fields to keep; all if the list is empty."))
+            .define(
+                names("exclude")
+                    .default("")
+                    .doc("Fields to drop, even if they are included."),
+            )
+            .define(
+                names("include")
+                    .default("")
+                    .doc("Fields to keep; all if the list is empty."),
+            )
             .define(
                 Setting::list("renames")
                     .default("")
@@ -50,18 +58,30 @@ impl PartTransform for ReplaceField {
             let old = into_map(part.value, PURPOSE)?;
             let (capacity, mut pairs) = (old.len(), Vec::new());
             for (key, value) in old {
-                pairs.extend(self.new_name(key_name(&key)?).map(|name| (name.into(), value)));
+                pairs.extend(
+                    self.new_name(key_name(&key)?)
+                        .map(|name| (name.into(), value)),
+                );
             }
-            return Ok(SchemaAndValue::schemaless(Map::merged(pairs).in_hash_order(capacity)));
+            return Ok(SchemaAndValue::schemaless(
+                Map::merged(pairs).in_hash_order(capacity),
+            ));
         }
         let old = into_struct(part.value, PURPOSE)?;
         let rename = |Field { name, schema }| {
-            Ok(self.new_name(&name).map(|name| Field { name: name.to_owned(), schema }))
+            Ok(self.new_name(&name).map(|name| Field {
+                name: name.to_owned(),
+                schema,
+            }))
         };
-        let schema = self.schemas.get(old.schema(), || rebuild_schema(old.schema(), rename))?;
+        let schema = self
+            .schemas
+            .get(old.schema(), || rebuild_schema(old.schema(), rename))?;
         Ok(self
             .nulls
-            .rebuild(old, &schema, |field, value| Ok(self.new_name(&field.name).map(|_| value)))?
+            .rebuild(old, &schema, |field, value| {
+                Ok(self.new_name(&field.name).map(|_| value))
+            })?
             .into())
     }
 }
@@ -94,7 +114,10 @@ impl PartTransform for SetSchemaMetadata {
     fn config() -> ConfigDef {
         ConfigDef::new()
             .define(
-                Setting::string("schema.name").optional().importance(Importance::High).doc("The new name."),
+                Setting::string("schema.name")
+                    .optional()
+                    .importance(Importance::High)
+                    .doc("The new name."),
             )
             .define(
                 Setting::int("schema.version")
@@ -108,9 +131,12 @@ impl PartTransform for SetSchemaMetadata {
     fn new(config: &Config) -> Result<Self, Error> {
         match (config.get("schema.name")?, config.get("schema.version")?) {
             (None, None) => Err(Error::config("Neither schema name nor version configured")),
-            (name, version) => {
-                Ok(Self { name, version, nulls: Nulls::new(config)?, schemas: SchemaCache::default() })
-            }
+            (name, version) => Ok(Self {
+                name,
+                version,
+                nulls: Nulls::new(config)?,
+                schemas: SchemaCache::default(),
+            }),
         }
     }
 
@@ -118,7 +144,11 @@ impl PartTransform for SetSchemaMetadata {
         let old = match &part.schema {
             Some(old) => old,
             None if part.value.is_null() => return Ok(part),
-            None => return Err(Error::data("Schema required for [updating schema metadata]")),
+            None => {
+                return Err(Error::data(
+                    "Schema required for [updating schema metadata]",
+                ));
+            }
         };
         let schema = self.schemas.get(old, || {
             fields_of(old)?;
@@ -126,10 +156,17 @@ impl PartTransform for SetSchemaMetadata {
             if let Some(name) = &self.name {
                 new = new.named(name);
             }
-            Ok(if let Some(version) = self.version { new.version(version) } else { new })
+            Ok(if let Some(version) = self.version {
+                new.version(version)
+            } else {
+                new
+            })
         })?;
         match part.value {
-            Value::Struct(old) => Ok(self.nulls.rebuild(old, &schema, |_, value| Ok(Some(value)))?.into()),
+            Value::Struct(old) => Ok(self
+                .nulls
+                .rebuild(old, &schema, |_, value| Ok(Some(value)))?
+                .into()),
             other => Ok(SchemaAndValue::new(schema, other)),
         }
     }

@@ -31,7 +31,8 @@ pub(super) struct RegexRouter {
 
 impl TransformPlugin for RegexRouter {
     fn config() -> ConfigDef {
-        let replacement = Setting::string("replacement").doc("The new name; $1 stands for the first group.");
+        let replacement =
+            Setting::string("replacement").doc("The new name; $1 stands for the first group.");
         ConfigDef::new()
             .define(patterns::setting("regex").importance(Importance::High))
             .define(replacement.importance(Importance::High))
@@ -39,7 +40,10 @@ impl TransformPlugin for RegexRouter {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let pattern: String = config.get("regex")?;
-        Ok(Self { pattern: Pattern::new(&pattern)?, replacement: config.get("replacement")? })
+        Ok(Self {
+            pattern: Pattern::new(&pattern)?,
+            replacement: config.get("replacement")?,
+        })
     }
 }
 
@@ -47,7 +51,10 @@ impl Transform for RegexRouter {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
         if self.pattern.matches(&record.topic)? {
             // Kafka replaces the first match, which may be shorter than the whole name.
-            record.topic = self.pattern.replace_first(&record.topic, &self.replacement)?.into();
+            record.topic = self
+                .pattern
+                .replace_first(&record.topic, &self.replacement)?
+                .into();
         }
         Ok(Some(record))
     }
@@ -61,9 +68,16 @@ pub(super) struct TimestampRouter {
 
 impl TransformPlugin for TimestampRouter {
     fn config() -> ConfigDef {
-        let setting = |name, default| Setting::string(name).default(default).importance(Importance::High);
+        let setting = |name, default| {
+            Setting::string(name)
+                .default(default)
+                .importance(Importance::High)
+        };
         ConfigDef::new()
-            .define(setting("topic.format", "${topic}-${timestamp}").doc("Template of the new topic name."))
+            .define(
+                setting("topic.format", "${topic}-${timestamp}")
+                    .doc("Template of the new topic name."),
+            )
             .define(
                 setting("timestamp.format", "yyyyMMdd")
                     .doc("SimpleDateFormat pattern for ${timestamp}, in UTC."),
@@ -80,14 +94,32 @@ impl TransformPlugin for TimestampRouter {
 
 impl Transform for TimestampRouter {
     fn apply(&self, record: Record, offset: Option<i64>) -> Result<Option<Record>, Error> {
-        let ms = record.timestamp_ms.ok_or_else(|| no_timestamp(&record, offset))?;
+        let ms = record
+            .timestamp_ms
+            .ok_or_else(|| no_timestamp(&record, offset))?;
         let time = self.format.as_ref().map_err(Error::clone)?.format(ms);
-        let topic = self.template.replace("${topic}", &record.topic).replace("${timestamp}", &time);
-        Ok(Some(Record { topic: topic.into(), ..record }))
+        let topic = self
+            .template
+            .replace("${topic}", &record.topic)
+            .replace("${timestamp}", &time);
+        Ok(Some(Record {
+            topic: topic.into(),
+            ..record
+        }))
     }
 }
 
-fn no_timestamp(Record { topic, partition, key, value, headers, .. }: &Record, offset: Option<i64>) -> Error {
+fn no_timestamp(
+    Record {
+        topic,
+        partition,
+        key,
+        value,
+        headers,
+        ..
+    }: &Record,
+    offset: Option<i64>,
+) -> Error {
     let partition = Value::from(*partition);
     let origin = match offset {
         Some(offset) => format!(
@@ -111,6 +143,10 @@ fn no_timestamp(Record { topic, partition, key, value, headers, .. }: &Record, o
         schema_text(key.schema.as_ref()),
         value.value,
         schema_text(value.schema.as_ref()),
-        if headers.is_empty() { String::new() } else { format!("[{}]", headers.join(", ")) },
+        if headers.is_empty() {
+            String::new()
+        } else {
+            format!("[{}]", headers.join(", "))
+        },
     ))
 }

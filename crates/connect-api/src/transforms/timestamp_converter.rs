@@ -7,7 +7,8 @@ use crate::Error;
 use crate::config::{Config, ConfigDef, Importance, Setting};
 use crate::data::java_text::{class_name, schema_text};
 use crate::data::{
-    DATE, DAY_MS, DateFormat, Schema, SchemaAndValue, SchemaCache, Struct, TIME, TIMESTAMP, Type, Value,
+    DATE, DAY_MS, DateFormat, Schema, SchemaAndValue, SchemaCache, Struct, TIME, TIMESTAMP, Type,
+    Value,
 };
 
 const PURPOSE: &str = "converting timestamp formats";
@@ -28,15 +29,31 @@ pub(super) struct TimestampConverter {
 
 impl PartTransform for TimestampConverter {
     fn config() -> ConfigDef {
-        let field =
-            Setting::string("field").default("").doc("Field to convert; the whole key or value if empty.");
-        let target = Setting::string("target.type").one_of(&["string", "unix", "Date", "Time", "Timestamp"]);
-        let precision = Setting::string("unix.precision").default("milliseconds").one_of(PRECISIONS);
+        let field = Setting::string("field")
+            .default("")
+            .doc("Field to convert; the whole key or value if empty.");
+        let target =
+            Setting::string("target.type").one_of(&["string", "unix", "Date", "Time", "Timestamp"]);
+        let precision = Setting::string("unix.precision")
+            .default("milliseconds")
+            .one_of(PRECISIONS);
         ConfigDef::new()
             .define(field.importance(Importance::High))
-            .define(target.importance(Importance::High).doc("string, unix, Date, Time or Timestamp."))
-            .define(Setting::string("format").default("").doc("SimpleDateFormat pattern of strings, in UTC."))
-            .define(precision.importance(Importance::Low).doc("The unit of Unix times."))
+            .define(
+                target
+                    .importance(Importance::High)
+                    .doc("string, unix, Date, Time or Timestamp."),
+            )
+            .define(
+                Setting::string("format")
+                    .default("")
+                    .doc("SimpleDateFormat pattern of strings, in UTC."),
+            )
+            .define(
+                precision
+                    .importance(Importance::Low)
+                    .doc("The unit of Unix times."),
+            )
             .define(null_replacement())
     }
 
@@ -58,7 +75,11 @@ impl PartTransform for TimestampConverter {
             ))
         })?;
         let precision: String = config.get("unix.precision")?;
-        let unit_ns = PRECISIONS.iter().take_while(|finer| **finer != precision).map(|_| 1000).product();
+        let unit_ns = PRECISIONS
+            .iter()
+            .take_while(|finer| **finer != precision)
+            .map(|_| 1000)
+            .product();
         Ok(Self {
             field: config.get("field")?,
             target,
@@ -79,14 +100,21 @@ impl PartTransform for TimestampConverter {
             None if self.field.is_empty() || value.is_null() => {
                 self.convert(value).map(SchemaAndValue::schemaless)
             }
-            None => edit_map(value, PURPOSE, |map| update(map, &self.field, |value| self.convert(value))),
-            Some(old) if self.field.is_empty() => {
-                Ok(SchemaAndValue::new(self.target_for(old), self.convert_typed(old, value)?))
-            }
+            None => edit_map(value, PURPOSE, |map| {
+                update(map, &self.field, |value| self.convert(value))
+            }),
+            Some(old) if self.field.is_empty() => Ok(SchemaAndValue::new(
+                self.target_for(old),
+                self.convert_typed(old, value)?,
+            )),
             Some(old) => {
-                let value = (!value.is_null()).then(|| into_struct(value, PURPOSE)).transpose()?;
+                let value = (!value.is_null())
+                    .then(|| into_struct(value, PURPOSE))
+                    .transpose()?;
                 let schema = self.schemas.get(old, || self.struct_schema(old))?;
-                let value = value.map(|value| self.convert_field(value, &schema)).transpose()?;
+                let value = value
+                    .map(|value| self.convert_field(value, &schema))
+                    .transpose()?;
                 Ok(SchemaAndValue::new(schema, value))
             }
         }
@@ -106,13 +134,20 @@ impl TimestampConverter {
             Ok(Some(field))
         })?;
         let new = new.set_optional(old.is_optional());
-        let Some(Value::Struct(default)) = old.default_value() else { return Ok(new) };
-        self.convert_field(default.clone(), &new).map(|default| new.with_default(default))
+        let Some(Value::Struct(default)) = old.default_value() else {
+            return Ok(new);
+        };
+        self.convert_field(default.clone(), &new)
+            .map(|default| new.with_default(default))
     }
 
     fn convert_field(&self, old: Struct, schema: &Schema) -> Result<Struct, Error> {
         self.nulls.rebuild(old, schema, |field, value| {
-            Ok(Some(if field.name == self.field { self.convert_typed(&field.schema, value)? } else { value }))
+            Ok(Some(if field.name == self.field {
+                self.convert_typed(&field.schema, value)?
+            } else {
+                value
+            }))
         })
     }
 
@@ -122,7 +157,10 @@ impl TimestampConverter {
             (Some(TIME), _) => ("Time to be a java.util.Date", value.as_ms().is_some()),
             (Some(TIMESTAMP), _) => ("Timestamp to be a java.util.Date", value.as_ms().is_some()),
             (_, Type::String) => ("string timestamp to be a String", value.as_str().is_some()),
-            (_, Type::Int64) => ("Unix timestamp to be a Long", matches!(value, Value::Int64(_))),
+            (_, Type::Int64) => (
+                "Unix timestamp to be a Long",
+                matches!(value, Value::Int64(_)),
+            ),
             _ => {
                 return Err(Error::new(format!(
                     "Schema {} does not correspond to a known timestamp type format",
@@ -131,7 +169,10 @@ impl TimestampConverter {
             }
         };
         if !fits && !value.is_null() {
-            return Err(Error::data(format!("Expected {expected}, but found class {}", class_name(&value))));
+            return Err(Error::data(format!(
+                "Expected {expected}, but found class {}",
+                class_name(&value)
+            )));
         }
         self.convert(value)
     }
@@ -161,14 +202,19 @@ impl TimestampConverter {
     fn parse(&self, text: &str) -> Result<i64, Error> {
         if self.pattern.is_empty() {
             let message = "Cannot invoke \"java.text.SimpleDateFormat.parse(String)\" because \"config.format\" is null";
-            return Err(Error::of_class("java.lang.NullPointerException", message).caused_by(no_format()));
+            return Err(
+                Error::of_class("java.lang.NullPointerException", message).caused_by(no_format())
+            );
         }
         self.format.parse(text).ok_or_else(|| {
             Error::data(format!(
                 "Could not parse timestamp: value ({text}) does not match pattern ({})",
                 self.pattern
             ))
-            .caused_by(Error::of_class("java.text.ParseException", format!("Unparseable date: \"{text}\"")))
+            .caused_by(Error::of_class(
+                "java.text.ParseException",
+                format!("Unparseable date: \"{text}\""),
+            ))
         })
     }
 }
@@ -178,5 +224,7 @@ fn rescale(count: i64, from_ns: i128, to_ns: i128) -> i64 {
 }
 
 fn no_format() -> Error {
-    Error::config("TimestampConverter requires format option to be specified when using string timestamps")
+    Error::config(
+        "TimestampConverter requires format option to be specified when using string timestamps",
+    )
 }

@@ -47,7 +47,14 @@ const HARMLESS: &[&str] = &[
     "transaction.timeout.ms",
 ];
 /// The options of a login module that are the login itself. Others can name a file or the endpoint for tokens.
-const LOGIN_OPTIONS: [&str; 6] = ["username", "password", "tokenauth", "clientId", "clientSecret", "scope"];
+const LOGIN_OPTIONS: [&str; 6] = [
+    "username",
+    "password",
+    "tokenauth",
+    "clientId",
+    "clientSecret",
+    "scope",
+];
 
 /// Returns why only an administrator may write this setting; `None` if it is harmless, or no client's.
 pub(crate) fn danger(name: &str, value: &str, settings: &Settings) -> Option<&'static str> {
@@ -77,16 +84,26 @@ pub(super) fn deciders(name: &str) -> Vec<String> {
 
 /// A client without a login module takes the one from the worker's JAAS file.
 fn danger_of_signals_protocol(protocol: &str, settings: &Settings) -> Option<&'static str> {
-    let logs_in = !["PLAINTEXT", "SSL"].iter().any(|it| it.eq_ignore_ascii_case(protocol.trim()));
-    let modules = settings.get(&format!("{SIGNALS}{LOGIN}")).and_then(|text| jaas::parse(text).ok());
-    (logs_in && modules.unwrap_or_default().is_empty())
-        .then_some("the consumer could take the worker's login; set signal.consumer.sasl.jaas.config")
+    let logs_in = !["PLAINTEXT", "SSL"]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(protocol.trim()));
+    let modules = settings
+        .get(&format!("{SIGNALS}{LOGIN}"))
+        .and_then(|text| jaas::parse(text).ok());
+    (logs_in && modules.unwrap_or_default().is_empty()).then_some(
+        "the consumer could take the worker's login; set signal.consumer.sasl.jaas.config",
+    )
 }
 
 fn is_only_a_login(text: &str) -> bool {
-    let is_harmless =
-        |option: &String| LOGIN_OPTIONS.contains(&option.as_str()) || option.starts_with("extension_");
-    jaas::parse(text).is_ok_and(|modules| modules.iter().all(|module| module.options.keys().all(is_harmless)))
+    let is_harmless = |option: &String| {
+        LOGIN_OPTIONS.contains(&option.as_str()) || option.starts_with("extension_")
+    };
+    jaas::parse(text).is_ok_and(|modules| {
+        modules
+            .iter()
+            .all(|module| module.options.keys().all(is_harmless))
+    })
 }
 
 #[cfg(test)]
@@ -96,28 +113,56 @@ mod tests {
     #[test]
     fn a_client_may_have_its_own_login_and_nothing_of_the_workers() {
         let password = "PlainLoginModule required username=ann password=pw;";
-        let endpoint = r#"OAuthBearerLoginModule required oauth.token.endpoint.uri="file:/ops/token";"#;
+        let endpoint =
+            r#"OAuthBearerLoginModule required oauth.token.endpoint.uri="file:/ops/token";"#;
         let keytab = r#"Krb5LoginModule required principal=ops keyTab="/ops/keytab";"#;
-        let (of_sink, of_signals) =
-            ("consumer.override.sasl.jaas.config", "signal.consumer.sasl.jaas.config");
+        let (of_sink, of_signals) = (
+            "consumer.override.sasl.jaas.config",
+            "signal.consumer.sasl.jaas.config",
+        );
         let protocol = "signal.consumer.security.protocol";
         let table: [(&[(&str, &str)], bool); 11] = [
-            (&[(of_sink, password), ("consumer.override.max.poll.records", "5")], false),
+            (
+                &[
+                    (of_sink, password),
+                    ("consumer.override.max.poll.records", "5"),
+                ],
+                false,
+            ),
             (&[(of_sink, endpoint)], true),
             (&[(of_sink, keytab)], true),
-            (&[("consumer.override.security.protocol", "PLAINTEXT")], true),
+            (
+                &[("consumer.override.security.protocol", "PLAINTEXT")],
+                true,
+            ),
             (&[("topic.override.orders.collection", "orders")], false),
-            (&[(protocol, "SSL"), ("signal.consumer.ssl.truststore.type", "PEM")], false),
+            (
+                &[
+                    (protocol, "SSL"),
+                    ("signal.consumer.ssl.truststore.type", "PEM"),
+                ],
+                false,
+            ),
             (&[(protocol, "SASL_SSL"), (of_signals, password)], false),
             (&[(protocol, "SASL_SSL")], true),
             (&[(protocol, "SASL_SSL"), (of_signals, " ")], true),
             (&[(protocol, "SASL_SSL"), (of_signals, endpoint)], true),
-            (&[("signal.consumer.sasl.oauthbearer.token.endpoint.url", "file:/ops/token")], true),
+            (
+                &[(
+                    "signal.consumer.sasl.oauthbearer.token.endpoint.url",
+                    "file:/ops/token",
+                )],
+                true,
+            ),
         ];
         for (pairs, is_dangerous) in table {
-            let settings: Settings =
-                pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
-            let found = pairs.iter().any(|(name, value)| danger(name, value, &settings).is_some());
+            let settings: Settings = pairs
+                .iter()
+                .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+                .collect();
+            let found = pairs
+                .iter()
+                .any(|(name, value)| danger(name, value, &settings).is_some());
             assert_eq!(found, is_dangerous, "{pairs:?}");
         }
     }

@@ -48,12 +48,22 @@ const SQL: &[&str] = &[
 /// The driver for PostgreSQL presents the certificate in these environment variables to every server.
 const POSTGRES_CERTIFICATE: [&str; 2] = ["PGSSLCERT", "PGSSLKEY"];
 /// Parts of the names of a database URL's options that name a file or a socket.
-const LOCAL_OPTIONS: [&str; 8] = ["cert", "sslkey", "ssl-key", "sslca", "ssl-ca", "file", "socket", "host"];
+const LOCAL_OPTIONS: [&str; 8] = [
+    "cert", "sslkey", "ssl-key", "sslca", "ssl-ca", "file", "socket", "host",
+];
 /// Options that have such a part and name neither.
 const OTHER_OPTIONS: [&str; 2] = ["sockettimeout", "verifyservercertificate"];
 /// The last words of the settings that name a file.
-const FILE_WORDS: [&str; 8] =
-    ["file", "location", "keystore", "truststore", "sslkey", "sslcert", "sslrootcert", "keytab"];
+const FILE_WORDS: [&str; 8] = [
+    "file",
+    "location",
+    "keystore",
+    "truststore",
+    "sslkey",
+    "sslcert",
+    "sslrootcert",
+    "keytab",
+];
 
 /// The way in which a connector can reach the machine.
 pub(crate) struct Reach {
@@ -74,7 +84,11 @@ impl Reach {
 }
 
 /// `None` if a connector cannot reach the machine. `is_set` tells which environment variables the worker has.
-pub(crate) fn reach(class: &str, settings: &Settings, is_set: impl Fn(&str) -> bool) -> Option<Reach> {
+pub(crate) fn reach(
+    class: &str,
+    settings: &Settings,
+    is_set: impl Fn(&str) -> bool,
+) -> Option<Reach> {
     let text = |name: &str| settings.get(name).map_or("", |text| text.trim());
     let has_own_keys = ["", "static"].contains(&text(KEY_SOURCE))
         && !text(KEY_ID).is_empty()
@@ -90,14 +104,20 @@ pub(crate) fn reach(class: &str, settings: &Settings, is_set: impl Fn(&str) -> b
             })
         }
         _ if SQL.contains(&class) => reach_of_sql(text(URL), settings, is_set),
-        "object-sink" if !text("store.url").starts_with("s3://") => {
-            Some(Reach { setting: "store.url", reason: "it names no bucket" })
-        }
-        "object-sink" | "io.confluent.connect.s3.S3SinkConnector" => (!has_own_keys).then_some(Reach {
-            setting: KEY_ID,
-            reason: "a sink without keys of its own uses the worker's cloud identity",
+        "object-sink" if !text("store.url").starts_with("s3://") => Some(Reach {
+            setting: "store.url",
+            reason: "it names no bucket",
         }),
-        _ => Some(Reach { setting: CLASS, reason: "this plug-in can reach the worker's machine" }),
+        "object-sink" | "io.confluent.connect.s3.S3SinkConnector" => {
+            (!has_own_keys).then_some(Reach {
+                setting: KEY_ID,
+                reason: "a sink without keys of its own uses the worker's cloud identity",
+            })
+        }
+        _ => Some(Reach {
+            setting: CLASS,
+            reason: "this plug-in can reach the worker's machine",
+        }),
     }
 }
 
@@ -106,7 +126,10 @@ fn reach_of_sql(url: &str, settings: &Settings, is_set: impl Fn(&str) -> bool) -
     if url.is_empty() {
         return None;
     }
-    let Some(url) = Url::parse(url.trim_start_matches("jdbc:")).ok().filter(is_remote_database) else {
+    let Some(url) = Url::parse(url.trim_start_matches("jdbc:"))
+        .ok()
+        .filter(is_remote_database)
+    else {
         return Some(Reach {
             setting: URL,
             reason: "it names a file, a socket, or no server of PostgreSQL or MySQL",
@@ -130,16 +153,22 @@ fn reach_of_sql(url: &str, settings: &Settings, is_set: impl Fn(&str) -> bool) -
 /// A password can stand in three places, and an empty one erases another. Only JDBC takes the option in any case.
 fn has_own_password(url: &Url, settings: &Settings) -> bool {
     let setting = settings.get(PASSWORD);
-    let mut options = url.query_pairs().filter(|(name, _)| name.eq_ignore_ascii_case("password"));
-    let is_erased =
-        setting.is_some_and(|word| word.trim().is_empty()) || options.any(|(_, word)| word.is_empty());
-    let is_in_url = url.password().is_some() || url.query_pairs().any(|(name, _)| name == "password");
+    let mut options = url
+        .query_pairs()
+        .filter(|(name, _)| name.eq_ignore_ascii_case("password"));
+    let is_erased = setting.is_some_and(|word| word.trim().is_empty())
+        || options.any(|(_, word)| word.is_empty());
+    let is_in_url =
+        url.password().is_some() || url.query_pairs().any(|(name, _)| name == "password");
     (setting.is_some() || is_in_url) && !is_erased
 }
 
 /// Returns whether a setting's value is the path of a file, such as a client's key.
 pub(crate) fn names_file(setting: &str, value: &str) -> bool {
-    setting.rsplit_once('.').is_some_and(|(_, last)| FILE_WORDS.contains(&last)) && !value.trim().is_empty()
+    setting
+        .rsplit_once('.')
+        .is_some_and(|(_, last)| FILE_WORDS.contains(&last))
+        && !value.trim().is_empty()
 }
 
 /// Returns whether the worker has this environment variable.
@@ -170,33 +199,108 @@ mod tests {
             ("file-source", String::new(), true),
             (
                 "sql-sink",
-                "connection.url=jdbc:postgresql://ann:pw@db/shop?sslmode=require&socketTimeout=5".into(),
+                "connection.url=jdbc:postgresql://ann:pw@db/shop?sslmode=require&socketTimeout=5"
+                    .into(),
                 false,
             ),
-            ("sql-sink", "connection.url=jdbc:sqlite:/data/ops.db".into(), true),
-            ("sql-sink", "connection.url=postgresql://ann:pw@db/shop?ssl%6Bey=/secrets/ops.key".into(), true),
-            ("sql-sink", "connection.url=postgresql://ann:pw@%2Frun%2Fpostgresql/ops".into(), true),
-            ("sql-source", "connection.url=mysql://db/shop?socket=/run/mysql".into(), true),
-            ("sql-source", "connection.url=postgresql:///ops?password=pw".into(), true),
-            ("sql-sink", "connection.url=mysql://ann@db/shop".into(), false),
-            ("sql-sink", "connection.url=postgresql://ann@db/shop".into(), true),
-            ("sql-sink", "connection.url=postgresql://ann:@db/shop".into(), true),
-            ("sql-sink", "connection.url=postgresql://db/shop connection.password=pw".into(), false),
-            ("sql-sink", "connection.url=postgresql://db/shop?password=pw".into(), false),
-            ("sql-sink", "connection.url=postgresql://db/shop?Password=pw".into(), true),
-            ("sql-sink", "connection.url=postgresql://ann:pw@db/shop connection.password=".into(), true),
-            ("sql-sink", "connection.url=jdbc:postgresql://ann:pw@db/shop?PASSWORD=".into(), true),
-            ("mongodb-sink", "mongodb.connection.string=mongodb://db/?tls=true".into(), false),
-            ("mongodb-sink", "mongodb.connection.string=mongodb://db/?TlsCAFile=/secrets/ops".into(), true),
+            (
+                "sql-sink",
+                "connection.url=jdbc:sqlite:/data/ops.db".into(),
+                true,
+            ),
+            (
+                "sql-sink",
+                "connection.url=postgresql://ann:pw@db/shop?ssl%6Bey=/secrets/ops.key".into(),
+                true,
+            ),
+            (
+                "sql-sink",
+                "connection.url=postgresql://ann:pw@%2Frun%2Fpostgresql/ops".into(),
+                true,
+            ),
+            (
+                "sql-source",
+                "connection.url=mysql://db/shop?socket=/run/mysql".into(),
+                true,
+            ),
+            (
+                "sql-source",
+                "connection.url=postgresql:///ops?password=pw".into(),
+                true,
+            ),
+            (
+                "sql-sink",
+                "connection.url=mysql://ann@db/shop".into(),
+                false,
+            ),
+            (
+                "sql-sink",
+                "connection.url=postgresql://ann@db/shop".into(),
+                true,
+            ),
+            (
+                "sql-sink",
+                "connection.url=postgresql://ann:@db/shop".into(),
+                true,
+            ),
+            (
+                "sql-sink",
+                "connection.url=postgresql://db/shop connection.password=pw".into(),
+                false,
+            ),
+            (
+                "sql-sink",
+                "connection.url=postgresql://db/shop?password=pw".into(),
+                false,
+            ),
+            (
+                "sql-sink",
+                "connection.url=postgresql://db/shop?Password=pw".into(),
+                true,
+            ),
+            (
+                "sql-sink",
+                "connection.url=postgresql://ann:pw@db/shop connection.password=".into(),
+                true,
+            ),
+            (
+                "sql-sink",
+                "connection.url=jdbc:postgresql://ann:pw@db/shop?PASSWORD=".into(),
+                true,
+            ),
+            (
+                "mongodb-sink",
+                "mongodb.connection.string=mongodb://db/?tls=true".into(),
+                false,
+            ),
+            (
+                "mongodb-sink",
+                "mongodb.connection.string=mongodb://db/?TlsCAFile=/secrets/ops".into(),
+                true,
+            ),
             ("object-sink", format!("store.url=s3://shop {keys}"), false),
             ("object-sink", format!("store.url=/secrets {keys}"), true),
-            ("object-sink", format!("store.url=s3://shop s3.credentials=instance {keys}"), true),
-            ("io.confluent.connect.s3.S3SinkConnector", String::new(), true),
+            (
+                "object-sink",
+                format!("store.url=s3://shop s3.credentials=instance {keys}"),
+                true,
+            ),
+            (
+                "io.confluent.connect.s3.S3SinkConnector",
+                String::new(),
+                true,
+            ),
         ];
         for (class, text, reaches) in table {
             let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-            let settings = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-            assert_eq!(reach(class, &settings, |_| false).is_some(), reaches, "{class} {text}");
+            let settings = pairs
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect();
+            assert_eq!(
+                reach(class, &settings, |_| false).is_some(),
+                reaches,
+                "{class} {text}"
+            );
         }
     }
 

@@ -31,19 +31,31 @@ impl Opened {
 }
 
 /// `None` if no variable has a part in a way to the worker's login, files or machine.
-pub(crate) fn through_variable(class: &str, written: &Settings, resolved: &Settings) -> Option<Opened> {
+pub(crate) fn through_variable(
+    class: &str,
+    written: &Settings,
+    resolved: &Settings,
+) -> Option<Opened> {
     let opened_by = |decider: &str, reason| {
-        (written.get(decider) != resolved.get(decider))
-            .then(|| Opened { setting: decider.to_owned(), reason })
+        (written.get(decider) != resolved.get(decider)).then(|| Opened {
+            setting: decider.to_owned(),
+            reason,
+        })
     };
-    let of_setting = |(name, value): (&String, &String)| match clients::danger(name, value, resolved) {
-        Some(reason) => clients::deciders(name).iter().find_map(|decider| opened_by(decider, reason)),
-        None if machine::names_file(name, value) => opened_by(name, "it names a file"),
-        None => None,
-    };
+    let of_setting =
+        |(name, value): (&String, &String)| match clients::danger(name, value, resolved) {
+            Some(reason) => clients::deciders(name)
+                .iter()
+                .find_map(|decider| opened_by(decider, reason)),
+            None if machine::names_file(name, value) => opened_by(name, "it names a file"),
+            None => None,
+        };
     resolved.iter().find_map(of_setting).or_else(|| {
         let reach = machine::reach(class, resolved, machine::is_in_environment)?;
-        reach.deciders().into_iter().find_map(|decider| opened_by(decider, reach.reason))
+        reach
+            .deciders()
+            .into_iter()
+            .find_map(|decider| opened_by(decider, reach.reason))
     })
 }
 
@@ -63,26 +75,94 @@ mod tests {
         let table: [(_, &[_], _, _, _); 15] = [
             ("sql-sink", &[URL], "connection.password", "pw", false),
             ("sql-sink", &[URL], "connection.password", "", true),
-            ("sql-sink", &[], "connection.url", "postgresql://ann:pw@db/shop", false),
-            ("sql-sink", &[], "connection.url", "postgresql://ann@db/shop", true),
-            ("sql-sink", &[], "connection.url", "jdbc:sqlite:/data/ops.db", true),
+            (
+                "sql-sink",
+                &[],
+                "connection.url",
+                "postgresql://ann:pw@db/shop",
+                false,
+            ),
+            (
+                "sql-sink",
+                &[],
+                "connection.url",
+                "postgresql://ann@db/shop",
+                true,
+            ),
+            (
+                "sql-sink",
+                &[],
+                "connection.url",
+                "jdbc:sqlite:/data/ops.db",
+                true,
+            ),
             ("sql-sink", &[URL], "table.name.format", "orders", false),
-            ("object-sink", &[BUCKET, KEY_ID], "aws.secret.access.key", "b", false),
-            ("object-sink", &[BUCKET, KEY_ID], "aws.secret.access.key", " ", true),
+            (
+                "object-sink",
+                &[BUCKET, KEY_ID],
+                "aws.secret.access.key",
+                "b",
+                false,
+            ),
+            (
+                "object-sink",
+                &[BUCKET, KEY_ID],
+                "aws.secret.access.key",
+                " ",
+                true,
+            ),
             ("postgres-source", &[], "database.sslkey", "/ops/key", true),
-            ("postgres-source", &[SASL], "signal.consumer.sasl.jaas.config", LOGIN, false),
-            ("postgres-source", &[SASL], "signal.consumer.sasl.jaas.config", "", true),
-            ("http-sink", &[], "consumer.override.sasl.jaas.config", LOGIN, false),
-            ("http-sink", &[], "consumer.override.sasl.jaas.config", KEYTAB, true),
-            ("http-sink", &[], "consumer.override.ssl.key.password", "pw", false),
+            (
+                "postgres-source",
+                &[SASL],
+                "signal.consumer.sasl.jaas.config",
+                LOGIN,
+                false,
+            ),
+            (
+                "postgres-source",
+                &[SASL],
+                "signal.consumer.sasl.jaas.config",
+                "",
+                true,
+            ),
+            (
+                "http-sink",
+                &[],
+                "consumer.override.sasl.jaas.config",
+                LOGIN,
+                false,
+            ),
+            (
+                "http-sink",
+                &[],
+                "consumer.override.sasl.jaas.config",
+                KEYTAB,
+                true,
+            ),
+            (
+                "http-sink",
+                &[],
+                "consumer.override.ssl.key.password",
+                "pw",
+                false,
+            ),
             ("file-sink", &[], "file", "/data/out", false),
         ];
         for (class, plain, name, value, is_refused) in table {
             let with = |value: &str| -> Settings {
-                plain.iter().chain(&[(name, value)]).map(|&(name, text)| (name.into(), text.into())).collect()
+                plain
+                    .iter()
+                    .chain(&[(name, value)])
+                    .map(|&(name, text)| (name.into(), text.into()))
+                    .collect()
             };
             let opened = through_variable(class, &with("${file:/shop/db:word}"), &with(value));
-            assert_eq!(opened.map(|it| it.setting).as_deref(), is_refused.then_some(name), "{name}={value}");
+            assert_eq!(
+                opened.map(|it| it.setting).as_deref(),
+                is_refused.then_some(name),
+                "{name}={value}"
+            );
         }
     }
 }

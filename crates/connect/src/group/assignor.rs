@@ -31,14 +31,22 @@ impl Assignor {
         now_ms: i64,
     ) -> Vec<Assignment> {
         let mut free = configured.clone();
-        let keep = |member: &Metadata| member.jobs.iter().filter_map(|job| free.take(job)).collect();
+        let keep = |member: &Metadata| {
+            member
+                .jobs
+                .iter()
+                .filter_map(|job| free.take(job))
+                .collect()
+        };
         let mut wanted: Vec<Jobs> = members.iter().map(keep).collect();
         self.note_losses(&free, members, delay_ms, now_ms);
         for kind in ["connector", "task"] {
             let count = |jobs: &Jobs| jobs.iter().filter(|job| job.kind() == kind).count();
             let mut loads: BTreeSet<(usize, usize)> = wanted.iter().map(count).zip(0..).collect();
             for job in free.difference(&self.lost).filter(|job| job.kind() == kind) {
-                let Some((load, member)) = loads.pop_first() else { break };
+                let Some((load, member)) = loads.pop_first() else {
+                    break;
+                };
                 loads.insert((load + 1, member));
                 wanted[member].insert(job.clone());
             }
@@ -47,9 +55,14 @@ impl Assignor {
             }
         }
         self.owners.clear();
-        let delay_ms = if self.lost.is_empty() { 0 } else { (self.lost_until_ms - now_ms) as i32 };
+        let delay_ms = if self.lost.is_empty() {
+            0
+        } else {
+            (self.lost_until_ms - now_ms) as i32
+        };
         let change = |(member, jobs): (&Metadata, &Jobs)| {
-            self.owners.extend(jobs.iter().map(|job| (job.clone(), member.url.clone())));
+            self.owners
+                .extend(jobs.iter().map(|job| (job.clone(), member.url.clone())));
             Assignment {
                 assigned: jobs - &member.jobs,
                 revoked: &member.jobs - jobs,
@@ -66,7 +79,10 @@ impl Assignor {
             self.lost_until_ms = now_ms + delay_ms;
         }
         self.lost.extend(
-            self.owners.iter().filter(|(_, url)| !workers.contains(*url)).map(|(job, _)| job.clone()),
+            self.owners
+                .iter()
+                .filter(|(_, url)| !workers.contains(*url))
+                .map(|(job, _)| job.clone()),
         );
         self.lost.retain(|job| free.contains(job));
         if now_ms >= self.lost_until_ms || !workers.is_subset(&self.workers) {
@@ -103,10 +119,16 @@ mod tests {
 
     /// Runs a round over twelve tasks, and returns how many each member has then.
     fn round(assignor: &mut Assignor, members: &mut [Metadata], now_ms: i64) -> Vec<usize> {
-        let running: Jobs = members.iter().flat_map(|member| member.jobs.clone()).collect();
+        let running: Jobs = members
+            .iter()
+            .flat_map(|member| member.jobs.clone())
+            .collect();
         let changes = assignor.assign(&worker(0, 0..12).jobs, members, 100, now_ms);
         for (member, change) in members.iter_mut().zip(changes) {
-            assert!(change.assigned.is_disjoint(&running), "a job would run twice");
+            assert!(
+                change.assigned.is_disjoint(&running),
+                "a job would run twice"
+            );
             member.jobs = &(&member.jobs - &change.revoked) | &change.assigned;
         }
         members.iter().map(|member| member.jobs.len()).collect()

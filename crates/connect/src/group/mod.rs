@@ -38,12 +38,19 @@ pub(crate) struct Membership {
 impl Membership {
     pub(crate) fn new(herder: Arc<Herder>) -> Result<Self, Error> {
         let config = &herder.settings.config;
-        let client = herder.clients(None).admin_config(&format!("connect-{}", herder.id))?.client;
+        let client = herder
+            .clients(None)
+            .admin_config(&format!("connect-{}", herder.id))?
+            .client;
         let is_sessioned = config.get::<String>("connect.protocol")? == "sessioned";
         Ok(Self {
             member: ClassicMember::new(client, &herder.settings.group, "connect"),
             assignor: Assignor::default(),
-            protocols: if is_sessioned { &PROTOCOLS } else { &PROTOCOLS[1..] },
+            protocols: if is_sessioned {
+                &PROTOCOLS
+            } else {
+                &PROTOCOLS[1..]
+            },
             session_timeout: config.get("session.timeout.ms")?,
             heartbeat_interval: config.get("heartbeat.interval.ms")?,
             rebalance_timeout_ms: config.get("rebalance.timeout.ms")?,
@@ -56,7 +63,9 @@ impl Membership {
     /// Stays in the group. Returns only if the group refuses the first join for good.
     pub(crate) async fn run(&mut self) -> Error {
         loop {
-            let Err(error) = self.generation().await else { continue };
+            let Err(error) = self.generation().await else {
+                continue;
+            };
             if !error.is_retriable() && self.herder.role.borrow().rebalances == 0 {
                 return error;
             }
@@ -66,8 +75,11 @@ impl Membership {
                     "stopping all connectors and tasks until the worker is in its group again: {error}"
                 );
                 self.herder.role.send_modify(|role| {
-                    *role =
-                        Role { generation: role.generation, rebalances: role.rebalances, ..Role::default() }
+                    *role = Role {
+                        generation: role.generation,
+                        rebalances: role.rebalances,
+                        ..Role::default()
+                    }
                 });
                 self.herder.reconcile().await;
             }
@@ -76,7 +88,10 @@ impl Membership {
     }
 
     pub(crate) async fn leave(self) {
-        if !matches!(timeout(self.heartbeat_interval, self.member.leave()).await, Ok(Ok(()))) {
+        if !matches!(
+            timeout(self.heartbeat_interval, self.member.leave()).await,
+            Ok(Ok(()))
+        ) {
             tracing::info!("could not leave the group; it rebalances when the session expires");
         }
     }
@@ -116,11 +131,18 @@ impl Membership {
             config_offset,
             jobs: self.herder.role.borrow().jobs.clone(),
         };
-        let protocols: Vec<_> =
-            self.protocols.iter().map(|(name, version)| (*name, metadata.encode(*version))).collect();
+        let protocols: Vec<_> = self
+            .protocols
+            .iter()
+            .map(|(name, version)| (*name, metadata.encode(*version)))
+            .collect();
         let joined = self
             .member
-            .join(&protocols, self.session_timeout.as_millis() as i32, self.rebalance_timeout_ms)
+            .join(
+                &protocols,
+                self.session_timeout.as_millis() as i32,
+                self.rebalance_timeout_ms,
+            )
             .await;
         let generation = self.answered(joined)?;
         let assignments = self.assign(&generation).await?;
@@ -142,19 +164,36 @@ impl Membership {
             .iter()
             .filter_map(|(id, bytes)| Some((id.clone(), Metadata::decode(bytes)?)))
             .unzip();
-        let newest = members.iter().map(|member| member.config_offset).max().unwrap_or(0);
+        let newest = members
+            .iter()
+            .map(|member| member.config_offset)
+            .max()
+            .unwrap_or(0);
         if self.herder.configs.state().offset < newest {
             self.herder.configs.refresh().await?;
         }
         let state = self.herder.configs.state();
-        let version = PROTOCOLS.iter().find(|(name, _)| *name == generation.protocol).map_or(1, |it| it.1);
+        let version = PROTOCOLS
+            .iter()
+            .find(|(name, _)| *name == generation.protocol)
+            .map_or(1, |it| it.1);
         let encode = |change| {
             let (leader, leader_url) = (generation.leader.clone(), self.herder.url.clone());
-            Assignment { leader, leader_url, config_offset: state.offset.max(newest), ..change }
-                .encode(version)
+            Assignment {
+                leader,
+                leader_url,
+                config_offset: state.offset.max(newest),
+                ..change
+            }
+            .encode(version)
         };
-        let changes = self.assignor.assign(&state.jobs(), &members, self.delay_ms, now_ms());
-        Ok(ids.into_iter().zip(changes.into_iter().map(encode)).collect())
+        let changes = self
+            .assignor
+            .assign(&state.jobs(), &members, self.delay_ms, now_ms());
+        Ok(ids
+            .into_iter()
+            .zip(changes.into_iter().map(encode))
+            .collect())
     }
 
     /// Sends heartbeats until the group rebalances or the session is over.
@@ -163,22 +202,26 @@ impl Membership {
         loop {
             sleep(pause).await;
             // A broker whose address has vanished never answers. Giving it up leaves time to find the next one.
-            let patience =
-                (self.expires.saturating_duration_since(Instant::now()) / 2).max(self.heartbeat_interval);
+            let patience = (self.expires.saturating_duration_since(Instant::now()) / 2)
+                .max(self.heartbeat_interval);
             let deadline = self.expires.min(Instant::now() + patience);
             let answer = timeout_at(deadline, self.member.heartbeat(generation)).await;
             if answer.is_err() && Instant::now() < self.expires {
                 pause = Duration::ZERO;
                 continue;
             }
-            pause =
-                match answer.retriable("the group coordinator did not answer within session.timeout.ms")? {
-                    Err(RequestError::Refused { code: ErrorCode::REBALANCE_IN_PROGRESS, .. }) => {
-                        return self.answered(Ok(()));
-                    }
-                    Err(error) if error.is_retriable() && Instant::now() < self.expires => RETRY_PAUSE,
-                    answer => self.answered(answer).map(|()| self.heartbeat_interval)?,
-                };
+            pause = match answer
+                .retriable("the group coordinator did not answer within session.timeout.ms")?
+            {
+                Err(RequestError::Refused {
+                    code: ErrorCode::REBALANCE_IN_PROGRESS,
+                    ..
+                }) => {
+                    return self.answered(Ok(()));
+                }
+                Err(error) if error.is_retriable() && Instant::now() < self.expires => RETRY_PAUSE,
+                answer => self.answered(answer).map(|()| self.heartbeat_interval)?,
+            };
         }
     }
 
@@ -186,9 +229,11 @@ impl Membership {
     fn answered<T>(&mut self, answer: Result<T, RequestError>) -> Result<T, Error> {
         let failed = format!("Cannot join group '{}'", self.herder.settings.group);
         match &answer {
-            Ok(_) | Err(RequestError::Refused { code: ErrorCode::REBALANCE_IN_PROGRESS, .. }) => {
-                self.expires = Instant::now() + self.session_timeout
-            }
+            Ok(_)
+            | Err(RequestError::Refused {
+                code: ErrorCode::REBALANCE_IN_PROGRESS,
+                ..
+            }) => self.expires = Instant::now() + self.session_timeout,
             Err(RequestError::Refused {
                 code: ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION,
                 ..

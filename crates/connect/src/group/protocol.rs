@@ -33,7 +33,11 @@ pub(super) struct Assignment {
 
 impl Metadata {
     pub(super) fn encode(&self, version: i16) -> Vec<u8> {
-        let current = Assignment { assigned: self.jobs.clone(), ..Assignment::default() }.encode(version);
+        let current = Assignment {
+            assigned: self.jobs.clone(),
+            ..Assignment::default()
+        }
+        .encode(version);
         let mut out = version.to_be_bytes().to_vec();
         put_text(&mut out, &self.url);
         out.put_i64(self.config_offset);
@@ -46,8 +50,16 @@ impl Metadata {
         let rest = &mut bytes.get(2..)?;
         let (url, config_offset) = (text(rest)?, rest.try_get_i64().ok()?);
         let has_jobs = rest.try_get_i32().ok()? > 0;
-        let jobs = if has_jobs { Assignment::decode(rest)?.assigned } else { Jobs::new() };
-        Some(Self { url, config_offset, jobs })
+        let jobs = if has_jobs {
+            Assignment::decode(rest)?.assigned
+        } else {
+            Jobs::new()
+        };
+        Some(Self {
+            url,
+            config_offset,
+            jobs,
+        })
     }
 }
 
@@ -90,7 +102,8 @@ fn put_jobs(out: &mut Vec<u8>, jobs: &Jobs) {
     for jobs in connectors {
         put_text(out, &jobs[0].connector);
         out.put_i32(jobs.len() as i32);
-        jobs.iter().for_each(|job| out.put_i32(job.task.unwrap_or(CONNECTOR)));
+        jobs.iter()
+            .for_each(|job| out.put_i32(job.task.unwrap_or(CONNECTOR)));
     }
 }
 
@@ -105,7 +118,10 @@ fn jobs(rest: &mut &[u8]) -> Option<Jobs> {
         let connector = text(rest)?;
         for _ in 0..rest.try_get_i32().ok()? {
             let task = rest.try_get_i32().ok()?;
-            jobs.insert(Job { connector: connector.clone(), task: (task != CONNECTOR).then_some(task) });
+            jobs.insert(Job {
+                connector: connector.clone(),
+                task: (task != CONNECTOR).then_some(task),
+            });
         }
     }
     Some(jobs)
@@ -118,7 +134,11 @@ mod tests {
     #[test]
     fn metadata_is_read_back_and_damage_invents_no_jobs() {
         let jobs = [Job::connector("a"), Job::task("a", 0), Job::task("ü", 7)].into();
-        let metadata = Metadata { url: "http://a:1/".to_owned(), config_offset: 9, jobs };
+        let metadata = Metadata {
+            url: "http://a:1/".to_owned(),
+            config_offset: 9,
+            jobs,
+        };
         let bytes = metadata.encode(2);
         assert_eq!(Metadata::decode(&bytes), Some(metadata));
         for at in 0..bytes.len() {

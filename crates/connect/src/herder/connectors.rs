@@ -23,18 +23,31 @@ impl Herder {
         if let Some(opened) = self.settings.opened_by_variable(stored, &settings) {
             return Err(Error::config(opened.message()));
         }
-        let class = settings.get("connector.class").map_or("", |class| class.trim());
+        let class = settings
+            .get("connector.class")
+            .map_or("", |class| class.trim());
         let plugin = validation::find_connector(&self.plugins, class)?;
-        Ok((plugin, Config::new(definitions::for_connector(plugin), settings)?))
+        Ok((
+            plugin,
+            Config::new(definitions::for_connector(plugin), settings)?,
+        ))
     }
 
     /// Returns the settings to store, or all that is wrong with them.
     pub(crate) async fn accept(&self, submitted: &Submitted) -> Result<Settings, Refusal> {
         let refusal = |error: Error| {
-            Refusal::new(if error.class() == BAD_REQUEST { 400 } else { 500 }, error.message())
+            Refusal::new(
+                if error.class() == BAD_REQUEST {
+                    400
+                } else {
+                    500
+                },
+                error.message(),
+            )
         };
-        let findings =
-            validation::validate(&self.settings, &self.plugins, submitted, &[]).await.map_err(refusal)?;
+        let findings = validation::validate(&self.settings, &self.plugins, submitted, &[])
+            .await
+            .map_err(refusal)?;
         let errors = findings.errors();
         if errors.is_empty() {
             return Ok(validation::without_nulls(submitted));
@@ -61,7 +74,10 @@ impl Herder {
         let mut lead = self.lead().await?;
         let before = self.connector(name).ok();
         if before.is_some() && !may_replace {
-            return Err(Refusal::new(409, format!("Connector {name} already exists")));
+            return Err(Refusal::new(
+                409,
+                format!("Connector {name} already exists"),
+            ));
         }
         // The target state comes first, so that a stopped connector never runs.
         let mut records = Vec::from_iter(initial.map(|target| target_record(name, target)));
@@ -72,8 +88,11 @@ impl Herder {
 
     /// Waits a while for a started connector to have tasks for its settings, or to fail.
     pub(crate) async fn wait_for_tasks(&self, name: &str) {
-        let (mut configs, mut statuses, job) =
-            (self.configs.subscribe(), self.statuses.subscribe(), Job::connector(name));
+        let (mut configs, mut statuses, job) = (
+            self.configs.subscribe(),
+            self.statuses.subscribe(),
+            Job::connector(name),
+        );
         let committed = configs.wait_for(|state| {
             state.target(name) != TargetState::Started
                 || state.find(&job).is_none_or(|it| it.applied == it.settings)

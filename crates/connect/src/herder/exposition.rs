@@ -9,41 +9,71 @@ use crate::metrics::Counters;
 impl Herder {
     /// Adds a worker's metrics. `labels` tell it from other workers of the process.
     pub(crate) fn collect_metrics(&self, labels: &[(&str, &str)], samples: &mut Samples) {
-        let (tasks, connectors): (Vec<_>, Vec<_>) =
-            self.metrics.jobs().into_iter().partition(|(job, _)| job.task.is_some());
+        let (tasks, connectors): (Vec<_>, Vec<_>) = self
+            .metrics
+            .jobs()
+            .into_iter()
+            .partition(|(job, _)| job.task.is_some());
         let role = self.role.borrow();
         let worker = [
-            ("worker_connector_count", Kind::Gauge, "Connectors on this worker.", connectors.len()),
-            ("worker_task_count", Kind::Gauge, "Tasks on this worker.", tasks.len()),
+            (
+                "worker_connector_count",
+                Kind::Gauge,
+                "Connectors on this worker.",
+                connectors.len(),
+            ),
+            (
+                "worker_task_count",
+                Kind::Gauge,
+                "Tasks on this worker.",
+                tasks.len(),
+            ),
             (
                 "worker_rebalance_completed_rebalances_total",
                 Kind::Counter,
                 "Completed rebalances.",
                 role.rebalances as usize,
             ),
-            ("worker_rebalance_epoch", Kind::Gauge, "The group's generation.", role.generation as usize),
+            (
+                "worker_rebalance_epoch",
+                Kind::Gauge,
+                "The group's generation.",
+                role.generation as usize,
+            ),
             (
                 "worker_rebalance_rebalancing",
                 Kind::Gauge,
                 "1 during a rebalance.",
                 role.is_rebalancing.into(),
             ),
-            ("worker_rebalance_leader", Kind::Gauge, "1 on the leader.", role.is_leader.into()),
+            (
+                "worker_rebalance_leader",
+                Kind::Gauge,
+                "1 on the leader.",
+                role.is_leader.into(),
+            ),
         ];
         drop(role);
         for (name, kind, help, value) in worker {
-            samples.family(&format!("kafka_connect_{name}"), kind, help).sample(labels, &value);
+            samples
+                .family(&format!("kafka_connect_{name}"), kind, help)
+                .sample(labels, &value);
         }
         Counters::declare(samples);
-        for (name, jobs) in
-            [("kafka_connect_connector_status", connectors), ("kafka_connect_connector_task_status", tasks)]
-        {
+        for (name, jobs) in [
+            ("kafka_connect_connector_status", connectors),
+            ("kafka_connect_connector_task_status", tasks),
+        ] {
             const HELP: &str = "1 for the present state.";
             samples.family(name, Kind::Gauge, HELP);
             for (job, counters) in jobs {
                 let task = job.task.map(|task| task.to_string());
-                let state =
-                    self.statuses.state().jobs.get(&job).map(|it| format!("{:?}", it.state).to_lowercase());
+                let state = self
+                    .statuses
+                    .state()
+                    .jobs
+                    .get(&job)
+                    .map(|it| format!("{:?}", it.state).to_lowercase());
                 let mut labels = [labels, &[("connector", &job.connector)]].concat();
                 if let Some(task) = &task {
                     labels.push(("task", task));

@@ -39,7 +39,9 @@ impl Herder {
     /// Waits for the right to write, and for the state to be current.
     pub(crate) async fn lead(&self) -> Result<Lead<'_>, Refusal> {
         let mut writer = self.writer.lock().await;
-        let rebalance = self.check_leader().inspect_err(|_| writer.producer = None)?;
+        let rebalance = self
+            .check_leader()
+            .inspect_err(|_| writer.producer = None)?;
         let is_proven = std::mem::replace(&mut writer.rebalance, rebalance) < rebalance;
         if self.settings.exactly_once != ExactlyOnce::Disabled && writer.producer.is_none() {
             if !is_proven {
@@ -50,18 +52,25 @@ impl Herder {
             }
             let id = format!("connect-cluster-{}", self.settings.group);
             let producer = Box::pin(self.clients(None).producer(&id, Some(id.clone()))).await;
-            writer.producer = Some(
-                producer.inspect_err(|error| tracing::error!("the leader cannot write configs: {error}"))?,
-            );
+            writer.producer = Some(producer.inspect_err(|error| {
+                tracing::error!("the leader cannot write configs: {error}")
+            })?);
         }
         self.configs.refresh().await?;
-        Ok(Lead { herder: self, writer })
+        Ok(Lead {
+            herder: self,
+            writer,
+        })
     }
 
     /// Returns the number of rebalances so far if this worker leads.
     pub(super) fn check_leader(&self) -> Result<u64, Refusal> {
         let role = self.role.borrow();
-        if role.is_leader { Ok(role.rebalances) } else { Err(Refusal::Forward(role.leader_url.clone())) }
+        if role.is_leader {
+            Ok(role.rebalances)
+        } else {
+            Err(Refusal::Forward(role.leader_url.clone()))
+        }
     }
 
     /// Takes the lead after each rebalance that gives it, rotates the session key and corrects statuses.
@@ -99,7 +108,11 @@ impl Lead<'_> {
     }
 
     /// Commits a connector's task configs, unless it was stopped after it made them.
-    pub(crate) async fn put_tasks(&mut self, name: &str, tasks: &[Settings]) -> Result<(), Refusal> {
+    pub(crate) async fn put_tasks(
+        &mut self,
+        name: &str,
+        tasks: &[Settings],
+    ) -> Result<(), Refusal> {
         self.herder.connector(name)?;
         if self.herder.configs.state().target(name) == TargetState::Stopped {
             return Ok(());
@@ -113,32 +126,59 @@ impl Lead<'_> {
         let connector = herder.connector(name)?;
         let (plugin, config) = herder.configure(&connector.settings)?;
         if !matches!(plugin.kind(), PluginKind::Source(_)) {
-            return Err(Refusal::new(400, format!("Connector {name} is not a source connector")));
+            return Err(Refusal::new(
+                400,
+                format!("Connector {name} is not a source connector"),
+            ));
         }
         if !connector.needs_fencing {
             return Ok(());
         }
-        let earlier = herder.configs.state().task_counts.get(name).copied().unwrap_or(0);
+        let earlier = herder
+            .configs
+            .state()
+            .task_counts
+            .get(name)
+            .copied()
+            .unwrap_or(0);
         // A single task fences its single predecessor when it starts.
         if (earlier, connector.tasks.len()) != (1, 1) {
             for task in 0..earlier {
                 let id = herder.transactional_id(&Job::task(name, task as i32));
-                herder.clients(Some(&config)).producer(&id, Some(id.clone())).await?;
+                herder
+                    .clients(Some(&config))
+                    .producer(&id, Some(id.clone()))
+                    .await?;
             }
         }
-        Ok(self.write(&[task_count_record(name, connector.tasks.len())]).await?)
+        Ok(self
+            .write(&[task_count_record(name, connector.tasks.len())])
+            .await?)
     }
 
     pub(crate) async fn rotate_session_key(&mut self) -> Result<(), Error> {
         let ttl_ms: i64 = self.herder.settings.config.get("inter.worker.key.ttl.ms")?;
-        let created_ms = self.herder.configs.state().session_key.as_ref().map(|key| key.created_ms);
-        let is_fresh = created_ms.is_some_and(|ms| ttl_ms == 0 || now_ms() < ms.saturating_add(ttl_ms));
+        let created_ms = self
+            .herder
+            .configs
+            .state()
+            .session_key
+            .as_ref()
+            .map(|key| key.created_ms);
+        let is_fresh =
+            created_ms.is_some_and(|ms| ttl_ms == 0 || now_ms() < ms.saturating_add(ttl_ms));
         if is_fresh || !self.herder.role.borrow().is_sessioned {
             return Ok(());
         }
         let mut bytes = vec![0; 32];
-        SystemRandom::new().fill(&mut bytes).map_err(|_| Error::new("the system gives no random numbers"))?;
-        self.write(&[session_key_record(&SessionKey { bytes, created_ms: now_ms() })]).await
+        SystemRandom::new()
+            .fill(&mut bytes)
+            .map_err(|_| Error::new("the system gives no random numbers"))?;
+        self.write(&[session_key_record(&SessionKey {
+            bytes,
+            created_ms: now_ms(),
+        })])
+        .await
     }
 
     /// A deleted job's worker deletes its status once it has ended. One that is still there in a second round
@@ -146,7 +186,13 @@ impl Lead<'_> {
     async fn delete_orphans(&self, earlier: &Jobs) -> Jobs {
         let statuses = &self.herder.statuses;
         let mut known: Jobs = statuses.state().jobs.keys().cloned().collect();
-        known.extend(statuses.state().topics.keys().map(|name| Job::connector(name)));
+        known.extend(
+            statuses
+                .state()
+                .topics
+                .keys()
+                .map(|name| Job::connector(name)),
+        );
         let orphans = &known - &self.herder.configs.state().jobs();
         for job in &orphans & earlier {
             statuses.put(&job, None).await;

@@ -125,8 +125,14 @@ impl Herder {
         Address { id, url, namespace }: Address,
         start_job: StartJob,
     ) -> Result<Arc<Self>, Error> {
-        let clients = Clients { worker: &settings, connector: None };
-        let cluster = clients.admin(&settings.group)?.describe_cluster(false).await;
+        let clients = Clients {
+            worker: &settings,
+            connector: None,
+        };
+        let cluster = clients
+            .admin(&settings.group)?
+            .describe_cluster(false)
+            .await;
         let cluster_id = cluster
             .context("Cannot reach the cluster; start a broker or check bootstrap.servers")?
             .cluster_id;
@@ -165,7 +171,10 @@ impl Herder {
 
     /// Returns the clients of a connector, or with `None` the worker's own.
     pub(crate) fn clients<'a>(&'a self, connector: Option<&'a Config>) -> Clients<'a> {
-        Clients { worker: &self.settings, connector }
+        Clients {
+            worker: &self.settings,
+            connector,
+        }
     }
 
     /// Cancels the jobs and REST connections, which keep the herder alive.
@@ -174,7 +183,11 @@ impl Herder {
     }
 
     pub(crate) async fn cancelled(self: Arc<Self>) {
-        let _ = self.is_cancelled.subscribe().wait_for(|is_cancelled| *is_cancelled).await;
+        let _ = self
+            .is_cancelled
+            .subscribe()
+            .wait_for(|is_cancelled| *is_cancelled)
+            .await;
     }
 
     pub(crate) fn is_exactly_once(&self) -> bool {
@@ -194,7 +207,13 @@ impl Herder {
         name: &str,
         config: &Config,
     ) -> Result<ConnectorOffsets, Error> {
-        ConnectorOffsets::open(name, self.clients(Some(config)), &self.offsets, self.is_exactly_once()).await
+        ConnectorOffsets::open(
+            name,
+            self.clients(Some(config)),
+            &self.offsets,
+            self.is_exactly_once(),
+        )
+        .await
     }
 
     /// Returns a status that names this worker.

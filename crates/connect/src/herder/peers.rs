@@ -20,8 +20,12 @@ impl Herder {
     /// Returns the HTTP client, which is built on first use: a lone worker never needs its root certificates.
     pub(crate) fn http(&self) -> Result<reqwest::Client, Error> {
         let build = || {
-            let builder = https::peer_client(&self.settings.config)?.no_proxy().timeout(REQUEST_TIMEOUT);
-            builder.build().context("Cannot create the client for other workers")
+            let builder = https::peer_client(&self.settings.config)?
+                .no_proxy()
+                .timeout(REQUEST_TIMEOUT);
+            builder
+                .build()
+                .context("Cannot create the client for other workers")
         };
         self.http.get_or_init(build).clone()
     }
@@ -31,12 +35,19 @@ impl Herder {
         match self.lead().await {
             // This leader takes no requests. Only the fencing of exactly-once depends on a single writer.
             Err(Refusal::Forward(Some(url)))
-                if url.starts_with(NO_URL) && self.settings.exactly_once == ExactlyOnce::Disabled =>
+                if url.starts_with(NO_URL)
+                    && self.settings.exactly_once == ExactlyOnce::Disabled =>
             {
                 self.configs.write(None, &task_records(name, tasks)).await
             }
             Err(Refusal::Forward(Some(url))) => {
-                self.call(&url, Method::POST, &["connectors", name, "tasks"], Some(json!(tasks))).await
+                self.call(
+                    &url,
+                    Method::POST,
+                    &["connectors", name, "tasks"],
+                    Some(json!(tasks)),
+                )
+                .await
             }
             lead => Ok(lead?.put_tasks(name, tasks).await?),
         }
@@ -46,7 +57,8 @@ impl Herder {
     pub(crate) async fn request_fencing(&self, name: &str) -> Result<(), Error> {
         match self.lead().await {
             Err(Refusal::Forward(Some(url))) => {
-                self.call(&url, Method::PUT, &["connectors", name, "fence"], None).await
+                self.call(&url, Method::PUT, &["connectors", name, "fence"], None)
+                    .await
             }
             lead => Ok(lead?.fence(name).await?),
         }
@@ -65,13 +77,25 @@ impl Herder {
                 "exactly-once on several nodes needs dedicated.mode.enable.internal.rest=true on all of them",
             ));
         }
-        let path: Vec<_> = self.namespace.iter().map(String::as_str).chain(path.iter().copied()).collect();
+        let path: Vec<_> = self
+            .namespace
+            .iter()
+            .map(String::as_str)
+            .chain(path.iter().copied())
+            .collect();
         let client = RestClient::over(self.http()?, url)?;
         let mut request = client.request(method, &path, "", body.as_ref());
-        let algorithm: String = self.settings.config.get("inter.worker.signature.algorithm")?;
+        let algorithm: String = self
+            .settings
+            .config
+            .get("inter.worker.signature.algorithm")?;
         if let Some(key) = self.signing_key(&algorithm) {
-            let signature =
-                hmac::sign(&key, body.map(|body| body.to_string()).unwrap_or_default().as_bytes());
+            let signature = hmac::sign(
+                &key,
+                body.map(|body| body.to_string())
+                    .unwrap_or_default()
+                    .as_bytes(),
+            );
             request = request
                 .header(SIGNATURE_HEADER, BASE64_STANDARD.encode(signature))
                 .header(ALGORITHM_HEADER, algorithm);
@@ -85,9 +109,12 @@ impl Herder {
         if !self.role.borrow().is_sessioned && !self.settings.checks_rights {
             return Ok(());
         }
-        let (algorithm, signature) =
-            signed.ok_or_else(|| Refusal::new(400, "Internal request missing required signature"))?;
-        let allowed: Vec<String> = self.settings.config.get("inter.worker.verification.algorithms")?;
+        let (algorithm, signature) = signed
+            .ok_or_else(|| Refusal::new(400, "Internal request missing required signature"))?;
+        let allowed: Vec<String> = self
+            .settings
+            .config
+            .get("inter.worker.verification.algorithms")?;
         if !allowed.iter().any(|it| it == algorithm) {
             let message = format!(
                 "This worker does not support the '{algorithm}' key signing algorithm used by other workers. This worker is \
@@ -98,9 +125,15 @@ impl Herder {
             return Err(Refusal::new(400, message));
         }
         let starting = "This worker is still starting up and has not been able to read a session key from the config topic yet";
-        let key = self.signing_key(algorithm).ok_or_else(|| Refusal::new(503, starting))?;
-        hmac::verify(&key, body, &BASE64_STANDARD.decode(signature).unwrap_or_default())
-            .map_err(|_| Refusal::new(403, "Internal request contained invalid signature."))
+        let key = self
+            .signing_key(algorithm)
+            .ok_or_else(|| Refusal::new(503, starting))?;
+        hmac::verify(
+            &key,
+            body,
+            &BASE64_STANDARD.decode(signature).unwrap_or_default(),
+        )
+        .map_err(|_| Refusal::new(403, "Internal request contained invalid signature."))
     }
 
     fn signing_key(&self, algorithm: &str) -> Option<hmac::Key> {
@@ -110,6 +143,9 @@ impl Herder {
             "HmacSHA512" => hmac::HMAC_SHA512,
             _ => return None,
         };
-        Some(hmac::Key::new(algorithm, &self.configs.state().session_key.as_ref()?.bytes))
+        Some(hmac::Key::new(
+            algorithm,
+            &self.configs.state().session_key.as_ref()?.bytes,
+        ))
     }
 }

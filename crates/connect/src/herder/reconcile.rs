@@ -55,15 +55,21 @@ impl Herder {
     pub(crate) async fn restart(self: &Arc<Self>, job: &Job) -> Result<State, Refusal> {
         let mut running = self.running.lock().await;
         if self.owns(job) {
-            self.end(&mut running, vec![(job.clone(), Some(State::Unassigned))]).await;
+            self.end(&mut running, vec![(job.clone(), Some(State::Unassigned))])
+                .await;
             self.start_missing(&mut running);
         }
         let Some(mut status) = running.runners.get(job).map(|runner| runner.status.clone()) else {
             self.check_leader()?;
-            return Err(Refusal::Forward(self.role.borrow().owners.get(job).cloned()));
+            return Err(Refusal::Forward(
+                self.role.borrow().owners.get(job).cloned(),
+            ));
         };
         drop(running);
-        Ok(status.wait_for(|it| it.state != State::Unassigned).await.map_or(State::Unassigned, |it| it.state))
+        Ok(status
+            .wait_for(|it| it.state != State::Unassigned)
+            .await
+            .map_or(State::Unassigned, |it| it.state))
     }
 
     /// Writes the status of a job again if a zombie of an earlier generation has overwritten it, or if it was
@@ -72,12 +78,22 @@ impl Herder {
     pub(super) async fn restore_statuses(&self, earlier: &Jobs) -> Jobs {
         let (generation, mut missing) = (self.role.borrow().generation, Jobs::new());
         for (job, runner) in &self.running.lock().await.runners {
-            let own = Status { generation, ..runner.status.borrow().clone() };
+            let own = Status {
+                generation,
+                ..runner.status.borrow().clone()
+            };
             let stored = self.statuses.state().jobs.get(job).cloned();
             let is_due = match stored {
                 _ if own.state == State::Unassigned => false,
                 Some(stored) if stored.worker_id != self.id => stored.generation < generation,
-                Some(stored) if (Status { generation, ..stored.clone() }) == own => false,
+                Some(stored)
+                    if (Status {
+                        generation,
+                        ..stored.clone()
+                    }) == own =>
+                {
+                    false
+                }
                 _ => missing.insert(job.clone()) && earlier.contains(job),
             };
             if is_due {
@@ -103,7 +119,11 @@ impl Herder {
             let is_failed = runner.status.borrow().state == State::Failed;
             match configs.find(job) {
                 None => outdated.push((job.clone(), None)),
-                Some(it) if running.is_closed || !self.owns(job) || it.is_reconfigured_since(seen, job) => {
+                Some(it)
+                    if running.is_closed
+                        || !self.owns(job)
+                        || it.is_reconfigured_since(seen, job) =>
+                {
                     outdated.push((job.clone(), Some(State::Unassigned)));
                 }
                 Some(it) if it.is_restarted_since(seen, job, is_failed) => {
@@ -116,10 +136,15 @@ impl Herder {
     }
 
     async fn end(&self, running: &mut RunningJobs, endings: Vec<Ending>) {
-        endings.iter().filter_map(|(job, _)| running.runners.get(job)).for_each(|runner| runner.order(None));
+        endings
+            .iter()
+            .filter_map(|(job, _)| running.runners.get(job))
+            .for_each(|runner| runner.order(None));
         let deadline = Instant::now() + self.settings.shutdown_timeout;
         for (job, state) in endings {
-            let Some(runner) = running.runners.remove(&job) else { continue };
+            let Some(runner) = running.runners.remove(&job) else {
+                continue;
+            };
             if timeout_at(deadline, runner.ended()).await.is_err() {
                 tracing::warn!(
                     "{} {job} did not stop within task.shutdown.graceful.timeout.ms and is cancelled",
@@ -127,17 +152,31 @@ impl Herder {
                 );
             }
             self.metrics.remove(&job);
-            let is_elsewhere = self.statuses.state().jobs.get(&job).is_some_and(|it| it.worker_id != self.id);
+            let is_elsewhere = self
+                .statuses
+                .state()
+                .jobs
+                .get(&job)
+                .is_some_and(|it| it.worker_id != self.id);
             if !is_elsewhere {
-                self.statuses.put(&job, state.map(|state| self.status(state))).await;
+                self.statuses
+                    .put(&job, state.map(|state| self.status(state)))
+                    .await;
             }
         }
     }
 
     fn start_missing(self: &Arc<Self>, running: &mut RunningJobs) {
         let configs = self.configs.state();
-        for job in configs.jobs().into_iter().filter(|job| !running.is_closed && self.owns(job)) {
-            running.runners.entry(job).or_insert_with_key(|job| (self.start_job)(self, job, &configs));
+        for job in configs
+            .jobs()
+            .into_iter()
+            .filter(|job| !running.is_closed && self.owns(job))
+        {
+            running
+                .runners
+                .entry(job)
+                .or_insert_with_key(|job| (self.start_job)(self, job, &configs));
         }
     }
 }

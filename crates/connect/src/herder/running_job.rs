@@ -27,7 +27,8 @@ pub(crate) struct RunningJob {
 
 impl RunningJob {
     pub(crate) fn order(&self, order: Order) {
-        self.orders.send_if_modified(|known| std::mem::replace(known, order) != order);
+        self.orders
+            .send_if_modified(|known| std::mem::replace(known, order) != order);
     }
 
     /// Waits for the job to end. Dropping the future cancels the job.

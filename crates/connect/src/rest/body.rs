@@ -26,7 +26,11 @@ impl<'a> Node<'a> {
     pub(super) fn root(body: &'a [u8]) -> Result<Self, Refusal> {
         let body = str::from_utf8(body)
             .map_err(|error| Refusal::new(500, format!("Invalid UTF-8 in the body: {error}")))?;
-        Ok(Self { body, raw: body.trim_start_matches('\u{feff}').trim_ascii_start(), chain: Vec::new() })
+        Ok(Self {
+            body,
+            raw: body.trim_start_matches('\u{feff}').trim_ascii_start(),
+            chain: Vec::new(),
+        })
     }
 
     pub(super) fn is_null(&self) -> bool {
@@ -47,17 +51,27 @@ impl<'a> Node<'a> {
             return Err(null_pointer("java.util.Map.get(Object)", variable));
         }
         let members = self.members("java.util.LinkedHashMap<java.lang.String,java.lang.String>")?;
-        members.into_iter().map(|(name, node)| Ok((name, node.text()?))).collect()
+        members
+            .into_iter()
+            .map(|(name, node)| Ok((name, node.text()?)))
+            .collect()
     }
 
     /// Reads an object with these members and no others. A missing one is null.
-    pub(super) fn entity<const N: usize>(&self, class: &str, names: [&str; N]) -> Result<[Self; N], Refusal> {
+    pub(super) fn entity<const N: usize>(
+        &self,
+        class: &str,
+        names: [&str; N],
+    ) -> Result<[Self; N], Refusal> {
         let class = format!("{ENTITIES}.{class}");
         let mut found = names.map(|name| self.member(&class, name, &self.raw[..0]));
         for (name, node) in self.members(&class)? {
             let Some(index) = names.iter().position(|known| *known == name) else {
-                let count =
-                    if N == 1 { "one known property".to_owned() } else { format!("{N} known properties") };
+                let count = if N == 1 {
+                    "one known property".to_owned()
+                } else {
+                    format!("{N} known properties")
+                };
                 let known = format!("{count}: \"{}\"", names.join("\", \""));
                 let problem = format!(
                     "Unrecognized field \"{name}\" (class {class}), not marked as ignorable ({known})"
@@ -73,7 +87,11 @@ impl<'a> Node<'a> {
         if !self.is_null() && !self.raw.starts_with('[') {
             return Err(self.mismatch(&format!("java.util.ArrayList<{class}>")));
         }
-        let items: Vec<&RawValue> = if self.is_null() { Vec::new() } else { self.parse()? };
+        let items: Vec<&RawValue> = if self.is_null() {
+            Vec::new()
+        } else {
+            self.parse()?
+        };
         if items.len() > ITEMS_MAX {
             return Err(self.refuse(&format!("More than {ITEMS_MAX} items")));
         }
@@ -90,7 +108,10 @@ impl<'a> Node<'a> {
             return Err(self.no_object(class, plain)?);
         }
         let mut members = Members::default();
-        match (serde_json::Deserializer::from_str(self.raw).deserialize_map(&mut members), members.open) {
+        match (
+            serde_json::Deserializer::from_str(self.raw).deserialize_map(&mut members),
+            members.open,
+        ) {
             (Err(error), Some(name)) => Err(self.member(plain, &name, self.raw).malformed(&error)),
             (Err(error), None) => Err(self.malformed(&error)),
             (Ok(()), _) if members.read.len() > SETTINGS_MAX => {
@@ -118,7 +139,11 @@ impl<'a> Node<'a> {
     }
 
     fn child(&self, link: String, raw: &'a str) -> Self {
-        Self { body: self.body, raw, chain: [&self.chain[..], &[link]].concat() }
+        Self {
+            body: self.body,
+            raw,
+            chain: [&self.chain[..], &[link]].concat(),
+        }
     }
 
     fn start(&self) -> usize {
@@ -163,38 +188,67 @@ impl<'a> Node<'a> {
                 &format!("{problem} (start marker at {})", self.place(self.start())),
             );
         }
-        let line_start: usize =
-            self.raw.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
-        let at = self.body.floor_char_boundary(self.start() + line_start + error.column().saturating_sub(1));
+        let line_start: usize = self
+            .raw
+            .split_inclusive('\n')
+            .take(error.line().saturating_sub(1))
+            .map(str::len)
+            .sum();
+        let at = self
+            .body
+            .floor_char_boundary(self.start() + line_start + error.column().saturating_sub(1));
         let character = self.body[at..].chars().next().unwrap_or(' ');
         let shown = format!("'{character}' (code {})", u32::from(character));
         let text = error.to_string();
         let expectation = match text.split(" at line ").next().unwrap_or_default() {
-            "invalid escape" => return self.refuse_at(at, &format!("Unrecognized character escape {shown}")),
+            "invalid escape" => {
+                return self.refuse_at(at, &format!("Unrecognized character escape {shown}"));
+            }
             "expected `,` or `}`" => "was expecting comma to separate Object entries",
             "expected `,` or `]`" => "was expecting comma to separate Array entries",
             "expected `:`" => "was expecting a colon to separate field name and value",
-            "key must be a string" | "trailing comma" => "was expecting double-quote to start field name",
+            "key must be a string" | "trailing comma" => {
+                "was expecting double-quote to start field name"
+            }
             other => other,
         };
-        self.refuse_at(at, &format!("Unexpected character ({shown}): {expectation}"))
+        self.refuse_at(
+            at,
+            &format!("Unexpected character ({shown}): {expectation}"),
+        )
     }
 
     fn refuse_at(&self, at: usize, problem: &str) -> Refusal {
         let chain = (!self.chain.is_empty())
             .then(|| format!(" (through reference chain: {})", self.chain.join("->")));
-        Refusal::new(500, format!("{problem}\n at {}{}", self.place(at), chain.unwrap_or_default()))
+        Refusal::new(
+            500,
+            format!(
+                "{problem}\n at {}{}",
+                self.place(at),
+                chain.unwrap_or_default()
+            ),
+        )
     }
 
     fn place(&self, at: usize) -> String {
-        let (line, before) = (1..).zip(self.body[..at].split('\n')).last().unwrap_or((1, ""));
+        let (line, before) = (1..)
+            .zip(self.body[..at].split('\n'))
+            .last()
+            .unwrap_or((1, ""));
         let source = "REDACTED (`StreamReadFeature.INCLUDE_SOURCE_IN_LOCATION` disabled)";
-        format!("[Source: {source}; line: {line}, column: {}]", before.len() + 1)
+        format!(
+            "[Source: {source}; line: {line}, column: {}]",
+            before.len() + 1
+        )
     }
 }
 
 pub(super) fn null_pointer(method: &str, variable: &str) -> Refusal {
-    Refusal::new(500, format!("Cannot invoke \"{method}\" because \"{variable}\" is null"))
+    Refusal::new(
+        500,
+        format!("Cannot invoke \"{method}\" because \"{variable}\" is null"),
+    )
 }
 
 /// An object's members in their order.
@@ -214,7 +268,9 @@ impl<'a> Visitor<'a> for &mut Members<'a> {
 
     fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<(), A::Error> {
         while let Some(name) = map.next_key::<String>()? {
-            let value: &RawValue = map.next_value().inspect_err(|_| self.open = Some(name.clone()))?;
+            let value: &RawValue = map
+                .next_value()
+                .inspect_err(|_| self.open = Some(name.clone()))?;
             self.read.push((name, value.get()));
         }
         Ok(())

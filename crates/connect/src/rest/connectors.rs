@@ -20,22 +20,34 @@ pub(super) async fn list(request: &Request) -> Answer {
         Some(rights) => Some(rights.on_connectors(&names).await?),
         None => None,
     };
-    let allows = |operation, name: &str| allowed.as_ref().is_none_or(|it| it.on_connector(operation, name));
+    let allows = |operation, name: &str| {
+        allowed
+            .as_ref()
+            .is_none_or(|it| it.on_connector(operation, name))
+    };
     names.retain(|name| allows(Describe, name));
     if request.parameter("expand").is_none() {
         return reply(200, json!(names));
     }
     let expand = |name: String| {
         let mut parts = Map::new();
-        for (_, part) in request.query().filter(|(parameter, _)| parameter == "expand") {
+        for (_, part) in request
+            .query()
+            .filter(|(parameter, _)| parameter == "expand")
+        {
             let value = match &*part {
                 "status" => {
-                    lifecycle::status_json(herder, &name, None, allows(DescribeConfigs, &name)).ok()?
+                    lifecycle::status_json(herder, &name, None, allows(DescribeConfigs, &name))
+                        .ok()?
                 }
                 "info" if allows(DescribeConfigs, &name) => info(
                     herder,
                     &name,
-                    &as_shown(herder, herder.connector(&name).ok()?, allows(AlterConfigs, &name)),
+                    &as_shown(
+                        herder,
+                        herder.connector(&name).ok()?,
+                        allows(AlterConfigs, &name),
+                    ),
                 ),
                 _ => continue,
             };
@@ -47,7 +59,10 @@ pub(super) async fn list(request: &Request) -> Answer {
 }
 
 pub(super) async fn describe(request: &Request) -> Answer {
-    reply(200, info(&request.herder, request.name(), &shown(request).await?))
+    reply(
+        200,
+        info(&request.herder, request.name(), &shown(request).await?),
+    )
 }
 
 pub(super) async fn config(request: &Request) -> Answer {
@@ -55,24 +70,51 @@ pub(super) async fn config(request: &Request) -> Answer {
 }
 
 pub(super) async fn tasks(request: &Request) -> Answer {
-    let task =
-        |(task, config)| json!({ "id": { "connector": request.name(), "task": task }, "config": config });
-    reply(200, current(request).await?.tasks.iter().enumerate().map(task).collect())
+    let task = |(task, config)| json!({ "id": { "connector": request.name(), "task": task }, "config": config });
+    reply(
+        200,
+        current(request)
+            .await?
+            .tasks
+            .iter()
+            .enumerate()
+            .map(task)
+            .collect(),
+    )
 }
 
 pub(super) async fn create(request: &Request) -> Answer {
     let body = request.json()?;
     if body.is_null() {
-        return Err(null_pointer(&format!("{ENTITIES}.CreateConnectorRequest.name()"), "createRequest"));
+        return Err(null_pointer(
+            &format!("{ENTITIES}.CreateConnectorRequest.name()"),
+            "createRequest",
+        ));
     }
-    let [config, name, initial] =
-        body.entity("CreateConnectorRequest", ["config", "name", "initial_state"])?;
+    let [config, name, initial] = body.entity(
+        "CreateConnectorRequest",
+        ["config", "name", "initial_state"],
+    )?;
     let (name, initial) = (name.text()?.unwrap_or_default(), initial_state(&initial)?);
-    store(request, name.trim_ascii(), config.settings("connectorConfig")?, initial, false).await
+    store(
+        request,
+        name.trim_ascii(),
+        config.settings("connectorConfig")?,
+        initial,
+        false,
+    )
+    .await
 }
 
 pub(super) async fn put_config(request: &Request) -> Answer {
-    store(request, request.name(), request.json()?.settings("connectorConfig")?, None, true).await
+    store(
+        request,
+        request.name(),
+        request.json()?.settings("connectorConfig")?,
+        None,
+        true,
+    )
+    .await
 }
 
 /// A null removes a setting. The patch is merged again if the settings change while it is validated.
@@ -80,7 +122,10 @@ pub(super) async fn patch_config(request: &Request) -> Answer {
     let (herder, name) = (&request.herder, request.name());
     let patch = request.json()?;
     if patch.is_null() {
-        return Err(null_pointer("java.util.Map.forEach(java.util.function.BiConsumer)", "patch"));
+        return Err(null_pointer(
+            "java.util.Map.forEach(java.util.function.BiConsumer)",
+            "patch",
+        ));
     }
     let patch = patch.settings("patch")?;
     loop {
@@ -111,13 +156,24 @@ pub(super) async fn delete(request: &Request) -> Answer {
 pub(super) async fn topics(request: &Request) -> Answer {
     let (herder, name) = (&request.herder, request.name());
     check_tracking(herder)?;
-    let topics = herder.connector(name).ok().and_then(|_| herder.statuses.state().topics.get(name).cloned());
-    reply(200, json!({ name: { "topics": topics.unwrap_or_default() } }))
+    let topics = herder
+        .connector(name)
+        .ok()
+        .and_then(|_| herder.statuses.state().topics.get(name).cloned());
+    reply(
+        200,
+        json!({ name: { "topics": topics.unwrap_or_default() } }),
+    )
 }
 
 pub(super) async fn reset_topics(request: &Request) -> Answer {
     check_tracking(&request.herder)?;
-    if !request.herder.settings.config.get::<bool>("topic.tracking.allow.reset")? {
+    if !request
+        .herder
+        .settings
+        .config
+        .get::<bool>("topic.tracking.allow.reset")?
+    {
         return Err(Refusal::new(403, "Topic tracking reset is disabled."));
     }
     request.herder.statuses.reset_topics(request.name()).await;
@@ -131,18 +187,28 @@ pub(super) async fn current(request: &Request) -> Result<ConnectorState, Refusal
 }
 
 async fn shown(request: &Request) -> Result<ConnectorState, Refusal> {
-    Ok(as_shown(&request.herder, current(request).await?, request.allows(AlterConfigs).await?))
+    Ok(as_shown(
+        &request.herder,
+        current(request).await?,
+        request.allows(AlterConfigs).await?,
+    ))
 }
 
 /// Only a caller who may change a connector sees its secrets. Monitoring often has DESCRIBE_CONFIGS on every name.
 fn as_shown(herder: &Herder, mut connector: ConnectorState, shows_secrets: bool) -> ConnectorState {
     if !shows_secrets {
         let class = connector.settings.get("connector.class");
-        let definition =
-            class.and_then(|class| herder.plugins.connector(class.trim())).map(|plugin| plugin.config());
-        let is_password =
-            |name: &str| definition.as_ref().is_some_and(|definition| definition.is_password(name));
-        connector.settings = Secrets::of(&connector.settings, is_password).shown().clone();
+        let definition = class
+            .and_then(|class| herder.plugins.connector(class.trim()))
+            .map(|plugin| plugin.config());
+        let is_password = |name: &str| {
+            definition
+                .as_ref()
+                .is_some_and(|definition| definition.is_password(name))
+        };
+        connector.settings = Secrets::of(&connector.settings, is_password)
+            .shown()
+            .clone();
     }
     connector
 }
@@ -150,7 +216,9 @@ fn as_shown(herder: &Herder, mut connector: ConnectorState, shows_secrets: bool)
 async fn check_rights(request: &Request, name: &str, submitted: &Submitted) -> Result<(), Refusal> {
     match &request.rights {
         Some(rights) => {
-            rights.require_for(&request.herder, name, &validation::without_nulls(submitted)).await
+            rights
+                .require_for(&request.herder, name, &validation::without_nulls(submitted))
+                .await
         }
         None => Ok(()),
     }
@@ -170,16 +238,30 @@ pub(super) fn type_name(herder: &Herder, settings: &Settings) -> &'static str {
 }
 
 fn check_tracking(herder: &Herder) -> Result<(), Refusal> {
-    if herder.settings.tracks_topics { Ok(()) } else { Err(Refusal::new(403, "Topic tracking is disabled.")) }
+    if herder.settings.tracks_topics {
+        Ok(())
+    } else {
+        Err(Refusal::new(403, "Topic tracking is disabled."))
+    }
 }
 
 fn initial_state(node: &Node<'_>) -> Result<Option<TargetState>, Refusal> {
-    let Some(name) = node.text()? else { return Ok(None) };
+    let Some(name) = node.text()? else {
+        return Ok(None);
+    };
     let class = format!("{ENTITIES}.CreateConnectorRequest");
-    let problem = format!("No enum constant {class}.InitialState.{}", name.to_uppercase());
-    let refusal =
-        || node.refuse(&format!("Cannot construct instance of `{class}$InitialState`, problem: {problem}"));
-    TargetState::from_initial_state(&name).map(Some).ok_or_else(refusal)
+    let problem = format!(
+        "No enum constant {class}.InitialState.{}",
+        name.to_uppercase()
+    );
+    let refusal = || {
+        node.refuse(&format!(
+            "Cannot construct instance of `{class}$InitialState`, problem: {problem}"
+        ))
+    };
+    TargetState::from_initial_state(&name)
+        .map(Some)
+        .ok_or_else(refusal)
 }
 
 async fn store(
@@ -189,21 +271,32 @@ async fn store(
     initial: Option<TargetState>,
     may_replace: bool,
 ) -> Answer {
-    let own = submitted.entry("name".to_owned()).or_default().get_or_insert_with(|| name.to_owned());
+    let own = submitted
+        .entry("name".to_owned())
+        .or_default()
+        .get_or_insert_with(|| name.to_owned());
     if own != name {
-        let message =
-            format!("Connector name configuration ({own}) doesn't match connector name in the URL ({name})");
+        let message = format!(
+            "Connector name configuration ({own}) doesn't match connector name in the URL ({name})"
+        );
         return Err(Refusal::new(400, message));
     }
     check_rights(request, name, &submitted).await?;
     let herder = &request.herder;
-    let before = herder.put_connector(name, &submitted, initial, may_replace).await?;
+    let before = herder
+        .put_connector(name, &submitted, initial, may_replace)
+        .await?;
     stored(herder, name, validation::without_nulls(&submitted), before).await
 }
 
 /// A distributed worker answers with the tasks from before the change, a standalone one waits for the new
 /// ones.
-async fn stored(herder: &Herder, name: &str, settings: Settings, before: Option<ConnectorState>) -> Answer {
+async fn stored(
+    herder: &Herder,
+    name: &str,
+    settings: Settings,
+    before: Option<ConnectorState>,
+) -> Answer {
     let is_new = before.is_none();
     let mut shown = before.unwrap_or_default();
     shown.settings = settings;
@@ -219,7 +312,8 @@ async fn stored(herder: &Herder, name: &str, settings: Settings, before: Option<
 }
 
 fn info(herder: &Herder, name: &str, connector: &ConnectorState) -> Value {
-    let tasks: Value =
-        (0..connector.tasks.len()).map(|task| json!({ "connector": name, "task": task })).collect();
+    let tasks: Value = (0..connector.tasks.len())
+        .map(|task| json!({ "connector": name, "task": task }))
+        .collect();
     json!({ "name": name, "config": connector.settings, "tasks": tasks, "type": type_name(herder, &connector.settings) })
 }

@@ -22,24 +22,48 @@ struct Feed {
 
 /// Answers with `sinks`, which has the two settings of each, and `complete`, which says whether none is left out.
 pub(super) async fn list(request: &Request) -> Answer {
-    let Some(rights) = &request.rights else { return Ok(routes::http_error(StatusCode::NOT_FOUND)) };
+    let Some(rights) = &request.rights else {
+        return Ok(routes::http_error(StatusCode::NOT_FOUND));
+    };
     catch_up(&request.herder).await;
     let feed = |settings: &Settings| {
-        let target = settings.get(DEAD_LETTERS).map(|name| name.trim()).filter(|name| !name.is_empty())?;
-        Some(Feed { target: target.to_owned(), sources: settings.get("topics").cloned().unwrap_or_default() })
+        let target = settings
+            .get(DEAD_LETTERS)
+            .map(|name| name.trim())
+            .filter(|name| !name.is_empty())?;
+        Some(Feed {
+            target: target.to_owned(),
+            sources: settings.get("topics").cloned().unwrap_or_default(),
+        })
     };
-    let all: Vec<_> =
-        request.herder.configs.state().connectors.values().filter_map(|it| feed(&it.settings)).collect();
-    let allowed = rights.on_topics(all.iter().map(|feed| feed.target.clone()).collect()).await?;
-    let (mut shown, mut hidden): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|feed| allowed.on_topic(AclOperation::Describe, &feed.target));
+    let all: Vec<_> = request
+        .herder
+        .configs
+        .state()
+        .connectors
+        .values()
+        .filter_map(|it| feed(&it.settings))
+        .collect();
+    let allowed = rights
+        .on_topics(all.iter().map(|feed| feed.target.clone()).collect())
+        .await?;
+    let (mut shown, mut hidden): (Vec<_>, Vec<_>) = all
+        .into_iter()
+        .partition(|feed| allowed.on_topic(AclOperation::Describe, &feed.target));
     // A source may hold dead letters itself, and then their sources count too.
     let mut next = 0;
     while let Some(sources) = shown.get(next).map(|feed| feed.sources.clone()) {
-        shown.extend(hidden.extract_if(.., |feed| items(&sources).any(|source| source == feed.target)));
+        shown.extend(hidden.extract_if(.., |feed| {
+            items(&sources).any(|source| source == feed.target)
+        }));
         next += 1;
     }
-    let sinks: Value =
-        shown.iter().map(|feed| json!({ "topics": feed.sources, DEAD_LETTERS: feed.target })).collect();
-    reply(200, json!({ "sinks": sinks, "complete": hidden.is_empty() }))
+    let sinks: Value = shown
+        .iter()
+        .map(|feed| json!({ "topics": feed.sources, DEAD_LETTERS: feed.target }))
+        .collect();
+    reply(
+        200,
+        json!({ "sinks": sinks, "complete": hidden.is_empty() }),
+    )
 }

@@ -19,7 +19,8 @@ use crate::config::Config;
 use crate::worker_settings::CREDENTIALS;
 use crate::{Context, Error, read_properties};
 
-const BASIC_AUTH: &str = "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
+const BASIC_AUTH: &str =
+    "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
 
 pub(super) struct Guard {
     pages: guard::Guard,
@@ -29,14 +30,22 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    pub(super) fn new(config: &Config, own_hosts: [&str; 2], is_loopback: bool) -> Result<Self, Error> {
+    pub(super) fn new(
+        config: &Config,
+        own_hosts: [&str; 2],
+        is_loopback: bool,
+    ) -> Result<Self, Error> {
         let mut hosts: Vec<String> = config.get("klamm.rest.allowed.hosts")?;
         hosts.extend(own_hosts.map(str::to_owned));
         let origins: Vec<String> = config.get("access.control.allow.origin")?;
         let methods: String = config.get("access.control.allow.methods")?;
         Ok(Self {
             pages: guard::Guard::new(&hosts, &origins).checking_every_host(is_loopback),
-            methods: if methods.is_empty() { "GET,POST,HEAD".to_owned() } else { methods },
+            methods: if methods.is_empty() {
+                "GET,POST,HEAD".to_owned()
+            } else {
+                methods
+            },
             credentials: credentials(config)?,
         })
     }
@@ -51,13 +60,18 @@ impl Guard {
             };
             return Some(error(403, &format!("{foreign}; see {setting}")));
         }
-        let known = self.credentials.as_ref().filter(|_| !is_signed && head.method != "OPTIONS")?;
+        let known = self
+            .credentials
+            .as_ref()
+            .filter(|_| !is_signed && head.method != "OPTIONS")?;
         let basic = header("authorization")
             .and_then(|it| it.split_once(' '))
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
         let given = basic.and_then(|(_, text)| BASE64_STANDARD.decode(text).ok());
         if let Some(given) = given.filter(|given| known.contains(&hash(given))) {
-            let user = String::from_utf8_lossy(given.split(|byte| *byte == b':').next().unwrap_or_default());
+            let user = String::from_utf8_lossy(
+                given.split(|byte| *byte == b':').next().unwrap_or_default(),
+            );
             return charge_connection(&head.extensions, Some(&user))
                 .err()
                 .map(|spent| error(429, &spent.to_string()));
@@ -87,13 +101,26 @@ impl Guard {
 fn credentials(config: &Config) -> Result<Option<Vec<Vec<u8>>>, Error> {
     let path: Option<String> = config.get(CREDENTIALS)?;
     let extensions: Vec<String> = config.get("rest.extension.classes")?;
-    if let Some(class) = extensions.iter().find(|class| *class != BASIC_AUTH || path.is_none()) {
-        let advice = format!("Java extensions cannot run; for Basic authentication set {CREDENTIALS}");
-        return Err(Error::invalid_value("rest.extension.classes", class, advice));
+    if let Some(class) = extensions
+        .iter()
+        .find(|class| *class != BASIC_AUTH || path.is_none())
+    {
+        let advice =
+            format!("Java extensions cannot run; for Basic authentication set {CREDENTIALS}");
+        return Err(Error::invalid_value(
+            "rest.extension.classes",
+            class,
+            advice,
+        ));
     }
     let Some(path) = path else { return Ok(None) };
     let users = read_properties(Path::new(&path)).context(CREDENTIALS)?;
-    Ok(Some(users.iter().map(|(user, password)| hash(format!("{user}:{password}").as_bytes())).collect()))
+    Ok(Some(
+        users
+            .iter()
+            .map(|(user, password)| hash(format!("{user}:{password}").as_bytes()))
+            .collect(),
+    ))
 }
 
 fn hash(bytes: &[u8]) -> Vec<u8> {

@@ -9,18 +9,30 @@ use super::{Answer, Request, empty, reply};
 use crate::config::Settings;
 use crate::herder::{ALGORITHM_HEADER, Herder, Refusal, SIGNATURE_HEADER};
 use crate::job::Job;
-use crate::store::config_state::{Restart, TargetState, restart_record, target_record, task_records};
+use crate::store::config_state::{
+    Restart, TargetState, restart_record, target_record, task_records,
+};
 use crate::store::statuses::{State, Status};
 use crate::validation::without_nulls;
 
 pub(super) async fn status(request: &Request) -> Answer {
-    reply(200, status_json(&request.herder, request.name(), None, request.allows(DescribeConfigs).await?)?)
+    reply(
+        200,
+        status_json(
+            &request.herder,
+            request.name(),
+            None,
+            request.allows(DescribeConfigs).await?,
+        )?,
+    )
 }
 
 pub(super) async fn task_status(request: &Request) -> Answer {
     let (herder, task) = (&request.herder, request.task()?);
-    let status =
-        herder.connector(request.name()).ok().and_then(|_| herder.statuses.state().jobs.get(&task).cloned());
+    let status = herder
+        .connector(request.name())
+        .ok()
+        .and_then(|_| herder.statuses.state().jobs.get(&task).cloned());
     reply(
         200,
         job_json(
@@ -41,25 +53,48 @@ pub(super) fn status_json(
     with_messages: bool,
 ) -> Result<Value, Refusal> {
     let job = Job::connector(name);
-    let settings = herder.connector(name).map_err(|_| no_status(&job))?.settings;
+    let settings = herder
+        .connector(name)
+        .map_err(|_| no_status(&job))?
+        .settings;
     let jobs = &herder.statuses.state().jobs;
-    let connector = job_json(&job, jobs.get(&job).ok_or_else(|| no_status(&job))?, restart, with_messages);
+    let connector = job_json(
+        &job,
+        jobs.get(&job).ok_or_else(|| no_status(&job))?,
+        restart,
+        with_messages,
+    );
     let tasks: Value = jobs
         .range(Job::tasks_of(name))
         .map(|(task, status)| job_json(task, status, restart, with_messages))
         .collect();
-    Ok(json!({ "name": name, "connector": connector, "tasks": tasks, "type": type_name(herder, &settings) }))
+    Ok(
+        json!({ "name": name, "connector": connector, "tasks": tasks, "type": type_name(herder, &settings) }),
+    )
 }
 
 fn job_json(job: &Job, status: &Status, restart: Option<Restart>, with_messages: bool) -> Value {
-    let is_restarting = restart.is_some_and(|restart| restart.covers(job, status.state == State::Failed));
+    let is_restarting =
+        restart.is_some_and(|restart| restart.covers(job, status.state == State::Failed));
     let members = [
         job.task.map(|task| ("id", json!(task))),
-        Some(("state", json!(if is_restarting { State::Restarting } else { status.state }))),
+        Some((
+            "state",
+            json!(if is_restarting {
+                State::Restarting
+            } else {
+                status.state
+            }),
+        )),
         Some(("worker_id", json!(status.worker_id))),
         Some(("version", json!(status.version))),
-        status.trace.as_ref().filter(|_| with_messages).map(|trace| ("trace", json!(trace))),
-        (with_messages && !status.warnings.is_empty()).then(|| ("warnings", json!(status.warnings))),
+        status
+            .trace
+            .as_ref()
+            .filter(|_| with_messages)
+            .map(|trace| ("trace", json!(trace))),
+        (with_messages && !status.warnings.is_empty())
+            .then(|| ("warnings", json!(status.warnings))),
         status.facts.clone().map(|facts| ("facts", facts)),
     ];
     members.into_iter().flatten().collect()
@@ -85,9 +120,15 @@ pub(super) async fn stop(request: &Request) -> Answer {
 async fn set_target(request: &Request, target: TargetState) -> Answer {
     let name = request.name();
     let mut lead = request.herder.lead().await?;
-    request.herder.connector(name).map_err(|_| Refusal::new(404, format!("Unknown connector {name}")))?;
-    let (status, mut records) =
-        if target == TargetState::Stopped { (204, task_records(name, &[])) } else { (202, Vec::new()) };
+    request
+        .herder
+        .connector(name)
+        .map_err(|_| Refusal::new(404, format!("Unknown connector {name}")))?;
+    let (status, mut records) = if target == TargetState::Stopped {
+        (204, task_records(name, &[]))
+    } else {
+        (202, Vec::new())
+    };
     records.push(target_record(name, target));
     lead.write(&records).await?;
     Ok(empty(status))
@@ -100,11 +141,17 @@ pub(super) async fn restart(request: &Request) -> Answer {
         ["includeTasks", "onlyFailed"].map(|name| request.flag(name) == Some(true));
     if !include_tasks && !only_failed {
         return match herder.restart(&Job::connector(name)).await? {
-            State::Failed => Err(Refusal::new(500, format!("Failed to start connector: {name}"))),
+            State::Failed => Err(Refusal::new(
+                500,
+                format!("Failed to start connector: {name}"),
+            )),
             _ => Ok(empty(204)),
         };
     }
-    let restart = Restart { include_tasks, only_failed };
+    let restart = Restart {
+        include_tasks,
+        only_failed,
+    };
     let with_messages = request.allows(DescribeConfigs).await?;
     let mut lead = herder.lead().await?;
     let plan = status_json(herder, name, Some(restart), with_messages)?;
@@ -114,11 +161,16 @@ pub(super) async fn restart(request: &Request) -> Answer {
 
 pub(super) async fn restart_task(request: &Request) -> Answer {
     let (herder, task) = (&request.herder, request.task()?);
-    let connector = current(request).await.map_err(|_| unknown(request.name()))?;
+    let connector = current(request)
+        .await
+        .map_err(|_| unknown(request.name()))?;
     if herder.settings.is_standalone && herder.configs.state().find(&task).is_none() {
         return Err(Refusal::new(404, format!("Task {task} not found")));
     }
-    if !task.task.is_some_and(|number| (0..connector.tasks_ever as i32).contains(&number)) {
+    if !task
+        .task
+        .is_some_and(|number| (0..connector.tasks_ever as i32).contains(&number))
+    {
         return Err(Refusal::new(404, format!("Unknown task: {task}")));
     }
     herder.restart(&task).await.map(|_| empty(204))
@@ -135,12 +187,24 @@ pub(super) async fn put_tasks(request: &Request) -> Answer {
         .iter()
         .map(|it| it.settings("taskConfig").map(|it| without_nulls(&it)))
         .collect::<Result<_, _>>()?;
-    request.herder.lead().await?.put_tasks(request.name(), &tasks).await.map(|()| empty(204))
+    request
+        .herder
+        .lead()
+        .await?
+        .put_tasks(request.name(), &tasks)
+        .await
+        .map(|()| empty(204))
 }
 
 pub(super) async fn fence(request: &Request) -> Answer {
     check_internal(request, "exactly-once source connectors")?;
-    request.herder.lead().await?.fence(request.name()).await.map(|()| empty(204))
+    request
+        .herder
+        .lead()
+        .await?
+        .fence(request.name())
+        .await
+        .map(|()| empty(204))
 }
 
 fn check_internal(request: &Request, purpose: &str) -> Result<(), Refusal> {
@@ -150,7 +214,10 @@ fn check_internal(request: &Request, purpose: &str) -> Result<(), Refusal> {
             format!("Kafka Connect in standalone mode does not support {purpose}."),
         ));
     }
-    request
-        .herder
-        .verify(request.header(ALGORITHM_HEADER).zip(request.header(SIGNATURE_HEADER)), &request.body)
+    request.herder.verify(
+        request
+            .header(ALGORITHM_HEADER)
+            .zip(request.header(SIGNATURE_HEADER)),
+        &request.body,
+    )
 }

@@ -38,29 +38,47 @@ impl Listeners {
     pub(crate) async fn bind(config: &Config) -> Result<Self, Error> {
         let regular = bind_all(config, "listeners").await?;
         let has_admin = config.settings().contains_key("admin.listeners");
-        let admin = if has_admin { Some(bind_all(config, "admin.listeners").await?) } else { None };
+        let admin = if has_admin {
+            Some(bind_all(config, "admin.listeners").await?)
+        } else {
+            None
+        };
         let scheme: Option<String> = config.get("rest.advertised.listener")?;
-        let candidates = regular
-            .iter()
-            .filter(|it| scheme.as_ref().is_none_or(|scheme| scheme.eq_ignore_ascii_case(it.scheme)));
-        let advertised = candidates
-            .min_by_key(|it| it.scheme)
-            .ok_or_else(|| Error::config("listeners has none to advertise; see rest.advertised.listener"))?;
+        let candidates = regular.iter().filter(|it| {
+            scheme
+                .as_ref()
+                .is_none_or(|scheme| scheme.eq_ignore_ascii_case(it.scheme))
+        });
+        let advertised = candidates.min_by_key(|it| it.scheme).ok_or_else(|| {
+            Error::config("listeners has none to advertise; see rest.advertised.listener")
+        })?;
         let advertised_host = match config.get("rest.advertised.host.name")? {
             Some(host) => host,
-            None if advertised.address.ip().is_unspecified() => {
-                rustix::system::uname().nodename().to_string_lossy().into_owned()
-            }
+            None if advertised.address.ip().is_unspecified() => rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned(),
             None => advertised.host.clone(),
         };
-        let advertised_port =
-            config.get::<Option<_>>("rest.advertised.port")?.unwrap_or(advertised.address.port());
-        Ok(Self { advertised_scheme: advertised.scheme, advertised_host, advertised_port, regular, admin })
+        let advertised_port = config
+            .get::<Option<_>>("rest.advertised.port")?
+            .unwrap_or(advertised.address.port());
+        Ok(Self {
+            advertised_scheme: advertised.scheme,
+            advertised_host,
+            advertised_port,
+            regular,
+            admin,
+        })
     }
 
     pub(crate) fn address(&self) -> Address {
         let id = authority(&self.advertised_host, self.advertised_port);
-        Address { url: format!("{}://{id}/", self.advertised_scheme), id, namespace: Vec::new() }
+        Address {
+            url: format!("{}://{id}/", self.advertised_scheme),
+            id,
+            namespace: Vec::new(),
+        }
     }
 
     pub(crate) fn admin_url(&self) -> Option<String> {
@@ -83,7 +101,11 @@ impl Listeners {
                 }
             }))
         }));
-        for (index, listener) in self.regular.into_iter().chain(self.admin.into_iter().flatten()).enumerate()
+        for (index, listener) in self
+            .regular
+            .into_iter()
+            .chain(self.admin.into_iter().flatten())
+            .enumerate()
         {
             let is_regular = index < regular_count;
             let api = Arc::new(Api {
@@ -93,11 +115,24 @@ impl Listeners {
                 serves_connectors: is_regular,
                 serves_admin: is_combined || !is_regular,
                 guard: listener.guard(config, &self.advertised_host)?,
-                headers: if is_regular { ResponseHeaders::new(config)? } else { ResponseHeaders::default() },
+                headers: if is_regular {
+                    ResponseHeaders::new(config)?
+                } else {
+                    ResponseHeaders::default()
+                },
             });
-            let setting = if is_regular { "listeners" } else { "admin.listeners" };
+            let setting = if is_regular {
+                "listeners"
+            } else {
+                "admin.listeners"
+            };
             let handler: Handler = Arc::new(move |request| Arc::clone(&api).serve(request).boxed());
-            servers.push(listener.serve(config, setting, handler, Arc::clone(herder).cancelled().boxed())?);
+            servers.push(listener.serve(
+                config,
+                setting,
+                handler,
+                Arc::clone(herder).cancelled().boxed(),
+            )?);
         }
         Ok(servers)
     }
@@ -129,7 +164,11 @@ impl Listeners {
 
 impl Listener {
     fn guard(&self, config: &Config, advertised_host: &str) -> Result<Guard, Error> {
-        Guard::new(config, [&self.host, advertised_host], self.address.ip().is_loopback())
+        Guard::new(
+            config,
+            [&self.host, advertised_host],
+            self.address.ip().is_loopback(),
+        )
     }
 
     fn serve(
@@ -139,7 +178,9 @@ impl Listener {
         handler: Handler,
         cancelled: BoxFuture<'static, ()>,
     ) -> Result<Background, Error> {
-        let tls = (self.scheme == "https").then(|| https::acceptor(config, setting)).transpose()?;
+        let tls = (self.scheme == "https")
+            .then(|| https::acceptor(config, setting))
+            .transpose()?;
         let serving = klamm_http::server::serve(self.socket, tls.as_ref(), handler);
         Ok(Background::spawn(Box::pin(async move {
             tokio::select! {
@@ -156,11 +197,20 @@ async fn bind_all(config: &Config, setting: &str) -> Result<Vec<Listener>, Error
         let (scheme, host, port) = parse(&url).ok_or_else(|| {
             Error::invalid_value(setting, &url, "write http://HOST:PORT or https://HOST:PORT")
         })?;
-        let interface = if host.is_empty() { "0.0.0.0" } else { host.trim_matches(['[', ']']) };
+        let interface = if host.is_empty() {
+            "0.0.0.0"
+        } else {
+            host.trim_matches(['[', ']'])
+        };
         let socket = TcpListener::bind((interface, port))
             .await
             .context(format!("Cannot listen on {url} ({setting})"))?;
-        listeners.push(Listener { scheme, host: host.to_owned(), address: socket.local_addr()?, socket });
+        listeners.push(Listener {
+            scheme,
+            host: host.to_owned(),
+            address: socket.local_addr()?,
+            socket,
+        });
     }
     Ok(listeners)
 }
@@ -178,7 +228,9 @@ fn parse(url: &str) -> Option<(&'static str, &str, u16)> {
     let (scheme, authority) = url.trim_end_matches('/').split_once("://")?;
     let (host, port) = authority.rsplit_once(':')?;
     Some((
-        ["http", "https"].into_iter().find(|it| it.eq_ignore_ascii_case(scheme))?,
+        ["http", "https"]
+            .into_iter()
+            .find(|it| it.eq_ignore_ascii_case(scheme))?,
         host,
         port.parse().ok()?,
     ))
@@ -191,6 +243,9 @@ mod tests {
     #[test]
     fn an_ipv6_address_has_one_pair_of_brackets() {
         let written = ["::1", "[::1]", "127.0.0.1", "worker"].map(|host| authority(host, 8083));
-        assert_eq!(written, ["[::1]:8083", "[::1]:8083", "127.0.0.1:8083", "worker:8083"]);
+        assert_eq!(
+            written,
+            ["[::1]:8083", "[::1]:8083", "127.0.0.1:8083", "worker:8083"]
+        );
     }
 }

@@ -78,8 +78,8 @@ impl Api {
         let (head, body) = request.into_parts();
         let (api, request) = (Arc::clone(&self), head.clone());
         let mut response = finish(Box::pin(async move { api.answer(request, body).await })).await;
-        if let Some(path) =
-            header_text(response.headers(), "location").and_then(|it| Some(&it[it.find("/connectors/")?..]))
+        if let Some(path) = header_text(response.headers(), "location")
+            .and_then(|it| Some(&it[it.find("/connectors/")?..]))
         {
             let host = header_text(&head.headers, "host").unwrap_or(&self.herder.id);
             let location = format!("{}://{host}{path}", self.scheme);
@@ -88,7 +88,10 @@ impl Api {
         if self.logins.is_some() {
             set_header(&mut response, RIGHTS_HEADER, "acls");
             if response.status() == StatusCode::UNAUTHORIZED {
-                let sent = head.headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
+                let sent = head
+                    .headers
+                    .get(header::AUTHORIZATION)
+                    .map(HeaderValue::as_bytes);
                 set_header(&mut response, "www-authenticate", challenge(sent));
             }
         }
@@ -102,12 +105,17 @@ impl Api {
             Ok(path) => path,
             Err(problem) => return path::bad_request(&head.method, problem),
         };
-        let is_signed = routes::is_internal(&head.method, &path) && self.herder.role.borrow().is_sessioned;
+        let is_signed =
+            routes::is_internal(&head.method, &path) && self.herder.role.borrow().is_sessioned;
         if let Some(refusal) = self.guard.refusal(&head, is_signed) {
             return refusal;
         }
         let is_admin = path.first().is_some_and(|first| first == "admin");
-        if !(if is_admin { self.serves_admin } else { self.serves_connectors }) {
+        if !(if is_admin {
+            self.serves_admin
+        } else {
+            self.serves_connectors
+        }) {
             return routes::http_error(StatusCode::NOT_FOUND);
         }
         match self.log_in(&head, &path).await {
@@ -117,12 +125,20 @@ impl Api {
     }
 
     async fn log_in(&self, head: &Parts, path: &[String]) -> Result<Option<Rights>, Refusal> {
-        let Some(logins) = self.logins.as_ref().filter(|_| routes::needs_login(&head.method, path)) else {
+        let Some(logins) = self
+            .logins
+            .as_ref()
+            .filter(|_| routes::needs_login(&head.method, path))
+        else {
             return Ok(None);
         };
-        let caller =
-            logins.callers.identify(header_text(&head.headers, "authorization"), host_of(head)).await?;
-        caller.charge(head).map_err(|spent| Refusal::new(429, spent.to_string()))?;
+        let caller = logins
+            .callers
+            .identify(header_text(&head.headers, "authorization"), host_of(head))
+            .await?;
+        caller
+            .charge(head)
+            .map_err(|spent| Refusal::new(429, spent.to_string()))?;
         Ok(Some(Rights::new(caller, Arc::clone(logins))))
     }
 }
@@ -147,15 +163,25 @@ impl Request {
         // The turn ends here, because a request may be forwarded to a worker of the same process.
         let body = match BODIES.read(body, BODY_BYTES_MAX).await {
             Ok((body, _turn)) => body.into(),
-            Err(StatusCode::REQUEST_TIMEOUT) => return error(408, "The request's body came too slowly"),
+            Err(StatusCode::REQUEST_TIMEOUT) => {
+                return error(408, "The request's body came too slowly");
+            }
             Err(_) => {
                 return error(
                     413,
-                    &format!("The request's body is incomplete or larger than {BODY_BYTES_MAX} bytes"),
+                    &format!(
+                        "The request's body is incomplete or larger than {BODY_BYTES_MAX} bytes"
+                    ),
                 );
             }
         };
-        let request = Self { herder, rights, head, path, body };
+        let request = Self {
+            herder,
+            rights,
+            head,
+            path,
+            body,
+        };
         let answer = match routes::dispatch(&request).await {
             Err(Refusal::Forward(Some(url))) => request.forward(&url).await,
             answer => answer,
@@ -166,22 +192,36 @@ impl Request {
 
     /// Writes a change or a refusal to the audit log, if the worker checks rights.
     fn audit(&self, answer: &Answer) {
-        let Some(Rights { caller, logins, .. }) = &self.rights else { return };
+        let Some(Rights { caller, logins, .. }) = &self.rights else {
+            return;
+        };
         // Only the body and the answer name a new connector.
-        let created = answer.as_ref().ok().and_then(|response| header_text(response.headers(), "location"));
-        let own = self.head.uri.path_and_query().map_or("", |target| target.as_str());
+        let created = answer
+            .as_ref()
+            .ok()
+            .and_then(|response| header_text(response.headers(), "location"));
+        let own = self
+            .head
+            .uri
+            .path_and_query()
+            .map_or("", |target| target.as_str());
         let deed = Deed {
             user: Some(caller.name.as_deref().unwrap_or_default()),
             host: host_of(&self.head),
             method: self.head.method.as_str(),
-            target: created.and_then(|url| Some(&url[url.find("/connectors/")?..])).unwrap_or(own),
+            target: created
+                .and_then(|url| Some(&url[url.find("/connectors/")?..]))
+                .unwrap_or(own),
             is_forwarded: self.flag("forward").is_some(),
         };
         let audit = logins.callers.audit();
         match answer {
             Err(Refusal::Status(403, message)) => audit.refused(&deed, message),
             _ if self.head.method.is_safe()
-                || self.path.first().is_some_and(|it| it == "connector-plugins") => {}
+                || self
+                    .path
+                    .first()
+                    .is_some_and(|it| it == "connector-plugins") => {}
             Ok(response) => audit.change(&deed, response.status().as_u16()),
             Err(Refusal::Status(status, _)) => audit.change(&deed, *status),
             Err(Refusal::Forward(_)) => {}
@@ -203,7 +243,12 @@ impl Request {
 
     /// Returns the task that the path names.
     fn task(&self) -> Result<Job, Refusal> {
-        Ok(Job::task(self.name(), self.path[3].parse().map_err(|_| Refusal::new(404, "HTTP 404 Not Found"))?))
+        Ok(Job::task(
+            self.name(),
+            self.path[3]
+                .parse()
+                .map_err(|_| Refusal::new(404, "HTTP 404 Not Found"))?,
+        ))
     }
 
     fn json(&self) -> Result<Node<'_>, Refusal> {
@@ -219,12 +264,15 @@ impl Request {
     }
 
     fn parameter(&self, name: &str) -> Option<String> {
-        self.query().find(|(known, _)| known == name).map(|(_, value)| value.into_owned())
+        self.query()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.into_owned())
     }
 
     /// Any value but `true` is false, as in Java.
     fn flag(&self, name: &str) -> Option<bool> {
-        self.parameter(name).map(|value| value.eq_ignore_ascii_case("true"))
+        self.parameter(name)
+            .map(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// A request makes at most two hops: to the leader, and from there to a job's worker.
@@ -239,19 +287,37 @@ impl Request {
             .extend_pairs(self.query().filter(|(name, _)| name != "forward"))
             .append_pair("forward", &self.flag("forward").is_none().to_string())
             .finish();
-        let url = format!("{}{}?{query}", worker.trim_end_matches('/'), self.head.uri.path());
-        let mut request = self.herder.http()?.request(self.head.method.clone(), url).body(self.body.clone());
-        for name in ["content-type", "authorization", SIGNATURE_HEADER, ALGORITHM_HEADER] {
-            request =
-                self.header(name).into_iter().fold(request, |request, value| request.header(name, value));
+        let url = format!(
+            "{}{}?{query}",
+            worker.trim_end_matches('/'),
+            self.head.uri.path()
+        );
+        let mut request = self
+            .herder
+            .http()?
+            .request(self.head.method.clone(), url)
+            .body(self.body.clone());
+        for name in [
+            "content-type",
+            "authorization",
+            SIGNATURE_HEADER,
+            ALGORITHM_HEADER,
+        ] {
+            request = self
+                .header(name)
+                .into_iter()
+                .fold(request, |request, value| request.header(name, value));
         }
         const FAILED: &str = "IO Error trying to forward REST request";
         let answer = request.send().await.context(FAILED)?;
         let mut response = empty(answer.status().as_u16());
         for name in [header::CONTENT_TYPE, header::LOCATION] {
-            response
-                .headers_mut()
-                .extend(answer.headers().get(&name).map(|value| (name.clone(), value.clone())));
+            response.headers_mut().extend(
+                answer
+                    .headers()
+                    .get(&name)
+                    .map(|value| (name.clone(), value.clone())),
+            );
         }
         *response.body_mut() = answer.bytes().await.context(FAILED)?.into();
         Ok(response)
@@ -281,7 +347,8 @@ fn set_header(response: &mut Response, name: &'static str, value: &str) {
 
 fn empty(status: u16) -> Response {
     let mut response = Response::default();
-    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    *response.status_mut() =
+        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     response
 }
 
@@ -296,5 +363,9 @@ fn reply(status: u16, body: Value) -> Answer {
 }
 
 fn error(status: u16, message: &str) -> Response {
-    text(status, JSON, json!({ "error_code": status, "message": message }).to_string())
+    text(
+        status,
+        JSON,
+        json!({ "error_code": status, "message": message }).to_string(),
+    )
 }

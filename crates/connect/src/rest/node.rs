@@ -24,9 +24,10 @@ pub(crate) struct NodeState {
 impl NodeState {
     pub(crate) fn waiting(&self) -> Vec<String> {
         let herders = self.herders.lock();
-        let waiting = herders
-            .iter()
-            .filter(|(_, it)| it.as_ref().is_none_or(|it| it.role.borrow().leader_url.is_none()));
+        let waiting = herders.iter().filter(|(_, it)| {
+            it.as_ref()
+                .is_none_or(|it| it.role.borrow().leader_url.is_none())
+        });
         waiting.map(|(flow, _)| flow.join("->")).collect()
     }
 
@@ -37,7 +38,10 @@ impl NodeState {
                 herder.collect_metrics(&[("source", source), ("target", target)], &mut samples);
             }
         }
-        self.sources.lock().iter().for_each(|source| source.collect(&mut samples));
+        self.sources
+            .lock()
+            .iter()
+            .for_each(|source| source.collect(&mut samples));
         samples
     }
 }
@@ -54,14 +58,25 @@ impl NodeApi {
             Ok(path) => path,
             Err(problem) => return path::bad_request(&head.method, problem),
         };
-        let herder = self.herder(&path).filter(|_| routes::is_internal(&head.method, &path[2..]));
-        let is_signed = herder.as_ref().is_some_and(|it| it.role.borrow().is_sessioned);
+        let herder = self
+            .herder(&path)
+            .filter(|_| routes::is_internal(&head.method, &path[2..]));
+        let is_signed = herder
+            .as_ref()
+            .is_some_and(|it| it.role.borrow().is_sessioned);
         if let Some(refusal) = self.guard.refusal(&head, is_signed) {
             return refusal;
         }
         match herder {
             Some(herder) => {
-                finish(Box::pin(Request::answer(herder, None, head, path[2..].to_vec(), body))).await
+                finish(Box::pin(Request::answer(
+                    herder,
+                    None,
+                    head,
+                    path[2..].to_vec(),
+                    body,
+                )))
+                .await
             }
             None if path == ["metrics"] => text(200, METRICS, self.node.metrics().to_string()),
             None if path == ["health"] => self.health(),
@@ -81,7 +96,15 @@ impl NodeApi {
 
     fn health(&self) -> Response {
         let waiting = self.node.waiting();
-        let (code, status) = if waiting.is_empty() { (200, "healthy") } else { (503, "unhealthy") };
-        text(code, JSON, json!({ "status": status, "waiting": waiting }).to_string())
+        let (code, status) = if waiting.is_empty() {
+            (200, "healthy")
+        } else {
+            (503, "unhealthy")
+        };
+        text(
+            code,
+            JSON,
+            json!({ "status": status, "waiting": waiting }).to_string(),
+        )
     }
 }

@@ -23,10 +23,15 @@ type Listed = Vec<(Value, Value)>;
 pub(super) async fn list(request: &Request) -> Answer {
     let (herder, name) = (&*request.herder, request.name());
     let (plugin, config) = herder.configure(&current(request).await?.settings)?;
-    let connector = Connector { herder, name, config };
+    let connector = Connector {
+        herder,
+        name,
+        config,
+    };
     let listed = connector.stored(plugin.kind()).await?.into_iter();
-    let offsets: Value =
-        listed.map(|(partition, offset)| json!({ "partition": partition, "offset": offset })).collect();
+    let offsets: Value = listed
+        .map(|(partition, offset)| json!({ "partition": partition, "offset": offset }))
+        .collect();
     reply(200, json!({ "offsets": offsets }))
 }
 
@@ -54,13 +59,17 @@ fn object(node: &Node<'_>) -> Result<Value, Refusal> {
     if node.is_null() {
         return Ok(Value::Null);
     }
-    node.members("java.util.LinkedHashMap<java.lang.String,java.lang.Object>").and_then(|_| node.parse())
+    node.members("java.util.LinkedHashMap<java.lang.String,java.lang.Object>")
+        .and_then(|_| node.parse())
 }
 
 /// `None` resets all partitions. The lead is held to the end, so the connector cannot be resumed meanwhile.
 async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
     let (herder, name) = (&*request.herder, request.name());
-    herder.lead().await.and_then(|_| check_stopped(herder, name))?;
+    herder
+        .lead()
+        .await
+        .and_then(|_| check_stopped(herder, name))?;
     // A task commits its offsets once more when it stops. Its status is deleted after that.
     let _ = herder
         .statuses
@@ -73,7 +82,14 @@ async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
     if herder.is_exactly_once() && matches!(plugin.kind(), PluginKind::Source(_)) {
         lead.fence(name).await?;
     }
-    let (connector, is_reset) = (Connector { herder, name, config }, changes.is_none());
+    let (connector, is_reset) = (
+        Connector {
+            herder,
+            name,
+            config,
+        },
+        changes.is_none(),
+    );
     let changes = match changes {
         Some(changes) => changes,
         None => connector
@@ -85,14 +101,22 @@ async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
     };
     let is_confirmed = match plugin.kind() {
         PluginKind::Source(factory) => connector.modify_source(&**factory, changes).await?,
-        PluginKind::Sink(factory) => connector.modify_sink(&**factory, &changes, is_reset).await?,
+        PluginKind::Sink(factory) => {
+            connector
+                .modify_sink(&**factory, &changes, is_reset)
+                .await?
+        }
         _ => false,
     };
-    reply(200, json!({ "message": success(if is_reset { "reset" } else { "altered" }, is_confirmed) }))
+    reply(
+        200,
+        json!({ "message": success(if is_reset { "reset" } else { "altered" }, is_confirmed) }),
+    )
 }
 
 fn check_stopped(herder: &Herder, name: &str) -> Result<(), Refusal> {
-    if herder.connector(name)?.tasks.is_empty() && herder.configs.state().target(name) == TargetState::Stopped
+    if herder.connector(name)?.tasks.is_empty()
+        && herder.configs.state().target(name) == TargetState::Stopped
     {
         return Ok(());
     }
@@ -122,7 +146,12 @@ struct Connector<'a> {
 impl Connector<'_> {
     async fn stored(&self, kind: &PluginKind) -> Result<Listed, Error> {
         if matches!(kind, PluginKind::Source(_)) {
-            return self.herder.source_offsets(self.name, &self.config).await?.all().await;
+            return self
+                .herder
+                .source_offsets(self.name, &self.config)
+                .await?
+                .all()
+                .await;
         }
         let (admin, group) = self.group()?;
         let committed = admin
@@ -146,7 +175,11 @@ impl Connector<'_> {
         ))
     }
 
-    async fn modify_source(&self, factory: &dyn SourceFactory, changes: Listed) -> Result<bool, Error> {
+    async fn modify_source(
+        &self,
+        factory: &dyn SourceFactory,
+        changes: Listed,
+    ) -> Result<bool, Error> {
         let (mut maps, mut records) = (Vec::new(), BTreeMap::new());
         for (partition, offset) in changes {
             let map = json_to_map(partition);
@@ -162,7 +195,10 @@ impl Connector<'_> {
         let mut transactional = None;
         if herder.is_exactly_once() && !records.is_empty() {
             let id = herder.transactional_id(&Job::task(self.name, 0));
-            let producer = herder.clients(Some(&self.config)).producer(&id, Some(id.clone())).await?;
+            let producer = herder
+                .clients(Some(&self.config))
+                .producer(&id, Some(id.clone()))
+                .await?;
             transactional
                 .insert(producer)
                 .begin_transaction()
@@ -183,20 +219,28 @@ impl Connector<'_> {
         is_reset: bool,
     ) -> Result<bool, Refusal> {
         let name = self.name;
-        let changes = changes.iter().map(sink_offset).collect::<Result<BTreeMap<_, _>, _>>();
+        let changes = changes
+            .iter()
+            .map(sink_offset)
+            .collect::<Result<BTreeMap<_, _>, _>>();
         let changes = changes.map_err(|problem| Refusal::new(400, problem))?;
         if changes.values().flatten().any(|offset| *offset < 0) {
-            return Err(Refusal::new(500, format!("Failed to modify offsets for sink connector {name}")));
+            return Err(Refusal::new(
+                500,
+                format!("Failed to modify offsets for sink connector {name}"),
+            ));
         }
         if is_reset {
             factory.reset_offsets(self.config.settings()).await?;
         }
-        let is_confirmed = factory.alter_offsets(self.config.settings(), &changes).await?;
+        let is_confirmed = factory
+            .alter_offsets(self.config.settings(), &changes)
+            .await?;
         let (admin, group) = self.group()?;
         if is_reset {
-            delete_group(&admin, group)
-                .await
-                .context(format!("Failed to reset consumer group offsets for sink connector {name}"))?;
+            delete_group(&admin, group).await.context(format!(
+                "Failed to reset consumer group offsets for sink connector {name}"
+            ))?;
         } else if let Err(error) = alter_group(&admin, &group, &changes).await {
             let message = format!("Failed to alter consumer group offsets for connector {name}");
             tracing::warn!("{message}: {error}");
@@ -207,7 +251,12 @@ impl Connector<'_> {
 }
 
 async fn delete_group(admin: &Admin, group: String) -> Result<(), Error> {
-    match admin.delete_groups([group.clone()]).await.context(&group)?.pop() {
+    match admin
+        .delete_groups([group.clone()])
+        .await
+        .context(&group)?
+        .pop()
+    {
         Some((_, Err(refusal))) if refusal.code != ErrorCode::GROUP_ID_NOT_FOUND => {
             Err(refusal).context(group)
         }
@@ -220,9 +269,15 @@ async fn alter_group(
     group: &str,
     changes: &BTreeMap<TopicPartition, Option<i64>>,
 ) -> Result<(), Error> {
-    let moved: BTreeMap<_, _> =
-        changes.iter().filter_map(|(it, offset)| Some((it.clone(), GroupOffset::new((*offset)?)))).collect();
-    let removed: Vec<_> = changes.keys().filter(|it| !moved.contains_key(it)).cloned().collect();
+    let moved: BTreeMap<_, _> = changes
+        .iter()
+        .filter_map(|(it, offset)| Some((it.clone(), GroupOffset::new((*offset)?))))
+        .collect();
+    let removed: Vec<_> = changes
+        .keys()
+        .filter(|it| !moved.contains_key(it))
+        .cloned()
+        .collect();
     let mut outcomes = Vec::new();
     if !moved.is_empty() {
         // The client would wait a minute for an unknown partition to appear.
@@ -236,30 +291,61 @@ async fn alter_group(
             return Err(Error::new(format!("there is no partition {unknown}")));
         }
 
-        outcomes.extend(admin.alter_group_offsets(group, &moved).await.context(group)?);
+        outcomes.extend(
+            admin
+                .alter_group_offsets(group, &moved)
+                .await
+                .context(group)?,
+        );
     }
     if !removed.is_empty() {
-        outcomes.extend(admin.delete_group_offsets(group, &removed).await.context(group)?);
+        outcomes.extend(
+            admin
+                .delete_group_offsets(group, &removed)
+                .await
+                .context(group)?,
+        );
     }
-    outcomes.into_iter().try_for_each(|(partition, outcome)| outcome.context(partition.to_string()))
+    outcomes
+        .into_iter()
+        .try_for_each(|(partition, outcome)| outcome.context(partition.to_string()))
 }
 
-fn sink_offset((partition, offset): &(Value, Value)) -> Result<(TopicPartition, Option<i64>), String> {
-    let named = match (partition.get("kafka_topic"), partition.get("kafka_partition")) {
+fn sink_offset(
+    (partition, offset): &(Value, Value),
+) -> Result<(TopicPartition, Option<i64>), String> {
+    let named = match (
+        partition.get("kafka_topic"),
+        partition.get("kafka_partition"),
+    ) {
         _ if partition.is_null() => {
             Err("The partition for a sink connector offset cannot be null or missing")
         }
-        (None, _) | (_, None) => Err("The partition for a sink connector offset must contain the keys \
-            'kafka_topic' and 'kafka_partition'"),
-        (Some(Value::Null), _) => Err("Kafka topic names must be valid strings and may not be null"),
+        (None, _) | (_, None) => Err(
+            "The partition for a sink connector offset must contain the keys \
+            'kafka_topic' and 'kafka_partition'",
+        ),
+        (Some(Value::Null), _) => {
+            Err("Kafka topic names must be valid strings and may not be null")
+        }
         (_, Some(Value::Null)) => Err("Kafka partitions must be valid numbers and may not be null"),
-        (Some(topic), Some(index)) => Ok(TopicPartition::new(unquoted(topic), integer(index, "Partition")?)),
+        (Some(topic), Some(index)) => Ok(TopicPartition::new(
+            unquoted(topic),
+            integer(index, "Partition")?,
+        )),
     }?;
     if offset.is_null() {
         return Ok((named, None));
     }
-    let missing = "The offset for a sink connector should either be null or contain the key 'kafka_offset'";
-    Ok((named, Some(integer(offset.get("kafka_offset").ok_or(missing)?, "Offset")?)))
+    let missing =
+        "The offset for a sink connector should either be null or contain the key 'kafka_offset'";
+    Ok((
+        named,
+        Some(integer(
+            offset.get("kafka_offset").ok_or(missing)?,
+            "Offset",
+        )?),
+    ))
 }
 
 fn integer<T: FromStr>(value: &Value, kind: &str) -> Result<T, String> {
@@ -274,5 +360,7 @@ fn integer<T: FromStr>(value: &Value, kind: &str) -> Result<T, String> {
 }
 
 fn unquoted(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
 }

@@ -24,14 +24,20 @@ const ESCAPED: &AsciiSet = &CONTROLS
 
 /// Returns the decoded segments, or the title of the error page.
 pub(super) fn segments(path: &str) -> Result<Vec<String>, &'static str> {
-    path.split('/').filter(|segment| !segment.is_empty()).map(segment).collect()
+    path.split('/')
+        .filter(|segment| !segment.is_empty())
+        .map(segment)
+        .collect()
 }
 
 fn segment(raw: &str) -> Result<String, &'static str> {
     if !raw.split('%').skip(1).all(starts_with_hex) {
         return Err("Bad Request");
     }
-    match &*percent_decode_str(raw).decode_utf8().map_err(|_| "Bad UTF-8 encoding")? {
+    match &*percent_decode_str(raw)
+        .decode_utf8()
+        .map_err(|_| "Bad UTF-8 encoding")?
+    {
         "." | ".." => Err("Ambiguous URI path segment"),
         name if name.contains('/') => Err("Ambiguous URI path separator"),
         name if name.contains('%') => Err("Ambiguous URI path encoding"),
@@ -57,11 +63,20 @@ pub(super) fn location(name: &str) -> String {
 }
 
 pub(super) fn bad_request(method: &Method, problem: &'static str) -> Response {
-    let page =
-        format!("<html><head><title>Error 400 {problem}</title></head><body>{problem}</body></html>\n");
+    let page = format!(
+        "<html><head><title>Error 400 {problem}</title></head><body>{problem}</body></html>\n"
+    );
     let has_page = [Method::GET, Method::POST, Method::HEAD].contains(method);
-    let mut response = if has_page { text(400, "text/html;charset=iso-8859-1", page) } else { empty(400) };
-    set_header(&mut response, "cache-control", "must-revalidate,no-cache,no-store");
+    let mut response = if has_page {
+        text(400, "text/html;charset=iso-8859-1", page)
+    } else {
+        empty(400)
+    };
+    set_header(
+        &mut response,
+        "cache-control",
+        "must-revalidate,no-cache,no-store",
+    );
     set_header(&mut response, "connection", "close");
     response
 }

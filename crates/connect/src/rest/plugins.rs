@@ -9,10 +9,18 @@ use crate::validation::versions::VersionRange;
 use crate::validation::{self, definition_json, definitions};
 
 pub(super) async fn list(request: &Request) -> Answer {
-    let roles =
-        if request.flag("connectorsOnly") == Some(false) { &PluginRole::ALL } else { &PluginRole::ALL[..2] };
-    let listed =
-        roles.iter().flat_map(|role| request.herder.plugins.listed(*role).map(move |plugin| (plugin, role)));
+    let roles = if request.flag("connectorsOnly") == Some(false) {
+        &PluginRole::ALL
+    } else {
+        &PluginRole::ALL[..2]
+    };
+    let listed = roles.iter().flat_map(|role| {
+        request
+            .herder
+            .plugins
+            .listed(*role)
+            .map(move |plugin| (plugin, role))
+    });
     reply(
         200,
         listed
@@ -24,26 +32,48 @@ pub(super) async fn list(request: &Request) -> Answer {
 pub(super) async fn definition(request: &Request) -> Answer {
     let (name, version) = (request.name(), request.parameter("version"));
     let range = VersionRange::parse(version.as_deref()).map_err(|_| {
-        Refusal::new(400, format!("Invalid version specification: {}", version.unwrap_or_default()))
+        Refusal::new(
+            400,
+            format!(
+                "Invalid version specification: {}",
+                version.unwrap_or_default()
+            ),
+        )
     })?;
     let plugins = &request.herder.plugins;
-    let by_simple_name =
-        || plugins.iter().find(|it| !name.contains('$') && it.class().rsplit('.').next() == Some(name));
-    let found = plugins.any(name).or_else(by_simple_name).filter(|it| it.is_listed() || it.class() == name);
+    let by_simple_name = || {
+        plugins
+            .iter()
+            .find(|it| !name.contains('$') && it.class().rsplit('.').next() == Some(name))
+    };
+    let found = plugins
+        .any(name)
+        .or_else(by_simple_name)
+        .filter(|it| it.is_listed() || it.class() == name);
     let plugin = found.ok_or_else(|| no_plugin(name))?;
-    range.check(plugin).map_err(|problem| Refusal::new(400, problem))?;
+    range
+        .check(plugin)
+        .map_err(|problem| Refusal::new(400, problem))?;
     let mut definition = plugin.config();
     if plugin.is_connector() {
         // The connector's own settings come first, and count over Connect's of the same name.
-        definition = definition.and(definitions::for_connector(plugin)).and(plugin.config());
+        definition = definition
+            .and(definitions::for_connector(plugin))
+            .and(plugin.config());
     }
-    reply(200, definition.settings().iter().map(definition_json).collect())
+    reply(
+        200,
+        definition.settings().iter().map(definition_json).collect(),
+    )
 }
 
 fn no_plugin(name: &str) -> Refusal {
     if name.starts_with("org.apache.kafka.common.config.provider.") {
         let valid = "sink, source, converter, header_converter, transformation, predicate";
-        Refusal::new(400, format!("Invalid plugin class {name}. Valid types are {valid}."))
+        Refusal::new(
+            400,
+            format!("Invalid plugin class {name}. Valid types are {valid}."),
+        )
     } else if name.starts_with("java.") {
         Refusal::new(500, "Instantiation error")
     } else {
@@ -53,10 +83,21 @@ fn no_plugin(name: &str) -> Refusal {
 
 pub(super) async fn validate(request: &Request) -> Answer {
     let (name, submitted) = (request.name(), request.json()?.settings("connectorConfig")?);
-    let class = submitted.get("connector.class").and_then(Option::as_deref).unwrap_or(name);
-    let [included, asked] =
-        [class, name].map(|name| request.herder.plugins.connector(name).map_or(name, |it| it.class()));
-    if !included.trim_end_matches("Connector").ends_with(asked.trim_end_matches("Connector")) {
+    let class = submitted
+        .get("connector.class")
+        .and_then(Option::as_deref)
+        .unwrap_or(name);
+    let [included, asked] = [class, name].map(|name| {
+        request
+            .herder
+            .plugins
+            .connector(name)
+            .map_or(name, |it| it.class())
+    });
+    if !included
+        .trim_end_matches("Connector")
+        .ends_with(asked.trim_end_matches("Connector"))
+    {
         return Err(Refusal::new(
             400,
             format!("Included connector type {class} does not match request type {name}"),
@@ -66,11 +107,18 @@ pub(super) async fn validate(request: &Request) -> Answer {
     // A form needs the definitions before it has a name, so missing rights are findings and no refusal.
     let lacks = match &request.rights {
         Some(rights) => {
-            rights.lacks(herder, written.get("name").map_or("", |name| name.trim_ascii()), &written).await?
+            rights
+                .lacks(
+                    herder,
+                    written.get("name").map_or("", |name| name.trim_ascii()),
+                    &written,
+                )
+                .await?
         }
         None => Vec::new(),
     };
-    let findings = validation::validate(&herder.settings, &herder.plugins, &submitted, &lacks).await;
+    let findings =
+        validation::validate(&herder.settings, &herder.plugins, &submitted, &lacks).await;
     let findings = findings.map_err(|error| Refusal::new(500, error.trace()))?;
     let mut answer = findings.to_json(class);
     if request.flag("check") == Some(true) && findings.errors().is_empty() {

@@ -46,7 +46,12 @@ impl ResponseHeaders {
             if rule.replaces {
                 headers.remove(&rule.name);
             }
-            headers.append(&rule.name, rule.after_ms.and_then(date).unwrap_or_else(|| rule.value.clone()));
+            headers.append(
+                &rule.name,
+                rule.after_ms
+                    .and_then(date)
+                    .unwrap_or_else(|| rule.value.clone()),
+            );
         }
     }
 }
@@ -70,5 +75,9 @@ fn rule(entry: &str) -> Option<Rule> {
 
 fn date(after_ms: i64) -> Option<HeaderValue> {
     let then = Timestamp::from_millisecond(now_ms().checked_add(after_ms)?).ok()?;
-    DateTimePrinter::new().timestamp_to_rfc9110_string(&then).ok()?.parse().ok()
+    DateTimePrinter::new()
+        .timestamp_to_rfc9110_string(&then)
+        .ok()?
+        .parse()
+        .ok()
 }

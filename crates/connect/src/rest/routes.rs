@@ -7,8 +7,8 @@ use klamm_client::AclOperation::{self, Alter, AlterConfigs, Delete, Describe, De
 
 use self::Needs::{Cluster, Connector, Login, Nothing, Signature};
 use super::{
-    Answer, JSON, Request, connectors, dead_letters, error, lifecycle, offsets, path, plugins, set_header,
-    text, worker,
+    Answer, JSON, Request, connectors, dead_letters, error, lifecycle, offsets, path, plugins,
+    set_header, text, worker,
 };
 use crate::herder::Refusal;
 
@@ -90,11 +90,17 @@ pub(super) fn needs_login(method: &Method, path: &[String]) -> bool {
 }
 
 pub(super) async fn dispatch(request: &Request) -> Answer {
-    let routes: Vec<_> = ROUTES.iter().filter(|route| matches(route.path, &request.path)).collect();
+    let routes: Vec<_> = ROUTES
+        .iter()
+        .filter(|route| matches(route.path, &request.path))
+        .collect();
     let method = request.head.method.as_str();
     let content_type = request.header("content-type");
-    let has_other_body = method != "GET" && content_type.map_or(!request.body.is_empty(), |it| !is_json(it));
-    let accepts_json = request.header("accept").is_none_or(|list| list.split(',').any(is_json));
+    let has_other_body =
+        method != "GET" && content_type.map_or(!request.body.is_empty(), |it| !is_json(it));
+    let accepts_json = request
+        .header("accept")
+        .is_none_or(|list| list.split(',').any(is_json));
     Ok(match route_for(&routes, method) {
         None if routes.is_empty() => http_error(StatusCode::NOT_FOUND),
         None if method == "OPTIONS" => options(&routes),
@@ -103,7 +109,9 @@ pub(super) async fn dispatch(request: &Request) -> Answer {
             path::bad_request(&request.head.method, "Bad Request")
         }
         Some(_) if has_other_body => http_error(StatusCode::UNSUPPORTED_MEDIA_TYPE),
-        Some(route) if !accepts_json && route.path != "metrics" => http_error(StatusCode::NOT_ACCEPTABLE),
+        Some(route) if !accepts_json && route.path != "metrics" => {
+            http_error(StatusCode::NOT_ACCEPTABLE)
+        }
         Some(route) => {
             check_right(route.needs, request).await?;
             (route.handler)(request).await?
@@ -114,7 +122,9 @@ pub(super) async fn dispatch(request: &Request) -> Answer {
 async fn check_right(needs: Needs, request: &Request) -> Result<(), Refusal> {
     match (needs, &request.rights) {
         (Nothing | Signature, _) | (Login, Some(_)) => Ok(()),
-        (_, None) if request.herder.settings.checks_rights => Err(Refusal::new(401, "Unauthorized")),
+        (_, None) if request.herder.settings.checks_rights => {
+            Err(Refusal::new(401, "Unauthorized"))
+        }
         (_, None) => Ok(()),
         (Cluster(operation), Some(rights)) => rights.require_on_cluster(operation).await,
         (Connector(operation), Some(rights)) => rights.require(operation, request.name()).await,
@@ -122,7 +132,10 @@ async fn check_right(needs: Needs, request: &Request) -> Result<(), Refusal> {
 }
 
 fn needs_of(method: &Method, path: &[String]) -> Option<Needs> {
-    let routes: Vec<_> = ROUTES.iter().filter(|route| matches(route.path, path)).collect();
+    let routes: Vec<_> = ROUTES
+        .iter()
+        .filter(|route| matches(route.path, path))
+        .collect();
     route_for(&routes, method.as_str()).map(|route| route.needs)
 }
 
@@ -133,15 +146,25 @@ pub(super) fn http_error(status: StatusCode) -> Response {
 fn matches(pattern: &str, path: &[String]) -> bool {
     let parts = pattern.split_terminator('/');
     parts.clone().count() == path.len()
-        && parts.zip(path).all(|(part, segment)| part == "*" || part == segment)
+        && parts
+            .zip(path)
+            .all(|(part, segment)| part == "*" || part == segment)
 }
 
 fn route_for(routes: &[&'static Route], method: &str) -> Option<&'static Route> {
-    routes.iter().copied().find(|route| route.method == if method == "HEAD" { "GET" } else { method })
+    routes
+        .iter()
+        .copied()
+        .find(|route| route.method == if method == "HEAD" { "GET" } else { method })
 }
 
 fn is_json(media_type: &str) -> bool {
-    let essence = media_type.split(';').next().unwrap_or_default().trim().to_lowercase();
+    let essence = media_type
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+        .to_lowercase();
     [JSON, "application/*", "*/*"].contains(&&*essence)
 }
 

@@ -19,9 +19,17 @@ pub(super) async fn root(request: &Request) -> Answer {
 pub(super) async fn health(request: &Request) -> Answer {
     let role = request.herder.role.borrow();
     let (code, status, message) = match (&role.leader_url, role.rebalances) {
-        (Some(_), _) => (200, "healthy", "Worker has completed startup and is ready to handle requests."),
+        (Some(_), _) => (
+            200,
+            "healthy",
+            "Worker has completed startup and is ready to handle requests.",
+        ),
         (None, 0) => (503, "starting", "Worker is still starting up."),
-        (None, _) => (500, "unhealthy", "Worker has lost its group and runs no tasks; check the brokers."),
+        (None, _) => (
+            500,
+            "unhealthy",
+            "Worker has lost its group and runs no tasks; check the brokers.",
+        ),
     };
     reply(code, json!({ "status": status, "message": message }))
 }
@@ -39,20 +47,37 @@ pub(super) async fn loggers(request: &Request) -> Answer {
 pub(super) async fn logger(request: &Request) -> Answer {
     let name = &request.path[2];
     let logger = request.herder.loggers.lock().by_name.get(name).copied();
-    reply(200, json!(logger.ok_or_else(|| Refusal::new(404, format!("Logger {name} not found.")))?))
+    reply(
+        200,
+        json!(logger.ok_or_else(|| Refusal::new(404, format!("Logger {name} not found.")))?),
+    )
 }
 
 pub(super) async fn set_level(request: &Request) -> Answer {
     let (herder, name) = (&request.herder, &request.path[2]);
-    let given = request.json()?.settings("levelMap")?.remove("level").flatten();
-    let given =
-        given.ok_or_else(|| Refusal::new(400, "Desired 'level' parameter was not specified in request."))?;
+    let given = request
+        .json()?
+        .settings("levelMap")?
+        .remove("level")
+        .flatten();
+    let given = given.ok_or_else(|| {
+        Refusal::new(
+            400,
+            "Desired 'level' parameter was not specified in request.",
+        )
+    })?;
     let level = crate::loggers::level(&given)
         .ok_or_else(|| Refusal::new(404, format!("invalid log level '{given}'.")))?;
-    if !request.parameter("scope").is_some_and(|scope| scope.eq_ignore_ascii_case("cluster")) {
+    if !request
+        .parameter("scope")
+        .is_some_and(|scope| scope.eq_ignore_ascii_case("cluster"))
+    {
         return reply(200, json!(herder.loggers.lock().set(name, level)));
     }
-    herder.configs.write(None, &[log_level_record(name, level)]).await?;
+    herder
+        .configs
+        .write(None, &[log_level_record(name, level)])
+        .await?;
     herder.apply_log_levels();
     Ok(empty(204))
 }

@@ -15,8 +15,15 @@ use crate::validation::DEAD_LETTERS;
 const OFFSETS_TOPIC: &str = "offsets.storage.topic";
 const GROUP: &str = "consumer.override.group.id";
 /// The settings that decide which rights are checked. A provider's value could change after the check.
-const DECIDING: [&str; 7] =
-    ["connector.class", "topics", "topics.regex", TOPIC_SCOPE, DEAD_LETTERS, OFFSETS_TOPIC, GROUP];
+const DECIDING: [&str; 7] = [
+    "connector.class",
+    "topics",
+    "topics.regex",
+    TOPIC_SCOPE,
+    DEAD_LETTERS,
+    OFFSETS_TOPIC,
+    GROUP,
+];
 
 /// A right that a setting needs.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,7 +39,10 @@ pub(super) enum Need {
     /// A right on every topic with this prefix, present or future.
     Prefix(AclOperation, String),
     /// ALTER on a plug-in's resource. The reason lets an author change her settings instead of asking for it.
-    Plugin { resource: String, reason: &'static str },
+    Plugin {
+        resource: String,
+        reason: &'static str,
+    },
     /// READ on a consumer group.
     Group(String),
     /// ALTER on the cluster, for this reason. Such a user could give herself every right.
@@ -43,15 +53,23 @@ pub(super) enum Need {
 pub(super) fn of_variables(written: &Settings, providers: &[String]) -> Vec<Demand> {
     let mut demands = Vec::new();
     for (name, value) in written {
-        let mut demand = |need| demands.push(Demand { setting: name.clone(), need });
+        let mut demand = |need| {
+            demands.push(Demand {
+                setting: name.clone(),
+                need,
+            })
+        };
         let is_provided = |variable: &&str| {
             variable
                 .split_once(':')
                 .is_some_and(|(provider, _)| providers.iter().any(|known| known == provider))
         };
         // This finds every variable that a provider would, and perhaps more.
-        for variable in
-            value.split("${").skip(1).map(|rest| rest.split('}').next().unwrap_or(rest)).filter(is_provided)
+        for variable in value
+            .split("${")
+            .skip(1)
+            .map(|rest| rest.split('}').next().unwrap_or(rest))
+            .filter(is_provided)
         {
             demand(secret(variable));
             if DECIDING.contains(&name.as_str()) {
@@ -70,11 +88,26 @@ pub(super) fn of_variables(written: &Settings, providers: &[String]) -> Vec<Dema
 /// Returns the demands of resolved settings.
 pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> {
     let mut demands = Vec::new();
-    let mut demand = |setting: &str, need| demands.push(Demand { setting: setting.to_owned(), need });
-    let filled = |name: &str| settings.get(name).map(|text| text.trim()).filter(|text| !text.is_empty());
+    let mut demand = |setting: &str, need| {
+        demands.push(Demand {
+            setting: setting.to_owned(),
+            need,
+        })
+    };
+    let filled = |name: &str| {
+        settings
+            .get(name)
+            .map(|text| text.trim())
+            .filter(|text| !text.is_empty())
+    };
     let is_source = matches!(plugin.kind(), PluginKind::Source(_));
     let operations: &[_] = match is_source {
-        true if settings.keys().any(|name| name.starts_with("topic.creation.")) => &[Write, Create],
+        true if settings
+            .keys()
+            .any(|name| name.starts_with("topic.creation.")) =>
+        {
+            &[Write, Create]
+        }
         true => &[Write],
         false if filled("topics.regex").is_some() => &[Read],
         false => &[],
@@ -93,11 +126,16 @@ pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> 
     }
     if is_source {
         for operation in [Read, Write] {
-            filled(OFFSETS_TOPIC).into_iter().for_each(|name| demand(OFFSETS_TOPIC, topic(operation, name)));
+            filled(OFFSETS_TOPIC)
+                .into_iter()
+                .for_each(|name| demand(OFFSETS_TOPIC, topic(operation, name)));
         }
     } else {
-        items(filled("topics").unwrap_or_default()).for_each(|name| demand("topics", topic(Read, name)));
-        filled(DEAD_LETTERS).into_iter().for_each(|name| demand(DEAD_LETTERS, topic(Write, name)));
+        items(filled("topics").unwrap_or_default())
+            .for_each(|name| demand("topics", topic(Read, name)));
+        filled(DEAD_LETTERS)
+            .into_iter()
+            .for_each(|name| demand(DEAD_LETTERS, topic(Write, name)));
     }
     for (name, value) in settings {
         if name == GROUP {
@@ -110,7 +148,13 @@ pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> 
     }
     if let Some(reach) = machine::reach(plugin.class(), settings, machine::is_in_environment) {
         let resource = format!("/connector-plugins/{}", plugin.class());
-        demand(reach.setting, Need::Plugin { resource, reason: reach.reason });
+        demand(
+            reach.setting,
+            Need::Plugin {
+                resource,
+                reason: reach.reason,
+            },
+        );
     }
     demands
 }
@@ -126,7 +170,11 @@ fn topic(operation: AclOperation, name: &str) -> Need {
 /// The right is ALTER, as for a mask, because many users have READ on the topic `*`, which covers every name.
 fn secret(variable: &str) -> Need {
     // Such a path could begin with a prefix that an ACL allows, or avoid one that an ACL denies.
-    match variable.split(['/', ':']).any(|part| matches!(part, "." | "..")) || variable.contains("//") {
+    match variable
+        .split(['/', ':'])
+        .any(|part| matches!(part, "." | ".."))
+        || variable.contains("//")
+    {
         true => Need::Administrator("its path has ., .. or //"),
         false => Need::Topic(Alter, format!("/secrets/{variable}")),
     }
@@ -140,12 +188,18 @@ mod tests {
     fn every_variable_of_a_provider_is_a_demand() {
         let needs = |name: &str, value: &str| -> Vec<Need> {
             let settings = Settings::from([(name.to_owned(), value.to_owned())]);
-            of_variables(&settings, &["file".to_owned()]).into_iter().map(|demand| demand.need).collect()
+            of_variables(&settings, &["file".to_owned()])
+                .into_iter()
+                .map(|demand| demand.need)
+                .collect()
         };
         let right = |name: &str| Need::Topic(Alter, name.to_owned());
         assert_eq!(
             needs("url", "${file:/a:user}:${file:/b:word}@${topic}${other:x}"),
-            [right("/secrets/file:/a:user"), right("/secrets/file:/b:word")]
+            [
+                right("/secrets/file:/a:user"),
+                right("/secrets/file:/b:word")
+            ]
         );
         let suspicious = [
             ("url", "${file:/shop/../ops/db:word}"),
@@ -154,7 +208,12 @@ mod tests {
             ("topics", "${file:/shop/db:topics}"),
         ];
         for (name, value) in suspicious {
-            assert!(needs(name, value).iter().any(|need| matches!(need, Need::Administrator(_))), "{value}");
+            assert!(
+                needs(name, value)
+                    .iter()
+                    .any(|need| matches!(need, Need::Administrator(_))),
+                "{value}"
+            );
         }
     }
 }

@@ -10,7 +10,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use klamm_client::{
-    Acl, AclFilter, AclOperation, AclResourceType, Admin, AdminError, ErrorCode, PatternType, Permission,
+    Acl, AclFilter, AclOperation, AclResourceType, Admin, AdminError, ErrorCode, PatternType,
+    Permission,
 };
 use klamm_protocol::messages::HeartbeatRequest;
 use klamm_registry::unstable::{Caller, Callers, NoCaller, Remembered};
@@ -54,25 +55,41 @@ impl Logins {
         if !herder.settings.checks_rights {
             return Ok(None);
         }
-        let own = herder.clients(None).admin_config(&format!("{}-rights", herder.settings.group))?;
+        let own = herder
+            .clients(None)
+            .admin_config(&format!("{}-rights", herder.settings.group))?;
         let (mut of_callers, config) = (own.clone(), &herder.settings.config);
         for (name, value) in config.with_prefix(CALLERS) {
             let whole = format!("{CALLERS}{name}");
             if whole != NAME_CLAIM {
-                of_callers.set(&name, &value).map_err(|error| Error::config(format!("{whole}: {error}")))?;
+                of_callers
+                    .set(&name, &value)
+                    .map_err(|error| Error::config(format!("{whole}: {error}")))?;
             }
         }
-        let callers = Callers::new(of_callers.client, &config.get::<String>(NAME_CLAIM)?, "connect")
-            .map_err(|error| {
-                Error::config(format!("{AUTHORIZATION}: {}; set {CALLERS}{}", error.reason, error.name))
-            })?;
-        Ok(Some(Arc::new(Self { callers, own: Admin::new(own) })))
+        let callers = Callers::new(
+            of_callers.client,
+            &config.get::<String>(NAME_CLAIM)?,
+            "connect",
+        )
+        .map_err(|error| {
+            Error::config(format!(
+                "{AUTHORIZATION}: {}; set {CALLERS}{}",
+                error.reason, error.name
+            ))
+        })?;
+        Ok(Some(Arc::new(Self {
+            callers,
+            own: Admin::new(own),
+        })))
     }
 }
 
 impl Allowed {
     pub(crate) fn on_topic(&self, operation: AclOperation, name: &str) -> bool {
-        self.0.get(name).is_some_and(|operations| operations.contains(&operation))
+        self.0
+            .get(name)
+            .is_some_and(|operations| operations.contains(&operation))
     }
 
     pub(crate) fn on_connector(&self, operation: AclOperation, name: &str) -> bool {
@@ -82,7 +99,12 @@ impl Allowed {
 
 impl Rights {
     pub(crate) fn new(caller: Arc<Caller<Remembered>>, logins: Arc<Logins>) -> Self {
-        Self { caller, logins, on_cluster: OnceCell::new(), denials: OnceCell::new() }
+        Self {
+            caller,
+            logins,
+            on_cluster: OnceCell::new(),
+            denials: OnceCell::new(),
+        }
     }
 
     pub(crate) async fn on_topics(&self, names: Vec<String>) -> Result<Allowed, Refusal> {
@@ -90,14 +112,26 @@ impl Rights {
     }
 
     pub(crate) async fn on_connectors(&self, names: &[String]) -> Result<Allowed, Refusal> {
-        self.on_topics(names.iter().map(|name| resource(name)).collect()).await
+        self.on_topics(names.iter().map(|name| resource(name)).collect())
+            .await
     }
 
-    pub(crate) async fn allows(&self, operation: AclOperation, connector: &str) -> Result<bool, Refusal> {
-        Ok(self.on_topics(vec![resource(connector)]).await?.on_connector(operation, connector))
+    pub(crate) async fn allows(
+        &self,
+        operation: AclOperation,
+        connector: &str,
+    ) -> Result<bool, Refusal> {
+        Ok(self
+            .on_topics(vec![resource(connector)])
+            .await?
+            .on_connector(operation, connector))
     }
 
-    pub(crate) async fn require(&self, operation: AclOperation, connector: &str) -> Result<(), Refusal> {
+    pub(crate) async fn require(
+        &self,
+        operation: AclOperation,
+        connector: &str,
+    ) -> Result<(), Refusal> {
         match self.allows(operation, connector).await? {
             true => Ok(()),
             false => Err(Refusal::new(403, denied(operation, &resource(connector)))),
@@ -109,7 +143,10 @@ impl Rights {
             true => Ok(()),
             false => Err(Refusal::new(
                 403,
-                format!("User is denied operation {} on the cluster", operation.name()),
+                format!(
+                    "User is denied operation {} on the cluster",
+                    operation.name()
+                ),
             )),
         }
     }
@@ -123,8 +160,10 @@ impl Rights {
     ) -> Result<(), Refusal> {
         self.require(AclOperation::AlterConfigs, name).await?;
         let lacks = self.lacks(herder, name, written).await?;
-        let named =
-            lacks.iter().take(NAMED_LACKS_MAX).map(|lack| format!("{}: {}", lack.setting, lack.message));
+        let named = lacks
+            .iter()
+            .take(NAMED_LACKS_MAX)
+            .map(|lack| format!("{}: {}", lack.setting, lack.message));
         match lacks.is_empty() {
             true => Ok(()),
             false => Err(Refusal::new(403, named.collect::<Vec<_>>().join("\n"))),
@@ -139,21 +178,35 @@ impl Rights {
         written: &Settings,
     ) -> Result<Vec<Lack>, Refusal> {
         let need = Need::Topic(AclOperation::AlterConfigs, resource(name));
-        let mut lacks = self.unmet(vec![Demand { setting: "name".to_owned(), need }]).await?;
+        let mut lacks = self
+            .unmet(vec![Demand {
+                setting: "name".to_owned(),
+                need,
+            }])
+            .await?;
         let providers: Option<Vec<String>> = herder.settings.config.get("config.providers")?;
-        let of_variables = self.unmet(demands::of_variables(written, &providers.unwrap_or_default())).await?;
+        let of_variables = self
+            .unmet(demands::of_variables(
+                written,
+                &providers.unwrap_or_default(),
+            ))
+            .await?;
         if !of_variables.is_empty() {
             lacks.extend(of_variables);
             return Ok(lacks);
         }
         let settings = herder.settings.resolve(written);
         if let Some(opened) = herder.settings.opened_by_variable(written, &settings) {
-            lacks.push(Lack { message: opened.message(), setting: opened.setting });
+            lacks.push(Lack {
+                message: opened.message(),
+                setting: opened.setting,
+            });
             return Ok(lacks);
         }
         // The validation refuses a class that is not found.
-        if let Some(plugin) =
-            settings.get("connector.class").and_then(|class| herder.plugins.connector(class.trim()))
+        if let Some(plugin) = settings
+            .get("connector.class")
+            .and_then(|class| herder.plugins.connector(class.trim()))
         {
             lacks.extend(self.unmet(demands::of_connector(plugin, &settings)).await?);
         }
@@ -172,10 +225,16 @@ impl Rights {
             Need::Prefix(_, prefix) => Some(format!("{prefix}{ANY_ENDING}")),
             Need::Group(_) | Need::Administrator(_) => None,
         });
-        let allowed = self.on_topics(Vec::from_iter(names.collect::<BTreeSet<_>>())).await?;
+        let allowed = self
+            .on_topics(Vec::from_iter(names.collect::<BTreeSet<_>>()))
+            .await?;
         let mut lacks = Vec::new();
         for Demand { setting, need } in demands {
-            lacks.extend(self.objection(need, &allowed).await?.map(|message| Lack { setting, message }));
+            lacks.extend(
+                self.objection(need, &allowed)
+                    .await?
+                    .map(|message| Lack { setting, message }),
+            );
         }
         Ok(lacks)
     }
@@ -222,10 +281,19 @@ impl Rights {
 
     /// Returns a name or prefix below this prefix that an ACL denies the caller. Only the cluster knows which ACLs are
     /// hers, so it is asked about the name of each denial.
-    async fn denied_below(&self, operation: AclOperation, prefix: &str) -> Result<Option<String>, Refusal> {
-        let denials = self.denials.get_or_try_init(|| self.list_denials()).await?.iter();
-        let below = denials
-            .filter(|acl| acl.resource_name.starts_with(prefix) && has_topic_letters(&acl.resource_name));
+    async fn denied_below(
+        &self,
+        operation: AclOperation,
+        prefix: &str,
+    ) -> Result<Option<String>, Refusal> {
+        let denials = self
+            .denials
+            .get_or_try_init(|| self.list_denials())
+            .await?
+            .iter();
+        let below = denials.filter(|acl| {
+            acl.resource_name.starts_with(prefix) && has_topic_letters(&acl.resource_name)
+        });
         let name_of = |acl: &Acl| match acl.pattern_type {
             PatternType::Literal => acl.resource_name.to_string(),
             _ => format!("{}{ANY_ENDING}", acl.resource_name),
@@ -245,9 +313,18 @@ impl Rights {
             ..AclFilter::default()
         };
         let may_list = self.allows_on_cluster(AclOperation::Describe).await?;
-        match if may_list { &self.caller.admin } else { &self.logins.own }.describe_acls(&filter).await {
+        match if may_list {
+            &self.caller.admin
+        } else {
+            &self.logins.own
+        }
+        .describe_acls(&filter)
+        .await
+        {
             Ok(denials) => Ok(denials),
-            Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::SECURITY_DISABLED => {
+            Err(AdminError::Refused { refusal, .. })
+                if refusal.code == ErrorCode::SECURITY_DISABLED =>
+            {
                 Ok(Vec::new())
             }
             Err(error) => Err(Refusal::new(
@@ -261,8 +338,15 @@ impl Rights {
     }
 
     async fn allows_on_cluster(&self, operation: AclOperation) -> Result<bool, Refusal> {
-        let ask = || self.caller.ask(self.caller.admin.authorized_cluster_operations());
-        Ok(self.on_cluster.get_or_try_init(ask).await?.contains(&operation))
+        let ask = || {
+            self.caller
+                .ask(self.caller.admin.authorized_cluster_operations())
+        };
+        Ok(self
+            .on_cluster
+            .get_or_try_init(ask)
+            .await?
+            .contains(&operation))
     }
 
     /// No request tells the rights on a group that does not exist yet. But any broker checks READ first when it
@@ -280,7 +364,11 @@ impl Rights {
         };
         let beat = async {
             let connection = self.caller.admin.connection(None).await?;
-            let frame = connection.send(&request, HEARTBEAT_VERSION).await?.response().await?;
+            let frame = connection
+                .send(&request, HEARTBEAT_VERSION)
+                .await?
+                .response()
+                .await?;
             Ok(frame.decode::<HeartbeatRequest<'_>>()?.error_code)
         };
         Ok(matches!(
@@ -298,9 +386,10 @@ impl Rights {
 impl From<NoCaller> for Refusal {
     fn from(error: NoCaller) -> Self {
         match error {
-            NoCaller::Refused => {
-                Self::new(401, "Unauthorized; send a valid password or token of the cluster")
-            }
+            NoCaller::Refused => Self::new(
+                401,
+                "Unauthorized; send a valid password or token of the cluster",
+            ),
             NoCaller::Unavailable(_) => Self::new(503, error.to_string()),
         }
     }
@@ -311,5 +400,8 @@ fn resource(connector: &str) -> String {
 }
 
 fn denied(operation: AclOperation, name: &str) -> String {
-    format!("User is denied operation {} on the topic resource '{name}'", operation.name())
+    format!(
+        "User is denied operation {} on the topic resource '{name}'",
+        operation.name()
+    )
 }

@@ -31,10 +31,22 @@ async fn start(
     let settings = config.settings().clone();
     match plugin.kind() {
         PluginKind::Source(factory) => {
-            let offsets = run.herder.source_offsets(&run.job.connector, config).await?;
-            factory.start(settings, SourceConnectorContext::new(events, offsets.reader())).await
+            let offsets = run
+                .herder
+                .source_offsets(&run.job.connector, config)
+                .await?;
+            factory
+                .start(
+                    settings,
+                    SourceConnectorContext::new(events, offsets.reader()),
+                )
+                .await
         }
-        PluginKind::Sink(factory) => factory.start(settings, SinkConnectorContext::new(events)).await,
+        PluginKind::Sink(factory) => {
+            factory
+                .start(settings, SinkConnectorContext::new(events))
+                .await
+        }
         _ => Err(Error::new(format!("{} is not a connector", plugin.class()))),
     }
 }
@@ -51,12 +63,16 @@ async fn serve(
     let mut configs = run.herder.configs.subscribe();
     loop {
         let published = match task_configs(run, connector, plugin, config).await {
-            Ok(tasks) => publish(run, tasks).await.retriable("Failed to publish task configs"),
+            Ok(tasks) => publish(run, tasks)
+                .await
+                .retriable("Failed to publish task configs"),
             Err(error) => Err(error),
         };
         match &published {
             Ok(_) => backoff = Backoff::default(),
-            Err(error) if error.is_retriable() => tracing::warn!("connector {} retries: {error}", run.job),
+            Err(error) if error.is_retriable() => {
+                tracing::warn!("connector {} retries: {error}", run.job)
+            }
             Err(error) => return Err(error.clone()),
         }
         // A stop and a resume in quick succession may show only in the tasks being gone.
@@ -84,7 +100,10 @@ async fn task_configs(
     config: &Config,
 ) -> Result<Vec<Settings>, Error> {
     let max = config.get::<usize>("tasks.max")?.min(TASKS_MAX);
-    let mut tasks = connector.task_configs(max).await.retriable("Failed to generate task configs")?;
+    let mut tasks = connector
+        .task_configs(max)
+        .await
+        .retriable("Failed to generate task configs")?;
     if tasks.len() > max && config.get("tasks.max.enforce")? {
         return Err(too_many_tasks(&run.job.connector, tasks.len(), max));
     }
@@ -123,5 +142,8 @@ fn too_many_tasks(name: &str, count: usize, max: usize) -> Error {
          by reconfiguring the connector with 'tasks.max.enforce' set to false; however, this option will be removed in a \
          future release of Kafka Connect."
     );
-    Error::of_class("org.apache.kafka.connect.runtime.TooManyTasksException", message)
+    Error::of_class(
+        "org.apache.kafka.connect.runtime.TooManyTasksException",
+        message,
+    )
 }

@@ -45,25 +45,40 @@ impl DeadLetters {
             ..NewTopic::new(&topic)
         };
         let admin = clients.admin(&format!("connector-dlq-adminclient-{}", run.job))?;
-        ensure_topic(&admin, new)
-            .await
-            .context(format!("Could not initialize dead letter queue with topic={topic}"))?;
+        ensure_topic(&admin, new).await.context(format!(
+            "Could not initialize dead letter queue with topic={topic}"
+        ))?;
         Ok(Some(Self {
             topic,
-            producer: clients.producer(&format!("connector-dlq-producer-{}", run.job), None).await?,
+            producer: clients
+                .producer(&format!("connector-dlq-producer-{}", run.job), None)
+                .await?,
             has_context: config.get("errors.deadletterqueue.context.headers.enable")?,
             in_flight: Mutex::default(),
         }))
     }
 
-    pub(super) async fn send(&self, job: &Job, failure: &Failure, letter: &Letter<'_>) -> Result<(), Error> {
-        let context = if self.has_context { context(job, failure, letter) } else { Vec::new() };
+    pub(super) async fn send(
+        &self,
+        job: &Job,
+        failure: &Failure,
+        letter: &Letter<'_>,
+    ) -> Result<(), Error> {
+        let context = if self.has_context {
+            context(job, failure, letter)
+        } else {
+            Vec::new()
+        };
         let mut headers = letter.raw.headers();
-        headers.extend(
-            context.iter().map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) }),
-        );
-        let delivery =
-            self.producer.send(letter.raw.to_topic(&self.topic, &headers)).await.context(self.failed())?;
+        headers.extend(context.iter().map(|(key, value)| Header {
+            key: key.as_bytes(),
+            value: Some(value.as_bytes()),
+        }));
+        let delivery = self
+            .producer
+            .send(letter.raw.to_topic(&self.topic, &headers))
+            .await
+            .context(self.failed())?;
         self.in_flight.lock().await.push(delivery);
         Ok(())
     }
@@ -80,7 +95,10 @@ impl DeadLetters {
     }
 
     fn failed(&self) -> String {
-        format!("Could not produce message to dead letter queue. topic={}", self.topic)
+        format!(
+            "Could not produce message to dead letter queue. topic={}",
+            self.topic
+        )
     }
 }
 
@@ -90,11 +108,23 @@ fn context(job: &Job, failure: &Failure, letter: &Letter<'_>) -> Vec<(&'static s
         ("__connect.errors.partition", letter.partition.to_string()),
         ("__connect.errors.offset", letter.offset.to_string()),
         ("__connect.errors.connector.name", job.connector.clone()),
-        ("__connect.errors.task.id", job.task.unwrap_or(0).to_string()),
+        (
+            "__connect.errors.task.id",
+            job.task.unwrap_or(0).to_string(),
+        ),
         ("__connect.errors.stage", failure.stage.to_owned()),
         ("__connect.errors.class.name", failure.class.clone()),
-        ("__connect.errors.exception.class.name", failure.error.class().to_owned()),
-        ("__connect.errors.exception.message", shortened(failure.error.message()).to_owned()),
-        ("__connect.errors.exception.stacktrace", trace(&failure.error)),
+        (
+            "__connect.errors.exception.class.name",
+            failure.error.class().to_owned(),
+        ),
+        (
+            "__connect.errors.exception.message",
+            shortened(failure.error.message()).to_owned(),
+        ),
+        (
+            "__connect.errors.exception.stacktrace",
+            trace(&failure.error),
+        ),
     ]
 }

@@ -52,8 +52,16 @@ pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> R
     let run = Run {
         herder: Arc::clone(herder),
         job: job.clone(),
-        connector_settings: if job.task.is_some() { &connector.applied } else { &connector.settings }.clone(),
-        task_settings: job.task.map(|task| connector.tasks[task as usize].clone()).unwrap_or_default(),
+        connector_settings: if job.task.is_some() {
+            &connector.applied
+        } else {
+            &connector.settings
+        }
+        .clone(),
+        task_settings: job
+            .task
+            .map(|task| connector.tasks[task as usize].clone())
+            .unwrap_or_default(),
         config_offset: configs.offset,
         counters: herder.metrics.register(job),
         orders: orders.subscribe(),
@@ -66,7 +74,10 @@ pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> R
         stored_gaps: None,
         secrets: Secrets::of(&Settings::new(), |_| false),
     };
-    let running = select(Arc::clone(herder).cancelled().boxed(), run.supervise().boxed());
+    let running = select(
+        Arc::clone(herder).cancelled().boxed(),
+        run.supervise().boxed(),
+    );
     RunningJob {
         config_offset: configs.offset,
         status,
@@ -108,17 +119,27 @@ impl Run {
             let began = Instant::now();
             self.counters.add(Counter::Starts, 1);
             let attempt = AssertUnwindSafe(self.attempt()).catch_unwind().await;
-            let Err(error) = attempt.unwrap_or_else(|panic| Err(panicked(&*panic))) else { return };
+            let Err(error) = attempt.unwrap_or_else(|panic| Err(panicked(&*panic))) else {
+                return;
+            };
             self.counters.add(Counter::Failures, 1);
             self.report(State::Failed, Some(&error)).await;
             if policy.is_some_and(|policy| began.elapsed() > policy.max) {
                 backoff = policy;
             }
-            let pause = backoff.as_mut().filter(|_| !error.is_halt()).map(|it| it.next().max(error.wait()));
-            let next =
-                pause.map_or("waits for a restart".to_owned(), |pause| format!("restarts in {pause:?}"));
+            let pause = backoff
+                .as_mut()
+                .filter(|_| !error.is_halt())
+                .map(|it| it.next().max(error.wait()));
+            let next = pause.map_or("waits for a restart".to_owned(), |pause| {
+                format!("restarts in {pause:?}")
+            });
             let reason = self.shown(&error);
-            tracing::error!("{} {} failed and {next}: {reason}", self.job.kind(), self.job);
+            tracing::error!(
+                "{} {} failed and {next}: {reason}",
+                self.job.kind(),
+                self.job
+            );
             let failed_under = self.order();
             tokio::select! {
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
@@ -139,21 +160,28 @@ impl Run {
             return connector::run(self, plugin, &config).boxed().await;
         }
         let pipeline = pipeline::Pipeline::new(&herder, &config)?;
-        let tolerance =
-            Tolerance::new(self, &config, matches!(plugin.kind(), PluginKind::Sink(_))).boxed().await?;
+        let tolerance = Tolerance::new(self, &config, matches!(plugin.kind(), PluginKind::Sink(_)))
+            .boxed()
+            .await?;
         self.version = version;
         if !self.wait_until_started().await {
             return Ok(());
         }
         let stores_gaps = self.stored_gaps.take().is_some();
         let parts = TaskParts {
-            settings: herder.settings.resolve_for_task(&self.task_settings, &self.connector_settings),
+            settings: herder
+                .settings
+                .resolve_for_task(&self.task_settings, &self.connector_settings),
             config,
             pipeline,
             tolerance: Arc::new(tolerance),
         };
         match plugin.kind() {
-            PluginKind::Source(factory) => source::run(self, &**factory, parts, stores_gaps).boxed().await,
+            PluginKind::Source(factory) => {
+                source::run(self, &**factory, parts, stores_gaps)
+                    .boxed()
+                    .await
+            }
             PluginKind::Sink(factory) => sink::run(self, &**factory, parts).boxed().await,
             _ => Err(Error::new(format!("{} is not a connector", plugin.class()))),
         }
@@ -168,10 +196,14 @@ impl Run {
             self.herder.settings.checks_rights
                 && self.connector_settings.get(name) != config.settings().get(name)
         };
-        self.secrets =
-            Secrets::of(config.settings(), |name| definition.is_password(name) || is_provided(name));
+        self.secrets = Secrets::of(config.settings(), |name| {
+            definition.is_password(name) || is_provided(name)
+        });
         self.warnings = Warnings::default();
-        for remark in plugin.review(config.settings()).into_iter().filter(|remark| remark.name != TOPIC_SCOPE)
+        for remark in plugin
+            .review(config.settings())
+            .into_iter()
+            .filter(|remark| remark.name != TOPIC_SCOPE)
         {
             if remark.harm == Harm::Exposes {
                 return Err(Error::halt(format!(
@@ -180,7 +212,10 @@ impl Run {
                 )));
             }
             if self.job.task.is_none() {
-                self.warnings.set(&remark.name, &format!("connector {}: {}", self.job, remark.message));
+                self.warnings.set(
+                    &remark.name,
+                    &format!("connector {}: {}", self.job, remark.message),
+                );
             }
         }
         Ok(())
@@ -210,8 +245,12 @@ impl Run {
                 Some(_) => State::Paused,
             };
             self.report(state, None).await;
-            let has_tasks =
-                self.herder.configs.state().find(&self.job).is_some_and(|it| !it.tasks.is_empty());
+            let has_tasks = self
+                .herder
+                .configs
+                .state()
+                .find(&self.job)
+                .is_some_and(|it| !it.tasks.is_empty());
             if self.stored_gaps.is_some()
                 && (self.job.task.is_some() || state == State::Stopped || !has_tasks)
             {
@@ -230,7 +269,9 @@ impl Run {
     /// Returns at the next order, or when the next look is due. The last task may store its offsets late, and an
     /// operator may reset them.
     async fn report_stored_gaps(&mut self, state: State) {
-        let Some(stored) = &mut self.stored_gaps else { return };
+        let Some(stored) = &mut self.stored_gaps else {
+            return;
+        };
         let read = tokio::select! {
             _ = self.orders.changed() => return,
             read = stored.read(&self.herder, &self.job.connector) => read,
@@ -270,7 +311,13 @@ impl Run {
             return;
         }
         let (version, facts) = (self.version.clone(), self.facts.clone());
-        let status = Status { trace, warnings, facts, version, ..self.herder.status(state) };
+        let status = Status {
+            trace,
+            warnings,
+            facts,
+            version,
+            ..self.herder.status(state)
+        };
         self.reports.send_replace(status.clone());
         self.herder.statuses.put(&self.job, Some(status)).await;
     }
@@ -301,7 +348,12 @@ fn shortened(text: &str) -> &str {
 }
 
 fn panicked(panic: &(dyn Any + Send)) -> Error {
-    let message =
-        panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-    Error::new(format!("The connector panicked: {}", message.unwrap_or("it gave no reason")))
+    let message = panic
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or(panic.downcast_ref::<&str>().copied());
+    Error::new(format!(
+        "The connector panicked: {}",
+        message.unwrap_or("it gave no reason")
+    ))
 }

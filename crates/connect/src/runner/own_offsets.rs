@@ -37,7 +37,10 @@ impl OwnOffsets {
             ))),
             (_, position) => {
                 // The consumer refuses a partition that it has just lost.
-                let _ = consumer.seek(partition, position.map_or(StartAt::Earliest, StartAt::Offset));
+                let _ = consumer.seek(
+                    partition,
+                    position.map_or(StartAt::Earliest, StartAt::Offset),
+                );
                 Ok(())
             }
         }
@@ -47,9 +50,14 @@ impl OwnOffsets {
     pub(super) fn tell_positions(consumer: &Consumer, context: &SinkTaskContext) {
         let mut wishes = context.wishes().lock();
         let each = |of: fn(&Consumer, &TopicPartition) -> Option<i64>| -> Offsets {
-            wishes.assignment.iter().filter_map(|it| Some((it.clone(), of(consumer, it)?))).collect()
+            wishes
+                .assignment
+                .iter()
+                .filter_map(|it| Some((it.clone(), of(consumer, it)?)))
+                .collect()
         };
-        let (positions, high_watermarks) = (each(Consumer::position), each(Consumer::high_watermark));
+        let (positions, high_watermarks) =
+            (each(Consumer::position), each(Consumer::high_watermark));
         (wishes.positions, wishes.high_watermarks) = (positions, high_watermarks);
     }
 }

@@ -41,7 +41,11 @@ impl Pipeline {
             let is_own = config.settings().contains_key(&format!("{part}.converter"));
             Conversion::new(
                 &herder.plugins,
-                if is_own { config } else { &herder.settings.config },
+                if is_own {
+                    config
+                } else {
+                    &herder.settings.config
+                },
                 part,
                 stage,
             )
@@ -61,7 +65,8 @@ impl Pipeline {
 
     /// Whether bytes come out as they go in.
     pub(super) fn keeps_bytes(&self, has_headers: bool) -> bool {
-        let is_plain = |it: &Conversion| it.class == "org.apache.kafka.connect.converters.ByteArrayConverter";
+        let is_plain =
+            |it: &Conversion| it.class == "org.apache.kafka.connect.converters.ByteArrayConverter";
         self.transforms.is_empty()
             && is_plain(&self.key)
             && is_plain(&self.value)
@@ -70,11 +75,17 @@ impl Pipeline {
 
     /// Encodes the headers of many records at once. `None` if the bytes could depend on the record.
     pub(super) fn encode_common(&self, headers: &[Header]) -> Option<RawRecord> {
-        let is_simple = self.header.class == "org.apache.kafka.connect.storage.SimpleHeaderConverter";
+        let is_simple =
+            self.header.class == "org.apache.kafka.connect.storage.SimpleHeaderConverter";
         if !is_simple || !self.transforms.is_empty() {
             return None;
         }
-        let encode = |it: &Header| Some((it.key.clone(), self.header.converter.encode("", &it.value).ok()?));
+        let encode = |it: &Header| {
+            Some((
+                it.key.clone(),
+                self.header.converter.encode("", &it.value).ok()?,
+            ))
+        };
         Some(RawRecord {
             headers: headers.iter().map(encode).collect::<Option<_>>()?,
             ..RawRecord::default()
@@ -83,19 +94,40 @@ impl Pipeline {
 
     /// Returns `None` if a transform drops the record.
     pub(super) async fn encode(&self, record: Record) -> Result<Option<Encoded>, Failure> {
-        let Some(record) = self.transform(record, None)? else { return Ok(None) };
-        let Record { topic, partition, key, value, timestamp_ms, headers } = record;
+        let Some(record) = self.transform(record, None)? else {
+            return Ok(None);
+        };
+        let Record {
+            topic,
+            partition,
+            key,
+            value,
+            timestamp_ms,
+            headers,
+        } = record;
         // This comes before the converters, which may register a schema for the topic.
-        let outside =
-            |error| Failure { stage: "KAFKA_PRODUCE", class: String::new(), error, is_of_record: false };
+        let outside = |error| Failure {
+            stage: "KAFKA_PRODUCE",
+            class: String::new(),
+            error,
+            is_of_record: false,
+        };
         self.scope.require(&topic).map_err(outside)?;
-        let mut raw = RawRecord { timestamp_ms, ..RawRecord::default() };
+        let mut raw = RawRecord {
+            timestamp_ms,
+            ..RawRecord::default()
+        };
         for header in headers {
-            raw.headers.push((header.key, self.header.encode(&topic, &header.value).await?));
+            raw.headers
+                .push((header.key, self.header.encode(&topic, &header.value).await?));
         }
         raw.key = self.key.encode(&topic, &key).await?;
         raw.value = self.value.encode(&topic, &value).await?;
-        Ok(Some(Encoded { topic, partition, raw }))
+        Ok(Some(Encoded {
+            topic,
+            partition,
+            raw,
+        }))
     }
 
     /// A shortcut of [`Self::decode`] without futures. `None` if there are headers or transforms, or if a converter
@@ -129,13 +161,22 @@ impl Pipeline {
             topic: Arc::clone(&from.topic),
             partition: Some(from.partition),
             key: self.key.decode(&from.topic, read.key, read.headers).await?,
-            value: self.value.decode(&from.topic, read.value, read.headers).await?,
+            value: self
+                .value
+                .decode(&from.topic, read.value, read.headers)
+                .await?,
             timestamp_ms: (read.timestamp >= 0).then_some(read.timestamp),
             headers: Vec::new(),
         };
         for header in read.headers {
-            let value = self.header.decode(&from.topic, header.value, read.headers).await?;
-            record.headers.push(Header { key: header.key_str().into_owned(), value });
+            let value = self
+                .header
+                .decode(&from.topic, header.value, read.headers)
+                .await?;
+            record.headers.push(Header {
+                key: header.key_str().into_owned(),
+                value,
+            });
         }
         self.transform(record, Some(read.offset))
     }
@@ -166,14 +207,23 @@ impl Pipeline {
         self.value.encode(topic, value).await
     }
 
-    fn transform(&self, mut record: Record, offset: Option<i64>) -> Result<Option<Record>, Failure> {
+    fn transform(
+        &self,
+        mut record: Record,
+        offset: Option<i64>,
+    ) -> Result<Option<Record>, Failure> {
         for step in &self.transforms {
             match step.apply(record, offset) {
                 Ok(Some(next)) => record = next,
                 Ok(None) => return Ok(None),
                 Err(error) => {
                     let class = step.class.clone();
-                    return Err(Failure { stage: "TRANSFORMATION", class, error, is_of_record: true });
+                    return Err(Failure {
+                        stage: "TRANSFORMATION",
+                        class,
+                        error,
+                        is_of_record: true,
+                    });
                 }
             }
         }
@@ -195,7 +245,12 @@ struct Conversion {
 }
 
 impl Conversion {
-    fn new(plugins: &Plugins, config: &Config, part: &str, stage: &'static str) -> Result<Self, Error> {
+    fn new(
+        plugins: &Plugins,
+        config: &Config,
+        part: &str,
+        stage: &'static str,
+    ) -> Result<Self, Error> {
         let plugin = named_by(plugins, config, &format!("{part}.converter"))?;
         let mut settings = config.with_prefix(&format!("{part}.converter."));
         settings.insert("converter.type".to_owned(), part.to_owned());
@@ -210,7 +265,9 @@ impl Conversion {
         if let Some(preparation) = self.converter.prepare_encode(topic, data) {
             preparation.await.map_err(|error| self.unprepared(error))?;
         }
-        self.converter.encode(topic, data).map_err(|error| self.failure(error))
+        self.converter
+            .encode(topic, data)
+            .map_err(|error| self.failure(error))
     }
 
     async fn decode(
@@ -228,7 +285,9 @@ impl Conversion {
         if let Some(preparation) = self.converter.prepare_decode(topic, bytes) {
             preparation.await.map_err(|error| self.unprepared(error))?;
         }
-        self.converter.decode(topic, bytes).map_err(|error| self.failure(error))
+        self.converter
+            .decode(topic, bytes)
+            .map_err(|error| self.failure(error))
     }
 
     #[inline]
@@ -240,11 +299,19 @@ impl Conversion {
     }
 
     fn failure(&self, error: Error) -> Failure {
-        Failure { stage: self.stage, class: self.class.clone(), error, is_of_record: true }
+        Failure {
+            stage: self.stage,
+            class: self.class.clone(),
+            error,
+            is_of_record: true,
+        }
     }
 
     fn unprepared(&self, error: Error) -> Failure {
-        Failure { is_of_record: error.is_data(), ..self.failure(error) }
+        Failure {
+            is_of_record: error.is_data(),
+            ..self.failure(error)
+        }
     }
 }
 
@@ -259,10 +326,14 @@ impl Transformation {
     fn new(plugins: &Plugins, config: &Config, alias: &str) -> Result<Self, Error> {
         let plugin = named_by(plugins, config, &format!("transforms.{alias}.type"))?;
         let mut settings: Settings = config.with_prefix(&format!("transforms.{alias}."));
-        let predicate = settings.remove("predicate").map(|name| predicate(plugins, config, name.trim()));
+        let predicate = settings
+            .remove("predicate")
+            .map(|name| predicate(plugins, config, name.trim()));
         Ok(Self {
             class: plugin.class().to_owned(),
-            is_negated: settings.remove("negate").is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
+            is_negated: settings
+                .remove("negate")
+                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
             transform: plugin.new_transform(settings).map_err(wrapped)?,
             predicate: predicate.transpose().map_err(wrapped)?,
         })
@@ -277,13 +348,19 @@ impl Transformation {
 }
 
 fn predicate(plugins: &Plugins, config: &Config, alias: &str) -> Result<Arc<dyn Predicate>, Error> {
-    if !config.get::<Vec<String>>("predicates")?.iter().any(|it| it == alias) {
+    if !config
+        .get::<Vec<String>>("predicates")?
+        .iter()
+        .any(|it| it == alias)
+    {
         let advice = Error::config(format!(
             "A transform uses predicate '{alias}'; add it to the setting 'predicates'"
         ));
         return Err(wrapped(
-            Error::config(format!("Unknown configuration 'predicates.{alias}.plugin.version'"))
-                .caused_by(advice),
+            Error::config(format!(
+                "Unknown configuration 'predicates.{alias}.plugin.version'"
+            ))
+            .caused_by(advice),
         ));
     }
     named_by(plugins, config, &format!("predicates.{alias}.type"))?
@@ -297,7 +374,11 @@ fn wrapped(error: Error) -> Error {
 
 fn named_by<'a>(plugins: &'a Plugins, config: &Config, setting: &str) -> Result<&'a Plugin, Error> {
     let class: String = config.get(setting)?;
-    plugins
-        .any(&class)
-        .ok_or_else(|| Error::invalid_value(setting, &class, format!("Class {class} could not be found.")))
+    plugins.any(&class).ok_or_else(|| {
+        Error::invalid_value(
+            setting,
+            &class,
+            format!("Class {class} could not be found."),
+        )
+    })
 }

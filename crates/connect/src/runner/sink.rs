@@ -9,7 +9,8 @@ use std::mem::take;
 use std::sync::Arc;
 
 use klamm_client::{
-    AutoOffsetReset, ConsumeError, Consumer, Event, GroupOffset, IsolationLevel, StartAt, TopicPartition,
+    AutoOffsetReset, ConsumeError, Consumer, Event, GroupOffset, IsolationLevel, StartAt,
+    TopicPartition,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -56,9 +57,20 @@ struct Discovery {
     due: Instant,
 }
 
-pub(super) async fn run(run: &mut Run, factory: &dyn SinkFactory, parts: TaskParts) -> Result<(), Error> {
-    let TaskParts { settings, config, pipeline, tolerance } = parts;
-    let reporter = tolerance.has_reporter().then(|| ErrantRecordReporter::new(tolerance.clone()));
+pub(super) async fn run(
+    run: &mut Run,
+    factory: &dyn SinkFactory,
+    parts: TaskParts,
+) -> Result<(), Error> {
+    let TaskParts {
+        settings,
+        config,
+        pipeline,
+        tolerance,
+    } = parts;
+    let reporter = tolerance
+        .has_reporter()
+        .then(|| ErrantRecordReporter::new(tolerance.clone()));
     let context = SinkTaskContext::new(&run.job.connector, run.task_number(), reporter);
     context.wishes().lock().questions = Some(mpsc::unbounded_channel().0);
     run.warnings = context.warnings().clone();
@@ -98,7 +110,11 @@ pub(super) async fn run(run: &mut Run, factory: &dyn SinkFactory, parts: TaskPar
     let closed = sink.revoke(&sink.context.assignment()).await;
     sink.task.stop().await;
     // A consumer that cannot leave its group is removed when its session expires.
-    let _ = timeout(sink.run.herder.settings.flush_timeout, sink.consumer.close()).await;
+    let _ = timeout(
+        sink.run.herder.settings.flush_timeout,
+        sink.consumer.close(),
+    )
+    .await;
     ended.and(closed)
 }
 
@@ -108,18 +124,34 @@ impl Sink<'_> {
         while let Some(target) = self.run.order() {
             let is_running = target == TargetState::Started;
             self.run
-                .report(if is_running { State::Running } else { State::Paused }, self.retrying.as_ref())
+                .report(
+                    if is_running {
+                        State::Running
+                    } else {
+                        State::Paused
+                    },
+                    self.retrying.as_ref(),
+                )
                 .await;
             self.discover().await?;
             self.steer(!is_running || self.retrying.is_some());
-            self.consume(if is_running { self.put_due.min(self.commit_due) } else { self.commit_due })
-                .await?;
-            let interval = if self.batch.is_empty() { TOPIC_DISCOVERY_INTERVAL } else { TOPIC_ID_INTERVAL };
+            self.consume(if is_running {
+                self.put_due.min(self.commit_due)
+            } else {
+                self.commit_due
+            })
+            .await?;
+            let interval = if self.batch.is_empty() {
+                TOPIC_DISCOVERY_INTERVAL
+            } else {
+                TOPIC_ID_INTERVAL
+            };
             if self.ids_checked.elapsed() >= interval {
                 self.refresh_ids().await;
             }
             if is_running
-                && (Instant::now() >= self.put_due || (self.retrying.is_none() && !self.batch.is_empty()))
+                && (Instant::now() >= self.put_due
+                    || (self.retrying.is_none() && !self.batch.is_empty()))
             {
                 self.put().await?;
             }
@@ -137,18 +169,34 @@ impl Sink<'_> {
         if pattern.is_empty() {
             let topics: Vec<String> = config.get("topics")?;
             topics.iter().try_for_each(|topic| scope.require(topic))?;
-            return self.consumer.subscribe(topics).context("Failed to subscribe");
+            return self
+                .consumer
+                .subscribe(topics)
+                .context("Failed to subscribe");
         }
         let pattern = Pattern::new(&pattern)?;
-        self.discovery = Some(Discovery { pattern, scope, topics: Vec::new(), due: Instant::now() });
+        self.discovery = Some(Discovery {
+            pattern,
+            scope,
+            topics: Vec::new(),
+            due: Instant::now(),
+        });
         Ok(())
     }
 
     async fn discover(&mut self) -> Result<(), Error> {
-        let Some(discovery) = self.discovery.as_mut().filter(|it| Instant::now() >= it.due) else {
+        let Some(discovery) = self
+            .discovery
+            .as_mut()
+            .filter(|it| Instant::now() >= it.due)
+        else {
             return Ok(());
         };
-        let listed = timeout(IDLE_PUT_INTERVAL * 4, self.consumer.admin().list_topics(false)).await;
+        let listed = timeout(
+            IDLE_PUT_INTERVAL * 4,
+            self.consumer.admin().list_topics(false),
+        )
+        .await;
         discovery.due = Instant::now() + TOPIC_DISCOVERY_INTERVAL;
         let Ok(Ok(all)) = listed else { return Ok(()) };
         let mut topics = Vec::new();
@@ -158,7 +206,10 @@ impl Sink<'_> {
             }
         }
         // The warning names no topic, since the connector's author may have no right to see it.
-        match topics.extract_if(.., |topic| !discovery.scope.holds(topic)).count() {
+        match topics
+            .extract_if(.., |topic| !discovery.scope.holds(topic))
+            .count()
+        {
             0 => self.run.warnings.clear(TOPIC_SCOPE),
             _ => self.run.warnings.set(
                 TOPIC_SCOPE,
@@ -172,7 +223,9 @@ impl Sink<'_> {
         if topics.is_empty() {
             self.revoke(&self.context.assignment()).await?;
         }
-        self.consumer.subscribe(topics).context("Failed to subscribe")
+        self.consumer
+            .subscribe(topics)
+            .context("Failed to subscribe")
     }
 
     /// Waits for an event, and adds the records that have come with it to the batch.
@@ -190,7 +243,11 @@ impl Sink<'_> {
                         own.on_records(records.partition());
                     }
                     self.batch.push(records);
-                    next = if self.batch.is_full() { None } else { self.consumer.try_next() };
+                    next = if self.batch.is_full() {
+                        None
+                    } else {
+                        self.consumer.try_next()
+                    };
                 }
                 Ok(Event::Assigned(partitions)) => {
                     self.follow_topics().await?;
@@ -202,7 +259,9 @@ impl Sink<'_> {
                 Err(error @ ConsumeError::PollTimeout { .. }) => {
                     tracing::warn!("task {}: {error}", self.run.job)
                 }
-                Err(ConsumeError::NoOffset { partition }) if let Some(own) = &mut self.own_offsets => {
+                Err(ConsumeError::NoOffset { partition })
+                    if let Some(own) = &mut self.own_offsets =>
+                {
                     own.on_no_offset(&self.consumer, &partition)?;
                 }
                 Err(error) => return Err(error).context("Failed to consume"),
@@ -216,11 +275,18 @@ impl Sink<'_> {
     fn steer(&mut self, is_held: bool) {
         self.seek();
         let wishes = self.context.wishes().lock();
-        let wanted = if is_held { wishes.assignment.clone() } else { &wishes.pause & &wishes.assignment };
+        let wanted = if is_held {
+            wishes.assignment.clone()
+        } else {
+            &wishes.pause & &wishes.assignment
+        };
         for partition in wanted.symmetric_difference(&self.paused) {
             let one = std::slice::from_ref(partition);
-            let _ =
-                if wanted.contains(partition) { self.consumer.pause(one) } else { self.consumer.resume(one) };
+            let _ = if wanted.contains(partition) {
+                self.consumer.pause(one)
+            } else {
+                self.consumer.resume(one)
+            };
         }
         self.paused = wanted;
     }
@@ -233,7 +299,11 @@ impl Sink<'_> {
             }
         }
         for (partition, offset) in take(&mut self.context.wishes().lock().seek) {
-            if self.consumer.seek(&partition, StartAt::Offset(offset)).is_ok() {
+            if self
+                .consumer
+                .seek(&partition, StartAt::Offset(offset))
+                .is_ok()
+            {
                 self.batch.forget(&partition);
                 self.accepted.insert(partition, offset);
             }
@@ -274,11 +344,17 @@ impl Sink<'_> {
                 tracing::warn!("task {} retries: {}", self.run.job, self.run.shown(&error));
                 self.run.counters.add(Counter::Retries, 1);
                 self.retrying = Some(error);
-                self.context.wishes().lock().retry_after.take().unwrap_or_else(|| self.backoff.next())
+                self.context
+                    .wishes()
+                    .lock()
+                    .retry_after
+                    .take()
+                    .unwrap_or_else(|| self.backoff.next())
             }
             Err(error) => {
                 return Err(
-                    Error::new("Exiting WorkerSinkTask due to unrecoverable exception.").caused_by(error)
+                    Error::new("Exiting WorkerSinkTask due to unrecoverable exception.")
+                        .caused_by(error),
                 );
             }
         };
@@ -291,10 +367,15 @@ impl Sink<'_> {
             self.run.note_topic(&partition.topic).await;
             self.accepted.insert(partition, offset);
         }
-        self.accepted.append(&mut self.context.wishes().lock().positions);
-        let lags =
-            self.accepted.iter().filter_map(|(it, offset)| Some(self.consumer.high_watermark(it)? - offset));
-        self.run.counters.set(Counter::Lag, lags.max().unwrap_or(0).max(0) as usize);
+        self.accepted
+            .append(&mut self.context.wishes().lock().positions);
+        let lags = self
+            .accepted
+            .iter()
+            .filter_map(|(it, offset)| Some(self.consumer.high_watermark(it)? - offset));
+        self.run
+            .counters
+            .set(Counter::Lag, lags.max().unwrap_or(0).max(0) as usize);
     }
 
     async fn commit(&mut self) -> Result<(), Error> {
@@ -303,22 +384,35 @@ impl Sink<'_> {
             return Ok(());
         }
         // After a failed flush, no accepted record may count as written.
-        let mut offsets =
-            self.task.pre_commit(self.accepted.clone()).await.inspect_err(|_| self.accepted.clear())?;
+        let mut offsets = self
+            .task
+            .pre_commit(self.accepted.clone())
+            .await
+            .inspect_err(|_| self.accepted.clear())?;
         offsets.retain(|partition, offset| {
-            self.accepted.get(partition).is_some_and(|accepted| *offset <= *accepted)
+            self.accepted
+                .get(partition)
+                .is_some_and(|accepted| *offset <= *accepted)
         });
-        let offsets =
-            offsets.into_iter().map(|(partition, offset)| (partition, GroupOffset::new(offset))).collect();
-        let committed =
-            timeout(self.run.herder.settings.flush_timeout, self.consumer.commit_offsets(&offsets)).await;
+        let offsets = offsets
+            .into_iter()
+            .map(|(partition, offset)| (partition, GroupOffset::new(offset)))
+            .collect();
+        let committed = timeout(
+            self.run.herder.settings.flush_timeout,
+            self.consumer.commit_offsets(&offsets),
+        )
+        .await;
         match committed
             .context("offset.flush.timeout.ms is over")
             .and_then(|it| it.context("the commit was refused"))
         {
             Ok(()) => self.run.counters.add(Counter::Commits, 1),
             Err(error) => {
-                tracing::warn!("task {} could not commit its offsets: {error}", self.run.job);
+                tracing::warn!(
+                    "task {} could not commit its offsets: {error}",
+                    self.run.job
+                );
                 self.run.counters.add(Counter::CommitFailures, 1);
             }
         }
@@ -327,13 +421,20 @@ impl Sink<'_> {
 
     /// After a retriable failure, all records since the last commit are consumed again.
     async fn commit_or_rewind(&mut self) -> Result<(), Error> {
-        let committed = if self.follow_topics().await? { self.commit().await } else { Ok(()) };
+        let committed = if self.follow_topics().await? {
+            self.commit().await
+        } else {
+            Ok(())
+        };
         self.commit_due = Instant::now() + self.run.herder.settings.flush_interval;
         let error = match committed {
             Err(error) if error.is_retriable() => error,
             other => return other,
         };
-        tracing::warn!("task {} rewinds to its committed offsets: {error}", self.run.job);
+        tracing::warn!(
+            "task {} rewinds to its committed offsets: {error}",
+            self.run.job
+        );
         self.run.counters.add(Counter::CommitFailures, 1);
         let partitions = self.context.assignment();
         self.close(&partitions).await?;
@@ -347,8 +448,14 @@ impl Sink<'_> {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
         let refreshed = sink_topics::refresh(&self.consumer, partitions).await;
         sink_topics::note_ids(&self.consumer, &self.context, partitions);
-        self.context.wishes().lock().assignment.extend(partitions.iter().cloned());
-        self.run.counters.set(Counter::Partitions, self.context.assignment().len());
+        self.context
+            .wishes()
+            .lock()
+            .assignment
+            .extend(partitions.iter().cloned());
+        self.run
+            .counters
+            .set(Counter::Partitions, self.context.assignment().len());
         if let Some(own) = &mut self.own_offsets {
             own.on_open(partitions);
         }
@@ -358,13 +465,23 @@ impl Sink<'_> {
 
     /// Asks for the ids of the task's topics. Returns false if the brokers do not tell in time.
     async fn refresh_ids(&mut self) -> bool {
-        let (partitions, patience) = (self.context.assignment(), self.run.herder.settings.flush_timeout);
+        let (partitions, patience) = (
+            self.context.assignment(),
+            self.run.herder.settings.flush_timeout,
+        );
         let refreshed = timeout(patience, sink_topics::refresh(&self.consumer, &partitions)).await;
         self.ids_checked = Instant::now();
         let warn = |error: &Error| {
-            tracing::warn!("task {} could not check the ids of its topics: {error}", self.run.job)
+            tracing::warn!(
+                "task {} could not check the ids of its topics: {error}",
+                self.run.job
+            )
         };
-        refreshed.context("offset.flush.timeout.ms is over").flatten().inspect_err(warn).is_ok()
+        refreshed
+            .context("offset.flush.timeout.ms is over")
+            .flatten()
+            .inspect_err(warn)
+            .is_ok()
     }
 
     /// Returns whether the ids are fresh; offsets are committed only then.
@@ -408,7 +525,9 @@ impl Sink<'_> {
             self.paused.remove(partition);
             self.context.wishes().lock().assignment.remove(partition);
         }
-        self.run.counters.set(Counter::Partitions, self.context.assignment().len());
+        self.run
+            .counters
+            .set(Counter::Partitions, self.context.assignment().len());
         self.task.close(partitions).await
     }
 }

@@ -26,7 +26,13 @@ pub(super) struct SinkBatch {
 
 impl SinkBatch {
     pub(super) fn new(pipeline: Pipeline, tolerance: Arc<Tolerance>) -> Self {
-        Self { pipeline, tolerance, pending: Vec::new(), bytes: 0, skipped: BTreeSet::new() }
+        Self {
+            pipeline,
+            tolerance,
+            pending: Vec::new(),
+            bytes: 0,
+            skipped: BTreeSet::new(),
+        }
     }
 
     pub(super) fn push(&mut self, records: Records) {
@@ -43,14 +49,18 @@ impl SinkBatch {
     }
 
     pub(super) fn forget(&mut self, partition: &TopicPartition) {
-        self.pending.retain(|records| records.partition() != partition);
+        self.pending
+            .retain(|records| records.partition() != partition);
     }
 
     /// Empties the batch, and returns the offsets behind its records.
     pub(super) fn accepted(&mut self) -> Offsets {
         self.bytes = 0;
         self.skipped.clear();
-        self.pending.drain(..).map(|records| (records.partition().clone(), records.next_offset())).collect()
+        self.pending
+            .drain(..)
+            .map(|records| (records.partition().clone(), records.next_offset()))
+            .collect()
     }
 
     /// Returns the records for `put`, and how many were read. The others are dropped or safe in the
@@ -64,8 +74,9 @@ impl SinkBatch {
             let is_log_append_time =
                 records.header().attributes.timestamp_type() == TimestampType::LogAppendTime;
             for read in records {
-                let read =
-                    read.map_err(|error| Error::new(format!("{from} holds a damaged record: {error}")))?;
+                let read = read.map_err(|error| {
+                    Error::new(format!("{from} holds a damaged record: {error}"))
+                })?;
                 count += 1;
                 let record = match self.pipeline.decode_at_once(from, &read) {
                     Some(record) => record,
@@ -75,7 +86,9 @@ impl SinkBatch {
                             Err(_) if self.skipped.contains(&(from.clone(), read.offset)) => None,
                             Err(failure) => {
                                 let recovered = self.recover(failure, from, &read).await?;
-                                self.skipped.extend(recovered.is_none().then(|| (from.clone(), read.offset)));
+                                self.skipped.extend(
+                                    recovered.is_none().then(|| (from.clone(), read.offset)),
+                                );
                                 recovered
                             }
                         };
@@ -83,8 +96,12 @@ impl SinkBatch {
                         record
                     }
                 };
-                let raw = self.tolerance.has_reporter().then(|| Arc::new(RawRecord::copy_of(&read)));
-                let record = SinkRecord::consumed(record, from, read.offset, is_log_append_time, raw);
+                let raw = self
+                    .tolerance
+                    .has_reporter()
+                    .then(|| Arc::new(RawRecord::copy_of(&read)));
+                let record =
+                    SinkRecord::consumed(record, from, read.offset, is_log_append_time, raw);
                 decoded.push(record.in_leader_epoch(records.header().partition_leader_epoch));
             }
         }
@@ -98,7 +115,11 @@ impl SinkBatch {
         from: &TopicPartition,
         read: &klamm_client::Record<'_>,
     ) -> Result<Option<Record>, Error> {
-        match self.tolerance.retry(failure, || self.pipeline.decode(from, read)).await {
+        match self
+            .tolerance
+            .retry(failure, || self.pipeline.decode(from, read))
+            .await
+        {
             Ok(record) => Ok(record),
             Err(failure) => {
                 let letter = Letter {
@@ -107,7 +128,10 @@ impl SinkBatch {
                     offset: read.offset,
                     raw: &RawRecord::copy_of(read),
                 };
-                self.tolerance.skip_consumed(failure, letter).await.map(|()| None)
+                self.tolerance
+                    .skip_consumed(failure, letter)
+                    .await
+                    .map(|()| None)
             }
         }
     }

@@ -35,11 +35,13 @@ pub(super) async fn answer(
             }
             Question::Committed(partitions, reply) => {
                 let failed = "could not look up the group's offsets";
-                let answer = timeout(patience, consumer.committed(&partitions)).await.retriable(failed);
+                let answer = timeout(patience, consumer.committed(&partitions))
+                    .await
+                    .retriable(failed);
                 let offsets = answer.and_then(|it| it.retriable(failed));
-                drop(
-                    reply.send(offsets.map(|all| all.into_iter().map(|(it, at)| (it, at.offset)).collect())),
-                );
+                drop(reply.send(
+                    offsets.map(|all| all.into_iter().map(|(it, at)| (it, at.offset)).collect()),
+                ));
             }
             Question::EpochEnds(epochs, reply) => {
                 let answer = timeout(patience, epoch_ends(consumer, &epochs)).await;
@@ -51,7 +53,13 @@ pub(super) async fn answer(
             }
             Question::End(partition, reply) => {
                 let answer = timeout(patience, end(consumer, &partition)).await;
-                drop(reply.send(answer.retriable(format!("the leader of {partition} is silent")).flatten()));
+                drop(
+                    reply.send(
+                        answer
+                            .retriable(format!("the leader of {partition} is silent"))
+                            .flatten(),
+                    ),
+                );
             }
         }
     }
@@ -60,14 +68,22 @@ pub(super) async fn answer(
 
 const NO_EPOCH_ENDS: &str = "could not look up the ends of leader epochs";
 const NO_SETTINGS: &str = "could not look up the topic's settings";
-const UNCONFIRMED: &str = "the group's coordinator did not confirm that the task still has its partitions";
+const UNCONFIRMED: &str =
+    "the group's coordinator did not confirm that the task still has its partitions";
 
 /// A member keeps its partitions until it is removed or gives them up, and it gives none up during a `put`.
 async fn confirm(consumer: &Consumer) -> Result<(), Error> {
-    let lost =
-        || Error::retriable("the task has lost its partitions, so it leaves their records to the next one");
+    let lost = || {
+        Error::retriable(
+            "the task has lost its partitions, so it leaves their records to the next one",
+        )
+    };
     let before = consumer.group_metadata().ok_or_else(lost)?;
-    let group = consumer.admin().describe_group(&before.group_id).await.retriable(UNCONFIRMED)?;
+    let group = consumer
+        .admin()
+        .describe_group(&before.group_id)
+        .await
+        .retriable(UNCONFIRMED)?;
     // The consumer may have joined again meanwhile, even under the same id. It then has no id until the loss is
     // reported.
     let own = consumer.group_metadata().ok_or_else(lost)?.member_id;
@@ -79,51 +95,90 @@ async fn end(consumer: &Consumer, partition: &TopicPartition) -> Result<i64, Err
     let failed = format!("could not look up the end of {partition}");
     let specs = BTreeMap::from([(partition.clone(), OffsetSpec::Latest)]);
     let listed = consumer.list_offsets(&specs).await.retriable(&failed)?;
-    listed.into_iter().find_map(|(_, listed)| listed.ok()?.offset).ok_or_else(|| Error::retriable(failed))
+    listed
+        .into_iter()
+        .find_map(|(_, listed)| listed.ok()?.offset)
+        .ok_or_else(|| Error::retriable(failed))
 }
 
 async fn tombstone_retention(consumer: &Consumer, topic: &str) -> Result<Option<Duration>, Error> {
-    let described = consumer.admin().describe_configs(&[ConfigResource::topic(topic)], false).await;
-    let (_, entries) =
-        described.retriable(NO_SETTINGS)?.pop().ok_or_else(|| Error::retriable(NO_SETTINGS))?;
+    let described = consumer
+        .admin()
+        .describe_configs(&[ConfigResource::topic(topic)], false)
+        .await;
+    let (_, entries) = described
+        .retriable(NO_SETTINGS)?
+        .pop()
+        .ok_or_else(|| Error::retriable(NO_SETTINGS))?;
     let entries = entries.retriable(NO_SETTINGS)?;
-    let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
+    let value = |name: &str| {
+        entries
+            .iter()
+            .find(|entry| entry.name == name)?
+            .value
+            .as_deref()
+    };
     let is_compacted = value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
     let retention_ms = value("delete.retention.ms").and_then(|ms| ms.parse().ok());
-    Ok(retention_ms.filter(|_| is_compacted).map(Duration::from_millis))
+    Ok(retention_ms
+        .filter(|_| is_compacted)
+        .map(Duration::from_millis))
 }
 
-async fn epoch_ends(consumer: &Consumer, epochs: &BTreeMap<TopicPartition, i32>) -> Result<Offsets, Error> {
+async fn epoch_ends(
+    consumer: &Consumer,
+    epochs: &BTreeMap<TopicPartition, i32>,
+) -> Result<Offsets, Error> {
     let (mut ends, epochs) = (Offsets::new(), Vec::from_iter(epochs));
     for of_topic in epochs.chunk_by(|(a, _), (b, _)| a.topic == b.topic) {
-        let topic = consumer.topic(&of_topic[0].0.topic).await.retriable(NO_EPOCH_ENDS)?;
+        let topic = consumer
+            .topic(&of_topic[0].0.topic)
+            .await
+            .retriable(NO_EPOCH_ENDS)?;
         let mut by_leader: BTreeMap<i32, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
         for (partition, epoch) in of_topic {
             let no_leader = || Error::retriable(format!("{partition} has no leader"));
-            let known = topic.partitions.iter().find(|known| known.index == partition.partition);
+            let known = topic
+                .partitions
+                .iter()
+                .find(|known| known.index == partition.partition);
             let known = known.ok_or_else(no_leader)?;
             // An older leader is deposed, or its disk was restored. Either way it cannot tell.
             if known.leader_epoch >= **epoch {
-                by_leader.entry(known.leader.ok_or_else(no_leader)?).or_default().push(
-                    OffsetForLeaderPartition {
+                by_leader
+                    .entry(known.leader.ok_or_else(no_leader)?)
+                    .or_default()
+                    .push(OffsetForLeaderPartition {
                         partition: known.index,
                         current_leader_epoch: known.leader_epoch,
                         leader_epoch: **epoch,
-                    },
-                );
+                    });
             }
         }
         for (leader, partitions) in by_leader {
-            let topics = vec![OffsetForLeaderTopic { topic: (&*topic.name).into(), partitions }];
-            let request = OffsetForLeaderEpochRequest { replica_id: CONSUMER_REPLICA_ID, topics };
-            let connection = consumer.admin().connection(Some(leader)).await.retriable(NO_EPOCH_ENDS)?;
+            let topics = vec![OffsetForLeaderTopic {
+                topic: (&*topic.name).into(),
+                partitions,
+            }];
+            let request = OffsetForLeaderEpochRequest {
+                replica_id: CONSUMER_REPLICA_ID,
+                topics,
+            };
+            let connection = consumer
+                .admin()
+                .connection(Some(leader))
+                .await
+                .retriable(NO_EPOCH_ENDS)?;
             let response = connection.call(&request).await.retriable(NO_EPOCH_ENDS)?;
             for end in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 end.error_code
                     .check()
                     .map_err(|code| Error::retriable(format!("{NO_EPOCH_ENDS}: {code}")))?;
                 if end.end_offset >= 0 {
-                    ends.insert(TopicPartition::new(&topic.name, end.partition), end.end_offset);
+                    ends.insert(
+                        TopicPartition::new(&topic.name, end.partition),
+                        end.end_offset,
+                    );
                 }
             }
         }

@@ -12,17 +12,28 @@ use klamm_client::{Consumer, StartAt, TopicPartition};
 use crate::{Context, Error, SinkTaskContext};
 
 /// Renews the consumer's metadata of the partitions' topics.
-pub(super) async fn refresh(consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), Error> {
+pub(super) async fn refresh(
+    consumer: &Consumer,
+    partitions: &[TopicPartition],
+) -> Result<(), Error> {
     let names = names(partitions);
     if !names.is_empty() {
-        consumer.admin().describe_topics(names).await.context("Failed to describe topics")?;
+        consumer
+            .admin()
+            .describe_topics(names)
+            .await
+            .context("Failed to describe topics")?;
     }
     Ok(())
 }
 
 /// Tells the task the ids of the topics that it is about to open. A topic with open partitions keeps its id, so
 /// that [`replaced`] still finds those.
-pub(super) fn note_ids(consumer: &Consumer, context: &SinkTaskContext, partitions: &[TopicPartition]) {
+pub(super) fn note_ids(
+    consumer: &Consumer,
+    context: &SinkTaskContext,
+    partitions: &[TopicPartition],
+) {
     for name in names(partitions).difference(&names(&context.assignment())) {
         if let Some(id) = id(consumer, name) {
             context.set_topic_id(name, id);
@@ -32,7 +43,10 @@ pub(super) fn note_ids(consumer: &Consumer, context: &SinkTaskContext, partition
 
 /// Returns the assigned partitions whose topic has another id than when they were opened, each with its new start.
 /// It warns of those topics.
-pub(super) fn replaced(consumer: &Consumer, context: &SinkTaskContext) -> Vec<(TopicPartition, StartAt)> {
+pub(super) fn replaced(
+    consumer: &Consumer,
+    context: &SinkTaskContext,
+) -> Vec<(TopicPartition, StartAt)> {
     let (mut replaced, assignment) = (Vec::new(), context.assignment());
     for partitions in assignment.chunk_by(|a, b| a.topic == b.topic) {
         let name = &partitions[0].topic;
@@ -49,16 +63,26 @@ pub(super) fn replaced(consumer: &Consumer, context: &SinkTaskContext) -> Vec<(T
             (None, Some(_)) => StartAt::Committed,
             _ => continue,
         };
-        replaced.extend(partitions.iter().map(|partition| (partition.clone(), start)));
+        replaced.extend(
+            partitions
+                .iter()
+                .map(|partition| (partition.clone(), start)),
+        );
     }
     replaced
 }
 
 /// `None` if the topic is deleted, or the brokers are too old for ids.
 fn id(consumer: &Consumer, topic: &str) -> Option<String> {
-    consumer.known_topic_id(topic).filter(|id| !id.is_zero()).map(|id| id.to_string())
+    consumer
+        .known_topic_id(topic)
+        .filter(|id| !id.is_zero())
+        .map(|id| id.to_string())
 }
 
 fn names(partitions: &[TopicPartition]) -> BTreeSet<Arc<str>> {
-    partitions.iter().map(|partition| Arc::clone(&partition.topic)).collect()
+    partitions
+        .iter()
+        .map(|partition| Arc::clone(&partition.topic))
+        .collect()
 }

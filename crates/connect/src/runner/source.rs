@@ -62,18 +62,35 @@ pub(super) async fn run(
     parts: TaskParts,
     stores_gaps: bool,
 ) -> Result<(), Error> {
-    let TaskParts { settings, config, pipeline, tolerance } = parts;
+    let TaskParts {
+        settings,
+        config,
+        pipeline,
+        tolerance,
+    } = parts;
     let (transactions, commit_interval) = commit_policy(run, &config)?;
     let topics = TopicCreation::new(run, &config)?;
-    let Some(producer) = producer(run, &config).await? else { return Ok(()) };
-    let offsets = run.herder.source_offsets(&run.job.connector, &config).await?;
+    let Some(producer) = producer(run, &config).await? else {
+        return Ok(());
+    };
+    let offsets = run
+        .herder
+        .source_offsets(&run.job.connector, &config)
+        .await?;
     let boundaries = TransactionContext::default();
     let offered = (transactions == Transactions::ByConnector).then(|| boundaries.clone());
-    let context = SourceTaskContext::new(&run.job.connector, run.task_number(), offsets.reader(), offered)
-        .with_gauges(run.counters.source.clone());
+    let context = SourceTaskContext::new(
+        &run.job.connector,
+        run.task_number(),
+        offsets.reader(),
+        offered,
+    )
+    .with_gauges(run.counters.source.clone());
     run.warnings = context.warnings().clone();
     let _watch = stores_gaps.then(|| {
-        context.written_topics().set_earlier(topic_watch::tracked(&run.herder, &run.job.connector));
+        context
+            .written_topics()
+            .set_earlier(topic_watch::tracked(&run.herder, &run.job.connector));
         topic_watch::start(run, producer.admin(), context.written_topics().clone())
     });
     let common_headers = context.common_headers().clone();
@@ -101,7 +118,10 @@ pub(super) async fn run(
     *source.run.counters.own.lock() = source.task.metrics();
     let ended = source.pump().await;
     if let Err(error) = source.finish().await {
-        tracing::warn!("task {} will read its last records again: {error}", source.run.job);
+        tracing::warn!(
+            "task {} will read its last records again: {error}",
+            source.run.job
+        );
     }
     source.task.stop().await;
     ended
@@ -109,35 +129,60 @@ pub(super) async fn run(
 
 fn commit_policy(run: &Run, config: &Config) -> Result<(Transactions, Duration), Error> {
     let interval = run.herder.settings.flush_interval;
-    Ok(match config.get::<String>("transaction.boundary")?.to_lowercase().as_str() {
-        _ if !run.herder.is_exactly_once() => (Transactions::None, interval),
-        "interval" => (
-            Transactions::PerInterval,
-            config.get::<Option<_>>("transaction.boundary.interval.ms")?.unwrap_or(interval),
-        ),
-        "connector" => (Transactions::ByConnector, interval),
-        _ => (Transactions::PerPoll, interval),
-    })
+    Ok(
+        match config
+            .get::<String>("transaction.boundary")?
+            .to_lowercase()
+            .as_str()
+        {
+            _ if !run.herder.is_exactly_once() => (Transactions::None, interval),
+            "interval" => (
+                Transactions::PerInterval,
+                config
+                    .get::<Option<_>>("transaction.boundary.interval.ms")?
+                    .unwrap_or(interval),
+            ),
+            "connector" => (Transactions::ByConnector, interval),
+            _ => (Transactions::PerPoll, interval),
+        },
+    )
 }
 
 /// Returns `None` if newer tasks have replaced this one.
 async fn producer(run: &Run, config: &Config) -> Result<Option<OwnedProducer>, Error> {
     let Run { herder, job, .. } = run;
-    let (clients, client_id) = (herder.clients(Some(config)), format!("connector-producer-{job}"));
+    let (clients, client_id) = (
+        herder.clients(Some(config)),
+        format!("connector-producer-{job}"),
+    );
     if !herder.is_exactly_once() {
         return clients.producer(&client_id, None).await.map(Some);
     }
     let is_current = || {
-        herder.configs.state().find(job).is_some_and(|it| !it.is_reconfigured_since(run.config_offset, job))
+        herder
+            .configs
+            .state()
+            .find(job)
+            .is_some_and(|it| !it.is_reconfigured_since(run.config_offset, job))
     };
-    if herder.configs.state().find(job).is_some_and(|it| it.needs_fencing) {
-        herder.request_fencing(&job.connector).await.context("Failed to perform zombie fencing")?;
+    if herder
+        .configs
+        .state()
+        .find(job)
+        .is_some_and(|it| it.needs_fencing)
+    {
+        herder
+            .request_fencing(&job.connector)
+            .await
+            .context("Failed to perform zombie fencing")?;
     }
     herder.configs.refresh().await?;
     if !is_current() {
         return Ok(None);
     }
-    let producer = clients.producer(&client_id, Some(herder.transactional_id(job))).await?;
+    let producer = clients
+        .producer(&client_id, Some(herder.transactional_id(job)))
+        .await?;
     // A round of fencing for newer tasks may have passed before this producer existed.
     herder.configs.refresh().await?;
     Ok(is_current().then_some(producer))
@@ -173,8 +218,12 @@ impl Source<'_> {
     async fn step(&mut self) -> Result<(), Error> {
         let is_plain = self.transactions == Transactions::None;
         let in_flight = &self.writer.in_flight;
-        let oldest =
-            OptionFuture::from(in_flight.front().filter(|_| is_plain).and_then(|it| it.delivery.clone()));
+        let oldest = OptionFuture::from(
+            in_flight
+                .front()
+                .filter(|_| is_plain)
+                .and_then(|it| it.delivery.clone()),
+        );
         let is_timed = self.has_uncommitted && self.transactions != Transactions::ByConnector;
         let polled = tokio::select! {
             biased;
@@ -212,14 +261,24 @@ impl Source<'_> {
             return Ok(());
         }
         if self.transactions != Transactions::None && !self.has_uncommitted {
-            self.writer.producer.begin_transaction().context("Failed to begin producer transaction")?;
+            self.writer
+                .producer
+                .begin_transaction()
+                .context("Failed to begin producer transaction")?;
         }
         self.has_uncommitted = true;
-        while let Some((index, orders)) =
-            records.iter().enumerate().find_map(|(index, record)| Some((index, SweepOrder::of(record)?)))
+        while let Some((index, orders)) = records
+            .iter()
+            .enumerate()
+            .find_map(|(index, record)| Some((index, SweepOrder::of(record)?)))
         {
-            let (partition, later) = (records[index].source_partition.clone(), records.split_off(index + 1));
-            self.writer.send(self.run, std::mem::replace(&mut records, later)).await?;
+            let (partition, later) = (
+                records[index].source_partition.clone(),
+                records.split_off(index + 1),
+            );
+            self.writer
+                .send(self.run, std::mem::replace(&mut records, later))
+                .await?;
             Box::pin(self.obey(orders, &partition)).await;
         }
         self.writer.send(self.run, records).await
@@ -248,7 +307,9 @@ impl Source<'_> {
         if self.has_uncommitted {
             return Ok(());
         }
-        let SourceWriter { pipeline, producer, .. } = &self.writer;
+        let SourceWriter {
+            pipeline, producer, ..
+        } = &self.writer;
         if !self.sweeper.has_deletes() {
             tokio::select! {
                 biased;
@@ -259,13 +320,19 @@ impl Source<'_> {
         }
         // A transaction that fails is aborted when the task finishes.
         self.has_uncommitted = true;
-        self.sweeper.delete(pipeline, producer, self.transactions != Transactions::None).await?;
+        self.sweeper
+            .delete(pipeline, producer, self.transactions != Transactions::None)
+            .await?;
         self.has_uncommitted = false;
         Ok(())
     }
 
     async fn pause_after(&mut self, error: &Error) {
-        tracing::warn!("task {} polls again: {}", self.run.job, self.run.shown(error));
+        tracing::warn!(
+            "task {} polls again: {}",
+            self.run.job,
+            self.run.shown(error)
+        );
         self.run.counters.add(Counter::Retries, 1);
         self.run.report(State::Running, Some(error)).await;
         let _ = timeout(self.backoff.next(), self.run.orders.changed()).await;
@@ -275,17 +342,24 @@ impl Source<'_> {
         match self.transactions {
             Transactions::PerPoll if self.has_uncommitted => true,
             Transactions::ByConnector if self.has_uncommitted => false,
-            Transactions::PerInterval if self.writer.in_flight.len() >= TRANSACTION_RECORDS_MAX => true,
+            Transactions::PerInterval if self.writer.in_flight.len() >= TRANSACTION_RECORDS_MAX => {
+                true
+            }
             _ => Instant::now() >= self.commit_due,
         }
     }
 
     fn settle(&mut self) -> Result<(), Error> {
-        self.writer.settle(self.run, &mut *self.task, &mut self.acknowledged)
+        self.writer
+            .settle(self.run, &mut *self.task, &mut self.acknowledged)
     }
 
     async fn flush(&mut self) {
-        let _ = timeout(self.run.herder.settings.flush_timeout, self.writer.producer.flush()).await;
+        let _ = timeout(
+            self.run.herder.settings.flush_timeout,
+            self.writer.producer.flush(),
+        )
+        .await;
     }
 
     /// Stores offsets, then tells the task.
@@ -300,7 +374,12 @@ impl Source<'_> {
             }
             settled?;
         } else if self.has_uncommitted {
-            self.offsets.commit(Some(&self.writer.producer), &self.writer.offsets_in_flight()).await?;
+            self.offsets
+                .commit(
+                    Some(&self.writer.producer),
+                    &self.writer.offsets_in_flight(),
+                )
+                .await?;
             self.settle()?;
         }
         self.acknowledged = LatestOffsets::default();
@@ -308,7 +387,10 @@ impl Source<'_> {
         self.commit_due = Instant::now() + self.commit_interval;
         self.run.counters.add(Counter::Commits, 1);
         if let Err(error) = self.task.commit().await {
-            tracing::warn!("task {} could not tell its source about stored offsets: {error}", self.run.job);
+            tracing::warn!(
+                "task {} could not tell its source about stored offsets: {error}",
+                self.run.job
+            );
         }
         Ok(())
     }
@@ -316,7 +398,11 @@ impl Source<'_> {
     async fn abort(&mut self) -> Result<(), Error> {
         self.writer.in_flight.clear();
         if std::mem::take(&mut self.has_uncommitted) {
-            self.writer.producer.abort_transaction().await.context("Failed to abort producer transaction")?;
+            self.writer
+                .producer
+                .abort_transaction()
+                .await
+                .context("Failed to abort producer transaction")?;
         }
         Ok(())
     }

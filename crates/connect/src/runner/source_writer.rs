@@ -66,20 +66,31 @@ impl InFlight {
 type Prepared = Option<Arc<str>>;
 
 impl SourceWriter {
-    pub(super) async fn send(&mut self, run: &Run, records: Vec<SourceRecord>) -> Result<(), Error> {
+    pub(super) async fn send(
+        &mut self,
+        run: &Run,
+        records: Vec<SourceRecord>,
+    ) -> Result<(), Error> {
         let (mut prepared, mut before) = (None, self.in_flight.len());
         let common = self.pipeline.encode_common(self.common_headers.all());
         let common = common.as_ref().map(RawRecord::headers);
         for record in records {
             let is_offset_only = record.is_offset_only();
-            let SourceRecord { mut record, source_partition: partition, source_offset: offset, batch } =
-                record;
+            let SourceRecord {
+                mut record,
+                source_partition: partition,
+                source_offset: offset,
+                batch,
+            } = record;
             if is_offset_only {
-                self.in_flight
-                    .push_back(InFlight { origin: Origin::Record { partition, offset }, delivery: None });
+                self.in_flight.push_back(InFlight {
+                    origin: Origin::Record { partition, offset },
+                    delivery: None,
+                });
                 before += 1;
             } else if let Some(batch) = batch {
-                self.send_batch(run, batch.records(), &record, partition, &mut prepared).await?;
+                self.send_batch(run, batch.records(), &record, partition, &mut prepared)
+                    .await?;
             } else {
                 let mut headers = None;
                 if self.common_headers.are_for(&record.topic) {
@@ -88,21 +99,34 @@ impl SourceWriter {
                         encoded => headers = encoded,
                     }
                 }
-                let delivery =
-                    self.send_record(run, record, headers, &mut prepared).await.map_err(|error| {
-                        let [partition, offset] = [&partition, &offset].map(|map| map_to_json(map.clone()));
-                        naming_record(error, format_args!("with the source offset {offset} of {partition}"))
+                let delivery = self
+                    .send_record(run, record, headers, &mut prepared)
+                    .await
+                    .map_err(|error| {
+                        let [partition, offset] =
+                            [&partition, &offset].map(|map| map_to_json(map.clone()));
+                        naming_record(
+                            error,
+                            format_args!("with the source offset {offset} of {partition}"),
+                        )
                     })?;
-                self.in_flight.push_back(InFlight { origin: Origin::Record { partition, offset }, delivery });
+                self.in_flight.push_back(InFlight {
+                    origin: Origin::Record { partition, offset },
+                    delivery,
+                });
             }
         }
-        run.counters.add(Counter::Polled, self.in_flight.len() - before);
+        run.counters
+            .add(Counter::Polled, self.in_flight.len() - before);
         Ok(())
     }
 
     /// Stores an offset once the records before it are done.
     pub(super) fn add_offset(&mut self, partition: Map, offset: Map) {
-        self.in_flight.push_back(InFlight { origin: Origin::Worker { partition, offset }, delivery: None });
+        self.in_flight.push_back(InFlight {
+            origin: Origin::Worker { partition, offset },
+            delivery: None,
+        });
     }
 
     /// Hands the task the records that are done, up to the first one that is not, and notes their offsets.
@@ -118,20 +142,31 @@ impl SourceWriter {
                 None => None,
                 Some(None) => break,
                 Some(Some(Ok(delivered))) => Some(metadata(delivered)),
-                Some(Some(Err(error))) => self.refused(run, delivery_error(&error)).map(|()| None)?,
+                Some(Some(Err(error))) => {
+                    self.refused(run, delivery_error(&error)).map(|()| None)?
+                }
             };
-            let Some(InFlight { origin, .. }) = self.in_flight.pop_front() else { break };
+            let Some(InFlight { origin, .. }) = self.in_flight.pop_front() else {
+                break;
+            };
             match origin {
                 Origin::Record { partition, offset } => {
                     (record.source_partition, record.source_offset) = (partition, offset);
                     task.commit_record(&record, metadata);
-                    done.note(&record.source_partition, std::mem::take(&mut record.source_offset));
-                    run.counters.add(Counter::Written, metadata.is_some().into());
+                    done.note(
+                        &record.source_partition,
+                        std::mem::take(&mut record.source_offset),
+                    );
+                    run.counters
+                        .add(Counter::Written, metadata.is_some().into());
                 }
                 Origin::Worker { partition, offset } => done.note(&partition, offset),
                 Origin::Batch(batch, source_offset) => {
                     copies.clear();
-                    copies.extend(metadata.map(|copy| Copied { source_offset, copy }));
+                    copies.extend(metadata.map(|copy| Copied {
+                        source_offset,
+                        copy,
+                    }));
                     copies.extend(std::iter::from_fn(|| self.take_copy(&batch)));
                     task.commit_copies(&batch.fetched_from, &copies);
                     done.note(
@@ -147,14 +182,17 @@ impl SourceWriter {
 
     /// Returns the offsets that hold once all records in flight are written.
     pub(super) fn offsets_in_flight(&self) -> Vec<SourceOffset> {
-        let (mut latest, mut records) = (LatestOffsets::default(), self.in_flight.iter().peekable());
+        let (mut latest, mut records) =
+            (LatestOffsets::default(), self.in_flight.iter().peekable());
         while let Some(record) = records.next() {
             match &record.origin {
                 Origin::Record { partition, offset } | Origin::Worker { partition, offset } => {
                     latest.note(partition, offset.clone())
                 }
-                Origin::Batch(batch, _) if records.peek().is_some_and(|it| it.offset_in(batch).is_some()) => {
-                }
+                Origin::Batch(batch, _)
+                    if records
+                        .peek()
+                        .is_some_and(|it| it.offset_in(batch).is_some()) => {}
                 Origin::Batch(batch, offset) => latest.note(&batch.partition, offset_map(*offset)),
             }
         }
@@ -166,7 +204,10 @@ impl SourceWriter {
         let oldest = self.in_flight.front()?;
         let source_offset = oldest.offset_in(batch)?;
         let copy = metadata(oldest.delivery.as_ref()?.try_get()?.ok()?);
-        self.in_flight.pop_front().map(|_| Copied { source_offset, copy })
+        self.in_flight.pop_front().map(|_| Copied {
+            source_offset,
+            copy,
+        })
     }
 
     async fn send_batch(
@@ -177,9 +218,14 @@ impl SourceWriter {
         partition: Map,
         prepared: &mut Prepared,
     ) -> Result<(), Error> {
-        let batch = Arc::new(BatchOrigin { partition, fetched_from: records.partition().clone() });
-        let (keeps_content, keeps_headers) =
-            (self.pipeline.keeps_bytes(false), self.pipeline.keeps_bytes(true));
+        let batch = Arc::new(BatchOrigin {
+            partition,
+            fetched_from: records.partition().clone(),
+        });
+        let (keeps_content, keeps_headers) = (
+            self.pipeline.keeps_bytes(false),
+            self.pipeline.keeps_bytes(true),
+        );
         if keeps_content {
             self.prepare(run, &place.topic, prepared).await?;
         }
@@ -191,22 +237,37 @@ impl SourceWriter {
             let delivery = if keeps_headers || (keeps_content && read.headers.is_empty()) {
                 headers.clear();
                 headers.extend(read.headers);
-                let (topic, partition, key, value) = (&*place.topic, place.partition, read.key, read.value);
+                let (topic, partition, key, value) =
+                    (&*place.topic, place.partition, read.key, read.value);
                 let timestamp_ms = (read.timestamp >= 0).then_some(read.timestamp);
-                let record = ProducerRecord { topic, partition, timestamp_ms, key, value, headers: &headers };
+                let record = ProducerRecord {
+                    topic,
+                    partition,
+                    timestamp_ms,
+                    key,
+                    value,
+                    headers: &headers,
+                };
                 // `send` yields now and then, which would let the batch leave in small pieces.
                 match self.producer.try_send(&record) {
                     Ok(Some(delivery)) => Some(delivery),
                     _ => self.produce(run, record).await?,
                 }
             } else {
-                self.send_record(run, unpack(place, &read), None, prepared).await.map_err(|error| {
-                    let (offset, from) = (read.offset, &batch.fetched_from);
-                    naming_record(error, format_args!("with the source offset {offset} of {from}"))
-                })?
+                self.send_record(run, unpack(place, &read), None, prepared)
+                    .await
+                    .map_err(|error| {
+                        let (offset, from) = (read.offset, &batch.fetched_from);
+                        naming_record(
+                            error,
+                            format_args!("with the source offset {offset} of {from}"),
+                        )
+                    })?
             };
-            self.in_flight
-                .push_back(InFlight { origin: Origin::Batch(Arc::clone(&batch), read.offset), delivery });
+            self.in_flight.push_back(InFlight {
+                origin: Origin::Batch(Arc::clone(&batch), read.offset),
+                delivery,
+            });
         }
         Ok(())
     }
@@ -219,26 +280,55 @@ impl SourceWriter {
         headers: Option<&[Header<'_>]>,
         prepared: &mut Prepared,
     ) -> Result<Option<Delivery>, Error> {
-        let original = self.tolerance.needs_original().then(|| Box::new(record.clone()));
+        let original = self
+            .tolerance
+            .needs_original()
+            .then(|| Box::new(record.clone()));
         let encoded = match self.pipeline.encode(record).await {
             Ok(encoded) => encoded,
             Err(failure) => self.recover(failure, original).await?,
         };
-        let Some(Encoded { topic, partition, raw }) = encoded else { return Ok(None) };
+        let Some(Encoded {
+            topic,
+            partition,
+            raw,
+        }) = encoded
+        else {
+            return Ok(None);
+        };
         self.prepare(run, &topic, prepared).await?;
         let own = raw.headers();
-        self.produce(run, ProducerRecord { partition, ..raw.to_topic(&topic, headers.unwrap_or(&own)) }).await
+        self.produce(
+            run,
+            ProducerRecord {
+                partition,
+                ..raw.to_topic(&topic, headers.unwrap_or(&own))
+            },
+        )
+        .await
     }
 
-    async fn produce(&self, run: &Run, record: ProducerRecord<'_>) -> Result<Option<Delivery>, Error> {
+    async fn produce(
+        &self,
+        run: &Run,
+        record: ProducerRecord<'_>,
+    ) -> Result<Option<Delivery>, Error> {
         match self.producer.send(record).await {
             Ok(delivery) => Ok(Some(delivery)),
             Err(error) => self.refused(run, send_error(error)).map(|()| None),
         }
     }
 
-    async fn prepare(&mut self, run: &Run, topic: &Arc<str>, prepared: &mut Prepared) -> Result<(), Error> {
-        if prepared.as_ref().is_some_and(|known| Arc::ptr_eq(known, topic) || known == topic) {
+    async fn prepare(
+        &mut self,
+        run: &Run,
+        topic: &Arc<str>,
+        prepared: &mut Prepared,
+    ) -> Result<(), Error> {
+        if prepared
+            .as_ref()
+            .is_some_and(|known| Arc::ptr_eq(known, topic) || known == topic)
+        {
             return Ok(());
         }
         self.pipeline.scope.require(topic)?;
@@ -255,7 +345,11 @@ impl SourceWriter {
         original: Option<Box<Record>>,
     ) -> Result<Option<Encoded>, Error> {
         let retried = match original.as_deref() {
-            Some(record) => self.tolerance.retry(failure, || self.pipeline.encode(record.clone())).await,
+            Some(record) => {
+                self.tolerance
+                    .retry(failure, || self.pipeline.encode(record.clone()))
+                    .await
+            }
             None => Err(failure),
         };
         retried.or_else(|failure| self.tolerance.skip(failure, &original).map(|()| None))
@@ -265,16 +359,35 @@ impl SourceWriter {
     fn refused(&self, run: &Run, error: Error) -> Result<(), Error> {
         // A refusal ends a transaction, and an outage is not the record's fault.
         if !self.tolerance.tolerates || run.herder.is_exactly_once() || error.is_retriable() {
-            return Err(Error::new("Unrecoverable exception from producer send callback").caused_by(error));
+            return Err(
+                Error::new("Unrecoverable exception from producer send callback").caused_by(error),
+            );
         }
         let class = "org.apache.kafka.connect.runtime.WorkerSourceTask".to_owned();
-        self.tolerance
-            .skip(Failure { stage: "KAFKA_PRODUCE", class, error, is_of_record: true }, &"a produced record")
+        self.tolerance.skip(
+            Failure {
+                stage: "KAFKA_PRODUCE",
+                class,
+                error,
+                is_of_record: true,
+            },
+            &"a produced record",
+        )
     }
 }
 
-fn metadata(Delivered { partition, offset, timestamp_ms }: Delivered) -> RecordMetadata {
-    RecordMetadata { partition, offset, timestamp_ms }
+fn metadata(
+    Delivered {
+        partition,
+        offset,
+        timestamp_ms,
+    }: Delivered,
+) -> RecordMetadata {
+    RecordMetadata {
+        partition,
+        offset,
+        timestamp_ms,
+    }
 }
 
 fn offset_map(offset: i64) -> Map {
@@ -283,9 +396,10 @@ fn offset_map(offset: i64) -> Map {
 
 fn send_error(error: SendError) -> Error {
     match &error {
-        SendError::UnknownTopic { topic, code: code @ ErrorCode::INVALID_TOPIC_EXCEPTION } => {
-            broker_error(*code, format!("Invalid topics: [{topic}]"))
-        }
+        SendError::UnknownTopic {
+            topic,
+            code: code @ ErrorCode::INVALID_TOPIC_EXCEPTION,
+        } => broker_error(*code, format!("Invalid topics: [{topic}]")),
         SendError::UnknownTopic { code, .. } => broker_error(*code, error.to_string()),
         SendError::TooLarge { .. } => broker_error(ErrorCode::MESSAGE_TOO_LARGE, error.to_string()),
         SendError::NoSuchPartition { .. } => Error::data(error.to_string()),
@@ -327,7 +441,8 @@ impl LatestOffsets {
     fn end_run(&mut self) {
         if let Some((partition, offset)) = self.current.take() {
             let partition = map_to_json(partition);
-            self.earlier.insert(partition.to_string(), (partition, map_to_json(offset)));
+            self.earlier
+                .insert(partition.to_string(), (partition, map_to_json(offset)));
         }
     }
 }

@@ -27,18 +27,28 @@ struct Gap {
 impl StoredGaps {
     /// `None` for a connector that stores no gaps.
     pub(super) fn of(plugin: &Plugin, config: &Config) -> Option<Self> {
-        plugin.config().setting(ACCEPTED_GAPS).map(|_| Self { config: config.clone(), offsets: None })
+        plugin.config().setting(ACCEPTED_GAPS).map(|_| Self {
+            config: config.clone(),
+            offsets: None,
+        })
     }
 
     /// Returns a message for each gap and each stopped table.
-    pub(super) async fn read(&mut self, herder: &Herder, connector: &str) -> Result<Vec<String>, Error> {
+    pub(super) async fn read(
+        &mut self,
+        herder: &Herder,
+        connector: &str,
+    ) -> Result<Vec<String>, Error> {
         let offsets = match &self.offsets {
             Some(offsets) => offsets,
-            None => self.offsets.insert(herder.source_offsets(connector, &self.config).await?),
+            None => self
+                .offsets
+                .insert(herder.source_offsets(connector, &self.config).await?),
         };
         // The offsets of an earlier prefix belong to other topics.
         let prefix = self.config.settings().get("topic.prefix");
-        let is_own = |partition: &Value| prefix.is_none_or(|prefix| partition["server"] == prefix.trim());
+        let is_own =
+            |partition: &Value| prefix.is_none_or(|prefix| partition["server"] == prefix.trim());
         let mut messages = Vec::new();
         for (partition, offset) in offsets.all().await? {
             if partition["part"] != GAPS_PART || !is_own(&partition) {
@@ -50,7 +60,8 @@ impl StoredGaps {
                 format!("gap {id} in {table}: {reason}. Resume the connector to close or accept it")
             }));
             let stopped = "the capture of a table has stopped; resume the connector to see why";
-            messages.extend((0..offset["stopped"].as_u64().unwrap_or(0)).map(|_| stopped.to_owned()));
+            messages
+                .extend((0..offset["stopped"].as_u64().unwrap_or(0)).map(|_| stopped.to_owned()));
         }
         Ok(messages)
     }

@@ -36,7 +36,8 @@ pub(crate) struct Tolerance {
 
 impl Tolerance {
     pub(super) async fn new(run: &Run, config: &Config, is_sink: bool) -> Result<Self, Error> {
-        let max = Duration::from_millis(config.get::<i64>("errors.retry.delay.max.ms")?.max(1) as u64);
+        let max =
+            Duration::from_millis(config.get::<i64>("errors.retry.delay.max.ms")?.max(1) as u64);
         Ok(Self {
             job: run.job.clone(),
             counters: Arc::clone(&run.counters),
@@ -45,8 +46,15 @@ impl Tolerance {
             logs: config.get("errors.log.enable")?,
             logs_records: config.get("errors.log.include.messages")?,
             retry_timeout_ms: config.get("errors.retry.timeout")?,
-            backoff: Backoff { max, ..Backoff::default() },
-            dead_letters: if is_sink { DeadLetters::open(run, config).await? } else { None },
+            backoff: Backoff {
+                max,
+                ..Backoff::default()
+            },
+            dead_letters: if is_sink {
+                DeadLetters::open(run, config).await?
+            } else {
+                None
+            },
         })
     }
 
@@ -66,10 +74,13 @@ impl Tolerance {
         mut failure: Failure,
         attempt: impl Fn() -> F,
     ) -> Result<T, Failure> {
-        let patience = u32::try_from(self.retry_timeout_ms).map(|ms| Duration::from_millis(ms.into()));
+        let patience =
+            u32::try_from(self.retry_timeout_ms).map(|ms| Duration::from_millis(ms.into()));
         let deadline = patience.ok().map(|patience| Instant::now() + patience);
         let mut backoff = self.backoff;
-        while failure.error.is_retriable() && deadline.is_none_or(|deadline| Instant::now() < deadline) {
+        while failure.error.is_retriable()
+            && deadline.is_none_or(|deadline| Instant::now() < deadline)
+        {
             let next = Instant::now() + backoff.next();
             sleep_until(next.min(deadline.unwrap_or(next))).await;
             self.counters.add(Counter::Retries, 1);
@@ -83,14 +94,26 @@ impl Tolerance {
 
     /// Logs and counts a failed record. Returns `Ok` if the task may go on without it.
     pub(super) fn skip(&self, failure: Failure, record: &dyn Debug) -> Result<(), Error> {
-        let Failure { stage, class, error, is_of_record } = failure;
+        let Failure {
+            stage,
+            class,
+            error,
+            is_of_record,
+        } = failure;
         if !is_of_record {
             return Err(error);
         }
         self.counters.add(Counter::RecordErrors, 1);
         if self.logs {
-            let shown = if self.logs_records { format!(" on {record:?}") } else { String::new() };
-            tracing::error!("task {}: stage {stage} with class {class} failed{shown}: {error}", self.job);
+            let shown = if self.logs_records {
+                format!(" on {record:?}")
+            } else {
+                String::new()
+            };
+            tracing::error!(
+                "task {}: stage {stage} with class {class} failed{shown}: {error}",
+                self.job
+            );
             self.counters.add(Counter::ErrorsLogged, 1);
         }
         if !self.tolerates {
@@ -105,7 +128,10 @@ impl Tolerance {
     /// left out, because it may quote a value that a transform was to hide.
     fn warn(&self, stage: &str, class: &str) {
         let count = self.counters.get(Counter::Skipped);
-        if count.checked_ilog10().is_none_or(|digits| count != 10_usize.pow(digits)) {
+        if count
+            .checked_ilog10()
+            .is_none_or(|digits| count != 10_usize.pow(digits))
+        {
             return;
         }
         let reasons = match (&self.dead_letters, self.logs) {
@@ -121,7 +147,11 @@ impl Tolerance {
     }
 
     /// The same for a consumed record, which goes to the dead-letter queue first.
-    pub(super) async fn skip_consumed(&self, failure: Failure, letter: Letter<'_>) -> Result<(), Error> {
+    pub(super) async fn skip_consumed(
+        &self,
+        failure: Failure,
+        letter: Letter<'_>,
+    ) -> Result<(), Error> {
         if !failure.is_of_record {
             return Err(failure.error);
         }
@@ -130,16 +160,30 @@ impl Tolerance {
             self.counters.add(Counter::DeadLetters, 1);
         }
         if !self.tolerates {
-            let Letter { topic, partition, offset, .. } = letter;
+            let Letter {
+                topic,
+                partition,
+                offset,
+                ..
+            } = letter;
             tracing::error!(
                 "task {} cannot process offset {offset} of {topic}-{partition}; errors.tolerance=all skips it",
                 self.job
             );
             self.flush().await?;
         }
-        let Letter { topic, partition, offset, .. } = letter;
-        self.skip(failure, &letter)
-            .map_err(|error| naming_record(error, format_args!("at offset {offset} of {topic}-{partition}")))
+        let Letter {
+            topic,
+            partition,
+            offset,
+            ..
+        } = letter;
+        self.skip(failure, &letter).map_err(|error| {
+            naming_record(
+                error,
+                format_args!("at offset {offset} of {topic}-{partition}"),
+            )
+        })
     }
 
     /// Takes a record that a sink task could not write.
@@ -183,9 +227,13 @@ pub(super) fn naming_record(error: Error, place: impl Display) -> Error {
     if error.message() != EXCEEDED {
         return error;
     }
-    let text = format!("the record {place} cannot be processed; errors.tolerance=all skips such records");
+    let text =
+        format!("the record {place} cannot be processed; errors.tolerance=all skips such records");
     let chain: Vec<_> = error.chain().cloned().collect();
-    chain.into_iter().rev().fold(Error::new(text), |cause, outer| outer.caused_by(cause))
+    chain
+        .into_iter()
+        .rev()
+        .fold(Error::new(text), |cause, outer| outer.caused_by(cause))
 }
 
 #[cfg(test)]
@@ -196,9 +244,19 @@ mod tests {
     fn a_trace_keeps_its_lines_and_ends_with_the_record() {
         let error = Error::new(EXCEEDED).caused_by(Error::halt("no JSON"));
         let named = naming_record(error.clone(), "at offset 4 of clicks-0");
-        let added = named.trace().strip_prefix(&error.trace()).unwrap().to_owned();
-        assert!(added.contains("the record at offset 4 of clicks-0 cannot be processed"), "{added}");
+        let added = named
+            .trace()
+            .strip_prefix(&error.trace())
+            .unwrap()
+            .to_owned();
+        assert!(
+            added.contains("the record at offset 4 of clicks-0 cannot be processed"),
+            "{added}"
+        );
         assert!(named.is_halt());
-        assert_eq!(naming_record(Error::new("no broker"), "x"), Error::new("no broker"));
+        assert_eq!(
+            naming_record(Error::new("no broker"), "x"),
+            Error::new("no broker")
+        );
     }
 }

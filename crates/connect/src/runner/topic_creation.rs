@@ -26,7 +26,11 @@ impl TopicCreation {
     /// Returns `None` if topics are left to the broker.
     pub(super) fn new(run: &Run, config: &Config) -> Result<Option<Self>, Error> {
         if config.with_prefix("topic.creation.").is_empty()
-            || !run.herder.settings.config.get::<bool>("topic.creation.enable")?
+            || !run
+                .herder
+                .settings
+                .config
+                .get::<bool>("topic.creation.enable")?
         {
             return Ok(None);
         }
@@ -36,8 +40,10 @@ impl TopicCreation {
             ..NewTopic::default()
         };
         let mut groups = Vec::new();
-        for name in
-            config.get::<Vec<String>>("topic.creation.groups")?.iter().filter(|name| *name != "default")
+        for name in config
+            .get::<Vec<String>>("topic.creation.groups")?
+            .iter()
+            .filter(|name| *name != "default")
         {
             groups.push(Group {
                 include: patterns(config, &format!("topic.creation.{name}.include"))?,
@@ -45,7 +51,10 @@ impl TopicCreation {
                 template: template(config, name, &required)?,
             });
         }
-        let admin = run.herder.clients(Some(config)).admin(&format!("connector-adminclient-{}", run.job))?;
+        let admin = run
+            .herder
+            .clients(Some(config))
+            .admin(&format!("connector-adminclient-{}", run.job))?;
         Ok(Some(Self {
             admin,
             groups,
@@ -59,7 +68,14 @@ impl TopicCreation {
             return Ok(());
         }
         let template = self.template_of(topic)?.clone();
-        Box::pin(ensure_topic(&self.admin, NewTopic { name: topic.to_owned(), ..template })).await?;
+        Box::pin(ensure_topic(
+            &self.admin,
+            NewTopic {
+                name: topic.to_owned(),
+                ..template
+            },
+        ))
+        .await?;
         self.ensured.insert(topic.to_owned());
         Ok(())
     }
@@ -76,16 +92,23 @@ impl TopicCreation {
 
 /// Kafka joins the items into one pattern, so a flag in one item also holds for those after it.
 fn patterns(config: &Config, name: &str) -> Result<Pattern, Error> {
-    let any = config.get::<Option<Vec<String>>>(name)?.unwrap_or_default().join("|");
+    let any = config
+        .get::<Option<Vec<String>>>(name)?
+        .unwrap_or_default()
+        .join("|");
     Pattern::new(&any).map_err(|problem| Error::invalid_value(name, &any, problem))
 }
 
 fn template(config: &Config, group: &str, default: &NewTopic) -> Result<NewTopic, Error> {
     let prefix = format!("topic.creation.{group}.");
     let mut configs = config.with_prefix(&prefix);
-    configs.retain(|name, _| !["include", "exclude", "partitions", "replication.factor"].contains(&&**name));
+    configs.retain(|name, _| {
+        !["include", "exclude", "partitions", "replication.factor"].contains(&&**name)
+    });
     Ok(NewTopic {
-        partitions: config.get::<Option<_>>(&format!("{prefix}partitions"))?.or(default.partitions),
+        partitions: config
+            .get::<Option<_>>(&format!("{prefix}partitions"))?
+            .or(default.partitions),
         replication_factor: config
             .get::<Option<_>>(&format!("{prefix}replication.factor"))?
             .or(default.replication_factor),

@@ -21,7 +21,9 @@ pub(super) fn start(run: &Run, admin: Admin, written: WrittenTopics) -> Backgrou
         loop {
             match look(&admin, &tracked(&herder, &job.connector), &mut missing).await {
                 Ok(ids) => written.set_ids(ids),
-                Err(error) => tracing::warn!("task {job} could not check the ids of its topics: {error}"),
+                Err(error) => {
+                    tracing::warn!("task {job} could not check the ids of its topics: {error}")
+                }
             }
             sleep(GAP_CHECK_INTERVAL).await;
         }
@@ -31,7 +33,15 @@ pub(super) fn start(run: &Run, admin: Admin, written: WrittenTopics) -> Backgrou
 
 /// Returns the topics that a connector is known to have used.
 pub(super) fn tracked(herder: &Herder, connector: &str) -> Vec<String> {
-    herder.statuses.state().topics.get(connector).into_iter().flatten().cloned().collect()
+    herder
+        .statuses
+        .state()
+        .topics
+        .get(connector)
+        .into_iter()
+        .flatten()
+        .cloned()
+        .collect()
 }
 
 /// A broker may not know a new topic yet, so a topic counts as deleted only if it was `missing` at the last look too.
@@ -45,7 +55,10 @@ async fn look(
     if names.is_empty() {
         return Ok(TopicIds { cluster_id, topics });
     }
-    for (name, described) in admin.describe_topics(names.iter().map(String::as_str)).await? {
+    for (name, described) in admin
+        .describe_topics(names.iter().map(String::as_str))
+        .await?
+    {
         match described {
             Ok(topic) if !topic.id.is_zero() => topics.push((name, Some(topic.id.to_string()))),
             Err(refusal) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {

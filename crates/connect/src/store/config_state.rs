@@ -75,11 +75,18 @@ impl Restart {
 impl ConnectorState {
     /// Whether the job was given new settings after this offset.
     pub(crate) fn is_reconfigured_since(&self, offset: i64, job: &Job) -> bool {
-        offset < if job.task.is_some() { self.committed_at } else { self.configured_at }
+        offset
+            < if job.task.is_some() {
+                self.committed_at
+            } else {
+                self.configured_at
+            }
     }
 
     pub(crate) fn is_restarted_since(&self, offset: i64, job: &Job, is_failed: bool) -> bool {
-        self.restarted_at.iter().any(|(restart, at)| *at > offset && restart.covers(job, is_failed))
+        self.restarted_at
+            .iter()
+            .any(|(restart, at)| *at > offset && restart.covers(job, is_failed))
     }
 }
 
@@ -127,7 +134,9 @@ impl ConfigState {
             .find_map(|(prefix, handle)| handle(self, key.strip_prefix(prefix)?, value))
             .is_none()
         {
-            tracing::warn!("skipping the malformed record {key:?} at offset {offset} of the config topic");
+            tracing::warn!(
+                "skipping the malformed record {key:?} at offset {offset} of the config topic"
+            );
         }
     }
 
@@ -147,7 +156,9 @@ impl ConfigState {
     /// Returns the job's connector; `None` if there is no such job.
     pub(crate) fn find(&self, job: &Job) -> Option<&ConnectorState> {
         let connector = self.connectors.get(&job.connector)?;
-        job.task.is_none_or(|task| (0..connector.tasks.len() as i32).contains(&task)).then_some(connector)
+        job.task
+            .is_none_or(|task| (0..connector.tasks.len() as i32).contains(&task))
+            .then_some(connector)
     }
 
     fn on_connector(&mut self, name: &str, value: &Value) -> Option<()> {
@@ -168,16 +179,23 @@ impl ConfigState {
 
     fn on_task(&mut self, id: &str, value: &Value) -> Option<()> {
         let (job, settings) = (Job::parse_task(id)?, properties(value)?);
-        self.uncommitted.entry(job.connector).or_default().insert(job.task?, settings);
+        self.uncommitted
+            .entry(job.connector)
+            .or_default()
+            .insert(job.task?, settings);
         Some(())
     }
 
     fn on_commit(&mut self, name: &str, value: &Value) -> Option<()> {
         let count = i32::try_from(value["tasks"].as_u64()?).ok()?;
         let mut written = self.uncommitted.remove(name).unwrap_or_default();
-        let Some(connector) = self.connectors.get_mut(name) else { return Some(()) };
-        let tasks: Vec<_> =
-            (0..count).map(|task| written.remove(&task)).collect::<Option<_>>().unwrap_or_default();
+        let Some(connector) = self.connectors.get_mut(name) else {
+            return Some(());
+        };
+        let tasks: Vec<_> = (0..count)
+            .map(|task| written.remove(&task))
+            .collect::<Option<_>>()
+            .unwrap_or_default();
         if tasks.len() != connector.tasks.len() {
             self.jobs_changed_at = self.offset;
         }
@@ -212,7 +230,8 @@ impl ConfigState {
     }
 
     fn on_task_count(&mut self, name: &str, value: &Value) -> Option<()> {
-        self.task_counts.insert(name.to_owned(), value["task-count"].as_u64()? as usize);
+        self.task_counts
+            .insert(name.to_owned(), value["task-count"].as_u64()? as usize);
         if let Some(connector) = self.connectors.get_mut(name) {
             connector.needs_fencing = false;
         }
@@ -220,32 +239,53 @@ impl ConfigState {
     }
 
     fn on_log_level(&mut self, logger: &str, value: &Value) -> Option<()> {
-        self.log_levels.insert(logger.to_owned(), (self.offset, value["level"].as_str()?.to_owned()));
+        self.log_levels.insert(
+            logger.to_owned(),
+            (self.offset, value["level"].as_str()?.to_owned()),
+        );
         Some(())
     }
 
     fn on_session_key(&mut self, _: &str, value: &Value) -> Option<()> {
         let bytes = BASE64_STANDARD.decode(value["key"].as_str()?).ok()?;
-        self.session_key = Some(SessionKey { bytes, created_ms: value["creation-timestamp"].as_i64()? });
+        self.session_key = Some(SessionKey {
+            bytes,
+            created_ms: value["creation-timestamp"].as_i64()?,
+        });
         Some(())
     }
 }
 
 fn properties(value: &Value) -> Option<Settings> {
     let members = value["properties"].as_object()?.iter();
-    Some(members.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect())
+    Some(
+        members
+            .filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
+            .collect(),
+    )
 }
 
 pub(crate) fn connector_record(name: &str, settings: &Settings) -> Entry {
-    (format!("connector-{name}"), json!({ "properties": settings }))
+    (
+        format!("connector-{name}"),
+        json!({ "properties": settings }),
+    )
 }
 
 pub(crate) fn deletion_records(name: &str) -> [Entry; 2] {
-    [(format!("connector-{name}"), Value::Null), (format!("target-state-{name}"), Value::Null)]
+    [
+        (format!("connector-{name}"), Value::Null),
+        (format!("target-state-{name}"), Value::Null),
+    ]
 }
 
 pub(crate) fn task_records(name: &str, tasks: &[Settings]) -> Vec<Entry> {
-    let task = |(index, settings)| (format!("task-{name}-{index}"), json!({ "properties": settings }));
+    let task = |(index, settings)| {
+        (
+            format!("task-{name}-{index}"),
+            json!({ "properties": settings }),
+        )
+    };
     let commit = (format!("commit-{name}"), json!({ "tasks": tasks.len() }));
     tasks.iter().enumerate().map(task).chain([commit]).collect()
 }
@@ -257,25 +297,36 @@ pub(crate) fn target_record(name: &str, target: TargetState) -> Entry {
         TargetState::Paused => ("PAUSED", "PAUSED"),
         TargetState::Stopped => ("PAUSED", "STOPPED"),
     };
-    (format!("target-state-{name}"), json!({ "state": old, "state.v2": new }))
+    (
+        format!("target-state-{name}"),
+        json!({ "state": old, "state.v2": new }),
+    )
 }
 
 pub(crate) fn restart_record(name: &str, restart: Restart) -> Entry {
-    let value = json!({ "include-tasks": restart.include_tasks, "only-failed": restart.only_failed });
+    let value =
+        json!({ "include-tasks": restart.include_tasks, "only-failed": restart.only_failed });
     (format!("restart-connector-{name}"), value)
 }
 
 pub(crate) fn task_count_record(name: &str, count: usize) -> Entry {
-    (format!("tasks-fencing-{name}"), json!({ "task-count": count }))
+    (
+        format!("tasks-fencing-{name}"),
+        json!({ "task-count": count }),
+    )
 }
 
 pub(crate) fn log_level_record(logger: &str, level: &str) -> Entry {
-    (format!("logger-cluster-{logger}"), json!({ "level": level }))
+    (
+        format!("logger-cluster-{logger}"),
+        json!({ "level": level }),
+    )
 }
 
 pub(crate) fn session_key_record(key: &SessionKey) -> Entry {
     let text = BASE64_STANDARD.encode(&key.bytes);
-    let value = json!({ "key": text, "algorithm": "HmacSHA256", "creation-timestamp": key.created_ms });
+    let value =
+        json!({ "key": text, "algorithm": "HmacSHA256", "creation-timestamp": key.created_ms });
     ("session-key".to_owned(), value)
 }
 
@@ -285,7 +336,10 @@ mod tests {
 
     fn jobs_after(entries: &[Entry]) -> Vec<String> {
         let mut state = ConfigState::default();
-        for (key, value) in [connector_record("a-1", &Settings::new())].iter().chain(entries) {
+        for (key, value) in [connector_record("a-1", &Settings::new())]
+            .iter()
+            .chain(entries)
+        {
             state.apply(state.offset, key, value);
         }
         state.jobs().iter().map(Job::to_string).collect()
@@ -295,14 +349,26 @@ mod tests {
     fn only_a_whole_committed_set_of_tasks_counts() {
         let records = task_records("a-1", &[Settings::new(), Settings::new()]);
         assert_eq!(jobs_after(&records), ["a-1", "a-1-0", "a-1-1"]);
-        assert_eq!(jobs_after(&records[..2]), ["a-1"], "the leader died before the commit");
-        assert_eq!(jobs_after(&records[1..]), ["a-1"], "compaction removed a task");
+        assert_eq!(
+            jobs_after(&records[..2]),
+            ["a-1"],
+            "the leader died before the commit"
+        );
+        assert_eq!(
+            jobs_after(&records[1..]),
+            ["a-1"],
+            "compaction removed a task"
+        );
     }
 
     #[test]
     fn malformed_records_change_nothing() {
         for (prefix, _) in HANDLERS {
-            for value in [json!(5), json!([]), json!({ "properties": 1, "tasks": -1, "state": 2 })] {
+            for value in [
+                json!(5),
+                json!([]),
+                json!({ "properties": 1, "tasks": -1, "state": 2 }),
+            ] {
                 assert_eq!(jobs_after(&[(format!("{prefix}a-1"), value)]), ["a-1"]);
             }
         }

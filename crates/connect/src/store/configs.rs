@@ -21,14 +21,25 @@ impl ConfigStore {
             return Ok(Self { state, log: None });
         }
         let replayed = state.clone();
-        let apply =
-            move |offset, key: &str, value| replayed.send_modify(|state| state.apply(offset, key, &value));
-        let log = TopicLog::open(clients, clients.worker.internal_topic("config")?, Box::new(apply)).await?;
+        let apply = move |offset, key: &str, value| {
+            replayed.send_modify(|state| state.apply(offset, key, &value))
+        };
+        let log = TopicLog::open(
+            clients,
+            clients.worker.internal_topic("config")?,
+            Box::new(apply),
+        )
+        .await?;
         if log.partition_count() != 1 {
-            return Err(Error::config("config.storage.topic must name a topic with exactly one partition"));
+            return Err(Error::config(
+                "config.storage.topic must name a topic with exactly one partition",
+            ));
         }
         log.read_to_end().await?;
-        Ok(Self { state, log: Some(log) })
+        Ok(Self {
+            state,
+            log: Some(log),
+        })
     }
 
     /// Returns the state under a read lock, which must not be taken twice.
@@ -55,10 +66,13 @@ impl ConfigStore {
         transactional: Option<&Producer>,
         entries: &[Entry],
     ) -> Result<(), Error> {
-        const FAILED: &str = "Failed to write to the config topic; this worker may no longer be the leader";
+        const FAILED: &str =
+            "Failed to write to the config topic; this worker may no longer be the leader";
         match (&self.log, transactional) {
             (None, _) => self.state.send_modify(|state| {
-                entries.iter().for_each(|(key, value)| state.apply(state.offset, key, value));
+                entries
+                    .iter()
+                    .for_each(|(key, value)| state.apply(state.offset, key, value));
             }),
             (Some(log), None) => log.write(None, entries).await?,
             (Some(log), Some(producer)) => {

@@ -40,8 +40,14 @@ impl Table {
     }
 
     fn entry(&self, connector: &str, (partition, offset): &SourceOffset) -> Entry {
-        let known = self.0.get(&identity(connector, partition)).map(|(key, _)| key.clone());
-        (known.unwrap_or_else(|| json!([connector, partition]).to_string()), offset.clone())
+        let known = self
+            .0
+            .get(&identity(connector, partition))
+            .map(|(key, _)| key.clone());
+        (
+            known.unwrap_or_else(|| json!([connector, partition]).to_string()),
+            offset.clone(),
+        )
     }
 }
 
@@ -77,18 +83,26 @@ impl OffsetStore {
             return Self::in_topic(clients, clients.worker.internal_topic("offset")?).await;
         }
         let path: String = clients.worker.config.get("offset.storage.file.filename")?;
-        let (file, entries) =
-            OffsetsFile::open(Path::new(&path)).context(format!("Cannot use the offsets file {path}"))?;
+        let (file, entries) = OffsetsFile::open(Path::new(&path))
+            .context(format!("Cannot use the offsets file {path}"))?;
         let mut table = Table::default();
-        entries.into_iter().for_each(|(key, offset)| table.apply(&key, offset));
-        Ok(Self { table: Arc::new(Mutex::new(table)), backing: Backing::File(Arc::new(Mutex::new(file))) })
+        entries
+            .into_iter()
+            .for_each(|(key, offset)| table.apply(&key, offset));
+        Ok(Self {
+            table: Arc::new(Mutex::new(table)),
+            backing: Backing::File(Arc::new(Mutex::new(file))),
+        })
     }
 
     async fn in_topic(clients: Clients<'_>, topic: NewTopic) -> Result<Self, Error> {
         let table = Arc::<Mutex<Table>>::default();
         let replayed = Arc::clone(&table);
         let apply = move |_, key: &str, offset| replayed.lock().apply(key, offset);
-        Ok(Self { table, backing: Backing::Topic(TopicLog::open(clients, topic, Box::new(apply)).await?) })
+        Ok(Self {
+            table,
+            backing: Backing::Topic(TopicLog::open(clients, topic, Box::new(apply)).await?),
+        })
     }
 
     /// Leaves the file to the next worker.
@@ -107,7 +121,10 @@ impl OffsetStore {
 
     fn entries(&self, connector: &str, offsets: &[SourceOffset]) -> Vec<Entry> {
         let table = self.table.lock();
-        offsets.iter().map(|offset| table.entry(connector, offset)).collect()
+        offsets
+            .iter()
+            .map(|offset| table.entry(connector, offset))
+            .collect()
     }
 
     async fn write(
@@ -124,7 +141,9 @@ impl OffsetStore {
         let saving = tokio::task::spawn_blocking(move || {
             let file = file.lock();
             let mut next = table.lock().clone();
-            entries.into_iter().for_each(|(key, offset)| next.apply(&key, offset));
+            entries
+                .into_iter()
+                .for_each(|(key, offset)| next.apply(&key, offset));
             file.save(&next.0.values().collect::<Vec<_>>())?;
             *table.lock() = next;
             Ok(())
@@ -156,23 +175,34 @@ impl ConnectorOffsets {
         let own = setting("offsets.storage.topic");
         let servers = setting("producer.override.bootstrap.servers")
             .or(worker.config.get("producer.bootstrap.servers")?);
-        let is_elsewhere = servers.is_some() && servers != worker.config.get("bootstrap.servers")?;
+        let is_elsewhere =
+            servers.is_some() && servers != worker.config.get("bootstrap.servers")?;
         let is_separate = match &own {
             Some(name) => is_elsewhere || worker.is_standalone || *name != topic.name,
             None => is_elsewhere && is_transactional,
         };
         let (connector, global) = (connector.to_owned(), Arc::clone(global));
         if !is_separate {
-            return Ok(Self { connector, primary: global, fallback: None });
+            return Ok(Self {
+                connector,
+                primary: global,
+                fallback: None,
+            });
         }
         topic.name = own.unwrap_or(topic.name);
         let primary = Arc::new(Box::pin(OffsetStore::in_topic(clients, topic)).await?);
-        Ok(Self { connector, primary, fallback: Some(global) })
+        Ok(Self {
+            connector,
+            primary,
+            fallback: Some(global),
+        })
     }
 
     pub(crate) fn reader(&self) -> OffsetReader {
         let offsets = self.clone();
-        OffsetReader::of_many(Arc::new(move |partitions| Box::pin(offsets.clone().get(partitions))))
+        OffsetReader::of_many(Arc::new(move |partitions| {
+            Box::pin(offsets.clone().get(partitions))
+        }))
     }
 
     async fn get(self, partitions: Vec<Map>) -> Result<Vec<Option<Map>>, Error> {
@@ -182,7 +212,12 @@ impl ConnectorOffsets {
         }
         let find = |partition| {
             let id = identity(&self.connector, &map_to_json(partition));
-            json_to_map(stores.iter().find_map(|store| store.table.lock().0.get(&id).cloned())?.1)
+            json_to_map(
+                stores
+                    .iter()
+                    .find_map(|store| store.table.lock().0.get(&id).cloned())?
+                    .1,
+            )
         };
         Ok(partitions.into_iter().map(find).collect())
     }
@@ -191,10 +226,15 @@ impl ConnectorOffsets {
         let mut all = BTreeMap::new();
         for store in self.stores() {
             store.refresh().await?;
-            for ((_, partition), (_, offset)) in
-                store.table.lock().0.iter().filter(|(id, _)| id.0 == self.connector)
+            for ((_, partition), (_, offset)) in store
+                .table
+                .lock()
+                .0
+                .iter()
+                .filter(|(id, _)| id.0 == self.connector)
             {
-                all.entry(partition.clone()).or_insert_with(|| offset.clone());
+                all.entry(partition.clone())
+                    .or_insert_with(|| offset.clone());
             }
         }
         Ok(all
@@ -209,20 +249,30 @@ impl ConnectorOffsets {
         transactional: Option<&Producer>,
         offsets: &[SourceOffset],
     ) -> Result<(), Error> {
-        let (resets, moves): (Vec<_>, Vec<_>) =
-            offsets.iter().cloned().partition(|(_, offset)| offset.is_null());
+        let (resets, moves): (Vec<_>, Vec<_>) = offsets
+            .iter()
+            .cloned()
+            .partition(|(_, offset)| offset.is_null());
         // Resets go to the fallback first, or its old offset could take effect again.
         if let Some(fallback) = self.fallback.as_ref().filter(|_| !resets.is_empty()) {
             fallback.write(None, &self.connector, &resets).await?;
         }
-        self.primary.write(transactional, &self.connector, offsets).await?;
+        self.primary
+            .write(transactional, &self.connector, offsets)
+            .await?;
         if let Some(producer) = transactional {
-            producer.commit_transaction().await.context("Failed to commit producer transaction")?;
+            producer
+                .commit_transaction()
+                .await
+                .context("Failed to commit producer transaction")?;
         }
         if let Some(fallback) = &self.fallback
             && let Err(error) = fallback.write(None, &self.connector, &moves).await
         {
-            tracing::warn!("offsets of {} are stored only in its own topic: {error}", self.connector);
+            tracing::warn!(
+                "offsets of {} are stored only in its own topic: {error}",
+                self.connector
+            );
         }
         Ok(())
     }

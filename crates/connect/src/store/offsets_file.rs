@@ -14,7 +14,8 @@ use super::Entry;
 use crate::{Context, Error};
 
 /// The stream's magic number, the description of `HashMap`, and a load factor of 0.75.
-const HEAD: &[u8] = b"\xac\xed\0\x05sr\0\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\0\x02\
+const HEAD: &[u8] =
+    b"\xac\xed\0\x05sr\0\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\0\x02\
     F\0\x0aloadFactorI\0\x09thresholdxp\x3f\x40\0\0";
 /// Announces the eight bytes of capacity and size.
 const SIZES: &[u8] = b"w\x08";
@@ -34,17 +35,31 @@ impl OffsetsFile {
     pub(super) fn open(path: &Path) -> Result<(Self, Vec<Entry>), Error> {
         let path = std::path::absolute(path)?;
         let lock = File::create(path.with_added_extension("lock"))?;
-        lock.try_lock().context("another worker uses it; set offset.storage.file.filename")?;
-        let bytes = if path.try_exists()? { fs::read(&path)? } else { Vec::new() };
-        let entries = if bytes.is_empty() { Some(Vec::new()) } else { decode(&bytes) };
-        let damaged =
-            || Error::new("it is damaged; restore it, or delete it to read all sources from their start");
+        lock.try_lock()
+            .context("another worker uses it; set offset.storage.file.filename")?;
+        let bytes = if path.try_exists()? {
+            fs::read(&path)?
+        } else {
+            Vec::new()
+        };
+        let entries = if bytes.is_empty() {
+            Some(Vec::new())
+        } else {
+            decode(&bytes)
+        };
+        let damaged = || {
+            Error::new(
+                "it is damaged; restore it, or delete it to read all sources from their start",
+            )
+        };
         Ok((Self { path, lock }, entries.ok_or_else(damaged)?))
     }
 
     pub(super) fn save(&self, entries: &[&Entry]) -> Result<(), Error> {
-        self.replace(&encode(entries))
-            .context(format!("Cannot write the offsets file {}", self.path.display()))
+        self.replace(&encode(entries)).context(format!(
+            "Cannot write the offsets file {}",
+            self.path.display()
+        ))
     }
 
     pub(super) fn unlock(&self) {
@@ -58,18 +73,26 @@ impl OffsetsFile {
         file.write_all(bytes)?;
         file.sync_all()?;
         fs::rename(&temporary, &self.path)?;
-        self.path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        self.path
+            .parent()
+            .map_or(Ok(()), |folder| File::open(folder)?.sync_all())
     }
 }
 
 fn encode(entries: &[&Entry]) -> Vec<u8> {
-    let capacity = (entries.len() as u32 * 4).div_ceil(3).next_power_of_two().max(16);
+    let capacity = (entries.len() as u32 * 4)
+        .div_ceil(3)
+        .next_power_of_two()
+        .max(16);
     let mut out = HEAD.to_vec();
     out.put_u32(capacity / 4 * 3);
     out.put_slice(SIZES);
     out.put_u32(capacity);
     out.put_u32(entries.len() as u32);
-    for (index, text) in entries.iter().flat_map(|(key, value)| [key.clone(), value.to_string()]).enumerate()
+    for (index, text) in entries
+        .iter()
+        .flat_map(|(key, value)| [key.clone(), value.to_string()])
+        .enumerate()
     {
         out.put_slice(if index == 0 { FIRST_ARRAY } else { ARRAY });
         out.put_u32(text.len() as u32);
@@ -80,10 +103,17 @@ fn encode(entries: &[&Entry]) -> Vec<u8> {
 }
 
 fn decode(bytes: &[u8]) -> Option<Vec<Entry>> {
-    let mut rest = bytes.strip_prefix(HEAD)?.get(4..)?.strip_prefix(SIZES)?.get(4..)?;
+    let mut rest = bytes
+        .strip_prefix(HEAD)?
+        .get(4..)?
+        .strip_prefix(SIZES)?
+        .get(4..)?;
     let mut entries = Vec::new();
     for _ in 0..rest.try_get_u32().ok()? {
-        entries.push((array(&mut rest)?.to_owned(), array(&mut rest)?.parse::<Value>().ok()?));
+        entries.push((
+            array(&mut rest)?.to_owned(),
+            array(&mut rest)?.parse::<Value>().ok()?,
+        ));
     }
     (rest == END).then_some(entries)
 }
@@ -94,7 +124,9 @@ fn array<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
         *rest = behind;
         return Some("null");
     }
-    *rest = rest.strip_prefix(FIRST_ARRAY).or(rest.strip_prefix(ARRAY))?;
+    *rest = rest
+        .strip_prefix(FIRST_ARRAY)
+        .or(rest.strip_prefix(ARRAY))?;
     let length = rest.try_get_u32().ok()? as usize;
     str::from_utf8(rest.split_off(..length)?).ok()
 }
@@ -105,8 +137,9 @@ mod tests {
 
     #[test]
     fn a_file_is_read_whole_or_not_at_all() {
-        let entries: Vec<Entry> =
-            (0..3).map(|n| (format!("[\"c\",{n}]"), serde_json::json!({ "n": n }))).collect();
+        let entries: Vec<Entry> = (0..3)
+            .map(|n| (format!("[\"c\",{n}]"), serde_json::json!({ "n": n })))
+            .collect();
         let bytes = encode(&entries.iter().collect::<Vec<_>>());
         assert_eq!(decode(&bytes).as_ref(), Some(&entries));
         for at in 0..bytes.len() {

@@ -48,10 +48,15 @@ pub(crate) struct Statuses {
 
 impl Statuses {
     fn apply(&mut self, key: &str, value: Value) {
-        match key.strip_prefix("status-").and_then(|rest| rest.split_once('-')) {
+        match key
+            .strip_prefix("status-")
+            .and_then(|rest| rest.split_once('-'))
+        {
             Some(("connector", name)) => self.on_status(Job::connector(name), value),
             Some(("task", id)) if let Some(job) = Job::parse_task(id) => self.on_status(job, value),
-            Some(("topic", rest)) if let Some((topic, connector)) = rest.split_once(":connector-") => {
+            Some(("topic", rest))
+                if let Some((topic, connector)) = rest.split_once(":connector-") =>
+            {
                 self.on_topic(connector, topic, !value.is_null());
             }
             _ => tracing::warn!("skipping the unknown record {key:?} of the status topic"),
@@ -62,7 +67,10 @@ impl Statuses {
         match serde_json::from_value::<Option<Status>>(value) {
             Ok(Some(new)) => {
                 // A job's former worker may report its end after the next one has reported its start.
-                let is_moved = self.jobs.get(&job).is_some_and(|old| old.worker_id != new.worker_id);
+                let is_moved = self
+                    .jobs
+                    .get(&job)
+                    .is_some_and(|old| old.worker_id != new.worker_id);
                 if !(is_moved && new.state == State::Unassigned) {
                     self.jobs.insert(job, new);
                 }
@@ -98,10 +106,19 @@ impl StatusStore {
             return Ok(Self { state, log: None });
         }
         let replayed = state.clone();
-        let apply = move |_, key: &str, value| replayed.send_modify(|state| state.apply(key, value));
-        let log = TopicLog::open(clients, clients.worker.internal_topic("status")?, Box::new(apply)).await?;
+        let apply =
+            move |_, key: &str, value| replayed.send_modify(|state| state.apply(key, value));
+        let log = TopicLog::open(
+            clients,
+            clients.worker.internal_topic("status")?,
+            Box::new(apply),
+        )
+        .await?;
         log.read_to_end().await?;
-        Ok(Self { state, log: Some(log) })
+        Ok(Self {
+            state,
+            log: Some(log),
+        })
     }
 
     pub(crate) fn state(&self) -> watch::Ref<'_, Statuses> {
@@ -114,22 +131,34 @@ impl StatusStore {
 
     /// Sets a job's status; `None` deletes it.
     pub(crate) async fn put(&self, job: &Job, status: Option<Status>) {
-        self.send(format!("status-{}-{job}", job.kind()), json!(status)).await;
+        self.send(format!("status-{}-{job}", job.kind()), json!(status))
+            .await;
     }
 
     /// Records that a task has used a topic, unless that is known.
     pub(crate) async fn note_topic(&self, Job { connector, task }: &Job, topic: &str) {
-        if self.state().topics.get(connector).is_some_and(|topics| topics.contains(topic)) {
+        if self
+            .state()
+            .topics
+            .get(connector)
+            .is_some_and(|topics| topics.contains(topic))
+        {
             return;
         }
-        self.state.send_modify(|state| state.on_topic(connector, topic, true));
-        let used =
-            json!({ "name": topic, "connector": connector, "task": task, "discoverTimestamp": now_ms() });
-        self.send(topic_key(connector, topic), json!({ "topic": used })).await;
+        self.state
+            .send_modify(|state| state.on_topic(connector, topic, true));
+        let used = json!({ "name": topic, "connector": connector, "task": task, "discoverTimestamp": now_ms() });
+        self.send(topic_key(connector, topic), json!({ "topic": used }))
+            .await;
     }
 
     pub(crate) async fn reset_topics(&self, connector: &str) {
-        let topics = self.state().topics.get(connector).cloned().unwrap_or_default();
+        let topics = self
+            .state()
+            .topics
+            .get(connector)
+            .cloned()
+            .unwrap_or_default();
         for topic in topics {
             self.send(topic_key(connector, &topic), Value::Null).await;
         }
@@ -142,7 +171,9 @@ impl StatusStore {
     }
 
     async fn send(&self, key: String, value: Value) {
-        let Some(log) = &self.log else { return self.state.send_modify(|state| state.apply(&key, value)) };
+        let Some(log) = &self.log else {
+            return self.state.send_modify(|state| state.apply(&key, value));
+        };
         if let Err(error) = log.send(None, &(key, value)).await {
             tracing::error!("a status is lost: {error}");
         }

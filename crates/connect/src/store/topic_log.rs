@@ -1,8 +1,8 @@
 //! A compacted topic that is replayed from its start and then followed.
 
 use klamm_client::{
-    Admin, CompactedLog, CompactedLogError, Delivery, IsolationLevel, LogProgress, NewTopic, Producer,
-    ProducerRecord, Record, TopicPartition,
+    Admin, CompactedLog, CompactedLogError, Delivery, IsolationLevel, LogProgress, NewTopic,
+    Producer, ProducerRecord, Record, TopicPartition,
 };
 use serde_json::Value;
 use tokio::time::sleep;
@@ -26,18 +26,35 @@ pub(super) struct TopicLog {
 
 impl TopicLog {
     /// Creates the topic if it is missing, and starts to read it.
-    pub(super) async fn open(clients: Clients<'_>, new: NewTopic, apply: Apply) -> Result<Self, Error> {
+    pub(super) async fn open(
+        clients: Clients<'_>,
+        new: NewTopic,
+        apply: Apply,
+    ) -> Result<Self, Error> {
         let topic = new.name.clone();
         let admin = clients.admin(&topic)?;
-        let creates = clients.worker.config.get("internal.topics.automatic.creation.enable")?;
-        let partitions = prepare(&admin, &new, creates).await.map_err(|error| unusable(&topic, error))?;
+        let creates = clients
+            .worker
+            .config
+            .get("internal.topics.automatic.creation.enable")?;
+        let partitions = prepare(&admin, &new, creates)
+            .await
+            .map_err(|error| unusable(&topic, error))?;
         let mut config = clients.consumer_config(&topic)?;
         config.isolation_level = IsolationLevel::ReadCommitted;
-        let log = CompactedLog::new(config, &topic).context("Failed to construct kafka consumer")?;
+        let log =
+            CompactedLog::new(config, &topic).context("Failed to construct kafka consumer")?;
         let progress = log.progress();
         let producer = clients.producer(&topic, None).await?;
         let reader = Background::spawn(Box::pin(follow(log, partitions, apply)));
-        Ok(Self { topic, partitions, admin, producer, progress, _reader: reader })
+        Ok(Self {
+            topic,
+            partitions,
+            admin,
+            producer,
+            progress,
+            _reader: reader,
+        })
     }
 
     pub(super) fn partition_count(&self) -> usize {
@@ -48,7 +65,11 @@ impl TopicLog {
     /// transactions.
     pub(super) async fn read_to_end(&self) -> Result<(), Error> {
         let failed = format!("Failed to read topic '{}' to its end", self.topic);
-        match self.progress.catch_up(&self.admin, &self.topic, self.partitions, REQUEST_TIMEOUT).await {
+        match self
+            .progress
+            .catch_up(&self.admin, &self.topic, self.partitions, REQUEST_TIMEOUT)
+            .await
+        {
             passing @ Err(CompactedLogError::Admin(_) | CompactedLogError::TimedOut(_)) => {
                 passing.retriable(&failed)
             }
@@ -63,13 +84,23 @@ impl TopicLog {
         (key, value): &Entry,
     ) -> Result<Delivery, Error> {
         let text = (!value.is_null()).then(|| value.to_string());
-        let record =
-            ProducerRecord { value: text.as_deref().map(str::as_bytes), ..ProducerRecord::new(&self.topic) };
-        producer.unwrap_or(&self.producer).send(record.key(key)).await.context(self.write_failed())
+        let record = ProducerRecord {
+            value: text.as_deref().map(str::as_bytes),
+            ..ProducerRecord::new(&self.topic)
+        };
+        producer
+            .unwrap_or(&self.producer)
+            .send(record.key(key))
+            .await
+            .context(self.write_failed())
     }
 
     /// Writes records and waits for their acknowledgement.
-    pub(super) async fn write(&self, producer: Option<&Producer>, entries: &[Entry]) -> Result<(), Error> {
+    pub(super) async fn write(
+        &self,
+        producer: Option<&Producer>,
+        entries: &[Entry],
+    ) -> Result<(), Error> {
         let mut deliveries = Vec::new();
         for entry in entries {
             deliveries.push(self.send(producer, entry).await?);
@@ -91,7 +122,11 @@ impl TopicLog {
 }
 
 /// Returns the number of partitions.
-async fn prepare(admin: &Admin, topic: &NewTopic, creates: bool) -> Result<usize, CompactedLogError> {
+async fn prepare(
+    admin: &Admin,
+    topic: &NewTopic,
+    creates: bool,
+) -> Result<usize, CompactedLogError> {
     let partitions = match creates {
         true => admin.ensure_compacted_topic(topic).await?,
         false => admin.find_compacted_topic(&topic.name).await?,
@@ -105,9 +140,9 @@ async fn prepare(admin: &Admin, topic: &NewTopic, creates: bool) -> Result<usize
 
 fn unusable(topic: &str, error: CompactedLogError) -> Error {
     match error {
-        CompactedLogError::Missing => {
-            Error::config(format!("Topic '{topic}' does not exist; create it with cleanup.policy=compact"))
-        }
+        CompactedLogError::Missing => Error::config(format!(
+            "Topic '{topic}' does not exist; create it with cleanup.policy=compact"
+        )),
         CompactedLogError::NotCompacted(policy) => Error::config(format!(
             "Topic '{topic}' has cleanup.policy={policy}, so retention would delete Connect's state; set cleanup.policy=compact"
         )),
@@ -122,11 +157,20 @@ fn unusable(topic: &str, error: CompactedLogError) -> Error {
 
 async fn follow(mut log: CompactedLog, partitions: usize, mut apply: Apply) {
     let mut replay = |partition: &TopicPartition, records: &[Record<'_>]| {
-        for Record { key, value, offset, .. } in records {
+        for Record {
+            key, value, offset, ..
+        } in records
+        {
             match value.map_or(Ok(Value::Null), serde_json::from_slice) {
-                Ok(value) => apply(*offset, &String::from_utf8_lossy(key.unwrap_or_default()), value),
+                Ok(value) => apply(
+                    *offset,
+                    &String::from_utf8_lossy(key.unwrap_or_default()),
+                    value,
+                ),
                 Err(error) => {
-                    tracing::error!("{partition}: skipping offset {offset}, which is not JSON: {error}")
+                    tracing::error!(
+                        "{partition}: skipping offset {offset}, which is not JSON: {error}"
+                    )
                 }
             }
         }

@@ -18,11 +18,21 @@ pub(crate) struct Findings {
 impl Findings {
     /// Validates settings against a definition. They take the place of earlier ones of the same name.
     pub(super) fn validate(&mut self, prefix: &str, definition: &ConfigDef, settings: &Submitted) {
-        for (setting, value) in definition.settings().iter().zip(definition.validate(settings).values()) {
+        for (setting, value) in definition
+            .settings()
+            .iter()
+            .zip(definition.validate(settings).values())
+        {
             let name = format!("{prefix}{}", setting.name);
             let mut setting = setting.clone();
             setting.name.clone_from(&name);
-            *self.entry(&name) = (Some(setting), ConfigValue { name: name.clone(), ..value.clone() });
+            *self.entry(&name) = (
+                Some(setting),
+                ConfigValue {
+                    name: name.clone(),
+                    ..value.clone()
+                },
+            );
         }
     }
 
@@ -40,7 +50,11 @@ impl Findings {
     }
 
     pub(crate) fn errors(&self) -> Vec<&str> {
-        self.entries.iter().flat_map(|(_, value)| &value.errors).map(String::as_str).collect()
+        self.entries
+            .iter()
+            .flat_map(|(_, value)| &value.errors)
+            .map(String::as_str)
+            .collect()
     }
 
     /// Puts a variable back in the place of the secret that it resolved to.
@@ -48,20 +62,34 @@ impl Findings {
         for (_, found) in &mut self.entries {
             if found.name == name {
                 found.value = Some(variable.to_owned());
-                if found.errors.iter().any(|error| error.starts_with("Invalid value")) {
-                    let problem = "the value resolved from the config provider reference failed validation";
-                    found.errors = vec![format!("Invalid value for configuration '{name}': {problem}")];
+                if found
+                    .errors
+                    .iter()
+                    .any(|error| error.starts_with("Invalid value"))
+                {
+                    let problem =
+                        "the value resolved from the config provider reference failed validation";
+                    found.errors = vec![format!(
+                        "Invalid value for configuration '{name}': {problem}"
+                    )];
                 }
             }
             if !secret.is_empty() {
-                found.errors.iter_mut().for_each(|error| *error = error.replace(secret, variable));
+                found
+                    .errors
+                    .iter_mut()
+                    .for_each(|error| *error = error.replace(secret, variable));
             }
         }
     }
 
     pub(crate) fn to_json(&self, class: &str) -> Value {
         let mut groups = Vec::new();
-        for group in self.entries.iter().filter_map(|(setting, _)| setting.as_ref()?.group.as_ref()) {
+        for group in self
+            .entries
+            .iter()
+            .filter_map(|(setting, _)| setting.as_ref()?.group.as_ref())
+        {
             if !groups.contains(&group) {
                 groups.push(group);
             }
@@ -84,10 +112,19 @@ impl Findings {
     }
 
     fn entry(&mut self, name: &str) -> &mut (Option<Setting>, ConfigValue) {
-        let index =
-            self.entries.iter().position(|(_, value)| value.name == name).unwrap_or(self.entries.len());
+        let index = self
+            .entries
+            .iter()
+            .position(|(_, value)| value.name == name)
+            .unwrap_or(self.entries.len());
         if index == self.entries.len() {
-            self.entries.push((None, ConfigValue { name: name.to_owned(), ..ConfigValue::default() }));
+            self.entries.push((
+                None,
+                ConfigValue {
+                    name: name.to_owned(),
+                    ..ConfigValue::default()
+                },
+            ));
         }
         &mut self.entries[index]
     }
@@ -110,5 +147,11 @@ pub(crate) fn definition_json(setting: &Setting) -> Value {
 }
 
 fn shown<'a>(setting: Option<&Setting>, text: Option<&'a str>) -> Option<&'a str> {
-    text.map(|text| if setting.is_some_and(|it| it.kind == Kind::Password) { HIDDEN } else { text })
+    text.map(|text| {
+        if setting.is_some_and(|it| it.kind == Kind::Password) {
+            HIDDEN
+        } else {
+            text
+        }
+    })
 }

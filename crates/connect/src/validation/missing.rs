@@ -2,7 +2,10 @@
 
 /// The starts of class names, each with its sentence. The first that fits counts.
 const KNOWN: &[(&[&str], &str)] = &[
-    (&["io.confluent.connect.s3.source."], "Klamm lacks a source for S3, and has Confluent's S3 sink"),
+    (
+        &["io.confluent.connect.s3.source."],
+        "Klamm lacks a source for S3, and has Confluent's S3 sink",
+    ),
     (
         &["io.debezium.connector.mongodb.transforms."],
         "Klamm lacks Debezium's transforms for MongoDB. ExtractNewRecordState unwraps the events of its mongodb-source",
@@ -18,7 +21,10 @@ const KNOWN: &[(&[&str], &str)] = &[
         "Klamm lacks change capture for this database, and has it for PostgreSQL, MySQL, MariaDB and MongoDB",
     ),
     (
-        &["io.debezium.transforms.Filter", "io.debezium.transforms.ContentBasedRouter"],
+        &[
+            "io.debezium.transforms.Filter",
+            "io.debezium.transforms.ContentBasedRouter",
+        ],
         "Klamm lacks the engine for this transform's scripts. It has Kafka's Filter with its predicates, and \
          route.by.field of ExtractNewRecordState",
     ),
@@ -31,10 +37,16 @@ const KNOWN: &[(&[&str], &str)] = &[
         "Klamm lacks conditions in JSONPath. It has Kafka's Filter with its predicates",
     ),
     (
-        &["io.confluent.connect.transforms.", "com.github.jcustenborder."],
+        &[
+            "io.confluent.connect.transforms.",
+            "com.github.jcustenborder.",
+        ],
         "Klamm lacks this vendor's plug-ins. It has Kafka's transforms and some of Debezium's; see docs/transforms.md",
     ),
-    (&["io.debezium.converters.CloudEventsConverter"], "Klamm has no converter for CloudEvents"),
+    (
+        &["io.debezium.converters.CloudEventsConverter"],
+        "Klamm has no converter for CloudEvents",
+    ),
     (
         &["io.apicurio."],
         "Klamm lacks Apicurio's own protocol. Its converters under Confluent's class names speak Confluent's API; see \
@@ -44,8 +56,12 @@ const KNOWN: &[(&[&str], &str)] = &[
 
 /// Returns a sentence with a blank before it, or nothing for a class that is not known here.
 pub(super) fn explanation(class: &str) -> String {
-    let known = KNOWN.iter().find(|(starts, _)| starts.iter().any(|start| class.starts_with(start)));
-    known.map(|(_, sentence)| format!(" {sentence}.")).unwrap_or_default()
+    let known = KNOWN
+        .iter()
+        .find(|(starts, _)| starts.iter().any(|start| class.starts_with(start)));
+    known
+        .map(|(_, sentence)| format!(" {sentence}."))
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -55,10 +71,16 @@ mod tests {
 
     #[test]
     fn the_refusal_of_a_well_known_class_says_what_takes_its_place() {
-        let refusal = |class| find_connector(&Plugins::none(), class).err().unwrap().to_string();
+        let refusal = |class| {
+            find_connector(&Plugins::none(), class)
+                .err()
+                .unwrap()
+                .to_string()
+        };
         assert!(refusal("io.debezium.connector.oracle.OracleConnector").contains("change capture"));
         assert!(
-            refusal("example.Unknown").contains("available connectors are: . Klamm runs no Java plug-ins")
+            refusal("example.Unknown")
+                .contains("available connectors are: . Klamm runs no Java plug-ins")
         );
     }
 }

@@ -20,7 +20,8 @@ use crate::{Error, Plugin, Plugins};
 /// Settings as a request has them: a value may be null.
 pub(crate) type Submitted = BTreeMap<String, Option<String>>;
 
-pub(crate) const BAD_REQUEST: &str = "org.apache.kafka.connect.runtime.rest.errors.BadRequestException";
+pub(crate) const BAD_REQUEST: &str =
+    "org.apache.kafka.connect.runtime.rest.errors.BadRequestException";
 /// The way on for a class that Klamm does not have.
 const JAVA_PLUGINS: &str = "Klamm runs no Java plug-ins. Run this one in Apache Kafka's own worker, with Klamm's \
     brokers as bootstrap.servers and with a group.id and storage topics of its own; see docs/connect.md";
@@ -41,18 +42,39 @@ pub(crate) async fn validate(
     lacks: &[Lack],
 ) -> Result<Findings, Error> {
     let written = without_nulls(submitted);
-    let resolved = if lacks.is_empty() { worker.resolve(&written) } else { written.clone() };
-    let given = submitted.keys().map(|name| (name.clone(), resolved.get(name).cloned())).collect();
-    let mut validation =
-        Validation { worker, plugins, given: &given, resolved: &resolved, findings: Findings::default() };
-    let class = validation.text("connector.class").ok_or_else(|| no_class(&written))?;
-    let plugin =
-        find_connector(plugins, class).map_err(|error| Error::of_class(BAD_REQUEST, error.message()))?;
+    let resolved = if lacks.is_empty() {
+        worker.resolve(&written)
+    } else {
+        written.clone()
+    };
+    let given = submitted
+        .keys()
+        .map(|name| (name.clone(), resolved.get(name).cloned()))
+        .collect();
+    let mut validation = Validation {
+        worker,
+        plugins,
+        given: &given,
+        resolved: &resolved,
+        findings: Findings::default(),
+    };
+    let class = validation
+        .text("connector.class")
+        .ok_or_else(|| no_class(&written))?;
+    let plugin = find_connector(plugins, class)
+        .map_err(|error| Error::of_class(BAD_REQUEST, error.message()))?;
     let range = VersionRange::parse(validation.text("connector.plugin.version"));
-    if let Err(problem) = range.map_err(|problem| Error::of_class(BAD_REQUEST, problem))?.check(plugin) {
-        validation.findings.validate("", &definitions::for_any_connector(plugin), &given);
+    if let Err(problem) = range
+        .map_err(|problem| Error::of_class(BAD_REQUEST, problem))?
+        .check(plugin)
+    {
+        validation
+            .findings
+            .validate("", &definitions::for_any_connector(plugin), &given);
         validation.findings.error("connector.class", &problem);
-        validation.findings.error("connector.plugin.version", problem);
+        validation
+            .findings
+            .error("connector.plugin.version", problem);
     } else {
         validation.connect_settings(plugin)?;
         match lacks {
@@ -63,10 +85,17 @@ pub(crate) async fn validate(
         validation.overrides(plugin);
         validation.converters();
     }
-    for (name, variable) in written.iter().filter(|(name, text)| resolved[*name] != **text) {
-        validation.findings.hide(name, variable, resolved[name].trim());
+    for (name, variable) in written
+        .iter()
+        .filter(|(name, text)| resolved[*name] != **text)
+    {
+        validation
+            .findings
+            .hide(name, variable, resolved[name].trim());
     }
-    lacks.iter().for_each(|lack| validation.findings.error(&lack.setting, &lack.message));
+    lacks
+        .iter()
+        .for_each(|lack| validation.findings.error(&lack.setting, &lack.message));
     Ok(validation.findings)
 }
 
@@ -83,18 +112,30 @@ pub(crate) fn find_connector<'a>(plugins: &'a Plugins, class: &str) -> Result<&'
 }
 
 pub(crate) fn without_nulls(submitted: &Submitted) -> Settings {
-    submitted.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect()
+    submitted
+        .iter()
+        .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
+        .collect()
 }
 
 pub(crate) fn submit(settings: Settings) -> Submitted {
-    settings.into_iter().map(|(name, value)| (name, Some(value))).collect()
+    settings
+        .into_iter()
+        .map(|(name, value)| (name, Some(value)))
+        .collect()
 }
 
 fn no_class(settings: &Settings) -> Error {
-    let pairs: Vec<_> = settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let pairs: Vec<_> = settings
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
     Error::of_class(
         BAD_REQUEST,
-        format!("Connector config {{{}}} contains no connector type", pairs.join(", ")),
+        format!(
+            "Connector config {{{}}} contains no connector type",
+            pairs.join(", ")
+        ),
     )
 }
 
@@ -125,7 +166,11 @@ impl<'a> Validation<'a> {
         );
         // Kafka has no such setting, so it is listed only where it matters.
         if self.worker.checks_rights || self.given.contains_key(TOPIC_SCOPE) {
-            self.findings.validate("", &ConfigDef::new().define(TopicScope::definition()), self.given);
+            self.findings.validate(
+                "",
+                &ConfigDef::new().define(TopicScope::definition()),
+                self.given,
+            );
         }
         self.chain("Transforms", PluginRole::Transformation);
         self.chain("Predicates", PluginRole::Predicate);
@@ -140,7 +185,10 @@ impl<'a> Validation<'a> {
             self.consumer_group();
         }
         for (name, _) in self.given.iter().filter(|(_, value)| value.is_none()) {
-            self.findings.error(name, "Null value can not be supplied as the configuration value.");
+            self.findings.error(
+                name,
+                "Null value can not be supplied as the configuration value.",
+            );
         }
         Ok(())
     }
@@ -155,12 +203,19 @@ impl<'a> Validation<'a> {
         }
         self.findings.validate("", &definition, self.given);
         for value in report.values() {
-            self.findings.value(&value.name).errors.clone_from(&value.errors);
+            self.findings
+                .value(&value.name)
+                .errors
+                .clone_from(&value.errors);
         }
     }
 
     fn ignored_settings(&mut self, plugin: &Plugin) {
-        for remark in plugin.review(self.resolved).into_iter().filter(|remark| remark.name != TOPIC_SCOPE) {
+        for remark in plugin
+            .review(self.resolved)
+            .into_iter()
+            .filter(|remark| remark.name != TOPIC_SCOPE)
+        {
             match remark.harm {
                 Harm::Unknown => self.findings.warning(&remark.name, remark.message),
                 _ => self.findings.error(&remark.name, remark.message),
@@ -171,10 +226,15 @@ impl<'a> Validation<'a> {
     fn exactly_once(&mut self, factory: &dyn SourceFactory) {
         const SUPPORT: &str = "exactly.once.support";
         const BOUNDARY: &str = "transaction.boundary";
-        if self.text(SUPPORT).is_some_and(|text| text.eq_ignore_ascii_case("required")) {
+        if self
+            .text(SUPPORT)
+            .is_some_and(|text| text.eq_ignore_ascii_case("required"))
+        {
             if self.worker.exactly_once != ExactlyOnce::Enabled {
-                self.findings
-                    .error(SUPPORT, "This worker does not have exactly-once source support enabled.");
+                self.findings.error(
+                    SUPPORT,
+                    "This worker does not have exactly-once source support enabled.",
+                );
             }
             match factory.exactly_once_support(self.resolved) {
                 Some(true) => {}
@@ -186,7 +246,9 @@ impl<'a> Validation<'a> {
                      for this property (which will disable this preflight check and allow the connector to be created)."),
             }
         }
-        if self.text(BOUNDARY).is_some_and(|text| text.eq_ignore_ascii_case("connector"))
+        if self
+            .text(BOUNDARY)
+            .is_some_and(|text| text.eq_ignore_ascii_case("connector"))
             && !factory.can_define_transaction_boundaries(self.resolved)
         {
             self.findings.error(BOUNDARY,
@@ -199,30 +261,43 @@ impl<'a> Validation<'a> {
         let (topics, pattern) = (self.filled("topics"), self.filled("topics.regex"));
         for name in ["topics", "topics.regex"] {
             match (topics, pattern) {
-                (None, None) => self.findings.error(name, "Must configure one of topics or topics.regex"),
-                (Some(_), Some(_)) => self
+                (None, None) => self
                     .findings
-                    .error(name, "topics and topics.regex are mutually exclusive options, but both are set."),
+                    .error(name, "Must configure one of topics or topics.regex"),
+                (Some(_), Some(_)) => self.findings.error(
+                    name,
+                    "topics and topics.regex are mutually exclusive options, but both are set.",
+                ),
                 _ => {}
             }
         }
-        let Some(queue) = self.filled(DEAD_LETTERS) else { return };
-        let circle =
-            |how: String| format!("The DLQ topic '{queue}' may not be {how} consumed by the connector");
+        let Some(queue) = self.filled(DEAD_LETTERS) else {
+            return;
+        };
+        let circle = |how: String| {
+            format!("The DLQ topic '{queue}' may not be {how} consumed by the connector")
+        };
         let topics: Vec<_> = items(topics.unwrap_or_default()).collect();
         if topics.contains(&queue) {
             self.findings.error(
                 "topics",
-                circle(format!("included in the list of topics ('topics=[{}]')", topics.join(", "))),
+                circle(format!(
+                    "included in the list of topics ('topics=[{}]')",
+                    topics.join(", ")
+                )),
             );
         }
         // A pattern that cannot be compiled is reported by its setting's own check.
-        let Some(pattern) = pattern.and_then(|it| Pattern::new(it).ok()) else { return };
+        let Some(pattern) = pattern.and_then(|it| Pattern::new(it).ok()) else {
+            return;
+        };
         match pattern.matches(queue) {
             Ok(false) => {}
             Ok(true) => self.findings.error(
                 "topics.regex",
-                circle(format!("matched by the regex for the topics ('topics.regex={pattern}')")),
+                circle(format!(
+                    "matched by the regex for the topics ('topics.regex={pattern}')"
+                )),
             ),
             Err(error) => self.findings.error("topics.regex", error.to_string()),
         }
@@ -239,29 +314,37 @@ impl<'a> Validation<'a> {
             }
             _ => return,
         };
-        self.findings
-            .error(setting, format!("Consumer group {whose} conflicts with Connect worker group {group}"));
+        self.findings.error(
+            setting,
+            format!("Consumer group {whose} conflicts with Connect worker group {group}"),
+        );
     }
 
     /// Checks the overrides of those clients that the connector will have.
     fn overrides(&mut self, plugin: &Plugin) {
         let has_offsets_topic = self.worker.exactly_once == ExactlyOnce::Enabled
             || self.filled("offsets.storage.topic").is_some();
-        let creates_topics = self.resolved.keys().any(|name| name.starts_with("topic.creation."));
+        let creates_topics = self
+            .resolved
+            .keys()
+            .any(|name| name.starts_with("topic.creation."));
         let clients: &[&str] = match plugin.kind() {
             PluginKind::Source(_) if !has_offsets_topic && !creates_topics => &["producer"],
             PluginKind::Sink(_) if self.filled(DEAD_LETTERS).is_none() => &["consumer"],
             _ => &["producer", "admin", "consumer"],
         };
         for (name, value) in self.resolved {
-            let Some((_, setting)) =
-                name.split_once(".override.").filter(|(client, _)| clients.contains(client))
+            let Some((_, setting)) = name
+                .split_once(".override.")
+                .filter(|(client, _)| clients.contains(client))
             else {
                 continue;
             };
             let found = self.findings.value(name);
             found.value = Some(value.clone());
-            found.errors.extend(self.worker.check_override(setting).err());
+            found
+                .errors
+                .extend(self.worker.check_override(setting).err());
         }
     }
 }

@@ -19,7 +19,9 @@ pub(crate) async fn check(
 ) -> Value {
     let written = without_nulls(submitted);
     let settings = worker.resolve(&written);
-    let Ok(plugin) = find_connector(plugins, class.trim()) else { return json!([]) };
+    let Ok(plugin) = find_connector(plugins, class.trim()) else {
+        return json!([]);
+    };
     let definition = plugin.config();
     let secrets = Secrets::of(&settings, |name| {
         definition.is_password(name) || written.get(name) != settings.get(name)
@@ -31,7 +33,9 @@ pub(crate) async fn check(
     };
     let problems = match timeout(CHECK_TIMEOUT, checking).await {
         Ok(checked) => checked.unwrap_or_else(|error| vec![Problem::error(error.to_string())]),
-        Err(_) => vec![Problem::error(format!("the other side gave no answer in {CHECK_TIMEOUT:?}"))],
+        Err(_) => vec![Problem::error(format!(
+            "the other side gave no answer in {CHECK_TIMEOUT:?}"
+        ))],
     };
     let shown = |problem: &Problem| {
         json!({

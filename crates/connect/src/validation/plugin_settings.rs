@@ -23,9 +23,15 @@ impl<'a> Validation<'a> {
             let class = definition
                 .setting(&name)
                 .map(|it| it.clone().default(default).recommended(self.classes(role)));
-            let version = definition.setting(&format!("{name}.plugin.version")).cloned().zip(used);
+            let version = definition
+                .setting(&format!("{name}.plugin.version"))
+                .cloned()
+                .zip(used);
             let version = version.map(|(setting, plugin)| definitions::version_of(setting, plugin));
-            definition = class.into_iter().chain(version).fold(definition, ConfigDef::define);
+            definition = class
+                .into_iter()
+                .chain(version)
+                .fold(definition, ConfigDef::define);
         }
         definition
     }
@@ -33,13 +39,16 @@ impl<'a> Validation<'a> {
     pub(super) fn converters(&mut self) {
         for (part, role) in CONVERTERS {
             let prefix = format!("{part}.converter.");
-            let Some(plugin) = self.plugin(&format!("{part}.converter"), &prefix, role) else { continue };
-            let own = self
-                .given
-                .iter()
-                .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?.to_owned(), value.clone())));
+            let Some(plugin) = self.plugin(&format!("{part}.converter"), &prefix, role) else {
+                continue;
+            };
+            let own = self.given.iter().filter_map(|(name, value)| {
+                Some((name.strip_prefix(&prefix)?.to_owned(), value.clone()))
+            });
             let mut settings: Submitted = own.collect();
-            settings.entry("converter.type".to_owned()).or_insert(Some(part.to_owned()));
+            settings
+                .entry("converter.type".to_owned())
+                .or_insert(Some(part.to_owned()));
             self.findings.validate(&prefix, &plugin.config(), &settings);
         }
     }
@@ -49,45 +58,64 @@ impl<'a> Validation<'a> {
         let list = label.to_lowercase();
         for (index, alias) in items(self.text(&list).unwrap_or_default()).enumerate() {
             if index == ALIASES_MAX {
-                return self.findings.error(&list, format!("At most {ALIASES_MAX} {list} are allowed."));
+                return self
+                    .findings
+                    .error(&list, format!("At most {ALIASES_MAX} {list} are allowed."));
             }
             let (prefix, group) = (format!("{list}.{alias}."), format!("{label}: {alias}"));
             let class = format!("{prefix}type");
-            self.findings.validate("", &self.class_and_version(&prefix, &group, alias, role), self.given);
-            let Some(plugin) = self.plugin(&class, &prefix, role) else { continue };
+            self.findings.validate(
+                "",
+                &self.class_and_version(&prefix, &group, alias, role),
+                self.given,
+            );
+            let Some(plugin) = self.plugin(&class, &prefix, role) else {
+                continue;
+            };
             let mut own = plugin.config();
             if role == PluginRole::Transformation {
                 own = own.and(definitions::for_any_transform());
                 let (negate, predicate) = (format!("{prefix}negate"), format!("{prefix}predicate"));
                 if self.given.contains_key(&negate) && !self.given.contains_key(&predicate) {
-                    let problem =
-                        format!("there is no config '{predicate}' defining a predicate to be negated.");
-                    self.findings.error(&class, format!("Config '{negate}' was provided but {problem}"));
+                    let problem = format!(
+                        "there is no config '{predicate}' defining a predicate to be negated."
+                    );
+                    self.findings.error(
+                        &class,
+                        format!("Config '{negate}' was provided but {problem}"),
+                    );
                 }
                 if plugin.is_strict() {
                     self.create_transform(plugin, &prefix);
                 }
             }
-            self.findings.validate("", &embedded(&own, &prefix, &group), self.given);
+            self.findings
+                .validate("", &embedded(&own, &prefix, &group), self.given);
         }
     }
 
     /// Finds unknown names, and settings that are wrong only together.
     fn create_transform(&mut self, plugin: &Plugin, prefix: &str) {
-        let own = self
-            .given
-            .iter()
-            .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone()?)));
+        let own = self.given.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix(prefix)?.to_owned(), value.clone()?))
+        });
         let settings: Settings = own.collect();
         // A setting that is wrong by itself is reported under its own name.
         if plugin.config().check(&settings).is_ok()
             && let Err(error) = plugin.new_transform(settings)
         {
-            self.findings.error(&format!("{prefix}type"), error.to_string());
+            self.findings
+                .error(&format!("{prefix}type"), error.to_string());
         }
     }
 
-    fn class_and_version(&self, prefix: &str, group: &str, alias: &str, role: PluginRole) -> ConfigDef {
+    fn class_and_version(
+        &self,
+        prefix: &str,
+        group: &str,
+        alias: &str,
+        role: PluginRole,
+    ) -> ConfigDef {
         let shown = |setting: Setting, order, what| {
             setting.importance(Importance::High).shown(
                 group,
@@ -100,17 +128,27 @@ impl<'a> Validation<'a> {
             .recommended(self.classes(role))
             .doc(format!("The class of {alias}."));
         let mut version = definitions::version(&format!("{prefix}plugin.version"));
-        if let Some(plugin) = self.text(&class.name).and_then(|class| self.plugins.any(class)) {
+        if let Some(plugin) = self
+            .text(&class.name)
+            .and_then(|class| self.plugins.any(class))
+        {
             version = definitions::version_of(version, plugin);
         }
-        ConfigDef::new().define(shown(class, 0, "type")).define(shown(version, 1, "version"))
+        ConfigDef::new()
+            .define(shown(class, 0, "type"))
+            .define(shown(version, 1, "version"))
     }
 
     /// Returns the plug-in that a setting names, or notes why it cannot be used.
     fn plugin(&mut self, setting: &str, prefix: &str, role: PluginRole) -> Option<&'a Plugin> {
         let class = self.text(setting)?;
-        let Some(plugin) = self.plugins.any(class).filter(|plugin| plugin.roles().contains(&role)) else {
-            self.findings.error(setting, self.class_problem(setting, class, role));
+        let Some(plugin) = self
+            .plugins
+            .any(class)
+            .filter(|plugin| plugin.roles().contains(&role))
+        else {
+            self.findings
+                .error(setting, self.class_problem(setting, class, role));
             return None;
         };
         let version = format!("{prefix}plugin.version");
@@ -123,10 +161,16 @@ impl<'a> Validation<'a> {
     }
 
     fn class_problem(&self, setting: &str, class: &str, role: PluginRole) -> String {
-        let variants: Vec<_> =
-            self.classes(role).into_iter().filter(|it| it.starts_with(&format!("{class}$"))).collect();
+        let variants: Vec<_> = self
+            .classes(role)
+            .into_iter()
+            .filter(|it| it.starts_with(&format!("{class}$")))
+            .collect();
         if !variants.is_empty() {
-            format!("This class is abstract and cannot be created. Did you mean {}?", variants.join(", "))
+            format!(
+                "This class is abstract and cannot be created. Did you mean {}?",
+                variants.join(", ")
+            )
         } else if self.plugins.any(class).is_some() || class.starts_with("java.") {
             format!("Class class {class} does not implement the {role:?} interface")
         } else {
@@ -146,13 +190,27 @@ impl<'a> Validation<'a> {
 fn embedded(definition: &ConfigDef, prefix: &str, group: &str) -> ConfigDef {
     let mut settings = definition.settings().to_vec();
     settings.sort_by_key(|it| {
-        (it.group.clone(), it.order, !it.is_required, it.importance as u8, it.name.clone())
+        (
+            it.group.clone(),
+            it.order,
+            !it.is_required,
+            it.importance as u8,
+            it.name.clone(),
+        )
     });
     let embed = |(mut setting, order): (Setting, i32)| {
         setting.name.insert_str(0, prefix);
-        setting.group = Some(setting.group.map_or(group.to_owned(), |own| format!("{group}: {own}")));
+        setting.group = Some(
+            setting
+                .group
+                .map_or(group.to_owned(), |own| format!("{group}: {own}")),
+        );
         setting.order = order;
         setting
     };
-    settings.into_iter().zip(2..).map(embed).fold(ConfigDef::new(), ConfigDef::define)
+    settings
+        .into_iter()
+        .zip(2..)
+        .map(embed)
+        .fold(ConfigDef::new(), ConfigDef::define)
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use klamm_client::{
-    Admin, AdminConfig, Consumer, ConsumerConfig, Event, Header, IsolationLevel, Producer, ProducerConfig,
-    ProducerRecord, StartAt, TopicPartition,
+    Admin, AdminConfig, Consumer, ConsumerConfig, Event, Header, IsolationLevel, Producer,
+    ProducerConfig, ProducerRecord, StartAt, TopicPartition,
 };
 use klamm_connect::config::Settings;
 use serde_json::{Value, json};
@@ -30,7 +30,12 @@ impl Broker {
         let folder = tempfile::tempdir().unwrap();
         let server = klamm_embedded::Broker::start();
         let address = server.bootstrap_servers().to_owned();
-        Self { admin: Admin::new(AdminConfig::new(&address).unwrap()), address, folder, _server: server }
+        Self {
+            admin: Admin::new(AdminConfig::new(&address).unwrap()),
+            address,
+            folder,
+            _server: server,
+        }
     }
 
     /// Returns the settings of a quick worker on a free port, and these.
@@ -62,13 +67,26 @@ impl Broker {
         for record in items(records) {
             let headers: Vec<_> = items(&record["headers"])
                 .iter()
-                .map(|it| Header { key: bytes(&it["key"]).unwrap(), value: bytes(&it["value"]) })
+                .map(|it| Header {
+                    key: bytes(&it["key"]).unwrap(),
+                    value: bytes(&it["value"]),
+                })
                 .collect();
             let partition = Some(record["partition"].as_i64().unwrap_or(0) as i32);
-            let (key, value, timestamp_ms) =
-                (bytes(&record["key"]), bytes(&record["value"]), record["timestamp"].as_i64());
+            let (key, value, timestamp_ms) = (
+                bytes(&record["key"]),
+                bytes(&record["value"]),
+                record["timestamp"].as_i64(),
+            );
             producer
-                .send(ProducerRecord { topic, partition, timestamp_ms, key, value, headers: &headers })
+                .send(ProducerRecord {
+                    topic,
+                    partition,
+                    timestamp_ms,
+                    key,
+                    value,
+                    headers: &headers,
+                })
                 .await
                 .unwrap()
                 .await
@@ -85,18 +103,28 @@ impl Broker {
             ..ConsumerConfig::new(&self.address).unwrap()
         };
         let mut consumer = Consumer::new(config).unwrap();
-        let mut open: Vec<_> =
-            (0..consumer.topic(topic).await.map_or(0, |it| it.partitions.len() as i32)).collect();
+        let mut open: Vec<_> = (0..consumer
+            .topic(topic)
+            .await
+            .map_or(0, |it| it.partitions.len() as i32))
+            .collect();
         consumer
-            .assign(open.iter().map(|index| (TopicPartition::new(topic, *index), StartAt::Offset(0))))
+            .assign(
+                open.iter()
+                    .map(|index| (TopicPartition::new(topic, *index), StartAt::Offset(0))),
+            )
             .unwrap();
         let mut all = Vec::new();
         while !open.is_empty() {
             match consumer.next().await.unwrap() {
-                Event::Records(batch) => {
-                    all.extend(batch.iter().map(|it| notation(batch.partition().partition, it.unwrap())))
+                Event::Records(batch) => all.extend(
+                    batch
+                        .iter()
+                        .map(|it| notation(batch.partition().partition, it.unwrap())),
+                ),
+                Event::EndOfPartition { partition, .. } => {
+                    open.retain(|index| *index != partition.partition)
                 }
-                Event::EndOfPartition { partition, .. } => open.retain(|index| *index != partition.partition),
                 _ => {}
             }
         }
@@ -106,8 +134,10 @@ impl Broker {
 
 fn notation(partition: i32, record: klamm_client::Record<'_>) -> Value {
     let text = |bytes: Option<&[u8]>| json!(bytes.map(String::from_utf8_lossy));
-    let headers: Value =
-        record.headers.map(|it| json!({ "key": it.key_str(), "value": text(it.value) })).collect();
+    let headers: Value = record
+        .headers
+        .map(|it| json!({ "key": it.key_str(), "value": text(it.value) }))
+        .collect();
     json!({
         "partition": partition, "offset": record.offset, "timestamp": record.timestamp, "headers": headers,
         "key": text(record.key), "key_hex": record.key.map(hex),
@@ -124,11 +154,16 @@ pub(crate) fn items(list: &Value) -> &[Value] {
 }
 
 pub(crate) fn settings(pairs: &[(&str, &str)]) -> Settings {
-    pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    pairs
+        .iter()
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect()
 }
 
 /// Repeats a check until it passes. Returns its last complaint if it never does.
-pub(crate) async fn eventually(mut check: impl AsyncFnMut() -> Result<(), String>) -> Result<(), String> {
+pub(crate) async fn eventually(
+    mut check: impl AsyncFnMut() -> Result<(), String>,
+) -> Result<(), String> {
     let began = Instant::now();
     loop {
         match check().await {

@@ -14,5 +14,9 @@ use std::path::{Path, PathBuf};
 fn folder() -> PathBuf {
     let own = || Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/data");
     let folder = std::env::var_os("GOLDEN_DIR").map_or_else(own, PathBuf::from);
-    if folder.join("connect").is_dir() { folder.join("connect") } else { folder }
+    if folder.join("connect").is_dir() {
+        folder.join("connect")
+    } else {
+        folder
+    }
 }

@@ -6,11 +6,17 @@ use serde_json::Value as Json;
 
 pub(crate) fn data(schema_json: &Json, value_json: &Json) -> Result<SchemaAndValue, Error> {
     let schema = schema(schema_json);
-    Ok(SchemaAndValue { value: value(schema.as_ref(), value_json)?, schema })
+    Ok(SchemaAndValue {
+        value: value(schema.as_ref(), value_json)?,
+        schema,
+    })
 }
 
 pub(crate) fn hex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
+    (0..text.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap())
+        .collect()
 }
 
 fn short_schema(name: &str) -> Schema {
@@ -27,25 +33,33 @@ fn short_schema(name: &str) -> Schema {
 }
 
 fn schema(json: &Json) -> Option<Schema> {
-    let Some(members) = json.as_object() else { return json.as_str().map(short_schema) };
-    let bare = match (schema(&json["items"]), schema(&json["keys"]), schema(&json["values"])) {
+    let Some(members) = json.as_object() else {
+        return json.as_str().map(short_schema);
+    };
+    let bare = match (
+        schema(&json["items"]),
+        schema(&json["keys"]),
+        schema(&json["values"]),
+    ) {
         (Some(items), ..) => Schema::array(items),
         (_, Some(keys), Some(values)) => Schema::map(keys, values),
         (_, Some(keys), None) => Schema::map_of_keys(keys),
         _ => schema(&json["type"])?,
     };
-    let built = members.iter().fold(bare, |built, (name, member)| match (name.as_str(), member) {
-        ("optional", Json::Bool(is_optional)) => built.set_optional(*is_optional),
-        ("name", Json::String(name)) => built.named(name),
-        ("doc", Json::String(doc)) => built.doc(doc),
-        ("version", Json::Number(version)) => built.version(version.as_i64().unwrap() as i32),
-        ("params", Json::Object(all)) => {
-            all.iter().fold(built, |built, (name, text)| built.parameter(name, text.as_str().unwrap()))
+    let built = members.iter().fold(bare, |built, (name, member)| {
+        match (name.as_str(), member) {
+            ("optional", Json::Bool(is_optional)) => built.set_optional(*is_optional),
+            ("name", Json::String(name)) => built.named(name),
+            ("doc", Json::String(doc)) => built.doc(doc),
+            ("version", Json::Number(version)) => built.version(version.as_i64().unwrap() as i32),
+            ("params", Json::Object(all)) => all.iter().fold(built, |built, (name, text)| {
+                built.parameter(name, text.as_str().unwrap())
+            }),
+            ("fields", Json::Array(all)) => all.iter().fold(built, |built, field| {
+                built.field(field[0].as_str().unwrap(), schema(&field[1]).unwrap())
+            }),
+            _ => built,
         }
-        ("fields", Json::Array(all)) => all
-            .iter()
-            .fold(built, |built, field| built.field(field[0].as_str().unwrap(), schema(&field[1]).unwrap())),
-        _ => built,
     });
     Some(match value(Some(&built), &json["default"]).unwrap() {
         Value::Null => built,
@@ -58,10 +72,18 @@ fn value(schema: Option<&Schema>, json: &Json) -> Result<Value, Error> {
     Ok(match json {
         Json::Array(items) => Value::Array(items.iter().map(inner).collect::<Result<_, _>>()?),
         Json::Object(tagged) => {
-            match tagged.iter().next().map(|(tag, content)| (tag.as_str(), content)).unwrap() {
+            match tagged
+                .iter()
+                .next()
+                .map(|(tag, content)| (tag.as_str(), content))
+                .unwrap()
+            {
                 ("map", Json::Array(pairs)) => {
                     let pairs = pairs.iter().map(|pair| {
-                        Ok((value(schema.and_then(Schema::key_schema), &pair[0])?, inner(&pair[1])?))
+                        Ok((
+                            value(schema.and_then(Schema::key_schema), &pair[0])?,
+                            inner(&pair[1])?,
+                        ))
                     });
                     Value::Map(pairs.collect::<Result<_, Error>>()?)
                 }
@@ -73,9 +95,11 @@ fn value(schema: Option<&Schema>, json: &Json) -> Result<Value, Error> {
                     })?
                     .into()
                 }
-                (tag, content) => {
-                    scalar(tag, schema.and_then(Schema::name), content.to_string().trim_matches('"'))
-                }
+                (tag, content) => scalar(
+                    tag,
+                    schema.and_then(Schema::name),
+                    content.to_string().trim_matches('"'),
+                ),
             }
         }
         _ => klamm_connect::data::json::from_json(json.clone()),
@@ -106,13 +130,22 @@ pub(crate) fn is_expressible(vector: &Json) -> bool {
 
 /// Maps are sorted, and the three kinds of `java.util.Date` look alike.
 pub(crate) fn canonical(data: &SchemaAndValue) -> String {
-    format!("{} = {}", schema_text(data.schema.as_ref()), value_text(&data.value))
+    format!(
+        "{} = {}",
+        schema_text(data.schema.as_ref()),
+        value_text(&data.value)
+    )
 }
 
 fn schema_text(schema: Option<&Schema>) -> String {
-    let Some(schema) = schema else { return String::new() };
+    let Some(schema) = schema else {
+        return String::new();
+    };
     let fields = schema.fields().iter().map(|field| Some(&field.schema));
-    let inner: String = fields.chain([schema.key_schema(), schema.value_schema()]).map(schema_text).collect();
+    let inner: String = fields
+        .chain([schema.key_schema(), schema.value_schema()])
+        .map(schema_text)
+        .collect();
     let details = (
         schema.schema_version(),
         schema.documentation(),
@@ -135,6 +168,8 @@ fn value_text(value: &Value) -> String {
             pairs.sort();
             format!("map({})", pairs.join(", "))
         }
-        _ => value.as_ms().map_or_else(|| format!("{value:?}"), |ms| format!("{ms} ms")),
+        _ => value
+            .as_ms()
+            .map_or_else(|| format!("{value:?}"), |ms| format!("{ms} ms")),
     }
 }

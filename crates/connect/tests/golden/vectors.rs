@@ -15,8 +15,14 @@ pub(crate) fn read(kind: &str) -> Vec<Json> {
         .map(|entry| entry.unwrap().path())
         .collect();
     paths.sort();
-    let text: String = paths.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
-    serde_json::Deserializer::from_str(&text).into_iter().map(Result::unwrap).collect()
+    let text: String = paths
+        .iter()
+        .map(|path| fs::read_to_string(path).unwrap())
+        .collect();
+    serde_json::Deserializer::from_str(&text)
+        .into_iter()
+        .map(Result::unwrap)
+        .collect()
 }
 
 /// Fails with all vectors whose outcome is not the recorded one. Results are compared as canonical text.
@@ -32,14 +38,22 @@ pub(crate) fn check(
         (found, _) => Some(format!("{vector}\n  gave {found:?}")),
     };
     let wrong: Vec<_> = vectors.iter().filter_map(difference).collect();
-    assert!(wrong.is_empty(), "{} of {} vectors differ:\n{}", wrong.len(), vectors.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} of {} vectors differ:\n{}",
+        wrong.len(),
+        vectors.len(),
+        wrong.join("\n")
+    );
 }
 
 /// Step, class and message must be equal. Of a cause only the class is, since its text comes from Java's
 /// libraries.
 fn is_recorded((step, error): &Failure, recorded: &Json) -> bool {
     let simple = |error: &Error| error.class().rsplit('.').next().unwrap();
-    let cause = recorded["cause"].as_str().and_then(|cause| cause.split(':').next());
+    let cause = recorded["cause"]
+        .as_str()
+        .and_then(|cause| cause.split(':').next());
     // Without a `toString`, Java prints an object as its class and address; Klamm names the thing instead.
     let message = recorded["message"].as_str().unwrap_or("null");
     let is_same_message = match message.rsplit_once(' ') {
@@ -56,12 +70,27 @@ fn is_recorded((step, error): &Failure, recorded: &Json) -> bool {
 
 pub(crate) fn plugin(name: &Json) -> Plugin {
     let ending = format!(".{}", name.as_str().unwrap());
-    Plugins::built_in().iter().find(|plugin| plugin.class().ends_with(&ending)).expect(&ending).clone()
+    Plugins::built_in()
+        .iter()
+        .find(|plugin| plugin.class().ends_with(&ending))
+        .expect(&ending)
+        .clone()
 }
 
 pub(crate) fn settings(vector: &Json) -> Settings {
-    let given = vector["config"].as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+    let given = vector["config"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !value.is_null());
     given
-        .map(|(name, value)| (name.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
+        .map(|(name, value)| {
+            (
+                name.clone(),
+                value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned),
+            )
+        })
         .collect()
 }

@@ -40,15 +40,19 @@ impl Backlog {
 
     /// `position` is the connector's main offset. Tables that Debezium was reading there begin again.
     pub(crate) fn new(stored: Option<&Map>, position: Option<&Map>) -> Result<Self, Error> {
-        let text = |offset: Option<&Map>, name| offset?.get(name).and_then(Value::as_str).map(str::to_owned);
-        let malformed = |_| Error::halt("the stored state of snapshots is malformed; remove that offset");
+        let text = |offset: Option<&Map>, name| {
+            offset?.get(name).and_then(Value::as_str).map(str::to_owned)
+        };
+        let malformed =
+            |_| Error::halt("the stored state of snapshots is malformed; remove that offset");
         let mut backlog: Self = match text(stored, "backlog") {
             Some(json) => serde_json::from_str(&json).map_err(malformed)?,
             None => Self::default(),
         };
         if let Some(json) = text(position, "incremental_snapshot_collections") {
             for entry in serde_json::from_str::<Vec<serde_json::Value>>(&json).map_err(malformed)? {
-                let member = |name| entry[format!("incremental_snapshot_collections_{name}")].as_str();
+                let member =
+                    |name| entry[format!("incremental_snapshot_collections_{name}")].as_str();
                 if let Some((namespace, table)) = member("id").and_then(|id| id.split_once('.')) {
                     let filter = member("additional_condition")
                         .filter(|condition| !condition.is_empty())
@@ -65,7 +69,10 @@ impl Backlog {
     pub(crate) fn record(&self, common: &Common) -> SourceRecord {
         let mut stored = self.clone();
         for Job { table, after, .. } in &mut stored.jobs {
-            if after.iter().any(|(column, _)| common.hides_key_column(table, column)) {
+            if after
+                .iter()
+                .any(|(column, _)| common.hides_key_column(table, column))
+            {
                 after.clear();
             }
         }
@@ -98,7 +105,10 @@ impl Backlog {
 
     /// Returns the tables that will be read whole.
     pub(crate) fn whole_tables(&self) -> Vec<Name> {
-        let whole = self.jobs.iter().filter(|job| job.filter.is_none() && job.after.is_empty());
+        let whole = self
+            .jobs
+            .iter()
+            .filter(|job| job.filter.is_none() && job.after.is_empty());
         whole.map(|job| job.table.clone()).collect()
     }
 
@@ -122,13 +132,22 @@ impl Backlog {
 
     /// Adds a job at the end. An earlier job for the same rows is dropped with its progress.
     pub(crate) fn add(&mut self, table: Name, filter: Option<String>) {
-        self.push(Job { table, filter, after: Vec::new(), is_requested: false });
+        self.push(Job {
+            table,
+            filter,
+            after: Vec::new(),
+            is_requested: false,
+        });
     }
 
     fn push(&mut self, mut new: Job) {
-        let earlier = self.jobs.iter().position(|job| job.table == new.table && job.filter == new.filter);
-        new.is_requested |=
-            earlier.and_then(|index| self.jobs.remove(index)).is_some_and(|job| job.is_requested);
+        let earlier = self
+            .jobs
+            .iter()
+            .position(|job| job.table == new.table && job.filter == new.filter);
+        new.is_requested |= earlier
+            .and_then(|index| self.jobs.remove(index))
+            .is_some_and(|job| job.is_requested);
         self.jobs.push_back(new);
     }
 
@@ -141,9 +160,23 @@ impl Backlog {
     }
 
     /// Obeys `snapshot.request.id` if it is new. It fails if the request names none of the `captured` tables.
-    pub(crate) fn obey_settings(&mut self, requests: &Requests, captured: &[Name]) -> Result<(), Error> {
-        if let Some((id, tables)) = requests.by_setting.as_ref().filter(|(id, _)| *id != self.request) {
-            self.obey(Signal::Execute { tables: tables.clone(), filters: Vec::new() }, captured)?;
+    pub(crate) fn obey_settings(
+        &mut self,
+        requests: &Requests,
+        captured: &[Name],
+    ) -> Result<(), Error> {
+        if let Some((id, tables)) = requests
+            .by_setting
+            .as_ref()
+            .filter(|(id, _)| *id != self.request)
+        {
+            self.obey(
+                Signal::Execute {
+                    tables: tables.clone(),
+                    filters: Vec::new(),
+                },
+                captured,
+            )?;
             self.request.clone_from(id);
         }
         Ok(())
@@ -158,7 +191,10 @@ impl Backlog {
                 // A condition with a misspelled table would apply to nothing, and all rows would be
                 // read.
                 for (patterns, _) in &filters {
-                    if !captured.iter().any(|table| patterns.matches(&dotted(table)).unwrap_or(true)) {
+                    if !captured
+                        .iter()
+                        .any(|table| patterns.matches(&dotted(table)).unwrap_or(true))
+                    {
                         return Err(Error::data("one of its conditions names no captured table"));
                     }
                 }
@@ -169,10 +205,19 @@ impl Backlog {
                     }
                     let mut conditions = Vec::new();
                     for (patterns, filter) in &filters {
-                        conditions.extend(patterns.matches(&dotted(table))?.then(|| format!("({filter})")));
+                        conditions.extend(
+                            patterns
+                                .matches(&dotted(table))?
+                                .then(|| format!("({filter})")),
+                        );
                     }
                     let filter = (!conditions.is_empty()).then(|| conditions.join(" AND "));
-                    self.push(Job { table: table.clone(), filter, after: Vec::new(), is_requested: true });
+                    self.push(Job {
+                        table: table.clone(),
+                        filter,
+                        after: Vec::new(),
+                        is_requested: true,
+                    });
                     is_found = true;
                 }
                 if !is_found {

@@ -22,16 +22,25 @@ impl Filter {
 
     pub(crate) fn new(config: &Config, noun: &str) -> Result<Self, Error> {
         let patterns = |verb| Patterns::of_setting(config, &format!("{noun}.{verb}.list"));
-        Ok(Self { included: patterns("include")?, excluded: patterns("exclude")? })
+        Ok(Self {
+            included: patterns("include")?,
+            excluded: patterns("exclude")?,
+        })
     }
 
     pub(crate) fn includes(&self, name: &str) -> Result<bool, Error> {
-        Ok((self.includes_all() || self.included.matches(name)?) && !self.excluded.matches(name)?)
+        Ok(
+            (self.includes_all() || self.included.matches(name)?)
+                && !self.excluded.matches(name)?,
+        )
     }
 
     /// Returns the place of the first pattern of the include list that matches.
     pub(crate) fn rank(&self, name: &str) -> Option<usize> {
-        self.included.0.iter().position(|pattern| pattern.matches(name).unwrap_or(false))
+        self.included
+            .0
+            .iter()
+            .position(|pattern| pattern.matches(name).unwrap_or(false))
     }
 
     /// Returns a number that changes with the include list.
@@ -57,14 +66,21 @@ pub(crate) struct Patterns(Vec<Pattern>);
 impl Patterns {
     /// A setting that is missing has no patterns.
     pub(crate) fn of_setting(config: &Config, name: &str) -> Result<Self, Error> {
-        Self::new(name, &config.get::<Option<Vec<String>>>(name)?.unwrap_or_default())
+        Self::new(
+            name,
+            &config.get::<Option<Vec<String>>>(name)?.unwrap_or_default(),
+        )
     }
 
     /// An error names `origin`.
     pub(crate) fn new(origin: &str, patterns: &[String]) -> Result<Self, Error> {
-        let compiled: Result<_, _> =
-            patterns.iter().map(|pattern| Pattern::new(&format!("{FLAGS}{pattern}"))).collect();
-        compiled.map(Self).context(format!("{origin} has an invalid regular expression"))
+        let compiled: Result<_, _> = patterns
+            .iter()
+            .map(|pattern| Pattern::new(&format!("{FLAGS}{pattern}")))
+            .collect();
+        compiled
+            .map(Self)
+            .context(format!("{origin} has an invalid regular expression"))
     }
 
     pub(crate) fn matches(&self, name: &str) -> Result<bool, Error> {
@@ -73,8 +89,16 @@ impl Patterns {
 
     /// Returns the patterns that match none of the names, as the user wrote them.
     pub(super) fn unmatched(&self, names: &[String]) -> Vec<&str> {
-        let is_idle = |pattern: &&Pattern| !names.iter().any(|name| pattern.matches(name).unwrap_or(true));
-        self.0.iter().filter(is_idle).map(|pattern| pattern.as_str().trim_start_matches(FLAGS)).collect()
+        let is_idle = |pattern: &&Pattern| {
+            !names
+                .iter()
+                .any(|name| pattern.matches(name).unwrap_or(true))
+        };
+        self.0
+            .iter()
+            .filter(is_idle)
+            .map(|pattern| pattern.as_str().trim_start_matches(FLAGS))
+            .collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

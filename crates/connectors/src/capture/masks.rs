@@ -41,7 +41,9 @@ impl Masks {
         let list = |noun, form| {
             Setting::list(format!("{noun}.propagate.source.type"))
                 .default("")
-                .doc(format!("Patterns for {form} whose schemas name the column's type."))
+                .doc(format!(
+                    "Patterns for {form} whose schemas name the column's type."
+                ))
         };
         ConfigDef::new()
             .define(list("column", "SCHEMA.TABLE.COLUMN"))
@@ -62,7 +64,10 @@ impl Masks {
                          SHA-512"
                     ))
                 })?;
-                rules.push((Patterns::new(shown, &config.get::<Vec<String>>(&name)?)?, mask));
+                rules.push((
+                    Patterns::new(shown, &config.get::<Vec<String>>(&name)?)?,
+                    mask,
+                ));
             }
         }
         Ok(Self {
@@ -86,7 +91,11 @@ impl Masks {
     pub(super) fn shown_chars(&self, column: &str) -> Result<Option<usize>, Error> {
         for (patterns, mask) in &self.rules {
             if patterns.matches(column)? {
-                return Ok(Some(if let Mask::Truncate(chars) = mask { *chars } else { 0 }));
+                return Ok(Some(if let Mask::Truncate(chars) = mask {
+                    *chars
+                } else {
+                    0
+                }));
             }
         }
         Ok(None)
@@ -110,22 +119,42 @@ impl Masks {
             }
         }
         let is_described = self.described_columns.matches(&name)?
-            || self.described_types.matches(&format!("{table}.{}", column.type_name))?;
-        Ok((if is_described { describe(column, schema) } else { schema }, None))
+            || self
+                .described_types
+                .matches(&format!("{table}.{}", column.type_name))?;
+        Ok((
+            if is_described {
+                describe(column, schema)
+            } else {
+                schema
+            },
+            None,
+        ))
     }
 }
 
 impl Mask {
     fn parse(name: &str) -> Option<Self> {
-        let count = |prefix| name.strip_prefix(prefix)?.strip_suffix(".chars")?.parse::<usize>().ok();
+        let count = |prefix| {
+            name.strip_prefix(prefix)?
+                .strip_suffix(".chars")?
+                .parse::<usize>()
+                .ok()
+        };
         if let Some(count) = count("column.truncate.to.") {
             return Some(Self::Truncate(count));
         }
         if let Some(count) = count("column.mask.with.") {
             return (count <= MASK_CHARS_MAX).then_some(Self::Stars(count));
         }
-        let (algorithm, salt) = name.strip_prefix("column.mask.hash.")?.split_once(".with.salt.")?;
-        let digest = match algorithm.trim_start_matches("v2.").to_ascii_uppercase().replace('-', "").as_str()
+        let (algorithm, salt) = name
+            .strip_prefix("column.mask.hash.")?
+            .split_once(".with.salt.")?;
+        let digest = match algorithm
+            .trim_start_matches("v2.")
+            .to_ascii_uppercase()
+            .replace('-', "")
+            .as_str()
         {
             "MD5" => digest::<md5::Md5>,
             "SHA" | "SHA1" => digest::<sha1::Sha1>,
@@ -136,16 +165,33 @@ impl Mask {
             _ => return None,
         };
         let is_serialized = !algorithm.starts_with("v2.");
-        Some(Self::Hash(Hash { digest, salt: salt.to_owned(), is_serialized, chars_max: usize::MAX }))
+        Some(Self::Hash(Hash {
+            digest,
+            salt: salt.to_owned(),
+            is_serialized,
+            chars_max: usize::MAX,
+        }))
     }
 
-    fn field(&self, name: &str, column: &Column, schema: Schema) -> Result<(Schema, Option<Self>), Error> {
-        let length =
-            column.length.and_then(|length| usize::try_from(length).ok()).filter(|length| *length > 0);
+    fn field(
+        &self,
+        name: &str,
+        column: &Column,
+        schema: Schema,
+    ) -> Result<(Schema, Option<Self>), Error> {
+        let length = column
+            .length
+            .and_then(|length| usize::try_from(length).ok())
+            .filter(|length| *length > 0);
         let mask = match self {
-            Self::Truncate(max) if length.is_some_and(|length| length <= *max) => return Ok((schema, None)),
+            Self::Truncate(max) if length.is_some_and(|length| length <= *max) => {
+                return Ok((schema, None));
+            }
             Self::Truncate(max) => {
-                return Ok((schema.parameter("truncateLength", max.to_string()), Some(self.clone())));
+                return Ok((
+                    schema.parameter("truncateLength", max.to_string()),
+                    Some(self.clone()),
+                ));
             }
             _ if schema.kind() != Type::String => {
                 return Err(Error::data(format!(
@@ -153,7 +199,10 @@ impl Mask {
                      column.exclude.list"
                 )));
             }
-            Self::Hash(hash) => Self::Hash(Hash { chars_max: length.unwrap_or(usize::MAX), ..hash.clone() }),
+            Self::Hash(hash) => Self::Hash(Hash {
+                chars_max: length.unwrap_or(usize::MAX),
+                ..hash.clone()
+            }),
             Self::Stars(_) => self.clone(),
         };
         Ok((schema.parameter("masked", "true"), Some(mask)))
@@ -182,7 +231,11 @@ impl Mask {
 
 impl Hash {
     fn of(&self, text: &str) -> String {
-        let bytes = if self.is_serialized { &serialized(text) } else { text.as_bytes() };
+        let bytes = if self.is_serialized {
+            &serialized(text)
+        } else {
+            text.as_bytes()
+        };
         let mut hex = to_hex(&(self.digest)(&[self.salt.as_bytes(), bytes].concat()));
         hex.truncate(self.chars_max);
         hex
@@ -206,7 +259,12 @@ fn serialized(text: &str) -> Vec<u8> {
     }
     match u16::try_from(body.len()) {
         Ok(size) => [&b"\xac\xed\0\x05\x74"[..], &size.to_be_bytes(), &body].concat(),
-        Err(_) => [&b"\xac\xed\0\x05\x7c"[..], &(body.len() as u64).to_be_bytes(), &body].concat(),
+        Err(_) => [
+            &b"\xac\xed\0\x05\x7c"[..],
+            &(body.len() as u64).to_be_bytes(),
+            &body,
+        ]
+        .concat(),
     }
 }
 
@@ -217,8 +275,10 @@ fn describe(column: &Column, schema: Schema) -> Schema {
         ("scale", column.scale.map(|scale| scale.to_string())),
         ("name", Some(column.name.clone())),
     ];
-    facts.into_iter().fold(schema, |schema, (name, fact)| match fact {
-        Some(fact) => schema.parameter(format!("__debezium.source.column.{name}"), fact),
-        None => schema,
-    })
+    facts
+        .into_iter()
+        .fold(schema, |schema, (name, fact)| match fact {
+            Some(fact) => schema.parameter(format!("__debezium.source.column.{name}"), fact),
+            None => schema,
+        })
 }

@@ -8,16 +8,22 @@ use klamm_connect_api::data::{Map, Schema, Struct, Type, Value};
 use super::{Common, logical};
 
 pub(crate) static TRANSACTION_BLOCK: LazyLock<Schema> = LazyLock::new(|| {
-    (Schema::structure().optional().named("event.block").version(1))
-        .field("id", Schema::string())
-        .field("total_order", Schema::int64())
-        .field("data_collection_order", Schema::int64())
+    (Schema::structure()
+        .optional()
+        .named("event.block")
+        .version(1))
+    .field("id", Schema::string())
+    .field("total_order", Schema::int64())
+    .field("data_collection_order", Schema::int64())
 });
 
 static COLLECTION: LazyLock<Schema> = LazyLock::new(|| {
-    (Schema::structure().optional().named("event.collection").version(1))
-        .field("data_collection", Schema::string())
-        .field("event_count", Schema::int64())
+    (Schema::structure()
+        .optional()
+        .named("event.collection")
+        .version(1))
+    .field("data_collection", Schema::string())
+    .field("event_count", Schema::int64())
 });
 
 static TRANSACTION: LazyLock<[Schema; 2]> = LazyLock::new(|| {
@@ -25,14 +31,22 @@ static TRANSACTION: LazyLock<[Schema; 2]> = LazyLock::new(|| {
         .field("status", Schema::string())
         .field("id", Schema::string())
         .field("event_count", Schema::int64().optional())
-        .field("data_collections", Schema::array(COLLECTION.clone()).optional())
+        .field(
+            "data_collections",
+            Schema::array(COLLECTION.clone()).optional(),
+        )
         .field("ts_ms", Schema::int64());
-    [logical(Type::Struct, "connector.common.TransactionMetadataKey").field("id", Schema::string()), value]
+    [
+        logical(Type::Struct, "connector.common.TransactionMetadataKey")
+            .field("id", Schema::string()),
+        value,
+    ]
 });
 
 static HEARTBEAT: LazyLock<[Schema; 2]> = LazyLock::new(|| {
     [
-        logical(Type::Struct, "connector.common.ServerNameKey").field("serverName", Schema::string()),
+        logical(Type::Struct, "connector.common.ServerNameKey")
+            .field("serverName", Schema::string()),
         logical(Type::Struct, "connector.common.Heartbeat").field("ts_ms", Schema::int64()),
     ]
 });
@@ -49,8 +63,15 @@ pub(crate) enum Phase {
     Incremental,
 }
 
-const PHASES: [&str; 7] =
-    ["true", "first", "first_in_data_collection", "last_in_data_collection", "last", "false", "incremental"];
+const PHASES: [&str; 7] = [
+    "true",
+    "first",
+    "first_in_data_collection",
+    "last_in_data_collection",
+    "last",
+    "false",
+    "incremental",
+];
 
 /// Returns the fields that every `source` block begins with. `name` is the connector's package, such as `postgresql`.
 pub(crate) fn source_schema(name: &str) -> Schema {
@@ -75,7 +96,14 @@ pub(crate) fn source_values(
     db: &str,
     sequence: Value,
 ) -> Vec<Value> {
-    source_values_of(common.connector, &common.prefix, time_us, phase, db, sequence)
+    source_values_of(
+        common.connector,
+        &common.prefix,
+        time_us,
+        phase,
+        db,
+        sequence,
+    )
 }
 
 /// The same for a connector without [`Common`].
@@ -106,8 +134,10 @@ impl Common {
     /// Returns a heartbeat, without an offset.
     pub(crate) fn heartbeat(&self) -> SourceRecord {
         let ([key, value], now_ms) = (&*HEARTBEAT, jiff::Timestamp::now().as_millisecond());
-        let mut record =
-            SourceRecord::new(&*self.naming.heartbeat_topic, Struct::from_values(value, vec![now_ms.into()]));
+        let mut record = SourceRecord::new(
+            &*self.naming.heartbeat_topic,
+            Struct::from_values(value, vec![now_ms.into()]),
+        );
         record.partition = Some(0);
         record.key(Struct::from_values(key, vec![self.prefix.as_str().into()]))
     }
@@ -124,7 +154,17 @@ impl TransactionCounts {
     /// Starts to count anew, and returns the record `BEGIN`, without an offset.
     pub(crate) fn begin(&mut self, common: &Common, id: &str, time_ms: i64) -> SourceRecord {
         *self = Self::default();
-        mark(common, id, vec!["BEGIN".into(), id.into(), Value::Null, Value::Null, time_ms.into()])
+        mark(
+            common,
+            id,
+            vec![
+                "BEGIN".into(),
+                id.into(),
+                Value::Null,
+                Value::Null,
+                time_ms.into(),
+            ],
+        )
     }
 
     /// Counts an event of `SCHEMA.TABLE`, and returns its `transaction` block.
@@ -132,7 +172,11 @@ impl TransactionCounts {
         let order = self.tables.get(table).and_then(Value::as_i64).unwrap_or(0) + 1;
         self.tables.insert(table, order);
         self.total += 1;
-        Struct::from_values(&TRANSACTION_BLOCK, vec![id.into(), self.total.into(), order.into()]).into()
+        Struct::from_values(
+            &TRANSACTION_BLOCK,
+            vec![id.into(), self.total.into(), order.into()],
+        )
+        .into()
     }
 
     /// Returns the record `END`, without an offset.
@@ -140,12 +184,25 @@ impl TransactionCounts {
         let Self { total, tables } = std::mem::take(self);
         let entry = |(table, count)| Struct::from_values(&COLLECTION, vec![table, count]).into();
         let tables = Value::Array(tables.in_java_order().into_iter().map(entry).collect());
-        mark(common, id, vec!["END".into(), id.into(), total.into(), tables, time_ms.into()])
+        mark(
+            common,
+            id,
+            vec![
+                "END".into(),
+                id.into(),
+                total.into(),
+                tables,
+                time_ms.into(),
+            ],
+        )
     }
 }
 
 fn mark(common: &Common, id: &str, values: Vec<Value>) -> SourceRecord {
     let [key, value] = &*TRANSACTION;
-    SourceRecord::new(&*common.naming.transaction_topic, Struct::from_values(value, values))
-        .key(Struct::from_values(key, vec![id.into()]))
+    SourceRecord::new(
+        &*common.naming.transaction_topic,
+        Struct::from_values(value, values),
+    )
+    .key(Struct::from_values(key, vec![id.into()]))
 }

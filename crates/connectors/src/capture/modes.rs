@@ -56,7 +56,9 @@ enum BinaryMode {
 
 /// Returns the schema `io.debezium.NAME`.
 pub(crate) fn logical(physical: Type, name: &str) -> Schema {
-    Schema::new(physical).named(format!("io.debezium.{name}")).version(1)
+    Schema::new(physical)
+        .named(format!("io.debezium.{name}"))
+        .version(1)
 }
 
 impl Modes {
@@ -70,10 +72,16 @@ impl Modes {
             "nanoseconds",
         ];
         let decimals = choice("decimal.handling.mode", &["precise", "string", "double"]);
-        let bytes = choice("binary.handling.mode", &["bytes", "base64", "base64-url-safe", "hex"]);
+        let bytes = choice(
+            "binary.handling.mode",
+            &["bytes", "base64", "base64-url-safe", "hex"],
+        );
         ConfigDef::new()
             .define(decimals.doc("The form of decimals."))
-            .define(choice("time.precision.mode", TIMES).doc("The form of dates and times without a zone."))
+            .define(
+                choice("time.precision.mode", TIMES)
+                    .doc("The form of dates and times without a zone."),
+            )
             .define(bytes.doc("The form of binary columns."))
     }
 
@@ -102,7 +110,11 @@ impl Modes {
     }
 
     pub(crate) fn binary_schema(self) -> Schema {
-        if matches!(self.binary, BinaryMode::Bytes) { Schema::bytes() } else { Schema::string() }
+        if matches!(self.binary, BinaryMode::Bytes) {
+            Schema::bytes()
+        } else {
+            Schema::string()
+        }
     }
 
     pub(crate) fn binary(self, bytes: Vec<u8>) -> Value {
@@ -141,10 +153,17 @@ impl DecimalMode {
                 number => number.with_scale(scale)?.into(),
             },
             (Self::Precise, None, _) => {
-                let short =
-                    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
+                let short = if text.contains('.') {
+                    text.trim_end_matches('0').trim_end_matches('.')
+                } else {
+                    text
+                };
                 let number: Decimal = short.parse().ok()?;
-                Struct::from_values(schema, vec![number.scale().into(), number.to_bytes().into()]).into()
+                Struct::from_values(
+                    schema,
+                    vec![number.scale().into(), number.to_bytes().into()],
+                )
+                .into()
             }
         })
     }
@@ -206,7 +225,9 @@ impl TimeMode {
     /// Converts microseconds since 1970. `None` if nanoseconds would overflow.
     pub(crate) fn timestamp(self, us: i64, precision: u32) -> Option<Value> {
         Some(match self {
-            Self::Adaptive | Self::AdaptiveTimeMicros if precision <= 3 => us.div_euclid(1000).into(),
+            Self::Adaptive | Self::AdaptiveTimeMicros if precision <= 3 => {
+                us.div_euclid(1000).into()
+            }
             Self::Connect => Value::Timestamp(us.div_euclid(1000)),
             Self::Iso => zoned_timestamp(us, 0).into(),
             Self::Nanos => us.checked_mul(1000)?.into(),
@@ -234,7 +255,11 @@ pub(crate) fn iso_clock(us: i64, digits: u32) -> String {
         us % 1_000_000
     );
     let needed = text.trim_end_matches('0').trim_end_matches('.').len();
-    text.truncate(if digits == 0 { needed } else { "00:00:00.".len() + digits as usize });
+    text.truncate(if digits == 0 {
+        needed
+    } else {
+        "00:00:00.".len() + digits as usize
+    });
     text
 }
 
@@ -245,6 +270,12 @@ fn iso_date(days: i64) -> String {
         0..10_000 => "",
         _ => "+",
     };
-    let _ = write!(text, "{sign}{:04}-{:02}-{:02}", at.year.abs(), at.month, at.day);
+    let _ = write!(
+        text,
+        "{sign}{:04}-{:02}-{:02}",
+        at.year.abs(),
+        at.month,
+        at.day
+    );
     text
 }

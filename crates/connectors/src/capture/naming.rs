@@ -21,7 +21,11 @@ impl Naming {
     pub(super) fn config() -> ConfigDef {
         let text = |name, default, doc| Setting::string(name).default(default).doc(doc);
         ConfigDef::new()
-            .define(text("topic.delimiter", ".", "Stands between the parts of a topic's name."))
+            .define(text(
+                "topic.delimiter",
+                ".",
+                "Stands between the parts of a topic's name.",
+            ))
             .define(text(
                 "topic.transaction",
                 "transaction",
@@ -32,21 +36,36 @@ impl Naming {
                 "__debezium-heartbeat",
                 "The start of the heartbeats' topic.",
             ))
-            .define(text("topic.heartbeat.name", "", "The whole name of the heartbeats' topic."))
-            .define(Adjustment::setting("schema.name.adjustment.mode").doc("Makes schemas' names fit Avro."))
-            .define(Adjustment::setting("field.name.adjustment.mode").doc("Makes fields' names fit Avro."))
+            .define(text(
+                "topic.heartbeat.name",
+                "",
+                "The whole name of the heartbeats' topic.",
+            ))
+            .define(
+                Adjustment::setting("schema.name.adjustment.mode")
+                    .doc("Makes schemas' names fit Avro."),
+            )
+            .define(
+                Adjustment::setting("field.name.adjustment.mode")
+                    .doc("Makes fields' names fit Avro."),
+            )
     }
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
         let text = |name| config.get::<String>(name);
         let (prefix, delimiter) = (text("topic.prefix")?, text("topic.delimiter")?);
         let heartbeat_topic = match text("topic.heartbeat.name")? {
-            name if name.is_empty() => format!("{}{delimiter}{prefix}", text("topic.heartbeat.prefix")?),
+            name if name.is_empty() => {
+                format!("{}{delimiter}{prefix}", text("topic.heartbeat.prefix")?)
+            }
             name => name,
         };
         Ok(Self {
             heartbeat_topic: topic_name(&heartbeat_topic),
-            transaction_topic: topic_name(&format!("{prefix}{delimiter}{}", text("topic.transaction")?)),
+            transaction_topic: topic_name(&format!(
+                "{prefix}{delimiter}{}",
+                text("topic.transaction")?
+            )),
             schemas: Adjustment::new(config, "schema.name.adjustment.mode")?,
             fields: Adjustment::new(config, "field.name.adjustment.mode")?,
             prefix,

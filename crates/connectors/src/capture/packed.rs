@@ -12,5 +12,8 @@ pub(crate) fn pack(value: &impl Serialize) -> String {
 /// `None` if the text is malformed.
 pub(crate) fn unpack<T: DeserializeOwned>(text: &str) -> Option<T> {
     let packed = BASE64_STANDARD.decode(text).ok()?;
-    serde_json::from_reader(std::io::BufReader::new(zstd::Decoder::with_buffer(&packed[..]).ok()?)).ok()
+    serde_json::from_reader(std::io::BufReader::new(
+        zstd::Decoder::with_buffer(&packed[..]).ok()?,
+    ))
+    .ok()
 }

@@ -22,10 +22,22 @@ impl Requests {
     pub(crate) fn config() -> ConfigDef {
         let list = |name, default, doc| Setting::list(name).default(default).doc(doc);
         ConfigDef::new()
-            .define(list(CHANNELS, "source", "Signals come from a table (source), a topic (kafka) or both."))
-            .define(list("signal.data.collection", "", "The table whose new rows are signals."))
+            .define(list(
+                CHANNELS,
+                "source",
+                "Signals come from a table (source), a topic (kafka) or both.",
+            ))
+            .define(list(
+                "signal.data.collection",
+                "",
+                "The table whose new rows are signals.",
+            ))
             .and(SignalTopic::config())
-            .define(list("snapshot.request.tables", "", "Patterns for tables to read again while streaming."))
+            .define(list(
+                "snapshot.request.tables",
+                "",
+                "Patterns for tables to read again while streaming.",
+            ))
             .define(
                 Setting::string("snapshot.request.id")
                     .default("")
@@ -43,22 +55,36 @@ impl Requests {
         let id: String = config.get("snapshot.request.id")?;
         let tables = Patterns::of_setting(config, "snapshot.request.tables")?;
         if id.is_empty() != tables.is_empty() {
-            return Err(Error::config("snapshot.request.id and snapshot.request.tables need each other"));
+            return Err(Error::config(
+                "snapshot.request.id and snapshot.request.tables need each other",
+            ));
         }
         let channels: Vec<String> = config.get(CHANNELS)?;
         let is_enabled = |channel: &str| channels.iter().any(|listed| listed == channel);
-        let signal_topic = if is_enabled("kafka") { SignalTopic::new(config)? } else { None };
+        let signal_topic = if is_enabled("kafka") {
+            SignalTopic::new(config)?
+        } else {
+            None
+        };
         // Only a topic can take the table's place. Other channels have no effect here.
         let reads_tables = is_enabled("source") || signal_topic.is_none();
         Ok(Self {
             by_setting: (!id.is_empty()).then_some((id, tables)),
-            signal_tables: if reads_tables { config.get("signal.data.collection")? } else { Vec::new() },
+            signal_tables: if reads_tables {
+                config.get("signal.data.collection")?
+            } else {
+                Vec::new()
+            },
             signal_topic,
-            chunk_rows: config.get::<usize>("incremental.snapshot.chunk.size")?.min(CHUNK_ROWS_MAX),
+            chunk_rows: config
+                .get::<usize>("incremental.snapshot.chunk.size")?
+                .min(CHUNK_ROWS_MAX),
         })
     }
 
     pub(crate) fn is_signal_table(&self, namespace: &str, table: &str) -> bool {
-        self.signal_tables.iter().any(|name| name.split_once('.') == Some((namespace, table)))
+        self.signal_tables
+            .iter()
+            .any(|name| name.split_once('.') == Some((namespace, table)))
     }
 }

@@ -24,7 +24,9 @@ const FORMER_NAMES: [(&str, &str); 11] = [
 pub(crate) fn with_former_names(definition: ConfigDef) -> ConfigDef {
     FORMER_NAMES
         .into_iter()
-        .fold(definition, |definition, (name, former_name)| definition.formerly(name, former_name))
+        .fold(definition, |definition, (name, former_name)| {
+            definition.formerly(name, former_name)
+        })
 }
 
 /// A connector puts its own rules before these.
@@ -57,30 +59,72 @@ pub(crate) const RULES: &[NameRule] = &[
         Exposes,
         "its present name ends in include.list or exclude.list",
     ),
-    NameRule::ignored(&["database.server.name"], Misleads, "its present name is topic.prefix")
-        .unless(|value, settings| settings.get("topic.prefix").is_some_and(|prefix| prefix.trim() == value)),
-    NameRule::ignored(&["heartbeat.topics.prefix"], Misleads, "its present name is topic.heartbeat.prefix")
-        .unless_is(&["__debezium-heartbeat"]),
-    NameRule::ignored(&["sanitize.field.names"], Misleads, "use field.name.adjustment.mode=avro")
-        .unless_is(&["false"]),
-    NameRule::ignored(&["topic.naming.strategy"], Misleads, "use the transform RegexRouter").unless_is(&[
+    NameRule::ignored(
+        &["database.server.name"],
+        Misleads,
+        "its present name is topic.prefix",
+    )
+    .unless(|value, settings| {
+        settings
+            .get("topic.prefix")
+            .is_some_and(|prefix| prefix.trim() == value)
+    }),
+    NameRule::ignored(
+        &["heartbeat.topics.prefix"],
+        Misleads,
+        "its present name is topic.heartbeat.prefix",
+    )
+    .unless_is(&["__debezium-heartbeat"]),
+    NameRule::ignored(
+        &["sanitize.field.names"],
+        Misleads,
+        "use field.name.adjustment.mode=avro",
+    )
+    .unless_is(&["false"]),
+    NameRule::ignored(
+        &["topic.naming.strategy"],
+        Misleads,
+        "use the transform RegexRouter",
+    )
+    .unless_is(&[
         "io.debezium.schema.SchemaTopicNamingStrategy",
         "io.debezium.schema.DefaultTopicNamingStrategy",
     ]),
     NameRule::ignored(
-        &["converters", "post.processors", "sourceinfo.struct.maker", "transaction.metadata.factory"],
+        &[
+            "converters",
+            "post.processors",
+            "sourceinfo.struct.maker",
+            "transaction.metadata.factory",
+        ],
         Misleads,
         "it names Java classes; run the connector in Kafka's own worker if you need them",
     ),
-    NameRule::ignored(&["snapshot.query.mode"], Exposes, "use snapshot.select.statement.overrides")
-        .unless_is(&["select_all"]),
+    NameRule::ignored(
+        &["snapshot.query.mode"],
+        Exposes,
+        "use snapshot.select.statement.overrides",
+    )
+    .unless_is(&["select_all"]),
     CHANNELS_RULE,
     CONSUMER_RULE,
-    NameRule::ignored(&["signal.file"], Misleads, "send signals through a table or a topic"),
-    NameRule::ignored(&["notification.enabled.channels"], Misleads, "the task's status shows the snapshots")
-        .unless(|channels, _| !channels.contains("sink")),
-    NameRule::ignored(&["include.schema.comments"], Misleads, "schemas have no comments")
-        .unless_is(&["false"]),
+    NameRule::ignored(
+        &["signal.file"],
+        Misleads,
+        "send signals through a table or a topic",
+    ),
+    NameRule::ignored(
+        &["notification.enabled.channels"],
+        Misleads,
+        "the task's status shows the snapshots",
+    )
+    .unless(|channels, _| !channels.contains("sink")),
+    NameRule::ignored(
+        &["include.schema.comments"],
+        Misleads,
+        "schemas have no comments",
+    )
+    .unless_is(&["false"]),
     // These tune Debezium's threads, queues, retries and metrics.
     NameRule::accepted(&[
         "max.batch.size",

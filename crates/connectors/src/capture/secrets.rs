@@ -55,8 +55,9 @@ impl Secrets {
         let none = Columns::new();
         let known = self.0.get(key).unwrap_or(&none);
         let has_vanished = |label: &String| columns.iter().all(|(other, _)| other != label);
-        let vanished =
-            known.iter().filter_map(|(label, hidden)| hidden.as_ref().filter(|_| has_vanished(label)));
+        let vanished = known
+            .iter()
+            .filter_map(|(label, hidden)| hidden.as_ref().filter(|_| has_vanished(label)));
         // A new column may be any of the vanished ones, so it is held to the strictest of them.
         let vanished = vanished.min_by_key(|hidden| hidden.chars);
         let mut now = Columns::new();
@@ -76,7 +77,9 @@ impl Secrets {
             now.insert(label.clone(), chars.map(|chars| Hidden { name, chars }));
         }
         if let Some(failure) = failure {
-            now.retain(|label, hidden| hidden.is_some() && known.get(label).is_none_or(Option::is_none));
+            now.retain(|label, hidden| {
+                hidden.is_some() && known.get(label).is_none_or(Option::is_none)
+            });
             self.0.entry(key.to_owned()).or_default().extend(now);
             return Err(failure);
         }
@@ -97,15 +100,22 @@ impl Secrets {
 
     /// Whether the column with this label was hidden.
     pub(crate) fn hid(&self, key: &str, label: &str) -> bool {
-        self.0.get(key).and_then(|columns| columns.get(label)).is_some_and(Option::is_some)
+        self.0
+            .get(key)
+            .and_then(|columns| columns.get(label))
+            .is_some_and(Option::is_some)
     }
 
     /// Changes labels all at once. A column without a new one is dropped.
     pub(crate) fn relabel(&mut self, key: &str, changes: &[(String, Option<String>)]) {
-        let Some(columns) = self.0.get_mut(key) else { return };
+        let Some(columns) = self.0.get_mut(key) else {
+            return;
+        };
         // All old labels are removed before a new one is added, since two columns may swap their
         // names.
-        let moved = changes.iter().filter_map(|(old, new)| columns.remove(old).zip(new.clone()));
+        let moved = changes
+            .iter()
+            .filter_map(|(old, new)| columns.remove(old).zip(new.clone()));
         for (column, label) in Vec::from_iter(moved) {
             columns.insert(label, column);
         }
@@ -126,17 +136,34 @@ impl Secrets {
 impl Common {
     /// Whether any setting hides columns.
     pub(crate) fn hides_columns(&self) -> bool {
-        !self.columns().includes_all() || self.hiding_patterns().any(|patterns| !patterns.is_empty())
+        !self.columns().includes_all()
+            || self.hiding_patterns().any(|patterns| !patterns.is_empty())
     }
 
     /// Fails if a setting hides a column of a partitioned table, but not that of its partition.
-    pub(crate) fn check_partition(&self, root: &Name, partition: &Name, column: &str) -> Result<(), Error> {
-        let [former, name] = [root, partition].map(|(schema, table)| format!("{schema}.{table}.{column}"));
+    pub(crate) fn check_partition(
+        &self,
+        root: &Name,
+        partition: &Name,
+        column: &str,
+    ) -> Result<(), Error> {
+        let [former, name] =
+            [root, partition].map(|(schema, table)| format!("{schema}.{table}.{column}"));
         // An include list may well name only the partitions.
         let is_excluded = self.columns().excluded().matches(&former)?;
-        let allowed = if is_excluded { Some(0) } else { self.masks.shown_chars(&former)? };
-        let Some(allowed) = allowed else { return Ok(()) };
-        if self.shown_chars(&name)?.is_some_and(|chars| chars <= allowed) || self.revealed.matches(&name)? {
+        let allowed = if is_excluded {
+            Some(0)
+        } else {
+            self.masks.shown_chars(&former)?
+        };
+        let Some(allowed) = allowed else {
+            return Ok(());
+        };
+        if self
+            .shown_chars(&name)?
+            .is_some_and(|chars| chars <= allowed)
+            || self.revealed.matches(&name)?
+        {
             return Ok(());
         }
         Err(Error::halt(format!(
@@ -148,12 +175,17 @@ impl Common {
     /// Keeps a warning in the status while a pattern that hides matches none of these `SCHEMA.TABLE.COLUMN`.
     pub(crate) fn warn_of_idle_patterns(&self, columns: &[String], warnings: &Warnings) {
         const SUBJECT: &str = "idle patterns";
-        let idle = Vec::from_iter(self.hiding_patterns().flat_map(|patterns| patterns.unmatched(columns)));
+        let idle = Vec::from_iter(
+            self.hiding_patterns()
+                .flat_map(|patterns| patterns.unmatched(columns)),
+        );
         if idle.is_empty() {
             return warnings.clear(SUBJECT);
         }
-        let message =
-            format!("these patterns match no captured column, so they hide nothing: {}", idle.join(", "));
+        let message = format!(
+            "these patterns match no captured column, so they hide nothing: {}",
+            idle.join(", ")
+        );
         warnings.set(SUBJECT, &message);
     }
 
@@ -163,15 +195,20 @@ impl Common {
 
     /// Returns the characters that events have of `SCHEMA.TABLE.COLUMN`; `None` if they have all.
     fn shown_chars(&self, column: &str) -> Result<Option<usize>, Error> {
-        if self.columns().includes(column)? { self.masks.shown_chars(column) } else { Ok(Some(0)) }
+        if self.columns().includes(column)? {
+            self.masks.shown_chars(column)
+        } else {
+            Ok(Some(0))
+        }
     }
 }
 
 fn exposure(name: &str, former: &str) -> Error {
     let (cause, remedy) = match name == former {
-        true => {
-            ("the log still has changes from before it was renamed or dropped".to_owned(), "hide it again")
-        }
+        true => (
+            "the log still has changes from before it was renamed or dropped".to_owned(),
+            "hide it again",
+        ),
         false => (
             format!("it may be the column that they hid as {former}"),
             "add its name to that mask, truncation or column list, and keep the old name",
@@ -191,15 +228,30 @@ mod tests {
     const MASK: (&str, &str) = ("column.mask.with.3.chars", "public.t.card");
 
     /// Checks the columns of a table that had `id` and `card` under the settings `before`. `gone` exists no longer.
-    fn after(before: (&str, &str), now: &[(&str, &str)], table: &str, columns: &str) -> Result<(), String> {
+    fn after(
+        before: (&str, &str),
+        now: &[(&str, &str)],
+        table: &str,
+        columns: &str,
+    ) -> Result<(), String> {
         let mut secrets = Secrets::default();
         let mut check = |settings: &[(&str, &str)], table, columns: &str| {
             let labels = columns.split(' ').map(|it| (it.to_owned(), it));
-            secrets.check(&common(settings).unwrap(), "key", &name(table), labels, |it| it != "gone")
+            secrets.check(
+                &common(settings).unwrap(),
+                "key",
+                &name(table),
+                labels,
+                |it| it != "gone",
+            )
         };
         check(&[before], "t", "id card gone").unwrap();
         let first = check(now, table, columns).inspect_err(|error| assert!(error.is_halt()));
-        assert_eq!(check(now, table, columns).is_ok(), first.is_ok(), "a restart gets past it");
+        assert_eq!(
+            check(now, table, columns).is_ok(),
+            first.is_ok(),
+            "a restart gets past it"
+        );
         first.map_err(|error| error.to_string())
     }
 
@@ -212,11 +264,30 @@ mod tests {
             "column.exclude.list",
         ] {
             let hiding = (setting, "public.t.card");
-            assert!(after(hiding, &[hiding], "t", "id pan").unwrap_err().contains("hid as public.t.card"));
-            assert!(after(hiding, &[hiding], "u", "id card").unwrap_err().contains("publish public.u.card"));
-            assert_eq!(after(hiding, &[(setting, "public.t.card,.*pan")], "t", "id pan"), Ok(()));
+            assert!(
+                after(hiding, &[hiding], "t", "id pan")
+                    .unwrap_err()
+                    .contains("hid as public.t.card")
+            );
+            assert!(
+                after(hiding, &[hiding], "u", "id card")
+                    .unwrap_err()
+                    .contains("publish public.u.card")
+            );
+            assert_eq!(
+                after(hiding, &[(setting, "public.t.card,.*pan")], "t", "id pan"),
+                Ok(())
+            );
         }
-        assert!(after(MASK, &[MASK, ("column.truncate.to.99.chars", ".*")], "t", "id pan").is_err());
+        assert!(
+            after(
+                MASK,
+                &[MASK, ("column.truncate.to.99.chars", ".*")],
+                "t",
+                "id pan"
+            )
+            .is_err()
+        );
     }
 
     #[test]
@@ -225,7 +296,15 @@ mod tests {
             assert_eq!(after(MASK, &[MASK], "t", columns), Ok(()));
         }
         assert_eq!(after(MASK, &[], "t", "id card"), Ok(()));
-        assert_eq!(after(MASK, &[MASK, ("column.reveal.list", "public.t.pan")], "t", "id pan"), Ok(()));
+        assert_eq!(
+            after(
+                MASK,
+                &[MASK, ("column.reveal.list", "public.t.pan")],
+                "t",
+                "id pan"
+            ),
+            Ok(())
+        );
     }
 
     #[test]
@@ -236,8 +315,15 @@ mod tests {
 
     #[test]
     fn a_partition_needs_the_mask_of_its_table() {
-        let check = |setting| common(&[setting]).unwrap().check_partition(&name("t"), &name("t1"), "card");
+        let check = |setting| {
+            common(&[setting])
+                .unwrap()
+                .check_partition(&name("t"), &name("t1"), "card")
+        };
         assert!(check(MASK).is_err() && check(("column.exclude.list", "public.t.card")).is_err());
-        assert!(check((MASK.0, ".*card")).is_ok() && check(("column.include.list", "public.t1.*")).is_ok());
+        assert!(
+            check((MASK.0, ".*card")).is_ok()
+                && check(("column.include.list", "public.t1.*")).is_ok()
+        );
     }
 }

@@ -57,10 +57,17 @@ pub(crate) struct Common {
 
 /// Defines a setting with one of `values`, in any case. The first is the default.
 pub(crate) fn choice(name: &str, values: &'static [&'static str]) -> Setting {
-    Setting::string(name).default(values[0]).recommended(values.iter().copied()).check(move |value| {
-        let is_known = values.iter().any(|known| known.eq_ignore_ascii_case(value));
-        if is_known { Ok(()) } else { Err(format!("String must be one of: {}", values.join(", "))) }
-    })
+    Setting::string(name)
+        .default(values[0])
+        .recommended(values.iter().copied())
+        .check(move |value| {
+            let is_known = values.iter().any(|known| known.eq_ignore_ascii_case(value));
+            if is_known {
+                Ok(())
+            } else {
+                Err(format!("String must be one of: {}", values.join(", ")))
+            }
+        })
 }
 
 /// Returns the value of a [`choice`] in lower case.
@@ -134,11 +141,24 @@ impl Common {
     }
 
     /// `config` has the definitions of [`Self::config`].
-    pub(crate) fn new(config: &Config, connector: &'static str, style: Style) -> Result<Self, Error> {
+    pub(crate) fn new(
+        config: &Config,
+        connector: &'static str,
+        style: Style,
+    ) -> Result<Self, Error> {
         let prefix: String = config.get("topic.prefix")?;
-        let text = |name| Ok::<_, Error>(config.get::<Option<String>>(name)?.filter(|text| !text.is_empty()));
+        let text = |name| {
+            Ok::<_, Error>(
+                config
+                    .get::<Option<String>>(name)?
+                    .filter(|text| !text.is_empty()),
+            )
+        };
         let is_set = |name: &str, value: &str| {
-            config.settings().get(name).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
+            config
+                .settings()
+                .get(name)
+                .is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
         };
         let is_tolerant = match style {
             Style::Debezium => chosen(config, "event.converting.failure.handling.mode")? != "fail",
@@ -168,7 +188,8 @@ impl Common {
             key_columns: key_columns(&text("message.key.columns")?.unwrap_or_default())?,
             sends_tombstones: config.get("tombstones.on.delete")?,
             skips_unchanged: config.get("skip.messages.without.change")?,
-            has_context_headers: style == Style::Debezium && config.get("extended.headers.enabled")?,
+            has_context_headers: style == Style::Debezium
+                && config.get("extended.headers.enabled")?,
             partition: MapModel::new(Map::from([("server", prefix.as_str().into())])),
             columns: Filter::new(config, "column")?,
             skipped: skipped(config, style)?,
@@ -208,8 +229,13 @@ impl Common {
     /// the topics `others`.
     pub(crate) fn share_headers(&self, context: &SourceTaskContext, mut others: Vec<String>) {
         if self.has_context_headers {
-            others.extend([self.naming.heartbeat_topic.clone(), self.naming.transaction_topic.clone()]);
-            context.common_headers().set(context_headers(&self.prefix, self.connector), others);
+            others.extend([
+                self.naming.heartbeat_topic.clone(),
+                self.naming.transaction_topic.clone(),
+            ]);
+            context
+                .common_headers()
+                .set(context_headers(&self.prefix, self.connector), others);
         }
     }
 
@@ -220,7 +246,10 @@ impl Common {
 
     /// Returns the source partition of something that is stored beside the position.
     pub(crate) fn partition_of(&self, part: &str) -> Map {
-        Map::from([("server", self.prefix.as_str().into()), ("part", part.into())])
+        Map::from([
+            ("server", self.prefix.as_str().into()),
+            ("part", part.into()),
+        ])
     }
 
     pub(crate) fn topic(&self, namespace: &str, table: &str) -> String {
@@ -231,7 +260,10 @@ impl Common {
     pub(crate) fn output(&self, name: &Name) -> super::Output<'_> {
         let obstacle = if !self.sends_tombstones {
             Some(super::NO_TOMBSTONES)
-        } else if [Op::Create, Op::Update, Op::Delete].into_iter().any(|op| self.skips(op)) {
+        } else if [Op::Create, Op::Update, Op::Delete]
+            .into_iter()
+            .any(|op| self.skips(op))
+        {
             Some("skipped.operations leaves out changes of rows")
         } else {
             self.snapshot_statement(name)
@@ -254,8 +286,14 @@ impl Common {
         &self.columns
     }
 
-    pub(crate) fn includes_column(&self, namespace: &str, table: &str, column: &str) -> Result<bool, Error> {
-        self.columns.includes(&format!("{namespace}.{table}.{column}"))
+    pub(crate) fn includes_column(
+        &self,
+        namespace: &str,
+        table: &str,
+        column: &str,
+    ) -> Result<bool, Error> {
+        self.columns
+            .includes(&format!("{namespace}.{table}.{column}"))
     }
 
     /// Whether events may hide this column of a table's own key. Offsets must not have its values then.
@@ -277,23 +315,36 @@ impl Common {
     /// Whether the first snapshot reads this captured table.
     pub(crate) fn is_in_first_snapshot(&self, (namespace, table): &Name) -> Result<bool, Error> {
         Ok(self.snapshot_tables.is_empty()
-            || self.snapshot_tables.matches(&format!("{namespace}.{table}"))?)
+            || self
+                .snapshot_tables
+                .matches(&format!("{namespace}.{table}"))?)
     }
 
     /// Returns the query that replaces the table in a snapshot. It may leave out rows and columns.
     pub(crate) fn snapshot_statement(&self, (namespace, table): &Name) -> Option<&str> {
-        self.snapshot_statements.get(&format!("{namespace}.{table}")).map(String::as_str)
+        self.snapshot_statements
+            .get(&format!("{namespace}.{table}"))
+            .map(String::as_str)
     }
 }
 
 fn skipped(config: &Config, style: Style) -> Result<Vec<Op>, Error> {
     let mut skipped = Vec::new();
     for code in config.get::<Vec<String>>("skipped.operations")? {
-        match [Op::Create, Op::Update, Op::Delete, Op::Truncate].into_iter().find(|op| op.code() == code) {
+        match [Op::Create, Op::Update, Op::Delete, Op::Truncate]
+            .into_iter()
+            .find(|op| op.code() == code)
+        {
             Some(op) => skipped.push(op),
             // Stored connectors of the released kind may have any word here.
             None if code == "none" || style == Style::Released => {}
-            None => return Err(Error::invalid_value("skipped.operations", &code, "use c, u, d, t or none")),
+            None => {
+                return Err(Error::invalid_value(
+                    "skipped.operations",
+                    &code,
+                    "use c, u, d, t or none",
+                ));
+            }
         }
     }
     Ok(skipped)
@@ -302,14 +353,22 @@ fn skipped(config: &Config, style: Style) -> Result<Vec<Op>, Error> {
 fn key_columns(text: &str) -> Result<Vec<Patterns>, Error> {
     const NAME: &str = "message.key.columns";
     let mut places = Vec::new();
-    for entry in text.split(';').map(str::trim).filter(|entry| !entry.is_empty()) {
-        let malformed = || Error::invalid_value(NAME, entry, "an entry is SCHEMA.TABLE:COLUMN,COLUMN");
+    for entry in text
+        .split(';')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
+    {
+        let malformed =
+            || Error::invalid_value(NAME, entry, "an entry is SCHEMA.TABLE:COLUMN,COLUMN");
         let (table, columns) = entry.rsplit_once(':').ok_or_else(malformed)?;
         for column in columns.split(',').map(str::trim) {
             if column.is_empty() {
                 return Err(malformed());
             }
-            places.push(Patterns::new(NAME, &[format!("(?:{})\\.(?:{column})", table.trim())])?);
+            places.push(Patterns::new(
+                NAME,
+                &[format!("(?:{})\\.(?:{column})", table.trim())],
+            )?);
         }
     }
     Ok(places)
@@ -322,11 +381,14 @@ fn snapshot_statements(config: &Config) -> Result<BTreeMap<String, String>, Erro
     for listed in config.get::<Vec<String>>(OVERRIDES)? {
         let table = listed.replace(['"', '`'], "");
         let statement = given.remove(&listed).or_else(|| given.remove(&table));
-        let statement = statement.ok_or_else(|| Error::config(format!("{OVERRIDES}.{table} is missing")))?;
+        let statement =
+            statement.ok_or_else(|| Error::config(format!("{OVERRIDES}.{table} is missing")))?;
         statements.insert(table, statement.trim().trim_end_matches(';').to_owned());
     }
     match given.keys().next() {
-        Some(table) => Err(Error::config(format!("{table} has a query, but is not listed in {OVERRIDES}"))),
+        Some(table) => Err(Error::config(format!(
+            "{table} has a query, but is not listed in {OVERRIDES}"
+        ))),
         None => Ok(statements),
     }
 }
@@ -335,14 +397,25 @@ fn snapshot_statements(config: &Config) -> Result<BTreeMap<String, String>, Erro
 pub(crate) fn context_headers(prefix: &str, connector: &str) -> Vec<Header> {
     // A UUID of version 7. Its last part need only differ between runs.
     let now = jiff::Timestamp::now();
-    let (ms, rest) =
-        (now.as_millisecond(), twox_hash::XxHash3_64::oneshot(format!("{prefix}{now}").as_bytes()));
+    let (ms, rest) = (
+        now.as_millisecond(),
+        twox_hash::XxHash3_64::oneshot(format!("{prefix}{now}").as_bytes()),
+    );
     let [a, b, c] = [rest >> 52, rest >> 40 & 0xfff, rest & 0xffff_ffff_ffff];
-    let run = format!("{:08x}-{:04x}-7{a:03x}-8{b:03x}-{c:012x}", ms >> 16, ms & 0xffff);
-    [("connectorLogicalName", prefix), ("taskId", "0"), ("connectorName", connector), ("runId", &run)]
-        .map(|(name, value)| Header {
-            key: format!("__debezium.context.{name}"),
-            value: SchemaAndValue::from(value),
-        })
-        .into()
+    let run = format!(
+        "{:08x}-{:04x}-7{a:03x}-8{b:03x}-{c:012x}",
+        ms >> 16,
+        ms & 0xffff
+    );
+    [
+        ("connectorLogicalName", prefix),
+        ("taskId", "0"),
+        ("connectorName", connector),
+        ("runId", &run),
+    ]
+    .map(|(name, value)| Header {
+        key: format!("__debezium.context.{name}"),
+        value: SchemaAndValue::from(value),
+    })
+    .into()
 }

@@ -61,9 +61,14 @@ impl Signal {
     fn execute(data: Data) -> Result<Self, Error> {
         let kind = data.kind.unwrap_or_default().to_ascii_lowercase();
         if !["", "incremental", "blocking"].contains(&kind.as_str()) {
-            return Err(Error::data("the type in its data is neither incremental nor blocking"));
+            return Err(Error::data(
+                "the type in its data is neither incremental nor blocking",
+            ));
         }
-        let filter = |Condition { data_collection, filter }| {
+        let filter = |Condition {
+                          data_collection,
+                          filter,
+                      }| {
             // The filter of a blocking snapshot is a whole query.
             if kind == "blocking" {
                 return Err(Error::data(
@@ -72,13 +77,23 @@ impl Signal {
             }
             Ok((patterns(&[data_collection])?, filter))
         };
-        let filters = data.additional_conditions.into_iter().map(filter).collect::<Result<_, _>>()?;
-        Ok(Self::Execute { tables: patterns(&data.data_collections)?, filters })
+        let filters = data
+            .additional_conditions
+            .into_iter()
+            .map(filter)
+            .collect::<Result<_, _>>()?;
+        Ok(Self::Execute {
+            tables: patterns(&data.data_collections)?,
+            filters,
+        })
     }
 }
 
 /// A name may have quotes around its parts.
 fn patterns(names: &[String]) -> Result<Patterns, Error> {
-    let bare: Vec<_> = names.iter().map(|name| name.trim().replace(['"', '`'], "")).collect();
+    let bare: Vec<_> = names
+        .iter()
+        .map(|name| name.trim().replace(['"', '`'], ""))
+        .collect();
     Patterns::new("data-collections", &bare)
 }

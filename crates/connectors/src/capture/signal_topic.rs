@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use klamm_client::{AutoOffsetReset, Consumer, ConsumerConfig, Event, Records, StartAt, TopicPartition};
+use klamm_client::{
+    AutoOffsetReset, Consumer, ConsumerConfig, Event, Records, StartAt, TopicPartition,
+};
 use klamm_connect_api::config::Harm::Misleads;
 use klamm_connect_api::config::{Config, ConfigDef, NameRule, Setting};
 use klamm_connect_api::{Context, Error, Warnings};
@@ -33,14 +35,19 @@ pub(crate) const CHANNELS_RULE: NameRule = NameRule::ignored(
     "its channels are source and kafka, and kafka needs signal.kafka.bootstrap.servers",
 )
 .unless(|channels, settings| {
-    let has_servers = settings.get(SERVERS).is_some_and(|servers| !servers.trim().is_empty());
+    let has_servers = settings
+        .get(SERVERS)
+        .is_some_and(|servers| !servers.trim().is_empty());
     channels
         .split(',')
         .map(str::trim)
         .all(|channel| channel == "source" || (channel == "kafka" && has_servers))
 });
-pub(crate) const CONSUMER_RULE: NameRule =
-    NameRule::accepted(&["signal.consumer.*", "signal.kafka.poll.timeout.ms", "signal.poll.interval.ms"]);
+pub(crate) const CONSUMER_RULE: NameRule = NameRule::accepted(&[
+    "signal.consumer.*",
+    "signal.kafka.poll.timeout.ms",
+    "signal.poll.interval.ms",
+]);
 
 #[derive(Clone)]
 pub(super) struct SignalTopic {
@@ -83,7 +90,10 @@ impl SignalTopic {
         let text = |name, doc| Setting::string(name).optional().doc(doc);
         ConfigDef::new()
             .define(text(SERVERS, "The brokers that have the topic of signals."))
-            .define(text("signal.kafka.topic", "That topic; PREFIX-signal, unless set."))
+            .define(text(
+                "signal.kafka.topic",
+                "That topic; PREFIX-signal, unless set.",
+            ))
             .define(
                 Setting::string("signal.kafka.groupId")
                     .default("kafka-signal")
@@ -93,7 +103,9 @@ impl SignalTopic {
 
     /// `None` if the settings name no brokers, which [`CHANNELS_RULE`] reports.
     pub(super) fn new(config: &Config) -> Result<Option<Self>, Error> {
-        let Some(servers) = given(config, SERVERS)? else { return Ok(None) };
+        let Some(servers) = given(config, SERVERS)? else {
+            return Ok(None);
+        };
         let key: String = config.get("topic.prefix")?;
         let consumer = ConsumerConfig::builder(&servers)
             .group_id(&config.get::<String>("signal.kafka.groupId")?)
@@ -103,10 +115,16 @@ impl SignalTopic {
             .auto_commit(None)
             .build()
             .map_err(|error| {
-                Error::config(format!("{SERVERS} or signal.consumer.* is not valid: {error}"))
+                Error::config(format!(
+                    "{SERVERS} or signal.consumer.* is not valid: {error}"
+                ))
             })?;
         let name = given(config, "signal.kafka.topic")?.unwrap_or_else(|| format!("{key}-signal"));
-        Ok(Some(Self { name, key, consumer }))
+        Ok(Some(Self {
+            name,
+            key,
+            consumer,
+        }))
     }
 
     /// A failure only delays the signals, so it is a warning.
@@ -118,8 +136,13 @@ impl SignalTopic {
     ) {
         loop {
             if let Err(error) = self.read(&mut position, &sender, &warnings).await {
-                warnings
-                    .set(SUBJECT, &format!("signals cannot be read from the topic {}: {error}", self.name));
+                warnings.set(
+                    SUBJECT,
+                    &format!(
+                        "signals cannot be read from the topic {}: {error}",
+                        self.name
+                    ),
+                );
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         }
@@ -133,19 +156,27 @@ impl SignalTopic {
         warnings: &Warnings,
     ) -> Result<(), Error> {
         const LOOK_UP: &str = "it cannot be looked up";
-        let mut consumer = Consumer::new(self.consumer.clone()).context("its consumer cannot start")?;
+        let mut consumer =
+            Consumer::new(self.consumer.clone()).context("its consumer cannot start")?;
         let topic = consumer.topic(&self.name).await.context(LOOK_UP)?;
-        let is_replaced = !position.topic_id.is_empty() && position.topic_id != topic.id.to_string();
+        let is_replaced =
+            !position.topic_id.is_empty() && position.topic_id != topic.id.to_string();
         if is_replaced {
-            position.offsets = (0..topic.partitions.len() as i32).map(|index| (index, 0)).collect();
+            position.offsets = (0..topic.partitions.len() as i32)
+                .map(|index| (index, 0))
+                .collect();
         }
         position.topic_id = topic.id.to_string();
         let start = |index: i32| {
-            let start =
-                position.offsets.get(&index).map_or(StartAt::Committed, |next| StartAt::Offset(*next));
+            let start = position
+                .offsets
+                .get(&index)
+                .map_or(StartAt::Committed, |next| StartAt::Offset(*next));
             (TopicPartition::new(self.name.as_str(), index), start)
         };
-        consumer.assign((0..topic.partitions.len() as i32).map(start)).context("it cannot be assigned")?;
+        consumer
+            .assign((0..topic.partitions.len() as i32).map(start))
+            .context("it cannot be assigned")?;
         loop {
             let event = tokio::time::timeout(CHECK_INTERVAL, consumer.next()).await;
             // The records of a new topic must not move the position in the old one.
@@ -165,14 +196,26 @@ impl SignalTopic {
     }
 
     /// Returns this connector's signals among the records, and moves the position behind all of them.
-    fn signals(&self, records: &Records, position: &mut SignalPosition) -> Result<Vec<TopicSignal>, Error> {
-        let (partition, mut moved, mut signals) = (records.partition(), position.clone(), Vec::new());
+    fn signals(
+        &self,
+        records: &Records,
+        position: &mut SignalPosition,
+    ) -> Result<Vec<TopicSignal>, Error> {
+        let (partition, mut moved, mut signals) =
+            (records.partition(), position.clone(), Vec::new());
         for record in records.iter() {
             let record = record.context("a record is damaged")?;
             moved.offsets.insert(partition.partition, record.offset + 1);
-            if let Some(value) = record.value.filter(|_| record.key == Some(self.key.as_bytes())) {
+            if let Some(value) = record
+                .value
+                .filter(|_| record.key == Some(self.key.as_bytes()))
+            {
                 let id = format!("at offset {} of {partition}", record.offset);
-                signals.push(TopicSignal { id, signal: parse(value), position: moved.clone() });
+                signals.push(TopicSignal {
+                    id,
+                    signal: parse(value),
+                    position: moved.clone(),
+                });
             }
         }
         *position = moved;
@@ -181,8 +224,12 @@ impl SignalTopic {
 }
 
 fn parse(value: &[u8]) -> Result<Signal, Error> {
-    let Message { kind, data } = serde_json::from_slice(value).context("it is no JSON with a type")?;
-    Signal::parse(&kind, &data.map(|data| data.to_string()).unwrap_or_default())
+    let Message { kind, data } =
+        serde_json::from_slice(value).context("it is no JSON with a type")?;
+    Signal::parse(
+        &kind,
+        &data.map(|data| data.to_string()).unwrap_or_default(),
+    )
 }
 
 impl TopicSignals {
@@ -190,7 +237,11 @@ impl TopicSignals {
     pub(crate) fn start(requests: &Requests, backlog: &Backlog, warnings: &Warnings) -> Self {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let reader = requests.signal_topic.clone().map(|topic| {
-            tokio::spawn(topic.keep_reading(backlog.signal_position().clone(), sender, warnings.clone()))
+            tokio::spawn(topic.keep_reading(
+                backlog.signal_position().clone(),
+                sender,
+                warnings.clone(),
+            ))
         });
         Self { receiver, reader }
     }

@@ -28,7 +28,11 @@ pub(crate) async fn send(
 
 /// Handles the error of [`send`] by waiting until the offsets of all sent records are stored, so
 /// that the restart continues behind them. Any other error is returned.
-pub(crate) async fn sit_out(error: Error, outbox: &Outbox, warnings: &Warnings) -> Result<(), Error> {
+pub(crate) async fn sit_out(
+    error: Error,
+    outbox: &Outbox,
+    warnings: &Warnings,
+) -> Result<(), Error> {
     const SUBJECT: &str = "stalled snapshot";
     if !error.chain().any(|cause| cause.class() == GAVE_WAY) {
         return Err(error);

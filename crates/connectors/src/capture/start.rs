@@ -13,12 +13,18 @@ use klamm_connect_api::{Error, Outbox, Warnings};
 const QUIET_WAIT: Duration = Duration::from_secs(5);
 
 /// Waits until the position that was sent last is stored.
-pub(crate) async fn store_first_position(outbox: &mut Outbox, warnings: &Warnings) -> Result<(), Error> {
+pub(crate) async fn store_first_position(
+    outbox: &mut Outbox,
+    warnings: &Warnings,
+) -> Result<(), Error> {
     const SUBJECT: &str = "first position";
     let mut storing = pin!(outbox.store());
     if let Ok(stored) = tokio::time::timeout(QUIET_WAIT, &mut storing).await {
         return stored;
     }
-    warnings.set(SUBJECT, "the task sends no rows until the worker has stored its first offset");
+    warnings.set(
+        SUBJECT,
+        "the task sends no rows until the worker has stored its first offset",
+    );
     storing.await.inspect(|()| warnings.clear(SUBJECT))
 }

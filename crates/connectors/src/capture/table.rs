@@ -82,11 +82,22 @@ impl Table {
         primary_key: &[usize],
         source: &Schema,
     ) -> Result<Self, Error> {
-        let (topic, name) = (common.topic(namespace, table), format!("{namespace}.{table}"));
-        let named = |part| Schema::structure().named(common.naming.schema(&format!("{topic}.{part}")));
-        let mut key = Projection { schema: named("Key"), columns: Vec::new() };
+        let (topic, name) = (
+            common.topic(namespace, table),
+            format!("{namespace}.{table}"),
+        );
+        let named =
+            |part| Schema::structure().named(common.naming.schema(&format!("{topic}.{part}")));
+        let mut key = Projection {
+            schema: named("Key"),
+            columns: Vec::new(),
+        };
         for index in key_columns(common, &name, columns, primary_key)? {
-            let Column { name: column, schema, .. } = &columns[index];
+            let Column {
+                name: column,
+                schema,
+                ..
+            } = &columns[index];
             let schema = schema.clone().ok_or_else(|| {
                 Error::data(format!(
                     "the key column {name}.{column} has a type that events leave out; set \
@@ -95,17 +106,26 @@ impl Table {
             })?;
             key = key.with(common, index, column, schema)?;
         }
-        let mut value = Projection { schema: named("Value").optional(), columns: Vec::new() };
+        let mut value = Projection {
+            schema: named("Value").optional(),
+            columns: Vec::new(),
+        };
         let mut masks = Vec::new();
         for (index, column) in columns.iter().enumerate() {
             let is_included = common.includes_column(namespace, table, &column.name)?;
-            let Some(schema) = column.schema.clone().filter(|_| is_included) else { continue };
+            let Some(schema) = column.schema.clone().filter(|_| is_included) else {
+                continue;
+            };
             let (schema, mask) = common.masks.field(&name, column, schema)?;
             masks.extend(mask.map(|mask| (value.columns.len(), mask)));
             value = value.with(common, index, &column.name, schema)?;
         }
         // Masks apply only to the value, so a masked column must not be in the key.
-        for column in key.columns.iter().map(|index| format!("{name}.{}", columns[*index].name)) {
+        for column in key
+            .columns
+            .iter()
+            .map(|index| format!("{name}.{}", columns[*index].name))
+        {
             if common.masks.hides(&column)? {
                 return Err(Error::data(format!(
                     "{column} is masked, but the key would have it in the clear; choose another key with \
@@ -118,10 +138,23 @@ impl Table {
         let has_default = |place: &usize| {
             fields[*place].schema.is_optional() && fields[*place].schema.default_value().is_some()
         };
-        let defaults = (0..fields.len()).filter(|_| common.may_replace_nulls).filter(has_default).collect();
+        let defaults = (0..fields.len())
+            .filter(|_| common.may_replace_nulls)
+            .filter(has_default)
+            .collect();
         let has_warned_of_default = AtomicBool::new(false);
         let (topic, key_noted) = (topic.into(), Once::new());
-        Ok(Self { topic, name, key_noted, key, value, masks, defaults, has_warned_of_default, envelope })
+        Ok(Self {
+            topic,
+            name,
+            key_noted,
+            key,
+            value,
+            masks,
+            defaults,
+            has_warned_of_default,
+            envelope,
+        })
     }
 
     /// Whether events have this column, in their key or their value.
@@ -141,22 +174,37 @@ impl Table {
     pub(crate) fn records(
         &self,
         common: &Common,
-        Change { op, before, after, source }: Change,
+        Change {
+            op,
+            before,
+            after,
+            source,
+        }: Change,
         mut transaction: impl FnMut() -> Value,
         out: &mut Vec<SourceRecord>,
     ) {
         if op != Op::Truncate {
             self.key_noted.call_once(|| {
-                let fields = Vec::from_iter(self.key.schema.fields().iter().map(|field| field.name.as_str()));
+                let fields = Vec::from_iter(
+                    self.key
+                        .schema
+                        .fields()
+                        .iter()
+                        .map(|field| field.name.as_str()),
+                );
                 common.coverage.note_key(&self.name, &fields.join(", "));
             });
         }
         // The keys are taken first: `image` consumes the rows, and drops columns that only the key
         // may have.
-        let (old_key, new_key) = (self.key_of(before.as_deref()), self.key_of(after.as_deref()));
+        let (old_key, new_key) = (
+            self.key_of(before.as_deref()),
+            self.key_of(after.as_deref()),
+        );
         let (before, after) = (self.image(common, before), self.image(common, after));
-        let is_new_key =
-            op == Op::Update && !old_key.value.is_null() && !is_same_key(&old_key.value, &new_key.value);
+        let is_new_key = op == Op::Update
+            && !old_key.value.is_null()
+            && !is_same_key(&old_key.value, &new_key.value);
         if op == Op::Update && common.skips_unchanged && !is_new_key && before == after {
             return;
         }
@@ -166,7 +214,11 @@ impl Table {
                 if common.skips(if is_released { op } else { part }) {
                     return;
                 }
-                let value = self.event(common.style, part, [before, after, source.into(), transaction()]);
+                let value = self.event(
+                    common.style,
+                    part,
+                    [before, after, source.into(), transaction()],
+                );
                 let mut record = SourceRecord::new(Arc::clone(&self.topic), value).key(key);
                 if !is_released {
                     record.headers.extend(Option::into_iter(header));
@@ -174,7 +226,8 @@ impl Table {
                 let needs_tombstone =
                     part == Op::Delete && common.sends_tombstones && !record.key.value.is_null();
                 let tombstone = needs_tombstone.then(|| {
-                    let mut tombstone = SourceRecord::new(Arc::clone(&self.topic), SchemaAndValue::null());
+                    let mut tombstone =
+                        SourceRecord::new(Arc::clone(&self.topic), SchemaAndValue::null());
                     tombstone.headers.clone_from(&record.headers);
                     tombstone.key(record.key.clone())
                 });
@@ -182,27 +235,55 @@ impl Table {
                 out.extend(tombstone);
             };
         if is_new_key {
-            let header =
-                |name: &str, key: &SchemaAndValue| Some(Header { key: name.to_owned(), value: key.clone() });
-            let (to, from) = (header("__debezium.newkey", &new_key), header("__debezium.oldkey", &old_key));
-            emit(Op::Delete, old_key, [before, Value::Null], source.clone(), to);
+            let header = |name: &str, key: &SchemaAndValue| {
+                Some(Header {
+                    key: name.to_owned(),
+                    value: key.clone(),
+                })
+            };
+            let (to, from) = (
+                header("__debezium.newkey", &new_key),
+                header("__debezium.oldkey", &old_key),
+            );
+            emit(
+                Op::Delete,
+                old_key,
+                [before, Value::Null],
+                source.clone(),
+                to,
+            );
             emit(Op::Create, new_key, [Value::Null, after], source, from);
         } else {
-            emit(op, if op == Op::Delete { old_key } else { new_key }, [before, after], source, None);
+            emit(
+                op,
+                if op == Op::Delete { old_key } else { new_key },
+                [before, after],
+                source,
+                None,
+            );
         }
     }
 
     fn key_of(&self, row: Option<&[Value]>) -> SchemaAndValue {
-        let Some(row) = row.filter(|_| !self.key.columns.is_empty()) else { return SchemaAndValue::null() };
+        let Some(row) = row.filter(|_| !self.key.columns.is_empty()) else {
+            return SchemaAndValue::null();
+        };
         let values = self.key.columns.iter().map(|index| row[*index].clone());
         self.key.pack(values.collect()).into()
     }
 
     /// Returns a row as the `before` or `after` of an event: its included columns, masked.
     fn image(&self, common: &Common, row: Option<Vec<Value>>) -> Value {
-        let Some(mut row) = row else { return Value::Null };
+        let Some(mut row) = row else {
+            return Value::Null;
+        };
         if row.len() != self.value.columns.len() {
-            row = self.value.columns.iter().map(|index| std::mem::take(&mut row[*index])).collect();
+            row = self
+                .value
+                .columns
+                .iter()
+                .map(|index| std::mem::take(&mut row[*index]))
+                .collect();
         }
         for (place, mask) in &self.masks {
             mask.apply(&mut row[*place], &common.placeholder);
@@ -226,13 +307,27 @@ impl Table {
         }
     }
 
-    fn event(&self, style: Style, op: Op, [before, after, source, transaction]: [Value; 4]) -> Struct {
+    fn event(
+        &self,
+        style: Style,
+        op: Op,
+        [before, after, source, transaction]: [Value; 4],
+    ) -> Struct {
         let op = op.code().into();
         let ns = jiff::Timestamp::now().as_nanosecond() as i64;
         let ms = (ns / 1_000_000).into();
         let values = match style {
             Style::Debezium => {
-                vec![before, after, source, transaction, op, ms, (ns / 1000).into(), ns.into()]
+                vec![
+                    before,
+                    after,
+                    source,
+                    transaction,
+                    op,
+                    ms,
+                    (ns / 1000).into(),
+                    ns.into(),
+                ]
             }
             Style::Released => vec![before, after, source, op, ms],
         };
@@ -242,11 +337,20 @@ impl Table {
 
 impl Projection {
     fn pack(&self, mut values: Vec<Value>) -> Struct {
-        values.iter_mut().zip(self.schema.fields()).for_each(|(value, field)| bind(value, &field.schema));
+        values
+            .iter_mut()
+            .zip(self.schema.fields())
+            .for_each(|(value, field)| bind(value, &field.schema));
         Struct::from_values(&self.schema, values)
     }
 
-    fn with(mut self, common: &Common, index: usize, column: &str, schema: Schema) -> Result<Self, Error> {
+    fn with(
+        mut self,
+        common: &Common,
+        index: usize,
+        column: &str,
+        schema: Schema,
+    ) -> Result<Self, Error> {
         let field = common.naming.field(column);
         if self.schema.field_index(&field).is_some() {
             return Err(Error::data(format!(
@@ -254,7 +358,10 @@ impl Projection {
             )));
         }
         self.columns.push(index);
-        Ok(Self { schema: self.schema.field(field, schema), columns: self.columns })
+        Ok(Self {
+            schema: self.schema.field(field, schema),
+            columns: self.columns,
+        })
     }
 }
 
@@ -289,17 +396,26 @@ fn key_columns(
             }
         }
     }
-    Ok(if chosen.is_empty() { primary.to_vec() } else { chosen })
+    Ok(if chosen.is_empty() {
+        primary.to_vec()
+    } else {
+        chosen
+    })
 }
 
 fn envelope(style: Style, named: Schema, row: &Schema, source: &Schema) -> Schema {
-    let start =
-        named.field("before", row.clone()).field("after", row.clone()).field("source", source.clone());
+    let start = named
+        .field("before", row.clone())
+        .field("after", row.clone())
+        .field("source", source.clone());
     let time = Schema::int64().optional();
     match style {
         Style::Released => start.field("op", Schema::string()).field("ts_ms", time),
         Style::Debezium => ["ts_ms", "ts_us", "ts_ns"].into_iter().fold(
-            start.version(2).field("transaction", TRANSACTION_BLOCK.clone()).field("op", Schema::string()),
+            start
+                .version(2)
+                .field("transaction", TRANSACTION_BLOCK.clone())
+                .field("op", Schema::string()),
             |schema, name| schema.field(name, time.clone()),
         ),
     }

@@ -18,8 +18,17 @@ pub(crate) struct Taken {
 impl Topics {
     /// Gives the topic to the table, or returns the other table that has it.
     pub(crate) fn claim(&mut self, topic: &str, table: &str) -> Result<(), Taken> {
-        let owner = self.0.entry(topic.to_owned()).or_insert_with(|| table.to_owned());
-        if owner == table { Ok(()) } else { Err(Taken { owner: owner.clone() }) }
+        let owner = self
+            .0
+            .entry(topic.to_owned())
+            .or_insert_with(|| table.to_owned());
+        if owner == table {
+            Ok(())
+        } else {
+            Err(Taken {
+                owner: owner.clone(),
+            })
+        }
     }
 
     /// Frees the topic if this table has it.

@@ -19,8 +19,11 @@ pub(crate) struct Window<K, R> {
 
 impl<K: Hash + Eq, R> Window<K, R> {
     pub(crate) fn new(rows: impl IntoIterator<Item = (K, R)>) -> Self {
-        let (places, rows) =
-            rows.into_iter().enumerate().map(|(place, (key, row))| ((key, place), Some(row))).unzip();
+        let (places, rows) = rows
+            .into_iter()
+            .enumerate()
+            .map(|(place, (key, row))| ((key, place), Some(row)))
+            .unzip();
         Self { rows, places }
     }
 

@@ -76,7 +76,9 @@ impl Cursor {
         let start = read_at(file, 0, self.position.min(START_BYTES) as usize)?;
         Ok(before.len() as u64 == size
             && self.hash.is_none_or(|known| known == hash(&before))
-            && self.start_hash.is_none_or(|known| known == i64::from(XxHash32::oneshot(0, &start))))
+            && self
+                .start_hash
+                .is_none_or(|known| known == i64::from(XxHash32::oneshot(0, &start))))
     }
 
     /// Appends one batch to `records`, also if it then fails. Returns whether the file has more.
@@ -88,27 +90,37 @@ impl Cursor {
         records: &mut Vec<SourceRecord>,
     ) -> Result<bool, Error> {
         if !self.fits(file)? {
-            tracing::info!("{} was truncated or replaced; reading it from the start", self.path.display());
+            tracing::info!(
+                "{} was truncated or replaced; reading it from the start",
+                self.path.display()
+            );
             (self.position, self.lines, self.hash, self.layout) = (0, 0, None, None);
             self.start_hash = None;
         }
         if self.layout.is_none() || self.position == 0 {
             self.layout = self.read_head(file, rules)?;
         }
-        let Some((encoding, syntax)) = self.layout.take() else { return Ok(false) };
+        let Some((encoding, syntax)) = self.layout.take() else {
+            return Ok(false);
+        };
         let mut size = BATCH_BYTES;
         while size <= TEXT_BYTES_MAX {
             let mut end = self.position.min(HASHED_BYTES) as usize;
             let start = self.position - end as u64;
             let bytes = read_at(file, start, size)?;
-            let (text, has_more) =
-                (encoding.decode(bytes.get(end..).unwrap_or_default()), bytes.len() == size);
+            let (text, has_more) = (
+                encoding.decode(bytes.get(end..).unwrap_or_default()),
+                bytes.len() == size,
+            );
             let entries = syntax.entries(&text, is_settled && !has_more);
             if entries.is_empty() && has_more {
                 size *= 4;
                 continue;
             }
-            let (first, mut start_hasher) = (read_at(file, 0, START_BYTES as usize)?, XxHash32::with_seed(0));
+            let (first, mut start_hasher) = (
+                read_at(file, 0, START_BYTES as usize)?,
+                XxHash32::with_seed(0),
+            );
             for entry in entries {
                 end += encoding.size_in_file(entry.0);
                 (self.position, self.hash) = (start + end as u64, Some(hash(&bytes[..end])));
@@ -128,12 +140,19 @@ impl Cursor {
 
     /// Reads the byte-order mark, the skipped lines and the header. `None` if the file does not have them all
     /// yet.
-    fn read_head(&mut self, file: &File, rules: &Rules) -> Result<Option<(Encoding, Syntax)>, Error> {
+    fn read_head(
+        &mut self,
+        file: &File,
+        rules: &Rules,
+    ) -> Result<Option<(Encoding, Syntax)>, Error> {
         let bytes = read_at(file, 0, BATCH_BYTES)?;
         let (encoding, mark_size) = rules.encoding.or_marked(&bytes);
         let text = encoding.decode(&bytes[mark_size..]);
-        let skipped: usize =
-            text.split_inclusive(|byte| *byte == b'\n').take(rules.skipped_lines).map(<[u8]>::len).sum();
+        let skipped: usize = text
+            .split_inclusive(|byte| *byte == b'\n')
+            .take(rules.skipped_lines)
+            .map(<[u8]>::len)
+            .sum();
         let header = match rules.format {
             _ if skipped == text.len() => None,
             Format::Lines(format) => Some((Syntax::Lines(format), 0)),
@@ -149,13 +168,19 @@ impl Cursor {
         let head = &text[..skipped + header_size];
         let end = mark_size + encoding.size_in_file(head);
         if self.position < end as u64 {
-            (self.position, self.lines, self.hash) = (end as u64, line_ends(head), Some(hash(&bytes[..end])));
-            self.start_hash = Some(XxHash32::oneshot(0, &bytes[..end.min(START_BYTES as usize)]).into());
+            (self.position, self.lines, self.hash) =
+                (end as u64, line_ends(head), Some(hash(&bytes[..end])));
+            self.start_hash =
+                Some(XxHash32::oneshot(0, &bytes[..end.min(START_BYTES as usize)]).into());
         }
         Ok(Some((encoding, syntax)))
     }
 
-    fn record(&mut self, (raw, value): Entry<'_>, rules: &Rules) -> Result<Option<SourceRecord>, Error> {
+    fn record(
+        &mut self,
+        (raw, value): Entry<'_>,
+        rules: &Rules,
+    ) -> Result<Option<SourceRecord>, Error> {
         self.lines += line_ends(raw);
         let line = || self.lines + 1 - line_ends(raw.trim_ascii_start());
         let file = self.path.to_string_lossy();
@@ -198,7 +223,11 @@ fn read_at(mut file: &File, position: u64, size_max: usize) -> io::Result<Vec<u8
 }
 
 fn hash(before: &[u8]) -> i64 {
-    XxHash32::oneshot(0, &before[before.len().saturating_sub(HASHED_BYTES as usize)..]).into()
+    XxHash32::oneshot(
+        0,
+        &before[before.len().saturating_sub(HASHED_BYTES as usize)..],
+    )
+    .into()
 }
 
 fn line_ends(text: &[u8]) -> u64 {

@@ -27,13 +27,23 @@ impl Encoding {
     pub(super) fn decode(self, bytes: &[u8]) -> Vec<u8> {
         match self {
             Self::Utf8 => bytes.to_vec(),
-            Self::Utf16(unit) => {
-                String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-                    .into()
-            }
+            Self::Utf16(unit) => String::from_utf16_lossy(
+                &bytes
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .copied()
+                    .map(unit)
+                    .collect::<Vec<_>>(),
+            )
+            .into(),
             Self::Windows1252 => {
                 let special = |byte: u8| WINDOWS_1252.chars().nth(byte.checked_sub(0x80)?.into());
-                bytes.iter().map(|&byte| special(byte).unwrap_or(byte.into())).collect::<String>().into()
+                bytes
+                    .iter()
+                    .map(|&byte| special(byte).unwrap_or(byte.into()))
+                    .collect::<String>()
+                    .into()
             }
         }
     }

@@ -28,7 +28,11 @@ impl Format {
                     .one_of(&["text", "json", "csv"])
                     .doc("Lines of text, json or csv."),
             )
-            .define(Setting::string("csv.delimiter").optional().doc("One character, or tab."))
+            .define(
+                Setting::string("csv.delimiter")
+                    .optional()
+                    .doc("One character, or tab."),
+            )
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -40,7 +44,11 @@ impl Format {
             None => None,
             Some(b"tab" | b"\\t") => Some(b'\t'),
             Some(&[byte]) => Some(byte),
-            Some(_) => return Err(Error::config("csv.delimiter must be one ASCII character, or tab")),
+            Some(_) => {
+                return Err(Error::config(
+                    "csv.delimiter must be one ASCII character, or tab",
+                ));
+            }
         };
         Ok(Self::Csv { delimiter })
     }

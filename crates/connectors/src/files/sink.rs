@@ -38,10 +38,17 @@ impl Writer for FileSink {
 
     fn config() -> ConfigDef {
         ConfigDef::new()
-            .define(Setting::string("file").non_empty().doc("Path to append to; it may hold ${topic}."))
+            .define(
+                Setting::string("file")
+                    .non_empty()
+                    .doc("Path to append to; it may hold ${topic}."),
+            )
             .and(Format::config())
             .define(
-                Setting::long("rotate.bytes").optional().at_least(1).doc("A file of this size is rotated."),
+                Setting::long("rotate.bytes")
+                    .optional()
+                    .at_least(1)
+                    .doc("A file of this size is rotated."),
             )
             .define(
                 Setting::long("rotate.interval.ms")
@@ -57,21 +64,35 @@ impl Writer for FileSink {
             size_max: config.get("rotate.bytes")?,
             age_max: config.get("rotate.interval.ms")?,
         };
-        Ok(Self { path: config.get("file")?, appender: Arc::new(Mutex::new(appender)) })
+        Ok(Self {
+            path: config.get("file")?,
+            appender: Arc::new(Mutex::new(appender)),
+        })
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
         let mut files = BTreeMap::<_, Vec<_>>::new();
-        for record in records.iter().filter(|record| !record.value.value.is_null()) {
+        for record in records
+            .iter()
+            .filter(|record| !record.value.value.is_null())
+        {
             if record.topic.contains('/') || &*record.topic == ".." {
-                return Err(Error::data(format!("the topic {} cannot be part of a file name", record.topic)));
+                return Err(Error::data(format!(
+                    "the topic {} cannot be part of a file name",
+                    record.topic
+                )));
             }
-            files.entry(expand(&self.path, &record.topic)).or_default().push(record.value.clone());
+            files
+                .entry(expand(&self.path, &record.topic))
+                .or_default()
+                .push(record.value.clone());
         }
         for (path, values) in files {
             let appender = Arc::clone(&self.appender).lock_owned().await;
             blocking(move || {
-                appender.write(Path::new(&path), &values).retriable(format!("could not write to {path}"))
+                appender
+                    .write(Path::new(&path), &values)
+                    .retriable(format!("could not write to {path}"))
             })
             .await??;
         }
@@ -86,9 +107,10 @@ impl Appender {
             rotate(path)?;
         }
         let bytes = match self.format {
-            Format::Lines(format) => {
-                values.iter().flat_map(|value| format.print(value).into_iter().chain(*b"\n")).collect()
-            }
+            Format::Lines(format) => values
+                .iter()
+                .flat_map(|value| format.print(value).into_iter().chain(*b"\n"))
+                .collect(),
             Format::Csv { delimiter } => csv_rows(path, delimiter.unwrap_or(b','), values)?,
         };
         append(path, &bytes)
@@ -96,10 +118,14 @@ impl Appender {
 
     /// Intervals count from 1970, so one of a day ends at midnight UTC, whenever the task was started.
     fn is_due(&self, file: &fs::Metadata) -> io::Result<bool> {
-        let changed_ms = jiff::Timestamp::try_from(file.modified()?).unwrap_or_default().as_millisecond();
+        let changed_ms = jiff::Timestamp::try_from(file.modified()?)
+            .unwrap_or_default()
+            .as_millisecond();
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        let is_old =
-            self.age_max.map(|age| age.as_millis() as i64).is_some_and(|ms| changed_ms / ms < now_ms / ms);
+        let is_old = self
+            .age_max
+            .map(|age| age.as_millis() as i64)
+            .is_some_and(|ms| changed_ms / ms < now_ms / ms);
         Ok(file.len() > 0 && (is_old || self.size_max.is_some_and(|size| file.len() >= size)))
     }
 }
@@ -107,10 +133,18 @@ impl Appender {
 /// Returns the rows in the columns of the file. If they have a new column, rotates the file and begins with a
 /// header.
 fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result<Vec<u8>> {
-    let rows: Vec<_> = values.iter().map(|value| Typed::from(value).fields_or("value")).collect();
+    let rows: Vec<_> = values
+        .iter()
+        .map(|value| Typed::from(value).fields_or("value"))
+        .collect();
     let mut header = csv::StringRecord::new();
     if path.is_file() {
-        header.clone_from(csv::ReaderBuilder::new().delimiter(delimiter).from_path(path)?.headers()?);
+        header.clone_from(
+            csv::ReaderBuilder::new()
+                .delimiter(delimiter)
+                .from_path(path)?
+                .headers()?,
+        );
     }
     let mut columns: Vec<_> = header.iter().collect();
     for (name, _) in rows.iter().flatten() {
@@ -118,7 +152,9 @@ fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result
             columns.push(name);
         }
     }
-    let mut out = csv::WriterBuilder::new().delimiter(delimiter).from_writer(Vec::new());
+    let mut out = csv::WriterBuilder::new()
+        .delimiter(delimiter)
+        .from_writer(Vec::new());
     if columns.len() > header.len() {
         if !header.is_empty() {
             rotate(path)?;
@@ -131,7 +167,11 @@ fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result
                 .find(|(name, field)| name == column && !field.value.is_null())
                 .map(|(_, field)| field.text())
         };
-        out.write_record(columns.iter().map(|column| cell(column).unwrap_or_default()))?;
+        out.write_record(
+            columns
+                .iter()
+                .map(|column| cell(column).unwrap_or_default()),
+        )?;
     }
     out.into_inner().map_err(csv::IntoInnerError::into_error)
 }
@@ -139,7 +179,11 @@ fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result
 fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     fs::create_dir_all(folder)?;
-    let mut file = File::options().read(true).append(true).create(true).open(path)?;
+    let mut file = File::options()
+        .read(true)
+        .append(true)
+        .create(true)
+        .open(path)?;
     let (size, mut last) = (file.metadata()?.len(), *b"\n");
     match size {
         0 => File::open(folder)?.sync_all()?,
@@ -149,12 +193,18 @@ fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if last != *b"\n" {
         file.write_all(b"\n")?;
     }
-    file.write_all(bytes).and_then(|()| file.sync_data()).inspect_err(|_| drop(file.set_len(size)))
+    file.write_all(bytes)
+        .and_then(|()| file.sync_data())
+        .inspect_err(|_| drop(file.set_len(size)))
 }
 
 /// Renames `out.csv` to `out.20260131T235959.123456Z.csv`.
 fn rotate(path: &Path) -> io::Result<()> {
-    let mut ending = PathBuf::from(jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S.%6fZ").to_string());
+    let mut ending = PathBuf::from(
+        jiff::Timestamp::now()
+            .strftime("%Y%m%dT%H%M%S.%6fZ")
+            .to_string(),
+    );
     ending.add_extension(path.extension().unwrap_or_default());
     fs::rename(path, path.with_extension(ending))
 }

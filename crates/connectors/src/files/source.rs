@@ -56,9 +56,15 @@ impl Reader for FileSource {
         ]);
         ConfigDef::new()
             .define(
-                Setting::string("file").non_empty().doc("Path to follow; its last part may hold * and ?."),
+                Setting::string("file")
+                    .non_empty()
+                    .doc("Path to follow; its last part may hold * and ?."),
             )
-            .define(Setting::string("topic").non_empty().doc("Topic for the lines."))
+            .define(
+                Setting::string("topic")
+                    .non_empty()
+                    .doc("Topic for the lines."),
+            )
             .and(Format::config())
             .define(encoding.doc("The encoding of files without a byte-order mark."))
             .define(
@@ -68,7 +74,9 @@ impl Reader for FileSource {
                     .doc("Lines to ignore at the start of each file."),
             )
             .define(
-                Setting::string("malformed.topic").optional().doc("Topic for lines that cannot be parsed."),
+                Setting::string("malformed.topic")
+                    .optional()
+                    .doc("Topic for lines that cannot be parsed."),
             )
             .define(
                 Setting::long("last.line.wait.ms")
@@ -86,10 +94,14 @@ impl Reader for FileSource {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let path = std::path::absolute(config.get::<String>("file")?)?;
-        let (folder, name) =
-            (path.parent().unwrap_or(&path), path.file_name().unwrap_or_default().to_string_lossy());
+        let (folder, name) = (
+            path.parent().unwrap_or(&path),
+            path.file_name().unwrap_or_default().to_string_lossy(),
+        );
         if path.is_dir() || folder.to_string_lossy().contains('*') {
-            return Err(Error::config("file must name files of one folder, as in /var/log/app/*.log"));
+            return Err(Error::config(
+                "file must name files of one folder, as in /var/log/app/*.log",
+            ));
         }
         let format = Format::new(config)?;
         let rules = Rules {
@@ -107,11 +119,20 @@ impl Reader for FileSource {
                 .get::<Option<_>>("last.line.wait.ms")?
                 .or((format != Format::Lines(TextFormat::Text)).then_some(QUIET)),
         };
-        let pattern = format!("^{}$", regex::escape(&name).replace("\\*", ".*").replace("\\?", "."));
+        let pattern = format!(
+            "^{}$",
+            regex::escape(&name)
+                .replace("\\*", ".*")
+                .replace("\\?", ".")
+        );
         Ok(Self {
             folder: folder.to_owned(),
             pattern: Regex::new(&pattern).context("file is no valid pattern")?,
-            stem: name.split(['*', '?', '.']).next().unwrap_or_default().to_owned(),
+            stem: name
+                .split(['*', '?', '.'])
+                .next()
+                .unwrap_or_default()
+                .to_owned(),
             interval: config.get("poll.interval.ms")?,
             rules,
             cursors: BTreeMap::new(),
@@ -153,22 +174,37 @@ impl FileSource {
         for entry in fs::read_dir(&self.folder)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if !name.starts_with(&self.stem) || ARCHIVES.iter().any(|ending| name.ends_with(ending)) {
+            if !name.starts_with(&self.stem) || ARCHIVES.iter().any(|ending| name.ends_with(ending))
+            {
                 continue;
             }
-            let Some(metadata) = if_present(fs::metadata(&path))?.filter(Metadata::is_file) else { continue };
+            let Some(metadata) = if_present(fs::metadata(&path))?.filter(Metadata::is_file) else {
+                continue;
+            };
             // A link may give a file a second name.
-            if found.get(&metadata.ino()).is_none_or(|other| other.is_rotated) {
+            if found
+                .get(&metadata.ino())
+                .is_none_or(|other| other.is_rotated)
+            {
                 found.insert(
                     metadata.ino(),
-                    Found { is_rotated: !self.pattern.is_match(&name), path, metadata },
+                    Found {
+                        is_rotated: !self.pattern.is_match(&name),
+                        path,
+                        metadata,
+                    },
                 );
             }
         }
         self.cursors.retain(|inode, _| found.contains_key(inode));
         let mut found: Vec<_> = found.into_values().collect();
         found.sort_by_cached_key(|file| {
-            (file.metadata.modified().ok(), !file.is_rotated, file.metadata.created().ok(), file.path.clone())
+            (
+                file.metadata.modified().ok(),
+                !file.is_rotated,
+                file.metadata.created().ok(),
+                file.path.clone(),
+            )
         });
         Ok(found)
     }
@@ -182,7 +218,8 @@ impl FileSource {
         let partition = Map::from([("inode", inode.to_string().into())]);
         let stored = context.offset(&partition).await?;
         if stored.is_some() || !file.is_rotated {
-            self.cursors.insert(inode, Cursor::new(partition, &stored.unwrap_or_default()));
+            self.cursors
+                .insert(inode, Cursor::new(partition, &stored.unwrap_or_default()));
         }
         Ok(())
     }
@@ -190,10 +227,16 @@ impl FileSource {
     async fn catch_up(mut self, found: Found, outbox: &mut Outbox) -> Result<Self, Error> {
         let (inode, changed) = (found.metadata.ino(), found.metadata.modified()?);
         let age = changed.elapsed().unwrap_or_default();
-        let is_settled =
-            self.rules.settle_time.or(found.is_rotated.then_some(QUIET)).is_some_and(|time| age >= time);
+        let is_settled = self
+            .rules
+            .settle_time
+            .or(found.is_rotated.then_some(QUIET))
+            .is_some_and(|time| age >= time);
         let version = (found.metadata.len(), changed, is_settled);
-        let mut has_more = self.cursors.get(&inode).is_some_and(|cursor| cursor.finished != Some(version));
+        let mut has_more = self
+            .cursors
+            .get(&inode)
+            .is_some_and(|cursor| cursor.finished != Some(version));
         while has_more {
             let (file, mut records) = (found.clone(), Vec::new());
             let outcome;
@@ -216,9 +259,13 @@ impl FileSource {
         records: &mut Vec<SourceRecord>,
     ) -> Result<bool, Error> {
         let (inode, (size, _, is_settled)) = (found.metadata.ino(), version);
-        let file =
-            self.open.remove(&inode).map_or_else(|| open(&found.path, inode), |file| Ok(Some(file)))?;
-        let (Some(file), Some(cursor)) = (file, self.cursors.get_mut(&inode)) else { return Ok(false) };
+        let file = self
+            .open
+            .remove(&inode)
+            .map_or_else(|| open(&found.path, inode), |file| Ok(Some(file)))?;
+        let (Some(file), Some(cursor)) = (file, self.cursors.get_mut(&inode)) else {
+            return Ok(false);
+        };
         if found.is_rotated && !cursor.fits(&file)? {
             // The inode now belongs to a file that the pattern does not mean.
             self.cursors.remove(&inode);
@@ -236,7 +283,9 @@ impl FileSource {
 
 /// `None` if the file was renamed or deleted since it was listed.
 fn open(path: &Path, inode: u64) -> io::Result<Option<File>> {
-    let Some(file) = if_present(File::open(path))? else { return Ok(None) };
+    let Some(file) = if_present(File::open(path))? else {
+        return Ok(None);
+    };
     Ok((file.metadata()?.ino() == inode).then_some(file))
 }
 

@@ -25,7 +25,13 @@ impl Syntax {
         for (raw, names) in rows(&text[size..], delimiter, false) {
             size += raw.len();
             if !is_blank(&names) {
-                return Ok(Some((Self::Csv { delimiter, columns: columns(&names)? }, size)));
+                return Ok(Some((
+                    Self::Csv {
+                        delimiter,
+                        columns: columns(&names)?,
+                    },
+                    size,
+                )));
             }
         }
         Ok(None)
@@ -38,17 +44,26 @@ impl Syntax {
                 let lines = text
                     .split_inclusive(|byte| *byte == b'\n')
                     .filter(|line| is_final || line.ends_with(b"\n"));
-                let is_blank = |line: &[u8]| *format == TextFormat::Json && line.trim_ascii().is_empty();
+                let is_blank =
+                    |line: &[u8]| *format == TextFormat::Json && line.trim_ascii().is_empty();
                 lines
                     .map(|line| {
-                        (line, (!is_blank(line)).then(|| format.parse(without_line_end(line))).transpose())
+                        (
+                            line,
+                            (!is_blank(line))
+                                .then(|| format.parse(without_line_end(line)))
+                                .transpose(),
+                        )
                     })
                     .collect()
             }
             Self::Csv { delimiter, columns } => {
                 let mut entries: Vec<_> = rows(text, *delimiter, is_final)
                     .map(|(raw, row)| {
-                        (raw, check_quotes(raw, *delimiter).and_then(|()| row_value(columns, &row)))
+                        (
+                            raw,
+                            check_quotes(raw, *delimiter).and_then(|()| row_value(columns, &row)),
+                        )
                     })
                     .collect();
                 let rest = &text[entries.iter().map(|(raw, _)| raw.len()).sum::<usize>()..];
@@ -86,7 +101,10 @@ fn check_quotes(mut rest: &[u8], delimiter: u8) -> Result<(), Error> {
         let is_quoted = rest[0] == b'"';
         // A doubled quote closes the field and opens it again.
         while let [b'"', inner @ ..] = rest {
-            rest = inner.iter().position(|byte| *byte == b'"').map_or(&[], |end| &inner[end + 1..]);
+            rest = inner
+                .iter()
+                .position(|byte| *byte == b'"')
+                .map_or(&[], |end| &inner[end + 1..]);
         }
         let end = rest.iter().position(ends_field).unwrap_or(rest.len());
         if is_quoted && !rest[..end].trim_ascii().is_empty() {
@@ -122,14 +140,24 @@ fn columns(names: &ByteRecord) -> Result<Schema, Error> {
             "the header has NUL bytes, as in UTF-16 without a byte-order mark; save the file as UTF-8",
         ));
     }
-    let mut names = names.iter().map(|name| utf_8(name).map(str::trim)).collect::<Result<Vec<_>, _>>()?;
+    let mut names = names
+        .iter()
+        .map(|name| utf_8(name).map(str::trim))
+        .collect::<Result<Vec<_>, _>>()?;
     while names.pop_if(|name| name.is_empty()).is_some() {}
-    names.into_iter().zip(1..).try_fold(Schema::structure(), |schema, (name, number)| {
-        let name = if name.is_empty() { format!("column{number}") } else { name.to_owned() };
-        schema
-            .try_field(&name, Schema::string().optional())
-            .map_err(|_| Error::data(format!("the header has the column {name} twice")))
-    })
+    names
+        .into_iter()
+        .zip(1..)
+        .try_fold(Schema::structure(), |schema, (name, number)| {
+            let name = if name.is_empty() {
+                format!("column{number}")
+            } else {
+                name.to_owned()
+            };
+            schema
+                .try_field(&name, Schema::string().optional())
+                .map_err(|_| Error::data(format!("the header has the column {name} twice")))
+        })
 }
 
 fn row_value(columns: &Schema, row: &ByteRecord) -> Result<Option<SchemaAndValue>, Error> {
@@ -143,14 +171,20 @@ fn row_value(columns: &Schema, row: &ByteRecord) -> Result<Option<SchemaAndValue
             row.len()
         )));
     }
-    let values = row
-        .iter()
-        .take(width)
-        .map(|field| if field.is_empty() { Ok(Value::Null) } else { utf_8(field).map(Value::from) });
-    Ok(Some(Struct::from_values(columns, values.collect::<Result<_, _>>()?).into()))
+    let values = row.iter().take(width).map(|field| {
+        if field.is_empty() {
+            Ok(Value::Null)
+        } else {
+            utf_8(field).map(Value::from)
+        }
+    });
+    Ok(Some(
+        Struct::from_values(columns, values.collect::<Result<_, _>>()?).into(),
+    ))
 }
 
 fn utf_8(bytes: &[u8]) -> Result<&str, Error> {
-    str::from_utf8(bytes)
-        .map_err(|_| Error::data("the text is not UTF-8; save the file as UTF-8 or set file.encoding"))
+    str::from_utf8(bytes).map_err(|_| {
+        Error::data("the text is not UTF-8; save the file as UTF-8 or set file.encoding")
+    })
 }

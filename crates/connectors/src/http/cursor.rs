@@ -28,40 +28,74 @@ pub(super) struct Cursor {
 
 impl Cursor {
     pub(super) fn new(pointer: String, value: String, page_size: Option<usize>) -> Self {
-        Self { pointer, value, seen: None, page_size, longest_page: 0, passed: None, may_be_stuck: false }
+        Self {
+            pointer,
+            value,
+            seen: None,
+            page_size,
+            longest_page: 0,
+            passed: None,
+            may_be_stuck: false,
+        }
     }
 
     pub(super) fn load(&mut self, offset: &Map) {
         if let Some(value) = offset.get("cursor") {
             self.value = json::to_unquoted(value);
             let seen = offset.get("seen").and_then(|seen| seen.as_str());
-            self.seen =
-                seen.map(|seen| seen.split(' ').filter_map(|it| u64::from_str_radix(it, 16).ok()).collect());
+            self.seen = seen.map(|seen| {
+                seen.split(' ')
+                    .filter_map(|it| u64::from_str_radix(it, 16).ok())
+                    .collect()
+            });
         }
     }
 
     pub(super) fn offset(&self) -> Map {
-        let seen: Vec<_> = self.seen.iter().flatten().map(|hash| format!("{hash:x}")).collect();
-        Map::from([("cursor", self.value.as_str().into()), ("seen", seen.join(" ").into())])
+        let seen: Vec<_> = self
+            .seen
+            .iter()
+            .flatten()
+            .map(|hash| format!("{hash:x}"))
+            .collect();
+        Map::from([
+            ("cursor", self.value.as_str().into()),
+            ("seen", seen.join(" ").into()),
+        ])
     }
 
     /// Returns the new items of a response, and moves behind them.
     pub(super) fn advance(&mut self, items: Vec<Json>) -> Result<Vec<Json>, Error> {
         self.may_be_stuck = false;
-        let (Some(first), Some(last)) = (items.first(), items.last()) else { return Ok(items) };
-        let last_cursor = self
-            .of(last)
-            .ok_or_else(|| Error::data(format!("an item has nothing at offset.pointer {}", self.pointer)))?;
+        let (Some(first), Some(last)) = (items.first(), items.last()) else {
+            return Ok(items);
+        };
+        let last_cursor = self.of(last).ok_or_else(|| {
+            Error::data(format!(
+                "an item has nothing at offset.pointer {}",
+                self.pointer
+            ))
+        })?;
         self.check_order(first, &last_cursor)?;
         let stands = last_cursor == self.value;
         self.longest_page = self.longest_page.max(items.len());
-        self.may_be_stuck =
-            stands && self.page_size.is_none() && items.len() == self.longest_page && items.len() > 1;
+        self.may_be_stuck = stands
+            && self.page_size.is_none()
+            && items.len() == self.longest_page
+            && items.len() > 1;
         let is_full = self.page_size.is_some_and(|size| items.len() >= size);
 
         let mut seen = self.seen.clone().filter(|_| stands).unwrap_or_default();
-        seen.extend(items.iter().filter(|item| self.of(item).as_ref() == Some(&last_cursor)).map(hash));
-        let new: Vec<_> = items.into_iter().filter(|item| self.is_new(item, stands)).collect();
+        seen.extend(
+            items
+                .iter()
+                .filter(|item| self.of(item).as_ref() == Some(&last_cursor))
+                .map(hash),
+        );
+        let new: Vec<_> = items
+            .into_iter()
+            .filter(|item| self.is_new(item, stands))
+            .collect();
         if (stands && is_full && new.is_empty()) || seen.len() > SEEN_ITEMS_MAX {
             return Err(Error::halt(
                 "a whole page has one value at offset.pointer, so the items after it cannot be reached. Ask for longer \
@@ -74,16 +108,20 @@ impl Cursor {
 
     fn is_new(&self, item: &Json, stands: bool) -> bool {
         match self.of(item) {
-            Some(cursor) if cursor == self.value => {
-                self.seen.as_ref().map_or(!stands, |seen| !seen.contains(&hash(item)))
-            }
+            Some(cursor) if cursor == self.value => self
+                .seen
+                .as_ref()
+                .map_or(!stands, |seen| !seen.contains(&hash(item))),
             _ => !stands,
         }
     }
 
     /// A list may be read downwards, but its last item has to be the one that is farthest from the cursor.
     fn check_order(&mut self, first: &Json, last: &str) -> Result<(), Error> {
-        let Some(first_cursor) = self.of(first).filter(|cursor| cursor != last && last != self.value) else {
+        let Some(first_cursor) = self
+            .of(first)
+            .filter(|cursor| cursor != last && last != self.value)
+        else {
             return Ok(());
         };
         let is_reversed = compare(&first_cursor, last) == Some(Ordering::Greater)
@@ -98,8 +136,14 @@ impl Cursor {
     }
 
     fn of(&self, item: &Json) -> Option<String> {
-        let cursor = item.pointer(&self.pointer).filter(|cursor| !cursor.is_null())?;
-        Some(cursor.as_str().map_or_else(|| cursor.to_string(), str::to_owned))
+        let cursor = item
+            .pointer(&self.pointer)
+            .filter(|cursor| !cursor.is_null())?;
+        Some(
+            cursor
+                .as_str()
+                .map_or_else(|| cursor.to_string(), str::to_owned),
+        )
     }
 }
 
@@ -110,7 +154,9 @@ fn hash(item: &Json) -> u64 {
 /// `None` unless both are integers or both are times.
 fn compare(one: &str, other: &str) -> Option<Ordering> {
     let rank = |text: &str| {
-        text.parse::<i128>().ok().or_else(|| Some(text.parse::<jiff::Timestamp>().ok()?.as_nanosecond()))
+        text.parse::<i128>()
+            .ok()
+            .or_else(|| Some(text.parse::<jiff::Timestamp>().ok()?.as_nanosecond()))
     };
     Some(rank(one)?.cmp(&rank(other)?))
 }
@@ -120,7 +166,10 @@ mod tests {
     use super::*;
 
     fn page(items: &[(i32, i32)]) -> Vec<Json> {
-        items.iter().map(|(at, id)| serde_json::json!({ "at": at, "id": id })).collect()
+        items
+            .iter()
+            .map(|(at, id)| serde_json::json!({ "at": at, "id": id }))
+            .collect()
     }
 
     fn cursor(initial: &str, page_size: Option<usize>) -> Cursor {
@@ -132,9 +181,15 @@ mod tests {
         let (mut before, mut after) = (cursor("0", None), cursor("0", None));
         assert_eq!(before.advance(page(&[(1, 1), (2, 2)])).unwrap().len(), 2);
         after.load(&before.offset());
-        assert_eq!(after.advance(page(&[(2, 2), (2, 3)])).unwrap(), page(&[(2, 3)]));
+        assert_eq!(
+            after.advance(page(&[(2, 2), (2, 3)])).unwrap(),
+            page(&[(2, 3)])
+        );
         assert!(after.may_be_stuck);
-        assert_eq!(after.advance(page(&[(2, 2), (2, 3), (3, 4)])).unwrap(), page(&[(3, 4)]));
+        assert_eq!(
+            after.advance(page(&[(2, 2), (2, 3), (3, 4)])).unwrap(),
+            page(&[(3, 4)])
+        );
         assert!(after.advance(page(&[(3, 4)])).unwrap().is_empty() && !after.may_be_stuck);
     }
 
@@ -149,12 +204,22 @@ mod tests {
     fn a_full_page_of_one_cursor_halts() {
         let mut cursor = cursor("0", Some(2));
         assert_eq!(cursor.advance(page(&[(1, 1), (1, 2)])).unwrap().len(), 2);
-        assert!(cursor.advance(page(&[(1, 1), (1, 2)])).unwrap_err().is_halt());
+        assert!(
+            cursor
+                .advance(page(&[(1, 1), (1, 2)]))
+                .unwrap_err()
+                .is_halt()
+        );
     }
 
     #[test]
     fn the_newest_item_first_halts_unless_the_list_is_read_downwards() {
-        assert!(cursor("0", None).advance(page(&[(2, 2), (1, 1)])).unwrap_err().is_halt());
+        assert!(
+            cursor("0", None)
+                .advance(page(&[(2, 2), (1, 1)]))
+                .unwrap_err()
+                .is_halt()
+        );
         let mut downwards = cursor("9", None);
         assert_eq!(downwards.advance(page(&[(4, 4), (3, 3)])).unwrap().len(), 2);
         assert_eq!(downwards.advance(page(&[(2, 2), (1, 1)])).unwrap().len(), 2);

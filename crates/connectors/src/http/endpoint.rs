@@ -22,8 +22,16 @@ impl Endpoint {
     pub(super) fn config(url_doc: &str) -> ConfigDef {
         ConfigDef::new()
             .define(Setting::string("connection.url").doc(url_doc))
-            .define(Setting::string("connection.user").optional().doc("User for basic authentication."))
-            .define(Setting::password("connection.password").optional().doc("The user's password."))
+            .define(
+                Setting::string("connection.user")
+                    .optional()
+                    .doc("User for basic authentication."),
+            )
+            .define(
+                Setting::password("connection.password")
+                    .optional()
+                    .doc("The user's password."),
+            )
             .define(
                 Setting::string("connection.ca.file")
                     .optional()
@@ -42,18 +50,25 @@ impl Endpoint {
 
     /// The same for one of several URLs, with the user from the setting `user`.
     pub(super) fn at(config: &Config, url: String, user: &str) -> Result<Self, Error> {
-        let parsed = Url::parse(&url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let parsed = Url::parse(&url)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"));
         let origin = parsed
             .ok_or_else(|| Error::config("connection.url must be an http:// or https:// URL"))?
             .origin()
             .ascii_serialization();
         if origin.contains('$') {
-            return Err(Error::config("connection.url may have placeholders only after the host"));
+            return Err(Error::config(
+                "connection.url may have placeholders only after the host",
+            ));
         }
         let mut headers = HeaderMap::new();
         for (name, value) in config.with_prefix("http.header.") {
             let invalid = format!("http.header.{name} is no valid header");
-            headers.insert(name.parse::<HeaderName>().context(&invalid)?, value.parse().context(invalid)?);
+            headers.insert(
+                name.parse::<HeaderName>().context(&invalid)?,
+                value.parse().context(invalid)?,
+            );
         }
         Ok(Self {
             url,
@@ -86,11 +101,20 @@ impl Endpoint {
     ) -> Result<(u16, Result<Vec<u8>, Error>), Error> {
         let failed = format!("no answer from {}", self.origin);
         let sent = request.headers(self.headers.clone()).send().await;
-        let mut response = sent.map_err(reqwest::Error::without_url).retriable(&failed)?;
-        let (mut body, wait) = (Vec::new(), retry_after(response.headers()).unwrap_or_default());
+        let mut response = sent
+            .map_err(reqwest::Error::without_url)
+            .retriable(&failed)?;
+        let (mut body, wait) = (
+            Vec::new(),
+            retry_after(response.headers()).unwrap_or_default(),
+        );
         let broken = |error: Error| error.retry_after(wait);
-        while let Some(chunk) =
-            response.chunk().await.map_err(reqwest::Error::without_url).retriable(&failed).map_err(broken)?
+        while let Some(chunk) = response
+            .chunk()
+            .await
+            .map_err(reqwest::Error::without_url)
+            .retriable(&failed)
+            .map_err(broken)?
         {
             body.extend_from_slice(&chunk);
             if body.len() > bytes_max {
@@ -106,7 +130,10 @@ impl Endpoint {
             return Ok((status.as_u16(), Ok(body)));
         }
         let quote = String::from_utf8_lossy(&body[..body.len().min(QUOTE_BYTES)]);
-        let error = refusal(status.as_u16(), format!("{} answered {status}: {quote}", self.origin));
+        let error = refusal(
+            status.as_u16(),
+            format!("{} answered {status}: {quote}", self.origin),
+        );
         Ok((status.as_u16(), Err(error.retry_after(wait))))
     }
 }
@@ -121,7 +148,9 @@ pub(super) fn refusal(status: u16, message: String) -> Error {
 }
 
 pub(super) fn url_encoded(text: &str) -> String {
-    form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>().replace('+', "%20")
+    form_urlencoded::byte_serialize(text.as_bytes())
+        .collect::<String>()
+        .replace('+', "%20")
 }
 
 /// Returns a client that follows no redirects: they turn a POST into a GET, and take headers to other hosts.
@@ -134,7 +163,8 @@ fn client(config: &Config) -> Result<Client, Error> {
     if let Some(file) = config.get::<Option<String>>("connection.ca.file")? {
         let unreadable = format!("connection.ca.file {file} cannot be read");
         builder = builder.tls_certs_merge(
-            Certificate::from_pem_bundle(&std::fs::read(file).context(&unreadable)?).context(unreadable)?,
+            Certificate::from_pem_bundle(&std::fs::read(file).context(&unreadable)?)
+                .context(unreadable)?,
         );
     }
     builder.build().context("could not create an HTTP client")

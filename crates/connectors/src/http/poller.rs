@@ -38,16 +38,32 @@ impl Reader for Poller {
             })
         };
         Endpoint::config("URL to poll; ${offset} stands for the cursor.")
-            .define(Setting::string("topic").non_empty().doc("Topic for the items."))
+            .define(
+                Setting::string("topic")
+                    .non_empty()
+                    .doc("Topic for the items."),
+            )
             .define(
                 Setting::long("poll.interval.ms")
                     .default("60000")
                     .at_least(1)
                     .doc("Pause when there is nothing new."),
             )
-            .define(pointer("records.pointer").default("").doc("JSON pointer to the items in a response."))
-            .define(pointer("offset.pointer").optional().doc("JSON pointer to the cursor in an item."))
-            .define(Setting::string("offset.initial").default("").doc("The cursor of the first request."))
+            .define(
+                pointer("records.pointer")
+                    .default("")
+                    .doc("JSON pointer to the items in a response."),
+            )
+            .define(
+                pointer("offset.pointer")
+                    .optional()
+                    .doc("JSON pointer to the cursor in an item."),
+            )
+            .define(
+                Setting::string("offset.initial")
+                    .default("")
+                    .doc("The cursor of the first request."),
+            )
             .define(
                 Setting::int("page.size")
                     .optional()
@@ -69,7 +85,9 @@ impl Reader for Poller {
             hash: String::new(),
         };
         if poller.cursor.is_some() != poller.endpoint.url.contains("${offset}") {
-            return Err(Error::config("offset.pointer and ${offset} in connection.url work only together"));
+            return Err(Error::config(
+                "offset.pointer and ${offset} in connection.url work only together",
+            ));
         }
         Ok(poller)
     }
@@ -81,16 +99,28 @@ impl Reader for Poller {
     async fn run(mut self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
         let partition = Map::from([("source", "http".into())]);
         let stored = context.offset(&partition).await?.unwrap_or_default();
-        self.hash = stored.get("hash").map(json::to_unquoted).unwrap_or_default();
-        self.cursor.iter_mut().for_each(|cursor| cursor.load(&stored));
+        self.hash = stored
+            .get("hash")
+            .map(json::to_unquoted)
+            .unwrap_or_default();
+        self.cursor
+            .iter_mut()
+            .for_each(|cursor| cursor.load(&stored));
         loop {
             let (items, offset) = self.fetch().await?;
-            match self.cursor.as_ref().is_some_and(|cursor| cursor.may_be_stuck) {
+            match self
+                .cursor
+                .as_ref()
+                .is_some_and(|cursor| cursor.may_be_stuck)
+            {
                 true => context.warnings().set("cursor", MAY_BE_STUCK),
                 false => context.warnings().clear("cursor"),
             }
             let record = |item| {
-                SourceRecord::new(self.topic.as_str(), SchemaAndValue::schemaless(json::from_json(item)))
+                SourceRecord::new(
+                    self.topic.as_str(),
+                    SchemaAndValue::schemaless(json::from_json(item)),
+                )
             };
             let mut records: Vec<_> = items.into_iter().map(record).collect();
             // Several items may share a cursor, so only the end of a response is a place to resume at.
@@ -110,22 +140,31 @@ impl Poller {
     async fn fetch(&mut self) -> Result<(Vec<Json>, Map), Error> {
         let after = self.cursor.as_ref().map_or("", |cursor| &cursor.value);
         let url = self.endpoint.url.replace("${offset}", &url_encoded(after));
-        let items = self.items(&self.endpoint.send(self.endpoint.request(Method::GET, &url)).await?)?;
+        let items = self.items(
+            &self
+                .endpoint
+                .send(self.endpoint.request(Method::GET, &url))
+                .await?,
+        )?;
         if let Some(cursor) = &mut self.cursor {
             return Ok((cursor.advance(items)?, cursor.offset()));
         }
         let lines: String = items.iter().map(|item| format!("{item}\n")).collect();
         let hash = format!("{:016x}", XxHash3_64::oneshot(lines.as_bytes()));
         let is_new = std::mem::replace(&mut self.hash, hash) != self.hash;
-        Ok((if is_new { items } else { Vec::new() }, Map::from([("hash", self.hash.as_str().into())])))
+        Ok((
+            if is_new { items } else { Vec::new() },
+            Map::from([("hash", self.hash.as_str().into())]),
+        ))
     }
 
     fn items(&self, body: &[u8]) -> Result<Vec<Json>, Error> {
         if body.is_empty() {
             return Ok(Vec::new());
         }
-        let mut document: Json = serde_json::from_slice(&json::with_long_numbers_quoted(without_mark(body)))
-            .context("the response is no JSON")?;
+        let mut document: Json =
+            serde_json::from_slice(&json::with_long_numbers_quoted(without_mark(body)))
+                .context("the response is no JSON")?;
         match document.pointer_mut(&self.records_pointer).map(Json::take) {
             None => Err(Error::data(format!(
                 "the response has nothing at records.pointer {}",

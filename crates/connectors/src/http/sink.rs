@@ -18,7 +18,10 @@ pub(crate) struct HttpSink {
 
 impl Writer for HttpSink {
     fn config() -> ConfigDef {
-        let format = Setting::string("format").default("json-array").one_of(&["json-array", "json", "text"]);
+        let format =
+            Setting::string("format")
+                .default("json-array")
+                .one_of(&["json-array", "json", "text"]);
         Endpoint::config("URL that the records are sent to.")
             .define(
                 Setting::string("http.method")
@@ -26,14 +29,19 @@ impl Writer for HttpSink {
                     .one_of(&["POST", "PUT", "PATCH"])
                     .doc("POST, PUT or PATCH."),
             )
-            .define(format.doc("A body is a json-array, or one line of json or text for each record."))
+            .define(
+                format.doc("A body is a json-array, or one line of json or text for each record."),
+            )
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
         let format: String = config.get("format")?;
         Ok(Self {
             endpoint: Endpoint::new(config)?,
-            method: config.get::<String>("http.method")?.parse().context("http.method is unknown")?,
+            method: config
+                .get::<String>("http.method")?
+                .parse()
+                .context("http.method is unknown")?,
             format: TextFormat::new(config)?,
             is_array: format == "json-array",
             content_type: match (format.as_str(), config.get::<usize>("batch.size")?) {
@@ -49,12 +57,19 @@ impl Writer for HttpSink {
             return Ok(());
         }
         let body = if self.is_array {
-            let items: Vec<_> = values(records).map(|value| self.format.print(value)).collect();
+            let items: Vec<_> = values(records)
+                .map(|value| self.format.print(value))
+                .collect();
             [b"[", items.join(&b',').as_slice(), b"]"].concat()
         } else {
             self.format.lines(records)
         };
-        let request = self.endpoint.request(self.method.clone(), &self.endpoint.url);
-        self.endpoint.send(request.header(CONTENT_TYPE, self.content_type).body(body)).await.map(drop)
+        let request = self
+            .endpoint
+            .request(self.method.clone(), &self.endpoint.url);
+        self.endpoint
+            .send(request.header(CONTENT_TYPE, self.content_type).body(body))
+            .await
+            .map(drop)
     }
 }

@@ -40,8 +40,16 @@ pub(crate) struct Webhook {
 impl Reader for Webhook {
     fn config() -> ConfigDef {
         ConfigDef::new()
-            .define(Setting::string("listen").non_empty().doc("HOST:PORT to accept requests on."))
-            .define(Setting::string("topic").non_empty().doc("Topic for the bodies."))
+            .define(
+                Setting::string("listen")
+                    .non_empty()
+                    .doc("HOST:PORT to accept requests on."),
+            )
+            .define(
+                Setting::string("topic")
+                    .non_empty()
+                    .doc("Topic for the bodies."),
+            )
             .define(TextFormat::setting("json"))
             .define(
                 Setting::password("token")
@@ -49,7 +57,11 @@ impl Reader for Webhook {
                     .non_empty()
                     .doc("Callers must send it as a bearer token or as ?token=."),
             )
-            .define(Setting::list("headers").default("").doc("Request headers that become record headers."))
+            .define(
+                Setting::list("headers")
+                    .default("")
+                    .doc("Request headers that become record headers."),
+            )
             .define(
                 Setting::int("max.body.bytes")
                     .default("524288")
@@ -77,14 +89,18 @@ impl Reader for Webhook {
     }
 
     async fn run(self, _: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
-        let listener =
-            TcpListener::bind(&self.listen).await.context(format!("could not listen on {}", self.listen))?;
+        let listener = TcpListener::bind(&self.listen)
+            .await
+            .context(format!("could not listen on {}", self.listen))?;
         let (webhook, outbox) = (Arc::new(self), Arc::new(Mutex::new(outbox)));
         let handler: Handler = Arc::new(move |request| {
             let (webhook, outbox) = (webhook.clone(), outbox.clone());
             Box::pin(async move {
-                let received = tokio::time::timeout(PATIENCE, webhook.receive(request, &outbox)).await;
-                received.unwrap_or_else(|late| Err(unavailable(late))).into_response()
+                let received =
+                    tokio::time::timeout(PATIENCE, webhook.receive(request, &outbox)).await;
+                received
+                    .unwrap_or_else(|late| Err(unavailable(late)))
+                    .into_response()
             })
         });
         match serve(listener, None, handler).await {}
@@ -96,11 +112,19 @@ impl Webhook {
         let (head, body) = request.into_parts();
         self.admit(&head)?;
         let _place = self.in_flight.acquire().await.map_err(unavailable)?;
-        let too_large =
-            |_| (StatusCode::PAYLOAD_TOO_LARGE, format!("a body may have {} bytes\n", self.body_bytes_max));
-        let body = axum::body::to_bytes(body, self.body_bytes_max).await.map_err(too_large)?;
-        let value =
-            self.format.parse(&body).map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?;
+        let too_large = |_| {
+            (
+                StatusCode::PAYLOAD_TOO_LARGE,
+                format!("a body may have {} bytes\n", self.body_bytes_max),
+            )
+        };
+        let body = axum::body::to_bytes(body, self.body_bytes_max)
+            .await
+            .map_err(too_large)?;
+        let value = self
+            .format
+            .parse(&body)
+            .map_err(|error| (StatusCode::BAD_REQUEST, format!("{error}\n")))?;
         let mut record = SourceRecord::new(self.topic.as_str(), value);
         record.headers = self.copied_headers(&head);
 
@@ -113,22 +137,35 @@ impl Webhook {
 
     fn admit(&self, head: &Parts) -> Result<(), Refusal> {
         if head.method != Method::POST && head.method != Method::PUT {
-            return Err((StatusCode::METHOD_NOT_ALLOWED, "use POST or PUT\n".to_owned()));
+            return Err((
+                StatusCode::METHOD_NOT_ALLOWED,
+                "use POST or PUT\n".to_owned(),
+            ));
         }
         let Some(token) = &self.token else {
-            let refuse = |foreign| (StatusCode::FORBIDDEN, format!("{foreign}; set a token, and send it\n"));
+            let refuse = |foreign| {
+                (
+                    StatusCode::FORBIDDEN,
+                    format!("{foreign}; set a token, and send it\n"),
+                )
+            };
             return self.guard.check_head(head).map_err(refuse);
         };
         let is_token = |given: &[u8]| bool::from(given.ct_eq(token.as_bytes()));
-        let bearer =
-            head.headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+        let bearer = head
+            .headers
+            .get(AUTHORIZATION)
+            .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
         let mut query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
         if bearer.is_some_and(is_token)
             || query.any(|(name, value)| name == "token" && is_token(value.as_bytes()))
         {
             return Ok(());
         }
-        Err((StatusCode::UNAUTHORIZED, "the token is missing or wrong\n".to_owned()))
+        Err((
+            StatusCode::UNAUTHORIZED,
+            "the token is missing or wrong\n".to_owned(),
+        ))
     }
 
     fn copied_headers(&self, head: &Parts) -> Vec<Header> {
@@ -143,5 +180,8 @@ impl Webhook {
 }
 
 fn unavailable<E>(_: E) -> Refusal {
-    (StatusCode::SERVICE_UNAVAILABLE, "the record may not be in its topic; send it again\n".to_owned())
+    (
+        StatusCode::SERVICE_UNAVAILABLE,
+        "the record may not be in its topic; send it again\n".to_owned(),
+    )
 }

@@ -10,7 +10,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use super::failure::Failure;
 use crate::dial::{Address, Socket};
-use crate::limits::{BATCH_RECORDS, MONGODB_COMMAND_BYTES_MAX, MONGODB_REPLY_BYTES_MAX, MONGODB_TIMEOUT};
+use crate::limits::{
+    BATCH_RECORDS, MONGODB_COMMAND_BYTES_MAX, MONGODB_REPLY_BYTES_MAX, MONGODB_TIMEOUT,
+};
 
 const OP_MSG: i32 = 2013;
 /// The length, the id, the id of the request, the operation, and the flags.
@@ -32,7 +34,11 @@ pub(super) struct Batch(RawDocumentBuf);
 impl Connection {
     pub(super) async fn open(address: &Address) -> io::Result<Self> {
         let socket = address.secure(address.dial().await?).await?;
-        Ok(Self { socket, name: format!("{}:{}", address.host, address.port), last_id: 0 })
+        Ok(Self {
+            socket,
+            name: format!("{}:{}", address.host, address.port),
+            last_id: 0,
+        })
     }
 
     pub(super) async fn run(
@@ -54,19 +60,29 @@ impl Connection {
         self.last_id = self.last_id.wrapping_add(1);
         let length = HEAD_BYTES + 1 + command.as_bytes().len();
         let head = [length as i32, self.last_id, 0, OP_MSG, 0].map(i32::to_le_bytes);
-        self.socket.write_all(&[head.as_flattened(), &[0], command.as_bytes()].concat()).await?;
+        self.socket
+            .write_all(&[head.as_flattened(), &[0], command.as_bytes()].concat())
+            .await?;
         self.socket.flush().await?;
         read_reply(&mut self.socket, self.last_id).await
     }
 
     /// Runs a command that opens a cursor.
-    pub(super) async fn first(&mut self, database: &str, command: RawDocumentBuf) -> Result<Batch, Failure> {
+    pub(super) async fn first(
+        &mut self,
+        database: &str,
+        command: RawDocumentBuf,
+    ) -> Result<Batch, Failure> {
         self.run(database, command).await.map(Batch)
     }
 
     /// Returns the batch after this one; `None` at the cursor's end. With `waits`, a change stream that has no
     /// event answers after a second.
-    pub(super) async fn next(&mut self, last: Batch, waits: bool) -> Result<Option<Batch>, Failure> {
+    pub(super) async fn next(
+        &mut self,
+        last: Batch,
+        waits: bool,
+    ) -> Result<Option<Batch>, Failure> {
         let (id, database, collection) = last.cursor()?;
         if id == 0 {
             return Ok(None);
@@ -86,7 +102,12 @@ impl Connection {
         if id == 0 {
             return Ok(());
         }
-        self.run(database, rawdoc! { "killCursors": collection, "cursors": [id] }).await.map(drop)
+        self.run(
+            database,
+            rawdoc! { "killCursors": collection, "cursors": [id] },
+        )
+        .await
+        .map(drop)
     }
 
     /// Returns all documents of a cursor that is known to be short.
@@ -107,12 +128,23 @@ impl Connection {
 impl Batch {
     pub(super) fn documents(&self) -> Result<Vec<&RawDocument>, Failure> {
         let cursor = self.0.get_document("cursor")?;
-        documents(cursor, if cursor.get("nextBatch")?.is_some() { "nextBatch" } else { "firstBatch" })
+        documents(
+            cursor,
+            if cursor.get("nextBatch")?.is_some() {
+                "nextBatch"
+            } else {
+                "firstBatch"
+            },
+        )
     }
 
     /// Returns the position of a change stream after this batch.
     pub(super) fn resume_token(&self) -> Option<&RawDocument> {
-        self.0.get_document("cursor").ok()?.get_document("postBatchResumeToken").ok()
+        self.0
+            .get_document("cursor")
+            .ok()?
+            .get_document("postBatchResumeToken")
+            .ok()
     }
 
     fn cursor(&self) -> Result<(i64, &str, &str), Failure> {
@@ -131,8 +163,9 @@ pub(super) async fn read_reply(
     let [length, _, answered, operation, flags] =
         std::array::from_fn(|at| i32::from_le_bytes(head.as_chunks().0[at]));
     let is_reply = (answered, operation, head[HEAD_BYTES]) == (request, OP_MSG, 0);
-    let size =
-        (length as usize).checked_sub(head.len()).filter(|size| is_reply && *size <= MONGODB_REPLY_BYTES_MAX);
+    let size = (length as usize)
+        .checked_sub(head.len())
+        .filter(|size| is_reply && *size <= MONGODB_REPLY_BYTES_MAX);
     let size = size.ok_or_else(|| io::Error::other("the answer is no reply of MongoDB"))?;
     // The buffer grows with the bytes that arrive, whatever the head claims.
     let mut body = Vec::new();
@@ -146,14 +179,30 @@ pub(super) async fn read_reply(
 }
 
 /// Returns the items of an array of documents.
-pub(super) fn documents<'d>(document: &'d RawDocument, name: &str) -> Result<Vec<&'d RawDocument>, Failure> {
-    let wrong = || Failure::from(Error::new(format!("MongoDB sent a reply whose {name} holds no documents")));
-    document.get_array(name)?.into_iter().map(|item| item?.as_document().ok_or_else(wrong)).collect()
+pub(super) fn documents<'d>(
+    document: &'d RawDocument,
+    name: &str,
+) -> Result<Vec<&'d RawDocument>, Failure> {
+    let wrong = || {
+        Failure::from(Error::new(format!(
+            "MongoDB sent a reply whose {name} holds no documents"
+        )))
+    };
+    document
+        .get_array(name)?
+        .into_iter()
+        .map(|item| item?.as_document().ok_or_else(wrong))
+        .collect()
 }
 
 /// Returns the strings of an array; none if it is absent.
 pub(super) fn strings<'d>(document: &'d RawDocument, name: &str) -> Vec<&'d str> {
-    document.get_array(name).into_iter().flatten().filter_map(|item| item.ok()?.as_str()).collect()
+    document
+        .get_array(name)
+        .into_iter()
+        .flatten()
+        .filter_map(|item| item.ok()?.as_str())
+        .collect()
 }
 
 /// Returns a number of any type, since servers differ in the types of their replies.

@@ -32,7 +32,8 @@ pub(super) fn write(value: RawBsonRef<'_>) -> Result<String, Error> {
 
 /// Reads the canonical or the relaxed form.
 pub(super) fn read(text: &str) -> Result<Bson, Error> {
-    let invalid = |error: &dyn std::fmt::Display| Error::data(format!("it is no Extended JSON: {error}"));
+    let invalid =
+        |error: &dyn std::fmt::Display| Error::data(format!("it is no Extended JSON: {error}"));
     if json::with_long_numbers_quoted(text.as_bytes()).len() != text.len() {
         return Err(Error::data(
             "it has a number that neither a double nor 64 bits hold; write it as $numberDecimal",
@@ -48,13 +49,16 @@ fn decode(value: RawBsonRef<'_>, depth: usize) -> Result<Bson, Error> {
     Ok(match value {
         RawBsonRef::Document(fields) => Bson::Document(decode_fields(fields, depth)?),
         RawBsonRef::Array(items) => {
-            let items = items.into_iter().map(|item| decode(item.map_err(malformed)?, depth + 1));
+            let items = items
+                .into_iter()
+                .map(|item| decode(item.map_err(malformed)?, depth + 1));
             Bson::Array(items.collect::<Result<_, _>>()?)
         }
-        RawBsonRef::JavaScriptCodeWithScope(code) => {
-            JavaScriptCodeWithScope { code: code.code.to_owned(), scope: decode_fields(code.scope, depth)? }
-                .into()
+        RawBsonRef::JavaScriptCodeWithScope(code) => JavaScriptCodeWithScope {
+            code: code.code.to_owned(),
+            scope: decode_fields(code.scope, depth)?,
         }
+        .into(),
         _ => Bson::try_from(value).map_err(malformed)?,
     })
 }
@@ -64,9 +68,14 @@ fn decode_fields(fields: &RawDocument, depth: usize) -> Result<Document, Error> 
     for field in fields {
         let (name, value) = field.map_err(malformed)?;
         if MARKERS.contains(&name.as_str()) {
-            return Err(Error::data(format!("it has a field {name}, which Extended JSON cannot express")));
+            return Err(Error::data(format!(
+                "it has a field {name}, which Extended JSON cannot express"
+            )));
         }
-        if document.insert(name.as_str(), decode(value, depth + 1)?).is_some() {
+        if document
+            .insert(name.as_str(), decode(value, depth + 1)?)
+            .is_some()
+        {
             return Err(twice(name.as_str()));
         }
     }
@@ -75,7 +84,9 @@ fn decode_fields(fields: &RawDocument, depth: usize) -> Result<Document, Error> 
 
 pub(super) fn check_depth(depth: usize) -> Result<(), Error> {
     match depth > MONGODB_DEPTH_MAX {
-        true => Err(Error::data(format!("it is nested deeper than {MONGODB_DEPTH_MAX} levels"))),
+        true => Err(Error::data(format!(
+            "it is nested deeper than {MONGODB_DEPTH_MAX} levels"
+        ))),
         false => Ok(()),
     }
 }

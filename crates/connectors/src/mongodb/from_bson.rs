@@ -29,7 +29,11 @@ pub(super) fn json_schema() -> Schema {
 
 /// Returns the document with `last` as its schema if that fits, or else with the fields added to `empty`.
 /// Reusing the schema lets converters find their work for it by a pointer.
-pub(super) fn document(fields: &RawDocument, empty: &Schema, last: Option<&Schema>) -> Result<Struct, Error> {
+pub(super) fn document(
+    fields: &RawDocument,
+    empty: &Schema,
+    last: Option<&Schema>,
+) -> Result<Struct, Error> {
     structure(fields, empty, last, 0)
 }
 
@@ -41,7 +45,10 @@ fn structure(
 ) -> Result<Struct, Error> {
     let last = last.filter(|last| last.kind() == empty.kind());
     let known = last.map_or(&[][..], Schema::fields);
-    let (mut kinds, mut values) = (Vec::with_capacity(known.len()), Vec::with_capacity(known.len()));
+    let (mut kinds, mut values) = (
+        Vec::with_capacity(known.len()),
+        Vec::with_capacity(known.len()),
+    );
     for field in fields {
         let (name, raw) = field.map_err(malformed)?;
         let (kind, value) = value(raw, known.get(kinds.len()).map(|it| &it.schema), depth + 1)?;
@@ -49,20 +56,30 @@ fn structure(
         values.push(value);
     }
     let fits = known.len() == kinds.len()
-        && known.iter().zip(&kinds).all(|(known, (name, kind))| known.name == *name && known.schema == *kind);
+        && known
+            .iter()
+            .zip(&kinds)
+            .all(|(known, (name, kind))| known.name == *name && known.schema == *kind);
     if let Some(last) = last.filter(|_| fits) {
         return Ok(Struct::from_values(last, values));
     }
     let mut names = HashSet::new();
-    let schema =
-        kinds.into_iter().try_fold(empty.clone(), |schema, (name, kind)| match names.insert(name) {
-            true => Ok(schema.field(name, kind)),
-            false => Err(twice(name)),
+    let schema = kinds
+        .into_iter()
+        .try_fold(empty.clone(), |schema, (name, kind)| {
+            match names.insert(name) {
+                true => Ok(schema.field(name, kind)),
+                false => Err(twice(name)),
+            }
         })?;
     Ok(Struct::from_values(&schema, values))
 }
 
-fn value(raw: RawBsonRef<'_>, last: Option<&Schema>, depth: usize) -> Result<(Schema, Value), Error> {
+fn value(
+    raw: RawBsonRef<'_>,
+    last: Option<&Schema>,
+    depth: usize,
+) -> Result<(Schema, Value), Error> {
     check_depth(depth)?;
     Ok(match raw {
         RawBsonRef::Null => (shared!(Schema::string()), Value::Null),
@@ -71,18 +88,23 @@ fn value(raw: RawBsonRef<'_>, last: Option<&Schema>, depth: usize) -> Result<(Sc
         RawBsonRef::Int32(number) => (shared!(Schema::int32()), number.into()),
         RawBsonRef::Int64(number) => (shared!(Schema::int64()), number.into()),
         RawBsonRef::Double(number) => (shared!(Schema::float64()), number.into()),
-        RawBsonRef::Decimal128(number) => (shared!(Kind::Numeric.schema()), number.to_string().into()),
-        RawBsonRef::DateTime(time) => {
-            (shared!(Schema::timestamp()), Value::Timestamp(time.timestamp_millis()))
+        RawBsonRef::Decimal128(number) => {
+            (shared!(Kind::Numeric.schema()), number.to_string().into())
         }
-        RawBsonRef::ObjectId(id) => {
-            (shared!(Schema::string().named(OBJECT_ID).version(1)), id.to_hex().into())
-        }
+        RawBsonRef::DateTime(time) => (
+            shared!(Schema::timestamp()),
+            Value::Timestamp(time.timestamp_millis()),
+        ),
+        RawBsonRef::ObjectId(id) => (
+            shared!(Schema::string().named(OBJECT_ID).version(1)),
+            id.to_hex().into(),
+        ),
         RawBsonRef::Binary(binary) => match (binary.subtype, <[u8; 16]>::try_from(binary.bytes)) {
             (BinarySubtype::Generic, _) => (shared!(Schema::bytes()), binary.bytes.into()),
-            (BinarySubtype::Uuid, Ok(id)) => {
-                (shared!(Kind::Uuid.schema()), Uuid::from_bytes(id).to_string().into())
-            }
+            (BinarySubtype::Uuid, Ok(id)) => (
+                shared!(Kind::Uuid.schema()),
+                Uuid::from_bytes(id).to_string().into(),
+            ),
             _ => as_json(raw)?,
         },
         RawBsonRef::Document(fields) => {
@@ -95,19 +117,29 @@ fn value(raw: RawBsonRef<'_>, last: Option<&Schema>, depth: usize) -> Result<(Sc
 }
 
 /// `None` if the items differ in their schemas.
-fn array(items: &RawArray, last: Option<&Schema>, depth: usize) -> Result<Option<(Schema, Value)>, Error> {
+fn array(
+    items: &RawArray,
+    last: Option<&Schema>,
+    depth: usize,
+) -> Result<Option<(Schema, Value)>, Error> {
     let known = last.and_then(Schema::value_schema);
     let (mut shared, mut values) = (None::<Schema>, Vec::new());
     for item in items {
-        let (kind, value) = value(item.map_err(malformed)?, shared.as_ref().or(known), depth + 1)?;
+        let (kind, value) = value(
+            item.map_err(malformed)?,
+            shared.as_ref().or(known),
+            depth + 1,
+        )?;
         if !value.is_null() && *shared.get_or_insert_with(|| kind.clone()) != kind {
             return Ok(None);
         }
         values.push(value);
     }
     let kind = shared.unwrap_or_else(|| shared!(Schema::string()));
-    let schema =
-        last.filter(|_| known == Some(&kind)).cloned().unwrap_or_else(|| Schema::array(kind).optional());
+    let schema = last
+        .filter(|_| known == Some(&kind))
+        .cloned()
+        .unwrap_or_else(|| Schema::array(kind).optional());
     Ok(Some((schema, values.into())))
 }
 

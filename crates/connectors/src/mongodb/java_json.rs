@@ -19,10 +19,12 @@ const TEXT_DATES_MS: std::ops::RangeInclusive<i64> = 0..=253_402_300_799_999;
 
 /// Says for each UTF-16 unit whether the driver writes it as it is. It escapes marks, controls and surrogates.
 static IS_PLAIN: LazyLock<Vec<bool>> = LazyLock::new(|| {
-    let plain =
-        Pattern::new(r"[\p{Lu}\p{Ll}\p{Lt}\p{Lo}\p{N}\p{Zs}\p{P}\p{S}]").expect("the pattern is valid");
+    let plain = Pattern::new(r"[\p{Lu}\p{Ll}\p{Lt}\p{Lo}\p{N}\p{Zs}\p{P}\p{S}]")
+        .expect("the pattern is valid");
     let is_plain = |c: char| plain.matches(c.encode_utf8(&mut [0; 4])).unwrap_or(false);
-    (0..=u32::from(u16::MAX)).map(|unit| char::from_u32(unit).is_some_and(is_plain)).collect()
+    (0..=u32::from(u16::MAX))
+        .map(|unit| char::from_u32(unit).is_some_and(is_plain))
+        .collect()
 });
 
 #[derive(Clone, Copy, PartialEq)]
@@ -71,7 +73,11 @@ impl JavaJson {
                 out.push(']');
             }
             RawBsonRef::JavaScriptCodeWithScope(code) => {
-                self.document(&rawdoc! { "$code": code.code, "$scope": code.scope.to_owned() }, depth, out)?;
+                self.document(
+                    &rawdoc! { "$code": code.code, "$scope": code.scope.to_owned() },
+                    depth,
+                    out,
+                )?;
             }
             RawBsonRef::String(text) => quote(text, out),
             scalar => out.push_str(&self.scalar(scalar)?),
@@ -94,14 +100,17 @@ impl JavaJson {
 
     fn scalar(self, value: RawBsonRef<'_>) -> Result<String, Error> {
         use Mode::{Extended, Relaxed, Simplified, Strict};
-        let (comma, marked) =
-            (self.comma, |marker: &str, text: &str| format!("{{\"${marker}\": {}}}", quoted(text)));
+        let (comma, marked) = (self.comma, |marker: &str, text: &str| {
+            format!("{{\"${marker}\": {}}}", quoted(text))
+        });
         Ok(match (value, self.mode) {
             (RawBsonRef::Null, _) => "null".to_owned(),
             (RawBsonRef::Boolean(truth), _) => truth.to_string(),
             (RawBsonRef::Int32(number), Extended) => marked("numberInt", &number.to_string()),
             (RawBsonRef::Int32(number), _) => number.to_string(),
-            (RawBsonRef::Int64(number), Strict | Extended) => marked("numberLong", &number.to_string()),
+            (RawBsonRef::Int64(number), Strict | Extended) => {
+                marked("numberLong", &number.to_string())
+            }
             (RawBsonRef::Int64(number), _) => number.to_string(),
             (RawBsonRef::Double(number), mode)
                 if mode == Strict || (mode != Extended && number.is_finite()) =>
@@ -120,17 +129,25 @@ impl JavaJson {
                 (ms, _) => format!("{{\"$date\": {}}}", marked("numberLong", &ms.to_string())),
             },
             (RawBsonRef::Binary(binary), mode) => {
-                let (bytes, kind) = (quoted(&BASE64_STANDARD.encode(binary.bytes)), u8::from(binary.subtype));
+                let (bytes, kind) = (
+                    quoted(&BASE64_STANDARD.encode(binary.bytes)),
+                    u8::from(binary.subtype),
+                );
                 match mode {
                     Simplified => bytes,
                     Strict => format!("{{\"$binary\": {bytes}{comma}\"$type\": \"{kind:02X}\"}}"),
                     _ => {
-                        format!("{{\"$binary\": {{\"base64\": {bytes}{comma}\"subType\": \"{kind:02X}\"}}}}")
+                        format!(
+                            "{{\"$binary\": {{\"base64\": {bytes}{comma}\"subType\": \"{kind:02X}\"}}}}"
+                        )
                     }
                 }
             }
             (RawBsonRef::RegularExpression(regex), mode) => {
-                let (pattern, options) = (quoted(regex.pattern.as_str()), quoted(regex.options.as_str()));
+                let (pattern, options) = (
+                    quoted(regex.pattern.as_str()),
+                    quoted(regex.options.as_str()),
+                );
                 match mode {
                     Strict => format!("{{\"$regex\": {pattern}{comma}\"$options\": {options}}}"),
                     _ => format!(
@@ -139,7 +156,10 @@ impl JavaJson {
                 }
             }
             (RawBsonRef::Timestamp(time), _) => {
-                format!("{{\"$timestamp\": {{\"t\": {}{comma}\"i\": {}}}}}", time.time, time.increment)
+                format!(
+                    "{{\"$timestamp\": {{\"t\": {}{comma}\"i\": {}}}}}",
+                    time.time, time.increment
+                )
             }
             (RawBsonRef::JavaScriptCode(code), _) => marked("code", code),
             (RawBsonRef::Symbol(text), Simplified) => quoted(text),
@@ -156,14 +176,19 @@ impl JavaJson {
 fn double(number: f64) -> String {
     let text = Value::Float64(number).to_string();
     // Java writes at least two digits, and for the smallest numbers the second is not 0.
-    if number.is_subnormal() && text.contains(".0E") { format!("{number:.1E}") } else { text }
+    if number.is_subnormal() && text.contains(".0E") {
+        format!("{number:.1E}")
+    } else {
+        text
+    }
 }
 
 /// ISO 8601 without zeros at the end of the fraction.
 fn date(ms: i64) -> Result<String, Error> {
     // The library's moments end a day before the year 10000, and its calendar does not.
-    let time =
-        jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0).checked_add(jiff::SignedDuration::from_millis(ms));
+    let time = jiff::civil::date(1970, 1, 1)
+        .at(0, 0, 0, 0)
+        .checked_add(jiff::SignedDuration::from_millis(ms));
     let time = time.ok().filter(|time| time.year() >= 0);
     time.map(|time| format!("{time}Z"))
         .ok_or_else(|| Error::data("it has a date outside the years 0 to 9999"))

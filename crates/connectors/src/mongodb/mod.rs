@@ -52,14 +52,24 @@ fn translated(
     changed: impl IntoIterator<Item = (&'static str, String)>,
 ) -> Result<Config, Error> {
     let mut settings = Settings::new();
-    let shared =
-        theirs.settings().iter().map(|setting| setting.name()).filter(|name| ours.setting(name).is_some());
+    let shared = theirs
+        .settings()
+        .iter()
+        .map(|setting| setting.name())
+        .filter(|name| ours.setting(name).is_some());
     for name in shared.chain(["name", "errors.tolerance"]) {
         settings.extend(given(config, name)?.map(|value| (name.to_owned(), value)));
     }
-    let consumer = config.settings().iter().filter(|(name, _)| name.starts_with("signal.consumer."));
+    let consumer = config
+        .settings()
+        .iter()
+        .filter(|(name, _)| name.starts_with("signal.consumer."));
     settings.extend(consumer.map(|(name, value)| (name.clone(), value.clone())));
-    settings.extend(changed.into_iter().map(|(name, value)| (name.to_owned(), value)));
+    settings.extend(
+        changed
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value)),
+    );
     Config::new(ours, settings)
 }
 

@@ -8,14 +8,16 @@ use klamm_connect_api::config::NameRule;
 use crate::capture::{CHANNELS_RULE, CONSUMER_RULE};
 
 const REMOVE: &str = "remove it if the behaviour in the manual suits you";
-const TLS: NameRule =
-    NameRule::ignored(&["connection.ssl.*"], Exposes, "its names begin with mongodb.ssl here")
-        .unless_is(&["false"]);
+const TLS: NameRule = NameRule::ignored(
+    &["connection.ssl.*"],
+    Exposes,
+    "its names begin with mongodb.ssl here",
+)
+.unless_is(&["false"]);
 /// The file itself shows its type.
 const STORE_TYPES: NameRule =
     NameRule::accepted(&["mongodb.ssl.truststore.type", "mongodb.ssl.keystore.type"]);
-const JAVA: &str =
-    "remove it if the behaviour in the manual suits you, or run the Java connector in Kafka's own worker";
+const JAVA: &str = "remove it if the behaviour in the manual suits you, or run the Java connector in Kafka's own worker";
 const DEBEZIUM_TUNING: NameRule = NameRule::accepted(&[
     "mongodb.connect.timeout.ms",
     "mongodb.server.selection.timeout.ms",
@@ -23,12 +25,21 @@ const DEBEZIUM_TUNING: NameRule = NameRule::accepted(&[
     "mongodb.heartbeat.frequency.ms",
     "mongodb.poll.interval.ms",
 ]);
-const DEBEZIUM_LOGIN: NameRule =
-    NameRule::ignored(&["mongodb.authentication.class"], Misleads, "use mongodb.user and mongodb.password");
-const VENDOR_ERRORS: NameRule =
-    NameRule::ignored(&["mongo.errors.*"], Misleads, "use the worker's errors.* settings");
-const HOSTS: NameRule =
-    NameRule::ignored(&["connection.uri", "mongodb.hosts"], Misleads, "use mongodb.connection.string");
+const DEBEZIUM_LOGIN: NameRule = NameRule::ignored(
+    &["mongodb.authentication.class"],
+    Misleads,
+    "use mongodb.user and mongodb.password",
+);
+const VENDOR_ERRORS: NameRule = NameRule::ignored(
+    &["mongo.errors.*"],
+    Misleads,
+    "use the worker's errors.* settings",
+);
+const HOSTS: NameRule = NameRule::ignored(
+    &["connection.uri", "mongodb.hosts"],
+    Misleads,
+    "use mongodb.connection.string",
+);
 
 pub(super) static SOURCE: LazyLock<Vec<NameRule>> = LazyLock::new(|| [&[HOSTS], SOURCES].concat());
 
@@ -36,11 +47,19 @@ pub(super) static DEBEZIUM_SOURCE: LazyLock<Vec<NameRule>> = LazyLock::new(|| {
     let own = [
         DEBEZIUM_TUNING,
         DEBEZIUM_LOGIN,
-        NameRule::ignored(&["mongodb.hosts"], Unknown, "mongodb.connection.string overrides it")
-            .unless(|_, settings| !settings.contains_key("mongodb.connection.string")),
+        NameRule::ignored(
+            &["mongodb.hosts"],
+            Unknown,
+            "mongodb.connection.string overrides it",
+        )
+        .unless(|_, settings| !settings.contains_key("mongodb.connection.string")),
         NameRule::accepted(&["mongodb.members.auto.discover", "cursor.max.await.time.ms"]),
         NameRule::accepted(&["schema.history.internal.*", "database.history.*"]),
-        NameRule::ignored(&["field.include.list"], Exposes, "use field.exclude.list, or mongodb-source"),
+        NameRule::ignored(
+            &["field.include.list"],
+            Exposes,
+            "use field.exclude.list, or mongodb-source",
+        ),
         NameRule::ignored(&["json.serialization.mode"], Misleads, JAVA).unless_is(&["legacy"]),
         NameRule::ignored(&["field.renames"], Misleads, JAVA),
     ];
@@ -82,27 +101,57 @@ const SOURCES: &[NameRule] = &[
         Exposes,
         "choose with the include.list and exclude.list of database, collection and field",
     ),
-    NameRule::ignored(&["filters.match.mode"], Exposes, "the lists hold regular expressions")
-        .unless_is(&["regex"]),
+    NameRule::ignored(
+        &["filters.match.mode"],
+        Exposes,
+        "the lists hold regular expressions",
+    )
+    .unless_is(&["regex"]),
     NameRule::ignored(
         &["field.renames"],
         Misleads,
         "use the transforms ExtractNewRecordState and ReplaceField",
     ),
-    NameRule::ignored(&["mongodb.name"], Misleads, "its present name is topic.prefix"),
-    NameRule::ignored(&["startup.mode", "copy.existing"], Misleads, "use snapshot.mode"),
-    NameRule::ignored(&["skipped.operations"], Misleads, REMOVE).unless_is(&["none", "t"]),
-    NameRule::ignored(&["provide.transaction.metadata", "publish.full.document.only"], Misleads, REMOVE)
-        .unless_is(&["false"]),
-    NameRule::ignored(&["schema.name.adjustment.mode", "field.name.adjustment.mode"], Misleads, REMOVE)
-        .unless_is(&["none"]),
     NameRule::ignored(
-        &["topic.delimiter", "topic.naming.strategy", "topic.namespace.map"],
+        &["mongodb.name"],
+        Misleads,
+        "its present name is topic.prefix",
+    ),
+    NameRule::ignored(
+        &["startup.mode", "copy.existing"],
+        Misleads,
+        "use snapshot.mode",
+    ),
+    NameRule::ignored(&["skipped.operations"], Misleads, REMOVE).unless_is(&["none", "t"]),
+    NameRule::ignored(
+        &["provide.transaction.metadata", "publish.full.document.only"],
+        Misleads,
+        REMOVE,
+    )
+    .unless_is(&["false"]),
+    NameRule::ignored(
+        &["schema.name.adjustment.mode", "field.name.adjustment.mode"],
+        Misleads,
+        REMOVE,
+    )
+    .unless_is(&["none"]),
+    NameRule::ignored(
+        &[
+            "topic.delimiter",
+            "topic.naming.strategy",
+            "topic.namespace.map",
+        ],
         Misleads,
         "use the transform RegexRouter",
     ),
     NameRule::ignored(
-        &["signal.file", "capture.start.op.time", "cursor.oversize.*", "output.*", "change.stream.*"],
+        &[
+            "signal.file",
+            "capture.start.op.time",
+            "cursor.oversize.*",
+            "output.*",
+            "change.stream.*",
+        ],
         Misleads,
         REMOVE,
     ),
@@ -123,11 +172,27 @@ pub(super) const SINK: &[NameRule] = &[
         Exposes,
         "use the transform ReplaceField instead",
     ),
-    NameRule::ignored(&["field.renamer.*"], Misleads, "use the transform ReplaceField instead"),
-    NameRule::ignored(&["document.id.strategy*"], Misleads, "the record's key is the _id"),
-    NameRule::ignored(&["delete.on.null.values"], Misleads, "a tombstone deletes its document")
-        .unless_is(&["true"]),
-    NameRule::ignored(&["sink.database", "collection.name.format"], Misleads, "use database and collection"),
+    NameRule::ignored(
+        &["field.renamer.*"],
+        Misleads,
+        "use the transform ReplaceField instead",
+    ),
+    NameRule::ignored(
+        &["document.id.strategy*"],
+        Misleads,
+        "the record's key is the _id",
+    ),
+    NameRule::ignored(
+        &["delete.on.null.values"],
+        Misleads,
+        "a tombstone deletes its document",
+    )
+    .unless_is(&["true"]),
+    NameRule::ignored(
+        &["sink.database", "collection.name.format"],
+        Misleads,
+        "use database and collection",
+    ),
     NameRule::ignored(
         &[
             "writemodel.strategy",
@@ -152,7 +217,11 @@ pub(super) const DEBEZIUM_SINK: &[NameRule] = &[
         "exclude the columns in the source",
     ),
     NameRule::ignored(
-        &["collection.naming.strategy", "column.naming.strategy", "table.name.format"],
+        &[
+            "collection.naming.strategy",
+            "column.naming.strategy",
+            "table.name.format",
+        ],
         Misleads,
         JAVA,
     ),
@@ -204,14 +273,26 @@ pub(super) const VENDOR_SINK: &[NameRule] = &[
     .unless_is(&["none"]),
     NameRule::ignored(&["post.processor.chain"], Exposes, "use transforms instead")
         .unless_is(&["com.mongodb.kafka.connect.sink.processor.DocumentIdAdder"]),
-    NameRule::ignored(&["field.renamer.*"], Misleads, "use the transform ReplaceField instead")
-        .unless_is(&["[]"]),
-    NameRule::ignored(&["writemodel.strategy"], Misleads, "a record replaces the document of its _id")
-        .unless_is(&[
-            "com.mongodb.kafka.connect.sink.writemodel.strategy.DefaultWriteModelStrategy",
-            "com.mongodb.kafka.connect.sink.writemodel.strategy.ReplaceOneDefaultStrategy",
-        ]),
-    NameRule::ignored(&["change.data.capture.handler"], Misleads, "mongodb-sink applies change events"),
+    NameRule::ignored(
+        &["field.renamer.*"],
+        Misleads,
+        "use the transform ReplaceField instead",
+    )
+    .unless_is(&["[]"]),
+    NameRule::ignored(
+        &["writemodel.strategy"],
+        Misleads,
+        "a record replaces the document of its _id",
+    )
+    .unless_is(&[
+        "com.mongodb.kafka.connect.sink.writemodel.strategy.DefaultWriteModelStrategy",
+        "com.mongodb.kafka.connect.sink.writemodel.strategy.ReplaceOneDefaultStrategy",
+    ]),
+    NameRule::ignored(
+        &["change.data.capture.handler"],
+        Misleads,
+        "mongodb-sink applies change events",
+    ),
     NameRule::ignored(
         &[
             "delete.writemodel.strategy",

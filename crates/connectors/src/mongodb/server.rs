@@ -28,9 +28,15 @@ const STANDALONE: &str =
 const VENDOR_NAMES: [(&str, &str); 5] = [
     ("connection.uri", SETTING),
     ("connection.ssl.truststore", "mongodb.ssl.truststore"),
-    ("connection.ssl.truststorePassword", "mongodb.ssl.truststore.password"),
+    (
+        "connection.ssl.truststorePassword",
+        "mongodb.ssl.truststore.password",
+    ),
     ("connection.ssl.keystore", "mongodb.ssl.keystore"),
-    ("connection.ssl.keystorePassword", "mongodb.ssl.keystore.password"),
+    (
+        "connection.ssl.keystorePassword",
+        "mongodb.ssl.keystore.password",
+    ),
 ];
 
 pub(super) struct Server {
@@ -59,18 +65,34 @@ pub(super) struct Primary {
 impl Server {
     pub(super) fn config() -> ConfigDef {
         let flag = |name, doc| Setting::boolean(name).default("false").doc(doc);
-        let store = |name, doc| Setting::string(format!("mongodb.ssl.{name}")).optional().doc(doc);
-        let password =
-            |name| Setting::password(format!("mongodb.ssl.{name}.password")).optional().doc("Its password.");
+        let store = |name, doc| {
+            Setting::string(format!("mongodb.ssl.{name}"))
+                .optional()
+                .doc(doc)
+        };
+        let password = |name| {
+            Setting::password(format!("mongodb.ssl.{name}.password"))
+                .optional()
+                .doc("Its password.")
+        };
         ConfigDef::new()
             .define(
                 Setting::password(SETTING)
                     .doc("mongodb://HOST:PORT,HOST:PORT/?OPTIONS, or mongodb+srv://NAME."),
             )
             .define(Directory::setting())
-            .define(flag("mongodb.ssl.enabled", "The same as tls=true in the connection string."))
-            .define(flag("mongodb.ssl.invalid.hostname.allowed", "A certificate need not name its host."))
-            .define(store("truststore", "The authorities to trust, as JKS, PKCS#12 or PEM."))
+            .define(flag(
+                "mongodb.ssl.enabled",
+                "The same as tls=true in the connection string.",
+            ))
+            .define(flag(
+                "mongodb.ssl.invalid.hostname.allowed",
+                "A certificate need not name its host.",
+            ))
+            .define(store(
+                "truststore",
+                "The authorities to trust, as JKS, PKCS#12 or PEM.",
+            ))
             .define(password("truststore"))
             .define(store("keystore", "The client's key and certificate."))
             .define(password("keystore"))
@@ -79,7 +101,11 @@ impl Server {
                     .optional()
                     .doc("The user, in place of that of the connection string."),
             )
-            .define(Setting::password("mongodb.password").optional().doc("Its password."))
+            .define(
+                Setting::password("mongodb.password")
+                    .optional()
+                    .doc("Its password."),
+            )
             .define(
                 Setting::string("mongodb.authsource")
                     .optional()
@@ -89,9 +115,15 @@ impl Server {
 
     /// The same settings under the names of MongoDB's own connectors.
     pub(super) fn vendor_config() -> ConfigDef {
-        let store = |name, doc| Setting::string(format!("connection.ssl.{name}")).optional().doc(doc);
+        let store = |name, doc| {
+            Setting::string(format!("connection.ssl.{name}"))
+                .optional()
+                .doc(doc)
+        };
         let password = |name| {
-            Setting::password(format!("connection.ssl.{name}Password")).optional().doc("Its password.")
+            Setting::password(format!("connection.ssl.{name}Password"))
+                .optional()
+                .doc("Its password.")
         };
         ConfigDef::new()
             .define(
@@ -99,7 +131,10 @@ impl Server {
                     .doc("mongodb://HOST:PORT/?OPTIONS, or mongodb+srv://NAME."),
             )
             .define(Directory::setting())
-            .define(store("truststore", "The authorities to trust, as JKS, PKCS#12 or PEM."))
+            .define(store(
+                "truststore",
+                "The authorities to trust, as JKS, PKCS#12 or PEM.",
+            ))
             .define(password("truststore"))
             .define(store("keystore", "The client's key and certificate."))
             .define(password("keystore"))
@@ -118,7 +153,10 @@ impl Server {
         let url = Url::parse(&config.get::<String>(SETTING)?)?;
         let options = Config::new(ConfigDef::new(), url.options)?;
         let mechanism: Option<String> = options.get("authMechanism")?;
-        if mechanism.as_deref().is_some_and(|name| name != SHA_256 && name != SHA_1) {
+        if mechanism
+            .as_deref()
+            .is_some_and(|name| name != SHA_256 && name != SHA_1)
+        {
             return Err(Error::config(format!(
                 "{SETTING} has an authMechanism other than {SHA_256} and {SHA_1}; create a user with a password"
             )));
@@ -126,7 +164,10 @@ impl Server {
         let own = |name| config.get::<Option<String>>(name);
         let auth_source = own("mongodb.authsource")?.or(options.get("authSource")?);
         let (has_auth_source, database) = (auth_source.is_some(), auth_source.or(url.database));
-        let login = match (own("mongodb.user")?.or(url.user), own("mongodb.password")?.or(url.password)) {
+        let login = match (
+            own("mongodb.user")?.or(url.user),
+            own("mongodb.password")?.or(url.password),
+        ) {
             (Some(user), Some(password)) => Some(Login {
                 user,
                 password,
@@ -134,10 +175,17 @@ impl Server {
                 mechanism,
             }),
             (None, None) => None,
-            _ => return Err(Error::config("mongodb.user and mongodb.password must be set together")),
+            _ => {
+                return Err(Error::config(
+                    "mongodb.user and mongodb.password must be set together",
+                ));
+            }
         };
         Ok(Self {
-            directory: url.is_srv.then(|| Directory::new(config, &url.hosts[0].0)).transpose()?,
+            directory: url
+                .is_srv
+                .then(|| Directory::new(config, &url.hosts[0].0))
+                .transpose()?,
             seeds: url.hosts,
             origin: url.origin,
             has_auth_source,
@@ -153,7 +201,9 @@ impl Server {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         loop {
             match self.search().await {
-                Err(error) if error.is_retriable() && Instant::now() < deadline => sleep(SEARCH_PAUSE).await,
+                Err(error) if error.is_retriable() && Instant::now() < deadline => {
+                    sleep(SEARCH_PAUSE).await
+                }
                 found => return found,
             }
         }
@@ -163,10 +213,12 @@ impl Server {
     pub(super) async fn examine(&self) -> Result<Primary, Problem> {
         self.search().await.map_err(|error| {
             let problem = Problem::error(error.to_string());
-            match error.message().starts_with(STANDALONE) || error.message().contains("not initiated") {
-                true => {
-                    problem.remedy("mongod --replSet rs0   # one member is enough").remedy("rs.initiate()")
-                }
+            match error.message().starts_with(STANDALONE)
+                || error.message().contains("not initiated")
+            {
+                true => problem
+                    .remedy("mongod --replSet rs0   # one member is enough")
+                    .remedy("rs.initiate()"),
                 false => problem,
             }
         })
@@ -174,7 +226,12 @@ impl Server {
 
     /// Returns the problem of a missing role, with the command that grants it.
     pub(super) fn lacks(&self, what: &str, role: &str, database: &str) -> Problem {
-        let Some(Login { user, database: home, .. }) = &self.login else {
+        let Some(Login {
+            user,
+            database: home,
+            ..
+        }) = &self.login
+        else {
             return Problem::error(format!(
                 "MongoDB needs a login to {what}; set mongodb.user and mongodb.password"
             ));
@@ -185,11 +242,15 @@ impl Server {
     }
 
     async fn search(&self) -> Result<Primary, Error> {
-        let Some(directory) = &self.directory else { return self.ask_seeds().await };
+        let Some(directory) = &self.directory else {
+            return self.ask_seeds().await;
+        };
         let entry = directory.look_up().await?;
         let mut login = self.login.clone();
-        if let Some((login, database)) =
-            login.as_mut().zip(entry.auth_source).filter(|_| !self.has_auth_source)
+        if let Some((login, database)) = login
+            .as_mut()
+            .zip(entry.auth_source)
+            .filter(|_| !self.has_auth_source)
         {
             login.database = database;
         }
@@ -209,29 +270,44 @@ impl Server {
     async fn ask_seeds(&self) -> Result<Primary, Error> {
         let (mut hosts, mut reasons) = (self.seeds.clone(), Vec::new());
         while let Some((host, port)) = hosts.get(reasons.len()).cloned() {
-            let address = Address { host, port, tls: self.tls.clone() };
-            let greeted =
-                timeout(MONGODB_HELLO_TIMEOUT, self.greet(&address)).await.context("it does not answer");
+            let address = Address {
+                host,
+                port,
+                tls: self.tls.clone(),
+            };
+            let greeted = timeout(MONGODB_HELLO_TIMEOUT, self.greet(&address))
+                .await
+                .context("it does not answer");
             let reason = match greeted.and_then(|greeted| greeted) {
                 Ok((connection, hello)) if is_writable(&hello) => {
                     return self.enter(connection, &hello).await;
                 }
                 Ok((_, hello)) => {
-                    let members = hello.get_str("primary").into_iter().chain(strings(&hello, "hosts"));
+                    let members = hello
+                        .get_str("primary")
+                        .into_iter()
+                        .chain(strings(&hello, "hosts"));
                     for member in members.filter_map(url::host).filter(|_| !self.is_direct) {
                         if !hosts.contains(&member) && hosts.len() < MONGODB_HOSTS_MAX {
                             hosts.push(member);
                         }
                     }
                     let is_member = hello.get_str("setName").is_ok();
-                    if is_member { "it is not the primary" } else { "its replica set is not initiated" }
-                        .to_owned()
+                    if is_member {
+                        "it is not the primary"
+                    } else {
+                        "its replica set is not initiated"
+                    }
+                    .to_owned()
                 }
                 Err(error) => error.to_string(),
             };
             reasons.push(format!("{}:{}: {reason}", address.host, address.port));
         }
-        Err(Error::retriable(format!("MongoDB has no primary that answers ({})", reasons.join("; "))))
+        Err(Error::retriable(format!(
+            "MongoDB has no primary that answers ({})",
+            reasons.join("; ")
+        )))
     }
 
     async fn greet(&self, address: &Address) -> Result<(Connection, RawDocumentBuf), Error> {
@@ -245,29 +321,49 @@ impl Server {
             },
         };
         if let Some(login) = &self.login {
-            hello.append(cstr!("saslSupportedMechs"), format!("{}.{}", login.database, login.user).as_str());
+            hello.append(
+                cstr!("saslSupportedMechs"),
+                format!("{}.{}", login.database, login.user).as_str(),
+            );
         }
         let reply = connection.run("admin", hello).await?;
         Ok((connection, reply))
     }
 
-    async fn enter(&self, mut connection: Connection, hello: &RawDocument) -> Result<Primary, Error> {
+    async fn enter(
+        &self,
+        mut connection: Connection,
+        hello: &RawDocument,
+    ) -> Result<Primary, Error> {
         let replica_set = hello.get_str("setName").ok().map(str::to_owned);
         let wire_version = integer(hello, "maxWireVersion").unwrap_or_default();
         if wire_version < WIRE_VERSION_MIN {
-            return Err(Error::new(format!("MongoDB at {} is older than 5.0; upgrade it", connection.name)));
+            return Err(Error::new(format!(
+                "MongoDB at {} is older than 5.0; upgrade it",
+                connection.name
+            )));
         }
         if replica_set.is_none() && hello.get_str("msg").ok() != Some("isdbgrid") {
             return Err(Error::new(format!("{STANDALONE}; start it with --replSet")));
         }
-        if let Some(wanted) = self.replica_set.as_ref().filter(|wanted| replica_set.as_ref() != Some(wanted))
+        if let Some(wanted) = self
+            .replica_set
+            .as_ref()
+            .filter(|wanted| replica_set.as_ref() != Some(wanted))
         {
-            return Err(Error::new(format!("{} is no member of the replica set {wanted}", connection.name)));
+            return Err(Error::new(format!(
+                "{} is no member of the replica set {wanted}",
+                connection.name
+            )));
         }
         if let Some(login) = &self.login {
             login.run(&mut connection, hello).await?;
         }
-        Ok(Primary { connection, replica_set, wire_version })
+        Ok(Primary {
+            connection,
+            replica_set,
+            wire_version,
+        })
     }
 }
 
@@ -279,8 +375,10 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
     let checks_name = option("tlsAllowInvalidHostnames")? != Some(true)
         && !config.get::<bool>("mongodb.ssl.invalid.hostname.allowed")?;
     let algorithm = if checks_name { "https" } else { "" };
-    let (mut settings, mut has_stores) =
-        (SecuritySettings::from_iter([("ssl.endpoint.identification.algorithm", algorithm)]), false);
+    let (mut settings, mut has_stores) = (
+        SecuritySettings::from_iter([("ssl.endpoint.identification.algorithm", algorithm)]),
+        false,
+    );
     for store in ["truststore", "keystore"] {
         for (ours, kafkas) in [("", ".location"), (".password", ".password")] {
             if let Some(value) = given(config, &format!("mongodb.ssl.{store}{ours}"))? {
@@ -296,10 +394,15 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
     }
     if has_stores {
         let tls = TlsConnector::new(&settings).map_err(|error| error.reason);
-        return tls.map(Some).context("the trust store or the key store cannot be used");
+        return tls
+            .map(Some)
+            .context("the trust store or the key store cannot be used");
     }
-    let has_tls = asked.unwrap_or(is_srv) || has_authorities || config.get("mongodb.ssl.enabled")?;
-    has_tls.then(|| dial::tls(options, "tlsCAFile", checks_name)).transpose()
+    let has_tls =
+        asked.unwrap_or(is_srv) || has_authorities || config.get("mongodb.ssl.enabled")?;
+    has_tls
+        .then(|| dial::tls(options, "tlsCAFile", checks_name))
+        .transpose()
 }
 
 pub(super) fn is_writable(hello: &RawDocument) -> bool {

@@ -59,8 +59,7 @@ struct Answer {
 
 impl Directory {
     pub(super) fn setting() -> Setting {
-        let doc =
-            "ADDRESS:PORT of the name servers for mongodb+srv://, unless they are those of /etc/resolv.conf.";
+        let doc = "ADDRESS:PORT of the name servers for mongodb+srv://, unless they are those of /etc/resolv.conf.";
         Setting::list(NAME_SERVERS).default("").doc(doc)
     }
 
@@ -69,37 +68,71 @@ impl Directory {
             text.parse::<SocketAddr>()
                 .map_err(|_| Error::invalid_value(NAME_SERVERS, text, "write ADDRESS:PORT"))
         };
-        let name_servers =
-            config.get::<Vec<String>>(NAME_SERVERS)?.iter().map(address).collect::<Result<_, _>>()?;
-        Ok(Self { name: name.trim_end_matches('.').to_ascii_lowercase(), name_servers })
+        let name_servers = config
+            .get::<Vec<String>>(NAME_SERVERS)?
+            .iter()
+            .map(address)
+            .collect::<Result<_, _>>()?;
+        Ok(Self {
+            name: name.trim_end_matches('.').to_ascii_lowercase(),
+            name_servers,
+        })
     }
 
     pub(super) async fn look_up(&self) -> Result<Entry, Error> {
-        let malformed =
-            || Error::retriable(format!("the name server's answer for {} is malformed", self.name));
+        let malformed = || {
+            Error::retriable(format!(
+                "the name server's answer for {} is malformed",
+                self.name
+            ))
+        };
         let service = format!("_mongodb._tcp.{}", self.name);
-        let hosts = self.ask(&service, SRV).await?.hosts().ok_or_else(malformed)?;
+        let hosts = self
+            .ask(&service, SRV)
+            .await?
+            .hosts()
+            .ok_or_else(malformed)?;
         if hosts.is_empty() {
             return Err(Error::new(format!("DNS has no SRV record {service}")));
         }
         // A name of one or two labels is its own domain.
-        let parent =
-            self.name.split_once('.').map(|(_, parent)| parent).filter(|parent| parent.contains('.'));
+        let parent = self
+            .name
+            .split_once('.')
+            .map(|(_, parent)| parent)
+            .filter(|parent| parent.contains('.'));
         let domain = format!(".{}", parent.unwrap_or(&self.name));
         if let Some((host, _)) = hosts.iter().find(|(host, _)| !host.ends_with(&domain)) {
             return Err(Error::new(format!(
                 "the SRV record {service} names {host:?}, which is outside its domain"
             )));
         }
-        let mut entry = Entry { hosts, ..Entry::default() };
-        let texts = self.ask(&self.name, TXT).await?.texts().ok_or_else(malformed)?;
+        let mut entry = Entry {
+            hosts,
+            ..Entry::default()
+        };
+        let texts = self
+            .ask(&self.name, TXT)
+            .await?
+            .texts()
+            .ok_or_else(malformed)?;
         if texts.len() > 1 {
-            return Err(Error::new(format!("{} has several TXT records, and may have only one", self.name)));
+            return Err(Error::new(format!(
+                "{} has several TXT records, and may have only one",
+                self.name
+            )));
         }
         for option in texts.iter().flat_map(|text| text.split('&')) {
-            match option.split_once('=').map(|(name, value)| (name.to_ascii_lowercase(), value)) {
-                Some((name, value)) if name == "replicaset" => entry.replica_set = Some(value.to_owned()),
-                Some((name, value)) if name == "authsource" => entry.auth_source = Some(value.to_owned()),
+            match option
+                .split_once('=')
+                .map(|(name, value)| (name.to_ascii_lowercase(), value))
+            {
+                Some((name, value)) if name == "replicaset" => {
+                    entry.replica_set = Some(value.to_owned())
+                }
+                Some((name, value)) if name == "authsource" => {
+                    entry.auth_source = Some(value.to_owned())
+                }
                 _ => {
                     return Err(Error::new(format!(
                         "the TXT record of {} has {option:?}, which is not supported",
@@ -126,28 +159,46 @@ impl Directory {
             match tokio::time::timeout(TIMEOUT, exchange(server, &question)).await {
                 Ok(Ok(message)) => match Answer::read(message, question.len(), kind) {
                     Some(answer) => return Ok(answer),
-                    None => reasons.push(format!("{server}: it has refused, or its answer is malformed")),
+                    None => reasons.push(format!(
+                        "{server}: it has refused, or its answer is malformed"
+                    )),
                 },
                 Ok(Err(error)) => reasons.push(format!("{server}: {error}")),
                 Err(_) => reasons.push(format!("{server}: it does not answer")),
             }
         }
-        Err(Error::retriable(format!("no name server has answered for {name} ({})", reasons.join("; "))))
+        Err(Error::retriable(format!(
+            "no name server has answered for {name} ({})",
+            reasons.join("; ")
+        )))
     }
 }
 
 fn name_servers(resolv_conf: &str) -> Vec<SocketAddr> {
     let address = |line: &str| {
-        line.trim().strip_prefix("nameserver")?.split_whitespace().next()?.parse::<IpAddr>().ok()
+        line.trim()
+            .strip_prefix("nameserver")?
+            .split_whitespace()
+            .next()?
+            .parse::<IpAddr>()
+            .ok()
     };
-    resolv_conf.lines().filter_map(address).map(|address| SocketAddr::new(address, DNS_PORT)).collect()
+    resolv_conf
+        .lines()
+        .filter_map(address)
+        .map(|address| SocketAddr::new(address, DNS_PORT))
+        .collect()
 }
 
 fn question(name: &str, kind: u16) -> Result<Vec<u8>, Error> {
     let mut id = [0; 2];
-    SystemRandom::new().fill(&mut id).map_err(|_| Error::new("the system gives no random numbers"))?;
+    SystemRandom::new()
+        .fill(&mut id)
+        .map_err(|_| Error::new("the system gives no random numbers"))?;
     // One question follows the header, and no records.
-    let mut message = [u16::from_be_bytes(id), WANTS_RECURSION, 1, 0, 0, 0].map(u16::to_be_bytes).concat();
+    let mut message = [u16::from_be_bytes(id), WANTS_RECURSION, 1, 0, 0, 0]
+        .map(u16::to_be_bytes)
+        .concat();
     for label in name.split('.') {
         if !(1..=LABEL_BYTES_MAX).contains(&label.len()) {
             return Err(Error::config(format!("{name} is no name of DNS")));
@@ -162,8 +213,11 @@ fn question(name: &str, kind: u16) -> Result<Vec<u8>, Error> {
 
 /// Asks by UDP, and again by TCP if the answer does not fit into a datagram.
 async fn exchange(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
-    let any: IpAddr =
-        if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let any: IpAddr = if server.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
     socket.send(question).await?;
@@ -177,7 +231,9 @@ async fn exchange(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     message.truncate(length);
     if number(&message, 2).is_some_and(|flags| flags & IS_TRUNCATED != 0) {
         let mut stream = TcpStream::connect(server).await?;
-        stream.write_all(&[&(question.len() as u16).to_be_bytes(), question].concat()).await?;
+        stream
+            .write_all(&[&(question.len() as u16).to_be_bytes(), question].concat())
+            .await?;
         message = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut message).await?;
     }
@@ -205,7 +261,10 @@ impl Answer {
     fn hosts(&self) -> Option<Vec<(String, u16)>> {
         let host = |record: &std::ops::Range<usize>| {
             let port_at = record.start + SRV_RANK_BYTES;
-            Some((read_name(&self.message, port_at + size_of::<u16>())?.0, number(&self.message, port_at)?))
+            Some((
+                read_name(&self.message, port_at + size_of::<u16>())?.0,
+                number(&self.message, port_at)?,
+            ))
         };
         self.records.iter().map(host).collect()
     }
@@ -246,7 +305,11 @@ fn read_name(message: &[u8], mut at: usize) -> Option<(String, usize)> {
 }
 
 fn number(message: &[u8], at: usize) -> Option<u16> {
-    message.get(at..)?.first_chunk().copied().map(u16::from_be_bytes)
+    message
+        .get(at..)?
+        .first_chunk()
+        .copied()
+        .map(u16::from_be_bytes)
 }
 
 #[cfg(test)]
@@ -268,13 +331,18 @@ mod tests {
 
     async fn look_up(host: &'static [u8], text: &'static [u8]) -> Result<Entry, Error> {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let directory =
-            Directory { name: "c.db.test".to_owned(), name_servers: vec![socket.local_addr().unwrap()] };
+        let directory = Directory {
+            name: "c.db.test".to_owned(),
+            name_servers: vec![socket.local_addr().unwrap()],
+        };
         tokio::spawn(async move {
             for data in [[b"\0\0\0\0\0\x07", host].concat(), text.to_vec()] {
                 let mut question = [0; 512];
                 let (length, asker) = socket.recv_from(&mut question).await.unwrap();
-                socket.send_to(&answer(&question[..length], &[&data]), asker).await.unwrap();
+                socket
+                    .send_to(&answer(&question[..length], &[&data]), asker)
+                    .await
+                    .unwrap();
             }
         });
         directory.look_up().await
@@ -283,14 +351,31 @@ mod tests {
     #[tokio::test]
     async fn hosts_of_the_same_domain_and_two_options_are_taken() {
         // The pointer leads to `db.test` in the question.
-        let entry = look_up(b"\x01A\xc0\x1c", b"\x0areplicaSet\x10=rs&authSource=x").await.unwrap();
+        let entry = look_up(b"\x01A\xc0\x1c", b"\x0areplicaSet\x10=rs&authSource=x")
+            .await
+            .unwrap();
         let (replica_set, auth_source) = (Some("rs".to_owned()), Some("x".to_owned()));
-        assert_eq!(entry, Entry { hosts: vec![("a.db.test".to_owned(), 7)], replica_set, auth_source });
+        assert_eq!(
+            entry,
+            Entry {
+                hosts: vec![("a.db.test".to_owned(), 7)],
+                replica_set,
+                auth_source
+            }
+        );
         let refusal = async |host: &'static [u8], text: &'static [u8]| {
             look_up(host, text).await.unwrap_err().to_string()
         };
-        assert!(refusal(b"\x03xdb\x04test\0", b"").await.contains("outside its domain"));
-        assert!(refusal(b"\x01a\xc0\x1c", b"\x09tls=false").await.contains("tls=false"));
+        assert!(
+            refusal(b"\x03xdb\x04test\0", b"")
+                .await
+                .contains("outside its domain")
+        );
+        assert!(
+            refusal(b"\x01a\xc0\x1c", b"\x09tls=false")
+                .await
+                .contains("tls=false")
+        );
     }
 
     #[test]

@@ -25,8 +25,12 @@ pub(super) enum Timestamps {
 impl Timestamps {
     pub(super) fn document(self, fields: Vec<(&str, Typed<'_>)>) -> Result<Document, Error> {
         let named = |name, error: Error| Error::data(format!("{name}: {error}"));
-        let field =
-            |(name, field)| Ok((String::from(name), self.value(field).map_err(|error| named(name, error))?));
+        let field = |(name, field)| {
+            Ok((
+                String::from(name),
+                self.value(field).map_err(|error| named(name, error))?,
+            ))
+        };
         fields.into_iter().map(field).collect()
     }
 
@@ -41,7 +45,9 @@ impl Timestamps {
             }
             _ if self == Self::AsGiven => return self.plain(field),
             (Value::String(text), Some(schema)) if schema.name() == Some(OBJECT_ID) => {
-                return Ok(ObjectId::parse_str(text).map_err(|_| Error::data("it is no ObjectId"))?.into());
+                return Ok(ObjectId::parse_str(text)
+                    .map_err(|_| Error::data("it is no ObjectId"))?
+                    .into());
             }
             (Value::String(text), Some(schema)) if schema.parameters().contains_key(EXTENDED) => {
                 return extended_json::read(text);
@@ -60,14 +66,19 @@ impl Timestamps {
     fn logical(self, field: Typed<'_>, kind: Kind, value: &Value) -> Result<Bson, Error> {
         match (kind, value) {
             (Kind::Numeric, Value::String(text)) => decimal(text),
-            (Kind::Uuid, Value::String(text)) => {
-                Ok(Uuid::parse_str(text).map_err(|_| Error::data("it is no UUID"))?.into())
-            }
+            (Kind::Uuid, Value::String(text)) => Ok(Uuid::parse_str(text)
+                .map_err(|_| Error::data("it is no UUID"))?
+                .into()),
             (Kind::Date | Kind::Timestamp | Kind::Instant, _) if self != Self::Text => {
                 self.date(field, kind, value)
             }
-            (Kind::Date | Kind::Timestamp | Kind::Instant | Kind::Time, _) => Ok(field.text().into()),
-            _ => self.plain(Typed { schema: field.schema, value }),
+            (Kind::Date | Kind::Timestamp | Kind::Instant | Kind::Time, _) => {
+                Ok(field.text().into())
+            }
+            _ => self.plain(Typed {
+                schema: field.schema,
+                value,
+            }),
         }
     }
 
@@ -76,11 +87,18 @@ impl Timestamps {
         // The text has the digits beyond microseconds too.
         let text = field.text();
         let us = kind.micros(value).filter(|_| !text.ends_with("infinity"));
-        let us =
-            us.ok_or_else(|| Error::data(format!("{text:.40} is no date of MongoDB; set {SETTING}=string")))?;
+        let us = us.ok_or_else(|| {
+            Error::data(format!(
+                "{text:.40} is no date of MongoDB; set {SETTING}=string"
+            ))
+        })?;
         let fraction = text.split_once('.').map_or("", |(_, fraction)| fraction);
         if self == Self::Date
-            && fraction.bytes().take_while(u8::is_ascii_digit).skip(3).any(|digit| digit != b'0')
+            && fraction
+                .bytes()
+                .take_while(u8::is_ascii_digit)
+                .skip(3)
+                .any(|digit| digit != b'0')
         {
             return Err(Error::data(format!(
                 "{text:.40} is finer than MongoDB's milliseconds; set {SETTING} to truncate or string"
@@ -100,17 +118,27 @@ impl Timestamps {
             Value::Float32(number) => Bson::Double((*number).into()),
             Value::Float64(number) => Bson::Double(*number),
             Value::String(text) => Bson::String(text.clone()),
-            Value::Bytes(bytes) => Binary { subtype: BinarySubtype::Generic, bytes: bytes.clone() }.into(),
-            Value::Decimal(number) => {
-                decimal(&format!("{}E{}", number.unscaled(), -i64::from(number.scale())))?
+            Value::Bytes(bytes) => Binary {
+                subtype: BinarySubtype::Generic,
+                bytes: bytes.clone(),
             }
+            .into(),
+            Value::Decimal(number) => decimal(&format!(
+                "{}E{}",
+                number.unscaled(),
+                -i64::from(number.scale())
+            ))?,
             Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => Bson::String(field.text()),
-            Value::Array(items) => {
-                Bson::Array(items.iter().map(|item| self.value(field.item(item))).collect::<Result<_, _>>()?)
-            }
+            Value::Array(items) => Bson::Array(
+                items
+                    .iter()
+                    .map(|item| self.value(field.item(item)))
+                    .collect::<Result<_, _>>()?,
+            ),
             Value::Map(_) | Value::Struct(_) => {
-                let fields =
-                    field.fields().ok_or_else(|| Error::data("it is a map whose keys are no text"))?;
+                let fields = field
+                    .fields()
+                    .ok_or_else(|| Error::data("it is a map whose keys are no text"))?;
                 Bson::Document(self.document(fields)?)
             }
         })

@@ -62,16 +62,25 @@ impl Url {
         let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
         let (login, hosts) = authority.split_once('@').unwrap_or(("", authority));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let malformed = || wrong("has a malformed host; a password needs %XX in place of : / ? @ and %");
+        let malformed =
+            || wrong("has a malformed host; a password needs %XX in place of : / ? @ and %");
         // A password with one of these characters would be taken for other parts, and be shown in errors.
-        if database.contains('@') || (query.contains('@') && login.is_empty() && !rest.contains('/')) {
+        if database.contains('@')
+            || (query.contains('@') && login.is_empty() && !rest.contains('/'))
+        {
             return Err(malformed());
         }
         let (is_srv, origin) = (scheme != "mongodb", format!("{scheme}://{hosts}"));
         if is_srv && hosts.contains([',', ':']) {
-            return Err(wrong("must have one name without a port after mongodb+srv://"));
+            return Err(wrong(
+                "must have one name without a port after mongodb+srv://",
+            ));
         }
-        let hosts = hosts.split(',').map(host).collect::<Option<_>>().ok_or_else(malformed)?;
+        let hosts = hosts
+            .split(',')
+            .map(host)
+            .collect::<Option<_>>()
+            .ok_or_else(malformed)?;
         let mut url = Self {
             is_srv,
             origin,
@@ -81,43 +90,63 @@ impl Url {
             database: decoded(database)?,
             options: Settings::new(),
         };
-        query.split('&').filter(|pair| !pair.is_empty()).try_for_each(|pair| url.add_option(pair))?;
+        query
+            .split('&')
+            .filter(|pair| !pair.is_empty())
+            .try_for_each(|pair| url.add_option(pair))?;
         Ok(url)
     }
 
     fn add_option(&mut self, pair: &str) -> Result<(), Error> {
-        let (name, value) = pair.split_once('=').ok_or_else(|| wrong("has an option without a value"))?;
+        let (name, value) = pair
+            .split_once('=')
+            .ok_or_else(|| wrong("has an option without a value"))?;
         let is = |known: &str| known.eq_ignore_ascii_case(name);
         if let Some(known) = OPTIONS.into_iter().find(|known| is(known)) {
-            self.options.extend(decoded(value)?.map(|value| (known.to_owned(), value)));
+            self.options
+                .extend(decoded(value)?.map(|value| (known.to_owned(), value)));
             return Ok(());
         }
         let advice = match () {
             () if IDLE_OPTIONS.into_iter().any(is) => return Ok(()),
             () if is("readPreference") && value.starts_with("primary") => return Ok(()),
             () if is("readPreference") => "the connectors use the primary",
-            () if is("tlsCertificateKeyFile") => "name the client's certificate in mongodb.ssl.keystore",
-            () if is("tlsInsecure") || is("tlsAllowInvalidCertificates") => "name the authority in tlsCAFile",
+            () if is("tlsCertificateKeyFile") => {
+                "name the client's certificate in mongodb.ssl.keystore"
+            }
+            () if is("tlsInsecure") || is("tlsAllowInvalidCertificates") => {
+                "name the authority in tlsCAFile"
+            }
             () => "remove it",
         };
-        Err(wrong(&format!("has the option {name:.40}, which is not supported; {advice}")))
+        Err(wrong(&format!(
+            "has the option {name:.40}, which is not supported; {advice}"
+        )))
     }
 }
 
 /// Reads `name`, `name:port` or `[address]:port`.
 pub(super) fn host(text: &str) -> Option<(String, u16)> {
-    let (name, port) = match text.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')) {
+    let (name, port) = match text
+        .rsplit_once(':')
+        .filter(|(_, port)| !port.ends_with(']'))
+    {
         Some((name, port)) => (name, port.parse().ok()?),
         None => (text, PORT_DEFAULT),
     };
-    let bare = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c) || (c == ':' && bare.is_some());
+    let bare = name
+        .strip_prefix('[')
+        .and_then(|name| name.strip_suffix(']'));
+    let is_valid =
+        |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c) || (c == ':' && bare.is_some());
     let name = bare.unwrap_or(name);
     (!name.is_empty() && name.chars().all(is_valid)).then(|| (name.to_owned(), port))
 }
 
 fn decoded(text: &str) -> Result<Option<String>, Error> {
-    let text = percent_decode_str(text).decode_utf8().map_err(|_| wrong("has %XX that are no UTF-8"))?;
+    let text = percent_decode_str(text)
+        .decode_utf8()
+        .map_err(|_| wrong("has %XX that are no UTF-8"))?;
     Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))
 }
 

@@ -14,8 +14,11 @@ use super::wire::{literal, quoted};
 use crate::capture::{Name, Phase, logical};
 
 static COLUMN: LazyLock<Schema> = LazyLock::new(|| {
-    let (text, number, flag) =
-        (Schema::string().optional(), Schema::int32().optional(), Schema::boolean().optional());
+    let (text, number, flag) = (
+        Schema::string().optional(),
+        Schema::int32().optional(),
+        Schema::boolean().optional(),
+    );
     (logical(Type::Struct, "connector.schema.Column").field("name", Schema::string()))
         .field("jdbcType", Schema::int32())
         .field("nativeType", number.clone())
@@ -36,7 +39,10 @@ static COLUMN: LazyLock<Schema> = LazyLock::new(|| {
 static TABLE: LazyLock<Schema> = LazyLock::new(|| {
     (logical(Type::Struct, "connector.schema.Table").optional())
         .field("defaultCharsetName", Schema::string().optional())
-        .field("primaryKeyColumnNames", Schema::array(Schema::string()).optional())
+        .field(
+            "primaryKeyColumnNames",
+            Schema::array(Schema::string()).optional(),
+        )
         .field("columns", Schema::array(COLUMN.clone()))
         .field("comment", Schema::string().optional())
 });
@@ -54,8 +60,12 @@ pub(super) fn record(
     statement: &str,
     changes: Vec<Value>,
 ) -> SourceRecord {
-    let named =
-        |part| logical(Type::Struct, &format!("connector.{}.SchemaChange{part}", capture.common.connector));
+    let named = |part| {
+        logical(
+            Type::Struct,
+            &format!("connector.{}.SchemaChange{part}", capture.common.connector),
+        )
+    };
     let value = (named("Value").field("source", capture.source.clone()))
         .field("ts_ms", Schema::int64())
         .field("databaseName", Schema::string().optional())
@@ -63,12 +73,23 @@ pub(super) fn record(
         .field("ddl", Schema::string().optional())
         .field("tableChanges", Schema::array(CHANGE.clone()));
     let now_ms = jiff::Timestamp::now().as_millisecond();
-    let values =
-        vec![source.into(), now_ms.into(), database.into(), Value::Null, statement.into(), changes.into()];
-    let key =
-        Struct::from_values(&named("Key").field("databaseName", Schema::string()), vec![database.into()]);
-    let mut record =
-        SourceRecord::new(capture.common.prefix.as_str(), Struct::from_values(&value, values)).key(key);
+    let values = vec![
+        source.into(),
+        now_ms.into(),
+        database.into(),
+        Value::Null,
+        statement.into(),
+        changes.into(),
+    ];
+    let key = Struct::from_values(
+        &named("Key").field("databaseName", Schema::string()),
+        vec![database.into()],
+    );
+    let mut record = SourceRecord::new(
+        capture.common.prefix.as_str(),
+        Struct::from_values(&value, values),
+    )
+    .key(key);
     record.partition = Some(0);
     record
 }
@@ -89,48 +110,89 @@ pub(super) async fn snapshot(
             changes,
         ));
     };
-    let [charset, collation] =
-        database.connection.first("SELECT @@character_set_server, @@collation_server").await?;
+    let [charset, collation] = database
+        .connection
+        .first("SELECT @@character_set_server, @@collation_server")
+        .await?;
     add(
         &Name::default(),
         &format!("SET character_set_server={charset}, collation_server={collation}"),
         Vec::new(),
     );
-    let tables = Vec::from_iter(tables.iter().filter(|(name, _)| capture.announces(name) == Ok(true)));
+    let tables = Vec::from_iter(
+        tables
+            .iter()
+            .filter(|(name, _)| capture.announces(name) == Ok(true)),
+    );
     for (name, _) in &tables {
-        add(name, &format!("DROP TABLE IF EXISTS {}", qualified(name)), vec![change("DROP", name, None)]);
+        add(
+            name,
+            &format!("DROP TABLE IF EXISTS {}", qualified(name)),
+            vec![change("DROP", name, None)],
+        );
     }
     for group in tables.chunk_by(|(one, _), (other, _)| one.0 == other.0) {
         let name = (group[0].0.0.clone(), String::new());
-        let query =
-            "SELECT default_character_set_name, default_collation_name FROM information_schema.schemata";
-        let [charset, collation] =
-            database.connection.first(&format!("{query} WHERE schema_name = {}", literal(&name.0))).await?;
+        let query = "SELECT default_character_set_name, default_collation_name FROM information_schema.schemata";
+        let [charset, collation] = database
+            .connection
+            .first(&format!("{query} WHERE schema_name = {}", literal(&name.0)))
+            .await?;
         let quoted = quoted(&name.0);
-        add(&name, &format!("DROP DATABASE IF EXISTS {quoted}"), Vec::new());
-        add(&name, &format!("CREATE DATABASE {quoted} CHARSET {charset} COLLATE {collation}"), Vec::new());
+        add(
+            &name,
+            &format!("DROP DATABASE IF EXISTS {quoted}"),
+            Vec::new(),
+        );
+        add(
+            &name,
+            &format!("CREATE DATABASE {quoted} CHARSET {charset} COLLATE {collation}"),
+            Vec::new(),
+        );
         add(&name, &format!("USE {quoted}"), Vec::new());
         for (name, shown) in group {
-            add(name, &shown.statement, vec![change("CREATE", name, shown.definition.as_ref())]);
+            add(
+                name,
+                &shown.statement,
+                vec![change("CREATE", name, shown.definition.as_ref())],
+            );
         }
     }
     Ok(records)
 }
 
 /// `kind` is `CREATE`, `ALTER` or `DROP`.
-pub(super) fn change(kind: &str, (database, name): &Name, definition: Option<&Definition>) -> Value {
+pub(super) fn change(
+    kind: &str,
+    (database, name): &Name,
+    definition: Option<&Definition>,
+) -> Value {
     let table = definition.map(|table| {
         let key = Value::Array(table.key.iter().map(|name| name.as_str().into()).collect());
         let columns = Value::Array(table.columns.iter().zip(1..).map(column).collect());
-        Struct::from_values(&TABLE, vec![table.charset.as_deref().into(), key, columns, Value::Null])
+        Struct::from_values(
+            &TABLE,
+            vec![table.charset.as_deref().into(), key, columns, Value::Null],
+        )
     });
-    Struct::from_values(&CHANGE, vec![kind.into(), format!("\"{database}\".\"{name}\"").into(), table.into()])
-        .into()
+    Struct::from_values(
+        &CHANGE,
+        vec![
+            kind.into(),
+            format!("\"{database}\".\"{name}\"").into(),
+            table.into(),
+        ],
+    )
+    .into()
 }
 
 fn column((column, position): (&Column, i32)) -> Value {
-    let options =
-        Vec::from_iter(column.options.iter().map(|it| Value::from(format!("'{}'", it.replace('\'', "''")))));
+    let options = Vec::from_iter(
+        column
+            .options
+            .iter()
+            .map(|it| Value::from(format!("'{}'", it.replace('\'', "''")))),
+    );
     let values = vec![
         column.name.as_str().into(),
         jdbc_type(column).into(),

@@ -38,16 +38,33 @@ impl Catalog {
 
     /// Returns the position to go on from, and the definitions there if they are known.
     pub(super) fn restore(position: Position, stored: Option<&Map>) -> (Position, Option<Self>) {
-        let Some((own, stored)) = stored.and_then(|stored| Some((Position::from_offset(stored)?, stored)))
+        let Some((own, stored)) =
+            stored.and_then(|stored| Some((Position::from_offset(stored)?, stored)))
         else {
             return (position, None);
         };
         // An offset that Debezium or a user has written since has no version.
         if position.catalog == 0 || own.catalog < position.catalog {
-            return (Position { catalog: own.catalog.max(position.catalog), ..position }, None);
+            return (
+                Position {
+                    catalog: own.catalog.max(position.catalog),
+                    ..position
+                },
+                None,
+            );
         }
-        let catalog = stored.get("definitions").and_then(Value::as_str).and_then(unpack);
-        (if own.catalog > position.catalog { own } else { position }, catalog)
+        let catalog = stored
+            .get("definitions")
+            .and_then(Value::as_str)
+            .and_then(unpack);
+        (
+            if own.catalog > position.catalog {
+                own
+            } else {
+                position
+            },
+            catalog,
+        )
     }
 
     /// Gives the position the next version, and returns the record that stores the definitions with it.
@@ -65,26 +82,41 @@ impl Catalog {
     }
 
     pub(super) fn definition(&self, name: &Name) -> Option<&Definition> {
-        self.tables.get(name).or_else(|| self.others.get(name))?.as_ref()
+        self.tables
+            .get(name)
+            .or_else(|| self.others.get(name))?
+            .as_ref()
     }
 
     /// Forgets the tables that the settings no longer choose, and takes over those that they now do.
     pub(super) fn refilter(&mut self, capture: &Capture) -> Result<(), Error> {
         self.others.clear();
         self.filters.clone_from(&capture.filters);
-        std::mem::take(&mut self.tables).into_iter().try_for_each(|(name, it)| self.put(capture, name, it))
+        std::mem::take(&mut self.tables)
+            .into_iter()
+            .try_for_each(|(name, it)| self.put(capture, name, it))
     }
 
     /// Follows a statement. Returns whether it may have changed anything here.
-    pub(super) fn apply(&mut self, capture: &Capture, statement: &Statement) -> Result<bool, Error> {
+    pub(super) fn apply(
+        &mut self,
+        capture: &Capture,
+        statement: &Statement,
+    ) -> Result<bool, Error> {
         match statement {
-            Statement::Create { name, if_missing, body } => {
+            Statement::Create {
+                name,
+                if_missing,
+                body,
+            } => {
                 // The server logs IF NOT EXISTS even if it did nothing, and only the tables that are read are all known.
                 if *if_missing && (self.tables.contains_key(name) || !capture.reads(name)?) {
                     return Ok(false);
                 }
                 let definition = match body {
-                    Body::Items(changes) => Definition::created(changes, self.databases.get(&name.0)),
+                    Body::Items(changes) => {
+                        Definition::created(changes, self.databases.get(&name.0))
+                    }
                     Body::Like(other) => self.definition(other).cloned(),
                     Body::Query | Body::Unreadable => None,
                 };
@@ -105,9 +137,13 @@ impl Catalog {
                 }
             }
             Statement::Drop(names) => names.iter().for_each(|name| drop(self.take(name))),
-            Statement::CreateDatabase { name, if_missing: true, .. } if self.databases.contains_key(name) => {
-            }
-            Statement::CreateDatabase { name, charset, .. } | Statement::AlterDatabase { name, charset } => {
+            Statement::CreateDatabase {
+                name,
+                if_missing: true,
+                ..
+            } if self.databases.contains_key(name) => {}
+            Statement::CreateDatabase { name, charset, .. }
+            | Statement::AlterDatabase { name, charset } => {
                 if dropped_database(statement).is_some() {
                     self.drop_database(name);
                 }
@@ -118,9 +154,11 @@ impl Catalog {
                 }
             }
             Statement::DropDatabase(name) => self.drop_database(name),
-            Statement::Unreadable => {
-                self.tables.values_mut().chain(self.others.values_mut()).for_each(|it| *it = None)
-            }
+            Statement::Unreadable => self
+                .tables
+                .values_mut()
+                .chain(self.others.values_mut())
+                .for_each(|it| *it = None),
             Statement::Truncate(_) | Statement::Write(_) | Statement::Other => return Ok(false),
         }
         self.follow_hidden(capture, statement)?;
@@ -134,7 +172,10 @@ impl Catalog {
     }
 
     fn take(&mut self, name: &Name) -> Option<Definition> {
-        self.tables.remove(name).or_else(|| self.others.remove(name)).flatten()
+        self.tables
+            .remove(name)
+            .or_else(|| self.others.remove(name))
+            .flatten()
     }
 
     pub(super) fn put(
@@ -159,15 +200,31 @@ impl Catalog {
 /// Returns the database whose tables a statement drops.
 pub(super) fn dropped_database(statement: &Statement) -> Option<&str> {
     match statement {
-        Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } => Some(name),
+        Statement::DropDatabase(name)
+        | Statement::CreateDatabase {
+            name,
+            replaces: true,
+            ..
+        } => Some(name),
         _ => None,
     }
 }
 
 /// Returns a table's name after an ALTER TABLE.
 pub(super) fn renamed<'a>(name: &'a Name, changes: Option<&'a [Change]>) -> &'a Name {
-    let new = |change: &'a Change| if let Change::RenameTable(new) = change { Some(new) } else { None };
-    changes.into_iter().flatten().filter_map(new).next_back().unwrap_or(name)
+    let new = |change: &'a Change| {
+        if let Change::RenameTable(new) = change {
+            Some(new)
+        } else {
+            None
+        }
+    };
+    changes
+        .into_iter()
+        .flatten()
+        .filter_map(new)
+        .next_back()
+        .unwrap_or(name)
 }
 
 /// JSON has only texts as keys.
@@ -178,11 +235,16 @@ mod pairs {
 
     type Tables = BTreeMap<Name, Option<Definition>>;
 
-    pub(super) fn serialize<S: Serializer>(tables: &Tables, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(super) fn serialize<S: Serializer>(
+        tables: &Tables,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(tables)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tables, D::Error> {
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Tables, D::Error> {
         Vec::<(Name, Option<Definition>)>::deserialize(deserializer).map(Tables::from_iter)
     }
 }

@@ -87,7 +87,17 @@ impl Civil {
     /// Reads the form in which DATETIME columns and JSON documents keep all but the microseconds.
     pub(super) fn unpack(bits: i64, us: i64) -> Self {
         let months = bits >> 22 & 0x1_ffff;
-        Self::new([months / 13, months % 13, bits >> 17 & 31, bits >> 12 & 31, bits >> 6 & 63, bits & 63], us)
+        Self::new(
+            [
+                months / 13,
+                months % 13,
+                bits >> 17 & 31,
+                bits >> 12 & 31,
+                bits >> 6 & 63,
+                bits & 63,
+            ],
+            us,
+        )
     }
 
     pub(super) fn is_zero(&self) -> bool {
@@ -113,6 +123,10 @@ impl Civil {
 impl std::fmt::Display for Civil {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let [year, month, day, hour, minute, second] = self.parts;
-        write!(f, "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:06}", self.us)
+        write!(
+            f,
+            "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:06}",
+            self.us
+        )
     }
 }

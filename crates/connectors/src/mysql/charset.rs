@@ -39,13 +39,26 @@ impl Charset {
                 Err(_) => join_surrogates(bytes),
             },
             Self::Utf16 { is_little } => {
-                let (units, []) = bytes.as_chunks() else { return None };
-                let read = if *is_little { u16::from_le_bytes } else { u16::from_be_bytes };
-                char::decode_utf16(units.iter().copied().map(read)).map(Result::ok).collect()
+                let (units, []) = bytes.as_chunks() else {
+                    return None;
+                };
+                let read = if *is_little {
+                    u16::from_le_bytes
+                } else {
+                    u16::from_be_bytes
+                };
+                char::decode_utf16(units.iter().copied().map(read))
+                    .map(Result::ok)
+                    .collect()
             }
             Self::Utf32 => {
-                let (units, []) = bytes.as_chunks() else { return None };
-                units.iter().map(|unit| char::from_u32(u32::from_be_bytes(*unit))).collect()
+                let (units, []) = bytes.as_chunks() else {
+                    return None;
+                };
+                units
+                    .iter()
+                    .map(|unit| char::from_u32(u32::from_be_bytes(*unit)))
+                    .collect()
             }
         }
     }
@@ -53,7 +66,8 @@ impl Charset {
 
 /// Reads UTF-8 in which a character is a pair of surrogates of three bytes each, as the servers accept it.
 fn join_surrogates(mut bytes: &[u8]) -> Option<String> {
-    let unit = |middle: u8, last: u8| 0xd000 | u16::from(middle & 0x3f) << 6 | u16::from(last & 0x3f);
+    let unit =
+        |middle: u8, last: u8| 0xd000 | u16::from(middle & 0x3f) << 6 | u16::from(last & 0x3f);
     let mut text = String::with_capacity(bytes.len());
     while let Some(valid) = bytes.utf8_chunks().next().map(|chunk| chunk.valid()) {
         text.push_str(valid);
@@ -68,7 +82,11 @@ fn join_surrogates(mut bytes: &[u8]) -> Option<String> {
                 low_end @ 0x80..=0xbf,
                 rest @ ..,
             ] => {
-                text.push(char::decode_utf16([unit(*high, *high_end), unit(*low, *low_end)]).next()?.ok()?);
+                text.push(
+                    char::decode_utf16([unit(*high, *high_end), unit(*low, *low_end)])
+                        .next()?
+                        .ok()?,
+                );
                 rest
             }
             _ => return None,
@@ -84,7 +102,11 @@ impl Characters {
             pending = pending.checked_mul(256)? + u32::from(*byte);
             let found = match self.single.get(pending as usize) {
                 Some(single) => *single,
-                None => self.longer.get(&pending).copied().or_else(|| self.supplementary(pending)),
+                None => self
+                    .longer
+                    .get(&pending)
+                    .copied()
+                    .or_else(|| self.supplementary(pending)),
             };
             if let Some(character) = found {
                 text.push(character);
@@ -96,8 +118,12 @@ impl Characters {
 
     /// GB 18030 counts through the planes beyond the first.
     fn supplementary(&self, sequence: u32) -> Option<char> {
-        let [a @ 0x90..=0xe3, b @ 0x30..=0x39, c @ 0x81..=0xfe, d @ 0x30..=0x39] =
-            sequence.to_be_bytes().map(u32::from)
+        let [
+            a @ 0x90..=0xe3,
+            b @ 0x30..=0x39,
+            c @ 0x81..=0xfe,
+            d @ 0x30..=0x39,
+        ] = sequence.to_be_bytes().map(u32::from)
         else {
             return None;
         };
@@ -115,13 +141,17 @@ pub(super) struct Charsets {
 
 impl Charsets {
     pub(super) async fn new(connection: &mut Connection) -> Result<Self, Error> {
-        let list =
-            |table| format!("SELECT id, character_set_name FROM information_schema.{table} WHERE id > 0");
+        let list = |table| {
+            format!("SELECT id, character_set_name FROM information_schema.{table} WHERE id > 0")
+        };
         let mut rows = connection.query(&list("collations")).await?;
         if connection.is_mariadb {
             // Since 10.10, only this table has the ids of collations that serve several sets.
             rows.extend(
-                connection.query(&list("collation_character_set_applicability")).await.unwrap_or_default(),
+                connection
+                    .query(&list("collation_character_set_applicability"))
+                    .await
+                    .unwrap_or_default(),
             );
         }
         let entry = |[id, name]: [String; 2]| Some((id.parse().ok()?, name));
@@ -136,7 +166,12 @@ impl Charsets {
             ("utf16le", Charset::Utf16 { is_little: true }),
             ("utf32", Charset::Utf32),
         ];
-        Ok(Self { by_collation, known: unicode.map(|(name, charset)| (name.to_owned(), charset)).into() })
+        Ok(Self {
+            by_collation,
+            known: unicode
+                .map(|(name, charset)| (name.to_owned(), charset))
+                .into(),
+        })
     }
 
     pub(super) fn name_of(&self, collation: u16) -> Option<&str> {
@@ -147,26 +182,46 @@ impl Charsets {
         self.known.get(name)
     }
 
-    pub(super) async fn fetch(&mut self, connection: &mut Connection, name: &str) -> Result<(), Error> {
+    pub(super) async fn fetch(
+        &mut self,
+        connection: &mut Connection,
+        name: &str,
+    ) -> Result<(), Error> {
         let is_gb18030 = name == "gb18030";
-        let mut table =
-            Characters { single: [None; 256], longer: HashMap::new(), has_ascii: false, is_gb18030 };
+        let mut table = Characters {
+            single: [None; 256],
+            longer: HashMap::new(),
+            has_ascii: false,
+            is_gb18030,
+        };
         for (byte, character) in translate(connection, name, "b.n", "TRUE").await? {
             table.single[byte as usize & 0xff] = Some(character);
         }
-        table.has_ascii = (0..128u8).all(|byte| table.single[usize::from(byte)] == Some(byte.into()));
-        if ["big5", "cp932", "eucjpms", "euckr", "gb18030", "gb2312", "gbk", "sjis", "ujis"].contains(&name) {
-            table.longer.extend(translate(connection, name, "a.n * 256 + b.n", "a.n > 127").await?);
+        table.has_ascii =
+            (0..128u8).all(|byte| table.single[usize::from(byte)] == Some(byte.into()));
+        if [
+            "big5", "cp932", "eucjpms", "euckr", "gb18030", "gb2312", "gbk", "sjis", "ujis",
+        ]
+        .contains(&name)
+        {
+            table
+                .longer
+                .extend(translate(connection, name, "a.n * 256 + b.n", "a.n > 127").await?);
         }
         if ["eucjpms", "ujis"].contains(&name) {
-            table.longer.extend(translate(connection, name, "9371648 + a.n * 256 + b.n", "a.n > 160").await?);
+            table.longer.extend(
+                translate(connection, name, "9371648 + a.n * 256 + b.n", "a.n > 160").await?,
+            );
         } else if is_gb18030 {
             // The four-byte sequences of the first plane: 0x81 to 0x84, a digit, any high byte, a digit.
             let sequence = "(129 + (a.n * 256 + b.n) DIV 12600) * 16777216 + (48 + (a.n * 256 + b.n) DIV 1260 % 10) * 65536 \
                             + (129 + (a.n * 256 + b.n) DIV 10 % 126) * 256 + 48 + (a.n * 256 + b.n) % 10";
-            table.longer.extend(translate(connection, name, sequence, "a.n < 155").await?);
+            table
+                .longer
+                .extend(translate(connection, name, sequence, "a.n < 155").await?);
         }
-        self.known.insert(name.to_owned(), Charset::Table(Arc::new(table)));
+        self.known
+            .insert(name.to_owned(), Charset::Table(Arc::new(table)));
         Ok(())
     }
 }
@@ -179,14 +234,28 @@ async fn translate(
     condition: &str,
 ) -> Result<Vec<(u32, char)>, Error> {
     let bytes = Vec::from_iter((0..256).map(|byte| format!("SELECT {byte} n"))).join(" UNION ALL ");
-    let first = if sequence.contains("a.n") { &bytes } else { "SELECT 0 n" };
-    let text = format!("CONVERT(CONVERT(CHAR({sequence}) USING {}) USING utf8mb4)", quoted(charset));
-    let query = format!("SELECT {sequence}, HEX({text}) FROM ({first}) a, ({bytes}) b WHERE {condition}");
+    let first = if sequence.contains("a.n") {
+        &bytes
+    } else {
+        "SELECT 0 n"
+    };
+    let text = format!(
+        "CONVERT(CONVERT(CHAR({sequence}) USING {}) USING utf8mb4)",
+        quoted(charset)
+    );
+    let query =
+        format!("SELECT {sequence}, HEX({text}) FROM ({first}) a, ({bytes}) b WHERE {condition}");
     let entry = |[sequence, digits]: [String; 2]| {
         let sequence: u32 = sequence.parse().ok()?;
         let character: char = String::from_utf8(from_hex(&digits)?).ok()?.parse().ok()?;
         // The server puts a question mark for a character that it does not know.
         (character != '?' || sequence == u32::from(b'?')).then_some((sequence, character))
     };
-    Ok(connection.query(&query).await?.into_iter().map(columns).filter_map(entry).collect())
+    Ok(connection
+        .query(&query)
+        .await?
+        .into_iter()
+        .map(columns)
+        .filter_map(entry)
+        .collect())
 }

@@ -14,39 +14,54 @@ const DAY_S: u64 = 86_400;
 
 /// Returns the problems of the server. An error among them keeps the task from starting.
 pub(super) async fn server(database: &mut Database<'_>) -> Result<Vec<Problem>, Error> {
-    let set = if database.is_mariadb() { "SET GLOBAL" } else { "SET PERSIST" };
+    let set = if database.is_mariadb() {
+        "SET GLOBAL"
+    } else {
+        "SET PERSIST"
+    };
     let mut problems = Vec::new();
     if database.variable("log_bin") != "ON" {
         let remedy = "-- add log-bin and server-id to the server's configuration, and restart it";
-        return Ok(vec![Problem::error("log_bin is OFF, so the server writes no binlog").remedy(remedy)]);
+        return Ok(vec![
+            Problem::error("log_bin is OFF, so the server writes no binlog").remedy(remedy),
+        ]);
     }
-    for (name, needed) in
-        [("binlog_format", "ROW"), ("binlog_row_image", "FULL"), ("binlog_row_value_options", "")]
-    {
+    for (name, needed) in [
+        ("binlog_format", "ROW"),
+        ("binlog_row_image", "FULL"),
+        ("binlog_row_value_options", ""),
+    ] {
         let value = database.variable(name);
         if value != needed {
             let problem = Problem::error(format!(
                 "{name} is {value}, and change capture needs whole rows in the binlog"
             ));
-            problems.push(
-                problem.remedy(format!("{set} {name} = '{needed}'; -- open sessions keep the old value")),
-            );
+            problems.push(problem.remedy(format!(
+                "{set} {name} = '{needed}'; -- open sessions keep the old value"
+            )));
         }
     }
-    let logs_replicated =
-        ["log_slave_updates", "log_replica_updates"].iter().any(|it| database.variable(it) == "ON");
+    let logs_replicated = ["log_slave_updates", "log_replica_updates"]
+        .iter()
+        .any(|it| database.variable(it) == "ON");
     if !logs_replicated && database.is_replica().await {
         let problem = Problem::error(
             "the server is a replica, and leaves the changes that it replicates out of its binlog",
         );
-        problems
-            .push(problem.remedy("-- add log-slave-updates to the server's configuration, and restart it"));
+        problems.push(
+            problem
+                .remedy("-- add log-slave-updates to the server's configuration, and restart it"),
+        );
     }
     if let Err(error) = read_log(database).await? {
         let problem = Problem::error(format!("the user may not read the binlog: {error}"));
-        problems.push(problem.remedy(grant(database, "REPLICATION SLAVE, REPLICATION CLIENT", "*.*").await?));
+        problems.push(
+            problem.remedy(grant(database, "REPLICATION SLAVE, REPLICATION CLIENT", "*.*").await?),
+        );
     } else if let Some(name) = unlogged(database).await? {
-        let problem = Problem::error(format!("the server leaves the database {name} out of its binlog"));
+        let problem = Problem::error(format!(
+            "the server leaves the database {name} out of its binlog"
+        ));
         problems.push(problem.remedy(
             "-- change binlog-do-db or binlog-ignore-db in the server's configuration, and restart it",
         ));
@@ -57,16 +72,20 @@ pub(super) async fn server(database: &mut Database<'_>) -> Result<Vec<Problem>, 
 /// Returns all problems.
 pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Error> {
     let mut problems = server(database).await?;
-    let set = if database.is_mariadb() { "SET GLOBAL" } else { "SET PERSIST" };
+    let set = if database.is_mariadb() {
+        "SET GLOBAL"
+    } else {
+        "SET PERSIST"
+    };
     if !database.has_gtids() {
-        let problem = Problem::warning("gtid_mode is not ON, so the connector cannot follow a fail-over");
-        let steps =
-            ["OFF_PERMISSIVE", "ON_PERMISSIVE", "ON"].map(|mode| format!("SET PERSIST gtid_mode = {mode};"));
-        problems.push(
-            steps
-                .into_iter()
-                .fold(problem.remedy("SET PERSIST enforce_gtid_consistency = ON;"), Problem::remedy),
-        );
+        let problem =
+            Problem::warning("gtid_mode is not ON, so the connector cannot follow a fail-over");
+        let steps = ["OFF_PERMISSIVE", "ON_PERMISSIVE", "ON"]
+            .map(|mode| format!("SET PERSIST gtid_mode = {mode};"));
+        problems.push(steps.into_iter().fold(
+            problem.remedy("SET PERSIST enforce_gtid_consistency = ON;"),
+            Problem::remedy,
+        ));
     }
     if database
         .variable("binlog_expire_logs_seconds")
@@ -86,7 +105,10 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
     let mut topics = Topics::default();
     for (name, engine) in &tables {
         if let Err(error) = database.capture.claim_topic(&mut topics, name) {
-            problems.push(Problem::error(format!("{} cannot be captured: {error}", dotted(name))));
+            problems.push(Problem::error(format!(
+                "{} cannot be captured: {error}",
+                dotted(name)
+            )));
         }
         problems.extend(table(database, name).await?);
         if engine != "InnoDB" {
@@ -94,7 +116,8 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
                 "{} has the engine {engine}, so its snapshot is not of one moment",
                 dotted(name)
             ));
-            problems.push(problem.remedy(format!("ALTER TABLE {} ENGINE = InnoDB;", qualified(name))));
+            problems
+                .push(problem.remedy(format!("ALTER TABLE {} ENGINE = InnoDB;", qualified(name))));
         }
     }
     problems.extend(cascades(database).await?.map(Problem::warning));
@@ -110,7 +133,14 @@ pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<Strin
     let query = "SELECT DISTINCT table_schema, table_name FROM information_schema.key_column_usage \
                  WHERE referenced_table_name IS NOT NULL";
     let mut tables = Vec::new();
-    for name in database.connection.query(query).await?.into_iter().map(columns::<2>).map(Name::from) {
+    for name in database
+        .connection
+        .query(query)
+        .await?
+        .into_iter()
+        .map(columns::<2>)
+        .map(Name::from)
+    {
         if !database.capture.includes(&name)? {
             continue;
         }
@@ -122,8 +152,12 @@ pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<Strin
             tables.push(dotted(&name));
         }
     }
-    let message =
-        || format!("the binlog lacks the changes that cascading foreign keys make in {}", tables.join(", "));
+    let message = || {
+        format!(
+            "the binlog lacks the changes that cascading foreign keys make in {}",
+            tables.join(", ")
+        )
+    };
     Ok((!tables.is_empty()).then(message))
 }
 
@@ -134,8 +168,18 @@ async fn unlogged(database: &mut Database<'_>) -> Result<Option<String>, Error> 
         return Ok(None);
     }
     let has = |list: &str, name: &str| list.split(',').any(|it| it.eq_ignore_ascii_case(name));
-    let mut names = database.tables(Capture::reads).await?.into_keys().map(|(name, _)| name);
-    Ok(names.find(|name| if only.is_empty() { has(&never, name) } else { !has(&only, name) }))
+    let mut names = database
+        .tables(Capture::reads)
+        .await?
+        .into_keys()
+        .map(|(name, _)| name);
+    Ok(names.find(|name| {
+        if only.is_empty() {
+            has(&never, name)
+        } else {
+            !has(&only, name)
+        }
+    }))
 }
 
 /// Returns the server's refusal, if it refuses.
@@ -155,15 +199,24 @@ async fn table(database: &mut Database<'_>, name: &Name) -> Result<Option<Proble
     match try_table(database, name).await {
         Ok(true) => Ok(None),
         Ok(false) => {
-            let problem = Problem::warning(format!("{} has no key, so its records have none", dotted(name)));
-            Ok(Some(problem.remedy(format!("ALTER TABLE {} ADD PRIMARY KEY (...);", qualified(name)))))
+            let problem = Problem::warning(format!(
+                "{} has no key, so its records have none",
+                dotted(name)
+            ));
+            Ok(Some(problem.remedy(format!(
+                "ALTER TABLE {} ADD PRIMARY KEY (...);",
+                qualified(name)
+            ))))
         }
-        Err(error) if error.is_data() => {
-            Ok(Some(Problem::error(format!("{} cannot be captured: {error}", dotted(name)))))
-        }
+        Err(error) if error.is_data() => Ok(Some(Problem::error(format!(
+            "{} cannot be captured: {error}",
+            dotted(name)
+        )))),
         Err(error) if database.connection.error_code != 0 => {
             let problem = Problem::error(format!("{} cannot be read: {error}", dotted(name)));
-            Ok(Some(problem.remedy(grant(database, "SELECT", &qualified(name)).await?)))
+            Ok(Some(problem.remedy(
+                grant(database, "SELECT", &qualified(name)).await?,
+            )))
         }
         Err(error) => Err(error),
     }
@@ -171,16 +224,31 @@ async fn table(database: &mut Database<'_>, name: &Name) -> Result<Option<Proble
 
 /// Returns whether the table's records have a key.
 async fn try_table(database: &mut Database<'_>, name: &Name) -> Result<bool, Error> {
-    let definition = database.show(name).await?.and_then(|shown| shown.definition);
+    let definition = database
+        .show(name)
+        .await?
+        .and_then(|shown| shown.definition);
     let table = database
-        .table(name, &definition.ok_or_else(|| Error::data("its definition is not understood"))?)
+        .table(
+            name,
+            &definition.ok_or_else(|| Error::data("its definition is not understood"))?,
+        )
         .await?;
-    database.connection.query(&format!("{} LIMIT 0", table.select(None, &Vec::new()))).await?;
+    database
+        .connection
+        .query(&format!("{} LIMIT 0", table.select(None, &Vec::new())))
+        .await?;
     Ok(!table.events.key_columns().is_empty())
 }
 
 async fn grant(database: &mut Database<'_>, rights: &str, object: &str) -> Result<String, Error> {
     let [account] = database.connection.first("SELECT CURRENT_USER()").await?;
-    let (user, host) = account.rsplit_once('@').unwrap_or((&database.capture.server.user, "%"));
-    Ok(format!("GRANT {rights} ON {object} TO {}@{};", literal(user), literal(host)))
+    let (user, host) = account
+        .rsplit_once('@')
+        .unwrap_or((&database.capture.server.user, "%"));
+    Ok(format!(
+        "GRANT {rights} ON {object} TO {}@{};",
+        literal(user),
+        literal(host)
+    ))
 }

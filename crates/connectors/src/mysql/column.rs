@@ -47,8 +47,19 @@ pub(super) struct Converter {
 impl Converter {
     pub(super) fn new(column: Column, family: Family, charset: Charset, forms: Forms) -> Self {
         let schema = schema(&column, family, forms);
-        let schema = if column.is_nullable { schema.optional() } else { schema };
-        let mut converter = Self { column, family, schema, trims_fractions: false, charset, forms };
+        let schema = if column.is_nullable {
+            schema.optional()
+        } else {
+            schema
+        };
+        let mut converter = Self {
+            column,
+            family,
+            schema,
+            trims_fractions: false,
+            charset,
+            forms,
+        };
         if let Some(Ok(default) | Err(Flaw::Changed(default, _))) = converter.default()
             && !default.is_null()
             && !(forms.keeps_nulls && converter.column.is_nullable)
@@ -63,13 +74,17 @@ impl Converter {
         Ok(match (self.family, cell) {
             (_, Cell::Null) => Value::Null,
             (Family::Integer { width }, Cell::Signed(number)) => self.integer(width, number)?,
-            (Family::Integer { width }, Cell::Unsigned(number)) => self.integer(width, number as i64)?,
+            (Family::Integer { width }, Cell::Unsigned(number)) => {
+                self.integer(width, number as i64)?
+            }
             (Family::Char | Family::VarChar | Family::Text, Cell::Stored(bytes)) => self
                 .charset
                 .decode(bytes)
                 .ok_or(Flaw::Inexpressible("is no text in its character set"))?
                 .into(),
-            (Family::Float, Cell::Float(number)) if self.column.scale.is_none() => (number as f32).into(),
+            (Family::Float, Cell::Float(number)) if self.column.scale.is_none() => {
+                (number as f32).into()
+            }
             (Family::Float, Cell::Float(number)) => f64::from(number as f32).into(),
             (Family::Double, Cell::Float(number)) => number.into(),
             (Family::Decimal, Cell::Decimal(number)) => match modes.decimal {
@@ -78,15 +93,21 @@ impl Converter {
                 DecimalMode::Double => number.to_f64().into(),
             },
             (Family::Decimal, Cell::Sent(digits)) => {
-                let number =
-                    std::str::from_utf8(digits).ok().and_then(|digits| digits.parse::<Decimal>().ok());
+                let number = std::str::from_utf8(digits)
+                    .ok()
+                    .and_then(|digits| digits.parse::<Decimal>().ok());
                 let scale = self.column.scale.unwrap_or(0) as i32;
-                self.value(Cell::Decimal(number.and_then(|it| it.with_scale(scale)).ok_or(UNFIT)?))?
+                self.value(Cell::Decimal(
+                    number.and_then(|it| it.with_scale(scale)).ok_or(UNFIT)?,
+                ))?
             }
             (Family::Boolean, Cell::Unsigned(number)) => self.value(Cell::Signed(number as i64))?,
             (Family::Boolean, Cell::Signed(number @ (0 | 1))) => (number == 1).into(),
             (Family::Boolean, Cell::Signed(_)) => {
-                return Err(Flaw::Changed(true.into(), "is neither 0 nor 1, and became true"));
+                return Err(Flaw::Changed(
+                    true.into(),
+                    "is neither 0 nor 1, and became true",
+                ));
             }
             (Family::Year, Cell::Signed(year)) => (year as i32).into(),
             (Family::Year, Cell::Unsigned(year)) => (year as i32).into(),
@@ -94,11 +115,15 @@ impl Converter {
             (Family::Timestamp, Cell::Civil(civil)) if self.trims_fractions && !civil.is_zero() => {
                 zoned_timestamp(civil.epoch_us().ok_or(UNFIT)?, 0).into()
             }
-            (Family::Date | Family::DateTime | Family::Timestamp, Cell::Civil(civil)) => self.civil(civil)?,
+            (Family::Date | Family::DateTime | Family::Timestamp, Cell::Civil(civil)) => {
+                self.civil(civil)?
+            }
             (Family::Timestamp, Cell::Instant(0)) => self.civil(Civil::new([0; 6], 0))?,
             (Family::Timestamp, Cell::Instant(us)) => self.moment(us)?,
             (Family::Enum, Cell::Unsigned(0)) => "".into(),
-            (Family::Enum, Cell::Unsigned(number)) => self.options(std::iter::once(number as usize - 1))?,
+            (Family::Enum, Cell::Unsigned(number)) => {
+                self.options(std::iter::once(number as usize - 1))?
+            }
             (Family::Set, Cell::Unsigned(bits)) => {
                 self.options((0..64).filter(|bit| bits >> bit & 1 == 1))?
             }
@@ -120,7 +145,10 @@ impl Converter {
 
     fn is_sent_as_text(&self) -> bool {
         use Family::{Address, Char, Enum, Json, Set, Text, Uuid, VarChar};
-        matches!(self.family, Char | VarChar | Text | Enum | Set | Json | Uuid | Address { .. })
+        matches!(
+            self.family,
+            Char | VarChar | Text | Enum | Set | Json | Uuid | Address { .. }
+        )
     }
 
     fn integer(&self, width: u8, number: i64) -> Result<Value, Flaw> {
@@ -130,7 +158,8 @@ impl Converter {
             (2 | 3, _) | (4, false) => (number as i32).into(),
             (8, true) if self.forms.has_exact_bigints => Decimal::new(number as u64, 0).into(),
             (8, true) if number < 0 => {
-                let reason = "is above 2^63, and became negative; set bigint.unsigned.handling.mode=precise";
+                let reason =
+                    "is above 2^63, and became negative; set bigint.unsigned.handling.mode=precise";
                 return Err(Flaw::Changed(number.into(), reason));
             }
             _ => number.into(),
@@ -140,11 +169,13 @@ impl Converter {
     fn options(&self, indexes: impl Iterator<Item = usize>) -> Result<Value, Flaw> {
         let mut text = String::new();
         for (place, index) in indexes.enumerate() {
-            text.extend([if place > 0 { "," } else { "" }, self.column.options.get(index).ok_or(UNFIT)?]);
+            text.extend([
+                if place > 0 { "," } else { "" },
+                self.column.options.get(index).ok_or(UNFIT)?,
+            ]);
         }
         if text.contains('?') && self.column.may_have_lost_options {
-            let reason =
-                "has a question mark, which the server also shows for an emoji; set binlog_row_metadata=FULL";
+            let reason = "has a question mark, which the server also shows for an emoji; set binlog_row_metadata=FULL";
             return Err(Flaw::Changed(text.into(), reason));
         }
         Ok(text.into())
@@ -166,7 +197,11 @@ impl Converter {
         if is_adjusted {
             civil.parts[0] += if civil.parts[0] < 70 { 2000 } else { 1900 };
         }
-        let value = self.moment(civil.epoch_us().ok_or(Flaw::Inexpressible("is no day of the calendar"))?)?;
+        let value = self.moment(
+            civil
+                .epoch_us()
+                .ok_or(Flaw::Inexpressible("is no day of the calendar"))?,
+        )?;
         if is_adjusted {
             return Err(Flaw::Changed(
                 value,
@@ -196,15 +231,27 @@ impl Converter {
                 .binary([bytes, &vec![0; length.min(255).saturating_sub(bytes.len())]].concat()),
             Family::Bits if length == 1 => bytes.iter().any(|byte| *byte != 0).into(),
             Family::Bits => Vec::from_iter(bytes.iter().rev().copied()).into(),
-            Family::Vector => {
-                Value::Array(bytes.as_chunks().0.iter().map(|it| f32::from_le_bytes(*it).into()).collect())
-            }
+            Family::Vector => Value::Array(
+                bytes
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .map(|it| f32::from_le_bytes(*it).into())
+                    .collect(),
+            ),
             Family::Point | Family::Geometry => {
                 let (srid, shape) = bytes.split_first_chunk()?;
-                let (srid, wkb) =
-                    (Some(i32::from_le_bytes(*srid)).filter(|it| *it != 0).into(), shape.into());
+                let (srid, wkb) = (
+                    Some(i32::from_le_bytes(*srid)).filter(|it| *it != 0).into(),
+                    shape.into(),
+                );
                 let mut coordinates = Cursor(shape.get(5..)?);
-                let mut coordinate = || coordinates.array().ok().map(|it| f64::from_le_bytes(it).into());
+                let mut coordinate = || {
+                    coordinates
+                        .array()
+                        .ok()
+                        .map(|it| f64::from_le_bytes(it).into())
+                };
                 let values = match self.family {
                     Family::Point => vec![coordinate()?, coordinate()?, wkb, srid],
                     _ => vec![wkb, srid, Value::Null],
@@ -217,24 +264,41 @@ impl Converter {
 
     /// Returns a value of a query as SQL that compares as the column is ordered.
     pub(super) fn literal(&self, cell: &Cell<'_>) -> Option<String> {
-        let option = |name: &[u8]| self.column.options.iter().position(|option| option.as_bytes() == name);
+        let option = |name: &[u8]| {
+            self.column
+                .options
+                .iter()
+                .position(|option| option.as_bytes() == name)
+        };
         Some(match (self.family, cell) {
             (_, Cell::Signed(number)) => number.to_string(),
             (_, Cell::Unsigned(number)) => number.to_string(),
             (_, Cell::Float(number)) => format!("{number:e}"),
             (_, Cell::Civil(civil)) => format!("'{civil}'"),
-            (_, Cell::Time(us)) => format!("'{}{}'", if *us < 0 { "-" } else { "" }, iso_clock(us.abs(), 6)),
+            (_, Cell::Time(us)) => format!(
+                "'{}{}'",
+                if *us < 0 { "-" } else { "" },
+                iso_clock(us.abs(), 6)
+            ),
             (Family::Decimal, Cell::Sent(digits)) => text(digits),
             (Family::Uuid | Family::Address { .. }, Cell::Sent(bytes)) => literal(&text(bytes)),
             (Family::Bits, Cell::Sent(bytes)) => Cursor(bytes).big(bytes.len()).ok()?.to_string(),
-            (Family::Enum, Cell::Sent(name)) => {
-                option(name).map(|index| index + 1).or(name.is_empty().then_some(0))?.to_string()
-            }
+            (Family::Enum, Cell::Sent(name)) => option(name)
+                .map(|index| index + 1)
+                .or(name.is_empty().then_some(0))?
+                .to_string(),
             (Family::Set, Cell::Sent(names)) => {
-                let names = names.split(|byte| *byte == b',').filter(|name| !name.is_empty());
-                names.map(|name| 1u64.checked_shl(option(name)? as u32)).sum::<Option<u64>>()?.to_string()
+                let names = names
+                    .split(|byte| *byte == b',')
+                    .filter(|name| !name.is_empty());
+                names
+                    .map(|name| 1u64.checked_shl(option(name)? as u32))
+                    .sum::<Option<u64>>()?
+                    .to_string()
             }
-            (_, Cell::Sent(bytes)) if self.is_sent_as_text() => format!("_utf8mb4 x'{}'", to_hex(bytes)),
+            (_, Cell::Sent(bytes)) if self.is_sent_as_text() => {
+                format!("_utf8mb4 x'{}'", to_hex(bytes))
+            }
             (_, Cell::Sent(bytes)) => format!("x'{}'", to_hex(bytes)),
             _ => return None,
         })
@@ -252,36 +316,57 @@ impl Converter {
         };
         let (whole, fraction) = text.trim().split_once('.').unwrap_or((text.trim(), ""));
         let us = || format!("{fraction:0<6.6}").parse().ok();
-        let mut numbers = whole.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse::<u16>().ok());
+        let mut numbers = whole
+            .split(|c: char| !c.is_ascii_digit())
+            .filter_map(|it| it.parse::<u16>().ok());
         let parts: [i64; 6] = std::array::from_fn(|_| numbers.next().unwrap_or(0).into());
-        Some(self.value(match self.family {
-            Family::Integer { .. } | Family::Boolean | Family::Year => {
-                Cell::Signed(whole.parse::<i128>().ok()? as i64)
-            }
-            Family::Float | Family::Double => Cell::Float(text.trim().parse().ok()?),
-            Family::Bits => Cell::Sent(
-                &bytes[bytes.len().saturating_sub(self.column.length.unwrap_or(1).div_ceil(8) as usize)..],
-            ),
-            Family::Time if text == NOW => Cell::Time(0),
-            Family::Time => Cell::time(whole.starts_with('-'), [parts[0], parts[1], parts[2]], us()?),
-            Family::Date | Family::DateTime | Family::Timestamp => Cell::Civil(Civil::new(parts, us()?)),
-            Family::Point | Family::Geometry | Family::Vector => return None,
-            _ => Cell::Sent(&bytes),
-        }))
+        Some(self.value(
+            match self.family {
+                Family::Integer { .. } | Family::Boolean | Family::Year => {
+                    Cell::Signed(whole.parse::<i128>().ok()? as i64)
+                }
+                Family::Float | Family::Double => Cell::Float(text.trim().parse().ok()?),
+                Family::Bits => {
+                    Cell::Sent(
+                        &bytes
+                            [bytes.len().saturating_sub(
+                                self.column.length.unwrap_or(1).div_ceil(8) as usize,
+                            )..],
+                    )
+                }
+                Family::Time if text == NOW => Cell::Time(0),
+                Family::Time => Cell::time(
+                    whole.starts_with('-'),
+                    [parts[0], parts[1], parts[2]],
+                    us()?,
+                ),
+                Family::Date | Family::DateTime | Family::Timestamp => {
+                    Cell::Civil(Civil::new(parts, us()?))
+                }
+                Family::Point | Family::Geometry | Family::Vector => return None,
+                _ => Cell::Sent(&bytes),
+            },
+        ))
     }
 }
 
 /// Restores the zeros that the binlog leaves out at the end.
 fn padded<const N: usize>(bytes: &[u8]) -> Result<[u8; N], Flaw> {
     let mut whole = [0; N];
-    whole.get_mut(..bytes.len()).ok_or(UNFIT)?.copy_from_slice(bytes);
+    whole
+        .get_mut(..bytes.len())
+        .ok_or(UNFIT)?
+        .copy_from_slice(bytes);
     Ok(whole)
 }
 
 fn schema(column: &Column, family: Family, forms: Forms) -> Schema {
     let (modes, length) = (forms.modes, column.length.unwrap_or(0));
     let with_options = |name| {
-        let options = column.options.iter().map(|option| option.replace('\\', "\\\\").replace(',', "\\,"));
+        let options = column
+            .options
+            .iter()
+            .map(|option| option.replace('\\', "\\\\").replace(',', "\\,"));
         logical(Type::String, name).parameter("allowed", Vec::from_iter(options).join(","))
     };
     match family {
@@ -295,7 +380,9 @@ fn schema(column: &Column, family: Family, forms: Forms) -> Schema {
         Family::Boolean => Schema::boolean(),
         Family::Float if column.scale.is_none() => Schema::float32(),
         Family::Float | Family::Double => Schema::float64(),
-        Family::Decimal => modes.decimal.schema(Some((length as i32, column.scale.unwrap_or(0) as i32))),
+        Family::Decimal => modes
+            .decimal
+            .schema(Some((length as i32, column.scale.unwrap_or(0) as i32))),
         Family::Bits if length == 1 => Schema::boolean(),
         Family::Bits => logical(Type::Bytes, "data.Bits").parameter("length", length.to_string()),
         Family::Year => logical(Type::Int32, "time.Year"),
@@ -309,17 +396,23 @@ fn schema(column: &Column, family: Family, forms: Forms) -> Schema {
         Family::Set => with_options("data.EnumSet"),
         Family::Json => logical(Type::String, "data.Json"),
         Family::Uuid => logical(Type::String, "data.Uuid"),
-        Family::Vector => Schema::array(Schema::float32()).named("io.debezium.data.FloatVector").version(1),
+        Family::Vector => Schema::array(Schema::float32())
+            .named("io.debezium.data.FloatVector")
+            .version(1),
         Family::Point => (logical(Type::Struct, "data.geometry.Point").doc("Geometry (POINT)"))
             .field("x", Schema::float64())
             .field("y", Schema::float64())
             .field("wkb", Schema::bytes().optional())
             .field("srid", Schema::int32().optional()),
-        Family::Geometry => {
-            (logical(Type::Struct, "data.geometry.Geometry").version(2).doc("Geometry").optional())
-                .field("wkb", Schema::bytes())
-                .field("srid", Schema::int32().optional())
-                .field("extensions", Schema::map(Schema::string(), Schema::string()).optional())
-        }
+        Family::Geometry => (logical(Type::Struct, "data.geometry.Geometry")
+            .version(2)
+            .doc("Geometry")
+            .optional())
+        .field("wkb", Schema::bytes())
+        .field("srid", Schema::int32().optional())
+        .field(
+            "extensions",
+            Schema::map(Schema::string(), Schema::string()).optional(),
+        ),
     }
 }

@@ -29,15 +29,31 @@ pub(super) struct Cut {
 pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
     if database.is_mariadb() {
         let place = begin_on_mariadb(database).await?;
-        let gtids =
-            database.gtids(&format!("BINLOG_GTID_POS({}, {})", literal(&place.file), place.pos)).await?;
-        return Ok(Cut { place, gtids: Some(gtids), is_exact: true });
+        let gtids = database
+            .gtids(&format!(
+                "BINLOG_GTID_POS({}, {})",
+                literal(&place.file),
+                place.pos
+            ))
+            .await?;
+        return Ok(Cut {
+            place,
+            gtids: Some(gtids),
+            is_exact: true,
+        });
     }
-    for _ in 0..if database.has_gtids() { QUIET_ATTEMPTS } else { 0 } {
+    for _ in 0..if database.has_gtids() {
+        QUIET_ATTEMPTS
+    } else {
+        0
+    } {
         let cut = read(database).await?;
         database.connection.query(BEGIN).await?;
         // A transaction that the snapshot sees is owned or executed, and it passes from one to the other.
-        let [owned] = database.connection.first("SELECT @@global.gtid_owned").await?;
+        let [owned] = database
+            .connection
+            .first("SELECT @@global.gtid_owned")
+            .await?;
         if owned.is_empty() && cut.gtids == Some(database.gtids("@@global.gtid_executed").await?) {
             return Ok(cut);
         }
@@ -49,32 +65,59 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
         return Ok(cut);
     }
     let cut = read(database).await?;
-    tokio::time::sleep(if cut.gtids.is_some() { Duration::ZERO } else { COMMIT_TIME }).await;
+    tokio::time::sleep(if cut.gtids.is_some() {
+        Duration::ZERO
+    } else {
+        COMMIT_TIME
+    })
+    .await;
     database.connection.query(BEGIN).await?;
-    Ok(Cut { is_exact: database.end().await? == cut.place && cut.gtids.is_none(), ..cut })
+    Ok(Cut {
+        is_exact: database.end().await? == cut.place && cut.gtids.is_none(),
+        ..cut
+    })
 }
 
 /// Begins a transaction, and returns the place that it sees.
 pub(super) async fn begin_on_mariadb(database: &mut Database<'_>) -> Result<Place, Error> {
     database.connection.query(BEGIN).await?;
-    let rows = database.connection.query("SHOW SESSION STATUS LIKE 'binlog_snapshot_%'").await?;
-    let [[_, file], [_, pos]] =
-        rows.into_iter().map(columns).collect::<Vec<_>>().try_into().map_err(|_| Malformed)?;
-    Ok(Place { file, pos: pos.parse().map_err(|_| Malformed)? })
+    let rows = database
+        .connection
+        .query("SHOW SESSION STATUS LIKE 'binlog_snapshot_%'")
+        .await?;
+    let [[_, file], [_, pos]] = rows
+        .into_iter()
+        .map(columns)
+        .collect::<Vec<_>>()
+        .try_into()
+        .map_err(|_| Malformed)?;
+    Ok(Place {
+        file,
+        pos: pos.parse().map_err(|_| Malformed)?,
+    })
 }
 
 async fn read(database: &mut Database<'_>) -> Result<Cut, Error> {
     let place = database.end().await?;
-    let gtids =
-        if database.has_gtids() { Some(database.gtids("@@global.gtid_executed").await?) } else { None };
-    Ok(Cut { place, gtids, is_exact: true })
+    let gtids = if database.has_gtids() {
+        Some(database.gtids("@@global.gtid_executed").await?)
+    } else {
+        None
+    };
+    Ok(Cut {
+        place,
+        gtids,
+        is_exact: true,
+    })
 }
 
 /// `None` if the lock is not to be had.
 async fn begin_locked(database: &mut Database<'_>) -> Result<Option<Cut>, Error> {
     // A connection of its own releases the lock whatever happens. The server ends it if the worker falls silent.
     let mut holder = database.connect().await?;
-    holder.query("SET SESSION lock_wait_timeout = 1, SESSION wait_timeout = 5").await?;
+    holder
+        .query("SET SESSION lock_wait_timeout = 1, SESSION wait_timeout = 5")
+        .await?;
     for _ in 0..LOCK_ATTEMPTS {
         // After a flush, even one that was given up, new statements on a table wait for its running ones.
         let slow = "SELECT COUNT(*) FROM information_schema.processlist \

@@ -44,12 +44,31 @@ impl<'c> Database<'c> {
     pub(super) async fn open(capture: &'c Capture) -> Result<Self, Error> {
         let mut connection = capture.server.connect().await?;
         // With the server's default, a chunk might see changes that are never committed, or lock its rows.
-        connection.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
-        let rows =
-            connection.query(&format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ({VARIABLES})")).await?;
-        let variables = rows.into_iter().map(columns).map(|[name, value]| (name, value)).collect();
-        let (id, charsets) = (identify(&mut connection).await?, Charsets::new(&mut connection).await?);
-        Ok(Self { capture, connection, id, charsets, variables, pinged_at: Instant::now() })
+        connection
+            .query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            .await?;
+        let rows = connection
+            .query(&format!(
+                "SHOW GLOBAL VARIABLES WHERE Variable_name IN ({VARIABLES})"
+            ))
+            .await?;
+        let variables = rows
+            .into_iter()
+            .map(columns)
+            .map(|[name, value]| (name, value))
+            .collect();
+        let (id, charsets) = (
+            identify(&mut connection).await?,
+            Charsets::new(&mut connection).await?,
+        );
+        Ok(Self {
+            capture,
+            connection,
+            id,
+            charsets,
+            variables,
+            pinged_at: Instant::now(),
+        })
     }
 
     /// Returns a global setting as it was at the start. It is empty if the server has no such setting.
@@ -83,7 +102,9 @@ impl<'c> Database<'c> {
     pub(super) async fn connect(&self) -> Result<Connection, Error> {
         let mut connection = self.capture.server.connect().await?;
         if identify(&mut connection).await? != self.id {
-            return Err(Error::new("another server answers at the database's address now"));
+            return Err(Error::new(
+                "another server answers at the database's address now",
+            ));
         }
         Ok(connection)
     }
@@ -99,43 +120,75 @@ impl<'c> Database<'c> {
 
     /// Returns the end of the binlog.
     pub(super) async fn end(&mut self) -> Result<Place, Error> {
-        let [file, pos] = self.renamed("SHOW MASTER STATUS", "SHOW BINARY LOG STATUS").await?;
-        Ok(Place { file, pos: pos.parse().context("the server writes no binlog")? })
+        let [file, pos] = self
+            .renamed("SHOW MASTER STATUS", "SHOW BINARY LOG STATUS")
+            .await?;
+        Ok(Place {
+            file,
+            pos: pos.parse().context("the server writes no binlog")?,
+        })
     }
 
     /// Returns the lists `binlog_do_db` and `binlog_ignore_db`.
     pub(super) async fn log_filters(&mut self) -> Result<[String; 2], Error> {
-        let [_, _, only, never] = self.renamed("SHOW MASTER STATUS", "SHOW BINARY LOG STATUS").await?;
+        let [_, _, only, never] = self
+            .renamed("SHOW MASTER STATUS", "SHOW BINARY LOG STATUS")
+            .await?;
         Ok([only, never])
     }
 
     pub(super) async fn is_replica(&mut self) -> bool {
         // MariaDB shows a replica's status only with the right SLAVE MONITOR, and this count to everybody.
-        let running = self.connection.first("SHOW GLOBAL STATUS LIKE 'Slaves_running'").await;
+        let running = self
+            .connection
+            .first("SHOW GLOBAL STATUS LIKE 'Slaves_running'")
+            .await;
         if running.is_ok_and(|[_, count]| count.parse::<u32>().is_ok_and(|count| count > 0)) {
             return true;
         }
-        let status = self.renamed("SHOW SLAVE STATUS", "SHOW REPLICA STATUS").await;
+        let status = self
+            .renamed("SHOW SLAVE STATUS", "SHOW REPLICA STATUS")
+            .await;
         status.is_ok_and(|[state]| !state.is_empty())
     }
 
     /// Runs a statement that MySQL 8.4 knows only by a new name.
-    async fn renamed<const N: usize>(&mut self, old: &str, new: &str) -> Result<[String; N], Error> {
+    async fn renamed<const N: usize>(
+        &mut self,
+        old: &str,
+        new: &str,
+    ) -> Result<[String; N], Error> {
         match self.connection.first(old).await {
-            Err(_) if self.connection.error_code == SYNTAX_ERROR => self.connection.first(new).await,
+            Err(_) if self.connection.error_code == SYNTAX_ERROR => {
+                self.connection.first(new).await
+            }
             answer => answer,
         }
     }
 
     /// Returns each file of the binlog with its size, the oldest first.
     pub(super) async fn files(&mut self) -> Result<Vec<Place>, Error> {
-        let rows = self.connection.query("SHOW BINARY LOGS").await?.into_iter().map(columns);
-        rows.map(|[file, size]| Ok(Place { file, pos: size.parse().map_err(|_| Malformed)? })).collect()
+        let rows = self
+            .connection
+            .query("SHOW BINARY LOGS")
+            .await?
+            .into_iter()
+            .map(columns);
+        rows.map(|[file, size]| {
+            Ok(Place {
+                file,
+                pos: size.parse().map_err(|_| Malformed)?,
+            })
+        })
+        .collect()
     }
 
     /// Returns the set that an expression has as its value.
     pub(super) async fn gtids(&mut self, expression: &str) -> Result<GtidSet, Error> {
-        let [text] = self.connection.first(&format!("SELECT {expression}")).await?;
+        let [text] = self
+            .connection
+            .first(&format!("SELECT {expression}"))
+            .await?;
         Ok(GtidSet::parse(&text).ok_or(Malformed)?)
     }
 
@@ -147,7 +200,9 @@ impl<'c> Database<'c> {
         let query = "SELECT table_schema, table_name, engine FROM information_schema.tables \
                      WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') AND table_schema <> 'performance_schema'";
         let mut tables = BTreeMap::new();
-        for [database, table, engine] in self.connection.query(query).await?.into_iter().map(columns) {
+        for [database, table, engine] in
+            self.connection.query(query).await?.into_iter().map(columns)
+        {
             let name = (self.folded(database), self.folded(table));
             if is_chosen(self.capture, &name)? {
                 tables.insert(name, engine);
@@ -158,20 +213,29 @@ impl<'c> Database<'c> {
 
     /// Returns the default character set of each database.
     pub(super) async fn databases(&mut self) -> Result<BTreeMap<String, String>, Error> {
-        let query = "SELECT schema_name, default_character_set_name FROM information_schema.schemata";
+        let query =
+            "SELECT schema_name, default_character_set_name FROM information_schema.schemata";
         let rows = self.connection.query(query).await?.into_iter().map(columns);
-        Ok(rows.map(|[name, charset]| (self.folded(name), charset)).collect())
+        Ok(rows
+            .map(|[name, charset]| (self.folded(name), charset))
+            .collect())
     }
 
     /// `None` if there is no such table.
     pub(super) async fn show(&mut self, name: &Name) -> Result<Option<Shown>, Error> {
-        let [_, statement] =
-            match self.connection.first(&format!("SHOW CREATE TABLE {}", qualified(name))).await {
-                Err(_) if MISSING.contains(&self.connection.error_code) => return Ok(None),
-                answer => answer?,
-            };
+        let [_, statement] = match self
+            .connection
+            .first(&format!("SHOW CREATE TABLE {}", qualified(name)))
+            .await
+        {
+            Err(_) if MISSING.contains(&self.connection.error_code) => return Ok(None),
+            answer => answer?,
+        };
         let mut definition = match ddl::parse(&statement, &self.session()) {
-            Statement::Create { body: Body::Items(items), .. } => Definition::created(&items, None),
+            Statement::Create {
+                body: Body::Items(items),
+                ..
+            } => Definition::created(&items, None),
             _ => None,
         };
         for column in definition.iter_mut().flat_map(|it| &mut it.columns) {
@@ -181,12 +245,23 @@ impl<'c> Database<'c> {
             );
             column.may_have_lost_options = has_four_bytes && !column.options.is_empty();
         }
-        Ok(Some(Shown { definition, statement }))
+        Ok(Some(Shown {
+            definition,
+            statement,
+        }))
     }
 
     /// Prepares the events of a table. An error of the kind `data` concerns only this table.
-    pub(super) async fn table(&mut self, name: &Name, definition: &Definition) -> Result<Table, Error> {
-        for column in definition.columns.iter().filter(|column| column.stores_text()) {
+    pub(super) async fn table(
+        &mut self,
+        name: &Name,
+        definition: &Definition,
+    ) -> Result<Table, Error> {
+        for column in definition
+            .columns
+            .iter()
+            .filter(|column| column.stores_text())
+        {
             self.learn_charset(column.charset.as_deref()).await?;
         }
         Table::new(self.capture, name, definition, &self.charsets)
@@ -200,10 +275,15 @@ impl<'c> Database<'c> {
     }
 
     /// Returns the text of a statement of the binlog, and its meaning.
-    pub(super) async fn statement(&mut self, query: &Query<'_>) -> Result<(String, Statement), Error> {
+    pub(super) async fn statement(
+        &mut self,
+        query: &Query<'_>,
+    ) -> Result<(String, Statement), Error> {
         let name = |collation| self.charsets.name_of(collation).map(str::to_owned);
-        let (client, server_charset) =
-            query.collations.map(|(client, server)| (name(client), name(server))).unwrap_or_default();
+        let (client, server_charset) = query
+            .collations
+            .map(|(client, server)| (name(client), name(server)))
+            .unwrap_or_default();
         let client = client.filter(|_| !query.text.is_ascii());
         self.learn_charset(client.as_deref()).await?;
         let decoded = client.and_then(|name| self.charsets.get(&name)?.decode(query.text));
@@ -211,24 +291,40 @@ impl<'c> Database<'c> {
         let database = self.folded(text(query.database));
         let meaning = ddl::parse(
             &statement,
-            &Session { database, sql_mode: query.sql_mode, server_charset, ..self.session() },
+            &Session {
+                database,
+                sql_mode: query.sql_mode,
+                server_charset,
+                ..self.session()
+            },
         );
         Ok((statement, meaning))
     }
 
     fn session(&self) -> Session {
         let folds_names = self.variable("lower_case_table_names") != "0";
-        Session { is_mariadb: self.is_mariadb(), folds_names, ..Session::default() }
+        Session {
+            is_mariadb: self.is_mariadb(),
+            folds_names,
+            ..Session::default()
+        }
     }
 
     /// Returns a name in lower case if the server ignores the case of names.
     pub(super) fn folded(&self, name: String) -> String {
-        if self.variable("lower_case_table_names") == "0" { name } else { name.to_lowercase() }
+        if self.variable("lower_case_table_names") == "0" {
+            name
+        } else {
+            name.to_lowercase()
+        }
     }
 }
 
 async fn identify(connection: &mut Connection) -> Result<String, Error> {
-    let query =
-        if connection.is_mariadb { "SELECT @@global.server_id" } else { "SELECT @@global.server_uuid" };
+    let query = if connection.is_mariadb {
+        "SELECT @@global.server_id"
+    } else {
+        "SELECT @@global.server_uuid"
+    };
     connection.first(query).await.map(|[id]| id)
 }

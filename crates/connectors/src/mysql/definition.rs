@@ -103,9 +103,8 @@ impl Column {
             "SET" => Family::Set,
             "JSON" => Family::Json,
             "POINT" => Family::Point,
-            "GEOMETRY" | "LINESTRING" | "POLYGON" | "MULTIPOINT" | "MULTILINESTRING" | "MULTIPOLYGON" => {
-                Family::Geometry
-            }
+            "GEOMETRY" | "LINESTRING" | "POLYGON" | "MULTIPOINT" | "MULTILINESTRING"
+            | "MULTIPOLYGON" => Family::Geometry,
             "GEOMETRYCOLLECTION" | "GEOMCOLLECTION" => Family::Geometry,
             "VECTOR" => Family::Vector,
             "UUID" => Family::Uuid,
@@ -124,7 +123,10 @@ impl Column {
 
     /// Whether its values are stored as text, which needs the character set.
     pub(super) fn stores_text(&self) -> bool {
-        matches!(self.family(), Some(Family::Char | Family::VarChar | Family::Text))
+        matches!(
+            self.family(),
+            Some(Family::Char | Family::VarChar | Family::Text)
+        )
     }
 
     pub(super) fn is_named(&self, name: &str) -> bool {
@@ -134,7 +136,11 @@ impl Column {
     /// Returns the type's name as Debezium shows it.
     pub(super) fn full_type_name(&self) -> String {
         let sign = if self.is_unsigned { " UNSIGNED" } else { "" };
-        format!("{}{sign}{}", self.type_name, if self.is_zerofill { " ZEROFILL" } else { "" })
+        format!(
+            "{}{sign}{}",
+            self.type_name,
+            if self.is_zerofill { " ZEROFILL" } else { "" }
+        )
     }
 
     /// Returns the length as Debezium shows it.
@@ -147,8 +153,9 @@ impl Column {
     }
 
     fn agrees_with(&self, other: &Self) -> bool {
-        let has_options =
-            self.may_have_lost_options || other.may_have_lost_options || self.options == other.options;
+        let has_options = self.may_have_lost_options
+            || other.may_have_lost_options
+            || self.options == other.options;
         let has_charset = self.charset.as_deref().map(plain) == other.charset.as_deref().map(plain);
         self.is_named(&other.name)
             && self.is_unsigned == other.is_unsigned
@@ -157,7 +164,9 @@ impl Column {
     }
 
     fn is_stored_as(&self, storage: Storage) -> bool {
-        let Some(family) = self.family() else { return false };
+        let Some(family) = self.family() else {
+            return false;
+        };
         let length = self.length.unwrap_or(0);
         match (family, storage) {
             (Family::Integer { width }, Storage::Integer { width: stored }) => width == stored,
@@ -200,16 +209,24 @@ impl Definition {
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
         let key = |table: &Self| Vec::from_iter(table.key.iter().map(|name| table.index_of(name)));
         self.columns.len() == other.columns.len()
-            && self.columns.iter().zip(&other.columns).all(|(own, other)| own.agrees_with(other))
+            && self
+                .columns
+                .iter()
+                .zip(&other.columns)
+                .all(|(own, other)| own.agrees_with(other))
             && key(self) == key(other)
     }
 
     /// Returns the server's definition with the `BOOLEAN` columns of this one, which the server shows as numbers.
     pub(super) fn corrected_by(&self, mut proven: Self) -> Self {
-        for column in
-            proven.columns.iter_mut().filter(|column| column.family() == Some(Family::Integer { width: 1 }))
+        for column in proven
+            .columns
+            .iter_mut()
+            .filter(|column| column.family() == Some(Family::Integer { width: 1 }))
         {
-            let own = self.index_of(&column.name).map(|index| &self.columns[index]);
+            let own = self
+                .index_of(&column.name)
+                .map(|index| &self.columns[index]);
             if let Some(own) = own.filter(|own| own.family() == Some(Family::Boolean)) {
                 column.type_name.clone_from(&own.type_name);
             }
@@ -223,20 +240,37 @@ impl Definition {
         let is_hash = |mapped: &MappedColumn| {
             is_mariadb
                 && mapped.storage == Storage::Integer { width: 8 }
-                && mapped.name.as_ref().is_none_or(|name| name.starts_with("DB_ROW_HASH_"))
+                && mapped
+                    .name
+                    .as_ref()
+                    .is_none_or(|name| name.starts_with("DB_ROW_HASH_"))
         };
-        map.columns.get(self.columns.len()..).is_some_and(|further| further.iter().all(is_hash))
-            && self.columns.iter().zip(&map.columns).all(|(column, mapped)| {
-                let is_integer = matches!(mapped.storage, Storage::Integer { .. });
-                let charset = mapped.collation.and_then(|id| charsets.name_of(id));
-                let has_charset = |own: &String| charset.is_none_or(|it| plain(it) == plain(own));
-                column.is_stored_as(mapped.storage)
-                    && (column.is_nullable || !mapped.is_nullable)
-                    && mapped.is_unsigned.is_none_or(|it| !is_integer || it == column.is_unsigned)
-                    && mapped.name.as_ref().is_none_or(|name| column.is_named(name))
-                    && (mapped.options.is_empty() || mapped.options.len() == column.options.len())
-                    && (!column.stores_text() || column.charset.as_ref().is_some_and(has_charset))
-            })
+        map.columns
+            .get(self.columns.len()..)
+            .is_some_and(|further| further.iter().all(is_hash))
+            && self
+                .columns
+                .iter()
+                .zip(&map.columns)
+                .all(|(column, mapped)| {
+                    let is_integer = matches!(mapped.storage, Storage::Integer { .. });
+                    let charset = mapped.collation.and_then(|id| charsets.name_of(id));
+                    let has_charset =
+                        |own: &String| charset.is_none_or(|it| plain(it) == plain(own));
+                    column.is_stored_as(mapped.storage)
+                        && (column.is_nullable || !mapped.is_nullable)
+                        && mapped
+                            .is_unsigned
+                            .is_none_or(|it| !is_integer || it == column.is_unsigned)
+                        && mapped
+                            .name
+                            .as_ref()
+                            .is_none_or(|name| column.is_named(name))
+                        && (mapped.options.is_empty()
+                            || mapped.options.len() == column.options.len())
+                        && (!column.stores_text()
+                            || column.charset.as_ref().is_some_and(has_charset))
+                })
     }
 
     /// Returns the definition that full metadata give, which has no defaults. `None` without such metadata.
@@ -264,17 +298,30 @@ impl Definition {
             .iter()
             .map(|index| Some(columns.get(*index)?.name.clone()))
             .collect::<Option<_>>()?;
-        Some(Self { columns, key, key_index: "PRIMARY".to_owned(), ..Self::default() })
+        Some(Self {
+            columns,
+            key,
+            key_index: "PRIMARY".to_owned(),
+            ..Self::default()
+        })
     }
 }
 
 /// Returns one name for a character set that has two.
 pub(super) fn plain(charset: &str) -> &str {
-    if charset == "utf8mb3" { "utf8" } else { charset }
+    if charset == "utf8mb3" {
+        "utf8"
+    } else {
+        charset
+    }
 }
 
 /// Returns the name, length and scale of a type that is stored so.
-fn type_of(storage: Storage, is_point: bool, is_binary: bool) -> (&'static str, Option<u32>, Option<u32>) {
+fn type_of(
+    storage: Storage,
+    is_point: bool,
+    is_binary: bool,
+) -> (&'static str, Option<u32>, Option<u32>) {
     let name = match storage {
         Storage::Decimal { precision, scale } => {
             return ("DECIMAL", Some(precision.into()), Some(scale.into()));
@@ -283,7 +330,9 @@ fn type_of(storage: Storage, is_point: bool, is_binary: bool) -> (&'static str, 
         Storage::Time(digits) => return ("TIME", Some(digits.into()), None),
         Storage::DateTime(digits) => return ("DATETIME", Some(digits.into()), None),
         Storage::Timestamp(digits) => return ("TIMESTAMP", Some(digits.into()), None),
-        Storage::Char { bytes_max } if is_binary => return ("BINARY", Some(bytes_max.into()), None),
+        Storage::Char { bytes_max } if is_binary => {
+            return ("BINARY", Some(bytes_max.into()), None);
+        }
         Storage::Integer { width: 1 } => "TINYINT",
         Storage::Integer { width: 2 } => "SMALLINT",
         Storage::Integer { width: 3 } => "MEDIUMINT",
@@ -299,10 +348,20 @@ fn type_of(storage: Storage, is_point: bool, is_binary: bool) -> (&'static str, 
         Storage::VarChar { .. } => "VARCHAR",
         Storage::Enum { .. } => "ENUM",
         Storage::Set { .. } => "SET",
-        Storage::Large { code: code::JSON, .. } => "JSON",
-        Storage::Large { code: code::VECTOR, .. } => "VECTOR",
-        Storage::Large { code: code::GEOMETRY, .. } if is_point => "POINT",
-        Storage::Large { code: code::GEOMETRY, .. } => "GEOMETRY",
+        Storage::Large {
+            code: code::JSON, ..
+        } => "JSON",
+        Storage::Large {
+            code: code::VECTOR, ..
+        } => "VECTOR",
+        Storage::Large {
+            code: code::GEOMETRY,
+            ..
+        } if is_point => "POINT",
+        Storage::Large {
+            code: code::GEOMETRY,
+            ..
+        } => "GEOMETRY",
         Storage::Large { .. } => "TEXT",
     };
     (name, None, None)

@@ -24,33 +24,55 @@ impl Catalog {
         definition: &Definition,
         today: Option<&Definition>,
     ) -> Result<(), Error> {
-        let columns = definition.columns.iter().map(|it| (label(&it.name), it.name.as_str()));
+        let columns = definition
+            .columns
+            .iter()
+            .map(|it| (label(&it.name), it.name.as_str()));
         let exists = |column: &str| today.is_some_and(|it| it.index_of(column).is_some());
-        self.secrets.check(&capture.common, &qualified(name), name, columns, exists)
+        self.secrets
+            .check(&capture.common, &qualified(name), name, columns, exists)
     }
 
     /// Remembers the hidden columns of all captured tables.
     pub(super) fn learn_hidden(&mut self, capture: &Capture) -> Result<(), Error> {
         let names = Vec::from_iter(self.tables.keys().cloned());
-        self.secrets.prune(&BTreeSet::from_iter(names.iter().map(qualified)));
+        self.secrets
+            .prune(&BTreeSet::from_iter(names.iter().map(qualified)));
         self.learn(capture, names.iter())
     }
 
     /// Follows a statement that the definitions have followed.
-    pub(super) fn follow_hidden(&mut self, capture: &Capture, statement: &Statement) -> Result<(), Error> {
+    pub(super) fn follow_hidden(
+        &mut self,
+        capture: &Capture,
+        statement: &Statement,
+    ) -> Result<(), Error> {
         match statement {
-            Statement::Create { name, body: Body::Like(other), .. } => {
+            Statement::Create {
+                name,
+                body: Body::Like(other),
+                ..
+            } => {
                 self.secrets.inherit(&qualified(other), &qualified(name));
             }
-            Statement::Alter { name, changes: Some(changes) } => {
-                self.secrets
-                    .relabel(&qualified(name), &Vec::from_iter(changes.iter().filter_map(relabeling)));
+            Statement::Alter {
+                name,
+                changes: Some(changes),
+            } => {
+                self.secrets.relabel(
+                    &qualified(name),
+                    &Vec::from_iter(changes.iter().filter_map(relabeling)),
+                );
                 self.move_hidden(capture, name, renamed(name, Some(changes)))?;
             }
             Statement::Rename(pairs) => {
-                pairs.iter().try_for_each(|(old, new)| self.move_hidden(capture, old, new))?;
+                pairs
+                    .iter()
+                    .try_for_each(|(old, new)| self.move_hidden(capture, old, new))?;
             }
-            Statement::Drop(names) => names.iter().try_for_each(|name| self.leave(capture, name))?,
+            Statement::Drop(names) => names
+                .iter()
+                .try_for_each(|name| self.leave(capture, name))?,
             _ => {}
         }
         self.learn(capture, redefined(statement).into_iter())
@@ -58,19 +80,33 @@ impl Catalog {
 
     /// Checks the tables of a snapshot, whose definitions are newer than those of `earlier` by statements that were not
     /// read. Their places and the names of their columns tell which may have been renamed.
-    pub(super) fn check_hidden_since(&mut self, capture: &Capture, earlier: &Self) -> Result<(), Error> {
+    pub(super) fn check_hidden_since(
+        &mut self,
+        capture: &Capture,
+        earlier: &Self,
+    ) -> Result<(), Error> {
         self.secrets = earlier.secrets.clone();
         if self.secrets.is_empty() {
             return self.learn_hidden(capture);
         }
-        let gone = Vec::from_iter(earlier.tables.keys().filter(|name| !self.tables.contains_key(name)));
+        let gone = Vec::from_iter(
+            earlier
+                .tables
+                .keys()
+                .filter(|name| !self.tables.contains_key(name)),
+        );
         for (name, now) in self.tables.clone() {
-            let (Some(now), true) = (now, capture.includes(&name)?) else { continue };
+            let (Some(now), true) = (now, capture.includes(&name)?) else {
+                continue;
+            };
             let has_hidden_column = |old: &&Name| {
-                now.columns.iter().any(|it| earlier.secrets.hid(&qualified(old), &label(&it.name)))
+                now.columns
+                    .iter()
+                    .any(|it| earlier.secrets.hid(&qualified(old), &label(&it.name)))
             };
             if let Some(before) = earlier.definition(&name) {
-                self.secrets.relabel(&qualified(&name), &relabelings_between(before, &now));
+                self.secrets
+                    .relabel(&qualified(&name), &relabelings_between(before, &now));
             } else if let Some(old) = gone.iter().copied().find(has_hidden_column) {
                 self.secrets.inherit(&qualified(old), &qualified(&name));
             }
@@ -81,7 +117,11 @@ impl Catalog {
 
     fn move_hidden(&mut self, capture: &Capture, old: &Name, new: &Name) -> Result<(), Error> {
         self.secrets.inherit(&qualified(old), &qualified(new));
-        if old == new { Ok(()) } else { self.leave(capture, old) }
+        if old == new {
+            Ok(())
+        } else {
+            self.leave(capture, old)
+        }
     }
 
     /// A captured name keeps its columns, for the table that takes its place.
@@ -92,7 +132,11 @@ impl Catalog {
         Ok(())
     }
 
-    fn learn<'a>(&mut self, capture: &Capture, names: impl Iterator<Item = &'a Name>) -> Result<(), Error> {
+    fn learn<'a>(
+        &mut self,
+        capture: &Capture,
+        names: impl Iterator<Item = &'a Name>,
+    ) -> Result<(), Error> {
         if !capture.common.hides_columns() {
             return Ok(());
         }
@@ -113,7 +157,9 @@ impl Catalog {
                     .flat_map(|it| &it.columns)
                     .map(move |it| format!("{}.{}", dotted(name), it.name))
             });
-            capture.common.warn_of_idle_patterns(&Vec::from_iter(columns), &capture.warnings);
+            capture
+                .common
+                .warn_of_idle_patterns(&Vec::from_iter(columns), &capture.warnings);
         }
         Ok(())
     }
@@ -127,7 +173,9 @@ fn label(column: &str) -> String {
 fn relabeling(change: &Change) -> Option<(String, Option<String>)> {
     match change {
         Change::RenameColumn { old, new } => Some((label(old), Some(label(new)))),
-        Change::Replace { old, declared, .. } => Some((label(old), Some(label(&declared.column.name)))),
+        Change::Replace { old, declared, .. } => {
+            Some((label(old), Some(label(&declared.column.name))))
+        }
         Change::Drop { old, .. } => Some((label(old), None)),
         _ => None,
     }
@@ -136,10 +184,18 @@ fn relabeling(change: &Change) -> Option<(String, Option<String>)> {
 /// A column whose name still exists counts as renamed if a new name has its place, or if it has swapped places with
 /// another. One whose name is gone makes all new names suspect, so it keeps its label.
 fn relabelings_between(before: &Definition, now: &Definition) -> Vec<(String, Option<String>)> {
-    let pairs = before.columns.iter().zip(&now.columns).map(|(old, new)| (&old.name, &new.name));
+    let pairs = before
+        .columns
+        .iter()
+        .zip(&now.columns)
+        .map(|(old, new)| (&old.name, &new.name));
     pairs
         .filter(|(old, _)| now.index_of(old).is_some())
-        .filter(|(old, new)| before.index_of(new).is_none_or(|place| now.index_of(old) == Some(place)))
+        .filter(|(old, new)| {
+            before
+                .index_of(new)
+                .is_none_or(|place| now.index_of(old) == Some(place))
+        })
         .map(|(old, new)| (label(old), Some(label(new))))
         .collect()
 }

@@ -40,8 +40,14 @@ pub(super) async fn adopt(
     if database.is_mariadb() && position.inherited.is_some() {
         // Debezium's GTIDs may already have the transaction that it has delivered in part.
         let Place { file, pos } = &position.place;
-        let before = database.gtids(&format!("BINLOG_GTID_POS({}, {pos})", literal(file))).await?;
-        if before != GtidSet::default() && position.gtids.as_ref().is_some_and(|gtids| gtids.covers(&before))
+        let before = database
+            .gtids(&format!("BINLOG_GTID_POS({}, {pos})", literal(file)))
+            .await?;
+        if before != GtidSet::default()
+            && position
+                .gtids
+                .as_ref()
+                .is_some_and(|gtids| gtids.covers(&before))
         {
             position.gtids = Some(before);
         }
@@ -73,15 +79,20 @@ pub(super) async fn adopt(
 pub(super) fn check_place(place: &Place, files: &[Place]) -> Option<String> {
     match files.iter().find(|end| end.file == place.file) {
         Some(end) if place.pos <= end.pos => None,
-        None if is_purged(place, files) => {
-            Some(format!("the server has purged {}, and with it changes after the stored offset", place.file))
-        }
-        _ => Some(format!("the stored offset {place} is not in the server's binlog, {RESTORED}")),
+        None if is_purged(place, files) => Some(format!(
+            "the server has purged {}, and with it changes after the stored offset",
+            place.file
+        )),
+        _ => Some(format!(
+            "the stored offset {place} is not in the server's binlog, {RESTORED}"
+        )),
     }
 }
 
 fn is_purged(place: &Place, files: &[Place]) -> bool {
-    files.first().is_some_and(|oldest| file_number(&place.file) < file_number(&oldest.file))
+    files
+        .first()
+        .is_some_and(|oldest| file_number(&place.file) < file_number(&oldest.file))
 }
 
 /// The server must also have the `begun` transactions, or else their delivered rows never happened there.
@@ -93,15 +104,19 @@ async fn check_gtids(
 ) -> Result<Option<String>, Error> {
     let mut captured = begun.iter().chain([gtids]);
     let has_all = if database.is_mariadb() {
-        let [state] =
-            database.connection.first("SELECT CONCAT_WS(',', @@gtid_binlog_state, @@gtid_slave_pos)").await?;
+        let [state] = database
+            .connection
+            .first("SELECT CONCAT_WS(',', @@gtid_binlog_state, @@gtid_slave_pos)")
+            .await?;
         captured.all(|it| it.is_within_state(&state))
     } else {
         let executed = database.gtids("@@global.gtid_executed").await?;
         captured.all(|it| executed.covers(it))
     };
     if !has_all && !is_same && database.is_replica().await {
-        return Err(Error::new("the server is a replica that has not yet reached the stored offset"));
+        return Err(Error::new(
+            "the server is a replica that has not yet reached the stored offset",
+        ));
     } else if !has_all {
         return Ok(Some(format!(
             "the server lacks transactions that were captured ({gtids}), {RESTORED}, or after a fail-over to a replica \
@@ -110,14 +125,18 @@ async fn check_gtids(
     }
     if !database.is_mariadb() {
         let is_whole = gtids.covers(&database.gtids("@@global.gtid_purged").await?);
-        return Ok((!is_whole).then(|| "the server has purged changes after the stored offset".to_owned()));
+        return Ok(
+            (!is_whole).then(|| "the server has purged changes after the stored offset".to_owned())
+        );
     }
     // MariaDB says only to a replica whether it can serve a position.
-    let mut log = database.log(&Place::default(), Some(gtids), Reading::default()).await?;
+    let mut log = database
+        .log(&Place::default(), Some(gtids), Reading::default())
+        .await?;
     match log.next().await {
-        Err(error) if log.connection.error_code == CANNOT_READ => {
-            Ok(Some(format!("the server has purged or lacks changes after the stored offset: {error}")))
-        }
+        Err(error) if log.connection.error_code == CANNOT_READ => Ok(Some(format!(
+            "the server has purged or lacks changes after the stored offset: {error}"
+        ))),
         first => first.map(|_| None),
     }
 }
@@ -132,15 +151,30 @@ async fn skips_anonymous(
     files: &[Place],
 ) -> Result<bool, Error> {
     let number = |place: &Place| file_number(&place.file);
-    let later = Vec::from_iter(files.iter().filter(|file| number(file) > number(&position.place)));
+    let later = Vec::from_iter(
+        files
+            .iter()
+            .filter(|file| number(file) > number(&position.place)),
+    );
     // A position that has just come from another server has no file.
-    let (Some(gtids), [next, _, ..], 1..) = (&position.gtids, &later[..], number(&position.place)) else {
+    let (Some(gtids), [next, _, ..], 1..) = (&position.gtids, &later[..], number(&position.place))
+    else {
         return Ok(false);
     };
-    let mut start = database.log(&Place::default(), Some(gtids), Reading::default()).await?;
+    let mut start = database
+        .log(&Place::default(), Some(gtids), Reading::default())
+        .await?;
     while start.place.file.is_empty() && start.next().await?.is_some() {}
-    let mut log =
-        database.log(&Place { file: next.file.clone(), pos: FIRST }, None, Reading::default()).await?;
+    let mut log = database
+        .log(
+            &Place {
+                file: next.file.clone(),
+                pos: FIRST,
+            },
+            None,
+            Reading::default(),
+        )
+        .await?;
     while number(&log.place) < number(&start.place) {
         match log.next().await {
             Ok(Some(event)) if event.kind == kind::ANONYMOUS_GTID => return Ok(true),
@@ -155,7 +189,9 @@ async fn skips_anonymous(
 
 /// Whether the server refuses to send a transaction without a GTID. Its code is that of any unreadable binlog.
 pub(super) fn is_about_anonymous(error: &Error) -> bool {
-    error.message().contains("Cannot replicate anonymous transaction")
+    error
+        .message()
+        .contains("Cannot replicate anonymous transaction")
 }
 
 async fn check_anchor(
@@ -174,20 +210,39 @@ async fn check_anchor(
         None => anchor_at(database, place).await?,
         Some(_) => None,
     };
-    Ok((found != Some((place.clone(), *fingerprint)))
-        .then(|| format!("the binlog no longer has the event that was read at {place}, {RESTORED}")))
+    Ok((found != Some((place.clone(), *fingerprint))).then(|| {
+        format!("the binlog no longer has the event that was read at {place}, {RESTORED}")
+    }))
 }
 
 /// Returns the first event at or after a place, as an anchor.
-pub(super) async fn anchor_at(database: &Database<'_>, place: &Place) -> Result<Option<(Place, i64)>, Error> {
-    let start = Place { file: place.file.clone(), pos: place.pos.max(FIRST) };
+pub(super) async fn anchor_at(
+    database: &Database<'_>,
+    place: &Place,
+) -> Result<Option<(Place, i64)>, Error> {
+    let start = Place {
+        file: place.file.clone(),
+        pos: place.pos.max(FIRST),
+    };
     let mut log = database.log(&start, None, Reading::default()).await?;
     loop {
         match log.next().await {
             Ok(Some(_)) if log.last.0 == 0 => {}
-            Ok(event) => return Ok(event.map(|_| (Place { pos: log.last.0, ..log.place }, log.last.1))),
+            Ok(event) => {
+                return Ok(event.map(|_| {
+                    (
+                        Place {
+                            pos: log.last.0,
+                            ..log.place
+                        },
+                        log.last.1,
+                    )
+                }));
+            }
             // The place is in the middle of an event.
-            Err(error) if log.connection.error_code == CANNOT_READ || error.is_data() => return Ok(None),
+            Err(error) if log.connection.error_code == CANNOT_READ || error.is_data() => {
+                return Ok(None);
+            }
             Err(error) => return Err(error),
         }
     }

@@ -33,18 +33,35 @@ pub(super) async fn prove(
 ) -> Result<Proven, Error> {
     for _ in 0..ATTEMPTS {
         let end = database.end().await?;
-        let mut proven = Proven { tables: BTreeMap::new(), databases: database.databases().await? };
+        let mut proven = Proven {
+            tables: BTreeMap::new(),
+            databases: database.databases().await?,
+        };
         for name in names {
-            proven.tables.insert(name.clone(), database.show(name).await?.and_then(|shown| shown.definition));
+            proven.tables.insert(
+                name.clone(),
+                database
+                    .show(name)
+                    .await?
+                    .and_then(|shown| shown.definition),
+            );
         }
         let statements = statements_ahead(database, &proven, from, passed).await?;
         // A statement after `end` may or may not be in what the server has shown.
-        if statements.last().is_none_or(|(place, _)| place.rank() <= end.rank()) {
-            statements.iter().rev().for_each(|(_, statement)| proven.undo(statement));
+        if statements
+            .last()
+            .is_none_or(|(place, _)| place.rank() <= end.rank())
+        {
+            statements
+                .iter()
+                .rev()
+                .for_each(|(_, statement)| proven.undo(statement));
             return Ok(proven);
         }
     }
-    Err(Error::new("the tables keep changing while their definitions are read"))
+    Err(Error::new(
+        "the tables keep changing while their definitions are read",
+    ))
 }
 
 /// Returns the statements that concern what is to be proven, each with its end.
@@ -54,7 +71,9 @@ async fn statements_ahead(
     from: &Position,
     passed: &Place,
 ) -> Result<Vec<(Place, Statement)>, Error> {
-    let mut log = database.log(&from.place, from.gtids.as_ref(), Reading::default()).await?;
+    let mut log = database
+        .log(&from.place, from.gtids.as_ref(), Reading::default())
+        .await?;
     let (mut statements, mut is_notice) = (Vec::new(), false);
     while let Some(event) = log.next().await? {
         if let Some(begin) = Begin::parse(&event)? {
@@ -63,7 +82,11 @@ async fn statements_ahead(
             let query = Query::parse(&event)?;
             if query.text != b"BEGIN" {
                 let (_, statement) = database.statement(&query).await?;
-                statements.extend(proven.is_concerned(&statement).then(|| (log.place.clone(), statement)));
+                statements.extend(
+                    proven
+                        .is_concerned(&statement)
+                        .then(|| (log.place.clone(), statement)),
+                );
             }
         }
     }
@@ -75,22 +98,36 @@ impl Proven {
         match statement {
             Statement::CreateDatabase { .. } | Statement::AlterDatabase { .. } => true,
             Statement::DropDatabase(_) | Statement::Unreadable => true,
-            _ => redefined(statement).iter().any(|name| self.tables.contains_key(name)),
+            _ => redefined(statement)
+                .iter()
+                .any(|name| self.tables.contains_key(name)),
         }
     }
 
     pub(super) fn undo(&mut self, statement: &Statement) {
         match statement {
             // If it did create the table, no row comes before it, and the definition does no harm there.
-            Statement::Create { if_missing: true, .. }
-            | Statement::CreateDatabase { if_missing: true, .. } => {}
+            Statement::Create {
+                if_missing: true, ..
+            }
+            | Statement::CreateDatabase {
+                if_missing: true, ..
+            } => {}
             Statement::Create { name, .. } => drop(self.tables.remove(name)),
-            Statement::Alter { name, changes: Some(changes) } if renamed(name, Some(changes)) == name => {
+            Statement::Alter {
+                name,
+                changes: Some(changes),
+            } if renamed(name, Some(changes)) == name => {
                 if let Some(definition) = self.tables.get_mut(name) {
                     *definition = definition.take().and_then(|it| it.before(changes));
                 }
             }
-            Statement::DropDatabase(name) | Statement::CreateDatabase { name, replaces: true, .. } => {
+            Statement::DropDatabase(name)
+            | Statement::CreateDatabase {
+                name,
+                replaces: true,
+                ..
+            } => {
                 self.databases.remove(name);
                 self.tables.retain(|table, _| table.0 != *name);
             }

@@ -102,7 +102,11 @@ async fn check(capture: Capture) -> Result<Vec<Problem>, Error> {
     check::all(&mut Database::open(&capture).await?).await
 }
 
-async fn run(mut capture: Capture, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
+async fn run(
+    mut capture: Capture,
+    context: SourceTaskContext,
+    mut outbox: Outbox,
+) -> Result<(), Error> {
     capture.warnings = context.warnings().clone();
     capture.common.attach(&context).await?;
     capture.common.share_headers(&context, Vec::new());
@@ -117,7 +121,10 @@ async fn run(mut capture: Capture, context: SourceTaskContext, mut outbox: Outbo
         drop(database);
         return std::future::pending().await;
     }
-    Stream::open(database, outbox, position, catalog, backlog).await?.run().await
+    Stream::open(database, outbox, position, catalog, backlog)
+        .await?
+        .run()
+        .await
 }
 
 /// Starts the task, and takes the first snapshot if it is due.
@@ -127,21 +134,39 @@ async fn prepare<'c>(
     outbox: &mut Outbox,
 ) -> Result<(Database<'c>, Position, Catalog, Backlog), Error> {
     let common = &capture.common;
-    let parts =
-        vec![common.partition(), common.partition_of(Catalog::PART), common.partition_of(Backlog::PART)];
+    let parts = vec![
+        common.partition(),
+        common.partition_of(Catalog::PART),
+        common.partition_of(Backlog::PART),
+    ];
     let offsets = context.offsets(parts).await?;
     let [offset, definitions, backlog] = [0, 1, 2].map(|index| offsets[index].as_ref());
     let mut backlog = Backlog::new(backlog, offset)?;
-    let read = |offset| Position::from_offset(offset).ok_or_else(|| halt("the stored offset is malformed"));
-    let stored = offset.map(read).transpose()?.map(|position| Catalog::restore(position, definitions));
+    let read = |offset| {
+        Position::from_offset(offset).ok_or_else(|| halt("the stored offset is malformed"))
+    };
+    let stored = offset
+        .map(read)
+        .transpose()?
+        .map(|position| Catalog::restore(position, definitions));
     let version = stored.as_ref().map_or(0, |(position, _)| position.catalog);
-    let earlier = stored.as_ref().and_then(|(_, catalog)| catalog.clone()).unwrap_or_default();
+    let earlier = stored
+        .as_ref()
+        .and_then(|(_, catalog)| catalog.clone())
+        .unwrap_or_default();
 
     let mut database = open(capture).await?;
     let (mut position, catalog) = match resume(&mut database, stored, &mut backlog).await? {
         Some((mut position, mut catalog)) => {
             catalog.learn_hidden(capture)?;
-            store(capture, &mut position, &catalog, vec![backlog.record(common)], outbox).await?;
+            store(
+                capture,
+                &mut position,
+                &catalog,
+                vec![backlog.record(common)],
+                outbox,
+            )
+            .await?;
             if position.is_in_snapshot && capture.snapshot_mode != SnapshotMode::NoData {
                 let snapshot = Snapshot::begin(&mut database).await?;
                 // Its definitions are only checked, since the stream goes on from the older ones.
@@ -155,8 +180,16 @@ async fn prepare<'c>(
     // After a commit MariaDB would log the snapshot's savepoint, which gives a replica a transaction of its own.
     database.connection.query("ROLLBACK").await?;
     (position.is_in_snapshot, position.snapshot_row) = (false, None);
-    outbox.send(vec![SourceRecord::offset_only(common.partition(), position.to_offset())]).await?;
-    position.stopped.iter().for_each(|(table, reason)| capture.warn_of_stop(table, reason));
+    outbox
+        .send(vec![SourceRecord::offset_only(
+            common.partition(),
+            position.to_offset(),
+        )])
+        .await?;
+    position
+        .stopped
+        .iter()
+        .for_each(|(table, reason)| capture.warn_of_stop(table, reason));
     common.coverage.set_stopped_tables(position.stopped.len());
     Ok((database, position, catalog, backlog))
 }
@@ -188,7 +221,10 @@ async fn resume(
         if position.place != database.end().await? {
             let reason = "snapshot.mode=always has skipped the binlog since the last run, so rows that were deleted \
                           meanwhile have no events";
-            capture.common.coverage.open_gap(ALL_TABLES, &position.place.to_string(), reason);
+            capture
+                .common
+                .coverage
+                .open_gap(ALL_TABLES, &position.place.to_string(), reason);
         }
         return Ok(None);
     }
@@ -197,15 +233,20 @@ async fn resume(
             "snapshot.mode is recovery, and there is no stored offset; choose initial or no_data",
         );
         capture.common.coverage.note_beginning();
-        return if mode == SnapshotMode::Recovery { Err(missing) } else { Ok(None) };
+        return if mode == SnapshotMode::Recovery {
+            Err(missing)
+        } else {
+            Ok(None)
+        };
     };
     if mode == SnapshotMode::InitialOnly {
         return Ok(Some((position, catalog.unwrap_or_default())));
     }
     match identity::adopt(database, &mut position).await? {
         Some(loss) if mode == SnapshotMode::WhenNeeded => {
-            let message =
-                format!("{loss}; a new snapshot follows, and rows that were deleted meanwhile get no events");
+            let message = format!(
+                "{loss}; a new snapshot follows, and rows that were deleted meanwhile get no events"
+            );
             capture.common.coverage.open_gap_now(ALL_TABLES, &message);
             return Ok(None);
         }
@@ -250,10 +291,23 @@ async fn begin(
 ) -> Result<(Position, Catalog), Error> {
     let capture = database.capture;
     let snapshot = Snapshot::begin(database).await?;
-    let (catalog, has_rows) =
-        (snapshot.catalog(capture, earlier)?, capture.snapshot_mode != SnapshotMode::NoData);
-    let mut position = Position { is_in_snapshot: has_rows, catalog: version, ..snapshot.position.clone() };
-    store(capture, &mut position, &catalog, snapshot.announcements(database).await?, outbox).await?;
+    let (catalog, has_rows) = (
+        snapshot.catalog(capture, earlier)?,
+        capture.snapshot_mode != SnapshotMode::NoData,
+    );
+    let mut position = Position {
+        is_in_snapshot: has_rows,
+        catalog: version,
+        ..snapshot.position.clone()
+    };
+    store(
+        capture,
+        &mut position,
+        &catalog,
+        snapshot.announcements(database).await?,
+        outbox,
+    )
+    .await?;
     store_first_position(outbox, &capture.warnings).await?;
     if has_rows {
         snapshot.read(database, &mut position, outbox).await?;
@@ -271,7 +325,10 @@ async fn store(
 ) -> Result<(), Error> {
     records.extend(capture.common.coverage.take_record());
     records.push(catalog.record(capture, position));
-    records.push(SourceRecord::offset_only(capture.common.partition(), position.to_offset()));
+    records.push(SourceRecord::offset_only(
+        capture.common.partition(),
+        position.to_offset(),
+    ));
     outbox.send(records).await
 }
 

@@ -45,20 +45,31 @@ impl Position {
     /// `None` if a member is missing or malformed.
     pub(super) fn from_offset(offset: &Map) -> Option<Self> {
         let text = |name| offset.get(name).and_then(Value::as_str);
-        let number = |name| offset.get(name).and_then(|it| it.as_i64().or_else(|| it.as_str()?.parse().ok()));
-        let count = |name| u64::try_from(number(name).unwrap_or(0)).ok();
-        let is_true = |name| {
+        let number = |name| {
             offset
                 .get(name)
-                .is_some_and(|it| it.as_bool().unwrap_or(!it.is_null() && it.as_str() != Some("false")))
+                .and_then(|it| it.as_i64().or_else(|| it.as_str()?.parse().ok()))
+        };
+        let count = |name| u64::try_from(number(name).unwrap_or(0)).ok();
+        let is_true = |name| {
+            offset.get(name).is_some_and(|it| {
+                it.as_bool()
+                    .unwrap_or(!it.is_null() && it.as_str() != Some("false"))
+            })
         };
         let anchor = || {
-            let place = Place { file: text("last_file")?.to_owned(), pos: count("last_pos")? };
+            let place = Place {
+                file: text("last_file")?.to_owned(),
+                pos: count("last_pos")?,
+            };
             Some((place, number("last_hash")?))
         };
         let gtids = text("gtids").filter(|it| !it.is_empty() || text("server").is_some());
         Some(Self {
-            place: Place { file: text("file")?.to_owned(), pos: number("pos").and(count("pos"))? },
+            place: Place {
+                file: text("file")?.to_owned(),
+                pos: number("pos").and(count("pos"))?,
+            },
             gtids: gtids.map_or(Some(None), |gtids| GtidSet::parse(gtids).map(Some))?,
             server: text("server").map(str::to_owned),
             anchor: anchor(),
@@ -77,7 +88,10 @@ impl Position {
 
     /// Returns the GTID of each unfinished transaction that has delivered rows.
     pub(super) fn begun(&self) -> Vec<GtidSet> {
-        let begun = self.partial.iter().filter(|(_, rows)| rows.values().any(|count| *count > 0));
+        let begun = self
+            .partial
+            .iter()
+            .filter(|(_, rows)| rows.values().any(|count| *count > 0));
         begun.filter_map(|(id, _)| GtidSet::parse(id)).collect()
     }
 
@@ -91,21 +105,57 @@ impl Position {
         let members = [
             ("file", Some(self.place.file.as_str().into())),
             ("pos", number(self.place.pos)),
-            ("gtids", self.gtids.as_ref().map(|gtids| gtids.to_string().into())),
+            (
+                "gtids",
+                self.gtids.as_ref().map(|gtids| gtids.to_string().into()),
+            ),
             ("ts_sec", Some(self.time_s.into())),
             ("snapshot", self.is_in_snapshot.then(|| "INITIAL".into())),
-            ("snapshot_row", json(self.snapshot_row.is_none(), serde_json::to_string(&self.snapshot_row))),
-            ("snapshot_end", json(self.snapshot_end.is_none(), serde_json::to_string(&self.snapshot_end))),
-            ("event", self.inherited.and_then(|(events, _)| number(events))),
+            (
+                "snapshot_row",
+                json(
+                    self.snapshot_row.is_none(),
+                    serde_json::to_string(&self.snapshot_row),
+                ),
+            ),
+            (
+                "snapshot_end",
+                json(
+                    self.snapshot_end.is_none(),
+                    serde_json::to_string(&self.snapshot_end),
+                ),
+            ),
+            (
+                "event",
+                self.inherited.and_then(|(events, _)| number(events)),
+            ),
             ("row", self.inherited.and_then(|(_, rows)| number(rows))),
             ("server", self.server.as_deref().map(Value::from)),
-            ("last_file", anchor.map(|(place, _)| place.file.as_str().into())),
+            (
+                "last_file",
+                anchor.map(|(place, _)| place.file.as_str().into()),
+            ),
             ("last_pos", anchor.and_then(|(place, _)| number(place.pos))),
             ("last_hash", anchor.map(|(_, hash)| (*hash).into())),
             ("catalog", Some(self.catalog.into())),
-            ("partial", json(self.partial.is_empty(), serde_json::to_string(&self.partial))),
-            ("stopped", json(self.stopped.is_empty(), serde_json::to_string(&self.stopped))),
+            (
+                "partial",
+                json(
+                    self.partial.is_empty(),
+                    serde_json::to_string(&self.partial),
+                ),
+            ),
+            (
+                "stopped",
+                json(
+                    self.stopped.is_empty(),
+                    serde_json::to_string(&self.stopped),
+                ),
+            ),
         ];
-        members.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect()
+        members
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.into(), value?)))
+            .collect()
     }
 }

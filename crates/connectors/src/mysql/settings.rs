@@ -34,8 +34,13 @@ const LOCKING_MODES: &[&str] = &[
     "minimal_percona_no_table_locks",
     "minimal_at_least_once",
 ];
-const TIME_MODES: &[&str] =
-    &["adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"];
+const TIME_MODES: &[&str] = &[
+    "adaptive_time_microseconds",
+    "connect",
+    "isostring",
+    "microseconds",
+    "nanoseconds",
+];
 /// The settings that choose tables.
 const FILTERS: [&str; 6] = [
     "database.include.list",
@@ -129,15 +134,23 @@ impl Capture {
     /// `connector` is `mysql` or `mariadb`, as events name it.
     pub(super) fn new(config: &Config, connector: &'static str) -> Result<Self, Error> {
         let common = Common::new(config, connector, Style::Debezium)?;
-        let text = |name| config.get::<Option<String>>(name).map(Option::unwrap_or_default);
+        let text = |name| {
+            config
+                .get::<Option<String>>(name)
+                .map(Option::unwrap_or_default)
+        };
         let forms = Forms {
             modes: common.modes,
             has_exact_bigints: chosen(config, "bigint.unsigned.handling.mode")? == "precise",
             adjusts_years: config.get("enable.time.adjuster")?,
             keeps_nulls: false,
         };
-        let hash = twox_hash::XxHash3_64::oneshot(format!("{} {}", text("name")?, common.prefix).as_bytes());
-        let replica_id = config.get::<Option<u32>>("database.server.id")?.unwrap_or(hash as u32 | 1 << 31);
+        let hash = twox_hash::XxHash3_64::oneshot(
+            format!("{} {}", text("name")?, common.prefix).as_bytes(),
+        );
+        let replica_id = config
+            .get::<Option<u32>>("database.server.id")?
+            .unwrap_or(hash as u32 | 1 << 31);
         let source = source_schema(connector)
             .field("table", Schema::string().optional())
             .field("server_id", Schema::int64())
@@ -150,8 +163,13 @@ impl Capture {
         Ok(Self {
             server: Server::new(config)?,
             booleans: Booleans::new(config)?,
-            held_records_max: config.get::<usize>("binlog.buffer.size")?.max(BATCH_RECORDS),
-            reading: Reading { replica_id, wants_statements: config.get("include.query")? },
+            held_records_max: config
+                .get::<usize>("binlog.buffer.size")?
+                .max(BATCH_RECORDS),
+            reading: Reading {
+                replica_id,
+                wants_statements: config.get("include.query")?,
+            },
             snapshot_mode: match chosen(config, "snapshot.mode")?.as_str() {
                 "initial" => SnapshotMode::Initial,
                 "initial_only" => SnapshotMode::InitialOnly,
@@ -163,7 +181,11 @@ impl Capture {
             may_lock: chosen(config, "snapshot.locking.mode")? != "none",
             announces_schemas: config.get("include.schema.changes")?,
             announces_others: !config.get::<bool>(ONLY_CAPTURED)?,
-            filters: FILTERS.map(text).into_iter().collect::<Result<Vec<_>, _>>()?.join(";"),
+            filters: FILTERS
+                .map(text)
+                .into_iter()
+                .collect::<Result<Vec<_>, _>>()?
+                .join(";"),
             warnings: Warnings::default(),
             databases: Filter::new(config, "database")?,
             ignores_built_in: config.get("table.ignore.builtin")?,
@@ -174,7 +196,8 @@ impl Capture {
     }
 
     pub(super) fn includes_database(&self, database: &str) -> Result<bool, Error> {
-        Ok(!(self.ignores_built_in && BUILT_IN.contains(&database)) && self.databases.includes(database)?)
+        Ok(!(self.ignores_built_in && BUILT_IN.contains(&database))
+            && self.databases.includes(database)?)
     }
 
     /// Whether the table's changes go to a topic.
@@ -185,7 +208,11 @@ impl Capture {
     /// Whether changes of the table's definition go to the topic of the prefix.
     pub(super) fn announces(&self, name: &Name) -> Result<bool, Error> {
         Ok(self.announces_schemas
-            && if self.announces_others { self.includes_database(&name.0)? } else { self.includes(name)? })
+            && if self.announces_others {
+                self.includes_database(&name.0)?
+            } else {
+                self.includes(name)?
+            })
     }
 
     /// Whether the table's rows are read, as changes or as signals.
@@ -206,10 +233,17 @@ impl Capture {
         })
     }
 
-    pub(super) fn source(&self, (database, table): &Name, phase: Phase, origin: Origin<'_>) -> Struct {
+    pub(super) fn source(
+        &self,
+        (database, table): &Name,
+        phase: Phase,
+        origin: Origin<'_>,
+    ) -> Struct {
         let mut values = source_values(&self.common, origin.time_us, phase, database, Value::Null);
         values.extend([
-            Some(table.as_str()).filter(|table| !table.is_empty()).into(),
+            Some(table.as_str())
+                .filter(|table| !table.is_empty())
+                .into(),
             i64::from(origin.server_id).into(),
             origin.gtid.into(),
             origin.file.into(),

@@ -57,7 +57,13 @@ impl Snapshot {
         let is_same = |name: &&Name| {
             tables.get(*name).map(|it| &it.definition) == later.get(*name).map(|it| &it.definition)
         };
-        for name in Vec::from_iter(tables.keys().chain(later.keys()).filter(|name| !is_same(name)).cloned()) {
+        for name in Vec::from_iter(
+            tables
+                .keys()
+                .chain(later.keys())
+                .filter(|name| !is_same(name))
+                .cloned(),
+        ) {
             if database.capture.reads(&name)? {
                 return Err(Error::new(format!(
                     "the table {} was changed while the snapshot began",
@@ -66,20 +72,41 @@ impl Snapshot {
             }
             tables.remove(&name);
         }
-        let anchor = identity::anchor_at(database, &Place { pos: FIRST, ..cut.place.clone() }).await?;
-        let (server, time_s) = (Some(database.id.clone()), jiff::Timestamp::now().as_second());
-        let position =
-            Position { place: cut.place, gtids: cut.gtids, server, anchor, time_s, ..Position::default() };
-        Ok(Self { position, tables, databases, is_exact: cut.is_exact })
+        let anchor = identity::anchor_at(
+            database,
+            &Place {
+                pos: FIRST,
+                ..cut.place.clone()
+            },
+        )
+        .await?;
+        let (server, time_s) = (
+            Some(database.id.clone()),
+            jiff::Timestamp::now().as_second(),
+        );
+        let position = Position {
+            place: cut.place,
+            gtids: cut.gtids,
+            server,
+            anchor,
+            time_s,
+            ..Position::default()
+        };
+        Ok(Self {
+            position,
+            tables,
+            databases,
+            is_exact: cut.is_exact,
+        })
     }
 
     /// It fails if the tables have a column that was hidden in the `earlier` definitions.
     pub(super) fn catalog(&self, capture: &Capture, earlier: &Catalog) -> Result<Catalog, Error> {
         let mut catalog = Catalog::default();
         (catalog.databases, catalog.filters) = (self.databases.clone(), capture.filters.clone());
-        self.tables
-            .iter()
-            .try_for_each(|(name, shown)| catalog.put(capture, name.clone(), shown.definition.clone()))?;
+        self.tables.iter().try_for_each(|(name, shown)| {
+            catalog.put(capture, name.clone(), shown.definition.clone())
+        })?;
         catalog.check_hidden_since(capture, earlier)?;
         Ok(catalog)
     }
@@ -128,7 +155,9 @@ impl Snapshot {
             held: None,
         };
         for (name, shown) in tables {
-            let is_done = resumed.as_ref().is_some_and(|(last, _)| order(name) < order(last));
+            let is_done = resumed
+                .as_ref()
+                .is_some_and(|(last, _)| order(name) < order(last));
             let is_stopped = sender.position.stopped.contains_key(&dotted(name));
             if is_done
                 || is_stopped
@@ -137,12 +166,17 @@ impl Snapshot {
             {
                 continue;
             }
-            let after =
-                resumed.clone().filter(|(last, _)| last == name).map(|(_, key)| key).unwrap_or_default();
+            let after = resumed
+                .clone()
+                .filter(|(last, _)| last == name)
+                .map(|(_, key)| key)
+                .unwrap_or_default();
             let read = sender.table(database, name, shown, &after).await;
             let code = database.connection.error_code;
             match read {
-                Err(error) if error.is_data() || DENIED.contains(&code) || WRONG_QUERY.contains(&code) => {
+                Err(error)
+                    if error.is_data() || DENIED.contains(&code) || WRONG_QUERY.contains(&code) =>
+                {
                     stop(capture, sender.position, name, &error)?;
                 }
                 read => read.context(format!("the snapshot of {} failed", dotted(name)))?,
@@ -158,7 +192,12 @@ impl Snapshot {
 
     fn origin(&self) -> Origin<'_> {
         let Position { place, time_s, .. } = &self.position;
-        Origin { time_us: time_s * 1_000_000, file: &place.file, pos: place.pos, ..Origin::default() }
+        Origin {
+            time_us: time_s * 1_000_000,
+            file: &place.file,
+            pos: place.pos,
+            ..Origin::default()
+        }
     }
 }
 
@@ -170,12 +209,21 @@ impl Sender<'_> {
         shown: &Shown,
         after: &KeyText,
     ) -> Result<(), Error> {
-        let definition =
-            shown.definition.as_ref().ok_or_else(|| Error::data("its definition is not understood"))?;
+        let definition = shown
+            .definition
+            .as_ref()
+            .ok_or_else(|| Error::data("its definition is not understood"))?;
         let table = Arc::new(database.table(name, definition).await?);
         // From this query on, the table cannot be altered.
-        database.connection.query(&format!("SELECT 1 FROM {} LIMIT 0", qualified(name))).await?;
-        if database.show(name).await?.is_none_or(|now| now.definition != shown.definition) {
+        database
+            .connection
+            .query(&format!("SELECT 1 FROM {} LIMIT 0", qualified(name)))
+            .await?;
+        if database
+            .show(name)
+            .await?
+            .is_none_or(|now| now.definition != shown.definition)
+        {
             return Err(Error::new("it was changed after the snapshot began"));
         }
         let own = self.capture.common.snapshot_statement(name);
@@ -204,10 +252,13 @@ impl Sender<'_> {
             self.held = Some((Arc::clone(&table), row, phase));
             self.bytes += packet.len();
             if self.records.len() >= BATCH_RECORDS || self.bytes >= BATCH_BYTES {
-                let key =
-                    previous.as_ref().map_or(Some(after.clone()), |it| table.key_text(&rows, known, it));
-                self.position.snapshot_row =
-                    Some((name.clone(), key.filter(|_| own.is_none()).unwrap_or_default()));
+                let key = previous
+                    .as_ref()
+                    .map_or(Some(after.clone()), |it| table.key_text(&rows, known, it));
+                self.position.snapshot_row = Some((
+                    name.clone(),
+                    key.filter(|_| own.is_none()).unwrap_or_default(),
+                ));
                 let records = self.take();
                 stall::send(self.outbox, records, blocking(self.capture, name)).await?;
             }
@@ -218,29 +269,53 @@ impl Sender<'_> {
 
     /// Adds the event of the row that is held. `ending` says what the row is the last of.
     fn emit(&mut self, ending: Option<Phase>) {
-        let Some((table, row, phase)) = self.held.take() else { return };
-        let phase = ending.filter(|ending| *ending == Phase::Last || phase != Phase::First).unwrap_or(phase);
+        let Some((table, row, phase)) = self.held.take() else {
+            return;
+        };
+        let phase = ending
+            .filter(|ending| *ending == Phase::Last || phase != Phase::First)
+            .unwrap_or(phase);
         let source = self.capture.source(&table.name, phase, self.origin);
-        let change = Change { op: Op::Read, before: None, after: Some(row), source };
-        table.events.records(&self.capture.common, change, || Value::Null, &mut self.records);
+        let change = Change {
+            op: Op::Read,
+            before: None,
+            after: Some(row),
+            source,
+        };
+        table.events.records(
+            &self.capture.common,
+            change,
+            || Value::Null,
+            &mut self.records,
+        );
     }
 
     /// Returns the next batch, which ends with its offset.
     fn take(&mut self) -> Vec<SourceRecord> {
         self.bytes = 0;
-        self.records
-            .push(SourceRecord::offset_only(self.capture.common.partition(), self.position.to_offset()));
+        self.records.push(SourceRecord::offset_only(
+            self.capture.common.partition(),
+            self.position.to_offset(),
+        ));
         std::mem::replace(&mut self.records, Vec::with_capacity(BATCH_RECORDS + 1))
     }
 }
 
 /// Halts the task at a table that cannot be read, or stops the table if the settings say so.
-fn stop(capture: &Capture, position: &mut Position, name: &Name, error: &Error) -> Result<(), Error> {
+fn stop(
+    capture: &Capture,
+    position: &mut Position,
+    name: &Name,
+    error: &Error,
+) -> Result<(), Error> {
     let (table, reason) = (dotted(name), format!("{:.300}", error.to_string()));
     capture.common.refuse(&table, &reason)?;
     capture.warn_of_stop(&table, &reason);
     position.stopped.insert(table, reason);
-    capture.common.coverage.set_stopped_tables(position.stopped.len());
+    capture
+        .common
+        .coverage
+        .set_stopped_tables(position.stopped.len());
     Ok(())
 }
 
@@ -257,8 +332,12 @@ async fn blocking(capture: &Capture, name: &Name) {
 /// A new query waits behind a waiting statement, and needs no right to see that.
 async fn is_blocking(capture: &Capture, name: &Name) -> Result<bool, Error> {
     let mut connection = capture.server.connect().await?;
-    connection.query("SET SESSION lock_wait_timeout = 1").await?;
-    let read = connection.query(&format!("SELECT 1 FROM {} LIMIT 0", qualified(name))).await;
+    connection
+        .query("SET SESSION lock_wait_timeout = 1")
+        .await?;
+    let read = connection
+        .query(&format!("SELECT 1 FROM {} LIMIT 0", qualified(name)))
+        .await;
     let is_late = read.is_err() && connection.error_code == cut::LOCK_TIMEOUT;
     connection.close().await;
     Ok(is_late)
@@ -273,7 +352,8 @@ async fn show_all(database: &mut Database<'_>) -> Result<BTreeMap<Name, Shown>, 
     {
         match database.show(&name).await {
             Err(_)
-                if DENIED.contains(&database.connection.error_code) && !database.capture.reads(&name)? => {}
+                if DENIED.contains(&database.connection.error_code)
+                    && !database.capture.reads(&name)? => {}
             shown => tables.extend(shown?.map(|shown| (name, shown))),
         }
     }
@@ -282,5 +362,9 @@ async fn show_all(database: &mut Database<'_>) -> Result<BTreeMap<Name, Shown>, 
 
 /// Lets go of the tables that were read. An ALTER TABLE would wait for them, and all statements behind it.
 async fn release(database: &mut Database<'_>) -> Result<(), Error> {
-    database.connection.query("ROLLBACK TO SAVEPOINT unlocked").await.map(drop)
+    database
+        .connection
+        .query("ROLLBACK TO SAVEPOINT unlocked")
+        .await
+        .map(drop)
 }

@@ -9,7 +9,11 @@ use super::shape::{PRECISION, Shape};
 use crate::types::Kind;
 
 pub(super) fn encode(draft: &Draft, is_deflated: bool) -> Result<Vec<u8>, &'static str> {
-    let codec = if is_deflated { Codec::Deflate } else { Codec::Null };
+    let codec = if is_deflated {
+        Codec::Deflate
+    } else {
+        Codec::Null
+    };
     let mut file = FileWriter::new(&schema(&draft.shape, "Value").to_string(), codec, &[]);
     for value in &draft.values {
         put(file.next_record(), &draft.shape, value)?;
@@ -18,7 +22,8 @@ pub(super) fn encode(draft: &Draft, is_deflated: bool) -> Result<Vec<u8>, &'stat
 }
 
 fn schema(shape: &Shape, name: &str) -> Json {
-    let logical = |physical: &str, logical: &str| json!({ "type": physical, "logicalType": logical });
+    let logical =
+        |physical: &str, logical: &str| json!({ "type": physical, "logicalType": logical });
     match shape {
         Shape::Struct(fields) => record_schema(fields, name),
         Shape::List(items) => json!({ "type": "array", "items": ["null", schema(items, name)] }),
@@ -72,19 +77,25 @@ fn put(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static s
         }
         (Shape::List(shape), Value::Array(items)) => {
             out.begin_items(items.len());
-            items.iter().try_for_each(|item| put_nullable(out, shape, item))?;
+            items
+                .iter()
+                .try_for_each(|item| put_nullable(out, shape, item))?;
             out.end_items();
         }
-        (Shape::Scalar(Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid), Value::String(text)) => {
-            out.put_bytes(text.as_bytes())
+        (
+            Shape::Scalar(Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid),
+            Value::String(text),
+        ) => out.put_bytes(text.as_bytes()),
+        (Shape::Scalar(Kind::Bytes | Kind::Decimal { .. }), Value::Bytes(bytes)) => {
+            out.put_bytes(bytes)
         }
-        (Shape::Scalar(Kind::Bytes | Kind::Decimal { .. }), Value::Bytes(bytes)) => out.put_bytes(bytes),
         (Shape::Scalar(Kind::Boolean), Value::Boolean(truth)) => out.put_boolean(*truth),
         (Shape::Scalar(Kind::Int16 | Kind::Int32 | Kind::Date), Value::Int32(number)) => {
             out.put_long((*number).into())
         }
         (
-            Shape::Scalar(Kind::Int64 | Kind::Time | Kind::Timestamp | Kind::Instant) | Shape::LargeInteger,
+            Shape::Scalar(Kind::Int64 | Kind::Time | Kind::Timestamp | Kind::Instant)
+            | Shape::LargeInteger,
             Value::Int64(number),
         ) => out.put_long(*number),
         (Shape::Scalar(Kind::Float32), Value::Float32(number)) => out.put_float(*number),
@@ -98,5 +109,9 @@ fn put(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static s
 
 fn put_nullable(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static str> {
     out.put_long((!value.is_null()).into());
-    if value.is_null() { Ok(()) } else { put(out, shape, value) }
+    if value.is_null() {
+        Ok(())
+    } else {
+        put(out, shape, value)
+    }
 }

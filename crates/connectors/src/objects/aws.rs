@@ -23,14 +23,31 @@ const STS_ENDPOINT: &str = "s3.credentials.provider.sts.endpoint";
 pub(super) fn config() -> ConfigDef {
     let text = |name, doc| Setting::string(name).optional().doc(doc);
     ConfigDef::new()
-        .define(text(PROVIDER, "AWS's default chain, or Confluent's AwsAssumeRoleCredentialsProvider."))
+        .define(text(
+            PROVIDER,
+            "AWS's default chain, or Confluent's AwsAssumeRoleCredentialsProvider.",
+        ))
         .define(text(ROLE, "The role to assume."))
-        .define(Setting::string(SESSION).default("klamm").doc("The name of its session."))
+        .define(
+            Setting::string(SESSION)
+                .default("klamm")
+                .doc("The name of its session."),
+        )
         .define(text(EXTERNAL_ID, "The external id that the role asks for."))
-        .define(text(STS_ENDPOINT, "URL of the token service, unless it is that of AWS in s3.region."))
-        .define(text("s3.proxy.url", "URL of an HTTP proxy for the requests to S3."))
+        .define(text(
+            STS_ENDPOINT,
+            "URL of the token service, unless it is that of AWS in s3.region.",
+        ))
+        .define(text(
+            "s3.proxy.url",
+            "URL of an HTTP proxy for the requests to S3.",
+        ))
         .define(text("s3.proxy.user", "The user for that proxy."))
-        .define(Setting::password("s3.proxy.password").optional().doc("The user's password."))
+        .define(
+            Setting::password("s3.proxy.password")
+                .optional()
+                .doc("The user's password."),
+        )
 }
 
 /// `sts_endpoint` is that of AWS in the bucket's region.
@@ -46,8 +63,10 @@ pub(super) fn access(config: &Config, sts_endpoint: String) -> Result<S3Access, 
     }
     if let Some(url) = given(config, "s3.proxy.url")? {
         let password = given(config, "s3.proxy.password")?.unwrap_or_default();
-        access.proxy =
-            Some(Proxy { url, login: given(config, "s3.proxy.user")?.map(|user| (user, password)) });
+        access.proxy = Some(Proxy {
+            url,
+            login: given(config, "s3.proxy.user")?.map(|user| (user, password)),
+        });
     }
     Ok(access)
 }
@@ -58,25 +77,42 @@ pub(super) fn credentials(config: &Config) -> Result<Login, Error> {
         return Ok(login);
     }
     let login = chain(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
-    let needs_keys =
-        given(config, PROVIDER)?.is_some_and(|it| it.ends_with("EnvironmentVariableCredentialsProvider"));
-    if needs_keys && !matches!(login, Login::Keys { .. }) { Err(no_login()) } else { Ok(login) }
+    let needs_keys = given(config, PROVIDER)?
+        .is_some_and(|it| it.ends_with("EnvironmentVariableCredentialsProvider"));
+    if needs_keys && !matches!(login, Login::Keys { .. }) {
+        Err(no_login())
+    } else {
+        Ok(login)
+    }
 }
 
 fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
     let has = |name| variable(name).is_some();
-    let refuse = |reason: &str| Err(Error::config(format!("aws.access.key.id is not set, and {reason}")));
-    if let Some((id, secret)) = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY")) {
-        return Ok(Login::Keys { id, secret, session_token: variable("AWS_SESSION_TOKEN") });
+    let refuse = |reason: &str| {
+        Err(Error::config(format!(
+            "aws.access.key.id is not set, and {reason}"
+        )))
+    };
+    if let Some((id, secret)) = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"))
+    {
+        return Ok(Login::Keys {
+            id,
+            secret,
+            session_token: variable("AWS_SESSION_TOKEN"),
+        });
     }
     if has("AWS_WEB_IDENTITY_TOKEN_FILE") && has("AWS_ROLE_ARN") {
-        return Ok(Login::Instance { metadata_endpoint: None });
+        return Ok(Login::Instance {
+            metadata_endpoint: None,
+        });
     }
     if variable("AWS_PROFILE").is_some_and(|profile| profile != "default") {
         return refuse("the worker has AWS_PROFILE, but only the profile `default` is read");
     }
     let usual_file = variable("HOME").map(|home| PathBuf::from(home).join(".aws/credentials"));
-    let usual_file = usual_file.filter(|file| file.exists()).map(|file| file.display().to_string());
+    let usual_file = usual_file
+        .filter(|file| file.exists())
+        .map(|file| file.display().to_string());
     if let Some(file) = variable("AWS_SHARED_CREDENTIALS_FILE").or(usual_file) {
         return Ok(Login::File(file));
     }
@@ -86,14 +122,20 @@ fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
         && !has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
         && !has("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
     {
-        return refuse("AWS_CONTAINER_CREDENTIALS_FULL_URI needs AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+        return refuse(
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI needs AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+        );
     }
     if !is_container
         && variable("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true"))
     {
-        return refuse("the worker has no credentials of AWS, since AWS_EC2_METADATA_DISABLED is true");
+        return refuse(
+            "the worker has no credentials of AWS, since AWS_EC2_METADATA_DISABLED is true",
+        );
     }
-    Ok(Login::Instance { metadata_endpoint: variable("AWS_EC2_METADATA_SERVICE_ENDPOINT") })
+    Ok(Login::Instance {
+        metadata_endpoint: variable("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
+    })
 }
 
 #[cfg(test)]
@@ -103,21 +145,40 @@ mod tests {
     #[test]
     fn the_chain_takes_its_first_source_and_passes_over_none() {
         for (variables, expected) in [
-            ("AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SHARED_CREDENTIALS_FILE", "keys"),
-            ("AWS_WEB_IDENTITY_TOKEN_FILE AWS_ROLE_ARN AWS_SHARED_CREDENTIALS_FILE", "instance"),
-            ("AWS_SHARED_CREDENTIALS_FILE AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "file"),
-            ("AWS_SHARED_CREDENTIALS_FILE AWS_PROFILE", "only the profile"),
+            (
+                "AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SHARED_CREDENTIALS_FILE",
+                "keys",
+            ),
+            (
+                "AWS_WEB_IDENTITY_TOKEN_FILE AWS_ROLE_ARN AWS_SHARED_CREDENTIALS_FILE",
+                "instance",
+            ),
+            (
+                "AWS_SHARED_CREDENTIALS_FILE AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+                "file",
+            ),
+            (
+                "AWS_SHARED_CREDENTIALS_FILE AWS_PROFILE",
+                "only the profile",
+            ),
             ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "TOKEN_FILE"),
-            ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI AWS_EC2_METADATA_DISABLED", "instance"),
+            (
+                "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI AWS_EC2_METADATA_DISABLED",
+                "instance",
+            ),
             ("AWS_EC2_METADATA_DISABLED", "has no credentials"),
         ] {
-            let found =
-                match chain(|name| variables.split(' ').any(|set| set == name).then(|| "true".to_owned())) {
-                    Ok(Login::Keys { .. }) => "keys".to_owned(),
-                    Ok(Login::File(_)) => "file".to_owned(),
-                    Ok(Login::Instance { .. }) => "instance".to_owned(),
-                    Err(error) => error.to_string(),
-                };
+            let found = match chain(|name| {
+                variables
+                    .split(' ')
+                    .any(|set| set == name)
+                    .then(|| "true".to_owned())
+            }) {
+                Ok(Login::Keys { .. }) => "keys".to_owned(),
+                Ok(Login::File(_)) => "file".to_owned(),
+                Ok(Login::Instance { .. }) => "instance".to_owned(),
+                Err(error) => error.to_string(),
+            };
             assert!(found.contains(expected), "{variables}: {found}");
         }
     }

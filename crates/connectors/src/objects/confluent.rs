@@ -25,7 +25,8 @@ pub(crate) struct Confluent {
 
 impl Layout for Confluent {
     fn config() -> ConfigDef {
-        let text = |name: &str, default: &str, doc: &str| Setting::string(name).default(default).doc(doc);
+        let text =
+            |name: &str, default: &str, doc: &str| Setting::string(name).default(default).doc(doc);
         let interval = |name: &str, doc: &str| Setting::long(name).default("-1").doc(doc);
         Location::config()
             .and(aws::config())
@@ -36,34 +37,62 @@ impl Layout for Confluent {
             )
             .define(Setting::string("s3.bucket.name").doc("The bucket."))
             .define(text("s3.region", "us-west-2", "The bucket's region."))
-            .define(text("topics.dir", "topics", "The folder of the topics' folders."))
+            .define(text(
+                "topics.dir",
+                "topics",
+                "The folder of the topics' folders.",
+            ))
             .and(Partitioner::config())
             .define(
                 Setting::string("format.class")
                     .doc("The class of JsonFormat, ByteArrayFormat, AvroFormat or ParquetFormat."),
             )
-            .define(choice("s3.compression.type", &["none", "gzip"], "The compression of JSON and bytes."))
+            .define(choice(
+                "s3.compression.type",
+                &["none", "gzip"],
+                "The compression of JSON and bytes.",
+            ))
             .define(choice(
                 "avro.codec",
                 &["null", "deflate", "snappy", "bzip2"],
                 "Every codec but null is written as deflate.",
             ))
-            .define(choice("parquet.codec", &["snappy", "none", "zstd"], "snappy, none or zstd."))
-            .define(choice("json.decimal.format", &["base64", "numeric"], "The form of decimals in JSON."))
-            .define(text("format.bytearray.extension", ".bin", "The end of the names of files of bytes."))
+            .define(choice(
+                "parquet.codec",
+                &["snappy", "none", "zstd"],
+                "snappy, none or zstd.",
+            ))
+            .define(choice(
+                "json.decimal.format",
+                &["base64", "numeric"],
+                "The form of decimals in JSON.",
+            ))
+            .define(text(
+                "format.bytearray.extension",
+                ".bin",
+                "The end of the names of files of bytes.",
+            ))
             .define(
                 Setting::string("format.bytearray.separator")
                     .optional()
                     .doc("Follows each record of bytes instead of a line end."),
             )
-            .define(text("file.delim", "+", "Parts the topic, partition and offset in a file's name."))
+            .define(text(
+                "file.delim",
+                "+",
+                "Parts the topic, partition and offset in a file's name.",
+            ))
             .define(
                 Setting::int("filename.offset.zero.pad.width")
                     .default("10")
                     .at_least(0)
                     .doc("Digits of that offset."),
             )
-            .define(choice("behavior.on.null.values", &["fail", "ignore"], "The effect of a tombstone."))
+            .define(choice(
+                "behavior.on.null.values",
+                &["fail", "ignore"],
+                "The effect of a tombstone.",
+            ))
             .define(
                 Setting::int("flush.size")
                     .at_least(1)
@@ -73,13 +102,22 @@ impl Layout for Confluent {
                 "rotate.interval.ms",
                 "The span of the records' times in one file, and the longest wait.",
             ))
-            .define(interval("rotate.schedule.interval.ms", "The longest time that a record waits."))
+            .define(interval(
+                "rotate.schedule.interval.ms",
+                "The longest time that a record waits.",
+            ))
     }
 
     fn new(config: &Config) -> Result<(Self, Plan), Error> {
-        let interval = |name| config.get::<i64>(name).map(|ms| Some(ms).filter(|ms| *ms > 0));
-        let (span_ms, scheduled_ms) =
-            (interval("rotate.interval.ms")?, interval("rotate.schedule.interval.ms")?);
+        let interval = |name| {
+            config
+                .get::<i64>(name)
+                .map(|ms| Some(ms).filter(|ms| *ms > 0))
+        };
+        let (span_ms, scheduled_ms) = (
+            interval("rotate.interval.ms")?,
+            interval("rotate.schedule.interval.ms")?,
+        );
         let wait_max = span_ms
             .into_iter()
             .chain(scheduled_ms)
@@ -89,27 +127,42 @@ impl Layout for Confluent {
             partitioner: Partitioner::new(config)?,
             skips_tombstones: chosen(config, "behavior.on.null.values")? == "ignore",
             delimiter: config.get("file.delim")?,
-            offset_width: config.get::<usize>("filename.offset.zero.pad.width")?.min(u8::MAX.into()),
+            offset_width: config
+                .get::<usize>("filename.offset.zero.pad.width")?
+                .min(u8::MAX.into()),
             span_ms,
         };
-        Ok((layout, Plan { location: location(config)?, format: format(config)?, wait_max }))
+        Ok((
+            layout,
+            Plan {
+                location: location(config)?,
+                format: format(config)?,
+                wait_max,
+            },
+        ))
     }
 
     fn place(&self, record: &SinkRecord) -> Result<Option<Place>, Error> {
         match record.value.value.is_null() {
             false => self.partitioner.place(record).map(Some),
             true if self.skips_tombstones => Ok(None),
-            true => Err(Error::data("it is a tombstone; set behavior.on.null.values=ignore")),
+            true => Err(Error::data(
+                "it is a tombstone; set behavior.on.null.values=ignore",
+            )),
         }
     }
 
     fn file_stem(&self, partition: &TopicPartition, first_offset: i64, _: u64) -> String {
         let (delimiter, width) = (&self.delimiter, self.offset_width);
-        format!("{}{delimiter}{}{delimiter}{first_offset:0width$}", partition.topic, partition.partition)
+        format!(
+            "{}{delimiter}{}{delimiter}{first_offset:0width$}",
+            partition.topic, partition.partition
+        )
     }
 
     fn parts(&self, first: &Place, next: &Place) -> bool {
-        let (Some(span_ms), Some(first_ms), Some(next_ms)) = (self.span_ms, first.time_ms, next.time_ms)
+        let (Some(span_ms), Some(first_ms), Some(next_ms)) =
+            (self.span_ms, first.time_ms, next.time_ms)
         else {
             return false;
         };
@@ -124,19 +177,35 @@ fn location(config: &Config) -> Result<Location, Error> {
     }
     let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
     let of_aws = |service: &str| format!("https://{service}.{region}.amazonaws.com{suffix}");
-    let endpoint =
-        given(config, "store.url")?.or(given(config, "s3.endpoint")?).unwrap_or_else(|| of_aws("s3"));
-    let (login, access) = (aws::credentials(config)?, aws::access(config, of_aws("sts"))?);
-    let prefix = Path::parse(config.get::<String>("topics.dir")?).context("topics.dir is no path")?;
+    let endpoint = given(config, "store.url")?
+        .or(given(config, "s3.endpoint")?)
+        .unwrap_or_else(|| of_aws("s3"));
+    let (login, access) = (
+        aws::credentials(config)?,
+        aws::access(config, of_aws("sts"))?,
+    );
+    let prefix =
+        Path::parse(config.get::<String>("topics.dir")?).context("topics.dir is no path")?;
     let bucket: String = config.get("s3.bucket.name")?;
-    Location::bucket(config, login, &access, ("store.url", endpoint), ("s3.bucket.name", &bucket), prefix)
+    Location::bucket(
+        config,
+        login,
+        &access,
+        ("store.url", endpoint),
+        ("s3.bucket.name", &bucket),
+        prefix,
+    )
 }
 
 fn format(config: &Config) -> Result<Format, Error> {
     let is_gzip = chosen(config, "s3.compression.type")? == "gzip";
     let lines = |line, end: &str, extension: &str| {
         (
-            Encoding::Lines { line, end: end.to_owned(), is_gzip },
+            Encoding::Lines {
+                line,
+                end: end.to_owned(),
+                is_gzip,
+            },
             format!("{extension}{}", if is_gzip { ".gz" } else { "" }),
         )
     };
@@ -146,17 +215,34 @@ fn format(config: &Config) -> Result<Format, Error> {
     {
         Some("json.JsonFormat") => {
             let has_numeric_decimals = chosen(config, "json.decimal.format")? == "numeric";
-            lines(Line::PlainJson(Plain { has_numeric_decimals, has_named_entries: false }), "\n", ".json")
+            lines(
+                Line::PlainJson(Plain {
+                    has_numeric_decimals,
+                    has_named_entries: false,
+                }),
+                "\n",
+                ".json",
+            )
         }
         Some("bytearray.ByteArrayFormat") => {
             // `get` would trim the separator away.
-            let end = config.settings().get("format.bytearray.separator").map_or("\n", String::as_str);
-            lines(Line::Bytes, end, &config.get::<String>("format.bytearray.extension")?)
+            let end = config
+                .settings()
+                .get("format.bytearray.separator")
+                .map_or("\n", String::as_str);
+            lines(
+                Line::Bytes,
+                end,
+                &config.get::<String>("format.bytearray.extension")?,
+            )
         }
         #[cfg(feature = "avro")]
-        Some("avro.AvroFormat") => {
-            (Encoding::Avro { is_deflated: chosen(config, "avro.codec")? != "null" }, ".avro".to_owned())
-        }
+        Some("avro.AvroFormat") => (
+            Encoding::Avro {
+                is_deflated: chosen(config, "avro.codec")? != "null",
+            },
+            ".avro".to_owned(),
+        ),
         #[cfg(feature = "parquet")]
         Some("parquet.ParquetFormat") => {
             use ::parquet::basic::Compression;
@@ -173,5 +259,9 @@ fn format(config: &Config) -> Result<Format, Error> {
             ));
         }
     };
-    Ok(Format { encoding, types: Types::OfConnect, extension })
+    Ok(Format {
+        encoding,
+        types: Types::OfConnect,
+        extension,
+    })
 }

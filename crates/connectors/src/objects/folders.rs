@@ -56,24 +56,49 @@ impl Folders {
     pub(super) fn of(&self, record: &Record) -> Result<String, Error> {
         let mut names = vec![record.topic.to_string()];
         for path in &self.fields {
-            let field = Typed::from(&record.value).at(path).filter(|field| !field.value.is_null());
+            let field = Typed::from(&record.value)
+                .at(path)
+                .filter(|field| !field.value.is_null());
             let text = field.map_or_else(|| "__HIVE_DEFAULT_PARTITION__".to_owned(), Typed::text);
-            names.push(format!("{}={text}", path.rsplit('.').next().unwrap_or(path)));
+            names.push(format!(
+                "{}={text}",
+                path.rsplit('.').next().unwrap_or(path)
+            ));
         }
         if let Some(format) = &self.time_format {
-            names.extend(format.format(self.time_ms(record)?).split('/').map(str::to_owned));
+            names.extend(
+                format
+                    .format(self.time_ms(record)?)
+                    .split('/')
+                    .map(str::to_owned),
+            );
         }
-        joined(&names.into_iter().filter(|name| !name.is_empty()).map(escaped).collect::<Vec<_>>())
+        joined(
+            &names
+                .into_iter()
+                .filter(|name| !name.is_empty())
+                .map(escaped)
+                .collect::<Vec<_>>(),
+        )
     }
 
     fn time_ms(&self, record: &Record) -> Result<i64, Error> {
         let Some(path) = &self.time_field else {
-            return record.timestamp_ms.ok_or_else(|| Error::data("it has no timestamp"));
+            return record
+                .timestamp_ms
+                .ok_or_else(|| Error::data("it has no timestamp"));
         };
-        let value = Typed::from(&record.value).at(path).map(Typed::readable).unwrap_or_default();
-        let ms = value.as_i64().or_else(|| Some(Kind::Instant.micros(&value)?.div_euclid(1000)));
+        let value = Typed::from(&record.value)
+            .at(path)
+            .map(Typed::readable)
+            .unwrap_or_default();
+        let ms = value
+            .as_i64()
+            .or_else(|| Some(Kind::Instant.micros(&value)?.div_euclid(1000)));
         ms.ok_or_else(|| {
-            Error::data(format!("its field {path} holds no timestamp, ISO 8601 text or milliseconds"))
+            Error::data(format!(
+                "its field {path} holds no timestamp, ISO 8601 text or milliseconds"
+            ))
         })
     }
 }
@@ -81,7 +106,9 @@ impl Folders {
 pub(super) fn joined(names: &[String]) -> Result<String, Error> {
     let folder = names.join("/");
     if folder.len() > FOLDER_BYTES_MAX || names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
-        return Err(Error::data("the fields that partition it are too long for the name of a folder"));
+        return Err(Error::data(
+            "the fields that partition it are too long for the name of a folder",
+        ));
     }
     Ok(folder)
 }

@@ -29,9 +29,7 @@ pub(super) enum Encoding {
         is_gzip: bool,
     },
     #[cfg(feature = "avro")]
-    Avro {
-        is_deflated: bool,
-    },
+    Avro { is_deflated: bool },
     #[cfg(feature = "parquet")]
     Parquet(::parquet::basic::Compression),
 }
@@ -53,18 +51,32 @@ pub(super) struct Draft {
 impl Format {
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
         let (encoding, extension) = match config.get::<String>("format")?.as_str() {
-            "json" => (Encoding::Lines { line: Line::Json, end: "\n".to_owned(), is_gzip: false }, ".jsonl"),
+            "json" => (
+                Encoding::Lines {
+                    line: Line::Json,
+                    end: "\n".to_owned(),
+                    is_gzip: false,
+                },
+                ".jsonl",
+            ),
             #[cfg(feature = "avro")]
             "avro" => (Encoding::Avro { is_deflated: true }, ".avro"),
             #[cfg(feature = "parquet")]
-            "parquet" => (Encoding::Parquet(::parquet::basic::Compression::SNAPPY), ".parquet"),
+            "parquet" => (
+                Encoding::Parquet(::parquet::basic::Compression::SNAPPY),
+                ".parquet",
+            ),
             other => {
                 return Err(Error::config(format!(
                     "format={other} needs a build with the cargo feature {other}"
                 )));
             }
         };
-        Ok(Self { encoding, types: Types::All, extension: extension.to_owned() })
+        Ok(Self {
+            encoding,
+            types: Types::All,
+            extension: extension.to_owned(),
+        })
     }
 
     pub(super) fn has_schema(&self) -> bool {
@@ -74,8 +86,19 @@ impl Format {
     pub(super) fn prepare(&self, value: &SchemaAndValue) -> Result<(Shape, Value), Error> {
         let whole = Typed::from(value);
         let line = match (&self.encoding, &value.value) {
-            (Encoding::Lines { line: Line::Json, .. }, _) => TextFormat::Json.print(value),
-            (Encoding::Lines { line: Line::PlainJson(plain), .. }, _) => json::to_vec(&plain.value(whole)),
+            (
+                Encoding::Lines {
+                    line: Line::Json, ..
+                },
+                _,
+            ) => TextFormat::Json.print(value),
+            (
+                Encoding::Lines {
+                    line: Line::PlainJson(plain),
+                    ..
+                },
+                _,
+            ) => json::to_vec(&plain.value(whole)),
             (Encoding::Lines { .. }, Value::Bytes(bytes)) => bytes.clone(),
             (Encoding::Lines { .. }, _) => {
                 return Err(Error::data("its value is no bytes; use ByteArrayConverter"));
@@ -83,17 +106,26 @@ impl Format {
             #[cfg(any(feature = "avro", feature = "parquet"))]
             _ => {
                 let fields = whole.fields().filter(|fields| !fields.is_empty());
-                return super::shape::of_fields(fields.unwrap_or_else(|| vec![("value", whole)]), self.types);
+                return super::shape::of_fields(
+                    fields.unwrap_or_else(|| vec![("value", whole)]),
+                    self.types,
+                );
             }
         };
         Ok((Shape::Unknown, line.into()))
     }
 
-    pub(super) fn encode(&self, draft: &Draft) -> Result<Vec<u8>, Box<dyn std::error::Error + Send + Sync>> {
+    pub(super) fn encode(
+        &self,
+        draft: &Draft,
+    ) -> Result<Vec<u8>, Box<dyn std::error::Error + Send + Sync>> {
         Ok(match &self.encoding {
             Encoding::Lines { end, is_gzip, .. } => {
                 let lines = draft.values.iter().filter_map(Value::as_bytes);
-                let text = lines.flat_map(|line| [line, end.as_bytes()]).collect::<Vec<_>>().concat();
+                let text = lines
+                    .flat_map(|line| [line, end.as_bytes()])
+                    .collect::<Vec<_>>()
+                    .concat();
                 if *is_gzip { gzip(&text)? } else { text }
             }
             #[cfg(feature = "avro")]

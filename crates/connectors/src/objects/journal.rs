@@ -48,26 +48,46 @@ impl Journal {
         connector: &str,
         partition: &TopicPartition,
     ) -> Result<Self, Error> {
-        Self::open(store, Path::from_iter(["_journal", connector, &partition.to_string()])).await
+        Self::open(
+            store,
+            Path::from_iter(["_journal", connector, &partition.to_string()]),
+        )
+        .await
     }
 
     /// Leaves the positions of all of a connector's partitions to its consumer group, also those of deleted topics.
-    pub(super) async fn reset_all(store: &Arc<dyn ObjectStore>, connector: &str) -> Result<(), Error> {
+    pub(super) async fn reset_all(
+        store: &Arc<dyn ObjectStore>,
+        connector: &str,
+    ) -> Result<(), Error> {
         let parent = Path::from_iter(["_journal", connector]);
-        let listed =
-            store.list_with_delimiter(Some(&parent)).await.context(format!("could not list {parent}"))?;
+        let listed = store
+            .list_with_delimiter(Some(&parent))
+            .await
+            .context(format!("could not list {parent}"))?;
         for folder in listed.common_prefixes {
             if folder.extension() != Some("schema") {
-                Self::open(store, folder).await?.commit(None, Vec::new()).await?;
+                Self::open(store, folder)
+                    .await?
+                    .commit(None, Vec::new())
+                    .await?;
             }
         }
         Ok(())
     }
 
     async fn open(store: &Arc<dyn ObjectStore>, folder: Path) -> Result<Self, Error> {
-        let mut journal =
-            Self { store: Arc::clone(store), folder, number: 0, newest: Commit::default(), topic_id: None };
-        journal.load().await.context(format!("could not recover {} in the object store", journal.folder))?;
+        let mut journal = Self {
+            store: Arc::clone(store),
+            folder,
+            number: 0,
+            newest: Commit::default(),
+            topic_id: None,
+        };
+        journal.load().await.context(format!(
+            "could not recover {} in the object store",
+            journal.folder
+        ))?;
         Ok(journal)
     }
 
@@ -100,7 +120,9 @@ impl Journal {
         next_offset: Option<i64>,
         files: Vec<(String, Vec<u8>)>,
     ) -> Result<(), Error> {
-        self.append(next_offset, files).await.context("could not write to the object store")
+        self.append(next_offset, files)
+            .await
+            .context("could not write to the object store")
     }
 
     async fn load(&mut self) -> Result<(), Failure> {
@@ -108,7 +130,12 @@ impl Journal {
         self.number = newest_commit(&entries);
         if self.number > 0 {
             self.newest = serde_json::from_slice(
-                &self.store.get(&self.commit_path(self.number)).await?.bytes().await?,
+                &self
+                    .store
+                    .get(&self.commit_path(self.number))
+                    .await?
+                    .bytes()
+                    .await?,
             )?;
         }
         self.publish(entries).await
@@ -119,8 +146,14 @@ impl Journal {
         next_offset: Option<i64>,
         files: Vec<(String, Vec<u8>)>,
     ) -> Result<(), Failure> {
-        let (number, mut commit) =
-            (self.next_number(), Commit { next_offset, topic_id: self.topic_id.clone(), files: Vec::new() });
+        let (number, mut commit) = (
+            self.next_number(),
+            Commit {
+                next_offset,
+                topic_id: self.topic_id.clone(),
+                files: Vec::new(),
+            },
+        );
         if let Err(error) = self.stage(files, &mut commit).await {
             // On a full disk, the leftovers of each attempt would take the space that the next one needs.
             for (name, _) in &commit.files {
@@ -130,7 +163,11 @@ impl Journal {
         }
         match self
             .store
-            .put_opts(&self.commit_path(number), serde_json::to_vec(&commit)?.into(), PutMode::Create.into())
+            .put_opts(
+                &self.commit_path(number),
+                serde_json::to_vec(&commit)?.into(),
+                PutMode::Create.into(),
+            )
             .await
         {
             Err(object_store::Error::AlreadyExists { .. }) => return Err(FENCED.into()),
@@ -145,10 +182,17 @@ impl Journal {
         self.publish(entries).await
     }
 
-    async fn stage(&self, files: Vec<(String, Vec<u8>)>, commit: &mut Commit) -> object_store::Result<()> {
+    async fn stage(
+        &self,
+        files: Vec<(String, Vec<u8>)>,
+        commit: &mut Commit,
+    ) -> object_store::Result<()> {
         for (path, bytes) in files {
-            let name =
-                format!("{:020}.{:016x}.staged", self.next_number(), RandomState::new().hash_one(&path));
+            let name = format!(
+                "{:020}.{:016x}.staged",
+                self.next_number(),
+                RandomState::new().hash_one(&path)
+            );
             self.store.put(&self.path(&name), bytes.into()).await?;
             commit.files.push((name, path));
         }
@@ -179,7 +223,9 @@ impl Journal {
             .objects
             .into_iter()
             .map(|object| object.location);
-        Ok(paths.filter_map(|path| Some((path.filename()?.split_once('.')?.0.parse().ok()?, path))).collect())
+        Ok(paths
+            .filter_map(|path| Some((path.filename()?.split_once('.')?.0.parse().ok()?, path)))
+            .collect())
     }
 
     fn commit_path(&self, number: u64) -> Path {
@@ -202,5 +248,9 @@ fn newest_commit(entries: &[(u64, Path)]) -> u64 {
 
 /// An entry that is gone was handled by an earlier attempt or by another task.
 fn unless_gone(outcome: object_store::Result<()>) -> object_store::Result<()> {
-    if matches!(outcome, Err(object_store::Error::NotFound { .. })) { Ok(()) } else { outcome }
+    if matches!(outcome, Err(object_store::Error::NotFound { .. })) {
+        Ok(())
+    } else {
+        outcome
+    }
 }

@@ -26,7 +26,9 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use klamm_connect_api::config::{Config, ConfigDef, Report, Setting, Settings};
-use klamm_connect_api::{Error, Problem, SinkConnector, SinkConnectorContext, SinkRecord, TopicPartition};
+use klamm_connect_api::{
+    Error, Problem, SinkConnector, SinkConnectorContext, SinkRecord, TopicPartition,
+};
 
 use self::format::Format;
 use self::journal::Journal;
@@ -76,7 +78,9 @@ impl<L: Layout> SinkConnector for Connector<L> {
     type Task = Task<L>;
 
     fn config() -> ConfigDef {
-        let memory = Setting::long("buffer.bytes").default("67108864").at_least(1);
+        let memory = Setting::long("buffer.bytes")
+            .default("67108864")
+            .at_least(1);
         L::config().define(memory.doc("Memory for the waiting records of a task."))
     }
 
@@ -93,7 +97,12 @@ impl<L: Layout> SinkConnector for Connector<L> {
     }
 
     async fn check(config: Config) -> Result<Vec<Problem>, Error> {
-        L::new(&config)?.1.location.check().await.map(|()| Vec::new())
+        L::new(&config)?
+            .1
+            .location
+            .check()
+            .await
+            .map(|()| Vec::new())
     }
 
     async fn alter_offsets(
@@ -101,16 +110,25 @@ impl<L: Layout> SinkConnector for Connector<L> {
         offsets: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> Result<bool, Error> {
         let config = Config::new(Self::config(), settings.clone())?;
-        let (store, connector) = (L::new(&config)?.1.location.open().await?, config.get::<String>("name")?);
+        let (store, connector) = (
+            L::new(&config)?.1.location.open().await?,
+            config.get::<String>("name")?,
+        );
         for (partition, offset) in offsets {
-            Journal::recover(&store, &connector, partition).await?.commit(*offset, Vec::new()).await?;
+            Journal::recover(&store, &connector, partition)
+                .await?
+                .commit(*offset, Vec::new())
+                .await?;
         }
         Ok(true)
     }
 
     async fn reset_offsets(settings: &Settings) -> Result<(), Error> {
         let config = Config::new(Self::config(), settings.clone())?;
-        let (store, connector) = (L::new(&config)?.1.location.open().await?, config.get::<String>("name")?);
+        let (store, connector) = (
+            L::new(&config)?.1.location.open().await?,
+            config.get::<String>("name")?,
+        );
         Journal::reset_all(&store, &connector).await
     }
 }

@@ -38,17 +38,29 @@ impl Layout for Own {
         let (location, format) = (Location::new(config)?, Format::new(config)?);
         Ok((
             Self(Folders::new(config)?),
-            Plan { location, format, wait_max: config.get("rotate.interval.ms")? },
+            Plan {
+                location,
+                format,
+                wait_max: config.get("rotate.interval.ms")?,
+            },
         ))
     }
 
     fn place(&self, record: &SinkRecord) -> Result<Option<Place>, Error> {
-        let place = || Ok(Place { folder: self.0.of(record)?, time_ms: None });
+        let place = || {
+            Ok(Place {
+                folder: self.0.of(record)?,
+                time_ms: None,
+            })
+        };
         (!record.value.value.is_null()).then(place).transpose()
     }
 
     /// With the commit's number, a file after a reset of offsets has another name than the older one.
     fn file_stem(&self, partition: &TopicPartition, first_offset: i64, commit: u64) -> String {
-        format!("{}+{}+{first_offset:010}+{commit}", partition.topic, partition.partition)
+        format!(
+            "{}+{}+{first_offset:010}+{commit}",
+            partition.topic, partition.partition
+        )
     }
 }

@@ -18,16 +18,33 @@ pub(super) fn encode(draft: &Draft, compression: Compression) -> Result<Vec<u8>>
     let root = Type::group_type_builder("schema")
         .with_fields(field("", &draft.shape)?.get_fields().to_vec())
         .build()?;
-    let properties = WriterProperties::builder().set_compression(compression).build();
+    let properties = WriterProperties::builder()
+        .set_compression(compression)
+        .build();
     let mut file = SerializedFileWriter::new(Vec::new(), Arc::new(root), Arc::new(properties))?;
-    let physical: Vec<_> = file.schema_descr().columns().iter().map(|leaf| leaf.physical_type()).collect();
-    let mut columns = leaves(&draft.shape).into_iter().zip(physical).map(|(path, physical)| {
-        let mut column = Column::new(physical)?;
-        // The root is always present and has no level.
-        let root = Levels { definition: -1, repetition: 0, lists: 0 };
-        draft.values.iter().try_for_each(|value| add(&mut column, &path, value, root))?;
-        Ok(column)
-    });
+    let physical: Vec<_> = file
+        .schema_descr()
+        .columns()
+        .iter()
+        .map(|leaf| leaf.physical_type())
+        .collect();
+    let mut columns = leaves(&draft.shape)
+        .into_iter()
+        .zip(physical)
+        .map(|(path, physical)| {
+            let mut column = Column::new(physical)?;
+            // The root is always present and has no level.
+            let root = Levels {
+                definition: -1,
+                repetition: 0,
+                lists: 0,
+            };
+            draft
+                .values
+                .iter()
+                .try_for_each(|value| add(&mut column, &path, value, root))?;
+            Ok(column)
+        });
     write_group(&mut file, &mut columns)?;
     file.into_inner()
 }
@@ -39,14 +56,20 @@ fn field(name: &str, shape: &Shape) -> Result<Arc<Type>> {
         Shape::LargeInteger => primitive(name, Kind::Int64)?,
         Shape::Scalar(kind) => primitive(name, *kind)?,
         Shape::Struct(fields) => group
-            .with_fields(fields.iter().map(|(name, shape)| field(name, shape)).collect::<Result<_>>()?)
+            .with_fields(
+                fields
+                    .iter()
+                    .map(|(name, shape)| field(name, shape))
+                    .collect::<Result<_>>()?,
+            )
             .build()?,
         Shape::List(items) => list(group, field("element", items)?)?,
     }))
 }
 
 fn primitive(name: &str, kind: Kind) -> Result<Type> {
-    let of = |physical, logical| Type::primitive_type_builder(name, physical).with_logical_type(logical);
+    let of =
+        |physical, logical| Type::primitive_type_builder(name, physical).with_logical_type(logical);
     let builder = match kind {
         Kind::Boolean => of(Physical::BOOLEAN, None),
         Kind::Int16 | Kind::Int32 => of(Physical::INT32, None),
@@ -58,15 +81,25 @@ fn primitive(name: &str, kind: Kind) -> Result<Type> {
         }
         Kind::Bytes => of(Physical::BYTE_ARRAY, None),
         Kind::Date => of(Physical::INT32, Some(LogicalType::Date)),
-        Kind::Time => of(Physical::INT64, Some(LogicalType::time(false, TimeUnit::MICROS))),
-        Kind::Timestamp | Kind::Instant => {
-            of(Physical::INT64, Some(LogicalType::timestamp(kind == Kind::Instant, TimeUnit::MICROS)))
-        }
+        Kind::Time => of(
+            Physical::INT64,
+            Some(LogicalType::time(false, TimeUnit::MICROS)),
+        ),
+        Kind::Timestamp | Kind::Instant => of(
+            Physical::INT64,
+            Some(LogicalType::timestamp(
+                kind == Kind::Instant,
+                TimeUnit::MICROS,
+            )),
+        ),
         Kind::Decimal { precision, scale } => {
             let precision = precision.unwrap_or(PRECISION);
-            of(Physical::BYTE_ARRAY, Some(LogicalType::decimal(scale, precision)))
-                .with_precision(precision)
-                .with_scale(scale)
+            of(
+                Physical::BYTE_ARRAY,
+                Some(LogicalType::decimal(scale, precision)),
+            )
+            .with_precision(precision)
+            .with_scale(scale)
         }
     };
     builder.with_repetition(Repetition::OPTIONAL).build()
@@ -79,11 +112,16 @@ enum Step<'s> {
 }
 
 fn leaves(shape: &Shape) -> Vec<Vec<Step<'_>>> {
-    let below = |step, inner| leaves(inner).into_iter().map(move |path| [vec![step], path].concat());
+    let below = |step, inner| {
+        leaves(inner)
+            .into_iter()
+            .map(move |path| [vec![step], path].concat())
+    };
     match shape {
-        Shape::Struct(fields) => {
-            fields.iter().flat_map(|(name, inner)| below(Step::Field(name), inner)).collect()
-        }
+        Shape::Struct(fields) => fields
+            .iter()
+            .flat_map(|(name, inner)| below(Step::Field(name), inner))
+            .collect(),
         Shape::List(items) => below(Step::Items, items).collect(),
         _ => vec![Vec::new()],
     }

@@ -20,7 +20,12 @@ const LETTERS: &str = "YyMdDHhKkms";
 pub(super) enum Partitioner {
     Partition,
     Fields(Vec<String>),
-    Time { format: DateFormat, duration_ms: i64, zone: Zone, clock: Clock },
+    Time {
+        format: DateFormat,
+        duration_ms: i64,
+        zone: Zone,
+        clock: Clock,
+    },
 }
 
 pub(super) enum Clock {
@@ -31,40 +36,66 @@ pub(super) enum Clock {
 
 impl Partitioner {
     pub(super) fn config() -> ConfigDef {
-        let class = Setting::string("partitioner.class").default(format!("{PACKAGE}DefaultPartitioner"));
-        let extractor = Setting::string("timestamp.extractor").default("Wallclock").one_of(&[
-            "Wallclock",
-            "Record",
-            "RecordField",
-        ]);
+        let class =
+            Setting::string("partitioner.class").default(format!("{PACKAGE}DefaultPartitioner"));
+        let extractor = Setting::string("timestamp.extractor")
+            .default("Wallclock")
+            .one_of(&["Wallclock", "Record", "RecordField"]);
         ConfigDef::new()
-            .define(class.doc("The class of the Default, Field, TimeBased, Hourly or Daily partitioner."))
-            .define(Setting::list("partition.field.name").default("").doc("Fields that become folders."))
             .define(
-                Setting::string("path.format").default("").doc("Folders by time, as a pattern of Joda-Time."),
+                class.doc(
+                    "The class of the Default, Field, TimeBased, Hourly or Daily partitioner.",
+                ),
             )
             .define(
-                Setting::long("partition.duration.ms").default("-1").doc("The time that one folder spans."),
+                Setting::list("partition.field.name")
+                    .default("")
+                    .doc("Fields that become folders."),
             )
-            .define(Setting::string("timezone").optional().doc("The zone of the folders' times."))
             .define(
-                Setting::string("locale").optional().doc("No effect, since path.format has only numbers."),
+                Setting::string("path.format")
+                    .default("")
+                    .doc("Folders by time, as a pattern of Joda-Time."),
+            )
+            .define(
+                Setting::long("partition.duration.ms")
+                    .default("-1")
+                    .doc("The time that one folder spans."),
+            )
+            .define(
+                Setting::string("timezone")
+                    .optional()
+                    .doc("The zone of the folders' times."),
+            )
+            .define(
+                Setting::string("locale")
+                    .optional()
+                    .doc("No effect, since path.format has only numbers."),
             )
             .define(extractor.doc("Wallclock, Record or RecordField."))
-            .define(Setting::string("timestamp.field").default("timestamp").doc("The field of RecordField."))
+            .define(
+                Setting::string("timestamp.field")
+                    .default("timestamp")
+                    .doc("The field of RecordField."),
+            )
     }
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
-        match config.get::<String>("partitioner.class")?.strip_prefix(PACKAGE) {
+        match config
+            .get::<String>("partitioner.class")?
+            .strip_prefix(PACKAGE)
+        {
             Some("DefaultPartitioner") => Ok(Self::Partition),
             Some("FieldPartitioner") => match config.get::<Vec<String>>("partition.field.name")? {
-                fields if fields.is_empty() => {
-                    Err(Error::config("partition.field.name is needed with FieldPartitioner"))
-                }
+                fields if fields.is_empty() => Err(Error::config(
+                    "partition.field.name is needed with FieldPartitioner",
+                )),
                 fields => Ok(Self::Fields(fields)),
             },
             Some("DailyPartitioner") => Self::by_time(config, DAILY, DAY_MS),
-            Some("HourlyPartitioner") => Self::by_time(config, &format!("{DAILY}/'hour'=HH"), DAY_MS / 24),
+            Some("HourlyPartitioner") => {
+                Self::by_time(config, &format!("{DAILY}/'hour'=HH"), DAY_MS / 24)
+            }
             Some("TimeBasedPartitioner") => Self::by_time(
                 config,
                 &config.get::<String>("path.format")?,
@@ -99,7 +130,12 @@ impl Partitioner {
             _ => Clock::Field(config.get("timestamp.field")?),
         };
         let format = DateFormat::new(&parts.join("'")).context("path.format is no pattern")?;
-        Ok(Self::Time { format, duration_ms, zone: Zone::new(config, "timezone")?, clock })
+        Ok(Self::Time {
+            format,
+            duration_ms,
+            zone: Zone::new(config, "timezone")?,
+            clock,
+        })
     }
 
     /// A name is escaped only if it would leave its folder or be no path.
@@ -112,18 +148,40 @@ impl Partitioner {
                     names.push(format!("{path}={}", field_text(record, path)?));
                 }
             }
-            Self::Time { format, duration_ms, zone, clock } => {
+            Self::Time {
+                format,
+                duration_ms,
+                zone,
+                clock,
+            } => {
                 let ms = *time_ms.insert(clock.read(record)?);
                 let local_us = ms.checked_mul(1000).and_then(|us| zone.local(us));
-                let local_ms = local_us.ok_or_else(|| Error::data("its time is beyond the calendar"))? / 1000;
+                let local_ms =
+                    local_us.ok_or_else(|| Error::data("its time is beyond the calendar"))? / 1000;
                 names.extend(
-                    format.format(local_ms / duration_ms * duration_ms).split('/').map(str::to_owned),
+                    format
+                        .format(local_ms / duration_ms * duration_ms)
+                        .split('/')
+                        .map(str::to_owned),
                 );
             }
         }
-        let safe = |name: String| if PathPart::parse(&name).is_ok() { name } else { escaped(name) };
-        let names: Vec<_> = names.into_iter().filter(|name| !name.is_empty()).map(safe).collect();
-        Ok(Place { folder: joined(&names)?, time_ms })
+        let safe = |name: String| {
+            if PathPart::parse(&name).is_ok() {
+                name
+            } else {
+                escaped(name)
+            }
+        };
+        let names: Vec<_> = names
+            .into_iter()
+            .filter(|name| !name.is_empty())
+            .map(safe)
+            .collect();
+        Ok(Place {
+            folder: joined(&names)?,
+            time_ms,
+        })
     }
 }
 
@@ -131,13 +189,20 @@ impl Clock {
     fn read(&self, record: &SinkRecord) -> Result<i64, Error> {
         match self {
             Self::Wall => Ok(jiff::Timestamp::now().as_millisecond()),
-            Self::Record => record.timestamp_ms.ok_or_else(|| Error::data("it has no timestamp")),
+            Self::Record => record
+                .timestamp_ms
+                .ok_or_else(|| Error::data("it has no timestamp")),
             Self::Field(path) => {
-                let value = Typed::from(&record.value).at(path).map(Typed::readable).unwrap_or_default();
+                let value = Typed::from(&record.value)
+                    .at(path)
+                    .map(Typed::readable)
+                    .unwrap_or_default();
                 let ms = value.as_i64().or_else(|| value.as_str()?.parse().ok());
                 let ms = ms.or_else(|| Some(Kind::Instant.micros(&value)?.div_euclid(1000)));
                 ms.ok_or_else(|| {
-                    Error::data(format!("its field {path} holds no timestamp, ISO 8601 text or milliseconds"))
+                    Error::data(format!(
+                        "its field {path} holds no timestamp, ISO 8601 text or milliseconds"
+                    ))
                 })
             }
         }
@@ -152,6 +217,8 @@ fn field_text(record: &SinkRecord, path: &str) -> Result<String, Error> {
         {
             Ok(json::to_unquoted(value))
         }
-        _ => Err(Error::data(format!("its field {path} holds no text, integer or boolean"))),
+        _ => Err(Error::data(format!(
+            "its field {path} holds no text, integer or boolean"
+        ))),
     }
 }

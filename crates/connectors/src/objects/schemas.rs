@@ -23,33 +23,45 @@ pub(super) struct Schemas {
 
 impl Schemas {
     pub(super) fn new(store: &Arc<dyn ObjectStore>, context: &SinkTaskContext) -> Self {
-        Self { store: Arc::clone(store), context: context.clone(), known: HashMap::new() }
+        Self {
+            store: Arc::clone(store),
+            context: context.clone(),
+            known: HashMap::new(),
+        }
     }
 
     /// Widens a file's shape to that of its topic, and the topic's to it. If they contradict each other, the
     /// file keeps its own and the status says so.
     pub(super) async fn conform(&mut self, topic: &str, shape: &mut Shape) -> Result<(), Error> {
-        self.merge(topic, shape)
-            .await
-            .context(format!("could not keep the schema of {topic} in the object store"))
+        self.merge(topic, shape).await.context(format!(
+            "could not keep the schema of {topic} in the object store"
+        ))
     }
 
     async fn merge(&mut self, topic: &str, shape: &mut Shape) -> Result<(), Failure> {
-        let folder = Path::from_iter(["_journal", self.context.connector(), &format!("{topic}.schema")]);
+        let folder = Path::from_iter([
+            "_journal",
+            self.context.connector(),
+            &format!("{topic}.schema"),
+        ]);
         let path = |number: u64| folder.clone().join(format!("{number:020}.json"));
         if !self.known.contains_key(topic) {
             let listed = self.store.list_with_delimiter(Some(&folder)).await?.objects;
-            let numbers =
-                listed.iter().filter_map(|it| it.location.filename()?.strip_suffix(".json")?.parse().ok());
+            let numbers = listed
+                .iter()
+                .filter_map(|it| it.location.filename()?.strip_suffix(".json")?.parse().ok());
             let newest: u64 = numbers.max().unwrap_or(0);
-            self.known.insert(topic.to_owned(), (newest.saturating_sub(1), Shape::Unknown));
+            self.known
+                .insert(topic.to_owned(), (newest.saturating_sub(1), Shape::Unknown));
         }
         let (number, known) = self.known.get_mut(topic).ok_or("the schema was not read")?;
         loop {
             match self.store.get(&path(*number + 1)).await {
                 Ok(newer) => {
-                    (*number, *known) =
-                        (*number + 1, Shape::from_stored(&newer.bytes().await?).ok_or("it is malformed")?);
+                    (*number, *known) = (
+                        *number + 1,
+                        Shape::from_stored(&newer.bytes().await?).ok_or("it is malformed")?,
+                    );
                     continue;
                 }
                 Err(object_store::Error::NotFound { .. }) => {}
@@ -73,10 +85,16 @@ impl Schemas {
                     "{topic}{field} had only integers or nulls in earlier files, and has another type from now on. A reader \
                      that takes the types of the first file changes its values, so have it merge the schemas of all files"
                 );
-                self.context.warnings().set(&format!("{topic}{field}"), &message);
+                self.context
+                    .warnings()
+                    .set(&format!("{topic}{field}"), &message);
             }
             let bytes = merged.to_stored()?;
-            match self.store.put_opts(&path(*number + 1), bytes.into(), PutMode::Create.into()).await {
+            match self
+                .store
+                .put_opts(&path(*number + 1), bytes.into(), PutMode::Create.into())
+                .await
+            {
                 Ok(_) => (*number, *known) = (*number + 1, merged),
                 Err(object_store::Error::AlreadyExists { .. }) => {}
                 Err(error) => return Err(error.into()),

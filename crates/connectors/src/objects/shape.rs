@@ -54,7 +54,10 @@ impl Shape {
         match (self, other) {
             (Self::Unknown, _) | (_, Self::Unknown) => true,
             // JSON writes the same field as 10 and as 10.5.
-            (Self::Scalar(Kind::Int64 | Kind::Float64), Self::Scalar(Kind::Int64 | Kind::Float64)) => true,
+            (
+                Self::Scalar(Kind::Int64 | Kind::Float64),
+                Self::Scalar(Kind::Int64 | Kind::Float64),
+            ) => true,
             (Self::Scalar(ours), Self::Scalar(theirs)) => ours == theirs,
             (
                 Self::LargeInteger | Self::Scalar(Kind::Int64),
@@ -64,7 +67,9 @@ impl Shape {
             (Self::Struct(ours), Self::Struct(theirs)) => theirs.iter().all(|(name, shape)| {
                 ours.iter()
                     .find(|(known, _)| known == name)
-                    .map_or(ours.len() < MERGED_FIELDS_MAX, |(_, ours)| ours.admits(shape))
+                    .map_or(ours.len() < MERGED_FIELDS_MAX, |(_, ours)| {
+                        ours.admits(shape)
+                    })
             }),
             _ => false,
         }
@@ -99,9 +104,11 @@ impl Shape {
             (Self::Unknown, _) => Some(String::new()),
             (Self::List(ours), Self::List(theirs)) => ours.first_widened(theirs),
             (Self::Struct(ours), Self::Struct(theirs)) => {
-                ours.iter().zip(theirs).find_map(|((name, ours), (_, theirs))| {
-                    Some(format!(".{name}{}", ours.first_widened(theirs)?))
-                })
+                ours.iter()
+                    .zip(theirs)
+                    .find_map(|((name, ours), (_, theirs))| {
+                        Some(format!(".{name}{}", ours.first_widened(theirs)?))
+                    })
             }
             _ => None,
         }
@@ -121,7 +128,12 @@ impl Shape {
                     Node::List
                 }
                 Self::Struct(fields) => {
-                    rest.extend(fields.iter().rev().map(|(name, shape)| (name.as_str(), shape)));
+                    rest.extend(
+                        fields
+                            .iter()
+                            .rev()
+                            .map(|(name, shape)| (name.as_str(), shape)),
+                    );
                     Node::Struct(fields.len())
                 }
             };
@@ -132,7 +144,11 @@ impl Shape {
 
     pub(super) fn from_stored(bytes: &[u8]) -> Option<Self> {
         let mut done: Vec<(String, Self)> = Vec::new();
-        for (name, node) in serde_json::from_slice::<Vec<(String, Node)>>(bytes).ok()?.into_iter().rev() {
+        for (name, node) in serde_json::from_slice::<Vec<(String, Node)>>(bytes)
+            .ok()?
+            .into_iter()
+            .rev()
+        {
             let shape = match node {
                 Node::Unknown => Self::Unknown,
                 Node::Scalar(kind) => Self::Scalar(kind),
@@ -144,13 +160,20 @@ impl Shape {
             };
             done.push((name, shape));
         }
-        done.pop().filter(|_| done.is_empty()).map(|(_, shape)| shape)
+        done.pop()
+            .filter(|_| done.is_empty())
+            .map(|(_, shape)| shape)
     }
 
     /// A map with a schema has data for keys, so it is stored as JSON text.
     fn of_schema(schema: Option<&Schema>, types: Types) -> Self {
-        let Some(schema) = schema else { return Self::Unknown };
-        if let Ok(Some((kind, _))) = types.logical(Typed { schema: Some(schema), value: &Value::Null }) {
+        let Some(schema) = schema else {
+            return Self::Unknown;
+        };
+        if let Ok(Some((kind, _))) = types.logical(Typed {
+            schema: Some(schema),
+            value: &Value::Null,
+        }) {
             return Self::Scalar(kind);
         }
         match (schema.kind(), schema.fields()) {
@@ -159,7 +182,12 @@ impl Shape {
             (_, fields) => Self::Struct(
                 fields
                     .iter()
-                    .map(|field| (field.name.clone(), Self::of_schema(Some(&field.schema), types)))
+                    .map(|field| {
+                        (
+                            field.name.clone(),
+                            Self::of_schema(Some(&field.schema), types),
+                        )
+                    })
                     .collect(),
             ),
         }
@@ -168,34 +196,64 @@ impl Shape {
 
 impl Types {
     fn kind(self, schema: &Schema) -> Kind {
-        if self == Self::All { Kind::of_schema(schema) } else { plain::kind(schema) }
+        if self == Self::All {
+            Kind::of_schema(schema)
+        } else {
+            plain::kind(schema)
+        }
     }
 
     /// Returns the kind and the stored form of one of Debezium's further types. A time that may have
     /// nanoseconds is text.
     fn logical(self, field: Typed<'_>) -> Result<Option<(Kind, Value)>, Error> {
-        let logical = if self == Self::All { logical::read(field)? } else { None };
+        let logical = if self == Self::All {
+            logical::read(field)?
+        } else {
+            None
+        };
         Ok(logical.map(|it| {
-            (if matches!(it.form, Form::Nanos | Form::Iso) { Kind::Text } else { it.kind }, it.value)
+            (
+                if matches!(it.form, Form::Nanos | Form::Iso) {
+                    Kind::Text
+                } else {
+                    it.kind
+                },
+                it.value,
+            )
         }))
     }
 }
 
-pub(super) fn of_fields(fields: Vec<(&str, Typed<'_>)>, types: Types) -> Result<(Shape, Value), Error> {
+pub(super) fn of_fields(
+    fields: Vec<(&str, Typed<'_>)>,
+    types: Types,
+) -> Result<(Shape, Value), Error> {
     let (mut shapes, mut values) = (Vec::new(), Vec::new());
     for (name, field) in fields {
-        let (shape, value) =
-            of_value(field, types).map_err(|error| Error::data(format!("field {name}: {error}")))?;
+        let (shape, value) = of_value(field, types)
+            .map_err(|error| Error::data(format!("field {name}: {error}")))?;
         shapes.push((name.to_owned(), shape));
         values.extend((!value.is_null()).then(|| (name.into(), value)));
     }
-    Ok((Shape::Struct(shapes), Value::Map(values.into_iter().collect())))
+    Ok((
+        Shape::Struct(shapes),
+        Value::Map(values.into_iter().collect()),
+    ))
 }
 
 fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
     if let Some((kind, value)) = types.logical(field)? {
-        let stored =
-            if value.is_null() { Some(value) } else { stored(kind, Typed { schema: None, value: &value }) };
+        let stored = if value.is_null() {
+            Some(value)
+        } else {
+            stored(
+                kind,
+                Typed {
+                    schema: None,
+                    value: &value,
+                },
+            )
+        };
         return Ok((Shape::Scalar(kind), stored.ok_or_else(|| misfit(kind))?));
     }
     let Some(guessed) = Kind::of_value(field.value) else {
@@ -203,7 +261,9 @@ fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
     };
     match (field.value, field.fields()) {
         (Value::Array(items), _) => of_items(field, items, types),
-        (_, Some(fields)) if !fields.is_empty() && field.schema.map(Schema::kind) != Some(Type::Map) => {
+        (_, Some(fields))
+            if !fields.is_empty() && field.schema.map(Schema::kind) != Some(Type::Map) =>
+        {
             of_fields(fields, types)
         }
         _ => {
@@ -223,8 +283,10 @@ fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
 
 /// An array of mixed types is stored as JSON text.
 fn of_items(array: Typed<'_>, items: &[Value], types: Types) -> Result<(Shape, Value), Error> {
-    let (mut merged, mut values) =
-        (Shape::of_schema(array.schema.and_then(Schema::value_schema), types), Vec::new());
+    let (mut merged, mut values) = (
+        Shape::of_schema(array.schema.and_then(Schema::value_schema), types),
+        Vec::new(),
+    );
     for item in items {
         let (shape, value) = of_value(array.item(item), types)?;
         if !merged.admits(&shape) {
@@ -237,7 +299,9 @@ fn of_items(array: Typed<'_>, items: &[Value], types: Types) -> Result<(Shape, V
 }
 
 fn misfit(kind: Kind) -> Error {
-    Error::data(format!("the value is no {kind:?} that Avro and Parquet can hold"))
+    Error::data(format!(
+        "the value is no {kind:?} that Avro and Parquet can hold"
+    ))
 }
 
 fn stored(kind: Kind, field: Typed<'_>) -> Option<Value> {
@@ -256,18 +320,26 @@ fn stored(kind: Kind, field: Typed<'_>) -> Option<Value> {
         }
         Kind::Date => Value::Int32(kind.micros(value)?.div_euclid(DAY_MS * 1000) as i32),
         // MySQL's times may be negative or span days, and one such value makes readers refuse the whole file.
-        Kind::Time => kind.micros(value).filter(|us| (0..=DAY_MS * 1000).contains(us))?.into(),
+        Kind::Time => kind
+            .micros(value)
+            .filter(|us| (0..=DAY_MS * 1000).contains(us))?
+            .into(),
         Kind::Timestamp | Kind::Instant => {
-            match kind.micros(value).filter(|_| finer_digits(value).is_empty())? {
+            match kind
+                .micros(value)
+                .filter(|_| finer_digits(value).is_empty())?
+            {
                 us if us.unsigned_abs() >= INFINITE_US => (us.signum() * i64::MAX).into(),
                 us => us.into(),
             }
         }
         Kind::Decimal { precision, scale } => {
-            let Value::Decimal(number) = value else { return None };
+            let Value::Decimal(number) = value else {
+                return None;
+            };
             let number = number.with_scale(scale)?;
-            let fits =
-                number.unscaled().magnitude().to_string().len() <= precision.unwrap_or(PRECISION) as usize;
+            let fits = number.unscaled().magnitude().to_string().len()
+                <= precision.unwrap_or(PRECISION) as usize;
             fits.then(|| number.to_bytes())?.into()
         }
     })

@@ -16,9 +16,7 @@ use crate::limits::REQUEST_TIMEOUT;
 /// How the sink logs in to S3.
 pub(super) enum Login {
     /// The worker's `AWS_` variables, or else the machine's role.
-    Instance {
-        metadata_endpoint: Option<String>,
-    },
+    Instance { metadata_endpoint: Option<String> },
     /// The profile `default` of this file.
     File(String),
     Keys {
@@ -35,23 +33,38 @@ pub(super) enum Location {
 
 impl Location {
     pub(super) fn config() -> ConfigDef {
-        let credentials = Setting::string("s3.credentials").default("static").one_of(&["static", "instance"]);
+        let credentials = Setting::string("s3.credentials")
+            .default("static")
+            .one_of(&["static", "instance"]);
         ConfigDef::new()
-            .define(Setting::string("store.url").non_empty().doc("s3://BUCKET/PREFIX, or a local folder."))
             .define(
-                Setting::string("s3.endpoint").optional().doc("URL of the S3 service, without the bucket."),
+                Setting::string("store.url")
+                    .non_empty()
+                    .doc("s3://BUCKET/PREFIX, or a local folder."),
+            )
+            .define(
+                Setting::string("s3.endpoint")
+                    .optional()
+                    .doc("URL of the S3 service, without the bucket."),
             )
             .define(
                 Setting::string("s3.region")
                     .default("us-east-1")
                     .doc("The region that requests are signed for."),
             )
+            .define(credentials.doc(
+                "instance uses the worker's AWS_ variables, or else the cloud's metadata service.",
+            ))
             .define(
-                credentials
-                    .doc("instance uses the worker's AWS_ variables, or else the cloud's metadata service."),
+                Setting::string("aws.access.key.id")
+                    .optional()
+                    .doc("The access key."),
             )
-            .define(Setting::string("aws.access.key.id").optional().doc("The access key."))
-            .define(Setting::password("aws.secret.access.key").optional().doc("Its secret."))
+            .define(
+                Setting::password("aws.secret.access.key")
+                    .optional()
+                    .doc("Its secret."),
+            )
             .define(
                 Setting::string("connection.ca.file")
                     .optional()
@@ -67,7 +80,10 @@ impl Location {
             Some(("s3", path)) => {
                 let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
                 let login = login(config)?.ok_or_else(no_login)?;
-                let endpoint = ("s3.endpoint", given(config, "s3.endpoint")?.unwrap_or_default());
+                let endpoint = (
+                    "s3.endpoint",
+                    given(config, "s3.endpoint")?.unwrap_or_default(),
+                );
                 Self::bucket(
                     config,
                     login,
@@ -77,7 +93,9 @@ impl Location {
                     prefix.into(),
                 )
             }
-            Some(_) => Err(Error::config("store.url must be s3://BUCKET/PREFIX or a local folder")),
+            Some(_) => Err(Error::config(
+                "store.url must be s3://BUCKET/PREFIX or a local folder",
+            )),
         }
     }
 
@@ -90,20 +108,29 @@ impl Location {
         (bucket_setting, bucket): (&str, &str),
         prefix: Path,
     ) -> Result<Self, Error> {
-        let endpoint =
-            reqwest::Url::parse(&endpoint).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let endpoint = reqwest::Url::parse(&endpoint)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"));
         let mut endpoint = endpoint.ok_or_else(|| {
-            Error::config(format!("{endpoint_setting} must be the http:// or https:// URL of the S3 service"))
+            Error::config(format!(
+                "{endpoint_setting} must be the http:// or https:// URL of the S3 service"
+            ))
         })?;
         // The sink accepts a login in the URL, which `klamm-remote` refuses. S3 needs only the signature.
         // These fail only for a URL that cannot have a login.
         let _ = endpoint.set_username("");
         let _ = endpoint.set_password(None);
         if bucket.is_empty() || bucket != crate::names::topic_name(bucket) {
-            return Err(Error::config(format!("{bucket_setting} has no valid bucket name")));
+            return Err(Error::config(format!(
+                "{bucket_setting} has no valid bucket name"
+            )));
         }
-        let unusable =
-            |error: OpenError| Error::config(format!("{bucket_setting} cannot be used: {}", error.reason()));
+        let unusable = |error: OpenError| {
+            Error::config(format!(
+                "{bucket_setting} cannot be used: {}",
+                error.reason()
+            ))
+        };
         let mut remote = klamm_remote::settings([]).map_err(unusable)?;
         remote.endpoint = Some(endpoint.into());
         remote.region = Some(config.get("s3.region")?);
@@ -120,19 +147,32 @@ impl Location {
                 );
             }
             Login::File(path) => remote.credentials_file = Some(path.clone()),
-            Login::Keys { id, secret, session_token } => {
+            Login::Keys {
+                id,
+                secret,
+                session_token,
+            } => {
                 remote.access_key_id = Some(id.clone());
                 remote.secret_access_key = Some(secret.clone());
-                options.extend(session_token.as_deref().map(|token| ("aws_session_token", token)));
+                options.extend(
+                    session_token
+                        .as_deref()
+                        .map(|token| ("aws_session_token", token)),
+                );
             }
         }
         let place = Place::open_s3(bucket, &remote, &options, access).map_err(unusable)?;
-        Ok(Self::Bucket(Arc::new(PrefixStore::new(place.objects().clone(), prefix))))
+        Ok(Self::Bucket(Arc::new(PrefixStore::new(
+            place.objects().clone(),
+            prefix,
+        ))))
     }
 
     /// Lists a bucket's journals, which needs the bucket and the login. A folder is made when the task starts.
     pub(super) async fn check(self) -> Result<(), Error> {
-        let Self::Bucket(store) = self else { return Ok(()) };
+        let Self::Bucket(store) = self else {
+            return Ok(());
+        };
         store
             .list_with_delimiter(Some(&"_journal".into()))
             .await
@@ -158,18 +198,29 @@ impl Location {
 
 /// Returns the credentials that the settings ask for; `None` if they have none.
 pub(super) fn login(config: &Config) -> Result<Option<Login>, Error> {
-    Ok(match (given(config, "aws.access.key.id")?, given(config, "aws.secret.access.key")?) {
-        _ if config.get::<String>("s3.credentials")? == "instance" => {
-            Some(Login::Instance { metadata_endpoint: None })
-        }
-        (Some(id), Some(secret)) => Some(Login::Keys { id, secret, session_token: None }),
-        (None, None) => None,
-        _ => return Err(no_login()),
-    })
+    Ok(
+        match (
+            given(config, "aws.access.key.id")?,
+            given(config, "aws.secret.access.key")?,
+        ) {
+            _ if config.get::<String>("s3.credentials")? == "instance" => Some(Login::Instance {
+                metadata_endpoint: None,
+            }),
+            (Some(id), Some(secret)) => Some(Login::Keys {
+                id,
+                secret,
+                session_token: None,
+            }),
+            (None, None) => None,
+            _ => return Err(no_login()),
+        },
+    )
 }
 
 pub(super) fn no_login() -> Error {
-    Error::config("aws.access.key.id and aws.secret.access.key are needed, unless s3.credentials=instance")
+    Error::config(
+        "aws.access.key.id and aws.secret.access.key are needed, unless s3.credentials=instance",
+    )
 }
 
 #[cfg(test)]
@@ -184,8 +235,13 @@ mod tests {
             ("aws.access.key.id", "id"),
             ("aws.secret.access.key", "secret"),
         ];
-        let settings = settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let settings = settings
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
         let config = Config::new(Location::config(), settings.collect()).unwrap();
-        assert!(matches!(Location::new(&config).unwrap(), Location::Bucket(_)));
+        assert!(matches!(
+            Location::new(&config).unwrap(),
+            Location::Bucket(_)
+        ));
     }
 }

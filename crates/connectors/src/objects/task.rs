@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use klamm_connect_api::config::Config;
 use klamm_connect_api::data::Value;
-use klamm_connect_api::{Context, Error, Offsets, SinkRecord, SinkTask, SinkTaskContext, TopicPartition};
+use klamm_connect_api::{
+    Context, Error, Offsets, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 
@@ -45,7 +47,14 @@ struct Buffer {
 
 impl<L: Layout> SinkTask for Task<L> {
     async fn start(config: Config, context: SinkTaskContext) -> Result<Self, Error> {
-        let (layout, Plan { location, format, wait_max }) = L::new(&config)?;
+        let (
+            layout,
+            Plan {
+                location,
+                format,
+                wait_max,
+            },
+        ) = L::new(&config)?;
         let store = location.open().await?;
         Ok(Self {
             schemas: Schemas::new(&store, &context),
@@ -63,9 +72,14 @@ impl<L: Layout> SinkTask for Task<L> {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
         for partition in partitions {
-            let mut journal = Journal::recover(&self.store, self.context.connector(), partition).await?;
+            let mut journal =
+                Journal::recover(&self.store, self.context.connector(), partition).await?;
             journal.claim(self.context.topic_id(&partition.topic))?;
-            self.context.seek(journal.next_offset().map(|offset| (partition.clone(), offset)));
+            self.context.seek(
+                journal
+                    .next_offset()
+                    .map(|offset| (partition.clone(), offset)),
+            );
             self.journals.insert(partition.clone(), journal);
         }
         Ok(())
@@ -83,7 +97,10 @@ impl<L: Layout> SinkTask for Task<L> {
 
     async fn pre_commit(&mut self, offsets: Offsets) -> Result<Offsets, Error> {
         let stored = offsets.into_keys().filter_map(|partition| {
-            self.journals.get(&partition)?.next_offset().map(|offset| (partition, offset))
+            self.journals
+                .get(&partition)?
+                .next_offset()
+                .map(|offset| (partition, offset))
         });
         Ok(stored.collect())
     }
@@ -101,9 +118,14 @@ impl<L: Layout> Task<L> {
     async fn add(&mut self, record: SinkRecord) -> Result<(), Error> {
         let partition = record.origin();
         let prepared = self.layout.place(&record).and_then(|place| {
-            place.map(|place| Ok((place, self.format.prepare(&record.value)?))).transpose()
+            place
+                .map(|place| Ok((place, self.format.prepare(&record.value)?)))
+                .transpose()
         });
-        let first = self.buffers.get(&partition).and_then(|buffer| buffer.first.as_ref());
+        let first = self
+            .buffers
+            .get(&partition)
+            .and_then(|buffer| buffer.first.as_ref());
         if let (Some(first), Ok(Some((place, _)))) = (first, &prepared)
             && self.layout.parts(first, place)
         {
@@ -124,38 +146,63 @@ impl<L: Layout> Task<L> {
             Ok(None) => {}
             Err(error) => self.context.reject(&record, error).await?,
         }
-        if buffer.records >= self.records_max { self.write(&partition).await } else { Ok(()) }
+        if buffer.records >= self.records_max {
+            self.write(&partition).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns a partition that has waited long enough, or the largest one if memory is short.
     fn next_due(&self) -> Option<TopicPartition> {
-        let is_full = self.buffers.values().map(|buffer| buffer.bytes).sum::<usize>() > self.bytes_max;
-        let due =
-            self.buffers.iter().filter(|(_, buffer)| is_full || buffer.since.elapsed() >= self.wait_max);
-        due.max_by_key(|(_, buffer)| buffer.bytes).map(|(partition, _)| partition.clone())
+        let is_full = self
+            .buffers
+            .values()
+            .map(|buffer| buffer.bytes)
+            .sum::<usize>()
+            > self.bytes_max;
+        let due = self
+            .buffers
+            .iter()
+            .filter(|(_, buffer)| is_full || buffer.since.elapsed() >= self.wait_max);
+        due.max_by_key(|(_, buffer)| buffer.bytes)
+            .map(|(partition, _)| partition.clone())
     }
 
     async fn write(&mut self, partition: &TopicPartition) -> Result<(), Error> {
-        let (Some(buffer), Some(journal)) =
-            (self.buffers.remove(partition), self.journals.get_mut(partition))
-        else {
-            return Err(Error::new(format!("got records of {partition}, which is not assigned")));
+        let (Some(buffer), Some(journal)) = (
+            self.buffers.remove(partition),
+            self.journals.get_mut(partition),
+        ) else {
+            return Err(Error::new(format!(
+                "got records of {partition}, which is not assigned"
+            )));
         };
         let mut files = Vec::new();
         for (folder, drafts) in buffer.drafts {
             for mut draft in drafts {
                 if self.format.has_schema() {
                     self.schemas
-                        .conform(folder.split('/').next().unwrap_or(&folder), &mut draft.shape)
+                        .conform(
+                            folder.split('/').next().unwrap_or(&folder),
+                            &mut draft.shape,
+                        )
                         .await?;
                 }
-                let name = self.layout.file_stem(partition, draft.first_offset, journal.next_number());
+                let name =
+                    self.layout
+                        .file_stem(partition, draft.first_offset, journal.next_number());
                 let format = self.format.clone();
                 let bytes = blocking(move || format.encode(&draft))
                     .await?
                     .context(format!("could not encode {name}"))?;
                 files.push((
-                    free_path(&*self.store, &format!("{folder}/{name}"), &self.format.extension).await?,
+                    free_path(
+                        &*self.store,
+                        &format!("{folder}/{name}"),
+                        &self.format.extension,
+                    )
+                    .await?,
                     bytes,
                 ));
             }
@@ -169,10 +216,16 @@ impl<L: Layout> Task<L> {
 /// Another connector, or this one before a reset, may have taken the name, and publishing overwrites.
 async fn free_path(store: &dyn ObjectStore, stem: &str, extension: &str) -> Result<String, Error> {
     let path = format!("{stem}{extension}");
-    match store.head(&Path::parse(&path).context(format!("{path} is no path"))?).await {
+    match store
+        .head(&Path::parse(&path).context(format!("{path} is no path"))?)
+        .await
+    {
         Err(object_store::Error::NotFound { .. }) => Ok(path),
         // If the store cannot tell, a name of its own is safe too.
-        _ => Ok(format!("{stem}+{:016x}{extension}", RandomState::new().hash_one(stem))),
+        _ => Ok(format!(
+            "{stem}+{:016x}{extension}",
+            RandomState::new().hash_one(stem)
+        )),
     }
 }
 
@@ -188,7 +241,11 @@ impl Buffer {
                 draft.shape.merge(shape);
                 draft.values.push(value);
             }
-            None => drafts.push(Draft { first_offset: offset, shape, values: vec![value] }),
+            None => drafts.push(Draft {
+                first_offset: offset,
+                shape,
+                values: vec![value],
+            }),
         }
     }
 }

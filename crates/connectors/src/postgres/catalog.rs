@@ -12,8 +12,7 @@ use super::type_catalog::Types;
 use crate::capture::Name;
 
 /// An expression for the end of the log that the stream can read.
-pub(super) const LOG_END: &str =
-    "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'";
+pub(super) const LOG_END: &str = "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'";
 
 /// A table as it is today. It is empty if the table was dropped.
 #[derive(Default, PartialEq)]
@@ -49,7 +48,11 @@ pub(super) struct Published {
 impl Description {
     /// Returns the columns that tell rows apart in the stream, and by which snapshots read them.
     pub(super) fn order(&self) -> &[String] {
-        if self.identity.is_empty() { &self.primary } else { &self.identity }
+        if self.identity.is_empty() {
+            &self.primary
+        } else {
+            &self.identity
+        }
     }
 }
 
@@ -66,10 +69,18 @@ impl Published {
         let key = after.map_or(&[][..], |_| self.description.order());
         let key = Vec::from_iter(key.iter().map(|name| escape_identifier(name)));
         let columns = self.relation.columns.iter().enumerate();
-        let columns =
-            columns.map(|(at, it)| if table.wants(at) { escape_identifier(&it.name) } else { "NULL".into() });
-        let mut query =
-            format!("SELECT {} {}", Vec::from_iter(columns.chain(key.clone())).join(", "), self.rows);
+        let columns = columns.map(|(at, it)| {
+            if table.wants(at) {
+                escape_identifier(&it.name)
+            } else {
+                "NULL".into()
+            }
+        });
+        let mut query = format!(
+            "SELECT {} {}",
+            Vec::from_iter(columns.chain(key.clone())).join(", "),
+            self.rows
+        );
         query.extend(filter.map(|filter| format!(" AND ({filter})")));
         if key.is_empty() {
             return query;
@@ -93,17 +104,30 @@ pub(super) fn name_in(row: &Row) -> Name {
 }
 
 pub(super) async fn version(connection: &mut Connection) -> Result<u32, Error> {
-    let row = connection.query("SELECT current_setting('server_version_num')::int / 10000").await?.pop();
-    row.and_then(|row| row.text(0).parse().ok()).ok_or_else(|| malformed(()))
+    let row = connection
+        .query("SELECT current_setting('server_version_num')::int / 10000")
+        .await?
+        .pop();
+    row.and_then(|row| row.text(0).parse().ok())
+        .ok_or_else(|| malformed(()))
 }
 
 pub(super) async fn system(connection: &mut Connection) -> Result<System, Error> {
     let parse = |row: Row| {
         let (high, low) = row.text(2).split_once('/')?;
         let end_lsn = i64::from_str_radix(&format!("{high}{low:0>8}"), 16).ok()?;
-        Some(System { id: row.text(0).to_owned(), timeline: row.text(1).parse().ok()?, end_lsn })
+        Some(System {
+            id: row.text(0).to_owned(),
+            timeline: row.text(1).parse().ok()?,
+            end_lsn,
+        })
     };
-    connection.query("IDENTIFY_SYSTEM").await?.pop().and_then(parse).ok_or_else(|| malformed(()))
+    connection
+        .query("IDENTIFY_SYSTEM")
+        .await?
+        .pop()
+        .and_then(parse)
+        .ok_or_else(|| malformed(()))
 }
 
 /// `None` if there is no such slot. All databases of a server share the names of slots.
@@ -115,7 +139,9 @@ pub(super) async fn slot(connection: &mut Connection, name: &str) -> Result<Opti
              to_jsonb(s) ->> 'failover'
          FROM pg_replication_slots s WHERE slot_name = '{name}'"
     );
-    let Some(row) = connection.query(&query).await?.pop() else { return Ok(None) };
+    let Some(row) = connection.query(&query).await?.pop() else {
+        return Ok(None);
+    };
     match row.text(0).parse() {
         Ok(confirmed_lsn) if row.text(2) == "t" => Ok(Some(Slot {
             confirmed_lsn,
@@ -138,7 +164,11 @@ pub(super) async fn table_id(
         escape_literal(schema),
         escape_literal(table)
     );
-    Ok(connection.query(&query).await?.pop().and_then(|row| row.text(0).parse().ok()))
+    Ok(connection
+        .query(&query)
+        .await?
+        .pop()
+        .and_then(|row| row.text(0).parse().ok()))
 }
 
 /// Returns the open transactions that have written to a table or to a partition of it.
@@ -148,7 +178,12 @@ pub(super) async fn writers(connection: &mut Connection, id: u32) -> Result<Vec<
          AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
          AND relation IN (SELECT {id}::oid UNION SELECT relid FROM pg_partition_tree({id}::oid))"
     );
-    Ok(connection.query(&query).await?.iter().map(|row| row.text(0).to_owned()).collect())
+    Ok(connection
+        .query(&query)
+        .await?
+        .iter()
+        .map(|row| row.text(0).to_owned())
+        .collect())
 }
 
 /// Returns the captured tables, or `only` that one, with the columns and rows that the stream will have.
@@ -187,16 +222,23 @@ async fn read_published(
     name: Name,
     row: &Row,
 ) -> Result<Published, Error> {
-    let (id, identity) =
-        (row.text(2).parse().map_err(malformed)?, row.text(6).bytes().next().unwrap_or(b'd'));
+    let (id, identity) = (
+        row.text(2).parse().map_err(malformed)?,
+        row.text(6).bytes().next().unwrap_or(b'd'),
+    );
     let description = describe(connection, capture, id, None).await?;
     let mut listed = serde_json::from_str::<Vec<String>>(row.text(5)).ok();
     let is_listed = |listed: &Option<Vec<String>>, it: &Attribute| {
-        listed.as_ref().is_none_or(|all| all.contains(&it.column.name))
+        listed
+            .as_ref()
+            .is_none_or(|all| all.contains(&it.column.name))
     };
     // Debezium's snapshot has generated columns, though the stream lacks them. They might show what a list hides.
     let has_generated = capture.is_debezium()
-        && description.attributes.iter().all(|it| it.is_generated || is_listed(&listed, it));
+        && description
+            .attributes
+            .iter()
+            .all(|it| it.is_generated || is_listed(&listed, it));
     listed.take_if(|_| has_generated);
     let mut attributes = Vec::from_iter(&description.attributes);
     attributes.retain(|it| is_listed(&listed, it) && (has_generated || !it.is_generated));
@@ -204,7 +246,9 @@ async fn read_published(
     let rows = match statement {
         Some(statement) => {
             let rows = format!("FROM ({statement}\n) chosen WHERE true");
-            let selected = connection.column_names(&format!("SELECT * {rows} LIMIT 0")).await?;
+            let selected = connection
+                .column_names(&format!("SELECT * {rows} LIMIT 0"))
+                .await?;
             // A column of the key stays, so that a query without it fails.
             attributes.retain(|it| {
                 selected.contains(&it.column.name) || description.order().contains(&it.column.name)
@@ -222,8 +266,18 @@ async fn read_published(
         is_key: identity == b'f' || description.order().contains(&it.column.name),
         ..it.column.clone()
     };
-    let relation = Relation { id, name, identity, columns: attributes.into_iter().map(column).collect() };
-    Ok(Published { relation, description, rows, is_query: statement.is_some() })
+    let relation = Relation {
+        id,
+        name,
+        identity,
+        columns: attributes.into_iter().map(column).collect(),
+    };
+    Ok(Published {
+        relation,
+        description,
+        rows,
+        is_query: statement.is_some(),
+    })
 }
 
 /// The types are those of `relation` if there is one, since they may have changed.
@@ -240,11 +294,18 @@ pub(super) async fn describe(
          WHERE attrelid = {id} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
     );
     for row in connection.query(&query).await? {
-        let (type_id, modifier) =
-            (row.text(1).parse().map_err(malformed)?, row.text(2).parse().map_err(malformed)?);
+        let (type_id, modifier) = (
+            row.text(1).parse().map_err(malformed)?,
+            row.text(2).parse().map_err(malformed)?,
+        );
         let is_generated = row.text(4) == "t";
         description.attributes.push(Attribute {
-            column: Column { is_key: false, name: row.text(0).to_owned(), type_id, modifier },
+            column: Column {
+                is_key: false,
+                name: row.text(0).to_owned(),
+                type_id,
+                modifier,
+            },
             is_required: row.text(3) == "t",
             is_generated,
             default: Some(row.text(5).to_owned()).filter(|text| !text.is_empty() && !is_generated),
@@ -267,8 +328,16 @@ pub(super) async fn describe(
     }
     if capture.is_debezium() {
         let ids = match relation {
-            Some(relation) => relation.columns.iter().map(|column| column.type_id).collect(),
-            None => description.attributes.iter().map(|it| it.column.type_id).collect(),
+            Some(relation) => relation
+                .columns
+                .iter()
+                .map(|column| column.type_id)
+                .collect(),
+            None => description
+                .attributes
+                .iter()
+                .map(|it| it.column.type_id)
+                .collect(),
         };
         description.types = Types::read(connection, ids).await?;
     }

@@ -49,7 +49,12 @@ pub(super) struct Followed<'c> {
 }
 
 impl<'c> Changes<'c> {
-    pub(super) fn new(capture: &'c Capture, shared: &'c Shared, resume: Resume, chunks: Chunks<'c>) -> Self {
+    pub(super) fn new(
+        capture: &'c Capture,
+        shared: &'c Shared,
+        resume: Resume,
+        chunks: Chunks<'c>,
+    ) -> Self {
         Self {
             capture,
             resume,
@@ -73,16 +78,28 @@ impl<'c> Changes<'c> {
             Message::Origin { lsn, name } => self.upstream = Some((name, lsn)),
             // These two are rare and have large futures, which every row would pay for.
             Message::Relation(relation) => Box::pin(self.define(relation)).await?,
-            Message::Change { op, lsn, table, old, mut new } => {
+            Message::Change {
+                op,
+                lsn,
+                table,
+                old,
+                mut new,
+            } => {
                 if let Some(new) = new.as_mut().filter(|row| row.has_gaps()) {
                     Box::pin(self.complete(table, old.as_ref(), new)).await?;
                 }
                 self.change(op, lsn, table, old, new)?;
             }
             Message::Truncate { lsn, tables } => {
-                tables.into_iter().try_for_each(|table| self.change(Op::Truncate, lsn, table, None, None))?;
+                tables
+                    .into_iter()
+                    .try_for_each(|table| self.change(Op::Truncate, lsn, table, None, None))?;
             }
-            Message::Logical { lsn, prefix, content } => self.logical(lsn, &prefix, content)?,
+            Message::Logical {
+                lsn,
+                prefix,
+                content,
+            } => self.logical(lsn, &prefix, content)?,
             Message::Keepalive { .. } | Message::Other => {}
         }
         Ok(())
@@ -93,8 +110,13 @@ impl<'c> Changes<'c> {
         let common = &self.capture.common;
         if common.has_transaction_metadata {
             let id = format!("{}:{lsn}", transaction.id);
-            self.records.push(self.counts.begin(common, &id, transaction.time_us / 1000));
-            let is_begun = self.resume.partial.as_ref().is_some_and(|it| it.transaction == transaction.id);
+            self.records
+                .push(self.counts.begin(common, &id, transaction.time_us / 1000));
+            let is_begun = self
+                .resume
+                .partial
+                .as_ref()
+                .is_some_and(|it| it.transaction == transaction.id);
             self.push(0, is_begun.into());
         }
     }
@@ -103,11 +125,17 @@ impl<'c> Changes<'c> {
         let common = &self.capture.common;
         if let Some(Transaction { id, time_us, .. }) = self.transaction {
             if common.has_transaction_metadata {
-                self.records.push(self.counts.end(common, &format!("{id}:{end_lsn}"), time_us / 1000));
+                self.records.push(self.counts.end(
+                    common,
+                    &format!("{id}:{end_lsn}"),
+                    time_us / 1000,
+                ));
                 self.push(end_lsn, 0);
             }
             common.coverage.set_read_until(time_us / 1000);
-            self.resume.partial.take_if(|partial| partial.transaction == id);
+            self.resume
+                .partial
+                .take_if(|partial| partial.transaction == id);
         }
         (self.transaction, self.resume.previous_lsn) = (None, Some(end_lsn));
     }
@@ -116,7 +144,14 @@ impl<'c> Changes<'c> {
         let (id, name) = (relation.id, relation.name.clone());
         let has_signals = self.capture.common.is_signal_table(&name.0, &name.1);
         let is_stopped = self.shared.lock().identity.stopped.contains_key(&name);
-        let earlier = self.tables.insert(id, Followed { table: None, is_stopped, has_signals });
+        let earlier = self.tables.insert(
+            id,
+            Followed {
+                table: None,
+                is_stopped,
+                has_signals,
+            },
+        );
         self.note_name(id, &name)?;
         if !self.capture.includes(&name.0, &name.1)? {
             self.shared.lock().pass_over(id);
@@ -129,8 +164,13 @@ impl<'c> Changes<'c> {
             if let Some(transaction) = self.transaction {
                 self.lookup.wait_for(transaction.id).await?;
             }
-            description =
-                catalog::describe(self.lookup.connection().await?, self.capture, id, Some(&relation)).await?;
+            description = catalog::describe(
+                self.lookup.connection().await?,
+                self.capture,
+                id,
+                Some(&relation),
+            )
+            .await?;
         }
         let earlier = earlier.and_then(|followed| followed.table);
         match Table::new(self.capture, relation, &description, earlier.as_ref()) {
@@ -141,8 +181,14 @@ impl<'c> Changes<'c> {
     }
 
     async fn complete(&mut self, id: u32, old: Option<&Row>, new: &mut Row) -> Result<(), Error> {
-        let Some((transaction, Followed { table: Some(table), is_stopped, .. })) =
-            self.transaction.zip(self.tables.get(&id))
+        let Some((
+            transaction,
+            Followed {
+                table: Some(table),
+                is_stopped,
+                ..
+            },
+        )) = self.transaction.zip(self.tables.get(&id))
         else {
             return Ok(());
         };
@@ -159,12 +205,26 @@ impl<'c> Changes<'c> {
         Ok(())
     }
 
-    fn change(&mut self, op: Op, lsn: i64, id: u32, old: Option<Row>, new: Option<Row>) -> Result<(), Error> {
+    fn change(
+        &mut self,
+        op: Op,
+        lsn: i64,
+        id: u32,
+        old: Option<Row>,
+        new: Option<Row>,
+    ) -> Result<(), Error> {
         let (capture, transaction) = (self.capture, self.transaction.ok_or_else(|| malformed(()))?);
-        let partial = self.resume.partial.as_mut().filter(|partial| partial.transaction == transaction.id);
+        let partial = self
+            .resume
+            .partial
+            .as_mut()
+            .filter(|partial| partial.transaction == transaction.id);
         let delivered = partial.map_or(0, |partial| partial.delivered(lsn));
         let followed = self.tables.get_mut(&id).ok_or_else(|| malformed(()))?;
-        let signal = new.as_ref().filter(|_| followed.has_signals && op == Op::Create).cloned();
+        let signal = new
+            .as_ref()
+            .filter(|_| followed.has_signals && op == Op::Create)
+            .cloned();
         let mut failure = None;
         if let Some(table) = &mut followed.table {
             let origin = Origin {
@@ -177,11 +237,18 @@ impl<'c> Changes<'c> {
             };
             if op == Op::Truncate && capture.common.skips(op) {
                 let (schema, name) = &table.relation.name;
-                capture.common.note_skipped_truncate(&format!("{schema}.{name}"), &lsn.to_string());
+                capture
+                    .common
+                    .note_skipped_truncate(&format!("{schema}.{name}"), &lsn.to_string());
                 self.batch.push_gaps(capture);
             }
-            let keys = self.chunks.observe(table, transaction.id, op, [old.as_ref(), new.as_ref()]);
-            let counts = capture.common.has_transaction_metadata.then_some(&mut self.counts);
+            let keys = self
+                .chunks
+                .observe(table, transaction.id, op, [old.as_ref(), new.as_ref()]);
+            let counts = capture
+                .common
+                .has_transaction_metadata
+                .then_some(&mut self.counts);
             let outcome = match followed.is_stopped {
                 true => table.deletion(op, old, new, origin, counts, &mut self.records),
                 false => table.change(op, old, new, origin, counts, &mut self.records),
@@ -201,7 +268,10 @@ impl<'c> Changes<'c> {
         }
         if let Some(signal) = signal {
             // The signal's own offset keeps a restart from obeying it again.
-            self.records.push(SourceRecord::offset_only(Default::default(), Default::default()));
+            self.records.push(SourceRecord::offset_only(
+                Default::default(),
+                Default::default(),
+            ));
             if self.push(lsn, delivered) {
                 self.obey(&signal);
             }
@@ -211,7 +281,11 @@ impl<'c> Changes<'c> {
 
     /// Whether a record of a later log entry was delivered before the task started.
     fn is_delivered(&self, commit_lsn: i64, lsn: i64) -> bool {
-        Position { commit_lsn, lsn, sequence: i64::MAX } < self.resume.position
+        Position {
+            commit_lsn,
+            lsn,
+            sequence: i64::MAX,
+        } < self.resume.position
     }
 
     fn logical(&mut self, lsn: i64, prefix: &str, content: Vec<u8>) -> Result<(), Error> {
@@ -221,17 +295,21 @@ impl<'c> Changes<'c> {
         }
         let origin = Origin {
             lsn,
-            time_us: transaction.map_or_else(|| jiff::Timestamp::now().as_microsecond(), |it| it.time_us),
+            time_us: transaction
+                .map_or_else(|| jiff::Timestamp::now().as_microsecond(), |it| it.time_us),
             transaction: transaction.map(|it| it.id.into()),
             phase: Phase::Stream,
             previous_lsn: self.resume.previous_lsn,
             upstream: self.upstream.as_ref().filter(|_| transaction.is_some()),
         };
         let block = match transaction.filter(|_| capture.common.has_transaction_metadata) {
-            Some(it) => self.counts.block(&format!("{}:{lsn}", it.id), "LOGICAL_DECODING_MESSAGE"),
+            Some(it) => self
+                .counts
+                .block(&format!("{}:{lsn}", it.id), "LOGICAL_DECODING_MESSAGE"),
             None => Value::Null,
         };
-        self.records.push(source::message(capture, prefix, content, origin, block));
+        self.records
+            .push(source::message(capture, prefix, content, origin, block));
         self.push(lsn, 0);
         Ok(())
     }
@@ -239,17 +317,31 @@ impl<'c> Changes<'c> {
     /// Gives the records of a log entry their offsets, and keeps those that are new: the ones after the stored
     /// position and after the first `delivered`. Returns whether there were any.
     fn push(&mut self, lsn: i64, delivered: usize) -> bool {
-        let (commit_lsn, lsn) = self.transaction.map_or((lsn, BEFORE_TRANSACTION), |it| (it.commit_lsn, lsn));
+        let (commit_lsn, lsn) = self
+            .transaction
+            .map_or((lsn, BEFORE_TRANSACTION), |it| (it.commit_lsn, lsn));
         let time_us = self.transaction.map(|transaction| transaction.time_us);
-        let previous_lsn = self.resume.previous_lsn.filter(|_| self.capture.is_debezium());
+        let previous_lsn = self
+            .resume
+            .previous_lsn
+            .filter(|_| self.capture.is_debezium());
         let before = self.batch.len();
         for (index, record) in self.records.drain(..).enumerate() {
             let is_same_entry = (self.position.commit_lsn, self.position.lsn) == (commit_lsn, lsn);
-            let sequence = if is_same_entry { self.position.sequence + 1 } else { 0 };
-            self.position = Position { commit_lsn, lsn, sequence };
+            let sequence = if is_same_entry {
+                self.position.sequence + 1
+            } else {
+                0
+            };
+            self.position = Position {
+                commit_lsn,
+                lsn,
+                sequence,
+            };
             if self.position > self.resume.position && index >= delivered {
                 let offset = self.position.to_offset(time_us, previous_lsn);
-                self.batch.push(record.at(self.capture.common.partition(), offset));
+                self.batch
+                    .push(record.at(self.capture.common.partition(), offset));
             }
         }
         self.batch.len() > before

@@ -42,7 +42,11 @@ impl Checkpoints {
 
     pub(super) fn on_begin(&mut self, commit: Commit) -> Result<(), Diverged> {
         self.is_in_transaction = true;
-        if self.awaited.take().is_some_and(|awaited| awaited != commit) { Err(Diverged) } else { Ok(()) }
+        if self.awaited.take().is_some_and(|awaited| awaited != commit) {
+            Err(Diverged)
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn on_commit(&mut self, end_lsn: i64) {
@@ -63,7 +67,10 @@ impl Checkpoints {
 
     /// Returns the position to send as the next record, after `sent` others; `None` if there is no progress.
     pub(super) fn announce(&mut self, sent: u64) -> Option<i64> {
-        let last = self.announced.back().map_or(self.confirmed_lsn, |(_, lsn)| *lsn);
+        let last = self
+            .announced
+            .back()
+            .map_or(self.confirmed_lsn, |(_, lsn)| *lsn);
         (self.received_lsn > last).then(|| {
             self.announced.push_back((sent + 1, self.received_lsn));
             self.received_lsn
@@ -87,7 +94,10 @@ impl Checkpoints {
 mod tests {
     use super::*;
 
-    const LAST: Commit = Commit { lsn: 50, time_us: 7 };
+    const LAST: Commit = Commit {
+        lsn: 50,
+        time_us: 7,
+    };
 
     #[test]
     fn only_a_stored_announcement_is_confirmed() {
@@ -99,7 +109,10 @@ mod tests {
         assert_eq!([machine.announce(3), machine.announce(4)], [Some(60), None]);
         machine.on_keepalive(90).unwrap();
         assert_eq!(machine.announce(4), Some(90));
-        assert_eq!([3, 4, 5].map(|stored| machine.confirm(stored)), [10, 60, 90]);
+        assert_eq!(
+            [3, 4, 5].map(|stored| machine.confirm(stored)),
+            [10, 60, 90]
+        );
         assert_eq!(machine.announce(5), None);
     }
 
@@ -115,13 +128,23 @@ mod tests {
     #[test]
     fn the_last_delivered_transaction_must_come_first() {
         let resumed = || Checkpoints::new(10, Some(LAST));
-        assert_eq!(resumed().on_begin(Commit { lsn: 51, ..LAST }), Err(Diverged));
-        assert_eq!(resumed().on_begin(Commit { time_us: 8, ..LAST }), Err(Diverged));
+        assert_eq!(
+            resumed().on_begin(Commit { lsn: 51, ..LAST }),
+            Err(Diverged)
+        );
+        assert_eq!(
+            resumed().on_begin(Commit { time_us: 8, ..LAST }),
+            Err(Diverged)
+        );
         assert_eq!(resumed().on_keepalive(51), Err(Diverged));
 
         let mut same = resumed();
         assert_eq!(
-            [same.on_keepalive(50), same.on_begin(LAST), same.on_keepalive(99)],
+            [
+                same.on_keepalive(50),
+                same.on_begin(LAST),
+                same.on_keepalive(99)
+            ],
             [Ok(()), Ok(()), Ok(())]
         );
         assert_eq!(Checkpoints::new(51, Some(LAST)).on_keepalive(99), Ok(()));

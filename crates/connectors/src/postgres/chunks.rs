@@ -62,7 +62,14 @@ struct Open {
 impl<'c> Chunks<'c> {
     pub(super) fn new(capture: &'c Capture, backlog: Backlog) -> Self {
         let signals = TopicSignals::start(&capture.common.requests, &backlog, &capture.warnings);
-        let chunks = Self { capture, backlog, signals, due: Instant::now(), reading: None, open: None };
+        let chunks = Self {
+            capture,
+            backlog,
+            signals,
+            due: Instant::now(),
+            reading: None,
+            open: None,
+        };
         chunks.show_progress();
         chunks
     }
@@ -91,7 +98,11 @@ impl<'c> Chunks<'c> {
 
     /// Has a waiting chunk of this table read again, since its columns or all its rows may have changed.
     pub(super) fn reopen(&mut self, name: &Name) {
-        if self.reading.as_ref().is_some_and(|reading| reading.name == *name) {
+        if self
+            .reading
+            .as_ref()
+            .is_some_and(|reading| reading.name == *name)
+        {
             self.open = None;
         }
     }
@@ -111,9 +122,16 @@ impl<'c> Chunks<'c> {
         if reading.unseen.last() != Some(&transaction) {
             reading.unseen.push(transaction);
         }
-        let places = self.open.as_ref().filter(|_| op != Op::Truncate).and_then(|open| {
-            open.key_names.iter().map(|name| relation.place_of(name)).collect::<Option<Vec<_>>>()
-        });
+        let places = self
+            .open
+            .as_ref()
+            .filter(|_| op != Op::Truncate)
+            .and_then(|open| {
+                open.key_names
+                    .iter()
+                    .map(|name| relation.place_of(name))
+                    .collect::<Option<Vec<_>>>()
+            });
         let Some(places) = places else {
             self.open = None;
             return Vec::new();
@@ -131,9 +149,15 @@ impl<'c> Chunks<'c> {
     }
 
     pub(super) fn close(&mut self, received_lsn: i64, batch: &mut Batch) {
-        let Some(open) = self.open.take_if(|open| received_lsn >= open.end_lsn) else { return };
+        let Some(open) = self.open.take_if(|open| received_lsn >= open.end_lsn) else {
+            return;
+        };
         // A job that was given up has no key.
-        if let Some(job) = self.backlog.current().filter(|_| !open.key_names.is_empty()) {
+        if let Some(job) = self
+            .backlog
+            .current()
+            .filter(|_| !open.key_names.is_empty())
+        {
             let (common, coverage) = (&self.capture.common, &self.capture.common.coverage);
             // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
             if coverage.begin_closing(job, common.output(&job.table)) {
@@ -147,7 +171,10 @@ impl<'c> Chunks<'c> {
         if open.last_key.is_none() {
             self.reading = None;
         }
-        self.backlog.advance(open.last_key.map(|key| open.key_names.into_iter().zip(key).collect()));
+        self.backlog.advance(
+            open.last_key
+                .map(|key| open.key_names.into_iter().zip(key).collect()),
+        );
         self.show_progress();
         batch.push_gaps(self.capture);
         batch.push(self.record());
@@ -155,8 +182,13 @@ impl<'c> Chunks<'c> {
 
     /// Reads the next chunk, or finds that it has to wait. A failure only postpones its job.
     pub(super) async fn read(&mut self, lookup: &mut Lookup<'_>, shared: &Shared) {
-        let Some(job) = self.backlog.current().cloned() else { return };
-        let (capture, subject) = (self.capture, format!("snapshot of {}", qualified(&job.table)));
+        let Some(job) = self.backlog.current().cloned() else {
+            return;
+        };
+        let (capture, subject) = (
+            self.capture,
+            format!("snapshot of {}", qualified(&job.table)),
+        );
         let reading = self.reading.get_or_insert_with(|| Reading {
             name: job.table.clone(),
             writers: None,
@@ -168,9 +200,19 @@ impl<'c> Chunks<'c> {
         let impatient = async {
             // Queries of the catalog lock the table too. After an error the connection is dropped with its setting.
             let timeout_ms = CHUNK_LOCK_TIMEOUT.as_millis();
-            lookup.connection().await?.query(&format!("SET lock_timeout = {timeout_ms}")).await?;
-            let open = reading.next(capture, lookup, shared, &job, &subject).await?;
-            lookup.connection().await?.query("RESET lock_timeout").await?;
+            lookup
+                .connection()
+                .await?
+                .query(&format!("SET lock_timeout = {timeout_ms}"))
+                .await?;
+            let open = reading
+                .next(capture, lookup, shared, &job, &subject)
+                .await?;
+            lookup
+                .connection()
+                .await?
+                .query("RESET lock_timeout")
+                .await?;
             Ok::<_, Error>(open)
         };
         match impatient.await {
@@ -178,7 +220,9 @@ impl<'c> Chunks<'c> {
             Ok(open) => self.open = open,
             Err(error) => {
                 lookup.discard();
-                capture.warnings.set(&subject, &format!("the {subject} is put off: {error}"));
+                capture
+                    .warnings
+                    .set(&subject, &format!("the {subject} is put off: {error}"));
                 self.backlog.postpone();
                 (self.reading, self.due) = (None, Instant::now() + CHUNK_RETRY_PAUSE);
             }
@@ -186,14 +230,23 @@ impl<'c> Chunks<'c> {
     }
 
     fn show_progress(&self) {
-        let Some(Job { table: (schema, table), .. }) = self.backlog.jobs().next() else {
+        let Some(Job {
+            table: (schema, table),
+            ..
+        }) = self.backlog.jobs().next()
+        else {
             return self.capture.warnings.clear(PROGRESS);
         };
-        let state = if self.backlog.current().is_some() { "is under way" } else { "is paused" };
+        let state = if self.backlog.current().is_some() {
+            "is under way"
+        } else {
+            "is paused"
+        };
         let waiting = self.backlog.jobs().count() - 1;
-        self.capture
-            .warnings
-            .set(PROGRESS, &format!("a snapshot of {schema}.{table} {state}; {waiting} more wait"));
+        self.capture.warnings.set(
+            PROGRESS,
+            &format!("a snapshot of {schema}.{table} {state}; {waiting} more wait"),
+        );
     }
 }
 
@@ -207,10 +260,16 @@ impl<'c> Reading<'c> {
         job: &Job,
         subject: &str,
     ) -> Result<Option<Open>, Error> {
-        let nothing = || Open { window: Window::new([]), key_names: Vec::new(), end_lsn: 0, last_key: None };
+        let nothing = || Open {
+            window: Window::new([]),
+            key_names: Vec::new(),
+            end_lsn: 0,
+            last_key: None,
+        };
         let connection = lookup.connection().await?;
-        let Some(id) =
-            catalog::table_id(connection, &self.name).await?.filter(|_| capture.may_follow(&self.name))
+        let Some(id) = catalog::table_id(connection, &self.name)
+            .await?
+            .filter(|_| capture.may_follow(&self.name))
         else {
             return Ok(Some(nothing()));
         };
@@ -220,33 +279,63 @@ impl<'c> Reading<'c> {
             .as_ref()
             .is_none_or(|(known, _)| known.relation.id != id || known.description != description)
         {
-            let published = catalog::published(connection, capture, Some(&self.name)).await?.pop();
-            let published = published.ok_or_else(|| Error::new("the table is not in the publication"))?;
-            let table = Table::new(capture, published.relation.clone(), &published.description, None)?;
+            let published = catalog::published(connection, capture, Some(&self.name))
+                .await?
+                .pop();
+            let published =
+                published.ok_or_else(|| Error::new("the table is not in the publication"))?;
+            let table = Table::new(
+                capture,
+                published.relation.clone(),
+                &published.description,
+                None,
+            )?;
             (self.source, self.writers) = (Some((published, table)), None);
         }
         if !self.is_settled(lookup, id).await? {
             return Ok(None);
         }
-        let (connection, (published, table)) =
-            (lookup.connection().await?, self.source.as_mut().expect("it was set"));
+        let (connection, (published, table)) = (
+            lookup.connection().await?,
+            self.source.as_mut().expect("it was set"),
+        );
         let key_names = published.description.order().to_vec();
         if key_names.is_empty() {
-            if !connection.query(&format!("SELECT {} LIMIT 1", published.rows)).await?.is_empty() {
+            if !connection
+                .query(&format!("SELECT {} LIMIT 1", published.rows))
+                .await?
+                .is_empty()
+            {
                 let reason = format!("the {subject} was left out, since chunks need a primary key");
-                capture.common.coverage.open_gap_now(&format!("{}.{}", self.name.0, self.name.1), &reason);
+                capture
+                    .common
+                    .coverage
+                    .open_gap_now(&format!("{}.{}", self.name.0, self.name.1), &reason);
             }
             return Ok(Some(nothing()));
         }
         // A key that has changed since the last chunk begins again.
         let is_same_key = job.after.iter().map(|(name, _)| name).eq(&key_names);
-        let after: Key = job.after.iter().filter(|_| is_same_key).map(|(_, text)| text.clone()).collect();
-        if job.filter.as_ref().is_some_and(|filter| filter.contains(';')) {
-            return Err(Error::new("its filter has a semicolon; send the signal stop-snapshot"));
+        let after: Key = job
+            .after
+            .iter()
+            .filter(|_| is_same_key)
+            .map(|(_, text)| text.clone())
+            .collect();
+        if job
+            .filter
+            .as_ref()
+            .is_some_and(|filter| filter.contains(';'))
+        {
+            return Err(Error::new(
+                "its filter has a semicolon; send the signal stop-snapshot",
+            ));
         }
         let select = published.select(table, job.filter.as_deref(), Some(&after));
         connection.query("BEGIN READ ONLY").await?;
-        connection.start(&format!("{select} LIMIT {}", self.rows)).await?;
+        connection
+            .start(&format!("{select} LIMIT {}", self.rows))
+            .await?;
         let origin = Origin::of_snapshot(0, None, Phase::Incremental);
         let (mut rows, mut records, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
         while let Some(mut row) = connection.next_row().await? {
@@ -265,8 +354,13 @@ impl<'c> Reading<'c> {
             }
         }
         // The end of the log is asked for after the rows, so it is beyond every commit that they show.
-        let end = connection.query(&format!("COMMIT; SELECT {LOG_END}")).await?.pop();
-        let end_lsn = end.and_then(|row| row.text(0).parse().ok()).ok_or_else(|| malformed(()))?;
+        let end = connection
+            .query(&format!("COMMIT; SELECT {LOG_END}"))
+            .await?
+            .pop();
+        let end_lsn = end
+            .and_then(|row| row.text(0).parse().ok())
+            .ok_or_else(|| malformed(()))?;
         let is_last = count < self.rows && count == rows.len();
         self.rows = if count > rows.len() {
             rows.len()
@@ -274,15 +368,28 @@ impl<'c> Reading<'c> {
             (2 * self.rows).min(capture.common.requests.chunk_rows)
         };
         let last_key = rows.last().filter(|_| !is_last).map(|(key, _)| key.clone());
-        Ok(Some(Open { window: Window::new(rows), key_names, end_lsn, last_key }))
+        Ok(Some(Open {
+            window: Window::new(rows),
+            key_names,
+            end_lsn,
+            last_key,
+        }))
     }
 
     /// Whether a query sees every change of the table that the stream has brought, or will never bring.
     async fn is_settled(&mut self, lookup: &mut Lookup<'_>, id: u32) -> Result<bool, Error> {
         for _ in 0..VISIBILITY_POLLS {
-            if self.writers.as_ref().is_none_or(|writers| !writers.is_empty()) {
+            if self
+                .writers
+                .as_ref()
+                .is_none_or(|writers| !writers.is_empty())
+            {
                 let mut writers = catalog::writers(lookup.connection().await?, id).await?;
-                writers.retain(|writer| self.writers.as_ref().is_none_or(|earlier| earlier.contains(writer)));
+                writers.retain(|writer| {
+                    self.writers
+                        .as_ref()
+                        .is_none_or(|earlier| earlier.contains(writer))
+                });
                 self.writers = Some(writers);
             }
             if !self.unseen.is_empty() {

@@ -42,25 +42,45 @@ impl ColumnType {
         let entry = TYPES.iter().find(|(id, array_id, _)| {
             *id == column.type_id || (*array_id == column.type_id && !capture.types.has_text_arrays)
         });
-        let Some(&(id, _, kind)) = entry else { return Self { kind: Kind::Text, is_array: false } };
+        let Some(&(id, _, kind)) = entry else {
+            return Self {
+                kind: Kind::Text,
+                is_array: false,
+            };
+        };
         // The modifier of a numeric is 4 more than its precision and scale, side by side.
-        let kind = match (kind, capture.common.modes.decimal, column.modifier.saturating_sub(4)) {
+        let kind = match (
+            kind,
+            capture.common.modes.decimal,
+            column.modifier.saturating_sub(4),
+        ) {
             (Kind::Numeric, DecimalMode::Double, _) => Kind::Float64,
             (Kind::Numeric, DecimalMode::Precise, both @ 0..) => {
                 Kind::decimal(Some(both >> 16), both & 0xffff)
             }
             _ => kind,
         };
-        Self { kind, is_array: id != column.type_id }
+        Self {
+            kind,
+            is_array: id != column.type_id,
+        }
     }
 
     pub(super) fn schema(self) -> Schema {
-        if self.is_array { Schema::array(self.kind.schema().optional()) } else { self.kind.schema() }
+        if self.is_array {
+            Schema::array(self.kind.schema().optional())
+        } else {
+            self.kind.schema()
+        }
     }
 
     /// Whether a value is its text.
     pub(super) fn is_text(self) -> bool {
-        !self.is_array && matches!(self.kind, Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid)
+        !self.is_array
+            && matches!(
+                self.kind,
+                Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid
+            )
     }
 
     /// Parses a value. The error says which setting would carry it.
@@ -83,9 +103,13 @@ impl ColumnType {
             Kind::Int64 if self.is_array => numbers(|byte| Value::Int64(byte.into())),
             Kind::Float32 if self.is_array => numbers(|byte| Value::Float32(byte.into())),
             Kind::Float64 if self.is_array => numbers(|byte| Value::Float64(byte.into())),
-            Kind::Text | Kind::Json | Kind::Bytes if self.is_array => {
-                Value::Array(vec![Self { is_array: false, ..self }.placeholder()])
-            }
+            Kind::Text | Kind::Json | Kind::Bytes if self.is_array => Value::Array(vec![
+                Self {
+                    is_array: false,
+                    ..self
+                }
+                .placeholder(),
+            ]),
             _ if self.is_array => Value::Array(Vec::new()),
             Kind::Text => UNAVAILABLE.into(),
             Kind::Json => format!("\"{UNAVAILABLE}\"").into(),

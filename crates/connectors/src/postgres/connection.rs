@@ -51,10 +51,22 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn config() -> ConfigDef {
         ConfigDef::new()
-            .define(Setting::string("database.hostname").non_empty().doc("Host of PostgreSQL."))
-            .define(Setting::int("database.port").default("5432").doc("Its port."))
+            .define(
+                Setting::string("database.hostname")
+                    .non_empty()
+                    .doc("Host of PostgreSQL."),
+            )
+            .define(
+                Setting::int("database.port")
+                    .default("5432")
+                    .doc("Its port."),
+            )
             .define(Setting::string("database.user").doc("A role with the REPLICATION attribute."))
-            .define(Setting::password("database.password").default("").doc("The role's password."))
+            .define(
+                Setting::password("database.password")
+                    .default("")
+                    .doc("The role's password."),
+            )
             .define(Setting::string("database.dbname").doc("The database to capture."))
             .and(Tls::config())
     }
@@ -87,19 +99,28 @@ impl Connection {
         let opening = async {
             let mut connection = Self::dial(server).await?;
             let replication = if is_replication { "database" } else { "false" };
-            let login =
-                [("user", &*server.user), ("database", &server.database), ("replication", replication)];
+            let login = [
+                ("user", &*server.user),
+                ("database", &server.database),
+                ("replication", replication),
+            ];
             frontend::startup_message(login.into_iter().chain(SESSION), &mut connection.output)?;
             connection.authenticate(server).await?;
             connection.next_row().await.map(|_| connection)
         };
-        let failed =
-            format!("could not connect to PostgreSQL at {}:{}", server.address.host, server.address.port);
-        tokio::time::timeout(CONNECT_TIMEOUT, opening).await.context(&failed)?.context(failed)
+        let failed = format!(
+            "could not connect to PostgreSQL at {}:{}",
+            server.address.host, server.address.port
+        );
+        tokio::time::timeout(CONNECT_TIMEOUT, opening)
+            .await
+            .context(&failed)?
+            .context(failed)
     }
 
     async fn dial(Server { address, tls, .. }: &Server) -> Result<Self, Error> {
-        let (mut stream, mut output, input) = (address.dial().await?, BytesMut::new(), BytesMut::new());
+        let (mut stream, mut output, input) =
+            (address.dial().await?, BytesMut::new(), BytesMut::new());
         if let Some(tls) = tls {
             frontend::ssl_request(&mut output);
             stream.write_all_buf(&mut output).await?;
@@ -108,9 +129,13 @@ impl Connection {
                     true => address.secure(stream).await,
                     false => address.secure_unverified(stream).await,
                 };
-                let socket =
-                    secured.context("TLS failed; check database.sslrootcert and database.sslmode")?;
-                return Ok(Self { socket, input, output });
+                let socket = secured
+                    .context("TLS failed; check database.sslrootcert and database.sslmode")?;
+                return Ok(Self {
+                    socket,
+                    input,
+                    output,
+                });
             }
             if !tls.is_optional {
                 return Err(Error::new(
@@ -118,7 +143,11 @@ impl Connection {
                 ));
             }
         }
-        Ok(Self { socket: Box::new(stream), input, output })
+        Ok(Self {
+            socket: Box::new(stream),
+            input,
+            output,
+        })
     }
 
     async fn authenticate(&mut self, server: &Server) -> Result<(), Error> {
@@ -126,18 +155,26 @@ impl Connection {
         let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
         loop {
             self.flush().await?;
-            let (b'R', mut body) = self.receive().await? else { continue };
+            let (b'R', mut body) = self.receive().await? else {
+                continue;
+            };
             let out = &mut self.output;
             match body.try_get_i32().map_err(malformed)? {
                 0 => return Ok(()),
                 3 => frontend::password_message(password, out)?,
                 5 => frontend::password_message(
-                    md5_hash(server.user.as_bytes(), password, body[..].try_into().map_err(malformed)?)
-                        .as_bytes(),
+                    md5_hash(
+                        server.user.as_bytes(),
+                        password,
+                        body[..].try_into().map_err(malformed)?,
+                    )
+                    .as_bytes(),
                     out,
                 )?,
                 10 => frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)?,
-                11 => scram.update(&body).and_then(|()| frontend::sasl_response(scram.message(), out))?,
+                11 => scram
+                    .update(&body)
+                    .and_then(|()| frontend::sasl_response(scram.message(), out))?,
                 12 => scram.finish(&body)?,
                 _ => {
                     return Err(Error::new(
@@ -237,7 +274,10 @@ impl Connection {
     }
 
     async fn flush(&mut self) -> Result<(), Error> {
-        self.socket.write_all_buf(&mut self.output).await.context(LOST)?;
+        self.socket
+            .write_all_buf(&mut self.output)
+            .await
+            .context(LOST)?;
         self.socket.flush().await.context(LOST)
     }
 
@@ -251,7 +291,9 @@ impl Connection {
     }
 
     fn arrived(&mut self) -> Result<Option<(u8, Bytes)>, Error> {
-        let Some(&[tag, size @ ..]) = self.input.first_chunk::<5>() else { return Ok(None) };
+        let Some(&[tag, size @ ..]) = self.input.first_chunk::<5>() else {
+            return Ok(None);
+        };
         let size = u32::from_be_bytes(size) as usize;
         if !(4..=MESSAGE_BYTES_MAX).contains(&size) {
             return Err(malformed(size));
@@ -261,7 +303,11 @@ impl Connection {
         }
         self.input.advance(5);
         let body = self.input.split_to(size - 4).freeze();
-        if tag == b'E' { Err(server_error(&body)) } else { Ok(Some((tag, body))) }
+        if tag == b'E' {
+            Err(server_error(&body))
+        } else {
+            Ok(Some((tag, body)))
+        }
     }
 
     async fn read(&mut self) -> Result<(), Error> {

@@ -5,12 +5,21 @@ use klamm_connect_api::data::{Decimal, Value};
 use super::forms::Form;
 use super::settings::Capture;
 
-const CLOCKS: [&str; 5] =
-    ["current_timestamp", "current_time", "current_date", "localtime", "localtimestamp"];
+const CLOCKS: [&str; 5] = [
+    "current_timestamp",
+    "current_time",
+    "current_date",
+    "localtime",
+    "localtimestamp",
+];
 
 /// Returns the value of a column's default. A function stands for the type's zero; other expressions have none.
 pub(super) fn parse(form: &Form, expression: &str, capture: &Capture) -> Option<Value> {
-    let name = if let Form::Text(schema) = form { schema.name().unwrap_or_default() } else { "" };
+    let name = if let Form::Text(schema) = form {
+        schema.name().unwrap_or_default()
+    } else {
+        ""
+    };
     let has_none = matches!(
         form,
         Form::Money { .. }
@@ -27,8 +36,15 @@ pub(super) fn parse(form: &Form, expression: &str, capture: &Capture) -> Option<
     let value = match name {
         _ if !is_call(expression) => {
             let mut text = literal(expression, matches!(form, Form::Text(_)))?;
-            if let Form::Decimal { scale: Some(scale), .. } = form {
-                text = text.parse::<Decimal>().ok()?.with_scale(*scale)?.to_plain_string();
+            if let Form::Decimal {
+                scale: Some(scale), ..
+            } = form
+            {
+                text = text
+                    .parse::<Decimal>()
+                    .ok()?
+                    .with_scale(*scale)?
+                    .to_plain_string();
             }
             form.parse(&text, capture)?
         }
@@ -50,7 +66,9 @@ pub(super) fn zero(form: &Form, capture: &Capture) -> Value {
         Form::Time(_) => "00:00:00",
         Form::ZonedTime => "00:00:00+00",
         Form::Interval => "PT0S",
-        Form::Decimal { scale: Some(scale), .. } => &Decimal::new(0, *scale).to_plain_string(),
+        Form::Decimal {
+            scale: Some(scale), ..
+        } => &Decimal::new(0, *scale).to_plain_string(),
         Form::Shape(shape) => shape.zero(),
         Form::Array { .. } => "{}",
         _ => "0",

@@ -9,7 +9,8 @@ use super::settings::Capture;
 use crate::capture::{Name, Taken, Topics};
 
 /// A condition on the table `c`: PostgreSQL would refuse its updates if it had `REPLICA IDENTITY FULL`.
-pub(super) const FULL_IS_HARMFUL: &str = "current_setting('server_version_num')::int >= 180000 AND EXISTS (
+pub(super) const FULL_IS_HARMFUL: &str =
+    "current_setting('server_version_num')::int >= 180000 AND EXISTS (
     SELECT FROM pg_attribute WHERE attrelid = c.oid AND NOT attisdropped AND attgenerated <> '')";
 
 pub(super) struct Flaw {
@@ -38,13 +39,21 @@ pub(super) async fn find(
         }
         let flaw = match claim {
             Ok(()) => flaw(connection, *chosen, publication.has_roots).await?,
-            Err(Taken { owner }) => {
-                Some(fatal(format!("would share its topic with {owner}; rename it"), None))
-            }
+            Err(Taken { owner }) => Some(fatal(
+                format!("would share its topic with {owner}; rename it"),
+                None,
+            )),
         };
         let named = |flaw: Flaw| {
-            let otherwise = if flaw.is_fatal { ", or name it in table.exclude.list" } else { "" };
-            Flaw { message: format!("the table {} {}{otherwise}", qualified(name), flaw.message), ..flaw }
+            let otherwise = if flaw.is_fatal {
+                ", or name it in table.exclude.list"
+            } else {
+                ""
+            };
+            Flaw {
+                message: format!("the table {} {}{otherwise}", qualified(name), flaw.message),
+                ..flaw
+            }
         };
         found.push((name.clone(), flaw.map(named)));
     }
@@ -52,10 +61,18 @@ pub(super) async fn find(
 }
 
 fn fatal(message: String, remedy: Option<String>) -> Flaw {
-    Flaw { message, remedy, is_fatal: true }
+    Flaw {
+        message,
+        remedy,
+        is_fatal: true,
+    }
 }
 
-async fn flaw(connection: &mut Connection, table: Chosen, has_roots: bool) -> Result<Option<Flaw>, Error> {
+async fn flaw(
+    connection: &mut Connection,
+    table: Chosen,
+    has_roots: bool,
+) -> Result<Option<Flaw>, Error> {
     let query = format!(
         "SELECT NOT indimmediate, EXISTS (
              SELECT FROM pg_attribute, generate_series(0, indnkeyatts - 1) place
@@ -69,7 +86,11 @@ async fn flaw(connection: &mut Connection, table: Chosen, has_roots: bool) -> Re
                        give it another key";
         return Ok(Some(fatal(message.to_owned(), None)));
     }
-    let harm = if table.is_published { None } else { harm(connection, table.id, has_roots).await? };
+    let harm = if table.is_published {
+        None
+    } else {
+        harm(connection, table.id, has_roots).await?
+    };
     Ok(harm.or(key.filter(|key| key.text(0) == "t").map(|_| Flaw {
         message:
             "has a deferrable primary key; a statement that shifts or swaps its values makes sinks lose rows"
@@ -82,7 +103,11 @@ async fn flaw(connection: &mut Connection, table: Chosen, has_roots: bool) -> Re
 /// Returns why PostgreSQL would refuse the application's updates of a table once it is published.
 ///
 /// Partitions inherit a primary key but no replica identity, and any of them may be made later.
-async fn harm(connection: &mut Connection, id: u32, has_roots: bool) -> Result<Option<Flaw>, Error> {
+async fn harm(
+    connection: &mut Connection,
+    id: u32,
+    has_roots: bool,
+) -> Result<Option<Flaw>, Error> {
     let query = format!(
         "SELECT oid::regclass, CASE
              WHEN relkind = 'p' THEN CASE WHEN NOT {has_roots} THEN 'root' WHEN NOT EXISTS (

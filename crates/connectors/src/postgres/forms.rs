@@ -63,10 +63,14 @@ impl Form {
             Self::Float32 => Schema::float32(),
             Self::Float64 => Schema::float64(),
             Self::Decimal { schema, .. } | Self::Text(schema) => schema.clone(),
-            Self::Money { .. } if modes.decimal == DecimalMode::Precise => Schema::decimal(types.money_scale),
+            Self::Money { .. } if modes.decimal == DecimalMode::Precise => {
+                Schema::decimal(types.money_scale)
+            }
             Self::Money { .. } => modes.decimal.schema(None),
             Self::Bytes | Self::Unknown => modes.binary_schema(),
-            Self::Bits(length) => logical(Type::Bytes, "data.Bits").parameter("length", length.to_string()),
+            Self::Bits(length) => {
+                logical(Type::Bytes, "data.Bits").parameter("length", length.to_string())
+            }
             Self::Date => modes.time.date_schema(),
             Self::Time(precision) => modes.time.time_schema(*precision),
             Self::ZonedTime => logical(Type::String, "time.ZonedTime"),
@@ -79,7 +83,9 @@ impl Form {
             }
             Self::Hstore => logical(Type::String, "data.Json"),
             Self::Shape(shape) => shape.schema(),
-            Self::Array { item, has_nulls } => Schema::array(item.schema(capture).set_optional(*has_nulls)),
+            Self::Array { item, has_nulls } => {
+                Schema::array(item.schema(capture).set_optional(*has_nulls))
+            }
         }
     }
 
@@ -96,13 +102,17 @@ impl Form {
             Self::Decimal { schema, scale } => modes.decimal.value(text, *scale, schema)?,
             Self::Money { stored_scale } => {
                 let amount = Decimal::new(literals::money(text)?, *stored_scale).to_plain_string();
-                modes.decimal.value(&amount, Some(types.money_scale), &Schema::bytes())?
+                modes
+                    .decimal
+                    .value(&amount, Some(types.money_scale), &Schema::bytes())?
             }
             Self::Text(_) => text.into(),
             Self::Bytes => modes.binary(from_hex(text.strip_prefix("\\x")?)?),
             Self::Unknown => modes.binary(text.into()),
             Self::Bits(_) => literals::bits(text).into(),
-            Self::Date | Self::Timestamp(_) if modes.time == TimeMode::Iso && text.ends_with("infinity") => {
+            Self::Date | Self::Timestamp(_)
+                if modes.time == TimeMode::Iso && text.ends_with("infinity") =>
+            {
                 text.into()
             }
             Self::Date => modes.time.date(match text {
@@ -114,7 +124,9 @@ impl Form {
             Self::ZonedTime => (iso_clock(literals::zoned_time(text)?, 0) + "Z").into(),
             Self::Timestamp(precision) => modes.time.timestamp(parse_micros(text)?, *precision)?,
             Self::ZonedTimestamp(_) if text.ends_with("infinity") => text.into(),
-            Self::ZonedTimestamp(precision) => zoned_timestamp(parse_micros(text)?, *precision).into(),
+            Self::ZonedTimestamp(precision) => {
+                zoned_timestamp(parse_micros(text)?, *precision).into()
+            }
             Self::Interval if types.has_text_intervals && text.ends_with("infinity") => text.into(),
             Self::Interval if types.has_text_intervals => Interval::parse(text)?.to_string().into(),
             Self::Interval => Interval::parse(text)?.micros()?.into(),
@@ -122,8 +134,11 @@ impl Form {
             Self::Shape(shape) => shape.parse(text)?,
             Self::Array { item, has_nulls } => {
                 // Debezium drops unusual bounds, as in `[0:1]={5,6}`.
-                let items = literals::array(&text[text.find('{')?..], |text| item.parse(text, capture))?;
-                Value::Array(Some(items).filter(|items| *has_nulls || !items.iter().any(Value::is_null))?)
+                let items =
+                    literals::array(&text[text.find('{')?..], |text| item.parse(text, capture))?;
+                Value::Array(
+                    Some(items).filter(|items| *has_nulls || !items.iter().any(Value::is_null))?,
+                )
             }
         })
     }
@@ -146,7 +161,9 @@ impl Form {
         let numbers = |item: fn(u8) -> Value| Value::Array(text.bytes().map(item).collect());
         match self {
             Self::Text(_) => text.into(),
-            Self::Bytes | Self::Unknown if capture.common.modes.binary_schema().kind() == Type::String => {
+            Self::Bytes | Self::Unknown
+                if capture.common.modes.binary_schema().kind() == Type::String =>
+            {
                 text.into()
             }
             Self::Bytes | Self::Unknown => text.as_bytes().into(),
@@ -164,5 +181,9 @@ impl Form {
 
 fn hstore(pairs: Map, capture: &Capture) -> Value {
     let map = Value::Map(pairs.in_java_order());
-    if capture.types.has_hstore_maps { map } else { json::to_string(&map).into() }
+    if capture.types.has_hstore_maps {
+        map
+    } else {
+        json::to_string(&map).into()
+    }
 }

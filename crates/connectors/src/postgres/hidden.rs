@@ -71,15 +71,24 @@ pub(super) async fn layouts(
 }
 
 impl Hidden {
-    pub(super) async fn load(capture: &Capture, context: &SourceTaskContext) -> Result<Self, Error> {
+    pub(super) async fn load(
+        capture: &Capture,
+        context: &SourceTaskContext,
+    ) -> Result<Self, Error> {
         let Some(offset) = context.offset(&capture.common.partition_of(PART)).await? else {
             return Ok(Self::default());
         };
-        let secrets: Secrets =
-            (offset.get("hidden").and_then(Value::as_str).and_then(unpack)).ok_or_else(|| {
-                Error::halt("the stored state of hidden columns is malformed; remove that offset")
-            })?;
-        Ok(Self { stored: secrets.clone(), secrets })
+        let secrets: Secrets = (offset
+            .get("hidden")
+            .and_then(Value::as_str)
+            .and_then(unpack))
+        .ok_or_else(|| {
+            Error::halt("the stored state of hidden columns is malformed; remove that offset")
+        })?;
+        Ok(Self {
+            stored: secrets.clone(),
+            secrets,
+        })
     }
 
     /// Whether there is anything to check.
@@ -104,35 +113,66 @@ impl Hidden {
             if capture.includes(schema, table)? {
                 self.check(capture, &layout.name, layout)?;
                 live.extend(keys(layout.id, &layout.name));
-                columns.extend(layout.columns.iter().map(|(_, column)| format!("{schema}.{table}.{column}")));
+                columns.extend(
+                    layout
+                        .columns
+                        .iter()
+                        .map(|(_, column)| format!("{schema}.{table}.{column}")),
+                );
             }
         }
         self.secrets.prune(&live);
-        capture.common.warn_of_idle_patterns(&columns, &capture.warnings);
+        capture
+            .common
+            .warn_of_idle_patterns(&columns, &capture.warnings);
         Ok(())
     }
 
     /// Checks a table whose events go by `name`.
-    pub(super) fn check(&mut self, capture: &Capture, name: &Name, layout: &Layout) -> Result<(), Error> {
+    pub(super) fn check(
+        &mut self,
+        capture: &Capture,
+        name: &Name,
+        layout: &Layout,
+    ) -> Result<(), Error> {
         let ([numbered, streamed, named], common) = (keys(layout.id, name), &capture.common);
-        let columns = layout.columns.iter().map(|(number, column)| (number.to_string(), column.as_str()));
-        self.secrets.check(common, &numbered, name, columns.clone(), |_| true)?;
-        self.secrets.check(common, &named, name, columns.map(|(_, it)| (it.to_owned(), it)), |_| true)?;
+        let columns = layout
+            .columns
+            .iter()
+            .map(|(number, column)| (number.to_string(), column.as_str()));
+        self.secrets
+            .check(common, &numbered, name, columns.clone(), |_| true)?;
+        self.secrets.check(
+            common,
+            &named,
+            name,
+            columns.map(|(_, it)| (it.to_owned(), it)),
+            |_| true,
+        )?;
         if !self.secrets.has(&streamed) {
             self.secrets.inherit(&named, &streamed);
             // The stream would seem to have lost them, which looks like a rename.
-            self.secrets
-                .relabel(&streamed, &Vec::from_iter(layout.unsent.iter().map(|it| (it.clone(), None))));
+            self.secrets.relabel(
+                &streamed,
+                &Vec::from_iter(layout.unsent.iter().map(|it| (it.clone(), None))),
+            );
         }
-        let Some(root) = &layout.root else { return Ok(()) };
-        layout.columns.iter().try_for_each(|(_, column)| common.check_partition(root, name, column))
+        let Some(root) = &layout.root else {
+            return Ok(());
+        };
+        layout
+            .columns
+            .iter()
+            .try_for_each(|(_, column)| common.check_partition(root, name, column))
     }
 
     /// Checks a table as the stream describes it. `today` is `None` if it has been dropped since.
     pub(super) fn check_streamed(
         &mut self,
         capture: &Capture,
-        Relation { id, name, columns, .. }: &Relation,
+        Relation {
+            id, name, columns, ..
+        }: &Relation,
         today: Option<&Layout>,
     ) -> Result<(), Error> {
         let [_, streamed, named] = keys(*id, name);
@@ -142,13 +182,22 @@ impl Hidden {
             None => self.secrets.inherit(&named, &streamed),
         }
         let exists = |column: &str| {
-            today.is_some_and(|it| it.name == *name && it.columns.iter().any(|(_, other)| other == column))
+            today.is_some_and(|it| {
+                it.name == *name && it.columns.iter().any(|(_, other)| other == column)
+            })
         };
-        let columns = columns.iter().map(|column| (column.name.clone(), column.name.as_str()));
-        self.secrets.check(&capture.common, &streamed, name, columns, exists)
+        let columns = columns
+            .iter()
+            .map(|column| (column.name.clone(), column.name.as_str()));
+        self.secrets
+            .check(&capture.common, &streamed, name, columns, exists)
     }
 }
 
 fn keys(id: u32, name: &Name) -> [String; 3] {
-    [format!("numbers {id}"), format!("stream {id}"), qualified(name)]
+    [
+        format!("numbers {id}"),
+        format!("stream {id}"),
+        qualified(name),
+    ]
 }

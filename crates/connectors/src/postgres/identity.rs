@@ -71,7 +71,11 @@ pub(super) struct Publication {
 
 impl Publication {
     pub(super) fn published_ids(&self) -> Vec<u32> {
-        self.tables.values().filter(|table| table.is_published).map(|table| table.id).collect()
+        self.tables
+            .values()
+            .filter(|table| table.is_published)
+            .map(|table| table.id)
+            .collect()
     }
 }
 
@@ -100,7 +104,8 @@ pub(super) fn check_log(
         Some(slot) if slot.is_invalid => invalid_slot(slot_name),
         // PostgreSQL would silently skip all changes up to a position that it has not reached.
         _ if system.end_lsn < commit_lsn => {
-            "the stored offset lies beyond the end of PostgreSQL's log, as after a restore".to_owned()
+            "the stored offset lies beyond the end of PostgreSQL's log, as after a restore"
+                .to_owned()
         }
         _ if publication.id.is_none() => {
             "the publication is gone, so the changes since then are lost".to_owned()
@@ -120,16 +125,27 @@ impl Identity {
     pub(super) const PART: &str = "identity";
 
     /// A later timeline passes: it follows a fail-over, and the stream then proves that its log is the same.
-    pub(super) fn check_server(&self, system: &System, slot_name: &str, slot_lsn: i64) -> Result<(), String> {
+    pub(super) fn check_server(
+        &self,
+        system: &System,
+        slot_name: &str,
+        slot_lsn: i64,
+    ) -> Result<(), String> {
         Err(if system.id != self.system {
-            format!("the offsets belong to the PostgreSQL system {}, and this is {}", self.system, system.id)
+            format!(
+                "the offsets belong to the PostgreSQL system {}, and this is {}",
+                self.system, system.id
+            )
         } else if system.timeline < self.timeline {
             format!(
                 "the offsets belong to timeline {}, and the server is on {}, as after a restore",
                 self.timeline, system.timeline
             )
         } else if slot_name != self.slot {
-            format!("the offsets belong to the replication slot {}, and not to {slot_name}", self.slot)
+            format!(
+                "the offsets belong to the replication slot {}, and not to {slot_name}",
+                self.slot
+            )
         } else if slot_lsn > self.confirmed_lsn {
             format!(
                 "the replication slot {slot_name} is ahead of the stored offset, so changes are missing: it was made \
@@ -143,7 +159,9 @@ impl Identity {
     pub(super) fn check_publication(&self, publication: &Publication) -> Result<(), String> {
         match publication.id == Some(self.publication_id) {
             true => Ok(()),
-            false => Err("the publication was dropped or replaced, so changes may be missing".to_owned()),
+            false => {
+                Err("the publication was dropped or replaced, so changes may be missing".to_owned())
+            }
         }
     }
 
@@ -157,10 +175,14 @@ impl Identity {
         let mut known = std::mem::take(&mut self.tables);
         let mut fresh = Vec::new();
         for (name, now) in &publication.tables {
-            let (earlier, mut membership) =
-                (self.memberships.remove(name), publication.memberships.get(name).cloned());
+            let (earlier, mut membership) = (
+                self.memberships.remove(name),
+                publication.memberships.get(name).cloned(),
+            );
             let both = earlier.as_ref().zip(membership.as_mut());
-            let has_stayed = both.as_ref().is_none_or(|(earlier, now)| earlier.lasts_until(now));
+            let has_stayed = both
+                .as_ref()
+                .is_none_or(|(earlier, now)| earlier.lasts_until(now));
             let id = match known.remove(name) {
                 Some(id) if id == now.id && now.is_published && has_stayed => {
                     if let Some((earlier, now)) = both {
@@ -176,12 +198,18 @@ impl Identity {
                 }
             };
             self.tables.insert(name.clone(), id);
-            self.memberships.extend(membership.filter(|_| id != LOST).map(|it| (name.clone(), it)));
+            self.memberships.extend(
+                membership
+                    .filter(|_| id != LOST)
+                    .map(|it| (name.clone(), it)),
+            );
         }
         let mut dropped = Vec::from_iter(known.into_iter().filter(|(name, _)| is_chosen(name)));
         dropped.sort_by_key(|(_, id)| *id);
-        self.tables.extend(dropped.into_iter().rev().take(DROPPED_TABLES_MAX));
-        self.memberships.retain(|name, _| self.tables.contains_key(name));
+        self.tables
+            .extend(dropped.into_iter().rev().take(DROPPED_TABLES_MAX));
+        self.memberships
+            .retain(|name, _| self.tables.contains_key(name));
         for (name, membership) in &mut self.memberships {
             membership.is_gone = !publication.tables.contains_key(name);
         }
@@ -193,9 +221,16 @@ impl Identity {
     /// lacks that change.
     pub(super) fn note_name(&mut self, id: u32, name: &Name, commit_lsn: i64) -> bool {
         let mut is_away = false;
-        for (other, known) in self.tables.iter_mut().filter(|(other, known)| **known == id && *other != name)
+        for (other, known) in self
+            .tables
+            .iter_mut()
+            .filter(|(other, known)| **known == id && *other != name)
         {
-            if self.memberships.get(other).is_some_and(|it| it.since_lsn <= commit_lsn) {
+            if self
+                .memberships
+                .get(other)
+                .is_some_and(|it| it.since_lsn <= commit_lsn)
+            {
                 (*known, is_away) = (AWAY, true);
             }
         }
@@ -204,7 +239,9 @@ impl Identity {
 
     /// The first reason stays.
     pub(super) fn stop(&mut self, name: &Name, reason: &Error) {
-        self.stopped.entry(name.clone()).or_insert_with(|| format!("{:.400}", reason.to_string()));
+        self.stopped
+            .entry(name.clone())
+            .or_insert_with(|| format!("{:.400}", reason.to_string()));
     }
 
     pub(super) fn is_lost(&self, name: &Name) -> bool {
@@ -214,7 +251,8 @@ impl Identity {
     /// Lets these tables go on. A replaced one joins as a new table.
     pub(super) fn resume(&mut self, names: &[Name]) {
         self.stopped.retain(|name, _| !names.contains(name));
-        self.tables.retain(|name, id| *id != LOST || !names.contains(name));
+        self.tables
+            .retain(|name, id| *id != LOST || !names.contains(name));
     }
 
     pub(super) fn stop_reasons(&self) -> impl Iterator<Item = String> {
@@ -232,8 +270,10 @@ impl Identity {
         let text = |name| offset.get(name).and_then(Value::as_str);
         let number = |name| offset.get(name).and_then(Value::as_i64);
         let tables: Vec<(String, String, u32)> = serde_json::from_str(text("tables")?).ok()?;
-        let stopped: Vec<(Name, String)> = serde_json::from_str(text("stopped").unwrap_or("[]")).ok()?;
-        let memberships: Vec<(Name, Membership)> = text("memberships").map_or(Some(Vec::new()), unpack)?;
+        let stopped: Vec<(Name, String)> =
+            serde_json::from_str(text("stopped").unwrap_or("[]")).ok()?;
+        let memberships: Vec<(Name, Membership)> =
+            text("memberships").map_or(Some(Vec::new()), unpack)?;
         Some(Self {
             memberships: memberships.into_iter().collect(),
             stopped: stopped.into_iter().collect(),
@@ -242,14 +282,20 @@ impl Identity {
             slot: text("slot")?.to_owned(),
             confirmed_lsn: number("confirmed_lsn")?,
             publication_id: number("publication_id")?,
-            tables: tables.into_iter().map(|(schema, table, id)| ((schema, table), id)).collect(),
+            tables: tables
+                .into_iter()
+                .map(|(schema, table, id)| ((schema, table), id))
+                .collect(),
         })
     }
 
     /// Connect's offsets are flat, so the tables are one text.
     pub(super) fn to_offset(&self) -> Map {
-        let tables: serde_json::Value =
-            self.tables.iter().map(|((schema, table), id)| serde_json::json!([schema, table, id])).collect();
+        let tables: serde_json::Value = self
+            .tables
+            .iter()
+            .map(|((schema, table), id)| serde_json::json!([schema, table, id]))
+            .collect();
         let mut offset = Map::from([
             ("system", self.system.as_str().into()),
             ("timeline", self.timeline.into()),
@@ -262,7 +308,10 @@ impl Identity {
             offset.insert("memberships", pack(&Vec::from_iter(&self.memberships)));
         }
         if !self.stopped.is_empty() {
-            offset.insert("stopped", serde_json::json!(Vec::from_iter(&self.stopped)).to_string());
+            offset.insert(
+                "stopped",
+                serde_json::json!(Vec::from_iter(&self.stopped)).to_string(),
+            );
         }
         offset
     }
@@ -277,26 +326,48 @@ mod tests {
     const STORED: &str = r#"{"system":"71","timeline":2,"slot":"s","confirmed_lsn":50,"publication_id":9,"tables":"[[\"public\",\"t\",1]]"}"#;
 
     fn stored() -> Identity {
-        Identity::from_offset(json::from_slice(STORED.as_bytes()).unwrap().as_map().unwrap()).unwrap()
+        Identity::from_offset(
+            json::from_slice(STORED.as_bytes())
+                .unwrap()
+                .as_map()
+                .unwrap(),
+        )
+        .unwrap()
     }
 
     fn system(id: &str, timeline: i64) -> System {
-        System { id: id.to_owned(), timeline, end_lsn: 100 }
+        System {
+            id: id.to_owned(),
+            timeline,
+            end_lsn: 100,
+        }
     }
 
     fn publication(tables: &[(&str, u32, bool)]) -> Publication {
         let table = |&(name, id, is_published): &(&str, u32, bool)| {
             (
                 ("public".to_owned(), name.to_owned()),
-                Chosen { id, is_published, is_implied: false, is_rewritten: false },
+                Chosen {
+                    id,
+                    is_published,
+                    is_implied: false,
+                    is_rewritten: false,
+                },
             )
         };
-        Publication { id: Some(9), tables: tables.iter().map(table).collect(), ..Publication::default() }
+        Publication {
+            id: Some(9),
+            tables: tables.iter().map(table).collect(),
+            ..Publication::default()
+        }
     }
 
     #[track_caller]
     fn assert_says(outcome: Result<(), String>, words: &str) {
-        assert!(outcome.as_ref().is_err_and(|error| error.contains(words)), "{outcome:?}");
+        assert!(
+            outcome.as_ref().is_err_and(|error| error.contains(words)),
+            "{outcome:?}"
+        );
     }
 
     #[test]
@@ -309,25 +380,59 @@ mod tests {
     fn another_server_or_a_moved_slot_is_noticed() {
         assert_eq!(stored().check_server(&system("71", 2), "s", 50), Ok(()));
         assert_eq!(stored().check_server(&system("71", 3), "s", 40), Ok(()));
-        assert_says(stored().check_server(&system("72", 2), "s", 50), "system 71");
-        assert_says(stored().check_server(&system("71", 1), "s", 50), "timeline 2");
-        assert_says(stored().check_server(&system("71", 2), "other", 50), "slot s,");
+        assert_says(
+            stored().check_server(&system("72", 2), "s", 50),
+            "system 71",
+        );
+        assert_says(
+            stored().check_server(&system("71", 1), "s", 50),
+            "timeline 2",
+        );
+        assert_says(
+            stored().check_server(&system("71", 2), "other", 50),
+            "slot s,",
+        );
         assert_says(stored().check_server(&system("71", 2), "s", 51), "ahead");
     }
 
     #[test]
     fn offsets_without_an_identity_need_their_slot_log_and_publication() {
         let (system, present) = (system("71", 1), publication(&[]));
-        let slot = Slot { confirmed_lsn: 90, is_invalid: false, fails_over: false };
+        let slot = Slot {
+            confirmed_lsn: 90,
+            is_invalid: false,
+            fails_over: false,
+        };
         assert_eq!(check_log("s", 50, &system, Some(&slot), &present), Ok(()));
         assert_says(check_log("s", 50, &system, None, &present), "is gone");
         assert_says(
-            check_log("s", 50, &system, Some(&Slot { is_invalid: true, ..slot }), &present),
+            check_log(
+                "s",
+                50,
+                &system,
+                Some(&Slot {
+                    is_invalid: true,
+                    ..slot
+                }),
+                &present,
+            ),
             "invalidated",
         );
-        assert_says(check_log("s", 101, &system, Some(&slot), &present), "restore");
         assert_says(
-            check_log("s", 50, &system, Some(&slot), &Publication { id: None, ..present }),
+            check_log("s", 101, &system, Some(&slot), &present),
+            "restore",
+        );
+        assert_says(
+            check_log(
+                "s",
+                50,
+                &system,
+                Some(&slot),
+                &Publication {
+                    id: None,
+                    ..present
+                },
+            ),
             "publication",
         );
     }
@@ -335,14 +440,26 @@ mod tests {
     /// Checks `t` with these entries. Returns whether it is read again, and whether it is stopped.
     fn adopt(identity: &mut Identity, entries: &[u32]) -> (bool, bool) {
         let mut found = publication(&[("t", 7, true)]);
-        let membership = Membership { entries: entries.into(), since_lsn: 60, ..Membership::default() };
-        found.memberships.insert(("public".to_owned(), "t".to_owned()), membership);
+        let membership = Membership {
+            entries: entries.into(),
+            since_lsn: 60,
+            ..Membership::default()
+        };
+        found
+            .memberships
+            .insert(("public".to_owned(), "t".to_owned()), membership);
         *identity = Identity::from_offset(&identity.to_offset()).unwrap();
-        (!identity.adopt_tables(&found, |_| true).is_empty(), identity.stop_reasons().count() > 0)
+        (
+            !identity.adopt_tables(&found, |_| true).is_empty(),
+            identity.stop_reasons().count() > 0,
+        )
     }
 
     fn without_memberships() -> Identity {
-        Identity { tables: stored().tables.into_keys().map(|name| (name, 7)).collect(), ..stored() }
+        Identity {
+            tables: stored().tables.into_keys().map(|name| (name, 7)).collect(),
+            ..stored()
+        }
     }
 
     #[test]
@@ -358,7 +475,10 @@ mod tests {
 
     #[test]
     fn a_table_that_was_changed_under_another_name_stops_when_it_is_back() {
-        let (mut identity, other) = (without_memberships(), ("public".to_owned(), "other".to_owned()));
+        let (mut identity, other) = (
+            without_memberships(),
+            ("public".to_owned(), "other".to_owned()),
+        );
         adopt(&mut identity, &[20]);
         assert!(!identity.note_name(7, &other, 59));
         assert!(identity.note_name(7, &other, 61));
@@ -368,21 +488,49 @@ mod tests {
 
     #[test]
     fn a_table_that_is_made_again_stops_even_later_and_until_it_is_asked_for() {
-        let (mut identity, name) = (stored(), |table: &str| ("public".to_owned(), table.to_owned()));
-        assert_says(identity.check_publication(&Publication { id: Some(8), ..publication(&[]) }), "replaced");
+        let (mut identity, name) = (stored(), |table: &str| {
+            ("public".to_owned(), table.to_owned())
+        });
+        assert_says(
+            identity.check_publication(&Publication {
+                id: Some(8),
+                ..publication(&[])
+            }),
+            "replaced",
+        );
         let without = publication(&[("new", 2, true), ("unpublished", 3, false)]);
         assert_eq!(identity.adopt_tables(&without, |_| true), [name("new")]);
         assert_eq!(Vec::from_iter(identity.tables.values().copied()), [2, 1]);
 
-        let (mut implied, again) = (publication(&[("t", 4, true)]), publication(&[("t", 4, true)]));
-        implied.tables.values_mut().for_each(|table| table.is_implied = true);
-        assert_eq!(identity.clone().adopt_tables(&implied, |_| true), [name("t")]);
-        for found in [&publication(&[("t", 1, false)]), &publication(&[("t", 1, true)]), &again] {
+        let (mut implied, again) = (
+            publication(&[("t", 4, true)]),
+            publication(&[("t", 4, true)]),
+        );
+        implied
+            .tables
+            .values_mut()
+            .for_each(|table| table.is_implied = true);
+        assert_eq!(
+            identity.clone().adopt_tables(&implied, |_| true),
+            [name("t")]
+        );
+        for found in [
+            &publication(&[("t", 1, false)]),
+            &publication(&[("t", 1, true)]),
+            &again,
+        ] {
             assert!(identity.adopt_tables(found, |_| true).is_empty());
-            assert!(identity.stop_reasons().any(|reason| reason.contains("public.t was replaced")));
+            assert!(
+                identity
+                    .stop_reasons()
+                    .any(|reason| reason.contains("public.t was replaced"))
+            );
         }
         identity.stop(&name("new"), &Error::data("NaN"));
-        assert_eq!(Identity::from_offset(&identity.to_offset()).as_ref(), Some(&identity));
+        assert_eq!(
+            Identity::from_offset(&identity.to_offset()).as_ref(),
+            Some(&identity)
+        );
         identity.resume(&[name("t"), name("new")]);
         assert_eq!(identity.adopt_tables(&again, |_| true), [name("t")]);
         assert_eq!(identity.stop_reasons().count(), 0);

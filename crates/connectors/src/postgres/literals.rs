@@ -39,8 +39,10 @@ pub(super) fn hstore(mut text: &str) -> Option<Map> {
     while !text.is_empty() {
         let (key, rest) = quoted(text)?;
         let rest = rest.strip_prefix("=>")?;
-        let (value, rest) =
-            rest.strip_prefix("NULL").map(|rest| (Value::Null, rest)).or_else(|| quoted(rest))?;
+        let (value, rest) = rest
+            .strip_prefix("NULL")
+            .map(|rest| (Value::Null, rest))
+            .or_else(|| quoted(rest))?;
         pairs.push((key, value));
         text = rest.trim_start_matches([',', ' ']);
     }
@@ -60,24 +62,50 @@ fn quoted(text: &str) -> Option<(Value, &str)> {
 
 /// Returns an amount in its smallest unit. Every locale prints all its digits, and a minus or parentheses.
 pub(super) fn money(text: &str) -> Option<i128> {
-    let amount: i128 = text.chars().filter(char::is_ascii_digit).collect::<String>().parse().ok()?;
-    Some(if text.contains(['-', '−', '(']) { -amount } else { amount })
+    let amount: i128 = text
+        .chars()
+        .filter(char::is_ascii_digit)
+        .collect::<String>()
+        .parse()
+        .ok()?;
+    Some(if text.contains(['-', '−', '(']) {
+        -amount
+    } else {
+        amount
+    })
 }
 
 /// Returns bits as a number, with its lowest byte first and without leading zeros.
 pub(super) fn bits(text: &str) -> Vec<u8> {
     let byte = |digits: &[u8]| digits.iter().fold(0, |byte, digit| byte << 1 | (digit & 1));
-    text.trim_start_matches('0').as_bytes().rchunks(8).map(byte).collect()
+    text.trim_start_matches('0')
+        .as_bytes()
+        .rchunks(8)
+        .map(byte)
+        .collect()
 }
 
 /// Returns `09:30:00+02` as microseconds since midnight in UTC.
 pub(super) fn zoned_time(text: &str) -> Option<i64> {
     let (clock, zone) = text.split_at(text.find(['+', '-'])?);
-    let mut parts = zone[1..].split(':').map(|part| part.parse::<u8>().ok().map(i64::from));
-    let seconds = (0..3).try_fold(0, |sum, _| Some(sum * 60 + parts.next().unwrap_or(Some(0))?))?;
-    let offset_us = seconds * if zone.starts_with('-') { -1_000_000 } else { 1_000_000 };
+    let mut parts = zone[1..]
+        .split(':')
+        .map(|part| part.parse::<u8>().ok().map(i64::from));
+    let seconds = (0..3).try_fold(0, |sum, _| {
+        Some(sum * 60 + parts.next().unwrap_or(Some(0))?)
+    })?;
+    let offset_us = seconds
+        * if zone.starts_with('-') {
+            -1_000_000
+        } else {
+            1_000_000
+        };
     let us = parse_time(clock)?;
-    Some(if offset_us == 0 { us } else { (us - offset_us).rem_euclid(DAY_MS * 1000) })
+    Some(if offset_us == 0 {
+        us
+    } else {
+        (us - offset_us).rem_euclid(DAY_MS * 1000)
+    })
 }
 
 /// Years, months, days, hours and minutes, and microseconds.
@@ -95,8 +123,13 @@ impl Interval {
                 match interval.0.get_mut(first + units.find(unit)?) {
                     Some(whole) => *whole = number.parse().ok()?,
                     None => {
-                        interval.1 =
-                            number.parse::<Decimal>().ok()?.with_scale(6)?.unscaled().try_into().ok()?
+                        interval.1 = number
+                            .parse::<Decimal>()
+                            .ok()?
+                            .with_scale(6)?
+                            .unscaled()
+                            .try_into()
+                            .ok()?
                     }
                 }
             }
@@ -106,7 +139,8 @@ impl Interval {
 
     pub(super) fn micros(&self) -> Option<i64> {
         let [years, months, days, hours, minutes] = self.0.map(i128::from);
-        let seconds = (years * 12 + months) * MONTH_SECONDS + ((days * 24 + hours) * 60 + minutes) * 60;
+        let seconds =
+            (years * 12 + months) * MONTH_SECONDS + ((days * 24 + hours) * 60 + minutes) * 60;
         (seconds * 1_000_000 + i128::from(self.1)).try_into().ok()
     }
 }
@@ -131,7 +165,13 @@ mod tests {
     #[test]
     fn arrays_keep_nulls_and_quoted_text_apart() {
         let texts = |text| array(text, |item| Some(item.into()));
-        let items = ["a".into(), Value::Null, "NULL".into(), "".into(), "\"{,}\\".into()];
+        let items = [
+            "a".into(),
+            Value::Null,
+            "NULL".into(),
+            "".into(),
+            "\"{,}\\".into(),
+        ];
         assert_eq!(texts(r#"{a,NULL,"NULL","","\"{,}\\"}"#).unwrap(), items);
         assert_eq!(texts("{}"), Some(Vec::new()));
         assert_eq!(texts("{{1},{2}}"), None);
@@ -166,9 +206,33 @@ mod tests {
             "{1:2}/3",
             "((1,2),(3,4))",
         ];
-        let shapes = ["point", "box", "path", "polygon", "circle", "line", "geometry", "vector", "sparsevec"];
-        for (sample, at) in samples.iter().flat_map(|sample| (0..sample.len()).map(move |at| (sample, at))) {
-            for damage in ["", "ä", "\"", "\\", "-", "T", "S", ",", ":", "99999999999999999999"] {
+        let shapes = [
+            "point",
+            "box",
+            "path",
+            "polygon",
+            "circle",
+            "line",
+            "geometry",
+            "vector",
+            "sparsevec",
+        ];
+        for (sample, at) in samples
+            .iter()
+            .flat_map(|sample| (0..sample.len()).map(move |at| (sample, at)))
+        {
+            for damage in [
+                "",
+                "ä",
+                "\"",
+                "\\",
+                "-",
+                "T",
+                "S",
+                ",",
+                ":",
+                "99999999999999999999",
+            ] {
                 let text = format!("{}{damage}{}", &sample[..at], &sample[at + 1..]);
                 let _ = (
                     Interval::parse(&text).map(|it| it.micros()),

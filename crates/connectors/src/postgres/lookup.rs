@@ -20,7 +20,12 @@ pub(super) struct Lookup<'s> {
 
 impl<'s> Lookup<'s> {
     pub(super) fn new(server: &'s Server) -> Self {
-        Self { server, connection: None, visible: None, was_used: false }
+        Self {
+            server,
+            connection: None,
+            visible: None,
+            was_used: false,
+        }
     }
 
     /// Closes the connection unless it was used since the last call. A smart shutdown would wait for it.
@@ -53,8 +58,10 @@ impl<'s> Lookup<'s> {
             "SET LOCAL synchronous_commit = local; SET LOCAL statement_timeout = {limit_ms}; {statement}"
         );
         let running = async { self.connection().await?.query(&sql).await.map(drop) };
-        let outcome =
-            tokio::time::timeout(2 * STATEMENT_TIMEOUT, running).await.context("it got no answer").flatten();
+        let outcome = tokio::time::timeout(2 * STATEMENT_TIMEOUT, running)
+            .await
+            .context("it got no answer")
+            .flatten();
         outcome.inspect_err(|_| self.discard())
     }
 
@@ -70,8 +77,7 @@ impl<'s> Lookup<'s> {
     /// Returns the transactions of the stream that queries do not see yet. A commit is in the log before queries see
     /// it, and its lock is released after that.
     pub(super) async fn unseen(&mut self, transactions: &[u32]) -> Result<Vec<u32>, Error> {
-        let query =
-            "SELECT transactionid FROM pg_locks WHERE locktype = 'transactionid' AND mode = 'ExclusiveLock'";
+        let query = "SELECT transactionid FROM pg_locks WHERE locktype = 'transactionid' AND mode = 'ExclusiveLock'";
         let running = self.connection().await?.query(query).await?;
         Ok(running
             .iter()

@@ -32,7 +32,10 @@ impl Membership {
     pub(super) fn lasts_until(&self, later: &Self) -> bool {
         self.entries.is_empty()
             || later.entries.is_empty()
-            || self.entries.iter().any(|entry| later.entries.contains(entry))
+            || self
+                .entries
+                .iter()
+                .any(|entry| later.entries.contains(entry))
     }
 }
 
@@ -40,9 +43,13 @@ impl Membership {
 pub(super) fn note_gaps(capture: &Capture, identity: &Identity, publication: &Publication) {
     note_attachments(capture, identity, publication);
     for (name @ (schema, table), id) in &identity.tables {
-        let Some(earlier) = identity.memberships.get(name) else { continue };
+        let Some(earlier) = identity.memberships.get(name) else {
+            continue;
+        };
         let reason = match publication.tables.get(name) {
-            None if !earlier.is_gone => "it was dropped or renamed, and its rows have no delete events",
+            None if !earlier.is_gone => {
+                "it was dropped or renamed, and its rows have no delete events"
+            }
             // Any other table that is replaced stops, and gets its gap when it goes on.
             Some(now) if now.id != *id && now.is_implied => {
                 "it was replaced, and its old rows have no delete events"
@@ -62,8 +69,14 @@ pub(super) fn note_gaps(capture: &Capture, identity: &Identity, publication: &Pu
 /// Many partitions are empty when they are attached, so their table is not read again.
 fn note_attachments(capture: &Capture, identity: &Identity, publication: &Publication) {
     for (name @ (schema, table), now) in &publication.memberships {
-        let Some(earlier) = identity.memberships.get(name) else { continue };
-        if now.attachments.iter().any(|it| !earlier.attachments.contains(it)) {
+        let Some(earlier) = identity.memberships.get(name) else {
+            continue;
+        };
+        if now
+            .attachments
+            .iter()
+            .any(|it| !earlier.attachments.contains(it))
+        {
             let reason = format!(
                 "a partition was attached to {schema}.{table}, and the rows that it brought along have no events; ask \
                  for a snapshot if it had any"
@@ -82,7 +95,9 @@ pub(super) async fn read(
     connection: &mut Connection,
     publication: &Publication,
 ) -> Result<BTreeMap<Name, Membership>, Error> {
-    let Some(id) = publication.id else { return Ok(BTreeMap::new()) };
+    let Some(id) = publication.id else {
+        return Ok(BTreeMap::new());
+    };
     let tables = Vec::from_iter(publication.published_ids().iter().map(u32::to_string)).join(",");
     // `pg_depend` has the entries for schemas too, whose own catalog older servers lack. The row that ties a table to
     // its type stays as the table's creation wrote it.
@@ -103,17 +118,38 @@ pub(super) async fn read(
     );
     let mut found = HashMap::<u32, Membership>::new();
     for row in connection.query(&query).await? {
-        let Ok(table) = row.text(0).parse() else { continue };
-        let Membership { entries, attachments, .. } = found.entry(table).or_default();
-        let list = if row.text(2) == "entry" { entries } else { attachments };
+        let Ok(table) = row.text(0).parse() else {
+            continue;
+        };
+        let Membership {
+            entries,
+            attachments,
+            ..
+        } = found.entry(table).or_default();
+        let list = if row.text(2) == "entry" {
+            entries
+        } else {
+            attachments
+        };
         list.push(row.text(1).parse().map_err(malformed)?);
     }
     let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
-    let since_lsn = end.and_then(|row| row.text(0).parse().ok()).ok_or_else(|| malformed(()))?;
-    let published = publication.tables.iter().filter(|(_, table)| table.is_published);
+    let since_lsn = end
+        .and_then(|row| row.text(0).parse().ok())
+        .ok_or_else(|| malformed(()))?;
+    let published = publication
+        .tables
+        .iter()
+        .filter(|(_, table)| table.is_published);
     Ok(published
         .map(|(name, it)| {
-            (name.clone(), Membership { since_lsn, ..found.remove(&it.id).unwrap_or_default() })
+            (
+                name.clone(),
+                Membership {
+                    since_lsn,
+                    ..found.remove(&it.id).unwrap_or_default()
+                },
+            )
         })
         .collect())
 }

@@ -60,13 +60,21 @@ use crate::capture::{Style, stall, with_former_names};
 pub(crate) struct PostgresSource<const IS_DEBEZIUM: bool>(Capture);
 
 impl<const IS_DEBEZIUM: bool> PostgresSource<IS_DEBEZIUM> {
-    const STYLE: Style = if IS_DEBEZIUM { Style::Debezium } else { Style::Released };
+    const STYLE: Style = if IS_DEBEZIUM {
+        Style::Debezium
+    } else {
+        Style::Released
+    };
 }
 
 impl<const IS_DEBEZIUM: bool> Reader for PostgresSource<IS_DEBEZIUM> {
     fn config() -> ConfigDef {
         let definition = Capture::config(Self::STYLE);
-        if IS_DEBEZIUM { with_former_names(definition) } else { definition }
+        if IS_DEBEZIUM {
+            with_former_names(definition)
+        } else {
+            definition
+        }
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -80,7 +88,9 @@ impl<const IS_DEBEZIUM: bool> Reader for PostgresSource<IS_DEBEZIUM> {
     async fn run(mut self, context: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
         self.0.warnings = context.warnings().clone();
         self.0.common.attach(&context).await?;
-        self.0.common.share_headers(&context, vec![source::message_topic(&self.0)]);
+        self.0
+            .common
+            .share_headers(&context, vec![source::message_topic(&self.0)]);
         run(&self.0, &context, outbox).await
     }
 }
@@ -94,27 +104,53 @@ async fn prepare(
     let mut connection = Connection::open(&capture.server, true).await?;
     let mut start = start::run(capture, &mut connection, context, outbox).await?;
     if let Some(progress) = &start.snapshot {
-        snapshot::take(capture, &mut connection, start.slot_lsn, progress, &mut start.identity, outbox)
-            .await?;
+        snapshot::take(
+            capture,
+            &mut connection,
+            start.slot_lsn,
+            progress,
+            &mut start.identity,
+            outbox,
+        )
+        .await?;
     }
     connection.query("COMMIT").await?;
     Ok((connection, start))
 }
 
-async fn run(capture: &Capture, context: &SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
+async fn run(
+    capture: &Capture,
+    context: &SourceTaskContext,
+    mut outbox: Outbox,
+) -> Result<(), Error> {
     if capture.snapshot_mode == SnapshotMode::InitialOnly {
         while let Err(error) = snapshot::take_alone(capture, context, &mut outbox).await {
             stall::sit_out(error, &outbox, &capture.warnings).await?;
         }
         return Ok(());
     }
-    let (connection, Start { identity, hidden, rewrites, resume, backlog, slot_lsn, version, .. }) = loop {
+    let (
+        connection,
+        Start {
+            identity,
+            hidden,
+            rewrites,
+            resume,
+            backlog,
+            slot_lsn,
+            version,
+            ..
+        },
+    ) = loop {
         match prepare(capture, context, &mut outbox).await {
             Ok(prepared) => break prepared,
             Err(error) => stall::sit_out(error, &outbox, &capture.warnings).await?,
         }
     };
-    let (watched, is_stalled) = (watch::Shared::new(identity, hidden, rewrites), AtomicBool::new(false));
+    let (watched, is_stalled) = (
+        watch::Shared::new(identity, hidden, rewrites),
+        AtomicBool::new(false),
+    );
     let changes = Changes::new(capture, &watched, resume, Chunks::new(capture, backlog));
     tokio::select! {
         ended = Stream::new(changes, connection, outbox, slot_lsn).run(version, &is_stalled) => ended,

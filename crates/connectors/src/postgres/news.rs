@@ -34,12 +34,16 @@ impl Changes<'_> {
     pub(super) fn store_news(&mut self) -> Result<(), Error> {
         let rewrites = self.shared.lock().rewrites.record(self.capture);
         self.batch.push_gaps(self.capture);
-        for record in rewrites.into_iter().chain(self.shared.lock().hidden.record(self.capture)) {
+        for record in rewrites
+            .into_iter()
+            .chain(self.shared.lock().hidden.record(self.capture))
+        {
             self.batch.push(record);
         }
         let fresh = std::mem::take(&mut self.shared.lock().fresh);
         if !fresh.is_empty() {
-            self.chunks.change_backlog(|backlog| watch::add_new(self.capture, backlog, &fresh))?;
+            self.chunks
+                .change_backlog(|backlog| watch::add_new(self.capture, backlog, &fresh))?;
             self.batch.push(self.chunks.record());
             self.store_identity(|_| {});
         }
@@ -48,8 +52,15 @@ impl Changes<'_> {
 
     /// Notes the name that a table has in the stream.
     pub(super) fn note_name(&mut self, id: u32, name: &Name) -> Result<(), Error> {
-        let Some(transaction) = self.transaction else { return Ok(()) };
-        if self.shared.lock().identity.note_name(id, name, transaction.commit_lsn) {
+        let Some(transaction) = self.transaction else {
+            return Ok(());
+        };
+        if self
+            .shared
+            .lock()
+            .identity
+            .note_name(id, name, transaction.commit_lsn)
+        {
             self.store_news()?;
             self.store_identity(|_| {});
         }
@@ -64,8 +75,16 @@ impl Changes<'_> {
         if let Some(transaction) = self.transaction {
             self.lookup.wait_for(transaction.id).await?;
         }
-        let today = hidden::layouts(self.lookup.connection().await?, self.capture, &[relation.id]).await?;
-        self.shared.lock().hidden.check_streamed(self.capture, relation, today.first())
+        let today = hidden::layouts(
+            self.lookup.connection().await?,
+            self.capture,
+            &[relation.id],
+        )
+        .await?;
+        self.shared
+            .lock()
+            .hidden
+            .check_streamed(self.capture, relation, today.first())
     }
 
     /// Obeys a row of the signal table.
@@ -75,7 +94,12 @@ impl Changes<'_> {
 
     /// Obeys the signals that have arrived from their topic.
     pub(super) fn obey_topic(&mut self) -> Result<(), Error> {
-        while let Some(TopicSignal { id, signal, position }) = self.chunks.signals.take() {
+        while let Some(TopicSignal {
+            id,
+            signal,
+            position,
+        }) = self.chunks.signals.take()
+        {
             self.chunks.change_backlog(|backlog| {
                 backlog.pass_signal(position);
                 Ok(())
@@ -93,21 +117,28 @@ impl Changes<'_> {
         let mut requested = Vec::new();
         let obeyed = signal.and_then(|signal| {
             self.chunks.change_backlog(|backlog| {
-                backlog.obey(signal, &captured).map(|()| requested = backlog.whole_tables())
+                backlog
+                    .obey(signal, &captured)
+                    .map(|()| requested = backlog.whole_tables())
             })
         });
         match obeyed.and_then(|()| self.store_news()) {
             Ok(()) => self.batch.push(self.chunks.record()),
             Err(error) => {
-                self.capture.warnings.set("signal", &format!("the signal {id:.100} was ignored: {error}"));
+                self.capture.warnings.set(
+                    "signal",
+                    &format!("the signal {id:.100} was ignored: {error}"),
+                );
                 return false;
             }
         }
         let capture = self.capture;
         self.store_identity(|identity| capture.resume_tables(identity, &requested));
         for followed in self.tables.values_mut() {
-            followed.is_stopped &=
-                !followed.table.as_ref().is_some_and(|it| requested.contains(&it.relation.name));
+            followed.is_stopped &= !followed
+                .table
+                .as_ref()
+                .is_some_and(|it| requested.contains(&it.relation.name));
         }
         true
     }
@@ -132,10 +163,14 @@ impl Changes<'_> {
         const SUBJECT: &str = "heartbeat";
         let capture = self.capture;
         self.batch.push(capture.common.heartbeat());
-        let Some(statement) = &capture.common.heartbeat_statement else { return };
+        let Some(statement) = &capture.common.heartbeat_statement else {
+            return;
+        };
         match self.lookup.run_briefly(statement).await {
             Ok(()) => capture.warnings.clear(SUBJECT),
-            Err(error) => capture.warnings.set(SUBJECT, &format!("heartbeat.action.query failed: {error}")),
+            Err(error) => capture
+                .warnings
+                .set(SUBJECT, &format!("heartbeat.action.query failed: {error}")),
         }
     }
 }

@@ -106,7 +106,10 @@ impl Relation {
 impl Row {
     /// Parses a `DataRow`.
     pub(super) fn from_query(bytes: Bytes) -> Result<Self, Error> {
-        Input(bytes).list(Input::sized_cell).map(Self).ok_or_else(|| malformed(()))
+        Input(bytes)
+            .list(Input::sized_cell)
+            .map(Self)
+            .ok_or_else(|| malformed(()))
     }
 
     pub(super) fn has_gaps(&self) -> bool {
@@ -115,30 +118,54 @@ impl Row {
 
     /// Estimates the bytes that its values take in memory.
     pub(super) fn size(&self) -> usize {
-        (0..self.0.len()).map(|index| size_of::<Cell>() + self.text(index).len()).sum()
+        (0..self.0.len())
+            .map(|index| size_of::<Cell>() + self.text(index).len())
+            .sum()
     }
 
     /// Takes the texts of the cells from `start` on.
     pub(super) fn split_texts(&mut self, start: usize) -> Vec<String> {
-        let text = |cell| if let Cell::Text(text) = cell { text } else { String::new() };
+        let text = |cell| {
+            if let Cell::Text(text) = cell {
+                text
+            } else {
+                String::new()
+            }
+        };
         self.0.drain(start.min(self.0.len())..).map(text).collect()
     }
 
     /// Returns a cell's text; empty if it has none.
     pub(super) fn text(&self, index: usize) -> &str {
-        if let Some(Cell::Text(text)) = self.0.get(index) { text } else { "" }
+        if let Some(Cell::Text(text)) = self.0.get(index) {
+            text
+        } else {
+            ""
+        }
     }
 }
 
 /// Parses a `RowDescription`.
 pub(super) fn column_names(bytes: Bytes) -> Result<Vec<String>, Error> {
-    Input(bytes).list(|input| input.name().filter(|_| input.skip(18).is_some())).ok_or_else(|| malformed(()))
+    Input(bytes)
+        .list(|input| input.name().filter(|_| input.skip(18).is_some()))
+        .ok_or_else(|| malformed(()))
 }
 
 /// Returns the status update that lets the slot advance to `stored_lsn`, unless that is 0.
 pub(super) fn status_update(received_lsn: i64, stored_lsn: i64, wants_reply: bool) -> Vec<u8> {
-    let numbers = [received_lsn, stored_lsn, stored_lsn, jiff::Timestamp::now().as_microsecond() - EPOCH_US];
-    [b"r", numbers.map(i64::to_be_bytes).as_flattened(), &[wants_reply.into()]].concat()
+    let numbers = [
+        received_lsn,
+        stored_lsn,
+        stored_lsn,
+        jiff::Timestamp::now().as_microsecond() - EPOCH_US,
+    ];
+    [
+        b"r",
+        numbers.map(i64::to_be_bytes).as_flattened(),
+        &[wants_reply.into()],
+    ]
+    .concat()
 }
 
 pub(super) fn malformed<E>(_: E) -> Error {
@@ -151,19 +178,38 @@ impl Input {
     fn message(&mut self) -> Option<Message> {
         let (tag, lsn) = (self.byte()?, self.long()?);
         if tag == b'k' {
-            return Some(Message::Keepalive { lsn, wants_reply: self.skip(8)?.byte()? == 1 });
+            return Some(Message::Keepalive {
+                lsn,
+                wants_reply: self.skip(8)?.byte()? == 1,
+            });
         }
         Some(match self.skip(16)?.byte()? {
             b'B' => {
                 let (commit_lsn, time_us) = (self.long()?, self.long()?.checked_add(EPOCH_US)?);
-                Message::Begin { lsn, transaction: Transaction { commit_lsn, time_us, id: self.int()? } }
+                Message::Begin {
+                    lsn,
+                    transaction: Transaction {
+                        commit_lsn,
+                        time_us,
+                        id: self.int()?,
+                    },
+                }
             }
-            b'O' => Message::Origin { lsn: self.long()?, name: self.name()? },
+            b'O' => Message::Origin {
+                lsn: self.long()?,
+                name: self.name()?,
+            },
             b'M' => {
                 let (lsn, prefix, size) = (self.skip(1)?.long()?, self.name()?, self.int()?);
-                Message::Logical { lsn, prefix, content: self.0.get(..size as usize)?.to_vec() }
+                Message::Logical {
+                    lsn,
+                    prefix,
+                    content: self.0.get(..size as usize)?.to_vec(),
+                }
             }
-            b'C' => Message::Commit { end_lsn: self.skip(9)?.long()? },
+            b'C' => Message::Commit {
+                end_lsn: self.skip(9)?.long()?,
+            },
             b'R' => Message::Relation(self.relation()?),
             b'I' => self.change(Op::Create, lsn)?,
             b'U' => self.change(Op::Update, lsn)?,
@@ -171,7 +217,10 @@ impl Input {
             b'T' => {
                 let count = self.int()?;
                 self.skip(1)?;
-                Message::Truncate { lsn, tables: (0..count).map(|_| self.int()).collect::<Option<_>>()? }
+                Message::Truncate {
+                    lsn,
+                    tables: (0..count).map(|_| self.int()).collect::<Option<_>>()?,
+                }
             }
             b'Y' => Message::Other,
             _ => return None,
@@ -179,7 +228,13 @@ impl Input {
     }
 
     fn change(&mut self, op: Op, lsn: i64) -> Option<Message> {
-        Some(Message::Change { op, lsn, table: self.int()?, old: self.row(b"KO")?, new: self.row(b"N")? })
+        Some(Message::Change {
+            op,
+            lsn,
+            table: self.int()?,
+            old: self.row(b"KO")?,
+            new: self.row(b"N")?,
+        })
     }
 
     fn relation(&mut self) -> Option<Relation> {
@@ -240,7 +295,9 @@ impl Input {
     }
 
     fn skip(&mut self, size: usize) -> Option<&mut Self> {
-        (size <= self.0.len()).then(|| self.0.advance(size)).map(|()| self)
+        (size <= self.0.len())
+            .then(|| self.0.advance(size))
+            .map(|()| self)
     }
 
     fn byte(&mut self) -> Option<u8> {
@@ -269,8 +326,13 @@ mod tests {
             b"U\0\0\0\x09K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012u",
         ]
         .concat();
-        let Ok(Message::Change { op: Op::Update, lsn: 7, table: 9, old: Some(old), new: Some(new) }) =
-            Message::parse(update.clone().into())
+        let Ok(Message::Change {
+            op: Op::Update,
+            lsn: 7,
+            table: 9,
+            old: Some(old),
+            new: Some(new),
+        }) = Message::parse(update.clone().into())
         else {
             panic!("no update");
         };

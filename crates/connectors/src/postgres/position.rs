@@ -42,17 +42,26 @@ pub(super) struct Partial {
 impl Position {
     pub(super) fn to_offset(self, time_us: Option<i64>, previous_lsn: Option<i64>) -> Map {
         static MODELS: LazyLock<[MapModel; 4]> = LazyLock::new(|| {
-            [&[][..], &["ts_us"], &["lsn_commit"], &["ts_us", "lsn_commit"]].map(|more| {
+            [
+                &[][..],
+                &["ts_us"],
+                &["lsn_commit"],
+                &["ts_us", "lsn_commit"],
+            ]
+            .map(|more| {
                 let names = ["commit_lsn", "lsn", "sequence"].iter().chain(more);
                 MapModel::new(names.map(|name| ((*name).into(), Value::Null)).collect())
             })
         });
-        let [commit_lsn, lsn, sequence] = [self.commit_lsn, self.lsn, self.sequence].map(Value::from);
+        let [commit_lsn, lsn, sequence] =
+            [self.commit_lsn, self.lsn, self.sequence].map(Value::from);
         let [bare, with_time, with_previous, with_both] = &*MODELS;
         match (time_us, previous_lsn) {
             (None, None) => bare.with([commit_lsn, lsn, sequence]),
             (Some(time_us), None) => with_time.with([commit_lsn, lsn, sequence, time_us.into()]),
-            (None, Some(previous)) => with_previous.with([commit_lsn, lsn, sequence, previous.into()]),
+            (None, Some(previous)) => {
+                with_previous.with([commit_lsn, lsn, sequence, previous.into()])
+            }
             (Some(time_us), Some(previous)) => {
                 with_both.with([commit_lsn, lsn, sequence, time_us.into(), previous.into()])
             }
@@ -64,11 +73,20 @@ impl Resume {
     /// `None` for an offset within the first snapshot.
     pub(super) fn from_offset(offset: &Map) -> Option<Self> {
         let number = |name| offset.get(name).and_then(Value::as_i64);
-        let Some(commit_lsn) = number("commit_lsn") else { return Self::from_debezium(offset) };
+        let Some(commit_lsn) = number("commit_lsn") else {
+            return Self::from_debezium(offset);
+        };
         let [lsn, sequence] = ["lsn", "sequence"].map(|name| number(name).unwrap_or(0));
         Some(Self {
-            position: Position { commit_lsn, lsn, sequence },
-            delivered: number("ts_us").map(|time_us| Commit { lsn: commit_lsn, time_us }),
+            position: Position {
+                commit_lsn,
+                lsn,
+                sequence,
+            },
+            delivered: number("ts_us").map(|time_us| Commit {
+                lsn: commit_lsn,
+                time_us,
+            }),
             previous_lsn: number("lsn_commit"),
             ..Self::default()
         })
@@ -79,7 +97,8 @@ impl Resume {
         let number = |name| offset.get(name).and_then(Value::as_i64);
         let is_set = |name| offset.get(name).and_then(Value::as_bool) == Some(true);
         let text = |name| offset.get(name).and_then(Value::as_str);
-        let is_in_snapshot = is_set("snapshot") || matches!(text("snapshot"), Some("INITIAL" | "true"));
+        let is_in_snapshot =
+            is_set("snapshot") || matches!(text("snapshot"), Some("INITIAL" | "true"));
         if is_in_snapshot && !is_set("snapshot_completed") && !is_set("last_snapshot_record") {
             return None;
         }
@@ -89,7 +108,11 @@ impl Resume {
             && matches!(text("messageType"), Some("INSERT" | "UPDATE" | "DELETE"));
         let changes = number("lsn_events_processed").unwrap_or(1);
         Some(Self {
-            position: Position { commit_lsn: previous_lsn.unwrap_or(0), lsn: i64::MIN, sequence: 0 },
+            position: Position {
+                commit_lsn: previous_lsn.unwrap_or(0),
+                lsn: i64::MIN,
+                sequence: 0,
+            },
             delivered: None,
             previous_lsn,
             partial: number("txId").filter(|_| is_change).map(|id| Partial {
@@ -124,21 +147,38 @@ mod tests {
     use super::*;
 
     fn resume(offset: &str) -> Option<Resume> {
-        Resume::from_offset(json::from_slice(offset.as_bytes()).unwrap().as_map().unwrap())
+        Resume::from_offset(
+            json::from_slice(offset.as_bytes())
+                .unwrap()
+                .as_map()
+                .unwrap(),
+        )
     }
 
     #[test]
     fn an_offset_names_its_record() {
-        let position = Position { commit_lsn: 9, lsn: 5, sequence: 1 };
+        let position = Position {
+            commit_lsn: 9,
+            lsn: 5,
+            sequence: 1,
+        };
         let found = Resume::from_offset(&position.to_offset(Some(7), None)).unwrap();
-        assert_eq!((found.position, found.delivered), (position, Some(Commit { lsn: 9, time_us: 7 })));
-        assert_eq!(resume(r#"{"snapshot_table":"t","snapshot_key":"[]"}"#), None);
+        assert_eq!(
+            (found.position, found.delivered),
+            (position, Some(Commit { lsn: 9, time_us: 7 }))
+        );
+        assert_eq!(
+            resume(r#"{"snapshot_table":"t","snapshot_key":"[]"}"#),
+            None
+        );
     }
 
     #[test]
     fn debeziums_snapshot_counts_only_if_it_is_complete() {
         let offset = |is_last| {
-            format!(r#"{{"snapshot":"INITIAL","last_snapshot_record":{is_last},"lsn":50,"txId":3}}"#)
+            format!(
+                r#"{{"snapshot":"INITIAL","last_snapshot_record":{is_last},"lsn":50,"txId":3}}"#
+            )
         };
         assert_eq!(resume(&offset(false)), None);
         let complete = resume(&offset(true)).unwrap();
@@ -148,8 +188,18 @@ mod tests {
     #[test]
     fn a_transaction_continues_after_debeziums_last_record() {
         let offset = r#"{"lsn_commit":40,"lsn":50,"lsn_events_processed":2,"messageType":"INSERT","txId":3}"#;
-        let Resume { position, partial: Some(mut partial), .. } = resume(offset).unwrap() else { panic!() };
+        let Resume {
+            position,
+            partial: Some(mut partial),
+            ..
+        } = resume(offset).unwrap()
+        else {
+            panic!()
+        };
         assert_eq!((position.commit_lsn, partial.transaction), (40, 3));
-        assert_eq!([30, 50, 50, 50, 60].map(|lsn| partial.delivered(lsn)), [usize::MAX, usize::MAX, 1, 0, 0]);
+        assert_eq!(
+            [30, 50, 50, 50, 60].map(|lsn| partial.delivered(lsn)),
+            [usize::MAX, usize::MAX, 1, 0, 0]
+        );
     }
 }

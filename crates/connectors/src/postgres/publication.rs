@@ -20,7 +20,10 @@ const IMPATIENT: &str = "SET LOCAL lock_timeout = '1s'";
 const TRUNCATE: &str = "truncate";
 
 /// Returns the publication, with all tables that the settings choose.
-pub(super) async fn read(connection: &mut Connection, capture: &Capture) -> Result<Publication, Error> {
+pub(super) async fn read(
+    connection: &mut Connection,
+    capture: &Capture,
+) -> Result<Publication, Error> {
     let name = escape_literal(&capture.publication);
     let query = format!(
         "SELECT oid, puballtables, pubviaroot, obj_description(oid, 'pg_publication'), pubinsert, pubupdate, pubdelete,
@@ -35,15 +38,22 @@ pub(super) async fn read(connection: &mut Connection, capture: &Capture) -> Resu
             PublicationMode::AllTables => text(3).is_none_or(|comment| comment == MARK),
             PublicationMode::NoTables | PublicationMode::Disabled => false,
         },
-        has_roots: !capture.is_debezium() || text(2).map_or(capture.publishes_roots, |flag| flag == "t"),
+        has_roots: !capture.is_debezium()
+            || text(2).map_or(capture.publishes_roots, |flag| flag == "t"),
         ..Publication::default()
     };
-    let operations =
-        [(Op::Create, "insert"), (Op::Update, "update"), (Op::Delete, "delete"), (Op::Truncate, TRUNCATE)];
+    let operations = [
+        (Op::Create, "insert"),
+        (Op::Update, "update"),
+        (Op::Delete, "delete"),
+        (Op::Truncate, TRUNCATE),
+    ];
     for (index, (op, word)) in (4..).zip(operations) {
         // A truncate that is skipped is still needed, since it opens a gap.
         let is_needed = op == Op::Truncate || !capture.common.skips(op);
-        publication.omitted.extend((is_needed && text(index) == Some("f")).then_some(word));
+        publication
+            .omitted
+            .extend((is_needed && text(index) == Some("f")).then_some(word));
     }
     let query = format!(
         "SELECT nspname, relname, c.oid, false, false, pg_partition_root(c.oid)::oid, false
@@ -74,7 +84,9 @@ pub(super) async fn read(connection: &mut Connection, capture: &Capture) -> Resu
         }
     }
     // A table whose partitions have their own topics needs none.
-    publication.tables.retain(|_, table| !roots.contains(&table.id));
+    publication
+        .tables
+        .retain(|_, table| !roots.contains(&table.id));
     publication.memberships = membership::read(connection, &publication).await?;
     Ok(publication)
 }
@@ -91,9 +103,12 @@ pub(super) async fn prepare(
     is_new: bool,
 ) -> Result<(), Error> {
     let (missing, mut flaws) = review(connection, capture, publication, identity, true).await?;
-    let has_tables = !missing.is_empty() || publication.tables.values().any(|table| table.is_published);
-    let may_be_empty =
-        matches!(capture.publication_mode, PublicationMode::AllTables | PublicationMode::NoTables);
+    let has_tables =
+        !missing.is_empty() || publication.tables.values().any(|table| table.is_published);
+    let may_be_empty = matches!(
+        capture.publication_mode,
+        PublicationMode::AllTables | PublicationMode::NoTables
+    );
     if is_new && !flaws.is_empty() && (!capture.is_debezium() || !has_tables) {
         return Err(Error::new(flaws.swap_remove(0)));
     }
@@ -103,8 +118,14 @@ pub(super) async fn prepare(
     if !is_new {
         return add_each(connection, capture, &missing).await.map(drop);
     }
-    let Some(statement) = statement(capture, publication, &missing) else { return Ok(()) };
-    connection.query(&statement).await.map(drop).context(format!("could not run {statement}"))
+    let Some(statement) = statement(capture, publication, &missing) else {
+        return Ok(());
+    };
+    connection
+        .query(&statement)
+        .await
+        .map(drop)
+        .context(format!("could not run {statement}"))
 }
 
 /// Adds the tables that have appeared while the task runs. Returns whether there were any.
@@ -120,10 +141,15 @@ pub(super) async fn extend(
 
 /// Returns the problem of a publication that leaves out operations, and the statement that fixes it.
 pub(super) fn omission(capture: &Capture, publication: &Publication) -> Option<(String, String)> {
-    let (name, omitted) = (escape_identifier(&capture.publication), publication.omitted.join(", "));
+    let (name, omitted) = (
+        escape_identifier(&capture.publication),
+        publication.omitted.join(", "),
+    );
     (!omitted.is_empty()).then(|| {
         (
-            format!("the publication {name} does not publish {omitted}, so those changes have no events"),
+            format!(
+                "the publication {name} does not publish {omitted}, so those changes have no events"
+            ),
             format!("ALTER PUBLICATION {name} SET (publish = 'insert, update, delete, truncate')"),
         )
     })
@@ -135,9 +161,14 @@ pub(super) fn note_omitted(capture: &Capture, publication: &Publication) {
     let Some((problem, statement)) = omission(capture, publication) else {
         return capture.warnings.clear(SUBJECT);
     };
-    capture.warnings.set(SUBJECT, &format!("{problem}; run {statement}"));
+    capture
+        .warnings
+        .set(SUBJECT, &format!("{problem}; run {statement}"));
     if publication.omitted != [TRUNCATE] {
-        capture.common.coverage.open_gap(ALL_TABLES, &publication.omitted.join(" "), &problem);
+        capture
+            .common
+            .coverage
+            .open_gap(ALL_TABLES, &publication.omitted.join(" "), &problem);
     }
 }
 
@@ -149,14 +180,32 @@ pub(super) fn no_table(capture: &Capture) -> String {
 }
 
 /// Returns the statement that gives the publication these tables; `None` if it needs none.
-pub(super) fn statement(capture: &Capture, publication: &Publication, missing: &[Name]) -> Option<String> {
+pub(super) fn statement(
+    capture: &Capture,
+    publication: &Publication,
+    missing: &[Name],
+) -> Option<String> {
     let name = escape_identifier(&capture.publication);
-    let tables = Vec::from_iter(missing.iter().map(|table| format!("ONLY {}", qualified(table)))).join(", ");
+    let tables = Vec::from_iter(
+        missing
+            .iter()
+            .map(|table| format!("ONLY {}", qualified(table))),
+    )
+    .join(", ");
     if publication.id.is_some() {
-        return (!missing.is_empty()).then(|| format!("ALTER PUBLICATION {name} ADD TABLE {tables}"));
+        return (!missing.is_empty())
+            .then(|| format!("ALTER PUBLICATION {name} ADD TABLE {tables}"));
     }
-    let tables = if missing.is_empty() { tables } else { format!(" FOR TABLE {tables}") };
-    let options = if publication.has_roots { " WITH (publish_via_partition_root)" } else { "" };
+    let tables = if missing.is_empty() {
+        tables
+    } else {
+        format!(" FOR TABLE {tables}")
+    };
+    let options = if publication.has_roots {
+        " WITH (publish_via_partition_root)"
+    } else {
+        ""
+    };
     let mark = match capture.publication_mode {
         PublicationMode::AllTables => format!("; COMMENT ON PUBLICATION {name} IS '{MARK}'"),
         _ => String::new(),
@@ -193,14 +242,22 @@ async fn review(
 }
 
 /// A table that cannot be added gets a warning. Returns whether any was added.
-async fn add_each(connection: &mut Connection, capture: &Capture, tables: &[Name]) -> Result<bool, Error> {
+async fn add_each(
+    connection: &mut Connection,
+    capture: &Capture,
+    tables: &[Name],
+) -> Result<bool, Error> {
     let mut is_changed = false;
     for name in tables.iter().map(qualified) {
-        let statement =
-            format!("ALTER PUBLICATION {} ADD TABLE ONLY {name}", escape_identifier(&capture.publication));
+        let statement = format!(
+            "ALTER PUBLICATION {} ADD TABLE ONLY {name}",
+            escape_identifier(&capture.publication)
+        );
         match connection.query(&format!("{IMPATIENT}; {statement}")).await {
             Ok(_) => is_changed = true,
-            Err(error) => capture.warnings.set(&name, &format!("could not run {statement}: {error}")),
+            Err(error) => capture
+                .warnings
+                .set(&name, &format!("could not run {statement}: {error}")),
         }
     }
     Ok(is_changed)
@@ -213,7 +270,10 @@ pub(super) async fn set_full_identities(
     publication: &Publication,
 ) -> Result<(), Error> {
     for (name, Chosen { id, .. }) in &publication.tables {
-        if !capture.full_identities.matches(&format!("{}.{}", name.0, name.1))? {
+        if !capture
+            .full_identities
+            .matches(&format!("{}.{}", name.0, name.1))?
+        {
             continue;
         }
         let query = format!(
@@ -227,10 +287,14 @@ pub(super) async fn set_full_identities(
         for row in connection.query(&query).await? {
             let statement = format!("ALTER TABLE {} REPLICA IDENTITY FULL", row.text(0));
             if row.text(1) == "t" || row.text(2) == "t" {
-                let cause =
-                    if row.text(1) == "t" { "generated column" } else { "column list in a publication" };
-                let message =
-                    format!("{statement} was not run: with its {cause}, PostgreSQL would refuse updates");
+                let cause = if row.text(1) == "t" {
+                    "generated column"
+                } else {
+                    "column list in a publication"
+                };
+                let message = format!(
+                    "{statement} was not run: with its {cause}, PostgreSQL would refuse updates"
+                );
                 capture.warnings.set(&statement, &message);
             } else {
                 connection
@@ -244,22 +308,32 @@ pub(super) async fn set_full_identities(
 }
 
 /// Keeps a warning in the status while chosen tables are not captured.
-pub(super) fn warn_of_unpublished(capture: &Capture, publication: &Publication, identity: &Identity) {
+pub(super) fn warn_of_unpublished(
+    capture: &Capture,
+    publication: &Publication,
+    identity: &Identity,
+) {
     const SUBJECT: &str = "unpublished tables";
     let unpublished = publication
         .tables
         .iter()
         .filter(|(name, it)| !it.is_published && !identity.tables.contains_key(*name));
-    let names: Vec<_> = unpublished.map(|((schema, table), _)| format!("{schema}.{table}")).collect();
+    let names: Vec<_> = unpublished
+        .map(|((schema, table), _)| format!("{schema}.{table}"))
+        .collect();
     let advice = match publication.is_managed {
-        _ if publication.tables.is_empty() => return capture.warnings.set(SUBJECT, &no_table(capture)),
+        _ if publication.tables.is_empty() => {
+            return capture.warnings.set(SUBJECT, &no_table(capture));
+        }
         _ if names.is_empty() => return capture.warnings.clear(SUBJECT),
         true => "each joins once it is fit",
         // Without a list, the publication alone chooses.
         false if capture.common.tables.includes_all() => return capture.warnings.clear(SUBJECT),
         false => "a partitioned one needs publish_via_partition_root",
     };
-    let message =
-        format!("these tables are not in the publication and not captured ({advice}): {}", names.join(", "));
+    let message = format!(
+        "these tables are not in the publication and not captured ({advice}): {}",
+        names.join(", ")
+    );
     capture.warnings.set(SUBJECT, &message);
 }

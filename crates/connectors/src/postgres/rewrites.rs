@@ -81,7 +81,10 @@ enum Values {
 }
 
 /// Reads all in one statement, so that a rewrite shows as a whole. It takes no lock on any table.
-pub(super) async fn read(connection: &mut Connection, publication: &Publication) -> Result<Storage, Error> {
+pub(super) async fn read(
+    connection: &mut Connection,
+    publication: &Publication,
+) -> Result<Storage, Error> {
     let ids = Vec::from_iter(publication.published_ids().iter().map(u32::to_string)).join(",");
     // A partitioned table has no rows of its own, so only its partitions have missing values.
     let query = format!(
@@ -102,19 +105,34 @@ pub(super) async fn read(connection: &mut Connection, publication: &Publication)
     );
     let mut storage = Storage::default();
     for row in connection.query(&query).await? {
-        let (table, id, json) =
-            (row.text(1).parse().map_err(malformed)?, row.text(2).parse().map_err(malformed)?, row.text(3));
+        let (table, id, json) = (
+            row.text(1).parse().map_err(malformed)?,
+            row.text(2).parse().map_err(malformed)?,
+            row.text(3),
+        );
         match row.text(0) {
             "column" => {
                 let column = serde_json::from_str(json).map_err(malformed)?;
-                storage.tables.entry(table).or_default().columns.insert(id, column);
+                storage
+                    .tables
+                    .entry(table)
+                    .or_default()
+                    .columns
+                    .insert(id, column);
             }
             "file" => {
                 let file = serde_json::from_str(json).map_err(malformed)?;
-                storage.tables.entry(table).or_default().files.insert(id, file);
+                storage
+                    .tables
+                    .entry(table)
+                    .or_default()
+                    .files
+                    .insert(id, file);
             }
             _ => {
-                storage.labels.insert(id, serde_json::from_str(json).map_err(malformed)?);
+                storage
+                    .labels
+                    .insert(id, serde_json::from_str(json).map_err(malformed)?);
             }
         }
     }
@@ -122,15 +140,25 @@ pub(super) async fn read(connection: &mut Connection, publication: &Publication)
 }
 
 impl Rewrites {
-    pub(super) async fn load(capture: &Capture, context: &SourceTaskContext) -> Result<Self, Error> {
+    pub(super) async fn load(
+        capture: &Capture,
+        context: &SourceTaskContext,
+    ) -> Result<Self, Error> {
         let offset = context.offset(&capture.common.partition_of(PART)).await?;
-        let Some(text) = offset.as_ref().and_then(|offset| offset.get("storage")).and_then(Value::as_str)
+        let Some(text) = offset
+            .as_ref()
+            .and_then(|offset| offset.get("storage"))
+            .and_then(Value::as_str)
         else {
             return Ok(Self::default());
         };
-        let known = unpack(text)
-            .ok_or_else(|| Error::halt("the stored state of rewrites is malformed; remove that offset"))?;
-        Ok(Self { known, is_unstored: false })
+        let known = unpack(text).ok_or_else(|| {
+            Error::halt("the stored state of rewrites is malformed; remove that offset")
+        })?;
+        Ok(Self {
+            known,
+            is_unstored: false,
+        })
     }
 
     /// Opens the gaps that have arisen since the last check.
@@ -138,11 +166,21 @@ impl Rewrites {
         if now == self.known {
             return;
         }
-        let is_renamed =
-            |(id, label): &(&u32, &Label)| self.known.labels.get(id).is_some_and(|old| old != *label);
-        let renamed = Vec::from_iter(now.labels.iter().filter(is_renamed).map(|(_, label)| label.type_id));
+        let is_renamed = |(id, label): &(&u32, &Label)| {
+            self.known.labels.get(id).is_some_and(|old| old != *label)
+        };
+        let renamed = Vec::from_iter(
+            now.labels
+                .iter()
+                .filter(is_renamed)
+                .map(|(_, label)| label.type_id),
+        );
         for (name, chosen) in &publication.tables {
-            if let Some((old, new)) = self.known.tables.get(&chosen.id).zip(now.tables.get(&chosen.id))
+            if let Some((old, new)) = self
+                .known
+                .tables
+                .get(&chosen.id)
+                .zip(now.tables.get(&chosen.id))
                 && capture.includes(&name.0, &name.1).unwrap_or(true)
             {
                 compare(capture, name, old, new, &renamed);
@@ -154,7 +192,10 @@ impl Rewrites {
     /// Returns the record that stores the state, if that has changed. The gaps must be taken after it, and sent before.
     pub(super) fn record(&mut self, capture: &Capture) -> Option<SourceRecord> {
         let mut text = Some(std::mem::take(&mut self.is_unstored).then(|| pack(&self.known))?);
-        if text.take_if(|text| text.len() > DEFINITIONS_BYTES_MAX).is_some() {
+        if text
+            .take_if(|text| text.len() > DEFINITIONS_BYTES_MAX)
+            .is_some()
+        {
             let message = "the columns of the tables are too many to store, so an ALTER TABLE that changes values goes \
                            unnoticed while the task is stopped; divide the tables among connectors";
             capture.warnings.set(PART, message);
@@ -170,32 +211,55 @@ impl Rewrites {
 fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, renamed: &[u32]) {
     let (common, dotted) = (&capture.common, format!("{schema}.{table}"));
     if old.files.keys().any(|id| !new.files.contains_key(id)) {
-        common
-            .coverage
-            .open_gap_now(&dotted, "a partition was dropped or detached, and its rows have no delete events");
+        common.coverage.open_gap_now(
+            &dotted,
+            "a partition was dropped or detached, and its rows have no delete events",
+        );
     }
-    let is_new = |(id, file): &(&u32, &File)| old.files.get(id).is_some_and(|old| old.number != file.number);
+    let is_new = |(id, file): &(&u32, &File)| {
+        old.files
+            .get(id)
+            .is_some_and(|old| old.number != file.number)
+    };
     let writers = Vec::from_iter(new.files.iter().filter(is_new).map(|(_, file)| file.writer));
     let (mut changed, mut rewritten) = (Vec::new(), Vec::new());
     for (number, column) in &new.columns {
         // Earlier records have another column's values under this name.
-        let has_taken_name =
-            old.columns.iter().any(|(other, old)| other != number && old.name == column.name);
+        let has_taken_name = old
+            .columns
+            .iter()
+            .any(|(other, old)| other != number && old.name == column.name);
         let is_changed = has_taken_name || renamed.contains(&column.base_type_id);
-        let values =
-            if is_changed { Values::Changed } else { column.since(old.columns.get(number), &writers) };
-        if values != Values::Kept && common.includes_column(schema, table, &column.name).unwrap_or(true) {
-            if values == Values::Changed { &mut changed } else { &mut rewritten }.push(column.name.clone());
+        let values = if is_changed {
+            Values::Changed
+        } else {
+            column.since(old.columns.get(number), &writers)
+        };
+        if values != Values::Kept
+            && common
+                .includes_column(schema, table, &column.name)
+                .unwrap_or(true)
+        {
+            if values == Values::Changed {
+                &mut changed
+            } else {
+                &mut rewritten
+            }
+            .push(column.name.clone());
         }
     }
-    common.coverage.note_changed_values(&dotted, &jiff::Timestamp::now().to_string(), &changed);
+    common
+        .coverage
+        .note_changed_values(&dotted, &jiff::Timestamp::now().to_string(), &changed);
     if changed.is_empty() && !rewritten.is_empty() {
         let message = format!(
             "{dotted} was rewritten while the definition of {} changed; if that gave existing rows other values, as \
              USING may, request a snapshot of it",
             rewritten.join(", ")
         );
-        capture.warnings.set(&format!("rewrite of {dotted}"), &message);
+        capture
+            .warnings
+            .set(&format!("rewrite of {dotted}"), &message);
     }
 }
 
@@ -215,10 +279,19 @@ impl Column {
             return Values::Kept;
         }
         let is_explained = if (self.type_id, self.modifier) == (old.type_id, old.modifier) {
-            !writers.contains(&self.writer) || self.name != old.name || self.has_missing != old.has_missing
+            !writers.contains(&self.writer)
+                || self.name != old.name
+                || self.has_missing != old.has_missing
         } else {
-            INTEGERS.iter().skip_while(|id| **id != old.type_id).any(|id| *id == self.type_id)
+            INTEGERS
+                .iter()
+                .skip_while(|id| **id != old.type_id)
+                .any(|id| *id == self.type_id)
         };
-        if is_explained { Values::Rewritten } else { Values::Changed }
+        if is_explained {
+            Values::Rewritten
+        } else {
+            Values::Changed
+        }
     }
 }

@@ -59,7 +59,14 @@ pub(super) struct TypeModes {
 
 impl Capture {
     pub(super) fn config(style: Style) -> ConfigDef {
-        const SNAPSHOTS: &[&str] = &["initial", "no_data", "never", "when_needed", "always", "initial_only"];
+        const SNAPSHOTS: &[&str] = &[
+            "initial",
+            "no_data",
+            "never",
+            "when_needed",
+            "always",
+            "initial_only",
+        ];
         let flag = |name, doc| Setting::boolean(name).default("false").doc(doc);
         let publications = |values| {
             choice("publication.autocreate.mode", values)
@@ -68,8 +75,13 @@ impl Capture {
         let shared = Server::config()
             .and(Common::basic_config("SCHEMA"))
             .and(Filter::config("schema", "SCHEMA"))
-            .define(choice("snapshot.mode", SNAPSHOTS).doc("initial reads the existing rows first."))
-            .define(flag("slot.failover", "Standbys of PostgreSQL 17 and newer keep a copy of the slot."))
+            .define(
+                choice("snapshot.mode", SNAPSHOTS).doc("initial reads the existing rows first."),
+            )
+            .define(flag(
+                "slot.failover",
+                "Standbys of PostgreSQL 17 and newer keep a copy of the slot.",
+            ))
             .define(
                 choice("decimal.handling.mode", &["precise", "string", "double"])
                     .doc("The form of numeric columns."),
@@ -78,38 +90,86 @@ impl Capture {
                 choice("array.handling.mode", &["array", "string"])
                     .doc("string keeps arrays as PostgreSQL prints them."),
             );
-        let (slot, publication) = (Setting::string("slot.name"), Setting::string("publication.name"));
+        let (slot, publication) = (
+            Setting::string("slot.name"),
+            Setting::string("publication.name"),
+        );
         match style {
             Style::Released => shared
-                .define(slot.optional().doc("klamm_ and the connector's name, unless set."))
-                .define(publication.optional().doc("The name of the slot, unless set."))
-                .define(publications(&["filtered", "all_tables", "no_tables", "disabled"])),
+                .define(
+                    slot.optional()
+                        .doc("klamm_ and the connector's name, unless set."),
+                )
+                .define(
+                    publication
+                        .optional()
+                        .doc("The name of the slot, unless set."),
+                )
+                .define(publications(&[
+                    "filtered",
+                    "all_tables",
+                    "no_tables",
+                    "disabled",
+                ])),
             Style::Debezium => shared
                 .and(Common::config("SCHEMA"))
-                .and(Filter::config("message.prefix", "the prefixes of logical decoding messages"))
+                .and(Filter::config(
+                    "message.prefix",
+                    "the prefixes of logical decoding messages",
+                ))
                 .define(slot.default("debezium").doc("The replication slot."))
-                .define(publication.default("dbz_publication").doc("The publication."))
-                .define(publications(&["all_tables", "filtered", "no_tables", "disabled"]))
-                .define(flag("publish.via.partition.root", "Partitions' changes go to their table's topic."))
-                .define(flag("include.unknown.datatypes", "Columns of other types are sent as bytes."))
                 .define(
-                    choice("interval.handling.mode", &["numeric", "string"]).doc("The form of intervals."),
+                    publication
+                        .default("dbz_publication")
+                        .doc("The publication."),
                 )
-                .define(choice("hstore.handling.mode", &["json", "map"]).doc("The form of hstore columns."))
+                .define(publications(&[
+                    "all_tables",
+                    "filtered",
+                    "no_tables",
+                    "disabled",
+                ]))
+                .define(flag(
+                    "publish.via.partition.root",
+                    "Partitions' changes go to their table's topic.",
+                ))
+                .define(flag(
+                    "include.unknown.datatypes",
+                    "Columns of other types are sent as bytes.",
+                ))
+                .define(
+                    choice("interval.handling.mode", &["numeric", "string"])
+                        .doc("The form of intervals."),
+                )
+                .define(
+                    choice("hstore.handling.mode", &["json", "map"])
+                        .doc("The form of hstore columns."),
+                )
                 .define(
                     Setting::short("money.fraction.digits")
                         .default("2")
                         .at_least(0)
                         .doc("The scale of money."),
                 )
-                .define(Setting::list(AUTOSET).default("").doc("Entries such as public.orders:FULL.")),
+                .define(
+                    Setting::list(AUTOSET)
+                        .default("")
+                        .doc("Entries such as public.orders:FULL."),
+                ),
         }
     }
 
     pub(super) fn new(config: &Config, style: Style) -> Result<Self, Error> {
-        let config = &if style == Style::Released { released(config)? } else { config.clone() };
+        let config = &if style == Style::Released {
+            released(config)?
+        } else {
+            config.clone()
+        };
         let is_forbidden = |c: char| !matches!(c, 'a'..='z' | '0'..='9' | '_');
-        let connector = config.get::<Option<String>>("name")?.unwrap_or_default().to_lowercase();
+        let connector = config
+            .get::<Option<String>>("name")?
+            .unwrap_or_default()
+            .to_lowercase();
         let slot = config
             .get::<Option<String>>("slot.name")?
             .unwrap_or_else(|| format!("klamm_{}", connector.replace(is_forbidden, "_")));
@@ -121,7 +181,9 @@ impl Capture {
         Ok(Self {
             common: Common::new(config, "postgresql", style)?,
             server: Server::new(config, style)?,
-            publication: config.get::<Option<String>>("publication.name")?.unwrap_or_else(|| slot.clone()),
+            publication: config
+                .get::<Option<String>>("publication.name")?
+                .unwrap_or_else(|| slot.clone()),
             slot,
             slot_fails_over: config.get("slot.failover")?,
             publication_mode: match chosen(config, "publication.autocreate.mode")?.as_str() {
@@ -130,7 +192,8 @@ impl Capture {
                 "no_tables" => PublicationMode::NoTables,
                 _ => PublicationMode::Disabled,
             },
-            publishes_roots: style == Style::Released || config.get("publish.via.partition.root")?,
+            publishes_roots: style == Style::Released
+                || config.get("publish.via.partition.root")?,
             snapshot_mode: match chosen(config, "snapshot.mode")?.as_str() {
                 "initial" => SnapshotMode::Initial,
                 "when_needed" => SnapshotMode::WhenNeeded,
@@ -158,7 +221,8 @@ impl Capture {
 
     /// Whether the table's changes go to a topic.
     pub(super) fn includes(&self, schema: &str, table: &str) -> Result<bool, Error> {
-        Ok(self.schemas.includes(schema)? && self.common.tables.includes(&format!("{schema}.{table}"))?)
+        Ok(self.schemas.includes(schema)?
+            && self.common.tables.includes(&format!("{schema}.{table}"))?)
     }
 
     /// Whether the table belongs into the publication.
@@ -172,7 +236,10 @@ impl Capture {
     }
 
     pub(super) fn identity_record(&self, identity: &Identity) -> SourceRecord {
-        SourceRecord::offset_only(self.common.partition_of(Identity::PART), identity.to_offset())
+        SourceRecord::offset_only(
+            self.common.partition_of(Identity::PART),
+            identity.to_offset(),
+        )
     }
 
     /// Returns the error that ends the task. `Ok` if the settings say to stop only the table at such an error.
@@ -180,14 +247,17 @@ impl Capture {
         if !error.is_data() {
             return Err(error.clone());
         }
-        self.common.refuse(&format!("{schema}.{table}"), &error.to_string())
+        self.common
+            .refuse(&format!("{schema}.{table}"), &error.to_string())
     }
 
     /// Lets stopped tables go on. The copies of a replaced one keep the rows that it has lost, which is a gap.
     pub(super) fn resume_tables(&self, identity: &mut Identity, names: &[Name]) {
         for (schema, table) in names.iter().filter(|name| identity.is_lost(name)) {
             let reason = "it was stopped, and the rows that were deleted meanwhile have no events";
-            self.common.coverage.open_gap_now(&format!("{schema}.{table}"), reason);
+            self.common
+                .coverage
+                .open_gap_now(&format!("{schema}.{table}"), reason);
         }
         identity.resume(names);
     }
@@ -215,13 +285,19 @@ fn released(config: &Config) -> Result<Config, Error> {
 
 fn full_identities(config: &Config) -> Result<Patterns, Error> {
     let pattern = |entry: &String| match entry.rsplit_once(':') {
-        Some((tables, kind)) if kind.trim().eq_ignore_ascii_case("full") => Ok(tables.trim().to_owned()),
+        Some((tables, kind)) if kind.trim().eq_ignore_ascii_case("full") => {
+            Ok(tables.trim().to_owned())
+        }
         _ => Err(Error::invalid_value(
             AUTOSET,
             entry,
             "only FULL is set; set other identities with ALTER TABLE",
         )),
     };
-    let patterns: Result<Vec<_>, _> = config.get::<Vec<String>>(AUTOSET)?.iter().map(pattern).collect();
+    let patterns: Result<Vec<_>, _> = config
+        .get::<Vec<String>>(AUTOSET)?
+        .iter()
+        .map(pattern)
+        .collect();
     Patterns::new(AUTOSET, &patterns?)
 }

@@ -14,14 +14,18 @@ const WKB_POLYGON: u32 = 3;
 const HAS_SRID: u32 = 0x2000_0000;
 
 static POINT: LazyLock<Schema> = LazyLock::new(|| {
-    (geometric("Point", "Geometry (POINT)").field("x", Schema::float64()).field("y", Schema::float64()))
-        .field("wkb", Schema::bytes().optional())
-        .field("srid", Schema::int32().optional())
+    (geometric("Point", "Geometry (POINT)")
+        .field("x", Schema::float64())
+        .field("y", Schema::float64()))
+    .field("wkb", Schema::bytes().optional())
+    .field("srid", Schema::int32().optional())
 });
 
 static GEOMETRY: LazyLock<Schema> = LazyLock::new(|| {
-    with_wkb(geometric("Geometry", "Geometry").version(2).optional())
-        .field("extensions", Schema::map(Schema::string(), Schema::string()).optional())
+    with_wkb(geometric("Geometry", "Geometry").version(2).optional()).field(
+        "extensions",
+        Schema::map(Schema::string(), Schema::string()).optional(),
+    )
 });
 
 #[derive(Clone, Copy, PartialEq)]
@@ -60,23 +64,30 @@ impl Shape {
     }
 
     pub(super) fn schema(self) -> Schema {
-        let vector = |items, name| Schema::array(items).named(format!("io.debezium.data.{name}")).version(1);
+        let vector = |items, name| {
+            Schema::array(items)
+                .named(format!("io.debezium.data.{name}"))
+                .version(1)
+        };
         match self {
             Self::Point => POINT.clone(),
-            Self::Box | Self::Segment | Self::Path | Self::Polygon | Self::Geometry => GEOMETRY.clone(),
+            Self::Box | Self::Segment | Self::Path | Self::Polygon | Self::Geometry => {
+                GEOMETRY.clone()
+            }
             Self::Geography => with_wkb(geometric("Geography", "Geography")),
             Self::Circle => (geometric("Circle", "Geometry (CIRCLE)").optional())
                 .field("center", POINT.clone())
                 .field("radius", Schema::float64()),
-            Self::Line => (["a", "b", "c"].into_iter())
-                .fold(geometric("Line", "Geometry (LINE)").optional(), |it, name| {
-                    it.field(name, Schema::float64())
-                }),
+            Self::Line => (["a", "b", "c"].into_iter()).fold(
+                geometric("Line", "Geometry (LINE)").optional(),
+                |it, name| it.field(name, Schema::float64()),
+            ),
             Self::Vector => vector(Schema::float64(), "DoubleVector"),
             Self::HalfVector => vector(Schema::float32(), "FloatVector"),
-            Self::SparseVector => (logical(Type::Struct, "data.SparseVector").doc("Sparse double vector"))
-                .field("dimensions", Schema::int16())
-                .field("vector", Schema::map(Schema::int16(), Schema::float64())),
+            Self::SparseVector => (logical(Type::Struct, "data.SparseVector")
+                .doc("Sparse double vector"))
+            .field("dimensions", Schema::int16())
+            .field("vector", Schema::map(Schema::int16(), Schema::float64())),
         }
     }
 
@@ -101,34 +112,62 @@ impl Shape {
             let wkb = from_hex(text)?;
             let srid = srid(&wkb)?;
             let extensions = (self == Self::Geometry).then_some(Value::Null);
-            return structure([wkb.into(), srid.into()].into_iter().chain(extensions).collect());
+            return structure(
+                [wkb.into(), srid.into()]
+                    .into_iter()
+                    .chain(extensions)
+                    .collect(),
+            );
         }
-        let parts = text.split(|c| "()[]{}<>,:/".contains(c)).filter(|part| !part.is_empty());
+        let parts = text
+            .split(|c| "()[]{}<>,:/".contains(c))
+            .filter(|part| !part.is_empty());
         let numbers: Vec<f64> = parts.map(|part| part.parse().ok()).collect::<Option<_>>()?;
         match (self, &numbers[..]) {
             (Self::Point, &[x, y]) => Some(point(x, y)),
             (Self::Circle, &[x, y, radius]) => structure(vec![point(x, y), radius.into()]),
             (Self::Line, &[a, b, c]) => structure(vec![a.into(), b.into(), c.into()]),
-            (Self::Box, &[x, y, u, v]) => {
-                labelled("box".into(), wkb(WKB_POLYGON, &[x, y, x, v, u, v, u, y, x, y]), None)
-            }
+            (Self::Box, &[x, y, u, v]) => labelled(
+                "box".into(),
+                wkb(WKB_POLYGON, &[x, y, x, v, u, v, u, y, x, y]),
+                None,
+            ),
             (Self::Segment, [_, _, _, _]) => labelled("lseg".into(), wkb(WKB_LINE, &numbers), None),
-            (Self::Path, [_, _, ..]) => {
-                labelled("path".into(), wkb(WKB_LINE, &numbers), Some(text.starts_with('(')))
-            }
+            (Self::Path, [_, _, ..]) => labelled(
+                "path".into(),
+                wkb(WKB_LINE, &numbers),
+                Some(text.starts_with('(')),
+            ),
             (Self::Polygon, &[x, y, ..]) => {
-                let closing = if numbers.ends_with(&[x, y]) { &[][..] } else { &[x, y] };
-                labelled("polygon".into(), wkb(WKB_POLYGON, &[&numbers, closing].concat()), None)
+                let closing = if numbers.ends_with(&[x, y]) {
+                    &[][..]
+                } else {
+                    &[x, y]
+                };
+                labelled(
+                    "polygon".into(),
+                    wkb(WKB_POLYGON, &[&numbers, closing].concat()),
+                    None,
+                )
             }
             (Self::Vector, _) => Some(Value::Array(numbers.into_iter().map(Value::from).collect())),
-            (Self::HalfVector, _) => {
-                Some(Value::Array(numbers.into_iter().map(|it| Value::from(it as f32)).collect()))
-            }
+            (Self::HalfVector, _) => Some(Value::Array(
+                numbers
+                    .into_iter()
+                    .map(|it| Value::from(it as f32))
+                    .collect(),
+            )),
             (Self::SparseVector, [pairs @ .., dimensions]) => {
                 let short = |number: f64| i16::try_from(number as i64).ok().map(Value::from);
-                let entries =
-                    pairs.as_chunks().0.iter().map(|&[index, value]| Some((short(index)?, value.into())));
-                structure(vec![short(*dimensions)?, entries.collect::<Option<Map>>()?.into()])
+                let entries = pairs
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .map(|&[index, value]| Some((short(index)?, value.into())));
+                structure(vec![
+                    short(*dimensions)?,
+                    entries.collect::<Option<Map>>()?.into(),
+                ])
             }
             _ => None,
         }
@@ -140,11 +179,22 @@ fn geometric(name: &str, doc: &str) -> Schema {
 }
 
 fn with_wkb(schema: Schema) -> Schema {
-    schema.field("wkb", Schema::bytes()).field("srid", Schema::int32().optional())
+    schema
+        .field("wkb", Schema::bytes())
+        .field("srid", Schema::int32().optional())
 }
 
 fn point(x: f64, y: f64) -> Value {
-    Struct::from_values(&POINT, vec![x.into(), y.into(), wkb(WKB_POINT, &[x, y]).into(), Value::Null]).into()
+    Struct::from_values(
+        &POINT,
+        vec![
+            x.into(),
+            y.into(),
+            wkb(WKB_POINT, &[x, y]).into(),
+            Value::Null,
+        ],
+    )
+    .into()
 }
 
 /// Returns well-known binary. A polygon has one ring.
@@ -155,15 +205,26 @@ fn wkb(kind: u32, coordinates: &[f64]) -> Vec<u8> {
         WKB_LINE => &[kind, points],
         _ => &[kind, 1, points],
     };
-    let head = [1].into_iter().chain(counts.iter().flat_map(|count| count.to_le_bytes()));
-    head.chain(coordinates.iter().flat_map(|number| number.to_le_bytes())).collect()
+    let head = [1]
+        .into_iter()
+        .chain(counts.iter().flat_map(|count| count.to_le_bytes()));
+    head.chain(coordinates.iter().flat_map(|number| number.to_le_bytes()))
+        .collect()
 }
 
 /// Returns the reference system of PostGIS's extended binary, if it names one.
 fn srid(wkb: &[u8]) -> Option<Option<i32>> {
     let number = |at: usize| {
         let bytes = *wkb.get(at..)?.first_chunk()?;
-        Some(if wkb[0] == 1 { u32::from_le_bytes(bytes) } else { u32::from_be_bytes(bytes) })
+        Some(if wkb[0] == 1 {
+            u32::from_le_bytes(bytes)
+        } else {
+            u32::from_be_bytes(bytes)
+        })
     };
-    Some(if number(1)? & HAS_SRID == 0 { None } else { Some(number(5)? as i32) })
+    Some(if number(1)? & HAS_SRID == 0 {
+        None
+    } else {
+        Some(number(5)? as i32)
+    })
 }

@@ -33,20 +33,36 @@ pub(super) async fn take_alone(
     context: &SourceTaskContext,
     outbox: &mut Outbox,
 ) -> Result<(), Error> {
-    let offset = context.offset(&capture.common.partition()).await?.unwrap_or_default();
+    let offset = context
+        .offset(&capture.common.partition())
+        .await?
+        .unwrap_or_default();
     if Resume::from_offset(&offset).is_some() {
         return Ok(());
     }
     let mut connection = Connection::open(&capture.server, false).await?;
-    connection.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
+    connection
+        .query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
+        .await?;
     let mut hidden = Hidden::load(capture, context).await?;
     if hidden.is_needed(capture) {
         let published = catalog::published(&mut connection, capture, None).await?;
         let ids = Vec::from_iter(published.iter().map(|it| it.relation.id));
-        hidden.check_all(capture, &hidden::layouts(&mut connection, capture, &ids).await?)?;
+        hidden.check_all(
+            capture,
+            &hidden::layouts(&mut connection, capture, &ids).await?,
+        )?;
         outbox.send(Vec::from_iter(hidden.record(capture))).await?;
     }
-    take(capture, &mut connection, 0, &offset, &mut Identity::default(), outbox).await?;
+    take(
+        capture,
+        &mut connection,
+        0,
+        &offset,
+        &mut Identity::default(),
+        outbox,
+    )
+    .await?;
     connection.close().await;
     Ok(())
 }
@@ -63,29 +79,44 @@ pub(super) async fn take(
     let filter = &capture.common.tables;
     // An offset has no meaning in another order of the tables.
     let order = capture.is_debezium().then(|| filter.fingerprint());
-    let is_same_order = stored.get("snapshot_order").and_then(Value::as_i64) == order.map(i64::from);
-    let text = |name| stored.get(name).and_then(Value::as_str).filter(|_| is_same_order).unwrap_or_default();
-    let rank = |(schema, table): &Name| order.and_then(|_| filter.rank(&format!("{schema}.{table}")));
+    let is_same_order =
+        stored.get("snapshot_order").and_then(Value::as_i64) == order.map(i64::from);
+    let text = |name| {
+        stored
+            .get(name)
+            .and_then(Value::as_str)
+            .filter(|_| is_same_order)
+            .unwrap_or_default()
+    };
+    let rank =
+        |(schema, table): &Name| order.and_then(|_| filter.rank(&format!("{schema}.{table}")));
     let (mut sources, mut tables) = (Vec::new(), Vec::new());
     let mut published = catalog::published(connection, capture, None).await?;
     published.sort_by_cached_key(|it| (rank(&it.relation.name), qualified(&it.relation.name)));
-    let is_done =
-        |it: &Published| order.is_none() && qualified(&it.relation.name).as_str() < text("snapshot_table");
-    let current = published.iter().position(|it| qualified(&it.relation.name) == text("snapshot_table"));
+    let is_done = |it: &Published| {
+        order.is_none() && qualified(&it.relation.name).as_str() < text("snapshot_table")
+    };
+    let current = published
+        .iter()
+        .position(|it| qualified(&it.relation.name) == text("snapshot_table"));
     let done = current.unwrap_or_else(|| published.partition_point(is_done));
     for source in published.into_iter().skip(done) {
         let (name, quoted) = (&source.relation.name, qualified(&source.relation.name));
         if capture.common.is_in_first_snapshot(name)? {
             // A table that ALTER TABLE rewrites would look empty to this transaction. Reading it takes a lock against
             // that.
-            connection.query(&format!("SELECT {} LIMIT 0", source.rows)).await?;
+            connection
+                .query(&format!("SELECT {} LIMIT 0", source.rows))
+                .await?;
             let table = Table::new(capture, source.relation.clone(), &source.description, None)?;
             tables.push((table, offset_model(quoted, order)));
             sources.push(source);
         }
     }
-    let next =
-        connection.query("SELECT pg_snapshot_xmax(pg_current_snapshot()), pg_backend_pid()").await?.pop();
+    let next = connection
+        .query("SELECT pg_snapshot_xmax(pg_current_snapshot()), pg_backend_pid()")
+        .await?
+        .pop();
     let next = next.ok_or_else(|| malformed(()))?;
     let session: i32 = next.text(1).parse().map_err(malformed)?;
     let transaction = next.text(0).parse().ok().filter(|_| capture.is_debezium());
@@ -99,27 +130,48 @@ pub(super) async fn take(
         records: Vec::new(),
         batch: Batch::default(),
     };
-    let mut phase = if text("snapshot_table").is_empty() { Phase::First } else { Phase::FirstInTable };
+    let mut phase = if text("snapshot_table").is_empty() {
+        Phase::First
+    } else {
+        Phase::FirstInTable
+    };
     for (index, source) in sources.iter().enumerate() {
         let (table, name) = (&snapshot.tables[index].0, qualified(&source.relation.name));
-        let after: Option<Vec<String>> =
-            serde_json::from_str(text("snapshot_key")).ok().filter(|_| name == text("snapshot_table"));
+        let after: Option<Vec<String>> = serde_json::from_str(text("snapshot_key"))
+            .ok()
+            .filter(|_| name == text("snapshot_table"));
         tracing::info!("reading the existing rows of {name}");
         // A query of the user's has its own order, and a hidden key is not stored. Both begin again after a restart.
-        let is_hidden = |column: &String| capture.common.hides_key_column(&source.relation.name, column);
+        let is_hidden = |column: &String| {
+            capture
+                .common
+                .hides_key_column(&source.relation.name, column)
+        };
         let is_by_key = !source.is_query && !source.description.order().iter().any(is_hidden);
         let after = after.unwrap_or_default();
         let select = source.select(table, None, is_by_key.then_some(&after));
         let failed = format!("could not read {name}");
         connection.start(&select).await?;
-        while let Some(row) = connection.next_row().await.map_err(|it| Error::new(&failed).caused_by(it))? {
-            snapshot.push(Held { table: index, row, phase })?;
+        while let Some(row) = connection
+            .next_row()
+            .await
+            .map_err(|it| Error::new(&failed).caused_by(it))?
+        {
+            snapshot.push(Held {
+                table: index,
+                row,
+                phase,
+            })?;
             phase = Phase::Snapshot;
             if !snapshot.batch.has_room() {
                 stall::send(outbox, snapshot.batch.take(), blocking(capture, session)).await?;
             }
         }
-        phase = if phase == Phase::First { phase } else { Phase::FirstInTable };
+        phase = if phase == Phase::First {
+            phase
+        } else {
+            Phase::FirstInTable
+        };
     }
     snapshot.finish()?;
     stall::send(outbox, snapshot.batch.take(), blocking(capture, session)).await
@@ -137,8 +189,9 @@ async fn blocking(capture: &Capture, session: i32) {
 }
 
 async fn is_blocking(capture: &Capture, session: i32) -> Result<bool, Error> {
-    let query =
-        format!("SELECT pid FROM pg_locks WHERE NOT granted AND {session} = ANY(pg_blocking_pids(pid))");
+    let query = format!(
+        "SELECT pid FROM pg_locks WHERE NOT granted AND {session} = ANY(pg_blocking_pids(pid))"
+    );
     let mut connection = Connection::open(&capture.server, false).await?;
     let waiting = connection.query(&query).await?;
     connection.close().await;
@@ -167,9 +220,10 @@ impl Snapshot<'_> {
     fn push(&mut self, next: Held) -> Result<(), Error> {
         let table = next.table;
         match self.held.replace(next) {
-            Some(held) if held.table != table && held.phase != Phase::First => {
-                self.emit(Held { phase: Phase::LastInTable, ..held })
-            }
+            Some(held) if held.table != table && held.phase != Phase::First => self.emit(Held {
+                phase: Phase::LastInTable,
+                ..held
+            }),
             Some(held) => self.emit(held),
             None => Ok(()),
         }
@@ -177,41 +231,75 @@ impl Snapshot<'_> {
 
     fn finish(&mut self) -> Result<(), Error> {
         if let Some(held) = self.held.take() {
-            self.emit(Held { phase: Phase::Last, ..held })?;
+            self.emit(Held {
+                phase: Phase::Last,
+                ..held
+            })?;
         }
         // An empty snapshot has no record that could say that it is complete.
-        self.batch.push(SourceRecord::offset_only(self.capture.common.partition(), complete()));
+        self.batch.push(SourceRecord::offset_only(
+            self.capture.common.partition(),
+            complete(),
+        ));
         Ok(())
     }
 
-    fn emit(&mut self, Held { table, mut row, phase }: Held) -> Result<(), Error> {
+    fn emit(
+        &mut self,
+        Held {
+            table,
+            mut row,
+            phase,
+        }: Held,
+    ) -> Result<(), Error> {
         let (table, offsets) = &mut self.tables[table];
         if self.identity.stopped.contains_key(&table.relation.name) {
             return Ok(());
         }
         let key = row.split_texts(table.relation.columns.len());
-        let origin = Origin { phase, ..self.origin };
-        if let Err(error) = table.change(Op::Read, None, Some(row), origin, None, &mut self.records) {
+        let origin = Origin {
+            phase,
+            ..self.origin
+        };
+        if let Err(error) = table.change(Op::Read, None, Some(row), origin, None, &mut self.records)
+        {
             self.capture.refuse(&table.relation.name, &error)?;
             self.identity.stop(&table.relation.name, &error);
             watch::warn_of_stopped(self.capture, self.identity);
             self.batch.push(self.capture.identity_record(self.identity));
         }
-        let Some(record) = self.records.pop() else { return Ok(()) };
+        let Some(record) = self.records.pop() else {
+            return Ok(());
+        };
         let offset = if phase == Phase::Last {
             complete()
         } else {
-            offsets.with([Value::Null, serde_json::to_string(&key).expect("a list of texts is JSON").into()])
+            offsets.with([
+                Value::Null,
+                serde_json::to_string(&key)
+                    .expect("a list of texts is JSON")
+                    .into(),
+            ])
         };
-        self.batch.push(record.at(self.capture.common.partition(), offset));
+        self.batch
+            .push(record.at(self.capture.common.partition(), offset));
         Ok(())
     }
 }
 
 fn offset_model(quoted_table: String, order: Option<i32>) -> MapModel {
-    let place = [("snapshot_table", quoted_table.into()), ("snapshot_key", Value::Null)];
+    let place = [
+        ("snapshot_table", quoted_table.into()),
+        ("snapshot_key", Value::Null),
+    ];
     let order = order.map(|order| ("snapshot_order", Value::from(order)));
-    MapModel::new(place.into_iter().chain(order).map(|(name, value)| (name.into(), value)).collect())
+    MapModel::new(
+        place
+            .into_iter()
+            .chain(order)
+            .map(|(name, value)| (name.into(), value))
+            .collect(),
+    )
 }
 
 fn complete() -> Map {

@@ -11,7 +11,15 @@ use crate::capture::{Name, Phase, TRANSACTION_BLOCK, logical, source_schema, sou
 use crate::names::topic_name;
 
 static RELEASED: LazyLock<Schema> = LazyLock::new(|| {
-    let texts = ["version", "connector", "name", "snapshot", "db", "schema", "table"];
+    let texts = [
+        "version",
+        "connector",
+        "name",
+        "snapshot",
+        "db",
+        "schema",
+        "table",
+    ];
     let schema = Schema::structure().named("io.debezium.connector.postgresql.Source");
     texts
         .into_iter()
@@ -49,24 +57,56 @@ pub(super) struct Origin<'o> {
 impl Origin<'_> {
     pub(super) fn of_snapshot(lsn: i64, transaction: Option<i64>, phase: Phase) -> Self {
         let time_us = jiff::Timestamp::now().as_microsecond();
-        Self { lsn, time_us, transaction, phase, previous_lsn: None, upstream: None }
+        Self {
+            lsn,
+            time_us,
+            transaction,
+            phase,
+            previous_lsn: None,
+            upstream: None,
+        }
     }
 }
 
 pub(super) fn schema(capture: &Capture) -> &'static Schema {
-    if capture.is_debezium() { &DEBEZIUM } else { &RELEASED }
+    if capture.is_debezium() {
+        &DEBEZIUM
+    } else {
+        &RELEASED
+    }
 }
 
 pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_>) -> Struct {
-    let Origin { lsn, time_us, transaction, phase, previous_lsn, upstream } = origin;
+    let Origin {
+        lsn,
+        time_us,
+        transaction,
+        phase,
+        previous_lsn,
+        upstream,
+    } = origin;
     let (common, database) = (&capture.common, capture.server.database.as_str());
     let lsn = Some(lsn).filter(|_| phase != Phase::Incremental);
     if !capture.is_debezium() {
-        let snapshot = if phase == Phase::Stream { "false" } else { "true" };
-        let texts =
-            [env!("CARGO_PKG_VERSION"), "postgresql", &common.prefix, snapshot, database, schema, table];
+        let snapshot = if phase == Phase::Stream {
+            "false"
+        } else {
+            "true"
+        };
+        let texts = [
+            env!("CARGO_PKG_VERSION"),
+            "postgresql",
+            &common.prefix,
+            snapshot,
+            database,
+            schema,
+            table,
+        ];
         let numbers = [Some(time_us / 1000), Some(time_us), transaction, lsn];
-        let values = texts.map(Value::from).into_iter().chain(numbers.map(Value::from));
+        let values = texts
+            .map(Value::from)
+            .into_iter()
+            .chain(numbers.map(Value::from));
         return Struct::from_values(&RELEASED, values.collect());
     }
     let mut sequence = String::with_capacity(48);
@@ -96,8 +136,9 @@ pub(super) fn message(
     origin: Origin<'_>,
     transaction: Value,
 ) -> SourceRecord {
-    let (modes, named) =
-        (capture.common.modes, |name| logical(Type::Struct, &format!("connector.postgresql.{name}")));
+    let (modes, named) = (capture.common.modes, |name| {
+        logical(Type::Struct, &format!("connector.postgresql.{name}"))
+    });
     let key = named("MessageKey").field("prefix", Schema::string().optional());
     let body = named("Message")
         .field("prefix", Schema::string().optional())

@@ -34,9 +34,21 @@ pub(super) struct Stream<'c> {
 }
 
 impl<'c> Stream<'c> {
-    pub(super) fn new(changes: Changes<'c>, connection: Connection, outbox: Outbox, slot_lsn: i64) -> Self {
+    pub(super) fn new(
+        changes: Changes<'c>,
+        connection: Connection,
+        outbox: Outbox,
+        slot_lsn: i64,
+    ) -> Self {
         let checkpoints = Checkpoints::new(slot_lsn, changes.resume.delivered);
-        Self { capture: changes.capture, changes, connection, outbox, checkpoints, confirmed_lsn: slot_lsn }
+        Self {
+            capture: changes.capture,
+            changes,
+            connection,
+            outbox,
+            checkpoints,
+            confirmed_lsn: slot_lsn,
+        }
     }
 
     /// Keeps `is_stalled` true while the worker takes no records, so that the stream is not read.
@@ -44,7 +56,12 @@ impl<'c> Stream<'c> {
         self.start(version).await?;
         let (mut ticks, mut active) = (interval(STATUS_INTERVAL), Instant::now());
         let mut announcements = interval(ANNOUNCE_INTERVAL);
-        let mut heartbeats = interval(self.capture.common.heartbeat_interval.unwrap_or(REQUEST_TIMEOUT));
+        let mut heartbeats = interval(
+            self.capture
+                .common
+                .heartbeat_interval
+                .unwrap_or(REQUEST_TIMEOUT),
+        );
         let has_heartbeats = self.capture.common.heartbeat_interval.is_some();
         loop {
             let has_room = self.changes.batch.has_room();
@@ -92,11 +109,16 @@ impl<'c> Stream<'c> {
         let (slot, lsn) = (&self.capture.slot, self.changes.resume.position.commit_lsn);
         let publication = escape_identifier(&self.capture.publication).replace('\'', "''");
         let start = format!("{:X}/{:X}", lsn >> 32, lsn as u32);
-        let messages =
-            if self.capture.is_debezium() && version >= MESSAGES_VERSION { ", messages 'true'" } else { "" };
+        let messages = if self.capture.is_debezium() && version >= MESSAGES_VERSION {
+            ", messages 'true'"
+        } else {
+            ""
+        };
         let options = format!("proto_version '1', publication_names '{publication}'{messages}");
         self.connection
-            .query(&format!("START_REPLICATION SLOT \"{slot}\" LOGICAL {start} ({options})"))
+            .query(&format!(
+                "START_REPLICATION SLOT \"{slot}\" LOGICAL {start} ({options})"
+            ))
             .await
             .map(drop)
     }
@@ -105,16 +127,25 @@ impl<'c> Stream<'c> {
         let may_close = matches!(message, Message::Keepalive { .. } | Message::Commit { .. });
         match message {
             Message::Keepalive { lsn, wants_reply } => {
-                self.checkpoints.on_keepalive(lsn).map_err(|Diverged| self.diverged())?;
+                self.checkpoints
+                    .on_keepalive(lsn)
+                    .map_err(|Diverged| self.diverged())?;
                 if wants_reply {
                     // A server that shuts down asks until all is flushed. A client that names no flushed position
                     // need only have received it.
-                    self.connection.send_copy(&[status_update(lsn, 0, false)]).await?;
+                    self.connection
+                        .send_copy(&[status_update(lsn, 0, false)])
+                        .await?;
                 }
             }
             Message::Begin { transaction, .. } => {
-                let commit = Commit { lsn: transaction.commit_lsn, time_us: transaction.time_us };
-                self.checkpoints.on_begin(commit).map_err(|Diverged| self.diverged())?;
+                let commit = Commit {
+                    lsn: transaction.commit_lsn,
+                    time_us: transaction.time_us,
+                };
+                self.checkpoints
+                    .on_begin(commit)
+                    .map_err(|Diverged| self.diverged())?;
             }
             Message::Commit { end_lsn } => self.checkpoints.on_commit(end_lsn),
             _ => {}
@@ -131,8 +162,13 @@ impl<'c> Stream<'c> {
         let received_lsn = self.checkpoints.received_lsn();
         {
             let mut reading = std::pin::pin!(self.changes.read_chunk());
-            while tokio::time::timeout(STATUS_INTERVAL, &mut reading).await.is_err() {
-                self.connection.send_copy(&[status_update(received_lsn, 0, false)]).await?;
+            while tokio::time::timeout(STATUS_INTERVAL, &mut reading)
+                .await
+                .is_err()
+            {
+                self.connection
+                    .send_copy(&[status_update(received_lsn, 0, false)])
+                    .await?;
             }
         }
         self.changes.close_window(received_lsn);
@@ -143,7 +179,10 @@ impl<'c> Stream<'c> {
     /// Quiet tables have no commits that would say how far the stream has come.
     fn note_progress(&self) {
         let received_lsn = self.checkpoints.received_lsn();
-        let (watched, coverage) = (&mut *self.changes.shared.lock(), &self.capture.common.coverage);
+        let (watched, coverage) = (
+            &mut *self.changes.shared.lock(),
+            &self.capture.common.coverage,
+        );
         if let Some(end) = watched.log_end.take_if(|end| end.lsn <= received_lsn) {
             coverage.set_read_until(end.time_ms);
         }
@@ -154,8 +193,12 @@ impl<'c> Stream<'c> {
 
     fn announce(&mut self) -> Result<(), Error> {
         self.changes.store_news()?;
-        if let Some(lsn) = self.checkpoints.announce(self.outbox.sent() + self.changes.batch.len() as u64) {
-            self.changes.store_identity(|identity| identity.confirmed_lsn = lsn);
+        if let Some(lsn) = self
+            .checkpoints
+            .announce(self.outbox.sent() + self.changes.batch.len() as u64)
+        {
+            self.changes
+                .store_identity(|identity| identity.confirmed_lsn = lsn);
         }
         Ok(())
     }
@@ -165,7 +208,11 @@ impl<'c> Stream<'c> {
         if std::mem::replace(&mut self.confirmed_lsn, lsn) != lsn {
             updates.push(status_update(lsn, lsn, false));
         }
-        updates.push(status_update(self.checkpoints.received_lsn(), 0, wants_reply));
+        updates.push(status_update(
+            self.checkpoints.received_lsn(),
+            0,
+            wants_reply,
+        ));
         self.connection.send_copy(&updates).await
     }
 

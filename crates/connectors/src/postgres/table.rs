@@ -38,12 +38,18 @@ impl<'c> Table<'c> {
         description: &Description,
         earlier: Option<&Self>,
     ) -> Result<Self, Error> {
-        let (name, common) = (format!("{}.{}", relation.name.0, relation.name.1), &capture.common);
+        let (name, common) = (
+            format!("{}.{}", relation.name.0, relation.name.1),
+            &capture.common,
+        );
         let primary_key = primary_key(capture, &relation, description, earlier);
         let (mut columns, mut parsers) = (Vec::new(), Vec::new());
         for (index, column) in relation.columns.iter().enumerate() {
-            let (described, parser) = describe(capture, column, description, primary_key.contains(&index));
-            if parser.is_none() && common.includes_column(&relation.name.0, &relation.name.1, &column.name)? {
+            let (described, parser) =
+                describe(capture, column, description, primary_key.contains(&index));
+            if parser.is_none()
+                && common.includes_column(&relation.name.0, &relation.name.1, &column.name)?
+            {
                 let message = format!(
                     "{name}.{} has the type {}, which events leave out; set include.unknown.datatypes=true, or name it \
                      in column.exclude.list",
@@ -54,18 +60,37 @@ impl<'c> Table<'c> {
             columns.push(described);
             parsers.push(parser);
         }
-        let events =
-            capture::Table::new(common, &relation.name, &columns, &primary_key, source::schema(capture))?;
+        let events = capture::Table::new(
+            common,
+            &relation.name,
+            &columns,
+            &primary_key,
+            source::schema(capture),
+        )?;
         for (index, parser) in parsers.iter_mut().enumerate() {
             parser.take_if(|_| !events.wants(index));
         }
         let has_identity = relation.columns.iter().any(|column| column.is_key);
-        if has_identity && events.key_columns().iter().any(|index| !relation.columns[*index].is_key) {
-            let message =
-                format!("the deletes of {name} lack a column of their key; give it REPLICA IDENTITY FULL");
+        if has_identity
+            && events
+                .key_columns()
+                .iter()
+                .any(|index| !relation.columns[*index].is_key)
+        {
+            let message = format!(
+                "the deletes of {name} lack a column of their key; give it REPLICA IDENTITY FULL"
+            );
             capture.warnings.set(&format!("key of {name}"), &message);
         }
-        Ok(Self { capture, relation, name, columns, primary_key, parsers, events })
+        Ok(Self {
+            capture,
+            relation,
+            name,
+            columns,
+            primary_key,
+            parsers,
+            events,
+        })
     }
 
     pub(super) fn wants(&self, column: usize) -> bool {
@@ -84,13 +109,19 @@ impl<'c> Table<'c> {
     /// Whether a value is missing whose type has no placeholder.
     pub(super) fn lacks_placeholder(&self, row: &Row) -> bool {
         row.0.iter().zip(&self.parsers).any(|(cell, parser)| {
-            *cell == Cell::Unchanged && parser.as_ref().is_some_and(|it| self.placeholder(it).is_null())
+            *cell == Cell::Unchanged
+                && parser
+                    .as_ref()
+                    .is_some_and(|it| self.placeholder(it).is_null())
         })
     }
 
     pub(super) fn is_new_key(&self, old: Option<&Row>, new: &Row) -> bool {
         old.is_some_and(|old| {
-            self.events.key_columns().iter().any(|index| old.0.get(*index) != new.0.get(*index))
+            self.events
+                .key_columns()
+                .iter()
+                .any(|index| old.0.get(*index) != new.0.get(*index))
         })
     }
 
@@ -125,8 +156,12 @@ impl<'c> Table<'c> {
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), Error> {
         if new.is_none_or(|new| self.is_new_key(old.as_ref(), &new)) {
-            let change =
-                self.convert(if op == Op::Update { Op::Delete } else { op }, [old, None], origin, true)?;
+            let change = self.convert(
+                if op == Op::Update { Op::Delete } else { op },
+                [old, None],
+                origin,
+                true,
+            )?;
             self.emit(change, origin, counts, out);
         }
         Ok(())
@@ -143,7 +178,8 @@ impl<'c> Table<'c> {
             (Some(counts), Some(id)) => counts.block(&format!("{id}:{}", origin.lsn), &self.name),
             _ => Value::Null,
         };
-        self.events.records(&self.capture.common, change, block, out);
+        self.events
+            .records(&self.capture.common, change, block, out);
     }
 
     fn convert(
@@ -158,7 +194,12 @@ impl<'c> Table<'c> {
         if self.capture.is_debezium() {
             self.fill_or_relax(&mut before, &mut after)?;
         }
-        Ok(Change { op, before, after, source: source::block(self.capture, &self.relation.name, origin) })
+        Ok(Change {
+            op,
+            before,
+            after,
+            source: source::block(self.capture, &self.relation.name, origin),
+        })
     }
 
     fn values(&self, row: Row, is_tolerant: bool) -> Result<Vec<Value>, Error> {
@@ -178,7 +219,8 @@ impl<'c> Table<'c> {
                             form.parse(&text, self.capture).ok_or_else(|| form.remedy())
                         }
                     };
-                    parsed.or_else(|setting| self.inexpressible(index, &text, setting, is_tolerant))?
+                    parsed
+                        .or_else(|setting| self.inexpressible(index, &text, setting, is_tolerant))?
                 }
             });
         }
@@ -194,24 +236,44 @@ impl<'c> Table<'c> {
     ) -> Result<(), Error> {
         let mut is_relaxed = false;
         for (index, column) in self.columns.iter_mut().enumerate() {
-            let Some(schema) = column.schema.as_ref().filter(|schema| !schema.is_optional()) else {
+            let Some(schema) = column
+                .schema
+                .as_ref()
+                .filter(|schema| !schema.is_optional())
+            else {
                 continue;
             };
-            let Some(Parser::Debezium(form)) = &self.parsers[index] else { continue };
-            if let Some(value) = before.as_mut().map(|row| &mut row[index]).filter(|value| value.is_null())
+            let Some(Parser::Debezium(form)) = &self.parsers[index] else {
+                continue;
+            };
+            if let Some(value) = before
+                .as_mut()
+                .map(|row| &mut row[index])
+                .filter(|value| value.is_null())
                 && !self.relation.columns[index].is_key
             {
-                *value =
-                    schema.default_value().cloned().unwrap_or_else(|| defaults::zero(form, self.capture));
+                *value = schema
+                    .default_value()
+                    .cloned()
+                    .unwrap_or_else(|| defaults::zero(form, self.capture));
             }
-            if [&*before, &*after].into_iter().flatten().any(|row| row[index].is_null()) {
+            if [&*before, &*after]
+                .into_iter()
+                .flatten()
+                .any(|row| row[index].is_null())
+            {
                 (column.schema, is_relaxed) = (Some(schema.clone().optional()), true);
             }
         }
         if is_relaxed {
             let (common, source) = (&self.capture.common, source::schema(self.capture));
-            self.events =
-                capture::Table::new(common, &self.relation.name, &self.columns, &self.primary_key, source)?;
+            self.events = capture::Table::new(
+                common,
+                &self.relation.name,
+                &self.columns,
+                &self.primary_key,
+                source,
+            )?;
         }
         Ok(())
     }
@@ -234,12 +296,17 @@ impl<'c> Table<'c> {
         let column = format!("{}.{}", self.name, self.columns[index].name);
         let is_key = self.events.key_columns().contains(&index);
         if is_tolerant && !is_key {
-            let message =
-                format!("values of {column} that its schema cannot express were sent as null; set {setting}");
+            let message = format!(
+                "values of {column} that its schema cannot express were sent as null; set {setting}"
+            );
             self.capture.warnings.set(&column, &message);
             return Ok(Value::Null);
         }
-        let instead = if is_key { "" } else { ", or errors.tolerance=all to send null instead" };
+        let instead = if is_key {
+            ""
+        } else {
+            ", or errors.tolerance=all to send null instead"
+        };
         Err(Error::data(format!(
             "{column} holds {text:.40}, which its schema cannot express; set {setting}{instead}"
         )))
@@ -267,23 +334,37 @@ fn describe(
         let kind = ColumnType::new(column, capture);
         let schema = Some(kind.schema().set_optional(!is_key));
         return (
-            Column { name: column.name.clone(), schema, ..Column::default() },
+            Column {
+                name: column.name.clone(),
+                schema,
+                ..Column::default()
+            },
             Some(Parser::Released(kind)),
         );
     }
-    let attribute = description.attributes.iter().find(|it| it.column.name == column.name);
+    let attribute = description
+        .attributes
+        .iter()
+        .find(|it| it.column.name == column.name);
     // A default belongs to the type that the column has today.
-    let default =
-        attribute.filter(|it| it.column.type_id == column.type_id).and_then(|it| it.default.as_deref());
+    let default = attribute
+        .filter(|it| it.column.type_id == column.type_id)
+        .and_then(|it| it.default.as_deref());
     let (mut described, form) = description.types.describe(column, default, capture);
     if let Some(form) = &form {
         let is_required = attribute.map_or(is_key, |it| it.is_required);
         let schema = form.schema(capture);
-        let schema = if is_required { schema } else { schema.optional() };
-        described.schema = Some(match default.and_then(|text| defaults::parse(form, text, capture)) {
-            Some(value) => schema.with_default(value),
-            None => schema,
-        });
+        let schema = if is_required {
+            schema
+        } else {
+            schema.optional()
+        };
+        described.schema = Some(
+            match default.and_then(|text| defaults::parse(form, text, capture)) {
+                Some(value) => schema.with_default(value),
+                None => schema,
+            },
+        );
     }
     (described, form.map(Parser::Debezium))
 }
@@ -297,9 +378,14 @@ fn primary_key(
     description: &Description,
     earlier: Option<&Table<'_>>,
 ) -> Vec<usize> {
-    let places =
-        |names: &[String]| names.iter().map(|name| relation.place_of(name)).collect::<Option<Vec<_>>>();
-    let mut marked = Vec::from_iter((0..relation.columns.len()).filter(|at| relation.columns[*at].is_key));
+    let places = |names: &[String]| {
+        names
+            .iter()
+            .map(|name| relation.place_of(name))
+            .collect::<Option<Vec<_>>>()
+    };
+    let mut marked =
+        Vec::from_iter((0..relation.columns.len()).filter(|at| relation.columns[*at].is_key));
     let listed = match description {
         _ if !capture.is_debezium() => description.order(),
         Description { primary, .. } if !primary.is_empty() => primary,
@@ -308,14 +394,19 @@ fn primary_key(
     };
     // A table that was dropped keeps its last key.
     let earlier = earlier.filter(|_| description.attributes.is_empty());
-    let earlier =
-        earlier.map(|it| Vec::from_iter(it.primary_key.iter().map(|at| it.columns[*at].name.clone())));
+    let earlier = earlier
+        .map(|it| Vec::from_iter(it.primary_key.iter().map(|at| it.columns[*at].name.clone())));
     let mut listed = places(earlier.as_deref().unwrap_or(listed)).unwrap_or_default();
-    let is_in_index =
-        relation.identity == b'i' && !listed.is_empty() && listed.iter().all(|at| marked.contains(at));
+    let is_in_index = relation.identity == b'i'
+        && !listed.is_empty()
+        && listed.iter().all(|at| marked.contains(at));
     if !capture.is_debezium() {
         listed.sort_unstable();
-        return if relation.has_full_identity() { listed } else { marked };
+        return if relation.has_full_identity() {
+            listed
+        } else {
+            marked
+        };
     }
     if relation.has_full_identity() || marked.is_empty() || is_in_index {
         return listed;

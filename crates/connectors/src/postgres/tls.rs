@@ -10,7 +10,14 @@ use klamm_net::tls::TlsConnector;
 
 use crate::capture::Style;
 
-const MODES: &[&str] = &["disable", "allow", "prefer", "require", "verify-ca", "verify-full"];
+const MODES: &[&str] = &[
+    "disable",
+    "allow",
+    "prefer",
+    "require",
+    "verify-ca",
+    "verify-full",
+];
 
 pub(super) struct Tls {
     pub(super) connector: TlsConnector,
@@ -33,9 +40,17 @@ impl Tls {
 
     /// `None` if the connection has no TLS.
     pub(super) fn new(config: &Config, host: &str, style: Style) -> Result<Option<Self>, Error> {
-        let text = |name| Ok::<_, Error>(config.get::<Option<String>>(name)?.filter(|it| !it.is_empty()));
-        let is_local =
-            host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        let text = |name| {
+            Ok::<_, Error>(
+                config
+                    .get::<Option<String>>(name)?
+                    .filter(|it| !it.is_empty()),
+            )
+        };
+        let is_local = host == "localhost"
+            || host
+                .parse::<IpAddr>()
+                .is_ok_and(|address| address.is_loopback());
         let (mode, authorities) = (text("database.sslmode")?, text("database.sslrootcert")?);
         let mode = match mode.as_deref() {
             None if style == Style::Debezium => "prefer",
@@ -51,14 +66,28 @@ impl Tls {
             settings.set("ssl.truststore.location", file);
         }
         for (name, own, label) in [
-            ("ssl.keystore.certificate.chain", "database.sslcert", "CERTIFICATE"),
+            (
+                "ssl.keystore.certificate.chain",
+                "database.sslcert",
+                "CERTIFICATE",
+            ),
             ("ssl.keystore.key", "database.sslkey", "PRIVATE KEY"),
         ] {
             if let Some(file) = text(own)? {
-                let is_encrypted = own == "database.sslkey" && text("database.sslpassword")?.is_some();
-                let label = if is_encrypted { "ENCRYPTED PRIVATE KEY" } else { label };
-                settings
-                    .set(name, &pem(&std::fs::read(&file).context(format!("{own} cannot be read"))?, label));
+                let is_encrypted =
+                    own == "database.sslkey" && text("database.sslpassword")?.is_some();
+                let label = if is_encrypted {
+                    "ENCRYPTED PRIVATE KEY"
+                } else {
+                    label
+                };
+                settings.set(
+                    name,
+                    &pem(
+                        &std::fs::read(&file).context(format!("{own} cannot be read"))?,
+                        label,
+                    ),
+                );
             }
         }
         if let Some(password) = text("database.sslpassword")? {
@@ -66,8 +95,10 @@ impl Tls {
         }
         let connector = TlsConnector::new(&settings).map_err(|error| error.reason);
         Ok(Some(Self {
-            connector: connector.context("database.sslrootcert, sslcert or sslkey cannot be used")?,
-            checks_certificate: mode.starts_with("verify") || (mode == "require" && authorities.is_some()),
+            connector: connector
+                .context("database.sslrootcert, sslcert or sslkey cannot be used")?,
+            checks_certificate: mode.starts_with("verify")
+                || (mode == "require" && authorities.is_some()),
             is_optional: matches!(mode, "allow" | "prefer"),
         }))
     }
@@ -77,6 +108,9 @@ impl Tls {
 fn pem(bytes: &[u8], label: &str) -> String {
     match str::from_utf8(bytes) {
         Ok(text) if text.contains("-----BEGIN") => format!("{text}\n"),
-        _ => format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(bytes)),
+        _ => format!(
+            "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+            BASE64_STANDARD.encode(bytes)
+        ),
     }
 }

@@ -29,7 +29,9 @@ pub(super) async fn look_up(
     transaction: u32,
     new: &mut Row,
 ) -> Result<(), Error> {
-    let Some(condition) = condition(relation, new) else { return Ok(()) };
+    let Some(condition) = condition(relation, new) else {
+        return Ok(());
+    };
     lookup.wait_for(transaction).await?;
     let mut gaps: Vec<Gap<'_>> = (relation.columns.iter().zip(&mut new.0))
         .filter(|(_, cell)| **cell == Cell::Unchanged)
@@ -49,7 +51,10 @@ pub(super) async fn look_up(
         fill(lookup, row.text(0), &condition, &mut gaps).await?;
     }
     if new.has_gaps() {
-        tracing::warn!("an update of {} carries placeholders for large values", relation.name.1);
+        tracing::warn!(
+            "an update of {} carries placeholders for large values",
+            relation.name.1
+        );
     }
     Ok(())
 }
@@ -61,12 +66,20 @@ async fn fill(
     condition: &str,
     gaps: &mut [Gap<'_>],
 ) -> Result<bool, Error> {
-    let names: Vec<_> = gaps.iter().map(|(name, _)| escape_identifier(name)).collect();
-    let query = format!("SELECT {} FROM {table} WHERE {condition} LIMIT 1", names.join(", "));
+    let names: Vec<_> = gaps
+        .iter()
+        .map(|(name, _)| escape_identifier(name))
+        .collect();
+    let query = format!(
+        "SELECT {} FROM {table} WHERE {condition} LIMIT 1",
+        names.join(", ")
+    );
     match lookup.connection().await?.query(&query).await {
         Ok(rows) => {
             let found = rows.into_iter().flat_map(|row| row.0);
-            gaps.iter_mut().zip(found).for_each(|((_, gap), found)| **gap = found);
+            gaps.iter_mut()
+                .zip(found)
+                .for_each(|((_, gap), found)| **gap = found);
             Ok(true)
         }
         Err(error) if error.class() == UNDEFINED => Ok(false),
@@ -79,10 +92,19 @@ fn condition(relation: &Relation, row: &Row) -> Option<String> {
     if !row.has_gaps() || relation.has_full_identity() {
         return None;
     }
-    let key = relation.columns.iter().zip(&row.0).filter(|(column, _)| column.is_key);
+    let key = relation
+        .columns
+        .iter()
+        .zip(&row.0)
+        .filter(|(column, _)| column.is_key);
     let equations = key.map(|(column, cell)| match cell {
-        Cell::Text(text) => Some(format!("{} = {}", escape_identifier(&column.name), escape_literal(text))),
+        Cell::Text(text) => Some(format!(
+            "{} = {}",
+            escape_identifier(&column.name),
+            escape_literal(text)
+        )),
         _ => None,
     });
-    Some(equations.collect::<Option<Vec<_>>>()?.join(" AND ")).filter(|condition| !condition.is_empty())
+    Some(equations.collect::<Option<Vec<_>>>()?.join(" AND "))
+        .filter(|condition| !condition.is_empty())
 }

@@ -14,7 +14,14 @@ use crate::capture::{Column, logical};
 
 /// The ids below belong to PostgreSQL's own types.
 const FIRST_USER_ID: u32 = 16384;
-const RANGES: [&str; 6] = ["int4range", "int8range", "numrange", "daterange", "tsrange", "tstzrange"];
+const RANGES: [&str; 6] = [
+    "int4range",
+    "int8range",
+    "numrange",
+    "daterange",
+    "tsrange",
+    "tstzrange",
+];
 
 #[derive(Default, PartialEq)]
 pub(super) struct Types {
@@ -58,7 +65,9 @@ impl Types {
                 labels: (row.text(2) == "e").then(|| row.text(6).to_owned()),
                 is_base_type: row.text(2) == "b",
             };
-            types.by_id.insert(row.text(0).parse().map_err(malformed)?, entry);
+            types
+                .by_id
+                .insert(row.text(0).parse().map_err(malformed)?, entry);
             types.money_scale = row.text(7).parse().map_err(malformed)?;
         }
         Ok(types)
@@ -72,14 +81,21 @@ impl Types {
         capture: &Capture,
     ) -> (Column, Option<Form>) {
         let is_counted = default.is_some_and(|default| default.starts_with("nextval("));
-        let type_name = match self.by_id.get(&column.type_id).map_or("", |entry| &entry.name) {
+        let type_name = match self
+            .by_id
+            .get(&column.type_id)
+            .map_or("", |entry| &entry.name)
+        {
             "int2" if is_counted => "smallserial",
             "int4" if is_counted => "serial",
             "int8" if is_counted => "bigserial",
             name => name,
         };
         let (id, modifier) = self.root(column.type_id, column.modifier);
-        let root = self.by_id.get(&id).map_or("", |entry| entry.name.trim_start_matches('_'));
+        let root = self
+            .by_id
+            .get(&id)
+            .map_or("", |entry| entry.name.trim_start_matches('_'));
         let (length, scale) = size(root, modifier);
         let described = Column {
             name: column.name.clone(),
@@ -94,7 +110,9 @@ impl Types {
     /// Follows domains to their type.
     fn root(&self, mut id: u32, mut modifier: i32) -> (u32, i32) {
         for _ in 0..self.by_id.len() {
-            let Some((base, own)) = self.by_id.get(&id).and_then(|entry| entry.base) else { break };
+            let Some((base, own)) = self.by_id.get(&id).and_then(|entry| entry.base) else {
+                break;
+            };
             (id, modifier) = (base, if modifier < 0 { own } else { modifier });
         }
         (id, modifier)
@@ -109,61 +127,84 @@ impl Types {
         }
         let (item, modifier) = self.root(item, modifier);
         // Boxes have another delimiter.
-        let form =
-            self.scalar(item, modifier, capture).filter(|form| !matches!(form, Form::Shape(Shape::Box)))?;
-        let is_enum = self.by_id.get(&item).is_some_and(|entry| entry.labels.is_some());
-        Some(Form::Array { item: Box::new(form), has_nulls: !is_enum })
+        let form = self
+            .scalar(item, modifier, capture)
+            .filter(|form| !matches!(form, Form::Shape(Shape::Box)))?;
+        let is_enum = self
+            .by_id
+            .get(&item)
+            .is_some_and(|entry| entry.labels.is_some());
+        Some(Form::Array {
+            item: Box::new(form),
+            has_nulls: !is_enum,
+        })
     }
 
     fn scalar(&self, id: u32, modifier: i32, capture: &Capture) -> Option<Form> {
         let text = |name| Form::Text(logical(Type::String, name));
         // A type that was dropped after the change has only its text.
-        let Some(entry) = self.by_id.get(&id) else { return Some(Form::Text(Schema::string())) };
+        let Some(entry) = self.by_id.get(&id) else {
+            return Some(Form::Text(Schema::string()));
+        };
         if let Some(labels) = &entry.labels {
-            return Some(Form::Text(logical(Type::String, "data.Enum").parameter("allowed", labels)));
+            return Some(Form::Text(
+                logical(Type::String, "data.Enum").parameter("allowed", labels),
+            ));
         }
         let (length, scale) = size(&entry.name, modifier);
         let precision = scale.unwrap_or(0).unsigned_abs();
         // A composite type of a user may have any name.
-        Some(match if id < FIRST_USER_ID || entry.is_base_type { entry.name.as_str() } else { "" } {
-            "bool" => Form::Boolean,
-            "int2" => Form::Int16,
-            "int4" => Form::Int32,
-            "int8" | "oid" => Form::Int64,
-            "float4" => Form::Float32,
-            "float8" => Form::Float64,
-            "numeric" => Form::decimal(scale.map(|scale| (length, scale)), capture),
-            "money" => Form::Money { stored_scale: self.money_scale },
-            "text" | "varchar" | "bpchar" | "char" | "name" | "citext" | "isbn" => {
-                Form::Text(Schema::string())
-            }
-            "inet" | "cidr" | "macaddr" | "macaddr8" => Form::Text(Schema::string()),
-            name if RANGES.contains(&name) => Form::Text(Schema::string()),
-            "json" | "jsonb" => text("data.Json"),
-            "uuid" => text("data.Uuid"),
-            "xml" => text("data.Xml"),
-            "ltree" => text("data.Ltree"),
-            "tsvector" => text("data.Tsvector"),
-            "bytea" => Form::Bytes,
-            "bit" | "varbit" if length == 1 => Form::Boolean,
-            "bit" | "varbit" => Form::Bits(length),
-            "date" => Form::Date,
-            "time" => Form::Time(precision),
-            "timetz" => Form::ZonedTime,
-            "timestamp" => Form::Timestamp(precision),
-            "timestamptz" => Form::ZonedTimestamp(precision),
-            "interval" => Form::Interval,
-            "hstore" => Form::Hstore,
-            name => Shape::named(name)
-                .map(Form::Shape)
-                .or(capture.types.includes_unknown.then_some(Form::Unknown))?,
-        })
+        Some(
+            match if id < FIRST_USER_ID || entry.is_base_type {
+                entry.name.as_str()
+            } else {
+                ""
+            } {
+                "bool" => Form::Boolean,
+                "int2" => Form::Int16,
+                "int4" => Form::Int32,
+                "int8" | "oid" => Form::Int64,
+                "float4" => Form::Float32,
+                "float8" => Form::Float64,
+                "numeric" => Form::decimal(scale.map(|scale| (length, scale)), capture),
+                "money" => Form::Money {
+                    stored_scale: self.money_scale,
+                },
+                "text" | "varchar" | "bpchar" | "char" | "name" | "citext" | "isbn" => {
+                    Form::Text(Schema::string())
+                }
+                "inet" | "cidr" | "macaddr" | "macaddr8" => Form::Text(Schema::string()),
+                name if RANGES.contains(&name) => Form::Text(Schema::string()),
+                "json" | "jsonb" => text("data.Json"),
+                "uuid" => text("data.Uuid"),
+                "xml" => text("data.Xml"),
+                "ltree" => text("data.Ltree"),
+                "tsvector" => text("data.Tsvector"),
+                "bytea" => Form::Bytes,
+                "bit" | "varbit" if length == 1 => Form::Boolean,
+                "bit" | "varbit" => Form::Bits(length),
+                "date" => Form::Date,
+                "time" => Form::Time(precision),
+                "timetz" => Form::ZonedTime,
+                "timestamp" => Form::Timestamp(precision),
+                "timestamptz" => Form::ZonedTimestamp(precision),
+                "interval" => Form::Interval,
+                "hstore" => Form::Hstore,
+                name => Shape::named(name)
+                    .map(Form::Shape)
+                    .or(capture.types.includes_unknown.then_some(Form::Unknown))?,
+            },
+        )
     }
 }
 
 /// Returns the length and the scale that PostgreSQL's JDBC driver reports.
 fn size(name: &str, modifier: i32) -> (i32, Option<i32>) {
-    let digits = if modifier < 0 { 6 } else { (modifier & 0xffff).min(6) };
+    let digits = if modifier < 0 {
+        6
+    } else {
+        (modifier & 0xffff).min(6)
+    };
     let timed = |length: i32| (length + digits + digits.signum(), Some(digits));
     // The modifier of a text or a numeric is 4 more than its length, or than its precision and scale side by side.
     let own = modifier.saturating_sub(4);

@@ -73,7 +73,12 @@ impl Watched {
 
 impl Shared {
     pub(super) fn new(identity: Identity, hidden: Hidden, rewrites: Rewrites) -> Self {
-        Self(Mutex::new(Watched { identity, hidden, rewrites, ..Watched::default() }))
+        Self(Mutex::new(Watched {
+            identity,
+            hidden,
+            rewrites,
+            ..Watched::default()
+        }))
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Watched> {
@@ -83,13 +88,20 @@ impl Shared {
 
 /// Returns the reason for which the stream has to end.
 pub(super) async fn run(capture: &Capture, shared: &Shared, is_stalled: &AtomicBool) -> Error {
-    let mut watch =
-        Watch { capture, shared, check_due: Instant::now(), newest_id: u32::MAX, omitted: Vec::new() };
+    let mut watch = Watch {
+        capture,
+        shared,
+        check_due: Instant::now(),
+        newest_id: u32::MAX,
+        omitted: Vec::new(),
+    };
     loop {
         if Instant::now() >= watch.check_due || is_stalled.load(Ordering::Relaxed) {
             match watch.visit().await {
                 Ok(()) => capture.warnings.clear(SUBJECT),
-                Err(error) if error.is_halt() || error.chain().any(|it| it.class() == SHUTTING_DOWN) => {
+                Err(error)
+                    if error.is_halt() || error.chain().any(|it| it.class() == SHUTTING_DOWN) =>
+                {
                     return error;
                 }
                 Err(error) => {
@@ -122,18 +134,23 @@ impl Watch<'_> {
         if began >= self.check_due {
             let mut found = publication::read(&mut connection, capture).await?;
             let identity = self.shared.lock().identity.clone();
-            identity.check_publication(&found).map_err(|reason| capture.halt(&reason))?;
+            identity
+                .check_publication(&found)
+                .map_err(|reason| capture.halt(&reason))?;
             if publication::extend(&mut connection, capture, &found, &identity).await? {
                 found = publication::read(&mut connection, capture).await?;
             }
             if self.shared.lock().hidden.is_needed(capture) {
-                let layouts = hidden::layouts(&mut connection, capture, &found.published_ids()).await?;
+                let layouts =
+                    hidden::layouts(&mut connection, capture, &found.published_ids()).await?;
                 self.shared.lock().hidden.check_all(capture, &layouts)?;
             }
             let storage = rewrites::read(&mut connection, &found).await?;
             let time_ms = jiff::Timestamp::now().as_millisecond();
             let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
-            let end = end.and_then(|row| row.text(0).parse().ok()).map(|lsn| LogEnd { lsn, time_ms });
+            let end = end
+                .and_then(|row| row.text(0).parse().ok())
+                .map(|lsn| LogEnd { lsn, time_ms });
             let watched = &mut *self.shared.lock();
             watched.newest_lsn = end.as_ref().map(|end| end.lsn);
             watched.log_end = watched.log_end.take().or(end);
@@ -143,9 +160,20 @@ impl Watch<'_> {
                 publication::note_omitted(capture, &found);
                 self.omitted.clone_from(&found.omitted);
             }
-            for name in watched.identity.adopt_tables(&found, |name| capture.may_follow(name)) {
-                let Chosen { id, is_implied, is_rewritten, .. } = found.tables[&name];
-                if is_implied && !is_rewritten && id > self.newest_id && !identity.tables.contains_key(&name)
+            for name in watched
+                .identity
+                .adopt_tables(&found, |name| capture.may_follow(name))
+            {
+                let Chosen {
+                    id,
+                    is_implied,
+                    is_rewritten,
+                    ..
+                } = found.tables[&name];
+                if is_implied
+                    && !is_rewritten
+                    && id > self.newest_id
+                    && !identity.tables.contains_key(&name)
                 {
                     watched.join_whole(id, name);
                 } else {
@@ -155,7 +183,8 @@ impl Watch<'_> {
             self.newest_id = found.newest_id;
             warn_of_stopped(capture, &watched.identity);
             publication::warn_of_unpublished(capture, &found, &watched.identity);
-            self.check_due = began + (began.elapsed() * PAUSE_FACTOR).clamp(CHECK_INTERVAL, PAUSE_MAX);
+            self.check_due =
+                began + (began.elapsed() * PAUSE_FACTOR).clamp(CHECK_INTERVAL, PAUSE_MAX);
         }
         connection.close().await;
         Ok(())
@@ -168,7 +197,11 @@ pub(super) fn captured(capture: &Capture, identity: &Identity) -> Vec<Name> {
     identity.tables.keys().filter(has_topic).cloned().collect()
 }
 
-pub(super) fn add_new(capture: &Capture, backlog: &mut Backlog, fresh: &[Name]) -> Result<(), Error> {
+pub(super) fn add_new(
+    capture: &Capture,
+    backlog: &mut Backlog,
+    fresh: &[Name],
+) -> Result<(), Error> {
     for name in fresh {
         if capture.includes(&name.0, &name.1)? {
             backlog.add_new(&capture.common, name)?;
@@ -201,7 +234,9 @@ mod tests {
 
     #[test]
     fn a_table_that_was_filled_under_another_name_is_read_whichever_is_noticed_first() {
-        let (mut watched, name) = (Watched::default(), |table: &str| ("public".to_owned(), table.to_owned()));
+        let (mut watched, name) = (Watched::default(), |table: &str| {
+            ("public".to_owned(), table.to_owned())
+        });
         watched.pass_over(1);
         watched.join_whole(1, name("a"));
         watched.join_whole(2, name("b"));

@@ -36,10 +36,18 @@ impl Capacity {
             return Self::of_affinity(&name);
         }
         let arguments = name.split(['(', ')']).nth(1).unwrap_or_default();
-        let numbers: Vec<i64> = arguments.split(',').filter_map(|number| number.parse().ok()).collect();
+        let numbers: Vec<i64> = arguments
+            .split(',')
+            .filter_map(|number| number.parse().ok())
+            .collect();
         let is_postgres = dialect == Dialect::Postgres;
-        let digits = numbers.first().map_or(if is_postgres { 6 } else { 0 }, |digits| *digits as usize);
-        match (name.split(['(', ' ', '[']).next().unwrap_or_default(), numbers.as_slice()) {
+        let digits = numbers
+            .first()
+            .map_or(if is_postgres { 6 } else { 0 }, |digits| *digits as usize);
+        match (
+            name.split(['(', ' ', '[']).next().unwrap_or_default(),
+            numbers.as_slice(),
+        ) {
             ("tinyint" | "smallint" | "mediumint" | "int" | "integer" | "bigint" | "year", _) => {
                 Self::Integer
             }
@@ -50,9 +58,10 @@ impl Capacity {
             ("double", _) => Self::Float64,
             ("date", _) => Self::Date,
             ("time", _) => Self::Time(digits),
-            ("timestamp" | "datetime", _) => {
-                Self::Timestamp { digits, drops_zone: is_postgres && name.contains("without") }
-            }
+            ("timestamp" | "datetime", _) => Self::Timestamp {
+                digits,
+                drops_zone: is_postgres && name.contains("without"),
+            },
             _ => Self::Any,
         }
     }
@@ -78,7 +87,11 @@ impl Capacity {
             return false;
         }
         let text = literal.trim_start_matches('E').trim_matches('\'');
-        match text.strip_prefix("{\"").or(text.strip_prefix("{NULL")).filter(|_| literal.starts_with('E')) {
+        match text
+            .strip_prefix("{\"")
+            .or(text.strip_prefix("{NULL"))
+            .filter(|_| literal.starts_with('E'))
+        {
             Some(items) => items.split('"').any(|item| self.changes_text(item)),
             None => self.changes_text(text.trim()),
         }
@@ -86,24 +99,36 @@ impl Capacity {
 
     /// A text of another form passes, since the database refuses it.
     fn changes_text(self, text: &str) -> bool {
-        let number =
-            |fits: &dyn Fn(&Digits) -> bool| Digits::parse(text).is_some_and(|digits| !fits(&digits));
+        let number = |fits: &dyn Fn(&Digits) -> bool| {
+            Digits::parse(text).is_some_and(|digits| !fits(&digits))
+        };
         let has_count = |text: &str| text.contains(|c| matches!(c, '1'..='9'));
         match (self, Clock::find(text)) {
             (Self::Integer, _) => number(&|digits| digits.scale() <= 0),
-            (Self::Scale(scale), _) => number(&|digits| digits.scale() <= scale || !has_count(text)),
+            (Self::Scale(scale), _) => {
+                number(&|digits| digits.scale() <= scale || !has_count(text))
+            }
             (Self::ScaledFloat32(scale), _) => {
                 // Change capture sends the stored float with all its digits.
-                let stored =
-                    |number: f64| format!("{number:.*}", scale.max(0) as usize).parse::<f32>().map(f64::from);
+                let stored = |number: f64| {
+                    format!("{number:.*}", scale.max(0) as usize)
+                        .parse::<f32>()
+                        .map(f64::from)
+                };
                 Self::Scale(scale).changes_text(text)
-                    && !text.parse().is_ok_and(|number| stored(number) == Ok(number))
+                    && !text
+                        .parse()
+                        .is_ok_and(|number| stored(number) == Ok(number))
             }
             (Self::Float32, _) => number(&Digits::fits_f32),
             (Self::Float64, _) => number(&Digits::fits_f64),
-            (Self::IntegerOrFloat64, _) => text.parse::<i64>().is_err() && number(&Digits::fits_f64),
+            (Self::IntegerOrFloat64, _) => {
+                text.parse::<i64>().is_err() && number(&Digits::fits_f64)
+            }
             (Self::Date, Some(clock)) => has_count(clock.whole) || has_count(clock.fraction),
-            (Self::Time(digits), Some(clock)) => has_count(clock.date) || clock.fraction.len() > digits,
+            (Self::Time(digits), Some(clock)) => {
+                has_count(clock.date) || clock.fraction.len() > digits
+            }
             (Self::Timestamp { digits, drops_zone }, Some(clock)) => {
                 clock.fraction.len() > digits || (drops_zone && has_count(clock.zone))
             }
@@ -128,7 +153,12 @@ impl<'t> Clock<'t> {
         let zone = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == ':' || c == '.');
         let time = &rest[..rest.len() - zone.len()];
         let (whole, fraction) = time.split_once('.').unwrap_or((time, ""));
-        Some(Self { date, whole, fraction: fraction.trim_end_matches('0'), zone })
+        Some(Self {
+            date,
+            whole,
+            fraction: fraction.trim_end_matches('0'),
+            zone,
+        })
     }
 }
 
@@ -142,12 +172,32 @@ mod tests {
         for (dialect, column_type, kept, changed) in [
             (Postgres, "numeric(10,2)", "E'1.2500'", "E'0.0049'"),
             (Postgres, "numeric(10)", "E'0'", "E'1e-1'"),
-            (Postgres, "numeric(10,2)[]", r#"E'{"1.25",NULL}'"#, r#"E'{NULL,"1.25","0.001"}'"#),
+            (
+                Postgres,
+                "numeric(10,2)[]",
+                r#"E'{"1.25",NULL}'"#,
+                r#"E'{NULL,"1.25","0.001"}'"#,
+            ),
             (Postgres, "numeric(5,-2)", "E'0'", "E'1234'"),
             (Postgres, "real", "E'0.1'", "E'1234567.891'"),
-            (Postgres, "double precision", "E'NaN'", "E'9007199254740993'"),
-            (Postgres, "date", "E'2024-01-01T00:00:00.000000'", "E'2024-01-01T17:30:00.000000'"),
-            (Postgres, "time(3) without time zone", "E'09:30:00.123000'", "E'09:30:00.123400'"),
+            (
+                Postgres,
+                "double precision",
+                "E'NaN'",
+                "E'9007199254740993'",
+            ),
+            (
+                Postgres,
+                "date",
+                "E'2024-01-01T00:00:00.000000'",
+                "E'2024-01-01T17:30:00.000000'",
+            ),
+            (
+                Postgres,
+                "time(3) without time zone",
+                "E'09:30:00.123000'",
+                "E'09:30:00.123400'",
+            ),
             (
                 Postgres,
                 "timestamp without time zone",
@@ -162,9 +212,19 @@ mod tests {
             ),
             (MySql, "float(7,4)", "1.100000023841858", "1.10002"),
             (MySql, "int(11) unsigned", "2.0", "1.5"),
-            (MySql, "datetime", "'2024-01-01T17:30:00.000000'", "'2024-01-01T17:30:00.999000'"),
+            (
+                MySql,
+                "datetime",
+                "'2024-01-01T17:30:00.000000'",
+                "'2024-01-01T17:30:00.999000'",
+            ),
             (MySql, "time(6)", "'-100:30:00'", "'2024-01-01T17:30:00'"),
-            (Sqlite, "DECIMAL(30,2)", "9007199254740993", "'99999999999999.99'"),
+            (
+                Sqlite,
+                "DECIMAL(30,2)",
+                "9007199254740993",
+                "'99999999999999.99'",
+            ),
         ] {
             let capacity = Capacity::new(dialect, column_type);
             assert_eq!(

@@ -52,17 +52,27 @@ pub(super) async fn key(
         Dialect::Sqlite => return Ok(None),
     };
     let rows = database.query(query).await?.rows;
-    let wanted: BTreeSet<_> = columns.iter().map(|column| dialect.folded(column)).collect();
-    let columns_of =
-        |key| rows.iter().filter(|row| row[0] == key).map(|row| dialect.folded(&cell_text(row, 1))).collect();
-    if rows.iter().any(|row| wanted.is_empty() || wanted == columns_of(row[0].clone())) {
+    let wanted: BTreeSet<_> = columns
+        .iter()
+        .map(|column| dialect.folded(column))
+        .collect();
+    let columns_of = |key| {
+        rows.iter()
+            .filter(|row| row[0] == key)
+            .map(|row| dialect.folded(&cell_text(row, 1)))
+            .collect()
+    };
+    if rows
+        .iter()
+        .any(|row| wanted.is_empty() || wanted == columns_of(row[0].clone()))
+    {
         return Ok(None);
     }
     let problem = Problem::error(format!(
         "{name} has no primary or unique key of the records' key, which an upsert needs"
     ));
     let names: Vec<_> = columns.iter().map(|column| dialect.name(column)).collect();
-    let remedy =
-        (!names.is_empty()).then(|| format!("ALTER TABLE {name} ADD UNIQUE ({});", names.join(", ")));
+    let remedy = (!names.is_empty())
+        .then(|| format!("ALTER TABLE {name} ADD UNIQUE ({});", names.join(", ")));
     Ok(Some(remedy.into_iter().fold(problem, Problem::remedy)))
 }

@@ -42,7 +42,12 @@ pub(super) struct Rows {
 
 /// Returns a cell of a catalog's row; empty for a null.
 pub(super) fn cell_text(row: &Cells, index: usize) -> String {
-    String::from_utf8_lossy(row.get(index).and_then(Option::as_deref).unwrap_or_default()).into_owned()
+    String::from_utf8_lossy(
+        row.get(index)
+            .and_then(Option::as_deref)
+            .unwrap_or_default(),
+    )
+    .into_owned()
 }
 
 impl Database {
@@ -52,29 +57,51 @@ impl Database {
                 Setting::password("connection.url")
                     .doc("postgresql://host/database, mysql://host/database or sqlite:FILE."),
             )
-            .define(Setting::string("connection.user").optional().doc("The user, unless the URL has one."))
-            .define(Setting::password("connection.password").optional().doc("The user's password."))
+            .define(
+                Setting::string("connection.user")
+                    .optional()
+                    .doc("The user, unless the URL has one."),
+            )
+            .define(
+                Setting::password("connection.password")
+                    .optional()
+                    .doc("The user's password."),
+            )
     }
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
-        Self::at(config, config.get::<String>("connection.url")?.trim_start_matches("jdbc:"))
+        Self::at(
+            config,
+            config
+                .get::<String>("connection.url")?
+                .trim_start_matches("jdbc:"),
+        )
     }
 
     /// The same with another URL than that of the settings.
     pub(super) fn at(config: &Config, url: &str) -> Result<Self, Error> {
         const INVALID: &str = "connection.url is not valid";
         let url = url_with_login(config, url)?;
-        let (dialect, driver): (_, Box<dyn Driver>) = match url.split(':').next().unwrap_or_default() {
+        let (dialect, driver): (_, Box<dyn Driver>) = match url
+            .split(':')
+            .next()
+            .unwrap_or_default()
+        {
             #[cfg(feature = "postgres")]
             "postgres" | "postgresql" => (
                 Dialect::Postgres,
-                Box::new(url.parse::<sqlx::postgres::PgConnectOptions>().context(INVALID)?),
+                Box::new(
+                    url.parse::<sqlx::postgres::PgConnectOptions>()
+                        .context(INVALID)?,
+                ),
             ),
             #[cfg(feature = "mysql")]
             "mysql" | "mariadb" => (
                 Dialect::MySql,
                 Box::new(
-                    url.parse::<sqlx::mysql::MySqlConnectOptions>().context(INVALID)?.charset("utf8mb4"),
+                    url.parse::<sqlx::mysql::MySqlConnectOptions>()
+                        .context(INVALID)?
+                        .charset("utf8mb4"),
                 ),
             ),
             #[cfg(feature = "sqlite")]
@@ -95,7 +122,12 @@ impl Database {
                 ));
             }
         };
-        Ok(Self { dialect, driver, patience: config.get("write.timeout.ms")?, session: None })
+        Ok(Self {
+            dialect,
+            driver,
+            patience: config.get("write.timeout.ms")?,
+            session: None,
+        })
     }
 
     /// Runs statements, each of which begins with a semicolon, in one transaction.
@@ -106,7 +138,11 @@ impl Database {
     ///
     /// The same locks fence a worker that is paused, because the task confirms its partitions while it holds them.
     /// The server ends a transaction that stays idle, so that such a worker does not block its successor.
-    pub(super) async fn transact(&mut self, statements: &str, task: &SinkTaskContext) -> Result<(), Error> {
+    pub(super) async fn transact(
+        &mut self,
+        statements: &str,
+        task: &SinkTaskContext,
+    ) -> Result<(), Error> {
         let (limits, ending) = match (self.dialect, self.patience) {
             (Dialect::Postgres, Some(patience)) => (
                 format!(
@@ -140,7 +176,9 @@ impl Database {
                 "SET autocommit = 1, sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')"
                     .to_owned();
             if let Some(seconds) = self.patience.map(|patience| patience.as_secs().max(1)) {
-                setup += &format!(", lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}");
+                setup += &format!(
+                    ", lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}"
+                );
             }
             session.run(setup).await?;
         }
@@ -170,8 +208,15 @@ impl Database {
     ) -> Result<(), Error> {
         let mut session = self.take_session().await?;
         let mut stream = session.stream(sql, size);
-        while let Some(page) = timeout(REQUEST_TIMEOUT, stream.next()).await.retriable(SILENT)? {
-            if pages.send(page.map_err(|error| Error::retriable(text(&error)))?).await.is_err() {
+        while let Some(page) = timeout(REQUEST_TIMEOUT, stream.next())
+            .await
+            .retriable(SILENT)?
+        {
+            if pages
+                .send(page.map_err(|error| Error::retriable(text(&error)))?)
+                .await
+                .is_err()
+            {
                 return Ok(());
             }
         }
@@ -183,7 +228,9 @@ impl Database {
     /// Runs statements and returns their rows. After an error no transaction is open.
     pub(super) async fn query(&mut self, sql: String) -> Result<Rows, Error> {
         let mut session = self.take_session().await?;
-        let outcome = timeout(REQUEST_TIMEOUT, session.run(sql)).await.retriable(SILENT)?;
+        let outcome = timeout(REQUEST_TIMEOUT, session.run(sql))
+            .await
+            .retriable(SILENT)?;
         let outcome = outcome.map_err(|error| self.classify(&error));
         let is_usable = match &outcome {
             Ok(_) => true,
@@ -196,46 +243,72 @@ impl Database {
     /// Only a refused value or a violated constraint is the fault of a record. All else may pass, even a
     /// missing column.
     fn classify(&self, error: &sqlx::Error) -> Error {
-        let code = error.as_database_error().and_then(|error| error.code()).unwrap_or_default();
+        let code = error
+            .as_database_error()
+            .and_then(|error| error.code())
+            .unwrap_or_default();
         let is_data = match self.dialect {
             // SQLITE_TOOBIG, SQLITE_CONSTRAINT and SQLITE_MISMATCH.
-            Dialect::Sqlite => code.parse::<u32>().is_ok_and(|code| matches!(code & 0xff, 18..=20)),
+            Dialect::Sqlite => code
+                .parse::<u32>()
+                .is_ok_and(|code| matches!(code & 0xff, 18..=20)),
             #[cfg(feature = "mysql")]
             Dialect::MySql
-                if mysql_number(error).is_some_and(|number| MYSQL_DATA_ERRORS.contains(&number)) =>
+                if mysql_number(error)
+                    .is_some_and(|number| MYSQL_DATA_ERRORS.contains(&number)) =>
             {
                 true
             }
             // SQLSTATE: truncated, cardinality, data, integrity, too large, and RAISE in a trigger.
-            _ => ["01", "21", "22", "23", "54000", "P0001"].iter().any(|class| code.starts_with(class)),
+            _ => ["01", "21", "22", "23", "54000", "P0001"]
+                .iter()
+                .any(|class| code.starts_with(class)),
         };
         if is_data && text(error).contains(&format!("{OVERFLOW} + ")) {
             return Error::data("another row has the same value in a unique key");
         }
-        if is_data { Error::data(text(error)) } else { Error::retriable(text(error)) }
+        if is_data {
+            Error::data(text(error))
+        } else {
+            Error::retriable(text(error))
+        }
     }
 }
 
 #[cfg(feature = "mysql")]
 fn mysql_number(error: &sqlx::Error) -> Option<u16> {
-    Some(error.as_database_error()?.try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>()?.number())
+    Some(
+        error
+            .as_database_error()?
+            .try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>()?
+            .number(),
+    )
 }
 
 fn text(error: &sqlx::Error) -> String {
-    error.as_database_error().map_or_else(|| error.to_string(), |error| error.message().to_owned())
+    error
+        .as_database_error()
+        .map_or_else(|| error.to_string(), |error| error.message().to_owned())
 }
 
 fn url_with_login(config: &Config, url: &str) -> Result<String, Error> {
-    let Some(mut parsed) = reqwest::Url::parse(url).ok().filter(|url| url.scheme() != "sqlite") else {
+    let Some(mut parsed) = reqwest::Url::parse(url)
+        .ok()
+        .filter(|url| url.scheme() != "sqlite")
+    else {
         return Ok(url.to_owned());
     };
     let no_host = |()| Error::config("connection.url must name a host");
     // The setters escape all but the percent sign.
     if let Some(user) = config.get::<Option<String>>("connection.user")? {
-        parsed.set_username(&user.replace('%', "%25")).map_err(no_host)?;
+        parsed
+            .set_username(&user.replace('%', "%25"))
+            .map_err(no_host)?;
     }
     if let Some(password) = config.get::<Option<String>>("connection.password")? {
-        parsed.set_password(Some(&password.replace('%', "%25"))).map_err(no_host)?;
+        parsed
+            .set_password(Some(&password.replace('%', "%25")))
+            .map_err(no_host)?;
     }
     Ok(parsed.into())
 }
@@ -266,42 +339,73 @@ macro_rules! driver {
             }
 
             fn stream(&mut self, sql: String, size: usize) -> BoxStream<'_, sqlx::Result<Rows>> {
-                let pages = self.fetch(sqlx::raw_sql(AssertSqlSafe(sql))).try_chunks(size);
-                pages.map(|rows| collect(&rows.map_err(|error| error.1)?, $cell)).boxed()
+                let pages = self
+                    .fetch(sqlx::raw_sql(AssertSqlSafe(sql)))
+                    .try_chunks(size);
+                pages
+                    .map(|rows| collect(&rows.map_err(|error| error.1)?, $cell))
+                    .boxed()
             }
         }
     };
 }
 
 #[cfg(feature = "postgres")]
-driver!(sqlx::postgres::PgConnectOptions, sqlx::PgConnection, |row, index| {
-    Ok(row.try_get_unchecked::<Option<String>, _>(index)?.map(String::into_bytes))
-});
+driver!(
+    sqlx::postgres::PgConnectOptions,
+    sqlx::PgConnection,
+    |row, index| {
+        Ok(row
+            .try_get_unchecked::<Option<String>, _>(index)?
+            .map(String::into_bytes))
+    }
+);
 
 #[cfg(feature = "mysql")]
-driver!(sqlx::mysql::MySqlConnectOptions, sqlx::MySqlConnection, |row, index| row.try_get_unchecked(index));
+driver!(
+    sqlx::mysql::MySqlConnectOptions,
+    sqlx::MySqlConnection,
+    |row, index| row.try_get_unchecked(index)
+);
 
 // SQLite's own text for a float drops digits.
 #[cfg(feature = "sqlite")]
-driver!(sqlx::sqlite::SqliteConnectOptions, sqlx::SqliteConnection, |row, index| {
-    let float = row.try_get::<Option<f64>, _>(index);
-    float
-        .map(|float| float.map(|float| float.to_string().into_bytes()))
-        .or_else(|_| row.try_get_unchecked(index))
-});
+driver!(
+    sqlx::sqlite::SqliteConnectOptions,
+    sqlx::SqliteConnection,
+    |row, index| {
+        let float = row.try_get::<Option<f64>, _>(index);
+        float
+            .map(|float| float.map(|float| float.to_string().into_bytes()))
+            .or_else(|_| row.try_get_unchecked(index))
+    }
+);
 
-fn collect<R: Row>(rows: &[R], cell: fn(&R, usize) -> sqlx::Result<Option<Vec<u8>>>) -> sqlx::Result<Rows>
+fn collect<R: Row>(
+    rows: &[R],
+    cell: fn(&R, usize) -> sqlx::Result<Option<Vec<u8>>>,
+) -> sqlx::Result<Rows>
 where
     str: sqlx::Type<R::Database>,
 {
     let columns = rows.first().map(Row::columns).unwrap_or_default();
     // MySQL's driver calls text with a binary collation a BLOB, and MariaDB's JSON is such text.
-    let type_name =
-        |info| if <str as sqlx::Type<R::Database>>::compatible(info) { "TEXT" } else { info.name() };
+    let type_name = |info| {
+        if <str as sqlx::Type<R::Database>>::compatible(info) {
+            "TEXT"
+        } else {
+            info.name()
+        }
+    };
     Ok(Rows {
         columns: columns
             .iter()
-            .map(|column| (column.name().to_owned(), type_name(column.type_info()).to_owned()))
+            .map(|column| {
+                (
+                    column.name().to_owned(),
+                    type_name(column.type_info()).to_owned(),
+                )
+            })
             .collect(),
         rows: rows
             .iter()

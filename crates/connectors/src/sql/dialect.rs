@@ -53,28 +53,48 @@ impl Dialect {
             Self::Sqlite => false,
         };
         if name.is_empty() || is_too_long || name.contains('\0') {
-            return Err(Error::data(format!("{name:?} cannot be the name of a table or column")));
+            return Err(Error::data(format!(
+                "{name:?} cannot be the name of a table or column"
+            )));
         }
         Ok(())
     }
 
     /// Returns the form in which the database compares names of columns.
     pub(super) fn folded(self, name: &str) -> String {
-        if self == Self::Postgres { name.to_owned() } else { name.to_ascii_lowercase() }
+        if self == Self::Postgres {
+            name.to_owned()
+        } else {
+            name.to_ascii_lowercase()
+        }
     }
 
     pub(super) fn table(self, TableName(schema, name): &TableName) -> String {
-        schema.iter().chain([name]).map(|part| self.name(part)).collect::<Vec<_>>().join(".")
+        schema
+            .iter()
+            .chain([name])
+            .map(|part| self.name(part))
+            .collect::<Vec<_>>()
+            .join(".")
     }
 
     pub(super) fn string(self, text: &str) -> String {
         match self {
             // The server then refuses the NUL character as bad data.
             Self::Postgres => {
-                format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''").replace('\0', "\\000"))
+                format!(
+                    "E'{}'",
+                    text.replace('\\', "\\\\")
+                        .replace('\'', "''")
+                        .replace('\0', "\\000")
+                )
             }
-            Self::MySql if text.contains(['\\', '\0']) => format!("_utf8mb4 X'{}'", to_hex(text.as_bytes())),
-            Self::Sqlite if text.contains('\0') => format!("CAST(X'{}' AS TEXT)", to_hex(text.as_bytes())),
+            Self::MySql if text.contains(['\\', '\0']) => {
+                format!("_utf8mb4 X'{}'", to_hex(text.as_bytes()))
+            }
+            Self::Sqlite if text.contains('\0') => {
+                format!("CAST(X'{}' AS TEXT)", to_hex(text.as_bytes()))
+            }
             _ => format!("'{}'", text.replace('\'', "''")),
         }
     }
@@ -100,14 +120,28 @@ impl Dialect {
     pub(super) fn column_type(self, field: Typed<'_>, is_key: bool) -> Option<String> {
         Some(match (self, array_items(field), kind(field)?) {
             (Self::Postgres, Some(items), _) => {
-                let logical =
-                    logical::read(Typed { schema: Some(items), value: &Value::Null }).ok().flatten();
+                let logical = logical::read(Typed {
+                    schema: Some(items),
+                    value: &Value::Null,
+                })
+                .ok()
+                .flatten();
                 format!(
                     "{}[]",
-                    self.type_name(logical.map_or_else(|| Kind::of_schema(items), |it| it.kind), false)
+                    self.type_name(
+                        logical.map_or_else(|| Kind::of_schema(items), |it| it.kind),
+                        false
+                    )
                 )
             }
-            (Self::Postgres, _, Kind::Decimal { precision: Some(precision), scale }) => {
+            (
+                Self::Postgres,
+                _,
+                Kind::Decimal {
+                    precision: Some(precision),
+                    scale,
+                },
+            ) => {
                 format!("numeric({precision},{scale})")
             }
             (Self::MySql, _, Kind::Decimal { precision, scale }) => {
@@ -153,8 +187,12 @@ impl Dialect {
             _ if type_name.ends_with("BLOB") => Kind::Bytes,
             (Self::Sqlite, _) => Kind::Text,
             // MySQL's BOOLEAN is a TINYINT and may hold any of its numbers.
-            (_, "INT2" | "BOOLEAN" | "TINYINT" | "TINYINT UNSIGNED" | "SMALLINT" | "YEAR") => Kind::Int16,
-            (_, "INT4" | "INT" | "SMALLINT UNSIGNED" | "MEDIUMINT" | "MEDIUMINT UNSIGNED") => Kind::Int32,
+            (_, "INT2" | "BOOLEAN" | "TINYINT" | "TINYINT UNSIGNED" | "SMALLINT" | "YEAR") => {
+                Kind::Int16
+            }
+            (_, "INT4" | "INT" | "SMALLINT UNSIGNED" | "MEDIUMINT" | "MEDIUMINT UNSIGNED") => {
+                Kind::Int32
+            }
             (_, "FLOAT4" | "FLOAT") => Kind::Float32,
             (_, "NUMERIC" | "DECIMAL" | "BIGINT UNSIGNED") => Kind::Numeric,
             (_, "JSON" | "JSONB") => Kind::Json,
@@ -213,8 +251,13 @@ impl Dialect {
     }
 
     fn is_table(self, TableName(schema, name): &TableName) -> String {
-        let schema = schema.as_ref().map_or_else(|| "DATABASE()".to_owned(), |schema| self.string(schema));
-        format!("table_name = {} AND table_schema = {schema}", self.string(name))
+        let schema = schema
+            .as_ref()
+            .map_or_else(|| "DATABASE()".to_owned(), |schema| self.string(schema));
+        format!(
+            "table_name = {} AND table_schema = {schema}",
+            self.string(name)
+        )
     }
 
     /// Returns the clause that makes an `INSERT` an upsert, from quoted names. There is at least one key.
@@ -226,13 +269,21 @@ impl Dialect {
                 .iter()
                 .map(|key| format!("CAST({key} AS BINARY) <=> CAST(VALUES({key}) AS BINARY)"))
                 .collect();
-            let guard =
-                format!("{0} = IF({OVERFLOW} + (NOT ({1})), {0}, NULL)", keys[0], is_same.join(" AND "));
-            let assignments: String =
-                others.iter().map(|name| format!(", {name} = VALUES({name})")).collect();
+            let guard = format!(
+                "{0} = IF({OVERFLOW} + (NOT ({1})), {0}, NULL)",
+                keys[0],
+                is_same.join(" AND ")
+            );
+            let assignments: String = others
+                .iter()
+                .map(|name| format!(", {name} = VALUES({name})"))
+                .collect();
             return format!(" ON DUPLICATE KEY UPDATE {guard}{assignments}");
         }
-        let assignments: Vec<_> = others.iter().map(|name| format!("{name} = excluded.{name}")).collect();
+        let assignments: Vec<_> = others
+            .iter()
+            .map(|name| format!("{name} = excluded.{name}"))
+            .collect();
         let action = if others.is_empty() {
             "NOTHING".to_owned()
         } else {
@@ -250,14 +301,19 @@ impl Dialect {
             Self::MySql => format!("{column} < NOW() - INTERVAL {seconds} SECOND"),
             // A number that is too large for seconds is in milliseconds.
             Self::Sqlite => {
-                format!("coalesce(unixepoch({column}, 'auto'), {column} / 1000) < unixepoch() - {seconds}")
+                format!(
+                    "coalesce(unixepoch({column}, 'auto'), {column} / 1000) < unixepoch() - {seconds}"
+                )
             }
         }
     }
 }
 
 fn kind(field: Typed<'_>) -> Option<Kind> {
-    field.schema.map(Kind::of_schema).or_else(|| Kind::of_value(field.value))
+    field
+        .schema
+        .map(Kind::of_schema)
+        .or_else(|| Kind::of_value(field.value))
 }
 
 /// Returns the schema of the items, if PostgreSQL stores the field as an array and not as JSON.
@@ -277,7 +333,9 @@ fn postgres_text(field: Typed<'_>) -> String {
                 Value::Null => "NULL".to_owned(),
                 _ => format!(
                     "\"{}\"",
-                    postgres_text(field.item(item)).replace('\\', "\\\\").replace('"', "\\\"")
+                    postgres_text(field.item(item))
+                        .replace('\\', "\\\\")
+                        .replace('"', "\\\"")
                 ),
             });
             format!("{{{}}}", quoted.collect::<Vec<_>>().join(","))
@@ -288,5 +346,9 @@ fn postgres_text(field: Typed<'_>) -> String {
 
 /// A placeholder keeps the form of its type, since its column may have to accept it.
 fn text(field: Typed<'_>) -> String {
-    if field.is_unchanged() { json::to_unquoted(field.value) } else { field.text() }
+    if field.is_unchanged() {
+        json::to_unquoted(field.value)
+    } else {
+        field.text()
+    }
 }

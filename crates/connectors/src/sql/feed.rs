@@ -57,7 +57,10 @@ pub(super) struct Pager {
 /// Returns the roles of a `mode`.
 pub(super) fn roles(config: &Config) -> Result<Vec<&'static str>, Error> {
     let mode: String = config.get("mode")?;
-    Ok([TIMESTAMP, INCREMENTING].into_iter().filter(|role| mode.contains(role)).collect())
+    Ok([TIMESTAMP, INCREMENTING]
+        .into_iter()
+        .filter(|role| mode.contains(role))
+        .collect())
 }
 
 /// Returns a query as something to select from.
@@ -67,11 +70,21 @@ pub(super) fn subquery(query: &str) -> String {
 
 impl Pager {
     pub(super) fn config(delay_ms: &str) -> ConfigDef {
-        let mode =
-            Setting::string("mode").one_of(&["incrementing", "timestamp", "timestamp+incrementing", "bulk"]);
-        let delay = Setting::long("timestamp.delay.interval.ms").default(delay_ms).at_least(0);
+        let mode = Setting::string("mode").one_of(&[
+            "incrementing",
+            "timestamp",
+            "timestamp+incrementing",
+            "bulk",
+        ]);
+        let delay = Setting::long("timestamp.delay.interval.ms")
+            .default(delay_ms)
+            .at_least(0);
         Database::config()
-            .define(Setting::string("query").optional().doc("A SELECT to poll instead of tables."))
+            .define(
+                Setting::string("query")
+                    .optional()
+                    .doc("A SELECT to poll instead of tables."),
+            )
             .define(
                 Setting::string("topic.prefix")
                     .default("")
@@ -94,7 +107,12 @@ impl Pager {
                     .default("true")
                     .doc("Halts at an offset of another server, database or column."),
             )
-            .define(Setting::int("batch.max.rows").default("1000").at_least(1).doc("Rows in one page."))
+            .define(
+                Setting::int("batch.max.rows")
+                    .default("1000")
+                    .at_least(1)
+                    .doc("Rows in one page."),
+            )
             .define(
                 Setting::long("poll.interval.ms")
                     .default("5000")
@@ -104,7 +122,9 @@ impl Pager {
     }
 
     pub(super) fn new(config: &Config, database: Database) -> Result<Self, Error> {
-        let delay_seconds = config.get::<u64>("timestamp.delay.interval.ms")?.div_ceil(1000) as i64;
+        let delay_seconds = config
+            .get::<u64>("timestamp.delay.interval.ms")?
+            .div_ceil(1000) as i64;
         Ok(Self {
             database,
             page_size: config.get("batch.max.rows")?,
@@ -120,8 +140,9 @@ impl Pager {
 
     /// Must be called before the first feed is checked or polled.
     pub(super) async fn identify(&mut self) -> Result<(), Error> {
-        self.identity =
-            Identity::read(&mut self.database).await.context("could not identify the database")?;
+        self.identity = Identity::read(&mut self.database)
+            .await
+            .context("could not identify the database")?;
         Ok(())
     }
 
@@ -130,7 +151,11 @@ impl Pager {
         if !self.checks_identity || feed.order.is_empty() {
             return Ok(());
         }
-        self.identity.check(&feed.name, &self.identity.fields(self.database.dialect, &feed.order), offset)
+        self.identity.check(
+            &feed.name,
+            &self.identity.fields(self.database.dialect, &feed.order),
+            offset,
+        )
     }
 
     /// Sends the next page, or all rows. Returns whether more may be waiting.
@@ -142,7 +167,11 @@ impl Pager {
     ) -> Result<bool, Error> {
         let failed = format!("could not read {}", feed.name);
         if feed.order.is_empty() {
-            return self.send_all(feed, outbox).await.context(failed).map(|()| false);
+            return self
+                .send_all(feed, outbox)
+                .await
+                .context(failed)
+                .map(|()| false);
         }
         let since = feed.probes.last.map(|last| last.elapsed());
         if since.is_none_or(|since| since >= self.probe_interval) {
@@ -160,8 +189,15 @@ impl Pager {
     }
 
     pub(super) fn expression(&self, columns: &[String]) -> String {
-        let names: Vec<_> = columns.iter().map(|column| self.database.dialect.name(column)).collect();
-        if names.len() == 1 { names.concat() } else { format!("COALESCE({})", names.join(", ")) }
+        let names: Vec<_> = columns
+            .iter()
+            .map(|column| self.database.dialect.name(column))
+            .collect();
+        if names.len() == 1 {
+            names.concat()
+        } else {
+            format!("COALESCE({})", names.join(", "))
+        }
     }
 
     async fn send_all(&mut self, feed: &mut Feed, outbox: &mut Outbox) -> Result<(), Error> {
@@ -170,7 +206,9 @@ impl Pager {
             return Ok(());
         }
         let (sender, mut pages) = mpsc::channel(1);
-        let reading = self.database.stream(feed.select(dialect), self.page_size, sender);
+        let reading = self
+            .database
+            .stream(feed.select(dialect), self.page_size, sender);
         let sending = async move {
             while let Some(mut page) = pages.recv().await {
                 if !feed.mend_floats(dialect, &mut page) {
@@ -180,30 +218,39 @@ impl Pager {
             }
             Ok(())
         };
-        futures_util::future::try_join(reading, sending).await.map(drop)
+        futures_util::future::try_join(reading, sending)
+            .await
+            .map(drop)
     }
 
     async fn page(&mut self, feed: &mut Feed) -> Result<Vec<SourceRecord>, Error> {
         let dialect = self.database.dialect;
         let condition = self.next_page(feed);
         let mut page = self.fetch(feed, &condition).await?;
-        let Some(last) = page.rows.last() else { return Ok(Vec::new()) };
+        let Some(last) = page.rows.last() else {
+            return Ok(Vec::new());
+        };
         let position = feed.position_of(dialect, &page.columns, last);
         if position.len() < feed.order.len() {
-            return Err(Error::new("the rows lack the incrementing or timestamp column, or it is null"));
+            return Err(Error::new(
+                "the rows lack the incrementing or timestamp column, or it is null",
+            ));
         }
         // A full page may end among rows of one timestamp, and the next page would miss the rest of them.
         if let ([(_, columns)], Some(time)) = (feed.order.as_slice(), position.get(TIMESTAMP))
             && page.rows.len() == self.page_size
         {
-            page.rows.retain(|row| feed.position_of(dialect, &page.columns, row) != position);
+            page.rows
+                .retain(|row| feed.position_of(dialect, &page.columns, row) != position);
             let condition = format!("{} = {}", self.expression(columns), self.bound(time));
             page.rows.extend(self.fetch(feed, &condition).await?.rows);
         }
         let identity = self.identity.fields(dialect, &feed.order);
         let (mut records, offset) = (feed.records(page)?, feed.style.offset(&position)?);
         let offset = Map::merged(offset.into_iter().chain(identity));
-        let last = records.pop().map(|last| last.at(feed.partition.clone(), offset));
+        let last = records
+            .pop()
+            .map(|last| last.at(feed.partition.clone(), offset));
         records.extend(last);
         feed.position = position;
         Ok(records)
@@ -213,7 +260,10 @@ impl Pager {
     async fn fetch(&mut self, feed: &mut Feed, condition: &str) -> Result<Rows, Error> {
         let dialect = self.database.dialect;
         loop {
-            let mut page = self.database.query(format!("{} WHERE {condition}", feed.select(dialect))).await?;
+            let mut page = self
+                .database
+                .query(format!("{} WHERE {condition}", feed.select(dialect)))
+                .await?;
             if feed.mend_floats(dialect, &mut page) {
                 return Ok(page);
             }
@@ -222,21 +272,40 @@ impl Pager {
 
     /// Returns the text after `WHERE` for the rows that follow the feed's position.
     fn next_page(&self, feed: &Feed) -> String {
-        let columns: Vec<_> = feed.order.iter().map(|(_, columns)| self.expression(columns)).collect();
-        let bounds = feed.order.iter().map_while(|(role, _)| feed.position.get(role));
+        let columns: Vec<_> = feed
+            .order
+            .iter()
+            .map(|(_, columns)| self.expression(columns))
+            .collect();
+        let bounds = feed
+            .order
+            .iter()
+            .map_while(|(role, _)| feed.position.get(role));
         let bounds: Vec<_> = bounds.map(|value| self.bound(value)).collect();
         let first = &columns[0];
         let mut condition = match bounds.as_slice() {
             [] => format!("{first} IS NOT NULL"),
             [bound] => format!("{first} > {bound}"),
-            [time, id, ..] => format!("{first} >= {time} AND ({first} > {time} OR {} > {id})", columns[1]),
+            [time, id, ..] => format!(
+                "{first} >= {time} AND ({first} > {time} OR {} > {id})",
+                columns[1]
+            ),
         };
         if feed.order[0].0 == TIMESTAMP {
-            let settled = jiff::Timestamp::now().as_second().saturating_sub(self.delay_seconds);
+            let settled = jiff::Timestamp::now()
+                .as_second()
+                .saturating_sub(self.delay_seconds);
             let seconds = self.delay_seconds - feed.zone.lead_seconds(settled);
-            condition = format!("{condition} AND {}", self.database.dialect.is_older(first, seconds));
+            condition = format!(
+                "{condition} AND {}",
+                self.database.dialect.is_older(first, seconds)
+            );
         }
-        format!("{condition} ORDER BY {} LIMIT {}", columns.join(", "), self.page_size)
+        format!(
+            "{condition} ORDER BY {} LIMIT {}",
+            columns.join(", "),
+            self.page_size
+        )
     }
 
     pub(super) fn bound(&self, value: &Value) -> String {
@@ -250,8 +319,11 @@ impl Pager {
 impl Feed {
     /// MySQL prints a `FLOAT` with six digits, so each is also selected as a double.
     fn select(&self, dialect: Dialect) -> String {
-        let doubles: String =
-            self.floats.iter().map(|name| format!(", {} + 0e0", dialect.name(name))).collect();
+        let doubles: String = self
+            .floats
+            .iter()
+            .map(|name| format!(", {} + 0e0", dialect.name(name)))
+            .collect();
         format!("SELECT *{doubles} FROM {}", self.from)
     }
 
@@ -263,13 +335,21 @@ impl Feed {
         }
         let width = page.columns.len() - self.floats.len();
         page.columns.truncate(width);
-        let places: Vec<_> = (0..width).filter(|place| page.columns[*place].1 == "FLOAT").collect();
-        let floats: Vec<_> = places.iter().map(|place| page.columns[*place].0.clone()).collect();
+        let places: Vec<_> = (0..width)
+            .filter(|place| page.columns[*place].1 == "FLOAT")
+            .collect();
+        let floats: Vec<_> = places
+            .iter()
+            .map(|place| page.columns[*place].0.clone())
+            .collect();
         if std::mem::replace(&mut self.floats, floats) != self.floats {
             return false;
         }
         for row in &mut page.rows {
-            places.iter().zip(row.split_off(width)).for_each(|(place, double)| row[*place] = double);
+            places
+                .iter()
+                .zip(row.split_off(width))
+                .for_each(|(place, double)| row[*place] = double);
         }
         true
     }
@@ -288,11 +368,17 @@ impl Feed {
 
     fn position_of(&self, dialect: Dialect, columns: &[(String, String)], row: &Cells) -> Map {
         let value = |column: &String| {
-            let index =
-                columns.iter().position(|(name, _)| dialect.folded(name) == dialect.folded(column))?;
+            let index = columns
+                .iter()
+                .position(|(name, _)| dialect.folded(name) == dialect.folded(column))?;
             let text = str::from_utf8(row[index].as_ref()?).ok()?;
             let is_text = columns[index].1 == "TEXT";
-            Some(text.parse().ok().filter(|_| !is_text).map_or_else(|| text.into(), Value::Int64))
+            Some(
+                text.parse()
+                    .ok()
+                    .filter(|_| !is_text)
+                    .map_or_else(|| text.into(), Value::Int64),
+            )
         };
         self.order
             .iter()

@@ -23,28 +23,66 @@ impl Pager {
     /// Fails if the feed cannot be read, and warns of rows without a place in its order.
     pub(super) async fn probe(&mut self, feed: &Feed, warnings: &Warnings) -> Result<(), Error> {
         let (name, from) = (&feed.name, &feed.from);
-        let column =
-            feed.order.first().map_or_else(|| "1".to_owned(), |(_, columns)| self.expression(columns));
-        if self.number(feed, format!("SELECT 1 FROM {from} WHERE {column} IS NULL LIMIT 1")).await? > 0 {
-            warnings.set(name, &format!("{name} has rows in which {column} is null; they are not read"));
+        let column = feed
+            .order
+            .first()
+            .map_or_else(|| "1".to_owned(), |(_, columns)| self.expression(columns));
+        if self
+            .number(
+                feed,
+                format!("SELECT 1 FROM {from} WHERE {column} IS NULL LIMIT 1"),
+            )
+            .await?
+            > 0
+        {
+            warnings.set(
+                name,
+                &format!("{name} has rows in which {column} is null; they are not read"),
+            );
         }
         Ok(())
     }
 
     /// Warns of rows below the position of `mode=incrementing` that were not read. Times have a delay instead, and
     /// do not go back with a restore.
-    pub(super) async fn recount(&mut self, feed: &mut Feed, warnings: &Warnings) -> Result<(), Error> {
-        let [(INCREMENTING, columns)] = feed.order.as_slice() else { return Ok(()) };
-        let (column, position) = (self.expression(columns), feed.position.get(INCREMENTING).cloned());
-        let oldest = feed.probes.marks.first().cloned().filter(|(_, rows)| *rows < feed.probes.rows);
-        feed.probes.marks.drain(..feed.probes.marks.len().saturating_sub(1));
+    pub(super) async fn recount(
+        &mut self,
+        feed: &mut Feed,
+        warnings: &Warnings,
+    ) -> Result<(), Error> {
+        let [(INCREMENTING, columns)] = feed.order.as_slice() else {
+            return Ok(());
+        };
+        let (column, position) = (
+            self.expression(columns),
+            feed.position.get(INCREMENTING).cloned(),
+        );
+        let oldest = feed
+            .probes
+            .marks
+            .first()
+            .cloned()
+            .filter(|(_, rows)| *rows < feed.probes.rows);
+        feed.probes
+            .marks
+            .drain(..feed.probes.marks.len().saturating_sub(1));
         feed.probes.marks.push((position.clone(), feed.probes.rows));
-        let Some(last) = position.map(|position| self.bound(&position)) else { return Ok(()) };
+        let Some(last) = position.map(|position| self.bound(&position)) else {
+            return Ok(());
+        };
         let (name, from) = (&feed.name, &feed.from);
         // PostgreSQL has no MAX of every type that it can order.
-        let top =
-            format!("SELECT {column} AS top FROM {from} WHERE {column} IS NOT NULL ORDER BY 1 DESC LIMIT 1");
-        if self.number(feed, format!("SELECT 1 FROM ({top}) AS counted WHERE top < {last}")).await? > 0 {
+        let top = format!(
+            "SELECT {column} AS top FROM {from} WHERE {column} IS NOT NULL ORDER BY 1 DESC LIMIT 1"
+        );
+        if self
+            .number(
+                feed,
+                format!("SELECT 1 FROM ({top}) AS counted WHERE top < {last}"),
+            )
+            .await?
+            > 0
+        {
             let message = format!(
                 "all rows of {name} have a lower {column} than its offset {last}. If it was restored or counts from the \
                  start again, reset the offsets, because new rows up to there are not read. If only its \
@@ -52,10 +90,16 @@ impl Pager {
             );
             warnings.set(&format!("{name} behind"), &message);
         }
-        let Some((first, rows)) = oldest else { return Ok(()) };
-        let above = first.map(|first| format!("{column} > {} AND ", self.bound(&first))).unwrap_or_default();
+        let Some((first, rows)) = oldest else {
+            return Ok(());
+        };
+        let above = first
+            .map(|first| format!("{column} > {} AND ", self.bound(&first)))
+            .unwrap_or_default();
         let range = format!("{above}{column} <= {last}");
-        if self.number(feed, format!("SELECT COUNT(*) FROM {from} WHERE {range}")).await?
+        if self
+            .number(feed, format!("SELECT COUNT(*) FROM {from} WHERE {range}"))
+            .await?
             > feed.probes.rows - rows
         {
             let message = format!(
@@ -71,6 +115,8 @@ impl Pager {
     async fn number(&mut self, feed: &Feed, query: String) -> Result<usize, Error> {
         let failed = format!("could not read {}", feed.name);
         let rows = self.database.query(query).await.context(&failed)?.rows;
-        rows.first().map_or(Ok(0), |row| cell_text(row, 0).parse::<usize>().context(failed))
+        rows.first().map_or(Ok(0), |row| {
+            cell_text(row, 0).parse::<usize>().context(failed)
+        })
     }
 }

@@ -72,18 +72,26 @@ impl JdbcLayout {
 
 /// Returns the fields that the entries of a list name in this topic.
 fn for_topic<'e>(entries: &'e [String], topic: &'e str) -> impl Iterator<Item = &'e str> {
-    entries.iter().filter_map(move |entry| match entry.split_once(':') {
-        Some((listed, field)) => (listed == topic).then_some(field),
-        None => Some(entry.as_str()),
-    })
+    entries
+        .iter()
+        .filter_map(move |entry| match entry.split_once(':') {
+            Some((listed, field)) => (listed == topic).then_some(field),
+            None => Some(entry.as_str()),
+        })
 }
 
 impl Layout {
-    pub(super) fn new(config: &Config, dialect: Dialect, jdbc: Option<JdbcLayout>) -> Result<Self, Error> {
+    pub(super) fn new(
+        config: &Config,
+        dialect: Dialect,
+        jdbc: Option<JdbcLayout>,
+    ) -> Result<Self, Error> {
         let mut key_names: Vec<String> = config.get("pk.fields")?;
         let mode = match (chosen(config, "pk.mode")?.as_str(), key_names.len()) {
             ("kafka", 0) => {
-                key_names.extend(["topic", "partition", "offset"].map(|part| format!("__connect_{part}")));
+                key_names.extend(
+                    ["topic", "partition", "offset"].map(|part| format!("__connect_{part}")),
+                );
                 KeyMode::Kafka
             }
             ("kafka", 3) => KeyMode::Kafka,
@@ -97,39 +105,73 @@ impl Layout {
                 )));
             }
         };
-        Ok(Self { dialect, mode, key_names, jdbc })
+        Ok(Self {
+            dialect,
+            mode,
+            key_names,
+            jdbc,
+        })
     }
 
     /// Returns the cells of the primary key, and then those of the other fields of `row`.
-    pub(super) fn cells(&self, record: &SinkRecord, row: Option<Typed<'_>>) -> Result<Vec<Cell>, Error> {
-        let value_column = self.jdbc.as_ref().map_or("value", |jdbc| &jdbc.value_column);
-        let mut fields = row.map(|row| row.fields_or(value_column)).unwrap_or_default();
+    pub(super) fn cells(
+        &self,
+        record: &SinkRecord,
+        row: Option<Typed<'_>>,
+    ) -> Result<Vec<Cell>, Error> {
+        let value_column = self
+            .jdbc
+            .as_ref()
+            .map_or("value", |jdbc| &jdbc.value_column);
+        let mut fields = row
+            .map(|row| row.fields_or(value_column))
+            .unwrap_or_default();
         if self.jdbc.as_ref().is_some_and(|jdbc| jdbc.uses_defaults) {
             for (_, field) in fields.iter_mut().filter(|(_, field)| field.value.is_null()) {
-                field.value = field.schema.and_then(|schema| schema.default_value()).unwrap_or(field.value);
+                field.value = field
+                    .schema
+                    .and_then(|schema| schema.default_value())
+                    .unwrap_or(field.value);
             }
         }
         let mut cells = match self.mode {
             KeyMode::None => Vec::new(),
             KeyMode::Kafka => {
-                let topic = if self.jdbc.is_some() { &record.topic } else { &record.original_topic };
-                let values: [Value; 3] =
-                    [(**topic).into(), record.original_partition.into(), record.offset.into()];
-                let named = self
-                    .key_names
-                    .iter()
-                    .zip(&values)
-                    .map(|(name, value)| (name.as_str(), Typed { schema: None, value }));
+                let topic = if self.jdbc.is_some() {
+                    &record.topic
+                } else {
+                    &record.original_topic
+                };
+                let values: [Value; 3] = [
+                    (**topic).into(),
+                    record.original_partition.into(),
+                    record.offset.into(),
+                ];
+                let named = self.key_names.iter().zip(&values).map(|(name, value)| {
+                    (
+                        name.as_str(),
+                        Typed {
+                            schema: None,
+                            value,
+                        },
+                    )
+                });
                 self.key(&named.collect::<Vec<_>>())?
             }
             KeyMode::RecordKey => self.key(
-                &Typed::from(&record.key).fields_or(self.key_names.first().map_or("key", String::as_str)),
+                &Typed::from(&record.key)
+                    .fields_or(self.key_names.first().map_or("key", String::as_str)),
             )?,
             KeyMode::RecordValue => self.key(&fields)?,
         };
         let key_count = cells.len();
-        if let Some(jdbc) = self.jdbc.as_ref().filter(|jdbc| !jdbc.excluded_fields.is_empty()) {
-            let mut excluded = for_topic(&jdbc.excluded_fields, &record.topic).map(|name| self.name(name));
+        if let Some(jdbc) = self
+            .jdbc
+            .as_ref()
+            .filter(|jdbc| !jdbc.excluded_fields.is_empty())
+        {
+            let mut excluded =
+                for_topic(&jdbc.excluded_fields, &record.topic).map(|name| self.name(name));
             if let Some(name) = excluded.find(|name| cells.iter().any(|key| key.name == *name)) {
                 return Err(Error::new(format!(
                     "the field {name} is excluded, but the primary key needs it"
@@ -138,7 +180,10 @@ impl Layout {
         }
         for (name, field) in fields {
             let column = self.name(name);
-            if self.jdbc.as_ref().is_none_or(|jdbc| jdbc.wants(&record.topic, name))
+            if self
+                .jdbc
+                .as_ref()
+                .is_none_or(|jdbc| jdbc.wants(&record.topic, name))
                 && cells[..key_count].iter().all(|key| key.name != column)
             {
                 cells.push(self.cell(name, field, false)?);
@@ -154,7 +199,9 @@ impl Layout {
             [] => fields.iter().map(|(name, _)| *name).collect(),
             names => names.iter().map(String::as_str).collect(),
         };
-        let cell = |name| match fields.iter().find(|(known, field)| *known == name && !field.value.is_null())
+        let cell = |name| match fields
+            .iter()
+            .find(|(known, field)| *known == name && !field.value.is_null())
         {
             Some((_, field)) => self.cell(name, *field, true),
             None => Err(Error::data(format!(
@@ -167,7 +214,11 @@ impl Layout {
     /// Returns the name of a table or column in the database.
     pub(super) fn name(&self, name: &str) -> String {
         let folds = self.jdbc.as_ref().is_some_and(|jdbc| jdbc.folds_names);
-        if folds { name.to_ascii_lowercase() } else { name.to_owned() }
+        if folds {
+            name.to_ascii_lowercase()
+        } else {
+            name.to_owned()
+        }
     }
 
     fn cell(&self, name: &str, field: Typed<'_>, is_key: bool) -> Result<Cell, Error> {
@@ -194,8 +245,14 @@ impl Layout {
             return self.for_jdbc_tables(cell(field), field);
         };
         let (kind, form, text) = (logical.kind, logical.form, logical.readable());
-        let mut cell = cell(Typed { schema: Some(&kind.schema()), value: &text });
-        let raw = dialect.literal(Typed { schema: None, value: field.value });
+        let mut cell = cell(Typed {
+            schema: Some(&kind.schema()),
+            value: &text,
+        });
+        let raw = dialect.literal(Typed {
+            schema: None,
+            value: field.value,
+        });
         match form {
             Form::Iso => {}
             Form::ScaleAndBytes => cell.forms.push((Holder::Json, raw)),
@@ -203,8 +260,12 @@ impl Layout {
             Form::Millis | Form::Nanos | Form::Duration => cell.forms.push((Holder::Integer, raw)),
         }
         match (dialect, form, text.as_str()) {
-            (Dialect::MySql, Form::Bits, Some(bits)) => cell.forms.push((Holder::Bits, format!("b'{bits}'"))),
-            (Dialect::Postgres, Form::Duration, _) => cell.column_type = Some("interval".to_owned()),
+            (Dialect::MySql, Form::Bits, Some(bits)) => {
+                cell.forms.push((Holder::Bits, format!("b'{bits}'")))
+            }
+            (Dialect::Postgres, Form::Duration, _) => {
+                cell.column_type = Some("interval".to_owned())
+            }
             _ => {}
         }
         Ok(cell)
@@ -213,21 +274,33 @@ impl Layout {
     /// Confluent's sink stores Debezium's times as numbers, Connect's too in SQLite, and otherwise a moment as
     /// the time in `db.timezone`.
     fn for_jdbc_tables(&self, mut cell: Cell, field: Typed<'_>) -> Result<Cell, Error> {
-        let (Some(jdbc), Some(schema)) = (&self.jdbc, field.schema) else { return Ok(cell) };
+        let (Some(jdbc), Some(schema)) = (&self.jdbc, field.schema) else {
+            return Ok(cell);
+        };
         let number = field
             .value
             .as_ms()
             .filter(|_| self.dialect == Dialect::Sqlite)
             .or(schema.name().and(field.value.as_i64()));
-        cell.forms.extend(number.map(|number| (Holder::Integer, number.to_string())));
+        cell.forms
+            .extend(number.map(|number| (Holder::Integer, number.to_string())));
         if schema.name() == Some(TIMESTAMP) && self.dialect == Dialect::Postgres {
             cell.column_type = Some("timestamp".to_owned());
         }
         if matches!(field.value, Value::Timestamp(_)) && !jdbc.zone.is_utc() {
-            let local = Kind::Instant.micros(field.value).and_then(|us| jdbc.zone.local(us));
-            let local = local
-                .ok_or_else(|| Error::data(format!("its field {} has no time in db.timezone", cell.name)))?;
-            cell.forms.push((Holder::LocalTime, self.dialect.string(&moment_text(local, Some("")))));
+            let local = Kind::Instant
+                .micros(field.value)
+                .and_then(|us| jdbc.zone.local(us));
+            let local = local.ok_or_else(|| {
+                Error::data(format!(
+                    "its field {} has no time in db.timezone",
+                    cell.name
+                ))
+            })?;
+            cell.forms.push((
+                Holder::LocalTime,
+                self.dialect.string(&moment_text(local, Some(""))),
+            ));
         }
         Ok(cell)
     }

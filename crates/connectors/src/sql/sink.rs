@@ -47,20 +47,36 @@ impl Writer for SqlSink {
                     .non_empty()
                     .doc("The table; it may hold ${topic} or ${table}."),
             )
-            .define(choice("insert.mode", &["insert", "upsert", "update"], "insert, upsert or update."))
+            .define(choice(
+                "insert.mode",
+                &["insert", "upsert", "update"],
+                "insert, upsert or update.",
+            ))
             .define(choice(
                 "pk.mode",
                 &["none", "kafka", "record_key", "record_value"],
                 "Where the primary key comes from: none, kafka, record_key or record_value.",
             ))
-            .define(Setting::list("pk.fields").default("").doc("The columns of the primary key."))
+            .define(
+                Setting::list("pk.fields")
+                    .default("")
+                    .doc("The columns of the primary key."),
+            )
             .define(
                 Setting::boolean("delete.enabled")
                     .default("false")
                     .doc("Tombstones and delete events delete rows."),
             )
-            .define(Setting::boolean("auto.create").default("false").doc("Creates missing tables."))
-            .define(Setting::boolean("auto.evolve").default("false").doc("Adds missing columns."))
+            .define(
+                Setting::boolean("auto.create")
+                    .default("false")
+                    .doc("Creates missing tables."),
+            )
+            .define(
+                Setting::boolean("auto.evolve")
+                    .default("false")
+                    .doc("Adds missing columns."),
+            )
             .define(
                 Setting::boolean("rounding.enabled")
                     .default("false")
@@ -85,18 +101,37 @@ impl Writer for SqlSink {
             ("SELECT", finds_rows || self.deletes),
             ("DELETE", self.deletes),
         ];
-        let rights: Vec<_> =
-            rights.into_iter().filter_map(|(right, is_needed)| is_needed.then_some(right)).collect();
-        let key: Vec<_> = self.layout.key_names.iter().map(|name| self.layout.name(name)).collect();
+        let rights: Vec<_> = rights
+            .into_iter()
+            .filter_map(|(right, is_needed)| is_needed.then_some(right))
+            .collect();
+        let key: Vec<_> = self
+            .layout
+            .key_names
+            .iter()
+            .map(|name| self.layout.name(name))
+            .collect();
         let mut problems = Vec::new();
         for topic in std::mem::take(&mut self.topics) {
-            let Some(table) = self.table(&topic, &Value::Null)? else { continue };
+            let Some(table) = self.table(&topic, &Value::Null)? else {
+                continue;
+            };
             if self.look_up(&table).await? {
                 problems.extend(check::rights(&mut self.database, &table, &rights).await?);
-                problems.extend(check::key(&mut self.database, &table, &key).await?.filter(|_| self.upserts));
+                problems.extend(
+                    check::key(&mut self.database, &table, &key)
+                        .await?
+                        .filter(|_| self.upserts),
+                );
             }
         }
-        problems.extend(self.context.warnings().messages().into_iter().map(Problem::warning));
+        problems.extend(
+            self.context
+                .warnings()
+                .messages()
+                .into_iter()
+                .map(Problem::warning),
+        );
         Ok(problems)
     }
 
@@ -114,18 +149,29 @@ impl Writer for SqlSink {
             for record in records {
                 self.add(record, &mut script).await?;
             }
-            self.database.transact(&script.finish(), &self.context).await
+            self.database
+                .transact(&script.finish(), &self.context)
+                .await
         };
         outcome.await.inspect_err(|_| self.tables.clear())
     }
 }
 
 impl SqlSink {
-    pub(super) fn with(config: &Config, database: Database, jdbc: Option<JdbcLayout>) -> Result<Self, Error> {
+    pub(super) fn with(
+        config: &Config,
+        database: Database,
+        jdbc: Option<JdbcLayout>,
+    ) -> Result<Self, Error> {
         let layout = Layout::new(config, database.dialect, jdbc)?;
-        let (mode, deletes) = (chosen(config, "insert.mode")?, config.get("delete.enabled")?);
+        let (mode, deletes) = (
+            chosen(config, "insert.mode")?,
+            config.get("delete.enabled")?,
+        );
         if mode != "insert" && layout.mode == KeyMode::None {
-            return Err(Error::config(format!("insert.mode={mode} needs a primary key; set pk.mode")));
+            return Err(Error::config(format!(
+                "insert.mode={mode} needs a primary key; set pk.mode"
+            )));
         }
         if deletes && layout.mode != KeyMode::RecordKey {
             return Err(Error::config("delete.enabled needs pk.mode=record_key"));
@@ -154,10 +200,13 @@ impl SqlSink {
     /// Returns the table of a record with this value; `None` if it needs no write.
     fn table(&self, topic: &str, value: &Value) -> Result<Option<TableName>, Error> {
         match &self.debezium {
-            Some(manner) => manner.table(topic, value)?.map(|name| self.jdbc_table(&name)).transpose(),
-            None if self.layout.jdbc.is_some() => {
-                self.jdbc_table(&expand(&self.table_format, topic)).map(Some)
-            }
+            Some(manner) => manner
+                .table(topic, value)?
+                .map(|name| self.jdbc_table(&name))
+                .transpose(),
+            None if self.layout.jdbc.is_some() => self
+                .jdbc_table(&expand(&self.table_format, topic))
+                .map(Some),
             None => {
                 let TableName(schema, name) = TableName::parse(&self.table_format);
                 Ok(Some(TableName(schema, expand(&name, topic))))
@@ -168,7 +217,11 @@ impl SqlSink {
     /// For Confluent's sink the dots of a topic's name part the table's name too.
     fn jdbc_table(&self, name: &str) -> Result<TableName, Error> {
         let name = self.layout.name(name);
-        match name.split('.').map(|part| part.trim_matches(['"', '`'])).collect::<Vec<_>>()[..] {
+        match name
+            .split('.')
+            .map(|part| part.trim_matches(['"', '`']))
+            .collect::<Vec<_>>()[..]
+        {
             [table] => Ok(TableName(None, table.to_owned())),
             [schema, table] => Ok(TableName(Some(schema.to_owned()), table.to_owned())),
             [catalog, schema, table] if self.catalog.as_deref() == Some(catalog) => {
@@ -182,7 +235,9 @@ impl SqlSink {
 
     async fn add(&mut self, record: &SinkRecord, script: &mut Script) -> Result<(), Error> {
         let dialect = self.database.dialect;
-        let Some(table) = self.table(&record.topic, &record.value.value)? else { return Ok(()) };
+        let Some(table) = self.table(&record.topic, &record.value.value)? else {
+            return Ok(());
+        };
         dialect.check_name(&table.1)?;
         let exists = self.look_up(&table).await?;
         let truncates = self.debezium.as_ref().map(|manner| manner.truncates);
@@ -244,12 +299,21 @@ impl SqlSink {
                     "the table {name} does not exist; create it or set {}",
                     self.switch("auto.create")
                 );
-                return if self.creates { Ok(false) } else { Err(Error::new(missing)) };
+                return if self.creates {
+                    Ok(false)
+                } else {
+                    Err(Error::new(missing))
+                };
             };
             self.tables.insert(table.clone(), found);
             let dialect = self.database.dialect;
             if dialect == Dialect::MySql
-                && !self.database.query(dialect.no_transactions_query(table)).await?.rows.is_empty()
+                && !self
+                    .database
+                    .query(dialect.no_transactions_query(table))
+                    .await?
+                    .rows
+                    .is_empty()
             {
                 let name = dialect.table(table);
                 let message = format!(
@@ -265,12 +329,16 @@ impl SqlSink {
     /// dropped.
     async fn fit(&mut self, table: &TableName, cells: &mut Vec<Cell>) -> Result<(), Error> {
         let (dialect, known) = (self.database.dialect, self.tables.get(table));
-        let (exists, is_known) = (known.is_some(), |cell: &Cell| known.is_some_and(|known| known.has(cell)));
+        let (exists, is_known) = (known.is_some(), |cell: &Cell| {
+            known.is_some_and(|known| known.has(cell))
+        });
         cells.retain(|cell| cell.column_type.is_some() || is_known(cell));
         let missing: Vec<_> = cells.iter().filter(|cell| !is_known(cell)).collect();
         let mut columns = Vec::new();
         for cell in missing {
-            let column_type = self.unpadded(cell.column_type.as_deref().unwrap_or_default()).await?;
+            let column_type = self
+                .unpadded(cell.column_type.as_deref().unwrap_or_default())
+                .await?;
             columns.push(format!("{} {column_type}", dialect.name(&cell.name)));
         }
         let name = dialect.table(table);
@@ -279,12 +347,18 @@ impl SqlSink {
             _ if columns.is_empty() => return Ok(()),
             false => {
                 let keys = self.names(cells, true);
-                columns.extend((!keys.is_empty()).then(|| format!("PRIMARY KEY ({})", keys.join(", "))));
-                format!("; CREATE TABLE IF NOT EXISTS {name} ({})", columns.join(", "))
+                columns.extend(
+                    (!keys.is_empty()).then(|| format!("PRIMARY KEY ({})", keys.join(", "))),
+                );
+                format!(
+                    "; CREATE TABLE IF NOT EXISTS {name} ({})",
+                    columns.join(", ")
+                )
             }
-            true if self.evolves => {
-                columns.iter().map(|column| format!("; ALTER TABLE {name} ADD COLUMN {column}")).collect()
-            }
+            true if self.evolves => columns
+                .iter()
+                .map(|column| format!("; ALTER TABLE {name} ADD COLUMN {column}"))
+                .collect(),
             true => {
                 return Err(Error::data(format!(
                     "the table {name} has no column {}; add it or set {}",
@@ -297,14 +371,25 @@ impl SqlSink {
         let failed = format!("could not create or extend {name}");
         // A race with another task shows as a violated constraint of the catalog, which is not the record's
         // fault.
-        self.database.transact(&statements, &self.context).await.retriable(&failed)?;
+        self.database
+            .transact(&statements, &self.context)
+            .await
+            .retriable(&failed)?;
         self.tables.remove(table);
-        if self.look_up(table).await? { Ok(()) } else { Err(Error::retriable(failed)) }
+        if self.look_up(table).await? {
+            Ok(())
+        } else {
+            Err(Error::retriable(failed))
+        }
     }
 
     /// Returns the setting that turns on `auto.create` or `auto.evolve` under this class name.
     fn switch(&self, name: &str) -> String {
-        if self.debezium.is_some() { "schema.evolution=basic".to_owned() } else { format!("{name}=true") }
+        if self.debezium.is_some() {
+            "schema.evolution=basic".to_owned()
+        } else {
+            format!("{name}=true")
+        }
     }
 
     /// Gives the type of a MySQL text key a collation in which blanks at the end count.
@@ -314,10 +399,20 @@ impl SqlSink {
         };
         let rows = self.database.query(COLLATION_QUERY.to_owned()).await?.rows;
         let found = rows.iter().flatten().flatten().next();
-        Ok(format!("{start}{}", found.map_or(PADDED_COLLATION.into(), |name| String::from_utf8_lossy(name))))
+        Ok(format!(
+            "{start}{}",
+            found.map_or(PADDED_COLLATION.into(), |name| String::from_utf8_lossy(
+                name
+            ))
+        ))
     }
 
-    fn insert(&self, table: &TableName, cells: &mut [Cell], script: &mut Script) -> Result<(), Error> {
+    fn insert(
+        &self,
+        table: &TableName,
+        cells: &mut [Cell],
+        script: &mut Script,
+    ) -> Result<(), Error> {
         let (dialect, known) = (self.database.dialect, &self.tables[table]);
         self.adapt(table, cells)?;
         if self.upserts {
@@ -328,11 +423,17 @@ impl SqlSink {
             "INSERT INTO {} ({}) {}VALUES ",
             dialect.table(table),
             [&keys[..], &others].concat().join(", "),
-            if known.has_identity { "OVERRIDING SYSTEM VALUE " } else { "" }
+            if known.has_identity {
+                "OVERRIDING SYSTEM VALUE "
+            } else {
+                ""
+            }
         );
         let literals: Vec<_> = cells.iter().map(|cell| cell.literal.as_str()).collect();
         let key = self.upserts.then(|| literals[..keys.len()].join(","));
-        let assigned = cells.iter().filter(|cell| !cell.is_key && !cell.is_unchanged);
+        let assigned = cells
+            .iter()
+            .filter(|cell| !cell.is_key && !cell.is_unchanged);
         let assigned: Vec<_> = assigned.map(|cell| dialect.name(&cell.name)).collect();
         let is_alike = script.head == head && (!self.upserts || script.assigned == assigned);
         // PostgreSQL refuses an upsert that names a row twice.
@@ -340,8 +441,14 @@ impl SqlSink {
             script.text.push(',');
         } else {
             script.statement(&head);
-            (script.head, script.tail) =
-                (head, if self.upserts { dialect.upsert(&keys, &assigned) } else { String::new() });
+            (script.head, script.tail) = (
+                head,
+                if self.upserts {
+                    dialect.upsert(&keys, &assigned)
+                } else {
+                    String::new()
+                },
+            );
             script.assigned = assigned;
         }
         script.keys.extend(key);
@@ -349,7 +456,12 @@ impl SqlSink {
         Ok(())
     }
 
-    fn update(&self, table: &TableName, cells: &mut [Cell], script: &mut Script) -> Result<(), Error> {
+    fn update(
+        &self,
+        table: &TableName,
+        cells: &mut [Cell],
+        script: &mut Script,
+    ) -> Result<(), Error> {
         self.adapt(table, cells)?;
         let (assignments, conditions) = (self.equations(cells, false), self.equations(cells, true));
         if !assignments.is_empty() {
@@ -365,12 +477,26 @@ impl SqlSink {
 
     fn adapt(&self, table: &TableName, cells: &mut [Cell]) -> Result<(), Error> {
         self.tables[table].adapt(cells);
-        if self.rounds { Ok(()) } else { self.tables[table].check_values(cells) }
+        if self.rounds {
+            Ok(())
+        } else {
+            self.tables[table].check_values(cells)
+        }
     }
 
     fn equations(&self, cells: &[Cell], is_key: bool) -> Vec<String> {
-        let equation = |cell: &Cell| format!("{} = {}", self.database.dialect.name(&cell.name), cell.literal);
-        cells.iter().filter(|cell| cell.is_key == is_key).map(equation).collect()
+        let equation = |cell: &Cell| {
+            format!(
+                "{} = {}",
+                self.database.dialect.name(&cell.name),
+                cell.literal
+            )
+        };
+        cells
+            .iter()
+            .filter(|cell| cell.is_key == is_key)
+            .map(equation)
+            .collect()
     }
 
     fn names(&self, cells: &[Cell], is_key: bool) -> Vec<String> {

@@ -39,11 +39,17 @@ impl Reader for SqlSource {
         for feed in &self.feeds {
             self.pager.probe(feed, &warnings).await?;
         }
-        Ok(warnings.messages().into_iter().map(Problem::warning).collect())
+        Ok(warnings
+            .messages()
+            .into_iter()
+            .map(Problem::warning)
+            .collect())
     }
 
     fn is_resumable(settings: &Settings) -> bool {
-        settings.get("mode").is_none_or(|mode| mode.trim() != "bulk")
+        settings
+            .get("mode")
+            .is_none_or(|mode| mode.trim() != "bulk")
     }
 
     async fn run(mut self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
@@ -56,7 +62,10 @@ impl Reader for SqlSource {
         loop {
             let mut has_more = false;
             for feed in &mut self.feeds {
-                has_more |= self.pager.poll(feed, &mut outbox, context.warnings()).await?;
+                has_more |= self
+                    .pager
+                    .poll(feed, &mut outbox, context.warnings())
+                    .await?;
             }
             if !has_more {
                 tokio::time::sleep(self.interval).await;
@@ -66,11 +75,16 @@ impl Reader for SqlSource {
 }
 
 fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
-    let (tables, prefix): (Vec<String>, String) = (config.get("tables")?, config.get("topic.prefix")?);
+    let (tables, prefix): (Vec<String>, String) =
+        (config.get("tables")?, config.get("topic.prefix")?);
     let mode: String = config.get("mode")?;
-    let order = roles(config)?.into_iter().map(|role| match config.get(&format!("{role}.column.name"))? {
-        Some(column) => Ok((role, vec![column])),
-        None => Err(Error::config(format!("{role}.column.name is needed with mode={mode}"))),
+    let order = roles(config)?.into_iter().map(|role| {
+        match config.get(&format!("{role}.column.name"))? {
+            Some(column) => Ok((role, vec![column])),
+            None => Err(Error::config(format!(
+                "{role}.column.name is needed with mode={mode}"
+            ))),
+        }
     });
     let order = order.collect::<Result<Vec<_>, _>>()?;
     let feed = |kind, name: &str, from, topic: &str| Feed {
@@ -86,14 +100,21 @@ fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
         style: Box::new(Kinds(dialect)),
     };
     let of_table = |table: &String| {
-        feed("table", table, dialect.table(&TableName::parse(table)), &format!("{prefix}{table}"))
+        feed(
+            "table",
+            table,
+            dialect.table(&TableName::parse(table)),
+            &format!("{prefix}{table}"),
+        )
     };
     match config.get::<Option<String>>("query")? {
         None if !tables.is_empty() => Ok(tables.iter().map(of_table).collect()),
         Some(query) if tables.is_empty() && !prefix.is_empty() => {
             Ok(vec![feed("query", "query", subquery(&query), &prefix)])
         }
-        _ => Err(Error::config("set either tables, or query and topic.prefix")),
+        _ => Err(Error::config(
+            "set either tables, or query and topic.prefix",
+        )),
     }
 }
 
@@ -102,11 +123,15 @@ struct Kinds(Dialect);
 
 impl Style for Kinds {
     fn structs(&mut self, Rows { columns, rows }: Rows) -> Result<Vec<Struct>, Error> {
-        let columns: Vec<_> =
-            columns.iter().map(|(name, type_name)| (name, self.0.kind_of(type_name))).collect();
-        let schema = columns.iter().try_fold(Schema::structure(), |schema, (name, kind)| {
-            schema.try_field(name, kind.schema().optional())
-        })?;
+        let columns: Vec<_> = columns
+            .iter()
+            .map(|(name, type_name)| (name, self.0.kind_of(type_name)))
+            .collect();
+        let schema = columns
+            .iter()
+            .try_fold(Schema::structure(), |schema, (name, kind)| {
+                schema.try_field(name, kind.schema().optional())
+            })?;
         let value = |(cell, (name, kind)): (Option<Vec<u8>>, &(&String, Kind))| match cell {
             None => Ok(Value::Null),
             Some(bytes) => parse(self.0, *kind, bytes).ok_or_else(|| unreadable(name, kind)),
@@ -114,7 +139,10 @@ impl Style for Kinds {
         let structure = |row: Cells| {
             Ok(Struct::from_values(
                 &schema,
-                row.into_iter().zip(&columns).map(value).collect::<Result<_, Error>>()?,
+                row.into_iter()
+                    .zip(&columns)
+                    .map(value)
+                    .collect::<Result<_, Error>>()?,
             ))
         };
         rows.into_iter().map(structure).collect()

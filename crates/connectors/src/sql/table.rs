@@ -26,7 +26,10 @@ pub(super) struct Table {
 
 impl Table {
     /// `None` if the table does not exist.
-    pub(super) async fn read(database: &mut Database, name: &TableName) -> Result<Option<Self>, Error> {
+    pub(super) async fn read(
+        database: &mut Database,
+        name: &TableName,
+    ) -> Result<Option<Self>, Error> {
         let dialect = database.dialect;
         let mut table = Self {
             dialect,
@@ -38,14 +41,24 @@ impl Table {
         };
         for row in database.query(dialect.columns_query(name)).await?.rows {
             let (capacity, column_type) = (Capacity::new(dialect, &text(&row, 1)), text(&row, 1));
-            table.columns.insert(dialect.folded(&text(&row, 0)), (column_type, capacity));
-            table.required.extend((text(&row, 2) == "1").then(|| dialect.folded(&text(&row, 0))));
-            table.counter = table.counter.or((text(&row, 3) == "1").then(|| text(&row, 0)));
+            table
+                .columns
+                .insert(dialect.folded(&text(&row, 0)), (column_type, capacity));
+            table
+                .required
+                .extend((text(&row, 2) == "1").then(|| dialect.folded(&text(&row, 0))));
+            table.counter = table
+                .counter
+                .or((text(&row, 3) == "1").then(|| text(&row, 0)));
             table.has_identity |= text(&row, 4) == "a";
         }
         if dialect == Dialect::MySql {
             for row in database.query(dialect.unique_keys_query(name)).await?.rows {
-                table.unique_keys.entry(text(&row, 0)).or_default().insert(dialect.folded(&text(&row, 1)));
+                table
+                    .unique_keys
+                    .entry(text(&row, 0))
+                    .or_default()
+                    .insert(dialect.folded(&text(&row, 1)));
             }
         }
         Ok(Some(table).filter(|table| !table.columns.is_empty()))
@@ -61,23 +74,28 @@ impl Table {
 
     /// Returns a column's type as the database prints it.
     pub(super) fn column_type(&self, column: &str) -> Option<&str> {
-        self.columns.get(&self.dialect.folded(column)).map(|(column_type, _)| column_type.as_str())
+        self.columns
+            .get(&self.dialect.folded(column))
+            .map(|(column_type, _)| column_type.as_str())
     }
 
     /// Writes each literal in the form that its column stores exactly.
     pub(super) fn adapt(&self, cells: &mut [Cell]) {
         for cell in cells {
-            let Some((column_type, capacity)) = self.column(cell) else { continue };
+            let Some((column_type, capacity)) = self.column(cell) else {
+                continue;
+            };
             let holds = |holder: Holder| match holder {
                 Holder::Integer => capacity.is_integer(),
                 // MariaDB's JSON is a LONGTEXT.
                 Holder::Json => matches!(column_type.as_str(), "json" | "jsonb" | "longtext"),
-                Holder::Binary => {
-                    ["bytea", "binary", "blob", "BLOB"].iter().any(|it| column_type.contains(it))
-                }
+                Holder::Binary => ["bytea", "binary", "blob", "BLOB"]
+                    .iter()
+                    .any(|it| column_type.contains(it)),
                 Holder::Bits => column_type.starts_with("bit"),
                 Holder::LocalTime => {
-                    column_type.starts_with("datetime") || column_type.ends_with("without time zone")
+                    column_type.starts_with("datetime")
+                        || column_type.ends_with("without time zone")
                 }
             };
             if let Some((_, literal)) = cell.forms.drain(..).find(|(holder, _)| holds(*holder)) {
@@ -105,8 +123,11 @@ impl Table {
         if self.dialect != Dialect::MySql {
             return Ok(());
         }
-        let key: BTreeSet<_> =
-            cells.iter().filter(|it| it.is_key).map(|it| self.dialect.folded(&it.name)).collect();
+        let key: BTreeSet<_> = cells
+            .iter()
+            .filter(|it| it.is_key)
+            .map(|it| self.dialect.folded(&it.name))
+            .collect();
         if self.unique_keys.values().any(|known| *known == key) {
             return Ok(());
         }

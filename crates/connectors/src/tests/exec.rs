@@ -11,7 +11,11 @@ async fn a_command_continues_at_its_offset_and_its_failure_is_quoted() {
     let first = take(&mut task, 1).await.unwrap();
     assert_fails(take(&mut task, 1).await, "exit status: 3: broken");
     assert_eq!(
-        texts(&take(&mut source::<ExecSource>(settings, &first).await, 1).await.unwrap()),
+        texts(
+            &take(&mut source::<ExecSource>(settings, &first).await, 1)
+                .await
+                .unwrap()
+        ),
         [r#"{"n":2}"#]
     );
 }
@@ -25,10 +29,21 @@ async fn a_refused_batch_is_narrowed_to_its_bad_record() {
     );
     let mut task = sink::<WriterConnector<ExecSink>>(&command).await;
     assert_fails(
-        deliver(&mut task, records(0, serde_json::json!(["a", "$(b)", "c", "bad", "d"]))).await,
+        deliver(
+            &mut task,
+            records(0, serde_json::json!(["a", "$(b)", "c", "bad", "d"])),
+        )
+        .await,
         "offset 3 of t-0",
     );
     assert_eq!(std::fs::read_to_string(out).unwrap(), "a\n$(b)\nc\n");
     let accepted = [(klamm_connect_api::TopicPartition::new("t", 0), 5)];
-    assert_eq!(task.pre_commit(accepted.into()).await.unwrap().into_values().collect::<Vec<_>>(), [3]);
+    assert_eq!(
+        task.pre_commit(accepted.into())
+            .await
+            .unwrap()
+            .into_values()
+            .collect::<Vec<_>>(),
+        [3]
+    );
 }

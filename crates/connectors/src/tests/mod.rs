@@ -24,16 +24,36 @@ use klamm_connect_api::{
 
 /// Parses `a=1 & b=2`.
 fn config(definition: ConfigDef, settings: &str) -> Config {
-    let pairs = settings.split(" & ").map(|pair| pair.split_once('=').unwrap());
-    Config::new(definition, pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()).unwrap()
+    let pairs = settings
+        .split(" & ")
+        .map(|pair| pair.split_once('=').unwrap());
+    Config::new(
+        definition,
+        pairs
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
+    )
+    .unwrap()
 }
 
 /// Starts a source task with the offsets of the `delivered` records.
 async fn source<R: Reader>(settings: &str, delivered: &[SourceRecord]) -> ReaderTask<R> {
-    let offsets =
-        delivered.iter().rev().map(|record| (record.source_partition.clone(), record.source_offset.clone()));
-    let config = config(R::config(), &format!("topic=t & poll.interval.ms=2 & {settings}"));
-    ReaderTask::start(config, SourceTaskContext::detached(OffsetReader::fixed(offsets))).await.unwrap()
+    let offsets = delivered.iter().rev().map(|record| {
+        (
+            record.source_partition.clone(),
+            record.source_offset.clone(),
+        )
+    });
+    let config = config(
+        R::config(),
+        &format!("topic=t & poll.interval.ms=2 & {settings}"),
+    );
+    ReaderTask::start(
+        config,
+        SourceTaskContext::detached(OffsetReader::fixed(offsets)),
+    )
+    .await
+    .unwrap()
 }
 
 /// Polls until there are at least `count` records.
@@ -45,15 +65,22 @@ async fn take(task: &mut impl SourceTask, count: usize) -> Result<Vec<SourceReco
         }
         Ok(records)
     };
-    tokio::time::timeout(Duration::from_secs(60), polling).await.expect("the records never came")
+    tokio::time::timeout(Duration::from_secs(60), polling)
+        .await
+        .expect("the records never came")
 }
 
 fn texts(records: &[SourceRecord]) -> Vec<String> {
-    records.iter().map(|record| json::to_unquoted(&record.value.value)).collect()
+    records
+        .iter()
+        .map(|record| json::to_unquoted(&record.value.value))
+        .collect()
 }
 
 async fn sink<C: SinkConnector>(settings: &str) -> C::Task {
-    C::Task::start(config(C::config(), settings), SinkTaskContext::detached()).await.unwrap()
+    C::Task::start(config(C::config(), settings), SinkTaskContext::detached())
+        .await
+        .unwrap()
 }
 
 /// Puts records, and then none, as an idle worker does.
@@ -65,13 +92,20 @@ async fn deliver(task: &mut impl SinkTask, records: Vec<SinkRecord>) -> Result<(
 /// Returns one record for each item of a JSON array, with offsets from `first` on. A field `id` is also the
 /// key.
 fn records(first: i64, values: serde_json::Value) -> Vec<SinkRecord> {
-    let data = |value: &serde_json::Value| SchemaAndValue::schemaless(json::from_json(value.clone()));
+    let data =
+        |value: &serde_json::Value| SchemaAndValue::schemaless(json::from_json(value.clone()));
     let record = |(value, offset)| {
         let mut record = SinkRecord::new("t", 0, offset, data(value));
         record.key = data(&value["id"]);
         record
     };
-    values.as_array().unwrap().iter().zip(first..).map(record).collect()
+    values
+        .as_array()
+        .unwrap()
+        .iter()
+        .zip(first..)
+        .map(record)
+        .collect()
 }
 
 #[track_caller]

@@ -14,15 +14,21 @@ type ObjectTask = <ObjectSink as SinkConnector>::Task;
 
 /// Returns a task that has opened its partition, and the offset that it continues at.
 async fn open(folder: &Path, settings: &str) -> (ObjectTask, Option<i64>) {
-    let mut task = sink::<ObjectSink>(&format!("store.url={} & {settings}", folder.display())).await;
+    let mut task =
+        sink::<ObjectSink>(&format!("store.url={} & {settings}", folder.display())).await;
     task.open(&[TopicPartition::new("t", 0)]).await.unwrap();
-    let offsets = task.pre_commit([(TopicPartition::new("t", 0), 99)].into()).await.unwrap();
+    let offsets = task
+        .pre_commit([(TopicPartition::new("t", 0), 99)].into())
+        .await
+        .unwrap();
     (task, offsets.into_values().next())
 }
 
 /// Returns the contents of all files below a path, by name.
 fn contents(path: &Path) -> Vec<Vec<u8>> {
-    let Ok(entries) = fs::read_dir(path) else { return vec![fs::read(path).unwrap()] };
+    let Ok(entries) = fs::read_dir(path) else {
+        return vec![fs::read(path).unwrap()];
+    };
     let paths: std::collections::BTreeSet<_> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.iter().flat_map(|path| contents(path)).collect()
 }
@@ -34,24 +40,39 @@ async fn a_commit_that_was_half_published_is_completed() {
     fs::create_dir(&topic).unwrap();
     fs::write(topic.join("p=b"), "in the way").unwrap();
     let (mut task, _) = open(folder.path(), settings).await;
-    assert_fails(task.put(records(0, j!([{ "p": "/../.." }, { "p": "b" }]))).await, "could not write");
+    assert_fails(
+        task.put(records(0, j!([{ "p": "/../.." }, { "p": "b" }])))
+            .await,
+        "could not write",
+    );
     fs::remove_file(topic.join("p=b")).unwrap();
 
     assert_eq!(open(folder.path(), settings).await.1, Some(2));
-    assert_eq!(contents(&topic).concat(), b"{\"p\":\"/../..\"}\n{\"p\":\"b\"}\n");
+    assert_eq!(
+        contents(&topic).concat(),
+        b"{\"p\":\"/../..\"}\n{\"p\":\"b\"}\n"
+    );
 }
 
 #[tokio::test]
 async fn a_task_that_lost_its_partition_publishes_nothing() {
     for commits in 1..=2 {
         let folder = tempfile::tempdir().unwrap();
-        let ((mut old, _), (mut new, _)) =
-            (open(folder.path(), "flush.size=1").await, open(folder.path(), "flush.size=1").await);
+        let ((mut old, _), (mut new, _)) = (
+            open(folder.path(), "flush.size=1").await,
+            open(folder.path(), "flush.size=1").await,
+        );
         new.put(records(0, vec![1; commits].into())).await.unwrap();
         assert_fails(old.put(records(0, j!([2]))).await, "another task");
 
-        assert_eq!(open(folder.path(), "flush.size=1").await.1, Some(commits as i64));
-        assert_eq!(contents(&folder.path().join("t")).concat(), b"1\n".repeat(commits));
+        assert_eq!(
+            open(folder.path(), "flush.size=1").await.1,
+            Some(commits as i64)
+        );
+        assert_eq!(
+            contents(&folder.path().join("t")).concat(),
+            b"1\n".repeat(commits)
+        );
         assert_eq!(contents(&folder.path().join("_journal")).len(), 1);
     }
 }
@@ -59,12 +80,19 @@ async fn a_task_that_lost_its_partition_publishes_nothing() {
 #[tokio::test]
 async fn s3_needs_an_endpoint_and_credentials() {
     for (settings, missing) in [
-        ("aws.access.key.id=a & aws.secret.access.key=b", "s3.endpoint"),
+        (
+            "aws.access.key.id=a & aws.secret.access.key=b",
+            "s3.endpoint",
+        ),
         ("s3.endpoint=http://127.0.0.1:0", "aws.access.key.id"),
     ] {
         let mut report = Report::default();
         ObjectSink::validate(
-            config(ObjectSink::config(), &format!("store.url=s3://b & {settings}")).settings(),
+            config(
+                ObjectSink::config(),
+                &format!("store.url=s3://b & {settings}"),
+            )
+            .settings(),
             &mut report,
         )
         .await;
@@ -77,8 +105,7 @@ async fn s3_needs_an_endpoint_and_credentials() {
 async fn nested_records_share_a_file_until_their_types_conflict() {
     async fn first_file(format: &str) -> Vec<u8> {
         let folder = tempfile::tempdir().unwrap();
-        let values =
-            j!([{ "a": null }, { "a": [[1, null], [], [2.5]], "b c": { "d": true } }, { "a": "text" }]);
+        let values = j!([{ "a": null }, { "a": [[1, null], [], [2.5]], "b c": { "d": true } }, { "a": "text" }]);
         open(folder.path(), &format!("flush.size=3 & format={format}"))
             .await
             .0
@@ -88,45 +115,81 @@ async fn nested_records_share_a_file_until_their_types_conflict() {
         let [first, _] = contents(&folder.path().join("t")).try_into().unwrap();
         first
     }
-    let parquet =
-        parquet::file::reader::SerializedFileReader::new(bytes::Bytes::from(first_file("parquet").await))
-            .unwrap();
+    let parquet = parquet::file::reader::SerializedFileReader::new(bytes::Bytes::from(
+        first_file("parquet").await,
+    ))
+    .unwrap();
     let rows: Vec<_> = parquet::record::reader::RowIter::from_file_into(Box::new(parquet))
         .map(|row| row.unwrap().to_string())
         .collect();
-    assert_eq!(rows, ["{a: null, b c: null}", "{a: [[1.0, null], [], [2.5]], b c: {d: true}}"]);
-
-    let avro = first_file("avro").await;
-    let rows: Vec<serde_json::Value> =
-        apache_avro::Reader::new(&avro[..]).unwrap().map(|row| row.unwrap().try_into().unwrap()).collect();
     assert_eq!(
         rows,
-        [j!({ "a": null, "b_c": null }), j!({ "a": [[1.0, null], [], [2.5]], "b_c": { "d": true } })]
+        [
+            "{a: null, b c: null}",
+            "{a: [[1.0, null], [], [2.5]], b c: {d: true}}"
+        ]
+    );
+
+    let avro = first_file("avro").await;
+    let rows: Vec<serde_json::Value> = apache_avro::Reader::new(&avro[..])
+        .unwrap()
+        .map(|row| row.unwrap().try_into().unwrap())
+        .collect();
+    assert_eq!(
+        rows,
+        [
+            j!({ "a": null, "b_c": null }),
+            j!({ "a": [[1.0, null], [], [2.5]], "b_c": { "d": true } })
+        ]
     );
 }
 
 async fn open_topic(folder: &Path, topic_id: &str) -> Result<ObjectTask, Error> {
-    let (context, settings) =
-        (SinkTaskContext::detached(), format!("store.url={} & flush.size=1", folder.display()));
+    let (context, settings) = (
+        SinkTaskContext::detached(),
+        format!("store.url={} & flush.size=1", folder.display()),
+    );
     context.set_topic_id("t", topic_id.to_owned());
     let mut task = ObjectTask::start(config(ObjectSink::config(), &settings), context).await?;
-    task.open(&[TopicPartition::new("t", 0)]).await.map(|()| task)
+    task.open(&[TopicPartition::new("t", 0)])
+        .await
+        .map(|()| task)
 }
 
 #[tokio::test]
 async fn a_journal_adopts_its_first_topic_and_halts_at_another_until_it_is_reset() {
     let folder = tempfile::tempdir().unwrap();
-    let (journal, partition) = (folder.path().join("_journal/test/t-0"), TopicPartition::new("t", 0));
+    let (journal, partition) = (
+        folder.path().join("_journal/test/t-0"),
+        TopicPartition::new("t", 0),
+    );
     fs::create_dir_all(&journal).unwrap();
-    fs::write(journal.join("00000000000000000001.commit"), r#"{"next_offset":3,"files":[]}"#).unwrap();
+    fs::write(
+        journal.join("00000000000000000001.commit"),
+        r#"{"next_offset":3,"files":[]}"#,
+    )
+    .unwrap();
     let mut task = open_topic(folder.path(), "first").await.unwrap();
-    assert_eq!(task.pre_commit([(partition.clone(), 9)].into()).await.unwrap()[&partition], 3);
+    assert_eq!(
+        task.pre_commit([(partition.clone(), 9)].into())
+            .await
+            .unwrap()[&partition],
+        3
+    );
     task.put(records(3, j!([1]))).await.unwrap();
-    assert!(open_topic(folder.path(), "second").await.is_err_and(|error| error.is_halt()));
+    assert!(
+        open_topic(folder.path(), "second")
+            .await
+            .is_err_and(|error| error.is_halt())
+    );
 
-    let settings =
-        config(ObjectSink::config(), &format!("name=test & store.url={}", folder.path().display()));
-    ObjectSink::reset_offsets(settings.settings()).await.unwrap();
+    let settings = config(
+        ObjectSink::config(),
+        &format!("name=test & store.url={}", folder.path().display()),
+    );
+    ObjectSink::reset_offsets(settings.settings())
+        .await
+        .unwrap();
     open_topic(folder.path(), "second").await.unwrap();
 }
 
@@ -134,7 +197,12 @@ async fn a_journal_adopts_its_first_topic_and_halts_at_another_until_it_is_reset
 async fn the_files_of_another_journal_are_not_overwritten() {
     let folder = tempfile::tempdir().unwrap();
     for value in [1, 2] {
-        open_topic(folder.path(), "id").await.unwrap().put(records(0, j!([value]))).await.unwrap();
+        open_topic(folder.path(), "id")
+            .await
+            .unwrap()
+            .put(records(0, j!([value])))
+            .await
+            .unwrap();
         fs::remove_dir_all(folder.path().join("_journal")).unwrap();
     }
     let mut files = contents(&folder.path().join("t"));
@@ -154,29 +222,56 @@ async fn a_folder_has_one_equals_sign() {
 #[tokio::test]
 async fn files_keep_the_fields_and_types_of_earlier_tasks_or_the_status_says_otherwise() {
     let folder = tempfile::tempdir().unwrap();
-    let settings = format!("store.url={} & flush.size=1 & format=avro", folder.path().display());
+    let settings = format!(
+        "store.url={} & flush.size=1 & format=avro",
+        folder.path().display()
+    );
     let steps = [
-        (j!({ "ä": 0.5, "ö": { "n": [1] } }), j!({ "_": 0.5, "__": { "n": [1] } }), ""),
+        (
+            j!({ "ä": 0.5, "ö": { "n": [1] } }),
+            j!({ "_": 0.5, "__": { "n": [1] } }),
+            "",
+        ),
         (j!({ "ä": 10 }), j!({ "_": 10.0, "__": null }), ""),
-        (j!({ "ö": { "n": [0.5] } }), j!({ "_": null, "__": { "n": [0.5] } }), "t.ö.n had only integers"),
+        (
+            j!({ "ö": { "n": [0.5] } }),
+            j!({ "_": null, "__": { "n": [0.5] } }),
+            "t.ö.n had only integers",
+        ),
         (
             j!({ "ä": 9_007_199_254_740_993_i64 }),
             j!({ "_": 9_007_199_254_740_993_i64 }),
             "a file of t has other types",
         ),
-        (j!({ "x": null }), j!({ "_": null, "__": null, "x": null }), ""),
-        (j!({ "x": 1 }), j!({ "_": null, "__": null, "x": 1 }), "t.x had only integers or nulls"),
+        (
+            j!({ "x": null }),
+            j!({ "_": null, "__": null, "x": null }),
+            "",
+        ),
+        (
+            j!({ "x": 1 }),
+            j!({ "_": null, "__": null, "x": 1 }),
+            "t.x had only integers or nulls",
+        ),
     ];
     for ((value, stored, warning), offset) in steps.into_iter().zip(0..) {
         let context = SinkTaskContext::detached();
-        let mut task =
-            ObjectTask::start(config(ObjectSink::config(), &settings), context.clone()).await.unwrap();
+        let mut task = ObjectTask::start(config(ObjectSink::config(), &settings), context.clone())
+            .await
+            .unwrap();
         task.open(&[TopicPartition::new("t", 0)]).await.unwrap();
         task.put(records(offset, j!([value]))).await.unwrap();
         let file = contents(&folder.path().join("t")).pop().unwrap();
-        let row = apache_avro::Reader::new(&file[..]).unwrap().next().unwrap().unwrap();
+        let row = apache_avro::Reader::new(&file[..])
+            .unwrap()
+            .next()
+            .unwrap()
+            .unwrap();
         assert_eq!(serde_json::Value::try_from(row).unwrap(), stored);
         let warnings = context.warnings().messages().concat();
-        assert!(warnings.starts_with(warning) && warnings.is_empty() == warning.is_empty(), "{warnings}");
+        assert!(
+            warnings.starts_with(warning) && warnings.is_empty() == warning.is_empty(),
+            "{warnings}"
+        );
     }
 }

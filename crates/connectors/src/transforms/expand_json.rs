@@ -29,7 +29,9 @@ impl Expansion {
             return Err("it is neither an object nor an array");
         }
         let tree = json::from_slice(text.as_bytes()).map_err(|_| "it is no valid JSON")?;
-        let schema = self.schema(name, &self.shape(&tree)?)?.ok_or("it is an empty array")?;
+        let schema = self
+            .schema(name, &self.shape(&tree)?)?
+            .ok_or("it is an empty array")?;
         let value = self.fill(&schema, tree);
         Ok(SchemaAndValue::new(schema, value))
     }
@@ -39,14 +41,18 @@ impl Expansion {
             Value::Int64(number) if i32::try_from(*number).is_ok() => Shape::Plain(Type::Int32),
             Value::Array(items) if items.is_empty() => Shape::Array(None),
             Value::Array(items) => {
-                let item = items.iter().try_fold(Shape::Null, |all, item| merge(all, self.shape(item)?))?;
+                let item = items
+                    .iter()
+                    .try_fold(Shape::Null, |all, item| merge(all, self.shape(item)?))?;
                 Shape::Array(Some(Box::new(item)))
             }
             Value::Map(members) => {
                 let mut fields = Vec::with_capacity(members.len());
                 for (key, member) in members.iter() {
                     let name = self.field_name(key);
-                    if self.names != Adjustment::None && fields.iter().any(|(known, _)| *known == name) {
+                    if self.names != Adjustment::None
+                        && fields.iter().any(|(known, _)| *known == name)
+                    {
                         return Err("two of its names are equal after field.name.adjustment.mode");
                     }
                     fields.push((name, self.shape(member)?));
@@ -62,10 +68,13 @@ impl Expansion {
         let schema = match shape {
             Shape::Null => self.keeps_nulls.then(Schema::bytes),
             Shape::Plain(kind) => Some(Schema::new(*kind)),
-            Shape::Array(None) => self.keeps_empty_arrays.then(|| Schema::array(Schema::string().optional())),
-            Shape::Array(Some(item)) => {
-                Some(Schema::array(self.schema(name, item)?.ok_or("an array in it has no item with a type")?))
-            }
+            Shape::Array(None) => self
+                .keeps_empty_arrays
+                .then(|| Schema::array(Schema::string().optional())),
+            Shape::Array(Some(item)) => Some(Schema::array(
+                self.schema(name, item)?
+                    .ok_or("an array in it has no item with a type")?,
+            )),
             Shape::Object(fields) => {
                 let mut schema = Schema::structure().named(name);
                 for (field, shape) in fields {
@@ -81,7 +90,9 @@ impl Expansion {
 
     fn fill(&self, schema: &Schema, value: Value) -> Value {
         match (value, schema.value_schema()) {
-            (Value::Int64(number), _) if schema.kind() == Type::Int32 => Value::Int32(number as i32),
+            (Value::Int64(number), _) if schema.kind() == Type::Int32 => {
+                Value::Int32(number as i32)
+            }
             (Value::Array(items), Some(kind)) => {
                 Value::Array(items.into_iter().map(|it| self.fill(kind, it)).collect())
             }
@@ -114,7 +125,9 @@ fn merge(left: Shape, right: Shape) -> Result<Shape, &'static str> {
         (Shape::Object(mut fields), Shape::Object(more)) => {
             for (name, shape) in more {
                 match fields.iter_mut().find(|(known, _)| *known == name) {
-                    Some((_, known)) => *known = merge(std::mem::replace(known, Shape::Null), shape)?,
+                    Some((_, known)) => {
+                        *known = merge(std::mem::replace(known, Shape::Null), shape)?
+                    }
                     None => fields.push((name, shape)),
                 }
             }

@@ -17,15 +17,27 @@ impl Metadata {
         let prefix: String = config.get(&format!("{setting}.prefix"))?;
         let read = |item: &String| {
             Self::parse(item, &prefix).ok_or_else(|| {
-                Error::invalid_value(setting, item, "write FIELD or STRUCT.FIELD, with :NAME to rename it")
+                Error::invalid_value(
+                    setting,
+                    item,
+                    "write FIELD or STRUCT.FIELD, with :NAME to rename it",
+                )
             })
         };
-        config.get::<Vec<String>>(setting)?.iter().map(read).collect()
+        config
+            .get::<Vec<String>>(setting)?
+            .iter()
+            .map(read)
+            .collect()
     }
 
     /// Returns an item of the older settings, whose prefix is fixed.
     pub(super) fn fixed(parent: Option<&str>, field: &str) -> Self {
-        Self { parent: parent.map(str::to_owned), field: field.to_owned(), new_name: format!("__{field}") }
+        Self {
+            parent: parent.map(str::to_owned),
+            field: field.to_owned(),
+            new_name: format!("__{field}"),
+        }
     }
 
     fn parse(item: &str, prefix: &str) -> Option<Self> {
@@ -36,13 +48,19 @@ impl Metadata {
         };
         let (parent, field) = match path.split('.').collect::<Vec<_>>()[..] {
             [field @ ("op" | "ts_ms" | "ts_us" | "ts_ns")] => (None, field),
-            [field @ ("id" | "data_collection_order" | "total_order")] => (Some("transaction"), field),
+            [field @ ("id" | "data_collection_order" | "total_order")] => {
+                (Some("transaction"), field)
+            }
             [field] => (Some("source"), field),
             [parent, field] => (Some(parent), field),
             _ => return None,
         };
         let (parent, new_name) = (parent.map(str::to_owned), format!("{prefix}{name}"));
-        (!field.is_empty() && !name.is_empty()).then(|| Self { parent, field: field.to_owned(), new_name })
+        (!field.is_empty() && !name.is_empty()).then(|| Self {
+            parent,
+            field: field.to_owned(),
+            new_name,
+        })
     }
 
     pub(super) fn is_operation(&self) -> bool {
@@ -54,12 +72,23 @@ impl Metadata {
     pub(super) fn find<'e>(&self, envelope: &'e Struct) -> Option<(&'e Schema, &'e Value)> {
         let nested = || {
             let parent = self.parent.as_deref()?;
-            let schema = envelope.schema().field_schema(parent)?.field_schema(&self.field)?;
+            let schema = envelope
+                .schema()
+                .field_schema(parent)?
+                .field_schema(&self.field)?;
             let holder = envelope.get_without_default(parent)?.as_struct();
-            Some((schema, holder.and_then(|it| it.get_without_default(&self.field)).unwrap_or(&Value::Null)))
+            Some((
+                schema,
+                holder
+                    .and_then(|it| it.get_without_default(&self.field))
+                    .unwrap_or(&Value::Null),
+            ))
         };
         nested().or_else(|| {
-            envelope.schema().field_schema(&self.field).zip(envelope.get_without_default(&self.field))
+            envelope
+                .schema()
+                .field_schema(&self.field)
+                .zip(envelope.get_without_default(&self.field))
         })
     }
 }

@@ -31,14 +31,21 @@ fn plugin<T: TransformPlugin>(name: &str) -> Plugin {
 
 /// Returns the value if it is a change event. Heartbeats and schema changes are none.
 fn envelope(record: &Record) -> Option<&Struct> {
-    record.value.schema.as_ref()?.name().filter(|name| name.ends_with(".Envelope"))?;
+    record
+        .value
+        .schema
+        .as_ref()?
+        .name()
+        .filter(|name| name.ends_with(".Envelope"))?;
     record.value.value.as_struct()
 }
 
 /// Logs once that change events pass unchanged because their converter kept no schema.
 fn warn_of_missing_schema(record: &Record, once: &Once) {
     if record.value.schema.is_none()
-        && ["op", "source"].iter().all(|name| record.value.value.field(name).is_some())
+        && ["op", "source"]
+            .iter()
+            .all(|name| record.value.value.field(name).is_some())
     {
         once.call_once(|| {
             tracing::warn!(
@@ -52,27 +59,42 @@ fn warn_of_missing_schema(record: &Record, once: &Once) {
 
 /// Returns the schema as an optional one without a default.
 fn nullable(schema: &Schema) -> Schema {
-    if schema.kind().is_primitive() { schema.described_as(schema.kind()) } else { schema.clone() }.optional()
+    if schema.kind().is_primitive() {
+        schema.described_as(schema.kind())
+    } else {
+        schema.clone()
+    }
+    .optional()
 }
 
 /// Returns the text of a field that names a topic; `None` if it is null.
 fn routing_text<'r>(row: &'r Struct, field: &str) -> Result<Option<&'r str>, Error> {
     match row.get(field) {
-        None => Err(Error::data(format!("route.by.field names {field}, which the row does not have"))),
+        None => Err(Error::data(format!(
+            "route.by.field names {field}, which the row does not have"
+        ))),
         Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text)),
-        Some(_) => Err(Error::data(format!("route.by.field names {field}, which holds no text"))),
+        Some(_) => Err(Error::data(format!(
+            "route.by.field names {field}, which holds no text"
+        ))),
     }
 }
 
 /// Returns an optional setting that has one of these words, in any case.
 fn word(name: &str, words: &'static [&'static str]) -> Setting {
-    Setting::string(name).optional().recommended(words.iter().copied()).check(|text| {
-        match words.iter().any(|word| word.eq_ignore_ascii_case(text)) {
-            true => Ok(()),
-            false => Err(format!("String must be one of (case insensitive): {}", words.join(", "))),
-        }
-    })
+    Setting::string(name)
+        .optional()
+        .recommended(words.iter().copied())
+        .check(
+            |text| match words.iter().any(|word| word.eq_ignore_ascii_case(text)) {
+                true => Ok(()),
+                false => Err(format!(
+                    "String must be one of (case insensitive): {}",
+                    words.join(", ")
+                )),
+            },
+        )
 }
 
 /// Reads a [`word`].
@@ -82,5 +104,7 @@ fn word_of(config: &Config, name: &str) -> Result<Option<String>, Error> {
 
 /// Reads a setting for which an empty text means none.
 fn text_of(config: &Config, name: &str) -> Result<Option<String>, Error> {
-    Ok(config.get::<Option<String>>(name)?.filter(|text| !text.is_empty()))
+    Ok(config
+        .get::<Option<String>>(name)?
+        .filter(|text| !text.is_empty()))
 }

@@ -47,7 +47,13 @@ struct DroppedFields {
 
 impl TransformPlugin for NewRecordState {
     fn config() -> ConfigDef {
-        let modes = &["tombstone", "drop", "rewrite", "rewrite-with-tombstone", "delete-to-tombstone"];
+        let modes = &[
+            "tombstone",
+            "drop",
+            "rewrite",
+            "rewrite-with-tombstone",
+            "delete-to-tombstone",
+        ];
         let flag = |name, default| Setting::boolean(name).default(default);
         let list = |name| Setting::list(name).default("");
         [
@@ -58,7 +64,9 @@ impl TransformPlugin for NewRecordState {
                 .doc("A field of the row whose text is the new topic."),
             list("add.fields")
                 .doc("Fields of the envelope to add to the row, such as op or source.ts_ms:TIME."),
-            Setting::string("add.fields.prefix").default("__").doc("The start of the names of added fields."),
+            Setting::string("add.fields.prefix")
+                .default("__")
+                .doc("The start of the names of added fields."),
             list("add.headers").doc("Fields of the envelope to add as headers."),
             Setting::string("add.headers.prefix")
                 .default("__")
@@ -69,7 +77,8 @@ impl TransformPlugin for NewRecordState {
                 .optional()
                 .doc("A header that lists fields to remove."),
             flag("drop.fields.from.key", "false").doc("These fields are removed from the key too."),
-            flag("drop.fields.keep.schema.compatible", "true").doc("Only optional fields are removed."),
+            flag("drop.fields.keep.schema.compatible", "true")
+                .doc("Only optional fields are removed."),
             word("delete.handling.mode", &["drop", "rewrite", "none"])
                 .doc("Older setting: the result of a delete."),
             Setting::boolean("drop.tombstones")
@@ -84,24 +93,38 @@ impl TransformPlugin for NewRecordState {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let (deletes, keeps_tombstones) = delete_handling(config)?;
-        let (mut fields, mut headers) =
-            (Metadata::list(config, "add.fields")?, Metadata::list(config, "add.headers")?);
+        let (mut fields, mut headers) = (
+            Metadata::list(config, "add.fields")?,
+            Metadata::list(config, "add.headers")?,
+        );
         let source_fields: Vec<String> = config.get("add.source.fields")?;
-        fields.extend(source_fields.iter().map(|field| Metadata::fixed(Some("source"), field)));
-        if config.get::<bool>("operation.header")? && headers.iter().all(|it| it.new_name != "__op") {
+        fields.extend(
+            source_fields
+                .iter()
+                .map(|field| Metadata::fixed(Some("source"), field)),
+        );
+        if config.get::<bool>("operation.header")? && headers.iter().all(|it| it.new_name != "__op")
+        {
             headers.push(Metadata::fixed(None, "op"));
         }
-        let (from_key, only_optional) =
-            (config.get("drop.fields.from.key")?, config.get("drop.fields.keep.schema.compatible")?);
+        let (from_key, only_optional) = (
+            config.get("drop.fields.from.key")?,
+            config.get("drop.fields.keep.schema.compatible")?,
+        );
         let dropped = text_of(config, "drop.fields.header.name")?;
         Ok(Self {
             deletes,
             keeps_tombstones,
-            fills_defaults: deletes == Deletes::Rewrite && config.get("replace.null.with.default")?,
+            fills_defaults: deletes == Deletes::Rewrite
+                && config.get("replace.null.with.default")?,
             route_field: text_of(config, "route.by.field")?,
             fields,
             headers,
-            dropped: dropped.map(|header| DroppedFields { header, from_key, only_optional }),
+            dropped: dropped.map(|header| DroppedFields {
+                header,
+                from_key,
+                only_optional,
+            }),
             schemas: Default::default(),
             warned: Once::new(),
         })
@@ -111,27 +134,33 @@ impl TransformPlugin for NewRecordState {
 /// Returns the result of deletes, and whether tombstones stay. The older settings count only without the new
 /// one, and then with their own defaults, as in Debezium 2.
 fn delete_handling(config: &Config) -> Result<(Deletes, bool), Error> {
-    let (mode, old_mode) = (word_of(config, MODE)?, word_of(config, "delete.handling.mode")?);
+    let (mode, old_mode) = (
+        word_of(config, MODE)?,
+        word_of(config, "delete.handling.mode")?,
+    );
     let drops_tombstones: Option<bool> = config.get("drop.tombstones")?;
-    Ok(match (mode.as_deref(), old_mode.as_deref(), drops_tombstones) {
-        (Some("drop"), ..) => (Deletes::Drop, false),
-        (Some("rewrite"), ..) => (Deletes::Rewrite, false),
-        (Some("rewrite-with-tombstone"), ..) => (Deletes::Rewrite, true),
-        (Some("delete-to-tombstone"), ..) => (Deletes::Tombstone, false),
-        (Some(_), ..) | (None, None, None) => (Deletes::Null, false),
-        (None, Some("rewrite"), drops) => (Deletes::Rewrite, drops == Some(false)),
-        (None, Some("none"), drops) => (Deletes::Null, drops == Some(false)),
-        (None, _, drops) => (Deletes::Drop, drops == Some(false)),
-    })
+    Ok(
+        match (mode.as_deref(), old_mode.as_deref(), drops_tombstones) {
+            (Some("drop"), ..) => (Deletes::Drop, false),
+            (Some("rewrite"), ..) => (Deletes::Rewrite, false),
+            (Some("rewrite-with-tombstone"), ..) => (Deletes::Rewrite, true),
+            (Some("delete-to-tombstone"), ..) => (Deletes::Tombstone, false),
+            (Some(_), ..) | (None, None, None) => (Deletes::Null, false),
+            (None, Some("rewrite"), drops) => (Deletes::Rewrite, drops == Some(false)),
+            (None, Some("none"), drops) => (Deletes::Null, drops == Some(false)),
+            (None, _, drops) => (Deletes::Drop, drops == Some(false)),
+        },
+    )
 }
 
 impl Transform for NewRecordState {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
         if record.value.value.is_null() {
             let operations = self.headers.iter().filter(|it| it.is_operation());
-            record
-                .headers
-                .extend(operations.map(|it| Header { key: it.new_name.clone(), value: "d".into() }));
+            record.headers.extend(operations.map(|it| Header {
+                key: it.new_name.clone(),
+                value: "d".into(),
+            }));
             return Ok(self.keeps_tombstones.then_some(record));
         }
         let Some(event) = envelope(&record) else {
@@ -140,24 +169,41 @@ impl Transform for NewRecordState {
         };
         let has = |name| event.get(name).is_some_and(|row| !row.is_null());
         let is_delete = !has("after");
-        let is_truncate = is_delete && !has("before") && event.get("op").and_then(Value::as_str) != Some("d");
+        let is_truncate =
+            is_delete && !has("before") && event.get("op").and_then(Value::as_str) != Some("d");
         if is_truncate || (is_delete && self.deletes == Deletes::Drop) {
             return Ok(None);
         }
         let row = row_of(event, if is_delete { "before" } else { "after" })?;
-        let topic = row.zip(self.route_field.as_deref()).map(|(row, field)| routing_text(row, field));
-        let topic = topic.transpose()?.flatten().filter(|topic| !topic.trim().is_empty());
+        let topic = row
+            .zip(self.route_field.as_deref())
+            .map(|(row, field)| routing_text(row, field));
+        let topic = topic
+            .transpose()?
+            .flatten()
+            .filter(|topic| !topic.trim().is_empty());
         let topic = topic.map_or_else(|| record.topic.clone(), Into::into);
         let value = match (row, self.deletes) {
             (Some(row), deletes) if !is_delete || deletes == Deletes::Rewrite => {
                 self.extended(row, event, is_delete)?.into()
             }
             (_, Deletes::Tombstone) => SchemaAndValue::null(),
-            _ => SchemaAndValue { schema: event.schema().field_schema("after").cloned(), value: Value::Null },
+            _ => SchemaAndValue {
+                schema: event.schema().field_schema("after").cloned(),
+                value: Value::Null,
+            },
         };
-        let headers: Vec<_> = self.headers.iter().filter_map(|item| header(item, event)).collect();
+        let headers: Vec<_> = self
+            .headers
+            .iter()
+            .filter_map(|item| header(item, event))
+            .collect();
         record.headers.extend(headers);
-        let mut record = Record { topic, value, ..record };
+        let mut record = Record {
+            topic,
+            value,
+            ..record
+        };
         if let Some(dropped) = &self.dropped {
             dropped.apply(&mut record)?;
         }
@@ -169,22 +215,37 @@ impl NewRecordState {
     /// Returns the row with `__deleted` and the added fields.
     fn extended(&self, row: &Struct, event: &Struct, is_delete: bool) -> Result<Struct, Error> {
         let is_marked = self.deletes == Deletes::Rewrite;
-        let added = || self.fields.iter().filter_map(|item| Some((&item.new_name, item.find(event)?)));
+        let added = || {
+            self.fields
+                .iter()
+                .filter_map(|item| Some((&item.new_name, item.find(event)?)))
+        };
         let schema = self.schemas[usize::from(is_delete)].get(event.schema(), || {
             let mut schema = with_fields(row.schema(), row.schema().fields().iter());
             if is_marked {
                 schema = schema.try_field(DELETED, Schema::string().optional())?;
             }
-            added().try_fold(schema, |schema, (name, (kind, _))| schema.try_field(name, nullable(kind)))
+            added().try_fold(schema, |schema, (name, (kind, _))| {
+                schema.try_field(name, nullable(kind))
+            })
         })?;
         let mut values = Vec::with_capacity(schema.fields().len());
         for (index, value) in row.values().iter().enumerate() {
-            values.push(if self.fills_defaults { row.value_at(index) } else { value }.clone());
+            values.push(
+                if self.fills_defaults {
+                    row.value_at(index)
+                } else {
+                    value
+                }
+                .clone(),
+            );
         }
         values.extend(is_marked.then(|| Value::from(is_delete.to_string())));
         values.extend(added().map(|(_, (_, value))| value.clone()));
         if values.len() != schema.fields().len() {
-            return Err(Error::data("the row has another schema than its envelope says"));
+            return Err(Error::data(
+                "the row has another schema than its envelope says",
+            ));
         }
         Ok(Struct::from_values(&schema, values))
     }
@@ -202,7 +263,10 @@ fn row_of<'e>(event: &'e Struct, name: &str) -> Result<Option<&'e Struct>, Error
 
 fn header(item: &Metadata, event: &Struct) -> Option<Header> {
     let (schema, value) = item.find(event)?;
-    Some(Header { key: item.new_name.clone(), value: SchemaAndValue::new(nullable(schema), value.clone()) })
+    Some(Header {
+        key: item.new_name.clone(),
+        value: SchemaAndValue::new(nullable(schema), value.clone()),
+    })
 }
 
 /// Returns a required struct with the name of `model` and these fields.
@@ -214,10 +278,20 @@ fn with_fields<'f>(model: &Schema, fields: impl Iterator<Item = &'f Field>) -> S
 
 impl DroppedFields {
     fn apply(&self, record: &mut Record) -> Result<(), Error> {
-        let names = match record.headers.iter().find(|it| it.key == self.header).map(|it| &it.value.value) {
+        let names = match record
+            .headers
+            .iter()
+            .find(|it| it.key == self.header)
+            .map(|it| &it.value.value)
+        {
             None | Some(Value::Null) => return Ok(()),
             Some(Value::Array(names)) => names,
-            Some(_) => return Err(Error::data(format!("the header {} is no list of fields", self.header))),
+            Some(_) => {
+                return Err(Error::data(format!(
+                    "the header {} is no list of fields",
+                    self.header
+                )));
+            }
         };
         if self.from_key {
             self.remove(names, &mut record.key);
@@ -227,7 +301,9 @@ impl DroppedFields {
     }
 
     fn remove(&self, names: &[Value], part: &mut SchemaAndValue) {
-        let Some(row) = part.value.as_struct() else { return };
+        let Some(row) = part.value.as_struct() else {
+            return;
+        };
         let stays = |field: &Field| {
             (self.only_optional && !field.schema.is_optional())
                 || names.iter().all(|it| it.as_str() != Some(&field.name))
@@ -236,8 +312,11 @@ impl DroppedFields {
         if !fields.iter().all(stays) {
             let schema = with_fields(row.schema(), fields.iter().filter(|field| stays(field)));
             let kept = (0..fields.len()).filter(|index| stays(&fields[*index]));
-            *part =
-                Struct::from_values(&schema, kept.map(|index| row.value_at(index).clone()).collect()).into();
+            *part = Struct::from_values(
+                &schema,
+                kept.map(|index| row.value_at(index).clone()).collect(),
+            )
+            .into();
         }
     }
 }

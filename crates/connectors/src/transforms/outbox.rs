@@ -65,7 +65,8 @@ impl TransformPlugin for EventRouter {
         ];
         [
             text("table.field.event.id", "id").doc("The column for the header id."),
-            optional("table.field.event.key").doc("The column for the key; aggregateid, unless set."),
+            optional("table.field.event.key")
+                .doc("The column for the key; aggregateid, unless set."),
             text("table.field.event.payload", "payload").doc("The column for the value."),
             optional("table.field.event.timestamp")
                 .doc("The column for the timestamp; the event's ts_ms, unless set."),
@@ -79,13 +80,20 @@ impl TransformPlugin for EventRouter {
             word(ON_UPDATE[0], levels)
                 .doc("An update is skipped with a line in the log, or is fatal; warn, unless set."),
             flag("table.expand.json.payload").doc("A payload of JSON text becomes a struct."),
-            word("table.json.payload.null.behavior", &["ignore", "optional_bytes"])
-                .doc("The form of its nulls."),
-            word("table.json.payload.empty.array.behavior", &["ignore", "optional_string"])
-                .doc("The form of its empty arrays."),
+            word(
+                "table.json.payload.null.behavior",
+                &["ignore", "optional_bytes"],
+            )
+            .doc("The form of its nulls."),
+            word(
+                "table.json.payload.empty.array.behavior",
+                &["ignore", "optional_string"],
+            )
+            .doc("The form of its empty arrays."),
             Adjustment::setting("field.name.adjustment.mode"),
             text("route.by.field", "aggregatetype").doc("The column from which the topic is made."),
-            text("route.topic.regex", "(?<routedByValue>.*)").doc("A pattern for that column's text."),
+            text("route.topic.regex", "(?<routedByValue>.*)")
+                .doc("A pattern for that column's text."),
             text("route.topic.replacement", "outbox.event.${routedByValue}")
                 .doc("The topic, with groups of the pattern."),
             flag("route.tombstone.on.empty.payload").doc("An empty payload becomes a tombstone."),
@@ -101,9 +109,10 @@ impl TransformPlugin for EventRouter {
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        let is = |name, value: &str| word_of(config, name).map(|word| word.as_deref() == Some(value));
-        let key =
-            text_of(config, "table.field.event.key")?.or(text_of(config, "table.field.event.payload.id")?);
+        let is =
+            |name, value: &str| word_of(config, name).map(|word| word.as_deref() == Some(value));
+        let key = text_of(config, "table.field.event.key")?
+            .or(text_of(config, "table.field.event.payload.id")?);
         let expansion = Expansion {
             keeps_nulls: is("table.json.payload.null.behavior", "optional_bytes")?,
             keeps_empty_arrays: is("table.json.payload.empty.array.behavior", "optional_string")?,
@@ -127,12 +136,17 @@ impl TransformPlugin for EventRouter {
                 None => !config.get::<bool>("table.fields.additional.error.on.missing")?,
             },
             sends_tombstones: config.get("route.tombstone.on.empty.payload")?,
-            on_update: match word_of(config, ON_UPDATE[0])?.or(word_of(config, ON_UPDATE[1])?).as_deref() {
+            on_update: match word_of(config, ON_UPDATE[0])?
+                .or(word_of(config, ON_UPDATE[1])?)
+                .as_deref()
+            {
                 Some("fatal") => OnUpdate::Fail,
                 Some("error") => OnUpdate::LogError,
                 _ => OnUpdate::Warn,
             },
-            expansion: config.get::<bool>("table.expand.json.payload")?.then_some(expansion),
+            expansion: config
+                .get::<bool>("table.expand.json.payload")?
+                .then_some(expansion),
             warned: Once::new(),
         })
     }
@@ -140,7 +154,13 @@ impl TransformPlugin for EventRouter {
 
 impl Addition {
     fn parse(item: &str) -> Result<Self, Error> {
-        let wrong = || Error::invalid_value(PLACEMENT, item, "write COLUMN:header|envelope|partition[:NAME]");
+        let wrong = || {
+            Error::invalid_value(
+                PLACEMENT,
+                item,
+                "write COLUMN:header|envelope|partition[:NAME]",
+            )
+        };
         let (column, place, alias) = match item.split(':').map(str::trim).collect::<Vec<_>>()[..] {
             [column, place] => (column, place, column),
             [column, place, alias] => (column, place, alias),
@@ -152,7 +172,11 @@ impl Addition {
             "partition" => Place::Partition,
             _ => return Err(wrong()),
         };
-        Ok(Self { column: column.to_owned(), place, alias: alias.to_owned() })
+        Ok(Self {
+            column: column.to_owned(),
+            place,
+            alias: alias.to_owned(),
+        })
     }
 }
 
@@ -172,17 +196,32 @@ impl Transform for EventRouter {
             _ => {}
         }
         let row = event.get("after").and_then(Value::as_struct);
-        let row = row.ok_or_else(|| Error::data("the field after of the outbox event is no struct"))?;
+        let row =
+            row.ok_or_else(|| Error::data("the field after of the outbox event is no struct"))?;
         let route = routing_text(row, &self.route_column)?;
         let route = route.ok_or_else(|| {
-            Error::data(format!("{} is null, so the event has no topic", self.route_column))
+            Error::data(format!(
+                "{} is null, so the event has no topic",
+                self.route_column
+            ))
         })?;
-        headers.push(Header { key: "id".to_owned(), value: column(row, &self.id_column)? });
+        headers.push(Header {
+            key: "id".to_owned(),
+            value: column(row, &self.id_column)?,
+        });
         let (mut partition, mut fields) = (None, Vec::new());
-        for Addition { column: name, place, alias } in &self.additions {
+        for Addition {
+            column: name,
+            place,
+            alias,
+        } in &self.additions
+        {
             match place {
                 _ if self.skips_missing && row.get(name).is_none() => {}
-                Place::Header => headers.push(Header { key: alias.clone(), value: column(row, name)? }),
+                Place::Header => headers.push(Header {
+                    key: alias.clone(),
+                    value: column(row, name)?,
+                }),
                 Place::Envelope => fields.push((alias.as_str(), column(row, name)?)),
                 Place::Partition => partition = int32(row, name)?,
             }
@@ -200,11 +239,17 @@ impl Transform for EventRouter {
 
 impl EventRouter {
     fn skip_update(&self, topic: &str) -> Result<(), Error> {
-        let problem = format!("a row of the outbox {topic} was updated, and only new rows are messages");
+        let problem =
+            format!("a row of the outbox {topic} was updated, and only new rows are messages");
         match self.on_update {
             OnUpdate::Warn => tracing::warn!("{problem}; the update is skipped"),
             OnUpdate::LogError => tracing::error!("{problem}; the update is skipped"),
-            OnUpdate::Fail => return Err(Error::data(format!("{problem}; {}=warn skips it", ON_UPDATE[0]))),
+            OnUpdate::Fail => {
+                return Err(Error::data(format!(
+                    "{problem}; {}=warn skips it",
+                    ON_UPDATE[0]
+                )));
+            }
         }
         Ok(())
     }
@@ -217,8 +262,11 @@ impl EventRouter {
         fields: Vec<(&str, SchemaAndValue)>,
     ) -> Result<SchemaAndValue, Error> {
         let mut payload = column(row, &self.payload_column)?;
-        let is_empty =
-            payload.value.is_null() || payload.value.as_str().is_some_and(|text| text.trim().is_empty());
+        let is_empty = payload.value.is_null()
+            || payload
+                .value
+                .as_str()
+                .is_some_and(|text| text.trim().is_empty());
         if is_empty && self.sends_tombstones {
             return Ok(SchemaAndValue::null());
         }
@@ -226,18 +274,29 @@ impl EventRouter {
             match expansion.expand(&self.payload_column, text) {
                 Ok(expanded) => payload = expanded,
                 Err(reason) => {
-                    let id = row.get(&self.id_column).map(json::to_unquoted).unwrap_or_default();
-                    tracing::warn!("the payload of the outbox event {id} stays text, because {reason}");
+                    let id = row
+                        .get(&self.id_column)
+                        .map(json::to_unquoted)
+                        .unwrap_or_default();
+                    tracing::warn!(
+                        "the payload of the outbox event {id} stays text, because {reason}"
+                    );
                 }
             }
         }
         if self.additions.iter().all(|it| it.place != Place::Envelope) {
             return Ok(payload);
         }
-        let (mut schema, mut values) =
-            (Schema::structure().named(schema_name(row.schema(), route)), Vec::new());
-        if let Some(version) =
-            self.version_column.as_ref().map(|name| int32(row, name)).transpose()?.flatten()
+        let (mut schema, mut values) = (
+            Schema::structure().named(schema_name(row.schema(), route)),
+            Vec::new(),
+        );
+        if let Some(version) = self
+            .version_column
+            .as_ref()
+            .map(|name| int32(row, name))
+            .transpose()?
+            .flatten()
         {
             schema = schema.version(version);
         }
@@ -249,7 +308,9 @@ impl EventRouter {
     }
 
     fn time_ms(&self, row: &Struct) -> Result<Option<i64>, Error> {
-        let Some(name) = &self.time_column else { return Ok(None) };
+        let Some(name) = &self.time_column else {
+            return Ok(None);
+        };
         let SchemaAndValue { schema, value } = column(row, name)?;
         let ms = match schema.as_ref().and_then(Schema::name) {
             _ if value.is_null() => return Ok(None),
@@ -261,13 +322,15 @@ impl EventRouter {
             }
             _ => None,
         };
-        ms.map(Some).ok_or_else(|| Error::data(format!("the column {name} of the outbox is no timestamp")))
+        ms.map(Some)
+            .ok_or_else(|| Error::data(format!("the column {name} of the outbox is no timestamp")))
     }
 }
 
 fn column(row: &Struct, name: &str) -> Result<SchemaAndValue, Error> {
     let found = row.schema().field_schema(name).zip(row.get(name));
-    let (schema, value) = found.ok_or_else(|| Error::data(format!("the outbox has no column {name}")))?;
+    let (schema, value) =
+        found.ok_or_else(|| Error::data(format!("the outbox has no column {name}")))?;
     Ok(SchemaAndValue::new(schema.clone(), value.clone()))
 }
 
@@ -276,7 +339,9 @@ fn int32(row: &Struct, name: &str) -> Result<Option<i32>, Error> {
     let number = value.as_i64().and_then(|number| i32::try_from(number).ok());
     match number.is_some() || value.is_null() {
         true => Ok(number),
-        false => Err(Error::data(format!("the column {name} of the outbox holds no integer of 32 bits"))),
+        false => Err(Error::data(format!(
+            "the column {name} of the outbox holds no integer of 32 bits"
+        ))),
     }
 }
 

@@ -36,21 +36,30 @@ pub(super) struct Replacement(Pattern, String);
 
 impl Replacement {
     pub(super) fn new(config: &Config, pattern: &str, text: &str) -> Result<Self, Error> {
-        let compiled =
-            Pattern::new(&config.get::<String>(pattern)?).context(format!("{pattern} is invalid"))?;
-        let text = text_of(config, text)?.ok_or_else(|| Error::config(format!("{pattern} needs {text}")))?;
+        let compiled = Pattern::new(&config.get::<String>(pattern)?)
+            .context(format!("{pattern} is invalid"))?;
+        let text = text_of(config, text)?
+            .ok_or_else(|| Error::config(format!("{pattern} needs {text}")))?;
         Ok(Self(compiled, text))
     }
 
     /// `None` if the name does not match.
     pub(super) fn apply(&self, name: &str) -> Result<Option<String>, Error> {
-        Ok(self.0.matches(name)?.then(|| self.0.replace_first(name, &self.1)).transpose()?)
+        Ok(self
+            .0
+            .matches(name)?
+            .then(|| self.0.replace_first(name, &self.1))
+            .transpose()?)
     }
 }
 
 impl<const IS_BY_TABLE: bool> TransformPlugin for TableRouter<IS_BY_TABLE> {
     fn config() -> ConfigDef {
-        let field = if IS_BY_TABLE { "__dbz__physicalTableIdentifier" } else { "__dbz__sourceIdentifier" };
+        let field = if IS_BY_TABLE {
+            "__dbz__physicalTableIdentifier"
+        } else {
+            "__dbz__sourceIdentifier"
+        };
         let cache = |name| Setting::int(name).default("16").doc("Has no effect.");
         [
             Setting::string("topic.regex")
@@ -62,7 +71,10 @@ impl<const IS_BY_TABLE: bool> TransformPlugin for TableRouter<IS_BY_TABLE> {
             Setting::boolean("key.enforce.uniqueness")
                 .default("true")
                 .doc("Keys get a field with the old topic."),
-            Setting::string("key.field.name").default(field).non_empty().doc("The name of that field."),
+            Setting::string("key.field.name")
+                .default(field)
+                .non_empty()
+                .doc("The name of that field."),
             Setting::string("key.field.regex")
                 .optional()
                 .doc("A pattern that takes its text from the old topic."),
@@ -79,10 +91,13 @@ impl<const IS_BY_TABLE: bool> TransformPlugin for TableRouter<IS_BY_TABLE> {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let key_text = text_of(config, "key.field.regex")?;
-        let key_text = key_text.map(|_| Replacement::new(config, "key.field.regex", "key.field.replacement"));
+        let key_text =
+            key_text.map(|_| Replacement::new(config, "key.field.regex", "key.field.replacement"));
         Ok(Self {
             topic: Replacement::new(config, "topic.regex", "topic.replacement")?,
-            key_field: config.get::<bool>("key.enforce.uniqueness")?.then_some(config.get("key.field.name")?),
+            key_field: config
+                .get::<bool>("key.enforce.uniqueness")?
+                .then_some(config.get("key.field.name")?),
             key_text: key_text.transpose()?,
             names: Adjustment::new(config, "schema.name.adjustment.mode")?,
             routes: Mutex::default(),
@@ -92,7 +107,9 @@ impl<const IS_BY_TABLE: bool> TransformPlugin for TableRouter<IS_BY_TABLE> {
 
 impl<const IS_BY_TABLE: bool> Transform for TableRouter<IS_BY_TABLE> {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
-        let Some(route) = self.route(&record.topic)? else { return Ok(Some(record)) };
+        let Some(route) = self.route(&record.topic)? else {
+            return Ok(Some(record));
+        };
         record.topic = Arc::clone(&route.topic);
         record.key = match record.key.value {
             Value::Null => SchemaAndValue::null(),
@@ -119,10 +136,22 @@ impl<const IS_BY_TABLE: bool> TableRouter<IS_BY_TABLE> {
             return Ok(known.clone());
         }
         let topic = self.topic.apply(old)?.filter(|topic| !topic.is_empty());
-        let origin = self.key_text.as_ref().map(|it| it.apply(old)).transpose()?.flatten();
+        let origin = self
+            .key_text
+            .as_ref()
+            .map(|it| it.apply(old))
+            .transpose()?
+            .flatten();
         let origin = origin.unwrap_or_else(|| old.to_string());
         let (keys, envelopes) = Default::default();
-        let route = topic.map(|topic| Arc::new(Route { topic: topic.into(), origin, keys, envelopes }));
+        let route = topic.map(|topic| {
+            Arc::new(Route {
+                topic: topic.into(),
+                origin,
+                keys,
+                envelopes,
+            })
+        });
         if routes.len() >= ROUTES_MAX {
             routes.clear();
         }
@@ -133,35 +162,54 @@ impl<const IS_BY_TABLE: bool> TableRouter<IS_BY_TABLE> {
     fn key(&self, key: Struct, route: &Route) -> Result<Struct, Error> {
         let schema = route.keys.get(key.schema(), || {
             let schema = self.renamed(key.schema(), route, "Key");
-            self.key_field.iter().try_fold(schema, |schema, name| schema.try_field(name, Schema::string()))
+            self.key_field.iter().try_fold(schema, |schema, name| {
+                schema.try_field(name, Schema::string())
+            })
         })?;
         let mut values = key.into_values();
-        values.extend(self.key_field.as_ref().map(|_| Value::from(route.origin.as_str())));
+        values.extend(
+            self.key_field
+                .as_ref()
+                .map(|_| Value::from(route.origin.as_str())),
+        );
         Ok(Struct::from_values(&schema, values))
     }
 
     fn event(&self, event: Struct, route: &Route) -> Result<Struct, Error> {
         let old = event.schema().clone();
         let schema = route.envelopes.get(&old, || {
-            let empty = old.described_as(Type::Struct).set_optional(old.is_optional());
-            Ok(old.fields().iter().fold(self.renamed(&empty, route, "Envelope"), |schema, field| {
-                let is_row =
-                    matches!(&*field.name, "before" | "after") && field.schema.kind() == Type::Struct;
-                let kind =
-                    if is_row { self.renamed(&field.schema, route, "Value") } else { field.schema.clone() };
-                schema.field(&field.name, kind)
-            }))
+            let empty = old
+                .described_as(Type::Struct)
+                .set_optional(old.is_optional());
+            Ok(old.fields().iter().fold(
+                self.renamed(&empty, route, "Envelope"),
+                |schema, field| {
+                    let is_row = matches!(&*field.name, "before" | "after")
+                        && field.schema.kind() == Type::Struct;
+                    let kind = if is_row {
+                        self.renamed(&field.schema, route, "Value")
+                    } else {
+                        field.schema.clone()
+                    };
+                    schema.field(&field.name, kind)
+                },
+            ))
         })?;
-        let values = event.into_values().into_iter().zip(schema.fields()).map(|(value, field)| match value {
-            Value::Struct(row) if row.values().len() == field.schema.fields().len() => {
-                Struct::from_values(&field.schema, row.into_values()).into()
-            }
-            value => value,
-        });
+        let values =
+            event.into_values().into_iter().zip(schema.fields()).map(
+                |(value, field)| match value {
+                    Value::Struct(row) if row.values().len() == field.schema.fields().len() => {
+                        Struct::from_values(&field.schema, row.into_values()).into()
+                    }
+                    value => value,
+                },
+            );
         Ok(Struct::from_values(&schema, values.collect()))
     }
 
     fn renamed(&self, schema: &Schema, route: &Route, part: &str) -> Schema {
-        schema.clone().named(self.names.schema_name(&format!("{}.{part}", route.topic)))
+        schema
+            .clone()
+            .named(self.names.schema_name(&format!("{}.{part}", route.topic)))
     }
 }

@@ -46,18 +46,30 @@ impl TransformPlugin for TimezoneConverter {
                     .non_empty()
                     .doc("A zone such as Europe/Vienna, or an offset such as +08:00."),
             )
-            .define(list("include.list", "Only source:TABLE or topic:TOPIC, or with :FIELD only that field."))
+            .define(list(
+                "include.list",
+                "Only source:TABLE or topic:TOPIC, or with :FIELD only that field.",
+            ))
             .define(list("exclude.list", "All but these."))
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        let (included, excluded) = (rules(config, "include.list")?, rules(config, "exclude.list")?);
+        let (included, excluded) = (
+            rules(config, "include.list")?,
+            rules(config, "exclude.list")?,
+        );
         let includes = !included.is_empty();
         if includes && !excluded.is_empty() {
-            return Err(Error::config("include.list and exclude.list cannot both be set"));
+            return Err(Error::config(
+                "include.list and exclude.list cannot both be set",
+            ));
         }
         let zone = Zone::new(config, ZONE)?.into_time_zone();
-        Ok(Self { zone, rules: if includes { included } else { excluded }, includes })
+        Ok(Self {
+            zone,
+            rules: if includes { included } else { excluded },
+            includes,
+        })
     }
 }
 
@@ -67,7 +79,11 @@ fn rules(config: &Config, setting: &str) -> Result<Vec<Rule>, Error> {
     for item in config.get::<Vec<String>>(setting)? {
         let mut parts = Vec::from_iter(item.split(':'));
         if let [prefix @ ("source" | "topic"), _, ..] = parts[..] {
-            scope = if prefix == "source" { Scope::Table } else { Scope::Topic };
+            scope = if prefix == "source" {
+                Scope::Table
+            } else {
+                Scope::Topic
+            };
             parts.remove(0);
         }
         if parts.len() > 2 || parts.contains(&"") {
@@ -88,17 +104,26 @@ fn rules(config: &Config, setting: &str) -> Result<Vec<Rule>, Error> {
 
 impl Transform for TimezoneConverter {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
-        let Some(event) = envelope(&record) else { return Ok(Some(record)) };
-        let table = event.get("source").and_then(|source| source.field("table")).and_then(Value::as_str);
+        let Some(event) = envelope(&record) else {
+            return Ok(Some(record));
+        };
+        let table = event
+            .get("source")
+            .and_then(|source| source.field("table"))
+            .and_then(Value::as_str);
         let rules = self.rules_for(&record.topic, table);
         let fields = Vec::from_iter(rules.iter().filter_map(|rule| rule.field.as_deref()));
         let mut values = event.values().to_vec();
         for (value, image) in values.iter_mut().zip(event.schema().fields()) {
-            let (Value::Struct(row), "before" | "after") = (value, image.name.as_str()) else { continue };
+            let (Value::Struct(row), "before" | "after") = (value, image.name.as_str()) else {
+                continue;
+            };
             let is_chosen = |field: &str| {
-                let is_listed =
-                    |listed: &&str| *listed == field || listed.split_once('.') == Some((&image.name, field));
-                let is_named = !rules.is_empty() && (fields.is_empty() || fields.iter().any(is_listed));
+                let is_listed = |listed: &&str| {
+                    *listed == field || listed.split_once('.') == Some((&image.name, field))
+                };
+                let is_named =
+                    !rules.is_empty() && (fields.is_empty() || fields.iter().any(is_listed));
                 is_named == self.includes
             };
             *row = self.convert_row(row, &is_chosen)?;
@@ -119,41 +144,57 @@ impl TimezoneConverter {
         ];
         let matching = |(scope, name): (Scope, Option<&str>)| {
             Vec::from_iter(
-                self.rules.iter().filter(|rule| rule.scope == scope && Some(rule.name.as_str()) == name),
+                self.rules
+                    .iter()
+                    .filter(|rule| rule.scope == scope && Some(rule.name.as_str()) == name),
             )
         };
-        ways.into_iter().map(matching).find(|rules| !rules.is_empty()).unwrap_or_default()
+        ways.into_iter()
+            .map(matching)
+            .find(|rules| !rules.is_empty())
+            .unwrap_or_default()
     }
 
     fn convert_row(&self, row: &Struct, is_chosen: &dyn Fn(&str) -> bool) -> Result<Struct, Error> {
         let mut values = row.values().to_vec();
         for (value, field) in values.iter_mut().zip(row.schema().fields()) {
             if let Some(type_name) = field.schema.name().filter(|_| is_chosen(&field.name)) {
-                let unfit =
-                    || Error::data(format!("{} holds no time that can be moved into {ZONE}", field.name));
-                *value = self.convert(type_name, std::mem::take(value)).ok_or_else(unfit)?;
+                let unfit = || {
+                    Error::data(format!(
+                        "{} holds no time that can be moved into {ZONE}",
+                        field.name
+                    ))
+                };
+                *value = self
+                    .convert(type_name, std::mem::take(value))
+                    .ok_or_else(unfit)?;
             }
         }
         Ok(Struct::from_values(row.schema(), values))
     }
 
     fn convert(&self, type_name: &str, value: Value) -> Option<Value> {
-        Some(match (type_name.trim_start_matches("io.debezium.time."), value) {
-            ("Timestamp", Value::Int64(ms)) => self.instant(ms, 1000)?.into(),
-            ("MicroTimestamp", Value::Int64(us)) => self.instant(us, 1_000_000)?.into(),
-            ("NanoTimestamp", Value::Int64(ns)) => self.instant(ns, 1_000_000_000)?.into(),
-            (TIMESTAMP, Value::Timestamp(ms)) => Value::Timestamp(self.instant(ms, 1000)?),
-            ("ZonedTimestamp", Value::String(text)) if !text.ends_with("infinity") => {
-                let instant: Timestamp = text.parse().ok()?;
-                with_offset(instant, self.zone.to_offset(instant)).into()
-            }
-            // A time of day has no date, so it gets the zone's present offset.
-            ("ZonedTime", Value::String(text)) => {
-                let instant: Timestamp = format!("2000-01-01T{text}").parse().ok()?;
-                with_offset(instant, self.zone.to_offset(Timestamp::now())).split_once('T')?.1.into()
-            }
-            (_, other) => other,
-        })
+        Some(
+            match (type_name.trim_start_matches("io.debezium.time."), value) {
+                ("Timestamp", Value::Int64(ms)) => self.instant(ms, 1000)?.into(),
+                ("MicroTimestamp", Value::Int64(us)) => self.instant(us, 1_000_000)?.into(),
+                ("NanoTimestamp", Value::Int64(ns)) => self.instant(ns, 1_000_000_000)?.into(),
+                (TIMESTAMP, Value::Timestamp(ms)) => Value::Timestamp(self.instant(ms, 1000)?),
+                ("ZonedTimestamp", Value::String(text)) if !text.ends_with("infinity") => {
+                    let instant: Timestamp = text.parse().ok()?;
+                    with_offset(instant, self.zone.to_offset(instant)).into()
+                }
+                // A time of day has no date, so it gets the zone's present offset.
+                ("ZonedTime", Value::String(text)) => {
+                    let instant: Timestamp = format!("2000-01-01T{text}").parse().ok()?;
+                    with_offset(instant, self.zone.to_offset(Timestamp::now()))
+                        .split_once('T')?
+                        .1
+                        .into()
+                }
+                (_, other) => other,
+            },
+        )
     }
 
     /// A time beyond the year 9999 stands for infinity, and stays. One that occurs twice is the earlier.
@@ -161,7 +202,10 @@ impl TimezoneConverter {
         let Ok(second) = Timestamp::from_second(local.div_euclid(units_per_second)) else {
             return Some(local);
         };
-        let instant = self.zone.to_timestamp(Offset::UTC.to_datetime(second)).ok()?;
+        let instant = self
+            .zone
+            .to_timestamp(Offset::UTC.to_datetime(second))
+            .ok()?;
         local.checked_add(instant.duration_since(second).as_secs() * units_per_second)
     }
 }

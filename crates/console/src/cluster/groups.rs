@@ -64,13 +64,19 @@ impl GroupSample {
             rates: BTreeMap::new(),
             marks: BTreeMap::new(),
             seen: now,
-            unsettled_since: (!is_settled).then(|| before.and_then(|it| it.unsettled_since).unwrap_or(now)),
+            unsettled_since: (!is_settled)
+                .then(|| before.and_then(|it| it.unsettled_since).unwrap_or(now)),
         };
         for position in positions {
             let Some(lag) = position.lag else { continue };
             let name = position.partition.clone();
             *sample.lags.entry(name.topic.clone()).or_default() += lag;
-            let mut mark = Mark { still_since: now, end_then: position.end, oldest_ms: None, position };
+            let mut mark = Mark {
+                still_since: now,
+                end_then: position.end,
+                oldest_ms: None,
+                position,
+            };
             if let Some((before, old)) = before.and_then(|it| Some((it, it.marks.get(&name)?))) {
                 let read = mark
                     .position
@@ -92,7 +98,12 @@ impl GroupSample {
 
     /// Returns the age of the oldest unread record, and whether that of every lagging partition is known.
     pub(crate) fn behind(&self) -> Option<(i64, bool)> {
-        let ages = || self.marks.values().filter(|it| it.is_lagging()).map(|it| it.position.behind_ms);
+        let ages = || {
+            self.marks
+                .values()
+                .filter(|it| it.is_lagging())
+                .map(|it| it.position.behind_ms)
+        };
         match ages().max() {
             None => (!self.marks.is_empty()).then_some((0, true)),
             Some(oldest) => Some((oldest?, ages().all(|age| age.is_some()))),
@@ -101,7 +112,9 @@ impl GroupSample {
 
     /// Returns the partitions that have a lag, each with it.
     pub(super) fn lagging(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
-        self.marks.iter().filter_map(|(name, mark)| Some((name, mark.position.lag.filter(|lag| *lag > 0)?)))
+        self.marks
+            .iter()
+            .filter_map(|(name, mark)| Some((name, mark.position.lag.filter(|lag| *lag > 0)?)))
     }
 
     pub(crate) fn behind_in(&self, partition: &TopicPartition) -> Option<i64> {
@@ -111,13 +124,20 @@ impl GroupSample {
     pub(crate) fn fault(&self) -> Option<GroupFault> {
         let is_still = |mark: &Mark, time| self.seen - mark.still_since >= time;
         let is_falling = |mark: &Mark| mark.is_lagging() && mark.position.end > mark.end_then;
-        let is_old =
-            |mark: &Mark| mark.position.behind_ms.map_or(is_falling(mark), |ms| ms >= STUCK_BEHIND_MS);
+        let is_old = |mark: &Mark| {
+            mark.position
+                .behind_ms
+                .map_or(is_falling(mark), |ms| ms >= STUCK_BEHIND_MS)
+        };
         let marks = || self.marks.values();
         if self.state == "Empty" {
-            let is_deserted = marks().all(|it| is_still(it, DESERTED_AFTER)) && marks().any(is_falling);
+            let is_deserted =
+                marks().all(|it| is_still(it, DESERTED_AFTER)) && marks().any(is_falling);
             is_deserted.then_some(GroupFault::Deserted)
-        } else if self.unsettled_since.is_some_and(|since| self.seen - since >= STUCK_AFTER) {
+        } else if self
+            .unsettled_since
+            .is_some_and(|since| self.seen - since >= STUCK_AFTER)
+        {
             Some(GroupFault::Rebalancing)
         } else {
             marks()
@@ -135,7 +155,10 @@ impl Mark {
 
 /// Finds how old the unread records are. Each age costs a fetch, so the first groups and their partitions with
 /// the most lag come first, and an offset that stands still is fetched once.
-pub(super) async fn measure_ages(admin: &Admin, groups: &mut [(String, GroupSample)]) -> Result<()> {
+pub(super) async fn measure_ages(
+    admin: &Admin,
+    groups: &mut [(String, GroupSample)],
+) -> Result<()> {
     let (now_ms, mut wanted) = (now_ms(), Vec::new());
     for (_, group) in groups {
         let mut own = Vec::new();
@@ -154,14 +177,27 @@ pub(super) async fn measure_ages(admin: &Admin, groups: &mut [(String, GroupSamp
         return Ok(());
     }
     // A fetch without the right would put a denial into the brokers' audit log with every sample.
-    let topics: Vec<_> = wanted.iter().map(|mark| mark.position.partition.topic.to_string()).collect();
-    let mut rights = admin.authorized_operations_on_names(&topics).await?.into_iter();
-    wanted.retain(|_| rights.next().is_some_and(|rights| rights.contains(&AclOperation::Read)));
+    let topics: Vec<_> = wanted
+        .iter()
+        .map(|mark| mark.position.partition.topic.to_string())
+        .collect();
+    let mut rights = admin
+        .authorized_operations_on_names(&topics)
+        .await?
+        .into_iter();
+    wanted.retain(|_| {
+        rights
+            .next()
+            .is_some_and(|rights| rights.contains(&AclOperation::Read))
+    });
     let mut positions: Vec<_> = wanted.iter().map(|mark| mark.position.clone()).collect();
     lag::with_times(admin, &mut positions, now_ms).await?;
     for (mark, position) in wanted.into_iter().zip(positions) {
         // An age of 0 means that only markers are left, and says nothing about the next record.
-        mark.oldest_ms = position.behind_ms.filter(|ms| *ms > 0).map(|ms| now_ms - ms);
+        mark.oldest_ms = position
+            .behind_ms
+            .filter(|ms| *ms > 0)
+            .map(|ms| now_ms - ms);
         mark.position = position;
     }
     Ok(())
@@ -181,26 +217,41 @@ mod tests {
             kind: text(),
             coordinator: 1,
         };
-        let last = samples.iter().fold(None, |before, &(seconds, offset, end)| {
-            let position =
-                Position::new(TopicPartition::new("t", 0), Some(offset), Some(end), Some(end - offset));
-            Some(GroupSample::new(
-                &group,
-                vec![position],
-                before.as_ref(),
-                began + Duration::from_secs(seconds),
-            ))
-        });
+        let last = samples
+            .iter()
+            .fold(None, |before, &(seconds, offset, end)| {
+                let position = Position::new(
+                    TopicPartition::new("t", 0),
+                    Some(offset),
+                    Some(end),
+                    Some(end - offset),
+                );
+                Some(GroupSample::new(
+                    &group,
+                    vec![position],
+                    before.as_ref(),
+                    began + Duration::from_secs(seconds),
+                ))
+            });
         last?.fault()
     }
 
     #[test]
     fn only_a_group_that_stands_still_while_records_arrive_has_a_fault() {
-        assert_eq!(fault("Empty", &[(0, 5, 5), (20, 5, 9)]), Some(GroupFault::Deserted));
+        assert_eq!(
+            fault("Empty", &[(0, 5, 5), (20, 5, 9)]),
+            Some(GroupFault::Deserted)
+        );
         assert_eq!(fault("Empty", &[(0, 5, 9), (20, 5, 9)]), None);
         assert_eq!(fault("Empty", &[(0, 5, 9), (20, 6, 90)]), None);
-        assert_eq!(fault("Stable", &[(0, 5, 6), (70, 5, 9)]), Some(GroupFault::Stuck));
+        assert_eq!(
+            fault("Stable", &[(0, 5, 6), (70, 5, 9)]),
+            Some(GroupFault::Stuck)
+        );
         assert_eq!(fault("Stable", &[(0, 5, 5), (70, 5, 5), (72, 5, 9)]), None);
-        assert_eq!(fault("PreparingRebalance", &[(0, 5, 5), (70, 5, 5)]), Some(GroupFault::Rebalancing));
+        assert_eq!(
+            fault("PreparingRebalance", &[(0, 5, 5), (70, 5, 5)]),
+            Some(GroupFault::Rebalancing)
+        );
     }
 }

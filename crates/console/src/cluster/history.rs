@@ -54,26 +54,44 @@ impl History {
 
     pub(super) fn add(&mut self, sample: &Sample) {
         let now_ms = now_ms();
-        let rates =
-            sample.topics.iter().filter_map(|(name, topic)| Some((&**name, topic.records_per_second?)));
+        let rates = sample
+            .topics
+            .iter()
+            .filter_map(|(name, topic)| Some((&**name, topic.records_per_second?)));
         let mut rates: Vec<_> = rates.collect();
         if !rates.is_empty() || sample.topics.is_empty() {
-            self.records.push(now_ms, rates.iter().map(|(_, rate)| rate).sum());
+            self.records
+                .push(now_ms, rates.iter().map(|(_, rate)| rate).sum());
             if !sample.log_dirs.is_empty() {
-                self.bytes.push(now_ms, sample.topics.values().filter_map(|it| it.bytes_per_second).sum());
+                self.bytes.push(
+                    now_ms,
+                    sample
+                        .topics
+                        .values()
+                        .filter_map(|it| it.bytes_per_second)
+                        .sum(),
+                );
             }
         }
         let shown = self.shown();
-        rates.sort_by_cached_key(|(name, rate)| (!shown.contains(*name), Reverse(rate.ceil() as u64), *name));
+        rates.sort_by_cached_key(|(name, rate)| {
+            (!shown.contains(*name), Reverse(rate.ceil() as u64), *name)
+        });
         rates.truncate(SAMPLED_NAMES_MAX);
         extend(&mut self.topics, &rates, now_ms);
 
         if sample.has_groups() {
-            let lags: Vec<_> =
-                sample.groups.keys().filter_map(|id| Some((&**id, sample.lag(id)? as f64))).collect();
+            let lags: Vec<_> = sample
+                .groups
+                .keys()
+                .filter_map(|id| Some((&**id, sample.lag(id)? as f64)))
+                .collect();
             self.lag.push(now_ms, lags.iter().map(|(_, lag)| lag).sum());
             extend(&mut self.groups, &lags, now_ms);
-            let delays = sample.groups.iter().filter_map(|(id, it)| Some((&**id, it.behind()?.0 as f64)));
+            let delays = sample
+                .groups
+                .iter()
+                .filter_map(|(id, it)| Some((&**id, it.behind()?.0 as f64)));
             extend(&mut self.delays, &Vec::from_iter(delays), now_ms);
         }
         for (id, rates) in &sample.nodes.traffic {
@@ -96,32 +114,46 @@ impl History {
 /// Series without a new value stay while there is room, so that an outage does not erase them.
 fn extend(all: &mut HashMap<String, Series>, values: &[(&str, f64)], now_ms: i64) {
     for (name, value) in values {
-        all.entry((*name).to_owned()).or_default().push(now_ms, *value);
+        all.entry((*name).to_owned())
+            .or_default()
+            .push(now_ms, *value);
     }
     if all.len() > SAMPLED_NAMES_MAX {
-        all.retain(|_, series| series.points.last().is_some_and(|(time_ms, _)| *time_ms == now_ms));
+        all.retain(|_, series| {
+            series
+                .points
+                .last()
+                .is_some_and(|(time_ms, _)| *time_ms == now_ms)
+        });
     }
 }
 
 impl Series {
     pub(super) fn set_past(&mut self, mut past: Vec<(i64, f64)>, note: &'static str) {
-        past.retain(|(time_ms, _)| self.points.first().is_none_or(|(first_ms, _)| time_ms < first_ms));
+        past.retain(|(time_ms, _)| {
+            self.points
+                .first()
+                .is_none_or(|(first_ms, _)| time_ms < first_ms)
+        });
         (self.past, self.past_note) = (past, note);
     }
 
     /// A full series merges its two closest points. The newest point always stays as it was measured.
     fn push(&mut self, now_ms: i64, value: f64) {
-        let is_kept =
-            |(time_ms, _): &(i64, f64)| (now_ms - HISTORY.as_millis() as i64..now_ms).contains(time_ms);
+        let is_kept = |(time_ms, _): &(i64, f64)| {
+            (now_ms - HISTORY.as_millis() as i64..now_ms).contains(time_ms)
+        };
         self.past.retain(is_kept);
         let points = &mut self.points;
         points.retain(is_kept);
         if points.len() >= SERIES_POINTS_MAX {
-            let at = (2..points.len()).min_by_key(|at| points[*at].0 - points[at - 2].0).expect("it is full");
+            let at = (2..points.len())
+                .min_by_key(|at| points[*at].0 - points[at - 2].0)
+                .expect("it is full");
             let [(start_ms, _), (middle_ms, first), (end_ms, second)] =
                 [points[at - 2], points[at - 1], points[at]];
-            points[at].1 =
-                second + (first - second) * (middle_ms - start_ms) as f64 / (end_ms - start_ms) as f64;
+            points[at].1 = second
+                + (first - second) * (middle_ms - start_ms) as f64 / (end_ms - start_ms) as f64;
             points.remove(at - 1);
         }
         points.push((now_ms, value));
@@ -139,7 +171,16 @@ mod tests {
         let points = series.points;
         assert!(points.len() <= SERIES_POINTS_MAX);
         assert!((6_400_000..6_500_000).contains(&points[0].0));
-        assert!(points.windows(2).all(|pair| pair[1].0 - pair[0].0 <= 90_000));
-        assert!(points[..100].iter().all(|(_, mean)| (4.0..=6.0).contains(mean)), "{points:?}");
+        assert!(
+            points
+                .windows(2)
+                .all(|pair| pair[1].0 - pair[0].0 <= 90_000)
+        );
+        assert!(
+            points[..100]
+                .iter()
+                .all(|(_, mean)| (4.0..=6.0).contains(mean)),
+            "{points:?}"
+        );
     }
 }

@@ -65,20 +65,39 @@ pub(crate) struct View {
 }
 
 impl User {
-    pub(crate) fn new(name: Option<String>, client: ClientConfig, basic: Option<String>) -> Arc<Self> {
-        Arc::new(Self { name, client, basic, sampler: Mutex::default() })
+    pub(crate) fn new(
+        name: Option<String>,
+        client: ClientConfig,
+        basic: Option<String>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            name,
+            client,
+            basic,
+            sampler: Mutex::default(),
+        })
     }
 
     /// Returns the user's token, or the password if that may be passed on, as a value of `Authorization`.
     pub(crate) fn authorization(&self, passes_password: bool) -> Option<String> {
-        let token = self.client.security.held_token().map(|token| format!("Bearer {}", token.get()));
+        let token = self
+            .client
+            .security
+            .held_token()
+            .map(|token| format!("Bearer {}", token.get()));
         token.or_else(|| self.basic.clone().filter(|_| passes_password))
     }
 
     /// Notes a visit, and starts sampling unless it runs.
     pub(crate) fn view(&self) -> Arc<View> {
-        let Sampler { view: known, task, expires } = &mut *self.sampler.lock();
-        let view = known.upgrade().unwrap_or_else(|| Arc::new(View::new(&self.client)));
+        let Sampler {
+            view: known,
+            task,
+            expires,
+        } = &mut *self.sampler.lock();
+        let view = known
+            .upgrade()
+            .unwrap_or_else(|| Arc::new(View::new(&self.client)));
         *known = Arc::downgrade(&view);
         *view.visited.lock() = Instant::now();
         if task.try_join_next().is_some() || task.is_empty() {
@@ -91,9 +110,18 @@ impl User {
     /// the token with which it logged in, so an old one would keep rights that the user has lost.
     pub(crate) fn reconnect(&self, expires: Instant) {
         let mut sampler = self.sampler.lock();
-        let old = std::mem::replace(&mut *sampler, Sampler { expires: Some(expires), ..Sampler::default() });
+        let old = std::mem::replace(
+            &mut *sampler,
+            Sampler {
+                expires: Some(expires),
+                ..Sampler::default()
+            },
+        );
         if let Some(old) = old.view.upgrade() {
-            let view = Arc::new(View { history: old.history.clone(), ..View::new(&self.client) });
+            let view = Arc::new(View {
+                history: old.history.clone(),
+                ..View::new(&self.client)
+            });
             old.slow.forget();
             view.latest.send_replace(old.latest.borrow().clone());
             sampler.view = Arc::downgrade(&view);
@@ -104,7 +132,11 @@ impl User {
 
 impl View {
     fn new(client: &ClientConfig) -> Self {
-        let admin = || Admin::new(AdminConfig { client: client.clone() });
+        let admin = || {
+            Admin::new(AdminConfig {
+                client: client.clone(),
+            })
+        };
         Self {
             client: client.clone(),
             admin: admin(),
@@ -127,7 +159,10 @@ impl View {
     /// Returns all topics by name. A large cluster's list is reused for some seconds.
     pub(crate) async fn topics(&self) -> Result<Topics> {
         let mut cached = self.topics.lock().await;
-        if let Some((topics, _)) = cached.as_ref().filter(|(_, expires)| Instant::now() < *expires) {
+        if let Some((topics, _)) = cached
+            .as_ref()
+            .filter(|(_, expires)| Instant::now() < *expires)
+        {
             return Ok(topics.clone());
         }
         let topics: Topics = self.bulk.list_topics(true).await?.into();
@@ -177,7 +212,10 @@ impl View {
             self.latest.send_replace(sample.clone());
             // Pages wait for the sample, and need not wait for this too.
             if sample.exists()
-                && !matches!(timeout(CALL_TIMEOUT, past::fill(&self, &sample)).await, Ok(Ok(())))
+                && !matches!(
+                    timeout(CALL_TIMEOUT, past::fill(&self, &sample)).await,
+                    Ok(Ok(()))
+                )
             {
                 tracing::debug!("the console's charts lack the time before their first sample");
             }
@@ -193,7 +231,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn sampling_ends_after_the_last_visit_and_with_the_user() {
-        let client = ClientConfig { bootstrap_servers: Vec::new(), ..ClientConfig::default() };
+        let client = ClientConfig {
+            bootstrap_servers: Vec::new(),
+            ..ClientConfig::default()
+        };
         let user = User::new(None, client, None);
         let view = Arc::downgrade(&user.view());
         sleep(HISTORY / 2).await;

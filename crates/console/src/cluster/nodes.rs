@@ -33,18 +33,32 @@ impl Nodes {
             nodes::client_traffic(admin),
             nodes::topic_traffic(admin)
         )?;
-        let mut nodes = Self { conditions, ..Self::default() };
-        for (id, now) in topics.iter().filter_map(|(id, answer)| Some((*id, answer.known()?))) {
-            let bytes =
-                now.rows.iter().fold([0; 2], |[into, out], it| [into + it.bytes_in, out + it.bytes_out]);
+        let mut nodes = Self {
+            conditions,
+            ..Self::default()
+        };
+        for (id, now) in topics
+            .iter()
+            .filter_map(|(id, answer)| Some((*id, answer.known()?)))
+        {
+            let bytes = now.rows.iter().fold([0; 2], |[into, out], it| {
+                [into + it.bytes_in, out + it.bytes_out]
+            });
             nodes.totals.insert(id, (now.at_ms, now.since_ms, bytes));
-            if let Some((at_ms, _, old)) =
-                before.totals.get(&id).filter(|it| it.1 == now.since_ms && it.0 < now.at_ms)
+            if let Some((at_ms, _, old)) = before
+                .totals
+                .get(&id)
+                .filter(|it| it.1 == now.since_ms && it.0 < now.at_ms)
             {
-                nodes.traffic.insert(id, rates(bytes, *old, now.at_ms - at_ms));
+                nodes
+                    .traffic
+                    .insert(id, rates(bytes, *old, now.at_ms - at_ms));
             }
         }
-        for (id, now) in counters.iter().filter_map(|(id, answer)| Some((id, answer.known()?))) {
+        for (id, now) in counters
+            .iter()
+            .filter_map(|(id, answer)| Some((id, answer.known()?)))
+        {
             let then = before.counters.get(id).and_then(|it| it.known());
             nodes.add_clients(
                 now,
@@ -55,16 +69,33 @@ impl Nodes {
     }
 
     /// A row that is new may have counted for long, so it gets no rate before the next sample.
-    fn add_clients(&mut self, now: &Counters<ClientTraffic>, then: Option<&Counters<ClientTraffic>>) {
+    fn add_clients(
+        &mut self,
+        now: &Counters<ClientTraffic>,
+        then: Option<&Counters<ClientTraffic>>,
+    ) {
         let figures = |it: &ClientTraffic| [it.bytes_in, it.bytes_out, it.requests];
-        let old: HashMap<_, _> =
-            then.iter().flat_map(|it| &it.rows).map(|it| ((&it.user, &it.client_id), it)).collect();
+        let old: HashMap<_, _> = then
+            .iter()
+            .flat_map(|it| &it.rows)
+            .map(|it| ((&it.user, &it.client_id), it))
+            .collect();
         for row in &now.rows {
-            let client = self.clients.entry((row.user.clone(), row.client_id.clone())).or_default();
-            client.topics_written.extend(row.topics_written.iter().cloned());
+            let client = self
+                .clients
+                .entry((row.user.clone(), row.client_id.clone()))
+                .or_default();
+            client
+                .topics_written
+                .extend(row.topics_written.iter().cloned());
             if let Some((then, old)) = then.zip(old.get(&(&row.user, &row.client_id))) {
                 let own = rates(figures(row), figures(old), now.at_ms - then.at_ms);
-                client.rates.get_or_insert_default().iter_mut().zip(own).for_each(|(sum, own)| *sum += own);
+                client
+                    .rates
+                    .get_or_insert_default()
+                    .iter_mut()
+                    .zip(own)
+                    .for_each(|(sum, own)| *sum += own);
             }
         }
     }

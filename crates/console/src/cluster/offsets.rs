@@ -8,8 +8,14 @@ use crate::problem::Result;
 
 /// Returns the partitions that have a leader. A call about any other would wait until its time is up.
 pub(crate) fn led_partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
-    let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
-    led.map(|partition| TopicPartition { topic: topic.name.clone(), partition: partition.index })
+    let led = topic
+        .partitions
+        .iter()
+        .filter(|partition| partition.leader.is_some());
+    led.map(|partition| TopicPartition {
+        topic: topic.name.clone(),
+        partition: partition.index,
+    })
 }
 
 /// Looks offsets up for display, and leaves out the partitions that give none.
@@ -20,9 +26,18 @@ pub(crate) async fn list_offsets(
 ) -> Result<Offsets> {
     let mut offsets = Offsets::new();
     for chunk in partitions.chunks(CALL_PARTITIONS_MAX) {
-        let specs = chunk.iter().map(|partition| (partition.clone(), spec)).collect();
-        let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?;
-        offsets.extend(listed.into_iter().filter_map(|(partition, it)| Some((partition, it.ok()?.offset?))));
+        let specs = chunk
+            .iter()
+            .map(|partition| (partition.clone(), spec))
+            .collect();
+        let listed = admin
+            .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+            .await?;
+        offsets.extend(
+            listed
+                .into_iter()
+                .filter_map(|(partition, it)| Some((partition, it.ok()?.offset?))),
+        );
     }
     Ok(offsets)
 }

@@ -51,14 +51,28 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
     let later = Later::look_up(&view.bulk, sample, &plan.partitions).await?;
     let mut history = view.history.lock();
     for (name, partitions) in &plan.topics {
-        history.topics.entry(name.to_string()).or_default().set_past(later.rates(partitions), OF_STORED);
+        history
+            .topics
+            .entry(name.to_string())
+            .or_default()
+            .set_past(later.rates(partitions), OF_STORED);
     }
     if plan.topics.len() == sample.topics.len() {
-        history.records.set_past(later.rates(&Vec::from_iter(plan.partitions)), OF_STORED);
+        history
+            .records
+            .set_past(later.rates(&Vec::from_iter(plan.partitions)), OF_STORED);
     }
-    let lagging: Vec<_> = plan.groups.iter().filter(|(id, _)| sample.lag(id) > Some(0)).collect();
+    let lagging: Vec<_> = plan
+        .groups
+        .iter()
+        .filter(|(id, _)| sample.lag(id) > Some(0))
+        .collect();
     for (id, group) in &lagging {
-        history.groups.entry((*id).clone()).or_default().set_past(later.unread(&[group]), OF_UNREAD);
+        history
+            .groups
+            .entry((*id).clone())
+            .or_default()
+            .set_past(later.unread(&[group]), OF_UNREAD);
         if let Some((behind_ms @ 1.., _)) = group.behind() {
             let series: &mut Series = history.delays.entry((*id).clone()).or_default();
             series.set_past(later.ages(behind_ms), OF_UNREAD);
@@ -74,14 +88,18 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
 impl<'s> Plan<'s> {
     fn new(history: &mut History, sample: &'s Sample) -> Self {
         let (shown, asked, mut plan) = (history.shown(), &mut history.asked, Self::default());
-        let is_wanted = |name: &str| sample.partition_count <= PAST_PARTITIONS_MAX || shown.contains(name);
+        let is_wanted =
+            |name: &str| sample.partition_count <= PAST_PARTITIONS_MAX || shown.contains(name);
         asked.topics.retain(|name| sample.topics.contains_key(name));
         asked.groups.retain(|id| sample.groups.contains_key(id));
         for (name, topic) in sample.topics.iter().filter(|(name, _)| is_wanted(name)) {
             if asked.topics.contains(name) {
                 continue;
             }
-            let partition = |partition| TopicPartition { topic: name.clone(), partition };
+            let partition = |partition| TopicPartition {
+                topic: name.clone(),
+                partition,
+            };
             let partitions: Vec<_> = (0..topic.partition_count() as i32).map(partition).collect();
             if plan.admits(sample, &partitions) {
                 asked.topics.insert(name.clone());
@@ -100,9 +118,14 @@ impl<'s> Plan<'s> {
 
     /// Takes all of these partitions or none, since a part would draw too low a line.
     fn admits(&mut self, sample: &Sample, partitions: &[TopicPartition]) -> bool {
-        let added = partitions.iter().filter(|name| !self.partitions.contains(name)).count();
+        let added = partitions
+            .iter()
+            .filter(|name| !self.partitions.contains(name))
+            .count();
         let is_admitted = self.partitions.len() + added <= PAST_PARTITIONS_MAX
-            && partitions.iter().all(|name| sample.partition(name).end.is_some());
+            && partitions
+                .iter()
+                .all(|name| sample.partition(name).end.is_some());
         if is_admitted {
             self.partitions.extend(partitions.iter().cloned());
         }
@@ -111,9 +134,15 @@ impl<'s> Plan<'s> {
 }
 
 impl Later {
-    async fn look_up(admin: &Admin, sample: &Sample, partitions: &BTreeSet<TopicPartition>) -> Result<Self> {
+    async fn look_up(
+        admin: &Admin,
+        sample: &Sample,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<Self> {
         let first_ms = now_ms() - PAST_STEPS as i64 * STEP_MS;
-        let times_ms: Vec<_> = (0..=PAST_STEPS as i64).map(|step| first_ms + step * STEP_MS).collect();
+        let times_ms: Vec<_> = (0..=PAST_STEPS as i64)
+            .map(|step| first_ms + step * STEP_MS)
+            .collect();
         let mut records = BTreeMap::<_, Vec<i64>>::new();
         let mut active: Vec<_> = partitions.iter().cloned().collect();
         for (step, time_ms) in times_ms[..PAST_STEPS].iter().enumerate() {
@@ -122,8 +151,13 @@ impl Later {
             let offsets = look_up(admin, &active, spec, IsolationLevel::ReadUncommitted).await?;
             active.retain(|name| offsets.contains_key(name));
             for (name, offset) in offsets {
-                let count = sample.partition(&name).end.map_or(0, |end| (end - offset).max(0));
-                records.entry(name).or_insert_with(|| vec![0; PAST_STEPS + 1])[step] = count;
+                let count = sample
+                    .partition(&name)
+                    .end
+                    .map_or(0, |end| (end - offset).max(0));
+                records
+                    .entry(name)
+                    .or_insert_with(|| vec![0; PAST_STEPS + 1])[step] = count;
             }
             if active.is_empty() {
                 break;
@@ -139,8 +173,13 @@ impl Later {
     /// Returns the records per second of each step, at its end.
     fn rates(&self, partitions: &[TopicPartition]) -> Vec<(i64, f64)> {
         let rate = |step: usize| {
-            let written = partitions.iter().map(|name| self.count(name, step - 1) - self.count(name, step));
-            (self.times_ms[step], written.sum::<i64>().max(0) as f64 * 1000.0 / STEP_MS as f64)
+            let written = partitions
+                .iter()
+                .map(|name| self.count(name, step - 1) - self.count(name, step));
+            (
+                self.times_ms[step],
+                written.sum::<i64>().max(0) as f64 * 1000.0 / STEP_MS as f64,
+            )
         };
         (1..=PAST_STEPS).map(rate).collect()
     }
@@ -149,7 +188,11 @@ impl Later {
     fn unread(&self, groups: &[&GroupSample]) -> Vec<(i64, f64)> {
         let unread = |step: usize| {
             let lags = groups.iter().flat_map(|group| group.lagging());
-            (self.times_ms[step], lags.map(|(name, lag)| (lag - self.count(name, step)).max(0) as f64).sum())
+            (
+                self.times_ms[step],
+                lags.map(|(name, lag)| (lag - self.count(name, step)).max(0) as f64)
+                    .sum(),
+            )
         };
         (0..=PAST_STEPS).map(unread).collect()
     }
@@ -157,6 +200,9 @@ impl Later {
     /// Returns the age at each time of a record that has this age now.
     fn ages(&self, age_ms: i64) -> Vec<(i64, f64)> {
         let written_ms = self.times_ms[PAST_STEPS] - age_ms;
-        self.times_ms.iter().map(|time_ms| (*time_ms, (time_ms - written_ms).max(0) as f64)).collect()
+        self.times_ms
+            .iter()
+            .map(|time_ms| (*time_ms, (time_ms - written_ms).max(0) as f64))
+            .collect()
     }
 }

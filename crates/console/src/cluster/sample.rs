@@ -16,7 +16,9 @@ use tokio::time::Instant;
 use super::groups::{GroupSample, measure_ages};
 use super::nodes::Nodes;
 use super::{View, led_partitions, list_offsets};
-use crate::limits::{CALL_PARTITIONS_MAX, CALL_TIMEOUT, SAMPLED_NAMES_MAX, SLOW_PATIENCE, sample_pause};
+use crate::limits::{
+    CALL_PARTITIONS_MAX, CALL_TIMEOUT, SAMPLED_NAMES_MAX, SLOW_PATIENCE, sample_pause,
+};
 use crate::problem::{Problem, Result};
 
 #[derive(Default)]
@@ -55,8 +57,14 @@ pub(crate) struct PartitionSample {
 impl Sample {
     pub(super) async fn take(view: &View, before: &Self) -> Result<Self> {
         let topics = view.topics().await?;
-        let mut sample = Self { began: Some(Instant::now()), ..Self::default() };
-        sample.topics = topics.iter().map(|topic| (topic.name.clone(), TopicSample::new(topic))).collect();
+        let mut sample = Self {
+            began: Some(Instant::now()),
+            ..Self::default()
+        };
+        sample.topics = topics
+            .iter()
+            .map(|topic| (topic.name.clone(), TopicSample::new(topic)))
+            .collect();
         // A lost leader costs its figures, but must not hide the state of the disks and of the quorum.
         if let Err(problem) = sample.read_offsets(&view.bulk, &topics).await {
             tracing::debug!("the console's sample lacks offsets: {}", problem.text);
@@ -64,7 +72,9 @@ impl Sample {
         // Asking without the right would put a denial into the brokers' audit log with every sample.
         let rights = view.bulk.authorized_cluster_operations().await?;
         if rights.contains(&AclOperation::DescribeConfigs) {
-            sample.nodes = Nodes::read(&view.bulk, &before.nodes).await.unwrap_or_default();
+            sample.nodes = Nodes::read(&view.bulk, &before.nodes)
+                .await
+                .unwrap_or_default();
         }
         if !rights.is_empty() {
             sample.read_sizes(&view.bulk).await?;
@@ -84,12 +94,17 @@ impl Sample {
 
     /// Returns how long a page waits for the next sample. That of a large cluster takes too long to wait for.
     pub(super) fn patience(&self) -> Duration {
-        if self.partition_count >= CALL_PARTITIONS_MAX { Duration::ZERO } else { SLOW_PATIENCE }
+        if self.partition_count >= CALL_PARTITIONS_MAX {
+            Duration::ZERO
+        } else {
+            SLOW_PATIENCE
+        }
     }
 
     /// Whether every group that should have been sampled was.
     pub(crate) fn has_groups(&self) -> bool {
-        self.group_count.is_some_and(|count| self.groups.len() == count.min(SAMPLED_NAMES_MAX))
+        self.group_count
+            .is_some_and(|count| self.groups.len() == count.min(SAMPLED_NAMES_MAX))
     }
 
     /// Whether a sample was taken at all.
@@ -98,29 +113,42 @@ impl Sample {
     }
 
     pub(super) fn is_due(&self) -> bool {
-        self.ended.is_none_or(|ended| ended.elapsed() > self.pause())
+        self.ended
+            .is_none_or(|ended| ended.elapsed() > self.pause())
     }
 
     pub(crate) fn partition(&self, name: &TopicPartition) -> PartitionSample {
-        let found =
-            self.topics.get(&name.topic).and_then(|topic| topic.partitions.get(name.partition as usize));
+        let found = self
+            .topics
+            .get(&name.topic)
+            .and_then(|topic| topic.partitions.get(name.partition as usize));
         found.copied().unwrap_or_default()
     }
 
     /// `None` for a group that is not sampled or has no offsets.
     pub(crate) fn lag(&self, group: &str) -> Option<i64> {
-        self.groups.get(group)?.lags.values().copied().reduce(i64::saturating_add)
+        self.groups
+            .get(group)?
+            .lags
+            .values()
+            .copied()
+            .reduce(i64::saturating_add)
     }
 
     fn update(&mut self, name: &TopicPartition, change: impl FnOnce(&mut PartitionSample)) {
         let topic = self.topics.get_mut(&name.topic);
-        if let Some(partition) = topic.and_then(|topic| topic.partitions.get_mut(name.partition as usize)) {
+        if let Some(partition) =
+            topic.and_then(|topic| topic.partitions.get_mut(name.partition as usize))
+        {
             change(partition);
         }
     }
 
     async fn read_offsets(&mut self, admin: &Admin, topics: &[Arc<Topic>]) -> Result<()> {
-        let partitions: Vec<_> = topics.iter().flat_map(|topic| led_partitions(topic)).collect();
+        let partitions: Vec<_> = topics
+            .iter()
+            .flat_map(|topic| led_partitions(topic))
+            .collect();
         self.partition_count = partitions.len();
         for chunk in partitions.chunks(CALL_PARTITIONS_MAX) {
             for (name, offset) in list_offsets(admin, chunk, OffsetSpec::Earliest).await? {
@@ -135,13 +163,22 @@ impl Sample {
 
     async fn read_sizes(&mut self, admin: &Admin) -> Result<()> {
         for node in admin.describe_cluster(false).await?.brokers {
-            for mut dir in admin.describe_log_dirs(node.broker.id).await.unwrap_or_default() {
+            for mut dir in admin
+                .describe_log_dirs(node.broker.id)
+                .await
+                .unwrap_or_default()
+            {
                 let mut bytes = 0;
                 for replica in std::mem::take(&mut dir.replicas) {
                     bytes += replica.size_bytes;
-                    self.update(&replica.partition, |it| it.bytes = it.bytes.max(Some(replica.size_bytes)));
+                    self.update(&replica.partition, |it| {
+                        it.bytes = it.bytes.max(Some(replica.size_bytes))
+                    });
                 }
-                self.log_dirs.entry(node.broker.id).or_default().push((dir, bytes));
+                self.log_dirs
+                    .entry(node.broker.id)
+                    .or_default()
+                    .push((dir, bytes));
             }
         }
         Ok(())
@@ -154,18 +191,24 @@ impl Sample {
         }
         self.expectations.min_isr = health::min_isr(admin, topics).await.unwrap_or_default();
         if !self.lacks_quorum {
-            self.expectations.moves = admin.list_partition_reassignments(None).await.unwrap_or_default();
+            self.expectations.moves = admin
+                .list_partition_reassignments(None)
+                .await
+                .unwrap_or_default();
         }
     }
 
     async fn read_lags(&mut self, view: &View, before: &Self) {
-        let Ok(mut groups) = view.bulk.list_groups(&[], &[]).await else { return };
+        let Ok(mut groups) = view.bulk.list_groups(&[], &[]).await else {
+            return;
+        };
         self.group_count = Some(groups.len());
         let shown = view.history.lock().shown();
         groups.sort_by_cached_key(|group| (!shown.contains(&group.id), group.state == "Empty"));
         let mut sampled = Vec::new();
         for group in groups.into_iter().take(SAMPLED_NAMES_MAX) {
-            let progress = GroupOffsets::new(&view.bulk, &group.id, &group.protocol_type).progress();
+            let progress =
+                GroupOffsets::new(&view.bulk, &group.id, &group.protocol_type).progress();
             let offsets = match progress.await.map_err(Problem::from) {
                 // Every further group of a lost coordinator would wait as long again.
                 Err(problem) if problem.status.is_server_error() => break,
@@ -173,10 +216,19 @@ impl Sample {
             };
             let positions = offsets.into_iter().map(|(name, progress)| {
                 let PartitionSample { start, end, .. } = self.partition(&name);
-                Position::new(name, progress.offset, end, stored_lag(progress.lag(end), start, end))
+                Position::new(
+                    name,
+                    progress.offset,
+                    end,
+                    stored_lag(progress.lag(end), start, end),
+                )
             });
-            let sample =
-                GroupSample::new(&group, positions.collect(), before.groups.get(&group.id), Instant::now());
+            let sample = GroupSample::new(
+                &group,
+                positions.collect(),
+                before.groups.get(&group.id),
+                Instant::now(),
+            );
             sampled.push((group.id, sample));
         }
         // A leader that hangs costs the ages, and must not hold the sample up.
@@ -190,10 +242,16 @@ impl Sample {
     }
 
     fn derive_rates(&mut self, before: &Self) {
-        let Some((now, then)) = self.began.zip(before.began) else { return };
+        let Some((now, then)) = self.began.zip(before.began) else {
+            return;
+        };
         let per_second = |growth: i64| growth as f64 / (now - then).as_secs_f64();
         for (name, topic) in &mut self.topics {
-            let Some(before) = before.topics.get(name).filter(|before| before.id == topic.id) else {
+            let Some(before) = before
+                .topics
+                .get(name)
+                .filter(|before| before.id == topic.id)
+            else {
                 continue;
             };
             topic.records_per_second = topic.growth(before, |it| it.end).map(per_second);
@@ -205,7 +263,12 @@ impl Sample {
 impl TopicSample {
     fn new(topic: &Topic) -> Self {
         let partitions = vec![PartitionSample::default(); topic.partitions.len()];
-        Self { id: topic.id, partitions, records_per_second: None, bytes_per_second: None }
+        Self {
+            id: topic.id,
+            partitions,
+            records_per_second: None,
+            bytes_per_second: None,
+        }
     }
 
     pub(super) fn partition_count(&self) -> usize {
@@ -214,11 +277,17 @@ impl TopicSample {
 
     /// Returns the number of offsets in use. Compaction and transaction markers leave fewer records.
     pub(crate) fn records(&self) -> Option<i64> {
-        self.partitions.iter().filter_map(|it| Some(it.end? - it.start?)).reduce(i64::saturating_add)
+        self.partitions
+            .iter()
+            .filter_map(|it| Some(it.end? - it.start?))
+            .reduce(i64::saturating_add)
     }
 
     pub(crate) fn bytes(&self) -> Option<i64> {
-        self.partitions.iter().filter_map(|it| it.bytes).reduce(i64::saturating_add)
+        self.partitions
+            .iter()
+            .filter_map(|it| it.bytes)
+            .reduce(i64::saturating_add)
     }
 
     /// Partitions are compared one by one, so that one that returns or shrinks makes no spike.
@@ -232,7 +301,9 @@ impl TopicSample {
 
 /// Leaves out of a lag the records that were deleted before the group read them, since it never will.
 pub(crate) fn stored_lag(lag: Option<i64>, start: Option<i64>, end: Option<i64>) -> Option<i64> {
-    let stored = end.zip(start).map_or(i64::MAX, |(end, start)| (end - start).max(0));
+    let stored = end
+        .zip(start)
+        .map_or(i64::MAX, |(end, start)| (end - start).max(0));
     lag.map(|lag| lag.min(stored))
 }
 
@@ -244,16 +315,32 @@ mod tests {
     fn rates_ignore_partitions_that_return_or_shrink() {
         let start = Instant::now();
         let sample = |seconds, ends: [Option<i64>; 3]| {
-            let partitions = ends.map(|end| PartitionSample { end, ..Default::default() }).into();
-            let topic =
-                TopicSample { id: Uuid::ZERO, partitions, records_per_second: None, bytes_per_second: None };
+            let partitions = ends
+                .map(|end| PartitionSample {
+                    end,
+                    ..Default::default()
+                })
+                .into();
+            let topic = TopicSample {
+                id: Uuid::ZERO,
+                partitions,
+                records_per_second: None,
+                bytes_per_second: None,
+            };
             let began = Some(start + Duration::from_secs(seconds));
-            Sample { began, topics: [("t".into(), topic)].into(), ..Sample::default() }
+            Sample {
+                began,
+                topics: [("t".into(), topic)].into(),
+                ..Sample::default()
+            }
         };
         let mut now = sample(4, [Some(110), Some(9000), Some(0)]);
         now.derive_rates(&sample(0, [Some(10), None, Some(70)]));
         assert_eq!(
-            (now.topics["t"].records_per_second, now.topics["t"].bytes_per_second),
+            (
+                now.topics["t"].records_per_second,
+                now.topics["t"].bytes_per_second
+            ),
             (Some(25.0), None)
         );
     }

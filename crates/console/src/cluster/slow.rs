@@ -41,7 +41,13 @@ impl Slow {
         life: Duration,
         find: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<Option<Arc<T>>> {
-        let fact = self.erased(name, life, Box::pin(async { Ok(Arc::new(find.await?) as _) })).await;
+        let fact = self
+            .erased(
+                name,
+                life,
+                Box::pin(async { Ok(Arc::new(find.await?) as _) }),
+            )
+            .await;
         Ok(fact.transpose()?.and_then(|fact| fact.downcast().ok()))
     }
 
@@ -58,10 +64,16 @@ impl Slow {
         let (mut found, is_due) = {
             let mut searches = self.searches.lock();
             let search = searches.entry(name).or_default();
-            let is_due = search.found.borrow().as_ref().is_none_or(|(_, due)| Instant::now() >= *due);
+            let is_due = search
+                .found
+                .borrow()
+                .as_ref()
+                .is_none_or(|(_, due)| Instant::now() >= *due);
             while search.task.try_join_next().is_some() {}
             if is_due && search.task.is_empty() {
-                search.task.spawn(run(find, life, search.found.clone(), self.news.clone()));
+                search
+                    .task
+                    .spawn(run(find, life, search.found.clone(), self.news.clone()));
             }
             (search.found.subscribe(), is_due)
         };

@@ -30,11 +30,20 @@ pub(super) async fn answer(site: Arc<Site>, request: Request) -> Response {
     let (mut console, path) = site.locate(request.uri.path());
     // The provider knows one address for all clusters.
     if path == CALLBACK {
-        console = site.named(login::cluster_of_state(&query)).unwrap_or(console);
+        console = site
+            .named(login::cluster_of_state(&query))
+            .unwrap_or(console);
     }
-    let late = |_| Err(Problem::unavailable("The request took too long. A change may still take effect."));
-    let answered =
-        timeout(STEP_TIMEOUT, Box::pin(dispatch(&site, console, path, &query, &request, body))).await;
+    let late = |_| {
+        Err(Problem::unavailable(
+            "The request took too long. A change may still take effect.",
+        ))
+    };
+    let answered = timeout(
+        STEP_TIMEOUT,
+        Box::pin(dispatch(&site, console, path, &query, &request, body)),
+    )
+    .await;
     let mut response = answered.unwrap_or_else(late).unwrap_or_else(|problem| {
         let body = html! { (alert(&problem)) a href="/" { "Go to the overview" } };
         (problem.status, layout::bare(problem.title(), body)).into_response()
@@ -45,18 +54,31 @@ pub(super) async fn answer(site: Arc<Site>, request: Request) -> Response {
         response = (login::set_cookies(console, &request, cookies), response).into_response();
     }
     guard::add_headers(response.headers_mut());
-    if console.place.is_root() { response } else { relocate(&console.place, response).await }
+    if console.place.is_root() {
+        response
+    } else {
+        relocate(&console.place, response).await
+    }
 }
 
 async fn relocate(place: &Place, response: Response) -> Response {
     let (mut head, mut body) = response.into_parts();
-    let location = head.headers.get(LOCATION).and_then(|it| place.address(it.to_str().ok()?).parse().ok());
+    let location = head
+        .headers
+        .get(LOCATION)
+        .and_then(|it| place.address(it.to_str().ok()?).parse().ok());
     if let Some(address) = location {
         head.headers.insert(LOCATION, address);
     }
-    if head.headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html")) {
+    if head
+        .headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|it| it.as_bytes().starts_with(b"text/html"))
+    {
         // A page is whole in memory, so this neither waits nor fails.
-        let page = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+        let page = axum::body::to_bytes(body, usize::MAX)
+            .await
+            .unwrap_or_default();
         body = place.markup(&String::from_utf8_lossy(&page)).into();
     }
     Response::from_parts(head, body)
@@ -120,11 +142,16 @@ async fn read_fields<'c>(
     bytes_max: usize,
 ) -> Result<(Fields, Turn<'c>)> {
     let refused = |status| match status {
-        StatusCode::PAYLOAD_TOO_LARGE => Problem::new(status, "The form is too large for the console."),
+        StatusCode::PAYLOAD_TOO_LARGE => {
+            Problem::new(status, "The form is too large for the console.")
+        }
         _ => Problem::new(status, "The form did not arrive whole. Send it again."),
     };
     let (form, turn) = site.bodies.read(body, bytes_max).await.map_err(refused)?;
-    Ok((Fields::parse(request.uri.query().unwrap_or_default(), &form), turn))
+    Ok((
+        Fields::parse(request.uri.query().unwrap_or_default(), &form),
+        turn,
+    ))
 }
 
 /// A form posts to the address of its page. After a refusal that page comes back with the visitor's input.
@@ -158,6 +185,9 @@ async fn change(visit: &Visit) -> Result<String> {
 fn render(visit: &Visit, page: Result<Page>, refusal: Option<Problem>) -> Response {
     let mut page = page.unwrap_or_else(Page::of_problem);
     page.problem = refusal.or(page.problem);
-    let status = page.problem.as_ref().map_or(StatusCode::OK, |problem| problem.status);
+    let status = page
+        .problem
+        .as_ref()
+        .map_or(StatusCode::OK, |problem| problem.status);
     (status, layout::full(visit, &page)).into_response()
 }

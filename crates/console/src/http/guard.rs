@@ -24,8 +24,14 @@ const HEADERS: [(&str, &str); 6] = [
 
 /// The console trusts the pages of its own host names, so it has no `*` that stands for all names.
 pub(super) fn new(config: &Config, public: Option<&Url>) -> Guard {
-    let hosts = config.hosts.iter().chain([&config.listener]).filter(|host| !host.starts_with('*'));
-    let hosts = hosts.cloned().chain(public.and_then(Url::host_str).map(str::to_owned));
+    let hosts = config
+        .hosts
+        .iter()
+        .chain([&config.listener])
+        .filter(|host| !host.starts_with('*'));
+    let hosts = hosts
+        .cloned()
+        .chain(public.and_then(Url::host_str).map(str::to_owned));
     // A proxy need not pass `Host` on, so the public origin counts beside it.
     let origins = Vec::from_iter(public.map(|url| url.origin().ascii_serialization()));
     Guard::new(&Vec::from_iter(hosts), &origins)
@@ -43,19 +49,30 @@ pub(super) fn check(request: &Parts, guard: &Guard) -> Result<()> {
     match request.method {
         Method::GET | Method::HEAD => Ok(()),
         Method::POST if is_same_origin(request, guard) => Ok(()),
-        Method::POST => Err(Problem::forbidden("The form was not sent from a page of this console.")),
-        _ => Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "The console takes only GET and POST.")),
+        Method::POST => Err(Problem::forbidden(
+            "The form was not sent from a page of this console.",
+        )),
+        _ => Err(Problem::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "The console takes only GET and POST.",
+        )),
     }
 }
 
 pub(super) fn add_headers(headers: &mut HeaderMap) {
     for (name, value) in HEADERS {
-        headers.entry(name).or_insert(HeaderValue::from_static(value));
+        headers
+            .entry(name)
+            .or_insert(HeaderValue::from_static(value));
     }
 }
 
 pub(super) fn header<'r>(request: &'r Parts, name: &str) -> &'r str {
-    request.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    request
+        .headers
+        .get(name)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default()
 }
 
 /// Pages cannot forge these headers. Browsers send `Sec-Fetch-Site` only to HTTPS and loopback addresses.

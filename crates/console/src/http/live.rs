@@ -43,18 +43,33 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
         ["topics", topic] => Some(Tail::open(&visit, topic, last_id).await?),
         _ => None,
     };
-    let events =
-        futures_util::stream::unfold(Some(Live { visit, token, delay, tail, _share }), |live| async {
+    let events = futures_util::stream::unfold(
+        Some(Live {
+            visit,
+            token,
+            delay,
+            tail,
+            _share,
+        }),
+        |live| async {
             let mut live = live?;
             let (event, live) = match live.next().await {
                 Ok(Step::Next(event)) => (event, Some(live)),
                 Ok(Step::Last(event)) => (event, None),
                 Ok(Step::End) => return None,
-                Err(problem) => (event("problem", &Place::default(), maud::html! { (problem.text) }), None),
+                Err(problem) => (
+                    event("problem", &Place::default(), maud::html! { (problem.text) }),
+                    None,
+                ),
             };
             Some((Ok::<_, Infallible>(event), live))
-        });
-    Ok(([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::new())).into_response())
+        },
+    );
+    Ok((
+        [("x-accel-buffering", "no")],
+        Sse::new(events).keep_alive(KeepAlive::new()),
+    )
+        .into_response())
 }
 
 impl Live {
@@ -73,12 +88,22 @@ impl Live {
                 }
                 let render = async {
                     let page = pages::show(&self.visit).await?;
-                    Ok::<_, Problem>(event("page", place, page.problem.map_or(Ok(page.body), Err)?))
+                    Ok::<_, Problem>(event(
+                        "page",
+                        place,
+                        page.problem.map_or(Ok(page.body), Err)?,
+                    ))
                 };
                 self.visit.paced(render).await?
             }
         };
-        let user = match self.visit.console.sessions.standing(self.token, self.delay).await? {
+        let user = match self
+            .visit
+            .console
+            .sessions
+            .standing(self.token, self.delay)
+            .await?
+        {
             Standing::Valid(user) => user,
             // The browser has not seen this update's position, so a tail reads its records again.
             Standing::Stale => return Ok(Step::Last(event("renew", place, Markup::default()))),
@@ -97,5 +122,7 @@ impl Live {
 
 /// Browsers drop an event without data, so a space follows the markup.
 fn event(name: &str, place: &Place, markup: Markup) -> Event {
-    Event::default().event(name).data(without_controls(&place.markup(&markup.0)).replace('\r', "&#13;") + " ")
+    Event::default()
+        .event(name)
+        .data(without_controls(&place.markup(&markup.0)).replace('\r', "&#13;") + " ")
 }

@@ -17,7 +17,12 @@ use crate::view::{alert, form, layout};
 use crate::visit::sessions::{Cookie, Token, cookie, random};
 use crate::visit::{Console, audit};
 
-pub(super) fn form(console: &Console, fields: &Fields, next: &str, problem: Option<&Problem>) -> Response {
+pub(super) fn form(
+    console: &Console,
+    fields: &Fields,
+    next: &str,
+    problem: Option<&Problem>,
+) -> Response {
     let body = html! {
         p.muted {
             @if console.sessions.provider().is_some() {
@@ -49,12 +54,19 @@ pub(super) fn form(console: &Console, fields: &Fields, next: &str, problem: Opti
             }
         }
     };
-    (problem.map_or(StatusCode::UNAUTHORIZED, |it| it.status), layout::bare("Log in", body)).into_response()
+    (
+        problem.map_or(StatusCode::UNAUTHORIZED, |it| it.status),
+        layout::bare("Log in", body),
+    )
+        .into_response()
 }
 
 pub(super) async fn log_in(console: &Console, request: &Parts, fields: &Fields) -> Response {
     let user = fields.get("user").trim();
-    let token = console.sessions.log_in(user, fields.get("password"), fields.get("mechanism")).await;
+    let token = console
+        .sessions
+        .log_in(user, fields.get("password"), fields.get("mechanism"))
+        .await;
     audit::session(console, request, "login", user, token.as_ref().err());
     enter(console, request, fields, fields.get("next"), token).await
 }
@@ -62,11 +74,21 @@ pub(super) async fn log_in(console: &Console, request: &Parts, fields: &Fields) 
 /// Sends the visitor to the OpenID provider. Each login has a cookie of its own, so several tabs can log in.
 pub(super) async fn start(console: &Console, request: &Parts, fields: &Fields) -> Result<Response> {
     let provider = console.sessions.provider().ok_or_else(no_such_page)?;
-    let state = format!("{:032x}.{}", random()?, console.name.as_deref().unwrap_or_default());
+    let state = format!(
+        "{:032x}.{}",
+        random()?,
+        console.name.as_deref().unwrap_or_default()
+    );
     let secret = format!("{:032x}", random()?);
-    let address =
-        provider.login_address(&Attempt { state: &state, secret: &secret }).await.inspect_err(log_failure)?;
-    let next = Some(own_address(fields.get("next"))).filter(|next| next.len() <= LOGIN_NEXT_BYTES_MAX);
+    let address = provider
+        .login_address(&Attempt {
+            state: &state,
+            secret: &secret,
+        })
+        .await
+        .inspect_err(log_failure)?;
+    let next =
+        Some(own_address(fields.get("next"))).filter(|next| next.len() <= LOGIN_NEXT_BYTES_MAX);
     let value = format!("{secret}{}", next.unwrap_or_default());
     let cookie = attempt_cookie(console, request, &state, &value, LOGIN_TIME_MAX.as_secs());
     Ok(([(SET_COOKIE, cookie)], Redirect::to(address.as_str())).into_response())
@@ -78,26 +100,51 @@ pub(super) fn cluster_of_state(fields: &Fields) -> &str {
 }
 
 /// Takes the visitor back from the provider.
-pub(super) async fn finish(console: &Console, request: &Parts, fields: &Fields) -> Result<Response> {
+pub(super) async fn finish(
+    console: &Console,
+    request: &Parts,
+    fields: &Fields,
+) -> Result<Response> {
     let provider = console.sessions.provider().ok_or_else(no_such_page)?;
     let state = fields.get("state");
     let Some(value) = cookie(request, &format!("klamm-login-{state}")) else {
-        let problem =
-            openid::refused("This login took too long, or did not begin in this browser. Try again.");
+        let problem = openid::refused(
+            "This login took too long, or did not begin in this browser. Try again.",
+        );
         audit::session(console, request, "login", "", Some(&problem));
         return Ok(form(console, &Fields::default(), "/", Some(&problem)));
     };
     let (secret, next) = value.split_at(value.find('/').unwrap_or(value.len()));
     let grant = match fields.has("code") {
-        true => provider.redeem(&Attempt { state, secret }, fields.get("code"), fields.get("iss")).await,
+        true => {
+            provider
+                .redeem(
+                    &Attempt { state, secret },
+                    fields.get("code"),
+                    fields.get("iss"),
+                )
+                .await
+        }
         // The cookie has proved the state, so these words are the provider's.
-        false => Err(openid::of_provider(fields.get("error"), fields.get("error_description"))),
+        false => Err(openid::of_provider(
+            fields.get("error"),
+            fields.get("error_description"),
+        )),
     };
-    let user = grant.as_ref().map(|grant| grant.name.clone()).unwrap_or_default();
-    let token = async { console.sessions.admit(provider, grant?).await }.await.inspect_err(log_failure);
+    let user = grant
+        .as_ref()
+        .map(|grant| grant.name.clone())
+        .unwrap_or_default();
+    let token = async { console.sessions.admit(provider, grant?).await }
+        .await
+        .inspect_err(log_failure);
     audit::session(console, request, "login", &user, token.as_ref().err());
     let spent = AppendHeaders([(SET_COOKIE, attempt_cookie(console, request, state, "", 0))]);
-    Ok((spent, enter(console, request, &Fields::default(), next, token).await).into_response())
+    Ok((
+        spent,
+        enter(console, request, &Fields::default(), next, token).await,
+    )
+        .into_response())
 }
 
 /// The audit line cuts a long reason, and an administrator needs all of it.
@@ -126,16 +173,27 @@ pub(super) async fn log_out(site: &Site, request: &Parts) -> Response {
     for (provider, grant) in grants {
         match provider.log_out(&*grant.lock().await).await {
             Ok(address) => onward = onward.or(address),
-            Err(problem) => tracing::warn!("a logout did not reach the OpenID provider: {}", problem.text),
+            Err(problem) => tracing::warn!(
+                "a logout did not reach the OpenID provider: {}",
+                problem.text
+            ),
         }
     }
-    (AppendHeaders(cookies), onward.map_or_else(|| Redirect::to("/").into_response(), leave)).into_response()
+    (
+        AppendHeaders(cookies),
+        onward.map_or_else(|| Redirect::to("/").into_response(), leave),
+    )
+        .into_response()
 }
 
 /// Browsers apply the page's policy on forms to a redirect too, so a page leads on to the provider.
 fn leave(address: Url) -> Response {
     let body = html! { a.button.primary href=(address) { "Log out at your organisation too" } };
-    ([("refresh", format!("0; url={address}"))], layout::bare("Logged out", body)).into_response()
+    (
+        [("refresh", format!("0; url={address}"))],
+        layout::bare("Logged out", body),
+    )
+        .into_response()
 }
 
 async fn enter(
@@ -147,7 +205,11 @@ async fn enter(
 ) -> Response {
     match token {
         Ok(token) => {
-            let cookies = set_cookies(console, request, console.sessions.cookies(Some(token)).await);
+            let cookies = set_cookies(
+                console,
+                request,
+                console.sessions.cookies(Some(token)).await,
+            );
             (cookies, Redirect::to(&own_address(next))).into_response()
         }
         Err(problem) => form(console, fields, next, Some(&problem)),
@@ -160,22 +222,42 @@ pub(super) fn set_cookies(
     request: &Parts,
     cookies: Vec<Cookie>,
 ) -> AppendHeaders<Vec<(HeaderName, String)>> {
-    let path = Some(console.place.base.as_str()).filter(|base| !base.is_empty()).unwrap_or("/");
+    let path = Some(console.place.base.as_str())
+        .filter(|base| !base.is_empty())
+        .unwrap_or("/");
     let header = |Cookie { name, value }| {
         let value = value.as_deref().unwrap_or("; Max-Age=0");
-        (SET_COOKIE, format!("{name}={value}; Path={path}; {}", attributes(console, request)))
+        (
+            SET_COOKIE,
+            format!(
+                "{name}={value}; Path={path}; {}",
+                attributes(console, request)
+            ),
+        )
     };
     AppendHeaders(cookies.into_iter().map(header).collect())
 }
 
-fn attempt_cookie(console: &Console, request: &Parts, state: &str, value: &str, seconds: u64) -> String {
+fn attempt_cookie(
+    console: &Console,
+    request: &Parts,
+    state: &str,
+    value: &str,
+    seconds: u64,
+) -> String {
     let (base, attributes) = (&console.place.base, attributes(console, request));
-    format!("klamm-login-{state}={value}; Max-Age={seconds}; Path={base}/login/callback; {attributes}")
+    format!(
+        "klamm-login-{state}={value}; Max-Age={seconds}; Path={base}/login/callback; {attributes}"
+    )
 }
 
 fn attributes(console: &Console, request: &Parts) -> &'static str {
     // Behind a proxy without a public address, only the browser knows that it speaks HTTPS.
-    match console.config.is_secure || header(request, "origin").to_lowercase().starts_with("https:") {
+    match console.config.is_secure
+        || header(request, "origin")
+            .to_lowercase()
+            .starts_with("https:")
+    {
         true => "HttpOnly; SameSite=Lax; Secure",
         false => "HttpOnly; SameSite=Lax",
     }
@@ -184,6 +266,10 @@ fn attributes(console: &Console, request: &Parts) -> &'static str {
 /// Takes an address apart and builds it anew, so that it cannot lead to another site.
 fn own_address(next: &str) -> String {
     let (wanted, query) = next.split_once('?').unwrap_or((next, ""));
-    path(&segments(wanted).iter().map(String::as_str).collect::<Vec<_>>())
-        + &Fields::parse(query, b"").query_with(&[])
+    path(
+        &segments(wanted)
+            .iter()
+            .map(String::as_str)
+            .collect::<Vec<_>>(),
+    ) + &Fields::parse(query, b"").query_with(&[])
 }

@@ -34,23 +34,45 @@ impl Server {
         let tls = config.tls.as_ref().map(TlsAcceptor::new).transpose()?;
         let failed = |error| ServerError::Listen(config.listener.clone(), error);
         let socket = std::net::TcpListener::bind(&config.listener).map_err(failed)?;
-        let address = socket.set_nonblocking(true).and(socket.local_addr()).map_err(failed)?;
+        let address = socket
+            .set_nonblocking(true)
+            .and(socket.local_addr())
+            .map_err(failed)?;
         let site = Site::new(&config, address.port())?;
-        let is_secure = tls.is_some() || site.public.as_ref().is_some_and(|url| url.scheme() == "https");
-        if site.consoles.iter().any(|it| it.sessions.everybody.is_some()) && !address.ip().is_loopback() {
+        let is_secure = tls.is_some()
+            || site
+                .public
+                .as_ref()
+                .is_some_and(|url| url.scheme() == "https");
+        if site
+            .consoles
+            .iter()
+            .any(|it| it.sessions.everybody.is_some())
+            && !address.ip().is_loopback()
+        {
             tracing::warn!(
                 "the console on {address} has no login; everyone who reaches it can use the cluster"
             );
         } else if !is_secure && !address.ip().is_loopback() {
-            tracing::warn!("the console on {address} receives logins unencrypted; serve it over HTTPS");
+            tracing::warn!(
+                "the console on {address} receives logins unencrypted; serve it over HTTPS"
+            );
         }
-        Ok(Self { socket, address, tls, site: Arc::new(site) })
+        Ok(Self {
+            socket,
+            address,
+            tls,
+            site: Arc::new(site),
+        })
     }
 
     /// Returns the address for a browser.
     pub fn url(&self) -> String {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
-        format!("{scheme}://{}{}", self.address, self.site.consoles[0].place.base)
+        format!(
+            "{scheme}://{}{}",
+            self.address, self.site.consoles[0].place.base
+        )
     }
 
     /// Serves on the current runtime. Dropping the future closes the port, and each connection once its
@@ -61,7 +83,8 @@ impl Server {
         Box::pin(async move {
             let (socket, site) = (TcpListener::from_std(self.socket)?, self.site);
             let _scans = ScansAllowed(site.budgets.clone());
-            let handler: Handler = Arc::new(move |request| Box::pin(answer::answer(site.clone(), request)));
+            let handler: Handler =
+                Arc::new(move |request| Box::pin(answer::answer(site.clone(), request)));
             Ok(klamm_http::server::serve(socket, self.tls.as_ref(), handler).await)
         })
     }

@@ -27,7 +27,9 @@ impl Site {
         let public = config.public_url.as_deref().map(public_url).transpose()?;
         let names: Arc<[String]> = config.clusters.iter().map(|it| it.name.clone()).collect();
         for (at, name) in names.iter().enumerate() {
-            let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+            let is_plain = name
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
             if name.is_empty() || !is_plain || names[..at].contains(name) {
                 return Err(ServerError::ClusterName(name.clone()));
             }
@@ -44,7 +46,9 @@ impl Site {
                 .and_then(Url::port_or_known_default)
                 .filter(|_| shares_sessions)
                 .unwrap_or(port);
-            let cookie = name.map_or(format!("klamm-{port}"), |name| format!("klamm-{port}-{name}"));
+            let cookie = name.map_or(format!("klamm-{port}"), |name| {
+                format!("klamm-{port}-{name}")
+            });
             Ok(Arc::new(Console {
                 connect: config.connect_url.as_deref().map(connect).transpose()?,
                 budgets: budgets.clone(),
@@ -77,10 +81,13 @@ impl Site {
         let first = &self.consoles[0];
         let path = first.place.strip(path);
         let (name, rest) = split_cluster(path);
-        name.and_then(|name| self.named(name)).map_or((first, path), |console| (console, rest))
+        name.and_then(|name| self.named(name))
+            .map_or((first, path), |console| (console, rest))
     }
 
     pub(super) fn named(&self, name: &str) -> Option<&Arc<Console>> {
-        self.consoles.iter().find(|console| console.name.as_deref().unwrap_or_default() == name)
+        self.consoles
+            .iter()
+            .find(|console| console.name.as_deref().unwrap_or_default() == name)
     }
 }

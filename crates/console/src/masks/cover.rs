@@ -20,21 +20,29 @@ pub(crate) struct Cover<'m> {
 impl<'m> Cover<'m> {
     pub(crate) fn new(mask: &'m Mask, described: Option<&'m Described>) -> Self {
         let named = mask.0.iter().flat_map(|rule| &rule.fields);
-        let marked = described.into_iter().flat_map(|own| tagged(mask, own).chain(&own.marks.bytes));
-        Self { mask, described, fields: named.chain(marked).collect() }
+        let marked = described
+            .into_iter()
+            .flat_map(|own| tagged(mask, own).chain(&own.marks.bytes));
+        Self {
+            mask,
+            described,
+            fields: named.chain(marked).collect(),
+        }
     }
 
     /// Also hides the names that are tagged in the schema of the value, since keys and headers repeat its fields.
     pub(crate) fn beside(mut self, value: Option<&'m Described>) -> Self {
         let mask = self.mask;
         let of_value = value.into_iter().flat_map(|value| tagged(mask, value));
-        self.fields.extend(of_value.filter(|field| !field.names.is_empty()));
+        self.fields
+            .extend(of_value.filter(|field| !field.names.is_empty()));
         self
     }
 
     pub(crate) fn shows_header(&self, name: &str) -> bool {
         let is_harmless = [KEY_HEADER, VALUE_HEADER].contains(&name) || dead_letter::is_place(name);
-        is_harmless || self.mask.0.iter().all(|rule| rule.shows_header(name)) && !self.hides_names([name])
+        is_harmless
+            || self.mask.0.iter().all(|rule| rule.shows_header(name)) && !self.hides_names([name])
     }
 
     /// Returns a value with its fields masked; `None` if it has no fields, or all are masked.
@@ -66,7 +74,12 @@ impl<'m> Cover<'m> {
     }
 
     pub(super) fn hides_names<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> bool {
-        self.hides_way(&Vec::from_iter(names.into_iter().flat_map(|name| name.split('.')).map(plain)))
+        self.hides_way(&Vec::from_iter(
+            names
+                .into_iter()
+                .flat_map(|name| name.split('.'))
+                .map(plain),
+        ))
     }
 
     /// Other names may stand between those of a field, since envelopes and unions add levels. A flattened
@@ -76,9 +89,12 @@ impl<'m> Cover<'m> {
             let mut rest = way.iter();
             names.iter().all(|name| rest.any(|step| step == name))
                 || way.contains(joined)
-                || way.windows(2).any(|pair| joined.strip_prefix(&pair[0]) == Some(&pair[1]))
+                || way
+                    .windows(2)
+                    .any(|pair| joined.strip_prefix(&pair[0]) == Some(&pair[1]))
         };
-        way.last().is_some_and(|name| opaque::is_name_of_bytes(name))
+        way.last()
+            .is_some_and(|name| opaque::is_name_of_bytes(name))
             || self.fields.iter().copied().any(is_at)
     }
 
@@ -91,7 +107,10 @@ impl<'m> Cover<'m> {
                 for (name, member) in members {
                     let above = way.len();
                     way.extend(name.split('.').map(plain));
-                    if way.len() > WAY_NAMES_MAX || self.hides_way(way) || is_packed && name == "value" {
+                    if way.len() > WAY_NAMES_MAX
+                        || self.hides_way(way)
+                        || is_packed && name == "value"
+                    {
                         (*member, is_changed) = (Json::Text(MASKED.into()), true);
                     } else {
                         is_changed |= self.cover(member, way, depth);
@@ -99,7 +118,9 @@ impl<'m> Cover<'m> {
                     way.truncate(above);
                 }
             }
-            Json::List(items) => items.iter_mut().for_each(|item| is_changed |= self.cover(item, way, depth)),
+            Json::List(items) => items
+                .iter_mut()
+                .for_each(|item| is_changed |= self.cover(item, way, depth)),
             Json::Text(text) => {
                 if let Some(masked) = self.embedded(text, way, depth) {
                     (*text, is_changed) = (masked.into(), true);
@@ -115,10 +136,16 @@ impl<'m> Cover<'m> {
         let start = text.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
         if start.starts_with(['{', '[', '"']) {
             if let Some(mut json) = Json::parse(text).filter(|_| depth < EMBEDDED_JSON_DEPTH_MAX) {
-                return self.cover(&mut json, way, depth + 1).then(|| json.to_string());
+                return self
+                    .cover(&mut json, way, depth + 1)
+                    .then(|| json.to_string());
             }
             let letters = plain(text);
-            if self.fields.iter().any(|field| field.names.last().is_none_or(|name| letters.contains(name))) {
+            if self
+                .fields
+                .iter()
+                .any(|field| field.names.last().is_none_or(|name| letters.contains(name)))
+            {
                 return Some(MASKED.to_owned());
             }
         }
@@ -136,7 +163,8 @@ impl<'m> Cover<'m> {
 
 fn tagged<'m>(mask: &'m Mask, described: &'m Described) -> impl Iterator<Item = &'m Field> {
     let tags = mask.0.iter().flat_map(|rule| &rule.hidden_tags);
-    tags.filter_map(|tag| described.marks.tagged.get(tag)).flatten()
+    tags.filter_map(|tag| described.marks.tagged.get(tag))
+        .flatten()
 }
 
 pub(super) fn has_fields(json: &Json<'_>) -> bool {
@@ -175,15 +203,27 @@ mod tests {
         ] {
             assert!(!value(&mask, text).unwrap().contains('X'), "{text}");
         }
-        let others =
-            r#"{"number":1.10,"card":{"kind":"[INFO] a"},"emails":"{ \"a\": 1 }","via":"sent: email"}"#;
+        let others = r#"{"number":1.10,"card":{"kind":"[INFO] a"},"emails":"{ \"a\": 1 }","via":"sent: email"}"#;
         assert_eq!(value(&mask, others).unwrap(), others);
-        for whole in ["X", "\"X\"", "[\"X\"]", "[{},\"X\"]", "{\"email\":\"X\"", "7"] {
+        for whole in [
+            "X",
+            "\"X\"",
+            "[\"X\"]",
+            "[{},\"X\"]",
+            "{\"email\":\"X\"",
+            "7",
+        ] {
             assert_eq!(value(&mask, whole), None);
         }
         assert_eq!(value(&self::mask("fields=*"), "{}"), None);
-        assert_eq!(value(&self::mask("fields=@tag.PII"), r#"{"a":1}"#), None, "it has no schema");
-        assert!(mask.shows_header("trace") && !mask.shows_header("user.email") && !mask.shows_key());
+        assert_eq!(
+            value(&self::mask("fields=@tag.PII"), r#"{"a":1}"#),
+            None,
+            "it has no schema"
+        );
+        assert!(
+            mask.shows_header("trace") && !mask.shows_header("user.email") && !mask.shows_key()
+        );
     }
 
     #[test]
@@ -198,10 +238,14 @@ mod tests {
                 r#"["eyJlbWFpbCI6IlX9"]"#,
                 r#""Bearer eyJlbWFpbCI6IlX9""#,
             ] {
-                assert!(!value(&mask, &format!(r#"{{"a":{inner}}}"#)).unwrap().contains('X'), "{inner}");
+                assert!(
+                    !value(&mask, &format!(r#"{{"a":{inner}}}"#))
+                        .unwrap()
+                        .contains('X'),
+                    "{inner}"
+                );
             }
-            let readable =
-                r#"{"a":[{"@type":"x/google.protobuf.Duration","value":"1s"},"/users/{name}","eyJ"]}"#;
+            let readable = r#"{"a":[{"@type":"x/google.protobuf.Duration","value":"1s"},"/users/{name}","eyJ"]}"#;
             assert_eq!(value(&mask, readable).unwrap(), readable);
         }
     }
@@ -213,10 +257,15 @@ mod tests {
             "from":{"country":"DE","by":{"country":"X","X":1}},"to.country":"FR","after":"{\"country\":\"IT\",\"n\":\"X\"}"}"#;
         let expected = r#"{"orderId":7,"sku":"-","items":[{"sku":"a","orderId":"-"},"-"],"total":{"eur":1.10,"note":"-"},"from":{"country":"DE","by":"-"},"to.country":"FR","after":"{\"country\":\"IT\",\"n\":\"-\"}"}"#;
         assert_eq!(value(&mask, text).unwrap().replace(MASKED, "-"), expected);
-        assert_eq!(value(&self::mask("only=@tag.PUBLIC"), text), None, "it has no schema");
+        assert_eq!(
+            value(&self::mask("only=@tag.PUBLIC"), text),
+            None,
+            "it has no schema"
+        );
 
         let paths =
-            Path::parse_list("order_id, items[0].sku, total.eur, items.price, a.b, total.note").unwrap();
+            Path::parse_list("order_id, items[0].sku, total.eur, items.price, a.b, total.note")
+                .unwrap();
         assert_eq!(
             Vec::from_iter(paths.iter().map(|path| mask.hides(path))),
             [false, false, false, true, true, true]
@@ -225,7 +274,8 @@ mod tests {
 
     #[test]
     fn no_wrapping_uncovers_a_field() {
-        let (hiding, showing, mut random) = (mask("fields=email"), mask("only=id, *.id"), Random::new(1));
+        let (hiding, showing, mut random) =
+            (mask("fields=email"), mask("only=id, *.id"), Random::new(1));
         for _ in 0..1000 {
             let mut text = r#"{"email":"SECRET"}"#.to_owned();
             for _ in 0..random.below(9) {
@@ -233,17 +283,32 @@ mod tests {
                     0 => format!("[{text}]"),
                     1 => format!(r#"{{"a.b":1, "": {text}}}"#),
                     2 => serde_json::to_string(&text).unwrap(),
-                    3 => format!(r#"{{"cut":{}}}"#, serde_json::to_string(&text[..text.len() - 1]).unwrap()),
+                    3 => format!(
+                        r#"{{"cut":{}}}"#,
+                        serde_json::to_string(&text[..text.len() - 1]).unwrap()
+                    ),
                     4 => {
-                        format!(r#"{{"log":{}}}"#, serde_json::to_string(&format!("failed {text}")).unwrap())
+                        format!(
+                            r#"{{"log":{}}}"#,
+                            serde_json::to_string(&format!("failed {text}")).unwrap()
+                        )
                     }
                     _ => format!(" {text}\n"),
                 };
             }
             for mask in [&hiding, &showing] {
-                assert!(!value(mask, &text).unwrap_or_default().contains("SECRET"), "{text}");
+                assert!(
+                    !value(mask, &text).unwrap_or_default().contains("SECRET"),
+                    "{text}"
+                );
             }
-            assert!(!Cover::new(&hiding, None).shown_text(&text).unwrap().contains("SECRET"), "{text}");
+            assert!(
+                !Cover::new(&hiding, None)
+                    .shown_text(&text)
+                    .unwrap()
+                    .contains("SECRET"),
+                "{text}"
+            );
         }
     }
 }

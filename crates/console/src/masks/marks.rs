@@ -29,19 +29,36 @@ impl Marks {
     pub(crate) fn new(schema: FieldTags, latest: &[FieldTags], masks: &Masks) -> Self {
         let of_tag = |tag: &str| {
             let versions = latest.iter().chain([&schema]);
-            (tag.to_owned(), versions.flat_map(|version| fields(version.holders_of(tag))).collect())
+            (
+                tag.to_owned(),
+                versions
+                    .flat_map(|version| fields(version.holders_of(tag)))
+                    .collect(),
+            )
         };
         let tagged = masks.hidden_tags().map(of_tag).collect();
-        Self { bytes: fields(schema.holders_of_bytes()), tagged, schema }
+        Self {
+            bytes: fields(schema.holders_of_bytes()),
+            tagged,
+            schema,
+        }
     }
 }
 
 impl Described {
     pub(crate) fn new(marks: Arc<Marks>, payload: Payload<'_>) -> Self {
-        Self { root: marks.schema.root(payload), marks }
+        Self {
+            root: marks.schema.root(payload),
+            marks,
+        }
     }
 }
 
 fn fields(holders: Holders) -> Vec<Field> {
-    holders.names.iter().map(|name| Field::named(name)).chain(holders.has_root.then(Field::default)).collect()
+    holders
+        .names
+        .iter()
+        .map(|name| Field::named(name))
+        .chain(holders.has_root.then(Field::default))
+        .collect()
 }

@@ -27,7 +27,10 @@ impl Mask {
 
     /// Returns the names in the ACLs that would lift this mask.
     pub(crate) fn resources(&self) -> Vec<String> {
-        self.0.iter().map(|rule| format!("/masks/{}", rule.name)).collect()
+        self.0
+            .iter()
+            .map(|rule| format!("/masks/{}", rule.name))
+            .collect()
     }
 
     pub(crate) fn shows_key(&self) -> bool {
@@ -55,9 +58,9 @@ impl Mask {
     pub(crate) fn shown_bytes<'b>(&self, bytes: &'b [u8]) -> Cow<'b, str> {
         match str::from_utf8(bytes) {
             _ if self.is_empty() => String::from_utf8_lossy(bytes),
-            Ok(text) if !text.contains('\0') => {
-                Cover::new(self, None).shown_text(text).map_or(text.into(), Cow::Owned)
-            }
+            Ok(text) if !text.contains('\0') => Cover::new(self, None)
+                .shown_text(text)
+                .map_or(text.into(), Cow::Owned),
             _ => MASKED.into(),
         }
     }

@@ -23,13 +23,29 @@ impl Only {
     pub(super) fn restrict(&self, json: &mut Json<'_>, described: Option<&Described>) {
         let schema = described.map(|described| (&described.marks.schema, described.root.clone()));
         let schema = schema.filter(|(_, root)| !self.tags.is_empty() && root.has_fields());
-        self.keep(json, &Ways { paths: self.paths.iter().map(Vec::as_slice).collect(), schema, depth: 0 });
+        self.keep(
+            json,
+            &Ways {
+                paths: self.paths.iter().map(Vec::as_slice).collect(),
+                schema,
+                depth: 0,
+            },
+        );
     }
 
     /// Returns whether a filter's path leads away from all listed fields, whatever the record's schema is.
     pub(super) fn excludes(&self, path: &Path) -> bool {
-        let names: Vec<String> = path.names().flat_map(|name| name.split('.')).map(plain).collect();
-        let meets = |listed: &Vec<String>| listed.iter().zip(&names).all(|(step, name)| fits(step, name));
+        let names: Vec<String> = path
+            .names()
+            .flat_map(|name| name.split('.'))
+            .map(plain)
+            .collect();
+        let meets = |listed: &Vec<String>| {
+            listed
+                .iter()
+                .zip(&names)
+                .all(|(step, name)| fits(step, name))
+        };
         self.tags.is_empty() && !self.paths.iter().any(meets)
     }
 
@@ -46,13 +62,19 @@ impl Only {
                     }
                 }
             }
-            Json::List(items) if leads_on => items.iter_mut().for_each(|item| self.keep(item, ways)),
+            Json::List(items) if leads_on => {
+                items.iter_mut().for_each(|item| self.keep(item, ways))
+            }
             Json::Null if leads_on => {}
             Json::Text(text) if !ways.paths.is_empty() && ways.depth < EMBEDDED_JSON_DEPTH_MAX => {
                 let kept = Json::parse(text).filter(has_fields).map(|mut inner| {
                     self.keep(
                         &mut inner,
-                        &Ways { paths: ways.paths.clone(), schema: None, depth: ways.depth + 1 },
+                        &Ways {
+                            paths: ways.paths.clone(),
+                            schema: None,
+                            depth: ways.depth + 1,
+                        },
                     );
                     inner.to_string()
                 });
@@ -63,8 +85,12 @@ impl Only {
     }
 
     fn is_tagged(&self, ways: &Ways<'_>, name: &str) -> bool {
-        let Some((schema, position)) = &ways.schema else { return false };
-        self.tags.iter().any(|tag| schema.member_has(position, name, tag))
+        let Some((schema, position)) = &ways.schema else {
+            return false;
+        };
+        self.tags
+            .iter()
+            .any(|tag| schema.member_has(position, name, tag))
     }
 }
 
@@ -74,11 +100,19 @@ impl Ways<'_> {
         let mut paths = self.paths.clone();
         for name in member.split('.').map(plain) {
             paths.retain(|rest| rest.first().is_none_or(|step| fits(step, &name)));
-            paths.iter_mut().for_each(|rest| *rest = rest.get(1..).unwrap_or_default());
+            paths
+                .iter_mut()
+                .for_each(|rest| *rest = rest.get(1..).unwrap_or_default());
         }
-        let schema =
-            self.schema.as_ref().map(|(schema, position)| (*schema, schema.member(position, member)));
-        Self { paths, schema: schema.filter(|(_, position)| position.has_fields()), depth: self.depth }
+        let schema = self
+            .schema
+            .as_ref()
+            .map(|(schema, position)| (*schema, schema.member(position, member)));
+        Self {
+            paths,
+            schema: schema.filter(|(_, position)| position.has_fields()),
+            depth: self.depth,
+        }
     }
 }
 

@@ -5,7 +5,9 @@ use std::borrow::Cow;
 use klamm_filter::Json;
 
 /// In Base64: the starts of JSON objects, of a list of them, and of gzip. A JWT begins with the first.
-const ENCODED_STARTS: [&str; 8] = ["eyJ", "eyAi", "ewog", "ewoJ", "ewoi", "ew0K", "W3si", "H4sI"];
+const ENCODED_STARTS: [&str; 8] = [
+    "eyJ", "eyAi", "ewog", "ewoJ", "ewoi", "ew0K", "W3si", "H4sI",
+];
 /// Shorter text with such a start is a word or an id.
 const ENCODED_BYTES_MIN: usize = 12;
 
@@ -24,7 +26,9 @@ pub(super) fn is_packed(members: &[(Cow<'_, str>, Json<'_>)]) -> bool {
     };
     // The well-known types are always decoded, and some of them to a text.
     let is_decoded = |url: &str| url.contains("/google.protobuf.") && !url.ends_with(".BytesValue");
-    let url = text("@type").or_else(|| text("type_url")).or_else(|| text("typeUrl"));
+    let url = text("@type")
+        .or_else(|| text("type_url"))
+        .or_else(|| text("typeUrl"));
     members.len() == 2 && text("value").is_some() && url.is_some_and(|url| !is_decoded(url))
 }
 
@@ -37,7 +41,8 @@ pub(super) fn holds_document(text: &str) -> bool {
         start.starts_with(['"', '\''])
     };
     let is_encoded = |word: &str| {
-        word.len() >= ENCODED_BYTES_MIN && ENCODED_STARTS.iter().any(|start| word.starts_with(start))
+        word.len() >= ENCODED_BYTES_MIN
+            && ENCODED_STARTS.iter().any(|start| word.starts_with(start))
     };
     text.split('{').skip(1).any(opens_object) || text.split([' ', ',']).any(is_encoded)
 }

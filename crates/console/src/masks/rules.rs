@@ -56,14 +56,24 @@ impl Masks {
         for Property { key, value, line } in &properties {
             let wrong = |problem| MasksError(format!("line {line}: {problem}"));
             if let Some(first) = lines.insert(key, line) {
-                return Err(wrong(format!("{key} is set in line {first} already; put all in one list")));
+                return Err(wrong(format!(
+                    "{key} is set in line {first} already; put all in one list"
+                )));
             }
             let (name, part) = key.rsplit_once('.').unwrap_or_default();
-            rules.entry(name).or_default().set(name, part, &as_utf8(value)).map_err(wrong)?;
+            rules
+                .entry(name)
+                .or_default()
+                .set(name, part, &as_utf8(value))
+                .map_err(wrong)?;
         }
-        let hides_nothing =
-            |rule: &Rule| rule.fields.is_empty() && rule.hidden_tags.is_empty() && rule.only.is_none();
-        match rules.values().find(|rule| rule.topics.is_empty() || hides_nothing(rule)) {
+        let hides_nothing = |rule: &Rule| {
+            rule.fields.is_empty() && rule.hidden_tags.is_empty() && rule.only.is_none()
+        };
+        match rules
+            .values()
+            .find(|rule| rule.topics.is_empty() || hides_nothing(rule))
+        {
             Some(Rule { name, .. }) => Err(MasksError(format!(
                 "a rule needs {name}.topics and {name}.fields, or {name}.topics and {name}.only"
             ))),
@@ -79,14 +89,20 @@ impl Masks {
 
     /// Returns the tags by which any rule hides fields.
     pub(crate) fn hidden_tags(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().flat_map(|rule| &rule.hidden_tags).map(String::as_str)
+        self.0
+            .iter()
+            .flat_map(|rule| &rule.hidden_tags)
+            .map(String::as_str)
     }
 }
 
 impl Field {
     pub(super) fn named(name: &str) -> Self {
         let names: Vec<String> = name.split('.').map(plain).collect();
-        Self { joined: names.concat(), names }
+        Self {
+            joined: names.concat(),
+            names,
+        }
     }
 }
 
@@ -102,18 +118,26 @@ impl Rule {
         let add = add.filter(|_| is_made_of(name, "_-."));
         let add = add.ok_or("expected NAME.topics, NAME.fields, NAME.only or NAME.shown")?;
         name.clone_into(&mut self.name);
-        for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+        for item in list
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+        {
             add(self, item)?;
         }
         match part == "only" && self.only.is_none() {
-            true => Err(format!("{name}.only is empty; to show nothing, write {name}.fields=*")),
+            true => Err(format!(
+                "{name}.only is empty; to show nothing, write {name}.fields=*"
+            )),
             false => Ok(()),
         }
     }
 
     fn add_topic(&mut self, item: &str) -> Result<(), String> {
         if !is_made_of(item, "_-.*") {
-            return Err(format!("“{item}” is no name of a topic; only * is a wildcard"));
+            return Err(format!(
+                "“{item}” is no name of a topic; only * is a wildcard"
+            ));
         }
         self.topics.push(item.to_owned());
         Ok(())
@@ -136,9 +160,16 @@ impl Rule {
     fn add_only(&mut self, item: &str) -> Result<(), String> {
         let only = self.only.get_or_insert_default();
         let step = |name: &str| {
-            if name == ANY_NAME { Some(name.to_owned()) } else { is_name(name).then(|| plain(name)) }
+            if name == ANY_NAME {
+                Some(name.to_owned())
+            } else {
+                is_name(name).then(|| plain(name))
+            }
         };
-        match (tag(item), item.split('.').map(step).collect::<Option<Vec<_>>>()) {
+        match (
+            tag(item),
+            item.split('.').map(step).collect::<Option<Vec<_>>>(),
+        ) {
             (Some(tag), _) => only.tags.push(tag),
             (None, Some(path)) => only.paths.push(path),
             (None, None) => {
@@ -174,34 +205,54 @@ impl Rule {
 
 /// Returns a name in small letters and digits alone. Serializers spell one field `card_number` or `cardNumber`.
 pub(super) fn plain(name: &str) -> String {
-    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+    name.chars()
+        .filter(|c| c.is_alphanumeric())
+        .flat_map(char::to_lowercase)
+        .collect()
 }
 
 /// Properties are Latin-1, but editors save UTF-8, and a misread name would match no field.
 fn as_utf8(text: &str) -> String {
     let bytes: Option<Vec<u8>> = text.chars().map(|c| u8::try_from(c).ok()).collect();
-    bytes.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_else(|| text.to_owned())
+    bytes
+        .and_then(|bytes| String::from_utf8(bytes).ok())
+        .unwrap_or_else(|| text.to_owned())
 }
 
 fn tag(item: &str) -> Option<String> {
-    item.strip_prefix("@tag.").filter(|tag| is_made_of(tag, "_-.:")).map(str::to_owned)
+    item.strip_prefix("@tag.")
+        .filter(|tag| is_made_of(tag, "_-.:"))
+        .map(str::to_owned)
 }
 
 fn is_name(name: &str) -> bool {
-    name.chars().all(|c| c.is_alphanumeric() || "_-$".contains(c)) && !plain(name).is_empty()
+    name.chars()
+        .all(|c| c.is_alphanumeric() || "_-$".contains(c))
+        && !plain(name).is_empty()
 }
 
 fn is_made_of(text: &str, signs: &str) -> bool {
-    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c))
+    !text.is_empty()
+        && text
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || signs.contains(c))
 }
 
 /// `*` stands for any text.
 fn fits(pattern: &str, name: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
+    let Some((start, rest)) = pattern.split_once('*') else {
+        return pattern == name;
+    };
     let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
+    let inner = name
+        .strip_prefix(start)
+        .and_then(|name| name.strip_suffix(end));
     inner
-        .and_then(|inner| middle.split('*').try_fold(inner, |it, part| Some(it.split_once(part)?.1)))
+        .and_then(|inner| {
+            middle
+                .split('*')
+                .try_fold(inner, |it, part| Some(it.split_once(part)?.1))
+        })
         .is_some()
 }
 
@@ -217,10 +268,16 @@ mod tests {
             ("a.topics=t\na.fields=", "a rule needs"),
             ("a.topics=t\na.field=x", "line 2: expected NAME.topics"),
             ("topics=t", "line 1: expected NAME.topics"),
-            ("a.fields=x\na.fields=y", "line 2: a.fields is set in line 1"),
+            (
+                "a.fields=x\na.fields=y",
+                "line 2: a.fields is set in line 1",
+            ),
             ("a.topics=t;u", "line 1: “t;u” is no name"),
             ("a.topics=^t.+", "line 1: “^t.+” is no name"),
-            ("a.fields=email # personal", "line 1: “email # personal” is no field"),
+            (
+                "a.fields=email # personal",
+                "line 1: “email # personal” is no field",
+            ),
             ("a.fields=\"email\"", "line 1: “\"email\"” is no field"),
             ("a.fields=$.email", "line 1: “$.email” is no field"),
             ("a.fields=card.*", "line 1: “card.*” is no field"),
@@ -238,9 +295,10 @@ mod tests {
 
     #[test]
     fn names_are_read_in_both_encodings_and_with_wildcards() {
-        for file in
-            ["a.topics=t, *.eu*x*\r\na.fields=Straße".as_bytes(), b"a.topics=t,*.eu*x*\na.fields=Stra\xdfe"]
-        {
+        for file in [
+            "a.topics=t, *.eu*x*\r\na.fields=Straße".as_bytes(),
+            b"a.topics=t,*.eu*x*\na.fields=Stra\xdfe",
+        ] {
             let rule = Masks::parse(file).unwrap().0.remove(0);
             assert_eq!(rule.fields[0].names, ["straße"]);
             let covered = ["t", "tt", "a.eu-x1", ".eux", "x.eu"].map(|topic| rule.covers(topic));

@@ -27,9 +27,12 @@ pub(super) struct Endpoints {
 impl Endpoints {
     /// Reads the discovery document of `issuer`, which has no `/` at its end.
     pub(super) fn read(document: &Value, issuer: &str) -> Result<Self> {
-        let wrong =
-            |fault: &str| Problem::unavailable(format!("The OpenID provider's configuration {fault}."));
-        let named = document["issuer"].as_str().ok_or_else(|| wrong("names no issuer"))?;
+        let wrong = |fault: &str| {
+            Problem::unavailable(format!("The OpenID provider's configuration {fault}."))
+        };
+        let named = document["issuer"]
+            .as_str()
+            .ok_or_else(|| wrong("names no issuer"))?;
         if named.trim_end_matches('/') != issuer {
             let remedy = match named.contains("{tenantid}") {
                 true => "the address with your tenant's id, not one for all tenants",
@@ -40,8 +43,13 @@ impl Endpoints {
                 cut(named, PROVIDER_TEXT_BYTES_MAX)
             )));
         }
-        let optional = |name: &str| Url::parse(document[name].as_str()?).ok().filter(is_protected);
-        let required = |name| optional(name).ok_or_else(|| wrong(&format!("has no {name} with https")));
+        let optional = |name: &str| {
+            Url::parse(document[name].as_str()?)
+                .ok()
+                .filter(is_protected)
+        };
+        let required =
+            |name| optional(name).ok_or_else(|| wrong(&format!("has no {name} with https")));
         let methods = document["token_endpoint_auth_methods_supported"].as_array();
         Ok(Self {
             issuer: named.to_owned(),
@@ -59,7 +67,10 @@ impl Endpoints {
 /// Whether nobody on the network can read what is sent to this address.
 pub(super) fn is_protected(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    let is_loopback = host == "localhost"
+        || host
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback());
     url.scheme() == "https" || url.scheme() == "http" && is_loopback
 }
 
@@ -79,10 +90,17 @@ mod tests {
             document[name] = value.into();
             Endpoints::read(&document, "https://id.invalid").ok()
         };
-        assert!(read("end_session_endpoint", "javascript:alert(1)").unwrap().end_session.is_none());
+        assert!(
+            read("end_session_endpoint", "javascript:alert(1)")
+                .unwrap()
+                .end_session
+                .is_none()
+        );
         assert!(read("issuer", "https://other.invalid").is_none());
-        let of_all_tenants =
-            Endpoints::read(&json!({"issuer": "https://id.invalid/{tenantid}"}), "https://id.invalid/common");
+        let of_all_tenants = Endpoints::read(
+            &json!({"issuer": "https://id.invalid/{tenantid}"}),
+            "https://id.invalid/common",
+        );
         let reason = of_all_tenants.err().unwrap().text;
         assert!(
             reason.contains("https://id.invalid/{tenantid}") && reason.contains("your tenant's id"),

@@ -51,9 +51,13 @@ impl Grant {
 
     /// Brokers read the name from their token, so that comes first.
     pub(super) fn take_name(&mut self, claim: &str) -> Result<()> {
-        let name = text_claim(&self.token.get(), claim).or_else(|| text_claim(&self.id_token, claim));
-        self.name =
-            name.ok_or_else(|| refused(format!("The tokens have no claim {claim} to name the user.")))?;
+        let name =
+            text_claim(&self.token.get(), claim).or_else(|| text_claim(&self.id_token, claim));
+        self.name = name.ok_or_else(|| {
+            refused(format!(
+                "The tokens have no claim {claim} to name the user."
+            ))
+        })?;
         Ok(())
     }
 
@@ -61,7 +65,9 @@ impl Grant {
     pub(super) fn renew(&mut self, answer: &Value, asked: Instant) -> Result<()> {
         let text = |name: &str| answer[name].as_str().filter(|text| !text.is_empty());
         self.answers += 1;
-        self.refresh_token = text("refresh_token").map(str::to_owned).or(self.refresh_token.take());
+        self.refresh_token = text("refresh_token")
+            .map(str::to_owned)
+            .or(self.refresh_token.take());
         text("id_token").inspect(|token| (*token).clone_into(&mut self.id_token));
         if self.uses_id_token {
             self.use_id_token()?;
@@ -71,11 +77,16 @@ impl Grant {
             }
             return Ok(());
         }
-        let token = text("access_token").ok_or_else(|| refused("The provider sent no access token."))?;
+        let token =
+            text("access_token").ok_or_else(|| refused("The provider sent no access token."))?;
         // `expires_in` comes first, because it does not depend on the two clocks. Some providers quote it.
-        let stated = answer["expires_in"].as_u64().or_else(|| text("expires_in")?.parse().ok());
-        let life =
-            stated.map(Duration::from_secs).or_else(|| claimed_life(token)).unwrap_or(TOKEN_LIFE_ASSUMED);
+        let stated = answer["expires_in"]
+            .as_u64()
+            .or_else(|| text("expires_in")?.parse().ok());
+        let life = stated
+            .map(Duration::from_secs)
+            .or_else(|| claimed_life(token))
+            .unwrap_or(TOKEN_LIFE_ASSUMED);
         self.hold(token, asked, life);
         Ok(())
     }
@@ -83,8 +94,9 @@ impl Grant {
     pub(super) fn use_id_token(&mut self) -> Result<()> {
         let token = self.id_token.clone();
         let life = claimed_life(&token).filter(|life| !life.is_zero());
-        let life =
-            life.ok_or_else(|| refused("The ID token has expired, and the provider sent no new one."))?;
+        let life = life.ok_or_else(|| {
+            refused("The ID token has expired, and the provider sent no new one.")
+        })?;
         self.uses_id_token = true;
         self.hold(&token, Instant::now(), life);
         Ok(())
@@ -94,7 +106,11 @@ impl Grant {
         let life = life.min(SESSION_LIFE);
         self.token.renew(token);
         self.expires = since + life;
-        self.stale = if self.refresh_token.is_some() { since + life * 3 / 4 } else { self.expires };
+        self.stale = if self.refresh_token.is_some() {
+            since + life * 3 / 4
+        } else {
+            self.expires
+        };
     }
 
     /// Returns the grant for a sealed cookie.
@@ -114,7 +130,10 @@ impl Grant {
 
     /// Reads [`Self::stored`]. `None` if it has neither a valid token nor the means to get one.
     pub(crate) fn restore(stored: &Value) -> Option<Self> {
-        let mut grant = Self::new(stored["subject"].as_str()?.to_owned(), stored["uses_id_token"].as_bool()?);
+        let mut grant = Self::new(
+            stored["subject"].as_str()?.to_owned(),
+            stored["uses_id_token"].as_bool()?,
+        );
         stored["name"].as_str()?.clone_into(&mut grant.name);
         grant.catch_up(stored);
         (grant.refresh_token.is_some() || Instant::now() < grant.expires).then_some(grant)
@@ -122,8 +141,10 @@ impl Grant {
 
     /// Takes the tokens that another console has got since. Returns whether the token for the brokers is new.
     pub(crate) fn catch_up(&mut self, stored: &Value) -> bool {
-        let (answers, refresh_token) =
-            (stored["answers"].as_u64().unwrap_or(0), stored["refresh_token"].as_str());
+        let (answers, refresh_token) = (
+            stored["answers"].as_u64().unwrap_or(0),
+            stored["refresh_token"].as_str(),
+        );
         // If two consoles have refreshed at once, the one whose cookie the browser has kept prevails.
         let is_rival = answers == self.answers
             && refresh_token.is_some_and(|other| Some(other) != self.refresh_token.as_deref());
@@ -131,13 +152,25 @@ impl Grant {
             return false;
         }
         self.answers = answers;
-        self.refresh_token = refresh_token.map(str::to_owned).or(self.refresh_token.take());
-        let id_token = &stored[if self.uses_id_token { "token" } else { "id_token" }];
-        id_token.as_str().inspect(|token| (*token).clone_into(&mut self.id_token));
-        let Some(token) = stored["token"].as_str() else { return false };
+        self.refresh_token = refresh_token
+            .map(str::to_owned)
+            .or(self.refresh_token.take());
+        let id_token = &stored[if self.uses_id_token {
+            "token"
+        } else {
+            "id_token"
+        }];
+        id_token
+            .as_str()
+            .inspect(|token| (*token).clone_into(&mut self.id_token));
+        let Some(token) = stored["token"].as_str() else {
+            return false;
+        };
         self.token.renew(token);
-        (self.stale, self.expires) =
-            (Self::instant(&stored["stale_ms"]), Self::instant(&stored["expires_ms"]));
+        (self.stale, self.expires) = (
+            Self::instant(&stored["stale_ms"]),
+            Self::instant(&stored["expires_ms"]),
+        );
         true
     }
 

@@ -20,7 +20,8 @@ impl Parties<'_> {
     /// Checks the token of a login, and returns its subject.
     pub(super) fn check_first(&self, token: &str, keys: &Jwks, nonce: &str) -> Result<String> {
         let signed = SignedPolicy::default().check(token, keys, now_ms());
-        let signed = signed.map_err(|error| refused(format!("The ID token is not valid: {error}.")))?;
+        let signed =
+            signed.map_err(|error| refused(format!("The ID token is not valid: {error}.")))?;
         match self.claims(token)?["nonce"] == nonce {
             true => Ok(signed.principal),
             false => Err(refused("The ID token belongs to another login.")),
@@ -41,7 +42,9 @@ impl Parties<'_> {
         if claims["iss"] != self.issuer {
             return Err(refused("The ID token is from another issuer."));
         }
-        let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+        let audiences = claims["aud"]
+            .as_array()
+            .map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
         let is_own = |name: &Value| name == self.client_id;
         // Among several audiences, only `azp` tells which one has asked for the token.
         let has_asked = match &claims["azp"] {
@@ -57,7 +60,11 @@ impl Parties<'_> {
 
 /// Returns the claims of any token; `null` if it is no signed JWT.
 pub(super) fn unchecked_claims(token: &str) -> Value {
-    let payload = token.split('.').nth(1).unwrap_or_default().trim_end_matches('=');
+    let payload = token
+        .split('.')
+        .nth(1)
+        .unwrap_or_default()
+        .trim_end_matches('=');
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(payload).unwrap_or_default()).unwrap_or_default()
 }
 
@@ -69,7 +76,10 @@ mod tests {
 
     use super::*;
 
-    const PARTIES: Parties<'_> = Parties { issuer: "https://id.invalid", client_id: "console" };
+    const PARTIES: Parties<'_> = Parties {
+        issuer: "https://id.invalid",
+        client_id: "console",
+    };
 
     fn key(seed: u8) -> Ed25519KeyPair {
         Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap()
@@ -83,23 +93,31 @@ mod tests {
         let members = claims.as_object_mut().unwrap();
         members.extend(changes.as_object().unwrap().clone());
         members.retain(|_, value| !value.is_null());
-        let signed =
-            [json!({"alg": algorithm}), claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string())).join(".");
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(key(seed).sign(signed.as_bytes())))
+        let signed = [json!({"alg": algorithm}), claims]
+            .map(|it| URL_SAFE_NO_PAD.encode(it.to_string()))
+            .join(".");
+        format!(
+            "{signed}.{}",
+            URL_SAFE_NO_PAD.encode(key(seed).sign(signed.as_bytes()))
+        )
     }
 
     /// Returns the subject, or the reason of the refusal.
     fn log_in(token: &str) -> String {
         let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": URL_SAFE_NO_PAD.encode(key(1).public_key())}]});
         let keys = Jwks::parse(&keys.to_string(), verify_es512).unwrap();
-        PARTIES.check_first(token, &keys, "n").unwrap_or_else(|problem| problem.text)
+        PARTIES
+            .check_first(token, &keys, "n")
+            .unwrap_or_else(|problem| problem.text)
     }
 
     #[test]
     fn a_login_needs_its_own_nonce_issuer_and_audience() {
-        for right in
-            [json!({}), json!({"aud": ["console"]}), json!({"aud": ["api", "console"], "azp": "console"})]
-        {
+        for right in [
+            json!({}),
+            json!({"aud": ["console"]}),
+            json!({"aud": ["api", "console"], "azp": "console"}),
+        ] {
             assert_eq!(log_in(&token("EdDSA", 1, &right)), "ada");
         }
         for (changes, reason) in [
@@ -124,18 +142,35 @@ mod tests {
 
     #[test]
     fn a_login_needs_the_signature_of_the_provider() {
-        let [other_key, symmetric, unsigned] =
-            [("EdDSA", 2), ("HS256", 1), ("none", 1)].map(|(name, seed)| token(name, seed, &json!({})));
-        for wrong in [&*other_key, &symmetric, &unsigned[..=unsigned.rfind('.').unwrap()], "", "a.b.c"] {
-            assert!(log_in(wrong).starts_with("The ID token is not valid"), "{wrong}");
+        let [other_key, symmetric, unsigned] = [("EdDSA", 2), ("HS256", 1), ("none", 1)]
+            .map(|(name, seed)| token(name, seed, &json!({})));
+        for wrong in [
+            &*other_key,
+            &symmetric,
+            &unsigned[..=unsigned.rfind('.').unwrap()],
+            "",
+            "a.b.c",
+        ] {
+            assert!(
+                log_in(wrong).starts_with("The ID token is not valid"),
+                "{wrong}"
+            );
         }
     }
 
     #[test]
     fn a_refresh_keeps_the_user_the_issuer_and_the_audience() {
-        let is_taken = |changes| PARTIES.check_renewed(&token("EdDSA", 1, &changes), "ada").is_ok();
+        let is_taken = |changes| {
+            PARTIES
+                .check_renewed(&token("EdDSA", 1, &changes), "ada")
+                .is_ok()
+        };
         assert!(is_taken(json!({"nonce": null})));
-        for wrong in [json!({"sub": "bob"}), json!({"iss": "https://other.invalid"}), json!({"aud": "api"})] {
+        for wrong in [
+            json!({"sub": "bob"}),
+            json!({"iss": "https://other.invalid"}),
+            json!({"aud": "api"}),
+        ] {
             assert!(!is_taken(wrong));
         }
     }

@@ -22,7 +22,9 @@ use tokio::time::Instant;
 use self::endpoints::{Endpoints, is_protected};
 pub(crate) use self::grant::Grant;
 use self::id_token::Parties;
-use crate::limits::{CALL_TIMEOUT, DISCOVERY_LIFE, PROVIDER_ANSWER_BYTES_MAX, PROVIDER_TEXT_BYTES_MAX};
+use crate::limits::{
+    CALL_TIMEOUT, DISCOVERY_LIFE, PROVIDER_ANSWER_BYTES_MAX, PROVIDER_TEXT_BYTES_MAX,
+};
 use crate::problem::{Problem, Result};
 use crate::text::cut;
 use crate::{BrokerToken, OpenId, ServerError};
@@ -57,22 +59,37 @@ pub(crate) struct Attempt<'a> {
 impl Attempt<'_> {
     fn derive(&self, purpose: &str) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.secret.as_bytes());
-        URL_SAFE_NO_PAD.encode(hmac::sign(&key, format!("{purpose} {}", self.state).as_bytes()))
+        URL_SAFE_NO_PAD.encode(hmac::sign(
+            &key,
+            format!("{purpose} {}", self.state).as_bytes(),
+        ))
     }
 }
 
 impl Provider {
     pub(crate) fn new(settings: &OpenId, home: Option<&str>) -> Result<Self, ServerError> {
         let wrong = |reason: &str| ServerError::OpenId(reason.to_owned());
-        let home = home.ok_or_else(|| wrong("it needs --public-url, or klamm.console.public.url"))?;
+        let home =
+            home.ok_or_else(|| wrong("it needs --public-url, or klamm.console.public.url"))?;
         if !Url::parse(&settings.issuer).is_ok_and(|url| is_protected(&url)) {
-            return Err(wrong("the issuer's URL must begin with https://, unless its host is this machine"));
+            return Err(wrong(
+                "the issuer's URL must begin with https://, unless its host is this machine",
+            ));
         }
-        if !settings.scope.split_whitespace().any(|scope| scope == "openid") {
+        if !settings
+            .scope
+            .split_whitespace()
+            .any(|scope| scope == "openid")
+        {
             return Err(wrong("the scope must include openid"));
         }
-        if let Some((name, _)) = settings.parameters().find(|(name, _)| OWN_PARAMETERS.contains(&&**name)) {
-            return Err(wrong(&format!("the console sets the authorization parameter {name} itself")));
+        if let Some((name, _)) = settings
+            .parameters()
+            .find(|(name, _)| OWN_PARAMETERS.contains(&&**name))
+        {
+            return Err(wrong(&format!(
+                "the console sets the authorization parameter {name} itself"
+            )));
         }
         let http = match &settings.trust {
             Some(trust) => klamm_http::client_builder_with(
@@ -80,7 +97,10 @@ impl Provider {
             ),
             None => klamm_http::client_builder(),
         };
-        let http = http.redirect(reqwest::redirect::Policy::none()).timeout(CALL_TIMEOUT).build();
+        let http = http
+            .redirect(reqwest::redirect::Policy::none())
+            .timeout(CALL_TIMEOUT)
+            .build();
         Ok(Self {
             settings: settings.clone(),
             home: home.trim_end_matches('/').to_owned(),
@@ -93,21 +113,28 @@ impl Provider {
     pub(crate) async fn login_address(&self, attempt: &Attempt<'_>) -> Result<Url> {
         let challenge = digest::digest(&digest::SHA256, attempt.derive("verifier").as_bytes());
         let mut url = self.endpoints().await?.authorization;
-        url.query_pairs_mut().extend_pairs(self.settings.parameters()).extend_pairs([
-            ("response_type", "code"),
-            ("client_id", &self.settings.client_id),
-            ("redirect_uri", &self.callback()),
-            ("scope", &self.settings.scope),
-            ("state", attempt.state),
-            ("nonce", &attempt.derive("nonce")),
-            ("code_challenge", &URL_SAFE_NO_PAD.encode(challenge)),
-            ("code_challenge_method", "S256"),
-        ]);
+        url.query_pairs_mut()
+            .extend_pairs(self.settings.parameters())
+            .extend_pairs([
+                ("response_type", "code"),
+                ("client_id", &self.settings.client_id),
+                ("redirect_uri", &self.callback()),
+                ("scope", &self.settings.scope),
+                ("state", attempt.state),
+                ("nonce", &attempt.derive("nonce")),
+                ("code_challenge", &URL_SAFE_NO_PAD.encode(challenge)),
+                ("code_challenge_method", "S256"),
+            ]);
         Ok(url)
     }
 
     /// Trades the code for tokens, and checks the ID token. `issuer` is the parameter `iss` beside the code.
-    pub(crate) async fn redeem(&self, attempt: &Attempt<'_>, code: &str, issuer: &str) -> Result<Grant> {
+    pub(crate) async fn redeem(
+        &self,
+        attempt: &Attempt<'_>,
+        code: &str,
+        issuer: &str,
+    ) -> Result<Grant> {
         let endpoints = self.endpoints().await?;
         // RFC 9207: a code of another provider must not be sent to this one.
         if (endpoints.names_issuer || !issuer.is_empty()) && issuer != endpoints.issuer {
@@ -120,13 +147,25 @@ impl Provider {
             ("redirect_uri", &callback),
             ("code_verifier", &verifier),
         ];
-        let (asked, answer) = (Instant::now(), self.post(&endpoints, &endpoints.token, &form).await?);
-        let id_token =
-            answer["id_token"].as_str().ok_or_else(|| refused("The provider sent no ID token."))?;
+        let (asked, answer) = (
+            Instant::now(),
+            self.post(&endpoints, &endpoints.token, &form).await?,
+        );
+        let id_token = answer["id_token"]
+            .as_str()
+            .ok_or_else(|| refused("The provider sent no ID token."))?;
         // Logins are rare, so each fetches the keys, and a new key works at once.
-        let keys = Jwks::parse(&send(self.http.get(endpoints.keys.clone())).await?.to_string(), verify_es512);
-        let keys = keys.map_err(|error| refused(format!("The provider's keys cannot be used: {error}.")))?;
-        let subject = self.parties(&endpoints).check_first(id_token, &keys, &attempt.derive("nonce"))?;
+        let keys = Jwks::parse(
+            &send(self.http.get(endpoints.keys.clone()))
+                .await?
+                .to_string(),
+            verify_es512,
+        );
+        let keys =
+            keys.map_err(|error| refused(format!("The provider's keys cannot be used: {error}.")))?;
+        let subject =
+            self.parties(&endpoints)
+                .check_first(id_token, &keys, &attempt.derive("nonce"))?;
         let mut grant = Grant::new(subject, self.settings.token == BrokerToken::Id);
         grant.renew(&answer, asked)?;
         grant.take_name(&self.settings.name_claim).map(|()| grant)
@@ -149,14 +188,20 @@ impl Provider {
 
     /// Replaces the tokens. A refusal has the status 401; any other failure may pass.
     pub(crate) async fn refresh(&self, grant: &mut Grant) -> Result<()> {
-        let token =
-            grant.refresh_token.as_deref().ok_or_else(|| refused("The provider sent no refresh token."))?;
+        let token = grant
+            .refresh_token
+            .as_deref()
+            .ok_or_else(|| refused("The provider sent no refresh token."))?;
         let (endpoints, asked) = (self.endpoints().await?, Instant::now());
         let form = [("grant_type", "refresh_token"), ("refresh_token", token)];
         let answer = self.post(&endpoints, &endpoints.token, &form).await?;
         // The refresh token may be spent by now, so the answer is not lost over a second call for the keys.
-        if let Some(id_token) = answer["id_token"].as_str().filter(|token| !token.is_empty()) {
-            self.parties(&endpoints).check_renewed(id_token, &grant.subject)?;
+        if let Some(id_token) = answer["id_token"]
+            .as_str()
+            .filter(|token| !token.is_empty())
+        {
+            self.parties(&endpoints)
+                .check_renewed(id_token, &grant.subject)?;
         }
         grant.renew(&answer, asked)
     }
@@ -164,15 +209,27 @@ impl Provider {
     /// Revokes the refresh token, and returns the page that ends the visitor's session at the provider.
     pub(crate) async fn log_out(&self, grant: &Grant) -> Result<Option<Url>> {
         let endpoints = self.endpoints().await?;
-        if let Some((url, token)) = endpoints.revocation.as_ref().zip(grant.refresh_token.as_deref())
-            && let Err(problem) =
-                self.post(&endpoints, url, &[("token", token), ("token_type_hint", "refresh_token")]).await
+        if let Some((url, token)) = endpoints
+            .revocation
+            .as_ref()
+            .zip(grant.refresh_token.as_deref())
+            && let Err(problem) = self
+                .post(
+                    &endpoints,
+                    url,
+                    &[("token", token), ("token_type_hint", "refresh_token")],
+                )
+                .await
         {
-            tracing::warn!("the console could not revoke a refresh token: {}", problem.text);
+            tracing::warn!(
+                "the console could not revoke a refresh token: {}",
+                problem.text
+            );
         }
         Ok(endpoints.end_session.map(|mut url| {
             // A sealed cookie may have had no room for the ID token.
-            let hint = Some(("id_token_hint", &grant.id_token)).filter(|(_, token)| !token.is_empty());
+            let hint =
+                Some(("id_token_hint", &grant.id_token)).filter(|(_, token)| !token.is_empty());
             url.query_pairs_mut().extend_pairs(hint).extend_pairs([
                 ("client_id", &self.settings.client_id),
                 ("post_logout_redirect_uri", &format!("{}/", self.home)),
@@ -187,53 +244,81 @@ impl Provider {
 
     async fn endpoints(&self) -> Result<Endpoints> {
         let mut known = self.discovered.lock().await;
-        if let Some((endpoints, _)) = known.as_ref().filter(|(_, read)| read.elapsed() < DISCOVERY_LIFE) {
+        if let Some((endpoints, _)) = known
+            .as_ref()
+            .filter(|(_, read)| read.elapsed() < DISCOVERY_LIFE)
+        {
             return Ok(endpoints.clone());
         }
         let issuer = self.settings.issuer.trim_end_matches('/');
         let address = format!("{issuer}/.well-known/openid-configuration");
-        let failed =
-            |problem: Problem| Problem::unavailable(format!("{address} cannot be read. {}", problem.text));
+        let failed = |problem: Problem| {
+            Problem::unavailable(format!("{address} cannot be read. {}", problem.text))
+        };
         let document = send(self.http.get(&address)).await.map_err(failed)?;
-        Ok(known.insert((Endpoints::read(&document, issuer)?, Instant::now())).0.clone())
+        Ok(known
+            .insert((Endpoints::read(&document, issuer)?, Instant::now()))
+            .0
+            .clone())
     }
 
     fn parties<'a>(&'a self, endpoints: &'a Endpoints) -> Parties<'a> {
-        Parties { issuer: &endpoints.issuer, client_id: &self.settings.client_id }
+        Parties {
+            issuer: &endpoints.issuer,
+            client_id: &self.settings.client_id,
+        }
     }
 
     /// Posts a form as this client.
     async fn post(&self, endpoints: &Endpoints, url: &Url, form: &[(&str, &str)]) -> Result<Value> {
         let (id, mut form) = (self.settings.client_id.as_str(), form.to_vec());
-        let mut request =
-            self.http.post(url.clone()).header("content-type", "application/x-www-form-urlencoded");
+        let mut request = self
+            .http
+            .post(url.clone())
+            .header("content-type", "application/x-www-form-urlencoded");
         match self.settings.client_secret.as_deref() {
             Some(secret) if endpoints.takes_basic => {
-                let [id, secret] =
-                    [id, secret].map(|it| String::from_iter(form_urlencoded::byte_serialize(it.as_bytes())));
-                request = request
-                    .header("authorization", format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))));
+                let [id, secret] = [id, secret]
+                    .map(|it| String::from_iter(form_urlencoded::byte_serialize(it.as_bytes())));
+                request = request.header(
+                    "authorization",
+                    format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))),
+                );
             }
             Some(secret) => form.extend([("client_id", id), ("client_secret", secret)]),
             None => form.push(("client_id", id)),
         }
-        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
+        let body = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(form)
+            .finish();
         send(request.body(body)).await
     }
 }
 
 async fn send(request: RequestBuilder) -> Result<Value> {
     let silent = |error: reqwest::Error| {
-        let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
-        tracing::warn!("the OpenID provider does not answer: {}", causes.last().unwrap_or(&error));
-        Problem::unavailable("The OpenID provider does not answer. The console's log has the reason.")
+        let causes =
+            std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
+        tracing::warn!(
+            "the OpenID provider does not answer: {}",
+            causes.last().unwrap_or(&error)
+        );
+        Problem::unavailable(
+            "The OpenID provider does not answer. The console's log has the reason.",
+        )
     };
-    let mut response = request.header("accept", "application/json").send().await.map_err(silent)?;
+    let mut response = request
+        .header("accept", "application/json")
+        .send()
+        .await
+        .map_err(silent)?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(silent)? {
         body.extend_from_slice(&chunk);
         if body.len() > PROVIDER_ANSWER_BYTES_MAX {
-            return Err(Problem::unavailable("The OpenID provider sends too large an answer."));
+            return Err(Problem::unavailable(
+                "The OpenID provider sends too large an answer.",
+            ));
         }
     }
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -253,8 +338,16 @@ async fn send(request: RequestBuilder) -> Result<Value> {
 /// Returns a provider's refusal in its own words. Words from an address must be passed only after its `state` has
 /// been checked, or a link could put any text on the page.
 pub(crate) fn of_provider(error: &str, description: &str) -> Problem {
-    let code = if error.is_empty() { "no reason given".into() } else { cut(error, 60) };
-    refused(format!("The OpenID provider refused: {}.{}", code.escape_debug(), quote(description)))
+    let code = if error.is_empty() {
+        "no reason given".into()
+    } else {
+        cut(error, 60)
+    };
+    refused(format!(
+        "The OpenID provider refused: {}.{}",
+        code.escape_debug(),
+        quote(description)
+    ))
 }
 
 /// Entra ID's descriptions have several lines, and a line break must not reach the log.
@@ -265,7 +358,10 @@ fn quote(description: &str) -> String {
         .collect();
     match words.is_empty() {
         true => String::new(),
-        false => format!(" It says: “{}”", cut(&words.join(" "), PROVIDER_TEXT_BYTES_MAX)),
+        false => format!(
+            " It says: “{}”",
+            cut(&words.join(" "), PROVIDER_TEXT_BYTES_MAX)
+        ),
     }
 }
 

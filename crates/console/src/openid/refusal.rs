@@ -10,7 +10,10 @@ use crate::limits::PROVIDER_TEXT_BYTES_MAX;
 use crate::text::cut;
 
 /// The audiences of Microsoft Graph, for which Entra ID issues the token unless the scope names another API.
-const GRAPH: [&str; 2] = ["00000003-0000-0000-c000-000000000000", "https://graph.microsoft.com"];
+const GRAPH: [&str; 2] = [
+    "00000003-0000-0000-c000-000000000000",
+    "https://graph.microsoft.com",
+];
 
 /// Returns whether only the provider can check an access token. Those of Okta's org server and those for Microsoft
 /// Graph look like JWTs, but are meant for the provider itself.
@@ -33,9 +36,14 @@ pub(super) fn explain(grant: &Grant, setting: BrokerToken, reason: &str) -> Stri
         }
         (false, _) => "The cluster refused your access token.",
         (true, BrokerToken::Id) => "The cluster refused your ID token.",
-        (true, _) => "The provider's access token is opaque, and the cluster refused your ID token too.",
+        (true, _) => {
+            "The provider's access token is opaque, and the cluster refused your ID token too."
+        }
     };
-    format!("{start} {} The broker's audit log has its reason.", likely_cause(&token))
+    format!(
+        "{start} {} The broker's audit log has its reason.",
+        likely_cause(&token)
+    )
 }
 
 fn likely_cause(token: &str) -> String {
@@ -49,8 +57,8 @@ fn likely_cause(token: &str) -> String {
             .to_owned();
     }
     let claims = unchecked_claims(token);
-    let [issuer, audience] =
-        ["iss", "aud"].map(|name| cut(&claims[name].to_string(), PROVIDER_TEXT_BYTES_MAX).into_owned());
+    let [issuer, audience] = ["iss", "aud"]
+        .map(|name| cut(&claims[name].to_string(), PROVIDER_TEXT_BYTES_MAX).into_owned());
     format!(
         "It has the audience {audience} and the issuer {issuer}. The brokers need them in \
          sasl.oauthbearer.expected.audience and sasl.oauthbearer.expected.issuer."

@@ -1,7 +1,8 @@
 //! Listing, adding and removing ACLs.
 
 use klamm_client::{
-    Acl, AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternType, Permission, Principal,
+    Acl, AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternType, Permission,
+    Principal,
 };
 use maud::{Markup, html};
 
@@ -15,20 +16,38 @@ use crate::view::{Page, Tone, badge, empty, form};
 use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
-    let mut acls = match visit.cluster.admin.describe_acls(&AclFilter::default()).await {
-        Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::SECURITY_DISABLED => {
+    let mut acls = match visit
+        .cluster
+        .admin
+        .describe_acls(&AclFilter::default())
+        .await
+    {
+        Err(AdminError::Refused { refusal, .. })
+            if refusal.code == ErrorCode::SECURITY_DISABLED =>
+        {
             let advice = html! {
                 "Every client may do everything. The setting " code { "authorizer.class.name" }
                 " turns ACLs on."
             };
-            return Ok(Page::new("ACLs", empty("This cluster does not use ACLs", advice)));
+            return Ok(Page::new(
+                "ACLs",
+                empty("This cluster does not use ACLs", advice),
+            ));
         }
         acls => acls?,
     };
     let fields = &visit.fields;
-    acls.retain(|acl| fields.selects(&acl.principal.to_string()) || fields.selects(&acl.resource_name));
+    acls.retain(|acl| {
+        fields.selects(&acl.principal.to_string()) || fields.selects(&acl.resource_name)
+    });
     acls.sort_by_cached_key(|it| {
-        (it.principal.clone(), it.resource_type, it.resource_name.clone(), it.operation, it.host.clone())
+        (
+            it.principal.clone(),
+            it.resource_type,
+            it.resource_name.clone(),
+            it.operation,
+            it.host.clone(),
+        )
     });
     let rows: Vec<_> = acls.iter().zip(1..).collect();
     let table = Listing::new(visit, &rows)
@@ -68,17 +87,40 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
 }
 
 fn read<'f>(field: impl Fn(&str) -> &'f str) -> Result<Acl> {
-    let or = |name, default| Some(field(name)).filter(|text| !text.is_empty()).unwrap_or(default);
-    let principal = field("principal").parse().unwrap_or_else(|_| Principal::user(field("principal")));
+    let or = |name, default| {
+        Some(field(name))
+            .filter(|text| !text.is_empty())
+            .unwrap_or(default)
+    };
+    let principal = field("principal")
+        .parse()
+        .unwrap_or_else(|_| Principal::user(field("principal")));
     let acl = || {
         let kind = AclResourceType::from_name(field("type"))?;
-        let name = or("resource", if kind == AclResourceType::Cluster { "kafka-cluster" } else { "" });
+        let name = or(
+            "resource",
+            if kind == AclResourceType::Cluster {
+                "kafka-cluster"
+            } else {
+                ""
+            },
+        );
         let resource = (kind, PatternType::from_name(field("pattern"))?, name);
-        let (permission, operation) =
-            (Permission::from_name(field("permission"))?, AclOperation::from_name(field("operation"))?);
-        Some(Acl::new(permission, principal, or("host", "*"), operation, resource))
+        let (permission, operation) = (
+            Permission::from_name(field("permission"))?,
+            AclOperation::from_name(field("operation"))?,
+        );
+        Some(Acl::new(
+            permission,
+            principal,
+            or("host", "*"),
+            operation,
+            resource,
+        ))
     };
-    acl().ok_or_else(|| Problem::invalid("Choose a permission, an operation, a resource type and a pattern."))
+    acl().ok_or_else(|| {
+        Problem::invalid("Choose a permission, an operation, a resource type and a pattern.")
+    })
 }
 
 fn sentence(acl: &Acl) -> String {
@@ -95,15 +137,20 @@ fn sentence(acl: &Acl) -> String {
 fn resource(acl: &Acl) -> String {
     let kind = acl.resource_type.name().to_lowercase().replace('_', " ");
     match (acl.pattern_type, &*acl.resource_name) {
-        (PatternType::Prefixed, prefix) => format!("{kind}s that begin with {}", text::name(prefix)),
+        (PatternType::Prefixed, prefix) => {
+            format!("{kind}s that begin with {}", text::name(prefix))
+        }
         (PatternType::Literal, "*") => format!("all {kind}s"),
         (PatternType::Literal, name) => format!("{kind} {}", text::name(name)),
     }
 }
 
 fn removal(acl: &Acl, number: usize) -> Markup {
-    let (permission, operation, principal) =
-        (acl.permission.name(), acl.operation.name(), acl.principal.to_string());
+    let (permission, operation, principal) = (
+        acl.permission.name(),
+        acl.operation.name(),
+        acl.principal.to_string(),
+    );
     let fields = [
         ("permission", permission),
         ("principal", &principal),
@@ -113,8 +160,16 @@ fn removal(acl: &Acl, number: usize) -> Markup {
         ("pattern", acl.pattern_type.name()),
         ("resource", &acl.resource_name),
     ];
-    let question = format!("Remove {permission} {operation} on {} for {principal}?", resource(acl));
-    form::confirm(&format!("remove-{number}"), "Remove", &question, form::exact("remove", &fields))
+    let question = format!(
+        "Remove {permission} {operation} on {} for {principal}?",
+        resource(acl)
+    );
+    form::confirm(
+        &format!("remove-{number}"),
+        "Remove",
+        &question,
+        form::exact("remove", &fields),
+    )
 }
 
 fn addition(fields: &Fields) -> Markup {

@@ -12,13 +12,27 @@ use crate::view::{Page, Tone, badge, empty, facts, live, section};
 use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
-    let rights = visit.cluster.admin.authorized_operations_on_names(&[backups::TOPIC.to_owned()]).await?;
+    let rights = visit
+        .cluster
+        .admin
+        .authorized_operations_on_names(&[backups::TOPIC.to_owned()])
+        .await?;
     if !rights.concat().contains(&AclOperation::Read) {
-        return Err(Problem::forbidden(format!("You need READ on the topic {} for this.", backups::TOPIC)));
+        return Err(Problem::forbidden(format!(
+            "You need READ on the topic {} for this.",
+            backups::TOPIC
+        )));
     }
     let admin = visit.cluster.background.clone();
-    let found =
-        visit.cluster.slow.get("backups", BRIEF, async move { Ok(backups::list(&admin).await?) }).await?;
+    let found = visit
+        .cluster
+        .slow
+        .get(
+            "backups",
+            BRIEF,
+            async move { Ok(backups::list(&admin).await?) },
+        )
+        .await?;
     let content = found.map_or_else(pending, |all| {
         html! {
             @if all.is_empty() { (empty("No backups", html! { "Make one with " code { "klamm backup" } "." })) }

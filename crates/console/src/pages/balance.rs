@@ -16,17 +16,31 @@ use crate::visit::Visit;
 pub(super) async fn plan(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::Describe).await?;
     let admin = visit.cluster.background.clone();
-    let find =
-        async move { Ok(Plan::make(&admin, &Options::default().with_settings_of(&admin).await?).await?) };
+    let find = async move {
+        Ok(Plan::make(&admin, &Options::default().with_settings_of(&admin).await?).await?)
+    };
     let plan = visit.cluster.slow.get("balance", LASTING, find).await?;
-    Ok(Page::new("Balance", live("plan", plan.map_or_else(pending, |plan| shown(visit, &plan)))))
+    Ok(Page::new(
+        "Balance",
+        live(
+            "plan",
+            plan.map_or_else(pending, |plan| shown(visit, &plan)),
+        ),
+    ))
 }
 
 pub(super) async fn moves(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::Describe).await?;
     let admin = visit.cluster.background.clone();
-    let found =
-        visit.cluster.slow.get("moves", BRIEF, async move { Ok(moves::standing(&admin).await?) }).await?;
+    let found = visit
+        .cluster
+        .slow
+        .get(
+            "moves",
+            BRIEF,
+            async move { Ok(moves::standing(&admin).await?) },
+        )
+        .await?;
     let content = found.map_or_else(pending, |all| {
         Listing::new(visit, &*all)
             .column(
@@ -34,13 +48,17 @@ pub(super) async fn moves(visit: &Visit) -> Result<Page> {
                 |it| html! { (link("topics", &it.partition.topic)) " " (it.partition.partition) },
             )
             .by("topic", |it| &*it.partition.topic)
-            .column(Short("Replicas"), |it| change(list(&it.replicas.before), list(&it.replicas.after)))
+            .column(Short("Replicas"), |it| {
+                change(list(&it.replicas.before), list(&it.replicas.after))
+            })
             .column(
                 Number("Copied"),
                 |it| html! { progress value=(it.copied_bytes) max=(it.bytes.max(1)) {} },
             )
             .minor()
-            .column(Number("Left"), |it| size((it.bytes - it.copied_bytes) as i64))
+            .column(Number("Left"), |it| {
+                size((it.bytes - it.copied_bytes) as i64)
+            })
             .by("left", |it| it.bytes - it.copied_bytes)
             .or(empty(
                 "No moves under way",
@@ -57,12 +75,18 @@ fn shown(visit: &Visit, plan: &Plan) -> Markup {
         .by("id", |it| -it.id)
         .column(Short("State"), |it| it.state.to_string())
         .minor()
-        .column(Number("Replicas"), |it| change(count(it.before.replicas), count(it.after.replicas)))
+        .column(Number("Replicas"), |it| {
+            change(count(it.before.replicas), count(it.after.replicas))
+        })
         .by("replicas", |it| it.before.replicas)
-        .column(Number("Leaders"), |it| change(count(it.before.leaders), count(it.after.leaders)))
+        .column(Number("Leaders"), |it| {
+            change(count(it.before.leaders), count(it.after.leaders))
+        })
         .by("leaders", |it| it.before.leaders)
         .minor()
-        .column(Number("On disk"), |it| change(size(it.before.bytes as i64), size(it.after.bytes as i64)))
+        .column(Number("On disk"), |it| {
+            change(size(it.before.bytes as i64), size(it.after.bytes as i64))
+        })
         .by("size", |it| it.before.bytes)
         .or(html! {});
     let steps = Listing::new(visit, &plan.steps)
@@ -71,7 +95,9 @@ fn shown(visit: &Visit, plan: &Plan) -> Markup {
             |it| html! { (link("topics", &it.partition.topic)) " " (it.partition.partition) },
         )
         .by("topic", |it| &*it.partition.topic)
-        .column(Short("Replicas"), |it| change(list(&it.before), list(&it.after)))
+        .column(Short("Replicas"), |it| {
+            change(list(&it.before), list(&it.after))
+        })
         .column(Long("Reason"), |it| it.reason.to_string())
         .minor()
         .column(Number("Size"), |it| size(it.bytes as i64))

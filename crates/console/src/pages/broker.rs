@@ -23,14 +23,21 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     );
     let nodes = cluster?.brokers;
     let census = Census::new(&topics?, &nodes, &sample);
-    Ok(Page::new("Brokers", live("brokers", table_of(visit, &nodes, &census, &sample))))
+    Ok(Page::new(
+        "Brokers",
+        live("brokers", table_of(visit, &nodes, &census, &sample)),
+    ))
 }
 
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let brokers = visit.cluster.admin.describe_cluster(false).await?.brokers;
-    let found = brokers.iter().map(|node| node.broker.id).find(|known| id.parse() == Ok(*known));
-    let id =
-        found.ok_or_else(|| Problem::missing(format!("Broker {id} is down, or not part of the cluster.")))?;
+    let found = brokers
+        .iter()
+        .map(|node| node.broker.id)
+        .find(|known| id.parse() == Ok(*known));
+    let id = found.ok_or_else(|| {
+        Problem::missing(format!("Broker {id} is down, or not part of the cluster."))
+    })?;
     let sample = visit.cluster.sample().await;
     let head = html! {
         nav.tabs aria-label="Broker" {
@@ -44,19 +51,36 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         live("partitions", partitions(visit, id, &sample).await?)
     } else {
         let settings = settings::list(visit, ConfigResource::broker(Some(id))).await;
-        let settings =
-            settings.map_err(|problem| problem.needing(&[Need::cluster(AclOperation::DescribeConfigs)]));
+        let settings = settings
+            .map_err(|problem| problem.needing(&[Need::cluster(AclOperation::DescribeConfigs)]));
         html! { (live("broker", condition(visit, id, &sample))) (section("Settings", settings.unwrap_or_else(|it| alert(&it)))) }
     };
-    Ok(Page { head, ..Page::new(&format!("Broker {id}"), body) })
+    Ok(Page {
+        head,
+        ..Page::new(&format!("Broker {id}"), body)
+    })
 }
 
 /// Older clusters do not list a broker that is down, so the rows come from the replicas too.
-pub(super) fn table_of(visit: &Visit, nodes: &[ClusterNode], census: &Census, sample: &Sample) -> Markup {
+pub(super) fn table_of(
+    visit: &Visit,
+    nodes: &[ClusterNode],
+    census: &Census,
+    sample: &Sample,
+) -> Markup {
     let node = |id: &i32| nodes.iter().find(|node| node.broker.id == *id);
     let dirs = |id: &i32| sample.log_dirs.get(id).into_iter().flatten();
-    let stored = |id: &i32| dirs(id).map(|(_, bytes)| *bytes).reduce(i64::saturating_add);
-    let free = |id: &i32| dirs(id).map(|(dir, _)| dir.usable_bytes).filter(|bytes| *bytes >= 0).min();
+    let stored = |id: &i32| {
+        dirs(id)
+            .map(|(_, bytes)| *bytes)
+            .reduce(i64::saturating_add)
+    };
+    let free = |id: &i32| {
+        dirs(id)
+            .map(|(dir, _)| dir.usable_bytes)
+            .filter(|bytes| *bytes >= 0)
+            .min()
+    };
     let traffic = |id: &i32, way: usize| sample.nodes.traffic.get(id).map(|it| it[way]);
     let leaders = |id: &i32| census.leaders.get(id).copied().unwrap_or(0);
     let state = |id: &i32| match node(id).filter(|node| !node.is_fenced) {
@@ -94,12 +118,30 @@ pub(super) fn table_of(visit: &Visit, nodes: &[ClusterNode], census: &Census, sa
 }
 
 fn troubles(sample: &Sample, id: i32) -> &[String] {
-    sample.nodes.conditions.get(&id).and_then(|it| it.known()).map_or(&[], |it| &it.troubles)
+    sample
+        .nodes
+        .conditions
+        .get(&id)
+        .and_then(|it| it.known())
+        .map_or(&[], |it| &it.troubles)
 }
 
 fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
-    let [into, out] = visit.cluster.history.lock().brokers.get(&id).cloned().unwrap_or_default();
-    let columns = [Long("Path"), Short("State"), Number("Replicas' size"), Number("Free"), Number("Volume")];
+    let [into, out] = visit
+        .cluster
+        .history
+        .lock()
+        .brokers
+        .get(&id)
+        .cloned()
+        .unwrap_or_default();
+    let columns = [
+        Long("Path"),
+        Short("State"),
+        Number("Replicas' size"),
+        Number("Free"),
+        Number("Volume"),
+    ];
     html! {
         @for trouble in troubles(sample, id) { p.notice.warning { (trouble) } }
         @if sample.nodes.conditions.get(&id).is_some_and(|it| it.known().is_some()) {
@@ -116,19 +158,37 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
 
 async fn partitions(visit: &Visit, id: i32, sample: &Sample) -> Result<Markup> {
     let topics = visit.cluster.topics().await?;
-    let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    let all = topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     let own = all.filter(|(_, it)| it.replicas.contains(&id));
-    let mut rows: Vec<_> = own.map(|(topic, it)| (topic, it, Health::of(topic, it, sample))).collect();
+    let mut rows: Vec<_> = own
+        .map(|(topic, it)| (topic, it, Health::of(topic, it, sample)))
+        .collect();
     rows.sort_by_key(|it| std::cmp::Reverse(it.2));
     let bytes = |topic: &str, index| sample.partition(&TopicPartition::new(topic, index)).bytes;
     Ok(Listing::new(visit, &rows)
-        .column(Long("Partition"), |it| html! { (link("topics", &it.0.name)) " " (it.1.index) (it.2) })
+        .column(
+            Long("Partition"),
+            |it| html! { (link("topics", &it.0.name)) " " (it.1.index) (it.2) },
+        )
         .by("name", |it| &*it.0.name)
-        .column(Short("Role"), |it| if it.1.leader == Some(id) { "Leader" } else { "Follower" })
+        .column(Short("Role"), |it| {
+            if it.1.leader == Some(id) {
+                "Leader"
+            } else {
+                "Follower"
+            }
+        })
         .by("role", |it| i32::from(it.1.leader == Some(id)))
-        .column(Number("Size"), |it| known(bytes(&it.0.name, it.1.index), size))
+        .column(Number("Size"), |it| {
+            known(bytes(&it.0.name, it.1.index), size)
+        })
         .by("size", |it| bytes(&it.0.name, it.1.index))
-        .or(empty("No partitions", "The broker has no replica that you may see.")))
+        .or(empty(
+            "No partitions",
+            "The broker has no replica that you may see.",
+        )))
 }
 
 fn log_dir((dir, bytes): &(LogDir, i64)) -> [Markup; 5] {

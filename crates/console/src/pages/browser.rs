@@ -17,11 +17,19 @@ use crate::view::time::stamp;
 use crate::view::{Tone, badge, empty, form};
 use crate::visit::Visit;
 
-const STARTS: [(&str, &str); 4] =
-    [("", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time")];
+const STARTS: [(&str, &str); 4] = [
+    ("", "Newest"),
+    ("oldest", "Oldest"),
+    ("offset", "Offset"),
+    ("time", "Time"),
+];
 /// The empty choice is [`READ_RECORDS_DEFAULT`](crate::limits::READ_RECORDS_DEFAULT).
-const BOUNDS: [(&str, &str); 4] =
-    [("10000", "10,000"), ("", "1 million"), ("10000000", "10 million"), ("100000000", "100 million")];
+const BOUNDS: [(&str, &str); 4] = [
+    ("10000", "10,000"),
+    ("", "1 million"),
+    ("10000000", "10 million"),
+    ("100000000", "100 million"),
+];
 /// Time, partition, offset and key.
 const FIXED_COLUMNS: usize = 4;
 
@@ -53,11 +61,19 @@ pub(super) fn form(visit: &Visit) -> Markup {
 pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
     let (mut found, fields) = (search(visit, topic).await?, &visit.fields);
     let (columns, is_committed) = (columns(fields)?, !fields.has("uncommitted"));
-    let states = if is_committed { States::new() } else { states(visit, &topic.name, &found.rows).await? };
+    let states = if is_committed {
+        States::new()
+    } else {
+        states(visit, &topic.name, &found.rows).await?
+    };
     if !fields.has("cursor") {
-        found.warnings.extend(hints::of_search(visit, topic, found.rows.is_empty()).await);
+        found
+            .warnings
+            .extend(hints::of_search(visit, topic, found.rows.is_empty()).await);
     }
-    let is_filtered = ["q", "key", "filter"].into_iter().any(|name| fields.has(name));
+    let is_filtered = ["q", "key", "filter"]
+        .into_iter()
+        .any(|name| fields.has(name));
     let tail = (is_committed && !fields.has("from") && !fields.has("cursor"))
         .then(|| visit.link(&[("cursor", &found.ends)]));
     let onward = match (is_filtered, fields.has("from")) {
@@ -83,7 +99,10 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
 }
 
 pub(crate) fn tail_rows(topic: &str, news: &News) -> Markup {
-    let (labels, gap) = (labels(&news.columns), "Records were skipped here to keep up with the topic.");
+    let (labels, gap) = (
+        labels(&news.columns),
+        "Records were skipped here to keep up with the topic.",
+    );
     html! {
         @for note in news.oversize_note.as_deref().into_iter().chain(news.has_gap.then_some(gap)) {
             tr.gap { td colspan=(FIXED_COLUMNS + labels.len()) { (note) } }
@@ -94,12 +113,24 @@ pub(crate) fn tail_rows(topic: &str, news: &News) -> Markup {
 
 /// Returns the address of a partition's records: from an offset on, or the newest.
 pub(super) fn address(name: &TopicPartition, offset: Option<i64>) -> String {
-    let start = offset.map(|offset| format!("&from=offset&at={offset}")).unwrap_or_default();
-    format!("{}?partitions={}{start}", path(&["topics", &name.topic]), name.partition)
+    let start = offset
+        .map(|offset| format!("&from=offset&at={offset}"))
+        .unwrap_or_default();
+    format!(
+        "{}?partitions={}{start}",
+        path(&["topics", &name.topic]),
+        name.partition
+    )
 }
 
 pub(super) fn record_address(topic: &str, partition: i32, offset: i64) -> String {
-    path(&["topics", topic, "records", &partition.to_string(), &offset.to_string()])
+    path(&[
+        "topics",
+        topic,
+        "records",
+        &partition.to_string(),
+        &offset.to_string(),
+    ])
 }
 
 /// Says why a search may be incomplete, and what is masked.
@@ -124,10 +155,18 @@ pub(super) fn mask_notice(mask: &Mask) -> Markup {
 
 /// The script follows `data-href` while the page has room, so the search goes on without a click.
 fn progress(visit: &Visit, found: &Found) -> Result<Markup> {
-    let (total, done) = (found.offsets_total, (found.offsets_total - found.offsets_left).max(0));
-    let read = visit.fields.number::<usize>("read")?.unwrap_or(0).saturating_add(found.records_read);
+    let (total, done) = (
+        found.offsets_total,
+        (found.offsets_total - found.offsets_left).max(0),
+    );
+    let read = visit
+        .fields
+        .number::<usize>("read")?
+        .unwrap_or(0)
+        .saturating_add(found.records_read);
     let goes_on = visit.fields.has("filter") && !found.cursor.is_empty() && !found.is_at_bound;
-    let next = goes_on.then(|| visit.link(&[("cursor", &found.cursor), ("read", &read.to_string())]));
+    let next =
+        goes_on.then(|| visit.link(&[("cursor", &found.cursor), ("read", &read.to_string())]));
     Ok(html! {
         div #progress role="status" data-href=[next] data-rows=(PAGE_ROWS) {
             progress max=(total.max(1)) value=(if total == 0 { 1 } else { done }) aria-label="Searched" {}
@@ -148,13 +187,19 @@ fn progress(visit: &Visit, found: &Found) -> Result<Markup> {
 /// Offers the members of the shown values as columns. Each link adds or removes one.
 fn column_choices(visit: &Visit, chosen: &[Path], rows: &[Row]) -> Markup {
     let mut offered: Vec<&Path> = Vec::new();
-    for path in chosen.iter().chain(rows.iter().flat_map(|row| &row.members)) {
+    for path in chosen
+        .iter()
+        .chain(rows.iter().flat_map(|row| &row.members))
+    {
         if offered.len() < COLUMNS_MAX && !offered.contains(&path) {
             offered.push(path);
         }
     }
     let with = |paths: Vec<&Path>| {
-        visit.link(&[("columns", &Vec::from_iter(paths.iter().map(ToString::to_string)).join(", "))])
+        visit.link(&[(
+            "columns",
+            &Vec::from_iter(paths.iter().map(ToString::to_string)).join(", "),
+        )])
     };
     html! {
         @if !offered.is_empty() {
@@ -185,8 +230,16 @@ fn exports(visit: &Visit, topic: &str) -> Markup {
 
 async fn states(visit: &Visit, topic: &str, rows: &[Row]) -> Result<States> {
     let (mut picker, mut states) = (Picker::new(visit, topic)?, States::new());
-    for (partition, offset) in BTreeSet::from_iter(rows.iter().map(|row| (row.partition, row.offset))) {
-        states.extend(picker.pick(partition, offset).await?.err().map(|state| ((partition, offset), state)));
+    for (partition, offset) in
+        BTreeSet::from_iter(rows.iter().map(|row| (row.partition, row.offset)))
+    {
+        states.extend(
+            picker
+                .pick(partition, offset)
+                .await?
+                .err()
+                .map(|state| ((partition, offset), state)),
+        );
     }
     Ok(states)
 }
@@ -248,7 +301,10 @@ pub(super) fn time_link(topic: &str, row: &Row) -> Markup {
 
 fn nothing(found: &Found, topic: &str, is_filtered: bool) -> Markup {
     if !found.cursor.is_empty() {
-        empty("Nothing found so far", "The search has not reached the end.")
+        empty(
+            "Nothing found so far",
+            "The search has not reached the end.",
+        )
     } else if is_filtered {
         empty("No record matches", "The search has reached the end.")
     } else {

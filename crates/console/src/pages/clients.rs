@@ -20,13 +20,21 @@ const DEFAULT: &str = "<default>";
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::DescribeConfigs).await?;
     let (sample, fields) = (visit.cluster.sample().await, &visit.fields);
-    let clients =
-        sample.nodes.clients.iter().filter(|((user, id), _)| fields.selects(user) || fields.selects(id));
-    let mut rows: Vec<_> = clients.map(|((user, id), it)| (user, id, it.rates, &it.topics_written)).collect();
+    let clients = sample
+        .nodes
+        .clients
+        .iter()
+        .filter(|((user, id), _)| fields.selects(user) || fields.selects(id));
+    let mut rows: Vec<_> = clients
+        .map(|((user, id), it)| (user, id, it.rates, &it.topics_written))
+        .collect();
     let bytes = |rates: Option<[f64; 3]>| rates.map_or(0.0, |it| it[0] + it[1]);
     rows.sort_by(|first, second| bytes(second.2).total_cmp(&bytes(first.2)));
     let table = Listing::new(visit, &rows)
-        .column(Long("Client id"), |it| html! { (text::name(it.1)) small { (text::name(it.0)) } })
+        .column(
+            Long("Client id"),
+            |it| html! { (text::name(it.1)) small { (text::name(it.0)) } },
+        )
         .by("client", |it| it.1)
         .column(Long("Writes to"), |it| text::list(it.3))
         .minor()
@@ -40,7 +48,10 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .or(if sample.nodes.counters.is_empty() {
             pending()
         } else {
-            empty("No clients to show", "Klamm's brokers count their busiest clients.")
+            empty(
+                "No clients to show",
+                "Klamm's brokers count their busiest clients.",
+            )
         });
     let filter = form::filter(fields, "Part of a user or client id", html! {});
     Ok(Page::new(
@@ -50,23 +61,40 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 }
 
 pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
-    let (all, fields) = (visit.cluster.admin.describe_client_quotas().await?, &visit.fields);
-    let chosen = all.iter().filter(|(entity, _)| fields.selects(&entity.to_string()));
-    let rows =
-        chosen.flat_map(|(entity, quotas)| quotas.iter().map(move |(name, value)| (entity, name, *value)));
-    let rows: Vec<_> =
-        rows.enumerate().map(|(number, (entity, name, value))| (entity, name, value, number)).collect();
+    let (all, fields) = (
+        visit.cluster.admin.describe_client_quotas().await?,
+        &visit.fields,
+    );
+    let chosen = all
+        .iter()
+        .filter(|(entity, _)| fields.selects(&entity.to_string()));
+    let rows = chosen.flat_map(|(entity, quotas)| {
+        quotas
+            .iter()
+            .map(move |(name, value)| (entity, name, *value))
+    });
+    let rows: Vec<_> = rows
+        .enumerate()
+        .map(|(number, (entity, name, value))| (entity, name, value, number))
+        .collect();
     let table = Listing::new(visit, &rows)
         .column(Long("For"), |it| text::name(&it.0.to_string()))
         .by("entity", |it| it.0.to_string())
         .column(Long("Quota"), |it| it.1)
         .by("quota", |it| it.1)
         .column(Number("On each broker"), |it| {
-            if it.1.ends_with("byte_rate") { per_second(it.2) } else { it.2.to_string() }
+            if it.1.ends_with("byte_rate") {
+                per_second(it.2)
+            } else {
+                it.2.to_string()
+            }
         })
         .by("value", |it| it.2)
         .column(Action, |it| removal(it.0, it.1, it.3))
-        .or(empty("No quotas yet", "Every client may use as much as it can."));
+        .or(empty(
+            "No quotas yet",
+            "Every client may use as much as it can.",
+        ));
     let addition = html! {
         details.card.changes open[fields.has("quota")] {
             summary { "Set a quota" }
@@ -84,7 +112,10 @@ pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
             }
         }
     };
-    Ok(Page::new("Clients", html! { (addition) (form::filter(fields, "Part of a name", html! {})) (table) }))
+    Ok(Page::new(
+        "Clients",
+        html! { (addition) (form::filter(fields, "Part of a name", html! {})) (table) },
+    ))
 }
 
 pub(super) async fn change_quota(visit: &Visit) -> Result<String> {
@@ -92,13 +123,29 @@ pub(super) async fn change_quota(visit: &Visit) -> Result<String> {
     let fields = removed.as_ref().unwrap_or(&visit.fields);
     let (entity, quota) = (entity(fields, removed.is_some()), fields.required("quota")?);
     if entity == QuotaEntity::default() {
-        return Err(Problem::invalid("Fill in a user, a client id or an IP address."));
+        return Err(Problem::invalid(
+            "Fill in a user, a client id or an IP address.",
+        ));
     }
-    let value = removed.is_none().then(|| parse_quota(quota, fields.get("value").trim())).transpose();
-    let value = value.map_err(|reason| Problem::invalid(format!("The value is wrong: {reason}.")))?;
+    let value = removed
+        .is_none()
+        .then(|| parse_quota(quota, fields.get("value").trim()))
+        .transpose();
+    let value =
+        value.map_err(|reason| Problem::invalid(format!("The value is wrong: {reason}.")))?;
     visit.record("entity", &entity);
-    visit.record("quota", format!("{quota}={}", value.map_or("removed".to_owned(), |it| it.to_string())));
-    visit.cluster.admin.alter_client_quotas(&entity, &[(quota, value)]).await?;
+    visit.record(
+        "quota",
+        format!(
+            "{quota}={}",
+            value.map_or("removed".to_owned(), |it| it.to_string())
+        ),
+    );
+    visit
+        .cluster
+        .admin
+        .alter_client_quotas(&entity, &[(quota, value)])
+        .await?;
     Ok(done(&["quotas"], "saved"))
 }
 
@@ -109,10 +156,16 @@ fn entity(fields: &Fields, is_exact: bool) -> QuotaEntity {
         text if text.trim().is_empty() => None,
         text if text.trim() == DEFAULT => Some(QuotaName::Default),
         // A quota for `User:alice` would be stored, and apply to nobody.
-        text if kind == "user" => Some(QuotaName::Named(text.trim().trim_start_matches("User:").to_owned())),
+        text if kind == "user" => Some(QuotaName::Named(
+            text.trim().trim_start_matches("User:").to_owned(),
+        )),
         text => Some(QuotaName::Named(text.trim().to_owned())),
     };
-    QuotaEntity { user: part("user"), client_id: part("client-id"), ip: part("ip") }
+    QuotaEntity {
+        user: part("user"),
+        client_id: part("client-id"),
+        ip: part("ip"),
+    }
 }
 
 fn removal(entity: &QuotaEntity, quota: &str, number: usize) -> Markup {
@@ -120,8 +173,16 @@ fn removal(entity: &QuotaEntity, quota: &str, number: usize) -> Markup {
         .parts()
         .map(|(kind, name)| (kind, name.map_or(DEFAULT.into(), |it| format!("={it}"))))
         .collect();
-    let fields: Vec<_> =
-        parts.iter().map(|(kind, name)| (*kind, &**name)).chain([("quota", quota)]).collect();
+    let fields: Vec<_> = parts
+        .iter()
+        .map(|(kind, name)| (*kind, &**name))
+        .chain([("quota", quota)])
+        .collect();
     let question = format!("Remove {quota} of {entity}?");
-    form::confirm(&format!("remove-{number}"), "Remove", &question, form::exact("remove", &fields))
+    form::confirm(
+        &format!("remove-{number}"),
+        "Remove",
+        &question,
+        form::exact("remove", &fields),
+    )
 }

@@ -68,15 +68,29 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
     let cluster = visit.cluster.clone();
     let find = async move {
         let (topics, policies) = with_policies(&cluster).await?;
-        let tiered: Vec<_> =
-            topics.iter().filter(|it| policies.get(&*it.name).is_some_and(|it| it.is_tiered)).collect();
+        let tiered: Vec<_> = topics
+            .iter()
+            .filter(|it| policies.get(&*it.name).is_some_and(|it| it.is_tiered))
+            .collect();
         let partitions: Vec<_> = tiered.iter().flat_map(|it| led_partitions(it)).collect();
         let list = |spec| list_offsets(&cluster.background, &partitions, spec);
-        let (starts, local) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::EarliestLocal).await?);
-        let (copied, ends) = (list(OffsetSpec::LatestTiered).await?, list(OffsetSpec::Latest).await?);
+        let (starts, local) = (
+            list(OffsetSpec::Earliest).await?,
+            list(OffsetSpec::EarliestLocal).await?,
+        );
+        let (copied, ends) = (
+            list(OffsetSpec::LatestTiered).await?,
+            list(OffsetSpec::Latest).await?,
+        );
         let tiers = tiered.iter().map(|topic| {
             let uncopied = |name| {
-                Some(ends.get(&name)? - copied.get(&name).map_or(0, |last| last + 1).max(*starts.get(&name)?))
+                Some(
+                    ends.get(&name)?
+                        - copied
+                            .get(&name)
+                            .map_or(0, |last| last + 1)
+                            .max(*starts.get(&name)?),
+                )
             };
             Tier {
                 topic: topic.name.clone(),
@@ -88,7 +102,10 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
         });
         Ok((tiers.collect::<Vec<_>>(), topics.len() - policies.len()))
     };
-    let (found, sample) = tokio::join!(visit.cluster.slow.get("tiers", BRIEF, find), visit.cluster.sample());
+    let (found, sample) = tokio::join!(
+        visit.cluster.slow.get("tiers", BRIEF, find),
+        visit.cluster.sample()
+    );
     let content = found?.map_or_else(pending, |found| {
         let local = |it: &Tier| sample.topics.get(&it.topic).and_then(TopicSample::bytes);
         let table = Listing::new(visit, &found.0)
@@ -141,7 +158,10 @@ pub(super) async fn tables(visit: &Visit, topic: &str) -> Result<Markup> {
 async fn with_policies(cluster: &View) -> Result<(Arc<[Arc<Topic>]>, Policies)> {
     let topics = cluster.topics().await?;
     let names: Vec<_> = topics.iter().map(|it| it.name.to_string()).collect();
-    Ok((topics, policies::of_topics(&cluster.background, &names).await?))
+    Ok((
+        topics,
+        policies::of_topics(&cluster.background, &names).await?,
+    ))
 }
 
 fn role(topic: &Exact) -> Markup {

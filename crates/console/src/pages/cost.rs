@@ -24,18 +24,32 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let form = price_form(fields);
     let prices = match prices(fields) {
         Ok(prices) => prices,
-        Err(problem) => return Ok(Page { problem: Some(problem), ..Page::new("Clients", form) }),
+        Err(problem) => {
+            return Ok(Page {
+                problem: Some(problem),
+                ..Page::new("Clients", form)
+            });
+        }
     };
     let find = async move { Ok(cost::measure(&cluster.background, MEASURED).await?) };
-    let content =
-        match visit.cluster.slow.get("cost", LASTING, find).await?.map(|measured| measured.bill(prices)) {
-            None => pending(),
-            Some(Ok(bill)) => html! { (summary(&bill)) (topics(visit, &bill)) (advice(visit, &bill)) },
-            Some(Err(reason)) => {
-                empty("No traffic between racks to show", html! { "The reason: " (reason) "." })
-            }
-        };
-    Ok(Page::new("Clients", html! { (form) (live("cost", content)) }))
+    let content = match visit
+        .cluster
+        .slow
+        .get("cost", LASTING, find)
+        .await?
+        .map(|measured| measured.bill(prices))
+    {
+        None => pending(),
+        Some(Ok(bill)) => html! { (summary(&bill)) (topics(visit, &bill)) (advice(visit, &bill)) },
+        Some(Err(reason)) => empty(
+            "No traffic between racks to show",
+            html! { "The reason: " (reason) "." },
+        ),
+    };
+    Ok(Page::new(
+        "Clients",
+        html! { (form) (live("cost", content)) },
+    ))
 }
 
 fn price_form(fields: &Fields) -> Markup {
@@ -52,17 +66,28 @@ fn price_form(fields: &Fields) -> Markup {
 
 fn prices(fields: &Fields) -> Result<Prices> {
     let mut prices = Prices::default();
-    let named =
-        [("gb", &mut prices.gigabyte), ("put", &mut prices.million_puts), ("get", &mut prices.million_gets)];
-    for (name, price) in named.into_iter().filter(|(name, _)| !fields.get(name).trim().is_empty()) {
+    let named = [
+        ("gb", &mut prices.gigabyte),
+        ("put", &mut prices.million_puts),
+        ("get", &mut prices.million_gets),
+    ];
+    for (name, price) in named
+        .into_iter()
+        .filter(|(name, _)| !fields.get(name).trim().is_empty())
+    {
         let parsed = Prices::parse(fields.get(name));
-        *price = parsed.map_err(|reason| Problem::invalid(format!("A price is wrong: {reason}.")))?;
+        *price =
+            parsed.map_err(|reason| Problem::invalid(format!("A price is wrong: {reason}.")))?;
     }
     Ok(prices)
 }
 
 fn per_month(cost: &TopicCost) -> String {
-    format!("{}{:.2}", if cost.is_estimate() { "~" } else { "" }, cost.per_month)
+    format!(
+        "{}{:.2}",
+        if cost.is_estimate() { "~" } else { "" },
+        cost.per_month
+    )
 }
 
 fn summary(bill: &Bill) -> Markup {
@@ -107,15 +132,25 @@ fn topics(visit: &Visit, bill: &Bill) -> Markup {
         .minor()
         .column(Number("A month"), per_month)
         .by("cost", |cost| cost.per_month)
-        .or(empty("No traffic", "No topic was written or read in the last seconds."))
+        .or(empty(
+            "No traffic",
+            "No topic was written or read in the last seconds.",
+        ))
 }
 
 fn advice(visit: &Visit, bill: &Bill) -> Markup {
     let table = Listing::new(visit, &bill.advice)
         .named("advice")
-        .column(Long("Topic"), |advice| text::name(advice.topic.as_deref().unwrap_or("(all)")))
-        .column(Number("Saves a month"), |advice| format!("{:.2}", advice.saves_per_month))
+        .column(Long("Topic"), |advice| {
+            text::name(advice.topic.as_deref().unwrap_or("(all)"))
+        })
+        .column(Number("Saves a month"), |advice| {
+            format!("{:.2}", advice.saves_per_month)
+        })
         .column(Long("Change"), |advice| &advice.text)
-        .or(empty("Nothing to save", "Neither relaying nor client.rack would lower this bill."));
+        .or(empty(
+            "Nothing to save",
+            "Neither relaying nor client.rack would lower this bill.",
+        ));
     section("Savings", table)
 }

@@ -22,9 +22,15 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         });
         html! { (gaps(&answers)) (table(visit, &events)) }
     });
-    let filter =
-        form::filter(fields, "Part of a text or kind", form::checkbox(fields, "warnings", "Only warnings"));
-    Ok(Page::new("Events", html! { (filter) (live("events", content)) }))
+    let filter = form::filter(
+        fields,
+        "Part of a text or kind",
+        form::checkbox(fields, "warnings", "Only warnings"),
+    );
+    Ok(Page::new(
+        "Events",
+        html! { (filter) (live("events", content)) },
+    ))
 }
 
 pub(super) fn table(visit: &Visit, events: &[Event]) -> Markup {

@@ -41,14 +41,29 @@ pub(super) async fn connectors(visit: &Visit) -> Result<Option<Arc<Connectors>>>
     let own = visit.clone();
     let find = async move {
         let connect = own.connect(AclOperation::Describe).await?;
-        let answer = connect.call(Method::GET, &["connectors"], Some(tables::QUERY)).await?;
+        let answer = connect
+            .call(Method::GET, &["connectors"], Some(tables::QUERY))
+            .await?;
         let all = answer.as_object().into_iter().flatten().map(|(name, it)| {
             let status = &it["status"];
-            let has_failed = items(&status["tasks"]).iter().any(|task| task["state"] == "FAILED");
-            let state = if has_failed { "FAILED" } else { text(&status["connector"]["state"]) };
-            Connector { name: name.clone(), is_source: status["type"] == "source", state: state.to_owned() }
+            let has_failed = items(&status["tasks"])
+                .iter()
+                .any(|task| task["state"] == "FAILED");
+            let state = if has_failed {
+                "FAILED"
+            } else {
+                text(&status["connector"]["state"])
+            };
+            Connector {
+                name: name.clone(),
+                is_source: status["type"] == "source",
+                state: state.to_owned(),
+            }
         });
-        Ok(Connectors { all: all.collect(), tables: tables::of_connectors(&answer) })
+        Ok(Connectors {
+            all: all.collect(),
+            tables: tables::of_connectors(&answer),
+        })
     };
     visit.cluster.slow.get("connectors", BRIEF, find).await
 }
@@ -62,25 +77,41 @@ pub(super) async fn connector_topics(visit: &Visit) -> Result<Option<Arc<Vec<(St
     let find = async move {
         let connect = &own.connect(AclOperation::Describe).await?;
         let names = connect.call(Method::GET, &["connectors"], None).await?;
-        let names: Vec<_> =
-            items(&names).iter().take(MAPPED_CONNECTORS_MAX).map(|it| text(it).to_owned()).collect();
+        let names: Vec<_> = items(&names)
+            .iter()
+            .take(MAPPED_CONNECTORS_MAX)
+            .map(|it| text(it).to_owned())
+            .collect();
         let calls = stream::iter(names).map(|name| async move {
             // A worker may have the tracking of topics turned off.
-            let answer =
-                connect.call(Method::GET, &["connectors", &name, "topics"], None).await.unwrap_or_default();
+            let answer = connect
+                .call(Method::GET, &["connectors", &name, "topics"], None)
+                .await
+                .unwrap_or_default();
             Vec::from_iter(
-                items(&answer[&name]["topics"]).iter().map(|it| (name.clone(), text(it).to_owned())),
+                items(&answer[&name]["topics"])
+                    .iter()
+                    .map(|it| (name.clone(), text(it).to_owned())),
             )
         });
         Ok(calls.buffered(CONNECT_CALLS_MAX).concat().await)
     };
-    visit.cluster.slow.get("connectors' topics", LASTING, find).await
+    visit
+        .cluster
+        .slow
+        .get("connectors' topics", LASTING, find)
+        .await
 }
 
 pub(super) async fn policies(visit: &Visit) -> Result<Option<Arc<Policies>>> {
     let cluster = visit.cluster.clone();
     let find = async move {
-        let names: Vec<_> = cluster.topics().await?.iter().map(|it| it.name.to_string()).collect();
+        let names: Vec<_> = cluster
+            .topics()
+            .await?
+            .iter()
+            .map(|it| it.name.to_string())
+            .collect();
         Ok(policies::of_topics(&cluster.background, &names).await?)
     };
     visit.cluster.slow.get("policies", BRIEF, find).await
@@ -97,7 +128,10 @@ pub(super) async fn events(visit: &Visit) -> Result<Option<Arc<Answers<Vec<Event
 
 /// Stands in for a fact that is still being found.
 pub(super) fn pending() -> Markup {
-    empty("Asking the cluster…", html! { "The answer appears here. " a href="" { "Reload" } })
+    empty(
+        "Asking the cluster…",
+        html! { "The answer appears here. " a href="" { "Reload" } },
+    )
 }
 
 /// Names the brokers whose facts are missing, so that an empty list is not taken for a quiet cluster.

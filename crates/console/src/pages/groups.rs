@@ -37,10 +37,13 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let mut groups = visit.cluster.admin.list_groups(&[], &[]).await?;
     let (sample, fields) = (visit.cluster.sample().await, &visit.fields);
     groups.retain(|it| {
-        fields.selects(&it.id) && (fields.get("show") != "troubled" || fault(&sample, &it.id).is_some())
+        fields.selects(&it.id)
+            && (fields.get("show") != "troubled" || fault(&sample, &it.id).is_some())
     });
-    let nothing =
-        empty("No groups yet", html! { "Start one with " code { "klamm consume TOPIC --group NAME" } });
+    let nothing = empty(
+        "No groups yet",
+        html! { "Start one with " code { "klamm consume TOPIC --group NAME" } },
+    );
     let is_troubled = fields.get("show") == "troubled";
     let table = Listing::new(visit, &groups)
         .column(
@@ -52,7 +55,13 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .by("type", |it| &it.kind)
         .minor()
         .column(Long("Topics"), |it| {
-            text::list(sample.groups.get(&it.id).into_iter().flat_map(|it| it.lags.keys()))
+            text::list(
+                sample
+                    .groups
+                    .get(&it.id)
+                    .into_iter()
+                    .flat_map(|it| it.lags.keys()),
+            )
         })
         .minor()
         .column(Number("Behind"), |it| behind(&sample, &it.id))
@@ -61,24 +70,52 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .by("lag", |it| sample.lag(&it.id))
         .first_by("name")
         .or(if is_troubled {
-            empty("No group is in trouble", "All of them read, or have nothing new to read.")
+            empty(
+                "No group is in trouble",
+                "All of them read, or have nothing new to read.",
+            )
         } else {
             nothing
         });
-    let kinds = form::select(fields, "show", "Show", [("", "All"), ("troubled", "In trouble")]);
-    Ok(Page::new("Groups", html! { (form::filter(fields, "Part of a name", kinds)) (live("groups", table)) }))
+    let kinds = form::select(
+        fields,
+        "show",
+        "Show",
+        [("", "All"), ("troubled", "In trouble")],
+    );
+    Ok(Page::new(
+        "Groups",
+        html! { (form::filter(fields, "Part of a name", kinds)) (live("groups", table)) },
+    ))
 }
 
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let group = visit.cluster.admin.describe_group(id).await?;
     let (sample, events) = tokio::join!(visit.cluster.sample(), super::facts::events(visit));
     let positions = positions(visit, &group, &sample).await?;
-    let mut events = events.ok().flatten().map(|answers| nodes::in_order(&answers)).unwrap_or_default();
+    let mut events = events
+        .ok()
+        .flatten()
+        .map(|answers| nodes::in_order(&answers))
+        .unwrap_or_default();
     events.retain(|it| it.kind == "rebalance" && it.subject == id);
-    let delays = visit.cluster.history.lock().delays.get(id).cloned().unwrap_or_default();
-    let lag = positions.iter().filter_map(|it| it.lag).reduce(i64::saturating_add);
+    let delays = visit
+        .cluster
+        .history
+        .lock()
+        .delays
+        .get(id)
+        .cloned()
+        .unwrap_or_default();
+    let lag = positions
+        .iter()
+        .filter_map(|it| it.lag)
+        .reduce(i64::saturating_add);
     let history = visit.cluster.history.lock().of_group(id);
-    let lost = positions.iter().map(|position| position.lost).fold(0, i64::saturating_add);
+    let lost = positions
+        .iter()
+        .map(|position| position.lost)
+        .fold(0, i64::saturating_add);
     let content = html! {
         @if lost > 0 {
             p.notice.warning {
@@ -104,7 +141,8 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         (section("Members", members(visit, &group.members)))
         @if !events.is_empty() { (section("Rebalances", super::events::table(visit, &events))) }
     };
-    let question = "The group's offsets are deleted with it. Its consumers will start by auto.offset.reset.";
+    let question =
+        "The group's offsets are deleted with it. Its consumers will start by auto.offset.reset.";
     let actions = html! {
         @if group.protocol_type == "streams" { a.button href=(path(&["streams", id])) { "Topology" } }
         (form::confirm("delete", "Delete group", question, html! {}))
@@ -119,20 +157,30 @@ pub(super) async fn delete(visit: &Visit, id: &str) -> Result<String> {
 }
 
 pub(super) fn lag(visit: &Visit, sample: &Sample, id: &str) -> Markup {
-    sparkline(&visit.cluster.history.lock().of_group(id), &known(sample.lag(id), count))
+    sparkline(
+        &visit.cluster.history.lock().of_group(id),
+        &known(sample.lag(id), count),
+    )
 }
 
 pub(super) fn behind(sample: &Sample, id: &str) -> String {
-    known(sample.groups.get(id).and_then(|it| it.behind()), |found| match found {
-        (0, true) => "0 s".to_owned(),
-        (ms, true) => duration(ms),
-        (ms, false) => format!("≥ {}", duration(ms)),
-    })
+    known(
+        sample.groups.get(id).and_then(|it| it.behind()),
+        |found| match found {
+            (0, true) => "0 s".to_owned(),
+            (ms, true) => duration(ms),
+            (ms, false) => format!("≥ {}", duration(ms)),
+        },
+    )
 }
 
 /// By convention, tools begin the names of their own groups with two underscores, and these need not read.
 pub(super) fn fault(sample: &Sample, id: &str) -> Option<GroupFault> {
-    sample.groups.get(id).filter(|_| !id.starts_with("__"))?.fault()
+    sample
+        .groups
+        .get(id)
+        .filter(|_| !id.starts_with("__"))?
+        .fault()
 }
 
 /// Shows nothing for a group that is stable and reads.
@@ -153,31 +201,53 @@ async fn positions<'g>(
     sample: &Sample,
 ) -> Result<Vec<Position<'g>>> {
     let admin = &visit.cluster.admin;
-    let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type).progress().await?;
-    let mut all: BTreeMap<_, Vec<&str>> = progress.keys().map(|name| (name.clone(), Vec::new())).collect();
+    let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type)
+        .progress()
+        .await?;
+    let mut all: BTreeMap<_, Vec<&str>> = progress
+        .keys()
+        .map(|name| (name.clone(), Vec::new()))
+        .collect();
     for member in &group.members {
         member
             .assignment
             .iter()
             .for_each(|name| all.entry(name.clone()).or_default().push(&member.client_id));
     }
-    let topics: BTreeSet<_> = all.keys().take(CALL_PARTITIONS_MAX).map(|name| name.topic.clone()).collect();
-    let topics = admin.describe_topics(topics).await?;
-    let led: Vec<_> = (topics.iter().flat_map(|(_, topic)| topic).flat_map(|topic| led_partitions(topic)))
-        .filter(|name| all.contains_key(name))
+    let topics: BTreeSet<_> = all
+        .keys()
         .take(CALL_PARTITIONS_MAX)
+        .map(|name| name.topic.clone())
         .collect();
+    let topics = admin.describe_topics(topics).await?;
+    let led: Vec<_> = (topics
+        .iter()
+        .flat_map(|(_, topic)| topic)
+        .flat_map(|topic| led_partitions(topic)))
+    .filter(|name| all.contains_key(name))
+    .take(CALL_PARTITIONS_MAX)
+    .collect();
     let starts = list_offsets(admin, &led, OffsetSpec::Earliest).await?;
     let ends = list_offsets(admin, &led, OffsetSpec::Latest).await?;
     let positions = all.into_iter().map(|(name, members)| {
-        let (end, progress) = (ends.get(&name).copied().or(sample.partition(&name).end), progress.get(&name));
-        let (start, offset) =
-            (starts.get(&name).copied().or(sample.partition(&name).start), progress.and_then(|it| it.offset));
+        let (end, progress) = (
+            ends.get(&name).copied().or(sample.partition(&name).end),
+            progress.get(&name),
+        );
+        let (start, offset) = (
+            starts.get(&name).copied().or(sample.partition(&name).start),
+            progress.and_then(|it| it.offset),
+        );
         Position {
             offset,
             lag: stored_lag(progress.and_then(|it| it.lag(end)), start, end),
-            lost: start.zip(offset).map_or(0, |(start, offset)| start.saturating_sub(offset).max(0)),
-            behind_ms: sample.groups.get(&group.id).and_then(|it| it.behind_in(&name)),
+            lost: start
+                .zip(offset)
+                .map_or(0, |(start, offset)| start.saturating_sub(offset).max(0)),
+            behind_ms: sample
+                .groups
+                .get(&group.id)
+                .and_then(|it| it.behind_in(&name)),
             name,
             end,
             members,
@@ -193,7 +263,10 @@ fn partitions(visit: &Visit, positions: &[Position<'_>]) -> Markup {
         }
     };
     Listing::new(visit, positions)
-        .column(Long("Partition"), |it| html! { (link("topics", &it.name.topic)) " " (it.name.partition) })
+        .column(
+            Long("Partition"),
+            |it| html! { (link("topics", &it.name.topic)) " " (it.name.partition) },
+        )
         .by("name", |it| &*it.name.topic)
         .column(Long("Client"), |it| text::list(&it.members))
         .minor()
@@ -205,7 +278,10 @@ fn partitions(visit: &Visit, positions: &[Position<'_>]) -> Markup {
         .minor()
         .column(Number("Lag"), |it| known(it.lag, count))
         .by("lag", |it| it.lag)
-        .or(empty("No offsets", "The group has committed none, and has no partitions assigned."))
+        .or(empty(
+            "No offsets",
+            "The group has committed none, and has no partitions assigned.",
+        ))
 }
 
 fn members(visit: &Visit, members: &[GroupMember]) -> Markup {
@@ -217,7 +293,9 @@ fn members(visit: &Visit, members: &[GroupMember]) -> Markup {
         .by("host", |it| &it.client_host)
         .column(Number("Partitions"), |it| it.assignment.len())
         .by("partitions", |it| it.assignment.len())
-        .column(Long("Instance or member id"), |it| text::name(it.instance_id.as_ref().unwrap_or(&it.id)))
+        .column(Long("Instance or member id"), |it| {
+            text::name(it.instance_id.as_ref().unwrap_or(&it.id))
+        })
         .minor()
         .or(empty("No members", "No consumer of this group is running."))
 }

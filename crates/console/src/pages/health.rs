@@ -38,15 +38,28 @@ impl Health {
     /// Returns the partition's worst fault.
     pub(super) fn of(topic: &Topic, partition: &Partition, sample: &Sample) -> Self {
         match sample.expectations.faults(&topic.name, partition) {
-            Faults { is_offline: true, .. } => Self::Offline,
-            Faults { is_under_min_isr: true, .. } => Self::UnderMinIsr,
-            Faults { is_under_replicated: true, .. } => Self::UnderReplicated,
+            Faults {
+                is_offline: true, ..
+            } => Self::Offline,
+            Faults {
+                is_under_min_isr: true,
+                ..
+            } => Self::UnderMinIsr,
+            Faults {
+                is_under_replicated: true,
+                ..
+            } => Self::UnderReplicated,
             _ => Self::InSync,
         }
     }
 
     pub(super) fn of_topic(topic: &Topic, sample: &Sample) -> Self {
-        topic.partitions.iter().map(|it| Self::of(topic, it, sample)).max().unwrap_or(Self::InSync)
+        topic
+            .partitions
+            .iter()
+            .map(|it| Self::of(topic, it, sample))
+            .max()
+            .unwrap_or(Self::InSync)
     }
 }
 
@@ -64,10 +77,13 @@ impl Render for Health {
 
 impl Census {
     pub(super) fn new(topics: &[Arc<Topic>], nodes: &[ClusterNode], sample: &Sample) -> Self {
-        let mut census =
-            Self { replicas: nodes.iter().map(|it| (it.broker.id, 0)).collect(), ..Self::default() };
-        for (topic, partition) in
-            topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
+        let mut census = Self {
+            replicas: nodes.iter().map(|it| (it.broker.id, 0)).collect(),
+            ..Self::default()
+        };
+        for (topic, partition) in topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
         {
             let faults = sample.expectations.faults(&topic.name, partition);
             census.partitions += 1;
@@ -77,8 +93,14 @@ impl Census {
                 census.under_min_isr += usize::from(faults.is_under_min_isr);
                 census.under_replicated += usize::from(faults.is_under_replicated);
             }
-            partition.leader.iter().for_each(|id| *census.leaders.entry(*id).or_default() += 1);
-            partition.replicas.iter().for_each(|id| *census.replicas.entry(*id).or_default() += 1);
+            partition
+                .leader
+                .iter()
+                .for_each(|id| *census.leaders.entry(*id).or_default() += 1);
+            partition
+                .replicas
+                .iter()
+                .for_each(|id| *census.replicas.entry(*id).or_default() += 1);
         }
         census
     }
@@ -92,21 +114,61 @@ impl Census {
     ) -> Markup {
         let known = || connectors.iter().flatten().flat_map(|it| &it.all);
         let in_state = |state: &str| known().filter(|it| it.state == state).count();
-        let is_denied = connectors.as_ref().is_err_and(|it| it.status == StatusCode::FORBIDDEN);
-        let with = |fault| sample.groups.keys().filter(|id| groups::fault(sample, id) == Some(fault)).count();
+        let is_denied = connectors
+            .as_ref()
+            .is_err_and(|it| it.status == StatusCode::FORBIDDEN);
+        let with = |fault| {
+            sample
+                .groups
+                .keys()
+                .filter(|id| groups::fault(sample, id) == Some(fault))
+                .count()
+        };
         let conditions = sample.nodes.conditions.values().filter_map(|it| it.known());
         let troubled = "/groups?show=troubled";
         let down = self.replicas.len() - nodes.iter().filter(|node| !node.is_fenced).count();
         let dirs = || sample.log_dirs.values().flatten().map(|(dir, _)| dir);
-        let full = dirs().filter(|dir| (0..dir.total_bytes / 20).contains(&dir.usable_bytes)).count();
+        let full = dirs()
+            .filter(|dir| (0..dir.total_bytes / 20).contains(&dir.usable_bytes))
+            .count();
         let unhealthy = "/topics?show=unhealthy";
         let mut faults = vec![
-            (Tone::Bad, self.offline, "partition", "without a leader", unhealthy),
-            (Tone::Bad, self.under_min_isr, "partition", "below min.insync.replicas", unhealthy),
-            (Tone::Bad, dirs().filter(|dir| dir.state.is_err()).count(), "disk", "offline", "#brokers"),
-            (Tone::Bad, in_state("FAILED"), "connector", "failed", "/connectors"),
+            (
+                Tone::Bad,
+                self.offline,
+                "partition",
+                "without a leader",
+                unhealthy,
+            ),
+            (
+                Tone::Bad,
+                self.under_min_isr,
+                "partition",
+                "below min.insync.replicas",
+                unhealthy,
+            ),
+            (
+                Tone::Bad,
+                dirs().filter(|dir| dir.state.is_err()).count(),
+                "disk",
+                "offline",
+                "#brokers",
+            ),
+            (
+                Tone::Bad,
+                in_state("FAILED"),
+                "connector",
+                "failed",
+                "/connectors",
+            ),
             (Tone::Warning, down, "broker", "down", "#brokers"),
-            (Tone::Warning, self.under_replicated, "partition", "under-replicated", unhealthy),
+            (
+                Tone::Warning,
+                self.under_replicated,
+                "partition",
+                "under-replicated",
+                unhealthy,
+            ),
             (Tone::Warning, full, "disk", "over 95 % full", "#brokers"),
             (
                 Tone::Warning,
@@ -115,7 +177,13 @@ impl Census {
                 "unwell",
                 "#brokers",
             ),
-            (Tone::Warning, in_state("UNASSIGNED"), "connector", "without a worker", "/connectors"),
+            (
+                Tone::Warning,
+                in_state("UNASSIGNED"),
+                "connector",
+                "without a worker",
+                "/connectors",
+            ),
             (
                 Tone::Warning,
                 usize::from(connectors.is_err() && !is_denied),
@@ -123,8 +191,20 @@ impl Census {
                 "not answering",
                 "/connectors",
             ),
-            (Tone::Warning, with(GroupFault::Stuck), "group", "stuck", troubled),
-            (Tone::Warning, with(GroupFault::Deserted), "group", "falling behind without members", troubled),
+            (
+                Tone::Warning,
+                with(GroupFault::Stuck),
+                "group",
+                "stuck",
+                troubled,
+            ),
+            (
+                Tone::Warning,
+                with(GroupFault::Deserted),
+                "group",
+                "falling behind without members",
+                troubled,
+            ),
             (
                 Tone::Warning,
                 with(GroupFault::Rebalancing),
@@ -141,9 +221,13 @@ impl Census {
             ),
         ];
         faults.retain(|(_, count, ..)| *count > 0);
-        let tone =
-            if sample.lacks_quorum { Tone::Bad } else { faults.first().map_or(Tone::Good, |fault| fault.0) };
-        let is_checking = tone == Tone::Good && (!sample.exists() || matches!(connectors, Ok(None)));
+        let tone = if sample.lacks_quorum {
+            Tone::Bad
+        } else {
+            faults.first().map_or(Tone::Good, |fault| fault.0)
+        };
+        let is_checking =
+            tone == Tone::Good && (!sample.exists() || matches!(connectors, Ok(None)));
         html! {
             p.notice.verdict.(if is_checking { Tone::Plain } else { tone }) {
                 @if is_checking {

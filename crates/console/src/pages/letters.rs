@@ -50,9 +50,18 @@ struct Details {
     has_failed_again: bool,
 }
 
-pub(super) async fn list(visit: &Visit, topic: &Topic, connector: Option<OfConnector<'_>>) -> Result<Markup> {
+pub(super) async fn list(
+    visit: &Visit,
+    topic: &Topic,
+    connector: Option<OfConnector<'_>>,
+) -> Result<Markup> {
     let name = &*topic.name;
-    let found = find(visit, topic, connector.as_ref().map_or("", |connector| connector.filter)).await?;
+    let found = find(
+        visit,
+        topic,
+        connector.as_ref().map_or("", |connector| connector.filter),
+    )
+    .await?;
     let (details, copies) = details(visit, name, &found.rows).await?;
     let is_whole = copies.run(visit).await;
     let receipt = |row: &Row| visit.console.receipts.get(&Place::of(row).letter(name));
@@ -81,8 +90,12 @@ pub(super) async fn list(visit: &Visit, topic: &Topic, connector: Option<OfConne
             },
         ]
     });
-    let unsent: Vec<_> =
-        found.rows.iter().filter(|row| is_unsent(row)).map(|row| Place::of(row).written()).collect();
+    let unsent: Vec<_> = found
+        .rows
+        .iter()
+        .filter(|row| is_unsent(row))
+        .map(|row| Place::of(row).written())
+        .collect();
     Ok(html! {
         (form::filter(&visit.fields, "In key, value or error", html! {}))
         (browser::notices(&found))
@@ -102,17 +115,23 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
     let topic = visit.cluster.topic(topic).await?;
     let places = posted_places(&visit.fields)?;
     visit.record("letters", places.len());
-    let (sender, mut picker) = (Sender::new(visit, &topic.name).await?, Picker::new(visit, &topic.name)?);
+    let (sender, mut picker) = (
+        Sender::new(visit, &topic.name).await?,
+        Picker::new(visit, &topic.name)?,
+    );
     let (mut sent, deadline) = (Vec::new(), Instant::now() + BULK_TIME);
     let mut outcome = Ok(());
     for place in places {
         match send_one(visit, &sender, &mut picker, place, deadline).await {
             Ok(is_sent) => sent.extend(is_sent.then_some(place)),
             Err(mut problem) => {
-                let Place { partition, offset, .. } = place;
+                let Place {
+                    partition, offset, ..
+                } = place;
                 let before = plural(sent.len(), "letter");
-                problem.text +=
-                    &format!(" Sending stopped at offset {offset} of partition {partition}, after {before}.");
+                problem.text += &format!(
+                    " Sending stopped at offset {offset} of partition {partition}, after {before}."
+                );
                 outcome = Err(problem);
                 break;
             }
@@ -123,7 +142,12 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
     for run in sent.chunk_by(|first, second| first.partition == second.partition) {
         visit.record(
             "offsets",
-            format!("{}:{}-{}", run[0].partition, run[0].offset, run[run.len() - 1].offset),
+            format!(
+                "{}:{}-{}",
+                run[0].partition,
+                run[0].offset,
+                run[run.len() - 1].offset
+            ),
         );
     }
     outcome?;
@@ -151,7 +175,11 @@ pub(super) async fn sent_notice(
         Receipt::Unconfirmed => html! {
             p.notice.warning { "This letter may have been sent back: the broker has not confirmed the copy." }
         },
-        Receipt::Sent { partition, offset, time_ms } => html! {
+        Receipt::Sent {
+            partition,
+            offset,
+            time_ms,
+        } => html! {
             p.notice.good {
                 "This letter was sent back at " (stamp(time_ms)) " " span.zone { "UTC" } ". "
                 a href=(copy_address(origin.topic, partition, offset)) { "Open the copy" }
@@ -162,11 +190,22 @@ pub(super) async fn sent_notice(
 
 /// Follows the search until it has a page of rows, or with the field `many` as many as can be sent at once.
 async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
-    let wanted = if visit.fields.has("many") { BULK_LETTERS_MAX } else { PAGE_ROWS };
+    let wanted = if visit.fields.has("many") {
+        BULK_LETTERS_MAX
+    } else {
+        PAGE_ROWS
+    };
     let (mut own, deadline) = (visit.clone(), Instant::now() + SEARCH_TIME);
-    let mut all = Found { cursor: visit.fields.get("cursor").to_owned(), ..Found::default() };
+    let mut all = Found {
+        cursor: visit.fields.get("cursor").to_owned(),
+        ..Found::default()
+    };
     loop {
-        own.fields = Fields::of(&[("filter", filter), ("q", visit.fields.get("q")), ("cursor", &all.cursor)]);
+        own.fields = Fields::of(&[
+            ("filter", filter),
+            ("q", visit.fields.get("q")),
+            ("cursor", &all.cursor),
+        ]);
         let mut step = search(&own, topic).await?;
         step.rows.splice(..0, all.rows);
         step.warnings.extend(all.warnings);
@@ -174,26 +213,48 @@ async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
         step.warnings.dedup();
         all = step;
         // A further step may bring a whole page.
-        if all.cursor.is_empty() || all.rows.len() + PAGE_ROWS > wanted || Instant::now() >= deadline {
+        if all.cursor.is_empty()
+            || all.rows.len() + PAGE_ROWS > wanted
+            || Instant::now() >= deadline
+        {
             return Ok(all);
         }
     }
 }
 
 /// Reads the headers of each row's record, and prepares the search for the copies of those without a receipt.
-async fn details(visit: &Visit, topic: &str, rows: &[Row]) -> Result<(BTreeMap<Place, Details>, CopySearch)> {
-    let mut all: BTreeMap<_, _> = rows.iter().map(|row| (Place::of(row), Details::default())).collect();
+async fn details(
+    visit: &Visit,
+    topic: &str,
+    rows: &[Row],
+) -> Result<(BTreeMap<Place, Details>, CopySearch)> {
+    let mut all: BTreeMap<_, _> = rows
+        .iter()
+        .map(|row| (Place::of(row), Details::default()))
+        .collect();
     let (mut picker, mut reader) = (Picker::new(visit, topic)?, Reader::new(visit, topic).await?);
     let mut copies = CopySearch::default();
     for (place, details) in &mut all {
-        let Ok(batch) = picker.pick(place.partition, place.offset).await? else { continue };
-        let Some(record) = record_at(&batch, place.offset) else { continue };
+        let Ok(batch) = picker.pick(place.partition, place.offset).await? else {
+            continue;
+        };
+        let Some(record) = record_at(&batch, place.offset) else {
+            continue;
+        };
         details.error = error(&reader.read(place.partition, &record).await);
-        details.has_failed_again = record.headers.clone().any(|header| header.key == SENT_FROM.as_bytes());
-        let Some(origin) = dead_letter::origin(&record) else { continue };
+        details.has_failed_again = record
+            .headers
+            .clone()
+            .any(|header| header.key == SENT_FROM.as_bytes());
+        let Some(origin) = dead_letter::origin(&record) else {
+            continue;
+        };
         details.origin = Some((origin.topic.to_owned(), origin_link(&origin)));
         let letter = place.letter(topic);
-        if !matches!(visit.console.receipts.get(&letter), Some(Receipt::Sent { .. })) {
+        if !matches!(
+            visit.console.receipts.get(&letter),
+            Some(Receipt::Sent { .. })
+        ) {
             copies.add(letter, &origin);
         }
     }
@@ -209,29 +270,50 @@ async fn send_one(
     deadline: Instant,
 ) -> Result<bool> {
     if Instant::now() >= deadline {
-        return Err(Problem::unavailable("The time for one request is up. Send the rest with the next one."));
+        return Err(Problem::unavailable(
+            "The time for one request is up. Send the rest with the next one.",
+        ));
     }
     let gone = || Problem::invalid("The letter is gone, or not committed.");
-    let batch = picker.pick(place.partition, place.offset).await?.map_err(|_| gone())?;
-    let record = record_at(&batch, place.offset).filter(|record| record.timestamp == place.timestamp_ms);
+    let batch = picker
+        .pick(place.partition, place.offset)
+        .await?
+        .map_err(|_| gone())?;
+    let record =
+        record_at(&batch, place.offset).filter(|record| record.timestamp == place.timestamp_ms);
     let record = record.ok_or_else(gone)?;
-    let unnamed = || Problem::invalid("The record's headers do not name the topic that it came from.");
-    let target = resend::target(visit, dead_letter::origin(&record).ok_or_else(unnamed)?.topic).await?;
-    Ok(sender.send(place.partition, &record, &target, Value::Same).await?.is_some())
+    let unnamed =
+        || Problem::invalid("The record's headers do not name the topic that it came from.");
+    let target = resend::target(
+        visit,
+        dead_letter::origin(&record).ok_or_else(unnamed)?.topic,
+    )
+    .await?;
+    Ok(sender
+        .send(place.partition, &record, &target, Value::Same)
+        .await?
+        .is_some())
 }
 
 fn posted_places(fields: &Fields) -> Result<BTreeSet<Place>> {
-    let written =
-        fields.posted().filter(|(name, _)| *name == "letters").flat_map(|(_, list)| list.split(' '));
+    let written = fields
+        .posted()
+        .filter(|(name, _)| *name == "letters")
+        .flat_map(|(_, list)| list.split(' '));
     match written.map(Place::read).collect::<Option<BTreeSet<_>>>() {
         Some(places) if (1..=BULK_LETTERS_MAX).contains(&places.len()) => Ok(places),
-        _ => Err(Problem::invalid(format!("Tick between 1 and {BULK_LETTERS_MAX} letters."))),
+        _ => Err(Problem::invalid(format!(
+            "Tick between 1 and {BULK_LETTERS_MAX} letters."
+        ))),
     }
 }
 
 fn bulk_actions(topic: &str, unsent: &[String], connector: Option<&OfConnector<'_>>) -> Markup {
     let action = path(&["topics", topic, "dead-letters"]);
-    let back = form::hidden("connector", connector.map_or("", |connector| connector.name));
+    let back = form::hidden(
+        "connector",
+        connector.map_or("", |connector| connector.name),
+    );
     let question = "Each goes back to the topic that it came from, the oldest first, and all consumers of that \
                     topic get it again.";
     let all = html! { (back) (form::hidden("letters", &unsent.join(" "))) };
@@ -270,15 +352,21 @@ fn incomplete_notice() -> Markup {
 fn receipt_badge(origin: &str, receipt: Receipt) -> Markup {
     match receipt {
         Receipt::Unconfirmed => badge(Tone::Warning, "Perhaps sent"),
-        Receipt::Sent { partition, offset, time_ms } => html! {
+        Receipt::Sent {
+            partition,
+            offset,
+            time_ms,
+        } => html! {
             a href=(copy_address(origin, partition, offset)) { (badge(Tone::Good, &format!("Sent {}", ago(time_ms)))) }
         },
     }
 }
 
 fn copy_address(topic: &str, partition: i32, offset: Option<i64>) -> String {
-    offset
-        .map_or_else(|| path(&["topics", topic]), |offset| browser::record_address(topic, partition, offset))
+    offset.map_or_else(
+        || path(&["topics", topic]),
+        |offset| browser::record_address(topic, partition, offset),
+    )
 }
 
 pub(super) fn origin_link(origin: &dead_letter::Origin<'_>) -> Markup {
@@ -297,12 +385,18 @@ fn error(seen: &Seen<'_>) -> Markup {
             ends.iter().any(|end| key.ends_with(end.as_bytes()))
                 && dead_letter::is_context(&Header { key, value: None })
         };
-        seen.headers.iter().rev().find(|(key, _)| is_wanted(key)).map(|(_, value)| value)
+        seen.headers
+            .iter()
+            .rev()
+            .find(|(key, _)| is_wanted(key))
+            .map(|(_, value)| value)
     };
     match header(&MESSAGE_HEADERS) {
         None => html! {},
         Some(Content::Text(message)) => {
-            let trace = header(&["stacktrace"]).and_then(Content::text).unwrap_or_default();
+            let trace = header(&["stacktrace"])
+                .and_then(Content::text)
+                .unwrap_or_default();
             html! { (cut(&with_root_cause(message, trace), ERROR_BYTES_MAX)) }
         }
         Some(other) => other.preview(),
@@ -311,7 +405,10 @@ fn error(seen: &Seen<'_>) -> Markup {
 
 /// Java's messages often end where their cause would begin, and only the stack trace has the cause.
 fn with_root_cause(message: &str, trace: &str) -> String {
-    let line = trace.lines().rev().find_map(|line| line.strip_prefix("Caused by: "));
+    let line = trace
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("Caused by: "));
     match line.map(|line| line.split_once(": ").map_or(line, |(_class, cause)| cause)) {
         Some(cause) if !message.contains(cause) => {
             format!("{}: {cause}", message.trim_end_matches([':', '.', ' ']))
@@ -322,14 +419,22 @@ fn with_root_cause(message: &str, trace: &str) -> String {
 
 impl Place {
     fn of(row: &Row) -> Self {
-        Self { partition: row.partition, offset: row.offset, timestamp_ms: row.timestamp_ms }
+        Self {
+            partition: row.partition,
+            offset: row.offset,
+            timestamp_ms: row.timestamp_ms,
+        }
     }
 
     fn read(text: &str) -> Option<Self> {
         let [partition, offset, timestamp] = Vec::from_iter(text.split('.')).try_into().ok()?;
         let partition = partition.parse().ok().filter(|index| *index >= 0)?;
         let offset = offset.parse().ok().filter(|offset| *offset >= 0)?;
-        Some(Self { partition, offset, timestamp_ms: timestamp.parse().ok()? })
+        Some(Self {
+            partition,
+            offset,
+            timestamp_ms: timestamp.parse().ok()?,
+        })
     }
 
     fn written(self) -> String {

@@ -26,15 +26,26 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         facts::connector_topics(visit)
     );
     let (all, fields, unknown) = (all?, &visit.fields, connectors.as_ref().err().cloned());
-    let (connectors, used) =
-        (connectors.ok().flatten().unwrap_or_default(), used.ok().flatten().unwrap_or_default());
-    let (writers, readers) = (writers(&sample, &connectors.all, &used), readers(&sample, &connectors.all));
+    let (connectors, used) = (
+        connectors.ok().flatten().unwrap_or_default(),
+        used.ok().flatten().unwrap_or_default(),
+    );
+    let (writers, readers) = (
+        writers(&sample, &connectors.all, &used),
+        readers(&sample, &connectors.all),
+    );
     let parties = || writers.iter().chain(&readers);
     let connected: BTreeSet<_> = parties().flat_map(|it| it.1.keys()).copied().collect();
-    let sought: BTreeSet<_> =
-        parties().filter(|it| fields.selects(&it.0.name)).flat_map(|it| it.1.keys()).copied().collect();
+    let sought: BTreeSet<_> = parties()
+        .filter(|it| fields.selects(&it.0.name))
+        .flat_map(|it| it.1.keys())
+        .copied()
+        .collect();
     let is_shown = |name: &str| fields.selects(name) || sought.contains(name);
-    let mut shown: Vec<_> = all.iter().filter(|it| !topics::is_internal(it) && is_shown(&it.name)).collect();
+    let mut shown: Vec<_> = all
+        .iter()
+        .filter(|it| !topics::is_internal(it) && is_shown(&it.name))
+        .collect();
     shown.sort_by_key(|it| !connected.contains(&*it.name));
     shown.sort_by_cached_key(|it| rate(&sample, &it.name) <= 0.0);
     let total = shown.len();
@@ -46,8 +57,16 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     shown.sort_by_key(|it| (!connected.contains(&*it.name), it.name.clone()));
     let names: Vec<&str> = shown.iter().map(|it| &*it.name).collect();
     let nodes = names.iter().map(|name| {
-        let rate = sample.topics.get(*name).and_then(|it| it.records_per_second);
-        node("", name, known(rate, |it| format!("{}/s", compact(it))), path(&["topics", name]))
+        let rate = sample
+            .topics
+            .get(*name)
+            .and_then(|it| it.records_per_second);
+        node(
+            "",
+            name,
+            known(rate, |it| format!("{}/s", compact(it))),
+            path(&["topics", name]),
+        )
     });
     let ((writers, more_writers), (readers, more_readers)) =
         (around(writers, &names), around(readers, &names));
@@ -75,42 +94,77 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     ))
 }
 
-fn writers<'a>(sample: &'a Sample, connectors: &[Connector], used: &'a [(String, String)]) -> Vec<Party<'a>> {
+fn writers<'a>(
+    sample: &'a Sample,
+    connectors: &[Connector],
+    used: &'a [(String, String)],
+) -> Vec<Party<'a>> {
     let mut parties: BTreeMap<(&str, &str), Party<'a>> = BTreeMap::new();
     let sources = || connectors.iter().filter(|it| it.is_source);
     for source in sources() {
-        let topics =
-            used.iter().filter(|it| it.0 == source.name).map(|(_, topic)| (&**topic, rate(sample, topic)));
-        parties.insert(("source", &source.name), (connector("Source", source), topics.collect()));
+        let topics = used
+            .iter()
+            .filter(|it| it.0 == source.name)
+            .map(|(_, topic)| (&**topic, rate(sample, topic)));
+        parties.insert(
+            ("source", &source.name),
+            (connector("Source", source), topics.collect()),
+        );
     }
-    let applications: Vec<_> =
-        sample.groups.iter().filter(|(_, it)| it.is_streams).map(|(id, _)| id).collect();
+    let applications: Vec<_> = sample
+        .groups
+        .iter()
+        .filter(|(_, it)| it.is_streams)
+        .map(|(id, _)| id)
+        .collect();
     for ((user, id), client) in &sample.nodes.clients {
         let is_task = |it: &Connector| {
-            id.rsplit_once('-').unwrap_or_default().0.strip_prefix("connector-producer-") == Some(&it.name)
+            id.rsplit_once('-')
+                .unwrap_or_default()
+                .0
+                .strip_prefix("connector-producer-")
+                == Some(&it.name)
         };
         if client.topics_written.is_empty() || sources().any(is_task) {
             continue;
         }
         // The client ids of a Streams application begin with its id, unless it sets its own.
-        let is_own =
-            |name: &&&String| id.strip_prefix(name.as_str()).is_some_and(|rest| rest.starts_with('-'));
-        let (key, node) = match applications.iter().filter(is_own).max_by_key(|name| name.len()) {
-            Some(name) => {
-                (("streams", name.as_str()), node("Streams", name, "writes".into(), path(&["streams", name])))
-            }
+        let is_own = |name: &&&String| {
+            id.strip_prefix(name.as_str())
+                .is_some_and(|rest| rest.starts_with('-'))
+        };
+        let (key, node) = match applications
+            .iter()
+            .filter(is_own)
+            .max_by_key(|name| name.len())
+        {
+            Some(name) => (
+                ("streams", name.as_str()),
+                node("Streams", name, "writes".into(), path(&["streams", name])),
+            ),
             None => {
                 let href = format!("/clients{}", Fields::default().query_with(&[("q", id)]));
                 (
                     (user.as_str(), id.as_str()),
-                    node("Producer", id, known(client.rates, |it| per_second(it[0])), href),
+                    node(
+                        "Producer",
+                        id,
+                        known(client.rates, |it| per_second(it[0])),
+                        href,
+                    ),
                 )
             }
         };
         let is_busy = client.rates.is_some_and(|it| it[0] > 0.0);
-        let topics =
-            client.topics_written.iter().map(|it| (&**it, if is_busy { rate(sample, it) } else { 0.0 }));
-        parties.entry(key).or_insert((node, BTreeMap::new())).1.extend(topics);
+        let topics = client
+            .topics_written
+            .iter()
+            .map(|it| (&**it, if is_busy { rate(sample, it) } else { 0.0 }));
+        parties
+            .entry(key)
+            .or_insert((node, BTreeMap::new()))
+            .1
+            .extend(topics);
     }
     parties.into_values().collect()
 }
@@ -118,19 +172,26 @@ fn writers<'a>(sample: &'a Sample, connectors: &[Connector], used: &'a [(String,
 fn readers<'a>(sample: &'a Sample, connectors: &[Connector]) -> Vec<Party<'a>> {
     let own = sample.groups.iter().filter(|(id, _)| !id.starts_with("__"));
     let parties = own.map(|(id, group)| {
-        let sink = id.strip_prefix("connect-").and_then(|name| connectors.iter().find(|it| it.name == name));
+        let sink = id
+            .strip_prefix("connect-")
+            .and_then(|name| connectors.iter().find(|it| it.name == name));
         let detail = format!(
             "{}/s · lag {}",
             compact(group.rates.values().sum()),
             known(sample.lag(id), |it| compact(it as f64))
         );
         let mut node = match sink {
-            Some(sink) if sink.state == "RUNNING" => Node { detail, ..connector("Sink", sink) },
+            Some(sink) if sink.state == "RUNNING" => Node {
+                detail,
+                ..connector("Sink", sink)
+            },
             Some(sink) => connector("Sink", sink),
             None if group.is_streams => node("Streams", id, detail, path(&["streams", id])),
             None => node("Group", id, detail, path(&["groups", id])),
         };
-        node.tone = node.tone.max(groups::fault(sample, id).map_or(Tone::Plain, |_| Tone::Warning));
+        node.tone = node
+            .tone
+            .max(groups::fault(sample, id).map_or(Tone::Plain, |_| Tone::Warning));
         (
             node,
             group
@@ -146,8 +207,15 @@ fn readers<'a>(sample: &'a Sample, connectors: &[Connector]) -> Vec<Party<'a>> {
 /// Returns the parties of these topics, and the number of those that find no room. Faults come first.
 fn around(parties: Vec<Party<'_>>, topics: &[&str]) -> (Vec<Node>, usize) {
     let place = |(node, own): Party<'_>| {
-        let edges = topics.iter().enumerate().filter_map(|(at, topic)| Some((at, *own.get(topic)?)));
-        Some(Node { edges: edges.collect(), ..node }).filter(|node| !node.edges.is_empty())
+        let edges = topics
+            .iter()
+            .enumerate()
+            .filter_map(|(at, topic)| Some((at, *own.get(topic)?)));
+        Some(Node {
+            edges: edges.collect(),
+            ..node
+        })
+        .filter(|node| !node.edges.is_empty())
     };
     let mut nodes: Vec<_> = parties.into_iter().filter_map(place).collect();
     nodes.sort_by_key(|node| std::cmp::Reverse(node.tone));
@@ -157,14 +225,37 @@ fn around(parties: Vec<Party<'_>>, topics: &[&str]) -> (Vec<Node>, usize) {
 }
 
 fn connector(kind: &'static str, it: &Connector) -> Node {
-    let tone = if it.state == "FAILED" { Tone::Bad } else { Tone::Plain };
-    Node { tone, ..node(kind, &it.name, it.state.to_lowercase(), path(&["connectors", &it.name])) }
+    let tone = if it.state == "FAILED" {
+        Tone::Bad
+    } else {
+        Tone::Plain
+    };
+    Node {
+        tone,
+        ..node(
+            kind,
+            &it.name,
+            it.state.to_lowercase(),
+            path(&["connectors", &it.name]),
+        )
+    }
 }
 
 fn node(kind: &'static str, name: &str, detail: String, href: String) -> Node {
-    Node { kind, name: name.to_owned(), detail, href, tone: Tone::Plain, edges: Vec::new() }
+    Node {
+        kind,
+        name: name.to_owned(),
+        detail,
+        href,
+        tone: Tone::Plain,
+        edges: Vec::new(),
+    }
 }
 
 fn rate(sample: &Sample, topic: &str) -> f64 {
-    sample.topics.get(topic).and_then(|it| it.records_per_second).unwrap_or(0.0)
+    sample
+        .topics
+        .get(topic)
+        .and_then(|it| it.records_per_second)
+        .unwrap_or(0.0)
 }

@@ -17,8 +17,14 @@ const LIFE: Duration = Duration::from_secs(5);
 
 /// The sections that need a right on the cluster, by the first segment of their address.
 const NEEDS: [(AclOperation, &[&str]); 2] = [
-    (AclOperation::Describe, &["doctor", "quorum", "balance", "moves", "acls", "users"]),
-    (AclOperation::DescribeConfigs, &["events", "clients", "quotas", "cost"]),
+    (
+        AclOperation::Describe,
+        &["doctor", "quorum", "balance", "moves", "acls", "users"],
+    ),
+    (
+        AclOperation::DescribeConfigs,
+        &["events", "clients", "quotas", "cost"],
+    ),
 ];
 
 pub(super) async fn refresh(visit: &Visit) {
@@ -32,14 +38,22 @@ pub(super) async fn refresh(visit: &Visit) {
 async fn closed_sections(visit: &Visit) -> Result<Vec<&'static str>> {
     let rights = visit.cluster.admin.authorized_cluster_operations().await?;
     let lacking = NEEDS.iter().filter(|(needed, _)| !rights.contains(needed));
-    let mut closed: Vec<_> = lacking.flat_map(|(_, sections)| *sections).copied().collect();
+    let mut closed: Vec<_> = lacking
+        .flat_map(|(_, sections)| *sections)
+        .copied()
+        .collect();
     if !rights.contains(&AclOperation::Describe) {
         closed.extend((!registry_decides(visit).await).then_some("schemas"));
         // A worker that does not answer counts as open, as a registry does.
         let decides = timeout(CALL_TIMEOUT / 4, visit.connect_decides()).await;
         closed.extend(matches!(decides, Ok(Ok(false))).then_some("connectors"));
         // Asking for the rights on a topic that is hidden would put a denial into the brokers' audit log.
-        let sees_backups = visit.cluster.topics().await?.iter().any(|topic| &*topic.name == backups::TOPIC);
+        let sees_backups = visit
+            .cluster
+            .topics()
+            .await?
+            .iter()
+            .any(|topic| &*topic.name == backups::TOPIC);
         closed.extend((!sees_backups).then_some("backups"));
     }
     Ok(closed)
@@ -47,6 +61,11 @@ async fn closed_sections(visit: &Visit) -> Result<Vec<&'static str>> {
 
 /// A registry that does not answer counts as open, so that its page can say so.
 async fn registry_decides(visit: &Visit) -> bool {
-    let Some(registry) = visit.registry() else { return false };
-    !matches!(timeout(CALL_TIMEOUT / 4, registry.identifies_caller()).await, Ok(Ok(false)))
+    let Some(registry) = visit.registry() else {
+        return false;
+    };
+    !matches!(
+        timeout(CALL_TIMEOUT / 4, registry.identifies_caller()).await,
+        Ok(Ok(false))
+    )
 }

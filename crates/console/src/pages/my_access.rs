@@ -33,14 +33,31 @@ struct Kind {
     prefix: &'static str,
 }
 
-const TOPICS: Kind = Kind { section: "topics", label: "Topic", prefix: "" };
-const SUBJECTS: Kind = Kind { section: "schemas", label: "Subject", prefix: "/subjects/" };
-const CONNECTORS: Kind = Kind { section: "connectors", label: "Connector", prefix: RESOURCE_PREFIX };
+const TOPICS: Kind = Kind {
+    section: "topics",
+    label: "Topic",
+    prefix: "",
+};
+const SUBJECTS: Kind = Kind {
+    section: "schemas",
+    label: "Subject",
+    prefix: "/subjects/",
+};
+const CONNECTORS: Kind = Kind {
+    section: "connectors",
+    label: "Connector",
+    prefix: RESOURCE_PREFIX,
+};
 
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let on_cluster = visit.cluster.admin.authorized_cluster_operations().await?;
-    let (topics, groups, subjects, connectors, masks) =
-        tokio::join!(topics(visit), groups(visit), subjects(visit), connectors(visit), masks(visit));
+    let (topics, groups, subjects, connectors, masks) = tokio::join!(
+        topics(visit),
+        groups(visit),
+        subjects(visit),
+        connectors(visit),
+        masks(visit)
+    );
     let parts = [
         ("Topics", topics),
         ("Groups", groups),
@@ -70,13 +87,21 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
 }
 
 async fn topics(visit: &Visit) -> Result<Option<Markup>> {
-    let names = visit.cluster.topics().await?.iter().map(|topic| topic.name.to_string()).collect();
+    let names = visit
+        .cluster
+        .topics()
+        .await?
+        .iter()
+        .map(|topic| topic.name.to_string())
+        .collect();
     TOPICS.list(visit, names).await.map(Some)
 }
 
 /// `None` unless the registry checks the visitor's rights.
 async fn subjects(visit: &Visit) -> Result<Option<Markup>> {
-    let Some(names) = schemas::guarded_subjects(visit).await? else { return Ok(None) };
+    let Some(names) = schemas::guarded_subjects(visit).await? else {
+        return Ok(None);
+    };
     SUBJECTS.list(visit, names).await.map(Some)
 }
 
@@ -85,8 +110,21 @@ async fn connectors(visit: &Visit) -> Result<Option<Markup>> {
     if !visit.connect_decides().await? {
         return Ok(None);
     }
-    let names = visit.connect(AclOperation::Describe).await?.call(Method::GET, &["connectors"], None).await?;
-    CONNECTORS.list(visit, items(&names).iter().map(|name| text(name).to_owned()).collect()).await.map(Some)
+    let names = visit
+        .connect(AclOperation::Describe)
+        .await?
+        .call(Method::GET, &["connectors"], None)
+        .await?;
+    CONNECTORS
+        .list(
+            visit,
+            items(&names)
+                .iter()
+                .map(|name| text(name).to_owned())
+                .collect(),
+        )
+        .await
+        .map(Some)
 }
 
 async fn groups(visit: &Visit) -> Result<Option<Markup>> {
@@ -94,10 +132,20 @@ async fn groups(visit: &Visit) -> Result<Option<Markup>> {
     all.retain(|group| visit.fields.selects(&group.id));
     let page = Paged::by("groups", visit, &all);
     let rights = rights_on_groups(&visit.cluster.admin, page.items).await?;
-    let nothing = empty("No groups", "A group appears here once it exists and you have DESCRIBE on it.");
-    Ok(Some(page.table([Long("Group"), Long("Rights")], nothing, |group| {
-        cells![link("groups", &group.id), operations(rights.get(&group.id).map_or(&[], Vec::as_slice))]
-    })))
+    let nothing = empty(
+        "No groups",
+        "A group appears here once it exists and you have DESCRIBE on it.",
+    );
+    Ok(Some(page.table(
+        [Long("Group"), Long("Rights")],
+        nothing,
+        |group| {
+            cells![
+                link("groups", &group.id),
+                operations(rights.get(&group.id).map_or(&[], Vec::as_slice))
+            ]
+        },
+    )))
 }
 
 /// `None` on a console without masks.
@@ -105,7 +153,10 @@ async fn masks(visit: &Visit) -> Result<Option<Markup>> {
     let all = Mask(visit.console.config.masks.0.clone()).resources();
     let hidden = Sight::of(visit).await?.hidden().resources();
     let row = |resource: &String| match hidden.contains(resource) {
-        true => cells![resource, html! { "Masked. Seeing them takes ALTER on this topic name." }],
+        true => cells![
+            resource,
+            html! { "Masked. Seeing them takes ALTER on this topic name." }
+        ],
         false => cells![resource, badge(Tone::Good, "Visible")],
     };
     Ok((!all.is_empty()).then(|| table([Long("Mask"), Long("Its fields")], all.iter().map(row))))
@@ -116,14 +167,30 @@ impl Kind {
         names.retain(|name| visit.fields.selects(name));
         names.sort();
         let page = Paged::by(self.section, visit, &names);
-        let resources: Vec<_> = page.items.iter().map(|name| format!("{}{name}", self.prefix)).collect();
-        let mut rights = visit.cluster.admin.authorized_operations_on_names(&resources).await?.into_iter();
-        let advice =
-            format!("One appears here once you have DESCRIBE on the topic name {}NAME.", self.prefix);
+        let resources: Vec<_> = page
+            .items
+            .iter()
+            .map(|name| format!("{}{name}", self.prefix))
+            .collect();
+        let mut rights = visit
+            .cluster
+            .admin
+            .authorized_operations_on_names(&resources)
+            .await?
+            .into_iter();
+        let advice = format!(
+            "One appears here once you have DESCRIBE on the topic name {}NAME.",
+            self.prefix
+        );
         let nothing = empty(&format!("No {}s", self.label.to_lowercase()), advice);
-        Ok(page.table([Long(self.label), Long("Rights")], nothing, |name| {
-            cells![link(self.section, name), operations(&rights.next().unwrap_or_default())]
-        }))
+        Ok(
+            page.table([Long(self.label), Long("Rights")], nothing, |name| {
+                cells![
+                    link(self.section, name),
+                    operations(&rights.next().unwrap_or_default())
+                ]
+            }),
+        )
     }
 }
 
@@ -140,13 +207,22 @@ async fn rights_on_groups(
     let mut rights = BTreeMap::new();
     for (coordinator, request) in requests {
         let connection = admin.connection(Some(coordinator)).await?;
-        let frame = connection.send(&request, DESCRIBE_GROUPS_VERSION_MAX).await?.response().await?;
+        let frame = connection
+            .send(&request, DESCRIBE_GROUPS_VERSION_MAX)
+            .await?
+            .response()
+            .await?;
         for group in frame.decode::<DescribeGroupsRequest<'_>>()?.groups {
-            let is_allowed =
-                |operation: &AclOperation| group.authorized_operations & (1 << operation.code()) != 0;
+            let is_allowed = |operation: &AclOperation| {
+                group.authorized_operations & (1 << operation.code()) != 0
+            };
             rights.insert(
                 group.group_id.to_string(),
-                AclOperation::ALL.iter().copied().filter(is_allowed).collect(),
+                AclOperation::ALL
+                    .iter()
+                    .copied()
+                    .filter(is_allowed)
+                    .collect(),
             );
         }
     }

@@ -29,7 +29,12 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     );
     let (cluster, topics) = (cluster?, topics?);
     let census = Census::new(&topics, &cluster.brokers, &sample);
-    let stored = sample.log_dirs.values().flatten().map(|(_, bytes)| *bytes).reduce(i64::saturating_add);
+    let stored = sample
+        .log_dirs
+        .values()
+        .flatten()
+        .map(|(_, bytes)| *bytes)
+        .reduce(i64::saturating_add);
     let content = html! {
         (census.verdict(&cluster.brokers, &sample, &connectors))
         (facts(&[
@@ -53,7 +58,11 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
 fn charts(visit: &Visit, sample: &Sample) -> Markup {
     let history = visit.cluster.history.lock();
     let is_denied = sample.group_count.is_some() && sample.log_dirs.is_empty();
-    let no_sizes = if is_denied { "Sizes need DESCRIBE on the cluster." } else { COLLECTING };
+    let no_sizes = if is_denied {
+        "Sizes need DESCRIBE on the cluster."
+    } else {
+        COLLECTING
+    };
     html! {
         div.columns {
             (chart("Records in per second", &history.records, compact, COLLECTING))
@@ -64,25 +73,40 @@ fn charts(visit: &Visit, sample: &Sample) -> Markup {
 }
 
 fn busiest(visit: &Visit, all: &[Arc<Topic>], sample: &Sample) -> Markup {
-    let mut own: Vec<_> = all.iter().filter(|topic| !topics::is_internal(topic)).collect();
+    let mut own: Vec<_> = all
+        .iter()
+        .filter(|topic| !topics::is_internal(topic))
+        .collect();
     if own.is_empty() {
         return topics::none_yet();
     }
     own.sort_by_cached_key(|topic| {
-        Reverse(
-            sample
-                .topics
-                .get(&topic.name)
-                .map(|it| (it.records_per_second.map(|it| (it * 1000.0) as i64), it.bytes())),
-        )
+        Reverse(sample.topics.get(&topic.name).map(|it| {
+            (
+                it.records_per_second.map(|it| (it * 1000.0) as i64),
+                it.bytes(),
+            )
+        }))
     });
-    let row =
-        |topic: &Arc<Topic>| cells![link("topics", &topic.name), topics::rate(visit, sample, &topic.name)];
-    table([Long("Topic"), Number("Records/s")], own.into_iter().take(RANKED).map(row))
+    let row = |topic: &Arc<Topic>| {
+        cells![
+            link("topics", &topic.name),
+            topics::rate(visit, sample, &topic.name)
+        ]
+    };
+    table(
+        [Long("Topic"), Number("Records/s")],
+        own.into_iter().take(RANKED).map(row),
+    )
 }
 
 fn furthest_behind(visit: &Visit, sample: &Sample) -> Markup {
-    let order = |id: &str| Some(Reverse((sample.groups[id].behind().map(|it| it.0), sample.lag(id)?)));
+    let order = |id: &str| {
+        Some(Reverse((
+            sample.groups[id].behind().map(|it| it.0),
+            sample.lag(id)?,
+        )))
+    };
     let mut lags: Vec<_> = sample
         .groups
         .keys()
@@ -90,11 +114,18 @@ fn furthest_behind(visit: &Visit, sample: &Sample) -> Markup {
         .filter_map(|id| Some((order(id)?, id)))
         .collect();
     if lags.is_empty() {
-        return empty("No lag to show", "A group appears here once its offsets were sampled.");
+        return empty(
+            "No lag to show",
+            "A group appears here once its offsets were sampled.",
+        );
     }
     lags.sort();
     let rows = lags.iter().take(RANKED).map(|(_, id)| {
-        cells![link("groups", id), groups::behind(sample, id), groups::lag(visit, sample, id)]
+        cells![
+            link("groups", id),
+            groups::behind(sample, id),
+            groups::lag(visit, sample, id)
+        ]
     });
     table([Long("Group"), Number("Behind"), Number("Lag")], rows)
 }

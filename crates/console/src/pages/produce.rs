@@ -14,8 +14,12 @@ use crate::records::read_at;
 use crate::view::form;
 use crate::visit::Visit;
 
-const FORMATS: [(&str, &str); 4] =
-    [("", "Text"), ("hex", "Hex bytes"), ("null", "Null"), ("schema", "JSON to latest schema")];
+const FORMATS: [(&str, &str); 4] = [
+    ("", "Text"),
+    ("hex", "Hex bytes"),
+    ("null", "Null"),
+    ("schema", "JSON to latest schema"),
+];
 
 /// The box that confirms a key or value without its schema.
 const WITHOUT_SCHEMA: &str = "without-schema";
@@ -35,7 +39,11 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
     let format = |name, label, subject| {
         let is_preselected = subject == Subject::Registered && !fields.contains(name);
         form::select_with(
-            if is_preselected { "schema" } else { fields.get(name) },
+            if is_preselected {
+                "schema"
+            } else {
+                fields.get(name)
+            },
             name,
             label,
             formats(visit),
@@ -62,11 +70,17 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
 
 pub(super) fn formats(visit: &Visit) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
     let has_registry = visit.registry().is_some();
-    FORMATS.into_iter().filter(move |(format, _)| *format != "schema" || has_registry)
+    FORMATS
+        .into_iter()
+        .filter(move |(format, _)| *format != "schema" || has_registry)
 }
 
 pub(super) fn without_schema_box(fields: &Fields) -> Markup {
-    form::checkbox(fields, WITHOUT_SCHEMA, "Write text or bytes without the topic's schema")
+    form::checkbox(
+        fields,
+        WITHOUT_SCHEMA,
+        "Write text or bytes without the topic's schema",
+    )
 }
 
 /// `part` is `key` or `value`.
@@ -77,10 +91,17 @@ pub(super) async fn has_schema(visit: &Visit, topic: &str, part: &str) -> bool {
 pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
     // A producer would create a missing topic.
     visit.cluster.topic(topic).await?;
-    let key = if visit.fields.has("key") { encode(visit, topic, "key").await? } else { None };
+    let key = if visit.fields.has("key") {
+        encode(visit, topic, "key").await?
+    } else {
+        None
+    };
     let value = encode(visit, topic, "value").await?;
     let headers: Vec<_> = (visit.fields.pairs("headers")?.into_iter())
-        .map(|(name, value)| Header { key: name.as_bytes(), value: Some(value.as_bytes()) })
+        .map(|(name, value)| Header {
+            key: name.as_bytes(),
+            value: Some(value.as_bytes()),
+        })
         .collect();
     let partition = visit.fields.number("partition")?;
     let record = ProducerRecord {
@@ -98,10 +119,16 @@ pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
 
 /// Returns the address of the page that shows a new record.
 pub(super) async fn address_of_written(visit: &Visit, topic: &str, delivered: Delivered) -> String {
-    let (partition, offset) = (delivered.partition.to_string(), delivered.offset.unwrap_or(-1).to_string());
+    let (partition, offset) = (
+        delivered.partition.to_string(),
+        delivered.offset.unwrap_or(-1).to_string(),
+    );
     // A user who may write but not read must not take the next page's refusal for a failed write.
     match read_at(visit, topic, &partition, &offset).await {
-        Ok(_) => done(&["topics", topic, "records", &partition, &offset], "produced"),
+        Ok(_) => done(
+            &["topics", topic, "records", &partition, &offset],
+            "produced",
+        ),
         Err(_) => done(&["topics", topic, "produce"], "produced"),
     }
 }
@@ -119,8 +146,15 @@ pub(super) fn producer(visit: &Visit) -> Result<Producer> {
 }
 
 async fn subject(visit: &Visit, topic: &str, part: &str) -> Subject {
-    let Some(registry) = visit.registry() else { return Subject::Missing };
-    match tokio::time::timeout(CALL_TIMEOUT / 4, registry.versions(&format!("{topic}-{part}"))).await {
+    let Some(registry) = visit.registry() else {
+        return Subject::Missing;
+    };
+    match tokio::time::timeout(
+        CALL_TIMEOUT / 4,
+        registry.versions(&format!("{topic}-{part}")),
+    )
+    .await
+    {
         Ok(Ok(_)) => Subject::Registered,
         Ok(Err(Error::Refused { code: 40401, .. })) => Subject::Missing,
         _ => Subject::Unknown,
@@ -133,7 +167,9 @@ async fn check_without_schema(visit: &Visit, topic: &str, part: &str) -> Result<
         Subject::Registered => {
             format!("{topic}-{part} has a schema, and its consumers may stop at any other {part}.")
         }
-        Subject::Unknown => format!("The registry does not say whether {topic}-{part} has a schema."),
+        Subject::Unknown => {
+            format!("The registry does not say whether {topic}-{part} has a schema.")
+        }
     };
     Err(Problem::invalid(format!(
         "{reason} Choose “JSON to latest schema”, or tick the box to write without it."
@@ -151,21 +187,31 @@ pub(super) async fn encode(visit: &Visit, topic: &str, part: &str) -> Result<Opt
     match (format, &visit.registry()) {
         ("", _) => Ok(Some(text.into_bytes())),
         ("null", _) => Ok(None),
-        ("hex", _) => from_hex(&text)
-            .map(Some)
-            .ok_or_else(|| Problem::invalid(format!("Write the {part} as pairs of hex digits: 00 ff."))),
+        ("hex", _) => from_hex(&text).map(Some).ok_or_else(|| {
+            Problem::invalid(format!("Write the {part} as pairs of hex digits: 00 ff."))
+        }),
         ("schema", Some(registry)) => {
             let json: &RawValue = serde_json::from_str(&text)
                 .map_err(|error| Problem::invalid(format!("The {part} is not JSON: {error}.")))?;
             let version = registry.latest(&format!("{topic}-{part}")).await?;
-            Ok(Some(Serializer::new(registry, &version).await?.serialize_json(json.get())?))
+            Ok(Some(
+                Serializer::new(registry, &version)
+                    .await?
+                    .serialize_json(json.get())?,
+            ))
         }
         _ => Err(Problem::invalid(format!("Choose a format for the {part}."))),
     }
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<_>> =
-        text.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_digit(16)).collect();
-    digits?.chunks(2).map(|pair| Some((pair[0] * 16 + pair.get(1)?) as u8)).collect()
+    let digits: Option<Vec<_>> = text
+        .chars()
+        .filter(|c| !c.is_whitespace())
+        .map(|c| c.to_digit(16))
+        .collect();
+    digits?
+        .chunks(2)
+        .map(|pair| Some((pair[0] * 16 + pair.get(1)?) as u8))
+        .collect()
 }

@@ -20,11 +20,16 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let quorum = match visit.cluster.admin.describe_quorum().await {
         Err(error) if Problem::from(error.clone()).status.is_server_error() => {
             let remedy = "Check that a majority of the controllers run and reach each other.";
-            return Err(Problem::unavailable(format!("The quorum does not answer: {error}. {remedy}")));
+            return Err(Problem::unavailable(format!(
+                "The quorum does not answer: {error}. {remedy}"
+            )));
         }
         quorum => quorum?,
     };
-    let levels = features.finalized.iter().map(|(name, level)| cells![name, level]);
+    let levels = features
+        .finalized
+        .iter()
+        .map(|(name, level)| cells![name, level]);
     let content = html! {
         (facts(&[
             ("Leader", &known((quorum.leader >= 0).then_some(quorum.leader), |id| format!("Node {id}"))),
@@ -73,7 +78,11 @@ fn nodes(visit: &Visit, quorum: &Quorum) -> Markup {
 
 /// Without a leader a node is compared with itself.
 fn leader<'q>(quorum: &'q Quorum, node: &'q QuorumReplica) -> &'q QuorumReplica {
-    quorum.voters.iter().find(|it| it.id == quorum.leader).unwrap_or(node)
+    quorum
+        .voters
+        .iter()
+        .find(|it| it.id == quorum.leader)
+        .unwrap_or(node)
 }
 
 /// Times are compared by the leader's clock, since the console's may differ.

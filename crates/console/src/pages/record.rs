@@ -23,13 +23,35 @@ use crate::visit::Visit;
 /// A dump takes five times the space of its bytes.
 const DUMPED_BYTES_MAX: usize = SHOWN_BYTES_MAX / 8;
 
-pub(super) async fn show(visit: &Visit, topic: &str, partition: &str, offset: &str) -> Result<Page> {
+pub(super) async fn show(
+    visit: &Visit,
+    topic: &str,
+    partition: &str,
+    offset: &str,
+) -> Result<Page> {
     let batch = read_at(visit, topic, partition, offset).await?;
     let (record, name) = (first(&batch), batch.partition());
-    let seen = Reader::new(visit, topic).await?.read(name.partition, &record).await;
+    let seen = Reader::new(visit, topic)
+        .await?
+        .read(name.partition, &record)
+        .await;
     let (key, value) = tokio::join!(
-        part(visit, topic, "Key", Payload::key_of(&record), &seen.key, &seen.mask),
-        part(visit, topic, "Value", Payload::value_of(&record), &seen.value, &seen.mask),
+        part(
+            visit,
+            topic,
+            "Key",
+            Payload::key_of(&record),
+            &seen.key,
+            &seen.mask
+        ),
+        part(
+            visit,
+            topic,
+            "Value",
+            Payload::value_of(&record),
+            &seen.value,
+            &seen.mask
+        ),
     );
     let origin = dead_letter::origin(&record);
     let state = uncommitted(visit, &batch, record.offset).await?;
@@ -75,17 +97,33 @@ pub(super) async fn download(
     let batch = read_at(visit, topic, partition, offset).await?;
     let record = first(&batch);
     if !Reader::new(visit, topic).await?.mask_of(&record).is_empty() {
-        return Err(Problem::forbidden("The record is masked for you, so its bytes cannot be downloaded."));
+        return Err(Problem::forbidden(
+            "The record is masked for you, so its bytes cannot be downloaded.",
+        ));
     }
-    let bytes = if part == "key" { record.key } else { record.value };
+    let bytes = if part == "key" {
+        record.key
+    } else {
+        record.value
+    };
     let bytes = bytes.ok_or_else(no_such_page)?.to_vec();
     crate::visit::audit::Export::of_one_record(visit, topic);
-    Ok(([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, "attachment")], bytes)
+    Ok((
+        [
+            (CONTENT_TYPE, "application/octet-stream"),
+            (CONTENT_DISPOSITION, "attachment"),
+        ],
+        bytes,
+    )
         .into_response())
 }
 
 pub(super) fn first(batch: &Records) -> Record<'_> {
-    batch.iter().flatten().next().expect("read_at has checked the first record")
+    batch
+        .iter()
+        .flatten()
+        .next()
+        .expect("read_at has checked the first record")
 }
 
 pub(super) fn place(name: &TopicPartition, record: &Record<'_>) -> Markup {
@@ -126,19 +164,31 @@ async fn part(
             text.len() > SHOWN_BYTES_MAX,
         )
     };
-    let Some(payload) = payload else { return section(title, content.preview()) };
+    let Some(payload) = payload else {
+        return section(title, content.preview());
+    };
     let (kind, (shown, is_cut)) = match content {
-        Content::Null | Content::Masked => return section(title, html! { div { (content.preview()) } }),
+        Content::Null | Content::Masked => {
+            return section(title, html! { div { (content.preview()) } });
+        }
         Content::Text(text) => ("text", as_text(text)),
         Content::Decoded(json) => ("decoded", as_text(json)),
         Content::Bytes(bytes, _) => {
             let dumped = &bytes[..bytes.len().min(DUMPED_BYTES_MAX)];
-            ("binary", (html! { span.dump { (hex_dump(dumped)) } }, dumped.len() < bytes.len()))
+            (
+                "binary",
+                (
+                    html! { span.dump { (hex_dump(dumped)) } },
+                    dumped.len() < bytes.len(),
+                ),
+            )
         }
     };
     let id = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes));
     let schema = match id.filter(|_| matches!(content, Content::Decoded(_))) {
-        Some(id) => schemas::of_record(visit, id, &format!("{topic}-{}", title.to_lowercase())).await,
+        Some(id) => {
+            schemas::of_record(visit, id, &format!("{topic}-{}", title.to_lowercase())).await
+        }
         None => html! {},
     };
     html! {
@@ -162,15 +212,22 @@ async fn part(
 }
 
 fn headers(visit: &Visit, seen: &Seen<'_>) -> Markup {
-    let title = if seen.has_more_headers { "The first headers" } else { "Headers" };
-    let table =
-        Paged::new(visit, &seen.headers).table([Long("Name"), Long("Value")], html! {}, |(name, value)| {
+    let title = if seen.has_more_headers {
+        "The first headers"
+    } else {
+        "Headers"
+    };
+    let table = Paged::new(visit, &seen.headers).table(
+        [Long("Name"), Long("Value")],
+        html! {},
+        |(name, value)| {
             // Dead-letter topics carry whole stack traces in headers.
             let value = match value.text().filter(|_| !matches!(value, Content::Masked)) {
                 Some(text) => html! { code.lines { (cut(text, DUMPED_BYTES_MAX)) } },
                 None => value.preview(),
             };
             cells![Content::plain(Some(name)).preview(), value]
-        });
+        },
+    );
     html! { @if !seen.headers.is_empty() { (section(title, table)) } }
 }

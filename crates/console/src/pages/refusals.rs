@@ -14,17 +14,35 @@ use crate::problem::{Need, Problem};
 use crate::visit::Visit;
 
 /// Returns the problem with the missing rights in front, if it is a refusal and they are known.
-pub(super) async fn explained(visit: &Visit, problem: Problem, needs: fn(&Visit) -> Vec<Need>) -> Problem {
-    let Some(kind) = problem.denied else { return problem };
-    let mut missing: Vec<_> = needs(visit).into_iter().filter(|need| need.kind == kind).collect();
+pub(super) async fn explained(
+    visit: &Visit,
+    problem: Problem,
+    needs: fn(&Visit) -> Vec<Need>,
+) -> Problem {
+    let Some(kind) = problem.denied else {
+        return problem;
+    };
+    let mut missing: Vec<_> = needs(visit)
+        .into_iter()
+        .filter(|need| need.kind == kind)
+        .collect();
     missing.truncate(PAGE_ROWS);
     if kind == AclResourceType::Topic && !missing.is_empty() {
         let names: Vec<_> = missing.iter().map(|need| need.name.clone()).collect();
-        let Ok(granted) = visit.cluster.admin.authorized_operations_on_names(&names).await else {
+        let Ok(granted) = visit
+            .cluster
+            .admin
+            .authorized_operations_on_names(&names)
+            .await
+        else {
             return problem;
         };
         let mut granted = granted.into_iter();
-        missing.retain(|need| granted.next().is_some_and(|rights| !rights.contains(&need.operation)));
+        missing.retain(|need| {
+            granted
+                .next()
+                .is_some_and(|rights| !rights.contains(&need.operation))
+        });
     }
     problem.needing(&missing)
 }
@@ -33,18 +51,32 @@ pub(super) async fn explained(visit: &Visit, problem: Problem, needs: fn(&Visit)
 pub(super) fn of_page(visit: &Visit) -> Vec<Need> {
     match visit.segments()[..] {
         ["topics", topic]
-        | ["topics", topic, "records" | "dead-letters" | "export.jsonl" | "export.csv", ..] => {
+        | [
+            "topics",
+            topic,
+            "records" | "dead-letters" | "export.jsonl" | "export.csv",
+            ..,
+        ] => {
             vec![Need::topic(Read, topic)]
         }
         ["topics", topic, "settings"] => {
-            vec![Need::topic(Describe, topic), Need::topic(DescribeConfigs, topic)]
+            vec![
+                Need::topic(Describe, topic),
+                Need::topic(DescribeConfigs, topic),
+            ]
         }
         ["topics", topic, "produce"] => vec![Need::topic(Write, topic)],
         ["topics", topic, "delete"] => vec![Need::topic(Delete, topic)],
         ["topics" | "schedules", topic, ..] => vec![Need::topic(Describe, topic)],
         ["groups" | "streams", group, ..] => {
-            let topic = visit.fields.has("topic").then(|| Need::topic(Describe, visit.fields.get("topic")));
-            [Need::group(Describe, group)].into_iter().chain(topic).collect()
+            let topic = visit
+                .fields
+                .has("topic")
+                .then(|| Need::topic(Describe, visit.fields.get("topic")));
+            [Need::group(Describe, group)]
+                .into_iter()
+                .chain(topic)
+                .collect()
         }
         ["transactions", id] => vec![Need::transactional_id(Describe, id)],
         ["acls" | "users" | "quorum"] => vec![Need::cluster(Describe)],
@@ -65,8 +97,13 @@ pub(super) fn of_change(visit: &Visit) -> Vec<Need> {
         ["topics", topic, ..] => vec![Need::topic(Read, topic)],
         ["groups", group] => vec![Need::group(Delete, group)],
         ["groups", group, "reset"] => {
-            let topics = reset::planned_topics(visit).into_iter().map(|topic| Need::topic(Read, &topic));
-            [Need::group(Read, group)].into_iter().chain(topics).collect()
+            let topics = reset::planned_topics(visit)
+                .into_iter()
+                .map(|topic| Need::topic(Read, &topic));
+            [Need::group(Read, group)]
+                .into_iter()
+                .chain(topics)
+                .collect()
         }
         ["transactions", id] => vec![Need::transactional_id(Write, id)],
         ["acls" | "users"] => vec![Need::cluster(Alter)],

@@ -40,13 +40,28 @@ pub(super) enum Value {
     Edited(Option<Vec<u8>>),
 }
 
-pub(super) async fn show(visit: &Visit, topic: &str, partition: &str, offset: &str) -> Result<Page> {
+pub(super) async fn show(
+    visit: &Visit,
+    topic: &str,
+    partition: &str,
+    offset: &str,
+) -> Result<Page> {
     let batch = read_at(visit, topic, partition, offset).await?;
     let (record, index) = (first(&batch), batch.partition().partition);
     let origin = dead_letter::origin(&record);
-    let title = if origin.is_some() { "Send a dead letter back" } else { "Send a record again" };
-    let posted = visit.fields.posted().find(|(name, _)| *name == "topic").map(|(_, target)| target);
-    let target = posted.or(origin.as_ref().map(|origin| origin.topic)).unwrap_or(topic);
+    let title = if origin.is_some() {
+        "Send a dead letter back"
+    } else {
+        "Send a record again"
+    };
+    let posted = visit
+        .fields
+        .posted()
+        .find(|(name, _)| *name == "topic")
+        .map(|(_, target)| target);
+    let target = posted
+        .or(origin.as_ref().map(|origin| origin.topic))
+        .unwrap_or(topic);
     let state = uncommitted(visit, &batch, record.offset).await?;
     let sent = letters::sent_notice(visit, topic, index, &record).await;
     let mut reader = Reader::new(visit, topic).await?;
@@ -83,11 +98,18 @@ pub(super) async fn show(visit: &Visit, topic: &str, partition: &str, offset: &s
     Ok(Page::new(title, body))
 }
 
-pub(super) async fn send(visit: &Visit, topic: &str, partition: &str, offset: &str) -> Result<String> {
+pub(super) async fn send(
+    visit: &Visit,
+    topic: &str,
+    partition: &str,
+    offset: &str,
+) -> Result<String> {
     let batch = read_at(visit, topic, partition, offset).await?;
     let (record, fields) = (first(&batch), &visit.fields);
     if fields.number("timestamp")? != Some(record.timestamp) {
-        return Err(Problem::invalid("Another record has this offset now. Look at it before you send it."));
+        return Err(Problem::invalid(
+            "Another record has this offset now. Look at it before you send it.",
+        ));
     }
     if !fields.has(ANYWAY) && uncommitted(visit, &batch, record.offset).await?.is_some() {
         return Err(Problem::invalid(
@@ -96,16 +118,21 @@ pub(super) async fn send(visit: &Visit, topic: &str, partition: &str, offset: &s
     }
     let target = target(visit, fields.required("topic")?).await?;
     visit.record("target", &target.name);
-    let sender = Sender { repeats: fields.has(ANYWAY), ..Sender::new(visit, topic).await? };
+    let sender = Sender {
+        repeats: fields.has(ANYWAY),
+        ..Sender::new(visit, topic).await?
+    };
     let value = if fields.has("edited") {
         visit.record("edited", "value");
         Value::Edited(produce::encode(visit, &target.name, "value").await?)
     } else {
         Value::Same
     };
-    let delivered = sender.send(batch.partition().partition, &record, &target, value).await?;
-    let delivered =
-        delivered.ok_or_else(|| Problem::invalid("The letter was sent back already. Nothing was sent."))?;
+    let delivered = sender
+        .send(batch.partition().partition, &record, &target, value)
+        .await?;
+    let delivered = delivered
+        .ok_or_else(|| Problem::invalid("The letter was sent back already. Nothing was sent."))?;
     Ok(produce::address_of_written(visit, &target.name, delivered).await)
 }
 
@@ -121,7 +148,13 @@ pub(super) async fn target(visit: &Visit, name: &str) -> Result<std::sync::Arc<T
 impl<'v> Sender<'v> {
     pub(super) async fn new(visit: &'v Visit, topic: &'v str) -> Result<Self> {
         let (reader, producer) = (Reader::new(visit, topic).await?, produce::producer(visit)?);
-        Ok(Self { visit, topic, reader, producer, repeats: false })
+        Ok(Self {
+            visit,
+            topic,
+            reader,
+            producer,
+            repeats: false,
+        })
     }
 
     /// Writes a copy of a record of this partition. `None` if it is a dead letter that was sent back before.
@@ -144,17 +177,24 @@ impl<'v> Sender<'v> {
                 bytes.as_deref()
             }
         };
-        let letter =
-            origin.is_some().then(|| LetterId::new(self.topic, partition, record.offset, record.timestamp));
+        let letter = origin
+            .is_some()
+            .then(|| LetterId::new(self.topic, partition, record.offset, record.timestamp));
         if let Some(LetterId(id)) = &letter {
-            headers.retain(|header| !dead_letter::is_context(header) && header.key != SENT_FROM.as_bytes());
-            headers.push(Header { key: SENT_FROM.as_bytes(), value: Some(id.as_bytes()) });
+            headers.retain(|header| {
+                !dead_letter::is_context(header) && header.key != SENT_FROM.as_bytes()
+            });
+            headers.push(Header {
+                key: SENT_FROM.as_bytes(),
+                value: Some(id.as_bytes()),
+            });
         }
         let own = (*target.name == *self.topic).then_some(partition);
         let partition = origin.map_or(own, |origin| origin.partition);
         let copy = ProducerRecord {
             topic: &target.name,
-            partition: partition.filter(|index| (0..target.partitions.len() as i32).contains(index)),
+            partition: partition
+                .filter(|index| (0..target.partitions.len() as i32).contains(index)),
             timestamp_ms: None,
             key: record.key,
             value,
@@ -180,9 +220,17 @@ impl<'v> Sender<'v> {
         }
         let outcome = self.write(copy, mask).await;
         match &outcome {
-            Ok(Delivered { partition, offset, timestamp_ms, .. }) => {
-                let receipt =
-                    Receipt::Sent { partition: *partition, offset: *offset, time_ms: *timestamp_ms };
+            Ok(Delivered {
+                partition,
+                offset,
+                timestamp_ms,
+                ..
+            }) => {
+                let receipt = Receipt::Sent {
+                    partition: *partition,
+                    offset: *offset,
+                    time_ms: *timestamp_ms,
+                };
                 receipts.set(letter, Some(receipt));
             }
             Err(problem) if problem.status.is_client_error() => receipts.set(letter, before),
@@ -193,20 +241,26 @@ impl<'v> Sender<'v> {
 
     async fn write(&self, copy: ProducerRecord<'_>, mask: &Mask) -> Result<Delivered> {
         let delivery = async { Ok(self.producer.send(copy).await?.await?) };
-        delivery.await.map_err(|problem: Problem| match problem.status.as_u16() {
-            // A broker that validates records may quote the field that it refuses.
-            400 if !mask.is_empty() => {
-                Problem::invalid("The topic refused the record. The reason is masked too.")
-            }
-            _ => problem.needing(&[Need::topic(AclOperation::Write, copy.topic)]),
-        })
+        delivery
+            .await
+            .map_err(|problem: Problem| match problem.status.as_u16() {
+                // A broker that validates records may quote the field that it refuses.
+                400 if !mask.is_empty() => {
+                    Problem::invalid("The topic refused the record. The reason is masked too.")
+                }
+                _ => problem.needing(&[Need::topic(AclOperation::Write, copy.topic)]),
+            })
     }
 
     /// Returns the record's mask.
     fn check_masks(&self, record: &Record<'_>, target: &str, keeps_origins: bool) -> Result<Mask> {
         let sight = &self.reader.sight;
         let (mask, there) = (self.reader.mask_of(record), sight.of_topic(target));
-        let there = if keeps_origins { sight.of_record(&there, record) } else { there };
+        let there = if keeps_origins {
+            sight.of_record(&there, record)
+        } else {
+            there
+        };
         // A guess masks too much, which proves nothing about the target.
         if !there.includes(&mask) || sight.is_guessing() && target != self.topic {
             return Err(Problem::forbidden(format!(
@@ -223,7 +277,10 @@ async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Mark
     let (format, text) = match value {
         Content::Null => ("null", String::new()),
         Content::Masked => return Err(masked_edit()),
-        Content::Decoded(text) => ("schema", json::indented(text).unwrap_or_else(|| text.clone())),
+        Content::Decoded(text) => (
+            "schema",
+            json::indented(text).unwrap_or_else(|| text.clone()),
+        ),
         // A text area would turn a carriage return into a line feed.
         Content::Text(text) if text.contains('\r') => ("hex", hex(text.as_bytes())),
         Content::Text(text) => (if has_schema { "schema" } else { "" }, (*text).to_owned()),
@@ -235,7 +292,11 @@ async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Mark
         ));
     }
     let stored = Fields::of(&[("value", &text), ("value-format", format)]);
-    let fields = if visit.fields.posted().next().is_some() { &visit.fields } else { &stored };
+    let fields = if visit.fields.posted().next().is_some() {
+        &visit.fields
+    } else {
+        &stored
+    };
     Ok(html! {
         (form::hidden("edited", "on"))
         (form::area(fields, "value", "Value", "", 8))

@@ -28,13 +28,19 @@ const TARGETS: [(&str, &str); 5] = [
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let (admin, fields) = (&visit.cluster.admin, &visit.fields);
     let group = admin.describe_group(id).await?;
-    let committed = GroupOffsets::new(admin, id, &group.protocol_type).list().await?;
+    let committed = GroupOffsets::new(admin, id, &group.protocol_type)
+        .list()
+        .await?;
     let preview = match fields.has("to") {
-        true => plan(visit, &committed).await.map(|plan| preview(visit, &plan)),
+        true => plan(visit, &committed)
+            .await
+            .map(|plan| preview(visit, &plan)),
         false => Ok(html! { p.muted { "Nothing changes until you confirm the preview." } }),
     };
     let topics: BTreeSet<_> = committed.keys().map(|name| &*name.topic).collect();
-    let topics = [("", "All of the group")].into_iter().chain(topics.iter().map(|it| (*it, *it)));
+    let topics = [("", "All of the group")]
+        .into_iter()
+        .chain(topics.iter().map(|it| (*it, *it)));
     let head = html! {
         p.summary { span { "Group " (link("groups", id)) } }
         @if !group.members.is_empty() {
@@ -60,30 +66,47 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
 
 pub(super) async fn apply(visit: &Visit, id: &str) -> Result<String> {
     let admin = &visit.cluster.admin;
-    let plan =
-        read_plan(visit.fields.get("plan")).ok_or_else(|| Problem::invalid("Preview the reset first."))?;
-    plan.iter().for_each(|(name, offset)| visit.record("offset", format!("{name}={offset}")));
+    let plan = read_plan(visit.fields.get("plan"))
+        .ok_or_else(|| Problem::invalid("Preview the reset first."))?;
+    plan.iter()
+        .for_each(|(name, offset)| visit.record("offset", format!("{name}={offset}")));
     let group = admin.describe_group(id).await?;
-    let outcomes = GroupOffsets::new(admin, id, &group.protocol_type).alter(plan).await?;
-    let refused: Vec<_> =
-        outcomes.iter().filter_map(|(name, outcome)| Some((name, outcome.as_ref().err()?))).collect();
-    let Some(&(_, refusal)) = refused.first() else { return Ok(done(&["groups", id], "reset")) };
+    let outcomes = GroupOffsets::new(admin, id, &group.protocol_type)
+        .alter(plan)
+        .await?;
+    let refused: Vec<_> = outcomes
+        .iter()
+        .filter_map(|(name, outcome)| Some((name, outcome.as_ref().err()?)))
+        .collect();
+    let Some(&(_, refusal)) = refused.first() else {
+        return Ok(done(&["groups", id], "reset"));
+    };
     let mut problem = Problem::from(refusal.clone());
     if refused.len() < outcomes.len() {
-        problem.text +=
-            &format!(" All partitions were reset except {}.", text::list(refused.iter().map(|it| it.0)));
+        problem.text += &format!(
+            " All partitions were reset except {}.",
+            text::list(refused.iter().map(|it| it.0))
+        );
     }
     Err(problem)
 }
 
 /// Returns the topics of the posted plan.
 pub(super) fn planned_topics(visit: &Visit) -> BTreeSet<Arc<str>> {
-    read_plan(visit.fields.get("plan")).unwrap_or_default().into_keys().map(|name| name.topic).collect()
+    read_plan(visit.fields.get("plan"))
+        .unwrap_or_default()
+        .into_keys()
+        .map(|name| name.topic)
+        .collect()
 }
 
 async fn plan(visit: &Visit, committed: &Offsets) -> Result<Vec<Reset>> {
     let (fields, partitions) = (&visit.fields, chosen_partitions(visit, committed).await?);
-    let number = || fields.number::<i64>("at")?.ok_or_else(|| Problem::invalid("Fill in the number."));
+    let number = || {
+        fields
+            .number::<i64>("at")?
+            .ok_or_else(|| Problem::invalid("Fill in the number."))
+    };
     let target = match fields.get("to") {
         "earliest" => Target::Earliest,
         "latest" => Target::Latest,
@@ -98,12 +121,18 @@ async fn plan(visit: &Visit, committed: &Offsets) -> Result<Vec<Reset>> {
 /// Without a topic or partitions, these are the partitions that have an offset, as for `--all-topics`.
 async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<TopicPartition>> {
     let topics: BTreeSet<String> = match visit.fields.get("topic") {
-        "" => committed.keys().map(|name| name.topic.to_string()).collect(),
+        "" => committed
+            .keys()
+            .map(|name| name.topic.to_string())
+            .collect(),
         topic => [topic.to_owned()].into(),
     };
     let mut partitions = Vec::new();
     for (_, topic) in visit.cluster.admin.describe_topics(topics).await? {
-        partitions.extend(crate::records::partitions(&*topic?, visit.fields.get("partitions"))?);
+        partitions.extend(crate::records::partitions(
+            &*topic?,
+            visit.fields.get("partitions"),
+        )?);
     }
     if visit.fields.get("topic").is_empty() && visit.fields.get("partitions").trim().is_empty() {
         partitions.retain(|name| committed.contains_key(name));
@@ -119,13 +148,24 @@ async fn chosen_partitions(visit: &Visit, committed: &Offsets) -> Result<Vec<Top
 }
 
 fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
-    let moves = || plan.iter().filter_map(|it| Some(it.after.saturating_sub(it.before?)));
+    let moves = || {
+        plan.iter()
+            .filter_map(|it| Some(it.after.saturating_sub(it.before?)))
+    };
     let clamped = plan.iter().filter(|it| it.out_of_range.is_some()).count();
     let [again, skipped] =
         [-1, 1].map(|sign| count(moves().map(|by| i128::from(by * sign).max(0)).sum::<i128>()));
-    let columns =
-        [Long("Topic"), Number("Partition"), Number("Committed"), Number("New offset"), Number("Change")];
-    let written: Vec<_> = plan.iter().map(|it| format!("{}:{}", it.partition, it.after)).collect();
+    let columns = [
+        Long("Topic"),
+        Number("Partition"),
+        Number("Committed"),
+        Number("New offset"),
+        Number("Change"),
+    ];
+    let written: Vec<_> = plan
+        .iter()
+        .map(|it| format!("{}:{}", it.partition, it.after))
+        .collect();
     html! {
         @if clamped > 0 {
             p.notice.warning {

@@ -177,6 +177,14 @@ pub fn routes() -> Vec<(RouteKind, String)> {
         Some(literal) => literal.trim_end_matches('"').to_owned(),
         None => format!("{{{text}}}"),
     };
-    let path = |segments: &[&str]| format!("/{}", Vec::from_iter(segments.iter().map(segment)).join("/"));
-    ROUTES.iter().map(|(kind, segments)| (*kind, path(segments))).collect()
+    let path = |segments: &[&str]| {
+        format!(
+            "/{}",
+            Vec::from_iter(segments.iter().map(segment)).join("/")
+        )
+    };
+    ROUTES
+        .iter()
+        .map(|(kind, segments)| (*kind, path(segments)))
+        .collect()
 }

@@ -25,19 +25,38 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let admin = &visit.cluster.admin;
     let inboxes = schedules::list(admin).await?;
     let page = Paged::new(visit, &inboxes);
-    let described =
-        join_all(page.items.iter().map(|inbox| schedules::describe(admin, inbox, now_ms()))).await;
-    let nothing = empty("No inboxes", html! { "Make one with " code { "klamm schedule create TOPIC" } "." });
-    let columns =
-        [Long("Inbox"), Short("State"), Number("Pending"), Short("Next due (UTC)"), Number("Dead letters")];
+    let described = join_all(
+        page.items
+            .iter()
+            .map(|inbox| schedules::describe(admin, inbox, now_ms())),
+    )
+    .await;
+    let nothing = empty(
+        "No inboxes",
+        html! { "Make one with " code { "klamm schedule create TOPIC" } "." },
+    );
+    let columns = [
+        Long("Inbox"),
+        Short("State"),
+        Number("Pending"),
+        Short("Next due (UTC)"),
+        Number("Dead letters"),
+    ];
     let table = page.table(columns, nothing, |inbox| {
         // The inbox's own page says why it cannot be described.
-        let schedule = described.iter().flatten().find(|schedule| schedule.inbox == inbox.name());
+        let schedule = described
+            .iter()
+            .flatten()
+            .find(|schedule| schedule.inbox == inbox.name());
         cells![
             link("schedules", inbox.name()),
             schedule.map_or_else(|| badge(Tone::Plain, "unknown"), state),
             known(schedule, |schedule| count(schedule.pending)),
-            stamp(schedule.and_then(|schedule| schedule.next_due_ms).unwrap_or(-1)),
+            stamp(
+                schedule
+                    .and_then(|schedule| schedule.next_due_ms)
+                    .unwrap_or(-1)
+            ),
             known(schedule, |schedule| count(schedule.dead_letters))
         ]
     });
@@ -64,7 +83,9 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
             ("Dead letters", &html! { (count(schedule.dead_letters)) " in " (link("topics", &inbox.dead_letters())) }),
         ]))
     };
-    let records = pending(visit, &inbox, &schedule).await.unwrap_or_else(|problem| alert(&problem));
+    let records = pending(visit, &inbox, &schedule)
+        .await
+        .unwrap_or_else(|problem| alert(&problem));
     let filter = html! {
         form.row role="search" {
             (form::input(&visit.fields, "key", "Key", "Exactly this key"))
@@ -82,25 +103,46 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
 async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Markup> {
     let sight = Sight::of(visit).await?;
     let topics = [inbox.name(), schedule.target.as_deref().unwrap_or_default()];
-    let mask = Mask(topics.iter().flat_map(|topic| sight.of_topic(topic).0).collect());
-    let (shows_key, shows_id) = (mask.shows_key(), mask.shows_header(klamm_client::schedule::SCHEDULE_ID));
-    let wanted = |name: &str| visit.fields.has(name).then(|| visit.fields.get(name).as_bytes().to_vec());
+    let mask = Mask(
+        topics
+            .iter()
+            .flat_map(|topic| sight.of_topic(topic).0)
+            .collect(),
+    );
+    let (shows_key, shows_id) = (
+        mask.shows_key(),
+        mask.shows_header(klamm_client::schedule::SCHEDULE_ID),
+    );
+    let wanted = |name: &str| {
+        visit
+            .fields
+            .has(name)
+            .then(|| visit.fields.get(name).as_bytes().to_vec())
+    };
     let mut selection = Selection::default();
     (selection.key, selection.id) = (wanted("key"), wanted("id"));
     (selection.limit, selection.bytes_max) = (PAGE_ROWS, SCHEDULE_LISTING_BYTES_MAX);
     if (selection.key.is_some() && !shows_key) || (selection.id.is_some() && !shows_id) {
-        return Err(Problem::forbidden("That field is masked for you, so you cannot search by it."));
+        return Err(Problem::forbidden(
+            "That field is masked for you, so you cannot search by it.",
+        ));
     }
     let _turn = visit.search_turn().await;
-    let Listing { records, has_more, .. } =
-        match schedules::pending(&visit.cluster.background, inbox, &selection).await {
-            Err(error @ klamm_operations::Error::Obstacles(_)) => {
-                return Err(Problem::invalid(format!("{error}. Use klamm schedule list.")));
-            }
-            listed => listed?,
-        };
+    let Listing {
+        records, has_more, ..
+    } = match schedules::pending(&visit.cluster.background, inbox, &selection).await {
+        Err(error @ klamm_operations::Error::Obstacles(_)) => {
+            return Err(Problem::invalid(format!(
+                "{error}. Use klamm schedule list."
+            )));
+        }
+        listed => listed?,
+    };
     if records.is_empty() {
-        return Ok(empty("No pending records", "Records appear here once a scheduler has read them."));
+        return Ok(empty(
+            "No pending records",
+            "Records appear here once a scheduler has read them.",
+        ));
     }
     sight.record_seeing(Some(&topics.map(str::to_owned)));
     let shown = |bytes: &Option<Vec<u8>>, is_shown: bool| match bytes {
@@ -111,8 +153,12 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
     let row = |record: &Pending| {
         let entry = record.position.to_string();
         let question = "The record will not be delivered.";
-        let button =
-            form::confirm(&format!("cancel-{entry}"), "Withdraw", question, form::hidden("entry", &entry));
+        let button = form::confirm(
+            &format!("cancel-{entry}"),
+            "Withdraw",
+            question,
+            form::hidden("entry", &entry),
+        );
         cells![
             stamp(record.due_ms),
             shown(&record.key, shows_key),
@@ -128,25 +174,51 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
 }
 
 pub(super) async fn cancel(visit: &Visit, name: &str) -> Result<String> {
-    let rights = visit.cluster.admin.authorized_operations_on_names(&[name.to_owned()]).await?;
+    let rights = visit
+        .cluster
+        .admin
+        .authorized_operations_on_names(&[name.to_owned()])
+        .await?;
     if !rights.concat().contains(&AclOperation::Write) {
-        return Err(Problem::forbidden(format!("You need WRITE on the topic {name} for this.")));
+        return Err(Problem::forbidden(format!(
+            "You need WRITE on the topic {name} for this."
+        )));
     }
     let inbox = Inbox::named(name);
-    if !schedules::list(&visit.cluster.admin).await?.contains(&inbox) {
+    if !schedules::list(&visit.cluster.admin)
+        .await?
+        .contains(&inbox)
+    {
         return Err(Problem::missing("That topic is no inbox."));
     }
-    let position: schedules::Position = visit.fields.required("entry")?.parse().map_err(Problem::invalid)?;
+    let position: schedules::Position = visit
+        .fields
+        .required("entry")?
+        .parse()
+        .map_err(Problem::invalid)?;
     visit.record("entry", position);
-    match schedules::cancel(&produce::producer(visit)?, &inbox, Cancellation::At(position)).await? {
+    match schedules::cancel(
+        &produce::producer(visit)?,
+        &inbox,
+        Cancellation::At(position),
+    )
+    .await?
+    {
         Cancelled::Yes => Ok(done(&["schedules", name], "cancelled")),
-        Cancelled::NotPending => {
-            Err(Problem::invalid("The record is no longer pending. It has been delivered or cancelled."))
-        }
+        Cancelled::NotPending => Err(Problem::invalid(
+            "The record is no longer pending. It has been delivered or cancelled.",
+        )),
         _ => Ok(done(&["schedules", name], "cancelling")),
     }
 }
 
 fn state(schedule: &Schedule) -> Markup {
-    badge(if schedule.state() == State::Ok { Tone::Good } else { Tone::Bad }, schedule.state().name())
+    badge(
+        if schedule.state() == State::Ok {
+            Tone::Good
+        } else {
+            Tone::Bad
+        },
+        schedule.state().name(),
+    )
 }

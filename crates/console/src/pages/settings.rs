@@ -1,6 +1,8 @@
 //! Settings of topics and brokers. A topic's settings can be changed one at a time.
 
-use klamm_client::{AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ResourceType};
+use klamm_client::{
+    AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ResourceType,
+};
 use klamm_config::setting::Scope;
 use klamm_operations::time::parse_duration;
 use maud::{Markup, html};
@@ -16,11 +18,26 @@ use crate::view::{Tone, badge, form};
 use crate::visit::Visit;
 
 /// Settings that come first in the list, after those that the topic sets.
-const EVERYDAY: [&str; 4] = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms"];
+const EVERYDAY: [&str; 4] = [
+    "cleanup.policy",
+    "max.message.bytes",
+    "retention.bytes",
+    "retention.ms",
+];
 
 pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Markup> {
-    let scope = if resource.kind == ResourceType::Topic { Scope::Topic } else { Scope::Broker };
-    let mut entries = only(visit.cluster.admin.describe_configs(&[resource], false).await?)?;
+    let scope = if resource.kind == ResourceType::Topic {
+        Scope::Topic
+    } else {
+        Scope::Broker
+    };
+    let mut entries = only(
+        visit
+            .cluster
+            .admin
+            .describe_configs(&[resource], false)
+            .await?,
+    )?;
     entries.retain(|entry| visit.fields.selects(&entry.name));
     entries.sort_by_cached_key(|it| {
         (
@@ -43,7 +60,9 @@ pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Mark
             html! { @if scope == Scope::Topic && !it.is_read_only { (editor(it, meaning(it).as_deref())) } }
         })
         .or(html! {});
-    Ok(html! { div.stack { (form::filter(&visit.fields, "Part of a setting's name", html! {})) (table) } })
+    Ok(
+        html! { div.stack { (form::filter(&visit.fields, "Part of a setting's name", html! {})) (table) } },
+    )
 }
 
 pub(super) async fn change(visit: &Visit, topic: &str) -> Result<String> {
@@ -53,7 +72,10 @@ pub(super) async fn change(visit: &Visit, topic: &str) -> Result<String> {
         false => ConfigChange::Set(without_unit(&name, visit.fields.get("value").trim())),
     };
     visit.record("setting", format!("{name}: {change:?}"));
-    let changes = [(ConfigResource::topic(topic), vec![AlterConfig { name, change }])];
+    let changes = [(
+        ConfigResource::topic(topic),
+        vec![AlterConfig { name, change }],
+    )];
     only(visit.cluster.admin.alter_configs(&changes, false).await?)?;
     Ok(done(&["topics", topic, "settings"], "saved"))
 }
@@ -67,7 +89,11 @@ pub(super) fn without_unit(name: &str, value: &str) -> String {
 }
 
 fn value(entry: &ConfigEntry) -> Markup {
-    let text = if entry.is_sensitive { HIDDEN } else { entry.value.as_deref().unwrap_or("null") };
+    let text = if entry.is_sensitive {
+        HIDDEN
+    } else {
+        entry.value.as_deref().unwrap_or("null")
+    };
     let readable = match (entry.name.rsplit('.').next(), text.parse()) {
         (_, Ok(i64::MAX)) => Some("unlimited".to_owned()),
         (Some("ms"), Ok(ms @ 1000..)) => Some(duration(ms)),

@@ -18,7 +18,9 @@ use crate::visit::Visit;
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     // Brokers before Kafka 3.8 cannot filter by type.
     let mut groups = visit.cluster.admin.list_groups(&[], &[]).await?;
-    groups.retain(|group| group.kind.eq_ignore_ascii_case("streams") && visit.fields.selects(&group.id));
+    groups.retain(|group| {
+        group.kind.eq_ignore_ascii_case("streams") && visit.fields.selects(&group.id)
+    });
     let sample = visit.cluster.sample().await;
     let advice = html! {
         "Applications with " code { "group.protocol=streams" } " appear here, all others under " a
@@ -36,13 +38,22 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .by("lag", |it| sample.lag(&it.id))
         .or(empty("No Streams applications yet", advice));
     let filter = form::filter(&visit.fields, "Part of an application id", html! {});
-    Ok(Page::new("Streams applications", html! { (filter) (live("streams", table)) }))
+    Ok(Page::new(
+        "Streams applications",
+        html! { (filter) (live("streams", table)) },
+    ))
 }
 
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let application = visit.cluster.admin.describe_streams_application(id).await?;
     let sample = visit.cluster.sample().await;
-    let columns = [Long("Thread"), Short("Host"), Long("Active tasks"), Long("Standby"), Long("Warm-up")];
+    let columns = [
+        Long("Thread"),
+        Short("Host"),
+        Long("Active tasks"),
+        Long("Standby"),
+        Long("Warm-up"),
+    ];
     let nothing = empty("No threads", "The application is not running.");
     let topology = html! {
         (diagram(id, &application, &sample).draw())
@@ -70,17 +81,39 @@ fn diagram(id: &str, application: &StreamsApplication, sample: &Sample) -> Diagr
             .iter()
             .flat_map(|it| &it.tasks.active)
             .filter(|(of, _)| *of == subtopology.id);
-        let (name, detail) =
-            (format!("Subtopology {}", subtopology.id), plural(tasks.count(), "active task"));
-        let own = diagram.add(Node { label: name.clone(), name, detail, class: "subtopology", href: None });
-        let repartitioned = subtopology.repartition_sources.iter().map(|it| (&it.name, "repartition"));
-        for (name, role) in subtopology.source_topics.iter().map(|it| (it, "input")).chain(repartitioned) {
+        let (name, detail) = (
+            format!("Subtopology {}", subtopology.id),
+            plural(tasks.count(), "active task"),
+        );
+        let own = diagram.add(Node {
+            label: name.clone(),
+            name,
+            detail,
+            class: "subtopology",
+            href: None,
+        });
+        let repartitioned = subtopology
+            .repartition_sources
+            .iter()
+            .map(|it| (&it.name, "repartition"));
+        for (name, role) in subtopology
+            .source_topics
+            .iter()
+            .map(|it| (it, "input"))
+            .chain(repartitioned)
+        {
             let source = diagram.add(topic(id, name, role, sample));
             diagram.connect(source, own);
         }
-        let changelogs = subtopology.changelogs.iter().map(|it| (&it.name, "changelog"));
-        for (name, role) in
-            subtopology.repartition_sinks.iter().map(|it| (it, "repartition")).chain(changelogs)
+        let changelogs = subtopology
+            .changelogs
+            .iter()
+            .map(|it| (&it.name, "changelog"));
+        for (name, role) in subtopology
+            .repartition_sinks
+            .iter()
+            .map(|it| (it, "repartition"))
+            .chain(changelogs)
         {
             let sink = diagram.add(topic(id, name, role, sample));
             diagram.connect(own, sink);
@@ -91,13 +124,17 @@ fn diagram(id: &str, application: &StreamsApplication, sample: &Sample) -> Diagr
 
 fn topic(application: &str, name: &str, role: &'static str, sample: &Sample) -> Node {
     let rate = sample.topics.get(name).and_then(|it| it.records_per_second);
-    let lag = sample.groups.get(application).and_then(|group| group.lags.get(name));
+    let lag = sample
+        .groups
+        .get(application)
+        .and_then(|group| group.lags.get(name));
     let figures = [
         rate.map(|it| format!(" · {}/s", compact(it))),
         lag.map(|it| format!(" · lag {}", compact(*it as f64))),
     ];
-    let short =
-        name.strip_prefix(&format!("{application}-")).and_then(|it| it.strip_suffix(&format!("-{role}")));
+    let short = name
+        .strip_prefix(&format!("{application}-"))
+        .and_then(|it| it.strip_suffix(&format!("-{role}")));
     Node {
         name: name.to_owned(),
         label: short.unwrap_or(name).to_owned(),
@@ -108,9 +145,23 @@ fn topic(application: &str, name: &str, role: &'static str, sample: &Sample) -> 
 }
 
 fn thread(thread: &StreamsThread) -> [Markup; 5] {
-    let [active, standby, warmup] =
-        [&thread.tasks.active, &thread.tasks.standby, &thread.tasks.warmup].map(|tasks| {
-            text::list(tasks.iter().map(|(subtopology, partition)| format!("{subtopology}_{partition}")))
-        });
-    cells![text::name(&thread.client_id), thread.client_host.trim_start_matches('/'), active, standby, warmup]
+    let [active, standby, warmup] = [
+        &thread.tasks.active,
+        &thread.tasks.standby,
+        &thread.tasks.warmup,
+    ]
+    .map(|tasks| {
+        text::list(
+            tasks
+                .iter()
+                .map(|(subtopology, partition)| format!("{subtopology}_{partition}")),
+        )
+    });
+    cells![
+        text::name(&thread.client_id),
+        thread.client_host.trim_start_matches('/'),
+        active,
+        standby,
+        warmup
+    ]
 }

@@ -1,6 +1,8 @@
 //! One topic: its tabs, its partitions, its readers, and its deletion.
 
-use klamm_client::{AclOperation, ConfigResource, NewPartitions, OffsetSpec, Topic, TopicPartition};
+use klamm_client::{
+    AclOperation, ConfigResource, NewPartitions, OffsetSpec, Topic, TopicPartition,
+};
 use maud::{Markup, html};
 
 use super::health::Health;
@@ -31,15 +33,24 @@ const DEAD_LETTER_NAMES: [&str; 3] = ["dead", "dlq", "dlt"];
 /// A tab that fails keeps the head, since the user may have the rights for another one.
 pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
     let topic = visit.cluster.topic(name).await?;
-    let (sample, rights) =
-        tokio::join!(visit.cluster.sample(), visit.cluster.admin.authorized_topic_operations(name));
+    let (sample, rights) = tokio::join!(
+        visit.cluster.sample(),
+        visit.cluster.admin.authorized_topic_operations(name)
+    );
     // Without an answer the buttons are offered, and the cluster decides.
-    let may = |operation| rights.as_ref().map_or(true, |rights| rights.contains(&operation));
+    let may = |operation| {
+        rights
+            .as_ref()
+            .map_or(true, |rights| rights.contains(&operation))
+    };
     let has_tab = |segment: &str| match segment {
         _ if segment == tab => true,
-        "dead-letters" => DEAD_LETTER_NAMES.iter().any(|part| name.to_lowercase().contains(part)),
+        "dead-letters" => DEAD_LETTER_NAMES
+            .iter()
+            .any(|part| name.to_lowercase().contains(part)),
         "table" => {
-            visit.console.connect.is_some() && !visit.cluster.closed_sections.lock().contains(&"connectors")
+            visit.console.connect.is_some()
+                && !visit.cluster.closed_sections.lock().contains(&"connectors")
         }
         _ => true,
     };
@@ -87,22 +98,45 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
 }
 
 pub(super) async fn add_partitions(visit: &Visit, name: &str) -> Result<String> {
-    let total = visit.fields.number("total")?.ok_or_else(|| Problem::invalid("Fill in the new total."))?;
+    let total = visit
+        .fields
+        .number("total")?
+        .ok_or_else(|| Problem::invalid("Fill in the new total."))?;
     visit.record("total", total);
-    let wanted = [(name.to_owned(), NewPartitions { total, assignment: None })].into();
-    only(visit.cluster.admin.create_partitions(&wanted, false).await?)?;
+    let wanted = [(
+        name.to_owned(),
+        NewPartitions {
+            total,
+            assignment: None,
+        },
+    )]
+    .into();
+    only(
+        visit
+            .cluster
+            .admin
+            .create_partitions(&wanted, false)
+            .await?,
+    )?;
     Ok(done(&["topics", name, "partitions"], "saved"))
 }
 
 pub(super) async fn delete(visit: &Visit, name: &str) -> Result<String> {
     if visit.fields.get("name").trim() != name {
-        return Err(Problem::invalid(format!("Nothing was deleted. Type “{name}” to confirm.")));
+        return Err(Problem::invalid(format!(
+            "Nothing was deleted. Type “{name}” to confirm."
+        )));
     }
     only(visit.cluster.admin.delete_topics([name]).await?)?;
     Ok(done(&["topics"], "deleted"))
 }
 
-async fn partitions(visit: &Visit, topic: &Topic, sample: &Sample, may_add: bool) -> Result<Markup> {
+async fn partitions(
+    visit: &Visit,
+    topic: &Topic,
+    sample: &Sample,
+    may_add: bool,
+) -> Result<Markup> {
     let mut all: Vec<_> = topic.partitions.iter().collect();
     all.sort_by_key(|partition| std::cmp::Reverse(Health::of(topic, partition, sample)));
     // Any row can come first, so all offsets are needed. They take one request for each broker.
@@ -121,16 +155,28 @@ async fn partitions(visit: &Visit, topic: &Topic, sample: &Sample, may_add: bool
         .column(Short("Replicas"), |it| list(&it.replicas))
         .column(Short("In sync"), |it| list(&it.isr))
         .by("isr", |it| it.isr.len())
-        .column(Number("Start offset"), |it| known(starts.get(&name(it.index)), i64::to_string))
+        .column(Number("Start offset"), |it| {
+            known(starts.get(&name(it.index)), i64::to_string)
+        })
         .by("start", |it| starts.get(&name(it.index)).copied())
-        .column(Number("End offset"), |it| known(ends.get(&name(it.index)), i64::to_string))
+        .column(Number("End offset"), |it| {
+            known(ends.get(&name(it.index)), i64::to_string)
+        })
         .by("end", |it| ends.get(&name(it.index)).copied())
-        .column(Number("Size"), |it| known(sample.partition(&name(it.index)).bytes, size))
+        .column(Number("Size"), |it| {
+            known(sample.partition(&name(it.index)).bytes, size)
+        })
         .by("size", |it| sample.partition(&name(it.index)).bytes)
         .or(html! {});
     let rates = visit.cluster.history.lock().of_topic(&topic.name);
-    let question = "Keys will map to other partitions afterwards, and partitions cannot be removed again.";
-    let total = form::input(&visit.fields, "total", "New total", &format!("More than {}", all.len()));
+    let question =
+        "Keys will map to other partitions afterwards, and partitions cannot be removed again.";
+    let total = form::input(
+        &visit.fields,
+        "total",
+        "New total",
+        &format!("More than {}", all.len()),
+    );
     Ok(html! {
         (live("partitions", html! { (chart("Records in per second", &rates, compact, COLLECTING)) (table) }))
         @if may_add { div { (form::confirm("add", "Add partitions", question, total)) } }
@@ -138,12 +184,16 @@ async fn partitions(visit: &Visit, topic: &Topic, sample: &Sample, may_add: bool
 }
 
 fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Markup {
-    let readers: Vec<_> =
-        sample.groups.iter().filter_map(|(id, group)| Some((id, *group.lags.get(topic)?))).collect();
+    let readers: Vec<_> = sample
+        .groups
+        .iter()
+        .filter_map(|(id, group)| Some((id, *group.lags.get(topic)?)))
+        .collect();
     let nothing = match sample.group_count {
-        Some(_) => {
-            empty("No readers found", "A group appears here once it has committed offsets of this topic.")
-        }
+        Some(_) => empty(
+            "No readers found",
+            "A group appears here once it has committed offsets of this topic.",
+        ),
         None => empty("The readers are not known yet", COLLECTING),
     };
     let table = Listing::new(visit, &readers)

@@ -17,12 +17,23 @@ use crate::view::{Page, Tone, badge, empty, form, link, live};
 use crate::visit::Visit;
 
 const EXAMPLE: &str = "retention.ms=7d\ncleanup.policy=compact";
-const KINDS: [(&str, &str); 3] = [("", "Regular"), ("all", "Also internal"), ("unhealthy", "Unhealthy")];
+const KINDS: [(&str, &str); 3] = [
+    ("", "Regular"),
+    ("all", "Also internal"),
+    ("unhealthy", "Unhealthy"),
+];
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
-    let (all, sample, policies) =
-        tokio::join!(visit.cluster.topics(), visit.cluster.sample(), facts::policies(visit));
-    let (all, fields, policies) = (all?, &visit.fields, policies.ok().flatten().unwrap_or_default());
+    let (all, sample, policies) = tokio::join!(
+        visit.cluster.topics(),
+        visit.cluster.sample(),
+        facts::policies(visit)
+    );
+    let (all, fields, policies) = (
+        all?,
+        &visit.fields,
+        policies.ok().flatten().unwrap_or_default(),
+    );
     let (is_shown, nothing): (fn(&Topic, &Sample) -> bool, _) = match fields.get("show") {
         "all" => (|_, _| true, none_yet()),
         "unhealthy" => (
@@ -45,7 +56,9 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     };
     let table = Listing::new(
         visit,
-        all.iter().map(|it| &**it).filter(|it| is_shown(it, &sample) && fields.selects(&it.name)),
+        all.iter()
+            .map(|it| &**it)
+            .filter(|it| is_shown(it, &sample) && fields.selects(&it.name)),
     )
     .column(Long("Topic"), name)
     .by("name", |it| &*it.name)
@@ -56,14 +69,22 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     .by("replicas", replication_factor)
     .minor()
     .column(Number("Retention"), |it| {
-        known(policy(it), |it| it.retention_ms.map_or("unlimited".into(), duration))
+        known(policy(it), |it| {
+            it.retention_ms.map_or("unlimited".into(), duration)
+        })
     })
-    .by("retention", |it| policy(it).map(|it| it.retention_ms.unwrap_or(i64::MAX)))
+    .by("retention", |it| {
+        policy(it).map(|it| it.retention_ms.unwrap_or(i64::MAX))
+    })
     .minor()
-    .column(Number("Records"), |it| known(figures(it).and_then(TopicSample::records), count))
+    .column(Number("Records"), |it| {
+        known(figures(it).and_then(TopicSample::records), count)
+    })
     .by("records", |it| figures(it)?.records())
     .minor()
-    .column(Number("Size"), |it| known(figures(it).and_then(TopicSample::bytes), size))
+    .column(Number("Size"), |it| {
+        known(figures(it).and_then(TopicSample::bytes), size)
+    })
     .by("size", |it| figures(it)?.bytes())
     .column(Number("Records/s"), |it| rate(visit, &sample, &it.name))
     .by("rate", |it| figures(it)?.records_per_second)
@@ -100,7 +121,9 @@ pub(super) async fn create(visit: &Visit) -> Result<String> {
         ..NewTopic::new(name)
     };
     for (name, value) in fields.pairs("settings")? {
-        topic.configs.insert(name.to_owned(), settings::without_unit(name, value));
+        topic
+            .configs
+            .insert(name.to_owned(), settings::without_unit(name, value));
     }
     only(visit.cluster.admin.create_topics(&[topic], false).await?)?;
     let appears = async {
@@ -116,20 +139,34 @@ pub(super) async fn create(visit: &Visit) -> Result<String> {
 }
 
 pub(super) fn rate(visit: &Visit, sample: &Sample, topic: &str) -> Markup {
-    let rate = sample.topics.get(topic).and_then(|it| it.records_per_second);
-    sparkline(&visit.cluster.history.lock().of_topic(topic), &known(rate, compact))
+    let rate = sample
+        .topics
+        .get(topic)
+        .and_then(|it| it.records_per_second);
+    sparkline(
+        &visit.cluster.history.lock().of_topic(topic),
+        &known(rate, compact),
+    )
 }
 
 /// By convention, tools begin the names of their own topics with an underscore. Connect's and
 /// MirrorMaker's are known by their usual names.
 pub(super) fn is_internal(topic: &Topic) -> bool {
-    let is_connects =
-        matches!(&*topic.name, "connect-configs" | "connect-offsets" | "connect-status" | "connect-statuses");
-    topic.is_internal || topic.name.starts_with('_') || topic.name.ends_with(".internal") || is_connects
+    let is_connects = matches!(
+        &*topic.name,
+        "connect-configs" | "connect-offsets" | "connect-status" | "connect-statuses"
+    );
+    topic.is_internal
+        || topic.name.starts_with('_')
+        || topic.name.ends_with(".internal")
+        || is_connects
 }
 
 pub(super) fn replication_factor(topic: &Topic) -> usize {
-    topic.partitions.first().map_or(0, |partition| partition.replicas.len())
+    topic
+        .partitions
+        .first()
+        .map_or(0, |partition| partition.replicas.len())
 }
 
 pub(super) fn none_yet() -> Markup {

@@ -16,7 +16,11 @@ use crate::visit::Visit;
 const OPEN: &str = "Ongoing";
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
-    let mut all = visit.cluster.admin.list_transactions(&TransactionFilter::default()).await?;
+    let mut all = visit
+        .cluster
+        .admin
+        .list_transactions(&TransactionFilter::default())
+        .await?;
     all.retain(|it| visit.fields.selects(&it.transactional_id));
     all.sort_by_key(|it| it.state != OPEN);
     let table = Listing::new(visit, &all)
@@ -34,27 +38,45 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .minor()
         .or(empty("No transactions yet", "Producers with a transactional.id appear here."));
     let filter = form::filter(&visit.fields, "Part of a transactional id", html! {});
-    Ok(Page::new("Transactions", html! { (filter) (live("transactions", table)) }))
+    Ok(Page::new(
+        "Transactions",
+        html! { (filter) (live("transactions", table)) },
+    ))
 }
 
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let transaction = visit.cluster.admin.describe_transaction(id).await?;
     let page = Paged::new(visit, &transaction.partitions);
     // The first offsets need READ on the topics, which the rest of the page does not.
-    let producers = visit.cluster.admin.describe_producers(page.items).await.unwrap_or_default();
-    let nothing = empty("No open transaction", "No read_committed consumer is waiting for this producer.");
-    let table = page.table([Long("Topic"), Number("Partition"), Number("First offset")], nothing, |name| {
-        let mut states =
-            producers.iter().filter(|(of, _)| of == name).flat_map(|(_, states)| states).flatten();
-        let first = states
-            .find(|it| it.producer_id == transaction.producer_id)
-            .and_then(|it| it.current_transaction_start_offset);
-        cells![
-            link("topics", &name.topic),
-            name.partition,
-            html! { a href=(browser::address(name, first)) { (text::list(first)) } }
-        ]
-    });
+    let producers = visit
+        .cluster
+        .admin
+        .describe_producers(page.items)
+        .await
+        .unwrap_or_default();
+    let nothing = empty(
+        "No open transaction",
+        "No read_committed consumer is waiting for this producer.",
+    );
+    let table = page.table(
+        [Long("Topic"), Number("Partition"), Number("First offset")],
+        nothing,
+        |name| {
+            let mut states = producers
+                .iter()
+                .filter(|(of, _)| of == name)
+                .flat_map(|(_, states)| states)
+                .flatten();
+            let first = states
+                .find(|it| it.producer_id == transaction.producer_id)
+                .and_then(|it| it.current_transaction_start_offset);
+            cells![
+                link("topics", &name.topic),
+                name.partition,
+                html! { a href=(browser::address(name, first)) { (text::list(first)) } }
+            ]
+        },
+    );
     let facts = facts(&[
         ("State", &state(&transaction.state)),
         ("Began", &known(transaction.start_ms, ago)),
@@ -64,11 +86,16 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         ("Coordinator", &broker_link(transaction.coordinator)),
     ]);
     let began = form::hidden("began", &transaction.start_ms.unwrap_or(-1).to_string());
-    let question =
-        "This fences the producer, which then has to be restarted, and aborts its open transaction.";
-    let actions =
-        html! { @if transaction.state == OPEN { (form::confirm("abort", "Abort", question, began)) } };
-    Ok(Page::new(id, live("transaction", html! { (facts) (section("Partitions", table)) })).actions(actions))
+    let question = "This fences the producer, which then has to be restarted, and aborts its open transaction.";
+    let actions = html! { @if transaction.state == OPEN { (form::confirm("abort", "Abort", question, began)) } };
+    Ok(Page::new(
+        id,
+        live(
+            "transaction",
+            html! { (facts) (section("Partitions", table)) },
+        ),
+    )
+    .actions(actions))
 }
 
 pub(super) async fn abort(visit: &Visit, id: &str) -> Result<String> {

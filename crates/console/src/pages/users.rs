@@ -16,10 +16,16 @@ use crate::visit::Visit;
 const ITERATIONS: u32 = 4096;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
-    let users = visit.cluster.admin.describe_user_scram_credentials(&[]).await?;
+    let users = visit
+        .cluster
+        .admin
+        .describe_user_scram_credentials(&[])
+        .await?;
     let users = users.iter().filter(|(name, _)| visit.fields.selects(name));
-    let rows: Vec<_> =
-        users.flat_map(|(name, all)| all.iter().map(move |it| (name, it))).enumerate().collect();
+    let rows: Vec<_> = users
+        .flat_map(|(name, all)| all.iter().map(move |it| (name, it)))
+        .enumerate()
+        .collect();
     let nothing = empty(
         "No SCRAM users yet",
         "Users of PLAIN, OAuth, Kerberos and certificates are kept outside the cluster.",
@@ -27,7 +33,9 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let table = Listing::new(visit, &rows)
         .column(Long("User"), |(_, (name, _))| text::name(name))
         .by("name", |(_, (name, _))| *name)
-        .column(Short("Mechanism"), |(_, (_, it))| it.mechanism.mechanism_name())
+        .column(Short("Mechanism"), |(_, (_, it))| {
+            it.mechanism.mechanism_name()
+        })
         .by("mechanism", |(_, (_, it))| it.mechanism.mechanism_name())
         .column(Short("Iterations"), |(_, (_, it))| it.iterations)
         .by("iterations", |(_, (_, it))| f64::from(it.iterations))
@@ -37,7 +45,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         })
         .column(Action, |(number, (name, credential))| {
             let mechanism = credential.mechanism.mechanism_name();
-            let question = format!("Delete the {mechanism} password of {name}? The user's ACLs stay.");
+            let question =
+                format!("Delete the {mechanism} password of {name}? The user's ACLs stay.");
             let fields = form::exact("delete", &[("user", name), ("mechanism", mechanism)]);
             form::confirm(&format!("delete-{number}"), "Delete", &question, fields)
         })
@@ -52,23 +61,36 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
     let (admin, fields) = (&visit.cluster.admin, &visit.fields);
     if let Some(deleted) = form::read_exact(fields, "delete") {
         visit.record("delete", deleted.get("user"));
-        admin.delete_user_scram_credential(deleted.get("user"), mechanism(&deleted)?).await?;
+        admin
+            .delete_user_scram_credential(deleted.get("user"), mechanism(&deleted)?)
+            .await?;
     } else {
         fields.required("password")?;
-        let info = ScramCredentialInfo { mechanism: mechanism(fields)?, iterations: ITERATIONS };
+        let info = ScramCredentialInfo {
+            mechanism: mechanism(fields)?,
+            iterations: ITERATIONS,
+        };
         visit.record("set-password", fields.get("user"));
-        admin.set_user_scram_credential(fields.required("user")?, info, fields.get("password")).await?;
+        admin
+            .set_user_scram_credential(fields.required("user")?, info, fields.get("password"))
+            .await?;
     }
     Ok(done(&["users"], "saved"))
 }
 
 fn mechanism(fields: &Fields) -> Result<ScramMechanism> {
-    let found = ScramMechanism::ALL.iter().find(|it| it.mechanism_name() == fields.get("mechanism"));
-    found.copied().ok_or_else(|| Problem::invalid("Choose a mechanism."))
+    let found = ScramMechanism::ALL
+        .iter()
+        .find(|it| it.mechanism_name() == fields.get("mechanism"));
+    found
+        .copied()
+        .ok_or_else(|| Problem::invalid("Choose a mechanism."))
 }
 
 fn addition(fields: &Fields) -> Markup {
-    let mechanisms = ScramMechanism::ALL.iter().map(|it| (it.mechanism_name(), it.mechanism_name()));
+    let mechanisms = ScramMechanism::ALL
+        .iter()
+        .map(|it| (it.mechanism_name(), it.mechanism_name()));
     html! {
         details.card.changes open[fields.has("mechanism")] {
             summary { "Add a user or change a password" }

@@ -32,7 +32,9 @@ pub(super) struct Decoder {
 impl<'r> Content<'r> {
     /// Binary numbers are often valid UTF-8, but hold zero bytes, which text rarely does.
     pub(crate) fn plain(bytes: Option<&'r [u8]>) -> Self {
-        let Some(bytes) = bytes else { return Self::Null };
+        let Some(bytes) = bytes else {
+            return Self::Null;
+        };
         str::from_utf8(bytes)
             .ok()
             .filter(|_| !bytes.contains(&0))
@@ -50,7 +52,11 @@ impl<'r> Content<'r> {
 
     /// Returns the bytes that searches and filters look through; `None` for null.
     pub(super) fn bytes(&self) -> Option<&[u8]> {
-        if let Self::Bytes(bytes, _) = self { Some(bytes) } else { self.text().map(str::as_bytes) }
+        if let Self::Bytes(bytes, _) = self {
+            Some(bytes)
+        } else {
+            self.text().map(str::as_bytes)
+        }
     }
 
     /// Returns whether a visitor means this key. Binary keys are typed in hex or as their integer.
@@ -58,7 +64,8 @@ impl<'r> Content<'r> {
         match self {
             Self::Decoded(json) => json == typed || json.trim_matches('"') == typed,
             Self::Bytes(bytes, _) => {
-                self.integer().is_some_and(|number| typed.parse() == Ok(number))
+                self.integer()
+                    .is_some_and(|number| typed.parse() == Ok(number))
                     || bytes.len() <= typed.len() && hex(bytes).eq_ignore_ascii_case(typed)
             }
             _ => self.bytes() == Some(typed.as_bytes()),
@@ -67,13 +74,17 @@ impl<'r> Content<'r> {
 
     /// Returns the number that Kafka's integer or long serializer would have written as these bytes.
     pub(crate) fn integer(&self) -> Option<i64> {
-        let Self::Bytes(bytes, _) = *self else { return None };
+        let Self::Bytes(bytes, _) = *self else {
+            return None;
+        };
         binary_integer(bytes)
     }
 
     /// Returns the reason if the data names a schema and could not be decoded with it.
     pub(super) fn decoding_failure(&self) -> Option<&String> {
-        let Self::Bytes(_, reason) = self else { return None };
+        let Self::Bytes(_, reason) = self else {
+            return None;
+        };
         reason.as_ref().filter(|_| self.integer().is_none())
     }
 
@@ -96,10 +107,15 @@ impl<'r> Content<'r> {
 
 impl Decoder {
     pub(super) fn new(registry: Option<Client>) -> Self {
-        let absent = "the console knows no schema registry (--registry, klamm.console.registry.url)";
+        let absent =
+            "the console knows no schema registry (--registry, klamm.console.registry.url)";
         let bounded = |client| Deserializer::new(client).with_decoded_bytes_max(DECODED_MEMORY_MAX);
         let registry = registry.map(bounded).ok_or(absent.to_owned());
-        Self { registry, unknown_schemas: HashMap::new(), outage: None }
+        Self {
+            registry,
+            unknown_schemas: HashMap::new(),
+            outage: None,
+        }
     }
 
     /// Returns the reason if the registry has failed, refuses this visitor, or is no longer asked.
@@ -108,7 +124,9 @@ impl Decoder {
     }
 
     pub(super) async fn decode<'r>(&mut self, payload: Option<Payload<'r>>) -> Content<'r> {
-        let Some(payload) = payload else { return Content::Null };
+        let Some(payload) = payload else {
+            return Content::Null;
+        };
         let id = match payload.header.unwrap_or(payload.bytes) {
             // No schema has the id 0, and most 64-bit counters begin like this.
             [0, 0, 0, 0, 0, ..] => None,
@@ -116,7 +134,9 @@ impl Decoder {
             prefix @ [1, ..] => prefix.get(..17),
             _ => None,
         };
-        let Some(id) = id else { return Content::plain(Some(payload.bytes)) };
+        let Some(id) = id else {
+            return Content::plain(Some(payload.bytes));
+        };
         match self.with_schema(id, payload).await {
             Ok(json) => Content::Decoded(json),
             Err(reason) => Content::Bytes(payload.bytes, Some(reason)),
@@ -141,13 +161,18 @@ impl Decoder {
             Error::Value(..)
                 | Error::NoSchemaId
                 | Error::Schema(_)
-                | Error::Refused { code: 404 | 40400..40500, .. }
+                | Error::Refused {
+                    code: 404 | 40400..40500,
+                    ..
+                }
         ) {
             self.outage = Some(error.to_string());
         }
         match error {
             Error::Value(..) | Error::NoSchemaId => {}
-            Error::Refused { .. } | Error::Schema(_) if self.unknown_schemas.len() < UNKNOWN_SCHEMAS_MAX => {
+            Error::Refused { .. } | Error::Schema(_)
+                if self.unknown_schemas.len() < UNKNOWN_SCHEMAS_MAX =>
+            {
                 self.unknown_schemas.insert(id.to_vec(), error.to_string());
             }
             _ => (self.registry, self.outage) = (Err(error.to_string()), Some(error.to_string())),

@@ -10,8 +10,9 @@ const DIGITS_MAX: usize = 15;
 /// Their numbers are doubles, so an exponent is safe only if it is short.
 const EXPONENT_DIGITS_MAX: usize = 2;
 /// Beginnings of words that can be part of a date or a time.
-const MONTHS: [&str; 12] =
-    ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+const MONTHS: [&str; 12] = [
+    "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
+];
 const MARKS: [&str; 7] = ["e", "t", "z", "a", "p", "am", "pm"];
 
 /// Returns the cell of a JSON value. It is empty for null, and has two quotes for an empty text.
@@ -25,7 +26,11 @@ pub(super) fn cell(json: &Json<'_>) -> String {
 }
 
 pub(super) fn text(text: &str) -> String {
-    format!("\"{}{}\"", if is_converted(text) { "'" } else { "" }, text.replace('"', "\"\""))
+    format!(
+        "\"{}{}\"",
+        if is_converted(text) { "'" } else { "" },
+        text.replace('"', "\"\"")
+    )
 }
 
 fn is_held(number: &str) -> bool {
@@ -44,10 +49,15 @@ fn is_converted(text: &str) -> bool {
         return true;
     }
     let lower = start.trim_end().to_lowercase();
-    let mut words = lower.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
-    let fits_a_number = |word: &str| MARKS.contains(&word) || MONTHS.iter().any(|it| word.starts_with(it));
+    let mut words = lower
+        .split(|c: char| !c.is_alphabetic())
+        .filter(|word| !word.is_empty());
+    let fits_a_number =
+        |word: &str| MARKS.contains(&word) || MONTHS.iter().any(|it| word.starts_with(it));
     matches!(&*lower, "true" | "false")
-        || lower.contains(char::is_numeric) && !lower.starts_with(['{', '[']) && words.all(fits_a_number)
+        || lower.contains(char::is_numeric)
+            && !lower.starts_with(['{', '['])
+            && words.all(fits_a_number)
 }
 
 #[cfg(test)]

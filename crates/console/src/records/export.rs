@@ -71,10 +71,20 @@ pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result
         Format::JsonLines => ("application/jsonl; charset=utf-8", "jsonl"),
         Format::Csv => ("text/csv; charset=utf-8", "csv"),
     };
-    let name = topic.replace(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c), "_");
+    let name = topic.replace(
+        |c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c),
+        "_",
+    );
     let disposition = format!("attachment; filename=\"{name}.{extension}\"");
     let body = Body::from_stream(stream::iter([Ok(first)]).chain(rest));
-    Ok(([(CONTENT_TYPE, media_type), (CONTENT_DISPOSITION, &disposition)], body).into_response())
+    Ok((
+        [
+            (CONTENT_TYPE, media_type),
+            (CONTENT_DISPOSITION, &disposition),
+        ],
+        body,
+    )
+        .into_response())
 }
 
 impl Export {
@@ -83,7 +93,9 @@ impl Export {
         let _share = visit.take(&visit.console.budgets.exports)?;
         let query = Query::new(visit, &*visit.cluster.topic(topic).await?).await?;
         if let Some(warning) = query.warnings.first() {
-            return Err(Problem::invalid(format!("The export would not be complete. {warning}")));
+            return Err(Problem::invalid(format!(
+                "The export would not be complete. {warning}"
+            )));
         }
         let mut ranges = query.ranges(visit).await?;
         ranges.retain(|_, range| !range.is_empty());
@@ -96,9 +108,24 @@ impl Export {
             )));
         }
         let consumer = consumer(visit, query.isolation, SHORT_WAIT_MS)?;
-        consumer.assign(ranges.iter().map(|(name, range)| (name.clone(), StartAt::Offset(range.start))))?;
-        let ends = ranges.into_iter().map(|(name, range)| (name, range.end)).collect();
-        Ok(Self { query, consumer, ends, format, deadline: Instant::now() + EXPORT_TIME, written: 0, _share })
+        consumer.assign(
+            ranges
+                .iter()
+                .map(|(name, range)| (name.clone(), StartAt::Offset(range.start))),
+        )?;
+        let ends = ranges
+            .into_iter()
+            .map(|(name, range)| (name, range.end))
+            .collect();
+        Ok(Self {
+            query,
+            consumer,
+            ends,
+            format,
+            deadline: Instant::now() + EXPORT_TIME,
+            written: 0,
+            _share,
+        })
     }
 
     /// Spreadsheets take a file for UTF-8 only if it has a byte-order mark.
@@ -111,29 +138,41 @@ impl Export {
             [] => names.extend(["value", "headers"].map(str::to_owned)),
             columns => names.extend(columns.iter().map(ToString::to_string)),
         }
-        format!("\u{feff}{}\r\n", Vec::from_iter(names.iter().map(|name| csv::text(name))).join(","))
+        format!(
+            "\u{feff}{}\r\n",
+            Vec::from_iter(names.iter().map(|name| csv::text(name))).join(",")
+        )
     }
 
     /// Returns the next lines. They may be none, since a search can go on for long without a match.
     async fn next(mut self, visit: &Visit) -> Result<(Self, String)> {
-        visit.scan(async move { self.piece().await.map(|lines| (self, lines)) }).await?
+        visit
+            .scan(async move { self.piece().await.map(|lines| (self, lines)) })
+            .await?
     }
 
     async fn piece(&mut self) -> Result<String> {
         let (mut lines, pause) = (String::new(), Instant::now() + FILTER_STEP);
         while !self.ends.is_empty() && lines.len() < EXPORT_PIECE_BYTES && Instant::now() < pause {
             let event = timeout(STEP_TIMEOUT / 2, self.consumer.next()).await.ok();
-            let late = || Problem::unavailable("The export took too long. Use klamm consume --filter.");
-            let (partition, position) =
-                match event.filter(|_| Instant::now() < self.deadline).ok_or_else(late)?? {
-                    Event::Records(records) => {
-                        self.write(&records, &mut lines).await?;
-                        (records.partition().clone(), records.next_offset())
-                    }
-                    Event::EndOfPartition { partition, offset } => (partition, offset),
-                    _ => continue,
-                };
-            if self.ends.get(&partition).is_some_and(|end| position >= *end) {
+            let late =
+                || Problem::unavailable("The export took too long. Use klamm consume --filter.");
+            let (partition, position) = match event
+                .filter(|_| Instant::now() < self.deadline)
+                .ok_or_else(late)??
+            {
+                Event::Records(records) => {
+                    self.write(&records, &mut lines).await?;
+                    (records.partition().clone(), records.next_offset())
+                }
+                Event::EndOfPartition { partition, offset } => (partition, offset),
+                _ => continue,
+            };
+            if self
+                .ends
+                .get(&partition)
+                .is_some_and(|end| position >= *end)
+            {
                 self.ends.remove(&partition);
                 self.consumer.pause(&[partition])?;
             }
@@ -142,7 +181,9 @@ impl Export {
     }
 
     async fn write(&mut self, records: &Records, lines: &mut String) -> Result<()> {
-        let Some(&end) = self.ends.get(records.partition()) else { return Ok(()) };
+        let Some(&end) = self.ends.get(records.partition()) else {
+            return Ok(());
+        };
         oversize_note(records).map_or(Ok(()), |note| Err(Problem::invalid(note)))?;
         self.query.reader.refresh().await?;
         for record in records {
@@ -150,13 +191,27 @@ impl Export {
             if record.offset >= end {
                 break;
             }
-            let seen = self.query.reader.read(records.partition().partition, &record).await;
+            let seen = self
+                .query
+                .reader
+                .read(records.partition().partition, &record)
+                .await;
             let reader = &self.query.reader;
-            if let Some(reason) = reader.decoder.outage().or(reader.schemas.failure.as_deref()) {
-                return Err(Problem::unavailable(format!("Records cannot be decoded: {reason}.")));
+            if let Some(reason) = reader
+                .decoder
+                .outage()
+                .or(reader.schemas.failure.as_deref())
+            {
+                return Err(Problem::unavailable(format!(
+                    "Records cannot be decoded: {reason}."
+                )));
             }
             let is_match = self.query.admits(&seen);
-            if let Some(gap) = self.query.omission().or_else(|| self.unread_field(&seen, is_match)) {
+            if let Some(gap) = self
+                .query
+                .omission()
+                .or_else(|| self.unread_field(&seen, is_match))
+            {
                 let place = format!("partition {}, offset {}", seen.partition, seen.offset);
                 return Err(Problem::invalid(format!(
                     "The export would not be complete: at {place}, {gap}."
@@ -166,15 +221,21 @@ impl Export {
                 continue;
             }
             if seen.has_more_headers {
-                return Err(Problem::invalid(format!("A record has more than {HEADERS_MAX} headers.")));
+                return Err(Problem::invalid(format!(
+                    "A record has more than {HEADERS_MAX} headers."
+                )));
             }
             let _ = match self.format {
-                Format::JsonLines => writeln!(lines, "{}", json_line(&records.partition().topic, &seen)),
+                Format::JsonLines => {
+                    writeln!(lines, "{}", json_line(&records.partition().topic, &seen))
+                }
                 Format::Csv => write!(lines, "{}\r\n", self.csv_line(&seen)),
             };
             self.written += 1;
             if lines.len() > EXPORT_BATCH_BYTES_MAX {
-                return Err(Problem::invalid("A batch is too large once decoded. Use klamm consume."));
+                return Err(Problem::invalid(
+                    "A batch is too large once decoded. Use klamm consume.",
+                ));
             }
         }
         Ok(())
@@ -182,21 +243,48 @@ impl Export {
 
     /// A page warns of records that are not decoded. A file cannot, and would lack a match or have empty cells.
     fn unread_field(&self, seen: &Seen<'_>, is_match: bool) -> Option<String> {
-        let columns = self.query.columns.iter().filter(|_| is_match && self.format == Format::Csv);
-        let mut paths = self.query.filter.iter().flat_map(Filter::paths).chain(columns);
+        let columns = self
+            .query
+            .columns
+            .iter()
+            .filter(|_| is_match && self.format == Format::Csv);
+        let mut paths = self
+            .query
+            .filter
+            .iter()
+            .flat_map(Filter::paths)
+            .chain(columns);
         let path = paths.find(|path| seen.cannot_read(path))?;
-        Some(format!("the record cannot be decoded, so its field {path} is unknown"))
+        Some(format!(
+            "the record cannot be decoded, so its field {path} is unknown"
+        ))
     }
 
     fn csv_line(&self, seen: &Seen<'_>) -> String {
-        let time = Some(seen.timestamp_ms).filter(|ms| *ms >= 0).map(date_time).unwrap_or_default();
-        let mut cells = vec![time, seen.partition.to_string(), seen.offset.to_string(), csv_part(&seen.key)];
+        let time = Some(seen.timestamp_ms)
+            .filter(|ms| *ms >= 0)
+            .map(date_time)
+            .unwrap_or_default();
+        let mut cells = vec![
+            time,
+            seen.partition.to_string(),
+            seen.offset.to_string(),
+            csv_part(&seen.key),
+        ];
         if self.query.columns.is_empty() {
-            let headers = if seen.headers.is_empty() { String::new() } else { csv::text(&headers(seen)) };
+            let headers = if seen.headers.is_empty() {
+                String::new()
+            } else {
+                csv::text(&headers(seen))
+            };
             cells.extend([csv_part(&seen.value), headers]);
         }
         let fields = seen.fields();
-        let cell = |path| selected(&fields, path).map(|json| csv::cell(&json)).unwrap_or_default();
+        let cell = |path| {
+            selected(&fields, path)
+                .map(|json| csv::cell(&json))
+                .unwrap_or_default()
+        };
         cells.extend(self.query.columns.iter().map(cell));
         cells.join(",")
     }
@@ -204,24 +292,42 @@ impl Export {
 
 /// Returns a line that `klamm produce --json` reads.
 fn json_line(topic: &str, seen: &Seen<'_>) -> String {
-    let Seen { partition, offset, timestamp_ms, .. } = seen;
+    let Seen {
+        partition,
+        offset,
+        timestamp_ms,
+        ..
+    } = seen;
     let place = format!(r#""partition":{partition},"offset":{offset},"timestamp":{timestamp_ms}"#);
     let (key, value) = (member("key", &seen.key), member("value", &seen.value));
-    format!(r#"{{"topic":{},{place},"headers":{},{key},{value}}}"#, json!(topic), headers(seen))
+    format!(
+        r#"{{"topic":{},{place},"headers":{},{key},{value}}}"#,
+        json!(topic),
+        headers(seen)
+    )
 }
 
 fn headers(seen: &Seen<'_>) -> String {
     let header = |(name, value): &(&[u8], Content<'_>)| {
-        format!(r#"{{"name":{},{}}}"#, json!(String::from_utf8_lossy(name)), member("value", value))
+        format!(
+            r#"{{"name":{},{}}}"#,
+            json!(String::from_utf8_lossy(name)),
+            member("value", value)
+        )
     };
-    format!("[{}]", Vec::from_iter(seen.headers.iter().map(header)).join(","))
+    format!(
+        "[{}]",
+        Vec::from_iter(seen.headers.iter().map(header)).join(",")
+    )
 }
 
 /// A JSON object stays an object. All other text becomes a string, so that `007` keeps its zeros.
 fn member(name: &str, content: &Content<'_>) -> String {
     let json = match content {
         Content::Null => "null".to_owned(),
-        Content::Bytes(bytes, _) => return format!(r#""{name}_base64":"{}""#, BASE64_STANDARD.encode(bytes)),
+        Content::Bytes(bytes, _) => {
+            return format!(r#""{name}_base64":"{}""#, BASE64_STANDARD.encode(bytes));
+        }
         Content::Decoded(json) => json.clone(),
         Content::Masked => json!(MASKED).to_string(),
         Content::Text(text) => match Json::parse(text) {
@@ -236,7 +342,9 @@ fn csv_part(content: &Content<'_>) -> String {
     match content {
         Content::Null => String::new(),
         Content::Bytes(bytes, _) => csv::text(&format!("base64:{}", BASE64_STANDARD.encode(bytes))),
-        Content::Decoded(text) => Json::parse(text).map_or_else(|| csv::text(text), |json| csv::cell(&json)),
+        Content::Decoded(text) => {
+            Json::parse(text).map_or_else(|| csv::text(text), |json| csv::cell(&json))
+        }
         Content::Masked => csv::text(MASKED),
         Content::Text(text) => csv::text(text),
     }

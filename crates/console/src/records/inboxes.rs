@@ -25,8 +25,12 @@ pub(super) async fn sources(visit: &Visit, topic: &str) -> Result<Feeds> {
         if !has_state && topic != pending && topic != ids {
             continue;
         }
-        let rights =
-            visit.cluster.admin.authorized_operations_on_names(std::slice::from_ref(&totals)).await?.concat();
+        let rights = visit
+            .cluster
+            .admin
+            .authorized_operations_on_names(std::slice::from_ref(&totals))
+            .await?
+            .concat();
         let targets = match has_state {
             true if rights.contains(&AclOperation::Read) => targets(visit, &inbox).await,
             // The visitor would see the totals if there were any, so this is some other program's changelog.
@@ -34,7 +38,10 @@ pub(super) async fn sources(visit: &Visit, topic: &str) -> Result<Feeds> {
             _ => [None].into(),
         };
         for name in [topic, inbox.name()] {
-            feeds.entry(name.to_owned()).or_default().extend(targets.iter().cloned());
+            feeds
+                .entry(name.to_owned())
+                .or_default()
+                .extend(targets.iter().cloned());
         }
     }
     Ok(feeds)
@@ -50,16 +57,25 @@ pub(super) fn is_for_scheduler(record: &Record<'_>) -> bool {
 /// Returns the inboxes without a usual name to which a topic would belong by its name.
 fn candidates(topic: &str) -> Vec<Inbox> {
     let nameless = Inbox::named("");
-    let suffixes = [String::new(), nameless.dead_letters()].into_iter().chain(nameless.changelogs());
+    let suffixes = [String::new(), nameless.dead_letters()]
+        .into_iter()
+        .chain(nameless.changelogs());
     let inboxes = suffixes.filter_map(|suffix| topic.strip_suffix(&suffix).map(Inbox::named));
-    inboxes.filter(|inbox| inbox.usual_target().is_none()).collect()
+    inboxes
+        .filter(|inbox| inbox.usual_target().is_none())
+        .collect()
 }
 
 /// `None` stands for any topic.
 async fn targets(visit: &Visit, inbox: &Inbox) -> BTreeSet<Option<String>> {
-    let totals = schedules::totals(&visit.cluster.admin, inbox).await.unwrap_or_default();
+    let totals = schedules::totals(&visit.cluster.admin, inbox)
+        .await
+        .unwrap_or_default();
     match totals.is_empty() {
         true => [None].into(),
-        false => totals.into_values().map(|of_partition| Some(of_partition.target)).collect(),
+        false => totals
+            .into_values()
+            .map(|of_partition| Some(of_partition.target))
+            .collect(),
     }
 }

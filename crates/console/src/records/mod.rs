@@ -15,8 +15,8 @@ mod sight;
 mod tail;
 
 use klamm_client::{
-    AutoOffsetReset, Consumer, ConsumerConfig, Event, IsolationLevel, RecordError, Records, StartAt,
-    TopicPartition,
+    AutoOffsetReset, Consumer, ConsumerConfig, Event, IsolationLevel, RecordError, Records,
+    StartAt, TopicPartition,
 };
 
 pub(crate) use self::content::Content;
@@ -36,30 +36,61 @@ use crate::visit::Visit;
 const SHORT_WAIT_MS: i32 = 5;
 
 /// Returns a batch whose first record has this offset.
-pub(crate) async fn read_at(visit: &Visit, topic: &str, partition: &str, offset: &str) -> Result<Records> {
+pub(crate) async fn read_at(
+    visit: &Visit,
+    topic: &str,
+    partition: &str,
+    offset: &str,
+) -> Result<Records> {
     let missing = || {
         let causes = "Retention or compaction may have removed it.";
-        Problem::missing(format!("Partition {partition} has no record at offset {offset}. {causes}"))
+        Problem::missing(format!(
+            "Partition {partition} has no record at offset {offset}. {causes}"
+        ))
     };
     let (Ok(index), Ok(offset @ 0..)) = (partition.parse::<i32>(), offset.parse::<i64>()) else {
         return Err(missing());
     };
-    if visit.cluster.topic(topic).await?.partitions.get(index as usize).ok_or_else(missing)?.leader.is_none()
+    if visit
+        .cluster
+        .topic(topic)
+        .await?
+        .partitions
+        .get(index as usize)
+        .ok_or_else(missing)?
+        .leader
+        .is_none()
     {
-        return Err(Problem::unavailable(format!("Partition {index} has no leader.")));
+        return Err(Problem::unavailable(format!(
+            "Partition {index} has no leader."
+        )));
     }
     let _turn = visit.search_turn().await;
     let mut consumer = consumer(visit, IsolationLevel::ReadUncommitted, SHORT_WAIT_MS)?;
     consumer.assign([(TopicPartition::new(topic, index), StartAt::Offset(offset))])?;
-    let Event::Records(records) = consumer.next().await? else { return Err(missing()) };
+    let Event::Records(records) = consumer.next().await? else {
+        return Err(missing());
+    };
     if let Some(note) = oversize_note(&records) {
         return Err(Problem::invalid(note));
     }
-    let first = records.iter().next().transpose()?.map(|record| record.offset);
-    if first == Some(offset) { Ok(records) } else { Err(missing()) }
+    let first = records
+        .iter()
+        .next()
+        .transpose()?
+        .map(|record| record.offset);
+    if first == Some(offset) {
+        Ok(records)
+    } else {
+        Err(missing())
+    }
 }
 
-fn consumer(visit: &Visit, isolation_level: IsolationLevel, fetch_max_wait_ms: i32) -> Result<Consumer> {
+fn consumer(
+    visit: &Visit,
+    isolation_level: IsolationLevel,
+    fetch_max_wait_ms: i32,
+) -> Result<Consumer> {
     let consumer = Consumer::new(ConsumerConfig {
         client: visit.cluster.client.clone(),
         isolation_level,
@@ -78,7 +109,9 @@ fn consumer(visit: &Visit, isolation_level: IsolationLevel, fetch_max_wait_ms: i
 
 /// Returns a note for the visitor if this batch is too large for the console.
 fn oversize_note(records: &Records) -> Option<String> {
-    let Some(Err(RecordError::BatchTooLarge { max })) = records.iter().next() else { return None };
+    let Some(Err(RecordError::BatchTooLarge { max })) = records.iter().next() else {
+        return None;
+    };
     let (first, last) = (records.header().base_offset, records.next_offset() - 1);
     Some(format!(
         "The offsets {first} to {last} of partition {} are not shown: their batch has more than {} MiB once \

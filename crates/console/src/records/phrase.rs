@@ -12,7 +12,9 @@ impl Phrase {
     pub(super) fn is_in(&self, bytes: &[u8]) -> bool {
         match str::from_utf8(bytes) {
             Ok(text) => self.is_in_text(text),
-            Err(_) => bytes.utf8_chunks().any(|chunk| self.is_in_text(chunk.valid())),
+            Err(_) => bytes
+                .utf8_chunks()
+                .any(|chunk| self.is_in_text(chunk.valid())),
         }
     }
 
@@ -23,7 +25,11 @@ impl Phrase {
 
 /// The small form of `Σ` depends on its place in a word, and a phrase may end anywhere.
 fn folded(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.to_lowercase().replace('ς', "σ") }
+    if text.is_ascii() {
+        text.to_ascii_lowercase()
+    } else {
+        text.to_lowercase().replace('ς', "σ")
+    }
 }
 
 #[cfg(test)]
@@ -32,9 +38,11 @@ mod tests {
 
     #[test]
     fn a_phrase_is_found_in_any_case_and_between_other_bytes() {
-        for (phrase, bytes) in
-            [("ÄRGER", "viel ärger".as_bytes()), ("ΟΣ", "κόσμοσυρροή".as_bytes()), ("a.B", b"\xff\0A.b\xfe")]
-        {
+        for (phrase, bytes) in [
+            ("ÄRGER", "viel ärger".as_bytes()),
+            ("ΟΣ", "κόσμοσυρροή".as_bytes()),
+            ("a.B", b"\xff\0A.b\xfe"),
+        ] {
             assert!(Phrase::new(phrase).is_in(bytes), "{phrase}");
         }
         assert!(!Phrase::new("a.b").is_in(b"axb") && !Phrase::new("ab").is_in(b"a\xffb"));

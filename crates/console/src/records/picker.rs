@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use klamm_client::{Consumer, Event, IsolationLevel, OffsetSpec, Record, Records, StartAt, TopicPartition};
+use klamm_client::{
+    Consumer, Event, IsolationLevel, OffsetSpec, Record, Records, StartAt, TopicPartition,
+};
 use klamm_operations::offsets::look_up;
 
 use super::{SHORT_WAIT_MS, consumer};
@@ -41,8 +43,15 @@ impl Picker {
     }
 
     /// Returns the committed batch that covers an offset. [`record_at`] finds the record in it.
-    pub(crate) async fn pick(&mut self, partition: i32, offset: i64) -> Result<Result<Records, Uncommitted>> {
-        let name = TopicPartition { topic: self.topic.clone(), partition };
+    pub(crate) async fn pick(
+        &mut self,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Result<Records, Uncommitted>> {
+        let name = TopicPartition {
+            topic: self.topic.clone(),
+            partition,
+        };
         if offset >= self.last_stable_offset(&name).await? {
             return Ok(Err(Uncommitted::Undecided));
         }
@@ -57,33 +66,55 @@ impl Picker {
             };
         }
         let batch = self.fetched.as_ref().map(|(_, batch)| batch);
-        Ok(batch.filter(|batch| batch.header().base_offset <= offset).cloned().ok_or(Uncommitted::Aborted))
+        Ok(batch
+            .filter(|batch| batch.header().base_offset <= offset)
+            .cloned()
+            .ok_or(Uncommitted::Aborted))
     }
 
     async fn last_stable_offset(&mut self, name: &TopicPartition) -> Result<i64> {
         if !self.last_stable_offsets.contains_key(name) {
             let (admin, partitions) = (self.consumer.admin(), std::slice::from_ref(name));
-            let found =
-                look_up(&admin, partitions, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
+            let found = look_up(
+                &admin,
+                partitions,
+                OffsetSpec::Latest,
+                IsolationLevel::ReadCommitted,
+            )
+            .await?;
             self.last_stable_offsets.extend(found);
         }
-        let unknown = || Problem::unavailable(format!("The leader of {name} does not name its end."));
-        self.last_stable_offsets.get(name).copied().ok_or_else(unknown)
+        let unknown =
+            || Problem::unavailable(format!("The leader of {name} does not name its end."));
+        self.last_stable_offsets
+            .get(name)
+            .copied()
+            .ok_or_else(unknown)
     }
 }
 
 /// `None` if compaction has removed the record, or the batch is too large for the console.
 pub(crate) fn record_at(batch: &Records, offset: i64) -> Option<Record<'_>> {
-    batch.iter().map_while(|record| record.ok()).find(|record| record.offset == offset)
+    batch
+        .iter()
+        .map_while(|record| record.ok())
+        .find(|record| record.offset == offset)
 }
 
 /// Returns the state of a record that was read without isolation; `None` if it is real.
-pub(crate) async fn uncommitted(visit: &Visit, batch: &Records, offset: i64) -> Result<Option<Uncommitted>> {
+pub(crate) async fn uncommitted(
+    visit: &Visit,
+    batch: &Records,
+    offset: i64,
+) -> Result<Option<Uncommitted>> {
     if !batch.header().attributes.is_transactional() {
         return Ok(None);
     }
     let TopicPartition { topic, partition } = batch.partition();
-    Ok(Picker::new(visit, topic)?.pick(*partition, offset).await?.err())
+    Ok(Picker::new(visit, topic)?
+        .pick(*partition, offset)
+        .await?
+        .err())
 }
 
 /// Refuses the field `uncommitted` where the records could not be marked.

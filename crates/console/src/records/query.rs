@@ -57,16 +57,26 @@ impl Query {
     pub(super) async fn new(visit: &Visit, topic: &Topic) -> Result<Self> {
         let fields = &visit.fields;
         let (mut partitions, offline): (Vec<_>, Vec<_>) =
-            partitions(topic, fields.get("partitions"))?.into_iter().partition(|it| {
-                topic.partitions.get(it.partition as usize).is_some_and(|it| it.leader.is_some())
-            });
+            partitions(topic, fields.get("partitions"))?
+                .into_iter()
+                .partition(|it| {
+                    topic
+                        .partitions
+                        .get(it.partition as usize)
+                        .is_some_and(|it| it.leader.is_some())
+                });
         let mut warnings = Vec::new();
         if !offline.is_empty() {
-            warnings.push(format!("Partitions without a leader are left out: {}.", offline.len()));
+            warnings.push(format!(
+                "Partitions without a leader are left out: {}.",
+                offline.len()
+            ));
         }
         if let Some(next) = partitions.get(SEARCH_PARTITIONS_MAX).map(|it| it.partition) {
             let remedy = format!("For the next ones, enter “{next}-” as partitions.");
-            warnings.push(format!("{SEARCH_PARTITIONS_MAX} partitions are read at a time. {remedy}"));
+            warnings.push(format!(
+                "{SEARCH_PARTITIONS_MAX} partitions are read at a time. {remedy}"
+            ));
             partitions.truncate(SEARCH_PARTITIONS_MAX);
         }
         let query = Self {
@@ -89,9 +99,9 @@ impl Query {
             text: fields.has("q").then(|| Phrase::new(fields.get("q"))),
         };
         match query.masked_part(query.reader.mask()) {
-            Some(part) => {
-                Err(Problem::forbidden(format!("The {part} is masked for you, so it cannot be searched.")))
-            }
+            Some(part) => Err(Problem::forbidden(format!(
+                "The {part} is masked for you, so it cannot be searched."
+            ))),
             None => Ok(query),
         }
     }
@@ -99,7 +109,11 @@ impl Query {
     /// Names the first masked thing that the search asks about. It could only find nothing there, which would
     /// look like an answer.
     fn masked_part(&self, mask: &Mask) -> Option<String> {
-        let path = self.filter.iter().flat_map(Filter::paths).find(|path| mask.hides(path));
+        let path = self
+            .filter
+            .iter()
+            .flat_map(Filter::paths)
+            .find(|path| mask.hides(path));
         let key = (self.key.is_some() && !mask.shows_key()).then(|| "key".to_owned());
         path.map(|path| format!("field {path}")).or(key)
     }
@@ -109,19 +123,31 @@ impl Query {
     }
 
     /// Returns the offsets that the whole search covers, over all its pages.
-    pub(super) async fn ranges(&self, visit: &Visit) -> Result<BTreeMap<TopicPartition, Range<i64>>> {
+    pub(super) async fn ranges(
+        &self,
+        visit: &Visit,
+    ) -> Result<BTreeMap<TopicPartition, Range<i64>>> {
         let list = |spec| look_up(&visit.cluster.admin, &self.partitions, spec, self.isolation);
-        let (starts, ends) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::Latest).await?);
+        let (starts, ends) = (
+            list(OffsetSpec::Earliest).await?,
+            list(OffsetSpec::Latest).await?,
+        );
         let positions = match visit.fields.get("from") {
             "time" => list(OffsetSpec::Timestamp(time::parse(visit.fields.get("at"))?)).await?,
             "offset" => {
                 let offset = visit.fields.number("at")?.unwrap_or(0);
-                self.partitions.iter().map(|partition| (partition.clone(), offset)).collect()
+                self.partitions
+                    .iter()
+                    .map(|partition| (partition.clone(), offset))
+                    .collect()
             }
             _ => starts.clone(),
         };
         let range = |(partition, end): (TopicPartition, i64)| {
-            let start = positions.get(&partition).map_or(end, |it| *it).max(*starts.get(&partition)?);
+            let start = positions
+                .get(&partition)
+                .map_or(end, |it| *it)
+                .max(*starts.get(&partition)?);
             Some((partition, start.min(end)..end))
         };
         Ok(ends.into_iter().filter_map(range).collect())
@@ -134,8 +160,15 @@ impl Query {
             return None;
         }
         let fields = seen.fields();
-        let members = if let Json::Object(members) = fields.value() { &members[..] } else { &[] };
-        let names = members.iter().map(|(name, _)| name).filter(|name| name.len() < PREVIEW_BYTES / 2);
+        let members = if let Json::Object(members) = fields.value() {
+            &members[..]
+        } else {
+            &[]
+        };
+        let names = members
+            .iter()
+            .map(|(name, _)| name)
+            .filter(|name| name.len() < PREVIEW_BYTES / 2);
         Some(Row {
             partition,
             offset: seen.offset,
@@ -143,16 +176,25 @@ impl Query {
             key: seen.key.preview(),
             cells: match &self.columns[..] {
                 [] => vec![(seen.value.preview(), false)],
-                columns => columns.iter().map(|path| preview(selected(&fields, path))).collect(),
+                columns => columns
+                    .iter()
+                    .map(|path| preview(selected(&fields, path)))
+                    .collect(),
             },
-            members: names.take(COLUMNS_MAX).map(|name| Path::of_member(name)).collect(),
+            members: names
+                .take(COLUMNS_MAX)
+                .map(|name| Path::of_member(name))
+                .collect(),
             mask: seen.mask.clone(),
         })
     }
 
     pub(super) fn admits(&mut self, seen: &Seen<'_>) -> bool {
         // Dead letters bring masks that their topic does not have.
-        if let Some(part) = (!seen.mask.is_empty()).then(|| self.masked_part(&seen.mask)).flatten() {
+        if let Some(part) = (!seen.mask.is_empty())
+            .then(|| self.masked_part(&seen.mask))
+            .flatten()
+        {
             self.masked_in_some = Some(part);
             return false;
         }
@@ -161,10 +203,19 @@ impl Query {
                 self.decoding_failure.get_or_insert_with(|| reason.clone());
             }
         }
-        let headers = seen.headers.iter().flat_map(|(name, value)| [Some(*name), value.bytes()]);
-        let mut parts = [seen.key.bytes(), seen.value.bytes()].into_iter().chain(headers).flatten();
+        let headers = seen
+            .headers
+            .iter()
+            .flat_map(|(name, value)| [Some(*name), value.bytes()]);
+        let mut parts = [seen.key.bytes(), seen.value.bytes()]
+            .into_iter()
+            .chain(headers)
+            .flatten();
         self.key.as_ref().is_none_or(|wanted| seen.key.is(wanted))
-            && self.text.as_ref().is_none_or(|text| parts.any(|part| text.is_in(part)))
+            && self
+                .text
+                .as_ref()
+                .is_none_or(|text| parts.any(|part| text.is_in(part)))
             && self.filter.as_ref().is_none_or(|filter| {
                 let fields = seen.fields();
                 // Tags, and content that cannot be decoded, mask a field in some records and not in others.
@@ -181,30 +232,49 @@ impl Query {
 
     /// Returns the first reason why [`Self::admits`] has left a record out without a verdict.
     pub(super) fn omission(&self) -> Option<String> {
-        let masked = self.masked_in_some.as_ref().map(|part| format!("the {part} is masked for you"));
+        let masked = self
+            .masked_in_some
+            .as_ref()
+            .map(|part| format!("the {part} is masked for you"));
         masked.or_else(|| self.given_up.clone())
     }
 
     /// Returns all reasons why the result may be incomplete.
     pub(super) fn into_warnings(mut self) -> Vec<String> {
-        let failure = self.reader.decoder.outage().map(str::to_owned).or(self.decoding_failure);
-        self.warnings.extend(failure.map(|reason| format!("Some records are not decoded: {reason}.")));
-        let left_out = |part| format!("Some records are left out, since their {part} is masked for you.");
+        let failure = self
+            .reader
+            .decoder
+            .outage()
+            .map(str::to_owned)
+            .or(self.decoding_failure);
+        self.warnings
+            .extend(failure.map(|reason| format!("Some records are not decoded: {reason}.")));
+        let left_out =
+            |part| format!("Some records are left out, since their {part} is masked for you.");
         self.warnings.extend(self.masked_in_some.map(left_out));
-        self.warnings.extend(self.given_up.map(|reason| format!("Some records are left out: {reason}.")));
+        self.warnings.extend(
+            self.given_up
+                .map(|reason| format!("Some records are left out: {reason}.")),
+        );
         if self.has_opaque_records {
-            self.warnings.push("Some records are not JSON, so the condition finds no fields in them.".into());
+            self.warnings.push(
+                "Some records are not JSON, so the condition finds no fields in them.".into(),
+            );
         }
         let unmarked = self.reader.schemas.failure.take();
-        self.warnings
-            .extend(unmarked.map(|reason| format!("Some records are masked whole, since {reason}.")));
+        self.warnings.extend(
+            unmarked.map(|reason| format!("Some records are masked whole, since {reason}.")),
+        );
         if self.reader.sight.lacks_target() {
             let reason = "No scheduler has read this inbox yet, or you may not read its totals";
-            self.warnings.push(format!("{reason}. So its target is unknown, and all masks apply."));
+            self.warnings.push(format!(
+                "{reason}. So its target is unknown, and all masks apply."
+            ));
         }
         if self.reader.sight.is_guessing() {
             let reason = "Connect does not say which topics hold dead letters";
-            self.warnings.push(format!("{reason}, so all masks apply to all topics."));
+            self.warnings
+                .push(format!("{reason}, so all masks apply to all topics."));
         }
         self.warnings
     }
@@ -213,14 +283,20 @@ impl Query {
 pub(crate) fn columns(fields: &Fields) -> Result<Vec<Path>> {
     match Path::parse_list(fields.get("columns")) {
         Ok(columns) if columns.len() <= COLUMNS_MAX => Ok(columns),
-        Ok(_) => Err(Problem::invalid(format!("Choose at most {COLUMNS_MAX} columns."))),
-        Err(error) => Err(Problem::invalid(format!("The columns are not understood {error}."))),
+        Ok(_) => Err(Problem::invalid(format!(
+            "Choose at most {COLUMNS_MAX} columns."
+        ))),
+        Err(error) => Err(Problem::invalid(format!(
+            "The columns are not understood {error}."
+        ))),
     }
 }
 
 fn filter(fields: &Fields) -> Result<Option<Filter>> {
     let text = Some(fields.get("filter")).filter(|text| !text.trim().is_empty());
-    let filter = text.map(|text| Filter::parse(text, &|text| time::parse(text).ok())).transpose();
+    let filter = text
+        .map(|text| Filter::parse(text, &|text| time::parse(text).ok()))
+        .transpose();
     filter.map_err(|error| Problem::invalid(format!("The condition is not understood {error}.")))
 }
 
@@ -229,8 +305,16 @@ pub(super) fn selected<'r>(record: &klamm_filter::Record<'r>, path: &Path) -> Op
     if *path.part() == Part::Value && matches!(record.value(), Json::Text(text) if text == MASKED) {
         return Some(record.value().clone());
     }
-    let mut found: Vec<_> = record.select(path).into_iter().map(|json| json.into_owned()).collect();
-    if found.len() > 1 { Some(Json::List(found)) } else { found.pop() }
+    let mut found: Vec<_> = record
+        .select(path)
+        .into_iter()
+        .map(|json| json.into_owned())
+        .collect();
+    if found.len() > 1 {
+        Some(Json::List(found))
+    } else {
+        found.pop()
+    }
 }
 
 fn preview(json: Option<Json<'_>>) -> (Markup, bool) {
@@ -249,24 +333,47 @@ pub(crate) fn partitions(topic: &Topic, list: &str) -> Result<Vec<TopicPartition
     let last = topic.partitions.len() as i32 - 1;
     let range = |item: &str| {
         let (from, to) = item.split_once('-').unwrap_or((item, item));
-        let (from, to) = (from.parse().ok()?, if to.is_empty() { last } else { to.parse().ok()? });
+        let (from, to) = (
+            from.parse().ok()?,
+            if to.is_empty() {
+                last
+            } else {
+                to.parse().ok()?
+            },
+        );
         (from <= to && to <= last).then_some(from..=to)
     };
-    let ranges: Option<Vec<_>> = list.split([',', ' ']).filter(|item| !item.is_empty()).map(range).collect();
-    let ranges = ranges.filter(|ranges| ranges.len() <= SEARCH_PARTITIONS_MAX).ok_or_else(|| {
-        Problem::invalid(format!(
-            "{} has the partitions 0 to {last}. Name them like this: 0, 4-7.",
-            topic.name
-        ))
-    })?;
-    let chosen =
-        (0..=last).filter(|index| ranges.is_empty() || ranges.iter().any(|range| range.contains(index)));
-    Ok(chosen.map(|partition| TopicPartition { topic: topic.name.clone(), partition }).collect())
+    let ranges: Option<Vec<_>> = list
+        .split([',', ' '])
+        .filter(|item| !item.is_empty())
+        .map(range)
+        .collect();
+    let ranges = ranges
+        .filter(|ranges| ranges.len() <= SEARCH_PARTITIONS_MAX)
+        .ok_or_else(|| {
+            Problem::invalid(format!(
+                "{} has the partitions 0 to {last}. Name them like this: 0, 4-7.",
+                topic.name
+            ))
+        })?;
+    let chosen = (0..=last)
+        .filter(|index| ranges.is_empty() || ranges.iter().any(|range| range.contains(index)));
+    Ok(chosen
+        .map(|partition| TopicPartition {
+            topic: topic.name.clone(),
+            partition,
+        })
+        .collect())
 }
 
 /// Writes positions for an address, as `partition-offset` with dots between them.
-pub(super) fn write_cursor<'p>(positions: impl Iterator<Item = (&'p TopicPartition, i64)>) -> String {
-    positions.map(|(name, offset)| format!("{}-{offset}", name.partition)).collect::<Vec<_>>().join(".")
+pub(super) fn write_cursor<'p>(
+    positions: impl Iterator<Item = (&'p TopicPartition, i64)>,
+) -> String {
+    positions
+        .map(|(name, offset)| format!("{}-{offset}", name.partition))
+        .collect::<Vec<_>>()
+        .join(".")
 }
 
 pub(super) fn read_cursor(topic: &str, cursor: &str) -> Result<Offsets> {
@@ -278,5 +385,6 @@ pub(super) fn read_cursor(topic: &str, cursor: &str) -> Result<Offsets> {
         ))
     };
     let positions: Option<_> = cursor.split_terminator('.').map(position).collect();
-    positions.ok_or_else(|| Problem::invalid("The position in this address is damaged. Search again."))
+    positions
+        .ok_or_else(|| Problem::invalid("The position in this address is damaged. Search again."))
 }

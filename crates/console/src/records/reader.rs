@@ -77,9 +77,14 @@ impl Reader {
             self.paused = Instant::now();
         }
         let (key_payload, value_payload) = (Payload::key_of(record), Payload::value_of(record));
-        let (key, value) = (self.decoder.decode(key_payload).await, self.decoder.decode(value_payload).await);
-        let headers =
-            record.headers.take(HEADERS_MAX).map(|header| (header.key, Content::plain(header.value)));
+        let (key, value) = (
+            self.decoder.decode(key_payload).await,
+            self.decoder.decode(value_payload).await,
+        );
+        let headers = record
+            .headers
+            .take(HEADERS_MAX)
+            .map(|header| (header.key, Content::plain(header.value)));
         let mut seen = Seen {
             partition,
             offset: record.offset,
@@ -93,8 +98,9 @@ impl Reader {
             mask: self.mask_of(record),
         };
         if !seen.mask.is_empty() {
-            let key_schema =
-                self.describe(key_payload.filter(|_| seen.mask.shows_key()), &mut seen.key).await;
+            let key_schema = self
+                .describe(key_payload.filter(|_| seen.mask.shows_key()), &mut seen.key)
+                .await;
             let value_schema = self.describe(value_payload, &mut seen.value).await;
             seen.hide(key_schema.as_ref(), value_schema.as_ref());
         }
@@ -119,21 +125,31 @@ impl Reader {
 impl Seen<'_> {
     fn hide(&mut self, key_schema: Option<&Described>, value_schema: Option<&Described>) {
         if !matches!(self.value, Content::Null) {
-            let masked = self.value.text().and_then(|text| Cover::new(&self.mask, value_schema).value(text));
+            let masked = self
+                .value
+                .text()
+                .and_then(|text| Cover::new(&self.mask, value_schema).value(text));
             self.value = masked.map_or(Content::Masked, Content::Decoded);
         }
         let cover = Cover::new(&self.mask, key_schema).beside(value_schema);
         hide_beside_value(&cover, &mut self.key, self.mask.shows_key());
         let cover = Cover::new(&self.mask, None).beside(value_schema);
         for (name, value) in &mut self.headers {
-            hide_beside_value(&cover, value, cover.shows_header(&String::from_utf8_lossy(name)));
+            hide_beside_value(
+                &cover,
+                value,
+                cover.shows_header(&String::from_utf8_lossy(name)),
+            );
         }
     }
 
     /// Returns whether this is a field of a key or value that could not be decoded, and so only seems missing.
     pub(super) fn cannot_read(&self, path: &Path) -> bool {
-        let is_undecoded =
-            if *path.part() == Part::Key { self.is_key_undecoded } else { self.is_value_undecoded };
+        let is_undecoded = if *path.part() == Part::Key {
+            self.is_key_undecoded
+        } else {
+            self.is_value_undecoded
+        };
         is_undecoded && path.names().next().is_some()
     }
 
@@ -141,7 +157,12 @@ impl Seen<'_> {
     pub(crate) fn fields(&self) -> klamm_filter::Record<'_> {
         klamm_filter::Record::new(self.key.bytes(), self.value.bytes())
             .at(self.partition, self.offset, self.timestamp_ms)
-            .with_headers(self.headers.iter().map(|(name, value)| (*name, value.bytes())).collect())
+            .with_headers(
+                self.headers
+                    .iter()
+                    .map(|(name, value)| (*name, value.bytes()))
+                    .collect(),
+            )
     }
 }
 
@@ -151,9 +172,9 @@ pub(super) fn is_masked_at(record: &klamm_filter::Record<'_>, path: &Path) -> bo
         match (json, names) {
             (Json::Text(text), _) => text == MASKED,
             (Json::List(items), _) => items.iter().any(|item| is_marked(item, names)),
-            (Json::Object(members), [wanted, rest @ ..]) => {
-                members.iter().any(|(name, member)| name == wanted && is_marked(member, rest))
-            }
+            (Json::Object(members), [wanted, rest @ ..]) => members
+                .iter()
+                .any(|(name, member)| name == wanted && is_marked(member, rest)),
             _ => false,
         }
     }

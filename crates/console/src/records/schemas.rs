@@ -26,17 +26,27 @@ pub(super) struct Schemas {
 impl Schemas {
     pub(super) fn new(visit: &Visit) -> Self {
         let masks = visit.console.config.masks.clone();
-        Self { registry: visit.registry(), masks, known: HashMap::new(), failure: None }
+        Self {
+            registry: visit.registry(),
+            masks,
+            known: HashMap::new(),
+            failure: None,
+        }
     }
 
     /// Describes a key or value that was decoded. `None` if that fails, and the data has to be hidden whole.
     pub(super) async fn describe(&mut self, payload: Payload<'_>) -> Option<Described> {
         let id = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes))?;
         if !self.known.contains_key(&id) {
-            let found = timeout(CALL_TIMEOUT / 2, marks(self.registry.as_ref()?, id, &self.masks)).await;
+            let found = timeout(
+                CALL_TIMEOUT / 2,
+                marks(self.registry.as_ref()?, id, &self.masks),
+            )
+            .await;
             let found = found.unwrap_or_else(|late| Err(Error::Unreachable(late.to_string())));
             if let Err(error) = &found {
-                self.failure.get_or_insert_with(|| format!("the tags of schema {id} are unknown: {error}"));
+                self.failure
+                    .get_or_insert_with(|| format!("the tags of schema {id} are unknown: {error}"));
             }
             if self.known.len() >= MARKED_SCHEMAS_MAX {
                 self.known.clear();
@@ -56,7 +66,11 @@ async fn marks(registry: &Client, id: SchemaId, masks: &Masks) -> Result<Marks, 
             }
         }
     }
-    Ok(Marks::new(field_tags(registry, "", &schema).await?, &latest, masks))
+    Ok(Marks::new(
+        field_tags(registry, "", &schema).await?,
+        &latest,
+        masks,
+    ))
 }
 
 /// Returns the subjects that have this schema, also as a deleted version.
@@ -65,18 +79,32 @@ async fn subjects(registry: &Client, id: SchemaId) -> Result<BTreeSet<String>, E
         SchemaId::Id(number) => number.to_string(),
         SchemaId::Guid(guid) => {
             let ids = registry
-                .request("GET", &["schemas", "guids", &guid.to_string(), "ids"], "", Value::Null)
+                .request(
+                    "GET",
+                    &["schemas", "guids", &guid.to_string(), "ids"],
+                    "",
+                    Value::Null,
+                )
                 .await?;
             ids[0]["id"].to_string()
         }
     };
     let versions = registry
-        .request("GET", &["schemas", "ids", &number, "versions"], "deleted=true", Value::Null)
+        .request(
+            "GET",
+            &["schemas", "ids", &number, "versions"],
+            "deleted=true",
+            Value::Null,
+        )
         .await?;
-    let subjects: BTreeSet<_> =
-        items(&versions).iter().map(|version| text(&version["subject"]).to_owned()).collect();
+    let subjects: BTreeSet<_> = items(&versions)
+        .iter()
+        .map(|version| text(&version["subject"]).to_owned())
+        .collect();
     match subjects.len() > SUBJECTS_OF_SCHEMA_MAX {
-        true => Err(Error::Schema(format!("more than {SUBJECTS_OF_SCHEMA_MAX} subjects have it"))),
+        true => Err(Error::Schema(format!(
+            "more than {SUBJECTS_OF_SCHEMA_MAX} subjects have it"
+        ))),
         false => Ok(subjects),
     }
 }
@@ -87,7 +115,10 @@ async fn field_tags(registry: &Client, subject: &str, schema: &Schema) -> Result
 
 fn if_found<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
     match answer {
-        Err(Error::Refused { code: 404 | 40400..40500, .. }) => Ok(None),
+        Err(Error::Refused {
+            code: 404 | 40400..40500,
+            ..
+        }) => Ok(None),
         answer => answer.map(Some),
     }
 }

@@ -71,7 +71,10 @@ pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<Found> {
     let read_before = visit.fields.number("read")?.unwrap_or(0);
     let mut search = Search {
         consumer: consumer(visit, query.isolation, SHORT_WAIT_MS)?,
-        read_max: query.filter.as_ref().map_or(usize::MAX, |_| query.read_max.saturating_sub(read_before)),
+        read_max: query
+            .filter
+            .as_ref()
+            .map_or(usize::MAX, |_| query.read_max.saturating_sub(read_before)),
         query,
         lanes: BTreeMap::new(),
         is_backward: !matches!(visit.fields.get("from"), "oldest" | "offset" | "time"),
@@ -80,7 +83,9 @@ pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<Found> {
     search.position(visit, &topic.name).await?;
     let deadline = Instant::now() + SEARCH_TIME;
     let scan = async move {
-        tokio::time::timeout_at(deadline, search.fill_page()).await.unwrap_or(Ok(()))?;
+        tokio::time::timeout_at(deadline, search.fill_page())
+            .await
+            .unwrap_or(Ok(()))?;
         Ok(search.finish())
     };
     visit.scan(scan).await?
@@ -89,9 +94,16 @@ pub(crate) async fn search(visit: &Visit, topic: &Topic) -> Result<Found> {
 impl Search {
     async fn position(&mut self, visit: &Visit, topic: &str) -> Result<()> {
         let ranges = self.query.ranges(visit).await?;
-        let cursor = visit.fields.has("cursor").then(|| read_cursor(topic, visit.fields.get("cursor")));
+        let cursor = visit
+            .fields
+            .has("cursor")
+            .then(|| read_cursor(topic, visit.fields.get("cursor")));
         let cursor = cursor.transpose()?;
-        self.found.ends = write_cursor(ranges.iter().map(|(partition, range)| (partition, range.end)));
+        self.found.ends = write_cursor(
+            ranges
+                .iter()
+                .map(|(partition, range)| (partition, range.end)),
+        );
         for (partition, Range { start, end }) in ranges {
             self.found.offsets_total += end - start;
             let unread = match cursor.as_ref().map(|cursor| cursor.get(&partition)) {
@@ -101,8 +113,14 @@ impl Search {
                 // The start of a search by age moves on while its pages are read.
                 Some(Some(&position)) => position..end,
             };
-            self.lanes
-                .insert(partition, Lane { unread, matches: VecDeque::new(), window_size: WINDOW_FIRST });
+            self.lanes.insert(
+                partition,
+                Lane {
+                    unread,
+                    matches: VecDeque::new(),
+                    window_size: WINDOW_FIRST,
+                },
+            );
         }
         Ok(())
     }
@@ -110,7 +128,11 @@ impl Search {
     /// Cancel safe: a lane changes only when its window is complete.
     async fn fill_page(&mut self) -> Result<()> {
         // A search with a condition reports its progress in short steps. It pauses only between rounds.
-        let pause = self.query.filter.as_ref().map(|_| Instant::now() + FILTER_STEP);
+        let pause = self
+            .query
+            .filter
+            .as_ref()
+            .map(|_| Instant::now() + FILTER_STEP);
         while self.found.rows.len() < PAGE_ROWS {
             if self.lanes.values().any(|lane| lane.lacks(1)) {
                 self.found.is_at_bound = self.found.records_read >= self.read_max;
@@ -127,10 +149,16 @@ impl Search {
 
     /// Moves the next match onto the page. Returns whether there was one.
     fn take_next(&mut self) -> bool {
-        let ready = self.lanes.values_mut().filter(|lane| !lane.matches.is_empty());
+        let ready = self
+            .lanes
+            .values_mut()
+            .filter(|lane| !lane.matches.is_empty());
         let time = |lane: &&mut Lane| lane.matches[0].timestamp_ms;
-        let Some(lane) = (if self.is_backward { ready.max_by_key(time) } else { ready.min_by_key(time) })
-        else {
+        let Some(lane) = (if self.is_backward {
+            ready.max_by_key(time)
+        } else {
+            ready.min_by_key(time)
+        }) else {
             return false;
         };
         self.found.rows.extend(lane.matches.pop_front());
@@ -139,20 +167,32 @@ impl Search {
 
     async fn read_round(&mut self) -> Result<()> {
         // With a filter the time may run out in other partitions, so each one collects a whole page.
-        let wanted = if self.query.is_filtered() { PAGE_ROWS } else { 1 };
+        let wanted = if self.query.is_filtered() {
+            PAGE_ROWS
+        } else {
+            1
+        };
         let lacking = || self.lanes.iter().filter(|(_, lane)| lane.lacks(wanted));
         let size_max = (self.read_max - self.found.records_read).div_ceil(lacking().count());
         let mut windows: BTreeMap<_, _> = lacking()
             .map(|(partition, lane)| (partition.clone(), lane.window(self.is_backward, size_max)))
             .collect();
-        self.consumer
-            .assign(windows.iter().map(|(name, it)| (name.clone(), StartAt::Offset(it.range.start))))?;
+        self.consumer.assign(
+            windows
+                .iter()
+                .map(|(name, it)| (name.clone(), StartAt::Offset(it.range.start))),
+        )?;
         self.consumer.resume(&self.consumer.assignment())?;
-        let (mut bytes, share) = (BTreeMap::<_, usize>::new(), ROUND_BYTES / windows.len().min(16));
+        let (mut bytes, share) = (
+            BTreeMap::<_, usize>::new(),
+            ROUND_BYTES / windows.len().min(16),
+        );
         while !windows.is_empty() {
             let partition = match self.consumer.next().await? {
                 Event::Records(records) => {
-                    let Some(window) = windows.get_mut(records.partition()) else { continue };
+                    let Some(window) = windows.get_mut(records.partition()) else {
+                        continue;
+                    };
                     *bytes.entry(records.partition().partition).or_default() +=
                         self.scan(&records, window).await?;
                     if records.next_offset() < window.range.end {
@@ -163,9 +203,15 @@ impl Search {
                 Event::EndOfPartition { partition, .. } => partition,
                 _ => continue,
             };
-            if let Some((window, lane)) = windows.remove(&partition).zip(self.lanes.get_mut(&partition)) {
+            if let Some((window, lane)) = windows
+                .remove(&partition)
+                .zip(self.lanes.get_mut(&partition))
+            {
                 lane.absorb(window, self.is_backward);
-                if bytes.get(&partition.partition).is_none_or(|bytes| *bytes < share) {
+                if bytes
+                    .get(&partition.partition)
+                    .is_none_or(|bytes| *bytes < share)
+                {
                     lane.window_size = lane.window_size.saturating_mul(WINDOW_GROWTH);
                 }
             }
@@ -204,11 +250,23 @@ impl Search {
 
     fn finish(mut self) -> Found {
         while self.found.rows.len() < PAGE_ROWS && self.take_next() {}
-        let open =
-            self.lanes.iter().filter_map(|(name, lane)| Some((name, lane.position(self.is_backward)?)));
-        let offsets_left = self.lanes.values().map(|lane| lane.left(self.is_backward)).sum();
+        let open = self
+            .lanes
+            .iter()
+            .filter_map(|(name, lane)| Some((name, lane.position(self.is_backward)?)));
+        let offsets_left = self
+            .lanes
+            .values()
+            .map(|lane| lane.left(self.is_backward))
+            .sum();
         let (cursor, mask) = (write_cursor(open), self.query.reader.mask().clone());
-        Found { cursor, offsets_left, mask, warnings: self.query.into_warnings(), ..self.found }
+        Found {
+            cursor,
+            offsets_left,
+            mask,
+            warnings: self.query.into_warnings(),
+            ..self.found
+        }
     }
 }
 
@@ -219,9 +277,16 @@ impl Lane {
 
     fn window(&self, is_backward: bool, size_max: usize) -> Window {
         let Range { start, end } = self.unread;
-        let size = self.window_size.min(end - start).min(size_max.try_into().unwrap_or(i64::MAX));
+        let size = self
+            .window_size
+            .min(end - start)
+            .min(size_max.try_into().unwrap_or(i64::MAX));
         Window {
-            range: if is_backward { end - size..end } else { start..start + size },
+            range: if is_backward {
+                end - size..end
+            } else {
+                start..start + size
+            },
             matches: VecDeque::new(),
         }
     }
@@ -238,8 +303,13 @@ impl Lane {
 
     /// Returns how many offsets the next pages have to read.
     fn left(&self, is_backward: bool) -> i64 {
-        let distance =
-            |position| if is_backward { position - self.unread.start } else { self.unread.end - position };
+        let distance = |position| {
+            if is_backward {
+                position - self.unread.start
+            } else {
+                self.unread.end - position
+            }
+        };
         self.position(is_backward).map_or(0, distance)
     }
 
@@ -248,7 +318,11 @@ impl Lane {
         match self.matches.front() {
             Some(row) => Some(row.offset + i64::from(is_backward)),
             None if self.unread.is_empty() => None,
-            None => Some(if is_backward { self.unread.end } else { self.unread.start }),
+            None => Some(if is_backward {
+                self.unread.end
+            } else {
+                self.unread.start
+            }),
         }
     }
 }

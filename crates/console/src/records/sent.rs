@@ -5,7 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 
-use klamm_client::{AclOperation, Event, IsolationLevel, OffsetSpec, Records, StartAt, TopicPartition};
+use klamm_client::{
+    AclOperation, Event, IsolationLevel, OffsetSpec, Records, StartAt, TopicPartition,
+};
 use klamm_operations::offsets::look_up;
 
 use super::{SHORT_WAIT_MS, consumer};
@@ -27,27 +29,43 @@ impl CopySearch {
     pub(crate) fn add(&mut self, letter: LetterId, origin: &Origin<'_>) {
         // A copy goes to the partition of its original, and so lies behind it.
         let start = origin.partition.and(origin.offset).unwrap_or(0);
-        let known = self.starts.entry(origin.topic.to_owned()).or_default().entry(origin.partition);
-        known.and_modify(|lowest| *lowest = start.min(*lowest)).or_insert(start);
+        let known = self
+            .starts
+            .entry(origin.topic.to_owned())
+            .or_default()
+            .entry(origin.partition);
+        known
+            .and_modify(|lowest| *lowest = start.min(*lowest))
+            .or_insert(start);
         self.letters.insert(letter);
     }
 
     /// Returns whether all records that could be a copy were read.
     pub(crate) async fn run(self, visit: &Visit) -> bool {
         self.letters.is_empty()
-            || matches!(tokio::time::timeout(COPY_SEARCH_TIME, self.read(visit)).await, Ok(Ok(true)))
+            || matches!(
+                tokio::time::timeout(COPY_SEARCH_TIME, self.read(visit)).await,
+                Ok(Ok(true))
+            )
     }
 
     async fn read(&self, visit: &Visit) -> Result<bool> {
         let (mut ranges, mut is_whole) = self.ranges(visit).await?;
         let share = COPY_SEARCH_RECORDS_MAX / ranges.len().max(1) as i64;
-        for range in ranges.values_mut().filter(|range| range.end - range.start > share) {
+        for range in ranges
+            .values_mut()
+            .filter(|range| range.end - range.start > share)
+        {
             (range.start, is_whole) = (range.end - share, false);
         }
         ranges.retain(|_, range| !range.is_empty());
         // Copies are in no transaction, so an open one must not hide them.
         let mut consumer = consumer(visit, IsolationLevel::ReadUncommitted, SHORT_WAIT_MS)?;
-        consumer.assign(ranges.iter().map(|(name, range)| (name.clone(), StartAt::Offset(range.start))))?;
+        consumer.assign(
+            ranges
+                .iter()
+                .map(|(name, range)| (name.clone(), StartAt::Offset(range.start))),
+        )?;
         while !ranges.is_empty() {
             let (partition, position) = match consumer.next().await? {
                 Event::Records(batch) => {
@@ -57,7 +75,10 @@ impl CopySearch {
                 Event::EndOfPartition { partition, offset } => (partition, offset),
                 _ => continue,
             };
-            if ranges.get(&partition).is_some_and(|range| position >= range.end) {
+            if ranges
+                .get(&partition)
+                .is_some_and(|range| position >= range.end)
+            {
                 ranges.remove(&partition);
                 consumer.pause(&[partition])?;
             }
@@ -70,11 +91,22 @@ impl CopySearch {
     /// Returns the offsets to read, and whether the visitor may read all topics.
     async fn ranges(&self, visit: &Visit) -> Result<(BTreeMap<TopicPartition, Range<i64>>, bool)> {
         let admin = &visit.cluster.admin;
-        let names: Vec<_> = self.starts.keys().take(COPY_SEARCH_TOPICS_MAX).cloned().collect();
+        let names: Vec<_> = self
+            .starts
+            .keys()
+            .take(COPY_SEARCH_TOPICS_MAX)
+            .cloned()
+            .collect();
         let rights = admin.authorized_operations_on_names(&names).await?;
         let (mut starts, mut searched) = (BTreeMap::new(), BTreeSet::new());
-        for (name, _) in names.iter().zip(rights).filter(|(_, rights)| rights.contains(&AclOperation::Read)) {
-            let Ok(topic) = visit.cluster.topic(name).await else { continue };
+        for (name, _) in names
+            .iter()
+            .zip(rights)
+            .filter(|(_, rights)| rights.contains(&AclOperation::Read))
+        {
+            let Ok(topic) = visit.cluster.topic(name).await else {
+                continue;
+            };
             let count = topic.partitions.len() as i32;
             for (partition, start) in &self.starts[name] {
                 // Without a partition that the topic has, the copy went by its key to any of them.
@@ -83,7 +115,9 @@ impl CopySearch {
                     None => (0..count, 0),
                 };
                 for index in indexes {
-                    let lowest = starts.entry(TopicPartition::new(name, index)).or_insert(start);
+                    let lowest = starts
+                        .entry(TopicPartition::new(name, index))
+                        .or_insert(start);
                     *lowest = start.min(*lowest);
                 }
             }
@@ -91,11 +125,21 @@ impl CopySearch {
         }
         let partitions: Vec<_> = starts.keys().cloned().collect();
         let list = |spec| look_up(admin, &partitions, spec, IsolationLevel::ReadUncommitted);
-        let (log_starts, ends) = (list(OffsetSpec::Earliest).await?, list(OffsetSpec::Latest).await?);
+        let (log_starts, ends) = (
+            list(OffsetSpec::Earliest).await?,
+            list(OffsetSpec::Latest).await?,
+        );
         let ranges = starts.into_iter().filter_map(|(name, start)| {
             let (log_start, end) = (*log_starts.get(&name)?, *ends.get(&name)?);
             // An original beyond the end was in an earlier topic of this name.
-            Some((name, if start > end { log_start } else { start.max(log_start) }..end))
+            Some((
+                name,
+                if start > end {
+                    log_start
+                } else {
+                    start.max(log_start)
+                }..end,
+            ))
         });
         Ok((ranges.collect(), searched.len() == self.starts.len()))
     }
@@ -104,11 +148,18 @@ impl CopySearch {
     fn note(&self, visit: &Visit, batch: &Records) -> bool {
         for record in batch {
             let Ok(record) = record else { return false };
-            let header = record.headers.filter(|header| header.key == SENT_FROM.as_bytes()).last();
+            let header = record
+                .headers
+                .filter(|header| header.key == SENT_FROM.as_bytes())
+                .last();
             let named = header.and_then(|header| str::from_utf8(header.value?).ok());
             if let Some(letter) = named.and_then(|text| self.letters.get(&LetterId(text.into()))) {
                 let (partition, offset) = (batch.partition().partition, Some(record.offset));
-                let receipt = Receipt::Sent { partition, offset, time_ms: record.timestamp };
+                let receipt = Receipt::Sent {
+                    partition,
+                    offset,
+                    time_ms: record.timestamp,
+                };
                 visit.console.receipts.set(letter, Some(receipt));
             }
         }

@@ -45,12 +45,24 @@ impl Sight {
     pub(crate) async fn of(visit: &Visit) -> Result<Self> {
         let all = &visit.console.config.masks.0;
         let hidden = hidden_rules(visit, Mask(all.clone())).await?;
-        let lifted = Mask(all.iter().filter(|rule| !hidden.0.contains(rule)).cloned().collect());
+        let lifted = Mask(
+            all.iter()
+                .filter(|rule| !hidden.0.contains(rule))
+                .cloned()
+                .collect(),
+        );
         let feeds = match visit.connect_unchecked().filter(|_| !all.is_empty()) {
             Some(connect) => connect.dead_letter_feeds().await,
             None => Some(Feeds::new()),
         };
-        Ok(Self { visit: visit.clone(), hidden, lifted, feeds, inboxes: Feeds::new(), asked: Instant::now() })
+        Ok(Self {
+            visit: visit.clone(),
+            hidden,
+            lifted,
+            feeds,
+            inboxes: Feeds::new(),
+            asked: Instant::now(),
+        })
     }
 
     /// The same for a visitor who reads the records of this topic.
@@ -66,7 +78,10 @@ impl Sight {
     pub(crate) async fn refresh(&mut self) -> Result<()> {
         if self.asked.elapsed() > RIGHTS_LIFE {
             let fresh = Self::of(&self.visit).await?;
-            *self = Self { inboxes: std::mem::take(&mut self.inboxes), ..fresh };
+            *self = Self {
+                inboxes: std::mem::take(&mut self.inboxes),
+                ..fresh
+            };
         }
         Ok(())
     }
@@ -101,9 +116,9 @@ impl Sight {
     /// topic.
     pub(crate) fn record_seeing(&self, topics: Option<&[String]>) {
         match topics {
-            Some(topics) => {
-                topics.iter().for_each(|topic| self.record(topic, &self.reaching(&self.lifted, topic)))
-            }
+            Some(topics) => topics
+                .iter()
+                .for_each(|topic| self.record(topic, &self.reaching(&self.lifted, topic))),
             None => self.record("*", &self.lifted),
         }
     }
@@ -125,37 +140,60 @@ impl Sight {
             self.record(topic, &self.lifted);
             return self.hidden.clone();
         }
-        self.record(topic, &self.with_origins(&self.lifted, &reach.lifted, record));
+        self.record(
+            topic,
+            &self.with_origins(&self.lifted, &reach.lifted, record),
+        );
         self.of_record(&reach.hidden, record)
     }
 
     fn record(&self, topic: &str, lifted: &Mask) {
-        lifted.0.iter().for_each(|rule| self.visit.record_unmasked(topic, &rule.name));
+        lifted
+            .0
+            .iter()
+            .for_each(|rule| self.visit.record_unmasked(topic, &rule.name));
     }
 
     /// Returns those of `rules` that reach a topic.
     fn reaching(&self, rules: &Mask, topic: &str) -> Mask {
-        let Some(feeds) = &self.feeds else { return rules.clone() };
+        let Some(feeds) = &self.feeds else {
+            return rules.clone();
+        };
         let (mut open, mut seen) = (vec![topic], BTreeSet::new());
         while let Some(topic) = open.pop() {
             if !seen.insert(topic) {
                 continue;
             }
-            for source in [feeds, &self.inboxes].into_iter().filter_map(|known| known.get(topic)).flatten() {
-                let Some(source) = source else { return rules.clone() };
+            for source in [feeds, &self.inboxes]
+                .into_iter()
+                .filter_map(|known| known.get(topic))
+                .flatten()
+            {
+                let Some(source) = source else {
+                    return rules.clone();
+                };
                 open.push(source);
             }
             // An inbox, its dead letters and its changelogs hold the records of its target.
             open.extend(topic.rfind(INBOX_SUFFIX).map(|end| &topic[..end]));
             open.extend(dead_letter::origin_by_name(topic));
         }
-        Mask(rules.0.iter().filter(|rule| seen.iter().any(|topic| rule.covers(topic))).cloned().collect())
+        Mask(
+            rules
+                .0
+                .iter()
+                .filter(|rule| seen.iter().any(|topic| rule.covers(topic)))
+                .cloned()
+                .collect(),
+        )
     }
 
     fn with_origins(&self, rules: &Mask, of_topic: &Mask, record: &Record<'_>) -> Mask {
         let mut mask = of_topic.clone();
         if mask.0.len() < rules.0.len() {
-            for rule in dead_letter::origins(record).flat_map(|origin| self.reaching(rules, origin).0) {
+            for rule in
+                dead_letter::origins(record).flat_map(|origin| self.reaching(rules, origin).0)
+            {
                 if !mask.0.contains(&rule) {
                     mask.0.push(rule);
                 }
@@ -170,7 +208,11 @@ async fn hidden_rules(visit: &Visit, all: Mask) -> Result<Mask> {
         return Ok(all);
     }
     let names = [all.resources(), vec![UNNAMED.to_owned()]].concat();
-    let operations = visit.cluster.admin.authorized_operations_on_names(&names).await?;
+    let operations = visit
+        .cluster
+        .admin
+        .authorized_operations_on_names(&names)
+        .await?;
     let may_alter = |index: usize| operations[index].contains(&AclOperation::Alter);
     let mut hidden = Mask::default();
     for (index, rule) in all.0.iter().enumerate() {
@@ -187,7 +229,13 @@ async fn hidden_rules(visit: &Visit, all: Mask) -> Result<Mask> {
 /// without ACLs. Neither is a decision that anybody has made about the mask.
 async fn has_acl(visit: &Visit, name: &str) -> Result<bool> {
     // Without this right the call below would be logged as a refusal, though the visitor has tried nothing.
-    if !visit.cluster.admin.authorized_cluster_operations().await?.contains(&AclOperation::Describe) {
+    if !visit
+        .cluster
+        .admin
+        .authorized_cluster_operations()
+        .await?
+        .contains(&AclOperation::Describe)
+    {
         return Ok(false);
     }
     let filter = AclFilter {

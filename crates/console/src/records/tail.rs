@@ -41,35 +41,68 @@ impl Tail {
         let _share = visit.take(&visit.console.budgets.tails)?;
         let query = Query::new(visit, &*visit.cluster.topic(topic).await?).await?;
         let consumer = consumer(visit, query.isolation, TAIL_INTERVAL.as_millis() as i32)?;
-        let mut tail = Self { query, consumer, positions: Offsets::new(), _share };
-        tail.seek(read_cursor(topic, if resumed.is_empty() { visit.fields.get("cursor") } else { resumed })?)
-            .await?;
+        let mut tail = Self {
+            query,
+            consumer,
+            positions: Offsets::new(),
+            _share,
+        };
+        tail.seek(read_cursor(
+            topic,
+            if resumed.is_empty() {
+                visit.fields.get("cursor")
+            } else {
+                resumed
+            },
+        )?)
+        .await?;
         Ok(tail)
     }
 
     pub(crate) fn cursor(&self) -> String {
-        write_cursor(self.positions.iter().map(|(partition, offset)| (partition, *offset)))
+        write_cursor(
+            self.positions
+                .iter()
+                .map(|(partition, offset)| (partition, *offset)),
+        )
     }
 
     /// Returns the matches of the next interval, which may be none.
     pub(crate) async fn next(mut self, visit: &Visit) -> Result<(Self, News)> {
-        visit.scan(async move { self.read().await.map(|news| (self, news)) }).await?
+        visit
+            .scan(async move { self.read().await.map(|news| (self, news)) })
+            .await?
     }
 
     async fn read(&mut self) -> Result<News> {
         self.query.reader.refresh().await?;
         let deadline = Instant::now() + TAIL_INTERVAL;
-        let (mut news, mut bytes) = (News { columns: self.query.columns.clone(), ..News::default() }, 0);
+        let (mut news, mut bytes) = (
+            News {
+                columns: self.query.columns.clone(),
+                ..News::default()
+            },
+            0,
+        );
         while !news.has_gap && Instant::now() < deadline {
-            let Ok(event) = timeout_at(deadline, self.consumer.next()).await else { break };
-            let Event::Records(records) = event? else { continue };
+            let Ok(event) = timeout_at(deadline, self.consumer.next()).await else {
+                break;
+            };
+            let Event::Records(records) = event? else {
+                continue;
+            };
             if let Some(note) = oversize_note(&records) {
                 news.oversize_note = Some(note);
-                self.positions.insert(records.partition().clone(), records.next_offset());
+                self.positions
+                    .insert(records.partition().clone(), records.next_offset());
                 break;
             }
             for record in &records {
-                let Some(row) = self.query.row(records.partition().partition, &record?).await else {
+                let Some(row) = self
+                    .query
+                    .row(records.partition().partition, &record?)
+                    .await
+                else {
                     continue;
                 };
                 if news.rows.len() == PAGE_ROWS {
@@ -80,7 +113,8 @@ impl Tail {
             }
             news.has_gap |= bytes > TAIL_BYTES_MAX;
             bytes += records.size();
-            self.positions.insert(records.partition().clone(), records.next_offset());
+            self.positions
+                .insert(records.partition().clone(), records.next_offset());
         }
         sleep_until(deadline).await;
         if news.has_gap {
@@ -91,12 +125,22 @@ impl Tail {
 
     async fn seek(&mut self, wanted: Offsets) -> Result<()> {
         let (admin, query) = (self.consumer.admin(), &self.query);
-        self.positions = look_up(&admin, &query.partitions, OffsetSpec::Latest, query.isolation).await?;
+        self.positions = look_up(
+            &admin,
+            &query.partitions,
+            OffsetSpec::Latest,
+            query.isolation,
+        )
+        .await?;
         for (partition, end) in &mut self.positions {
-            *end = wanted.get(partition).map_or(*end, |offset| (*offset).min(*end));
+            *end = wanted
+                .get(partition)
+                .map_or(*end, |offset| (*offset).min(*end));
         }
-        Ok(self
-            .consumer
-            .assign(self.positions.iter().map(|(name, at)| (name.clone(), StartAt::Offset(*at))))?)
+        Ok(self.consumer.assign(
+            self.positions
+                .iter()
+                .map(|(name, at)| (name.clone(), StartAt::Offset(*at))),
+        )?)
     }
 }

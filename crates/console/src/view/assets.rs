@@ -12,12 +12,24 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Every page loads all style sheets and scripts, in this order.
 const ASSETS: &[(&str, &str, &str)] = &[
-    ("/console.css", STYLE, include_str!("../../assets/console.css")),
-    ("/console.js", SCRIPT, include_str!("../../assets/console.js")),
+    (
+        "/console.css",
+        STYLE,
+        include_str!("../../assets/console.css"),
+    ),
+    (
+        "/console.js",
+        SCRIPT,
+        include_str!("../../assets/console.js"),
+    ),
     ("/pages.css", STYLE, include_str!("../../assets/pages.css")),
     ("/pages.js", SCRIPT, include_str!("../../assets/pages.js")),
     ("/times.js", SCRIPT, include_str!("../../assets/times.js")),
-    ("/icon.svg", "image/svg+xml", include_str!("../../assets/icon.svg")),
+    (
+        "/icon.svg",
+        "image/svg+xml",
+        include_str!("../../assets/icon.svg"),
+    ),
 ];
 
 static VERSION: LazyLock<u64> = LazyLock::new(|| {
@@ -44,7 +56,13 @@ pub(super) fn links() -> Markup {
 pub(crate) fn find(path: &str) -> Option<Response> {
     let (_, media_type, content) = *ASSETS.iter().find(|(known, ..)| *known == path)?;
     Some(
-        ([(CONTENT_TYPE, media_type), (CACHE_CONTROL, "max-age=31536000, immutable")], content)
+        (
+            [
+                (CONTENT_TYPE, media_type),
+                (CACHE_CONTROL, "max-age=31536000, immutable"),
+            ],
+            content,
+        )
             .into_response(),
     )
 }

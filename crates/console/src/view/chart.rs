@@ -61,14 +61,23 @@ fn curve(placed: &[(f64, f64)]) -> Markup {
 }
 
 fn line(placed: &[(f64, f64)]) -> String {
-    placed.iter().map(|(x, y)| format!("{x:.2},{y:.1}")).collect::<Vec<_>>().join(" ")
+    placed
+        .iter()
+        .map(|(x, y)| format!("{x:.2},{y:.1}"))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Returns the points in percent from the left and from the top.
 fn place(points: &[(i64, f64)], top: f64) -> Vec<(f64, f64)> {
-    let [(first_ms, _), .., (last_ms, _)] = *points else { return Vec::new() };
+    let [(first_ms, _), .., (last_ms, _)] = *points else {
+        return Vec::new();
+    };
     let x = |time_ms: i64| 100.0 * (time_ms - first_ms) as f64 / (last_ms - first_ms) as f64;
-    points.iter().map(|(time_ms, value)| (x(*time_ms), 100.0 - 100.0 * value / top)).collect()
+    points
+        .iter()
+        .map(|(time_ms, value)| (x(*time_ms), 100.0 - 100.0 * value / top))
+        .collect()
 }
 
 /// Returns a round number above all values whose half is round too.

@@ -30,7 +30,11 @@ pub(crate) struct Node {
 impl Diagram {
     /// Adds a node unless one has its name, and returns its index.
     pub(crate) fn add(&mut self, node: Node) -> usize {
-        let known = self.nodes.iter().take(DIAGRAM_NODES_MAX).position(|known| known.name == node.name);
+        let known = self
+            .nodes
+            .iter()
+            .take(DIAGRAM_NODES_MAX)
+            .position(|known| known.name == node.name);
         known.unwrap_or_else(|| {
             self.nodes.push(node);
             self.nodes.len() - 1
@@ -43,7 +47,10 @@ impl Diagram {
 
     pub(crate) fn draw(&self) -> Markup {
         if self.nodes.len() > DIAGRAM_NODES_MAX {
-            return empty("The topology is too large to draw", "klamm streams describe lists its topics.");
+            return empty(
+                "The topology is too large to draw",
+                "klamm streams describe lists its topics.",
+            );
         }
         let corners = self.corners();
         let width = corners.iter().map(|(x, _)| x + WIDTH).max().unwrap_or(0);
@@ -67,16 +74,26 @@ impl Diagram {
     /// Returns each node's top left corner. A layer is centred, and ordered by its nodes' predecessors.
     fn corners(&self) -> Vec<(usize, usize)> {
         let mut layers = vec![Vec::new(); self.nodes.len()];
-        self.depths().into_iter().enumerate().for_each(|(node, depth)| layers[depth].push(node));
+        self.depths()
+            .into_iter()
+            .enumerate()
+            .for_each(|(node, depth)| layers[depth].push(node));
         layers.retain(|layer| !layer.is_empty());
         let widest = layers.iter().map(Vec::len).max().unwrap_or(0);
         let mut corners = vec![(0, 0); self.nodes.len()];
         for (row, layer) in layers.iter_mut().enumerate() {
-            let above =
-                |node: &usize| self.edges.iter().find(|(_, to)| to == node).map(|(from, _)| corners[*from].0);
+            let above = |node: &usize| {
+                self.edges
+                    .iter()
+                    .find(|(_, to)| to == node)
+                    .map(|(from, _)| corners[*from].0)
+            };
             layer.sort_by_cached_key(above);
             for (column, node) in layer.iter().enumerate() {
-                corners[*node] = ((widest - layer.len()) * COLUMN / 2 + column * COLUMN, row * ROW);
+                corners[*node] = (
+                    (widest - layer.len()) * COLUMN / 2 + column * COLUMN,
+                    row * ROW,
+                );
             }
         }
         corners
@@ -91,7 +108,13 @@ impl Diagram {
             }
         }
         for &(from, to) in &self.edges {
-            if self.edges.iter().filter(|edge| edge.0 == from || edge.1 == from).count() == 1 {
+            if self
+                .edges
+                .iter()
+                .filter(|edge| edge.0 == from || edge.1 == from)
+                .count()
+                == 1
+            {
                 depths[from] = depths[to] - 1;
             }
         }
@@ -100,7 +123,10 @@ impl Diagram {
 }
 
 fn arrow(from: (usize, usize), to: (usize, usize)) -> String {
-    let ((x1, y1), (x2, y2)) = ((from.0 + WIDTH / 2, from.1 + HEIGHT), (to.0 + WIDTH / 2, to.1));
+    let ((x1, y1), (x2, y2)) = (
+        (from.0 + WIDTH / 2, from.1 + HEIGHT),
+        (to.0 + WIDTH / 2, to.1),
+    );
     let middle = y1.midpoint(y2);
     format!("M{x1} {y1}C{x1} {middle} {x2} {y1} {x2} {y2}m-4 -7l4 6l4 -6")
 }
@@ -111,7 +137,10 @@ mod tests {
 
     #[test]
     fn nodes_follow_their_predecessors_and_never_overlap() {
-        let mut diagram = Diagram { nodes: Vec::new(), edges: vec![(2, 3), (1, 2), (0, 1), (4, 3)] };
+        let mut diagram = Diagram {
+            nodes: Vec::new(),
+            edges: vec![(2, 3), (1, 2), (0, 1), (4, 3)],
+        };
         for name in ["in", "0", "repartition", "1", "in", "joined"] {
             diagram.add(Node {
                 name: name.into(),
@@ -123,6 +152,13 @@ mod tests {
         }
         assert_eq!(diagram.depths(), [0, 1, 2, 3, 2]);
         diagram.connect(3, 2);
-        assert_eq!(diagram.corners().into_iter().collect::<std::collections::BTreeSet<_>>().len(), 5);
+        assert_eq!(
+            diagram
+                .corners()
+                .into_iter()
+                .collect::<std::collections::BTreeSet<_>>()
+                .len(),
+            5
+        );
     }
 }

@@ -18,11 +18,14 @@ enum Change {
 pub(crate) fn diff(old: &str, new: &str) -> Markup {
     let lines = compare(&Vec::from_iter(old.lines()), &Vec::from_iter(new.lines()));
     let is_near_change = |at: &usize| {
-        let around = &lines[at.saturating_sub(CONTEXT_LINES)..lines.len().min(at + CONTEXT_LINES + 1)];
+        let around =
+            &lines[at.saturating_sub(CONTEXT_LINES)..lines.len().min(at + CONTEXT_LINES + 1)];
         around.iter().any(|(change, _)| *change != Change::Kept)
     };
     let shown: Vec<_> = (0..lines.len()).filter(is_near_change).collect();
-    let Some(last) = shown.last() else { return html! { p.notice.plain { "The texts are the same." } } };
+    let Some(last) = shown.last() else {
+        return html! { p.notice.plain { "The texts are the same." } };
+    };
     let gap = |count: usize| html! { @if count > 0 { span.skipped { (plural(count, "unchanged line")) } } };
     html! {
         div.card.diff {
@@ -47,12 +50,28 @@ pub(crate) fn diff(old: &str, new: &str) -> Markup {
 /// Finds the longest common subsequence. If the changed middle is too large, all of it counts as replaced.
 fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
     // A line of JSON gets a comma when another is added behind it, which is no change of its own.
-    let is_same = |(old, new): &(&&str, &&str)| old.trim_end_matches(',') == new.trim_end_matches(',');
+    let is_same =
+        |(old, new): &(&&str, &&str)| old.trim_end_matches(',') == new.trim_end_matches(',');
     let start = old.iter().zip(new).take_while(is_same).count();
-    let end = old[start..].iter().rev().zip(new[start..].iter().rev()).take_while(is_same).count();
+    let end = old[start..]
+        .iter()
+        .rev()
+        .zip(new[start..].iter().rev())
+        .take_while(is_same)
+        .count();
     let (before, after) = (&old[start..old.len() - end], &new[start..new.len() - end]);
-    let (width, is_small) = (after.len() + 1, before.len() * after.len() <= DIFF_PAIRS_MAX);
-    let mut common = vec![0u16; if is_small { (before.len() + 1) * width } else { 0 }];
+    let (width, is_small) = (
+        after.len() + 1,
+        before.len() * after.len() <= DIFF_PAIRS_MAX,
+    );
+    let mut common = vec![
+        0u16;
+        if is_small {
+            (before.len() + 1) * width
+        } else {
+            0
+        }
+    ];
     for (i, line) in before.iter().enumerate().rev().filter(|_| is_small) {
         for (j, other) in after.iter().enumerate().rev() {
             let at = i * width + j;
@@ -62,19 +81,38 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
             };
         }
     }
-    let mut lines: Vec<_> = new[..start].iter().map(|line| (Change::Kept, *line)).collect();
+    let mut lines: Vec<_> = new[..start]
+        .iter()
+        .map(|line| (Change::Kept, *line))
+        .collect();
     let (mut i, mut j) = (0, 0);
     while i < before.len() || j < after.len() {
         let change = match before.get(i).zip(after.get(j)) {
             None if i == before.len() => Change::Added,
             Some(pair) if is_small && is_same(&pair) => Change::Kept,
-            Some(_) if is_small && common[(i + 1) * width + j] < common[i * width + j + 1] => Change::Added,
+            Some(_) if is_small && common[(i + 1) * width + j] < common[i * width + j + 1] => {
+                Change::Added
+            }
             _ => Change::Removed,
         };
-        lines.push((change, if change == Change::Removed { before[i] } else { after[j] }));
-        (i, j) = (i + usize::from(change != Change::Added), j + usize::from(change != Change::Removed));
+        lines.push((
+            change,
+            if change == Change::Removed {
+                before[i]
+            } else {
+                after[j]
+            },
+        ));
+        (i, j) = (
+            i + usize::from(change != Change::Added),
+            j + usize::from(change != Change::Removed),
+        );
     }
-    lines.extend(new[new.len() - end..].iter().map(|line| (Change::Kept, *line)));
+    lines.extend(
+        new[new.len() - end..]
+            .iter()
+            .map(|line| (Change::Kept, *line)),
+    );
     lines
 }
 
@@ -87,14 +125,19 @@ mod tests {
 
     #[test]
     fn a_diff_is_short_and_gives_both_texts_back() {
-        let changes = Vec::from_iter(compare(&["a", "b", "c"], &["x", "a", "c,", "d"]).iter().map(|it| it.0));
+        let changes = Vec::from_iter(
+            compare(&["a", "b", "c"], &["x", "a", "c,", "d"])
+                .iter()
+                .map(|it| it.0),
+        );
         assert_eq!(changes, [Added, Kept, Removed, Kept, Added]);
         let mut random = Random::new(1);
         for size in (0..500).map(|round| round % 10).chain([3000]) {
             let [old, new] = [size, size + random.index(3)]
                 .map(|count| Vec::from_iter((0..count).map(|_| *random.pick(&["a", "b", "c"]))));
             let lines = compare(&old, &new);
-            let without = |change| Vec::from_iter(lines.iter().filter(|it| it.0 != change).map(|it| it.1));
+            let without =
+                |change| Vec::from_iter(lines.iter().filter(|it| it.0 != change).map(|it| it.1));
             assert_eq!((without(Added), without(Removed)), (old, new));
         }
     }

@@ -26,7 +26,9 @@ pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Marku
     for (topic, own) in topics.iter().enumerate() {
         let mut height = 1;
         for (nodes, places) in [writers, readers].iter().zip(&mut places) {
-            let own = nodes.iter().filter(|node| node.edges.first().is_some_and(|edge| edge.0 == topic));
+            let own = nodes
+                .iter()
+                .filter(|node| node.edges.first().is_some_and(|edge| edge.0 == topic));
             let before = places.len();
             places.extend(own.zip(next..));
             height = height.max(places.len() - before);

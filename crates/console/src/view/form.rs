@@ -69,7 +69,13 @@ pub(crate) fn confirm(id: &str, label: &str, question: &str, fields: Markup) -> 
 }
 
 /// The same for a form that posts to another address than its page's.
-pub(crate) fn confirm_to(action: &str, id: &str, label: &str, question: &str, fields: Markup) -> Markup {
+pub(crate) fn confirm_to(
+    action: &str,
+    id: &str,
+    label: &str,
+    question: &str,
+    fields: Markup,
+) -> Markup {
     html! {
         button.danger.changes type="button" popovertarget=(id) { (label) "…" }
         div.card.padded id=(id) popover role="dialog" aria-label=(label) {
@@ -87,10 +93,17 @@ pub(crate) fn confirm_to(action: &str, id: &str, label: &str, question: &str, fi
 
 /// A hidden field for texts that must come back exactly. Browsers rewrite line breaks in plain fields.
 pub(crate) fn exact(name: &str, texts: &[(&str, &str)]) -> Markup {
-    hidden(name, &form_urlencoded::Serializer::new(String::new()).extend_pairs(texts).finish())
+    hidden(
+        name,
+        &form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(texts)
+            .finish(),
+    )
 }
 
 /// Returns the texts of an [`exact`] field.
 pub(crate) fn read_exact(fields: &Fields, name: &str) -> Option<Fields> {
-    fields.has(name).then(|| Fields::parse(fields.get(name), b""))
+    fields
+        .has(name)
+        .then(|| Fields::parse(fields.get(name), b""))
 }

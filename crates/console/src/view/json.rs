@@ -13,7 +13,11 @@ pub(crate) fn pretty(text: &str) -> Option<Markup> {
         "" => html! { (token) }.0,
         _ => html! { span.(class) { (token) } }.0,
     };
-    lay_out(Some(text).filter(|it| it.trim().len() <= SHOWN_BYTES_MAX)?, paint).map(PreEscaped)
+    lay_out(
+        Some(text).filter(|it| it.trim().len() <= SHOWN_BYTES_MAX)?,
+        paint,
+    )
+    .map(PreEscaped)
 }
 
 /// The same lines as plain text, of any size.
@@ -28,7 +32,8 @@ fn lay_out(text: &str, write: impl Fn(&str, &str) -> String) -> Option<String> {
     let laid_out = tokens(text, &mut |token, spelling| {
         let has_opened = matches!(previous, Some(Token::BeginArray | Token::BeginObject));
         let closes = token == Token::End;
-        let is_further_item = !has_opened && !closes && !matches!(previous, None | Some(Token::Name { .. }));
+        let is_further_item =
+            !has_opened && !closes && !matches!(previous, None | Some(Token::Name { .. }));
         depth = depth + usize::from(has_opened) - usize::from(closes);
         if is_further_item {
             out.push(',');
@@ -61,7 +66,10 @@ mod tests {
     #[test]
     fn numbers_and_repeated_names_stay() {
         let expected = "{\n  \"a\": 12345678901234567890123.10,\n  \"a\": [\n    {}\n  ]\n}";
-        assert_eq!(shown(r#"{"a":12345678901234567890123.10,"a":[{ }]}"#).unwrap(), expected);
+        assert_eq!(
+            shown(r#"{"a":12345678901234567890123.10,"a":[{ }]}"#).unwrap(),
+            expected
+        );
     }
 
     #[test]
@@ -69,8 +77,9 @@ mod tests {
         let parts = ["[", "]", "{\"<\":", "}", ",", "\"", "\\", "ä", "1"];
         let mut valid = 0;
         for number in 0..parts.len().pow(5) {
-            let inner: String =
-                (0..5).map(|place| parts[number / parts.len().pow(place) % parts.len()]).collect();
+            let inner: String = (0..5)
+                .map(|place| parts[number / parts.len().pow(place) % parts.len()])
+                .collect();
             let json = format!("[{inner}]");
             let Some(text) = shown(&json) else { continue };
             assert_eq!(text.replace([' ', '\n'], ""), json);

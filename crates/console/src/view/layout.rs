@@ -16,7 +16,11 @@ const MENU: &[(&str, &[Section])] = &[
         "",
         &[
             ("", "Overview", "M1 9h3l2-6 4 10 2-4h3"),
-            ("map", "Map", "M1 6h4v4H1zM11 2h4v4h-4zM11 10h4v4h-4zM5 8h3M11 4H8v8h3"),
+            (
+                "map",
+                "Map",
+                "M1 6h4v4H1zM11 2h4v4h-4zM11 10h4v4h-4zM5 8h3M11 4H8v8h3",
+            ),
         ],
     ),
     (
@@ -24,19 +28,47 @@ const MENU: &[(&str, &[Section])] = &[
         &[
             ("topics", "Topics", "M2 4h12M2 8h8M2 12h10"),
             ("groups", "Groups", "M2 8h12M6 8V3h8M6 8v5h8"),
-            ("schemas", "Schemas", "M6 2Q4 2 4 4v2L2 8l2 2v2q0 2 2 2M10 2q2 0 2 2v2l2 2-2 2v2q0 2-2 2"),
-            ("connectors", "Connectors", "M6 1v4M10 1v4M4 5h8v3a4 4 0 0 1-8 0zM8 12v3"),
-            ("streams", "Streams", "M1 4h3c4 0 3 4 7 4h4M1 12h3c4 0 3-4 7-4"),
-            ("schedules", "Schedules", "M2 3h12v11H2zM2 6h12M5 1v3M11 1v3M8 8v2.5h2"),
-            ("transactions", "Transactions", "M4 2H2v12h2M12 2h2v12h-2M5.5 8l2 2 3-4"),
+            (
+                "schemas",
+                "Schemas",
+                "M6 2Q4 2 4 4v2L2 8l2 2v2q0 2 2 2M10 2q2 0 2 2v2l2 2-2 2v2q0 2-2 2",
+            ),
+            (
+                "connectors",
+                "Connectors",
+                "M6 1v4M10 1v4M4 5h8v3a4 4 0 0 1-8 0zM8 12v3",
+            ),
+            (
+                "streams",
+                "Streams",
+                "M1 4h3c4 0 3 4 7 4h4M1 12h3c4 0 3-4 7-4",
+            ),
+            (
+                "schedules",
+                "Schedules",
+                "M2 3h12v11H2zM2 6h12M5 1v3M11 1v3M8 8v2.5h2",
+            ),
+            (
+                "transactions",
+                "Transactions",
+                "M4 2H2v12h2M12 2h2v12h-2M5.5 8l2 2 3-4",
+            ),
         ],
     ),
     (
         "Operations",
         &[
             ("doctor", "Doctor", "M6 2h4v4h4v4h-4v4H6v-4H2V6h4z"),
-            ("events", "Events", "M8 2a6 6 0 0 0 0 12A6 6 0 0 0 8 2M8 5v3l2 2"),
-            ("brokers", "Brokers", "M2 2h12v5H2zM2 9h12v5H2zM5 4.5v0M5 11.5v0"),
+            (
+                "events",
+                "Events",
+                "M8 2a6 6 0 0 0 0 12A6 6 0 0 0 8 2M8 5v3l2 2",
+            ),
+            (
+                "brokers",
+                "Brokers",
+                "M2 2h12v5H2zM2 9h12v5H2zM5 4.5v0M5 11.5v0",
+            ),
             ("clients", "Clients", "M3 14V9M8 14V2M13 14V6"),
             ("balance", "Balance", "M2 5h11l-3-3M14 11H3l3 3"),
             ("mirrors", "Copies", "M6 6h8v8H6zM3 10H2V2h8v1"),
@@ -45,9 +77,17 @@ const MENU: &[(&str, &[Section])] = &[
     (
         "Access",
         &[
-            ("my-access", "My access", "M5 7a3 3 0 1 0 0 6 3 3 0 0 0 0-6M7 8l6-6M11 4l2 2"),
+            (
+                "my-access",
+                "My access",
+                "M5 7a3 3 0 1 0 0 6 3 3 0 0 0 0-6M7 8l6-6M11 4l2 2",
+            ),
             ("acls", "ACLs", "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2"),
-            ("users", "Users", "M8 2a3 3 0 0 0 0 6 3 3 0 0 0 0-6M2 14c2-4 10-4 12 0"),
+            (
+                "users",
+                "Users",
+                "M8 2a3 3 0 0 0 0 6 3 3 0 0 0 0-6M2 14c2-4 10-4 12 0",
+            ),
         ],
     ),
 ];
@@ -56,9 +96,17 @@ const MENU: &[(&str, &[Section])] = &[
 const TABS: &[&[(&str, &str)]] = &[
     &[("schemas", "Subjects"), ("schema-settings", "Settings")],
     &[("brokers", "Brokers"), ("quorum", "Quorum")],
-    &[("clients", "Busiest"), ("quotas", "Quotas"), ("cost", "Cost")],
+    &[
+        ("clients", "Busiest"),
+        ("quotas", "Quotas"),
+        ("cost", "Cost"),
+    ],
     &[("balance", "Plan"), ("moves", "Moves under way")],
-    &[("mirrors", "Mirrors"), ("tiers", "Tiers"), ("backups", "Backups")],
+    &[
+        ("mirrors", "Mirrors"),
+        ("tiers", "Tiers"),
+        ("backups", "Backups"),
+    ],
 ];
 
 /// An address names its confirmation by a key, so a link cannot put other words on a page.
@@ -70,22 +118,38 @@ const CONFIRMATIONS: &[(&str, &str)] = &[
     ("sent", "The letters were sent back."),
     ("registered", "The schema is registered."),
     ("reset", "The offsets were reset."),
-    ("aborted", "The producer was fenced, and its open transaction aborted."),
+    (
+        "aborted",
+        "The producer was fenced, and its open transaction aborted.",
+    ),
     ("cancelled", "The record is cancelled."),
-    ("cancelling", "The cancellation is in the inbox. No scheduler has confirmed it yet."),
+    (
+        "cancelling",
+        "The cancellation is in the inbox. No scheduler has confirmed it yet.",
+    ),
     ("requested", "Connect accepted the request."),
 ];
 
 pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
     let first = visit.path.first().map_or("", String::as_str);
-    let tabs = TABS.iter().find(|tabs| tabs.iter().any(|(segment, _)| *segment == first));
+    let tabs = TABS
+        .iter()
+        .find(|tabs| tabs.iter().any(|(segment, _)| *segment == first));
     // The form for a new topic lies at `/new-topic`, and belongs to `/topics`.
     let list = first.strip_prefix("new-").map(|noun| format!("{noun}s"));
-    let current = tabs.map(|tabs| tabs[0].0).or(list.as_deref()).unwrap_or(first);
-    let section = MENU.iter().flat_map(|(_, sections)| *sections).find(|(segment, ..)| *segment == current);
+    let current = tabs
+        .map(|tabs| tabs[0].0)
+        .or(list.as_deref())
+        .unwrap_or(first);
+    let section = MENU
+        .iter()
+        .flat_map(|(_, sections)| *sections)
+        .find(|(segment, ..)| *segment == current);
     let is_below = visit.path.len() > 1 || list.is_some();
     let parent = section.filter(|_| is_below);
-    let done = CONFIRMATIONS.iter().find(|(key, _)| *key == visit.fields.get("done"));
+    let done = CONFIRMATIONS
+        .iter()
+        .find(|(key, _)| *key == visit.fields.get("done"));
     let closed = visit.cluster.closed_sections.lock().clone();
     let is_open = |segment: &str| segment == first || !closed.contains(&segment);
     let body = html! {
@@ -126,12 +190,18 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
         }
     };
     let cluster = visit.console.name.as_ref().map(|name| format!(" · {name}"));
-    document(&format!("{}{}", page.title, cluster.unwrap_or_default()), body)
+    document(
+        &format!("{}{}", page.title, cluster.unwrap_or_default()),
+        body,
+    )
 }
 
 /// A page without navigation, which tells nothing about the cluster.
 pub(crate) fn bare(title: &str, content: Markup) -> Html<String> {
-    document(title, html! { body.bare { main.card.padded.stack { (brand()) h1 { (title) } (content) } } })
+    document(
+        title,
+        html! { body.bare { main.card.padded.stack { (brand()) h1 { (title) } (content) } } },
+    )
 }
 
 /// Lets the visitor go to the same section of another cluster.

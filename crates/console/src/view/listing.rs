@@ -42,28 +42,53 @@ struct Entry<'a, T> {
 impl<'a, T> Listing<'a, T> {
     pub(crate) fn new(visit: &'a Visit, rows: impl IntoIterator<Item = &'a T>) -> Self {
         let rows = rows.into_iter().collect();
-        Self { visit, rows, columns: Vec::new(), page_field: "page", default_order: "" }
+        Self {
+            visit,
+            rows,
+            columns: Vec::new(),
+            page_field: "page",
+            default_order: "",
+        }
     }
 
     /// Takes the page from the field `name` and the order from `name-sort`, for the second list of a page.
     pub(crate) fn named(self, name: &'static str) -> Self {
-        Self { page_field: name, ..self }
+        Self {
+            page_field: name,
+            ..self
+        }
     }
 
     /// Sorts by this column until the visitor chooses another.
     pub(crate) fn first_by(self, order: &'static str) -> Self {
-        Self { default_order: order, ..self }
+        Self {
+            default_order: order,
+            ..self
+        }
     }
 
     /// Adds a column that does not sort.
-    pub(crate) fn column<C: Render>(mut self, column: Column, cell: impl Fn(&'a T) -> C + 'a) -> Self {
+    pub(crate) fn column<C: Render>(
+        mut self,
+        column: Column,
+        cell: impl Fn(&'a T) -> C + 'a,
+    ) -> Self {
         let cell = Box::new(move |row| cell(row).render());
-        self.columns.push(Entry { column, order: None, cell, is_minor: false });
+        self.columns.push(Entry {
+            column,
+            order: None,
+            cell,
+            is_minor: false,
+        });
         self
     }
 
     /// Makes the last column sort by a key. `name` stands for it in addresses.
-    pub(crate) fn by<K: Into<Key>>(mut self, name: &'static str, key: impl Fn(&'a T) -> K + 'a) -> Self {
+    pub(crate) fn by<K: Into<Key>>(
+        mut self,
+        name: &'static str,
+        key: impl Fn(&'a T) -> K + 'a,
+    ) -> Self {
         if let Some(last) = self.columns.last_mut() {
             last.order = Some((name, Box::new(move |row| key(row).into())));
         }
@@ -80,11 +105,17 @@ impl<'a, T> Listing<'a, T> {
 
     /// Renders the table with links to other pages, or `nothing` for an empty list.
     pub(crate) fn or(mut self, nothing: Markup) -> Markup {
-        let field =
-            if self.page_field == "page" { "sort".to_owned() } else { format!("{}-sort", self.page_field) };
-        let order =
-            Some(self.visit.fields.get(&field)).filter(|it| !it.is_empty()).unwrap_or(self.default_order);
-        let (chosen, is_turned) = order.strip_prefix('-').map_or((order, false), |name| (name, true));
+        let field = if self.page_field == "page" {
+            "sort".to_owned()
+        } else {
+            format!("{}-sort", self.page_field)
+        };
+        let order = Some(self.visit.fields.get(&field))
+            .filter(|it| !it.is_empty())
+            .unwrap_or(self.default_order);
+        let (chosen, is_turned) = order
+            .strip_prefix('-')
+            .map_or((order, false), |name| (name, true));
         let ascends = self.sort(chosen, is_turned);
         let heads = html! {
             @for entry in &self.columns {
@@ -104,7 +135,13 @@ impl<'a, T> Listing<'a, T> {
         };
         let has_cards = self.columns.iter().filter(|it| !it.is_minor).count() > PHONE_COLUMNS_MAX;
         let page = Paged::by(self.page_field, self.visit, &self.rows);
-        page.around(nothing, || frame(heads, html! { @for row in page.items { (self.row(row)) } }, has_cards))
+        page.around(nothing, || {
+            frame(
+                heads,
+                html! { @for row in page.items { (self.row(row)) } },
+                has_cards,
+            )
+        })
     }
 
     /// Returns whether the rows ascend; `None` if no column has this name.
@@ -129,7 +166,11 @@ impl<'a, T> Listing<'a, T> {
 impl Key {
     fn compare(&self, other: &Self, ascends: bool) -> Ordering {
         let order = self.partial_cmp(other).unwrap_or(Ordering::Equal);
-        if ascends || [self, other].contains(&&Self::Unknown) { order } else { order.reverse() }
+        if ascends || [self, other].contains(&&Self::Unknown) {
+            order
+        } else {
+            order.reverse()
+        }
     }
 }
 
@@ -153,7 +194,11 @@ impl From<String> for Key {
 
 impl From<f64> for Key {
     fn from(number: f64) -> Self {
-        if number.is_nan() { Self::Unknown } else { Self::Number(number) }
+        if number.is_nan() {
+            Self::Unknown
+        } else {
+            Self::Number(number)
+        }
     }
 }
 

@@ -39,12 +39,21 @@ pub(crate) enum Tone {
 
 impl Page {
     pub(crate) fn new(title: &str, body: Markup) -> Self {
-        Self { title: text::name(title), body, ..Self::default() }
+        Self {
+            title: text::name(title),
+            body,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn of_problem(problem: Problem) -> Self {
         let body = html! { @if problem.status.is_server_error() { p { a.button href="" { "Try again" } } } };
-        Self { title: problem.title().to_owned(), problem: Some(problem), body, ..Self::default() }
+        Self {
+            title: problem.title().to_owned(),
+            problem: Some(problem),
+            body,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn actions(self, actions: Markup) -> Self {

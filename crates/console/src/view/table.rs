@@ -50,7 +50,11 @@ pub(crate) fn table<const N: usize>(
     let heads = html! {
         @for (class, label) in columns.iter().map(|it| it.class_and_label()) { th.(class) scope="col" { (label) } }
     };
-    frame(heads, html! { @for cells in rows { (row(&columns, &cells)) } }, N > 2)
+    frame(
+        heads,
+        html! { @for cells in rows { (row(&columns, &cells)) } },
+        N > 2,
+    )
 }
 
 pub(super) fn frame(heads: Markup, rows: Markup, has_cards: bool) -> Markup {
@@ -69,7 +73,13 @@ impl<'a, T> Paged<'a, T> {
 
     /// Takes the page's number from another field, for the second list of a page.
     pub(crate) fn by(field: &'static str, visit: &'a Visit, all: &'a [T]) -> Self {
-        let number = visit.fields.get(field).parse().unwrap_or(1).min(all.len().div_ceil(PAGE_ROWS)).max(1);
+        let number = visit
+            .fields
+            .get(field)
+            .parse()
+            .unwrap_or(1)
+            .min(all.len().div_ceil(PAGE_ROWS))
+            .max(1);
         Self {
             items: all.chunks(PAGE_ROWS).nth(number - 1).unwrap_or_default(),
             visit,

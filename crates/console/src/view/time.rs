@@ -32,27 +32,49 @@ fn machine_readable(time_ms: i64) -> Option<String> {
 }
 
 fn formatted(time_ms: i64, format: &str) -> String {
-    let time = Timestamp::from_millisecond(time_ms).ok().filter(|_| time_ms >= 0);
+    let time = Timestamp::from_millisecond(time_ms)
+        .ok()
+        .filter(|_| time_ms >= 0);
     known(time, |time| time.strftime(format).to_string())
 }
 
 pub(crate) fn duration(ms: i64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")];
-    let (unit_ms, unit) = units.into_iter().find(|(unit_ms, _)| ms >= *unit_ms).unwrap_or((1, "ms"));
-    format!("{} {unit}", format!("{:.1}", ms as f64 / unit_ms as f64).trim_end_matches(".0"))
+    let units = [
+        (86_400_000, "d"),
+        (3_600_000, "h"),
+        (60_000, "min"),
+        (1000, "s"),
+    ];
+    let (unit_ms, unit) = units
+        .into_iter()
+        .find(|(unit_ms, _)| ms >= *unit_ms)
+        .unwrap_or((1, "ms"));
+    format!(
+        "{} {unit}",
+        format!("{:.1}", ms as f64 / unit_ms as f64).trim_end_matches(".0")
+    )
 }
 
 pub(crate) fn ago(time_ms: i64) -> String {
-    if time_ms < 0 { UNKNOWN.to_owned() } else { format!("{} ago", duration((now_ms() - time_ms).max(0))) }
+    if time_ms < 0 {
+        UNKNOWN.to_owned()
+    } else {
+        format!("{} ago", duration((now_ms() - time_ms).max(0)))
+    }
 }
 
 /// Reads a date and time, `now`, an age, or milliseconds since 1970.
 pub(crate) fn parse(text: &str) -> Result<i64> {
     let text = text.trim();
     // Negative timestamps have special meanings in ListOffsets.
-    parse_time(text, now_ms()).ok().filter(|time_ms| *time_ms >= 0).ok_or_else(|| {
-        Problem::invalid(format!("“{text}” is no time. Write 2025-01-31 14:00 (UTC), or an age such as 15m."))
-    })
+    parse_time(text, now_ms())
+        .ok()
+        .filter(|time_ms| *time_ms >= 0)
+        .ok_or_else(|| {
+            Problem::invalid(format!(
+                "“{text}” is no time. Write 2025-01-31 14:00 (UTC), or an age such as 15m."
+            ))
+        })
 }
 
 #[cfg(test)]
@@ -61,12 +83,23 @@ mod tests {
 
     #[test]
     fn times_are_read_as_people_write_them() {
-        for text in
-            ["86400000", "1970-01-02", " 1970-01-02 00:00", "1970-01-02T02:00+02:00", &date_time(86_400_000)]
-        {
+        for text in [
+            "86400000",
+            "1970-01-02",
+            " 1970-01-02 00:00",
+            "1970-01-02T02:00+02:00",
+            &date_time(86_400_000),
+        ] {
             assert_eq!(parse(text).unwrap(), 86_400_000, "{text}");
         }
-        for text in ["", "-2", "14:00:00", "1969-01-01", "soon", "99999999999999999999d"] {
+        for text in [
+            "",
+            "-2",
+            "14:00:00",
+            "1969-01-01",
+            "soon",
+            "99999999999999999999d",
+        ] {
             assert!(parse(text).is_err(), "{text}");
         }
         assert!(parse("2d").unwrap() <= now_ms() - 172_800_000);

@@ -62,7 +62,10 @@ impl Visit {
     pub(crate) fn record_unmasked(&self, topic: &str, mask: &str) {
         let mut written = self.details.unmasked.lock();
         if !written.get(topic).is_some_and(|masks| masks.contains(mask)) {
-            written.entry(topic.to_owned()).or_default().insert(mask.to_owned());
+            written
+                .entry(topic.to_owned())
+                .or_default()
+                .insert(mask.to_owned());
             let (who, place) = (self.who(), self.place());
             tracing::info!(target: TARGET, "console unmasked {who} {place} topic={} mask={}", quoted(topic), quoted(mask));
         }
@@ -70,7 +73,11 @@ impl Visit {
 
     fn who(&self) -> String {
         let user = quoted(self.user.name.as_deref().unwrap_or_default());
-        format!("user={user} host={} cluster={}", self.peer, quoted(&self.console.label()))
+        format!(
+            "user={user} host={} cluster={}",
+            self.peer,
+            quoted(&self.console.label())
+        )
     }
 
     /// The query is left out, since a search may name a person.
@@ -81,7 +88,12 @@ impl Visit {
 
 impl Export {
     pub(crate) fn new(visit: &Visit, topic: &str) -> Self {
-        Self { visit: visit.clone(), topic: topic.to_owned(), records: 0, result: "broken off".to_owned() }
+        Self {
+            visit: visit.clone(),
+            topic: topic.to_owned(),
+            records: 0,
+            result: "broken off".to_owned(),
+        }
     }
 
     /// Writes the line for the download of a key or a value.
@@ -97,12 +109,18 @@ impl Export {
     }
 
     pub(crate) fn end(&mut self, problem: Option<&Problem>) {
-        self.result = problem.map_or("done".to_owned(), |problem| format!("refused ({})", problem.status));
+        self.result = problem.map_or("done".to_owned(), |problem| {
+            format!("refused ({})", problem.status)
+        });
     }
 
     fn write(&self, result: &str) {
-        let (who, place, topic, records) =
-            (self.visit.who(), self.visit.place(), quoted(&self.topic), self.records);
+        let (who, place, topic, records) = (
+            self.visit.who(),
+            self.visit.place(),
+            quoted(&self.topic),
+            self.records,
+        );
         tracing::info!(target: TARGET, "console export {who} {place} topic={topic} records={records} result={result:?}");
     }
 }
@@ -115,7 +133,11 @@ impl Drop for Export {
 
 impl<'v> Change<'v> {
     pub(crate) fn begin(visit: &'v Visit, action: &'static str) -> Self {
-        Self { visit, action, result: "unknown".to_owned() }
+        Self {
+            visit,
+            action,
+            result: "unknown".to_owned(),
+        }
     }
 
     /// A problem's text can repeat what was posted, so the line has only its status.
@@ -130,8 +152,16 @@ impl<'v> Change<'v> {
 
 impl Drop for Change<'_> {
     fn drop(&mut self) {
-        let Self { visit, action, result } = self;
-        let mut line = format!("console change {} action={action} {}", visit.who(), visit.place());
+        let Self {
+            visit,
+            action,
+            result,
+        } = self;
+        let mut line = format!(
+            "console change {} action={action} {}",
+            visit.who(),
+            visit.place()
+        );
         for (name, value) in &*visit.details.of_change.lock() {
             let _ = write!(line, " {name}={}", quoted(value));
         }
@@ -153,7 +183,10 @@ pub(crate) fn session(
 }
 
 pub(crate) fn peer(request: &Parts) -> IpAddr {
-    request.extensions.get().map_or(Ipv4Addr::UNSPECIFIED.into(), SocketAddr::ip)
+    request
+        .extensions
+        .get()
+        .map_or(Ipv4Addr::UNSPECIFIED.into(), SocketAddr::ip)
 }
 
 pub(crate) fn quoted(text: &str) -> String {

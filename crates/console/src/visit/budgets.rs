@@ -16,8 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Visit;
 use crate::limits::{
-    EXPORTS_MAX, EXPORTS_OF_USER_MAX, LIVE_PAGES_MAX, LIVE_PAGES_OF_USER_MAX, SCAN_THREADS, SEARCHES_MAX,
-    SEARCHES_OF_USER_MAX, TAILS_MAX, TAILS_OF_USER_MAX, UPDATE_PAUSE_FACTOR, UPDATE_PAUSE_MIN,
+    EXPORTS_MAX, EXPORTS_OF_USER_MAX, LIVE_PAGES_MAX, LIVE_PAGES_OF_USER_MAX, SCAN_THREADS,
+    SEARCHES_MAX, SEARCHES_OF_USER_MAX, TAILS_MAX, TAILS_OF_USER_MAX, UPDATE_PAUSE_FACTOR,
+    UPDATE_PAUSE_MIN,
 };
 use crate::problem::{Problem, Result};
 
@@ -52,7 +53,8 @@ pub(crate) struct Turn {
 impl Default for Budgets {
     fn default() -> Self {
         Self {
-            live_pages: Budget::new("live pages", LIVE_PAGES_MAX).with_user_max(LIVE_PAGES_OF_USER_MAX),
+            live_pages: Budget::new("live pages", LIVE_PAGES_MAX)
+                .with_user_max(LIVE_PAGES_OF_USER_MAX),
             tails: Budget::new("live tails", TAILS_MAX).with_user_max(TAILS_OF_USER_MAX),
             exports: Budget::new("exports", EXPORTS_MAX).with_user_max(EXPORTS_OF_USER_MAX),
             searches: Queue::new(SEARCHES_MAX, SEARCHES_OF_USER_MAX),
@@ -72,7 +74,11 @@ impl Visit {
 
     /// Waits until this visitor may fetch records for a page.
     pub(crate) async fn search_turn(&self) -> Turn {
-        self.console.budgets.searches.turn(self.user.name.as_deref()).await
+        self.console
+            .budgets
+            .searches
+            .turn(self.user.name.as_deref())
+            .await
     }
 
     /// Renders the update of a live page once the serving thread has time for it.
@@ -96,7 +102,11 @@ impl Visit {
 
 impl Queue {
     fn new(all_max: usize, of_user_max: usize) -> Self {
-        Self { all: Arc::new(Semaphore::new(all_max)), of_user_max, users: Mutex::default() }
+        Self {
+            all: Arc::new(Semaphore::new(all_max)),
+            of_user_max,
+            users: Mutex::default(),
+        }
     }
 
     /// `user` is `None` on a console without a login, whose visitors cannot be told apart.
@@ -105,7 +115,10 @@ impl Queue {
             Some(user) => self.places_of(user).acquire_owned().await.ok(),
             None => None,
         };
-        Turn { _of_user, _of_all: self.all.clone().acquire_owned().await.ok() }
+        Turn {
+            _of_user,
+            _of_all: self.all.clone().acquire_owned().await.ok(),
+        }
     }
 
     fn places_of(&self, user: &str) -> Arc<Semaphore> {
@@ -122,7 +135,10 @@ impl Queue {
 
 impl From<Spent> for Problem {
     fn from(spent: Spent) -> Self {
-        Self::new(StatusCode::TOO_MANY_REQUESTS, format!("{spent}. Try again when one has ended."))
+        Self::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            format!("{spent}. Try again when one has ended."),
+        )
     }
 }
 
@@ -138,7 +154,10 @@ mod tests {
         let first = queue.turn(Some("ann")).await;
         let mut second = pin!(queue.turn(Some("ann")));
         assert!(second.as_mut().now_or_never().is_none());
-        let _other = queue.turn(Some("bob")).now_or_never().expect("a place is free");
+        let _other = queue
+            .turn(Some("bob"))
+            .now_or_never()
+            .expect("a place is free");
         assert!(queue.turn(None).now_or_never().is_none());
         drop(first);
         assert!(second.now_or_never().is_some());

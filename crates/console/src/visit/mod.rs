@@ -71,7 +71,9 @@ impl From<Config> for Settings {
             is_read_only: config.is_read_only,
             masks: config.masks,
             is_secure: config.tls.is_some()
-                || config.public_url.is_some_and(|url| url.to_lowercase().starts_with("https:")),
+                || config
+                    .public_url
+                    .is_some_and(|url| url.to_lowercase().starts_with("https:")),
             first_server: config.client.bootstrap_servers.into_iter().next(),
             registry: config.registry,
             passes_password_to_registry: config.passes_password_to_registry,
@@ -84,7 +86,10 @@ impl Console {
     /// Returns the cluster's name on pages and in the audit log.
     pub(crate) fn label(&self) -> String {
         let first = self.config.first_server.as_ref();
-        self.name.clone().or(first.map(|(host, port)| format!("{host}:{port}"))).unwrap_or_default()
+        self.name
+            .clone()
+            .or(first.map(|(host, port)| format!("{host}:{port}")))
+            .unwrap_or_default()
     }
 }
 
@@ -92,7 +97,9 @@ impl Visit {
     /// Returns a client of the schema registry, with the credentials that this visitor acts with there.
     pub(crate) fn registry(&self) -> Option<klamm_registry::Client> {
         let registry = self.console.config.registry.as_ref()?;
-        let own = self.user.authorization(self.console.config.passes_password_to_registry);
+        let own = self
+            .user
+            .authorization(self.console.config.passes_password_to_registry);
         Some(own.map_or_else(|| registry.clone(), |own| registry.with_authorization(&own)))
     }
 
@@ -101,16 +108,19 @@ impl Visit {
         if !self.connect_decides().await? {
             self.require_for_connect(needed).await?;
         }
-        self.connect_unchecked().ok_or_else(|| Problem::missing("No Connect cluster is configured."))
+        self.connect_unchecked()
+            .ok_or_else(|| Problem::missing("No Connect cluster is configured."))
     }
 
     /// Returns Connect if the visitor has this right on a connector.
     pub(crate) async fn connector(&self, needed: AclOperation, name: &str) -> Result<Connect> {
-        let connect =
-            self.connect_unchecked().ok_or_else(|| Problem::missing("No Connect cluster is configured."));
+        let connect = self
+            .connect_unchecked()
+            .ok_or_else(|| Problem::missing("No Connect cluster is configured."));
         if !self.connect_decides().await? {
             let changes = matches!(needed, AclOperation::AlterConfigs | AclOperation::Delete);
-            self.require_for_connect(if changes { AclOperation::Alter } else { needed }).await?;
+            self.require_for_connect(if changes { AclOperation::Alter } else { needed })
+                .await?;
         } else if !self.on_connector(name).await?.contains(&needed) {
             let need = Need::topic(needed, &connector_resource(name));
             return Err(Problem::forbidden(format!("You need {need} for this.")));
@@ -123,9 +133,17 @@ impl Visit {
         if self.connect_decides().await? {
             return self.on_connector(name).await;
         }
-        let may_alter =
-            self.cluster.admin.authorized_cluster_operations().await?.contains(&AclOperation::Alter);
-        let all = [AclOperation::Alter, AclOperation::AlterConfigs, AclOperation::Delete];
+        let may_alter = self
+            .cluster
+            .admin
+            .authorized_cluster_operations()
+            .await?
+            .contains(&AclOperation::Alter);
+        let all = [
+            AclOperation::Alter,
+            AclOperation::AlterConfigs,
+            AclOperation::Delete,
+        ];
         Ok(if may_alter { all.into() } else { Vec::new() })
     }
 
@@ -146,20 +164,36 @@ impl Visit {
     }
 
     async fn on_connector(&self, name: &str) -> Result<Vec<AclOperation>> {
-        Ok(self.cluster.admin.authorized_operations_on_names(&[connector_resource(name)]).await?.concat())
+        Ok(self
+            .cluster
+            .admin
+            .authorized_operations_on_names(&[connector_resource(name)])
+            .await?
+            .concat())
     }
 
     /// Returns Connect for answers that the visitor does not get to see.
     pub(crate) fn connect_unchecked(&self) -> Option<Connect> {
-        let own = self.user.authorization(self.console.config.passes_password_to_connect);
+        let own = self
+            .user
+            .authorization(self.console.config.passes_password_to_connect);
         Some(self.console.connect.as_ref()?.with_authorization(own))
     }
 
     /// Refuses a visitor who lacks this right on the cluster.
     pub(crate) async fn require(&self, needed: AclOperation) -> Result<()> {
-        match self.cluster.admin.authorized_cluster_operations().await?.contains(&needed) {
+        match self
+            .cluster
+            .admin
+            .authorized_cluster_operations()
+            .await?
+            .contains(&needed)
+        {
             true => Ok(()),
-            false => Err(Problem::forbidden(format!("You need {} on the cluster for this.", needed.name()))),
+            false => Err(Problem::forbidden(format!(
+                "You need {} on the cluster for this.",
+                needed.name()
+            ))),
         }
     }
 

@@ -8,7 +8,14 @@ use reqwest::Url;
 use crate::ServerError;
 
 const CLUSTERS: &str = "/clusters/";
-const ADDRESS_ATTRIBUTES: [&str; 6] = [" href", " action", " formaction", " src", " data-tail", " data-href"];
+const ADDRESS_ATTRIBUTES: [&str; 6] = [
+    " href",
+    " action",
+    " formaction",
+    " src",
+    " data-tail",
+    " data-href",
+];
 
 #[derive(Clone, Default)]
 pub(crate) struct Place {
@@ -23,16 +30,22 @@ pub(crate) fn public_url(text: &str) -> Result<Url, ServerError> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
     let is_usable = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
-            && (url.username(), url.password(), url.query(), url.fragment()) == ("", None, None, None)
+            && (url.username(), url.password(), url.query(), url.fragment())
+                == ("", None, None, None)
             && url.path().bytes().all(is_plain)
             && !url.path().contains("//")
     };
-    Url::parse(text).ok().filter(is_usable).ok_or(ServerError::PublicUrl)
+    Url::parse(text)
+        .ok()
+        .filter(is_usable)
+        .ok_or(ServerError::PublicUrl)
 }
 
 /// Returns the cluster's name that a path begins with, and the rest of the path.
 pub(crate) fn split_cluster(path: &str) -> (Option<&str>, &str) {
-    let Some(rest) = path.strip_prefix(CLUSTERS) else { return (None, path) };
+    let Some(rest) = path.strip_prefix(CLUSTERS) else {
+        return (None, path);
+    };
     let (name, rest) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     (Some(name), if rest.is_empty() { "/" } else { rest })
 }
@@ -40,8 +53,13 @@ pub(crate) fn split_cluster(path: &str) -> (Option<&str>, &str) {
 impl Place {
     pub(crate) fn new(public: Option<&Url>, cluster: Option<&str>) -> Self {
         Self {
-            base: public.map_or("", Url::path).trim_end_matches('/').to_owned(),
-            cluster: cluster.map(|name| format!("{CLUSTERS}{name}")).unwrap_or_default(),
+            base: public
+                .map_or("", Url::path)
+                .trim_end_matches('/')
+                .to_owned(),
+            cluster: cluster
+                .map(|name| format!("{CLUSTERS}{name}"))
+                .unwrap_or_default(),
         }
     }
 
@@ -68,7 +86,9 @@ impl Place {
     pub(crate) fn markup(&self, html: &str) -> String {
         let (mut moved, mut rest) = (String::with_capacity(html.len() * 9 / 8), html);
         while let Some(at) = rest.find("=\"/") {
-            let is_address = ADDRESS_ATTRIBUTES.iter().any(|name| rest[..at].ends_with(name));
+            let is_address = ADDRESS_ATTRIBUTES
+                .iter()
+                .any(|name| rest[..at].ends_with(name));
             let (before, after) = rest.split_at(at + 2);
             moved.push_str(before);
             if is_address {
@@ -96,7 +116,10 @@ mod tests {
 
     #[test]
     fn addresses_move_and_data_stays() {
-        let place = Place::new(Some(&public_url("https://ops.invalid/kafka/").unwrap()), Some("eu"));
+        let place = Place::new(
+            Some(&public_url("https://ops.invalid/kafka/").unwrap()),
+            Some("eu"),
+        );
         let data = r#"<a href="/topics">"#;
         let page = |[own, other]: [&str; 2]| {
             html! { a href=(own) title=(data) { (data) } a href=(other) {} a href="#top" {} input value="/etc"; }.0

@@ -22,7 +22,11 @@ pub(crate) enum Receipt {
     /// The copy is on its way, or the broker's answer was lost.
     Unconfirmed,
     /// The copy is in the topic that the letter came from.
-    Sent { partition: i32, offset: Option<i64>, time_ms: i64 },
+    Sent {
+        partition: i32,
+        offset: Option<i64>,
+        time_ms: i64,
+    },
 }
 
 #[derive(Default)]
@@ -81,13 +85,18 @@ mod tests {
 
     #[test]
     fn a_letter_is_claimed_once_and_the_oldest_is_forgotten() {
-        let (receipts, letter) = (Receipts::default(), |offset| LetterId::new("dead", 0, offset, 5));
+        let (receipts, letter) = (Receipts::default(), |offset| {
+            LetterId::new("dead", 0, offset, 5)
+        });
         assert_eq!(receipts.claim(&letter(0)), None);
         assert_eq!(receipts.claim(&letter(0)), Some(Receipt::Unconfirmed));
         receipts.set(&letter(0), None);
         for offset in 0..=RECEIPTS_MAX as i64 {
             assert_eq!(receipts.claim(&letter(offset)), None);
         }
-        assert_eq!([0, 1].map(|offset| receipts.get(&letter(offset))), [None, Some(Receipt::Unconfirmed)]);
+        assert_eq!(
+            [0, 1].map(|offset| receipts.get(&letter(offset))),
+            [None, Some(Receipt::Unconfirmed)]
+        );
     }
 }

@@ -27,7 +27,12 @@ impl Visit {
         &self,
         scan: impl Future<Output = T> + Send + 'static,
     ) -> Result<T> {
-        run(&self.console.budgets, self.user.name.as_deref(), Box::pin(scan)).await
+        run(
+            &self.console.budgets,
+            self.user.name.as_deref(),
+            Box::pin(scan),
+        )
+        .await
     }
 }
 
@@ -42,11 +47,20 @@ async fn run<T: Send + 'static>(
         let (budgets, waker) = (budgets.clone(), Waker::from(wakeup.clone()));
         let step = tokio::task::spawn_blocking(move || {
             let (_turn, is_stopped) = (turn, budgets.is_stopped.read());
-            (!*is_stopped).then(move || (scan.as_mut().poll(&mut Context::from_waker(&waker)), scan))
+            (!*is_stopped)
+                .then(move || (scan.as_mut().poll(&mut Context::from_waker(&waker)), scan))
         });
-        let failed =
-            |error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("The search failed: {error}."));
-        match step.await.map_err(failed)?.ok_or_else(|| Problem::unavailable("The console is stopping."))? {
+        let failed = |error| {
+            Problem::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("The search failed: {error}."),
+            )
+        };
+        match step
+            .await
+            .map_err(failed)?
+            .ok_or_else(|| Problem::unavailable("The console is stopping."))?
+        {
             (Poll::Ready(output), _) => return Ok(output),
             (Poll::Pending, unfinished) => scan = unfinished,
         }
@@ -80,13 +94,24 @@ mod tests {
         let budgets = Arc::new(Budgets::default());
         let (releases, held): (Vec<_>, Vec<_>) = (0..4).map(|_| mpsc::channel::<()>()).unzip();
         let busy = |held: mpsc::Receiver<()>| {
-            run(&budgets, Some("bob"), Box::pin(async move { held.recv_timeout(PATIENCE) }))
+            run(
+                &budgets,
+                Some("bob"),
+                Box::pin(async move { held.recv_timeout(PATIENCE) }),
+            )
         };
         let other = async {
-            run(&budgets, Some("ann"), Box::pin(tokio::task::yield_now())).await.unwrap();
-            releases.iter().for_each(|release| release.send(()).unwrap());
+            run(&budgets, Some("ann"), Box::pin(tokio::task::yield_now()))
+                .await
+                .unwrap();
+            releases
+                .iter()
+                .for_each(|release| release.send(()).unwrap());
         };
-        let (outcomes, ()) = tokio::join!(futures_util::future::join_all(held.into_iter().map(busy)), other);
+        let (outcomes, ()) = tokio::join!(
+            futures_util::future::join_all(held.into_iter().map(busy)),
+            other
+        );
         assert!(outcomes.into_iter().all(|outcome| outcome.unwrap().is_ok()));
     }
 
@@ -99,7 +124,12 @@ mod tests {
             }
         };
         let limited = tokio::time::timeout(Duration::from_millis(1), endless());
-        assert!(run(&budgets, None, Box::pin(limited)).await.unwrap().is_err());
+        assert!(
+            run(&budgets, None, Box::pin(limited))
+                .await
+                .unwrap()
+                .is_err()
+        );
         let (stopped, ()) = tokio::join!(run::<()>(&budgets, None, Box::pin(endless())), async {
             drop(ScansAllowed(budgets.clone()))
         });

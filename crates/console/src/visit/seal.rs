@@ -37,7 +37,11 @@ impl Seal {
         let nonce: [u8; NONCE_LEN] = generate(&SystemRandom::new()).ok()?.expose();
         let mut bytes = content.to_string().into_bytes();
         self.0
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes)
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::empty(),
+                &mut bytes,
+            )
             .ok()?;
         Some(URL_SAFE_NO_PAD.encode([&nonce[..], &bytes].concat()))
     }
@@ -47,7 +51,9 @@ impl Seal {
         let mut bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
         serde_json::from_slice(
-            self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed).ok()?,
+            self.0
+                .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed)
+                .ok()?,
         )
         .ok()
     }
@@ -59,8 +65,9 @@ mod tests {
 
     #[test]
     fn only_the_same_secret_and_purpose_open_an_unchanged_text() {
-        let seal =
-            |letter: &str, purpose| Seal::new(&letter.repeat(SESSION_SECRET_BYTES_MIN), purpose).unwrap();
+        let seal = |letter: &str, purpose| {
+            Seal::new(&letter.repeat(SESSION_SECRET_BYTES_MIN), purpose).unwrap()
+        };
         let text = seal("a", "eu").close(&"content".into()).unwrap();
         assert_eq!(seal("a", "eu").open(&text).unwrap(), "content");
         assert!(seal("b", "eu").open(&text).is_none() && seal("a", "us").open(&text).is_none());

@@ -24,8 +24,9 @@ use super::audit::{TARGET, peer, quoted};
 use super::seal::Seal;
 use crate::cluster::User;
 use crate::limits::{
-    CALL_TIMEOUT, COOKIE_BYTES_MAX, COOKIES_OF_SESSION_MAX, ENDED_SESSIONS_MAX, LOGIN_CHECK_INTERVAL,
-    LOGINS_MAX, REFRESH_RETRY_PAUSE, REFUSED_LOGIN_PAUSE, SESSION_LIFE, SESSIONS_MAX, SESSIONS_OF_USER_MAX,
+    CALL_TIMEOUT, COOKIE_BYTES_MAX, COOKIES_OF_SESSION_MAX, ENDED_SESSIONS_MAX,
+    LOGIN_CHECK_INTERVAL, LOGINS_MAX, REFRESH_RETRY_PAUSE, REFUSED_LOGIN_PAUSE, SESSION_LIFE,
+    SESSIONS_MAX, SESSIONS_OF_USER_MAX,
 };
 use crate::openid::{Grant, Provider, refused};
 use crate::problem::{Problem, Result};
@@ -84,19 +85,29 @@ impl Sessions {
             refusal_timeout_ms: Some(0),
             ..config.client.clone()
         };
-        let has_sasl = client.security.get("security.protocol").is_some_and(|it| it.starts_with("SASL_"));
+        let has_sasl = client
+            .security
+            .get("security.protocol")
+            .is_some_and(|it| it.starts_with("SASL_"));
         let check_passwords =
             |all: &[&str]| !all.is_empty() && all.iter().all(|it| PASSWORD_MECHANISMS.contains(it));
-        let (mut mechanisms, mut provider, mut everybody, mut seal) = (Vec::new(), None, None, None);
+        let (mut mechanisms, mut provider, mut everybody, mut seal) =
+            (Vec::new(), None, None, None);
         match &config.access {
             Access::Shared => everybody = Some(User::new(None, client.clone(), None)),
             Access::Login(all) if has_sasl && check_passwords(all) => mechanisms.clone_from(all),
             Access::Login(_) => return Err(ServerError::Login),
             Access::OpenId(settings) if has_sasl => {
-                provider = Some(Arc::new(Provider::new(settings, config.public_url.as_deref())?));
+                provider = Some(Arc::new(Provider::new(
+                    settings,
+                    config.public_url.as_deref(),
+                )?));
                 let purpose = format!("{cookie_name} {} {}", settings.issuer, settings.client_id);
-                seal =
-                    settings.session_secret.as_ref().map(|secret| Seal::new(secret, &purpose)).transpose()?;
+                seal = settings
+                    .session_secret
+                    .as_ref()
+                    .map(|secret| Seal::new(secret, &purpose))
+                    .transpose()?;
             }
             Access::OpenId(_) => {
                 let reason = "the cluster has to check the tokens, so security.protocol must be SASL_SSL or SASL_PLAINTEXT";
@@ -129,16 +140,22 @@ impl Sessions {
     /// Returns the session that a request's cookie names, after resuming it if it is sealed.
     pub(crate) async fn token(&self, request: &Parts) -> Result<Option<Token>> {
         if self.seal.is_none() {
-            return Ok(
-                cookie(request, &self.cookie_name).and_then(|text| Token::from_str_radix(&text, 16).ok())
-            );
+            return Ok(cookie(request, &self.cookie_name)
+                .and_then(|text| Token::from_str_radix(&text, 16).ok()));
         }
-        let Some((token, stored)) = self.unseal(request) else { return Ok(None) };
+        let Some((token, stored)) = self.unseal(request) else {
+            return Ok(None);
+        };
         let ends = Grant::instant(&stored["ends_ms"]);
         if ends <= Instant::now() || self.ended.lock().contains_key(&token) {
             return Ok(None);
         }
-        if let Some(Session { user, grant: Some(grant), .. }) = self.session(token) {
+        if let Some(Session {
+            user,
+            grant: Some(grant),
+            ..
+        }) = self.session(token)
+        {
             let mut grant = grant.lock().await;
             if grant.catch_up(&stored) {
                 user.reconnect(grant.expires);
@@ -161,7 +178,11 @@ impl Sessions {
         };
         let mut text = String::new();
         if let Some(token) = token
-            && let Some(Session { grant: Some(grant), ends, .. }) = self.session(token)
+            && let Some(Session {
+                grant: Some(grant),
+                ends,
+                ..
+            }) = self.session(token)
         {
             let mut stored = grant.lock().await.stored();
             stored["session"] = format!("{token:x}").into();
@@ -174,9 +195,16 @@ impl Sessions {
                 }
             }
         }
-        let mut pieces =
-            text.as_bytes().chunks(COOKIE_BYTES_MAX).map(|piece| String::from_utf8_lossy(piece).into_owned());
-        self.piece_names().map(|name| Cookie { name, value: pieces.next() }).collect()
+        let mut pieces = text
+            .as_bytes()
+            .chunks(COOKIE_BYTES_MAX)
+            .map(|piece| String::from_utf8_lossy(piece).into_owned());
+        self.piece_names()
+            .map(|name| Cookie {
+                name,
+                value: pieces.next(),
+            })
+            .collect()
     }
 
     /// Returns new cookies if those of a request lack the latest tokens.
@@ -197,20 +225,42 @@ impl Sessions {
     pub(crate) async fn standing(&self, token: Option<Token>, delay: f64) -> Result<Standing> {
         let now = Instant::now();
         if self.seal.is_none() {
-            return Ok(self.user(token, now).await?.map_or(Standing::Ended, Standing::Valid));
+            return Ok(self
+                .user(token, now)
+                .await?
+                .map_or(Standing::Ended, Standing::Valid));
         }
-        let session = token.and_then(|token| self.session(token)).filter(|session| now < session.ends);
-        let Some(Session { user, grant: Some(grant), .. }) = session else { return Ok(Standing::Ended) };
+        let session = token
+            .and_then(|token| self.session(token))
+            .filter(|session| now < session.ends);
+        let Some(Session {
+            user,
+            grant: Some(grant),
+            ..
+        }) = session
+        else {
+            return Ok(Standing::Ended);
+        };
         let grant = grant.lock().await;
         let due = grant.stale + (grant.expires - grant.stale).mul_f64(delay / 2.0);
-        Ok(if now < due { Standing::Valid(user) } else { Standing::Stale })
+        Ok(if now < due {
+            Standing::Valid(user)
+        } else {
+            Standing::Stale
+        })
     }
 
     /// Returns the user of a request; `None` if the visitor has to log in.
-    pub(crate) async fn user(&self, token: Option<Token>, now: Instant) -> Result<Option<Arc<User>>> {
+    pub(crate) async fn user(
+        &self,
+        token: Option<Token>,
+        now: Instant,
+    ) -> Result<Option<Arc<User>>> {
         self.open.lock().retain(|_, session| now < session.ends);
         let found = token.and_then(|token| Some((token, self.session(token)?)));
-        let Some((token, session)) = found else { return Ok(self.everybody.clone()) };
+        let Some((token, session)) = found else {
+            return Ok(self.everybody.clone());
+        };
         let mut ending = None;
         if let Some((provider, grant)) = self.provider.clone().zip(session.grant) {
             // A provider may take each refresh token only once, so a visitor who leaves must not cut this short.
@@ -218,9 +268,14 @@ impl Sessions {
             ending = task.await.map_err(Problem::unavailable)??;
         } else if now - session.checked >= LOGIN_CHECK_INTERVAL {
             ending = refusal(&session.user.client).await?;
-            self.open.lock().entry(token).and_modify(|session| session.checked = now);
+            self.open
+                .lock()
+                .entry(token)
+                .and_modify(|session| session.checked = now);
         }
-        let Some(reason) = ending else { return Ok(Some(session.user)) };
+        let Some(reason) = ending else {
+            return Ok(Some(session.user));
+        };
         // This is no logout: another console may have given the browser tokens that work.
         if self.open.lock().remove(&token).is_some() {
             let user = quoted(session.user.name.as_deref().unwrap_or_default());
@@ -229,7 +284,12 @@ impl Sessions {
         Ok(None)
     }
 
-    pub(crate) async fn log_in(&self, name: &str, password: &str, mechanism: &str) -> Result<Token> {
+    pub(crate) async fn log_in(
+        &self,
+        name: &str,
+        password: &str,
+        mechanism: &str,
+    ) -> Result<Token> {
         if name.is_empty() || password.is_empty() || !self.mechanisms.contains(&mechanism) {
             return Err(Problem::invalid("Fill in user, password and mechanism."));
         }
@@ -244,8 +304,15 @@ impl Sessions {
             .await);
         }
         let basic = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
-        let (token, user) = (random()?, User::new(Some(name.to_owned()), client, Some(basic)));
-        self.begin(token, Session::new(user, name, Instant::now() + SESSION_LIFE)).map(|()| token)
+        let (token, user) = (
+            random()?,
+            User::new(Some(name.to_owned()), client, Some(basic)),
+        );
+        self.begin(
+            token,
+            Session::new(user, name, Instant::now() + SESSION_LIFE),
+        )
+        .map(|()| token)
     }
 
     /// Opens a session for the tokens of the OpenID provider, if the cluster takes them.
@@ -259,14 +326,18 @@ impl Sessions {
             return Err(refuse(&grant.name, &reason, &provider.explain(&grant, &reason)).await);
         }
         let token = random()?;
-        self.begin_with_grant(token, Instant::now() + SESSION_LIFE, grant).map(|()| token)
+        self.begin_with_grant(token, Instant::now() + SESSION_LIFE, grant)
+            .map(|()| token)
     }
 
     pub(crate) fn log_out(&self, token: Token) -> Option<Session> {
         let session = self.open.lock().remove(&token)?;
         if self.seal.is_some() {
             let mut ended = self.ended.lock();
-            let first = ended.iter().min_by_key(|(_, ends)| **ends).map(|(token, _)| *token);
+            let first = ended
+                .iter()
+                .min_by_key(|(_, ends)| **ends)
+                .map(|(token, _)| *token);
             if let Some(first) = first.filter(|_| ended.len() >= ENDED_SESSIONS_MAX) {
                 ended.remove(&first);
             }
@@ -282,9 +353,16 @@ impl Sessions {
     /// Returns the session and the grant in a request's sealed cookies.
     fn unseal(&self, request: &Parts) -> Option<(Token, Value)> {
         let seal = self.seal.as_ref()?;
-        let stored =
-            seal.open(&self.piece_names().filter_map(|name| cookie(request, &name)).collect::<String>())?;
-        Some((Token::from_str_radix(stored["session"].as_str()?, 16).ok()?, stored))
+        let stored = seal.open(
+            &self
+                .piece_names()
+                .filter_map(|name| cookie(request, &name))
+                .collect::<String>(),
+        )?;
+        Some((
+            Token::from_str_radix(stored["session"].as_str()?, 16).ok()?,
+            stored,
+        ))
     }
 
     fn piece_names(&self) -> impl Iterator<Item = String> {
@@ -302,12 +380,19 @@ impl Sessions {
         let user = User::new(Some(grant.name.clone()), self.client_of_grant(&grant), None);
         user.reconnect(grant.expires);
         let session = Session::new(user, &grant.subject, ends);
-        self.begin(token, Session { grant: Some(Arc::new(grant.into())), ..session })
+        self.begin(
+            token,
+            Session {
+                grant: Some(Arc::new(grant.into())),
+                ..session
+            },
+        )
     }
 
     /// Returns client settings in which the visitor's credentials have replaced any others.
     fn client_of(&self, name: &str, password: &str, mechanism: &str) -> ClientConfig {
-        let [name, password] = [name, password].map(|text| text.replace('\\', "\\\\").replace('"', "\\\""));
+        let [name, password] =
+            [name, password].map(|text| text.replace('\\', "\\\\").replace('"', "\\\""));
         let module = format!("LoginModule required username=\"{name}\" password=\"{password}\";");
         let mut client = self.client.clone();
         client.security.set("sasl.jaas.config", &module);
@@ -320,16 +405,27 @@ impl Sessions {
     /// Sessions with the same credentials share their connections and history.
     fn begin(&self, token: Token, mut new: Session) -> Result<()> {
         let mut open = self.open.lock();
-        let own: Vec<_> = open.iter().filter(|(_, session)| session.owner == new.owner).collect();
-        if let Some((_, twin)) = own.iter().find(|(_, session)| session.user.client == new.user.client) {
+        let own: Vec<_> = open
+            .iter()
+            .filter(|(_, session)| session.owner == new.owner)
+            .collect();
+        if let Some((_, twin)) = own
+            .iter()
+            .find(|(_, session)| session.user.client == new.user.client)
+        {
             new.user = twin.user.clone();
         }
-        let oldest = own.iter().min_by_key(|(_, session)| session.ends).map(|(token, _)| **token);
+        let oldest = own
+            .iter()
+            .min_by_key(|(_, session)| session.ends)
+            .map(|(token, _)| **token);
         if let Some(oldest) = oldest.filter(|_| own.len() >= SESSIONS_OF_USER_MAX) {
             open.remove(&oldest);
         }
         if open.len() >= SESSIONS_MAX {
-            return Err(Problem::unavailable("The console has too many sessions. Try again later."));
+            return Err(Problem::unavailable(
+                "The console has too many sessions. Try again later.",
+            ));
         }
         // Two requests may resume one session at once, and must not both spend its refresh token.
         open.entry(token).or_insert(new);
@@ -339,20 +435,29 @@ impl Sessions {
 
 impl Session {
     fn new(user: Arc<User>, owner: &str, ends: Instant) -> Self {
-        Self { user, grant: None, owner: owner.to_owned(), ends, checked: Instant::now() }
+        Self {
+            user,
+            grant: None,
+            owner: owner.to_owned(),
+            ends,
+            checked: Instant::now(),
+        }
     }
 }
 
 /// Logs the cluster's reason, and returns the advice for the visitor after a pause that slows guessing down.
 async fn refuse(name: &str, reason: &str, advice: &str) -> Problem {
-    tracing::warn!("the console's login of {:?} failed: {reason}", crate::text::cut(name, 100));
+    tracing::warn!(
+        "the console's login of {:?} failed: {reason}",
+        crate::text::cut(name, 100)
+    );
     tokio::time::sleep(REFUSED_LOGIN_PAUSE).await;
     refused(advice)
 }
 
 pub(crate) fn random() -> Result<Token> {
-    let bytes =
-        generate(&SystemRandom::new()).map_err(|_| Problem::unavailable("The system gave no random bytes."));
+    let bytes = generate(&SystemRandom::new())
+        .map_err(|_| Problem::unavailable("The system gave no random bytes."));
     Ok(Token::from_ne_bytes(bytes?.expose()))
 }
 
@@ -369,7 +474,9 @@ async fn keep_fresh(
     }
     match provider.refresh(&mut grant).await {
         Ok(()) => user.reconnect(grant.expires),
-        Err(problem) if problem.status == StatusCode::UNAUTHORIZED => return Ok(Some(problem.text)),
+        Err(problem) if problem.status == StatusCode::UNAUTHORIZED => {
+            return Ok(Some(problem.text));
+        }
         Err(problem) if Instant::now() >= grant.expires => return Err(problem),
         Err(_) => grant.stale = grant.expires.min(Instant::now() + REFRESH_RETRY_PAUSE),
     }
@@ -378,7 +485,12 @@ async fn keep_fresh(
 
 /// Logs in on a new connection. Returns the reason if the cluster refuses.
 async fn refusal(client: &ClientConfig) -> Result<Option<String>> {
-    match Admin::new(AdminConfig { client: client.clone() }).describe_features().await {
+    match Admin::new(AdminConfig {
+        client: client.clone(),
+    })
+    .describe_features()
+    .await
+    {
         Ok(_) => Ok(None),
         Err(AdminError::Request(error)) if error.is_authentication() => Ok(Some(error.to_string())),
         Err(error) => Err(error.into()),
@@ -405,7 +517,10 @@ mod tests {
     #[tokio::test]
     async fn a_session_ends_with_its_password_its_life_or_too_many_newer_ones() {
         let broker = klamm_embedded::Broker::start_with(&[
-            ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
+            (
+                "listener.security.protocol.map",
+                "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+            ),
             ("inter.broker.listener.name", "PLAINTEXT"),
             ("sasl.enabled.mechanisms", "PLAIN"),
             ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
@@ -414,18 +529,35 @@ mod tests {
                 "PlainLoginModule required username=a password=new user_a=new;",
             ),
         ]);
-        let mut client = AdminConfig::new(broker.as_ref().unwrap().bootstrap_servers()).unwrap().client;
+        let mut client = AdminConfig::new(broker.as_ref().unwrap().bootstrap_servers())
+            .unwrap()
+            .client;
         client.security.set("security.protocol", "SASL_PLAINTEXT");
-        let sessions =
-            Sessions::new(&Config::new("", client, Access::Login(vec!["PLAIN"])), String::new()).unwrap();
+        let sessions = Sessions::new(
+            &Config::new("", client, Access::Login(vec!["PLAIN"])),
+            String::new(),
+        )
+        .unwrap();
         let begin = |password| {
-            let (token, user) =
-                (random().unwrap(), User::new(None, sessions.client_of("a", password, "PLAIN"), None));
-            sessions.begin(token, Session::new(user, "a", Instant::now() + SESSION_LIFE)).unwrap();
+            let (token, user) = (
+                random().unwrap(),
+                User::new(None, sessions.client_of("a", password, "PLAIN"), None),
+            );
+            sessions
+                .begin(
+                    token,
+                    Session::new(user, "a", Instant::now() + SESSION_LIFE),
+                )
+                .unwrap();
             Some(token)
         };
-        let lives =
-            async |token, after| sessions.user(token, Instant::now() + after).await.unwrap().is_some();
+        let lives = async |token, after| {
+            sessions
+                .user(token, Instant::now() + after)
+                .await
+                .unwrap()
+                .is_some()
+        };
 
         assert!(!lives(begin("old"), LOGIN_CHECK_INTERVAL).await);
         let tokens = ["new"; SESSIONS_OF_USER_MAX + 1].map(begin);

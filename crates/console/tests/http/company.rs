@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::response::IntoResponse;
 use klamm_client::{
-    Admin, AdminConfig, ClientConfig, GroupOffset, Producer, ProducerConfig, ProducerRecord, TopicPartition,
+    Admin, AdminConfig, ClientConfig, GroupOffset, Producer, ProducerConfig, ProducerRecord,
+    TopicPartition,
 };
 use klamm_console::{Access, Config, Masks};
 use klamm_embedded::Broker;
@@ -16,7 +17,8 @@ use serde_json::json;
 use crate::fields::headers;
 use crate::{Visitor, client};
 
-const LOGINS: &str = "PlainLoginModule required username=admin password=admin user_admin=admin user_ann=ann;";
+const LOGINS: &str =
+    "PlainLoginModule required username=admin password=admin user_admin=admin user_ann=ann;";
 
 pub(crate) struct Company {
     pub(crate) admin: Visitor,
@@ -32,19 +34,28 @@ impl Company {
     pub(crate) async fn new(masks: Masks) -> Self {
         Self::with(|config| {
             config.masks = masks;
-            (config.passes_password_to_registry, config.passes_password_to_connect) = (true, true);
+            (
+                config.passes_password_to_registry,
+                config.passes_password_to_connect,
+            ) = (true, true);
         })
         .await
     }
 
     async fn with(adjust: impl FnOnce(&mut Config)) -> Self {
         let broker = Broker::start_with(&[
-            ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
+            (
+                "listener.security.protocol.map",
+                "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+            ),
             ("inter.broker.listener.name", "PLAINTEXT"),
             ("sasl.enabled.mechanisms", "PLAIN"),
             ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
             ("listener.name.plaintext.plain.sasl.jaas.config", LOGINS),
-            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            (
+                "authorizer.class.name",
+                "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            ),
             ("super.users", "User:admin;User:ANONYMOUS"),
             // The records have old timestamps, and retention would delete them during a slow test.
             ("log.retention.ms", "-1"),
@@ -55,17 +66,23 @@ impl Company {
             ("sasl.mechanism", "PLAIN"),
             ("sasl.jaas.config", LOGINS),
         ];
-        let client =
-            ClientConfig { security: security.into_iter().collect(), ..client(broker.bootstrap_servers()) };
+        let client = ClientConfig {
+            security: security.into_iter().collect(),
+            ..client(broker.bootstrap_servers())
+        };
         let mut settings = klamm_registry::Config::default();
         settings.set("listeners", "127.0.0.1:0").unwrap();
         settings.set("klamm.authorization", "acls").unwrap();
-        for (name, value) in security.into_iter().chain([("bootstrap.servers", broker.bootstrap_servers())]) {
+        for (name, value) in security
+            .into_iter()
+            .chain([("bootstrap.servers", broker.bootstrap_servers())])
+        {
             settings.set(&format!("kafkastore.{name}"), value).unwrap();
         }
         let server = klamm_registry::Server::start(settings).await.unwrap();
-        let registry =
-            |login| klamm_registry::Client::new(&format!("http://{login}{}", server.address())).unwrap();
+        let registry = |login| {
+            klamm_registry::Client::new(&format!("http://{login}{}", server.address())).unwrap()
+        };
 
         let mut config = Config::new("127.0.0.1:0", client.clone(), Access::Login(vec!["PLAIN"]));
         (config.registry, config.connect_url) = (Some(registry("")), Some(connect().await));
@@ -75,16 +92,26 @@ impl Company {
             admin: log_in(&stranger, "admin").await,
             ann: log_in(&stranger, "ann").await,
             registry: registry("admin:admin@"),
-            cluster: Admin::new(AdminConfig { client: client.clone() }),
-            producer: Producer::new(ProducerConfig { client, ..ProducerConfig::default() }).unwrap(),
+            cluster: Admin::new(AdminConfig {
+                client: client.clone(),
+            }),
+            producer: Producer::new(ProducerConfig {
+                client,
+                ..ProducerConfig::default()
+            })
+            .unwrap(),
             _servers: (server, broker),
         }
     }
 
     pub(crate) async fn allow(&self, kind: &str, resource: &str, operations: &[&str]) {
         for operation in operations {
-            let acl =
-                [("type", kind), ("resource", resource), ("operation", operation), ("principal", "ann")];
+            let acl = [
+                ("type", kind),
+                ("resource", resource),
+                ("operation", operation),
+                ("principal", "ann"),
+            ];
             let acl = [&acl[..], &[("permission", "ALLOW"), ("pattern", "LITERAL")]].concat();
             self.admin.post("/acls", &acl).await.is(303);
         }
@@ -93,14 +120,24 @@ impl Company {
     /// Creates a group by committing an offset for partition 0.
     pub(crate) async fn commit(&self, group: &str, topic: &str) {
         let offsets = [(TopicPartition::new(topic, 0), GroupOffset::new(0))].into();
-        self.cluster.alter_group_offsets(group, &offsets).await.unwrap();
+        self.cluster
+            .alter_group_offsets(group, &offsets)
+            .await
+            .unwrap();
     }
 
     /// Writes a record with the timestamp 5 to partition 0.
     pub(crate) async fn send(&self, topic: &str, key: &str, value: &[u8], pairs: &[(&str, &str)]) {
-        let record = ProducerRecord::new(topic).partition(0).key(key).value(value).timestamp_ms(5);
+        let record = ProducerRecord::new(topic)
+            .partition(0)
+            .key(key)
+            .value(value)
+            .timestamp_ms(5);
         self.producer
-            .send(ProducerRecord { headers: &headers(pairs), ..record })
+            .send(ProducerRecord {
+                headers: &headers(pairs),
+                ..record
+            })
             .await
             .unwrap()
             .await
@@ -119,15 +156,26 @@ async fn a_password_is_not_passed_on_by_default() {
 async fn log_in(stranger: &Visitor, user: &str) -> Visitor {
     let fields = [("user", user), ("password", user), ("mechanism", "PLAIN")];
     let response = stranger.form("/login", &fields).send().await.unwrap();
-    let cookie = response.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap();
-    Visitor { cookie: cookie.to_owned(), ..stranger.clone() }
+    let cookie = response.headers()["set-cookie"]
+        .to_str()
+        .unwrap()
+        .split(';')
+        .next()
+        .unwrap();
+    Visitor {
+        cookie: cookie.to_owned(),
+        ..stranger.clone()
+    }
 }
 
 /// Takes the logins of both users and no others. Its sink `archive` has failed on a record of `customers`, and
 /// writes dead letters without headers to `bare`.
 async fn connect() -> String {
     let handler: Handler = Arc::new(|request| {
-        let login = request.headers().get("authorization").map(|it| it.to_str().unwrap());
+        let login = request
+            .headers()
+            .get("authorization")
+            .map(|it| it.to_str().unwrap());
         let is_known = matches!(login, Some("Basic YWRtaW46YWRtaW4=" | "Basic YW5uOmFubg=="));
         let config = json!({"connector.class": "Sink", "topics": "customers", "errors.deadletterqueue.topic.name": "bare"});
         let tasks = json!([{"id": 0, "state": "FAILED", "trace": "cannot store SECRET-trace"}]);
@@ -135,9 +183,10 @@ async fn connect() -> String {
         let (code, body) = match request.uri().path() {
             _ if !is_known => (StatusCode::UNAUTHORIZED, json!({})),
             _ if request.method() != Method::GET => (StatusCode::METHOD_NOT_ALLOWED, json!({})),
-            "/connectors" => {
-                (StatusCode::OK, json!({"archive": {"info": {"config": config}, "status": status}}))
-            }
+            "/connectors" => (
+                StatusCode::OK,
+                json!({"archive": {"info": {"config": config}, "status": status}}),
+            ),
             "/connectors/archive/config" => (StatusCode::OK, config),
             "/connectors/archive/status" => (StatusCode::OK, status),
             _ => (StatusCode::NOT_FOUND, json!({})),
@@ -154,16 +203,41 @@ async fn connect() -> String {
 async fn the_produce_form_asks_the_registry_as_the_visitor() {
     let company = Company::new(Masks::default()).await;
     let schema = klamm_registry::Schema::new(klamm_registry::SchemaType::Avro, r#""long""#);
-    company.registry.register("typed-value", &schema).await.unwrap();
+    company
+        .registry
+        .register("typed-value", &schema)
+        .await
+        .unwrap();
     for name in ["typed", "plain"] {
-        company.admin.post("/new-topic", &[("name", name)]).await.is(303);
+        company
+            .admin
+            .post("/new-topic", &[("name", name)])
+            .await
+            .is(303);
         company.allow("TOPIC", name, &["WRITE"]).await;
     }
     let typed = [("value", "7"), ("value-format", "schema")];
-    company.ann.post("/topics/typed/produce", &typed).await.is(403);
-    company.admin.post("/topics/typed/produce", &typed).await.is(303);
-    company.admin.post("/topics/plain/produce", &[("value", "text")]).await.is(303);
-    company.admin.post("/topics/typed/produce", &[("value", "text")]).await.is(400).has("has a schema");
+    company
+        .ann
+        .post("/topics/typed/produce", &typed)
+        .await
+        .is(403);
+    company
+        .admin
+        .post("/topics/typed/produce", &typed)
+        .await
+        .is(303);
+    company
+        .admin
+        .post("/topics/plain/produce", &[("value", "text")])
+        .await
+        .is(303);
+    company
+        .admin
+        .post("/topics/typed/produce", &[("value", "text")])
+        .await
+        .is(400)
+        .has("has a schema");
 }
 
 /// A worker that checks rights. It lists no connector for anybody, and tells each caller of the dead letters in `bare`
@@ -172,7 +246,9 @@ async fn connect_with_rights(is_down: Arc<AtomicBool>) -> String {
     let handler: Handler = Arc::new(move |request| {
         let sink = json!({"topics": "customers", "errors.deadletterqueue.topic.name": "bare"});
         let (code, body) = match request.uri().path() {
-            _ if !request.headers().contains_key("authorization") => (StatusCode::UNAUTHORIZED, json!({})),
+            _ if !request.headers().contains_key("authorization") => {
+                (StatusCode::UNAUTHORIZED, json!({}))
+            }
             _ if is_down.load(Ordering::Relaxed) => (StatusCode::SERVICE_UNAVAILABLE, json!({})),
             "/klamm/dead-letters" => (StatusCode::OK, json!({"sinks": [sink], "complete": false})),
             _ => (StatusCode::OK, json!({})),
@@ -193,7 +269,12 @@ async fn a_refusal_asks_for_no_right_while_the_worker_gets_no_login() {
     let company = Company::with(|config| config.connect_url = Some(url)).await;
     for visitor in [&company.ann, &company.admin] {
         for page in ["/connectors", "/connectors/own"] {
-            visitor.get(page).await.is(403).has("--pass-password").lacks("on the cluster");
+            visitor
+                .get(page)
+                .await
+                .is(403)
+                .has("--pass-password")
+                .lacks("on the cluster");
         }
     }
 }
@@ -209,19 +290,38 @@ async fn a_worker_with_rights_decides_and_its_hidden_sinks_still_pass_masks_on()
     .await;
     let ann = &company.ann;
     ann.get("/connectors").await.is(200);
-    ann.post("/connectors/own", &[("do", "restart")]).await.is(403).has("ALTER on the topic /connectors/own");
+    ann.post("/connectors/own", &[("do", "restart")])
+        .await
+        .is(403)
+        .has("ALTER on the topic /connectors/own");
     company.allow("TOPIC", "/connectors/own", &["ALTER"]).await;
-    ann.post("/connectors/own", &[("do", "restart")]).await.is(303);
-    ann.post("/connectors/own", &[("do", "delete")]).await.is(403);
+    ann.post("/connectors/own", &[("do", "restart")])
+        .await
+        .is(303);
+    ann.post("/connectors/own", &[("do", "delete")])
+        .await
+        .is(403);
 
     for name in ["bare", "open"] {
-        company.admin.post("/new-topic", &[("name", name)]).await.is(303);
+        company
+            .admin
+            .post("/new-topic", &[("name", name)])
+            .await
+            .is(303);
         company.allow("TOPIC", name, &["READ"]).await;
         company.send(name, "k", br#"{"email":"SECRET"}"#, &[]).await;
     }
-    ann.get("/topics/bare").await.is(200).has("[masked]").lacks("SECRET");
+    ann.get("/topics/bare")
+        .await
+        .is(200)
+        .has("[masked]")
+        .lacks("SECRET");
     ann.get("/topics/open").await.has("SECRET");
     // The last answer may have been another visitor's part.
     is_down.store(true, Ordering::Relaxed);
-    ann.get("/topics/open").await.is(200).has("[masked]").lacks("SECRET");
+    ann.get("/topics/open")
+        .await
+        .is(200)
+        .has("[masked]")
+        .lacks("SECRET");
 }

@@ -27,7 +27,15 @@ async fn dead_letter(site: &Site, value: &str) {
         ),
     ]);
     let record = ProducerRecord::new("dead").value(value).timestamp_ms(5);
-    site.producer.send(ProducerRecord { headers: &context, ..record }).await.unwrap().await.unwrap();
+    site.producer
+        .send(ProducerRecord {
+            headers: &context,
+            ..record
+        })
+        .await
+        .unwrap()
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -35,12 +43,17 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
     let company = Company::new(Masks::default()).await;
     let (ann, admin) = (&company.ann, &company.admin);
     for name in ["own", "foreign"] {
-        admin.post("/new-topic", &[("name", name), ("partitions", "1")]).await.is(303);
+        admin
+            .post("/new-topic", &[("name", name), ("partitions", "1")])
+            .await
+            .is(303);
     }
     company.allow("TOPIC", "own", &["READ"]).await;
     company.allow("GROUP", "team", &["READ"]).await;
     company.commit("team", "own").await;
-    ann.post("/groups/team/reset", &[("plan", "own-0:0")]).await.is(303);
+    ann.post("/groups/team/reset", &[("plan", "own-0:0")])
+        .await
+        .is(303);
 
     // A page does not wait long for the rights, and has the whole menu until they are known.
     let learnt = async {
@@ -51,18 +64,27 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
             }
         }
     };
-    let entries = tokio::time::timeout(std::time::Duration::from_secs(60), learnt).await.unwrap();
+    let entries = tokio::time::timeout(std::time::Duration::from_secs(60), learnt)
+        .await
+        .unwrap();
     let all = menu(&admin.get("/topics").await);
     assert_eq!(all.len(), 18);
     for address in &all {
-        assert_eq!(ann.get(address).await.status == 200, entries.contains(address), "{address}");
+        assert_eq!(
+            ann.get(address).await.status == 200,
+            entries.contains(address),
+            "{address}"
+        );
     }
 
     let rights = ann.get("/my-access").await.is(200).lacks("foreign");
     let rows = rights.find(r"<tr><td(.*?)</tr>");
     assert_eq!(rows.len(), 2, "{rows:?}");
     for (row, name) in rows.iter().zip(["own", "team"]) {
-        assert!(row.contains(name) && row.contains("READ") && !row.contains("DELETE"), "{row}");
+        assert!(
+            row.contains(name) && row.contains("READ") && !row.contains("DELETE"),
+            "{row}"
+        );
     }
     ann.get("/topics/own").await.is(200).lacks("Produce record");
 
@@ -76,11 +98,19 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
         ("/quotas", "DESCRIBE_CONFIGS on the cluster"),
         ("/cost", "DESCRIBE_CONFIGS on the cluster"),
     ] {
-        ann.get(address).await.is(403).has(&format!("You need {right} for this."));
+        ann.get(address)
+            .await
+            .is(403)
+            .has(&format!("You need {right} for this."));
     }
     company.send("own", "k", b"v", &[]).await;
-    let form =
-        [("name", "own"), ("total", "2"), ("plan", "foreign-0:0"), ("topic", "foreign"), ("timestamp", "5")];
+    let form = [
+        ("name", "own"),
+        ("total", "2"),
+        ("plan", "foreign-0:0"),
+        ("topic", "foreign"),
+        ("timestamp", "5"),
+    ];
     for (address, right) in [
         ("/topics/own/produce", "WRITE on the topic own"),
         ("/topics/own/delete", "DELETE on the topic own"),
@@ -91,7 +121,10 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
         ("/groups/team/reset", "READ on the topic foreign"),
     ] {
         let form = [&form[..], &[("without-schema", "on")]].concat();
-        ann.post(address, &form).await.is(403).has(&format!("You need {right} for this."));
+        ann.post(address, &form)
+            .await
+            .is(403)
+            .has(&format!("You need {right} for this."));
     }
 }
 
@@ -99,23 +132,55 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
 async fn dead_letters_go_back_once_in_bulk_or_edited_and_another_console_knows() {
     let site = Site::new().await;
     let (visitor, list) = (&site.visitor, "/topics/dead/dead-letters");
-    visitor.post("/new-topic", &[("name", "dead"), ("partitions", "1")]).await.is(303);
+    visitor
+        .post("/new-topic", &[("name", "dead"), ("partitions", "1")])
+        .await
+        .is(303);
     for number in 0..4 {
         dead_letter(&site, &format!("letter-{number}")).await;
     }
-    visitor.get(list).await.is(200).has("It failed: no JSON").has("Send all 4 back").lacks("Sent ");
+    visitor
+        .get(list)
+        .await
+        .is(200)
+        .has("It failed: no JSON")
+        .has("Send all 4 back")
+        .lacks("Sent ");
 
     for _ in 0..2 {
-        visitor.post(list, &[("letters", "0.1.5"), ("letters", "0.0.5")]).await.is(303);
+        visitor
+            .post(list, &[("letters", "0.1.5"), ("letters", "0.0.5")])
+            .await
+            .is(303);
     }
-    visitor.post(list, &[("letters", "0.2.6")]).await.is(400).has("offset 2 of partition 0, after 0 letters");
+    visitor
+        .post(list, &[("letters", "0.2.6")])
+        .await
+        .is(400)
+        .has("offset 2 of partition 0, after 0 letters");
     visitor.post(list, &[]).await.is(400);
     let send = "/topics/dead/records/0/3/send";
-    visitor.get(&format!("{send}?edit=on")).await.has("letter-3</textarea>");
-    let edited = [("topic", "t"), ("timestamp", "5"), ("edited", "on"), ("value", "fixed")];
+    visitor
+        .get(&format!("{send}?edit=on"))
+        .await
+        .has("letter-3</textarea>");
+    let edited = [
+        ("topic", "t"),
+        ("timestamp", "5"),
+        ("edited", "on"),
+        ("value", "fixed"),
+    ];
     visitor.post(send, &edited).await.is(303);
-    visitor.post(send, &edited).await.is(400).has("sent back already").has("Send it anyway");
-    let copies = visitor.get("/topics/t/export.jsonl").await.find(r#"(?m)"value":"([^"]*)"\}$"#);
+    visitor
+        .post(send, &edited)
+        .await
+        .is(400)
+        .has("sent back already")
+        .has("Send it anyway");
+    let copies = visitor
+        .get("/topics/t/export.jsonl")
+        .await
+        .find(r#"(?m)"value":"([^"]*)"\}$"#);
     assert_eq!(copies, ["letter-0", "letter-1", "fixed"]);
 
     // The search for copies has a time limit, so a busy machine may need several visits.
@@ -127,33 +192,75 @@ async fn dead_letters_go_back_once_in_bulk_or_edited_and_another_console_knows()
                 page = console.get(list).await;
             }
         }
-        assert_eq!(page.has("Send all 1 back").find(r#"/topics/t/records/2/(\d)"><span"#), ["2", "1", "0"]);
+        assert_eq!(
+            page.has("Send all 1 back")
+                .find(r#"/topics/t/records/2/(\d)"><span"#),
+            ["2", "1", "0"]
+        );
     }
-    visitor.post(send, &[&edited[..], &[("anyway", "on")]].concat()).await.is(303);
+    visitor
+        .post(send, &[&edited[..], &[("anyway", "on")]].concat())
+        .await
+        .is(303);
 }
 
 #[tokio::test]
 async fn a_masked_letter_goes_back_whole_and_cannot_be_edited() {
     let company =
-        Company::new(Masks::parse(b"personal.topics=customers\npersonal.fields=email").unwrap()).await;
+        Company::new(Masks::parse(b"personal.topics=customers\npersonal.fields=email").unwrap())
+            .await;
     let ann = &company.ann;
     for name in ["customers", "dead"] {
-        company.admin.post("/new-topic", &[("name", name), ("partitions", "1")]).await.is(303);
+        company
+            .admin
+            .post("/new-topic", &[("name", name), ("partitions", "1")])
+            .await
+            .is(303);
     }
     company.allow("TOPIC", "*", &["READ", "WRITE"]).await;
     let context = [
         ("__connect.errors.topic", "customers"),
         ("__connect.errors.exception.message", "SECRET-error"),
-        ("__connect.errors.exception.stacktrace", "Caused by: a.Inner: SECRET-cause"),
+        (
+            "__connect.errors.exception.stacktrace",
+            "Caused by: a.Inner: SECRET-cause",
+        ),
     ];
-    company.send("dead", "k", br#"{"city":"Bonn","email":"SECRET"}"#, &context).await;
+    company
+        .send(
+            "dead",
+            "k",
+            br#"{"city":"Bonn","email":"SECRET"}"#,
+            &context,
+        )
+        .await;
     let (list, send) = ("/topics/dead/dead-letters", "/topics/dead/records/0/0/send");
-    ann.get(list).await.is(200).has("Bonn").lacks("SECRET").lacks("Edit…");
-    ann.get(&format!("{send}?edit=on")).await.is(403).lacks("SECRET");
-    let edited = [("topic", "customers"), ("timestamp", "5"), ("edited", "on"), ("value", "{}")];
-    ann.post(send, &edited).await.is(403).has("only be sent as it is").lacks("SECRET");
+    ann.get(list)
+        .await
+        .is(200)
+        .has("Bonn")
+        .lacks("SECRET")
+        .lacks("Edit…");
+    ann.get(&format!("{send}?edit=on"))
+        .await
+        .is(403)
+        .lacks("SECRET");
+    let edited = [
+        ("topic", "customers"),
+        ("timestamp", "5"),
+        ("edited", "on"),
+        ("value", "{}"),
+    ];
+    ann.post(send, &edited)
+        .await
+        .is(403)
+        .has("only be sent as it is")
+        .lacks("SECRET");
     ann.post(list, &[("letters", "0.0.5")]).await.is(303);
-    ann.get("/topics/customers").await.has("Bonn").lacks("SECRET");
+    ann.get("/topics/customers")
+        .await
+        .has("Bonn")
+        .lacks("SECRET");
     company.allow("TOPIC", "/masks/personal", &["ALTER"]).await;
     ann.get("/topics/customers").await.has("SECRET");
 }
@@ -163,33 +270,59 @@ async fn charts_begin_before_the_first_visit_and_deleted_records_are_no_lag() {
     let site = Site::new().await;
     // The group has missed 10 records, and has not read the 120 that were written 31 minutes ago.
     for _ in 0..130 {
-        let record = ProducerRecord::new("t").partition(0).value("v").timestamp_ms(now_ms() - 31 * 60_000);
+        let record = ProducerRecord::new("t")
+            .partition(0)
+            .value("v")
+            .timestamp_ms(now_ms() - 31 * 60_000);
         drop(site.producer.send(record).await.unwrap());
     }
     site.producer.flush().await;
     let partition = TopicPartition::new("t", 0);
     let offsets = BTreeMap::from([(partition.clone(), GroupOffset::new(0))]);
-    site.admin().alter_group_offsets("slow", &offsets).await.unwrap();
-    site.admin().delete_records(&[(partition, Some(10))].into()).await.unwrap();
+    site.admin()
+        .alter_group_offsets("slow", &offsets)
+        .await
+        .unwrap();
+    site.admin()
+        .delete_records(&[(partition, Some(10))].into())
+        .await
+        .unwrap();
 
     let newcomer = Visitor::of(open_config(site.broker.bootstrap_servers()));
     let group = newcomer.watch("/groups/slow", "still unread").await;
-    let group = group.has("<dt>Lag</dt><dd>120</dd>").has("has missed 10 records");
+    let group = group
+        .has("<dt>Lag</dt><dd>120</dd>")
+        .has("has missed 10 records");
     let lags = group.find(r#"<title data-at="\d+">(\d+) at"#);
-    assert_eq!([&lags[0], &lags[10], &lags[20], &lags[28]], ["0", "0", "120", "120"]);
-    let topic = newcomer.watch("/topics/t/partitions", "stored records").await;
+    assert_eq!(
+        [&lags[0], &lags[10], &lags[20], &lags[28]],
+        ["0", "0", "120", "120"]
+    );
+    let topic = newcomer
+        .watch("/topics/t/partitions", "stored records")
+        .await;
     let rates = topic.find(r#"<title data-at="\d+">([\d.]+) at"#);
-    assert_eq!(Vec::from_iter(rates[..29].iter().filter(|rate| *rate != "0")), ["1"]);
+    assert_eq!(
+        Vec::from_iter(rates[..29].iter().filter(|rate| *rate != "0")),
+        ["1"]
+    );
 }
 
 #[tokio::test]
 async fn a_condition_on_a_field_that_no_record_has_says_so() {
     let site = Site::new().await;
-    site.visitor.post("/topics/t/produce", &[("value", r#"{"order_id":7}"#)]).await.is(303);
+    site.visitor
+        .post("/topics/t/produce", &[("value", r#"{"order_id":7}"#)])
+        .await
+        .is(303);
     site.visitor
         .get("/topics/t?filter=orderId=7")
         .await
         .has("orderId is in none")
         .has("Did you mean order_id?");
-    site.visitor.get("/topics/t?filter=order_id=8").await.has("No record matches").lacks("is in none");
+    site.visitor
+        .get("/topics/t?filter=order_id=8")
+        .await
+        .has("No record matches")
+        .lacks("is in none");
 }

@@ -53,11 +53,23 @@ impl Site {
         let broker = Broker::start_with(&[("log.retention.ms", "-1")]).unwrap();
         let visitor = Visitor::of(open_config(broker.bootstrap_servers()));
         visitor
-            .post("/new-topic", &[("name", "t"), ("partitions", "3"), ("settings", "retention.ms=-1")])
+            .post(
+                "/new-topic",
+                &[
+                    ("name", "t"),
+                    ("partitions", "3"),
+                    ("settings", "retention.ms=-1"),
+                ],
+            )
             .await
             .is(303);
-        let producer = Producer::new(ProducerConfig::new(broker.bootstrap_servers()).unwrap()).unwrap();
-        Self { broker, visitor, producer }
+        let producer =
+            Producer::new(ProducerConfig::new(broker.bootstrap_servers()).unwrap()).unwrap();
+        Self {
+            broker,
+            visitor,
+            producer,
+        }
     }
 
     fn admin(&self) -> Admin {
@@ -68,8 +80,16 @@ impl Site {
     async fn fill(&self, count: i64) {
         for number in 0..count {
             let (key, value) = (format!("k{}", number % 3), format!("Value-{number};"));
-            let record = ProducerRecord::new("t").key(&key).value(&value).timestamp_ms(number);
-            drop(self.producer.send(record.partition((number % 10 == 0).into())).await.unwrap());
+            let record = ProducerRecord::new("t")
+                .key(&key)
+                .value(&value)
+                .timestamp_ms(number);
+            drop(
+                self.producer
+                    .send(record.partition((number % 10 == 0).into()))
+                    .await
+                    .unwrap(),
+            );
         }
         self.producer.flush().await;
     }
@@ -80,17 +100,29 @@ impl Visitor {
         let server = Server::bind(config).unwrap();
         let url = server.url();
         tokio::spawn(server.serve());
-        let http = klamm_http::client_builder().no_proxy().redirect(reqwest::redirect::Policy::none());
-        Self { http: http.timeout(Duration::from_secs(90)).build().unwrap(), url, cookie: String::new() }
+        let http = klamm_http::client_builder()
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none());
+        Self {
+            http: http.timeout(Duration::from_secs(90)).build().unwrap(),
+            url,
+            cookie: String::new(),
+        }
     }
 
     fn request(&self, method: Method, address: &str) -> RequestBuilder {
-        self.http.request(method, format!("{}{address}", self.url)).header("cookie", &self.cookie)
+        self.http
+            .request(method, format!("{}{address}", self.url))
+            .header("cookie", &self.cookie)
     }
 
     fn form(&self, address: &str, fields: &[(&str, &str)]) -> RequestBuilder {
-        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        self.request(Method::POST, address).header("origin", &self.url).body(body)
+        let body = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(fields)
+            .finish();
+        self.request(Method::POST, address)
+            .header("origin", &self.url)
+            .body(body)
     }
 
     async fn get(&self, address: &str) -> Page {
@@ -102,7 +134,11 @@ impl Visitor {
     }
 
     async fn events(&self, address: &str) -> Response {
-        self.request(Method::GET, address).header("accept", "text/event-stream").send().await.unwrap()
+        self.request(Method::GET, address)
+            .header("accept", "text/event-stream")
+            .send()
+            .await
+            .unwrap()
     }
 
     /// Follows a page's events until one has the text. Like a browser, it reconnects.
@@ -111,7 +147,10 @@ impl Visitor {
         for _ in 0..10 {
             let mut events = self.events(address).await;
             while let Some(chunk) = events.chunk().await.unwrap_or_else(|error| {
-                panic!("no event has {text} before {error}: {}", String::from_utf8_lossy(&received))
+                panic!(
+                    "no event has {text} before {error}: {}",
+                    String::from_utf8_lossy(&received)
+                )
             }) {
                 received.extend(chunk);
                 let html = String::from_utf8_lossy(&received).into_owned();
@@ -120,14 +159,20 @@ impl Visitor {
                 }
             }
         }
-        panic!("no event has {text}: {}", String::from_utf8_lossy(&received))
+        panic!(
+            "no event has {text}: {}",
+            String::from_utf8_lossy(&received)
+        )
     }
 }
 
 impl Page {
     async fn of(request: RequestBuilder) -> Self {
         let response = request.send().await.unwrap();
-        Self { status: response.status().as_u16(), html: response.text().await.unwrap() }
+        Self {
+            status: response.status().as_u16(),
+            html: response.text().await.unwrap(),
+        }
     }
 
     #[track_caller]
@@ -138,7 +183,11 @@ impl Page {
 
     #[track_caller]
     fn has(self, text: &str) -> Self {
-        assert!(self.html.contains(text), "{text} is missing in {}", self.content());
+        assert!(
+            self.html.contains(text),
+            "{text} is missing in {}",
+            self.content()
+        );
         self
     }
 
@@ -150,7 +199,11 @@ impl Page {
 
     /// Returns the one group of each match.
     fn find(&self, pattern: &str) -> Vec<String> {
-        Regex::new(pattern).unwrap().captures_iter(&self.html).map(|it| it[1].replace("&amp;", "&")).collect()
+        Regex::new(pattern)
+            .unwrap()
+            .captures_iter(&self.html)
+            .map(|it| it[1].replace("&amp;", "&"))
+            .collect()
     }
 
     fn content(&self) -> &str {

@@ -46,7 +46,9 @@ fn key() -> Ed25519KeyPair {
 
 impl Provider {
     fn answer(&mut self, path: &str, form: &HashMap<String, String>) -> (StatusCode, Value) {
-        let (issuer, field) = (self.issuer.clone(), |name: &str| form.get(name).map_or("", String::as_str));
+        let (issuer, field) = (self.issuer.clone(), |name: &str| {
+            form.get(name).map_or("", String::as_str)
+        });
         // The code is the nonce and the challenge of its login.
         let (nonce, challenge) = field("code").split_once(' ').unwrap_or_default();
         let is_valid = challenge
@@ -80,12 +82,19 @@ impl Provider {
     }
 
     fn token(&self, changes: &Value) -> String {
-        let mut claims =
-            json!({"iss": self.issuer, "aud": "kafka", "sub": "ada", "exp": now_ms() / 1000 + 3600});
-        claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        let mut claims = json!({"iss": self.issuer, "aud": "kafka", "sub": "ada", "exp": now_ms() / 1000 + 3600});
+        claims
+            .as_object_mut()
+            .unwrap()
+            .extend(changes.as_object().unwrap().clone());
         let parts = [json!({"alg": "EdDSA", "kid": "k"}), claims];
-        let signed = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(key().sign(signed.as_bytes())))
+        let signed = parts
+            .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        format!(
+            "{signed}.{}",
+            BASE64_URL_SAFE_NO_PAD.encode(key().sign(signed.as_bytes()))
+        )
     }
 }
 
@@ -93,16 +102,20 @@ impl Stage {
     async fn new() -> Self {
         let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("http://{}", socket.local_addr().unwrap());
-        let provider =
-            Arc::new(Mutex::new(Provider { issuer: issuer.clone(), access: json!({}), grants: 0 }));
+        let provider = Arc::new(Mutex::new(Provider {
+            issuer: issuer.clone(),
+            access: json!({}),
+            grants: 0,
+        }));
         let shared = provider.clone();
         let handler: Handler = Arc::new(move |request| {
             let (provider, (head, body)) = (shared.clone(), request.into_parts());
             Box::pin(async move {
                 let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
-                let (status, answer) = provider
-                    .lock()
-                    .answer(head.uri.path(), &form_urlencoded::parse(&body).into_owned().collect());
+                let (status, answer) = provider.lock().answer(
+                    head.uri.path(),
+                    &form_urlencoded::parse(&body).into_owned().collect(),
+                );
                 (status, answer.to_string()).into_response()
             })
         });
@@ -110,7 +123,10 @@ impl Stage {
         // The broker fetches the keys while it starts, so this thread has to stay free.
         let start = move || {
             Broker::start_with(&[
-                ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
+                (
+                    "listener.security.protocol.map",
+                    "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+                ),
                 ("inter.broker.listener.name", "PLAINTEXT"),
                 ("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER"),
                 ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
@@ -118,13 +134,19 @@ impl Stage {
                     "listener.name.plaintext.plain.sasl.jaas.config",
                     "PlainLoginModule required username=a password=a user_a=a;",
                 ),
-                ("sasl.oauthbearer.jwks.endpoint.url", &format!("{issuer}/keys")),
+                (
+                    "sasl.oauthbearer.jwks.endpoint.url",
+                    &format!("{issuer}/keys"),
+                ),
                 ("sasl.oauthbearer.expected.issuer", &issuer),
                 ("sasl.oauthbearer.expected.audience", "kafka,console"),
                 ("klamm.sasl.oauthbearer.groups.claim.name", "groups"),
             ])
         };
-        Self { provider, broker: tokio::task::spawn_blocking(start).await.unwrap().unwrap() }
+        Self {
+            provider,
+            broker: tokio::task::spawn_blocking(start).await.unwrap().unwrap(),
+        }
     }
 
     fn browser(&self, token: BrokerToken) -> Browser {
@@ -134,19 +156,40 @@ impl Stage {
         client.security.set("security.protocol", "SASL_PLAINTEXT");
         let mut config = Config::new("127.0.0.1:0", client, Access::OpenId(Box::new(openid)));
         config.public_url = Some("http://localhost".to_owned());
-        Browser { consoles: vec![Visitor::of(config.clone()), Visitor::of(config)], cookies: BTreeMap::new() }
+        Browser {
+            consoles: vec![Visitor::of(config.clone()), Visitor::of(config)],
+            cookies: BTreeMap::new(),
+        }
     }
 }
 
 impl Browser {
     async fn send(&mut self, request: impl FnOnce(&Visitor) -> RequestBuilder) -> Response {
         self.consoles.rotate_left(1);
-        let cookie =
-            Vec::from_iter(self.cookies.iter().map(|(name, value)| format!("{name}={value}"))).join("; ");
-        let response = request(&Visitor { cookie, ..self.consoles[0].clone() }).send().await.unwrap();
+        let cookie = Vec::from_iter(
+            self.cookies
+                .iter()
+                .map(|(name, value)| format!("{name}={value}")),
+        )
+        .join("; ");
+        let response = request(&Visitor {
+            cookie,
+            ..self.consoles[0].clone()
+        })
+        .send()
+        .await
+        .unwrap();
         for header in response.headers().get_all("set-cookie") {
             assert!(header.len() <= 4096, "browsers drop such a cookie");
-            match header.to_str().unwrap().split(';').next().unwrap().split_once('=').unwrap() {
+            match header
+                .to_str()
+                .unwrap()
+                .split(';')
+                .next()
+                .unwrap()
+                .split_once('=')
+                .unwrap()
+            {
                 (name, "") => self.cookies.remove(name),
                 (name, value) => self.cookies.insert(name.to_owned(), value.to_owned()),
             };
@@ -155,13 +198,20 @@ impl Browser {
     }
 
     async fn get(&mut self, address: &str) -> Page {
-        let response = self.send(|console| console.request(Method::GET, address)).await;
-        Page { status: response.status().as_u16(), html: response.text().await.unwrap() }
+        let response = self
+            .send(|console| console.request(Method::GET, address))
+            .await;
+        Page {
+            status: response.status().as_u16(),
+            html: response.text().await.unwrap(),
+        }
     }
 
     /// Returns the start of the callback's address, and a good code.
     async fn begin(&mut self) -> (String, String) {
-        let response = self.send(|console| console.request(Method::GET, "/login/start")).await;
+        let response = self
+            .send(|console| console.request(Method::GET, "/login/start"))
+            .await;
         let address = Url::parse(response.headers()["location"].to_str().unwrap()).unwrap();
         let asked: HashMap<_, _> = address.query_pairs().collect();
         (
@@ -191,9 +241,15 @@ async fn a_login_and_its_session_move_between_consoles() {
         assert_eq!(stage.provider.lock().grants, before + 4);
 
         // A stream could not hand a new cookie over, so it refreshes nothing after its start.
-        browser.send(|console| console.form("/new-topic", &[("name", "t")])).await;
+        browser
+            .send(|console| console.form("/new-topic", &[("name", "t")]))
+            .await;
         let events = browser
-            .send(|console| console.request(Method::GET, "/topics/t").header("accept", "text/event-stream"))
+            .send(|console| {
+                console
+                    .request(Method::GET, "/topics/t")
+                    .header("accept", "text/event-stream")
+            })
             .await;
         assert!(events.text().await.unwrap().contains("event: renew"));
         browser.get("/new-topic").await.is(200);
@@ -236,16 +292,33 @@ async fn each_cause_of_a_failed_login_has_its_own_words() {
     let mut browser = stage.browser(BrokerToken::Auto);
     for (access, words) in [
         (json!({"aud": "mail"}), "the audience &quot;mail&quot;"),
-        (json!({"_claim_names": {"groups": "src1"}}), "too many groups"),
+        (
+            json!({"_claim_names": {"groups": "src1"}}),
+            "too many groups",
+        ),
         (json!({"exp": 1000}), "has expired already"),
     ] {
         stage.provider.lock().access = access;
         browser.log_in().await.is(401).has(words);
     }
     let (callback, _) = browser.begin().await;
-    browser.get(&format!("{callback}&code=wrong")).await.is(401).has("invalid_grant").has("E7008: spent");
+    browser
+        .get(&format!("{callback}&code=wrong"))
+        .await
+        .is(401)
+        .has("invalid_grant")
+        .has("E7008: spent");
     let error = "&error=access_denied&error_description=E50105+not+assigned";
     let (callback, _) = browser.begin().await;
-    browser.get(&format!("{callback}{error}")).await.is(401).has("access_denied").has("E50105 not assigned");
-    browser.get(&format!("/login/callback?state=forged{error}")).await.is(401).lacks("E50105");
+    browser
+        .get(&format!("{callback}{error}"))
+        .await
+        .is(401)
+        .has("access_denied")
+        .has("E50105 not assigned");
+    browser
+        .get(&format!("/login/callback?state=forged{error}"))
+        .await
+        .is(401)
+        .lacks("E50105");
 }

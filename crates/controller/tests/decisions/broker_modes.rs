@@ -24,7 +24,8 @@ fn a_broker_in_maintenance_leads_only_where_no_other_can() {
     let leaders = |cluster: &mut Cluster| {
         cluster.decide(|controller, _| controller.move_leaders_out_of_maintenance());
         cluster.decide(|controller, _| controller.balance_leaders());
-        [("t", 0), ("t", 1), ("alone", 0)].map(|(name, index)| cluster.partition(name, index).leader)
+        [("t", 0), ("t", 1), ("alone", 0)]
+            .map(|(name, index)| cluster.partition(name, index).leader)
     };
     set(&mut cluster, MAINTENANCE, "1,2");
     assert_eq!(leaders(&mut cluster), [3, 3, 1]);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_controller::{
-    Appended, ConfigChanges, ConfigRules, Controller, ControllerConfig, Decision, EffectiveConfig, Step,
-    bootstrap_records,
+    Appended, ConfigChanges, ConfigRules, Controller, ControllerConfig, Decision, EffectiveConfig,
+    Step, bootstrap_records,
 };
 use klamm_metadata::configs::{ConfigMap, ConfigResource, ConfigResourceType, ConfigsImage};
 use klamm_metadata::features::supported_features;
@@ -17,8 +17,8 @@ use klamm_metadata::{MetadataImage, MetadataRecord, MetadataVersion, Topic};
 use klamm_protocol::messages::broker_registration_request::{Feature, Listener};
 use klamm_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use klamm_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, CreateTopicsRequest,
-    CreateTopicsResponse,
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
+    CreateTopicsRequest, CreateTopicsResponse,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 use klamm_records::Batch;
@@ -43,7 +43,10 @@ impl ConfigRules for Rules {
         changes: &ConfigChanges,
         _by_broker: bool,
     ) -> Result<(), String> {
-        match changes.iter().find(|(name, value)| name.starts_with("bad") && value.is_some()) {
+        match changes
+            .iter()
+            .find(|(name, value)| name.starts_with("bad") && value.is_some())
+        {
             Some((name, _)) => Err(format!("'{name}' cannot be set")),
             None => Ok(()),
         }
@@ -96,7 +99,10 @@ pub(crate) fn config() -> ControllerConfig {
         default_replication_factor: 1,
         session_timeout_ms: 9_000,
         elections_per_step_max: 1_000,
-        features: supported_features().into_iter().map(|(name, range)| (name.to_owned(), range)).collect(),
+        features: supported_features()
+            .into_iter()
+            .map(|(name, range)| (name.to_owned(), range))
+            .collect(),
         quorum_node_ids: BTreeSet::from([1]),
     }
 }
@@ -105,7 +111,12 @@ impl Cluster {
     /// A controller before the first record.
     pub(crate) fn empty() -> Self {
         let controller = Controller::new(config(), Arc::new(Rules), MetadataImage::default(), 0);
-        Self { controller, now_ms: 0, next_offset: 1, random: 0 }
+        Self {
+            controller,
+            now_ms: 0,
+            next_offset: 1,
+            random: 0,
+        }
     }
 
     /// A cluster formatted at a metadata.version, its first records written.
@@ -127,7 +138,10 @@ impl Cluster {
     }
 
     /// Takes a decision, writes its records, reads them back and applies them.
-    pub(crate) fn decide<R>(&mut self, decide: impl FnOnce(&Controller, &mut Step<'_>) -> Decision<R>) -> R {
+    pub(crate) fn decide<R>(
+        &mut self,
+        decide: impl FnOnce(&Controller, &mut Step<'_>) -> Decision<R>,
+    ) -> R {
         self.decide_with_records(decide).0
     }
 
@@ -140,7 +154,11 @@ impl Cluster {
             *random += 1;
             random.wrapping_mul(0x9e37_79b9_7f4a_7c15)
         };
-        let mut step = Step { now_ms: self.now_ms, next_offset: self.next_offset, random: &mut draw };
+        let mut step = Step {
+            now_ms: self.now_ms,
+            next_offset: self.next_offset,
+            random: &mut draw,
+        };
         let Decision { records, response } = decide(&self.controller, &mut step);
         self.commit(&records);
         (response, records)
@@ -151,7 +169,8 @@ impl Cluster {
             return;
         }
         let version = self.controller.image().metadata_version();
-        let bytes = encode_metadata_batch(self.next_offset, 1, self.now_ms, records, version).unwrap();
+        let bytes =
+            encode_metadata_batch(self.next_offset, 1, self.now_ms, records, version).unwrap();
         let batch = decode_batch(&Batch::parse(&bytes).unwrap()).unwrap();
         assert_eq!(
             batch.contents,
@@ -159,7 +178,16 @@ impl Cluster {
             "the log keeps what was decided"
         );
         let (offset, now_ms) = (self.next_offset, self.now_ms);
-        self.controller.apply_all(Appended { offset, timestamp_ms: now_ms, now_ms }, records).unwrap();
+        self.controller
+            .apply_all(
+                Appended {
+                    offset,
+                    timestamp_ms: now_ms,
+                    now_ms,
+                },
+                records,
+            )
+            .unwrap();
         self.next_offset += records.len() as i64;
         self.controller.check_invariants();
         let image = self.controller.image();
@@ -167,7 +195,10 @@ impl Cluster {
         assert!(rebuilt == *image, "a snapshot would hold everything");
     }
 
-    pub(crate) fn register(&mut self, request: &BrokerRegistrationRequest<'_>) -> Result<i64, ErrorCode> {
+    pub(crate) fn register(
+        &mut self,
+        request: &BrokerRegistrationRequest<'_>,
+    ) -> Result<i64, ErrorCode> {
         let response = self.decide(|controller, step| controller.register_broker(step, request));
         response.error_code.check().map(|()| response.broker_epoch)
     }
@@ -176,8 +207,11 @@ impl Cluster {
     pub(crate) fn start_broker(&mut self, id: i32) {
         let incarnation = self.next_offset as u128;
         let previous_broker_epoch = self.epoch(id).unwrap_or(-1);
-        self.register(&BrokerRegistrationRequest { previous_broker_epoch, ..registration(id, incarnation) })
-            .unwrap();
+        self.register(&BrokerRegistrationRequest {
+            previous_broker_epoch,
+            ..registration(id, incarnation)
+        })
+        .unwrap();
         let response = self.heartbeat(id, |_| {});
         assert!(!response.is_fenced && response.is_caught_up);
     }
@@ -199,18 +233,35 @@ impl Cluster {
     }
 
     pub(crate) fn epoch(&self, id: i32) -> Option<i64> {
-        self.controller.image().cluster.broker(id).map(|broker| broker.epoch)
+        self.controller
+            .image()
+            .cluster
+            .broker(id)
+            .map(|broker| broker.epoch)
     }
 
-    pub(crate) fn create(&mut self, topics: Vec<CreatableTopic<'static>>) -> CreateTopicsResponse<'static> {
-        let request = CreateTopicsRequest { topics, ..Default::default() };
-        self.decide(|controller, step| controller.create_topics(step, &request, &|_| true, &mut |_| true))
+    pub(crate) fn create(
+        &mut self,
+        topics: Vec<CreatableTopic<'static>>,
+    ) -> CreateTopicsResponse<'static> {
+        let request = CreateTopicsRequest {
+            topics,
+            ..Default::default()
+        };
+        self.decide(|controller, step| {
+            controller.create_topics(step, &request, &|_| true, &mut |_| true)
+        })
     }
 
     /// Creates a topic with replicas assigned by hand.
     pub(crate) fn create_assigned(&mut self, name: &'static str, assignments: &[&[i32]]) {
         let response = self.create(vec![assigned(name, assignments)]);
-        assert_eq!(response.topics[0].error_code, ErrorCode::NONE, "{:?}", response.topics[0]);
+        assert_eq!(
+            response.topics[0].error_code,
+            ErrorCode::NONE,
+            "{:?}",
+            response.topics[0]
+        );
     }
 
     pub(crate) fn topic(&self, name: &str) -> &Topic {
@@ -237,8 +288,17 @@ pub(crate) fn assigned(name: &'static str, assignments: &[&[i32]]) -> CreatableT
     }
 }
 
-pub(crate) fn topic(name: &str, num_partitions: i32, replication_factor: i16) -> CreatableTopic<'static> {
-    CreatableTopic { name: name.to_owned().into(), num_partitions, replication_factor, ..Default::default() }
+pub(crate) fn topic(
+    name: &str,
+    num_partitions: i32,
+    replication_factor: i16,
+) -> CreatableTopic<'static> {
+    CreatableTopic {
+        name: name.to_owned().into(),
+        num_partitions,
+        replication_factor,
+        ..Default::default()
+    }
 }
 
 /// What a broker registers with; one log directory each.
@@ -248,8 +308,12 @@ pub(crate) fn registration(id: i32, incarnation: u128) -> BrokerRegistrationRequ
         min_supported_version: range.min,
         max_supported_version: range.max,
     };
-    let listener =
-        Listener { name: "PLAINTEXT".into(), host: "localhost".into(), port: 9092, security_protocol: 0 };
+    let listener = Listener {
+        name: "PLAINTEXT".into(),
+        host: "localhost".into(),
+        port: 9092,
+        security_protocol: 0,
+    };
     BrokerRegistrationRequest {
         broker_id: id,
         cluster_id: CLUSTER_ID.into(),

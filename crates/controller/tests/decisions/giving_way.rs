@@ -19,19 +19,38 @@ fn state(cluster: &Cluster, topic: &str) -> (i32, Vec<i32>) {
 }
 
 fn is_fenced(cluster: &Cluster, id: i32) -> bool {
-    cluster.controller.image().cluster.broker(id).unwrap().fenced
+    cluster
+        .controller
+        .image()
+        .cluster
+        .broker(id)
+        .unwrap()
+        .fenced
 }
 
 fn leave(cluster: &mut Cluster, broker_id: i32, partition_epoch: i32) -> ErrorCode {
     let data = PartitionData {
-        new_isr_with_epochs: vec![BrokerState { broker_id, broker_epoch: LEAVING_EPOCH }],
+        new_isr_with_epochs: vec![BrokerState {
+            broker_id,
+            broker_epoch: LEAVING_EPOCH,
+        }],
         partition_epoch,
         ..Default::default()
     };
-    let topics = vec![TopicData { topic_id: cluster.topic("t").id, partitions: vec![data] }];
-    let request =
-        AlterPartitionRequest { broker_id, broker_epoch: cluster.epoch(broker_id).unwrap(), topics };
-    cluster.decide(|controller, _| controller.alter_partition(&request)).topics[0].partitions[0].error_code
+    let topics = vec![TopicData {
+        topic_id: cluster.topic("t").id,
+        partitions: vec![data],
+    }];
+    let request = AlterPartitionRequest {
+        broker_id,
+        broker_epoch: cluster.epoch(broker_id).unwrap(),
+        topics,
+    };
+    cluster
+        .decide(|controller, _| controller.alter_partition(&request))
+        .topics[0]
+        .partitions[0]
+        .error_code
 }
 
 #[test]
@@ -40,9 +59,15 @@ fn leaders_and_followers_leave_one_at_a_time_and_the_last_stays() {
     assert_eq!(leave(&mut cluster, 1, 0), ErrorCode::NONE);
     assert_eq!(state(&cluster, "t"), (2, vec![2, 3]));
     assert_eq!(leave(&mut cluster, 3, 0), ErrorCode::INVALID_UPDATE_VERSION);
-    assert_eq!(leave(&mut cluster, 1, 1), ErrorCode::OPERATION_NOT_ATTEMPTED);
+    assert_eq!(
+        leave(&mut cluster, 1, 1),
+        ErrorCode::OPERATION_NOT_ATTEMPTED
+    );
     assert_eq!(leave(&mut cluster, 3, 1), ErrorCode::NONE);
-    assert_eq!(leave(&mut cluster, 2, 2), ErrorCode::OPERATION_NOT_ATTEMPTED);
+    assert_eq!(
+        leave(&mut cluster, 2, 2),
+        ErrorCode::OPERATION_NOT_ATTEMPTED
+    );
     assert_eq!(state(&cluster, "t"), (2, vec![2]));
 }
 
@@ -52,13 +77,25 @@ fn a_broker_that_asks_for_it_is_fenced_only_if_no_partition_needs_it() {
     cluster.create_assigned("alone", &[&[1]]);
     for (broker_id, is_spared) in [(1, false), (2, true), (3, false)] {
         let broker_epoch = cluster.epoch(broker_id).unwrap();
-        let request =
-            BrokerHeartbeatRequest { broker_id, broker_epoch, want_fence: true, ..Default::default() };
-        let response =
-            cluster.decide(|it, _| it.give_way(&request).unwrap_or_else(|| it.heartbeat(&request)));
-        assert_eq!((response.is_fenced, is_fenced(&cluster, broker_id)), (is_spared, is_spared));
+        let request = BrokerHeartbeatRequest {
+            broker_id,
+            broker_epoch,
+            want_fence: true,
+            ..Default::default()
+        };
+        let response = cluster.decide(|it, _| {
+            it.give_way(&request)
+                .unwrap_or_else(|| it.heartbeat(&request))
+        });
+        assert_eq!(
+            (response.is_fenced, is_fenced(&cluster, broker_id)),
+            (is_spared, is_spared)
+        );
     }
-    assert_eq!([state(&cluster, "t"), state(&cluster, "alone")], [(3, vec![3]), (1, vec![1])]);
+    assert_eq!(
+        [state(&cluster, "t"), state(&cluster, "alone")],
+        [(3, vec![3]), (1, vec![1])]
+    );
 }
 
 #[test]
@@ -67,9 +104,19 @@ fn an_unreachable_broker_keeps_what_only_it_has() {
     cluster.create_assigned("alone", &[&[1]]);
     let [one, two] = [1, 2].map(|id| cluster.epoch(id).unwrap());
     cluster.decide(|controller, _| controller.fence_unreachable(2, two - 1));
-    assert_eq!(state(&cluster, "t"), (1, vec![1, 2, 3]), "that was an earlier incarnation");
+    assert_eq!(
+        state(&cluster, "t"),
+        (1, vec![1, 2, 3]),
+        "that was an earlier incarnation"
+    );
     cluster.decide(|controller, _| controller.fence_unreachable(1, one));
     cluster.decide(|controller, _| controller.fence_unreachable(2, two));
-    assert_eq!([is_fenced(&cluster, 1), is_fenced(&cluster, 2)], [false, true]);
-    assert_eq!([state(&cluster, "t"), state(&cluster, "alone")], [(3, vec![3]), (1, vec![1])]);
+    assert_eq!(
+        [is_fenced(&cluster, 1), is_fenced(&cluster, 2)],
+        [false, true]
+    );
+    assert_eq!(
+        [state(&cluster, "t"), state(&cluster, "alone")],
+        [(3, vec![3]), (1, vec![1])]
+    );
 }

@@ -12,17 +12,22 @@ use klamm_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use klamm_protocol::messages::{
-    AllocateProducerIdsRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest, CreateTopicsRequest,
+    AllocateProducerIdsRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
+    CreateTopicsRequest,
 };
 use klamm_records::batches;
 
 use crate::cluster::Cluster;
 
 fn log(folder: &str) -> Vec<LogBatch> {
-    let path =
-        format!("{}/../protocol/golden/files/{folder}/00000000000000000000.log", env!("CARGO_MANIFEST_DIR"));
+    let path = format!(
+        "{}/../protocol/golden/files/{folder}/00000000000000000000.log",
+        env!("CARGO_MANIFEST_DIR")
+    );
     let bytes = fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-    batches(&bytes).map(|batch| decode_batch(&batch.unwrap()).unwrap()).collect()
+    batches(&bytes)
+        .map(|batch| decode_batch(&batch.unwrap()).unwrap())
+        .collect()
 }
 
 /// What this controller writes where Kafka wrote a batch that begins, or for fencing ends, with this record.
@@ -38,15 +43,19 @@ fn decide_again(
     };
     match (records.first()?, records.last()?) {
         (MetadataRecord::ProducerIds(ids), _) => {
-            let request =
-                AllocateProducerIdsRequest { broker_id: ids.broker_id, broker_epoch: ids.broker_epoch };
+            let request = AllocateProducerIdsRequest {
+                broker_id: ids.broker_id,
+                broker_epoch: ids.broker_epoch,
+            };
             Some(cluster.controller.allocate_producer_ids(&request).records)
         }
         (MetadataRecord::BrokerRegistrationChange(change), _) if change.fenced == -1 => {
             let request = heartbeat(change.broker_id, change.broker_epoch);
             Some(decided(cluster.controller.heartbeat(&request)))
         }
-        (MetadataRecord::BrokerRegistrationChange(change), _) if change.in_controlled_shutdown == 1 => {
+        (MetadataRecord::BrokerRegistrationChange(change), _)
+            if change.in_controlled_shutdown == 1 =>
+        {
             let request = BrokerHeartbeatRequest {
                 want_shut_down: true,
                 ..heartbeat(change.broker_id, change.broker_epoch)
@@ -69,18 +78,26 @@ fn decide_again(
 /// Kafka writes what several requests caused within some milliseconds as one batch; those are passed over.
 fn creates_topics(record: &MetadataRecord<'_>) -> bool {
     use MetadataRecord::{ClearElr, Config, NoOp, Partition, Topic};
-    matches!(record, Topic(_) | Config(_) | Partition(_) | ClearElr(_) | NoOp(_))
+    matches!(
+        record,
+        Topic(_) | Config(_) | Partition(_) | ClearElr(_) | NoOp(_)
+    )
 }
 
 fn assigns_directory(record: &MetadataRecord<'_>) -> bool {
     match record {
-        MetadataRecord::PartitionChange(change) => change.directories.is_some() && change.replicas.is_none(),
+        MetadataRecord::PartitionChange(change) => {
+            change.directories.is_some() && change.replicas.is_none()
+        }
         record => matches!(record, MetadataRecord::NoOp(_)),
     }
 }
 
 /// The topics of the records, assigned as they are, with ids drawn as they were.
-fn create_again(cluster: &Cluster, records: &[MetadataRecord<'static>]) -> Vec<MetadataRecord<'static>> {
+fn create_again(
+    cluster: &Cluster,
+    records: &[MetadataRecord<'static>],
+) -> Vec<MetadataRecord<'static>> {
     let mut topics: Vec<CreatableTopic<'static>> = Vec::new();
     let mut drawn = Vec::new();
     for record in records {
@@ -96,26 +113,46 @@ fn create_again(cluster: &Cluster, records: &[MetadataRecord<'static>]) -> Vec<M
                 });
             }
             MetadataRecord::Config(config) => {
-                let config = CreatableTopicConfig { name: config.name.clone(), value: config.value.clone() };
+                let config = CreatableTopicConfig {
+                    name: config.name.clone(),
+                    value: config.value.clone(),
+                };
                 topics.last_mut().unwrap().configs.push(config);
             }
             MetadataRecord::Partition(partition) => {
-                topics.last_mut().unwrap().assignments.push(CreatableReplicaAssignment {
-                    partition_index: partition.partition_id,
-                    broker_ids: partition.replicas.clone(),
-                });
+                topics
+                    .last_mut()
+                    .unwrap()
+                    .assignments
+                    .push(CreatableReplicaAssignment {
+                        partition_index: partition.partition_id,
+                        broker_ids: partition.replicas.clone(),
+                    });
             }
             _ => {}
         }
     }
     let mut drawn = drawn.into_iter();
-    let mut step = Step { now_ms: 0, next_offset: 0, random: &mut || drawn.next().unwrap() };
-    let request = CreateTopicsRequest { topics, ..Default::default() };
-    cluster.controller.create_topics(&mut step, &request, &|_| false, &mut |_| true).records
+    let mut step = Step {
+        now_ms: 0,
+        next_offset: 0,
+        random: &mut || drawn.next().unwrap(),
+    };
+    let request = CreateTopicsRequest {
+        topics,
+        ..Default::default()
+    };
+    cluster
+        .controller
+        .create_topics(&mut step, &request, &|_| false, &mut |_| true)
+        .records
 }
 
 /// A broker's report of where its replicas are.
-fn assign_again(cluster: &Cluster, records: &[MetadataRecord<'static>]) -> Vec<MetadataRecord<'static>> {
+fn assign_again(
+    cluster: &Cluster,
+    records: &[MetadataRecord<'static>],
+) -> Vec<MetadataRecord<'static>> {
     let image = cluster.controller.image();
     let changes = records.iter().filter_map(|record| match record {
         MetadataRecord::PartitionChange(change) => Some(change),
@@ -125,7 +162,9 @@ fn assign_again(cluster: &Cluster, records: &[MetadataRecord<'static>]) -> Vec<M
         id: change.directories.as_ref().unwrap()[0],
         topics: vec![assign::TopicData {
             topic_id: change.topic_id,
-            partitions: vec![assign::PartitionData { partition_index: change.partition_id }],
+            partitions: vec![assign::PartitionData {
+                partition_index: change.partition_id,
+            }],
         }],
     });
     let broker = image.cluster.broker(1).unwrap();
@@ -144,28 +183,44 @@ fn decided<R>(decision: Decision<R>) -> Vec<MetadataRecord<'static>> {
 /// Partitions come in the order of Kafka's hash maps, or of ids here.
 fn sorted(records: &[MetadataRecord<'static>]) -> Vec<String> {
     let is_idle = |record: &&MetadataRecord<'_>| matches!(record, MetadataRecord::NoOp(_));
-    let mut texts: Vec<_> =
-        records.iter().filter(|record| !is_idle(record)).map(|record| format!("{record:?}")).collect();
+    let mut texts: Vec<_> = records
+        .iter()
+        .filter(|record| !is_idle(record))
+        .map(|record| format!("{record:?}"))
+        .collect();
     texts.sort();
     texts
 }
 
 #[test]
 fn kafkas_logs_are_followed_and_decided_again() {
-    for (folder, decisions_expected) in
-        [("__cluster_metadata-0", 39), ("static-quorum", 8), ("static-quorum-3.3", 13)]
-    {
+    for (folder, decisions_expected) in [
+        ("__cluster_metadata-0", 39),
+        ("static-quorum", 8),
+        ("static-quorum-3.3", 13),
+    ] {
         let mut cluster = Cluster::empty();
         let mut decisions = 0;
         for batch in log(folder) {
-            let BatchContents::Metadata(records) = &batch.contents else { continue };
+            let BatchContents::Metadata(records) = &batch.contents else {
+                continue;
+            };
             if let Some(again) = decide_again(&mut cluster, records) {
-                assert_eq!(sorted(&again), sorted(records), "{folder} at offset {}", batch.base_offset);
+                assert_eq!(
+                    sorted(&again),
+                    sorted(records),
+                    "{folder} at offset {}",
+                    batch.base_offset
+                );
                 decisions += 1;
             }
             for (offset, record) in (batch.base_offset..).zip(records) {
                 let timestamp_ms = batch.timestamp_ms;
-                let appended = Appended { offset, timestamp_ms, now_ms: timestamp_ms };
+                let appended = Appended {
+                    offset,
+                    timestamp_ms,
+                    now_ms: timestamp_ms,
+                };
                 cluster.controller.apply(appended, record).unwrap();
             }
             cluster.controller.check_invariants();

@@ -34,11 +34,17 @@ impl Ward {
     }
 
     fn set_disk(&mut self, id: i32, health: Health) {
-        self.of(id).directories = vec![DirectoryHealth { id: directory(id), health: health as i8 }];
+        self.of(id).directories = vec![DirectoryHealth {
+            id: directory(id),
+            health: health as i8,
+        }];
     }
 
     fn send(&mut self, request: &ReportHealthRequest) -> ReportHealthResponse {
-        let decision = self.cluster.controller.report_health(self.cluster.now_ms, request);
+        let decision = self
+            .cluster
+            .controller
+            .report_health(self.cluster.now_ms, request);
         self.cluster.commit(&decision.records);
         decision.response
     }
@@ -77,14 +83,26 @@ impl Ward {
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,
             new_isr_with_epochs: [2, 3, 1]
-                .map(|broker_id| BrokerState { broker_id, broker_epoch: -1 })
+                .map(|broker_id| BrokerState {
+                    broker_id,
+                    broker_epoch: -1,
+                })
                 .into(),
             ..Default::default()
         };
-        let topics = vec![TopicData { topic_id: self.cluster.topic("t").id, partitions: vec![data] }];
-        let request =
-            AlterPartitionRequest { broker_id: 2, broker_epoch: self.cluster.epoch(2).unwrap(), topics };
-        self.cluster.decide(|controller, _| controller.alter_partition(&request)).topics[0].partitions[0]
+        let topics = vec![TopicData {
+            topic_id: self.cluster.topic("t").id,
+            partitions: vec![data],
+        }];
+        let request = AlterPartitionRequest {
+            broker_id: 2,
+            broker_epoch: self.cluster.epoch(2).unwrap(),
+            topics,
+        };
+        self.cluster
+            .decide(|controller, _| controller.alter_partition(&request))
+            .topics[0]
+            .partitions[0]
             .error_code
     }
 }
@@ -95,11 +113,13 @@ fn a_disk_that_takes_writes_gives_up_its_leaders_and_keeps_its_copies() {
         let mut ward = Ward::new();
         ward.set_disk(1, health);
         ward.pass(3000);
-        ward.cluster.decide(|controller, _| controller.balance_leaders());
+        ward.cluster
+            .decide(|controller, _| controller.balance_leaders());
         assert_eq!((ward.leaders(), ward.copies()), ([2, 2, 3], [3; 3]));
         ward.set_disk(1, Well);
         ward.pass(100);
-        ward.cluster.decide(|controller, _| controller.balance_leaders());
+        ward.cluster
+            .decide(|controller, _| controller.balance_leaders());
         assert_eq!(ward.leaders(), [1, 2, 3]);
     }
 }
@@ -107,14 +127,20 @@ fn a_disk_that_takes_writes_gives_up_its_leaders_and_keeps_its_copies() {
 #[test]
 fn a_fault_of_all_brokers_moves_nothing_although_they_notice_it_one_after_the_other() {
     let mut ward = Ward::new();
-    for health in [Weak, Doubtful, Well, Doubtful, Failed, Ailing, Doubtful, Well] {
+    for health in [
+        Weak, Doubtful, Well, Doubtful, Failed, Ailing, Doubtful, Well,
+    ] {
         for id in 1..=3 {
             ward.set_disk(id, health);
             ward.of(id).health = if health == Weak { Well } else { health } as i8;
             ward.pass(300);
         }
         ward.pass(if health == Doubtful { 1000 } else { 10_000 });
-        assert_eq!((ward.leaders(), ward.copies()), ([1, 2, 3], [3; 3]), "{health:?}");
+        assert_eq!(
+            (ward.leaders(), ward.copies()),
+            ([1, 2, 3], [3; 3]),
+            "{health:?}"
+        );
     }
 }
 
@@ -139,9 +165,13 @@ fn a_stuck_broker_is_fenced_until_a_partition_needs_it() {
     ward.of(1).health = Failed as i8;
     ward.pass(900);
     assert!(!ward.is_unfenced_by_heartbeat(1));
-    ward.cluster.heartbeat(3, |request| request.want_fence = true);
+    ward.cluster
+        .heartbeat(3, |request| request.want_fence = true);
     ward.pass(100);
-    assert!(!ward.is_unfenced_by_heartbeat(1), "one replica in sync is the minimum here");
+    assert!(
+        !ward.is_unfenced_by_heartbeat(1),
+        "one replica in sync is the minimum here"
+    );
     ward.set_disk(2, Ailing);
     ward.pass(200);
     assert!(ward.is_unfenced_by_heartbeat(1));
@@ -154,7 +184,11 @@ fn a_stale_broker_is_fenced_only_until_it_has_heard_of_that() {
     (ward.of(1).health, ward.of(1).is_stale) = (Ailing as i8, true);
     ward.pass(900);
     assert_eq!((ward.leaders(), ward.copies()), ([2, 2, 3], [2; 3]));
-    assert!(ward.cluster.heartbeat(1, |request| request.current_metadata_offset = before).is_fenced);
+    assert!(
+        ward.cluster
+            .heartbeat(1, |request| request.current_metadata_offset = before)
+            .is_fenced
+    );
     assert!(ward.is_unfenced_by_heartbeat(1));
     ward.pass(900);
     assert_eq!(ward.propose_all(), ErrorCode::NONE);
@@ -168,17 +202,27 @@ fn leaders_move_only_after_a_preparation_and_only_to_followers_that_have_all() {
     ward.set_disk(1, Ailing);
     ward.of(1).is_prepared = false;
     ward.pass(900);
-    let given_up = ReportHealthRequest { is_prepared: true, ..ward.of(1).clone() };
+    let given_up = ReportHealthRequest {
+        is_prepared: true,
+        ..ward.of(1).clone()
+    };
     assert!(ward.report(1).is_hand_over_due);
     ward.send(&given_up);
     assert_eq!(ward.leaders()[0], 1);
     ward.of(1).is_prepared = true;
     for (broker_ids, leader) in [(vec![2, 3], 1), (vec![2], 3)] {
         let topic_id = ward.cluster.topic("t").id;
-        ward.of(1).lagging = vec![LaggingFollowers { topic_id, partition_index: 0, broker_ids }];
+        ward.of(1).lagging = vec![LaggingFollowers {
+            topic_id,
+            partition_index: 0,
+            broker_ids,
+        }];
         let metadata_offset = ward.report(1).metadata_offset;
         assert_eq!(ward.leaders()[0], leader);
-        assert_eq!(metadata_offset, ward.cluster.controller.image().provenance.last_offset);
+        assert_eq!(
+            metadata_offset,
+            ward.cluster.controller.image().provenance.last_offset
+        );
     }
 }
 
@@ -187,9 +231,11 @@ fn the_successor_of_a_lost_leader_is_a_sick_broker_only_if_there_is_no_other() {
     let mut ward = Ward::new();
     ward.set_disk(1, Ailing);
     ward.pass(900);
-    ward.cluster.heartbeat(3, |request| request.want_fence = true);
+    ward.cluster
+        .heartbeat(3, |request| request.want_fence = true);
     assert_eq!(ward.leaders(), [2; 3]);
-    ward.cluster.heartbeat(2, |request| request.want_fence = true);
+    ward.cluster
+        .heartbeat(2, |request| request.want_fence = true);
     assert_eq!(ward.leaders(), [1; 3]);
 }
 
@@ -199,7 +245,10 @@ fn a_disk_that_recovers_beside_a_failed_one_takes_no_leader_at_once() {
     for id in 1..=3 {
         ward.set_disk(id, Failed);
     }
-    ward.of(2).directories.push(DirectoryHealth { id: directory(9), health: Failed as i8 });
+    ward.of(2).directories.push(DirectoryHealth {
+        id: directory(9),
+        health: Failed as i8,
+    });
     ward.pass(5000);
     ward.of(2).directories[0].health = Doubtful as i8;
     ward.pass(3000);

@@ -9,19 +9,33 @@ use crate::format::Described;
 use crate::values::{in_java_order, mismatch};
 
 pub(super) const NAME: &str = "io.confluent.connect.avro.Anything";
-const PRIMITIVES: [&str; 7] = ["boolean", "bytes", "double", "float", "int", "long", "string"];
+const PRIMITIVES: [&str; 7] = [
+    "boolean", "bytes", "double", "float", "int", "long", "string",
+];
 const FIELDS: usize = PRIMITIVES.len() + 2;
 
 pub(super) fn described() -> Described {
     let pair = ["key", "value"].map(|name| json!({"name": name, "type": NAME}));
-    let lists =
-        [("array", json!(NAME)), ("map", json!({"type": "record", "name": MAP_ENTRY, "fields": pair}))];
+    let lists = [
+        ("array", json!(NAME)),
+        (
+            "map",
+            json!({"type": "record", "name": MAP_ENTRY, "fields": pair}),
+        ),
+    ];
     let lists = lists.map(|(name, items)| (name, json!({"type": "array", "items": items})));
-    let types = PRIMITIVES.map(|name| (name, json!(name))).into_iter().chain(lists);
-    let fields: Vec<_> =
-        types.map(|(name, of)| json!({"name": name, "type": ["null", of], "default": null})).collect();
+    let types = PRIMITIVES
+        .map(|name| (name, json!(name)))
+        .into_iter()
+        .chain(lists);
+    let fields: Vec<_> = types
+        .map(|(name, of)| json!({"name": name, "type": ["null", of], "default": null}))
+        .collect();
     let text = json!({"type": "record", "name": NAME, "fields": fields}).to_string();
-    Described { text, name: Some(NAME.to_owned()) }
+    Described {
+        text,
+        name: Some(NAME.to_owned()),
+    }
 }
 
 pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
@@ -48,9 +62,13 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         Value::Float64(number) => out.put_double(*number),
         Value::Float32(number) => out.put_float(*number),
         Value::Array(items) => block(items.len(), &mut items.iter(), out)?,
-        Value::Map(map) => {
-            block(map.len(), &mut in_java_order(map).into_iter().flat_map(|(key, value)| [key, value]), out)?
-        }
+        Value::Map(map) => block(
+            map.len(),
+            &mut in_java_order(map)
+                .into_iter()
+                .flat_map(|(key, value)| [key, value]),
+            out,
+        )?,
         _ => match value.as_i64() {
             Some(number) => out.put_long(number),
             None => out.put_bytes(value.as_bytes().unwrap_or_default()),
@@ -60,7 +78,11 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
     Ok(())
 }
 
-fn block(count: usize, values: &mut dyn Iterator<Item = &Value>, out: &mut Vec<u8>) -> Result<(), String> {
+fn block(
+    count: usize,
+    values: &mut dyn Iterator<Item = &Value>,
+    out: &mut Vec<u8>,
+) -> Result<(), String> {
     out.begin_items(count);
     for value in values {
         write(value, out)?;
@@ -72,13 +94,17 @@ fn block(count: usize, values: &mut dyn Iterator<Item = &Value>, out: &mut Vec<u
 /// Returns the value that a decoded `Anything` stands for.
 pub(super) fn unwrapped(value: Value) -> Value {
     match value {
-        Value::Struct(of) => {
-            of.into_values().into_iter().find(|it| !it.is_null()).map_or(Value::Null, unwrapped)
-        }
+        Value::Struct(of) => of
+            .into_values()
+            .into_iter()
+            .find(|it| !it.is_null())
+            .map_or(Value::Null, unwrapped),
         Value::Array(items) => Value::Array(items.into_iter().map(unwrapped).collect()),
-        Value::Map(map) => {
-            Map::merged(map.into_iter().map(|(key, value)| (unwrapped(key), unwrapped(value)))).into()
-        }
+        Value::Map(map) => Map::merged(
+            map.into_iter()
+                .map(|(key, value)| (unwrapped(key), unwrapped(value))),
+        )
+        .into(),
         _ => value,
     }
 }

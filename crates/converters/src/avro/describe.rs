@@ -7,8 +7,8 @@ use klamm_connect_api::data::{DATE, DECIMAL, Schema, TIME, TIMESTAMP, Type, Valu
 use serde_json::{Map, Value as Json, json};
 
 use super::{
-    AvroFormat, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC, MAP_ENTRY,
-    RECORD_DOC, UNION, UNNAMED,
+    AvroFormat, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC,
+    MAP_ENTRY, RECORD_DOC, UNION, UNNAMED,
 };
 use crate::format::{Described, within};
 use crate::names::split;
@@ -17,15 +17,22 @@ use crate::values::{
 };
 
 pub(super) fn schema(format: &AvroFormat, schema: &Schema) -> Result<Described, String> {
-    let mut describer =
-        Describer { format, defined: HashMap::new(), unnamed: Vec::new(), entries: Vec::new() };
+    let mut describer = Describer {
+        format,
+        defined: HashMap::new(),
+        unnamed: Vec::new(),
+        entries: Vec::new(),
+    };
     let json = describer.any(schema)?;
     let name = match [&json["type"], &json["namespace"], &json["name"]].map(Json::as_str) {
         [Some("record"), Some(""), name] => name.map(str::to_owned),
         [Some("record"), Some(namespace), Some(name)] => Some(format!("{namespace}.{name}")),
         _ => None,
     };
-    Ok(Described { text: json.to_string(), name })
+    Ok(Described {
+        text: json.to_string(),
+        name,
+    })
 }
 
 struct Describer<'f> {
@@ -42,7 +49,10 @@ impl Describer<'_> {
     fn any(&mut self, schema: &Schema) -> Result<Json, String> {
         if schema.name() == Some(UNION) {
             let null = schema.is_optional().then(|| Ok(json!("null")));
-            let members = schema.fields().iter().map(|field| self.required(&field.schema));
+            let members = schema
+                .fields()
+                .iter()
+                .map(|field| self.required(&field.schema));
             return null.into_iter().chain(members).collect();
         }
         let base = self.required(schema)?;
@@ -67,7 +77,9 @@ impl Describer<'_> {
                 self.fixed(schema)?
             }
             Type::Boolean | Type::String | Type::Bytes => json!({"type": schema.kind().name()}),
-            Type::Array => json!({"type": "array", "items": self.any(inner(schema.value_schema())?)?}),
+            Type::Array => {
+                json!({"type": "array", "items": self.any(inner(schema.value_schema())?)?})
+            }
             Type::Map if self.is_avro_map(schema) => {
                 json!({"type": "map", "values": self.any(inner(schema.value_schema())?)?})
             }
@@ -81,7 +93,9 @@ impl Describer<'_> {
     }
 
     fn is_avro_map(&self, map: &Schema) -> bool {
-        let has_strings = map.key_schema().is_some_and(|keys| keys.kind() == Type::String);
+        let has_strings = map
+            .key_schema()
+            .is_some_and(|keys| keys.kind() == Type::String);
         has_text_keys(map) || (has_strings && self.format.allows_optional_keys)
     }
 
@@ -107,8 +121,15 @@ impl Describer<'_> {
         if json.is_object() {
             copy(&mut json, "doc", schema, RECORD_DOC);
             let fields = schema.fields().iter().map(|field| {
-                let mut json = self.field(&field.name, &field.schema).map_err(within(&field.name))?;
-                copy(&mut json, "doc", schema, &format!("{FIELD_DOC}{}", field.name));
+                let mut json = self
+                    .field(&field.name, &field.schema)
+                    .map_err(within(&field.name))?;
+                copy(
+                    &mut json,
+                    "doc",
+                    schema,
+                    &format!("{FIELD_DOC}{}", field.name),
+                );
                 Ok::<_, String>(json)
             });
             json["fields"] = fields.collect::<Result<_, _>>()?;
@@ -128,7 +149,9 @@ impl Describer<'_> {
 
     fn map_entry(&mut self, map: &Schema) -> Result<Json, String> {
         let (keys, values) = (inner(map.key_schema())?, inner(map.value_schema())?);
-        let pair = Schema::structure().field("key", keys.clone()).field("value", values.clone());
+        let pair = Schema::structure()
+            .field("key", keys.clone())
+            .field("value", values.clone());
         let name = match map.name() {
             Some(name) => self.format.naming.full(name)?,
             None => numbered(MAP_ENTRY, &mut self.entries, &pair),
@@ -147,9 +170,19 @@ impl Describer<'_> {
         let name = &schema.parameters()[ENUM];
         let mut json = self.define("enum", name, schema)?;
         if json.is_object() {
-            copy(&mut json, "doc", schema, &format!("{ENUM_DOC}{}", split(name).1));
+            copy(
+                &mut json,
+                "doc",
+                schema,
+                &format!("{ENUM_DOC}{}", split(name).1),
+            );
             json["symbols"] = symbols(schema, ENUM).map(|(symbol, _)| symbol).collect();
-            copy(&mut json, "default", schema, &format!("{ENUM_DEFAULT}{}", split(name).1));
+            copy(
+                &mut json,
+                "default",
+                schema,
+                &format!("{ENUM_DEFAULT}{}", split(name).1),
+            );
         }
         Ok(json)
     }
@@ -159,7 +192,10 @@ impl Describer<'_> {
         let mut name = self.format.naming.full(schema.name().unwrap_or_default())?;
         // All decimals have one name in Connect, so those of other sizes or scales need more.
         while schema.name() == Some(DECIMAL)
-            && self.defined.get(&name).is_some_and(|it| !has_same_shape(it, schema))
+            && self
+                .defined
+                .get(&name)
+                .is_some_and(|it| !has_same_shape(it, schema))
         {
             name.push('_');
         }
@@ -171,23 +207,42 @@ impl Describer<'_> {
     }
 
     fn annotate(&self, json: &mut Map<String, Json>, schema: &Schema) -> Result<(), String> {
-        let mut set =
-            |name: &str, value: Option<Json>| json.extend(value.map(|value| (name.to_owned(), value)));
+        let mut set = |name: &str, value: Option<Json>| {
+            json.extend(value.map(|value| (name.to_owned(), value)))
+        };
         if schema.name() == Some(DECIMAL) {
             set("scale", Some(values::scale(schema)?.into()));
-            set("precision", Some(number_parameter(schema, PRECISION)?.unwrap_or(DEFAULT_PRECISION).into()));
+            set(
+                "precision",
+                Some(
+                    number_parameter(schema, PRECISION)?
+                        .unwrap_or(DEFAULT_PRECISION)
+                        .into(),
+                ),
+            );
         }
         if self.format.has_metadata {
-            let parameters = schema.parameters_in_order().filter(|(name, _)| *name != FIELD_DEFAULT);
-            let default = schema.default_value().filter(|_| !schema.parameters().contains_key(FIELD_DEFAULT));
+            let parameters = schema
+                .parameters_in_order()
+                .filter(|(name, _)| *name != FIELD_DEFAULT);
+            let default = schema
+                .default_value()
+                .filter(|_| !schema.parameters().contains_key(FIELD_DEFAULT));
             set("connect.doc", schema.documentation().map(Json::from));
             set("connect.version", schema.schema_version().map(Json::from));
-            set("connect.parameters", Some(Json::from_iter(parameters)).filter(|it| *it != json!({})));
-            set("connect.default", default.map(|it| self.default(schema, it)).transpose()?);
+            set(
+                "connect.parameters",
+                Some(Json::from_iter(parameters)).filter(|it| *it != json!({})),
+            );
+            set(
+                "connect.default",
+                default.map(|it| self.default(schema, it)).transpose()?,
+            );
             set("connect.name", schema.name().map(Json::from));
             set(
                 "connect.type",
-                matches!(schema.kind(), Type::Int8 | Type::Int16).then(|| schema.kind().name().into()),
+                matches!(schema.kind(), Type::Int8 | Type::Int16)
+                    .then(|| schema.kind().name().into()),
             );
         }
         let logical_type = match schema.name() {
@@ -198,7 +253,10 @@ impl Describer<'_> {
             _ => None,
         };
         set("logicalType", logical_type.map(Json::from));
-        for (name, value) in schema.parameters_in_order().filter(|(name, _)| name.starts_with("avro")) {
+        for (name, value) in schema
+            .parameters_in_order()
+            .filter(|(name, _)| name.starts_with("avro"))
+        {
             set(name, Some(value.into()));
         }
         Ok(())
@@ -206,25 +264,32 @@ impl Describer<'_> {
 
     fn default(&self, schema: &Schema, value: &Value) -> Result<Json, String> {
         let nested = |schema: Option<&Schema>, value| self.default(inner(schema)?, value);
-        let latin = |bytes: &[u8]| Json::from(bytes.iter().copied().map(char::from).collect::<String>());
+        let latin =
+            |bytes: &[u8]| Json::from(bytes.iter().copied().map(char::from).collect::<String>());
         Ok(match value {
             Value::Null => Json::Null,
             Value::Boolean(truth) => (*truth).into(),
             Value::String(text) => text.as_str().into(),
             Value::Bytes(bytes) => latin(bytes),
-            Value::Decimal(number) => latin(&values::rescaled(number, values::scale(schema)?)?.to_bytes()),
+            Value::Decimal(number) => {
+                latin(&values::rescaled(number, values::scale(schema)?)?.to_bytes())
+            }
             Value::Float32(_) | Value::Float64(_) => {
                 let text = value.to_string();
                 // Through its text, so that a float of 0.1 does not become 0.10000000149.
                 let number = text.parse::<f64>().ok();
-                number.filter(|it| it.is_finite()).map_or(text.into(), Json::from)
+                number
+                    .filter(|it| it.is_finite())
+                    .map_or(text.into(), Json::from)
             }
-            Value::Array(items) => {
-                items.iter().map(|it| nested(schema.value_schema(), it)).collect::<Result<_, _>>()?
-            }
+            Value::Array(items) => items
+                .iter()
+                .map(|it| nested(schema.value_schema(), it))
+                .collect::<Result<_, _>>()?,
             Value::Map(map) if self.is_avro_map(schema) => {
-                let pairs =
-                    map.iter().map(|(key, it)| Ok((key.to_string(), nested(schema.value_schema(), it)?)));
+                let pairs = map
+                    .iter()
+                    .map(|(key, it)| Ok((key.to_string(), nested(schema.value_schema(), it)?)));
                 pairs.collect::<Result<_, String>>()?
             }
             Value::Map(map) => {
@@ -238,12 +303,17 @@ impl Describer<'_> {
                 None => Json::Null,
             },
             Value::Struct(of) => {
-                let fields = of.schema().fields().iter().enumerate().map(|(index, field)| {
-                    Ok((
-                        self.format.naming.simple(&field.name)?,
-                        nested(Some(&field.schema), of.value_at(index))?,
-                    ))
-                });
+                let fields = of
+                    .schema()
+                    .fields()
+                    .iter()
+                    .enumerate()
+                    .map(|(index, field)| {
+                        Ok((
+                            self.format.naming.simple(&field.name)?,
+                            nested(Some(&field.schema), of.value_at(index))?,
+                        ))
+                    });
                 fields.collect::<Result<_, String>>()?
             }
             _ => values::integer(Some(schema), value)?.into(),
@@ -254,11 +324,18 @@ impl Describer<'_> {
 /// Returns the name of a type without one. Equal types share it.
 fn numbered(stem: &str, known: &mut Vec<Schema>, schema: &Schema) -> String {
     let schema = schema.clone().set_optional(false);
-    let index = known.iter().position(|it| *it == schema).unwrap_or_else(|| {
-        known.push(schema);
-        known.len() - 1
-    });
-    if index == 0 { stem.to_owned() } else { format!("{stem}{}", index + 1) }
+    let index = known
+        .iter()
+        .position(|it| *it == schema)
+        .unwrap_or_else(|| {
+            known.push(schema);
+            known.len() - 1
+        });
+    if index == 0 {
+        stem.to_owned()
+    } else {
+        format!("{stem}{}", index + 1)
+    }
 }
 
 fn copy(json: &mut Json, attribute: &str, schema: &Schema, parameter: &str) {
@@ -269,5 +346,7 @@ fn copy(json: &mut Json, attribute: &str, schema: &Schema, parameter: &str) {
 
 fn number_parameter(schema: &Schema, name: &str) -> Result<Option<i64>, String> {
     let number = schema.parameters().get(name).map(|text| text.parse());
-    number.transpose().map_err(|_| format!("the parameter {name} is not a number"))
+    number
+        .transpose()
+        .map_err(|_| format!("the parameter {name} is not a number"))
 }

@@ -13,8 +13,8 @@ use serde_json::Value as Json;
 
 use super::read::Decoder;
 use super::{
-    AvroFormat, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC, RECORD_DOC, UNION,
-    UNNAMED, anything, is_map_entry, is_null, number_property, text_property,
+    AvroFormat, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC,
+    RECORD_DOC, UNION, UNNAMED, anything, is_map_entry, is_null, number_property, text_property,
 };
 use crate::format::within;
 use crate::limits::Budget;
@@ -31,18 +31,33 @@ pub(super) struct Interpreted {
 }
 
 impl Interpreted {
-    pub(super) fn new(format: &AvroFormat, avro: Avro, version: Option<i32>) -> Result<Self, String> {
+    pub(super) fn new(
+        format: &AvroFormat,
+        avro: Avro,
+        version: Option<i32>,
+    ) -> Result<Self, String> {
         let (open, recursive) = Default::default();
-        let mut interpreter =
-            Interpreter { format, avro: &avro, open, recursive, budget: Budget::for_schema() };
+        let mut interpreter = Interpreter {
+            format,
+            avro: &avro,
+            open,
+            recursive,
+            budget: Budget::for_schema(),
+        };
         let mut schema = interpreter.any(avro.root, None)?;
-        if let (None, Some(version), None) =
-            (schema.schema_version(), version, sole_branch(format, &avro, avro.root))
-        {
+        if let (None, Some(version), None) = (
+            schema.schema_version(),
+            version,
+            sole_branch(format, &avro, avro.root),
+        ) {
             schema = schema.version(version);
         }
         let recursive = interpreter.recursive;
-        Ok(Self { avro, schema, recursive })
+        Ok(Self {
+            avro,
+            schema,
+            recursive,
+        })
     }
 
     pub(super) fn read(&self, bytes: &[u8]) -> Result<SchemaAndValue, String> {
@@ -61,7 +76,8 @@ impl Interpreted {
     pub(super) fn read_typed(&self, bytes: &[u8]) -> Result<SchemaAndValue, String> {
         let value = match self.avro.is_bare_bytes() {
             true => values::from_bytes(&self.schema, bytes)?,
-            false => Decoder::new(&self.avro, &self.recursive, bytes).whole(self.avro.root, &self.schema)?,
+            false => Decoder::new(&self.avro, &self.recursive, bytes)
+                .whole(self.avro.root, &self.schema)?,
         };
         Ok(SchemaAndValue::new(self.schema.clone(), value))
     }
@@ -88,7 +104,9 @@ impl Interpreter<'_> {
         } else {
             let plain = self.plain(id)?;
             let schema = self.annotated(plain, id, default)?;
-            self.recursive.entry(id).and_modify(|whole| *whole = schema.clone());
+            self.recursive
+                .entry(id)
+                .and_modify(|whole| *whole = schema.clone());
             schema
         };
         self.budget.leave();
@@ -102,14 +120,18 @@ impl Interpreter<'_> {
             Kind::Fixed(size) => bytes(of)?.parameter(FIXED_SIZE, size.to_string()),
             Kind::Enum { symbols, default } => {
                 let name = split(&of.name).1;
+                let schema = self.noted(
+                    Schema::string(),
+                    format!("{ENUM_DOC}{name}"),
+                    of.notes.doc.as_ref(),
+                )?;
                 let schema =
-                    self.noted(Schema::string(), format!("{ENUM_DOC}{name}"), of.notes.doc.as_ref())?;
-                let schema = self.noted(schema, format!("{ENUM_DEFAULT}{name}"), default.as_ref())?;
+                    self.noted(schema, format!("{ENUM_DEFAULT}{name}"), default.as_ref())?;
                 self.budget.spend(symbols.len() / 8)?;
                 let schema = schema.parameter(ENUM, &of.name);
-                symbols
-                    .iter()
-                    .fold(schema, |schema, symbol| schema.parameter(format!("{ENUM}.{symbol}"), symbol))
+                symbols.iter().fold(schema, |schema, symbol| {
+                    schema.parameter(format!("{ENUM}.{symbol}"), symbol)
+                })
             }
             Kind::Array(items) => match self.avro.types[*items].fields() {
                 [key, value] if is_map_entry(&self.avro.types[*items]) => {
@@ -130,28 +152,32 @@ impl Interpreter<'_> {
             Some(name) if self.format.names_logical_types => schema.named(name).version(1),
             _ => schema,
         };
-        Ok(match (keyword, logical_type, text_property(of, "connect.type")) {
-            ("boolean", ..) => Schema::boolean(),
-            ("int", "date", _) => Schema::date(),
-            ("int", "time-millis", _) => Schema::time(),
-            ("int", _, Some("int8")) => Schema::int8(),
-            ("int", _, Some("int16")) => Schema::int16(),
-            ("int", ..) => Schema::int32(),
-            ("long", "timestamp-millis", _) => Schema::timestamp(),
-            ("long", "date" | "time-millis", _) => Schema::int64(),
-            ("long", "timestamp-micros", _) if self.format.has_fine_times => {
-                named(Schema::int64(), units::schema_name(logical_type)).parameter("klamm.utc", "true")
-            }
-            ("long", ..) => named(Schema::int64(), units::schema_name(logical_type)),
-            ("float", ..) => Schema::float32(),
-            ("double", ..) => Schema::float64(),
-            ("bytes", ..) => bytes(of)?,
-            ("string", ..) => {
-                named(Schema::string(), (logical_type == "uuid").then_some("io.debezium.data.Uuid"))
-            }
-            // Connect has no type for null alone.
-            _ => Schema::string().optional(),
-        })
+        Ok(
+            match (keyword, logical_type, text_property(of, "connect.type")) {
+                ("boolean", ..) => Schema::boolean(),
+                ("int", "date", _) => Schema::date(),
+                ("int", "time-millis", _) => Schema::time(),
+                ("int", _, Some("int8")) => Schema::int8(),
+                ("int", _, Some("int16")) => Schema::int16(),
+                ("int", ..) => Schema::int32(),
+                ("long", "timestamp-millis", _) => Schema::timestamp(),
+                ("long", "date" | "time-millis", _) => Schema::int64(),
+                ("long", "timestamp-micros", _) if self.format.has_fine_times => {
+                    named(Schema::int64(), units::schema_name(logical_type))
+                        .parameter("klamm.utc", "true")
+                }
+                ("long", ..) => named(Schema::int64(), units::schema_name(logical_type)),
+                ("float", ..) => Schema::float32(),
+                ("double", ..) => Schema::float64(),
+                ("bytes", ..) => bytes(of)?,
+                ("string", ..) => named(
+                    Schema::string(),
+                    (logical_type == "uuid").then_some("io.debezium.data.Uuid"),
+                ),
+                // Connect has no type for null alone.
+                _ => Schema::string().optional(),
+            },
+        )
     }
 
     fn record(&mut self, id: Id, fields: &[Field]) -> Result<Schema, String> {
@@ -160,14 +186,21 @@ impl Interpreter<'_> {
         self.open.push(id);
         for field in fields {
             self.budget.spend(field.name.len() / 64)?;
-            schema = self.noted(schema, format!("{FIELD_DOC}{}", field.name), field.notes.doc.as_ref())?;
+            schema = self.noted(
+                schema,
+                format!("{FIELD_DOC}{}", field.name),
+                field.notes.doc.as_ref(),
+            )?;
             if self.format.tells_aliases && !field.notes.aliases.is_empty() {
                 let aliases = field.notes.aliases.join(",");
                 self.budget.spend(aliases.len() / 256)?;
                 schema = schema.parameter(format!("klamm.aliases.{}", field.name), aliases);
             }
-            schema = schema
-                .field(&field.name, self.any(field.of, field.default.as_ref()).map_err(within(&field.name))?);
+            schema = schema.field(
+                &field.name,
+                self.any(field.of, field.default.as_ref())
+                    .map_err(within(&field.name))?,
+            );
         }
         self.open.pop();
         Ok(schema)
@@ -177,7 +210,11 @@ impl Interpreter<'_> {
         let mut schema = Schema::structure().named(UNION);
         for &branch in branches {
             let of = &self.avro.types[branch];
-            let name = if self.format.is_enhanced { of.label() } else { split(of.label()).1 };
+            let name = if self.format.is_enhanced {
+                of.label()
+            } else {
+                split(of.label()).1
+            };
             if schema.field_index(name).is_some() {
                 return Err(format!(
                     "a union has two branches named {name}; set enhanced.avro.schema.support=true"
@@ -192,30 +229,63 @@ impl Interpreter<'_> {
         Ok(schema)
     }
 
-    fn noted(&mut self, schema: Schema, name: String, value: Option<&String>) -> Result<Schema, String> {
-        let Some(value) = value.filter(|_| self.format.has_metadata) else { return Ok(schema) };
+    fn noted(
+        &mut self,
+        schema: Schema,
+        name: String,
+        value: Option<&String>,
+    ) -> Result<Schema, String> {
+        let Some(value) = value.filter(|_| self.format.has_metadata) else {
+            return Ok(schema);
+        };
         self.budget.spend(value.len() / 256)?;
         Ok(schema.parameter(name, value))
     }
 
-    fn annotated(&mut self, mut schema: Schema, id: Id, default: Option<&Json>) -> Result<Schema, String> {
+    fn annotated(
+        &mut self,
+        mut schema: Schema,
+        id: Id,
+        default: Option<&Json>,
+    ) -> Result<Schema, String> {
         let (of, has_metadata) = (&self.avro.types[id], self.format.has_metadata);
         let properties = &of.notes.properties;
-        self.budget.spend(properties.values().chain(default).map(|it| it.to_string().len() / 256).sum())?;
+        self.budget.spend(
+            properties
+                .values()
+                .chain(default)
+                .map(|it| it.to_string().len() / 256)
+                .sum(),
+        )?;
         if let Some(doc) = text_property(of, "connect.doc").filter(|_| has_metadata) {
             schema = schema.doc(doc);
         }
-        if let Some(version) = number_property(of, "connect.version").and_then(|it| it.try_into().ok()) {
+        if let Some(version) =
+            number_property(of, "connect.version").and_then(|it| it.try_into().ok())
+        {
             schema = schema.version(version);
         }
-        let parameters =
-            properties.get("connect.parameters").and_then(Json::as_object).filter(|_| has_metadata);
-        let of_avro = properties.iter().filter(|(name, _)| name.starts_with("avro"));
+        let parameters = properties
+            .get("connect.parameters")
+            .and_then(Json::as_object)
+            .filter(|_| has_metadata);
+        let of_avro = properties
+            .iter()
+            .filter(|(name, _)| name.starts_with("avro"));
         for (name, value) in parameters.into_iter().flatten().chain(of_avro) {
-            schema = schema.parameter(name, value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+            schema = schema.parameter(
+                name,
+                value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned),
+            );
         }
-        let own_name = Some(of.name.as_str()).filter(|name| !name.is_empty() && !name.starts_with(UNNAMED));
-        if let (None, Some(name)) = (schema.name(), text_property(of, "connect.name").or(own_name)) {
+        let own_name =
+            Some(of.name.as_str()).filter(|name| !name.is_empty() && !name.starts_with(UNNAMED));
+        if let (None, Some(name)) = (
+            schema.name(),
+            text_property(of, "connect.name").or(own_name),
+        ) {
             schema = schema.named(name);
         }
         check_logical_type(&schema, of)?;
@@ -224,9 +294,11 @@ impl Interpreter<'_> {
             schema = schema.parameter(FIELD_DEFAULT, "true");
         }
         // Like Confluent, ignore a default that does not fit: it is only an annotation here.
-        let default = default.or(of_type).and_then(|json| self.avro.encode_default(id, json).ok());
-        let default =
-            default.map(|bytes| Decoder::new(self.avro, &self.recursive, &bytes).whole(id, &schema));
+        let default = default
+            .or(of_type)
+            .and_then(|json| self.avro.encode_default(id, json).ok());
+        let default = default
+            .map(|bytes| Decoder::new(self.avro, &self.recursive, &bytes).whole(id, &schema));
         Ok(match default {
             Some(Ok(value)) if !value.is_null() => schema.with_default(value),
             _ => schema,
@@ -236,7 +308,9 @@ impl Interpreter<'_> {
 
 /// Returns the one type that a union stands for, and whether it is optional.
 fn sole_branch(format: &AvroFormat, avro: &Avro, id: Id) -> Option<(Id, bool)> {
-    let Kind::Union(branches) = &avro.types[id].kind else { return None };
+    let Kind::Union(branches) = &avro.types[id].kind else {
+        return None;
+    };
     match branches[..] {
         [only] if format.flattens_singletons => Some((only, is_null(&avro.types[only]))),
         [null, other] | [other, null] if is_null(&avro.types[null]) => Some((other, true)),
@@ -248,8 +322,10 @@ fn bytes(of: &Type) -> Result<Schema, String> {
     if text_property(of, "logicalType") != Some("decimal") {
         return Ok(Schema::bytes());
     }
-    let scale =
-        number_property(of, "scale").unwrap_or(0).try_into().map_err(|_| "a decimal's scale is too large")?;
+    let scale = number_property(of, "scale")
+        .unwrap_or(0)
+        .try_into()
+        .map_err(|_| "a decimal's scale is too large")?;
     Ok(match number_property(of, "precision") {
         None | Some(DEFAULT_PRECISION) => Schema::decimal(scale),
         Some(precision) => Schema::decimal(scale).parameter(PRECISION, precision.to_string()),
@@ -263,10 +339,18 @@ fn check_logical_type(schema: &Schema, of: &Type) -> Result<(), String> {
         Some(TIMESTAMP) => schema.kind() == ConnectType::Int64,
         Some(DECIMAL) => {
             let scale = i64::from(values::scale(schema)?);
-            schema.kind() == ConnectType::Bytes && number_property(of, "scale").is_none_or(|own| own == scale)
+            schema.kind() == ConnectType::Bytes
+                && number_property(of, "scale").is_none_or(|own| own == scale)
         }
         Some(UNION) => matches!(of.kind, Kind::Union(_)),
         _ => true,
     };
-    if fits { Ok(()) } else { Err(format!("Connect's attributes contradict the type {}", of.label())) }
+    if fits {
+        Ok(())
+    } else {
+        Err(format!(
+            "Connect's attributes contradict the type {}",
+            of.label()
+        ))
+    }
 }

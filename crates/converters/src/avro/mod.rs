@@ -57,21 +57,41 @@ impl Format for AvroFormat {
 
     fn config() -> ConfigDef {
         all([
-            flag("connect.meta.data", true, "Whether Connect's names, versions and parameters are kept."),
+            flag(
+                "connect.meta.data",
+                true,
+                "Whether Connect's names, versions and parameters are kept.",
+            ),
             flag(
                 "enhanced.avro.schema.support",
                 false,
                 "Whether enums stay enums, and unions have full names.",
             ),
-            flag("scrub.invalid.names", false, "Whether names that Avro forbids are changed."),
-            flag("allow.optional.map.keys", false, "Whether a map with optional string keys is an Avro map."),
-            flag("flatten.singleton.unions", true, "Whether a union of one type is read as that type."),
+            flag(
+                "scrub.invalid.names",
+                false,
+                "Whether names that Avro forbids are changed.",
+            ),
+            flag(
+                "allow.optional.map.keys",
+                false,
+                "Whether a map with optional string keys is an Avro map.",
+            ),
+            flag(
+                "flatten.singleton.unions",
+                true,
+                "Whether a union of one type is read as that type.",
+            ),
             flag(
                 "klamm.logical.types",
                 false,
                 "Whether logical types that Connect lacks get Debezium's names.",
             ),
-            flag("klamm.fine.times", false, "The same, and a timestamp in UTC gets the parameter klamm.utc."),
+            flag(
+                "klamm.fine.times",
+                false,
+                "The same, and a timestamp in UTC gets the parameter klamm.utc.",
+            ),
             flag(
                 "klamm.aliases",
                 false,
@@ -90,19 +110,28 @@ impl Format for AvroFormat {
             keeps_nulls: config.get("ignore.default.for.nullables")?,
             allows_optional_keys: config.get("allow.optional.map.keys")?,
             flattens_singletons: config.get("flatten.singleton.unions")?,
-            names_logical_types: config.get("klamm.logical.types")? || config.get("klamm.fine.times")?,
+            names_logical_types: config.get("klamm.logical.types")?
+                || config.get("klamm.fine.times")?,
             has_fine_times: config.get("klamm.fine.times")?,
             tells_aliases: config.get("klamm.aliases")?,
-            naming: Naming { scrubs: config.get("scrub.invalid.names")?, scrubs_underscore: false },
+            naming: Naming {
+                scrubs: config.get("scrub.invalid.names")?,
+                scrubs_underscore: false,
+            },
         })
     }
 
     fn describe(&self, schema: Option<&Schema>) -> Result<Described, String> {
-        schema.map_or_else(|| Ok(anything::described()), |schema| describe::schema(self, schema))
+        schema.map_or_else(
+            || Ok(anything::described()),
+            |schema| describe::schema(self, schema),
+        )
     }
 
     fn record_name(source: &Source) -> Option<String> {
-        let Parsed::Avro(avro) = &source.parsed else { return None };
+        let Parsed::Avro(avro) = &source.parsed else {
+            return None;
+        };
         let root = &avro.types[avro.root];
         matches!(root.kind, Kind::Record { .. }).then(|| root.name.clone())
     }
@@ -112,7 +141,13 @@ impl Format for AvroFormat {
     }
 
     fn write(&self, avro: &Avro, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<(), String> {
-        Encoder { format: self, avro, out, is_projection: false }.root(data)
+        Encoder {
+            format: self,
+            avro,
+            out,
+            is_projection: false,
+        }
+        .root(data)
     }
 
     fn reader(&self, written: Source, latest: Option<Source>) -> Result<Reader, String> {
@@ -121,20 +156,35 @@ impl Format for AvroFormat {
             let version = source.version;
             Interpreted::new(self, graph(source)?, version)
         };
-        Ok(Reader { written: interpret(written)?, latest: latest.map(interpret).transpose()? })
+        Ok(Reader {
+            written: interpret(written)?,
+            latest: latest.map(interpret).transpose()?,
+        })
     }
 
     fn read(&self, reader: &Reader, bytes: &[u8]) -> Result<SchemaAndValue, String> {
-        let Some(latest) = &reader.latest else { return reader.written.read(bytes) };
+        let Some(latest) = &reader.latest else {
+            return reader.written.read(bytes);
+        };
         // Writing by name into the latest schema applies Avro's rules for schema resolution.
         let (data, mut projected) = (reader.written.read_typed(bytes)?, Vec::new());
-        Encoder { format: self, avro: &latest.avro, out: &mut projected, is_projection: true }.root(&data)?;
+        Encoder {
+            format: self,
+            avro: &latest.avro,
+            out: &mut projected,
+            is_projection: true,
+        }
+        .root(&data)?;
         latest.read(&projected)
     }
 }
 
 fn graph(source: Source) -> Result<Avro, String> {
-    if let Parsed::Avro(avro) = source.parsed { Ok(avro) } else { Err(OTHER_TYPE.to_owned()) }
+    if let Parsed::Avro(avro) = source.parsed {
+        Ok(avro)
+    } else {
+        Err(OTHER_TYPE.to_owned())
+    }
 }
 
 fn text_property<'t>(of: &'t Type, name: &str) -> Option<&'t str> {
@@ -151,6 +201,7 @@ fn is_null(of: &Type) -> bool {
 
 /// Whether an array of this type stands for a map whose keys are not strings.
 fn is_map_entry(of: &Type) -> bool {
-    let is_marked = of.name == MAP_ENTRY || text_property(of, "connect.internal.type") == Some("MapEntry");
+    let is_marked =
+        of.name == MAP_ENTRY || text_property(of, "connect.internal.type") == Some("MapEntry");
     is_marked && matches!(of.fields(), [key, value] if key.name == "key" && value.name == "value")
 }

@@ -22,13 +22,22 @@ pub(super) struct Decoder<'a> {
 
 impl<'a> Decoder<'a> {
     pub(super) fn new(avro: &'a Avro, recursive: &'a HashMap<Id, Schema>, bytes: &'a [u8]) -> Self {
-        Self { avro, recursive, rest: bytes, budget: Budget::for_value(bytes.len()) }
+        Self {
+            avro,
+            recursive,
+            rest: bytes,
+            budget: Budget::for_value(bytes.len()),
+        }
     }
 
     /// Bytes that are left over mean that the record has another schema than it names.
     pub(super) fn whole(mut self, id: Id, schema: &Schema) -> Result<Value, String> {
         let value = self.any(id, schema)?;
-        if self.rest.is_empty() { Ok(value) } else { Err(format!("{} bytes are left over", self.rest.len())) }
+        if self.rest.is_empty() {
+            Ok(value)
+        } else {
+            Err(format!("{} bytes are left over", self.rest.len()))
+        }
     }
 
     fn any(&mut self, id: Id, schema: &Schema) -> Result<Value, String> {
@@ -69,8 +78,15 @@ impl<'a> Decoder<'a> {
         let mut values = Vec::with_capacity(fields.len());
         for (field, own) in fields.iter().zip(schema.fields()) {
             // In data without a schema, each value gets a copy of its name.
-            self.budget.spend(if self.recursive.is_empty() { 0 } else { field.name.len() })?;
-            values.push(self.any(field.of, &own.schema).map_err(within(&field.name))?);
+            self.budget.spend(if self.recursive.is_empty() {
+                0
+            } else {
+                field.name.len()
+            })?;
+            values.push(
+                self.any(field.of, &own.schema)
+                    .map_err(within(&field.name))?,
+            );
         }
         Ok(Struct::from_values(schema, values).into())
     }
@@ -84,22 +100,41 @@ impl<'a> Decoder<'a> {
         if schema.name() != Some(UNION) {
             return self.any(branch, schema);
         }
-        self.budget.spend(schema.fields().iter().map(|field| VALUE_BYTES + field.name.len()).sum())?;
-        let member = branches[..index].iter().filter(|earlier| !is_null(&types[**earlier])).count();
-        Ok(union_of(schema, member, self.any(branch, &schema.fields()[member].schema)?))
+        self.budget.spend(
+            schema
+                .fields()
+                .iter()
+                .map(|field| VALUE_BYTES + field.name.len())
+                .sum(),
+        )?;
+        let member = branches[..index]
+            .iter()
+            .filter(|earlier| !is_null(&types[**earlier]))
+            .count();
+        Ok(union_of(
+            schema,
+            member,
+            self.any(branch, &schema.fields()[member].schema)?,
+        ))
     }
 
     fn list(&mut self, items: Id, schema: &Schema) -> Result<Value, String> {
         let values = inner(schema.value_schema())?;
-        Ok(match (schema.key_schema(), self.avro.types[items].fields()) {
-            (Some(keys), [key, value]) => {
-                Map::merged(self.blocks(|it| Ok((it.any(key.of, keys)?, it.any(value.of, values)?)))?).into()
-            }
-            _ => self.blocks(|it| it.any(items, values))?.into(),
-        })
+        Ok(
+            match (schema.key_schema(), self.avro.types[items].fields()) {
+                (Some(keys), [key, value]) => Map::merged(
+                    self.blocks(|it| Ok((it.any(key.of, keys)?, it.any(value.of, values)?)))?,
+                )
+                .into(),
+                _ => self.blocks(|it| it.any(items, values))?.into(),
+            },
+        )
     }
 
-    fn blocks<T>(&mut self, item: impl Fn(&mut Self) -> Result<T, String>) -> Result<Vec<T>, String> {
+    fn blocks<T>(
+        &mut self,
+        item: impl Fn(&mut Self) -> Result<T, String>,
+    ) -> Result<Vec<T>, String> {
         let mut items = Vec::new();
         loop {
             let count = self.number()?;
@@ -137,6 +172,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn text(&mut self) -> Result<Value, &'static str> {
-        str::from_utf8(self.sized()?).map(Value::from).map_err(|_| "a string is not UTF-8")
+        str::from_utf8(self.sized()?)
+            .map(Value::from)
+            .map_err(|_| "a string is not UTF-8")
     }
 }

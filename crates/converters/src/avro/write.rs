@@ -3,11 +3,15 @@
 //! The Avro schema need not be the one that was derived from the data: with `use.latest.version` anybody may
 //! have written it. So fields are matched by name, and numbers are converted only where that is exact.
 
-use klamm_connect_api::data::{DECIMAL, Map, Schema, SchemaAndValue, Struct, Type as ConnectType, Value};
+use klamm_connect_api::data::{
+    DECIMAL, Map, Schema, SchemaAndValue, Struct, Type as ConnectType, Value,
+};
 use klamm_formats::avro::Encode;
 use klamm_formats::avro::{Avro, Field, Id, Kind, Type};
 
-use super::{AvroFormat, ENUM, UNION, anything, is_map_entry, is_null, number_property, text_property};
+use super::{
+    AvroFormat, ENUM, UNION, anything, is_map_entry, is_null, number_property, text_property,
+};
 use crate::format::within;
 use crate::names::split;
 use crate::units;
@@ -42,7 +46,9 @@ impl Encoder<'_> {
             && union.schema().name() == Some(UNION)
         {
             return match chosen_member(union) {
-                Some((index, member)) => self.member(id, &union.schema().fields()[index].schema, member),
+                Some((index, member)) => {
+                    self.member(id, &union.schema().fields()[index].schema, member)
+                }
                 None => self.any(id, None, &Value::Null),
             };
         }
@@ -62,8 +68,11 @@ impl Encoder<'_> {
             (Kind::Fixed(size), _) => self.fixed(*size, &bytes(of, schema, value)?, value)?,
             (Kind::Enum { symbols, default }, Value::String(text)) => {
                 let find = |text: &String| symbols.iter().position(|symbol| symbol == text);
-                let index = find(text).or_else(|| find(default.as_ref().filter(|_| self.is_projection)?));
-                self.out.put_long(index.ok_or_else(|| format!("it is no symbol of {}", of.name))? as i64);
+                let index =
+                    find(text).or_else(|| find(default.as_ref().filter(|_| self.is_projection)?));
+                self.out.put_long(
+                    index.ok_or_else(|| format!("it is no symbol of {}", of.name))? as i64,
+                );
             }
             (Kind::Array(of), Value::Array(items)) => {
                 let schema = schema.and_then(Schema::value_schema);
@@ -72,7 +81,9 @@ impl Encoder<'_> {
             (Kind::Array(_) | Kind::Map(_), Value::Map(map)) => self.map(of, schema, map)?,
             (Kind::Record { fields, .. }, Value::Struct(value)) => self.record(fields, value)?,
             (Kind::Record { fields, .. }, Value::Map(map)) => {
-                let given = map.iter().map(|(name, value)| (name.to_string(), None, value));
+                let given = map
+                    .iter()
+                    .map(|(name, value)| (name.to_string(), None, value));
                 self.by_name(fields, given.collect())?
             }
             _ => return Err(mismatch(of.label(), value)),
@@ -83,11 +94,18 @@ impl Encoder<'_> {
     /// The name of a union's record is a part of its value, so another record cannot stand in for it.
     fn member(&mut self, id: Id, schema: &Schema, value: &Value) -> Result<(), String> {
         if let (Value::Struct(_), Some(name)) = (value, schema.name()) {
-            let branches =
-                if let Kind::Union(branches) = &self.avro.types[id].kind { &branches[..] } else { &[id] };
-            if !branches.iter().any(|branch| self.name_distance(&self.avro.types[*branch], schema).is_some())
-            {
-                return Err(format!("the registered schema has no record {name} in this place"));
+            let branches = if let Kind::Union(branches) = &self.avro.types[id].kind {
+                &branches[..]
+            } else {
+                &[id]
+            };
+            if !branches.iter().any(|branch| {
+                self.name_distance(&self.avro.types[*branch], schema)
+                    .is_some()
+            }) {
+                return Err(format!(
+                    "the registered schema has no record {name} in this place"
+                ));
             }
         }
         self.any(id, Some(schema), value)
@@ -96,7 +114,11 @@ impl Encoder<'_> {
     /// Returns 0 for the schema's own name, and 1 for its name in another namespace.
     fn name_distance(&self, of: &Type, schema: &Schema) -> Option<u8> {
         let given = schema.name()?;
-        let name = self.format.naming.full(given).unwrap_or_else(|_| given.to_owned());
+        let name = self
+            .format
+            .naming
+            .full(given)
+            .unwrap_or_else(|_| given.to_owned());
         if of.name == name
             || of.notes.aliases.contains(&name)
             || text_property(of, "connect.name") == Some(given)
@@ -111,7 +133,10 @@ impl Encoder<'_> {
             (_, Some(0)) => {}
             // A decimal is filled up with its sign.
             (Value::Decimal(_), Some(missing @ ..=crate::limits::DECIMAL_BYTES_MAX)) => {
-                self.out.extend(std::iter::repeat_n(if bytes[0] >= 0x80 { 0xff } else { 0 }, missing))
+                self.out.extend(std::iter::repeat_n(
+                    if bytes[0] >= 0x80 { 0xff } else { 0 },
+                    missing,
+                ))
             }
             _ => return Err(format!("expected {size} bytes, found {}", bytes.len())),
         }
@@ -131,12 +156,17 @@ impl Encoder<'_> {
     }
 
     fn map(&mut self, of: &Type, schema: Option<&Schema>, map: &Map) -> Result<(), String> {
-        let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
+        let (keys, values) = (
+            schema.and_then(Schema::key_schema),
+            schema.and_then(Schema::value_schema),
+        );
         self.block(&in_java_order(map), |encoder, (key, value)| match of.kind {
             Kind::Map(of) => {
-                encoder
-                    .out
-                    .put_bytes(key.as_str().ok_or_else(|| mismatch("a string as key", key))?.as_bytes());
+                encoder.out.put_bytes(
+                    key.as_str()
+                        .ok_or_else(|| mismatch("a string as key", key))?
+                        .as_bytes(),
+                );
                 encoder.any(of, values, value)
             }
             Kind::Array(entry) if is_map_entry(&encoder.avro.types[entry]) => {
@@ -149,15 +179,35 @@ impl Encoder<'_> {
     }
 
     fn record(&mut self, fields: &[Field], value: &Struct) -> Result<(), String> {
-        let (own, keeps_nulls) = (value.schema().fields(), self.format.keeps_nulls || self.is_projection);
-        if fields.len() == own.len() && fields.iter().zip(own).all(|(field, own)| field.name == own.name) {
-            return fields.iter().zip(own).enumerate().try_for_each(|(index, (field, own))| {
-                self.any(field.of, Some(&own.schema), field_value(value, index, keeps_nulls))
+        let (own, keeps_nulls) = (
+            value.schema().fields(),
+            self.format.keeps_nulls || self.is_projection,
+        );
+        if fields.len() == own.len()
+            && fields
+                .iter()
+                .zip(own)
+                .all(|(field, own)| field.name == own.name)
+        {
+            return fields
+                .iter()
+                .zip(own)
+                .enumerate()
+                .try_for_each(|(index, (field, own))| {
+                    self.any(
+                        field.of,
+                        Some(&own.schema),
+                        field_value(value, index, keeps_nulls),
+                    )
                     .map_err(within(&own.name))
-            });
+                });
         }
         let given = own.iter().enumerate().map(|(index, field)| {
-            (field.name.clone(), Some(&field.schema), field_value(value, index, keeps_nulls))
+            (
+                field.name.clone(),
+                Some(&field.schema),
+                field_value(value, index, keeps_nulls),
+            )
         });
         self.by_name(fields, given.collect())
     }
@@ -173,26 +223,42 @@ impl Encoder<'_> {
             }
         }
         for field in fields {
-            let by_alias = || given.iter().position(|(name, ..)| field.notes.aliases.contains(name));
-            let found = given.iter().position(|(name, ..)| *name == field.name).or_else(by_alias);
+            let by_alias = || {
+                given
+                    .iter()
+                    .position(|(name, ..)| field.notes.aliases.contains(name))
+            };
+            let found = given
+                .iter()
+                .position(|(name, ..)| *name == field.name)
+                .or_else(by_alias);
             let written = match (found.map(|index| given.remove(index)), &field.default) {
                 (Some((_, schema, value)), _) => self.any(field.of, schema, value),
-                (None, Some(default)) => {
-                    self.avro.encode_default(field.of, default).map(|it| self.out.extend(it))
-                }
+                (None, Some(default)) => self
+                    .avro
+                    .encode_default(field.of, default)
+                    .map(|it| self.out.extend(it)),
                 (None, None) => Err("the field is missing and has no default".to_owned()),
             };
             written.map_err(within(&field.name))?;
         }
-        match given.iter().find(|(.., value)| !value.is_null() && !self.is_projection) {
-            Some((name, ..)) => {
-                Err(format!("the registered schema has no field {name}, so its value would be lost"))
-            }
+        match given
+            .iter()
+            .find(|(.., value)| !value.is_null() && !self.is_projection)
+        {
+            Some((name, ..)) => Err(format!(
+                "the registered schema has no field {name}, so its value would be lost"
+            )),
             None => Ok(()),
         }
     }
 
-    fn union(&mut self, branches: &[Id], schema: Option<&Schema>, value: &Value) -> Result<(), String> {
+    fn union(
+        &mut self,
+        branches: &[Id],
+        schema: Option<&Schema>,
+        value: &Value,
+    ) -> Result<(), String> {
         let types = &self.avro.types;
         let sole = match branches {
             _ if value.is_null() => branches.iter().position(|branch| is_null(&types[*branch])),
@@ -214,7 +280,10 @@ impl Encoder<'_> {
             }
             self.out.truncate(start);
         }
-        let labels: Vec<_> = branches.iter().map(|branch| types[*branch].label()).collect();
+        let labels: Vec<_> = branches
+            .iter()
+            .map(|branch| types[*branch].label())
+            .collect();
         Err(mismatch(&labels.join(" or "), value))
     }
 
@@ -225,7 +294,10 @@ impl Encoder<'_> {
         let has = |parameter| schema.is_some_and(|it| it.parameters().contains_key(parameter));
         let kind = schema.map(Schema::kind).or(value.kind())?;
         let is_of_kind = |of: &Type| match (&of.kind, kind) {
-            (Kind::Primitive("int"), ConnectType::Int8 | ConnectType::Int16 | ConnectType::Int32)
+            (
+                Kind::Primitive("int"),
+                ConnectType::Int8 | ConnectType::Int16 | ConnectType::Int32,
+            )
             | (Kind::Primitive("long"), ConnectType::Int64)
             | (Kind::Primitive("float"), ConnectType::Float32)
             | (Kind::Primitive("double"), ConnectType::Float64)
@@ -242,17 +314,32 @@ impl Encoder<'_> {
         let fields = schema.map_or(&[][..], Schema::fields);
         let distance = |of: &Type| {
             let by_name = schema.and_then(|schema| self.name_distance(of, schema));
-            let has_same = of.fields().iter().map(|it| &it.name).eq(fields.iter().map(|it| &it.name));
+            let has_same = of
+                .fields()
+                .iter()
+                .map(|it| &it.name)
+                .eq(fields.iter().map(|it| &it.name));
             let has = |name: String| {
-                of.fields().iter().any(|it| it.name == name || it.notes.aliases.contains(&name))
+                of.fields()
+                    .iter()
+                    .any(|it| it.name == name || it.notes.aliases.contains(&name))
             };
-            let has_all =
-                || fields.iter().all(|it| has(self.format.naming.simple(&it.name).unwrap_or_default()));
-            (by_name.is_some() || has_all()).then_some((by_name.unwrap_or(UNNAMED_DISTANCE), !has_same))
+            let has_all = || {
+                fields
+                    .iter()
+                    .all(|it| has(self.format.naming.simple(&it.name).unwrap_or_default()))
+            };
+            (by_name.is_some() || has_all())
+                .then_some((by_name.unwrap_or(UNNAMED_DISTANCE), !has_same))
         };
-        let candidates =
-            branches.iter().map(|id| &self.avro.types[*id]).enumerate().filter(|(_, of)| is_of_kind(of));
-        let mut ranked: Vec<_> = candidates.filter_map(|(index, of)| Some((distance(of)?, index))).collect();
+        let candidates = branches
+            .iter()
+            .map(|id| &self.avro.types[*id])
+            .enumerate()
+            .filter(|(_, of)| is_of_kind(of));
+        let mut ranked: Vec<_> = candidates
+            .filter_map(|(index, of)| Some((distance(of)?, index)))
+            .collect();
         ranked.sort_unstable();
         match ranked[..] {
             [(best, _), (next, _), ..] if best == next && kind == ConnectType::Struct => None,
@@ -282,12 +369,18 @@ fn bytes(of: &Type, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, S
     let is_decimal = text_property(of, "logicalType") == Some("decimal");
     match value {
         Value::Decimal(number) if is_decimal => {
-            let scale = number_property(of, "scale").unwrap_or(0).try_into().unwrap_or(i32::MAX);
-            let (number, precision) = (values::rescaled(number, scale)?, number_property(of, "precision"));
+            let scale = number_property(of, "scale")
+                .unwrap_or(0)
+                .try_into()
+                .unwrap_or(i32::MAX);
+            let (number, precision) = (
+                values::rescaled(number, scale)?,
+                number_property(of, "precision"),
+            );
             match precision.filter(|precision| values::digits(&number) as i64 > *precision) {
-                Some(precision) => {
-                    Err(format!("a decimal has more than the {precision} digits of its schema"))
-                }
+                Some(precision) => Err(format!(
+                    "a decimal has more than the {precision} digits of its schema"
+                )),
                 None => Ok(number.to_bytes()),
             }
         }
@@ -298,9 +391,16 @@ fn bytes(of: &Type, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, S
                 .properties
                 .get("connect.parameters")
                 .and_then(|it| it["scale"].as_str()?.parse().ok());
-            Ok(values::rescaled(number, scale.or(schema.and_then(Schema::scale)).unwrap_or(0))?.to_bytes())
+            Ok(values::rescaled(
+                number,
+                scale.or(schema.and_then(Schema::scale)).unwrap_or(0),
+            )?
+            .to_bytes())
         }
         _ if is_decimal => Err(mismatch("decimal", value)),
-        _ => value.as_bytes().map(<[u8]>::to_vec).ok_or_else(|| mismatch("bytes", value)),
+        _ => value
+            .as_bytes()
+            .map(<[u8]>::to_vec)
+            .ok_or_else(|| mismatch("bytes", value)),
     }
 }

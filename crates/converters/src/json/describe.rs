@@ -11,15 +11,25 @@ use crate::format::within;
 use crate::values::{has_text_keys, inner, symbols};
 
 /// `index` is the place of a field in its struct, since the properties of an object have no order.
-pub(super) fn any(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Result<Json, String> {
+pub(super) fn any(
+    format: &JsonFormat,
+    schema: &Schema,
+    index: Option<usize>,
+) -> Result<Json, String> {
     let null = schema.is_optional().then(|| Ok(json!({"type": "null"})));
     let branches: Result<Json, String> = match schema.name() {
         Some(UNION) => {
-            let members =
-                schema.fields().iter().enumerate().map(|(at, it)| required(format, &it.schema, Some(at)));
+            let members = schema
+                .fields()
+                .iter()
+                .enumerate()
+                .map(|(at, it)| required(format, &it.schema, Some(at)));
             null.into_iter().chain(members).collect()
         }
-        _ if null.is_some() => null.into_iter().chain([required(format, schema, None)]).collect(),
+        _ if null.is_some() => null
+            .into_iter()
+            .chain([required(format, schema, None)])
+            .collect(),
         _ => return required(format, schema, index),
     };
     let index = index.map(|index| ("connect.index", index.into()));
@@ -30,7 +40,9 @@ fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Resul
     let is_enum = schema.kind() == Type::String && schema.parameters().contains_key(ENUM);
     let keyword = match schema.kind() {
         Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => Some("integer"),
-        Type::Bytes if schema.name() == Some(DECIMAL) && format.has_numeric_decimals => Some("number"),
+        Type::Bytes if schema.name() == Some(DECIMAL) && format.has_numeric_decimals => {
+            Some("number")
+        }
         Type::Float32 | Type::Float64 => Some("number"),
         Type::Boolean => None,
         Type::String | Type::Bytes => Some("string").filter(|_| !is_enum),
@@ -38,37 +50,55 @@ fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Resul
         Type::Array | Type::Map => Some("array"),
         Type::Struct => Some("object"),
     };
-    let is_plain = matches!(schema.kind(), Type::Boolean | Type::String | Type::Array | Type::Struct);
+    let is_plain = matches!(
+        schema.kind(),
+        Type::Boolean | Type::String | Type::Array | Type::Struct
+    );
     let mut json = Map::new();
-    let mut set = |name: &str, value: Option<Json>| json.extend(value.map(|value| (name.to_owned(), value)));
+    let mut set =
+        |name: &str, value: Option<Json>| json.extend(value.map(|value| (name.to_owned(), value)));
     set("type", keyword.map(Json::from));
-    set("additionalProperties", (schema.kind() == Type::Struct && !format.is_open).then_some(false.into()));
+    set(
+        "additionalProperties",
+        (schema.kind() == Type::Struct && !format.is_open).then_some(false.into()),
+    );
     set("title", schema.name().map(Json::from));
     set("description", schema.documentation().map(Json::from));
     set("default", default(format, schema)?);
     set("connect.index", index.map(Json::from));
     set("connect.version", schema.schema_version().map(Json::from));
-    set("connect.type", (!is_plain).then(|| schema.kind().name().into()));
+    set(
+        "connect.type",
+        (!is_plain).then(|| schema.kind().name().into()),
+    );
     set("connect.parameters", parameters(schema));
     match schema.kind() {
         Type::Boolean => set("type", Some("boolean".into())),
         Type::String if is_enum => {
-            let values =
-                symbols(schema, ENUM).map(|(symbol, _)| Some(symbol).filter(|it| *it != NULL_SYMBOL));
+            let values = symbols(schema, ENUM)
+                .map(|(symbol, _)| Some(symbol).filter(|it| *it != NULL_SYMBOL));
             set("enum", Some(values.collect()))
         }
-        Type::Array => set("items", Some(any(format, inner(schema.value_schema())?, None)?)),
-        Type::Map if has_text_keys(schema) => {
-            set("additionalProperties", Some(any(format, inner(schema.value_schema())?, None)?))
-        }
+        Type::Array => set(
+            "items",
+            Some(any(format, inner(schema.value_schema())?, None)?),
+        ),
+        Type::Map if has_text_keys(schema) => set(
+            "additionalProperties",
+            Some(any(format, inner(schema.value_schema())?, None)?),
+        ),
         Type::Map => {
             let pair = Schema::structure().field("key", inner(schema.key_schema())?.clone());
             let pair = pair.field("value", inner(schema.value_schema())?.clone());
-            set("items", Some(json!({"type": "object", "properties": properties(format, &pair)?})))
+            set(
+                "items",
+                Some(json!({"type": "object", "properties": properties(format, &pair)?})),
+            )
         }
-        Type::Struct => {
-            set("properties", Some(properties(format, schema)?).filter(|_| !schema.fields().is_empty()))
-        }
+        Type::Struct => set(
+            "properties",
+            Some(properties(format, schema)?).filter(|_| !schema.fields().is_empty()),
+        ),
         _ => {}
     }
     Ok(json.into())
@@ -89,21 +119,35 @@ fn properties(format: &JsonFormat, schema: &Schema) -> Result<Json, String> {
 
 fn parameters(schema: &Schema) -> Option<Json> {
     let names = schema.parameters_in_order().map(|(name, _)| name);
-    let names = hash_order_from(16, names.filter(|name| !name.starts_with("io.confluent.connect.json")));
+    let names = hash_order_from(
+        16,
+        names.filter(|name| !name.starts_with("io.confluent.connect.json")),
+    );
     // Java copies them into a second map, which is only as large as it has to be.
     let names = hash_order_from(names.len(), names);
-    (!names.is_empty())
-        .then(|| names.into_iter().map(|name| (name, schema.parameters()[name].as_str())).collect())
+    (!names.is_empty()).then(|| {
+        names
+            .into_iter()
+            .map(|name| (name, schema.parameters()[name].as_str()))
+            .collect()
+    })
 }
 
 fn default(format: &JsonFormat, schema: &Schema) -> Result<Option<Json>, String> {
-    let Some(value) = schema.default_value() else { return Ok(None) };
-    let mut encoder = Encoder { format, out: String::new() };
+    let Some(value) = schema.default_value() else {
+        return Ok(None);
+    };
+    let mut encoder = Encoder {
+        format,
+        out: String::new(),
+    };
     encoder.any(Some(schema), value, None)?;
     // The tree would round a long decimal, so such a default is left out. Records have its value anyway.
     let text = klamm_connect_api::data::json::with_long_numbers_quoted(encoder.out.as_bytes());
     match text.len() == encoder.out.len() {
-        true => serde_json::from_slice(&text).map(Some).map_err(|error| error.to_string()),
+        true => serde_json::from_slice(&text)
+            .map(Some)
+            .map_err(|error| error.to_string()),
         false => Ok(None),
     }
 }

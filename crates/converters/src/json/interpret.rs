@@ -15,14 +15,25 @@ use crate::limits::Budget;
 /// `None` if Connect's schemas cannot express it.
 pub(super) fn schema(format: &JsonFormat, source: &Source) -> Result<Option<Schema>, String> {
     let parse = |text: &str| text.parse::<Json>().map_err(|error| error.to_string());
-    let imports = source.imports.iter().map(|import| Ok((import.name.as_str(), parse(&import.text)?)));
-    let (root, imports) = (parse(&source.text)?, imports.collect::<Result<Vec<_>, String>>()?);
-    let mut interpreter =
-        Interpreter { format, addresses: Addresses::new(&root, &imports), budget: Budget::for_schema() };
-    Ok(interpreter.any(&root).map(|schema| match (schema.schema_version(), source.version) {
-        (None, Some(version)) => schema.version(version),
-        _ => schema,
-    }))
+    let imports = source
+        .imports
+        .iter()
+        .map(|import| Ok((import.name.as_str(), parse(&import.text)?)));
+    let (root, imports) = (
+        parse(&source.text)?,
+        imports.collect::<Result<Vec<_>, String>>()?,
+    );
+    let mut interpreter = Interpreter {
+        format,
+        addresses: Addresses::new(&root, &imports),
+        budget: Budget::for_schema(),
+    };
+    Ok(interpreter
+        .any(&root)
+        .map(|schema| match (schema.schema_version(), source.version) {
+            (None, Some(version)) => schema.version(version),
+            _ => schema,
+        }))
 }
 
 struct Interpreter<'a> {
@@ -47,11 +58,16 @@ impl<'a> Interpreter<'a> {
             }
             (Some(branches), _) if properties.is_empty() => {
                 let others: Vec<_> = branches.iter().filter(|it| it["type"] != "null").collect();
-                let members = others.iter().map(|branch| self.any(branch)).collect::<Option<_>>()?;
+                let members = others
+                    .iter()
+                    .map(|branch| self.any(branch))
+                    .collect::<Option<_>>()?;
                 self.union(members, others.len() < branches.len(), json)?
             }
             (Some(branches), _)
-                if branches.iter().any(|it| it.get("properties").or(it.get("$ref")).is_some()) =>
+                if branches
+                    .iter()
+                    .any(|it| it.get("properties").or(it.get("$ref")).is_some()) =>
             {
                 return None;
             }
@@ -71,8 +87,11 @@ impl<'a> Interpreter<'a> {
         }
         if let Some(own) = json["properties"].as_object() {
             self.budget.spend(own.len()).ok()?;
-            let is_required =
-                |name: &str| json["required"].as_array().is_some_and(|all| all.iter().any(|it| it == name));
+            let is_required = |name: &str| {
+                json["required"]
+                    .as_array()
+                    .is_some_and(|all| all.iter().any(|it| it == name))
+            };
             for name in hash_order(own.keys()) {
                 found.retain(|(known, ..)| *known != name);
                 found.push((name, &own[name], is_required(name)));
@@ -84,7 +103,9 @@ impl<'a> Interpreter<'a> {
 
     fn union(&mut self, mut members: Vec<Schema>, has_null: bool, json: &Json) -> Option<Schema> {
         if members.len() == 1 && (has_null || self.format.flattens_singletons) {
-            return members.pop().map(|only| if has_null { only.optional() } else { only });
+            return members
+                .pop()
+                .map(|only| if has_null { only.optional() } else { only });
         }
         let union = Schema::structure().named(UNION).set_optional(has_null);
         let add = |union: Schema, (index, member): (usize, Schema)| {
@@ -94,8 +115,10 @@ impl<'a> Interpreter<'a> {
     }
 
     fn typed(&mut self, json: &'a Json, properties: &[Property<'a>]) -> Option<Schema> {
-        let symbols =
-            json["enum"].as_array().map(Vec::as_slice).or(json.get("const").map(std::slice::from_ref));
+        let symbols = json["enum"]
+            .as_array()
+            .map(Vec::as_slice)
+            .or(json.get("const").map(std::slice::from_ref));
         let mut names: Vec<&str> = match &json["type"] {
             Json::String(name) => vec![name],
             Json::Array(names) => names.iter().filter_map(Json::as_str).collect(),
@@ -107,8 +130,10 @@ impl<'a> Interpreter<'a> {
         names.dedup();
         let has_null = names.contains(&"null");
         names.retain(|name| *name != "null");
-        let members =
-            names.iter().map(|name| self.plain(name, json, properties)).collect::<Option<Vec<_>>>()?;
+        let members = names
+            .iter()
+            .map(|name| self.plain(name, json, properties))
+            .collect::<Option<Vec<_>>>()?;
         match &members[..] {
             [] => Some(Schema::string().optional()),
             [only] => self.annotated(only.clone().set_optional(has_null), json),
@@ -124,22 +149,28 @@ impl<'a> Interpreter<'a> {
                 "integer" | "number",
                 Some(Type::String | Type::Boolean | Type::Array | Type::Map | Type::Struct),
             ) => return None,
-            ("integer" | "number", Some(kind)) | ("string", Some(kind @ Type::Bytes)) => Schema::new(kind),
+            ("integer" | "number", Some(kind)) | ("string", Some(kind @ Type::Bytes)) => {
+                Schema::new(kind)
+            }
             ("integer", None) => Schema::int64(),
             ("number", None) => Schema::float64(),
-            ("string", _) => {
-                json["enum"].as_array().map_or_else(Schema::string, |values| enumeration(values))
-            }
+            ("string", _) => json["enum"]
+                .as_array()
+                .map_or_else(Schema::string, |values| enumeration(values)),
             ("array", Some(Type::Map)) => {
                 let pair = &json["items"]["properties"];
                 Schema::map(self.any(&pair["key"])?, self.any(&pair["value"])?)
             }
-            ("array", _) if json.get("prefixItems").is_none() => Schema::array(self.any(&json["items"])?),
+            ("array", _) if json.get("prefixItems").is_none() => {
+                Schema::array(self.any(&json["items"])?)
+            }
             ("object", _) if json.get("patternProperties").is_some() => return None,
             ("object", _) if properties.is_empty() && json["additionalProperties"] != false => {
                 Schema::map(Schema::string(), self.any(&json["additionalProperties"])?)
             }
-            ("object", _) if !json["additionalProperties"].is_object() => self.object(properties)?,
+            ("object", _) if !json["additionalProperties"].is_object() => {
+                self.object(properties)?
+            }
             _ => return None,
         })
     }
@@ -147,24 +178,48 @@ impl<'a> Interpreter<'a> {
     fn object(&mut self, properties: &[Property<'a>]) -> Option<Schema> {
         let mut properties = properties.to_vec();
         properties.sort_by_key(|(_, json, _)| json["connect.index"].as_u64().unwrap_or(u64::MAX));
-        properties.into_iter().try_fold(Schema::structure(), |object, (name, json, is_required)| {
-            let schema = self.any(json)?;
-            Some(object.field(
-                name,
-                if self.format.follows_required && !is_required { schema.optional() } else { schema },
-            ))
-        })
+        properties
+            .into_iter()
+            .try_fold(Schema::structure(), |object, (name, json, is_required)| {
+                let schema = self.any(json)?;
+                Some(object.field(
+                    name,
+                    if self.format.follows_required && !is_required {
+                        schema.optional()
+                    } else {
+                        schema
+                    },
+                ))
+            })
     }
 
     fn annotated(&mut self, mut schema: Schema, json: &Json) -> Option<Schema> {
-        let notes = ["title", "description", "connect.parameters", "default", "enum"];
+        let notes = [
+            "title",
+            "description",
+            "connect.parameters",
+            "default",
+            "enum",
+        ];
         self.budget
-            .spend(notes.iter().filter_map(|name| json.get(name)).map(|it| it.to_string().len() / 256).sum())
+            .spend(
+                notes
+                    .iter()
+                    .filter_map(|name| json.get(name))
+                    .map(|it| it.to_string().len() / 256)
+                    .sum(),
+            )
             .ok()?;
-        if let (None, Some(title)) = (schema.name(), json["title"].as_str().filter(|title| *title != UNION)) {
+        if let (None, Some(title)) = (
+            schema.name(),
+            json["title"].as_str().filter(|title| *title != UNION),
+        ) {
             schema = schema.named(title);
         }
-        if let Some(version) = json["connect.version"].as_i64().and_then(|it| it.try_into().ok()) {
+        if let Some(version) = json["connect.version"]
+            .as_i64()
+            .and_then(|it| it.try_into().ok())
+        {
             schema = schema.version(version);
         }
         if let Some(doc) = json["description"].as_str() {
@@ -180,15 +235,25 @@ impl<'a> Interpreter<'a> {
             _ => true,
         };
         is_sound.then_some(())?;
-        let default = json.get("default").filter(|it| !it.is_null()).map(Json::to_string);
-        let default = default
-            .and_then(|text| read::whole(self.format, &schema, Raw::whole(text.as_bytes()).ok()?).ok());
-        Some(if let Some(value) = default { schema.with_default(value) } else { schema })
+        let default = json
+            .get("default")
+            .filter(|it| !it.is_null())
+            .map(Json::to_string);
+        let default = default.and_then(|text| {
+            read::whole(self.format, &schema, Raw::whole(text.as_bytes()).ok()?).ok()
+        });
+        Some(if let Some(value) = default {
+            schema.with_default(value)
+        } else {
+            schema
+        })
     }
 }
 
 fn enumeration(values: &[Json]) -> Schema {
-    let symbols = values.iter().filter_map(|value| value.as_str().or(value.is_null().then_some(NULL_SYMBOL)));
+    let symbols = values
+        .iter()
+        .filter_map(|value| value.as_str().or(value.is_null().then_some(NULL_SYMBOL)));
     symbols.fold(Schema::string().parameter(ENUM, ""), |schema, symbol| {
         schema.parameter(format!("{ENUM}.{symbol}"), symbol)
     })

@@ -48,7 +48,8 @@ impl Format for JsonFormat {
 
     fn config() -> ConfigDef {
         all([
-            word("decimal.format", &["BASE64", "NUMERIC"]).doc("The form in which decimals are written."),
+            word("decimal.format", &["BASE64", "NUMERIC"])
+                .doc("The form in which decimals are written."),
             flag(
                 "object.additional.properties",
                 true,
@@ -59,15 +60,31 @@ impl Format for JsonFormat {
                 false,
                 "Whether properties that are not required are optional.",
             ),
-            flag("flatten.singleton.unions", true, "Whether a union of one type is read as that type."),
-            flag("json.fail.invalid.schema", false, "Whether each record is validated against its schema."),
+            flag(
+                "flatten.singleton.unions",
+                true,
+                "Whether a union of one type is read as that type.",
+            ),
+            flag(
+                "json.fail.invalid.schema",
+                false,
+                "Whether each record is validated against its schema.",
+            ),
             flag(
                 "json.fail.unknown.properties",
                 true,
                 "Whether a property that the schema lacks is refused.",
             ),
-            flag("rounding.enabled", false, "Whether numbers are rounded to a double instead of refused."),
-            flag("ignore.modern.dialects", false, "Has no effect: all drafts are read alike."),
+            flag(
+                "rounding.enabled",
+                false,
+                "Whether numbers are rounded to a double instead of refused.",
+            ),
+            flag(
+                "ignore.modern.dialects",
+                false,
+                "Has no effect: all drafts are read alike.",
+            ),
             only("json.indent.output", &["false"]),
         ])
     }
@@ -92,22 +109,39 @@ impl Format for JsonFormat {
     }
 
     fn describe(&self, schema: Option<&Schema>) -> Result<Described, String> {
-        let json = schema.map_or(Ok(serde_json::json!({})), |schema| describe::any(self, schema, None))?;
-        Ok(Described { text: json.to_string(), name: json["title"].as_str().map(str::to_owned) })
+        let json = schema.map_or(Ok(serde_json::json!({})), |schema| {
+            describe::any(self, schema, None)
+        })?;
+        Ok(Described {
+            text: json.to_string(),
+            name: json["title"].as_str().map(str::to_owned),
+        })
     }
 
     fn record_name(source: &Source) -> Option<String> {
-        source.text.parse::<Json>().ok()?["title"].as_str().map(str::to_owned)
+        source.text.parse::<Json>().ok()?["title"]
+            .as_str()
+            .map(str::to_owned)
     }
 
     fn writer(&self, own: &Described, target: Source) -> Result<Known, String> {
         let is_own = own.text.parse::<Json>().ok() == target.text.parse().ok();
-        let schema = if is_own { None } else { interpret::schema(self, &target)? };
-        Ok(Known { parsed: target.parsed, schema })
+        let schema = if is_own {
+            None
+        } else {
+            interpret::schema(self, &target)?
+        };
+        Ok(Known {
+            parsed: target.parsed,
+            schema,
+        })
     }
 
     fn write(&self, known: &Known, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<(), String> {
-        let mut encoder = Encoder { format: self, out: String::new() };
+        let mut encoder = Encoder {
+            format: self,
+            out: String::new(),
+        };
         encoder.any(data.schema.as_ref(), &data.value, known.schema.as_ref())?;
         self.validate(known, encoder.out.as_bytes())?;
         out.extend(encoder.out.as_bytes());
@@ -116,12 +150,24 @@ impl Format for JsonFormat {
 
     fn reader(&self, written: Source, latest: Option<Source>) -> Result<Known, String> {
         let own = interpret::schema(self, &written)?;
-        let Some(latest) = latest else { return Ok(Known { schema: own, parsed: written.parsed }) };
+        let Some(latest) = latest else {
+            return Ok(Known {
+                schema: own,
+                parsed: written.parsed,
+            });
+        };
         let schema = interpret::schema(self, &latest)?;
-        if own.as_ref().zip(schema.as_ref()).is_some_and(|(own, latest)| has_other_scale(own, latest)) {
+        if own
+            .as_ref()
+            .zip(schema.as_ref())
+            .is_some_and(|(own, latest)| has_other_scale(own, latest))
+        {
             return Err("a decimal has another scale in the latest version".to_owned());
         }
-        Ok(Known { schema, parsed: latest.parsed })
+        Ok(Known {
+            schema,
+            parsed: latest.parsed,
+        })
     }
 
     fn read(&self, known: &Known, bytes: &[u8]) -> Result<SchemaAndValue, String> {
@@ -144,16 +190,27 @@ impl JsonFormat {
         if !self.validates {
             return Ok(());
         }
-        let Parsed::Json(schema) = &known.parsed else { return Err(OTHER_TYPE.to_owned()) };
-        schema.check(&serde_json::from_slice(bytes).map_err(|error| format!("it is not JSON: {error}"))?)
+        let Parsed::Json(schema) = &known.parsed else {
+            return Err(OTHER_TYPE.to_owned());
+        };
+        schema.check(
+            &serde_json::from_slice(bytes).map_err(|error| format!("it is not JSON: {error}"))?,
+        )
     }
 }
 
 /// Base64 holds only a decimal's digits, so reading it with another scale would move its point.
 fn has_other_scale(one: &Schema, other: &Schema) -> bool {
-    let fields =
-        one.fields().iter().filter_map(|field| Some((&field.schema, other.field_schema(&field.name)?)));
-    let contents = [one.key_schema().zip(other.key_schema()), one.value_schema().zip(other.value_schema())];
+    let fields = one
+        .fields()
+        .iter()
+        .filter_map(|field| Some((&field.schema, other.field_schema(&field.name)?)));
+    let contents = [
+        one.key_schema().zip(other.key_schema()),
+        one.value_schema().zip(other.value_schema()),
+    ];
     one.scale() != other.scale()
-        || fields.chain(contents.into_iter().flatten()).any(|(a, b)| has_other_scale(a, b))
+        || fields
+            .chain(contents.into_iter().flatten())
+            .any(|(a, b)| has_other_scale(a, b))
 }

@@ -14,7 +14,11 @@ use crate::values::{self, from_bytes, from_integer, inner, union_of};
 type Members<'j> = [(Cow<'j, str>, Raw<'j>)];
 
 pub(super) fn whole(format: &JsonFormat, schema: &Schema, text: Raw<'_>) -> Result<Value, String> {
-    Decoder { format, budget: Budget::for_value(text.as_str().len()) }.any(schema, text)
+    Decoder {
+        format,
+        budget: Budget::for_value(text.as_str().len()),
+    }
+    .any(schema, text)
 }
 
 struct Decoder<'a> {
@@ -26,51 +30,81 @@ struct Decoder<'a> {
 impl Decoder<'_> {
     fn any(&mut self, schema: &Schema, text: Raw<'_>) -> Result<Value, String> {
         self.budget.spend(VALUE_BYTES)?;
-        Ok(match (schema.kind(), text.open().map_err(|error| error.to_string())?) {
-            (_, Level::Null) => match schema.default_value() {
-                Some(default) if !(self.format.keeps_nulls && schema.is_optional()) => self.copy(default)?,
-                _ if schema.is_optional() => Value::Null,
-                _ => return Err(format!("expected {}, found null", schema.kind().name())),
+        Ok(
+            match (
+                schema.kind(),
+                text.open().map_err(|error| error.to_string())?,
+            ) {
+                (_, Level::Null) => match schema.default_value() {
+                    Some(default) if !(self.format.keeps_nulls && schema.is_optional()) => {
+                        self.copy(default)?
+                    }
+                    _ if schema.is_optional() => Value::Null,
+                    _ => return Err(format!("expected {}, found null", schema.kind().name())),
+                },
+                (Type::Struct, node) if schema.name() == Some(UNION) => {
+                    self.union(schema, text, &node)?
+                }
+                (Type::Boolean, Level::Boolean(truth)) => truth.into(),
+                (Type::String, Level::String(text)) => text.into(),
+                (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, Level::Number(digits)) => {
+                    from_integer(
+                        schema,
+                        integer(digits).ok_or("the number is no integer of 64 bits")?,
+                    )?
+                }
+                (kind @ (Type::Float32 | Type::Float64), Level::Number(digits)) => {
+                    self.fraction(kind, digits)?
+                }
+                (kind @ (Type::Float32 | Type::Float64), Level::String(word))
+                    if is_not_finite(&word) =>
+                {
+                    self.fraction(kind, &word)?
+                }
+                (Type::Bytes, Level::String(text)) => from_bytes(
+                    schema,
+                    &BASE64_STANDARD
+                        .decode(text)
+                        .map_err(|_| "the string is not Base64")?,
+                )?,
+                (Type::Bytes, Level::Number(digits)) if schema.name() == Some(DECIMAL) => {
+                    let number: Decimal = digits.parse().map_err(|_| "the number is too long")?;
+                    self.budget
+                        .spend(number.scale().abs_diff(values::scale(schema)?) as usize)?;
+                    values::rescaled(&number, values::scale(schema)?)?.into()
+                }
+                (Type::Array, Level::Array(items)) => {
+                    let schema = inner(schema.value_schema())?;
+                    items
+                        .into_iter()
+                        .map(|item| self.any(schema, item))
+                        .collect::<Result<Vec<_>, _>>()?
+                        .into()
+                }
+                (Type::Map, Level::Object(members)) if values::has_text_keys(schema) => {
+                    let of = inner(schema.value_schema())?;
+                    let pairs = members
+                        .iter()
+                        .map(|(name, text)| Ok((name.as_ref().into(), self.any(of, *text)?)));
+                    Map::merged(pairs.collect::<Result<Vec<_>, String>>()?).into()
+                }
+                (Type::Map, Level::Array(pairs)) => Map::merged(
+                    pairs
+                        .into_iter()
+                        .map(|pair| self.pair(schema, pair))
+                        .collect::<Result<Vec<_>, _>>()?,
+                )
+                .into(),
+                (Type::Struct, Level::Object(members)) => self.object(schema, &members)?,
+                (kind, _) => return Err(format!("expected {}, found another type", kind.name())),
             },
-            (Type::Struct, node) if schema.name() == Some(UNION) => self.union(schema, text, &node)?,
-            (Type::Boolean, Level::Boolean(truth)) => truth.into(),
-            (Type::String, Level::String(text)) => text.into(),
-            (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, Level::Number(digits)) => {
-                from_integer(schema, integer(digits).ok_or("the number is no integer of 64 bits")?)?
-            }
-            (kind @ (Type::Float32 | Type::Float64), Level::Number(digits)) => self.fraction(kind, digits)?,
-            (kind @ (Type::Float32 | Type::Float64), Level::String(word)) if is_not_finite(&word) => {
-                self.fraction(kind, &word)?
-            }
-            (Type::Bytes, Level::String(text)) => {
-                from_bytes(schema, &BASE64_STANDARD.decode(text).map_err(|_| "the string is not Base64")?)?
-            }
-            (Type::Bytes, Level::Number(digits)) if schema.name() == Some(DECIMAL) => {
-                let number: Decimal = digits.parse().map_err(|_| "the number is too long")?;
-                self.budget.spend(number.scale().abs_diff(values::scale(schema)?) as usize)?;
-                values::rescaled(&number, values::scale(schema)?)?.into()
-            }
-            (Type::Array, Level::Array(items)) => {
-                let schema = inner(schema.value_schema())?;
-                items.into_iter().map(|item| self.any(schema, item)).collect::<Result<Vec<_>, _>>()?.into()
-            }
-            (Type::Map, Level::Object(members)) if values::has_text_keys(schema) => {
-                let of = inner(schema.value_schema())?;
-                let pairs =
-                    members.iter().map(|(name, text)| Ok((name.as_ref().into(), self.any(of, *text)?)));
-                Map::merged(pairs.collect::<Result<Vec<_>, String>>()?).into()
-            }
-            (Type::Map, Level::Array(pairs)) => Map::merged(
-                pairs.into_iter().map(|pair| self.pair(schema, pair)).collect::<Result<Vec<_>, _>>()?,
-            )
-            .into(),
-            (Type::Struct, Level::Object(members)) => self.object(schema, &members)?,
-            (kind, _) => return Err(format!("expected {}, found another type", kind.name())),
-        })
+        )
     }
 
     fn copy(&mut self, default: &Value) -> Result<Value, String> {
-        self.budget.spend(default.memory_size()).map(|()| default.clone())
+        self.budget
+            .spend(default.memory_size())
+            .map(|()| default.clone())
     }
 
     fn fraction(&self, kind: Type, text: &str) -> Result<Value, String> {
@@ -78,24 +112,39 @@ impl Decoder<'_> {
             Type::Float32 => (text.parse::<f32>().ok().map(Value::from), Digits::fits_f32),
             _ => (text.parse::<f64>().ok().map(Value::from), Digits::fits_f64),
         };
-        let may_round = |value: &Value| self.format.rounds && value.as_f64().is_some_and(f64::is_finite);
-        let is_exact = is_not_finite(text) || Digits::parse(text).is_some_and(|digits| fits(&digits));
+        let may_round =
+            |value: &Value| self.format.rounds && value.as_f64().is_some_and(f64::is_finite);
+        let is_exact =
+            is_not_finite(text) || Digits::parse(text).is_some_and(|digits| fits(&digits));
         let advice = || {
-            format!("{} cannot hold all digits of the number; rounding.enabled=true rounds it", kind.name())
+            format!(
+                "{} cannot hold all digits of the number; rounding.enabled=true rounds it",
+                kind.name()
+            )
         };
-        value.filter(|value| is_exact || may_round(value)).ok_or_else(advice)
+        value
+            .filter(|value| is_exact || may_round(value))
+            .ok_or_else(advice)
     }
 
     fn pair(&mut self, map: &Schema, pair: Raw<'_>) -> Result<(Value, Value), String> {
         let Ok(Level::Object(members)) = pair.open() else {
             return Err("expected a key and a value".to_owned());
         };
-        let part = |name: &str| members.iter().find(|(known, _)| known == name).map(|(_, text)| *text);
+        let part = |name: &str| {
+            members
+                .iter()
+                .find(|(known, _)| known == name)
+                .map(|(_, text)| *text)
+        };
         let (key, value) = part("key")
             .zip(part("value"))
             .filter(|_| members.len() == 2)
             .ok_or("expected a key and a value")?;
-        Ok((self.any(inner(map.key_schema())?, key)?, self.any(inner(map.value_schema())?, value)?))
+        Ok((
+            self.any(inner(map.key_schema())?, key)?,
+            self.any(inner(map.value_schema())?, value)?,
+        ))
     }
 
     fn object(&mut self, schema: &Schema, members: &Members<'_>) -> Result<Value, String> {
@@ -103,7 +152,10 @@ impl Decoder<'_> {
         self.budget.spend(fields.len() * VALUE_BYTES)?;
         let mut given = vec![None; fields.len()];
         for (place, (name, text)) in members.iter().enumerate() {
-            let in_place = fields.get(place).filter(|field| field.name == *name).map(|_| place);
+            let in_place = fields
+                .get(place)
+                .filter(|field| field.name == *name)
+                .map(|_| place);
             match in_place.or_else(|| schema.field_index(name)) {
                 Some(index) => given[index] = Some(*text),
                 None if self.format.refuses_unknown => {
@@ -123,9 +175,23 @@ impl Decoder<'_> {
 
     /// Takes the first member that holds the value. Of structs, the one with most of its properties is first.
     fn union(&mut self, schema: &Schema, text: Raw<'_>, node: &Level<'_>) -> Result<Value, String> {
-        let members: &Members<'_> = if let Level::Object(members) = node { members } else { &[] };
-        let unknown = |of: &Schema| members.iter().filter(|(name, _)| of.field_index(name).is_none()).count();
-        let mut order: Vec<_> = schema.fields().iter().map(|field| &field.schema).enumerate().collect();
+        let members: &Members<'_> = if let Level::Object(members) = node {
+            members
+        } else {
+            &[]
+        };
+        let unknown = |of: &Schema| {
+            members
+                .iter()
+                .filter(|(name, _)| of.field_index(name).is_none())
+                .count()
+        };
+        let mut order: Vec<_> = schema
+            .fields()
+            .iter()
+            .map(|field| &field.schema)
+            .enumerate()
+            .collect();
         order.sort_by_cached_key(|(_, of)| match of.kind() {
             Type::Struct => unknown(of),
             // The string "NaN" is a number only if it can be nothing else.
@@ -145,8 +211,16 @@ impl Decoder<'_> {
 /// JSON Schema counts `1.0` and `1e2` as integers.
 fn integer(digits: &str) -> Option<i64> {
     digits.parse().ok().or_else(|| {
-        (-19..=0).contains(&Digits::parse(digits)?.scale()).then_some(())?;
-        digits.parse::<Decimal>().ok()?.with_scale(0)?.unscaled().try_into().ok()
+        (-19..=0)
+            .contains(&Digits::parse(digits)?.scale())
+            .then_some(())?;
+        digits
+            .parse::<Decimal>()
+            .ok()?
+            .with_scale(0)?
+            .unscaled()
+            .try_into()
+            .ok()
     })
 }
 

@@ -25,8 +25,13 @@ impl Encoder<'_> {
         registered: Option<&Schema>,
     ) -> Result<(), String> {
         match value {
-            Value::Null => match schema.and_then(Schema::default_value).filter(|it| !it.is_null()) {
-                Some(default) if !(self.format.keeps_nulls && schema.is_some_and(Schema::is_optional)) => {
+            Value::Null => match schema
+                .and_then(Schema::default_value)
+                .filter(|it| !it.is_null())
+            {
+                Some(default)
+                    if !(self.format.keeps_nulls && schema.is_some_and(Schema::is_optional)) =>
+                {
                     self.any(schema, default, registered)?
                 }
                 _ => self.plain("null"),
@@ -39,7 +44,10 @@ impl Encoder<'_> {
             }
             Value::Float32(_) | Value::Float64(_) => self.plain(format_args!("\"{value}\"")),
             Value::Decimal(number) => {
-                match registered.and_then(Schema::scale).or(schema.and_then(Schema::scale)) {
+                match registered
+                    .and_then(Schema::scale)
+                    .or(schema.and_then(Schema::scale))
+                {
                     Some(scale) if !self.format.has_numeric_decimals => {
                         self.base64(&values::rescaled(number, scale)?.to_bytes())
                     }
@@ -47,21 +55,31 @@ impl Encoder<'_> {
                 }
             }
             Value::Array(items) => {
-                let (schema, registered) =
-                    (schema.and_then(Schema::value_schema), registered.and_then(Schema::value_schema));
-                self.list(['[', ']'], items, |encoder, item| encoder.any(schema, item, registered))?
+                let (schema, registered) = (
+                    schema.and_then(Schema::value_schema),
+                    registered.and_then(Schema::value_schema),
+                );
+                self.list(['[', ']'], items, |encoder, item| {
+                    encoder.any(schema, item, registered)
+                })?
             }
             Value::Map(map) => self.map(schema, map, registered)?,
             Value::Struct(of) if of.schema().name() == Some(UNION) => match chosen_member(of) {
-                Some((index, member)) => self.any(Some(&of.schema().fields()[index].schema), member, None)?,
+                Some((index, member)) => {
+                    self.any(Some(&of.schema().fields()[index].schema), member, None)?
+                }
                 None => self.plain("null"),
             },
             Value::Struct(of) => self.object(of, registered)?,
             _ => {
                 let number = values::integer(schema, value)?;
-                let unit = registered.and_then(Schema::name).and_then(units::logical_type);
+                let unit = registered
+                    .and_then(Schema::name)
+                    .and_then(units::logical_type);
                 let names = schema.and_then(Schema::name).zip(unit);
-                self.plain(names.map_or(Ok(number), |(name, unit)| units::convert(number, name, unit))?)
+                self.plain(names.map_or(Ok(number), |(name, unit)| {
+                    units::convert(number, name, unit)
+                })?)
             }
         }
         Ok(())
@@ -79,12 +97,20 @@ impl Encoder<'_> {
         self.list(['{', '}'], fields, |encoder, (field, value)| {
             encoder.name(&field.name);
             let registered = registered.and_then(|it| it.field_schema(&field.name));
-            encoder.any(Some(&field.schema), value, registered).map_err(within(&field.name))
+            encoder
+                .any(Some(&field.schema), value, registered)
+                .map_err(within(&field.name))
         })
     }
 
-    fn map(&mut self, schema: Option<&Schema>, map: &Map, registered: Option<&Schema>) -> Result<(), String> {
-        let [keys, registered_keys] = [schema, registered].map(|it| it.and_then(Schema::key_schema));
+    fn map(
+        &mut self,
+        schema: Option<&Schema>,
+        map: &Map,
+        registered: Option<&Schema>,
+    ) -> Result<(), String> {
+        let [keys, registered_keys] =
+            [schema, registered].map(|it| it.and_then(Schema::key_schema));
         let [values, registered] = [schema, registered].map(|it| it.and_then(Schema::value_schema));
         if schema.is_none_or(has_text_keys) && map.iter().all(|(key, _)| key.as_str().is_some()) {
             return self.list(['{', '}'], in_java_order(map), |encoder, (key, value)| {

@@ -19,7 +19,12 @@ pub(super) fn schema(format: &ProtobufFormat, schema: &Schema) -> Result<Describ
     if schema.kind() != Type::Struct {
         return wrappers(schema);
     }
-    let mut describer = Describer { format, imports: Vec::new(), unnamed: 0, nullable: None };
+    let mut describer = Describer {
+        format,
+        imports: Vec::new(),
+        unnamed: 0,
+        nullable: None,
+    };
     let full_name = format.naming.full(&describer.name_of(schema))?;
     let (package, name) = split(&full_name);
     let message = describer.message(name, schema)?;
@@ -29,8 +34,16 @@ pub(super) fn schema(format: &ProtobufFormat, schema: &Schema) -> Result<Describ
              optional.for.nullables=true keeps them apart"
         );
     }
-    let package = if package.is_empty() { String::new() } else { format!("package {package};") };
-    let imports: String = describer.imports.iter().map(|file| format!("import \"{file}\";")).collect();
+    let package = if package.is_empty() {
+        String::new()
+    } else {
+        format!("package {package};")
+    };
+    let imports: String = describer
+        .imports
+        .iter()
+        .map(|file| format!("import \"{file}\";"))
+        .collect();
     Ok(Described {
         text: format!("syntax = \"proto3\"; {package} {imports} {message}"),
         name: Some(full_name),
@@ -38,15 +51,26 @@ pub(super) fn schema(format: &ProtobufFormat, schema: &Schema) -> Result<Describ
 }
 
 fn wrappers(schema: &Schema) -> Result<Described, String> {
-    let is_logical = LOGICAL_TYPES.iter().any(|(name, ..)| schema.name() == Some(name));
+    let is_logical = LOGICAL_TYPES
+        .iter()
+        .any(|(name, ..)| schema.name() == Some(name));
     let name = scalar(schema.kind()).filter(|_| !is_logical).map(wrapper);
-    let name =
-        name.ok_or("Protobuf holds an array, a map, a decimal or a time only as a field of a struct")?;
-    let messages = WRAPPERS
-        .map(|(name, of)| format!("message {} {{ {of} value = 1 [json_name = \"value\"]; }}", split(name).1));
-    let text =
-        format!("syntax = \"proto3\"; package google.protobuf; {WRAPPER_OPTIONS} {}", messages.concat());
-    Ok(Described { text, name: Some(name.to_owned()) })
+    let name = name
+        .ok_or("Protobuf holds an array, a map, a decimal or a time only as a field of a struct")?;
+    let messages = WRAPPERS.map(|(name, of)| {
+        format!(
+            "message {} {{ {of} value = 1 [json_name = \"value\"]; }}",
+            split(name).1
+        )
+    });
+    let text = format!(
+        "syntax = \"proto3\"; package google.protobuf; {WRAPPER_OPTIONS} {}",
+        messages.concat()
+    );
+    Ok(Described {
+        text,
+        name: Some(name.to_owned()),
+    })
 }
 
 struct Describer<'f> {
@@ -71,10 +95,14 @@ struct Scope {
 
 impl Describer<'_> {
     fn name_of(&mut self, schema: &Schema) -> String {
-        schema.name().filter(|name| !name.is_empty()).map(str::to_owned).unwrap_or_else(|| {
-            self.unnamed += 1;
-            format!("ConnectDefault{}", self.unnamed)
-        })
+        schema
+            .name()
+            .filter(|name| !name.is_empty())
+            .map(str::to_owned)
+            .unwrap_or_else(|| {
+                self.unnamed += 1;
+                format!("ConnectDefault{}", self.unnamed)
+            })
     }
 
     fn last_name(&mut self, schema: &Schema) -> Result<String, String> {
@@ -103,7 +131,11 @@ impl Describer<'_> {
             }
             text.push('}');
         }
-        let types: String = scope.types.into_iter().map(|(_, definition)| definition).collect();
+        let types: String = scope
+            .types
+            .into_iter()
+            .map(|(_, definition)| definition)
+            .collect();
         Ok(format!("{{ {text} {types} }}"))
     }
 
@@ -115,7 +147,9 @@ impl Describer<'_> {
         has_label: bool,
     ) -> Result<String, String> {
         let number = match schema.parameters().get(TAG) {
-            Some(tag) => tag.parse().map_err(|_| format!("the parameter {TAG} is not a number"))?,
+            Some(tag) => tag
+                .parse()
+                .map_err(|_| format!("the parameter {TAG} is not a number"))?,
             None => {
                 scope.number += 1;
                 scope.number
@@ -124,26 +158,47 @@ impl Describer<'_> {
         let (label, item) = match schema.kind() {
             Type::Array => ("repeated", inner(schema.value_schema())?),
             Type::Map => ("repeated", schema),
-            _ if has_label && self.format.uses_optional && schema.is_optional() => ("optional", schema),
+            _ if has_label && self.format.uses_optional && schema.is_optional() => {
+                ("optional", schema)
+            }
             _ => ("", schema),
         };
         let name = self.format.naming.simple(name)?;
         let of = self.type_of(scope, &name, item)?;
-        if has_label && label.is_empty() && schema.is_optional() && scalar(schema.kind()) == Some(&of) {
+        if has_label
+            && label.is_empty()
+            && schema.is_optional()
+            && scalar(schema.kind()) == Some(&of)
+        {
             self.nullable.get_or_insert_with(|| name.clone());
         }
-        Ok(format!("{label} {of} {name} = {number} {};\n", options(item)))
+        Ok(format!(
+            "{label} {of} {name} = {number} {};\n",
+            options(item)
+        ))
     }
 
-    fn type_of(&mut self, scope: &mut Scope, field: &str, schema: &Schema) -> Result<String, String> {
-        if let Some((_, message, file)) = LOGICAL_TYPES.iter().find(|(name, ..)| schema.name() == Some(name))
+    fn type_of(
+        &mut self,
+        scope: &mut Scope,
+        field: &str,
+        schema: &Schema,
+    ) -> Result<String, String> {
+        if let Some((_, message, file)) = LOGICAL_TYPES
+            .iter()
+            .find(|(name, ..)| schema.name() == Some(name))
         {
             return Ok(self.imported(message, file));
         }
         if let Some(name) = schema.parameters().get(ENUM) {
-            let values: String =
-                symbols(schema, ENUM).map(|(symbol, number)| format!("{symbol} = {number};")).collect();
-            return Ok(scope.define("enum", self.format.naming.simple(name)?, &format!("{{ {values} }}")));
+            let values: String = symbols(schema, ENUM)
+                .map(|(symbol, number)| format!("{symbol} = {number};"))
+                .collect();
+            return Ok(scope.define(
+                "enum",
+                self.format.naming.simple(name)?,
+                &format!("{{ {values} }}"),
+            ));
         }
         if let Some(usual) = scalar(schema.kind()) {
             let own = schema.parameters().get(TYPE).map_or(usual, String::as_str);
@@ -156,14 +211,22 @@ impl Describer<'_> {
             Type::Array => return Err("Protobuf has no arrays of arrays".to_owned()),
             Type::Map => entry_name(&self.last_name(schema)?),
             _ if is_union(schema) => return Err("Protobuf has no arrays of oneofs".to_owned()),
-            _ => self.last_name(schema).map(|name| if name == field { name + "Message" } else { name })?,
+            _ => self.last_name(schema).map(|name| {
+                if name == field {
+                    name + "Message"
+                } else {
+                    name
+                }
+            })?,
         };
         if schema.kind() == Type::Map {
             return Ok(scope.define("message", name, &self.entry(schema)?));
         }
         // Describing a struct again would give new names to the unnamed types within it.
-        let earlier =
-            scope.structs.iter().find(|(known, asked, _)| *asked == name && has_same_shape(known, schema));
+        let earlier = scope
+            .structs
+            .iter()
+            .find(|(known, asked, _)| *asked == name && has_same_shape(known, schema));
         if let Some((.., defined)) = earlier {
             return Ok(defined.clone());
         }
@@ -212,16 +275,26 @@ fn scalar(kind: Type) -> Option<&'static str> {
 }
 
 fn wrapper(scalar: &str) -> &'static str {
-    let plain = scalar.replace("sfixed", "int").replace("sint", "int").replace("fixed", "uint");
-    WRAPPERS.iter().find(|(_, of)| *of == plain).map_or("google.protobuf.Int64Value", |(name, _)| name)
+    let plain = scalar
+        .replace("sfixed", "int")
+        .replace("sint", "int")
+        .replace("fixed", "uint");
+    WRAPPERS
+        .iter()
+        .find(|(_, of)| *of == plain)
+        .map_or("google.protobuf.Int64Value", |(name, _)| name)
 }
 
 fn entry_name(map: &str) -> String {
     let capitalized = |word: &str| {
-        word.split_at_checked(1).map(|(first, rest)| first.to_uppercase() + &rest.to_lowercase())
+        word.split_at_checked(1)
+            .map(|(first, rest)| first.to_uppercase() + &rest.to_lowercase())
     };
-    let stem =
-        if map.contains('_') { map.split('_').filter_map(capitalized).collect() } else { map.to_owned() };
+    let stem = if map.contains('_') {
+        map.split('_').filter_map(capitalized).collect()
+    } else {
+        map.to_owned()
+    };
     stem + "Entry"
 }
 
@@ -231,13 +304,22 @@ fn options(schema: &Schema) -> String {
         (Some(DECIMAL), _) => [("precision", PRECISION), ("scale", "scale")]
             .iter()
             .filter_map(|(key, name)| {
-                Some(format!("{{value: {:?}, key: {key:?}}}", schema.parameters().get(*name)?))
+                Some(format!(
+                    "{{value: {:?}, key: {key:?}}}",
+                    schema.parameters().get(*name)?
+                ))
             })
             .collect(),
         (_, kind @ (Type::Int8 | Type::Int16)) => {
-            vec![format!("{{key: \"connect.type\", value: {:?}}}", kind.name())]
+            vec![format!(
+                "{{key: \"connect.type\", value: {:?}}}",
+                kind.name()
+            )]
         }
         _ => return String::new(),
     };
-    format!("[(confluent.field_meta) = {{params: [{}]}}]", parameters.join(", "))
+    format!(
+        "[(confluent.field_meta) = {{params: [{}]}}]",
+        parameters.join(", ")
+    )
 }

@@ -4,7 +4,9 @@
 use std::collections::HashMap;
 
 use klamm_connect_api::data::{DATE, DECIMAL, Schema, TIME, Type};
-use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax};
+use prost_reflect::{
+    EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax,
+};
 
 use super::{ENUM, Linked, ProtobufFormat, TAG, TYPE, UNION, logical, wrapped};
 use crate::format::within;
@@ -34,8 +36,14 @@ impl Interpreted {
         message: MessageDescriptor,
     ) -> Result<Self, String> {
         let (open, members, recursive) = Default::default();
-        let mut interpreter =
-            Interpreter { format, file, open, members, recursive, budget: Budget::for_schema() };
+        let mut interpreter = Interpreter {
+            format,
+            file,
+            open,
+            members,
+            recursive,
+            budget: Budget::for_schema(),
+        };
         let mut schema = match wrapped(&message).filter(|_| format.unwraps) {
             Some(field) => unwrapped(&field),
             None => interpreter.message(&message)?,
@@ -43,7 +51,12 @@ impl Interpreted {
         if let Some(version) = file.version {
             schema = schema.version(version);
         }
-        Ok(Self { message, schema, members: interpreter.members, recursive: interpreter.recursive })
+        Ok(Self {
+            message,
+            schema,
+            members: interpreter.members,
+            recursive: interpreter.recursive,
+        })
     }
 }
 
@@ -65,23 +78,32 @@ impl Interpreter<'_> {
     fn message(&mut self, message: &MessageDescriptor) -> Result<Schema, String> {
         let full_name = message.full_name().to_owned();
         if self.open.contains(message) {
-            self.recursive.entry(full_name).or_insert_with(Schema::structure);
+            self.recursive
+                .entry(full_name)
+                .or_insert_with(Schema::structure);
             return Ok(Schema::structure());
         }
         self.open.push(message.clone());
-        let (mut schema, members) =
-            (Schema::structure().named(self.name(&full_name, message.name())), self.members(message));
+        let (mut schema, members) = (
+            Schema::structure().named(self.name(&full_name, message.name())),
+            self.members(message),
+        );
         for member in &members {
             let (name, of) = match member {
-                Member::Field(field, _) => {
-                    (field.name().to_owned(), self.field(field).map_err(within(field.name()))?)
-                }
+                Member::Field(field, _) => (
+                    field.name().to_owned(),
+                    self.field(field).map_err(within(field.name()))?,
+                ),
                 Member::Oneof(oneof) => self.oneof(oneof)?,
             };
-            schema = schema.try_field(&name, of).map_err(|error| error.to_string())?;
+            schema = schema
+                .try_field(&name, of)
+                .map_err(|error| error.to_string())?;
         }
         self.open.pop();
-        self.recursive.entry(full_name.clone()).and_modify(|whole| *whole = schema.clone());
+        self.recursive
+            .entry(full_name.clone())
+            .and_modify(|whole| *whole = schema.clone());
         self.members.insert(full_name, members);
         Ok(schema)
     }
@@ -94,26 +116,40 @@ impl Interpreter<'_> {
                 false => members.push(Member::Oneof(oneof)),
             }
         }
-        let declared =
-            message.descriptor_proto().field.iter().filter_map(|it| message.get_field(it.number() as u32));
+        let declared = message
+            .descriptor_proto()
+            .field
+            .iter()
+            .filter_map(|it| message.get_field(it.number() as u32));
         members.extend(declared.filter(|field| !is_in_oneof(field)).map(|field| {
             let is_proto2 = field.parent_file().syntax() == Syntax::Proto2;
-            let is_marked = is_marked_optional(&field) && (self.format.uses_proto2_optional || !is_proto2);
+            let is_marked =
+                is_marked_optional(&field) && (self.format.uses_proto2_optional || !is_proto2);
             let is_message = field.kind().as_message().is_some() && !is_repeated(&field);
-            Member::Field(field, (is_marked || is_message) && !self.format.fills_absent)
+            Member::Field(
+                field,
+                (is_marked || is_message) && !self.format.fills_absent,
+            )
         }));
         members
     }
 
     fn oneof(&mut self, oneof: &OneofDescriptor) -> Result<(String, Schema), String> {
-        let mut schema =
-            Schema::structure().named(format!("{UNION}{}", self.name(oneof.full_name(), oneof.name())));
+        let mut schema = Schema::structure().named(format!(
+            "{UNION}{}",
+            self.name(oneof.full_name(), oneof.name())
+        ));
         for field in oneof.fields() {
-            schema = schema.field(field.name(), self.field(&field).map_err(within(field.name()))?);
+            schema = schema.field(
+                field.name(),
+                self.field(&field).map_err(within(field.name()))?,
+            );
         }
         let index = oneof.path().last().filter(|_| self.format.numbers_unions);
         Ok((
-            index.map_or(oneof.name().to_owned(), |index| format!("{}_{index}", oneof.name())),
+            index.map_or(oneof.name().to_owned(), |index| {
+                format!("{}_{index}", oneof.name())
+            }),
             schema.optional(),
         ))
     }
@@ -124,11 +160,13 @@ impl Interpreter<'_> {
         let mut schema = match field.kind() {
             Kind::Message(message) => self.nested(field, &message)?.optional(),
             Kind::Enum(symbols) => self.enumeration(&symbols)?.optional(),
-            Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => match self.parameter(field, "connect.type") {
-                Some("int8") => Schema::int8(),
-                Some("int16") => Schema::int16(),
-                _ => scalar(&field.kind()),
-            },
+            Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
+                match self.parameter(field, "connect.type") {
+                    Some("int8") => Schema::int8(),
+                    Some("int16") => Schema::int16(),
+                    _ => scalar(&field.kind()),
+                }
+            }
             kind => scalar(&kind),
         };
         if is_repeated(field) && schema.kind() != Type::Map {
@@ -142,19 +180,31 @@ impl Interpreter<'_> {
         Ok(schema.parameter(TAG, field.number().to_string()))
     }
 
-    fn nested(&mut self, field: &FieldDescriptor, message: &MessageDescriptor) -> Result<Schema, String> {
+    fn nested(
+        &mut self,
+        field: &FieldDescriptor,
+        message: &MessageDescriptor,
+    ) -> Result<Schema, String> {
         if let Some(name) = logical::name_of(message.full_name()) {
             return Ok(self.logical(name, field));
         }
-        if let Some(inner) = wrapped(message).filter(|_| self.format.uses_wrappers || self.format.unwraps) {
+        if let Some(inner) =
+            wrapped(message).filter(|_| self.format.uses_wrappers || self.format.unwraps)
+        {
             return Ok(unwrapped(&inner));
         }
         let is_pair = message
             .fields()
             .map(|it| (it.name().to_owned(), is_repeated(&it)))
             .eq(PAIR.map(|it| (it.to_owned(), false)));
-        let stem = self.name(message.full_name(), message.name()).strip_suffix("Entry");
-        match (stem, message.get_field_by_name(PAIR[0]), message.get_field_by_name(PAIR[1])) {
+        let stem = self
+            .name(message.full_name(), message.name())
+            .strip_suffix("Entry");
+        match (
+            stem,
+            message.get_field_by_name(PAIR[0]),
+            message.get_field_by_name(PAIR[1]),
+        ) {
             (Some(stem), Some(key), Some(value)) if is_pair && is_repeated(field) => {
                 Ok(Schema::map(self.field(&key)?, self.field(&value)?).named(map_name(stem)))
             }
@@ -163,13 +213,26 @@ impl Interpreter<'_> {
     }
 
     fn logical(&self, name: &str, field: &FieldDescriptor) -> Schema {
-        let number = |key| self.parameter(field, key).and_then(|text| text.parse::<i32>().ok());
-        match (name, Schema::decimal(number("scale").unwrap_or(0)), number("precision")) {
-            (DECIMAL, decimal, Some(precision)) => decimal.parameter(PRECISION, precision.to_string()),
+        let number = |key| {
+            self.parameter(field, key)
+                .and_then(|text| text.parse::<i32>().ok())
+        };
+        match (
+            name,
+            Schema::decimal(number("scale").unwrap_or(0)),
+            number("precision"),
+        ) {
+            (DECIMAL, decimal, Some(precision)) => {
+                decimal.parameter(PRECISION, precision.to_string())
+            }
             (DECIMAL, decimal, None) => decimal,
             (DATE, ..) => Schema::date(),
-            (TIME, ..) if self.format.has_fine_times => Schema::int64().named(logical::FINE_TIME).version(1),
-            _ if self.format.has_fine_times => Schema::string().named(logical::FINE_TIMESTAMP).version(1),
+            (TIME, ..) if self.format.has_fine_times => {
+                Schema::int64().named(logical::FINE_TIME).version(1)
+            }
+            _ if self.format.has_fine_times => {
+                Schema::string().named(logical::FINE_TIMESTAMP).version(1)
+            }
             (TIME, ..) => Schema::time(),
             _ => Schema::timestamp(),
         }
@@ -178,16 +241,24 @@ impl Interpreter<'_> {
     fn enumeration(&mut self, symbols: &EnumDescriptor) -> Result<Schema, String> {
         let declared = &symbols.enum_descriptor_proto().value;
         self.budget.spend(declared.len() / 8)?;
-        let schema = if self.format.has_int_enums { Schema::int32() } else { Schema::string() };
-        let schema =
-            schema.named(self.name(symbols.full_name(), symbols.name())).parameter(ENUM, symbols.name());
+        let schema = if self.format.has_int_enums {
+            Schema::int32()
+        } else {
+            Schema::string()
+        };
+        let schema = schema
+            .named(self.name(symbols.full_name(), symbols.name()))
+            .parameter(ENUM, symbols.name());
         Ok(declared.iter().fold(schema, |schema, it| {
             schema.parameter(format!("{ENUM}.{}", it.name()), it.number().to_string())
         }))
     }
 
     fn parameter(&self, field: &FieldDescriptor, key: &str) -> Option<&str> {
-        self.file.parameters.get(&(field.full_name().to_owned(), key.to_owned())).map(String::as_str)
+        self.file
+            .parameters
+            .get(&(field.full_name().to_owned(), key.to_owned()))
+            .map(String::as_str)
     }
 }
 
@@ -223,12 +294,15 @@ fn is_repeated(field: &FieldDescriptor) -> bool {
 }
 
 fn is_in_oneof(field: &FieldDescriptor) -> bool {
-    field.containing_oneof().is_some_and(|oneof| !oneof.is_synthetic())
+    field
+        .containing_oneof()
+        .is_some_and(|oneof| !oneof.is_synthetic())
 }
 
 /// Whether the file has the word `optional` before the field.
 fn is_marked_optional(field: &FieldDescriptor) -> bool {
-    let is_proto2 = field.parent_file().syntax() == Syntax::Proto2 && !field.parent_message().is_map_entry();
+    let is_proto2 =
+        field.parent_file().syntax() == Syntax::Proto2 && !field.parent_message().is_map_entry();
     field.field_descriptor_proto().proto3_optional()
         || (is_proto2 && !field.is_required() && !is_repeated(field))
 }

@@ -15,15 +15,26 @@ pub(super) const FINE_TIMESTAMP: &str = "io.debezium.time.ZonedTimestamp";
 
 /// Each logical type with its message and the file of that.
 pub(super) const LOGICAL_TYPES: [(&str, &str, &str); 4] = [
-    (DECIMAL, "confluent.type.Decimal", "confluent/type/decimal.proto"),
+    (
+        DECIMAL,
+        "confluent.type.Decimal",
+        "confluent/type/decimal.proto",
+    ),
     (DATE, "google.type.Date", "google/type/date.proto"),
     (TIME, "google.type.TimeOfDay", "google/type/timeofday.proto"),
-    (TIMESTAMP, "google.protobuf.Timestamp", "google/protobuf/timestamp.proto"),
+    (
+        TIMESTAMP,
+        "google.protobuf.Timestamp",
+        "google/protobuf/timestamp.proto",
+    ),
 ];
 
 /// Returns the name of the logical type that a message stands for.
 pub(super) fn name_of(message: &str) -> Option<&'static str> {
-    LOGICAL_TYPES.iter().find(|(_, known, _)| *known == message).map(|(name, ..)| *name)
+    LOGICAL_TYPES
+        .iter()
+        .find(|(_, known, _)| *known == message)
+        .map(|(name, ..)| *name)
 }
 
 /// Returns the values of the message's fields, in the order of their numbers.
@@ -41,7 +52,12 @@ pub(super) fn fields(name: &str, value: &Value) -> Result<Vec<Value>, String> {
             vec![day.year, day.month.into(), day.day.into()]
         }
         (TIME, _, Some(ms @ 0..=DAY_MS)) => {
-            vec![ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000 * NANOS_PER_MS]
+            vec![
+                ms / 3_600_000,
+                ms / 60_000 % 60,
+                ms / 1000 % 60,
+                ms % 1000 * NANOS_PER_MS,
+            ]
         }
         (TIMESTAMP, _, Some(ms)) => vec![ms.div_euclid(1000), ms.rem_euclid(1000) * NANOS_PER_MS],
         _ => return Err(mismatch(name, value)),
@@ -49,58 +65,91 @@ pub(super) fn fields(name: &str, value: &Value) -> Result<Vec<Value>, String> {
     Ok(numbers.into_iter().map(Value::Int64).collect())
 }
 
-pub(super) fn value(schema: &Schema, message: &DynamicMessage, rounds: bool) -> Result<Value, String> {
+pub(super) fn value(
+    schema: &Schema,
+    message: &DynamicMessage,
+    rounds: bool,
+) -> Result<Value, String> {
     let number = |field| {
         let value = message.get_field_by_number(field);
-        value.and_then(|it| it.as_i64().or(it.as_i32().map(i64::from))).unwrap_or(0)
+        value
+            .and_then(|it| it.as_i64().or(it.as_i32().map(i64::from)))
+            .unwrap_or(0)
     };
     let ms = |nanos: i64| match nanos % NANOS_PER_MS {
         1.. if !rounds => {
             Err("Connect's times have only milliseconds; rounding.enabled=true cuts off the rest")
         }
-        _ => Ok((0..1000 * NANOS_PER_MS).contains(&nanos).then_some(nanos / NANOS_PER_MS)),
+        _ => Ok((0..1000 * NANOS_PER_MS)
+            .contains(&nanos)
+            .then_some(nanos / NANOS_PER_MS)),
     };
     let value = match schema.name() {
         Some(DATE) => {
             let (year, month, day) = (number(1), number(2), number(3));
             let ms = (year.abs() < 1_000_000)
                 .then(|| ms_from_civil(year, month.clamp(1, 12), day.clamp(1, 31), [0; 4]));
-            let civil = ms.map(civil_from_ms).map(|it| (it.year, i64::from(it.month), i64::from(it.day)));
-            ms.filter(|_| civil == Some((year, month, day))).map(Value::Date)
+            let civil = ms
+                .map(civil_from_ms)
+                .map(|it| (it.year, i64::from(it.month), i64::from(it.day)));
+            ms.filter(|_| civil == Some((year, month, day)))
+                .map(Value::Date)
         }
         Some(TIME) => {
-            let is_valid = number(1) >= 0 && [2, 3].iter().all(|field| (0..60).contains(&number(*field)));
-            let ms = ms(number(4))?.map(|ms| ((number(1) * 60 + number(2)) * 60 + number(3)) * 1000 + ms);
+            let is_valid =
+                number(1) >= 0 && [2, 3].iter().all(|field| (0..60).contains(&number(*field)));
+            let ms = ms(number(4))?
+                .map(|ms| ((number(1) * 60 + number(2)) * 60 + number(3)) * 1000 + ms);
             ms.filter(|ms| is_valid && *ms <= DAY_MS).map(Value::Time)
         }
         Some(FINE_TIME) if number(4) % 1000 != 0 && !rounds => {
             return Err("the time has nanoseconds; rounding.enabled=true cuts them off".to_owned());
         }
         Some(FINE_TIME) => {
-            let is_valid =
-                (1..).zip([24, 60, 60, 1000 * NANOS_PER_MS]).all(|(it, end)| (0..end).contains(&number(it)));
+            let is_valid = (1..)
+                .zip([24, 60, 60, 1000 * NANOS_PER_MS])
+                .all(|(it, end)| (0..end).contains(&number(it)));
             is_valid.then(|| {
-                (((number(1) * 60 + number(2)) * 60 + number(3)) * 1_000_000 + number(4) / 1000).into()
+                (((number(1) * 60 + number(2)) * 60 + number(3)) * 1_000_000 + number(4) / 1000)
+                    .into()
             })
         }
         // Protobuf's timestamps have the years 1 to 9999.
         Some(FINE_TIMESTAMP) => ((-62_135_596_800..=253_402_300_799).contains(&number(1))
             && (0..1000 * NANOS_PER_MS).contains(&number(2)))
         .then(|| {
-            let (day, second) = (civil_from_ms(number(1) * 1000), number(1).rem_euclid(86_400));
-            let nanos = if rounds { number(2) / 1000 * 1000 } else { number(2) };
-            let time = format!("{:02}:{:02}:{:02}.{nanos:09}", second / 3600, second / 60 % 60, second % 60);
+            let (day, second) = (
+                civil_from_ms(number(1) * 1000),
+                number(1).rem_euclid(86_400),
+            );
+            let nanos = if rounds {
+                number(2) / 1000 * 1000
+            } else {
+                number(2)
+            };
+            let time = format!(
+                "{:02}:{:02}:{:02}.{nanos:09}",
+                second / 3600,
+                second / 60 % 60,
+                second % 60
+            );
             format!("{:04}-{:02}-{:02}T{time}Z", day.year, day.month, day.day).into()
         }),
-        Some(TIMESTAMP) => {
-            ms(number(2))?.and_then(|ms| number(1).checked_mul(1000)?.checked_add(ms)).map(Value::Timestamp)
-        }
+        Some(TIMESTAMP) => ms(number(2))?
+            .and_then(|ms| number(1).checked_mul(1000)?.checked_add(ms))
+            .map(Value::Timestamp),
         _ => {
-            let unscaled =
-                message.get_field_by_number(1).and_then(|it| it.as_bytes().cloned()).unwrap_or_default();
+            let unscaled = message
+                .get_field_by_number(1)
+                .and_then(|it| it.as_bytes().cloned())
+                .unwrap_or_default();
             let decimal = values::decimal(&unscaled, number(3) as i32)?;
             // A field need not state a scale, and then each value has its own.
-            Some(values::rescaled(&decimal, values::scale(schema)?).unwrap_or(decimal).into())
+            Some(
+                values::rescaled(&decimal, values::scale(schema)?)
+                    .unwrap_or(decimal)
+                    .into(),
+            )
         }
     };
     value.ok_or_else(|| "there is no such date or time".to_owned())

@@ -13,7 +13,9 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef};
 use klamm_connect_api::data::{Schema, SchemaAndValue};
 use klamm_serdes::SchemaType;
-use klamm_serdes::unstable::{Parsed, decode_message, decoded_bytes_max, put_message_indexes, take_message};
+use klamm_serdes::unstable::{
+    Parsed, decode_message, decoded_bytes_max, put_message_indexes, take_message,
+};
 use parking_lot::Mutex;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
@@ -91,21 +93,57 @@ impl Format for ProtobufFormat {
                 false,
                 "Whether optional fields are marked, so that null stays null.",
             ),
-            flag("wrapper.for.nullables", false, "Whether they are wrapper messages, to the same end."),
-            flag("optional.for.proto2", true, "Whether an absent optional field of proto2 is read as null."),
-            flag("wrapper.for.raw.primitives", true, "Whether a wrapper is read as its value."),
-            flag("generate.struct.for.nulls", false, "Whether an absent message is read as an empty one."),
-            flag("enhanced.protobuf.schema.support", false, "Whether Connect's schemas get full names."),
+            flag(
+                "wrapper.for.nullables",
+                false,
+                "Whether they are wrapper messages, to the same end.",
+            ),
+            flag(
+                "optional.for.proto2",
+                true,
+                "Whether an absent optional field of proto2 is read as null.",
+            ),
+            flag(
+                "wrapper.for.raw.primitives",
+                true,
+                "Whether a wrapper is read as its value.",
+            ),
+            flag(
+                "generate.struct.for.nulls",
+                false,
+                "Whether an absent message is read as an empty one.",
+            ),
+            flag(
+                "enhanced.protobuf.schema.support",
+                false,
+                "Whether Connect's schemas get full names.",
+            ),
             flag("int.for.enums", false, "Whether enums are read as numbers."),
             flag(
                 "generate.index.for.unions",
                 true,
                 "Whether the field of a oneof has its index in its name.",
             ),
-            flag("flatten.unions", false, "Whether the members of a oneof are fields of their message."),
-            flag("scrub.invalid.names", false, "Whether names that Protobuf forbids are changed."),
-            flag("klamm.fine.times", false, "Whether times are read as Debezium's, which have finer units."),
-            flag("rounding.enabled", false, "Whether times are cut to milliseconds instead of refused."),
+            flag(
+                "flatten.unions",
+                false,
+                "Whether the members of a oneof are fields of their message.",
+            ),
+            flag(
+                "scrub.invalid.names",
+                false,
+                "Whether names that Protobuf forbids are changed.",
+            ),
+            flag(
+                "klamm.fine.times",
+                false,
+                "Whether times are read as Debezium's, which have finer units.",
+            ),
+            flag(
+                "rounding.enabled",
+                false,
+                "Whether times are cut to milliseconds instead of refused.",
+            ),
             flag(
                 "klamm.fail.unknown.fields",
                 true,
@@ -133,26 +171,48 @@ impl Format for ProtobufFormat {
             // The latest version may leave fields out on purpose.
             refuses_unknown: config.get::<bool>("klamm.fail.unknown.fields")?
                 && !config.get::<bool>("use.latest.version")?,
-            naming: Naming { scrubs: config.get("scrub.invalid.names")?, scrubs_underscore: true },
+            naming: Naming {
+                scrubs: config.get("scrub.invalid.names")?,
+                scrubs_underscore: true,
+            },
         })
     }
 
     fn describe(&self, schema: Option<&Schema>) -> Result<Described, String> {
-        describe::schema(self, schema.ok_or("the data has no schema, which Protobuf needs")?)
+        describe::schema(
+            self,
+            schema.ok_or("the data has no schema, which Protobuf needs")?,
+        )
     }
 
     fn record_name(source: &Source) -> Option<String> {
-        Some(link(source).ok()?.descriptor.messages().next()?.full_name().to_owned())
+        Some(
+            link(source)
+                .ok()?
+                .descriptor
+                .messages()
+                .next()?
+                .full_name()
+                .to_owned(),
+        )
     }
 
     fn writer(&self, own: &Described, target: Source) -> Result<Writer, String> {
-        let message = namesake(&link(&target)?.descriptor, own.name.as_deref().unwrap_or_default())?;
+        let message = namesake(
+            &link(&target)?.descriptor,
+            own.name.as_deref().unwrap_or_default(),
+        )?;
         let mut indexes = Vec::new();
         put_message_indexes(&mut indexes, &message);
         Ok(Writer { message, indexes })
     }
 
-    fn write(&self, writer: &Writer, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<(), String> {
+    fn write(
+        &self,
+        writer: &Writer,
+        data: &SchemaAndValue,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         out.extend(&writer.indexes);
         write::message(self, &writer.message, &data.value, out)
     }
@@ -160,17 +220,29 @@ impl Format for ProtobufFormat {
     fn reader(&self, written: Source, latest: Option<Source>) -> Result<Reader, String> {
         let own = link(&written)?;
         let written = own.descriptor.clone();
-        Ok(Reader { written, file: latest.as_ref().map_or(Ok(own), link)?, messages: Mutex::default() })
+        Ok(Reader {
+            written,
+            file: latest.as_ref().map_or(Ok(own), link)?,
+            messages: Mutex::default(),
+        })
     }
 
     fn read(&self, reader: &Reader, mut bytes: &[u8]) -> Result<SchemaAndValue, String> {
-        let named = take_message(&reader.written, &mut bytes).ok_or("its message indexes name no message")?;
+        let named = take_message(&reader.written, &mut bytes)
+            .ok_or("its message indexes name no message")?;
         let interpreted = reader.interpreted(self, named.full_name())?;
         // The only message of the latest version may be a renamed one, but it cannot stand for several.
         if interpreted.message.name() != named.name() && reader.written.messages().len() > 1 {
-            return Err(format!("the latest version has no message {}", named.full_name()));
+            return Err(format!(
+                "the latest version has no message {}",
+                named.full_name()
+            ));
         }
-        let message = decode_message(interpreted.message.clone(), bytes, decoded_bytes_max(bytes.len()))?;
+        let message = decode_message(
+            interpreted.message.clone(),
+            bytes,
+            decoded_bytes_max(bytes.len()),
+        )?;
         read::root(self, &interpreted, &message, bytes.len())
     }
 }
@@ -181,28 +253,53 @@ impl Reader {
         if let Some(known) = messages.get(name) {
             return Ok(Arc::clone(known));
         }
-        let new = Arc::new(Interpreted::new(format, &self.file, namesake(&self.file.descriptor, name)?)?);
+        let new = Arc::new(Interpreted::new(
+            format,
+            &self.file,
+            namesake(&self.file.descriptor, name)?,
+        )?);
         messages.insert(name.to_owned(), Arc::clone(&new));
         Ok(new)
     }
 }
 
 fn link(source: &Source) -> Result<Linked, String> {
-    let Parsed::Protobuf(parsed) = &source.parsed else { return Err(OTHER_TYPE.to_owned()) };
-    Ok(Linked { descriptor: parsed.link()?, parameters: parsed.field_parameters(), version: source.version })
+    let Parsed::Protobuf(parsed) = &source.parsed else {
+        return Err(OTHER_TYPE.to_owned());
+    };
+    Ok(Linked {
+        descriptor: parsed.link()?,
+        parameters: parsed.field_parameters(),
+        version: source.version,
+    })
 }
 
 /// Returns the file's message with this full name, or else with this last name, or else its only one.
 fn namesake(file: &FileDescriptor, name: &str) -> Result<MessageDescriptor, String> {
-    let same = file.parent_pool().get_message_by_name(name).filter(|message| message.parent_file() == *file);
-    let similar = || file.messages().find(|message| message.name() == split(name).1);
-    let sole = || file.messages().next().filter(|_| file.messages().len() == 1);
-    same.or_else(similar).or_else(sole).ok_or_else(|| format!("the registered schema has no message {name}"))
+    let same = file
+        .parent_pool()
+        .get_message_by_name(name)
+        .filter(|message| message.parent_file() == *file);
+    let similar = || {
+        file.messages()
+            .find(|message| message.name() == split(name).1)
+    };
+    let sole = || {
+        file.messages()
+            .next()
+            .filter(|_| file.messages().len() == 1)
+    };
+    same.or_else(similar)
+        .or_else(sole)
+        .ok_or_else(|| format!("the registered schema has no message {name}"))
 }
 
 /// Returns the one field of a wrapper.
 fn wrapped(message: &MessageDescriptor) -> Option<prost_reflect::FieldDescriptor> {
-    WRAPPERS.iter().any(|(name, _)| *name == message.full_name()).then(|| message.get_field(1))?
+    WRAPPERS
+        .iter()
+        .any(|(name, _)| *name == message.full_name())
+        .then(|| message.get_field(1))?
 }
 
 fn is_union(schema: &Schema) -> bool {

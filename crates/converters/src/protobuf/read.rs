@@ -1,7 +1,9 @@
 //! From a decoded Protobuf message to Connect's values.
 
 use klamm_connect_api::data::{Map, Schema, SchemaAndValue, Struct, Type, Value};
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, OneofDescriptor, ReflectMessage, Value as Proto};
+use prost_reflect::{
+    DynamicMessage, FieldDescriptor, Kind, OneofDescriptor, ReflectMessage, Value as Proto,
+};
 
 use super::interpret::{Interpreted, Member};
 use super::{ProtobufFormat, logical};
@@ -15,7 +17,12 @@ pub(super) fn root(
     message: &DynamicMessage,
     encoded: usize,
 ) -> Result<SchemaAndValue, String> {
-    let value = Decoder { format, of, budget: Budget::for_value(encoded) }.message(&of.schema, message)?;
+    let value = Decoder {
+        format,
+        of,
+        budget: Budget::for_value(encoded),
+    }
+    .message(&of.schema, message)?;
     Ok(if of.recursive.is_empty() {
         SchemaAndValue::new(of.schema.clone(), value)
     } else {
@@ -35,15 +42,24 @@ impl Decoder<'_> {
         if schema.kind() != Type::Struct {
             return match logical::name_of(descriptor.full_name()) {
                 Some(_) => logical::value(schema, message, self.format.rounds),
-                None => {
-                    self.field(schema, message, &descriptor.get_field(1).ok_or("a wrapper has no value")?)
-                }
+                None => self.field(
+                    schema,
+                    message,
+                    &descriptor.get_field(1).ok_or("a wrapper has no value")?,
+                ),
             };
         }
         if let Some((extension, _)) = message.extensions().next() {
-            return Err(format!("Connect has no place for the extension {}", extension.full_name()));
+            return Err(format!(
+                "Connect has no place for the extension {}",
+                extension.full_name()
+            ));
         }
-        if let Some(field) = message.unknown_fields().next().filter(|_| self.format.refuses_unknown) {
+        if let Some(field) = message
+            .unknown_fields()
+            .next()
+            .filter(|_| self.format.refuses_unknown)
+        {
             return Err(format!(
                 "{} has no field {}; klamm.fail.unknown.fields=false drops its value",
                 descriptor.full_name(),
@@ -71,12 +87,25 @@ impl Decoder<'_> {
         message: &DynamicMessage,
         oneof: &OneofDescriptor,
     ) -> Result<Value, String> {
-        let Some((index, field)) = oneof.fields().enumerate().find(|(_, field)| message.has_field(field))
+        let Some((index, field)) = oneof
+            .fields()
+            .enumerate()
+            .find(|(_, field)| message.has_field(field))
         else {
             return Ok(Value::Null);
         };
-        self.budget.spend(schema.fields().iter().map(|field| VALUE_BYTES + field.name.len()).sum())?;
-        Ok(union_of(schema, index, self.field(&schema.fields()[index].schema, message, &field)?))
+        self.budget.spend(
+            schema
+                .fields()
+                .iter()
+                .map(|field| VALUE_BYTES + field.name.len())
+                .sum(),
+        )?;
+        Ok(union_of(
+            schema,
+            index,
+            self.field(&schema.fields()[index].schema, message, &field)?,
+        ))
     }
 
     fn field(
@@ -95,16 +124,19 @@ impl Decoder<'_> {
             Proto::I32(number) => from_integer(schema, (*number).into())?,
             Proto::I64(number) => (*number).into(),
             Proto::U32(number) => i64::from(*number).into(),
-            Proto::U64(number) => {
-                i64::try_from(*number).map_err(|_| "the number is too large for Connect's int64")?.into()
-            }
+            Proto::U64(number) => i64::try_from(*number)
+                .map_err(|_| "the number is too large for Connect's int64")?
+                .into(),
             Proto::F32(number) => (*number).into(),
             Proto::F64(number) => (*number).into(),
             Proto::String(text) => text.as_str().into(),
             Proto::Bytes(bytes) => bytes[..].into(),
             Proto::EnumNumber(number) if schema.kind() == Type::Int32 => (*number).into(),
             Proto::EnumNumber(number) => {
-                match kind.as_enum().and_then(|symbols| symbols.get_value(*number)) {
+                match kind
+                    .as_enum()
+                    .and_then(|symbols| symbols.get_value(*number))
+                {
                     Some(symbol) => symbol.name().into(),
                     None => {
                         return Err(format!(
@@ -115,22 +147,35 @@ impl Decoder<'_> {
             }
             Proto::Message(message) => self.message(schema, message)?,
             Proto::List(entries) if schema.kind() == Type::Map => {
-                let pairs =
-                    entries.iter().filter_map(Proto::as_message).map(|entry| self.entry(schema, entry));
+                let pairs = entries
+                    .iter()
+                    .filter_map(Proto::as_message)
+                    .map(|entry| self.entry(schema, entry));
                 Map::merged(pairs.collect::<Result<Vec<_>, _>>()?).into()
             }
             Proto::List(items) => {
                 let schema = inner(schema.value_schema())?;
-                items.iter().map(|item| self.any(schema, kind, item)).collect::<Result<Vec<_>, _>>()?.into()
+                items
+                    .iter()
+                    .map(|item| self.any(schema, kind, item))
+                    .collect::<Result<Vec<_>, _>>()?
+                    .into()
             }
             Proto::Map(map) => {
                 let (keys, values) = (inner(schema.key_schema())?, inner(schema.value_schema())?);
-                let of = kind.as_message().ok_or("a map has no entries")?.map_entry_value_field().kind();
+                let of = kind
+                    .as_message()
+                    .ok_or("a map has no entries")?
+                    .map_entry_value_field()
+                    .kind();
                 // The decoder's order differs from run to run.
                 let mut pairs: Vec<_> = map.iter().collect();
                 pairs.sort_by_key(|(key, _)| *key);
                 let pairs = pairs.into_iter().map(|(key, value)| {
-                    Ok((self.any(keys, kind, &key.clone().into())?, self.any(values, &of, value)?))
+                    Ok((
+                        self.any(keys, kind, &key.clone().into())?,
+                        self.any(values, &of, value)?,
+                    ))
                 });
                 pairs.collect::<Result<Map, String>>()?.into()
             }
@@ -142,12 +187,18 @@ impl Decoder<'_> {
     /// Reads one pair of a map that is declared as a repeated message.
     fn entry(&mut self, map: &Schema, entry: &DynamicMessage) -> Result<(Value, Value), String> {
         let mut part = |name, schema| {
-            let field = entry.descriptor().get_field_by_name(name).ok_or("an entry is no pair")?;
+            let field = entry
+                .descriptor()
+                .get_field_by_name(name)
+                .ok_or("an entry is no pair")?;
             match field.supports_presence() && !entry.has_field(&field) {
                 true => Ok(Value::Null),
                 false => self.field(inner(schema)?, entry, &field),
             }
         };
-        Ok((part("key", map.key_schema())?, part("value", map.value_schema())?))
+        Ok((
+            part("key", map.key_schema())?,
+            part("value", map.value_schema())?,
+        ))
     }
 }

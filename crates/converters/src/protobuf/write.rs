@@ -25,7 +25,12 @@ pub(super) fn message(
         return fields(format, of, given, out);
     }
     match (logical::name_of(of.full_name()), wrapped(of)) {
-        (Some(name), _) => fields(format, of, of.fields().zip(&logical::fields(name, value)?).collect(), out),
+        (Some(name), _) => fields(
+            format,
+            of,
+            of.fields().zip(&logical::fields(name, value)?).collect(),
+            out,
+        ),
         (_, Some(only)) => field(format, &only, value, out),
         _ => Err(mismatch(of.full_name(), value)),
     }
@@ -44,9 +49,18 @@ fn collect<'v>(
             Value::Struct(union) if is_union(union.schema()) => collect(format, of, union, given)?,
             value => {
                 let scrubbed = || of.get_field_by_name(&format.naming.simple(&own.name).ok()?);
-                let lost =
-                    || format!("the registered schema has no field {}, so its value would be lost", own.name);
-                given.push((of.get_field_by_name(&own.name).or_else(scrubbed).ok_or_else(lost)?, value));
+                let lost = || {
+                    format!(
+                        "the registered schema has no field {}, so its value would be lost",
+                        own.name
+                    )
+                };
+                given.push((
+                    of.get_field_by_name(&own.name)
+                        .or_else(scrubbed)
+                        .ok_or_else(lost)?,
+                    value,
+                ));
             }
         }
     }
@@ -60,17 +74,26 @@ fn fields(
     out: &mut Vec<u8>,
 ) -> Result<(), String> {
     let is_given = |field: &FieldDescriptor| given.iter().any(|(known, _)| known == field);
-    if let Some(missing) = of.fields().find(|field| field.is_required() && !is_given(field)) {
+    if let Some(missing) = of
+        .fields()
+        .find(|field| field.is_required() && !is_given(field))
+    {
         return Err(format!("the required field {} is missing", missing.name()));
     }
     // A reader keeps only the last member of a oneof.
-    if let Some(oneof) =
-        of.oneofs().find(|it| it.fields().len() > 1 && it.fields().filter(is_given).count() > 1)
+    if let Some(oneof) = of
+        .oneofs()
+        .find(|it| it.fields().len() > 1 && it.fields().filter(is_given).count() > 1)
     {
-        return Err(format!("several members of the oneof {} have a value", oneof.name()));
+        return Err(format!(
+            "several members of the oneof {} have a value",
+            oneof.name()
+        ));
     }
     given.sort_by_key(|(field, _)| field.number());
-    given.iter().try_for_each(|(own, value)| field(format, own, value, out).map_err(within(own.name())))
+    given
+        .iter()
+        .try_for_each(|(own, value)| field(format, own, value, out).map_err(within(own.name())))
 }
 
 fn field(
@@ -83,7 +106,9 @@ fn field(
     match (value, &kind) {
         (Value::Map(map), Kind::Message(entry)) if is_repeated => {
             in_java_order(map).into_iter().try_for_each(|(key, value)| {
-                let parts = [("key", key), ("value", value)].into_iter().filter(|(_, part)| !part.is_null());
+                let parts = [("key", key), ("value", value)]
+                    .into_iter()
+                    .filter(|(_, part)| !part.is_null());
                 let given = parts
                     .map(|(name, part)| Some((entry.get_field_by_name(name)?, part)))
                     .collect::<Option<_>>();
@@ -92,11 +117,13 @@ fn field(
             })
         }
         (Value::Array(items), _) if of.is_packed() && !items.is_empty() => {
-            delimited(of, out, |out| items.iter().try_for_each(|item| scalar(&kind, item, out)))
+            delimited(of, out, |out| {
+                items.iter().try_for_each(|item| scalar(&kind, item, out))
+            })
         }
-        (Value::Array(items), _) if is_repeated => {
-            items.iter().try_for_each(|item| single(format, of, item, out))
-        }
+        (Value::Array(items), _) if is_repeated => items
+            .iter()
+            .try_for_each(|item| single(format, of, item, out)),
         _ if is_repeated => Err(mismatch("an array", value)),
         _ => {
             let start = out.len();
@@ -162,7 +189,9 @@ fn scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
                 .ok_or_else(|| format!("it is no value of {}", symbols.name()))?;
             encode_varint(i64::from(symbol.number()) as u64, out);
         }
-        (Kind::Int32 | Kind::Enum(_), _) => encode_varint(i64::from(integer::<i32>(value)?) as u64, out),
+        (Kind::Int32 | Kind::Enum(_), _) => {
+            encode_varint(i64::from(integer::<i32>(value)?) as u64, out)
+        }
         (Kind::Int64, _) => encode_varint(integer::<i64>(value)? as u64, out),
         (Kind::Uint32, _) => encode_varint(integer::<u32>(value)?.into(), out),
         (Kind::Uint64, _) => encode_varint(integer(value)?, out),
@@ -178,6 +207,10 @@ fn scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
 }
 
 fn integer<T: TryFrom<i64>>(value: &Value) -> Result<T, String> {
-    let number = value.as_i64().ok_or_else(|| mismatch("an integer", value))?;
-    number.try_into().map_err(|_| "the number is beyond the range of its field".to_owned())
+    let number = value
+        .as_i64()
+        .ok_or_else(|| mismatch("an integer", value))?;
+    number
+        .try_into()
+        .map_err(|_| "the number is beyond the range of its field".to_owned())
 }

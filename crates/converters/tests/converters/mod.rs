@@ -29,12 +29,18 @@ impl Node {
     async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let registry = Arc::new(Mutex::new(Registry::new(Config::default(), "cluster".to_owned())));
+        let registry = Arc::new(Mutex::new(Registry::new(
+            Config::default(),
+            "cluster".to_owned(),
+        )));
         let refusal = Arc::new(AtomicU16::new(0));
         let status = Arc::clone(&refusal);
         let handler: Handler = Arc::new(move |asked| {
-            let (registry, status, (head, body)) =
-                (registry.clone(), status.load(Ordering::SeqCst), asked.into_parts());
+            let (registry, status, (head, body)) = (
+                registry.clone(),
+                status.load(Ordering::SeqCst),
+                asked.into_parts(),
+            );
             Box::pin(async move {
                 if let Ok(status) = StatusCode::from_u16(status) {
                     return (status, "{}").into_response();
@@ -42,17 +48,34 @@ impl Node {
                 let body = axum::body::to_bytes(body, usize::MAX).await.unwrap().into();
                 let (method, target) = (head.method.to_string(), head.uri.to_string());
                 let mut registry = registry.lock().unwrap();
-                let response = registry.handle(&Request { method, target, body, ..Request::default() });
+                let response = registry.handle(&Request {
+                    method,
+                    target,
+                    body,
+                    ..Request::default()
+                });
                 for record in &response.records {
                     registry
-                        .apply(record.key.as_bytes(), record.value.as_deref().map(str::as_bytes), 1)
+                        .apply(
+                            record.key.as_bytes(),
+                            record.value.as_deref().map(str::as_bytes),
+                            1,
+                        )
                         .unwrap();
                 }
-                (StatusCode::from_u16(response.status).unwrap(), response.body).into_response()
+                (
+                    StatusCode::from_u16(response.status).unwrap(),
+                    response.body,
+                )
+                    .into_response()
             })
         });
         tokio::spawn(serve(listener, None, handler));
-        Self { client: Client::new(&url).unwrap(), url, refusal }
+        Self {
+            client: Client::new(&url).unwrap(),
+            url,
+            refusal,
+        }
     }
 
     fn converter(&self, format: &str, settings: &[(&str, &str)]) -> Driver {
@@ -62,14 +85,22 @@ impl Node {
     fn try_converter(&self, format: &str, settings: &[(&str, &str)]) -> Result<Driver, Error> {
         let class = ["AvroConverter", "ProtobufConverter", "JsonSchemaConverter"];
         let class = class[FORMATS.iter().position(|known| *known == format).unwrap()];
-        let usual = [("schema.registry.url", &*self.url), ("retries.wait.ms", "0")];
+        let usual = [
+            ("schema.registry.url", &*self.url),
+            ("retries.wait.ms", "0"),
+        ];
         new_converter(class, &[&usual, settings].concat()).map(Driver)
     }
 
     /// Registers a schema for the values of topic `t`, and returns the bytes that begin its records.
     async fn register(&self, format: &str, text: &str) -> Vec<u8> {
         let schema_type: SchemaType = serde_json::from_value(format.into()).unwrap();
-        let id = self.client.register("t-value", &Schema::new(schema_type, text)).await.unwrap().id;
+        let id = self
+            .client
+            .register("t-value", &Schema::new(schema_type, text))
+            .await
+            .unwrap()
+            .id;
         [&[0], &id.to_be_bytes()[..]].concat()
     }
 }
@@ -100,7 +131,10 @@ impl Driver {
 }
 
 fn new_converter(class: &str, settings: &[(&str, &str)]) -> Result<Arc<dyn Converter>, Error> {
-    let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let settings = settings
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+        .collect();
     Plugins::built_in()
         .with_all(klamm_converters::plugins())
         .any(class)

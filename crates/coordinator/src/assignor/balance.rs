@@ -42,28 +42,47 @@ impl Balance {
     fn new(subscribers: &Subscribers) -> Self {
         let mut subscribed: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (index, member) in subscribers.members.iter().enumerate() {
-            member.topics.iter().for_each(|topic| subscribed.entry(*topic).or_default().push(index));
+            member
+                .topics
+                .iter()
+                .for_each(|topic| subscribed.entry(*topic).or_default().push(index));
         }
         let mut loads = vec![0; subscribers.members.len()];
         let topic = |(id, members): (Uuid, Vec<usize>)| {
             let mut owners = vec![None; subscribers.partitions_of(id).len()];
             for &member in &members {
-                for &partition in subscribers.members[member].assigned.get(&id).into_iter().flatten() {
-                    if let Some(owner) = usize::try_from(partition).ok().and_then(|at| owners.get_mut(at)) {
+                for &partition in subscribers.members[member]
+                    .assigned
+                    .get(&id)
+                    .into_iter()
+                    .flatten()
+                {
+                    if let Some(owner) = usize::try_from(partition)
+                        .ok()
+                        .and_then(|at| owners.get_mut(at))
+                    {
                         *owner = Some(member);
                         loads[member] += 1;
                     }
                 }
             }
-            Topic { id, subscribers: members, owners }
+            Topic {
+                id,
+                subscribers: members,
+                owners,
+            }
         };
         let mut topics: Vec<Topic> = subscribed.into_iter().map(topic).collect();
         // Those first whose subscribers have to take most, and of these the ones that fewest can take.
         topics.sort_by(|left, right| {
-            let (left_weight, right_weight) =
-                (left.owners.len() * right.subscribers.len(), right.owners.len() * left.subscribers.len());
+            let (left_weight, right_weight) = (
+                left.owners.len() * right.subscribers.len(),
+                right.owners.len() * left.subscribers.len(),
+            );
             let by_weight = right_weight.cmp(&left_weight);
-            by_weight.then(left.subscribers.len().cmp(&right.subscribers.len())).then(left.id.cmp(&right.id))
+            by_weight
+                .then(left.subscribers.len().cmp(&right.subscribers.len()))
+                .then(left.id.cmp(&right.id))
         });
         Self { topics, loads }
     }
@@ -72,7 +91,9 @@ impl Balance {
         for topic in &mut self.topics {
             let mut waiting = least_loaded_first(&topic.subscribers, &self.loads);
             for owner in topic.owners.iter_mut().filter(|owner| owner.is_none()) {
-                let Some(Reverse((load, place, member))) = waiting.pop() else { break };
+                let Some(Reverse((load, place, member))) = waiting.pop() else {
+                    break;
+                };
                 *owner = Some(member);
                 self.loads[member] += 1;
                 waiting.push(Reverse((load + 1, place, member)));
@@ -81,8 +102,9 @@ impl Balance {
     }
 
     fn even_out(&mut self) {
-        let shared: Vec<usize> =
-            (0..self.topics.len()).filter(|&index| self.topics[index].subscribers.len() > 1).collect();
+        let shared: Vec<usize> = (0..self.topics.len())
+            .filter(|&index| self.topics[index].subscribers.len() > 1)
+            .collect();
         let mut last_moved = None;
         for _ in 0..ROUNDS_MAX {
             for &index in &shared {
@@ -106,7 +128,9 @@ impl Balance {
         let mut takers = least_loaded_first(&topic.subscribers, loads);
         let mut has_moved = false;
         while let Some((giver_load, partition)) = givers.next(loads) {
-            let Some(Reverse((taker_load, place, taker))) = takers.pop() else { break };
+            let Some(Reverse((taker_load, place, taker))) = takers.pop() else {
+                break;
+            };
             if giver_load <= taker_load + 1 {
                 break;
             }
@@ -124,7 +148,10 @@ impl Balance {
         for topic in self.topics {
             for (partition, owner) in (0..).zip(topic.owners) {
                 if let Some(member) = owner {
-                    assigned[member].entry(topic.id).or_default().insert(partition);
+                    assigned[member]
+                        .entry(topic.id)
+                        .or_default()
+                        .insert(partition);
                 }
             }
         }
@@ -133,9 +160,14 @@ impl Balance {
 }
 
 /// Members by load; among equals the one that had less at first, then the first.
-fn least_loaded_first(members: &[usize], loads: &[usize]) -> BinaryHeap<Reverse<(usize, usize, usize)>> {
+fn least_loaded_first(
+    members: &[usize],
+    loads: &[usize],
+) -> BinaryHeap<Reverse<(usize, usize, usize)>> {
     let places = (0..).zip(sorted_by_load(members, loads));
-    places.map(|(place, member)| Reverse((loads[member], place, member))).collect()
+    places
+        .map(|(place, member)| Reverse((loads[member], place, member)))
+        .collect()
 }
 
 fn sorted_by_load(members: &[usize], loads: &[usize]) -> Vec<usize> {
@@ -167,11 +199,20 @@ impl Givers {
         let members = sorted_by_load(&topic.subscribers, loads);
         let mut partitions: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (partition, owner) in topic.owners.iter().enumerate() {
-            owner.iter().for_each(|&owner| partitions.entry(owner).or_default().push(partition));
+            owner
+                .iter()
+                .for_each(|&owner| partitions.entry(owner).or_default().push(partition));
         }
         let load = members.last().map_or(0, |&member| loads[member]) + 1;
         let count = members.len();
-        Self { members, start: count, end: count, next: count, load, partitions }
+        Self {
+            members,
+            start: count,
+            end: count,
+            next: count,
+            load,
+            partitions,
+        }
     }
 
     /// The next partition to give, and how many its owner had when the round began.
@@ -181,7 +222,11 @@ impl Givers {
                 self.begin_round(loads);
             }
             self.next = self.next.checked_sub(1)?;
-            match self.partitions.get_mut(&self.members[self.next]).and_then(Vec::pop) {
+            match self
+                .partitions
+                .get_mut(&self.members[self.next])
+                .and_then(Vec::pop)
+            {
                 Some(partition) => return Some((self.load, partition)),
                 None => {
                     self.end -= 1;

@@ -58,7 +58,9 @@ impl ConsumerAssignor {
     /// The assignor that members and settings call `name`.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
+        [Self::Uniform, Self::Range]
+            .into_iter()
+            .find(|assignor| assignor.name() == name)
     }
 
     /// As members and settings call it.

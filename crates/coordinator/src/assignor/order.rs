@@ -21,7 +21,9 @@ pub(super) fn of_hash_map<K: AsRef<str>>(keys: &[K], capacity: usize) -> Vec<usi
 
 /// Java's hash of a string, as its hash map spreads it.
 fn hash(text: &str) -> u32 {
-    let hash = text.encode_utf16().fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+    let hash = text.encode_utf16().fold(0_u32, |hash, unit| {
+        hash.wrapping_mul(31).wrapping_add(unit.into())
+    });
     hash ^ (hash >> 16)
 }
 

@@ -23,7 +23,14 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     }
     let cut = |(&topic, &count): (&Uuid, &i32)| {
         let partitions = subscribers.partitions_of(topic).end;
-        (topic, Topic { next: 0, share: partitions / count, extra: partitions % count })
+        (
+            topic,
+            Topic {
+                next: 0,
+                share: partitions / count,
+                extra: partitions % count,
+            },
+        )
     };
     let mut topics: BTreeMap<Uuid, Topic> = subscriber_counts.iter().map(cut).collect();
 
@@ -31,12 +38,17 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     let mut order: Vec<usize> = (0..members.len()).collect();
     order.sort_by_key(|&index| {
         let member = &members[index];
-        (member.instance_id.is_none(), member.instance_id.as_ref().unwrap_or(&member.id))
+        (
+            member.instance_id.is_none(),
+            member.instance_id.as_ref().unwrap_or(&member.id),
+        )
     });
     let mut assigned = vec![Partitions::new(); members.len()];
     for index in order {
         for id in members[index].topics.iter() {
-            let Some(topic) = topics.get_mut(id) else { continue };
+            let Some(topic) = topics.get_mut(id) else {
+                continue;
+            };
             let run = topic.take_run();
             if !run.is_empty() {
                 assigned[index].insert(*id, run.collect());

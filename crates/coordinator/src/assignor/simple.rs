@@ -20,26 +20,51 @@ pub fn assign(subscribers: &Subscribers, assignable: &Partitions) -> Vec<Partiti
     let mut assigned = vec![Partitions::new(); members.len()];
     let all: Vec<usize> = (0..members.len()).collect();
     if subscribers.is_uniform {
-        let topics = members.first().into_iter().flat_map(|member| member.topics.iter());
-        let pool = topics.flat_map(|topic| partitions_of(*topic, assignable)).collect();
+        let topics = members
+            .first()
+            .into_iter()
+            .flat_map(|member| member.topics.iter());
+        let pool = topics
+            .flat_map(|topic| partitions_of(*topic, assignable))
+            .collect();
         share(subscribers, &all, pool, &mut assigned);
         return assigned;
     }
-    let topics: BTreeSet<Uuid> = members.iter().flat_map(|member| member.topics.iter().copied()).collect();
+    let topics: BTreeSet<Uuid> = members
+        .iter()
+        .flat_map(|member| member.topics.iter().copied())
+        .collect();
     for topic in topics {
-        let interested: Vec<usize> =
-            all.iter().copied().filter(|member| members[*member].topics.contains(&topic)).collect();
-        share(subscribers, &interested, partitions_of(topic, assignable).collect(), &mut assigned);
+        let interested: Vec<usize> = all
+            .iter()
+            .copied()
+            .filter(|member| members[*member].topics.contains(&topic))
+            .collect();
+        share(
+            subscribers,
+            &interested,
+            partitions_of(topic, assignable).collect(),
+            &mut assigned,
+        );
     }
     assigned
 }
 
 fn partitions_of(topic: Uuid, assignable: &Partitions) -> impl Iterator<Item = Partition> {
-    assignable.get(&topic).into_iter().flatten().map(move |index| (topic, *index))
+    assignable
+        .get(&topic)
+        .into_iter()
+        .flatten()
+        .map(move |index| (topic, *index))
 }
 
 /// Shares the partitions of `pool` out among `members`.
-fn share(subscribers: &Subscribers, members: &[usize], pool: Vec<Partition>, assigned: &mut [Partitions]) {
+fn share(
+    subscribers: &Subscribers,
+    members: &[usize],
+    pool: Vec<Partition>,
+    assigned: &mut [Partitions],
+) {
     if members.is_empty() || pool.is_empty() {
         return;
     }
@@ -64,13 +89,15 @@ struct Holdings {
 impl Holdings {
     /// What members have of the pool from before.
     fn new(subscribers: &Subscribers, members: &[usize], pool: Vec<Partition>) -> Self {
-        let mut holders: BTreeMap<_, _> =
-            pool.into_iter().map(|partition| (partition, BTreeSet::new())).collect();
+        let mut holders: BTreeMap<_, _> = pool
+            .into_iter()
+            .map(|partition| (partition, BTreeSet::new()))
+            .collect();
         let mut held = vec![BTreeSet::new(); members.len()];
         for (place, member) in members.iter().enumerate() {
             let before = subscribers.members[*member].assigned.iter();
-            for partition in
-                before.flat_map(|(topic, indexes)| indexes.iter().map(move |index| (*topic, *index)))
+            for partition in before
+                .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (*topic, *index)))
             {
                 if let Some(holders) = holders.get_mut(&partition) {
                     holders.insert(place);
@@ -91,24 +118,34 @@ impl Holdings {
     /// Members with too many partitions give up those that most others have too.
     fn take_from_overfilled(&mut self, holders_wanted: usize) {
         for place in 0..self.held.len() {
-            let excess = self.held[place].len().saturating_sub(self.wanted(place, holders_wanted));
+            let excess = self.held[place]
+                .len()
+                .saturating_sub(self.wanted(place, holders_wanted));
             if excess > 0 {
                 let mut held: Vec<_> = self.held[place].iter().copied().collect();
                 held.sort_by_key(|partition| (Reverse(self.holders[partition].len()), *partition));
-                held.iter().take(excess).for_each(|partition| self.take(place, partition));
+                held.iter()
+                    .take(excess)
+                    .for_each(|partition| self.take(place, partition));
             }
         }
     }
 
     /// Partitions that too many members have are taken from those that have the most.
     fn take_from_overshared(&mut self, holders_wanted: usize) {
-        let overshared = self.holders.iter().filter(|(_, holders)| holders.len() > holders_wanted);
+        let overshared = self
+            .holders
+            .iter()
+            .filter(|(_, holders)| holders.len() > holders_wanted);
         let overshared: Vec<_> = overshared.map(|(partition, _)| *partition).collect();
         for partition in overshared {
             let mut holders: Vec<_> = self.holders[&partition].iter().copied().collect();
             holders.sort_by_key(|place| Reverse((self.held[*place].len(), *place)));
             let excess = holders.len() - holders_wanted;
-            holders.iter().take(excess).for_each(|place| self.take(*place, &partition));
+            holders
+                .iter()
+                .take(excess)
+                .for_each(|place| self.take(*place, &partition));
         }
     }
 
@@ -121,9 +158,12 @@ impl Holdings {
 
     /// Gives partitions that too few members have to those with too few partitions, by turns.
     fn hand_out(&mut self, holders_wanted: usize) {
-        let wanted: Vec<_> = (0..self.held.len()).map(|place| self.wanted(place, holders_wanted)).collect();
-        let mut waiting: VecDeque<usize> =
-            (0..self.held.len()).filter(|place| self.held[*place].len() < wanted[*place]).collect();
+        let wanted: Vec<_> = (0..self.held.len())
+            .map(|place| self.wanted(place, holders_wanted))
+            .collect();
+        let mut waiting: VecDeque<usize> = (0..self.held.len())
+            .filter(|place| self.held[*place].len() < wanted[*place])
+            .collect();
         for (partition, holders) in &mut self.holders {
             let mut passed_over = Vec::new();
             while holders.len() < holders_wanted
@@ -138,7 +178,10 @@ impl Holdings {
                     waiting.push_back(place);
                 }
             }
-            passed_over.into_iter().rev().for_each(|place| waiting.push_front(place));
+            passed_over
+                .into_iter()
+                .rev()
+                .for_each(|place| waiting.push_front(place));
         }
     }
 }

@@ -69,7 +69,10 @@ impl TaskGroup {
         let mut assignment = Assignment::new(self);
         assignment.assign_active(self.tasks(|_| true));
         if self.standby_replicas > 0 {
-            assignment.assign_standby(self.tasks(|source| source.is_stateful), self.standby_replicas);
+            assignment.assign_standby(
+                self.tasks(|source| source.is_stateful),
+                self.standby_replicas,
+            );
         }
         assignment.assigned
     }
@@ -77,7 +80,9 @@ impl TaskGroup {
     fn tasks(&self, is_wanted: impl Fn(&TaskSource) -> bool) -> Vec<TaskId> {
         let sources = self.sources.iter().filter(|source| is_wanted(source));
         sources
-            .flat_map(|source| (0..source.tasks).map(|index| (Arc::clone(&source.subtopology), index)))
+            .flat_map(|source| {
+                (0..source.tasks).map(|index| (Arc::clone(&source.subtopology), index))
+            })
             .collect()
     }
 }
@@ -98,7 +103,11 @@ struct Quota {
 impl Quota {
     fn new(tasks: i64, members: usize) -> Self {
         let members = members as i64;
-        Self { tasks, members, share: share(tasks, members) }
+        Self {
+            tasks,
+            members,
+            share: share(tasks, members),
+        }
     }
 
     /// A member has `count` tasks now.
@@ -112,7 +121,11 @@ impl Quota {
 }
 
 fn share(tasks: i64, members: i64) -> i64 {
-    if members == 0 { 0 } else { tasks / members + i64::from(tasks % members > 0) }
+    if members == 0 {
+        0
+    } else {
+        tasks / members + i64::from(tasks % members > 0)
+    }
 }
 
 struct Process {
@@ -171,7 +184,11 @@ impl<'g> Assignment<'g> {
             processes[process].members.push(member);
             process_of[member] = process;
         }
-        let active: i64 = group.sources.iter().map(|source| i64::from(source.tasks)).sum();
+        let active: i64 = group
+            .sources
+            .iter()
+            .map(|source| i64::from(source.tasks))
+            .sum();
         let stateful = group.sources.iter().filter(|source| source.is_stateful);
         let copies: i64 = stateful.map(|source| i64::from(source.tasks)).sum();
         Self {
@@ -184,7 +201,10 @@ impl<'g> Assignment<'g> {
             previous: previous(members, &order),
             copies: ranked_copies(members, &order),
             active_quota: Quota::new(active, members.len()),
-            quota: Quota::new(active + copies * group.standby_replicas as i64, members.len()),
+            quota: Quota::new(
+                active + copies * group.standby_replicas as i64,
+                members.len(),
+            ),
         }
     }
 
@@ -208,7 +228,8 @@ impl<'g> Assignment<'g> {
     }
 
     fn give_within_share(&mut self, member: Option<usize>, task: &TaskId) -> bool {
-        let Some(member) = member.filter(|&member| self.counts[member] < self.active_quota.share) else {
+        let Some(member) = member.filter(|&member| self.counts[member] < self.active_quota.share)
+        else {
             return false;
         };
         self.give_directly(member, task, Role::Active);
@@ -239,9 +260,15 @@ impl<'g> Assignment<'g> {
     fn give_copy_to_owner(&mut self, task: &TaskId) -> bool {
         let has_room = |all: &Self, member: usize| all.counts[member] < all.quota.share;
         let previous = self.previous.get(task).copied();
-        let previous = previous.filter(|&member| !self.has_task(member, task) && has_room(self, member));
-        let copy = || self.least_loaded_copy(task, Role::Standby).filter(|&member| has_room(self, member));
-        let Some(member) = previous.or_else(copy) else { return false };
+        let previous =
+            previous.filter(|&member| !self.has_task(member, task) && has_room(self, member));
+        let copy = || {
+            self.least_loaded_copy(task, Role::Standby)
+                .filter(|&member| has_room(self, member))
+        };
+        let Some(member) = previous.or_else(copy) else {
+            return false;
+        };
         self.give_directly(member, task, Role::Standby);
         true
     }
@@ -258,7 +285,9 @@ impl<'g> Assignment<'g> {
                 break;
             }
         }
-        seen.into_iter().rev().for_each(|process| queue.push(self.processes[process].load(), process));
+        seen.into_iter()
+            .rev()
+            .for_each(|process| queue.push(self.processes[process].load(), process));
         is_given
     }
 
@@ -273,8 +302,12 @@ impl<'g> Assignment<'g> {
             if role == Role::Standby && self.has_task(member, task) {
                 continue;
             }
-            let (load, count) = (self.processes[self.process_of[member]].load(), self.counts[member]);
-            if best.is_none_or(|(_, best_load, best_count)| load < best_load && count < best_count) {
+            let (load, count) = (
+                self.processes[self.process_of[member]].load(),
+                self.counts[member],
+            );
+            if best.is_none_or(|(_, best_load, best_count)| load < best_load && count < best_count)
+            {
                 best = Some((member, load, count));
             }
         }
@@ -282,7 +315,11 @@ impl<'g> Assignment<'g> {
     }
 
     fn processes_by_load(&self) -> LeastLoaded<f64> {
-        LeastLoaded::of(self.process_order.iter().map(|&process| (self.processes[process].load(), process)))
+        LeastLoaded::of(
+            self.process_order
+                .iter()
+                .map(|&process| (self.processes[process].load(), process)),
+        )
     }
 
     fn give_directly(&mut self, member: usize, task: &TaskId, role: Role) {
@@ -297,8 +334,13 @@ impl<'g> Assignment<'g> {
             return self.give(member, task, role);
         }
         let mut by_load = kept.unwrap_or_else(|| {
-            let ids: Vec<&str> = members.iter().map(|&member| &*self.members[member].id).collect();
-            let order = of_hash_map(&ids, DEFAULT_CAPACITY).into_iter().map(|place| members[place]);
+            let ids: Vec<&str> = members
+                .iter()
+                .map(|&member| &*self.members[member].id)
+                .collect();
+            let order = of_hash_map(&ids, DEFAULT_CAPACITY)
+                .into_iter()
+                .map(|place| members[place]);
             LeastLoaded::of(order.map(|member| (self.counts[member], member)))
         });
         if let Some(member) = by_load.pop() {
@@ -325,20 +367,35 @@ impl<'g> Assignment<'g> {
 }
 
 fn previous<'g>(members: &'g [TaskRunner], order: &[usize]) -> HashMap<&'g TaskId, usize> {
-    let runs = |&member: &usize| members[member].active.iter().map(move |task| (task, member));
+    let runs = |&member: &usize| {
+        members[member]
+            .active
+            .iter()
+            .map(move |task| (task, member))
+    };
     order.iter().flat_map(runs).collect()
 }
 
 /// Standby tasks count for more than state that a member found on its disk, and then what is further.
-fn ranked_copies<'g>(members: &'g [TaskRunner], order: &[usize]) -> HashMap<&'g TaskId, Vec<usize>> {
+fn ranked_copies<'g>(
+    members: &'g [TaskRunner],
+    order: &[usize],
+) -> HashMap<&'g TaskId, Vec<usize>> {
     let mut copies: HashMap<&TaskId, Vec<(bool, i64, usize)>> = HashMap::new();
     for &place in order {
         let member = &members[place];
         for task in &member.standby {
             let offset = member.offsets.get(task).copied().unwrap_or_default();
-            copies.entry(task).or_default().push((false, -offset, place));
+            copies
+                .entry(task)
+                .or_default()
+                .push((false, -offset, place));
         }
-        for (task, offset) in member.offsets.iter().filter(|(task, _)| !member.standby.contains(task)) {
+        for (task, offset) in member
+            .offsets
+            .iter()
+            .filter(|(task, _)| !member.standby.contains(task))
+        {
             copies.entry(task).or_default().push((true, -offset, place));
         }
     }
@@ -346,5 +403,8 @@ fn ranked_copies<'g>(members: &'g [TaskRunner], order: &[usize]) -> HashMap<&'g 
         ranked.sort_by_key(|(is_found, offset, _)| (*is_found, *offset));
         ranked.into_iter().map(|(_, _, member)| member).collect()
     };
-    copies.into_iter().map(|(task, ranked)| (task, rank(ranked))).collect()
+    copies
+        .into_iter()
+        .map(|(task, ranked)| (task, rank(ranked)))
+        .collect()
 }

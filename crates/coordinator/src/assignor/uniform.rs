@@ -10,7 +10,10 @@ use super::{Partitions, Subscribers};
 pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     let members = &subscribers.members;
     let topics = &members[0].topics;
-    let total: usize = topics.iter().map(|topic| subscribers.partitions_of(*topic).len()).sum();
+    let total: usize = topics
+        .iter()
+        .map(|topic| subscribers.partitions_of(*topic).len())
+        .sum();
     let mut free = unassigned(subscribers, topics);
     let share = total / members.len();
     let mut extra = total % members.len();
@@ -19,7 +22,12 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     let mut wanted = Vec::with_capacity(members.len());
     for (index, member) in members.iter().enumerate() {
         let may_have_extra = extra > 0;
-        let (kept, mut room) = keep(&member.assigned, topics, share + usize::from(may_have_extra), &mut free);
+        let (kept, mut room) = keep(
+            &member.assigned,
+            topics,
+            share + usize::from(may_have_extra),
+            &mut free,
+        );
         // One more than its share only if it holds it already, or if no later member could take it.
         let has_extra = may_have_extra && (room == 0 || members.len() - index <= extra);
         if may_have_extra && !has_extra {
@@ -47,9 +55,13 @@ fn unassigned(subscribers: &Subscribers, topics: &BTreeSet<Uuid>) -> Vec<(Uuid, 
         .filter(|(topic, _)| topics.contains(topic))
         .flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
         .collect();
-    let all =
-        topics.iter().flat_map(|&topic| subscribers.partitions_of(topic).map(move |index| (topic, index)));
-    all.filter(|partition| !assigned.contains(partition)).collect()
+    let all = topics.iter().flat_map(|&topic| {
+        subscribers
+            .partitions_of(topic)
+            .map(move |index| (topic, index))
+    });
+    all.filter(|partition| !assigned.contains(partition))
+        .collect()
 }
 
 /// What a member keeps, and for how many more it has room. What it has too much of becomes free.
@@ -63,7 +75,12 @@ fn keep(
     let mut kept = Partitions::new();
     for (topic, partitions) in assigned.iter().filter(|(topic, _)| topics.contains(topic)) {
         let staying: BTreeSet<i32> = partitions.iter().take(room).copied().collect();
-        free.extend(partitions.iter().skip(staying.len()).map(|partition| (*topic, *partition)));
+        free.extend(
+            partitions
+                .iter()
+                .skip(staying.len())
+                .map(|partition| (*topic, *partition)),
+        );
         room -= staying.len();
         if !staying.is_empty() {
             kept.insert(*topic, staying);

@@ -9,13 +9,19 @@ use super::member::Member;
 impl ClassicGroup {
     /// What members offered is told in a stable group only; before, there is no protocol it would be for.
     pub(crate) fn describe(&self) -> DescribedGroup<'static> {
-        let protocol = self.protocol_name.as_deref().filter(|_| self.state == GroupState::Stable);
+        let protocol = self
+            .protocol_name
+            .as_deref()
+            .filter(|_| self.state == GroupState::Stable);
         let describe = |member: &Member| DescribedGroupMember {
             member_id: member.id.to_string().into(),
             group_instance_id: member.instance_id.as_deref().map(|id| id.to_owned().into()),
             client_id: member.client_id.to_string().into(),
             client_host: member.client_host.to_string().into(),
-            member_metadata: protocol.map_or(&[][..], |name| member.metadata(name)).to_vec().into(),
+            member_metadata: protocol
+                .map_or(&[][..], |name| member.metadata(name))
+                .to_vec()
+                .into(),
             member_assignment: member.assignment.clone().into(),
         };
         DescribedGroup {
@@ -38,6 +44,10 @@ impl ClassicGroup {
     }
 
     fn protocol_type_name(&self) -> std::borrow::Cow<'static, str> {
-        self.protocol_type.as_deref().unwrap_or_default().to_owned().into()
+        self.protocol_type
+            .as_deref()
+            .unwrap_or_default()
+            .to_owned()
+            .into()
     }
 }

@@ -146,7 +146,9 @@ impl ClassicGroup {
     pub(crate) fn expiry(&self) -> Expiry {
         match self.state {
             _ if self.protocol_type.is_none() => Expiry::SinceCommit,
-            GroupState::Empty => self.state_since_ms.map_or(Expiry::SinceCommit, Expiry::Since),
+            GroupState::Empty => self
+                .state_since_ms
+                .map_or(Expiry::SinceCommit, Expiry::Since),
             GroupState::Stable if self.subscribed_topics.is_some() => Expiry::SinceCommit,
             _ => Expiry::Never,
         }
@@ -155,7 +157,11 @@ impl ClassicGroup {
     /// Whether offsets of `topic` are in use. A consumer group whose subscriptions cannot be told counts as
     /// subscribed to everything.
     pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
-        self.subscribed_topics.as_ref().map_or(self.uses_consumer_protocol(), |topics| topics.contains(topic))
+        self.subscribed_topics
+            .as_ref()
+            .map_or(self.uses_consumer_protocol(), |topics| {
+                topics.contains(topic)
+            })
     }
 
     pub(super) fn is_leader(&self, member_id: &str) -> bool {
@@ -183,7 +189,11 @@ impl ClassicGroup {
                 Some(_) => {}
             }
         }
-        if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UNKNOWN_MEMBER_ID) }
+        if self.members.contains_key(member_id) {
+            Ok(())
+        } else {
+            Err(ErrorCode::UNKNOWN_MEMBER_ID)
+        }
     }
 
     /// Adds a member that waits for the answer to its join, if `parked` is given.
@@ -193,7 +203,8 @@ impl ClassicGroup {
         }
         self.leader.get_or_insert_with(|| Arc::clone(&member.id));
         if let Some(instance_id) = &member.instance_id {
-            self.static_members.insert(instance_id.clone(), Arc::clone(&member.id));
+            self.static_members
+                .insert(instance_id.clone(), Arc::clone(&member.id));
         }
         self.pending_members.remove(&member.id);
         self.count_offers(&member.subscription.protocols);
@@ -231,7 +242,8 @@ impl ClassicGroup {
         member.session = None;
         member.is_new = false;
         if let Some(instance_id) = &member.instance_id {
-            self.static_members.insert(instance_id.clone(), Arc::clone(new_id));
+            self.static_members
+                .insert(instance_id.clone(), Arc::clone(new_id));
         }
         if self.is_leader(old_id) {
             self.leader = Some(Arc::clone(new_id));
@@ -252,7 +264,9 @@ impl ClassicGroup {
 
     /// Replaces what the member subscribed to.
     pub(super) fn resubscribe(&mut self, member_id: &str, subscription: Subscription) {
-        let Some(member) = self.members.get_mut(member_id) else { return };
+        let Some(member) = self.members.get_mut(member_id) else {
+            return;
+        };
         let old = std::mem::replace(&mut member.subscription, subscription);
         let new = member.subscription.protocols.clone();
         self.uncount_offers(&old.protocols);
@@ -284,15 +298,24 @@ impl ClassicGroup {
         if self.leader.as_ref().is_some_and(has_joined) {
             return true;
         }
-        let joined = self.members.values().find(|member| member.is_awaiting_join());
-        let Some(elected) = joined.map(|member| Arc::clone(&member.id)) else { return false };
+        let joined = self
+            .members
+            .values()
+            .find(|member| member.is_awaiting_join());
+        let Some(elected) = joined.map(|member| Arc::clone(&member.id)) else {
+            return false;
+        };
         self.leader = Some(elected);
         true
     }
 
     /// The longest any member wants to be waited for.
     pub(super) fn rebalance_timeout_ms(&self) -> i64 {
-        let longest = self.members.values().map(|member| member.subscription.rebalance_timeout_ms).max();
+        let longest = self
+            .members
+            .values()
+            .map(|member| member.subscription.rebalance_timeout_ms)
+            .max();
         i64::from(longest.unwrap_or(0).max(0))
     }
 
@@ -302,7 +325,9 @@ impl ClassicGroup {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|offered| self.is_offered_by_all(&offered.name))
+            && protocols
+                .iter()
+                .any(|offered| self.is_offered_by_all(&offered.name))
     }
 
     /// The protocol with the most votes: each member votes for the first of its own that all support. Among
@@ -311,14 +336,18 @@ impl ClassicGroup {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
             let offered = member.subscription.protocols.iter();
-            if let Some(choice) =
-                offered.map(|protocol| &*protocol.name).find(|name| self.is_offered_by_all(name))
+            if let Some(choice) = offered
+                .map(|protocol| &*protocol.name)
+                .find(|name| self.is_offered_by_all(name))
             {
                 *votes.entry(choice).or_default() += 1;
             }
         }
         let most = votes.values().copied().max()?;
-        votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name.into())
+        votes
+            .into_iter()
+            .find(|(_, count)| *count == most)
+            .map(|(name, _)| name.into())
     }
 
     /// Starts the next generation with the members there are.
@@ -326,7 +355,11 @@ impl ClassicGroup {
         self.generation = self.generation.wrapping_add(1);
         self.protocol_name = self.select_protocol();
         self.subscribed_topics = self.compute_subscribed_topics();
-        let next = if self.members.is_empty() { GroupState::Empty } else { GroupState::CompletingRebalance };
+        let next = if self.members.is_empty() {
+            GroupState::Empty
+        } else {
+            GroupState::CompletingRebalance
+        };
         self.enter(next, wall_ms);
         self.pending_sync.clear();
     }
@@ -372,5 +405,11 @@ impl ClassicGroup {
 fn subscribed_topics(subscription: &[u8]) -> Option<Vec<Box<str>>> {
     let (_version, fields) = subscription.split_first_chunk::<2>()?;
     let parsed = ConsumerProtocolSubscription::decode(&mut Reader::new(fields), 0).ok()?;
-    Some(parsed.topics.iter().map(|topic| topic.as_ref().into()).collect())
+    Some(
+        parsed
+            .topics
+            .iter()
+            .map(|topic| topic.as_ref().into())
+            .collect(),
+    )
 }

@@ -23,7 +23,9 @@ impl ClassicGroup {
         self.hear_from(turn, member_id);
         match self.state {
             GroupState::PreparingRebalance => ErrorCode::REBALANCE_IN_PROGRESS,
-            GroupState::Empty | GroupState::CompletingRebalance | GroupState::Stable => ErrorCode::NONE,
+            GroupState::Empty | GroupState::CompletingRebalance | GroupState::Stable => {
+                ErrorCode::NONE
+            }
         }
     }
 

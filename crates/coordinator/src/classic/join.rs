@@ -47,7 +47,10 @@ impl ClassicGroup {
     /// Handles a join. `random` becomes part of the member's id, if it needs one.
     pub(crate) fn join(&mut self, turn: &mut Turn<'_>, join: Join<'_>, random: u128) {
         if !self.has_room_for(join.member_id, turn.settings.group_max_size) {
-            turn.answer_join(join.parked, join_error("", ErrorCode::GROUP_MAX_SIZE_REACHED));
+            turn.answer_join(
+                join.parked,
+                join_error("", ErrorCode::GROUP_MAX_SIZE_REACHED),
+            );
             return self.leave_out(turn, join.member_id);
         }
         if !self.supports(join.protocol_type, &join.subscription.protocols) {
@@ -73,7 +76,10 @@ impl ClassicGroup {
 
     fn join_new(&mut self, turn: &mut Turn<'_>, join: Join<'_>, random: u128) {
         let new_id = generate_member_id(join.instance_id.unwrap_or(join.client_id), random);
-        let holder = join.instance_id.and_then(|instance_id| self.static_members.get(instance_id)).cloned();
+        let holder = join
+            .instance_id
+            .and_then(|instance_id| self.static_members.get(instance_id))
+            .cloned();
         if let Some(old_id) = holder {
             self.replace_static_member(turn, join, &old_id, &new_id);
         } else if join.instance_id.is_none() && join.parked.api_version >= MEMBER_ID_REQUIRED_FROM {
@@ -86,8 +92,13 @@ impl ClassicGroup {
     fn ask_to_join_again(&mut self, turn: &mut Turn<'_>, join: &Join<'_>, new_id: Arc<str>) {
         let mut timer = None;
         let session_timeout_ms = i64::from(join.subscription.session_timeout_ms);
-        turn.schedule(&mut timer, session_timeout_ms, &self.id, || Guards::Session(Arc::clone(&new_id)));
-        turn.answer_join(join.parked, join_error(&new_id, ErrorCode::MEMBER_ID_REQUIRED));
+        turn.schedule(&mut timer, session_timeout_ms, &self.id, || {
+            Guards::Session(Arc::clone(&new_id))
+        });
+        turn.answer_join(
+            join.parked,
+            join_error(&new_id, ErrorCode::MEMBER_ID_REQUIRED),
+        );
         self.pending_members.insert(new_id, timer);
     }
 
@@ -119,12 +130,19 @@ impl ClassicGroup {
                 self.answer_joined(turn, join.member_id, join.parked);
             }
             GroupState::Empty => {
-                turn.answer_join(join.parked, join_error(join.member_id, ErrorCode::UNKNOWN_MEMBER_ID));
+                turn.answer_join(
+                    join.parked,
+                    join_error(join.member_id, ErrorCode::UNKNOWN_MEMBER_ID),
+                );
             }
             // A leader joins anew in a stable group when it wants a rebalance, as when its topics have
             // changed.
             _ => {
-                let why = if has_changed { "changed its subscription" } else { "asked for it" };
+                let why = if has_changed {
+                    "changed its subscription"
+                } else {
+                    "asked for it"
+                };
                 let reason = format!("member {} {why}", join.member_id);
                 self.resubscribe_and_rebalance(turn, join, reason);
             }
@@ -139,7 +157,10 @@ impl ClassicGroup {
 
     pub(super) fn wait_for_join(&mut self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
         if let Some(superseded) = self.park_join(member_id, parked) {
-            turn.answer_join(superseded, join_error(member_id, ErrorCode::REBALANCE_IN_PROGRESS));
+            turn.answer_join(
+                superseded,
+                join_error(member_id, ErrorCode::REBALANCE_IN_PROGRESS),
+            );
         }
     }
 
@@ -160,9 +181,12 @@ impl ClassicGroup {
             parked_join: None,
             parked_sync: None,
         };
-        turn.schedule(&mut member.session, NEW_MEMBER_JOIN_TIMEOUT_MS, &self.id, || {
-            Guards::Session(member_id)
-        });
+        turn.schedule(
+            &mut member.session,
+            NEW_MEMBER_JOIN_TIMEOUT_MS,
+            &self.id,
+            || Guards::Session(member_id),
+        );
         self.add(member, join.protocol_type, Some(join.parked));
         self.rebalance_or_complete_join(turn, reason);
     }
@@ -187,16 +211,32 @@ impl ClassicGroup {
     /// stable group nobody does: there is nothing to assign.
     pub(super) fn answer_joined(&self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
         let assigns = self.state == GroupState::CompletingRebalance && self.is_leader(member_id);
-        let members = if assigns { self.joined_members() } else { Vec::new() };
-        turn.answer_join(parked, JoinGroupResponse { members, ..self.joined(member_id) });
+        let members = if assigns {
+            self.joined_members()
+        } else {
+            Vec::new()
+        };
+        turn.answer_join(
+            parked,
+            JoinGroupResponse {
+                members,
+                ..self.joined(member_id)
+            },
+        );
     }
 
     /// The answer to a join that succeeded, without the list of members.
     pub(super) fn joined(&self, member_id: &str) -> JoinGroupResponse<'static> {
         JoinGroupResponse {
             generation_id: self.generation,
-            protocol_type: self.protocol_type.as_deref().map(|name| name.to_owned().into()),
-            protocol_name: self.protocol_name.as_deref().map(|name| name.to_owned().into()),
+            protocol_type: self
+                .protocol_type
+                .as_deref()
+                .map(|name| name.to_owned().into()),
+            protocol_name: self
+                .protocol_name
+                .as_deref()
+                .map(|name| name.to_owned().into()),
             leader: self.leader.as_deref().unwrap_or_default().to_owned().into(),
             member_id: member_id.to_owned().into(),
             ..JoinGroupResponse::default()
@@ -222,14 +262,21 @@ impl Turn<'_> {
             self.answer_join(parked, join_error("", ErrorCode::UNKNOWN_MEMBER_ID));
         }
         if let Some(parked) = member.parked_sync {
-            self.answer_sync(parked, super::sync::sync_error(ErrorCode::UNKNOWN_MEMBER_ID));
+            self.answer_sync(
+                parked,
+                super::sync::sync_error(ErrorCode::UNKNOWN_MEMBER_ID),
+            );
         }
     }
 }
 
 /// The refusal of a join.
 pub(crate) fn join_error(member_id: &str, error_code: ErrorCode) -> JoinGroupResponse<'static> {
-    JoinGroupResponse { error_code, member_id: member_id.to_owned().into(), ..JoinGroupResponse::default() }
+    JoinGroupResponse {
+        error_code,
+        member_id: member_id.to_owned().into(),
+        ..JoinGroupResponse::default()
+    }
 }
 
 /// `prefix`, a dash, and a random UUID as Java prints it.
@@ -238,7 +285,15 @@ fn generate_member_id(prefix: &str, random: u128) -> Arc<str> {
     let fixed = (0xF_u128 << 76) | (0x3_u128 << 62);
     let uuid = (random & !fixed) | (0x4_u128 << 76) | (0x2_u128 << 62);
     let hex = format!("{uuid:032x}");
-    format!("{prefix}-{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]).into()
+    format!(
+        "{prefix}-{}-{}-{}-{}-{}",
+        &hex[..8],
+        &hex[8..12],
+        &hex[12..16],
+        &hex[16..20],
+        &hex[20..]
+    )
+    .into()
 }
 
 #[cfg(test)]
@@ -247,7 +302,13 @@ mod tests {
 
     #[test]
     fn member_ids_end_in_a_random_uuid() {
-        assert_eq!(&*generate_member_id("c", 0), "c-00000000-0000-4000-8000-000000000000");
-        assert_eq!(&*generate_member_id("", u128::MAX), "-ffffffff-ffff-4fff-bfff-ffffffffffff");
+        assert_eq!(
+            &*generate_member_id("c", 0),
+            "c-00000000-0000-4000-8000-000000000000"
+        );
+        assert_eq!(
+            &*generate_member_id("", u128::MAX),
+            "-ffffffff-ffff-4fff-bfff-ffffffffffff"
+        );
     }
 }

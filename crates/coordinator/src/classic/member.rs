@@ -42,7 +42,11 @@ impl Member {
 
     /// The bytes the member offered for `protocol`.
     pub(crate) fn metadata(&self, protocol: &str) -> &[u8] {
-        let offered = self.subscription.protocols.iter().find(|offered| *offered.name == *protocol);
+        let offered = self
+            .subscription
+            .protocols
+            .iter()
+            .find(|offered| *offered.name == *protocol);
         offered.map_or(&[], |offered| &offered.metadata)
     }
 }

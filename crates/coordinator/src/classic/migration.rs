@@ -43,7 +43,11 @@ impl ClassicGroup {
         self.members.values().map(|member| {
             let offered = &member.subscription.protocols;
             let preferred = offered.first().map(|protocol| &*protocol.name);
-            let chosen = self.protocol_name.as_deref().or(preferred).unwrap_or_default();
+            let chosen = self
+                .protocol_name
+                .as_deref()
+                .or(preferred)
+                .unwrap_or_default();
             MigratedMember {
                 id: &member.id,
                 instance_id: member.instance_id.as_deref(),
@@ -67,7 +71,10 @@ impl ClassicGroup {
         let member_ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for member_id in member_ids {
             if let Some(parked) = self.take_join(&member_id) {
-                turn.answer_join(parked, join_error(&member_id, ErrorCode::REBALANCE_IN_PROGRESS));
+                turn.answer_join(
+                    parked,
+                    join_error(&member_id, ErrorCode::REBALANCE_IN_PROGRESS),
+                );
                 self.hear_from(turn, &member_id);
             }
         }
@@ -93,7 +100,8 @@ impl ClassicGroup {
         group.subscribed_topics = group.compute_subscribed_topics();
         let protocol = group.protocol_name.clone().unwrap_or_default();
         for member in group.members.values_mut() {
-            let version = consumer_protocol::version(member.metadata(&protocol)).unwrap_or_default();
+            let version =
+                consumer_protocol::version(member.metadata(&protocol)).unwrap_or_default();
             member.assignment = assignment(&member.id, version);
         }
         group
@@ -101,14 +109,20 @@ impl ClassicGroup {
 
     /// The group with the assignment that its members have.
     pub(crate) fn present_record(&self) -> CoordinatorRecord<'static> {
-        let assignments: BTreeMap<Arc<str>, Vec<u8>> =
-            self.members.values().map(|member| (Arc::clone(&member.id), member.assignment.clone())).collect();
+        let assignments: BTreeMap<Arc<str>, Vec<u8>> = self
+            .members
+            .values()
+            .map(|member| (Arc::clone(&member.id), member.assignment.clone()))
+            .collect();
         self.metadata_record(&assignments)
     }
 }
 
 fn arriving(member: MigratedMember<'_>) -> Member {
-    let protocols = member.protocols.into_iter().map(|(name, metadata)| Protocol { name, metadata });
+    let protocols = member
+        .protocols
+        .into_iter()
+        .map(|(name, metadata)| Protocol { name, metadata });
     Member {
         id: Arc::clone(member.id),
         instance_id: member.instance_id.map(Into::into),

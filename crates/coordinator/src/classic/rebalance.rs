@@ -58,7 +58,11 @@ impl ClassicGroup {
     fn begin_initial_delay(&mut self, turn: &mut Turn<'_>) {
         let delay_ms = i64::from(turn.settings.group_initial_rebalance_delay_ms);
         let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
-        self.initial_delay = Some(InitialDelay { delay_ms, remaining_ms, has_newcomer: false });
+        self.initial_delay = Some(InitialDelay {
+            delay_ms,
+            remaining_ms,
+            has_newcomer: false,
+        });
         turn.schedule(&mut self.join_timer, delay_ms, &self.id, || Guards::Join);
     }
 
@@ -69,19 +73,29 @@ impl ClassicGroup {
 
     /// The join timer came due, unless it has moved.
     pub(crate) fn on_join_timer(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) {
-        if !turn.timers.is_due(&mut self.join_timer, entry, turn.now.monotonic_ms) {
+        if !turn
+            .timers
+            .is_due(&mut self.join_timer, entry, turn.now.monotonic_ms)
+        {
             return;
         }
         match self.initial_delay {
-            Some(delay) if delay.has_newcomer && delay.remaining_ms > 0 => self.extend_delay(turn, delay),
+            Some(delay) if delay.has_newcomer && delay.remaining_ms > 0 => {
+                self.extend_delay(turn, delay)
+            }
             _ => self.complete_join(turn),
         }
     }
 
     fn extend_delay(&mut self, turn: &mut Turn<'_>, over: InitialDelay) {
-        let delay_ms = i64::from(turn.settings.group_initial_rebalance_delay_ms).min(over.remaining_ms);
+        let delay_ms =
+            i64::from(turn.settings.group_initial_rebalance_delay_ms).min(over.remaining_ms);
         let remaining_ms = (over.remaining_ms - over.delay_ms).max(0);
-        self.initial_delay = Some(InitialDelay { delay_ms, remaining_ms, has_newcomer: false });
+        self.initial_delay = Some(InitialDelay {
+            delay_ms,
+            remaining_ms,
+            has_newcomer: false,
+        });
         turn.schedule(&mut self.join_timer, delay_ms, &self.id, || Guards::Join);
     }
 
@@ -96,7 +110,10 @@ impl ClassicGroup {
         }
         self.begin_next_generation(turn.now.wall_ms);
         if self.is_empty() {
-            turn.write(vec![self.metadata_record(&BTreeMap::new())], Completion::Nothing);
+            turn.write(
+                vec![self.metadata_record(&BTreeMap::new())],
+                Completion::Nothing,
+            );
         } else {
             self.answer_all_joins(turn);
         }
@@ -104,7 +121,9 @@ impl ClassicGroup {
 
     fn remove_absent_members(&mut self) {
         let is_absent = |id: &&Arc<str>| {
-            self.members.get(*id).is_some_and(|member| !member.is_awaiting_join() && !member.is_static())
+            self.members
+                .get(*id)
+                .is_some_and(|member| !member.is_awaiting_join() && !member.is_static())
         };
         let absent: Vec<Arc<str>> = self.members.keys().filter(is_absent).cloned().collect();
         for member_id in absent {
@@ -115,8 +134,11 @@ impl ClassicGroup {
     /// All members, in the order in which they are answered: a leader that was first could begin the next
     /// rebalance before the others have asked for their assignments.
     pub(super) fn leader_last(&self) -> Vec<Arc<str>> {
-        let (mut leader, mut others): (Vec<_>, Vec<_>) =
-            self.members.keys().cloned().partition(|member_id| self.is_leader(member_id));
+        let (mut leader, mut others): (Vec<_>, Vec<_>) = self
+            .members
+            .keys()
+            .cloned()
+            .partition(|member_id| self.is_leader(member_id));
         others.append(&mut leader);
         others
     }
@@ -138,12 +160,17 @@ impl ClassicGroup {
 
     /// The sync timer came due, unless it has moved: those who have not synced are out.
     pub(crate) fn on_sync_timer(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) {
-        if !turn.timers.is_due(&mut self.sync_timer, entry, turn.now.monotonic_ms)
+        if !turn
+            .timers
+            .is_due(&mut self.sync_timer, entry, turn.now.monotonic_ms)
             || self.pending_sync.is_empty()
         {
             return;
         }
-        let reason = format!("{} members did not fetch their assignment in time", self.pending_sync.len());
+        let reason = format!(
+            "{} members did not fetch their assignment in time",
+            self.pending_sync.len()
+        );
         for member_id in std::mem::take(&mut self.pending_sync) {
             if let Some(member) = self.remove(&member_id) {
                 turn.dismiss(&member);
@@ -153,14 +180,21 @@ impl ClassicGroup {
     }
 
     /// The session timer of a member came due, unless it has moved.
-    pub(crate) fn on_session_timer(&mut self, turn: &mut Turn<'_>, member_id: &str, entry: &DueEntry) {
+    pub(crate) fn on_session_timer(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member_id: &str,
+        entry: &DueEntry,
+    ) {
         if let Some(session) = self.pending_members.get_mut(member_id) {
             if turn.timers.is_due(session, entry, turn.now.monotonic_ms) {
                 self.remove(member_id);
                 self.complete_join_without(turn);
             }
         } else if let Some(member) = self.members.get_mut(member_id)
-            && turn.timers.is_due(&mut member.session, entry, turn.now.monotonic_ms)
+            && turn
+                .timers
+                .is_due(&mut member.session, entry, turn.now.monotonic_ms)
             && !member.is_excused()
         {
             self.expel(turn, member_id);
@@ -189,17 +223,23 @@ impl ClassicGroup {
 
     /// Restarts the session of a member that gave a sign of life.
     pub(crate) fn hear_from(&mut self, turn: &mut Turn<'_>, member_id: &str) {
-        let Some(member) = self.members.get_mut(member_id) else { return };
+        let Some(member) = self.members.get_mut(member_id) else {
+            return;
+        };
         let timeout_ms = i64::from(member.subscription.session_timeout_ms);
         let id = &member.id;
-        turn.schedule(&mut member.session, timeout_ms, &self.id, || Guards::Session(Arc::clone(id)));
+        turn.schedule(&mut member.session, timeout_ms, &self.id, || {
+            Guards::Session(Arc::clone(id))
+        });
     }
 
     /// Clears the assignment, and answers every waiting SyncGroup with `error`.
     pub(super) fn withdraw_assignment(&mut self, turn: &mut Turn<'_>, error: ErrorCode) {
         let member_ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for member_id in member_ids {
-            let Some(member) = self.members.get_mut(&member_id) else { continue };
+            let Some(member) = self.members.get_mut(&member_id) else {
+                continue;
+            };
             member.assignment.clear();
             if let Some(parked) = member.parked_sync.take() {
                 turn.answer_sync(parked, sync_error(error));
@@ -210,14 +250,28 @@ impl ClassicGroup {
 
     /// The write that made this group failed: the join that caused it is answered with the error, if it still
     /// waits.
-    pub(crate) fn fail_creation(&mut self, turn: &mut Turn<'_>, request: RequestId, error: ErrorCode) {
-        let waiting = self
-            .members
-            .values()
-            .find(|member| member.parked_join.is_some_and(|parked| parked.request == request));
-        let Some(member_id) = waiting.map(|member| Arc::clone(&member.id)) else { return };
+    pub(crate) fn fail_creation(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: RequestId,
+        error: ErrorCode,
+    ) {
+        let waiting = self.members.values().find(|member| {
+            member
+                .parked_join
+                .is_some_and(|parked| parked.request == request)
+        });
+        let Some(member_id) = waiting.map(|member| Arc::clone(&member.id)) else {
+            return;
+        };
         if let Some(parked) = self.take_join(&member_id) {
-            turn.answer_join(parked, JoinGroupResponse { error_code: error, ..JoinGroupResponse::default() });
+            turn.answer_join(
+                parked,
+                JoinGroupResponse {
+                    error_code: error,
+                    ..JoinGroupResponse::default()
+                },
+            );
         }
     }
 
@@ -225,7 +279,10 @@ impl ClassicGroup {
     pub(crate) fn resign(mut self, turn: &mut Turn<'_>) {
         for (_, mut member) in std::mem::take(&mut self.members) {
             if let Some(parked) = member.parked_join.take() {
-                turn.answer_join(parked, super::join::join_error(&member.id, ErrorCode::NOT_COORDINATOR));
+                turn.answer_join(
+                    parked,
+                    super::join::join_error(&member.id, ErrorCode::NOT_COORDINATOR),
+                );
             }
             if let Some(parked) = member.parked_sync.take() {
                 turn.answer_sync(parked, sync_error(ErrorCode::NOT_COORDINATOR));

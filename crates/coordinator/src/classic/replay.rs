@@ -26,11 +26,23 @@ impl ClassicGroup {
             client_host: member.client_host.to_string().into(),
             rebalance_timeout: member.subscription.rebalance_timeout_ms,
             session_timeout: member.subscription.session_timeout_ms,
-            subscription: member.metadata(protocol.unwrap_or_default()).to_vec().into(),
-            assignment: assignments.get(&member.id).cloned().unwrap_or_default().into(),
+            subscription: member
+                .metadata(protocol.unwrap_or_default())
+                .to_vec()
+                .into(),
+            assignment: assignments
+                .get(&member.id)
+                .cloned()
+                .unwrap_or_default()
+                .into(),
         });
         let value = GroupMetadataValue {
-            protocol_type: self.protocol_type.as_deref().unwrap_or_default().to_owned().into(),
+            protocol_type: self
+                .protocol_type
+                .as_deref()
+                .unwrap_or_default()
+                .to_owned()
+                .into(),
             generation: self.generation,
             protocol: protocol.map(|name| name.to_owned().into()),
             leader: self.leader.as_deref().map(|id| id.to_owned().into()),
@@ -54,16 +66,22 @@ impl ClassicGroup {
     /// The group that a record describes.
     pub(crate) fn from_record(id: Arc<str>, value: &GroupMetadataValue<'_>) -> Self {
         let mut group = Self::new(id, value.current_state_timestamp);
-        group.state_since_ms = (value.current_state_timestamp != -1).then_some(value.current_state_timestamp);
+        group.state_since_ms =
+            (value.current_state_timestamp != -1).then_some(value.current_state_timestamp);
         group.generation = value.generation;
         group.protocol_name = value.protocol.as_deref().map(Into::into);
         for member in &value.members {
             let member = member_from_record(member, value.protocol.as_deref());
             group.add(member, &value.protocol_type, None);
         }
-        group.protocol_type = (!value.protocol_type.is_empty()).then(|| value.protocol_type.as_ref().into());
+        group.protocol_type =
+            (!value.protocol_type.is_empty()).then(|| value.protocol_type.as_ref().into());
         group.leader = value.leader.as_deref().map(Into::into);
-        group.state = if group.members.is_empty() { GroupState::Empty } else { GroupState::Stable };
+        group.state = if group.members.is_empty() {
+            GroupState::Empty
+        } else {
+            GroupState::Stable
+        };
         group.mend_leader();
         group.subscribed_topics = group.compute_subscribed_topics();
         group
@@ -71,7 +89,11 @@ impl ClassicGroup {
 
     /// A record whose leader is no member would leave the group without anybody to assign.
     fn mend_leader(&mut self) {
-        if self.leader.as_ref().is_none_or(|leader| !self.members.contains_key(leader)) {
+        if self
+            .leader
+            .as_ref()
+            .is_none_or(|leader| !self.members.contains_key(leader))
+        {
             self.leader = self.members.keys().next().cloned();
         }
     }
@@ -90,10 +112,15 @@ impl ClassicGroup {
 }
 
 fn member_from_record(record: &MemberMetadata<'_>, protocol: Option<&str>) -> Member {
-    let rebalance_timeout_ms =
-        if record.rebalance_timeout == -1 { record.session_timeout } else { record.rebalance_timeout };
-    let offered =
-        Protocol { name: protocol.unwrap_or_default().into(), metadata: record.subscription.as_ref().into() };
+    let rebalance_timeout_ms = if record.rebalance_timeout == -1 {
+        record.session_timeout
+    } else {
+        record.rebalance_timeout
+    };
+    let offered = Protocol {
+        name: protocol.unwrap_or_default().into(),
+        metadata: record.subscription.as_ref().into(),
+    };
     Member {
         id: record.member_id.as_ref().into(),
         instance_id: record.group_instance_id.as_deref().map(Into::into),

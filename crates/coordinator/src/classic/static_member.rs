@@ -27,7 +27,9 @@ impl ClassicGroup {
         old_id: &Arc<str>,
         new_id: &Arc<str>,
     ) {
-        let Some(old_member) = self.members.get(old_id) else { return };
+        let Some(old_member) = self.members.get(old_id) else {
+            return;
+        };
         let replacement = StaticReplacement {
             group_id: Arc::clone(&self.id),
             request: join.parked.request,
@@ -48,12 +50,16 @@ impl ClassicGroup {
             GroupState::Stable | GroupState::CompletingRebalance => {
                 self.prepare_rebalance(turn, format!("static member {new_id} has restarted"))
             }
-            GroupState::PreparingRebalance | GroupState::Empty => self.complete_join_if_all_joined(turn),
+            GroupState::PreparingRebalance | GroupState::Empty => {
+                self.complete_join_if_all_joined(turn)
+            }
         }
     }
 
     fn fence(&mut self, turn: &mut Turn<'_>, old_id: &Arc<str>, new_id: &Arc<str>) {
-        let Some((join, sync)) = self.rename(old_id, new_id) else { return };
+        let Some((join, sync)) = self.rename(old_id, new_id) else {
+            return;
+        };
         if let Some(parked) = join {
             turn.answer_join(parked, join_error(old_id, ErrorCode::FENCED_INSTANCE_ID));
         }
@@ -64,26 +70,54 @@ impl ClassicGroup {
 
     fn write_replacement(&mut self, turn: &mut Turn<'_>, replacement: StaticReplacement) {
         self.subscribed_topics = self.compute_subscribed_topics();
-        let assignments: BTreeMap<Arc<str>, Vec<u8>> =
-            self.members.values().map(|member| (Arc::clone(&member.id), member.assignment.clone())).collect();
+        let assignments: BTreeMap<Arc<str>, Vec<u8>> = self
+            .members
+            .values()
+            .map(|member| (Arc::clone(&member.id), member.assignment.clone()))
+            .collect();
         let record = self.metadata_record(&assignments);
-        turn.write(vec![record], Completion::StaticReplacement(Box::new(replacement)));
+        turn.write(
+            vec![record],
+            Completion::StaticReplacement(Box::new(replacement)),
+        );
     }
 
     /// The replacement is committed. If the group rebalances meanwhile, that answers the join.
-    pub(crate) fn confirm_replacement(&mut self, turn: &mut Turn<'_>, replacement: &StaticReplacement) {
+    pub(crate) fn confirm_replacement(
+        &mut self,
+        turn: &mut Turn<'_>,
+        replacement: &StaticReplacement,
+    ) {
         if self.state != GroupState::Stable {
             return;
         }
-        let Some(parked) = self.take_replacing_join(replacement) else { return };
+        let Some(parked) = self.take_replacing_join(replacement) else {
+            return;
+        };
         let new_id = &replacement.new_id;
         let response = if parked.api_version >= SKIP_ASSIGNMENT_FROM {
             let leads = self.is_leader(new_id);
-            let members = if leads { self.joined_members() } else { Vec::new() };
-            JoinGroupResponse { members, skip_assignment: leads, ..self.joined(new_id) }
+            let members = if leads {
+                self.joined_members()
+            } else {
+                Vec::new()
+            };
+            JoinGroupResponse {
+                members,
+                skip_assignment: leads,
+                ..self.joined(new_id)
+            }
         } else {
-            let leader = replacement.old_leader.as_deref().unwrap_or_default().to_owned().into();
-            JoinGroupResponse { leader, ..self.joined(new_id) }
+            let leader = replacement
+                .old_leader
+                .as_deref()
+                .unwrap_or_default()
+                .to_owned()
+                .into();
+            JoinGroupResponse {
+                leader,
+                ..self.joined(new_id)
+            }
         };
         turn.answer_join(parked, response);
         self.hear_from(turn, new_id);
@@ -97,9 +131,16 @@ impl ClassicGroup {
         replacement: StaticReplacement,
         error: ErrorCode,
     ) {
-        let Some(parked) = self.take_replacing_join(&replacement) else { return };
+        let Some(parked) = self.take_replacing_join(&replacement) else {
+            return;
+        };
         turn.answer_join(parked, join_error("", error));
-        let StaticReplacement { old_id, new_id, old_subscription, .. } = replacement;
+        let StaticReplacement {
+            old_id,
+            new_id,
+            old_subscription,
+            ..
+        } = replacement;
         self.fence(turn, &new_id, &old_id);
         self.resubscribe(&old_id, old_subscription);
         self.subscribed_topics = self.compute_subscribed_topics();
@@ -108,6 +149,10 @@ impl ClassicGroup {
 
     fn take_replacing_join(&mut self, replacement: &StaticReplacement) -> Option<Parked> {
         let parked = self.members.get(&replacement.new_id)?.parked_join?;
-        if parked.request == replacement.request { self.take_join(&replacement.new_id) } else { None }
+        if parked.request == replacement.request {
+            self.take_join(&replacement.new_id)
+        } else {
+            None
+        }
     }
 }

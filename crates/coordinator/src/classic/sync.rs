@@ -13,7 +13,12 @@ use crate::turn::Turn;
 
 impl ClassicGroup {
     /// Handles a sync.
-    pub(crate) fn sync(&mut self, turn: &mut Turn<'_>, parked: Parked, request: &SyncGroupRequest<'_>) {
+    pub(crate) fn sync(
+        &mut self,
+        turn: &mut Turn<'_>,
+        parked: Parked,
+        request: &SyncGroupRequest<'_>,
+    ) {
         if let Err(error) = self.validate_sync(request) {
             return turn.answer_sync(parked, sync_error(error));
         }
@@ -43,11 +48,22 @@ impl ClassicGroup {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
         let contradicts = |theirs: Option<&str>, ours: Option<&str>| {
-            theirs.zip(ours).is_some_and(|(theirs, ours)| theirs != ours)
+            theirs
+                .zip(ours)
+                .is_some_and(|(theirs, ours)| theirs != ours)
         };
-        let inconsistent = contradicts(request.protocol_type.as_deref(), self.protocol_type.as_deref())
-            || contradicts(request.protocol_name.as_deref(), self.protocol_name.as_deref());
-        if inconsistent { Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL) } else { Ok(()) }
+        let inconsistent = contradicts(
+            request.protocol_type.as_deref(),
+            self.protocol_type.as_deref(),
+        ) || contradicts(
+            request.protocol_name.as_deref(),
+            self.protocol_name.as_deref(),
+        );
+        if inconsistent {
+            Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)
+        } else {
+            Ok(())
+        }
     }
 
     fn wait_for_sync(&mut self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
@@ -59,16 +75,28 @@ impl ClassicGroup {
     }
 
     /// Stores the leader's assignment. Members it left out get an empty one.
-    fn write_assignment(&mut self, turn: &mut Turn<'_>, id: RequestId, request: &SyncGroupRequest<'_>) {
-        let mut assignments: BTreeMap<Arc<str>, Vec<u8>> =
-            self.members.keys().map(|id| (Arc::clone(id), Vec::new())).collect();
+    fn write_assignment(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: RequestId,
+        request: &SyncGroupRequest<'_>,
+    ) {
+        let mut assignments: BTreeMap<Arc<str>, Vec<u8>> = self
+            .members
+            .keys()
+            .map(|id| (Arc::clone(id), Vec::new()))
+            .collect();
         for given in &request.assignments {
             if let Some(assignment) = assignments.get_mut(given.member_id.as_ref()) {
                 *assignment = given.assignment.to_vec();
             }
         }
         let record = self.metadata_record(&assignments);
-        let completion = Completion::Assignment { group_id: Arc::clone(&self.id), request: id, assignments };
+        let completion = Completion::Assignment {
+            group_id: Arc::clone(&self.id),
+            request: id,
+            assignments,
+        };
         // The members get the assignment only when it is committed, so that the next coordinator
         // knows what they own.
         turn.write(vec![record], completion);
@@ -86,7 +114,9 @@ impl ClassicGroup {
         }
         self.enter(GroupState::Stable, turn.now.wall_ms);
         for member_id in self.leader_last() {
-            let Some(member) = self.members.get_mut(&member_id) else { continue };
+            let Some(member) = self.members.get_mut(&member_id) else {
+                continue;
+            };
             member.assignment = assignments.remove(&member_id).unwrap_or_default();
             if let Some(parked) = member.parked_sync.take() {
                 self.answer_assignment(turn, &member_id, parked);
@@ -97,7 +127,12 @@ impl ClassicGroup {
     }
 
     /// The assignment could not be committed: all who wait for it learn why, and the group starts over.
-    pub(crate) fn reject_assignment(&mut self, turn: &mut Turn<'_>, request: RequestId, error: ErrorCode) {
+    pub(crate) fn reject_assignment(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: RequestId,
+        error: ErrorCode,
+    ) {
         if self.awaits_assignment(request) {
             self.withdraw_assignment(turn, error);
             self.prepare_rebalance(turn, format!("the assignment could not be stored: {error}"));
@@ -107,15 +142,29 @@ impl ClassicGroup {
     /// Whether the leader's SyncGroup with this id still waits. The generation would not tell,
     /// since a group that was deleted and created again counts from the start.
     fn awaits_assignment(&self, request: RequestId) -> bool {
-        let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
-        leader.and_then(|leader| leader.parked_sync).is_some_and(|parked| parked.request == request)
+        let leader = self
+            .leader
+            .as_ref()
+            .and_then(|leader| self.members.get(leader));
+        leader
+            .and_then(|leader| leader.parked_sync)
+            .is_some_and(|parked| parked.request == request)
     }
 
     fn answer_assignment(&self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
-        let assignment = self.members.get(member_id).map(|member| member.assignment.clone());
+        let assignment = self
+            .members
+            .get(member_id)
+            .map(|member| member.assignment.clone());
         let response = SyncGroupResponse {
-            protocol_type: self.protocol_type.as_deref().map(|name| name.to_owned().into()),
-            protocol_name: self.protocol_name.as_deref().map(|name| name.to_owned().into()),
+            protocol_type: self
+                .protocol_type
+                .as_deref()
+                .map(|name| name.to_owned().into()),
+            protocol_name: self
+                .protocol_name
+                .as_deref()
+                .map(|name| name.to_owned().into()),
             assignment: assignment.unwrap_or_default().into(),
             ..SyncGroupResponse::default()
         };
@@ -125,5 +174,8 @@ impl ClassicGroup {
 
 /// The refusal of a sync.
 pub(crate) fn sync_error(error_code: ErrorCode) -> SyncGroupResponse<'static> {
-    SyncGroupResponse { error_code, ..SyncGroupResponse::default() }
+    SyncGroupResponse {
+        error_code,
+        ..SyncGroupResponse::default()
+    }
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use klamm_protocol::messages::leave_group_request::MemberIdentity;
 use klamm_protocol::messages::leave_group_response::MemberResponse;
 use klamm_protocol::messages::{
-    ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest,
-    SyncGroupResponse,
+    ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
+    SyncGroupRequest, SyncGroupResponse,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -46,9 +46,15 @@ pub(crate) enum ClassicJoined {
     /// The member has to join again with this id.
     MemberIdRequired(Arc<str>),
     /// The answer leaves when the records are committed.
-    Joined { response: JoinGroupResponse<'static>, records: Vec<CoordinatorRecord<'static>> },
+    Joined {
+        response: JoinGroupResponse<'static>,
+        records: Vec<CoordinatorRecord<'static>>,
+    },
     /// As before; the member took the place of the last one that spoke the newer protocol.
-    Downgraded { response: JoinGroupResponse<'static>, downgrade: Downgrade },
+    Downgraded {
+        response: JoinGroupResponse<'static>,
+        downgrade: Downgrade,
+    },
 }
 
 impl Draft<'_> {
@@ -72,11 +78,19 @@ impl Draft<'_> {
         };
         self.refuse_if_full(surroundings, &member_id, instance_id)?;
         self.refuse_unsupported(request)?;
-        if is_unknown && instance_id.is_none() && join.context.api_version >= MEMBER_ID_REQUIRED_FROM {
+        if is_unknown
+            && instance_id.is_none()
+            && join.context.api_version >= MEMBER_ID_REQUIRED_FROM
+        {
             return Ok(ClassicJoined::MemberIdRequired(member_id));
         }
-        let offered = request.protocols.first().map(|protocol| &*protocol.metadata).unwrap_or_default();
-        let offered = consumer_protocol::read_subscription(offered).ok_or(Refusal::InconsistentProtocol)?;
+        let offered = request
+            .protocols
+            .first()
+            .map(|protocol| &*protocol.metadata)
+            .unwrap_or_default();
+        let offered =
+            consumer_protocol::read_subscription(offered).ok_or(Refusal::InconsistentProtocol)?;
         let is_newcomer = instance_id.is_none() && !self.state.members.contains_key(&member_id);
         if is_newcomer && !offered.owned_partitions.is_empty() {
             // Its session has ended, and others may have its partitions: it has to learn that it lost them.
@@ -103,9 +117,15 @@ impl Draft<'_> {
         }
         let response = self.joined(&member_id);
         Ok(if is_downgrade {
-            ClassicJoined::Downgraded { response, downgrade: self.downgrade(surroundings, rebalances) }
+            ClassicJoined::Downgraded {
+                response,
+                downgrade: self.downgrade(surroundings, rebalances),
+            }
         } else {
-            ClassicJoined::Joined { response, records: self.records }
+            ClassicJoined::Joined {
+                response,
+                records: self.records,
+            }
         })
     }
 
@@ -113,8 +133,15 @@ impl Draft<'_> {
     fn refuse_unsupported(&self, request: &JoinGroupRequest<'_>) -> Result<(), Refusal> {
         let is_common = |name: &str| self.state.subscriptions.is_offered_by_classic_members(name);
         let is_supported = request.protocol_type == CONSUMER_PROTOCOL_TYPE
-            && request.protocols.iter().any(|protocol| is_common(&protocol.name));
-        if is_supported { Ok(()) } else { Err(Refusal::InconsistentProtocol) }
+            && request
+                .protocols
+                .iter()
+                .any(|protocol| is_common(&protocol.name));
+        if is_supported {
+            Ok(())
+        } else {
+            Err(Refusal::InconsistentProtocol)
+        }
     }
 
     fn admit_classic(
@@ -125,13 +152,20 @@ impl Draft<'_> {
     ) -> Result<Arc<Member>, Refusal> {
         let new = || Arc::new(Member::new(Arc::clone(member_id)));
         let Some(instance_id) = instance_id else {
-            return Ok(self.state.members.get(member_id).cloned().unwrap_or_else(new));
+            return Ok(self
+                .state
+                .members
+                .get(member_id)
+                .cloned()
+                .unwrap_or_else(new));
         };
         match self.state.static_member(instance_id).cloned() {
             None if is_unknown => Ok(new()),
             None => Err(Refusal::UnknownInstance(instance_id.into())),
             Some(holder) if is_unknown => Ok(self.replace_static_member(&holder, member_id)),
-            Some(holder) if holder.id != *member_id => Err(Refusal::FencedInstance(Arc::clone(&holder.id))),
+            Some(holder) if holder.id != *member_id => {
+                Err(Refusal::FencedInstance(Arc::clone(&holder.id)))
+            }
             Some(holder) => Ok(holder),
         }
     }
@@ -191,11 +225,14 @@ impl ConsumerGroup {
             Some(instance_id) => self.state.static_member(instance_id),
         };
         match member {
-            Some(member) if *member.id != *member_id => Err(Refusal::FencedInstance(Arc::clone(&member.id))),
-            Some(member) if !member.is_classic() => Err(Refusal::UnknownMember(member_id.into())),
-            Some(member) if member.epoch != generation => {
-                Err(Refusal::IllegalGeneration { known: member.epoch, given: generation })
+            Some(member) if *member.id != *member_id => {
+                Err(Refusal::FencedInstance(Arc::clone(&member.id)))
             }
+            Some(member) if !member.is_classic() => Err(Refusal::UnknownMember(member_id.into())),
+            Some(member) if member.epoch != generation => Err(Refusal::IllegalGeneration {
+                known: member.epoch,
+                given: generation,
+            }),
             Some(member) => Ok(member),
             None => Err(Refusal::UnknownMember(member_id.into())),
         }
@@ -209,14 +246,19 @@ impl ConsumerGroup {
         let has_next_step = member.epoch < self.state.assignment_epoch
             || member.state == MemberState::UnrevokedPartitions
             || member.state == MemberState::UnreleasedPartitions && !self.waits_for_others(member);
-        if has_next_step { Err(Refusal::RebalanceInProgress) } else { Ok(()) }
+        if has_next_step {
+            Err(Refusal::RebalanceInProgress)
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether others still have a partition that the member is to get.
     fn waits_for_others(&self, member: &Member) -> bool {
         let target = self.state.target(&member.id);
-        let mut partitions =
-            target.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)));
+        let mut partitions = target
+            .iter()
+            .flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)));
         partitions.any(|(topic, index)| {
             let owner = self.state.owner(topic, index);
             owner.is_some_and(|owner| *owner != member.id)
@@ -232,8 +274,10 @@ impl ConsumerGroup {
         let instance_id = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance_id, request.generation_id)?;
         let is_other = |given: Option<&str>, known| given.is_some_and(|given| Some(given) != known);
-        if is_other(request.protocol_type.as_deref(), Some(CONSUMER_PROTOCOL_TYPE))
-            || is_other(request.protocol_name.as_deref(), preferred_protocol(member))
+        if is_other(
+            request.protocol_type.as_deref(),
+            Some(CONSUMER_PROTOCOL_TYPE),
+        ) || is_other(request.protocol_name.as_deref(), preferred_protocol(member))
         {
             return Err(Refusal::InconsistentProtocol);
         }
@@ -243,13 +287,25 @@ impl ConsumerGroup {
             return Err(Refusal::RebalanceInProgress);
         }
         let classic = member.subscription.classic.as_deref();
-        let metadata = classic.and_then(|classic| classic.protocols.first()).map(|(_, metadata)| metadata);
-        let version = metadata.and_then(|metadata| consumer_protocol::version(metadata)).unwrap_or_default();
+        let metadata = classic
+            .and_then(|classic| classic.protocols.first())
+            .map(|(_, metadata)| metadata);
+        let version = metadata
+            .and_then(|metadata| consumer_protocol::version(metadata))
+            .unwrap_or_default();
         let assigned = member.assigned.iter();
-        let assigned = assigned.map(|(topic, indexes)| (*topic, indexes.keys().copied().collect())).collect();
+        let assigned = assigned
+            .map(|(topic, indexes)| (*topic, indexes.keys().copied().collect()))
+            .collect();
         Ok(SyncGroupResponse {
-            protocol_type: request.protocol_type.as_deref().map(|name| name.to_owned().into()),
-            protocol_name: request.protocol_name.as_deref().map(|name| name.to_owned().into()),
+            protocol_type: request
+                .protocol_type
+                .as_deref()
+                .map(|name| name.to_owned().into()),
+            protocol_name: request
+                .protocol_name
+                .as_deref()
+                .map(|name| name.to_owned().into()),
             assignment: consumer_protocol::write_assignment(&assigned, version, cluster).into(),
             ..SyncGroupResponse::default()
         })
@@ -257,7 +313,13 @@ impl ConsumerGroup {
 }
 
 fn preferred_protocol(member: &Member) -> Option<&str> {
-    member.subscription.classic.as_deref()?.protocols.first().map(|(name, _)| &**name)
+    member
+        .subscription
+        .classic
+        .as_deref()?
+        .protocols
+        .first()
+        .map(|(name, _)| &**name)
 }
 
 fn subscription_of(
@@ -270,19 +332,37 @@ fn subscription_of(
     let classic = ClassicMember {
         session_timeout_ms: request.session_timeout_ms,
         protocols: protocols
-            .map(|protocol| (protocol.name.as_ref().into(), protocol.metadata.as_ref().into()))
+            .map(|protocol| {
+                (
+                    protocol.name.as_ref().into(),
+                    protocol.metadata.as_ref().into(),
+                )
+            })
             .collect(),
     };
     let rack_id = offered.rack_id.as_deref().filter(|rack| !rack.is_empty());
     // Version 0 knows one timeout for both.
-    let rebalance_timeout_ms =
-        if join.context.api_version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
+    let rebalance_timeout_ms = if join.context.api_version == 0 {
+        request.session_timeout_ms
+    } else {
+        request.rebalance_timeout_ms
+    };
     Subscription {
-        instance_id: request.group_instance_id.as_deref().map(Into::into).or_else(|| old.instance_id.clone()),
+        instance_id: request
+            .group_instance_id
+            .as_deref()
+            .map(Into::into)
+            .or_else(|| old.instance_id.clone()),
         rack_id: rack_id.map(Into::into).or_else(|| old.rack_id.clone()),
         client_id: join.context.client_id.into(),
         client_host: join.context.client_host.into(),
-        topics: Arc::new(offered.topics.iter().map(|topic| topic.as_ref().into()).collect()),
+        topics: Arc::new(
+            offered
+                .topics
+                .iter()
+                .map(|topic| topic.as_ref().into())
+                .collect(),
+        ),
         regex: "".into(),
         rebalance_timeout_ms,
         assignor: old.assignor.clone(),
@@ -294,6 +374,9 @@ fn owned_by(
     offered: &ConsumerProtocolSubscription<'_>,
     cluster: &ClusterView,
 ) -> crate::assignor::Partitions {
-    let owned = offered.owned_partitions.iter().map(|topic| (&*topic.topic, &*topic.partitions));
+    let owned = offered
+        .owned_partitions
+        .iter()
+        .map(|topic| (&*topic.topic, &*topic.partitions));
     consumer_protocol::by_id(owned, cluster)
 }

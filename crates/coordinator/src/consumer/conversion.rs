@@ -36,17 +36,25 @@ impl<'g> Draft<'g> {
     ) -> Result<Self, Refusal> {
         let settings = &surroundings.settings.consumer;
         if !settings.migration_policy.allows_upgrade() {
-            return Err(Refusal::NotConvertible("the migration policy does not allow it"));
+            return Err(Refusal::NotConvertible(
+                "the migration policy does not allow it",
+            ));
         }
         if !classic.uses_consumer_protocol() {
             return Err(Refusal::NotConvertible("its members are not consumers"));
         }
         if classic.size() > settings.max_size {
-            return Err(Refusal::NotConvertible("it has more members than a consumer group may"));
+            return Err(Refusal::NotConvertible(
+                "it has more members than a consumer group may",
+            ));
         }
         let mut members = Vec::new();
         for member in classic.migrated_members() {
-            members.push(upgraded(&member, classic.generation(), surroundings.cluster)?);
+            members.push(upgraded(
+                &member,
+                classic.generation(),
+                surroundings.cluster,
+            )?);
         }
         let mut draft = Self::new(group_id, vec![CoordinatorRecord::group_tombstone(group_id)]);
         draft.write_upgraded(&members, classic.generation(), surroundings.cluster);
@@ -60,7 +68,11 @@ impl<'g> Draft<'g> {
         cluster: &mut ClusterView,
     ) {
         for (member, _) in members {
-            self.write(record::subscription(self.group_id, &member.id, &member.subscription));
+            self.write(record::subscription(
+                self.group_id,
+                &member.id,
+                &member.subscription,
+            ));
         }
         let metadata_hash = cluster.hash_of(self.state.subscriptions.topics());
         self.write(record::epoch(self.group_id, generation, metadata_hash));
@@ -78,18 +90,34 @@ impl<'g> Draft<'g> {
         let count = self.state.members.len();
         count > 0
             && self.state.subscriptions.classic_members() == count
-            && surroundings.settings.consumer.migration_policy.allows_downgrade()
+            && surroundings
+                .settings
+                .consumer
+                .migration_policy
+                .allows_downgrade()
             && count <= surroundings.settings.group_max_size
     }
 
     /// The classic group of the same members.
-    pub(super) fn downgrade(mut self, surroundings: &Surroundings<'_>, rebalances: bool) -> Downgrade {
-        let members = self.state.members.values().filter_map(|member| downgraded(member)).collect();
+    pub(super) fn downgrade(
+        mut self,
+        surroundings: &Surroundings<'_>,
+        rebalances: bool,
+    ) -> Downgrade {
+        let members = self
+            .state
+            .members
+            .values()
+            .filter_map(|member| downgraded(member))
+            .collect();
         // Members that have to join again read what they have until then, and nobody else may get it
         // meanwhile.
         let assigned = |member_id: &str| {
             let held = self.state.members.get(member_id).filter(|_| rebalances);
-            held.map_or_else(|| self.state.target(member_id), |member| Arc::new(member.held_partitions()))
+            held.map_or_else(
+                || self.state.target(member_id),
+                |member| Arc::new(member.held_partitions()),
+            )
         };
         let assignment = |member_id: &str, version: i16| {
             consumer_protocol::write_assignment(&assigned(member_id), version, surroundings.cluster)
@@ -103,18 +131,34 @@ impl<'g> Draft<'g> {
         );
         self.records.extend(tombstones(self.group_id, &self.state));
         self.records.push(group.present_record());
-        Downgrade { records: self.records, group: Box::new(group), rebalances }
+        Downgrade {
+            records: self.records,
+            group: Box::new(group),
+            rebalances,
+        }
     }
 }
 
 /// The records that delete a group; its own last, so that a reader in between still sees a group.
 pub(crate) fn tombstones(group_id: &str, state: &State) -> Vec<CoordinatorRecord<'static>> {
     let members = || state.members.keys();
-    let mut records: Vec<_> = members().map(|id| record::current_tombstone(group_id, id)).collect();
-    records.extend(state.targets.keys().map(|id| record::target_tombstone(group_id, id)));
+    let mut records: Vec<_> = members()
+        .map(|id| record::current_tombstone(group_id, id))
+        .collect();
+    records.extend(
+        state
+            .targets
+            .keys()
+            .map(|id| record::target_tombstone(group_id, id)),
+    );
     records.push(record::target_epoch_tombstone(group_id));
     records.extend(members().map(|id| record::subscription_tombstone(group_id, id)));
-    records.extend(state.regexes.keys().map(|regex| record::regex_tombstone(group_id, regex)));
+    records.extend(
+        state
+            .regexes
+            .keys()
+            .map(|regex| record::regex_tombstone(group_id, regex)),
+    );
     records.push(record::partition_metadata_tombstone(group_id));
     records.push(record::epoch_tombstone(group_id));
     records
@@ -125,24 +169,41 @@ fn upgraded(
     generation: i32,
     cluster: &ClusterView,
 ) -> Result<(Member, Partitions), Refusal> {
-    let unreadable = Refusal::NotConvertible("a member's subscription or assignment cannot be read");
-    let subscription = consumer_protocol::read_subscription(member.metadata).ok_or(unreadable.clone())?;
+    let unreadable =
+        Refusal::NotConvertible("a member's subscription or assignment cannot be read");
+    let subscription =
+        consumer_protocol::read_subscription(member.metadata).ok_or(unreadable.clone())?;
     let assigned = assigned(member.assignment, cluster).ok_or(unreadable)??;
-    let classic =
-        ClassicMember { session_timeout_ms: member.session_timeout_ms, protocols: member.protocols.clone() };
+    let classic = ClassicMember {
+        session_timeout_ms: member.session_timeout_ms,
+        protocols: member.protocols.clone(),
+    };
     let subscription = Subscription {
         instance_id: member.instance_id.map(Into::into),
-        rack_id: subscription.rack_id.as_deref().filter(|rack| !rack.is_empty()).map(Into::into),
+        rack_id: subscription
+            .rack_id
+            .as_deref()
+            .filter(|rack| !rack.is_empty())
+            .map(Into::into),
         client_id: member.client_id.into(),
         client_host: member.client_host.into(),
-        topics: Arc::new(subscription.topics.iter().map(|topic| topic.as_ref().into()).collect()),
+        topics: Arc::new(
+            subscription
+                .topics
+                .iter()
+                .map(|topic| topic.as_ref().into())
+                .collect(),
+        ),
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         classic: Some(Arc::new(classic)),
         ..Subscription::default()
     };
-    let epoched = assigned
-        .iter()
-        .map(|(topic, indexes)| (*topic, indexes.iter().map(|index| (*index, generation)).collect()));
+    let epoched = assigned.iter().map(|(topic, indexes)| {
+        (
+            *topic,
+            indexes.iter().map(|index| (*index, generation)).collect(),
+        )
+    });
     let upgraded = Member {
         id: Arc::clone(member.id),
         subscription,
@@ -162,10 +223,19 @@ fn assigned(assignment: &[u8], cluster: &ClusterView) -> Option<Result<Partition
         return Some(Ok(Partitions::new()));
     }
     let assignment = consumer_protocol::read_assignment(assignment)?;
-    if assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
-        return Some(Err(Refusal::NotConvertible("its assignor is not one of the coordinator's")));
+    if assignment
+        .user_data
+        .as_ref()
+        .is_some_and(|data| !data.is_empty())
+    {
+        return Some(Err(Refusal::NotConvertible(
+            "its assignor is not one of the coordinator's",
+        )));
     }
-    let topics = assignment.assigned_partitions.iter().map(|topic| (&*topic.topic, &*topic.partitions));
+    let topics = assignment
+        .assigned_partitions
+        .iter()
+        .map(|topic| (&*topic.topic, &*topic.partitions));
     Some(Ok(consumer_protocol::by_id(topics, cluster)))
 }
 

@@ -42,7 +42,9 @@ impl Draft<'_> {
         owned: Owned<'_>,
         has_resubscribed: bool,
     ) -> Result<Option<Member>, Refusal> {
-        let Some(member) = self.state.members.get(member_id) else { return Ok(None) };
+        let Some(member) = self.state.members.get(member_id) else {
+            return Ok(None);
+        };
         if !has_resubscribed && member.has_reached(self.state.assignment_epoch) {
             return Ok(None);
         }
@@ -88,7 +90,10 @@ impl Step<'_> {
         if self.owned.is_some_and(Partitions::is_empty) {
             return Ok(self.advance(epoch));
         }
-        Err(Refusal::FencedEpoch { known: epoch, given: self.member.epoch })
+        Err(Refusal::FencedEpoch {
+            known: epoch,
+            given: self.member.epoch,
+        })
     }
 
     /// Whether the member has any of these partitions still. A member that does not say what it owns has them
@@ -96,15 +101,19 @@ impl Step<'_> {
     fn still_owns(&self, partitions: &EpochedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, owned)| {
-            partitions.get(topic).is_some_and(|revoked| owned.iter().any(|index| revoked.contains_key(index)))
+            partitions
+                .get(topic)
+                .is_some_and(|revoked| owned.iter().any(|index| revoked.contains_key(index)))
         })
     }
 
     /// Takes away the topics that the member no longer subscribes to, and nothing else.
     fn leave_topics(&self) -> Member {
         let mut next = self.member.clone();
-        let left: EpochedPartitions =
-            next.assigned.extract_if(.., |topic, _| !self.subscribed.contains(topic)).collect();
+        let left: EpochedPartitions = next
+            .assigned
+            .extract_if(.., |topic, _| !self.subscribed.contains(topic))
+            .collect();
         if left.is_empty() {
             return next;
         }
@@ -125,7 +134,10 @@ impl Step<'_> {
     /// while it revokes.
     fn advance(&self, epoch: i32) -> Member {
         let (kept, left) = self.split_assigned();
-        let mut next = Member { previous_epoch: self.member.epoch, ..self.member.clone() };
+        let mut next = Member {
+            previous_epoch: self.member.epoch,
+            ..self.member.clone()
+        };
         if !left.is_empty() && self.still_owns(&left) {
             next.epoch = epoch;
             next.state = MemberState::UnrevokedPartitions;
@@ -139,7 +151,10 @@ impl Step<'_> {
         next.revoking = EpochedPartitions::new();
         for (topic, index) in self.missing() {
             if self.is_free(topic, index) {
-                next.assigned.entry(topic).or_default().insert(index, next.epoch);
+                next.assigned
+                    .entry(topic)
+                    .or_default()
+                    .insert(index, next.epoch);
             } else {
                 next.state = MemberState::UnreleasedPartitions;
             }
@@ -151,8 +166,9 @@ impl Step<'_> {
     fn split_assigned(&self) -> (EpochedPartitions, EpochedPartitions) {
         let (mut kept, mut left) = (EpochedPartitions::new(), EpochedPartitions::new());
         for (topic, partitions) in &self.member.assigned {
-            let (staying, going): (BTreeMap<i32, i32>, BTreeMap<i32, i32>) =
-                partitions.iter().partition(|(index, _)| self.is_target(*topic, **index));
+            let (staying, going): (BTreeMap<i32, i32>, BTreeMap<i32, i32>) = partitions
+                .iter()
+                .partition(|(index, _)| self.is_target(*topic, **index));
             for (partitions, side) in [(staying, &mut kept), (going, &mut left)] {
                 if !partitions.is_empty() {
                     side.insert(*topic, partitions);
@@ -164,20 +180,32 @@ impl Step<'_> {
 
     fn is_target(&self, topic: Uuid, index: i32) -> bool {
         self.subscribed.contains(&topic)
-            && self.target.get(&topic).is_some_and(|indexes| indexes.contains(&index))
+            && self
+                .target
+                .get(&topic)
+                .is_some_and(|indexes| indexes.contains(&index))
     }
 
     /// What is in the target and the member does not have.
     fn missing(&self) -> impl Iterator<Item = (Uuid, i32)> {
-        let subscribed = self.target.iter().filter(|(topic, _)| self.subscribed.contains(topic));
-        let all = subscribed.flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)));
+        let subscribed = self
+            .target
+            .iter()
+            .filter(|(topic, _)| self.subscribed.contains(topic));
+        let all =
+            subscribed.flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)));
         all.filter(|(topic, index)| {
-            self.member.assigned.get(topic).is_none_or(|assigned| !assigned.contains_key(index))
+            self.member
+                .assigned
+                .get(topic)
+                .is_none_or(|assigned| !assigned.contains_key(index))
         })
     }
 
     /// Whether nobody else has the partition.
     fn is_free(&self, topic: Uuid, index: i32) -> bool {
-        self.state.owner(topic, index).is_none_or(|owner| *owner == self.member.id)
+        self.state
+            .owner(topic, index)
+            .is_none_or(|owner| *owner == self.member.id)
     }
 }

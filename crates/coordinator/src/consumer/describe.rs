@@ -13,8 +13,16 @@ use crate::cluster::ClusterView;
 use crate::record::CoordinatorRecord;
 
 impl ConsumerGroup {
-    pub(crate) fn describe(&self, default_assignor: &str, cluster: &ClusterView) -> DescribedGroup<'static> {
-        let assignor = self.state.subscriptions.preferred_assignor().unwrap_or(default_assignor);
+    pub(crate) fn describe(
+        &self,
+        default_assignor: &str,
+        cluster: &ClusterView,
+    ) -> DescribedGroup<'static> {
+        let assignor = self
+            .state
+            .subscriptions
+            .preferred_assignor()
+            .unwrap_or(default_assignor);
         DescribedGroup {
             group_id: self.id.to_string().into(),
             group_state: self.state().name().into(),
@@ -41,7 +49,11 @@ impl ConsumerGroup {
             member_epoch: member.epoch,
             client_id: text(&subscription.client_id),
             client_host: text(&subscription.client_host),
-            subscribed_topic_names: subscription.topics.iter().map(|topic| text(topic)).collect(),
+            subscribed_topic_names: subscription
+                .topics
+                .iter()
+                .map(|topic| text(topic))
+                .collect(),
             subscribed_topic_regex: Some(text(&subscription.regex)),
             assignment: assignment(&member.held_partitions(), cluster),
             target_assignment: assignment(&self.state.target(&member.id), cluster),
@@ -74,5 +86,7 @@ fn assignment(partitions: &Partitions, cluster: &ClusterView) -> Assignment<'sta
             partitions: indexes.iter().copied().collect(),
         })
     });
-    Assignment { topic_partitions: topics.collect() }
+    Assignment {
+        topic_partitions: topics.collect(),
+    }
 }

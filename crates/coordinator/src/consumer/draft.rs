@@ -26,16 +26,26 @@ pub(crate) struct Draft<'g> {
 
 impl<'g> Draft<'g> {
     pub(crate) fn of(group_id: &'g str, state: &'g State) -> Self {
-        Self { group_id, state: Cow::Borrowed(state), records: Vec::new() }
+        Self {
+            group_id,
+            state: Cow::Borrowed(state),
+            records: Vec::new(),
+        }
     }
 
     /// A group that does not exist yet. `records` make room for it.
     pub(crate) fn new(group_id: &'g str, records: Vec<CoordinatorRecord<'static>>) -> Self {
-        Self { group_id, state: Cow::Owned(State::default()), records }
+        Self {
+            group_id,
+            state: Cow::Owned(State::default()),
+            records,
+        }
     }
 
     pub(super) fn write(&mut self, record: CoordinatorRecord<'static>) {
-        self.state.to_mut().apply(&record.key, record.value.as_ref());
+        self.state
+            .to_mut()
+            .apply(&record.key, record.value.as_ref());
         self.records.push(record);
     }
 
@@ -48,23 +58,45 @@ impl<'g> Draft<'g> {
         let size_max = surroundings.settings.consumer.max_size;
         let is_known = self.state.members.contains_key(member_id)
             || instance_id.is_some_and(|id| self.state.static_members.contains_key(id));
-        if is_known || self.state.members.len() < size_max { Ok(()) } else { Err(Refusal::Full(size_max)) }
+        if is_known || self.state.members.len() < size_max {
+            Ok(())
+        } else {
+            Err(Refusal::Full(size_max))
+        }
     }
 }
 
 impl Surroundings<'_> {
     pub(crate) fn session_timeout_ms(&self, group_id: &str) -> i64 {
         let own = self.cluster.overrides(group_id).consumer_session_timeout_ms;
-        self.settings.consumer.session_timeout_ms.with_override(own).into()
+        self.settings
+            .consumer
+            .session_timeout_ms
+            .with_override(own)
+            .into()
     }
 
     pub(super) fn heartbeat_interval_ms(&self, group_id: &str) -> i64 {
-        let own = self.cluster.overrides(group_id).consumer_heartbeat_interval_ms;
-        self.settings.consumer.heartbeat_interval_ms.with_override(own).into()
+        let own = self
+            .cluster
+            .overrides(group_id)
+            .consumer_heartbeat_interval_ms;
+        self.settings
+            .consumer
+            .heartbeat_interval_ms
+            .with_override(own)
+            .into()
     }
 
     pub(super) fn assignment_interval_ms(&self, group_id: &str) -> i64 {
-        let own = self.cluster.overrides(group_id).consumer_assignment_interval_ms;
-        self.settings.consumer.assignment_interval_ms.with_override(own).into()
+        let own = self
+            .cluster
+            .overrides(group_id)
+            .consumer_assignment_interval_ms;
+        self.settings
+            .consumer
+            .assignment_interval_ms
+            .with_override(own)
+            .into()
     }
 }

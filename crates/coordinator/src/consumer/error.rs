@@ -29,7 +29,9 @@ pub(crate) enum Refusal {
     UnreleasedInstance(Arc<str>),
     #[error("the instance id is owned by member {0}")]
     FencedInstance(Arc<str>),
-    #[error("the member's epoch is {known}, not {given}: it must give up all partitions and join again")]
+    #[error(
+        "the member's epoch is {known}, not {given}: it must give up all partitions and join again"
+    )]
     FencedEpoch { known: i32, given: i32 },
     #[error("members of the classic protocol are not admitted, or not with these assignors")]
     InconsistentProtocol,

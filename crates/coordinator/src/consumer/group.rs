@@ -62,7 +62,12 @@ pub(crate) struct ConsumerGroup {
 
 impl ConsumerGroup {
     pub(crate) fn new(id: Arc<str>) -> Self {
-        Self { id, state: State::default(), deadlines: BTreeMap::new(), checked: None }
+        Self {
+            id,
+            state: State::default(),
+            deadlines: BTreeMap::new(),
+            checked: None,
+        }
     }
 
     pub(crate) fn id(&self) -> &Arc<str> {
@@ -75,7 +80,12 @@ impl ConsumerGroup {
 
     pub(crate) fn state(&self) -> GroupState {
         let state = &self.state;
-        let has_reached = |epoch| state.members.values().all(|member| member.has_reached(epoch));
+        let has_reached = |epoch| {
+            state
+                .members
+                .values()
+                .all(|member| member.has_reached(epoch))
+        };
         match () {
             () if state.members.is_empty() => GroupState::Empty,
             () if state.epoch > state.assignment_epoch => GroupState::Assigning,
@@ -107,7 +117,8 @@ impl ConsumerGroup {
 
     /// Whether the topics of the group may have changed since they were last looked at.
     pub(crate) fn needs_check(&self, changes: u64) -> bool {
-        self.checked.is_none_or(|(checked, epoch)| checked != changes || self.state.epoch < epoch)
+        self.checked
+            .is_none_or(|(checked, epoch)| checked != changes || self.state.epoch < epoch)
     }
 
     pub(crate) fn note_check(&mut self, changes: u64, epoch: i32) {
@@ -116,14 +127,21 @@ impl ConsumerGroup {
 
     /// A record of this group is in the log: the deadlines follow it. `session_timeout_ms` is for members
     /// that have none of their own.
-    pub(crate) fn follow(&mut self, turn: &mut Turn<'_>, key: &GroupKey<'_>, session_timeout_ms: i64) {
+    pub(crate) fn follow(
+        &mut self,
+        turn: &mut Turn<'_>,
+        key: &GroupKey<'_>,
+        session_timeout_ms: i64,
+    ) {
         match key {
             GroupKey::ConsumerGroupMemberMetadata(key)
                 if !self.state.members.contains_key(&*key.member_id) =>
             {
                 self.deadlines.remove(&*key.member_id);
             }
-            GroupKey::ConsumerGroupMemberMetadata(key) if !self.deadlines.contains_key(&*key.member_id) => {
+            GroupKey::ConsumerGroupMemberMetadata(key)
+                if !self.deadlines.contains_key(&*key.member_id) =>
+            {
                 self.hear_from(turn, &key.member_id, session_timeout_ms);
             }
             GroupKey::ConsumerGroupCurrentMemberAssignment(key) => {
@@ -143,20 +161,39 @@ impl ConsumerGroup {
     }
 
     /// Restarts the session of a member that gave a sign of life.
-    pub(crate) fn hear_from(&mut self, turn: &mut Turn<'_>, member_id: &str, session_timeout_ms: i64) {
-        let Some(member) = self.state.members.get(member_id) else { return };
-        let own = member.subscription.classic.as_ref().map(|classic| i64::from(classic.session_timeout_ms));
+    pub(crate) fn hear_from(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member_id: &str,
+        session_timeout_ms: i64,
+    ) {
+        let Some(member) = self.state.members.get(member_id) else {
+            return;
+        };
+        let own = member
+            .subscription
+            .classic
+            .as_ref()
+            .map(|classic| i64::from(classic.session_timeout_ms));
         let deadlines = self.deadlines.entry(Arc::clone(&member.id)).or_default();
         let guards = || Guards::Session(Arc::clone(&member.id));
-        turn.schedule(&mut deadlines.session, own.unwrap_or(session_timeout_ms), &self.id, guards);
+        turn.schedule(
+            &mut deadlines.session,
+            own.unwrap_or(session_timeout_ms),
+            &self.id,
+            guards,
+        );
     }
 
     /// A member that has something to give up has its rebalance timeout for it, from the moment it is asked.
     fn watch_revocation(&mut self, turn: &mut Turn<'_>, member_id: &str) {
-        let Some(member) = self.state.members.get(member_id) else { return };
+        let Some(member) = self.state.members.get(member_id) else {
+            return;
+        };
         let deadlines = self.deadlines.entry(Arc::clone(&member.id)).or_default();
         deadlines.revocation = None;
-        let is_asked = member.state == MemberState::UnrevokedPartitions && member.epoch != AWAY_EPOCH;
+        let is_asked =
+            member.state == MemberState::UnrevokedPartitions && member.epoch != AWAY_EPOCH;
         if is_asked && !member.is_classic() {
             let timeout_ms = i64::from(member.subscription.rebalance_timeout_ms);
             let guards = || Guards::Revocation(Arc::clone(&member.id));
@@ -167,7 +204,9 @@ impl ConsumerGroup {
     /// A classic member was told to join again. It has its rebalance timeout for it, from the first time it
     /// is told.
     pub(crate) fn await_rejoin(&mut self, turn: &mut Turn<'_>, member_id: &str) {
-        let Some(member) = self.state.members.get(member_id) else { return };
+        let Some(member) = self.state.members.get(member_id) else {
+            return;
+        };
         let deadlines = self.deadlines.entry(Arc::clone(&member.id)).or_default();
         if deadlines.rejoin.is_none() {
             let timeout_ms = i64::from(member.subscription.rebalance_timeout_ms);
@@ -178,7 +217,9 @@ impl ConsumerGroup {
 
     /// A classic member has joined, and has its rebalance timeout to fetch its assignment.
     pub(crate) fn await_sync(&mut self, turn: &mut Turn<'_>, member_id: &str) {
-        let Some(member) = self.state.members.get(member_id) else { return };
+        let Some(member) = self.state.members.get(member_id) else {
+            return;
+        };
         let deadlines = self.deadlines.entry(Arc::clone(&member.id)).or_default();
         deadlines.rejoin = None;
         let timeout_ms = i64::from(member.subscription.rebalance_timeout_ms);

@@ -9,7 +9,9 @@ use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 
 use super::draft::{Draft, Surroundings};
 use super::error::Refusal;
-use super::member::{AWAY_EPOCH, EpochedPartitions, JOINING_EPOCH, LEAVING_EPOCH, Member, Subscription};
+use super::member::{
+    AWAY_EPOCH, EpochedPartitions, JOINING_EPOCH, LEAVING_EPOCH, Member, Subscription,
+};
 use super::record;
 use super::regexes::{RegexChange, RegexRefresh};
 use super::target::partitions_of;
@@ -46,7 +48,8 @@ pub(crate) fn validate(
     assignors: &[ConsumerAssignor],
 ) -> Result<(), Refusal> {
     let epoch = request.member_epoch;
-    let needs_id = api_version >= MEMBER_ID_REQUIRED_FROM || epoch > JOINING_EPOCH || epoch == LEAVING_EPOCH;
+    let needs_id =
+        api_version >= MEMBER_ID_REQUIRED_FROM || epoch > JOINING_EPOCH || epoch == LEAVING_EPOCH;
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
     let refuse = |reason| Err(Refusal::Invalid(reason));
     match () {
@@ -55,7 +58,9 @@ pub(crate) fn validate(
         () if is_blank(request.instance_id.as_deref()) => refuse("InstanceId can't be empty."),
         () if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty."),
         () if epoch < AWAY_EPOCH => refuse("MemberEpoch is invalid"),
-        () if epoch == AWAY_EPOCH && request.instance_id.is_none() => refuse("InstanceId can't be null"),
+        () if epoch == AWAY_EPOCH && request.instance_id.is_none() => {
+            refuse("InstanceId can't be null")
+        }
         () if epoch == JOINING_EPOCH => validate_join(request),
         () => Ok(()),
     }?;
@@ -69,10 +74,18 @@ pub(crate) fn validate(
 
 fn validate_join(request: &ConsumerGroupHeartbeatRequest<'_>) -> Result<(), Refusal> {
     if request.rebalance_timeout_ms == -1 {
-        return Err(Refusal::Invalid("RebalanceTimeoutMs must be provided in the first request"));
+        return Err(Refusal::Invalid(
+            "RebalanceTimeoutMs must be provided in the first request",
+        ));
     }
-    if request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) {
-        return Err(Refusal::Invalid("TopicPartitions must be empty when joining"));
+    if request
+        .topic_partitions
+        .as_ref()
+        .is_none_or(|owned| !owned.is_empty())
+    {
+        return Err(Refusal::Invalid(
+            "TopicPartitions must be empty when joining",
+        ));
     }
     if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
         return Err(Refusal::Invalid(
@@ -100,27 +113,45 @@ impl Draft<'_> {
             given => given.into(),
         };
         self.refuse_if_full(surroundings, &member_id, request.instance_id.as_deref())?;
-        let owned = request
-            .topic_partitions
-            .as_ref()
-            .map(|topics| partitions_of(topics.iter().map(|topic| (topic.topic_id, &*topic.partitions))));
+        let owned = request.topic_partitions.as_ref().map(|topics| {
+            partitions_of(
+                topics
+                    .iter()
+                    .map(|topic| (topic.topic_id, &*topic.partitions)),
+            )
+        });
         let member = self.admit(request, &member_id, owned.as_ref())?;
         let subscription = updated(&member.subscription, context, request);
         let change = self.resubscribe(surroundings, &member, subscription)?;
-        let refresh = may_see.and_then(|may_see| self.refresh_regexes(surroundings, change.regex, may_see));
+        let refresh =
+            may_see.and_then(|may_see| self.refresh_regexes(surroundings, change.regex, may_see));
         // Three epochs follow each other: a change raises the group's, a new target assignment
         // catches up with that, and then the member moves towards the target.
         if change.needs_assignment() || needs_check {
             self.advance_epoch(surroundings.cluster, change.needs_assignment());
         }
         self.assign_if_due(surroundings);
-        let next = self.next_step(surroundings, &member_id, owned.as_ref(), change.has_resubscribed())?;
+        let next = self.next_step(
+            surroundings,
+            &member_id,
+            owned.as_ref(),
+            change.has_resubscribed(),
+        )?;
         // Nothing reads the draft after this record. Leaving it unapplied spares most heartbeats of a
         // rebalance their copy of the group.
-        self.records.extend(next.iter().map(|next| record::current(self.group_id, next)));
-        let now = next.as_ref().unwrap_or_else(|| self.state.members.get(&member_id).unwrap_or(&member));
+        self.records
+            .extend(next.iter().map(|next| record::current(self.group_id, next)));
+        let now = next
+            .as_ref()
+            .unwrap_or_else(|| self.state.members.get(&member_id).unwrap_or(&member));
         let response = self.answer(surroundings, request, now, &member.assigned);
-        Ok(Beat { member_id, response, refresh, epoch: self.state.epoch, records: self.records })
+        Ok(Beat {
+            member_id,
+            response,
+            refresh,
+            epoch: self.state.epoch,
+            records: self.records,
+        })
     }
 
     /// The member that a request speaks for, as it was before.
@@ -151,7 +182,9 @@ impl Draft<'_> {
                 }
                 Ok(self.replace_static_member(&holder, member_id))
             }
-            Some(holder) if holder.id != *member_id => Err(Refusal::FencedInstance(Arc::clone(&holder.id))),
+            Some(holder) if holder.id != *member_id => {
+                Err(Refusal::FencedInstance(Arc::clone(&holder.id)))
+            }
             Some(holder) => {
                 check_epoch(&holder, request.member_epoch, owned)?;
                 Ok(holder)
@@ -161,10 +194,19 @@ impl Draft<'_> {
 
     /// Gives everything that a static member has to the one that comes in its place.
     pub(super) fn replace_static_member(&mut self, old: &Member, new_id: &Arc<str>) -> Arc<Member> {
-        let new = Member { id: Arc::clone(new_id), epoch: JOINING_EPOCH, previous_epoch: 0, ..old.clone() };
+        let new = Member {
+            id: Arc::clone(new_id),
+            epoch: JOINING_EPOCH,
+            previous_epoch: 0,
+            ..old.clone()
+        };
         let target = self.state.target(&old.id);
         self.remove_member(&old.id);
-        self.write(record::subscription(self.group_id, new_id, &new.subscription));
+        self.write(record::subscription(
+            self.group_id,
+            new_id,
+            &new.subscription,
+        ));
         self.write(record::target(self.group_id, new_id, &target));
         self.write(record::current(self.group_id, &new));
         Arc::new(new)
@@ -187,15 +229,28 @@ impl Draft<'_> {
         let names_changed = old.topics != subscription.topics;
         let default = surroundings.settings.consumer.default_assignor().name();
         let preferred = |draft: &Self| -> Box<str> {
-            draft.state.subscriptions.preferred_assignor().unwrap_or(default).into()
+            draft
+                .state
+                .subscriptions
+                .preferred_assignor()
+                .unwrap_or(default)
+                .into()
         };
         let preferred_before = preferred(self);
         let is_new = !self.state.members.contains_key(&member.id);
         if is_new || *old != subscription {
-            self.write(record::subscription(self.group_id, &member.id, &subscription));
+            self.write(record::subscription(
+                self.group_id,
+                &member.id,
+                &subscription,
+            ));
         }
         let regex = self.change_regex(&old.regex, &subscription.regex)?;
-        Ok(Resubscription { names_changed, regex, assignor_changed: preferred(self) != preferred_before })
+        Ok(Resubscription {
+            names_changed,
+            regex,
+            assignor_changed: preferred(self) != preferred_before,
+        })
     }
 
     /// Builds the response. It carries the assignment if that has changed, or if the request has
@@ -209,9 +264,11 @@ impl Draft<'_> {
     ) -> ConsumerGroupHeartbeatResponse<'static> {
         let is_subscribing =
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
-        let is_full =
-            request.rebalance_timeout_ms != -1 && is_subscribing && request.topic_partitions.is_some();
-        let is_told = is_full || request.member_epoch == JOINING_EPOCH || member.assigned != *assigned_before;
+        let is_full = request.rebalance_timeout_ms != -1
+            && is_subscribing
+            && request.topic_partitions.is_some();
+        let is_told =
+            is_full || request.member_epoch == JOINING_EPOCH || member.assigned != *assigned_before;
         ConsumerGroupHeartbeatResponse {
             member_id: Some(member.id.to_string().into()),
             member_epoch: member.epoch,
@@ -226,7 +283,9 @@ impl Resubscription {
     /// Whether the group has to be assigned again. A regular expression whose topics are not known yet can
     /// wait: there will be another change when they are.
     fn needs_assignment(self) -> bool {
-        self.names_changed || self.regex.has_changed && self.regex.is_resolved || self.assignor_changed
+        self.names_changed
+            || self.regex.has_changed && self.regex.is_resolved
+            || self.assignor_changed
     }
 
     pub(super) fn has_resubscribed(self) -> bool {
@@ -237,11 +296,16 @@ impl Resubscription {
 /// A member may be one epoch behind if it owns nothing but what it was assigned: the answer that told it of
 /// the new one was lost.
 fn check_epoch(member: &Member, given: i32, owned: Option<&Partitions>) -> Result<(), Refusal> {
-    let has_lost_answer = given == member.previous_epoch && owned.is_some_and(|owned| covers(member, owned));
-    if given == JOINING_EPOCH || given == member.epoch || (given < member.epoch && has_lost_answer) {
+    let has_lost_answer =
+        given == member.previous_epoch && owned.is_some_and(|owned| covers(member, owned));
+    if given == JOINING_EPOCH || given == member.epoch || (given < member.epoch && has_lost_answer)
+    {
         return Ok(());
     }
-    Err(Refusal::FencedEpoch { known: member.epoch, given })
+    Err(Refusal::FencedEpoch {
+        known: member.epoch,
+        given,
+    })
 }
 
 fn covers(member: &Member, owned: &Partitions) -> bool {
@@ -258,35 +322,57 @@ fn updated(
     context: &RequestContext<'_>,
     request: &ConsumerGroupHeartbeatRequest<'_>,
 ) -> Subscription {
-    let topics = request
-        .subscribed_topic_names
-        .as_ref()
-        .map(|names| names.iter().map(|name| Arc::from(name.as_ref())).collect::<BTreeSet<Arc<str>>>());
+    let topics = request.subscribed_topic_names.as_ref().map(|names| {
+        names
+            .iter()
+            .map(|name| Arc::from(name.as_ref()))
+            .collect::<BTreeSet<Arc<str>>>()
+    });
     // Shared where it says the same as before: many members of large groups then compare by pointer.
-    let topics =
-        topics.filter(|topics| *topics != *old.topics).map_or_else(|| Arc::clone(&old.topics), Arc::new);
+    let topics = topics
+        .filter(|topics| *topics != *old.topics)
+        .map_or_else(|| Arc::clone(&old.topics), Arc::new);
     let rebalance_timeout_ms = request.rebalance_timeout_ms;
     Subscription {
-        instance_id: request.instance_id.as_deref().map(Into::into).or_else(|| old.instance_id.clone()),
-        rack_id: request.rack_id.as_deref().map(Into::into).or_else(|| old.rack_id.clone()),
+        instance_id: request
+            .instance_id
+            .as_deref()
+            .map(Into::into)
+            .or_else(|| old.instance_id.clone()),
+        rack_id: request
+            .rack_id
+            .as_deref()
+            .map(Into::into)
+            .or_else(|| old.rack_id.clone()),
         client_id: context.client_id.into(),
         client_host: context.client_host.into(),
         topics,
-        regex: request.subscribed_topic_regex.as_deref().map_or_else(|| Arc::clone(&old.regex), Into::into),
+        regex: request
+            .subscribed_topic_regex
+            .as_deref()
+            .map_or_else(|| Arc::clone(&old.regex), Into::into),
         rebalance_timeout_ms: if rebalance_timeout_ms == -1 {
             old.rebalance_timeout_ms
         } else {
             rebalance_timeout_ms
         },
-        assignor: request.server_assignor.as_deref().map(Into::into).or_else(|| old.assignor.clone()),
+        assignor: request
+            .server_assignor
+            .as_deref()
+            .map(Into::into)
+            .or_else(|| old.assignor.clone()),
         classic: None,
     }
 }
 
 fn assignment_of(assigned: &EpochedPartitions) -> Assignment {
-    let topics = assigned.iter().map(|(topic_id, partitions)| TopicPartitions {
-        topic_id: *topic_id,
-        partitions: partitions.keys().copied().collect(),
-    });
-    Assignment { topic_partitions: topics.collect() }
+    let topics = assigned
+        .iter()
+        .map(|(topic_id, partitions)| TopicPartitions {
+            topic_id: *topic_id,
+            partitions: partitions.keys().copied().collect(),
+        });
+    Assignment {
+        topic_partitions: topics.collect(),
+    }
 }

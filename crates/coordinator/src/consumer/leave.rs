@@ -49,11 +49,15 @@ impl Draft<'_> {
     ) -> Result<Arc<Member>, Refusal> {
         let Some(instance_id) = instance_id else {
             let member = self.state.members.get(member_id);
-            return member.cloned().ok_or_else(|| Refusal::UnknownMember(member_id.into()));
+            return member
+                .cloned()
+                .ok_or_else(|| Refusal::UnknownMember(member_id.into()));
         };
         match self.state.static_member(instance_id) {
             None => Err(Refusal::UnknownInstance(instance_id.into())),
-            Some(holder) if *holder.id != *member_id => Err(Refusal::FencedInstance(Arc::clone(&holder.id))),
+            Some(holder) if *holder.id != *member_id => {
+                Err(Refusal::FencedInstance(Arc::clone(&holder.id)))
+            }
             Some(holder) => Ok(Arc::clone(holder)),
         }
     }
@@ -61,7 +65,11 @@ impl Draft<'_> {
     /// A static member keeps its place until its session ends. Whoever comes in its place counts as having
     /// had the partitions all along.
     fn let_go_for_a_while(mut self, member: &Member) -> Vec<CoordinatorRecord<'static>> {
-        let mut away = Member { epoch: AWAY_EPOCH, revoking: EpochedPartitions::new(), ..member.clone() };
+        let mut away = Member {
+            epoch: AWAY_EPOCH,
+            revoking: EpochedPartitions::new(),
+            ..member.clone()
+        };
         away.assigned
             .values_mut()
             .flat_map(|partitions| partitions.values_mut())
@@ -81,18 +89,25 @@ impl Draft<'_> {
         }
         let had_consumers = self.state.subscriptions.classic_members() < self.state.members.len();
         for member_id in members {
-            let regex =
-                self.state.members.get(member_id).map(|member| Arc::clone(&member.subscription.regex));
+            let regex = self
+                .state
+                .members
+                .get(member_id)
+                .map(|member| Arc::clone(&member.subscription.regex));
             self.remove_member(member_id);
             let regex = regex.filter(|regex| !regex.is_empty());
-            if let Some(regex) = regex.filter(|regex| self.state.subscriptions.regex_count(regex) == 0) {
+            if let Some(regex) =
+                regex.filter(|regex| self.state.subscriptions.regex_count(regex) == 0)
+            {
                 self.write(record::regex_tombstone(self.group_id, &regex));
             }
         }
         if had_consumers && self.may_downgrade(surroundings) {
             return Departure::Downgrade(self.downgrade(surroundings, true));
         }
-        let metadata_hash = surroundings.cluster.hash_of(self.state.subscriptions.topics());
+        let metadata_hash = surroundings
+            .cluster
+            .hash_of(self.state.subscriptions.topics());
         let epoch = self.state.epoch + 1;
         self.write(record::epoch(self.group_id, epoch, metadata_hash));
         if self.state.members.is_empty() {

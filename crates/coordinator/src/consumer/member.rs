@@ -144,7 +144,8 @@ impl Member {
     /// The same, by topic.
     pub(crate) fn held_partitions(&self) -> Partitions {
         let mut held = Partitions::new();
-        self.held().for_each(|(topic, index)| _ = held.entry(topic).or_default().insert(index));
+        self.held()
+            .for_each(|(topic, index)| _ = held.entry(topic).or_default().insert(index));
         held
     }
 }

@@ -23,15 +23,27 @@ pub(crate) enum CommitRight {
 impl CommitRight {
     /// Whether the offset of a partition may be committed.
     pub(crate) fn check(&self, topic: Uuid, partition: i32) -> ErrorCode {
-        let Self::HeldSince { member, epoch } = self else { return ErrorCode::NONE };
+        let Self::HeldSince { member, epoch } = self else {
+            return ErrorCode::NONE;
+        };
         let held = [&member.assigned, &member.revoking];
-        let since = held.iter().find_map(|held| held.get(&topic)?.get(&partition));
-        if since.is_some_and(|since| since <= epoch) { ErrorCode::NONE } else { stale(member) }
+        let since = held
+            .iter()
+            .find_map(|held| held.get(&topic)?.get(&partition));
+        if since.is_some_and(|since| since <= epoch) {
+            ErrorCode::NONE
+        } else {
+            stale(member)
+        }
     }
 }
 
 fn stale(member: &Member) -> ErrorCode {
-    if member.is_classic() { ErrorCode::ILLEGAL_GENERATION } else { ErrorCode::STALE_MEMBER_EPOCH }
+    if member.is_classic() {
+        ErrorCode::ILLEGAL_GENERATION
+    } else {
+        ErrorCode::STALE_MEMBER_EPOCH
+    }
 }
 
 impl ConsumerGroup {
@@ -46,14 +58,21 @@ impl ConsumerGroup {
         if epoch < 0 && self.is_empty() {
             return Ok(CommitRight::All);
         }
-        let member = self.state.members.get(member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
+        let member = self
+            .state
+            .members
+            .get(member_id)
+            .ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         if !member.is_classic() && api_version < COMMIT_KNOWS_EPOCHS_FROM {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
         match epoch.cmp(&member.epoch) {
             std::cmp::Ordering::Equal => Ok(CommitRight::All),
             std::cmp::Ordering::Greater => Err(stale(member)),
-            std::cmp::Ordering::Less => Ok(CommitRight::HeldSince { member: Arc::clone(member), epoch }),
+            std::cmp::Ordering::Less => Ok(CommitRight::HeldSince {
+                member: Arc::clone(member),
+                epoch,
+            }),
         }
     }
 
@@ -64,6 +83,10 @@ impl ConsumerGroup {
         }
         let member = member_id.and_then(|member_id| self.state.members.get(member_id));
         let member = member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        if member.epoch == epoch { Ok(()) } else { Err(stale(member)) }
+        if member.epoch == epoch {
+            Ok(())
+        } else {
+            Err(stale(member))
+        }
     }
 }

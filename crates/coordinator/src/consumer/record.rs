@@ -13,10 +13,10 @@ use klamm_protocol::messages::consumer_group_target_assignment_member_value::Top
 use klamm_protocol::messages::{
     ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue,
     ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey,
-    ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey, ConsumerGroupRegularExpressionKey,
-    ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey,
-    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey,
-    ConsumerGroupTargetAssignmentMetadataValue,
+    ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataKey,
+    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue,
+    ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue,
+    ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue,
 };
 
 use super::member::{ClassicMember, EpochedPartitions, Member, MemberState, Subscription};
@@ -44,40 +44,68 @@ fn record(
     key: impl Into<GroupKey<'static>>,
     value: impl Into<klamm_protocol::coordinator_record::GroupValue<'static>>,
 ) -> Record {
-    CoordinatorRecord { key: key.into(), value: Some(value.into()) }
+    CoordinatorRecord {
+        key: key.into(),
+        value: Some(value.into()),
+    }
 }
 
 pub(super) fn epoch(group_id: &str, epoch: i32, metadata_hash: i64) -> Record {
-    let key = ConsumerGroupMetadataKey { group_id: group_id.to_owned().into() };
-    record(key, ConsumerGroupMetadataValue { epoch, metadata_hash })
+    let key = ConsumerGroupMetadataKey {
+        group_id: group_id.to_owned().into(),
+    };
+    record(
+        key,
+        ConsumerGroupMetadataValue {
+            epoch,
+            metadata_hash,
+        },
+    )
 }
 
 pub(super) fn epoch_tombstone(group_id: &str) -> Record {
-    CoordinatorRecord::tombstone(ConsumerGroupMetadataKey { group_id: group_id.to_owned().into() }.into())
+    CoordinatorRecord::tombstone(
+        ConsumerGroupMetadataKey {
+            group_id: group_id.to_owned().into(),
+        }
+        .into(),
+    )
 }
 
 /// Takes back what Kafka before 4.1 wrote about the topics of a group.
 pub(super) fn partition_metadata_tombstone(group_id: &str) -> Record {
-    let key = ConsumerGroupPartitionMetadataKey { group_id: group_id.to_owned().into() };
+    let key = ConsumerGroupPartitionMetadataKey {
+        group_id: group_id.to_owned().into(),
+    };
     CoordinatorRecord::tombstone(key.into())
 }
 
 pub(super) fn subscription(group_id: &str, member_id: &str, subscription: &Subscription) -> Record {
     let text = |text: &str| text.to_owned().into();
-    let classic = subscription.classic.as_deref().map(|classic| ClassicMemberMetadata {
-        session_timeout_ms: classic.session_timeout_ms,
-        supported_protocols: classic
-            .protocols
-            .iter()
-            .map(|(name, metadata)| ClassicProtocol { name: text(name), metadata: metadata.to_vec().into() })
-            .collect(),
-    });
+    let classic = subscription
+        .classic
+        .as_deref()
+        .map(|classic| ClassicMemberMetadata {
+            session_timeout_ms: classic.session_timeout_ms,
+            supported_protocols: classic
+                .protocols
+                .iter()
+                .map(|(name, metadata)| ClassicProtocol {
+                    name: text(name),
+                    metadata: metadata.to_vec().into(),
+                })
+                .collect(),
+        });
     let value = ConsumerGroupMemberMetadataValue {
         instance_id: subscription.instance_id.as_deref().map(text),
         rack_id: subscription.rack_id.as_deref().map(text),
         client_id: text(&subscription.client_id),
         client_host: text(&subscription.client_host),
-        subscribed_topic_names: subscription.topics.iter().map(|topic| text(topic)).collect(),
+        subscribed_topic_names: subscription
+            .topics
+            .iter()
+            .map(|topic| text(topic))
+            .collect(),
         subscribed_topic_regex: Some(text(&subscription.regex)),
         rebalance_timeout_ms: subscription.rebalance_timeout_ms,
         server_assignor: subscription.assignor.as_deref().map(text),
@@ -102,7 +130,9 @@ pub(super) fn target(group_id: &str, member_id: &str, target: &Partitions) -> Re
         topic_id: *topic_id,
         partitions: partitions.iter().copied().collect(),
     });
-    let value = ConsumerGroupTargetAssignmentMemberValue { topic_partitions: topics.collect() };
+    let value = ConsumerGroupTargetAssignmentMemberValue {
+        topic_partitions: topics.collect(),
+    };
     record(target_key(group_id, member_id), value)
 }
 
@@ -117,13 +147,27 @@ fn target_key(group_id: &str, member_id: &str) -> ConsumerGroupTargetAssignmentM
     }
 }
 
-pub(super) fn target_epoch(group_id: &str, assignment_epoch: i32, assignment_timestamp: i64) -> Record {
-    let key = ConsumerGroupTargetAssignmentMetadataKey { group_id: group_id.to_owned().into() };
-    record(key, ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp })
+pub(super) fn target_epoch(
+    group_id: &str,
+    assignment_epoch: i32,
+    assignment_timestamp: i64,
+) -> Record {
+    let key = ConsumerGroupTargetAssignmentMetadataKey {
+        group_id: group_id.to_owned().into(),
+    };
+    record(
+        key,
+        ConsumerGroupTargetAssignmentMetadataValue {
+            assignment_epoch,
+            assignment_timestamp,
+        },
+    )
 }
 
 pub(super) fn target_epoch_tombstone(group_id: &str) -> Record {
-    let key = ConsumerGroupTargetAssignmentMetadataKey { group_id: group_id.to_owned().into() };
+    let key = ConsumerGroupTargetAssignmentMetadataKey {
+        group_id: group_id.to_owned().into(),
+    };
     CoordinatorRecord::tombstone(key.into())
 }
 
@@ -142,7 +186,10 @@ pub(super) fn current_tombstone(group_id: &str, member_id: &str) -> Record {
     CoordinatorRecord::tombstone(current_key(group_id, member_id).into())
 }
 
-fn current_key(group_id: &str, member_id: &str) -> ConsumerGroupCurrentMemberAssignmentKey<'static> {
+fn current_key(
+    group_id: &str,
+    member_id: &str,
+) -> ConsumerGroupCurrentMemberAssignmentKey<'static> {
     ConsumerGroupCurrentMemberAssignmentKey {
         group_id: group_id.to_owned().into(),
         member_id: member_id.to_owned().into(),
@@ -151,7 +198,11 @@ fn current_key(group_id: &str, member_id: &str) -> ConsumerGroupCurrentMemberAss
 
 pub(super) fn regex(group_id: &str, regex: &str, resolved: &ResolvedRegex) -> Record {
     let value = ConsumerGroupRegularExpressionValue {
-        topics: resolved.topics.iter().map(|topic| topic.to_string().into()).collect(),
+        topics: resolved
+            .topics
+            .iter()
+            .map(|topic| topic.to_string().into())
+            .collect(),
         version: resolved.metadata_offset,
         timestamp: resolved.resolved_ms,
     };
@@ -170,11 +221,13 @@ fn regex_key(group_id: &str, regex: &str) -> ConsumerGroupRegularExpressionKey<'
 }
 
 fn epoched_topics(partitions: &EpochedPartitions) -> Vec<TopicPartitions> {
-    let topics = partitions.iter().map(|(topic_id, partitions)| TopicPartitions {
-        topic_id: *topic_id,
-        partitions: partitions.keys().copied().collect(),
-        assignment_epochs: Some(partitions.values().copied().collect()),
-    });
+    let topics = partitions
+        .iter()
+        .map(|(topic_id, partitions)| TopicPartitions {
+            topic_id: *topic_id,
+            partitions: partitions.keys().copied().collect(),
+            assignment_epochs: Some(partitions.values().copied().collect()),
+        });
     topics.collect()
 }
 
@@ -185,7 +238,12 @@ pub(super) fn read_subscription(value: &ConsumerGroupMemberMetadataValue<'_>) ->
         Arc::new(ClassicMember {
             session_timeout_ms: classic.session_timeout_ms,
             protocols: protocols
-                .map(|protocol| (protocol.name.as_ref().into(), protocol.metadata.as_ref().into()))
+                .map(|protocol| {
+                    (
+                        protocol.name.as_ref().into(),
+                        protocol.metadata.as_ref().into(),
+                    )
+                })
                 .collect(),
         })
     });
@@ -194,8 +252,18 @@ pub(super) fn read_subscription(value: &ConsumerGroupMemberMetadataValue<'_>) ->
         rack_id: value.rack_id.as_deref().map(Into::into),
         client_id: value.client_id.as_ref().into(),
         client_host: value.client_host.as_ref().into(),
-        topics: Arc::new(value.subscribed_topic_names.iter().map(|topic| topic.as_ref().into()).collect()),
-        regex: value.subscribed_topic_regex.as_deref().unwrap_or_default().into(),
+        topics: Arc::new(
+            value
+                .subscribed_topic_names
+                .iter()
+                .map(|topic| topic.as_ref().into())
+                .collect(),
+        ),
+        regex: value
+            .subscribed_topic_regex
+            .as_deref()
+            .unwrap_or_default()
+            .into(),
         rebalance_timeout_ms: value.rebalance_timeout_ms,
         assignor: value.server_assignor.as_deref().map(Into::into),
         classic,
@@ -203,8 +271,13 @@ pub(super) fn read_subscription(value: &ConsumerGroupMemberMetadataValue<'_>) ->
 }
 
 pub(super) fn read_target(value: &ConsumerGroupTargetAssignmentMemberValue) -> Partitions {
-    let topics = value.topic_partitions.iter().filter(|topic| !topic.partitions.is_empty());
-    topics.map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect())).collect()
+    let topics = value
+        .topic_partitions
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty());
+    topics
+        .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
+        .collect()
 }
 
 pub(super) fn read_current(member: &mut Member, value: &ConsumerGroupCurrentMemberAssignmentValue) {
@@ -218,12 +291,20 @@ pub(super) fn read_current(member: &mut Member, value: &ConsumerGroupCurrentMemb
 /// Kafka before 4.3 wrote no epochs for the partitions; the member's then counts for all.
 fn read_epoched(topics: &[TopicPartitions], member_epoch: i32) -> EpochedPartitions {
     let read = |topic: &TopicPartitions| {
-        let epochs = topic.assignment_epochs.as_ref().filter(|epochs| epochs.len() == topic.partitions.len());
+        let epochs = topic
+            .assignment_epochs
+            .as_ref()
+            .filter(|epochs| epochs.len() == topic.partitions.len());
         let epoch_of = |at: usize| epochs.map_or(member_epoch.max(0), |epochs| epochs[at]);
-        let partitions: BTreeMap<i32, i32> =
-            topic.partitions.iter().enumerate().map(|(at, partition)| (*partition, epoch_of(at))).collect();
+        let partitions: BTreeMap<i32, i32> = topic
+            .partitions
+            .iter()
+            .enumerate()
+            .map(|(at, partition)| (*partition, epoch_of(at)))
+            .collect();
         (topic.topic_id, partitions)
     };
     let all = topics.iter().map(read);
-    all.filter(|(_, partitions): &(Uuid, BTreeMap<i32, i32>)| !partitions.is_empty()).collect()
+    all.filter(|(_, partitions): &(Uuid, BTreeMap<i32, i32>)| !partitions.is_empty())
+        .collect()
 }

@@ -44,7 +44,11 @@ impl Draft<'_> {
             TopicPattern::new(new)?;
         }
         let is_resolved = new.is_empty() || self.state.regexes.contains_key(new);
-        Ok(RegexChange { has_changed: true, is_resolved, is_new })
+        Ok(RegexChange {
+            has_changed: true,
+            is_resolved,
+            is_new,
+        })
     }
 
     /// Looks up the topics of all regular expressions, if it is time to. `may_see` says which topics the
@@ -61,22 +65,31 @@ impl Draft<'_> {
         }
         let regexes: Vec<&Arc<str>> = self.state.subscriptions.regexes().collect();
         let resolved_ms = surroundings.now.wall_ms;
-        let resolved = regexes
-            .into_iter()
-            .map(|regex| (Arc::clone(regex), resolve(regex, surroundings.cluster, resolved_ms, may_see)));
-        Some(RegexRefresh { group_id: self.group_id.into(), resolved: resolved.collect() })
+        let resolved = regexes.into_iter().map(|regex| {
+            (
+                Arc::clone(regex),
+                resolve(regex, surroundings.cluster, resolved_ms, may_see),
+            )
+        });
+        Some(RegexRefresh {
+            group_id: self.group_id.into(),
+            resolved: resolved.collect(),
+        })
     }
 
     fn are_regexes_stale(&self, surroundings: &Surroundings<'_>, is_new: bool) -> bool {
         // All were looked up together.
-        let Some(last) = self.state.regexes.values().next() else { return true };
+        let Some(last) = self.state.regexes.values().next() else {
+            return true;
+        };
         let now_ms = surroundings.now.wall_ms;
         let is_due = now_ms > last.resolved_ms + REGEX_REFRESH_MIN_INTERVAL_MS;
         is_due
             && (is_new
                 || self.state.subscriptions.regexes().count() != self.state.regexes.len()
                 || last.metadata_offset < surroundings.cluster.new_topics_offset()
-                || now_ms > last.resolved_ms + surroundings.settings.consumer.regex_refresh_interval_ms)
+                || now_ms
+                    > last.resolved_ms + surroundings.settings.consumer.regex_refresh_interval_ms)
     }
 
     /// Writes what was looked up. The group begins a new epoch if that changes its topics.
@@ -110,10 +123,17 @@ fn resolve(
     let topics = match TopicPattern::new(regex) {
         Ok(pattern) => {
             let names = cluster.topic_names();
-            names.filter(|name| pattern.matches(name) && may_see(name)).cloned().collect()
+            names
+                .filter(|name| pattern.matches(name) && may_see(name))
+                .cloned()
+                .collect()
         }
         // It was checked before it was accepted, but perhaps by other software.
         Err(_) => Default::default(),
     };
-    ResolvedRegex { topics, metadata_offset: cluster.offset(), resolved_ms }
+    ResolvedRegex {
+        topics,
+        metadata_offset: cluster.offset(),
+        resolved_ms,
+    }
 }

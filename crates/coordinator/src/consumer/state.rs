@@ -72,7 +72,10 @@ impl State {
     /// Applies a record of this group. The one that deletes the group is the shard's business.
     pub(crate) fn apply(&mut self, key: &GroupKey<'_>, value: Option<&GroupValue<'_>>) {
         match (key, value) {
-            (GroupKey::ConsumerGroupMetadata(_), Some(GroupValue::ConsumerGroupMetadata(value))) => {
+            (
+                GroupKey::ConsumerGroupMetadata(_),
+                Some(GroupValue::ConsumerGroupMetadata(value)),
+            ) => {
                 self.epoch = value.epoch;
                 self.metadata_hash = value.metadata_hash;
             }
@@ -86,7 +89,9 @@ impl State {
                 let subscription = record::read_subscription(value);
                 self.change_member(&key.member_id, |member| member.subscription = subscription);
             }
-            (GroupKey::ConsumerGroupMemberMetadata(key), None) => self.remove_member(&key.member_id),
+            (GroupKey::ConsumerGroupMemberMetadata(key), None) => {
+                self.remove_member(&key.member_id)
+            }
             (
                 GroupKey::ConsumerGroupCurrentMemberAssignment(key),
                 Some(GroupValue::ConsumerGroupCurrentMemberAssignment(value)),
@@ -99,7 +104,12 @@ impl State {
             (
                 GroupKey::ConsumerGroupTargetAssignmentMember(key),
                 Some(GroupValue::ConsumerGroupTargetAssignmentMember(value)),
-            ) => _ = self.targets.insert(key.member_id.as_ref().into(), Arc::new(record::read_target(value))),
+            ) => {
+                _ = self.targets.insert(
+                    key.member_id.as_ref().into(),
+                    Arc::new(record::read_target(value)),
+                )
+            }
             (GroupKey::ConsumerGroupTargetAssignmentMember(key), None) => {
                 self.targets.remove(&*key.member_id);
             }
@@ -114,12 +124,17 @@ impl State {
                 self.forget_regex(&key.regular_expression);
                 if let Some(GroupValue::ConsumerGroupRegularExpression(value)) = value {
                     let resolved = ResolvedRegex {
-                        topics: value.topics.iter().map(|topic| topic.as_ref().into()).collect(),
+                        topics: value
+                            .topics
+                            .iter()
+                            .map(|topic| topic.as_ref().into())
+                            .collect(),
                         metadata_offset: value.version,
                         resolved_ms: value.timestamp,
                     };
                     self.subscriptions.add_resolved(&resolved.topics);
-                    self.regexes.insert(key.regular_expression.as_ref().into(), Arc::new(resolved));
+                    self.regexes
+                        .insert(key.regular_expression.as_ref().into(), Arc::new(resolved));
                 }
             }
             _ => {}
@@ -135,7 +150,10 @@ impl State {
     /// Changes a member, or a new one, and everything that is counted of it.
     fn change_member(&mut self, member_id: &str, change: impl FnOnce(&mut Member)) {
         let before = self.members.get(member_id).cloned();
-        let mut member = before.as_deref().cloned().unwrap_or_else(|| Member::new(member_id.into()));
+        let mut member = before
+            .as_deref()
+            .cloned()
+            .unwrap_or_else(|| Member::new(member_id.into()));
         change(&mut member);
         // In a rebalance most members change nothing but their epoch.
         let counts_the_same = before.as_ref().is_some_and(|before| {
@@ -146,13 +164,15 @@ impl State {
             self.subscriptions.add(&member.subscription);
         }
         self.claim(&member);
-        self.members.insert(Arc::clone(&member.id), Arc::new(member));
+        self.members
+            .insert(Arc::clone(&member.id), Arc::new(member));
     }
 
     /// Enters the member as the holder of its instance id and its partitions.
     fn claim(&mut self, member: &Member) {
         if let Some(instance_id) = &member.subscription.instance_id {
-            self.static_members.insert(Arc::clone(instance_id), Arc::clone(&member.id));
+            self.static_members
+                .insert(Arc::clone(instance_id), Arc::clone(&member.id));
         }
         for partition in member.held() {
             if self.owners.get(&partition) != Some(&member.id) {
@@ -204,7 +224,10 @@ impl State {
         let resolved = self.regexes.get(&member.subscription.regex);
         let by_regex = resolved.into_iter().flat_map(|resolved| &resolved.topics);
         let names = member.subscription.topics.iter().chain(by_regex);
-        names.filter_map(|name| cluster.topic(name)).map(|topic| topic.id).collect()
+        names
+            .filter_map(|name| cluster.topic(name))
+            .map(|topic| topic.id)
+            .collect()
     }
 }
 

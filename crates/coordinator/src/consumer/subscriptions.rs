@@ -35,7 +35,10 @@ impl Subscriptions {
             self.topics.entry(Arc::clone(topic)).or_default().by_name += 1;
         }
         if subscription.has_regex() {
-            *self.regexes.entry(Arc::clone(&subscription.regex)).or_default() += 1;
+            *self
+                .regexes
+                .entry(Arc::clone(&subscription.regex))
+                .or_default() += 1;
         }
         if let Some(assignor) = &subscription.assignor {
             *self.assignors.entry(assignor.clone()).or_default() += 1;
@@ -61,7 +64,10 @@ impl Subscriptions {
         }
         if let Some(classic) = &subscription.classic {
             self.classic_members -= 1;
-            classic.protocols.iter().for_each(|(name, _)| decrement(&mut self.classic_protocols, &**name));
+            classic
+                .protocols
+                .iter()
+                .for_each(|(name, _)| decrement(&mut self.classic_protocols, &**name));
         }
     }
 
@@ -110,9 +116,15 @@ impl Subscriptions {
     /// Whether all members want the same: the same names, or the same regular expression and no names.
     pub(crate) fn is_uniform(&self) -> bool {
         match self.regexes.values().next() {
-            None => self.topics.values().all(|wanted| wanted.by_name == self.members),
+            None => self
+                .topics
+                .values()
+                .all(|wanted| wanted.by_name == self.members),
             Some(&count) => {
-                let alone = Wanted { by_name: 0, by_regex: 1 };
+                let alone = Wanted {
+                    by_name: 0,
+                    by_regex: 1,
+                };
                 count == self.members && self.topics.values().all(|wanted| *wanted == alone)
             }
         }
@@ -120,7 +132,10 @@ impl Subscriptions {
 
     /// The assignor that most members want; among equals the last by name. `None` if nobody says.
     pub(crate) fn preferred_assignor(&self) -> Option<&str> {
-        self.assignors.iter().max_by_key(|(_, count)| **count).map(|(name, _)| &**name)
+        self.assignors
+            .iter()
+            .max_by_key(|(_, count)| **count)
+            .map(|(name, _)| &**name)
     }
 
     /// How many members use the classic protocol.
@@ -145,7 +160,10 @@ impl Subscriptions {
     }
 }
 
-fn decrement<K: Ord + std::borrow::Borrow<Q>, Q: Ord + ?Sized>(counts: &mut BTreeMap<K, usize>, key: &Q) {
+fn decrement<K: Ord + std::borrow::Borrow<Q>, Q: Ord + ?Sized>(
+    counts: &mut BTreeMap<K, usize>,
+    key: &Q,
+) {
     if let Some(count) = counts.get_mut(key) {
         *count -= 1;
         if *count == 0 {

@@ -16,7 +16,11 @@ impl Draft<'_> {
     pub(super) fn advance_epoch(&mut self, cluster: &mut ClusterView, is_asked_for: bool) {
         let metadata_hash = cluster.hash_of(self.state.subscriptions.topics());
         if is_asked_for || metadata_hash != self.state.metadata_hash {
-            self.write(record::epoch(self.group_id, self.state.epoch + 1, metadata_hash));
+            self.write(record::epoch(
+                self.group_id,
+                self.state.epoch + 1,
+                metadata_hash,
+            ));
         }
         if self.state.has_partition_metadata {
             self.write(record::partition_metadata_tombstone(self.group_id));
@@ -37,16 +41,26 @@ impl Draft<'_> {
                 self.write(record::target(self.group_id, &member.id, &partitions));
             }
         }
-        self.write(record::target_epoch(self.group_id, self.state.epoch, surroundings.now.wall_ms));
+        self.write(record::target_epoch(
+            self.group_id,
+            self.state.epoch,
+            surroundings.now.wall_ms,
+        ));
     }
 
     fn may_assign(&self, surroundings: &Surroundings<'_>) -> bool {
         let interval_ms = surroundings.assignment_interval_ms(self.group_id);
-        surroundings.now.has_waited(self.state.assigned_ms, interval_ms)
+        surroundings
+            .now
+            .has_waited(self.state.assigned_ms, interval_ms)
     }
 
     fn assignor(&self, surroundings: &Surroundings<'_>) -> ConsumerAssignor {
-        let preferred = self.state.subscriptions.preferred_assignor().and_then(ConsumerAssignor::from_name);
+        let preferred = self
+            .state
+            .subscriptions
+            .preferred_assignor()
+            .and_then(ConsumerAssignor::from_name);
         preferred.unwrap_or_else(|| surroundings.settings.consumer.default_assignor())
     }
 
@@ -54,19 +68,30 @@ impl Draft<'_> {
         let find = |member: &Member| self.state.subscribed_ids(member, cluster);
         let is_uniform = self.state.subscriptions.is_uniform();
         // In a uniform group one member's topics stand for all, and no subscriptions are compared.
-        let common =
-            self.state.members.values().next().filter(|_| is_uniform).map(|member| Arc::new(find(member)));
+        let common = self
+            .state
+            .members
+            .values()
+            .next()
+            .filter(|_| is_uniform)
+            .map(|member| Arc::new(find(member)));
         let mut subscribed = SubscribedTopics::default();
         let members = self.state.members.values().map(|member| Subscriber {
             id: Arc::clone(&member.id),
             instance_id: member.subscription.instance_id.clone(),
-            topics: common.clone().unwrap_or_else(|| subscribed.of(member, find)),
+            topics: common
+                .clone()
+                .unwrap_or_else(|| subscribed.of(member, find)),
             assigned: self.state.target(&member.id),
         });
         let members: Vec<Subscriber> = members.collect();
         let distinct = common.iter().chain(subscribed.0.values());
         let topics: BTreeSet<Uuid> = distinct.flat_map(|topics| topics.iter().copied()).collect();
-        let count = |id| cluster.topic_by_id(id).map_or(0, |topic| topic.partition_count() as i32);
+        let count = |id| {
+            cluster
+                .topic_by_id(id)
+                .map_or(0, |topic| topic.partition_count() as i32)
+        };
         Subscribers {
             partition_counts: topics.into_iter().map(|id| (id, count(id))).collect(),
             is_uniform,
@@ -84,7 +109,11 @@ type Wanted = (Arc<BTreeSet<Arc<str>>>, Arc<str>);
 struct SubscribedTopics(BTreeMap<Wanted, Arc<BTreeSet<Uuid>>>);
 
 impl SubscribedTopics {
-    fn of(&mut self, member: &Member, find: impl FnOnce(&Member) -> BTreeSet<Uuid>) -> Arc<BTreeSet<Uuid>> {
+    fn of(
+        &mut self,
+        member: &Member,
+        find: impl FnOnce(&Member) -> BTreeSet<Uuid>,
+    ) -> Arc<BTreeSet<Uuid>> {
         let Subscription { topics, regex, .. } = &member.subscription;
         let found = self.0.entry((Arc::clone(topics), Arc::clone(regex)));
         Arc::clone(found.or_insert_with(|| Arc::new(find(member))))

@@ -46,15 +46,24 @@ impl CommitCheck {
         &self,
         request: &'a OffsetCommitRequest<'_>,
     ) -> (Vec<CoordinatorRecord<'a>>, OffsetCommitResponse<'static>) {
-        let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let count = request
+            .topics
+            .iter()
+            .map(|topic| topic.partitions.len())
+            .sum();
         let mut records = Vec::with_capacity(count);
-        let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
-            name: topic.name.to_string().into(),
-            topic_id: topic.topic_id,
-            partitions: Vec::with_capacity(topic.partitions.len()),
-        });
-        let mut response =
-            OffsetCommitResponse { topics: topics.collect(), ..OffsetCommitResponse::default() };
+        let topics = request
+            .topics
+            .iter()
+            .map(|topic| OffsetCommitResponseTopic {
+                name: topic.name.to_string().into(),
+                topic_id: topic.topic_id,
+                partitions: Vec::with_capacity(topic.partitions.len()),
+            });
+        let mut response = OffsetCommitResponse {
+            topics: topics.collect(),
+            ..OffsetCommitResponse::default()
+        };
         for (topic, answered) in request.topics.iter().zip(&mut response.topics) {
             for partition in &topic.partitions {
                 let error_code = self.check(&topic.name, topic.topic_id, partition);
@@ -64,16 +73,29 @@ impl CommitCheck {
                         ..self.value(partition, request.retention_time_ms)
                     };
                     let index = partition.partition_index;
-                    records.push(CoordinatorRecord::offset(&request.group_id, &topic.name, index, value));
+                    records.push(CoordinatorRecord::offset(
+                        &request.group_id,
+                        &topic.name,
+                        index,
+                        value,
+                    ));
                 }
                 let partition_index = partition.partition_index;
-                answered.partitions.push(OffsetCommitResponsePartition { partition_index, error_code });
+                answered.partitions.push(OffsetCommitResponsePartition {
+                    partition_index,
+                    error_code,
+                });
             }
         }
         (records, response)
     }
 
-    fn check(&self, topic: &str, topic_id: Uuid, partition: &OffsetCommitRequestPartition<'_>) -> ErrorCode {
+    fn check(
+        &self,
+        topic: &str,
+        topic_id: Uuid,
+        partition: &OffsetCommitRequestPartition<'_>,
+    ) -> ErrorCode {
         let refused = self.right.check(topic, topic_id, partition.partition_index);
         if refused != ErrorCode::NONE {
             return refused;
@@ -83,7 +105,11 @@ impl CommitCheck {
         // the count.
         let is_too_long = metadata.len() > self.metadata_length_max
             && metadata.encode_utf16().count() > self.metadata_length_max;
-        if is_too_long { ErrorCode::OFFSET_METADATA_TOO_LARGE } else { ErrorCode::NONE }
+        if is_too_long {
+            ErrorCode::OFFSET_METADATA_TOO_LARGE
+        } else {
+            ErrorCode::NONE
+        }
     }
 
     fn value<'a>(
@@ -95,9 +121,17 @@ impl CommitCheck {
         OffsetCommitValue {
             offset: partition.committed_offset,
             leader_epoch: partition.committed_leader_epoch,
-            metadata: partition.committed_metadata.as_deref().unwrap_or_default().into(),
+            metadata: partition
+                .committed_metadata
+                .as_deref()
+                .unwrap_or_default()
+                .into(),
             commit_timestamp: self.now_ms,
-            expire_timestamp: if expires { self.now_ms.saturating_add(retention_time_ms) } else { -1 },
+            expire_timestamp: if expires {
+                self.now_ms.saturating_add(retention_time_ms)
+            } else {
+                -1
+            },
             ..OffsetCommitValue::default()
         }
     }
@@ -108,17 +142,23 @@ pub(crate) fn refuse_commit(
     request: &OffsetCommitRequest<'_>,
     error_code: ErrorCode,
 ) -> OffsetCommitResponse<'static> {
-    let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
-        name: topic.name.to_string().into(),
-        topic_id: topic.topic_id,
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|partition| OffsetCommitResponsePartition {
-                partition_index: partition.partition_index,
-                error_code,
-            })
-            .collect(),
-    });
-    OffsetCommitResponse { topics: topics.collect(), ..OffsetCommitResponse::default() }
+    let topics = request
+        .topics
+        .iter()
+        .map(|topic| OffsetCommitResponseTopic {
+            name: topic.name.to_string().into(),
+            topic_id: topic.topic_id,
+            partitions: topic
+                .partitions
+                .iter()
+                .map(|partition| OffsetCommitResponsePartition {
+                    partition_index: partition.partition_index,
+                    error_code,
+                })
+                .collect(),
+        });
+    OffsetCommitResponse {
+        topics: topics.collect(),
+        ..OffsetCommitResponse::default()
+    }
 }

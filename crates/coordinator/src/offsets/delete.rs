@@ -18,17 +18,31 @@ impl Offsets {
         is_subscribed: bool,
         records: &mut Vec<CoordinatorRecord<'static>>,
     ) -> OffsetDeleteResponseTopic<'static> {
-        let error_code = if is_subscribed { ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC } else { ErrorCode::NONE };
-        let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
+        let error_code = if is_subscribed {
+            ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
+        } else {
+            ErrorCode::NONE
+        };
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.partition_index);
         if !is_subscribed {
-            let known = partitions.clone().filter(|index| self.is_known(group_id, &topic.name, *index));
+            let known = partitions
+                .clone()
+                .filter(|index| self.is_known(group_id, &topic.name, *index));
             records
-                .extend(known.map(|index| CoordinatorRecord::offset_tombstone(group_id, &topic.name, index)));
+                .extend(known.map(|index| {
+                    CoordinatorRecord::offset_tombstone(group_id, &topic.name, index)
+                }));
         }
         OffsetDeleteResponseTopic {
             name: topic.name.to_string().into(),
             partitions: partitions
-                .map(|partition_index| OffsetDeleteResponsePartition { partition_index, error_code })
+                .map(|partition_index| OffsetDeleteResponsePartition {
+                    partition_index,
+                    error_code,
+                })
                 .collect(),
         }
     }
@@ -37,18 +51,22 @@ impl Offsets {
     pub(crate) fn delete_all(&self, group_id: &str, records: &mut Vec<CoordinatorRecord<'static>>) {
         for (topic, partitions) in self.group(group_id).into_iter().flatten() {
             records.extend(
-                partitions.keys().map(|index| CoordinatorRecord::offset_tombstone(group_id, topic, *index)),
+                partitions
+                    .keys()
+                    .map(|index| CoordinatorRecord::offset_tombstone(group_id, topic, *index)),
             );
         }
         let only_open = self
             .open_partitions(group_id)
             .filter(|(topic, index)| self.committed.get(group_id, topic, *index).is_none());
         records.extend(
-            only_open.map(|(topic, index)| CoordinatorRecord::offset_tombstone(group_id, topic, index)),
+            only_open
+                .map(|(topic, index)| CoordinatorRecord::offset_tombstone(group_id, topic, index)),
         );
     }
 
     fn is_known(&self, group_id: &str, topic: &str, partition: i32) -> bool {
-        self.committed.get(group_id, topic, partition).is_some() || self.is_open(group_id, topic, partition)
+        self.committed.get(group_id, topic, partition).is_some()
+            || self.is_open(group_id, topic, partition)
     }
 }

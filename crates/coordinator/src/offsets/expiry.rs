@@ -72,7 +72,9 @@ impl Tombstones {
 
     fn push(&mut self, group_id: &str, topic: &str, partition: i32) {
         self.bytes += group_id.len() + topic.len() + RECORD_OVERHEAD_BYTES;
-        self.records.push(CoordinatorRecord::offset_tombstone(group_id, topic, partition));
+        self.records.push(CoordinatorRecord::offset_tombstone(
+            group_id, topic, partition,
+        ));
     }
 }
 
@@ -92,7 +94,8 @@ impl Offsets {
         for (topic, partitions) in self.group(group_id).into_iter().flatten() {
             let in_use = is_subscribed(topic);
             for (index, offset) in partitions {
-                let expires = !in_use && clock.has_expired(offset) && !self.is_open(group_id, topic, *index);
+                let expires =
+                    !in_use && clock.has_expired(offset) && !self.is_open(group_id, topic, *index);
                 if expires && !tombstones.is_full() {
                     tombstones.push(group_id, topic, *index);
                 } else {
@@ -114,8 +117,12 @@ impl Offsets {
         let stores = std::iter::once(&self.committed).chain(self.pending_stores());
         let groups: Vec<_> = stores.filter_map(|store| store.group(group_id)).collect();
         for topic in deleted {
-            let partitions = groups.iter().filter_map(|topics| topics.get(&topic.name)).flatten();
-            let gone = partitions.filter(|(_, at)| at.topic_id == Uuid::ZERO || at.topic_id == topic.id);
+            let partitions = groups
+                .iter()
+                .filter_map(|topics| topics.get(&topic.name))
+                .flatten();
+            let gone =
+                partitions.filter(|(_, at)| at.topic_id == Uuid::ZERO || at.topic_id == topic.id);
             let indexes: BTreeSet<i32> = gone.map(|(index, _)| *index).collect();
             for index in indexes {
                 if !tombstones.is_full() {

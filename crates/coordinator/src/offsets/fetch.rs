@@ -1,6 +1,8 @@
 //! OffsetFetch, one group of it.
 
-use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use klamm_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use klamm_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
@@ -19,9 +21,10 @@ impl Offsets {
         require_stable: bool,
     ) -> OffsetFetchResponseGroup<'static> {
         let topics = match &request.topics {
-            Some(named) => {
-                named.iter().map(|topic| self.fetch_topic(request, topic, require_stable)).collect()
-            }
+            Some(named) => named
+                .iter()
+                .map(|topic| self.fetch_topic(request, topic, require_stable))
+                .collect(),
             None => self.fetch_all(&request.group_id, require_stable),
         };
         OffsetFetchResponseGroup {
@@ -37,7 +40,9 @@ impl Offsets {
         topic: &OffsetFetchRequestTopics<'_>,
         require_stable: bool,
     ) -> OffsetFetchResponseTopics<'static> {
-        let committed = self.group(&request.group_id).and_then(|topics| topics.get(topic.name.as_ref()));
+        let committed = self
+            .group(&request.group_id)
+            .and_then(|topics| topics.get(topic.name.as_ref()));
         let partitions = topic.partition_indexes.iter().map(|&index| {
             if require_stable && self.is_open(&request.group_id, &topic.name, index) {
                 return unstable(index);
@@ -56,7 +61,11 @@ impl Offsets {
         }
     }
 
-    fn fetch_all(&self, group_id: &str, require_stable: bool) -> Vec<OffsetFetchResponseTopics<'static>> {
+    fn fetch_all(
+        &self,
+        group_id: &str,
+        require_stable: bool,
+    ) -> Vec<OffsetFetchResponseTopics<'static>> {
         let topics = self.group(group_id).into_iter().flatten();
         let fetch_one = |topic: &str, index: i32, offset: &CommittedOffset| {
             if require_stable && self.is_open(group_id, topic, index) {

@@ -54,12 +54,23 @@ impl OffsetStore {
         self.groups.iter()
     }
 
-    pub(super) fn get(&self, group_id: &str, topic: &str, partition: i32) -> Option<&CommittedOffset> {
+    pub(super) fn get(
+        &self,
+        group_id: &str,
+        topic: &str,
+        partition: i32,
+    ) -> Option<&CommittedOffset> {
         self.groups.get(group_id)?.get(topic)?.get(&partition)
     }
 
     /// Stores an offset. The names are copied only where they are new.
-    pub(super) fn put(&mut self, group_id: &str, topic: &str, partition: i32, offset: CommittedOffset) {
+    pub(super) fn put(
+        &mut self,
+        group_id: &str,
+        topic: &str,
+        partition: i32,
+        offset: CommittedOffset,
+    ) {
         let topics = match self.groups.get_mut(group_id) {
             Some(topics) => topics,
             None => self.groups.entry(group_id.into()).or_default(),
@@ -72,8 +83,12 @@ impl OffsetStore {
     }
 
     pub(super) fn remove(&mut self, group_id: &str, topic: &str, partition: i32) {
-        let Some(topics) = self.groups.get_mut(group_id) else { return };
-        let Some(partitions) = topics.get_mut(topic) else { return };
+        let Some(topics) = self.groups.get_mut(group_id) else {
+            return;
+        };
+        let Some(partitions) = topics.get_mut(topic) else {
+            return;
+        };
         partitions.remove(&partition);
         if partitions.is_empty() {
             topics.remove(topic);
@@ -85,8 +100,8 @@ impl OffsetStore {
 
     /// Whether no map is kept empty.
     pub(super) fn is_tight(&self) -> bool {
-        self.groups
-            .values()
-            .all(|topics| !topics.is_empty() && topics.values().all(|partitions| !partitions.is_empty()))
+        self.groups.values().all(|topics| {
+            !topics.is_empty() && topics.values().all(|partitions| !partitions.is_empty())
+        })
     }
 }

@@ -42,7 +42,11 @@ impl Offsets {
     /// The partitions of a group that open transactions will decide about.
     pub(super) fn open_partitions(&self, group_id: &str) -> impl Iterator<Item = (&str, i32)> {
         let topics = self.open.get(group_id).into_iter().flatten();
-        topics.flat_map(|(topic, partitions)| partitions.keys().map(move |partition| (&**topic, *partition)))
+        topics.flat_map(|(topic, partitions)| {
+            partitions
+                .keys()
+                .map(move |partition| (&**topic, *partition))
+        })
     }
 
     pub(super) fn pending_stores(&self) -> impl Iterator<Item = &OffsetStore> {
@@ -61,9 +65,17 @@ impl Offsets {
         if producer_id == NO_PRODUCER_ID {
             return self.committed.put(group_id, topic, partition, offset);
         }
-        self.pending.entry(producer_id).or_default().put(group_id, topic, partition, offset);
+        self.pending
+            .entry(producer_id)
+            .or_default()
+            .put(group_id, topic, partition, offset);
         let topics = self.open.entry(group_id.into()).or_default();
-        topics.entry(topic.into()).or_default().entry(partition).or_default().insert(producer_id);
+        topics
+            .entry(topic.into())
+            .or_default()
+            .entry(partition)
+            .or_default()
+            .insert(producer_id);
     }
 
     /// Applies a tombstone: the offset is gone, and so is what open transactions would have put there.
@@ -78,7 +90,9 @@ impl Offsets {
 
     /// Applies the marker that ends a producer's transaction.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, is_commit: bool) {
-        let Some(pending) = self.pending.remove(&producer_id) else { return };
+        let Some(pending) = self.pending.remove(&producer_id) else {
+            return;
+        };
         for (group_id, topics) in pending.groups() {
             for (topic, partitions) in topics {
                 for (partition, offset) in partitions {
@@ -97,13 +111,20 @@ impl Offsets {
     fn settle(&mut self, group_id: &str, topic: &str, partition: i32, offset: &CommittedOffset) {
         let present = self.committed.get(group_id, topic, partition);
         if present.is_none_or(|present| present.record_offset < offset.record_offset) {
-            self.committed.put(group_id, topic, partition, offset.clone());
+            self.committed
+                .put(group_id, topic, partition, offset.clone());
         }
     }
 
     fn close_for(&mut self, group_id: &str, topic: &str, partition: i32, producer_id: i64) {
-        let producers = self.open.get_mut(group_id).and_then(|topics| topics.get_mut(topic));
-        let Some(producers) = producers.and_then(|partitions| partitions.get_mut(&partition)) else { return };
+        let producers = self
+            .open
+            .get_mut(group_id)
+            .and_then(|topics| topics.get_mut(topic));
+        let Some(producers) = producers.and_then(|partitions| partitions.get_mut(&partition))
+        else {
+            return;
+        };
         producers.remove(&producer_id);
         if producers.is_empty() {
             self.close(group_id, topic, partition);
@@ -112,8 +133,12 @@ impl Offsets {
 
     /// Forgets that transactions are open for this partition; gives their producers.
     fn close(&mut self, group_id: &str, topic: &str, partition: i32) -> BTreeSet<i64> {
-        let Some(topics) = self.open.get_mut(group_id) else { return BTreeSet::new() };
-        let Some(partitions) = topics.get_mut(topic) else { return BTreeSet::new() };
+        let Some(topics) = self.open.get_mut(group_id) else {
+            return BTreeSet::new();
+        };
+        let Some(partitions) = topics.get_mut(topic) else {
+            return BTreeSet::new();
+        };
         let producers = partitions.remove(&partition).unwrap_or_default();
         if partitions.is_empty() {
             topics.remove(topic);
@@ -130,7 +155,10 @@ impl Offsets {
     /// If one does not hold.
     pub(crate) fn check_invariants(&self) {
         assert!(self.committed.is_tight(), "an offset map is kept empty");
-        assert!(self.pending.values().all(OffsetStore::is_tight), "a pending offset map is kept empty");
+        assert!(
+            self.pending.values().all(OffsetStore::is_tight),
+            "a pending offset map is kept empty"
+        );
         let mut open = 0;
         for (group_id, topics) in &self.open {
             for (topic, partitions) in topics {
@@ -138,7 +166,8 @@ impl Offsets {
                     open += producers.len();
                     for producer_id in producers {
                         let pending = self.pending.get(producer_id);
-                        let waits = pending.and_then(|store| store.get(group_id, topic, *partition));
+                        let waits =
+                            pending.and_then(|store| store.get(group_id, topic, *partition));
                         assert!(
                             waits.is_some(),
                             "{group_id} {topic}-{partition} has no offset of {producer_id}"
@@ -148,7 +177,13 @@ impl Offsets {
             }
         }
         let stores = self.pending.values().flat_map(|store| store.groups());
-        let pending: usize = stores.flat_map(|(_, topics)| topics.values()).map(BTreeMap::len).sum();
-        assert_eq!(open, pending, "an offset waits for a transaction that is not open");
+        let pending: usize = stores
+            .flat_map(|(_, topics)| topics.values())
+            .map(BTreeMap::len)
+            .sum();
+        assert_eq!(
+            open, pending,
+            "an offset waits for a transaction that is not open"
+        );
     }
 }

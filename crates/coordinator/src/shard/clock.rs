@@ -25,7 +25,13 @@ impl Shard {
         let scan = self.scans.front().map(|scan| scan.since_ms);
         // What was looked up is to be written at once.
         let refresh = self.regex_refreshes.front().map(|_| i64::MIN);
-        let next = [answer, self.timers.next_deadline_ms(), scan, refresh, Some(self.next_expiry_ms)];
+        let next = [
+            answer,
+            self.timers.next_deadline_ms(),
+            scan,
+            refresh,
+            Some(self.next_expiry_ms),
+        ];
         next.into_iter().flatten().min()
     }
 
@@ -34,7 +40,11 @@ impl Shard {
         if self.phase != Phase::Active {
             return Step::default();
         }
-        if self.waiting.front().is_some_and(|waiting| waiting.deadline_ms <= now.monotonic_ms) {
+        if self
+            .waiting
+            .front()
+            .is_some_and(|waiting| waiting.deadline_ms <= now.monotonic_ms)
+        {
             return self.give_up_waiting(now);
         }
         if let Some(refresh) = self.regex_refreshes.pop_front() {
@@ -44,10 +54,15 @@ impl Shard {
             return self.on_group_timer(&entry, now);
         }
         if self.next_expiry_ms <= now.monotonic_ms {
-            self.next_expiry_ms = now.monotonic_ms + self.settings.offsets_retention_check_interval_ms;
+            self.next_expiry_ms =
+                now.monotonic_ms + self.settings.offsets_retention_check_interval_ms;
             self.start_scan(None, now);
         }
-        if self.scans.front().is_some_and(|scan| scan.since_ms <= now.monotonic_ms) {
+        if self
+            .scans
+            .front()
+            .is_some_and(|scan| scan.since_ms <= now.monotonic_ms)
+        {
             return self.scan_slice(now);
         }
         Step::default()
@@ -56,7 +71,10 @@ impl Shard {
     /// Topics are gone, and so are the offsets of all groups in them. The work is due at once, in
     /// [`Shard::on_timer`].
     pub fn topics_deleted(&mut self, topics: &[(Uuid, &str)], now: Moment) {
-        let deleted = topics.iter().map(|(id, name)| DeletedTopic { id: *id, name: (*name).into() });
+        let deleted = topics.iter().map(|(id, name)| DeletedTopic {
+            id: *id,
+            name: (*name).into(),
+        });
         self.start_scan(Some(deleted.collect()), now);
     }
 
@@ -65,7 +83,10 @@ impl Shard {
         let answers = given_up.map_or_else(Vec::new, |waiting| {
             self.fail(waiting.completion, ErrorCode::REQUEST_TIMED_OUT, now)
         });
-        Step { answers, write: None }
+        Step {
+            answers,
+            write: None,
+        }
     }
 
     fn on_group_timer(&mut self, entry: &DueEntry, now: Moment) -> Step<'static> {
@@ -108,17 +129,22 @@ impl Shard {
     /// Goes on with the first scan. It stays the first until nothing of it is left, so that a slice whose
     /// append fails can come back.
     fn scan_slice(&mut self, now: Moment) -> Step<'static> {
-        let Some(mut scan) = self.scans.pop_front() else { return Step::default() };
+        let Some(mut scan) = self.scans.pop_front() else {
+            return Step::default();
+        };
         if scan.remaining.is_empty() {
             return Step::default();
         }
         let mut tombstones = Tombstones::default();
         let mut groups = Vec::new();
         while groups.len() < SCAN_SLICE_GROUPS_MAX && !tombstones.is_full() {
-            let Some(group_id) = scan.remaining.pop_front() else { break };
+            let Some(group_id) = scan.remaining.pop_front() else {
+                break;
+            };
             match &scan.deleted_topics {
                 Some(deleted) => {
-                    self.offsets.forget_topics(&group_id, deleted, &mut tombstones);
+                    self.offsets
+                        .forget_topics(&group_id, deleted, &mut tombstones);
                     let topics: Vec<Uuid> = deleted.iter().map(|topic| topic.id).collect();
                     tombstones.push_group(&group_id, self.forget_share_topics(&group_id, &topics));
                 }
@@ -128,23 +154,37 @@ impl Shard {
         }
         if tombstones.is_full() {
             // Perhaps the last group has more: the next slice begins with it.
-            groups.pop().into_iter().for_each(|group_id| scan.remaining.push_front(group_id));
+            groups
+                .pop()
+                .into_iter()
+                .for_each(|group_id| scan.remaining.push_front(group_id));
         }
         self.scans.push_front(scan);
         if tombstones.records.is_empty() {
             return Step::default();
         }
         let write = Write::new(tombstones.records, Completion::Scan { groups });
-        Step { answers: Vec::new(), write: Some(write) }
+        Step {
+            answers: Vec::new(),
+            write: Some(write),
+        }
     }
 
     /// Deletes what has expired of a group's offsets, and the group if nothing is left of it.
     fn expire_group(&self, group_id: &str, now: Moment, tombstones: &mut Tombstones) {
-        let Some(group) = self.groups.get(group_id) else { return };
+        let Some(group) = self.groups.get(group_id) else {
+            return;
+        };
         let retention_ms = self.settings.offsets_retention_ms;
-        let clock = ExpiryClock { expiry: group.expiry(), now_ms: now.wall_ms, retention_ms };
+        let clock = ExpiryClock {
+            expiry: group.expiry(),
+            now_ms: now.wall_ms,
+            retention_ms,
+        };
         let is_subscribed = |topic: &str| group.is_subscribed(topic);
-        let all_expired = self.offsets.expire(group_id, clock, is_subscribed, tombstones);
+        let all_expired = self
+            .offsets
+            .expire(group_id, clock, is_subscribed, tombstones);
         if all_expired {
             tombstones.push_group(group_id, group.tombstones_if_unused(group_id));
         }

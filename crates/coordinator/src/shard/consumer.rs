@@ -7,8 +7,8 @@ use klamm_protocol::coordinator_record::GroupKey;
 use klamm_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use klamm_protocol::messages::leave_group_request::MemberIdentity;
 use klamm_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupRequest,
-    JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
 
 use super::membership::left;
@@ -17,7 +17,8 @@ use crate::answer::{Answer, Parked, RequestContext, Response};
 use crate::classic::{ClassicGroup, join_error, sync_error};
 use crate::completion::Completion;
 use crate::consumer::{
-    self, Beat, ClassicJoin, ClassicJoined, Departure, Downgrade, Draft, Refusal, RegexRefresh, Surroundings,
+    self, Beat, ClassicJoin, ClassicJoined, Departure, Downgrade, Draft, Refusal, RegexRefresh,
+    Surroundings,
 };
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
@@ -38,11 +39,15 @@ impl Shard {
         random: u128,
     ) -> Step<'static> {
         let assignors = &self.settings.consumer.assignors;
-        if let Err(refusal) = consumer::validate_heartbeat(request, context.api_version, assignors) {
+        if let Err(refusal) = consumer::validate_heartbeat(request, context.api_version, assignors)
+        {
             return refuse(context, &refusal);
         }
         if let Some(error_code) = self.unavailable_to_members(&request.group_id) {
-            let response = ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
+            let response = ConsumerGroupHeartbeatResponse {
+                error_code,
+                ..Default::default()
+            };
             return Step::answer(context.request, Response::ConsumerGroupHeartbeat(response));
         }
         let outcome = if request.member_epoch < JOINING_EPOCH {
@@ -61,11 +66,17 @@ impl Shard {
         random: u128,
     ) -> Result<Step<'static>, Refusal> {
         let group_id = &*request.group_id;
-        let is_refreshing = self.regex_refreshes.iter().any(|refresh| *refresh.group_id == *group_id);
+        let is_refreshing = self
+            .regex_refreshes
+            .iter()
+            .any(|refresh| *refresh.group_id == *group_id);
         let may_see = Some(may_see).filter(|_| !is_refreshing);
         let changes = self.cluster.changes();
-        let mut surroundings =
-            Surroundings { now: context.now, settings: &self.settings, cluster: &mut self.cluster };
+        let mut surroundings = Surroundings {
+            now: context.now,
+            settings: &self.settings,
+            cluster: &mut self.cluster,
+        };
         let group = self.groups.get(group_id);
         let draft = match group {
             Some(Group::Consumer(group)) => group.draft(),
@@ -81,7 +92,14 @@ impl Shard {
             Some(Group::Consumer(group)) => group.needs_check(changes),
             _ => true,
         };
-        let beat = draft.heartbeat(&mut surroundings, context, request, needs_check, may_see, random)?;
+        let beat = draft.heartbeat(
+            &mut surroundings,
+            context,
+            request,
+            needs_check,
+            may_see,
+            random,
+        )?;
         Ok(self.follow_beat(context, group_id, beat, changes))
     }
 
@@ -106,7 +124,15 @@ impl Shard {
         let step = turn.into_step();
         self.regex_refreshes.extend(beat.refresh);
         let response = Response::ConsumerGroupHeartbeat(beat.response);
-        self.write_and_answer(step, beat.records, Answer { request: context.request, response }, context.now)
+        self.write_and_answer(
+            step,
+            beat.records,
+            Answer {
+                request: context.request,
+                response,
+            },
+            context.now,
+        )
     }
 
     fn leave_consumer_group(
@@ -117,19 +143,38 @@ impl Shard {
         let Some(Group::Consumer(group)) = self.groups.get(&*request.group_id) else {
             return Err(Refusal::NoSuchGroup);
         };
-        let mut surroundings =
-            Surroundings { now: context.now, settings: &self.settings, cluster: &mut self.cluster };
+        let mut surroundings = Surroundings {
+            now: context.now,
+            settings: &self.settings,
+            cluster: &mut self.cluster,
+        };
         let (departure, response) = group.draft().leave(&mut surroundings, request)?;
         let response = Response::ConsumerGroupHeartbeat(response);
-        let answer = Answer { request: context.request, response };
+        let answer = Answer {
+            request: context.request,
+            response,
+        };
         Ok(self.write_departure(departure, Some(answer), context.now))
     }
 
     /// A member has let a deadline pass.
-    pub(super) fn fence_member(&mut self, group_id: &str, member_id: Arc<str>, now: Moment) -> Step<'static> {
-        let Some(Group::Consumer(group)) = self.groups.get(group_id) else { return Step::default() };
-        let mut surroundings = Surroundings { now, settings: &self.settings, cluster: &mut self.cluster };
-        let departure = group.draft().remove_members(&mut surroundings, &[member_id].into());
+    pub(super) fn fence_member(
+        &mut self,
+        group_id: &str,
+        member_id: Arc<str>,
+        now: Moment,
+    ) -> Step<'static> {
+        let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
+            return Step::default();
+        };
+        let mut surroundings = Surroundings {
+            now,
+            settings: &self.settings,
+            cluster: &mut self.cluster,
+        };
+        let departure = group
+            .draft()
+            .remove_members(&mut surroundings, &[member_id].into());
         self.write_departure(departure, None, now)
     }
 
@@ -144,9 +189,10 @@ impl Shard {
                 self.write_and_answer(Step::default(), records, answer, now)
             }
             (Departure::Records(records), None) if records.is_empty() => Step::default(),
-            (Departure::Records(records), None) => {
-                Step { answers: Vec::new(), write: Some(Write::new(records, Completion::Nothing)) }
-            }
+            (Departure::Records(records), None) => Step {
+                answers: Vec::new(),
+                write: Some(Write::new(records, Completion::Nothing)),
+            },
             (Departure::Downgrade(downgrade), answer) => write_downgrade(downgrade, answer),
         }
     }
@@ -172,7 +218,9 @@ impl Shard {
 
     /// Writes the topics that were looked up for a group's regular expressions.
     pub(super) fn adopt_regexes(&mut self, refresh: RegexRefresh, now: Moment) -> Step<'static> {
-        let Some(Group::Consumer(group)) = self.groups.get(&refresh.group_id) else { return Step::default() };
+        let Some(Group::Consumer(group)) = self.groups.get(&refresh.group_id) else {
+            return Step::default();
+        };
         let records = group.draft().adopt_regexes(&mut self.cluster, refresh);
         self.write_departure(Departure::Records(records), None, now)
     }
@@ -185,32 +233,58 @@ impl Shard {
         random: u128,
     ) -> Step<'static> {
         let changes = self.cluster.changes();
-        let mut surroundings =
-            Surroundings { now: context.now, settings: &self.settings, cluster: &mut self.cluster };
+        let mut surroundings = Surroundings {
+            now: context.now,
+            settings: &self.settings,
+            cluster: &mut self.cluster,
+        };
         let Some(Group::Consumer(group)) = self.groups.get(&*request.group_id) else {
             return Step::default();
         };
-        let join = ClassicJoin { context, request, random };
-        let joined = group.draft().join_classic(&mut surroundings, &join, group.needs_check(changes));
-        let answer = |response| Answer { request: context.request, response: Response::JoinGroup(response) };
+        let join = ClassicJoin {
+            context,
+            request,
+            random,
+        };
+        let joined =
+            group
+                .draft()
+                .join_classic(&mut surroundings, &join, group.needs_check(changes));
+        let answer = |response| Answer {
+            request: context.request,
+            response: Response::JoinGroup(response),
+        };
         match joined {
             Err(refusal) => self.answer_join(context, join_error("", refusal.code())),
-            Ok(ClassicJoined::MemberIdRequired(member_id)) => {
-                self.answer_join(context, join_error(&member_id, ErrorCode::MEMBER_ID_REQUIRED))
-            }
-            Ok(ClassicJoined::Downgraded { response, downgrade }) => {
-                write_downgrade(downgrade, Some(answer(response)))
-            }
+            Ok(ClassicJoined::MemberIdRequired(member_id)) => self.answer_join(
+                context,
+                join_error(&member_id, ErrorCode::MEMBER_ID_REQUIRED),
+            ),
+            Ok(ClassicJoined::Downgraded {
+                response,
+                downgrade,
+            }) => write_downgrade(downgrade, Some(answer(response))),
             Ok(ClassicJoined::Joined { response, records }) => {
                 let member_id: Arc<str> = response.member_id.as_ref().into();
                 if records.is_empty() {
                     self.await_sync(&request.group_id, &member_id, context.now);
-                    return self.write_and_answer(Step::default(), records, answer(response), context.now);
+                    return self.write_and_answer(
+                        Step::default(),
+                        records,
+                        answer(response),
+                        context.now,
+                    );
                 }
                 let group_id = request.group_id.as_ref().into();
-                let completion =
-                    Completion::JoinedConsumerGroup { group_id, member_id, answer: answer(response) };
-                Step { answers: Vec::new(), write: Some(Write::new(records, completion)) }
+                let completion = Completion::JoinedConsumerGroup {
+                    group_id,
+                    member_id,
+                    answer: answer(response),
+                };
+                Step {
+                    answers: Vec::new(),
+                    write: Some(Write::new(records, completion)),
+                }
             }
         }
     }
@@ -257,7 +331,10 @@ impl Shard {
                 sync_error(refusal.code())
             }
         };
-        let answer = Answer { request: context.request, response: Response::SyncGroup(response) };
+        let answer = Answer {
+            request: context.request,
+            response: Response::SyncGroup(response),
+        };
         self.write_and_answer(Step::default(), Vec::new(), answer, context.now)
     }
 
@@ -291,10 +368,16 @@ impl Shard {
         let Some(Group::Consumer(group)) = self.groups.get(&*request.group_id) else {
             return Step::default();
         };
-        let mut surroundings =
-            Surroundings { now: context.now, settings: &self.settings, cluster: &mut self.cluster };
+        let mut surroundings = Surroundings {
+            now: context.now,
+            settings: &self.settings,
+            cluster: &mut self.cluster,
+        };
         let (members, departure) = group.draft().leave_classic(&mut surroundings, leaving);
-        let answer = Answer { request: context.request, response: left(context, members) };
+        let answer = Answer {
+            request: context.request,
+            response: left(context, members),
+        };
         self.write_departure(departure, Some(answer), context.now)
     }
 
@@ -305,10 +388,14 @@ impl Shard {
         let (error_code, reason) = match self.groups.get(group_id) {
             _ if self.unavailable().is_some() => (self.unavailable().unwrap_or_default(), None),
             Some(Group::Consumer(group)) => return group.describe(default_assignor, &self.cluster),
-            Some(_) => {
-                (ErrorCode::GROUP_ID_NOT_FOUND, Some(format!("Group {group_id} is not a consumer group.")))
-            }
-            None => (ErrorCode::GROUP_ID_NOT_FOUND, Some(format!("Group {group_id} not found."))),
+            Some(_) => (
+                ErrorCode::GROUP_ID_NOT_FOUND,
+                Some(format!("Group {group_id} is not a consumer group.")),
+            ),
+            None => (
+                ErrorCode::GROUP_ID_NOT_FOUND,
+                Some(format!("Group {group_id} not found.")),
+            ),
         };
         DescribedGroup {
             group_id: group_id.to_owned().into(),
@@ -320,7 +407,9 @@ impl Shard {
 
     /// A record of a consumer group is in the log: its members' deadlines follow.
     pub(super) fn follow_consumer_record(&mut self, key: &GroupKey<'_>, now: Moment) {
-        let Some(group_id) = consumer::group_id(key) else { return };
+        let Some(group_id) = consumer::group_id(key) else {
+            return;
+        };
         let session_timeout_ms = self.session_timeout_ms(group_id, now);
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         if let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) {
@@ -332,11 +421,19 @@ impl Shard {
     /// to wait for.
     pub(super) fn take_effect(&mut self, completion: Completion, now: Moment) -> Completion {
         match completion {
-            Completion::JoinedConsumerGroup { group_id, member_id, answer } => {
+            Completion::JoinedConsumerGroup {
+                group_id,
+                member_id,
+                answer,
+            } => {
                 self.await_sync(&group_id, &member_id, now);
                 Completion::Answer(answer)
             }
-            Completion::OpenedStreamsGroup { group_id, delay_ms, answer } => {
+            Completion::OpenedStreamsGroup {
+                group_id,
+                delay_ms,
+                answer,
+            } => {
                 self.wait_for_members(&group_id, delay_ms, now);
                 Completion::Answer(answer)
             }
@@ -345,26 +442,50 @@ impl Shard {
     }
 
     /// Puts a classic group in the place of the consumer group whose tombstones are now in the log.
-    pub(super) fn finish_downgrade(&mut self, mut group: Box<ClassicGroup>, rebalances: bool, now: Moment) {
+    pub(super) fn finish_downgrade(
+        &mut self,
+        mut group: Box<ClassicGroup>,
+        rebalances: bool,
+        now: Moment,
+    ) {
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         group.take_over(&mut turn);
         if rebalances {
-            group.prepare_rebalance(&mut turn, "its last member of the consumer protocol left".to_owned());
+            group.prepare_rebalance(
+                &mut turn,
+                "its last member of the consumer protocol left".to_owned(),
+            );
         }
-        self.groups.insert(Arc::clone(group.id()), Group::Classic(group));
+        self.groups
+            .insert(Arc::clone(group.id()), Group::Classic(group));
     }
 
     fn session_timeout_ms(&mut self, group_id: &str, now: Moment) -> i64 {
-        let surroundings = Surroundings { now, settings: &self.settings, cluster: &mut self.cluster };
+        let surroundings = Surroundings {
+            now,
+            settings: &self.settings,
+            cluster: &mut self.cluster,
+        };
         surroundings.session_timeout_ms(group_id)
     }
 }
 
 fn write_downgrade(downgrade: Downgrade, answer: Option<Answer>) -> Step<'static> {
-    let Downgrade { records, group, rebalances } = downgrade;
+    let Downgrade {
+        records,
+        group,
+        rebalances,
+    } = downgrade;
     let completion = answer.map_or(Completion::Nothing, Completion::Answer);
     let conversion = Some(Conversion::Downgrade { group, rebalances });
-    Step { answers: Vec::new(), write: Some(Write { records, completion, conversion }) }
+    Step {
+        answers: Vec::new(),
+        write: Some(Write {
+            records,
+            completion,
+            conversion,
+        }),
+    }
 }
 
 fn refuse(context: &RequestContext<'_>, refusal: &Refusal) -> Step<'static> {

@@ -31,12 +31,21 @@ impl Shard {
             return self.transactional_appended(write, batch, answer, base_offset, now);
         }
         self.rebalance = self.rebalance_of(&write);
-        let Write { records, completion, conversion } = write;
+        let Write {
+            records,
+            completion,
+            conversion,
+        } = write;
         for (record_offset, record) in (base_offset..).zip(&records) {
             // A classic group's record is not replayed. The live group has more than the record,
             // such as the members that are joining.
             if !matches!(record.value, Some(GroupValue::GroupMetadata(_))) {
-                self.replay(record_offset, NO_PRODUCER_ID, &record.key, record.value.as_ref());
+                self.replay(
+                    record_offset,
+                    NO_PRODUCER_ID,
+                    &record.key,
+                    record.value.as_ref(),
+                );
                 self.follow_consumer_record(&record.key, now);
                 self.follow_share_record(&record.key, now);
                 self.follow_streams_record(&record.key, now);
@@ -55,7 +64,12 @@ impl Shard {
     /// Reports that the last step's write failed with `error`. Returns the answers of the requests
     /// that waited for it.
     #[must_use]
-    pub fn append_failed(&mut self, write: Write<'_>, error: ErrorCode, now: Moment) -> Vec<Answer> {
+    pub fn append_failed(
+        &mut self,
+        write: Write<'_>,
+        error: ErrorCode,
+        now: Moment,
+    ) -> Vec<Answer> {
         let answers = match write.completion {
             Completion::Scan { groups } => {
                 self.retry_scan(groups, now);
@@ -74,7 +88,11 @@ impl Shard {
     pub fn committed(&mut self, end_offset: i64, now: Moment) -> Vec<Answer> {
         self.committed_end = self.committed_end.max(end_offset.min(self.written_end));
         let mut answers = Vec::new();
-        while self.waiting.front().is_some_and(|first| first.end_offset <= self.committed_end) {
+        while self
+            .waiting
+            .front()
+            .is_some_and(|first| first.end_offset <= self.committed_end)
+        {
             if let Some(waiting) = self.waiting.pop_front() {
                 answers.extend(self.complete(waiting.completion, now));
             }
@@ -89,7 +107,11 @@ impl Shard {
 
     pub(super) fn wait_for_commit(&mut self, completion: Completion, now: Moment) {
         let deadline_ms = now.monotonic_ms + self.settings.offsets_commit_timeout_ms;
-        self.waiting.push_back(Waiting { end_offset: self.written_end, deadline_ms, completion });
+        self.waiting.push_back(Waiting {
+            end_offset: self.written_end,
+            deadline_ms,
+            completion,
+        });
     }
 
     fn complete(&mut self, completion: Completion, now: Moment) -> Vec<Answer> {
@@ -118,7 +140,12 @@ impl Shard {
         turn.into_answers()
     }
 
-    pub(super) fn fail(&mut self, completion: Completion, error: ErrorCode, now: Moment) -> Vec<Answer> {
+    pub(super) fn fail(
+        &mut self,
+        completion: Completion,
+        error: ErrorCode,
+        now: Moment,
+    ) -> Vec<Answer> {
         let error = coordinator_error(error);
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         match completion {
@@ -134,7 +161,9 @@ impl Shard {
                     group.fail_creation(&mut turn, request, error);
                 }
             }
-            Completion::Assignment { group_id, request, .. } => {
+            Completion::Assignment {
+                group_id, request, ..
+            } => {
                 if let Some(Group::Classic(group)) = self.groups.get_mut(&group_id) {
                     group.reject_assignment(&mut turn, request, error);
                 }
@@ -150,7 +179,10 @@ impl Shard {
 
     fn retry_scan(&mut self, groups: Vec<Arc<str>>, now: Moment) {
         if let Some(scan) = self.scans.front_mut() {
-            groups.into_iter().rev().for_each(|group_id| scan.remaining.push_front(group_id));
+            groups
+                .into_iter()
+                .rev()
+                .for_each(|group_id| scan.remaining.push_front(group_id));
             scan.since_ms = now.monotonic_ms + SCAN_RETRY_MS;
         }
     }
@@ -168,10 +200,14 @@ impl Shard {
         value: Option<&[u8]>,
     ) -> Result<(), DecodeError> {
         let key = match GroupKey::decode(key) {
-            Err(error) if matches!(error.kind(), DecodeErrorKind::UnknownRecord(_)) => return Ok(()),
+            Err(error) if matches!(error.kind(), DecodeErrorKind::UnknownRecord(_)) => {
+                return Ok(());
+            }
             decoded => decoded?,
         };
-        let value = value.map(|bytes| GroupValue::decode(key.key(), bytes)).transpose()?;
+        let value = value
+            .map(|bytes| GroupValue::decode(key.key(), bytes))
+            .transpose()?;
         self.replay(record_offset, producer_id, &key, value.as_ref());
         Ok(())
     }
@@ -187,7 +223,11 @@ impl Shard {
         match (key, value) {
             (GroupKey::OffsetCommit(key), Some(GroupValue::OffsetCommit(value))) => {
                 let place = (&*key.group, &*key.topic, key.partition);
-                self.replay_offset(place, producer_id, CommittedOffset::of(record_offset, value));
+                self.replay_offset(
+                    place,
+                    producer_id,
+                    CommittedOffset::of(record_offset, value),
+                );
             }
             (GroupKey::LegacyOffsetCommit(key), Some(GroupValue::LegacyOffsetCommit(value))) => {
                 let value = OffsetCommitValue {
@@ -197,9 +237,15 @@ impl Shard {
                     ..OffsetCommitValue::default()
                 };
                 let place = (&*key.group, &*key.topic, key.partition);
-                self.replay_offset(place, producer_id, CommittedOffset::of(record_offset, &value));
+                self.replay_offset(
+                    place,
+                    producer_id,
+                    CommittedOffset::of(record_offset, &value),
+                );
             }
-            (GroupKey::OffsetCommit(key), None) => self.offsets.remove(&key.group, &key.topic, key.partition),
+            (GroupKey::OffsetCommit(key), None) => {
+                self.offsets.remove(&key.group, &key.topic, key.partition)
+            }
             (GroupKey::LegacyOffsetCommit(key), None) => {
                 self.offsets.remove(&key.group, &key.topic, key.partition);
             }
@@ -239,7 +285,8 @@ impl Shard {
             let group = ClassicGroup::new(Arc::clone(&id), offset.commit_timestamp_ms);
             self.groups.insert(id, Group::Classic(Box::new(group)));
         }
-        self.offsets.put(producer_id, group_id, topic, partition, offset);
+        self.offsets
+            .put(producer_id, group_id, topic, partition, offset);
     }
 
     fn replay_group(&mut self, group_id: &str, value: &GroupMetadataValue<'_>) {
@@ -265,12 +312,22 @@ impl Shard {
         }
     }
 
-    fn replay_consumer(&mut self, group_id: &str, key: &GroupKey<'_>, value: Option<&GroupValue<'_>>) {
+    fn replay_consumer(
+        &mut self,
+        group_id: &str,
+        key: &GroupKey<'_>,
+        value: Option<&GroupValue<'_>>,
+    ) {
         if value.is_some() && self.may_begin(group_id) {
             let id: Arc<str> = group_id.into();
-            self.groups.insert(Arc::clone(&id), Group::Consumer(Box::new(ConsumerGroup::new(id))));
+            self.groups.insert(
+                Arc::clone(&id),
+                Group::Consumer(Box::new(ConsumerGroup::new(id))),
+            );
         }
-        let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else { return };
+        let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else {
+            return;
+        };
         if value.is_none() && matches!(key, GroupKey::ConsumerGroupMetadata(_)) {
             self.groups.remove(group_id);
         } else {

@@ -49,21 +49,40 @@ impl Shard {
             return turn.into_step();
         }
         let group_id: Arc<str> = request.group_id.as_ref().into();
-        let mut group = Box::new(ClassicGroup::new(Arc::clone(&group_id), context.now.wall_ms));
+        let mut group = Box::new(ClassicGroup::new(
+            Arc::clone(&group_id),
+            context.now.wall_ms,
+        ));
         let creation = group.creation_record();
         group.join(&mut turn, join, random);
-        let replaced = self.groups.insert(Arc::clone(&group_id), Group::Classic(group));
+        let replaced = self
+            .groups
+            .insert(Arc::clone(&group_id), Group::Classic(group));
         let (mut records, replaced) = match replaced {
             Some(Group::Consumer(group)) => (group.tombstones(), Some(group)),
             Some(Group::Streams(group)) => (group.tombstones(), None),
             _ => (Vec::new(), None),
         };
         records.push(creation);
-        let conversion =
-            replaced.map(|group| Conversion::Replaced { group_id: Arc::clone(&group_id), group });
-        turn.write(records, Completion::NewGroup { group_id, request: context.request });
+        let conversion = replaced.map(|group| Conversion::Replaced {
+            group_id: Arc::clone(&group_id),
+            group,
+        });
+        turn.write(
+            records,
+            Completion::NewGroup {
+                group_id,
+                request: context.request,
+            },
+        );
         let Step { answers, write } = turn.into_step();
-        Step { answers, write: write.map(|write| Write { conversion, ..write }) }
+        Step {
+            answers,
+            write: write.map(|write| Write {
+                conversion,
+                ..write
+            }),
+        }
     }
 
     /// Whether this is a consumer group that somebody is in. An empty one gives way to whoever joins.
@@ -136,11 +155,18 @@ impl Shard {
             Some(error) => error,
             None => self.heartbeat_code(context, request),
         };
-        let response = HeartbeatResponse { error_code, ..HeartbeatResponse::default() };
+        let response = HeartbeatResponse {
+            error_code,
+            ..HeartbeatResponse::default()
+        };
         Step::answer(context.request, Response::Heartbeat(response))
     }
 
-    fn heartbeat_code(&mut self, context: &RequestContext<'_>, request: &HeartbeatRequest<'_>) -> ErrorCode {
+    fn heartbeat_code(
+        &mut self,
+        context: &RequestContext<'_>,
+        request: &HeartbeatRequest<'_>,
+    ) -> ErrorCode {
         if self.has_consumers(&request.group_id) {
             return self.heartbeat_consumer_group(context, request);
         }
@@ -149,7 +175,12 @@ impl Shard {
             return ErrorCode::UNKNOWN_MEMBER_ID;
         };
         let instance_id = request.group_instance_id.as_deref();
-        group.heartbeat(&mut turn, &request.member_id, instance_id, request.generation_id)
+        group.heartbeat(
+            &mut turn,
+            &request.member_id,
+            instance_id,
+            request.generation_id,
+        )
     }
 
     /// LeaveGroup 0–5, for one member or many.
@@ -159,31 +190,50 @@ impl Shard {
         request: &LeaveGroupRequest<'_>,
     ) -> Step<'static> {
         if let Some(error_code) = self.unavailable_to_members(&request.group_id) {
-            let response = LeaveGroupResponse { error_code, ..LeaveGroupResponse::default() };
+            let response = LeaveGroupResponse {
+                error_code,
+                ..LeaveGroupResponse::default()
+            };
             return Step::answer(context.request, Response::LeaveGroup(response));
         }
         let names_members = context.api_version >= LEAVE_NAMES_MEMBERS_FROM;
-        let only =
-            [MemberIdentity { member_id: request.member_id.as_ref().into(), ..MemberIdentity::default() }];
-        let leaving = if names_members { &request.members[..] } else { &only };
+        let only = [MemberIdentity {
+            member_id: request.member_id.as_ref().into(),
+            ..MemberIdentity::default()
+        }];
+        let leaving = if names_members {
+            &request.members[..]
+        } else {
+            &only
+        };
         if self.has_consumers(&request.group_id) {
             return self.leave_by_request(context, request, leaving);
         }
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         let members: Vec<_> = match self.groups.get_mut(request.group_id.as_ref()) {
             Some(Group::Classic(group)) => group.leave(&mut turn, leaving),
-            _ => leaving.iter().map(|member| leave_response(member, ErrorCode::UNKNOWN_MEMBER_ID)).collect(),
+            _ => leaving
+                .iter()
+                .map(|member| leave_response(member, ErrorCode::UNKNOWN_MEMBER_ID))
+                .collect(),
         };
         turn.answer_when_committed(context.request, left(context, members));
         turn.into_step()
     }
 
     /// DeleteGroups 0–3, for those of its groups that belong to this shard. A group that has members stays.
-    pub fn delete_groups(&mut self, context: &RequestContext<'_>, group_ids: &[&str]) -> Step<'static> {
+    pub fn delete_groups(
+        &mut self,
+        context: &RequestContext<'_>,
+        group_ids: &[&str],
+    ) -> Step<'static> {
         let mut records = Vec::new();
         let results = group_ids.iter().map(|group_id| DeletableGroupResult {
             group_id: (*group_id).to_owned().into(),
-            error_code: self.delete_group(group_id, &mut records).err().unwrap_or(ErrorCode::NONE),
+            error_code: self
+                .delete_group(group_id, &mut records)
+                .err()
+                .unwrap_or(ErrorCode::NONE),
             ..DeletableGroupResult::default()
         });
         let response = Response::DeleteGroups(results.collect());
@@ -218,11 +268,22 @@ impl Shard {
 }
 
 /// The answer to a LeaveGroup: before it named members, the error of the only one is that of the whole.
-pub(super) fn left(context: &RequestContext<'_>, members: Vec<MemberResponse<'static>>) -> Response {
+pub(super) fn left(
+    context: &RequestContext<'_>,
+    members: Vec<MemberResponse<'static>>,
+) -> Response {
     Response::LeaveGroup(if context.api_version >= LEAVE_NAMES_MEMBERS_FROM {
-        LeaveGroupResponse { members, ..LeaveGroupResponse::default() }
+        LeaveGroupResponse {
+            members,
+            ..LeaveGroupResponse::default()
+        }
     } else {
-        let error_code = members.first().map_or(ErrorCode::NONE, |member| member.error_code);
-        LeaveGroupResponse { error_code, ..LeaveGroupResponse::default() }
+        let error_code = members
+            .first()
+            .map_or(ErrorCode::NONE, |member| member.error_code);
+        LeaveGroupResponse {
+            error_code,
+            ..LeaveGroupResponse::default()
+        }
     })
 }

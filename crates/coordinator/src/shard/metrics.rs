@@ -13,7 +13,8 @@ impl Shard {
     pub fn group_counts(&self) -> [(&'static str, usize); 4] {
         use GroupState::{CompletingRebalance, Empty, PreparingRebalance, Stable};
         [Empty, PreparingRebalance, CompletingRebalance, Stable].map(|state| {
-            let is_in_it = |group: &&Group| matches!(group, Group::Classic(group) if group.state() == state);
+            let is_in_it =
+                |group: &&Group| matches!(group, Group::Classic(group) if group.state() == state);
             (state.name(), self.groups.values().filter(is_in_it).count())
         })
     }
@@ -70,18 +71,38 @@ mod tests {
     fn offsets_are_visited_in_order_and_groups_counted() {
         let mut shard = Shard::new(GroupSettings::default());
         shard.start_loading();
-        let offsets = [("b", "t", 1, 7), ("b", "t", 0, 5), ("a", "u", 0, 1), ("b", "s", 3, 9)];
+        let offsets = [
+            ("b", "t", 1, 7),
+            ("b", "t", 0, 5),
+            ("a", "u", 0, 1),
+            ("b", "s", 3, 9),
+        ];
         for (at, (group, topic, partition, offset)) in (0..).zip(offsets) {
-            let key = OffsetCommitKey { group: group.into(), topic: topic.into(), partition };
-            let value = OffsetCommitValue { offset, ..OffsetCommitValue::default() };
+            let key = OffsetCommitKey {
+                group: group.into(),
+                topic: topic.into(),
+                partition,
+            };
+            let value = OffsetCommitValue {
+                offset,
+                ..OffsetCommitValue::default()
+            };
             shard.replay(at, -1, &GroupKey::from(key), Some(&GroupValue::from(value)));
         }
         assert!(shard.is_loading());
         shard.finish_loading(4, Moment::default());
         assert!(!shard.is_loading());
-        assert_eq!(visited(&shard, 9), ["a u-0 1", "b s-3 9", "b t-0 5", "b t-1 7"]);
+        assert_eq!(
+            visited(&shard, 9),
+            ["a u-0 1", "b s-3 9", "b t-0 5", "b t-1 7"]
+        );
         assert_eq!(visited(&shard, 2), ["a u-0 1", "b s-3 9"]);
-        let counts = [("Empty", 2), ("PreparingRebalance", 0), ("CompletingRebalance", 0), ("Stable", 0)];
+        let counts = [
+            ("Empty", 2),
+            ("PreparingRebalance", 0),
+            ("CompletingRebalance", 0),
+            ("Stable", 0),
+        ];
         assert_eq!(shard.group_counts(), counts);
     }
 }

@@ -130,7 +130,9 @@ impl Group {
     /// Returns the records that delete the group, or none if it has members.
     fn tombstones_if_unused(&self, group_id: &str) -> Vec<CoordinatorRecord<'static>> {
         match self {
-            Self::Classic(group) if group.is_unused() => vec![CoordinatorRecord::group_tombstone(group_id)],
+            Self::Classic(group) if group.is_unused() => {
+                vec![CoordinatorRecord::group_tombstone(group_id)]
+            }
             Self::Consumer(group) if group.is_empty() => group.tombstones(),
             Self::Streams(group) if group.is_empty() => group.tombstones(),
             _ => Vec::new(),
@@ -188,7 +190,11 @@ impl Shard {
     /// This broker became the partition's leader and begins to replay it. Until it has, requests are answered
     /// with COORDINATOR_LOAD_IN_PROGRESS.
     pub fn start_loading(&mut self) {
-        debug_assert_eq!(self.phase, Phase::Inactive, "a shard is unloaded before it is loaded again");
+        debug_assert_eq!(
+            self.phase,
+            Phase::Inactive,
+            "a shard is unloaded before it is loaded again"
+        );
         self.phase = Phase::Loading;
     }
 
@@ -199,7 +205,11 @@ impl Shard {
         self.written_end = end_offset;
         self.committed_end = end_offset;
         self.next_expiry_ms = now.monotonic_ms + self.settings.offsets_retention_check_interval_ms;
-        let surroundings = Surroundings { now, settings: &self.settings, cluster: &mut self.cluster };
+        let surroundings = Surroundings {
+            now,
+            settings: &self.settings,
+            cluster: &mut self.cluster,
+        };
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         let mut groups: Vec<_> = self.groups.iter_mut().collect();
         // The order of a `HashMap` differs between runs, and the timers' order must not.
@@ -211,7 +221,8 @@ impl Shard {
                     group.take_over(&mut turn, surroundings.session_timeout_ms(group_id))
                 }
                 Group::Share(group) => {
-                    let intervals = Intervals::of(group_id, &self.settings.share, surroundings.cluster);
+                    let intervals =
+                        Intervals::of(group_id, &self.settings.share, surroundings.cluster);
                     group.take_over(&mut turn, intervals.session_timeout_ms);
                 }
                 Group::Streams(group) => {
@@ -227,7 +238,14 @@ impl Shard {
     #[must_use]
     pub fn unload(&mut self, now: Moment) -> Vec<Answer> {
         let emptied = std::mem::replace(self, Self::new(self.settings.clone()));
-        let Self { settings, mut timers, groups, waiting, cluster, .. } = emptied;
+        let Self {
+            settings,
+            mut timers,
+            groups,
+            waiting,
+            cluster,
+            ..
+        } = emptied;
         self.cluster = cluster;
         let mut turn = Turn::new(now, &settings, &mut timers);
         for Waiting { completion, .. } in waiting {
@@ -258,7 +276,11 @@ impl Shard {
     fn unavailable_to_members(&self, group_id: &str) -> Option<ErrorCode> {
         // A longer one does not fit into the key of any of the group's records.
         let is_valid = (1..=i16::MAX as usize).contains(&group_id.len());
-        if is_valid { self.unavailable() } else { Some(ErrorCode::INVALID_GROUP_ID) }
+        if is_valid {
+            self.unavailable()
+        } else {
+            Some(ErrorCode::INVALID_GROUP_ID)
+        }
     }
 
     /// Checks everything that always holds.
@@ -296,12 +318,27 @@ impl Shard {
             }
         }
         self.offsets.check_invariants();
-        assert!(self.committed_end <= self.written_end, "committed what is not written");
-        assert!(self.waiting.iter().is_sorted_by_key(|waiting| waiting.end_offset), "waiting out of order");
+        assert!(
+            self.committed_end <= self.written_end,
+            "committed what is not written"
+        );
+        assert!(
+            self.waiting
+                .iter()
+                .is_sorted_by_key(|waiting| waiting.end_offset),
+            "waiting out of order"
+        );
         for waiting in &self.waiting {
-            assert!(waiting.end_offset > self.committed_end, "waits for what is committed");
+            assert!(
+                waiting.end_offset > self.committed_end,
+                "waits for what is committed"
+            );
             if let Completion::Answer(answer) = &waiting.completion {
-                assert!(parked.insert(answer.request), "{:?} waits twice", answer.request);
+                assert!(
+                    parked.insert(answer.request),
+                    "{:?} waits twice",
+                    answer.request
+                );
             }
         }
     }

@@ -27,18 +27,31 @@ impl Shard {
         let right = match self.admit_commit(context, request) {
             Ok(right) => right,
             Err(error) => {
-                return Step::answer(context.request, Response::OffsetCommit(refuse_commit(request, error)));
+                return Step::answer(
+                    context.request,
+                    Response::OffsetCommit(refuse_commit(request, error)),
+                );
             }
         };
         let metadata_length_max = self.settings.offset_metadata_max_bytes;
-        let check = CommitCheck { now_ms: context.now.wall_ms, metadata_length_max, right };
+        let check = CommitCheck {
+            now_ms: context.now.wall_ms,
+            metadata_length_max,
+            right,
+        };
         let (records, response) = check.commit(request);
         let response = Response::OffsetCommit(response);
         if records.is_empty() {
             return Step::answer(context.request, response);
         }
-        let completion = Completion::Answer(Answer { request: context.request, response });
-        Step { answers: Vec::new(), write: Some(Write::new(records, completion)) }
+        let completion = Completion::Answer(Answer {
+            request: context.request,
+            response,
+        });
+        Step {
+            answers: Vec::new(),
+            write: Some(Write::new(records, completion)),
+        }
     }
 
     fn admit_commit(
@@ -53,7 +66,10 @@ impl Shard {
             Some(Group::Classic(group)) => {
                 let instance_id = request.group_instance_id.as_deref();
                 group.validate_commit(&request.member_id, instance_id, generation)?;
-                if matches!(group.state(), GroupState::Stable | GroupState::PreparingRebalance) {
+                if matches!(
+                    group.state(),
+                    GroupState::Stable | GroupState::PreparingRebalance
+                ) {
                     let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
                     group.hear_from(&mut turn, &request.member_id);
                 }
@@ -85,8 +101,11 @@ impl Shard {
     ) -> Step<'static> {
         if let Err(error_code) = self.admit_fetch(group) {
             let group_id = group.group_id.to_string().into();
-            let response =
-                OffsetFetchResponseGroup { group_id, error_code, ..OffsetFetchResponseGroup::default() };
+            let response = OffsetFetchResponseGroup {
+                group_id,
+                error_code,
+                ..OffsetFetchResponseGroup::default()
+            };
             return Step::answer(context.request, Response::OffsetFetch(response));
         }
         let response = if self.groups.contains_key(group.group_id.as_ref()) {
@@ -98,7 +117,13 @@ impl Shard {
         if self.is_settled() {
             return Step::answer(context.request, response);
         }
-        self.wait_for_commit(Completion::Answer(Answer { request: context.request, response }), context.now);
+        self.wait_for_commit(
+            Completion::Answer(Answer {
+                request: context.request,
+                response,
+            }),
+            context.now,
+        );
         Step::default()
     }
 
@@ -122,7 +147,10 @@ impl Shard {
         request: &OffsetDeleteRequest<'_>,
     ) -> Step<'static> {
         if let Err(error_code) = self.admit_delete(&request.group_id) {
-            let response = OffsetDeleteResponse { error_code, ..OffsetDeleteResponse::default() };
+            let response = OffsetDeleteResponse {
+                error_code,
+                ..OffsetDeleteResponse::default()
+            };
             return Step::answer(context.request, Response::OffsetDelete(response));
         }
         let mut records = Vec::new();
@@ -130,9 +158,13 @@ impl Shard {
         let topics = request.topics.iter().map(|topic| {
             let group = self.groups.get(group_id.as_ref());
             let is_subscribed = group.is_some_and(|group| group.is_subscribed(&topic.name));
-            self.offsets.delete_topic(group_id, topic, is_subscribed, &mut records)
+            self.offsets
+                .delete_topic(group_id, topic, is_subscribed, &mut records)
         });
-        let response = OffsetDeleteResponse { topics: topics.collect(), ..OffsetDeleteResponse::default() };
+        let response = OffsetDeleteResponse {
+            topics: topics.collect(),
+            ..OffsetDeleteResponse::default()
+        };
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         if !records.is_empty() {
             turn.write(records, Completion::Nothing);
@@ -145,7 +177,9 @@ impl Shard {
     fn admit_delete(&self, group_id: &str) -> Result<(), ErrorCode> {
         self.unavailable_to_members(group_id).map_or(Ok(()), Err)?;
         match self.groups.get(group_id) {
-            Some(Group::Classic(group)) if group.is_empty() || group.uses_consumer_protocol() => Ok(()),
+            Some(Group::Classic(group)) if group.is_empty() || group.uses_consumer_protocol() => {
+                Ok(())
+            }
             Some(Group::Classic(_)) => Err(ErrorCode::NON_EMPTY_GROUP),
             Some(Group::Consumer(_) | Group::Streams(_)) => Ok(()),
             Some(Group::Share(_)) | None => Err(ErrorCode::GROUP_ID_NOT_FOUND),

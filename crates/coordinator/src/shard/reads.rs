@@ -30,13 +30,21 @@ impl Shard {
             None => {}
         }
         let passes = |filter: &[Cow<'_, str>], value: &str| {
-            filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
+            filter.is_empty()
+                || filter
+                    .iter()
+                    .any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
         };
         let is_wanted = |group: &ListedGroup<'_>| {
             passes(&request.types_filter, &group.group_type)
                 && passes(&request.states_filter, &group.group_state)
         };
-        let mut listed: Vec<_> = self.groups.values().map(Group::list).filter(is_wanted).collect();
+        let mut listed: Vec<_> = self
+            .groups
+            .values()
+            .map(Group::list)
+            .filter(is_wanted)
+            .collect();
         listed.sort_by(|left, right| left.group_id.cmp(&right.group_id));
         Ok(listed)
     }
@@ -46,14 +54,22 @@ impl Shard {
     pub fn describe_group(&self, group_id: &str, api_version: i16) -> DescribedGroup<'static> {
         let id = group_id.to_owned().into();
         if let Some(error_code) = self.unavailable() {
-            return DescribedGroup { group_id: id, error_code, ..DescribedGroup::default() };
+            return DescribedGroup {
+                group_id: id,
+                error_code,
+                ..DescribedGroup::default()
+            };
         }
         let reason = match self.groups.get(group_id) {
             Some(Group::Classic(group)) => return group.describe(),
             Some(_) => format!("Group {group_id} is not a classic group."),
             None => format!("Group {group_id} not found."),
         };
-        let dead = DescribedGroup { group_id: id, group_state: "Dead".into(), ..DescribedGroup::default() };
+        let dead = DescribedGroup {
+            group_id: id,
+            group_state: "Dead".into(),
+            ..DescribedGroup::default()
+        };
         if api_version < DESCRIBE_NOT_FOUND_FROM {
             return dead;
         }

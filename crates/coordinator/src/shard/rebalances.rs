@@ -29,11 +29,17 @@ impl Shard {
         let (group_id, epoch, is_classic) = write.records.iter().find_map(new_epoch)?;
         let reason = match self.groups.get_mut(group_id) {
             // A new classic group is stored with generation 0 before its first rebalance ends.
-            Some(Group::Classic(group)) if is_classic && epoch > 0 => group.rebalance_reason.take()?,
+            Some(Group::Classic(group)) if is_classic && epoch > 0 => {
+                group.rebalance_reason.take()?
+            }
             _ if is_classic => return None,
             group => reason(group.as_deref(), write),
         };
-        Some(Rebalance { group_id: group_id.to_owned(), epoch, reason })
+        Some(Rebalance {
+            group_id: group_id.to_owned(),
+            epoch,
+            reason,
+        })
     }
 }
 
@@ -45,8 +51,12 @@ fn new_epoch<'r>(record: &'r CoordinatorRecord<'_>) -> Option<(&'r str, i32, boo
         (K::ConsumerGroupMetadata(key), V::ConsumerGroupMetadata(value)) => {
             (&key.group_id, value.epoch, false)
         }
-        (K::ShareGroupMetadata(key), V::ShareGroupMetadata(value)) => (&key.group_id, value.epoch, false),
-        (K::StreamsGroupMetadata(key), V::StreamsGroupMetadata(value)) => (&key.group_id, value.epoch, false),
+        (K::ShareGroupMetadata(key), V::ShareGroupMetadata(value)) => {
+            (&key.group_id, value.epoch, false)
+        }
+        (K::StreamsGroupMetadata(key), V::StreamsGroupMetadata(value)) => {
+            (&key.group_id, value.epoch, false)
+        }
         _ => return None,
     })
 }
@@ -64,7 +74,9 @@ fn reason(group: Option<&Group>, write: &Write<'_>) -> String {
     };
     let why = match (is_removed, is_known) {
         // Only a timer writes without a request that waits.
-        (true, _) if write.completion == Completion::Nothing && write.conversion.is_none() => "timed out",
+        (true, _) if write.completion == Completion::Nothing && write.conversion.is_none() => {
+            "timed out"
+        }
         (true, _) => "left",
         (false, true) => "changed its subscription",
         (false, false) => "joined",

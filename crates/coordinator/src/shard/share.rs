@@ -33,10 +33,15 @@ impl Shard {
         let outcome = match self.unavailable_to_members(&request.group_id) {
             _ if let Err(refusal) = share::validate_heartbeat(request) => Err(refusal),
             Some(error_code) => {
-                let response = ShareGroupHeartbeatResponse { error_code, ..Default::default() };
+                let response = ShareGroupHeartbeatResponse {
+                    error_code,
+                    ..Default::default()
+                };
                 return Step::answer(context.request, Response::share_group_heartbeat(response));
             }
-            None if request.member_epoch < JOINING_EPOCH => self.leave_share_group(context, request),
+            None if request.member_epoch < JOINING_EPOCH => {
+                self.leave_share_group(context, request)
+            }
             None => self.beat_share_group(context, request),
         };
         outcome.unwrap_or_else(|refusal| {
@@ -58,9 +63,11 @@ impl Shard {
         let intervals = Intervals::of(group_id, &self.settings.share, &self.cluster);
         let changes = self.cluster.changes();
         let (draft, needs_check, since_ms) = match self.groups.get(group_id) {
-            Some(Group::Share(group)) => {
-                (group.draft(), group.needs_check(changes), group.starting_since_ms())
-            }
+            Some(Group::Share(group)) => (
+                group.draft(),
+                group.needs_check(changes),
+                group.starting_since_ms(),
+            ),
             None if request.member_epoch == JOINING_EPOCH => (Draft::new(group_id), true, None),
             _ => return Err(ShareRefusal::NoSuchGroup),
         };
@@ -72,7 +79,10 @@ impl Shard {
             group.hear_from(&mut turn, &request.member_id, intervals.session_timeout_ms);
         }
         let response = Response::ShareGroupHeartbeat(Box::new((beat.response, beat.start)));
-        let answer = Answer { request: context.request, response };
+        let answer = Answer {
+            request: context.request,
+            response,
+        };
         Ok(self.write_and_answer(Step::default(), beat.records, answer, context.now))
     }
 
@@ -82,19 +92,26 @@ impl Shard {
         request: &ShareGroupHeartbeatRequest<'_>,
     ) -> Result<Step<'static>, ShareRefusal> {
         let group = share_group(self.groups.get(&*request.group_id))?;
-        let records = group.draft().remove_member(&mut self.cluster, &request.member_id)?;
+        let records = group
+            .draft()
+            .remove_member(&mut self.cluster, &request.member_id)?;
         let response = Response::share_group_heartbeat(ShareGroupHeartbeatResponse {
             member_id: Some(request.member_id.to_string().into()),
             member_epoch: request.member_epoch,
             ..ShareGroupHeartbeatResponse::default()
         });
-        let answer = Answer { request: context.request, response };
+        let answer = Answer {
+            request: context.request,
+            response,
+        };
         Ok(self.write_and_answer(Step::default(), records, answer, context.now))
     }
 
     /// A member's session is over.
     pub(super) fn fence_share_member(&mut self, group_id: &str, member_id: &str) -> Step<'static> {
-        let Some(Group::Share(group)) = self.groups.get(group_id) else { return Step::default() };
+        let Some(Group::Share(group)) = self.groups.get(group_id) else {
+            return Step::default();
+        };
         let records = group.draft().remove_member(&mut self.cluster, member_id);
         write_unanswered(records.unwrap_or_default())
     }
@@ -121,8 +138,14 @@ impl Shard {
         request: &AlterShareGroupOffsetsRequest<'_>,
     ) -> Step<'static> {
         if let Some(error_code) = self.unavailable_to_members(&request.group_id) {
-            let response = AlterShareGroupOffsetsResponse { error_code, ..Default::default() };
-            return Step::answer(context.request, Response::alter_share_group_offsets(response));
+            let response = AlterShareGroupOffsetsResponse {
+                error_code,
+                ..Default::default()
+            };
+            return Step::answer(
+                context.request,
+                Response::alter_share_group_offsets(response),
+            );
         }
         let draft = match self.groups.get(&*request.group_id) {
             Some(Group::Share(group)) => Ok(group.draft()),
@@ -131,9 +154,15 @@ impl Shard {
         };
         match draft.and_then(|draft| draft.alter_offsets(&self.cluster, &request.topics)) {
             Ok((responses, start, records)) => {
-                let response = AlterShareGroupOffsetsResponse { responses, ..Default::default() };
+                let response = AlterShareGroupOffsetsResponse {
+                    responses,
+                    ..Default::default()
+                };
                 let response = Response::AlterShareGroupOffsets(Box::new((response, Some(start))));
-                let answer = Answer { request: context.request, response };
+                let answer = Answer {
+                    request: context.request,
+                    response,
+                };
                 self.write_and_answer(Step::default(), records, answer, context.now)
             }
             Err(refusal) => {
@@ -142,7 +171,10 @@ impl Shard {
                     error_message: Some(refusal.to_string().into()),
                     ..AlterShareGroupOffsetsResponse::default()
                 };
-                Step::answer(context.request, Response::alter_share_group_offsets(response))
+                Step::answer(
+                    context.request,
+                    Response::alter_share_group_offsets(response),
+                )
             }
         }
     }
@@ -154,17 +186,33 @@ impl Shard {
         request: &DeleteShareGroupOffsetsRequest<'_>,
     ) -> Step<'static> {
         if let Some(error_code) = self.unavailable_to_members(&request.group_id) {
-            let response = DeleteShareGroupOffsetsResponse { error_code, ..Default::default() };
-            return Step::answer(context.request, Response::delete_share_group_offsets(response));
+            let response = DeleteShareGroupOffsetsResponse {
+                error_code,
+                ..Default::default()
+            };
+            return Step::answer(
+                context.request,
+                Response::delete_share_group_offsets(response),
+            );
         }
-        let names: Vec<&str> = request.topics.iter().map(|topic| &*topic.topic_name).collect();
+        let names: Vec<&str> = request
+            .topics
+            .iter()
+            .map(|topic| &*topic.topic_name)
+            .collect();
         let ended = share_group(self.groups.get(&*request.group_id))
             .and_then(|group| group.draft().end_topics(&self.cluster, &names));
         match ended {
             Ok((responses, end, records)) => {
-                let response = DeleteShareGroupOffsetsResponse { responses, ..Default::default() };
+                let response = DeleteShareGroupOffsetsResponse {
+                    responses,
+                    ..Default::default()
+                };
                 let response = Response::DeleteShareGroupOffsets(Box::new((response, Some(end))));
-                let answer = Answer { request: context.request, response };
+                let answer = Answer {
+                    request: context.request,
+                    response,
+                };
                 self.write_and_answer(Step::default(), records, answer, context.now)
             }
             Err(refusal) => {
@@ -173,25 +221,38 @@ impl Shard {
                     error_message: Some(refusal.to_string().into()),
                     ..DeleteShareGroupOffsetsResponse::default()
                 };
-                Step::answer(context.request, Response::delete_share_group_offsets(response))
+                Step::answer(
+                    context.request,
+                    Response::delete_share_group_offsets(response),
+                )
             }
         }
     }
 
     /// What has to be deleted of a share group with the share coordinators before DeleteGroups may delete the
     /// group. Groups of other kinds have nothing there.
-    pub fn end_share_group(&mut self, context: &RequestContext<'_>, group_id: &str) -> Step<'static> {
-        let nothing = || ShareStateEnd { group_id: group_id.into(), partitions: Partitions::new() };
+    pub fn end_share_group(
+        &mut self,
+        context: &RequestContext<'_>,
+        group_id: &str,
+    ) -> Step<'static> {
+        let nothing = || ShareStateEnd {
+            group_id: group_id.into(),
+            partitions: Partitions::new(),
+        };
         let ended = match self.groups.get(group_id) {
-            Some(Group::Share(group)) if self.unavailable().is_none() => {
-                group.draft().end_all(&self.cluster).map_err(|refusal| refusal.code())
-            }
+            Some(Group::Share(group)) if self.unavailable().is_none() => group
+                .draft()
+                .end_all(&self.cluster)
+                .map_err(|refusal| refusal.code()),
             _ => Ok((nothing(), Vec::new())),
         };
         match ended {
             Ok((end, records)) => {
-                let answer =
-                    Answer { request: context.request, response: Response::EndedShareGroup(Ok(end)) };
+                let answer = Answer {
+                    request: context.request,
+                    response: Response::EndedShareGroup(Ok(end)),
+                };
                 self.write_and_answer(Step::default(), records, answer, context.now)
             }
             Err(error) => Step::answer(context.request, Response::EndedShareGroup(Err(error))),
@@ -227,7 +288,10 @@ impl Shard {
         records: Vec<CoordinatorRecord<'static>>,
     ) -> Step<'static> {
         let done = self.unavailable().map_or(Ok(()), Err);
-        let answer = Answer { request: context.request, response: Response::ShareStateNoted(done) };
+        let answer = Answer {
+            request: context.request,
+            response: Response::ShareStateNoted(done),
+        };
         self.write_and_answer(Step::default(), records, answer, context.now)
     }
 
@@ -237,10 +301,14 @@ impl Shard {
         let (error_code, reason) = match self.groups.get(group_id) {
             _ if let Some(error_code) = self.unavailable() => (error_code, None),
             Some(Group::Share(group)) => return group.describe(&self.cluster),
-            Some(_) => {
-                (ErrorCode::GROUP_ID_NOT_FOUND, Some(format!("Group {group_id} is not a share group.")))
-            }
-            None => (ErrorCode::GROUP_ID_NOT_FOUND, Some(format!("Group {group_id} not found."))),
+            Some(_) => (
+                ErrorCode::GROUP_ID_NOT_FOUND,
+                Some(format!("Group {group_id} is not a share group.")),
+            ),
+            None => (
+                ErrorCode::GROUP_ID_NOT_FOUND,
+                Some(format!("Group {group_id} not found.")),
+            ),
         };
         DescribedGroup {
             group_id: group_id.to_owned().into(),
@@ -270,9 +338,12 @@ impl Shard {
     ) {
         if value.is_some() && self.may_begin(group_id) {
             let id: Arc<str> = group_id.into();
-            self.groups.insert(Arc::clone(&id), Group::Share(Box::new(ShareGroup::new(id))));
+            self.groups
+                .insert(Arc::clone(&id), Group::Share(Box::new(ShareGroup::new(id))));
         }
-        let Some(Group::Share(group)) = self.groups.get_mut(group_id) else { return };
+        let Some(Group::Share(group)) = self.groups.get_mut(group_id) else {
+            return;
+        };
         if value.is_none() && matches!(key, GroupKey::ShareGroupMetadata(_)) {
             self.groups.remove(group_id);
         } else {
@@ -282,7 +353,9 @@ impl Shard {
 
     /// A record of a share group is in the log: its members' deadlines follow.
     pub(super) fn follow_share_record(&mut self, key: &GroupKey<'_>, now: Moment) {
-        let Some(group_id) = share::group_id(key) else { return };
+        let Some(group_id) = share::group_id(key) else {
+            return;
+        };
         let intervals = Intervals::of(group_id, &self.settings.share, &self.cluster);
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         if let Some(Group::Share(group)) = self.groups.get_mut(group_id) {
@@ -300,5 +373,8 @@ fn share_group(group: Option<&Group>) -> Result<&ShareGroup, ShareRefusal> {
 
 fn write_unanswered(records: Vec<CoordinatorRecord<'static>>) -> Step<'static> {
     let write = (!records.is_empty()).then_some(Write::new(records, Completion::Nothing));
-    Step { answers: Vec::new(), write }
+    Step {
+        answers: Vec::new(),
+        write,
+    }
 }

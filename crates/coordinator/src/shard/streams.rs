@@ -33,7 +33,10 @@ impl Shard {
             return refuse(context, &refusal);
         }
         if let Some(error_code) = self.unavailable_to_members(&request.group_id) {
-            let response = StreamsGroupHeartbeatResponse { error_code, ..Default::default() };
+            let response = StreamsGroupHeartbeatResponse {
+                error_code,
+                ..Default::default()
+            };
             return Step::answer(
                 context.request,
                 Response::StreamsGroupHeartbeat(Box::new((response, Vec::new()))),
@@ -53,11 +56,16 @@ impl Shard {
         request: &StreamsGroupHeartbeatRequest<'_>,
     ) -> Result<Step<'static>, Refusal> {
         let group_id = &*request.group_id;
-        let mut surroundings =
-            Surroundings { now: context.now, settings: &self.settings, cluster: &mut self.cluster };
+        let mut surroundings = Surroundings {
+            now: context.now,
+            settings: &self.settings,
+            cluster: &mut self.cluster,
+        };
         let new = || StreamsGroup::new(group_id.into());
         let beat = match self.groups.get(group_id) {
-            Some(Group::Streams(group)) => group.heartbeat(Vec::new(), &mut surroundings, context, request),
+            Some(Group::Streams(group)) => {
+                group.heartbeat(Vec::new(), &mut surroundings, context, request)
+            }
             _ if request.member_epoch != JOINING_EPOCH => Err(Refusal::NoSuchGroup),
             None => new().heartbeat(Vec::new(), &mut surroundings, context, request),
             Some(Group::Classic(group)) if group.is_empty() => {
@@ -79,17 +87,29 @@ impl Shard {
         let group_id = &*request.group_id;
         let session_timeout_ms = self.terms(group_id).session_timeout_ms;
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
-        if let (Some(Group::Streams(group)), Some(notes)) = (self.groups.get_mut(group_id), beat.notes) {
+        if let (Some(Group::Streams(group)), Some(notes)) =
+            (self.groups.get_mut(group_id), beat.notes)
+        {
             group.note(notes);
             group.hear_from(&mut turn, &request.member_id, session_timeout_ms);
         }
-        let response = Response::StreamsGroupHeartbeat(Box::new((beat.response, beat.missing_topics)));
-        let answer = Answer { request: context.request, response };
+        let response =
+            Response::StreamsGroupHeartbeat(Box::new((beat.response, beat.missing_topics)));
+        let answer = Answer {
+            request: context.request,
+            response,
+        };
         match beat.initial_delay_ms {
             Some(delay_ms) if !beat.records.is_empty() => {
-                let completion =
-                    Completion::OpenedStreamsGroup { group_id: group_id.into(), delay_ms, answer };
-                Step { answers: Vec::new(), write: Some(Write::new(beat.records, completion)) }
+                let completion = Completion::OpenedStreamsGroup {
+                    group_id: group_id.into(),
+                    delay_ms,
+                    answer,
+                };
+                Step {
+                    answers: Vec::new(),
+                    write: Some(Write::new(beat.records, completion)),
+                }
             }
             _ => self.write_and_answer(Step::default(), beat.records, answer, context.now),
         }
@@ -113,7 +133,10 @@ impl Shard {
             ..StreamsGroupHeartbeatResponse::default()
         };
         let response = Response::StreamsGroupHeartbeat(Box::new((response, Vec::new())));
-        let answer = Answer { request: context.request, response };
+        let answer = Answer {
+            request: context.request,
+            response,
+        };
         Ok(self.write_and_answer(Step::default(), records, answer, context.now))
     }
 
@@ -125,16 +148,25 @@ impl Shard {
             return Step::default();
         };
         let records = if group.has_waited(&mut turn, entry) {
-            let mut surroundings = Surroundings { now, settings: &self.settings, cluster: &mut self.cluster };
+            let mut surroundings = Surroundings {
+                now,
+                settings: &self.settings,
+                cluster: &mut self.cluster,
+            };
             group.first_assignment(&mut surroundings)
         } else {
             let overdue = group.overdue(&mut turn, entry);
-            overdue.map_or_else(Vec::new, |member_id| group.draft().remove_member(&member_id))
+            overdue.map_or_else(Vec::new, |member_id| {
+                group.draft().remove_member(&member_id)
+            })
         };
         if records.is_empty() {
             return Step::default();
         }
-        Step { answers: Vec::new(), write: Some(Write::new(records, Completion::Nothing)) }
+        Step {
+            answers: Vec::new(),
+            write: Some(Write::new(records, Completion::Nothing)),
+        }
     }
 
     /// The first member of a group is in the log: its assignment waits for others.
@@ -147,7 +179,9 @@ impl Shard {
 
     /// A record of a streams group is in the log: its members' deadlines follow.
     pub(super) fn follow_streams_record(&mut self, key: &GroupKey<'_>, now: Moment) {
-        let Some(group_id) = streams::group_id(key) else { return };
+        let Some(group_id) = streams::group_id(key) else {
+            return;
+        };
         let session_timeout_ms = self.terms(group_id).session_timeout_ms;
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         if let Some(Group::Streams(group)) = self.groups.get_mut(group_id) {
@@ -165,10 +199,14 @@ impl Shard {
         let (error_code, reason) = match self.groups.get(group_id) {
             _ if self.unavailable().is_some() => (self.unavailable().unwrap_or_default(), None),
             Some(Group::Streams(group)) => return group.describe(&self.cluster),
-            Some(_) => {
-                (ErrorCode::GROUP_ID_NOT_FOUND, Some(format!("Group {group_id} is not a streams group.")))
-            }
-            None => (ErrorCode::GROUP_ID_NOT_FOUND, Some(format!("Group {group_id} not found."))),
+            Some(_) => (
+                ErrorCode::GROUP_ID_NOT_FOUND,
+                Some(format!("Group {group_id} is not a streams group.")),
+            ),
+            None => (
+                ErrorCode::GROUP_ID_NOT_FOUND,
+                Some(format!("Group {group_id} not found.")),
+            ),
         };
         DescribedGroup {
             group_id: group_id.to_owned().into(),
@@ -186,9 +224,14 @@ impl Shard {
     ) {
         if value.is_some() && self.may_begin(group_id) {
             let id: Arc<str> = group_id.into();
-            self.groups.insert(Arc::clone(&id), Group::Streams(Box::new(StreamsGroup::new(id))));
+            self.groups.insert(
+                Arc::clone(&id),
+                Group::Streams(Box::new(StreamsGroup::new(id))),
+            );
         }
-        let Some(Group::Streams(group)) = self.groups.get_mut(group_id) else { return };
+        let Some(Group::Streams(group)) = self.groups.get_mut(group_id) else {
+            return;
+        };
         if value.is_none() && matches!(key, GroupKey::StreamsGroupMetadata(_)) {
             self.groups.remove(group_id);
         } else {
@@ -204,5 +247,8 @@ fn refuse(context: &RequestContext<'_>, refusal: &Refusal) -> Step<'static> {
         error_message: reason,
         ..StreamsGroupHeartbeatResponse::default()
     };
-    Step::answer(context.request, Response::StreamsGroupHeartbeat(Box::new((response, Vec::new()))))
+    Step::answer(
+        context.request,
+        Response::StreamsGroupHeartbeat(Box::new((response, Vec::new()))),
+    )
 }

@@ -25,28 +25,49 @@ impl Shard {
     ) -> Step<'a> {
         let refuse = |error| {
             // Old producers know epochs of members as generations.
-            let is_known = context.api_version >= KIP_1319_FROM || error != ErrorCode::STALE_MEMBER_EPOCH;
-            let error = if is_known { error } else { ErrorCode::ILLEGAL_GENERATION };
-            Step::answer(context.request, Response::OffsetCommit(refuse_commit(request, error)))
+            let is_known =
+                context.api_version >= KIP_1319_FROM || error != ErrorCode::STALE_MEMBER_EPOCH;
+            let error = if is_known {
+                error
+            } else {
+                ErrorCode::ILLEGAL_GENERATION
+            };
+            Step::answer(
+                context.request,
+                Response::OffsetCommit(refuse_commit(request, error)),
+            )
         };
         let right = match self.admit_txn_commit(context, request) {
             Ok(right) => right,
             Err(error) => return refuse(error),
         };
         let metadata_length_max = self.settings.offset_metadata_max_bytes;
-        let check = CommitCheck { now_ms: context.now.wall_ms, metadata_length_max, right };
+        let check = CommitCheck {
+            now_ms: context.now.wall_ms,
+            metadata_length_max,
+            right,
+        };
         let (records, response) = check.commit(request);
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.any(|partition| partition.error_code == ErrorCode::STALE_MEMBER_EPOCH) {
             return refuse(ErrorCode::STALE_MEMBER_EPOCH);
         }
-        let answer = Answer { request: context.request, response: Response::OffsetCommit(response) };
+        let answer = Answer {
+            request: context.request,
+            response: Response::OffsetCommit(response),
+        };
         if records.is_empty() {
-            return Step { answers: vec![answer], write: None };
+            return Step {
+                answers: vec![answer],
+                write: None,
+            };
         }
         let batch = TransactionalBatch::Offsets(producer);
         let completion = Completion::Transactional { batch, answer };
-        Step { answers: Vec::new(), write: Some(Write::new(records, completion)) }
+        Step {
+            answers: Vec::new(),
+            write: Some(Write::new(records, completion)),
+        }
     }
 
     /// A producer that names no member may commit, whatever the group does: old ones know of none.
@@ -55,24 +76,27 @@ impl Shard {
         context: &RequestContext<'_>,
         request: &OffsetCommitRequest<'_>,
     ) -> Result<CommitRight, ErrorCode> {
-        self.unavailable_to_members(&request.group_id).map_or(Ok(()), Err)?;
+        self.unavailable_to_members(&request.group_id)
+            .map_or(Ok(()), Err)?;
         let (member_id, generation) = (&*request.member_id, request.generation_id_or_member_epoch);
         let instance_id = request.group_instance_id.as_deref();
         let is_nobody = generation < 0 && member_id.is_empty() && instance_id.is_none();
         match self.groups.get(request.group_id.as_ref()) {
             Some(Group::Share(_)) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Some(_) if is_nobody => Ok(CommitRight::All),
-            Some(Group::Classic(group)) => match group.validate_commit(member_id, instance_id, generation) {
-                // The transaction's own fencing protects what another member may own by now.
-                Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => Ok(CommitRight::All),
-                Err(error) => Err(error),
-            },
-            Some(Group::Consumer(group)) => {
-                group.admit_commit(member_id, generation, i16::MAX).map(CommitRight::Consumer)
+            Some(Group::Classic(group)) => {
+                match group.validate_commit(member_id, instance_id, generation) {
+                    // The transaction's own fencing protects what another member may own by now.
+                    Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => Ok(CommitRight::All),
+                    Err(error) => Err(error),
+                }
             }
-            Some(Group::Streams(group)) => {
-                group.admit_commit(member_id, generation, i16::MAX).map(CommitRight::Streams)
-            }
+            Some(Group::Consumer(group)) => group
+                .admit_commit(member_id, generation, i16::MAX)
+                .map(CommitRight::Consumer),
+            Some(Group::Streams(group)) => group
+                .admit_commit(member_id, generation, i16::MAX)
+                .map(CommitRight::Streams),
             None if generation < 0 => Ok(CommitRight::All),
             None if context.api_version >= KIP_1319_FROM => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => Err(ErrorCode::ILLEGAL_GENERATION),
@@ -80,15 +104,25 @@ impl Shard {
     }
 
     /// WriteTxnMarkers for this partition: the producer's offsets count from now on, or are dropped.
-    pub fn end_transaction(&mut self, context: &RequestContext<'_>, marker: EndMarker) -> Step<'static> {
+    pub fn end_transaction(
+        &mut self,
+        context: &RequestContext<'_>,
+        marker: EndMarker,
+    ) -> Step<'static> {
         if let Some(error) = self.unavailable() {
             return Step::answer(context.request, Response::TransactionEnded(error));
         }
         let batch = TransactionalBatch::Marker(marker);
         let response = Response::TransactionEnded(ErrorCode::NONE);
-        let answer = Answer { request: context.request, response };
+        let answer = Answer {
+            request: context.request,
+            response,
+        };
         let completion = Completion::Transactional { batch, answer };
-        Step { answers: Vec::new(), write: Some(Write::new(Vec::new(), completion)) }
+        Step {
+            answers: Vec::new(),
+            write: Some(Write::new(Vec::new(), completion)),
+        }
     }
 
     /// A batch of a transaction is in the log.
@@ -103,11 +137,20 @@ impl Shard {
         match batch {
             TransactionalBatch::Offsets(OffsetsProducer { producer_id, .. }) => {
                 for (record_offset, record) in (base_offset..).zip(&write.records) {
-                    self.replay(record_offset, producer_id, &record.key, record.value.as_ref());
+                    self.replay(
+                        record_offset,
+                        producer_id,
+                        &record.key,
+                        record.value.as_ref(),
+                    );
                 }
                 self.written_end = base_offset + write.records.len() as i64;
             }
-            TransactionalBatch::Marker(EndMarker { producer_id, is_commit, .. }) => {
+            TransactionalBatch::Marker(EndMarker {
+                producer_id,
+                is_commit,
+                ..
+            }) => {
                 self.replay_marker(base_offset, producer_id, is_commit);
             }
         }

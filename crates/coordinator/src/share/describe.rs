@@ -21,7 +21,11 @@ impl ShareGroup {
     }
 
     pub(crate) fn describe(&self, cluster: &ClusterView) -> DescribedGroup<'static> {
-        let members = self.state.members.iter().map(|(id, member)| describe_member(id, member, cluster));
+        let members = self
+            .state
+            .members
+            .iter()
+            .map(|(id, member)| describe_member(id, member, cluster));
         DescribedGroup {
             group_id: self.id.to_string().into(),
             group_state: self.state_name().into(),
@@ -44,11 +48,18 @@ impl ShareGroup {
 
     /// The partitions that the group has a state of.
     pub(crate) fn initialized_partitions(&self) -> Partitions {
-        self.state.partitions.as_ref().map_or_else(Partitions::new, |partitions| partitions.assignable())
+        self.state
+            .partitions
+            .as_ref()
+            .map_or_else(Partitions::new, |partitions| partitions.assignable())
     }
 }
 
-fn describe_member(id: &Arc<str>, member: &Member, cluster: &ClusterView) -> DescribedMember<'static> {
+fn describe_member(
+    id: &Arc<str>,
+    member: &Member,
+    cluster: &ClusterView,
+) -> DescribedMember<'static> {
     let text = |text: &str| text.to_owned().into();
     let subscription = &member.subscription;
     // Topics that are gone have no name to tell, and are left out.
@@ -66,7 +77,13 @@ fn describe_member(id: &Arc<str>, member: &Member, cluster: &ClusterView) -> Des
         member_epoch: member.epoch,
         client_id: text(&subscription.client_id),
         client_host: text(&subscription.client_host),
-        subscribed_topic_names: subscription.topics.iter().map(|topic| text(topic)).collect(),
-        assignment: Assignment { topic_partitions: topics.collect() },
+        subscribed_topic_names: subscription
+            .topics
+            .iter()
+            .map(|topic| text(topic))
+            .collect(),
+        assignment: Assignment {
+            topic_partitions: topics.collect(),
+        },
     }
 }

@@ -27,7 +27,9 @@ pub(crate) enum ShareRefusal {
     Full(usize),
     #[error("member {0} is not in the group")]
     UnknownMember(Box<str>),
-    #[error("the member's epoch is {known}, not {given}: it must give up all partitions and join again")]
+    #[error(
+        "the member's epoch is {known}, not {given}: it must give up all partitions and join again"
+    )]
     FencedEpoch { known: i32, given: i32 },
 }
 
@@ -54,16 +56,26 @@ pub(crate) struct Draft<'g> {
 
 impl<'g> Draft<'g> {
     pub(crate) fn of(group_id: &'g str, state: &'g State) -> Self {
-        Self { group_id, state: Cow::Borrowed(state), records: Vec::new() }
+        Self {
+            group_id,
+            state: Cow::Borrowed(state),
+            records: Vec::new(),
+        }
     }
 
     /// A group that does not exist yet.
     pub(crate) fn new(group_id: &'g str) -> Self {
-        Self { group_id, state: Cow::Owned(State::default()), records: Vec::new() }
+        Self {
+            group_id,
+            state: Cow::Owned(State::default()),
+            records: Vec::new(),
+        }
     }
 
     pub(super) fn write(&mut self, record: CoordinatorRecord<'static>) {
-        self.state.to_mut().apply(&record.key, record.value.as_ref());
+        self.state
+            .to_mut()
+            .apply(&record.key, record.value.as_ref());
         self.records.push(record);
     }
 
@@ -86,13 +98,22 @@ impl<'g> Draft<'g> {
         let topics = self.state.subscribed_topics();
         let metadata_hash = cluster.hash_of(topics.iter().map(|topic| &**topic));
         if is_asked_for || metadata_hash != self.state.metadata_hash {
-            self.write(record::epoch(self.group_id, self.state.epoch + 1, metadata_hash));
+            self.write(record::epoch(
+                self.group_id,
+                self.state.epoch + 1,
+                metadata_hash,
+            ));
         }
     }
 
     /// Computes the target assignment of the present epoch, unless it is there or the last one is too young.
     pub(super) fn assign_if_due(&mut self, cluster: &ClusterView, interval_ms: i64, now: Moment) {
-        let State { epoch, assignment_epoch, assigned_ms, .. } = *self.state;
+        let State {
+            epoch,
+            assignment_epoch,
+            assigned_ms,
+            ..
+        } = *self.state;
         let is_too_young = !now.has_waited(assigned_ms, interval_ms);
         if assignment_epoch >= epoch || is_too_young {
             return;
@@ -125,6 +146,10 @@ impl<'g> Draft<'g> {
             }
         });
         let members = members.collect();
-        Subscribers { members, partition_counts: BTreeMap::new(), is_uniform: known.len() < 2 }
+        Subscribers {
+            members,
+            partition_counts: BTreeMap::new(),
+            is_uniform: known.len() < 2,
+        }
     }
 }

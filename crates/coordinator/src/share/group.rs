@@ -29,7 +29,13 @@ pub(crate) struct ShareGroup {
 impl ShareGroup {
     pub(crate) fn new(id: Arc<str>) -> Self {
         let sessions = BTreeMap::new();
-        Self { id, state: State::default(), sessions, checked: None, starting_since_ms: None }
+        Self {
+            id,
+            state: State::default(),
+            sessions,
+            checked: None,
+            starting_since_ms: None,
+        }
     }
 
     pub(crate) fn id(&self) -> &Arc<str> {
@@ -63,7 +69,8 @@ impl ShareGroup {
 
     /// Whether the topics of the group may have changed since they were last looked at.
     pub(crate) fn needs_check(&self, changes: u64) -> bool {
-        self.checked.is_none_or(|(checked, epoch)| checked != changes || self.state.epoch < epoch)
+        self.checked
+            .is_none_or(|(checked, epoch)| checked != changes || self.state.epoch < epoch)
     }
 
     pub(crate) fn note_check(&mut self, changes: u64, epoch: i32) {
@@ -71,15 +78,23 @@ impl ShareGroup {
     }
 
     /// A record of this group is in the log: the deadlines follow it.
-    pub(crate) fn follow(&mut self, turn: &mut Turn<'_>, key: &GroupKey<'_>, session_timeout_ms: i64) {
+    pub(crate) fn follow(
+        &mut self,
+        turn: &mut Turn<'_>,
+        key: &GroupKey<'_>,
+        session_timeout_ms: i64,
+    ) {
         match key {
-            GroupKey::ShareGroupMemberMetadata(key) if self.state.members.contains_key(&*key.member_id) => {
+            GroupKey::ShareGroupMemberMetadata(key)
+                if self.state.members.contains_key(&*key.member_id) =>
+            {
                 self.hear_from(turn, &key.member_id, session_timeout_ms);
             }
             GroupKey::ShareGroupMemberMetadata(key) => _ = self.sessions.remove(&*key.member_id),
             GroupKey::ShareGroupStatePartitionMetadata(_) => {
                 let partitions = self.state.partitions.as_ref();
-                let is_starting = partitions.is_some_and(|partitions| !partitions.initializing.is_empty());
+                let is_starting =
+                    partitions.is_some_and(|partitions| !partitions.initializing.is_empty());
                 self.starting_since_ms = is_starting.then_some(turn.now.monotonic_ms);
             }
             _ => {}
@@ -89,35 +104,59 @@ impl ShareGroup {
     /// The shard is now the group's coordinator: every member gets a whole session to report.
     pub(crate) fn take_over(&mut self, turn: &mut Turn<'_>, session_timeout_ms: i64) {
         let member_ids: Vec<Arc<str>> = self.state.members.keys().cloned().collect();
-        member_ids.iter().for_each(|member_id| self.hear_from(turn, member_id, session_timeout_ms));
+        member_ids
+            .iter()
+            .for_each(|member_id| self.hear_from(turn, member_id, session_timeout_ms));
     }
 
     /// Restarts the session of a member that gave a sign of life.
-    pub(crate) fn hear_from(&mut self, turn: &mut Turn<'_>, member_id: &str, session_timeout_ms: i64) {
-        let Some((id, _)) = self.state.members.get_key_value(member_id) else { return };
+    pub(crate) fn hear_from(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member_id: &str,
+        session_timeout_ms: i64,
+    ) {
+        let Some((id, _)) = self.state.members.get_key_value(member_id) else {
+            return;
+        };
         let session = self.sessions.entry(Arc::clone(id)).or_default();
-        turn.schedule(session, session_timeout_ms, &self.id, || Guards::Session(Arc::clone(id)));
+        turn.schedule(session, session_timeout_ms, &self.id, || {
+            Guards::Session(Arc::clone(id))
+        });
     }
 
     /// The member whose session is over, unless the deadline of `entry` has moved or is gone.
     pub(crate) fn overdue(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) -> Option<Arc<str>> {
-        let Guards::Session(member_id) = &entry.key.guards else { return None };
+        let Guards::Session(member_id) = &entry.key.guards else {
+            return None;
+        };
         let session = self.sessions.get_mut(member_id)?;
         if !turn.timers.is_due(session, entry, turn.now.monotonic_ms) {
             return None;
         }
         // The session goes with the member. If the log does not take that, there is another try.
-        turn.schedule(session, FENCE_RETRY_MS, &self.id, || entry.key.guards.clone());
+        turn.schedule(session, FENCE_RETRY_MS, &self.id, || {
+            entry.key.guards.clone()
+        });
         Some(Arc::clone(member_id))
     }
 
     /// Checks everything that always holds.
     pub(crate) fn check_invariants(&self) {
         let state = &self.state;
-        assert!(state.assignment_epoch <= state.epoch, "an assignment for an epoch to come");
+        assert!(
+            state.assignment_epoch <= state.epoch,
+            "an assignment for an epoch to come"
+        );
         for (id, member) in &state.members {
             assert!(member.epoch <= state.epoch, "{id} is ahead of its group");
         }
-        assert!(state.targets.keys().all(|id| state.members.contains_key(id)), "a target without a member");
+        assert!(
+            state
+                .targets
+                .keys()
+                .all(|id| state.members.contains_key(id)),
+            "a target without a member"
+        );
     }
 }

@@ -38,7 +38,10 @@ pub(crate) struct ShareBeat {
 /// Refuses a heartbeat that no group could accept.
 pub(crate) fn validate(request: &ShareGroupHeartbeatRequest<'_>) -> Result<(), ShareRefusal> {
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
-    let has_topics = request.subscribed_topic_names.as_ref().is_some_and(|topics| !topics.is_empty());
+    let has_topics = request
+        .subscribed_topic_names
+        .as_ref()
+        .is_some_and(|topics| !topics.is_empty());
     let refuse = |reason| Err(ShareRefusal::Invalid(reason));
     match request.member_epoch {
         _ if is_blank(Some(&request.member_id)) => refuse("MemberId can't be empty."),
@@ -66,7 +69,11 @@ impl Draft<'_> {
         let subscription = updated(&before.subscription, context, request);
         let has_resubscribed = subscription.topics != before.subscription.topics;
         if !self.state.members.contains_key(&member_id) || subscription != before.subscription {
-            self.write(record::subscription(self.group_id, &member_id, &subscription));
+            self.write(record::subscription(
+                self.group_id,
+                &member_id,
+                &subscription,
+            ));
         }
         let is_asked_for = has_resubscribed || self.has_unassigned_partitions();
         if is_asked_for || needs_check {
@@ -74,16 +81,32 @@ impl Draft<'_> {
         }
         self.assign_if_due(cluster, intervals.assignment_interval_ms, context.now);
         self.reconcile(cluster, &member_id, has_resubscribed);
-        let start = if is_starting { self.start_new_partitions(cluster) } else { self.start_all(cluster) };
+        let start = if is_starting {
+            self.start_new_partitions(cluster)
+        } else {
+            self.start_all(cluster)
+        };
         let response = self.answer(request, &member_id, &before.assigned, intervals);
-        Ok(ShareBeat { response, start, epoch: self.state.epoch, records: self.records })
+        Ok(ShareBeat {
+            response,
+            start,
+            epoch: self.state.epoch,
+            records: self.records,
+        })
     }
 
     /// The member that a request speaks for, as it was before.
-    fn admit(&self, member_id: &str, epoch: i32, size_max: usize) -> Result<Arc<Member>, ShareRefusal> {
+    fn admit(
+        &self,
+        member_id: &str,
+        epoch: i32,
+        size_max: usize,
+    ) -> Result<Arc<Member>, ShareRefusal> {
         let Some(member) = self.state.members.get(member_id) else {
             return match epoch {
-                JOINING_EPOCH if self.state.members.len() >= size_max => Err(ShareRefusal::Full(size_max)),
+                JOINING_EPOCH if self.state.members.len() >= size_max => {
+                    Err(ShareRefusal::Full(size_max))
+                }
                 JOINING_EPOCH => Ok(Arc::default()),
                 _ => Err(ShareRefusal::UnknownMember(member_id.into())),
             };
@@ -91,7 +114,10 @@ impl Draft<'_> {
         // One epoch behind is a member whose last answer was lost.
         match [JOINING_EPOCH, member.epoch, member.previous_epoch].contains(&epoch) {
             true => Ok(Arc::clone(member)),
-            false => Err(ShareRefusal::FencedEpoch { known: member.epoch, given: epoch }),
+            false => Err(ShareRefusal::FencedEpoch {
+                known: member.epoch,
+                given: epoch,
+            }),
         }
     }
 
@@ -107,13 +133,18 @@ impl Draft<'_> {
         }
         let topics = self.state.subscribed_topics();
         let partitions = self.partitions();
-        let mut subscribed = partitions.initialized.iter().filter(|(_, (name, _))| topics.contains(name));
+        let mut subscribed = partitions
+            .initialized
+            .iter()
+            .filter(|(_, (name, _))| topics.contains(name));
         subscribed.any(|(topic_id, (_, initialized))| assigned.get(topic_id) != Some(initialized))
     }
 
     /// A member takes over its target at once: nobody has to give anything up for it.
     fn reconcile(&mut self, cluster: &ClusterView, member_id: &Arc<str>, has_resubscribed: bool) {
-        let Some(member) = self.state.members.get(member_id) else { return };
+        let Some(member) = self.state.members.get(member_id) else {
+            return;
+        };
         let epoch = self.state.assignment_epoch;
         if member.epoch == epoch && !has_resubscribed {
             return;
@@ -128,7 +159,10 @@ impl Draft<'_> {
             .filter(|(topic_id, _)| is_subscribed(topic_id))
             .map(|(topic_id, partitions)| (*topic_id, partitions.clone()))
             .collect();
-        let mut reconciled = Member { assigned: Arc::new(assigned), ..(**member).clone() };
+        let mut reconciled = Member {
+            assigned: Arc::new(assigned),
+            ..(**member).clone()
+        };
         if member.epoch != epoch {
             (reconciled.previous_epoch, reconciled.epoch) = (member.epoch, epoch);
         }
@@ -141,14 +175,17 @@ impl Draft<'_> {
     /// under way: it takes too long.
     fn start_all(&mut self, cluster: &ClusterView) -> Option<ShareStateStart> {
         let known = self.partitions();
-        self.start_partitions(cluster, |topic_id, partition| has(&known.initialized, topic_id, partition))
+        self.start_partitions(cluster, |topic_id, partition| {
+            has(&known.initialized, topic_id, partition)
+        })
     }
 
     /// The same for those of which it is not under way.
     fn start_new_partitions(&mut self, cluster: &ClusterView) -> Option<ShareStateStart> {
         let known = self.partitions();
         self.start_partitions(cluster, |topic_id, partition| {
-            has(&known.initialized, topic_id, partition) || has(&known.initializing, topic_id, partition)
+            has(&known.initialized, topic_id, partition)
+                || has(&known.initializing, topic_id, partition)
         })
     }
 
@@ -158,8 +195,14 @@ impl Draft<'_> {
         is_started: impl Fn(Uuid, i32) -> bool,
     ) -> Option<ShareStateStart> {
         let mut starting = Topics::new();
-        for topic in self.state.subscribed_topics().iter().filter_map(|name| cluster.topic(name)) {
-            let new = (0..topic.partition_count() as i32).filter(|index| !is_started(topic.id, *index));
+        for topic in self
+            .state
+            .subscribed_topics()
+            .iter()
+            .filter_map(|name| cluster.topic(name))
+        {
+            let new =
+                (0..topic.partition_count() as i32).filter(|index| !is_started(topic.id, *index));
             let new: BTreeSet<i32> = new.collect();
             if !new.is_empty() {
                 starting.insert(topic.id, (Arc::clone(&topic.name), new));
@@ -172,7 +215,11 @@ impl Draft<'_> {
         let partitions = starting.iter().flat_map(|(topic_id, (_, partitions))| {
             // The group consumes the topic already: what was written to its new partitions meanwhile belongs
             // to it.
-            let start_offset = if known.initialized.contains_key(topic_id) { 0 } else { BY_SETTING };
+            let start_offset = if known.initialized.contains_key(topic_id) {
+                0
+            } else {
+                BY_SETTING
+            };
             partitions.iter().map(move |partition| StartingPartition {
                 topic_id: *topic_id,
                 partition: *partition,
@@ -181,7 +228,11 @@ impl Draft<'_> {
         });
         let partitions = partitions.collect();
         self.change_partitions(|partitions| partitions.start(&starting));
-        Some(ShareStateStart { group_id: self.group_id.into(), state_epoch: self.state.epoch, partitions })
+        Some(ShareStateStart {
+            group_id: self.group_id.into(),
+            state_epoch: self.state.epoch,
+            partitions,
+        })
     }
 
     /// The assignment is told when it has changed, and to a member that says what it subscribes to: it may
@@ -193,7 +244,12 @@ impl Draft<'_> {
         assigned_before: &Arc<Partitions>,
         intervals: &Intervals,
     ) -> ShareGroupHeartbeatResponse<'static> {
-        let member = self.state.members.get(member_id).cloned().unwrap_or_default();
+        let member = self
+            .state
+            .members
+            .get(member_id)
+            .cloned()
+            .unwrap_or_default();
         let is_told = request.member_epoch == JOINING_EPOCH
             || request.subscribed_topic_names.is_some()
             || member.assigned != *assigned_before;
@@ -228,7 +284,9 @@ impl Draft<'_> {
 }
 
 fn has(topics: &Topics, topic_id: Uuid, partition: i32) -> bool {
-    topics.get(&topic_id).is_some_and(|(_, partitions)| partitions.contains(&partition))
+    topics
+        .get(&topic_id)
+        .is_some_and(|(_, partitions)| partitions.contains(&partition))
 }
 
 /// What the member said before, and what this request changes of it.
@@ -241,7 +299,11 @@ fn updated(
     let topics = names.map(|names| names.iter().map(|name| Arc::from(name.as_ref())).collect());
     let topics = topics.filter(|topics: &BTreeSet<Arc<str>>| *topics != *old.topics);
     Subscription {
-        rack_id: request.rack_id.as_deref().map(Into::into).or_else(|| old.rack_id.clone()),
+        rack_id: request
+            .rack_id
+            .as_deref()
+            .map(Into::into)
+            .or_else(|| old.rack_id.clone()),
         client_id: context.client_id.into(),
         client_host: context.client_host.into(),
         topics: topics.map_or_else(|| Arc::clone(&old.topics), Arc::new),
@@ -249,9 +311,13 @@ fn updated(
 }
 
 fn assignment_of(partitions: &Partitions) -> Assignment {
-    let topics = partitions.iter().map(|(topic_id, partitions)| TopicPartitions {
-        topic_id: *topic_id,
-        partitions: partitions.iter().copied().collect(),
-    });
-    Assignment { topic_partitions: topics.collect() }
+    let topics = partitions
+        .iter()
+        .map(|(topic_id, partitions)| TopicPartitions {
+            topic_id: *topic_id,
+            partitions: partitions.iter().copied().collect(),
+        });
+    Assignment {
+        topic_partitions: topics.collect(),
+    }
 }

@@ -37,6 +37,7 @@ impl Intervals {
 
     /// Whether an initialisation that began at `since_ms` is still waited for.
     pub(crate) fn is_starting(&self, since_ms: Option<i64>, now: Moment) -> bool {
-        since_ms.is_some_and(|since_ms| now.monotonic_ms < since_ms + self.initialize_retry_interval_ms)
+        since_ms
+            .is_some_and(|since_ms| now.monotonic_ms < since_ms + self.initialize_retry_interval_ms)
     }
 }

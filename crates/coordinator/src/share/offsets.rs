@@ -20,9 +20,17 @@ use crate::record::CoordinatorRecord;
 
 type Records = Vec<CoordinatorRecord<'static>>;
 /// Answers, what is to be initialised, and the records that say so.
-type Altered = (Vec<AlterShareGroupOffsetsResponseTopic<'static>>, ShareStateStart, Records);
+type Altered = (
+    Vec<AlterShareGroupOffsetsResponseTopic<'static>>,
+    ShareStateStart,
+    Records,
+);
 /// Answers for topics without states, what is to be deleted, and the records that say so.
-type Ended = (Vec<DeleteShareGroupOffsetsResponseTopic<'static>>, ShareStateEnd, Records);
+type Ended = (
+    Vec<DeleteShareGroupOffsetsResponseTopic<'static>>,
+    ShareStateEnd,
+    Records,
+);
 
 impl Draft<'_> {
     /// The states of these partitions are initialised, or could not be: then another heartbeat tries again.
@@ -46,7 +54,9 @@ impl Draft<'_> {
             let answer = |index, error_code: ErrorCode| AlterShareGroupOffsetsResponsePartition {
                 partition_index: index,
                 error_code,
-                error_message: error_code.is_error().then(|| "there is no such topic or partition".into()),
+                error_message: error_code
+                    .is_error()
+                    .then(|| "there is no such topic or partition".into()),
             };
             let topic_id = topic.map_or(Uuid::ZERO, |topic| topic.id);
             let answered = wanted.partitions.iter().map(|partition| {
@@ -56,7 +66,11 @@ impl Draft<'_> {
                 }
                 if indexes.insert(index) {
                     let start_offset = partition.start_offset;
-                    partitions.push(StartingPartition { topic_id, partition: index, start_offset });
+                    partitions.push(StartingPartition {
+                        topic_id,
+                        partition: index,
+                        start_offset,
+                    });
                 }
                 answer(index, ErrorCode::NONE)
             });
@@ -73,12 +87,24 @@ impl Draft<'_> {
             self.change_partitions(|partitions| partitions.start(&starting));
         }
         let (group_id, state_epoch) = (self.group_id.into(), self.state.epoch);
-        Ok((answers, ShareStateStart { group_id, state_epoch, partitions }, self.records))
+        Ok((
+            answers,
+            ShareStateStart {
+                group_id,
+                state_epoch,
+                partitions,
+            },
+            self.records,
+        ))
     }
 
     /// DeleteShareGroupOffsets, first half: these topics' states are to be deleted. Returns the answers for
     /// topics without any.
-    pub(crate) fn end_topics(mut self, cluster: &ClusterView, names: &[&str]) -> Result<Ended, ShareRefusal> {
+    pub(crate) fn end_topics(
+        mut self,
+        cluster: &ClusterView,
+        names: &[&str],
+    ) -> Result<Ended, ShareRefusal> {
         self.refuse_members()?;
         let known = self.partitions();
         let (mut ending, mut answers) = (BTreeMap::new(), Vec::new());
@@ -109,15 +135,24 @@ impl Draft<'_> {
     }
 
     /// DeleteGroups, first half: all states of the group are to be deleted.
-    pub(crate) fn end_all(mut self, cluster: &ClusterView) -> Result<(ShareStateEnd, Records), ShareRefusal> {
+    pub(crate) fn end_all(
+        mut self,
+        cluster: &ClusterView,
+    ) -> Result<(ShareStateEnd, Records), ShareRefusal> {
         self.refuse_members()?;
         let known = self.partitions();
         let mut ending = known.initialized.clone();
         for (topic_id, (name, partitions)) in &known.initializing {
-            let topic = ending.entry(*topic_id).or_insert_with(|| (Arc::clone(name), BTreeSet::new()));
+            let topic = ending
+                .entry(*topic_id)
+                .or_insert_with(|| (Arc::clone(name), BTreeSet::new()));
             topic.1.extend(partitions);
         }
-        for topic in known.deleting.keys().filter_map(|topic_id| cluster.topic_by_id(*topic_id)) {
+        for topic in known
+            .deleting
+            .keys()
+            .filter_map(|topic_id| cluster.topic_by_id(*topic_id))
+        {
             let all = (0..topic.partition_count() as i32).collect();
             ending.insert(topic.id, (Arc::clone(&topic.name), all));
         }
@@ -137,8 +172,13 @@ impl Draft<'_> {
                 }
             });
         }
-        let partitions = ending.into_iter().map(|(topic_id, (_, partitions))| (topic_id, partitions));
-        ShareStateEnd { group_id: self.group_id.into(), partitions: partitions.collect() }
+        let partitions = ending
+            .into_iter()
+            .map(|(topic_id, (_, partitions))| (topic_id, partitions));
+        ShareStateEnd {
+            group_id: self.group_id.into(),
+            partitions: partitions.collect(),
+        }
     }
 
     /// The second half: the states of these topics are gone. The same when the topics themselves are.
@@ -152,12 +192,21 @@ impl Draft<'_> {
     /// The records that delete the group: its own last, so that a reader in between still sees a group.
     pub(crate) fn tombstones(&self) -> Records {
         let mut records = vec![record::target_epoch_tombstone(self.group_id)];
-        records.extend(self.state.partitions.iter().map(|_| record::partitions_tombstone(self.group_id)));
+        records.extend(
+            self.state
+                .partitions
+                .iter()
+                .map(|_| record::partitions_tombstone(self.group_id)),
+        );
         records.push(record::epoch_tombstone(self.group_id));
         records
     }
 
     fn refuse_members(&self) -> Result<(), ShareRefusal> {
-        if self.state.members.is_empty() { Ok(()) } else { Err(ShareRefusal::NotEmpty) }
+        if self.state.members.is_empty() {
+            Ok(())
+        } else {
+            Err(ShareRefusal::NotEmpty)
+        }
     }
 }

@@ -33,7 +33,9 @@ impl StatePartitions {
     /// The states of these are there, or could not be made.
     pub(super) fn started(&mut self, partitions: &Partitions, is_done: bool) {
         for (topic_id, started) in partitions {
-            let Some((name, initializing)) = self.initializing.get_mut(topic_id) else { continue };
+            let Some((name, initializing)) = self.initializing.get_mut(topic_id) else {
+                continue;
+            };
             let ended: BTreeSet<i32> = initializing.intersection(started).copied().collect();
             initializing.retain(|partition| !ended.contains(partition));
             let topic = (Arc::clone(name), ended);
@@ -48,7 +50,10 @@ impl StatePartitions {
 
     /// The partitions that may be assigned.
     pub(super) fn assignable(&self) -> Partitions {
-        self.initialized.iter().map(|(id, (_, partitions))| (*id, partitions.clone())).collect()
+        self.initialized
+            .iter()
+            .map(|(id, (_, partitions))| (*id, partitions.clone()))
+            .collect()
     }
 
     /// Nothing of these topics is left, and nobody need delete their states.
@@ -61,7 +66,9 @@ impl StatePartitions {
 
 fn add(topics: &mut Topics, topic_id: Uuid, (name, partitions): &(Arc<str>, BTreeSet<i32>)) {
     if !partitions.is_empty() {
-        let known = topics.entry(topic_id).or_insert_with(|| (Arc::clone(name), BTreeSet::new()));
+        let known = topics
+            .entry(topic_id)
+            .or_insert_with(|| (Arc::clone(name), BTreeSet::new()));
         known.1.extend(partitions);
     }
 }

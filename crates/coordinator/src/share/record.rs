@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 use klamm_protocol::messages::share_group_current_member_assignment_value::TopicPartitions;
-use klamm_protocol::messages::share_group_state_partition_metadata_value::{TopicInfo, TopicPartitionsInfo};
+use klamm_protocol::messages::share_group_state_partition_metadata_value::{
+    TopicInfo, TopicPartitionsInfo,
+};
 use klamm_protocol::messages::share_group_target_assignment_member_value::TopicPartition;
 use klamm_protocol::messages::{
     ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue,
     ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, ShareGroupMetadataKey,
-    ShareGroupMetadataValue, ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue,
-    ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue,
-    ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue,
+    ShareGroupMetadataValue, ShareGroupStatePartitionMetadataKey,
+    ShareGroupStatePartitionMetadataValue, ShareGroupTargetAssignmentMemberKey,
+    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataKey,
+    ShareGroupTargetAssignmentMetadataValue,
 };
 
 use super::partitions::{StatePartitions, Topics};
@@ -36,11 +39,20 @@ pub(crate) fn group_id<'k>(key: &'k GroupKey<'_>) -> Option<&'k str> {
 }
 
 fn record(key: impl Into<GroupKey<'static>>, value: impl Into<GroupValue<'static>>) -> Record {
-    CoordinatorRecord { key: key.into(), value: Some(value.into()) }
+    CoordinatorRecord {
+        key: key.into(),
+        value: Some(value.into()),
+    }
 }
 
 pub(super) fn epoch(group_id: &str, epoch: i32, metadata_hash: i64) -> Record {
-    record(epoch_key(group_id), ShareGroupMetadataValue { epoch, metadata_hash })
+    record(
+        epoch_key(group_id),
+        ShareGroupMetadataValue {
+            epoch,
+            metadata_hash,
+        },
+    )
 }
 
 pub(super) fn epoch_tombstone(group_id: &str) -> Record {
@@ -48,7 +60,9 @@ pub(super) fn epoch_tombstone(group_id: &str) -> Record {
 }
 
 fn epoch_key(group_id: &str) -> ShareGroupMetadataKey<'static> {
-    ShareGroupMetadataKey { group_id: group_id.to_owned().into() }
+    ShareGroupMetadataKey {
+        group_id: group_id.to_owned().into(),
+    }
 }
 
 pub(super) fn subscription(group_id: &str, member_id: &str, subscription: &Subscription) -> Record {
@@ -57,7 +71,11 @@ pub(super) fn subscription(group_id: &str, member_id: &str, subscription: &Subsc
         rack_id: subscription.rack_id.as_deref().map(text),
         client_id: text(&subscription.client_id),
         client_host: text(&subscription.client_host),
-        subscribed_topic_names: subscription.topics.iter().map(|topic| text(topic)).collect(),
+        subscribed_topic_names: subscription
+            .topics
+            .iter()
+            .map(|topic| text(topic))
+            .collect(),
     };
     record(subscription_key(group_id, member_id), value)
 }
@@ -68,11 +86,17 @@ pub(super) fn subscription_tombstone(group_id: &str, member_id: &str) -> Record 
 
 fn subscription_key(group_id: &str, member_id: &str) -> ShareGroupMemberMetadataKey<'static> {
     let (group_id, member_id) = (group_id.to_owned().into(), member_id.to_owned().into());
-    ShareGroupMemberMetadataKey { group_id, member_id }
+    ShareGroupMemberMetadataKey {
+        group_id,
+        member_id,
+    }
 }
 
 pub(super) fn read_subscription(value: &ShareGroupMemberMetadataValue<'_>) -> Subscription {
-    let topics = value.subscribed_topic_names.iter().map(|name| Arc::from(name.as_ref()));
+    let topics = value
+        .subscribed_topic_names
+        .iter()
+        .map(|name| Arc::from(name.as_ref()));
     Subscription {
         rack_id: value.rack_id.as_deref().map(Into::into),
         client_id: value.client_id.as_ref().into(),
@@ -86,7 +110,9 @@ pub(super) fn target(group_id: &str, member_id: &str, target: &Partitions) -> Re
         topic_id: *topic_id,
         partitions: partitions.iter().copied().collect(),
     });
-    let value = ShareGroupTargetAssignmentMemberValue { topic_partitions: topics.collect() };
+    let value = ShareGroupTargetAssignmentMemberValue {
+        topic_partitions: topics.collect(),
+    };
     record(target_key(group_id, member_id), value)
 }
 
@@ -96,16 +122,28 @@ pub(super) fn target_tombstone(group_id: &str, member_id: &str) -> Record {
 
 fn target_key(group_id: &str, member_id: &str) -> ShareGroupTargetAssignmentMemberKey<'static> {
     let (group_id, member_id) = (group_id.to_owned().into(), member_id.to_owned().into());
-    ShareGroupTargetAssignmentMemberKey { group_id, member_id }
+    ShareGroupTargetAssignmentMemberKey {
+        group_id,
+        member_id,
+    }
 }
 
 pub(super) fn read_target(value: &ShareGroupTargetAssignmentMemberValue) -> Partitions {
     let topics = value.topic_partitions.iter();
-    topics.map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect())).collect()
+    topics
+        .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
+        .collect()
 }
 
-pub(super) fn target_epoch(group_id: &str, assignment_epoch: i32, assignment_timestamp: i64) -> Record {
-    let value = ShareGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp };
+pub(super) fn target_epoch(
+    group_id: &str,
+    assignment_epoch: i32,
+    assignment_timestamp: i64,
+) -> Record {
+    let value = ShareGroupTargetAssignmentMetadataValue {
+        assignment_epoch,
+        assignment_timestamp,
+    };
     record(target_epoch_key(group_id), value)
 }
 
@@ -114,14 +152,19 @@ pub(super) fn target_epoch_tombstone(group_id: &str) -> Record {
 }
 
 fn target_epoch_key(group_id: &str) -> ShareGroupTargetAssignmentMetadataKey<'static> {
-    ShareGroupTargetAssignmentMetadataKey { group_id: group_id.to_owned().into() }
+    ShareGroupTargetAssignmentMetadataKey {
+        group_id: group_id.to_owned().into(),
+    }
 }
 
 pub(super) fn current(group_id: &str, member_id: &str, member: &Member) -> Record {
-    let topics = member.assigned.iter().map(|(topic_id, partitions)| TopicPartitions {
-        topic_id: *topic_id,
-        partitions: partitions.iter().copied().collect(),
-    });
+    let topics = member
+        .assigned
+        .iter()
+        .map(|(topic_id, partitions)| TopicPartitions {
+            topic_id: *topic_id,
+            partitions: partitions.iter().copied().collect(),
+        });
     let value = ShareGroupCurrentMemberAssignmentValue {
         member_epoch: member.epoch,
         previous_member_epoch: member.previous_epoch,
@@ -137,27 +180,37 @@ pub(super) fn current_tombstone(group_id: &str, member_id: &str) -> Record {
 
 fn current_key(group_id: &str, member_id: &str) -> ShareGroupCurrentMemberAssignmentKey<'static> {
     let (group_id, member_id) = (group_id.to_owned().into(), member_id.to_owned().into());
-    ShareGroupCurrentMemberAssignmentKey { group_id, member_id }
+    ShareGroupCurrentMemberAssignmentKey {
+        group_id,
+        member_id,
+    }
 }
 
 pub(super) fn read_assigned(value: &ShareGroupCurrentMemberAssignmentValue) -> Partitions {
     let topics = value.assigned_partitions.iter();
-    topics.map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect())).collect()
+    topics
+        .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
+        .collect()
 }
 
 pub(super) fn partitions(group_id: &str, partitions: &StatePartitions) -> Record {
     let topics = |topics: &Topics| {
-        let info = |(topic_id, (name, partitions)): (&_, &(Arc<str>, BTreeSet<i32>))| TopicPartitionsInfo {
-            topic_id: *topic_id,
-            topic_name: name.to_string().into(),
-            partitions: partitions.iter().copied().collect(),
+        let info = |(topic_id, (name, partitions)): (&_, &(Arc<str>, BTreeSet<i32>))| {
+            TopicPartitionsInfo {
+                topic_id: *topic_id,
+                topic_name: name.to_string().into(),
+                partitions: partitions.iter().copied().collect(),
+            }
         };
         topics.iter().map(info).collect()
     };
     let deleting = partitions
         .deleting
         .iter()
-        .map(|(topic_id, name)| TopicInfo { topic_id: *topic_id, topic_name: name.to_string().into() });
+        .map(|(topic_id, name)| TopicInfo {
+            topic_id: *topic_id,
+            topic_name: name.to_string().into(),
+        });
     let value = ShareGroupStatePartitionMetadataValue {
         initializing_topics: topics(&partitions.initializing),
         initialized_topics: topics(&partitions.initialized),
@@ -171,14 +224,21 @@ pub(super) fn partitions_tombstone(group_id: &str) -> Record {
 }
 
 fn partitions_key(group_id: &str) -> ShareGroupStatePartitionMetadataKey<'static> {
-    ShareGroupStatePartitionMetadataKey { group_id: group_id.to_owned().into() }
+    ShareGroupStatePartitionMetadataKey {
+        group_id: group_id.to_owned().into(),
+    }
 }
 
-pub(super) fn read_partitions(value: &ShareGroupStatePartitionMetadataValue<'_>) -> StatePartitions {
+pub(super) fn read_partitions(
+    value: &ShareGroupStatePartitionMetadataValue<'_>,
+) -> StatePartitions {
     let topics = |topics: &[TopicPartitionsInfo<'_>]| {
         let topic = |topic: &TopicPartitionsInfo<'_>| {
             let partitions = topic.partitions.iter().copied().collect();
-            (topic.topic_id, (topic.topic_name.as_ref().into(), partitions))
+            (
+                topic.topic_id,
+                (topic.topic_name.as_ref().into(), partitions),
+            )
         };
         topics.iter().map(topic).collect()
     };
@@ -186,6 +246,8 @@ pub(super) fn read_partitions(value: &ShareGroupStatePartitionMetadataValue<'_>)
     StatePartitions {
         initializing: topics(&value.initializing_topics),
         initialized: topics(&value.initialized_topics),
-        deleting: deleting.map(|topic| (topic.topic_id, topic.topic_name.as_ref().into())).collect(),
+        deleting: deleting
+            .map(|topic| (topic.topic_id, topic.topic_name.as_ref().into()))
+            .collect(),
     }
 }

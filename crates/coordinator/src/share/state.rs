@@ -68,10 +68,15 @@ impl State {
                 self.epoch = value.epoch;
                 self.metadata_hash = value.metadata_hash;
             }
-            (GroupKey::ShareGroupMemberMetadata(key), Some(GroupValue::ShareGroupMemberMetadata(value))) => {
+            (
+                GroupKey::ShareGroupMemberMetadata(key),
+                Some(GroupValue::ShareGroupMemberMetadata(value)),
+            ) => {
                 self.member(&key.member_id).subscription = record::read_subscription(value);
             }
-            (GroupKey::ShareGroupMemberMetadata(key), None) => _ = self.members.remove(&*key.member_id),
+            (GroupKey::ShareGroupMemberMetadata(key), None) => {
+                _ = self.members.remove(&*key.member_id)
+            }
             (
                 GroupKey::ShareGroupCurrentMemberAssignment(key),
                 Some(GroupValue::ShareGroupCurrentMemberAssignment(value)),
@@ -84,7 +89,12 @@ impl State {
             (
                 GroupKey::ShareGroupTargetAssignmentMember(key),
                 Some(GroupValue::ShareGroupTargetAssignmentMember(value)),
-            ) => _ = self.targets.insert(key.member_id.as_ref().into(), Arc::new(record::read_target(value))),
+            ) => {
+                _ = self.targets.insert(
+                    key.member_id.as_ref().into(),
+                    Arc::new(record::read_target(value)),
+                )
+            }
             (GroupKey::ShareGroupTargetAssignmentMember(key), None) => {
                 _ = self.targets.remove(&*key.member_id)
             }

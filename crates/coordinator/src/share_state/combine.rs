@@ -12,8 +12,12 @@ pub(super) fn combine(
     start_offset: i64,
 ) -> Vec<ShareStateBatch> {
     let mut batches: Vec<_> = known.iter().chain(new).copied().collect();
-    batches.retain(|batch| batch.last_offset >= start_offset && batch.first_offset <= batch.last_offset);
-    batches.iter_mut().for_each(|batch| batch.first_offset = batch.first_offset.max(start_offset));
+    batches.retain(|batch| {
+        batch.last_offset >= start_offset && batch.first_offset <= batch.last_offset
+    });
+    batches
+        .iter_mut()
+        .for_each(|batch| batch.first_offset = batch.first_offset.max(start_offset));
     batches.sort_by_key(|batch| batch.first_offset);
 
     let mut combined: Vec<ShareStateBatch> = Vec::with_capacity(batches.len());
@@ -22,27 +26,47 @@ pub(super) fn combine(
     let mut ahead = batches.into_iter().peekable();
     let mut at = i64::MIN;
     loop {
-        while open.peek().is_some_and(|(_, _, last_offset)| *last_offset < at) {
+        while open
+            .peek()
+            .is_some_and(|(_, _, last_offset)| *last_offset < at)
+        {
             open.pop();
         }
         if open.is_empty() {
-            let Some(next) = ahead.peek() else { return combined };
+            let Some(next) = ahead.peek() else {
+                return combined;
+            };
             at = at.max(next.first_offset);
         }
         while let Some(batch) = ahead.next_if(|batch| batch.first_offset <= at) {
-            open.push((batch.delivery_count, batch.delivery_state, batch.last_offset));
+            open.push((
+                batch.delivery_count,
+                batch.delivery_state,
+                batch.last_offset,
+            ));
         }
-        let Some(&(delivery_count, delivery_state, last_offset)) = open.peek() else { continue };
+        let Some(&(delivery_count, delivery_state, last_offset)) = open.peek() else {
+            continue;
+        };
         if last_offset < at {
             continue;
         }
-        let until = ahead.peek().map_or(last_offset, |next| last_offset.min(next.first_offset - 1));
-        let piece = ShareStateBatch { first_offset: at, last_offset: until, delivery_state, delivery_count };
+        let until = ahead
+            .peek()
+            .map_or(last_offset, |next| last_offset.min(next.first_offset - 1));
+        let piece = ShareStateBatch {
+            first_offset: at,
+            last_offset: until,
+            delivery_state,
+            delivery_count,
+        };
         match combined.last_mut() {
             Some(last) if last.is_continued_by(&piece) => last.last_offset = until,
             _ => combined.push(piece),
         }
-        let Some(next) = until.checked_add(1) else { return combined };
+        let Some(next) = until.checked_add(1) else {
+            return combined;
+        };
         at = next;
     }
 }
@@ -50,7 +74,8 @@ pub(super) fn combine(
 impl ShareStateBatch {
     fn is_continued_by(&self, next: &Self) -> bool {
         self.last_offset + 1 == next.first_offset
-            && (self.delivery_state, self.delivery_count) == (next.delivery_state, next.delivery_count)
+            && (self.delivery_state, self.delivery_count)
+                == (next.delivery_state, next.delivery_count)
     }
 }
 
@@ -85,17 +110,30 @@ mod tests {
             ("0-4:0*1", "5-9:0*1", 0, "0-9:0*1"),
             ("0-4:0*1 8-9:0*1", "2-8:4*1", 0, "0-1:0*1 2-8:4*1 9-9:0*1"),
             ("0-4:0*1", "7-9:0*1", 5, "7-9:0*1"),
-            ("0-20:0*1", "2-3:2*2 3-9:0*3 5-6:4*3", 0, "0-1:0*1 2-2:2*2 3-4:0*3 5-6:4*3 7-9:0*3 10-20:0*1"),
+            (
+                "0-20:0*1",
+                "2-3:2*2 3-9:0*3 5-6:4*3",
+                0,
+                "0-1:0*1 2-2:2*2 3-4:0*3 5-6:4*3 7-9:0*3 10-20:0*1",
+            ),
         ] {
             let combined = combine(&batches(known), &batches(new), start_offset);
-            assert_eq!(combined, batches(expected), "{known} with {new} from {start_offset}");
+            assert_eq!(
+                combined,
+                batches(expected),
+                "{known} with {new} from {start_offset}"
+            );
         }
     }
 
     #[test]
     fn the_greatest_offset_is_no_trouble() {
-        let all =
-            ShareStateBatch { first_offset: 0, last_offset: i64::MAX, delivery_state: 0, delivery_count: 1 };
+        let all = ShareStateBatch {
+            first_offset: 0,
+            last_offset: i64::MAX,
+            delivery_state: 0,
+            delivery_count: 1,
+        };
         assert_eq!(combine(&[all], &[all], 0), [all]);
     }
 }

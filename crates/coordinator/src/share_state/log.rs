@@ -24,10 +24,18 @@ impl ShareStateShard {
             self.replay(offset, &record.key, record.value.as_ref());
         }
         let first_needed = self.first_needed_offset();
-        if first_needed > self.pending_redundancy.back().map_or(self.redundant_below, |(_, below)| *below) {
-            self.pending_redundancy.push_back((self.written_end, first_needed));
+        if first_needed
+            > self
+                .pending_redundancy
+                .back()
+                .map_or(self.redundant_below, |(_, below)| *below)
+        {
+            self.pending_redundancy
+                .push_back((self.written_end, first_needed));
         }
-        answer.into_iter().for_each(|answer| self.wait_for_commit(answer, now));
+        answer
+            .into_iter()
+            .for_each(|answer| self.wait_for_commit(answer, now));
     }
 
     /// The write of the last step could not be appended, for `error`. Whoever waits for it learns why.
@@ -41,21 +49,27 @@ impl ShareStateShard {
         if write.answer.is_none() {
             self.paused_until_ms = now.monotonic_ms + SCAN_RETRY_MS;
         }
-        write.answer.map(|answer| refused(answer.request, coordinator_error(error))).into_iter().collect()
+        write
+            .answer
+            .map(|answer| refused(answer.request, coordinator_error(error)))
+            .into_iter()
+            .collect()
     }
 
     /// Everything below `end_offset` is committed: the partition's high watermark.
     #[must_use]
     pub fn committed(&mut self, end_offset: i64) -> Vec<ShareStateAnswer> {
         self.committed_end = self.committed_end.max(end_offset.min(self.written_end));
-        while let Some((_, below)) =
-            self.pending_redundancy.pop_front_if(|(end, _)| *end <= self.committed_end)
+        while let Some((_, below)) = self
+            .pending_redundancy
+            .pop_front_if(|(end, _)| *end <= self.committed_end)
         {
             self.redundant_below = below;
         }
         let mut answers = Vec::new();
-        while let Some(waiting) =
-            self.waiting.pop_front_if(|waiting| waiting.end_offset <= self.committed_end)
+        while let Some(waiting) = self
+            .waiting
+            .pop_front_if(|waiting| waiting.end_offset <= self.committed_end)
         {
             answers.push(waiting.answer);
         }
@@ -64,7 +78,11 @@ impl ShareStateShard {
 
     pub(super) fn wait_for_commit(&mut self, answer: ShareStateAnswer, now: Moment) {
         let deadline_ms = now.monotonic_ms + self.settings.write_timeout_ms;
-        self.waiting.push_back(Waiting { end_offset: self.written_end, deadline_ms, answer });
+        self.waiting.push_back(Waiting {
+            end_offset: self.written_end,
+            deadline_ms,
+            answer,
+        });
     }
 
     /// Replays one record as it lies in the log. Records of kinds unknown here are left alone: a newer broker
@@ -79,10 +97,14 @@ impl ShareStateShard {
         value: Option<&[u8]>,
     ) -> Result<(), DecodeError> {
         let key = match ShareKey::decode(key) {
-            Err(error) if matches!(error.kind(), DecodeErrorKind::UnknownRecord(_)) => return Ok(()),
+            Err(error) if matches!(error.kind(), DecodeErrorKind::UnknownRecord(_)) => {
+                return Ok(());
+            }
             decoded => decoded?,
         };
-        let value = value.map(|bytes| ShareValue::decode(key.key(), bytes)).transpose()?;
+        let value = value
+            .map(|bytes| ShareValue::decode(key.key(), bytes))
+            .transpose()?;
         self.replay(record_offset, &key, value.as_ref());
         Ok(())
     }
@@ -92,9 +114,15 @@ impl ShareStateShard {
             ShareKey::ShareSnapshot(key) => (&key.group_id, key.topic_id, key.partition),
             ShareKey::ShareUpdate(key) => (&key.group_id, key.topic_id, key.partition),
         };
-        let key = ShareStateKey { group_id: group_id.to_string(), topic_id, partition };
+        let key = ShareStateKey {
+            group_id: group_id.to_string(),
+            topic_id,
+            partition,
+        };
         match value {
-            Some(ShareValue::ShareSnapshot(snapshot)) => self.replay_snapshot(key, snapshot, offset),
+            Some(ShareValue::ShareSnapshot(snapshot)) => {
+                self.replay_snapshot(key, snapshot, offset)
+            }
             Some(ShareValue::ShareUpdate(update)) => self.replay_update(key, update, offset),
             None => {
                 if let Some(state) = self.states.remove(&key) {
@@ -109,15 +137,27 @@ impl ShareStateShard {
         let updates = known.map_or(0, |known| known.updates);
         let state = State {
             snapshot_epoch: value.snapshot_epoch,
-            state_epoch: value.state_epoch.max(known.map_or(0, |known| known.state_epoch)),
+            state_epoch: value
+                .state_epoch
+                .max(known.map_or(0, |known| known.state_epoch)),
             leader_epoch: value.leader_epoch,
-            leader_epoch_max: value.leader_epoch.max(known.map_or(0, |known| known.leader_epoch_max)),
+            leader_epoch_max: value
+                .leader_epoch
+                .max(known.map_or(0, |known| known.leader_epoch_max)),
             start_offset: value.start_offset,
             delivery_complete_count: value.delivery_complete_count,
             created_ms: value.create_timestamp,
             written_ms: value.write_timestamp,
-            batches: value.state_batches.iter().map(ShareStateBatch::from).collect(),
-            updates: if updates >= self.settings.updates_per_snapshot { 0 } else { updates },
+            batches: value
+                .state_batches
+                .iter()
+                .map(ShareStateBatch::from)
+                .collect(),
+            updates: if updates >= self.settings.updates_per_snapshot {
+                0
+            } else {
+                updates
+            },
             snapshot_offset: offset,
         };
         self.snapshot_offsets.insert(offset);
@@ -127,14 +167,30 @@ impl ShareStateShard {
     }
 
     fn replay_update(&mut self, key: ShareStateKey, value: &ShareUpdateValue, offset: i64) {
-        let new: Vec<_> = value.state_batches.iter().map(ShareStateBatch::from).collect();
+        let new: Vec<_> = value
+            .state_batches
+            .iter()
+            .map(ShareStateBatch::from)
+            .collect();
         let known = self.states.entry(Arc::new(key)).or_insert_with(|| {
             // Its snapshot is gone from the log. Nobody deletes that much; what is left still counts.
             self.snapshot_offsets.insert(offset);
-            State { snapshot_epoch: value.snapshot_epoch, snapshot_offset: offset, ..State::default() }
+            State {
+                snapshot_epoch: value.snapshot_epoch,
+                snapshot_offset: offset,
+                ..State::default()
+            }
         });
-        known.start_offset = if value.start_offset < 0 { known.start_offset } else { value.start_offset };
-        known.leader_epoch = if value.leader_epoch < 0 { known.leader_epoch } else { value.leader_epoch };
+        known.start_offset = if value.start_offset < 0 {
+            known.start_offset
+        } else {
+            value.start_offset
+        };
+        known.leader_epoch = if value.leader_epoch < 0 {
+            known.leader_epoch
+        } else {
+            value.leader_epoch
+        };
         known.leader_epoch_max = known.leader_epoch_max.max(value.leader_epoch);
         known.delivery_complete_count = value.delivery_complete_count;
         known.batches = combine(&known.batches, &new, known.start_offset);

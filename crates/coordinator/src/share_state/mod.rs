@@ -29,7 +29,9 @@ use klamm_protocol::{ErrorCode, Uuid};
 
 pub use record::ShareStateRecord;
 pub use state::{ShareStateBatch, ShareStateChange, ShareStateKey};
-pub use step::{ShareStateAnswer, ShareStateReply, ShareStateResult, ShareStateStep, ShareStateWrite};
+pub use step::{
+    ShareStateAnswer, ShareStateReply, ShareStateResult, ShareStateStep, ShareStateWrite,
+};
 
 use crate::moment::Moment;
 use state::State;
@@ -49,7 +51,11 @@ pub struct ShareStateSettings {
 
 impl Default for ShareStateSettings {
     fn default() -> Self {
-        Self { updates_per_snapshot: 500, write_timeout_ms: 5_000, cold_snapshot_interval_ms: 300_000 }
+        Self {
+            updates_per_snapshot: 500,
+            write_timeout_ms: 5_000,
+            cold_snapshot_interval_ms: 300_000,
+        }
     }
 }
 
@@ -116,7 +122,11 @@ impl ShareStateShard {
 
     /// This broker became the partition's leader and begins to replay it.
     pub fn start_loading(&mut self) {
-        debug_assert_eq!(self.phase, Phase::Inactive, "a shard is unloaded before it is loaded again");
+        debug_assert_eq!(
+            self.phase,
+            Phase::Inactive,
+            "a shard is unloaded before it is loaded again"
+        );
         self.phase = Phase::Loading;
     }
 
@@ -142,7 +152,9 @@ impl ShareStateShard {
     pub fn unload(&mut self) -> Vec<ShareStateAnswer> {
         let emptied = std::mem::replace(self, Self::new(self.settings.clone()));
         let waiting = emptied.waiting.into_iter();
-        waiting.map(|waiting| refused(waiting.answer.request, ErrorCode::NOT_COORDINATOR)).collect()
+        waiting
+            .map(|waiting| refused(waiting.answer.request, ErrorCode::NOT_COORDINATOR))
+            .collect()
     }
 
     /// Everything below this offset is superseded by records that are committed.
@@ -153,7 +165,10 @@ impl ShareStateShard {
 
     /// Returns the first offset that the state rests on, committed or not.
     fn first_needed_offset(&self) -> i64 {
-        self.snapshot_offsets.first().copied().unwrap_or(self.written_end)
+        self.snapshot_offsets
+            .first()
+            .copied()
+            .unwrap_or(self.written_end)
     }
 
     /// Why no request can be served now.
@@ -170,15 +185,30 @@ impl ShareStateShard {
     /// # Panics
     /// If something does not.
     pub fn check_invariants(&self) {
-        assert!(self.committed_end <= self.written_end, "committed what is not written");
+        assert!(
+            self.committed_end <= self.written_end,
+            "committed what is not written"
+        );
         assert!(
             self.redundant_below <= self.committed_end.min(self.first_needed_offset()),
             "prunes too much"
         );
-        assert!(self.waiting.iter().is_sorted_by_key(|waiting| waiting.end_offset), "waiting out of order");
-        let mut offsets: Vec<i64> = self.states.values().map(|state| state.snapshot_offset).collect();
+        assert!(
+            self.waiting
+                .iter()
+                .is_sorted_by_key(|waiting| waiting.end_offset),
+            "waiting out of order"
+        );
+        let mut offsets: Vec<i64> = self
+            .states
+            .values()
+            .map(|state| state.snapshot_offset)
+            .collect();
         offsets.sort_unstable();
-        assert!(self.snapshot_offsets.iter().eq(offsets.iter()), "a snapshot is missing or left over");
+        assert!(
+            self.snapshot_offsets.iter().eq(offsets.iter()),
+            "a snapshot is missing or left over"
+        );
         for (key, state) in &self.states {
             let batches = &state.batches;
             assert!(

@@ -39,7 +39,10 @@ impl ShareStateRecord {
             write_timestamp: state.written_ms,
             state_batches: state.batches.iter().map(batch).collect(),
         };
-        Self { value: Some(value.into()), ..Self::tombstone(key) }
+        Self {
+            value: Some(value.into()),
+            ..Self::tombstone(key)
+        }
     }
 
     /// What has changed since the last snapshot.
@@ -57,14 +60,37 @@ impl ShareStateRecord {
             delivery_complete_count: state.delivery_complete_count,
             state_batches: state.batches.iter().map(batch).collect(),
         };
-        let ShareStateKey { group_id, topic_id, partition } = key.clone();
-        let key = ShareUpdateKey { group_id: group_id.into(), topic_id, partition };
-        Self { key: key.into(), value: Some(value.into()) }
+        let ShareStateKey {
+            group_id,
+            topic_id,
+            partition,
+        } = key.clone();
+        let key = ShareUpdateKey {
+            group_id: group_id.into(),
+            topic_id,
+            partition,
+        };
+        Self {
+            key: key.into(),
+            value: Some(value.into()),
+        }
     }
 
     pub(super) fn tombstone(key: &ShareStateKey) -> Self {
-        let ShareStateKey { group_id, topic_id, partition } = key.clone();
-        Self { key: ShareSnapshotKey { group_id: group_id.into(), topic_id, partition }.into(), value: None }
+        let ShareStateKey {
+            group_id,
+            topic_id,
+            partition,
+        } = key.clone();
+        Self {
+            key: ShareSnapshotKey {
+                group_id: group_id.into(),
+                topic_id,
+                partition,
+            }
+            .into(),
+            value: None,
+        }
     }
 
     /// Appends the record's key as it is stored.
@@ -80,7 +106,9 @@ impl ShareStateRecord {
     /// # Errors
     /// Never in practice; the formats have room for every value.
     pub fn encode_value(&self, writer: &mut Writer) -> Result<bool, EncodeError> {
-        let Some(value) = &self.value else { return Ok(false) };
+        let Some(value) = &self.value else {
+            return Ok(false);
+        };
         value.encode(writer, VALUE_VERSION)?;
         Ok(true)
     }

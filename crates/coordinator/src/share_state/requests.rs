@@ -5,7 +5,9 @@ use klamm_protocol::ErrorCode;
 use super::ShareStateShard;
 use super::record::ShareStateRecord;
 use super::state::{ShareStateChange, ShareStateKey, State};
-use super::step::{ShareStateAnswer, ShareStateReply, ShareStateResult, ShareStateStep, ShareStateWrite};
+use super::step::{
+    ShareStateAnswer, ShareStateReply, ShareStateResult, ShareStateStep, ShareStateWrite,
+};
 use crate::answer::RequestContext;
 
 /// The start offset, and the count of finished records, of a share partition that nobody has begun.
@@ -40,7 +42,11 @@ impl ShareStateShard {
             written_ms: context.now.wall_ms,
             ..State::default()
         };
-        self.store(context, ShareStateRecord::snapshot(key, &state), ShareStateReply::Stored)
+        self.store(
+            context,
+            ShareStateRecord::snapshot(key, &state),
+            ShareStateReply::Stored,
+        )
     }
 
     /// ReadShareGroupState: the leader of the partition begins with this state. Leaders of earlier epochs
@@ -72,7 +78,10 @@ impl ShareStateShard {
             delivery_complete_count: state.delivery_complete_count,
             batches: Vec::new(),
         };
-        let state = State { leader_epoch, ..state.clone() };
+        let state = State {
+            leader_epoch,
+            ..state.clone()
+        };
         let record = self.record_of(key, &state, &change, context.now.wall_ms);
         self.store(context, record, reply)
     }
@@ -87,7 +96,9 @@ impl ShareStateShard {
     ) -> ShareStateStep {
         let state = match self.of_leader(key, change.leader_epoch) {
             Ok(_) if change.state_epoch < 0 => Err(ErrorCode::INVALID_REQUEST),
-            Ok(state) if state.state_epoch > change.state_epoch => Err(ErrorCode::FENCED_STATE_EPOCH),
+            Ok(state) if state.state_epoch > change.state_epoch => {
+                Err(ErrorCode::FENCED_STATE_EPOCH)
+            }
             Ok(state) => existing(exists).map(|()| state),
             Err(error) => Err(error),
         };
@@ -113,9 +124,11 @@ impl ShareStateShard {
         });
         match checked {
             Err(error) => self.answer(context, Err(error)),
-            Ok(()) if self.states.contains_key(key) => {
-                self.store(context, ShareStateRecord::tombstone(key), ShareStateReply::Stored)
-            }
+            Ok(()) if self.states.contains_key(key) => self.store(
+                context,
+                ShareStateRecord::tombstone(key),
+                ShareStateReply::Stored,
+            ),
             Ok(()) => self.answer(context, Ok(ShareStateReply::Stored)),
         }
     }
@@ -156,7 +169,9 @@ impl ShareStateShard {
         }
         match self.states.get(key) {
             None => Err(ErrorCode::INVALID_REQUEST),
-            Some(state) if state.leader_epoch_max > leader_epoch => Err(ErrorCode::FENCED_LEADER_EPOCH),
+            Some(state) if state.leader_epoch_max > leader_epoch => {
+                Err(ErrorCode::FENCED_LEADER_EPOCH)
+            }
             Some(state) => Ok(state),
         }
     }
@@ -170,11 +185,19 @@ impl ShareStateShard {
         now_ms: i64,
     ) -> ShareStateRecord {
         if state.updates < self.settings.updates_per_snapshot {
-            let unchanged = State { batches: Vec::new(), ..state.clone() };
+            let unchanged = State {
+                batches: Vec::new(),
+                ..state.clone()
+            };
             return ShareStateRecord::update(key, &unchanged.changed(change));
         }
         let snapshot_epoch = state.snapshot_epoch + 1;
-        let state = State { snapshot_epoch, created_ms: now_ms, written_ms: now_ms, ..state.changed(change) };
+        let state = State {
+            snapshot_epoch,
+            created_ms: now_ms,
+            written_ms: now_ms,
+            ..state.changed(change)
+        };
         ShareStateRecord::snapshot(key, &state)
     }
 
@@ -184,16 +207,31 @@ impl ShareStateShard {
         record: ShareStateRecord,
         reply: ShareStateReply,
     ) -> ShareStateStep {
-        let answer = ShareStateAnswer { request: context.request, result: Ok(reply) };
-        let write = ShareStateWrite { records: vec![record], answer: Some(answer) };
-        ShareStateStep { answers: Vec::new(), write: Some(write) }
+        let answer = ShareStateAnswer {
+            request: context.request,
+            result: Ok(reply),
+        };
+        let write = ShareStateWrite {
+            records: vec![record],
+            answer: Some(answer),
+        };
+        ShareStateStep {
+            answers: Vec::new(),
+            write: Some(write),
+        }
     }
 
     /// Answers once everything that was written is committed: the answer may tell of it.
     fn answer(&mut self, context: &RequestContext<'_>, result: ShareStateResult) -> ShareStateStep {
-        let answer = ShareStateAnswer { request: context.request, result };
+        let answer = ShareStateAnswer {
+            request: context.request,
+            result,
+        };
         if answer.result.is_err() || self.committed_end >= self.written_end {
-            return ShareStateStep { answers: vec![answer], write: None };
+            return ShareStateStep {
+                answers: vec![answer],
+                write: None,
+            };
         }
         self.wait_for_commit(answer, context.now);
         ShareStateStep::default()
@@ -201,5 +239,9 @@ impl ShareStateShard {
 }
 
 fn existing(exists: bool) -> Result<(), ErrorCode> {
-    if exists { Ok(()) } else { Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) }
+    if exists {
+        Ok(())
+    } else {
+        Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    }
 }

@@ -24,7 +24,11 @@ impl ShareStateShard {
         let answer = self.waiting.front().map(|waiting| waiting.deadline_ms);
         let tombstones = (!self.deleted_topics.is_empty()).then_some(self.paused_until_ms);
         let snapshots = self.next_cold_snapshots_ms.max(self.paused_until_ms);
-        answer.into_iter().chain(tombstones).chain([snapshots]).min()
+        answer
+            .into_iter()
+            .chain(tombstones)
+            .chain([snapshots])
+            .min()
     }
 
     /// Does one thing that is due. Call it until [`ShareStateShard::next_deadline_ms`] lies in the future.
@@ -32,10 +36,15 @@ impl ShareStateShard {
         if self.phase != Phase::Active {
             return ShareStateStep::default();
         }
-        let overdue = self.waiting.pop_front_if(|waiting| waiting.deadline_ms <= now.monotonic_ms);
+        let overdue = self
+            .waiting
+            .pop_front_if(|waiting| waiting.deadline_ms <= now.monotonic_ms);
         if let Some(waiting) = overdue {
             let answer = refused(waiting.answer.request, ErrorCode::COORDINATOR_NOT_AVAILABLE);
-            return ShareStateStep { answers: vec![answer], write: None };
+            return ShareStateStep {
+                answers: vec![answer],
+                write: None,
+            };
         }
         if self.paused_until_ms > now.monotonic_ms {
             return ShareStateStep::default();
@@ -50,7 +59,8 @@ impl ShareStateShard {
         if self.next_cold_snapshots_ms <= now.monotonic_ms {
             let records = self.cold_snapshots(now);
             if records.is_empty() {
-                self.next_cold_snapshots_ms = now.monotonic_ms + self.settings.cold_snapshot_interval_ms;
+                self.next_cold_snapshots_ms =
+                    now.monotonic_ms + self.settings.cold_snapshot_interval_ms;
             }
             return unanswered(records);
         }
@@ -59,15 +69,25 @@ impl ShareStateShard {
 
     /// Snapshots of share partitions whose latest one is old; none if that is so of all: then nothing grows.
     fn cold_snapshots(&self, now: Moment) -> Vec<ShareStateRecord> {
-        if self.states.values().all(|state| state.created_ms != state.written_ms) {
+        if self
+            .states
+            .values()
+            .all(|state| state.created_ms != state.written_ms)
+        {
             return Vec::new();
         }
         let written_before_ms = now.wall_ms - self.settings.cold_snapshot_interval_ms;
-        let cold = self.states.iter().filter(|(_, state)| state.written_ms <= written_before_ms);
+        let cold = self
+            .states
+            .iter()
+            .filter(|(_, state)| state.written_ms <= written_before_ms);
 
         let renewed = |(key, state): (&Arc<ShareStateKey>, &State)| {
-            let state =
-                State { snapshot_epoch: state.snapshot_epoch + 1, written_ms: now.wall_ms, ..state.clone() };
+            let state = State {
+                snapshot_epoch: state.snapshot_epoch + 1,
+                written_ms: now.wall_ms,
+                ..state.clone()
+            };
             ShareStateRecord::snapshot(key, &state)
         };
         for_one_write(cold).map(renewed).collect()
@@ -81,8 +101,13 @@ impl ShareStateShard {
     }
 
     fn tombstones(&self) -> Vec<ShareStateRecord> {
-        let gone = self.states.iter().filter(|(key, _)| self.deleted_topics.contains(&key.topic_id));
-        for_one_write(gone).map(|(key, _)| ShareStateRecord::tombstone(key)).collect()
+        let gone = self
+            .states
+            .iter()
+            .filter(|(key, _)| self.deleted_topics.contains(&key.topic_id));
+        for_one_write(gone)
+            .map(|(key, _)| ShareStateRecord::tombstone(key))
+            .collect()
     }
 }
 
@@ -99,6 +124,12 @@ fn for_one_write<'s>(
 }
 
 fn unanswered(records: Vec<ShareStateRecord>) -> ShareStateStep {
-    let write = (!records.is_empty()).then_some(ShareStateWrite { records, answer: None });
-    ShareStateStep { answers: Vec::new(), write }
+    let write = (!records.is_empty()).then_some(ShareStateWrite {
+        records,
+        answer: None,
+    });
+    ShareStateStep {
+        answers: Vec::new(),
+        write,
+    }
 }

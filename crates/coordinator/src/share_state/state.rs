@@ -29,7 +29,11 @@ impl ShareStateKey {
         let mut parts = text.rsplitn(3, ':');
         let (partition, topic_id, group_id) = (parts.next()?, parts.next()?, parts.next()?);
         let (partition, topic_id) = (partition.parse().ok()?, topic_id.parse().ok()?);
-        (!group_id.trim().is_empty()).then(|| Self { group_id: group_id.to_owned(), topic_id, partition })
+        (!group_id.trim().is_empty()).then(|| Self {
+            group_id: group_id.to_owned(),
+            topic_id,
+            partition,
+        })
     }
 }
 
@@ -85,7 +89,9 @@ impl State {
     pub(super) fn changed(&self, change: &ShareStateChange) -> Self {
         let count = match change.start_offset.cmp(&self.start_offset) {
             std::cmp::Ordering::Greater => change.delivery_complete_count,
-            std::cmp::Ordering::Equal => change.delivery_complete_count.max(self.delivery_complete_count),
+            std::cmp::Ordering::Equal => change
+                .delivery_complete_count
+                .max(self.delivery_complete_count),
             std::cmp::Ordering::Less => self.delivery_complete_count,
         };
         let start_offset = change.start_offset.max(self.start_offset);

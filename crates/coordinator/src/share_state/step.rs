@@ -66,5 +66,8 @@ pub struct ShareStateWrite {
 }
 
 pub(super) fn refused(request: RequestId, error: ErrorCode) -> ShareStateAnswer {
-    ShareStateAnswer { request, result: Err(error) }
+    ShareStateAnswer {
+        request,
+        result: Err(error),
+    }
 }

@@ -12,12 +12,23 @@ use crate::assignor::TaskId;
 impl Draft<'_> {
     /// Takes a member one step closer to its target, and writes where it is now. `owned` is what it says it
     /// has, if it does.
-    pub(super) fn reconcile(&mut self, member_id: &str, owned: Option<&Tasks>) -> Result<(), Refusal> {
-        let Some(member) = self.state.members.get(member_id) else { return Ok(()) };
+    pub(super) fn reconcile(
+        &mut self,
+        member_id: &str,
+        owned: Option<&Tasks>,
+    ) -> Result<(), Refusal> {
+        let Some(member) = self.state.members.get(member_id) else {
+            return Ok(());
+        };
         if member.has_reached(self.state.assignment_epoch) {
             return Ok(());
         }
-        let step = Step { state: &self.state, member, target: &self.state.target(member_id), owned };
+        let step = Step {
+            state: &self.state,
+            member,
+            target: &self.state.target(member_id),
+            owned,
+        };
         let next = step.next()?;
         if next != **member {
             self.write(record::current(self.group_id, &next));
@@ -44,9 +55,10 @@ impl Step<'_> {
                 Ok(self.advance(self.state.assignment_epoch))
             }
             // Nobody knows here what the member was told, so it has to begin with nothing.
-            MemberState::Unknown => {
-                Err(Refusal::FencedEpoch { known: self.state.assignment_epoch, given: member.epoch })
-            }
+            MemberState::Unknown => Err(Refusal::FencedEpoch {
+                known: self.state.assignment_epoch,
+                given: member.epoch,
+            }),
         }
     }
 
@@ -74,7 +86,11 @@ impl Step<'_> {
         }
         next.epoch = self.state.assignment_epoch;
         let has_all = self.take_over(&mut next);
-        next.state = if has_all { MemberState::Stable } else { MemberState::UnreleasedTasks };
+        next.state = if has_all {
+            MemberState::Stable
+        } else {
+            MemberState::UnreleasedTasks
+        };
         next
     }
 
@@ -82,13 +98,25 @@ impl Step<'_> {
     fn superfluous(&self) -> HeldTasks {
         let had = &self.member.assigned;
         let is_wanted = |task: &TaskId| {
-            [&self.target.active, &self.target.standby, &self.target.warmup]
-                .iter()
-                .any(|it| it.contains(task))
+            [
+                &self.target.active,
+                &self.target.standby,
+                &self.target.warmup,
+            ]
+            .iter()
+            .any(|it| it.contains(task))
         };
-        let unwanted =
-            |copies: &BTreeSet<TaskId>| copies.iter().filter(|task| !is_wanted(task)).cloned().collect();
-        let active = had.active.iter().filter(|(task, _)| !self.target.active.contains(task));
+        let unwanted = |copies: &BTreeSet<TaskId>| {
+            copies
+                .iter()
+                .filter(|task| !is_wanted(task))
+                .cloned()
+                .collect()
+        };
+        let active = had
+            .active
+            .iter()
+            .filter(|(task, _)| !self.target.active.contains(task));
         HeldTasks {
             active: active.map(|(task, epoch)| (task.clone(), *epoch)).collect(),
             standby: unwanted(&had.standby),
@@ -105,11 +133,16 @@ impl Step<'_> {
             (had.active.contains_key(task) || had.has_copy(task)) && self.is_free_in_process(task)
         };
         let copies = |held: &BTreeSet<TaskId>, wanted: &BTreeSet<TaskId>| {
-            let kept = wanted.iter().filter(|task| held.contains(task) || changes_role(task));
+            let kept = wanted
+                .iter()
+                .filter(|task| held.contains(task) || changes_role(task));
             let promoted = held.intersection(&target.active);
             kept.chain(promoted).cloned().collect()
         };
-        let active = had.active.iter().filter(|(task, _)| target.active.contains(task));
+        let active = had
+            .active
+            .iter()
+            .filter(|(task, _)| target.active.contains(task));
         HeldTasks {
             active: active.map(|(task, epoch)| (task.clone(), *epoch)).collect(),
             standby: copies(&had.standby, &target.standby),
@@ -120,12 +153,17 @@ impl Step<'_> {
     /// Gives the member what is in its target and free. False if something is not.
     fn take_over(&self, next: &mut Member) -> bool {
         let mut has_all = true;
-        let HeldTasks { active, standby, warmup } = &mut next.assigned;
+        let HeldTasks {
+            active,
+            standby,
+            warmup,
+        } = &mut next.assigned;
         for task in &self.target.active {
             if active.contains_key(task) {
                 continue;
             }
-            let is_free = !self.state.is_run_by_others(self.member, task) && self.is_free_in_process(task);
+            let is_free =
+                !self.state.is_run_by_others(self.member, task) && self.is_free_in_process(task);
             if is_free {
                 active.insert(task.clone(), next.epoch);
                 standby.remove(task);
@@ -133,8 +171,16 @@ impl Step<'_> {
             }
             has_all &= is_free;
         }
-        for (copies, wanted) in [(standby, &self.target.standby), (warmup, &self.target.warmup)] {
-            for task in wanted.iter().filter(|task| !copies.contains(*task)).cloned().collect::<Vec<_>>() {
+        for (copies, wanted) in [
+            (standby, &self.target.standby),
+            (warmup, &self.target.warmup),
+        ] {
+            for task in wanted
+                .iter()
+                .filter(|task| !copies.contains(*task))
+                .cloned()
+                .collect::<Vec<_>>()
+            {
                 let is_free = self.is_free_in_process(&task);
                 if is_free {
                     copies.insert(task);
@@ -148,6 +194,8 @@ impl Step<'_> {
     /// Whether no other member of the process has the task in any role. They would share one folder on its
     /// disk.
     fn is_free_in_process(&self, task: &TaskId) -> bool {
-        self.state.companions(self.member).all(|other| !other.runs(task) && !other.has_copy(task))
+        self.state
+            .companions(self.member)
+            .all(|other| !other.runs(task) && !other.has_copy(task))
     }
 }

@@ -28,7 +28,12 @@ impl StreamsGroup {
             group_epoch: self.state.group.epoch,
             assignment_epoch: self.state.assignment_epoch,
             topology: topology.map(|topology| describe_topology(topology, cluster)),
-            members: self.state.members.values().map(|member| self.describe_member(member)).collect(),
+            members: self
+                .state
+                .members
+                .values()
+                .map(|member| self.describe_member(member))
+                .collect(),
             assignor_name: Some("sticky".into()),
             ..DescribedGroup::default()
         }
@@ -38,9 +43,15 @@ impl StreamsGroup {
         let profile = &member.profile;
         let (assigned, target) = (&member.assigned, self.state.target(&member.id));
         let offsets = self.task_offsets(&member.id).cloned().unwrap_or_default();
-        let tag = |tag: &klamm_protocol::messages::streams_group_member_metadata_value::KeyValue<'static>| {
-            KeyValue { key: tag.key.clone(), value: tag.value.clone() }
-        };
+        let tag =
+            |tag: &klamm_protocol::messages::streams_group_member_metadata_value::KeyValue<
+                'static,
+            >| {
+                KeyValue {
+                    key: tag.key.clone(),
+                    value: tag.value.clone(),
+                }
+            };
         let endpoint = profile.user_endpoint.as_ref();
         DescribedMember {
             member_id: member.id.to_string().into(),
@@ -51,7 +62,10 @@ impl StreamsGroup {
             client_host: profile.client_host.clone(),
             topology_epoch: profile.topology_epoch,
             process_id: profile.process_id.clone(),
-            user_endpoint: endpoint.map(|it| Endpoint { host: it.host.clone(), port: it.port }),
+            user_endpoint: endpoint.map(|it| Endpoint {
+                host: it.host.clone(),
+                port: it.port,
+            }),
             client_tags: profile.client_tags.iter().map(tag).collect(),
             task_offsets: task_offsets(&offsets.reached),
             task_end_offsets: task_offsets(&offsets.ends),
@@ -85,7 +99,10 @@ impl StreamsGroup {
 }
 
 fn task_ids<'t>(tasks: impl IntoIterator<Item = &'t TaskId>) -> Vec<TaskIds<'static>> {
-    let ids = |(id, partitions): (&str, _)| TaskIds { subtopology_id: id.to_owned().into(), partitions };
+    let ids = |(id, partitions): (&str, _)| TaskIds {
+        subtopology_id: id.to_owned().into(),
+        partitions,
+    };
     by_subtopology(tasks).into_iter().map(ids).collect()
 }
 
@@ -100,11 +117,19 @@ fn task_offsets(offsets: &BTreeMap<TaskId, i64>) -> Vec<TaskOffset<'static>> {
 
 /// A topology that can run is told with the partitions that its internal topics really have.
 fn describe_topology(topology: &Topology, cluster: &ClusterView) -> DescribedTopology<'static> {
-    let plan = topics::plan(topology, cluster).ok().filter(TopicPlan::is_ready);
-    let mut subtopologies: Vec<DescribedSubtopology<'static>> =
-        topology.subtopologies.iter().map(|it| describe_subtopology(it, plan.as_ref())).collect();
+    let plan = topics::plan(topology, cluster)
+        .ok()
+        .filter(TopicPlan::is_ready);
+    let mut subtopologies: Vec<DescribedSubtopology<'static>> = topology
+        .subtopologies
+        .iter()
+        .map(|it| describe_subtopology(it, plan.as_ref()))
+        .collect();
     subtopologies.sort_by(|left, right| left.subtopology_id.cmp(&right.subtopology_id));
-    DescribedTopology { epoch: topology.epoch, subtopologies: Some(subtopologies) }
+    DescribedTopology {
+        epoch: topology.epoch,
+        subtopologies: Some(subtopologies),
+    }
 }
 
 fn describe_subtopology(
@@ -117,7 +142,10 @@ fn describe_subtopology(
         names
     };
     let topics = |topics: &[TopicInfo<'static>]| {
-        let mut topics: Vec<_> = topics.iter().map(|topic| describe_topic(topic, plan)).collect();
+        let mut topics: Vec<_> = topics
+            .iter()
+            .map(|topic| describe_topic(topic, plan))
+            .collect();
         topics.sort_by(|left, right| left.name.cmp(&right.name));
         topics
     };
@@ -132,9 +160,13 @@ fn describe_subtopology(
 
 fn describe_topic(topic: &TopicInfo<'static>, plan: Option<&TopicPlan>) -> DescribedTopic<'static> {
     let planned = plan.and_then(|plan| plan.internal.get(&*topic.name));
-    let config = |config: &klamm_protocol::messages::streams_group_topology_value::TopicConfig<'static>| {
-        KeyValue { key: config.key.clone(), value: config.value.clone() }
-    };
+    let config =
+        |config: &klamm_protocol::messages::streams_group_topology_value::TopicConfig<'static>| {
+            KeyValue {
+                key: config.key.clone(),
+                value: config.value.clone(),
+            }
+        };
     DescribedTopic {
         name: topic.name.clone(),
         partitions: planned.copied().unwrap_or(topic.partitions),

@@ -27,14 +27,26 @@ pub(super) struct Caller<'r> {
 
 impl Draft<'_> {
     pub(super) fn write(&mut self, record: CoordinatorRecord<'static>) {
-        self.state.to_mut().apply(&record.key, record.value.as_ref());
+        self.state
+            .to_mut()
+            .apply(&record.key, record.value.as_ref());
         self.records.push(record);
     }
 
-    pub(super) fn refuse_if_full(&self, size_max: usize, caller: Caller<'_>) -> Result<(), Refusal> {
+    pub(super) fn refuse_if_full(
+        &self,
+        size_max: usize,
+        caller: Caller<'_>,
+    ) -> Result<(), Refusal> {
         let is_known = self.state.members.contains_key(caller.member_id)
-            || caller.instance_id.is_some_and(|id| self.state.static_members.contains_key(id));
-        if is_known || self.state.members.len() < size_max { Ok(()) } else { Err(Refusal::Full(size_max)) }
+            || caller
+                .instance_id
+                .is_some_and(|id| self.state.static_members.contains_key(id));
+        if is_known || self.state.members.len() < size_max {
+            Ok(())
+        } else {
+            Err(Refusal::Full(size_max))
+        }
     }
 
     /// The member that a heartbeat speaks for, as it was before.
@@ -47,7 +59,9 @@ impl Draft<'_> {
         let new = || Arc::new(Member::new(caller.member_id.into()));
         let Some(instance_id) = caller.instance_id else {
             return match self.state.members.get(caller.member_id) {
-                Some(member) => check_epoch(member, caller.epoch, owned).map(|()| Arc::clone(member)),
+                Some(member) => {
+                    check_epoch(member, caller.epoch, owned).map(|()| Arc::clone(member))
+                }
                 None if is_joining => Ok(new()),
                 None => Err(Refusal::UnknownMember(caller.member_id.into())),
             };
@@ -68,9 +82,16 @@ impl Draft<'_> {
 
     /// Gives everything that a member has to the one that comes in its place.
     pub(super) fn replace_member(&mut self, old: &Member, new_id: &str) -> Arc<Member> {
-        let new = Member { id: new_id.into(), epoch: JOINING_EPOCH, previous_epoch: 0, ..old.clone() };
+        let new = Member {
+            id: new_id.into(),
+            epoch: JOINING_EPOCH,
+            previous_epoch: 0,
+            ..old.clone()
+        };
         let target = self.state.target(&old.id);
-        record::member_tombstones(self.group_id, &old.id).into_iter().for_each(|record| self.write(record));
+        record::member_tombstones(self.group_id, &old.id)
+            .into_iter()
+            .for_each(|record| self.write(record));
         self.write(record::member(self.group_id, new_id, &new.profile));
         self.write(record::target(self.group_id, new_id, &target));
         self.write(record::current(self.group_id, &new));
@@ -83,8 +104,12 @@ impl Draft<'_> {
 fn check_epoch(member: &Member, given: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
     let has_lost_answer =
         given == member.previous_epoch && owned.is_some_and(|owned| member.assigned.has_all(owned));
-    if given == JOINING_EPOCH || given == member.epoch || (given < member.epoch && has_lost_answer) {
+    if given == JOINING_EPOCH || given == member.epoch || (given < member.epoch && has_lost_answer)
+    {
         return Ok(());
     }
-    Err(Refusal::FencedEpoch { known: member.epoch, given })
+    Err(Refusal::FencedEpoch {
+        known: member.epoch,
+        given,
+    })
 }

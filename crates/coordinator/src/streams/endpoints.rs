@@ -23,7 +23,10 @@ pub(super) fn list<'m>(
         let endpoint = member.profile.user_endpoint.as_ref()?;
         let copies = member.assigned.standby.union(&member.assigned.warmup);
         Some(EndpointToPartitions {
-            user_endpoint: Endpoint { host: endpoint.host.clone(), port: endpoint.port },
+            user_endpoint: Endpoint {
+                host: endpoint.host.clone(),
+                port: endpoint.port,
+            },
             active_partitions: partitions(member.assigned.active.keys(), plan, cluster),
             standby_partitions: partitions(copies, plan, cluster),
         })
@@ -39,12 +42,24 @@ fn partitions<'t>(
 ) -> Vec<TopicPartition<'static>> {
     let mut read = Vec::new();
     for (subtopology, indexes) in by_subtopology(tasks) {
-        let topics = plan.source(subtopology).into_iter().flat_map(|source| &source.topics);
+        let topics = plan
+            .source(subtopology)
+            .into_iter()
+            .flat_map(|source| &source.topics);
         for topic in topics {
-            let count = cluster.topic(topic).map_or(0, |topic| topic.partition_count() as i32);
-            let partitions: Vec<i32> = indexes.iter().copied().filter(|index| *index < count).collect();
+            let count = cluster
+                .topic(topic)
+                .map_or(0, |topic| topic.partition_count() as i32);
+            let partitions: Vec<i32> = indexes
+                .iter()
+                .copied()
+                .filter(|index| *index < count)
+                .collect();
             if !partitions.is_empty() {
-                read.push(TopicPartition { topic: topic.to_string().into(), partitions });
+                read.push(TopicPartition {
+                    topic: topic.to_string().into(),
+                    partitions,
+                });
             }
         }
     }

@@ -10,7 +10,10 @@ pub(crate) enum Refusal {
     #[error("{0}")]
     Invalid(&'static str),
     #[error("the topology has no subtopology {subtopology} with a task {partition}")]
-    UnknownTask { subtopology: Box<str>, partition: i32 },
+    UnknownTask {
+        subtopology: Box<str>,
+        partition: i32,
+    },
     #[error("{0}")]
     InvalidTopology(String),
     /// Kafka fails at such a topology without a word, and clients know it from that.

@@ -115,16 +115,29 @@ impl StreamsGroup {
     }
 
     pub(crate) fn draft(&self) -> Draft<'_> {
-        Draft { group_id: &self.id, state: std::borrow::Cow::Borrowed(&self.state), records: Vec::new() }
+        Draft {
+            group_id: &self.id,
+            state: std::borrow::Cow::Borrowed(&self.state),
+            records: Vec::new(),
+        }
     }
 
     pub(crate) fn state(&self) -> GroupState {
         let state = &self.state;
-        let has_reached = |epoch| state.members.values().all(|member| member.has_reached(epoch));
+        let has_reached = |epoch| {
+            state
+                .members
+                .values()
+                .all(|member| member.has_reached(epoch))
+        };
         let validated_epoch = state.group.validated_topology_epoch;
         match () {
             () if state.members.is_empty() => GroupState::Empty,
-            () if state.topology.as_ref().is_none_or(|it| it.epoch != validated_epoch) => {
+            () if state
+                .topology
+                .as_ref()
+                .is_none_or(|it| it.epoch != validated_epoch) =>
+            {
                 GroupState::NotReady
             }
             () if state.group.epoch > state.assignment_epoch => GroupState::Assigning,
@@ -187,8 +200,12 @@ impl StreamsGroup {
             return Ok((Arc::clone(&planned.plan), self.state.group.metadata_hash));
         }
         let plan = topics::plan(topology, surroundings.cluster)?;
-        let required: std::collections::BTreeSet<&str> = topology::required_topics(topology).collect();
-        Ok((Arc::new(plan), surroundings.cluster.hash_of(required.into_iter())))
+        let required: std::collections::BTreeSet<&str> =
+            topology::required_topics(topology).collect();
+        Ok((
+            Arc::new(plan),
+            surroundings.cluster.hash_of(required.into_iter()),
+        ))
     }
 
     /// Applies a record of this group.
@@ -200,8 +217,19 @@ impl StreamsGroup {
     }
 
     pub(crate) fn note(&mut self, notes: Notes) {
-        let Notes { changes, epoch, topology, plan, .. } = notes;
-        self.planned = Some(Planned { changes, epoch, topology, plan });
+        let Notes {
+            changes,
+            epoch,
+            topology,
+            plan,
+            ..
+        } = notes;
+        self.planned = Some(Planned {
+            changes,
+            epoch,
+            topology,
+            plan,
+        });
         self.endpoint_epoch = notes.endpoint_epoch;
         self.shutdown = notes.shutdown;
         if let Some(offsets) = notes.offsets {
@@ -224,7 +252,9 @@ impl StreamsGroup {
     /// Whether the time to wait for more members is over with `entry`.
     pub(crate) fn has_waited(&mut self, turn: &mut Turn<'_>, entry: &DueEntry) -> bool {
         entry.key.guards == Guards::Join
-            && turn.timers.is_due(&mut self.initial_delay, entry, turn.now.monotonic_ms)
+            && turn
+                .timers
+                .is_due(&mut self.initial_delay, entry, turn.now.monotonic_ms)
     }
 
     /// The first assignment, when nobody more is waited for.
@@ -235,15 +265,26 @@ impl StreamsGroup {
         let Some(topology) = self.state.topology.clone().filter(|_| !self.is_empty()) else {
             return Vec::new();
         };
-        let Ok((plan, _)) = self.plan_topics(&topology, surroundings) else { return Vec::new() };
-        let terms = Terms::of(&self.id, &surroundings.settings.streams, surroundings.cluster);
+        let Ok((plan, _)) = self.plan_topics(&topology, surroundings) else {
+            return Vec::new();
+        };
+        let terms = Terms::of(
+            &self.id,
+            &surroundings.settings.streams,
+            surroundings.cluster,
+        );
         let mut draft = self.draft();
         draft.assign_if_due(self, surroundings, &terms, &plan);
         draft.records
     }
 
     /// A record of this group is in the log: the deadlines follow it.
-    pub(crate) fn follow(&mut self, turn: &mut Turn<'_>, key: &GroupKey<'_>, session_timeout_ms: i64) {
+    pub(crate) fn follow(
+        &mut self,
+        turn: &mut Turn<'_>,
+        key: &GroupKey<'_>,
+        session_timeout_ms: i64,
+    ) {
         match key {
             GroupKey::StreamsGroupMemberMetadata(key)
                 if !self.state.members.contains_key(&*key.member_id) =>
@@ -251,10 +292,14 @@ impl StreamsGroup {
                 self.deadlines.remove(&*key.member_id);
                 self.offsets.remove(&*key.member_id);
             }
-            GroupKey::StreamsGroupMemberMetadata(key) if !self.deadlines.contains_key(&*key.member_id) => {
+            GroupKey::StreamsGroupMemberMetadata(key)
+                if !self.deadlines.contains_key(&*key.member_id) =>
+            {
                 self.hear_from(turn, &key.member_id, session_timeout_ms);
             }
-            GroupKey::StreamsGroupCurrentMemberAssignment(key) => self.watch_revocation(turn, &key.member_id),
+            GroupKey::StreamsGroupCurrentMemberAssignment(key) => {
+                self.watch_revocation(turn, &key.member_id)
+            }
             _ => {}
         }
     }
@@ -269,8 +314,15 @@ impl StreamsGroup {
     }
 
     /// Restarts the session of a member that gave a sign of life.
-    pub(crate) fn hear_from(&mut self, turn: &mut Turn<'_>, member_id: &str, session_timeout_ms: i64) {
-        let Some(member) = self.state.members.get(member_id) else { return };
+    pub(crate) fn hear_from(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member_id: &str,
+        session_timeout_ms: i64,
+    ) {
+        let Some(member) = self.state.members.get(member_id) else {
+            return;
+        };
         let deadlines = self.deadlines.entry(Arc::clone(&member.id)).or_default();
         let guards = || Guards::Session(Arc::clone(&member.id));
         turn.schedule(&mut deadlines.session, session_timeout_ms, &self.id, guards);
@@ -278,7 +330,9 @@ impl StreamsGroup {
 
     /// A member that has something to give up has its rebalance timeout for it, from the moment it is asked.
     fn watch_revocation(&mut self, turn: &mut Turn<'_>, member_id: &str) {
-        let Some(member) = self.state.members.get(member_id) else { return };
+        let Some(member) = self.state.members.get(member_id) else {
+            return;
+        };
         let deadlines = self.deadlines.entry(Arc::clone(&member.id)).or_default();
         deadlines.revocation = None;
         if member.state == MemberState::UnrevokedTasks && member.epoch != AWAY_EPOCH {

@@ -46,7 +46,11 @@ pub(crate) struct Beat {
 impl Beat {
     /// Tells a member that it cannot join before the topics of its new topology are there. Adopting that
     /// topology now would take all tasks from the members that run.
-    fn waiting_for(plan: &TopicPlan, request: &StreamsGroupHeartbeatRequest<'_>, terms: &Terms) -> Self {
+    fn waiting_for(
+        plan: &TopicPlan,
+        request: &StreamsGroupHeartbeatRequest<'_>,
+        terms: &Terms,
+    ) -> Self {
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.to_string().into(),
             member_epoch: JOINING_EPOCH,
@@ -55,7 +59,13 @@ impl Beat {
             ..StreamsGroupHeartbeatResponse::default()
         };
         let missing_topics = plan.missing.clone();
-        Self { response, records: Vec::new(), missing_topics, notes: None, initial_delay_ms: None }
+        Self {
+            response,
+            records: Vec::new(),
+            missing_topics,
+            notes: None,
+            initial_delay_ms: None,
+        }
     }
 }
 
@@ -69,8 +79,15 @@ impl StreamsGroup {
         context: &RequestContext<'_>,
         request: &StreamsGroupHeartbeatRequest<'_>,
     ) -> Result<Beat, Refusal> {
-        let terms = Terms::of(&self.id, &surroundings.settings.streams, surroundings.cluster);
-        let mut draft = Draft { records, ..self.draft() };
+        let terms = Terms::of(
+            &self.id,
+            &surroundings.settings.streams,
+            surroundings.cluster,
+        );
+        let mut draft = Draft {
+            records,
+            ..self.draft()
+        };
         let is_first = draft.state.members.is_empty() && terms.initial_rebalance_delay_ms > 0;
         let caller = Caller {
             member_id: &request.member_id,
@@ -100,7 +117,9 @@ impl StreamsGroup {
         };
         let (plan, metadata_hash) = self.plan_topics(&topology, surroundings)?;
         if plan.is_ready() {
-            owned.iter().try_for_each(|owned| refuse_unknown_tasks(&plan, owned))?;
+            owned
+                .iter()
+                .try_for_each(|owned| refuse_unknown_tasks(&plan, owned))?;
         }
         draft.advance_epoch(&topology, &plan, metadata_hash, &terms, has_changed);
         let offsets = self.offsets_after(request)?;
@@ -115,7 +134,11 @@ impl StreamsGroup {
 
         let notes = self.notes_after(request, &draft, &member, offsets, surroundings, &plan)?;
         let mut response = draft.answer(request, &member.assigned, owned.as_ref(), &terms);
-        let member = draft.state.members.get(&*request.member_id).unwrap_or(&member);
+        let member = draft
+            .state
+            .members
+            .get(&*request.member_id)
+            .unwrap_or(&member);
         let profile = &member.profile;
         let statuses = [
             stale_topology(profile, &topology),
@@ -127,16 +150,24 @@ impl StreamsGroup {
         let mut statuses: Vec<_> = statuses.into_iter().flatten().collect();
         if member.asks_for_help() {
             statuses.extend(draft.state.deployment_statuses(member, self, &terms));
-            response.heartbeat_interval_ms =
-                terms.heartbeat_interval_ms.min(draft.state.heartbeat_interval_ms_max());
+            response.heartbeat_interval_ms = terms
+                .heartbeat_interval_ms
+                .min(draft.state.heartbeat_interval_ms_max());
         }
         response.status = Some(statuses.into_iter().map(Status::answer).collect());
         if notes.endpoint_epoch != request.endpoint_information_epoch {
-            response.partitions_by_user_endpoint =
-                Some(endpoints::list(draft.state.members.values(), &plan, surroundings.cluster));
+            response.partitions_by_user_endpoint = Some(endpoints::list(
+                draft.state.members.values(),
+                &plan,
+                surroundings.cluster,
+            ));
         }
         // A group that is only now made keeps no notes, and says so.
-        response.endpoint_information_epoch = if self.is_new() { 0 } else { notes.endpoint_epoch };
+        response.endpoint_information_epoch = if self.is_new() {
+            0
+        } else {
+            notes.endpoint_epoch
+        };
         Ok(Beat {
             response,
             records: draft.records,
@@ -166,7 +197,11 @@ impl StreamsGroup {
         let asks_for_shutdown = request.shutdown_application.then(|| Arc::clone(&member_id));
         Ok(Notes {
             member_id,
-            topology: draft.state.topology.clone().ok_or(Refusal::BrokenTopology)?,
+            topology: draft
+                .state
+                .topology
+                .clone()
+                .ok_or(Refusal::BrokenTopology)?,
             changes: surroundings.cluster.changes(),
             epoch: draft.state.group.epoch,
             plan: Arc::clone(plan),
@@ -201,14 +236,21 @@ impl Draft<'_> {
 
     /// The group's topology. The first member brings it; whoever comes later must have the same, or an older
     /// one.
-    fn adopt_topology(&mut self, given: Option<&request::Topology<'_>>) -> Result<Arc<Topology>, Refusal> {
+    fn adopt_topology(
+        &mut self,
+        given: Option<&request::Topology<'_>>,
+    ) -> Result<Arc<Topology>, Refusal> {
         let given = given.map(topology::from_request).transpose()?;
         match (&self.state.topology, given) {
             (Some(known), None) => Ok(Arc::clone(known)),
-            (Some(known), Some(given)) if known.epoch > given.epoch || topology::is_same(known, &given) => {
+            (Some(known), Some(given))
+                if known.epoch > given.epoch || topology::is_same(known, &given) =>
+            {
                 Ok(Arc::clone(known))
             }
-            (Some(_), Some(_)) => Err(Refusal::Invalid("the topology of a group cannot be changed")),
+            (Some(_), Some(_)) => Err(Refusal::Invalid(
+                "the topology of a group cannot be changed",
+            )),
             (None, Some(given)) => {
                 self.write(record::topology(self.group_id, given.clone()));
                 Ok(Arc::new(given))
@@ -234,7 +276,10 @@ impl Draft<'_> {
             ..old.clone()
         };
         if is_asked_for || new != *old {
-            let next = StreamsGroupMetadataValue { epoch: old.epoch + 1, ..new };
+            let next = StreamsGroupMetadataValue {
+                epoch: old.epoch + 1,
+                ..new
+            };
             self.write(record::group(self.group_id, next));
         }
     }
@@ -251,13 +296,18 @@ impl Draft<'_> {
         let member = self.state.members.get(&*request.member_id);
         let assigned = member.map(|member| &member.assigned);
         let lacks_some = owned.is_some_and(|owned| {
-            let HeldTasks { active, standby, warmup } = assigned_before;
+            let HeldTasks {
+                active,
+                standby,
+                warmup,
+            } = assigned_before;
             !(active.keys().all(|task| owned.active.contains(task))
                 && standby.is_subset(&owned.standby)
                 && warmup.is_subset(&owned.warmup))
         });
-        let is_told =
-            request.member_epoch == JOINING_EPOCH || lacks_some || assigned != Some(assigned_before);
+        let is_told = request.member_epoch == JOINING_EPOCH
+            || lacks_some
+            || assigned != Some(assigned_before);
         let told = assigned.filter(|_| is_told);
         StreamsGroupHeartbeatResponse {
             member_id: request.member_id.to_string().into(),
@@ -273,12 +323,20 @@ impl Draft<'_> {
     }
 }
 
-fn task_ids<'t>(tasks: impl IntoIterator<Item = &'t crate::assignor::TaskId>) -> Vec<TaskIds<'static>> {
-    let ids = |(id, partitions): (&str, _)| TaskIds { subtopology_id: id.to_owned().into(), partitions };
+fn task_ids<'t>(
+    tasks: impl IntoIterator<Item = &'t crate::assignor::TaskId>,
+) -> Vec<TaskIds<'static>> {
+    let ids = |(id, partitions): (&str, _)| TaskIds {
+        subtopology_id: id.to_owned().into(),
+        partitions,
+    };
     by_subtopology(tasks).into_iter().map(ids).collect()
 }
 
-fn stale_topology(profile: &StreamsGroupMemberMetadataValue<'_>, topology: &Topology) -> Option<Status> {
+fn stale_topology(
+    profile: &StreamsGroupMemberMetadataValue<'_>,
+    topology: &Topology,
+) -> Option<Status> {
     let epoch = profile.topology_epoch;
     (epoch < topology.epoch).then(|| Status::stale_topology(epoch, topology.epoch))
 }
@@ -289,7 +347,12 @@ fn missing_tags(
     terms: &Terms,
 ) -> Option<Status> {
     let has_tag = |tag: &String| profile.client_tags.iter().any(|it| it.key == *tag);
-    let missing: Vec<&str> = terms.tags.iter().filter(|tag| !has_tag(tag)).map(String::as_str).collect();
+    let missing: Vec<&str> = terms
+        .tags
+        .iter()
+        .filter(|tag| !has_tag(tag))
+        .map(String::as_str)
+        .collect();
     let is_told = context.api_version >= TAG_STATUS_FROM && !missing.is_empty();
     is_told.then(|| Status::missing_client_tags(&missing))
 }
@@ -297,7 +360,12 @@ fn missing_tags(
 /// The tasks a member says it has. It names all kinds of tasks or none.
 fn owned_tasks(request: &StreamsGroupHeartbeatRequest<'_>) -> Option<Tasks> {
     let read = |ids: &Option<Vec<request::TaskIds<'_>>>| {
-        ids.as_ref().map(|ids| tasks_of(ids.iter().map(|ids| (&*ids.subtopology_id, &*ids.partitions))))
+        ids.as_ref().map(|ids| {
+            tasks_of(
+                ids.iter()
+                    .map(|ids| (&*ids.subtopology_id, &*ids.partitions)),
+            )
+        })
     };
     Some(Tasks {
         active: read(&request.active_tasks)?,
@@ -308,13 +376,19 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest<'_>) -> Option<Tasks> {
 
 fn refuse_unknown_tasks(plan: &TopicPlan, owned: &Tasks) -> Result<(), Refusal> {
     let is_known = |(subtopology, partition): &(Arc<str>, i32)| {
-        plan.source(subtopology).is_some_and(|source| (0..source.tasks).contains(partition))
+        plan.source(subtopology)
+            .is_some_and(|source| (0..source.tasks).contains(partition))
     };
-    let mut all = owned.active.iter().chain(&owned.standby).chain(&owned.warmup);
+    let mut all = owned
+        .active
+        .iter()
+        .chain(&owned.standby)
+        .chain(&owned.warmup);
     match all.find(|task| !is_known(task)) {
-        Some((subtopology, partition)) => {
-            Err(Refusal::UnknownTask { subtopology: (&**subtopology).into(), partition: *partition })
-        }
+        Some((subtopology, partition)) => Err(Refusal::UnknownTask {
+            subtopology: (&**subtopology).into(),
+            partition: *partition,
+        }),
         None => Ok(()),
     }
 }
@@ -327,10 +401,18 @@ fn updated(
 ) -> StreamsGroupMemberMetadataValue<'static> {
     let text = |text: &str| -> Cow<'static, str> { text.to_owned().into() };
     let endpoint = request.user_endpoint.as_ref();
-    let endpoint = endpoint.map(|it| Endpoint { host: text(&it.host), port: it.port });
+    let endpoint = endpoint.map(|it| Endpoint {
+        host: text(&it.host),
+        port: it.port,
+    });
     let tags = request.client_tags.as_ref().map(|tags| {
-        let mut tags: Vec<_> =
-            tags.iter().map(|tag| KeyValue { key: text(&tag.key), value: text(&tag.value) }).collect();
+        let mut tags: Vec<_> = tags
+            .iter()
+            .map(|tag| KeyValue {
+                key: text(&tag.key),
+                value: text(&tag.value),
+            })
+            .collect();
         tags.sort_by(|left, right| left.key.cmp(&right.key));
         tags.dedup_by(|second, first| second.key == first.key);
         tags
@@ -346,9 +428,16 @@ fn updated(
             -1 => old.rebalance_timeout_ms,
             given => given,
         },
-        topology_epoch: request.topology.as_ref().map_or(old.topology_epoch, |topology| topology.epoch),
+        topology_epoch: request
+            .topology
+            .as_ref()
+            .map_or(old.topology_epoch, |topology| topology.epoch),
         process_id: request.process_id.as_deref().map_or(old.process_id, text),
-        user_endpoint: if is_joining { endpoint } else { endpoint.or(old.user_endpoint) },
+        user_endpoint: if is_joining {
+            endpoint
+        } else {
+            endpoint.or(old.user_endpoint)
+        },
         client_tags: tags.unwrap_or(old.client_tags),
     }
 }

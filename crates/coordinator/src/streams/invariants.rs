@@ -18,22 +18,42 @@ impl StreamsGroup {
         for (id, member) in &self.state.members {
             assert_eq!(*id, member.id);
             let has_to_revoke = member.state == MemberState::UnrevokedTasks;
-            assert!(member.revoking.is_empty() || has_to_revoke, "{id} gives up tasks unasked");
-            let active: BTreeSet<_> =
-                member.assigned.active.keys().chain(member.revoking.active.keys()).collect();
+            assert!(
+                member.revoking.is_empty() || has_to_revoke,
+                "{id} gives up tasks unasked"
+            );
+            let active: BTreeSet<_> = member
+                .assigned
+                .active
+                .keys()
+                .chain(member.revoking.active.keys())
+                .collect();
             for task in &active {
                 assert!(running.insert(*task), "task {task:?} runs twice");
             }
             let (assigned, revoking) = (&member.assigned, &member.revoking);
-            let copies = [&assigned.standby, &assigned.warmup, &revoking.standby, &revoking.warmup];
+            let copies = [
+                &assigned.standby,
+                &assigned.warmup,
+                &revoking.standby,
+                &revoking.warmup,
+            ];
             let held: BTreeSet<_> = copies.into_iter().flatten().chain(active).collect();
             for task in held {
                 let place = (&member.profile.process_id, task);
                 assert!(on_disk.insert(place), "process {place:?} has a task twice");
             }
         }
-        let instances = self.state.members.values().filter(|member| member.instance_id().is_some());
-        assert_eq!(self.state.static_members.len(), instances.count(), "two members are one instance");
+        let instances = self
+            .state
+            .members
+            .values()
+            .filter(|member| member.instance_id().is_some());
+        assert_eq!(
+            self.state.static_members.len(),
+            instances.count(),
+            "two members are one instance"
+        );
     }
 
     /// Checks the deadlines of a group whose shard is active.
@@ -42,14 +62,29 @@ impl StreamsGroup {
     /// If a member has none, or one is not queued.
     pub(crate) fn check_deadlines(&self, timers: &TimerQueue) {
         let check = |timer: Option<&Timer>, guards: Guards| {
-            let key = TimerKey { group_id: Arc::clone(&self.id), guards };
-            assert!(timer.is_none_or(|timer| timers.holds(timer, &key)), "{key:?} is not queued");
+            let key = TimerKey {
+                group_id: Arc::clone(&self.id),
+                guards,
+            };
+            assert!(
+                timer.is_none_or(|timer| timers.holds(timer, &key)),
+                "{key:?} is not queued"
+            );
         };
-        assert!(self.deadlines.keys().eq(self.state.members.keys()), "deadlines of others than the members");
+        assert!(
+            self.deadlines.keys().eq(self.state.members.keys()),
+            "deadlines of others than the members"
+        );
         for (id, deadlines) in &self.deadlines {
-            assert!(deadlines.session.is_some(), "nothing ends the session of {id}");
+            assert!(
+                deadlines.session.is_some(),
+                "nothing ends the session of {id}"
+            );
             check(deadlines.session.as_ref(), Guards::Session(Arc::clone(id)));
-            check(deadlines.revocation.as_ref(), Guards::Revocation(Arc::clone(id)));
+            check(
+                deadlines.revocation.as_ref(),
+                Guards::Revocation(Arc::clone(id)),
+            );
         }
     }
 }

@@ -19,17 +19,29 @@ impl Draft<'_> {
     ) -> Result<Vec<CoordinatorRecord<'static>>, Refusal> {
         let member = self.leaving_member(&request.member_id, request.instance_id.as_deref())?;
         let is_back_soon = request.member_epoch == AWAY_EPOCH;
-        Ok(if is_back_soon { self.let_go_for_a_while(&member) } else { self.remove_member(&member.id) })
+        Ok(if is_back_soon {
+            self.let_go_for_a_while(&member)
+        } else {
+            self.remove_member(&member.id)
+        })
     }
 
-    fn leaving_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<Arc<Member>, Refusal> {
+    fn leaving_member(
+        &self,
+        member_id: &str,
+        instance_id: Option<&str>,
+    ) -> Result<Arc<Member>, Refusal> {
         let Some(instance_id) = instance_id else {
             let member = self.state.members.get(member_id);
-            return member.cloned().ok_or_else(|| Refusal::UnknownMember(member_id.into()));
+            return member
+                .cloned()
+                .ok_or_else(|| Refusal::UnknownMember(member_id.into()));
         };
         match self.state.static_member(instance_id) {
             None => Err(Refusal::UnknownInstance(instance_id.into())),
-            Some(holder) if *holder.id != *member_id => Err(Refusal::FencedInstance(Arc::clone(&holder.id))),
+            Some(holder) if *holder.id != *member_id => {
+                Err(Refusal::FencedInstance(Arc::clone(&holder.id)))
+            }
             Some(holder) => Ok(Arc::clone(holder)),
         }
     }
@@ -37,8 +49,15 @@ impl Draft<'_> {
     /// A static member keeps its place until its session ends. Whoever comes in its place counts as having
     /// had the tasks all along.
     fn let_go_for_a_while(mut self, member: &Member) -> Vec<CoordinatorRecord<'static>> {
-        let mut away = Member { epoch: AWAY_EPOCH, revoking: HeldTasks::default(), ..member.clone() };
-        away.assigned.active.values_mut().for_each(|epoch| *epoch = 0);
+        let mut away = Member {
+            epoch: AWAY_EPOCH,
+            revoking: HeldTasks::default(),
+            ..member.clone()
+        };
+        away.assigned
+            .active
+            .values_mut()
+            .for_each(|epoch| *epoch = 0);
         self.write(record::current(self.group_id, &away));
         self.records
     }
@@ -48,9 +67,14 @@ impl Draft<'_> {
         if !self.state.members.contains_key(member_id) {
             return self.records;
         }
-        record::member_tombstones(self.group_id, member_id).into_iter().for_each(|record| self.write(record));
+        record::member_tombstones(self.group_id, member_id)
+            .into_iter()
+            .for_each(|record| self.write(record));
         let epoch = self.state.group.epoch + 1;
-        let group = StreamsGroupMetadataValue { epoch, ..self.state.group.clone() };
+        let group = StreamsGroupMetadataValue {
+            epoch,
+            ..self.state.group.clone()
+        };
         self.write(record::group(self.group_id, group));
         if self.state.members.is_empty() {
             // Whoever joins next need not wait for the assignment interval.

@@ -77,14 +77,20 @@ impl HeldTasks {
 
     /// Whether any of `tasks` are among these, in the same role.
     pub(crate) fn has_any(&self, tasks: &Tasks) -> bool {
-        tasks.active.iter().any(|task| self.active.contains_key(task))
+        tasks
+            .active
+            .iter()
+            .any(|task| self.active.contains_key(task))
             || !self.standby.is_disjoint(&tasks.standby)
             || !self.warmup.is_disjoint(&tasks.warmup)
     }
 
     /// Whether all of `tasks` are among these, in the same role.
     pub(crate) fn has_all(&self, tasks: &Tasks) -> bool {
-        tasks.active.iter().all(|task| self.active.contains_key(task))
+        tasks
+            .active
+            .iter()
+            .all(|task| self.active.contains_key(task))
             && tasks.standby.is_subset(&self.standby)
             && tasks.warmup.is_subset(&self.warmup)
     }

@@ -42,22 +42,40 @@ impl<'g> Moves<'g> {
             staying = all().collect();
         }
         let has_current_member = staying.iter().any(|member| !state.is_stale(member));
-        Self { state, group, terms, staying, has_current_member }
+        Self {
+            state,
+            group,
+            terms,
+            staying,
+            has_current_member,
+        }
     }
 
     /// Returns the target of every member.
     pub(super) fn targets(&self, plan: &TopicPlan) -> BTreeMap<Arc<str>, Tasks> {
-        let balanced = self.group.kafkas_targets(self.staying.iter().copied(), self.terms, plan);
-        let balanced: Vec<_> = self.staying.iter().map(|member| (*member, &balanced[&member.id])).collect();
+        let balanced = self
+            .group
+            .kafkas_targets(self.staying.iter().copied(), self.terms, plan);
+        let balanced: Vec<_> = self
+            .staying
+            .iter()
+            .map(|member| (*member, &balanced[&member.id]))
+            .collect();
         let mut targets = Targets::of(self.state);
         for (chosen, assigned) in &balanced {
             for task in &assigned.active {
-                let is_stateful = plan.source(&task.0).is_some_and(|source| source.is_stateful);
+                let is_stateful = plan
+                    .source(&task.0)
+                    .is_some_and(|source| source.is_stateful);
                 self.place(task, chosen, is_stateful, &mut targets);
             }
         }
         for (chosen, assigned) in &balanced {
-            for task in assigned.standby.iter().filter(|(subtopology, _)| chosen.can_run(subtopology)) {
+            for task in assigned
+                .standby
+                .iter()
+                .filter(|(subtopology, _)| chosen.can_run(subtopology))
+            {
                 targets.give(chosen, task, |tasks| &mut tasks.standby);
             }
         }
@@ -67,23 +85,39 @@ impl<'g> Moves<'g> {
     /// Decides who runs a task that the assignor gives to `chosen`, and who warms it up.
     fn place(&self, task: &TaskId, chosen: &'g Member, is_stateful: bool, targets: &mut Targets) {
         let mut members = self.state.members.values().map(|member| &**member);
-        let owner =
-            members.find(|member| member.assigned.active.contains_key(task) && member.can_run(&task.0));
-        let takers = || self.staying.iter().copied().filter(|member| self.may_take(member, task));
+        let owner = members
+            .find(|member| member.assigned.active.contains_key(task) && member.can_run(&task.0));
+        let takers = || {
+            self.staying
+                .iter()
+                .copied()
+                .filter(|member| self.may_take(member, task))
+        };
         let rank = |member: &&Member| {
             let has_it = member.assigned.active.contains_key(task);
-            (!has_it, !self.is_warm(member, task), !member.has_copy(task), targets.active_count(member))
+            (
+                !has_it,
+                !self.is_warm(member, task),
+                !member.has_copy(task),
+                targets.active_count(member),
+            )
         };
-        let next_owner = if self.may_take(chosen, task) { Some(chosen) } else { takers().min_by_key(rank) };
+        let next_owner = if self.may_take(chosen, task) {
+            Some(chosen)
+        } else {
+            takers().min_by_key(rank)
+        };
         // Nobody runs a subtopology that only a version which is gone knows.
-        let Some(next_owner) = next_owner.or(owner) else { return };
+        let Some(next_owner) = next_owner.or(owner) else {
+            return;
+        };
 
         let must_warm_up = is_stateful && !self.is_warm(next_owner, task);
         let with_state = owner.or_else(|| takers().find(|member| self.is_warm(member, task)));
         // The threads of a process share its disk.
-        match with_state
-            .filter(|member| must_warm_up && member.profile.process_id != next_owner.profile.process_id)
-        {
+        match with_state.filter(|member| {
+            must_warm_up && member.profile.process_id != next_owner.profile.process_id
+        }) {
             Some(keeper) => {
                 targets.give(keeper, task, |tasks| &mut tasks.active);
                 targets.give(next_owner, task, |tasks| &mut tasks.warmup);
@@ -103,8 +137,13 @@ impl<'g> Moves<'g> {
 
     /// Returns whether a leaving member has no task that another could take.
     fn has_handed_over(&self, member: &Member) -> bool {
-        let mut tasks = member.assigned.active.keys().chain(member.revoking.active.keys());
-        let is_taker = |other: &Member, task| !self.state.is_leaving(other) && self.may_take(other, task);
+        let mut tasks = member
+            .assigned
+            .active
+            .keys()
+            .chain(member.revoking.active.keys());
+        let is_taker =
+            |other: &Member, task| !self.state.is_leaving(other) && self.may_take(other, task);
         !tasks.any(|task| self.staying.iter().any(|other| is_taker(other, task)))
     }
 }
@@ -118,35 +157,65 @@ struct Targets {
 
 impl Targets {
     fn of(state: &State) -> Self {
-        let by_member = state.members.keys().map(|id| (Arc::clone(id), Tasks::default())).collect();
-        Self { by_member, by_process: BTreeMap::new() }
+        let by_member = state
+            .members
+            .keys()
+            .map(|id| (Arc::clone(id), Tasks::default()))
+            .collect();
+        Self {
+            by_member,
+            by_process: BTreeMap::new(),
+        }
     }
 
     /// Gives a member a task in a role, unless its process has the task already.
-    fn give(&mut self, member: &Member, task: &TaskId, role: fn(&mut Tasks) -> &mut BTreeSet<TaskId>) {
-        if self.by_process.entry(member.profile.process_id.to_string()).or_default().insert(task.clone()) {
+    fn give(
+        &mut self,
+        member: &Member,
+        task: &TaskId,
+        role: fn(&mut Tasks) -> &mut BTreeSet<TaskId>,
+    ) {
+        if self
+            .by_process
+            .entry(member.profile.process_id.to_string())
+            .or_default()
+            .insert(task.clone())
+        {
             role(self.by_member.entry(Arc::clone(&member.id)).or_default()).insert(task.clone());
         }
     }
 
     fn active_count(&self, member: &Member) -> usize {
-        self.by_member.get(&member.id).map_or(0, |tasks| tasks.active.len())
+        self.by_member
+            .get(&member.id)
+            .map_or(0, |tasks| tasks.active.len())
     }
 }
 
 impl StreamsGroup {
     /// Returns whether the member keeps a copy of the task's state that is within the acceptable lag.
     fn has_warm_copy(&self, member: &Member, task: &TaskId, terms: &Terms) -> bool {
-        let lag = self
-            .task_offsets(&member.id)
-            .and_then(|offsets| Some(offsets.ends.get(task)?.saturating_sub(*offsets.reached.get(task)?)));
-        member.assigned.has_copy(task) && lag.is_some_and(|lag| lag <= terms.acceptable_recovery_lag)
+        let lag = self.task_offsets(&member.id).and_then(|offsets| {
+            Some(
+                offsets
+                    .ends
+                    .get(task)?
+                    .saturating_sub(*offsets.reached.get(task)?),
+            )
+        });
+        member.assigned.has_copy(task)
+            && lag.is_some_and(|lag| lag <= terms.acceptable_recovery_lag)
     }
 
     /// Returns whether the member has warmed a task up, and no new assignment is due anyway.
     pub(super) fn has_warmed_up(&self, member: &Member, terms: &Terms) -> bool {
         self.state.assignment_epoch >= self.state.group.epoch
-            && self.state.target(&member.id).warmup.iter().any(|task| self.has_warm_copy(member, task, terms))
+            && self
+                .state
+                .target(&member.id)
+                .warmup
+                .iter()
+                .any(|task| self.has_warm_copy(member, task, terms))
     }
 }
 
@@ -160,7 +229,10 @@ impl State {
     ) -> Vec<Status> {
         let target = self.target(&member.id);
         let awaits_tasks = !target.warmup.is_empty()
-            || target.active.iter().any(|task| !member.assigned.active.contains_key(task));
+            || target
+                .active
+                .iter()
+                .any(|task| !member.assigned.active.contains_key(task));
         let has_handed_over = member.tag(tags::LEAVING).is_some()
             && (!self.all_ask_for_help() || Moves::new(self, group, terms).has_handed_over(member));
         let statuses = [
@@ -174,8 +246,18 @@ impl State {
     /// Returns the longest heartbeat interval of a member that asks for help.
     pub(super) fn heartbeat_interval_ms_max(&self) -> i32 {
         let is_moving = self.group.epoch > self.assignment_epoch
-            || self.members.values().any(|member| !member.has_reached(self.assignment_epoch))
-            || self.targets.values().any(|target| !target.warmup.is_empty());
-        if is_moving { MOVING_HEARTBEAT_INTERVAL_MS } else { HEARTBEAT_INTERVAL_MS_MAX }
+            || self
+                .members
+                .values()
+                .any(|member| !member.has_reached(self.assignment_epoch))
+            || self
+                .targets
+                .values()
+                .any(|target| !target.warmup.is_empty());
+        if is_moving {
+            MOVING_HEARTBEAT_INTERVAL_MS
+        } else {
+            HEARTBEAT_INTERVAL_MS_MAX
+        }
     }
 }

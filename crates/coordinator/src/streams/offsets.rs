@@ -31,14 +31,27 @@ pub(crate) enum CommitRight {
     All,
     /// The member has gone on to a later epoch than the commit is from: partitions of tasks that it has run
     /// since then.
-    RunSince { member: Arc<Member>, topology: Option<Arc<Topology>>, epoch: i32 },
+    RunSince {
+        member: Arc<Member>,
+        topology: Option<Arc<Topology>>,
+        epoch: i32,
+    },
 }
 
 impl CommitRight {
     /// Whether the offset of a partition may be committed.
     pub(crate) fn check(&self, topic: &str, partition: i32) -> ErrorCode {
-        let Self::RunSince { member, topology, epoch } = self else { return ErrorCode::NONE };
-        let reader = topology.as_ref().and_then(|topology| topology::reader(topology, topic));
+        let Self::RunSince {
+            member,
+            topology,
+            epoch,
+        } = self
+        else {
+            return ErrorCode::NONE;
+        };
+        let reader = topology
+            .as_ref()
+            .and_then(|topology| topology::reader(topology, topic));
         let since = reader.and_then(|reader| {
             let task = (Arc::from(reader.subtopology_id.as_ref()), partition);
             let held = [&member.assigned.active, &member.revoking.active];
@@ -64,7 +77,11 @@ impl StreamsGroup {
         if epoch < 0 && self.is_empty() {
             return Ok(CommitRight::All);
         }
-        let member = self.state.members.get(member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
+        let member = self
+            .state
+            .members
+            .get(member_id)
+            .ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         if api_version < COMMIT_KNOWS_EPOCHS_FROM {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
@@ -73,7 +90,11 @@ impl StreamsGroup {
             std::cmp::Ordering::Greater => Err(ErrorCode::STALE_MEMBER_EPOCH),
             std::cmp::Ordering::Less => {
                 let topology = self.state.topology.clone();
-                Ok(CommitRight::RunSince { member: Arc::clone(member), topology, epoch })
+                Ok(CommitRight::RunSince {
+                    member: Arc::clone(member),
+                    topology,
+                    epoch,
+                })
             }
         }
     }
@@ -85,7 +106,11 @@ impl StreamsGroup {
         }
         let member = member_id.and_then(|member_id| self.state.members.get(member_id));
         let member = member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        if member.epoch == epoch { Ok(()) } else { Err(ErrorCode::STALE_MEMBER_EPOCH) }
+        if member.epoch == epoch {
+            Ok(())
+        } else {
+            Err(ErrorCode::STALE_MEMBER_EPOCH)
+        }
     }
 
     /// What a member says of its copies of state, if it says anything new. A list that it leaves out has not
@@ -97,7 +122,10 @@ impl StreamsGroup {
         if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
             return Ok(None);
         }
-        let mut offsets = self.task_offsets(&request.member_id).cloned().unwrap_or_default();
+        let mut offsets = self
+            .task_offsets(&request.member_id)
+            .cloned()
+            .unwrap_or_default();
         if let Some(reached) = &request.task_offsets {
             offsets.reached = read(reached)?;
         }

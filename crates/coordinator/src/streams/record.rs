@@ -39,11 +39,19 @@ fn text(text: &str) -> Cow<'static, str> {
 }
 
 fn record(key: impl Into<GroupKey<'static>>, value: impl Into<GroupValue<'static>>) -> Record {
-    CoordinatorRecord { key: key.into(), value: Some(value.into()) }
+    CoordinatorRecord {
+        key: key.into(),
+        value: Some(value.into()),
+    }
 }
 
 pub(super) fn group(group_id: &str, value: StreamsGroupMetadataValue<'static>) -> Record {
-    record(StreamsGroupMetadataKey { group_id: text(group_id) }, value)
+    record(
+        StreamsGroupMetadataKey {
+            group_id: text(group_id),
+        },
+        value,
+    )
 }
 
 pub(super) fn member(
@@ -51,23 +59,48 @@ pub(super) fn member(
     member_id: &str,
     profile: &StreamsGroupMemberMetadataValue<'static>,
 ) -> Record {
-    let key = StreamsGroupMemberMetadataKey { group_id: text(group_id), member_id: text(member_id) };
+    let key = StreamsGroupMemberMetadataKey {
+        group_id: text(group_id),
+        member_id: text(member_id),
+    };
     record(key, profile.clone())
 }
 
 pub(super) fn topology(group_id: &str, topology: StreamsGroupTopologyValue<'static>) -> Record {
-    record(StreamsGroupTopologyKey { group_id: text(group_id) }, topology)
+    record(
+        StreamsGroupTopologyKey {
+            group_id: text(group_id),
+        },
+        topology,
+    )
 }
 
-pub(super) fn target_epoch(group_id: &str, assignment_epoch: i32, assignment_timestamp: i64) -> Record {
-    let key = StreamsGroupTargetAssignmentMetadataKey { group_id: text(group_id) };
-    record(key, StreamsGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp })
+pub(super) fn target_epoch(
+    group_id: &str,
+    assignment_epoch: i32,
+    assignment_timestamp: i64,
+) -> Record {
+    let key = StreamsGroupTargetAssignmentMetadataKey {
+        group_id: text(group_id),
+    };
+    record(
+        key,
+        StreamsGroupTargetAssignmentMetadataValue {
+            assignment_epoch,
+            assignment_timestamp,
+        },
+    )
 }
 
 pub(super) fn target(group_id: &str, member_id: &str, target: &Tasks) -> Record {
     let ids = |tasks: &BTreeSet<TaskId>| {
         let listed = by_subtopology(tasks).into_iter();
-        listed.map(|(id, partitions)| TargetTaskIds { subtopology_id: text(id), partitions }).collect()
+        listed
+            .map(|(id, partitions)| TargetTaskIds {
+                subtopology_id: text(id),
+                partitions,
+            })
+            .collect()
     };
     let value = StreamsGroupTargetAssignmentMemberValue {
         active_tasks: ids(&target.active),
@@ -95,7 +128,10 @@ pub(super) fn current(group_id: &str, member: &Member) -> Record {
 fn active_ids(tasks: &BTreeMap<TaskId, i32>) -> Vec<HeldTaskIds<'static>> {
     let mut listed: Vec<HeldTaskIds<'static>> = Vec::new();
     for ((subtopology, partition), epoch) in tasks {
-        if listed.last().is_none_or(|last| last.subtopology_id != **subtopology) {
+        if listed
+            .last()
+            .is_none_or(|last| last.subtopology_id != **subtopology)
+        {
             let subtopology_id = text(subtopology);
             listed.push(HeldTaskIds {
                 subtopology_id,
@@ -103,7 +139,12 @@ fn active_ids(tasks: &BTreeMap<TaskId, i32>) -> Vec<HeldTaskIds<'static>> {
                 assignment_epochs: Some(Vec::new()),
             });
         }
-        if let Some(HeldTaskIds { partitions, assignment_epochs: Some(epochs), .. }) = listed.last_mut() {
+        if let Some(HeldTaskIds {
+            partitions,
+            assignment_epochs: Some(epochs),
+            ..
+        }) = listed.last_mut()
+        {
             partitions.push(*partition);
             epochs.push(*epoch);
         }
@@ -113,13 +154,18 @@ fn active_ids(tasks: &BTreeMap<TaskId, i32>) -> Vec<HeldTaskIds<'static>> {
 
 fn copy_ids(tasks: &BTreeSet<TaskId>) -> Vec<HeldTaskIds<'static>> {
     let listed = by_subtopology(tasks).into_iter();
-    let ids =
-        |(id, partitions)| HeldTaskIds { subtopology_id: text(id), partitions, assignment_epochs: None };
+    let ids = |(id, partitions)| HeldTaskIds {
+        subtopology_id: text(id),
+        partitions,
+        assignment_epochs: None,
+    };
     listed.map(ids).collect()
 }
 
 /// Tasks as messages list them: the partitions of each subtopology, all in order.
-pub(super) fn by_subtopology<'t>(tasks: impl IntoIterator<Item = &'t TaskId>) -> Vec<(&'t str, Vec<i32>)> {
+pub(super) fn by_subtopology<'t>(
+    tasks: impl IntoIterator<Item = &'t TaskId>,
+) -> Vec<(&'t str, Vec<i32>)> {
     let mut listed: Vec<(&str, Vec<i32>)> = Vec::new();
     for (subtopology, partition) in tasks {
         match listed.last_mut() {
@@ -131,16 +177,25 @@ pub(super) fn by_subtopology<'t>(tasks: impl IntoIterator<Item = &'t TaskId>) ->
 }
 
 fn target_key(group_id: &str, member_id: &str) -> StreamsGroupTargetAssignmentMemberKey<'static> {
-    StreamsGroupTargetAssignmentMemberKey { group_id: text(group_id), member_id: text(member_id) }
+    StreamsGroupTargetAssignmentMemberKey {
+        group_id: text(group_id),
+        member_id: text(member_id),
+    }
 }
 
 fn current_key(group_id: &str, member_id: &str) -> StreamsGroupCurrentMemberAssignmentKey<'static> {
-    StreamsGroupCurrentMemberAssignmentKey { group_id: text(group_id), member_id: text(member_id) }
+    StreamsGroupCurrentMemberAssignmentKey {
+        group_id: text(group_id),
+        member_id: text(member_id),
+    }
 }
 
 /// The records that take a member out.
 pub(super) fn member_tombstones(group_id: &str, member_id: &str) -> [Record; 3] {
-    let key = StreamsGroupMemberMetadataKey { group_id: text(group_id), member_id: text(member_id) };
+    let key = StreamsGroupMemberMetadataKey {
+        group_id: text(group_id),
+        member_id: text(member_id),
+    };
     [
         CoordinatorRecord::tombstone(current_key(group_id, member_id).into()),
         CoordinatorRecord::tombstone(target_key(group_id, member_id).into()),
@@ -150,16 +205,26 @@ pub(super) fn member_tombstones(group_id: &str, member_id: &str) -> [Record; 3] 
 
 /// The records that delete a group without members.
 pub(super) fn group_tombstones(group_id: &str) -> Vec<Record> {
-    let target_epoch = StreamsGroupTargetAssignmentMetadataKey { group_id: text(group_id) };
-    let topology = StreamsGroupTopologyKey { group_id: text(group_id) };
-    let group = StreamsGroupMetadataKey { group_id: text(group_id) };
+    let target_epoch = StreamsGroupTargetAssignmentMetadataKey {
+        group_id: text(group_id),
+    };
+    let topology = StreamsGroupTopologyKey {
+        group_id: text(group_id),
+    };
+    let group = StreamsGroupMetadataKey {
+        group_id: text(group_id),
+    };
     let keys: [GroupKey<'static>; 3] = [target_epoch.into(), group.into(), topology.into()];
     keys.into_iter().map(CoordinatorRecord::tombstone).collect()
 }
 
 pub(super) fn read_target(value: &StreamsGroupTargetAssignmentMemberValue<'_>) -> Tasks {
-    let read =
-        |ids: &[TargetTaskIds<'_>]| tasks_of(ids.iter().map(|ids| (&*ids.subtopology_id, &*ids.partitions)));
+    let read = |ids: &[TargetTaskIds<'_>]| {
+        tasks_of(
+            ids.iter()
+                .map(|ids| (&*ids.subtopology_id, &*ids.partitions)),
+        )
+    };
     Tasks {
         active: read(&value.active_tasks),
         standby: read(&value.standby_tasks),
@@ -167,10 +232,17 @@ pub(super) fn read_target(value: &StreamsGroupTargetAssignmentMemberValue<'_>) -
     }
 }
 
-pub(super) fn read_current(member: &mut Member, value: &StreamsGroupCurrentMemberAssignmentValue<'_>) {
+pub(super) fn read_current(
+    member: &mut Member,
+    value: &StreamsGroupCurrentMemberAssignmentValue<'_>,
+) {
     let epoch = value.member_epoch;
-    let copies =
-        |ids: &[HeldTaskIds<'_>]| tasks_of(ids.iter().map(|ids| (&*ids.subtopology_id, &*ids.partitions)));
+    let copies = |ids: &[HeldTaskIds<'_>]| {
+        tasks_of(
+            ids.iter()
+                .map(|ids| (&*ids.subtopology_id, &*ids.partitions)),
+        )
+    };
     member.epoch = epoch;
     member.previous_epoch = value.previous_member_epoch;
     member.state = MemberState::from_code(value.state);
@@ -191,7 +263,10 @@ fn read_active(ids: &[HeldTaskIds<'_>], member_epoch: i32) -> BTreeMap<TaskId, i
     let mut tasks = BTreeMap::new();
     for ids in ids {
         let subtopology: Arc<str> = ids.subtopology_id.as_ref().into();
-        let epochs = ids.assignment_epochs.as_ref().filter(|epochs| epochs.len() == ids.partitions.len());
+        let epochs = ids
+            .assignment_epochs
+            .as_ref()
+            .filter(|epochs| epochs.len() == ids.partitions.len());
         for (at, partition) in ids.partitions.iter().enumerate() {
             let epoch = epochs.map_or(member_epoch, |epochs| epochs[at]);
             tasks.insert((Arc::clone(&subtopology), *partition), epoch);
@@ -205,7 +280,11 @@ pub(super) fn tasks_of<'t>(ids: impl Iterator<Item = (&'t str, &'t [i32])>) -> B
     let mut tasks = BTreeSet::new();
     for (subtopology, partitions) in ids {
         let subtopology: Arc<str> = subtopology.into();
-        tasks.extend(partitions.iter().map(|partition| (Arc::clone(&subtopology), *partition)));
+        tasks.extend(
+            partitions
+                .iter()
+                .map(|partition| (Arc::clone(&subtopology), *partition)),
+        );
     }
     tasks
 }

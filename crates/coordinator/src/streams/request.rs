@@ -12,7 +12,10 @@ pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(),
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
     let refuse = |reason| Err(Refusal::Invalid(reason));
     let has_regex = |topology: &Topology<'_>| {
-        topology.subtopologies.iter().any(|subtopology| !subtopology.source_topic_regex.is_empty())
+        topology
+            .subtopologies
+            .iter()
+            .any(|subtopology| !subtopology.source_topic_regex.is_empty())
     };
     match () {
         () if request.topology.as_ref().is_some_and(has_regex) => {
@@ -23,31 +26,59 @@ pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(),
         () if is_blank(request.instance_id.as_deref()) => refuse("InstanceId can't be empty."),
         () if is_blank(request.rack_id.as_deref()) => refuse("RackId can't be empty."),
         () if epoch < AWAY_EPOCH => refuse("MemberEpoch is invalid"),
-        () if epoch == AWAY_EPOCH && request.instance_id.is_none() => refuse("InstanceId can't be null"),
+        () if epoch == AWAY_EPOCH && request.instance_id.is_none() => {
+            refuse("InstanceId can't be null")
+        }
         () if epoch == JOINING_EPOCH => validate_join(request),
         () if request.topology.is_some() => refuse("Topology can only be given when joining"),
         () => Ok(()),
     }?;
-    let given = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks].map(Option::is_some);
+    let given = [
+        &request.active_tasks,
+        &request.standby_tasks,
+        &request.warmup_tasks,
+    ]
+    .map(Option::is_some);
     let is_consistent = given[0] == given[1] && given[1] == given[2];
-    if is_consistent { Ok(()) } else { refuse("Tasks of all kinds must be given, or none") }
+    if is_consistent {
+        Ok(())
+    } else {
+        refuse("Tasks of all kinds must be given, or none")
+    }
 }
 
 fn validate_join(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refusal> {
     if request.rebalance_timeout_ms == -1 {
-        return Err(Refusal::Invalid("RebalanceTimeoutMs must be provided in the first request"));
+        return Err(Refusal::Invalid(
+            "RebalanceTimeoutMs must be provided in the first request",
+        ));
     }
     let is_empty = |tasks: &Option<Vec<TaskIds<'_>>>| tasks.as_ref().is_some_and(Vec::is_empty);
-    if ![&request.active_tasks, &request.standby_tasks, &request.warmup_tasks].into_iter().all(is_empty) {
-        return Err(Refusal::Invalid("All lists of tasks must be given and empty when joining"));
+    if ![
+        &request.active_tasks,
+        &request.standby_tasks,
+        &request.warmup_tasks,
+    ]
+    .into_iter()
+    .all(is_empty)
+    {
+        return Err(Refusal::Invalid(
+            "All lists of tasks must be given and empty when joining",
+        ));
     }
     let Some(topology) = &request.topology else {
         return Err(Refusal::Invalid("Topology must be given when joining"));
     };
-    let mut changelogs = topology.subtopologies.iter().flat_map(|it| &it.state_changelog_topics);
+    let mut changelogs = topology
+        .subtopologies
+        .iter()
+        .flat_map(|it| &it.state_changelog_topics);
     let counted = changelogs.find(|topic| topic.partitions != 0);
     counted.map_or(Ok(()), |topic| {
-        let reason = format!("changelog topic {} cannot ask for a number of partitions", topic.name);
+        let reason = format!(
+            "changelog topic {} cannot ask for a number of partitions",
+            topic.name
+        );
         Err(Refusal::InvalidTopology(reason))
     })
 }

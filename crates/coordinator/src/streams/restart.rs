@@ -25,18 +25,29 @@ impl Draft<'_> {
             && !self.state.members.contains_key(&*request.member_id);
         let start = tags::of_request(request, tags::START).filter(|_| is_first_join)?;
         let process_id = request.process_id.as_deref()?;
-        let of_process = self.state.members.values().filter(|member| member.profile.process_id == process_id);
-        let (alive, mut dead): (Vec<_>, Vec<_>) =
-            of_process.cloned().partition(|member| member.tag(tags::START) == Some(start));
-        let place = dead.iter().position(|member| member.instance_id() == request.instance_id.as_deref())?;
+        let of_process = self
+            .state
+            .members
+            .values()
+            .filter(|member| member.profile.process_id == process_id);
+        let (alive, mut dead): (Vec<_>, Vec<_>) = of_process
+            .cloned()
+            .partition(|member| member.tag(tags::START) == Some(start));
+        let place = dead
+            .iter()
+            .position(|member| member.instance_id() == request.instance_id.as_deref())?;
         let successor = self.replace_member(&dead.remove(place), &request.member_id);
 
         // The process may have fewer threads than before. Its last one clears the places that are left.
         let threads = tags::of_request(request, tags::THREADS).and_then(|count| count.parse().ok());
         if alive.len() + 1 >= threads.unwrap_or(1) {
-            let tombstones =
-                dead.iter().flat_map(|member| record::member_tombstones(self.group_id, &member.id));
-            tombstones.collect::<Vec<_>>().into_iter().for_each(|tombstone| self.write(tombstone));
+            let tombstones = dead
+                .iter()
+                .flat_map(|member| record::member_tombstones(self.group_id, &member.id));
+            tombstones
+                .collect::<Vec<_>>()
+                .into_iter()
+                .for_each(|tombstone| self.write(tombstone));
         }
         Some(successor)
     }

@@ -48,8 +48,13 @@ impl Draft<'_> {
         &self,
         request: &StreamsGroupHeartbeatRequest<'_>,
     ) -> Result<Option<Version>, Refusal> {
-        let given = request.topology.as_ref().filter(|_| tags::asks_for_help(request));
-        let (Some(known), Some(given)) = (&self.state.topology, given) else { return Ok(None) };
+        let given = request
+            .topology
+            .as_ref()
+            .filter(|_| tags::asks_for_help(request));
+        let (Some(known), Some(given)) = (&self.state.topology, given) else {
+            return Ok(None);
+        };
         let given = topology::from_request(given)?;
         if known.epoch != given.epoch || topology::is_same(known, &given) {
             return Ok(None);
@@ -79,8 +84,14 @@ impl Draft<'_> {
 
     /// Outside a deployment, a topology with fewer stores is more likely a change that abandons them.
     fn admits_older_version(&self, request: &StreamsGroupHeartbeatRequest<'_>) -> bool {
-        [tags::REJOINS, tags::MAY_BE_OLDER].iter().any(|tag| tags::of_request(request, tag).is_some())
-            || self.state.members.values().any(|member| self.state.is_stale(member))
+        [tags::REJOINS, tags::MAY_BE_OLDER]
+            .iter()
+            .any(|tag| tags::of_request(request, tag).is_some())
+            || self
+                .state
+                .members
+                .values()
+                .any(|member| self.state.is_stale(member))
     }
 
     /// Makes the group follow the version of a member that has joined. Returns the group's topology.
@@ -98,10 +109,17 @@ impl Draft<'_> {
             Version::Newer(_) => id != member_id,
             Version::Older => id == member_id,
         };
-        let stale = self.state.members.values().filter(|member| becomes_stale(&member.id));
+        let stale = self
+            .state
+            .members
+            .values()
+            .filter(|member| becomes_stale(&member.id));
         for member in stale.cloned().collect::<Vec<_>>() {
             let topology_epoch = topology.epoch - 1;
-            let profile = StreamsGroupMemberMetadataValue { topology_epoch, ..(*member.profile).clone() };
+            let profile = StreamsGroupMemberMetadataValue {
+                topology_epoch,
+                ..(*member.profile).clone()
+            };
             self.write(record::member(self.group_id, &member.id, &profile));
         }
         Ok(topology)
@@ -112,24 +130,40 @@ impl Draft<'_> {
 fn contains(whole: &Topology, part: &Topology) -> bool {
     part.subtopologies.iter().all(|small| {
         let mut candidates = whole.subtopologies.iter();
-        candidates.any(|large| large.subtopology_id == small.subtopology_id && has_topics_of(large, small))
+        candidates.any(|large| {
+            large.subtopology_id == small.subtopology_id && has_topics_of(large, small)
+        })
     })
 }
 
 fn has_topics_of(large: &Subtopology<'static>, small: &Subtopology<'static>) -> bool {
     let has_all = |all: &[TopicInfo<'static>], some: &[TopicInfo<'static>]| {
-        some.iter().all(|wanted| all.iter().any(|topic| is_same_topic(topic, wanted)))
+        some.iter()
+            .all(|wanted| all.iter().any(|topic| is_same_topic(topic, wanted)))
     };
-    small.source_topics.iter().all(|topic| large.source_topics.contains(topic))
-        && small.repartition_sink_topics.iter().all(|topic| large.repartition_sink_topics.contains(topic))
-        && has_all(&large.repartition_source_topics, &small.repartition_source_topics)
+    small
+        .source_topics
+        .iter()
+        .all(|topic| large.source_topics.contains(topic))
+        && small
+            .repartition_sink_topics
+            .iter()
+            .all(|topic| large.repartition_sink_topics.contains(topic))
+        && has_all(
+            &large.repartition_source_topics,
+            &small.repartition_source_topics,
+        )
         && has_all(&large.state_changelog_topics, &small.state_changelog_topics)
 }
 
 /// Another cleanup policy means another kind of store, which could not read the changelog.
 fn is_same_topic(left: &TopicInfo<'static>, right: &TopicInfo<'static>) -> bool {
-    let [left_policy, right_policy] =
-        [left, right].map(|topic| topic.topic_configs.iter().find(|config| config.key == "cleanup.policy"));
+    let [left_policy, right_policy] = [left, right].map(|topic| {
+        topic
+            .topic_configs
+            .iter()
+            .find(|config| config.key == "cleanup.policy")
+    });
     left.name == right.name && left.partitions == right.partitions && left_policy == right_policy
 }
 
@@ -137,7 +171,10 @@ fn is_same_topic(left: &TopicInfo<'static>, right: &TopicInfo<'static>) -> bool 
 /// can get that one's number, and with it the wrong state.
 fn may_swap_generated_names(known: &Topology, given: &Topology) -> bool {
     let kept = internal_topics(known);
-    let kinds: BTreeSet<_> = kept.iter().filter_map(|name| generated_kind(name)).collect();
+    let kinds: BTreeSet<_> = kept
+        .iter()
+        .filter_map(|name| generated_kind(name))
+        .collect();
     internal_topics(given)
         .difference(&kept)
         .filter_map(|name| generated_kind(name))
@@ -146,15 +183,19 @@ fn may_swap_generated_names(known: &Topology, given: &Topology) -> bool {
 
 fn internal_topics(topology: &Topology) -> BTreeSet<&str> {
     let parts = topology.subtopologies.iter();
-    let topics =
-        parts.flat_map(|part| part.state_changelog_topics.iter().chain(&part.repartition_source_topics));
+    let topics = parts.flat_map(|part| {
+        part.state_changelog_topics
+            .iter()
+            .chain(&part.repartition_source_topics)
+    });
     topics.map(|topic| &*topic.name).collect()
 }
 
 /// Returns a generated name without its number; `None` for a name that the application has chosen.
 fn generated_kind(name: &str) -> Option<Vec<&str>> {
-    let is_number =
-        |word: &&str| word.len() == GENERATED_DIGITS && word.bytes().all(|byte| byte.is_ascii_digit());
+    let is_number = |word: &&str| {
+        word.len() == GENERATED_DIGITS && word.bytes().all(|byte| byte.is_ascii_digit())
+    };
     let (numbers, words): (Vec<_>, Vec<_>) = name.split('-').partition(is_number);
     (!numbers.is_empty()).then_some(words)
 }

@@ -82,7 +82,12 @@ impl State {
             (
                 GroupKey::StreamsGroupTargetAssignmentMember(key),
                 Some(GroupValue::StreamsGroupTargetAssignmentMember(value)),
-            ) => _ = self.targets.insert(key.member_id.as_ref().into(), Arc::new(record::read_target(value))),
+            ) => {
+                _ = self.targets.insert(
+                    key.member_id.as_ref().into(),
+                    Arc::new(record::read_target(value)),
+                )
+            }
             (GroupKey::StreamsGroupTargetAssignmentMember(key), None) => {
                 self.targets.remove(&*key.member_id);
             }
@@ -104,13 +109,16 @@ impl State {
         });
         change(Arc::make_mut(&mut member));
         if let Some(instance_id) = member.instance_id() {
-            self.static_members.insert(instance_id.into(), Arc::clone(&id));
+            self.static_members
+                .insert(instance_id.into(), Arc::clone(&id));
         }
         self.members.insert(id, member);
     }
 
     fn remove_member(&mut self, member_id: &str) {
-        let Some(member) = self.members.remove(member_id) else { return };
+        let Some(member) = self.members.remove(member_id) else {
+            return;
+        };
         if let Some(instance_id) = member.instance_id()
             && self.static_members.get(instance_id) == Some(&member.id)
         {
@@ -128,13 +136,18 @@ impl State {
     }
 
     /// The members that run in the process of `member`, without it.
-    pub(crate) fn companions<'s>(&'s self, member: &'s Member) -> impl Iterator<Item = &'s Arc<Member>> {
+    pub(crate) fn companions<'s>(
+        &'s self,
+        member: &'s Member,
+    ) -> impl Iterator<Item = &'s Arc<Member>> {
         let others = self.members.values().filter(|other| other.id != member.id);
         others.filter(|other| other.profile.process_id == member.profile.process_id)
     }
 
     /// Whether anybody but `member` runs the task.
     pub(crate) fn is_run_by_others(&self, member: &Member, task: &TaskId) -> bool {
-        self.members.values().any(|other| other.id != member.id && other.runs(task))
+        self.members
+            .values()
+            .any(|other| other.id != member.id && other.runs(task))
     }
 }

@@ -14,11 +14,17 @@ pub(crate) struct Status {
 
 impl Status {
     pub(super) fn stale_topology(member: i32, group: i32) -> Self {
-        Self { code: 0, detail: format!("The member's topology epoch is {member}, the group's {group}.") }
+        Self {
+            code: 0,
+            detail: format!("The member's topology epoch is {member}, the group's {group}."),
+        }
     }
 
     pub(super) fn missing_source_topics(topics: &[&str]) -> Self {
-        Self { code: 1, detail: format!("Source topics are missing: {}.", listed(topics)) }
+        Self {
+            code: 1,
+            detail: format!("Source topics are missing: {}.", listed(topics)),
+        }
     }
 
     pub(super) fn incorrectly_partitioned(detail: String) -> Self {
@@ -26,7 +32,10 @@ impl Status {
     }
 
     pub(super) fn missing_internal_topics(topics: &[&str]) -> Self {
-        Self { code: 3, detail: format!("Internal topics are being created: {}.", listed(topics)) }
+        Self {
+            code: 3,
+            detail: format!("Internal topics are being created: {}.", listed(topics)),
+        }
     }
 
     pub(super) fn shutdown(member_id: &str) -> Self {
@@ -35,38 +44,58 @@ impl Status {
     }
 
     pub(super) fn delayed() -> Self {
-        Self { code: 5, detail: "The assignment waits for more members, or for its interval.".to_owned() }
+        Self {
+            code: 5,
+            detail: "The assignment waits for more members, or for its interval.".to_owned(),
+        }
     }
 
     pub(super) fn missing_client_tags(tags: &[&str]) -> Self {
-        let detail =
-            format!("Client tags that standby tasks are assigned by are missing: {}.", tags.join(", "));
+        let detail = format!(
+            "Client tags that standby tasks are assigned by are missing: {}.",
+            tags.join(", ")
+        );
         Self { code: 6, detail }
     }
 
     /// Codes from 100 on are Klamm's own, and go only to members that ask for help with deployments.
     pub(super) fn helps() -> Self {
-        Self { code: 100, detail: "The coordinator helps with deployments.".to_owned() }
+        Self {
+            code: 100,
+            detail: "The coordinator helps with deployments.".to_owned(),
+        }
     }
 
     pub(super) fn tasks_pending() -> Self {
         Self {
             code: 101,
-            detail: "Tasks are being warmed up here, or others have yet to release them.".to_owned(),
+            detail: "Tasks are being warmed up here, or others have yet to release them."
+                .to_owned(),
         }
     }
 
     pub(super) fn handed_over() -> Self {
-        Self { code: 102, detail: "The member has no task left that another could take.".to_owned() }
+        Self {
+            code: 102,
+            detail: "The member has no task left that another could take.".to_owned(),
+        }
     }
 
     pub(super) fn answer(self) -> response::Status<'static> {
-        response::Status { status_code: self.code, status_detail: self.detail.into() }
+        response::Status {
+            status_code: self.code,
+            status_detail: self.detail.into(),
+        }
     }
 }
 
 fn listed(topics: &[&str]) -> String {
-    let named = topics.iter().take(NAMED_TOPICS_MAX).copied().collect::<Vec<_>>().join(", ");
+    let named = topics
+        .iter()
+        .take(NAMED_TOPICS_MAX)
+        .copied()
+        .collect::<Vec<_>>()
+        .join(", ");
     match topics.len().saturating_sub(NAMED_TOPICS_MAX) {
         0 => named,
         more => format!("{named} and {more} more"),

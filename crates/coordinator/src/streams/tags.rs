@@ -22,8 +22,16 @@ pub(super) const MAY_BE_OLDER: &str = "klamm.may.be.older";
 pub(super) const LEAVING: &str = "klamm.leaving";
 
 /// Returns the value of a tag in a heartbeat.
-pub(super) fn of_request<'r>(request: &'r StreamsGroupHeartbeatRequest<'_>, key: &str) -> Option<&'r str> {
-    request.client_tags.iter().flatten().find(|tag| tag.key == key).map(|tag| &*tag.value)
+pub(super) fn of_request<'r>(
+    request: &'r StreamsGroupHeartbeatRequest<'_>,
+    key: &str,
+) -> Option<&'r str> {
+    request
+        .client_tags
+        .iter()
+        .flatten()
+        .find(|tag| tag.key == key)
+        .map(|tag| &*tag.value)
 }
 
 /// Returns whether the sender of a joining heartbeat asks for help with deployments.
@@ -33,7 +41,11 @@ pub(super) fn asks_for_help(request: &StreamsGroupHeartbeatRequest<'_>) -> bool 
 
 impl Member {
     pub(super) fn tag(&self, key: &str) -> Option<&str> {
-        self.profile.client_tags.iter().find(|tag| tag.key == key).map(|tag| &*tag.value)
+        self.profile
+            .client_tags
+            .iter()
+            .find(|tag| tag.key == key)
+            .map(|tag| &*tag.value)
     }
 
     pub(super) fn asks_for_help(&self) -> bool {
@@ -41,7 +53,8 @@ impl Member {
     }
 
     pub(super) fn can_run(&self, subtopology: &str) -> bool {
-        self.tag(SUBTOPOLOGIES).is_none_or(|ids| ids.split(',').any(|id| id == subtopology))
+        self.tag(SUBTOPOLOGIES)
+            .is_none_or(|ids| ids.split(',').any(|id| id == subtopology))
     }
 }
 
@@ -53,13 +66,16 @@ impl State {
 
     /// Returns whether the member's process is about to close. One thread's word counts for all.
     pub(super) fn is_leaving(&self, member: &Member) -> bool {
-        let says_so =
-            |thread: &Member| thread.tag(LEAVING).is_some() && thread.tag(START) == member.tag(START);
+        let says_so = |thread: &Member| {
+            thread.tag(LEAVING).is_some() && thread.tag(START) == member.tag(START)
+        };
         says_so(member) || self.companions(member).any(|companion| says_so(companion))
     }
 
     /// Returns whether the member lacks a part of the group's topology.
     pub(super) fn is_stale(&self, member: &Member) -> bool {
-        self.topology.as_ref().is_some_and(|topology| member.profile.topology_epoch < topology.epoch)
+        self.topology
+            .as_ref()
+            .is_some_and(|topology| member.profile.topology_epoch < topology.epoch)
     }
 }

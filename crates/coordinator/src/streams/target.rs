@@ -35,18 +35,37 @@ impl Draft<'_> {
         is_due
     }
 
-    pub(super) fn assign(&mut self, group: &StreamsGroup, terms: &Terms, plan: &TopicPlan, now_ms: i64) {
+    pub(super) fn assign(
+        &mut self,
+        group: &StreamsGroup,
+        terms: &Terms,
+        plan: &TopicPlan,
+        now_ms: i64,
+    ) {
         let targets = if self.state.all_ask_for_help() {
             Moves::new(&self.state, group, terms).targets(plan)
         } else {
-            group.kafkas_targets(self.state.members.values().map(|member| &**member), terms, plan)
+            group.kafkas_targets(
+                self.state.members.values().map(|member| &**member),
+                terms,
+                plan,
+            )
         };
         for (member_id, target) in targets {
-            if self.state.targets.get(&member_id).is_none_or(|old| **old != target) {
+            if self
+                .state
+                .targets
+                .get(&member_id)
+                .is_none_or(|old| **old != target)
+            {
                 self.write(record::target(self.group_id, &member_id, &target));
             }
         }
-        self.write(record::target_epoch(self.group_id, self.state.group.epoch, now_ms));
+        self.write(record::target_epoch(
+            self.group_id,
+            self.state.group.epoch,
+            now_ms,
+        ));
     }
 }
 
@@ -61,14 +80,27 @@ impl StreamsGroup {
     ) -> BTreeMap<Arc<str>, Tasks> {
         let tasks = TaskGroup {
             members: members.map(|member| self.runner(member)).collect(),
-            sources: if plan.is_ready() { plan.task_sources() } else { Vec::new() },
+            sources: if plan.is_ready() {
+                plan.task_sources()
+            } else {
+                Vec::new()
+            },
             standby_replicas: terms.standby_replicas.max(0) as usize,
         };
         let target = |(member, assigned): (&TaskRunner, AssignedTasks)| {
-            let target = Tasks { active: assigned.active, standby: assigned.standby, ..Tasks::default() };
+            let target = Tasks {
+                active: assigned.active,
+                standby: assigned.standby,
+                ..Tasks::default()
+            };
             (Arc::clone(&member.id), target)
         };
-        tasks.members.iter().zip(tasks.assign()).map(target).collect()
+        tasks
+            .members
+            .iter()
+            .zip(tasks.assign())
+            .map(target)
+            .collect()
     }
 
     fn runner(&self, member: &Member) -> TaskRunner {
@@ -77,8 +109,16 @@ impl StreamsGroup {
             process_id: member.profile.process_id.as_ref().into(),
             active: member.assigned.active.keys().cloned().collect(),
             // A warm-up task counts as a copy, so that the assignor chooses its member again.
-            standby: member.assigned.standby.union(&member.assigned.warmup).cloned().collect(),
-            offsets: self.task_offsets(&member.id).map(|offsets| offsets.reached.clone()).unwrap_or_default(),
+            standby: member
+                .assigned
+                .standby
+                .union(&member.assigned.warmup)
+                .cloned()
+                .collect(),
+            offsets: self
+                .task_offsets(&member.id)
+                .map(|offsets| offsets.reached.clone())
+                .unwrap_or_default(),
         }
     }
 }

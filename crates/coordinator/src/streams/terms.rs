@@ -29,9 +29,12 @@ pub(crate) struct Terms {
 impl Terms {
     pub(crate) fn of(group_id: &str, broker: &StreamsGroupSettings, cluster: &ClusterView) -> Self {
         let own = cluster.overrides(group_id);
-        let mut session_timeout_ms = broker.session_timeout_ms.with_override(own.streams_session_timeout_ms);
-        let mut heartbeat_interval_ms =
-            broker.heartbeat_interval_ms.with_override(own.streams_heartbeat_interval_ms);
+        let mut session_timeout_ms = broker
+            .session_timeout_ms
+            .with_override(own.streams_session_timeout_ms);
+        let mut heartbeat_interval_ms = broker
+            .heartbeat_interval_ms
+            .with_override(own.streams_heartbeat_interval_ms);
         if let Some(short_ms) = own.streams_short_session_timeout_ms {
             session_timeout_ms = short_ms.max(SHORT_SESSION_MS_MIN);
             heartbeat_interval_ms =
@@ -51,11 +54,15 @@ impl Terms {
                 .initial_rebalance_delay_ms
                 .with_override(own.streams_initial_rebalance_delay_ms)
                 .into(),
-            standby_replicas: broker.standby_replicas.with_override(own.streams_standby_replicas),
+            standby_replicas: broker
+                .standby_replicas
+                .with_override(own.streams_standby_replicas),
             acceptable_recovery_lag: own
                 .streams_acceptable_recovery_lag
                 .unwrap_or(broker.acceptable_recovery_lag),
-            tags: own.streams_rack_aware_tags.unwrap_or_else(|| broker.rack_aware_tags.clone()),
+            tags: own
+                .streams_rack_aware_tags
+                .unwrap_or_else(|| broker.rack_aware_tags.clone()),
         }
     }
 
@@ -65,7 +72,10 @@ impl Terms {
             key: Cow::Borrowed(key),
             value: Cow::Owned(value),
         };
-        let mut configs = vec![config("num.standby.replicas", self.standby_replicas.to_string())];
+        let mut configs = vec![config(
+            "num.standby.replicas",
+            self.standby_replicas.to_string(),
+        )];
         if !self.tags.is_empty() {
             configs.push(config("rack.aware.assignment.tags", self.tags.join(",")));
         }

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use klamm_protocol::messages::streams_group_topology_value::{CopartitionGroup, Subtopology, TopicInfo};
+use klamm_protocol::messages::streams_group_topology_value::{
+    CopartitionGroup, Subtopology, TopicInfo,
+};
 
 use super::error::Refusal;
 use super::status::Status;
@@ -55,7 +57,9 @@ impl TopicPlan {
     }
 
     pub(crate) fn source(&self, subtopology: &str) -> Option<&Arc<PlannedSource>> {
-        self.sources.iter().find(|source| *source.id == *subtopology)
+        self.sources
+            .iter()
+            .find(|source| *source.id == *subtopology)
     }
 }
 
@@ -71,10 +75,17 @@ enum Obstacle {
 /// # Errors
 /// If no topics could make it run.
 pub(crate) fn plan(topology: &Topology, cluster: &ClusterView) -> Result<TopicPlan, Refusal> {
-    let planner = Planner { topology, cluster, decided: BTreeMap::new() };
+    let planner = Planner {
+        topology,
+        cluster,
+        decided: BTreeMap::new(),
+    };
     match planner.plan() {
         Ok(plan) => Ok(plan),
-        Err(Obstacle::Status(status)) => Ok(TopicPlan { problem: Some(status), ..TopicPlan::default() }),
+        Err(Obstacle::Status(status)) => Ok(TopicPlan {
+            problem: Some(status),
+            ..TopicPlan::default()
+        }),
         Err(Obstacle::Refusal(refusal)) => Err(refusal),
     }
 }
@@ -98,12 +109,18 @@ impl<'t> Planner<'t> {
         }
         let mut planned = Vec::new();
         for subtopology in &self.topology.subtopologies {
-            let tasks = sources(subtopology).filter_map(|topic| self.count(topic)).max();
+            let tasks = sources(subtopology)
+                .filter_map(|topic| self.count(topic))
+                .max();
             let tasks = tasks.ok_or_else(|| {
-                invalid(format!("subtopology {} reads no topics", subtopology.subtopology_id))
+                invalid(format!(
+                    "subtopology {} reads no topics",
+                    subtopology.subtopology_id
+                ))
             })?;
             let changelogs = subtopology.state_changelog_topics.iter();
-            self.decided.extend(changelogs.map(|changelog| (&*changelog.name, tasks)));
+            self.decided
+                .extend(changelogs.map(|changelog| (&*changelog.name, tasks)));
             planned.push(Arc::new(PlannedSource {
                 id: subtopology.subtopology_id.as_ref().into(),
                 tasks,
@@ -113,19 +130,28 @@ impl<'t> Planner<'t> {
         }
         planned.sort_by(|left, right| left.id.cmp(&right.id));
         let missing = self.missing()?;
-        let internal = self.internal_topics().map(|topic| (topic.name.as_ref().into(), self.wanted(topic)));
+        let internal = self
+            .internal_topics()
+            .map(|topic| (topic.name.as_ref().into(), self.wanted(topic)));
         Ok(TopicPlan {
             sources: planned,
             internal: internal.collect(),
-            problem: (!missing.is_empty()).then(|| Status::missing_internal_topics(&names(&missing))),
+            problem: (!missing.is_empty())
+                .then(|| Status::missing_internal_topics(&names(&missing))),
             missing,
         })
     }
 
     fn refuse_missing_sources(&self) -> Result<(), Obstacle> {
-        let sources = self.topology.subtopologies.iter().flat_map(|it| &it.source_topics);
-        let missing: BTreeSet<&str> =
-            sources.map(|topic| &**topic).filter(|topic| self.cluster.topic(topic).is_none()).collect();
+        let sources = self
+            .topology
+            .subtopologies
+            .iter()
+            .flat_map(|it| &it.source_topics);
+        let missing: BTreeSet<&str> = sources
+            .map(|topic| &**topic)
+            .filter(|topic| self.cluster.topic(topic).is_none())
+            .collect();
         if missing.is_empty() {
             return Ok(());
         }
@@ -135,7 +161,10 @@ impl<'t> Planner<'t> {
 
     /// The partitions a topic has, or shall have.
     fn count(&self, topic: &str) -> Option<i32> {
-        let existing = self.cluster.topic(topic).map(|topic| topic.partition_count() as i32);
+        let existing = self
+            .cluster
+            .topic(topic)
+            .map(|topic| topic.partition_count() as i32);
         existing.or_else(|| self.decided.get(topic).copied())
     }
 
@@ -143,9 +172,15 @@ impl<'t> Planner<'t> {
     /// so this goes on for as long as it finds anything.
     fn repartition_counts(&self) -> Result<BTreeMap<&'t str, i32>, Obstacle> {
         let subtopologies = &self.topology.subtopologies;
-        let repartitioned = || subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
+        let repartitioned = || {
+            subtopologies
+                .iter()
+                .flat_map(|it| &it.repartition_source_topics)
+        };
         let fixed = repartitioned().filter(|topic| topic.partitions != 0);
-        let mut counts: BTreeMap<&str, i32> = fixed.map(|topic| (&*topic.name, topic.partitions)).collect();
+        let mut counts: BTreeMap<&str, i32> = fixed
+            .map(|topic| (&*topic.name, topic.partitions))
+            .collect();
         loop {
             let mut is_complete = true;
             let before = counts.len();
@@ -164,21 +199,31 @@ impl<'t> Planner<'t> {
                 break;
             }
             if counts.len() == before {
-                return Err(invalid("the partitions of repartition topics depend on themselves".to_owned()));
+                return Err(invalid(
+                    "the partitions of repartition topics depend on themselves".to_owned(),
+                ));
             }
         }
         match repartitioned().find(|topic| !counts.contains_key(&*topic.name)) {
-            Some(unwritten) => {
-                Err(invalid(format!("nothing writes to repartition topic {}", unwritten.name)))
-            }
+            Some(unwritten) => Err(invalid(format!(
+                "nothing writes to repartition topic {}",
+                unwritten.name
+            ))),
             None => Ok(counts),
         }
     }
 
-    fn largest_source(&self, subtopology: &Subtopology<'_>, counts: &BTreeMap<&str, i32>) -> Option<i32> {
+    fn largest_source(
+        &self,
+        subtopology: &Subtopology<'_>,
+        counts: &BTreeMap<&str, i32>,
+    ) -> Option<i32> {
         let repartitioned = subtopology.repartition_source_topics.iter();
         let repartitioned = repartitioned.filter_map(|topic| counts.get(&*topic.name).copied());
-        let external = subtopology.source_topics.iter().filter_map(|topic| self.count(topic));
+        let external = subtopology
+            .source_topics
+            .iter()
+            .filter_map(|topic| self.count(topic));
         repartitioned.chain(external).max()
     }
 
@@ -187,7 +232,11 @@ impl<'t> Planner<'t> {
         if topics.is_empty() {
             return Ok(());
         }
-        let all = self.topology.subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
+        let all = self
+            .topology
+            .subtopologies
+            .iter()
+            .flat_map(|it| &it.repartition_source_topics);
         let (fixed, flexible): (Vec<&TopicInfo<'_>>, Vec<&TopicInfo<'_>>) =
             all.partition(|topic| topic.partitions != 0);
         let is_internal = |topic: &str| fixed.iter().chain(&flexible).any(|it| it.name == topic);
@@ -198,12 +247,17 @@ impl<'t> Planner<'t> {
         } else if !fixed.is_empty() {
             self.same_count(&fixed.iter().map(|topic| &*topic.name).collect::<Vec<_>>())?
         } else {
-            topics.iter().filter_map(|topic| self.count(topic)).max().unwrap_or_default()
+            topics
+                .iter()
+                .filter_map(|topic| self.count(topic))
+                .max()
+                .unwrap_or_default()
         };
         for topic in topics.iter().copied().filter(|topic| is_internal(topic)) {
             if fixed.iter().any(|it| it.name == topic) && self.count(topic) != Some(wanted) {
-                let reason =
-                    format!("Repartition topic {topic} must have {wanted} partitions like its sources.");
+                let reason = format!(
+                    "Repartition topic {topic} must have {wanted} partitions like its sources."
+                );
                 return Err(Obstacle::Status(Status::incorrectly_partitioned(reason)));
             }
             self.decided.insert(topic, wanted);
@@ -216,8 +270,10 @@ impl<'t> Planner<'t> {
         match counts.first() {
             Some(Some(count)) if counts.len() == 1 => Ok(*count),
             _ => {
-                let reason =
-                    format!("Topics {} are read together and differ in partitions.", topics.join(", "));
+                let reason = format!(
+                    "Topics {} are read together and differ in partitions.",
+                    topics.join(", ")
+                );
                 Err(Obstacle::Status(Status::incorrectly_partitioned(reason)))
             }
         }
@@ -225,23 +281,38 @@ impl<'t> Planner<'t> {
 
     fn internal_topics(&self) -> impl Iterator<Item = &'t TopicInfo<'static>> + use<'t> {
         let subtopologies = self.topology.subtopologies.iter();
-        subtopologies.flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics))
+        subtopologies.flat_map(|it| {
+            it.repartition_source_topics
+                .iter()
+                .chain(&it.state_changelog_topics)
+        })
     }
 
     fn wanted(&self, topic: &TopicInfo<'_>) -> i32 {
         let decided = || self.decided.get(&*topic.name).copied().unwrap_or_default();
-        if topic.partitions == 0 { decided() } else { topic.partitions }
+        if topic.partitions == 0 {
+            decided()
+        } else {
+            topic.partitions
+        }
     }
 
     fn missing(&self) -> Result<Vec<CreatableTopic<'static>>, Obstacle> {
         let mut missing: BTreeMap<&str, CreatableTopic<'static>> = BTreeMap::new();
         for topic in self.internal_topics() {
             let wanted = self.wanted(topic);
-            match self.cluster.topic(&topic.name).map(|existing| existing.partition_count() as i32) {
+            match self
+                .cluster
+                .topic(&topic.name)
+                .map(|existing| existing.partition_count() as i32)
+            {
                 None => _ = missing.insert(&topic.name, creatable(topic, wanted)),
                 Some(count) if count == wanted => {}
                 Some(count) => {
-                    let reason = format!("Topic {} must have {wanted} partitions, not {count}.", topic.name);
+                    let reason = format!(
+                        "Topic {} must have {wanted} partitions, not {count}.",
+                        topic.name
+                    );
                     return Err(Obstacle::Status(Status::incorrectly_partitioned(reason)));
                 }
             }
@@ -265,24 +336,40 @@ fn copartitioned<'t>(
 ) -> Result<BTreeSet<&'t str>, Obstacle> {
     let place = |index: &i16| usize::try_from(*index).ok();
     let external = group.source_topics.iter();
-    let external = external.map(|index| subtopology.source_topics.get(place(index)?).map(|topic| &**topic));
+    let external = external.map(|index| {
+        subtopology
+            .source_topics
+            .get(place(index)?)
+            .map(|topic| &**topic)
+    });
     let internal = group.repartition_source_topics.iter();
-    let internal = internal
-        .map(|index| subtopology.repartition_source_topics.get(place(index)?).map(|topic| &*topic.name));
+    let internal = internal.map(|index| {
+        subtopology
+            .repartition_source_topics
+            .get(place(index)?)
+            .map(|topic| &*topic.name)
+    });
     let topics: Option<BTreeSet<&str>> = external.chain(internal).collect();
     topics.ok_or(Obstacle::Refusal(Refusal::BrokenTopology))
 }
 
 /// Without a replication factor of its own, a topic gets the broker's default.
 fn creatable(topic: &TopicInfo<'_>, num_partitions: i32) -> CreatableTopic<'static> {
-    let configs = topic.topic_configs.iter().map(|config| CreatableTopicConfig {
-        name: config.key.to_string().into(),
-        value: Some(config.value.to_string().into()),
-    });
+    let configs = topic
+        .topic_configs
+        .iter()
+        .map(|config| CreatableTopicConfig {
+            name: config.key.to_string().into(),
+            value: Some(config.value.to_string().into()),
+        });
     CreatableTopic {
         name: topic.name.to_string().into(),
         num_partitions,
-        replication_factor: if topic.replication_factor == 0 { -1 } else { topic.replication_factor },
+        replication_factor: if topic.replication_factor == 0 {
+            -1
+        } else {
+            topic.replication_factor
+        },
         configs: configs.collect(),
         ..CreatableTopic::default()
     }

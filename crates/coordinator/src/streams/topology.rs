@@ -23,13 +23,20 @@ fn texts(texts: &[Cow<'_, str>]) -> Vec<Cow<'static, str>> {
 
 /// A topology as its record keeps it.
 pub(super) fn from_request(topology: &request::Topology<'_>) -> Result<Topology, Refusal> {
-    let mut ids: Vec<&str> = topology.subtopologies.iter().map(|it| &*it.subtopology_id).collect();
+    let mut ids: Vec<&str> = topology
+        .subtopologies
+        .iter()
+        .map(|it| &*it.subtopology_id)
+        .collect();
     ids.sort_unstable();
     if ids.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(Refusal::BrokenTopology);
     }
     let subtopologies = topology.subtopologies.iter().map(subtopology).collect();
-    Ok(Topology { epoch: topology.epoch, subtopologies })
+    Ok(Topology {
+        epoch: topology.epoch,
+        subtopologies,
+    })
 }
 
 fn subtopology(given: &request::Subtopology<'_>) -> Subtopology<'static> {
@@ -42,16 +49,30 @@ fn subtopology(given: &request::Subtopology<'_>) -> Subtopology<'static> {
         subtopology_id: text(&given.subtopology_id),
         source_topics: texts(&given.source_topics),
         source_topic_regex: texts(&given.source_topic_regex),
-        state_changelog_topics: given.state_changelog_topics.iter().map(topic_info).collect(),
+        state_changelog_topics: given
+            .state_changelog_topics
+            .iter()
+            .map(topic_info)
+            .collect(),
         repartition_sink_topics: texts(&given.repartition_sink_topics),
-        repartition_source_topics: given.repartition_source_topics.iter().map(topic_info).collect(),
-        copartition_groups: given.copartition_groups.iter().map(copartition_group).collect(),
+        repartition_source_topics: given
+            .repartition_source_topics
+            .iter()
+            .map(topic_info)
+            .collect(),
+        copartition_groups: given
+            .copartition_groups
+            .iter()
+            .map(copartition_group)
+            .collect(),
     }
 }
 
 fn topic_info(topic: &request::TopicInfo<'_>) -> TopicInfo<'static> {
-    let config =
-        |config: &request::KeyValue<'_>| TopicConfig { key: text(&config.key), value: text(&config.value) };
+    let config = |config: &request::KeyValue<'_>| TopicConfig {
+        key: text(&config.key),
+        value: text(&config.value),
+    };
     TopicInfo {
         name: text(&topic.name),
         partitions: topic.partitions,
@@ -71,19 +92,32 @@ pub(super) fn is_same(left: &Topology, right: &Topology) -> bool {
 /// The topics that a subtopology reads: those of others, and those that the application repartitions its data
 /// through.
 pub(super) fn sources<'t>(subtopology: &'t Subtopology<'_>) -> impl Iterator<Item = &'t str> {
-    let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &*topic.name);
-    subtopology.source_topics.iter().map(|topic| &**topic).chain(repartitioned)
+    let repartitioned = subtopology
+        .repartition_source_topics
+        .iter()
+        .map(|topic| &*topic.name);
+    subtopology
+        .source_topics
+        .iter()
+        .map(|topic| &**topic)
+        .chain(repartitioned)
 }
 
 /// Everything that has to exist for the topology to run.
 pub(super) fn required_topics(topology: &Topology) -> impl Iterator<Item = &str> {
     topology.subtopologies.iter().flat_map(|subtopology| {
-        let changelogs = subtopology.state_changelog_topics.iter().map(|topic| &*topic.name);
+        let changelogs = subtopology
+            .state_changelog_topics
+            .iter()
+            .map(|topic| &*topic.name);
         sources(subtopology).chain(changelogs)
     })
 }
 
 /// The subtopology that reads a topic.
 pub(super) fn reader<'t>(topology: &'t Topology, topic: &str) -> Option<&'t Subtopology<'static>> {
-    topology.subtopologies.iter().find(|subtopology| sources(subtopology).any(|source| source == topic))
+    topology
+        .subtopologies
+        .iter()
+        .find(|subtopology| sources(subtopology).any(|source| source == topic))
 }

@@ -32,7 +32,8 @@ impl Changes {
 
     fn push(&mut self, id: Arc<str>, next: Option<Transaction>) {
         let topics = next.iter().flat_map(|next| &next.partitions);
-        let topics = topics.map(|(name, indexes)| name.len() + size_of::<i32>() * (indexes.len() + 2));
+        let topics =
+            topics.map(|(name, indexes)| name.len() + size_of::<i32>() * (indexes.len() + 2));
         self.bytes += RECORD_OVERHEAD_BYTES + id.len() + topics.sum::<usize>();
         self.changes.push((id, next));
     }
@@ -61,16 +62,29 @@ impl TransactionShard {
         if self.phase != Phase::Active {
             return TransactionStep::default();
         }
-        let overdue = self.waiting.iter_mut().find(|waiting| waiting.answer.is_some());
+        let overdue = self
+            .waiting
+            .iter_mut()
+            .find(|waiting| waiting.answer.is_some());
         if let Some(overdue) = overdue.filter(|waiting| waiting.deadline_ms <= now.monotonic_ms) {
             // The change may still be committed: the id stays busy until that is known.
-            let answers = overdue.answer.take().map(|TransactionAnswer { request, response }| {
-                let response = response.into_failure(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-                TransactionAnswer { request, response }
-            });
-            return TransactionStep { answers: answers.into_iter().collect(), write: None };
+            let answers = overdue
+                .answer
+                .take()
+                .map(|TransactionAnswer { request, response }| {
+                    let response = response.into_failure(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+                    TransactionAnswer { request, response }
+                });
+            return TransactionStep {
+                answers: answers.into_iter().collect(),
+                write: None,
+            };
         }
-        if self.agenda.first().is_some_and(|(due_ms, _)| *due_ms <= now.monotonic_ms) {
+        if self
+            .agenda
+            .first()
+            .is_some_and(|(due_ms, _)| *due_ms <= now.monotonic_ms)
+        {
             return self.go_on(now);
         }
         if self.next_timeout_check_ms <= now.monotonic_ms {
@@ -78,14 +92,21 @@ impl TransactionShard {
             if !timed_out.is_full() {
                 self.plan_timeout_check(now);
             }
-            return TransactionStep { answers: Vec::new(), write: self.write(timed_out.changes, None) };
+            return TransactionStep {
+                answers: Vec::new(),
+                write: self.write(timed_out.changes, None),
+            };
         }
         if self.next_expiry_ms <= now.monotonic_ms {
             let expired = self.expire(now);
             if !expired.is_full() {
-                self.next_expiry_ms = now.monotonic_ms + self.settings.transaction_remove_expired_interval_ms;
+                self.next_expiry_ms =
+                    now.monotonic_ms + self.settings.transaction_remove_expired_interval_ms;
             }
-            return TransactionStep { answers: Vec::new(), write: self.write(expired.changes, None) };
+            return TransactionStep {
+                answers: Vec::new(),
+                write: self.write(expired.changes, None),
+            };
         }
         TransactionStep::default()
     }
@@ -94,10 +115,18 @@ impl TransactionShard {
     fn go_on(&mut self, now: Moment) -> TransactionStep {
         let mut completed = Changes::default();
         while !completed.is_full()
-            && self.agenda.first().is_some_and(|(due_ms, _)| *due_ms <= now.monotonic_ms)
+            && self
+                .agenda
+                .first()
+                .is_some_and(|(due_ms, _)| *due_ms <= now.monotonic_ms)
         {
-            let Some((_, id)) = self.agenda.pop_first() else { break };
-            let entry = self.transactions.get(&id).filter(|entry| entry.is_decided());
+            let Some((_, id)) = self.agenda.pop_first() else {
+                break;
+            };
+            let entry = self
+                .transactions
+                .get(&id)
+                .filter(|entry| entry.is_decided());
             let Some(entry) = entry else { continue };
             match entry.current.partitions.is_empty() {
                 true => completed.push(id, Some(entry.current.completed(now.wall_ms))),
@@ -105,24 +134,33 @@ impl TransactionShard {
             }
         }
         let answers = self.hand_out_markers().into_iter().collect();
-        TransactionStep { answers, write: self.write(completed.changes, None) }
+        TransactionStep {
+            answers,
+            write: self.write(completed.changes, None),
+        }
     }
 
     /// Plans the next look for timed-out transactions: after the interval, or when a short one is due.
     pub(super) fn plan_timeout_check(&mut self, now: Moment) {
         let regular_ms = now.monotonic_ms + self.settings.transaction_abort_timed_out_interval_ms;
-        let early = self.transactions.values().filter_map(|entry| self.early_check_ms(&entry.current, now));
+        let early = self
+            .transactions
+            .values()
+            .filter_map(|entry| self.early_check_ms(&entry.current, now));
         self.next_timeout_check_ms = early.fold(regular_ms, i64::min);
     }
 
     /// Returns when an open transaction times out, if its timeout is shorter than the interval between looks.
     /// Its producer has asked for a quick end, and readers would otherwise wait many times as long.
     pub(super) fn early_check_ms(&self, transaction: &Transaction, now: Moment) -> Option<i64> {
-        let is_short =
-            i64::from(transaction.timeout_ms) < self.settings.transaction_abort_timed_out_interval_ms;
+        let is_short = i64::from(transaction.timeout_ms)
+            < self.settings.transaction_abort_timed_out_interval_ms;
         let deadline_ms = transaction.deadline_ms().filter(|_| is_short)?;
         let left_ms = deadline_ms.saturating_sub(now.wall_ms).saturating_add(1);
-        Some(now.monotonic_ms.saturating_add(left_ms.max(TIMEOUT_CHECK_PAUSE_MS_MIN)))
+        Some(
+            now.monotonic_ms
+                .saturating_add(left_ms.max(TIMEOUT_CHECK_PAUSE_MS_MIN)),
+        )
     }
 
     /// Transactions that take too long are aborted, and their producers fenced.
@@ -145,8 +183,8 @@ impl TransactionShard {
     fn expire(&self, now: Moment) -> Changes {
         let expired_before_ms = now.wall_ms - self.settings.transactional_id_expiration_ms;
         let idle = self.transactions.iter().filter(|(_, entry)| {
-            let is_open =
-                entry.current.state == TransactionState::Ongoing || entry.current.state.is_prepared();
+            let is_open = entry.current.state == TransactionState::Ongoing
+                || entry.current.state.is_prepared();
             entry.busy == Busy::No && !is_open && entry.current.last_update_ms <= expired_before_ms
         });
         Changes::of(idle.map(|(id, _)| (Arc::clone(id), None)))

@@ -65,11 +65,14 @@ impl TransactionShard {
     /// While the shard does not know them all.
     pub fn list(&self) -> Result<impl Iterator<Item = ListedTransaction<'_>>, ErrorCode> {
         self.unavailable().map_or(Ok(()), Err)?;
-        Ok(self.transactions.iter().map(|(id, entry)| ListedTransaction {
-            transactional_id: id,
-            state: entry.current.state,
-            start_ms: entry.current.start_ms,
-            producer_id: entry.current.producer_id,
-        }))
+        Ok(self
+            .transactions
+            .iter()
+            .map(|(id, entry)| ListedTransaction {
+                transactional_id: id,
+                state: entry.current.state,
+                start_ms: entry.current.start_ms,
+                producer_id: entry.current.producer_id,
+            }))
     }
 }

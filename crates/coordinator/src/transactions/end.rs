@@ -7,7 +7,9 @@ use klamm_protocol::ErrorCode;
 
 use super::TransactionShard;
 use super::step::{TransactionResponse, TransactionStep, TransactionalProducer};
-use super::transaction::{Ending, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Transaction, TransactionState};
+use super::transaction::{
+    Ending, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Transaction, TransactionState,
+};
 use crate::answer::RequestContext;
 use crate::moment::Moment;
 
@@ -48,18 +50,21 @@ impl TransactionShard {
             true => (current.producer_id, current.producer_epoch),
             false => (NO_PRODUCER_ID, NO_PRODUCER_EPOCH),
         };
-        let answer =
-            |response| TransactionStep::answer(context.request, TransactionResponse::Producer(response));
+        let answer = |response| {
+            TransactionStep::answer(context.request, TransactionResponse::Producer(response))
+        };
         match decided {
             Ok(Decision::End(next)) => {
                 // The response is sent when the decision is committed, before the markers are
                 // written. It already has the id and epoch of the producer's next transaction.
-                let response = TransactionResponse::Producer(Ok(told(&next.completed(context.now.wall_ms))));
+                let response =
+                    TransactionResponse::Producer(Ok(told(&next.completed(context.now.wall_ms))));
                 self.change_for_client(context, producer.transactional_id, next, response)
             }
-            Ok(Decision::Repeated) => {
-                answer(self.entry(producer.transactional_id).map(|entry| told(&entry.current)))
-            }
+            Ok(Decision::Repeated) => answer(
+                self.entry(producer.transactional_id)
+                    .map(|entry| told(&entry.current)),
+            ),
             Err(error) => answer(Err(error)),
         }
     }
@@ -78,7 +83,8 @@ impl TransactionShard {
         let current = &entry.current;
         // A retry carries the epoch from before the end. If that end used up the epochs, it carries
         // the previous producer id.
-        let follows_epoch = i32::from(current.producer_epoch) == i32::from(producer.producer_epoch) + 1;
+        let follows_epoch =
+            i32::from(current.producer_epoch) == i32::from(producer.producer_epoch) + 1;
         let follows_id = current.previous_producer_id == producer.producer_id
             && producer.producer_epoch == i16::MAX - 1
             && current.producer_epoch == 0;
@@ -86,7 +92,10 @@ impl TransactionShard {
             return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
         }
         let is_repeated = follows_epoch || follows_id;
-        let is_open = matches!(current.state, TransactionState::Ongoing | TransactionState::Empty);
+        let is_open = matches!(
+            current.state,
+            TransactionState::Ongoing | TransactionState::Empty
+        );
         if current.producer_epoch != producer.producer_epoch && (is_open || !is_repeated) {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
@@ -112,7 +121,10 @@ impl TransactionShard {
                     true => unused_producer_id.ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?,
                     false => NO_PRODUCER_ID,
                 };
-                Ok(Decision::End(current.prepared(&Ending { next_producer_id, ..ending })))
+                Ok(Decision::End(current.prepared(&Ending {
+                    next_producer_id,
+                    ..ending
+                })))
             }
         }
     }
@@ -142,14 +154,31 @@ impl TransactionShard {
     }
 
     /// Returns an open transaction as aborted, with a higher epoch that fences its producer.
-    pub(super) fn fence(&self, current: &Transaction, next_producer_id: i64, now: Moment) -> Transaction {
+    pub(super) fn fence(
+        &self,
+        current: &Transaction,
+        next_producer_id: i64,
+        now: Moment,
+    ) -> Transaction {
         let raises_epoch = self.transaction_version >= EPOCH_BUMP_SINCE;
         let ending = Ending {
             is_commit: false,
-            client_version: if raises_epoch { self.transaction_version } else { 0 },
-            next_producer_id: if raises_epoch { next_producer_id } else { NO_PRODUCER_ID },
+            client_version: if raises_epoch {
+                self.transaction_version
+            } else {
+                0
+            },
+            next_producer_id: if raises_epoch {
+                next_producer_id
+            } else {
+                NO_PRODUCER_ID
+            },
             now_ms: now.wall_ms,
         };
-        if raises_epoch { current.prepared(&ending) } else { current.fenced().prepared(&ending) }
+        if raises_epoch {
+            current.prepared(&ending)
+        } else {
+            current.fenced().prepared(&ending)
+        }
     }
 }

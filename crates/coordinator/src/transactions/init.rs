@@ -29,7 +29,10 @@ impl TransactionShard {
         let (next, response) = match self.decide_init(context.now, request) {
             Ok(decided) => decided,
             Err(error) => {
-                return TransactionStep::answer(context.request, TransactionResponse::Producer(Err(error)));
+                return TransactionStep::answer(
+                    context.request,
+                    TransactionResponse::Producer(Err(error)),
+                );
             }
         };
         let id: Arc<str> = match self.transactions.get_key_value(request.transactional_id) {
@@ -40,7 +43,8 @@ impl TransactionShard {
         // and `append_failed` removes it again.
         if !self.transactions.contains_key(&id) {
             let current = Transaction::new(next.producer_id, context.now.wall_ms);
-            self.transactions.insert(Arc::clone(&id), Entry::new(current));
+            self.transactions
+                .insert(Arc::clone(&id), Entry::new(current));
         }
         self.change(&id, next, context.request, response)
     }
@@ -61,15 +65,26 @@ impl TransactionShard {
                 &created
             }
         };
-        if request.expected.is_some_and(|expected| !current.may_be_of(expected)) {
+        if request
+            .expected
+            .is_some_and(|expected| !current.may_be_of(expected))
+        {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
         if current.state == TransactionState::Ongoing {
-            let next = self.fence(current, request.unused_producer_id.unwrap_or(NO_PRODUCER_ID), now);
-            return Ok((next, TransactionResponse::Producer(Err(ErrorCode::CONCURRENT_TRANSACTIONS))));
+            let next = self.fence(
+                current,
+                request.unused_producer_id.unwrap_or(NO_PRODUCER_ID),
+                now,
+            );
+            return Ok((
+                next,
+                TransactionResponse::Producer(Err(ErrorCode::CONCURRENT_TRANSACTIONS)),
+            ));
         }
         let expected = request.expected.map(|(_, epoch)| epoch);
-        let is_last = |epoch| epoch == current.producer_epoch || epoch == current.last_producer_epoch;
+        let is_last =
+            |epoch| epoch == current.producer_epoch || epoch == current.last_producer_epoch;
         let next = if current.is_epoch_exhausted() && expected.is_none_or(is_last) {
             let producer_id = unused_producer_id(request)?;
             current.rotated(producer_id, timeout_ms, expected.is_some(), now.wall_ms)
@@ -106,5 +121,7 @@ impl TransactionShard {
 /// Returns the producer id that the driver has supplied. Without one the client is told to try
 /// again.
 fn unused_producer_id(request: &InitTransactionalProducer<'_>) -> Result<i64, ErrorCode> {
-    request.unused_producer_id.ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+    request
+        .unused_producer_id
+        .ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
 }

@@ -16,11 +16,20 @@ use crate::moment::Moment;
 impl TransactionShard {
     /// The write of the last step is in the log, its first record at `base_offset`.
     pub fn appended(&mut self, write: TransactionWrite, base_offset: i64, now: Moment) {
-        let TransactionWrite { records, changes, answer } = write;
+        let TransactionWrite {
+            records,
+            changes,
+            answer,
+        } = write;
         debug_assert_eq!(records.len(), changes.len(), "each change has one record");
         self.written_end = base_offset + records.len() as i64;
         let deadline_ms = now.monotonic_ms + self.settings.request_timeout_ms;
-        self.waiting.push_back(Waiting { end_offset: self.written_end, deadline_ms, changes, answer });
+        self.waiting.push_back(Waiting {
+            end_offset: self.written_end,
+            deadline_ms,
+            changes,
+            answer,
+        });
     }
 
     /// The write of the last step could not be appended, for `error`: nothing has changed.
@@ -39,7 +48,9 @@ impl TransactionShard {
             }
         }
         for (id, _) in write.changes {
-            let Some(entry) = self.transactions.get_mut(&id) else { continue };
+            let Some(entry) = self.transactions.get_mut(&id) else {
+                continue;
+            };
             entry.busy = Busy::No;
             if entry.current.state.is_prepared() {
                 self.agenda.insert((retry_ms, id));
@@ -59,9 +70,16 @@ impl TransactionShard {
     pub fn committed(&mut self, end_offset: i64, now: Moment) -> Vec<TransactionAnswer> {
         self.committed_end = self.committed_end.max(end_offset.min(self.written_end));
         let mut answers = Vec::new();
-        while self.waiting.front().is_some_and(|first| first.end_offset <= self.committed_end) {
+        while self
+            .waiting
+            .front()
+            .is_some_and(|first| first.end_offset <= self.committed_end)
+        {
             if let Some(waiting) = self.waiting.pop_front() {
-                waiting.changes.into_iter().for_each(|(id, next)| self.apply(id, next, now));
+                waiting
+                    .changes
+                    .into_iter()
+                    .for_each(|(id, next)| self.apply(id, next, now));
                 answers.extend(waiting.answer);
             }
         }
@@ -85,9 +103,18 @@ impl TransactionShard {
         if let Some(check_ms) = self.early_check_ms(&next, now) {
             self.next_timeout_check_ms = self.next_timeout_check_ms.min(check_ms);
         }
-        let continued = self.transactions.get(&id).filter(|_| next.state == TransactionState::Ongoing);
+        let continued = self
+            .transactions
+            .get(&id)
+            .filter(|_| next.state == TransactionState::Ongoing);
         let seen_open_ms = continued.and_then(|entry| entry.seen_open_ms);
-        self.transactions.insert(id, Entry { seen_open_ms, ..Entry::new(next) });
+        self.transactions.insert(
+            id,
+            Entry {
+                seen_open_ms,
+                ..Entry::new(next)
+            },
+        );
     }
 
     /// Writes what becomes of one id, and answers when that is committed.
@@ -100,7 +127,10 @@ impl TransactionShard {
     ) -> TransactionStep {
         let answer = Some(TransactionAnswer { request, response });
         let write = self.write(vec![(Arc::clone(id), Some(next))], answer);
-        TransactionStep { answers: Vec::new(), write }
+        TransactionStep {
+            answers: Vec::new(),
+            write,
+        }
     }
 
     /// The same for a change that a producer's request makes, in the transaction version that it speaks. The
@@ -123,8 +153,13 @@ impl TransactionShard {
             return self.change(&id, next, context.request, response);
         }
         let until_ms = context.now.monotonic_ms + i64::from(next.timeout_ms);
-        self.transactions.entry(id).and_modify(|entry| entry.busy = Busy::Refused { until_ms });
-        TransactionStep::answer(context.request, response.into_failure(ErrorCode::UNSUPPORTED_VERSION))
+        self.transactions
+            .entry(id)
+            .and_modify(|entry| entry.busy = Busy::Refused { until_ms });
+        TransactionStep::answer(
+            context.request,
+            response.into_failure(ErrorCode::UNSUPPORTED_VERSION),
+        )
     }
 
     /// One write of several changes; `None` if there are none.
@@ -141,9 +176,17 @@ impl TransactionShard {
             if let Some(entry) = self.transactions.get_mut(id) {
                 entry.busy = Busy::Writing;
             }
-            records.push(TransactionRecord::new(id, next.as_ref(), self.transaction_version));
+            records.push(TransactionRecord::new(
+                id,
+                next.as_ref(),
+                self.transaction_version,
+            ));
         }
-        Some(TransactionWrite { records, changes, answer })
+        Some(TransactionWrite {
+            records,
+            changes,
+            answer,
+        })
     }
 
     /// Replays one record as it lies in the log. Records of unknown kinds and versions are left alone, as
@@ -153,7 +196,10 @@ impl TransactionShard {
     /// If the key or the value of a known kind cannot be read.
     pub fn replay_bytes(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         let is_unknown = |error: &DecodeError| {
-            matches!(error.kind(), DecodeErrorKind::UnknownRecord(_) | DecodeErrorKind::UnknownVersion { .. })
+            matches!(
+                error.kind(),
+                DecodeErrorKind::UnknownRecord(_) | DecodeErrorKind::UnknownVersion { .. }
+            )
         };
         let TransactionKey::TransactionLog(key) = match TransactionKey::decode(key) {
             Err(error) if is_unknown(&error) => return Ok(()),
@@ -169,7 +215,8 @@ impl TransactionShard {
         };
         if let Some(current) = Transaction::from_value(&value) {
             let entry = Entry::new(current);
-            self.transactions.insert(key.transactional_id.as_ref().into(), entry);
+            self.transactions
+                .insert(key.transactional_id.as_ref().into(), entry);
         }
         Ok(())
     }

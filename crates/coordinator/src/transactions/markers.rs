@@ -14,14 +14,23 @@ impl TransactionShard {
     /// answered with NOT_COORDINATOR.
     pub fn take_markers(&mut self, context: &RequestContext<'_>) -> TransactionStep {
         if let Some(error) = self.unavailable() {
-            return TransactionStep::answer(context.request, TransactionResponse::Markers(Err(error)));
+            return TransactionStep::answer(
+                context.request,
+                TransactionResponse::Markers(Err(error)),
+            );
         }
-        let replaced = self.sender.replace(context.request).map(|request| TransactionAnswer {
-            request,
-            response: TransactionResponse::Markers(Err(ErrorCode::NOT_COORDINATOR)),
-        });
+        let replaced = self
+            .sender
+            .replace(context.request)
+            .map(|request| TransactionAnswer {
+                request,
+                response: TransactionResponse::Markers(Err(ErrorCode::NOT_COORDINATOR)),
+            });
         TransactionStep {
-            answers: replaced.into_iter().chain(self.hand_out_markers()).collect(),
+            answers: replaced
+                .into_iter()
+                .chain(self.hand_out_markers())
+                .collect(),
             write: None,
         }
     }
@@ -35,10 +44,14 @@ impl TransactionShard {
         let count = self.unsent.len().min(MARKERS_TAKEN_MAX);
         let taken: Vec<_> = self.unsent.drain(..count).collect();
         let markers = taken.into_iter().filter_map(|id| {
-            let current = &self.transactions.get(&id).filter(|entry| entry.is_decided())?.current;
+            let current = &self
+                .transactions
+                .get(&id)
+                .filter(|entry| entry.is_decided())?
+                .current;
             let partitions = current.partitions.iter();
-            let partitions =
-                partitions.flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)));
+            let partitions = partitions
+                .flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)));
             Some(TransactionMarkers {
                 producer_id: current.producer_id,
                 producer_epoch: current.producer_epoch,
@@ -63,29 +76,36 @@ impl TransactionShard {
         let mut completed = Vec::new();
         // Markers of an earlier epoch may be those of an earlier transaction: below transaction
         // version 2, the producer's epoch does not tell them apart.
-        for outcome in
-            outcomes.into_iter().filter(|outcome| outcome.coordinator_epoch == self.coordinator_epoch)
+        for outcome in outcomes
+            .into_iter()
+            .filter(|outcome| outcome.coordinator_epoch == self.coordinator_epoch)
         {
             let entry = self.transactions.get_mut(&outcome.transactional_id);
-            let Some(entry) = entry.filter(|entry| entry.is_decided()) else { continue };
+            let Some(entry) = entry.filter(|entry| entry.is_decided()) else {
+                continue;
+            };
             let current = &mut entry.current;
-            if (current.producer_id, current.producer_epoch) != (outcome.producer_id, outcome.producer_epoch)
+            if (current.producer_id, current.producer_epoch)
+                != (outcome.producer_id, outcome.producer_epoch)
             {
                 continue;
             }
             // This progress is not stored. The next coordinator sends all markers again, which does
             // no harm.
             for (topic, index) in &outcome.written {
-                let Some(indexes) = current.partitions.get_mut(topic) else { continue };
+                let Some(indexes) = current.partitions.get_mut(topic) else {
+                    continue;
+                };
                 indexes.remove(index);
                 if indexes.is_empty() {
                     current.partitions.remove(topic);
                 }
             }
             match current.partitions.is_empty() {
-                true => {
-                    completed.push((outcome.transactional_id, Some(current.completed(context.now.wall_ms))))
-                }
+                true => completed.push((
+                    outcome.transactional_id,
+                    Some(current.completed(context.now.wall_ms)),
+                )),
                 false => {
                     let retry_ms = context.now.monotonic_ms + TRANSACTION_RETRY_MS;
                     self.agenda.insert((retry_ms, outcome.transactional_id));
@@ -93,7 +113,13 @@ impl TransactionShard {
             }
         }
         let response = TransactionResponse::Done(ErrorCode::NONE);
-        let answers = vec![TransactionAnswer { request: context.request, response }];
-        TransactionStep { answers, write: self.write(completed, None) }
+        let answers = vec![TransactionAnswer {
+            request: context.request,
+            response,
+        }];
+        TransactionStep {
+            answers,
+            write: self.write(completed, None),
+        }
     }
 }

@@ -40,8 +40,8 @@ pub use describe::{ListedTransaction, TransactionDescription};
 pub use record::TransactionRecord;
 pub use settings::TransactionSettings;
 pub use step::{
-    InitTransactionalProducer, TransactionAnswer, TransactionMarkers, TransactionResponse, TransactionStep,
-    TransactionWrite, TransactionalProducer, WrittenMarkers,
+    InitTransactionalProducer, TransactionAnswer, TransactionMarkers, TransactionResponse,
+    TransactionStep, TransactionWrite, TransactionalProducer, WrittenMarkers,
 };
 pub use transaction::TransactionState;
 
@@ -121,7 +121,11 @@ struct Waiting {
 
 impl Entry {
     fn new(current: Transaction) -> Self {
-        Self { current, busy: Busy::No, seen_open_ms: None }
+        Self {
+            current,
+            busy: Busy::No,
+            seen_open_ms: None,
+        }
     }
 
     /// Whether the transaction has been open for longer than its producer allowed, by either clock.
@@ -176,7 +180,11 @@ impl TransactionShard {
 
     /// This broker became the partition's leader in this epoch and begins to replay it.
     pub fn start_loading(&mut self, leader_epoch: i32) {
-        debug_assert_eq!(self.phase, Phase::Inactive, "a shard is unloaded before it is loaded again");
+        debug_assert_eq!(
+            self.phase,
+            Phase::Inactive,
+            "a shard is unloaded before it is loaded again"
+        );
         self.phase = Phase::Loading;
         self.coordinator_epoch = leader_epoch;
     }
@@ -194,9 +202,15 @@ impl TransactionShard {
         self.written_end = end_offset;
         self.committed_end = end_offset;
         self.plan_timeout_check(now);
-        self.next_expiry_ms = now.monotonic_ms + self.settings.transaction_remove_expired_interval_ms;
-        let decided = self.transactions.iter().filter(|(_, entry)| entry.current.state.is_prepared());
-        self.agenda = decided.map(|(id, _)| (now.monotonic_ms, Arc::clone(id))).collect();
+        self.next_expiry_ms =
+            now.monotonic_ms + self.settings.transaction_remove_expired_interval_ms;
+        let decided = self
+            .transactions
+            .iter()
+            .filter(|(_, entry)| entry.current.state.is_prepared());
+        self.agenda = decided
+            .map(|(id, _)| (now.monotonic_ms, Arc::clone(id)))
+            .collect();
     }
 
     /// Drops the state after this broker has lost the partition. Returns NOT_COORDINATOR for every
@@ -204,11 +218,16 @@ impl TransactionShard {
     #[must_use]
     pub fn unload(&mut self) -> Vec<TransactionAnswer> {
         let emptied = std::mem::replace(self, Self::new(self.settings.clone()));
-        let waiting = emptied.waiting.into_iter().filter_map(|waiting| waiting.answer);
-        let refused = waiting.map(|TransactionAnswer { request, response }| TransactionAnswer {
-            request,
-            response: response.into_failure(ErrorCode::NOT_COORDINATOR),
-        });
+        let waiting = emptied
+            .waiting
+            .into_iter()
+            .filter_map(|waiting| waiting.answer);
+        let refused = waiting.map(
+            |TransactionAnswer { request, response }| TransactionAnswer {
+                request,
+                response: response.into_failure(ErrorCode::NOT_COORDINATOR),
+            },
+        );
         let sender = emptied.sender.map(|request| TransactionAnswer {
             request,
             response: TransactionResponse::Markers(Err(ErrorCode::NOT_COORDINATOR)),
@@ -229,7 +248,9 @@ impl TransactionShard {
     /// coordinator any more, so the client is sent to look for it.
     fn busy_error(&self, now: Moment) -> ErrorCode {
         match self.waiting.front() {
-            Some(oldest) if oldest.deadline_ms <= now.monotonic_ms => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            Some(oldest) if oldest.deadline_ms <= now.monotonic_ms => {
+                ErrorCode::COORDINATOR_NOT_AVAILABLE
+            }
             _ => ErrorCode::CONCURRENT_TRANSACTIONS,
         }
     }
@@ -240,7 +261,9 @@ impl TransactionShard {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         self.unavailable().map_or(Ok(()), Err)?;
-        self.transactions.get(transactional_id).ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
+        self.transactions
+            .get(transactional_id)
+            .ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
     }
 
     /// Checks everything that always holds.
@@ -248,13 +271,30 @@ impl TransactionShard {
     /// # Panics
     /// If something does not.
     pub fn check_invariants(&self) {
-        assert!(self.committed_end <= self.written_end, "committed what is not written");
-        assert!(self.waiting.iter().is_sorted_by_key(|waiting| waiting.end_offset), "waiting out of order");
+        assert!(
+            self.committed_end <= self.written_end,
+            "committed what is not written"
+        );
+        assert!(
+            self.waiting
+                .iter()
+                .is_sorted_by_key(|waiting| waiting.end_offset),
+            "waiting out of order"
+        );
         let changes = self.waiting.iter().flat_map(|waiting| &waiting.changes);
         let mut written: Vec<&Arc<str>> = changes.map(|(id, _)| id).collect();
         written.sort();
-        assert!(written.windows(2).all(|pair| pair[0] != pair[1]), "two changes of one id at a time");
-        let writing = self.transactions.iter().filter(|(_, entry)| entry.busy == Busy::Writing);
-        assert!(writing.map(|(id, _)| id).eq(written), "busy without a change, or the reverse");
+        assert!(
+            written.windows(2).all(|pair| pair[0] != pair[1]),
+            "two changes of one id at a time"
+        );
+        let writing = self
+            .transactions
+            .iter()
+            .filter(|(_, entry)| entry.busy == Busy::Writing);
+        assert!(
+            writing.map(|(id, _)| id).eq(written),
+            "busy without a change, or the reverse"
+        );
     }
 }

@@ -22,7 +22,8 @@ impl TransactionShard {
         for (topic, index) in partitions {
             added.entry(topic.into()).or_default().insert(index);
         }
-        let done = |error| TransactionStep::answer(context.request, TransactionResponse::Done(error));
+        let done =
+            |error| TransactionStep::answer(context.request, TransactionResponse::Done(error));
         match self.decide_partitions(context.now, producer, &added, client_version) {
             Ok(Some(next)) => {
                 let response = TransactionResponse::Done(ErrorCode::NONE);
@@ -49,12 +50,19 @@ impl TransactionShard {
         check_producer(&entry.current, producer)?;
         let known = &entry.current.partitions;
         let mut topics = added.iter();
-        let has_all =
-            topics.all(|(name, added)| known.get(name).is_some_and(|indexes| indexes.is_superset(added)));
+        let has_all = topics.all(|(name, added)| {
+            known
+                .get(name)
+                .is_some_and(|indexes| indexes.is_superset(added))
+        });
         if entry.current.state == TransactionState::Ongoing && has_all {
             return Ok(None);
         }
-        Ok(Some(entry.current.with_partitions(added, client_version, now.wall_ms)))
+        Ok(Some(entry.current.with_partitions(
+            added,
+            client_version,
+            now.wall_ms,
+        )))
     }
 
     /// Whether the producer's transaction has these partitions: an error for each, in their order.
@@ -83,7 +91,10 @@ impl TransactionShard {
     }
 }
 
-fn check_producer(current: &Transaction, producer: &TransactionalProducer<'_>) -> Result<(), ErrorCode> {
+fn check_producer(
+    current: &Transaction,
+    producer: &TransactionalProducer<'_>,
+) -> Result<(), ErrorCode> {
     if current.producer_id != producer.producer_id {
         return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
     }

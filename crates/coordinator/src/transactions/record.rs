@@ -19,13 +19,19 @@ pub struct TransactionRecord {
 impl TransactionRecord {
     /// `transaction_version` is the cluster's: at 0 the record's format has no tagged fields.
     pub(super) fn new(id: &Arc<str>, next: Option<&Transaction>, transaction_version: i16) -> Self {
-        let key = TransactionLogKey { transactional_id: id.to_string().into() };
+        let key = TransactionLogKey {
+            transactional_id: id.to_string().into(),
+        };
         let version = transaction_version.clamp(0, 1);
         let value = next.map(Transaction::to_value).map(|value| match version {
             0 => without_tagged_fields(value),
             _ => value,
         });
-        Self { key: key.into(), value: value.map(Into::into), version }
+        Self {
+            key: key.into(),
+            value: value.map(Into::into),
+            version,
+        }
     }
 
     /// Appends the record's key as it is stored.
@@ -41,7 +47,9 @@ impl TransactionRecord {
     /// # Errors
     /// If a string is longer than the format can say.
     pub fn encode_value(&self, writer: &mut Writer) -> Result<bool, EncodeError> {
-        let Some(value) = &self.value else { return Ok(false) };
+        let Some(value) = &self.value else {
+            return Ok(false);
+        };
         value.encode(writer, self.version)?;
         Ok(true)
     }

@@ -117,7 +117,10 @@ pub struct TransactionStep {
 
 impl TransactionStep {
     pub(super) fn answer(request: RequestId, response: TransactionResponse) -> Self {
-        Self { answers: vec![TransactionAnswer { request, response }], write: None }
+        Self {
+            answers: vec![TransactionAnswer { request, response }],
+            write: None,
+        }
     }
 }
 

@@ -150,12 +150,14 @@ impl Transaction {
 
     /// Whether the transaction takes longer than its producer allowed.
     pub(super) fn is_timed_out(&self, now_ms: i64) -> bool {
-        self.deadline_ms().is_some_and(|deadline_ms| deadline_ms < now_ms)
+        self.deadline_ms()
+            .is_some_and(|deadline_ms| deadline_ms < now_ms)
     }
 
     /// Returns the wall-clock time up to which the transaction may stay open; `None` if none can time out.
     pub(super) fn deadline_ms(&self) -> Option<i64> {
-        let can_time_out = self.state == TransactionState::Ongoing && self.timeout_ms != TWO_PHASE_COMMIT;
+        let can_time_out =
+            self.state == TransactionState::Ongoing && self.timeout_ms != TWO_PHASE_COMMIT;
         can_time_out.then(|| self.start_ms.saturating_add(i64::from(self.timeout_ms)))
     }
 
@@ -177,7 +179,9 @@ impl Transaction {
         let next_epoch = self.producer_epoch + 1;
         let (producer_epoch, last_producer_epoch) = match expected {
             None => (next_epoch, NO_PRODUCER_EPOCH),
-            Some(epoch) if self.producer_epoch == NO_PRODUCER_EPOCH || epoch == self.producer_epoch => {
+            Some(epoch)
+                if self.producer_epoch == NO_PRODUCER_EPOCH || epoch == self.producer_epoch =>
+            {
                 (next_epoch, self.producer_epoch)
             }
             Some(epoch) if epoch == self.last_producer_epoch => {
@@ -185,13 +189,32 @@ impl Transaction {
             }
             Some(_) => return Err(Fenced),
         };
-        Ok(Self { producer_epoch, last_producer_epoch, ..self.emptied(timeout_ms, now_ms) })
+        Ok(Self {
+            producer_epoch,
+            last_producer_epoch,
+            ..self.emptied(timeout_ms, now_ms)
+        })
     }
 
     /// Gives the producer a new id, because its epochs are used up.
-    pub(super) fn rotated(&self, producer_id: i64, timeout_ms: i32, goes_on: bool, now_ms: i64) -> Self {
-        let last_producer_epoch = if goes_on { self.producer_epoch } else { NO_PRODUCER_EPOCH };
-        Self { producer_id, producer_epoch: 0, last_producer_epoch, ..self.emptied(timeout_ms, now_ms) }
+    pub(super) fn rotated(
+        &self,
+        producer_id: i64,
+        timeout_ms: i32,
+        goes_on: bool,
+        now_ms: i64,
+    ) -> Self {
+        let last_producer_epoch = if goes_on {
+            self.producer_epoch
+        } else {
+            NO_PRODUCER_EPOCH
+        };
+        Self {
+            producer_id,
+            producer_epoch: 0,
+            last_producer_epoch,
+            ..self.emptied(timeout_ms, now_ms)
+        }
     }
 
     fn emptied(&self, timeout_ms: i32, now_ms: i64) -> Self {
@@ -207,10 +230,18 @@ impl Transaction {
     }
 
     /// Partitions become part of the transaction, the first ones begin it.
-    pub(super) fn with_partitions(&self, added: &Partitions, client_version: i16, now_ms: i64) -> Self {
+    pub(super) fn with_partitions(
+        &self,
+        added: &Partitions,
+        client_version: i16,
+        now_ms: i64,
+    ) -> Self {
         let mut next = self.clone();
         for (topic, indexes) in added {
-            next.partitions.entry(topic.clone()).or_default().extend(indexes);
+            next.partitions
+                .entry(topic.clone())
+                .or_default()
+                .extend(indexes);
         }
         if self.state != TransactionState::Ongoing {
             next.start_ms = now_ms;
@@ -234,7 +265,11 @@ impl Transaction {
             next.start_ms = ending.now_ms;
         }
         let is_commit = ending.is_commit;
-        next.state = if is_commit { TransactionState::PrepareCommit } else { TransactionState::PrepareAbort };
+        next.state = if is_commit {
+            TransactionState::PrepareCommit
+        } else {
+            TransactionState::PrepareAbort
+        };
         next.previous_producer_id = self.producer_id;
         next.next_producer_id = ending.next_producer_id;
         next.last_update_ms = ending.now_ms;
@@ -246,15 +281,22 @@ impl Transaction {
     /// written.
     pub(super) fn fenced(&self) -> Self {
         let producer_epoch = self.producer_epoch.saturating_add(1);
-        Self { producer_epoch, last_producer_epoch: NO_PRODUCER_EPOCH, ..self.clone() }
+        Self {
+            producer_epoch,
+            last_producer_epoch: NO_PRODUCER_EPOCH,
+            ..self.clone()
+        }
     }
 
     /// All markers are written.
     pub(super) fn completed(&self, now_ms: i64) -> Self {
         let mut next = self.clone();
         let is_commit = self.state.is_commit();
-        next.state =
-            if is_commit { TransactionState::CompleteCommit } else { TransactionState::CompleteAbort };
+        next.state = if is_commit {
+            TransactionState::CompleteCommit
+        } else {
+            TransactionState::CompleteAbort
+        };
         next.previous_producer_id = self.producer_id;
         if self.next_producer_id != NO_PRODUCER_ID {
             next.producer_id = self.next_producer_id;
@@ -269,10 +311,13 @@ impl Transaction {
 
     /// What the log says of it.
     pub(super) fn to_value(&self) -> TransactionLogValue<'static> {
-        let partitions = self.partitions.iter().map(|(topic, indexes)| PartitionsSchema {
-            topic: topic.to_string().into(),
-            partition_ids: indexes.iter().copied().collect(),
-        });
+        let partitions = self
+            .partitions
+            .iter()
+            .map(|(topic, indexes)| PartitionsSchema {
+                topic: topic.to_string().into(),
+                partition_ids: indexes.iter().copied().collect(),
+            });
         let has_partitions = self.state != TransactionState::Empty;
         TransactionLogValue {
             producer_id: self.producer_id,
@@ -293,7 +338,10 @@ impl Transaction {
     pub(super) fn from_value(value: &TransactionLogValue<'_>) -> Option<Self> {
         let mut partitions = Partitions::new();
         for topic in value.transaction_partitions.iter().flatten() {
-            partitions.entry(topic.topic.as_ref().into()).or_default().extend(&topic.partition_ids);
+            partitions
+                .entry(topic.topic.as_ref().into())
+                .or_default()
+                .extend(&topic.partition_ids);
         }
         Some(Self {
             producer_id: value.producer_id,

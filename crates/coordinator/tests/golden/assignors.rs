@@ -11,22 +11,34 @@ use crate::golden::rows;
 
 #[test]
 fn range() {
-    compare(|it| ConsumerAssignor::Range.assign(it), "assignors/consumer-range.jsonl");
+    compare(
+        |it| ConsumerAssignor::Range.assign(it),
+        "assignors/consumer-range.jsonl",
+    );
 }
 
 #[test]
 fn range_with_mixed_subscriptions() {
-    compare(|it| ConsumerAssignor::Range.assign(it), "assignors/consumer-range-mixed.jsonl");
+    compare(
+        |it| ConsumerAssignor::Range.assign(it),
+        "assignors/consumer-range-mixed.jsonl",
+    );
 }
 
 #[test]
 fn uniform() {
-    compare(|it| ConsumerAssignor::Uniform.assign(it), "assignors/consumer-uniform.jsonl");
+    compare(
+        |it| ConsumerAssignor::Uniform.assign(it),
+        "assignors/consumer-uniform.jsonl",
+    );
 }
 
 #[test]
 fn uniform_with_mixed_subscriptions() {
-    compare(|it| ConsumerAssignor::Uniform.assign(it), "assignors/consumer-uniform-mixed.jsonl");
+    compare(
+        |it| ConsumerAssignor::Uniform.assign(it),
+        "assignors/consumer-uniform-mixed.jsonl",
+    );
 }
 
 /// Compares an assignor with a table of what Kafka's own decided.
@@ -42,8 +54,11 @@ pub(crate) fn compare(assign: impl Fn(&Subscribers) -> Vec<Partitions>, table: &
                 && kept(&subscribers, &assigned) >= number(&row["kept_min"])
         } else {
             let expected = &row["result"];
-            let expected: Vec<Partitions> =
-                subscribers.members.iter().map(|member| partitions(&expected[&*member.id])).collect();
+            let expected: Vec<Partitions> = subscribers
+                .members
+                .iter()
+                .map(|member| partitions(&expected[&*member.id]))
+                .collect();
             assigned == expected
         };
         if !is_right {
@@ -55,7 +70,12 @@ pub(crate) fn compare(assign: impl Fn(&Subscribers) -> Vec<Partitions>, table: &
 
 /// Topics are numbered by their names, `t0` and so on, so that their ids are in the same order.
 fn topic_id(name: &str) -> Uuid {
-    Uuid::from_u128(1 + name.strip_prefix('t').and_then(|number| number.parse::<u128>().ok()).expect("t0"))
+    Uuid::from_u128(
+        1 + name
+            .strip_prefix('t')
+            .and_then(|number| number.parse::<u128>().ok())
+            .expect("t0"),
+    )
 }
 
 fn subscribers(row: &Value) -> Subscribers {
@@ -79,19 +99,33 @@ fn subscribers(row: &Value) -> Subscribers {
         })
         .collect();
     members.sort_by(|left, right| left.id.cmp(&right.id));
-    let partition_counts: BTreeMap<Uuid, i32> =
-        topics.iter().map(|(name, count)| (topic_id(name), number(count) as i32)).collect();
-    let is_uniform = members.windows(2).all(|pair| pair[0].topics == pair[1].topics);
-    Subscribers { members, partition_counts, is_uniform }
+    let partition_counts: BTreeMap<Uuid, i32> = topics
+        .iter()
+        .map(|(name, count)| (topic_id(name), number(count) as i32))
+        .collect();
+    let is_uniform = members
+        .windows(2)
+        .all(|pair| pair[0].topics == pair[1].topics);
+    Subscribers {
+        members,
+        partition_counts,
+        is_uniform,
+    }
 }
 
 fn partitions(topics: &Value) -> Partitions {
     let topics = topics.as_object().into_iter().flatten();
     let read = |(name, indexes): (&String, &Value)| {
-        let indexes: BTreeSet<i32> = numbers(indexes).into_iter().map(|index| index as i32).collect();
+        let indexes: BTreeSet<i32> = numbers(indexes)
+            .into_iter()
+            .map(|index| index as i32)
+            .collect();
         (topic_id(name), indexes)
     };
-    topics.map(read).filter(|(_, indexes)| !indexes.is_empty()).collect()
+    topics
+        .map(read)
+        .filter(|(_, indexes)| !indexes.is_empty())
+        .collect()
 }
 
 fn number(value: &Value) -> usize {
@@ -99,12 +133,19 @@ fn number(value: &Value) -> usize {
 }
 
 fn numbers(value: &Value) -> Vec<usize> {
-    value.as_array().expect("numbers").iter().map(number).collect()
+    value
+        .as_array()
+        .expect("numbers")
+        .iter()
+        .map(number)
+        .collect()
 }
 
 fn counts(assigned: &[Partitions]) -> Vec<usize> {
-    let mut counts: Vec<usize> =
-        assigned.iter().map(|partitions| partitions.values().map(BTreeSet::len).sum()).collect();
+    let mut counts: Vec<usize> = assigned
+        .iter()
+        .map(|partitions| partitions.values().map(BTreeSet::len).sum())
+        .collect();
     counts.sort_unstable();
     counts
 }
@@ -116,7 +157,9 @@ fn kept(subscribers: &Subscribers, assigned: &[Partitions]) -> usize {
         .flat_map(|(member, assigned)| {
             let owned = member.assigned.iter();
             owned.map(|(topic, indexes)| {
-                assigned.get(topic).map_or(0, |now| now.intersection(indexes).count())
+                assigned
+                    .get(topic)
+                    .map_or(0, |now| now.intersection(indexes).count())
             })
         })
         .sum()

@@ -20,7 +20,10 @@ fn folder() -> PathBuf {
 /// The lines of a table.
 fn rows(table: &str) -> Vec<Value> {
     let text = std::fs::read_to_string(folder().join(table)).expect("a table");
-    let rows: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    let rows: Vec<Value> = text
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .collect();
     assert!(!rows.is_empty(), "{table} is empty");
     rows
 }

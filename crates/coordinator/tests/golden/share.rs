@@ -7,7 +7,9 @@ use crate::golden::assignors::compare;
 /// All partitions may be assigned.
 fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     let counts = subscribers.partition_counts.iter();
-    let assignable = counts.map(|(topic, count)| (*topic, (0..*count).collect())).collect();
+    let assignable = counts
+        .map(|(topic, count)| (*topic, (0..*count).collect()))
+        .collect();
     simple::assign(subscribers, &assignable)
 }
 

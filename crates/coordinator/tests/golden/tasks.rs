@@ -15,7 +15,10 @@ fn sticky() {
         let assigned = group.assign();
         let expected = group.members.iter().map(|member| {
             let expected = &row["result"][&*member.id];
-            AssignedTasks { active: tasks(&expected["active"]), standby: tasks(&expected["standby"]) }
+            AssignedTasks {
+                active: tasks(&expected["active"]),
+                standby: tasks(&expected["standby"]),
+            }
         });
         if assigned != expected.collect::<Vec<_>>() {
             wrong.push(format!("{row}\n    gives {assigned:?}"));
@@ -25,9 +28,16 @@ fn sticky() {
 }
 
 fn group(row: &Value) -> TaskGroup {
-    let stateful: Vec<&str> =
-        row["stateful"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    let sources = row["subtopologies"].as_object().expect("subtopologies").iter();
+    let stateful: Vec<&str> = row["stateful"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
+    let sources = row["subtopologies"]
+        .as_object()
+        .expect("subtopologies")
+        .iter();
     let mut sources: Vec<TaskSource> = sources
         .map(|(id, tasks)| TaskSource {
             subtopology: id.as_str().into(),
@@ -48,13 +58,21 @@ fn group(row: &Value) -> TaskGroup {
         .collect();
     members.sort_by(|left, right| left.id.cmp(&right.id));
     let standby_replicas = row["standbys"].as_u64().unwrap_or_default() as usize;
-    TaskGroup { members, sources, standby_replicas }
+    TaskGroup {
+        members,
+        sources,
+        standby_replicas,
+    }
 }
 
 fn tasks(listed: &Value) -> BTreeSet<TaskId> {
     let subtopologies = listed.as_object().into_iter().flatten();
     let tasks = subtopologies.flat_map(|(subtopology, partitions)| {
-        let partitions = partitions.as_array().into_iter().flatten().filter_map(Value::as_i64);
+        let partitions = partitions
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_i64);
         partitions.map(|partition| (subtopology.as_str().into(), partition as i32))
     });
     tasks.collect()

@@ -8,15 +8,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_coordinator::{Answer, ConsumerGroupSettings, GroupSettings, Ranged, Response, Shard, Step};
+use klamm_coordinator::{
+    Answer, ConsumerGroupSettings, GroupSettings, Ranged, Response, Shard, Step,
+};
 use klamm_metadata::MetadataRecord;
 use klamm_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use klamm_protocol::messages::leave_group_request::MemberIdentity;
 use klamm_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerProtocolAssignment,
-    ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, PartitionRecord,
-    RemoveTopicRecord, SyncGroupRequest, TopicRecord, consumer_protocol_subscription,
+    ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
+    PartitionRecord, RemoveTopicRecord, SyncGroupRequest, TopicRecord,
+    consumer_protocol_subscription,
 };
 use klamm_protocol::{Decode, Encode, ErrorCode, Reader, Uuid, Writer};
 use proptest::prelude::*;
@@ -89,8 +92,13 @@ fn op() -> impl Strategy<Value = Op> {
 
 const TOPICS: [&str; 3] = ["ta", "tb", "u"];
 /// Names and a regular expression.
-const SUBSCRIPTIONS: [(&[&str], &str); 5] =
-    [(&["ta"], ""), (&["ta", "tb"], ""), (&["u", "ta"], ""), (&[], "t.*"), (&["u"], "t[b-z]")];
+const SUBSCRIPTIONS: [(&[&str], &str); 5] = [
+    (&["ta"], ""),
+    (&["ta", "tb"], ""),
+    (&["u", "ta"], ""),
+    (&[], "t.*"),
+    (&["u"], "t[b-z]"),
+];
 
 /// What a member knows.
 #[derive(Debug, Clone, Default)]
@@ -122,13 +130,20 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let range = |default| Ranged { default, min: 0, max: i32::MAX };
+        let range = |default| Ranged {
+            default,
+            min: 0,
+            max: i32::MAX,
+        };
         let consumer = ConsumerGroupSettings {
             session_timeout_ms: range(SESSION_MS as i32),
             assignment_interval_ms: range(500),
             ..ConsumerGroupSettings::default()
         };
-        let settings = GroupSettings { consumer, ..GroupSettings::default() };
+        let settings = GroupSettings {
+            consumer,
+            ..GroupSettings::default()
+        };
         let mut world = Self {
             driver: Driver::new(settings.clone()),
             settings,
@@ -149,13 +164,22 @@ impl World {
 
     fn newcomer(&mut self, subscription: usize) -> Member {
         let id = format!("m{}", self.next_id());
-        Member { id, subscription, is_new: true, has_to_join: true, ..Member::default() }
+        Member {
+            id,
+            subscription,
+            is_new: true,
+            has_to_join: true,
+            ..Member::default()
+        }
     }
 
     fn create(&mut self, topic: usize, partitions: i32) {
         let id = Uuid::from_u128(self.next_id());
         self.topics[topic] = (id, 0);
-        let record = TopicRecord { name: TOPICS[topic].into(), topic_id: id };
+        let record = TopicRecord {
+            name: TOPICS[topic].into(),
+            topic_id: id,
+        };
         self.driver.change_cluster(&[record.into()]);
         (0..partitions).for_each(|_| self.grow(topic));
     }
@@ -184,12 +208,19 @@ impl World {
                 self.members[member].has_to_join = true;
                 self.beat(member, &mut events);
             }
-            Op::Leave { member, is_for_good } => self.leave(member, is_for_good, &mut events),
-            Op::Crash { member } => self.members[member] = self.newcomer(self.members[member].subscription),
+            Op::Leave {
+                member,
+                is_for_good,
+            } => self.leave(member, is_for_good, &mut events),
+            Op::Crash { member } => {
+                self.members[member] = self.newcomer(self.members[member].subscription)
+            }
             Op::Advance { ms } => self.driver.advance(ms, &mut events),
             Op::Grow { topic } => self.grow(topic),
             Op::Recreate { topic } => {
-                let record = RemoveTopicRecord { topic_id: self.topics[topic].0 };
+                let record = RemoveTopicRecord {
+                    topic_id: self.topics[topic].0,
+                };
                 self.driver.change_cluster(&[MetadataRecord::from(record)]);
                 self.create(topic, 2);
             }
@@ -198,7 +229,9 @@ impl World {
                 self.driver.holds_commits = false;
                 self.driver.commit(&mut events);
             }
-            Op::FailNextAppend => self.driver.next_append_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS),
+            Op::FailNextAppend => {
+                self.driver.next_append_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS)
+            }
             Op::Restart { loses_uncommitted } => self.restart(loses_uncommitted, &mut events),
         }
         self.driver.run_timers(&mut events);
@@ -231,13 +264,17 @@ impl World {
             member_epoch: member.epoch,
             instance_id: INSTANCES[index].map(Into::into),
             rebalance_timeout_ms: if is_full { 8_000 } else { -1 },
-            subscribed_topic_names: is_full.then(|| names.iter().map(|name| (*name).into()).collect()),
+            subscribed_topic_names: is_full
+                .then(|| names.iter().map(|name| (*name).into()).collect()),
             subscribed_topic_regex: is_full.then(|| regex.into()),
             topic_partitions: Some(owned.collect()),
             ..ConsumerGroupHeartbeatRequest::default()
         };
         let context = self.driver.context(1, "consumer");
-        let step = self.driver.shard.consumer_group_heartbeat(&context, &request, &|_| true, 0);
+        let step = self
+            .driver
+            .shard
+            .consumer_group_heartbeat(&context, &request, &|_| true, 0);
         self.drive(index, step, events);
     }
 
@@ -249,7 +286,11 @@ impl World {
                 group_id: GROUP.into(),
                 session_timeout_ms: SESSION_MS as i32,
                 rebalance_timeout_ms: 8_000,
-                member_id: if member.is_new { "".into() } else { member.id.clone().into() },
+                member_id: if member.is_new {
+                    "".into()
+                } else {
+                    member.id.clone().into()
+                },
                 protocol_type: "consumer".into(),
                 protocols: vec![JoinGroupRequestProtocol {
                     name: "range".into(),
@@ -297,28 +338,44 @@ impl World {
         };
         let mut writer = Writer::new();
         writer.i16(3);
-        subscription.encode(&mut writer, 3).expect("a subscription can be written");
+        subscription
+            .encode(&mut writer, 3)
+            .expect("a subscription can be written");
         writer.into_bytes()
     }
 
     fn leave(&mut self, index: usize, is_for_good: bool, events: &mut Vec<Event>) {
-        let Member { id, subscription, .. } = self.members[index].clone();
+        let Member {
+            id, subscription, ..
+        } = self.members[index].clone();
         let step = if index >= FIRST_CLASSIC {
-            let members = vec![MemberIdentity { member_id: id.into(), ..MemberIdentity::default() }];
-            let request =
-                LeaveGroupRequest { group_id: GROUP.into(), members, ..LeaveGroupRequest::default() };
+            let members = vec![MemberIdentity {
+                member_id: id.into(),
+                ..MemberIdentity::default()
+            }];
+            let request = LeaveGroupRequest {
+                group_id: GROUP.into(),
+                members,
+                ..LeaveGroupRequest::default()
+            };
             let context = self.driver.context(5, "classic");
             self.driver.shard.leave_group(&context, &request)
         } else {
             let request = ConsumerGroupHeartbeatRequest {
                 group_id: GROUP.into(),
                 member_id: id.into(),
-                member_epoch: if is_for_good || INSTANCES[index].is_none() { -1 } else { -2 },
+                member_epoch: if is_for_good || INSTANCES[index].is_none() {
+                    -1
+                } else {
+                    -2
+                },
                 instance_id: INSTANCES[index].map(Into::into),
                 ..ConsumerGroupHeartbeatRequest::default()
             };
             let context = self.driver.context(1, "consumer");
-            self.driver.shard.consumer_group_heartbeat(&context, &request, &|_| true, 0)
+            self.driver
+                .shard
+                .consumer_group_heartbeat(&context, &request, &|_| true, 0)
         };
         self.driver.drive(step, events);
         self.members[index] = self.newcomer(subscription);
@@ -340,8 +397,13 @@ impl World {
     }
 
     fn take_in(&mut self, event: Event) {
-        let Event::Answered(Answer { request, response }) = event else { return };
-        let waiting = self.members.iter().position(|member| member.waits_for == Some(request.0));
+        let Event::Answered(Answer { request, response }) = event else {
+            return;
+        };
+        let waiting = self
+            .members
+            .iter()
+            .position(|member| member.waits_for == Some(request.0));
         let Some(index) = waiting else { return };
         self.members[index].waits_for = None;
         match response {
@@ -378,8 +440,9 @@ impl World {
         (member.is_new, member.has_to_join) = (false, false);
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
-            member.owned =
-                topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect();
+            member.owned = topics
+                .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
+                .collect();
         }
     }
 
@@ -394,19 +457,29 @@ impl World {
             }
             ErrorCode::UNRELEASED_INSTANCE_ID => {}
             ErrorCode::FENCED_MEMBER_EPOCH => {
-                let Member { id, subscription, .. } = self.members[index].clone();
-                self.members[index] = Member { id, ..self.newcomer(subscription) };
+                let Member {
+                    id, subscription, ..
+                } = self.members[index].clone();
+                self.members[index] = Member {
+                    id,
+                    ..self.newcomer(subscription)
+                };
             }
             _ => self.members[index] = self.newcomer(self.members[index].subscription),
         }
     }
 
     fn assignment(&self, bytes: &[u8]) -> Owned {
-        let Some((_, fields)) = bytes.split_first_chunk::<2>() else { return Owned::new() };
+        let Some((_, fields)) = bytes.split_first_chunk::<2>() else {
+            return Owned::new();
+        };
         let assignment =
             ConsumerProtocolAssignment::decode(&mut Reader::new(fields), 3).expect("an assignment");
         let topics = assignment.assigned_partitions.into_iter().map(|topic| {
-            let known = TOPICS.iter().position(|name| *name == &*topic.topic).expect("a known topic");
+            let known = TOPICS
+                .iter()
+                .position(|name| *name == &*topic.topic)
+                .expect("a known topic");
             (self.topics[known].0, topic.partitions.into_iter().collect())
         });
         topics.collect()
@@ -418,8 +491,13 @@ impl World {
         let group = self.driver.shard.describe_consumer_group(GROUP);
         let mut read = BTreeMap::new();
         for member in &self.members {
-            let described = group.members.iter().find(|described| *described.member_id == *member.id);
-            let Some(described) = described.filter(|described| described.member_epoch == member.epoch) else {
+            let described = group
+                .members
+                .iter()
+                .find(|described| *described.member_id == *member.id);
+            let Some(described) =
+                described.filter(|described| described.member_epoch == member.epoch)
+            else {
                 continue;
             };
             for (topic, indexes) in &member.owned {
@@ -452,11 +530,22 @@ impl World {
         let group = self.driver.shard.describe_consumer_group(GROUP);
         if group.error_code == ErrorCode::NONE {
             assert_eq!(group.group_state, "Stable", "{group:#?}");
-            let read = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
+            let read = group
+                .members
+                .iter()
+                .flat_map(|member| &member.assignment.topic_partitions);
             let ids: BTreeSet<Uuid> = read.clone().map(|topic| topic.topic_id).collect();
             let count: usize = read.map(|topic| topic.partitions.len()).sum();
-            let all = self.topics.iter().filter(|(id, _)| ids.contains(id)).map(|(_, count)| *count as usize);
-            assert_eq!(count, all.sum::<usize>(), "partitions that nobody reads: {group:#?}");
+            let all = self
+                .topics
+                .iter()
+                .filter(|(id, _)| ids.contains(id))
+                .map(|(_, count)| *count as usize);
+            assert_eq!(
+                count,
+                all.sum::<usize>(),
+                "partitions that nobody reads: {group:#?}"
+            );
         }
     }
 }
@@ -482,12 +571,21 @@ fn a_classic_member_whose_session_has_ended_learns_that_it_lost_everything() {
         Op::Beat { member: 0 },
         Op::Beat { member: 5 },
         Op::Crash { member: 0 },
-        Op::Resubscribe { member: 5, topics: 1 },
+        Op::Resubscribe {
+            member: 5,
+            topics: 1,
+        },
         Op::Beat { member: 5 },
         Op::Beat { member: 0 },
         Op::Advance { ms: 12_000 },
-        Op::Resubscribe { member: 1, topics: 1 },
-        Op::Resubscribe { member: 5, topics: 0 },
+        Op::Resubscribe {
+            member: 1,
+            topics: 1,
+        },
+        Op::Resubscribe {
+            member: 5,
+            topics: 0,
+        },
     ];
     ops.into_iter().for_each(|op| world.run(op));
     world.settle();

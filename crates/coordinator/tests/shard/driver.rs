@@ -58,13 +58,23 @@ impl Driver {
     /// Applies records of the metadata log.
     pub(crate) fn change_cluster(&mut self, records: &[MetadataRecord<'_>]) {
         let last_offset = self.image.provenance.last_offset + records.len() as i64;
-        let provenance = Provenance { last_offset, ..Provenance::default() };
-        let (image, delta) = self.image.apply(records, provenance).expect("records that fit");
+        let provenance = Provenance {
+            last_offset,
+            ..Provenance::default()
+        };
+        let (image, delta) = self
+            .image
+            .apply(records, provenance)
+            .expect("records that fit");
         self.image = Arc::new(image);
         self.shard.follow_metadata(Arc::clone(&self.image), &delta);
     }
 
-    pub(crate) fn context<'c>(&mut self, api_version: i16, client_id: &'c str) -> RequestContext<'c> {
+    pub(crate) fn context<'c>(
+        &mut self,
+        api_version: i16,
+        client_id: &'c str,
+    ) -> RequestContext<'c> {
         self.next_request += 1;
         RequestContext {
             request: RequestId(self.next_request),
@@ -76,7 +86,10 @@ impl Driver {
     }
 
     pub(crate) fn now(&self) -> Moment {
-        Moment { monotonic_ms: self.now_ms, wall_ms: self.now_ms + self.wall_ahead_ms }
+        Moment {
+            monotonic_ms: self.now_ms,
+            wall_ms: self.now_ms + self.wall_ahead_ms,
+        }
     }
 
     pub(crate) fn last_request(&self) -> u64 {
@@ -122,7 +135,11 @@ impl Driver {
 
     /// Lets everything happen that is due.
     pub(crate) fn run_timers(&mut self, events: &mut Vec<Event>) {
-        while self.shard.next_deadline_ms().is_some_and(|deadline| deadline <= self.now_ms) {
+        while self
+            .shard
+            .next_deadline_ms()
+            .is_some_and(|deadline| deadline <= self.now_ms)
+        {
             let step = self.shard.on_timer(self.now());
             self.drive(step, events);
             self.shard.check_invariants();
@@ -132,7 +149,11 @@ impl Driver {
     /// Lets time pass, deadline by deadline.
     pub(crate) fn advance(&mut self, by_ms: i64, events: &mut Vec<Event>) {
         let end_ms = self.now_ms + by_ms;
-        while let Some(deadline) = self.shard.next_deadline_ms().filter(|deadline| *deadline <= end_ms) {
+        while let Some(deadline) = self
+            .shard
+            .next_deadline_ms()
+            .filter(|deadline| *deadline <= end_ms)
+        {
             self.now_ms = deadline.max(self.now_ms);
             self.run_timers(events);
         }
@@ -145,7 +166,9 @@ impl Driver {
         shard.follow_metadata(Arc::clone(&self.image), &MetadataDelta::default());
         shard.start_loading();
         for (offset, (key, value)) in (0..).zip(&self.log) {
-            shard.replay_bytes(offset, -1, key, value.as_deref()).expect("what was written can be read");
+            shard
+                .replay_bytes(offset, -1, key, value.as_deref())
+                .expect("what was written can be read");
         }
         shard.finish_loading(self.log.len() as i64, self.now());
         shard.check_invariants();
@@ -156,13 +179,21 @@ impl Driver {
 fn stored(record: &CoordinatorRecord<'_>) -> (Vec<u8>, Option<Vec<u8>>) {
     let (mut key, mut value) = (Writer::new(), Writer::new());
     record.encode_key(&mut key).expect("a key can be written");
-    let has_value = record.encode_value(&mut value).expect("a value can be written");
+    let has_value = record
+        .encode_value(&mut value)
+        .expect("a value can be written");
     (key.into_bytes(), has_value.then(|| value.into_bytes()))
 }
 
 fn decoded((key, value): &(Vec<u8>, Option<Vec<u8>>)) -> CoordinatorRecord<'static> {
-    let key = GroupKey::decode(key).expect("a key can be read").into_static();
-    let value =
-        value.as_deref().map(|value| GroupValue::decode(key.key(), value).expect("a value can be read"));
-    CoordinatorRecord { value: value.map(GroupValue::into_static), key }
+    let key = GroupKey::decode(key)
+        .expect("a key can be read")
+        .into_static();
+    let value = value
+        .as_deref()
+        .map(|value| GroupValue::decode(key.key(), value).expect("a value can be read"));
+    CoordinatorRecord {
+        value: value.map(GroupValue::into_static),
+        key,
+    }
 }

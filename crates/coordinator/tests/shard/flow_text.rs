@@ -12,10 +12,17 @@ impl Flow {
     pub(crate) fn print(&self, event: Event) -> String {
         match event {
             Event::Logged(offset, record) => {
-                format!("log {offset}: {}", self.print_record(&record.key, record.value))
+                format!(
+                    "log {offset}: {}",
+                    self.print_record(&record.key, record.value)
+                )
             }
             Event::Answered(answer) => {
-                format!("r{} {}", answer.request.0, self.print_response(answer.response))
+                format!(
+                    "r{} {}",
+                    answer.request.0,
+                    self.print_response(answer.response)
+                )
             }
         }
     }
@@ -26,7 +33,11 @@ impl Flow {
             (GroupKey::GroupMetadata(key), Some(GroupValue::GroupMetadata(value))) => {
                 let members = value.members.iter().map(|member| {
                     let assignment = String::from_utf8_lossy(&member.assignment).into_owned();
-                    format!(" {}={}/{assignment}", self.name(&member.member_id), topics(&member.subscription))
+                    format!(
+                        " {}={}/{assignment}",
+                        self.name(&member.member_id),
+                        topics(&member.subscription)
+                    )
                 });
                 format!(
                     "group {} gen={} {:?}/{} leader={} at={}{}",
@@ -52,7 +63,9 @@ impl Flow {
                     value.offset,
                     value.metadata,
                     value.commit_timestamp,
-                    expires.map(|at| format!(" expires={at}")).unwrap_or_default()
+                    expires
+                        .map(|at| format!(" expires={at}"))
+                        .unwrap_or_default()
                 )
             }
             (key, value) => panic!("unexpected record {key:?} {value:?}"),
@@ -63,9 +76,16 @@ impl Flow {
         match response {
             Response::JoinGroup(it) => {
                 let members = it.members.iter().map(|member| {
-                    let instance = member.group_instance_id.as_deref().map(|id| format!("({id})"));
+                    let instance = member
+                        .group_instance_id
+                        .as_deref()
+                        .map(|id| format!("({id})"));
                     let name = self.name(&member.member_id);
-                    format!(" {name}{}={}", instance.unwrap_or_default(), topics(&member.metadata))
+                    format!(
+                        " {name}{}={}",
+                        instance.unwrap_or_default(),
+                        topics(&member.metadata)
+                    )
                 });
                 let members: String = members.collect();
                 let name = it.protocol_name.as_deref().unwrap_or("null");
@@ -78,28 +98,39 @@ impl Flow {
                 }
                 let skip = if it.skip_assignment { " skip" } else { "" };
                 let (id, leader) = (self.name(&it.member_id), self.name(&it.leader));
-                format!("join gen={} {name} member={id} leader={leader}{members}{skip}", it.generation_id)
+                format!(
+                    "join gen={} {name} member={id} leader={leader}{members}{skip}",
+                    it.generation_id
+                )
             }
-            Response::SyncGroup(it) if it.error_code.is_error() => format!("sync {}", it.error_code),
+            Response::SyncGroup(it) if it.error_code.is_error() => {
+                format!("sync {}", it.error_code)
+            }
             Response::SyncGroup(it) => {
                 let protocol = it.protocol_name.unwrap_or_default();
-                format!("sync {protocol} {:?}", String::from_utf8_lossy(&it.assignment))
+                format!(
+                    "sync {protocol} {:?}",
+                    String::from_utf8_lossy(&it.assignment)
+                )
             }
             Response::Heartbeat(it) => format!("heartbeat {}", it.error_code),
             Response::TransactionEnded(error) => format!("transaction ended {error}"),
             Response::LeaveGroup(it) => {
                 let members = it.members.iter().map(|member| {
                     let instance = member.group_instance_id.as_deref().unwrap_or_default();
-                    format!(" {}{instance}:{}", self.name(&member.member_id), member.error_code)
+                    format!(
+                        " {}{instance}:{}",
+                        self.name(&member.member_id),
+                        member.error_code
+                    )
                 });
                 format!("leave {}{}", it.error_code, members.collect::<String>())
             }
             Response::OffsetCommit(it) => {
                 let topics = it.topics.iter().flat_map(|topic| {
-                    topic
-                        .partitions
-                        .iter()
-                        .map(|at| format!(" {}-{}:{}", topic.name, at.partition_index, at.error_code))
+                    topic.partitions.iter().map(|at| {
+                        format!(" {}-{}:{}", topic.name, at.partition_index, at.error_code)
+                    })
                 });
                 format!("commit{}", topics.collect::<String>())
             }
@@ -117,15 +148,20 @@ impl Flow {
             }
             Response::OffsetDelete(it) => {
                 let topics = it.topics.iter().flat_map(|topic| {
-                    topic
-                        .partitions
-                        .iter()
-                        .map(|at| format!(" {}-{}:{}", topic.name, at.partition_index, at.error_code))
+                    topic.partitions.iter().map(|at| {
+                        format!(" {}-{}:{}", topic.name, at.partition_index, at.error_code)
+                    })
                 });
-                format!("offset-delete {}{}", it.error_code, topics.collect::<String>())
+                format!(
+                    "offset-delete {}{}",
+                    it.error_code,
+                    topics.collect::<String>()
+                )
             }
             Response::DeleteGroups(results) => {
-                let results = results.iter().map(|it| format!(" {}:{}", it.group_id, it.error_code));
+                let results = results
+                    .iter()
+                    .map(|it| format!(" {}:{}", it.group_id, it.error_code));
                 format!("delete{}", results.collect::<String>())
             }
             Response::ConsumerGroupHeartbeat(it) => format!("heartbeat {}", it.error_code),
@@ -136,7 +172,10 @@ impl Flow {
 
 /// The topics of a consumer's subscription.
 pub(crate) fn topics(subscription: &[u8]) -> String {
-    let Some((_, fields)) = subscription.split_first_chunk::<2>() else { return "-".to_owned() };
-    let parsed = ConsumerProtocolSubscription::decode(&mut Reader::new(fields), 3).expect("a subscription");
+    let Some((_, fields)) = subscription.split_first_chunk::<2>() else {
+        return "-".to_owned();
+    };
+    let parsed =
+        ConsumerProtocolSubscription::decode(&mut Reader::new(fields), 3).expect("a subscription");
     format!("[{}]", parsed.topics.join("+"))
 }

@@ -26,7 +26,9 @@ use klamm_protocol::messages::offset_commit_request::{
 use klamm_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use klamm_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use klamm_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use klamm_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use klamm_protocol::messages::*;
 use klamm_protocol::{Encode, ErrorCode, Uuid, Writer};
@@ -72,9 +74,13 @@ struct Command<'s> {
 
 impl<'s> Command<'s> {
     fn parse(line: &'s str) -> Self {
-        let (options, words): (Vec<&str>, Vec<&str>) =
-            line.split_whitespace().partition(|word| word.contains('=') && !word.contains("-0="));
-        let options = options.into_iter().filter_map(|word| word.split_once('=')).collect();
+        let (options, words): (Vec<&str>, Vec<&str>) = line
+            .split_whitespace()
+            .partition(|word| word.contains('=') && !word.contains("-0="));
+        let options = options
+            .into_iter()
+            .filter_map(|word| word.split_once('='))
+            .collect();
         Self { words, options }
     }
 
@@ -83,7 +89,9 @@ impl<'s> Command<'s> {
     }
 
     fn number(&self, name: &str, default: i64) -> i64 {
-        self.options.get(name).map_or(default, |text| text.parse().expect("a number"))
+        self.options
+            .get(name)
+            .map_or(default, |text| text.parse().expect("a number"))
     }
 
     fn int(&self, name: &str, default: i32) -> i32 {
@@ -127,7 +135,8 @@ impl Flow {
                     let text = self.print(event);
                     writeln!(outcome, "  {text}").expect("a string can grow");
                 }
-                told.iter().for_each(|text| writeln!(outcome, "  {text}").expect("a string can grow"));
+                told.iter()
+                    .for_each(|text| writeln!(outcome, "  {text}").expect("a string can grow"));
             }
         }
         outcome
@@ -146,10 +155,15 @@ impl Flow {
             "offset-delete" => self.offset_delete(command, events),
             "delete" => {
                 let context = self.driver.context(2, "admin");
-                let step = self.driver.shard.delete_groups(&context, &command.words[1..]);
+                let step = self
+                    .driver
+                    .shard
+                    .delete_groups(&context, &command.words[1..]);
                 self.driver.drive(step, events);
             }
-            "advance" => self.driver.advance(command.words[1].parse().expect("milliseconds"), events),
+            "advance" => self
+                .driver
+                .advance(command.words[1].parse().expect("milliseconds"), events),
             "hold" => self.driver.holds_commits = true,
             "commit-one" => self.driver.commit_one(events),
             "release" => {
@@ -158,7 +172,10 @@ impl Flow {
             }
             "fail" => self.driver.next_append_error = ErrorCode::from_name(command.words[1]),
             "topics-deleted" => {
-                let topics: Vec<_> = command.words[1..].iter().map(|name| (topic_id(name), *name)).collect();
+                let topics: Vec<_> = command.words[1..]
+                    .iter()
+                    .map(|name| (topic_id(name), *name))
+                    .collect();
                 self.driver.shard.topics_deleted(&topics, self.driver.now());
             }
             "set-clock" => {
@@ -166,7 +183,13 @@ impl Flow {
             }
             "restart" => self.driver.shard = self.driver.replayed(self.settings.clone()),
             "resign" => {
-                events.extend(self.driver.shard.unload(self.driver.now()).into_iter().map(Event::Answered));
+                events.extend(
+                    self.driver
+                        .shard
+                        .unload(self.driver.now())
+                        .into_iter()
+                        .map(Event::Answered),
+                );
             }
             "list" => return self.list(command),
             "describe" => return self.describe(command),
@@ -187,8 +210,15 @@ impl Flow {
 
     fn join(&mut self, command: &Command<'_>, events: &mut Vec<Event>) {
         let handle = command.words[1];
-        let id = if command.has("new") { None } else { self.ids.get(handle).cloned() };
-        let id = command.options.get("id").map_or(id, |name| Some(self.id(name)));
+        let id = if command.has("new") {
+            None
+        } else {
+            self.ids.get(handle).cloned()
+        };
+        let id = command
+            .options
+            .get("id")
+            .map_or(id, |name| Some(self.id(name)));
         let request = JoinGroupRequest {
             group_id: command.text("group", "g").into(),
             session_timeout_ms: command.int("session", 10_000),
@@ -208,9 +238,13 @@ impl Flow {
             ..JoinGroupRequest::default()
         };
         let context = self.driver.context(command.version(9), handle);
-        self.joins.insert(self.driver.last_request(), handle.to_owned());
+        self.joins
+            .insert(self.driver.last_request(), handle.to_owned());
         self.random += 1;
-        let step = self.driver.shard.join_group(&context, &request, self.random);
+        let step = self
+            .driver
+            .shard
+            .join_group(&context, &request, self.random);
         self.driver.drive(step, events);
     }
 
@@ -255,16 +289,28 @@ impl Flow {
 
     fn leave(&mut self, command: &Command<'_>, events: &mut Vec<Event>) {
         let version = command.version(5);
-        let by_id = command.words[1..]
-            .iter()
-            .map(|handle| MemberIdentity { member_id: self.id(handle).into(), ..MemberIdentity::default() });
-        let by_instance = command.options.get("instance").map(|instance| MemberIdentity {
-            group_instance_id: Some((*instance).into()),
+        let by_id = command.words[1..].iter().map(|handle| MemberIdentity {
+            member_id: self.id(handle).into(),
             ..MemberIdentity::default()
         });
+        let by_instance = command
+            .options
+            .get("instance")
+            .map(|instance| MemberIdentity {
+                group_instance_id: Some((*instance).into()),
+                ..MemberIdentity::default()
+            });
         let mut members: Vec<_> = by_id.chain(by_instance).collect();
-        let member_id = if version < 3 { members.remove(0).member_id } else { "".into() };
-        let request = LeaveGroupRequest { group_id: command.text("group", "g").into(), member_id, members };
+        let member_id = if version < 3 {
+            members.remove(0).member_id
+        } else {
+            "".into()
+        };
+        let request = LeaveGroupRequest {
+            group_id: command.text("group", "g").into(),
+            member_id,
+            members,
+        };
         let context = self.driver.context(version, "leaver");
         let step = self.driver.shard.leave_group(&context, &request);
         self.driver.drive(step, events);
@@ -272,7 +318,11 @@ impl Flow {
 
     /// `commit topic-0=5…`, with `by=member gen=1` in the name of a member.
     fn commit(&mut self, command: &Command<'_>, events: &mut Vec<Event>) {
-        let member_id = command.options.get("by").map(|handle| self.id(handle)).unwrap_or_default();
+        let member_id = command
+            .options
+            .get("by")
+            .map(|handle| self.id(handle))
+            .unwrap_or_default();
         let topics = command.words[1..].iter().map(|word| {
             let (place, offset) = word.split_once('=').expect("topic-partition=offset");
             let topic = place.strip_suffix("-0").expect("partition 0");
@@ -319,12 +369,16 @@ impl Flow {
     }
 
     fn offset_delete(&mut self, command: &Command<'_>, events: &mut Vec<Event>) {
-        let topics = command.words[1..].iter().map(|name| OffsetDeleteRequestTopic {
-            name: (*name).into(),
-            partitions: vec![OffsetDeleteRequestPartition { partition_index: 0 }],
-        });
-        let request =
-            OffsetDeleteRequest { group_id: command.text("group", "g").into(), topics: topics.collect() };
+        let topics = command.words[1..]
+            .iter()
+            .map(|name| OffsetDeleteRequestTopic {
+                name: (*name).into(),
+                partitions: vec![OffsetDeleteRequestPartition { partition_index: 0 }],
+            });
+        let request = OffsetDeleteRequest {
+            group_id: command.text("group", "g").into(),
+            topics: topics.collect(),
+        };
         let context = self.driver.context(0, "admin");
         let step = self.driver.shard.offset_delete(&context, &request);
         self.driver.drive(step, events);
@@ -332,14 +386,24 @@ impl Flow {
 
     fn list(&self, command: &Command<'_>) -> Vec<String> {
         let names = |option: &str| {
-            command.text(option, "").split_terminator(',').map(|name| name.to_owned().into()).collect()
+            command
+                .text(option, "")
+                .split_terminator(',')
+                .map(|name| name.to_owned().into())
+                .collect()
         };
-        let request = ListGroupsRequest { states_filter: names("states"), types_filter: names("types") };
+        let request = ListGroupsRequest {
+            states_filter: names("states"),
+            types_filter: names("types"),
+        };
         match self.driver.shard.list_groups(&request) {
             Ok(groups) => groups
                 .into_iter()
                 .map(|it| {
-                    format!("{} {:?} {} {}", it.group_id, it.protocol_type, it.group_state, it.group_type)
+                    format!(
+                        "{} {:?} {} {}",
+                        it.group_id, it.protocol_type, it.group_state, it.group_type
+                    )
                 })
                 .collect(),
             Err(error) => vec![error.to_string()],
@@ -348,14 +412,27 @@ impl Flow {
 
     fn describe(&self, command: &Command<'_>) -> Vec<String> {
         let group_id = command.words.get(1).copied().unwrap_or("g");
-        let group = self.driver.shard.describe_group(group_id, command.version(6));
-        let message = group.error_message.map(|text| format!(" ({text})")).unwrap_or_default();
+        let group = self
+            .driver
+            .shard
+            .describe_group(group_id, command.version(6));
+        let message = group
+            .error_message
+            .map(|text| format!(" ({text})"))
+            .unwrap_or_default();
         let head = format!(
             "{} {}{message} {} {:?}/{:?}",
-            group.group_id, group.error_code, group.group_state, group.protocol_type, group.protocol_data
+            group.group_id,
+            group.error_code,
+            group.group_state,
+            group.protocol_type,
+            group.protocol_data
         );
         let members = group.members.iter().map(|member| {
-            let instance = member.group_instance_id.as_deref().map(|id| format!(" instance={id}"));
+            let instance = member
+                .group_instance_id
+                .as_deref()
+                .map(|id| format!(" instance={id}"));
             format!(
                 "{}{} client={}{} sub={} asg={}",
                 self.name(&member.member_id),
@@ -370,25 +447,47 @@ impl Flow {
     }
 
     fn id(&self, handle: &str) -> String {
-        let by_name = self.names.iter().find(|(_, name)| *name == handle).map(|(id, _)| id.clone());
-        self.ids.get(handle).cloned().or(by_name).unwrap_or_else(|| handle.to_owned())
+        let by_name = self
+            .names
+            .iter()
+            .find(|(_, name)| *name == handle)
+            .map(|(id, _)| id.clone());
+        self.ids
+            .get(handle)
+            .cloned()
+            .or(by_name)
+            .unwrap_or_else(|| handle.to_owned())
     }
 
     pub(crate) fn name(&self, id: &str) -> String {
-        self.names.get(id).cloned().unwrap_or_else(|| format!("{id:?}"))
+        self.names
+            .get(id)
+            .cloned()
+            .unwrap_or_else(|| format!("{id:?}"))
     }
 
     /// Notes the id that a join was told.
     fn learn(&mut self, event: &Event) {
-        let Event::Answered(Answer { request, response: Response::JoinGroup(response) }) = event else {
+        let Event::Answered(Answer {
+            request,
+            response: Response::JoinGroup(response),
+        }) = event
+        else {
             return;
         };
         let id: &str = &response.member_id;
-        let Some(handle) = self.joins.get(&request.0).filter(|_| !id.is_empty()) else { return };
+        let Some(handle) = self.joins.get(&request.0).filter(|_| !id.is_empty()) else {
+            return;
+        };
         if !self.names.contains_key(id) {
             let prefix = format!("{handle}.");
-            let known = self.names.values().filter(|name| name.starts_with(&prefix)).count();
-            self.names.insert(id.to_owned(), format!("{prefix}{}", known + 1));
+            let known = self
+                .names
+                .values()
+                .filter(|name| name.starts_with(&prefix))
+                .count();
+            self.names
+                .insert(id.to_owned(), format!("{prefix}{}", known + 1));
         }
         self.ids.insert(handle.clone(), id.to_owned());
     }
@@ -400,10 +499,18 @@ fn topic_id(name: &str) -> Uuid {
 
 /// A consumer's subscription to topics joined by `+`.
 fn subscription(topics: &str) -> Vec<u8> {
-    let topics = topics.split_terminator('+').map(|topic| topic.to_owned().into()).collect();
+    let topics = topics
+        .split_terminator('+')
+        .map(|topic| topic.to_owned().into())
+        .collect();
     let mut writer = Writer::new();
     writer.i16(3);
-    let subscription = ConsumerProtocolSubscription { topics, ..ConsumerProtocolSubscription::default() };
-    subscription.encode(&mut writer, 3).expect("a subscription can be written");
+    let subscription = ConsumerProtocolSubscription {
+        topics,
+        ..ConsumerProtocolSubscription::default()
+    };
+    subscription
+        .encode(&mut writer, 3)
+        .expect("a subscription can be written");
     writer.into_bytes()
 }

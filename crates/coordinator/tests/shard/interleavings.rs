@@ -32,20 +32,39 @@ const INSTANCES: [Option<&str>; 5] = [None, None, Some("two"), Some("three"), So
 
 #[derive(Debug, Clone)]
 enum Op {
-    Join { client: usize, version: i16, forgets_id: bool, protocols: usize, size: u8 },
-    Sync { client: usize, generation_by: i32 },
-    Heartbeat { client: usize },
-    Leave { client: usize },
-    Commit { client: usize },
+    Join {
+        client: usize,
+        version: i16,
+        forgets_id: bool,
+        protocols: usize,
+        size: u8,
+    },
+    Sync {
+        client: usize,
+        generation_by: i32,
+    },
+    Heartbeat {
+        client: usize,
+    },
+    Leave {
+        client: usize,
+    },
+    Commit {
+        client: usize,
+    },
     SimpleCommit,
     Fetch,
-    Advance { ms: i64 },
+    Advance {
+        ms: i64,
+    },
     Hold,
     CommitOne,
     Release,
     FailNextAppend,
     Delete,
-    Restart { loses_uncommitted: bool },
+    Restart {
+        loses_uncommitted: bool,
+    },
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -122,7 +141,10 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let settings = GroupSettings { group_initial_rebalance_delay_ms: 400, ..GroupSettings::default() };
+        let settings = GroupSettings {
+            group_initial_rebalance_delay_ms: 400,
+            ..GroupSettings::default()
+        };
         Self {
             driver: Driver::new(settings.clone()),
             settings,
@@ -143,10 +165,19 @@ impl World {
         let mut events = Vec::new();
         let failures = self.driver.append_failures;
         match op {
-            Op::Join { client, version, forgets_id, protocols, size } => {
+            Op::Join {
+                client,
+                version,
+                forgets_id,
+                protocols,
+                size,
+            } => {
                 self.join(client, version, forgets_id, protocols, size, &mut events);
             }
-            Op::Sync { client, generation_by } => self.sync(client, generation_by, &mut events),
+            Op::Sync {
+                client,
+                generation_by,
+            } => self.sync(client, generation_by, &mut events),
             Op::Heartbeat { client } => self.heartbeat(client, &mut events),
             Op::Leave { client } => self.leave(client, &mut events),
             Op::Commit { client } => {
@@ -162,7 +193,9 @@ impl World {
                 self.driver.holds_commits = false;
                 self.driver.commit(&mut events);
             }
-            Op::FailNextAppend => self.driver.next_append_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS),
+            Op::FailNextAppend => {
+                self.driver.next_append_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS)
+            }
             Op::Delete => self.delete(&mut events),
             Op::Restart { loses_uncommitted } => self.restart(loses_uncommitted, &mut events),
         }
@@ -193,7 +226,11 @@ impl World {
             name: (*name).into(),
             metadata: vec![0; usize::from(size)].into(),
         });
-        let known = if forgets { "" } else { &self.clients[client].id };
+        let known = if forgets {
+            ""
+        } else {
+            &self.clients[client].id
+        };
         let request = JoinGroupRequest {
             group_id: GROUP.into(),
             session_timeout_ms: 10_000,
@@ -206,12 +243,20 @@ impl World {
         };
         self.random += 1;
         let context = self.driver.context(version, "client");
-        let step = self.driver.shard.join_group(&context, &request, self.random);
+        let step = self
+            .driver
+            .shard
+            .join_group(&context, &request, self.random);
         self.drive(Asked::Join { client }, step, events);
     }
 
     fn sync(&mut self, client: usize, generation_by: i32, events: &mut Vec<Event>) {
-        let Client { id, generation, protocol, members } = self.clients[client].clone();
+        let Client {
+            id,
+            generation,
+            protocol,
+            members,
+        } = self.clients[client].clone();
         let generation_id = generation + generation_by;
         let assignments = members.iter().map(|member| SyncGroupRequestAssignment {
             member_id: member.clone().into(),
@@ -228,7 +273,10 @@ impl World {
         };
         // A static member gets what was given to the one whose place it took.
         let member_id = INSTANCES[client].is_none().then_some(id);
-        let asked = Asked::Sync { member_id, generation: generation_id };
+        let asked = Asked::Sync {
+            member_id,
+            generation: generation_id,
+        };
         let context = self.driver.context(4, "client");
         let step = self.driver.shard.sync_group(&context, &request);
         self.drive(asked, step, events);
@@ -251,7 +299,10 @@ impl World {
         let member_id = self.clients[client].id.clone().into();
         let request = LeaveGroupRequest {
             group_id: GROUP.into(),
-            members: vec![MemberIdentity { member_id, ..MemberIdentity::default() }],
+            members: vec![MemberIdentity {
+                member_id,
+                ..MemberIdentity::default()
+            }],
             ..LeaveGroupRequest::default()
         };
         let context = self.driver.context(5, "client");
@@ -285,7 +336,13 @@ impl World {
     fn fetch(&mut self, events: &mut Vec<Event>) {
         let context = self.driver.context(9, "client");
         let step = self.driver.shard.offset_fetch(&context, &fetch_all(), true);
-        self.drive(Asked::Fetch { at_least: Some(self.acknowledged) }, step, events);
+        self.drive(
+            Asked::Fetch {
+                at_least: Some(self.acknowledged),
+            },
+            step,
+            events,
+        );
     }
 
     fn delete(&mut self, events: &mut Vec<Event>) {
@@ -348,10 +405,21 @@ impl World {
     }
 
     fn check_answer(&mut self, Answer { request, response }: Answer) {
-        assert!(self.answered.insert(request.0), "{request:?} is answered twice");
+        assert!(
+            self.answered.insert(request.0),
+            "{request:?} is answered twice"
+        );
         match (self.asked[&request.0].clone(), response) {
-            (Asked::Join { client }, Response::JoinGroup(response)) => self.check_join(client, &response),
-            (Asked::Sync { member_id, generation }, Response::SyncGroup(response)) => {
+            (Asked::Join { client }, Response::JoinGroup(response)) => {
+                self.check_join(client, &response)
+            }
+            (
+                Asked::Sync {
+                    member_id,
+                    generation,
+                },
+                Response::SyncGroup(response),
+            ) => {
                 self.is_log_behind |= response.error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE;
                 self.check_assignment(member_id.as_deref(), generation, &response.assignment);
             }
@@ -365,11 +433,19 @@ impl World {
                     self.acknowledged = self.acknowledged.max(offset);
                 }
             }
-            (Asked::Fetch { at_least: Some(at_least) }, Response::OffsetFetch(response)) => {
+            (
+                Asked::Fetch {
+                    at_least: Some(at_least),
+                },
+                Response::OffsetFetch(response),
+            ) => {
                 if response.error_code == ErrorCode::NONE {
                     let topic = response.topics.first();
                     let found = topic.map_or(-1, |topic| topic.partitions[0].committed_offset);
-                    assert!(found >= at_least, "{found} was fetched after {at_least} was told");
+                    assert!(
+                        found >= at_least,
+                        "{found} was fetched after {at_least} was told"
+                    );
                     self.acknowledged = self.acknowledged.max(found);
                 }
             }
@@ -385,10 +461,22 @@ impl World {
         }
         let text = std::str::from_utf8(assignment).expect("as it was given");
         let words: Vec<&str> = text.split(' ').collect();
-        assert_eq!(words[0], generation.to_string(), "an assignment of another generation");
-        assert!(member_id.is_none_or(|member_id| member_id == words[1]), "the assignment of {}", words[1]);
+        assert_eq!(
+            words[0],
+            generation.to_string(),
+            "an assignment of another generation"
+        );
+        assert!(
+            member_id.is_none_or(|member_id| member_id == words[1]),
+            "the assignment of {}",
+            words[1]
+        );
         let leader = self.leaders.get(&generation);
-        assert!(leader.is_none_or(|leader| leader == words[2]), "an assignment by {}", words[2]);
+        assert!(
+            leader.is_none_or(|leader| leader == words[2]),
+            "an assignment by {}",
+            words[2]
+        );
     }
 
     fn check_join(&mut self, client: usize, response: &JoinGroupResponse<'_>) {
@@ -407,15 +495,25 @@ impl World {
         );
         self.newest_generation = generation;
         if !response.members.is_empty() && !response.skip_assignment {
-            let leader = self.leaders.entry(generation).or_insert_with(|| response.leader.to_string());
-            assert_eq!(*leader, *response.leader, "generation {generation} has two leaders");
+            let leader = self
+                .leaders
+                .entry(generation)
+                .or_insert_with(|| response.leader.to_string());
+            assert_eq!(
+                *leader, *response.leader,
+                "generation {generation} has two leaders"
+            );
             assert_eq!(response.member_id, response.leader);
         }
         self.clients[client] = Client {
             id: response.member_id.to_string(),
             generation,
             protocol: response.protocol_name.as_deref().map(ToOwned::to_owned),
-            members: response.members.iter().map(|member| member.member_id.to_string()).collect(),
+            members: response
+                .members
+                .iter()
+                .map(|member| member.member_id.to_string())
+                .collect(),
         };
     }
 
@@ -424,7 +522,10 @@ impl World {
         let mut replayed = self.driver.replayed(self.settings.clone());
         if !self.driver.holds_commits {
             let now = self.driver.now();
-            assert_eq!(offsets(&mut self.driver.shard, now), offsets(&mut replayed, now));
+            assert_eq!(
+                offsets(&mut self.driver.shard, now),
+                offsets(&mut replayed, now)
+            );
         }
         let live = self.driver.shard.describe_group(GROUP, 6);
         let stands_still = matches!(&*live.group_state, "Stable" | "Empty");
@@ -437,14 +538,21 @@ impl World {
     fn finish(mut self) {
         let answers = self.driver.shard.unload(self.driver.now());
         self.take_in(answers.into_iter().map(Event::Answered).collect());
-        let forgotten: Vec<_> =
-            self.asked.keys().filter(|request| !self.answered.contains(request)).collect();
+        let forgotten: Vec<_> = self
+            .asked
+            .keys()
+            .filter(|request| !self.answered.contains(request))
+            .collect();
         assert!(forgotten.is_empty(), "{forgotten:?} were never answered");
     }
 }
 
 fn fetch_all() -> OffsetFetchRequestGroup<'static> {
-    OffsetFetchRequestGroup { group_id: GROUP.into(), topics: None, ..OffsetFetchRequestGroup::default() }
+    OffsetFetchRequestGroup {
+        group_id: GROUP.into(),
+        topics: None,
+        ..OffsetFetchRequestGroup::default()
+    }
 }
 
 /// The group's offsets; none while they wait to be committed.
@@ -456,7 +564,12 @@ fn offsets(shard: &mut Shard, now: Moment) -> Option<OffsetFetchResponseGroup<'s
         client_host: "",
         now,
     };
-    match shard.offset_fetch(&context, &fetch_all(), false).answers.pop()?.response {
+    match shard
+        .offset_fetch(&context, &fetch_all(), false)
+        .answers
+        .pop()?
+        .response
+    {
         Response::OffsetFetch(group) => Some(group),
         other => panic!("{other:?}"),
     }

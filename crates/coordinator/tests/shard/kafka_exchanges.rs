@@ -31,7 +31,9 @@ impl Exchange {
 
     fn assert_answered(&self, response: &impl Encode) {
         let mut writer = Writer::new();
-        response.encode(&mut writer, self.version).expect("an answer in this version");
+        response
+            .encode(&mut writer, self.version)
+            .expect("an answer in this version");
         assert_eq!(writer.as_bytes(), self.response, "version {}", self.version);
     }
 }
@@ -80,13 +82,19 @@ fn after_response_header(frame: &[u8], is_flexible: bool) -> Vec<u8> {
 
 /// The random bits in a member id.
 fn random_of(member_id: &str) -> u128 {
-    let uuid: String = member_id[member_id.len() - 36..].chars().filter(|letter| *letter != '-').collect();
+    let uuid: String = member_id[member_id.len() - 36..]
+        .chars()
+        .filter(|letter| *letter != '-')
+        .collect();
     u128::from_str_radix(&uuid, 16).expect("a UUID")
 }
 
 /// A shard whose groups do not wait for more members.
 fn driver() -> Driver {
-    Driver::new(GroupSettings { group_initial_rebalance_delay_ms: 0, ..GroupSettings::default() })
+    Driver::new(GroupSettings {
+        group_initial_rebalance_delay_ms: 0,
+        ..GroupSettings::default()
+    })
 }
 
 fn only_answer(events: Vec<Event>) -> Response {
@@ -119,7 +127,10 @@ fn join(
 /// Makes a member with this id in a group of its own.
 fn join_as(driver: &mut Driver, group_id: &str, member_id: &str) {
     let golden = exchanges("11-JoinGroup", ApiKey::JoinGroup);
-    let request = JoinGroupRequest { group_id: group_id.into(), ..golden[3].request() };
+    let request = JoinGroupRequest {
+        group_id: group_id.into(),
+        ..golden[3].request()
+    };
     let response = join(driver, 3, &request, random_of(member_id));
     assert_eq!(response.member_id, member_id);
 }
@@ -148,8 +159,14 @@ fn joins_are_answered_as_kafka_did() {
         let random = random_of(&expected.member_id);
         if !request.member_id.is_empty() {
             // It was told its id before.
-            let first = JoinGroupRequest { member_id: "".into(), ..request.clone() };
-            assert_eq!(join(&mut driver, exchange.version, &first, random).member_id, request.member_id);
+            let first = JoinGroupRequest {
+                member_id: "".into(),
+                ..request.clone()
+            };
+            assert_eq!(
+                join(&mut driver, exchange.version, &first, random).member_id,
+                request.member_id
+            );
         }
         exchange.assert_answered(&join(&mut driver, exchange.version, &request, random));
     }
@@ -167,8 +184,15 @@ fn syncs_and_heartbeats_are_answered_as_kafka_did() {
     for exchange in exchanges("12-Heartbeat", ApiKey::Heartbeat) {
         let context = driver.context(exchange.version, CLIENT);
         let request: HeartbeatRequest<'_> = exchange.request();
-        let answer = driver.shard.heartbeat(&context, &request).answers.pop().expect("an answer");
-        let Response::Heartbeat(response) = answer.response else { panic!("an answer to a heartbeat") };
+        let answer = driver
+            .shard
+            .heartbeat(&context, &request)
+            .answers
+            .pop()
+            .expect("an answer");
+        let Response::Heartbeat(response) = answer.response else {
+            panic!("an answer to a heartbeat")
+        };
         exchange.assert_answered(&response);
     }
 }
@@ -176,16 +200,24 @@ fn syncs_and_heartbeats_are_answered_as_kafka_did() {
 #[test]
 fn leaves_and_deletions_are_answered_as_kafka_did() {
     let mut driver = driver();
-    synced(&mut driver, &exchanges("14-SyncGroup", ApiKey::SyncGroup)[0]);
+    synced(
+        &mut driver,
+        &exchanges("14-SyncGroup", ApiKey::SyncGroup)[0],
+    );
     for exchange in exchanges("13-LeaveGroup", ApiKey::LeaveGroup) {
         let request: LeaveGroupRequest<'_> = exchange.request();
-        let member_id = request.members.first().map_or(&request.member_id, |member| &member.member_id);
+        let member_id = request
+            .members
+            .first()
+            .map_or(&request.member_id, |member| &member.member_id);
         join_as(&mut driver, &request.group_id, member_id);
         let context = driver.context(exchange.version, CLIENT);
         let step = driver.shard.leave_group(&context, &request);
         let mut events = Vec::new();
         driver.drive(step, &mut events);
-        let Response::LeaveGroup(response) = only_answer(events) else { panic!("an answer to a leave") };
+        let Response::LeaveGroup(response) = only_answer(events) else {
+            panic!("an answer to a leave")
+        };
         exchange.assert_answered(&response);
     }
     for exchange in exchanges("42-DeleteGroups", ApiKey::DeleteGroups) {
@@ -201,7 +233,9 @@ fn leaves_and_deletions_are_answered_as_kafka_did() {
         let mut expected: DeleteGroupsResponse<'_> = exchange.response();
         // Kafka answers partition by partition.
         results.sort_by(|left, right| left.group_id.cmp(&right.group_id));
-        expected.results.sort_by(|left, right| left.group_id.cmp(&right.group_id));
+        expected
+            .results
+            .sort_by(|left, right| left.group_id.cmp(&right.group_id));
         assert_eq!(results, expected.results);
     }
 }
@@ -211,19 +245,33 @@ fn groups_are_described_as_kafka_did() {
     let mut driver = driver();
     let joins = exchanges("11-JoinGroup", ApiKey::JoinGroup);
     let expected: JoinGroupResponse<'_> = joins[9].response();
-    join(&mut driver, 9, &joins[9].request(), random_of(&expected.member_id));
-    synced(&mut driver, &exchanges("14-SyncGroup", ApiKey::SyncGroup)[1]);
+    join(
+        &mut driver,
+        9,
+        &joins[9].request(),
+        random_of(&expected.member_id),
+    );
+    synced(
+        &mut driver,
+        &exchanges("14-SyncGroup", ApiKey::SyncGroup)[1],
+    );
     for exchange in exchanges("15-DescribeGroups", ApiKey::DescribeGroups) {
         let request: DescribeGroupsRequest<'_> = exchange.request();
         let expected: DescribeGroupsResponse<'_> = exchange.response();
         for group_id in &request.groups {
-            let golden =
-                expected.groups.iter().find(|group| group.group_id == *group_id).expect("each group");
+            let golden = expected
+                .groups
+                .iter()
+                .find(|group| group.group_id == *group_id)
+                .expect("each group");
             let mut described = driver.shard.describe_group(group_id, exchange.version);
             // Who may do what is not known here; and before version 4 nobody is told of instances.
             described.authorized_operations = golden.authorized_operations;
             if exchange.version < 4 {
-                described.members.iter_mut().for_each(|member| member.group_instance_id = None);
+                described
+                    .members
+                    .iter_mut()
+                    .for_each(|member| member.group_instance_id = None);
             }
             assert_eq!(described, *golden, "version {}", exchange.version);
         }
@@ -233,14 +281,22 @@ fn groups_are_described_as_kafka_did() {
 /// A record of `__consumer_offsets-1` as Kafka wrote it.
 fn golden_record(offset: i64) -> (Vec<u8>, Option<Vec<u8>>) {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../protocol/golden/files");
-    let log = std::fs::read(format!("{folder}/__consumer_offsets-1/00000000000000000000.log"))
-        .expect("the golden log");
+    let log = std::fs::read(format!(
+        "{folder}/__consumer_offsets-1/00000000000000000000.log"
+    ))
+    .expect("the golden log");
     let mut batches = batches(&log).map(|batch| batch.expect("a whole batch"));
-    let batch =
-        batches.find(|batch| batch.header().base_offset == offset).expect("a batch that begins there");
-    let record =
-        RecordIter::new(batch.header(), batch.body()).next().expect("a record").expect("a whole record");
-    (record.key.expect("a key").to_vec(), record.value.map(<[u8]>::to_vec))
+    let batch = batches
+        .find(|batch| batch.header().base_offset == offset)
+        .expect("a batch that begins there");
+    let record = RecordIter::new(batch.header(), batch.body())
+        .next()
+        .expect("a record")
+        .expect("a whole record");
+    (
+        record.key.expect("a key").to_vec(),
+        record.value.map(<[u8]>::to_vec),
+    )
 }
 
 #[test]
@@ -250,7 +306,10 @@ fn records_are_written_as_kafka_did() {
     driver.now_ms = 1_795_361_062_017;
     let exchange = &exchanges("14-SyncGroup", ApiKey::SyncGroup)[1];
     let request: SyncGroupRequest<'_> = exchange.request();
-    let delay = GroupSettings { group_initial_rebalance_delay_ms: 3, ..GroupSettings::default() };
+    let delay = GroupSettings {
+        group_initial_rebalance_delay_ms: 3,
+        ..GroupSettings::default()
+    };
     driver.shard.set_settings(delay);
     join_as(&mut driver, &request.group_id, &request.member_id);
     sync(&mut driver, exchange);

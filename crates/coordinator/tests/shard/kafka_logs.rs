@@ -1,6 +1,8 @@
 //! Logs that Kafka 4.4 wrote, replayed: groups of all kinds, transactions and tombstones.
 
-use klamm_coordinator::{GroupSettings, Moment, RequestContext, RequestId, Response, Shard, partition_for};
+use klamm_coordinator::{
+    GroupSettings, Moment, RequestContext, RequestId, Response, Shard, partition_for,
+};
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use klamm_protocol::messages::{
     JoinGroupRequest, ListGroupsRequest, join_group_request::JoinGroupRequestProtocol,
@@ -18,7 +20,11 @@ fn replay(partition: i32) -> (Shard, i64) {
     for batch in batches(&bytes) {
         let batch = batch.expect("a whole batch");
         let header = batch.header();
-        let producer_id = if header.attributes.is_transactional() { header.producer_id } else { -1 };
+        let producer_id = if header.attributes.is_transactional() {
+            header.producer_id
+        } else {
+            -1
+        };
         for record in RecordIter::new(header, batch.body()) {
             let record = record.expect("a whole record");
             if header.attributes.is_control() {
@@ -26,7 +32,9 @@ fn replay(partition: i32) -> (Shard, i64) {
                 shard.replay_marker(record.offset, producer_id, is_commit);
             } else {
                 let key = record.key.expect("a key");
-                shard.replay_bytes(record.offset, producer_id, key, record.value).expect("a known record");
+                shard
+                    .replay_bytes(record.offset, producer_id, key, record.value)
+                    .expect("a known record");
             }
             shard.check_invariants();
             end_offset = record.offset + 1;
@@ -38,7 +46,10 @@ fn replay(partition: i32) -> (Shard, i64) {
 }
 
 /// A moment after what the logs tell.
-const NOW: Moment = Moment { monotonic_ms: 1_795_361_200_000, wall_ms: 1_795_361_200_000 };
+const NOW: Moment = Moment {
+    monotonic_ms: 1_795_361_200_000,
+    wall_ms: 1_795_361_200_000,
+};
 
 fn context(request: u64) -> RequestContext<'static> {
     RequestContext {
@@ -58,21 +69,37 @@ fn offsets(shard: &mut Shard, group_id: &str) -> Vec<String> {
         ..OffsetFetchRequestGroup::default()
     };
     let step = shard.offset_fetch(&context(1), &request, true);
-    let [answer] = &step.answers[..] else { panic!("one answer") };
-    let Response::OffsetFetch(group) = &answer.response else { panic!("an answer to a fetch") };
+    let [answer] = &step.answers[..] else {
+        panic!("one answer")
+    };
+    let Response::OffsetFetch(group) = &answer.response else {
+        panic!("an answer to a fetch")
+    };
     let topics = group.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|at| {
             let metadata = at.metadata.as_deref().unwrap_or("null");
-            let (index, offset, epoch) = (at.partition_index, at.committed_offset, at.committed_leader_epoch);
-            format!("{}-{index}={offset}@{epoch} {metadata:?} {}", topic.name, at.error_code)
+            let (index, offset, epoch) = (
+                at.partition_index,
+                at.committed_offset,
+                at.committed_leader_epoch,
+            );
+            format!(
+                "{}-{index}={offset}@{epoch} {metadata:?} {}",
+                topic.name, at.error_code
+            )
         })
     });
     topics.collect()
 }
 
 fn groups(shard: &Shard) -> Vec<String> {
-    let listed = shard.list_groups(&ListGroupsRequest::default()).expect("an active shard");
-    listed.iter().map(|it| format!("{} {:?} {}", it.group_id, it.protocol_type, it.group_state)).collect()
+    let listed = shard
+        .list_groups(&ListGroupsRequest::default())
+        .expect("an active shard");
+    listed
+        .iter()
+        .map(|it| format!("{} {:?} {}", it.group_id, it.protocol_type, it.group_state))
+        .collect()
 }
 
 #[test]
@@ -126,8 +153,15 @@ fn partition_1_is_as_kafka_left_it() {
     ];
     assert_eq!(groups(&shard), expected);
     assert_eq!(offsets(&mut shard, "sync-1"), ["golden-0=10@0 \"\" NONE"]);
-    assert_eq!(offsets(&mut shard, "java-classic"), ["codecs-0=16@0 \"\" NONE", "txn-0=14@0 \"\" NONE"]);
-    let of_consumer = ["txn-0=14@0 \"\" NONE", "words-0=0@-1 \"\" NONE", "words-1=0@-1 \"\" NONE"];
+    assert_eq!(
+        offsets(&mut shard, "java-classic"),
+        ["codecs-0=16@0 \"\" NONE", "txn-0=14@0 \"\" NONE"]
+    );
+    let of_consumer = [
+        "txn-0=14@0 \"\" NONE",
+        "words-0=0@-1 \"\" NONE",
+        "words-1=0@-1 \"\" NONE",
+    ];
     assert_eq!(offsets(&mut shard, "java-consumer"), of_consumer);
     // Seven transactions, the fourth, second and sixth of them aborted: the last commit counts.
     assert_eq!(offsets(&mut shard, "txng"), ["golden-0=6@0 \"txn\" NONE"]);
@@ -137,8 +171,14 @@ fn partition_1_is_as_kafka_left_it() {
 fn every_group_is_in_its_partition() {
     for partition in 0..2 {
         let (shard, _) = replay(partition);
-        let listed = shard.list_groups(&ListGroupsRequest::default()).expect("an active shard");
-        assert!(listed.iter().all(|group| partition_for(&group.group_id, 2) == partition));
+        let listed = shard
+            .list_groups(&ListGroupsRequest::default())
+            .expect("an active shard");
+        assert!(
+            listed
+                .iter()
+                .all(|group| partition_for(&group.group_id, 2) == partition)
+        );
     }
 }
 
@@ -147,7 +187,10 @@ fn a_group_of_another_kind_is_not_described_as_classic() {
     let (shard, _) = replay(1);
     let described = shard.describe_group("java-consumer", 6);
     assert_eq!(described.error_code.to_string(), "GROUP_ID_NOT_FOUND");
-    assert_eq!(described.error_message.as_deref(), Some("Group java-consumer is not a classic group."));
+    assert_eq!(
+        described.error_message.as_deref(),
+        Some("Group java-consumer is not a classic group.")
+    );
 }
 
 #[test]
@@ -157,7 +200,10 @@ fn classic_members_may_not_join_a_share_group_but_may_take_over_an_empty_consume
         group_id: group_id.into(),
         session_timeout_ms: 10_000,
         protocol_type: "consumer".into(),
-        protocols: vec![JoinGroupRequestProtocol { name: "range".into(), metadata: vec![0, 0].into() }],
+        protocols: vec![JoinGroupRequestProtocol {
+            name: "range".into(),
+            metadata: vec![0, 0].into(),
+        }],
         ..JoinGroupRequest::default()
     };
     let code = |step: &klamm_coordinator::Step<'_>| match &step.answers[..] {
@@ -168,13 +214,19 @@ fn classic_members_may_not_join_a_share_group_but_may_take_over_an_empty_consume
         other => panic!("{other:?}"),
     };
     let step = shard.join_group(&context(1), &join("share-1"), 1);
-    assert_eq!((code(&step).as_str(), step.write), ("INCONSISTENT_GROUP_PROTOCOL", None));
+    assert_eq!(
+        (code(&step).as_str(), step.write),
+        ("INCONSISTENT_GROUP_PROTOCOL", None)
+    );
 
     let mut step = shard.join_group(&context(2), &join("consumer-0"), 2);
     assert_eq!(code(&step), "MEMBER_ID_REQUIRED");
     let write = step.write.take().expect("the group changes its kind");
-    let kinds: Vec<_> =
-        write.records.iter().map(|record| (record.key.key(), record.value.is_some())).collect();
+    let kinds: Vec<_> = write
+        .records
+        .iter()
+        .map(|record| (record.key.key(), record.value.is_some()))
+        .collect();
     assert_eq!(kinds, [(6, false), (4, false), (3, false), (2, true)]);
     shard.appended(write, 133, Moment::default());
     shard.check_invariants();
@@ -185,6 +237,9 @@ fn classic_members_may_not_join_a_share_group_but_may_take_over_an_empty_consume
 fn a_record_of_an_unknown_kind_is_left_alone_and_a_broken_one_is_an_error() {
     let mut shard = Shard::new(GroupSettings::default());
     shard.start_loading();
-    assert_eq!(shard.replay_bytes(0, -1, &[0x70, 0], Some(&[1, 2, 3])), Ok(()));
+    assert_eq!(
+        shard.replay_bytes(0, -1, &[0x70, 0], Some(&[1, 2, 3])),
+        Ok(())
+    );
     assert!(shard.replay_bytes(1, -1, &[0, 1, 0, 9], None).is_err());
 }

@@ -3,7 +3,8 @@
 
 use klamm_coordinator::assignor::Partitions;
 use klamm_coordinator::{
-    Answer, GroupSettings, Ranged, RequestContext, Response, Shard, ShareGroupSettings, ShareStateStart, Step,
+    Answer, GroupSettings, Ranged, RequestContext, Response, Shard, ShareGroupSettings,
+    ShareStateStart, Step,
 };
 use klamm_metadata::MetadataRecord;
 use klamm_protocol::messages::alter_share_group_offsets_request::{
@@ -11,8 +12,8 @@ use klamm_protocol::messages::alter_share_group_offsets_request::{
 };
 use klamm_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use klamm_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, PartitionRecord, RemoveTopicRecord,
-    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicRecord,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, PartitionRecord,
+    RemoveTopicRecord, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicRecord,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -22,15 +23,25 @@ const TOPIC: Uuid = Uuid([3; 16]);
 const SESSION_MS: i64 = 10_000;
 
 fn driver(partitions: std::ops::Range<i32>) -> Driver {
-    let at_once = |default| Ranged { default, min: 0, max: i32::MAX };
+    let at_once = |default| Ranged {
+        default,
+        min: 0,
+        max: i32::MAX,
+    };
     let share = ShareGroupSettings {
         session_timeout_ms: at_once(SESSION_MS as i32),
         assignment_interval_ms: at_once(0),
         max_size: 3,
         ..ShareGroupSettings::default()
     };
-    let mut driver = Driver::new(GroupSettings { share, ..GroupSettings::default() });
-    let topic = TopicRecord { name: "t".into(), topic_id: TOPIC };
+    let mut driver = Driver::new(GroupSettings {
+        share,
+        ..GroupSettings::default()
+    });
+    let topic = TopicRecord {
+        name: "t".into(),
+        topic_id: TOPIC,
+    };
     driver.change_cluster(&[MetadataRecord::from(topic)]);
     grow(&mut driver, partitions);
     driver
@@ -62,7 +73,9 @@ fn call(
     driver.drive(step, &mut events);
     driver.shard.check_invariants();
     let own = events.into_iter().find_map(|event| match event {
-        Event::Answered(Answer { request, response }) if request == context.request => Some(response),
+        Event::Answered(Answer { request, response }) if request == context.request => {
+            Some(response)
+        }
         _ => None,
     });
     own.expect("an answer")
@@ -72,7 +85,10 @@ fn beat(
     driver: &mut Driver,
     member_id: &str,
     member_epoch: i32,
-) -> (ShareGroupHeartbeatResponse<'static>, Option<ShareStateStart>) {
+) -> (
+    ShareGroupHeartbeatResponse<'static>,
+    Option<ShareStateStart>,
+) {
     let request = ShareGroupHeartbeatRequest {
         group_id: "g".into(),
         member_id: member_id.to_owned().into(),
@@ -80,7 +96,9 @@ fn beat(
         subscribed_topic_names: (member_epoch == 0).then(|| vec!["t".into()]),
         ..ShareGroupHeartbeatRequest::default()
     };
-    match call(driver, |shard, context| shard.share_group_heartbeat(context, &request)) {
+    match call(driver, |shard, context| {
+        shard.share_group_heartbeat(context, &request)
+    }) {
         Response::ShareGroupHeartbeat(beat) => *beat,
         other => panic!("{other:?}"),
     }
@@ -100,7 +118,10 @@ fn told(response: &ShareGroupHeartbeatResponse<'_>) -> (i32, Option<Vec<i32>>) {
 fn started(driver: &mut Driver, start: &ShareStateStart, is_done: bool) {
     let mut partitions = Partitions::new();
     for partition in &start.partitions {
-        partitions.entry(partition.topic_id).or_default().insert(partition.partition);
+        partitions
+            .entry(partition.topic_id)
+            .or_default()
+            .insert(partition.partition);
     }
     let noted = call(driver, |shard, context| {
         shard.share_state_started(context, &start.group_id, &partitions, is_done)
@@ -111,7 +132,9 @@ fn started(driver: &mut Driver, start: &ShareStateStart, is_done: bool) {
 /// Partition and start offset of each state that is to be initialised.
 fn starts(start: Option<&ShareStateStart>) -> Vec<(i32, i64)> {
     let partitions = start.into_iter().flat_map(|start| &start.partitions);
-    partitions.map(|partition| (partition.partition, partition.start_offset)).collect()
+    partitions
+        .map(|partition| (partition.partition, partition.start_offset))
+        .collect()
 }
 
 #[test]
@@ -125,13 +148,21 @@ fn partitions_are_assigned_once_they_have_a_state() {
 
     started(&mut driver, &start.unwrap(), true);
     assert_eq!(told(&beat(&mut driver, "a", 2).0), (3, Some(vec![0, 1])));
-    assert_eq!(told(&beat(&mut driver, "a", 2).0), (3, None), "its answer was lost");
+    assert_eq!(
+        told(&beat(&mut driver, "a", 2).0),
+        (3, None),
+        "its answer was lost"
+    );
     assert_eq!(told(&beat(&mut driver, "b", 0).0), (4, Some(vec![0])));
     assert_eq!(told(&beat(&mut driver, "a", 3).0), (4, Some(vec![1])));
 
     grow(&mut driver, 2..3);
     let (_, start) = beat(&mut driver, "a", 4);
-    assert_eq!(starts(start.as_ref()), [(2, 0)], "nothing is missed of a topic that the group knows");
+    assert_eq!(
+        starts(start.as_ref()),
+        [(2, 0)],
+        "nothing is missed of a topic that the group knows"
+    );
 }
 
 #[test]
@@ -153,14 +184,29 @@ fn an_initialisation_that_fails_or_is_never_heard_of_is_tried_again() {
 fn members_are_refused_leave_and_are_missed() {
     let mut driver = driver(0..1);
     let code = |(response, _): (ShareGroupHeartbeatResponse<'_>, _)| response.error_code;
-    assert_eq!(code(beat(&mut driver, "a", 1)), ErrorCode::GROUP_ID_NOT_FOUND);
+    assert_eq!(
+        code(beat(&mut driver, "a", 1)),
+        ErrorCode::GROUP_ID_NOT_FOUND
+    );
     for member in ["a", "b", "c"] {
         assert_eq!(code(beat(&mut driver, member, 0)), ErrorCode::NONE);
     }
-    assert_eq!(code(beat(&mut driver, "d", 0)), ErrorCode::GROUP_MAX_SIZE_REACHED);
-    assert_eq!(code(beat(&mut driver, "d", 4)), ErrorCode::UNKNOWN_MEMBER_ID);
-    assert_eq!(code(beat(&mut driver, "a", 1)), ErrorCode::FENCED_MEMBER_EPOCH);
-    assert_eq!(code(beat(&mut driver, "a", 99)), ErrorCode::FENCED_MEMBER_EPOCH);
+    assert_eq!(
+        code(beat(&mut driver, "d", 0)),
+        ErrorCode::GROUP_MAX_SIZE_REACHED
+    );
+    assert_eq!(
+        code(beat(&mut driver, "d", 4)),
+        ErrorCode::UNKNOWN_MEMBER_ID
+    );
+    assert_eq!(
+        code(beat(&mut driver, "a", 1)),
+        ErrorCode::FENCED_MEMBER_EPOCH
+    );
+    assert_eq!(
+        code(beat(&mut driver, "a", 99)),
+        ErrorCode::FENCED_MEMBER_EPOCH
+    );
     assert_eq!(code(beat(&mut driver, "a", -2)), ErrorCode::INVALID_REQUEST);
     assert_eq!(told(&beat(&mut driver, "a", -1).0), (-1, None));
 
@@ -169,7 +215,11 @@ fn members_are_refused_leave_and_are_missed() {
     beat(&mut driver, "b", 3);
     driver.advance(SESSION_MS / 2, &mut events);
     let described = driver.shard.describe_share_group("g");
-    let members: Vec<&str> = described.members.iter().map(|member| &*member.member_id).collect();
+    let members: Vec<&str> = described
+        .members
+        .iter()
+        .map(|member| &*member.member_id)
+        .collect();
     assert_eq!((members, &*described.group_state), (vec!["b"], "Stable"));
     driver.advance(SESSION_MS, &mut events);
     let described = driver.shard.describe_share_group("g");
@@ -185,7 +235,13 @@ fn a_silent_member_is_removed_even_if_the_log_refuses_that_at_first() {
     beat(&mut driver, "a", 0);
     driver.next_append_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS);
     driver.advance(SESSION_MS, &mut Vec::new());
-    assert_eq!((driver.append_failures, driver.shard.describe_share_group("g").members.len()), (1, 1));
+    assert_eq!(
+        (
+            driver.append_failures,
+            driver.shard.describe_share_group("g").members.len()
+        ),
+        (1, 1)
+    );
     driver.advance(1_000, &mut Vec::new());
     assert!(driver.shard.describe_share_group("g").members.is_empty());
 }
@@ -201,36 +257,73 @@ fn offsets_are_altered_and_deleted_while_nobody_is_there() {
         topic_name: "t".into(),
         partitions: vec![partition(1, 5), partition(7, 5)],
     };
-    let request = AlterShareGroupOffsetsRequest { group_id: "g".into(), topics: vec![topic] };
-    let altered = call(&mut driver, |shard, context| shard.alter_share_group_offsets(context, &request));
-    let Response::AlterShareGroupOffsets(altered) = altered else { panic!("{altered:?}") };
+    let request = AlterShareGroupOffsetsRequest {
+        group_id: "g".into(),
+        topics: vec![topic],
+    };
+    let altered = call(&mut driver, |shard, context| {
+        shard.alter_share_group_offsets(context, &request)
+    });
+    let Response::AlterShareGroupOffsets(altered) = altered else {
+        panic!("{altered:?}")
+    };
     let (response, start) = *altered;
-    let codes: Vec<_> =
-        response.responses[0].partitions.iter().map(|partition| partition.error_code).collect();
-    assert_eq!(codes, [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
+    let codes: Vec<_> = response.responses[0]
+        .partitions
+        .iter()
+        .map(|partition| partition.error_code)
+        .collect();
+    assert_eq!(
+        codes,
+        [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]
+    );
     assert_eq!(starts(start.as_ref()), [(1, 5)]);
     started(&mut driver, &start.unwrap(), true);
-    assert_eq!(driver.shard.share_group_partitions("g"), Ok([(TOPIC, [1].into())].into()));
+    assert_eq!(
+        driver.shard.share_group_partitions("g"),
+        Ok([(TOPIC, [1].into())].into())
+    );
 
-    let topic = |name: &'static str| DeleteShareGroupOffsetsRequestTopic { topic_name: name.into() };
-    let request =
-        DeleteShareGroupOffsetsRequest { group_id: "g".into(), topics: vec![topic("t"), topic("u")] };
-    let deleted = call(&mut driver, |shard, context| shard.delete_share_group_offsets(context, &request));
-    let Response::DeleteShareGroupOffsets(deleted) = deleted else { panic!("{deleted:?}") };
+    let topic = |name: &'static str| DeleteShareGroupOffsetsRequestTopic {
+        topic_name: name.into(),
+    };
+    let request = DeleteShareGroupOffsetsRequest {
+        group_id: "g".into(),
+        topics: vec![topic("t"), topic("u")],
+    };
+    let deleted = call(&mut driver, |shard, context| {
+        shard.delete_share_group_offsets(context, &request)
+    });
+    let Response::DeleteShareGroupOffsets(deleted) = deleted else {
+        panic!("{deleted:?}")
+    };
     let (response, end) = *deleted;
-    assert_eq!(response.responses[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    assert_eq!(
+        response.responses[0].error_code,
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+    );
     assert_eq!(end.unwrap().partitions, [(TOPIC, [1].into())].into());
-    call(&mut driver, |shard, context| shard.share_state_ended(context, "g", &[TOPIC]));
-    assert_eq!(driver.shard.share_group_partitions("g"), Ok(Partitions::new()));
+    call(&mut driver, |shard, context| {
+        shard.share_state_ended(context, "g", &[TOPIC])
+    });
+    assert_eq!(
+        driver.shard.share_group_partitions("g"),
+        Ok(Partitions::new())
+    );
 
     beat(&mut driver, "a", 0);
     let refused = call(&mut driver, |shard, context| {
         shard.alter_share_group_offsets(
             context,
-            &AlterShareGroupOffsetsRequest { group_id: "g".into(), topics: vec![] },
+            &AlterShareGroupOffsetsRequest {
+                group_id: "g".into(),
+                topics: vec![],
+            },
         )
     });
-    let Response::AlterShareGroupOffsets(refused) = refused else { panic!("{refused:?}") };
+    let Response::AlterShareGroupOffsets(refused) = refused else {
+        panic!("{refused:?}")
+    };
     assert_eq!(refused.0.error_code, ErrorCode::NON_EMPTY_GROUP);
 }
 
@@ -239,8 +332,13 @@ fn a_deleted_group_leaves_nothing_and_a_deleted_topic_no_partitions() {
     let mut driver = driver(0..2);
     let (_, start) = beat(&mut driver, "a", 0);
     started(&mut driver, &start.unwrap(), true);
-    let ended = call(&mut driver, |shard, context| shard.end_share_group(context, "g"));
-    assert_eq!(ended, Response::EndedShareGroup(Err(ErrorCode::NON_EMPTY_GROUP)));
+    let ended = call(&mut driver, |shard, context| {
+        shard.end_share_group(context, "g")
+    });
+    assert_eq!(
+        ended,
+        Response::EndedShareGroup(Err(ErrorCode::NON_EMPTY_GROUP))
+    );
     beat(&mut driver, "a", -1);
 
     driver.change_cluster(&[MetadataRecord::from(RemoveTopicRecord { topic_id: TOPIC })]);
@@ -248,11 +346,18 @@ fn a_deleted_group_leaves_nothing_and_a_deleted_topic_no_partitions() {
     driver.shard.topics_deleted(&[(TOPIC, "t")], now);
     let mut events = Vec::new();
     driver.run_timers(&mut events);
-    assert_eq!(driver.shard.share_group_partitions("g"), Ok(Partitions::new()));
+    assert_eq!(
+        driver.shard.share_group_partitions("g"),
+        Ok(Partitions::new())
+    );
 
-    let ended = call(&mut driver, |shard, context| shard.end_share_group(context, "g"));
+    let ended = call(&mut driver, |shard, context| {
+        shard.end_share_group(context, "g")
+    });
     assert!(matches!(ended, Response::EndedShareGroup(Ok(end)) if end.partitions.is_empty()));
-    call(&mut driver, |shard, context| shard.delete_groups(context, &["g"]));
+    call(&mut driver, |shard, context| {
+        shard.delete_groups(context, &["g"])
+    });
     let mut live = std::collections::BTreeMap::new();
     for (key, value) in &driver.log {
         live.insert(key.clone(), value.is_some());

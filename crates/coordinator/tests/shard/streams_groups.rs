@@ -23,7 +23,8 @@ use crate::shard::driver::{Driver, Event};
 
 const GROUP: &str = "g";
 /// The process and the instance id of each member.
-const MEMBERS: [(&str, Option<&str>); 4] = [("p0", None), ("p0", None), ("p1", Some("i")), ("p2", None)];
+const MEMBERS: [(&str, Option<&str>); 4] =
+    [("p0", None), ("p0", None), ("p1", Some("i")), ("p2", None)];
 /// The application reads one and keeps its state in the other.
 const SOURCE: &str = "in";
 const CHANGELOG: &str = "state";
@@ -101,7 +102,11 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let range = |default| Ranged { default, min: 0, max: i32::MAX };
+        let range = |default| Ranged {
+            default,
+            min: 0,
+            max: i32::MAX,
+        };
         let streams = StreamsGroupSettings {
             session_timeout_ms: range(10_000),
             assignment_interval_ms: range(500),
@@ -109,7 +114,10 @@ impl World {
             standby_replicas: range(1),
             ..StreamsGroupSettings::default()
         };
-        let settings = GroupSettings { streams, ..GroupSettings::default() };
+        let settings = GroupSettings {
+            streams,
+            ..GroupSettings::default()
+        };
         let driver = Driver::new(settings.clone());
         let mut world = Self {
             driver,
@@ -122,7 +130,10 @@ impl World {
             restarts: BTreeMap::new(),
         };
         for (topic, name) in [SOURCE, CHANGELOG].into_iter().enumerate() {
-            let record = TopicRecord { name: name.into(), topic_id: Uuid::from_u128(1 + topic as u128) };
+            let record = TopicRecord {
+                name: name.into(),
+                topic_id: Uuid::from_u128(1 + topic as u128),
+            };
             world.driver.change_cluster(&[record.into()]);
         }
         (0..3).for_each(|_| world.grow());
@@ -132,7 +143,10 @@ impl World {
 
     fn newcomer(&mut self) -> Member {
         self.next_id += 1;
-        Member { id: format!("m{}", self.next_id), ..Member::default() }
+        Member {
+            id: format!("m{}", self.next_id),
+            ..Member::default()
+        }
     }
 
     /// Both topics grow: internal topics have to keep up with what they belong to.
@@ -156,7 +170,10 @@ impl World {
         let mut events = Vec::new();
         match op {
             Op::Beat { member } => self.beat(member, &mut events),
-            Op::Leave { member, is_for_good } => self.leave(member, is_for_good, &mut events),
+            Op::Leave {
+                member,
+                is_for_good,
+            } => self.leave(member, is_for_good, &mut events),
             Op::Crash { member } if self.asks_for_help => self.kill_process(MEMBERS[member].0),
             Op::Crash { member } => self.members[member] = self.newcomer(),
             Op::Advance { ms } => self.driver.advance(ms, &mut events),
@@ -166,7 +183,9 @@ impl World {
                 self.driver.holds_commits = false;
                 self.driver.commit(&mut events);
             }
-            Op::FailNextAppend => self.driver.next_append_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS),
+            Op::FailNextAppend => {
+                self.driver.next_append_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS)
+            }
             Op::Restart { loses_uncommitted } => self.restart(loses_uncommitted, &mut events),
         }
         self.driver.run_timers(&mut events);
@@ -187,17 +206,30 @@ impl World {
     }
 
     fn tags(&self, process: &str) -> Vec<KeyValue<'static>> {
-        let threads = MEMBERS.iter().filter(|(other, _)| *other == process).count();
+        let threads = MEMBERS
+            .iter()
+            .filter(|(other, _)| *other == process)
+            .count();
         let start = self.restarts.get(process).copied().unwrap_or(0);
-        let tags = [("klamm.subtopologies", 0), ("klamm.start", start), ("klamm.threads", threads)];
-        tags.map(|(key, value)| KeyValue { key: key.into(), value: value.to_string().into() }).into()
+        let tags = [
+            ("klamm.subtopologies", 0),
+            ("klamm.start", start),
+            ("klamm.threads", threads),
+        ];
+        tags.map(|(key, value)| KeyValue {
+            key: key.into(),
+            value: value.to_string().into(),
+        })
+        .into()
     }
 
     /// Lets these members send a heartbeat each second.
     fn beat_for(&mut self, seconds: usize, members: &[usize]) {
         for _ in 0..seconds {
             self.run(Op::Advance { ms: 1_000 });
-            members.iter().for_each(|&member| self.run(Op::Beat { member }));
+            members
+                .iter()
+                .for_each(|&member| self.run(Op::Beat { member }));
         }
     }
 
@@ -225,7 +257,10 @@ impl World {
             ..StreamsGroupHeartbeatRequest::default()
         };
         let context = self.driver.context(1, "streams");
-        let step = self.driver.shard.streams_group_heartbeat(&context, &request);
+        let step = self
+            .driver
+            .shard
+            .streams_group_heartbeat(&context, &request);
         self.members[index].waits_for = Some(self.driver.last_request());
         self.driver.drive(step, events);
     }
@@ -235,12 +270,19 @@ impl World {
         let request = StreamsGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: self.members[index].id.clone().into(),
-            member_epoch: if is_for_good || instance_id.is_none() { -1 } else { -2 },
+            member_epoch: if is_for_good || instance_id.is_none() {
+                -1
+            } else {
+                -2
+            },
             instance_id: instance_id.map(Into::into),
             ..StreamsGroupHeartbeatRequest::default()
         };
         let context = self.driver.context(1, "streams");
-        let step = self.driver.shard.streams_group_heartbeat(&context, &request);
+        let step = self
+            .driver
+            .shard
+            .streams_group_heartbeat(&context, &request);
         self.driver.drive(step, events);
         self.members[index] = self.newcomer();
     }
@@ -256,9 +298,16 @@ impl World {
     }
 
     fn take_in(&mut self, event: Event) {
-        let Event::Answered(Answer { request, response }) = event else { return };
-        let waiting = self.members.iter().position(|member| member.waits_for == Some(request.0));
-        let (Some(index), Response::StreamsGroupHeartbeat(answer)) = (waiting, response) else { return };
+        let Event::Answered(Answer { request, response }) = event else {
+            return;
+        };
+        let waiting = self
+            .members
+            .iter()
+            .position(|member| member.waits_for == Some(request.0));
+        let (Some(index), Response::StreamsGroupHeartbeat(answer)) = (waiting, response) else {
+            return;
+        };
         self.members[index].waits_for = None;
         self.take_heartbeat(index, answer.0);
     }
@@ -268,11 +317,18 @@ impl World {
             ErrorCode::NONE => {
                 let member = &mut self.members[index];
                 member.epoch = response.member_epoch;
-                if let (Some(active), Some(standby)) = (response.active_tasks, response.standby_tasks) {
+                if let (Some(active), Some(standby)) =
+                    (response.active_tasks, response.standby_tasks)
+                {
                     (member.active, member.standby) = (tasks(&active), tasks(&standby));
                     member.warmup = tasks(&response.warmup_tasks.unwrap_or_default());
                 }
-                member.statuses = response.status.iter().flatten().map(|status| status.status_code).collect();
+                member.statuses = response
+                    .status
+                    .iter()
+                    .flatten()
+                    .map(|status| status.status_code)
+                    .collect();
             }
             // Nothing is known of the request: the next one tells.
             ErrorCode::COORDINATOR_NOT_AVAILABLE
@@ -280,7 +336,10 @@ impl World {
             | ErrorCode::UNRELEASED_INSTANCE_ID => {}
             ErrorCode::FENCED_MEMBER_EPOCH => {
                 let id = self.members[index].id.clone();
-                self.members[index] = Member { id, ..Member::default() };
+                self.members[index] = Member {
+                    id,
+                    ..Member::default()
+                };
             }
             _ => self.members[index] = self.newcomer(),
         }
@@ -292,7 +351,10 @@ impl World {
         let group = self.driver.shard.describe_streams_group(GROUP);
         let mut running = BTreeMap::new();
         for member in &self.members {
-            let described = group.members.iter().find(|described| *described.member_id == *member.id);
+            let described = group
+                .members
+                .iter()
+                .find(|described| *described.member_id == *member.id);
             if described.is_none_or(|described| described.member_epoch != member.epoch) {
                 continue;
             }
@@ -321,44 +383,72 @@ impl World {
         self.run(Op::Release);
         self.driver.next_append_error = None;
         self.beat_for(if self.asks_for_help { 40 } else { 25 }, &[0, 1, 2, 3]);
-        assert!(self.members.iter().all(|member| member.warmup.is_empty()), "{:#?}", self.members);
+        assert!(
+            self.members.iter().all(|member| member.warmup.is_empty()),
+            "{:#?}",
+            self.members
+        );
         let group = self.driver.shard.describe_streams_group(GROUP);
         assert_eq!(group.group_state, "Stable", "{group:#?}");
-        let count =
-            |tasks: fn(&Member) -> &Tasks| self.members.iter().map(|it| tasks(it).len()).sum::<usize>();
+        let count = |tasks: fn(&Member) -> &Tasks| {
+            self.members.iter().map(|it| tasks(it).len()).sum::<usize>()
+        };
         let wanted = self.partitions as usize;
-        assert_eq!((count(|it| &it.active), count(|it| &it.standby)), (wanted, wanted), "{group:#?}");
+        assert_eq!(
+            (count(|it| &it.active), count(|it| &it.standby)),
+            (wanted, wanted),
+            "{group:#?}"
+        );
     }
 }
 
 fn topology() -> Topology<'static> {
-    let changelog = TopicInfo { name: CHANGELOG.into(), ..TopicInfo::default() };
+    let changelog = TopicInfo {
+        name: CHANGELOG.into(),
+        ..TopicInfo::default()
+    };
     let subtopology = Subtopology {
         subtopology_id: "0".into(),
         source_topics: vec![SOURCE.into()],
         state_changelog_topics: vec![changelog],
         ..Subtopology::default()
     };
-    Topology { epoch: 0, subtopologies: vec![subtopology] }
+    Topology {
+        epoch: 0,
+        subtopologies: vec![subtopology],
+    }
 }
 
 fn copies_at(member: &Member, offset: i64) -> Vec<TaskOffset<'static>> {
     let copies = member.standby.union(&member.warmup);
     copies
-        .map(|(_, partition)| TaskOffset { subtopology_id: "0".into(), partition: *partition, offset })
+        .map(|(_, partition)| TaskOffset {
+            subtopology_id: "0".into(),
+            partition: *partition,
+            offset,
+        })
         .collect()
 }
 
 fn listed(tasks: &Tasks) -> Vec<TaskIds<'static>> {
     let partitions: Vec<i32> = tasks.iter().map(|(_, partition)| *partition).collect();
-    let ids = TaskIds { subtopology_id: "0".into(), partitions };
-    if tasks.is_empty() { Vec::new() } else { vec![ids] }
+    let ids = TaskIds {
+        subtopology_id: "0".into(),
+        partitions,
+    };
+    if tasks.is_empty() {
+        Vec::new()
+    } else {
+        vec![ids]
+    }
 }
 
 fn tasks(listed: &[GivenTasks<'_>]) -> Tasks {
-    let all = listed
-        .iter()
-        .flat_map(|ids| ids.partitions.iter().map(|partition| (ids.subtopology_id.to_string(), *partition)));
+    let all = listed.iter().flat_map(|ids| {
+        ids.partitions
+            .iter()
+            .map(|partition| (ids.subtopology_id.to_string(), *partition))
+    });
     all.collect()
 }
 
@@ -366,8 +456,25 @@ fn tasks(listed: &[GivenTasks<'_>]) -> Tasks {
 fn a_task_whose_answer_was_lost_is_told_again() {
     let mut world = World::new();
     let (beat, advance) = (|member| Op::Beat { member }, |ms| Op::Advance { ms });
-    let ops = [beat(0), beat(2), beat(3), advance(1_000), beat(2), advance(6_000), beat(1), beat(0), beat(2)];
-    let loss = [advance(6_000), Op::Hold, beat(1), Op::Restart { loses_uncommitted: false }];
+    let ops = [
+        beat(0),
+        beat(2),
+        beat(3),
+        advance(1_000),
+        beat(2),
+        advance(6_000),
+        beat(1),
+        beat(0),
+        beat(2),
+    ];
+    let loss = [
+        advance(6_000),
+        Op::Hold,
+        beat(1),
+        Op::Restart {
+            loses_uncommitted: false,
+        },
+    ];
     ops.into_iter().chain(loss).for_each(|op| world.run(op));
     world.settle();
 }
@@ -375,18 +482,31 @@ fn a_task_whose_answer_was_lost_is_told_again() {
 #[test]
 fn a_task_moves_only_after_its_new_owner_has_caught_up() {
     const TASKS_PENDING: i8 = 101;
-    let mut world = World { asks_for_help: true, ..World::new() };
+    let mut world = World {
+        asks_for_help: true,
+        ..World::new()
+    };
     world.beat_for(3, &[0]);
     world.members[3].lag = 10_001;
     world.beat_for(8, &[0, 3]);
     let (owner, newcomer) = (&world.members[0], &world.members[3]);
-    assert_eq!((owner.active.len(), newcomer.active.len(), newcomer.warmup.len()), (3, 0, 1));
+    assert_eq!(
+        (
+            owner.active.len(),
+            newcomer.active.len(),
+            newcomer.warmup.len()
+        ),
+        (3, 0, 1)
+    );
     assert!(newcomer.statuses.contains(&TASKS_PENDING));
 
     let warmed = newcomer.warmup.clone();
     world.members[3].lag = 10_000;
     world.beat_for(5, &[0, 3]);
-    assert_eq!((world.members[0].active.len(), &world.members[3].active), (2, &warmed));
+    assert_eq!(
+        (world.members[0].active.len(), &world.members[3].active),
+        (2, &warmed)
+    );
     assert!(!world.members[3].statuses.contains(&TASKS_PENDING));
 }
 
@@ -396,42 +516,73 @@ fn members_without_the_tags_get_no_warm_up_and_no_status_of_klamm() {
     world.beat_for(3, &[0]);
     world.beat_for(4, &[0, 3]);
     let newcomer = &world.members[3];
-    assert_eq!((newcomer.active.len(), newcomer.warmup.len(), newcomer.statuses.len()), (1, 0, 0));
+    assert_eq!(
+        (
+            newcomer.active.len(),
+            newcomer.warmup.len(),
+            newcomer.statuses.len()
+        ),
+        (1, 0, 0)
+    );
 }
 
 #[test]
 fn a_process_that_starts_again_has_its_tasks_with_its_first_heartbeat() {
     // Two threads, a static member, and one thread.
     for threads in [&[0, 1][..], &[2], &[3]] {
-        let mut world = World { asks_for_help: true, ..World::new() };
+        let mut world = World {
+            asks_for_help: true,
+            ..World::new()
+        };
         world.beat_for(8, &[0, 1, 2, 3]);
         let tasks = |world: &World| -> Tasks {
-            threads.iter().flat_map(|thread| world.members[*thread].active.clone()).collect()
+            threads
+                .iter()
+                .flat_map(|thread| world.members[*thread].active.clone())
+                .collect()
         };
         let before = tasks(&world);
         assert!(!before.is_empty());
         world.run(Op::Crash { member: threads[0] });
-        threads.iter().for_each(|&member| world.run(Op::Beat { member }));
+        threads
+            .iter()
+            .for_each(|&member| world.run(Op::Beat { member }));
         assert_eq!(tasks(&world), before, "{threads:?}");
-        assert_eq!(world.driver.shard.describe_streams_group(GROUP).members.len(), MEMBERS.len());
+        assert_eq!(
+            world
+                .driver
+                .shard
+                .describe_streams_group(GROUP)
+                .members
+                .len(),
+            MEMBERS.len()
+        );
     }
 }
 
 #[test]
 fn the_task_of_a_dead_member_goes_to_its_standby() {
     for dead in [2, 3] {
-        let mut world = World { asks_for_help: true, ..World::new() };
+        let mut world = World {
+            asks_for_help: true,
+            ..World::new()
+        };
         (0..5).for_each(|_| world.grow());
         world.beat_for(8, &[0, 1, 2, 3]);
         let (before, alive) = (world.members.clone(), [0, 1, 5 - dead]);
         world.beat_for(11, &alive);
         for task in &before[dead].active {
-            let owner =
-                alive.into_iter().find(|member| world.members[*member].active.contains(task)).unwrap();
+            let owner = alive
+                .into_iter()
+                .find(|member| world.members[*member].active.contains(task))
+                .unwrap();
             let has_copy = |member: usize| {
                 MEMBERS[member].0 == MEMBERS[owner].0 && before[member].standby.contains(task)
             };
-            assert!(alive.into_iter().any(has_copy), "{task:?} runs at {owner}, which had no copy");
+            assert!(
+                alive.into_iter().any(has_copy),
+                "{task:?} runs at {owner}, which had no copy"
+            );
         }
     }
 }

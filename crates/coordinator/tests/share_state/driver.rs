@@ -29,11 +29,20 @@ impl Driver {
         let mut shard = ShareStateShard::new(settings);
         shard.start_loading();
         shard.finish_loading(0, Moment::default());
-        Self { shard, now_ms: 0, log: Vec::new(), holds_commits: false, next_request: 0 }
+        Self {
+            shard,
+            now_ms: 0,
+            log: Vec::new(),
+            holds_commits: false,
+            next_request: 0,
+        }
     }
 
     pub(crate) fn now(&self) -> Moment {
-        Moment { monotonic_ms: self.now_ms, wall_ms: self.now_ms }
+        Moment {
+            monotonic_ms: self.now_ms,
+            wall_ms: self.now_ms,
+        }
     }
 
     /// The result of a request, `None` while it waits.
@@ -51,7 +60,9 @@ impl Driver {
         };
         let step = request(&mut self.shard, &context);
         let answers = self.drive(step);
-        let own = answers.into_iter().find(|answer| answer.request == context.request);
+        let own = answers
+            .into_iter()
+            .find(|answer| answer.request == context.request);
         own.map(|answer| answer.result)
     }
 
@@ -62,8 +73,13 @@ impl Driver {
             let base_offset = self.log.len() as i64;
             self.log.extend(write.records.iter().map(stored));
             let sizes = self.log[base_offset as usize..].iter();
-            let bytes: usize = sizes.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum();
-            assert!(bytes < 1 << 20, "a batch of {bytes} bytes is more than a log takes by default");
+            let bytes: usize = sizes
+                .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len))
+                .sum();
+            assert!(
+                bytes < 1 << 20,
+                "a batch of {bytes} bytes is more than a log takes by default"
+            );
             self.shard.appended(write, base_offset, self.now());
             if !self.holds_commits {
                 answers.extend(self.shard.committed(self.log.len() as i64));
@@ -75,18 +91,28 @@ impl Driver {
 
     /// Does everything that is due.
     pub(crate) fn run_timers(&mut self) {
-        while self.shard.next_deadline_ms().is_some_and(|deadline| deadline <= self.now_ms) {
+        while self
+            .shard
+            .next_deadline_ms()
+            .is_some_and(|deadline| deadline <= self.now_ms)
+        {
             let step = self.shard.on_timer(self.now());
             assert!(self.drive(step).is_empty());
         }
     }
 
     /// A shard that has replayed the log from `start_offset` on.
-    pub(crate) fn replayed(&self, settings: ShareStateSettings, start_offset: i64) -> ShareStateShard {
+    pub(crate) fn replayed(
+        &self,
+        settings: ShareStateSettings,
+        start_offset: i64,
+    ) -> ShareStateShard {
         let mut shard = ShareStateShard::new(settings);
         shard.start_loading();
         for (offset, (key, value)) in (0..).zip(&self.log).skip(start_offset as usize) {
-            shard.replay_bytes(offset, key, value.as_deref()).expect("what was written can be read");
+            shard
+                .replay_bytes(offset, key, value.as_deref())
+                .expect("what was written can be read");
         }
         shard.finish_loading(self.log.len() as i64, self.now());
         shard.check_invariants();
@@ -97,6 +123,8 @@ impl Driver {
 pub(crate) fn stored(record: &ShareStateRecord) -> Stored {
     let (mut key, mut value) = (Writer::new(), Writer::new());
     record.encode_key(&mut key).expect("a key can be written");
-    let has_value = record.encode_value(&mut value).expect("a value can be written");
+    let has_value = record
+        .encode_value(&mut value)
+        .expect("a value can be written");
     (key.into_bytes(), has_value.then(|| value.into_bytes()))
 }

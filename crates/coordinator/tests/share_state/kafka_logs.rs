@@ -1,6 +1,8 @@
 //! Logs that Kafka 4.4 wrote: the same requests lead to the same bytes.
 
-use klamm_coordinator::{ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateReply, partition_for};
+use klamm_coordinator::{
+    ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateReply, partition_for,
+};
 use klamm_protocol::coordinator_record::{ShareKey, ShareValue};
 use klamm_protocol::messages::ShareUpdateValue;
 use klamm_records::{RecordIter, batches};
@@ -17,7 +19,10 @@ fn golden(partition: i32) -> Vec<Stored> {
         let batch = batch.expect("a whole batch");
         for record in RecordIter::new(batch.header(), batch.body()) {
             let record = record.expect("a whole record");
-            records.push((record.key.expect("a key").to_vec(), record.value.map(<[u8]>::to_vec)));
+            records.push((
+                record.key.expect("a key").to_vec(),
+                record.value.map(<[u8]>::to_vec),
+            ));
         }
     }
     records
@@ -28,12 +33,20 @@ fn key_of(key: &ShareKey<'_>) -> ShareStateKey {
         ShareKey::ShareSnapshot(key) => (&key.group_id, key.topic_id, key.partition),
         ShareKey::ShareUpdate(key) => (&key.group_id, key.topic_id, key.partition),
     };
-    ShareStateKey { group_id: group_id.to_string(), topic_id, partition }
+    ShareStateKey {
+        group_id: group_id.to_string(),
+        topic_id,
+        partition,
+    }
 }
 
 /// What a leader asked for when Kafka wrote this update.
 fn change_of(value: &ShareUpdateValue, state_epoch: i32) -> ShareStateChange {
-    let batches = value.state_batches.iter().map(ShareStateBatch::from).collect();
+    let batches = value
+        .state_batches
+        .iter()
+        .map(ShareStateBatch::from)
+        .collect();
     ShareStateChange {
         state_epoch,
         leader_epoch: value.leader_epoch,
@@ -52,8 +65,14 @@ fn the_same_requests_lead_to_the_same_records() {
         for (key, value) in &golden {
             let share_key = ShareKey::decode(key).unwrap();
             let key = key_of(&share_key);
-            assert_eq!(partition_for(&key.coordinator_key(), 2), partition, "{key:?}");
-            let value = value.as_deref().map(|value| ShareValue::decode(share_key.key(), value).unwrap());
+            assert_eq!(
+                partition_for(&key.coordinator_key(), 2),
+                partition,
+                "{key:?}"
+            );
+            let value = value
+                .as_deref()
+                .map(|value| ShareValue::decode(share_key.key(), value).unwrap());
             let result = match value {
                 None => driver.call(|shard, context| shard.delete(context, &key, true)),
                 Some(ShareValue::ShareSnapshot(value)) => {
@@ -86,6 +105,13 @@ fn what_kafka_wrote_is_what_the_shard_knows() {
         delivery_count: 1,
     };
     let batches = vec![batch(1, 5, 0)];
-    let state = ShareStateReply::State { state_epoch: 2, start_offset: 1, batches };
-    assert_eq!(driver.call(|shard, context| shard.read(context, &key, 0, true)), Some(Ok(state)));
+    let state = ShareStateReply::State {
+        state_epoch: 2,
+        start_offset: 1,
+        batches,
+    };
+    assert_eq!(
+        driver.call(|shard, context| shard.read(context, &key, 0, true)),
+        Some(Ok(state))
+    );
 }

@@ -16,8 +16,17 @@ fn a_committed_transaction_is_complete_when_all_markers_are_written() {
     // Until then nothing else happens to the id.
     assert_eq!(it.init("t", None), Err(ErrorCode::CONCURRENT_TRANSACTIONS));
     let markers = it.take_markers();
-    let [marker] = &markers[..] else { panic!("{markers:?}") };
-    assert_eq!((marker.producer_epoch, marker.is_commit, marker.partitions.len()), (1, true, 1));
+    let [marker] = &markers[..] else {
+        panic!("{markers:?}")
+    };
+    assert_eq!(
+        (
+            marker.producer_epoch,
+            marker.is_commit,
+            marker.partitions.len()
+        ),
+        (1, true, 1)
+    );
     it.write_markers(&markers, false);
     assert!(it.take_markers().is_empty());
     it.now_ms += 1_000;
@@ -27,7 +36,10 @@ fn a_committed_transaction_is_complete_when_all_markers_are_written() {
     assert_eq!(it.state("t"), "CompleteCommit");
     // The answer was lost: the producer asks again, and is told the same.
     assert_eq!(it.end("t", producer, true), Ok(next));
-    assert_eq!(it.end("t", producer, false), Err(ErrorCode::INVALID_TXN_STATE));
+    assert_eq!(
+        it.end("t", producer, false),
+        Err(ErrorCode::INVALID_TXN_STATE)
+    );
 }
 
 #[test]
@@ -56,13 +68,23 @@ fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced() {
         it.now_ms += 75_000;
         it.run_timers();
         assert_eq!(it.state("t"), "PrepareAbort");
-        assert_eq!(it.add("t", producer, "a"), ErrorCode::CONCURRENT_TRANSACTIONS);
+        assert_eq!(
+            it.add("t", producer, "a"),
+            ErrorCode::CONCURRENT_TRANSACTIONS
+        );
         let markers = it.take_markers();
-        assert_eq!((markers[0].producer_epoch, markers[0].is_commit), (1, false));
+        assert_eq!(
+            (markers[0].producer_epoch, markers[0].is_commit),
+            (1, false)
+        );
         it.write_markers(&markers, true);
         assert_eq!(it.add("t", producer, "a"), ErrorCode::PRODUCER_FENCED);
         // Only producers that follow their epoch may go on with the one that they have not been told.
-        let expected = if version == 2 { Ok((producer.0, 1)) } else { Err(ErrorCode::PRODUCER_FENCED) };
+        let expected = if version == 2 {
+            Ok((producer.0, 1))
+        } else {
+            Err(ErrorCode::PRODUCER_FENCED)
+        };
         assert_eq!(it.init("t", Some(producer)), expected);
     }
 }
@@ -78,7 +100,10 @@ fn a_producer_whose_epochs_are_used_up_gets_another_id() {
     let next = it.end("t", producer, true).unwrap();
     assert!(next.0 != producer.0 && next.1 == 0);
     let markers = it.take_markers();
-    assert_eq!((markers[0].producer_id, markers[0].producer_epoch), (producer.0, i16::MAX));
+    assert_eq!(
+        (markers[0].producer_id, markers[0].producer_epoch),
+        (producer.0, i16::MAX)
+    );
     it.write_markers(&markers, true);
     assert_eq!(it.end("t", producer, true), Ok(next));
     assert_eq!(it.add("t", next, "a"), ErrorCode::NONE);
@@ -90,17 +115,29 @@ fn an_id_that_is_not_used_is_forgotten() {
     let producer = it.init("t", None).unwrap();
     it.now_ms += 8 * 24 * 3_600_000;
     it.run_timers();
-    assert_eq!(it.shard.describe("t"), Err(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND));
+    assert_eq!(
+        it.shard.describe("t"),
+        Err(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)
+    );
     assert_eq!(it.log.last().unwrap().1, None);
-    assert_eq!(it.add("t", producer, "a"), ErrorCode::INVALID_PRODUCER_ID_MAPPING);
+    assert_eq!(
+        it.add("t", producer, "a"),
+        ErrorCode::INVALID_PRODUCER_ID_MAPPING
+    );
 }
 
 #[test]
 fn what_cannot_be_written_has_not_happened() {
     let mut it = Coordinator::new(2);
     it.append_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS);
-    assert_eq!(it.init("t", None), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
-    assert_eq!(it.shard.describe("t"), Err(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND));
+    assert_eq!(
+        it.init("t", None),
+        Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+    );
+    assert_eq!(
+        it.shard.describe("t"),
+        Err(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)
+    );
     it.append_error = None;
     let producer = it.init("t", None).unwrap();
     it.add("t", producer, "a");
@@ -134,7 +171,10 @@ fn many_time_outs_wait_for_a_log_that_refuses_appends() {
         let producer = it.init(id, None).unwrap();
         it.add(id, producer, "a");
     }
-    for (error, state) in [(Some(ErrorCode::NOT_ENOUGH_REPLICAS), "Ongoing"), (None, "PrepareAbort")] {
+    for (error, state) in [
+        (Some(ErrorCode::NOT_ENOUGH_REPLICAS), "Ongoing"),
+        (None, "PrepareAbort"),
+    ] {
         it.append_error = error;
         it.now_ms += 75_000;
         it.run_timers();
@@ -158,8 +198,9 @@ fn a_transaction_times_out_although_the_clock_is_set_back() {
 #[test]
 fn a_time_out_in_the_last_epoch_leads_to_another_producer_id() {
     let mut it = Coordinator::new(2);
-    let last =
-        std::iter::repeat_with(|| it.init("t", None).unwrap()).find(|it| it.1 == i16::MAX - 1).unwrap();
+    let last = std::iter::repeat_with(|| it.init("t", None).unwrap())
+        .find(|it| it.1 == i16::MAX - 1)
+        .unwrap();
     it.add("t", last, "a");
     it.now_ms += 75_000;
     it.run_timers();
@@ -202,9 +243,18 @@ fn producers_are_sent_away_while_a_commit_is_overdue() {
     it.run_timers();
     assert_eq!(it.init("t", None), Err(ErrorCode::CONCURRENT_TRANSACTIONS));
     it.now_ms += 30_000;
-    assert_eq!(it.init("t", None), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
-    assert_eq!(it.add("t", producer, "b"), ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    assert_eq!(it.end("t", producer, false), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    assert_eq!(
+        it.init("t", None),
+        Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+    );
+    assert_eq!(
+        it.add("t", producer, "b"),
+        ErrorCode::COORDINATOR_NOT_AVAILABLE
+    );
+    assert_eq!(
+        it.end("t", producer, false),
+        Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+    );
     it.commit();
     assert_eq!(it.state("t"), "PrepareAbort");
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use klamm_coordinator::{
-    InitTransactionalProducer, Moment, RequestContext, RequestId, TransactionAnswer, TransactionMarkers,
-    TransactionResponse, TransactionSettings, TransactionShard, TransactionStep, TransactionWrite,
-    TransactionalProducer, WrittenMarkers,
+    InitTransactionalProducer, Moment, RequestContext, RequestId, TransactionAnswer,
+    TransactionMarkers, TransactionResponse, TransactionSettings, TransactionShard,
+    TransactionStep, TransactionWrite, TransactionalProducer, WrittenMarkers,
 };
 use klamm_protocol::{ErrorCode, Writer};
 
@@ -57,7 +57,10 @@ impl Coordinator {
     }
 
     pub(crate) fn moment(&self) -> Moment {
-        Moment { monotonic_ms: self.now_ms, wall_ms: self.now_ms - self.set_back_ms }
+        Moment {
+            monotonic_ms: self.now_ms,
+            wall_ms: self.now_ms - self.set_back_ms,
+        }
     }
 
     /// Another broker replays the log. What was not committed may be lost.
@@ -71,7 +74,8 @@ impl Coordinator {
         for (key, value) in &self.log {
             self.shard.replay_bytes(key, value.as_deref()).unwrap();
         }
-        self.shard.finish_loading(self.log.len() as i64, self.moment());
+        self.shard
+            .finish_loading(self.log.len() as i64, self.moment());
         self.shard.check_invariants();
     }
 
@@ -102,11 +106,17 @@ impl Coordinator {
             let (mut key, mut value) = (Writer::new(), Writer::new());
             record.encode_key(&mut key).unwrap();
             let has_value = record.encode_value(&mut value).unwrap();
-            self.log.push((key.into_bytes(), has_value.then(|| value.into_bytes())));
+            self.log
+                .push((key.into_bytes(), has_value.then(|| value.into_bytes())));
         }
         let sizes = self.log[base_offset as usize..].iter();
-        let bytes: usize = sizes.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum();
-        assert!(bytes < 1 << 20, "a batch of {bytes} bytes is more than a log takes by default");
+        let bytes: usize = sizes
+            .map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len))
+            .sum();
+        assert!(
+            bytes < 1 << 20,
+            "a batch of {bytes} bytes is more than a log takes by default"
+        );
         self.shard.appended(write, base_offset, self.moment());
         if self.commits {
             self.commit();
@@ -123,7 +133,11 @@ impl Coordinator {
     /// Does what is due now.
     pub(crate) fn run_timers(&mut self) {
         let mut steps = 0..1_000;
-        while self.shard.next_deadline_ms().is_some_and(|deadline_ms| deadline_ms <= self.now_ms) {
+        while self
+            .shard
+            .next_deadline_ms()
+            .is_some_and(|deadline_ms| deadline_ms <= self.now_ms)
+        {
             assert!(steps.next().is_some(), "the timer stays due");
             let step = self.shard.on_timer(self.moment());
             self.carry_out(step);
@@ -152,9 +166,16 @@ impl Coordinator {
         self.answers.remove(&request)
     }
 
-    pub(crate) fn init(&mut self, id: &str, expected: Option<(i64, i16)>) -> Result<(i64, i16), ErrorCode> {
+    pub(crate) fn init(
+        &mut self,
+        id: &str,
+        expected: Option<(i64, i16)>,
+    ) -> Result<(i64, i16), ErrorCode> {
         self.producer_ids += 1;
-        let unused_producer_id = self.shard.wants_producer_id(id).then_some(self.producer_ids);
+        let unused_producer_id = self
+            .shard
+            .wants_producer_id(id)
+            .then_some(self.producer_ids);
         let init = InitTransactionalProducer {
             transactional_id: id,
             timeout_ms: self.timeout_ms,
@@ -189,9 +210,18 @@ impl Coordinator {
     ) -> Result<(i64, i16), ErrorCode> {
         self.producer_ids += 1;
         let client_version = if self.version == 2 { 2 } else { 0 };
-        let unused = self.shard.wants_producer_id(id).then_some(self.producer_ids);
+        let unused = self
+            .shard
+            .wants_producer_id(id)
+            .then_some(self.producer_ids);
         let request = self.call(|shard, context| {
-            shard.end_transaction(context, &named(id, producer), is_commit, client_version, unused)
+            shard.end_transaction(
+                context,
+                &named(id, producer),
+                is_commit,
+                client_version,
+                unused,
+            )
         });
         match self.answer(request) {
             Some(TransactionResponse::Producer(answer)) => answer,
@@ -223,11 +253,18 @@ impl Coordinator {
             producer_id: markers.producer_id,
             producer_epoch: markers.producer_epoch,
             coordinator_epoch: markers.coordinator_epoch,
-            written: if succeeds { markers.partitions.clone() } else { Vec::new() },
+            written: if succeeds {
+                markers.partitions.clone()
+            } else {
+                Vec::new()
+            },
         });
         let outcomes = outcomes.collect();
         let request = self.call(|shard, context| shard.markers_written(context, outcomes));
-        assert_eq!(self.answer(request), Some(TransactionResponse::Done(ErrorCode::NONE)));
+        assert_eq!(
+            self.answer(request),
+            Some(TransactionResponse::Done(ErrorCode::NONE))
+        );
     }
 
     pub(crate) fn state(&self, id: &str) -> &'static str {
@@ -235,6 +272,13 @@ impl Coordinator {
     }
 }
 
-fn named(transactional_id: &str, (producer_id, producer_epoch): (i64, i16)) -> TransactionalProducer<'_> {
-    TransactionalProducer { transactional_id, producer_id, producer_epoch }
+fn named(
+    transactional_id: &str,
+    (producer_id, producer_epoch): (i64, i16),
+) -> TransactionalProducer<'_> {
+    TransactionalProducer {
+        transactional_id,
+        producer_id,
+        producer_epoch,
+    }
 }

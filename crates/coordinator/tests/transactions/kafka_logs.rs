@@ -13,7 +13,12 @@ fn records(folder: &str) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
     let batches = batches(&bytes).map(Result::unwrap);
     let records = batches.flat_map(|batch| {
         let records = RecordIter::new(batch.header(), batch.body()).map(Result::unwrap);
-        let owned = records.map(|record| (record.key.unwrap().to_vec(), record.value.map(<[u8]>::to_vec)));
+        let owned = records.map(|record| {
+            (
+                record.key.unwrap().to_vec(),
+                record.value.map(<[u8]>::to_vec),
+            )
+        });
         owned.collect::<Vec<_>>()
     });
     records.collect()
@@ -34,7 +39,10 @@ fn what_kafka_wrote_is_known() {
         for (key, value) in &records {
             shard.replay_bytes(key, value.as_deref()).unwrap();
             let TransactionKey::TransactionLog(key) = TransactionKey::decode(key).unwrap();
-            last.insert(key.transactional_id.into_owned(), value.as_deref().map(decode));
+            last.insert(
+                key.transactional_id.into_owned(),
+                value.as_deref().map(decode),
+            );
         }
         shard.finish_loading(records.len() as i64, Moment::default());
         shard.check_invariants();
@@ -45,7 +53,12 @@ fn what_kafka_wrote_is_known() {
                 continue;
             };
             let found = shard.describe(&id).unwrap();
-            let said = (found.producer_id, found.producer_epoch, found.timeout_ms, found.start_ms);
+            let said = (
+                found.producer_id,
+                found.producer_epoch,
+                found.timeout_ms,
+                found.start_ms,
+            );
             let kafkas = (
                 expected.producer_id,
                 expected.producer_epoch,
@@ -58,7 +71,11 @@ fn what_kafka_wrote_is_known() {
             partitions.sort_by(|one, other| one.topic.cmp(&other.topic));
             for ((topic, indexes), kafkas) in found.partitions.iter().zip(&mut partitions) {
                 kafkas.partition_ids.sort_unstable();
-                assert_eq!((&**topic, indexes), (&*kafkas.topic, &kafkas.partition_ids), "{id}");
+                assert_eq!(
+                    (&**topic, indexes),
+                    (&*kafkas.topic, &kafkas.partition_ids),
+                    "{id}"
+                );
             }
             assert_eq!(found.partitions.len(), partitions.len(), "{id}");
         }

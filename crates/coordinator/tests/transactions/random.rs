@@ -39,7 +39,10 @@ fn play(seed: u64) {
             (4, _) => it.now_ms += random.below(40_000) as i64,
             (5, _) | (_, None) => {
                 if let Ok(identity) = it.init(id, None) {
-                    assert!(producer.identity.is_none_or(|old| old < identity), "seed {seed}: {identity:?}");
+                    assert!(
+                        producer.identity.is_none_or(|old| old < identity),
+                        "seed {seed}: {identity:?}"
+                    );
                     (producer.identity, producer.is_open) = (Some(identity), false);
                 }
             }
@@ -76,10 +79,18 @@ fn play(seed: u64) {
         it.now_ms += 1_000;
         it.run_timers();
         let markers = it.take_markers();
-        sent.extend(markers.iter().map(|it| ((it.producer_id, it.producer_epoch), it.is_commit)));
+        sent.extend(
+            markers
+                .iter()
+                .map(|it| ((it.producer_id, it.producer_epoch), it.is_commit)),
+        );
         it.write_markers(&markers, true);
     }
     for committed in producers.iter().flat_map(|producer| &producer.committed) {
-        assert_eq!(sent.get(committed), Some(&true), "seed {seed}: a committed transaction has no markers");
+        assert_eq!(
+            sent.get(committed),
+            Some(&true),
+            "seed {seed}: a committed transaction has no markers"
+        );
     }
 }

@@ -54,7 +54,11 @@ impl Avro {
                 Datum::Double(f64::from_le_bytes(input.split_off(..8)?.try_into().ok()?))
             }
             Kind::Primitive("string")
-                if of.notes.properties.get("logicalType").is_some_and(|name| name == "uuid") =>
+                if of
+                    .notes
+                    .properties
+                    .get("logicalType")
+                    .is_some_and(|name| name == "uuid") =>
             {
                 Datum::Uuid(uuid_bytes(take_text(input)?)?)
             }
@@ -63,7 +67,9 @@ impl Avro {
             Kind::Primitive(_) | Kind::Undefined => Datum::Null,
             Kind::Fixed(size) => bytes(input.split_off(..*size)?),
             Kind::Enum { symbols, .. } => Datum::Text(symbols.get(take_index(input)?)?),
-            Kind::Union(branches) => self.datum(*branches.get(take_index(input)?)?, input, budget)?,
+            Kind::Union(branches) => {
+                self.datum(*branches.get(take_index(input)?)?, input, budget)?
+            }
             Kind::Array(of) => {
                 let mut items = Vec::new();
                 while let count @ 1.. = take_item_count(input)? {

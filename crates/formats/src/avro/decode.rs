@@ -27,14 +27,28 @@ impl Avro {
     /// Decodes one value, which may take `bytes_max` of memory.
     pub fn decode(&self, input: &[u8], form: Form, bytes_max: usize) -> Result<Value, String> {
         let allowance = Allowance::new(bytes_max);
-        let mut decoder = Decoder { avro: self, rest: input, form, budget: Budget::default(), allowance };
-        let value =
-            if self.is_bare_bytes() { decoder.bytes(self.root, input.len()) } else { decoder.any(self.root) };
+        let mut decoder = Decoder {
+            avro: self,
+            rest: input,
+            form,
+            budget: Budget::default(),
+            allowance,
+        };
+        let value = if self.is_bare_bytes() {
+            decoder.bytes(self.root, input.len())
+        } else {
+            decoder.any(self.root)
+        };
         decoder.allowance.check()?;
-        value.filter(|_| decoder.rest.is_empty()).ok_or_else(|| match decoder.budget.is_spent() {
-            true => "the value is too large or nested too deeply".to_owned(),
-            false => format!("it departs from its schema at byte {}", input.len() - decoder.rest.len()),
-        })
+        value
+            .filter(|_| decoder.rest.is_empty())
+            .ok_or_else(|| match decoder.budget.is_spent() {
+                true => "the value is too large or nested too deeply".to_owned(),
+                false => format!(
+                    "it departs from its schema at byte {}",
+                    input.len() - decoder.rest.len()
+                ),
+            })
     }
 }
 
@@ -51,16 +65,21 @@ impl<'a> Decoder<'a> {
         self.budget.enter().then_some(())?;
         self.allowance.spend(VALUE_BYTES)?;
         let value = match &self.avro.types[id].kind {
-            Kind::Primitive("boolean") if self.form == Form::Standard => {
-                [false, true].get(usize::from(self.take(1)?[0])).copied()?.into()
-            }
+            Kind::Primitive("boolean") if self.form == Form::Standard => [false, true]
+                .get(usize::from(self.take(1)?[0]))
+                .copied()?
+                .into(),
             Kind::Primitive("int") if self.form == Form::Standard => {
                 i32::try_from(take_long(&mut self.rest)?).ok()?.into()
             }
             Kind::Primitive("boolean") => (self.take(1)? != [0]).into(),
             Kind::Primitive("int" | "long") => self.number(id)?,
-            Kind::Primitive("float") => digits::float(f32::from_le_bytes(self.take(4)?.try_into().ok()?)),
-            Kind::Primitive("double") => digits::double(f64::from_le_bytes(self.take(8)?.try_into().ok()?)),
+            Kind::Primitive("float") => {
+                digits::float(f32::from_le_bytes(self.take(4)?.try_into().ok()?))
+            }
+            Kind::Primitive("double") => {
+                digits::double(f64::from_le_bytes(self.take(8)?.try_into().ok()?))
+            }
             Kind::Primitive("string") => self.text()?.into(),
             Kind::Primitive("bytes") => self.count().and_then(|size| self.bytes(id, size))?,
             Kind::Primitive(_) | Kind::Undefined => Value::Null,
@@ -69,7 +88,9 @@ impl<'a> Decoder<'a> {
                 let symbol = symbols.get(self.count()?)?;
                 self.copied(symbol)?.into()
             }
-            Kind::Union(branches) => self.count().and_then(|index| self.branch(*branches.get(index)?))?,
+            Kind::Union(branches) => self
+                .count()
+                .and_then(|index| self.branch(*branches.get(index)?))?,
             Kind::Array(of) => self.blocks(|decoder| decoder.any(*of))?.into(),
             Kind::Map(of) => {
                 Value::from_iter(self.blocks(|decoder| Some((decoder.text()?, decoder.any(*of)?)))?)
@@ -122,26 +143,40 @@ impl<'a> Decoder<'a> {
     }
 
     fn logical(&self, id: Id) -> Option<Logical> {
-        Logical::of(&self.avro.types[id]).filter(|_| !matches!(self.form, Form::Underlying | Form::Standard))
+        Logical::of(&self.avro.types[id])
+            .filter(|_| !matches!(self.form, Form::Underlying | Form::Standard))
     }
 
     fn number(&mut self, id: Id) -> Option<Value> {
         let number = take_long(&mut self.rest)?;
-        Some(self.logical(id).and_then(|logical| logical.show_number(number)).unwrap_or(number.into()))
+        Some(
+            self.logical(id)
+                .and_then(|logical| logical.show_number(number))
+                .unwrap_or(number.into()),
+        )
     }
 
     fn bytes(&mut self, id: Id, size: usize) -> Option<Value> {
         let (bytes, logical) = (self.take(size)?, self.logical(id));
         if let Some(shown) = logical.and_then(|logical| logical.show_bytes(bytes)) {
-            self.allowance.spend(shown.as_str().map_or(3 * VALUE_BYTES, str::len))?;
+            self.allowance
+                .spend(shown.as_str().map_or(3 * VALUE_BYTES, str::len))?;
             return Some(shown);
         }
         // A string in the place of a decimal would be taken for its digits.
         if matches!(self.form, Form::ForPeople | Form::Standard) && logical.is_none() {
             self.allowance.spend_text(bytes)?;
-            return Some(bytes.iter().copied().map(char::from).collect::<String>().into());
+            return Some(
+                bytes
+                    .iter()
+                    .copied()
+                    .map(char::from)
+                    .collect::<String>()
+                    .into(),
+            );
         }
-        self.allowance.spend(size.saturating_mul(size_of::<Value>()))?;
+        self.allowance
+            .spend(size.saturating_mul(size_of::<Value>()))?;
         Some(bytes.into())
     }
 }

@@ -14,22 +14,39 @@ use crate::limits::Budget;
 impl Avro {
     /// With `is_standard` the value is in Avro's own JSON encoding: a string is the bytes of a logical type, and
     /// an object with the name of a union's branch is that branch.
-    pub fn encode(&self, value: &Value, is_standard: bool, out: &mut Vec<u8>) -> Result<(), String> {
+    pub fn encode(
+        &self,
+        value: &Value,
+        is_standard: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         if self.is_bare_bytes() {
             let underlying = underlying(&self.types[self.root], value, is_standard)?;
             out.extend(bytes(underlying.as_ref().unwrap_or(value)).ok_or("expected bytes")?);
             return Ok(());
         }
-        Encoder { avro: self, out, budget: Budget::default(), is_default: false, is_standard }
-            .any(self.root, value)
+        Encoder {
+            avro: self,
+            out,
+            budget: Budget::default(),
+            is_default: false,
+            is_standard,
+        }
+        .any(self.root, value)
     }
 
     /// Encodes a default, which a schema has in Avro's JSON encoding.
     pub fn encode_default(&self, of: Id, value: &Value) -> Result<Vec<u8>, String> {
         let mut out = Vec::new();
-        Encoder { avro: self, out: &mut out, budget: Budget::default(), is_default: true, is_standard: false }
-            .any(of, value)
-            .map(|()| out)
+        Encoder {
+            avro: self,
+            out: &mut out,
+            budget: Budget::default(),
+            is_default: true,
+            is_standard: false,
+        }
+        .any(of, value)
+        .map(|()| out)
     }
 }
 
@@ -65,18 +82,26 @@ impl Encoder<'_> {
     }
 
     fn leaf(&mut self, of: &Type, value: &Value) -> Result<(), String> {
-        let underlying = if self.is_default { None } else { underlying(of, value, self.is_standard)? };
-        self.scalar(&of.kind, underlying.as_ref().unwrap_or(value)).ok_or_else(|| mismatch(of.label(), value))
+        let underlying = if self.is_default {
+            None
+        } else {
+            underlying(of, value, self.is_standard)?
+        };
+        self.scalar(&of.kind, underlying.as_ref().unwrap_or(value))
+            .ok_or_else(|| mismatch(of.label(), value))
     }
 
     fn scalar(&mut self, kind: &Kind, value: &Value) -> Option<()> {
         match kind {
             Kind::Primitive("null") => value.as_null()?,
             Kind::Primitive("boolean") => self.out.put_boolean(value.as_bool()?),
-            Kind::Primitive("int") => self.out.put_long(i32::try_from(value.as_i64()?).ok()?.into()),
+            Kind::Primitive("int") => self
+                .out
+                .put_long(i32::try_from(value.as_i64()?).ok()?.into()),
             Kind::Primitive("long") => self.out.put_long(value.as_i64()?),
             Kind::Primitive("float") => {
-                let number = fraction(value).filter(|wide| wide.is_finite() == (*wide as f32).is_finite())?;
+                let number = fraction(value)
+                    .filter(|wide| wide.is_finite() == (*wide as f32).is_finite())?;
                 self.keeps_integer(value, (number as f32).into())?;
                 self.out.put_float(number as f32);
             }
@@ -87,10 +112,12 @@ impl Encoder<'_> {
             }
             Kind::Primitive("string") => self.out.put_bytes(value.as_str()?.as_bytes()),
             Kind::Primitive("bytes") => self.out.put_bytes(&bytes(value)?),
-            Kind::Fixed(size) => self.out.extend(bytes(value).filter(|bytes| bytes.len() == *size)?),
-            Kind::Enum { symbols, .. } => {
-                self.out.put_long(symbols.iter().position(|symbol| value == symbol)? as i64)
-            }
+            Kind::Fixed(size) => self
+                .out
+                .extend(bytes(value).filter(|bytes| bytes.len() == *size)?),
+            Kind::Enum { symbols, .. } => self
+                .out
+                .put_long(symbols.iter().position(|symbol| value == symbol)? as i64),
             _ => return None,
         }
         Some(())
@@ -98,8 +125,11 @@ impl Encoder<'_> {
 
     /// `None` if the value is an integer that `number` differs from. An id must not be rounded.
     fn keeps_integer(&self, value: &Value, number: f64) -> Option<()> {
-        let integer = digits::of(value).filter(|text| !self.is_default && !text.contains(['.', 'e', 'E']));
-        integer.is_none_or(|text| text == format!("{number:.0}") || text == number.to_string()).then_some(())
+        let integer =
+            digits::of(value).filter(|text| !self.is_default && !text.contains(['.', 'e', 'E']));
+        integer
+            .is_none_or(|text| text == format!("{number:.0}") || text == number.to_string())
+            .then_some(())
     }
 
     fn block(
@@ -109,7 +139,8 @@ impl Encoder<'_> {
     ) -> Result<(), String> {
         self.out.begin_items(items.len());
         for (index, (key, item)) in items.enumerate() {
-            key.into_iter().for_each(|key| self.out.put_bytes(key.as_bytes()));
+            key.into_iter()
+                .for_each(|key| self.out.put_bytes(key.as_bytes()));
             self.any(of, item)
                 .map_err(|error| format!("{}: {error}", key.unwrap_or(&format!("item {index}"))))?;
         }
@@ -119,12 +150,19 @@ impl Encoder<'_> {
 
     /// An unknown field is refused, since dropping it would lose data to a typing error.
     fn record(&mut self, fields: &[Field], given: &Map<String, Value>) -> Result<(), String> {
-        if let Some(unknown) = given.keys().find(|name| fields.iter().all(|field| field.name != **name)) {
+        if let Some(unknown) = given
+            .keys()
+            .find(|name| fields.iter().all(|field| field.name != **name))
+        {
             return Err(format!("the schema has no field {unknown}"));
         }
-        for Field { name, of, default, .. } in fields {
+        for Field {
+            name, of, default, ..
+        } in fields
+        {
             let value = given.get(name).or(default.as_ref());
-            let value = value.ok_or_else(|| format!("the field {name} is missing and has no default"))?;
+            let value =
+                value.ok_or_else(|| format!("the field {name} is missing and has no default"))?;
             let outer = self.is_default;
             self.is_default |= !given.contains_key(name);
             let written = self.any(*of, value);
@@ -149,14 +187,19 @@ impl Encoder<'_> {
         }
         for (index, value) in order.into_iter().map(|index| (index, value)).chain(named) {
             self.out.put_long(index as i64);
-            let Err(error) = self.any(branches[index], value) else { return Ok(()) };
+            let Err(error) = self.any(branches[index], value) else {
+                return Ok(());
+            };
             self.out.truncate(start);
             let of = &types[branches[index]];
             if !matches!(of.kind, Kind::Primitive(_)) || Logical::of(of).is_some() {
                 nested_error = Some(error);
             }
         }
-        let labels: Vec<_> = branches.iter().map(|branch| types[*branch].label()).collect();
+        let labels: Vec<_> = branches
+            .iter()
+            .map(|branch| types[*branch].label())
+            .collect();
         Err(nested_error.unwrap_or_else(|| mismatch(&labels.join(" or "), value)))
     }
 }
@@ -164,7 +207,13 @@ impl Encoder<'_> {
 /// Ranks the branches of a union for a number. Integers and decimals hold it exactly or refuse it.
 fn loss(of: &Type, value: &Value) -> u8 {
     match of.kind {
-        Kind::Primitive("float") if value.as_f64().is_some_and(|wide| f64::from(wide as f32) == wide) => 1,
+        Kind::Primitive("float")
+            if value
+                .as_f64()
+                .is_some_and(|wide| f64::from(wide as f32) == wide) =>
+        {
+            1
+        }
         Kind::Primitive("double") => 1,
         Kind::Primitive("float") => 2,
         _ => 0,
@@ -172,8 +221,13 @@ fn loss(of: &Type, value: &Value) -> u8 {
 }
 
 fn underlying(of: &Type, value: &Value, is_standard: bool) -> Result<Option<Value>, String> {
-    let Some(logical) = Logical::of(of) else { return Ok(None) };
-    if is_standard && value.is_string() && matches!(of.kind, Kind::Primitive("bytes") | Kind::Fixed(_)) {
+    let Some(logical) = Logical::of(of) else {
+        return Ok(None);
+    };
+    if is_standard
+        && value.is_string()
+        && matches!(of.kind, Kind::Primitive("bytes") | Kind::Fixed(_))
+    {
         // Digits that were meant as a decimal mostly exceed its precision, which is checked here.
         let list = Value::from(bytes(value).ok_or("expected bytes")?);
         return logical.underlying(&list).map(|_| Some(list));
@@ -205,6 +259,10 @@ fn fraction(value: &Value) -> Option<f64> {
 pub(super) fn bytes(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => text.chars().map(|c| u8::try_from(c).ok()).collect(),
-        _ => value.as_array()?.iter().map(|item| u8::try_from(item.as_u64()?).ok()).collect(),
+        _ => value
+            .as_array()?
+            .iter()
+            .map(|item| u8::try_from(item.as_u64()?).ok())
+            .collect(),
     }
 }

@@ -39,9 +39,20 @@ impl FileWriter {
     /// Begins a file. `notes` are further entries of its header.
     pub fn new(schema: &str, codec: Codec, notes: &[(&str, String)]) -> Self {
         // Readers that split a file search for the marker, so no record may be able to foresee it.
-        let marker = [0, 1].map(|half: u8| RandomState::new().hash_one(half).to_le_bytes()).concat();
-        let mut entries =
-            vec![(SCHEMA, schema), (CODEC, if codec == Codec::Deflate { "deflate" } else { "null" })];
+        let marker = [0, 1]
+            .map(|half: u8| RandomState::new().hash_one(half).to_le_bytes())
+            .concat();
+        let mut entries = vec![
+            (SCHEMA, schema),
+            (
+                CODEC,
+                if codec == Codec::Deflate {
+                    "deflate"
+                } else {
+                    "null"
+                },
+            ),
+        ];
         entries.extend(notes.iter().map(|(name, value)| (*name, value.as_str())));
         let mut file = MAGIC.to_vec();
         file.put_items(&entries, |file, (name, value)| {
@@ -49,7 +60,13 @@ impl FileWriter {
             file.put_bytes(value.as_bytes());
         });
         file.extend_from_slice(&marker);
-        Self { file, codec, marker, block: Vec::new(), block_records: 0 }
+        Self {
+            file,
+            codec,
+            marker,
+            block: Vec::new(),
+            block_records: 0,
+        }
     }
 
     /// Returns the buffer to which the caller appends exactly one record.
@@ -75,8 +92,11 @@ impl FileWriter {
             Codec::Null => self.file.put_bytes(&self.block),
             Codec::Deflate => {
                 let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
-                let deflated = encoder.write_all(&self.block).and_then(|()| encoder.finish());
-                self.file.put_bytes(&deflated.expect("writing to memory does not fail"));
+                let deflated = encoder
+                    .write_all(&self.block)
+                    .and_then(|()| encoder.finish());
+                self.file
+                    .put_bytes(&deflated.expect("writing to memory does not fail"));
             }
         }
         self.file.extend_from_slice(&self.marker);
@@ -88,19 +108,28 @@ impl FileWriter {
 ///
 /// # Errors
 /// The file is damaged or has another codec, or `visit` has failed.
-pub fn read_file(file: &[u8], visit: &mut dyn FnMut(&Datum<'_>) -> Result<(), String>) -> Result<(), String> {
+pub fn read_file(
+    file: &[u8],
+    visit: &mut dyn FnMut(&Datum<'_>) -> Result<(), String>,
+) -> Result<(), String> {
     let mut rest = file.strip_prefix(MAGIC).ok_or("it is not an Avro file")?;
     let header = Header::take(&mut rest).ok_or(DAMAGED)?;
-    let avro =
-        Avro::parse(header.schema, &[]).map_err(|error| format!("its schema cannot be used: {error}"))?;
+    let avro = Avro::parse(header.schema, &[])
+        .map_err(|error| format!("its schema cannot be used: {error}"))?;
     while !rest.is_empty() {
-        let count = take_long(&mut rest).and_then(|count| usize::try_from(count).ok()).ok_or(DAMAGED)?;
+        let count = take_long(&mut rest)
+            .and_then(|count| usize::try_from(count).ok())
+            .ok_or(DAMAGED)?;
         let stored = take_bytes(&mut rest).ok_or(DAMAGED)?;
         rest = rest.strip_prefix(header.marker).ok_or(DAMAGED)?;
         let block = match header.codec {
             "null" => Cow::Borrowed(stored),
             "deflate" => Cow::Owned(inflate(stored)?),
-            other => return Err(format!("its codec is {other:.20}; only null and deflate can be read")),
+            other => {
+                return Err(format!(
+                    "its codec is {other:.20}; only null and deflate can be read"
+                ));
+            }
         };
         // Records of no bytes would let a few bytes stand for endless work.
         if count > block.len() {
@@ -108,7 +137,11 @@ pub fn read_file(file: &[u8], visit: &mut dyn FnMut(&Datum<'_>) -> Result<(), St
         }
         let mut records = &block[..];
         for _ in 0..count {
-            visit(&avro.take_datum(&mut records).ok_or("a record departs from the file's schema")?)?;
+            visit(
+                &avro
+                    .take_datum(&mut records)
+                    .ok_or("a record departs from the file's schema")?,
+            )?;
         }
         if !records.is_empty() {
             return Err("a block has more bytes than its records".to_owned());
@@ -136,7 +169,11 @@ impl<'f> Header<'f> {
                 }
             }
         }
-        Some(Self { schema: schema?, codec, marker: input.split_off(..MARKER_BYTES)? })
+        Some(Self {
+            schema: schema?,
+            codec,
+            marker: input.split_off(..MARKER_BYTES)?,
+        })
     }
 }
 
@@ -145,7 +182,9 @@ fn inflate(stored: &[u8]) -> Result<Vec<u8>, String> {
     let mut bounded = DeflateDecoder::new(stored).take(INFLATED_BLOCK_BYTES_MAX as u64 + 1);
     match bounded.read_to_end(&mut block) {
         Ok(..=INFLATED_BLOCK_BYTES_MAX) => Ok(block),
-        Ok(_) => Err(format!("a block has more than {INFLATED_BLOCK_BYTES_MAX} bytes")),
+        Ok(_) => Err(format!(
+            "a block has more than {INFLATED_BLOCK_BYTES_MAX} bytes"
+        )),
         Err(error) => Err(format!("a block cannot be inflated: {error}")),
     }
 }

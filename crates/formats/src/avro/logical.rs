@@ -37,13 +37,19 @@ impl Logical {
         let properties = &of.notes.properties;
         let number = |name| properties.get(name).and_then(Value::as_i64);
         let decimal = |size| {
-            let scale =
-                Some(number("scale").unwrap_or(0)).filter(|it| it.unsigned_abs() <= DECIMAL_DIGITS_MAX)?;
-            Some(Self::Decimal { precision: number("precision").unwrap_or(i64::MAX), scale, size })
+            let scale = Some(number("scale").unwrap_or(0))
+                .filter(|it| it.unsigned_abs() <= DECIMAL_DIGITS_MAX)?;
+            Some(Self::Decimal {
+                precision: number("precision").unwrap_or(i64::MAX),
+                scale,
+                size,
+            })
         };
         Some(match (properties.get("logicalType")?.as_str()?, &of.kind) {
             ("decimal", Kind::Primitive("bytes")) => decimal(None)?,
-            ("decimal", Kind::Fixed(size)) if *size as u64 <= DECIMAL_DIGITS_MAX => decimal(Some(*size))?,
+            ("decimal", Kind::Fixed(size)) if *size as u64 <= DECIMAL_DIGITS_MAX => {
+                decimal(Some(*size))?
+            }
             ("big-decimal", Kind::Primitive("bytes")) => Self::BigDecimal,
             ("date", Kind::Primitive("int")) => Self::Date,
             ("time-millis", Kind::Primitive("int")) => Self::Time(3),
@@ -67,11 +73,14 @@ impl Logical {
             (nanoseconds / 1_000_000_000).try_into().ok()?,
             (nanoseconds % 1_000_000_000) as i32,
         );
-        let at = EPOCH.checked_add(since).ok().filter(|at| at.year() >= 1 && at.date() < civil::Date::MAX)?;
+        let at = EPOCH
+            .checked_add(since)
+            .ok()
+            .filter(|at| at.year() >= 1 && at.date() < civil::Date::MAX)?;
         let text = match self {
-            Self::Time(digits) => {
-                (0..DAY_NS).contains(&nanoseconds).then(|| format!("{:.digits$}", at.time()))?
-            }
+            Self::Time(digits) => (0..DAY_NS)
+                .contains(&nanoseconds)
+                .then(|| format!("{:.digits$}", at.time()))?,
             Self::Instant(digits) => format!("{at:.digits$}Z"),
             Self::Local(digits) => format!("{at:.digits$}"),
             _ => at.date().to_string(),
@@ -86,7 +95,9 @@ impl Logical {
             Self::BigDecimal => {
                 let size = take_long(&mut bytes)?.try_into().ok()?;
                 let (unscaled, scale) = (bytes.split_off(..size)?, take_long(&mut bytes)?);
-                decimal_text(unscaled, scale).filter(|_| bytes.is_empty())?.into()
+                decimal_text(unscaled, scale)
+                    .filter(|_| bytes.is_empty())?
+                    .into()
             }
             Self::Uuid => uuid_text(bytes.try_into().ok()?).into(),
             _ => DURATION_PARTS
@@ -113,25 +124,40 @@ impl Logical {
                 (uuid_bytes(text).map(|bytes| bytes[..].into()), "a UUID")
             }
             (Self::Duration, Value::Object(given), _) => {
-                let parts = DURATION_PARTS
-                    .map(|name| Some(u32::try_from(given.get(name)?.as_u64()?).ok()?.to_le_bytes()));
-                let parts = parts.into_iter().collect::<Option<Vec<_>>>().filter(|_| given.len() == 3);
-                (parts.map(|it| json!(it.concat())), "months, days and milliseconds")
+                let parts = DURATION_PARTS.map(|name| {
+                    Some(
+                        u32::try_from(given.get(name)?.as_u64()?)
+                            .ok()?
+                            .to_le_bytes(),
+                    )
+                });
+                let parts = parts
+                    .into_iter()
+                    .collect::<Option<Vec<_>>>()
+                    .filter(|_| given.len() == 3);
+                (
+                    parts.map(|it| json!(it.concat())),
+                    "months, days and milliseconds",
+                )
             }
             (Self::Date, Value::String(text), _) => (self.count(text), "a date such as 2030-01-02"),
-            (Self::Time(_), Value::String(text), _) => {
-                (self.count(text), "a time such as 03:04:05.678, no finer than its type")
-            }
-            (Self::Instant(_), Value::String(text), _) => {
-                (self.count(text), "a time such as 2030-01-02T03:04:05.678Z, no finer than its type")
-            }
+            (Self::Time(_), Value::String(text), _) => (
+                self.count(text),
+                "a time such as 03:04:05.678, no finer than its type",
+            ),
+            (Self::Instant(_), Value::String(text), _) => (
+                self.count(text),
+                "a time such as 2030-01-02T03:04:05.678Z, no finer than its type",
+            ),
             (Self::Local(_), Value::String(text), _) => (
                 self.count(text),
                 "a time without a zone such as 2030-01-02T03:04:05.678, no finer than its type",
             ),
             _ => return Ok(None),
         };
-        converted.map(Some).ok_or_else(|| super::encode::mismatch(wanted, value))
+        converted
+            .map(Some)
+            .ok_or_else(|| super::encode::mismatch(wanted, value))
     }
 
     fn unit_ns(self) -> Option<i128> {
@@ -146,7 +172,9 @@ impl Logical {
 
     /// The parsers would drop a zone, a date or a leap second that a type has no place for.
     fn count(self, text: &str) -> Option<Value> {
-        let has_zone = text.get(10..).is_some_and(|clock| clock.contains(['+', '-', '[']));
+        let has_zone = text
+            .get(10..)
+            .is_some_and(|clock| clock.contains(['+', '-', '[']));
         let at = match self {
             _ if text.contains(":60") => return None,
             Self::Instant(_) => jiff::tz::Offset::UTC.to_datetime(text.parse::<Timestamp>().ok()?),
@@ -155,16 +183,27 @@ impl Logical {
             _ => text.parse().ok().filter(|_| !has_zone)?,
         };
         let (nanoseconds, unit) = (at.duration_since(EPOCH).as_nanos(), self.unit_ns()?);
-        i64::try_from(nanoseconds / unit).ok().filter(|_| nanoseconds % unit == 0).map(Value::from)
+        i64::try_from(nanoseconds / unit)
+            .ok()
+            .filter(|_| nanoseconds % unit == 0)
+            .map(Value::from)
     }
 
     fn decimal(self, text: &str) -> Result<Vec<u8>, String> {
         let (sign, digits, own_scale) =
             split_decimal(text).ok_or_else(|| format!("\"{text:.40}\" is not a decimal number"))?;
         let unscaled = |digits: &str| {
-            format!("{sign}0{digits}").parse::<BigInt>().unwrap_or_default().to_signed_bytes_be()
+            format!("{sign}0{digits}")
+                .parse::<BigInt>()
+                .unwrap_or_default()
+                .to_signed_bytes_be()
         };
-        let Self::Decimal { precision, scale, size } = self else {
+        let Self::Decimal {
+            precision,
+            scale,
+            size,
+        } = self
+        else {
             let mut out = Vec::<u8>::new();
             out.put_bytes(&unscaled(&digits));
             out.put_long(own_scale);
@@ -173,7 +212,9 @@ impl Logical {
         let surplus = usize::try_from(own_scale - scale).unwrap_or(0);
         let (kept, cut) = digits.split_at(digits.len().saturating_sub(surplus));
         if cut.contains(|digit| digit != '0') {
-            return Err(format!("{text:.40} has more than {scale} digits after the point"));
+            return Err(format!(
+                "{text:.40} has more than {scale} digits after the point"
+            ));
         }
         let kept = kept.to_owned() + &"0".repeat(usize::try_from(scale - own_scale).unwrap_or(0));
         check_precision(&kept, precision)?;
@@ -182,25 +223,40 @@ impl Logical {
             .unwrap_or(bytes.len())
             .checked_sub(bytes.len())
             .ok_or("the decimal is too large for its bytes")?;
-        Ok([vec![if bytes[0] >= 0x80 { 0xff } else { 0 }; missing], bytes].concat())
+        Ok([
+            vec![if bytes[0] >= 0x80 { 0xff } else { 0 }; missing],
+            bytes,
+        ]
+        .concat())
     }
 }
 
 /// Returns a UUID in its usual form, with hyphens.
 pub fn uuid_text(bytes: [u8; 16]) -> String {
     let hex = format!("{:032x}", u128::from_be_bytes(bytes));
-    format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+    format!(
+        "{}-{}-{}-{}-{}",
+        &hex[..8],
+        &hex[8..12],
+        &hex[12..16],
+        &hex[16..20],
+        &hex[20..]
+    )
 }
 
 /// `None` unless the text is a UUID in its usual form.
 pub(super) fn uuid_bytes(text: &str) -> Option<[u8; 16]> {
-    let bytes = u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes();
+    let bytes = u128::from_str_radix(&text.replace('-', ""), 16)
+        .ok()?
+        .to_be_bytes();
     uuid_text(bytes).eq_ignore_ascii_case(text).then_some(bytes)
 }
 
 fn check_precision(digits: &str, precision: i64) -> Result<(), String> {
     match digits.trim_start_matches('0').len() as i64 > precision {
-        true => Err(format!("the decimal has more than the {precision} digits of its type")),
+        true => Err(format!(
+            "the decimal has more than the {precision} digits of its type"
+        )),
         false => Ok(()),
     }
 }
@@ -210,11 +266,14 @@ fn split_decimal(text: &str) -> Option<(&str, String, i64)> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (sign, mantissa) = mantissa.split_at(usize::from(mantissa.starts_with(['-', '+'])));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let (digits, scale) =
-        ([whole, fraction].concat(), fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?));
+    let (digits, scale) = (
+        [whole, fraction].concat(),
+        fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?),
+    );
     let is_bounded = (1..=DECIMAL_DIGITS_MAX).contains(&(digits.len() as u64))
         && scale.unsigned_abs() <= DECIMAL_DIGITS_MAX;
-    (is_bounded && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some((sign, digits, scale))
+    (is_bounded && digits.bytes().all(|byte| byte.is_ascii_digit()))
+        .then_some((sign, digits, scale))
 }
 
 fn decimal_text(unscaled: &[u8], scale: i64) -> Option<String> {
@@ -222,7 +281,11 @@ fn decimal_text(unscaled: &[u8], scale: i64) -> Option<String> {
         .then_some(())?;
     let number = BigInt::from_signed_bytes_be(unscaled).to_string();
     let Ok(scale @ 1..) = usize::try_from(scale) else {
-        return Some(if scale == 0 { number } else { format!("{number}E+{}", -scale) });
+        return Some(if scale == 0 {
+            number
+        } else {
+            format!("{number}E+{}", -scale)
+        });
     };
     let (sign, digits) = number.split_at(usize::from(number.starts_with('-')));
     let padded = format!("{digits:0>0$}", scale + 1);

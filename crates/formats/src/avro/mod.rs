@@ -102,7 +102,11 @@ impl Avro {
 
     /// Returns the names of the root's fields.
     pub fn top_level_fields(&self) -> Vec<&str> {
-        self.types[self.root].fields().iter().map(|field| field.name.as_str()).collect()
+        self.types[self.root]
+            .fields()
+            .iter()
+            .map(|field| field.name.as_str())
+            .collect()
     }
 
     /// Serializers write a schema of plain `bytes` without the length.
@@ -128,7 +132,11 @@ impl Type {
 
     /// Returns the name that tells the branches of a union apart.
     pub fn label(&self) -> &str {
-        if self.name.is_empty() { self.keyword() } else { &self.name }
+        if self.name.is_empty() {
+            self.keyword()
+        } else {
+            &self.name
+        }
     }
 
     /// Returns the fields of a record; none for other types.

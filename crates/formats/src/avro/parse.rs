@@ -8,9 +8,21 @@ use serde_json::{Map, Value};
 use super::{Avro, Field, Id, Import, Kind, Notes, Type, split};
 use crate::json::digits::{self, LongAs};
 
-const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
-const TYPE_ATTRIBUTES: &[&str] =
-    &["type", "name", "namespace", "doc", "aliases", "fields", "items", "values", "size", "symbols"];
+const PRIMITIVES: [&str; 8] = [
+    "null", "boolean", "int", "long", "float", "double", "bytes", "string",
+];
+const TYPE_ATTRIBUTES: &[&str] = &[
+    "type",
+    "name",
+    "namespace",
+    "doc",
+    "aliases",
+    "fields",
+    "items",
+    "values",
+    "size",
+    "symbols",
+];
 const FIELD_ATTRIBUTES: &[&str] = &["type", "name", "doc", "aliases", "default", "order"];
 
 impl Avro {
@@ -24,13 +36,22 @@ impl Avro {
             parser.avro.imported.push(id);
         }
         let root = parser.document(text)?;
-        if let Some(missing) = parser.avro.types.iter().find(|of| matches!(of.kind, Kind::Undefined)) {
+        if let Some(missing) = parser
+            .avro
+            .types
+            .iter()
+            .find(|of| matches!(of.kind, Kind::Undefined))
+        {
             return Err(format!(
                 "the type {} is not defined; define it, or add a reference to it",
                 missing.name
             ));
         }
-        Ok(Self { root, resolved: parser.avro.written_out(root)?, ..parser.avro })
+        Ok(Self {
+            root,
+            resolved: parser.avro.written_out(root)?,
+            ..parser.avro
+        })
     }
 }
 
@@ -65,8 +86,15 @@ impl Parser {
                 },
             },
         };
-        let notes = Notes { properties: properties(json, TYPE_ATTRIBUTES), ..Notes::default() };
-        Ok(self.add(Type { kind, name: String::new(), notes }))
+        let notes = Notes {
+            properties: properties(json, TYPE_ATTRIBUTES),
+            ..Notes::default()
+        };
+        Ok(self.add(Type {
+            kind,
+            name: String::new(),
+            notes,
+        }))
     }
 
     fn add(&mut self, of: Type) -> Id {
@@ -82,7 +110,10 @@ impl Parser {
 
     fn declared(&mut self, name: &str) -> Id {
         if !self.names.contains_key(name) {
-            let id = self.add(Type { name: name.to_owned(), ..Type::default() });
+            let id = self.add(Type {
+                name: name.to_owned(),
+                ..Type::default()
+            });
             self.names.insert(name.to_owned(), id);
         }
         self.names[name]
@@ -92,20 +123,30 @@ impl Parser {
         if branches.iter().any(Value::is_array) {
             return Err("a union has a union as its branch".to_owned());
         }
-        let branches =
-            branches.iter().map(|branch| self.any(branch, namespace)).collect::<Result<Vec<_>, _>>()?;
-        distinct("a union has the branch", branches.iter().map(|id| self.avro.types[*id].label()))?;
+        let branches = branches
+            .iter()
+            .map(|branch| self.any(branch, namespace))
+            .collect::<Result<Vec<_>, _>>()?;
+        distinct(
+            "a union has the branch",
+            branches.iter().map(|id| self.avro.types[*id].label()),
+        )?;
         Ok(Kind::Union(branches))
     }
 
     fn named(&mut self, json: &Value, namespace: &str) -> Result<Id, String> {
-        let name = full_name(text(json, "name")?, json["namespace"].as_str().unwrap_or(namespace));
+        let name = full_name(
+            text(json, "name")?,
+            json["namespace"].as_str().unwrap_or(namespace),
+        );
         if name.is_empty() || primitive(&name).is_some() {
             return Err(format!("a type cannot be named \"{name}\""));
         }
         let id = self.declared(&name);
         let is_first = self.defined.insert(id);
-        let of = self.definition(json, &name).map_err(|error| format!("{name}: {error}"))?;
+        let of = self
+            .definition(json, &name)
+            .map_err(|error| format!("{name}: {error}"))?;
         if is_first {
             self.avro.types[id] = of;
             return Ok(id);
@@ -120,41 +161,77 @@ impl Parser {
     fn definition(&mut self, json: &Value, name: &str) -> Result<Type, String> {
         let namespace = split(name).0;
         let mut notes = notes(json, TYPE_ATTRIBUTES)?;
-        notes.aliases = notes.aliases.iter().map(|alias| full_name(alias, namespace)).collect();
+        notes.aliases = notes
+            .aliases
+            .iter()
+            .map(|alias| full_name(alias, namespace))
+            .collect();
         let kind = match text(json, "type")? {
             "enum" => {
                 notes.properties.retain(|name, _| name != "default");
                 enumeration(json)?
             }
-            "fixed" => {
-                Kind::Fixed(json["size"].as_u64().ok_or("\"size\" must be a number of bytes")? as usize)
-            }
+            "fixed" => Kind::Fixed(
+                json["size"]
+                    .as_u64()
+                    .ok_or("\"size\" must be a number of bytes")? as usize,
+            ),
             keyword => {
-                let fields = json["fields"].as_array().ok_or("\"fields\" must be a list")?;
-                let fields =
-                    fields.iter().map(|field| self.field(field, namespace)).collect::<Result<Vec<_>, _>>()?;
-                distinct("it has the field", fields.iter().map(|field| field.name.as_str()))?;
-                Kind::Record { fields, is_error: keyword == "error" }
+                let fields = json["fields"]
+                    .as_array()
+                    .ok_or("\"fields\" must be a list")?;
+                let fields = fields
+                    .iter()
+                    .map(|field| self.field(field, namespace))
+                    .collect::<Result<Vec<_>, _>>()?;
+                distinct(
+                    "it has the field",
+                    fields.iter().map(|field| field.name.as_str()),
+                )?;
+                Kind::Record {
+                    fields,
+                    is_error: keyword == "error",
+                }
             }
         };
-        Ok(Type { kind, name: name.to_owned(), notes })
+        Ok(Type {
+            kind,
+            name: name.to_owned(),
+            notes,
+        })
     }
 
     fn field(&mut self, json: &Value, namespace: &str) -> Result<Field, String> {
         let name = text(json, "name")?.to_owned();
         let of = attribute(json, "type").and_then(|of| self.any(of, namespace));
         let of = of.map_err(|error| format!("field {name}: {error}"))?;
-        let order = json["order"].as_str().map(str::to_lowercase).filter(|order| order != "ascending");
+        let order = json["order"]
+            .as_str()
+            .map(str::to_lowercase)
+            .filter(|order| order != "ascending");
         if !matches!(order.as_deref(), None | Some("descending" | "ignore")) {
-            return Err(format!("field {name}: \"order\" must be ascending, descending or ignore"));
+            return Err(format!(
+                "field {name}: \"order\" must be ascending, descending or ignore"
+            ));
         }
-        let is_fraction = matches!(self.avro.types[of].kind, Kind::Primitive("float" | "double"));
-        let quoted_number = json["default"].as_str().and_then(|text| text.parse::<f64>().ok());
+        let is_fraction = matches!(
+            self.avro.types[of].kind,
+            Kind::Primitive("float" | "double")
+        );
+        let quoted_number = json["default"]
+            .as_str()
+            .and_then(|text| text.parse::<f64>().ok());
         let default = match quoted_number {
             Some(number) if is_fraction && number.is_finite() => Some(number.into()),
             _ => json.get("default").cloned(),
         };
-        Ok(Field { name, of, default, order, notes: notes(json, FIELD_ATTRIBUTES)? })
+        Ok(Field {
+            name,
+            of,
+            default,
+            order,
+            notes: notes(json, FIELD_ATTRIBUTES)?,
+        })
     }
 }
 
@@ -162,24 +239,41 @@ fn enumeration(json: &Value) -> Result<Kind, String> {
     let symbols = texts(&json["symbols"]).ok_or("\"symbols\" must be a list of names")?;
     distinct("it has the symbol", symbols.iter().map(String::as_str))?;
     match json["default"].as_str().map(str::to_owned) {
-        Some(default) if !symbols.contains(&default) => Err(format!("the default {default} is not a symbol")),
+        Some(default) if !symbols.contains(&default) => {
+            Err(format!("the default {default} is not a symbol"))
+        }
         default => Ok(Kind::Enum { symbols, default }),
     }
 }
 
 fn notes(json: &Value, known: &[&str]) -> Result<Notes, String> {
-    let aliases =
-        json.get("aliases").map_or(Some(Vec::new()), texts).ok_or("\"aliases\" must be a list of names")?;
-    Ok(Notes { doc: json["doc"].as_str().map(str::to_owned), aliases, properties: properties(json, known) })
+    let aliases = json
+        .get("aliases")
+        .map_or(Some(Vec::new()), texts)
+        .ok_or("\"aliases\" must be a list of names")?;
+    Ok(Notes {
+        doc: json["doc"].as_str().map(str::to_owned),
+        aliases,
+        properties: properties(json, known),
+    })
 }
 
 fn properties(json: &Value, known: &[&str]) -> Map<String, Value> {
-    let others = json.as_object().into_iter().flatten().filter(|(name, _)| !known.contains(&name.as_str()));
-    others.map(|(name, value)| (name.clone(), value.clone())).collect()
+    let others = json
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(name, _)| !known.contains(&name.as_str()));
+    others
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
 }
 
 fn primitive(name: &str) -> Option<Kind> {
-    PRIMITIVES.into_iter().find(|known| *known == name).map(Kind::Primitive)
+    PRIMITIVES
+        .into_iter()
+        .find(|known| *known == name)
+        .map(Kind::Primitive)
 }
 
 fn full_name(name: &str, namespace: &str) -> String {
@@ -190,20 +284,28 @@ fn full_name(name: &str, namespace: &str) -> String {
 }
 
 fn attribute<'a>(json: &'a Value, name: &str) -> Result<&'a Value, String> {
-    json.get(name).ok_or_else(|| format!("\"{name}\" is missing"))
+    json.get(name)
+        .ok_or_else(|| format!("\"{name}\" is missing"))
 }
 
 fn text<'a>(json: &'a Value, name: &str) -> Result<&'a str, String> {
-    attribute(json, name)?.as_str().ok_or_else(|| format!("\"{name}\" must be a string"))
+    attribute(json, name)?
+        .as_str()
+        .ok_or_else(|| format!("\"{name}\" must be a string"))
 }
 
 pub(super) fn texts(json: &Value) -> Option<Vec<String>> {
-    json.as_array()?.iter().map(|item| item.as_str().map(str::to_owned)).collect()
+    json.as_array()?
+        .iter()
+        .map(|item| item.as_str().map(str::to_owned))
+        .collect()
 }
 
 fn distinct<'a>(what: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(), String> {
     let mut seen = HashSet::new();
-    names.find(|name| !seen.insert(*name)).map_or(Ok(()), |name| Err(format!("{what} {name} twice")))
+    names
+        .find(|name| !seen.insert(*name))
+        .map_or(Ok(()), |name| Err(format!("{what} {name} twice")))
 }
 
 /// Line ends within comments stay, so that errors name the right line.
@@ -222,7 +324,11 @@ fn without_comments(text: &str) -> String {
                 continue;
             }
         };
-        let (comment, after) = rest.split_at(rest[2..].find(end).map_or(rest.len(), |at| 2 + at + end.len()));
+        let (comment, after) = rest.split_at(
+            rest[2..]
+                .find(end)
+                .map_or(rest.len(), |at| 2 + at + end.len()),
+        );
         kept.extend(comment.matches('\n').chain([" "]));
         rest = after;
     }

@@ -23,7 +23,11 @@ impl Avro {
     pub fn written_out(&self, id: Id) -> Result<Value, String> {
         let mut printer = Printer::new(self, &[], false);
         let json = printer.any(id, "");
-        if printer.is_cut { Err(format!("types are nested more than {NESTING_MAX} deep")) } else { Ok(json) }
+        if printer.is_cut {
+            Err(format!("types are nested more than {NESTING_MAX} deep"))
+        } else {
+            Ok(json)
+        }
     }
 }
 
@@ -37,8 +41,17 @@ struct Printer<'a> {
 
 impl<'a> Printer<'a> {
     fn new(avro: &'a Avro, known: &[Id], normalizes: bool) -> Self {
-        let defined = known.iter().map(|id| avro.types[*id].name.as_str()).collect();
-        Self { avro, defined, normalizes, depth: 0, is_cut: false }
+        let defined = known
+            .iter()
+            .map(|id| avro.types[*id].name.as_str())
+            .collect();
+        Self {
+            avro,
+            defined,
+            normalizes,
+            depth: 0,
+            is_cut: false,
+        }
     }
 
     fn any(&mut self, id: Id, namespace: &str) -> Value {
@@ -51,7 +64,10 @@ impl<'a> Printer<'a> {
                 relative(&of.name, namespace).into()
             }
             Kind::Primitive(keyword) if of.notes.properties.is_empty() => (*keyword).into(),
-            Kind::Union(branches) => branches.iter().map(|branch| self.any(*branch, namespace)).collect(),
+            Kind::Union(branches) => branches
+                .iter()
+                .map(|branch| self.any(*branch, namespace))
+                .collect(),
             _ => self.definition(of, namespace),
         };
         self.depth -= 1;
@@ -64,7 +80,11 @@ impl<'a> Printer<'a> {
         let (namespace, name) = split(&of.name);
         if !name.is_empty() {
             json["name"] = name.into();
-            set(&mut json, "namespace", Some(namespace).filter(|own| *own != outer));
+            set(
+                &mut json,
+                "namespace",
+                Some(namespace).filter(|own| *own != outer),
+            );
             set(&mut json, "doc", self.doc(&of.notes));
         }
         match &of.kind {
@@ -72,7 +92,10 @@ impl<'a> Printer<'a> {
             Kind::Map(values) => json["values"] = self.any(*values, outer),
             Kind::Fixed(size) => json["size"] = (*size).into(),
             Kind::Record { fields, .. } => {
-                json["fields"] = fields.iter().map(|field| self.field(field, namespace)).collect()
+                json["fields"] = fields
+                    .iter()
+                    .map(|field| self.field(field, namespace))
+                    .collect()
             }
             Kind::Enum { symbols, default } => {
                 json["symbols"] = symbols.clone().into();
@@ -93,7 +116,10 @@ impl<'a> Printer<'a> {
         json["type"] = self.any(field.of, namespace);
         set(&mut json, "doc", self.doc(&field.notes));
         if let Some(default) = &field.default {
-            let is_fraction = matches!(self.avro.types[field.of].kind, Kind::Primitive("float" | "double"));
+            let is_fraction = matches!(
+                self.avro.types[field.of].kind,
+                Kind::Primitive("float" | "double")
+            );
             let fraction = default.as_f64().filter(|_| self.normalizes && is_fraction);
             json["default"] = fraction.map_or_else(|| default.clone(), Value::from);
         }
@@ -104,7 +130,10 @@ impl<'a> Printer<'a> {
     }
 
     fn doc<'n>(&self, notes: &'n Notes) -> Option<&'n str> {
-        notes.doc.as_deref().filter(|doc| !(self.normalizes && doc.is_empty()))
+        notes
+            .doc
+            .as_deref()
+            .filter(|doc| !(self.normalizes && doc.is_empty()))
     }
 
     fn properties(&self, json: &mut Value, notes: &Notes) {
@@ -113,7 +142,9 @@ impl<'a> Printer<'a> {
             properties.sort_keys();
             properties.values_mut().for_each(Value::sort_all_objects);
         }
-        properties.into_iter().for_each(|(name, value)| json[name] = value);
+        properties
+            .into_iter()
+            .for_each(|(name, value)| json[name] = value);
     }
 
     fn aliases(&self, json: &mut Value, notes: &Notes, namespace: &str) {
@@ -122,7 +153,10 @@ impl<'a> Printer<'a> {
             aliases.sort();
         }
         if !aliases.is_empty() {
-            json["aliases"] = aliases.iter().map(|alias| relative(alias, namespace)).collect();
+            json["aliases"] = aliases
+                .iter()
+                .map(|alias| relative(alias, namespace))
+                .collect();
         }
     }
 }
@@ -132,7 +166,10 @@ fn logical_type_first(json: &mut Value, notes: &Notes) {
         Some("decimal") => &["logicalType", "precision", "scale"],
         _ => &["logicalType"],
     };
-    for (name, value) in first.iter().filter_map(|name| notes.properties.get_key_value(*name)) {
+    for (name, value) in first
+        .iter()
+        .filter_map(|name| notes.properties.get_key_value(*name))
+    {
         json[name] = value.clone();
     }
 }
@@ -144,5 +181,9 @@ fn set(json: &mut Value, name: &str, text: Option<&str>) {
 }
 
 fn relative<'n>(name: &'n str, namespace: &str) -> &'n str {
-    if split(name).0 == namespace { split(name).1 } else { name }
+    if split(name).0 == namespace {
+        split(name).1
+    } else {
+        name
+    }
 }

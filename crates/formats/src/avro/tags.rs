@@ -10,7 +10,11 @@ impl Avro {
     /// changes.
     pub fn edit_tags(&mut self, edit: &mut dyn FnMut(&str, &str, &mut Vec<String>)) {
         let mut visit = |path: &str, entity: &str, notes: &mut Notes| {
-            let mut tags = notes.properties.get(ATTRIBUTE).and_then(texts).unwrap_or_default();
+            let mut tags = notes
+                .properties
+                .get(ATTRIBUTE)
+                .and_then(texts)
+                .unwrap_or_default();
             edit(path, entity, &mut tags);
             if tags.is_empty() {
                 notes.properties.retain(|name, _| name != ATTRIBUTE);
@@ -22,7 +26,11 @@ impl Avro {
             if let Kind::Record { fields, .. } = &mut of.kind {
                 visit(&of.name, "sr_record", &mut of.notes);
                 for field in fields {
-                    visit(&format!("{}.{}", of.name, field.name), "sr_field", &mut field.notes);
+                    visit(
+                        &format!("{}.{}", of.name, field.name),
+                        "sr_field",
+                        &mut field.notes,
+                    );
                 }
             }
         }

@@ -16,8 +16,10 @@ impl Avro {
             }
             for field in of.fields() {
                 legal(&field.name)?;
-                if let Some(default) =
-                    field.default.as_ref().filter(|value| !self.fits(field.of, value, &mut budget))
+                if let Some(default) = field
+                    .default
+                    .as_ref()
+                    .filter(|value| !self.fits(field.of, value, &mut budget))
                 {
                     let wanted = self.types[field.of].label();
                     return Err(format!(
@@ -39,15 +41,26 @@ impl Avro {
             (Kind::Primitive("null"), Value::Null)
             | (Kind::Primitive("boolean"), Value::Bool(_))
             | (Kind::Primitive("float" | "double"), Value::Number(_))
-            | (Kind::Primitive("string" | "bytes") | Kind::Enum { .. } | Kind::Fixed(_), Value::String(_)) => {
-                true
+            | (
+                Kind::Primitive("string" | "bytes") | Kind::Enum { .. } | Kind::Fixed(_),
+                Value::String(_),
+            ) => true,
+            (Kind::Primitive("float" | "double"), Value::String(text)) => {
+                text.parse::<f64>().is_ok()
             }
-            (Kind::Primitive("float" | "double"), Value::String(text)) => text.parse::<f64>().is_ok(),
-            (Kind::Primitive("int"), _) => value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
+            (Kind::Primitive("int"), _) => value
+                .as_i64()
+                .is_some_and(|number| i32::try_from(number).is_ok()),
             (Kind::Primitive("long"), _) => value.is_i64(),
-            (Kind::Array(of), Value::Array(items)) => items.iter().all(|item| self.fits(*of, item, budget)),
-            (Kind::Map(of), Value::Object(items)) => items.values().all(|item| self.fits(*of, item, budget)),
-            (Kind::Union(branches), _) => branches.iter().any(|branch| self.fits(*branch, value, budget)),
+            (Kind::Array(of), Value::Array(items)) => {
+                items.iter().all(|item| self.fits(*of, item, budget))
+            }
+            (Kind::Map(of), Value::Object(items)) => {
+                items.values().all(|item| self.fits(*of, item, budget))
+            }
+            (Kind::Union(branches), _) => branches
+                .iter()
+                .any(|branch| self.fits(*branch, value, budget)),
             (Kind::Record { fields, .. }, Value::Object(given)) => fields.iter().all(|field| {
                 given
                     .get(&field.name)
@@ -66,5 +79,7 @@ fn legal(name: &str) -> Result<(), String> {
     if is_word && name.starts_with(|c: char| !c.is_ascii_digit()) {
         return Ok(());
     }
-    Err(format!("\"{name}\" is not a legal name: use letters, digits and _, and no digit first"))
+    Err(format!(
+        "\"{name}\" is not a legal name: use letters, digits and _, and no digit first"
+    ))
 }

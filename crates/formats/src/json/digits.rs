@@ -48,7 +48,11 @@ pub fn float(number: f32) -> Value {
 
 /// JSON has no numbers that are not finite, so those become words.
 pub fn double(number: f64) -> Value {
-    if number.is_finite() { number.into() } else { number.to_string().replace("inf", "Infinity").into() }
+    if number.is_finite() {
+        number.into()
+    } else {
+        number.to_string().replace("inf", "Infinity").into()
+    }
 }
 
 /// Fails with the place of a number that is out of range.
@@ -59,8 +63,14 @@ fn value(node: Node<'_>, form: LongAs) -> Result<Value, usize> {
         Kind::True => true.into(),
         Kind::False => false.into(),
         Kind::String => node.text().into(),
-        Kind::Number => number(node.text(), form).ok_or_else(|| node.span().unwrap_or_default().start)?,
-        Kind::Array => Value::Array(children.map(|item| value(item, form)).collect::<Result<_, _>>()?),
+        Kind::Number => {
+            number(node.text(), form).ok_or_else(|| node.span().unwrap_or_default().start)?
+        }
+        Kind::Array => Value::Array(
+            children
+                .map(|item| value(item, form))
+                .collect::<Result<_, _>>()?,
+        ),
         Kind::Object => {
             let mut members = Map::new();
             while let Some((name, member)) = children.next_member() {
@@ -75,15 +85,23 @@ fn number(digits: &str, form: LongAs) -> Option<Value> {
     if digits == "-0" {
         return Some((-0.0_f64).into());
     }
-    if let Ok(integer) =
-        digits.parse::<i64>().map(Value::from).or_else(|_| digits.parse::<u64>().map(Value::from))
+    if let Ok(integer) = digits
+        .parse::<i64>()
+        .map(Value::from)
+        .or_else(|_| digits.parse::<u64>().map(Value::from))
     {
         return Some(integer);
     }
-    let nearest = Value::from(digits.parse::<f64>().ok().filter(|nearest| nearest.is_finite())?);
+    let nearest = Value::from(
+        digits
+            .parse::<f64>()
+            .ok()
+            .filter(|nearest| nearest.is_finite())?,
+    );
     // An integer that arrives here is beyond 64 bits, and a double would print it with an exponent.
-    let is_held =
-        || digits.contains(['.', 'e', 'E']) && significant(digits) == significant(&nearest.to_string());
+    let is_held = || {
+        digits.contains(['.', 'e', 'E']) && significant(digits) == significant(&nearest.to_string())
+    };
     Some(match form {
         LongAs::Text if !is_held() => digits.into(),
         LongAs::Marked if !is_held() => json!({MARK: digits}),
@@ -93,5 +111,8 @@ fn number(digits: &str, form: LongAs) -> Option<Value> {
 
 fn significant(number: &str) -> String {
     let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
-    mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
+    mantissa
+        .replace(['-', '.'], "")
+        .trim_matches('0')
+        .to_owned()
 }

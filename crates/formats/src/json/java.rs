@@ -26,19 +26,31 @@ fn print(value: &Value, source: Option<Raw<'_>>) -> String {
                 .map(|(name, source)| (name.as_ref(), *source))
                 .collect();
             let members = members.iter().map(|(name, value)| {
-                format!("{}:{}", quoted(name), print(value, sources.get(name.as_str()).copied()))
+                format!(
+                    "{}:{}",
+                    quoted(name),
+                    print(value, sources.get(name.as_str()).copied())
+                )
             });
             format!("{{{}}}", members.collect::<Vec<_>>().join(","))
         }
         (Value::Array(items), level) => {
-            let sources = if let Some(Level::Array(sources)) = level { sources } else { Vec::new() };
-            let items =
-                items.iter().enumerate().map(|(index, item)| print(item, sources.get(index).copied()));
+            let sources = if let Some(Level::Array(sources)) = level {
+                sources
+            } else {
+                Vec::new()
+            };
+            let items = items
+                .iter()
+                .enumerate()
+                .map(|(index, item)| print(item, sources.get(index).copied()));
             format!("[{}]", items.collect::<Vec<_>>().join(","))
         }
         (Value::String(text), _) => quoted(text),
         (Value::Number(_), Some(Level::Number(digits))) => decimal(digits),
-        (Value::Number(number), None) if number.is_f64() => double(number.as_f64().unwrap_or_default()),
+        (Value::Number(number), None) if number.is_f64() => {
+            double(number.as_f64().unwrap_or_default())
+        }
         _ => value.to_string(),
     }
 }
@@ -62,12 +74,18 @@ fn double(number: f64) -> String {
         return format!("{number:?}");
     }
     let text = format!("{number:E}");
-    if text.contains('.') { text } else { text.replace('E', ".0E") }
+    if text.contains('.') {
+        text
+    } else {
+        text.replace('E', ".0E")
+    }
 }
 
 fn decimal(text: &str) -> String {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    let Ok(exponent) = exponent.parse::<i32>() else { return text.to_owned() };
+    let Ok(exponent) = exponent.parse::<i32>() else {
+        return text.to_owned();
+    };
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let digits = format!("{whole}{fraction}");
     let (sign, digits) = match digits.trim_start_matches(['-', '0']) {
@@ -76,8 +94,11 @@ fn decimal(text: &str) -> String {
     };
     let scale = fraction.len() as i64 - i64::from(exponent);
     let magnitude = digits.len() as i64 - 1 - scale;
-    let pointed =
-        |at: usize| format!("{sign}{}.{}", &digits[..at], &digits[at..]).trim_end_matches('.').to_owned();
+    let pointed = |at: usize| {
+        format!("{sign}{}.{}", &digits[..at], &digits[at..])
+            .trim_end_matches('.')
+            .to_owned()
+    };
     match (scale, magnitude) {
         (0.., 0..) => pointed(magnitude as usize + 1),
         (0.., -6..) => format!("{sign}0.{}{digits}", "0".repeat((-magnitude - 1) as usize)),

@@ -46,7 +46,10 @@ struct Opener<'j> {
 
 impl<'j> Raw<'j> {
     /// The value `null`.
-    pub const NULL: Self = Self { json: "null", depth: 0 };
+    pub const NULL: Self = Self {
+        json: "null",
+        depth: 0,
+    };
 
     /// Returns the value of a text.
     ///
@@ -55,7 +58,10 @@ impl<'j> Raw<'j> {
     pub fn whole(bytes: &'j [u8]) -> Result<Self, Error> {
         let text = utf8(bytes)?;
         Scanner::new(text).whole(&mut Skipper)?;
-        Ok(Self { json: text.trim_ascii(), depth: 0 })
+        Ok(Self {
+            json: text.trim_ascii(),
+            depth: 0,
+        })
     }
 
     /// Returns the first value, as Java's Jackson does: a byte order mark and whatever follows the value are
@@ -67,16 +73,27 @@ impl<'j> Raw<'j> {
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
         let text = readable_start(bytes);
         let mut scanner = Scanner::new(text);
-        let Some(first) = scanner.peek() else { return utf8(bytes).map(|_| Self::NULL) };
+        let Some(first) = scanner.peek() else {
+            return utf8(bytes).map(|_| Self::NULL);
+        };
         let start = scanner.position();
-        scanner.first(&mut Skipper).map_err(|error| cause(error, bytes, text))?;
+        scanner
+            .first(&mut Skipper)
+            .map_err(|error| cause(error, bytes, text))?;
         let end = scanner.position();
         // A number or a word has no end of its own: `12ab` is not 12.
         let is_closed = b"\"[{".contains(&first);
-        if !is_closed && bytes.get(end).is_some_and(|next| !b" \n\r\t\"[]{},:".contains(next)) {
+        if !is_closed
+            && bytes
+                .get(end)
+                .is_some_and(|next| !b" \n\r\t\"[]{},:".contains(next))
+        {
             return Err(scanner.error("characters follow the value"));
         }
-        Ok(Self { json: &text[start..end], depth: 0 })
+        Ok(Self {
+            json: &text[start..end],
+            depth: 0,
+        })
     }
 
     /// Returns the value as it was written.
@@ -95,9 +112,11 @@ impl<'j> Raw<'j> {
             _ if self.depth >= JSON_DEPTH_MAX => Err(fault(DEEPER_THAN_MAX)),
             b'n' => Ok(Level::Null),
             first @ (b't' | b'f') => Ok(Level::Boolean(first == b't')),
-            b'"' => {
-                Ok(Level::String(unquoted(self.json, self.json.contains('\\')).map_err(fault)?.into_owned()))
-            }
+            b'"' => Ok(Level::String(
+                unquoted(self.json, self.json.contains('\\'))
+                    .map_err(fault)?
+                    .into_owned(),
+            )),
             b'[' | b'{' => Opener::open(self.json, self.depth + 1),
             _ => Ok(Level::Number(self.json)),
         }
@@ -121,24 +140,35 @@ impl<'j> Level<'j> {
     /// Returns the members of an object; none for other values.
     #[inline]
     pub fn members(&self) -> &[(Cow<'j, str>, Raw<'j>)] {
-        if let Self::Object(members) = self { members } else { &[] }
+        if let Self::Object(members) = self {
+            members
+        } else {
+            &[]
+        }
     }
 
     /// Returns the last member with this name.
     #[inline]
     pub fn member(&self, name: &str) -> Option<Raw<'j>> {
-        self.members().iter().rfind(|(known, _)| known == name).map(|(_, value)| *value)
+        self.members()
+            .iter()
+            .rfind(|(known, _)| known == name)
+            .map(|(_, value)| *value)
     }
 }
 
 /// Returns the bytes up to the first that is not UTF-8.
 fn readable_start(bytes: &[u8]) -> &str {
-    str::from_utf8(bytes).unwrap_or_else(|_| bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()))
+    str::from_utf8(bytes)
+        .unwrap_or_else(|_| bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()))
 }
 
 /// A value that ends with the readable start of its bytes was cut short by their encoding.
 fn cause(error: Error, bytes: &[u8], readable: &str) -> Error {
-    utf8(bytes).err().filter(|_| error.offset() == readable.len()).unwrap_or(error)
+    utf8(bytes)
+        .err()
+        .filter(|_| error.offset() == readable.len())
+        .unwrap_or(error)
 }
 
 impl Sink for Skipper {
@@ -151,16 +181,29 @@ impl Sink for Skipper {
 impl<'j> Opener<'j> {
     /// `source` begins with an array or an object.
     fn open(source: &'j str, depth: usize) -> Result<Level<'j>, Error> {
-        let level =
-            if source.starts_with('{') { Level::Object(Vec::new()) } else { Level::Array(Vec::new()) };
-        let mut opener = Self { source, level, depth, open: 0, name: Cow::Borrowed(""), nested_start: 0 };
+        let level = if source.starts_with('{') {
+            Level::Object(Vec::new())
+        } else {
+            Level::Array(Vec::new())
+        };
+        let mut opener = Self {
+            source,
+            level,
+            depth,
+            open: 0,
+            name: Cow::Borrowed(""),
+            nested_start: 0,
+        };
         Scanner::new(source).first(&mut opener)?;
         Ok(opener.level)
     }
 
     #[inline]
     fn collect(&mut self, span: Range<usize>) {
-        let value = Raw { json: &self.source[span], depth: self.depth };
+        let value = Raw {
+            json: &self.source[span],
+            depth: self.depth,
+        };
         match &mut self.level {
             Level::Object(members) => members.push((std::mem::take(&mut self.name), value)),
             Level::Array(items) => items.push(value),

@@ -99,16 +99,25 @@ pub fn string_length(text: &str) -> Option<usize> {
 }
 
 pub(super) fn utf8(bytes: &[u8]) -> Result<&str, Error> {
-    str::from_utf8(bytes).map_err(|error| Error::new("the text is not UTF-8", bytes, error.valid_up_to()))
+    str::from_utf8(bytes)
+        .map_err(|error| Error::new("the text is not UTF-8", bytes, error.valid_up_to()))
 }
 
 impl Error {
     #[cold]
     pub(super) fn new(problem: Problem, text: &[u8], offset: usize) -> Self {
         let before = &text[..offset];
-        let line_start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        let line_start = before
+            .iter()
+            .rposition(|byte| *byte == b'\n')
+            .map_or(0, |end| end + 1);
         let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        Self { problem, offset, line, column: offset - line_start + 1 }
+        Self {
+            problem,
+            offset,
+            line,
+            column: offset - line_start + 1,
+        }
     }
 
     /// Returns the count of the bytes before the fault.
@@ -119,7 +128,11 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at line {} column {}", self.problem, self.line, self.column)
+        write!(
+            f,
+            "{} at line {} column {}",
+            self.problem, self.line, self.column
+        )
     }
 }
 
@@ -127,7 +140,10 @@ impl std::error::Error for Error {}
 
 impl<'j> Scanner<'j> {
     pub(super) fn new(text: &'j str) -> Self {
-        Self { text: text.as_bytes(), at: 0 }
+        Self {
+            text: text.as_bytes(),
+            at: 0,
+        }
     }
 
     /// Scans one value, after which only white space may follow.
@@ -176,7 +192,11 @@ impl<'j> Scanner<'j> {
                 b'{' | b'[' => {
                     let is_object = first == b'{';
                     sink.take(
-                        if is_object { Token::BeginObject } else { Token::BeginArray },
+                        if is_object {
+                            Token::BeginObject
+                        } else {
+                            Token::BeginArray
+                        },
                         start..start + 1,
                     )?;
                     self.at += 1;
@@ -195,7 +215,9 @@ impl<'j> Scanner<'j> {
             }
             // A value has ended. Close the levels that end with it, and go on to the next value.
             loop {
-                let Some(is_object) = nesting.last() else { return Ok(()) };
+                let Some(is_object) = nesting.last() else {
+                    return Ok(());
+                };
                 match self.peek().ok_or(CUT_SHORT)? {
                     b',' => {
                         self.at += 1;
@@ -236,7 +258,10 @@ impl<'j> Scanner<'j> {
     fn literal(&mut self, first: u8) -> Result<Token, Problem> {
         let (token, word): (_, &[u8]) = match first {
             b'-' | b'0'..=b'9' => {
-                return self.number().then_some(Token::Number).ok_or("the number is malformed");
+                return self
+                    .number()
+                    .then_some(Token::Number)
+                    .ok_or("the number is malformed");
             }
             b't' => (Token::Boolean(true), b"true"),
             b'f' => (Token::Boolean(false), b"false"),
@@ -266,7 +291,10 @@ impl<'j> Scanner<'j> {
 
     #[inline]
     fn digits(&mut self) -> bool {
-        let count = self.text[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let count = self.text[self.at..]
+            .iter()
+            .take_while(|byte| byte.is_ascii_digit())
+            .count();
         self.at += count;
         count > 0
     }
@@ -290,8 +318,14 @@ impl<'j> Scanner<'j> {
                     self.at += 1;
                     return Ok(has_escapes);
                 }
-                [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
-                [b'\\', b'u', a, b, c, d, ..] if [a, b, c, d].iter().all(u8::is_ascii_hexdigit) => 6,
+                [
+                    b'\\',
+                    b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't',
+                    ..,
+                ] => 2,
+                [b'\\', b'u', a, b, c, d, ..] if [a, b, c, d].iter().all(u8::is_ascii_hexdigit) => {
+                    6
+                }
                 [b'\\', ..] => return Err("the escape is malformed"),
                 [] => return Err(CUT_SHORT),
                 _ => return Err("a string has a control character"),
@@ -312,7 +346,8 @@ fn plain_length(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     // Eight bytes are tested at once. Subtracting sets the high bit of a byte that is below the bound. A borrow
     // can also mark a later byte, but never an earlier one.
-    let below = |word: u64, bound: u8| word.wrapping_sub(ONES * u64::from(bound)) & !word & (ONES << 7);
+    let below =
+        |word: u64, bound: u8| word.wrapping_sub(ONES * u64::from(bound)) & !word & (ONES << 7);
     let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
     let (words, rest) = bytes.as_chunks();
     for (index, word) in words.iter().enumerate() {
@@ -322,7 +357,11 @@ fn plain_length(bytes: &[u8]) -> usize {
             return 8 * index + marks.trailing_zeros() as usize / 8;
         }
     }
-    8 * words.len() + rest.iter().take_while(|byte| !matches!(byte, ..b' ' | b'"' | b'\\')).count()
+    8 * words.len()
+        + rest
+            .iter()
+            .take_while(|byte| !matches!(byte, ..b' ' | b'"' | b'\\'))
+            .count()
 }
 
 /// Returns the text of a string token.

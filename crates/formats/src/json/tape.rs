@@ -71,8 +71,16 @@ impl Tape {
         self.entries.clear();
         self.unescaped.clear();
         self.open.clear();
-        Scanner::new(source).whole(&mut Recorder { source, tape: self, depth_max })?;
-        Ok(Node { source, tape: self, at: 0 })
+        Scanner::new(source).whole(&mut Recorder {
+            source,
+            tape: self,
+            depth_max,
+        })?;
+        Ok(Node {
+            source,
+            tape: self,
+            at: 0,
+        })
     }
 }
 
@@ -101,15 +109,27 @@ impl Sink for Recorder<'_> {
             }
             Token::BeginArray | Token::BeginObject => {
                 tape.open.push(tape.entries.len());
-                if token == Token::BeginArray { Kind::Array } else { Kind::Object }
+                if token == Token::BeginArray {
+                    Kind::Array
+                } else {
+                    Kind::Object
+                }
             }
             Token::End => {
-                let index = tape.open.pop().expect("the scanner ends only what it has begun");
+                let index = tape
+                    .open
+                    .pop()
+                    .expect("the scanner ends only what it has begun");
                 tape.entries[index].end = tape.entries.len() as u32;
                 return Ok(());
             }
         };
-        tape.entries.push(Entry { kind, is_unescaped, start: span.start as u32, end: span.end as u32 });
+        tape.entries.push(Entry {
+            kind,
+            is_unescaped,
+            start: span.start as u32,
+            end: span.end as u32,
+        });
         Ok(())
     }
 }
@@ -125,14 +145,24 @@ impl<'j> Node<'j> {
     #[inline]
     pub fn text(self) -> &'j str {
         let entry = self.entry();
-        let all = if entry.is_unescaped { &self.tape.unescaped } else { self.source };
+        let all = if entry.is_unescaped {
+            &self.tape.unescaped
+        } else {
+            self.source
+        };
         &all[entry.start as usize..entry.end as usize]
     }
 
     /// Returns what an array or an object has inside; nothing for other values.
     #[inline]
     pub fn children(self) -> Children<'j> {
-        Children { next: Self { at: self.at + 1, ..self }, end: self.end() }
+        Children {
+            next: Self {
+                at: self.at + 1,
+                ..self
+            },
+            end: self.end(),
+        }
     }
 
     /// Returns the place of a number, or of a string without escapes, in the parsed text.
@@ -149,7 +179,11 @@ impl<'j> Node<'j> {
     #[inline]
     fn end(self) -> u32 {
         let entry = self.entry();
-        if matches!(entry.kind, Kind::Array | Kind::Object) { entry.end } else { self.at + 1 }
+        if matches!(entry.kind, Kind::Array | Kind::Object) {
+            entry.end
+        } else {
+            self.at + 1
+        }
     }
 }
 

@@ -27,7 +27,13 @@ impl<'t> Json<'t> {
     /// `None` if the text is no JSON, is nested more than 128 deep, or has more than 500,000 values.
     pub fn parse(text: &'t str) -> Option<Self> {
         let (text, mut values_left) = (text.trim_start_matches('\u{feff}'), JSON_VALUES_MAX);
-        Self::of(Tape::default().parse(text.as_bytes(), JSON_DEPTH_MAX).ok()?, text, &mut values_left)
+        Self::of(
+            Tape::default()
+                .parse(text.as_bytes(), JSON_DEPTH_MAX)
+                .ok()?,
+            text,
+            &mut values_left,
+        )
     }
 
     /// Returns a string's own text, and the JSON of every other value.
@@ -52,9 +58,11 @@ impl<'t> Json<'t> {
             Kind::False => Self::Bool(false),
             Kind::Number => Self::Number(text(node)),
             Kind::String => Self::Text(text(node)),
-            Kind::Array => {
-                Self::List(children.map(|item| Self::of(item, source, values_left)).collect::<Option<_>>()?)
-            }
+            Kind::Array => Self::List(
+                children
+                    .map(|item| Self::of(item, source, values_left))
+                    .collect::<Option<_>>()?,
+            ),
             Kind::Object => {
                 let mut members = Vec::new();
                 while let Some((name, value)) = children.next_member() {
@@ -77,7 +85,10 @@ impl fmt::Display for Json<'_> {
             Self::Text(text) => f.write_str(&quoted(text)?),
             Self::List(items) => {
                 f.write_str("[")?;
-                items.iter().enumerate().try_for_each(|(index, item)| write!(f, "{}{item}", comma(index)))?;
+                items
+                    .iter()
+                    .enumerate()
+                    .try_for_each(|(index, item)| write!(f, "{}{item}", comma(index)))?;
                 f.write_str("]")
             }
             Self::Object(members) => {

@@ -42,20 +42,35 @@ trait Duplex: Read + Write + Send + Unpin {}
 impl<T: Read + Write + Send + Unpin> Duplex for T {}
 
 impl Connector {
-    pub(super) fn new(tls: Arc<ClientConfig>, timeout: Duration, proxies: Option<Arc<Matcher>>) -> Self {
+    pub(super) fn new(
+        tls: Arc<ClientConfig>,
+        timeout: Duration,
+        proxies: Option<Arc<Matcher>>,
+    ) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_keepalive(Some(KEEPALIVE));
         tcp.set_connect_timeout(Some(timeout));
-        Self { tcp, tls: tls.into(), proxies }
+        Self {
+            tcp,
+            tls: tls.into(),
+            proxies,
+        }
     }
 
     async fn open(mut self, target: Uri) -> Result<Stream, Failure> {
         let is_secure = target.scheme_str() == Some("https");
         // The rest of this connector reaches the proxy itself directly.
-        let stream = match self.proxies.take().and_then(|proxies| super::proxy_for(&proxies, &target)) {
-            None => Stream { io: Box::new(self.tcp.call(target.clone()).await?), is_proxy: false },
+        let stream = match self
+            .proxies
+            .take()
+            .and_then(|proxies| super::proxy_for(&proxies, &target))
+        {
+            None => Stream {
+                io: Box::new(self.tcp.call(target.clone()).await?),
+                is_proxy: false,
+            },
             Some(proxy) if !matches!(proxy.uri().scheme_str(), Some("http" | "https")) => {
                 return Err("the proxy's URL does not begin with http:// or https://".into());
             }
@@ -66,14 +81,23 @@ impl Connector {
                 }
                 tunnel.call(target.clone()).await?
             }
-            Some(proxy) => Stream { is_proxy: true, ..self.call(proxy.uri().clone()).await? },
+            Some(proxy) => Stream {
+                is_proxy: true,
+                ..self.call(proxy.uri().clone()).await?
+            },
         };
         if !is_secure {
             return Ok(stream);
         }
         let host = target.host().unwrap_or_default().trim_matches(['[', ']']);
-        let secured = self.tls.connect(ServerName::try_from(host.to_owned())?, TokioIo::new(stream)).await?;
-        Ok(Stream { io: Box::new(TokioIo::new(secured)), is_proxy: false })
+        let secured = self
+            .tls
+            .connect(ServerName::try_from(host.to_owned())?, TokioIo::new(stream))
+            .await?;
+        Ok(Stream {
+            io: Box::new(TokioIo::new(secured)),
+            is_proxy: false,
+        })
     }
 }
 
@@ -108,7 +132,11 @@ impl Read for Stream {
 }
 
 impl Write for Stream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut *self.io).poll_write(cx, bytes)
     }
 

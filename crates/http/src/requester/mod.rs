@@ -88,7 +88,12 @@ pub enum NoAnswer {
 impl Request {
     /// Returns a request without headers and body.
     pub fn new(method: Method, url: Url) -> Self {
-        Self { method, url, headers: HeaderMap::new(), body: Vec::new() }
+        Self {
+            method,
+            url,
+            headers: HeaderMap::new(),
+            body: Vec::new(),
+        }
     }
 
     /// Moves the login from the URL into a header.
@@ -96,9 +101,14 @@ impl Request {
         if self.url.username().is_empty() && self.url.password().is_none() {
             return;
         }
-        let login = format!("{}:{}", self.url.username(), self.url.password().unwrap_or_default());
+        let login = format!(
+            "{}:{}",
+            self.url.username(),
+            self.url.password().unwrap_or_default()
+        );
         let login = BASE64_STANDARD.encode(percent_decode_str(&login).collect::<Vec<_>>());
-        let mut login = HeaderValue::try_from(format!("Basic {login}")).expect("Base64 fits into a header");
+        let mut login =
+            HeaderValue::try_from(format!("Basic {login}")).expect("Base64 fits into a header");
         login.set_sensitive(true);
         self.headers.entry(AUTHORIZATION).or_insert(login);
         // These fail only for a URL that cannot have a login.
@@ -110,9 +120,14 @@ impl Request {
 impl Requester {
     /// Returns a client without contacting anything.
     pub fn new(options: &Options<'_>) -> Self {
-        let tls = options.tls.map_or_else(|| Arc::new(tls::machine_config()), TlsConnector::config);
+        let tls = options
+            .tls
+            .map_or_else(|| Arc::new(tls::machine_config()), TlsConnector::config);
         let proxies = options.obeys_proxies.then(|| Arc::new(Matcher::from_env()));
-        Self::with_connector(Connector::new(tls, options.connect_timeout, proxies), options)
+        Self::with_connector(
+            Connector::new(tls, options.connect_timeout, proxies),
+            options,
+        )
     }
 
     fn with_connector(connector: Connector, options: &Options<'_>) -> Self {
@@ -136,7 +151,9 @@ impl Requester {
     pub async fn send(&self, request: Request) -> Result<Answer, NoAnswer> {
         let late = |_| NoAnswer::Failed(format!("timed out after {:?}", self.timeout));
         // The box keeps this large future out of the futures of all callers.
-        tokio::time::timeout(self.timeout, Box::pin(self.exchange(request))).await.map_err(late)?
+        tokio::time::timeout(self.timeout, Box::pin(self.exchange(request)))
+            .await
+            .map_err(late)?
     }
 
     /// Sends a request and follows its redirects. A login is sent only to the origin that it was given for.
@@ -147,7 +164,9 @@ impl Requester {
         request.take_login();
         for _ in 0..=REDIRECTS_MAX {
             let mut answer = self.send(request.clone()).await?;
-            let Some(next) = answer.moved_to.take() else { return Ok(answer) };
+            let Some(next) = answer.moved_to.take() else {
+                return Ok(answer);
+            };
             let becomes_get = match answer.status {
                 StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND => request.method == Method::POST,
                 status => status == StatusCode::SEE_OTHER,
@@ -162,20 +181,36 @@ impl Requester {
             }
             request.url = next;
         }
-        Err(NoAnswer::Failed(format!("it redirects more than {REDIRECTS_MAX} times")))
+        Err(NoAnswer::Failed(format!(
+            "it redirects more than {REDIRECTS_MAX} times"
+        )))
     }
 
     async fn exchange(&self, mut request: Request) -> Result<Answer, NoAnswer> {
         request.take_login();
-        let Request { method, url, mut headers, body } = request;
+        let Request {
+            method,
+            url,
+            mut headers,
+            body,
+        } = request;
         if !matches!(url.scheme(), "http" | "https") {
-            return Err(NoAnswer::Failed("the URL does not begin with http:// or https://".to_owned()));
+            return Err(NoAnswer::Failed(
+                "the URL does not begin with http:// or https://".to_owned(),
+            ));
         }
-        let uri: hyper::Uri = url[..url::Position::AfterQuery].parse().map_err(|error| root_cause(&error))?;
-        headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+        let uri: hyper::Uri = url[..url::Position::AfterQuery]
+            .parse()
+            .map_err(|error| root_cause(&error))?;
+        headers
+            .entry(ACCEPT)
+            .or_insert(HeaderValue::from_static("*/*"));
         // For https the proxy's login goes into the request for the tunnel, so that the server never sees it.
-        let proxy =
-            self.proxies.as_ref().filter(|_| url.scheme() == "http").and_then(|all| proxy_for(all, &uri));
+        let proxy = self
+            .proxies
+            .as_ref()
+            .filter(|_| url.scheme() == "http")
+            .and_then(|all| proxy_for(all, &uri));
         if let Some(login) = proxy.as_ref().and_then(|proxy| proxy.basic_auth()) {
             headers.insert(PROXY_AUTHORIZATION, login.clone());
         }
@@ -184,25 +219,43 @@ impl Requester {
         *sent.uri_mut() = uri;
         *sent.headers_mut() = headers;
 
-        let (head, mut frames) =
-            self.client.request(sent).await.map_err(|error| root_cause(&error))?.into_parts();
+        let (head, mut frames) = self
+            .client
+            .request(sent)
+            .await
+            .map_err(|error| root_cause(&error))?
+            .into_parts();
         let mut body = Vec::new();
         while let Some(frame) = frames.frame().await {
-            let Ok(data) = frame.map_err(|error| root_cause(&error))?.into_data() else { continue };
+            let Ok(data) = frame.map_err(|error| root_cause(&error))?.into_data() else {
+                continue;
+            };
             if body.len() + data.len() > self.answer_bytes_max {
                 return Err(NoAnswer::TooLong(self.answer_bytes_max));
             }
             body.extend_from_slice(&data);
         }
-        let location = head.headers.get(LOCATION).filter(|_| head.status.is_redirection());
+        let location = head
+            .headers
+            .get(LOCATION)
+            .filter(|_| head.status.is_redirection());
         let moved_to = location.and_then(|location| url.join(location.to_str().ok()?).ok());
-        Ok(Answer { url, status: head.status, moved_to, body })
+        Ok(Answer {
+            url,
+            status: head.status,
+            moved_to,
+            body,
+        })
     }
 }
 
 /// Returns the proxy for a target. Loopback has none, because a proxy would take it for its own machine.
 fn proxy_for(proxies: &Matcher, target: &hyper::Uri) -> Option<Intercept> {
-    if target.host().is_some_and(is_loopback) { None } else { proxies.intercept(target) }
+    if target.host().is_some_and(is_loopback) {
+        None
+    } else {
+        proxies.intercept(target)
+    }
 }
 
 /// Whether the host of a URL is `localhost` or a loopback address.
@@ -212,7 +265,9 @@ pub(crate) fn is_loopback(host: &str) -> bool {
 }
 
 fn root_cause(error: &dyn Error) -> NoAnswer {
-    error.source().map_or_else(|| NoAnswer::Failed(error.to_string()), root_cause)
+    error
+        .source()
+        .map_or_else(|| NoAnswer::Failed(error.to_string()), root_cause)
 }
 
 #[cfg(test)]
@@ -244,7 +299,10 @@ mod tests {
                 while !head.ends_with("\r\n\r\n") {
                     head.push(socket.read_u8().await.unwrap().into());
                 }
-                socket.write_all(format!("HTTP/1.1 {answer}").as_bytes()).await.unwrap();
+                socket
+                    .write_all(format!("HTTP/1.1 {answer}").as_bytes())
+                    .await
+                    .unwrap();
                 heads.push(head);
             }
             heads
@@ -260,19 +318,35 @@ mod tests {
     async fn a_login_follows_a_redirect_only_within_its_origin() {
         let moved = |to: &str| format!("307 Moved\r\nlocation: {to}\r\ncontent-length: 0\r\n\r\n");
         let (other, other_heads) = server(vec![HELLO.to_owned()]).await;
-        let (first, first_heads) = server(vec![moved("/b"), moved(&format!("http://{other}/c"))]).await;
-        let answer = Requester::new(&OPTIONS).follow(get(&format!("http://a:p%40@{first}/a"))).await.unwrap();
-        assert_eq!((answer.url.as_str(), &answer.body[..]), (&*format!("http://{other}/c"), &b"hello"[..]));
+        let (first, first_heads) =
+            server(vec![moved("/b"), moved(&format!("http://{other}/c"))]).await;
+        let answer = Requester::new(&OPTIONS)
+            .follow(get(&format!("http://a:p%40@{first}/a")))
+            .await
+            .unwrap();
+        assert_eq!(
+            (answer.url.as_str(), &answer.body[..]),
+            (&*format!("http://{other}/c"), &b"hello"[..])
+        );
         assert!(
-            first_heads.await.unwrap().iter().all(|head| head.contains("authorization: Basic YTpwQA==\r\n"))
+            first_heads
+                .await
+                .unwrap()
+                .iter()
+                .all(|head| head.contains("authorization: Basic YTpwQA==\r\n"))
         );
         assert!(!other_heads.await.unwrap()[0].contains("authorization"));
     }
 
     #[tokio::test]
     async fn a_long_answer_is_refused() {
-        let (address, _heads) = server(vec!["200 OK\r\ncontent-length: 6\r\n\r\nhello!".to_owned()]).await;
-        let error = Requester::new(&OPTIONS).send(get(&format!("http://{address}"))).await.err().unwrap();
+        let (address, _heads) =
+            server(vec!["200 OK\r\ncontent-length: 6\r\n\r\nhello!".to_owned()]).await;
+        let error = Requester::new(&OPTIONS)
+            .send(get(&format!("http://{address}")))
+            .await
+            .err()
+            .unwrap();
         assert_eq!(error.to_string(), "the answer has more than 5 bytes");
     }
 
@@ -280,19 +354,58 @@ mod tests {
     async fn a_proxy_gets_the_whole_url_or_a_request_for_a_tunnel() {
         let target = "registry.invalid:8081";
         let (local, local_heads) = server(vec![HELLO.to_owned()]).await;
-        let (proxy, heads) = server(vec![HELLO.to_owned(), "403 Forbidden\r\n\r\n".to_owned()]).await;
-        let proxies = Arc::new(Matcher::builder().all(format!("http://u:p@{proxy}")).build());
-        let connector =
-            Connector::new(Arc::new(tls::machine_config()), OPTIONS.connect_timeout, Some(proxies));
+        let (proxy, heads) =
+            server(vec![HELLO.to_owned(), "403 Forbidden\r\n\r\n".to_owned()]).await;
+        let proxies = Arc::new(
+            Matcher::builder()
+                .all(format!("http://u:p@{proxy}"))
+                .build(),
+        );
+        let connector = Connector::new(
+            Arc::new(tls::machine_config()),
+            OPTIONS.connect_timeout,
+            Some(proxies),
+        );
         let requester = Requester::with_connector(connector, &OPTIONS);
-        assert_eq!(requester.send(get(&format!("http://{local}/b"))).await.unwrap().body, b"hello");
-        assert_eq!(requester.send(get(&format!("http://{target}/a"))).await.unwrap().body, b"hello");
-        assert!(requester.send(get(&format!("https://{target}/a"))).await.is_err());
+        assert_eq!(
+            requester
+                .send(get(&format!("http://{local}/b")))
+                .await
+                .unwrap()
+                .body,
+            b"hello"
+        );
+        assert_eq!(
+            requester
+                .send(get(&format!("http://{target}/a")))
+                .await
+                .unwrap()
+                .body,
+            b"hello"
+        );
+        assert!(
+            requester
+                .send(get(&format!("https://{target}/a")))
+                .await
+                .is_err()
+        );
         let heads = heads.await.unwrap();
-        assert!(heads[0].starts_with(&format!("GET http://{target}/a ")), "{heads:?}");
-        assert!(heads[1].starts_with(&format!("CONNECT {target} ")), "{heads:?}");
-        assert!(heads.iter().all(|head| head.contains("Basic dTpw")), "{heads:?}");
+        assert!(
+            heads[0].starts_with(&format!("GET http://{target}/a ")),
+            "{heads:?}"
+        );
+        assert!(
+            heads[1].starts_with(&format!("CONNECT {target} ")),
+            "{heads:?}"
+        );
+        assert!(
+            heads.iter().all(|head| head.contains("Basic dTpw")),
+            "{heads:?}"
+        );
         let direct = &local_heads.await.unwrap()[0];
-        assert!(direct.starts_with("GET /b ") && !direct.contains("Basic"), "{direct}");
+        assert!(
+            direct.starts_with("GET /b ") && !direct.contains("Basic"),
+            "{direct}"
+        );
     }
 }

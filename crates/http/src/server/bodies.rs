@@ -27,11 +27,17 @@ impl Bodies {
     ///
     /// # Errors
     /// 413 if it has more than `bytes_max` bytes, 408 if it comes too slowly, and 400 if it breaks off.
-    pub async fn read(&self, mut body: Body, bytes_max: usize) -> Result<(Vec<u8>, Turn<'_>), StatusCode> {
+    pub async fn read(
+        &self,
+        mut body: Body,
+        bytes_max: usize,
+    ) -> Result<(Vec<u8>, Turn<'_>), StatusCode> {
         let reading = async {
             let (mut bytes, mut turn) = (Vec::new(), None);
             while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
-                let Ok(data) = frame.map_err(|_| StatusCode::BAD_REQUEST)?.into_data() else { continue };
+                let Ok(data) = frame.map_err(|_| StatusCode::BAD_REQUEST)?.into_data() else {
+                    continue;
+                };
                 let length = bytes.len() + data.len();
                 if length > bytes_max {
                     return Err(StatusCode::PAYLOAD_TOO_LARGE);
@@ -43,6 +49,8 @@ impl Bodies {
             }
             Ok((bytes, turn))
         };
-        timeout(STEP_TIMEOUT, reading).await.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT))
+        timeout(STEP_TIMEOUT, reading)
+            .await
+            .unwrap_or(Err(StatusCode::REQUEST_TIMEOUT))
     }
 }

@@ -57,7 +57,11 @@ struct Connection {
 
 impl Port {
     pub(super) async fn serve(self, socket: TcpStream, peer: SocketAddr, place: Place) {
-        let connection = Arc::new(Connection { port: self, place, has_had_request: AtomicBool::new(false) });
+        let connection = Arc::new(Connection {
+            port: self,
+            place,
+            has_had_request: AtomicBool::new(false),
+        });
         if let Err(error) = connection.run(socket, peer).await {
             tracing::debug!("the HTTP connection from {peer} ended: {error}");
         }
@@ -83,7 +87,9 @@ impl Connection {
             async move { Ok::<_, Infallible>(answer.await.map(|body| Answer { body, busy })) }
         });
         let mut http = http1::Builder::new();
-        http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+        http.timer(TokioTimer::new())
+            .header_read_timeout(IDLE_TIMEOUT)
+            .max_buf_size(HEAD_BYTES_MAX);
         let mut requests = pin!(http.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
             biased;
@@ -95,15 +101,25 @@ impl Connection {
             return Ok(());
         }
         requests.as_mut().graceful_shutdown();
-        timeout(IDLE_TIMEOUT, requests).await?.map_err(io::Error::other)
+        timeout(IDLE_TIMEOUT, requests)
+            .await?
+            .map_err(io::Error::other)
     }
 
-    async fn secure(&self, socket: TcpStream, peer: SocketAddr) -> io::Result<Box<dyn AsyncStream>> {
-        let Some(tls) = &self.port.tls else { return Ok(Box::new(socket)) };
-        let secured = tokio_rustls::TlsAcceptor::from(tls.config().await).accept(socket).await;
-        Ok(Box::new(
-            secured.inspect_err(|error| tracing::info!("the TLS handshake with {peer} failed: {error}"))?,
-        ))
+    async fn secure(
+        &self,
+        socket: TcpStream,
+        peer: SocketAddr,
+    ) -> io::Result<Box<dyn AsyncStream>> {
+        let Some(tls) = &self.port.tls else {
+            return Ok(Box::new(socket));
+        };
+        let secured = tokio_rustls::TlsAcceptor::from(tls.config().await)
+            .accept(socket)
+            .await;
+        Ok(Box::new(secured.inspect_err(|error| {
+            tracing::info!("the TLS handshake with {peer} failed: {error}")
+        })?))
     }
 
     /// Waits until the server stops, the place is needed, or the first request is overdue.
@@ -154,7 +170,9 @@ impl HttpBody for Answer {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        if self.body.size_hint().exact().is_none() && self.busy.0.port.stopped.has_changed().is_err() {
+        if self.body.size_hint().exact().is_none()
+            && self.busy.0.port.stopped.has_changed().is_err()
+        {
             return Poll::Ready(Some(Err(axum::Error::new("the server has stopped"))));
         }
         Pin::new(&mut self.body).poll_frame(cx)

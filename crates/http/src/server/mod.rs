@@ -40,7 +40,12 @@ pub fn serve(
 ) -> BoxFuture<'static, Infallible> {
     let (running, stopped) = watch::channel(());
     let tls = tls.map(|tls| Arc::new(RenewingAcceptor::new(tls.clone())));
-    let port = Port { tls, handler, stopped, budget: connection_budget() };
+    let port = Port {
+        tls,
+        handler,
+        stopped,
+        budget: connection_budget(),
+    };
     Box::pin(async move {
         let (_running, mut places) = (running, Places::default());
         loop {

@@ -31,24 +31,38 @@ impl Folder {
         let plain = |part| part != std::path::Component::ParentDir;
         match path.is_absolute() && path.components().all(plain) {
             true => Ok(Self(path.components().collect())),
-            false => Err(Error::config("iceberg.catalog.warehouse must be an absolute path without ..")),
+            false => Err(Error::config(
+                "iceberg.catalog.warehouse must be an absolute path without ..",
+            )),
         }
     }
 
     fn metadata_folder(&self, name: &TableName) -> PathBuf {
-        self.0.join(name.namespace.join(".")).join(&name.name).join("metadata")
+        self.0
+            .join(name.namespace.join("."))
+            .join(&name.name)
+            .join("metadata")
     }
 
     /// A missing warehouse is an error: it is more likely a volume that is not mounted than a dropped table.
     pub(super) fn current(&self, name: &TableName) -> io::Result<Option<Version>> {
         let folder = self.metadata_folder(name);
         let hint = match fs::read_to_string(folder.join(HINT)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && self.0.is_dir() => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && self.0.is_dir() => {
+                return Ok(None);
+            }
             hint => hint?,
         };
-        let number = hint.trim().parse().map_err(|_| io::Error::other(format!("{HINT} holds no number")))?;
+        let number = hint
+            .trim()
+            .parse()
+            .map_err(|_| io::Error::other(format!("{HINT} holds no number")))?;
         let path = version_path(&folder, number);
-        Ok(Some(Version { number, json: fs::read_to_string(&path)?, path }))
+        Ok(Some(Version {
+            number,
+            json: fs::read_to_string(&path)?,
+            path,
+        }))
     }
 
     /// Stores what `change` makes of the current metadata, unless that is `None`.
@@ -62,14 +76,21 @@ impl Folder {
         lock.lock()?;
         let current = self.current(name)?;
         let number = current.as_ref().map_or(1, |it| it.number + 1);
-        let Some(metadata) = change(current.map(|it| serde_json::from_str(&it.json)).transpose()?) else {
+        let Some(metadata) = change(
+            current
+                .map(|it| serde_json::from_str(&it.json))
+                .transpose()?,
+        ) else {
             return Ok(None);
         };
         let json = metadata.to_string();
         write_durably(&version_path(&folder, number), &json)?;
         write_durably(&folder.join(HINT), &number.to_string())?;
         // A version that stays only takes room.
-        let _ = fs::remove_file(version_path(&folder, number.saturating_sub(OLD_VERSIONS + 1)));
+        let _ = fs::remove_file(version_path(
+            &folder,
+            number.saturating_sub(OLD_VERSIONS + 1),
+        ));
         Ok(Some(json))
     }
 
@@ -77,7 +98,11 @@ impl Folder {
     fn make_folder(&self, name: &TableName) -> io::Result<PathBuf> {
         let folder = self.metadata_folder(name);
         fs::create_dir_all(&folder)?;
-        folder.ancestors().skip(1).take(3).try_for_each(|it| File::open(it)?.sync_all())?;
+        folder
+            .ancestors()
+            .skip(1)
+            .take(3)
+            .try_for_each(|it| File::open(it)?.sync_all())?;
         Ok(folder)
     }
 
@@ -129,7 +154,12 @@ impl Catalog for Folder {
     fn load(&self, name: &TableName) -> Result<Option<Loaded>, Error> {
         let current = self.current(name).retriable(self.failed())?;
         current
-            .map(|it| Ok(Loaded { metadata: Metadata::parse(&it.json)?, access: Access::default() }))
+            .map(|it| {
+                Ok(Loaded {
+                    metadata: Metadata::parse(&it.json)?,
+                    access: Access::default(),
+                })
+            })
             .transpose()
     }
 
@@ -137,7 +167,8 @@ impl Catalog for Folder {
         let folder = self.make_folder(name).retriable(self.failed())?;
         let beside = || format!("file://{}", folder.parent().unwrap_or(&folder).display());
         let location = table.location.clone().unwrap_or_else(beside);
-        let first = |current: Option<Value>| current.is_none().then(|| first_metadata(&location, table));
+        let first =
+            |current: Option<Value>| current.is_none().then(|| first_metadata(&location, table));
         self.store(name, first).map(drop).retriable(self.failed())
     }
 
@@ -148,16 +179,25 @@ impl Catalog for Folder {
         updates: &[Update],
     ) -> Result<Option<Metadata>, Error> {
         let committed = self.store(name, |current| {
-            let mut metadata = current.filter(|it| requirements.iter().all(|one| holds(one, it)))?;
-            metadata["last-updated-ms"] = json!(crate::now_ms().max(metadata["last-updated-ms"].as_i64()?));
-            updates.iter().try_for_each(|update| apply(update, &mut metadata))?;
+            let mut metadata =
+                current.filter(|it| requirements.iter().all(|one| holds(one, it)))?;
+            metadata["last-updated-ms"] =
+                json!(crate::now_ms().max(metadata["last-updated-ms"].as_i64()?));
+            updates
+                .iter()
+                .try_for_each(|update| apply(update, &mut metadata))?;
             Some(metadata)
         });
-        committed.retriable(self.failed())?.map(|json| Metadata::parse(&json)).transpose()
+        committed
+            .retriable(self.failed())?
+            .map(|json| Metadata::parse(&json))
+            .transpose()
     }
 
     fn remove(&self, name: &TableName, _: bool) -> Result<Dropped, Error> {
-        self.forget(name).map(|()| Dropped::WithoutFiles).context(self.failed())
+        self.forget(name)
+            .map(|()| Dropped::WithoutFiles)
+            .context(self.failed())
     }
 
     fn tidy(&self, location: &str) {
@@ -166,7 +206,12 @@ impl Catalog for Folder {
         }
     }
 
-    fn replace(&self, name: &TableName, successor: &TableName, kept: &TableName) -> Result<(), Error> {
+    fn replace(
+        &self,
+        name: &TableName,
+        successor: &TableName,
+        kept: &TableName,
+    ) -> Result<(), Error> {
         self.swap(name, successor, kept).context(self.failed())
     }
 }
@@ -224,27 +269,36 @@ fn holds(requirement: &Requirement, metadata: &Value) -> bool {
         Requirement::Reference { r#ref, snapshot_id } => {
             metadata["refs"][r#ref]["snapshot-id"].as_i64() == *snapshot_id
         }
-        Requirement::Schema { current_schema_id } => metadata["current-schema-id"] == *current_schema_id,
-        Requirement::LastField { last_assigned_field_id } => {
-            metadata["last-column-id"] == *last_assigned_field_id
+        Requirement::Schema { current_schema_id } => {
+            metadata["current-schema-id"] == *current_schema_id
         }
+        Requirement::LastField {
+            last_assigned_field_id,
+        } => metadata["last-column-id"] == *last_assigned_field_id,
     }
 }
 
 fn apply(update: &Update, metadata: &mut Value) -> Option<()> {
     match update {
-        Update::AddSchema { schema, last_column_id } => {
+        Update::AddSchema {
+            schema,
+            last_column_id,
+        } => {
             metadata["schemas"].as_array_mut()?.push(json!(schema));
             metadata["last-column-id"] = json!(last_column_id);
         }
         Update::SetCurrentSchema { .. } => {
-            metadata["current-schema-id"] = metadata["schemas"].as_array()?.last()?["schema-id"].clone();
+            metadata["current-schema-id"] =
+                metadata["schemas"].as_array()?.last()?["schema-id"].clone();
         }
         Update::AddSnapshot { snapshot } => {
             metadata["snapshots"].as_array_mut()?.push(json!(snapshot));
             metadata["last-sequence-number"] = json!(snapshot.sequence_number);
         }
-        Update::SetSnapshotRef { ref_name, reference } => {
+        Update::SetSnapshotRef {
+            ref_name,
+            reference,
+        } => {
             metadata["refs"][ref_name] = json!(reference);
             if ref_name == MAIN {
                 let entry = json!({ "timestamp-ms": metadata["last-updated-ms"], "snapshot-id": reference.snapshot_id });
@@ -252,18 +306,26 @@ fn apply(update: &Update, metadata: &mut Value) -> Option<()> {
                 metadata["current-snapshot-id"] = json!(reference.snapshot_id);
             }
         }
-        Update::RemoveSnapshotRef { ref_name } => drop(metadata["refs"].as_object_mut()?.remove(ref_name)),
+        Update::RemoveSnapshotRef { ref_name } => {
+            drop(metadata["refs"].as_object_mut()?.remove(ref_name))
+        }
         Update::RemoveSchemas { schema_ids } => {
             let stays = |schema: &Value| schema_ids.iter().all(|id| schema["schema-id"] != *id);
             metadata["schemas"].as_array_mut()?.retain(stays);
         }
         Update::RemoveSnapshots { snapshot_ids } => {
-            let stays = |it: &Value| it["snapshot-id"].as_i64().is_none_or(|id| !snapshot_ids.contains(&id));
+            let stays = |it: &Value| {
+                it["snapshot-id"]
+                    .as_i64()
+                    .is_none_or(|id| !snapshot_ids.contains(&id))
+            };
             metadata["snapshots"].as_array_mut()?.retain(stays);
             metadata["snapshot-log"].as_array_mut()?.retain(stays);
         }
         Update::SetProperties { updates } => {
-            updates.iter().for_each(|(name, value)| metadata["properties"][name] = json!(value));
+            updates
+                .iter()
+                .for_each(|(name, value)| metadata["properties"][name] = json!(value));
         }
     }
     Some(())

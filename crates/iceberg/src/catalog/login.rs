@@ -18,20 +18,33 @@ use crate::format::metadata::Properties;
 pub(super) enum Login {
     None,
     Token(HeaderValue),
-    OAuth { url: reqwest::Url, form: String, token: Mutex<Option<(HeaderValue, Instant)>> },
-    Signature { credentials: AwsCredentialProvider, service: String, region: String },
+    OAuth {
+        url: reqwest::Url,
+        form: String,
+        token: Mutex<Option<(HeaderValue, Instant)>>,
+    },
+    Signature {
+        credentials: AwsCredentialProvider,
+        service: String,
+        region: String,
+    },
 }
 
 impl Login {
-    pub(super) fn new(uri: &str, properties: &Properties, remote: &RemoteConfig) -> Result<Self, Error> {
+    pub(super) fn new(
+        uri: &str,
+        properties: &Properties,
+        remote: &RemoteConfig,
+    ) -> Result<Self, Error> {
         let get = |name: &str| properties.get(name).map(String::as_str);
         let signs = get("rest.sigv4-enabled").is_some_and(|it| it.eq_ignore_ascii_case("true"));
         match (signs, get("credential"), get("token")) {
             (false, None, None) => Ok(Self::None),
             (false, None, Some(token)) => bearer(token).map(Self::Token),
             (false, Some(credential), None) => {
-                let (id, secret) =
-                    credential.split_once(':').map_or((None, credential), |(id, it)| (Some(id), it));
+                let (id, secret) = credential
+                    .split_once(':')
+                    .map_or((None, credential), |(id, it)| (Some(id), it));
                 let pairs = [
                     ("grant_type", Some("client_credentials")),
                     ("client_id", id),
@@ -40,10 +53,19 @@ impl Login {
                     ("audience", get("audience")),
                     ("resource", get("resource")),
                 ];
-                let pairs = pairs.into_iter().filter_map(|(name, value)| Some((name, value?)));
-                let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
-                let url = get("oauth2-server-uri").map_or(format!("{uri}/v1/oauth/tokens"), str::to_owned);
-                Ok(Self::OAuth { url: parse_url("oauth2-server-uri", &url)?, form, token: Mutex::default() })
+                let pairs = pairs
+                    .into_iter()
+                    .filter_map(|(name, value)| Some((name, value?)));
+                let form = form_urlencoded::Serializer::new(String::new())
+                    .extend_pairs(pairs)
+                    .finish();
+                let url = get("oauth2-server-uri")
+                    .map_or(format!("{uri}/v1/oauth/tokens"), str::to_owned);
+                Ok(Self::OAuth {
+                    url: parse_url("oauth2-server-uri", &url)?,
+                    form,
+                    token: Mutex::default(),
+                })
             }
             (true, None, None) => Self::signature(properties, remote),
             _ => Err(Error::config(
@@ -54,7 +76,11 @@ impl Login {
 
     fn signature(properties: &Properties, remote: &RemoteConfig) -> Result<Self, Error> {
         let get = |name: &str| properties.get(name).map(String::as_str);
-        let owner = if get("rest.access-key-id").is_some() { "rest" } else { "s3" };
+        let owner = if get("rest.access-key-id").is_some() {
+            "rest"
+        } else {
+            "s3"
+        };
         let names = [
             ("access-key-id", "aws_access_key_id"),
             ("secret-access-key", "aws_secret_access_key"),
@@ -64,19 +90,26 @@ impl Login {
             .iter()
             .filter_map(|(name, option)| Some((*option, get(&format!("{owner}.{name}"))?)))
             .collect();
-        let region = get("rest.signing-region").or(get("client.region")).or(remote.region.as_deref());
-        let region =
-            region.ok_or_else(|| Error::config("iceberg.catalog.rest.signing-region must be set"))?;
+        let region = get("rest.signing-region")
+            .or(get("client.region"))
+            .or(remote.region.as_deref());
+        let region = region
+            .ok_or_else(|| Error::config("iceberg.catalog.rest.signing-region must be set"))?;
         let credentials = klamm_remote::aws_credentials(&with_only(remote, &options), &options);
         Ok(Self::Signature {
-            credentials: credentials
-                .map_err(|it| Error::config(format!("requests cannot be signed: {}", it.reason())))?,
+            credentials: credentials.map_err(|it| {
+                Error::config(format!("requests cannot be signed: {}", it.reason()))
+            })?,
             service: get("rest.signing-name").unwrap_or("execute-api").to_owned(),
             region: region.to_owned(),
         })
     }
 
-    pub(super) async fn authorize(&self, client: &Client, request: &mut Request) -> Result<(), Error> {
+    pub(super) async fn authorize(
+        &self,
+        client: &Client,
+        request: &mut Request,
+    ) -> Result<(), Error> {
         let header = match self {
             Self::None => return Ok(()),
             Self::Token(header) => header.clone(),
@@ -86,16 +119,34 @@ impl Login {
                     Some(held) => held,
                     None => fetch_token(client, url, form).await?,
                 };
-                token.lock().unwrap_or_else(PoisonError::into_inner).insert(valid).0.clone()
+                token
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert(valid)
+                    .0
+                    .clone()
             }
-            Self::Signature { credentials, service, region } => {
-                let credential = credentials.get_credential().await.map_err(|it| klamm_remote::describe(&it));
+            Self::Signature {
+                credentials,
+                service,
+                region,
+            } => {
+                let credential = credentials
+                    .get_credential()
+                    .await
+                    .map_err(|it| klamm_remote::describe(&it));
                 let credential = credential.retriable("could not get credentials of AWS")?;
-                let body = request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default();
+                let body = request
+                    .body()
+                    .and_then(reqwest::Body::as_bytes)
+                    .unwrap_or_default();
                 let mut signed = HttpRequest::new(body.to_vec().into());
                 *signed.method_mut() = request.method().clone();
-                *signed.uri_mut() =
-                    request.url().as_str().parse().context("the catalog's URL cannot be signed")?;
+                *signed.uri_mut() = request
+                    .url()
+                    .as_str()
+                    .parse()
+                    .context("the catalog's URL cannot be signed")?;
                 std::mem::swap(signed.headers_mut(), request.headers_mut());
                 AwsAuthorizer::new(&credential, service, region)
                     .try_authorize(&mut signed, None)
@@ -125,22 +176,30 @@ async fn fetch_token(
         access_token: String,
         expires_in: Option<u32>,
     }
-    let request = client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let answer =
-        exchange(client, request.body(form.to_owned()).build().context("could not ask for a token")?).await?;
+    let request = client
+        .post(url.clone())
+        .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+    let answer = exchange(
+        client,
+        request
+            .body(form.to_owned())
+            .build()
+            .context("could not ask for a token")?,
+    )
+    .await?;
     if answer.status != 200 {
         return Err(answer.refusal("give a token for iceberg.catalog.credential"));
     }
     // The parser's error could quote the token.
-    let token: Token =
-        serde_json::from_slice(&answer.body).map_err(|_| Error::new("the OAuth2 server sent no token"))?;
+    let token: Token = serde_json::from_slice(&answer.body)
+        .map_err(|_| Error::new("the OAuth2 server sent no token"))?;
     let life = Duration::from_secs(token.expires_in.unwrap_or(3600).into());
     Ok((bearer(&token.access_token)?, Instant::now() + life / 2))
 }
 
 fn bearer(token: &str) -> Result<HeaderValue, Error> {
-    let mut header =
-        HeaderValue::try_from(format!("Bearer {token}")).context("the catalog's token is no valid header")?;
+    let mut header = HeaderValue::try_from(format!("Bearer {token}"))
+        .context("the catalog's token is no valid header")?;
     header.set_sensitive(true);
     Ok(header)
 }

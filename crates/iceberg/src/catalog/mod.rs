@@ -54,13 +54,22 @@ pub(crate) trait Catalog: Send + Sync {
     fn tidy(&self, _location: &str) {}
 
     /// Renames `successor` to `name`, and the table of that name, if there is one, to `kept`. No files move.
-    fn replace(&self, name: &TableName, successor: &TableName, kept: &TableName) -> Result<(), Error>;
+    fn replace(
+        &self,
+        name: &TableName,
+        successor: &TableName,
+        kept: &TableName,
+    ) -> Result<(), Error>;
 }
 
 /// Whether the tables are in Amazon S3 Tables, which expires snapshots and removes files itself. It stops doing so
 /// for a table with Iceberg's properties of expiry.
 pub(crate) fn is_s3_tables(properties: &Properties) -> bool {
-    let has = |name: &str, part: &str| properties.get(name).is_some_and(|value| value.contains(part));
+    let has = |name: &str, part: &str| {
+        properties
+            .get(name)
+            .is_some_and(|value| value.contains(part))
+    };
     has("rest.signing-name", "s3tables")
         || has("warehouse", ":s3tables:")
         || has("warehouse", "s3tablescatalog")
@@ -85,17 +94,23 @@ pub(crate) fn open(
 
 impl TableName {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
-        let is_name =
-            |it: &str| !it.is_empty() && it.chars().all(|c| c.is_alphanumeric() || "_-".contains(c));
+        let is_name = |it: &str| {
+            !it.is_empty() && it.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
+        };
         if !text.contains('.') || !text.split('.').all(is_name) {
-            return Err(Error::config("table must be NAMESPACE.TABLE, of letters, digits, _ and -"));
+            return Err(Error::config(
+                "table must be NAMESPACE.TABLE, of letters, digits, _ and -",
+            ));
         }
         Ok(Self::split(text))
     }
 
     pub(crate) fn split(text: &str) -> Self {
         let mut namespace: Vec<String> = text.split('.').map(str::to_owned).collect();
-        Self { name: namespace.pop().unwrap_or_default(), namespace }
+        Self {
+            name: namespace.pop().unwrap_or_default(),
+            namespace,
+        }
     }
 }
 

@@ -18,7 +18,11 @@ use crate::format::metadata::{Metadata, NewTable, Properties, Requirement, Updat
 use crate::limits::{METADATA_BYTES_MAX, REPORTED_ERROR_BYTES, REQUEST_TIMEOUT};
 use crate::waiter::Waiter;
 
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~');
 
 pub(super) struct Rest {
     uri: String,
@@ -53,16 +57,26 @@ impl Rest {
         remote: &RemoteConfig,
         waiter: &Waiter,
     ) -> Result<Self, Error> {
-        let uri = parse_url("uri", uri)?.as_str().trim_end_matches('/').to_owned();
+        let uri = parse_url("uri", uri)?
+            .as_str()
+            .trim_end_matches('/')
+            .to_owned();
         let mut headers = HeaderMap::new();
-        headers.insert("x-iceberg-access-delegation", HeaderValue::from_static("vended-credentials"));
+        headers.insert(
+            "x-iceberg-access-delegation",
+            HeaderValue::from_static("vended-credentials"),
+        );
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        for (name, value) in
-            given.iter().filter_map(|(name, value)| Some((name.strip_prefix("header.")?, value)))
+        for (name, value) in given
+            .iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix("header.")?, value)))
         {
-            let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
-            let (name, value) = header
-                .ok_or_else(|| Error::config(format!("iceberg.catalog.header.{name} is no valid header")))?;
+            let header = HeaderName::try_from(name)
+                .ok()
+                .zip(HeaderValue::try_from(value).ok());
+            let (name, value) = header.ok_or_else(|| {
+                Error::config(format!("iceberg.catalog.header.{name} is no valid header"))
+            })?;
             headers.insert(name, value);
         }
         // A redirect would carry the body of a login to another host.
@@ -71,11 +85,14 @@ impl Rest {
         if let Some(file) = &remote.ca_file {
             let unreadable = format!("klamm.remote.ca.file {file} cannot be read");
             let pem = klamm_config::text::read_file(file.as_ref()).context(&unreadable)?;
-            builder =
-                builder.tls_certs_merge(Certificate::from_pem_bundle(pem.as_bytes()).context(unreadable)?);
+            builder = builder
+                .tls_certs_merge(Certificate::from_pem_bundle(pem.as_bytes()).context(unreadable)?);
         }
         Ok(Self {
-            client: builder.timeout(REQUEST_TIMEOUT).build().context("could not create an HTTP client")?,
+            client: builder
+                .timeout(REQUEST_TIMEOUT)
+                .build()
+                .context("could not create an HTTP client")?,
             login: Login::new(&uri, given, remote)?,
             uri,
             headers,
@@ -94,10 +111,16 @@ impl Rest {
         if let Some(known) = self.configured.get() {
             return Ok(known);
         }
-        let query =
-            self.given.get("warehouse").map(|it| format!("?warehouse={}", escaped(it))).unwrap_or_default();
+        let query = self
+            .given
+            .get("warehouse")
+            .map(|it| format!("?warehouse={}", escaped(it)))
+            .unwrap_or_default();
         let answer = self.send(Method::GET, &format!("{}/v1/config{query}", self.uri), None)?;
-        let Config { mut defaults, overrides } = answer.parsed("tell its configuration")?;
+        let Config {
+            mut defaults,
+            overrides,
+        } = answer.parsed("tell its configuration")?;
         defaults.extend(self.given.clone().into_iter().chain(overrides));
         Ok(self.configured.get_or_init(|| defaults))
     }
@@ -105,13 +128,25 @@ impl Rest {
     /// Returns the URL of a route.
     fn route(&self, path: &str) -> Result<String, Error> {
         let prefix = self.configured()?.get("prefix").filter(|it| !it.is_empty());
-        Ok(format!("{}/v1/{}{path}", self.uri, prefix.map(|it| format!("{it}/")).unwrap_or_default()))
+        Ok(format!(
+            "{}/v1/{}{path}",
+            self.uri,
+            prefix.map(|it| format!("{it}/")).unwrap_or_default()
+        ))
     }
 
     /// Returns the URL of the namespaces, followed by these steps.
     fn url(&self, name: &TableName, steps: usize) -> Result<String, Error> {
-        let separator = self.configured()?.get("namespace-separator").map_or("%1F", String::as_str);
-        let namespace = name.namespace.iter().map(|it| escaped(it)).collect::<Vec<_>>().join(separator);
+        let separator = self
+            .configured()?
+            .get("namespace-separator")
+            .map_or("%1F", String::as_str);
+        let namespace = name
+            .namespace
+            .iter()
+            .map(|it| escaped(it))
+            .collect::<Vec<_>>()
+            .join(separator);
         let all = ["namespaces", &namespace, "tables", &escaped(&name.name)];
         self.route(&all[..steps].join("/"))
     }
@@ -129,16 +164,23 @@ impl Rest {
 
     fn send(&self, method: Method, url: &str, body: Option<&Value>) -> Result<Answer, Error> {
         let once = || async {
-            let mut request = self.client.request(method.clone(), url).headers(self.headers.clone());
+            let mut request = self
+                .client
+                .request(method.clone(), url)
+                .headers(self.headers.clone());
             if let Some(body) = body {
                 request = request.body(body.to_string());
             }
-            let mut request = request.build().context("could not make a request to the catalog")?;
+            let mut request = request
+                .build()
+                .context("could not make a request to the catalog")?;
             self.login.authorize(&self.client, &mut request).await?;
             exchange(&self.client, request).await
         };
         match self.waiter.wait(once())? {
-            answer if matches!(answer.status, 401 | 419) && self.login.renew() => self.waiter.wait(once()),
+            answer if matches!(answer.status, 401 | 419) && self.login.renew() => {
+                self.waiter.wait(once())
+            }
             answer => Ok(answer),
         }
     }
@@ -153,8 +195,14 @@ impl Catalog for Rest {
         let table: TableAnswer<'_> = answer.parsed(&format!("load {name}"))?;
         let mut properties = self.configured()?.clone();
         properties.extend(table.config.unwrap_or_default());
-        let access = Access { properties, credentials: table.storage_credentials.unwrap_or_default() };
-        Ok(Some(Loaded { metadata: Metadata::parse(table.metadata.get())?, access }))
+        let access = Access {
+            properties,
+            credentials: table.storage_credentials.unwrap_or_default(),
+        };
+        Ok(Some(Loaded {
+            metadata: Metadata::parse(table.metadata.get())?,
+            access,
+        }))
     }
 
     fn create(&self, name: &TableName, table: &NewTable) -> Result<(), Error> {
@@ -185,35 +233,62 @@ impl Catalog for Rest {
             return Ok(());
         }
         let refusal = answer.refusal(&format!("create {name}"));
-        Err(match answer.status == 400 && refusal.message().to_lowercase().contains("location") {
-            true => Error::new(format!("{refusal}; set table.location to a folder for new tables")),
-            false => refusal,
-        })
+        Err(
+            match answer.status == 400 && refusal.message().to_lowercase().contains("location") {
+                true => Error::new(format!(
+                    "{refusal}; set table.location to a folder for new tables"
+                )),
+                false => refusal,
+            },
+        )
     }
 
     fn remove(&self, name: &TableName, purges: bool) -> Result<Dropped, Error> {
         let url = self.url(name, 4)?;
-        let request =
-            |purges: bool| self.send(Method::DELETE, &format!("{url}?purgeRequested={purges}"), None);
+        let request = |purges: bool| {
+            self.send(
+                Method::DELETE,
+                &format!("{url}?purgeRequested={purges}"),
+                None,
+            )
+        };
         let (answer, dropped) = match request(purges)? {
             // S3 Tables drops a table only with its files. Glue does not, and Polaris only if it is set up for that.
             answer if purges && matches!(answer.status, 400 | 403) => {
                 (request(false)?, Dropped::WithoutFiles)
             }
-            answer => (answer, if purges { Dropped::WithFiles } else { Dropped::WithoutFiles }),
+            answer => (
+                answer,
+                if purges {
+                    Dropped::WithFiles
+                } else {
+                    Dropped::WithoutFiles
+                },
+            ),
         };
-        if answer.is_done() { Ok(dropped) } else { Err(answer.refusal(&format!("drop {name}"))) }
+        if answer.is_done() {
+            Ok(dropped)
+        } else {
+            Err(answer.refusal(&format!("drop {name}")))
+        }
     }
 
     /// Readers find no table between the two requests.
-    fn replace(&self, name: &TableName, successor: &TableName, kept: &TableName) -> Result<(), Error> {
+    fn replace(
+        &self,
+        name: &TableName,
+        successor: &TableName,
+        kept: &TableName,
+    ) -> Result<(), Error> {
         let has_moved = self.rename(name, kept)?;
         let missing = || Error::new(format!("there is no table {successor}"));
-        let renamed =
-            self.rename(successor, name).and_then(|exists| exists.then_some(()).ok_or_else(missing));
+        let renamed = self
+            .rename(successor, name)
+            .and_then(|exists| exists.then_some(()).ok_or_else(missing));
         if renamed.is_err() && has_moved {
-            self.rename(kept, name)
-                .context(format!("the table {name} is now {kept}, and could not get its name back"))?;
+            self.rename(kept, name).context(format!(
+                "the table {name} is now {kept}, and could not get its name back"
+            ))?;
         }
         renamed
     }
@@ -224,8 +299,7 @@ impl Catalog for Rest {
         requirements: &[Requirement],
         updates: &[Update],
     ) -> Result<Option<Metadata>, Error> {
-        let body =
-            json!({ "identifier": identifier(name), "requirements": requirements, "updates": updates });
+        let body = json!({ "identifier": identifier(name), "requirements": requirements, "updates": updates });
         let answer = self.send(Method::POST, &self.url(name, 4)?, Some(&body))?;
         if answer.status == 409 || answer.is_missing() {
             return Ok(None);
@@ -262,11 +336,21 @@ impl Answer {
 
     pub(super) fn refusal(&self, action: &str) -> Error {
         let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
-        let reasons =
-            [&body["error"]["message"], &body["error_description"], &body["error"], &body["message"]];
-        let reason = reasons.into_iter().find_map(Value::as_str).unwrap_or("no reason");
+        let reasons = [
+            &body["error"]["message"],
+            &body["error_description"],
+            &body["error"],
+            &body["message"],
+        ];
+        let reason = reasons
+            .into_iter()
+            .find_map(Value::as_str)
+            .unwrap_or("no reason");
         let reason = &reason[..reason.floor_char_boundary(REPORTED_ERROR_BYTES)];
-        let message = format!("{} did not {action}: status {}, {reason}", self.origin, self.status);
+        let message = format!(
+            "{} did not {action}: status {}, {reason}",
+            self.origin, self.status
+        );
         if matches!(self.status, 404 | 408 | 429 | 500..) {
             Error::retriable(message)
         } else {
@@ -278,9 +362,18 @@ impl Answer {
 pub(super) async fn exchange(client: &Client, request: Request) -> Result<Answer, Error> {
     let origin = request.url().origin().ascii_serialization();
     let away = format!("{origin} does not answer");
-    let mut response = client.execute(request).await.map_err(reqwest::Error::without_url).retriable(&away)?;
+    let mut response = client
+        .execute(request)
+        .await
+        .map_err(reqwest::Error::without_url)
+        .retriable(&away)?;
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(reqwest::Error::without_url).retriable(&away)? {
+    while let Some(chunk) = response
+        .chunk()
+        .await
+        .map_err(reqwest::Error::without_url)
+        .retriable(&away)?
+    {
         body.extend_from_slice(&chunk);
         if body.len() > METADATA_BYTES_MAX {
             return Err(Error::new(format!(
@@ -288,7 +381,11 @@ pub(super) async fn exchange(client: &Client, request: Request) -> Result<Answer
             )));
         }
     }
-    Ok(Answer { origin, status: response.status().as_u16(), body })
+    Ok(Answer {
+        origin,
+        status: response.status().as_u16(),
+        body,
+    })
 }
 
 pub(super) fn parse_url(property: &str, text: &str) -> Result<Url, Error> {

@@ -43,13 +43,19 @@ pub fn serve_folder(
             let (folder, guard) = &*shared;
             let answer = match (guard.check_head(&head), &head.method) {
                 (Err(foreign), _) => refusal(403, "Forbidden", &foreign.to_string()),
-                (_, &Method::GET | &Method::HEAD) => {
-                    answer(folder, head.uri.path(), head.uri.query().unwrap_or_default())
-                        .unwrap_or_else(|error| refusal(500, "ServiceFailure", &error.to_string()))
-                }
+                (_, &Method::GET | &Method::HEAD) => answer(
+                    folder,
+                    head.uri.path(),
+                    head.uri.query().unwrap_or_default(),
+                )
+                .unwrap_or_else(|error| refusal(500, "ServiceFailure", &error.to_string())),
                 _ => refusal(403, "Forbidden", "this catalog is read-only"),
             };
-            if head.method == Method::HEAD && answer.0 == 200 { (204, String::new()) } else { answer }
+            if head.method == Method::HEAD && answer.0 == 200 {
+                (204, String::new())
+            } else {
+                answer
+            }
         });
         Box::pin(async move {
             let (status, body) = answering.await.unwrap_or((500, String::new()));
@@ -61,8 +67,11 @@ pub fn serve_folder(
 }
 
 fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)> {
-    let steps: Vec<String> =
-        path.split('/').skip(1).map(|it| percent_decode_str(it).decode_utf8_lossy().into()).collect();
+    let steps: Vec<String> = path
+        .split('/')
+        .skip(1)
+        .map(|it| percent_decode_str(it).decode_utf8_lossy().into())
+        .collect();
     let steps: Vec<&str> = steps.iter().map(String::as_str).collect();
     // The folder is made on first use, because Apache Kafka refuses a data folder with others in it.
     std::fs::create_dir_all(&folder.0)?;
@@ -77,11 +86,19 @@ fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)>
                 .any(|(name, value)| name == "parent" && !value.is_empty());
             json!({ "namespaces": namespaces.iter().filter(|_| !has_parent).map(|it| [it]).collect::<Vec<_>>() })
         }
-        ["v1", "namespaces", namespace, ref rest @ ..] if namespaces.iter().any(|it| it == namespace) => {
+        ["v1", "namespaces", namespace, ref rest @ ..]
+            if namespaces.iter().any(|it| it == namespace) =>
+        {
             return answer_within(folder, namespace, rest);
         }
         ["v1", "namespaces", _, "tables", _] => return Ok(no_table()),
-        ["v1", "namespaces", ..] => return Ok(refusal(404, "NoSuchNamespace", "there is no such namespace")),
+        ["v1", "namespaces", ..] => {
+            return Ok(refusal(
+                404,
+                "NoSuchNamespace",
+                "there is no such namespace",
+            ));
+        }
         _ => return Ok(refusal(404, "NotFound", "there is no such route")),
     };
     Ok((200, body.to_string()))
@@ -90,14 +107,20 @@ fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)>
 fn answer_within(folder: &Folder, namespace: &str, steps: &[&str]) -> io::Result<(u16, String)> {
     let tables = folders_in(&folder.0.join(namespace))?;
     let current = |name: &str| {
-        folder.current(&TableName { namespace: vec![namespace.to_owned()], name: name.to_owned() })
+        folder.current(&TableName {
+            namespace: vec![namespace.to_owned()],
+            name: name.to_owned(),
+        })
     };
     let body = match *steps {
         [] => json!({ "namespace": [namespace], "properties": {} }).to_string(),
         ["tables"] => {
-            let existing = tables.iter().filter(|name| !matches!(current(name), Ok(None)));
-            let names: Vec<_> =
-                existing.map(|name| json!({ "namespace": [namespace], "name": name })).collect();
+            let existing = tables
+                .iter()
+                .filter(|name| !matches!(current(name), Ok(None)));
+            let names: Vec<_> = existing
+                .map(|name| json!({ "namespace": [namespace], "name": name }))
+                .collect();
             json!({ "identifiers": names }).to_string()
         }
         ["tables", name]
@@ -105,7 +128,10 @@ fn answer_within(folder: &Folder, namespace: &str, steps: &[&str]) -> io::Result
                 && let Some(version) = current(name)? =>
         {
             let location = json!(format!("file://{}", version.path.display()));
-            format!(r#"{{"metadata-location":{location},"metadata":{},"config":{{}}}}"#, version.json)
+            format!(
+                r#"{{"metadata-location":{location},"metadata":{},"config":{{}}}}"#,
+                version.json
+            )
         }
         _ => return Ok(no_table()),
     };

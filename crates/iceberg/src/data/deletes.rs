@@ -35,7 +35,9 @@ impl Positions {
     }
 
     pub(crate) fn contains(&self, position: u64) -> bool {
-        self.words.get((position / 64) as usize).is_some_and(|word| word & 1 << (position % 64) != 0)
+        self.words
+            .get((position / 64) as usize)
+            .is_some_and(|word| word & 1 << (position % 64) != 0)
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -43,13 +45,18 @@ impl Positions {
     }
 
     pub(crate) fn is_within(&self, other: &Self) -> bool {
-        self.words.iter().enumerate().all(|(at, word)| word & !other.words.get(at).unwrap_or(&0) == 0)
+        self.words
+            .iter()
+            .enumerate()
+            .all(|(at, word)| word & !other.words.get(at).unwrap_or(&0) == 0)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = u64> {
         let words = (0_u64..).zip(&self.words).filter(|(_, word)| **word != 0);
         words.flat_map(|(at, word)| {
-            (0..64).filter(move |bit| word & 1 << bit != 0).map(move |bit| at * 64 + bit)
+            (0..64)
+                .filter(move |bit| word & 1 << bit != 0)
+                .map(move |bit| at * 64 + bit)
         })
     }
 }
@@ -60,11 +67,22 @@ pub(crate) fn layout(table: &Metadata, scratch: &Path) -> Result<Layout, Error> 
         Field::required(POSITION_ID, "pos", Primitive::Long),
     ];
     // Readers find the data files of a delete file by the bounds of the paths, so these are whole.
-    Layout::new(table, &Schema { fields, ..Schema::default() }, &|_| Ok(Mode::Bounds(usize::MAX)), scratch)
+    Layout::new(
+        table,
+        &Schema {
+            fields,
+            ..Schema::default()
+        },
+        &|_| Ok(Mode::Bounds(usize::MAX)),
+        scratch,
+    )
 }
 
 /// Writes the deletes of data files that are in one partition.
-pub(crate) fn write(layout: &Layout, mut deletes: Vec<(&str, &Positions)>) -> Result<Written, Error> {
+pub(crate) fn write(
+    layout: &Layout,
+    mut deletes: Vec<(&str, &Positions)>,
+) -> Result<Written, Error> {
     deletes.sort_unstable_by_key(|(path, _)| *path);
     let mut writer = FileWriter::new(layout)?;
     for (path, positions) in deletes {
@@ -79,15 +97,27 @@ pub(crate) fn write(layout: &Layout, mut deletes: Vec<(&str, &Positions)>) -> Re
 }
 
 /// Visits the data file's path and the position of each delete.
-pub(crate) fn scan(files: &Files, file: &DataFile, visit: &mut dyn FnMut(&str, u64)) -> Result<(), Error> {
-    read::scan(files, file, Some(&[PATH_ID, POSITION_ID]), &mut |_, _, row| {
-        if let (Cell::Bytes(path), Cell::Long(position @ 0..)) =
-            (Fields(row).get(PATH_ID), Fields(row).get(POSITION_ID))
-            && let Ok(path) = std::str::from_utf8(path)
-        {
-            visit(path, position as u64);
-            return Ok(());
-        }
-        Err(Error::new(format!("{} has a delete without a path or a position", file.path)))
-    })
+pub(crate) fn scan(
+    files: &Files,
+    file: &DataFile,
+    visit: &mut dyn FnMut(&str, u64),
+) -> Result<(), Error> {
+    read::scan(
+        files,
+        file,
+        Some(&[PATH_ID, POSITION_ID]),
+        &mut |_, _, row| {
+            if let (Cell::Bytes(path), Cell::Long(position @ 0..)) =
+                (Fields(row).get(PATH_ID), Fields(row).get(POSITION_ID))
+                && let Ok(path) = std::str::from_utf8(path)
+            {
+                visit(path, position as u64);
+                return Ok(());
+            }
+            Err(Error::new(format!(
+                "{} has a delete without a path or a position",
+                file.path
+            )))
+        },
+    )
 }

@@ -22,7 +22,13 @@ impl FromStr for Mode {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let length = || text.strip_prefix("truncate(")?.strip_suffix(')')?.parse().ok().filter(|it| *it > 0);
+        let length = || {
+            text.strip_prefix("truncate(")?
+                .strip_suffix(')')?
+                .parse()
+                .ok()
+                .filter(|it| *it > 0)
+        };
         match text {
             "none" => Ok(Self::None),
             "counts" => Ok(Self::Counts),
@@ -45,12 +51,25 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) fn new(id: i32, of: Primitive, mode: Mode) -> Self {
-        Self { id, of, mode, values: 0, nans: 0, extremes: Vec::new() }
+        Self {
+            id,
+            of,
+            mode,
+            values: 0,
+            nans: 0,
+            extremes: Vec::new(),
+        }
     }
 
     pub(super) fn add(&mut self, column: &Column) {
         let is_decimal = matches!(self.of, Primitive::Decimal { .. });
-        let number = |it: i64| if is_decimal { Cell::Decimal(it.into()) } else { Cell::Long(it) };
+        let number = |it: i64| {
+            if is_decimal {
+                Cell::Decimal(it.into())
+            } else {
+                Cell::Long(it)
+            }
+        };
         match &column.values {
             Values::Boolean(all) => self.add_ordered(all.iter().copied(), Cell::Boolean),
             Values::Int32(all) => self.add_ordered(all.iter().map(|it| i64::from(*it)), number),
@@ -60,7 +79,8 @@ impl Metrics {
             Values::Bytes(all) => self.add_ordered(all.iter().map(|it| it.data()), Cell::Bytes),
             Values::Fixed(all) if is_decimal => {
                 self.add_ordered(
-                    all.iter().map(|it| decimal_from_bytes(it.data()).unwrap_or(0)),
+                    all.iter()
+                        .map(|it| decimal_from_bytes(it.data()).unwrap_or(0)),
                     Cell::Decimal,
                 );
             }
@@ -75,8 +95,9 @@ impl Metrics {
     ) {
         self.values += all.len() as i64;
         let Some(first) = all.next() else { return };
-        let (least, greatest) =
-            all.fold((first, first), |(least, greatest), it| (least.min(it), greatest.max(it)));
+        let (least, greatest) = all.fold((first, first), |(least, greatest), it| {
+            (least.min(it), greatest.max(it))
+        });
         cell(least).write(&mut self.extremes);
         cell(greatest).write(&mut self.extremes);
     }
@@ -85,8 +106,11 @@ impl Metrics {
         let numbers = all.clone().filter(|it| !it.is_nan());
         self.values += all.len() as i64;
         self.nans += (all.len() - numbers.clone().count()) as i64;
-        for extreme in
-            numbers.clone().min_by(f64::total_cmp).into_iter().chain(numbers.max_by(f64::total_cmp))
+        for extreme in numbers
+            .clone()
+            .min_by(f64::total_cmp)
+            .into_iter()
+            .chain(numbers.max_by(f64::total_cmp))
         {
             Cell::Double(extreme).write(&mut self.extremes);
         }
@@ -94,18 +118,40 @@ impl Metrics {
 
     pub(super) fn describe(&self, rows: i64, bytes: i64, details: &mut Details) {
         let is_float = matches!(self.of, Primitive::Float | Primitive::Double);
-        let counts = [Some(bytes), Some(rows), Some(rows - self.values), is_float.then_some(self.nans)];
-        for (all, count) in details.counts.iter_mut().zip(counts).filter(|_| self.mode != Mode::None) {
+        let counts = [
+            Some(bytes),
+            Some(rows),
+            Some(rows - self.values),
+            is_float.then_some(self.nans),
+        ];
+        for (all, count) in details
+            .counts
+            .iter_mut()
+            .zip(counts)
+            .filter(|_| self.mode != Mode::None)
+        {
             all.extend(count.map(|count| (self.id, count)));
         }
-        let Mode::Bounds(length) = self.mode else { return };
-        let length =
-            if matches!(self.of, Primitive::String | Primitive::Binary) { length } else { usize::MAX };
-        let least = Cells(&self.extremes).min_by(|a, b| a.order(*b)).and_then(|it| self.of.bound(it));
-        let greatest = Cells(&self.extremes).max_by(|a, b| a.order(*b)).and_then(|it| self.of.bound(it));
+        let Mode::Bounds(length) = self.mode else {
+            return;
+        };
+        let length = if matches!(self.of, Primitive::String | Primitive::Binary) {
+            length
+        } else {
+            usize::MAX
+        };
+        let least = Cells(&self.extremes)
+            .min_by(|a, b| a.order(*b))
+            .and_then(|it| self.of.bound(it));
+        let greatest = Cells(&self.extremes)
+            .max_by(|a, b| a.order(*b))
+            .and_then(|it| self.of.bound(it));
         details.bounds[0].extend(least.map(|it| (self.id, prefix(self.of, &it, length).to_vec())));
-        details.bounds[1]
-            .extend(greatest.and_then(|it| upper_bound(self.of, &it, length)).map(|it| (self.id, it)));
+        details.bounds[1].extend(
+            greatest
+                .and_then(|it| upper_bound(self.of, &it, length))
+                .map(|it| (self.id, it)),
+        );
     }
 }
 
@@ -120,7 +166,10 @@ fn upper_bound(of: Primitive, value: &[u8], length: usize) -> Option<Vec<u8>> {
         return Some([&start[..at], &[start[at] + 1]].concat());
     }
     let text = std::str::from_utf8(start).ok()?;
-    let (at, next) = text.char_indices().rev().find_map(|(at, c)| Some((at, (c..=char::MAX).nth(1)?)))?;
+    let (at, next) = text
+        .char_indices()
+        .rev()
+        .find_map(|(at, c)| Some((at, (c..=char::MAX).nth(1)?)))?;
     Some(format!("{}{next}", &text[..at]).into_bytes())
 }
 
@@ -130,7 +179,9 @@ mod tests {
 
     #[test]
     fn a_cut_upper_bound_is_still_above_its_value() {
-        let text = |value: &str| upper_bound(Primitive::String, value.as_bytes(), 2).map(String::from_utf8);
+        let text = |value: &str| {
+            upper_bound(Primitive::String, value.as_bytes(), 2).map(String::from_utf8)
+        };
         assert_eq!(text("ab"), Some(Ok("ab".to_owned())));
         assert_eq!(text("a\u{10ffff}c"), Some(Ok("b".to_owned())));
         assert_eq!(text("a\u{d7ff}c"), Some(Ok("a\u{e000}".to_owned())));

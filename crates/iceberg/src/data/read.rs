@@ -41,24 +41,32 @@ pub(crate) fn scan(
     let leaves: Vec<usize> = nodes.iter().flat_map(|node| node.leaves.clone()).collect();
     let mut position = 0;
     for group in metadata.row_groups() {
-        let ranges = leaves.iter().map(|at| range(group.columns().get(*at)?, file));
+        let ranges = leaves
+            .iter()
+            .map(|at| range(group.columns().get(*at)?, file));
         let ranges = ranges.collect::<Option<_>>();
-        let ranges =
-            ranges.ok_or_else(|| Error::new(format!("{}: a column lies outside of it", failed())))?;
+        let ranges = ranges
+            .ok_or_else(|| Error::new(format!("{}: a column lies outside of it", failed())))?;
         let mut cursors: Vec<Option<Cursor>> = schema.columns().iter().map(|_| None).collect();
         let mut left = usize::try_from(group.num_rows()).unwrap_or(0);
         for (at, piece) in leaves.iter().zip(tail.or_fetch(files, file, ranges)?) {
-            let pages =
-                SerializedPageReader::new(Arc::new(piece), group.column(*at), left, None).context(failed())?;
+            let pages = SerializedPageReader::new(Arc::new(piece), group.column(*at), left, None)
+                .context(failed())?;
             let column = Column::new(schema.column(*at).physical_type()).context(failed())?;
             let reader = get_column_reader(schema.column(*at), Box::new(pages));
-            cursors[*at] = Some(Cursor { reader, column, level: 0, value: 0 });
+            cursors[*at] = Some(Cursor {
+                reader,
+                column,
+                level: 0,
+                value: 0,
+            });
         }
         let row_bytes = usize::try_from(group.total_byte_size()).unwrap_or(0) / left.max(1);
         let step = (GROUP_BYTES / 16 / row_bytes.max(1)).clamp(1, READ_ROWS);
         while left > 0 {
             let count = left.min(step);
-            let (memory, ends) = guarded(|| assemble(&nodes, &mut cursors, count)).context(failed())?;
+            let (memory, ends) =
+                guarded(|| assemble(&nodes, &mut cursors, count)).context(failed())?;
             for (start, end) in [0].iter().chain(&ends).zip(&ends) {
                 visit(position, &memory, &memory[*start..*end])?;
                 position += 1;
@@ -77,7 +85,12 @@ pub(crate) fn scan(
 }
 
 fn range(column: &ColumnChunkMetaData, file: &DataFile) -> Option<Range<u64>> {
-    let start = u64::try_from(column.dictionary_page_offset().unwrap_or(column.data_page_offset())).ok()?;
+    let start = u64::try_from(
+        column
+            .dictionary_page_offset()
+            .unwrap_or(column.data_page_offset()),
+    )
+    .ok()?;
     let end = start + u64::try_from(column.compressed_size()).ok()?;
     (end <= file.bytes).then_some(start..end)
 }
@@ -91,17 +104,25 @@ fn guarded<T>(decode: impl FnOnce() -> Parsed<T>) -> Parsed<T> {
 fn footer(files: &Files, file: &DataFile) -> Result<(Piece, ParquetMetaData), Error> {
     let fetch = |length: u64| {
         let start = file.bytes.saturating_sub(length);
-        let bytes =
-            files.read_ranges(&file.path, std::slice::from_ref(&(start..file.bytes)))?.concat().into();
+        let bytes = files
+            .read_ranges(&file.path, std::slice::from_ref(&(start..file.bytes)))?
+            .concat()
+            .into();
         Ok::<_, Error>(Piece { start, bytes })
     };
     let mut tail = fetch(TAIL_BYTES)?;
-    let length = tail.bytes.last_chunk::<8>().map_or(0, |end| (&end[..]).get_u32_le() as usize + 8);
+    let length = tail
+        .bytes
+        .last_chunk::<8>()
+        .map_or(0, |end| (&end[..]).get_u32_le() as usize + 8);
     if length > tail.bytes.len() && length <= METADATA_BYTES_MAX {
         tail = fetch(length as u64)?;
     }
     let metadata = guarded(|| ParquetMetaDataReader::new().parse_and_finish(&tail.bytes));
-    Ok((tail, metadata.context(format!("could not read the footer of {}", file.path))?))
+    Ok((
+        tail,
+        metadata.context(format!("could not read the footer of {}", file.path))?,
+    ))
 }
 
 /// A part of a file.
@@ -112,12 +133,24 @@ struct Piece {
 }
 
 impl Piece {
-    fn or_fetch(&self, files: &Files, file: &DataFile, ranges: Vec<Range<u64>>) -> Result<Vec<Self>, Error> {
+    fn or_fetch(
+        &self,
+        files: &Files,
+        file: &DataFile,
+        ranges: Vec<Range<u64>>,
+    ) -> Result<Vec<Self>, Error> {
         if ranges.iter().all(|range| range.start >= self.start) {
             return Ok(vec![self.clone(); ranges.len()]);
         }
         let fetched = files.read_ranges(&file.path, &ranges)?;
-        Ok(ranges.iter().zip(fetched).map(|(range, bytes)| Self { start: range.start, bytes }).collect())
+        Ok(ranges
+            .iter()
+            .zip(fetched)
+            .map(|(range, bytes)| Self {
+                start: range.start,
+                bytes,
+            })
+            .collect())
     }
 }
 
@@ -160,8 +193,16 @@ fn unsupported(field: &Stored, reason: &str) -> ParquetError {
 }
 
 impl Node {
-    fn all(fields: &[Arc<Stored>], definition: i16, lists: i16, next_leaf: &mut usize) -> Parsed<Vec<Self>> {
-        fields.iter().map(|field| Self::new(field, definition, lists, next_leaf)).collect()
+    fn all(
+        fields: &[Arc<Stored>],
+        definition: i16,
+        lists: i16,
+        next_leaf: &mut usize,
+    ) -> Parsed<Vec<Self>> {
+        fields
+            .iter()
+            .map(|field| Self::new(field, definition, lists, next_leaf))
+            .collect()
     }
 
     fn new(field: &Stored, definition: i16, lists: i16, next_leaf: &mut usize) -> Parsed<Self> {
@@ -176,7 +217,9 @@ impl Node {
                     converted,
                     ConvertedType::TIME_MILLIS | ConvertedType::TIMESTAMP_MILLIS
                 ) || matches!(info.logical_type_ref(), Some(LogicalType::Time(it) | LogicalType::Timestamp(it)) if it.unit != TimeUnit::MICROS);
-                if has_other_unit || matches!(converted, ConvertedType::UINT_32 | ConvertedType::UINT_64) {
+                if has_other_unit
+                    || matches!(converted, ConvertedType::UINT_32 | ConvertedType::UINT_64)
+                {
                     return Err(unsupported(field, "has a type that Iceberg does not write"));
                 }
                 *next_leaf += 1;
@@ -186,23 +229,42 @@ impl Node {
             }
             (false, _) => match field.get_fields() {
                 [] => return Err(unsupported(field, "has no fields")),
-                [only] if only.is_group() && only.get_basic_info().repetition() == Repetition::REPEATED => (
-                    Kind::Repeated(lists + 1),
-                    Self::all(only.get_fields(), present + 1, lists + 1, next_leaf)?,
-                ),
+                [only]
+                    if only.is_group()
+                        && only.get_basic_info().repetition() == Repetition::REPEATED =>
+                {
+                    (
+                        Kind::Repeated(lists + 1),
+                        Self::all(only.get_fields(), present + 1, lists + 1, next_leaf)?,
+                    )
+                }
                 fields => (Kind::Struct, Self::all(fields, present, lists, next_leaf)?),
             },
         };
-        Ok(Self { id: info.id(), present, leaves: first_leaf..*next_leaf, kind, parts })
+        Ok(Self {
+            id: info.id(),
+            present,
+            leaves: first_leaf..*next_leaf,
+            kind,
+            parts,
+        })
     }
 
     /// Writes the field's next value. `None` if the levels and the values of the columns disagree.
     fn write(&self, cursors: &mut [Option<Cursor>], out: &mut Vec<u8>) -> Option<()> {
         let first = cursors.get_mut(self.leaves.start)?.as_mut()?;
         // A column that is never null has no levels.
-        let definition = first.column.definitions.get(first.level).copied().unwrap_or(0);
+        let definition = first
+            .column
+            .definitions
+            .get(first.level)
+            .copied()
+            .unwrap_or(0);
         let skip = |cursors: &mut [Option<Cursor>]| {
-            cursors[self.leaves.clone()].iter_mut().flatten().for_each(|it| it.level += 1)
+            cursors[self.leaves.clone()]
+                .iter_mut()
+                .flatten()
+                .for_each(|it| it.level += 1)
         };
         match self.kind {
             _ if definition < self.present => {
@@ -210,25 +272,32 @@ impl Node {
                 Cell::Null.write(out);
             }
             Kind::Leaf { is_decimal } => first.take(is_decimal)?.write(out),
-            Kind::Struct => {
-                row::write_nested(row::STRUCT, out, |out| write_fields(&self.parts, cursors, out).ok_or(()))
-                    .ok()?
-            }
+            Kind::Struct => row::write_nested(row::STRUCT, out, |out| {
+                write_fields(&self.parts, cursors, out).ok_or(())
+            })
+            .ok()?,
             Kind::Repeated(_) if definition == self.present => {
                 skip(cursors);
                 Cell::List(row::Cells(&[])).write(out);
             }
-            Kind::Repeated(level) => {
-                row::write_nested(row::LIST, out, |out| self.write_items(level, cursors, out).ok_or(()))
-                    .ok()?
-            }
+            Kind::Repeated(level) => row::write_nested(row::LIST, out, |out| {
+                self.write_items(level, cursors, out).ok_or(())
+            })
+            .ok()?,
         }
         Some(())
     }
 
-    fn write_items(&self, level: i16, cursors: &mut [Option<Cursor>], out: &mut Vec<u8>) -> Option<()> {
+    fn write_items(
+        &self,
+        level: i16,
+        cursors: &mut [Option<Cursor>],
+        out: &mut Vec<u8>,
+    ) -> Option<()> {
         loop {
-            self.parts.iter().try_for_each(|part| part.write(cursors, out))?;
+            self.parts
+                .iter()
+                .try_for_each(|part| part.write(cursors, out))?;
             let first = cursors[self.leaves.start].as_ref()?;
             if first.column.repetitions.get(first.level) != Some(&level) {
                 return Some(());
@@ -245,7 +314,11 @@ fn write_fields(nodes: &[Node], cursors: &mut [Option<Cursor>], out: &mut Vec<u8
 }
 
 /// Returns the next rows, and where each ends.
-fn assemble(nodes: &[Node], cursors: &mut [Option<Cursor>], count: usize) -> Parsed<(Bytes, Vec<usize>)> {
+fn assemble(
+    nodes: &[Node],
+    cursors: &mut [Option<Cursor>],
+    count: usize,
+) -> Parsed<(Bytes, Vec<usize>)> {
     let damaged = || ParquetError::General("its columns do not fit together".to_owned());
     for cursor in cursors.iter_mut().flatten() {
         if cursor.read(count)? != count {
@@ -270,7 +343,11 @@ impl Cursor {
     /// Replaces the column's entries with those of the next rows, and returns the count of these.
     fn read(&mut self, rows: usize) -> Parsed<usize> {
         self.column.clear();
-        let Column { values, definitions, repetitions } = &mut self.column;
+        let Column {
+            values,
+            definitions,
+            repetitions,
+        } = &mut self.column;
         (self.level, self.value) = (0, 0);
         macro_rules! read_as {
             ($($values:ident $reader:ident),*) => {

@@ -41,14 +41,27 @@ impl Node {
             Type::Struct(_) => Kind::Struct,
             Type::List(_) | Type::Map(_) => Kind::Repeated(lists + 1),
         };
-        let lists = if let Kind::Repeated(level) = kind { level } else { lists };
-        let (mut parts, mut end) = (Vec::new(), first_leaf + usize::from(matches!(kind, Kind::Leaf(_))));
+        let lists = if let Kind::Repeated(level) = kind {
+            level
+        } else {
+            lists
+        };
+        let (mut parts, mut end) = (
+            Vec::new(),
+            first_leaf + usize::from(matches!(kind, Kind::Leaf(_))),
+        );
         for part in field.of.parts() {
             let part = Self::new(part, end, lists);
             end = part.leaves.end;
             parts.push(part);
         }
-        Self { id: field.id, leaves: first_leaf..end, is_required: field.required, kind, parts }
+        Self {
+            id: field.id,
+            leaves: first_leaf..end,
+            is_required: field.required,
+            kind,
+            parts,
+        }
     }
 }
 
@@ -88,7 +101,10 @@ impl Shredder<'_> {
         let present = definition + i16::from(!node.is_required);
         match (node.kind, cell) {
             (_, Cell::Null) if node.is_required => {
-                return Err(ParquetError::General(format!("the required field {} is null", node.id)));
+                return Err(ParquetError::General(format!(
+                    "the required field {} is null",
+                    node.id
+                )));
             }
             (_, Cell::Null) => self.add_none(node, definition, repetition),
             (Kind::Struct, Cell::Struct(fields)) => {
@@ -103,7 +119,11 @@ impl Shredder<'_> {
                         part,
                         cell,
                         present + 1,
-                        if at < node.parts.len() { repetition } else { level },
+                        if at < node.parts.len() {
+                            repetition
+                        } else {
+                            level
+                        },
                     )?;
                 }
             }
@@ -130,10 +150,17 @@ impl Shredder<'_> {
         if parts.len() > 64 * few.len() {
             many.resize(parts.len().div_ceil(64), 0);
         }
-        let seen = if many.is_empty() { &mut few[..] } else { &mut many[..] };
+        let seen = if many.is_empty() {
+            &mut few[..]
+        } else {
+            &mut many[..]
+        };
         let (mut next, mut count) = (0, 0);
         for (id, cell) in fields {
-            let Some(at) = (next..parts.len()).chain(0..next).find(|at| parts[*at].id == id) else {
+            let Some(at) = (next..parts.len())
+                .chain(0..next)
+                .find(|at| parts[*at].id == id)
+            else {
                 continue;
             };
             self.add(&parts[at], cell, definition, repetition)?;
@@ -183,12 +210,21 @@ fn fixed_length(of: Primitive) -> usize {
 /// Returns the schema of a file with these columns.
 pub(super) fn stored_schema(fields: &[Field]) -> Result<Arc<Stored>> {
     let fields = fields.iter().map(stored_field).collect::<Result<_>>()?;
-    Stored::group_type_builder("table").with_fields(fields).build().map(Arc::new)
+    Stored::group_type_builder("table")
+        .with_fields(fields)
+        .build()
+        .map(Arc::new)
 }
 
 fn stored_field(field: &Field) -> Result<Arc<Stored>> {
-    let repetition = if field.required { Repetition::REQUIRED } else { Repetition::OPTIONAL };
-    let group = Stored::group_type_builder(&field.name).with_repetition(repetition).with_id(Some(field.id));
+    let repetition = if field.required {
+        Repetition::REQUIRED
+    } else {
+        Repetition::OPTIONAL
+    };
+    let group = Stored::group_type_builder(&field.name)
+        .with_repetition(repetition)
+        .with_id(Some(field.id));
     let of = match &field.of {
         Type::Primitive(of) => *of,
         Type::Struct(fields) => {
@@ -198,7 +234,9 @@ fn stored_field(field: &Field) -> Result<Arc<Stored>> {
                 .map(Arc::new);
         }
         Type::List(element) => return list(group, stored_field(element)?).map(Arc::new),
-        Type::Map(pair) => return map(group, stored_field(&pair[0])?, stored_field(&pair[1])?).map(Arc::new),
+        Type::Map(pair) => {
+            return map(group, stored_field(&pair[0])?, stored_field(&pair[1])?).map(Arc::new);
+        }
     };
     let (physical, logical) = stored_type(of);
     let mut leaf = Stored::primitive_type_builder(&field.name, physical).with_logical_type(logical);
@@ -206,9 +244,14 @@ fn stored_field(field: &Field) -> Result<Arc<Stored>> {
         leaf = leaf.with_length(fixed_length(of) as i32);
     }
     if let Primitive::Decimal { precision, scale } = of {
-        leaf = leaf.with_precision(precision as i32).with_scale(scale as i32);
+        leaf = leaf
+            .with_precision(precision as i32)
+            .with_scale(scale as i32);
     }
-    leaf.with_repetition(repetition).with_id(Some(field.id)).build().map(Arc::new)
+    leaf.with_repetition(repetition)
+        .with_id(Some(field.id))
+        .build()
+        .map(Arc::new)
 }
 
 fn stored_type(of: Primitive) -> (Physical, Option<LogicalType>) {
@@ -224,13 +267,23 @@ fn stored_type(of: Primitive) -> (Physical, Option<LogicalType>) {
                 10..=18 => Physical::INT64,
                 _ => Physical::FIXED_LEN_BYTE_ARRAY,
             };
-            (physical, Some(LogicalType::decimal(scale as i32, precision as i32)))
+            (
+                physical,
+                Some(LogicalType::decimal(scale as i32, precision as i32)),
+            )
         }
         Primitive::Date => (Physical::INT32, Some(LogicalType::Date)),
-        Primitive::Time => (Physical::INT64, Some(LogicalType::time(false, TimeUnit::MICROS))),
-        Primitive::Timestamp | Primitive::Timestamptz => {
-            (Physical::INT64, Some(LogicalType::timestamp(of == Primitive::Timestamptz, TimeUnit::MICROS)))
-        }
+        Primitive::Time => (
+            Physical::INT64,
+            Some(LogicalType::time(false, TimeUnit::MICROS)),
+        ),
+        Primitive::Timestamp | Primitive::Timestamptz => (
+            Physical::INT64,
+            Some(LogicalType::timestamp(
+                of == Primitive::Timestamptz,
+                TimeUnit::MICROS,
+            )),
+        ),
         Primitive::String => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
         Primitive::Uuid => (Physical::FIXED_LEN_BYTE_ARRAY, Some(LogicalType::Uuid)),
         Primitive::Fixed(_) => (Physical::FIXED_LEN_BYTE_ARRAY, None),

@@ -36,13 +36,19 @@ pub(crate) struct Layout {
 
 impl Layout {
     pub(crate) fn of_data(table: &Metadata, scratch: &Path) -> Result<Self, Error> {
-        let default = table.property("write.metadata.metrics.default")?.unwrap_or(Mode::Bounds(16));
+        let default = table
+            .property("write.metadata.metrics.default")?
+            .unwrap_or(Mode::Bounds(16));
         let mode = |name: &str| {
-            Ok(table.property(&format!("write.metadata.metrics.column.{name}"))?.unwrap_or(default))
+            Ok(table
+                .property(&format!("write.metadata.metrics.column.{name}"))?
+                .unwrap_or(default))
         };
         let schema = table.schema();
         // A column of that name would make the files invalid. Only another writer can have made it.
-        if schema.identifier_field_ids.is_empty() || schema.fields.iter().any(|it| it.name == STAMP_NAME) {
+        if schema.identifier_field_ids.is_empty()
+            || schema.fields.iter().any(|it| it.name == STAMP_NAME)
+        {
             return Self::new(table, schema, &mode, scratch);
         }
         let mut layout = Self::new(table, &with_stamp(schema.fields.clone()), &mode, scratch)?;
@@ -53,9 +59,20 @@ impl Layout {
     /// Returns the layout of files that have only keys and their stamps.
     pub(crate) fn of_keys(table: &Metadata, scratch: &Path) -> Result<Self, Error> {
         let schema = table.schema();
-        let keys = schema.fields.iter().filter(|field| schema.identifier_field_ids.contains(&field.id));
-        let optional = keys.map(|field| Field { required: false, ..field.clone() });
-        Self::new(table, &with_stamp(optional.collect()), &|_| Ok(Mode::None), scratch)
+        let keys = schema
+            .fields
+            .iter()
+            .filter(|field| schema.identifier_field_ids.contains(&field.id));
+        let optional = keys.map(|field| Field {
+            required: false,
+            ..field.clone()
+        });
+        Self::new(
+            table,
+            &with_stamp(optional.collect()),
+            &|_| Ok(Mode::None),
+            scratch,
+        )
     }
 
     pub(super) fn new(
@@ -64,31 +81,46 @@ impl Layout {
         mode: &dyn Fn(&str) -> Result<Mode, Error>,
         scratch: &Path,
     ) -> Result<Self, Error> {
-        let compression = match table.property::<String>("write.parquet.compression-codec")?.as_deref() {
+        let compression = match table
+            .property::<String>("write.parquet.compression-codec")?
+            .as_deref()
+        {
             None | Some("zstd") => Compression::ZSTD(ZstdLevel::default()),
             Some("snappy") => Compression::SNAPPY,
             Some("gzip") => Compression::GZIP(GzipLevel::default()),
             Some("uncompressed") => Compression::UNCOMPRESSED,
             Some(other) => {
-                let advice = "set write.parquet.compression-codec to zstd, snappy, gzip or uncompressed";
-                return Err(Error::new(format!("files cannot be compressed with {other}; {advice}")));
+                let advice =
+                    "set write.parquet.compression-codec to zstd, snappy, gzip or uncompressed";
+                return Err(Error::new(format!(
+                    "files cannot be compressed with {other}; {advice}"
+                )));
             }
         };
         let stored = stored_schema(&schema.fields).context(FAILED)?;
         let mut properties = WriterProperties::builder().set_compression(compression);
         // Java compares UUIDs with a sign, so by these statistics it would skip row groups that have the UUID.
         for leaf in SchemaDescriptor::new(Arc::clone(&stored)).columns() {
-            if matches!(leaf.get_basic_info().logical_type_ref(), Some(LogicalType::Uuid)) {
-                properties =
-                    properties.set_column_statistics_enabled(leaf.path().clone(), EnabledStatistics::None);
+            if matches!(
+                leaf.get_basic_info().logical_type_ref(),
+                Some(LogicalType::Uuid)
+            ) {
+                properties = properties
+                    .set_column_statistics_enabled(leaf.path().clone(), EnabledStatistics::None);
             }
         }
-        let metrics =
-            schema.scalars().into_iter().map(|it| Ok((it.id, Metrics::new(it.id, it.of, mode(&it.name)?))));
+        let metrics = schema
+            .scalars()
+            .into_iter()
+            .map(|it| Ok((it.id, Metrics::new(it.id, it.of, mode(&it.name)?))));
         Ok(Self {
             root: Node::root(&schema.fields),
             stored,
-            properties: Arc::new(properties.set_dictionary_page_size_limit(DICTIONARY_BYTES).build()),
+            properties: Arc::new(
+                properties
+                    .set_dictionary_page_size_limit(DICTIONARY_BYTES)
+                    .build(),
+            ),
             metrics: metrics.collect::<Result<_, Error>>()?,
             scratch: scratch.to_owned(),
         })
@@ -96,8 +128,14 @@ impl Layout {
 }
 
 fn with_stamp(mut fields: Vec<Field>) -> Schema {
-    fields.push(Field { id: STAMP_ID, ..Field::optional(STAMP_NAME, Primitive::Long) });
-    Schema { fields, ..Schema::default() }
+    fields.push(Field {
+        id: STAMP_ID,
+        ..Field::optional(STAMP_NAME, Primitive::Long)
+    });
+    Schema {
+        fields,
+        ..Schema::default()
+    }
 }
 
 pub(crate) struct FileWriter<'l> {
@@ -120,18 +158,35 @@ pub(crate) struct Written {
 impl<'l> FileWriter<'l> {
     pub(crate) fn new(layout: &'l Layout) -> Result<Self, Error> {
         let content = tempfile::spooled_tempfile_in(PART_BYTES, &layout.scratch);
-        let file =
-            SerializedFileWriter::new(content, Arc::clone(&layout.stored), Arc::clone(&layout.properties));
+        let file = SerializedFileWriter::new(
+            content,
+            Arc::clone(&layout.stored),
+            Arc::clone(&layout.properties),
+        );
         let file = file.context(FAILED)?;
-        let ids = file.schema_descr().columns().iter().map(|leaf| leaf.get_basic_info().id());
+        let ids = file
+            .schema_descr()
+            .columns()
+            .iter()
+            .map(|leaf| leaf.get_basic_info().id());
         let metrics = ids.map(|id| layout.metrics.get(&id).cloned()).collect();
-        Ok(Self { layout, file, columns: Vec::new(), metrics, group_bytes: 0, group_rows: 0, rows: 0 })
+        Ok(Self {
+            layout,
+            file,
+            columns: Vec::new(),
+            metrics,
+            group_bytes: 0,
+            group_rows: 0,
+            rows: 0,
+        })
     }
 
     /// Adds a row whose bytes lie in `memory`.
     pub(crate) fn add(&mut self, memory: &Bytes, row: &[u8]) -> Result<(), Error> {
         let root = &self.layout.root;
-        self.shredder(memory)?.add(root, Cell::Struct(Fields(row)), 0, 0).context(FAILED)?;
+        self.shredder(memory)?
+            .add(root, Cell::Struct(Fields(row)), 0, 0)
+            .context(FAILED)?;
         self.count_row(row.len())
     }
 
@@ -149,10 +204,15 @@ impl<'l> FileWriter<'l> {
     fn shredder<'s>(&'s mut self, memory: &'s Bytes) -> Result<Shredder<'s>, Error> {
         if self.columns.is_empty() {
             let leaves = self.file.schema_descr().columns().iter();
-            self.columns =
-                leaves.map(|it| Column::new(it.physical_type())).collect::<Result<_, _>>().context(FAILED)?;
+            self.columns = leaves
+                .map(|it| Column::new(it.physical_type()))
+                .collect::<Result<_, _>>()
+                .context(FAILED)?;
         }
-        Ok(Shredder { columns: &mut self.columns, memory })
+        Ok(Shredder {
+            columns: &mut self.columns,
+            memory,
+        })
     }
 
     #[inline]
@@ -182,14 +242,25 @@ impl<'l> FileWriter<'l> {
         if self.group_rows > 0 {
             self.end_group()?;
         }
-        let mut file = DataFile { format: "PARQUET".to_owned(), rows: self.rows, ..DataFile::default() };
+        let mut file = DataFile {
+            format: "PARQUET".to_owned(),
+            rows: self.rows,
+            ..DataFile::default()
+        };
         let groups = self.file.flushed_row_groups();
         for (at, metrics) in self.metrics.iter().enumerate() {
-            let bytes = groups.iter().map(|group| group.column(at).compressed_size()).sum();
-            metrics.iter().for_each(|metrics| metrics.describe(self.rows as i64, bytes, &mut file.details));
+            let bytes = groups
+                .iter()
+                .map(|group| group.column(at).compressed_size())
+                .sum();
+            metrics
+                .iter()
+                .for_each(|metrics| metrics.describe(self.rows as i64, bytes, &mut file.details));
         }
-        file.details.split_offsets =
-            groups.iter().map(|group| group.column(0).byte_range().0 as i64).collect();
+        file.details.split_offsets = groups
+            .iter()
+            .map(|group| group.column(0).byte_range().0 as i64)
+            .collect();
         let mut content = self.file.into_inner().context(FAILED)?;
         file.bytes = std::io::Seek::stream_position(&mut content)?;
         Ok(Written { file, content })

@@ -73,12 +73,22 @@ const BOUNDS: [(i32, &str, i32); 2] = [(125, "lower_bounds", 126), (128, "upper_
 
 /// Returns the file, and its row for a manifest list, without the path and the fields that a commit sets. The
 /// entries have the partitioner's spec, and either all or none are data files.
-pub(crate) fn encode(schema: &Schema, partitioner: &Partitioner, entries: &[Entry]) -> (Vec<u8>, Manifest) {
+pub(crate) fn encode(
+    schema: &Schema,
+    partitioner: &Partitioner,
+    entries: &[Entry],
+) -> (Vec<u8>, Manifest) {
     let mut manifest = Manifest {
         spec_id: partitioner.spec.spec_id,
-        has_deletes: entries.iter().any(|entry| entry.file.content != Content::Data),
+        has_deletes: entries
+            .iter()
+            .any(|entry| entry.file.content != Content::Data),
         min_sequence_number: i64::MAX,
-        partitions: partitioner.fields().enumerate().map(|(at, (_, of))| range(entries, at, of)).collect(),
+        partitions: partitioner
+            .fields()
+            .enumerate()
+            .map(|(at, (_, of))| range(entries, at, of))
+            .collect(),
         ..Manifest::default()
     };
     let notes = [
@@ -87,19 +97,32 @@ pub(crate) fn encode(schema: &Schema, partitioner: &Partitioner, entries: &[Entr
         ("partition-spec", json!(partitioner.spec.fields).to_string()),
         ("partition-spec-id", partitioner.spec.spec_id.to_string()),
         ("format-version", "2".to_owned()),
-        ("content", if manifest.has_deletes { "deletes" } else { "data" }.to_owned()),
+        (
+            "content",
+            if manifest.has_deletes {
+                "deletes"
+            } else {
+                "data"
+            }
+            .to_owned(),
+        ),
     ];
     let mut file = FileWriter::new(&entry_schema(partitioner).to_string(), Codec::Null, &notes);
     for entry in entries {
         let out = file.next_record();
         out.put_long(entry.status as i64);
-        for number in [Some(entry.snapshot_id), entry.sequence_numbers[0], entry.sequence_numbers[1]] {
+        for number in [
+            Some(entry.snapshot_id),
+            entry.sequence_numbers[0],
+            entry.sequence_numbers[1],
+        ] {
             out.put_optional(number, Encode::put_long);
         }
         encode_file(out, partitioner, &entry.file);
         manifest.files[entry.status as usize] += 1;
         manifest.rows[entry.status as usize] += entry.file.rows as i64;
-        if let Some(number) = entry.sequence_numbers[0].filter(|_| entry.status != Status::Deleted) {
+        if let Some(number) = entry.sequence_numbers[0].filter(|_| entry.status != Status::Deleted)
+        {
             manifest.min_sequence_number = manifest.min_sequence_number.min(number);
         }
     }
@@ -109,9 +132,16 @@ pub(crate) fn encode(schema: &Schema, partitioner: &Partitioner, entries: &[Entr
 }
 
 fn range(entries: &[Entry], at: usize, of: Primitive) -> Range {
-    let cells = || entries.iter().filter_map(|entry| Cells(&entry.file.partition).nth(at));
+    let cells = || {
+        entries
+            .iter()
+            .filter_map(|entry| Cells(&entry.file.partition).nth(at))
+    };
     let values = || cells().filter(|cell| *cell != Cell::Null && !cell.is_nan());
-    let (lower, upper) = (values().min_by(|a, b| a.order(*b)), values().max_by(|a, b| a.order(*b)));
+    let (lower, upper) = (
+        values().min_by(|a, b| a.order(*b)),
+        values().max_by(|a, b| a.order(*b)),
+    );
     Range {
         has_null: cells().any(|cell| cell == Cell::Null),
         has_nan: Some(cells().any(Cell::is_nan)),
@@ -126,16 +156,19 @@ fn encode_file(out: &mut Vec<u8>, partitioner: &Partitioner, file: &DataFile) {
     out.put_bytes(file.format.as_bytes());
     let mut cells = Cells(&file.partition);
     for (_, of) in partitioner.fields() {
-        out.put_optional(cells.next().filter(|cell| *cell != Cell::Null), |out, cell| {
-            encode_cell(out, of, cell)
-        });
+        out.put_optional(
+            cells.next().filter(|cell| *cell != Cell::Null),
+            |out, cell| encode_cell(out, of, cell),
+        );
     }
     out.put_long(file.rows as i64);
     out.put_long(file.bytes as i64);
     let details = &file.details;
     for counts in &details.counts {
         put_some(out, counts, |out, (id, count)| {
-            [i64::from(*id), *count].into_iter().for_each(|it| out.put_long(it))
+            [i64::from(*id), *count]
+                .into_iter()
+                .for_each(|it| out.put_long(it))
         });
     }
     for bounds in &details.bounds {
@@ -145,17 +178,24 @@ fn encode_file(out: &mut Vec<u8>, partitioner: &Partitioner, file: &DataFile) {
         });
     }
     out.put_optional(details.key_metadata.as_deref(), Encode::put_bytes);
-    put_some(out, &details.split_offsets, |out, offset| out.put_long(*offset));
+    put_some(out, &details.split_offsets, |out, offset| {
+        out.put_long(*offset)
+    });
     put_some(out, &details.equality_ids, |out, id| out.put_long(*id));
     out.put_optional(details.sort_order_id, Encode::put_long);
-    out.put_optional(details.referenced_data_file.as_deref().map(str::as_bytes), Encode::put_bytes);
+    out.put_optional(
+        details.referenced_data_file.as_deref().map(str::as_bytes),
+        Encode::put_bytes,
+    );
 }
 
 fn encode_cell(out: &mut Vec<u8>, of: Primitive, cell: Cell<'_>) {
     match (of, cell) {
         (_, Cell::Long(number)) => out.put_long(number),
         (Primitive::Decimal { precision, .. }, Cell::Decimal(number)) => {
-            out.extend_from_slice(&number.to_be_bytes()[16 - Primitive::decimal_bytes(precision)..]);
+            out.extend_from_slice(
+                &number.to_be_bytes()[16 - Primitive::decimal_bytes(precision)..],
+            );
         }
         (Primitive::Uuid | Primitive::Fixed(_), Cell::Bytes(bytes)) => out.extend_from_slice(bytes),
         (_, Cell::Bytes(bytes)) => out.put_bytes(bytes),
@@ -168,16 +208,28 @@ fn entry_schema(partitioner: &Partitioner) -> Json {
     let partition = partitioner.fields().map(|(it, of)| {
         // Avro allows few characters in names, and readers go by the ids.
         let plain = |c: char| {
-            if c.is_ascii_alphanumeric() || c == '_' { c.into() } else { format!("_x{:X}", c as u32) }
+            if c.is_ascii_alphanumeric() || c == '_' {
+                c.into()
+            } else {
+                format!("_x{:X}", c as u32)
+            }
         };
-        let start = if it.name.starts_with(|c: char| c.is_ascii_digit()) { "_" } else { "" };
+        let start = if it.name.starts_with(|c: char| c.is_ascii_digit()) {
+            "_"
+        } else {
+            ""
+        };
         let name = start.to_owned() + &it.name.chars().map(plain).collect::<String>();
         optional(it.field_id, &name, avro_type(it.field_id, of))
     });
     let map = |(id, name, key): (i32, &str, i32), of: &str| {
         let pair = vec![required(key, "key", "int"), required(key + 1, "value", of)];
         let items = record(&format!("k{key}_v{}", key + 1), pair);
-        optional(id, name, json!({ "type": "array", "items": items, "logicalType": "map" }))
+        optional(
+            id,
+            name,
+            json!({ "type": "array", "items": items, "logicalType": "map" }),
+        )
     };
     let mut file = vec![
         required(134, "content", "int"),
@@ -214,7 +266,9 @@ fn avro_type(id: i32, of: Primitive) -> Json {
         Primitive::Timestamp | Primitive::Timestamptz => {
             json!({ "type": "long", "logicalType": "timestamp-micros", "adjust-to-utc": of == Primitive::Timestamptz })
         }
-        Primitive::Uuid => json!({ "type": "fixed", "name": name, "size": 16, "logicalType": "uuid" }),
+        Primitive::Uuid => {
+            json!({ "type": "fixed", "name": name, "size": 16, "logicalType": "uuid" })
+        }
         Primitive::Fixed(size) => json!({ "type": "fixed", "name": name, "size": size }),
         Primitive::Decimal { precision, scale } => {
             json!({ "type": "fixed", "name": name, "logicalType": "decimal",
@@ -228,10 +282,10 @@ fn avro_type(id: i32, of: Primitive) -> Json {
 /// Returns the entries with what they inherit from their manifest.
 pub(crate) fn decode(file: &[u8], manifest: &Manifest) -> Result<Vec<Entry>, Error> {
     let entries = avro::read(file, |it| {
-        let status =
-            *[Status::Existing, Status::Added, Status::Deleted].get(it.number::<usize>("status")?)?;
-        let inherited =
-            (status == Status::Added || manifest.sequence_number == 0).then_some(manifest.sequence_number);
+        let status = *[Status::Existing, Status::Added, Status::Deleted]
+            .get(it.number::<usize>("status")?)?;
+        let inherited = (status == Status::Added || manifest.sequence_number == 0)
+            .then_some(manifest.sequence_number);
         Some(Entry {
             status,
             snapshot_id: it.number("snapshot_id").unwrap_or(manifest.snapshot_id),
@@ -242,7 +296,9 @@ pub(crate) fn decode(file: &[u8], manifest: &Manifest) -> Result<Vec<Entry>, Err
     })?;
     // A file that is cut between two blocks is valid Avro, and the upkeep would remove the files that it lacks.
     if (entries.len() as i128) < manifest.files.into_iter().map(i128::from).sum() {
-        return Err(Error::new("it has fewer entries than its manifest list says"));
+        return Err(Error::new(
+            "it has fewer entries than its manifest list says",
+        ));
     }
     Ok(entries)
 }
@@ -257,18 +313,24 @@ fn decode_file(it: Record<'_>, spec_id: i32) -> Option<DataFile> {
         ..Details::default()
     };
     for (counts, (_, name, _)) in details.counts.iter_mut().zip(COUNTS) {
-        *counts =
-            it.items(name, |pair| Record::of(pair).and_then(|it| it.number("key").zip(it.number("value"))))?;
+        *counts = it.items(name, |pair| {
+            Record::of(pair).and_then(|it| it.number("key").zip(it.number("value")))
+        })?;
     }
     for (bounds, (_, name, _)) in details.bounds.iter_mut().zip(BOUNDS) {
-        *bounds =
-            it.items(name, |pair| Record::of(pair).and_then(|it| it.number("key").zip(it.bytes("value"))))?;
+        *bounds = it.items(name, |pair| {
+            Record::of(pair).and_then(|it| it.number("key").zip(it.bytes("value")))
+        })?;
     }
     let mut partition = Partition::new();
     for (_, value) in Record::of(it.get("partition"))?.0 {
         decode_cell(value)?.write(&mut partition);
     }
-    let contents = [Content::Data, Content::PositionDeletes, Content::EqualityDeletes];
+    let contents = [
+        Content::Data,
+        Content::PositionDeletes,
+        Content::EqualityDeletes,
+    ];
     Some(DataFile {
         content: *contents.get(it.number("content").unwrap_or(0_usize))?,
         path: it.text("file_path")?.to_owned(),

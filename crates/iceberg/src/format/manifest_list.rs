@@ -46,7 +46,12 @@ impl Manifest {
 pub(crate) fn encode(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
     let notes = [
         ("snapshot-id", snapshot.snapshot_id.to_string()),
-        ("parent-snapshot-id", snapshot.parent_snapshot_id.map_or("null".to_owned(), |id| id.to_string())),
+        (
+            "parent-snapshot-id",
+            snapshot
+                .parent_snapshot_id
+                .map_or("null".to_owned(), |id| id.to_string()),
+        ),
         ("sequence-number", snapshot.sequence_number.to_string()),
         ("format-version", "2".to_owned()),
     ];
@@ -61,7 +66,9 @@ pub(crate) fn encode(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
         out.put_long(manifest.min_sequence_number);
         out.put_long(manifest.snapshot_id);
         for [existing, added, deleted] in [manifest.files, manifest.rows] {
-            [added, existing, deleted].into_iter().for_each(|count| out.put_long(count));
+            [added, existing, deleted]
+                .into_iter()
+                .for_each(|count| out.put_long(count));
         }
         let ranges = Some(&manifest.partitions).filter(|_| !manifest.hides_ranges);
         out.put_optional(ranges, |out, ranges| out.put_items(ranges, encode_range));
@@ -111,7 +118,13 @@ pub(crate) fn decode(file: &[u8]) -> Result<Vec<Manifest>, Error> {
             let named = |infix: &str| it.number(&format!("{status}_{infix}{unit}_count"));
             named("").or_else(|| named("data_"))
         };
-        let counts = |unit| Some([count("existing", unit)?, count("added", unit)?, count("deleted", unit)?]);
+        let counts = |unit| {
+            Some([
+                count("existing", unit)?,
+                count("added", unit)?,
+                count("deleted", unit)?,
+            ])
+        };
         Some(Manifest {
             path: it.text("manifest_path")?.to_owned(),
             length: it.number("manifest_length")?,
@@ -131,5 +144,10 @@ pub(crate) fn decode(file: &[u8]) -> Result<Vec<Manifest>, Error> {
 
 fn decode_range(it: Record<'_>) -> Option<Range> {
     let (lower, upper) = (it.bytes("lower_bound"), it.bytes("upper_bound"));
-    Some(Range { has_null: it.truth("contains_null")?, has_nan: it.truth("contains_nan"), lower, upper })
+    Some(Range {
+        has_null: it.truth("contains_null")?,
+        has_nan: it.truth("contains_nan"),
+        lower,
+        upper,
+    })
 }

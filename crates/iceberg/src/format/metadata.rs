@@ -81,47 +81,90 @@ impl Metadata {
             _ if version != 2 => Err(Error::halt(format!(
                 "the table has version {version} of Iceberg's format, and only version 2 can be written"
             ))),
-            Ok(it) if it.schemas.iter().any(|schema| schema.schema_id == it.current_schema_id) => Ok(it),
+            Ok(it)
+                if it
+                    .schemas
+                    .iter()
+                    .any(|schema| schema.schema_id == it.current_schema_id) =>
+            {
+                Ok(it)
+            }
             Ok(_) => Err(Error::new("the table's metadata lacks its current schema")),
-            Err(error) => Err(Error::new(format!("the table's metadata cannot be read: {error}"))),
+            Err(error) => Err(Error::new(format!(
+                "the table's metadata cannot be read: {error}"
+            ))),
         }
     }
 
     pub(crate) fn schema(&self) -> &Schema {
-        self.schemas.iter().find(|it| it.schema_id == self.current_schema_id).expect("`parse` has checked it")
+        self.schemas
+            .iter()
+            .find(|it| it.schema_id == self.current_schema_id)
+            .expect("`parse` has checked it")
     }
 
     pub(crate) fn next_schema_id(&self) -> i32 {
-        self.schemas.iter().map(|it| it.schema_id).max().unwrap_or(0).saturating_add(1)
+        self.schemas
+            .iter()
+            .map(|it| it.schema_id)
+            .max()
+            .unwrap_or(0)
+            .saturating_add(1)
     }
 
     pub(crate) fn partitioner(&self, spec_id: i32) -> Result<Partitioner, Error> {
-        let spec = self.partition_specs.iter().find(|spec| spec.spec_id == spec_id);
-        let spec = spec.ok_or_else(|| Error::new(format!("the table has no partition spec {spec_id}")))?;
-        Partitioner::new(spec, [self.schema()].into_iter().chain(self.schemas.iter().rev()))
+        let spec = self
+            .partition_specs
+            .iter()
+            .find(|spec| spec.spec_id == spec_id);
+        let spec =
+            spec.ok_or_else(|| Error::new(format!("the table has no partition spec {spec_id}")))?;
+        Partitioner::new(
+            spec,
+            [self.schema()].into_iter().chain(self.schemas.iter().rev()),
+        )
     }
 
     /// Returns the names of the fields of all partition specs.
     pub(crate) fn partition_names(&self) -> Vec<String> {
-        self.partition_specs.iter().flat_map(|spec| &spec.fields).map(|field| field.name.clone()).collect()
+        self.partition_specs
+            .iter()
+            .flat_map(|spec| &spec.fields)
+            .map(|field| field.name.clone())
+            .collect()
     }
 
     pub(crate) fn current(&self) -> Option<&Snapshot> {
-        self.snapshots.iter().rfind(|it| Some(it.snapshot_id) == self.current_snapshot_id)
+        self.snapshots
+            .iter()
+            .rfind(|it| Some(it.snapshot_id) == self.current_snapshot_id)
     }
 
     /// Returns a snapshot and those of its ancestors that have not expired, the newest first.
     pub(crate) fn ancestry(&self, id: Option<i64>) -> Vec<&Snapshot> {
         // Each snapshot is taken once, so a damaged table cannot lead in a circle.
-        let mut by_id: HashMap<_, _> = self.snapshots.iter().map(|it| (it.snapshot_id, it)).collect();
+        let mut by_id: HashMap<_, _> = self
+            .snapshots
+            .iter()
+            .map(|it| (it.snapshot_id, it))
+            .collect();
         let first = id.and_then(|id| by_id.remove(&id));
         std::iter::successors(first, |child| by_id.remove(&child.parent_snapshot_id?)).collect()
     }
 
     /// Parses a property. One that does not parse is an error.
     pub(crate) fn property<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Error> {
-        let invalid = |text| Error::new(format!("the table's property {name} has the invalid value {text}"));
-        let parse = |text: &String| text.trim().to_lowercase().parse().map_err(|_| invalid(text.clone()));
+        let invalid = |text| {
+            Error::new(format!(
+                "the table's property {name} has the invalid value {text}"
+            ))
+        };
+        let parse = |text: &String| {
+            text.trim()
+                .to_lowercase()
+                .parse()
+                .map_err(|_| invalid(text.clone()))
+        };
         self.properties.get(name).map(parse).transpose()
     }
 
@@ -136,7 +179,10 @@ impl Metadata {
 
 impl Snapshot {
     pub(crate) fn summary(&self) -> Properties {
-        self.summary.as_ref().and_then(|json| serde_json::from_str(json.get()).ok()).unwrap_or_default()
+        self.summary
+            .as_ref()
+            .and_then(|json| serde_json::from_str(json.get()).ok())
+            .unwrap_or_default()
     }
 }
 
@@ -147,7 +193,10 @@ pub(crate) enum Requirement {
     #[serde(rename = "assert-table-uuid")]
     Table { uuid: String },
     #[serde(rename = "assert-ref-snapshot-id")]
-    Reference { r#ref: String, snapshot_id: Option<i64> },
+    Reference {
+        r#ref: String,
+        snapshot_id: Option<i64>,
+    },
     #[serde(rename = "assert-current-schema-id")]
     Schema { current_schema_id: i32 },
     #[serde(rename = "assert-last-assigned-field-id")]
@@ -155,7 +204,11 @@ pub(crate) enum Requirement {
 }
 
 #[derive(Debug, Serialize)]
-#[serde(tag = "action", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
+#[serde(
+    tag = "action",
+    rename_all = "kebab-case",
+    rename_all_fields = "kebab-case"
+)]
 pub(crate) enum Update {
     AddSchema {
         schema: Schema,

@@ -56,7 +56,10 @@ impl Partitioner {
         schemas: impl Iterator<Item = &'s Schema> + Clone,
     ) -> Result<Self, Error> {
         let source = |field: &SpecField| {
-            let found = schemas.clone().flat_map(Schema::scalars).find(|it| it.id == field.source_id);
+            let found = schemas
+                .clone()
+                .flat_map(Schema::scalars)
+                .find(|it| it.id == field.source_id);
             let found = found.filter(|it| field.transform.takes(it.of));
             found.map(|it| (it.path, it.of)).ok_or_else(|| {
                 Error::halt(format!(
@@ -65,7 +68,10 @@ impl Partitioner {
                 ))
             })
         };
-        Ok(Self { sources: spec.fields.iter().map(source).collect::<Result<_, _>>()?, spec: spec.clone() })
+        Ok(Self {
+            sources: spec.fields.iter().map(source).collect::<Result<_, _>>()?,
+            spec: spec.clone(),
+        })
     }
 
     /// Returns each field with the type of its values.
@@ -96,8 +102,13 @@ impl Transform {
         match self {
             Self::Identity | Self::Void => true,
             Self::Bucket(_) => !matches!(of, P::Boolean | P::Float | P::Double),
-            Self::Truncate(_) => matches!(of, P::Int | P::Long | P::Decimal { .. } | P::String | P::Binary),
-            Self::Year | Self::Month | Self::Day => matches!(of, P::Date | P::Timestamp | P::Timestamptz),
+            Self::Truncate(_) => matches!(
+                of,
+                P::Int | P::Long | P::Decimal { .. } | P::String | P::Binary
+            ),
+            Self::Year | Self::Month | Self::Day => {
+                matches!(of, P::Date | P::Timestamp | P::Timestamptz)
+            }
             Self::Hour => matches!(of, P::Timestamp | P::Timestamptz),
         }
     }
@@ -112,20 +123,37 @@ impl Transform {
 
     /// Results at the ends of a type's range wrap around as in Java, whose readers compute them too.
     pub(crate) fn apply(self, of: Primitive, cell: Cell<'_>) -> Cell<'_> {
-        let bucket = |count: u32, bytes: &[u8]| Cell::Long(((murmur3(bytes) & 0x7fff_ffff) % count).into());
-        let days = |time: i64| if of == Primitive::Date { time } else { time.div_euclid(24 * HOUR_US) };
+        let bucket =
+            |count: u32, bytes: &[u8]| Cell::Long(((murmur3(bytes) & 0x7fff_ffff) % count).into());
+        let days = |time: i64| {
+            if of == Primitive::Date {
+                time
+            } else {
+                time.div_euclid(24 * HOUR_US)
+            }
+        };
         let civil = |time: i64| civil_from_ms(days(time) * DAY_MS);
         match (self, cell) {
             (Self::Identity, _) => cell,
             (Self::Bucket(count), Cell::Long(number)) => bucket(count, &number.to_le_bytes()),
-            (Self::Bucket(count), Cell::Decimal(number)) => bucket(count, &decimal_to_bytes(number)),
+            (Self::Bucket(count), Cell::Decimal(number)) => {
+                bucket(count, &decimal_to_bytes(number))
+            }
             (Self::Bucket(count), Cell::Bytes(bytes)) => bucket(count, bytes),
             (Self::Truncate(width), Cell::Long(number)) => {
                 let cut = number.wrapping_sub(number.rem_euclid(width.into()));
-                Cell::Long(if of == Primitive::Int { (cut as i32).into() } else { cut })
+                Cell::Long(if of == Primitive::Int {
+                    (cut as i32).into()
+                } else {
+                    cut
+                })
             }
-            (Self::Truncate(width), Cell::Decimal(it)) => Cell::Decimal(it - it.rem_euclid(width.into())),
-            (Self::Truncate(width), Cell::Bytes(bytes)) => Cell::Bytes(prefix(of, bytes, width as usize)),
+            (Self::Truncate(width), Cell::Decimal(it)) => {
+                Cell::Decimal(it - it.rem_euclid(width.into()))
+            }
+            (Self::Truncate(width), Cell::Bytes(bytes)) => {
+                Cell::Bytes(prefix(of, bytes, width as usize))
+            }
             (Self::Year, Cell::Long(time)) => Cell::Long(civil(time).year - 1970),
             (Self::Month, Cell::Long(time)) => {
                 let day = civil(time);
@@ -140,18 +168,29 @@ impl Transform {
 
 /// Returns the first characters of a text, or the first bytes of anything else.
 pub(crate) fn prefix(of: Primitive, bytes: &[u8], count: usize) -> &[u8] {
-    let mut starts = (0..bytes.len()).filter(|at| of != Primitive::String || bytes[*at] & 0xc0 != 0x80);
+    let mut starts =
+        (0..bytes.len()).filter(|at| of != Primitive::String || bytes[*at] & 0xc0 != 0x80);
     &bytes[..starts.nth(count).unwrap_or(bytes.len())]
 }
 
 /// The 32-bit variant for x86, with the seed 0.
 fn murmur3(bytes: &[u8]) -> u32 {
-    let scramble = |word: u32| word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
+    let scramble = |word: u32| {
+        word.wrapping_mul(0xcc9e_2d51)
+            .rotate_left(15)
+            .wrapping_mul(0x1b87_3593)
+    };
     let (words, tail) = bytes.as_chunks::<4>();
     let mut hash = words.iter().fold(0_u32, |hash, word| {
-        (hash ^ scramble(u32::from_le_bytes(*word))).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64)
+        (hash ^ scramble(u32::from_le_bytes(*word)))
+            .rotate_left(13)
+            .wrapping_mul(5)
+            .wrapping_add(0xe654_6b64)
     });
-    hash ^= scramble(tail.iter().rfold(0, |word, byte| word << 8 | u32::from(*byte))) ^ bytes.len() as u32;
+    hash ^= scramble(
+        tail.iter()
+            .rfold(0, |word, byte| word << 8 | u32::from(*byte)),
+    ) ^ bytes.len() as u32;
     hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);
     hash = (hash ^ hash >> 13).wrapping_mul(0xc2b2_ae35);
     hash ^ hash >> 16
@@ -162,12 +201,26 @@ impl TryFrom<String> for Transform {
 
     fn try_from(text: String) -> Result<Self, String> {
         let number = |name: &str| {
-            let number: i32 = text.strip_prefix(name)?.strip_prefix('[')?.strip_suffix(']')?.parse().ok()?;
+            let number: i32 = text
+                .strip_prefix(name)?
+                .strip_prefix('[')?
+                .strip_suffix(']')?
+                .parse()
+                .ok()?;
             (number > 0).then_some(number as u32)
         };
-        let plain = [Self::Identity, Self::Year, Self::Month, Self::Day, Self::Hour, Self::Void];
+        let plain = [
+            Self::Identity,
+            Self::Year,
+            Self::Month,
+            Self::Day,
+            Self::Hour,
+            Self::Void,
+        ];
         let found = plain.into_iter().find(|known| known.to_string() == text);
-        let found = found.or(number("bucket").map(Self::Bucket)).or(number("truncate").map(Self::Truncate));
+        let found = found
+            .or(number("bucket").map(Self::Bucket))
+            .or(number("truncate").map(Self::Truncate));
         found.ok_or_else(|| format!("{text} is no partition transform"))
     }
 }
@@ -206,10 +259,24 @@ mod tests {
 
     #[test]
     fn values_below_zero_are_rounded_down() {
-        for transform in [Transform::Year, Transform::Month, Transform::Day, Transform::Hour] {
-            assert_eq!(transform.apply(Primitive::Timestamp, Cell::Long(-1)), Cell::Long(-1));
+        for transform in [
+            Transform::Year,
+            Transform::Month,
+            Transform::Day,
+            Transform::Hour,
+        ] {
+            assert_eq!(
+                transform.apply(Primitive::Timestamp, Cell::Long(-1)),
+                Cell::Long(-1)
+            );
         }
-        assert_eq!(Transform::Truncate(10).apply(Primitive::Int, Cell::Long(-1)), Cell::Long(-10));
-        assert_eq!(prefix(Primitive::String, "äöü".as_bytes(), 2), "äö".as_bytes());
+        assert_eq!(
+            Transform::Truncate(10).apply(Primitive::Int, Cell::Long(-1)),
+            Cell::Long(-10)
+        );
+        assert_eq!(
+            prefix(Primitive::String, "äöü".as_bytes(), 2),
+            "äö".as_bytes()
+        );
     }
 }

@@ -41,15 +41,17 @@ pub(crate) struct Cells<'r>(pub(crate) &'r [u8]);
 
 impl<'r> Fields<'r> {
     pub(crate) fn get(mut self, id: i32) -> Cell<'r> {
-        self.find_map(|(known, cell)| (known == id).then_some(cell)).unwrap_or(Cell::Null)
+        self.find_map(|(known, cell)| (known == id).then_some(cell))
+            .unwrap_or(Cell::Null)
     }
 
     /// Follows ids through nested structs.
     pub(crate) fn at(self, path: &[i32]) -> Cell<'r> {
-        path.iter().fold(Cell::Struct(self), |outer, id| match outer {
-            Cell::Struct(fields) => fields.get(*id),
-            _ => Cell::Null,
-        })
+        path.iter()
+            .fold(Cell::Struct(self), |outer, id| match outer {
+                Cell::Struct(fields) => fields.get(*id),
+                _ => Cell::Null,
+            })
     }
 }
 
@@ -58,7 +60,10 @@ impl<'r> Iterator for Fields<'r> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        Some((i32::from_le_bytes(take(&mut self.0)?), Cell::read(&mut self.0)?))
+        Some((
+            i32::from_le_bytes(take(&mut self.0)?),
+            Cell::read(&mut self.0)?,
+        ))
     }
 }
 
@@ -165,13 +170,21 @@ pub(crate) fn write_nested<E>(
 
 /// Reads a number in two's complement with the highest byte first. `None` if it has more than 16 bytes.
 pub(crate) fn decimal_from_bytes(bytes: &[u8]) -> Option<i128> {
-    let mut all = [if bytes.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 }; 16];
+    let mut all = [if bytes.first().is_some_and(|first| *first >= 0x80) {
+        0xff
+    } else {
+        0
+    }; 16];
     all[16_usize.checked_sub(bytes.len())?..].copy_from_slice(bytes);
     Some(i128::from_be_bytes(all))
 }
 
 /// Returns the fewest bytes that hold a number in that form.
 pub(crate) fn decimal_to_bytes(number: i128) -> Vec<u8> {
-    let spare_bits = if number < 0 { number.leading_ones() } else { number.leading_zeros() } - 1;
+    let spare_bits = if number < 0 {
+        number.leading_ones()
+    } else {
+        number.leading_zeros()
+    } - 1;
     number.to_be_bytes()[spare_bits as usize / 8..].to_vec()
 }

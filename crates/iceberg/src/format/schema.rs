@@ -83,11 +83,22 @@ pub(crate) struct Schema {
 
 impl Field {
     pub(crate) fn optional(name: &str, of: impl Into<Type>) -> Self {
-        Self { id: 0, name: name.to_owned(), required: false, of: of.into(), doc: None, aliases: Vec::new() }
+        Self {
+            id: 0,
+            name: name.to_owned(),
+            required: false,
+            of: of.into(),
+            doc: None,
+            aliases: Vec::new(),
+        }
     }
 
     pub(crate) fn required(id: i32, name: &str, of: impl Into<Type>) -> Self {
-        Self { id, required: true, ..Self::optional(name, of) }
+        Self {
+            id,
+            required: true,
+            ..Self::optional(name, of)
+        }
     }
 }
 
@@ -97,7 +108,10 @@ impl Type {
     }
 
     pub(crate) fn map(key: Self, value: Self) -> Self {
-        Self::Map(Box::new([Field::required(0, "key", key), Field::optional("value", value)]))
+        Self::Map(Box::new([
+            Field::required(0, "key", key),
+            Field::optional("value", value),
+        ]))
     }
 
     pub(crate) fn parts(&self) -> &[Field] {
@@ -134,9 +148,17 @@ impl Schema {
     pub(crate) fn scalars(&self) -> Vec<Scalar> {
         fn add(fields: &[Field], name: &str, path: &[i32], all: &mut Vec<Scalar>) {
             for field in fields {
-                let (name, path) = (format!("{name}{}", field.name), [path, &[field.id]].concat());
+                let (name, path) = (
+                    format!("{name}{}", field.name),
+                    [path, &[field.id]].concat(),
+                );
                 match &field.of {
-                    Type::Primitive(of) => all.push(Scalar { id: field.id, name, path, of: *of }),
+                    Type::Primitive(of) => all.push(Scalar {
+                        id: field.id,
+                        name,
+                        path,
+                        of: *of,
+                    }),
                     Type::Struct(inner) => add(inner, &format!("{name}."), &path, all),
                     Type::List(_) | Type::Map(_) => {}
                 }
@@ -190,14 +212,25 @@ impl FromStr for Primitive {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let decimal = || {
-            let (precision, scale) = text.strip_prefix("decimal(")?.strip_suffix(')')?.split_once(',')?;
+            let (precision, scale) = text
+                .strip_prefix("decimal(")?
+                .strip_suffix(')')?
+                .split_once(',')?;
             Self::decimal(precision.trim().parse().ok()?, scale.trim().parse().ok()?)
         };
         let fixed = || {
-            let length: i32 = text.strip_prefix("fixed[")?.strip_suffix(']')?.trim().parse().ok()?;
+            let length: i32 = text
+                .strip_prefix("fixed[")?
+                .strip_suffix(']')?
+                .trim()
+                .parse()
+                .ok()?;
             (length > 0).then_some(Self::Fixed(length as u32))
         };
-        let named = NAMES.iter().find(|(_, name)| *name == text).map(|(known, _)| *known);
+        let named = NAMES
+            .iter()
+            .find(|(_, name)| *name == text)
+            .map(|(known, _)| *known);
         named
             .or_else(decimal)
             .or_else(fixed)
@@ -210,7 +243,12 @@ impl fmt::Display for Primitive {
         match self {
             Self::Decimal { precision, scale } => write!(f, "decimal({precision}, {scale})"),
             Self::Fixed(length) => write!(f, "fixed[{length}]"),
-            _ => f.write_str(NAMES.iter().find(|(known, _)| known == self).map_or("", |(_, name)| name)),
+            _ => f.write_str(
+                NAMES
+                    .iter()
+                    .find(|(known, _)| known == self)
+                    .map_or("", |(_, name)| name),
+            ),
         }
     }
 }
@@ -247,7 +285,11 @@ impl From<Primitive> for String {
 }
 
 #[derive(Serialize, Deserialize)]
-#[serde(tag = "type", rename_all = "lowercase", rename_all_fields = "kebab-case")]
+#[serde(
+    tag = "type",
+    rename_all = "lowercase",
+    rename_all_fields = "kebab-case"
+)]
 enum StoredType {
     Struct {
         fields: Vec<Field>,
@@ -270,14 +312,30 @@ enum StoredType {
 
 impl From<StoredType> for Type {
     fn from(stored: StoredType) -> Self {
-        let part = |id, name, of: Self, required| Field { required, ..Field::required(id, name, of) };
+        let part = |id, name, of: Self, required| Field {
+            required,
+            ..Field::required(id, name, of)
+        };
         match stored {
             StoredType::Primitive(of) => Self::Primitive(of),
             StoredType::Struct { fields } => Self::Struct(fields),
-            StoredType::List { element_id, element, element_required } => {
-                Self::List(Box::new(part(element_id, "element", element, element_required)))
-            }
-            StoredType::Map { key_id, key, value_id, value, value_required } => Self::Map(Box::new([
+            StoredType::List {
+                element_id,
+                element,
+                element_required,
+            } => Self::List(Box::new(part(
+                element_id,
+                "element",
+                element,
+                element_required,
+            ))),
+            StoredType::Map {
+                key_id,
+                key,
+                value_id,
+                value,
+                value_required,
+            } => Self::Map(Box::new([
                 part(key_id, "key", key, true),
                 part(value_id, "value", value, value_required),
             ])),
@@ -290,11 +348,21 @@ impl From<Type> for StoredType {
         match of {
             Type::Primitive(of) => Self::Primitive(of),
             Type::Struct(fields) => Self::Struct { fields },
-            Type::List(it) => Self::List { element_id: it.id, element: it.of, element_required: it.required },
+            Type::List(it) => Self::List {
+                element_id: it.id,
+                element: it.of,
+                element_required: it.required,
+            },
             Type::Map(pair) => {
                 let [key, value] = *pair;
                 let (value_id, value_required) = (value.id, value.required);
-                Self::Map { key_id: key.id, key: key.of, value_id, value: value.of, value_required }
+                Self::Map {
+                    key_id: key.id,
+                    key: key.of,
+                    value_id,
+                    value: value.of,
+                    value_required,
+                }
             }
         }
     }

@@ -17,12 +17,17 @@ fn fields(text: &str, depth: usize) -> Result<Vec<Field>, String> {
     for item in items(text) {
         let split = item
             .strip_prefix('`')
-            .map_or(item.split_once([' ', '\t', '\n', ':']), |rest| rest.split_once('`'));
+            .map_or(item.split_once([' ', '\t', '\n', ':']), |rest| {
+                rest.split_once('`')
+            });
         let (name, of) = split.ok_or_else(|| format!("'{item}' is not a name and a type"))?;
         if name.is_empty() || fields.iter().any(|it| it.name.eq_ignore_ascii_case(name)) {
             return Err(format!("the name '{name}' is empty or comes twice"));
         }
-        fields.push(Field::optional(name, parse_type(of.trim().trim_start_matches(':').trim(), depth + 1)?));
+        fields.push(Field::optional(
+            name,
+            parse_type(of.trim().trim_start_matches(':').trim(), depth + 1)?,
+        ));
     }
     Ok(fields)
 }
@@ -34,9 +39,14 @@ fn parse_type(text: &str, depth: usize) -> Result<Type, String> {
     match (kind.trim().to_lowercase().as_str(), &items(inner)[..]) {
         _ if depth > DEPTH_MAX => Err(format!("a type has more than {DEPTH_MAX} levels")),
         ("list" | "array", [element]) => Ok(Type::list(parse_type(element, depth + 1)?)),
-        ("map", [key, value]) => Ok(Type::map(parse_type(key, depth + 1)?, parse_type(value, depth + 1)?)),
+        ("map", [key, value]) => Ok(Type::map(
+            parse_type(key, depth + 1)?,
+            parse_type(value, depth + 1)?,
+        )),
         ("struct", [_, ..]) => fields(inner, depth).map(Type::Struct),
-        _ => Err(format!("{text} is not list<T>, map<K, V> or struct<NAME: T, ..>")),
+        _ => Err(format!(
+            "{text} is not list<T>, map<K, V> or struct<NAME: T, ..>"
+        )),
     }
 }
 
@@ -45,16 +55,21 @@ fn items(text: &str) -> Vec<&str> {
     let (mut depth, mut is_quoted) = (0_i64, false);
     let items = text.split(|c| {
         is_quoted ^= c == '`';
-        depth += i64::from(!is_quoted && "<([".contains(c)) - i64::from(!is_quoted && ">)]".contains(c));
+        depth +=
+            i64::from(!is_quoted && "<([".contains(c)) - i64::from(!is_quoted && ">)]".contains(c));
         c == ',' && depth == 0 && !is_quoted
     });
-    items.map(str::trim).filter(|item| !item.is_empty()).collect()
+    items
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
+        .collect()
 }
 
 /// Parses a list such as `region, day(placed), bucket(16, id)`. A number may also stand after its column.
 pub(crate) fn partitioning(text: &str) -> Result<Vec<(String, Transform)>, Error> {
     let parse = |item: &str| {
-        let Some((name, arguments)) = item.strip_suffix(')').and_then(|it| it.split_once('(')) else {
+        let Some((name, arguments)) = item.strip_suffix(')').and_then(|it| it.split_once('('))
+        else {
             return (!item.contains(['(', ')'])).then(|| (item.to_owned(), Transform::Identity));
         };
         let name = name.trim().to_lowercase();
@@ -67,42 +82,60 @@ pub(crate) fn partitioning(text: &str) -> Result<Vec<(String, Transform)>, Error
         };
         Some((column.to_owned(), Transform::try_from(transform).ok()?))
     };
-    let advice = "write COLUMN, year(COLUMN), month, day, hour, bucket(N, COLUMN) or truncate(N, COLUMN)";
+    let advice =
+        "write COLUMN, year(COLUMN), month, day, hour, bucket(N, COLUMN) or truncate(N, COLUMN)";
     let all = items(text).into_iter();
-    all.map(|item| parse(item).ok_or_else(|| Error::config(format!("partition.by has '{item}'; {advice}"))))
-        .collect()
+    all.map(|item| {
+        parse(item).ok_or_else(|| Error::config(format!("partition.by has '{item}'; {advice}")))
+    })
+    .collect()
 }
 
 /// Returns the spec of a new table.
 pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Result<Spec, Error> {
     let scalars = schema.scalars();
-    let fields = (1000..).zip(partitioning).map(|(field_id, (column, transform))| {
-        let advice = "change it, or declare the column in `columns`";
-        let source = scalars.iter().find(|it| it.name == *column);
-        let source = source.ok_or_else(|| {
-            Error::halt(format!("partition.by names {column}, which the records lack; {advice}"))
-        })?;
-        if !transform.takes(source.of) {
-            return Err(Error::halt(format!(
-                "partition.by takes {transform} of {column}, which is a {}; {advice}",
-                source.of
-            )));
-        }
-        let mut name = column.clone();
-        if *transform != Transform::Identity {
-            name = format!("{name}_{}", transform.to_string().replace('[', "_").replace(']', ""));
-            // Engines refuse a table with a column that has the name of a transform's result.
-            while schema
-                .all_fields()
-                .iter()
-                .map(|it| &it.name)
-                .chain(scalars.iter().map(|it| &it.name))
-                .any(|it| folded(it) == folded(&name))
-            {
-                name.push('_');
+    let fields = (1000..)
+        .zip(partitioning)
+        .map(|(field_id, (column, transform))| {
+            let advice = "change it, or declare the column in `columns`";
+            let source = scalars.iter().find(|it| it.name == *column);
+            let source = source.ok_or_else(|| {
+                Error::halt(format!(
+                    "partition.by names {column}, which the records lack; {advice}"
+                ))
+            })?;
+            if !transform.takes(source.of) {
+                return Err(Error::halt(format!(
+                    "partition.by takes {transform} of {column}, which is a {}; {advice}",
+                    source.of
+                )));
             }
-        }
-        Ok(SpecField { source_id: source.id, field_id, name, transform: *transform })
-    });
-    Ok(Spec { spec_id: 0, fields: fields.collect::<Result<_, _>>()? })
+            let mut name = column.clone();
+            if *transform != Transform::Identity {
+                name = format!(
+                    "{name}_{}",
+                    transform.to_string().replace('[', "_").replace(']', "")
+                );
+                // Engines refuse a table with a column that has the name of a transform's result.
+                while schema
+                    .all_fields()
+                    .iter()
+                    .map(|it| &it.name)
+                    .chain(scalars.iter().map(|it| &it.name))
+                    .any(|it| folded(it) == folded(&name))
+                {
+                    name.push('_');
+                }
+            }
+            Ok(SpecField {
+                source_id: source.id,
+                field_id,
+                name,
+                transform: *transform,
+            })
+        });
+    Ok(Spec {
+        spec_id: 0,
+        fields: fields.collect::<Result<_, _>>()?,
+    })
 }

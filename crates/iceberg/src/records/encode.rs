@@ -28,7 +28,12 @@ pub(super) struct StructWriter<'w> {
 }
 
 impl<'w> StructWriter<'w> {
-    pub(super) fn new(shape: &'w Shape, parent: i32, fields: &'w [Field], out: &'w mut Vec<u8>) -> Self {
+    pub(super) fn new(
+        shape: &'w Shape,
+        parent: i32,
+        fields: &'w [Field],
+        out: &'w mut Vec<u8>,
+    ) -> Self {
         Self {
             shape,
             parent,
@@ -64,7 +69,9 @@ impl<'w> StructWriter<'w> {
             Input::Json(node) if node.kind() == Kind::Object => Some(self.put_object(node)),
             _ => input.members(|name, value| match name.scalar() {
                 Scalar::Text(name) => self.put(name, value),
-                _ => Err(Error::data("a map whose keys are no texts cannot be a struct")),
+                _ => Err(Error::data(
+                    "a map whose keys are no texts cannot be a struct",
+                )),
             }),
         }
     }
@@ -84,18 +91,27 @@ impl<'w> StructWriter<'w> {
     #[inline(always)]
     fn put_expected(&mut self, name: &str, value: Node<'_>) -> Option<()> {
         let at = self.next;
-        let field = self.fields.get(at).filter(|field| field_name(field) == name)?;
+        let field = self
+            .fields
+            .get(at)
+            .filter(|field| field_name(field) == name)?;
         if at < self.written.1 || Some(field.id) == self.shape.rescue_id {
             return None;
         }
-        let Type::Primitive(of) = field.of else { return None };
+        let Type::Primitive(of) = field.of else {
+            return None;
+        };
         let cell = match (of, value.kind()) {
             (Primitive::String, Kind::String) if !self.is_unchanged(Input::Json(value)) => {
                 Cell::Bytes(value.text().as_bytes())
             }
             (Primitive::Long, Kind::Number) => Cell::Long(value.text().parse().ok()?),
-            (Primitive::Double, Kind::Number) => Cell::Double(scalar::double(Scalar::Digits(value.text()))?),
-            (Primitive::Boolean, kind @ (Kind::True | Kind::False)) => Cell::Boolean(kind == Kind::True),
+            (Primitive::Double, Kind::Number) => {
+                Cell::Double(scalar::double(Scalar::Digits(value.text()))?)
+            }
+            (Primitive::Boolean, kind @ (Kind::True | Kind::False)) => {
+                Cell::Boolean(kind == Kind::True)
+            }
             _ => return None,
         };
         row::begin_field(field.id, self.out);
@@ -111,7 +127,10 @@ impl<'w> StructWriter<'w> {
 
     #[inline]
     fn note_written(&mut self, at: usize) {
-        (self.next, self.written) = (at + 1, (self.written.0 | bit_of(at), self.written.1.max(at + 1)));
+        (self.next, self.written) = (
+            at + 1,
+            (self.written.0 | bit_of(at), self.written.1.max(at + 1)),
+        );
     }
 
     pub(super) fn put(&mut self, name: &str, input: Input<'_>) -> Result<(), Error> {
@@ -137,7 +156,11 @@ impl<'w> StructWriter<'w> {
     /// record's key and its value.
     #[inline]
     fn put_in_column(&mut self, name: &str, input: Input<'_>) -> Result<Option<String>, Error> {
-        let at = match self.shape.names.find(self.parent, self.fields, name, self.next) {
+        let at = match self
+            .shape
+            .names
+            .find(self.parent, self.fields, name, self.next)
+        {
             Place::Column(at) => at,
             Place::Dropped => return Ok(None),
             Place::Unknown => return Err(misfit(name, "the table has no such column")),
@@ -158,8 +181,8 @@ impl<'w> StructWriter<'w> {
         }
         let bit = bit_of(at);
         if at < self.written.1 && (bit == 0 || self.written.0 & bit != 0) {
-            let [earlier, again] =
-                [self.start..before, before..self.out.len()].map(|it| Fields(&self.out[it]).get(field.id));
+            let [earlier, again] = [self.start..before, before..self.out.len()]
+                .map(|it| Fields(&self.out[it]).get(field.id));
             match earlier {
                 Cell::Null => {}
                 _ if earlier == again || again == Cell::Unchanged => self.out.truncate(before),
@@ -171,18 +194,35 @@ impl<'w> StructWriter<'w> {
     }
 
     fn take_rescued(&mut self) -> Option<String> {
-        self.rescued.take().filter(|members| !members.is_empty()).map(|members| format!("{{{members}}}"))
+        self.rescued
+            .take()
+            .filter(|members| !members.is_empty())
+            .map(|members| format!("{{{members}}}"))
     }
 
     /// Writes a row's rescue column.
     pub(super) fn put_rescued(&mut self) -> Result<(), Error> {
         let rescued = self.take_rescued();
-        let column = self.fields.iter().find(|field| Some(field.id) == self.shape.rescue_id);
-        match (column.filter(|field| field.of == Primitive::String.into()), rescued) {
-            (Some(column), Some(json)) => Cell::Bytes(json.as_bytes()).write_field(column.id, self.out),
-            (None, Some(_)) => return Err(Error::data("the table has no rescue column of the type string")),
+        let column = self
+            .fields
+            .iter()
+            .find(|field| Some(field.id) == self.shape.rescue_id);
+        match (
+            column.filter(|field| field.of == Primitive::String.into()),
+            rescued,
+        ) {
+            (Some(column), Some(json)) => {
+                Cell::Bytes(json.as_bytes()).write_field(column.id, self.out)
+            }
+            (None, Some(_)) => {
+                return Err(Error::data(
+                    "the table has no rescue column of the type string",
+                ));
+            }
             // The value that the event leaves out may be one that was rescued.
-            (Some(column), None) if self.has_unchanged => Cell::Unchanged.write_field(column.id, self.out),
+            (Some(column), None) if self.has_unchanged => {
+                Cell::Unchanged.write_field(column.id, self.out)
+            }
             (_, None) => {}
         }
         Ok(())
@@ -196,11 +236,20 @@ impl<'w> StructWriter<'w> {
     /// Returns whether a field is unchanged.
     pub(super) fn finish(self) -> Result<bool, Error> {
         let is_missing = |(at, field): &(usize, &Field)| {
-            let is_written = self.written.0.checked_shr(*at as u32).is_some_and(|bits| bits & 1 == 1);
-            field.required && !is_written && Fields(&self.out[self.start..]).get(field.id) == Cell::Null
+            let is_written = self
+                .written
+                .0
+                .checked_shr(*at as u32)
+                .is_some_and(|bits| bits & 1 == 1);
+            field.required
+                && !is_written
+                && Fields(&self.out[self.start..]).get(field.id) == Cell::Null
         };
         match self.fields.iter().enumerate().find(is_missing) {
-            Some((_, field)) => Err(misfit(&field.name, "it is null, and its column is required")),
+            Some((_, field)) => Err(misfit(
+                &field.name,
+                "it is null, and its column is required",
+            )),
             None => Ok(self.has_unchanged),
         }
     }
@@ -236,7 +285,9 @@ fn write_struct(
     row::write_nested(row::STRUCT, out, |out| {
         let mut writer = StructWriter::new(shape, column.id, column.of.parts(), out);
         writer.rescued = allows_rescue.then(String::new);
-        writer.put_members(input).ok_or_else(|| cannot_hold(&column.of))??;
+        writer
+            .put_members(input)
+            .ok_or_else(|| cannot_hold(&column.of))??;
         rescued = writer.take_rescued();
         writer.finish().map(drop)
     })?;
@@ -248,23 +299,30 @@ fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> 
     let unfit = || cannot_hold(&column.of);
     match &column.of {
         Type::Primitive(of) => match scalar::write(*of, input, out) {
-            None if shape.declared_ids.contains(&column.id) => scalar::write_declared(*of, input, out),
+            None if shape.declared_ids.contains(&column.id) => {
+                scalar::write_declared(*of, input, out)
+            }
             written => written,
         }
         .ok_or_else(unfit),
         Type::Struct(_) => write_struct(shape, column, input, false, out).map(drop),
         Type::List(element) => row::write_nested(row::LIST, out, |out| {
-            input.items(|item| write_part(shape, element, item, out)).ok_or_else(unfit)?
+            input
+                .items(|item| write_part(shape, element, item, out))
+                .ok_or_else(unfit)?
         }),
         Type::Map(pair) => row::write_nested(row::LIST, out, |out| {
             let start = out.len();
             let put = |key, value| {
-                write_part(shape, &pair[0], key, out).and_then(|()| write_part(shape, &pair[1], value, out))
+                write_part(shape, &pair[0], key, out)
+                    .and_then(|()| write_part(shape, &pair[1], value, out))
             };
             input.members(put).ok_or_else(unfit)??;
             // JSON may repeat a name, and readers refuse a whole file for such a map.
-            let mut keys: Vec<_> =
-                row::Cells(&out[start..]).step_by(2).filter(|_| matches!(input, Input::Json(_))).collect();
+            let mut keys: Vec<_> = row::Cells(&out[start..])
+                .step_by(2)
+                .filter(|_| matches!(input, Input::Json(_)))
+                .collect();
             keys.sort_unstable_by(|a, b| a.order(*b));
             if keys.windows(2).any(|two| two[0] == two[1]) {
                 Err(Error::data("the map has a key twice"))
@@ -275,7 +333,12 @@ fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> 
     }
 }
 
-fn write_part(shape: &Shape, part: &Field, input: Input<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+fn write_part(
+    shape: &Shape,
+    part: &Field,
+    input: Input<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
     match input.is_null() {
         true if part.required => Err(Error::data(format!("a required {} is null", part.name))),
         true => {

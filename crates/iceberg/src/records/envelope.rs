@@ -7,7 +7,16 @@ use klamm_connect_api::{Error, SinkRecord};
 
 use super::input::{Input, Scalar};
 
-const MEMBERS: [&str; 8] = ["before", "after", "source", "op", "ts_ms", "ts_us", "ts_ns", "transaction"];
+const MEMBERS: [&str; 8] = [
+    "before",
+    "after",
+    "source",
+    "op",
+    "ts_ms",
+    "ts_us",
+    "ts_ns",
+    "transaction",
+];
 
 /// Returns the name of the table's property that says whether the topic has change events.
 pub(crate) fn property(topic: &str) -> String {
@@ -32,7 +41,9 @@ pub(super) fn is_event(
 }
 
 fn looks_like_event(value: Input<'_>, record: &SinkRecord) -> bool {
-    let Some(Scalar::Text(operation)) = value.field("op").map(Input::scalar) else { return false };
+    let Some(Scalar::Text(operation)) = value.field("op").map(Input::scalar) else {
+        return false;
+    };
     let [before, after, source] = ["before", "after", "source"].map(|name| value.field(name));
     // The event of a truncation has no key, and may lack the rows.
     let is_truncation = operation == "t" && record.key.value.is_null();
@@ -53,7 +64,9 @@ fn looks_like_event(value: Input<'_>, record: &SinkRecord) -> bool {
 /// Returns the new row of a change event, or null for a delete.
 pub(super) fn row<'r>(event: Input<'r>, record: &SinkRecord) -> Result<Input<'r>, Error> {
     let Some(Scalar::Text(operation)) = event.field("op").map(Input::scalar) else {
-        return Err(Error::data("the record is no change event: it has no field op"));
+        return Err(Error::data(
+            "the record is no change event: it has no field op",
+        ));
     };
     match (operation, event.field("after")) {
         ("t", _) => Err(truncated(record)),
@@ -66,7 +79,11 @@ pub(super) fn row<'r>(event: Input<'r>, record: &SinkRecord) -> Result<Input<'r>
 /// A dead letter would leave all old rows in a table that looks healthy. The event has no order with the records of
 /// other partitions, so the sink cannot tell which rows it removes.
 fn truncated(record: &SinkRecord) -> Error {
-    let (topic, partition, offset) = (&record.original_topic, record.original_partition, record.offset);
+    let (topic, partition, offset) = (
+        &record.original_topic,
+        record.original_partition,
+        record.offset,
+    );
     Error::halt(format!(
         "offset {offset} of {topic}-{partition} is a TRUNCATE, which the sink cannot apply. To go on, run klamm table \
          rebuild {topic} --from {partition}:{}, and name the first offset after the TRUNCATE of each other \

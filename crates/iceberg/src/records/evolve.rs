@@ -27,38 +27,73 @@ impl Wanted {
     /// Returns the shape with the wanted columns.
     pub(crate) fn applied_to(&self, shape: &Shape) -> Result<Shape, Error> {
         let (mut changed, is_new) = (shape.clone(), shape.schema.fields.is_empty());
-        let Shape { schema, names, last_id, .. } = &mut changed;
+        let Shape {
+            schema,
+            names,
+            last_id,
+            ..
+        } = &mut changed;
         let declared = |name: &str| self.declared.iter().find(|it| it.name == name);
         let rescue = shape.declared.rescue.as_deref();
-        let found = self.found.iter().filter(|field| Some(&*field.name) != rescue);
+        let found = self
+            .found
+            .iter()
+            .filter(|field| Some(&*field.name) != rescue);
         let in_order = found.clone().map(|found| match declared(&found.name) {
-            Some(declared) => Field { of: declared.of.clone(), ..found.clone() },
+            Some(declared) => Field {
+                of: declared.of.clone(),
+                ..found.clone()
+            },
             None => found.clone(),
         });
         if is_new {
             schema.fields = in_order.collect();
         }
         extend(names, ROOT, &mut schema.fields, &self.declared, true);
-        let further = found.filter(|it| declared(&it.name).is_none_or(|it| !it.of.parts().is_empty()));
+        let further =
+            found.filter(|it| declared(&it.name).is_none_or(|it| !it.of.parts().is_empty()));
         let mut further: Vec<Field> = further.cloned().collect();
         further.extend(
-            rescue.filter(|_| self.needs_rescue).map(|name| Field::optional(name, Primitive::String)),
+            rescue
+                .filter(|_| self.needs_rescue)
+                .map(|name| Field::optional(name, Primitive::String)),
         );
-        extend(names, ROOT, &mut schema.fields, &further, self.is_from_schema);
+        extend(
+            names,
+            ROOT,
+            &mut schema.fields,
+            &further,
+            self.is_from_schema,
+        );
         if self.is_from_schema {
-            relax(names, ROOT, &mut schema.fields, &self.found, &schema.identifier_field_ids);
+            relax(
+                names,
+                ROOT,
+                &mut schema.fields,
+                &self.found,
+                &schema.identifier_field_ids,
+            );
         }
         names.make_acceptable(&mut schema.fields);
         settle(names, ROOT, &mut schema.fields, last_id);
         if is_new {
-            schema.identifier_field_ids =
-                schema.fields.iter().filter(|it| it.required).map(|it| it.id).collect();
+            schema.identifier_field_ids = schema
+                .fields
+                .iter()
+                .filter(|it| it.required)
+                .map(|it| it.id)
+                .collect();
         }
         changed.find_declared();
         match changed.schema.all_fields().len() {
-            0 => Err(Error::data("the record has no field with a value, so no table can be made for it")),
+            0 => Err(Error::data(
+                "the record has no field with a value, so no table can be made for it",
+            )),
             // The rescue column alone may exceed the limit, since it is the way out of it.
-            count if count > FIELDS_MAX.max(shape.schema.all_fields().len()) && !self.found.is_empty() => {
+            count
+                if count > FIELDS_MAX.max(shape.schema.all_fields().len())
+                    && !self.found.is_empty() =>
+            {
                 Err(Error::data(format!(
                     "the table would have more than {FIELDS_MAX} fields; declare objects with changing names as maps in `columns`"
                 )))
@@ -74,20 +109,34 @@ fn extend(names: &mut Names, parent: i32, fields: &mut Vec<Field>, wanted: &[Fie
         match names.find(parent, fields, &field.name, 0) {
             Place::Column(at) => extend_type(names, &mut fields[at], &field.of, widens),
             Place::Dropped => {}
-            Place::Unknown => fields.push(Field { required: false, ..field.clone() }),
+            Place::Unknown => fields.push(Field {
+                required: false,
+                ..field.clone()
+            }),
         }
     }
 }
 
 /// Gives all names of a field that the records' schema has renamed to the column of one of them, even if that is dropped.
-fn join_aliases(names: &mut Names, parent: i32, columns: &[Field], field: &Field, siblings: &[Field]) {
-    let aliases = field.aliases.iter().filter(|alias| siblings.iter().all(|other| other.name != **alias));
+fn join_aliases(
+    names: &mut Names,
+    parent: i32,
+    columns: &[Field],
+    field: &Field,
+    siblings: &[Field],
+) {
+    let aliases = field
+        .aliases
+        .iter()
+        .filter(|alias| siblings.iter().all(|other| other.name != **alias));
     let all = std::iter::once(&field.name).chain(aliases);
-    let id = all.clone().find_map(|name| match names.find(parent, columns, name, 0) {
-        Place::Column(at) => Some(columns[at].id),
-        Place::Dropped => names.other(parent, name),
-        Place::Unknown => None,
-    });
+    let id = all
+        .clone()
+        .find_map(|name| match names.find(parent, columns, name, 0) {
+            Place::Column(at) => Some(columns[at].id),
+            Place::Dropped => names.other(parent, name),
+            Place::Unknown => None,
+        });
     // A new column gets its aliases with its id.
     if let Some(id) = id.filter(|id| *id != 0 && !field.aliases.is_empty()) {
         all.for_each(|name| names.add(parent, columns, name, id));
@@ -100,9 +149,15 @@ fn extend_type(names: &mut Names, column: &mut Field, wanted: &Type, widens: boo
         (Type::Primitive(of), Type::Primitive(wanted)) if widens && is_promotion(*of, *wanted) => {
             *of = *wanted
         }
-        (Type::Struct(fields), Type::Struct(wanted)) => extend(names, column.id, fields, wanted, widens),
-        (Type::List(element), Type::List(wanted)) => extend_type(names, element, &wanted.of, widens),
-        (Type::Map(pair), Type::Map(wanted)) => extend_type(names, &mut pair[1], &wanted[1].of, widens),
+        (Type::Struct(fields), Type::Struct(wanted)) => {
+            extend(names, column.id, fields, wanted, widens)
+        }
+        (Type::List(element), Type::List(wanted)) => {
+            extend_type(names, element, &wanted.of, widens)
+        }
+        (Type::Map(pair), Type::Map(wanted)) => {
+            extend_type(names, &mut pair[1], &wanted[1].of, widens)
+        }
         _ => {}
     }
 }
@@ -111,18 +166,33 @@ fn extend_type(names: &mut Names, column: &mut Field, wanted: &Type, widens: boo
 pub(crate) fn is_promotion(from: Primitive, to: Primitive) -> bool {
     use Primitive::{Decimal, Double, Float, Int, Long};
     match (from, to) {
-        (Decimal { precision, scale }, Decimal { precision: more, scale: same }) => {
-            more > precision && scale == same
-        }
+        (
+            Decimal { precision, scale },
+            Decimal {
+                precision: more,
+                scale: same,
+            },
+        ) => more > precision && scale == same,
         pair => matches!(pair, (Int, Long) | (Float, Double)),
     }
 }
 
 fn relax(names: &Names, parent: i32, fields: &mut [Field], wanted: &[Field], identifiers: &[i32]) {
     for field in fields {
-        match wanted.iter().find(|it| names.is_for(parent, field, &it.name)) {
-            Some(wanted) if std::mem::discriminant(&wanted.of) == std::mem::discriminant(&field.of) => {
-                relax(names, field.id, field.of.parts_mut(), wanted.of.parts(), identifiers);
+        match wanted
+            .iter()
+            .find(|it| names.is_for(parent, field, &it.name))
+        {
+            Some(wanted)
+                if std::mem::discriminant(&wanted.of) == std::mem::discriminant(&field.of) =>
+            {
+                relax(
+                    names,
+                    field.id,
+                    field.of.parts_mut(),
+                    wanted.of.parts(),
+                    identifiers,
+                );
             }
             None if !identifiers.contains(&field.id) => field.required = false,
             _ => {}
@@ -175,10 +245,23 @@ fn unite_types(of: &mut Type, other: Type) {
         (Type::List(element), Type::List(other)) => unite_types(&mut element.of, other.of),
         (Type::Primitive(of), Type::Primitive(other)) => match (*of, other) {
             // JSON writes the same field as 10 and as 10.5.
-            (Int | Long, Double) | (Long | Double, Decimal { precision: PRECISION_MAX, .. }) => *of = other,
+            (Int | Long, Double)
+            | (
+                Long | Double,
+                Decimal {
+                    precision: PRECISION_MAX,
+                    ..
+                },
+            ) => *of = other,
             (
-                Decimal { precision: PRECISION_MAX, scale },
-                Decimal { precision: PRECISION_MAX, scale: more },
+                Decimal {
+                    precision: PRECISION_MAX,
+                    scale,
+                },
+                Decimal {
+                    precision: PRECISION_MAX,
+                    scale: more,
+                },
             ) if more > scale => *of = other,
             _ if is_promotion(*of, other) => *of = other,
             _ => {}

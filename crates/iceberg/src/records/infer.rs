@@ -27,11 +27,23 @@ pub(super) enum Trust {
 /// Returns the columns for the fields of a value, or else one column for the value under `name`.
 pub(super) fn columns(input: Input<'_>, name: &str, trust: Trust) -> Result<Vec<Field>, Error> {
     // The entries of a map become columns here, even if it has a schema.
-    let is_map = matches!(input, Input::Typed(Typed { value: Value::Map(_), .. }));
-    Ok(match if is_map { of_value(input, 0, trust)? } else { at_depth(input, 0, trust)? } {
-        Some(Type::Struct(fields)) => fields,
-        other => Vec::from_iter(other.map(|of| Field::optional(name, of))),
-    })
+    let is_map = matches!(
+        input,
+        Input::Typed(Typed {
+            value: Value::Map(_),
+            ..
+        })
+    );
+    Ok(
+        match if is_map {
+            of_value(input, 0, trust)?
+        } else {
+            at_depth(input, 0, trust)?
+        } {
+            Some(Type::Struct(fields)) => fields,
+            other => Vec::from_iter(other.map(|of| Field::optional(name, of))),
+        },
+    )
 }
 
 /// `None` for a null without a schema.
@@ -40,8 +52,9 @@ pub(super) fn of(input: Input<'_>) -> Result<Option<Type>, Error> {
 }
 
 fn at_depth(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>, Error> {
-    let is_trusted =
-        |schema: &&data::Schema| trust == Trust::Schema || (schema.kind().is_primitive() && !input.is_null());
+    let is_trusted = |schema: &&data::Schema| {
+        trust == Trust::Schema || (schema.kind().is_primitive() && !input.is_null())
+    };
     match input.schema().filter(is_trusted) {
         Some(schema) => of_schema(schema, depth).map(Some),
         None => of_value(input, depth, trust),
@@ -49,32 +62,60 @@ fn at_depth(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>
 }
 
 fn too_large() -> Error {
-    Error::data(format!("the record has more than {DEPTH_MAX} levels or {FIELDS_MAX} fields"))
+    Error::data(format!(
+        "the record has more than {DEPTH_MAX} levels or {FIELDS_MAX} fields"
+    ))
 }
 
 fn of_schema(schema: &data::Schema, depth: usize) -> Result<Type, Error> {
-    if let Ok(Some(logical)) = logical::read(Typed { schema: Some(schema), value: &Value::Null }) {
+    if let Ok(Some(logical)) = logical::read(Typed {
+        schema: Some(schema),
+        value: &Value::Null,
+    }) {
         // Version 2 has no type for nanoseconds, and their text is exact.
-        return Ok(primitive(if logical.form == Form::Nanos { Kind::Text } else { logical.kind }).into());
+        return Ok(primitive(if logical.form == Form::Nanos {
+            Kind::Text
+        } else {
+            logical.kind
+        })
+        .into());
     }
     let inner = |schema: Option<&data::Schema>| {
-        of_schema(schema.filter(|_| depth < DEPTH_MAX).ok_or_else(too_large)?, depth + 1)
+        of_schema(
+            schema.filter(|_| depth < DEPTH_MAX).ok_or_else(too_large)?,
+            depth + 1,
+        )
     };
-    let fixed =
-        schema.parameters().get("connect.fixed.size").and_then(|it| format!("fixed[{it}]").parse().ok());
+    let fixed = schema
+        .parameters()
+        .get("connect.fixed.size")
+        .and_then(|it| format!("fixed[{it}]").parse().ok());
     Ok(match (schema.kind(), Kind::of_schema(schema)) {
         (data::Type::Array, _) => Type::list(inner(schema.value_schema())?),
-        (data::Type::Map, _) => Type::map(inner(schema.key_schema())?, inner(schema.value_schema())?),
+        (data::Type::Map, _) => {
+            Type::map(inner(schema.key_schema())?, inner(schema.value_schema())?)
+        }
         (data::Type::Struct, _) => {
             let fields = schema.fields().iter().map(|field| {
                 let aliases = schema.parameters().get(&format!("{ALIASES}{}", field.name));
-                let aliases = aliases.into_iter().flat_map(|all| all.split(',')).map(str::to_owned).collect();
-                Ok(Field { aliases, ..Field::optional(&field.name, inner(Some(&field.schema))?) })
+                let aliases = aliases
+                    .into_iter()
+                    .flat_map(|all| all.split(','))
+                    .map(str::to_owned)
+                    .collect();
+                Ok(Field {
+                    aliases,
+                    ..Field::optional(&field.name, inner(Some(&field.schema))?)
+                })
             });
             Type::Struct(fields.collect::<Result<_, Error>>()?)
         }
         (_, Kind::Bytes) => fixed.unwrap_or(Primitive::Binary).into(),
-        (_, Kind::Timestamp) if schema.parameters().contains_key(klamm_columns::types::IN_UTC) => {
+        (_, Kind::Timestamp)
+            if schema
+                .parameters()
+                .contains_key(klamm_columns::types::IN_UTC) =>
+        {
             Primitive::Timestamptz.into()
         }
         (_, kind) => primitive(kind).into(),
@@ -90,10 +131,11 @@ fn primitive(kind: Kind) -> Primitive {
         Kind::Float64 => Primitive::Double,
         Kind::Text | Kind::Numeric | Kind::Json => Primitive::String,
         Kind::Bytes => Primitive::Binary,
-        Kind::Decimal { precision, scale } => {
-            Primitive::decimal(precision.map_or(PRECISION_MAX, |it| it as u32), scale as u32)
-                .unwrap_or(Primitive::String)
-        }
+        Kind::Decimal { precision, scale } => Primitive::decimal(
+            precision.map_or(PRECISION_MAX, |it| it as u32),
+            scale as u32,
+        )
+        .unwrap_or(Primitive::String),
         Kind::Uuid => Primitive::Uuid,
         Kind::Date => Primitive::Date,
         Kind::Time => Primitive::Time,
@@ -115,7 +157,11 @@ fn of_value(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>
         Ok(())
     };
     if let Some(added) = input.items(|item| add("element", item)) {
-        return added.map(|()| Some(Type::list(fields.pop().map_or(Type::Struct(Vec::new()), |it| it.of))));
+        return added.map(|()| {
+            Some(Type::list(
+                fields.pop().map_or(Type::Struct(Vec::new()), |it| it.of),
+            ))
+        });
     }
     let member = |name: Input<'_>, value| match name.scalar() {
         Scalar::Text(name) => add(name, value),
@@ -140,6 +186,8 @@ fn of_digits(digits: &str) -> Primitive {
     match () {
         () if digits.parse::<i64>().is_ok() => Primitive::Long,
         () if !is_whole && scalar::double(Scalar::Digits(digits)).is_some() => Primitive::Double,
-        () => scale().and_then(|scale| Primitive::decimal(PRECISION_MAX, scale)).unwrap_or(Primitive::Double),
+        () => scale()
+            .and_then(|scale| Primitive::decimal(PRECISION_MAX, scale))
+            .unwrap_or(Primitive::Double),
     }
 }

@@ -72,7 +72,11 @@ impl<'r> Input<'r> {
     }
 
     pub(super) fn schema(self) -> Option<&'r Schema> {
-        if let Self::Typed(typed) = self { typed.schema } else { None }
+        if let Self::Typed(typed) = self {
+            typed.schema
+        } else {
+            None
+        }
     }
 
     /// Visits the names or keys of a struct, a map or an object with their values. `None` for other values.
@@ -88,17 +92,35 @@ impl<'r> Input<'r> {
                 let mut pairs = std::iter::from_fn(|| children.next_member());
                 pairs.try_for_each(|(key, value)| visit(name(key.text()), Self::Json(value)))
             }
-            Self::Typed(Typed { value: Value::Struct(all), .. }) => {
-                all.schema().fields().iter().zip(all.values()).try_for_each(|(field, value)| {
-                    visit(name(&field.name), Self::Typed(Typed { schema: Some(&field.schema), value }))
-                })
-            }
-            Self::Typed(typed @ Typed { value: Value::Map(map), schema }) => {
-                map.iter().try_for_each(|(key, value)| {
-                    let key = Typed { schema: schema.and_then(Schema::key_schema), value: key };
-                    visit(Self::Typed(key), Self::Typed(typed.item(value)))
-                })
-            }
+            Self::Typed(Typed {
+                value: Value::Struct(all),
+                ..
+            }) => all
+                .schema()
+                .fields()
+                .iter()
+                .zip(all.values())
+                .try_for_each(|(field, value)| {
+                    visit(
+                        name(&field.name),
+                        Self::Typed(Typed {
+                            schema: Some(&field.schema),
+                            value,
+                        }),
+                    )
+                }),
+            Self::Typed(
+                typed @ Typed {
+                    value: Value::Map(map),
+                    schema,
+                },
+            ) => map.iter().try_for_each(|(key, value)| {
+                let key = Typed {
+                    schema: schema.and_then(Schema::key_schema),
+                    value: key,
+                };
+                visit(Self::Typed(key), Self::Typed(typed.item(value)))
+            }),
             Self::Header(header) => visit(name("key"), name(&header.key))
                 .and_then(|()| visit(name("value"), Self::Typed(Typed::from(&header.value)))),
             _ => return None,
@@ -106,14 +128,23 @@ impl<'r> Input<'r> {
     }
 
     /// Visits the items of an array. `None` for other values.
-    pub(super) fn items<E>(self, visit: impl FnMut(Self) -> Result<(), E>) -> Option<Result<(), E>> {
+    pub(super) fn items<E>(
+        self,
+        visit: impl FnMut(Self) -> Result<(), E>,
+    ) -> Option<Result<(), E>> {
         Some(match self {
             Self::Json(node) if node.kind() == Kind::Array => {
                 node.children().map(Self::Json).try_for_each(visit)
             }
-            Self::Typed(typed @ Typed { value: Value::Array(items), .. }) => {
-                items.iter().map(|item| Self::Typed(typed.item(item))).try_for_each(visit)
-            }
+            Self::Typed(
+                typed @ Typed {
+                    value: Value::Array(items),
+                    ..
+                },
+            ) => items
+                .iter()
+                .map(|item| Self::Typed(typed.item(item)))
+                .try_for_each(visit),
             Self::Headers(headers) => headers.iter().map(Self::Header).try_for_each(visit),
             _ => return None,
         })
@@ -121,7 +152,11 @@ impl<'r> Input<'r> {
 
     pub(super) fn field(self, name: &str) -> Option<Self> {
         self.members(|key, value| {
-            if matches!(key.scalar(), Scalar::Text(it) if it == name) { Err(value) } else { Ok(()) }
+            if matches!(key.scalar(), Scalar::Text(it) if it == name) {
+                Err(value)
+            } else {
+                Ok(())
+            }
         })?
         .err()
     }
@@ -169,7 +204,11 @@ impl<'r> Input<'r> {
         };
         let is_array = self.items(|item| add(None, item)).is_some();
         self.members(|name, value| add(Some(name), value));
-        out.extend(if is_array { ["[", &*parts, "]"] } else { ["{", &*parts, "}"] });
+        out.extend(if is_array {
+            ["[", &*parts, "]"]
+        } else {
+            ["{", &*parts, "}"]
+        });
     }
 
     /// Whether it is Debezium's stand-in for a value that an update did not change.
@@ -181,7 +220,9 @@ impl<'r> Input<'r> {
         };
         // The lengths spare most values the copy that the comparison needs.
         let text = |node: Node<'r>| match Self::Json(node).scalar() {
-            Scalar::Text(text) if (UNAVAILABLE.len()..=40).contains(&text.len()) => Value::from(text),
+            Scalar::Text(text) if (UNAVAILABLE.len()..=40).contains(&text.len()) => {
+                Value::from(text)
+            }
             Scalar::Digits(digits) => digits.parse::<i64>().ok().into(),
             _ => Value::Null,
         };

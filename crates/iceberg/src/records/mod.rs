@@ -81,18 +81,32 @@ impl Shaping {
         [key, value]: &'r mut [Tape; 2],
     ) -> Result<Option<Change<'r>>, Error> {
         let has_key = self.is_upsert || self.extras.iter().any(|(extra, _)| *extra == Extra::Key);
-        let key = if has_key { input("key", &record.key, self.is_json[0], key)? } else { Input::NULL };
+        let key = if has_key {
+            input("key", &record.key, self.is_json[0], key)?
+        } else {
+            Input::NULL
+        };
         let mut value = input("value", &record.value, self.is_json[1], value)?;
         let is_event = self.is_upsert
             && !value.is_null()
-            && self.has_events.map_or_else(|| envelope::is_event(value, record, has_events), Ok)?;
+            && self
+                .has_events
+                .map_or_else(|| envelope::is_event(value, record, has_events), Ok)?;
         if is_event {
             value = envelope::row(value, record)?;
         }
         if self.is_upsert && key.is_null() {
-            return Err(Error::data("the record has no key, which mode=upsert needs"));
+            return Err(Error::data(
+                "the record has no key, which mode=upsert needs",
+            ));
         }
-        Ok((has_key || !value.is_null()).then_some(Change { shaping: self, record, key, value, is_event }))
+        Ok((has_key || !value.is_null()).then_some(Change {
+            shaping: self,
+            record,
+            key,
+            value,
+            is_event,
+        }))
     }
 }
 
@@ -106,12 +120,17 @@ fn input<'r>(
         return Ok(Input::Typed(Typed::from(data)));
     }
     let unfit = || {
-        Error::new(format!("{part}.format=json needs {part}.converter=ByteArrayConverter or StringConverter"))
+        Error::new(format!(
+            "{part}.format=json needs {part}.converter=ByteArrayConverter or StringConverter"
+        ))
     };
     let parsed = tape.parse(data.value.as_bytes().ok_or_else(unfit)?, DEPTH_MAX);
-    parsed
-        .map(Input::Json)
-        .map_err(|error| Error::data(format!("the {part} is no valid JSON at byte {}", error.offset())))
+    parsed.map(Input::Json).map_err(|error| {
+        Error::data(format!(
+            "the {part} is no valid JSON at byte {}",
+            error.offset()
+        ))
+    })
 }
 
 impl<'r> Change<'r> {
@@ -131,7 +150,12 @@ impl<'r> Change<'r> {
 
     /// Whether the row is a document of MongoDB. Each has a schema of its own, which says as little as plain JSON.
     pub(crate) fn is_document(&self) -> bool {
-        let connector = self.record.value.value.field("source").and_then(|source| source.field("connector"));
+        let connector = self
+            .record
+            .value
+            .value
+            .field("source")
+            .and_then(|source| source.field("connector"));
         self.is_event && connector.and_then(data::Value::as_str) == Some("mongodb")
     }
 
@@ -143,11 +167,20 @@ impl<'r> Change<'r> {
             columns.iter_mut().for_each(|column| column.required = true);
             let is_plain = |it: &Field| matches!(it.of, Type::Primitive(of) if !matches!(of, Primitive::Float | Primitive::Double));
             if columns.is_empty() || !columns.iter().all(is_plain) {
-                return Err(Error::data("a key's fields must not be null, nested or floating-point numbers"));
+                return Err(Error::data(
+                    "a key's fields must not be null, nested or floating-point numbers",
+                ));
             }
         }
-        let trust = if self.is_document() { Trust::Scalars } else { Trust::Schema };
-        evolve::unite(&mut columns, infer::columns(self.value, VALUE_COLUMN, trust)?);
+        let trust = if self.is_document() {
+            Trust::Scalars
+        } else {
+            Trust::Schema
+        };
+        evolve::unite(
+            &mut columns,
+            infer::columns(self.value, VALUE_COLUMN, trust)?,
+        );
         for (extra, name) in &self.shaping.extras {
             let of = match extra {
                 Extra::Topic => Some(Primitive::String.into()),
@@ -160,14 +193,22 @@ impl<'r> Change<'r> {
                     Field::optional("value", Primitive::Binary),
                 ]))),
             };
-            evolve::unite(&mut columns, Vec::from_iter(of.map(|of| Field::optional(name, of))));
+            evolve::unite(
+                &mut columns,
+                Vec::from_iter(of.map(|of| Field::optional(name, of))),
+            );
         }
         Ok(columns)
     }
 
     /// Adds the row; for a delete, its key. Returns whether a field keeps the value that the table has. After an
     /// error `out` has a part of the row.
-    pub(crate) fn write(&self, shape: &Shape, allows_rescue: bool, out: &mut Vec<u8>) -> Result<bool, Error> {
+    pub(crate) fn write(
+        &self,
+        shape: &Shape,
+        allows_rescue: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, Error> {
         let schema = &shape.schema;
         let mut row = StructWriter::new(shape, names::ROOT, &schema.fields, out);
         if self.shaping.is_upsert {
@@ -193,7 +234,9 @@ impl<'r> Change<'r> {
                 Extra::Topic => Input::Plain(Scalar::Text(&record.original_topic)),
                 Extra::Partition => Input::Plain(Scalar::Integer(record.original_partition.into())),
                 Extra::Offset => Input::Plain(Scalar::Integer(record.offset)),
-                Extra::Timestamp => Input::Plain(record.timestamp_ms.map_or(Scalar::Null, Scalar::Millis)),
+                Extra::Timestamp => {
+                    Input::Plain(record.timestamp_ms.map_or(Scalar::Null, Scalar::Millis))
+                }
                 Extra::Key => self.key,
                 Extra::Headers => Input::Headers(&record.headers),
             };

@@ -64,7 +64,11 @@ struct Mapped {
 /// Returns the name of the records' field that a column has the values of.
 #[inline]
 pub(crate) fn field_name(column: &Field) -> &str {
-    column.doc.as_deref().and_then(|doc| doc.strip_prefix(FIELD_COMMENT)).unwrap_or(&column.name)
+    column
+        .doc
+        .as_deref()
+        .and_then(|doc| doc.strip_prefix(FIELD_COMMENT))
+        .unwrap_or(&column.name)
 }
 
 /// Whether only a schema can tell the name of this column's field, and the name mapping cannot.
@@ -76,7 +80,11 @@ impl Names {
     /// Reads the old schemas too, since not every engine updates the name mapping when it renames or drops a column.
     pub(crate) fn of(metadata: &Metadata) -> Result<Self, Error> {
         let current = metadata.schema();
-        let live: BTreeSet<i32> = current.all_fields().iter().map(|column| column.id).collect();
+        let live: BTreeSet<i32> = current
+            .all_fields()
+            .iter()
+            .map(|column| column.id)
+            .collect();
         let mut others: BTreeMap<i32, BTreeMap<String, i32>> = BTreeMap::new();
         let mut note = |parent: i32, name: &str, id: i32| {
             let level = others.entry(parent).or_default();
@@ -89,17 +97,25 @@ impl Names {
             }
         };
         for (parent, columns) in metadata.schemas.iter().flat_map(levels) {
-            columns.iter().for_each(|column| note(parent, field_name(column), column.id));
+            columns
+                .iter()
+                .for_each(|column| note(parent, field_name(column), column.id));
         }
         let stored = stored_mapping(metadata)?;
         let mut unread = vec![(ROOT, &stored)];
         while let Some((parent, entries)) = unread.pop() {
-            for (id, entry) in entries.iter().filter_map(|entry| Some((entry.field_id?, entry))) {
+            for (id, entry) in entries
+                .iter()
+                .filter_map(|entry| Some((entry.field_id?, entry)))
+            {
                 entry.names.iter().for_each(|name| note(parent, name, id));
                 unread.push((id, &entry.fields));
             }
         }
-        let mut names = Self { partitions: metadata.partition_names(), ..Self::default() };
+        let mut names = Self {
+            partitions: metadata.partition_names(),
+            ..Self::default()
+        };
         for (parent, columns) in levels(current) {
             let mut level = others.remove(&parent).unwrap_or_default();
             for column in columns {
@@ -109,7 +125,9 @@ impl Names {
                     level.remove(&column.name);
                 }
             }
-            names.others.extend((!level.is_empty()).then_some((parent, level)));
+            names
+                .others
+                .extend((!level.is_empty()).then_some((parent, level)));
         }
         Ok(names)
     }
@@ -117,12 +135,19 @@ impl Names {
     /// Finds a field among the columns of the struct `parent`. The search begins at `first`.
     #[inline]
     pub(crate) fn find(&self, parent: i32, columns: &[Field], name: &str, first: usize) -> Place {
-        if let Some(at) = (first..columns.len()).chain(0..first).find(|at| field_name(&columns[*at]) == name)
+        if let Some(at) = (first..columns.len())
+            .chain(0..first)
+            .find(|at| field_name(&columns[*at]) == name)
         {
             return Place::Column(at);
         }
-        let Some(id) = self.other(parent, name) else { return Place::Unknown };
-        columns.iter().position(|column| column.id == id).map_or(Place::Dropped, Place::Column)
+        let Some(id) = self.other(parent, name) else {
+            return Place::Unknown;
+        };
+        columns
+            .iter()
+            .position(|column| column.id == id)
+            .map_or(Place::Dropped, Place::Column)
     }
 
     /// Whether the field of this name belongs to the column.
@@ -139,12 +164,19 @@ impl Names {
     pub(crate) fn hold_in(&self, own: &Schema, later: &Schema) -> bool {
         let mut known: BTreeMap<(i32, &str), i32> = BTreeMap::new();
         for (parent, columns) in levels(own) {
-            known.extend(columns.iter().map(|column| ((parent, field_name(column)), column.id)));
+            known.extend(
+                columns
+                    .iter()
+                    .map(|column| ((parent, field_name(column)), column.id)),
+            );
         }
         levels(later).into_iter().all(|(parent, columns)| {
             columns.iter().all(|column| {
                 let name = field_name(column);
-                let id = known.get(&(parent, name)).copied().or_else(|| self.other(parent, name));
+                let id = known
+                    .get(&(parent, name))
+                    .copied()
+                    .or_else(|| self.other(parent, name));
                 id.is_none_or(|id| id == column.id)
             })
         })
@@ -154,7 +186,11 @@ impl Names {
     pub(crate) fn add(&mut self, parent: i32, columns: &[Field], name: &str, id: i32) {
         let is_free = |column: &Field| column.name != name && field_name(column) != name;
         if !name.contains('.') && columns.iter().all(is_free) {
-            self.others.entry(parent).or_default().entry(name.to_owned()).or_insert(id);
+            self.others
+                .entry(parent)
+                .or_default()
+                .entry(name.to_owned())
+                .or_insert(id);
         }
     }
 
@@ -190,7 +226,9 @@ impl Names {
     ///
     /// Engines index all columns by their path with dots and without case, so each such path has to be unique.
     pub(crate) fn make_acceptable(&self, columns: &mut [Field]) {
-        let fixed = RESERVED.into_iter().chain(self.partitions.iter().map(String::as_str));
+        let fixed = RESERVED
+            .into_iter()
+            .chain(self.partitions.iter().map(String::as_str));
         let mut taken: BTreeSet<String> = fixed.map(folded).collect();
         note_paths(columns, "", &mut taken);
         rename_new(columns, "", true, &mut taken);
@@ -198,14 +236,22 @@ impl Names {
 }
 
 fn stored_mapping(metadata: &Metadata) -> Result<Vec<Mapped>, Error> {
-    let Some(json) = metadata.properties.get(MAPPING) else { return Ok(Vec::new()) };
-    serde_json::from_str(json)
-        .map_err(|error| Error::halt(format!("the table's property {MAPPING} is no name mapping: {error}")))
+    let Some(json) = metadata.properties.get(MAPPING) else {
+        return Ok(Vec::new());
+    };
+    serde_json::from_str(json).map_err(|error| {
+        Error::halt(format!(
+            "the table's property {MAPPING} is no name mapping: {error}"
+        ))
+    })
 }
 
 /// Returns the columns of the row and of each struct, with the id of that.
 fn levels(schema: &Schema) -> Vec<(i32, &[Field])> {
-    let structs = schema.all_fields().into_iter().filter(|field| matches!(field.of, Type::Struct(_)));
+    let structs = schema
+        .all_fields()
+        .into_iter()
+        .filter(|field| matches!(field.of, Type::Struct(_)));
     [(ROOT, &schema.fields[..])]
         .into_iter()
         .chain(structs.map(|field| (field.id, field.of.parts())))
@@ -228,19 +274,25 @@ fn note_paths(columns: &[Field], prefix: &str, taken: &mut BTreeSet<String>) {
 /// The parts of lists and maps have fixed names, so they are not `renamable`.
 fn rename_new(columns: &mut [Field], prefix: &str, renamable: bool, taken: &mut BTreeSet<String>) {
     // Of `http.status` and the field `status` of a struct `http`, the first is the one to give way.
-    let (dotted, plain): (Vec<_>, Vec<_>) = columns.iter_mut().partition(|column| column.name.contains('.'));
+    let (dotted, plain): (Vec<_>, Vec<_>) = columns
+        .iter_mut()
+        .partition(|column| column.name.contains('.'));
     for column in plain.into_iter().chain(dotted) {
         let has_parts = !matches!(column.of, Type::Primitive(_));
         let is_free = |name: &str| {
             let path = format!("{prefix}{}", folded(name));
             let below = format!("{path}.");
-            let has_paths_below =
-                taken.range(below.clone()..).next().is_some_and(|it| it.starts_with(&below));
+            let has_paths_below = taken
+                .range(below.clone()..)
+                .next()
+                .is_some_and(|it| it.starts_with(&below));
             !(name.is_empty() || taken.contains(&path) || (has_parts && has_paths_below))
         };
         if column.id == 0 && renamable && !is_free(&column.name) {
             let mut numbered = (2_u32..).map(|number| format!("{}_{number}", column.name));
-            let name = numbered.find(|name| is_free(name)).expect("a table has fewer columns than numbers");
+            let name = numbered
+                .find(|name| is_free(name))
+                .expect("a table has fewer columns than numbers");
             column.doc = Some(format!("{FIELD_COMMENT}{}", column.name));
             column.name = name;
         }

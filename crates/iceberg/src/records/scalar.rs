@@ -65,13 +65,15 @@ fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u
             Cell::Double(double(scalar).filter(|it| it.is_nan() || f64::from(*it as f32) == *it)?)
         }
         (P::Boolean, Scalar::Boolean(truth)) => Cell::Boolean(truth),
-        (P::Decimal { precision, scale }, _) => {
-            Cell::Decimal(unscaled(scalar, scale).filter(|it| it.unsigned_abs() < 10_u128.pow(precision))?)
-        }
+        (P::Decimal { precision, scale }, _) => Cell::Decimal(
+            unscaled(scalar, scale).filter(|it| it.unsigned_abs() < 10_u128.pow(precision))?,
+        ),
         (P::String, Scalar::Decimal(number)) if number.scale().unsigned_abs() <= 16_383 => {
             return write_plain(of, Scalar::Text(&number.to_plain_string()), false, out);
         }
-        (P::String, Scalar::Bytes(bytes)) => Cell::Bytes(std::str::from_utf8(bytes).ok()?.as_bytes()),
+        (P::String, Scalar::Bytes(bytes)) => {
+            Cell::Bytes(std::str::from_utf8(bytes).ok()?.as_bytes())
+        }
         (P::Binary | P::Fixed(_), Scalar::Text(text)) if is_json => {
             return write_plain(
                 of,
@@ -82,12 +84,19 @@ fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u
         }
         (P::Binary, Scalar::Text(text)) => Cell::Bytes(text.as_bytes()),
         (P::Binary, Scalar::Bytes(bytes)) => Cell::Bytes(bytes),
-        (P::Fixed(length), Scalar::Bytes(bytes)) if bytes.len() == length as usize => Cell::Bytes(bytes),
+        (P::Fixed(length), Scalar::Bytes(bytes)) if bytes.len() == length as usize => {
+            Cell::Bytes(bytes)
+        }
         (P::Uuid, Scalar::Bytes(bytes)) if bytes.len() == 16 => Cell::Bytes(bytes),
         (P::Uuid, Scalar::Text(text))
             if text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && !text.contains('+') =>
         {
-            return write_plain(of, Scalar::Bytes(&from_hex(&text.replace('-', ""))?), false, out);
+            return write_plain(
+                of,
+                Scalar::Bytes(&from_hex(&text.replace('-', ""))?),
+                false,
+                out,
+            );
         }
         (P::Timestamp | P::Timestamptz, Scalar::Millis(ms)) => Cell::Long(ms.checked_mul(1000)?),
         (P::Date | P::Time | P::Timestamp | P::Timestamptz, Scalar::Text(text)) => {
@@ -104,24 +113,39 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
     let logical = logical::read(typed).ok()?;
     let (kind, value) = match &logical {
         Some(logical) => (logical.kind, &logical.value),
-        None => (typed.schema.map(Kind::of_schema).or(Kind::of_value(typed.value))?, typed.value),
+        None => (
+            typed
+                .schema
+                .map(Kind::of_schema)
+                .or(Kind::of_value(typed.value))?,
+            typed.value,
+        ),
     };
-    let micros = || kind.micros(value).filter(|_| finer_digits(value).is_empty());
+    let micros = || {
+        kind.micros(value)
+            .filter(|_| finer_digits(value).is_empty())
+    };
     let number = match (of, kind) {
-        (Primitive::Date, Kind::Date) if let Value::Int32(days) = value => (*days).max(-i32::MAX).into(),
+        (Primitive::Date, Kind::Date) if let Value::Int32(days) = value => {
+            (*days).max(-i32::MAX).into()
+        }
         (Primitive::Date, Kind::Date) => {
-            i32::try_from(micros().filter(|us| us % DAY_US == 0)? / DAY_US).ok()?.into()
+            i32::try_from(micros().filter(|us| us % DAY_US == 0)? / DAY_US)
+                .ok()?
+                .into()
         }
         (Primitive::Time, Kind::Time) => {
-            let us = value
-                .as_str()
-                .map_or_else(micros, |text| parse_time(text).filter(|_| !text.starts_with('-')));
+            let us = value.as_str().map_or_else(micros, |text| {
+                parse_time(text).filter(|_| !text.starts_with('-'))
+            });
             us.filter(|us| (0..DAY_US).contains(us) && finer_digits(value).is_empty())?
         }
-        (Primitive::Timestamp | Primitive::Timestamptz, Kind::Timestamp | Kind::Instant) => match micros()? {
-            us if us.unsigned_abs() >= INFINITE_US => us.signum() * i64::MAX,
-            us => us,
-        },
+        (Primitive::Timestamp | Primitive::Timestamptz, Kind::Timestamp | Kind::Instant) => {
+            match micros()? {
+                us if us.unsigned_abs() >= INFINITE_US => us.signum() * i64::MAX,
+                us => us,
+            }
+        }
         (Primitive::String, Kind::Date | Kind::Time | Kind::Timestamp | Kind::Instant)
             if value.as_i64().is_some() =>
         {
@@ -131,7 +155,18 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
         _ if logical.as_ref().is_some_and(|it| it.form == Form::Millis) => {
             return write_plain(of, Input::Typed(typed).scalar(), false, out);
         }
-        _ => return write_plain(of, Input::Typed(Typed { schema: None, value }).scalar(), false, out),
+        _ => {
+            return write_plain(
+                of,
+                Input::Typed(Typed {
+                    schema: None,
+                    value,
+                })
+                .scalar(),
+                false,
+                out,
+            );
+        }
     };
     Cell::Long(number).write(out);
     Some(())
@@ -153,11 +188,16 @@ fn integer(scalar: Scalar<'_>) -> Option<i64> {
 pub(super) fn double(scalar: Scalar<'_>) -> Option<f64> {
     match scalar {
         Scalar::Float(number) => Some(number),
-        Scalar::Integer(number) => Some(number as f64).filter(|it| *it as i128 == i128::from(number)),
+        Scalar::Integer(number) => {
+            Some(number as f64).filter(|it| *it as i128 == i128::from(number))
+        }
         Scalar::Digits(digits) => {
             let is_short =
                 digits.len() <= f64::DIGITS as usize && !digits.bytes().any(|it| it | 0x20 == b'e');
-            digits.parse().ok().filter(|_| is_short || Digits::parse(digits).is_some_and(|it| it.fits_f64()))
+            digits
+                .parse()
+                .ok()
+                .filter(|_| is_short || Digits::parse(digits).is_some_and(|it| it.fits_f64()))
         }
         _ => None,
     }
@@ -170,13 +210,20 @@ fn unscaled(scalar: Scalar<'_>, scale: u32) -> Option<i128> {
         Scalar::Digits(text) | Scalar::Text(text) if text.len() <= 4 * PRECISION_MAX as usize => {
             // The check keeps a huge exponent from becoming that many digits.
             Digits::parse(text).filter(|it| it.scale().abs() <= PRECISION_MAX.into())?;
-            let number =
-                text.parse::<Decimal>().ok().filter(|it| it.scale().unsigned_abs() <= 8 * PRECISION_MAX)?;
+            let number = text
+                .parse::<Decimal>()
+                .ok()
+                .filter(|it| it.scale().unsigned_abs() <= 8 * PRECISION_MAX)?;
             return number.with_scale(scale as i32)?.unscaled().try_into().ok();
         }
         _ => return None,
     };
-    let factor = 10_i128.checked_pow((i64::from(scale) - own_scale).unsigned_abs().try_into().ok()?)?;
+    let factor = 10_i128.checked_pow(
+        (i64::from(scale) - own_scale)
+            .unsigned_abs()
+            .try_into()
+            .ok()?,
+    )?;
     if own_scale <= scale.into() {
         number.checked_mul(factor)
     } else {
@@ -187,9 +234,14 @@ fn unscaled(scalar: Scalar<'_>, scale: u32) -> Option<i128> {
 /// Reads ISO 8601. A text has an offset if and only if its column is a `timestamptz`.
 fn iso_time(of: Primitive, text: &str) -> Option<i64> {
     let whole_micros = |ns: i128| (ns % 1000 == 0).then_some((ns / 1000) as i64);
-    let is_local = |time: &str| time.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte));
-    let since_epoch =
-        |time: jiff::civil::DateTime| time.duration_since(jiff::civil::date(1970, 1, 1).into()).as_nanos();
+    let is_local = |time: &str| {
+        time.bytes()
+            .all(|byte| byte.is_ascii_digit() || b":.".contains(&byte))
+    };
+    let since_epoch = |time: jiff::civil::DateTime| {
+        time.duration_since(jiff::civil::date(1970, 1, 1).into())
+            .as_nanos()
+    };
     // The parser would read a leap second as the second before it.
     if text.contains(":60") {
         return None;
@@ -198,15 +250,23 @@ fn iso_time(of: Primitive, text: &str) -> Option<i64> {
         Primitive::Timestamptz => {
             // The library's moments end a day before its dates, and 9999-12-31 often stands for "never".
             let pieces = jiff::fmt::temporal::Pieces::parse(text).ok()?;
-            let offset_ns = pieces.to_numeric_offset()?.duration_since(jiff::tz::Offset::UTC).as_nanos();
+            let offset_ns = pieces
+                .to_numeric_offset()?
+                .duration_since(jiff::tz::Offset::UTC)
+                .as_nanos();
             whole_micros(since_epoch(pieces.date().to_datetime(pieces.time()?)) - offset_ns)
         }
-        Primitive::Timestamp if is_local(text.get(11..)?) => whole_micros(since_epoch(text.parse().ok()?)),
-        Primitive::Date if text.len() == 10 => {
-            Some(whole_micros(since_epoch(text.parse::<jiff::civil::Date>().ok()?.into()))? / DAY_US)
+        Primitive::Timestamp if is_local(text.get(11..)?) => {
+            whole_micros(since_epoch(text.parse().ok()?))
         }
+        Primitive::Date if text.len() == 10 => Some(
+            whole_micros(since_epoch(text.parse::<jiff::civil::Date>().ok()?.into()))? / DAY_US,
+        ),
         Primitive::Time if is_local(text) && text.contains(':') => whole_micros(
-            text.parse::<jiff::civil::Time>().ok()?.duration_since(jiff::civil::Time::MIN).as_nanos(),
+            text.parse::<jiff::civil::Time>()
+                .ok()?
+                .duration_since(jiff::civil::Time::MIN)
+                .as_nanos(),
         ),
         _ => None,
     }

@@ -36,10 +36,17 @@ pub(crate) struct Shape {
 impl Shape {
     /// Returns the shape of a table that does not exist yet.
     pub(crate) fn empty(declared: &Arc<Declared>) -> Self {
-        Self { declared: Arc::clone(declared), ..Self::default() }
+        Self {
+            declared: Arc::clone(declared),
+            ..Self::default()
+        }
     }
 
-    pub(crate) fn of(metadata: &Metadata, topic: &str, declared: &Arc<Declared>) -> Result<Self, Error> {
+    pub(crate) fn of(
+        metadata: &Metadata,
+        topic: &str,
+        declared: &Arc<Declared>,
+    ) -> Result<Self, Error> {
         let mut shape = Self {
             schema: metadata.schema().clone(),
             names: Names::of(metadata)?,
@@ -52,7 +59,12 @@ impl Shape {
     }
 
     /// Returns the column of a field of the struct `parent`.
-    pub(crate) fn column<'c>(&self, parent: i32, columns: &'c [Field], name: &str) -> Option<&'c Field> {
+    pub(crate) fn column<'c>(
+        &self,
+        parent: i32,
+        columns: &'c [Field],
+        name: &str,
+    ) -> Option<&'c Field> {
         match self.names.find(parent, columns, name, 0) {
             Place::Column(at) => Some(&columns[at]),
             Place::Dropped | Place::Unknown => None,
@@ -65,13 +77,18 @@ impl Shape {
         let mut unread = vec![(ROOT, &self.schema.fields[..], &self.declared.columns[..])];
         while let Some((parent, columns, declared)) = unread.pop() {
             for wanted in declared {
-                let Some(column) = self.column(parent, columns, &wanted.name) else { continue };
+                let Some(column) = self.column(parent, columns, &wanted.name) else {
+                    continue;
+                };
                 ids.extend((column.of == wanted.of).then_some(column.id));
                 unread.push((column.id, column.of.parts(), wanted.of.parts()));
             }
         }
-        let rescue =
-            self.declared.rescue.as_ref().and_then(|name| self.column(ROOT, &self.schema.fields, name));
+        let rescue = self
+            .declared
+            .rescue
+            .as_ref()
+            .and_then(|name| self.column(ROOT, &self.schema.fields, name));
         (self.rescue_id, self.declared_ids) = (rescue.map(|column| column.id), ids);
     }
 }

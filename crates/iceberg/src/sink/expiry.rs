@@ -50,25 +50,45 @@ impl Expiry {
                 ..Reading::default()
             },
             // The table has no rows of it, or an operator has set its offset.
-            None => Reading { caught_up_ms: crate::now_ms(), ..Reading::default() },
+            None => Reading {
+                caught_up_ms: crate::now_ms(),
+                ..Reading::default()
+            },
         };
-        let (partitions, now) = (partitions.map(|it| (it, reading(it))).collect(), Instant::now());
-        Self { partitions, retention: None, stepped: now, steady_since: now }
+        let (partitions, now) = (
+            partitions.map(|it| (it, reading(it))).collect(),
+            Instant::now(),
+        );
+        Self {
+            partitions,
+            retention: None,
+            stepped: now,
+            steady_since: now,
+        }
     }
 
     /// Takes the records of one partition that follow its `position`.
     pub(super) fn on_records(&mut self, position: i64, records: &[SinkRecord]) {
-        let Some((first, last)) = records.first().zip(records.last()) else { return };
+        let Some((first, last)) = records.first().zip(records.last()) else {
+            return;
+        };
         let reading = self.partitions.entry(last.original_partition).or_default();
         // A partition that was idle has no tombstone before its first new record.
         if let Some(first_ms) = first.timestamp_ms.filter(|_| first.offset == position) {
             reading.caught_up_ms = reading.caught_up_ms.max(first_ms.min(crate::now_ms()));
         }
-        (reading.count, reading.last_ms) = (reading.count + records.len() as i64, last.timestamp_ms);
+        (reading.count, reading.last_ms) =
+            (reading.count + records.len() as i64, last.timestamp_ms);
     }
 
     /// Takes a partition's move from its `last` position. `end` is its high watermark.
-    pub(super) fn on_position(&mut self, partition: i32, last: Option<i64>, position: i64, end: Option<i64>) {
+    pub(super) fn on_position(
+        &mut self,
+        partition: i32,
+        last: Option<i64>,
+        position: i64,
+        end: Option<i64>,
+    ) {
         let (now, now_ms) = (Instant::now(), crate::now_ms());
         if now - std::mem::replace(&mut self.stepped, now) > PAUSE_MIN {
             self.steady_since = now;
@@ -79,9 +99,16 @@ impl Expiry {
             let age = Duration::from_millis((now_ms - reading.caught_up_ms).max(0) as u64);
             reading.hole.get_or_insert(Hole { from, age });
         }
-        let is_at_end = now - self.steady_since > PAUSE_MIN && end.is_some_and(|end| position >= end);
-        let reached_ms = reading.last_ms.take().map_or(0, |last_ms| last_ms.min(now_ms));
-        reading.caught_up_ms = reading.caught_up_ms.max(if is_at_end { now_ms } else { reached_ms });
+        let is_at_end =
+            now - self.steady_since > PAUSE_MIN && end.is_some_and(|end| position >= end);
+        let reached_ms = reading
+            .last_ms
+            .take()
+            .map_or(0, |last_ms| last_ms.min(now_ms));
+        reading.caught_up_ms =
+            reading
+                .caught_up_ms
+                .max(if is_at_end { now_ms } else { reached_ms });
     }
 
     /// Judges the holes, and adds the findings to the witnesses of the next commit.
@@ -91,23 +118,38 @@ impl Expiry {
         target: &Target,
         witnesses: &mut BTreeMap<i32, Witness>,
     ) {
-        let has_holes = self.partitions.values().any(|reading| reading.hole.is_some());
-        if has_holes && self.retention.is_none_or(|(_, asked)| asked.elapsed() > CHECK_INTERVAL) {
+        let has_holes = self
+            .partitions
+            .values()
+            .any(|reading| reading.hole.is_some());
+        if has_holes
+            && self
+                .retention
+                .is_none_or(|(_, asked)| asked.elapsed() > CHECK_INTERVAL)
+        {
             // Without the right to see the settings, the topic may be compacted with Kafka's default.
-            let retention = context.tombstone_retention(&target.topic).await.unwrap_or(Some(TOMBSTONE_AGE));
+            let retention = context
+                .tombstone_retention(&target.topic)
+                .await
+                .unwrap_or(Some(TOMBSTONE_AGE));
             self.retention = Some((retention, Instant::now()));
         }
         let retention = self.retention.and_then(|(retention, _)| retention);
         for (partition, reading) in &mut self.partitions {
-            let hole = reading.hole.take().filter(|hole| retention.is_some_and(|it| hole.age > it));
+            let hole = reading
+                .hole
+                .take()
+                .filter(|hole| retention.is_some_and(|it| hole.age > it));
             reading.missed_from = reading.missed_from.or(hole.map(|hole| hole.from));
             if let Some(witness) = witnesses.get_mut(partition) {
                 (witness.caught_up_ms, witness.missed_from) =
                     (Some(reading.caught_up_ms), reading.missed_from);
             }
         }
-        if let Some((partition, offset)) =
-            self.partitions.iter().find_map(|(it, of)| Some((it, of.missed_from?)))
+        if let Some((partition, offset)) = self
+            .partitions
+            .iter()
+            .find_map(|(it, of)| Some((it, of.missed_from?)))
         {
             let (table, topic) = (&target.name, &target.topic);
             let message = format!(
@@ -115,7 +157,9 @@ impl Expiry {
                  {topic}-{partition} lacks records after offset {offset}, which may have been tombstones. Run klamm \
                  table rebuild {topic}"
             );
-            context.warnings().set(&format!("tombstones of {topic}"), &message);
+            context
+                .warnings()
+                .set(&format!("tombstones of {topic}"), &message);
         }
     }
 }

@@ -93,11 +93,17 @@ impl Feed {
     }
 
     pub(super) fn partition(&self, partition: i32) -> TopicPartition {
-        TopicPartition { topic: self.target.topic.as_str().into(), partition }
+        TopicPartition {
+            topic: self.target.topic.as_str().into(),
+            partition,
+        }
     }
 
     pub(super) fn assigned(&self) -> Vec<TopicPartition> {
-        self.partitions.iter().map(|it| self.partition(*it)).collect()
+        self.partitions
+            .iter()
+            .map(|it| self.partition(*it))
+            .collect()
     }
 
     pub(super) fn rewind(&mut self) {
@@ -132,7 +138,8 @@ impl Feed {
         self.note_records(records);
         while let (Some(rows), [record, rest @ ..]) = (&mut self.rows, records) {
             let start = self.settings.start_offsets.get(&record.original_partition);
-            if self.resume.is_repeated(record)? || start.is_some_and(|start| record.offset < *start) {
+            if self.resume.is_repeated(record)? || start.is_some_and(|start| record.offset < *start)
+            {
                 records = rest;
                 continue;
             }
@@ -169,13 +176,18 @@ impl Feed {
     /// without topic ids.
     fn has_gone_back(&self, records: &[SinkRecord]) -> bool {
         let is_behind = |partition: i32, offset: i64| {
-            !self.resume.is_checking(partition) && self.span.to.get(&partition).is_some_and(|to| offset < *to)
+            !self.resume.is_checking(partition)
+                && self.span.to.get(&partition).is_some_and(|to| offset < *to)
         };
         let runs = records.chunk_by(|a, b| a.original_partition == b.original_partition);
         let firsts = runs.map(|run| (run[0].original_partition, run[0].offset));
-        let positions =
-            self.assigned().into_iter().filter_map(|it| Some((it.partition, self.context.position(&it)?)));
-        firsts.chain(positions).any(|(partition, offset)| is_behind(partition, offset))
+        let positions = self
+            .assigned()
+            .into_iter()
+            .filter_map(|it| Some((it.partition, self.context.position(&it)?)));
+        firsts
+            .chain(positions)
+            .any(|(partition, offset)| is_behind(partition, offset))
     }
 
     /// Notes the oldest timestamp, and each partition's last record. A rewind forgets both.
@@ -189,28 +201,38 @@ impl Feed {
             let new = &records[records.partition_point(|record| record.offset < next)..];
             let timestamps = new.iter().filter_map(|record| record.timestamp_ms);
             self.waiting_since_ms[1] = timestamps.chain(self.waiting_since_ms[1]).min();
-            self.span.witnesses.extend(new.last().map(|record| (partition, resume::witness(record))));
-            self.expiry.iter_mut().for_each(|expiry| expiry.on_records(next, new));
+            self.span.witnesses.extend(
+                new.last()
+                    .map(|record| (partition, resume::witness(record))),
+            );
+            self.expiry
+                .iter_mut()
+                .for_each(|expiry| expiry.on_records(next, new));
         }
     }
 
     /// Warns once, since each change of a warning is logged.
     fn warn_of_rescue(&mut self, reason: &Error) {
         if !std::mem::replace(&mut self.has_rescued, true) {
-            let (table, column) =
-                (&self.target.name, self.settings.declared.rescue.as_deref().unwrap_or_default());
-            let message =
-                format!("the table {table} has values in its column {column}, such as for {reason}");
-            self.context.warnings().set(&format!("rescue of {}", self.target.topic), &message);
+            let (table, column) = (
+                &self.target.name,
+                self.settings.declared.rescue.as_deref().unwrap_or_default(),
+            );
+            let message = format!(
+                "the table {table} has values in its column {column}, such as for {reason}"
+            );
+            self.context
+                .warnings()
+                .set(&format!("rescue of {}", self.target.topic), &message);
         }
     }
 
     /// Names the rescue column in the error of a field that it would have taken.
     fn with_advice(&self, error: Error) -> Error {
         match self.settings.declared.rescue.is_none() && error.message().ends_with(CANNOT_HOLD) {
-            true => {
-                Error::data(format!("{error}. The setting rescue.column keeps such values with their rows"))
-            }
+            true => Error::data(format!(
+                "{error}. The setting rescue.column keeps such values with their rows"
+            )),
             false => error,
         }
     }
@@ -226,15 +248,18 @@ impl Feed {
                 && self.resume.on_position(&self.context, partition, position)
             {
                 let last = self.span.to.insert(number, position);
-                self.expiry.iter_mut().for_each(|expiry| expiry.on_position(number, last, position, end));
+                self.expiry
+                    .iter_mut()
+                    .for_each(|expiry| expiry.on_position(number, last, position, end));
             }
         }
     }
 
     /// Reads the partitions whose place is known, if the buffer has room, and pauses the others.
     pub(super) fn steer(&self, has_room: bool) {
-        let is_read =
-            |it: &TopicPartition| has_room && self.rows.is_some() && !self.resume.is_locating(it.partition);
+        let is_read = |it: &TopicPartition| {
+            has_room && self.rows.is_some() && !self.resume.is_locating(it.partition)
+        };
         let (read, paused): (Vec<_>, Vec<_>) = self.assigned().into_iter().partition(is_read);
         self.context.resume(&read);
         self.context.pause(&paused);
@@ -250,10 +275,16 @@ impl Feed {
 
     /// Takes the outcome of the job, if that ends within `patience`.
     pub(super) async fn collect(&mut self, patience: Duration) -> Result<(), Error> {
-        let Some(job) = self.job.as_mut().filter(|job| job.is_done() || !patience.is_zero()) else {
+        let Some(job) = self
+            .job
+            .as_mut()
+            .filter(|job| job.is_done() || !patience.is_zero())
+        else {
             return Ok(());
         };
-        let Ok(ended) = tokio::time::timeout(patience, job.outcome()).await else { return Ok(()) };
+        let Ok(ended) = tokio::time::timeout(patience, job.outcome()).await else {
+            return Ok(());
+        };
         (self.job, self.job_memory) = (None, 0);
         let (writer, outcome) = ended?;
         self.figures = self.writer.insert(writer).figures();
@@ -261,7 +292,11 @@ impl Feed {
         match outcome {
             Err(error) => return self.recover(error),
             Ok(_) if self.is_job_stale => {}
-            Ok(Done::Loaded { columns, mark, unmet }) => {
+            Ok(Done::Loaded {
+                columns,
+                mark,
+                unmet,
+            }) => {
                 let subject = format!("settings of {}", self.target.topic);
                 match unmet {
                     Some(message) => self.context.warnings().set(&subject, &message),
@@ -276,7 +311,8 @@ impl Feed {
             Ok(Done::Written(Progress::Staged)) => {}
             Ok(Done::Written(Progress::Outdated)) => self.rewind(),
             Ok(Done::Written(Progress::Committed(offsets))) => {
-                self.rejected.retain(|(it, offset)| offsets.get(it).is_some_and(|next| offset >= next));
+                self.rejected
+                    .retain(|(it, offset)| offsets.get(it).is_some_and(|next| offset >= next));
                 self.span.from.extend(offsets);
                 self.waiting_since_ms[0] = None;
                 self.context.request_commit();
@@ -290,7 +326,11 @@ impl Feed {
     fn warn_of_clock(&self) {
         let (table, topic) = (&self.target.name, &self.target.topic);
         let subject = format!("clock of {topic}");
-        if self.figures.commit_ms.is_none_or(|ms| ms - crate::now_ms() < CLOCK_SKEW_MAX.as_millis() as i64) {
+        if self
+            .figures
+            .commit_ms
+            .is_none_or(|ms| ms - crate::now_ms() < CLOCK_SKEW_MAX.as_millis() as i64)
+        {
             return self.context.warnings().clear(&subject);
         }
         let message = format!(
@@ -307,20 +347,30 @@ impl Feed {
                 "the table {} has a key, and mode=append neither replaces nor deletes its rows; set mode=upsert",
                 self.target.name
             );
-            self.context.warnings().set(&format!("mode of {}", self.target.topic), &message);
+            self.context
+                .warnings()
+                .set(&format!("mode of {}", self.target.topic), &message);
         }
     }
 
     fn go_on(&mut self, columns: Option<Arc<Columns>>, mark: Mark, epoch_ends: &Offsets) {
         self.warn_of_appends(columns.as_deref());
         self.resume = Resume::begin(&self.context, self.assigned(), &mark, epoch_ends);
-        self.expiry =
-            self.settings.shaping.is_upsert.then(|| Expiry::new(&mark, self.partitions.iter().copied()));
-        let (topic, mut offsets, mut witnesses) = (&self.target.topic, mark.offsets, mark.witnesses);
+        self.expiry = self
+            .settings
+            .shaping
+            .is_upsert
+            .then(|| Expiry::new(&mark, self.partitions.iter().copied()));
+        let (topic, mut offsets, mut witnesses) =
+            (&self.target.topic, mark.offsets, mark.witnesses);
         witnesses.retain(|partition, _| self.partitions.contains(partition));
         offsets.retain(|partition, _| self.partitions.contains(partition));
-        self.span =
-            Span { topic_id: self.context.topic_id(topic), from: offsets.clone(), to: offsets, witnesses };
+        self.span = Span {
+            topic_id: self.context.topic_id(topic),
+            from: offsets.clone(),
+            to: offsets,
+            witnesses,
+        };
         self.rows = Some(Rows::new(Arc::clone(&self.settings), topic, columns));
         self.waiting_since_ms = [None; 2];
         self.load_due = Instant::now() + CHECK_INTERVAL;
@@ -330,9 +380,14 @@ impl Feed {
     /// Starts the job that is due, if none runs.
     pub(super) async fn advance(&mut self) -> Result<(), Error> {
         if let Some(expiry) = &mut self.expiry {
-            expiry.judge(&self.context, &self.target, &mut self.span.witnesses).await;
+            expiry
+                .judge(&self.context, &self.target, &mut self.span.witnesses)
+                .await;
         }
-        let has_table = self.rows.as_ref().is_some_and(|rows| rows.columns.is_some());
+        let has_table = self
+            .rows
+            .as_ref()
+            .is_some_and(|rows| rows.columns.is_some());
         match () {
             () if self.is_busy() || self.partitions.is_empty() => {}
             () if has_table && self.span.from != self.span.to => {
@@ -341,7 +396,9 @@ impl Feed {
                 }
             }
             () if Instant::now() < self.load_due => {}
-            () if self.rows.is_none() => return self.load().await.or_else(|error| self.recover(error)),
+            () if self.rows.is_none() => {
+                return self.load().await.or_else(|error| self.recover(error));
+            }
             () => {
                 self.load_due = Instant::now() + CHECK_INTERVAL;
                 self.waiting_since_ms = [None; 2];
@@ -354,8 +411,14 @@ impl Feed {
     async fn load(&mut self) -> Result<(), Error> {
         // The group has only offsets that the table had, so it remembers a table that is gone.
         let consumed = self.context.committed_offsets(&self.assigned()).await?;
-        let (target, topic_id) = (self.target.clone(), self.context.topic_id(&self.target.topic));
-        let (is_own_table, settings) = (self.settings.has_table_for_each_topic(), Arc::clone(&self.settings));
+        let (target, topic_id) = (
+            self.target.clone(),
+            self.context.topic_id(&self.target.topic),
+        );
+        let (is_own_table, settings) = (
+            self.settings.has_table_for_each_topic(),
+            Arc::clone(&self.settings),
+        );
         self.start(move |writer| {
             let table = writer.load()?;
             let mark = table.map(|it| it.mark()).transpose()?.unwrap_or_default();
@@ -384,12 +447,19 @@ impl Feed {
 
     /// Hands the rows to a job. The feed must not be busy.
     pub(super) fn write(&mut self) {
-        let Some((columns, rows)) = self.rows.as_mut().and_then(|rows| Some((rows.columns.clone()?, rows)))
+        let Some((columns, rows)) = self
+            .rows
+            .as_mut()
+            .and_then(|rows| Some((rows.columns.clone()?, rows)))
         else {
             return;
         };
         self.job_memory = rows.memory;
-        let (batch, span, is_due) = (rows.take(), self.span.clone(), Instant::now() >= self.commit_due);
+        let (batch, span, is_due) = (
+            rows.take(),
+            self.span.clone(),
+            Instant::now() >= self.commit_due,
+        );
         if is_due {
             self.commit_due = Instant::now() + self.settings.commit_interval;
         }
@@ -401,7 +471,11 @@ impl Feed {
                           With unavailable.values=null the row gets null there";
             waiter.wait(context.reject(record, Error::data(reason)))
         };
-        self.start(move |writer| writer.write(batch, &columns, span, is_due, &reject).map(Done::Written));
+        self.start(move |writer| {
+            writer
+                .write(batch, &columns, span, is_due, &reject)
+                .map(Done::Written)
+        });
     }
 
     fn start(&mut self, work: impl FnOnce(&mut Writer) -> Result<Done, Error> + Send + 'static) {
@@ -417,11 +491,17 @@ impl Feed {
     pub(super) fn facts(&self) -> Value {
         let lag = |it: &i32| {
             Some(
-                (self.context.high_watermark(&self.partition(*it))? - self.span.from.get(it).unwrap_or(&0))
-                    .max(0),
+                (self.context.high_watermark(&self.partition(*it))?
+                    - self.span.from.get(it).unwrap_or(&0))
+                .max(0),
             )
         };
-        let Figures { rows, files, bytes, commit_ms } = self.figures;
+        let Figures {
+            rows,
+            files,
+            bytes,
+            commit_ms,
+        } = self.figures;
         json!({
             "topic": self.target.topic,
             "table": self.target.name.to_string(),

@@ -13,7 +13,9 @@ mod unmet;
 use std::collections::BTreeMap;
 
 use klamm_connect_api::config::{self, Config, ConfigDef, Report};
-use klamm_connect_api::{Error, Plugin, Problem, SinkConnector, SinkConnectorContext, TopicPartition};
+use klamm_connect_api::{
+    Error, Plugin, Problem, SinkConnector, SinkConnectorContext, TopicPartition,
+};
 
 use self::settings::Settings;
 pub use self::settings::table_name;
@@ -54,7 +56,9 @@ impl SinkConnector for Connector {
         let topics = named_topics(&config)?.into_iter().map(|topic| (topic, ()));
         let check = |settings: &Settings, target: &Target, ()| {
             let mut table = None;
-            let Some(table) = target.reload(&mut table)? else { return Ok(None) };
+            let Some(table) = target.reload(&mut table)? else {
+                return Ok(None);
+            };
             table.manifests()?;
             unmet::settings(settings, table)
         };
@@ -68,14 +72,24 @@ impl SinkConnector for Connector {
     ) -> Result<bool, Error> {
         let mut topics: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for (partition, offset) in offsets {
-            topics.entry(partition.topic.to_string()).or_default().push((partition.partition, *offset));
+            topics
+                .entry(partition.topic.to_string())
+                .or_default()
+                .push((partition.partition, *offset));
         }
         let set = |_: &Settings, target: &Target, offsets: Vec<(i32, Option<i64>)>| {
             let change = |mark: &mut Mark| {
-                mark.offsets.retain(|partition, _| offsets.iter().all(|(it, _)| it != partition));
-                mark.offsets.extend(offsets.iter().filter_map(|(it, offset)| Some((*it, (*offset)?))));
+                mark.offsets
+                    .retain(|partition, _| offsets.iter().all(|(it, _)| it != partition));
+                mark.offsets.extend(
+                    offsets
+                        .iter()
+                        .filter_map(|(it, offset)| Some((*it, (*offset)?))),
+                );
             };
-            if !change_mark(target, &change)? && offsets.iter().any(|(_, it)| it.is_some_and(|it| it > 0)) {
+            if !change_mark(target, &change)?
+                && offsets.iter().any(|(_, it)| it.is_some_and(|it| it > 0))
+            {
                 return Err(Error::new(format!(
                     "the offsets are kept in the table {}, which does not exist",
                     target.name
@@ -83,7 +97,9 @@ impl SinkConnector for Connector {
             }
             Ok(())
         };
-        for_each_table(&Config::new(Self::config(), settings.clone())?, topics, set).await.map(|_| true)
+        for_each_table(&Config::new(Self::config(), settings.clone())?, topics, set)
+            .await
+            .map(|_| true)
     }
 
     async fn reset_offsets(settings: &config::Settings) -> Result<(), Error> {
@@ -98,7 +114,9 @@ impl SinkConnector for Connector {
 }
 
 fn named_topics(config: &Config) -> Result<Vec<String>, Error> {
-    config.get::<Option<Vec<String>>>("topics").map(Option::unwrap_or_default)
+    config
+        .get::<Option<Vec<String>>>("topics")
+        .map(Option::unwrap_or_default)
 }
 
 async fn for_each_table<T: Send + 'static, R: Send + 'static>(
@@ -108,17 +126,27 @@ async fn for_each_table<T: Send + 'static, R: Send + 'static>(
 ) -> Result<Vec<R>, Error> {
     let (settings, (waiter, _owner)) = (Settings::new(config)?, Waiter::new());
     let catalog = settings.open_catalog(&waiter)?;
-    let each =
-        move |(topic, it): (String, T)| work(&settings, &settings.target(&topic, &catalog, &waiter), it);
-    Job::start(move || topics.into_iter().map(each).collect()).outcome().await?
+    let each = move |(topic, it): (String, T)| {
+        work(&settings, &settings.target(&topic, &catalog, &waiter), it)
+    };
+    Job::start(move || topics.into_iter().map(each).collect())
+        .outcome()
+        .await?
 }
 
 /// Accepts the table as it is, even after a rollback. Returns false if it does not exist.
 fn change_mark(target: &Target, change: &dyn Fn(&mut Mark)) -> Result<bool, Error> {
-    let Some(mut table) = target.open_unchecked()? else { return Ok(false) };
+    let Some(mut table) = target.open_unchecked()? else {
+        return Ok(false);
+    };
     table.commit(Draft::new(false), &mut |table, draft| {
-        let offsets = Mark::stored(&table.metadata, &target.topic).unwrap_or_default().offsets;
-        change(draft.mark.insert(Mark { offsets, ..Mark::default() }));
+        let offsets = Mark::stored(&table.metadata, &target.topic)
+            .unwrap_or_default()
+            .offsets;
+        change(draft.mark.insert(Mark {
+            offsets,
+            ..Mark::default()
+        }));
         Ok(true)
     })
 }

@@ -23,23 +23,45 @@ impl Proposal<'_> {
     /// Returns the columns that the change needs, or `None` if the table has them.
     pub(super) fn wanted(&self) -> Result<Option<Wanted>, Error> {
         let may_grow = self.settings.evolves || self.shape.schema.fields.is_empty();
-        let own = if may_grow { self.own_columns() } else { Ok(Wanted::default()) };
+        let own = if may_grow {
+            self.own_columns()
+        } else {
+            Ok(Wanted::default())
+        };
         let (wanted, changed) = own.and_then(|own| self.tried(own)).or_else(|error| {
             if self.shape.declared.rescue.is_none() {
                 return Err(error);
             }
             // The record's new fields still get columns, unless the table can have no more.
-            let rescuing = |wanted: Wanted| self.tried(Wanted { needs_rescue: true, ..wanted });
-            let growing = self.own_columns().ok().filter(|_| may_grow).and_then(|own| rescuing(own).ok());
+            let rescuing = |wanted: Wanted| {
+                self.tried(Wanted {
+                    needs_rescue: true,
+                    ..wanted
+                })
+            };
+            let growing = self
+                .own_columns()
+                .ok()
+                .filter(|_| may_grow)
+                .and_then(|own| rescuing(own).ok());
             growing
-                .or_else(|| rescuing(Wanted::default()).ok().filter(|_| !self.shape.schema.fields.is_empty()))
+                .or_else(|| {
+                    rescuing(Wanted::default())
+                        .ok()
+                        .filter(|_| !self.shape.schema.fields.is_empty())
+                })
                 .ok_or(error)
         })?;
         if changed == *self.shape {
             return Ok(None);
         }
-        let is_guessed = (!wanted.is_from_schema || self.change.is_document()) && !wanted.found.is_empty();
-        Ok(Some(if is_guessed { self.sampled(wanted) } else { wanted }))
+        let is_guessed =
+            (!wanted.is_from_schema || self.change.is_document()) && !wanted.found.is_empty();
+        Ok(Some(if is_guessed {
+            self.sampled(wanted)
+        } else {
+            wanted
+        }))
     }
 
     fn own_columns(&self) -> Result<Wanted, Error> {
@@ -55,7 +77,8 @@ impl Proposal<'_> {
     /// Returns the columns with the shape that they lead to, if the change fits that.
     fn tried(&self, wanted: Wanted) -> Result<(Wanted, Shape), Error> {
         let changed = wanted.applied_to(self.shape)?;
-        self.change.write(&changed, wanted.needs_rescue, &mut Vec::new())?;
+        self.change
+            .write(&changed, wanted.needs_rescue, &mut Vec::new())?;
         Ok((wanted, changed))
     }
 
@@ -78,7 +101,13 @@ impl Proposal<'_> {
             // Fields that the first record lacks become columns only with a record that fits.
             self.for_later(|other| {
                 if other.has_value() && other.write(&widest, false, &mut Vec::new()).is_ok() {
-                    names.extend(other.columns().unwrap_or_default().into_iter().map(|field| field.name));
+                    names.extend(
+                        other
+                            .columns()
+                            .unwrap_or_default()
+                            .into_iter()
+                            .map(|field| field.name),
+                    );
                 }
             });
         }
@@ -90,8 +119,10 @@ impl Proposal<'_> {
     }
 
     fn for_later(&self, mut visit: impl FnMut(&Change<'_>)) {
-        let (has_events, mut tapes) =
-            (self.shape.has_events.or(Some(self.change.is_event)), Default::default());
+        let (has_events, mut tapes) = (
+            self.shape.has_events.or(Some(self.change.is_event)),
+            Default::default(),
+        );
         for record in self.records.iter().take(SAMPLE_RECORDS).skip(1) {
             if let Ok(Some(other)) = self.settings.shaping.change(record, has_events, &mut tapes) {
                 visit(&other);

@@ -38,12 +38,23 @@ impl Resume {
         let mut checks = BTreeMap::new();
         for partition in partitions {
             let number = partition.partition;
-            match (mark.offsets.get(&number).copied(), mark.witnesses.get(&number).copied()) {
+            match (
+                mark.offsets.get(&number).copied(),
+                mark.witnesses.get(&number).copied(),
+            ) {
                 (Some(next), Some(witness))
                     if (1..=WITNESS_DISTANCE_MAX).contains(&(next - witness.offset)) =>
                 {
                     let epoch_end = epoch_ends.get(&number).copied();
-                    checks.insert(number, Check { witness, next, is_locating: true, epoch_end });
+                    checks.insert(
+                        number,
+                        Check {
+                            witness,
+                            next,
+                            is_locating: true,
+                            epoch_end,
+                        },
+                    );
                     context.seek_to_start(&[partition]);
                 }
                 (Some(next), _) => context.seek([(partition, next)]),
@@ -58,7 +69,9 @@ impl Resume {
     }
 
     pub(super) fn is_locating(&self, partition: i32) -> bool {
-        self.0.get(&partition).is_some_and(|check| check.is_locating)
+        self.0
+            .get(&partition)
+            .is_some_and(|check| check.is_locating)
     }
 
     /// Takes a partition's position. Returns whether that tells how far the task has read.
@@ -69,19 +82,33 @@ impl Resume {
         position: i64,
     ) -> bool {
         let number = partition.partition;
-        let Some(check) = self.0.get_mut(&number) else { return true };
+        let Some(check) = self.0.get_mut(&number) else {
+            return true;
+        };
         if check.is_locating {
             let has_witness = position <= check.witness.offset;
             check.is_locating = false;
             // A broker names the log's start as the end of an epoch that it no longer has.
-            if !has_witness && position <= check.next && check.epoch_end.is_some_and(|end| end <= position) {
+            if !has_witness
+                && position <= check.next
+                && check.epoch_end.is_some_and(|end| end <= position)
+            {
                 let message = format!(
                     "retention has removed the last record that the table has of {partition}, and its leader has \
                      changed or restarted since. If its log was cut then, as by a power cut, the table lacks records"
                 );
-                context.warnings().set(&format!("cut of {}", partition.topic), &message);
+                context
+                    .warnings()
+                    .set(&format!("cut of {}", partition.topic), &message);
             }
-            context.seek([(partition, if has_witness { check.witness.offset } else { check.next })]);
+            context.seek([(
+                partition,
+                if has_witness {
+                    check.witness.offset
+                } else {
+                    check.next
+                },
+            )]);
             return false;
         }
         if position < check.next {
@@ -97,12 +124,25 @@ impl Resume {
     /// come proves nothing, since compaction may have removed it.
     #[inline]
     pub(super) fn is_repeated(&self, record: &SinkRecord) -> Result<bool, Error> {
-        let check = self.0.get(&record.original_partition).filter(|check| record.offset < check.next);
+        let check = self
+            .0
+            .get(&record.original_partition)
+            .filter(|check| record.offset < check.next);
         let Some(check) = check else { return Ok(false) };
         // A mark from before leader epochs were stored has none to compare.
         let leader_epoch = check.witness.leader_epoch.and(record.leader_epoch());
-        let Witness { offset, timestamp_ms, .. } = witness(record);
-        if (Witness { offset, timestamp_ms, leader_epoch, ..check.witness }) == check.witness {
+        let Witness {
+            offset,
+            timestamp_ms,
+            ..
+        } = witness(record);
+        if (Witness {
+            offset,
+            timestamp_ms,
+            leader_epoch,
+            ..check.witness
+        }) == check.witness
+        {
             return Ok(true);
         }
         let (partition, topic) = (record.origin(), &record.original_topic);
@@ -135,8 +175,10 @@ pub(super) async fn check_epochs(
     let epochs: BTreeMap<_, _> = partitions.into_iter().filter_map(epoch).collect();
     let ends = context.epoch_ends(epochs.clone()).await?;
     for (partition, &end) in &ends {
-        if let Some(Witness { offset, .. }) =
-            mark.witnesses.get(&partition.partition).filter(|last| last.offset >= end)
+        if let Some(Witness { offset, .. }) = mark
+            .witnesses
+            .get(&partition.partition)
+            .filter(|last| last.offset >= end)
         {
             return Err(Error::halt(format!(
                 "{partition} has lost the offsets {end} to {offset}, which the table has: its log was cut, and other \
@@ -146,8 +188,14 @@ pub(super) async fn check_epochs(
         }
     }
     // A leader knows the next epoch only once that has begun.
-    let followed =
-        context.epoch_ends(epochs.into_iter().map(|(it, epoch)| (it, epoch + 1)).collect()).await?;
+    let followed = context
+        .epoch_ends(
+            epochs
+                .into_iter()
+                .map(|(it, epoch)| (it, epoch + 1))
+                .collect(),
+        )
+        .await?;
     Ok(ends
         .into_iter()
         .filter(|(it, _)| followed.contains_key(it))

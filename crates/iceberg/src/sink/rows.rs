@@ -72,19 +72,36 @@ impl Rows {
     /// Adds the first of these records. The others help to find the types of new columns.
     pub(super) fn add(&mut self, records: &[SinkRecord]) -> Result<Added, Error> {
         let (settings, record, start) = (&*self.settings, &records[0], self.batch.bytes.len());
-        let has_events = self.columns.as_ref().and_then(|columns| columns.shape.has_events);
-        let Some(change) = settings.shaping.change(record, has_events, &mut self.tapes)? else {
+        let has_events = self
+            .columns
+            .as_ref()
+            .and_then(|columns| columns.shape.has_events);
+        let Some(change) = settings
+            .shaping
+            .change(record, has_events, &mut self.tapes)?
+        else {
             return Ok(Added::Tombstone);
         };
-        let needs = |shape: &Shape| Proposal { settings, shape, change: &change, records }.wanted();
+        let needs = |shape: &Shape| {
+            Proposal {
+                settings,
+                shape,
+                change: &change,
+                records,
+            }
+            .wanted()
+        };
         let Some(Columns { shape, .. }) = self.columns.as_deref() else {
             return match change.is_delete() {
                 true => Ok(Added::Row),
-                false => Ok(Added::Needs(needs(&Shape::empty(&settings.declared))?.unwrap_or_default())),
+                false => Ok(Added::Needs(
+                    needs(&Shape::empty(&settings.declared))?.unwrap_or_default(),
+                )),
             };
         };
         let schemas = change.schemas();
-        let is_same = |known: &[Option<data::Schema>; 2]| known.iter().map(Option::as_ref).eq(schemas);
+        let is_same =
+            |known: &[Option<data::Schema>; 2]| known.iter().map(Option::as_ref).eq(schemas);
         let is_known = change.is_delete() || self.known_schemas.iter().rev().any(is_same);
         let bytes = &mut self.batch.bytes;
         let written = change.write(shape, false, bytes);
@@ -106,38 +123,59 @@ impl Rows {
             Err(reason) => {
                 bytes.truncate(start);
                 (
-                    change.write(shape, true, bytes).inspect_err(|_| bytes.truncate(start))?,
+                    change
+                        .write(shape, true, bytes)
+                        .inspect_err(|_| bytes.truncate(start))?,
                     Added::Rescued(reason),
                 )
             }
         };
         if settings.shaping.is_upsert {
-            self.origin.stamp(record.original_partition, record.timestamp_ms).write(bytes);
+            self.origin
+                .stamp(record.original_partition, record.timestamp_ms)
+                .write(bytes);
         }
         if !is_known {
-            self.known_schemas.drain(..self.known_schemas.len().saturating_sub(SCHEMAS_MAX));
+            self.known_schemas
+                .drain(..self.known_schemas.len().saturating_sub(SCHEMAS_MAX));
             self.known_schemas.push(schemas.map(|it| it.cloned()));
         }
         if has_unchanged {
             self.memory += record.value.value.memory_size();
-            self.batch.unchanged.insert(self.batch.rows.len(), record.clone());
+            self.batch
+                .unchanged
+                .insert(self.batch.rows.len(), record.clone());
         }
         let end = u32::try_from(self.batch.bytes.len())
             .map_err(|_| Error::new("a batch has more than 4 GiB; lower buffer.bytes"))?;
-        self.batch.rows.push(Row { place: start as u32..end, is_delete: change.is_delete() });
-        self.memory += end as usize - start + ROW_OVERHEAD * if settings.shaping.is_upsert { 3 } else { 1 };
+        self.batch.rows.push(Row {
+            place: start as u32..end,
+            is_delete: change.is_delete(),
+        });
+        self.memory +=
+            end as usize - start + ROW_OVERHEAD * if settings.shaping.is_upsert { 3 } else { 1 };
         Ok(added)
     }
 
     /// Creates or changes the table, and returns its columns. Other tasks may do the same at the same time.
-    pub(super) async fn prepare_table(&self, target: &Target, wanted: Wanted) -> Result<Arc<Columns>, Error> {
-        let (settings, target, known) = (Arc::clone(&self.settings), target.clone(), self.columns.clone());
+    pub(super) async fn prepare_table(
+        &self,
+        target: &Target,
+        wanted: Wanted,
+    ) -> Result<Arc<Columns>, Error> {
+        let (settings, target, known) = (
+            Arc::clone(&self.settings),
+            target.clone(),
+            self.columns.clone(),
+        );
         let work = move || {
             let mut table = None;
             for _ in 0..SCHEMA_ATTEMPTS {
                 let found = target.reload(&mut table)?;
                 if known.as_ref().is_some_and(|known| {
-                    found.as_ref().is_none_or(|it| it.metadata.table_uuid != known.table_uuid)
+                    found
+                        .as_ref()
+                        .is_none_or(|it| it.metadata.table_uuid != known.table_uuid)
                 }) {
                     return Err(target.gone());
                 }
@@ -147,7 +185,10 @@ impl Rows {
                 };
                 // The record is tried again on a shape that is new to this task, since it may not fit that one.
                 let present = Columns::of(table, &settings.declared)?;
-                if known.as_ref().is_none_or(|known| known.shape != present.shape) {
+                if known
+                    .as_ref()
+                    .is_none_or(|known| known.shape != present.shape)
+                {
                     return Ok(present);
                 }
                 let Shape { schema, names, .. } = wanted.applied_to(&present.shape)?;
@@ -159,7 +200,10 @@ impl Rows {
                     }
                 }
             }
-            Err(Error::retriable(format!("the table {} could not be created or changed", target.name)))
+            Err(Error::retriable(format!(
+                "the table {} could not be created or changed",
+                target.name
+            )))
         };
         Job::start(work).outcome().await?
     }
@@ -169,13 +213,29 @@ fn create(settings: &Settings, target: &Target, wanted: &Wanted) -> Result<(), E
     let schema = wanted.applied_to(&Shape::empty(&settings.declared))?.schema;
     let mut properties = settings.table_properties();
     if settings.shaping.is_upsert {
-        properties.insert(envelope::property(&target.topic), wanted.is_event.to_string());
+        properties.insert(
+            envelope::property(&target.topic),
+            wanted.is_event.to_string(),
+        );
     }
-    let (partition_spec, location) =
-        (declared::spec(&settings.partitioning, &schema)?, settings.location(&target.name));
-    target.catalog.create(&target.name, &NewTable { schema, partition_spec, location, properties })?;
+    let (partition_spec, location) = (
+        declared::spec(&settings.partitioning, &schema)?,
+        settings.location(&target.name),
+    );
+    target.catalog.create(
+        &target.name,
+        &NewTable {
+            schema,
+            partition_spec,
+            location,
+            properties,
+        },
+    )?;
     // The name mapping needs the columns' ids, which the catalog chooses. A writer that comes first has set it.
-    let Some(mut table) = target.open_unchecked()? else { return Ok(()) };
-    let Shape { schema, names, .. } = Shape::of(&table.metadata, &target.topic, &settings.declared)?;
+    let Some(mut table) = target.open_unchecked()? else {
+        return Ok(());
+    };
+    let Shape { schema, names, .. } =
+        Shape::of(&table.metadata, &target.topic, &settings.declared)?;
     table.set_schema(schema, &names).map(drop)
 }

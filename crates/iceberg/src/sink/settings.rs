@@ -21,8 +21,12 @@ use crate::waiter::Waiter;
 const TOPIC: &str = "${topic}";
 
 pub(super) const RULES: &[NameRule] = &[
-    NameRule::ignored(&["iceberg.catalog.type"], Harm::Misleads, "only REST catalogs are supported")
-        .unless_is(&["rest"]),
+    NameRule::ignored(
+        &["iceberg.catalog.type"],
+        Harm::Misleads,
+        "only REST catalogs are supported",
+    )
+    .unless_is(&["rest"]),
     NameRule::ignored(
         &["iceberg.tables", "iceberg.tables.*", "iceberg.table.*"],
         Harm::Misleads,
@@ -49,11 +53,15 @@ pub(super) const RULES: &[NameRule] = &[
 ];
 
 /// The properties of a new table, unless `table.property.*` has others.
-const TABLE_DEFAULTS: [(&str, &str); 2] =
-    [("format-version", "2"), ("write.target-file-size-bytes", "134217728")];
+const TABLE_DEFAULTS: [(&str, &str); 2] = [
+    ("format-version", "2"),
+    ("write.target-file-size-bytes", "134217728"),
+];
 /// Further ones, unless the catalog removes files itself.
-const UPKEEP_DEFAULTS: [(&str, &str); 2] =
-    [("write.metadata.delete-after-commit.enabled", "true"), ("write.metadata.previous-versions-max", "10")];
+const UPKEEP_DEFAULTS: [(&str, &str); 2] = [
+    ("write.metadata.delete-after-commit.enabled", "true"),
+    ("write.metadata.previous-versions-max", "10"),
+];
 
 pub(crate) struct Settings {
     catalog: Properties,
@@ -81,9 +89,12 @@ pub(crate) struct Settings {
 pub(super) fn definition() -> ConfigDef {
     let text = |name: &str, doc: &str| Setting::string(name).optional().doc(doc);
     let format = |part: &str| {
-        let setting =
-            Setting::string(format!("{part}.format")).default("converted").one_of(&["converted", "json"]);
-        setting.doc(format!("json parses the {part}'s bytes or text as JSON, with exact numbers."))
+        let setting = Setting::string(format!("{part}.format"))
+            .default("converted")
+            .one_of(&["converted", "json"]);
+        setting.doc(format!(
+            "json parses the {part}'s bytes or text as JSON, with exact numbers."
+        ))
     };
     let number = |name: &str, default: &str, min, doc: &str| {
         Setting::long(name).default(default).at_least(min).doc(doc)
@@ -145,7 +156,9 @@ pub(super) fn definition() -> ConfigDef {
         ),
         text("scratch.dir", "The folder for temporary files, such as the index of keys."),
     ];
-    settings.into_iter().fold(ConfigDef::new(), ConfigDef::define)
+    settings
+        .into_iter()
+        .fold(ConfigDef::new(), ConfigDef::define)
 }
 
 impl Settings {
@@ -154,11 +167,17 @@ impl Settings {
     }
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
-        let text = |name: &str| config.get::<Option<String>>(name).map(Option::unwrap_or_default);
+        let text = |name: &str| {
+            config
+                .get::<Option<String>>(name)
+                .map(Option::unwrap_or_default)
+        };
         let is = |name: &str, value: &str| config.get::<String>(name).map(|it| it == value);
         let filled = |name: &str| text(name).map(|value| Some(value).filter(|it| !it.is_empty()));
-        let catalog =
-            config.with_prefix("iceberg.catalog.").into_iter().filter(|(_, value)| !value.is_empty());
+        let catalog = config
+            .with_prefix("iceberg.catalog.")
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty());
         let settings = Self {
             catalog: catalog.collect(),
             remote: klamm_remote::settings(config.settings().clone())
@@ -167,7 +186,8 @@ impl Settings {
             scratch: filled("scratch.dir")?.map_or_else(std::env::temp_dir, PathBuf::from),
             shaping: Shaping {
                 is_upsert: is("mode", "upsert")?,
-                has_events: (!is("value.envelope", "auto")?).then_some(is("value.envelope", "debezium")?),
+                has_events: (!is("value.envelope", "auto")?)
+                    .then_some(is("value.envelope", "debezium")?),
                 is_json: [is("key.format", "json")?, is("value.format", "json")?],
                 key_column: config.get("key.column")?,
                 extras: extras(config)?,
@@ -184,7 +204,8 @@ impl Settings {
             nulls_unavailable: is("unavailable.values", "null")?,
             commit_interval: config.get("commit.interval.ms")?,
             buffer_bytes: config.get("buffer.bytes")?,
-            upkeep_interval: Some(config.get("upkeep.interval.ms")?).filter(|it: &Duration| !it.is_zero()),
+            upkeep_interval: Some(config.get("upkeep.interval.ms")?)
+                .filter(|it: &Duration| !it.is_zero()),
             orphan_age: config.get("upkeep.orphan.age.ms")?,
         };
         settings.check().map(|()| settings)
@@ -194,7 +215,11 @@ impl Settings {
         TableName::parse(&table_name(&self.table, "topic"))?;
         let year = Duration::from_secs(365 * 86_400);
         let problem = match () {
-            () if self.given_properties.get("format-version").is_some_and(|it| it != "2") => {
+            () if self
+                .given_properties
+                .get("format-version")
+                .is_some_and(|it| it != "2") =>
+            {
                 "table.property.format-version must be 2"
             }
             () if !self.shaping.is_upsert
@@ -211,7 +236,10 @@ impl Settings {
                 "rescue.column must not be among columns"
             }
             () if self.buffer_bytes > 2 << 30 => "buffer.bytes must be at most 2 GiB",
-            () if self.commit_interval.max(self.orphan_age).max(self.upkeep_interval.unwrap_or_default())
+            () if self
+                .commit_interval
+                .max(self.orphan_age)
+                .max(self.upkeep_interval.unwrap_or_default())
                 > year =>
             {
                 "commit.interval.ms, upkeep.interval.ms and upkeep.orphan.age.ms must be at most a year"
@@ -228,7 +256,12 @@ impl Settings {
         catalog::open(&self.catalog, &self.remote, waiter).map(Arc::from)
     }
 
-    pub(crate) fn target(&self, topic: &str, catalog: &Arc<dyn Catalog>, waiter: &Waiter) -> Target {
+    pub(crate) fn target(
+        &self,
+        topic: &str,
+        catalog: &Arc<dyn Catalog>,
+        waiter: &Waiter,
+    ) -> Target {
         Target {
             topic: topic.to_owned(),
             name: TableName::split(&table_name(&self.table, topic)),
@@ -241,12 +274,18 @@ impl Settings {
 
     /// Returns the properties of a new table.
     pub(super) fn table_properties(&self) -> Properties {
-        let mut properties =
-            Properties::from(TABLE_DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let mut properties = Properties::from(
+            TABLE_DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())),
+        );
         if self.has_own_upkeep() {
-            let age = (self.commit_interval * KEPT_INTERVALS).clamp(SNAPSHOT_AGE_MIN, SNAPSHOT_AGE_MAX);
-            properties.insert("history.expire.max-snapshot-age-ms".to_owned(), age.as_millis().to_string());
-            properties.extend(UPKEEP_DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            let age =
+                (self.commit_interval * KEPT_INTERVALS).clamp(SNAPSHOT_AGE_MIN, SNAPSHOT_AGE_MAX);
+            properties.insert(
+                "history.expire.max-snapshot-age-ms".to_owned(),
+                age.as_millis().to_string(),
+            );
+            properties
+                .extend(UPKEEP_DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
         }
         properties.extend(self.given_properties.clone());
         properties
@@ -255,7 +294,11 @@ impl Settings {
     /// Returns the location of a new table. `None` leaves it to the catalog.
     pub(super) fn location(&self, table: &TableName) -> Option<String> {
         let folder = self.location.as_ref()?.trim_end_matches('/');
-        Some(format!("{folder}/{}/{}", table.namespace.join("."), table.name))
+        Some(format!(
+            "{folder}/{}/{}",
+            table.namespace.join("."),
+            table.name
+        ))
     }
 
     /// Whether it is the sink that expires snapshots and removes files, and not the catalog.
@@ -275,20 +318,27 @@ fn start_offsets(text: &str) -> Result<BTreeMap<i32, i64>, Error> {
     };
     let items = text.split(',').filter(|item| !item.trim().is_empty());
     let offsets: Option<_> = items.map(parse).collect();
-    offsets.ok_or_else(|| Error::config("start.offsets must be PARTITION:OFFSET, with commas between them"))
+    offsets.ok_or_else(|| {
+        Error::config("start.offsets must be PARTITION:OFFSET, with commas between them")
+    })
 }
 
 fn extras(config: &Config) -> Result<Vec<(Extra, &'static str)>, Error> {
     let names: Vec<String> = config.get("kafka.columns")?;
-    if let Some(unknown) = names.iter().find(|name| EXTRAS.iter().all(|known| known.0 != *name)) {
+    if let Some(unknown) = names
+        .iter()
+        .find(|name| EXTRAS.iter().all(|known| known.0 != *name))
+    {
         return Err(Error::config(format!(
             "kafka.columns has {unknown}; choose from {}",
             EXTRAS.map(|it| it.0).join(", ")
         )));
     }
     // The default converter reads a header 007 as the number 7.
-    let keeps_headers =
-        config.settings().get("header.converter").is_some_and(|it| it.ends_with("ByteArrayConverter"));
+    let keeps_headers = config
+        .settings()
+        .get("header.converter")
+        .is_some_and(|it| it.ends_with("ByteArrayConverter"));
     if names.iter().any(|name| name == "headers") && !keeps_headers {
         return Err(Error::config(
             "kafka.columns has headers, which needs header.converter=ByteArrayConverter",

@@ -62,7 +62,11 @@ impl SinkTask for Task {
                     self.settings.target(topic, &self.catalog, &self.waiter),
                 )
             };
-            self.feeds.entry(Arc::clone(topic)).or_insert_with(new).partitions.insert(*partition);
+            self.feeds
+                .entry(Arc::clone(topic))
+                .or_insert_with(new)
+                .partitions
+                .insert(*partition);
         }
         self.rewind(partitions);
         // A feed without partitions has kept its index until now, since a rebalance may give them back.
@@ -72,7 +76,9 @@ impl SinkTask for Task {
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
         for TopicPartition { topic, partition } in partitions {
-            self.feeds.get_mut(topic).map(|feed| feed.partitions.remove(partition));
+            self.feeds
+                .get_mut(topic)
+                .map(|feed| feed.partitions.remove(partition));
         }
         self.rewind(partitions);
         Ok(())
@@ -80,24 +86,32 @@ impl SinkTask for Task {
 
     async fn put(&mut self, records: Vec<SinkRecord>) -> Result<(), Error> {
         // The worker would repeat the call after a retriable error, and some of the records are rows already.
-        self.step(&records)
-            .await
-            .map_err(|error| if error.is_retriable() { Error::new(error.to_string()) } else { error })
+        self.step(&records).await.map_err(|error| {
+            if error.is_retriable() {
+                Error::new(error.to_string())
+            } else {
+                error
+            }
+        })
     }
 
     async fn pre_commit(&mut self, _: Offsets) -> Result<Offsets, Error> {
-        let each = self
-            .feeds
-            .values()
-            .flat_map(|feed| feed.span.from.iter().map(|(it, offset)| (feed.partition(*it), *offset)));
+        let each = self.feeds.values().flat_map(|feed| {
+            feed.span
+                .from
+                .iter()
+                .map(|(it, offset)| (feed.partition(*it), *offset))
+        });
         Ok(each.collect())
     }
 }
 
 impl Task {
     fn rewind(&mut self, partitions: &[TopicPartition]) {
-        let changed =
-            self.feeds.iter_mut().filter(|(topic, _)| partitions.iter().any(|it| it.topic == **topic));
+        let changed = self
+            .feeds
+            .iter_mut()
+            .filter(|(topic, _)| partitions.iter().any(|it| it.topic == **topic));
         changed.for_each(|(_, feed)| feed.rewind());
     }
 
@@ -118,9 +132,13 @@ impl Task {
         self.keep_up().await?;
         if Instant::now() >= self.report_due {
             self.report_due = Instant::now() + REPORT_INTERVAL;
-            let feeds =
-                self.feeds.values().filter(|feed| !feed.partitions.is_empty()).take(REPORTED_TABLES_MAX);
-            self.context.set_facts(json!({ "tables": feeds.map(Feed::facts).collect::<Vec<_>>() }));
+            let feeds = self
+                .feeds
+                .values()
+                .filter(|feed| !feed.partitions.is_empty())
+                .take(REPORTED_TABLES_MAX);
+            self.context
+                .set_facts(json!({ "tables": feeds.map(Feed::facts).collect::<Vec<_>>() }));
         }
         Ok(())
     }
@@ -129,12 +147,20 @@ impl Task {
     async fn make_room(&mut self) -> Result<bool, Error> {
         let (half, deadline) = (self.settings.buffer_bytes / 2, Instant::now() + ROOM_WAIT);
         while self.feeds.values().map(Feed::memory).sum::<usize>() >= half {
-            let may_start = self.feeds.values().map(|feed| feed.job_memory).sum::<usize>() < half;
-            let patience = deadline.saturating_duration_since(Instant::now());
-            let next = self
+            let may_start = self
                 .feeds
-                .values_mut()
-                .max_by_key(|feed| if may_start { feed.memory() } else { feed.job_memory });
+                .values()
+                .map(|feed| feed.job_memory)
+                .sum::<usize>()
+                < half;
+            let patience = deadline.saturating_duration_since(Instant::now());
+            let next = self.feeds.values_mut().max_by_key(|feed| {
+                if may_start {
+                    feed.memory()
+                } else {
+                    feed.job_memory
+                }
+            });
             match next {
                 Some(feed) if !feed.is_busy() => feed.write(),
                 Some(feed) if !patience.is_zero() => feed.collect(patience).await?,
@@ -145,28 +171,49 @@ impl Task {
     }
 
     async fn keep_up(&mut self) -> Result<(), Error> {
-        let Some(interval) = self.settings.upkeep_interval else { return Ok(()) };
+        let Some(interval) = self.settings.upkeep_interval else {
+            return Ok(());
+        };
         if let Some((topic, mut job)) = self.running_upkeep.take_if(|(_, job)| job.is_done()) {
             let (upkeep, outcome) = job.outcome().await?;
             let subject = format!("upkeep of {topic}");
             match &outcome {
                 Ok(_) => self.context.warnings().clear(&subject),
-                Err(error) => self
-                    .context
-                    .warnings()
-                    .set(&subject, &format!("the upkeep of the table of {topic} failed: {error}")),
+                Err(error) => self.context.warnings().set(
+                    &subject,
+                    &format!("the upkeep of the table of {topic} failed: {error}"),
+                ),
             }
-            let pause = if matches!(outcome, Ok(true)) { Duration::ZERO } else { interval };
+            let pause = if matches!(outcome, Ok(true)) {
+                Duration::ZERO
+            } else {
+                interval
+            };
             self.upkeeps.insert(topic, (Instant::now() + pause, upkeep));
         }
         if self.running_upkeep.is_some() {
             return Ok(());
         }
-        self.upkeeps
-            .retain(|topic, _| self.feeds.get(topic).is_some_and(|feed| feed.partitions.contains(&0)));
-        for (topic, feed) in self.feeds.iter().filter(|(_, feed)| feed.partitions.contains(&0)) {
-            let orphan_age = self.settings.has_own_upkeep().then_some(self.settings.orphan_age);
-            let new = || (Instant::now() + interval, Upkeep::new(feed.target.clone(), orphan_age));
+        self.upkeeps.retain(|topic, _| {
+            self.feeds
+                .get(topic)
+                .is_some_and(|feed| feed.partitions.contains(&0))
+        });
+        for (topic, feed) in self
+            .feeds
+            .iter()
+            .filter(|(_, feed)| feed.partitions.contains(&0))
+        {
+            let orphan_age = self
+                .settings
+                .has_own_upkeep()
+                .then_some(self.settings.orphan_age);
+            let new = || {
+                (
+                    Instant::now() + interval,
+                    Upkeep::new(feed.target.clone(), orphan_age),
+                )
+            };
             self.upkeeps.entry(Arc::clone(topic)).or_insert_with(new);
         }
         let due = self

@@ -14,12 +14,25 @@ use crate::table::Table;
 pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<String>, Error> {
     let (metadata, topic) = (&table.metadata, &table.target.topic);
     let (shape, mut unmet) = (Shape::of(metadata, topic, &settings.declared)?, Vec::new());
-    let declared = Columns { shape: &shape, evolves: settings.evolves };
-    declared.compare(ROOT, &shape.schema.fields, &settings.declared.columns, "", &mut unmet);
+    let declared = Columns {
+        shape: &shape,
+        evolves: settings.evolves,
+    };
+    declared.compare(
+        ROOT,
+        &shape.schema.fields,
+        &settings.declared.columns,
+        "",
+        &mut unmet,
+    );
     if !settings.partitioning.is_empty() && !has_partitions(settings, table, &shape)? {
         unmet.push("it has other partitions than partition.by names".to_owned());
     }
-    for (name, value) in settings.given_properties.iter().filter(|(name, _)| *name != "format-version") {
+    for (name, value) in settings
+        .given_properties
+        .iter()
+        .filter(|(name, _)| *name != "format-version")
+    {
         if metadata.properties.get(name) != Some(value) {
             unmet.push(format!("its property {name} is not {value}"));
         }
@@ -35,15 +48,33 @@ pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<Stri
 }
 
 fn has_partitions(settings: &Settings, table: &Table, shape: &Shape) -> Result<bool, Error> {
-    let spec = table.metadata.partitioner(table.metadata.default_spec_id)?.spec;
-    let fields = spec.fields.iter().filter(|field| field.transform != Transform::Void);
+    let spec = table
+        .metadata
+        .partitioner(table.metadata.default_spec_id)?
+        .spec;
+    let fields = spec
+        .fields
+        .iter()
+        .filter(|field| field.transform != Transform::Void);
     let scalars = shape.schema.scalars();
     let id_of = |name: &str| {
-        let by_path = scalars.iter().find(|scalar| scalar.name == name).map(|scalar| scalar.id);
-        by_path.or_else(|| shape.column(ROOT, &shape.schema.fields, name).map(|column| column.id))
+        let by_path = scalars
+            .iter()
+            .find(|scalar| scalar.name == name)
+            .map(|scalar| scalar.id);
+        by_path.or_else(|| {
+            shape
+                .column(ROOT, &shape.schema.fields, name)
+                .map(|column| column.id)
+        })
     };
-    let wanted = settings.partitioning.iter().map(|(name, transform)| (id_of(name), *transform));
-    Ok(fields.map(|field| (Some(field.source_id), field.transform)).eq(wanted))
+    let wanted = settings
+        .partitioning
+        .iter()
+        .map(|(name, transform)| (id_of(name), *transform));
+    Ok(fields
+        .map(|field| (Some(field.source_id), field.transform))
+        .eq(wanted))
 }
 
 struct Columns<'c> {
@@ -77,12 +108,17 @@ impl Columns<'_> {
                 (has, wants) => std::mem::discriminant(has) == std::mem::discriminant(wants),
             };
             match is_met {
-                true => {
-                    self.compare(column.id, column.of.parts(), wanted.of.parts(), &format!("{name}."), unmet)
-                }
-                false => {
-                    unmet.push(format!("its column {name} has the type {}, not {}", column.of, wanted.of))
-                }
+                true => self.compare(
+                    column.id,
+                    column.of.parts(),
+                    wanted.of.parts(),
+                    &format!("{name}."),
+                    unmet,
+                ),
+                false => unmet.push(format!(
+                    "its column {name} has the type {}, not {}",
+                    column.of, wanted.of
+                )),
             }
         }
     }

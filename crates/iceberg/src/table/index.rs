@@ -81,16 +81,26 @@ impl Index {
 
     /// After an error the index still has all earlier entries.
     pub(super) fn add(&mut self, entry: Entry, is_live: &dyn Fn(&Entry) -> bool) -> io::Result<()> {
-        if self.buffer.last().is_none_or(|last| last.file != entry.file) {
+        if self
+            .buffer
+            .last()
+            .is_none_or(|last| last.file != entry.file)
+        {
             self.buffered_files.insert(entry.file);
         }
         self.buffer.push(entry);
-        if self.buffer.len() < self.buffer_max { Ok(()) } else { self.spill(is_live) }
+        if self.buffer.len() < self.buffer_max {
+            Ok(())
+        } else {
+            self.spill(is_live)
+        }
     }
 
     /// Drops the runs that have only entries of files which are gone, as after the upkeep has merged these.
     pub(super) fn keep_files(&mut self, is_there: &dyn Fn(u32) -> bool) {
-        self.runs.iter_mut().for_each(|run| run.data_files.retain(|file| is_there(*file)));
+        self.runs
+            .iter_mut()
+            .for_each(|run| run.data_files.retain(|file| is_there(*file)));
         self.runs.retain(|run| !run.data_files.is_empty());
     }
 
@@ -99,7 +109,10 @@ impl Index {
         self.buffer.sort_unstable_by_key(|entry| entry.hash);
         // Few of these entries are dead yet, and the next merge leaves those out.
         let run = self.write_run(self.buffer.iter().copied().map(Ok), self.buffer.len(), 0)?;
-        self.runs.push(Run { data_files: std::mem::take(&mut self.buffered_files), ..run });
+        self.runs.push(Run {
+            data_files: std::mem::take(&mut self.buffered_files),
+            ..run
+        });
         self.buffer.clear();
         while let Some([oldest, .., newest]) = self.runs.last_chunk::<MERGED_RUNS>()
             && oldest.level == newest.level
@@ -111,7 +124,11 @@ impl Index {
 
     /// Follows the entries of a commit. Merges all runs if most of their entries are dead, as after many updates of
     /// the same keys.
-    pub(super) fn settle(&mut self, live_count: usize, is_live: &dyn Fn(&Entry) -> bool) -> io::Result<()> {
+    pub(super) fn settle(
+        &mut self,
+        live_count: usize,
+        is_live: &dyn Fn(&Entry) -> bool,
+    ) -> io::Result<()> {
         // A run that ends with a commit's files is more likely to be dropped whole, and is sorted only once.
         if self.buffer.len() > self.buffer_max / 2 {
             self.spill(is_live)?;
@@ -128,7 +145,10 @@ impl Index {
     pub(super) fn find(&mut self, hashes: &[Hash], visit: &mut dyn FnMut(Entry)) -> io::Result<()> {
         let mut find_in = |entries: &[Entry], hash: &Hash| {
             let first = entries.partition_point(|it| it.hash < *hash);
-            entries[first..].iter().take_while(|it| it.hash == *hash).for_each(|it| visit(*it));
+            entries[first..]
+                .iter()
+                .take_while(|it| it.hash == *hash)
+                .for_each(|it| visit(*it));
         };
         // This sort is quick for a list whose beginning is sorted already.
         self.buffer.sort();
@@ -143,7 +163,9 @@ impl Index {
                     }
                     let start = block.partition_point(|bytes| Entry::decode(bytes).hash < *hash);
                     let entries = block[start..].iter().map(Entry::decode);
-                    entries.take_while(|entry| entry.hash == *hash).for_each(&mut *visit);
+                    entries
+                        .take_while(|entry| entry.hash == *hash)
+                        .for_each(&mut *visit);
                 }
             }
         }
@@ -151,11 +173,21 @@ impl Index {
     }
 
     /// Replaces the runs from `first` on by one.
-    fn merge(&mut self, first: usize, level: u32, is_live: &dyn Fn(&Entry) -> bool) -> io::Result<()> {
+    fn merge(
+        &mut self,
+        first: usize,
+        level: u32,
+        is_live: &dyn Fn(&Entry) -> bool,
+    ) -> io::Result<()> {
         let mut sources = Vec::from_iter(self.runs[first..].iter().map(Run::entries));
         let mut heads = BinaryHeap::new();
         for (index, source) in sources.iter_mut().enumerate() {
-            heads.extend(source.next().transpose()?.map(|entry| Reverse((entry, index))));
+            heads.extend(
+                source
+                    .next()
+                    .transpose()?
+                    .map(|entry| Reverse((entry, index))),
+            );
         }
         let merged = std::iter::from_fn(move || {
             let mut head = heads.peek_mut()?;
@@ -168,9 +200,16 @@ impl Index {
             Some(Ok(least))
         });
         let count_max = self.runs[first..].iter().map(|run| run.count).sum();
-        let run =
-            self.write_run(merged.filter(|entry| entry.as_ref().map_or(true, is_live)), count_max, level)?;
-        let data_files = self.runs.drain(first..).flat_map(|run| run.data_files).collect();
+        let run = self.write_run(
+            merged.filter(|entry| entry.as_ref().map_or(true, is_live)),
+            count_max,
+            level,
+        )?;
+        let data_files = self
+            .runs
+            .drain(first..)
+            .flat_map(|run| run.data_files)
+            .collect();
         self.runs.push(Run { data_files, ..run });
         Ok(())
     }
@@ -184,14 +223,31 @@ impl Index {
         let mut out = BufWriter::with_capacity(256 << 10, tempfile::tempfile_in(&self.folder)?);
         let (mut count, mut firsts, mut filter) = (0, Vec::new(), Filter::new(count_max));
         for entry in entries {
-            let Entry { hash, file, position, stamp } = entry?;
+            let Entry {
+                hash,
+                file,
+                position,
+                stamp,
+            } = entry?;
             firsts.extend((count % INDEX_BLOCK_ENTRIES == 0).then_some(hash));
             filter.add(&hash);
-            let words = [hash[0], hash[1], u64::from(file) << 32 | u64::from(position), stamp.0 as u64];
+            let words = [
+                hash[0],
+                hash[1],
+                u64::from(file) << 32 | u64::from(position),
+                stamp.0 as u64,
+            ];
             out.write_all(words.map(u64::to_le_bytes).as_flattened())?;
             count += 1;
         }
-        Ok(Run { file: out.into_inner()?, count, level, firsts, filter, data_files: BTreeSet::new() })
+        Ok(Run {
+            file: out.into_inner()?,
+            count,
+            level,
+            firsts,
+            filter,
+            data_files: BTreeSet::new(),
+        })
     }
 }
 
@@ -200,14 +256,20 @@ impl Entry {
     fn decode(bytes: &[u8; ENTRY_BYTES]) -> Self {
         let [a, b, place, stamp] =
             std::array::from_fn(|index| u64::from_le_bytes(bytes.as_chunks().0[index]));
-        Self { hash: [a, b], file: (place >> 32) as u32, position: place as u32, stamp: Stamp(stamp as i64) }
+        Self {
+            hash: [a, b],
+            file: (place >> 32) as u32,
+            position: place as u32,
+            stamp: Stamp(stamp as i64),
+        }
     }
 }
 
 impl Run {
     fn read(&self, start: usize, count_max: usize, block: &mut Block) -> io::Result<()> {
         block.resize((self.count - start).min(count_max), [0; ENTRY_BYTES]);
-        self.file.read_exact_at(block.as_flattened_mut(), (start * ENTRY_BYTES) as u64)
+        self.file
+            .read_exact_at(block.as_flattened_mut(), (start * ENTRY_BYTES) as u64)
     }
 
     fn entries(&self) -> impl Iterator<Item = io::Result<Entry>> {
@@ -242,7 +304,10 @@ impl Filter {
     #[inline]
     fn place(&self, [first, second]: &Hash) -> (usize, u64) {
         let word = (u128::from(*first) * self.0.len() as u128) >> u64::BITS;
-        (word as usize, (0..FILTER_PROBES).fold(0, |bits, probe| bits | 1 << ((second >> (6 * probe)) % 64)))
+        (
+            word as usize,
+            (0..FILTER_PROBES).fold(0, |bits, probe| bits | 1 << ((second >> (6 * probe)) % 64)),
+        )
     }
 }
 
@@ -254,28 +319,56 @@ mod tests {
 
     #[test]
     fn every_live_entry_is_found_through_runs_and_merges() {
-        let (mut index, mut random, mut all) =
-            (Index::new(std::env::temp_dir(), 100), Random::new(1), Vec::new());
+        let (mut index, mut random, mut all) = (
+            Index::new(std::env::temp_dir(), 100),
+            Random::new(1),
+            Vec::new(),
+        );
         let is_live = |entry: &Entry| !entry.position.is_multiple_of(5);
         for position in 0..5050 {
             // One hash has more entries than a block.
-            let hash = if position % 7 == 0 { 400 } else { random.next_u64() % 900 };
-            all.push(Entry { hash: [hash, 0], file: 1, position, stamp: Stamp(position.into()) });
+            let hash = if position % 7 == 0 {
+                400
+            } else {
+                random.next_u64() % 900
+            };
+            all.push(Entry {
+                hash: [hash, 0],
+                file: 1,
+                position,
+                stamp: Stamp(position.into()),
+            });
             index.add(all[position as usize], &is_live).unwrap();
         }
         let mut found = Vec::new();
-        index.find(&Vec::from_iter((0..450).map(|it| [it * 2, 0])), &mut |entry| found.push(entry)).unwrap();
+        index
+            .find(
+                &Vec::from_iter((0..450).map(|it| [it * 2, 0])),
+                &mut |entry| found.push(entry),
+            )
+            .unwrap();
         found.retain(is_live);
         all.retain(|entry| is_live(entry) && entry.hash[0] % 2 == 0);
         found.sort();
         all.sort();
         assert_eq!(found, all);
-        assert_eq!(Vec::from_iter(index.runs.iter().map(|run| run.level)), [1, 1, 1, 1, 1, 1, 0, 0]);
+        assert_eq!(
+            Vec::from_iter(index.runs.iter().map(|run| run.level)),
+            [1, 1, 1, 1, 1, 1, 0, 0]
+        );
 
         index.settle(1000, &is_live).unwrap();
-        assert_eq!(Vec::from_iter(index.runs.iter().map(|run| run.count)), [4000]);
+        assert_eq!(
+            Vec::from_iter(index.runs.iter().map(|run| run.count)),
+            [4000]
+        );
         let mut after = Vec::new();
-        index.find(&Vec::from_iter((0..450).map(|it| [it * 2, 0])), &mut |entry| after.push(entry)).unwrap();
+        index
+            .find(
+                &Vec::from_iter((0..450).map(|it| [it * 2, 0])),
+                &mut |entry| after.push(entry),
+            )
+            .unwrap();
         after.retain(is_live);
         after.sort();
         assert_eq!(after, all);
@@ -286,7 +379,12 @@ mod tests {
         let mut index = Index::new(std::env::temp_dir(), 10);
         // The first eight runs are merged, and have the files 0 to 5. The next has the file 5, and the last one 6.
         for position in 0..100 {
-            let entry = Entry { hash: [position.into(), 0], file: position / 15, position, stamp: Stamp(0) };
+            let entry = Entry {
+                hash: [position.into(), 0],
+                file: position / 15,
+                position,
+                stamp: Stamp(0),
+            };
             index.add(entry, &|_| true).unwrap();
         }
         let mut counts_with = |files: &[u32]| {

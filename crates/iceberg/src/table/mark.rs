@@ -59,36 +59,53 @@ impl Mark {
 
     /// Returns the mark as a snapshot's summary has it.
     pub(super) fn in_summary(&self) -> String {
-        serde_json::json!(Self { witnesses: BTreeMap::new(), ..self.clone() }).to_string()
+        serde_json::json!(Self {
+            witnesses: BTreeMap::new(),
+            ..self.clone()
+        })
+        .to_string()
     }
 
     /// Returns the marks that the next snapshot repeats: that of its topic, and all others if the catalog shows no
     /// ancestors. A mark whose records the table has lost is not among them.
     pub(super) fn repeated(metadata: &Metadata, own_topic: &str) -> Properties {
         let ancestry = metadata.ancestry(metadata.current().map(|it| it.snapshot_id));
-        let topics = metadata.properties.keys().filter_map(|name| name.strip_prefix(PREFIX));
+        let topics = metadata
+            .properties
+            .keys()
+            .filter_map(|name| name.strip_prefix(PREFIX));
         let held = |topic: &str| {
-            let mark =
-                Self::stored(metadata, topic).ok().filter(|it| it.is_held(metadata, &ancestry, topic))?;
+            let mark = Self::stored(metadata, topic)
+                .ok()
+                .filter(|it| it.is_held(metadata, &ancestry, topic))?;
             Some((format!("{PREFIX}{topic}"), mark.in_summary()))
         };
-        topics.filter(|topic| *topic == own_topic || ancestry.len() == 1).filter_map(held).collect()
+        topics
+            .filter(|topic| *topic == own_topic || ancestry.len() == 1)
+            .filter_map(held)
+            .collect()
     }
 
     /// Whether the current snapshot, whose ancestry this is, has the records before the mark.
     fn is_held(&self, metadata: &Metadata, ancestry: &[&Snapshot], topic: &str) -> bool {
-        let Some((id, sequence_number)) = self.snapshot else { return true };
+        let Some((id, sequence_number)) = self.snapshot else {
+            return true;
+        };
         if ancestry.iter().any(|it| it.snapshot_id == id) {
             return true;
         }
         // The snapshot may be among the ancestors that have expired, or that the catalog hides. In Nessie a rollback
         // takes the properties back too.
-        let Some(oldest) = ancestry.last().filter(|it| it.sequence_number > sequence_number) else {
+        let Some(oldest) = ancestry
+            .last()
+            .filter(|it| it.sequence_number > sequence_number)
+        else {
             return false;
         };
         oldest.parent_snapshot_id.is_some()
             || metadata.properties.contains_key(NESSIE_COMMIT)
-            || Self::of_snapshot(oldest, topic).is_some_and(|repeated| repeated.snapshot == self.snapshot)
+            || Self::of_snapshot(oldest, topic)
+                .is_some_and(|repeated| repeated.snapshot == self.snapshot)
     }
 
     fn of_snapshot(snapshot: &Snapshot, topic: &str) -> Option<Self> {
@@ -98,13 +115,20 @@ impl Mark {
     pub(super) fn checked(metadata: &Metadata, target: &Target) -> Result<Self, Error> {
         let mark = Self::stored(metadata, &target.topic)?;
         let ancestry = metadata.ancestry(metadata.current().map(|it| it.snapshot_id));
-        let Some((id, _)) = mark.snapshot.filter(|_| !mark.is_held(metadata, &ancestry, &target.topic))
+        let Some((id, _)) = mark
+            .snapshot
+            .filter(|_| !mark.is_held(metadata, &ancestry, &target.topic))
         else {
             return Ok(mark);
         };
-        let reached = ancestry.iter().find_map(|it| Self::of_snapshot(it, &target.topic));
+        let reached = ancestry
+            .iter()
+            .find_map(|it| Self::of_snapshot(it, &target.topic));
         let advice = match reached {
-            Some(reached) => format!("set its offsets to {:?}, which the table has now", reached.offsets),
+            Some(reached) => format!(
+                "set its offsets to {:?}, which the table has now",
+                reached.offsets
+            ),
             None => "reset its offsets".to_owned(),
         };
         Err(Error::halt(format!(

@@ -52,20 +52,34 @@ pub(crate) struct Table {
 impl Target {
     /// Loads the table as it is. `None` if it does not exist.
     pub(crate) fn open_unchecked(&self) -> Result<Option<Table>, Error> {
-        Ok(self.catalog.load(&self.name)?.map(|Loaded { metadata, access }| {
-            let mut files = Files::new(self.waiter.clone(), self.remote.clone());
-            files.set_access(access);
-            Table { target: self.clone(), metadata, files, list: Default::default() }
-        }))
+        Ok(self
+            .catalog
+            .load(&self.name)?
+            .map(|Loaded { metadata, access }| {
+                let mut files = Files::new(self.waiter.clone(), self.remote.clone());
+                files.set_access(access);
+                Table {
+                    target: self.clone(),
+                    metadata,
+                    files,
+                    list: Default::default(),
+                }
+            }))
     }
 
     /// Brings `table` up to date, or opens it. Fails if it has lost records of the topic.
-    pub(crate) fn reload<'t>(&self, table: &'t mut Option<Table>) -> Result<Option<&'t mut Table>, Error> {
+    pub(crate) fn reload<'t>(
+        &self,
+        table: &'t mut Option<Table>,
+    ) -> Result<Option<&'t mut Table>, Error> {
         match table {
             Some(table) => table.refresh()?,
             None => *table = self.open_unchecked()?,
         }
-        table.as_mut().map(|table| table.mark().map(|_| table)).transpose()
+        table
+            .as_mut()
+            .map(|table| table.mark().map(|_| table))
+            .transpose()
     }
 
     pub(crate) fn gone(&self) -> Error {
@@ -98,27 +112,50 @@ impl Table {
         mut requirements: Vec<Requirement>,
         updates: &[Update],
     ) -> Result<bool, Error> {
-        requirements.push(Requirement::Table { uuid: self.metadata.table_uuid.clone() });
-        let committed = self.target.catalog.commit(&self.target.name, &requirements, updates)?;
+        requirements.push(Requirement::Table {
+            uuid: self.metadata.table_uuid.clone(),
+        });
+        let committed = self
+            .target
+            .catalog
+            .commit(&self.target.name, &requirements, updates)?;
         Ok(committed.map(|metadata| self.metadata = metadata).is_some())
     }
 
     /// Sets the schema and its name mapping. Returns false if another writer has changed the schema first.
     pub(crate) fn set_schema(&mut self, schema: Schema, names: &Names) -> Result<bool, Error> {
-        let (current_schema_id, last_id) = (self.metadata.schema().schema_id, self.metadata.last_column_id);
+        let (current_schema_id, last_id) = (
+            self.metadata.schema().schema_id,
+            self.metadata.last_column_id,
+        );
         let mut updates = vec![set_mapping(&schema, names)];
         if schema != *self.metadata.schema() {
-            let last_column_id = schema.all_fields().iter().map(|it| it.id).fold(last_id, i32::max);
-            let schema = Schema { schema_id: self.metadata.next_schema_id(), ..schema };
+            let last_column_id = schema
+                .all_fields()
+                .iter()
+                .map(|it| it.id)
+                .fold(last_id, i32::max);
+            let schema = Schema {
+                schema_id: self.metadata.next_schema_id(),
+                ..schema
+            };
             updates.splice(
                 ..0,
-                [Update::AddSchema { schema, last_column_id }, Update::SetCurrentSchema { schema_id: -1 }],
+                [
+                    Update::AddSchema {
+                        schema,
+                        last_column_id,
+                    },
+                    Update::SetCurrentSchema { schema_id: -1 },
+                ],
             );
         }
         self.update(
             vec![
                 Requirement::Schema { current_schema_id },
-                Requirement::LastField { last_assigned_field_id: last_id },
+                Requirement::LastField {
+                    last_assigned_field_id: last_id,
+                },
             ],
             &updates,
         )
@@ -126,9 +163,14 @@ impl Table {
 
     /// Returns the manifests of the current snapshot.
     pub(crate) fn manifests(&mut self) -> Result<Arc<[Manifest]>, Error> {
-        let Some(current) = self.metadata.current() else { return Ok(Arc::default()) };
+        let Some(current) = self.metadata.current() else {
+            return Ok(Arc::default());
+        };
         if self.list.0 != current.manifest_list {
-            self.list = (current.manifest_list.clone(), self.manifests_of(current)?.into());
+            self.list = (
+                current.manifest_list.clone(),
+                self.manifests_of(current)?.into(),
+            );
         }
         Ok(Arc::clone(&self.list.1))
     }
@@ -150,20 +192,27 @@ impl Table {
     /// of orphans goes by.
     pub(crate) fn new_url(&self, kind: &str, extension: &str) -> String {
         let (folder, uuid) = (self.metadata.folder(kind), &self.metadata.table_uuid);
-        format!("{folder}/{:016x}-{}-{uuid}.{extension}", crate::random(), crate::now_ms())
+        format!(
+            "{folder}/{:016x}-{}-{uuid}.{extension}",
+            crate::random(),
+            crate::now_ms()
+        )
     }
 
     /// Returns the time in a name from [`Table::new_url`]. `None` for the files of other writers and tables.
     pub(crate) fn written_ms(&self, url: &str) -> Option<i64> {
         let (_, rest) = file_name(url).split_once('-')?;
         let (ms, rest) = rest.split_once('-')?;
-        rest.strip_prefix(&self.metadata.table_uuid).filter(|it| [".parquet", ".avro"].contains(it))?;
+        rest.strip_prefix(&self.metadata.table_uuid)
+            .filter(|it| [".parquet", ".avro"].contains(it))?;
         ms.parse().ok()
     }
 }
 
 pub(crate) fn set_mapping(schema: &Schema, names: &Names) -> Update {
-    Update::SetProperties { updates: [(MAPPING.to_owned(), names.mapping(schema))].into() }
+    Update::SetProperties {
+        updates: [(MAPPING.to_owned(), names.mapping(schema))].into(),
+    }
 }
 
 pub(crate) fn file_name(url: &str) -> &str {

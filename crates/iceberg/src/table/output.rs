@@ -21,7 +21,11 @@ pub(crate) struct Output<'t> {
 
 impl<'t> Output<'t> {
     pub(crate) fn new(table: &'t Table) -> Self {
-        Self { table, waiting: Vec::new(), files: Vec::new() }
+        Self {
+            table,
+            waiting: Vec::new(),
+            files: Vec::new(),
+        }
     }
 
     /// Returns the file's URL.
@@ -32,7 +36,12 @@ impl<'t> Output<'t> {
     ) -> Result<String, Error> {
         let path = self.table.new_url("data", "parquet");
         self.upload(&path, content)?;
-        self.files.push(DataFile { path: path.clone(), spec_id, partition, ..file });
+        self.files.push(DataFile {
+            path: path.clone(),
+            spec_id,
+            partition,
+            ..file
+        });
         Ok(path)
     }
 
@@ -43,21 +52,36 @@ impl<'t> Output<'t> {
         } else if let SpooledData::InMemory(bytes) = content.into_inner() {
             self.waiting.push((url.to_owned(), bytes.into_inner()));
         }
-        if self.waiting.iter().map(|(_, bytes)| bytes.capacity()).sum::<usize>() >= PART_BYTES {
-            self.table.files.write_all(std::mem::take(&mut self.waiting))?;
+        if self
+            .waiting
+            .iter()
+            .map(|(_, bytes)| bytes.capacity())
+            .sum::<usize>()
+            >= PART_BYTES
+        {
+            self.table
+                .files
+                .write_all(std::mem::take(&mut self.waiting))?;
         }
         Ok(())
     }
 
     /// Adds one delete file for each partition of these data files.
-    pub(crate) fn add_deletes(&mut self, mut all: Vec<(&DataFile, &Positions)>) -> Result<(), Error> {
+    pub(crate) fn add_deletes(
+        &mut self,
+        mut all: Vec<(&DataFile, &Positions)>,
+    ) -> Result<(), Error> {
         all.retain(|(_, positions)| positions.count() > 0);
         all.sort_by_key(|(file, _)| (file.spec_id, &file.partition));
         let layout = deletes::layout(&self.table.metadata, &self.table.target.scratch)?;
-        for same in all.chunk_by(|(a, _), (b, _)| (a.spec_id, &a.partition) == (b.spec_id, &b.partition)) {
+        for same in
+            all.chunk_by(|(a, _), (b, _)| (a.spec_id, &a.partition) == (b.spec_id, &b.partition))
+        {
             let written = deletes::write(
                 &layout,
-                same.iter().map(|(file, positions)| (&*file.path, *positions)).collect(),
+                same.iter()
+                    .map(|(file, positions)| (&*file.path, *positions))
+                    .collect(),
             )?;
             self.add(written, (same[0].0.spec_id, same[0].0.partition.clone()))?;
         }
@@ -66,6 +90,9 @@ impl<'t> Output<'t> {
 
     /// Returns the files in their order, once all are in the store.
     pub(crate) fn finish(self) -> Result<Vec<DataFile>, Error> {
-        self.table.files.write_all(self.waiting).map(|()| self.files)
+        self.table
+            .files
+            .write_all(self.waiting)
+            .map(|()| self.files)
     }
 }

@@ -53,7 +53,12 @@ impl Draft {
             self.note_age(table, &file.path);
             self.push(
                 table,
-                Entry { status: Status::Added, snapshot_id: self.id, sequence_numbers: [None; 2], file },
+                Entry {
+                    status: Status::Added,
+                    snapshot_id: self.id,
+                    sequence_numbers: [None; 2],
+                    file,
+                },
             )?;
         }
         Ok(())
@@ -69,8 +74,15 @@ impl Draft {
         self.replaced.insert(manifest.path.clone());
         for entry in table.live_entries(manifest)? {
             let entry = match removed.contains(&*entry.file.path) {
-                true => Entry { status: Status::Deleted, snapshot_id: self.id, ..entry },
-                false => Entry { status: Status::Existing, ..entry },
+                true => Entry {
+                    status: Status::Deleted,
+                    snapshot_id: self.id,
+                    ..entry
+                },
+                false => Entry {
+                    status: Status::Existing,
+                    ..entry
+                },
             };
             self.push(table, entry)?;
         }
@@ -87,11 +99,19 @@ impl Draft {
         };
         if let Some((of_data, of_others)) = verbs {
             let names = match file.content {
-                Content::Data => [format!("{of_data}-data-files"), format!("{of_data}-records")],
-                _ => [format!("{of_others}-delete-files"), format!("{of_others}-position-deletes")],
+                Content::Data => [
+                    format!("{of_data}-data-files"),
+                    format!("{of_data}-records"),
+                ],
+                _ => [
+                    format!("{of_others}-delete-files"),
+                    format!("{of_others}-position-deletes"),
+                ],
             };
-            for (name, count) in
-                names.into_iter().chain([format!("{of_others}-files-size")]).zip([1, file.rows, file.bytes])
+            for (name, count) in names
+                .into_iter()
+                .chain([format!("{of_others}-files-size")])
+                .zip([1, file.rows, file.bytes])
             {
                 *self.counts.entry(name).or_default() += count as i64;
             }
@@ -99,53 +119,90 @@ impl Draft {
         let key = (file.spec_id, file.content != Content::Data);
         let entries = self.open.entry(key).or_default();
         entries.push(entry);
-        if entries.len() >= MANIFEST_FILES { self.write_manifests(table) } else { Ok(()) }
+        if entries.len() >= MANIFEST_FILES {
+            self.write_manifests(table)
+        } else {
+            Ok(())
+        }
     }
 
     /// Writes the entries so far, so that further attempts need not.
     pub(crate) fn write_manifests(&mut self, table: &Table) -> Result<(), Error> {
         let mut files = Vec::new();
         for ((spec_id, _), entries) in std::mem::take(&mut self.open) {
-            let (file, manifest) =
-                manifest::encode(table.metadata.schema(), &table.metadata.partitioner(spec_id)?, &entries);
+            let (file, manifest) = manifest::encode(
+                table.metadata.schema(),
+                &table.metadata.partitioner(spec_id)?,
+                &entries,
+            );
             let path = table.new_url("metadata", "avro");
             self.note_age(table, &path);
-            self.added.push(Manifest { path: path.clone(), snapshot_id: self.id, ..manifest });
+            self.added.push(Manifest {
+                path: path.clone(),
+                snapshot_id: self.id,
+                ..manifest
+            });
             files.push((path, file));
         }
         table.files.write_all(files)
     }
 
     pub(super) fn note_age(&mut self, table: &Table, url: &str) {
-        self.oldest_file_ms = self.oldest_file_ms.min(table.written_ms(url).unwrap_or(i64::MAX));
+        self.oldest_file_ms = self
+            .oldest_file_ms
+            .min(table.written_ms(url).unwrap_or(i64::MAX));
     }
 
     fn summary(&self, parent: Option<&Snapshot>, manifests: &[Manifest]) -> Properties {
         let count = |name: &str| self.counts.get(name).copied().unwrap_or(0);
-        let operation =
-            match (self.is_rewrite, count("added-delete-files") > 0, count("added-data-files") > 0) {
-                (true, ..) => "replace",
-                (_, true, true) => "overwrite",
-                (_, true, false) => "delete",
-                _ => "append",
-            };
+        let operation = match (
+            self.is_rewrite,
+            count("added-delete-files") > 0,
+            count("added-data-files") > 0,
+        ) {
+            (true, ..) => "replace",
+            (_, true, true) => "overwrite",
+            (_, true, false) => "delete",
+            _ => "append",
+        };
         let mut numbers = self.counts.clone();
-        let of = |has_deletes: bool| manifests.iter().filter(move |it| it.has_deletes == has_deletes);
-        numbers.insert("total-records".to_owned(), of(false).map(Manifest::live_rows).sum());
-        numbers.insert("total-data-files".to_owned(), of(false).map(Manifest::live_files).sum());
-        numbers.insert("total-delete-files".to_owned(), of(true).map(Manifest::live_files).sum());
+        let of = |has_deletes: bool| {
+            manifests
+                .iter()
+                .filter(move |it| it.has_deletes == has_deletes)
+        };
+        numbers.insert(
+            "total-records".to_owned(),
+            of(false).map(Manifest::live_rows).sum(),
+        );
+        numbers.insert(
+            "total-data-files".to_owned(),
+            of(false).map(Manifest::live_files).sum(),
+        );
+        numbers.insert(
+            "total-delete-files".to_owned(),
+            of(true).map(Manifest::live_files).sum(),
+        );
         let before = parent.map(Snapshot::summary);
         for name in ["files-size", "position-deletes", "equality-deletes"] {
             let total = format!("total-{name}");
-            let before = before.as_ref().map_or(Some(0), |it| it.get(&total)?.parse::<i64>().ok());
-            numbers.extend(
-                before.map(|it| {
-                    (total, it + count(&format!("added-{name}")) - count(&format!("removed-{name}")))
-                }),
-            );
+            let before = before
+                .as_ref()
+                .map_or(Some(0), |it| it.get(&total)?.parse::<i64>().ok());
+            numbers.extend(before.map(|it| {
+                (
+                    total,
+                    it + count(&format!("added-{name}")) - count(&format!("removed-{name}")),
+                )
+            }));
         }
-        let numbers = numbers.into_iter().map(|(name, number)| (name, number.to_string()));
-        [("operation".to_owned(), operation.to_owned())].into_iter().chain(numbers).collect()
+        let numbers = numbers
+            .into_iter()
+            .map(|(name, number)| (name, number.to_string()));
+        [("operation".to_owned(), operation.to_owned())]
+            .into_iter()
+            .chain(numbers)
+            .collect()
     }
 }
 
@@ -154,13 +211,22 @@ pub(crate) type Complete<'c> = &'c mut dyn FnMut(&mut Table, &mut Draft) -> Resu
 
 impl Table {
     /// Returns false if the draft was given up. After an error it may have been committed, or may still be.
-    pub(crate) fn commit(&mut self, mut draft: Draft, complete: Complete<'_>) -> Result<bool, Error> {
+    pub(crate) fn commit(
+        &mut self,
+        mut draft: Draft,
+        complete: Complete<'_>,
+    ) -> Result<bool, Error> {
         draft.write_manifests(self)?;
         let (began, mut pause_max_ms) = (Instant::now(), 20);
         loop {
             self.refresh()?;
             // A proxy may have repeated the last attempt, and passed on the refusal of the repeat.
-            if self.metadata.snapshots.iter().any(|it| it.snapshot_id == draft.id) {
+            if self
+                .metadata
+                .snapshots
+                .iter()
+                .any(|it| it.snapshot_id == draft.id)
+            {
                 return Ok(true);
             }
             if began.elapsed() > COMMIT_TIME_MAX {
@@ -170,15 +236,22 @@ impl Table {
                 )));
             }
             let (mut attempt, manifests) = (draft.clone(), self.manifests()?);
-            let kept: Vec<_> =
-                manifests.iter().filter(|it| !draft.replaced.contains(&it.path)).cloned().collect();
-            if kept.len() + draft.replaced.len() != manifests.len() || !complete(self, &mut attempt)? {
+            let kept: Vec<_> = manifests
+                .iter()
+                .filter(|it| !draft.replaced.contains(&it.path))
+                .cloned()
+                .collect();
+            if kept.len() + draft.replaced.len() != manifests.len()
+                || !complete(self, &mut attempt)?
+            {
                 return Ok(false);
             }
             if self.attempt(attempt, kept)? {
                 return Ok(true);
             }
-            self.target.waiter.sleep(Duration::from_millis(crate::random() % pause_max_ms))?;
+            self.target
+                .waiter
+                .sleep(Duration::from_millis(crate::random() % pause_max_ms))?;
             pause_max_ms = (pause_max_ms * 2).min(1000);
         }
     }
@@ -187,30 +260,55 @@ impl Table {
         draft.write_manifests(self)?;
         let manifest_list = self.new_url("metadata", "avro");
         draft.note_age(self, &manifest_list);
-        if self.metadata.property(SWEPT)?.is_some_and(|swept: i64| draft.oldest_file_ms < swept) {
+        if self
+            .metadata
+            .property(SWEPT)?
+            .is_some_and(|swept: i64| draft.oldest_file_ms < swept)
+        {
             return Err(Error::retriable(
                 "the files of a commit are older than upkeep.orphan.age.ms, or this machine's clock is behind",
             ));
         }
-        let (parent, sequence_number) = (self.metadata.current(), self.metadata.last_sequence_number + 1);
+        let (parent, sequence_number) = (
+            self.metadata.current(),
+            self.metadata.last_sequence_number + 1,
+        );
         let added = draft.added.iter().map(|it| Manifest {
             sequence_number,
             min_sequence_number: it.min_sequence_number.min(sequence_number),
             ..it.clone()
         });
-        let mut manifests: Vec<_> = added.chain(kept.into_iter().filter(|it| it.live_files() > 0)).collect();
+        let mut manifests: Vec<_> = added
+            .chain(kept.into_iter().filter(|it| it.live_files() > 0))
+            .collect();
         // Ranges of UUIDs mislead one reader or another, whoever has written them. A manifest without ranges stays so.
-        for spec in self.metadata.partition_specs.iter().filter(|spec| !spec.fields.is_empty()) {
-            let has_uuids = self.metadata.partitioner(spec.spec_id).is_ok_and(|it| !it.has_one_order());
+        for spec in self
+            .metadata
+            .partition_specs
+            .iter()
+            .filter(|spec| !spec.fields.is_empty())
+        {
+            let has_uuids = self
+                .metadata
+                .partitioner(spec.spec_id)
+                .is_ok_and(|it| !it.has_one_order());
             for manifest in manifests.iter_mut().filter(|it| it.spec_id == spec.spec_id) {
                 manifest.hides_ranges = has_uuids || manifest.partitions.is_empty();
             }
         }
         let mut summary = draft.summary(parent, &manifests);
         summary.extend(Mark::repeated(&self.metadata, &self.target.topic));
-        summary.extend(draft.properties.get(SWEPT).map(|ms| (SWEPT.to_owned(), ms.clone())));
+        summary.extend(
+            draft
+                .properties
+                .get(SWEPT)
+                .map(|ms| (SWEPT.to_owned(), ms.clone())),
+        );
         if let Some(mark) = draft.mark {
-            let mark = Mark { snapshot: Some((draft.id, sequence_number)), ..mark };
+            let mark = Mark {
+                snapshot: Some((draft.id, sequence_number)),
+                ..mark
+            };
             let name = format!("{}{}", mark::PREFIX, self.target.topic);
             summary.insert(name.clone(), mark.in_summary());
             draft.properties.insert(name, json!(mark).to_string());
@@ -225,14 +323,24 @@ impl Table {
             summary: serde_json::value::to_raw_value(&summary).ok(),
             schema_id: Some(self.metadata.schema().schema_id),
         };
-        self.files.write_all(vec![(manifest_list.clone(), manifest_list::encode(&snapshot, &manifests))])?;
+        self.files.write_all(vec![(
+            manifest_list.clone(),
+            manifest_list::encode(&snapshot, &manifests),
+        )])?;
         let requirements = vec![
-            Requirement::Reference { r#ref: MAIN.to_owned(), snapshot_id: snapshot.parent_snapshot_id },
-            Requirement::Schema { current_schema_id: self.metadata.schema().schema_id },
+            Requirement::Reference {
+                r#ref: MAIN.to_owned(),
+                snapshot_id: snapshot.parent_snapshot_id,
+            },
+            Requirement::Schema {
+                current_schema_id: self.metadata.schema().schema_id,
+            },
         ];
         let mut updates = vec![Update::AddSnapshot { snapshot }, self.move_main(draft.id)];
         updates.extend(
-            (!draft.properties.is_empty()).then_some(Update::SetProperties { updates: draft.properties }),
+            (!draft.properties.is_empty()).then_some(Update::SetProperties {
+                updates: draft.properties,
+            }),
         );
         let is_committed = self.update(requirements, &updates)?;
         if is_committed {
@@ -249,8 +357,13 @@ impl Table {
             max_snapshot_age_ms: None,
             max_ref_age_ms: None,
         };
-        let reference =
-            self.metadata.refs.get(MAIN).map_or(new, |it| Reference { snapshot_id, ..it.clone() });
-        Update::SetSnapshotRef { ref_name: MAIN.to_owned(), reference }
+        let reference = self.metadata.refs.get(MAIN).map_or(new, |it| Reference {
+            snapshot_id,
+            ..it.clone()
+        });
+        Update::SetSnapshotRef {
+            ref_name: MAIN.to_owned(),
+            reference,
+        }
     }
 }

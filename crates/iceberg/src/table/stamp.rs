@@ -35,7 +35,8 @@ impl Origin {
 impl Stamp {
     /// Whether a change that is read after this one is the older of the two.
     pub(super) fn outdates(self, next: Self) -> bool {
-        self.0 & ORIGIN_MASK != next.0 & ORIGIN_MASK && self.0 >> ORIGIN_BITS > next.0 >> ORIGIN_BITS
+        self.0 & ORIGIN_MASK != next.0 & ORIGIN_MASK
+            && self.0 >> ORIGIN_BITS > next.0 >> ORIGIN_BITS
     }
 
     /// Returns the stamp that a key has after this change. A key's time never goes back, even if that of its
@@ -51,15 +52,23 @@ impl Stamp {
 
     /// Returns the stamp of a row of a batch, which is its last field.
     pub(super) fn at_end(row: &[u8]) -> Self {
-        Self(i64::from_le_bytes(*row.last_chunk().expect("each row of upserts ends with its stamp")))
+        Self(i64::from_le_bytes(
+            *row.last_chunk()
+                .expect("each row of upserts ends with its stamp"),
+        ))
     }
 
     pub(super) fn put_at_end(self, row: &mut [u8]) {
-        *row.last_chunk_mut().expect("each row of upserts ends with its stamp") = self.0.to_le_bytes();
+        *row.last_chunk_mut()
+            .expect("each row of upserts ends with its stamp") = self.0.to_le_bytes();
     }
 
     /// Returns the stamp of a row that was read from a file.
     pub(super) fn stored(row: &[u8]) -> Self {
-        if let Cell::Long(number) = Fields(row).get(STAMP_ID) { Self(number) } else { Self::default() }
+        if let Cell::Long(number) = Fields(row).get(STAMP_ID) {
+            Self(number)
+        } else {
+            Self::default()
+        }
     }
 }

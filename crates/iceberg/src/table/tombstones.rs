@@ -30,22 +30,39 @@ pub(crate) struct Tombstones {
 
 /// Returns the files that are younger than [`TOMBSTONE_AGE`], the oldest first.
 pub(crate) fn listed(table: &Table) -> Result<Vec<Tombstones>, Error> {
-    let json = table.metadata.properties.get(PROPERTY).map_or("[]", String::as_str);
+    let json = table
+        .metadata
+        .properties
+        .get(PROPERTY)
+        .map_or("[]", String::as_str);
     let mut files: Vec<Tombstones> = serde_json::from_str(json)
         .map_err(|_| Error::halt(format!("the table's property {PROPERTY} is damaged")))?;
     let oldest_ms = crate::now_ms() - TOMBSTONE_AGE.as_millis() as i64;
-    files.retain(|file| table.written_ms(&file.path).is_some_and(|ms| ms >= oldest_ms));
+    files.retain(|file| {
+        table
+            .written_ms(&file.path)
+            .is_some_and(|ms| ms >= oldest_ms)
+    });
     Ok(files)
 }
 
 /// Adds the keys at these places of `bytes` to a commit.
-pub(super) fn add(table: &Table, draft: &mut Draft, bytes: &Bytes, keys: &[Range<u32>]) -> Result<(), Error> {
+pub(super) fn add(
+    table: &Table,
+    draft: &mut Draft,
+    bytes: &Bytes,
+    keys: &[Range<u32>],
+) -> Result<(), Error> {
     if keys.is_empty() {
         return Ok(());
     }
-    let (mut files, layout) = (listed(table)?, Layout::of_keys(&table.metadata, &table.target.scratch)?);
+    let (mut files, layout) = (
+        listed(table)?,
+        Layout::of_keys(&table.metadata, &table.target.scratch)?,
+    );
     let (mut writer, mut rows) = (FileWriter::new(&layout)?, keys.len() as u64);
-    keys.iter().try_for_each(|place| writer.add(bytes, slice(bytes, place)))?;
+    keys.iter()
+        .try_for_each(|place| writer.add(bytes, slice(bytes, place)))?;
     // Each file is more than twice as long as the next, so the list stays short and a key is copied only a few times.
     while let Some(last) =
         files.pop_if(|last| last.rows <= 2 * rows && last.rows + rows <= TOMBSTONE_FILE_ROWS)
@@ -54,12 +71,18 @@ pub(super) fn add(table: &Table, draft: &mut Draft, bytes: &Bytes, keys: &[Range
         rows += last.rows;
     }
     let (written, mut output) = (writer.finish()?, Output::new(table));
-    let (rows, bytes, path) = (written.file.rows, written.file.bytes, table.new_url("metadata", "parquet"));
+    let (rows, bytes, path) = (
+        written.file.rows,
+        written.file.bytes,
+        table.new_url("metadata", "parquet"),
+    );
     output.upload(&path, written.content)?;
     output.finish()?;
     draft.note_age(table, &path);
     files.push(Tombstones { path, rows, bytes });
-    draft.properties.insert(PROPERTY.to_owned(), serde_json::json!(files).to_string());
+    draft
+        .properties
+        .insert(PROPERTY.to_owned(), serde_json::json!(files).to_string());
     Ok(())
 }
 
@@ -67,10 +90,19 @@ impl Tombstones {
     /// A missing file has no rows: another engine's removal of orphans does not know the property.
     pub(super) fn scan(&self, table: &Table, visit: Visit<'_>) -> Result<(), Error> {
         let (path, format) = (self.path.clone(), "PARQUET".to_owned());
-        let file = DataFile { path, format, rows: self.rows, bytes: self.bytes, ..DataFile::default() };
+        let file = DataFile {
+            path,
+            format,
+            rows: self.rows,
+            bytes: self.bytes,
+            ..DataFile::default()
+        };
         match read::scan(&table.files, &file, None, visit) {
             Err(_) if !table.files.exists(&self.path)? => {
-                tracing::warn!("{} is gone, so an older record may bring back a deleted key", self.path);
+                tracing::warn!(
+                    "{} is gone, so an older record may bring back a deleted key",
+                    self.path
+                );
                 Ok(())
             }
             scanned => scanned,

@@ -64,8 +64,11 @@ pub(super) struct Reduced {
 impl Hasher {
     pub(super) fn hash(&self, row: &[u8], buffer: &mut Vec<u8>) -> Hash {
         buffer.clear();
-        self.key_ids.iter().for_each(|id| Fields(row).get(*id).write(buffer));
-        self.seeds.map(|seed| XxHash3_64::oneshot_with_seed(seed, buffer))
+        self.key_ids
+            .iter()
+            .for_each(|id| Fields(row).get(*id).write(buffer));
+        self.seeds
+            .map(|seed| XxHash3_64::oneshot_with_seed(seed, buffer))
     }
 }
 
@@ -73,7 +76,10 @@ impl Upserts {
     pub(super) fn new(table: &Table) -> Self {
         let key_ids = table.metadata.schema().identifier_field_ids.clone();
         Self {
-            hasher: Hasher { key_ids, seeds: [crate::random(), crate::random()] },
+            hasher: Hasher {
+                key_ids,
+                seeds: [crate::random(), crate::random()],
+            },
             view: View::default(),
             index: Index::new(table.target.scratch.clone(), INDEX_BUFFER_ENTRIES),
             indexed: HashSet::new(),
@@ -86,10 +92,13 @@ impl Upserts {
     /// Brings the view and the index to the table's current snapshot.
     pub(super) fn follow(&mut self, table: &mut Table) -> Result<(), Error> {
         self.view.refresh(table)?;
-        self.indexed.retain(|number| self.view.data.contains_key(number));
+        self.indexed
+            .retain(|number| self.view.data.contains_key(number));
         self.index_tombstones(table)?;
         let (view, mut buffer) = (&self.view, Vec::new());
-        self.index.keep_files(&|file| view.data.contains_key(&file) || self.tombstones.contains_key(&file));
+        self.index.keep_files(&|file| {
+            view.data.contains_key(&file) || self.tombstones.contains_key(&file)
+        });
         let is_live = |entry: &Entry| is_live(view, &self.tombstones, entry);
         let ids = [&self.hasher.key_ids[..], &[STAMP_ID]].concat();
         for (number, live) in &view.data {
@@ -101,26 +110,50 @@ impl Upserts {
                 let position = position
                     .try_into()
                     .map_err(|_| Error::halt(format!("{} has too many rows", live.file.path)))?;
-                let added = self.index.add(Entry { hash, file: *number, position, stamp }, &is_live);
+                let added = self.index.add(
+                    Entry {
+                        hash,
+                        file: *number,
+                        position,
+                        stamp,
+                    },
+                    &is_live,
+                );
                 added.or_else(|error| Err(error).retriable(INDEX_FAILED))
             };
             match self.written.remove(&live.file.path) {
-                Some(keys) => (0..).zip(keys).try_for_each(|(position, key)| add(position, key))?,
-                None => read::scan(&table.files, &live.file, Some(&ids), &mut |position, _, row| {
-                    if live.deleted.contains(position) {
-                        return Ok(());
-                    }
-                    add(position, Key { hash: self.hasher.hash(row, &mut buffer), stamp: Stamp::stored(row) })
-                })?,
+                Some(keys) => (0..)
+                    .zip(keys)
+                    .try_for_each(|(position, key)| add(position, key))?,
+                None => read::scan(
+                    &table.files,
+                    &live.file,
+                    Some(&ids),
+                    &mut |position, _, row| {
+                        if live.deleted.contains(position) {
+                            return Ok(());
+                        }
+                        add(
+                            position,
+                            Key {
+                                hash: self.hasher.hash(row, &mut buffer),
+                                stamp: Stamp::stored(row),
+                            },
+                        )
+                    },
+                )?,
             }
             self.indexed.insert(*number);
         }
-        self.index.settle(view.rows().unwrap_or(0) as usize, &is_live).retriable(INDEX_FAILED)
+        self.index
+            .settle(view.rows().unwrap_or(0) as usize, &is_live)
+            .retriable(INDEX_FAILED)
     }
 
     fn index_tombstones(&mut self, table: &Table) -> Result<(), Error> {
         let (listed, mut buffer) = (tombstones::listed(table)?, Vec::new());
-        self.tombstones.retain(|_, path| listed.iter().any(|file| file.path == *path));
+        self.tombstones
+            .retain(|_, path| listed.iter().any(|file| file.path == *path));
         for file in listed {
             if self.tombstones.values().any(|path| *path == file.path) {
                 continue;
@@ -128,11 +161,20 @@ impl Upserts {
             let number = self.view.new_number();
             self.found = None;
             // The file counts as indexed only once it is read whole, but a merge must keep its entries before that.
-            let is_live =
-                |entry: &Entry| entry.file == number || is_live(&self.view, &self.tombstones, entry);
+            let is_live = |entry: &Entry| {
+                entry.file == number || is_live(&self.view, &self.tombstones, entry)
+            };
             file.scan(table, &mut |_, _, row| {
                 let (hash, stamp) = (self.hasher.hash(row, &mut buffer), Stamp::stored(row));
-                let added = self.index.add(Entry { hash, file: number, position: 0, stamp }, &is_live);
+                let added = self.index.add(
+                    Entry {
+                        hash,
+                        file: number,
+                        position: 0,
+                        stamp,
+                    },
+                    &is_live,
+                );
                 added.retriable(INDEX_FAILED)
             })?;
             self.tombstones.insert(number, file.path);
@@ -159,7 +201,9 @@ impl Upserts {
     fn rows<'e>(&self, entries: impl Iterator<Item = &'e Entry>) -> BTreeMap<u32, Positions> {
         let mut rows: BTreeMap<u32, Positions> = BTreeMap::new();
         for entry in entries.filter(|entry| self.view.is_live(entry.file, entry.position.into())) {
-            rows.entry(entry.file).or_default().insert(entry.position.into());
+            rows.entry(entry.file)
+                .or_default()
+                .insert(entry.position.into());
         }
         rows
     }
@@ -176,13 +220,20 @@ impl Upserts {
             Some(found) => found,
             None => self.look_up(&Vec::from_iter(keys.iter().map(|key| key.hash)))?,
         };
-        if keys.iter().any(|key| latest_stamp(&found, key.hash).outdates(key.stamp)) {
+        if keys
+            .iter()
+            .any(|key| latest_stamp(&found, key.hash).outdates(key.stamp))
+        {
             return Ok(None);
         }
-        let (rows, mut output) =
-            (self.rows(keys.iter().flat_map(|key| of_key(&found, key.hash))), Output::new(table));
+        let (rows, mut output) = (
+            self.rows(keys.iter().flat_map(|key| of_key(&found, key.hash))),
+            Output::new(table),
+        );
         output.add_deletes(
-            rows.iter().map(|(number, positions)| (&*self.view.data[number].file, positions)).collect(),
+            rows.iter()
+                .map(|(number, positions)| (&*self.view.data[number].file, positions))
+                .collect(),
         )?;
         output.finish().map(Some)
     }
@@ -190,8 +241,10 @@ impl Upserts {
     /// Rows whose unchanged fields are filled in are added to the batch's bytes.
     pub(super) fn reduce(&mut self, table: &Table, batch: &mut Batch) -> Result<Reduced, Error> {
         let mut buffer = Vec::new();
-        let hashes =
-            batch.rows.iter().map(|row| self.hasher.hash(slice(&batch.bytes, &row.place), &mut buffer));
+        let hashes = batch.rows.iter().map(|row| {
+            self.hasher
+                .hash(slice(&batch.bytes, &row.place), &mut buffer)
+        });
         let mut changes: Vec<(Hash, usize)> = hashes.zip(0..).collect();
         changes.sort_unstable();
         let by_key = || changes.chunk_by(|a, b| a.0 == b.0);
@@ -203,12 +256,22 @@ impl Upserts {
         reduced.rows.reserve_exact(hashes.len());
         let found = self.look_up(&hashes)?;
         drop(hashes);
-        let needs_row =
-            |changes: &&[(Hash, usize)]| changes.iter().any(|(_, at)| batch.unchanged.contains_key(at));
-        let needed = self.rows(by_key().filter(needs_row).flat_map(|changes| of_key(&found, changes[0].0)));
+        let needs_row = |changes: &&[(Hash, usize)]| {
+            changes
+                .iter()
+                .any(|(_, at)| batch.unchanged.contains_key(at))
+        };
+        let needed = self.rows(
+            by_key()
+                .filter(needs_row)
+                .flat_map(|changes| of_key(&found, changes[0].0)),
+        );
         let mut stored = self.fetch(table, &needed, &mut batch.bytes)?;
         for changes in by_key() {
-            let key = Key { hash: changes[0].0, stamp: latest_stamp(&found, changes[0].0) };
+            let key = Key {
+                hash: changes[0].0,
+                stamp: latest_stamp(&found, changes[0].0),
+            };
             reduced.add(batch, key, stored.remove(&key.hash), changes)?;
         }
         reduced.rows.sort_unstable_by_key(|place| place.start);
@@ -225,12 +288,17 @@ impl Upserts {
     ) -> Result<HashMap<Hash, Range<u32>>, Error> {
         let (mut rows, mut buffer) = (HashMap::new(), Vec::new());
         for (number, positions) in wanted {
-            read::scan(&table.files, &self.view.data[number].file, None, &mut |position, _, row| {
-                if positions.contains(position) {
-                    rows.insert(self.hasher.hash(row, &mut buffer), append(bytes, row)?);
-                }
-                Ok(())
-            })?;
+            read::scan(
+                &table.files,
+                &self.view.data[number].file,
+                None,
+                &mut |position, _, row| {
+                    if positions.contains(position) {
+                        rows.insert(self.hasher.hash(row, &mut buffer), append(bytes, row)?);
+                    }
+                    Ok(())
+                },
+            )?;
         }
         Ok(rows)
     }
@@ -256,7 +324,9 @@ impl Reduced {
                 _ if row.is_delete => None,
                 (_, false) => Some(row.place.clone()),
                 (Some(before), true) => Some(fill(&mut batch.bytes, &row.place, &before)?),
-                (None, true) if batch.nulls_unavailable => Some(fill(&mut batch.bytes, &row.place, &(0..0))?),
+                (None, true) if batch.nulls_unavailable => {
+                    Some(fill(&mut batch.bytes, &row.place, &(0..0))?)
+                }
                 (None, true) => {
                     unfilled.push(*at);
                     continue;
@@ -272,7 +342,8 @@ impl Reduced {
             (Some(_), Some(row)) => (row, &mut self.rows),
             (Some(delete), None) => (delete, &mut self.tombstones),
         };
-        key.stamp.put_at_end(&mut batch.bytes[place.start as usize..place.end as usize]);
+        key.stamp
+            .put_at_end(&mut batch.bytes[place.start as usize..place.end as usize]);
         all.push(place);
         self.keys.push(key);
         Ok(())
@@ -291,7 +362,10 @@ fn of_key(entries: &[Entry], hash: Hash) -> impl Iterator<Item = &Entry> {
 }
 
 fn latest_stamp(entries: &[Entry], hash: Hash) -> Stamp {
-    of_key(entries, hash).map(|entry| entry.stamp).max().unwrap_or_default()
+    of_key(entries, hash)
+        .map(|entry| entry.stamp)
+        .max()
+        .unwrap_or_default()
 }
 
 pub(super) fn slice<'b>(bytes: &'b [u8], place: &Range<u32>) -> &'b [u8] {
@@ -301,8 +375,12 @@ pub(super) fn slice<'b>(bytes: &'b [u8], place: &Range<u32>) -> &'b [u8] {
 fn fill(bytes: &mut Vec<u8>, row: &Range<u32>, before: &Range<u32>) -> Result<Range<u32>, Error> {
     let mut filled = Vec::new();
     for (id, cell) in Fields(slice(bytes, row)) {
-        if cell == Cell::Unchanged { Fields(slice(bytes, before)).get(id) } else { cell }
-            .write_field(id, &mut filled);
+        if cell == Cell::Unchanged {
+            Fields(slice(bytes, before)).get(id)
+        } else {
+            cell
+        }
+        .write_field(id, &mut filled);
     }
     append(bytes, &filled)
 }

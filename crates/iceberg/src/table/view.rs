@@ -35,16 +35,25 @@ impl View {
     pub(crate) fn refresh(&mut self, table: &mut Table) -> Result<(), Error> {
         let current = table.metadata.current().map(|it| it.snapshot_id);
         // Along one line of snapshots a deleted row never comes back. After a rollback it may.
-        let is_same_line =
-            table.metadata.ancestry(current).iter().any(|it| Some(it.snapshot_id) == self.snapshot_id);
+        let is_same_line = table
+            .metadata
+            .ancestry(current)
+            .iter()
+            .any(|it| Some(it.snapshot_id) == self.snapshot_id);
         let manifests = table.manifests()?;
         let listed: HashSet<&str> = manifests.iter().map(|it| &*it.path).collect();
         self.manifests.retain(|path, _| listed.contains(&**path));
         for manifest in manifests.iter() {
             if !self.manifests.contains_key(&manifest.path) {
                 let files = table.live_entries(manifest)?.into_iter();
-                let files = files.map(|it| Arc::new(DataFile { details: Box::default(), ..it.file }));
-                self.manifests.insert(manifest.path.clone(), files.collect());
+                let files = files.map(|it| {
+                    Arc::new(DataFile {
+                        details: Box::default(),
+                        ..it.file
+                    })
+                });
+                self.manifests
+                    .insert(manifest.path.clone(), files.collect());
             }
         }
         let files: Vec<_> = self.manifests.values().flatten().cloned().collect();
@@ -52,7 +61,12 @@ impl View {
         self.numbers.retain(|path, _| live.contains(&**path));
         self.data.retain(|_, it| live.contains(&*it.file.path));
         // A catalog such as Nessie shows no ancestors at all, so only a delete file that is gone is suspicious.
-        if !is_same_line && self.applied_deletes.iter().any(|path| !live.contains(&**path)) {
+        if !is_same_line
+            && self
+                .applied_deletes
+                .iter()
+                .any(|path| !live.contains(&**path))
+        {
             self.forget_deletes();
         }
         self.snapshot_id = current;
@@ -61,10 +75,18 @@ impl View {
             if !self.numbers.contains_key(&file.path) {
                 let number = self.new_number();
                 self.numbers.insert(file.path.clone(), number);
-                self.data.insert(number, LiveFile { file: Arc::clone(file), deleted: Positions::default() });
+                self.data.insert(
+                    number,
+                    LiveFile {
+                        file: Arc::clone(file),
+                        deleted: Positions::default(),
+                    },
+                );
             }
         }
-        let mut delete_files = files.iter().filter(|it| it.content == Content::PositionDeletes);
+        let mut delete_files = files
+            .iter()
+            .filter(|it| it.content == Content::PositionDeletes);
         delete_files.try_for_each(|it| self.apply(table, it))?;
         self.renumber_revived();
         Ok(())
@@ -79,14 +101,19 @@ impl View {
     fn forget_deletes(&mut self) {
         self.applied_deletes.clear();
         for (number, live) in &mut self.data {
-            self.deleted_before.entry(*number).or_insert(std::mem::take(&mut live.deleted));
+            self.deleted_before
+                .entry(*number)
+                .or_insert(std::mem::take(&mut live.deleted));
         }
     }
 
     /// Gives a new number to each file in which a deleted row has come back, so that its users read it again.
     fn renumber_revived(&mut self) {
         for (number, before) in std::mem::take(&mut self.deleted_before) {
-            if self.data.get(&number).is_some_and(|live| !before.is_within(&live.deleted))
+            if self
+                .data
+                .get(&number)
+                .is_some_and(|live| !before.is_within(&live.deleted))
                 && let Some(live) = self.data.remove(&number)
             {
                 let number = self.new_number();
@@ -105,8 +132,10 @@ impl View {
             if last.0 != path {
                 last = (path.to_owned(), self.numbers.get(path).copied());
             }
-            if let Some(live) =
-                last.1.and_then(|it| self.data.get_mut(&it)).filter(|it| position < it.file.rows)
+            if let Some(live) = last
+                .1
+                .and_then(|it| self.data.get_mut(&it))
+                .filter(|it| position < it.file.rows)
             {
                 live.deleted.insert(position);
             }
@@ -120,16 +149,23 @@ impl View {
     }
 
     pub(crate) fn has_equality_deletes(&self) -> bool {
-        self.files().any(|it| it.content == Content::EqualityDeletes)
+        self.files()
+            .any(|it| it.content == Content::EqualityDeletes)
     }
 
     pub(crate) fn is_live(&self, file: u32, position: u64) -> bool {
-        self.data.get(&file).is_some_and(|it| !it.deleted.contains(position))
+        self.data
+            .get(&file)
+            .is_some_and(|it| !it.deleted.contains(position))
     }
 
     /// `None` if the table has equality deletes, which a view does not apply.
     pub(crate) fn rows(&self) -> Option<u64> {
-        (!self.has_equality_deletes())
-            .then(|| self.data.values().map(|it| it.file.rows - it.deleted.count()).sum())
+        (!self.has_equality_deletes()).then(|| {
+            self.data
+                .values()
+                .map(|it| it.file.rows - it.deleted.count())
+                .sum()
+        })
     }
 }

@@ -83,32 +83,52 @@ pub(crate) struct Writer {
 impl Columns {
     pub(crate) fn of(table: &Table, declared: &Arc<Declared>) -> Result<Arc<Self>, Error> {
         let shape = Shape::of(&table.metadata, &table.target.topic, declared)?;
-        Ok(Arc::new(Self { table_uuid: table.metadata.table_uuid.clone(), shape }))
+        Ok(Arc::new(Self {
+            table_uuid: table.metadata.table_uuid.clone(),
+            shape,
+        }))
     }
 
     /// Whether rows that were made for these columns are whole and valid under a later schema.
     pub(crate) fn fit(&self, later: &Schema) -> bool {
-        let [ours, theirs] = [&self.shape.schema, later]
-            .map(|it| it.all_fields().iter().map(|it| (it.id, it.required)).collect::<HashMap<_, _>>());
+        let [ours, theirs] = [&self.shape.schema, later].map(|it| {
+            it.all_fields()
+                .iter()
+                .map(|it| (it.id, it.required))
+                .collect::<HashMap<_, _>>()
+        });
         let is_still_optional = |(id, was_required): (&i32, &bool)| {
-            theirs.get(id).is_some_and(|is_required| *was_required || !is_required)
+            theirs
+                .get(id)
+                .is_some_and(|is_required| *was_required || !is_required)
         };
         self.shape.schema.identifier_field_ids == later.identifier_field_ids
             && ours.iter().all(is_still_optional)
             && self.shape.names.hold_in(&self.shape.schema, later)
-            && later.fields.iter().all(|it| !it.required || ours.contains_key(&it.id))
+            && later
+                .fields
+                .iter()
+                .all(|it| !it.required || ours.contains_key(&it.id))
     }
 }
 
 impl Writer {
     pub(crate) fn new(target: Target, is_upsert: bool) -> Self {
-        Self { target, is_upsert, table: None, upserts: None, staged: Vec::new() }
+        Self {
+            target,
+            is_upsert,
+            table: None,
+            upserts: None,
+            staged: Vec::new(),
+        }
     }
 
     /// Forgets the files that wait, and returns the table as it is now.
     pub(crate) fn load(&mut self) -> Result<Option<&Table>, Error> {
         self.staged.clear();
-        let Some(table) = self.target.reload(&mut self.table)? else { return Ok(None) };
+        let Some(table) = self.target.reload(&mut self.table)? else {
+            return Ok(None);
+        };
         if self.is_upsert {
             follow(&mut self.upserts, table)?;
         }
@@ -126,21 +146,36 @@ impl Writer {
     ) -> Result<Progress, Error> {
         // The credentials that came with the last load may have expired since.
         self.target.reload(&mut self.table)?;
-        let table = self.table.as_mut().filter(|it| it.metadata.table_uuid == columns.table_uuid);
+        let table = self
+            .table
+            .as_mut()
+            .filter(|it| it.metadata.table_uuid == columns.table_uuid);
         let table = table.ok_or_else(|| self.target.gone())?;
         if !columns.fit(table.metadata.schema()) {
             return Ok(Progress::Outdated);
         }
-        let mut upserts = self.is_upsert.then(|| follow(&mut self.upserts, table)).transpose()?;
+        let mut upserts = self
+            .is_upsert
+            .then(|| follow(&mut self.upserts, table))
+            .transpose()?;
         let reduced = match &mut upserts {
             Some(upserts) => upserts.reduce(table, &mut batch)?,
-            None => {
-                Reduced { rows: batch.rows.into_iter().map(|row| row.place).collect(), ..Reduced::default() }
-            }
+            None => Reduced {
+                rows: batch.rows.into_iter().map(|row| row.place).collect(),
+                ..Reduced::default()
+            },
         };
-        reduced.incomplete.iter().try_for_each(|at| reject(&batch.unchanged[at]))?;
+        reduced
+            .incomplete
+            .iter()
+            .try_for_each(|at| reject(&batch.unchanged[at]))?;
         let bytes = Bytes::from(batch.bytes);
-        self.staged.extend(write_files(table, &bytes, reduced.rows, upserts.as_deref_mut())?);
+        self.staged.extend(write_files(
+            table,
+            &bytes,
+            reduced.rows,
+            upserts.as_deref_mut(),
+        )?);
         if !is_due && !self.is_upsert && self.staged.len() < STAGED_FILES_MAX {
             return Ok(Progress::Staged);
         }
@@ -149,7 +184,9 @@ impl Writer {
         let is_committed = table.commit(draft, &mut |table, draft| {
             draft.mark = advanced(table, &span)?.filter(|_| columns.fit(table.metadata.schema()));
             if let Some(upserts) = upserts.as_mut().filter(|_| draft.mark.is_some()) {
-                let Some(deletes) = upserts.write_deletes(table, &reduced.keys)? else { return Ok(false) };
+                let Some(deletes) = upserts.write_deletes(table, &reduced.keys)? else {
+                    return Ok(false);
+                };
                 draft.add_files(table, deletes)?;
                 tombstones::add(table, draft, &bytes, &reduced.tombstones)?;
             }
@@ -158,7 +195,11 @@ impl Writer {
         if let Some(upserts) = upserts {
             upserts.follow(table)?;
         }
-        Ok(if is_committed { Progress::Committed(span.to) } else { Progress::Outdated })
+        Ok(if is_committed {
+            Progress::Committed(span.to)
+        } else {
+            Progress::Outdated
+        })
     }
 
     pub(crate) fn figures(&self) -> Figures {
@@ -170,9 +211,8 @@ impl Writer {
         Figures {
             rows: match &self.upserts {
                 Some(upserts) => upserts.view.rows(),
-                None => {
-                    total("records").map(|all| all.saturating_sub(total("position-deletes").unwrap_or(0)))
-                }
+                None => total("records")
+                    .map(|all| all.saturating_sub(total("position-deletes").unwrap_or(0))),
             },
             files: total("data-files").map(|data| data + total("delete-files").unwrap_or(0)),
             bytes: total("files-size"),
@@ -181,10 +221,17 @@ impl Writer {
     }
 }
 
-fn follow<'u>(upserts: &'u mut Option<Upserts>, table: &mut Table) -> Result<&'u mut Upserts, Error> {
+fn follow<'u>(
+    upserts: &'u mut Option<Upserts>,
+    table: &mut Table,
+) -> Result<&'u mut Upserts, Error> {
     let schema = table.metadata.schema();
     let ids = &schema.identifier_field_ids;
-    if ids.is_empty() || !ids.iter().all(|id| schema.fields.iter().any(|it| it.id == *id)) {
+    if ids.is_empty()
+        || !ids
+            .iter()
+            .all(|id| schema.fields.iter().any(|it| it.id == *id))
+    {
         let name = &table.target.name;
         return Err(Error::halt(format!(
             "mode=upsert needs top-level identifier fields in {name}; set them to the key's fields"
@@ -201,12 +248,19 @@ fn follow<'u>(upserts: &'u mut Option<Upserts>, table: &mut Table) -> Result<&'u
 fn advanced(table: &Table, span: &Span) -> Result<Option<Mark>, Error> {
     let mut mark = table.mark()?;
     mark.check_topic(span.topic_id.as_deref(), &table.target)?;
-    if span.to.keys().any(|partition| mark.offsets.get(partition) != span.from.get(partition)) {
+    if span
+        .to
+        .keys()
+        .any(|partition| mark.offsets.get(partition) != span.from.get(partition))
+    {
         return Ok(None);
     }
     mark.offsets.extend(&span.to);
     mark.witnesses.extend(&span.witnesses);
-    Ok(Some(Mark { topic_id: span.topic_id.clone().or(mark.topic_id), ..mark }))
+    Ok(Some(Mark {
+        topic_id: span.topic_id.clone().or(mark.topic_id),
+        ..mark
+    }))
 }
 
 /// Writes one file after the other, so the count of partitions costs no memory.
@@ -231,13 +285,22 @@ fn write_files(
             None => drop(partitions.insert(buffer.clone(), vec![place])),
         }
     }
-    let (layout, mut output) = (Layout::of_data(&table.metadata, &table.target.scratch)?, Output::new(table));
+    let (layout, mut output) = (
+        Layout::of_data(&table.metadata, &table.target.scratch)?,
+        Output::new(table),
+    );
     for (partition, places) in partitions {
-        let (rows, mut file) = (places.iter().map(|place| slice(bytes, place)), FileWriter::new(&layout)?);
+        let (rows, mut file) = (
+            places.iter().map(|place| slice(bytes, place)),
+            FileWriter::new(&layout)?,
+        );
         rows.clone().try_for_each(|row| file.add(bytes, row))?;
         let url = output.add(file.finish()?, (partitioner.spec.spec_id, partition))?;
         if let Some(upserts) = &mut upserts {
-            let key = |row| Key { hash: upserts.hasher.hash(row, &mut buffer), stamp: Stamp::at_end(row) };
+            let key = |row| Key {
+                hash: upserts.hasher.hash(row, &mut buffer),
+                stamp: Stamp::at_end(row),
+            };
             let keys = rows.map(key).collect();
             upserts.written.insert(url, keys);
         }

@@ -13,7 +13,9 @@ use crate::data::read;
 use crate::data::write::{FileWriter, Layout};
 use crate::format::manifest::{Content, DataFile};
 use crate::format::manifest_list::Manifest;
-use crate::limits::{DELETED_PERCENT_MAX, MANIFEST_FILES, MERGE_FILES_MIN, UPKEEP_BYTES, UPKEEP_FILES};
+use crate::limits::{
+    DELETED_PERCENT_MAX, MANIFEST_FILES, MERGE_FILES_MIN, UPKEEP_BYTES, UPKEEP_FILES,
+};
 use crate::table::Table;
 use crate::table::output::{Output, Place};
 use crate::table::snapshot::Draft;
@@ -46,11 +48,21 @@ pub(super) fn run(
     unreadable: &mut HashSet<String>,
 ) -> Result<bool, Error> {
     view.refresh(table)?;
-    let target = table.metadata.property("write.target-file-size-bytes")?.unwrap_or(TARGET_BYTES);
+    let target = table
+        .metadata
+        .property("write.target-file-size-bytes")?
+        .unwrap_or(TARGET_BYTES);
     // A new file would escape older equality deletes.
-    let plan = if view.has_equality_deletes() { Plan::default() } else { plan(view, target, unreadable) };
+    let plan = if view.has_equality_deletes() {
+        Plan::default()
+    } else {
+        plan(view, target, unreadable)
+    };
     let sources = plan.groups.iter().flatten().map(|it| &it.file);
-    let removed: HashSet<&str> = sources.chain(&plan.delete_files).map(|it| &*it.path).collect();
+    let removed: HashSet<&str> = sources
+        .chain(&plan.delete_files)
+        .map(|it| &*it.path)
+        .collect();
     let manifests = table.manifests()?;
     let replaced = manifests_to_replace(&manifests, view, &removed);
     if replaced.is_empty() {
@@ -59,11 +71,17 @@ pub(super) fn run(
     let merged = write_groups(table, &plan.groups, unreadable)?;
     let (mut draft, mut output) = (Draft::new(true), Output::new(table));
     output.add_deletes(
-        plan.staying.iter().map(|it| &view.data[it]).map(|it| (&*it.file, &it.deleted)).collect(),
+        plan.staying
+            .iter()
+            .map(|it| &view.data[it])
+            .map(|it| (&*it.file, &it.deleted))
+            .collect(),
     )?;
     draft.add_files(table, output.finish()?)?;
     draft.add_files(table, merged.iter().map(|(file, _)| file.clone()).collect())?;
-    replaced.into_iter().try_for_each(|manifest| draft.replace(table, manifest, &removed))?;
+    replaced
+        .into_iter()
+        .try_for_each(|manifest| draft.replace(table, manifest, &removed))?;
     let is_committed = table.commit(draft, &mut |table, draft| {
         table.mark()?;
         view.refresh(table)?;
@@ -75,8 +93,12 @@ pub(super) fn run(
             .map(|it| &it.number)
             .chain(&plan.staying)
             .all(|it| view.data.contains_key(it));
-        let late: Option<Vec<_>> = merged.iter().map(|(_, group)| late_deletes(group, view)).collect();
-        let Some(late) = late.filter(|_| are_there && (removed.is_empty() || !view.has_equality_deletes()))
+        let late: Option<Vec<_>> = merged
+            .iter()
+            .map(|(_, group)| late_deletes(group, view))
+            .collect();
+        let Some(late) =
+            late.filter(|_| are_there && (removed.is_empty() || !view.has_equality_deletes()))
         else {
             return Ok(false);
         };
@@ -91,10 +113,21 @@ fn plan(view: &View, target: u64, unreadable: &HashSet<String>) -> Plan {
     let mut partitions: BTreeMap<Place, (Vec<u32>, Vec<Arc<DataFile>>)> = BTreeMap::new();
     let place = |file: &DataFile| (file.spec_id, file.partition.clone());
     for (number, live) in &view.data {
-        partitions.entry(place(&live.file)).or_default().0.push(*number);
+        partitions
+            .entry(place(&live.file))
+            .or_default()
+            .0
+            .push(*number);
     }
-    for file in view.files().filter(|it| it.content == Content::PositionDeletes) {
-        partitions.entry(place(file)).or_default().1.push(Arc::clone(file));
+    for file in view
+        .files()
+        .filter(|it| it.content == Content::PositionDeletes)
+    {
+        partitions
+            .entry(place(file))
+            .or_default()
+            .1
+            .push(Arc::clone(file));
     }
     let (mut plan, mut bytes, mut count) = (Plan::default(), 0, 0);
     for (mut data, delete_files) in partitions.into_values() {
@@ -116,7 +149,8 @@ fn plan(view: &View, target: u64, unreadable: &HashSet<String>) -> Plan {
         if !delete_files.is_empty()
             && (!merged.is_empty() || data.is_empty() || delete_files.len() >= MERGE_FILES_MIN)
         {
-            plan.staying.extend(data.iter().filter(|it| !merged.contains(it)));
+            plan.staying
+                .extend(data.iter().filter(|it| !merged.contains(it)));
             plan.delete_files.extend(delete_files);
         }
     }
@@ -128,14 +162,20 @@ fn groups<'v>(files: impl Iterator<Item = (u32, &'v LiveFile)>, target: u64) -> 
     let live_bytes = |file: &DataFile, deleted: &Positions| {
         (file.bytes as f64 * (1.0 - deleted.count() as f64 / file.rows.max(1) as f64)) as u64
     };
-    let is_sparse =
-        |file: &DataFile, deleted: &Positions| deleted.count() * 100 >= file.rows * DELETED_PERCENT_MAX;
-    let (mut open, mut groups): (BTreeMap<u32, (u64, Vec<Source>)>, _) = (BTreeMap::new(), Vec::new());
+    let is_sparse = |file: &DataFile, deleted: &Positions| {
+        deleted.count() * 100 >= file.rows * DELETED_PERCENT_MAX
+    };
+    let (mut open, mut groups): (BTreeMap<u32, (u64, Vec<Source>)>, _) =
+        (BTreeMap::new(), Vec::new());
     for (number, LiveFile { file, deleted }) in files {
         let bytes = live_bytes(file, deleted);
         if bytes < target / 4 * 3 || is_sparse(file, deleted) {
             let (sum, group) = open.entry((bytes >> 17).max(1).ilog2() / 3).or_default();
-            group.push(Source { number, file: Arc::clone(file), deleted: deleted.clone() });
+            group.push(Source {
+                number,
+                file: Arc::clone(file),
+                deleted: deleted.clone(),
+            });
             *sum += bytes;
             if *sum >= target || group.len() >= UPKEEP_FILES {
                 *sum = 0;
@@ -165,7 +205,9 @@ fn manifests_to_replace<'m>(
         .for_each(|it| *small.entry((it.spec_id, it.has_deletes)).or_default() += 1);
     let is_replaced = |it: &&Manifest| {
         (is_small(it) && small[&(it.spec_id, it.has_deletes)] >= MERGE_FILES_MIN)
-            || view.manifests[&it.path].iter().any(|file| removed.contains(&*file.path))
+            || view.manifests[&it.path]
+                .iter()
+                .any(|file| removed.contains(&*file.path))
     };
     manifests.iter().filter(is_replaced).collect()
 }
@@ -177,24 +219,37 @@ fn write_groups<'g>(
     unreadable: &mut HashSet<String>,
 ) -> Result<Vec<(DataFile, &'g [Source])>, Error> {
     let has_rows = |it: &&Source| it.deleted.count() < it.file.rows;
-    let groups = groups.iter().map(Vec::as_slice).filter(|group| group.iter().any(|it| has_rows(&it)));
-    let (layout, mut output) = (Layout::of_data(&table.metadata, &table.target.scratch)?, Output::new(table));
+    let groups = groups
+        .iter()
+        .map(Vec::as_slice)
+        .filter(|group| group.iter().any(|it| has_rows(&it)));
+    let (layout, mut output) = (
+        Layout::of_data(&table.metadata, &table.target.scratch)?,
+        Output::new(table),
+    );
     for group in groups.clone() {
         let mut writer = FileWriter::new(&layout)?;
         for Source { file, deleted, .. } in group.iter().filter(has_rows) {
             let mut is_written = true;
-            let copied = read::scan(&table.files, file, None, &mut |position, memory, row| match deleted
-                .contains(position)
-            {
-                true => Ok(()),
-                false => writer.add(memory, row).inspect_err(|_| is_written = false),
-            });
+            let copied =
+                read::scan(
+                    &table.files,
+                    file,
+                    None,
+                    &mut |position, memory, row| match deleted.contains(position) {
+                        true => Ok(()),
+                        false => writer.add(memory, row).inspect_err(|_| is_written = false),
+                    },
+                );
             if is_written && copied.as_ref().is_err_and(|error| !error.is_retriable()) {
                 unreadable.insert(file.path.clone());
             }
             copied?;
         }
-        output.add(writer.finish()?, (group[0].file.spec_id, group[0].file.partition.clone()))?;
+        output.add(
+            writer.finish()?,
+            (group[0].file.spec_id, group[0].file.partition.clone()),
+        )?;
     }
     Ok(output.finish()?.into_iter().zip(groups).collect())
 }
@@ -202,8 +257,17 @@ fn write_groups<'g>(
 /// Returns the positions in a group's merged file of the rows that were deleted since the merge began.
 fn late_deletes(group: &[Source], view: &View) -> Option<Positions> {
     let (mut late, mut next) = (Positions::default(), 0);
-    for Source { number, file, deleted } in group {
-        let now = &view.data.get(number).filter(|it| deleted.is_within(&it.deleted))?.deleted;
+    for Source {
+        number,
+        file,
+        deleted,
+    } in group
+    {
+        let now = &view
+            .data
+            .get(number)
+            .filter(|it| deleted.is_within(&it.deleted))?
+            .deleted;
         let mut left_out = 0;
         for position in now.iter() {
             match deleted.contains(position) {

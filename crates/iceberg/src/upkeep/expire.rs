@@ -43,7 +43,11 @@ impl Reach {
     }
 
     /// Removes the files of commits that failed or never happened.
-    pub(super) fn remove_orphans(&mut self, table: &mut Table, before_ms: i64) -> Result<(), Error> {
+    pub(super) fn remove_orphans(
+        &mut self,
+        table: &mut Table,
+        before_ms: i64,
+    ) -> Result<(), Error> {
         let (needed, mut orphans) = (self.needed(table)?, Vec::new());
         let is_orphan = |name: &str| {
             table.written_ms(name).is_some_and(|ms| ms < before_ms) && !needed.contains(&hash(name))
@@ -57,7 +61,9 @@ impl Reach {
         let mut fence = |table: &mut Table, draft: &mut Draft| {
             table.mark()?;
             let swept_ms = table.metadata.property(SWEPT)?.unwrap_or(0).max(fence_ms);
-            draft.properties.insert(SWEPT.to_owned(), swept_ms.to_string());
+            draft
+                .properties
+                .insert(SWEPT.to_owned(), swept_ms.to_string());
             Ok(true)
         };
         if orphans.is_empty() || !table.commit(Draft::new(true), &mut fence)? {
@@ -77,11 +83,15 @@ impl Reach {
                 let manifests = table.manifests_of(snapshot)?;
                 for manifest in &manifests {
                     if let Entry::Vacant(unread) = self.0.entry(key(&manifest.path)) {
-                        let files = table.live_entries(manifest)?.into_iter().map(|it| hash(&it.file.path));
+                        let files = table
+                            .live_entries(manifest)?
+                            .into_iter()
+                            .map(|it| hash(&it.file.path));
                         unread.insert(files.chain([hash(&manifest.path)]).collect());
                     }
                 }
-                self.0.insert(list, manifests.iter().map(|it| key(&it.path)).collect());
+                self.0
+                    .insert(list, manifests.iter().map(|it| key(&it.path)).collect());
             }
             needed.insert(hash(&snapshot.manifest_list));
             reached.insert(list);
@@ -89,7 +99,11 @@ impl Reach {
                 needed.extend(&self.0[manifest]);
             }
         }
-        needed.extend(tombstones::listed(table)?.iter().map(|file| hash(&file.path)));
+        needed.extend(
+            tombstones::listed(table)?
+                .iter()
+                .map(|file| hash(&file.path)),
+        );
         self.0.retain(|key, _| reached.contains(key));
         Ok(needed)
     }
@@ -99,14 +113,20 @@ impl Reach {
 pub(crate) fn remove_all_files(table: &Table) -> Result<(), Error> {
     remove_files(table, &table.metadata.snapshots, HashSet::new())?;
     for kind in ["data", "metadata"] {
-        let own = table.files.list(&table.metadata.folder(kind), &|name| table.written_ms(name).is_some())?;
+        let own = table.files.list(&table.metadata.folder(kind), &|name| {
+            table.written_ms(name).is_some()
+        })?;
         table.files.remove_all(own)?;
     }
     Ok(())
 }
 
 /// Removes the files of these snapshots, except those whose hashes are `known`.
-fn remove_files(table: &Table, snapshots: &[Snapshot], mut known: HashSet<u64>) -> Result<(), Error> {
+fn remove_files(
+    table: &Table,
+    snapshots: &[Snapshot],
+    mut known: HashSet<u64>,
+) -> Result<(), Error> {
     let mut unneeded = Vec::new();
     for snapshot in snapshots {
         if !known.insert(hash(&snapshot.manifest_list)) {
@@ -114,17 +134,32 @@ fn remove_files(table: &Table, snapshots: &[Snapshot], mut known: HashSet<u64>) 
         }
         for manifest in table.manifests_of(snapshot)? {
             if known.insert(hash(&manifest.path)) {
-                let files = table.live_entries(&manifest)?.into_iter().map(|it| it.file.path);
-                unneeded.extend(files.filter(|path| known.insert(hash(path))).chain([manifest.path]));
+                let files = table
+                    .live_entries(&manifest)?
+                    .into_iter()
+                    .map(|it| it.file.path);
+                unneeded.extend(
+                    files
+                        .filter(|path| known.insert(hash(path)))
+                        .chain([manifest.path]),
+                );
             }
         }
         unneeded.push(snapshot.manifest_list.clone());
     }
     // A file that was added to the table from elsewhere belongs to somebody else.
     let folders = ["data", "metadata"].map(|kind| table.metadata.folder(kind) + "/");
-    let bare =
-        |url: &str| url.split_once(':').map_or(url, |(_, rest)| rest).trim_start_matches('/').to_owned();
-    unneeded.retain(|url| folders.iter().any(|folder| bare(url).starts_with(&bare(folder))));
+    let bare = |url: &str| {
+        url.split_once(':')
+            .map_or(url, |(_, rest)| rest)
+            .trim_start_matches('/')
+            .to_owned()
+    };
+    unneeded.retain(|url| {
+        folders
+            .iter()
+            .any(|folder| bare(url).starts_with(&bare(folder)))
+    });
     table.files.remove_all(unneeded)
 }
 
@@ -136,16 +171,22 @@ fn remove_expired(table: &mut Table, now_ms: i64) -> Result<Vec<Snapshot>, Error
         table.mark()?;
         let old_references = old_references(&table.metadata, now_ms)?;
         let expired = expired(&table.metadata, &old_references, now_ms)?;
-        let mut updates =
-            Vec::from_iter(old_references.into_iter().map(|ref_name| Update::RemoveSnapshotRef { ref_name }));
+        let mut updates = Vec::from_iter(
+            old_references
+                .into_iter()
+                .map(|ref_name| Update::RemoveSnapshotRef { ref_name }),
+        );
         // Catalogs on Iceberg before 1.9 take only one id in each update.
-        updates
-            .extend(expired.iter().map(|it| Update::RemoveSnapshots { snapshot_ids: vec![it.snapshot_id] }));
+        updates.extend(expired.iter().map(|it| Update::RemoveSnapshots {
+            snapshot_ids: vec![it.snapshot_id],
+        }));
         if updates.is_empty() || table.update(unmoved(&table.metadata), &updates)? {
             return Ok(expired);
         }
     }
-    Err(Error::retriable("no snapshot could expire, because other writers came first each time"))
+    Err(Error::retriable(
+        "no snapshot could expire, because other writers came first each time",
+    ))
 }
 
 /// Returns the requirements that each branch and tag is where it was.
@@ -159,7 +200,10 @@ pub(super) fn unmoved(metadata: &Metadata) -> Vec<Requirement> {
 
 /// Returns the age at which the snapshots of main expire. `None` if the table gives them none.
 pub(super) fn snapshot_age_ms(metadata: &Metadata) -> Result<Option<i64>, Error> {
-    let own = metadata.refs.get(MAIN).and_then(|main| main.max_snapshot_age_ms);
+    let own = metadata
+        .refs
+        .get(MAIN)
+        .and_then(|main| main.max_snapshot_age_ms);
     Ok(own.or(metadata.property("history.expire.max-snapshot-age-ms")?))
 }
 
@@ -167,30 +211,54 @@ pub(super) fn snapshot_age_ms(metadata: &Metadata) -> Result<Option<i64>, Error>
 fn old_references(metadata: &Metadata, now_ms: i64) -> Result<Vec<String>, Error> {
     let default_ms: Option<i64> = metadata.property("history.expire.max-ref-age-ms")?;
     let is_old = |reference: &Reference| {
-        let snapshot = metadata.snapshots.iter().find(|it| it.snapshot_id == reference.snapshot_id);
+        let snapshot = metadata
+            .snapshots
+            .iter()
+            .find(|it| it.snapshot_id == reference.snapshot_id);
         let age_max_ms = reference.max_ref_age_ms.or(default_ms);
-        snapshot.zip(age_max_ms).is_some_and(|(snapshot, max_ms)| now_ms - snapshot.timestamp_ms > max_ms)
+        snapshot
+            .zip(age_max_ms)
+            .is_some_and(|(snapshot, max_ms)| now_ms - snapshot.timestamp_ms > max_ms)
     };
-    let old = metadata.refs.iter().filter(|(name, reference)| *name != MAIN && is_old(reference));
+    let old = metadata
+        .refs
+        .iter()
+        .filter(|(name, reference)| *name != MAIN && is_old(reference));
     Ok(old.map(|(name, _)| name.clone()).collect())
 }
 
 /// A snapshot of main expires when the one after it is old, so a query that has just begun on it can end. Tags, and
 /// other branches with their history, stay unless they are among the `removed`.
 fn expired(metadata: &Metadata, removed: &[String], now_ms: i64) -> Result<Vec<Snapshot>, Error> {
-    let Some(age_ms) = snapshot_age_ms(metadata)? else { return Ok(Vec::new()) };
+    let Some(age_ms) = snapshot_age_ms(metadata)? else {
+        return Ok(Vec::new());
+    };
     let main = metadata.refs.get(MAIN);
     let count = main
         .and_then(|it| it.min_snapshots_to_keep)
         .or(metadata.property("history.expire.min-snapshots-to-keep")?);
     let is_young = |it: &Snapshot| now_ms - it.timestamp_ms < age_ms;
     let history = metadata.ancestry(metadata.current().map(|it| it.snapshot_id));
-    let kept_count =
-        (history.iter().take_while(|it| is_young(it)).count() + 1).max(count.unwrap_or(1).max(1) as usize);
-    let mut kept: HashSet<i64> = history.iter().take(kept_count).map(|it| it.snapshot_id).collect();
-    for (_, other) in metadata.refs.iter().filter(|(name, _)| *name != MAIN && !removed.contains(name)) {
+    let kept_count = (history.iter().take_while(|it| is_young(it)).count() + 1)
+        .max(count.unwrap_or(1).max(1) as usize);
+    let mut kept: HashSet<i64> = history
+        .iter()
+        .take(kept_count)
+        .map(|it| it.snapshot_id)
+        .collect();
+    for (_, other) in metadata
+        .refs
+        .iter()
+        .filter(|(name, _)| *name != MAIN && !removed.contains(name))
+    {
         let count = if other.kind == "tag" { 1 } else { usize::MAX };
-        kept.extend(metadata.ancestry(Some(other.snapshot_id)).iter().take(count).map(|it| it.snapshot_id));
+        kept.extend(
+            metadata
+                .ancestry(Some(other.snapshot_id))
+                .iter()
+                .take(count)
+                .map(|it| it.snapshot_id),
+        );
     }
     Ok(metadata
         .snapshots

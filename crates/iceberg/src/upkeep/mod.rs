@@ -30,16 +30,29 @@ pub(crate) struct Upkeep {
 impl Upkeep {
     pub(crate) fn new(target: Target, orphan_age: Option<Duration>) -> Self {
         let (view, unreadable, reach) = Default::default();
-        Self { target, orphan_age, table: None, view, unreadable, reach, swept_ms: 0, keeps_schemas: false }
+        Self {
+            target,
+            orphan_age,
+            table: None,
+            view,
+            unreadable,
+            reach,
+            swept_ms: 0,
+            keeps_schemas: false,
+        }
     }
 
     /// Returns whether more files wait to be merged.
     pub(crate) fn run(&mut self) -> Result<bool, Error> {
-        let Some(table) = self.target.reload(&mut self.table)? else { return Ok(false) };
+        let Some(table) = self.target.reload(&mut self.table)? else {
+            return Ok(false);
+        };
         // A file that cannot be merged must not keep snapshots from expiring.
         let merged = compact::run(table, &mut self.view, &mut self.unreadable);
         let is_collected = table.metadata.property("gc.enabled")?.unwrap_or(true);
-        let Some(orphan_age) = self.orphan_age.filter(|_| is_collected) else { return merged };
+        let Some(orphan_age) = self.orphan_age.filter(|_| is_collected) else {
+            return merged;
+        };
         let (now_ms, age_ms) = (crate::now_ms(), orphan_age.as_millis() as i64);
         self.reach.expire(table, now_ms)?;
         if now_ms - self.swept_ms >= age_ms {
@@ -49,7 +62,10 @@ impl Upkeep {
         if !self.keeps_schemas && expire::snapshot_age_ms(&table.metadata)?.is_some() {
             match schemas::remove_unused(table) {
                 Err(error) if !error.is_retriable() => {
-                    tracing::warn!("the table {} keeps its unused schemas: {error}", self.target.name);
+                    tracing::warn!(
+                        "the table {} keeps its unused schemas: {error}",
+                        self.target.name
+                    );
                     self.keeps_schemas = true;
                 }
                 removed => removed?,

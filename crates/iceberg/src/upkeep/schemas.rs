@@ -18,22 +18,35 @@ pub(super) fn remove_unused(table: &mut Table) -> Result<(), Error> {
         return Ok(());
     }
     let mut requirements = unmoved(metadata);
-    requirements.push(Requirement::Schema { current_schema_id: metadata.schema().schema_id });
-    let updates =
-        [set_mapping(metadata.schema(), &Names::of(metadata)?), Update::RemoveSchemas { schema_ids }];
+    requirements.push(Requirement::Schema {
+        current_schema_id: metadata.schema().schema_id,
+    });
+    let updates = [
+        set_mapping(metadata.schema(), &Names::of(metadata)?),
+        Update::RemoveSchemas { schema_ids },
+    ];
     table.update(requirements, &updates).map(drop)
 }
 
 fn unused(metadata: &Metadata) -> Vec<i32> {
     let current = metadata.schema();
-    let used: HashSet<i32> = metadata.snapshots.iter().filter_map(|snapshot| snapshot.schema_id).collect();
-    let sources: HashSet<i32> =
-        metadata.partition_specs.iter().flat_map(|spec| &spec.fields).map(|field| field.source_id).collect();
+    let used: HashSet<i32> = metadata
+        .snapshots
+        .iter()
+        .filter_map(|snapshot| snapshot.schema_id)
+        .collect();
+    let sources: HashSet<i32> = metadata
+        .partition_specs
+        .iter()
+        .flat_map(|spec| &spec.fields)
+        .map(|field| field.source_id)
+        .collect();
     // An old partition spec needs the type of its column, and the name mapping cannot have some names. The newest
     // schema with such a column stays.
     let mut told: HashSet<(i32, String)> = HashSet::new();
     let mut tells_more = |schema: &Schema| {
-        let is_needed = |column: &&Field| sources.contains(&column.id) || names::is_unmappable(column);
+        let is_needed =
+            |column: &&Field| sources.contains(&column.id) || names::is_unmappable(column);
         let known = told.len();
         let needed = schema.all_fields().into_iter().filter(is_needed);
         told.extend(needed.map(|column| (column.id, names::field_name(column).to_owned())));
@@ -41,7 +54,11 @@ fn unused(metadata: &Metadata) -> Vec<i32> {
     };
     tells_more(current);
     // A later schema stays too, so that no id is used twice.
-    let older = metadata.schemas.iter().rev().filter(|schema| schema.schema_id < current.schema_id);
+    let older = metadata
+        .schemas
+        .iter()
+        .rev()
+        .filter(|schema| schema.schema_id < current.schema_id);
     older
         .filter(|schema| !used.contains(&schema.schema_id) && !tells_more(schema))
         .map(|it| it.schema_id)

@@ -31,8 +31,9 @@ impl Add {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let acls = self.rules.acls()?;
         let outcomes = self.connection.admin()?.create_acls(&acls).await?;
-        let (added, result) =
-            sort_out(outcomes, |acl| format!("{} on {}", acl.operation.name(), acl.resource_name));
+        let (added, result) = sort_out(outcomes, |acl| {
+            format!("{} on {}", acl.operation.name(), acl.resource_name)
+        });
         if !added.is_empty() {
             print(output, added.iter().map(|(acl, ())| acl), self.json)?;
         }

@@ -59,11 +59,26 @@ impl Check {
         let mut table = Table::new(&["RESOURCE", "NAME", "OPERATION", "DECISION", "RULE"]);
         let (mut documents, mut is_all_allowed) = (Vec::new(), true);
         for (kind, name) in self.resources.named() {
-            for operation in if self.operation.is_empty() { kind.operations() } else { &self.operation } {
-                let decision =
-                    authorizer.decide_with_groups(&self.principal, &groups, host, *operation, kind, name);
-                let (kind, operation, rule) = (kind.name(), operation.name(), decision.rule.to_string());
-                let verdict = if decision.allowed { "allowed" } else { "denied" };
+            for operation in if self.operation.is_empty() {
+                kind.operations()
+            } else {
+                &self.operation
+            } {
+                let decision = authorizer.decide_with_groups(
+                    &self.principal,
+                    &groups,
+                    host,
+                    *operation,
+                    kind,
+                    name,
+                );
+                let (kind, operation, rule) =
+                    (kind.name(), operation.name(), decision.rule.to_string());
+                let verdict = if decision.allowed {
+                    "allowed"
+                } else {
+                    "denied"
+                };
                 table.row([kind, name, operation, verdict, &rule].map(str::to_owned));
                 documents.push(json!({
                     "resource": kind, "name": name, "operation": operation,
@@ -79,9 +94,10 @@ impl Check {
         }
         match is_all_allowed || self.operation.is_empty() {
             true => Ok(()),
-            false => {
-                Err(Failure::new(format!("{} is denied, unless it is one of super.users", self.principal)))
-            }
+            false => Err(Failure::new(format!(
+                "{} is denied, unless it is one of super.users",
+                self.principal
+            ))),
         }
     }
 
@@ -106,6 +122,8 @@ impl Check {
                 acl.host
             )));
         }
-        Ok(Authorizer::new("", self.allow_if_no_acl).unwrap_or_default().with_entries(acls))
+        Ok(Authorizer::new("", self.allow_if_no_acl)
+            .unwrap_or_default()
+            .with_entries(acls))
     }
 }

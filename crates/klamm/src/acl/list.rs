@@ -11,7 +11,15 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::table::Table;
 
-const COLUMNS: [&str; 7] = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"];
+const COLUMNS: [&str; 7] = [
+    "RESOURCE",
+    "NAME",
+    "PATTERN",
+    "PRINCIPAL",
+    "HOST",
+    "PERMISSION",
+    "OPERATION",
+];
 
 /// List ACLs: all, or those that apply to resources
 #[derive(Args, Debug)]
@@ -37,9 +45,13 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let filters = filters(&self.resources.named(), self.pattern.given().unwrap_or(PatternFilter::Match));
+        let filters = filters(
+            &self.resources.named(),
+            self.pattern.given().unwrap_or(PatternFilter::Match),
+        );
         let acls = find(&self.connection.admin()?, &filters).await?;
-        let is_wanted = |acl: &&Acl| self.principal.is_empty() || self.principal.contains(&acl.principal);
+        let is_wanted =
+            |acl: &&Acl| self.principal.is_empty() || self.principal.contains(&acl.principal);
         print(output, acls.iter().filter(is_wanted), self.json)
     }
 }
@@ -61,7 +73,13 @@ pub(super) fn print<'a>(
     as_json: bool,
 ) -> Result<(), Failure> {
     if as_json {
-        let object = |acl| COLUMNS.map(str::to_lowercase).into_iter().zip(cells(acl)).collect::<Value>();
+        let object = |acl| {
+            COLUMNS
+                .map(str::to_lowercase)
+                .into_iter()
+                .zip(cells(acl))
+                .collect::<Value>()
+        };
         return output.json(&acls.map(object).collect());
     }
     let mut table = Table::new(&COLUMNS);
@@ -70,8 +88,19 @@ pub(super) fn print<'a>(
 }
 
 fn cells(acl: &Acl) -> [String; 7] {
-    let (kind, pattern, principal) =
-        (acl.resource_type.name(), acl.pattern_type.name(), acl.principal.to_string());
-    [kind, &acl.resource_name, pattern, &principal, &acl.host, acl.permission.name(), acl.operation.name()]
-        .map(str::to_owned)
+    let (kind, pattern, principal) = (
+        acl.resource_type.name(),
+        acl.pattern_type.name(),
+        acl.principal.to_string(),
+    );
+    [
+        kind,
+        &acl.resource_name,
+        pattern,
+        &principal,
+        &acl.host,
+        acl.permission.name(),
+        acl.operation.name(),
+    ]
+    .map(str::to_owned)
 }

@@ -39,15 +39,21 @@ impl Remove {
         let mut acls = find(&admin, &filters).await?;
         acls.retain(|acl| self.rules.selects(acl));
         if acls.is_empty() {
-            return Err(Failure::new("no ACL is like that; klamm acl list shows the ACLs"));
+            return Err(Failure::new(
+                "no ACL is like that; klamm acl list shows the ACLs",
+            ));
         }
         if !self.execute {
             print(output, acls.iter(), self.json)?;
             note("nothing was changed; --execute removes these ACLs");
             return Ok(());
         }
-        let outcomes = admin.delete_acls(&acls.iter().map(AclFilter::from).collect::<Vec<_>>()).await?;
-        let (removed, result) = sort_out(outcomes, |filter| filter.resource_name.clone().unwrap_or_default());
+        let outcomes = admin
+            .delete_acls(&acls.iter().map(AclFilter::from).collect::<Vec<_>>())
+            .await?;
+        let (removed, result) = sort_out(outcomes, |filter| {
+            filter.resource_name.clone().unwrap_or_default()
+        });
         print(output, removed.iter().flat_map(|(_, acls)| acls), self.json)?;
         result
     }

@@ -4,7 +4,9 @@ use std::net::IpAddr;
 
 use clap::Args;
 use klamm_client::{AclFilter, PatternFilter, Principal};
-use klamm_security::acl::{Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use klamm_security::acl::{
+    Acl, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD,
+};
 
 use crate::arguments::principal;
 use crate::failure::Failure;
@@ -72,8 +74,15 @@ impl Resources {
             (ResourceType::DelegationToken, &self.delegation_token),
             (ResourceType::User, &self.user_principal),
         ];
-        let named = lists.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, &**name)));
-        named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
+        let named = lists
+            .into_iter()
+            .flat_map(|(kind, names)| names.iter().map(move |name| (kind, &**name)));
+        named
+            .chain(
+                self.cluster
+                    .then_some((ResourceType::Cluster, CLUSTER_NAME)),
+            )
+            .collect()
     }
 
     pub(crate) fn required(&self) -> Result<Vec<Resource<'_>>, Failure> {
@@ -97,7 +106,9 @@ pub(crate) struct Pattern {
 
 impl Pattern {
     pub(crate) fn given(&self) -> Option<PatternFilter> {
-        self.resource_pattern_type.or(self.prefixed.then_some(PatternFilter::Only(PatternType::Prefixed)))
+        self.resource_pattern_type.or(self
+            .prefixed
+            .then_some(PatternFilter::Only(PatternType::Prefixed)))
     }
 }
 
@@ -158,7 +169,13 @@ impl Rules {
             for (permission, principal, host) in self.subjects() {
                 let host = host.unwrap_or(WILDCARD);
                 let acl = |it: &Operation| {
-                    Acl::new(permission, principal.clone(), host, *it, (kind, pattern, name))
+                    Acl::new(
+                        permission,
+                        principal.clone(),
+                        host,
+                        *it,
+                        (kind, pattern, name),
+                    )
                 };
                 acls.extend(operations.iter().map(acl));
             }
@@ -171,7 +188,9 @@ impl Rules {
         let resources = self.resources.named();
         let pattern = match (resources.is_empty(), self.subjects().is_empty()) {
             (true, true) => {
-                return Err(Failure::usage("name a resource, or a principal with --allow or --deny"));
+                return Err(Failure::usage(
+                    "name a resource, or a principal with --allow or --deny",
+                ));
             }
             (true, false) => PatternFilter::Any,
             (false, _) => PatternFilter::Only(PatternType::Literal),
@@ -187,7 +206,8 @@ impl Rules {
                 && host.is_none_or(|host| *host == *acl.host)
         });
         (subjects.is_empty() || is_subject)
-            && (!self.has_operations() || self.operations(acl.resource_type).contains(&acl.operation))
+            && (!self.has_operations()
+                || self.operations(acl.resource_type).contains(&acl.operation))
     }
 
     /// Returns each principal with each of its hosts.
@@ -198,8 +218,16 @@ impl Rules {
         ];
         let mut subjects = Vec::new();
         for (permission, principals, hosts) in sides {
-            for host in hosts.iter().map(|host| Some(&**host)).chain(hosts.is_empty().then_some(None)) {
-                subjects.extend(principals.iter().map(|principal| (permission, principal, host)));
+            for host in hosts
+                .iter()
+                .map(|host| Some(&**host))
+                .chain(hosts.is_empty().then_some(None))
+            {
+                subjects.extend(
+                    principals
+                        .iter()
+                        .map(|principal| (permission, principal, host)),
+                );
             }
         }
         subjects
@@ -247,17 +275,28 @@ fn check_meaning(
 
 /// Returns a filter for each resource, or one for all if there is none.
 pub(crate) fn filters(resources: &[Resource<'_>], pattern: PatternFilter) -> Vec<AclFilter> {
-    let all = AclFilter { pattern, ..AclFilter::default() };
+    let all = AclFilter {
+        pattern,
+        ..AclFilter::default()
+    };
     let of = |&(kind, name): &Resource<'_>| AclFilter {
         resource_type: Some(kind),
         resource_name: Some(name.to_owned()),
         ..all.clone()
     };
-    if resources.is_empty() { vec![all] } else { resources.iter().map(of).collect() }
+    if resources.is_empty() {
+        vec![all]
+    } else {
+        resources.iter().map(of).collect()
+    }
 }
 
 fn names(operations: &[Operation]) -> String {
-    operations.iter().map(|operation| operation.name().to_lowercase()).collect::<Vec<_>>().join(", ")
+    operations
+        .iter()
+        .map(|operation| operation.name().to_lowercase())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 pub(super) fn operation(text: &str) -> Result<Operation, String> {
@@ -279,6 +318,8 @@ fn host(text: &str) -> Result<String, &'static str> {
     match text.parse::<IpAddr>() {
         Ok(address) => Ok(klamm_security::acl::java_text(address)),
         Err(_) if text == WILDCARD || text.contains('/') => Ok(text.to_owned()),
-        Err(_) => Err("expected an IP address or a range, as 10.0.0.0/8; ACLs do not match host names"),
+        Err(_) => {
+            Err("expected an IP address or a range, as 10.0.0.0/8; ACLs do not match host names")
+        }
     }
 }

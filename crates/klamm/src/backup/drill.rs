@@ -75,14 +75,20 @@ impl Drill {
         let (options, store) = (self.options()?, self.store.open_existing(&self.from)?);
         let node = Broker::start_with(&[]).context(|| "the temporary node".to_owned())?;
         let admin =
-            Connection::patient(Some(node.bootstrap_servers().to_owned()), None, Vec::new()).admin()?;
+            Connection::patient(Some(node.bootstrap_servers().to_owned()), None, Vec::new())
+                .admin()?;
         let began = Instant::now();
-        let (restore, mut output) = (Restore::prepare(admin, store, &options).await?, Output::stdout());
+        let (restore, mut output) = (
+            Restore::prepare(admin, store, &options).await?,
+            Output::stdout(),
+        );
         restore::show(restore.plan(), options.moment, &mut output)?;
         check(restore.plan())?;
         let outcome = restore.execute(&progress()).await;
         if let Err(klamm_backup::Error::Damaged { object, .. }) = &outcome {
-            self.store.note_damage(&self.from, [object.clone()].into(), false).await;
+            self.store
+                .note_damage(&self.from, [object.clone()].into(), false)
+                .await;
         }
         let bytes = outcome?.bytes;
         let ms = began.elapsed().as_millis().max(1) as u64;
@@ -109,7 +115,9 @@ impl Drill {
         output.flush()?;
         match restore.plan().is_whole {
             true => Ok(()),
-            false => Err(Failure::new("the restore point is not whole; the warnings say what it lacks")),
+            false => Err(Failure::new(
+                "the restore point is not whole; the warnings say what it lacks",
+            )),
         }
     }
 
@@ -117,7 +125,9 @@ impl Drill {
         let mut options = RestoreOptions::default();
         options.selection = selection(&self.topic, &self.exclude)?;
         options.moment = self.point.map(Moment::Point).unwrap_or_default();
-        options.settings = TOPIC_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        options.settings = TOPIC_SETTINGS
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
         (options.replication_factor, options.is_only_topics) = (Some(1), true);
         Ok(options)
     }
@@ -128,10 +138,19 @@ fn check(plan: &Plan) -> Result<(), Failure> {
         return Err(Failure::new("this is a tier, and a drill needs a backup"));
     }
     if !plan.obstacles.is_empty() {
-        return Err(Failure::new(format!("a restore would be refused:{}", listed(&plan.obstacles))));
+        return Err(Failure::new(format!(
+            "a restore would be refused:{}",
+            listed(&plan.obstacles)
+        )));
     }
-    let (folder, needed) = (std::env::temp_dir(), plan.topics.iter().map(|topic| topic.bytes).sum::<u64>());
-    let free = RealDisk.space(&folder).context(|| folder.display().to_string())?.usable_bytes;
+    let (folder, needed) = (
+        std::env::temp_dir(),
+        plan.topics.iter().map(|topic| topic.bytes).sum::<u64>(),
+    );
+    let free = RealDisk
+        .space(&folder)
+        .context(|| folder.display().to_string())?
+        .usable_bytes;
     // A tenth stays free for the other users of that volume.
     match needed <= free - free / 10 {
         true => Ok(()),

@@ -102,7 +102,9 @@ impl Inspect {
             Self::Retire(command) => (command.run().await?, None),
         };
         let mut output = Output::stdout();
-        lines.iter().try_for_each(|line| output.line(line.trim_end()))?;
+        lines
+            .iter()
+            .try_for_each(|line| output.line(line.trim_end()))?;
         output.flush()?;
         failure.map_or(Ok(()), |text| Err(Failure::new(text)))
     }
@@ -113,20 +115,41 @@ type Report = (Vec<String>, Option<&'static str>);
 
 impl Verify {
     async fn run(&self) -> Result<Report, Failure> {
-        let verdict =
-            klamm_backup::verify(self.store.open_existing(&self.from)?, self.point, !self.quick).await?;
+        let verdict = klamm_backup::verify(
+            self.store.open_existing(&self.from)?,
+            self.point,
+            !self.quick,
+        )
+        .await?;
         let is_complete = self.point.is_none() && !self.quick;
-        self.store.note_damage(&self.from, verdict.damaged.keys().cloned().collect(), is_complete).await;
-        let (manifests, objects) =
-            (counted(verdict.manifests, "manifest"), counted(verdict.objects, "object"));
-        let mut lines =
-            vec![format!("checked {manifests} and {objects} with {}", shown_bytes(verdict.bytes))];
+        self.store
+            .note_damage(
+                &self.from,
+                verdict.damaged.keys().cloned().collect(),
+                is_complete,
+            )
+            .await;
+        let (manifests, objects) = (
+            counted(verdict.manifests, "manifest"),
+            counted(verdict.objects, "object"),
+        );
+        let mut lines = vec![format!(
+            "checked {manifests} and {objects} with {}",
+            shown_bytes(verdict.bytes)
+        )];
+        lines.extend(verdict.newest.map(|it| {
+            format!(
+                "restore point {} is of {}",
+                it.number,
+                format_time(it.taken_ms)
+            )
+        }));
         lines.extend(
             verdict
-                .newest
-                .map(|it| format!("restore point {} is of {}", it.number, format_time(it.taken_ms))),
+                .damaged
+                .iter()
+                .map(|(object, fault)| format!("{object} {fault}")),
         );
-        lines.extend(verdict.damaged.iter().map(|(object, fault)| format!("{object} {fault}")));
         let failure = (!verdict.damaged.is_empty()).then_some("the backup is damaged");
         let failure = failure.or((!verdict.lacks.is_empty()).then_some("the backup is incomplete"));
         Ok(([lines, verdict.lacks].concat(), failure))
@@ -135,8 +158,10 @@ impl Verify {
 
 impl List {
     async fn run(&self) -> Result<Vec<String>, Failure> {
-        let (mut table, mut lines) =
-            (Table::new(&["POINT", "TIME", "TOPICS", "GROUPS", "SIZE", "STATE"]), Vec::new());
+        let (mut table, mut lines) = (
+            Table::new(&["POINT", "TIME", "TOPICS", "GROUPS", "SIZE", "STATE"]),
+            Vec::new(),
+        );
         for it in klamm_backup::points(self.store.open_existing(&self.from)?, self.last).await? {
             let state = match (it.is_point, it.lacks.is_empty()) {
                 (false, _) => "unfinished",
@@ -153,7 +178,10 @@ impl List {
                 state.to_owned(),
             ]);
             lines.extend(
-                it.lacks.iter().chain(&it.notices).map(|text| format!("point {}: {text}", it.number)),
+                it.lacks
+                    .iter()
+                    .chain(&it.notices)
+                    .map(|text| format!("point {}: {text}", it.number)),
             );
         }
         Ok([vec![table.render()], lines].concat())
@@ -176,10 +204,16 @@ impl Retire {
     async fn run(&self) -> Result<Vec<String>, Failure> {
         let admin = self.connection.admin()?;
         // A report names a folder in full. One that is gone keeps the name that was given.
-        let folder = Place::folder_of(&self.place).and_then(|folder| Place::open_folder(folder).ok());
+        let folder =
+            Place::folder_of(&self.place).and_then(|folder| Place::open_folder(folder).ok());
         let place = folder.map_or_else(|| self.place.clone(), |folder| folder.to_string());
-        match backups::retire(&admin, &place).await.map_err(|error| Failure::new(error.to_string()))? {
-            true => Ok(vec![format!("Removed the report of the backup to {place}.")]),
+        match backups::retire(&admin, &place)
+            .await
+            .map_err(|error| Failure::new(error.to_string()))?
+        {
+            true => Ok(vec![format!(
+                "Removed the report of the backup to {place}."
+            )]),
             false => Err(Failure::new(format!(
                 "no backup to {place} has reported; `klamm backup status` lists all"
             ))),
@@ -188,20 +222,32 @@ impl Retire {
 }
 
 async fn status(connection: &Connection) -> Result<Report, Failure> {
-    let listed =
-        backups::list(&connection.admin()?).await.map_err(|error| Failure::new(error.to_string()))?;
+    let listed = backups::list(&connection.admin()?)
+        .await
+        .map_err(|error| Failure::new(error.to_string()))?;
     if listed.is_empty() {
         return Ok((Vec::new(), Some("no backup has reported to this cluster")));
     }
-    let (mut table, mut lines, mut failure) =
-        (Table::new(&["PLACE", "STATE", "POINT", "TIME", "SIZE"]), Vec::new(), None);
+    let (mut table, mut lines, mut failure) = (
+        Table::new(&["PLACE", "STATE", "POINT", "TIME", "SIZE"]),
+        Vec::new(),
+        None,
+    );
     for it in listed {
         let state = it.state(now_ms());
         failure = failure
-            .or(matches!(state, State::Failing | State::Overdue).then_some("a backup needs attention"));
-        let point = it.point.map_or_else(|| "-".to_owned(), |number| number.to_string());
+            .or(matches!(state, State::Failing | State::Overdue)
+                .then_some("a backup needs attention"));
+        let point = it
+            .point
+            .map_or_else(|| "-".to_owned(), |number| number.to_string());
         let time = it.point_ms.map_or_else(|| "-".to_owned(), format_time);
-        lines.extend(it.problems.iter().chain(&it.notices).map(|text| format!("{}: {text}", it.place)));
+        lines.extend(
+            it.problems
+                .iter()
+                .chain(&it.notices)
+                .map(|text| format!("{}: {text}", it.place)),
+        );
         if state == State::Overdue {
             lines.push(format!(
                 "{0}: no whole restore point has come in time. Start the backup again; give single runs their \
@@ -209,7 +255,13 @@ async fn status(connection: &Connection) -> Result<Report, Failure> {
                 it.place, shell_word(&it.place)
             ));
         }
-        table.row([it.place, state.name().to_owned(), point, time, shown_bytes(it.bytes)]);
+        table.row([
+            it.place,
+            state.name().to_owned(),
+            point,
+            time,
+            shown_bytes(it.bytes),
+        ]);
     }
     Ok(([vec![table.render()], lines].concat(), failure))
 }

@@ -121,7 +121,8 @@ impl Backup {
         if let Some(command) = &self.command {
             return command.run().await;
         }
-        let duration = |text: &str| parse_duration(text).map_err(|error| Failure::usage(error.to_string()));
+        let duration =
+            |text: &str| parse_duration(text).map_err(|error| Failure::usage(error.to_string()));
         let mut options = BackupOptions::default();
         if self.all_topics || !self.topic.is_empty() || !self.exclude.is_empty() {
             options.selection = Some(selection(&self.topic, &self.exclude)?);
@@ -134,7 +135,10 @@ impl Backup {
         options.allows_torn_transactions = self.allow_torn_transactions;
         options.throttle = self.throttle.map(i64::unsigned_abs);
         (options.is_anew, options.reports) = (self.anew, !self.no_status);
-        let (to, admin) = (self.to.as_deref().unwrap_or_default(), self.connection.admin()?);
+        let (to, admin) = (
+            self.to.as_deref().unwrap_or_default(),
+            self.connection.admin()?,
+        );
         if let Some(folder) = Place::folder_of(to) {
             // It will hold the users' keys. A missing parent is more likely a volume that is not mounted.
             let _ = std::fs::DirBuilder::new().mode(0o700).create(folder);
@@ -155,9 +159,9 @@ impl Backup {
             output.flush()?;
             return match (round.point.lacks.is_empty(), round.problems.is_empty()) {
                 (false, _) => Err(Failure::new("the restore point is not whole")),
-                (true, false) => {
-                    Err(Failure::new("the restore point is whole, but an earlier gap is not accepted"))
-                }
+                (true, false) => Err(Failure::new(
+                    "the restore point is whole, but an earlier gap is not accepted",
+                )),
                 (true, true) => Ok(()),
             };
         }
@@ -167,7 +171,10 @@ impl Backup {
             if said.as_ref() == Some(&sentences) {
                 return tracing::info!("{}", summary(round));
             }
-            sentences.iter().chain([&summary(round)]).for_each(|sentence| note(sentence));
+            sentences
+                .iter()
+                .chain([&summary(round)])
+                .for_each(|sentence| note(sentence));
             said = Some(sentences);
         };
         tokio::select! {
@@ -182,7 +189,9 @@ impl StoreOptions {
     async fn note_damage(&self, url: &str, objects: BTreeSet<String>, is_complete: bool) {
         let has_damage = !objects.is_empty();
         let noted = async {
-            Ok::<_, Failure>(klamm_backup::note_damage(self.open_existing(url)?, objects, is_complete).await?)
+            Ok::<_, Failure>(
+                klamm_backup::note_damage(self.open_existing(url)?, objects, is_complete).await?,
+            )
         };
         match noted.await {
             Ok(()) if has_damage => {
@@ -191,7 +200,9 @@ impl StoreOptions {
                 );
             }
             Ok(()) => {}
-            Err(failure) => note(&format!("the backup's status will not show this result: {failure}")),
+            Err(failure) => note(&format!(
+                "the backup's status will not show this result: {failure}"
+            )),
         }
     }
 
@@ -201,30 +212,47 @@ impl StoreOptions {
         let mut values: Vec<(String, String)> = Vec::new();
         if let Some(path) = &self.store_config {
             let name = || path.display().to_string();
-            let file = klamm_config::properties::parse(&std::fs::read(path).context(name)?).context(name)?;
+            let file = klamm_config::properties::parse(&std::fs::read(path).context(name)?)
+                .context(name)?;
             // A passed-over `endpoint` would send the backup to the provider's own address.
             let is_own = |key: &str| {
                 key.starts_with(PREFIX)
-                    || matches!(klamm_config::classify(&whole(key)), klamm_config::Name::Known(_))
+                    || matches!(
+                        klamm_config::classify(&whole(key)),
+                        klamm_config::Name::Known(_)
+                    )
             };
             let own = file.into_iter().filter(|it| is_own(&it.key));
             values.extend(own.map(|it| (whole(&it.key), it.value.trim().to_owned())));
             if values.is_empty() {
-                return Err(Failure::usage(format!("{} has no {PREFIX}* setting", name())));
+                return Err(Failure::usage(format!(
+                    "{} has no {PREFIX}* setting",
+                    name()
+                )));
             }
         }
-        values.extend(self.store.iter().map(|(name, value)| (whole(name), value.clone())));
-        let config = klamm_remote::settings(values).map_err(|error| Failure::usage(error.reason()))?;
+        values.extend(
+            self.store
+                .iter()
+                .map(|(name, value)| (whole(name), value.clone())),
+        );
+        let config =
+            klamm_remote::settings(values).map_err(|error| Failure::usage(error.reason()))?;
         let place = Place::open(url, &config, &[]).map_err(|error| Failure::new(error.reason()))?;
-        Ok(Store::new(place, self.key_file.as_deref().map(read_key).transpose()?))
+        Ok(Store::new(
+            place,
+            self.key_file.as_deref().map(read_key).transpose()?,
+        ))
     }
 
     /// Opens a location to read from. A folder that is missing there is a mistake in its name, or is not mounted.
     fn open_existing(&self, url: &str) -> Result<Store, Failure> {
-        match Place::folder_of(url).filter(|folder| folder.try_exists().is_ok_and(|exists| !exists)) {
-            Some(folder) => {
-                Err(Failure::new(format!("there is no folder {}; is its volume mounted?", folder.display())))
-            }
+        match Place::folder_of(url).filter(|folder| folder.try_exists().is_ok_and(|exists| !exists))
+        {
+            Some(folder) => Err(Failure::new(format!(
+                "there is no folder {}; is its volume mounted?",
+                folder.display()
+            ))),
             None => self.open(url),
         }
     }
@@ -241,7 +269,10 @@ fn selection(included: &[String], excluded: &[String]) -> Result<Selection, Fail
 
 fn progress() -> impl Fn(u64) {
     let line = std::cell::RefCell::new(ProgressLine::new(true));
-    move |bytes| line.borrow_mut().show(|| format!("{} copied", shown_bytes(bytes)))
+    move |bytes| {
+        line.borrow_mut()
+            .show(|| format!("{} copied", shown_bytes(bytes)))
+    }
 }
 
 fn sentences(round: &Round) -> Vec<String> {
@@ -250,9 +281,15 @@ fn sentences(round: &Round) -> Vec<String> {
 
 fn summary(round: &Round) -> String {
     let (point, copied) = (&round.point, shown_bytes(round.copied_bytes));
-    let (topics, groups) = (counted(point.topics as u64, "topic"), counted(point.groups as u64, "group"));
+    let (topics, groups) = (
+        counted(point.topics as u64, "topic"),
+        counted(point.groups as u64, "group"),
+    );
     let (time, bytes) = (format_time(point.taken_ms), shown_bytes(point.bytes));
-    format!("restore point {} of {time}: {topics}, {groups}, {bytes}; copied {copied}", point.number)
+    format!(
+        "restore point {} of {time}: {topics}, {groups}, {bytes}; copied {copied}",
+        point.number
+    )
 }
 
 impl From<klamm_backup::Error> for Failure {

@@ -94,25 +94,40 @@ pub(crate) struct Restore {
 impl Restore {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let (options, place) = (self.options()?, self.store.open_existing(&self.from)?);
-        let restore = klamm_backup::Restore::prepare(self.connection.admin()?, place, &options).await?;
+        let restore =
+            klamm_backup::Restore::prepare(self.connection.admin()?, place, &options).await?;
         let (plan, mut output) = (restore.plan(), Output::stdout());
         show(plan, options.moment, &mut output)?;
         if !plan.obstacles.is_empty() {
-            return Err(Failure::new(format!("nothing is restored:\n{}", plan.obstacles.join("\n"))));
+            return Err(Failure::new(format!(
+                "nothing is restored:\n{}",
+                plan.obstacles.join("\n")
+            )));
         }
         if !self.execute {
             output.line("This is the plan. Add --execute to carry it out.")?;
             return output.flush();
         }
         let advice = "unfinished topics stay read-only; the same command continues";
-        let outcome =
-            restore.execute(&progress()).await.map_err(|error| Failure::new(format!("{error}\n{advice}")))?;
+        let outcome = restore
+            .execute(&progress())
+            .await
+            .map_err(|error| Failure::new(format!("{error}\n{advice}")))?;
         outcome
             .aborted
             .iter()
             .try_for_each(|it| output.line(format!("aborted the open transaction in {it}")))?;
-        let topics = counted(plan.topics.iter().filter(|it| it.step != Step::Done).count() as u64, "topic");
-        output.line(format!("Restored {topics} with {}.", shown_bytes(outcome.bytes)))?;
+        let topics = counted(
+            plan.topics
+                .iter()
+                .filter(|it| it.step != Step::Done)
+                .count() as u64,
+            "topic",
+        );
+        output.line(format!(
+            "Restored {topics} with {}.",
+            shown_bytes(outcome.bytes)
+        ))?;
         output.flush()
     }
 
@@ -120,7 +135,9 @@ impl Restore {
         let (mut options, mut names) = (RestoreOptions::default(), Vec::new());
         for topic in &self.topic {
             let renamed = topic.split_once('=').filter(|_| !topic.starts_with('^'));
-            options.renames.extend(renamed.map(|(old, new)| (old.to_owned(), new.to_owned())));
+            options
+                .renames
+                .extend(renamed.map(|(old, new)| (old.to_owned(), new.to_owned())));
             let name = renamed.map_or(topic.as_str(), |(old, _)| old).to_owned();
             if names.contains(&name) {
                 return Err(Failure::usage(format!(
@@ -130,16 +147,27 @@ impl Restore {
             names.push(name);
         }
         options.selection = selection(&names, &self.exclude)?;
-        let time = self.at.as_deref().map(|text| parse_time(text, now_ms())).transpose();
+        let time = self
+            .at
+            .as_deref()
+            .map(|text| parse_time(text, now_ms()))
+            .transpose();
         let time = time.map_err(|error| Failure::usage(error.to_string()))?;
-        options.moment = time.map(Moment::Time).or(self.point.map(Moment::Point)).unwrap_or_default();
+        options.moment = time
+            .map(Moment::Time)
+            .or(self.point.map(Moment::Point))
+            .unwrap_or_default();
         options.settings = self.set.iter().cloned().collect();
         options.replication_factor = self.replication_factor;
         (options.is_partial, options.skips_groups) = (self.partial, self.no_groups);
         options.is_only_topics = self.only_topics;
         (options.revives_rights, options.skips_schemas) = (self.old_rights, self.no_schemas);
         options.allows_torn_transactions = self.allow_torn_transactions;
-        options.registry = self.registry.is_named().then(|| self.registry.client()).transpose()?;
+        options.registry = self
+            .registry
+            .is_named()
+            .then(|| self.registry.client())
+            .transpose()?;
         Ok(options)
     }
 }
@@ -158,7 +186,11 @@ pub(super) fn show(plan: &Plan, moment: Moment, output: &mut Output) -> Result<(
     for it in &plan.topics {
         // One obstacle stops the whole restore, so no topic may look as if it were going to be created.
         let is_blocked = it.step != Step::Done && !plan.obstacles.is_empty();
-        let step = if is_blocked { "blocked".to_owned() } else { format!("{:?}", it.step).to_lowercase() };
+        let step = if is_blocked {
+            "blocked".to_owned()
+        } else {
+            format!("{:?}", it.step).to_lowercase()
+        };
         table.row([
             it.name.clone(),
             it.source.clone(),
@@ -175,7 +207,9 @@ pub(super) fn show(plan: &Plan, moment: Moment, output: &mut Output) -> Result<(
         ("warning: ", &plan.warnings),
     ];
     for (label, items) in lists {
-        items.iter().try_for_each(|item| output.line(format!("{label}{item}")))?;
+        items
+            .iter()
+            .try_for_each(|item| output.line(format!("{label}{item}")))?;
     }
     output.flush()
 }

@@ -68,9 +68,13 @@ impl Decommission {
         let (admin, id) = (self.connection.admin()?, self.id);
         if self.cancel {
             let was_draining = drain::end(&admin, id).await?;
-            let brokers = admin.describe_cluster(true).await.map(|cluster| cluster.brokers);
+            let brokers = admin
+                .describe_cluster(true)
+                .await
+                .map(|cluster| cluster.brokers);
             // Kafka before 4.0 does not list the brokers that are down.
-            if !was_draining && brokers.is_ok_and(|all| all.iter().all(|node| node.broker.id != id)) {
+            if !was_draining && brokers.is_ok_and(|all| all.iter().all(|node| node.broker.id != id))
+            {
                 return Err(Error::NoSuchBroker(id).into());
             }
             return say(format!(
@@ -87,7 +91,8 @@ impl Decommission {
             return Err(self.failure(Error::Obstacles(remainder.obstacles)));
         }
         let partitions = counted(remainder.partitions as u64, "partition");
-        self.consent.confirm(|| format!("Broker {id} gives up {partitions}, and is then unregistered."))?;
+        self.consent
+            .confirm(|| format!("Broker {id} gives up {partitions}, and is then unregistered."))?;
         let is_stopped = AtomicBool::new(false);
         // A second signal is for a cluster that does not answer.
         let signals = async {
@@ -106,7 +111,9 @@ impl Decommission {
         if !remainder.obstacles.is_empty() {
             return Err(self.failure(Error::Obstacles(remainder.obstacles)));
         }
-        self.quorum_objection(admin).await.inspect(|objection| note(objection));
+        self.quorum_objection(admin)
+            .await
+            .inspect(|objection| note(objection));
         say(match remainder.partitions {
             0 => format!("broker {id} holds nothing"),
             _ => format!(
@@ -116,10 +123,15 @@ impl Decommission {
     }
 
     async fn carry_out(&self, admin: &Admin, is_stopped: &AtomicBool) -> Result<(), Failure> {
-        let (id, mut drain) = (self.id, Drain::new(admin, self.id, self.throttle, is_stopped));
+        let (id, mut drain) = (
+            self.id,
+            Drain::new(admin, self.id, self.throttle, is_stopped),
+        );
         // A user who may not change settings can still go on.
         if let Err(error) = drain.announce().await {
-            note(&format!("cannot keep the balancer and other drains from using broker {id}: {error}"));
+            note(&format!(
+                "cannot keep the balancer and other drains from using broker {id}: {error}"
+            ));
         }
         loop {
             self.empty(&mut drain).await?;
@@ -137,9 +149,14 @@ impl Decommission {
         }
         // The next broker with this id must not begin in maintenance.
         if let Err(error) = maintenance::end(admin, id).await {
-            note(&format!("cannot tell whether broker {id} still counts as in maintenance: {error}"));
+            note(&format!(
+                "cannot tell whether broker {id} still counts as in maintenance: {error}"
+            ));
         }
-        if admin.describe_quorum().await.is_ok_and(|quorum| quorum.voters.iter().any(|voter| voter.id == id))
+        if admin
+            .describe_quorum()
+            .await
+            .is_ok_and(|quorum| quorum.voters.iter().any(|voter| voter.id == id))
         {
             note(&format!(
                 "node {id} is still a voter, and the cluster is not healthy without it; run klamm quorum \
@@ -160,13 +177,28 @@ impl Decommission {
             }
             // At a terminal the line of progress shows the same.
             if !line.is_shown() && waits.as_ref() != Some(&remainder.waits) {
-                remainder.waits.iter().for_each(|wait| note(&format!("waiting: {wait}")));
+                remainder
+                    .waits
+                    .iter()
+                    .for_each(|wait| note(&format!("waiting: {wait}")));
             }
-            let reasons: String = remainder.waits.iter().map(|wait| format!("; {wait}")).collect();
-            line.show(|| format!("{partitions} left, {:.1} MB{reasons}", remainder.bytes as f64 / 1e6));
+            let reasons: String = remainder
+                .waits
+                .iter()
+                .map(|wait| format!("; {wait}"))
+                .collect();
+            line.show(|| {
+                format!(
+                    "{partitions} left, {:.1} MB{reasons}",
+                    remainder.bytes as f64 / 1e6
+                )
+            });
             waits = Some(remainder.waits.clone());
         };
-        drain.empty(&mut watcher).await.map_err(|error| self.failure(error))
+        drain
+            .empty(&mut watcher)
+            .await
+            .map_err(|error| self.failure(error))
     }
 
     /// Says whether the broker may be stopped, whenever that changes. Returns once it has stopped or has got a
@@ -195,8 +227,9 @@ impl Decommission {
                 return Ok(!holds_any);
             }
             let verdict = self.quorum_objection(admin).await;
-            let verdict = verdict
-                .unwrap_or_else(|| format!("stop the process of broker {id} now; waiting for it to be gone"));
+            let verdict = verdict.unwrap_or_else(|| {
+                format!("stop the process of broker {id} now; waiting for it to be gone")
+            });
             if verdict != said {
                 say(verdict.clone())?;
                 said = verdict;

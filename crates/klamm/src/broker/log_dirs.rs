@@ -37,13 +37,24 @@ impl LogDirs {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let ids = match self.ids.is_empty() {
-            true => admin.describe_cluster(false).await?.brokers.iter().map(|node| node.broker.id).collect(),
+            true => admin
+                .describe_cluster(false)
+                .await?
+                .brokers
+                .iter()
+                .map(|node| node.broker.id)
+                .collect(),
             false => self.ids.clone(),
         };
         let mut directories = Vec::new();
         for id in ids {
-            directories
-                .extend(admin.describe_log_dirs(id).await?.into_iter().map(|directory| (id, directory)));
+            directories.extend(
+                admin
+                    .describe_log_dirs(id)
+                    .await?
+                    .into_iter()
+                    .map(|directory| (id, directory)),
+            );
         }
         let mut output = Output::stdout();
         match self.json {
@@ -55,7 +66,15 @@ impl LogDirs {
 }
 
 fn table_of(directories: &[(i32, LogDir)]) -> Table {
-    let header = [">BROKER", "DIRECTORY", "STATE", ">REPLICAS", ">THEIR SIZE", ">FREE", ">DISK"];
+    let header = [
+        ">BROKER",
+        "DIRECTORY",
+        "STATE",
+        ">REPLICAS",
+        ">THEIR SIZE",
+        ">FREE",
+        ">DISK",
+    ];
     let mut table = Table::new(&header);
     for (id, directory) in directories {
         let disk = |bytes: i64| u64::try_from(bytes).map_or_else(|_| "-".to_owned(), shown_bytes);
@@ -81,7 +100,11 @@ fn state(directory: &LogDir) -> String {
 }
 
 fn held_bytes(directory: &LogDir) -> u64 {
-    directory.replicas.iter().map(|replica| replica.size_bytes.max(0).unsigned_abs()).sum()
+    directory
+        .replicas
+        .iter()
+        .map(|replica| replica.size_bytes.max(0).unsigned_abs())
+        .sum()
 }
 
 fn as_json((id, directory): &(i32, LogDir)) -> Value {

@@ -60,7 +60,10 @@ impl Maintenance {
             self.begin(&admin).await?
         } else {
             let led = maintenance::leaderships(&admin, id).await?;
-            let (moving, staying) = (counted(led.moving.len() as u64, "leader"), led.staying.len());
+            let (moving, staying) = (
+                counted(led.moving.len() as u64, "leader"),
+                led.staying.len(),
+            );
             format!(
                 "would move {moving} away from broker {id}, and leave {staying}.\nNothing was changed; add --execute to do it."
             )
@@ -77,10 +80,14 @@ impl Maintenance {
             let led = maintenance::leaderships(admin, id).await?;
             let (left, reason) = match (&led.moving[..], &led.staying[..]) {
                 ([], []) => return Ok(format!("broker {id} is in maintenance, and leads nothing")),
-                ([], staying) => (staying, "no other replica is in sync and out of maintenance"),
-                (moving, _) if began.elapsed() > PATIENCE => {
-                    (moving, "the controller has not moved them; is it Klamm 0.2.0 or later?")
-                }
+                ([], staying) => (
+                    staying,
+                    "no other replica is in sync and out of maintenance",
+                ),
+                (moving, _) if began.elapsed() > PATIENCE => (
+                    moving,
+                    "the controller has not moved them; is it Klamm 0.2.0 or later?",
+                ),
                 _ => {
                     sleep(LOOK).await;
                     continue;

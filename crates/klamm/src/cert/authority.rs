@@ -4,8 +4,8 @@
 use std::time::{Duration, SystemTime};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    BasicConstraints, CertificateParams, DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
 const NAME: &str = "Klamm development authority";
@@ -29,7 +29,10 @@ impl Authority {
         let mut params = params(NAME, &[], AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        Ok(Self { params, key: KeyPair::from_pem(key_pem)? })
+        Ok(Self {
+            params,
+            key: KeyPair::from_pem(key_pem)?,
+        })
     }
 
     /// Returns the authority's own certificate in PEM.
@@ -45,7 +48,9 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        params.extended_key_usages.extend(hosts.first().map(|_| ExtendedKeyUsagePurpose::ServerAuth));
+        params
+            .extended_key_usages
+            .extend(hosts.first().map(|_| ExtendedKeyUsagePurpose::ServerAuth));
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&key, &Issuer::from_params(&self.params, &self.key))?;
         Ok(key.serialize_pem() + &certificate.pem())

@@ -69,12 +69,18 @@ impl Check {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let settings = self.settings()?;
         let judge = Judge::new(&settings).context(|| "nothing can be checked".to_owned())?;
-        let rules = PrincipalRules::parse(settings.get("ssl.principal.mapping.rules").unwrap_or("DEFAULT"));
+        let rules = PrincipalRules::parse(
+            settings
+                .get("ssl.principal.mapping.rules")
+                .unwrap_or("DEFAULT"),
+        );
         let rules = rules.context(|| "ssl.principal.mapping.rules".to_owned())?;
         let (chains, mut output, mut refused) = (self.chains(&settings)?, Output::stdout(), 0);
         for (name, chain) in &chains {
-            let verdict =
-                chain.as_ref().map_err(String::clone).and_then(|chain| self.judge(&judge, &rules, chain));
+            let verdict = chain
+                .as_ref()
+                .map_err(String::clone)
+                .and_then(|chain| self.judge(&judge, &rules, chain));
             refused += usize::from(verdict.is_err());
             let verdict = verdict.unwrap_or_else(|reason| format!("refused: {reason}"));
             output.line(printable(&format!("{name}: {verdict}")))?;
@@ -82,28 +88,49 @@ impl Check {
         output.flush()?;
         match refused {
             0 => Ok(()),
-            _ => Err(Failure::new(format!("{refused} of {} would be refused", chains.len()))),
+            _ => Err(Failure::new(format!(
+                "{refused} of {} would be refused",
+                chains.len()
+            ))),
         }
     }
 
-    fn judge(&self, judge: &Judge, rules: &PrincipalRules, chain: &Chain) -> Result<String, String> {
+    fn judge(
+        &self,
+        judge: &Judge,
+        rules: &PrincipalRules,
+        chain: &Chain,
+    ) -> Result<String, String> {
         if self.server || self.host.is_some() {
             let names = judge.server(chain, self.host.as_deref())?;
             return Ok(format!("accepted as the server {}", names.subject));
         }
-        let user = rules.apply(&judge.client(chain)?.subject).map_err(|error| error.to_string())?;
+        let user = rules
+            .apply(&judge.client(chain)?.subject)
+            .map_err(|error| error.to_string())?;
         Ok(format!("accepted as User:{user}"))
     }
 
     fn chains(&self, settings: &SecuritySettings) -> Result<Vec<NamedChain<'_>>, Failure> {
         if self.files.is_empty() {
-            let chain = Chain::of_key_store(settings).map_err(|error| error.to_string()).transpose();
-            let chain = chain
-                .ok_or_else(|| Failure::usage("--config names no key store; name a FILE or a --listener"))?;
+            let chain = Chain::of_key_store(settings)
+                .map_err(|error| error.to_string())
+                .transpose();
+            let chain = chain.ok_or_else(|| {
+                Failure::usage("--config names no key store; name a FILE or a --listener")
+            })?;
             return Ok(vec![("the key store", chain)]);
         }
-        let password = self.password_file.as_deref().map(read_password).transpose()?;
-        Ok(self.files.iter().map(|file| (file.as_str(), Chain::read(file, password.as_deref()))).collect())
+        let password = self
+            .password_file
+            .as_deref()
+            .map(read_password)
+            .transpose()?;
+        Ok(self
+            .files
+            .iter()
+            .map(|file| (file.as_str(), Chain::read(file, password.as_deref())))
+            .collect())
     }
 
     fn settings(&self) -> Result<SecuritySettings, Failure> {
@@ -126,28 +153,42 @@ impl Check {
 fn read_settings(path: &Path, listener: Option<&str>) -> Result<SecuritySettings, Failure> {
     let shown = || path.display().to_string();
     let file = properties::parse(&std::fs::read(path).context(shown)?).context(shown)?;
-    let file: BTreeMap<String, String> =
-        file.into_iter().map(|property| (property.key, property.value)).collect();
+    let file: BTreeMap<String, String> = file
+        .into_iter()
+        .map(|property| (property.key, property.value))
+        .collect();
     let providers = Providers::new(|name| file.get(name).map(String::as_str));
     let is_known = |name: &str| {
-        let mut declared =
-            ["listeners", "advertised.listeners"].into_iter().filter_map(|setting| file.get(setting));
+        let mut declared = ["listeners", "advertised.listeners"]
+            .into_iter()
+            .filter_map(|setting| file.get(setting));
         declared.any(|list| {
-            list.split(',')
-                .any(|entry| entry.trim().split(':').next().is_some_and(|own| own.eq_ignore_ascii_case(name)))
+            list.split(',').any(|entry| {
+                entry
+                    .trim()
+                    .split(':')
+                    .next()
+                    .is_some_and(|own| own.eq_ignore_ascii_case(name))
+            })
         })
     };
     if let Some(name) = listener.filter(|name| !is_known(name)) {
-        return Err(Failure::usage(format!("{} has no listener {name}", shown())));
+        return Err(Failure::usage(format!(
+            "{} has no listener {name}",
+            shown()
+        )));
     }
     let own = listener.map(|name| format!("listener.name.{}.", name.to_lowercase()));
     let mut settings = SecuritySettings::default();
     for prefix in [Some(String::new()), own].into_iter().flatten() {
-        for (name, value) in
-            file.iter().filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)))
+        for (name, value) in file
+            .iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)))
         {
             if name.starts_with("ssl.") || name.starts_with("klamm.ssl.") {
-                let resolved = providers.resolve(value).context(|| format!("{}: {name}", shown()))?;
+                let resolved = providers
+                    .resolve(value)
+                    .context(|| format!("{}: {name}", shown()))?;
                 settings.set(name, resolved.as_deref().unwrap_or(value));
             }
         }

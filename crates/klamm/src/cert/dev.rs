@@ -56,23 +56,31 @@ impl Dev {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let path = fs::create_dir_all(&self.folder).and_then(|()| self.folder.canonicalize());
         let path = path.context(|| format!("cannot create {}", self.folder.display()))?;
-        let mut folder = Folder { path, report: Vec::new() };
+        let mut folder = Folder {
+            path,
+            report: Vec::new(),
+        };
         let authority = folder.authority()?;
         let trust = folder.store_settings("truststore", "ca.pem");
         let of_clients = format!("security.protocol=SSL\n{trust}");
         folder.add("client.properties", OWNER_ONLY, &of_clients)?;
         let hosts = [&LOCAL_HOSTS.map(String::from)[..], &self.host].concat();
-        let clients = self.client.iter().map(|name| (name.as_str(), &[][..], &of_clients));
+        let clients = self
+            .client
+            .iter()
+            .map(|name| (name.as_str(), &[][..], &of_clients));
         for (name, hosts, settings) in [("node", &hosts[..], &trust)].into_iter().chain(clients) {
             let file = format!("{name}.pem");
             if self.renew || !folder.has(&file) {
-                let pem =
-                    authority.issue(name, hosts, self.days).context(|| format!("cannot make {file}"))?;
+                let pem = authority
+                    .issue(name, hosts, self.days)
+                    .context(|| format!("cannot make {file}"))?;
                 folder.replace(&file, OWNER_ONLY, &pem)?;
             } else {
-                folder
-                    .report
-                    .push(format!("kept {}; --renew replaces it", folder.path.join(&file).display()));
+                folder.report.push(format!(
+                    "kept {}; --renew replaces it",
+                    folder.path.join(&file).display()
+                ));
             }
             let settings = settings.clone() + &folder.store_settings("keystore", &file);
             folder.add(&format!("{name}.properties"), OWNER_ONLY, &settings)?;
@@ -112,7 +120,11 @@ impl Folder {
     }
 
     fn add(&mut self, file: &str, mode: u32, text: &str) -> Result<(), Failure> {
-        if self.has(file) { Ok(()) } else { self.replace(file, mode, text) }
+        if self.has(file) {
+            Ok(())
+        } else {
+            self.replace(file, mode, text)
+        }
     }
 
     fn replace(&mut self, file: &str, mode: u32, text: &str) -> Result<(), Failure> {
@@ -126,7 +138,12 @@ impl Folder {
 /// Writes under another name first, so that a running node never reads half a file.
 fn write_whole(path: &Path, mode: u32, text: &str) -> io::Result<()> {
     let partial = path.with_extension(format!("{}.partial", std::process::id()));
-    OpenOptions::new().write(true).create_new(true).mode(mode).open(&partial)?.write_all(text.as_bytes())?;
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&partial)?
+        .write_all(text.as_bytes())?;
     fs::rename(partial, path)
 }
 
@@ -141,12 +158,19 @@ fn escape(text: &str) -> String {
 
 fn is_word(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+        && text
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
 }
 
 fn host(text: &str) -> Result<String, &'static str> {
-    let is_host = is_word(text.strip_prefix("*.").unwrap_or(text)) || text.parse::<IpAddr>().is_ok();
-    if is_host { Ok(text.to_owned()) } else { Err("write a host name or an address, without a port") }
+    let is_host =
+        is_word(text.strip_prefix("*.").unwrap_or(text)) || text.parse::<IpAddr>().is_ok();
+    if is_host {
+        Ok(text.to_owned())
+    } else {
+        Err("write a host name or an address, without a port")
+    }
 }
 
 fn client_name(text: &str) -> Result<String, &'static str> {

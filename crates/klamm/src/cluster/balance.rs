@@ -79,8 +79,9 @@ impl Balance {
         let admin = self.connection.admin()?;
         if !self.execute {
             let plan = self.show_plan(&admin).await?;
-            return self
-                .say((!plan.steps.is_empty()).then_some("Nothing was changed; add --execute to do it."));
+            return self.say(
+                (!plan.steps.is_empty()).then_some("Nothing was changed; add --execute to do it."),
+            );
         }
         let is_stopped = AtomicBool::new(false);
         // A second signal is for a cluster that does not answer.
@@ -98,21 +99,27 @@ impl Balance {
 
     async fn execute(&self, admin: &Admin, is_stopped: &AtomicBool) -> Result<(), Failure> {
         let (mut line, mut logged_at) = (ProgressLine::new(true), Instant::now());
-        let mut execution = Execution::new(admin, self.throttle, is_stopped, move |progress: Progress| {
-            line.show(|| progress.to_string());
-            if !line.is_shown() && logged_at.elapsed() >= LOG_INTERVAL {
-                logged_at = Instant::now();
-                note(&progress.to_string());
-            }
-        });
+        let mut execution = Execution::new(
+            admin,
+            self.throttle,
+            is_stopped,
+            move |progress: Progress| {
+                line.show(|| progress.to_string());
+                if !line.is_shown() && logged_at.elapsed() >= LOG_INTERVAL {
+                    logged_at = Instant::now();
+                    note(&progress.to_string());
+                }
+            },
+        );
         execution.prepare().await?;
         let plan = self.show_plan(admin).await?;
         let left_out = execution.run(&plan).await?;
         drop(execution);
         match left_out {
-            0 => {
-                self.say((!plan.steps.is_empty()).then_some("All steps are done, and the throttles are off."))
-            }
+            0 => self.say(
+                (!plan.steps.is_empty())
+                    .then_some("All steps are done, and the throttles are off."),
+            ),
             _ => Err(Failure::new(format!(
                 "{left_out} of {} steps were left out, because their partitions or disks have changed; run the \
                  command again",
@@ -127,7 +134,11 @@ impl Balance {
         options.excluded_brokers = self.exclude_broker.iter().copied().collect();
         (options.disk_percent_max, options.traffic_sample) = (self.disk_max_percent, self.watch);
         let plan = Plan::make(admin, &options).await?;
-        if let Some(id) = self.exclude_broker.iter().find(|id| plan.brokers.iter().all(|it| it.id != **id)) {
+        if let Some(id) = self
+            .exclude_broker
+            .iter()
+            .find(|id| plan.brokers.iter().all(|it| it.id != **id))
+        {
             return Err(klamm_operations::Error::NoSuchBroker(*id).into());
         }
         let mut output = Output::stdout();
@@ -140,18 +151,26 @@ impl Balance {
 
     fn say(&self, line: Option<&str>) -> Result<(), Failure> {
         let mut output = Output::stdout();
-        line.filter(|_| !self.json).map_or(Ok(()), |line| output.line(line))?;
+        line.filter(|_| !self.json)
+            .map_or(Ok(()), |line| output.line(line))?;
         output.flush()
     }
 
     fn as_text(&self, plan: &Plan) -> String {
         let mut parts = vec![brokers(plan).render()];
         parts.extend(
-            plan.brokers.iter().any(|it| it.directories.len() > 1).then(|| directories(plan).render()),
+            plan.brokers
+                .iter()
+                .any(|it| it.directories.len() > 1)
+                .then(|| directories(plan).render()),
         );
         parts.extend((self.steps && !plan.steps.is_empty()).then(|| steps(plan).render()));
         parts.push(skews(plan).render());
-        let notes: String = plan.notes.iter().map(|note| format!("Note: {note}.\n")).collect();
+        let notes: String = plan
+            .notes
+            .iter()
+            .map(|note| format!("Note: {note}.\n"))
+            .collect();
         parts.push(match plan.steps.is_empty() {
             true => format!("{notes}There is nothing to move."),
             false => format!("{notes}The plan is to {}.", plan.summary()),
@@ -168,7 +187,11 @@ fn rate(text: &str) -> Result<u64, String> {
 }
 
 fn changed(before: String, after: String) -> String {
-    if before == after { before } else { format!("{before} → {after}") }
+    if before == after {
+        before
+    } else {
+        format!("{before} → {after}")
+    }
 }
 
 fn cell(measure: Measure, before: &Load, after: &Load) -> String {
@@ -181,7 +204,8 @@ fn cell(measure: Measure, before: &Load, after: &Load) -> String {
 }
 
 fn percent(before: Option<u64>, after: Option<u64>) -> String {
-    let shown = |percent: Option<u64>| percent.map_or("-".to_owned(), |percent| format!("{percent} %"));
+    let shown =
+        |percent: Option<u64>| percent.map_or("-".to_owned(), |percent| format!("{percent} %"));
     changed(shown(before), shown(after))
 }
 
@@ -198,7 +222,12 @@ fn brokers(plan: &Plan) -> Table {
         ">TRAFFIC",
         ">DISK",
     ];
-    let most = plan.brokers.iter().map(|it| it.before.replicas.max(it.after.replicas)).max().unwrap_or(0);
+    let most = plan
+        .brokers
+        .iter()
+        .map(|it| it.before.replicas.max(it.after.replicas))
+        .max()
+        .unwrap_or(0);
     let bar = |load: &Load| "█".repeat((load.replicas * BAR_WIDTH).div_ceil(most.max(1)) as usize);
     let mut table = Table::new(&header);
     for it in &plan.brokers {
@@ -223,23 +252,46 @@ fn brokers(plan: &Plan) -> Table {
 }
 
 fn directories(plan: &Plan) -> Table {
-    let mut table = Table::new(&[">BROKER", "DIRECTORY", ">REPLICAS", ">BYTES", ">TRAFFIC", ">DISK"]);
+    let mut table = Table::new(&[
+        ">BROKER",
+        "DIRECTORY",
+        ">REPLICAS",
+        ">BYTES",
+        ">TRAFFIC",
+        ">DISK",
+    ]);
     for broker in &plan.brokers {
         for it in &broker.directories {
             let [replicas, bytes, traffic] = [Measure::Replicas, Measure::Bytes, Measure::Traffic]
                 .map(|of| cell(of, &it.before, &it.after));
             let disk = percent(it.percent_before, it.percent_after);
-            table.row([broker.id.to_string(), it.path.clone(), replicas, bytes, traffic, disk]);
+            table.row([
+                broker.id.to_string(),
+                it.path.clone(),
+                replicas,
+                bytes,
+                traffic,
+                disk,
+            ]);
         }
     }
     table
 }
 
 fn steps(plan: &Plan) -> Table {
-    let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let ids = |ids: &[i32]| {
+        ids.iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+    };
     let mut table = Table::new(&["PARTITION", "REPLICAS", ">SIZE", "REASON", "DIRECTORIES"]);
     for it in &plan.steps {
-        let paths: Vec<_> = it.directories.iter().map(|(id, path)| format!("{id}:{path}")).collect();
+        let paths: Vec<_> = it
+            .directories
+            .iter()
+            .map(|(id, path)| format!("{id}:{path}"))
+            .collect();
         let replicas = changed(ids(&it.before), ids(&it.after));
         table.row([
             it.partition.to_string(),
@@ -261,7 +313,10 @@ fn skews(plan: &Plan) -> Table {
             (true, false) => "becomes even",
             (false, false) => "even enough",
         };
-        let distance = changed(format!("{:.0} %", skew.before), format!("{:.0} %", skew.after));
+        let distance = changed(
+            format!("{:.0} %", skew.before),
+            format!("{:.0} %", skew.after),
+        );
         table.row([measure.to_string(), distance, verdict.to_owned()]);
     }
     table

@@ -34,7 +34,10 @@ pub(crate) struct Balancer {
 
 impl Balancer {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let (status, mut output) = (Status::of(&self.connection.admin()?).await?, Output::stdout());
+        let (status, mut output) = (
+            Status::of(&self.connection.admin()?).await?,
+            Output::stdout(),
+        );
         if !status.has_balancer {
             return Err(Failure::new(
                 "no broker reports a balancer; that needs Klamm 0.2.0 or later, and DESCRIBE_CONFIGS on the cluster",
@@ -42,17 +45,20 @@ impl Balancer {
         }
         match self.json {
             true => output.json(&json!(status))?,
-            false => lines(&status).iter().try_for_each(|line| output.line(printable(line)))?,
+            false => lines(&status)
+                .iter()
+                .try_for_each(|line| output.line(printable(line)))?,
         }
         output.flush()?;
         let has_work = status.is_enabled || !status.draining.is_empty();
         match status.broker {
-            None if has_work => {
-                Err(Failure::new("no broker is in charge of balancing; klamm doctor may say why"))
-            }
-            _ if !status.work.failure.is_empty() => {
-                Err(Failure::new(format!("the balancer fails: {}", status.work.failure)))
-            }
+            None if has_work => Err(Failure::new(
+                "no broker is in charge of balancing; klamm doctor may say why",
+            )),
+            _ if !status.work.failure.is_empty() => Err(Failure::new(format!(
+                "the balancer fails: {}",
+                status.work.failure
+            ))),
             _ => Ok(()),
         }
     }
@@ -61,7 +67,11 @@ impl Balancer {
 fn lines(status: &Status) -> Vec<String> {
     let ids = |ids: &BTreeSet<i32>| match ids.is_empty() {
         true => "none".to_owned(),
-        false => ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+        false => ids
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", "),
     };
     let work = &status.work;
     let doing = match work.plan.is_empty() {
@@ -76,11 +86,17 @@ fn lines(status: &Status) -> Vec<String> {
     let mut lines = vec![
         format!(
             "Evens out:    {}",
-            if status.is_enabled { "yes" } else { "no; klamm.balance.enable is false" }
+            if status.is_enabled {
+                "yes"
+            } else {
+                "no; klamm.balance.enable is false"
+            }
         ),
         format!(
             "Runs on:      {}",
-            status.broker.map_or("no broker".to_owned(), |id| format!("broker {id}"))
+            status
+                .broker
+                .map_or("no broker".to_owned(), |id| format!("broker {id}"))
         ),
         format!("Draining:     {}", ids(&status.draining)),
         format!("Maintenance:  {}", ids(&status.maintenance)),

@@ -57,12 +57,18 @@ impl Cost {
             (self.gb_price, self.put_price, self.get_price);
         let admin = self.connection.admin()?;
         // A cluster without racks is refused before the wait.
-        let mut bill = cost::measure(&admin, Duration::ZERO).await?.bill(prices).map_err(Failure::new)?;
+        let mut bill = cost::measure(&admin, Duration::ZERO)
+            .await?
+            .bill(prices)
+            .map_err(Failure::new)?;
         if !self.over.is_zero() {
             if !self.json {
                 note(&format!("measuring for {} s", self.over.as_secs_f64()));
             }
-            bill = cost::measure(&admin, self.over).await?.bill(prices).map_err(Failure::new)?;
+            bill = cost::measure(&admin, self.over)
+                .await?
+                .bill(prices)
+                .map_err(Failure::new)?;
         }
         let mut output = Output::stdout();
         match self.json {
@@ -72,17 +78,34 @@ impl Cost {
         output.flush()?;
         match bill.gaps.is_empty() {
             true => Ok(()),
-            false => Err(Failure::new(format!("the bill lacks some traffic: {}", bill.gaps.join("; ")))),
+            false => Err(Failure::new(format!(
+                "the bill lacks some traffic: {}",
+                bill.gaps.join("; ")
+            ))),
         }
     }
 }
 
 fn shown(bill: &Bill) -> String {
-    let mut table =
-        Table::new(&["TOPIC", ">PRODUCERS", ">REPLICATION", ">CONSUMERS", ">THROUGH STORE", ">A MONTH"]);
-    bill.topics.iter().for_each(|topic| table.row(row(&topic.topic, topic)));
+    let mut table = Table::new(&[
+        "TOPIC",
+        ">PRODUCERS",
+        ">REPLICATION",
+        ">CONSUMERS",
+        ">THROUGH STORE",
+        ">A MONTH",
+    ]);
+    bill.topics
+        .iter()
+        .for_each(|topic| table.row(row(&topic.topic, topic)));
     table.row(row("(all)", &bill.total));
-    let Requests { put, get, list, delete, .. } = bill.requests;
+    let Requests {
+        put,
+        get,
+        list,
+        delete,
+        ..
+    } = bill.requests;
     let mut text = format!(
         "{}\nRequests to the store in a second: {put:.1} PUT, {get:.1} GET, {list:.1} LIST, {delete:.1} DELETE; {:.2} a month.",
         table.render(),
@@ -99,7 +122,11 @@ fn shown(bill: &Bill) -> String {
         let mut table = Table::new(&["TOPIC", ">SAVES A MONTH", "CHANGE"]);
         for advice in &bill.advice {
             let topic = advice.topic.as_deref().unwrap_or("(all)");
-            table.row([topic.to_owned(), format!("{:.2}", advice.saves_per_month), advice.text.clone()]);
+            table.row([
+                topic.to_owned(),
+                format!("{:.2}", advice.saves_per_month),
+                advice.text.clone(),
+            ]);
         }
         text += &format!("\n\n{}", table.render().trim_end());
     }

@@ -62,18 +62,47 @@ fn headline(picture: &Picture, features: &Features) -> String {
         ..0 => "none".to_owned(),
         leader => format!("node {leader} (epoch {})", quorum.leader_epoch),
     };
-    let levels: String = features.finalized.iter().map(|(name, level)| format!("  {name}={level}")).collect();
-    format!("cluster {}  controller {leader}\nfeatures{levels}\n", picture.cluster.cluster_id)
+    let levels: String = features
+        .finalized
+        .iter()
+        .map(|(name, level)| format!("  {name}={level}"))
+        .collect();
+    format!(
+        "cluster {}  controller {leader}\nfeatures{levels}\n",
+        picture.cluster.cluster_id
+    )
 }
 
 /// Scripts count the columns from both ends, so that of the versions is there only on request.
 fn table_of(picture: &Picture, software: Option<&BTreeMap<i32, Software>>) -> Table {
-    let header = [">NODE", "ROLES", "STATE", "ADDRESS", "RACK", "METADATA", ">LEADS", ">REPLICAS", "VERSION"];
+    let header = [
+        ">NODE",
+        "ROLES",
+        "STATE",
+        "ADDRESS",
+        "RACK",
+        "METADATA",
+        ">LEADS",
+        ">REPLICAS",
+        "VERSION",
+    ];
     let mut table = Table::new(&header[..header.len() - usize::from(software.is_none())]);
     for node in picture.nodes() {
-        let held = picture.partitions().filter(|(_, p)| p.replicas.contains(&node.id)).count();
-        let led = picture.partitions().filter(|(_, p)| p.leader == Some(node.id)).count();
-        let count = |number: usize| if node.is_broker { number.to_string() } else { "-".to_owned() };
+        let held = picture
+            .partitions()
+            .filter(|(_, p)| p.replicas.contains(&node.id))
+            .count();
+        let led = picture
+            .partitions()
+            .filter(|(_, p)| p.leader == Some(node.id))
+            .count();
+        let count = |number: usize| {
+            if node.is_broker {
+                number.to_string()
+            } else {
+                "-".to_owned()
+            }
+        };
         let cells = [
             node.id.to_string(),
             roles(&node).join(","),
@@ -88,9 +117,12 @@ fn table_of(picture: &Picture, software: Option<&BTreeMap<i32, Software>>) -> Ta
             None => table.row(cells),
             Some(software) => {
                 let [id, roles, state, address, rack, metadata, led, held] = cells;
-                let version =
-                    software.get(&node.id).map_or_else(|| "unknown".to_owned(), Software::to_string);
-                table.row([id, roles, state, address, rack, metadata, led, held, version]);
+                let version = software
+                    .get(&node.id)
+                    .map_or_else(|| "unknown".to_owned(), Software::to_string);
+                table.row([
+                    id, roles, state, address, rack, metadata, led, held, version,
+                ]);
             }
         }
     }
@@ -99,8 +131,15 @@ fn table_of(picture: &Picture, software: Option<&BTreeMap<i32, Software>>) -> Ta
 
 fn roles(node: &Node) -> Vec<&'static str> {
     let roles = [(node.is_broker, "broker"), (node.is_voter, "voter")];
-    let roles: Vec<&str> = roles.into_iter().filter_map(|(has, role)| has.then_some(role)).collect();
-    if roles.is_empty() { vec!["observer"] } else { roles }
+    let roles: Vec<&str> = roles
+        .into_iter()
+        .filter_map(|(has, role)| has.then_some(role))
+        .collect();
+    if roles.is_empty() {
+        vec!["observer"]
+    } else {
+        roles
+    }
 }
 
 fn state(node: &Node) -> &'static str {

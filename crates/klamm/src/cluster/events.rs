@@ -20,8 +20,16 @@ Examples:
   klamm cluster events --since 15m --warnings
   klamm cluster events --kind rebalance --subject billing";
 
-const KINDS: [&str; 8] =
-    ["broker", "controller", "election", "isr", "rebalance", "reload", "condition", "balancer"];
+const KINDS: [&str; 8] = [
+    "broker",
+    "controller",
+    "election",
+    "isr",
+    "rebalance",
+    "reload",
+    "condition",
+    "balancer",
+];
 
 /// Show fencings, elections, changes of ISRs, rebalances, reloads and sick nodes, each with its reason
 #[derive(Args, Debug)]
@@ -54,10 +62,15 @@ pub(crate) struct Events {
 impl Events {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let answers = self.ask().await?;
-        let missing = answers.iter().filter_map(|(id, it)| Some(format!("node {id} {}", it.why_unknown()?)));
+        let missing = answers
+            .iter()
+            .filter_map(|(id, it)| Some(format!("node {id} {}", it.why_unknown()?)));
         let missing: Vec<String> = missing.collect();
         if missing.len() == answers.len() {
-            return Err(Failure::new(format!("no node has told its events: {}", missing.join("; "))));
+            return Err(Failure::new(format!(
+                "no node has told its events: {}",
+                missing.join("; ")
+            )));
         }
         let mut events = nodes::in_order(&answers);
         events.retain(|event| self.is_wanted(event));
@@ -65,7 +78,9 @@ impl Events {
         if self.json {
             output.json(&json!({ "events": events, "missing": missing }))?;
         } else {
-            missing.iter().for_each(|why| note(&format!("events are missing: {why}")));
+            missing
+                .iter()
+                .for_each(|why| note(&format!("events are missing: {why}")));
             output.line(if events.is_empty() {
                 "no events".to_owned()
             } else {
@@ -82,14 +97,23 @@ impl Events {
         let controllers = match Picture::take(&admin).await {
             Ok(picture) => picture.nodes(),
             Err(error) => {
-                note(&format!("events of nodes that are only controllers may be missing: {error}"));
+                note(&format!(
+                    "events of nodes that are only controllers may be missing: {error}"
+                ));
                 Vec::new()
             }
         };
-        for node in controllers.into_iter().filter(|node| !node.is_broker && node.is_voter) {
+        for node in controllers
+            .into_iter()
+            .filter(|node| !node.is_broker && node.is_voter)
+        {
             let answer = match &node.address {
                 Some(address) => {
-                    nodes::events_of_controller(&self.connection.controllers_admin(address)?, node.id).await?
+                    nodes::events_of_controller(
+                        &self.connection.controllers_admin(address)?,
+                        node.id,
+                    )
+                    .await?
                 }
                 None => Answer::Failed("its address is not known".to_owned()),
             };
@@ -99,9 +123,13 @@ impl Events {
     }
 
     fn is_wanted(&self, event: &Event) -> bool {
-        self.since.is_none_or(|ms| event.at_ms >= now_ms().saturating_sub(ms))
+        self.since
+            .is_none_or(|ms| event.at_ms >= now_ms().saturating_sub(ms))
             && (self.kind.is_empty() || self.kind.contains(&event.kind))
-            && self.subject.as_ref().is_none_or(|subject| *subject == event.subject)
+            && self
+                .subject
+                .as_ref()
+                .is_none_or(|subject| *subject == event.subject)
             && (event.is_warning || !self.warnings)
     }
 }

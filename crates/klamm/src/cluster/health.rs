@@ -50,7 +50,11 @@ impl Health {
             print(&mut output, &findings)?;
         }
         output.flush()?;
-        if problems.is_empty() { Ok(()) } else { Err(Failure::new(problems.join(", "))) }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::new(problems.join(", ")))
+        }
     }
 }
 
@@ -59,23 +63,31 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
         output.line(format!("{state} disk: {path} of broker {broker}"))?;
     }
     let brokers = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let partitions = |list: &[TopicPartition]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let partitions =
+        |list: &[TopicPartition]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
     let missing = (findings.missing_brokers > 0).then(|| findings.missing_brokers.to_string());
     let lists = [
         ("expected brokers missing", missing.into_iter().collect()),
         ("fenced brokers", brokers(&findings.fenced)),
         ("voters behind", brokers(&findings.voters_behind)),
         ("offline", partitions(&findings.offline)),
-        ("below min.insync.replicas", partitions(&findings.under_min_isr)),
+        (
+            "below min.insync.replicas",
+            partitions(&findings.under_min_isr),
+        ),
         ("under-replicated", partitions(&findings.under_replicated)),
     ];
     let found = lists.into_iter().filter(|(_, items)| !items.is_empty());
-    found.map(|(name, items)| format!("{name}: {}", items.join(" "))).try_for_each(|line| output.line(line))
+    found
+        .map(|(name, items)| format!("{name}: {}", items.join(" ")))
+        .try_for_each(|line| output.line(line))
 }
 
 pub(super) fn note_unchecked_disks(findings: &Findings) {
     for (broker, reason) in &findings.unchecked_brokers {
-        note(&format!("the disks of broker {broker} are not checked, because it {reason}"));
+        note(&format!(
+            "the disks of broker {broker} are not checked, because it {reason}"
+        ));
     }
 }
 

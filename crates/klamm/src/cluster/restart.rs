@@ -59,10 +59,16 @@ impl Restart {
         let admin = self.connection.admin()?;
         let picture = Picture::take(&admin).await?;
         if picture.quorum.leader < 0 {
-            return Err(Failure::new("the metadata quorum has no leader, so the controllers are not known"));
+            return Err(Failure::new(
+                "the metadata quorum has no leader, so the controllers are not known",
+            ));
         }
         let mut nodes = restart::order(&picture);
-        if let Some(id) = self.nodes.iter().find(|id| nodes.iter().all(|node| node.id != **id)) {
+        if let Some(id) = self
+            .nodes
+            .iter()
+            .find(|id| nodes.iter().all(|node| node.id != **id))
+        {
             return Err(Failure::usage(format!(
                 "there is no node {id}; klamm cluster describe shows the nodes"
             )));
@@ -77,8 +83,12 @@ impl Restart {
         self.until_healthy(&admin, brokers).await?;
         for (at, node) in nodes.iter().enumerate() {
             let restarted = self.restart(&admin, node, brokers).await;
-            restarted
-                .map_err(|why| Failure::new(format!("{why}; go on with --nodes {}", listed(&nodes[at..]))))?;
+            restarted.map_err(|why| {
+                Failure::new(format!(
+                    "{why}; go on with --nodes {}",
+                    listed(&nodes[at..])
+                ))
+            })?;
         }
         let changed = restart::restore_leaders(&admin).await?;
         say(&format!(
@@ -104,14 +114,18 @@ impl Restart {
             ))?;
         }
         let tight = restart::interrupted(admin, picture, &ids).await?;
-        let Some(first) = tight.first() else { return Ok(()) };
+        let Some(first) = tight.first() else {
+            return Ok(());
+        };
         let warning = format!(
             "{}, such as {first}, would refuse writes during a restart, for lack of a replica beyond \
              min.insync.replicas",
             counted(tight.len() as u64, "partition")
         );
         match self.execute && !self.allow_interruption {
-            true => Err(Failure::new(format!("{warning}; add replicas, or --allow-interruption"))),
+            true => Err(Failure::new(format!(
+                "{warning}; add replicas, or --allow-interruption"
+            ))),
             false => say(&warning),
         }
     }
@@ -123,26 +137,41 @@ impl Restart {
         let address = node.address.as_deref().and_then(|it| it.rsplit_once(':'));
         let host = address.map_or("", |(host, _)| host.trim_matches(['[', ']']));
         let mut command = Command::new("sh");
-        command.args(["-c", &self.command]).env("KLAMM_NODE_ID", id.to_string()).env("KLAMM_NODE_HOST", host);
+        command
+            .args(["-c", &self.command])
+            .env("KLAMM_NODE_ID", id.to_string())
+            .env("KLAMM_NODE_HOST", host);
         let status = tokio::task::spawn_blocking(move || command.status()).await;
-        let status = status.context(|| "the command".to_owned())?.context(|| "cannot run sh".to_owned())?;
+        let status = status
+            .context(|| "the command".to_owned())?
+            .context(|| "cannot run sh".to_owned())?;
         if !status.success() {
-            return Err(Failure::new(format!("the command for node {id} has failed with {status}")));
+            return Err(Failure::new(format!(
+                "the command for node {id} has failed with {status}"
+            )));
         }
         match witness {
-            Some(connection) => {
-                timeout(self.timeout, restart::until_closed(&connection)).await.map_err(|_| {
-                    Failure::new(format!("the command has succeeded, but node {id} has not stopped"))
-                })??
-            }
-            None => say(&format!("controller {id} cannot be reached from here, so its stop is not checked"))?,
+            Some(connection) => timeout(self.timeout, restart::until_closed(&connection))
+                .await
+                .map_err(|_| {
+                    Failure::new(format!(
+                        "the command has succeeded, but node {id} has not stopped"
+                    ))
+                })??,
+            None => say(&format!(
+                "controller {id} cannot be reached from here, so its stop is not checked"
+            ))?,
         }
         self.until_healthy(admin, brokers).await?;
         say(&format!("node {id} is back, and the cluster is healthy"))
     }
 
     /// Opens a connection that ends with the node's process. A controller's port may be closed to clients.
-    async fn connect(&self, admin: &Admin, node: &Node) -> Result<Option<BrokerConnection>, Failure> {
+    async fn connect(
+        &self,
+        admin: &Admin,
+        node: &Node,
+    ) -> Result<Option<BrokerConnection>, Failure> {
         if node.is_broker {
             return admin
                 .dedicated_connection(node.id)
@@ -150,7 +179,9 @@ impl Restart {
                 .map(Some)
                 .context(|| format!("node {}", node.id));
         }
-        let Some(address) = &node.address else { return Ok(None) };
+        let Some(address) = &node.address else {
+            return Ok(None);
+        };
         let controllers = self.connection.controllers_admin(address)?;
         // The answer tells the client the ids of the controllers.
         let _ = controllers.describe_quorum().await;
@@ -163,19 +194,30 @@ impl Restart {
             line.show(|| format!("waiting: {problems}"));
             last = problems;
         };
-        let waited = timeout(self.timeout, restart::until_healthy(admin, brokers, &mut waiting)).await;
-        waited.map_err(|_| Failure::new(format!("the cluster has not become healthy: {last}")))??;
+        let waited = timeout(
+            self.timeout,
+            restart::until_healthy(admin, brokers, &mut waiting),
+        )
+        .await;
+        waited
+            .map_err(|_| Failure::new(format!("the cluster has not become healthy: {last}")))??;
         // The cluster was healthy, so a failure of this last look must not end the restart.
         match health::check(admin, brokers).await {
             Ok(findings) => note_unchecked_disks(&findings),
-            Err(error) => note(&format!("it is not known whether all disks were checked: {error}")),
+            Err(error) => note(&format!(
+                "it is not known whether all disks were checked: {error}"
+            )),
         }
         Ok(())
     }
 }
 
 fn listed(nodes: &[Node]) -> String {
-    nodes.iter().map(|node| node.id.to_string()).collect::<Vec<_>>().join(",")
+    nodes
+        .iter()
+        .map(|node| node.id.to_string())
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn say(line: &str) -> Result<(), Failure> {

@@ -27,18 +27,27 @@ pub(super) enum Software {
 
 impl Software {
     pub(super) fn name(&self) -> &'static str {
-        if *self == Self::Kafka { "kafka" } else { "klamm" }
+        if *self == Self::Kafka {
+            "kafka"
+        } else {
+            "klamm"
+        }
     }
 
     pub(super) fn version(&self) -> Option<&str> {
-        if let Self::Klamm(version) = self { version.as_deref() } else { None }
+        if let Self::Klamm(version) = self {
+            version.as_deref()
+        } else {
+            None
+        }
     }
 }
 
 impl fmt::Display for Software {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
-        self.version().map_or(Ok(()), |version| write!(f, " {version}"))
+        self.version()
+            .map_or(Ok(()), |version| write!(f, " {version}"))
     }
 }
 
@@ -52,12 +61,17 @@ pub(super) async fn of_nodes(
     for node in nodes.iter().filter(|node| !node.is_fenced) {
         let admin = match (node.is_broker, &node.address) {
             (true, _) => Some(admin.clone()),
-            (false, address) => address.as_ref().and_then(|it| connection.controllers_admin(it).ok()),
+            (false, address) => address
+                .as_ref()
+                .and_then(|it| connection.controllers_admin(it).ok()),
         };
         asked.extend(admin.map(|admin| {
             (
                 node.id,
-                tokio::spawn(tokio::time::timeout(ANSWER_TIME_MAX, ask(admin, node.id, node.is_broker))),
+                tokio::spawn(tokio::time::timeout(
+                    ANSWER_TIME_MAX,
+                    ask(admin, node.id, node.is_broker),
+                )),
             )
         }));
     }
@@ -77,15 +91,39 @@ async fn ask(admin: Admin, id: i32, is_broker: bool) -> Option<Software> {
         resource_name: id.to_string().into(),
         configuration_keys,
     };
-    let resources = vec![resource(BROKER, Some(vec![VERSION_SETTING.into()])), resource(BROKER_LOGGER, None)];
-    let request = DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() };
-    let results = admin.connection(is_broker.then_some(id)).await.ok()?.call(&request).await.ok()?.results;
+    let resources = vec![
+        resource(BROKER, Some(vec![VERSION_SETTING.into()])),
+        resource(BROKER_LOGGER, None),
+    ];
+    let request = DescribeConfigsRequest {
+        resources,
+        ..DescribeConfigsRequest::default()
+    };
+    let results = admin
+        .connection(is_broker.then_some(id))
+        .await
+        .ok()?
+        .call(&request)
+        .await
+        .ok()?
+        .results;
     let of = |kind| results.iter().find(|result| result.resource_type == kind);
-    let (settings, loggers) = (of(BROKER).filter(|it| !it.error_code.is_error())?, of(BROKER_LOGGER)?);
-    let version =
-        settings.configs.iter().find(|it| it.name == VERSION_SETTING).and_then(|it| it.value.as_deref());
+    let (settings, loggers) = (
+        of(BROKER).filter(|it| !it.error_code.is_error())?,
+        of(BROKER_LOGGER)?,
+    );
+    let version = settings
+        .configs
+        .iter()
+        .find(|it| it.name == VERSION_SETTING)
+        .and_then(|it| it.value.as_deref());
     // Klamm has one logger or none, and Kafka has one for each class.
-    let is_klamm =
-        version.is_some() || loggers.configs.len() == 1 || loggers.error_code == ErrorCode::INVALID_REQUEST;
-    Some(if is_klamm { Software::Klamm(version.map(str::to_owned)) } else { Software::Kafka })
+    let is_klamm = version.is_some()
+        || loggers.configs.len() == 1
+        || loggers.error_code == ErrorCode::INVALID_REQUEST;
+    Some(if is_klamm {
+        Software::Klamm(version.map(str::to_owned))
+    } else {
+        Software::Kafka
+    })
 }

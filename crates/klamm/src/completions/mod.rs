@@ -50,10 +50,16 @@ impl Completions {
     /// Adds names where the generated script has nothing better than files.
     fn with_names(&self, script: &str) -> String {
         match self.shell {
-            SupportedShell::Bash | SupportedShell::Fish => format!("{script}{}", self.names_script()),
+            SupportedShell::Bash | SupportedShell::Fish => {
+                format!("{script}{}", self.names_script())
+            }
             SupportedShell::Zsh => {
                 let script = script.replace("_default", "_klamm_names");
-                script.replacen("#compdef klamm\n", &format!("#compdef klamm\n{}", self.names_script()), 1)
+                script.replacen(
+                    "#compdef klamm\n",
+                    &format!("#compdef klamm\n{}", self.names_script()),
+                    1,
+                )
             }
         }
     }

@@ -30,9 +30,13 @@ impl CompleteNames {
     /// Somebody waits for a key that was pressed: what cannot be had quickly is left out, without a word.
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let words: Vec<&str> = self.words.iter().map(String::as_str).collect();
-        let Some(wanted) = names_after(&words) else { return Ok(()) };
+        let Some(wanted) = names_after(&words) else {
+            return Ok(());
+        };
         let names = match wanted {
-            Names::Settings(scope) => table::all(scope).map(|setting| setting.name.to_owned()).collect(),
+            Names::Settings(scope) => table::all(scope)
+                .map(|setting| setting.name.to_owned())
+                .collect(),
             _ => names(&connection(&words).admin()?, wanted).await?,
         };
         let mut output = Output::stdout();
@@ -43,8 +47,18 @@ impl CompleteNames {
 
 async fn names(admin: &Admin, wanted: Names) -> Result<Vec<String>, Failure> {
     Ok(match wanted {
-        Names::Topics => admin.list_topics(false).await?.iter().map(|topic| topic.name.to_string()).collect(),
-        Names::Groups => admin.list_groups(&[], &[]).await?.into_iter().map(|group| group.id).collect(),
+        Names::Topics => admin
+            .list_topics(false)
+            .await?
+            .iter()
+            .map(|topic| topic.name.to_string())
+            .collect(),
+        Names::Groups => admin
+            .list_groups(&[], &[])
+            .await?
+            .into_iter()
+            .map(|group| group.id)
+            .collect(),
         Names::Brokers => admin
             .describe_cluster(false)
             .await?
@@ -80,11 +94,14 @@ fn names_after(words: &[&str]) -> Option<Names> {
         _ if is_option => None,
         ("produce", _) => (words.len() == 1).then_some(Names::Topics),
         ("consume", _) => Some(Names::Topics),
-        ("topic", "list" | "describe" | "alter" | "delete" | "offsets" | "size" | "delete-records") => {
-            Some(Names::Topics)
-        }
+        (
+            "topic",
+            "list" | "describe" | "alter" | "delete" | "offsets" | "size" | "delete-records",
+        ) => Some(Names::Topics),
         ("partition", "elect-leader" | "move-dir") => Some(Names::Topics),
-        ("group", "describe" | "delete" | "reset-offsets" | "delete-offsets") => Some(Names::Groups),
+        ("group", "describe" | "delete" | "reset-offsets" | "delete-offsets") => {
+            Some(Names::Groups)
+        }
         ("broker", "log-dirs" | "decommission") => Some(Names::Brokers),
         ("config", "describe" | "set" | "delete") => Some(Names::Settings(scope_of(words))),
         ("settings", _) => Some(Names::Settings(Scope::Broker)),
@@ -126,13 +143,19 @@ mod tests {
             ("topic describe", Some(Names::Topics)),
             ("topic describe orders", Some(Names::Topics)),
             ("topic create", None),
-            ("topic create a --config", Some(Names::Settings(Scope::Topic))),
+            (
+                "topic create a --config",
+                Some(Names::Settings(Scope::Topic)),
+            ),
             ("produce", Some(Names::Topics)),
             ("produce orders", None),
             ("consume orders --group", Some(Names::Groups)),
             ("consume orders --from", None),
             ("config set --topic", Some(Names::Topics)),
-            ("config set --topic orders", Some(Names::Settings(Scope::Topic))),
+            (
+                "config set --topic orders",
+                Some(Names::Settings(Scope::Topic)),
+            ),
             ("config describe --broker", Some(Names::Brokers)),
             ("start --set", Some(Names::Settings(Scope::Broker))),
             ("group reset-offsets", Some(Names::Groups)),

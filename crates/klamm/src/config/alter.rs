@@ -27,8 +27,14 @@ pub(crate) async fn alter(
     let outcomes = admin.alter_configs(&[(resource, changes)], dry_run).await?;
     sort_out(outcomes, name_of).1?;
     let mut output = Output::stdout();
-    let note = if dry_run { " (would be accepted; nothing was changed)" } else { "" };
-    lines.iter().try_for_each(|line| output.line(format!("{name}: {line}{note}")))?;
+    let note = if dry_run {
+        " (would be accepted; nothing was changed)"
+    } else {
+        ""
+    };
+    lines
+        .iter()
+        .try_for_each(|line| output.line(format!("{name}: {line}{note}")))?;
     output.flush()?;
     warn_of_no_effect(kind, names.iter().map(String::as_str));
     Ok(())

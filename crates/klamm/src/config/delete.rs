@@ -41,7 +41,11 @@ impl Delete {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let (admin, resource) = (self.connection.admin()?, self.resource.resource());
         check_deleted(&admin, &resource, &self.names).await?;
-        let changes = self.names.iter().map(|name| resource::delete(name)).collect();
+        let changes = self
+            .names
+            .iter()
+            .map(|name| resource::delete(name))
+            .collect();
         alter(&admin, resource, changes, self.dry_run, self.consent).await
     }
 }

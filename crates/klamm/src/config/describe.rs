@@ -23,7 +23,9 @@ Examples:
 /// Show settings that were changed, or all
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
-#[command(override_usage = "klamm config describe [OPTIONS] <--topic <NAME>|--cluster|…> [NAME]...")]
+#[command(
+    override_usage = "klamm config describe [OPTIONS] <--topic <NAME>|--cluster|…> [NAME]..."
+)]
 pub(crate) struct Describe {
     /// Settings to show [default: all that were set]
     #[arg(value_name = "NAME")]
@@ -47,7 +49,11 @@ pub(crate) struct Describe {
 impl Describe {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let resource = self.resource.resource();
-        let outcomes = self.connection.admin()?.describe_configs(&[resource], self.json).await?;
+        let outcomes = self
+            .connection
+            .admin()?
+            .describe_configs(&[resource], self.json)
+            .await?;
         let (described, refused) = sort_out(outcomes, name_of);
         refused?;
         let mut output = Output::stdout();
@@ -67,8 +73,15 @@ impl Describe {
         }
     }
 
-    fn check_names(&self, resource: &ConfigResource, entries: &[ConfigEntry]) -> Result<(), Failure> {
-        let unknown = self.names.iter().find(|name| entries.iter().all(|entry| entry.name != **name));
+    fn check_names(
+        &self,
+        resource: &ConfigResource,
+        entries: &[ConfigEntry],
+    ) -> Result<(), Failure> {
+        let unknown = self
+            .names
+            .iter()
+            .find(|name| entries.iter().all(|entry| entry.name != **name));
         unknown.map_or(Ok(()), |name| {
             Err(Failure::new(format!(
                 "{} has no setting {name}; --all shows those it has",
@@ -87,8 +100,10 @@ impl Describe {
             return output.json(&entries.iter().map(as_json).collect());
         }
         if entries.is_empty() {
-            return output
-                .line(format!("nothing was set for {}; --all shows defaults too", name_of(resource)));
+            return output.line(format!(
+                "nothing was set for {}; --all shows defaults too",
+                name_of(resource)
+            ));
         }
         let mut table = Table::new(&["NAME", "VALUE", "FROM"]);
         for entry in entries {

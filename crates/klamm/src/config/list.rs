@@ -25,11 +25,19 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let answers = admin.describe_configs(&resources(&admin).await?, false).await?;
+        let answers = admin
+            .describe_configs(&resources(&admin).await?, false)
+            .await?;
         // What may not be seen, or went away in between, has nothing to list.
-        let seen = answers.into_iter().filter_map(|(resource, entries)| Some((resource, entries.ok()?)));
+        let seen = answers
+            .into_iter()
+            .filter_map(|(resource, entries)| Some((resource, entries.ok()?)));
         let changed: Vec<(ConfigResource, ConfigEntry)> = seen
-            .flat_map(|(resource, entries)| entries.into_iter().map(move |entry| (resource.clone(), entry)))
+            .flat_map(|(resource, entries)| {
+                entries
+                    .into_iter()
+                    .map(move |entry| (resource.clone(), entry))
+            })
             .filter(|(resource, entry)| is_own(resource, entry))
             .collect();
         let mut output = Output::stdout();
@@ -50,16 +58,32 @@ async fn resources(admin: &Admin) -> Result<Vec<ConfigResource>, Failure> {
     let cluster = [ConfigResource::broker(None)];
     Ok(cluster
         .into_iter()
-        .chain(brokers.iter().map(|node| ConfigResource::broker(Some(node.broker.id))))
-        .chain(topics.iter().map(|topic| ConfigResource::topic(&*topic.name)))
-        .chain(groups.into_iter().map(|group| ConfigResource::group(group.id)))
+        .chain(
+            brokers
+                .iter()
+                .map(|node| ConfigResource::broker(Some(node.broker.id))),
+        )
+        .chain(
+            topics
+                .iter()
+                .map(|topic| ConfigResource::topic(&*topic.name)),
+        )
+        .chain(
+            groups
+                .into_iter()
+                .map(|group| ConfigResource::group(group.id)),
+        )
         .collect())
 }
 
 fn table_of(changed: &[(ConfigResource, ConfigEntry)]) -> Table {
     let mut table = Table::new(&["WHOSE", "NAME", "VALUE"]);
     for (resource, entry) in changed {
-        table.row([name_of(resource), entry.name.clone(), shown_value(entry).to_owned()]);
+        table.row([
+            name_of(resource),
+            entry.name.clone(),
+            shown_value(entry).to_owned(),
+        ]);
     }
     table
 }

@@ -2,7 +2,9 @@
 //! said.
 
 use clap::Args;
-use klamm_client::{AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ResourceType};
+use klamm_client::{
+    AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ResourceType,
+};
 use klamm_config::Name;
 use klamm_config::load::Note;
 use klamm_config::setting::Scope;
@@ -41,7 +43,10 @@ impl Resource {
         match (&self.topic, &self.group, &self.client_metrics) {
             (Some(topic), ..) => ConfigResource::topic(topic),
             (_, Some(group), _) => ConfigResource::group(group),
-            (.., Some(name)) => ConfigResource { kind: ResourceType::ClientMetrics, name: name.clone() },
+            (.., Some(name)) => ConfigResource {
+                kind: ResourceType::ClientMetrics,
+                name: name.clone(),
+            },
             _ => ConfigResource::broker(self.broker),
         }
     }
@@ -98,12 +103,21 @@ pub(crate) fn shown_value(entry: &ConfigEntry) -> &str {
 
 /// The value may have a unit, as `7d`.
 pub(crate) fn set(kind: ResourceType, name: &str, value: &str) -> AlterConfig {
-    let value = scope_of(kind).map_or_else(|| value.to_owned(), |scope| without_unit(scope, name, value));
-    AlterConfig { name: name.to_owned(), change: ConfigChange::Set(value) }
+    let value = scope_of(kind).map_or_else(
+        || value.to_owned(),
+        |scope| without_unit(scope, name, value),
+    );
+    AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Set(value),
+    }
 }
 
 pub(crate) fn delete(name: &str) -> AlterConfig {
-    AlterConfig { name: name.to_owned(), change: ConfigChange::Delete }
+    AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Delete,
+    }
 }
 
 /// Says which of these settings Klamm's brokers accept without acting on them.
@@ -154,7 +168,11 @@ mod tests {
     #[test]
     fn settings_without_effect_are_told_from_those_with_one() {
         let cases = [
-            (ResourceType::Broker, "log.cleaner.threads", Some(Note::NotImplemented)),
+            (
+                ResourceType::Broker,
+                "log.cleaner.threads",
+                Some(Note::NotImplemented),
+            ),
             (ResourceType::Broker, "num.io.threads", Some(Note::Moot)),
             (ResourceType::Broker, "log.retention.ms", None),
             (ResourceType::Topic, "retention.ms", None),

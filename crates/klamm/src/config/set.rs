@@ -18,7 +18,9 @@ Examples:
 /// Change settings while the cluster runs; those not named stay as they are
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
-#[command(override_usage = "klamm config set [OPTIONS] <--topic <NAME>|--cluster|…> <NAME=VALUE>...")]
+#[command(
+    override_usage = "klamm config set [OPTIONS] <--topic <NAME>|--cluster|…> <NAME=VALUE>..."
+)]
 pub(crate) struct Set {
     /// Settings and their new values; times and sizes may have a unit, as 7d or 1GiB
     #[arg(required = true, value_name = "NAME=VALUE", value_parser = key_value)]
@@ -43,6 +45,13 @@ impl Set {
         let resource = self.resource.resource();
         let set = |(name, value): &(String, String)| resource::set(resource.kind, name, value);
         let changes = self.settings.iter().map(set).collect();
-        alter(&self.connection.admin()?, resource, changes, self.dry_run, self.consent).await
+        alter(
+            &self.connection.admin()?,
+            resource,
+            changes,
+            self.dry_run,
+            self.consent,
+        )
+        .await
     }
 }

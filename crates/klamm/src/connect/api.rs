@@ -15,7 +15,12 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Args, Debug)]
 pub(crate) struct Api {
     /// Any worker of the cluster, with user:password@ if it asks for them
-    #[arg(long, env = "KLAMM_CONNECT_URL", hide_env_values = true, default_value = "http://127.0.0.1:8083")]
+    #[arg(
+        long,
+        env = "KLAMM_CONNECT_URL",
+        hide_env_values = true,
+        default_value = "http://127.0.0.1:8083"
+    )]
     url: String,
 
     /// An OAuth token, for a worker that checks rights
@@ -37,8 +42,12 @@ impl Api {
         body: Option<&Value>,
     ) -> Result<Value, Failure> {
         path.iter().try_for_each(|segment| check_name(segment))?;
-        let client =
-            self.token.iter().fold(RestClient::new(&self.url)?, |client, token| client.with_token(token));
+        let client = self
+            .token
+            .iter()
+            .fold(RestClient::new(&self.url)?, |client, token| {
+                client.with_token(token)
+            });
         for _ in 1..ATTEMPTS_MAX {
             match client.call(method, path, query, body).await {
                 Err(error) if error.is_retriable() => tokio::time::sleep(ATTEMPT_PAUSE).await,
@@ -80,7 +89,14 @@ impl Named {
         output: &mut Output,
     ) -> Result<(), Failure> {
         for name in &self.names {
-            self.api.call(method, &[&["connectors", name], below].concat(), query, None).await?;
+            self.api
+                .call(
+                    method,
+                    &[&["connectors", name], below].concat(),
+                    query,
+                    None,
+                )
+                .await?;
             output.line(format!("{done} connector {name}"))?;
         }
         Ok(())

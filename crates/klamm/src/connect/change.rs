@@ -30,8 +30,11 @@ impl Described {
     /// Returns the connectors, or fails with every error of their settings. With `checks`, the worker also looks
     /// at the other side of each.
     async fn validated(&self, checks: bool) -> Result<Vec<NewConnector>, Failure> {
-        let mut connectors =
-            self.files.iter().map(|path| NewConnector::read(path)).collect::<Result<Vec<_>, _>>()?;
+        let mut connectors = self
+            .files
+            .iter()
+            .map(|path| NewConnector::read(path))
+            .collect::<Result<Vec<_>, _>>()?;
         connectors.resize_with(self.files.len().max(1), NewConnector::default);
         let mut problems = Vec::new();
         for NewConnector { name, settings, .. } in &mut connectors {
@@ -46,7 +49,11 @@ impl Described {
             needed("connector.class")?;
             problems.extend(validate(&self.api, name, settings, checks).await?);
         }
-        if problems.is_empty() { Ok(connectors) } else { Err(Failure::new(problems.join("\nklamm: "))) }
+        if problems.is_empty() {
+            Ok(connectors)
+        } else {
+            Err(Failure::new(problems.join("\nklamm: ")))
+        }
     }
 }
 
@@ -58,11 +65,27 @@ pub(crate) async fn validate(
     checks: bool,
 ) -> Result<Vec<String>, Failure> {
     let mut problems = Vec::new();
-    let path = ["connector-plugins", settings["connector.class"].trim(), "config", "validate"];
+    let path = [
+        "connector-plugins",
+        settings["connector.class"].trim(),
+        "config",
+        "validate",
+    ];
     let query = if checks { "check=true" } else { "" };
-    let infos = api.call("PUT", &path, query, Some(&json!(settings))).await?;
-    for value in items(&infos["configs"]).iter().map(|config| &config["value"]) {
-        let problem = |error| format!("connector {name}, setting {}: {}", cell(&value["name"]), cell(error));
+    let infos = api
+        .call("PUT", &path, query, Some(&json!(settings)))
+        .await?;
+    for value in items(&infos["configs"])
+        .iter()
+        .map(|config| &config["value"])
+    {
+        let problem = |error| {
+            format!(
+                "connector {name}, setting {}: {}",
+                cell(&value["name"]),
+                cell(error)
+            )
+        };
         problems.extend(items(&value["errors"]).iter().map(problem));
         for warning in items(&value["warnings"]) {
             note(&format!("warning: connector {name}: {}", cell(warning)));
@@ -70,7 +93,11 @@ pub(crate) async fn validate(
     }
     for problem in items(&infos["problems"]) {
         let mut text = format!("connector {name}: {}", cell(&problem["message"]));
-        text.extend(items(&problem["remedies"]).iter().map(|it| format!("\n    {}", cell(it))));
+        text.extend(
+            items(&problem["remedies"])
+                .iter()
+                .map(|it| format!("\n    {}", cell(it))),
+        );
         if problem["severity"] == "warning" {
             note(&format!("warning: {text}"));
         } else {
@@ -103,14 +130,29 @@ pub(super) struct Create {
 impl Create {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let api = &self.described.api;
-        for NewConnector { name, settings, initial_state } in self.described.validated(false).await? {
+        for NewConnector {
+            name,
+            settings,
+            initial_state,
+        } in self.described.validated(false).await?
+        {
             if self.replace && items(&api.get(&["connectors"]).await?).contains(&json!(name)) {
-                api.call("PUT", &["connectors", &name, "config"], "", Some(&json!(settings))).await?;
+                api.call(
+                    "PUT",
+                    &["connectors", &name, "config"],
+                    "",
+                    Some(&json!(settings)),
+                )
+                .await?;
                 output.line(format!("changed connector {name}"))?;
                 continue;
             }
             let mut body = json!({ "name": name, "config": settings });
-            if let Some(state) = self.stopped.then_some(TargetState::Stopped).or(initial_state) {
+            if let Some(state) = self
+                .stopped
+                .then_some(TargetState::Stopped)
+                .or(initial_state)
+            {
                 body["initial_state"] = state.initial_state().into();
             }
             api.call("POST", &["connectors"], "", Some(&body)).await?;
@@ -164,8 +206,17 @@ pub(super) struct Edit {
 impl Edit {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let removed = self.unset.iter().map(|name| (name, Value::Null));
-        let patch = removed.chain(self.set.iter().map(|(name, value)| (name, json!(value)))).collect();
-        self.api.call("PATCH", &["connectors", &self.connector, "config"], "", Some(&patch)).await?;
+        let patch = removed
+            .chain(self.set.iter().map(|(name, value)| (name, json!(value))))
+            .collect();
+        self.api
+            .call(
+                "PATCH",
+                &["connectors", &self.connector, "config"],
+                "",
+                Some(&patch),
+            )
+            .await?;
         output.line(format!("changed connector {}", self.connector))
     }
 }
@@ -194,10 +245,18 @@ impl Restart {
             let done = format!("restarted task {task} of");
             return self
                 .named
-                .each("POST", &["tasks", &task.to_string(), "restart"], "", &done, output)
+                .each(
+                    "POST",
+                    &["tasks", &task.to_string(), "restart"],
+                    "",
+                    &done,
+                    output,
+                )
                 .await;
         }
         let query = format!("includeTasks=true&onlyFailed={}", self.only_failed);
-        self.named.each("POST", &["restart"], &query, "restarting", output).await
+        self.named
+            .each("POST", &["restart"], &query, "restarting", output)
+            .await
     }
 }

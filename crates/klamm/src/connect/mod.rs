@@ -72,7 +72,8 @@ enum ConnectCommand {
 
 impl Connect {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let runtime = tokio::runtime::Runtime::new().context(|| "cannot start the threads".to_owned())?;
+        let runtime =
+            tokio::runtime::Runtime::new().context(|| "cannot start the threads".to_owned())?;
         let mut output = Output::stdout();
         let outcome = runtime.block_on(self.dispatch(&mut output));
         // A source may be blocked in a read of standard input.
@@ -81,7 +82,9 @@ impl Connect {
     }
 
     async fn dispatch(&self, output: &mut Output) -> Result<(), Failure> {
-        let Some(command) = &self.command else { return self.worker.serve(None).await };
+        let Some(command) = &self.command else {
+            return self.worker.serve(None).await;
+        };
         match command {
             ConnectCommand::Run(command) => command.run().await,
             ConnectCommand::List(command) => command.run(output).await,
@@ -92,12 +95,21 @@ impl Connect {
             ConnectCommand::Edit(command) => command.run(output).await,
             ConnectCommand::Restart(command) => command.run(output).await,
             ConnectCommand::Offsets(command) => command.run(output).await,
-            ConnectCommand::Pause(named) => named.each("PUT", &["pause"], "", "paused", output).await,
-            ConnectCommand::Resume(named) => named.each("PUT", &["resume"], "", "resumed", output).await,
-            ConnectCommand::Stop(named) => named.each("PUT", &["stop"], "", "stopped", output).await,
+            ConnectCommand::Pause(named) => {
+                named.each("PUT", &["pause"], "", "paused", output).await
+            }
+            ConnectCommand::Resume(named) => {
+                named.each("PUT", &["resume"], "", "resumed", output).await
+            }
+            ConnectCommand::Stop(named) => {
+                named.each("PUT", &["stop"], "", "stopped", output).await
+            }
             ConnectCommand::Delete { consent, named } => {
                 consent.confirm(|| {
-                    format!("These connectors are deleted with their settings:{}", listed(&named.names))
+                    format!(
+                        "These connectors are deleted with their settings:{}",
+                        listed(&named.names)
+                    )
                 })?;
                 named.each("DELETE", &[], "", "deleted", output).await
             }
@@ -108,7 +120,8 @@ impl Connect {
 impl From<klamm_connect::Error> for Failure {
     fn from(error: klamm_connect::Error) -> Self {
         let text = error.to_string();
-        let may_be_left_out = text.contains("Failed to find any class") && !cfg!(feature = "all-connectors");
+        let may_be_left_out =
+            text.contains("Failed to find any class") && !cfg!(feature = "all-connectors");
         Self::new(if may_be_left_out {
             text + "\nklamm: a build with --features all-connectors has more"
         } else {

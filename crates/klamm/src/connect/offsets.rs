@@ -46,15 +46,31 @@ impl Offsets {
         let (method, body) = match &self.alter {
             Some(path) => {
                 let failed = || format!("cannot read {}", path.display());
-                ("PATCH", Some(klamm_config::text::read_file(path).context(failed)?.parse().context(failed)?))
+                (
+                    "PATCH",
+                    Some(
+                        klamm_config::text::read_file(path)
+                            .context(failed)?
+                            .parse()
+                            .context(failed)?,
+                    ),
+                )
             }
             None => (if self.reset { "DELETE" } else { "GET" }, None),
         };
         if method != "GET" {
-            self.consent.confirm(|| format!("Connector {} loses its present offsets.", self.connector))?;
+            self.consent
+                .confirm(|| format!("Connector {} loses its present offsets.", self.connector))?;
         }
-        let answer =
-            self.api.call(method, &["connectors", &self.connector, "offsets"], "", body.as_ref()).await?;
+        let answer = self
+            .api
+            .call(
+                method,
+                &["connectors", &self.connector, "offsets"],
+                "",
+                body.as_ref(),
+            )
+            .await?;
         if method != "GET" {
             return output.line(cell(&answer["message"]));
         }

@@ -12,7 +12,9 @@ use crate::table::Table;
 
 /// List connectors with their state
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  klamm connect list\n  klamm connect list --url worker-1:8083 --json")]
+#[command(
+    after_help = "Examples:\n  klamm connect list\n  klamm connect list --url worker-1:8083 --json"
+)]
 pub(super) struct List {
     /// Print JSON
     #[arg(long)]
@@ -24,20 +26,38 @@ pub(super) struct List {
 
 impl List {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let mut names: Vec<_> = items(&self.api.get(&["connectors"]).await?).iter().map(cell).collect();
+        let mut names: Vec<_> = items(&self.api.get(&["connectors"]).await?)
+            .iter()
+            .map(cell)
+            .collect();
         names.sort();
-        let all = self.api.call("GET", &["connectors"], "expand=status", None).await?;
-        let statuses =
-            names.iter().map(|name| all[name].get("status").cloned().unwrap_or_else(|| unassigned(name)));
+        let all = self
+            .api
+            .call("GET", &["connectors"], "expand=status", None)
+            .await?;
+        let statuses = names.iter().map(|name| {
+            all[name]
+                .get("status")
+                .cloned()
+                .unwrap_or_else(|| unassigned(name))
+        });
         if self.json {
             return output.json(&statuses.collect());
         }
         let mut table = Table::new(&["CONNECTOR", "TYPE", "STATE", ">TASKS RUNNING", "PROBLEM"]);
         for status in statuses {
             let tasks = items(&status["tasks"]);
-            let running =
-                format!("{}/{}", tasks.iter().filter(|task| task["state"] == "RUNNING").count(), tasks.len());
-            let worst = jobs(&status).find(|job| job["state"] == "FAILED").unwrap_or(&status["connector"]);
+            let running = format!(
+                "{}/{}",
+                tasks
+                    .iter()
+                    .filter(|task| task["state"] == "RUNNING")
+                    .count(),
+                tasks.len()
+            );
+            let worst = jobs(&status)
+                .find(|job| job["state"] == "FAILED")
+                .unwrap_or(&status["connector"]);
             let problem = jobs(&status)
                 .find_map(problem)
                 .or_else(|| jobs(&status).find_map(warnings))
@@ -74,48 +94,82 @@ impl Describe {
         let name = self.connector.as_str();
         let config = self.api.get(&["connectors", name, "config"]).await?;
         // A new connector has no status yet, and topic tracking may be off.
-        let status = self.api.get(&["connectors", name, "status"]).await.unwrap_or_else(|_| unassigned(name));
-        let topics = &self.api.get(&["connectors", name, "topics"]).await.unwrap_or_default()[name]["topics"];
+        let status = self
+            .api
+            .get(&["connectors", name, "status"])
+            .await
+            .unwrap_or_else(|_| unassigned(name));
+        let topics = &self
+            .api
+            .get(&["connectors", name, "topics"])
+            .await
+            .unwrap_or_default()[name]["topics"];
         if self.json {
-            return output
-                .json(&json!({ "name": name, "config": config, "status": status, "topics": topics }));
+            return output.json(
+                &json!({ "name": name, "config": config, "status": status, "topics": topics }),
+            );
         }
         let secrets = self.secrets(&config).await;
         let mut table = Table::new(&["PART", "STATE", "WORKER", "PROBLEM"]);
         for job in jobs(&status) {
-            let part = job.get("id").map_or("connector".to_owned(), |id| format!("task {id}"));
+            let part = job
+                .get("id")
+                .map_or("connector".to_owned(), |id| format!("task {id}"));
             let problem = problem(job).or_else(|| warnings(job)).unwrap_or_default();
-            table.row([part, cell(&job["state"]), cell(&job["worker_id"]), secrets.redact(&problem)]);
+            table.row([
+                part,
+                cell(&job["state"]),
+                cell(&job["worker_id"]),
+                secrets.redact(&problem),
+            ]);
         }
         output.line(table.render())?;
         if !items(topics).is_empty() {
             output.line(format!(
                 "topics: {}\n",
-                items(topics).iter().map(cell).collect::<Vec<_>>().join(", ")
+                items(topics)
+                    .iter()
+                    .map(cell)
+                    .collect::<Vec<_>>()
+                    .join(", ")
             ))?;
         }
         let mut table = Table::new(&["SETTING", "VALUE"]);
-        secrets.shown().iter().for_each(|(name, value)| table.row([name.clone(), value.clone()]));
+        secrets
+            .shown()
+            .iter()
+            .for_each(|(name, value)| table.row([name.clone(), value.clone()]));
         output.bytes(table.render().as_bytes())
     }
 
     async fn secrets(&self, config: &Value) -> Secrets {
         let defined = self
             .api
-            .get(&["connector-plugins", &cell(&config["connector.class"]), "config"])
+            .get(&[
+                "connector-plugins",
+                &cell(&config["connector.class"]),
+                "config",
+            ])
             .await
             .unwrap_or_default();
-        let settings =
-            config.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), cell(value)));
+        let settings = config
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, value)| (name.clone(), cell(value)));
         Secrets::of(&settings.collect(), |name| {
-            items(&defined).iter().any(|it| it["name"] == name && it["type"] == "PASSWORD")
+            items(&defined)
+                .iter()
+                .any(|it| it["name"] == name && it["type"] == "PASSWORD")
         })
     }
 }
 
 /// List a worker's plug-ins, or the settings of one
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  klamm connect plugins --all\n  klamm connect plugins FileStreamSource")]
+#[command(
+    after_help = "Examples:\n  klamm connect plugins --all\n  klamm connect plugins FileStreamSource"
+)]
 pub(super) struct Plugins {
     /// A plug-in whose settings to show
     plugin: Option<String>,
@@ -135,10 +189,19 @@ pub(super) struct Plugins {
 impl Plugins {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let listed = match &self.plugin {
-            Some(plugin) => self.api.get(&["connector-plugins", plugin, "config"]).await?,
+            Some(plugin) => {
+                self.api
+                    .get(&["connector-plugins", plugin, "config"])
+                    .await?
+            }
             None => {
                 self.api
-                    .call("GET", &["connector-plugins"], &format!("connectorsOnly={}", !self.all), None)
+                    .call(
+                        "GET",
+                        &["connector-plugins"],
+                        &format!("connectorsOnly={}", !self.all),
+                        None,
+                    )
                     .await?
             }
         };
@@ -160,7 +223,10 @@ impl Plugins {
                 "" => "optional".to_owned(),
                 default => format!("default {default}"),
             };
-            output.line(format!("{name} ({}, {need})\n    {doc}", kind.to_lowercase()))
+            output.line(format!(
+                "{name} ({}, {need})\n    {doc}",
+                kind.to_lowercase()
+            ))
         })
     }
 }
@@ -170,9 +236,18 @@ fn unassigned(name: &str) -> Value {
 }
 
 fn jobs(status: &Value) -> impl Iterator<Item = &Value> {
-    [&status["connector"]].into_iter().chain(items(&status["tasks"]))
+    [&status["connector"]]
+        .into_iter()
+        .chain(items(&status["tasks"]))
 }
 
 fn warnings(job: &Value) -> Option<String> {
-    Some(job["warnings"].as_array()?.iter().map(cell).collect::<Vec<_>>().join(". "))
+    Some(
+        job["warnings"]
+            .as_array()?
+            .iter()
+            .map(cell)
+            .collect::<Vec<_>>()
+            .join(". "),
+    )
 }

@@ -67,16 +67,25 @@ type Standalone = (Settings, Vec<NewConnector>);
 
 impl Run {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let is_workers =
-            |it: &Settings| it.contains_key("bootstrap.servers") && !it.contains_key("connector.class");
+        let is_workers = |it: &Settings| {
+            it.contains_key("bootstrap.servers") && !it.contains_key("connector.class")
+        };
         let leading = self.files[0]
             .is_file()
             .then(|| read_properties(&self.files[0]).ok())
             .flatten()
             .filter(is_workers);
-        let connectors =
-            self.files.iter().skip(leading.is_some().into()).map(|path| NewConnector::read(path));
-        self.worker.serve(Some((leading.unwrap_or_default(), connectors.collect::<Result<_, _>>()?))).await
+        let connectors = self
+            .files
+            .iter()
+            .skip(leading.is_some().into())
+            .map(|path| NewConnector::read(path));
+        self.worker
+            .serve(Some((
+                leading.unwrap_or_default(),
+                connectors.collect::<Result<_, _>>()?,
+            )))
+            .await
     }
 }
 
@@ -97,7 +106,10 @@ impl WorkerOptions {
             began.elapsed().as_millis()
         ));
         let mut line = ProgressLine::new(shows_progress);
-        while tokio::time::timeout(PROGRESS_INTERVAL, &mut stop).await.is_err() {
+        while tokio::time::timeout(PROGRESS_INTERVAL, &mut stop)
+            .await
+            .is_err()
+        {
             line.show(|| progress(&worker));
         }
         line.clear();
@@ -112,7 +124,9 @@ impl WorkerOptions {
         let (leading, connectors) = standalone.unzip();
         let settings = self.settings(leading.unwrap_or_default())?;
         let plugins = self.plugins(&settings)?;
-        let Some(connectors) = connectors else { return Ok(Worker::distributed(settings, plugins).await?) };
+        let Some(connectors) = connectors else {
+            return Ok(Worker::distributed(settings, plugins).await?);
+        };
         let worker = Worker::standalone(settings, plugins).await?;
         worker.create_connectors(&connectors).await?;
         Ok(worker)
@@ -121,10 +135,16 @@ impl WorkerOptions {
     /// `--set` counts over the other flags, those over the files, and those over the environment.
     fn settings(&self, leading: Settings) -> Result<Settings, Failure> {
         let servers = |list: &str| ("bootstrap.servers".to_owned(), with_ports(list));
-        let read = |path: &Option<PathBuf>| path.as_deref().map_or(Ok(Settings::new()), read_properties);
-        let variable = std::env::var(BOOTSTRAP_VARIABLE).ok().filter(|list| !list.is_empty());
+        let read =
+            |path: &Option<PathBuf>| path.as_deref().map_or(Ok(Settings::new()), read_properties);
+        let variable = std::env::var(BOOTSTRAP_VARIABLE)
+            .ok()
+            .filter(|list| !list.is_empty());
         let mut settings = Settings::from_iter(variable.as_deref().map(servers));
-        for (name, value) in read(&self.command_config)?.into_iter().filter(|(name, _)| name != "group.id") {
+        for (name, value) in read(&self.command_config)?
+            .into_iter()
+            .filter(|(name, _)| name != "group.id")
+        {
             if name != "bootstrap.servers" {
                 settings.extend(
                     ["producer", "consumer", "admin"]
@@ -135,8 +155,11 @@ impl WorkerOptions {
         }
         settings.extend(leading.into_iter().chain(read(&self.config)?));
         settings.extend(self.bootstrap_server.as_deref().map(servers));
-        settings
-            .extend(self.listen.iter().map(|address| ("listeners".to_owned(), format!("http://{address}"))));
+        settings.extend(
+            self.listen
+                .iter()
+                .map(|address| ("listeners".to_owned(), format!("http://{address}"))),
+        );
         settings.extend(self.set.iter().cloned());
         Ok(settings)
     }
@@ -161,13 +184,27 @@ pub(crate) fn default_plugins() -> Result<Plugins, Failure> {
 }
 
 fn progress(worker: &Worker) -> String {
-    let text = |Progress { connector, records, skipped, is_failed }| {
-        let skipped = if skipped > 0 { format!(", {skipped} skipped") } else { String::new() };
+    let text = |Progress {
+                    connector,
+                    records,
+                    skipped,
+                    is_failed,
+                }| {
+        let skipped = if skipped > 0 {
+            format!(", {skipped} skipped")
+        } else {
+            String::new()
+        };
         format!(
             "{}: {records} records{skipped}{}",
             printable(&connector),
             if is_failed { ", FAILED" } else { "" }
         )
     };
-    worker.progress().into_iter().map(text).collect::<Vec<_>>().join("; ")
+    worker
+        .progress()
+        .into_iter()
+        .map(text)
+        .collect::<Vec<_>>()
+        .join("; ")
 }

@@ -17,7 +17,10 @@ pub(super) fn read(path: &Path, known: &[&str]) -> Result<Properties, Failure> {
     let bytes = std::fs::read(path).context(|| format!("cannot read --command-config {shown}"))?;
     let file = properties::parse(&bytes).context(|| format!("{shown} is no properties file"))?;
     let providers = Providers::new(|name| {
-        file.iter().rev().find(|property| property.key == name).map(|property| property.value.as_str())
+        file.iter()
+            .rev()
+            .find(|property| property.key == name)
+            .map(|property| property.value.as_str())
     });
     let mut found = Properties::new();
     for property in &file {
@@ -28,30 +31,47 @@ pub(super) fn read(path: &Path, known: &[&str]) -> Result<Properties, Failure> {
         }
         if text::is_misread_utf_8(&property.value) {
             let name = &property.key;
-            tracing::warn!("{}: {name} holds UTF-8, which is read as ISO 8859-1, as Kafka reads it", place());
+            tracing::warn!(
+                "{}: {name} holds UTF-8, which is read as ISO 8859-1, as Kafka reads it",
+                place()
+            );
         }
-        let resolved =
-            providers.resolve(&property.value).context(|| format!("{}: {}", place(), property.key))?;
+        let resolved = providers
+            .resolve(&property.value)
+            .context(|| format!("{}: {}", place(), property.key))?;
         let value = resolved.unwrap_or_else(|| property.value.clone());
-        found.push(Property::new(&property.key, value, Origin::File(shown.clone(), property.line)));
+        found.push(Property::new(
+            &property.key,
+            value,
+            Origin::File(shown.clone(), property.line),
+        ));
     }
     Ok(found)
 }
 
 fn pass_over(name: &str, place: &str) -> Result<(), Failure> {
-    let names = [AdminConfig::names(), ProducerConfig::names(), ConsumerConfig::names()].concat();
+    let names = [
+        AdminConfig::names(),
+        ProducerConfig::names(),
+        ConsumerConfig::names(),
+    ]
+    .concat();
     if names.contains(&name) || is_without_effect(name) {
         return Ok(());
     }
     // Settings of TLS and SASL differ in few letters, and a file may hold those of brokers or of librdkafka.
-    if name.starts_with("ssl.") || name.starts_with("sasl.") || name.starts_with("security.inter.") {
-        let hint = spelling::nearest(name, names, 2).map(|nearest| format!("; did you mean {nearest}?"));
+    if name.starts_with("ssl.") || name.starts_with("sasl.") || name.starts_with("security.inter.")
+    {
+        let hint =
+            spelling::nearest(name, names, 2).map(|nearest| format!("; did you mean {nearest}?"));
         tracing::warn!("{place}: {name} has no effect{}", hint.unwrap_or_default());
         return Ok(());
     }
     let far = 2.max(name.len() / 5);
     if let Some(nearest) = spelling::nearest(name, names, far) {
-        return Err(Failure::new(format!("{place}: there is no setting {name}; did you mean {nearest}?")));
+        return Err(Failure::new(format!(
+            "{place}: there is no setting {name}; did you mean {nearest}?"
+        )));
     }
     tracing::warn!("{place}: {name} is not a setting of a Kafka client and has no effect");
     Ok(())

@@ -46,13 +46,24 @@ const DEFAULT_PORT: u16 = 9092;
 const REFUSAL_TIMEOUT_MS: u64 = 1_500;
 
 /// A person waits less long than a server: a quarter of Kafka's defaults, unless file or flags say otherwise.
-const PATIENCE: [(&str, &str); 2] = [("default.api.timeout.ms", "15000"), ("max.block.ms", "15000")];
+const PATIENCE: [(&str, &str); 2] = [
+    ("default.api.timeout.ms", "15000"),
+    ("max.block.ms", "15000"),
+];
 
 impl Connection {
     /// For an answer that is of no use a second later.
-    pub(crate) fn for_a_moment(bootstrap_server: Option<String>, command_config: Option<String>) -> Self {
+    pub(crate) fn for_a_moment(
+        bootstrap_server: Option<String>,
+        command_config: Option<String>,
+    ) -> Self {
         let patience = ("default.api.timeout.ms".to_owned(), "1000".to_owned());
-        Self::patient(bootstrap_server, command_config.map(PathBuf::from), vec![patience]).impatient()
+        Self::patient(
+            bootstrap_server,
+            command_config.map(PathBuf::from),
+            vec![patience],
+        )
+        .impatient()
     }
 
     /// For scripts that start beside their broker.
@@ -61,11 +72,19 @@ impl Connection {
         command_config: Option<PathBuf>,
         property: Vec<(String, String)>,
     ) -> Self {
-        Self { bootstrap_server, command_config, property, is_patient: true }
+        Self {
+            bootstrap_server,
+            command_config,
+            property,
+            is_patient: true,
+        }
     }
 
     pub(crate) fn impatient(self) -> Self {
-        Self { is_patient: false, ..self }
+        Self {
+            is_patient: false,
+            ..self
+        }
     }
 
     pub(crate) fn admin(&self) -> Result<Admin, Failure> {
@@ -75,15 +94,26 @@ impl Connection {
 
     /// Returns the settings of the admin client as they were given, for a program that makes its own.
     pub(crate) fn admin_settings(&self) -> Result<Vec<(String, String)>, Failure> {
-        Ok(self.properties(&AdminConfig::names(), &[])?.into_iter().map(|it| (it.name, it.value)).collect())
+        Ok(self
+            .properties(&AdminConfig::names(), &[])?
+            .into_iter()
+            .map(|it| (it.name, it.value))
+            .collect())
     }
 
     /// Returns the settings of all kinds of client as they were given, for a server, which waits as long as Kafka's
     /// clients do.
     pub(crate) fn server_settings(&self) -> Result<Vec<(String, String)>, Failure> {
         let known = [ProducerConfig::names(), ConsumerConfig::names()].concat();
-        let properties = Self { is_patient: true, ..self.clone() }.properties(&known, &[])?;
-        Ok(properties.into_iter().map(|property| (property.name, property.value)).collect())
+        let properties = Self {
+            is_patient: true,
+            ..self.clone()
+        }
+        .properties(&known, &[])?;
+        Ok(properties
+            .into_iter()
+            .map(|property| (property.name, property.value))
+            .collect())
     }
 
     /// A client that asks controllers instead of brokers.
@@ -95,7 +125,10 @@ impl Connection {
     }
 
     /// `options` are settings that the command's own options stand for.
-    pub(crate) fn producer_config(&self, options: &[(&str, String)]) -> Result<ProducerConfig, Failure> {
+    pub(crate) fn producer_config(
+        &self,
+        options: &[(&str, String)],
+    ) -> Result<ProducerConfig, Failure> {
         let properties = self.properties(&ProducerConfig::names(), options)?;
         let config = ProducerConfig::from_properties(pairs(&properties));
         let mut config = config.map_err(|error| wrong_setting(error, &properties))?;
@@ -104,7 +137,10 @@ impl Connection {
     }
 
     /// `options` are settings that the command's own options stand for.
-    pub(crate) fn consumer_config(&self, options: &[(&str, String)]) -> Result<ConsumerConfig, Failure> {
+    pub(crate) fn consumer_config(
+        &self,
+        options: &[(&str, String)],
+    ) -> Result<ConsumerConfig, Failure> {
         let properties = self.properties(&ConsumerConfig::names(), options)?;
         let config = ConsumerConfig::from_properties(pairs(&properties));
         let mut config = config.map_err(|error| wrong_setting(error, &properties))?;
@@ -114,17 +150,25 @@ impl Connection {
 
     /// In the order in which they are applied, so that the last one of a name counts: our defaults, the
     /// file's, those of the options, and `--property`.
-    fn properties(&self, known: &[&str], options: &[(&str, String)]) -> Result<Properties, Failure> {
-        let patience = PATIENCE.iter().filter(|(name, _)| known.contains(name) && !self.is_patient);
-        let mut properties: Properties =
-            patience.map(|(name, ms)| Property::new(name, *ms, Origin::Default)).collect();
+    fn properties(
+        &self,
+        known: &[&str],
+        options: &[(&str, String)],
+    ) -> Result<Properties, Failure> {
+        let patience = PATIENCE
+            .iter()
+            .filter(|(name, _)| known.contains(name) && !self.is_patient);
+        let mut properties: Properties = patience
+            .map(|(name, ms)| Property::new(name, *ms, Origin::Default))
+            .collect();
         if let Some(path) = &self.command_config {
             properties.extend(client_file::read(path, known)?);
         }
         self.add_servers(&mut properties);
         let option = |(name, value): &(&str, String)| Property::new(name, value, Origin::Option);
         properties.extend(options.iter().map(option));
-        let property = |(name, value): &(String, String)| Property::new(name, value, Origin::Property);
+        let property =
+            |(name, value): &(String, String)| Property::new(name, value, Origin::Property);
         properties.extend(self.property.iter().map(property));
         Ok(properties)
     }
@@ -157,19 +201,27 @@ impl Connection {
 
     /// A user who says how long to wait for answers waits as long for a broker that is yet to come.
     fn refusal_timeout_ms(&self, properties: &Properties) -> Option<u64> {
-        let is_own =
-            |property: &Property| property.name == PATIENCE[0].0 && property.origin != Origin::Default;
+        let is_own = |property: &Property| {
+            property.name == PATIENCE[0].0 && property.origin != Origin::Default
+        };
         (!self.is_patient && !properties.iter().any(is_own)).then_some(REFUSAL_TIMEOUT_MS)
     }
 }
 
 fn pairs(properties: &Properties) -> impl Iterator<Item = (&str, &str)> {
-    properties.iter().map(|property| (property.name.as_str(), property.value.as_str()))
+    properties
+        .iter()
+        .map(|property| (property.name.as_str(), property.value.as_str()))
 }
 
 /// The same servers, those without a port with Kafka's usual one.
 pub(crate) fn with_ports(servers: &str) -> String {
-    let has_port = |server: &str| server.rsplit_once(']').map_or(server, |(_, port)| port).contains(':');
+    let has_port = |server: &str| {
+        server
+            .rsplit_once(']')
+            .map_or(server, |(_, port)| port)
+            .contains(':')
+    };
     let server = |server: &str| match server.trim() {
         server if server.is_empty() || has_port(server) => server.to_owned(),
         server => format!("{server}:{DEFAULT_PORT}"),

@@ -18,7 +18,11 @@ pub(super) struct Property {
 
 impl Property {
     pub(super) fn new(name: &str, value: impl Into<String>, origin: Origin) -> Self {
-        Self { name: name.to_owned(), value: value.into(), origin }
+        Self {
+            name: name.to_owned(),
+            value: value.into(),
+            origin,
+        }
     }
 }
 
@@ -49,9 +53,15 @@ const OPTIONS: [(&str, &str); 6] = [
 impl Display for Property {
     /// As the user wrote it, or nearly so.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, value, origin } = self;
+        let Self {
+            name,
+            value,
+            origin,
+        } = self;
         // The name may be misspelt, so all of these count as secret.
-        let is_secret = ["ssl", "sasl", "jaas", "password", "secret"].iter().any(|word| name.contains(word));
+        let is_secret = ["ssl", "sasl", "jaas", "password", "secret"]
+            .iter()
+            .any(|word| name.contains(word));
         let value = if is_secret { "[hidden]" } else { value };
         match origin {
             Origin::Default => write!(f, "{name}={value}"),
@@ -74,7 +84,10 @@ pub(super) fn wrong_setting(error: ConfigError, properties: &[Property]) -> Fail
         | ConfigError::Missing { name }
         | ConfigError::Conflict { name, .. } => name,
     };
-    let made = properties.iter().rev().find(|property| property.name == name);
+    let made = properties
+        .iter()
+        .rev()
+        .find(|property| property.name == name);
     Failure::new(match (made, &error) {
         (Some(made), ConfigError::Invalid { reason, .. }) => format!("{made}: {reason}"),
         (Some(made), _) => format!("{made}: {error}"),
@@ -91,21 +104,35 @@ mod tests {
     #[test]
     fn errors_name_the_place() {
         let table = [
-            (Property::new("acks", "2", Origin::Option), "--acks 2: expected one of"),
-            (Property::new("acks", "2", Origin::Property), "--property acks=2: expected one of"),
-            (Property::new("acks", "2", Origin::File("c".to_owned(), 3)), "c:3: acks=2: expected one of"),
+            (
+                Property::new("acks", "2", Origin::Option),
+                "--acks 2: expected one of",
+            ),
+            (
+                Property::new("acks", "2", Origin::Property),
+                "--property acks=2: expected one of",
+            ),
+            (
+                Property::new("acks", "2", Origin::File("c".to_owned(), 3)),
+                "c:3: acks=2: expected one of",
+            ),
             (
                 Property::new("bootstrap.servers", "h:x", Origin::Environment("B")),
                 "B=h:x: `h:x` is not host:port",
             ),
-            (Property::new("akcs", "1", Origin::Property), "--property akcs=1: unknown setting"),
+            (
+                Property::new("akcs", "1", Origin::Property),
+                "--property akcs=1: unknown setting",
+            ),
             (
                 Property::new("sasl.pasword", "x", Origin::Property),
                 "--property sasl.pasword=[hidden]: unknown",
             ),
         ];
         for (property, expected) in table {
-            let error = ProducerConfig::default().set(&property.name, &property.value).unwrap_err();
+            let error = ProducerConfig::default()
+                .set(&property.name, &property.value)
+                .unwrap_err();
             let message = wrong_setting(error, &[property]).to_string();
             assert!(message.starts_with(expected), "{message}");
         }

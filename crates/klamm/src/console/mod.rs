@@ -48,7 +48,12 @@ pub(crate) struct Console {
     host: Vec<String>,
 
     /// The schema registry that decodes Avro, Protobuf and JSON Schema
-    #[arg(long, value_name = "URL", env = "KLAMM_REGISTRY", hide_env_values = true)]
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "KLAMM_REGISTRY",
+        hide_env_values = true
+    )]
     registry: Option<String>,
 
     /// A file with schema.registry.url, basic.auth.user.info and schema.registry.ssl.*
@@ -56,7 +61,12 @@ pub(crate) struct Console {
     registry_config: Option<PathBuf>,
 
     /// A Connect worker, with user:password@ if it asks for them
-    #[arg(long, value_name = "URL", env = "KLAMM_CONNECT_URL", hide_env_values = true)]
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "KLAMM_CONNECT_URL",
+        hide_env_values = true
+    )]
     connect: Option<String>,
 
     /// Give a visitor's password to a registry or a Connect worker that asks for a login
@@ -76,7 +86,12 @@ pub(crate) struct Console {
     no_login: bool,
 
     /// Let visitors log in by OpenID Connect, with the klamm.console.oidc.* settings of this file
-    #[arg(long, value_name = "FILE", conflicts_with = "no_login", requires = "public_url")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        conflicts_with = "no_login",
+        requires = "public_url"
+    )]
     oidc: Option<PathBuf>,
 
     /// The address at which browsers open the console behind a reverse proxy, with its path
@@ -106,7 +121,12 @@ impl Console {
         config.tls = self.tls.as_deref().map(read_tls).transpose()?;
         config.hosts = self.host.clone();
         config.is_read_only = self.read_only;
-        config.masks = self.masks.as_deref().map(read_masks).transpose()?.unwrap_or_default();
+        config.masks = self
+            .masks
+            .as_deref()
+            .map(read_masks)
+            .transpose()?
+            .unwrap_or_default();
         let registry = self.registry.clone().filter(|url| !url.is_empty());
         config.registry = RegistryAddress::named(registry, self.registry_config.clone())?;
         config.connect_url = self.connect.clone().filter(|url| !url.is_empty());
@@ -114,15 +134,18 @@ impl Console {
         config.passes_password_to_connect = self.pass_password;
         config.public_url = self.public_url.clone();
         if !self.cluster.is_empty() && (config.registry.is_some() || config.connect_url.is_some()) {
-            let remedy = "put klamm.console.registry.url and klamm.console.connect.url into its file";
+            let remedy =
+                "put klamm.console.registry.url and klamm.console.connect.url into its file";
             let flags = "--registry and --connect, or their environment variables,";
-            return Err(Failure::usage(format!("{flags} do not say which --cluster they are for; {remedy}")));
+            return Err(Failure::usage(format!(
+                "{flags} do not say which --cluster they are for; {remedy}"
+            )));
         }
         for (name, path) in &self.cluster {
             let file = files::Settings::of_cluster(Path::new(path))?;
-            config
-                .clusters
-                .push(file.cluster(name, |security| self.access(security, &[Some(&file), openid.as_ref()]))?);
+            config.clusters.push(file.cluster(name, |security| {
+                self.access(security, &[Some(&file), openid.as_ref()])
+            })?);
         }
         let server = Server::bind(config).map_err(|error| Failure::new(error.to_string()))?;
         tokio::select! {
@@ -149,17 +172,26 @@ impl Console {
 
 /// Credentials in the client's settings are never lent to visitors without `--no-login`.
 fn access(security: &SecuritySettings) -> Result<Access, Failure> {
-    let has_certificate =
-        security.get("ssl.keystore.location").or(security.get("ssl.keystore.key")).is_some();
-    let named = security.get("sasl.mechanism").or(security.get("sasl.mechanisms"));
+    let has_certificate = security
+        .get("ssl.keystore.location")
+        .or(security.get("ssl.keystore.key"))
+        .is_some();
+    let named = security
+        .get("sasl.mechanism")
+        .or(security.get("sasl.mechanisms"));
     let mechanisms = match security.get("security.protocol").unwrap_or_default() {
-        "SASL_SSL" | "SASL_PLAINTEXT" => named.map_or(PASSWORD_MECHANISMS.to_vec(), password_mechanisms),
+        "SASL_SSL" | "SASL_PLAINTEXT" => {
+            named.map_or(PASSWORD_MECHANISMS.to_vec(), password_mechanisms)
+        }
         "SSL" if has_certificate => Vec::new(),
         _ => return Ok(Access::Shared),
     };
     if mechanisms.is_empty() {
-        let remedy = "use --oidc, or add --no-login to let every visitor act with these credentials";
-        return Err(Failure::usage(format!("the console's login needs PLAIN or SCRAM; {remedy}")));
+        let remedy =
+            "use --oidc, or add --no-login to let every visitor act with these credentials";
+        return Err(Failure::usage(format!(
+            "the console's login needs PLAIN or SCRAM; {remedy}"
+        )));
     }
     Ok(Access::Login(mechanisms))
 }
@@ -167,7 +199,10 @@ fn access(security: &SecuritySettings) -> Result<Access, Failure> {
 fn read_tls(path: &Path) -> Result<SecuritySettings, Failure> {
     let reading = || format!("cannot read {}", path.display());
     let properties = properties::parse(&std::fs::read(path).context(reading)?).context(reading)?;
-    Ok(properties.into_iter().map(|property| (property.key, property.value)).collect())
+    Ok(properties
+        .into_iter()
+        .map(|property| (property.key, property.value))
+        .collect())
 }
 
 #[cfg(test)]
@@ -176,10 +211,23 @@ mod tests {
 
     #[test]
     fn credentials_are_not_shared_unasked() {
-        let of = |protocol, more| access(&[("security.protocol", protocol), more].into_iter().collect()).ok();
-        assert_eq!(of("SSL", ("ssl.truststore.location", "ca.pem")), Some(Access::Shared));
+        let of = |protocol, more| {
+            access(
+                &[("security.protocol", protocol), more]
+                    .into_iter()
+                    .collect(),
+            )
+            .ok()
+        };
+        assert_eq!(
+            of("SSL", ("ssl.truststore.location", "ca.pem")),
+            Some(Access::Shared)
+        );
         assert_eq!(of("SSL", ("ssl.keystore.location", "admin.pem")), None);
         assert_eq!(of("SASL_SSL", ("sasl.mechanism", "OAUTHBEARER")), None);
-        assert_eq!(of("SASL_SSL", ("sasl.mechanism", "plain")), Some(Access::Login(vec!["PLAIN"])));
+        assert_eq!(
+            of("SASL_SSL", ("sasl.mechanism", "plain")),
+            Some(Access::Login(vec!["PLAIN"]))
+        );
     }
 }

@@ -15,11 +15,17 @@ pub(crate) async fn partitions(
     topics: &[String],
     numbers: Option<&[i32]>,
 ) -> Result<Vec<TopicPartition>, Failure> {
-    let (topics, missing) = sort_out(admin.describe_topics(topics).await?, |name| format!("topic {name}"));
+    let (topics, missing) = sort_out(admin.describe_topics(topics).await?, |name| {
+        format!("topic {name}")
+    });
     missing?;
     let mut partitions = Vec::new();
     for (name, topic) in topics {
-        let existing: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
+        let existing: Vec<i32> = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.index)
+            .collect();
         let wanted = numbers.unwrap_or(&existing);
         if let Some(number) = wanted.iter().find(|number| !existing.contains(number)) {
             return Err(Failure::new(format!(
@@ -27,7 +33,11 @@ pub(crate) async fn partitions(
                 existing.len()
             )));
         }
-        partitions.extend(wanted.iter().map(|number| TopicPartition::new(&name, *number)));
+        partitions.extend(
+            wanted
+                .iter()
+                .map(|number| TopicPartition::new(&name, *number)),
+        );
     }
     Ok(partitions)
 }
@@ -48,7 +58,10 @@ pub(crate) async fn starts(
             return starts_before_end(admin, partitions, count, isolation_level).await;
         }
     };
-    Ok(partitions.iter().map(|partition| (partition.clone(), start)).collect())
+    Ok(partitions
+        .iter()
+        .map(|partition| (partition.clone(), start))
+        .collect())
 }
 
 async fn starts_before_end(
@@ -61,7 +74,10 @@ async fn starts_before_end(
     let ends = list(admin, partitions, OffsetSpec::Latest, isolation_level).await?;
     let start = |(partition, end): (TopicPartition, i64)| {
         let beginning = beginnings.get(&partition).copied().unwrap_or(0);
-        (partition, StartAt::Offset(end.saturating_sub(count).max(beginning)))
+        (
+            partition,
+            StartAt::Offset(end.saturating_sub(count).max(beginning)),
+        )
     };
     Ok(ends.into_iter().map(start).collect())
 }
@@ -82,6 +98,8 @@ async fn list(
     isolation_level: IsolationLevel,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let mut offsets = look_up(admin, partitions, spec, isolation_level).await?;
-    partitions.iter().for_each(|partition| _ = offsets.entry(partition.clone()).or_insert(0));
+    partitions
+        .iter()
+        .for_each(|partition| _ = offsets.entry(partition.clone()).or_insert(0));
     Ok(offsets)
 }

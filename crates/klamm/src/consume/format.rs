@@ -37,8 +37,10 @@ impl Format {
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('%') {
             push_text(&mut pieces, &unescape(before)?);
-            let token =
-                after.chars().next().ok_or("the format ends in a lone %; write %% for the sign itself")?;
+            let token = after
+                .chars()
+                .next()
+                .ok_or("the format ends in a lone %; write %% for the sign itself")?;
             match token {
                 '%' => push_text(&mut pieces, b"%"),
                 _ => pieces.push(token_piece(token)?),
@@ -46,7 +48,11 @@ impl Format {
             rest = &after[token.len_utf8()..];
         }
         push_text(&mut pieces, &unescape(rest)?);
-        Ok(Self { pieces, null_marker: null_marker.to_vec(), is_printable: false })
+        Ok(Self {
+            pieces,
+            null_marker: null_marker.to_vec(),
+            is_printable: false,
+        })
     }
 
     /// The format that prints what was asked for, each part ended by its separator.
@@ -57,7 +63,10 @@ impl Format {
         null_marker: &[u8],
     ) -> Self {
         let mut pieces = Vec::new();
-        for (piece, separator) in [(Piece::Headers, headers_separator), (Piece::Key, key_separator)] {
+        for (piece, separator) in [
+            (Piece::Headers, headers_separator),
+            (Piece::Key, key_separator),
+        ] {
             if let Some(separator) = separator {
                 pieces.push(piece);
                 push_text(&mut pieces, separator);
@@ -65,12 +74,19 @@ impl Format {
         }
         pieces.push(Piece::Value);
         push_text(&mut pieces, delimiter);
-        Self { pieces, null_marker: null_marker.to_vec(), is_printable: false }
+        Self {
+            pieces,
+            null_marker: null_marker.to_vec(),
+            is_printable: false,
+        }
     }
 
     /// The same for a terminal, which obeys control characters.
     pub(crate) fn printable(self) -> Self {
-        Self { is_printable: true, ..self }
+        Self {
+            is_printable: true,
+            ..self
+        }
     }
 
     /// Appends the record to `out`.
@@ -92,7 +108,9 @@ impl Format {
             Piece::KeyLength => push_number(out, length(record.key)),
             Piece::Value => self.push_bytes(out, record.value.unwrap_or(&self.null_marker)),
             Piece::ValueLength => push_number(out, length(record.value)),
-            Piece::ValueLengthBinary => out.extend_from_slice(&length(record.value).to_be_bytes()[4..]),
+            Piece::ValueLengthBinary => {
+                out.extend_from_slice(&length(record.value).to_be_bytes()[4..])
+            }
         }
     }
 
@@ -127,7 +145,9 @@ fn token_piece(token: char) -> Result<Piece, String> {
         's' => Ok(Piece::Value),
         'S' => Ok(Piece::ValueLength),
         'R' => Ok(Piece::ValueLengthBinary),
-        _ => Err(format!("unknown token %{token}: known are %t %p %o %T %h %k %K %s %S %R and %%")),
+        _ => Err(format!(
+            "unknown token %{token}: known are %t %p %o %T %h %k %K %s %S %R and %%"
+        )),
     }
 }
 
@@ -188,7 +208,11 @@ mod tests {
         ];
         for (text, expected) in table {
             let format = Format::parse(text, b"NULL").unwrap();
-            assert_eq!(written(&format, &record(Some(b"k"), Some(b"value"))), *expected, "{text}");
+            assert_eq!(
+                written(&format, &record(Some(b"k"), Some(b"value"))),
+                *expected,
+                "{text}"
+            );
         }
     }
 
@@ -203,7 +227,10 @@ mod tests {
     #[test]
     fn null_is_its_marker_and_has_length_minus_one() {
         let format = Format::parse("%k %K %s %S %R", b"-").unwrap();
-        assert_eq!(written(&format, &record(None, None)), b"- -1 - -1 \xff\xff\xff\xff");
+        assert_eq!(
+            written(&format, &record(None, None)),
+            b"- -1 - -1 \xff\xff\xff\xff"
+        );
     }
 
     #[test]
@@ -215,11 +242,22 @@ mod tests {
 
     #[test]
     fn parts_end_in_their_separators() {
-        let table: [(Option<&str>, Option<&str>, &str); 3] =
-            [(None, None, "v\n"), (None, Some("\t"), "k\tv\n"), (Some("|"), Some(":"), "a=1,b=|k:v\n")];
+        let table: [(Option<&str>, Option<&str>, &str); 3] = [
+            (None, None, "v\n"),
+            (None, Some("\t"), "k\tv\n"),
+            (Some("|"), Some(":"), "a=1,b=|k:v\n"),
+        ];
         for (headers, key, expected) in table {
-            let format = Format::of_parts(headers.map(str::as_bytes), key.map(str::as_bytes), b"\n", b"");
-            assert_eq!(written(&format, &record(Some(b"k"), Some(b"v"))), expected.as_bytes());
+            let format = Format::of_parts(
+                headers.map(str::as_bytes),
+                key.map(str::as_bytes),
+                b"\n",
+                b"",
+            );
+            assert_eq!(
+                written(&format, &record(Some(b"k"), Some(b"v"))),
+                expected.as_bytes()
+            );
         }
     }
 }

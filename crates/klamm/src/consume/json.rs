@@ -36,7 +36,11 @@ fn write_headers(record: &Consumed<'_>, out: &mut Vec<u8>) {
     }
     out.extend_from_slice(b",\"headers\":[");
     for (index, (name, value)) in record.headers.iter().enumerate() {
-        out.extend_from_slice(if index == 0 { b"{\"name\":" } else { b",{\"name\":" });
+        out.extend_from_slice(if index == 0 {
+            b"{\"name\":"
+        } else {
+            b",{\"name\":"
+        });
         write_text(out, name);
         out.push(b',');
         write_bytes(out, "value", *value);
@@ -62,7 +66,8 @@ fn write_bytes(out: &mut Vec<u8>, name: &str, bytes: Option<&[u8]>) {
 
 fn write_text(out: &mut Vec<u8>, text: &str) {
     let start = out.len();
-    serde_json::to_writer(&mut *out, text).expect("text is always JSON, and a vector takes every write");
+    serde_json::to_writer(&mut *out, text)
+        .expect("text is always JSON, and a vector takes every write");
     if has_late_control(text) {
         let json = String::from_utf8(out.split_off(start)).expect("JSON is UTF-8");
         out.extend_from_slice(printable_json(&json).as_bytes());
@@ -74,14 +79,20 @@ mod tests {
     use super::*;
     use crate::produce::{json, record::NewRecord};
 
-    fn record<'a>(headers: Vec<(&'static str, Option<&'a [u8]>)>, value: Option<&'a [u8]>) -> Consumed<'a> {
+    fn record<'a>(
+        headers: Vec<(&'static str, Option<&'a [u8]>)>,
+        value: Option<&'a [u8]>,
+    ) -> Consumed<'a> {
         Consumed {
             topic: "t",
             partition: 3,
             offset: 42,
             timestamp_ms: 5,
             timestamp_source: TimestampSource::Create,
-            headers: headers.into_iter().map(|(name, value)| (name.into(), value)).collect(),
+            headers: headers
+                .into_iter()
+                .map(|(name, value)| (name.into(), value))
+                .collect(),
             key: None,
             value,
         }
@@ -95,11 +106,18 @@ mod tests {
 
     #[test]
     fn one_object_a_line() {
-        let start = r#"{"topic":"t","partition":3,"offset":42,"timestamp":5,"timestamp_type":"create","#;
+        let start =
+            r#"{"topic":"t","partition":3,"offset":42,"timestamp":5,"timestamp_type":"create","#;
         let table = [
             (record(vec![], None), r#""key":null,"value":null}"#),
-            (record(vec![], Some(b"a\"\n")), r#""key":null,"value":"a\"\n"}"#),
-            (record(vec![], Some(b"\xff")), r#""key":null,"value_base64":"/w=="}"#),
+            (
+                record(vec![], Some(b"a\"\n")),
+                r#""key":null,"value":"a\"\n"}"#,
+            ),
+            (
+                record(vec![], Some(b"\xff")),
+                r#""key":null,"value_base64":"/w=="}"#,
+            ),
             (
                 record(vec![("a", Some(b"1")), ("b", None)], Some(b"")),
                 r#""headers":[{"name":"a","value":"1"},{"name":"b","value":null}],"key":null,"value":""}"#,
@@ -112,7 +130,10 @@ mod tests {
 
     #[test]
     fn produce_reads_what_consume_wrote() {
-        let line = written(&record(vec![("h", Some(b"\xfe")), ("h", None)], Some(b"\x00\xff")));
+        let line = written(&record(
+            vec![("h", Some(b"\xfe")), ("h", None)],
+            Some(b"\x00\xff"),
+        ));
         let expected = NewRecord {
             key: None,
             value: Some(vec![0, 255]),

@@ -182,26 +182,45 @@ impl Consume {
         if let Some(group) = &self.range.share {
             return self.run_shared(group, style).await;
         }
-        let config = self.connection.consumer_config(&self.range.settings(time::now_ms())?)?;
+        let config = self
+            .connection
+            .consumer_config(&self.range.settings(time::now_ms())?)?;
         let isolation_level = config.isolation_level;
         let consumer = Consumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         let admin = consumer.admin();
         let topics = noting_delay(topics_matching(&admin, &self.topics)).await?;
         let partitions = assignment::partitions(&admin, &topics, self.range.partitions.as_deref());
         let partitions = noting_delay(partitions).await?;
-        let progress = self.range.progress(&admin, &partitions, isolation_level).await?;
+        let progress = self
+            .range
+            .progress(&admin, &partitions, isolation_level)
+            .await?;
         let begun = if let Some(group) = &self.range.group {
             noting_delay(find_coordinator(&admin, group)).await?;
             consumer.subscribe(&topics)
         } else {
             let position = self.range.position();
-            consumer.assign(assignment::starts(&admin, &partitions, position, isolation_level).await?)
+            consumer
+                .assign(assignment::starts(&admin, &partitions, position, isolation_level).await?)
         };
         begun.map_err(|error| Failure::new(error.to_string()))?;
         let is_member = self.range.group.is_some();
-        let printer = Printer::new(style, self.schema.decoding()?, Output::stdout(), self.range.max_count)
-            .selecting(self.selection.selection());
-        Reader { consumer, printer, progress, is_member, timeout: self.range.timeout() }.read().await
+        let printer = Printer::new(
+            style,
+            self.schema.decoding()?,
+            Output::stdout(),
+            self.range.max_count,
+        )
+        .selecting(self.selection.selection());
+        Reader {
+            consumer,
+            printer,
+            progress,
+            is_member,
+            timeout: self.range.timeout(),
+        }
+        .read()
+        .await
     }
 }
 
@@ -210,10 +229,18 @@ impl Consume {
         let admin = self.connection.admin()?;
         let topics = topics_matching(&admin, &self.topics).await?;
         noting_delay(find_coordinator(&admin, group)).await?;
-        let config = self.connection.consumer_config(&[("group.id", group.to_owned())])?;
-        let consumer = ShareConsumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
+        let config = self
+            .connection
+            .consumer_config(&[("group.id", group.to_owned())])?;
+        let consumer =
+            ShareConsumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         consumer.subscribe(&topics);
-        let printer = Printer::new(style, self.schema.decoding()?, Output::stdout(), self.range.max_count);
+        let printer = Printer::new(
+            style,
+            self.schema.decoding()?,
+            Output::stdout(),
+            self.range.max_count,
+        );
         share_reader::read(consumer, printer, self.range.timeout()).await
     }
 }
@@ -221,11 +248,16 @@ impl Consume {
 impl RangeArgs {
     fn position(&self) -> Position {
         let is_all = self.from_beginning || self.until_end;
-        self.from.unwrap_or(if is_all { Position::Beginning } else { Position::End })
+        self.from.unwrap_or(if is_all {
+            Position::Beginning
+        } else {
+            Position::End
+        })
     }
 
     fn timeout(&self) -> Option<Duration> {
-        self.timeout.map(|ms| Duration::from_millis(ms.unsigned_abs()))
+        self.timeout
+            .map(|ms| Duration::from_millis(ms.unsigned_abs()))
     }
 
     /// The client settings that these options stand for.
@@ -240,7 +272,11 @@ impl RangeArgs {
         if let Some(group) = &self.group {
             settings.push(("group.id", group.clone()));
             settings.push(("auto.offset.reset", offset_reset(self.position(), now_ms)?));
-            settings.extend(self.group_protocol.clone().map(|protocol| ("group.protocol", protocol)));
+            settings.extend(
+                self.group_protocol
+                    .clone()
+                    .map(|protocol| ("group.protocol", protocol)),
+            );
         } else if matches!(self.position(), Position::Beginning) {
             // If the log start overtakes the consumer, the default would skip all remaining records.
             settings.push(("auto.offset.reset", "earliest".to_owned()));
@@ -255,7 +291,9 @@ impl RangeArgs {
         isolation_level: IsolationLevel,
     ) -> Result<Option<Progress>, Failure> {
         match self.until_end {
-            true => Ok(Some(Progress::towards(assignment::ends(admin, partitions, isolation_level).await?))),
+            true => Ok(Some(Progress::towards(
+                assignment::ends(admin, partitions, isolation_level).await?,
+            ))),
             false => Ok(None),
         }
     }
@@ -290,7 +328,11 @@ fn offset_reset(position: Position, now_ms: i64) -> Result<String, Failure> {
         Position::End => Ok("latest".to_owned()),
         Position::Time(ms) => {
             let age_ms = now_ms.saturating_sub(ms).max(1);
-            Ok(format!("by_duration:PT{}.{:03}S", age_ms / 1_000, age_ms % 1_000))
+            Ok(format!(
+                "by_duration:PT{}.{:03}S",
+                age_ms / 1_000,
+                age_ms % 1_000
+            ))
         }
         Position::Offset(_) | Position::BeforeEnd(_) => Err(Failure::usage(
             "--group begins at its committed offsets, without one at beginning, end or a time: --from cannot be an offset",

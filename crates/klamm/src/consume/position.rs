@@ -18,7 +18,9 @@ impl Position {
     /// `now_ms` is what ages count from.
     pub(crate) fn parse(text: &str, now_ms: i64) -> Result<Self, String> {
         if let Some(time) = text.strip_prefix('@') {
-            return parse_time(time, now_ms).map(Self::Time).map_err(|error| error.to_string());
+            return parse_time(time, now_ms)
+                .map(Self::Time)
+                .map_err(|error| error.to_string());
         }
         match text {
             "beginning" | "earliest" => return Ok(Self::Beginning),

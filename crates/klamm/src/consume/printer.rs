@@ -52,13 +52,30 @@ impl Printer {
             style => style,
         };
         let (selection, buffer) = (None, Vec::new());
-        Self { style, decoding, selection, output, left: max_count, buffer, printed: 0, progress }
+        Self {
+            style,
+            decoding,
+            selection,
+            output,
+            left: max_count,
+            buffer,
+            printed: 0,
+            progress,
+        }
     }
 
     /// A filter may print nothing for long, so its progress is shown even beside the records.
     pub(super) fn selecting(self, selection: Option<Selection>) -> Self {
-        let progress = if selection.is_some() { ProgressLine::new(true) } else { self.progress };
-        Self { selection, progress, ..self }
+        let progress = if selection.is_some() {
+            ProgressLine::new(true)
+        } else {
+            self.progress
+        };
+        Self {
+            selection,
+            progress,
+            ..self
+        }
     }
 
     pub(crate) fn wants_more(&self) -> bool {
@@ -66,7 +83,11 @@ impl Printer {
     }
 
     /// Writes the records before offset `end`, as far as they are wanted. Returns the offset to go on at.
-    pub(crate) async fn print(&mut self, records: &Records, end: Option<i64>) -> Result<i64, Failure> {
+    pub(crate) async fn print(
+        &mut self,
+        records: &Records,
+        end: Option<i64>,
+    ) -> Result<i64, Failure> {
         self.buffer.clear();
         // The records before one that cannot be read are still printed.
         let printed_to = self.format_all(records, end).await;
@@ -77,7 +98,11 @@ impl Printer {
         }
         self.progress.show(|| match &self.selection {
             Some(selection) => {
-                format!("{} read, {} printed", counted(selection.read(), "record"), self.printed)
+                format!(
+                    "{} read, {} printed",
+                    counted(selection.read(), "record"),
+                    self.printed
+                )
             }
             None => format!("{} read", counted(self.printed, "record")),
         });
@@ -90,7 +115,8 @@ impl Printer {
             TimestampType::LogAppendTime => TimestampSource::LogAppend,
         };
         for record in records {
-            let record = record.map_err(|error| corrupt(records.partition(), &error.to_string()))?;
+            let record =
+                record.map_err(|error| corrupt(records.partition(), &error.to_string()))?;
             if !self.wants_more() || end.is_some_and(|end| record.offset >= end) {
                 return Ok(record.offset);
             }
@@ -133,14 +159,21 @@ impl Printer {
     }
 }
 
-fn consumed<'a>(partition: &'a TopicPartition, source: TimestampSource, record: &Record<'a>) -> Consumed<'a> {
+fn consumed<'a>(
+    partition: &'a TopicPartition,
+    source: TimestampSource,
+    record: &Record<'a>,
+) -> Consumed<'a> {
     Consumed {
         topic: &partition.topic,
         partition: partition.partition,
         offset: record.offset,
         timestamp_ms: record.timestamp,
         timestamp_source: source,
-        headers: record.headers.map(|header| (header.key_str(), header.value)).collect(),
+        headers: record
+            .headers
+            .map(|header| (header.key_str(), header.value))
+            .collect(),
         key: record.key,
         value: record.value,
     }

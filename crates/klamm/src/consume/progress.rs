@@ -14,7 +14,11 @@ pub(crate) struct Progress {
 impl Progress {
     /// Partitions that end at 0 are empty, and done from the start.
     pub(crate) fn towards(ends: BTreeMap<TopicPartition, i64>) -> Self {
-        let open = ends.iter().filter(|(_, end)| **end > 0).map(|(partition, _)| partition.clone()).collect();
+        let open = ends
+            .iter()
+            .filter(|(_, end)| **end > 0)
+            .map(|(partition, _)| partition.clone())
+            .collect();
         Self { ends, open }
     }
 
@@ -31,8 +35,13 @@ impl Progress {
     }
 
     /// Whether every one of these partitions has been read to its end.
-    pub(crate) fn is_done<'p>(&self, partitions: impl IntoIterator<Item = &'p TopicPartition>) -> bool {
-        partitions.into_iter().all(|partition| !self.open.contains(partition))
+    pub(crate) fn is_done<'p>(
+        &self,
+        partitions: impl IntoIterator<Item = &'p TopicPartition>,
+    ) -> bool {
+        partitions
+            .into_iter()
+            .all(|partition| !self.open.contains(partition))
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {

@@ -33,7 +33,10 @@ impl Reader {
     pub(crate) async fn read(mut self) -> Result<(), Failure> {
         self.read_until_done().await?;
         self.printer.flush()?;
-        self.consumer.close().await.context(|| "cannot commit offsets".to_owned())
+        self.consumer
+            .close()
+            .await
+            .context(|| "cannot commit offsets".to_owned())
     }
 
     async fn read_until_done(&mut self) -> Result<(), Failure> {
@@ -113,7 +116,10 @@ impl Reader {
 
     async fn print(&mut self, records: &Records) -> Result<(), Failure> {
         let partition = records.partition();
-        let end = self.progress.as_ref().and_then(|progress| progress.end(partition));
+        let end = self
+            .progress
+            .as_ref()
+            .and_then(|progress| progress.end(partition));
         let printed_to = self.printer.print(records, end).await?;
         if let Some(progress) = &mut self.progress {
             progress.reached(partition, printed_to);
@@ -122,7 +128,9 @@ impl Reader {
             // What is committed next has to be out of our hands, and no more than what is.
             self.printer.flush()?;
             if printed_to < records.next_offset() {
-                self.consumer.seek(partition, StartAt::Offset(printed_to)).map_err(failure)?;
+                self.consumer
+                    .seek(partition, StartAt::Offset(printed_to))
+                    .map_err(failure)?;
             }
         }
         Ok(())
@@ -137,7 +145,11 @@ pub(super) async fn idle(since: Instant, timeout: Option<Duration>) {
 }
 
 fn listed(partitions: &[klamm_client::TopicPartition]) -> String {
-    partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+    partitions
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 pub(super) fn failure(error: ConsumeError) -> Failure {
@@ -146,7 +158,9 @@ pub(super) fn failure(error: ConsumeError) -> Failure {
         ConsumeError::Partition { partition, code } => {
             Failure::new(format!("{partition}: {}", explain_code(code)))
         }
-        ConsumeError::Group { group, code } => Failure::new(format!("group {group}: {}", explain_code(code))),
+        ConsumeError::Group { group, code } => {
+            Failure::new(format!("group {group}: {}", explain_code(code)))
+        }
         _ => Failure::new(error.to_string()),
     }
 }

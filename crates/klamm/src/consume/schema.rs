@@ -31,22 +31,49 @@ pub(crate) struct Decoding {
 impl SchemaArgs {
     pub(super) fn decoding(&self) -> Result<Option<Decoding>, Failure> {
         let (has_keys, has_values) = (self.key_schema, self.schema);
-        let client = (has_keys || has_values).then(|| self.address.client()).transpose()?;
-        Ok(client.map(|client| Decoding { deserializer: Deserializer::new(client), has_keys, has_values }))
+        let client = (has_keys || has_values)
+            .then(|| self.address.client())
+            .transpose()?;
+        Ok(client.map(|client| Decoding {
+            deserializer: Deserializer::new(client),
+            has_keys,
+            has_values,
+        }))
     }
 }
 
 impl Decoding {
     /// Returns the key and the value as JSON; `None` for one that is printed as it is.
-    pub(super) async fn decode(&mut self, record: &Record<'_>) -> Result<[Option<Vec<u8>>; 2], String> {
-        let key = self.json("key", Payload::key_of(record).filter(|_| self.has_keys)).await?;
-        Ok([key, self.json("value", Payload::value_of(record).filter(|_| self.has_values)).await?])
+    pub(super) async fn decode(
+        &mut self,
+        record: &Record<'_>,
+    ) -> Result<[Option<Vec<u8>>; 2], String> {
+        let key = self
+            .json("key", Payload::key_of(record).filter(|_| self.has_keys))
+            .await?;
+        Ok([
+            key,
+            self.json(
+                "value",
+                Payload::value_of(record).filter(|_| self.has_values),
+            )
+            .await?,
+        ])
     }
 
-    async fn json(&mut self, part: &str, payload: Option<Payload<'_>>) -> Result<Option<Vec<u8>>, String> {
-        let Some(payload) = payload else { return Ok(None) };
-        let json =
-            self.deserializer.to_json_text(payload).await.map_err(|error| format!("the {part}: {error}"))?;
+    async fn json(
+        &mut self,
+        part: &str,
+        payload: Option<Payload<'_>>,
+    ) -> Result<Option<Vec<u8>>, String> {
+        let Some(payload) = payload else {
+            return Ok(None);
+        };
+        let json = self
+            .deserializer
+            .to_json_text(payload)
+            .await
+            .map_err(|error| format!("the {part}: {error}"))?;
         Ok(Some(json.into_bytes()))
     }
 }

@@ -31,7 +31,12 @@ pub(crate) struct Selection {
 impl SelectionArgs {
     pub(super) fn selection(&self) -> Option<Selection> {
         let filter = self.filter.clone()?;
-        Some(Selection { filter, read: 0, read_max: self.max_read, has_warned: false })
+        Some(Selection {
+            filter,
+            read: 0,
+            read_max: self.max_read,
+            has_warned: false,
+        })
     }
 }
 
@@ -40,7 +45,13 @@ impl Selection {
     pub(super) fn admits(&mut self, record: &Consumed<'_>) -> Result<bool, String> {
         let fields = Record::new(record.key, record.value)
             .at(record.partition, record.offset, record.timestamp_ms)
-            .with_headers(record.headers.iter().map(|(name, value)| (name.as_bytes(), *value)).collect());
+            .with_headers(
+                record
+                    .headers
+                    .iter()
+                    .map(|(name, value)| (name.as_bytes(), *value))
+                    .collect(),
+            );
         if !self.has_warned && self.filter.is_blind_to(&fields) {
             self.has_warned = true;
             note(&format!(
@@ -51,9 +62,14 @@ impl Selection {
         }
         self.read += 1;
         if self.is_spent() {
-            note(&format!("--max-read stops the search after {}", counted(self.read, "record")));
+            note(&format!(
+                "--max-read stops the search after {}",
+                counted(self.read, "record")
+            ));
         }
-        self.filter.matches(&fields).map_err(|error| error.to_string())
+        self.filter
+            .matches(&fields)
+            .map_err(|error| error.to_string())
     }
 
     pub(super) fn is_spent(&self) -> bool {

@@ -19,7 +19,10 @@ pub(super) async fn read(
     timeout: Option<Duration>,
 ) -> Result<(), Failure> {
     read_until_done(&mut consumer, &mut printer, timeout).await?;
-    consumer.close().await.context(|| "not all records could be acknowledged".to_owned())
+    consumer
+        .close()
+        .await
+        .context(|| "not all records could be acknowledged".to_owned())
 }
 
 async fn read_until_done(
@@ -61,7 +64,11 @@ async fn print(
 ) -> Result<(), Failure> {
     for batch in records.batches() {
         let printed_to = printer.print(batch, None).await?;
-        for record in batch.iter().flatten().filter(|record| record.offset >= printed_to) {
+        for record in batch
+            .iter()
+            .flatten()
+            .filter(|record| record.offset >= printed_to)
+        {
             consumer.acknowledge(record.offset, Acknowledgement::Release);
         }
     }

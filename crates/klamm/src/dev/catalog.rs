@@ -18,7 +18,9 @@ impl Dev {
     pub(super) async fn start_catalog(&self) -> Result<Option<(String, Serving)>, Failure> {
         let what = || "the catalog of tables (--catalog-port)".to_owned();
         // Commands from before there was a catalog keep working if its port is taken.
-        let wanted = self.catalog_port.unwrap_or(if self.port == 9092 { DEFAULT_PORT } else { 0 });
+        let wanted = self
+            .catalog_port
+            .unwrap_or(if self.port == 9092 { DEFAULT_PORT } else { 0 });
         let socket = match TcpListener::bind(self.bound(wanted)).await {
             Err(_) if self.catalog_port.is_none() => TcpListener::bind(self.bound(0)).await,
             bound => bound,
@@ -29,7 +31,10 @@ impl Dev {
         catalog_file::write(&folder, &format!("http://{address}")).context(what)?;
         let hosts = Vec::from_iter(self.advertise.clone());
         #[cfg(feature = "iceberg")]
-        return Ok(Some((address, klamm_connectors::iceberg::serve_folder(socket, folder, &hosts))));
+        return Ok(Some((
+            address,
+            klamm_connectors::iceberg::serve_folder(socket, folder, &hosts),
+        )));
         #[cfg(not(feature = "iceberg"))]
         {
             drop((address, folder, hosts));

@@ -102,12 +102,18 @@ pub(crate) struct Dev {
 impl Dev {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let (began, loaded) = (Instant::now(), self.load()?);
-        let ((stop, stopped), (ready, port), (alive, ended)) =
-            (oneshot::channel::<()>(), oneshot::channel(), oneshot::channel::<()>());
+        let ((stop, stopped), (ready, port), (alive, ended)) = (
+            oneshot::channel::<()>(),
+            oneshot::channel(),
+            oneshot::channel::<()>(),
+        );
         let node = std::thread::spawn(move || {
             let _alive = alive;
             run_node(loaded, async { _ = stopped.await }, move |server| {
-                let listener = server.addresses().iter().find(|(name, _)| name == "PLAINTEXT");
+                let listener = server
+                    .addresses()
+                    .iter()
+                    .find(|(name, _)| name == "PLAINTEXT");
                 _ = ready.send(listener.map(|(_, address)| (address.port(), server.schemas())));
             })
         });
@@ -121,22 +127,43 @@ impl Dev {
             self.serve(port, end, began).await
         });
         drop(stop);
-        node.join().unwrap_or_else(|_| Err(Failure::new("the broker ended without a reason"))).and(served)
+        node.join()
+            .unwrap_or_else(|_| Err(Failure::new("the broker ended without a reason")))
+            .and(served)
     }
 
     fn load(&self) -> Result<Loaded, Failure> {
         // The broker would read the path as a list, and write into a folder for each piece.
         if self.data.to_string_lossy().contains(',') {
-            return Err(Failure::usage("--data takes one folder, whose path has no comma"));
+            return Err(Failure::usage(
+                "--data takes one folder, whose path has no comma",
+            ));
         }
-        let advertised = format!("advertised.listeners=PLAINTEXT://{}", self.advertised(self.port));
+        let advertised = format!(
+            "advertised.listeners=PLAINTEXT://{}",
+            self.advertised(self.port)
+        );
         // Topics may validate only where the node knows a registry.
-        let registry = format!("{}=http://{}", validation::URL, self.advertised(self.registry_port));
-        let set = [advertised, registry].into_iter().chain(self.set.iter().cloned()).collect();
-        let options =
-            Options { file: None, set, data: Some(self.data.clone()), listen: Some(self.bound(self.port)) };
+        let registry = format!(
+            "{}=http://{}",
+            validation::URL,
+            self.advertised(self.registry_port)
+        );
+        let set = [advertised, registry]
+            .into_iter()
+            .chain(self.set.iter().cloned())
+            .collect();
+        let options = Options {
+            file: None,
+            set,
+            data: Some(self.data.clone()),
+            listen: Some(self.bound(self.port)),
+        };
         let loaded = load(&options).map_err(all_problems)?;
-        loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        loaded
+            .warnings
+            .iter()
+            .for_each(|warning| tracing::warn!("{warning}"));
         container::warn_of_unread_variables("klamm dev takes settings with --set");
         Ok(loaded)
     }
@@ -158,10 +185,18 @@ impl Dev {
             let broker = self.advertised(port);
             let (registry, worker) =
                 tokio::try_join!(self.start_registry(&broker), self.start_worker(&broker))?;
-            if !self.set.iter().any(|setting| setting.starts_with(validation::URL)) {
+            if !self
+                .set
+                .iter()
+                .any(|setting| setting.starts_with(validation::URL))
+            {
                 validation::connect(
                     &slot,
-                    vec![registry.local_client().context(|| "the schema registry".to_owned())?],
+                    vec![
+                        registry
+                            .local_client()
+                            .context(|| "the schema registry".to_owned())?,
+                    ],
                 );
             }
             Ok::<_, Failure>((broker, registry, worker))
@@ -179,10 +214,14 @@ impl Dev {
             let console = self.start_console(&broker, &registry_url, worker.url())?;
             let (catalog_address, catalog) = self.start_catalog().await?.unzip();
             let sample = match self.sample {
-                true => Some(sample::Sample::load(&broker, &registry_url, &worker, &self.data).await?),
+                true => {
+                    Some(sample::Sample::load(&broker, &registry_url, &worker, &self.data).await?)
+                }
                 false => None,
             };
-            let rest = rest.as_ref().map(|rest| self.advertised(rest.address().port()));
+            let rest = rest
+                .as_ref()
+                .map(|rest| self.advertised(rest.address().port()));
             tell_ready(
                 [&broker, &registry_url, worker.url(), &console.url()],
                 [("catalog", catalog_address), ("REST", rest)],
@@ -219,29 +258,62 @@ impl Dev {
     async fn start_registry(&self, broker: &str) -> Result<klamm_registry::Server, Failure> {
         let what = || "the schema registry (--registry-port)".to_owned();
         let mut config = klamm_registry::Config::default();
-        config.set("listeners", &self.bound(self.registry_port)).context(what)?;
-        config.set("kafkastore.bootstrap.servers", broker).context(what)?;
-        config.set("kafkastore.topic.replication.factor", "1").context(what)?;
-        config.set("klamm.allowed.hosts", self.advertise.as_deref().unwrap_or_default()).context(what)?;
+        config
+            .set("listeners", &self.bound(self.registry_port))
+            .context(what)?;
+        config
+            .set("kafkastore.bootstrap.servers", broker)
+            .context(what)?;
+        config
+            .set("kafkastore.topic.replication.factor", "1")
+            .context(what)?;
+        config
+            .set(
+                "klamm.allowed.hosts",
+                self.advertise.as_deref().unwrap_or_default(),
+            )
+            .context(what)?;
         klamm_registry::Server::start(config).await.context(what)
     }
 
-    async fn start_rest(&self, broker: &str, registry: &str) -> Result<Option<klamm_rest::Server>, Failure> {
-        let (what, mut config) =
-            (|| "the REST proxy (--rest-port)".to_owned(), klamm_rest::Config::default());
-        let Some(port) = self.rest_port else { return Ok(None) };
+    async fn start_rest(
+        &self,
+        broker: &str,
+        registry: &str,
+    ) -> Result<Option<klamm_rest::Server>, Failure> {
+        let (what, mut config) = (
+            || "the REST proxy (--rest-port)".to_owned(),
+            klamm_rest::Config::default(),
+        );
+        let Some(port) = self.rest_port else {
+            return Ok(None);
+        };
         config.set("listeners", &self.bound(port)).context(what)?;
         config.set("bootstrap.servers", broker).context(what)?;
         config.set("schema.registry.url", registry).context(what)?;
-        config.set("klamm.allowed.hosts", self.advertise.as_deref().unwrap_or_default()).context(what)?;
-        klamm_rest::Server::start(config).await.map(Some).context(what)
+        config
+            .set(
+                "klamm.allowed.hosts",
+                self.advertise.as_deref().unwrap_or_default(),
+            )
+            .context(what)?;
+        klamm_rest::Server::start(config)
+            .await
+            .map(Some)
+            .context(what)
     }
 
     async fn start_worker(&self, broker: &str) -> Result<Worker, Failure> {
         let settings = [
             ("bootstrap.servers", broker.to_owned()),
-            ("listeners", format!("http://{}", self.bound(self.connect_port))),
-            ("rest.advertised.host.name", self.advertised_host().to_owned()),
+            (
+                "listeners",
+                format!("http://{}", self.bound(self.connect_port)),
+            ),
+            (
+                "rest.advertised.host.name",
+                self.advertised_host().to_owned(),
+            ),
             // The worker of a run that was killed does not come back for its connectors.
             ("scheduled.rebalance.max.delay.ms", "0".to_owned()),
         ];
@@ -259,8 +331,12 @@ impl Dev {
     ) -> Result<klamm_console::Server, Failure> {
         let what = || "the console (--console-port)".to_owned();
         let HostPort { host, port } = broker.parse::<HostPort>().context(what)?;
-        let client = ClientConfig { bootstrap_servers: vec![(host, port)], ..ClientConfig::default() };
-        let mut config = klamm_console::Config::new(&self.bound(self.console_port), client, Access::Shared);
+        let client = ClientConfig {
+            bootstrap_servers: vec![(host, port)],
+            ..ClientConfig::default()
+        };
+        let mut config =
+            klamm_console::Config::new(&self.bound(self.console_port), client, Access::Shared);
         config.hosts = self.advertise.iter().cloned().collect();
         config.registry = Some(klamm_registry::Client::new(registry).context(what)?);
         config.connect_url = Some(connect.to_owned());
@@ -268,19 +344,29 @@ impl Dev {
     }
 
     fn bound(&self, port: u16) -> String {
-        HostPort { host: self.host.clone(), port }.to_string()
+        HostPort {
+            host: self.host.clone(),
+            port,
+        }
+        .to_string()
     }
 
     fn advertised(&self, port: u16) -> String {
-        HostPort { host: self.advertised_host().to_owned(), port }.to_string()
+        HostPort {
+            host: self.advertised_host().to_owned(),
+            port,
+        }
+        .to_string()
     }
 
     fn advertised_host(&self) -> &str {
-        self.advertise.as_deref().unwrap_or(if matches!(&*self.host, "0.0.0.0" | "::") {
-            LOOPBACK
-        } else {
-            &self.host
-        })
+        self.advertise
+            .as_deref()
+            .unwrap_or(if matches!(&*self.host, "0.0.0.0" | "::") {
+                LOOPBACK
+            } else {
+                &self.host
+            })
     }
 }
 
@@ -291,7 +377,8 @@ fn tell_ready(
 ) {
     supervisor::notify("READY=1");
     let [connect, console] = [connect, console].map(|url| url.trim_end_matches('/'));
-    let line = |(name, address): (&str, Option<String>)| Some(format!("  {name:10}http://{}\n", address?));
+    let line =
+        |(name, address): (&str, Option<String>)| Some(format!("  {name:10}http://{}\n", address?));
     let further: String = further.into_iter().filter_map(line).collect();
     let took = began.elapsed().as_millis();
     // A closed standard error leaves nobody to tell.

@@ -7,7 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use klamm_broker::environment::{Random, SystemRandom};
-use klamm_client::{Consumer, ConsumerConfig, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord};
+use klamm_client::{
+    Consumer, ConsumerConfig, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord,
+};
 use klamm_connect::Worker;
 use klamm_connect::config::Settings;
 use klamm_operations::time::now_ms;
@@ -55,10 +57,13 @@ impl Sample {
         folder: &Path,
     ) -> Result<Self, Failure> {
         let producer = Producer::new(ProducerConfig::new(broker).context(what)?).context(what)?;
-        let (registry, schema) =
-            (Client::new(registry).context(what)?, Schema::new(SchemaType::Avro, ORDER_SCHEMA));
-        let orders =
-            Serializer::register(&registry, &format!("{ORDERS}-value"), &schema).await.context(what)?;
+        let (registry, schema) = (
+            Client::new(registry).context(what)?,
+            Schema::new(SchemaType::Avro, ORDER_SCHEMA),
+        );
+        let orders = Serializer::register(&registry, &format!("{ORDERS}-value"), &schema)
+            .await
+            .context(what)?;
         let settings = [
             ("bootstrap.servers", broker),
             ("group.id", GROUP),
@@ -66,16 +71,29 @@ impl Sample {
             // The next run takes this member's place at once, without waiting for its session to end.
             ("group.instance.id", GROUP),
         ];
-        let consumer =
-            Consumer::new(ConsumerConfig::from_properties(settings).context(what)?).context(what)?;
-        let sample = Self { producer, consumer, orders };
+        let consumer = Consumer::new(ConsumerConfig::from_properties(settings).context(what)?)
+            .context(what)?;
+        let sample = Self {
+            producer,
+            consumer,
+            orders,
+        };
         if sample.create_topics().await? {
             for (name, cents) in CATALOG {
                 sample
-                    .send(PRODUCTS, name, json!({"name": name, "price_cents": cents}).to_string().as_bytes())
+                    .send(
+                        PRODUCTS,
+                        name,
+                        json!({"name": name, "price_cents": cents})
+                            .to_string()
+                            .as_bytes(),
+                    )
                     .await?;
             }
-            worker.put_connector(CONNECTOR, connector(folder)).await.context(what)?;
+            worker
+                .put_connector(CONNECTOR, connector(folder))
+                .await
+                .context(what)?;
         }
         Ok(sample)
     }
@@ -104,7 +122,10 @@ impl Sample {
     async fn create_topics(&self) -> Result<bool, Failure> {
         let topic = |name, partitions, settings: &[(&str, &str)]| NewTopic {
             partitions: Some(partitions),
-            configs: settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            configs: settings
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
             ..NewTopic::new(name)
         };
         let hour = [("retention.ms", "3600000"), ("segment.ms", "600000")];
@@ -128,9 +149,9 @@ impl Sample {
         let below = |bound: u64| SystemRandom.next_u128() as u32 as u64 % bound;
         let customer = format!("customer-{}", below(CUSTOMERS));
         let (product, cents) = CATALOG[below(CATALOG.len() as u64) as usize];
-        let view =
-            json!({"customer": customer, "page": format!("/products/{product}"), "load_ms": 20 + below(300)});
-        self.send(VIEWS, &customer, view.to_string().as_bytes()).await?;
+        let view = json!({"customer": customer, "page": format!("/products/{product}"), "load_ms": 20 + below(300)});
+        self.send(VIEWS, &customer, view.to_string().as_bytes())
+            .await?;
         if below(VIEWS_PER_ORDER) > 0 {
             return Ok(());
         }
@@ -142,12 +163,20 @@ impl Sample {
             "total_cents": quantity * cents,
             "placed_ms": now_ms(),
         });
-        self.send(ORDERS, &customer, &self.orders.serialize(&order).context(what)?).await
+        self.send(
+            ORDERS,
+            &customer,
+            &self.orders.serialize(&order).context(what)?,
+        )
+        .await
     }
 
     async fn send(&self, topic: &str, key: &str, value: &[u8]) -> Result<(), Failure> {
-        let delivery =
-            self.producer.send(ProducerRecord::new(topic).key(key).value(value)).await.context(what)?;
+        let delivery = self
+            .producer
+            .send(ProducerRecord::new(topic).key(key).value(value))
+            .await
+            .context(what)?;
         delivery.await.map(drop).context(what)
     }
 }
@@ -156,13 +185,19 @@ fn connector(folder: &Path) -> Settings {
     const TEXT: &str = "org.apache.kafka.connect.storage.StringConverter";
     let file = folder.join("sample-products.jsonl");
     let settings = [
-        ("connector.class", "org.apache.kafka.connect.file.FileStreamSinkConnector"),
+        (
+            "connector.class",
+            "org.apache.kafka.connect.file.FileStreamSinkConnector",
+        ),
         ("topics", PRODUCTS),
         ("file", &file.to_string_lossy()),
         ("key.converter", TEXT),
         ("value.converter", TEXT),
     ];
-    settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    settings
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 fn what() -> String {

@@ -19,7 +19,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// Returns once `stop` is set and all schedulers have left their groups.
 pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
-    let Ok(config) = AdminConfig::from_properties([("bootstrap.servers", broker)]) else { return };
+    let Ok(config) = AdminConfig::from_properties([("bootstrap.servers", broker)]) else {
+        return;
+    };
     let admin = Admin::new(config);
     let (mut running, mut served) = (FuturesUnordered::new(), BTreeSet::new());
     let mut last_errors = BTreeMap::new();
@@ -63,7 +65,10 @@ async fn serve(
 ) -> (Inbox, String) {
     let target = inbox.usual_target().unwrap_or_default();
     let mut config = Config::new(target, broker);
-    config.settings.push(("state.dir".to_owned(), state_dir.to_string_lossy().into_owned()));
+    config.settings.push((
+        "state.dir".to_owned(),
+        state_dir.to_string_lossy().into_owned(),
+    ));
     let served = async {
         // A prepared inbox is left as it is, so that a target which was deleted stays deleted.
         if !schedules::check(admin, &inbox).await?.is_empty() {
@@ -71,7 +76,11 @@ async fn serve(
         }
         klamm_scheduler::run(config, async { _ = stop.wait().await }).await
     };
-    let error = served.await.err().map(|error| error.to_string()).unwrap_or_default();
+    let error = served
+        .await
+        .err()
+        .map(|error| error.to_string())
+        .unwrap_or_default();
     let _ = tokio::time::timeout(RETRY_PAUSE, stop.wait()).await;
     (inbox, error)
 }

@@ -25,12 +25,18 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        self.consent
-            .confirm(|| format!("These groups are deleted with their offsets:{}", listed(&self.groups)))?;
+        self.consent.confirm(|| {
+            format!(
+                "These groups are deleted with their offsets:{}",
+                listed(&self.groups)
+            )
+        })?;
         let outcomes = self.connection.admin()?.delete_groups(&self.groups).await?;
         let (deleted, result) = sort_out(outcomes, |name| format!("group {name}"));
         let mut output = Output::stdout();
-        deleted.iter().try_for_each(|(name, ())| output.line(format!("deleted {name}")))?;
+        deleted
+            .iter()
+            .try_for_each(|(name, ())| output.line(format!("deleted {name}")))?;
         output.flush()?;
         result
     }

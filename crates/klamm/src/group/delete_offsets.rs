@@ -44,10 +44,18 @@ impl DeleteOffsets {
         let mut chosen: Vec<_> = offsets.progress().await?.into_keys().collect();
         chosen.retain(|name| self.is_chosen(name));
         if chosen.is_empty() {
-            return Err(Failure::new(format!("group {} has no offsets there", self.group)));
+            return Err(Failure::new(format!(
+                "group {} has no offsets there",
+                self.group
+            )));
         }
-        self.consent
-            .confirm(|| format!("Group {} forgets its offsets of:{}", self.group, listed(&chosen)))?;
+        self.consent.confirm(|| {
+            format!(
+                "Group {} forgets its offsets of:{}",
+                self.group,
+                listed(&chosen)
+            )
+        })?;
         let (deleted, refused) = sort_out(offsets.delete(&chosen).await?, ToString::to_string);
         let mut output = Output::stdout();
         for (partition, ()) in &deleted {
@@ -60,7 +68,8 @@ impl DeleteOffsets {
     fn is_chosen(&self, partition: &TopicPartition) -> bool {
         self.topic.iter().any(|wanted| {
             let is_all = wanted.partitions.is_empty();
-            wanted.topic == *partition.topic && (is_all || wanted.partitions.contains(&partition.partition))
+            wanted.topic == *partition.topic
+                && (is_all || wanted.partitions.contains(&partition.partition))
         })
     }
 }

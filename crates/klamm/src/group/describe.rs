@@ -63,7 +63,9 @@ impl Describe {
         if self.json {
             output.json(&described.iter().map(as_json).collect())?;
         } else {
-            described.iter().try_for_each(|group| self.print(&mut output, group))?;
+            described
+                .iter()
+                .try_for_each(|group| self.print(&mut output, group))?;
         }
         output.flush()
     }
@@ -72,13 +74,21 @@ impl Describe {
         if !self.groups.is_empty() {
             return Ok(self.groups.clone());
         }
-        Ok(admin.list_groups(&[], &[]).await?.into_iter().map(|group| group.id).collect())
+        Ok(admin
+            .list_groups(&[], &[])
+            .await?
+            .into_iter()
+            .map(|group| group.id)
+            .collect())
     }
 
     fn print(&self, output: &mut Output, described: &Described) -> Result<(), Failure> {
         let group = &described.group;
-        let assignor =
-            if group.assignor.is_empty() { String::new() } else { format!("  {}", group.assignor) };
+        let assignor = if group.assignor.is_empty() {
+            String::new()
+        } else {
+            format!("  {}", group.assignor)
+        };
         output.line(format!(
             "{}  {}  {}{assignor}  coordinator {}",
             printable(&group.id),
@@ -89,7 +99,11 @@ impl Describe {
         if !self.members && !described.offsets.is_empty() {
             output.line(lag_line(described))?;
         }
-        let table = if self.members { members_table(group) } else { offsets_table(described) };
+        let table = if self.members {
+            members_table(group)
+        } else {
+            offsets_table(described)
+        };
         output.line(table.render())
     }
 }
@@ -115,11 +129,25 @@ fn offsets_table(described: &Described) -> Table {
         "HOST",
         ">BEHIND",
     ]);
-    let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    for Position { partition, offset, end, lag, behind_ms, .. } in &described.offsets {
-        let member = described.group.members.iter().find(|member| member.assignment.contains(partition));
-        let of_member =
-            |field: fn(&GroupMember) -> &String| member.map_or("-", |member| field(member)).to_owned();
+    let number =
+        |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
+    for Position {
+        partition,
+        offset,
+        end,
+        lag,
+        behind_ms,
+        ..
+    } in &described.offsets
+    {
+        let member = described
+            .group
+            .members
+            .iter()
+            .find(|member| member.assignment.contains(partition));
+        let of_member = |field: fn(&GroupMember) -> &String| {
+            member.map_or("-", |member| field(member)).to_owned()
+        };
         table.row([
             partition.topic.to_string(),
             partition.partition.to_string(),
@@ -144,7 +172,11 @@ fn members_table(group: &GroupDescription) -> Table {
             member.instance_id.clone().unwrap_or_else(|| "-".to_owned()),
             member.client_id.clone(),
             member.client_host.clone(),
-            if partitions.is_empty() { "-".to_owned() } else { partitions.join(" ") },
+            if partitions.is_empty() {
+                "-".to_owned()
+            } else {
+                partitions.join(" ")
+            },
         ]);
     }
     table
@@ -165,7 +197,14 @@ fn lag_line(described: &Described) -> String {
 
 fn as_json(described: &Described) -> Value {
     let group = &described.group;
-    let offset = |Position { partition, offset, end, lag, behind_ms, .. }: &Position| {
+    let offset = |Position {
+                      partition,
+                      offset,
+                      end,
+                      lag,
+                      behind_ms,
+                      ..
+                  }: &Position| {
         json!({
             "topic": *partition.topic,
             "partition": partition.partition,

@@ -73,19 +73,25 @@ impl List {
         let mut lags = GroupLag::of(admin, groups).await?;
         GroupLag::measure_times(admin, &mut lags, now_ms()).await?;
         lags.sort_by_cached_key(|it| Reverse((it.behind_ms(), it.records())));
-        lags.iter().filter_map(|it| it.error.as_ref()).for_each(|error| note(error));
+        lags.iter()
+            .filter_map(|it| it.error.as_ref())
+            .for_each(|error| note(error));
         if self.json {
             let with_lag = |it: &GroupLag| {
                 let mut group = as_json(&it.group);
-                (group["lag"], group["lag_seconds"]) = (json!(it.records()), json!(seconds(it.behind_ms())));
+                (group["lag"], group["lag_seconds"]) =
+                    (json!(it.records()), json!(seconds(it.behind_ms())));
                 group
             };
             return output.json(&lags.iter().map(with_lag).collect());
         }
         let mut table = Table::new(&["GROUP", "STATE", "KIND", ">LAG", ">BEHIND"]);
         for it in lags {
-            let (records, behind) =
-                (it.records().map_or_else(|| "-".to_owned(), |it| it.to_string()), shown_age(it.behind_ms()));
+            let (records, behind) = (
+                it.records()
+                    .map_or_else(|| "-".to_owned(), |it| it.to_string()),
+                shown_age(it.behind_ms()),
+            );
             table.row([it.group.id, it.group.state, it.group.kind, records, behind]);
         }
         output.bytes(table.render().as_bytes())
@@ -95,7 +101,13 @@ impl List {
 fn table_of(groups: Vec<GroupListing>) -> Table {
     let mut table = Table::new(&["GROUP", "STATE", "KIND", "PROTOCOL", ">COORDINATOR"]);
     for group in groups {
-        table.row([group.id, group.state, group.kind, group.protocol_type, group.coordinator.to_string()]);
+        table.row([
+            group.id,
+            group.state,
+            group.kind,
+            group.protocol_type,
+            group.coordinator.to_string(),
+        ]);
     }
     table
 }

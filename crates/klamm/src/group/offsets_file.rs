@@ -36,11 +36,15 @@ pub(super) fn parse(text: &str, group: &str) -> Result<BTreeMap<TopicPartition, 
 
 fn unquoted(cell: &str) -> &str {
     let cell = cell.trim();
-    cell.strip_prefix('"').and_then(|cell| cell.strip_suffix('"')).unwrap_or(cell)
+    cell.strip_prefix('"')
+        .and_then(|cell| cell.strip_suffix('"'))
+        .unwrap_or(cell)
 }
 
 fn entry(cells: &[&str]) -> Option<(TopicPartition, i64)> {
-    let [topic, partition, offset] = cells else { return None };
+    let [topic, partition, offset] = cells else {
+        return None;
+    };
     let partition = partition.parse().ok().filter(|partition| *partition >= 0)?;
     let offset = offset.parse().ok().filter(|offset| *offset >= 0)?;
     (!topic.is_empty()).then(|| (TopicPartition::new(topic, partition), offset))
@@ -52,7 +56,10 @@ mod tests {
 
     #[test]
     fn tables_of_kafka_and_of_spreadsheets_are_read() {
-        let expected = BTreeMap::from([(TopicPartition::new("a", 0), 5), (TopicPartition::new("b", 1), 7)]);
+        let expected = BTreeMap::from([
+            (TopicPartition::new("a", 0), 5),
+            (TopicPartition::new("b", 1), 7),
+        ]);
         let texts = [
             "a,0,5\nb,1,7\n",
             "\"a\",0,5\r\n\"b\",1,7\r\n\r\n",
@@ -67,10 +74,19 @@ mod tests {
 
     #[test]
     fn what_is_no_offset_names_its_line() {
-        for text in ["a,0,5\na,0\n", "a,0,5\na,x,5\n", "a,0,5\na,0,-1\n", "a,0,5\n,0,1\n"] {
+        for text in [
+            "a,0,5\na,0\n",
+            "a,0,5\na,x,5\n",
+            "a,0,5\na,0,-1\n",
+            "a,0,5\n,0,1\n",
+        ] {
             let error = parse(text, "g").unwrap_err();
             assert!(error.starts_with("line 2 is"), "{text}: {error}");
         }
-        assert!(parse("other,a,0,6\n", "g").unwrap_err().contains("no offsets"));
+        assert!(
+            parse("other,a,0,6\n", "g")
+                .unwrap_err()
+                .contains("no offsets")
+        );
     }
 }

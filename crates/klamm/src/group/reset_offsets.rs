@@ -111,7 +111,8 @@ struct TargetArgs {
 }
 
 fn datetime(text: &str) -> Result<i64, String> {
-    time::parse_datetime(text).ok_or_else(|| "expected a datetime, as 2026-03-31T18:00:00Z".to_owned())
+    time::parse_datetime(text)
+        .ok_or_else(|| "expected a datetime, as 2026-03-31T18:00:00Z".to_owned())
 }
 
 impl TargetArgs {
@@ -122,11 +123,15 @@ impl TargetArgs {
             (self.to_latest, Target::Latest),
             (self.to_current, Target::Current),
         ];
-        let given = flags.into_iter().find_map(|(given, target)| given.then_some(target));
+        let given = flags
+            .into_iter()
+            .find_map(|(given, target)| given.then_some(target));
         given
             .or(self.to_offset.map(Target::Offset))
             .or(self.to_datetime.map(Target::Time))
-            .or(self.by_duration.map(|age_ms| Target::Time(now_ms.saturating_sub(age_ms))))
+            .or(self
+                .by_duration
+                .map(|age_ms| Target::Time(now_ms.saturating_sub(age_ms))))
             .or(self.shift_by.map(Target::ShiftBy))
             .or(listed.map(Target::Listed))
             .expect("the command line has exactly one of the targets")
@@ -149,19 +154,34 @@ impl ResetOffsets {
         let plan = reset::prepare(&admin, &target, &partitions, &committed).await?;
         for reset in &plan {
             if let Some(wanted) = reset.out_of_range {
-                let Reset { partition, after, .. } = reset;
-                note(&format!("{partition} does not reach to {wanted}: its offset is {after} then"));
+                let Reset {
+                    partition, after, ..
+                } = reset;
+                note(&format!(
+                    "{partition} does not reach to {wanted}: its offset is {after} then"
+                ));
             }
         }
         if self.execute {
             self.consent.confirm(|| {
-                let before =
-                    |it: &Reset| it.before.map_or_else(|| "none".to_owned(), |offset| offset.to_string());
-                let resets =
-                    plan.iter().map(|it| format!("{}: {} -> {}", it.partition, before(it), it.after));
-                format!("The offsets of group {} are overwritten:{}", self.group, listed(resets))
+                let before = |it: &Reset| {
+                    it.before
+                        .map_or_else(|| "none".to_owned(), |offset| offset.to_string())
+                };
+                let resets = plan
+                    .iter()
+                    .map(|it| format!("{}: {} -> {}", it.partition, before(it), it.after));
+                format!(
+                    "The offsets of group {} are overwritten:{}",
+                    self.group,
+                    listed(resets)
+                )
             })?;
-            sort_out(offsets.alter(reset::offsets_of(&plan)).await?, ToString::to_string).1?;
+            sort_out(
+                offsets.alter(reset::offsets_of(&plan)).await?,
+                ToString::to_string,
+            )
+            .1?;
         }
         let mut output = Output::stdout();
         self.print(&mut output, &plan)?;
@@ -170,10 +190,14 @@ impl ResetOffsets {
 
     /// The offsets of the file, if there is one.
     fn listed(&self) -> Result<Option<Offsets>, Failure> {
-        let Some(file) = &self.target.from_file else { return Ok(None) };
+        let Some(file) = &self.target.from_file else {
+            return Ok(None);
+        };
         let shown = file.display();
         let text = text::read_file(file).context(|| format!("cannot read {shown}"))?;
-        offsets_file::parse(&text, &self.group).map(Some).context(|| format!("{shown}"))
+        offsets_file::parse(&text, &self.group)
+            .map(Some)
+            .context(|| format!("{shown}"))
     }
 
     /// Setting offsets makes a group, also one of a typing error.
@@ -181,14 +205,22 @@ impl ResetOffsets {
         let groups = admin.list_groups(&[], &[]).await?;
         if groups.iter().all(|group| group.id != self.group) {
             let nearest = nearest_name(&self.group, groups.iter().map(|group| group.id.as_str()));
-            let hint = nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
-            note(&format!("there is no group {} yet: --execute makes it{hint}", self.group));
+            let hint =
+                nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
+            note(&format!(
+                "there is no group {} yet: --execute makes it{hint}",
+                self.group
+            ));
         }
         Ok(())
     }
 
     /// The partitions that were asked for.
-    async fn partitions(&self, admin: &Admin, committed: &Offsets) -> Result<Vec<TopicPartition>, Failure> {
+    async fn partitions(
+        &self,
+        admin: &Admin,
+        committed: &Offsets,
+    ) -> Result<Vec<TopicPartition>, Failure> {
         if self.all_topics {
             if committed.is_empty() {
                 return Err(Failure::new(format!(
@@ -198,7 +230,10 @@ impl ResetOffsets {
             }
             return Ok(committed.keys().cloned().collect());
         }
-        Ok(partitions_of(admin, &self.topic).await?.into_keys().collect())
+        Ok(partitions_of(admin, &self.topic)
+            .await?
+            .into_keys()
+            .collect())
     }
 
     fn print(&self, output: &mut Output, plan: &[Reset]) -> Result<(), Failure> {
@@ -212,11 +247,16 @@ impl ResetOffsets {
                 })
             };
             let resets: Value = plan.iter().map(line).collect();
-            return output.json(&json!({ "group": self.group, "executed": self.execute, "offsets": resets }));
+            return output.json(
+                &json!({ "group": self.group, "executed": self.execute, "offsets": resets }),
+            );
         }
         if self.export {
             let line = |reset: &Reset| {
-                format!("{},{},{}", reset.partition.topic, reset.partition.partition, reset.after)
+                format!(
+                    "{},{},{}",
+                    reset.partition.topic, reset.partition.partition, reset.after
+                )
             };
             return plan.iter().try_for_each(|reset| output.line(line(reset)));
         }
@@ -225,11 +265,17 @@ impl ResetOffsets {
             table.row([
                 reset.partition.topic.to_string(),
                 reset.partition.partition.to_string(),
-                reset.before.map_or_else(|| "-".to_owned(), |before| before.to_string()),
+                reset
+                    .before
+                    .map_or_else(|| "-".to_owned(), |before| before.to_string()),
                 reset.after.to_string(),
             ]);
         }
         output.bytes(table.render().as_bytes())?;
-        if self.execute { Ok(()) } else { output.line("Nothing was changed; add --execute to do it.") }
+        if self.execute {
+            Ok(())
+        } else {
+            output.line("Nothing was changed; add --execute to do it.")
+        }
     }
 }

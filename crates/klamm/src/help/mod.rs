@@ -68,8 +68,12 @@ impl Effect {
 /// Returns the command line with the headings and the effects in its help.
 pub(crate) fn arrange(root: Command) -> Command {
     let options = heading(&root, "Options");
-    let template = template(&format!("{}{options}{{options}}", grouped_commands(&root)), None);
-    root.help_template(template).mut_subcommands(|command| with_effects(command, ""))
+    let template = template(
+        &format!("{}{options}{{options}}", grouped_commands(&root)),
+        None,
+    );
+    root.help_template(template)
+        .mut_subcommands(|command| with_effects(command, ""))
 }
 
 /// Adds the effect to the help of a command and of all commands below it. `parents` is as `topic `.
@@ -84,18 +88,30 @@ fn with_effects(command: Command, parents: &str) -> Command {
 
 /// `None` for a command that only holds subcommands.
 fn effect_of(path: &str) -> Option<Effect> {
-    EFFECTS.iter().find(|(known, _)| *known == path).map(|(_, effect)| *effect)
+    EFFECTS
+        .iter()
+        .find(|(known, _)| *known == path)
+        .map(|(_, effect)| *effect)
 }
 
 /// Returns clap's usual layout, with the effect below the first line.
 fn template(arguments: &str, effect: Option<Effect>) -> String {
-    let effect = effect.map(|effect| format!("{}\n\n", effect.sentence())).unwrap_or_default();
-    format!("{{about-with-newline}}\n{effect}{{usage-heading}} {{usage}}\n\n{arguments}{{after-help}}")
+    let effect = effect
+        .map(|effect| format!("{}\n\n", effect.sentence()))
+        .unwrap_or_default();
+    format!(
+        "{{about-with-newline}}\n{effect}{{usage-heading}} {{usage}}\n\n{arguments}{{after-help}}"
+    )
 }
 
 /// Lists the top-level commands below their headings, since clap has only one heading for all of them.
 fn grouped_commands(root: &Command) -> String {
-    let name_width = HEADINGS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or(0);
+    let name_width = HEADINGS
+        .iter()
+        .flat_map(|(_, names)| *names)
+        .map(|name| name.len())
+        .max()
+        .unwrap_or(0);
     let literal = root.get_styles().get_literal();
     let mut text = String::new();
     for (title, names) in HEADINGS {
@@ -103,7 +119,10 @@ fn grouped_commands(root: &Command) -> String {
         // A build without a cargo feature lacks that feature's commands.
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             let name = command.get_name();
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let about = command
+                .get_about()
+                .map(ToString::to_string)
+                .unwrap_or_default();
             let _ = writeln!(text, "  {literal}{name:name_width$}{literal:#}  {about}");
         }
         text.push('\n');

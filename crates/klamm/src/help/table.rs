@@ -2,22 +2,55 @@
 
 use super::Effect;
 use super::Effect::{
-    Acts, ActsUnlessDryRun, ChecksBackup, Plans, PlansExcept, Reads, ReadsUnless, Serves, ServesUnless,
+    Acts, ActsUnlessDryRun, ChecksBackup, Plans, PlansExcept, Reads, ReadsUnless, Serves,
+    ServesUnless,
 };
 
 /// The top-level commands, in the order of the help. A command's first line must fit beside its name in 80 columns.
 pub(super) const HEADINGS: &[(&str, &[&str])] = &[
-    ("Run servers", &["dev", "start", "format", "container", "registry", "rest", "console"]),
-    ("Work with records", &["topic", "produce", "consume", "schedule"]),
+    (
+        "Run servers",
+        &[
+            "dev",
+            "start",
+            "format",
+            "container",
+            "registry",
+            "rest",
+            "console",
+        ],
+    ),
+    (
+        "Work with records",
+        &["topic", "produce", "consume", "schedule"],
+    ),
     ("Manage applications", &["group", "streams", "transaction"]),
-    ("Move and protect data", &["connect", "table", "mirror", "backup", "restore", "migrate"]),
+    (
+        "Move and protect data",
+        &["connect", "table", "mirror", "backup", "restore", "migrate"],
+    ),
     (
         "Operate a cluster",
-        &["cluster", "broker", "partition", "quorum", "features", "config", "export", "apply"],
+        &[
+            "cluster",
+            "broker",
+            "partition",
+            "quorum",
+            "features",
+            "config",
+            "export",
+            "apply",
+        ],
     ),
-    ("Secure a cluster", &["user", "acl", "quota", "token", "cert"]),
+    (
+        "Secure a cluster",
+        &["user", "acl", "quota", "token", "cert"],
+    ),
     ("Troubleshoot", &["doctor", "top", "log"]),
-    ("Other commands", &["settings", "random-uuid", "completions"]),
+    (
+        "Other commands",
+        &["settings", "random-uuid", "completions"],
+    ),
 ];
 
 /// Every command that can be run, by its words on the command line.

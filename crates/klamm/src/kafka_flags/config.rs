@@ -2,16 +2,27 @@
 
 /// The words behind `klamm config`, in klamm's form; `None` where they are not Kafka's.
 pub(super) fn translate(words: &[&str]) -> Option<Vec<String>> {
-    let action = words.iter().position(|word| matches!(*word, "--describe" | "--alter"))?;
-    let mut change = Change { is_describe: words[action] == "--describe", ..Change::default() };
-    let mut rest = words.iter().enumerate().filter(|(at, _)| *at != action).map(|(_, word)| *word);
+    let action = words
+        .iter()
+        .position(|word| matches!(*word, "--describe" | "--alter"))?;
+    let mut change = Change {
+        is_describe: words[action] == "--describe",
+        ..Change::default()
+    };
+    let mut rest = words
+        .iter()
+        .enumerate()
+        .filter(|(at, _)| *at != action)
+        .map(|(_, word)| *word);
     while let Some(word) = rest.next() {
         match word {
             "--entity-type" => change.kind = rest.next()?.to_owned(),
             "--entity-name" => change.name = Some(rest.next()?.to_owned()),
             "--entity-default" | "--broker-defaults" => change.name = None,
             "--add-config" => change.set.extend(settings(rest.next()?)),
-            "--delete-config" => change.delete.extend(rest.next()?.split(',').map(str::to_owned)),
+            "--delete-config" => change
+                .delete
+                .extend(rest.next()?.split(',').map(str::to_owned)),
             "--command-property" => change.flags.push("--property".to_owned()),
             _ => change.flags.push(word.to_owned()),
         }
@@ -33,7 +44,11 @@ struct Change {
 
 impl Change {
     fn words(self) -> Option<Vec<String>> {
-        let (action, names) = match (self.is_describe, self.set.is_empty(), self.delete.is_empty()) {
+        let (action, names) = match (
+            self.is_describe,
+            self.set.is_empty(),
+            self.delete.is_empty(),
+        ) {
             (true, true, true) => ("describe", Vec::new()),
             (false, false, true) => ("set", self.set),
             (false, true, false) => ("delete", self.delete),
@@ -74,8 +89,14 @@ mod tests {
     #[test]
     fn entities_and_changes_become_klamms_words() {
         let table = [
-            ("--describe --entity-type topics --entity-name t", Some("describe --topic t")),
-            ("--describe --topic t --all", Some("describe --topic t --all")),
+            (
+                "--describe --entity-type topics --entity-name t",
+                Some("describe --topic t"),
+            ),
+            (
+                "--describe --topic t --all",
+                Some("describe --topic t --all"),
+            ),
             (
                 "--entity-type topics --entity-name t --alter --add-config a=1,b=[2,3]",
                 Some("set a=1 b=2,3 --topic t"),
@@ -84,12 +105,19 @@ mod tests {
                 "--alter --entity-type brokers --entity-default --delete-config a,b",
                 Some("delete a b --cluster"),
             ),
-            ("--alter --broker 1 --add-config a=1 --delete-config b", None),
+            (
+                "--alter --broker 1 --add-config a=1 --delete-config b",
+                None,
+            ),
             ("describe --topic t", None),
         ];
         for (kafkas, klamms) in table {
             let words: Vec<&str> = kafkas.split(' ').collect();
-            assert_eq!(translate(&words).map(|words| words.join(" ")).as_deref(), klamms, "{kafkas}");
+            assert_eq!(
+                translate(&words).map(|words| words.join(" ")).as_deref(),
+                klamms,
+                "{kafkas}"
+            );
         }
     }
 }

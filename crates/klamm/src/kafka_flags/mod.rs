@@ -12,7 +12,16 @@ use std::ffi::OsString;
 const ACTIONS: [(&str, &[&str]); 3] = [
     ("acl", &["add", "list", "remove"]),
     ("topic", &["create", "list", "describe", "alter", "delete"]),
-    ("group", &["list", "describe", "delete", "reset-offsets", "delete-offsets"]),
+    (
+        "group",
+        &[
+            "list",
+            "describe",
+            "delete",
+            "reset-offsets",
+            "delete-offsets",
+        ],
+    ),
 ];
 
 /// Flags whose value klamm takes without one, behind the command.
@@ -30,7 +39,15 @@ const BY_PLACE: [(&str, &[&str]); 3] = [
         ],
     ),
     ("--include", &["consume"]),
-    ("--group", &["group describe", "group delete", "group reset-offsets", "group delete-offsets"]),
+    (
+        "--group",
+        &[
+            "group describe",
+            "group delete",
+            "group reset-offsets",
+            "group delete-offsets",
+        ],
+    ),
 ];
 
 /// Flags that have another name here.
@@ -45,8 +62,16 @@ const RENAMED: [(&str, &str, &str); 16] = [
     ("produce", "--producer.config", "--command-config"),
     ("produce", "--producer-property", "--property"),
     ("produce", "--request-required-acks", "--acks"),
-    ("topic describe", "--under-replicated-partitions", "--under-replicated"),
-    ("topic describe", "--unavailable-partitions", "--unavailable"),
+    (
+        "topic describe",
+        "--under-replicated-partitions",
+        "--under-replicated",
+    ),
+    (
+        "topic describe",
+        "--unavailable-partitions",
+        "--unavailable",
+    ),
     ("topic list", "--exclude-internal", ""),
     ("group describe", "--all-groups", ""),
     ("group describe", "--offsets", ""),
@@ -58,7 +83,9 @@ pub(crate) fn translate(arguments: impl IntoIterator<Item = OsString>) -> Vec<Os
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let words: Option<Vec<&str>> = arguments.iter().map(|argument| argument.to_str()).collect();
     let translated = words.and_then(|words| translate_words(&words));
-    translated.map_or(arguments, |words| words.into_iter().map(OsString::from).collect())
+    translated.map_or(arguments, |words| {
+        words.into_iter().map(OsString::from).collect()
+    })
 }
 
 /// `None` where nothing is to be changed.
@@ -74,8 +101,13 @@ fn translate_words(words: &[&str]) -> Option<Vec<String>> {
         None if matches!(*command, "produce" | "consume") => ((*command).to_owned(), split(rest)),
         None => return None,
     };
-    let mut line =
-        Line { command, places: Vec::new(), flags: Vec::new(), has_key: false, key_separator: None };
+    let mut line = Line {
+        command,
+        places: Vec::new(),
+        flags: Vec::new(),
+        has_key: false,
+        key_separator: None,
+    };
     let mut words = rest.into_iter().peekable();
     while let Some(word) = words.next() {
         if word == "--" {
@@ -87,15 +119,22 @@ fn translate_words(words: &[&str]) -> Option<Vec<String>> {
     }
     if line.has_key {
         let separator = line.key_separator.unwrap_or_else(|| "\\t".to_owned());
-        line.flags.splice(0..0, ["--key-separator".to_owned(), separator]);
+        line.flags
+            .splice(0..0, ["--key-separator".to_owned(), separator]);
     }
     let command = line.command.split(' ').map(str::to_owned);
-    let all = std::iter::once((*program).to_owned()).chain(command).chain(line.places).chain(line.flags);
+    let all = std::iter::once((*program).to_owned())
+        .chain(command)
+        .chain(line.places)
+        .chain(line.flags);
     Some(all.collect())
 }
 
 fn actions(command: &str) -> Option<&'static [&'static str]> {
-    ACTIONS.iter().find(|(known, _)| *known == command).map(|(_, actions)| *actions)
+    ACTIONS
+        .iter()
+        .find(|(known, _)| *known == command)
+        .map(|(_, actions)| *actions)
 }
 
 /// Finds the action among words or flags; `None` where there is none that this file knows.
@@ -104,19 +143,25 @@ fn action(command: &str, actions: &[&str], rest: &[&str]) -> Option<(String, Vec
     let is_action = |word: &String| actions.contains(&word.strip_prefix("--").unwrap_or(word));
     let at = match rest.first() {
         Some(word) if !word.starts_with('-') => 0,
-        _ => rest.iter().position(|word| word.starts_with("--") && is_action(word))?,
+        _ => rest
+            .iter()
+            .position(|word| word.starts_with("--") && is_action(word))?,
     };
     if !is_action(&rest[at]) {
         return None;
     }
     let action = rest.remove(at);
-    Some((format!("{command} {}", action.trim_start_matches('-')), rest))
+    Some((
+        format!("{command} {}", action.trim_start_matches('-')),
+        rest,
+    ))
 }
 
 /// `--flag=value` as two words where the flag is one of Kafka's.
 fn split(words: &[&str]) -> Vec<String> {
     let is_kafkas = |flag: &str| {
-        BY_PLACE.iter().any(|(known, _)| *known == flag) || RENAMED.iter().any(|(_, known, _)| *known == flag)
+        BY_PLACE.iter().any(|(known, _)| *known == flag)
+            || RENAMED.iter().any(|(_, known, _)| *known == flag)
     };
     let word = |word: &&str| match word.split_once('=') {
         Some((flag, value)) if is_kafkas(flag) => vec![flag.to_owned(), value.to_owned()],
@@ -140,12 +185,21 @@ impl Line {
     /// Takes a word, and its value where it has one; `next` gives that.
     fn take(&mut self, word: String, next: &mut dyn FnMut() -> Option<String>) {
         let command = self.command.as_str();
-        if BY_PLACE.iter().any(|(flag, commands)| *flag == word && commands.contains(&command)) {
+        if BY_PLACE
+            .iter()
+            .any(|(flag, commands)| *flag == word && commands.contains(&command))
+        {
             let value = next().unwrap_or_default();
-            self.places.push(if word == "--include" { format!("^({value})$") } else { value });
+            self.places.push(if word == "--include" {
+                format!("^({value})$")
+            } else {
+                value
+            });
             return;
         }
-        let renamed = RENAMED.iter().find(|(of, flag, _)| *flag == word && (of.is_empty() || *of == command));
+        let renamed = RENAMED
+            .iter()
+            .find(|(of, flag, _)| *flag == word && (of.is_empty() || *of == command));
         match (word.as_str(), renamed) {
             (_, Some((_, _, ""))) => {}
             (_, Some((_, _, name))) => self.flags.push((*name).to_owned()),
@@ -158,11 +212,15 @@ impl Line {
                 }
             }
             ("--timeout-ms", _) if command == "consume" => {
-                self.flags.extend(["--timeout".to_owned(), format!("{}ms", next().unwrap_or_default())]);
+                self.flags.extend([
+                    "--timeout".to_owned(),
+                    format!("{}ms", next().unwrap_or_default()),
+                ]);
             }
             ("--isolation-level", _) if command == "consume" => {
                 let is_committed = next().is_some_and(|level| level == "read_committed");
-                self.flags.extend(is_committed.then(|| "--read-committed".to_owned()));
+                self.flags
+                    .extend(is_committed.then(|| "--read-committed".to_owned()));
             }
             _ => self.flags.push(word),
         }
@@ -175,7 +233,11 @@ mod tests {
 
     fn translated(line: &str) -> String {
         let words = translate(line.split(' ').map(OsString::from));
-        words.iter().map(|word| word.to_str().unwrap()).collect::<Vec<_>>().join(" ")
+        words
+            .iter()
+            .map(|word| word.to_str().unwrap())
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     #[test]
@@ -185,16 +247,28 @@ mod tests {
                 "k produce --topic a --property parse.key=true --property key.separator=:",
                 "k produce a --key-separator :",
             ),
-            ("k consume --topic a --property print.key=true", "k consume a --key-separator \\t"),
+            (
+                "k consume --topic a --property print.key=true",
+                "k consume a --key-separator \\t",
+            ),
             ("k topic --list --exclude-internal", "k topic list"),
-            ("k topic --create --topic a --partitions 3", "k topic create a --partitions 3"),
+            (
+                "k topic --create --topic a --partitions 3",
+                "k topic create a --partitions 3",
+            ),
             (
                 "k topic --bootstrap-server h:1 --describe --topic=a",
                 "k topic describe a --bootstrap-server h:1",
             ),
             ("k topic create --topic a --topic b", "k topic create a b"),
-            ("k topic alter --topic a --partitions 3", "k topic alter a --partitions 3"),
-            ("k group --describe --all-groups --members", "k group describe --members"),
+            (
+                "k topic alter --topic a --partitions 3",
+                "k topic alter a --partitions 3",
+            ),
+            (
+                "k group --describe --all-groups --members",
+                "k group describe --members",
+            ),
             (
                 "k group --reset-offsets --group g --topic t:0 --to-earliest --execute",
                 "k group reset-offsets g --topic t:0 --to-earliest --execute",

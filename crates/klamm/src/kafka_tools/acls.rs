@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 
 use clap::Parser;
-use klamm_client::{Acl, AclFilter, AclOperation, AclResourceType, Admin, PatternFilter, PatternType};
+use klamm_client::{
+    Acl, AclFilter, AclOperation, AclResourceType, Admin, PatternFilter, PatternType,
+};
 use klamm_security::acl::CLUSTER_NAME;
 
 use super::flags::Flags;
@@ -18,10 +20,23 @@ pub(super) const OPTIONS: &str = "add remove list force topic= group= cluster tr
     user-principal= resource-pattern-type= principal= allow-principal= deny-principal= allow-host= deny-host= \
     operation= producer consumer idempotent";
 
-const OF_RESOURCES: [&str; 6] =
-    ["topic", "group", "cluster", "transactional-id", "delegation-token", "user-principal"];
-const OF_RIGHTS: [&str; 7] =
-    ["allow-principal", "deny-principal", "allow-host", "deny-host", "operation", "producer", "consumer"];
+const OF_RESOURCES: [&str; 6] = [
+    "topic",
+    "group",
+    "cluster",
+    "transactional-id",
+    "delegation-token",
+    "user-principal",
+];
+const OF_RIGHTS: [&str; 7] = [
+    "allow-principal",
+    "deny-principal",
+    "allow-host",
+    "deny-host",
+    "operation",
+    "producer",
+    "consumer",
+];
 const PATTERN: &str = "resource-pattern-type";
 
 #[derive(Parser)]
@@ -51,8 +66,10 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let pattern = pattern
         .given()
         .or((!resources.named().is_empty()).then_some(PatternFilter::Only(PatternType::Literal)));
-    let (selected, admin) =
-        (filters(&resources.named(), pattern.unwrap_or_default()), flags.connection()?.admin()?);
+    let (selected, admin) = (
+        filters(&resources.named(), pattern.unwrap_or_default()),
+        flags.connection()?.admin()?,
+    );
     match action {
         "list" => list(flags, &find(&admin, &selected).await?),
         "add" => {
@@ -77,7 +94,8 @@ fn list(flags: &Flags, acls: &[Acl]) -> Result<(), Failure> {
         print(by_resource(
             "Current ACLs",
             "",
-            acls.iter().filter(|acl| acl.principal.to_string() == principal),
+            acls.iter()
+                .filter(|acl| acl.principal.to_string() == principal),
         ))
     })
 }
@@ -91,16 +109,27 @@ async fn remove(admin: &Admin, flags: &Flags, mut selected: Vec<AclFilter>) -> R
         };
         selected = entries(flags, &[])?
             .iter()
-            .map(|acl| AclFilter { pattern: pattern(acl), ..acl.into() })
+            .map(|acl| AclFilter {
+                pattern: pattern(acl),
+                ..acl.into()
+            })
             .collect();
     }
     if !flags.has("force") {
-        print(by_resource("Removing ACLs", " ", find(admin, &selected).await?.iter()))?;
+        print(by_resource(
+            "Removing ACLs",
+            " ",
+            find(admin, &selected).await?.iter(),
+        ))?;
         print(["Are you sure you want to remove these ACLs? (y/n)"])?;
         let mut answer = String::new();
-        io::stdin().read_line(&mut answer).context(|| "cannot read the answer".to_owned())?;
+        io::stdin()
+            .read_line(&mut answer)
+            .context(|| "cannot read the answer".to_owned())?;
         if !answer.trim().eq_ignore_ascii_case("y") {
-            return Err(Failure::new("nothing was removed; --force removes without asking"));
+            return Err(Failure::new(
+                "nothing was removed; --force removes without asking",
+            ));
         }
     }
     all_done(admin.delete_acls(&selected).await?).map(drop)
@@ -108,13 +137,23 @@ async fn remove(admin: &Admin, flags: &Flags, mut selected: Vec<AclFilter>) -> R
 
 /// Returns the ACLs that the options spell. As in Kafka's tool, no operation means all.
 fn entries(flags: &Flags, more: &[&str]) -> Result<Vec<Acl>, Failure> {
-    let has_operation = ["operation", "producer", "consumer"].iter().any(|name| flags.has(name));
+    let has_operation = ["operation", "producer", "consumer"]
+        .iter()
+        .any(|name| flags.has(name));
     let all = (!has_operation).then_some("--operation=all");
-    let mut acls = parse::<Entries>(flags, &[&OF_RESOURCES, &OF_RIGHTS, more], all)?.rules.acls()?;
+    let mut acls = parse::<Entries>(flags, &[&OF_RESOURCES, &OF_RIGHTS, more], all)?
+        .rules
+        .acls()?;
     if flags.has("idempotent") && flags.has("producer") {
         let cluster = (AclResourceType::Cluster, PatternType::Literal, CLUSTER_NAME);
         let on_cluster = |it: &Acl| {
-            Acl::new(it.permission, it.principal.clone(), &it.host, AclOperation::IdempotentWrite, cluster)
+            Acl::new(
+                it.permission,
+                it.principal.clone(),
+                &it.host,
+                AclOperation::IdempotentWrite,
+                cluster,
+            )
         };
         for acl in acls.iter().map(on_cluster).collect::<Vec<_>>() {
             if !acls.contains(&acl) {
@@ -128,22 +167,40 @@ fn entries(flags: &Flags, more: &[&str]) -> Result<Vec<Acl>, Failure> {
 /// Gives the named options to the parser of `klamm acl`.
 fn parse<T: Parser>(flags: &Flags, names: &[&[&str]], more: Option<&str>) -> Result<T, Failure> {
     let names = names.concat();
-    let words = flags.iter().filter(|(name, _)| names.contains(name)).map(|(name, value)| match name {
-        "cluster" | "producer" | "consumer" => format!("--{name}"),
-        _ => format!("--{name}={}", value.trim()),
-    });
-    let words = ["kafka-acls".to_owned()].into_iter().chain(words).chain(more.map(str::to_owned));
+    let words =
+        flags
+            .iter()
+            .filter(|(name, _)| names.contains(name))
+            .map(|(name, value)| match name {
+                "cluster" | "producer" | "consumer" => format!("--{name}"),
+                _ => format!("--{name}={}", value.trim()),
+            });
+    let words = ["kafka-acls".to_owned()]
+        .into_iter()
+        .chain(words)
+        .chain(more.map(str::to_owned));
     T::try_parse_from(words).map_err(|error| {
         let text = error.to_string();
-        Failure::new(text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: "))
+        Failure::new(
+            text.split("\n\n")
+                .next()
+                .unwrap_or_default()
+                .trim_start_matches("error: "),
+        )
     })
 }
 
 fn by_resource<'a>(title: &str, padding: &str, acls: impl Iterator<Item = &'a Acl>) -> Vec<String> {
     let mut resources: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for acl in acls {
-        let (kind, pattern) = (constant(acl.resource_type.name()), constant(acl.pattern_type.name()));
-        let (operation, permission) = (constant(acl.operation.name()), constant(acl.permission.name()));
+        let (kind, pattern) = (
+            constant(acl.resource_type.name()),
+            constant(acl.pattern_type.name()),
+        );
+        let (operation, permission) = (
+            constant(acl.operation.name()),
+            constant(acl.permission.name()),
+        );
         let resource = format!(
             "ResourcePattern(resourceType={kind}, name={}, patternType={pattern})",
             acl.resource_name
@@ -155,7 +212,10 @@ fn by_resource<'a>(title: &str, padding: &str, acls: impl Iterator<Item = &'a Ac
         resources.entry(resource).or_default().push(entry);
     }
     let block = |(resource, entries): (String, Vec<String>)| {
-        format!("{title} for resource `{resource}`:{padding}\n{padding}{}\n", entries.join("\n"))
+        format!(
+            "{title} for resource `{resource}`:{padding}\n{padding}{}\n",
+            entries.join("\n")
+        )
     };
     resources.into_iter().map(block).collect()
 }

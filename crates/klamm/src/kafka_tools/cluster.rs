@@ -22,11 +22,21 @@ pub(super) async fn api_versions(flags: &Flags) -> Result<(), Failure> {
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    for ClusterNode { broker: Broker { id, host, port, rack }, .. } in
-        admin.describe_cluster(false).await?.brokers
+    for ClusterNode {
+        broker:
+            Broker {
+                id,
+                host,
+                port,
+                rack,
+            },
+        ..
+    } in admin.describe_cluster(false).await?.brokers
     {
-        let node =
-            format!("{host}:{port} (id: {id} rack: {} isFenced: false)", rack.as_deref().unwrap_or("null"));
+        let node = format!(
+            "{host}:{port} (id: {id} rack: {} isFenced: false)",
+            rack.as_deref().unwrap_or("null")
+        );
         // An address that only the container's host can reach is no failure for Kafka's tool either.
         let text = match async { admin.connection(Some(id)).await?.call(&request).await }.await {
             Ok(response) => format!("(\n{}\n)", api_lines(&response.api_keys).join(",\n")),
@@ -40,8 +50,16 @@ pub(super) async fn api_versions(flags: &Flags) -> Result<(), Failure> {
 fn api_lines(offered: &[ApiVersion]) -> Vec<String> {
     let line = |api: &ApiKey| {
         let versions = match offered.iter().find(|it| it.api_key == api.as_i16()) {
-            Some(&ApiVersion { min_version: min, max_version: max, .. }) => {
-                let range = if min == max { max.to_string() } else { format!("{min} to {max}") };
+            Some(&ApiVersion {
+                min_version: min,
+                max_version: max,
+                ..
+            }) => {
+                let range = if min == max {
+                    max.to_string()
+                } else {
+                    format!("{min} to {max}")
+                };
                 format!("{range} [usable: {}]", max.min(api.versions().max))
             }
             None if api.is_on_broker() => "UNSUPPORTED".to_owned(),
@@ -55,10 +73,16 @@ fn api_lines(offered: &[ApiVersion]) -> Vec<String> {
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let admin = flags.connection_with(&["c", "config"], &[])?.admin()?;
     match flags.words.join(" ").as_str() {
-        "cluster-id" => print([format!("Cluster ID: {}", admin.describe_cluster(false).await?.cluster_id)]),
-        "list-endpoints" => {
-            endpoints(&admin.describe_cluster(flags.has("include-fenced-brokers")).await?.brokers)
-        }
+        "cluster-id" => print([format!(
+            "Cluster ID: {}",
+            admin.describe_cluster(false).await?.cluster_id
+        )]),
+        "list-endpoints" => endpoints(
+            &admin
+                .describe_cluster(flags.has("include-fenced-brokers"))
+                .await?
+                .brokers,
+        ),
         _ => Err(Failure::new(
             "kafka-cluster has cluster-id and list-endpoints here; see klamm broker decommission",
         )),
@@ -66,17 +90,56 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
 }
 
 fn endpoints(nodes: &[ClusterNode]) -> Result<(), Failure> {
-    let host_width = nodes.iter().map(|node| node.broker.host.len()).max().unwrap_or(100);
-    let rack_width =
-        nodes.iter().filter_map(|node| node.broker.rack.as_ref()).map(String::len).max().unwrap_or(10);
+    let host_width = nodes
+        .iter()
+        .map(|node| node.broker.host.len())
+        .max()
+        .unwrap_or(100);
+    let rack_width = nodes
+        .iter()
+        .filter_map(|node| node.broker.rack.as_ref())
+        .map(String::len)
+        .max()
+        .unwrap_or(10);
     let line = |[id, host, port, rack, state, kind]: [&str; 6]| {
-        format!("{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state:<10} {kind:<15}")
+        format!(
+            "{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state:<10} {kind:<15}"
+        )
     };
-    let rows = nodes.iter().map(|ClusterNode { broker: Broker { id, host, port, rack }, is_fenced }| {
-        let state = if *is_fenced { "fenced" } else { "unfenced" };
-        line([&id.to_string(), host, &port.to_string(), rack.as_deref().unwrap_or("null"), state, "broker"])
-    });
-    print([line(["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"])].into_iter().chain(rows))
+    let rows = nodes.iter().map(
+        |ClusterNode {
+             broker:
+                 Broker {
+                     id,
+                     host,
+                     port,
+                     rack,
+                 },
+             is_fenced,
+         }| {
+            let state = if *is_fenced { "fenced" } else { "unfenced" };
+            line([
+                &id.to_string(),
+                host,
+                &port.to_string(),
+                rack.as_deref().unwrap_or("null"),
+                state,
+                "broker",
+            ])
+        },
+    );
+    print(
+        [line([
+            "ID",
+            "HOST",
+            "PORT",
+            "RACK",
+            "STATE",
+            "ENDPOINT_TYPE",
+        ])]
+        .into_iter()
+        .chain(rows),
+    )
 }
 
 pub(super) async fn quorum(flags: &Flags) -> Result<(), Failure> {
@@ -85,18 +148,29 @@ pub(super) async fn quorum(flags: &Flags) -> Result<(), Failure> {
             "kafka-metadata-quorum has describe here; klamm quorum adds and removes voters",
         ));
     }
-    let (action, admin) = (flags.action(&["status", "replication"])?, flags.connection()?.admin()?);
+    let (action, admin) = (
+        flags.action(&["status", "replication"])?,
+        flags.connection()?.admin()?,
+    );
     let quorum = admin.describe_quorum().await?;
     let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
     let leader = leader.ok_or_else(|| Failure::new("the metadata quorum has no leader"))?;
     match action {
-        "status" => print(status(&admin.describe_cluster(false).await?.cluster_id, &quorum, leader)),
+        "status" => print(status(
+            &admin.describe_cluster(false).await?.cluster_id,
+            &quorum,
+            leader,
+        )),
         _ => print(replication(&quorum, leader)),
     }
 }
 
 fn status(cluster_id: &str, quorum: &Quorum, leader: &QuorumReplica) -> [String; 8] {
-    let last = quorum.voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(leader);
+    let last = quorum
+        .voters
+        .iter()
+        .min_by_key(|voter| voter.log_end_offset)
+        .unwrap_or(leader);
     let lag_ms = match last.last_caught_up_ms {
         _ if last.log_end_offset == leader.log_end_offset => 0,
         ..0 => -1,
@@ -108,14 +182,20 @@ fn status(cluster_id: &str, quorum: &Quorum, leader: &QuorumReplica) -> [String;
                 .then(|| format!(", \"directoryId\": \"{}\"", it.directory_id));
             format!("{{\"id\": {}{}}}", it.id, directory.unwrap_or_default())
         };
-        format!("[{}]", replicas.iter().map(node).collect::<Vec<_>>().join(", "))
+        format!(
+            "[{}]",
+            replicas.iter().map(node).collect::<Vec<_>>().join(", ")
+        )
     };
     let facts = [
         ("ClusterId:", cluster_id.to_owned()),
         ("LeaderId:", leader.id.to_string()),
         ("LeaderEpoch:", quorum.leader_epoch.to_string()),
         ("HighWatermark:", quorum.high_watermark.to_string()),
-        ("MaxFollowerLag:", (leader.log_end_offset - last.log_end_offset).to_string()),
+        (
+            "MaxFollowerLag:",
+            (leader.log_end_offset - last.log_end_offset).to_string(),
+        ),
         ("MaxFollowerLagTimeMs:", lag_ms.to_string()),
         ("CurrentVoters:", list(&quorum.voters)),
         ("CurrentObservers:", list(&quorum.observers)),
@@ -133,7 +213,11 @@ fn replication(quorum: &Quorum, leader: &QuorumReplica) -> Vec<String> {
         "LastCaughtUpTimestamp",
         "Status",
     ];
-    let followers = quorum.voters.iter().filter(|voter| voter.id != leader.id).map(|it| (it, "Follower"));
+    let followers = quorum
+        .voters
+        .iter()
+        .filter(|voter| voter.id != leader.id)
+        .map(|it| (it, "Follower"));
     let all = [(leader, "Leader")]
         .into_iter()
         .chain(followers)
@@ -147,10 +231,21 @@ fn replication(quorum: &Quorum, leader: &QuorumReplica) -> Vec<String> {
             it.last_caught_up_ms,
         ];
         let [end, lag, fetched, caught_up] = numbers.map(|number| number.to_string());
-        [it.id.to_string(), it.directory_id.to_string(), end, lag, fetched, caught_up, status.to_owned()]
+        [
+            it.id.to_string(),
+            it.directory_id.to_string(),
+            end,
+            lag,
+            fetched,
+            caught_up,
+            status.to_owned(),
+        ]
     }));
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let line =
-        |row: &[String; 7]| (0..7).map(|column| format!("{:<1$}\t", row[column], width(column))).collect();
+    let line = |row: &[String; 7]| {
+        (0..7)
+            .map(|column| format!("{:<1$}\t", row[column], width(column)))
+            .collect()
+    };
     rows.iter().map(line).collect()
 }

@@ -1,8 +1,8 @@
 //! `kafka-configs`: settings of topics, brokers and groups, quotas, and SCRAM users.
 
 use klamm_client::{
-    Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, QuotaEntity,
-    QuotaName, Refusal, ResourceType, ScramCredentialInfo, ScramMechanism,
+    Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ErrorCode,
+    QuotaEntity, QuotaName, Refusal, ResourceType, ScramCredentialInfo, ScramMechanism,
 };
 use klamm_config::properties;
 use klamm_security::sasl::scram::ITERATIONS_MIN;
@@ -61,9 +61,17 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
                 name,
                 change: value.map_or(ConfigChange::Delete, ConfigChange::Set),
             };
-            let resource = ConfigResource { kind, name: entity.named().unwrap_or_default().to_owned() };
+            let resource = ConfigResource {
+                kind,
+                name: entity.named().unwrap_or_default().to_owned(),
+            };
             all_done(
-                admin.alter_configs(&[(resource, changes.into_iter().map(change).collect())], false).await?,
+                admin
+                    .alter_configs(
+                        &[(resource, changes.into_iter().map(change).collect())],
+                        false,
+                    )
+                    .await?,
             )?;
         }
         None => alter_quotas(&admin, &entities, &changes).await?,
@@ -85,39 +93,60 @@ impl Entity {
 
 /// Types and names pair up in their order, wherever they stand on the line.
 fn entities(flags: &Flags) -> Result<Vec<Entity>, Failure> {
-    let kind_of =
-        |word: &str| KINDS.into_iter().find(|(kind, _)| word.strip_suffix('s').unwrap_or(word) == *kind);
+    let kind_of = |word: &str| {
+        KINDS
+            .into_iter()
+            .find(|(kind, _)| word.strip_suffix('s').unwrap_or(word) == *kind)
+    };
     let (mut kinds, mut names) = (Vec::new(), Vec::new());
-    let is_long = ["entity-type", "entity-name", "entity-default"].iter().any(|option| flags.has(option));
+    let is_long = ["entity-type", "entity-name", "entity-default"]
+        .iter()
+        .any(|option| flags.has(option));
     for (option, value) in flags.iter() {
         let short = kind_of(option.trim_end_matches("-defaults"));
         match option {
             _ if is_long && short.is_some() => {
-                return Err(Failure::new(format!("--{option} does not go with the options --entity-*")));
+                return Err(Failure::new(format!(
+                    "--{option} does not go with the options --entity-*"
+                )));
             }
             // An unset variable in a script must not turn one broker into all.
             "entity-name" | "broker" if value.is_empty() => {
-                return Err(Failure::new(format!("--{option} is empty; --entity-default names the default")));
+                return Err(Failure::new(format!(
+                    "--{option} is empty; --entity-default names the default"
+                )));
             }
-            "entity-type" => {
-                kinds.push(kind_of(value).ok_or_else(|| Failure::new(format!("{value} is no entity type")))?)
-            }
+            "entity-type" => kinds.push(
+                kind_of(value).ok_or_else(|| Failure::new(format!("{value} is no entity type")))?,
+            ),
             _ if option == "entity-default" || option.ends_with("-defaults") => {
                 names.push(QuotaName::Default)
             }
-            _ if option == "entity-name" || short.is_some() => names.push(QuotaName::Named(value.to_owned())),
+            _ if option == "entity-name" || short.is_some() => {
+                names.push(QuotaName::Named(value.to_owned()))
+            }
             _ => {}
         }
         kinds.extend(short);
     }
-    let is_pair = matches!(kinds[..], [("user", _), ("client", _)] | [("client", _), ("user", _)]);
+    let is_pair = matches!(
+        kinds[..],
+        [("user", _), ("client", _)] | [("client", _), ("user", _)]
+    );
     if kinds.len() != 1 && !is_pair || names.len() > kinds.len() {
         return Err(Failure::new(
             "give one --entity-type with at most one name; only users and clients go together",
         ));
     }
     let mut names = names.into_iter();
-    Ok(kinds.into_iter().map(|(kind, resource)| Entity { kind, resource, name: names.next() }).collect())
+    Ok(kinds
+        .into_iter()
+        .map(|(kind, resource)| Entity {
+            kind,
+            resource,
+            name: names.next(),
+        })
+        .collect())
 }
 
 fn changes(flags: &Flags) -> Result<Vec<Change>, Failure> {
@@ -125,7 +154,10 @@ fn changes(flags: &Flags) -> Result<Vec<Change>, Failure> {
     if let Some(path) = flags.value("add-config-file")? {
         let file = properties::parse(&std::fs::read(path).context(|| path.to_owned())?)
             .context(|| path.to_owned())?;
-        changes.extend(file.into_iter().map(|property| (property.key, Some(property.value))));
+        changes.extend(
+            file.into_iter()
+                .map(|property| (property.key, Some(property.value))),
+        );
     }
     for setting in flags.values(&["add-config"]).into_iter().flat_map(settings) {
         let (name, value) = setting
@@ -133,30 +165,68 @@ fn changes(flags: &Flags) -> Result<Vec<Change>, Failure> {
             .ok_or_else(|| Failure::new("--add-config takes name=value,name=[a,b]"))?;
         changes.push((name.trim().to_owned(), Some(value.trim().to_owned())));
     }
-    let deleted = flags.values(&["delete-config"]).into_iter().flat_map(|list| list.split(','));
+    let deleted = flags
+        .values(&["delete-config"])
+        .into_iter()
+        .flat_map(|list| list.split(','));
     changes.extend(deleted.map(|name| (name.trim().to_owned(), None)));
     Ok(changes)
 }
 
-async fn describe(admin: &Admin, kind: ResourceType, entity: &Entity, with_all: bool) -> Result<(), Failure> {
+async fn describe(
+    admin: &Admin,
+    kind: ResourceType,
+    entity: &Entity,
+    with_all: bool,
+) -> Result<(), Failure> {
     let names: Vec<String> = match (kind, &entity.name) {
         (_, Some(_)) => vec![entity.named().unwrap_or_default().to_owned()],
-        (ResourceType::Topic, None) => {
-            admin.list_topics(true).await?.iter().map(|it| it.name.to_string()).collect()
-        }
-        (ResourceType::Group, None) => {
-            admin.list_groups(&[], &[]).await?.into_iter().map(|it| it.id).collect()
-        }
+        (ResourceType::Topic, None) => admin
+            .list_topics(true)
+            .await?
+            .iter()
+            .map(|it| it.name.to_string())
+            .collect(),
+        (ResourceType::Group, None) => admin
+            .list_groups(&[], &[])
+            .await?
+            .into_iter()
+            .map(|it| it.id)
+            .collect(),
         (ResourceType::Broker, None) => {
             let brokers = admin.describe_cluster(false).await?.brokers;
-            brokers.iter().map(|it| it.broker.id.to_string()).chain([String::new()]).collect()
+            brokers
+                .iter()
+                .map(|it| it.broker.id.to_string())
+                .chain([String::new()])
+                .collect()
         }
-        _ => return Err(Failure::new(format!("name the {} with --entity-name", entity.kind))),
+        _ => {
+            return Err(Failure::new(format!(
+                "name the {} with --entity-name",
+                entity.kind
+            )));
+        }
     };
-    let resources: Vec<_> = names.into_iter().map(|name| ConfigResource { kind, name }).collect();
+    let resources: Vec<_> = names
+        .into_iter()
+        .map(|name| ConfigResource { kind, name })
+        .collect();
     let outcomes = admin.describe_configs(&resources, false).await?;
-    if let [(topic, Err(Refusal { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, .. }))] = &outcomes[..] {
-        return print([format!("The topic '{}' doesn't exist and doesn't have dynamic config.", topic.name)]);
+    if let [
+        (
+            topic,
+            Err(Refusal {
+                code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                ..
+            }),
+        ),
+    ] = &outcomes[..]
+    {
+        return print([format!(
+            "The topic '{}' doesn't exist and doesn't have dynamic config.",
+            topic.name
+        )]);
     }
     let mut described = all_done(outcomes)?;
     described.sort_by_key(|(resource, _)| resource.name.is_empty());
@@ -215,34 +285,65 @@ fn source_name(source: ConfigSource) -> &'static str {
 }
 
 /// All changes are checked before the first is made.
-async fn alter_quotas(admin: &Admin, entities: &[Entity], changes: &[Change]) -> Result<(), Failure> {
+async fn alter_quotas(
+    admin: &Admin,
+    entities: &[Entity],
+    changes: &[Change],
+) -> Result<(), Failure> {
     let (mut quotas, mut credentials) = (Vec::new(), Vec::new());
     for (name, value) in changes {
-        match ScramMechanism::ALL.iter().find(|it| it.mechanism_name() == name) {
-            Some(&mechanism) => credentials.push((mechanism, value.as_deref().map(credential).transpose()?)),
+        match ScramMechanism::ALL
+            .iter()
+            .find(|it| it.mechanism_name() == name)
+        {
+            Some(&mechanism) => {
+                credentials.push((mechanism, value.as_deref().map(credential).transpose()?))
+            }
             None => quotas.push((
                 name.as_str(),
-                value.as_deref().map(str::parse::<f64>).transpose().context(|| name.clone())?,
+                value
+                    .as_deref()
+                    .map(str::parse::<f64>)
+                    .transpose()
+                    .context(|| name.clone())?,
             )),
         }
     }
-    let user = entities[0].named().filter(|_| entities.len() == 1 && entities[0].kind == "user");
+    let user = entities[0]
+        .named()
+        .filter(|_| entities.len() == 1 && entities[0].kind == "user");
     for (mechanism, credential) in credentials {
-        let user =
-            user.ok_or_else(|| Failure::new("a SCRAM credential belongs to one user; give --user NAME"))?;
+        let user = user.ok_or_else(|| {
+            Failure::new("a SCRAM credential belongs to one user; give --user NAME")
+        })?;
         match credential {
             Some((iterations, password)) => {
                 admin
-                    .set_user_scram_credential(user, ScramCredentialInfo { mechanism, iterations }, password)
+                    .set_user_scram_credential(
+                        user,
+                        ScramCredentialInfo {
+                            mechanism,
+                            iterations,
+                        },
+                        password,
+                    )
                     .await?;
             }
             None => admin.delete_user_scram_credential(user, mechanism).await?,
         }
     }
     if !quotas.is_empty() {
-        let part =
-            |kind| entities.iter().find(|entity| entity.kind == kind).and_then(|entity| entity.name.clone());
-        let entity = QuotaEntity { user: part("user"), client_id: part("client"), ip: part("ip") };
+        let part = |kind| {
+            entities
+                .iter()
+                .find(|entity| entity.kind == kind)
+                .and_then(|entity| entity.name.clone())
+        };
+        let entity = QuotaEntity {
+            user: part("user"),
+            client_id: part("client"),
+            ip: part("ip"),
+        };
         admin.alter_client_quotas(&entity, &quotas).await?;
     }
     Ok(())
@@ -250,12 +351,18 @@ async fn alter_quotas(admin: &Admin, entities: &[Entity], changes: &[Change]) ->
 
 /// Reads `iterations=8192,password=secret`, where the iterations may be left out.
 fn credential(text: &str) -> Result<(u32, &str), Failure> {
-    let parsed = match text.strip_prefix("iterations=").and_then(|rest| rest.split_once(',')) {
+    let parsed = match text
+        .strip_prefix("iterations=")
+        .and_then(|rest| rest.split_once(','))
+    {
         Some((count, rest)) => count.parse().ok().zip(rest.strip_prefix("password=")),
-        None => text.strip_prefix("password=").map(|password| (ITERATIONS_MIN, password)),
+        None => text
+            .strip_prefix("password=")
+            .map(|password| (ITERATIONS_MIN, password)),
     };
-    parsed
-        .ok_or_else(|| Failure::new("a SCRAM credential is [password=TEXT] or [iterations=N,password=TEXT]"))
+    parsed.ok_or_else(|| {
+        Failure::new("a SCRAM credential is [password=TEXT] or [iterations=N,password=TEXT]")
+    })
 }
 
 async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failure> {
@@ -267,25 +374,51 @@ async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failu
             ("ip", "ip", found.ip),
         ];
         let is_meant =
-            parts.iter().all(|(kind, _, name)| match entities.iter().find(|it| it.kind == *kind) {
-                Some(asked) => name.is_some() && (asked.name.is_none() || asked.name == *name),
-                None => name.is_none(),
+            parts.iter().all(
+                |(kind, _, name)| match entities.iter().find(|it| it.kind == *kind) {
+                    Some(asked) => name.is_some() && (asked.name.is_none() || asked.name == *name),
+                    None => name.is_none(),
+                },
+            );
+        let owners = parts
+            .iter()
+            .filter_map(|(_, word, name)| match name.as_ref()? {
+                QuotaName::Named(name) => Some(format!("{word} '{name}'")),
+                QuotaName::Default => Some(format!("the default {word}")),
             });
-        let owners = parts.iter().filter_map(|(_, word, name)| match name.as_ref()? {
-            QuotaName::Named(name) => Some(format!("{word} '{name}'")),
-            QuotaName::Default => Some(format!("the default {word}")),
-        });
-        let values: Vec<_> =
-            quotas.iter().map(|(name, value)| format!("{name}={}", java_number(*value))).collect();
+        let values: Vec<_> = quotas
+            .iter()
+            .map(|(name, value)| format!("{name}={}", java_number(*value)))
+            .collect();
         lines.extend(is_meant.then(|| {
-            format!("Quota configs for {} are {}", owners.collect::<Vec<_>>().join(", "), values.join(", "))
+            format!(
+                "Quota configs for {} are {}",
+                owners.collect::<Vec<_>>().join(", "),
+                values.join(", ")
+            )
         }));
     }
-    if let [entity @ Entity { kind: "user", name: None | Some(QuotaName::Named(_)), .. }] = entities {
-        for (user, credentials) in admin.describe_user_scram_credentials(entity.named().as_slice()).await? {
+    if let [
+        entity @ Entity {
+            kind: "user",
+            name: None | Some(QuotaName::Named(_)),
+            ..
+        },
+    ] = entities
+    {
+        for (user, credentials) in admin
+            .describe_user_scram_credentials(entity.named().as_slice())
+            .await?
+        {
             let texts: Vec<_> = credentials
                 .iter()
-                .map(|it| format!("{}=iterations={}", it.mechanism.mechanism_name(), it.iterations))
+                .map(|it| {
+                    format!(
+                        "{}=iterations={}",
+                        it.mechanism.mechanism_name(),
+                        it.iterations
+                    )
+                })
                 .collect();
             lines.push(format!(
                 "SCRAM credential configs for user-principal '{user}' are {}",
@@ -300,7 +433,10 @@ async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failu
 fn java_number(number: f64) -> String {
     match format!("{number:E}").split_once('E') {
         Some((digits, exponent)) if number >= 1e7 => {
-            format!("{digits}{}E{exponent}", if digits.contains('.') { "" } else { ".0" })
+            format!(
+                "{digits}{}E{exponent}",
+                if digits.contains('.') { "" } else { ".0" }
+            )
         }
         _ => format!("{number:?}"),
     }

@@ -30,27 +30,54 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         counted.set(counted.get() + 1);
         formatter.write(record, out)
     }));
-    let max_count = flags.number::<i64>("max-messages")?.and_then(|count| u64::try_from(count).ok());
-    let timeout =
-        flags.number::<i64>("timeout-ms")?.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
+    let max_count = flags
+        .number::<i64>("max-messages")?
+        .and_then(|count| u64::try_from(count).ok());
+    let timeout = flags
+        .number::<i64>("timeout-ms")?
+        .and_then(|ms| u64::try_from(ms).ok())
+        .map(Duration::from_millis);
     let printer = Printer::new(style, None, Output::stdout(), max_count);
     let (consumer, is_member) = (begin(flags)?, !flags.has("partition"));
-    let result = Reader { consumer, printer, progress: None, is_member, timeout }.read().await;
+    let result = Reader {
+        consumer,
+        printer,
+        progress: None,
+        is_member,
+        timeout,
+    }
+    .read()
+    .await;
     // A closed standard error leaves nobody to tell.
-    let _ = writeln!(io::stderr(), "Processed a total of {} messages", count.get());
+    let _ = writeln!(
+        io::stderr(),
+        "Processed a total of {} messages",
+        count.get()
+    );
     result
 }
 
 fn begin(flags: &Flags) -> Result<Consumer, Failure> {
-    let (source, partition) = (flags.action(&["topic", "include", "whitelist"])?, flags.number("partition")?);
+    let (source, partition) = (
+        flags.action(&["topic", "include", "whitelist"])?,
+        flags.number("partition")?,
+    );
     if partition.is_none() && flags.has("offset")
         || partition.is_some() && (source != "topic" || flags.has("group"))
     {
-        return Err(Failure::new("--offset needs --partition, which goes with --topic and without --group"));
+        return Err(Failure::new(
+            "--offset needs --partition, which goes with --topic and without --group",
+        ));
     }
-    let mut settings =
-        Vec::from_iter(flags.has("from-beginning").then(|| ("auto.offset.reset", "earliest".to_owned())));
-    for (option, name) in [("group", "group.id"), ("isolation-level", "isolation.level")] {
+    let mut settings = Vec::from_iter(
+        flags
+            .has("from-beginning")
+            .then(|| ("auto.offset.reset", "earliest".to_owned())),
+    );
+    for (option, name) in [
+        ("group", "group.id"),
+        ("isolation-level", "isolation.level"),
+    ] {
         settings.extend(flags.value(option)?.map(|value| (name, value.to_owned())));
     }
     let connection = flags.connection_with(&["consumer.config"], &["consumer-property"])?;
@@ -67,19 +94,25 @@ fn begin(flags: &Flags) -> Result<Consumer, Failure> {
         None if source == "topic" => consumer.subscribe([name]),
         None => {
             let pattern = pattern_of(name)?;
-            consumer.subscribe_matching(move |topic| pattern.matches(topic).is_ok_and(|matches| matches))
+            consumer.subscribe_matching(move |topic| {
+                pattern.matches(topic).is_ok_and(|matches| matches)
+            })
         }
     };
-    begun.context(|| "cannot begin to consume".to_owned()).map(|()| consumer)
+    begun
+        .context(|| "cannot begin to consume".to_owned())
+        .map(|()| consumer)
 }
 
 fn start(flags: &Flags) -> Result<StartAt, Failure> {
-    Ok(match flags.value("offset")?.map(str::to_lowercase).as_deref() {
-        None if flags.has("from-beginning") => StartAt::Earliest,
-        Some("earliest") => StartAt::Earliest,
-        None | Some("latest") => StartAt::Latest,
-        Some(_) => StartAt::Offset(flags.number("offset")?.unwrap_or_default()),
-    })
+    Ok(
+        match flags.value("offset")?.map(str::to_lowercase).as_deref() {
+            None if flags.has("from-beginning") => StartAt::Earliest,
+            Some("earliest") => StartAt::Earliest,
+            None | Some("latest") => StartAt::Latest,
+            Some(_) => StartAt::Offset(flags.number("offset")?.unwrap_or_default()),
+        },
+    )
 }
 
 struct Formatter {
@@ -95,12 +128,27 @@ struct Formatter {
 
 impl Formatter {
     fn new(flags: &Flags) -> Result<Self, Failure> {
-        let mut given = TextProperties::new(flags, "formatter-config", &["property", "formatter-property"])?;
-        let parts = ["timestamp", "partition", "offset", "headers", "key", "value"];
+        let mut given = TextProperties::new(
+            flags,
+            "formatter-config",
+            &["property", "formatter-property"],
+        )?;
+        let parts = [
+            "timestamp",
+            "partition",
+            "offset",
+            "headers",
+            "key",
+            "value",
+        ];
         let prints = parts.map(|part| given.is_on(&format!("print.{part}"), part == "value"));
         let mut size = |part: &str| {
             let property = given.take(&format!("{part}.deserializer"));
-            integer_size(flags.value(&format!("{part}-deserializer"))?.or(property.as_deref()))
+            integer_size(
+                flags
+                    .value(&format!("{part}-deserializer"))?
+                    .or(property.as_deref()),
+            )
         };
         let sizes = [size("key")?, size("value")?];
         let texts = [
@@ -112,7 +160,14 @@ impl Formatter {
         let [separator, line_separator, headers_separator, null] =
             texts.map(|(name, default)| given.take(name).unwrap_or_else(|| default.to_owned()));
         given.warn_of_rest();
-        Ok(Self { prints, separator, line_separator, headers_separator, null, sizes })
+        Ok(Self {
+            prints,
+            separator,
+            line_separator,
+            headers_separator,
+            null,
+            sizes,
+        })
     }
 
     fn write(&self, record: &Consumed<'_>, out: &mut Vec<u8>) -> Result<(), String> {
@@ -138,9 +193,15 @@ impl Formatter {
     fn headers(&self, record: &Consumed<'_>) -> Vec<u8> {
         let headers = record.headers.iter();
         let texts: Vec<_> = headers
-            .map(|(name, value)| [name.as_bytes(), b":", value.unwrap_or(self.null.as_bytes())].concat())
+            .map(|(name, value)| {
+                [name.as_bytes(), b":", value.unwrap_or(self.null.as_bytes())].concat()
+            })
             .collect();
-        if texts.is_empty() { b"NO_HEADERS".to_vec() } else { texts.join(self.headers_separator.as_bytes()) }
+        if texts.is_empty() {
+            b"NO_HEADERS".to_vec()
+        } else {
+            texts.join(self.headers_separator.as_bytes())
+        }
     }
 
     fn data(&self, bytes: Option<&[u8]>, size: Option<usize>) -> Result<Vec<u8>, String> {
@@ -155,9 +216,10 @@ impl Formatter {
                     .to_string()
                     .into_bytes())
             }
-            (Some(bytes), Some(size)) => {
-                Err(format!("the deserializer takes {size} bytes, and there are {}", bytes.len()))
-            }
+            (Some(bytes), Some(size)) => Err(format!(
+                "the deserializer takes {size} bytes, and there are {}",
+                bytes.len()
+            )),
         }
     }
 }
@@ -168,8 +230,8 @@ fn integer_size(class: Option<&str>) -> Result<Option<usize>, Failure> {
         Some("ShortDeserializer") => Ok(Some(2)),
         Some("IntegerDeserializer") => Ok(Some(4)),
         Some("LongDeserializer") => Ok(Some(8)),
-        Some(class) => {
-            Err(Failure::new(format!("{class} is not one of Kafka's deserializers for strings and integers")))
-        }
+        Some(class) => Err(Failure::new(format!(
+            "{class} is not one of Kafka's deserializers for strings and integers"
+        ))),
     }
 }

@@ -11,7 +11,11 @@ const USAGE: &str = "cub has these commands here: kafka-ready -b HOST:PORT [-c F
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The path that the schema registry, the REST proxy and Connect each answer once they serve.
-const SERVICES: [(&str, &str); 3] = [("sr-ready", "config"), ("kr-ready", "topics"), ("connect-ready", "")];
+const SERVICES: [(&str, &str); 3] = [
+    ("sr-ready", "config"),
+    ("kr-ready", "topics"),
+    ("connect-ready", ""),
+];
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let number = |word: &str| word.parse::<u32>().map_err(|_| Failure::new(USAGE));
@@ -21,16 +25,24 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         }
         [command, host, port, seconds] => {
             let service = SERVICES.iter().find(|(name, _)| *name == command);
-            let (_, path) =
-                service.filter(|_| flags.iter().next().is_none()).ok_or_else(|| Failure::new(USAGE))?;
-            wait_for_service(&format!("http://{host}:{}/{path}", number(port)?), number(seconds)?).await
+            let (_, path) = service
+                .filter(|_| flags.iter().next().is_none())
+                .ok_or_else(|| Failure::new(USAGE))?;
+            wait_for_service(
+                &format!("http://{host}:{}/{path}", number(port)?),
+                number(seconds)?,
+            )
+            .await
         }
         _ => Err(Failure::new(USAGE)),
     }
 }
 
 async fn wait_for_brokers(flags: &Flags, expected: u32, seconds: u32) -> Result<(), Failure> {
-    let admin = flags.connection_with(&["c", "config"], &[])?.impatient().admin()?;
+    let admin = flags
+        .connection_with(&["c", "config"], &[])?
+        .impatient()
+        .admin()?;
     let check = async || match admin.describe_cluster(false).await {
         Ok(cluster) if cluster.brokers.len() >= expected as usize => Ok(()),
         Ok(cluster) => Err(format!("found {}", cluster.brokers.len())),
@@ -40,7 +52,9 @@ async fn wait_for_brokers(flags: &Flags, expected: u32, seconds: u32) -> Result<
 }
 
 async fn wait_for_service(url: &str, seconds: u32) -> Result<(), Failure> {
-    let client = klamm_http::client_builder().build().context(|| "cannot make a client".to_owned())?;
+    let client = klamm_http::client_builder()
+        .build()
+        .context(|| "cannot make a client".to_owned())?;
     let check = async || match client.get(url).send().await {
         Ok(answer) if answer.status().is_success() => Ok(()),
         Ok(answer) => Err(format!("it answered {}", answer.status())),

@@ -17,29 +17,38 @@ pub(super) struct Flags {
 
 impl Flags {
     pub(super) fn parse(options: &'static str, arguments: &[String]) -> Result<Self, Failure> {
-        let mut flags = Self { given: Vec::new(), words: Vec::new() };
+        let mut flags = Self {
+            given: Vec::new(),
+            words: Vec::new(),
+        };
         let mut arguments = arguments.iter().peekable();
         while let Some(argument) = arguments.next() {
             let Some(text) = argument.strip_prefix("--").or(argument.strip_prefix('-')) else {
                 flags.words.push(argument.clone());
                 continue;
             };
-            let (name, joined) =
-                text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
+            let (name, joined) = text
+                .split_once('=')
+                .map_or((text, None), |(name, value)| (name, Some(value)));
             let option = find(options, name)?;
             let name = bare(option);
             let value = match (joined, option.chars().last()) {
                 (Some(value), Some('=' | '?')) => Some(value),
                 (Some(_), _) => return Err(Failure::new(format!("--{name} takes no value"))),
                 (None, Some('=')) => {
-                    let value =
-                        arguments.next().ok_or_else(|| Failure::new(format!("--{name} needs a value")))?;
+                    let value = arguments
+                        .next()
+                        .ok_or_else(|| Failure::new(format!("--{name} needs a value")))?;
                     Some(value.as_str())
                 }
-                (None, Some('?')) => arguments.next_if(|next| !next.starts_with('-')).map(String::as_str),
+                (None, Some('?')) => arguments
+                    .next_if(|next| !next.starts_with('-'))
+                    .map(String::as_str),
                 (None, _) => None,
             };
-            flags.given.push((name, value.unwrap_or_default().to_owned()));
+            flags
+                .given
+                .push((name, value.unwrap_or_default().to_owned()));
         }
         Ok(flags)
     }
@@ -51,12 +60,15 @@ impl Flags {
 
     /// Returns the options in their order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.given.iter().map(|(name, value)| (*name, value.as_str()))
+        self.given
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
     }
 
     /// Adds a client setting, as if `--command-property` gave it.
     pub(super) fn with_property(mut self, name: &str, value: &str) -> Self {
-        self.given.push(("command-property", format!("{name}={value}")));
+        self.given
+            .push(("command-property", format!("{name}={value}")));
         self
     }
 
@@ -74,17 +86,22 @@ impl Flags {
     }
 
     pub(super) fn required(&self, name: &str) -> Result<&str, Failure> {
-        self.value(name)?.ok_or_else(|| Failure::new(format!("--{name} is needed")))
+        self.value(name)?
+            .ok_or_else(|| Failure::new(format!("--{name} is needed")))
     }
 
     /// Returns the values of options that mean the same.
     pub(super) fn values(&self, names: &[&str]) -> Vec<&str> {
-        self.iter().filter(|(given, _)| names.contains(given)).map(|(_, value)| value).collect()
+        self.iter()
+            .filter(|(given, _)| names.contains(given))
+            .map(|(_, value)| value)
+            .collect()
     }
 
     pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
         let parse = |text: &str| {
-            text.parse().map_err(|_| Failure::new(format!("--{name}: '{text}' is no valid number")))
+            text.parse()
+                .map_err(|_| Failure::new(format!("--{name}: '{text}' is no valid number")))
         };
         self.value(name)?.map(parse).transpose()
     }
@@ -101,18 +118,25 @@ impl Flags {
 
     /// Returns the one of these options that is given.
     pub(super) fn action(&self, actions: &[&'static str]) -> Result<&'static str, Failure> {
-        match actions.iter().filter(|action| self.has(action)).collect::<Vec<_>>()[..] {
+        match actions
+            .iter()
+            .filter(|action| self.has(action))
+            .collect::<Vec<_>>()[..]
+        {
             [action] => Ok(action),
-            _ => Err(Failure::new(format!("give exactly one of --{}", actions.join(", --")))),
+            _ => Err(Failure::new(format!(
+                "give exactly one of --{}",
+                actions.join(", --")
+            ))),
         }
     }
 
     /// Refuses each of `options` unless one of `needed` is given. Passing over it would do more than was asked.
     pub(super) fn only_with(&self, options: &[&str], needed: &[&str]) -> Result<(), Failure> {
         match options.iter().find(|option| self.has(option)) {
-            Some(option) if !needed.iter().any(|name| self.has(name)) => {
-                Err(Failure::new(format!("--{option} goes only with --{}", needed.join(" or --"))))
-            }
+            Some(option) if !needed.iter().any(|name| self.has(name)) => Err(Failure::new(
+                format!("--{option} goes only with --{}", needed.join(" or --")),
+            )),
             _ => Ok(()),
         }
     }
@@ -122,18 +146,33 @@ impl Flags {
     }
 
     /// `files` and `properties` are a tool's older names of `--command-config` and `--command-property`.
-    pub(super) fn connection_with(&self, files: &[&str], properties: &[&str]) -> Result<Connection, Failure> {
-        let servers = self.values(&["bootstrap-server", "broker-list", "bootstrap_broker_list", "b"]);
+    pub(super) fn connection_with(
+        &self,
+        files: &[&str],
+        properties: &[&str],
+    ) -> Result<Connection, Failure> {
+        let servers = self.values(&[
+            "bootstrap-server",
+            "broker-list",
+            "bootstrap_broker_list",
+            "b",
+        ]);
         let file = self.values(&[&["command-config"], files].concat()).pop();
         if servers.is_empty() && file.is_none() {
             return Err(Failure::new("--bootstrap-server is needed"));
         }
         // Java's clients take a listener's name before an address, and pass over it.
-        let addresses =
-            servers.iter().flat_map(|list| list.split(',')).filter_map(|it| it.rsplit("://").next());
+        let addresses = servers
+            .iter()
+            .flat_map(|list| list.split(','))
+            .filter_map(|it| it.rsplit("://").next());
         let servers = Some(addresses.collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty());
         let properties = self.pairs(&[&["command-property"], properties].concat())?;
-        Ok(Connection::patient(servers, file.map(Into::into), properties))
+        Ok(Connection::patient(
+            servers,
+            file.map(Into::into),
+            properties,
+        ))
     }
 }
 
@@ -147,10 +186,14 @@ fn bare(option: &str) -> &str {
 
 fn find(options: &'static str, name: &str) -> Result<&'static str, Failure> {
     let exact = all(options).find(|option| bare(option) == name);
-    let begun: Vec<_> = all(options).filter(|option| !name.is_empty() && option.starts_with(name)).collect();
+    let begun: Vec<_> = all(options)
+        .filter(|option| !name.is_empty() && option.starts_with(name))
+        .collect();
     match (exact, &begun[..]) {
         (Some(option), _) | (None, &[option]) => Ok(option),
-        _ if name == "zookeeper" => Err(Failure::new("Klamm has no ZooKeeper; give --bootstrap-server")),
+        _ if name == "zookeeper" => Err(Failure::new(
+            "Klamm has no ZooKeeper; give --bootstrap-server",
+        )),
         _ => Err(Failure::new(format!(
             "{name} is not a recognized option; --help lists those that Klamm takes"
         ))),
@@ -177,8 +220,14 @@ mod tests {
     fn options_are_read_as_kafkas_tools_read_them() {
         let table = [
             ("--topic=a=b -list", "topic:a=b list: "),
-            ("--partition -1 --bootstrap h", "partitions:-1 bootstrap-server:h "),
-            ("--codec --list --codec lz4 word", "codec: list: codec:lz4 word"),
+            (
+                "--partition -1 --bootstrap h",
+                "partitions:-1 bootstrap-server:h ",
+            ),
+            (
+                "--codec --list --codec lz4 word",
+                "codec: list: codec:lz4 word",
+            ),
             ("--top a", "refused"),
             ("--topic", "refused"),
             ("--list=x", "refused"),

@@ -35,19 +35,34 @@ const MEMBER_COLUMNS: [Column; 6] = [
     ("CLIENT-ID", 15),
     ("#PARTITIONS", 0),
 ];
-const STATE_COLUMNS: [Column; 5] =
-    [("GROUP", 15), ("COORDINATOR (ID)", 25), ("ASSIGNMENT-STRATEGY", 20), ("STATE", 20), ("#MEMBERS", 0)];
+const STATE_COLUMNS: [Column; 5] = [
+    ("GROUP", 15),
+    ("COORDINATOR (ID)", 25),
+    ("ASSIGNMENT-STRATEGY", 20),
+    ("STATE", 20),
+    ("#MEMBERS", 0),
+];
 const LIST_COLUMNS: [Column; 2] = [("GROUP", 25), ("STATE", 0)];
 const INSTANCE_ID: &str = "GROUP-INSTANCE-ID";
 const MISSING: &str = "-";
-const STATES: [&str; 7] =
-    ["Assigning", "CompletingRebalance", "Dead", "Empty", "PreparingRebalance", "Reconciling", "Stable"];
+const STATES: [&str; 7] = [
+    "Assigning",
+    "CompletingRebalance",
+    "Dead",
+    "Empty",
+    "PreparingRebalance",
+    "Reconciling",
+    "Stable",
+];
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let action = flags.action(&["list", "describe"])?;
     flags.only_with(&["members"], &["describe"])?;
     let connection = match flags.number::<u32>("timeout")? {
-        Some(ms) => flags.clone().with_property("default.api.timeout.ms", &ms.to_string()).connection()?,
+        Some(ms) => flags
+            .clone()
+            .with_property("default.api.timeout.ms", &ms.to_string())
+            .connection()?,
         None => flags.connection()?,
     };
     let admin = connection.admin()?;
@@ -55,13 +70,28 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         return list(&admin, flags.value("state")?).await;
     }
     let views = ["offsets", "members", "state"];
-    let view = if views.iter().any(|view| flags.has(view)) { flags.action(&views)? } else { "offsets" };
-    if flags.value("state")?.is_some_and(|states| !states.is_empty()) {
+    let view = if views.iter().any(|view| flags.has(view)) {
+        flags.action(&views)?
+    } else {
+        "offsets"
+    };
+    if flags
+        .value("state")?
+        .is_some_and(|states| !states.is_empty())
+    {
         return Err(Failure::new("--state takes a value only with --list"));
     }
-    let mut groups: BTreeSet<String> = flags.values(&["group"]).into_iter().map(str::to_owned).collect();
+    let mut groups: BTreeSet<String> = flags
+        .values(&["group"])
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
     if flags.has("all-groups") {
-        groups = consumer_groups(&admin, &[]).await?.into_iter().map(|group| group.id).collect();
+        groups = consumer_groups(&admin, &[])
+            .await?
+            .into_iter()
+            .map(|group| group.id)
+            .collect();
     } else if groups.is_empty() {
         return Err(Failure::new("--describe needs --group or --all-groups"));
     }
@@ -89,32 +119,74 @@ async fn consumer_groups(admin: &Admin, states: &[&str]) -> Result<Vec<GroupList
 /// `states` is the value of `--state`, which adds a column, and is empty for all states.
 async fn list(admin: &Admin, states: Option<&str>) -> Result<(), Failure> {
     let known = |name: &str| {
-        let state = STATES.into_iter().find(|state| state.eq_ignore_ascii_case(name.trim()));
-        state.ok_or_else(|| Failure::new(format!("--state: '{name}' is none of {}", STATES.join(", "))))
+        let state = STATES
+            .into_iter()
+            .find(|state| state.eq_ignore_ascii_case(name.trim()));
+        state.ok_or_else(|| {
+            Failure::new(format!(
+                "--state: '{name}' is none of {}",
+                STATES.join(", ")
+            ))
+        })
     };
-    let named = states.unwrap_or_default().split(',').filter(|name| !name.is_empty());
-    let groups = consumer_groups(admin, &named.map(known).collect::<Result<Vec<_>, _>>()?).await?.into_iter();
+    let named = states
+        .unwrap_or_default()
+        .split(',')
+        .filter(|name| !name.is_empty());
+    let groups = consumer_groups(admin, &named.map(known).collect::<Result<Vec<_>, _>>()?)
+        .await?
+        .into_iter();
     match states {
-        Some(_) => print(table(&LIST_COLUMNS, groups.map(|group| vec![group.id, group.state]))),
+        Some(_) => print(table(
+            &LIST_COLUMNS,
+            groups.map(|group| vec![group.id, group.state]),
+        )),
         None => print(groups.map(|group| group.id)),
     }
 }
 
 async fn offsets(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>, Failure> {
     let committed = admin.list_group_offsets(&group.id, None).await?;
-    let mut owners: BTreeMap<&TopicPartition, Option<&GroupMember>> =
-        committed.keys().map(|partition| (partition, None)).collect();
+    let mut owners: BTreeMap<&TopicPartition, Option<&GroupMember>> = committed
+        .keys()
+        .map(|partition| (partition, None))
+        .collect();
     for member in &group.members {
-        owners.extend(member.assignment.iter().map(|partition| (partition, Some(member))));
+        owners.extend(
+            member
+                .assignment
+                .iter()
+                .map(|partition| (partition, Some(member))),
+        );
     }
-    let partitions: Vec<_> = owners.keys().map(|partition| (*partition).clone()).collect();
-    let ends = look_up(admin, &partitions, OffsetSpec::Latest, IsolationLevel::ReadUncommitted).await?;
+    let partitions: Vec<_> = owners
+        .keys()
+        .map(|partition| (*partition).clone())
+        .collect();
+    let ends = look_up(
+        admin,
+        &partitions,
+        OffsetSpec::Latest,
+        IsolationLevel::ReadUncommitted,
+    )
+    .await?;
     let rows = owners.into_iter().map(|(partition, member)| {
-        let (offset, end) = (committed.get(partition).map(|it| it.offset), ends.get(partition).copied());
+        let (offset, end) = (
+            committed.get(partition).map(|it| it.offset),
+            ends.get(partition).copied(),
+        );
         let lag = end.zip(offset).map(|(end, offset)| end - offset);
-        let names = member.map_or([MISSING; 3], |it| [&*it.id, &*it.client_host, &*it.client_id]);
-        let mut row = vec![group.id.clone(), partition.topic.to_string(), partition.partition.to_string()];
-        row.extend([offset, end, lag].map(|number| number.map_or(MISSING.to_owned(), |it| it.to_string())));
+        let names = member.map_or([MISSING; 3], |it| {
+            [&*it.id, &*it.client_host, &*it.client_id]
+        });
+        let mut row = vec![
+            group.id.clone(),
+            partition.topic.to_string(),
+            partition.partition.to_string(),
+        ];
+        row.extend(
+            [offset, end, lag].map(|number| number.map_or(MISSING.to_owned(), |it| it.to_string())),
+        );
         row.extend(names.map(str::to_owned));
         row
     });
@@ -122,9 +194,14 @@ async fn offsets(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>,
 }
 
 fn members(group: &GroupDescription) -> Vec<String> {
-    let has_static = group.members.iter().any(|member| member.instance_id.is_some());
-    let columns: Vec<_> =
-        MEMBER_COLUMNS.into_iter().filter(|(name, _)| has_static || *name != INSTANCE_ID).collect();
+    let has_static = group
+        .members
+        .iter()
+        .any(|member| member.instance_id.is_some());
+    let columns: Vec<_> = MEMBER_COLUMNS
+        .into_iter()
+        .filter(|(name, _)| has_static || *name != INSTANCE_ID)
+        .collect();
     let rows = group.members.iter().map(|member| {
         let mut row = vec![group.id.clone(), member.id.clone()];
         row.extend(has_static.then(|| member.instance_id.clone().unwrap_or_default()));
@@ -140,12 +217,21 @@ fn members(group: &GroupDescription) -> Vec<String> {
 
 async fn state(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>, Failure> {
     let nodes = admin.describe_cluster(false).await?.brokers;
-    let broker = nodes.iter().map(|node| &node.broker).find(|broker| broker.id == group.coordinator);
-    let address = broker.map_or(MISSING.to_owned(), |broker| format!("{}:{}", broker.host, broker.port));
+    let broker = nodes
+        .iter()
+        .map(|node| &node.broker)
+        .find(|broker| broker.id == group.coordinator);
+    let address = broker.map_or(MISSING.to_owned(), |broker| {
+        format!("{}:{}", broker.host, broker.port)
+    });
     let row = vec![
         group.id.clone(),
         format!("{address}  ({})", group.coordinator),
-        if group.assignor.is_empty() { MISSING.to_owned() } else { group.assignor.clone() },
+        if group.assignor.is_empty() {
+            MISSING.to_owned()
+        } else {
+            group.assignor.clone()
+        },
         group.state.clone(),
         group.members.len().to_string(),
     ];
@@ -157,10 +243,17 @@ fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<String>>) -> Vec
     let heading = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
     let rows: Vec<Vec<String>> = [heading].into_iter().chain(rows).collect();
     let last = columns.len() - 1;
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).fold(columns[column].1, usize::max);
+    let width = |column: usize| {
+        rows.iter()
+            .map(|row| row[column].len())
+            .fold(columns[column].1, usize::max)
+    };
     let widths: Vec<_> = (0..last).map(width).collect();
     let line = |row: &Vec<String>| {
-        row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$} ")).collect::<String>()
+        row.iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell:<width$} "))
+            .collect::<String>()
             + &row[last]
     };
     rows.iter().map(line).collect()

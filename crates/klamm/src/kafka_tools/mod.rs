@@ -33,10 +33,26 @@ pub(crate) struct Tool {
 }
 
 static TOOLS: [Tool; 11] = [
-    Tool { name: "kafka-acls", options: acls::OPTIONS, run: |it| block_on(acls::run(it)) },
-    Tool { name: "kafka-broker-api-versions", options: "", run: |it| block_on(cluster::api_versions(it)) },
-    Tool { name: "kafka-cluster", options: cluster::OPTIONS, run: |it| block_on(cluster::run(it)) },
-    Tool { name: "kafka-configs", options: configs::OPTIONS, run: |it| block_on(configs::run(it)) },
+    Tool {
+        name: "kafka-acls",
+        options: acls::OPTIONS,
+        run: |it| block_on(acls::run(it)),
+    },
+    Tool {
+        name: "kafka-broker-api-versions",
+        options: "",
+        run: |it| block_on(cluster::api_versions(it)),
+    },
+    Tool {
+        name: "kafka-cluster",
+        options: cluster::OPTIONS,
+        run: |it| block_on(cluster::run(it)),
+    },
+    Tool {
+        name: "kafka-configs",
+        options: configs::OPTIONS,
+        run: |it| block_on(configs::run(it)),
+    },
     Tool {
         name: "kafka-console-consumer",
         options: consumer::OPTIONS,
@@ -47,15 +63,31 @@ static TOOLS: [Tool; 11] = [
         options: producer::OPTIONS,
         run: |it| block_on(producer::run(it)),
     },
-    Tool { name: GROUPS, options: groups::OPTIONS, run: |it| block_on(groups::run(it)) },
-    Tool { name: "kafka-get-offsets", options: offsets::OPTIONS, run: |it| block_on(offsets::run(it)) },
+    Tool {
+        name: GROUPS,
+        options: groups::OPTIONS,
+        run: |it| block_on(groups::run(it)),
+    },
+    Tool {
+        name: "kafka-get-offsets",
+        options: offsets::OPTIONS,
+        run: |it| block_on(offsets::run(it)),
+    },
     Tool {
         name: "kafka-metadata-quorum",
         options: "status replication",
         run: |it| block_on(cluster::quorum(it)),
     },
-    Tool { name: "kafka-topics", options: topics::OPTIONS, run: |it| block_on(topics::run(it)) },
-    Tool { name: "cub", options: cub::OPTIONS, run: |it| block_on(cub::run(it)) },
+    Tool {
+        name: "kafka-topics",
+        options: topics::OPTIONS,
+        run: |it| block_on(topics::run(it)),
+    },
+    Tool {
+        name: "cub",
+        options: cub::OPTIONS,
+        run: |it| block_on(cub::run(it)),
+    },
 ];
 
 const GROUPS: &str = "kafka-consumer-groups";
@@ -85,44 +117,72 @@ pub(crate) enum Invocation {
 
 /// Returns the paths under which an image offers the binary.
 pub(crate) fn links() -> Vec<String> {
-    let names = TOOLS.iter().map(|tool| tool.name).filter(|name| name.starts_with("kafka-"));
-    let paths =
-        names.chain([SERVER_START, STORAGE]).flat_map(|name| SCRIPT_FOLDERS.map(|it| format!("{it}/{name}")));
-    paths.flat_map(|path| [format!("{path}.sh"), path]).chain(OTHER_LINKS.map(str::to_owned)).collect()
+    let names = TOOLS
+        .iter()
+        .map(|tool| tool.name)
+        .filter(|name| name.starts_with("kafka-"));
+    let paths = names
+        .chain([SERVER_START, STORAGE])
+        .flat_map(|name| SCRIPT_FOLDERS.map(|it| format!("{it}/{name}")));
+    paths
+        .flat_map(|path| [format!("{path}.sh"), path])
+        .chain(OTHER_LINKS.map(str::to_owned))
+        .collect()
 }
 
 /// Finds a script's name as the program's own, or as its first argument: `klamm kafka-topics --list`.
 pub(crate) fn invocation(arguments: Vec<OsString>) -> Invocation {
     let words: Option<Vec<&str>> = arguments.iter().map(|argument| argument.to_str()).collect();
     let found = words.and_then(|words| {
-        let named = || words.get(1).filter(|word| word.starts_with("kafka-") || **word == "cub");
+        let named = || {
+            words
+                .get(1)
+                .filter(|word| word.starts_with("kafka-") || **word == "cub")
+        };
         script(words.first()?, &words[1..]).or_else(|| script(named()?, &words[2..]))
     });
     found.unwrap_or(Invocation::Own(arguments))
 }
 
 fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
-    let name = Path::new(path).file_name()?.to_str()?.trim_end_matches(".sh");
+    let name = Path::new(path)
+        .file_name()?
+        .to_str()?
+        .trim_end_matches(".sh");
     let own = |start: &[&str], rest: &[&str]| {
-        Invocation::Own(["klamm"].iter().chain(start).chain(rest).map(OsString::from).collect())
+        Invocation::Own(
+            ["klamm"]
+                .iter()
+                .chain(start)
+                .chain(rest)
+                .map(OsString::from)
+                .collect(),
+        )
     };
     let owned = || rest.iter().map(|word| (*word).to_owned()).collect();
-    let changes_group = |word: &&str| ["--delete", "--delete-offsets", "--reset-offsets"].contains(word);
+    let changes_group =
+        |word: &&str| ["--delete", "--delete-offsets", "--reset-offsets"].contains(word);
     Some(match (name, rest) {
         ("entrypoint", [_, ..]) => Invocation::Other(owned()),
         ("run" | "entrypoint", _) => own(&["container", "start"], rest),
         (STORAGE, ["format" | "random-uuid", ..]) => own(&[], rest),
-        (STORAGE, _) => Invocation::Refused(Failure::new("kafka-storage has format and random-uuid here")),
+        (STORAGE, _) => Invocation::Refused(Failure::new(
+            "kafka-storage has format and random-uuid here",
+        )),
         (SERVER_START, [file, rest @ ..]) if !file.starts_with('-') => {
-            let rest: Vec<_> =
-                rest.iter().map(|word| if *word == "--override" { "--set" } else { word }).collect();
+            let rest: Vec<_> = rest
+                .iter()
+                .map(|word| if *word == "--override" { "--set" } else { word })
+                .collect();
             own(&["start", "--config", file], &rest)
         }
         (SERVER_START, _) => Invocation::Refused(Failure::new(
             "kafka-server-start takes FILE [--override NAME=VALUE]...; instead of -daemon, end the line with &",
         )),
         // Kafka's tool asks no question.
-        (GROUPS, _) if rest.iter().any(changes_group) => own(&["group"], &[rest, &["--yes"]].concat()),
+        (GROUPS, _) if rest.iter().any(changes_group) => {
+            own(&["group"], &[rest, &["--yes"]].concat())
+        }
         _ => {
             let name = if name == "ub" { "cub" } else { name };
             Invocation::Tool(TOOLS.iter().find(|tool| tool.name == name)?, owned())
@@ -132,7 +192,9 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
 
 /// Replaces this process with another program.
 pub(crate) fn hand_over(words: &[String]) -> Result<(), Failure> {
-    let error = std::process::Command::new(&words[0]).args(&words[1..]).exec();
+    let error = std::process::Command::new(&words[0])
+        .args(&words[1..])
+        .exec();
     Err::<(), _>(error).context(|| format!("cannot run {}", words[0]))
 }
 
@@ -143,9 +205,16 @@ impl Tool {
             return print([format!("klamm {}", env!("KLAMM_VERSION"))]);
         }
         if flags.has("help") || arguments.is_empty() {
-            let head = format!("This is Klamm as {}. It takes these options of Kafka's tool:", self.name);
+            let head = format!(
+                "This is Klamm as {}. It takes these options of Kafka's tool:",
+                self.name
+            );
             print([head].into_iter().chain(Flags::usage(self.options)))?;
-            return if arguments.is_empty() { Err(Failure::new("no option is given")) } else { Ok(()) };
+            return if arguments.is_empty() {
+                Err(Failure::new("no option is given"))
+            } else {
+                Ok(())
+            };
         }
         (self.run)(&flags).map_err(|failure| match failure {
             Failure::Usage(reason) => Failure::Failed(reason),
@@ -180,15 +249,27 @@ mod tests {
     #[test]
     fn the_programs_name_picks_the_tool() {
         let table = [
-            ("/opt/kafka/bin/kafka-topics.sh --list", "tool kafka-topics --list"),
+            (
+                "/opt/kafka/bin/kafka-topics.sh --list",
+                "tool kafka-topics --list",
+            ),
             ("klamm kafka-topics --list", "tool kafka-topics --list"),
             ("ub kafka-ready 1 5", "tool cub kafka-ready 1 5"),
             ("/etc/kafka/docker/run", "klamm container start"),
             ("entrypoint.sh sh -c x", "exec sh -c x"),
-            ("kafka-storage.sh format -t id -c f", "klamm format -t id -c f"),
-            ("kafka-server-start f --override a=b", "klamm start --config f --set a=b"),
+            (
+                "kafka-storage.sh format -t id -c f",
+                "klamm format -t id -c f",
+            ),
+            (
+                "kafka-server-start f --override a=b",
+                "klamm start --config f --set a=b",
+            ),
             ("kafka-server-start -daemon f", "refused"),
-            ("kafka-consumer-groups --delete --group g", "klamm group --delete --group g --yes"),
+            (
+                "kafka-consumer-groups --delete --group g",
+                "klamm group --delete --group g --yes",
+            ),
             ("klamm topic list", "klamm topic list"),
             ("klamm run", "klamm run"),
         ];
@@ -200,16 +281,38 @@ mod tests {
     #[test]
     fn options_that_seem_to_narrow_a_change_are_not_passed_over() {
         let table = [
-            ("kafka-acls --remove --force --topic t --principal User:a", "--principal goes only with"),
-            ("kafka-acls --remove --force --topic t --operation Read", "--operation goes only with"),
-            ("kafka-topics --delete --topic t --partitions 3", "--partitions goes only with"),
-            ("kafka-topics --delete --topic .* --unavailable-partitions", "goes only with --describe"),
-            ("kafka-topics --delete --topic t --topic-id x", "--topic-id goes only with"),
-            ("kafka-configs --alter --entity-type brokers --entity-name= --add-config a=1", "is empty"),
-            ("kafka-configs --alter --entity-type users --client c --entity-name u", "does not go with"),
+            (
+                "kafka-acls --remove --force --topic t --principal User:a",
+                "--principal goes only with",
+            ),
+            (
+                "kafka-acls --remove --force --topic t --operation Read",
+                "--operation goes only with",
+            ),
+            (
+                "kafka-topics --delete --topic t --partitions 3",
+                "--partitions goes only with",
+            ),
+            (
+                "kafka-topics --delete --topic .* --unavailable-partitions",
+                "goes only with --describe",
+            ),
+            (
+                "kafka-topics --delete --topic t --topic-id x",
+                "--topic-id goes only with",
+            ),
+            (
+                "kafka-configs --alter --entity-type brokers --entity-name= --add-config a=1",
+                "is empty",
+            ),
+            (
+                "kafka-configs --alter --entity-type users --client c --entity-name u",
+                "does not go with",
+            ),
         ];
         for (line, reason) in table {
-            let Invocation::Tool(tool, words) = invocation(line.split(' ').map(OsString::from).collect())
+            let Invocation::Tool(tool, words) =
+                invocation(line.split(' ').map(OsString::from).collect())
             else {
                 panic!("{line} names no tool");
             };

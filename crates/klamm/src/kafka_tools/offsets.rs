@@ -20,18 +20,37 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         "latest-tiered" | "-5" => OffsetSpec::LatestTiered,
         _ => OffsetSpec::Timestamp(flags.number("time")?.unwrap_or_default()),
     };
-    let numbers =
-        flags.value("partitions")?.map(partition_list).transpose().context(|| "--partitions".to_owned())?;
+    let numbers = flags
+        .value("partitions")?
+        .map(partition_list)
+        .transpose()
+        .context(|| "--partitions".to_owned())?;
     let admin = flags.connection()?.admin()?;
     let mut partitions = Vec::new();
-    for topic in matching(&admin, flags.value("topic")?, !flags.has("exclude-internal-topics")).await? {
+    for topic in matching(
+        &admin,
+        flags.value("topic")?,
+        !flags.has("exclude-internal-topics"),
+    )
+    .await?
+    {
         let indexes = topic.partitions.iter().map(|partition| partition.index);
-        let wanted = indexes.filter(|index| numbers.as_ref().is_none_or(|numbers| numbers.contains(index)));
+        let wanted = indexes.filter(|index| {
+            numbers
+                .as_ref()
+                .is_none_or(|numbers| numbers.contains(index))
+        });
         partitions.extend(wanted.map(|index| TopicPartition::new(&topic.name, index)));
     }
     if partitions.is_empty() {
-        return Err(Failure::new("no partition matches --topic and --partitions"));
+        return Err(Failure::new(
+            "no partition matches --topic and --partitions",
+        ));
     }
     let offsets = look_up(&admin, &partitions, spec, IsolationLevel::ReadUncommitted).await?;
-    print(offsets.iter().map(|(it, offset)| format!("{}:{}:{offset}", it.topic, it.partition)))
+    print(
+        offsets
+            .iter()
+            .map(|(it, offset)| format!("{}:{}:{offset}", it.topic, it.partition)),
+    )
 }

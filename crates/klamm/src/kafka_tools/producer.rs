@@ -34,7 +34,9 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     for (option, name) in SETTINGS {
         settings.extend(flags.value(option)?.map(|value| (name, value.to_owned())));
     }
-    let codec = flags.value("compression-codec")?.map(|codec| if codec.is_empty() { "gzip" } else { codec });
+    let codec = flags
+        .value("compression-codec")?
+        .map(|codec| if codec.is_empty() { "gzip" } else { codec });
     settings.extend(codec.map(|codec| ("compression.type", codec.to_owned())));
     let connection = flags.connection_with(&["producer.config"], &["producer-property"])?;
     let config = connection.producer_config(&settings)?;
@@ -44,9 +46,14 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
 
 fn format(flags: &Flags) -> Result<TextFormat, Failure> {
     let mut given = TextProperties::new(flags, "reader-config", &["property", "reader-property"])?;
-    let (key_separator, delimiter) =
-        (given.bytes("key.separator", "\t")?, given.bytes("headers.delimiter", "\t")?);
-    let signs = (given.bytes("headers.separator", ",")?, given.bytes("headers.key.separator", ":")?);
+    let (key_separator, delimiter) = (
+        given.bytes("key.separator", "\t")?,
+        given.bytes("headers.delimiter", "\t")?,
+    );
+    let signs = (
+        given.bytes("headers.separator", ",")?,
+        given.bytes("headers.key.separator", ":")?,
+    );
     let format = TextFormat {
         key_separator: given.is_on("parse.key", false).then_some(key_separator),
         headers_separator: given.is_on("parse.headers", false).then_some(delimiter),
@@ -68,7 +75,10 @@ impl TextProperties {
         if let Some(path) = flags.value(file)? {
             let file = properties::parse(&std::fs::read(path).context(|| path.to_owned())?)
                 .context(|| path.to_owned())?;
-            all.extend(file.into_iter().map(|property| (property.key, property.value)));
+            all.extend(
+                file.into_iter()
+                    .map(|property| (property.key, property.value)),
+            );
         }
         all.extend(flags.pairs(options)?);
         Ok(Self(all))
@@ -79,17 +89,24 @@ impl TextProperties {
     }
 
     pub(super) fn is_on(&mut self, name: &str, default: bool) -> bool {
-        self.take(name).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"))
+        self.take(name)
+            .map_or(default, |value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Returns a separator, which is never empty.
     fn bytes(&mut self, name: &str, default: &str) -> Result<Vec<u8>, Failure> {
         let text = self.take(name).unwrap_or_else(|| default.to_owned());
-        if text.is_empty() { Err(Failure::new(format!("{name} is empty"))) } else { Ok(text.into_bytes()) }
+        if text.is_empty() {
+            Err(Failure::new(format!("{name} is empty")))
+        } else {
+            Ok(text.into_bytes())
+        }
     }
 
     /// Kafka's tools pass over unknown properties, so scripts that have one must still run.
     pub(super) fn warn_of_rest(self) {
-        self.0.keys().for_each(|name| tracing::warn!("the property {name} has no effect"));
+        self.0
+            .keys()
+            .for_each(|name| tracing::warn!("the property {name} has no effect"));
     }
 }

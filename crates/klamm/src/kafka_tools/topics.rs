@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_client::{
-    Admin, ConfigEntry, ConfigResource, ErrorCode, NewPartitions, NewTopic, Outcomes, PartitionDescription,
-    Reassignment, Topic,
+    Admin, ConfigEntry, ConfigResource, ErrorCode, NewPartitions, NewTopic, Outcomes,
+    PartitionDescription, Reassignment, Topic,
 };
 use klamm_config::pattern::Pattern;
 
@@ -35,7 +35,10 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         ));
     }
     flags.only_with(&["partitions", "replica-assignment"], &["create", "alter"])?;
-    flags.only_with(&["topic-id", "topics-with-overrides"], &["describe", "list"])?;
+    flags.only_with(
+        &["topic-id", "topics-with-overrides"],
+        &["describe", "list"],
+    )?;
     flags.only_with(&FILTERS, &["describe"])?;
     if ["create", "alter", "delete"].contains(&action) {
         flags.required("topic")?;
@@ -70,7 +73,9 @@ async fn create(admin: &Admin, flags: &Flags) -> Result<(), Failure> {
         match outcome {
             Ok(_) => print([format!("Created topic {name}.")])?,
             Err(refusal) if refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
-                return Err(Failure::new(refusal.message.clone().unwrap_or_else(|| explain(&refusal))));
+                return Err(Failure::new(
+                    refusal.message.clone().unwrap_or_else(|| explain(&refusal)),
+                ));
             }
             Err(_) if flags.has("if-not-exists") => {}
             Err(_) => return Err(Failure::new(format!("Topic '{name}' already exists."))),
@@ -81,12 +86,18 @@ async fn create(admin: &Admin, flags: &Flags) -> Result<(), Failure> {
 
 async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), Failure> {
     let (pattern, id) = (flags.value("topic")?, flags.value("topic-id")?);
-    let mut topics =
-        matching(admin, pattern.filter(|_| id.is_none()), !flags.has("exclude-internal")).await?;
+    let mut topics = matching(
+        admin,
+        pattern.filter(|_| id.is_none()),
+        !flags.has("exclude-internal"),
+    )
+    .await?;
     topics.retain(|topic| id.is_none_or(|id| topic.id.to_string() == id));
     let is_expected = action != "list" && !flags.has("if-exists") && topics.is_empty();
     if let Some(name) = id.or(pattern).filter(|_| is_expected) {
-        return Err(Failure::new(format!("Topic '{name}' does not exist as expected")));
+        return Err(Failure::new(format!(
+            "Topic '{name}' does not exist as expected"
+        )));
     }
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     match action {
@@ -95,15 +106,22 @@ async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), F
         "describe" => describe(admin, flags, &topics).await,
         "delete" => all_done(admin.delete_topics(names).await?).map(drop),
         _ => {
-            let total =
-                flags.number("partitions")?.ok_or_else(|| Failure::new("--alter needs --partitions"))?;
+            let total = flags
+                .number("partitions")?
+                .ok_or_else(|| Failure::new("--alter needs --partitions"))?;
             let assignment = assignment(flags)?;
             let grown = |topic: &Arc<Topic>| {
-                let assignment =
-                    assignment.clone().map(|all| all.into_iter().skip(topic.partitions.len()).collect());
+                let assignment = assignment
+                    .clone()
+                    .map(|all| all.into_iter().skip(topic.partitions.len()).collect());
                 (topic.name.to_string(), NewPartitions { total, assignment })
             };
-            all_done(admin.create_partitions(&topics.iter().map(grown).collect(), false).await?).map(drop)
+            all_done(
+                admin
+                    .create_partitions(&topics.iter().map(grown).collect(), false)
+                    .await?,
+            )
+            .map(drop)
         }
     }
 }
@@ -117,7 +135,10 @@ pub(super) async fn matching(
     let pattern = pattern_of(pattern.unwrap_or(".*"))?;
     let mut found = Vec::new();
     for topic in admin.list_topics(with_internal).await? {
-        if pattern.matches(&topic.name).context(|| "--topic".to_owned())? {
+        if pattern
+            .matches(&topic.name)
+            .context(|| "--topic".to_owned())?
+        {
             found.push(topic);
         }
     }
@@ -126,37 +147,62 @@ pub(super) async fn matching(
 
 pub(super) fn pattern_of(text: &str) -> Result<Pattern, Failure> {
     let source = text.replace(',', "|").replace(' ', "");
-    Pattern::new(source.trim_matches(['"', '\''])).context(|| format!("{text} is no regular expression"))
+    Pattern::new(source.trim_matches(['"', '\'']))
+        .context(|| format!("{text} is no regular expression"))
 }
 
 /// Returns the results, or the first refusal in the broker's words.
 pub(super) fn all_done<K, T>(outcomes: Outcomes<K, T>) -> Result<Vec<(K, T)>, Failure> {
     let done = outcomes.into_iter().map(|(key, outcome)| match outcome {
         Ok(result) => Ok((key, result)),
-        Err(refusal) => Err(Failure::new(refusal.message.clone().unwrap_or_else(|| explain(&refusal)))),
+        Err(refusal) => Err(Failure::new(
+            refusal.message.clone().unwrap_or_else(|| explain(&refusal)),
+        )),
     });
     done.collect()
 }
 
 /// Reads `1:2,2:3`, the replicas of each partition.
 fn assignment(flags: &Flags) -> Result<Option<Vec<Vec<i32>>>, Failure> {
-    let replicas = |list: &str| list.split(':').map(|id| id.trim().parse()).collect::<Result<Vec<i32>, _>>();
-    let parsed = flags.value("replica-assignment")?.map(|text| text.split(',').map(replicas).collect());
+    let replicas = |list: &str| {
+        list.split(':')
+            .map(|id| id.trim().parse())
+            .collect::<Result<Vec<i32>, _>>()
+    };
+    let parsed = flags
+        .value("replica-assignment")?
+        .map(|text| text.split(',').map(replicas).collect());
     Option::<Result<_, std::num::ParseIntError>>::transpose(parsed)
         .context(|| "--replica-assignment".to_owned())
 }
 
 async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result<(), Failure> {
-    let resources: Vec<_> = topics.iter().map(|topic| ConfigResource::topic(&*topic.name)).collect();
-    let configs: BTreeMap<_, _> =
-        all_done(admin.describe_configs(&resources, false).await?)?.into_iter().collect();
+    let resources: Vec<_> = topics
+        .iter()
+        .map(|topic| ConfigResource::topic(&*topic.name))
+        .collect();
+    let configs: BTreeMap<_, _> = all_done(admin.describe_configs(&resources, false).await?)?
+        .into_iter()
+        .collect();
     let mut partitions: BTreeMap<Arc<str>, Vec<_>> = BTreeMap::new();
-    for partition in admin.describe_partitions(topics.iter().map(|topic| &topic.name)).await? {
-        partitions.entry(partition.partition.topic.clone()).or_default().push(partition);
+    for partition in admin
+        .describe_partitions(topics.iter().map(|topic| &topic.name))
+        .await?
+    {
+        partitions
+            .entry(partition.partition.topic.clone())
+            .or_default()
+            .push(partition);
     }
     // A user who may describe topics and not the cluster still gets the rest, as from Kafka's tool.
-    let moves = admin.list_partition_reassignments(None).await.unwrap_or_default();
-    let filters: Vec<_> = FILTERS.into_iter().filter(|filter| flags.has(filter)).collect();
+    let moves = admin
+        .list_partition_reassignments(None)
+        .await
+        .unwrap_or_default();
+    let filters: Vec<_> = FILTERS
+        .into_iter()
+        .filter(|filter| flags.has(filter))
+        .collect();
     let (only_heads, mut lines) = (flags.has("topics-with-overrides"), Vec::new());
     for (topic, resource) in topics.iter().zip(&resources) {
         let entries = configs.get(resource).map_or(&[][..], Vec::as_slice);
@@ -165,13 +211,19 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
         let factor = |it: &PartitionDescription| {
             moves
                 .get(&it.partition)
-                .map_or(it.replicas.len(), |moving| it.replicas.len().saturating_sub(moving.adding.len()))
+                .map_or(it.replicas.len(), |moving| {
+                    it.replicas.len().saturating_sub(moving.adding.len())
+                })
         };
         if filters.is_empty() && (!only_heads || entries.iter().any(ConfigEntry::is_set)) {
             lines.push(head(topic, partitions.first().map_or(0, factor), entries));
         }
-        let min_isr = entries.iter().find(|entry| entry.name == "min.insync.replicas");
-        let min_isr = min_isr.and_then(|entry| entry.value.as_ref()?.parse().ok()).unwrap_or(1);
+        let min_isr = entries
+            .iter()
+            .find(|entry| entry.name == "min.insync.replicas");
+        let min_isr = min_isr
+            .and_then(|entry| entry.value.as_ref()?.parse().ok())
+            .unwrap_or(1);
         for partition in partitions.iter().filter(|_| !only_heads) {
             let in_sync = partition.isr.len();
             let holds = |filter: &&str| match *filter {
@@ -190,8 +242,9 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
 
 fn head(topic: &Topic, factor: usize, entries: &[ConfigEntry]) -> String {
     let set = entries.iter().filter(|entry| entry.is_set());
-    let set: Vec<_> =
-        set.map(|it| format!("{}={}", it.name, it.value.as_deref().unwrap_or("null"))).collect();
+    let set: Vec<_> = set
+        .map(|it| format!("{}={}", it.name, it.value.as_deref().unwrap_or("null")))
+        .collect();
     let (Topic { name, id, .. }, count, set) = (topic, topic.partitions.len(), joined(&set));
     format!(
         "Topic: {name}\tTopicId: {id}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: {set}"
@@ -199,12 +252,23 @@ fn head(topic: &Topic, factor: usize, entries: &[ConfigEntry]) -> String {
 }
 
 fn line(it: &PartitionDescription, moving: Option<&Reassignment>) -> String {
-    let leader = it.leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
+    let leader = it
+        .leader
+        .map_or_else(|| "none".to_owned(), |id| id.to_string());
     let moving = moving.map_or_else(String::new, |it| {
-        format!("\tAdding Replicas: {}\tRemoving Replicas: {}", joined(&it.adding), joined(&it.removing))
+        format!(
+            "\tAdding Replicas: {}\tRemoving Replicas: {}",
+            joined(&it.adding),
+            joined(&it.removing)
+        )
     });
-    let [replicas, isr, elr, last] =
-        [&it.replicas, &it.isr, &it.eligible_leaders, &it.last_known_eligible].map(|ids| joined(ids));
+    let [replicas, isr, elr, last] = [
+        &it.replicas,
+        &it.isr,
+        &it.eligible_leaders,
+        &it.last_known_eligible,
+    ]
+    .map(|ids| joined(ids));
     let (topic, index) = (&it.partition.topic, it.partition.partition);
     format!(
         "\tTopic: {topic}\tPartition: {index}\tLeader: {leader}\tReplicas: {replicas}\tIsr: {isr}{moving}\t\

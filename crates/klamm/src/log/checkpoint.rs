@@ -19,10 +19,14 @@ pub(crate) fn dump(report: &mut Report, path: &Path) -> Result<(), Failure> {
     };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if !name.ends_with("-checkpoint") {
-        return text.lines().try_for_each(|line| report.line(format!("  {line}")));
+        return text
+            .lines()
+            .try_for_each(|line| report.line(format!("  {line}")));
     }
     match entries(text) {
-        Ok(entries) => entries.iter().try_for_each(|entry| report.line(format!("  {}", describe(entry)))),
+        Ok(entries) => entries
+            .iter()
+            .try_for_each(|entry| report.line(format!("  {}", describe(entry)))),
         Err(problem) => report.problem(problem),
     }
 }
@@ -34,14 +38,22 @@ fn entries(text: &str) -> Result<Vec<&str>, String> {
         Some("0") => {}
         // Kafka makes its checkpoints empty, and writes them later.
         None => return Ok(Vec::new()),
-        other => return Err(format!("the version is '{}', not 0", other.unwrap_or_default())),
+        other => {
+            return Err(format!(
+                "the version is '{}', not 0",
+                other.unwrap_or_default()
+            ));
+        }
     }
     let count = lines.next().unwrap_or_default();
     let entries: Vec<&str> = lines.collect();
     if count.parse() == Ok(entries.len()) {
         Ok(entries)
     } else {
-        Err(format!("there should be {count} entries, but there are {}", entries.len()))
+        Err(format!(
+            "there should be {count} entries, but there are {}",
+            entries.len()
+        ))
     }
 }
 
@@ -63,7 +75,13 @@ mod tests {
         assert_eq!(entries("0\n0\n"), Ok(vec![]));
         assert_eq!(entries("0\n2\na 0 5\nb 1 7\n"), Ok(vec!["a 0 5", "b 1 7"]));
         assert_eq!(entries(""), Ok(vec![]));
-        for wrong in ["1\n0\n", "0\n", "0\nx\n", "0\n2\na 0 5\n", "0\n1\na 0 5\nb 1 7\n"] {
+        for wrong in [
+            "1\n0\n",
+            "0\n",
+            "0\nx\n",
+            "0\n2\na 0 5\n",
+            "0\n1\na 0 5\nb 1 7\n",
+        ] {
             assert!(entries(wrong).is_err(), "{wrong:?}");
         }
     }

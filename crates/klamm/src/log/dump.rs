@@ -61,7 +61,9 @@ impl Dump {
     }
 
     fn dump_path(&self, report: &mut Report, path: &Path) -> Result<(), Failure> {
-        let metadata = RealDisk.metadata(path).map_err(|error| index::unreadable(path, &error))?;
+        let metadata = RealDisk
+            .metadata(path)
+            .map_err(|error| index::unreadable(path, &error))?;
         if metadata.is_dir {
             return self.dump_folder(report, path);
         }
@@ -76,20 +78,29 @@ impl Dump {
 
     /// What is in a folder: files by name, then the folders below it. Files of other kinds are passed over.
     fn dump_folder(&self, report: &mut Report, folder: &Path) -> Result<(), Failure> {
-        let entries = RealDisk.list(folder).map_err(|error| index::unreadable(folder, &error))?;
-        let (folders, files): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.is_dir);
+        let entries = RealDisk
+            .list(folder)
+            .map_err(|error| index::unreadable(folder, &error))?;
+        let (folders, files): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|entry| entry.is_dir);
         let formats: Vec<_> = files
             .iter()
             .map(|entry| folder.join(&entry.name))
             .filter_map(|path| Format::of_file(&path).map(|format| (path, format)))
             .collect();
-        formats
-            .iter()
-            .try_for_each(|(path, format)| self.dump_file(report, path, *format, self.depth(path, false)))?;
-        if self.verify && formats.iter().any(|(_, format)| matches!(format, Format::Batches(_))) {
+        formats.iter().try_for_each(|(path, format)| {
+            self.dump_file(report, path, *format, self.depth(path, false))
+        })?;
+        if self.verify
+            && formats
+                .iter()
+                .any(|(_, format)| matches!(format, Format::Batches(_)))
+        {
             verify_folder(report, folder)?;
         }
-        folders.into_iter().try_for_each(|entry| self.dump_folder(report, &folder.join(entry.name)))
+        folders
+            .into_iter()
+            .try_for_each(|entry| self.dump_folder(report, &folder.join(entry.name)))
     }
 
     fn dump_file(
@@ -115,14 +126,20 @@ impl Dump {
 
     fn depth(&self, path: &Path, verify: bool) -> Depth {
         let contents = self.decode_as.unwrap_or_else(|| Contents::of_file(path));
-        Depth { records: self.records, verify, contents }
+        Depth {
+            records: self.records,
+            verify,
+            contents,
+        }
     }
 }
 
 /// Whether the files of a partition agree with each other.
 pub(super) fn verify_folder(report: &mut Report, folder: &Path) -> Result<(), Failure> {
     let findings = verify(&RealDisk, folder).map_err(|error| Failure::new(error.to_string()))?;
-    findings.iter().try_for_each(|finding| report.problem(format!("{}/{finding}", folder.display())))
+    findings
+        .iter()
+        .try_for_each(|finding| report.problem(format!("{}/{finding}", folder.display())))
 }
 
 /// What a file is, by its name.
@@ -178,12 +195,27 @@ mod tests {
     fn names_say_what_files_are() {
         let table = [
             ("d/00000000000000000042.log", Some(Format::Batches(42))),
-            ("00000000000000000042.log.deleted", Some(Format::Batches(42))),
+            (
+                "00000000000000000042.log.deleted",
+                Some(Format::Batches(42)),
+            ),
             ("00000000000000000042.index", Some(Format::OffsetIndex(42))),
-            ("00000000000000000042.timeindex", Some(Format::TimeIndex(42))),
-            ("00000000000000000042.txnindex", Some(Format::TransactionIndex)),
-            ("00000000000000000042.snapshot", Some(Format::ProducerSnapshot)),
-            ("00000000000000000042-0000000001.checkpoint", Some(Format::Batches(0))),
+            (
+                "00000000000000000042.timeindex",
+                Some(Format::TimeIndex(42)),
+            ),
+            (
+                "00000000000000000042.txnindex",
+                Some(Format::TransactionIndex),
+            ),
+            (
+                "00000000000000000042.snapshot",
+                Some(Format::ProducerSnapshot),
+            ),
+            (
+                "00000000000000000042-0000000001.checkpoint",
+                Some(Format::Batches(0)),
+            ),
             ("leader-epoch-checkpoint", Some(Format::Text)),
             ("server.properties", None),
             ("42.log", None),

@@ -19,7 +19,11 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn new(output: Output) -> Self {
-        Self { output, problems: 0, progress: ProgressLine::new(!io::stdout().is_terminal()) }
+        Self {
+            output,
+            problems: 0,
+            progress: ProgressLine::new(!io::stdout().is_terminal()),
+        }
     }
 
     pub(crate) fn line(&mut self, line: impl AsRef<str>) -> Result<(), Failure> {
@@ -35,7 +39,11 @@ impl Report {
     /// Says so if the log directory of this path has a journal, which explains a damaged end of a segment.
     pub(crate) fn note_journal(&mut self, path: &Path) -> Result<(), Failure> {
         let path = std::path::absolute(path).unwrap_or_default();
-        let Some(directory) = path.ancestors().take(3).find(|folder| has_journal(&RealDisk, folder)) else {
+        let Some(directory) = path
+            .ancestors()
+            .take(3)
+            .find(|folder| has_journal(&RealDisk, folder))
+        else {
             return Ok(());
         };
         self.line(format!(
@@ -56,7 +64,9 @@ impl Report {
         self.output.flush()?;
         match self.problems {
             0 => Ok(()),
-            1 => Err(Failure::new("1 thing is wrong in these files; see the line that begins with WRONG")),
+            1 => Err(Failure::new(
+                "1 thing is wrong in these files; see the line that begins with WRONG",
+            )),
             count => Err(Failure::new(format!(
                 "{count} things are wrong in these files; see the lines that begin with WRONG"
             ))),

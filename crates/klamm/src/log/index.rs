@@ -11,25 +11,43 @@ use crate::failure::Failure;
 use crate::log::findings::Report;
 
 /// Prints an offset index.
-pub(crate) fn dump_offsets(report: &mut Report, file: &dyn File, base_offset: i64) -> Result<(), Failure> {
+pub(crate) fn dump_offsets(
+    report: &mut Report,
+    file: &dyn File,
+    base_offset: i64,
+) -> Result<(), Failure> {
     let entries = match read_offset_index(file, base_offset) {
         Ok(entries) => entries,
         Err(error) => return report.problem(error.to_string()),
     };
-    entries
-        .iter()
-        .try_for_each(|entry| report.line(format!("  offset {}  at byte {}", entry.offset, entry.position)))
+    entries.iter().try_for_each(|entry| {
+        report.line(format!(
+            "  offset {}  at byte {}",
+            entry.offset, entry.position
+        ))
+    })
 }
 
 /// Prints a time index.
-pub(crate) fn dump_times(report: &mut Report, file: &dyn File, base_offset: i64) -> Result<(), Failure> {
+pub(crate) fn dump_times(
+    report: &mut Report,
+    file: &dyn File,
+    base_offset: i64,
+) -> Result<(), Failure> {
     let entries = match read_time_index(file, base_offset) {
         Ok(entries) => entries,
         Err(error) => return report.problem(error.to_string()),
     };
-    let describe =
-        |entry: &TimestampOffset| format!("  {}  offset {}", format_time(entry.timestamp), entry.offset);
-    entries.iter().try_for_each(|entry| report.line(describe(entry)))
+    let describe = |entry: &TimestampOffset| {
+        format!(
+            "  {}  offset {}",
+            format_time(entry.timestamp),
+            entry.offset
+        )
+    };
+    entries
+        .iter()
+        .try_for_each(|entry| report.line(describe(entry)))
 }
 
 /// Prints the aborted transactions of a segment.

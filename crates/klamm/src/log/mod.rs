@@ -15,7 +15,9 @@ use crate::failure::Failure;
 
 /// Print and verify the log files of a broker
 #[derive(Debug, Subcommand)]
-#[command(after_help = "Examples:\n  klamm log dump klamm-data/orders-0\n  klamm log verify klamm-data")]
+#[command(
+    after_help = "Examples:\n  klamm log dump klamm-data/orders-0\n  klamm log verify klamm-data"
+)]
 pub(crate) enum LogCommand {
     Dump(dump::Dump),
     Verify(verify::Verify),

@@ -32,8 +32,14 @@ pub(crate) enum Contents {
 impl Contents {
     /// Judged by the name of the file and of the folder it is in.
     pub(crate) fn of_file(path: &Path) -> Self {
-        let folder = path.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
-        let is_snapshot = path.extension().is_some_and(|extension| extension == "checkpoint");
+        let folder = path
+            .parent()
+            .and_then(Path::file_name)
+            .unwrap_or_default()
+            .to_string_lossy();
+        let is_snapshot = path
+            .extension()
+            .is_some_and(|extension| extension == "checkpoint");
         let topics = [
             ("__consumer_offsets-", Self::Offsets),
             ("__transaction_state-", Self::Transactions),
@@ -41,7 +47,9 @@ impl Contents {
             ("__cluster_metadata-", Self::Metadata),
             ("__remote_log_metadata-", Self::Remote),
         ];
-        let by_folder = topics.into_iter().find(|(prefix, _)| folder.starts_with(prefix));
+        let by_folder = topics
+            .into_iter()
+            .find(|(prefix, _)| folder.starts_with(prefix));
         match by_folder {
             Some((_, contents)) => contents,
             None if is_snapshot => Self::Metadata,
@@ -54,14 +62,16 @@ impl Contents {
         let decoded = match self {
             Self::Plain => None,
             Self::Offsets => pair(key, value, GroupKey::decode, GroupValue::decode),
-            Self::Transactions => pair(key, value, TransactionKey::decode, TransactionValue::decode),
+            Self::Transactions => {
+                pair(key, value, TransactionKey::decode, TransactionValue::decode)
+            }
             Self::Share => pair(key, value, ShareKey::decode, ShareValue::decode),
-            Self::Metadata => {
-                value.and_then(|value| MetadataRecord::decode(value).ok()).map(|record| inner(&record))
-            }
-            Self::Remote => {
-                value.and_then(|value| RemoteLogRecord::decode(value).ok()).map(|record| inner(&record))
-            }
+            Self::Metadata => value
+                .and_then(|value| MetadataRecord::decode(value).ok())
+                .map(|record| inner(&record)),
+            Self::Remote => value
+                .and_then(|value| RemoteLogRecord::decode(value).ok())
+                .map(|record| inner(&record)),
         };
         decoded.unwrap_or_else(|| format!("key {}  value {}", plain(key), plain(value)))
     }
@@ -95,7 +105,10 @@ pub(crate) fn describe_control(key: Option<&[u8]>, value: Option<&[u8]>) -> Stri
 /// The record inside an enum's variant: `Topic(TopicRecord { … })` without `Topic( )`.
 fn inner(variant: &impl Debug) -> String {
     let text = format!("{variant:?}");
-    let unwrapped = text.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')')).map(str::to_owned);
+    let unwrapped = text
+        .split_once('(')
+        .and_then(|(_, rest)| rest.strip_suffix(')'))
+        .map(str::to_owned);
     unwrapped.unwrap_or(text)
 }
 
@@ -104,7 +117,9 @@ pub(crate) fn plain(bytes: Option<&[u8]>) -> String {
     match bytes.map(|bytes| (bytes, str::from_utf8(bytes))) {
         None => "null".to_owned(),
         Some((_, Ok(text))) => format!("{text:?}"),
-        Some((bytes, Err(_))) => bytes.iter().fold("0x".to_owned(), |text, byte| format!("{text}{byte:02x}")),
+        Some((bytes, Err(_))) => bytes
+            .iter()
+            .fold("0x".to_owned(), |text, byte| format!("{text}{byte:02x}")),
     }
 }
 
@@ -115,9 +130,18 @@ mod tests {
     #[test]
     fn the_folder_says_what_the_records_are() {
         let table = [
-            ("/d/__consumer_offsets-7/00000000000000000000.log", Contents::Offsets),
-            ("__cluster_metadata-0/00000000000000000000.log", Contents::Metadata),
-            ("/tmp/00000000000000000289-0000000001.checkpoint", Contents::Metadata),
+            (
+                "/d/__consumer_offsets-7/00000000000000000000.log",
+                Contents::Offsets,
+            ),
+            (
+                "__cluster_metadata-0/00000000000000000000.log",
+                Contents::Metadata,
+            ),
+            (
+                "/tmp/00000000000000000289-0000000001.checkpoint",
+                Contents::Metadata,
+            ),
             ("/d/orders-0/00000000000000000000.log", Contents::Plain),
             ("00000000000000000000.log", Contents::Plain),
         ];
@@ -141,8 +165,14 @@ mod tests {
 
     #[test]
     fn what_cannot_be_decoded_is_shown_as_it_is() {
-        assert_eq!(Contents::Offsets.describe(Some(b"k"), Some(b"v")), "key \"k\"  value \"v\"");
-        assert_eq!(Contents::Metadata.describe(None, Some(b"\x01")), "key null  value \"\\u{1}\"");
+        assert_eq!(
+            Contents::Offsets.describe(Some(b"k"), Some(b"v")),
+            "key \"k\"  value \"v\""
+        );
+        assert_eq!(
+            Contents::Metadata.describe(None, Some(b"\x01")),
+            "key null  value \"\\u{1}\""
+        );
         assert_eq!(describe_control(None, None), "key null  value null");
     }
 }

@@ -4,8 +4,8 @@ use klamm_log::disk::File;
 use klamm_log::dump::{BatchEntry, Batches, Headers, ScanError};
 use klamm_operations::time::format_time;
 use klamm_records::{
-    AnyBatch, BatchHeader, Compression, DecompressLimits, NO_PRODUCER_ID, NO_SEQUENCE, Record, Records,
-    TimestampType,
+    AnyBatch, BatchHeader, Compression, DecompressLimits, NO_PRODUCER_ID, NO_SEQUENCE, Record,
+    Records, TimestampType,
 };
 
 use crate::failure::Failure;
@@ -84,7 +84,11 @@ fn dump_batches(
 fn dump_entry(report: &mut Report, entry: &BatchEntry, expected: &mut i64) -> Result<(), Failure> {
     report.line(format!("  {}", describe_entry(entry)))?;
     if entry.base_offset < *expected {
-        report.problem(format!("offset {} comes after offset {}", entry.base_offset, *expected - 1))?;
+        report.problem(format!(
+            "offset {} comes after offset {}",
+            entry.base_offset,
+            *expected - 1
+        ))?;
     }
     *expected = entry.next_offset();
     Ok(())
@@ -106,7 +110,11 @@ fn describe_entry(entry: &BatchEntry) -> String {
 }
 
 fn offsets(first: i64, last: i64) -> String {
-    if first == last { format!("offset {first}") } else { format!("offsets {first}-{last}") }
+    if first == last {
+        format!("offset {first}")
+    } else {
+        format!("offsets {first}-{last}")
+    }
 }
 
 /// What a line says of a header beyond its place; what is usual is not mentioned.
@@ -130,12 +138,18 @@ fn describe_header(header: &BatchHeader) -> String {
         ),
     };
     let flags = [
-        (attributes.timestamp_type() == TimestampType::LogAppendTime, "  log append time"),
+        (
+            attributes.timestamp_type() == TimestampType::LogAppendTime,
+            "  log append time",
+        ),
         (attributes.is_transactional(), "  transactional"),
         (attributes.is_control(), "  control"),
         (attributes.has_delete_horizon(), "  delete horizon"),
     ];
-    let flags: String = flags.into_iter().filter_map(|(set, name)| set.then_some(name)).collect();
+    let flags: String = flags
+        .into_iter()
+        .filter_map(|(set, name)| set.then_some(name))
+        .collect();
     format!(
         "  {} records  leader epoch {}{codec}{producer}{flags}",
         header.count, header.partition_leader_epoch
@@ -143,8 +157,15 @@ fn describe_header(header: &BatchHeader) -> String {
 }
 
 /// Reads all records, printing them where asked to.
-fn dump_records(report: &mut Report, entry: &BatchEntry, bytes: &[u8], depth: Depth) -> Result<(), Failure> {
-    let is_control = entry.header.is_some_and(|header| header.attributes.is_control());
+fn dump_records(
+    report: &mut Report,
+    entry: &BatchEntry,
+    bytes: &[u8],
+    depth: Depth,
+) -> Result<(), Failure> {
+    let is_control = entry
+        .header
+        .is_some_and(|header| header.attributes.is_control());
     let mut records = match checked_records(bytes) {
         Ok(records) => records,
         Err(problem) => return report.problem(problem),
@@ -165,7 +186,9 @@ fn dump_records(report: &mut Report, entry: &BatchEntry, bytes: &[u8], depth: De
 fn checked_records(bytes: &[u8]) -> Result<Records<'_>, String> {
     let batch = AnyBatch::parse(bytes).map_err(|error| error.to_string())?;
     batch.check_crc().map_err(|error| error.to_string())?;
-    batch.records(DecompressLimits::default()).map_err(|error| error.to_string())
+    batch
+        .records(DecompressLimits::default())
+        .map_err(|error| error.to_string())
 }
 
 fn describe_record(record: &Record<'_>, is_control: bool, contents: Contents) -> String {
@@ -177,6 +200,14 @@ fn describe_record(record: &Record<'_>, is_control: bool, contents: Contents) ->
         .headers
         .map(|header| format!("{}={}", printable(&header.key_str()), plain(header.value)))
         .collect();
-    let headers = if headers.is_empty() { String::new() } else { format!("  headers {}", headers.join(",")) };
-    format!("    {}  {}  {body}{headers}", record.offset, format_time(record.timestamp))
+    let headers = if headers.is_empty() {
+        String::new()
+    } else {
+        format!("  headers {}", headers.join(","))
+    };
+    format!(
+        "    {}  {}  {body}{headers}",
+        record.offset,
+        format_time(record.timestamp)
+    )
 }

@@ -18,7 +18,9 @@ const SIZE_MAX: u64 = 1024 * 1024 * 1024;
 pub(crate) fn dump(report: &mut Report, path: &Path) -> Result<(), Failure> {
     let bytes = read_file(&RealDisk, path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
     match read_snapshot(&bytes) {
-        Ok(producers) => producers.iter().try_for_each(|producer| report.line(describe(producer))),
+        Ok(producers) => producers
+            .iter()
+            .try_for_each(|producer| report.line(describe(producer))),
         Err(problem) => report.problem(problem),
     }
 }

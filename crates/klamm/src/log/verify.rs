@@ -10,7 +10,9 @@ use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
 use klamm_config::RemoteConfig;
 use klamm_config::load::{Options, load};
 use klamm_log::disk::{Disk, RealDisk};
-use klamm_log::remote::{RemoteStore, SegmentReader, StoreError, parse_segment_folder, partition_folder};
+use klamm_log::remote::{
+    RemoteStore, SegmentReader, StoreError, parse_segment_folder, partition_folder,
+};
 use klamm_metadata::TopicIdPartition;
 use klamm_replica::tier::{Catalog, RemoteLog};
 
@@ -78,16 +80,24 @@ impl Verify {
     }
 
     async fn verify_remote(&self, report: &mut Report) -> Result<(), Failure> {
-        let options = Options { file: self.config.clone(), set: self.set.clone(), ..Options::default() };
+        let options = Options {
+            file: self.config.clone(),
+            set: self.set.clone(),
+            ..Options::default()
+        };
         let config = RemoteConfig::new(&load(&options).map_err(all_problems)?.layers);
-        let store = klamm_remote::open(&config).context(|| "--config and --set name no store".to_owned())?;
+        let store = klamm_remote::open(&config)
+            .context(|| "--config and --set name no store".to_owned())?;
         let admin = self.connection.admin()?;
         let mut partitions = BTreeMap::new();
         for topic in self.topics(&admin).await? {
             for partition in topic.partitions.iter().map(|it| it.index) {
                 partitions.insert(
                     TopicPartition::new(&topic.name, partition),
-                    TopicIdPartition { topic_id: topic.id, partition },
+                    TopicIdPartition {
+                        topic_id: topic.id,
+                        partition,
+                    },
                 );
             }
         }
@@ -96,9 +106,16 @@ impl Verify {
         let catalog = read_catalog(&self.connection).await?;
         let starts = offsets(&admin, &partitions, OffsetSpec::Earliest).await?;
         let cluster_id = admin.describe_cluster(false).await?.cluster_id;
-        let remote = Remote { store, cluster_id, catalog, connection: &self.connection };
+        let remote = Remote {
+            store,
+            cluster_id,
+            catalog,
+            connection: &self.connection,
+        };
         for (name, id) in &partitions {
-            let Some((start, local_start)) = starts.get(name).zip(local_starts.get(name)) else { continue };
+            let Some((start, local_start)) = starts.get(name).zip(local_starts.get(name)) else {
+                continue;
+            };
             if remote.catalog.home(*id).is_some() {
                 remote.verify(report, name, *id).await?;
             } else if !self.names.is_empty() {
@@ -118,7 +135,9 @@ impl Verify {
         if self.names.is_empty() {
             return Ok(admin.list_topics(false).await?);
         }
-        let described = admin.describe_topics(&topics_matching(admin, &self.names).await?).await?;
+        let described = admin
+            .describe_topics(&topics_matching(admin, &self.names).await?)
+            .await?;
         let (found, missing) = sort_out(described, |name| format!("topic {name}"));
         missing.map(|()| found.into_iter().map(|(_, topic)| topic).collect())
     }
@@ -126,8 +145,13 @@ impl Verify {
 
 /// Returns how many partitions there are in and below a folder.
 fn verify_below(report: &mut Report, folder: &Path) -> Result<usize, Failure> {
-    let entries = RealDisk.list(folder).map_err(|error| unreadable(folder, &error))?;
-    if entries.iter().any(|entry| klamm_log::parse_file_name(&entry.name).is_some()) {
+    let entries = RealDisk
+        .list(folder)
+        .map_err(|error| unreadable(folder, &error))?;
+    if entries
+        .iter()
+        .any(|entry| klamm_log::parse_file_name(&entry.name).is_some())
+    {
         report.file(folder)?;
         return verify_folder(report, folder).map(|()| 1);
     }
@@ -145,14 +169,26 @@ async fn offsets(
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let mut asked = BTreeMap::new();
     asked.extend(partitions.keys().map(|name| (name.clone(), spec)));
-    let listed = admin.list_offsets(&asked, IsolationLevel::ReadUncommitted).await?;
+    let listed = admin
+        .list_offsets(&asked, IsolationLevel::ReadUncommitted)
+        .await?;
     let (found, missing) = sort_out(listed, |name| format!("partition {name}"));
-    missing.map(|()| found.into_iter().map(|(name, at)| (name, at.offset.unwrap_or(0))).collect())
+    missing.map(|()| {
+        found
+            .into_iter()
+            .map(|(name, at)| (name, at.offset.unwrap_or(0)))
+            .collect()
+    })
 }
 
 fn covered_to(log: &RemoteLog, start: i64) -> i64 {
-    log.copied_beyond(start)
-        .fold(start, |end, next| if next.offsets.start <= end { next.offsets.end } else { end })
+    log.copied_beyond(start).fold(start, |end, next| {
+        if next.offsets.start <= end {
+            next.offsets.end
+        } else {
+            end
+        }
+    })
 }
 
 struct Remote<'a> {
@@ -170,7 +206,11 @@ impl Remote<'_> {
         id: TopicIdPartition,
     ) -> Result<(), Failure> {
         let folder = partition_folder(&self.cluster_id, &name.topic, id.partition, id.topic_id);
-        let mut unlisted = self.store.folders(&folder).await.context(|| name.to_string())?;
+        let mut unlisted = self
+            .store
+            .folders(&folder)
+            .await
+            .context(|| name.to_string())?;
         let (mut count, mut bytes, mut faults) = (0, 0, BTreeMap::new());
         for segment in self.catalog.log(id).copied_beyond(0) {
             let objects = segment_objects(&self.cluster_id, &name.topic, id, segment);
@@ -180,18 +220,25 @@ impl Remote<'_> {
                 Err(fault) => _ = faults.insert(segment.id, fault),
             }
         }
-        report.line(format!("{name}: {count} sound remote segments, {}", shown_bytes(bytes)))?;
+        report.line(format!(
+            "{name}: {count} sound remote segments, {}",
+            shown_bytes(bytes)
+        ))?;
         keep_unlisted(&mut unlisted, self.catalog.log(id));
         if !faults.is_empty() || !unlisted.is_empty() {
             // The cluster has copied and removed segments meanwhile.
             let now = read_catalog(self.connection).await?;
-            for fault in now.log(id).copied_beyond(0).filter_map(|segment| faults.get(&segment.id)) {
+            for fault in now
+                .log(id)
+                .copied_beyond(0)
+                .filter_map(|segment| faults.get(&segment.id))
+            {
                 report.problem(fault.to_string())?;
             }
             keep_unlisted(&mut unlisted, now.log(id));
-            unlisted
-                .iter()
-                .try_for_each(|it| report.line(format!("  not listed by the cluster: {it:?} in {folder}")))?;
+            unlisted.iter().try_for_each(|it| {
+                report.line(format!("  not listed by the cluster: {it:?} in {folder}"))
+            })?;
         }
         report.output.flush()
     }

@@ -39,9 +39,13 @@ impl Check {
             None => old.check(None),
             Some(side) => {
                 let new = side.inventory().await?;
-                obstacles = Plan::make(side.cluster(), &old.definitions_for(&new), &Options::default())
-                    .await?
-                    .obstacles;
+                obstacles = Plan::make(
+                    side.cluster(),
+                    &old.definitions_for(&new),
+                    &Options::default(),
+                )
+                .await?
+                .obstacles;
                 old.check(Some(&new))
             }
         };
@@ -49,7 +53,8 @@ impl Check {
         if self.json {
             let mut answer = doctor::as_json(&report);
             (answer["software"], answer["way"]) = (json!(old.software), json!(way));
-            (answer["users_without_password"], answer["obstacles"]) = (json!(old.users), json!(obstacles));
+            (answer["users_without_password"], answer["obstacles"]) =
+                (json!(old.users), json!(obstacles));
             output.json(&answer)?;
         } else {
             output.line(format!("{}\n", summary(&old)))?;
@@ -80,17 +85,28 @@ fn advice(way: Way) -> (&'static str, &'static str) {
 
 pub(super) fn summary(old: &Inventory) -> String {
     let (topics, definitions): (Vec<_>, _) = (old.moved_topics().collect(), &old.definitions);
-    let bytes = topics.iter().filter_map(|topic| old.sizes.get(&*topic.name)).sum();
+    let bytes = topics
+        .iter()
+        .filter_map(|topic| old.sizes.get(&*topic.name))
+        .sum();
     let counts = [
         (Some(topics.len()), "topic"),
-        (Some(topics.iter().map(|topic| topic.partitions.len()).sum()), "partition"),
+        (
+            Some(topics.iter().map(|topic| topic.partitions.len()).sum()),
+            "partition",
+        ),
         (Some(old.groups.len()), "group"),
         (definitions.acls.as_ref().map(|it| it.len()), "ACL"),
         (definitions.quotas.as_ref().map(Vec::len), "quota"),
-        (definitions.schemas.as_ref().map(|it| it.subjects.len()), "subject"),
+        (
+            definitions.schemas.as_ref().map(|it| it.subjects.len()),
+            "subject",
+        ),
     ];
-    let counts: Vec<_> =
-        counts.into_iter().filter_map(|(count, noun)| Some(counted(count? as u64, noun))).collect();
+    let counts: Vec<_> = counts
+        .into_iter()
+        .filter_map(|(count, noun)| Some(counted(count? as u64, noun)))
+        .collect();
     format!(
         "{}, {}: {} in {}",
         old.software,
@@ -101,11 +117,18 @@ pub(super) fn summary(old: &Inventory) -> String {
 }
 
 pub(super) fn refuse_if_forbidden(report: &Report, obstacles: &[String]) -> Result<(), Failure> {
-    let critical = report.findings.iter().filter(|it| it.severity == Severity::Critical).map(|it| &it.what);
+    let critical = report
+        .findings
+        .iter()
+        .filter(|it| it.severity == Severity::Critical)
+        .map(|it| &it.what);
     let reasons: Vec<_> = critical.chain(obstacles).collect();
     if reasons.is_empty() {
         Ok(())
     } else {
-        Err(Failure::new(format!("the cluster cannot be moved as it is:{}", listed(reasons))))
+        Err(Failure::new(format!(
+            "the cluster cannot be moved as it is:{}",
+            listed(reasons)
+        )))
     }
 }

@@ -50,13 +50,17 @@ impl Migrate {
             output.line("  nothing")?;
         }
         if !self.execute {
-            return output
-                .line("Nothing was changed; add --execute to copy. That only reads the old cluster.");
+            return output.line(
+                "Nothing was changed; add --execute to copy. That only reads the old cluster.",
+            );
         }
         output.flush()?;
         if !plan.irreversible.is_empty() {
             self.consent.confirm(|| {
-                format!("In the new cluster, this cannot be taken back:{}", listed(&plan.irreversible))
+                format!(
+                    "In the new cluster, this cannot be taken back:{}",
+                    listed(&plan.irreversible)
+                )
             })?;
         }
         let continues = !both.mirror.roles().await?.is_empty();
@@ -75,7 +79,12 @@ impl Migrate {
     }
 
     /// Shows the progress until the move is finished, or with `--once` until it has caught up.
-    async fn watch(&self, both: &Move, continues: bool, output: &mut Output) -> Result<(), Failure> {
+    async fn watch(
+        &self,
+        both: &Move,
+        continues: bool,
+        output: &mut Output,
+    ) -> Result<(), Failure> {
         let (mut line, mut was_close) = (ProgressLine::new(true), false);
         // An earlier run may have left copies that have missed deletions since. That shows once they have caught up.
         let mut may_be_stale = continues;
@@ -87,19 +96,28 @@ impl Migrate {
                 return output.line("The move is finished, so copying has ended.");
             }
             let report = both.mirror.report().await;
-            let problems =
-                report.as_ref().map_or_else(|error| vec![error.to_string()], |it| problems(both, it));
+            let problems = report
+                .as_ref()
+                .map_or_else(|error| vec![error.to_string()], |it| problems(both, it));
             if problems.is_empty() {
                 (well_at, told) = (Instant::now(), Vec::new());
             } else if self.once && well_at.elapsed() > GIVING_UP {
-                return Err(Failure::new(format!("the copies do not catch up:{}", listed(problems))));
+                return Err(Failure::new(format!(
+                    "the copies do not catch up:{}",
+                    listed(problems)
+                )));
             } else if well_at.elapsed() > PROBLEM_PATIENCE && problems != told {
                 line.clear();
                 problems.iter().for_each(|problem| note(problem));
                 told.clone_from(&problems);
             }
             let Ok(report) = report else { continue };
-            let left: i64 = report.status.topics.iter().filter_map(|topic| topic.lag_records).sum();
+            let left: i64 = report
+                .status
+                .topics
+                .iter()
+                .filter_map(|topic| topic.lag_records)
+                .sum();
             line.show(|| {
                 format!(
                     "copying {}: {left} offsets are left",
@@ -159,6 +177,12 @@ fn problems(both: &Move, report: &Report) -> Vec<String> {
 
 fn is_close(report: &Report) -> bool {
     let topics = &report.status.topics;
-    topics.iter().all(|it| it.lag_records == Some(0) || it.lag_ms.is_some_and(|ms| ms < CLOSE_MS))
-        && report.status.groups.iter().all(|group| group.state != "not copied yet")
+    topics
+        .iter()
+        .all(|it| it.lag_records == Some(0) || it.lag_ms.is_some_and(|ms| ms < CLOSE_MS))
+        && report
+            .status
+            .groups
+            .iter()
+            .all(|group| group.state != "not copied yet")
 }

@@ -24,8 +24,7 @@ use crate::progress_line::ProgressLine;
 use crate::question::{Consent, listed};
 use crate::units::shown_bytes;
 
-const GIVING_UP_ADVICE: &str =
-    "run the command again to continue; `klamm migrate cancel` lets the old cluster take writes again";
+const GIVING_UP_ADVICE: &str = "run the command again to continue; `klamm migrate cancel` lets the old cluster take writes again";
 
 /// How often definitions are read again, because a broker may show a change a moment late.
 const LOOKS: u32 = 4;
@@ -81,20 +80,32 @@ impl Finish {
         let roles = both.mirror.roles().await?;
         if is_finished(&both).await? {
             // The new cluster is in use, and what it lacks may have been deleted there on purpose.
-            self.compare.compare(&both, false, Vec::new(), output).await?;
-        } else if roles.iter().any(|role| !matches!(role, MirrorRole::Copy | MirrorRole::Truncating)) {
+            self.compare
+                .compare(&both, false, Vec::new(), output)
+                .await?;
+        } else if roles
+            .iter()
+            .any(|role| !matches!(role, MirrorRole::Copy | MirrorRole::Truncating))
+        {
             // An earlier run was interrupted after its comparison, and there is no way back any more.
             self.promote(&both).await?;
-            self.compare.compare(&both, true, Vec::new(), output).await?;
+            self.compare
+                .compare(&both, true, Vec::new(), output)
+                .await?;
         } else {
             if roles.is_empty() && old.moved_topics().next().is_some() {
-                return Err(Failure::new("nothing is copied yet; run `klamm migrate --execute` first"));
+                return Err(Failure::new(
+                    "nothing is copied yet; run `klamm migrate --execute` first",
+                ));
             }
             both.refuse_outdated_copies().await?;
             self.ask(&old, &new)?;
             both.copy_definitions(false, &[]).await?;
             let problems = self.seal(&both).await.map_err(|error| gave_up(&error))?;
-            self.compare.compare(&both, true, problems, output).await.map_err(|failure| gave_up(&failure))?;
+            self.compare
+                .compare(&both, true, problems, output)
+                .await
+                .map_err(|failure| gave_up(&failure))?;
             output.flush()?;
             self.promote(&both).await?;
         }
@@ -141,9 +152,18 @@ impl Finish {
     }
 
     async fn promote(&self, both: &Move) -> Result<(), Failure> {
-        let promotion = Promotion { force: false, reverse: false, timeout: self.timeout() };
-        let mut problems =
-            both.mirror.promote(promotion).await.map_err(|error| gave_up(&error))?.status.problems;
+        let promotion = Promotion {
+            force: false,
+            reverse: false,
+            timeout: self.timeout(),
+        };
+        let mut problems = both
+            .mirror
+            .promote(promotion)
+            .await
+            .map_err(|error| gave_up(&error))?
+            .status
+            .problems;
         // Such a group has read on in the new cluster, and the comparison has named it.
         problems.retain(|problem| !problem.contains(AHEAD));
         match problems.is_empty() {
@@ -166,7 +186,8 @@ fn gave_up(reason: &dyn std::fmt::Display) -> Failure {
 
 impl Compare {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        self.compare(&self.clusters.both(None)?, false, Vec::new(), output).await
+        self.compare(&self.clusters.both(None)?, false, Vec::new(), output)
+            .await
     }
 
     async fn compare(
@@ -177,7 +198,8 @@ impl Compare {
         output: &mut Output,
     ) -> Result<(), Failure> {
         let mut line = ProgressLine::new(true);
-        let mut progress = |done, total| line.show(|| format!("compared {done} of {total} partitions"));
+        let mut progress =
+            |done, total| line.show(|| format!("compared {done} of {total} partitions"));
         let records = both.mirror.compare(self.last, &mut progress).await?;
         line.clear();
         if is_switching {
@@ -199,12 +221,19 @@ impl Compare {
                 .iter()
                 .map(|name| format!("topic {name} cannot be compared: its ACLs deny this user")),
         );
-        differences.extend(plan.changes.iter().map(|change| format!("the new cluster lacks `{change}`")));
+        differences.extend(
+            plan.changes
+                .iter()
+                .map(|change| format!("the new cluster lacks `{change}`")),
+        );
         // A right that was revoked in the old cluster during the move is among these.
-        let own = plan
-            .spared
-            .iter()
-            .filter_map(|it| if let Change::DeleteAcl(acl) = it { Some(acl.to_string()) } else { None });
+        let own = plan.spared.iter().filter_map(|it| {
+            if let Change::DeleteAcl(acl) = it {
+                Some(acl.to_string())
+            } else {
+                None
+            }
+        });
         let own: Vec<_> = own.collect();
         if self.json {
             output.json(&json!({
@@ -236,9 +265,21 @@ impl Compare {
                 counted(records.partitions, "partition"),
                 counted(records.topics, "topic"),
                 counted(records.groups, "group"),
-                counted(definitions.acls.as_ref().map_or(0, |it| it.len() as u64), "ACL"),
-                counted(definitions.quotas.as_ref().map_or(0, |it| it.len() as u64), "quota"),
-                counted(definitions.schemas.as_ref().map_or(0, |it| it.subjects.len() as u64), "subject"),
+                counted(
+                    definitions.acls.as_ref().map_or(0, |it| it.len() as u64),
+                    "ACL"
+                ),
+                counted(
+                    definitions.quotas.as_ref().map_or(0, |it| it.len() as u64),
+                    "quota"
+                ),
+                counted(
+                    definitions
+                        .schemas
+                        .as_ref()
+                        .map_or(0, |it| it.subjects.len() as u64),
+                    "subject"
+                ),
             ))?;
             if records.cleaned_batches > 0 {
                 output.line(format!(
@@ -247,13 +288,19 @@ impl Compare {
                 ))?;
             }
             for (heading, items) in [
-                ("Groups that have read on in the new cluster", &records.advanced_groups),
+                (
+                    "Groups that have read on in the new cluster",
+                    &records.advanced_groups,
+                ),
                 ("Groups that only the new cluster has", &records.own_groups),
                 ("ACLs that only the new cluster has", &own),
                 ("Differences", &differences),
             ] {
                 if !items.is_empty() {
-                    output.line(format!("{heading}:{}", listed(items.iter().map(|it| printable(it)))))?;
+                    output.line(format!(
+                        "{heading}:{}",
+                        listed(items.iter().map(|it| printable(it)))
+                    ))?;
                 }
             }
             if differences.is_empty() {
@@ -262,7 +309,10 @@ impl Compare {
         }
         match differences.len() as u64 {
             0 => Ok(()),
-            count => Err(Failure::new(format!("the comparison found {}", counted(count, "difference")))),
+            count => Err(Failure::new(format!(
+                "the comparison found {}",
+                counted(count, "difference")
+            ))),
         }
     }
 }
@@ -275,5 +325,8 @@ pub(super) async fn cancel(clusters: &Clusters, output: &mut Output) -> Result<(
         ));
     }
     let lifted = both.mirror.cancel_promotion().await?;
-    output.line(format!("Lifted the fence of {} in the old cluster.", counted(lifted.len() as u64, "topic")))
+    output.line(format!(
+        "Lifted the fence of {} in the old cluster.",
+        counted(lifted.len() as u64, "topic")
+    ))
 }

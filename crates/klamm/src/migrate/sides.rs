@@ -79,23 +79,43 @@ pub(super) struct Move {
 impl Clusters {
     /// Neither cluster has a default address: the one on this machine could be either.
     pub(super) fn old(&self) -> Result<Side, Failure> {
-        let servers =
-            self.from.as_ref().ok_or_else(|| Failure::usage("name the old cluster with --from HOST:PORT"))?;
-        Side::open(OLD, servers, &self.from_config, &self.from_registry, &self.from_registry_config)
+        let servers = self
+            .from
+            .as_ref()
+            .ok_or_else(|| Failure::usage("name the old cluster with --from HOST:PORT"))?;
+        Side::open(
+            OLD,
+            servers,
+            &self.from_config,
+            &self.from_registry,
+            &self.from_registry_config,
+        )
     }
 
     pub(super) fn new_if_named(&self) -> Result<Option<Side>, Failure> {
-        let Some(servers) = &self.to else { return Ok(None) };
+        let Some(servers) = &self.to else {
+            return Ok(None);
+        };
         if self.from_registry.is_some() && self.to_registry.is_none() {
-            return Err(Failure::usage("name the registry that gets the schemas with --to-registry"));
+            return Err(Failure::usage(
+                "name the registry that gets the schemas with --to-registry",
+            ));
         }
-        Side::open(NEW, servers, &self.to_config, &self.to_registry, &self.to_registry_config).map(Some)
+        Side::open(
+            NEW,
+            servers,
+            &self.to_config,
+            &self.to_registry,
+            &self.to_registry_config,
+        )
+        .map(Some)
     }
 
     pub(super) fn both(&self, throttle: Option<i64>) -> Result<Move, Failure> {
         let old = self.old()?;
-        let new =
-            self.new_if_named()?.ok_or_else(|| Failure::usage("name the new cluster with --to HOST:PORT"))?;
+        let new = self
+            .new_if_named()?
+            .ok_or_else(|| Failure::usage("name the new cluster with --to HOST:PORT"))?;
         let schemas = old.registry.is_some().then_some(SCHEMAS_TOPIC);
         let flow = Flow {
             source: OLD.to_owned(),
@@ -107,9 +127,16 @@ impl Clusters {
             topic_configs: all_but("config.properties", [r".*\.throttled\.replicas"])?,
             bandwidth: Bandwidth::new(throttle.map_or(0, i64::unsigned_abs)),
             // A mirror narrows the ACLs, so they are copied with the definitions.
-            settings: Settings { acls_interval: None, ..Settings::default() },
+            settings: Settings {
+                acls_interval: None,
+                ..Settings::default()
+            },
         };
-        Ok(Move { old, new, mirror: Mirror::new(flow, &Environment::default()) })
+        Ok(Move {
+            old,
+            new,
+            mirror: Mirror::new(flow, &Environment::default()),
+        })
     }
 }
 
@@ -119,7 +146,11 @@ fn all_but<'p>(
     patterns: impl IntoIterator<Item = &'p str>,
 ) -> Result<Filter, Failure> {
     let patterns: Result<_, _> = patterns.into_iter().map(Pattern::new).collect();
-    Ok(Filter::new(setting, None, patterns.context(|| format!("the filter of {setting}"))?))
+    Ok(Filter::new(
+        setting,
+        None,
+        patterns.context(|| format!("the filter of {setting}"))?,
+    ))
 }
 
 impl From<klamm_exact::Error> for Failure {
@@ -139,21 +170,36 @@ impl Side {
         let connection =
             Connection::patient(Some(servers.to_owned()), config.clone(), Vec::new()).impatient();
         let registry = RegistryAddress::named(registry.clone(), registry_config.clone())?;
-        Ok(Self { alias, servers: servers.to_owned(), admin: connection.admin()?, connection, registry })
+        Ok(Self {
+            alias,
+            servers: servers.to_owned(),
+            admin: connection.admin()?,
+            connection,
+            registry,
+        })
     }
 
     fn client_config(&self) -> Result<AdminConfig, Failure> {
         let settings = self.connection.admin_settings()?;
-        AdminConfig::from_properties(settings.iter().map(|(name, value)| (name.as_str(), value.as_str())))
-            .context(|| format!("the {} cluster", self.alias))
+        AdminConfig::from_properties(
+            settings
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+        )
+        .context(|| format!("the {} cluster", self.alias))
     }
 
     pub(super) fn cluster(&self) -> Cluster<'_> {
-        Cluster { admin: &self.admin, registry: self.registry.as_ref() }
+        Cluster {
+            admin: &self.admin,
+            registry: self.registry.as_ref(),
+        }
     }
 
     pub(super) async fn inventory(&self) -> Result<Inventory, Failure> {
-        Inventory::take(self.cluster()).await.context(|| format!("the {} cluster", self.alias))
+        Inventory::take(self.cluster())
+            .await
+            .context(|| format!("the {} cluster", self.alias))
     }
 }
 
@@ -183,15 +229,16 @@ impl Move {
         let outdated = self.mirror.outdated_copies().await?;
         match outdated.is_empty() {
             true => Ok(()),
-            false => Err(Failure::new(format!(
-                "these topics were deleted in the old cluster after they were copied. Delete their copies in the new \
+            false => {
+                Err(Failure::new(format!(
+                    "these topics were deleted in the old cluster after they were copied. Delete their copies in the new \
                  cluster, and run the command again; a topic that was created again is then copied:{}",
-                listed(
-                    outdated
-                        .iter()
-                        .map(|name| format!("klamm topic delete -b {} -- {name}", self.new.servers))
-                )
-            ))),
+                    listed(outdated.iter().map(|name| format!(
+                        "klamm topic delete -b {} -- {name}",
+                        self.new.servers
+                    )))
+                )))
+            }
         }
     }
 
@@ -220,7 +267,11 @@ impl Move {
 
     /// Gives the new cluster the definitions that the old one has now. Each change that is not among those
     /// that the user was `shown` is named on standard error.
-    pub(super) async fn copy_definitions(&self, with_quotas: bool, shown: &[Change]) -> Result<(), Failure> {
+    pub(super) async fn copy_definitions(
+        &self,
+        with_quotas: bool,
+        shown: &[Change],
+    ) -> Result<(), Failure> {
         let (old, new) = self.inventories().await?;
         let plan = self.plan(&old, &new, with_quotas).await?;
         let shown: BTreeSet<String> = shown.iter().map(ToString::to_string).collect();

@@ -34,12 +34,20 @@ impl Drill {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let mut reports = Vec::new();
         for mut watched in Watched::all(&self.file)? {
-            let Some(mut report) = watched.report().await else { continue };
+            let Some(mut report) = watched.report().await else {
+                continue;
+            };
             if report.status.is_exact {
-                report.status.problems.extend(watched.exact.rehearse().await?);
+                report
+                    .status
+                    .problems
+                    .extend(watched.exact.rehearse().await?);
             }
             if !self.json {
-                output.line(format!("{}: if the source failed now", printable(&report.status.flow)))?;
+                output.line(format!(
+                    "{}: if the source failed now",
+                    printable(&report.status.flow)
+                ))?;
                 output.line(losses::render(&report, Tense::Conditional))?;
             }
             reports.push(report);
@@ -47,15 +55,19 @@ impl Drill {
         if self.json {
             output.json(&reports.iter().map(losses::to_json).collect())?;
         }
-        let problems: usize = reports.iter().map(|report| report.status.problems.len()).sum();
+        let problems: usize = reports
+            .iter()
+            .map(|report| report.status.problems.len())
+            .sum();
         let lost: Option<u64> = reports.iter().map(losses::lost).sum();
         match self.max_lost {
-            _ if problems > 0 => {
-                Err(Failure::new(format!("the drill found {}", counted(problems as u64, "problem"))))
-            }
-            Some(max) if lost.is_none_or(|lost| lost > max) => {
-                Err(Failure::new(format!("more than --max-lost {max} could be lost")))
-            }
+            _ if problems > 0 => Err(Failure::new(format!(
+                "the drill found {}",
+                counted(problems as u64, "problem")
+            ))),
+            Some(max) if lost.is_none_or(|lost| lost > max) => Err(Failure::new(format!(
+                "more than --max-lost {max} could be lost"
+            ))),
             _ => Ok(()),
         }
     }

@@ -15,7 +15,9 @@ impl FileOptions {
     pub(super) fn exact_mirrors(&self) -> Result<Vec<Arc<Mirror>>, Failure> {
         let mut mirrors = Mirror::of_file(&self.read()?, &Environment::default())
             .context(|| self.config.display().to_string())?;
-        mirrors.retain(|mirror| self.clusters.is_empty() || self.clusters.contains(&mirror.flow().target));
+        mirrors.retain(|mirror| {
+            self.clusters.is_empty() || self.clusters.contains(&mirror.flow().target)
+        });
         if mirrors.is_empty() {
             // Its error names the missing line.
             self.flows()?;
@@ -32,10 +34,21 @@ pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<()
         Some(address) => Some(Arc::new(Node::metrics_only(&read, address).await?)),
         None => None,
     };
-    let names = mirrors
-        .iter()
-        .map(|it| format!("{}{}", it.flow(), if it.is_enabled() { "" } else { " for reversed topics" }));
-    let metrics = node.as_ref().and_then(|node| node.url()).map(|url| format!("; metrics at {url}/metrics"));
+    let names = mirrors.iter().map(|it| {
+        format!(
+            "{}{}",
+            it.flow(),
+            if it.is_enabled() {
+                ""
+            } else {
+                " for reversed topics"
+            }
+        )
+    });
+    let metrics = node
+        .as_ref()
+        .and_then(|node| node.url())
+        .map(|url| format!("; metrics at {url}/metrics"));
     note(&format!(
         "the exact mirror runs: {}{}",
         names.collect::<Vec<_>>().join(", "),

@@ -84,9 +84,12 @@ struct FileOptions {
 impl Mirror {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         klamm_node::process::raise_open_files_limit();
-        let runtime = tokio::runtime::Runtime::new().context(|| "cannot start the threads".to_owned())?;
+        let runtime =
+            tokio::runtime::Runtime::new().context(|| "cannot start the threads".to_owned())?;
         let mut output = Output::stdout();
-        runtime.block_on(self.dispatch(&mut output)).and(output.flush())
+        runtime
+            .block_on(self.dispatch(&mut output))
+            .and(output.flush())
     }
 
     async fn dispatch(&self, output: &mut Output) -> Result<(), Failure> {
@@ -104,7 +107,10 @@ impl Mirror {
     async fn serve(&self) -> Result<(), Failure> {
         let file = self.file.read()?;
         for name in file.ignored_settings() {
-            note(&format!("setting {name} has no effect; {}", file.advice_on(name)));
+            note(&format!(
+                "setting {name} has no effect; {}",
+                file.advice_on(name)
+            ));
         }
         let flows = self.file.select(&file)?;
         let node = Node::start(&file, &self.file.clusters, self.listen.as_deref()).await?;
@@ -123,15 +129,27 @@ async fn announce(node: &Node, flows: &[Flow]) {
     let (began, mut is_noted) = (Instant::now(), false);
     while !node.waiting().is_empty() {
         if began.elapsed() > SLOW_START && !std::mem::replace(&mut is_noted, true) {
-            note(&format!("still waiting for the target cluster of {}", node.waiting().join(", ")));
+            note(&format!(
+                "still waiting for the target cluster of {}",
+                node.waiting().join(", ")
+            ));
         }
         tokio::time::sleep(READY_INTERVAL).await;
     }
     let names: Vec<_> = flows.iter().map(Flow::to_string).collect();
-    let work =
-        if names.is_empty() { "heartbeats only, no flow is enabled".to_owned() } else { names.join(", ") };
-    let metrics = node.url().map(|url| format!("; metrics at {url}/metrics")).unwrap_or_default();
-    note(&format!("the mirror is ready after {} ms: {work}{metrics}", began.elapsed().as_millis()));
+    let work = if names.is_empty() {
+        "heartbeats only, no flow is enabled".to_owned()
+    } else {
+        names.join(", ")
+    };
+    let metrics = node
+        .url()
+        .map(|url| format!("; metrics at {url}/metrics"))
+        .unwrap_or_default();
+    note(&format!(
+        "the mirror is ready after {} ms: {work}{metrics}",
+        began.elapsed().as_millis()
+    ));
     std::future::pending().await
 }
 
@@ -161,6 +179,7 @@ impl FileOptions {
     }
 
     fn select(&self, file: &MirrorFile) -> Result<Vec<Flow>, Failure> {
-        file.flows_into(&self.clusters).context(|| self.config.display().to_string())
+        file.flows_into(&self.clusters)
+            .context(|| self.config.display().to_string())
     }
 }

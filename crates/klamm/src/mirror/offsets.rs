@@ -45,18 +45,30 @@ impl Offsets {
         let mut rows = Vec::new();
         for (flow, checkpoints) in &flows {
             rows.extend(
-                self.chosen(checkpoints).flat_map(|group| checkpoints.of_group(group)).map(|it| (flow, it)),
+                self.chosen(checkpoints)
+                    .flat_map(|group| checkpoints.of_group(group))
+                    .map(|it| (flow, it)),
             );
         }
-        let missing = self.groups.iter().find(|group| !rows.iter().any(|(_, it)| it.group == **group));
+        let missing = self
+            .groups
+            .iter()
+            .find(|group| !rows.iter().any(|(_, it)| it.group == **group));
         if missing.is_some() || (rows.is_empty() && self.apply) {
-            let subject =
-                missing.map_or("no group has a".to_owned(), |group| format!("group {group} has no"));
-            return Err(Failure::new(format!("{subject} checkpoint; `klamm mirror status` says why")));
+            let subject = missing.map_or("no group has a".to_owned(), |group| {
+                format!("group {group} has no")
+            });
+            return Err(Failure::new(format!(
+                "{subject} checkpoint; `klamm mirror status` says why"
+            )));
         }
         self.print(&rows, output)?;
         output.flush()?;
-        if self.apply { self.commit(&flows).await } else { Ok(()) }
+        if self.apply {
+            self.commit(&flows).await
+        } else {
+            Ok(())
+        }
     }
 
     fn chosen<'a>(&self, checkpoints: &'a Checkpoints) -> impl Iterator<Item = &'a str> {
@@ -66,10 +78,30 @@ impl Offsets {
     }
 
     fn print(&self, rows: &[(&Flow, &Checkpoint)], output: &mut Output) -> Result<(), Failure> {
-        let mut table = Table::new(&["FLOW", "GROUP", "TOPIC", ">PARTITION", ">ON SOURCE", ">ON TARGET"]);
+        let mut table = Table::new(&[
+            "FLOW",
+            "GROUP",
+            "TOPIC",
+            ">PARTITION",
+            ">ON SOURCE",
+            ">ON TARGET",
+        ]);
         let mut list = Vec::new();
-        for (flow, Checkpoint { group, partition, offsets, .. }) in rows {
-            let (flow, topic, index) = (flow.to_string(), partition.topic.to_string(), partition.partition);
+        for (
+            flow,
+            Checkpoint {
+                group,
+                partition,
+                offsets,
+                ..
+            },
+        ) in rows
+        {
+            let (flow, topic, index) = (
+                flow.to_string(),
+                partition.topic.to_string(),
+                partition.partition,
+            );
             list.push(json!({
                 "flow": flow, "group": group, "topic": topic, "partition": index,
                 "source_offset": offsets.upstream, "target_offset": offsets.downstream,
@@ -83,7 +115,11 @@ impl Offsets {
                 offsets.downstream.to_string(),
             ]);
         }
-        if self.json { output.json(&list.into()) } else { output.bytes(table.render().as_bytes()) }
+        if self.json {
+            output.json(&list.into())
+        } else {
+            output.bytes(table.render().as_bytes())
+        }
     }
 
     /// A group that fails does not hold up the others.
@@ -99,7 +135,10 @@ impl Offsets {
                         format!("group {group} is already at these offsets or beyond on {target}")
                     }
                     Ok(GroupSync::Moved(count)) => {
-                        format!("committed {} of group {group} on {target}", counted(count as u64, "offset"))
+                        format!(
+                            "committed {} of group {group} on {target}",
+                            counted(count as u64, "offset")
+                        )
                     }
                     Ok(GroupSync::Active) => {
                         format!("group {group} has members on {target}; stop them first")
@@ -111,7 +150,10 @@ impl Offsets {
         if failures == 0 {
             Ok(())
         } else {
-            Err(Failure::new(format!("{} did not move", counted(failures, "group"))))
+            Err(Failure::new(format!(
+                "{} did not move",
+                counted(failures, "group")
+            )))
         }
     }
 }

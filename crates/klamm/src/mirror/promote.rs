@@ -70,7 +70,11 @@ impl Promote {
             }
             reports.push(losses::to_json(&report));
         }
-        if self.json { output.json(&reports.into()) } else { Ok(()) }
+        if self.json {
+            output.json(&reports.into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the flows with copies to promote. The way back has to be named, so that a repeated command
@@ -88,7 +92,10 @@ impl Promote {
         for mirror in mirrors {
             let roles = mirror.roles().await?;
             has_promoted |= !roles.is_empty();
-            if roles.iter().any(|role| role.is_mirrored() || self.reverse && *role == MirrorRole::Promoted) {
+            if roles
+                .iter()
+                .any(|role| role.is_mirrored() || self.reverse && *role == MirrorRole::Promoted)
+            {
                 chosen.push(mirror);
             }
         }
@@ -110,23 +117,40 @@ impl Promote {
             let loss = if self.force { " Records that are not copied yet are lost." } else { "" };
             format!("Cluster {source} stops taking writes, and cluster {target} takes them instead.{loss}")
         })?;
-        note(&format!("promoting {}; each step is tried for up to {seconds} s", mirror.flow()));
+        note(&format!(
+            "promoting {}; each step is tried for up to {seconds} s",
+            mirror.flow()
+        ));
         let timeout = Duration::from_secs(seconds.into());
-        let promoted = mirror.promote(Promotion { force: self.force, reverse: self.reverse, timeout }).await;
+        let promoted = mirror
+            .promote(Promotion {
+                force: self.force,
+                reverse: self.reverse,
+                timeout,
+            })
+            .await;
         let advice = match self.force {
             true => "run the command again to continue",
             false => {
                 "try again, or add --force to accept the loss that `klamm mirror drill` shows; --cancel lifts any fence"
             }
         };
-        promoted
-            .map_err(|error| Failure::new(format!("{} is not promoted: {error}\n{advice}", mirror.flow())))
+        promoted.map_err(|error| {
+            Failure::new(format!(
+                "{} is not promoted: {error}\n{advice}",
+                mirror.flow()
+            ))
+        })
     }
 
     fn render(&self, mirror: &Mirror, report: &Report) -> String {
-        let (source, target) = (printable(&mirror.flow().source), printable(&mirror.flow().target));
+        let (source, target) = (
+            printable(&mirror.flow().source),
+            printable(&mirror.flow().target),
+        );
         let topics = counted(report.status.topics.len() as u64, "topic");
-        let mut text = format!("Promoted {topics} in cluster {target}. Restart clients with its address.\n");
+        let mut text =
+            format!("Promoted {topics} in cluster {target}. Restart clients with its address.\n");
         text += &match report.is_source_fenced {
             true => format!("Cluster {source} is fenced.\n"),
             false => format!(
@@ -134,7 +158,9 @@ impl Promote {
             ),
         };
         if self.reverse {
-            text += &format!("A running `klamm mirror --exact` then copies from {target} to {source}.\n");
+            text += &format!(
+                "A running `klamm mirror --exact` then copies from {target} to {source}.\n"
+            );
         }
         text + &losses::render(report, Tense::Past)
     }

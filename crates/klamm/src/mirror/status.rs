@@ -52,20 +52,41 @@ impl Watched {
     /// Returns the enabled flows, and their ways back.
     pub(super) fn all(file: &FileOptions) -> Result<Vec<Self>, Failure> {
         let (mirrors, read) = (file.exact_mirrors()?.into_iter(), file.read()?);
-        mirrors.map(|exact| Ok(Self { observer: Observer::new(&read.flow_of(&exact)?)?, exact })).collect()
+        mirrors
+            .map(|exact| {
+                Ok(Self {
+                    observer: Observer::new(&read.flow_of(&exact)?)?,
+                    exact,
+                })
+            })
+            .collect()
     }
 
     /// Reads a flow as an exact mirror if its target has such copies. `None` for a way back without any.
     pub(super) async fn report(&mut self) -> Option<Report> {
-        let of_status = |status| Report { status, ..Report::default() };
-        let report = match self.exact.roles().await.is_ok_and(|roles| !roles.is_empty()) {
+        let of_status = |status| Report {
+            status,
+            ..Report::default()
+        };
+        let report = match self
+            .exact
+            .roles()
+            .await
+            .is_ok_and(|roles| !roles.is_empty())
+        {
             true => self.exact.report().await.map_err(|error| error.to_string()),
-            false if self.exact.is_enabled() => {
-                self.observer.status().await.map(of_status).map_err(|error| error.to_string())
-            }
+            false if self.exact.is_enabled() => self
+                .observer
+                .status()
+                .await
+                .map(of_status)
+                .map_err(|error| error.to_string()),
             false => return None,
         };
-        Some(report.unwrap_or_else(|error| of_status(FlowStatus::unknown(self.exact.flow(), &error))))
+        Some(
+            report
+                .unwrap_or_else(|error| of_status(FlowStatus::unknown(self.exact.flow(), &error))),
+        )
     }
 }
 
@@ -81,9 +102,16 @@ impl Status {
         } else {
             output.bytes(render_all(&statuses).as_bytes())?;
         }
-        match statuses.iter().map(|it| it.problems.len() as u64).sum::<u64>() {
+        match statuses
+            .iter()
+            .map(|it| it.problems.len() as u64)
+            .sum::<u64>()
+        {
             0 => Ok(()),
-            count => Err(Failure::new(format!("the mirror has {}", counted(count, "problem")))),
+            count => Err(Failure::new(format!(
+                "the mirror has {}",
+                counted(count, "problem")
+            ))),
         }
     }
 }
@@ -91,10 +119,14 @@ impl Status {
 async fn watch(flows: &mut [Watched], output: &mut Output) -> Result<(), Failure> {
     loop {
         let text = render_all(&noting_delay(read(flows)).await?);
-        let rows =
-            terminal_size::terminal_size().map_or(usize::MAX, |(_, rows)| rows.0.saturating_sub(3).into());
+        let rows = terminal_size::terminal_size()
+            .map_or(usize::MAX, |(_, rows)| rows.0.saturating_sub(3).into());
         let shown: String = text.split_inclusive('\n').take(rows).collect();
-        let more = if shown.len() < text.len() { "; --once shows all lines" } else { "" };
+        let more = if shown.len() < text.len() {
+            "; --once shows all lines"
+        } else {
+            ""
+        };
         output.bytes(&[CLEAR_SCREEN, shown.as_bytes()].concat())?;
         output.line(format!("\n{}; Ctrl-C ends{more}", format_time(now_ms())))?;
         tokio::time::sleep(REFRESH).await;
@@ -105,8 +137,12 @@ async fn watch(flows: &mut [Watched], output: &mut Output) -> Result<(), Failure
 async fn read(flows: &mut [Watched]) -> Result<Vec<FlowStatus>, Failure> {
     let mut statuses = Vec::new();
     for watched in flows {
-        let Some(Report { mut status, .. }) = watched.report().await else { continue };
-        status.topics.sort_by_key(|topic| topic.lag_ms.map(|ms| -ms / 10_000));
+        let Some(Report { mut status, .. }) = watched.report().await else {
+            continue;
+        };
+        status
+            .topics
+            .sort_by_key(|topic| topic.lag_ms.map(|ms| -ms / 10_000));
         statuses.push(status);
     }
     Ok(statuses)
@@ -117,10 +153,20 @@ fn render_all(statuses: &[FlowStatus]) -> String {
 }
 
 pub(super) fn render(status: &FlowStatus) -> String {
-    let mut text = format!("{}{}\n", printable(&status.flow), if status.is_exact { " (exact)" } else { "" });
-    text.extend(status.problems.iter().map(|problem| format!("problem: {}\n", printable(problem))));
+    let mut text = format!(
+        "{}{}\n",
+        printable(&status.flow),
+        if status.is_exact { " (exact)" } else { "" }
+    );
+    text.extend(
+        status
+            .problems
+            .iter()
+            .map(|problem| format!("problem: {}\n", printable(problem))),
+    );
     let number = |number: Option<i64>| number.map_or("-".to_owned(), |it| it.to_string());
-    let seconds = |ms: Option<i64>| ms.map_or("-".to_owned(), |ms| format!("{:.1}", ms as f64 / 1000.0));
+    let seconds =
+        |ms: Option<i64>| ms.map_or("-".to_owned(), |ms| format!("{:.1}", ms as f64 / 1000.0));
     let mut topics = Table::new(&["TOPIC", "COPY", ">PARTITIONS", ">LAG", ">SECONDS", "STATE"]);
     for it in status.topics.iter().cloned() {
         topics.row([
@@ -145,10 +191,16 @@ pub(super) fn render(status: &FlowStatus) -> String {
     for it in &status.skipped {
         skipped.row([format!("{} {}", it.kind, it.name), it.reason.clone()]);
     }
-    let tables =
-        [(topics, status.topics.len()), (groups, status.groups.len()), (skipped, status.skipped.len())];
+    let tables = [
+        (topics, status.topics.len()),
+        (groups, status.groups.len()),
+        (skipped, status.skipped.len()),
+    ];
     text.extend(
-        tables.iter().filter(|(_, rows)| *rows > 0).map(|(table, _)| format!("\n{}", table.render())),
+        tables
+            .iter()
+            .filter(|(_, rows)| *rows > 0)
+            .map(|(table, _)| format!("\n{}", table.render())),
     );
     text
 }

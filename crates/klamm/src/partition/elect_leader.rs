@@ -69,14 +69,20 @@ impl ElectLeader {
     }
 
     async fn elect(&self, admin: &Admin) -> Result<Outcomes<TopicPartition, ()>, Failure> {
-        let election = if self.unclean { ElectionType::Unclean } else { ElectionType::Preferred };
+        let election = if self.unclean {
+            ElectionType::Unclean
+        } else {
+            ElectionType::Preferred
+        };
         let partitions = match self.all {
             true => None,
             false => Some(self.chosen(admin).await?.into_iter().collect::<Vec<_>>()),
         };
         if self.unclean {
             self.consent.confirm(|| {
-                let named = partitions.as_ref().map_or_else(|| listed(["all without a leader"]), listed);
+                let named = partitions
+                    .as_ref()
+                    .map_or_else(|| listed(["all without a leader"]), listed);
                 format!("These partitions lose the records that their new leader lacks:{named}")
             })?;
         }

@@ -47,14 +47,25 @@ impl ListOffline {
 
 async fn offline(admin: &Admin) -> Result<Vec<PartitionDescription>, Failure> {
     let topics = admin.list_topics(true).await?;
-    let names = topics.iter().filter(|topic| topic.partitions.iter().any(|p| p.leader.is_none()));
-    let mut described = admin.describe_partitions(names.map(|topic| &*topic.name)).await?;
+    let names = topics
+        .iter()
+        .filter(|topic| topic.partitions.iter().any(|p| p.leader.is_none()));
+    let mut described = admin
+        .describe_partitions(names.map(|topic| &*topic.name))
+        .await?;
     described.retain(|partition| partition.leader.is_none());
     Ok(described)
 }
 
 fn table_of(offline: &[PartitionDescription]) -> Table {
-    let mut table = Table::new(&["PARTITION", "REPLICAS", "IN SYNC", "ELIGIBLE", "LAST ELIGIBLE", "OFFLINE"]);
+    let mut table = Table::new(&[
+        "PARTITION",
+        "REPLICAS",
+        "IN SYNC",
+        "ELIGIBLE",
+        "LAST ELIGIBLE",
+        "OFFLINE",
+    ]);
     for partition in offline {
         table.row([
             partition.partition.to_string(),
@@ -73,7 +84,11 @@ pub(crate) fn ids(brokers: &[i32]) -> String {
     if brokers.is_empty() {
         return "-".to_owned();
     }
-    brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    brokers
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn as_json(partition: &PartitionDescription) -> Value {

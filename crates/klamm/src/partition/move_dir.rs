@@ -57,7 +57,9 @@ impl MoveDir {
         if !self.execute || moves.is_empty() {
             return Ok(());
         }
-        moves.values_mut().for_each(|directory| directory.clone_from(&self.to));
+        moves
+            .values_mut()
+            .for_each(|directory| directory.clone_from(&self.to));
         move_to(&admin, self.broker, &moves, watcher()).await?;
         output.line("moved")?;
         output.flush()
@@ -72,6 +74,10 @@ impl MoveDir {
             table.row([partition.to_string(), from.clone(), self.to.clone()]);
         }
         output.bytes(table.render().as_bytes())?;
-        if self.execute { Ok(()) } else { output.line("Nothing was changed; add --execute to do it.") }
+        if self.execute {
+            Ok(())
+        } else {
+            output.line("Nothing was changed; add --execute to do it.")
+        }
     }
 }

@@ -8,8 +8,19 @@ use crate::progress_line::ProgressLine;
 use crate::signals::asked_to_stop_or;
 
 /// Carries the moves out. A signal ends the wait, and takes the throttle off.
-pub(crate) async fn carry_out(admin: &Admin, moves: &Moves, throttle: Option<u64>) -> Result<(), Failure> {
-    Ok(moves::carry_out(admin, moves, throttle, watcher(), Box::pin(asked_to_stop_or(None))).await?)
+pub(crate) async fn carry_out(
+    admin: &Admin,
+    moves: &Moves,
+    throttle: Option<u64>,
+) -> Result<(), Failure> {
+    Ok(moves::carry_out(
+        admin,
+        moves,
+        throttle,
+        watcher(),
+        Box::pin(asked_to_stop_or(None)),
+    )
+    .await?)
 }
 
 /// Shows progress if a person watches.
@@ -18,5 +29,7 @@ pub(super) fn watcher<'a>() -> Watcher<'a> {
     if !line.is_shown() {
         return None;
     }
-    Some(Box::new(move |progress: Progress| line.show(|| progress.to_string())))
+    Some(Box::new(move |progress: Progress| {
+        line.show(|| progress.to_string())
+    }))
 }

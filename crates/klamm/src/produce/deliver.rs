@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 
-use klamm_client::{Delivered, Delivery, DeliveryError, ErrorCode, Producer, ProducerRecord, SendError};
+use klamm_client::{
+    Delivered, Delivery, DeliveryError, ErrorCode, Producer, ProducerRecord, SendError,
+};
 use klamm_records::Header;
 use tokio::sync::mpsc;
 
@@ -39,23 +41,38 @@ impl<'a> Deliverer<'a> {
         all_or_nothing: bool,
     ) -> Self {
         let progress = ProgressLine::new(!is_typed && output.is_none());
-        Self { producer, topic, output, pending: VecDeque::new(), written: 0, all_or_nothing, progress }
+        Self {
+            producer,
+            topic,
+            output,
+            pending: VecDeque::new(),
+            written: 0,
+            all_or_nothing,
+            progress,
+        }
     }
 
     /// Sends everything and waits until all of it is written. The first thing that goes wrong ends it; what
     /// was sent before it is written all the same. Returns how many records were written.
-    pub(crate) async fn deliver_all(&mut self, mut chunks: mpsc::Receiver<Chunk>) -> Result<u64, Failure> {
+    pub(crate) async fn deliver_all(
+        &mut self,
+        mut chunks: mpsc::Receiver<Chunk>,
+    ) -> Result<u64, Failure> {
         let sent = self.send_all(&mut chunks).await;
         let written = self.settle_all().await;
         match (sent.and(written), self.written) {
             (Ok(()), count) => Ok(count),
             (Err(failure), 0) => Err(failure),
-            (Err(failure), _) if self.all_or_nothing => {
-                Err(Failure::new(format!("{failure} (nothing went to {})", self.topic)))
-            }
+            (Err(failure), _) if self.all_or_nothing => Err(Failure::new(format!(
+                "{failure} (nothing went to {})",
+                self.topic
+            ))),
             (Err(failure), count) => {
                 let written = counted(count, "record");
-                Err(Failure::new(format!("{failure} (before that, {written} went to {})", self.topic)))
+                Err(Failure::new(format!(
+                    "{failure} (before that, {written} went to {})",
+                    self.topic
+                )))
             }
         }
     }
@@ -88,7 +105,11 @@ impl<'a> Deliverer<'a> {
                 value: record.value.as_deref(),
                 headers: &headers,
             };
-            let delivery = self.producer.send(record).await.map_err(|error| not_sent(&place, error))?;
+            let delivery = self
+                .producer
+                .send(record)
+                .await
+                .map_err(|error| not_sent(&place, error))?;
             self.pending.push_back(delivery);
         }
         Ok(())
@@ -100,7 +121,8 @@ impl<'a> Deliverer<'a> {
             self.pending.pop_front();
             self.note(outcome)?;
         }
-        self.progress.show(|| format!("{} written", counted(self.written, "record")));
+        self.progress
+            .show(|| format!("{} written", counted(self.written, "record")));
         match &mut self.output {
             Some(output) => output.flush(),
             None => Ok(()),
@@ -118,8 +140,12 @@ impl<'a> Deliverer<'a> {
     fn note(&mut self, outcome: Result<Delivered, DeliveryError>) -> Result<(), Failure> {
         let delivered = outcome.map_err(not_written)?;
         self.written += 1;
-        let Some(output) = &mut self.output else { return Ok(()) };
-        let offset = delivered.offset.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
+        let Some(output) = &mut self.output else {
+            return Ok(());
+        };
+        let offset = delivered
+            .offset
+            .map_or_else(|| "-".to_owned(), |offset| offset.to_string());
         output.line(format!("{} {offset}", delivered.partition))
     }
 }
@@ -133,7 +159,10 @@ async fn settled(pending: &VecDeque<Delivery>) -> Result<Delivered, DeliveryErro
 }
 
 fn header((name, value): &(String, Option<Vec<u8>>)) -> Header<'_> {
-    Header { key: name.as_bytes(), value: value.as_deref() }
+    Header {
+        key: name.as_bytes(),
+        value: value.as_deref(),
+    }
 }
 
 fn not_sent(place: &Place, error: SendError) -> Failure {
@@ -152,15 +181,19 @@ fn not_sent(place: &Place, error: SendError) -> Failure {
 
 fn not_written(error: DeliveryError) -> Failure {
     let advice = match &error {
-        DeliveryError::Refused { code: ErrorCode::MESSAGE_TOO_LARGE, .. } => {
-            "; klamm topic alter --config max.message.bytes=N allows more"
-        }
-        DeliveryError::Refused { code: ErrorCode::INVALID_RECORD, message: Some(message), .. }
-            if message.contains("key") =>
-        {
-            "; --key or --key-separator gives records one"
-        }
-        DeliveryError::Refused { code: ErrorCode::INVALID_PRODUCER_EPOCH, .. } => {
+        DeliveryError::Refused {
+            code: ErrorCode::MESSAGE_TOO_LARGE,
+            ..
+        } => "; klamm topic alter --config max.message.bytes=N allows more",
+        DeliveryError::Refused {
+            code: ErrorCode::INVALID_RECORD,
+            message: Some(message),
+            ..
+        } if message.contains("key") => "; --key or --key-separator gives records one",
+        DeliveryError::Refused {
+            code: ErrorCode::INVALID_PRODUCER_EPOCH,
+            ..
+        } => {
             "; the transaction was aborted, --property transaction.timeout.ms=N gives it more time"
         }
         _ => "",

@@ -27,9 +27,10 @@ pub(super) async fn check(admin: &Admin, topic: &str, create: bool) -> Result<bo
             ))),
             None => Ok(false),
         },
-        ErrorCode::INVALID_TOPIC_EXCEPTION => {
-            Err(Failure::new(format!("topic {topic}: {}", explain(&refusal))))
-        }
+        ErrorCode::INVALID_TOPIC_EXCEPTION => Err(Failure::new(format!(
+            "topic {topic}: {}",
+            explain(&refusal)
+        ))),
         // Whoever may not see a topic may still be allowed to write to it.
         _ => Ok(true),
     }

@@ -24,7 +24,11 @@ impl Delimiter {
     /// The piece without its delimiter; `None` if it does not end in one.
     fn cut<'p>(&self, piece: &'p [u8]) -> Option<&'p [u8]> {
         let cut = piece.strip_suffix(self.bytes())?;
-        Some(if *self == Self::LineEnd { cut.strip_suffix(b"\r").unwrap_or(cut) } else { cut })
+        Some(if *self == Self::LineEnd {
+            cut.strip_suffix(b"\r").unwrap_or(cut)
+        } else {
+            cut
+        })
     }
 }
 
@@ -41,7 +45,10 @@ const BUFFER_BYTES: usize = 256 * 1024;
 
 impl<R: Read> Pieces<R> {
     pub(crate) fn new(reader: R, delimiter: Delimiter) -> Self {
-        assert!(!delimiter.bytes().is_empty(), "an empty delimiter would cut the stream nowhere");
+        assert!(
+            !delimiter.bytes().is_empty(),
+            "an empty delimiter would cut the stream nowhere"
+        );
         Self {
             reader: BufReader::with_capacity(BUFFER_BYTES, TextReader::new(reader)),
             delimiter,
@@ -51,7 +58,9 @@ impl<R: Read> Pieces<R> {
 
     /// Whether the whole text is this one piece, and its lines end as old Mac programs wrote them.
     pub(crate) fn has_returns_only(&self, piece: &[u8]) -> bool {
-        self.delimiter == Delimiter::LineEnd && !self.was_cut && piece.trim_ascii_end().contains(&b'\r')
+        self.delimiter == Delimiter::LineEnd
+            && !self.was_cut
+            && piece.trim_ascii_end().contains(&b'\r')
     }
 
     /// The next piece, `None` at the end of the stream.

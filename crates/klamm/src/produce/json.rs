@@ -44,13 +44,18 @@ pub(crate) enum JsonError {
     )]
     UnknownField(String),
     #[error("'{field}' is {found}, not {wanted}")]
-    WrongType { field: &'static str, wanted: &'static str, found: String },
+    WrongType {
+        field: &'static str,
+        wanted: &'static str,
+        found: String,
+    },
     #[error("both '{0}' and '{0}_base64' are there")]
     Twice(&'static str),
 }
 
 pub(crate) fn parse(line: &[u8]) -> Result<NewRecord, JsonError> {
-    let text = str::from_utf8(line).map_err(|error| JsonError::Encoding(error.valid_up_to() + 1))?;
+    let text =
+        str::from_utf8(line).map_err(|error| JsonError::Encoding(error.valid_up_to() + 1))?;
     let object: &RawValue = serde_json::from_str(text).map_err(|error| syntax(line, &error))?;
     let mut fields = fields_of(object).ok_or_else(|| not_an_object(object))?;
     let record = NewRecord {
@@ -83,7 +88,11 @@ fn syntax(line: &[u8], error: &serde_json::Error) -> JsonError {
 }
 
 fn not_an_object(value: &RawValue) -> JsonError {
-    if value.get().starts_with('[') { JsonError::Array } else { JsonError::NotAnObject }
+    if value.get().starts_with('[') {
+        JsonError::Array
+    } else {
+        JsonError::NotAnObject
+    }
 }
 
 fn fields_of(value: &RawValue) -> Option<Fields<'_>> {
@@ -108,7 +117,9 @@ fn take_bytes(
         (Some(value), None) => Ok(Some(value.get().as_bytes().to_vec())),
         (None, Some(value)) => {
             let decoded = text_of(value).and_then(|text| BASE64.decode(&*text).ok());
-            decoded.map(Some).ok_or_else(|| wrong(coded, "Base64", value))
+            decoded
+                .map(Some)
+                .ok_or_else(|| wrong(coded, "Base64", value))
         }
         (None, None) => Ok(None),
     }
@@ -116,7 +127,9 @@ fn take_bytes(
 
 /// A list of `{"name": …, "value": …}`, or an object for those whose names do not repeat.
 fn take_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, JsonError> {
-    let Some(headers) = take(fields, "headers") else { return Ok(Vec::new()) };
+    let Some(headers) = take(fields, "headers") else {
+        return Ok(Vec::new());
+    };
     if let Some(map) = fields_of(headers) {
         return map.into_iter().map(header_of_pair).collect();
     }
@@ -133,7 +146,9 @@ fn header_of_pair((name, value): (String, &RawValue)) -> Result<Header, JsonErro
 fn header_of_object(header: &RawValue) -> Result<Header, JsonError> {
     let no_header = || wrong("headers", "a list of objects with name and value", header);
     let mut fields = fields_of(header).ok_or_else(no_header)?;
-    let name = take(&mut fields, "name").and_then(text_of).ok_or_else(no_header)?;
+    let name = take(&mut fields, "name")
+        .and_then(text_of)
+        .ok_or_else(no_header)?;
     let value = take_bytes(&mut fields, "value", "value_base64")?;
     match fields.into_iter().next() {
         Some((unknown, _)) => Err(JsonError::UnknownField(unknown)),
@@ -142,17 +157,25 @@ fn header_of_object(header: &RawValue) -> Result<Header, JsonError> {
 }
 
 fn take_partition(fields: &mut Fields<'_>) -> Result<Option<i32>, JsonError> {
-    let Some(value) = take(fields, "partition") else { return Ok(None) };
+    let Some(value) = take(fields, "partition") else {
+        return Ok(None);
+    };
     let partition = value.get().parse().ok().filter(|partition| *partition >= 0);
-    partition.map(Some).ok_or_else(|| wrong("partition", "the number of a partition", value))
+    partition
+        .map(Some)
+        .ok_or_else(|| wrong("partition", "the number of a partition", value))
 }
 
 /// Milliseconds since 1970, or a datetime.
 fn take_timestamp(fields: &mut Fields<'_>) -> Result<Option<i64>, JsonError> {
-    let Some(value) = take(fields, "timestamp") else { return Ok(None) };
+    let Some(value) = take(fields, "timestamp") else {
+        return Ok(None);
+    };
     let datetime = || time::parse_datetime(&text_of(value)?);
     let timestamp = value.get().parse().ok().or_else(datetime);
-    timestamp.map(Some).ok_or_else(|| wrong("timestamp", "milliseconds since 1970 or a datetime", value))
+    timestamp
+        .map(Some)
+        .ok_or_else(|| wrong("timestamp", "milliseconds since 1970 or a datetime", value))
 }
 
 /// The field, `None` also where it is null.
@@ -161,7 +184,11 @@ fn take<'l>(fields: &mut Fields<'l>, name: &str) -> Option<&'l RawValue> {
 }
 
 fn wrong(field: &'static str, wanted: &'static str, found: &RawValue) -> JsonError {
-    JsonError::WrongType { field, wanted, found: found.get().to_owned() }
+    JsonError::WrongType {
+        field,
+        wanted,
+        found: found.get().to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -169,7 +196,11 @@ mod tests {
     use super::*;
 
     fn record(key: Option<&[u8]>, value: Option<&[u8]>) -> NewRecord {
-        NewRecord { key: key.map(Into::into), value: value.map(Into::into), ..NewRecord::default() }
+        NewRecord {
+            key: key.map(Into::into),
+            value: value.map(Into::into),
+            ..NewRecord::default()
+        }
     }
 
     #[test]
@@ -177,15 +208,27 @@ mod tests {
         let table = [
             (r#"{}"#, record(None, None)),
             (r#"{"key":null,"value":null}"#, record(None, None)),
-            (r#"{"key":"k","value":"ü"}"#, record(Some(b"k"), Some("ü".as_bytes()))),
+            (
+                r#"{"key":"k","value":"ü"}"#,
+                record(Some(b"k"), Some("ü".as_bytes())),
+            ),
             (
                 r#"{"value": {"b": 1.10, "a":12345678901234567890123} }"#,
                 record(None, Some(br#"{"b": 1.10, "a":12345678901234567890123}"#)),
             ),
             (r#"{"value":1e3}"#, record(None, Some(b"1e3"))),
-            (r#"{"key":7,"value":true}"#, record(Some(b"7"), Some(b"true"))),
-            (r#"{"key_base64":"/w==","value_base64":""}"#, record(Some(&[255]), Some(b""))),
-            (r#"{"topic":"t","offset":5,"timestamp_type":"create","leader_epoch":0}"#, record(None, None)),
+            (
+                r#"{"key":7,"value":true}"#,
+                record(Some(b"7"), Some(b"true")),
+            ),
+            (
+                r#"{"key_base64":"/w==","value_base64":""}"#,
+                record(Some(&[255]), Some(b"")),
+            ),
+            (
+                r#"{"topic":"t","offset":5,"timestamp_type":"create","leader_epoch":0}"#,
+                record(None, None),
+            ),
         ];
         for (line, expected) in table {
             assert_eq!(parse(line.as_bytes()), Ok(expected), "{line}");
@@ -196,14 +239,30 @@ mod tests {
     fn headers_partition_and_timestamp() {
         let line = r#"{"headers":[{"name":"a","value":"1"},{"name":"a"},{"name":"b","value_base64":"AP8="}],"partition":3,"timestamp":-1}"#;
         let parsed = parse(line.as_bytes()).unwrap();
-        let headers = [("a", Some(b"1".to_vec())), ("a", None), ("b", Some(vec![0, 255]))];
-        assert_eq!(parsed.headers, headers.map(|(name, value)| (name.to_owned(), value)));
+        let headers = [
+            ("a", Some(b"1".to_vec())),
+            ("a", None),
+            ("b", Some(vec![0, 255])),
+        ];
+        assert_eq!(
+            parsed.headers,
+            headers.map(|(name, value)| (name.to_owned(), value))
+        );
         assert_eq!((parsed.partition, parsed.timestamp_ms), (Some(3), Some(-1)));
-        assert_eq!(parse(b"{\"key\":\"M\xfcnchen\"}"), Err(JsonError::Encoding(10)));
+        assert_eq!(
+            parse(b"{\"key\":\"M\xfcnchen\"}"),
+            Err(JsonError::Encoding(10))
+        );
         let datetime = parse(br#"{"timestamp":"1970-01-01T00:00:01Z"}"#).unwrap();
         assert_eq!(datetime.timestamp_ms, Some(1000));
         let short = parse(br#"{"headers":{"a":"1","b":null}}"#).unwrap();
-        assert_eq!(short.headers, [("a".to_owned(), Some(b"1".to_vec())), ("b".to_owned(), None)]);
+        assert_eq!(
+            short.headers,
+            [
+                ("a".to_owned(), Some(b"1".to_vec())),
+                ("b".to_owned(), None)
+            ]
+        );
     }
 
     #[test]
@@ -215,16 +274,31 @@ mod tests {
             ("{", "on one line"),
             ("key: 1", "it is no JSON: expected value at character 1"),
             (r#"{"vlaue":"x"}"#, "unknown field 'vlaue'"),
-            (r#"{"key":"a","key_base64":"YQ=="}"#, "both 'key' and 'key_base64'"),
-            (r#"{"value_base64":"!"}"#, "'value_base64' is \"!\", not Base64"),
-            (r#"{"value":"\ud800"}"#, "'value' is \"\\ud800\", not Unicode"),
+            (
+                r#"{"key":"a","key_base64":"YQ=="}"#,
+                "both 'key' and 'key_base64'",
+            ),
+            (
+                r#"{"value_base64":"!"}"#,
+                "'value_base64' is \"!\", not Base64",
+            ),
+            (
+                r#"{"value":"\ud800"}"#,
+                "'value' is \"\\ud800\", not Unicode",
+            ),
             (r#"{"value_base64":1}"#, "'value_base64' is 1, not Base64"),
             (r#"{"partition":-1}"#, "'partition' is -1"),
             (r#"{"partition":"0"}"#, "'partition' is \"0\""),
-            (r#"{"timestamp":1.5}"#, "'timestamp' is 1.5, not milliseconds"),
+            (
+                r#"{"timestamp":1.5}"#,
+                "'timestamp' is 1.5, not milliseconds",
+            ),
             (r#"{"headers":"a"}"#, "'headers' is \"a\""),
             (r#"{"headers":["a"]}"#, "'headers' is \"a\""),
-            (r#"{"headers":[{"value":"a"}]}"#, "'headers' is {\"value\":\"a\"}"),
+            (
+                r#"{"headers":[{"value":"a"}]}"#,
+                "'headers' is {\"value\":\"a\"}",
+            ),
             (r#"{"headers":[{"name":"a","x":1}]}"#, "unknown field 'x'"),
         ];
         for (line, message) in table {
@@ -235,10 +309,18 @@ mod tests {
 
     #[test]
     fn base64_needs_no_padding() {
-        for (plain, coded) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")]
-        {
+        for (plain, coded) in [
+            ("", ""),
+            ("f", "Zg=="),
+            ("fo", "Zm8="),
+            ("foo", "Zm9v"),
+            ("foob", "Zm9vYg=="),
+        ] {
             assert_eq!(BASE64.decode(coded).unwrap(), plain.as_bytes());
-            assert_eq!(BASE64.decode(coded.trim_end_matches('=')).unwrap(), plain.as_bytes());
+            assert_eq!(
+                BASE64.decode(coded.trim_end_matches('=')).unwrap(),
+                plain.as_bytes()
+            );
         }
     }
 

@@ -160,8 +160,17 @@ impl Produce {
         let config = self.connection.producer_config(&self.delivery.settings())?;
         let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         let admin = producer.admin();
-        let route = noting_delay(self.schedule.route(&admin, &self.topic, self.delivery.create)).await?;
-        let exists = noting_delay(destination::check(&admin, &route.topic, self.delivery.create)).await?;
+        let route = noting_delay(
+            self.schedule
+                .route(&admin, &self.topic, self.delivery.create),
+        )
+        .await?;
+        let exists = noting_delay(destination::check(
+            &admin,
+            &route.topic,
+            self.delivery.create,
+        ))
+        .await?;
         let encoding = self.schema.encoding(&route.target).await?;
         self.schema.warn_of_unused_schemas(&route.target).await;
         let is_transactional = self.delivery.transactional;
@@ -174,7 +183,8 @@ impl Produce {
         let chunks = source::start(self.files.clone(), self.input.format(), defaults, encoding)?;
         let output = self.delivery.print_offsets.then(Output::stdout);
         let is_typed = self.files.is_empty() && io::stdin().is_terminal();
-        let mut deliverer = Deliverer::new(&producer, &route.topic, output, is_typed, is_transactional);
+        let mut deliverer =
+            Deliverer::new(&producer, &route.topic, output, is_typed, is_transactional);
         let delivered = tokio::select! {
             biased;
             // An open transaction would hold up read_committed consumers until its time-out.
@@ -195,10 +205,17 @@ impl Produce {
         self.schedule.note_unserved(&admin, &route).await;
         producer.close().await;
         if written > 0 && !exists && !self.delivery.create {
-            note(&format!("made the topic {}, which did not exist", route.topic));
+            note(&format!(
+                "made the topic {}, which did not exist",
+                route.topic
+            ));
         }
         if !is_typed && io::stderr().is_terminal() {
-            note(&format!("{} written to {}", counted(written, "record"), route.topic));
+            note(&format!(
+                "{} written to {}",
+                counted(written, "record"),
+                route.topic
+            ));
         }
         Ok(())
     }
@@ -210,9 +227,19 @@ pub(crate) async fn send_standard_input(
     topic: &str,
     format: TextFormat,
 ) -> Result<(), Failure> {
-    let format = Format::Text { delimiter: Delimiter::LineEnd, format };
-    let chunks = source::start(Vec::new(), format, Defaults::default(), schema::Encoding::default())?;
-    Deliverer::new(&producer, topic, None, io::stdin().is_terminal(), false).deliver_all(chunks).await?;
+    let format = Format::Text {
+        delimiter: Delimiter::LineEnd,
+        format,
+    };
+    let chunks = source::start(
+        Vec::new(),
+        format,
+        Defaults::default(),
+        schema::Encoding::default(),
+    )?;
+    Deliverer::new(&producer, topic, None, io::stdin().is_terminal(), false)
+        .deliver_all(chunks)
+        .await?;
     producer.close().await;
     Ok(())
 }
@@ -226,7 +253,10 @@ fn not_ended(error: TransactionError) -> Failure {
 
 impl InputArgs {
     fn format(&self) -> Format {
-        let delimiter = self.delimiter.clone().map_or(Delimiter::LineEnd, Delimiter::Bytes);
+        let delimiter = self
+            .delimiter
+            .clone()
+            .map_or(Delimiter::LineEnd, Delimiter::Bytes);
         match (self.whole_files, self.json) {
             (true, _) => Format::WholeFiles,
             (_, true) => Format::Json { delimiter },
@@ -258,9 +288,17 @@ impl DeliveryArgs {
     /// The client settings that these options stand for.
     fn settings(&self) -> Vec<(&'static str, String)> {
         // Nobody else has this id: two of these commands do not fence each other.
-        let id = self.transactional.then(|| format!("klamm-produce-{}", random_uuid()));
-        let options =
-            [("compression.type", &self.compression), ("acks", &self.acks), ("transactional.id", &id)];
-        options.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect()
+        let id = self
+            .transactional
+            .then(|| format!("klamm-produce-{}", random_uuid()));
+        let options = [
+            ("compression.type", &self.compression),
+            ("acks", &self.acks),
+            ("transactional.id", &id),
+        ];
+        options
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value.clone()?)))
+            .collect()
     }
 }

@@ -56,7 +56,13 @@ mod tests {
             timestamp_ms: Some(4),
         };
         let completed = defaults.complete(full.clone());
-        assert_eq!(completed, NewRecord { headers: vec![header("a"), header("b")], ..full });
+        assert_eq!(
+            completed,
+            NewRecord {
+                headers: vec![header("a"), header("b")],
+                ..full
+            }
+        );
         let completed = defaults.complete(NewRecord::default());
         assert_eq!(
             (completed.key, completed.partition, completed.timestamp_ms),

@@ -48,13 +48,24 @@ impl ScheduleArgs {
             (DELIVER_AT, self.deliver_at.map(|ms| ms.to_string())),
             (SCHEDULE_ID, self.schedule_id.clone()),
         ];
-        values.into_iter().filter_map(|(name, value)| Some((name.to_owned(), Some(value?.into_bytes()))))
+        values
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), Some(value?.into_bytes()))))
     }
 
     /// A record with a delay never goes to an ordinary topic, where consumers would get it at once.
-    pub(super) async fn route(&self, admin: &Admin, topic: &str, may_create: bool) -> Result<Route, Failure> {
-        let route =
-            |written: &str, target: &str| Ok(Route { topic: written.to_owned(), target: target.to_owned() });
+    pub(super) async fn route(
+        &self,
+        admin: &Admin,
+        topic: &str,
+        may_create: bool,
+    ) -> Result<Route, Failure> {
+        let route = |written: &str, target: &str| {
+            Ok(Route {
+                topic: written.to_owned(),
+                target: target.to_owned(),
+            })
+        };
         let (own, usual) = (Inbox::named(topic), Inbox::of_target(topic));
         if !self.is_given() {
             return route(topic, topic);
@@ -64,14 +75,21 @@ impl ScheduleArgs {
         }
         let [changelog, ..] = own.changelogs();
         let described = admin.describe_topics([usual.name(), &changelog]).await?;
-        let exists = |name: &str| described.iter().any(|(known, found)| known == name && found.is_ok());
+        let exists = |name: &str| {
+            described
+                .iter()
+                .any(|(known, found)| known == name && found.is_ok())
+        };
         if exists(&changelog) {
             let schedule = schedules::describe(admin, &own, time::now_ms()).await?;
             route(topic, schedule.target.as_deref().unwrap_or(topic))
         } else if exists(usual.name()) {
             route(usual.name(), topic)
         } else if may_create {
-            schedules::create(admin, &NewInbox::of(topic)).await?.iter().for_each(|done| note(done));
+            schedules::create(admin, &NewInbox::of(topic))
+                .await?
+                .iter()
+                .for_each(|done| note(done));
             route(usual.name(), topic)
         } else {
             Err(Failure::new(format!(
@@ -83,7 +101,9 @@ impl ScheduleArgs {
     /// Says so if the records will wait for a scheduler to start.
     pub(super) async fn note_unserved(&self, admin: &Admin, route: &Route) {
         if self.is_given()
-            && schedules::schedulers(admin, &Inbox::named(&route.topic)).await.is_ok_and(|count| count == 0)
+            && schedules::schedulers(admin, &Inbox::named(&route.topic))
+                .await
+                .is_ok_and(|count| count == 0)
         {
             note(&format!(
                 "no scheduler serves {} yet; klamm dev starts one, and so does klamm schedule run",

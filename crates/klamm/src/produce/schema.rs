@@ -53,10 +53,16 @@ impl SchemaArgs {
             encoding.key = Some(self.serializer(source, &format!("{topic}-key")).await?);
         }
         if let Some(source) = &self.schema {
-            let serializer =
-                self.serializer(source, self.subject.as_ref().unwrap_or(&format!("{topic}-value"))).await?;
+            let serializer = self
+                .serializer(
+                    source,
+                    self.subject.as_ref().unwrap_or(&format!("{topic}-value")),
+                )
+                .await?;
             encoding.value = Some(match &self.message {
-                Some(name) => serializer.with_message(name).context(|| "--message".to_owned())?,
+                Some(name) => serializer
+                    .with_message(name)
+                    .context(|| "--message".to_owned())?,
                 None => serializer,
             });
         }
@@ -65,8 +71,13 @@ impl SchemaArgs {
 
     /// Warns if a registry that the user has named knows a schema for a part that is written without one.
     pub(super) async fn warn_of_unused_schemas(&self, topic: &str) {
-        let Some(Ok(client)) = self.address.is_named().then(|| self.address.client()) else { return };
-        let parts = [("key", "--key-schema", &self.key_schema), ("value", "--schema", &self.schema)];
+        let Some(Ok(client)) = self.address.is_named().then(|| self.address.client()) else {
+            return;
+        };
+        let parts = [
+            ("key", "--key-schema", &self.key_schema),
+            ("value", "--schema", &self.schema),
+        ];
         for (part, option, _) in parts.into_iter().filter(|(.., source)| source.is_none()) {
             let subject = format!("{topic}-{part}");
             match tokio::time::timeout(WARNING_PATIENCE, client.versions(&subject)).await {
@@ -80,28 +91,37 @@ impl SchemaArgs {
     }
 
     async fn serializer(&self, source: &str, subject: &str) -> Result<Serializer, Failure> {
-        let (client, what) = (self.address.client()?, || format!("schema {source} of {subject}"));
+        let (client, what) = (self.address.client()?, || {
+            format!("schema {source} of {subject}")
+        });
         let version = match source.parse() {
             _ if source == "latest" => client.latest(subject).await,
             Ok(number) => client.version(subject, number).await,
             Err(_) => client.register(subject, &read(Path::new(source))?).await,
         };
-        Serializer::new(&client, &version.context(what)?).await.context(what)
+        Serializer::new(&client, &version.context(what)?)
+            .await
+            .context(what)
     }
 }
 
 fn read(path: &Path) -> Result<Schema, Failure> {
-    let schema_type = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
+    let schema_type = match path
+        .extension()
+        .unwrap_or_default()
+        .to_ascii_lowercase()
+        .to_str()
+    {
         Some("avsc") => SchemaType::Avro,
         Some("json") => SchemaType::Json,
         Some("proto") => SchemaType::Protobuf,
         _ => {
-            let wanted =
-                "a schema is latest, a version number, or a file that ends in .avsc, .json or .proto";
+            let wanted = "a schema is latest, a version number, or a file that ends in .avsc, .json or .proto";
             return Err(Failure::usage(format!("{}: {wanted}", path.display())));
         }
     };
-    let text = klamm_config::text::read_file(path).context(|| format!("cannot read {}", path.display()))?;
+    let text = klamm_config::text::read_file(path)
+        .context(|| format!("cannot read {}", path.display()))?;
     Ok(Schema::new(schema_type, text))
 }
 
@@ -117,11 +137,15 @@ impl Encoding {
             ("value", VALUE_HEADER, &self.value, &mut record.value),
         ];
         for (part, header, serializer, bytes) in parts {
-            let (Some(serializer), Some(bytes)) = (serializer, bytes) else { continue };
+            let (Some(serializer), Some(bytes)) = (serializer, bytes) else {
+                continue;
+            };
             let json: &RawValue =
                 serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes))
                     .map_err(|error| format!("the {part} is not JSON in UTF-8: {error}"))?;
-            *bytes = serializer.serialize_json(json.get()).map_err(|error| format!("the {part}: {error}"))?;
+            *bytes = serializer
+                .serialize_json(json.get())
+                .map_err(|error| format!("the {part}: {error}"))?;
             // A copied record's old header would count over the new id.
             record.headers.retain(|(name, _)| name != header);
         }

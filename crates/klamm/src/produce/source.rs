@@ -20,7 +20,10 @@ use crate::produce::text::TextFormat;
 #[derive(Clone, Debug)]
 pub(crate) enum Format {
     /// A record for every piece between delimiters.
-    Text { delimiter: Delimiter, format: TextFormat },
+    Text {
+        delimiter: Delimiter,
+        format: TextFormat,
+    },
     /// A JSON object for every piece between delimiters.
     Json { delimiter: Delimiter },
     /// A record for every file.
@@ -66,7 +69,12 @@ pub(crate) fn start(
 ) -> Result<mpsc::Receiver<Chunk>, Failure> {
     let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
     let read = move || {
-        let source = Source { sender, format, defaults, encoding };
+        let source = Source {
+            sender,
+            format,
+            defaults,
+            encoding,
+        };
         if let Err(failure) = source.read_all(&files) {
             // Where nobody listens any more there is nobody to tell.
             let _ = source.sender.blocking_send(Err(failure));
@@ -101,26 +109,48 @@ impl Source {
             return self.read(file, &name);
         }
         let mut value = Vec::new();
-        file.read_to_end(&mut value).context(|| format!("cannot read {name}"))?;
-        let place = Place { source: name.into(), number: 0, unit: "" };
-        let record = self.complete(of_value(value)).context(|| place.to_string())?;
+        file.read_to_end(&mut value)
+            .context(|| format!("cannot read {name}"))?;
+        let place = Place {
+            source: name.into(),
+            number: 0,
+            unit: "",
+        };
+        let record = self
+            .complete(of_value(value))
+            .context(|| place.to_string())?;
         self.send(vec![(place, record)]);
         Ok(())
     }
 
     fn read(&self, stream: impl Read, name: &str) -> Result<(), Failure> {
         let delimiter = self.delimiter();
-        let unit = if delimiter == Delimiter::LineEnd { "line" } else { "record" };
-        let mut place = Place { source: name.into(), number: 0, unit };
+        let unit = if delimiter == Delimiter::LineEnd {
+            "line"
+        } else {
+            "record"
+        };
+        let mut place = Place {
+            source: name.into(),
+            number: 0,
+            unit,
+        };
         let mut pieces = Pieces::new(stream, delimiter);
         let (mut chunk, mut bytes) = (Vec::new(), 0);
-        while let Some(piece) = pieces.next_piece().context(|| format!("cannot read {name}"))? {
+        while let Some(piece) = pieces
+            .next_piece()
+            .context(|| format!("cannot read {name}"))?
+        {
             place.number += 1;
             bytes += piece.len();
             if pieces.has_returns_only(&piece) {
-                return Err(Failure::new(format!("{name}: its lines end in \\r alone; -D '\\r' reads them")));
+                return Err(Failure::new(format!(
+                    "{name}: its lines end in \\r alone; -D '\\r' reads them"
+                )));
             }
-            match self.parse(piece).and_then(|record| record.map(|record| self.complete(record)).transpose())
+            match self
+                .parse(piece)
+                .and_then(|record| record.map(|record| self.complete(record)).transpose())
             {
                 Ok(record) => chunk.extend(record.map(|record| (place.clone(), record))),
                 Err(problem) => {
@@ -161,7 +191,9 @@ impl Source {
                 let lacks_json = is_blank && self.encoding.has_values() && record.value.is_some();
                 Ok((!lacks_json).then_some(record))
             }
-            Format::Json { .. } => json::parse(&piece).map(Some).map_err(|error| error.to_string()),
+            Format::Json { .. } => json::parse(&piece)
+                .map(Some)
+                .map_err(|error| error.to_string()),
             Format::WholeFiles => Ok(Some(of_value(piece))),
         }
     }
@@ -173,7 +205,10 @@ impl Source {
 }
 
 fn of_value(value: Vec<u8>) -> NewRecord {
-    NewRecord { value: Some(value), ..NewRecord::default() }
+    NewRecord {
+        value: Some(value),
+        ..NewRecord::default()
+    }
 }
 
 #[cfg(test)]
@@ -188,7 +223,13 @@ mod tests {
             std::fs::write(&path, content).unwrap();
             path
         });
-        let mut chunks = start(paths.collect(), format, Defaults::default(), Encoding::default()).unwrap();
+        let mut chunks = start(
+            paths.collect(),
+            format,
+            Defaults::default(),
+            Encoding::default(),
+        )
+        .unwrap();
         let mut records = Vec::new();
         while let Some(chunk) = chunks.blocking_recv() {
             match chunk {
@@ -200,21 +241,35 @@ mod tests {
     }
 
     fn values(records: &[NewRecord]) -> Vec<&[u8]> {
-        records.iter().map(|record| record.value.as_deref().unwrap()).collect()
+        records
+            .iter()
+            .map(|record| record.value.as_deref().unwrap())
+            .collect()
     }
 
     #[test]
     fn files_are_read_one_after_the_other() {
-        let format = Format::Text { delimiter: Delimiter::LineEnd, format: TextFormat::default() };
+        let format = Format::Text {
+            delimiter: Delimiter::LineEnd,
+            format: TextFormat::default(),
+        };
         let (records, failure) = read(&[("a", "1\n2"), ("b", "3\n")], format);
-        assert_eq!((values(&records), failure), (vec![&b"1"[..], b"2", b"3"], None));
+        assert_eq!(
+            (values(&records), failure),
+            (vec![&b"1"[..], b"2", b"3"], None)
+        );
         let (records, failure) = read(&[("a", "1\n2"), ("b", "3\n")], Format::WholeFiles);
-        assert_eq!((values(&records), failure), (vec![&b"1\n2"[..], b"3\n"], None));
+        assert_eq!(
+            (values(&records), failure),
+            (vec![&b"1\n2"[..], b"3\n"], None)
+        );
     }
 
     #[test]
     fn what_comes_before_a_wrong_record_is_kept() {
-        let format = Format::Json { delimiter: Delimiter::LineEnd };
+        let format = Format::Json {
+            delimiter: Delimiter::LineEnd,
+        };
         let (records, failure) = read(&[("a", "{\"value\":\"1\"}\nx\n{}\n")], format);
         assert_eq!(values(&records), [b"1"]);
         let failure = failure.unwrap();
@@ -223,7 +278,10 @@ mod tests {
 
     #[test]
     fn a_file_of_an_old_mac_is_not_one_record() {
-        let format = Format::Text { delimiter: Delimiter::LineEnd, format: TextFormat::default() };
+        let format = Format::Text {
+            delimiter: Delimiter::LineEnd,
+            format: TextFormat::default(),
+        };
         let (records, failure) = read(&[("a", "1\r2\r")], format.clone());
         assert!(records.is_empty() && failure.is_some_and(|failure| failure.contains("-D '\\r'")));
         assert_eq!(values(&read(&[("a", "1\r")], format).0), [b"1\r"]);
@@ -233,17 +291,29 @@ mod tests {
     fn blank_lines_that_cannot_be_records_are_passed_over() {
         let text = |key_separator: Option<&[u8]>| Format::Text {
             delimiter: Delimiter::LineEnd,
-            format: TextFormat { key_separator: key_separator.map(Into::into), ..TextFormat::default() },
+            format: TextFormat {
+                key_separator: key_separator.map(Into::into),
+                ..TextFormat::default()
+            },
         };
         let table = [
-            (Format::Json { delimiter: Delimiter::LineEnd }, "\n{\"value\":\"1\"}\r\n \n\r\n", vec!["1"]),
+            (
+                Format::Json {
+                    delimiter: Delimiter::LineEnd,
+                },
+                "\n{\"value\":\"1\"}\r\n \n\r\n",
+                vec!["1"],
+            ),
             (text(Some(b":")), "k:1\n\n", vec!["1"]),
             (text(Some(b"\t")), "\t\n\n", vec![""]),
             (text(None), "1\n\n", vec!["1", ""]),
         ];
         for (format, content, expected) in table {
             let (records, failure) = read(&[("a", content)], format);
-            assert_eq!((values(&records), failure), (expected.iter().map(|v| v.as_bytes()).collect(), None));
+            assert_eq!(
+                (values(&records), failure),
+                (expected.iter().map(|v| v.as_bytes()).collect(), None)
+            );
         }
     }
 }

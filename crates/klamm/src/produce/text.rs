@@ -34,21 +34,23 @@ impl TextFormat {
     /// Whether a record has separators that this line lacks.
     pub(crate) fn needs_separators(&self, line: &[u8]) -> bool {
         let separators = self.headers_separator.iter().chain(&self.key_separator);
-        separators.into_iter().any(|separator| split_once(line, separator).is_none())
+        separators
+            .into_iter()
+            .any(|separator| split_once(line, separator).is_none())
     }
 
     pub(crate) fn parse(&self, line: impl AsRef<[u8]>) -> Result<NewRecord, TextError> {
         let mut rest = line.as_ref();
         let mut record = NewRecord::default();
         if let Some(separator) = &self.headers_separator {
-            let (headers, tail) =
-                split_once(rest, separator).ok_or_else(|| TextError::NoHeadersSeparator(shown(separator)))?;
+            let (headers, tail) = split_once(rest, separator)
+                .ok_or_else(|| TextError::NoHeadersSeparator(shown(separator)))?;
             record.headers = self.parse_headers(headers)?;
             rest = tail;
         }
         if let Some(separator) = &self.key_separator {
-            let (key, tail) =
-                split_once(rest, separator).ok_or_else(|| TextError::NoKeySeparator(shown(separator)))?;
+            let (key, tail) = split_once(rest, separator)
+                .ok_or_else(|| TextError::NoKeySeparator(shown(separator)))?;
             record.key = self.nullable(key);
             rest = tail;
         }
@@ -61,7 +63,10 @@ impl TextFormat {
         if text.is_empty() {
             return Ok(Vec::new());
         }
-        let (between, within) = self.header_signs.as_ref().map_or((&b","[..], &b"="[..]), |(a, b)| (a, b));
+        let (between, within) = self
+            .header_signs
+            .as_ref()
+            .map_or((&b","[..], &b"="[..]), |(a, b)| (a, b));
         let mut headers = Vec::new();
         while let Some((header, rest)) = split_once(text, between) {
             headers.push(self.parse_header(header, within)?);
@@ -79,7 +84,11 @@ impl TextFormat {
     }
 
     fn nullable(&self, bytes: &[u8]) -> Option<Vec<u8>> {
-        if self.null_marker.as_deref() == Some(bytes) { None } else { Some(bytes.to_vec()) }
+        if self.null_marker.as_deref() == Some(bytes) {
+            None
+        } else {
+            Some(bytes.to_vec())
+        }
     }
 }
 
@@ -92,7 +101,9 @@ pub(crate) fn header_argument(text: &str) -> Result<Header, String> {
 }
 
 fn split_once<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let at = bytes.windows(separator.len()).position(|window| window == separator)?;
+    let at = bytes
+        .windows(separator.len())
+        .position(|window| window == separator)?;
     Some((&bytes[..at], &bytes[at + separator.len()..]))
 }
 
@@ -131,16 +142,25 @@ mod tests {
             (":", "NULL", "NULL :", bytes("NULL "), bytes("")),
         ];
         for (key_separator, null, line, key, value) in table {
-            let record = format("", key_separator, null).parse(line.as_bytes()).unwrap();
+            let record = format("", key_separator, null)
+                .parse(line.as_bytes())
+                .unwrap();
             assert_eq!((record.key, record.value), (key, value), "{line}");
         }
     }
 
     #[test]
     fn headers_stand_before_the_key() {
-        let record = format("\t", ":", "-").parse(b"a=1,b=x=y,a=-,c=\tk:v").unwrap();
-        let headers = [("a", bytes("1")), ("b", bytes("x=y")), ("a", None), ("c", bytes(""))]
-            .map(|(n, v)| (n.to_owned(), v));
+        let record = format("\t", ":", "-")
+            .parse(b"a=1,b=x=y,a=-,c=\tk:v")
+            .unwrap();
+        let headers = [
+            ("a", bytes("1")),
+            ("b", bytes("x=y")),
+            ("a", None),
+            ("c", bytes("")),
+        ]
+        .map(|(n, v)| (n.to_owned(), v));
         assert_eq!(record.headers, headers);
         assert_eq!((record.key, record.value), (bytes("k"), bytes("v")));
         assert_eq!(format("\t", "", "").parse(b"\tv").unwrap().headers, []);
@@ -149,13 +169,25 @@ mod tests {
     #[test]
     fn values_may_be_any_bytes() {
         let record = format("", "\t", "").parse(b"\xff\t\x00\xfe").unwrap();
-        assert_eq!((record.key, record.value), (Some(vec![0xff]), Some(vec![0, 0xfe])));
+        assert_eq!(
+            (record.key, record.value),
+            (Some(vec![0xff]), Some(vec![0, 0xfe]))
+        );
     }
 
     #[test]
     fn what_is_missing_is_named() {
-        assert_eq!(format("", "\t", "").parse(b"a:b"), Err(TextError::NoKeySeparator("\\t".into())));
-        assert_eq!(format(";", "", "").parse(b"a:b"), Err(TextError::NoHeadersSeparator(";".into())));
-        assert_eq!(format(";", "", "").parse(b"a:b;v"), Err(TextError::NotAHeader("a:b".into())));
+        assert_eq!(
+            format("", "\t", "").parse(b"a:b"),
+            Err(TextError::NoKeySeparator("\\t".into()))
+        );
+        assert_eq!(
+            format(";", "", "").parse(b"a:b"),
+            Err(TextError::NoHeadersSeparator(";".into()))
+        );
+        assert_eq!(
+            format(";", "", "").parse(b"a:b;v"),
+            Err(TextError::NotAHeader("a:b".into()))
+        );
     }
 }

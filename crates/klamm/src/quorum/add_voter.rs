@@ -69,11 +69,16 @@ impl AddVoter {
         let admin = self.connection.admin()?;
         let voter = self.voter(&admin).await?;
         if !self.dry_run {
-            admin.add_raft_voter(voter.id, voter.directory_id, &voter.listeners).await?;
+            admin
+                .add_raft_voter(voter.id, voter.directory_id, &voter.listeners)
+                .await?;
         }
         let what = if self.dry_run { "would add" } else { "added" };
         let mut output = Output::stdout();
-        output.line(format!("{what} voter {} with directory {}", voter.id, voter.directory_id))?;
+        output.line(format!(
+            "{what} voter {} with directory {}",
+            voter.id, voter.directory_id
+        ))?;
         output.flush()
     }
 
@@ -82,14 +87,24 @@ impl AddVoter {
             return voter_of_file(file);
         }
         let (Some(id), Some(endpoint)) = (self.id, &self.endpoint) else {
-            return Err(Failure::usage("name the controller: its id and --endpoint, or --config"));
+            return Err(Failure::usage(
+                "name the controller: its id and --endpoint, or --config",
+            ));
         };
         let directory_id = match self.directory_id {
             Some(directory) => directory,
             None => observed_directory(admin, id).await?,
         };
-        let listener = (self.listener_name.clone(), endpoint.host.clone(), endpoint.port);
-        Ok(NewVoter { id, directory_id, listeners: vec![listener] })
+        let listener = (
+            self.listener_name.clone(),
+            endpoint.host.clone(),
+            endpoint.port,
+        );
+        Ok(NewVoter {
+            id,
+            directory_id,
+            listeners: vec![listener],
+        })
     }
 }
 
@@ -99,8 +114,10 @@ async fn observed_directory(admin: &Admin, id: i32) -> Result<Uuid, Failure> {
 
 /// The directory that the observer follows with now: the quorum remembers its earlier ones for a while.
 fn directory_among(quorum: &Quorum, id: i32) -> Result<Uuid, Failure> {
-    let observed =
-        quorum.observers.iter().filter(|observer| observer.id == id && observer.directory_id != Uuid::ZERO);
+    let observed = quorum
+        .observers
+        .iter()
+        .filter(|observer| observer.id == id && observer.directory_id != Uuid::ZERO);
     match observed.max_by_key(|observer| observer.last_fetch_ms) {
         Some(observer) => Ok(observer.directory_id),
         None if quorum.voters.iter().any(|voter| voter.id == id) => Err(Failure::new(format!(
@@ -113,27 +130,49 @@ fn directory_among(quorum: &Quorum, id: i32) -> Result<Uuid, Failure> {
 }
 
 fn voter_of_file(file: &Path) -> Result<NewVoter, Failure> {
-    let options = Options { file: Some(file.to_owned()), ..Options::default() };
+    let options = Options {
+        file: Some(file.to_owned()),
+        ..Options::default()
+    };
     let Loaded { node, .. } = load(&options).map_err(all_problems)?;
     if node.advertised_controller_listeners.is_empty() {
-        return Err(Failure::new(format!("{}: this node is no controller", file.display())));
+        return Err(Failure::new(format!(
+            "{}: this node is no controller",
+            file.display()
+        )));
     }
     let reachable = node.advertised_controller_listeners.iter().map(|listener| {
-        let no_host = || format!("listener {} has no host: name one in advertised.listeners", listener.name);
-        let host = listener.host.clone().ok_or_else(|| Failure::new(no_host()))?;
+        let no_host = || {
+            format!(
+                "listener {} has no host: name one in advertised.listeners",
+                listener.name
+            )
+        };
+        let host = listener
+            .host
+            .clone()
+            .ok_or_else(|| Failure::new(no_host()))?;
         Ok((listener.name.clone(), host, listener.port))
     });
     let listeners = reachable.collect::<Result<Vec<_>, Failure>>()?;
     let directory_id = directory_id(&node.metadata_log_dir)?;
-    Ok(NewVoter { id: node.node_id, directory_id, listeners })
+    Ok(NewVoter {
+        id: node.node_id,
+        directory_id,
+        listeners,
+    })
 }
 
 fn directory_id(directory: &Path) -> Result<Uuid, Failure> {
     let path = directory.join("meta.properties");
     let shown = path.display();
-    let bytes = std::fs::read(&path).context(|| format!("cannot read {shown}; klamm format makes it"))?;
-    let properties = properties::parse(&bytes).context(|| format!("{shown} is no properties file"))?;
-    let id = properties.into_iter().find(|property| property.key == "directory.id");
+    let bytes =
+        std::fs::read(&path).context(|| format!("cannot read {shown}; klamm format makes it"))?;
+    let properties =
+        properties::parse(&bytes).context(|| format!("{shown} is no properties file"))?;
+    let id = properties
+        .into_iter()
+        .find(|property| property.key == "directory.id");
     id.and_then(|property| property.value.parse().ok())
         .ok_or_else(|| Failure::new(format!("{shown} has no directory.id")))
 }
@@ -163,11 +202,26 @@ mod tests {
             leader_epoch: 1,
             high_watermark: 1,
             voters: vec![replica(1, 1, 0)],
-            observers: vec![replica(3, 0, 99), replica(3, 7, 10), replica(3, 8, 50), replica(3, 9, 20)],
+            observers: vec![
+                replica(3, 0, 99),
+                replica(3, 7, 10),
+                replica(3, 8, 50),
+                replica(3, 9, 20),
+            ],
             endpoints: BTreeMap::new(),
         };
         assert_eq!(directory_among(&quorum, 3).ok(), Some(Uuid::from_u128(8)));
-        assert!(directory_among(&quorum, 1).expect_err("a voter").to_string().contains("voter already"));
-        assert!(directory_among(&quorum, 4).expect_err("unknown").to_string().contains("start it first"));
+        assert!(
+            directory_among(&quorum, 1)
+                .expect_err("a voter")
+                .to_string()
+                .contains("voter already")
+        );
+        assert!(
+            directory_among(&quorum, 4)
+                .expect_err("unknown")
+                .to_string()
+                .contains("start it first")
+        );
     }
 }

@@ -43,12 +43,28 @@ impl Describe {
 }
 
 fn headline(quorum: &Quorum) -> String {
-    let leader = if quorum.leader < 0 { "none".to_owned() } else { format!("node {}", quorum.leader) };
-    format!("leader {leader}, epoch {}, high watermark {}\n", quorum.leader_epoch, quorum.high_watermark)
+    let leader = if quorum.leader < 0 {
+        "none".to_owned()
+    } else {
+        format!("node {}", quorum.leader)
+    };
+    format!(
+        "leader {leader}, epoch {}, high watermark {}\n",
+        quorum.leader_epoch, quorum.high_watermark
+    )
 }
 
 fn table_of(quorum: &Quorum) -> Table {
-    let header = [">NODE", "ROLE", "DIRECTORY", "ADDRESS", ">LOG END", ">LAG", ">FETCHED", ">CAUGHT UP"];
+    let header = [
+        ">NODE",
+        "ROLE",
+        "DIRECTORY",
+        "ADDRESS",
+        ">LOG END",
+        ">LAG",
+        ">FETCHED",
+        ">CAUGHT UP",
+    ];
     let mut table = Table::new(&header);
     for (role, replica) in replicas(quorum) {
         table.row([
@@ -56,7 +72,8 @@ fn table_of(quorum: &Quorum) -> Table {
             role.to_owned(),
             directory(replica).unwrap_or_else(|| "-".to_owned()),
             addresses(quorum, replica.id),
-            known(replica.log_end_offset).map_or_else(|| "-".to_owned(), |offset| offset.to_string()),
+            known(replica.log_end_offset)
+                .map_or_else(|| "-".to_owned(), |offset| offset.to_string()),
             lag(quorum, replica).map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
             ago(quorum, replica.last_fetch_ms),
             ago(quorum, replica.last_caught_up_ms),
@@ -68,10 +85,19 @@ fn table_of(quorum: &Quorum) -> Table {
 /// Voters first, the leader before them.
 fn replicas(quorum: &Quorum) -> impl Iterator<Item = (&'static str, &QuorumReplica)> {
     let leads = |replica: &&QuorumReplica| replica.id == quorum.leader;
-    let leader = quorum.voters.iter().filter(leads).map(|replica| ("leader", replica));
-    let voters =
-        quorum.voters.iter().filter(move |replica| !leads(replica)).map(|replica| ("voter", replica));
-    leader.chain(voters).chain(quorum.observers.iter().map(|replica| ("observer", replica)))
+    let leader = quorum
+        .voters
+        .iter()
+        .filter(leads)
+        .map(|replica| ("leader", replica));
+    let voters = quorum
+        .voters
+        .iter()
+        .filter(move |replica| !leads(replica))
+        .map(|replica| ("voter", replica));
+    leader
+        .chain(voters)
+        .chain(quorum.observers.iter().map(|replica| ("observer", replica)))
 }
 
 fn directory(replica: &QuorumReplica) -> Option<String> {
@@ -82,7 +108,11 @@ fn addresses(quorum: &Quorum, id: i32) -> String {
     let listeners = quorum.endpoints.get(&id).map_or(&[][..], Vec::as_slice);
     match listeners {
         [] => "-".to_owned(),
-        listeners => listeners.iter().map(|(host, port)| address(host, *port)).collect::<Vec<_>>().join(","),
+        listeners => listeners
+            .iter()
+            .map(|(host, port)| address(host, *port))
+            .collect::<Vec<_>>()
+            .join(","),
     }
 }
 
@@ -100,7 +130,10 @@ fn lag(quorum: &Quorum, replica: &QuorumReplica) -> Option<i64> {
 
 /// How long before the leader's own last moment; its clock is the one that counts here.
 fn ago(quorum: &Quorum, at_ms: i64) -> String {
-    match leader(quorum).map(|leader| leader.last_fetch_ms).zip(known(at_ms)) {
+    match leader(quorum)
+        .map(|leader| leader.last_fetch_ms)
+        .zip(known(at_ms))
+    {
         Some((now_ms, at_ms)) => format!("{} ms ago", (now_ms - at_ms).max(0)),
         None => "-".to_owned(),
     }
@@ -108,7 +141,10 @@ fn ago(quorum: &Quorum, at_ms: i64) -> String {
 
 fn as_json(quorum: &Quorum) -> Value {
     let replica = |(role, replica): (&str, &QuorumReplica)| {
-        let listeners = quorum.endpoints.get(&replica.id).map_or(&[][..], Vec::as_slice);
+        let listeners = quorum
+            .endpoints
+            .get(&replica.id)
+            .map_or(&[][..], Vec::as_slice);
         json!({
             "id": replica.id,
             "role": role,

@@ -49,24 +49,38 @@ impl RemoveVoter {
         };
         if !self.dry_run {
             self.consent.confirm(|| {
-                format!("Node {} loses its vote, so the quorum may tolerate one failure fewer.", self.id)
+                format!(
+                    "Node {} loses its vote, so the quorum may tolerate one failure fewer.",
+                    self.id
+                )
             })?;
             admin.remove_raft_voter(self.id, directory).await?;
         }
-        let what = if self.dry_run { "would remove" } else { "removed" };
+        let what = if self.dry_run {
+            "would remove"
+        } else {
+            "removed"
+        };
         let mut output = Output::stdout();
-        output.line(format!("{what} voter {} with directory {directory}", self.id))?;
+        output.line(format!(
+            "{what} voter {} with directory {directory}",
+            self.id
+        ))?;
         output.flush()
     }
 }
 
 fn directory_of(quorum: &Quorum, id: i32) -> Result<Uuid, Failure> {
-    let directories: Vec<Uuid> =
-        quorum.voters.iter().filter(|voter| voter.id == id).map(|voter| voter.directory_id).collect();
+    let directories: Vec<Uuid> = quorum
+        .voters
+        .iter()
+        .filter(|voter| voter.id == id)
+        .map(|voter| voter.directory_id)
+        .collect();
     match directories.as_slice() {
-        [] => {
-            Err(Failure::new(format!("node {id} is no voter; klamm quorum describe shows those there are")))
-        }
+        [] => Err(Failure::new(format!(
+            "node {id} is no voter; klamm quorum describe shows those there are"
+        ))),
         [Uuid::ZERO] => Err(Failure::new(
             "the quorum is static: its voters are those of controller.quorum.voters in the nodes' files",
         )),
@@ -109,11 +123,19 @@ mod tests {
 
     #[test]
     fn the_directory_is_looked_up_where_there_is_one() {
-        assert_eq!(directory_of(&quorum(&[(1, 7), (2, 8)]), 2).ok(), Some(Uuid::from_u128(8)));
-        let table =
-            [(&[(1, 7)][..], "is no voter"), (&[(2, 7), (2, 8)], "--directory-id"), (&[(2, 0)], "static")];
+        assert_eq!(
+            directory_of(&quorum(&[(1, 7), (2, 8)]), 2).ok(),
+            Some(Uuid::from_u128(8))
+        );
+        let table = [
+            (&[(1, 7)][..], "is no voter"),
+            (&[(2, 7), (2, 8)], "--directory-id"),
+            (&[(2, 0)], "static"),
+        ];
         for (voters, part) in table {
-            let failure = directory_of(&quorum(voters), 2).expect_err("none or several").to_string();
+            let failure = directory_of(&quorum(voters), 2)
+                .expect_err("none or several")
+                .to_string();
             assert!(failure.contains(part), "{failure}");
         }
     }

@@ -44,9 +44,13 @@ impl Cancel {
     pub(super) async fn run(&self) -> Result<(), Failure> {
         let producer = Producer::new(self.connection.producer_config(&[])?)
             .map_err(|error| Failure::new(error.to_string()))?;
-        let (key, id) =
-            (self.key.as_deref().map(str::as_bytes), self.id.as_deref().unwrap_or_default().as_bytes());
-        let cancellation = self.entry.map_or(Cancellation::ById { key, id }, Cancellation::At);
+        let (key, id) = (
+            self.key.as_deref().map(str::as_bytes),
+            self.id.as_deref().unwrap_or_default().as_bytes(),
+        );
+        let cancellation = self
+            .entry
+            .map_or(Cancellation::ById { key, id }, Cancellation::At);
         let said = match schedules::cancel(&producer, &self.queue.inbox(), cancellation).await? {
             Cancelled::Yes => "The record is cancelled.",
             Cancelled::NotPending => {

@@ -58,36 +58,61 @@ impl Create {
         new.replication_factor = self.replication_factor;
         new.accepts_loss = self.accept_loss;
         let mut output = Output::stdout();
-        schedules::create(&admin, &new).await?.iter().try_for_each(|done| output.line(done))?;
+        schedules::create(&admin, &new)
+            .await?
+            .iter()
+            .try_for_each(|done| output.line(done))?;
         output.line(format!(
             "\nRecords for {} go to {}. This delivers them:",
             new.target,
             new.inbox.name()
         ))?;
         output.line(format!("  {}", command_for("run", &new.target, &new.inbox)))?;
-        let has_acls = admin.describe_acls(&AclFilter::default()).await.is_ok_and(|acls| !acls.is_empty());
+        let has_acls = admin
+            .describe_acls(&AclFilter::default())
+            .await
+            .is_ok_and(|acls| !acls.is_empty());
         output.line(if has_acls {
             "\nIt needs these ACLs:"
         } else {
             "\nA cluster with ACLs needs these:"
         })?;
-        self.acls(&new.target, &new.inbox).iter().try_for_each(|acl| output.line(format!("  {acl}")))?;
-        output
-            .line(format!("Whoever may write to the inbox or its changelogs can write to {}.", new.target))?;
+        self.acls(&new.target, &new.inbox)
+            .iter()
+            .try_for_each(|acl| output.line(format!("  {acl}")))?;
+        output.line(format!(
+            "Whoever may write to the inbox or its changelogs can write to {}.",
+            new.target
+        ))?;
         output.flush()
     }
 
     fn acls(&self, target: &str, inbox: &Inbox) -> [String; 7] {
         let (scheduler, producer) = (word(&self.scheduler_user), word(&self.producer_user));
         let (name, dead_letters) = (inbox.name(), inbox.dead_letters());
-        let changelogs = inbox.changelogs().map(|changelog| format!("--topic {changelog}")).join(" ");
+        let changelogs = inbox
+            .changelogs()
+            .map(|changelog| format!("--topic {changelog}"))
+            .join(" ");
         [
-            (&scheduler, format!("read,write,delete,describe-configs --topic {name}")),
-            (&scheduler, format!("read,write,describe-configs {changelogs}")),
-            (&scheduler, format!("write,describe-configs --topic {target}")),
+            (
+                &scheduler,
+                format!("read,write,delete,describe-configs --topic {name}"),
+            ),
+            (
+                &scheduler,
+                format!("read,write,describe-configs {changelogs}"),
+            ),
+            (
+                &scheduler,
+                format!("write,describe-configs --topic {target}"),
+            ),
             (&scheduler, format!("write --topic {dead_letters}")),
             (&scheduler, format!("read --group {name}")),
-            (&scheduler, format!("write --transactional-id {name}- --prefixed")),
+            (
+                &scheduler,
+                format!("write --transactional-id {name}- --prefixed"),
+            ),
             (&producer, format!("write --topic {name}")),
         ]
         .map(|(user, rights)| format!("klamm acl add --allow {user} --operation {rights}"))

@@ -41,7 +41,10 @@ pub(crate) struct Describe {
 impl Describe {
     pub(super) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let of_topic = self.topic.clone().map(|topic| Queue { topic, inbox: None }.inbox());
+        let of_topic = self
+            .topic
+            .clone()
+            .map(|topic| Queue { topic, inbox: None }.inbox());
         let named = self.inbox.as_ref().map(Inbox::named).or(of_topic);
         let inboxes = match &named {
             Some(inbox) => vec![inbox.clone()],
@@ -65,22 +68,37 @@ impl Describe {
             )?,
         }
         output.flush()?;
-        let unwell = described.iter().filter(|schedule| schedule.state() != State::Ok);
-        let unwell: Vec<_> =
-            unwell.map(|schedule| format!("{} is {}", schedule.inbox, schedule.state().name())).collect();
-        if unwell.is_empty() { Ok(()) } else { Err(Failure::new(unwell.join("; "))) }
+        let unwell = described
+            .iter()
+            .filter(|schedule| schedule.state() != State::Ok);
+        let unwell: Vec<_> = unwell
+            .map(|schedule| format!("{} is {}", schedule.inbox, schedule.state().name()))
+            .collect();
+        if unwell.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::new(unwell.join("; ")))
+        }
     }
 }
 
 fn as_text(schedule: &Schedule, now_ms: i64) -> String {
-    let (inbox, target) = (Inbox::named(&schedule.inbox), schedule.target.as_deref().unwrap_or("TARGET"));
-    let next_due = schedule.next_due_ms.map_or("-".to_owned(), |due_ms| match due_ms - now_ms {
-        ahead_ms @ 0.. => format!("{} (in {})", format_time(due_ms), shown_duration(ahead_ms)),
-        _ => format_time(due_ms),
-    });
+    let (inbox, target) = (
+        Inbox::named(&schedule.inbox),
+        schedule.target.as_deref().unwrap_or("TARGET"),
+    );
+    let next_due = schedule
+        .next_due_ms
+        .map_or("-".to_owned(), |due_ms| match due_ms - now_ms {
+            ahead_ms @ 0.. => format!("{} (in {})", format_time(due_ms), shown_duration(ahead_ms)),
+            _ => format_time(due_ms),
+        });
     let unread = match schedule.unread {
         0 => "0".to_owned(),
-        count => format!("{count} offsets, the oldest for {}", shown_duration(schedule.unread_age_ms)),
+        count => format!(
+            "{count} offsets, the oldest for {}",
+            shown_duration(schedule.unread_age_ms)
+        ),
     };
     let mut lines = vec![
         ("Inbox", schedule.inbox.clone()),
@@ -92,22 +110,39 @@ fn as_text(schedule: &Schedule, now_ms: i64) -> String {
         ("Lateness", shown_duration(schedule.lateness_ms)),
         ("Unread", unread),
         ("Delivered", schedule.delivered.to_string()),
-        ("Cancelled", format!("{}, and {} replaced", schedule.cancelled, schedule.replaced)),
-        ("Dead letters", format!("{} in {}", schedule.dead_letters, inbox.dead_letters())),
+        (
+            "Cancelled",
+            format!("{}, and {} replaced", schedule.cancelled, schedule.replaced),
+        ),
+        (
+            "Dead letters",
+            format!("{} in {}", schedule.dead_letters, inbox.dead_letters()),
+        ),
     ];
     if schedule.missed_cancellations > 0 {
         let why = "came too late, or to another partition than their record";
-        lines.push(("Missed", format!("{} cancellations {why}", schedule.missed_cancellations)));
+        lines.push((
+            "Missed",
+            format!("{} cancellations {why}", schedule.missed_cancellations),
+        ));
     }
-    lines
-        .extend(schedule.problems.iter().chain(&schedule.faults).map(|problem| ("Problem", problem.clone())));
+    lines.extend(
+        schedule
+            .problems
+            .iter()
+            .chain(&schedule.faults)
+            .map(|problem| ("Problem", problem.clone())),
+    );
     if !schedule.faults.is_empty() {
         lines.push(("To do", command_for("create", target, &inbox)));
     }
     if schedule.state() == State::Unserved {
         lines.push(("To do", command_for("run", target, &inbox)));
     }
-    lines.iter().map(|(name, value)| format!("{name:14}{}\n", printable(value))).collect()
+    lines
+        .iter()
+        .map(|(name, value)| format!("{name:14}{}\n", printable(value)))
+        .collect()
 }
 
 fn as_json(schedule: &Schedule) -> Value {

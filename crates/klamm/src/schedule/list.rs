@@ -47,8 +47,11 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let (admin, inbox, mut selection) =
-            (self.connection.admin()?, self.queue.inbox(), Selection::default());
+        let (admin, inbox, mut selection) = (
+            self.connection.admin()?,
+            self.queue.inbox(),
+            Selection::default(),
+        );
         selection.key = self.key.clone().map(String::into_bytes);
         selection.id = self.id.clone().map(String::into_bytes);
         selection.limit = self.max_count;
@@ -59,8 +62,8 @@ impl List {
         } else {
             let mut table = Table::new(&["DUE", "KEY", "ID", ">BYTES", "ENTRY"]);
             for record in &listing.records {
-                let [key, id] =
-                    [&record.key, &record.id].map(|bytes| text(bytes.as_deref()).unwrap_or("-".to_owned()));
+                let [key, id] = [&record.key, &record.id]
+                    .map(|bytes| text(bytes.as_deref()).unwrap_or("-".to_owned()));
                 table.row([
                     format_time(record.due_ms),
                     key,

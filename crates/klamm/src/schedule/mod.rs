@@ -56,17 +56,26 @@ struct Queue {
 impl Queue {
     fn target(&self) -> String {
         let as_inbox = Inbox::named(&self.topic);
-        as_inbox.usual_target().filter(|_| self.inbox.is_none()).unwrap_or(&self.topic).to_owned()
+        as_inbox
+            .usual_target()
+            .filter(|_| self.inbox.is_none())
+            .unwrap_or(&self.topic)
+            .to_owned()
     }
 
     fn inbox(&self) -> Inbox {
-        self.inbox.as_ref().map_or_else(|| Inbox::of_target(&self.target()), Inbox::named)
+        self.inbox
+            .as_ref()
+            .map_or_else(|| Inbox::of_target(&self.target()), Inbox::named)
     }
 }
 
 /// Returns the command `klamm schedule VERB` for a target and its inbox.
 pub(crate) fn command_for(verb: &str, target: &str, inbox: &Inbox) -> String {
-    let option =
-        if *inbox == Inbox::of_target(target) { String::new() } else { format!(" --inbox {}", inbox.name()) };
+    let option = if *inbox == Inbox::of_target(target) {
+        String::new()
+    } else {
+        format!(" --inbox {}", inbox.name())
+    };
     format!("klamm schedule {verb} {target}{option}")
 }

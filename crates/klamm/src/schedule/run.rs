@@ -80,14 +80,26 @@ impl Run {
         if self.create {
             let mut new = NewInbox::of(&config.target);
             new.inbox = config.inbox.clone();
-            schedules::create(&admin, &new).await?.iter().for_each(|done| note(done));
+            schedules::create(&admin, &new)
+                .await?
+                .iter()
+                .for_each(|done| note(done));
         }
-        let mut serving = format!("the scheduler delivers from {} to {}", config.inbox.name(), config.target);
+        let mut serving = format!(
+            "the scheduler delivers from {} to {}",
+            config.inbox.name(),
+            config.target
+        );
         let mut listener = None;
         if let Some(HostPort { host, port }) = &self.metrics {
             let what = || "cannot listen on --metrics".to_owned();
-            let bound = TcpListener::bind((host.as_str(), *port)).await.context(what)?;
-            serving += &format!("; metrics at http://{}/metrics", bound.local_addr().context(what)?);
+            let bound = TcpListener::bind((host.as_str(), *port))
+                .await
+                .context(what)?;
+            serving += &format!(
+                "; metrics at http://{}/metrics",
+                bound.local_addr().context(what)?
+            );
             listener = Some((bound, host.clone()));
         }
         note(&serving);
@@ -106,7 +118,10 @@ impl Run {
     }
 
     fn config(&self) -> Result<Config, Failure> {
-        if self.default_delay.is_some_and(|delay| delay > self.max_delay) {
+        if self
+            .default_delay
+            .is_some_and(|delay| delay > self.max_delay)
+        {
             return Err(Failure::usage("--default-delay is longer than --max-delay"));
         }
         let mut config = Config::new(&self.queue.target(), "");
@@ -123,9 +138,17 @@ impl Run {
     async fn serve(&self, config: &Config) -> Result<(), Failure> {
         for instance in 1..=INSTANCES_PER_FOLDER_MAX {
             let (mut config, folder) = (config.clone(), self.state_dir.join(instance.to_string()));
-            config.settings.insert(0, ("state.dir".to_owned(), folder.to_string_lossy().into_owned()));
+            config.settings.insert(
+                0,
+                (
+                    "state.dir".to_owned(),
+                    folder.to_string_lossy().into_owned(),
+                ),
+            );
             let create = command_for("create", &config.target, &config.inbox);
-            match klamm_scheduler::run(config, async { _ = signals::server_asked_to_stop().await }).await {
+            match klamm_scheduler::run(config, async { _ = signals::server_asked_to_stop().await })
+                .await
+            {
                 Ok(()) => return Ok(()),
                 Err(error) if error.is_folder_in_use() => {}
                 Err(error @ Error::NotPrepared(_)) => {
@@ -135,13 +158,21 @@ impl Run {
                 Err(error) => return Err(Failure::new(error.to_string())),
             }
         }
-        Err(Failure::new("other instances use the state folder; give this one its own with --state-dir"))
+        Err(Failure::new(
+            "other instances use the state folder; give this one its own with --state-dir",
+        ))
     }
 }
 
 fn admin_of(config: &Config) -> Result<Admin, Failure> {
     let known = AdminConfig::names();
-    let settings = config.settings.iter().filter(|(name, _)| known.contains(&name.as_str()));
-    let config = AdminConfig::from_properties(settings.map(|(name, value)| (name.as_str(), value.as_str())));
-    Ok(Admin::new(config.map_err(|error| Failure::new(error.to_string()))?))
+    let settings = config
+        .settings
+        .iter()
+        .filter(|(name, _)| known.contains(&name.as_str()));
+    let config =
+        AdminConfig::from_properties(settings.map(|(name, value)| (name.as_str(), value.as_str())));
+    Ok(Admin::new(
+        config.map_err(|error| Failure::new(error.to_string()))?,
+    ))
 }

@@ -42,11 +42,24 @@ struct TopicUse<'u> {
 impl Describe {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let application = admin.describe_streams_application(&self.application).await?;
+        let application = admin
+            .describe_streams_application(&self.application)
+            .await?;
         let lags = self.lags(&admin, &application).await?;
-        let topics: Vec<_> = application.subtopologies.iter().flat_map(|part| uses(part, &lags)).collect();
-        let (StreamsApplication { state, members, coordinator, .. }, lag) =
-            (&application, lags.values().sum::<i64>());
+        let topics: Vec<_> = application
+            .subtopologies
+            .iter()
+            .flat_map(|part| uses(part, &lags))
+            .collect();
+        let (
+            StreamsApplication {
+                state,
+                members,
+                coordinator,
+                ..
+            },
+            lag,
+        ) = (&application, lags.values().sum::<i64>());
         let mut output = Output::stdout();
         if self.json {
             output.json(&json!({
@@ -76,14 +89,23 @@ impl Describe {
         application: &StreamsApplication,
     ) -> Result<BTreeMap<String, i64>, Failure> {
         let parts = application.subtopologies.iter();
-        let read: Vec<_> =
-            parts.flat_map(|it| it.source_topics.iter().chain(names(&it.repartition_sources))).collect();
+        let read: Vec<_> = parts
+            .flat_map(|it| {
+                it.source_topics
+                    .iter()
+                    .chain(names(&it.repartition_sources))
+            })
+            .collect();
         let committed = admin.list_group_offsets(&self.application, None).await?;
         let starts = offsets(admin, &read, OffsetSpec::Earliest).await?;
         let mut lags = BTreeMap::new();
         for (partition, end) in offsets(admin, &read, OffsetSpec::Latest).await? {
-            let position = committed.get(&partition).map(|it| it.offset).max(starts.get(&partition).copied());
-            *lags.entry(partition.topic.to_string()).or_default() += (end - position.unwrap_or(0)).max(0);
+            let position = committed
+                .get(&partition)
+                .map(|it| it.offset)
+                .max(starts.get(&partition).copied());
+            *lags.entry(partition.topic.to_string()).or_default() +=
+                (end - position.unwrap_or(0)).max(0);
         }
         Ok(lags)
     }
@@ -94,28 +116,58 @@ fn names(topics: &[NewTopic]) -> impl Iterator<Item = &String> {
 }
 
 fn uses<'u>(part: &'u Subtopology, lags: &BTreeMap<String, i64>) -> Vec<TopicUse<'u>> {
-    let used =
-        |role, topic, lag: Option<&i64>| TopicUse { subtopology: &part.id, role, topic, lag: lag.copied() };
-    let sources = part.source_topics.iter().map(|topic| used("source", topic, lags.get(topic)));
+    let used = |role, topic, lag: Option<&i64>| TopicUse {
+        subtopology: &part.id,
+        role,
+        topic,
+        lag: lag.copied(),
+    };
+    let sources = part
+        .source_topics
+        .iter()
+        .map(|topic| used("source", topic, lags.get(topic)));
     sources
         .chain(
-            names(&part.repartition_sources).map(|topic| used("repartition source", topic, lags.get(topic))),
+            names(&part.repartition_sources)
+                .map(|topic| used("repartition source", topic, lags.get(topic))),
         )
-        .chain(part.repartition_sinks.iter().map(|topic| used("repartition sink", topic, None)))
+        .chain(
+            part.repartition_sinks
+                .iter()
+                .map(|topic| used("repartition sink", topic, None)),
+        )
         .chain(names(&part.changelogs).map(|topic| used("changelog", topic, None)))
         .collect()
 }
 
 fn topics_table(topics: &[TopicUse<'_>]) -> Table {
     let mut table = Table::new(&["SUBTOPOLOGY", "ROLE", "TOPIC", ">LAG"]);
-    for TopicUse { subtopology, role, topic, lag } in topics {
+    for TopicUse {
+        subtopology,
+        role,
+        topic,
+        lag,
+    } in topics
+    {
         let lag = lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string());
-        table.row([subtopology.to_string(), role.to_string(), topic.to_string(), lag]);
+        table.row([
+            subtopology.to_string(),
+            role.to_string(),
+            topic.to_string(),
+            lag,
+        ]);
     }
     table
 }
 
-fn topic_json(TopicUse { subtopology, role, topic, lag }: &TopicUse<'_>) -> Value {
+fn topic_json(
+    TopicUse {
+        subtopology,
+        role,
+        topic,
+        lag,
+    }: &TopicUse<'_>,
+) -> Value {
     json!({ "subtopology": subtopology, "role": role, "topic": topic, "lag": lag })
 }
 
@@ -131,7 +183,13 @@ fn threads_table(threads: &[StreamsThread]) -> Table {
             active,
             standby,
         ];
-        table.row(cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell }));
+        table.row(cells.map(|cell| {
+            if cell.is_empty() {
+                "-".to_owned()
+            } else {
+                cell
+            }
+        }));
     }
     table
 }
@@ -149,9 +207,15 @@ fn thread_json(thread: &StreamsThread) -> Value {
 }
 
 fn endpoint(thread: &StreamsThread) -> Option<String> {
-    thread.endpoint.as_ref().map(|(host, port)| format!("{host}:{port}"))
+    thread
+        .endpoint
+        .as_ref()
+        .map(|(host, port)| format!("{host}:{port}"))
 }
 
 fn task_names(tasks: &BTreeSet<StreamsTask>) -> Vec<String> {
-    tasks.iter().map(|(subtopology, partition)| format!("{subtopology}_{partition}")).collect()
+    tasks
+        .iter()
+        .map(|(subtopology, partition)| format!("{subtopology}_{partition}"))
+        .collect()
 }

@@ -29,7 +29,11 @@ impl List {
         let mut listed = Vec::new();
         for group in admin.list_groups(&[], &["streams"]).await? {
             let threads = admin.describe_streams_application(&group.id).await?.members;
-            let instances = threads.iter().map(|thread| &thread.process_id).collect::<BTreeSet<_>>().len();
+            let instances = threads
+                .iter()
+                .map(|thread| &thread.process_id)
+                .collect::<BTreeSet<_>>()
+                .len();
             let tasks: usize = threads.iter().map(|thread| thread.tasks.active.len()).sum();
             listed.push(json!({
                 "application": group.id,

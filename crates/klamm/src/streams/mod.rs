@@ -38,8 +38,18 @@ async fn offsets(
     spec: OffsetSpec,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let mut partitions = Vec::new();
-    for topic in admin.describe_topics(topics).await?.into_iter().filter_map(|(_, topic)| topic.ok()) {
-        partitions.extend(topic.partitions.iter().map(|it| TopicPartition::new(&topic.name, it.index)));
+    for topic in admin
+        .describe_topics(topics)
+        .await?
+        .into_iter()
+        .filter_map(|(_, topic)| topic.ok())
+    {
+        partitions.extend(
+            topic
+                .partitions
+                .iter()
+                .map(|it| TopicPartition::new(&topic.name, it.index)),
+        );
     }
     Ok(look_up(admin, &partitions, spec, IsolationLevel::ReadUncommitted).await?)
 }

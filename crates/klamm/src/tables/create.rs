@@ -35,14 +35,25 @@ pub(crate) struct Create {
 
 impl Create {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let settings = self.options.of_new(&self.topic, self.name.as_deref()).await?;
+        let settings = self
+            .options
+            .of_new(&self.topic, self.name.as_deref())
+            .await?;
         self.options.validate(&settings).await?;
         self.options.create_connector(&settings).await?;
-        let rows =
-            if settings["mode"] == "upsert" { "each key's latest row" } else { "a row for each record" };
-        let (name, table) = (&settings["name"], table_name(&settings["table"], &self.topic));
-        output
-            .line(format!("created connector {name}: the table {table} gets {rows} of {}\n", self.topic))?;
+        let rows = if settings["mode"] == "upsert" {
+            "each key's latest row"
+        } else {
+            "a row for each record"
+        };
+        let (name, table) = (
+            &settings["name"],
+            table_name(&settings["table"], &self.topic),
+        );
+        output.line(format!(
+            "created connector {name}: the table {table} gets {rows} of {}\n",
+            self.topic
+        ))?;
         output.line(self.options.catalog.queries(&self.topic, &json!(settings)))
     }
 }

@@ -34,19 +34,37 @@ pub(super) async fn sample(
     partitions: usize,
 ) -> Result<[Vec<Vec<u8>>; 2], Failure> {
     let failed = || format!("cannot read {topic}");
-    let options =
-        [("isolation.level", "read_committed".to_owned()), ("enable.partition.eof", "true".to_owned())];
+    let options = [
+        ("isolation.level", "read_committed".to_owned()),
+        ("enable.partition.eof", "true".to_owned()),
+    ];
     let mut consumer = Consumer::new(connection.consumer_config(&options)?).context(failed)?;
-    let all = (0..partitions as i32)
-        .map(|partition| (TopicPartition { topic: topic.into(), partition }, StartAt::Earliest));
+    let all = (0..partitions as i32).map(|partition| {
+        (
+            TopicPartition {
+                topic: topic.into(),
+                partition,
+            },
+            StartAt::Earliest,
+        )
+    });
     consumer.assign(all).context(failed)?;
     let (mut keys, mut values, mut ended, mut count) = (Vec::new(), Vec::new(), 0, 0);
     while ended < partitions && values.len() < SAMPLE_RECORDS && count < 100 * SAMPLE_RECORDS {
-        match tokio::time::timeout(SAMPLE_WAIT, consumer.next()).await.context(failed)?.context(failed)? {
+        match tokio::time::timeout(SAMPLE_WAIT, consumer.next())
+            .await
+            .context(failed)?
+            .context(failed)?
+        {
             Event::Records(records) => {
                 for record in (&records).into_iter().take(SAMPLE_RECORDS) {
                     let record = record.context(failed)?;
-                    keys.extend(record.key.filter(|_| keys.len() < SAMPLE_RECORDS).map(Vec::from));
+                    keys.extend(
+                        record
+                            .key
+                            .filter(|_| keys.len() < SAMPLE_RECORDS)
+                            .map(Vec::from),
+                    );
                     values.extend(record.value.map(Vec::from));
                     count += 1;
                 }
@@ -66,24 +84,36 @@ pub(super) async fn format(
 ) -> Result<Option<(Format, bool)>, Failure> {
     // A few bad records must not decide for the topic.
     let is_usual = |count: usize| count * 2 > samples.len();
-    let objects: Vec<Value> =
-        samples.iter().filter_map(|it| serde_json::from_slice(it).ok().filter(Value::is_object)).collect();
+    let objects: Vec<Value> = samples
+        .iter()
+        .filter_map(|it| serde_json::from_slice(it).ok().filter(Value::is_object))
+        .collect();
     if is_usual(objects.len()) {
-        let has_schema =
-            objects.iter().all(|it| ["schema", "payload"].iter().all(|name| it.get(name).is_some()));
+        let has_schema = objects.iter().all(|it| {
+            ["schema", "payload"]
+                .iter()
+                .all(|name| it.get(name).is_some())
+        });
         let is_change = |it: &Value| is_event(if has_schema { &it["payload"] } else { it });
         return Ok(Some((
-            if has_schema { Format::Connect } else { Format::Json },
+            if has_schema {
+                Format::Connect
+            } else {
+                Format::Json
+            },
             objects.iter().all(is_change),
         )));
     }
     let is_text = |bytes: &&Vec<u8>| {
-        std::str::from_utf8(bytes).is_ok_and(|it| it.chars().all(|c| !c.is_control() || c.is_whitespace()))
+        std::str::from_utf8(bytes)
+            .is_ok_and(|it| it.chars().all(|c| !c.is_control() || c.is_whitespace()))
     };
     if is_usual(samples.iter().filter(is_text).count()) {
         return Ok(Some((Format::Text, false)));
     }
-    let id = samples.iter().find_map(|it| klamm_registry::SchemaId::take(&mut &it[..]));
+    let id = samples
+        .iter()
+        .find_map(|it| klamm_registry::SchemaId::take(&mut &it[..]));
     let schema = match (registry.latest(subject).await, id) {
         (Ok(latest), _) => latest.schema,
         (_, None) => return Ok((!samples.is_empty()).then_some((Format::Bytes, false))),
@@ -93,9 +123,12 @@ pub(super) async fn format(
             )
         })?,
     };
-    let is_change = ENVELOPE
-        .iter()
-        .all(|name| schema.text.split(|c: char| !c.is_alphanumeric()).any(|word| word == *name));
+    let is_change = ENVELOPE.iter().all(|name| {
+        schema
+            .text
+            .split(|c: char| !c.is_alphanumeric())
+            .any(|word| word == *name)
+    });
     Ok(Some(match schema.schema_type {
         SchemaType::Protobuf => (Format::Protobuf, is_change),
         SchemaType::Json => (Format::JsonSchema, is_change),
@@ -105,12 +138,18 @@ pub(super) async fn format(
 
 /// JSON may leave out the members that are null.
 fn is_event(value: &Value) -> bool {
-    let has_row = ["before", "after"].iter().any(|name| value[name].is_object());
+    let has_row = ["before", "after"]
+        .iter()
+        .any(|name| value[name].is_object());
     let is_operation = matches!(value["op"].as_str(), Some("c" | "u" | "r" | "d"));
-    let is_known =
-        |name: &String| ENVELOPE.contains(&&**name) || name.starts_with("ts_") || name == "transaction";
-    let has_no_others = value.as_object().is_some_and(|members| members.keys().all(is_known));
-    ENVELOPE.iter().all(|name| value.get(name).is_some()) || (has_row && is_operation && has_no_others)
+    let is_known = |name: &String| {
+        ENVELOPE.contains(&&**name) || name.starts_with("ts_") || name == "transaction"
+    };
+    let has_no_others = value
+        .as_object()
+        .is_some_and(|members| members.keys().all(is_known));
+    ENVELOPE.iter().all(|name| value.get(name).is_some())
+        || (has_row && is_operation && has_no_others)
 }
 
 impl Format {
@@ -137,14 +176,18 @@ impl Format {
                 ("converter.klamm.aliases", "true"),
             ],
             Self::Protobuf => &[
-                ("converter", "io.confluent.connect.protobuf.ProtobufConverter"),
+                (
+                    "converter",
+                    "io.confluent.connect.protobuf.ProtobufConverter",
+                ),
                 ("converter.optional.for.nullables", "true"),
                 KEEPS_NULLS,
                 FINE_TIMES,
             ],
-            Self::JsonSchema => {
-                &[("converter", "io.confluent.connect.json.JsonSchemaConverter"), KEEPS_NULLS]
-            }
+            Self::JsonSchema => &[
+                ("converter", "io.confluent.connect.json.JsonSchemaConverter"),
+                KEEPS_NULLS,
+            ],
         }
     }
 }

@@ -44,7 +44,12 @@ pub(crate) struct DropTable {
 
 impl DropTable {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let given = self.config.as_deref().map(read_settings).transpose()?.unwrap_or_default();
+        let given = self
+            .config
+            .as_deref()
+            .map(read_settings)
+            .transpose()?
+            .unwrap_or_default();
         let all = Sinks::read(&self.api).await?;
         if all.named(&self.name).is_empty() {
             return self.without_connector(&all, given, output).await;
@@ -78,9 +83,16 @@ impl DropTable {
         }
         let tables = Tables::open(&settings)?;
         let is_table = self.name.contains('.') && tables.marks(&self.name).await?.is_some();
-        let table = if is_table { self.name.clone() } else { table_name(DEFAULT_TABLE, &self.name) };
+        let table = if is_table {
+            self.name.clone()
+        } else {
+            table_name(DEFAULT_TABLE, &self.name)
+        };
         // Topics whose names differ only in dots and dashes have the same default table.
-        let marks = tables.marks(&table).await?.filter(|marks| is_table || marks.contains_key(&self.name));
+        let marks = tables
+            .marks(&table)
+            .await?
+            .filter(|marks| is_table || marks.contains_key(&self.name));
         if marks.is_none() || !all.named(&table).is_empty() {
             return Err(sinks::no_table(&self.name));
         }
@@ -89,7 +101,9 @@ impl DropTable {
     }
 
     fn confirm(&self, table: &str) -> Result<(), Failure> {
-        self.consent.confirm(|| format!("The table {table} will be removed with all of its rows and files."))
+        self.consent.confirm(|| {
+            format!("The table {table} will be removed with all of its rows and files.")
+        })
     }
 }
 
@@ -98,10 +112,16 @@ pub(super) async fn discard(api: &Api, tables: &Tables, sink: &Sink) -> Result<b
     // The connector goes last, so that a command that was interrupted finds the table again.
     sinks::stop(api, &sink.status.connector).await?;
     let has_no_files = tables.remove(&sink.table()).await?;
-    sinks::delete(api, &sink.status.connector).await.map(|()| has_no_files)
+    sinks::delete(api, &sink.status.connector)
+        .await
+        .map(|()| has_no_files)
 }
 
 fn dropped(table: &str, has_no_files: bool) -> String {
-    let rest = if has_no_files { "" } else { "; its files stay, because its property gc.enabled is false" };
+    let rest = if has_no_files {
+        ""
+    } else {
+        "; its files stay, because its property gc.enabled is false"
+    };
     format!("dropped table {table}{rest}")
 }

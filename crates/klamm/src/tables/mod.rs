@@ -62,7 +62,8 @@ impl Delete {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let all = Sinks::read(&self.api).await?;
         let name = &all.only(&self.topic)?.status.connector;
-        self.consent.confirm(|| format!("The table of {} will get no further records.", self.topic))?;
+        self.consent
+            .confirm(|| format!("The table of {} will get no further records.", self.topic))?;
         sinks::delete(&self.api, name).await?;
         output.line(format!(
             "deleted connector {name}; the table stays, and klamm table create goes on with it"

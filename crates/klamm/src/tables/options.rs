@@ -80,13 +80,18 @@ pub(super) struct Options {
 
 impl Options {
     /// Returns the settings of a new connector.
-    pub(super) async fn of_new(&self, topic: &str, table: Option<&str>) -> Result<Settings, Failure> {
+    pub(super) async fn of_new(
+        &self,
+        topic: &str,
+        table: Option<&str>,
+    ) -> Result<Settings, Failure> {
         let mut given = self.given(table)?;
         let mut settings = self.of_topic(topic, &mut given).await?;
         if let Some((name, value)) = self.catalog.setting_beside(&given).await? {
             // Somebody who tries tables out wants to see rows soon, and files in a folder cost little.
             settings.extend(
-                name.ends_with("warehouse").then(|| ("commit.interval.ms".to_owned(), "2000".to_owned())),
+                name.ends_with("warehouse")
+                    .then(|| ("commit.interval.ms".to_owned(), "2000".to_owned())),
             );
             settings.insert(name.to_owned(), value);
         }
@@ -100,16 +105,24 @@ impl Options {
         if let Some((name, value)) = self.catalog.setting_beside(old).await?
             && old.get(name) != Some(&value)
         {
-            return Err(Failure::usage("--catalog names another catalog than the table is in"));
+            return Err(Failure::usage(
+                "--catalog names another catalog than the table is in",
+            ));
         }
-        kept.entry("mode".to_owned()).or_insert_with(|| "append".to_owned());
+        kept.entry("mode".to_owned())
+            .or_insert_with(|| "append".to_owned());
         let uses_key = |settings: &Settings| {
             settings.get("mode").is_some_and(|mode| mode == "upsert")
-                || settings.get("kafka.columns").is_some_and(|columns| columns.contains("key"))
+                || settings
+                    .get("kafka.columns")
+                    .is_some_and(|columns| columns.contains("key"))
         };
         // Without a use for keys their format was not looked at.
         let has_new_key = self.key_format.is_some() || (uses_key(&given) && !uses_key(old));
-        let replaced_parts = [has_new_key.then_some("key"), self.format.is_some().then_some("value")];
+        let replaced_parts = [
+            has_new_key.then_some("key"),
+            self.format.is_some().then_some("value"),
+        ];
         for part in replaced_parts.into_iter().flatten() {
             kept.retain(|name, _| {
                 !name.starts_with(&format!("{part}.converter")) && *name != format!("{part}.format")
@@ -120,8 +133,9 @@ impl Options {
         let old_columns = old.get("columns").map_or("", String::as_str).split(", ");
         for text in old_columns.take_while(|it| it.starts_with('`') && it.ends_with("` string")) {
             let name = text.trim_start_matches('`').trim_end_matches("` string");
-            if let Some(columns) =
-                kept.get_mut("columns").filter(|it| !names(it, name) && self.format.is_none())
+            if let Some(columns) = kept
+                .get_mut("columns")
+                .filter(|it| !names(it, name) && self.format.is_none())
             {
                 *columns = format!("{text}, {columns}");
             }
@@ -136,23 +150,45 @@ impl Options {
 
     pub(super) async fn validate(&self, settings: &Settings) -> Result<(), Failure> {
         let problems = validate(&self.api, &settings["name"], settings, true).await?;
-        if problems.is_empty() { Ok(()) } else { Err(Failure::new(problems.join("\nklamm: "))) }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::new(problems.join("\nklamm: ")))
+        }
     }
 
     pub(super) async fn create_connector(&self, settings: &Settings) -> Result<(), Failure> {
         let name = &settings["name"];
         // The group of an earlier connector with this name remembers a table that may be gone, which would stop the
         // task. A table has its offsets itself. If the group stays, the task's error says what to do.
-        if !self.api.get(&["connectors"]).await?.as_array().is_some_and(|all| all.contains(&json!(name))) {
-            let _ = self.connection.admin()?.delete_groups([format!("connect-{name}")]).await;
+        if !self
+            .api
+            .get(&["connectors"])
+            .await?
+            .as_array()
+            .is_some_and(|all| all.contains(&json!(name)))
+        {
+            let _ = self
+                .connection
+                .admin()?
+                .delete_groups([format!("connect-{name}")])
+                .await;
         }
         let body = json!({ "name": name, "config": settings });
-        self.api.call("POST", &["connectors"], "", Some(&body)).await.map(drop)
+        self.api
+            .call("POST", &["connectors"], "", Some(&body))
+            .await
+            .map(drop)
     }
 
     /// Returns the settings that the user has chosen.
     fn given(&self, table: Option<&str>) -> Result<Settings, Failure> {
-        let mut settings = self.config.as_deref().map(read_settings).transpose()?.unwrap_or_default();
+        let mut settings = self
+            .config
+            .as_deref()
+            .map(read_settings)
+            .transpose()?
+            .unwrap_or_default();
         // A file may serve many tables, so it does not name their connectors.
         settings.remove("name");
         let with_letters = |value: &str| self.dead_letters.as_ref().map(|_| value.to_owned());
@@ -164,12 +200,25 @@ impl Options {
             ("columns", self.columns.clone()),
             ("kafka.columns", self.with.clone()),
             ("partition.by", self.partition_by.clone()),
-            ("errors.deadletterqueue.topic.name", self.dead_letters.clone()),
-            ("errors.deadletterqueue.topic.replication.factor", with_letters("-1")),
-            ("errors.deadletterqueue.context.headers.enable", with_letters("true")),
+            (
+                "errors.deadletterqueue.topic.name",
+                self.dead_letters.clone(),
+            ),
+            (
+                "errors.deadletterqueue.topic.replication.factor",
+                with_letters("-1"),
+            ),
+            (
+                "errors.deadletterqueue.context.headers.enable",
+                with_letters("true"),
+            ),
             ("errors.tolerance", with_letters("all")),
         ];
-        settings.extend(options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+        settings.extend(
+            options
+                .into_iter()
+                .filter_map(|(name, value)| Some((name.to_owned(), value?))),
+        );
         settings.extend(self.set.iter().cloned());
         Ok(settings)
     }
@@ -178,14 +227,21 @@ impl Options {
     async fn of_topic(&self, topic: &str, given: &mut Settings) -> Result<Settings, Failure> {
         let (registry, partitions) = (self.registry.client()?, self.partition_count(topic).await?);
         let [keys, values] = detect::sample(&self.connection, topic, partitions).await?;
-        let unknown =
-            |flag: &str| Failure::new(format!("{topic} has no records that tell their format; give {flag}"));
-        let (format, is_change) =
-            match (self.format, detect::format(&values, &registry, &format!("{topic}-value")).await) {
-                (Some(format), found) => (format, matches!(found, Ok(Some((_, true))))),
-                (None, _) if given.contains_key("value.converter") => (Format::Bytes, false),
-                (None, found) => found?.ok_or_else(|| unknown("--format, and --mode upsert for changes"))?,
-            };
+        let unknown = |flag: &str| {
+            Failure::new(format!(
+                "{topic} has no records that tell their format; give {flag}"
+            ))
+        };
+        let (format, is_change) = match (
+            self.format,
+            detect::format(&values, &registry, &format!("{topic}-value")).await,
+        ) {
+            (Some(format), found) => (format, matches!(found, Ok(Some((_, true))))),
+            (None, _) if given.contains_key("value.converter") => (Format::Bytes, false),
+            (None, found) => {
+                found?.ok_or_else(|| unknown("--format, and --mode upsert for changes"))?
+            }
+        };
         let mode = match given.get("mode") {
             Some(mode) => mode.clone(),
             None if (is_change && !keys.is_empty())
@@ -195,7 +251,10 @@ impl Options {
             }
             None => "append".to_owned(),
         };
-        let has_key = mode == "upsert" || given.get("kafka.columns").is_some_and(|it| it.contains("key"));
+        let has_key = mode == "upsert"
+            || given
+                .get("kafka.columns")
+                .is_some_and(|it| it.contains("key"));
         let ignored = [
             (
                 self.format.is_some() && given.contains_key("value.converter"),
@@ -238,12 +297,18 @@ impl Options {
             .filter(|_| mode == "upsert")
             .map_or("_kafka_key", String::as_str)
             .to_owned();
-        for (part, format, column) in [("key", key_format, &*key_column), ("value", format, "value")] {
+        for (part, format, column) in [
+            ("key", key_format, &*key_column),
+            ("value", format, "value"),
+        ] {
             if given.contains_key(&format!("{part}.converter")) {
                 continue;
             }
             settings.extend(
-                format.settings().iter().map(|(name, value)| (format!("{part}.{name}"), (*value).to_owned())),
+                format
+                    .settings()
+                    .iter()
+                    .map(|(name, value)| (format!("{part}.{name}"), (*value).to_owned())),
             );
             if format.uses_registry() {
                 settings.extend(
@@ -258,7 +323,9 @@ impl Options {
             if format == Format::Text && (part == "value" || has_key) && !names(&columns, column) {
                 given.insert(
                     "columns".to_owned(),
-                    format!("`{column}` string, {columns}").trim_end_matches([',', ' ']).to_owned(),
+                    format!("`{column}` string, {columns}")
+                        .trim_end_matches([',', ' '])
+                        .to_owned(),
                 );
             }
         }
@@ -272,12 +339,20 @@ impl Options {
     }
 
     pub(super) async fn cleanup_policy(&self, topic: &str) -> Result<String, Failure> {
-        let configs =
-            self.connection.admin()?.describe_configs(&[ConfigResource::topic(topic)], false).await?;
+        let configs = self
+            .connection
+            .admin()?
+            .describe_configs(&[ConfigResource::topic(topic)], false)
+            .await?;
         let (found, described) = sort_out(configs, |_| format!("the settings of {topic}"));
         described?;
-        let policy = found.iter().flat_map(|(_, entries)| entries).find(|it| it.name == "cleanup.policy");
-        Ok(policy.and_then(|it| it.value.clone()).unwrap_or_else(|| "delete".to_owned()))
+        let policy = found
+            .iter()
+            .flat_map(|(_, entries)| entries)
+            .find(|it| it.name == "cleanup.policy");
+        Ok(policy
+            .and_then(|it| it.value.clone())
+            .unwrap_or_else(|| "delete".to_owned()))
     }
 }
 
@@ -297,6 +372,14 @@ pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
         )));
     }
     // The parser reads bytes without a mark as ISO 8859-1.
-    let marked = Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
-    Ok(properties::parse(&marked).context(failed)?.into_iter().map(|it| (it.key, it.value)).collect())
+    let marked = Vec::from_iter(
+        format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes),
+    );
+    Ok(properties::parse(&marked)
+        .context(failed)?
+        .into_iter()
+        .map(|it| (it.key, it.value))
+        .collect())
 }

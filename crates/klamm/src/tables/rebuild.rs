@@ -68,7 +68,12 @@ struct Succession<'s> {
 
 fn start(text: &str) -> Result<(i32, i64), String> {
     let (partition, offset) = text.split_once(':').unwrap_or_default();
-    partition.trim().parse().ok().zip(offset.trim().parse().ok()).ok_or_else(|| "write it as 0:42".to_owned())
+    partition
+        .trim()
+        .parse()
+        .ok()
+        .zip(offset.trim().parse().ok())
+        .ok_or_else(|| "write it as 0:42".to_owned())
 }
 
 impl Rebuild {
@@ -80,7 +85,11 @@ impl Rebuild {
         let plan = self.plan(old).await?;
         let (table, topic, connector) = (old.table(), &old.status.topic, &old.status.connector);
         let marks = plan.tables.marks(&table).await?;
-        if let Some(other) = marks.iter().flat_map(BTreeMap::keys).find(|other| *other != topic) {
+        if let Some(other) = marks
+            .iter()
+            .flat_map(BTreeMap::keys)
+            .find(|other| *other != topic)
+        {
             return Err(Failure::new(format!(
                 "the table {table} has records of {other} too, which a rebuild would lose"
             )));
@@ -89,13 +98,18 @@ impl Rebuild {
         let filling = self.filling_settings(&plan);
         self.options.validate(&filling).await?;
         self.consent.confirm(|| {
-            format!("The table {table} will be replaced by one with the records that {topic} has now.")
+            format!(
+                "The table {table} will be replaced by one with the records that {topic} has now."
+            )
         })?;
         if let Some(interrupted) = all.of_connector(&plan.connector) {
             discard(api, &plan.tables, interrupted).await?;
         }
         self.options.create_connector(&filling).await?;
-        note(&format!("filling {} while readers keep {table}", plan.successor));
+        note(&format!(
+            "filling {} while readers keep {table}",
+            plan.successor
+        ));
         let unfinished = |failure: Failure| {
             Failure::new(format!(
                 "{failure}\nklamm: {table} was not replaced. Run this command again, or give up with klamm table drop {}",
@@ -104,40 +118,66 @@ impl Rebuild {
         };
         self.catch_up(&plan).await.map_err(unfinished)?;
         if let Err(failure) = self.take_over(&plan).await {
-            api.call("PUT", &["connectors", connector, "resume"], "", None).await?;
+            api.call("PUT", &["connectors", connector, "resume"], "", None)
+                .await?;
             return Err(unfinished(failure));
         }
         // This connector would otherwise take its old table's name for a dropped table.
         sinks::delete(api, &plan.connector).await?;
-        api.call("PUT", &["connectors", connector, "config"], "", Some(&json!(plan.settings))).await?;
-        api.call("PUT", &["connectors", connector, "resume"], "", None).await?;
+        api.call(
+            "PUT",
+            &["connectors", connector, "config"],
+            "",
+            Some(&json!(plan.settings)),
+        )
+        .await?;
+        api.call("PUT", &["connectors", connector, "resume"], "", None)
+            .await?;
         output.line(format!("rebuilt table {table} from {topic}"))?;
         match marks {
-            Some(_) => output
-                .line(format!("the old table is now {0}; remove it with klamm table drop {0}", plan.kept)),
+            Some(_) => output.line(format!(
+                "the old table is now {0}; remove it with klamm table drop {0}",
+                plan.kept
+            )),
             None => Ok(()),
         }
     }
 
     async fn plan<'s>(&self, old: &'s Sink) -> Result<Succession<'s>, Failure> {
         let connector = &old.status.connector;
-        if connector.starts_with(REBUILD_PREFIX) || old.settings.get("topics") != Some(&old.status.topic) {
+        if connector.starts_with(REBUILD_PREFIX)
+            || old.settings.get("topics") != Some(&old.status.topic)
+        {
             return Err(Failure::new(format!(
                 "the connector {connector} is a rebuild or has a pattern of topics"
             )));
         }
-        let settings = self.options.changed(&old.status.topic, &old.settings).await?;
-        let is_changed =
-            |name: &&str| old.settings.get(*name).is_some_and(|value| settings.get(*name) != Some(value));
-        if let Some(name) = ["table", "topics", "iceberg.catalog.uri", "iceberg.catalog.warehouse"]
-            .into_iter()
-            .find(is_changed)
+        let settings = self
+            .options
+            .changed(&old.status.topic, &old.settings)
+            .await?;
+        let is_changed = |name: &&str| {
+            old.settings
+                .get(*name)
+                .is_some_and(|value| settings.get(*name) != Some(value))
+        };
+        if let Some(name) = [
+            "table",
+            "topics",
+            "iceberg.catalog.uri",
+            "iceberg.catalog.warehouse",
+        ]
+        .into_iter()
+        .find(is_changed)
         {
             return Err(Failure::usage(format!(
                 "a rebuild cannot change {name}; use klamm table delete and create"
             )));
         }
-        let digits: String = format_time(now_ms()).chars().filter(char::is_ascii_digit).collect();
+        let digits: String = format_time(now_ms())
+            .chars()
+            .filter(char::is_ascii_digit)
+            .collect();
         let time = format!("{}_{}", &digits[..8], &digits[8..14]);
         Ok(Succession {
             old,
@@ -156,7 +196,10 @@ impl Rebuild {
         // In one group, the two connectors would share the partitions.
         settings.remove("consumer.override.group.id");
         if !self.from.is_empty() {
-            let each = self.from.iter().map(|(partition, offset)| format!("{partition}:{offset}"));
+            let each = self
+                .from
+                .iter()
+                .map(|(partition, offset)| format!("{partition}:{offset}"));
             settings.insert("start.offsets".to_owned(), Vec::from_iter(each).join(","));
         }
         settings
@@ -167,8 +210,9 @@ impl Rebuild {
         let starts = self.offsets(topic, OffsetSpec::Earliest).await?;
         let ends = self.offsets(topic, OffsetSpec::Latest).await?;
         let wanted = BTreeMap::from_iter(self.from.iter().copied());
-        if let Some((partition, offset)) =
-            wanted.iter().find(|(it, offset)| ends.get(*it).is_none_or(|end| end < *offset))
+        if let Some((partition, offset)) = wanted
+            .iter()
+            .find(|(it, offset)| ends.get(*it).is_none_or(|end| end < *offset))
         {
             return Err(Failure::usage(format!(
                 "--from has {partition}:{offset}, which is beyond the end of {topic}"
@@ -176,15 +220,20 @@ impl Rebuild {
         }
         let first = |partition: &i32| wanted.get(partition).copied().unwrap_or(0);
         if starts.iter().all(|(partition, start)| {
-            ends.get(partition).is_none_or(|end| *end <= first(partition).max(*start))
+            ends.get(partition)
+                .is_none_or(|end| *end <= first(partition).max(*start))
         }) {
             return Err(Failure::new(format!(
                 "{topic} has no records to build a table from; klamm table drop removes it"
             )));
         }
         // Compaction alone moves the start too, and keeps each key's latest record.
-        let may_lose = self.options.cleanup_policy(topic).await?.contains("delete") && !self.allow_missing;
-        match starts.iter().find(|(partition, start)| may_lose && **start > first(partition)) {
+        let may_lose =
+            self.options.cleanup_policy(topic).await?.contains("delete") && !self.allow_missing;
+        match starts
+            .iter()
+            .find(|(partition, start)| may_lose && **start > first(partition))
+        {
             Some((partition, start)) => Err(Failure::new(format!(
                 "{topic}-{partition} begins at offset {start}, so the new table would lack the earlier records; \
                  --allow-missing accepts that"
@@ -195,34 +244,66 @@ impl Rebuild {
 
     async fn offsets(&self, topic: &str, spec: OffsetSpec) -> Result<BTreeMap<i32, i64>, Failure> {
         let partitions = 0..self.options.partition_count(topic).await? as i32;
-        let specs: BTreeMap<_, _> =
-            partitions.map(|partition| (TopicPartition { topic: topic.into(), partition }, spec)).collect();
-        let listed =
-            self.options.connection.admin()?.list_offsets(&specs, IsolationLevel::ReadCommitted).await?;
+        let specs: BTreeMap<_, _> = partitions
+            .map(|partition| {
+                (
+                    TopicPartition {
+                        topic: topic.into(),
+                        partition,
+                    },
+                    spec,
+                )
+            })
+            .collect();
+        let listed = self
+            .options
+            .connection
+            .admin()?
+            .list_offsets(&specs, IsolationLevel::ReadCommitted)
+            .await?;
         let (found, outcome) = sort_out(listed, TopicPartition::to_string);
         outcome?;
-        Ok(found.into_iter().map(|(it, listed)| (it.partition, listed.offset.unwrap_or(0))).collect())
+        Ok(found
+            .into_iter()
+            .map(|(it, listed)| (it.partition, listed.offset.unwrap_or(0)))
+            .collect())
     }
 
     /// Waits until the new table has all records that the topic has now.
     async fn catch_up(&self, plan: &Succession<'_>) -> Result<(), Failure> {
         let topic = &plan.old.status.topic;
         let ends = self.offsets(topic, OffsetSpec::Latest).await?;
-        let interval_ms = plan.settings.get("commit.interval.ms").and_then(|it| it.trim().parse().ok());
+        let interval_ms = plan
+            .settings
+            .get("commit.interval.ms")
+            .and_then(|it| it.trim().parse().ok());
         let patience = STALL_MAX + 2 * Duration::from_millis(interval_ms.unwrap_or(0));
         let (mut least_left, mut gained, mut told) = (i64::MAX, Instant::now(), Instant::now());
         loop {
-            let marks = plan.tables.marks(&plan.successor).await?.and_then(|mut marks| marks.remove(topic));
-            let reached =
-                |partition: &i32| marks.as_ref().and_then(|it| it.get(partition).copied()).unwrap_or(0);
-            let left: i64 = ends.iter().map(|(partition, end)| (end - reached(partition)).max(0)).sum();
+            let marks = plan
+                .tables
+                .marks(&plan.successor)
+                .await?
+                .and_then(|mut marks| marks.remove(topic));
+            let reached = |partition: &i32| {
+                marks
+                    .as_ref()
+                    .and_then(|it| it.get(partition).copied())
+                    .unwrap_or(0)
+            };
+            let left: i64 = ends
+                .iter()
+                .map(|(partition, end)| (end - reached(partition)).max(0))
+                .sum();
             if left == 0 {
                 return Ok(());
             }
             let all = Sinks::read(&self.options.api).await?;
             let status = all.of_connector(&plan.connector).map(|sink| &sink.status);
-            let problem =
-                status.and_then(|it| it.error.as_ref()).map(|error| format!(": {error}")).unwrap_or_default();
+            let problem = status
+                .and_then(|it| it.error.as_ref())
+                .map(|error| format!(": {error}"))
+                .unwrap_or_default();
             if left < least_left {
                 (least_left, gained) = (left, Instant::now());
             }
@@ -233,7 +314,10 @@ impl Rebuild {
                 )));
             }
             if told.elapsed() >= PROGRESS_INTERVAL {
-                note(&format!("{} has {left} offsets to go{problem}", plan.successor));
+                note(&format!(
+                    "{} has {left} offsets to go{problem}",
+                    plan.successor
+                ));
                 told = Instant::now();
             }
             sleep(POLL_INTERVAL).await;
@@ -245,6 +329,9 @@ impl Rebuild {
         // The old table has gone on meanwhile, and readers must not lose rows that they have seen.
         self.catch_up(plan).await?;
         sinks::stop(&self.options.api, &plan.connector).await?;
-        Ok(plan.tables.replace(&plan.old.table(), &plan.successor, &plan.kept).await?)
+        Ok(plan
+            .tables
+            .replace(&plan.old.table(), &plan.successor, &plan.kept)
+            .await?)
     }
 }

@@ -31,7 +31,13 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let all = Vec::from_iter(Sinks::read(&self.api).await?.0.into_iter().map(|sink| sink.status));
+        let all = Vec::from_iter(
+            Sinks::read(&self.api)
+                .await?
+                .0
+                .into_iter()
+                .map(|sink| sink.status),
+        );
         match self.json {
             _ if self.prometheus => output.bytes(metrics(&all).as_bytes()),
             true => output.json(&all.iter().map(as_json).collect()),
@@ -61,7 +67,11 @@ impl Describe {
         if found.is_empty() {
             return Err(no_table(&self.topic));
         }
-        for Sink { status: table, settings } in found {
+        for Sink {
+            status: table,
+            settings,
+        } in found
+        {
             output.line(rendered(&[table]))?;
             for line in table.error.iter().chain(&table.warnings) {
                 output.line(line)?;
@@ -81,21 +91,41 @@ fn metrics(tables: &[Table]) -> String {
     let (mut page, now_ms) = (Page::default(), now_ms());
     let mut gauge = |name: &str, help: &str, figure: &dyn Fn(&Table) -> Option<f64>| {
         page.family(&format!("klamm_table_{name}"), Kind::Gauge, help);
-        for (table, value) in tables.iter().filter_map(|table| Some((table, figure(table)?))) {
-            page.sample(&[("connector", &*table.connector), ("topic", &*table.topic)], &value);
+        for (table, value) in tables
+            .iter()
+            .filter_map(|table| Some((table, figure(table)?)))
+        {
+            page.sample(
+                &[("connector", &*table.connector), ("topic", &*table.topic)],
+                &value,
+            );
         }
     };
     let count = |number: Option<i64>| number.map(|number| number as f64);
     let seconds = |ms: Option<i64>| ms.map(|ms| ms as f64 / 1000.0);
     let is_up = |table: &Table| table.state == "RUNNING" && table.error.is_none();
-    gauge("up", "1 if the connector runs without an error.", &|it| Some(f64::from(u8::from(is_up(it)))));
-    gauge("warnings", "Warnings, such as skipped records.", &|it| Some(it.warnings.len() as f64));
+    gauge("up", "1 if the connector runs without an error.", &|it| {
+        Some(f64::from(u8::from(is_up(it))))
+    });
+    gauge("warnings", "Warnings, such as skipped records.", &|it| {
+        Some(it.warnings.len() as f64)
+    });
     gauge("rows", "Rows that a query sees.", &|it| count(it.rows));
     gauge("files", "Data and delete files.", &|it| count(it.files));
     gauge("bytes", "The size of these files.", &|it| count(it.bytes));
-    gauge("lag", "Offsets that the table does not have yet.", &|it| count(it.lag));
-    gauge("delay_seconds", "The age of the oldest record that waits.", &|it| seconds(it.delay_ms(now_ms)));
-    gauge("last_commit_seconds", "The time of the last commit.", &|it| seconds(it.commit_ms));
+    gauge("lag", "Offsets that the table does not have yet.", &|it| {
+        count(it.lag)
+    });
+    gauge(
+        "delay_seconds",
+        "The age of the oldest record that waits.",
+        &|it| seconds(it.delay_ms(now_ms)),
+    );
+    gauge(
+        "last_commit_seconds",
+        "The time of the last commit.",
+        &|it| seconds(it.commit_ms),
+    );
     page.into_string()
 }
 
@@ -106,8 +136,18 @@ fn as_json(table: &Table) -> Value {
 }
 
 fn rendered(tables: &[&Table]) -> String {
-    let header =
-        ["TOPIC", "TABLE", "MODE", "STATE", ">ROWS", ">FILES", ">SIZE", ">DELAY", "LAST COMMIT", "PROBLEM"];
+    let header = [
+        "TOPIC",
+        "TABLE",
+        "MODE",
+        "STATE",
+        ">ROWS",
+        ">FILES",
+        ">SIZE",
+        ">DELAY",
+        "LAST COMMIT",
+        "PROBLEM",
+    ];
     let mut rows = crate::table::Table::new(&header);
     let shown = |number: Option<i64>, show: fn(i64) -> String| number.map_or("-".to_owned(), show);
     for table in tables {
@@ -121,7 +161,13 @@ fn rendered(tables: &[&Table]) -> String {
             shown(table.bytes, |it| shown_bytes(it as u64)),
             shown(table.delay_ms(now_ms()), shown_duration),
             shown(table.commit_ms, format_time),
-            table.error.iter().chain(&table.warnings).next().cloned().unwrap_or_default(),
+            table
+                .error
+                .iter()
+                .chain(&table.warnings)
+                .next()
+                .cloned()
+                .unwrap_or_default(),
         ]);
     }
     rows.render()

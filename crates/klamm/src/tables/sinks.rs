@@ -28,20 +28,38 @@ pub(super) struct Sinks(pub(super) Vec<Sink>);
 impl Sink {
     /// Returns `NAMESPACE.TABLE`, which the status has only while a task runs.
     pub(super) fn table(&self) -> String {
-        table_name(self.settings.get("table").map_or(DEFAULT_TABLE, String::as_str), &self.status.topic)
+        table_name(
+            self.settings
+                .get("table")
+                .map_or(DEFAULT_TABLE, String::as_str),
+            &self.status.topic,
+        )
     }
 }
 
 impl Sinks {
     pub(super) async fn read(api: &Api) -> Result<Self, Failure> {
-        let answer = api.call("GET", &["connectors"], tables::QUERY, None).await?;
+        let answer = api
+            .call("GET", &["connectors"], tables::QUERY, None)
+            .await?;
         let sink = |status: Table| {
-            let config = answer[&status.connector]["info"]["config"].as_object().into_iter().flatten();
+            let config = answer[&status.connector]["info"]["config"]
+                .as_object()
+                .into_iter()
+                .flatten();
             let settings =
                 config.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
-            Sink { settings: settings.collect(), status }
+            Sink {
+                settings: settings.collect(),
+                status,
+            }
         };
-        Ok(Self(tables::of_connectors(&answer).into_iter().map(sink).collect()))
+        Ok(Self(
+            tables::of_connectors(&answer)
+                .into_iter()
+                .map(sink)
+                .collect(),
+        ))
     }
 
     /// Returns the sinks of a topic, or else those of a table.
@@ -62,7 +80,12 @@ impl Sinks {
         match found[..] {
             [] => Err(no_table(name)),
             [only]
-                if self.0.iter().filter(|it| it.status.connector == only.status.connector).count() == 1 =>
+                if self
+                    .0
+                    .iter()
+                    .filter(|it| it.status.connector == only.status.connector)
+                    .count()
+                    == 1 =>
             {
                 Ok(only)
             }
@@ -74,7 +97,8 @@ impl Sinks {
 
     /// Fails if another connector writes the sink's table too.
     pub(super) fn check_alone(&self, sink: &Sink) -> Result<(), Failure> {
-        let has_same = |other: &Sink, name: &str| other.settings.get(name) == sink.settings.get(name);
+        let has_same =
+            |other: &Sink, name: &str| other.settings.get(name) == sink.settings.get(name);
         let shares = |other: &&Sink| {
             other.status.connector != sink.status.connector
                 && other.table() == sink.table()
@@ -92,7 +116,9 @@ impl Sinks {
     }
 
     pub(super) fn of_connector(&self, connector: &str) -> Option<&Sink> {
-        self.0.iter().find(|sink| sink.status.connector == connector)
+        self.0
+            .iter()
+            .find(|sink| sink.status.connector == connector)
     }
 }
 
@@ -102,7 +128,8 @@ pub(super) fn no_table(name: &str) -> Failure {
 
 /// Returns once the connector has no tasks.
 pub(super) async fn stop(api: &Api, connector: &str) -> Result<(), Failure> {
-    api.call("PUT", &["connectors", connector, "stop"], "", None).await?;
+    api.call("PUT", &["connectors", connector, "stop"], "", None)
+        .await?;
     let deadline = Instant::now() + STOP_WAIT;
     let is_stopped =
         |status: Value| status["connector"]["state"] == "STOPPED" && status["tasks"][0].is_null();
@@ -118,5 +145,7 @@ pub(super) async fn stop(api: &Api, connector: &str) -> Result<(), Failure> {
 }
 
 pub(super) async fn delete(api: &Api, connector: &str) -> Result<(), Failure> {
-    api.call("DELETE", &["connectors", connector], "", None).await.map(drop)
+    api.call("DELETE", &["connectors", connector], "", None)
+        .await
+        .map(drop)
 }

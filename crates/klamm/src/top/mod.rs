@@ -65,15 +65,27 @@ pub(crate) struct Top {
 impl Top {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let mut meter = Meter { began: Instant::now(), last: Sample::take(&admin).await?, admin };
-        let (view, mut output) = (View { only: self.only, order: self.sort }, Output::stdout());
+        let mut meter = Meter {
+            began: Instant::now(),
+            last: Sample::take(&admin).await?,
+            admin,
+        };
+        let (view, mut output) = (
+            View {
+                only: self.only,
+                order: self.sort,
+            },
+            Output::stdout(),
+        );
         if self.count.is_none() && !self.json && io::stdout().is_terminal() {
             return self.live(meter, view).await;
         }
         for _ in 0..self.count.unwrap_or(1) {
             let activity = meter.next(self.interval).await?;
             match self.json {
-                true => output.bytes(printable_json(&format!("{}\n", json!(activity))).as_bytes())?,
+                true => {
+                    output.bytes(printable_json(&format!("{}\n", json!(activity))).as_bytes())?
+                }
                 false => output.line(view.render(&activity, usize::MAX, usize::MAX))?,
             }
             output.flush()?;
@@ -84,8 +96,10 @@ impl Top {
     /// Goes on through outages, with the last view and the reason why it is old.
     async fn live(&self, mut meter: Meter, mut view: View) -> Result<(), Failure> {
         let stop = signals::asked_to_stop();
-        let (mut stop, mut screen) =
-            (std::pin::pin!(stop), Screen::open().context(|| "cannot use the terminal".to_owned())?);
+        let (mut stop, mut screen) = (
+            std::pin::pin!(stop),
+            Screen::open().context(|| "cannot use the terminal".to_owned())?,
+        );
         let (mut activity, mut interval) = (Activity::default(), self.interval.min(FIRST_INTERVAL));
         loop {
             let mut next = std::pin::pin!(meter.next(interval));
@@ -104,7 +118,9 @@ impl Top {
             };
             match outcome {
                 Ok(new) => activity = new,
-                Err(failure) => activity.gaps = vec![format!("anything new; this view is old: {failure}")],
+                Err(failure) => {
+                    activity.gaps = vec![format!("anything new; this view is old: {failure}")]
+                }
             }
             screen.draw(|width, height| view.render(&activity, width, height))?;
         }

@@ -2,7 +2,9 @@
 
 use std::io::{self, Read, Write};
 
-use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
+use rustix::termios::{
+    LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr,
+};
 use terminal_size::{Height, Width, terminal_size};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -23,10 +25,15 @@ pub(super) struct Screen {
 impl Screen {
     pub(super) fn open() -> io::Result<Self> {
         let (pressed, keys) = mpsc::channel(16);
-        let screen =
-            Self { resized: signal(SignalKind::window_change())?, modes: tcgetattr(io::stdin()).ok(), keys };
+        let screen = Self {
+            resized: signal(SignalKind::window_change())?,
+            modes: tcgetattr(io::stdin()).ok(),
+            keys,
+        };
         if let Some(mut modes) = screen.modes.clone() {
-            modes.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
+            modes
+                .local_modes
+                .remove(LocalModes::ICANON | LocalModes::ECHO);
             modes.special_codes[SpecialCodeIndex::VMIN] = 1;
             tcsetattr(io::stdin(), OptionalActions::Now, &modes)?;
             std::thread::spawn(move || {
@@ -51,8 +58,9 @@ impl Screen {
 
     /// Shows the text that `render` makes for the window's width and height.
     pub(super) fn draw(&self, render: impl FnOnce(usize, usize) -> String) -> Result<(), Failure> {
-        let (width, height) =
-            terminal_size().map_or((80, 24), |(Width(width), Height(height))| (width.into(), height.into()));
+        let (width, height) = terminal_size().map_or((80, 24), |(Width(width), Height(height))| {
+            (width.into(), height.into())
+        });
         let text = render(width, height);
         let lines: Vec<_> = text.lines().take(height).collect();
         // Each line is cleared as it is written, since clearing the screen first would flicker.
@@ -72,5 +80,7 @@ impl Drop for Screen {
 
 fn send(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())
+    stdout
+        .write_all(text.as_bytes())
+        .and_then(|()| stdout.flush())
 }

@@ -51,13 +51,32 @@ impl View {
     pub(super) fn render(&self, activity: &Activity, width: usize, height: usize) -> String {
         let mut lines = vec![format!("cluster {}", printable(&activity.cluster_id))];
         lines.extend((height != usize::MAX).then(|| KEYS.to_owned()));
-        lines.extend(activity.gaps.iter().map(|gap| format!("not shown: {}", printable(gap))));
-        let parts = Part::value_variants().iter().filter(|part| self.only.is_none_or(|only| only == **part));
-        let tables: Vec<_> =
-            parts.map(|part| self.table(*part, activity, width).render_within(width)).collect();
-        let wanted: Vec<_> = tables.iter().map(|table| table.lines().count() + 1).collect();
-        for (table, room) in tables.iter().zip(shares(&wanted, height.saturating_sub(lines.len()))) {
-            lines.extend(std::iter::once("").chain(table.lines()).take(room).map(str::to_owned));
+        lines.extend(
+            activity
+                .gaps
+                .iter()
+                .map(|gap| format!("not shown: {}", printable(gap))),
+        );
+        let parts = Part::value_variants()
+            .iter()
+            .filter(|part| self.only.is_none_or(|only| only == **part));
+        let tables: Vec<_> = parts
+            .map(|part| self.table(*part, activity, width).render_within(width))
+            .collect();
+        let wanted: Vec<_> = tables
+            .iter()
+            .map(|table| table.lines().count() + 1)
+            .collect();
+        for (table, room) in tables
+            .iter()
+            .zip(shares(&wanted, height.saturating_sub(lines.len())))
+        {
+            lines.extend(
+                std::iter::once("")
+                    .chain(table.lines())
+                    .take(room)
+                    .map(str::to_owned),
+            );
         }
         lines.join("\n") + "\n"
     }
@@ -102,8 +121,10 @@ impl View {
                 let mut topics: Vec<_> = activity.topics.iter().collect();
                 topics.sort_by_key(|it| rank(it.rates.bytes_in, it.rates.bytes_out));
                 for it in topics {
-                    let (name, size) =
-                        (shortened(&it.topic, name_width), known(it.size_bytes.map(shown_bytes)));
+                    let (name, size) = (
+                        shortened(&it.topic, name_width),
+                        known(it.size_bytes.map(shown_bytes)),
+                    );
                     table.row([
                         name,
                         rate(it.rates.records_in),
@@ -133,8 +154,10 @@ impl View {
                 let mut clients: Vec<_> = activity.clients.iter().collect();
                 clients.sort_by_key(|it| rank(Some(it.bytes_in), Some(it.bytes_out)));
                 for it in clients {
-                    let (user, client) =
-                        (shortened(&it.user, name_width / 2), shortened(&it.client_id, name_width));
+                    let (user, client) = (
+                        shortened(&it.user, name_width / 2),
+                        shortened(&it.client_id, name_width),
+                    );
                     table.row([
                         user,
                         client,
@@ -179,9 +202,13 @@ fn known(value: Option<impl ToString>) -> String {
 }
 
 fn rate(rate: Option<f64>) -> String {
-    known(
-        rate.map(|rate| if rate > 0.0 && rate < 10.0 { format!("{rate:.1}") } else { format!("{rate:.0}") }),
-    )
+    known(rate.map(|rate| {
+        if rate > 0.0 && rate < 10.0 {
+            format!("{rate:.1}")
+        } else {
+            format!("{rate:.0}")
+        }
+    }))
 }
 
 fn bytes(rate: Option<f64>) -> String {
@@ -196,6 +223,9 @@ mod tests {
     fn short_tables_leave_their_room_to_long_ones() {
         assert_eq!(shares(&[5, 100, 2, 50], 27), [5, 10, 2, 10]);
         assert_eq!(shares(&[5, 100], usize::MAX), [5, 100]);
-        assert_eq!([shortened("consumer-billing-17", 9), shortened("orders", 6)], ["cons…g-17", "orders"]);
+        assert_eq!(
+            [shortened("consumer-billing-17", 9), shortened("orders", 6)],
+            ["cons…g-17", "orders"]
+        );
     }
 }

@@ -56,7 +56,12 @@ impl Alter {
     /// Checks everything before it changes anything: partitions cannot be taken back.
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        check_deleted(&admin, &ConfigResource::topic(&self.topic), &self.delete_config).await?;
+        check_deleted(
+            &admin,
+            &ConfigResource::topic(&self.topic),
+            &self.delete_config,
+        )
+        .await?;
         for validate_only in [true, false] {
             if !validate_only {
                 self.confirm(&admin).await?;
@@ -69,18 +74,34 @@ impl Alter {
             output.line(format!("{}: {}", self.topic, describe_change(&change)))?;
         }
         if let Some(total) = self.partitions {
-            let has_all = |_: &str, partitions: &shown::Replicas| partitions.contains_key(&(total - 1));
+            let has_all =
+                |_: &str, partitions: &shown::Replicas| partitions.contains_key(&(total - 1));
             shown::by_every_broker(&admin, std::slice::from_ref(&self.topic), &has_all).await;
-            output.line(format!("{} has {} now", self.topic, counted(total.unsigned_abs(), "partition")))?;
+            output.line(format!(
+                "{} has {} now",
+                self.topic,
+                counted(total.unsigned_abs(), "partition")
+            ))?;
         }
         output.flush()?;
-        warn_of_no_effect(ResourceType::Topic, self.config.iter().map(|(name, _)| name.as_str()));
+        warn_of_no_effect(
+            ResourceType::Topic,
+            self.config.iter().map(|(name, _)| name.as_str()),
+        );
         Ok(())
     }
 
     async fn confirm(&self, admin: &Admin) -> Result<(), Failure> {
-        confirm_retention(self.consent, admin, &ConfigResource::topic(&self.topic), &self.changes()).await?;
-        let Some(total) = self.partitions else { return Ok(()) };
+        confirm_retention(
+            self.consent,
+            admin,
+            &ConfigResource::topic(&self.topic),
+            &self.changes(),
+        )
+        .await?;
+        let Some(total) = self.partitions else {
+            return Ok(());
+        };
         self.consent.confirm(|| {
             format!("Topic {} gets {total} partitions. Keys then go to other partitions, and the number cannot be lowered.", self.topic)
         })
@@ -92,20 +113,32 @@ impl Alter {
             return Ok(());
         }
         let resource = ConfigResource::topic(&self.topic);
-        let outcomes = admin.alter_configs(&[(resource, changes)], validate_only).await?;
+        let outcomes = admin
+            .alter_configs(&[(resource, changes)], validate_only)
+            .await?;
         sort_out(outcomes, |resource| format!("topic {}", resource.name)).1
     }
 
     async fn add_partitions(&self, admin: &Admin, validate_only: bool) -> Result<(), Failure> {
-        let Some(total) = self.partitions else { return Ok(()) };
-        let new = NewPartitions { total, assignment: None };
-        let outcomes =
-            admin.create_partitions(&BTreeMap::from([(self.topic.clone(), new)]), validate_only).await?;
+        let Some(total) = self.partitions else {
+            return Ok(());
+        };
+        let new = NewPartitions {
+            total,
+            assignment: None,
+        };
+        let outcomes = admin
+            .create_partitions(&BTreeMap::from([(self.topic.clone(), new)]), validate_only)
+            .await?;
         sort_out(outcomes, |name| format!("topic {name}")).1
     }
 
     fn changes(&self) -> Vec<AlterConfig> {
-        let set = self.config.iter().map(|(name, value)| set(ResourceType::Topic, name, value));
-        set.chain(self.delete_config.iter().map(|name| delete(name))).collect()
+        let set = self
+            .config
+            .iter()
+            .map(|(name, value)| set(ResourceType::Topic, name, value));
+        set.chain(self.delete_config.iter().map(|name| delete(name)))
+            .collect()
     }
 }

@@ -68,15 +68,19 @@ impl Assignment {
         let broker = |id: &str| id.parse::<i32>().ok().filter(|id| *id >= 0);
         let partition = |list: &str| list.split(':').map(broker).collect::<Option<Vec<_>>>();
         let partitions = text.split(',').map(partition).collect::<Option<Vec<_>>>();
-        partitions
-            .map(Self)
-            .ok_or_else(|| "expected broker ids, as 1:2,2:3 for two partitions of two replicas".to_owned())
+        partitions.map(Self).ok_or_else(|| {
+            "expected broker ids, as 1:2,2:3 for two partitions of two replicas".to_owned()
+        })
     }
 }
 
 impl Create {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let topics: Vec<NewTopic> = self.topics.iter().map(|name| self.new_topic(name)).collect();
+        let topics: Vec<NewTopic> = self
+            .topics
+            .iter()
+            .map(|name| self.new_topic(name))
+            .collect();
         let admin = self.connection.admin()?;
         let mut outcomes = admin.create_topics(&topics, self.dry_run).await?;
         if self.if_not_exists {
@@ -92,12 +96,18 @@ impl Create {
             output.line(self.report(&name, &topic))?;
         }
         output.flush()?;
-        warn_of_no_effect(ResourceType::Topic, self.config.iter().map(|(name, _)| name.as_str()));
+        warn_of_no_effect(
+            ResourceType::Topic,
+            self.config.iter().map(|(name, _)| name.as_str()),
+        );
         result
     }
 
     fn new_topic(&self, name: &str) -> NewTopic {
-        let assignment = self.replica_assignment.iter().flat_map(|assignment| assignment.0.iter().cloned());
+        let assignment = self
+            .replica_assignment
+            .iter()
+            .flat_map(|assignment| assignment.0.iter().cloned());
         NewTopic {
             name: name.to_owned(),
             partitions: self.partitions,
@@ -108,11 +118,18 @@ impl Create {
     }
 
     fn report(&self, name: &str, topic: &CreatedTopic) -> String {
-        let what = if self.dry_run { "could create" } else { "created" };
+        let what = if self.dry_run {
+            "could create"
+        } else {
+            "created"
+        };
         match topic.partitions {
             ..0 => format!("{what} {name}"),
             count => {
-                format!("{what} {name}: partitions {count}, replication factor {}", topic.replication_factor)
+                format!(
+                    "{what} {name}: partitions {count}, replication factor {}",
+                    topic.replication_factor
+                )
             }
         }
     }
@@ -123,7 +140,9 @@ fn without_unit((name, value): &(String, String)) -> (String, String) {
 }
 
 fn exists_already<T>(outcome: &Result<T, Refusal>) -> bool {
-    outcome.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::TOPIC_ALREADY_EXISTS)
+    outcome
+        .as_ref()
+        .is_err_and(|refusal| refusal.code == ErrorCode::TOPIC_ALREADY_EXISTS)
 }
 
 #[cfg(test)]
@@ -133,7 +152,10 @@ mod tests {
     #[test]
     fn assignments() {
         assert_eq!(Assignment::parse("1"), Ok(Assignment(vec![vec![1]])));
-        assert_eq!(Assignment::parse("1:2,2:3"), Ok(Assignment(vec![vec![1, 2], vec![2, 3]])));
+        assert_eq!(
+            Assignment::parse("1:2,2:3"),
+            Ok(Assignment(vec![vec![1, 2], vec![2, 3]]))
+        );
         for text in ["", "1:", "a", "1,,2", "-1"] {
             assert!(Assignment::parse(text).is_err(), "{text}");
         }

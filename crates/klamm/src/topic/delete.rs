@@ -44,22 +44,32 @@ impl Delete {
         let topics = topics_matching(&admin, &self.topics).await?;
         let mut output = Output::stdout();
         if self.dry_run {
-            topics.iter().try_for_each(|name| output.line(format!("would delete {name}")))?;
+            topics
+                .iter()
+                .try_for_each(|name| output.line(format!("would delete {name}")))?;
             return output.flush();
         }
-        self.consent
-            .confirm(|| format!("These topics are deleted with all their records:{}", listed(&topics)))?;
+        self.consent.confirm(|| {
+            format!(
+                "These topics are deleted with all their records:{}",
+                listed(&topics)
+            )
+        })?;
         let mut outcomes = admin.delete_topics(&topics).await?;
         if self.if_exists {
             outcomes.retain(|(_, outcome)| !is_missing(outcome));
         }
         let (deleted, result) = sort_out(outcomes, |name| format!("topic {name}"));
-        deleted.iter().try_for_each(|(name, ())| output.line(format!("deleted {name}")))?;
+        deleted
+            .iter()
+            .try_for_each(|(name, ())| output.line(format!("deleted {name}")))?;
         output.flush()?;
         result
     }
 }
 
 fn is_missing(outcome: &Result<(), Refusal>) -> bool {
-    outcome.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    outcome
+        .as_ref()
+        .is_err_and(|refusal| refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }

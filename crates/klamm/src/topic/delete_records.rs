@@ -73,7 +73,9 @@ enum Before {
 impl Before {
     fn parse(text: &str) -> Result<Self, String> {
         if let Some(time) = text.strip_prefix('@') {
-            return parse_time(time, now_ms()).map(Self::Time).map_err(|error| error.to_string());
+            return parse_time(time, now_ms())
+                .map(Self::Time)
+                .map_err(|error| error.to_string());
         }
         match text.parse() {
             Ok(offset) if offset >= 0 => Ok(Self::Offset(offset)),
@@ -107,12 +109,23 @@ impl DeleteRecords {
         if self.execute && !plan.is_empty() {
             self.consent.confirm(|| {
                 let range = |it: &Deletion| {
-                    format!("{}: offsets {} to {}", it.partition, it.first, it.keeps_from - 1)
+                    format!(
+                        "{}: offsets {} to {}",
+                        it.partition,
+                        it.first,
+                        it.keeps_from - 1
+                    )
                 };
-                format!("These records are deleted:{}", listed(plan.iter().map(range)))
+                format!(
+                    "These records are deleted:{}",
+                    listed(plan.iter().map(range))
+                )
             })?;
             let mut before = BTreeMap::new();
-            before.extend(plan.iter().map(|d| (d.partition.clone(), Some(d.keeps_from))));
+            before.extend(
+                plan.iter()
+                    .map(|d| (d.partition.clone(), Some(d.keeps_from))),
+            );
             sort_out(admin.delete_records(&before).await?, ToString::to_string).1?;
         }
         let mut output = Output::stdout();
@@ -121,12 +134,15 @@ impl DeleteRecords {
     }
 
     /// The first offset to keep of each partition; `None` for the end.
-    async fn offsets(&self, admin: &Admin) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
+    async fn offsets(
+        &self,
+        admin: &Admin,
+    ) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
         let partitions = partitions_of(admin, &self.topics).await?.into_keys();
         match self.before {
-            Some(Before::Offset(offset)) => {
-                Ok(partitions.map(|partition| (partition, Some(offset))).collect())
-            }
+            Some(Before::Offset(offset)) => Ok(partitions
+                .map(|partition| (partition, Some(offset)))
+                .collect()),
             // Where no record is that young, all go.
             Some(Before::Time(ms)) => list(admin, partitions, OffsetSpec::Timestamp(ms)).await,
             _ => Ok(partitions.map(|partition| (partition, None)).collect()),
@@ -140,19 +156,41 @@ impl DeleteRecords {
                 json!({ "topic": topic, "partition": partition, "first": d.first, "offset": d.keeps_from })
             };
             let partitions: Value = plan.iter().map(row).collect();
-            return output.json(&json!({ "version": 1, "executed": self.execute, "partitions": partitions }));
+            return output.json(
+                &json!({ "version": 1, "executed": self.execute, "partitions": partitions }),
+            );
         }
         if plan.is_empty() {
             return output.line("there are no such records");
         }
-        let mut table = Table::new(&["TOPIC", ">PARTITION", ">FIRST NOW", ">FIRST THEN", ">DELETES"]);
-        for Deletion { partition, first, keeps_from } in plan {
-            let numbers = [i64::from(partition.partition), *first, *keeps_from, keeps_from - first];
+        let mut table = Table::new(&[
+            "TOPIC",
+            ">PARTITION",
+            ">FIRST NOW",
+            ">FIRST THEN",
+            ">DELETES",
+        ]);
+        for Deletion {
+            partition,
+            first,
+            keeps_from,
+        } in plan
+        {
+            let numbers = [
+                i64::from(partition.partition),
+                *first,
+                *keeps_from,
+                keeps_from - first,
+            ];
             let [index, first, then, count] = numbers.map(|number| number.to_string());
             table.row([partition.topic.to_string(), index, first, then, count]);
         }
         output.bytes(table.render().as_bytes())?;
-        if self.execute { Ok(()) } else { output.line("Nothing was deleted; add --execute to do it.") }
+        if self.execute {
+            Ok(())
+        } else {
+            output.line("Nothing was deleted; add --execute to do it.")
+        }
     }
 }
 
@@ -164,7 +202,11 @@ async fn list(
     let partitions: Vec<_> = partitions.collect();
     let found = look_up(admin, &partitions, spec, IsolationLevel::ReadUncommitted).await?;
     let mut offsets = BTreeMap::new();
-    offsets.extend(partitions.iter().map(|partition| (partition.clone(), found.get(partition).copied())));
+    offsets.extend(
+        partitions
+            .iter()
+            .map(|partition| (partition.clone(), found.get(partition).copied())),
+    );
     Ok(offsets)
 }
 
@@ -190,13 +232,21 @@ fn plan(
 ) -> Result<Vec<Deletion>, Failure> {
     let mut plan = Vec::new();
     for (partition, offset) in wanted {
-        let Some(&(first, end)) = ranges.get(partition) else { continue };
+        let Some(&(first, end)) = ranges.get(partition) else {
+            continue;
+        };
         let keeps_from = offset.unwrap_or(end);
         if keeps_from > end {
-            return Err(Failure::new(format!("{partition} ends at {end}, before {keeps_from}")));
+            return Err(Failure::new(format!(
+                "{partition} ends at {end}, before {keeps_from}"
+            )));
         }
         if keeps_from > first {
-            plan.push(Deletion { partition: partition.clone(), first, keeps_from });
+            plan.push(Deletion {
+                partition: partition.clone(),
+                first,
+                keeps_from,
+            });
         }
     }
     Ok(plan)
@@ -210,8 +260,11 @@ fn read_plan(file: &Path) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failu
 
 /// `{"partitions": [{"topic": "t", "partition": 0, "offset": 5}]}`; an offset of −1 is the end.
 fn parse_plan(text: &str) -> Result<BTreeMap<TopicPartition, Option<i64>>, String> {
-    let plan: Value = serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
-    let partitions = plan["partitions"].as_array().ok_or("it has no list \"partitions\"")?;
+    let plan: Value =
+        serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
+    let partitions = plan["partitions"]
+        .as_array()
+        .ok_or("it has no list \"partitions\"")?;
     let entry = |entry: &Value| {
         let index = i32::try_from(entry["partition"].as_i64()?).ok()?;
         let offset = entry["offset"].as_i64().filter(|offset| *offset >= -1)?;
@@ -220,8 +273,11 @@ fn parse_plan(text: &str) -> Result<BTreeMap<TopicPartition, Option<i64>>, Strin
             Some(offset).filter(|offset| *offset >= 0),
         ))
     };
-    let read =
-        |(at, value)| entry(value).ok_or(format!("entry {at} lacks \"topic\", \"partition\" or \"offset\""));
+    let read = |(at, value)| {
+        entry(value).ok_or(format!(
+            "entry {at} lacks \"topic\", \"partition\" or \"offset\""
+        ))
+    };
     partitions.iter().enumerate().map(read).collect()
 }
 
@@ -234,8 +290,13 @@ mod tests {
         let partition = |index| TopicPartition::new("t", index);
         let ranges = BTreeMap::from([(partition(0), (5, 10)), (partition(1), (0, 0))]);
         let planned = |offset: Option<i64>| {
-            let wanted = BTreeMap::from([(partition(0), offset), (partition(1), offset.filter(|o| *o == 0))]);
-            plan(&wanted, &ranges).ok().map(|plan| plan.iter().map(|d| d.keeps_from).collect::<Vec<_>>())
+            let wanted = BTreeMap::from([
+                (partition(0), offset),
+                (partition(1), offset.filter(|o| *o == 0)),
+            ]);
+            plan(&wanted, &ranges)
+                .ok()
+                .map(|plan| plan.iter().map(|d| d.keeps_from).collect::<Vec<_>>())
         };
         assert_eq!(planned(None), Some(vec![10]));
         assert_eq!(planned(Some(7)), Some(vec![7]));
@@ -246,7 +307,10 @@ mod tests {
     #[test]
     fn files_of_kafkas_tool_are_read() {
         let text = r#"{"partitions":[{"topic":"t","partition":1,"offset":-1},{"topic":"t","partition":0,"offset":3}],"version":1}"#;
-        let expected = [(TopicPartition::new("t", 0), Some(3)), (TopicPartition::new("t", 1), None)];
+        let expected = [
+            (TopicPartition::new("t", 0), Some(3)),
+            (TopicPartition::new("t", 1), None),
+        ];
         assert_eq!(parse_plan(text), Ok(expected.into()));
         for text in ["[", "{}", r#"{"partitions":[{"topic":"t","partition":1}]}"#] {
             assert!(parse_plan(text).is_err(), "{text}");

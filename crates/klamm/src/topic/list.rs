@@ -39,7 +39,9 @@ impl List {
         if self.json {
             output.json(&topics.iter().map(|topic| as_json(topic)).collect())?;
         } else {
-            topics.iter().try_for_each(|topic| output.line(&topic.name))?;
+            topics
+                .iter()
+                .try_for_each(|topic| output.line(&topic.name))?;
         }
         output.flush()
     }

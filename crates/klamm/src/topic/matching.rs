@@ -14,12 +14,21 @@ pub(crate) fn is_pattern(name: &str) -> bool {
 
 /// The names with those in place of each pattern that match it, each once. A pattern that matches nothing is
 /// an error.
-pub(crate) async fn topics_matching(admin: &Admin, names: &[String]) -> Result<Vec<String>, Failure> {
+pub(crate) async fn topics_matching(
+    admin: &Admin,
+    names: &[String],
+) -> Result<Vec<String>, Failure> {
     if !names.iter().any(|name| is_pattern(name)) {
         return Ok(names.to_vec());
     }
     let existing = admin.list_topics(false).await?;
-    expand(names, &existing.iter().map(|topic| &*topic.name).collect::<Vec<_>>())
+    expand(
+        names,
+        &existing
+            .iter()
+            .map(|topic| &*topic.name)
+            .collect::<Vec<_>>(),
+    )
 }
 
 fn expand(names: &[String], existing: &[&str]) -> Result<Vec<String>, Failure> {
@@ -36,16 +45,22 @@ fn expand(names: &[String], existing: &[&str]) -> Result<Vec<String>, Failure> {
 }
 
 fn matching(pattern: &str, existing: &[&str]) -> Result<Vec<String>, Failure> {
-    let regex = Pattern::new(pattern)
-        .map_err(|error| Failure::usage(format!("'{pattern}' is not a regular expression: {error}")))?;
+    let regex = Pattern::new(pattern).map_err(|error| {
+        Failure::usage(format!("'{pattern}' is not a regular expression: {error}"))
+    })?;
     let mut found = Vec::new();
     for &name in existing {
-        if regex.is_found_in(name).map_err(|error| Failure::new(error.to_string()))? {
+        if regex
+            .is_found_in(name)
+            .map_err(|error| Failure::new(error.to_string()))?
+        {
             found.push(name.to_owned());
         }
     }
     match found.is_empty() {
-        true => Err(Failure::new(format!("no topic matches {pattern}; klamm topic list shows the topics"))),
+        true => Err(Failure::new(format!(
+            "no topic matches {pattern}; klamm topic list shows the topics"
+        ))),
         false => Ok(found),
     }
 }
@@ -59,7 +74,10 @@ mod tests {
         let existing = ["orders-de", "orders-fr", "payments"];
         let table: [(&[&str], Option<&[&str]>); 6] = [
             (&["^orders-"], Some(&["orders-de", "orders-fr"])),
-            (&["orders-fr", "^orders-.*$", "new"], Some(&["orders-fr", "orders-de", "new"])),
+            (
+                &["orders-fr", "^orders-.*$", "new"],
+                Some(&["orders-fr", "orders-de", "new"]),
+            ),
             (&["^(?!orders-de)\\w+-"], Some(&["orders-fr"])),
             (&["orders"], Some(&["orders"])),
             (&["^nothing"], None),
@@ -67,7 +85,8 @@ mod tests {
         ];
         for (names, expected) in table {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            let expected = expected.map(|topics| topics.iter().map(|t| (*t).to_owned()).collect::<Vec<_>>());
+            let expected =
+                expected.map(|topics| topics.iter().map(|t| (*t).to_owned()).collect::<Vec<_>>());
             assert_eq!(expand(&names, &existing).ok(), expected, "{names:?}");
         }
     }

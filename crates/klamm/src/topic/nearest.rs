@@ -13,14 +13,25 @@ pub(crate) async fn nearest_topic(admin: &Admin, name: &str) -> Result<Option<St
 
 /// One that differs by a letter or two. Short names are easily alike, and `orders-1` and `orders-2` are two
 /// topics.
-pub(crate) fn nearest_name<'t>(name: &str, names: impl Iterator<Item = &'t str>) -> Option<&'t str> {
-    let letters = |name: &str| name.chars().filter(|c| !c.is_ascii_digit()).collect::<String>();
+pub(crate) fn nearest_name<'t>(
+    name: &str,
+    names: impl Iterator<Item = &'t str>,
+) -> Option<&'t str> {
+    let letters = |name: &str| {
+        name.chars()
+            .filter(|c| !c.is_ascii_digit())
+            .collect::<String>()
+    };
     let far = match name.chars().count() {
         ..4 => return None,
         4..8 => 1,
         _ => 2,
     };
-    spelling::nearest(name, names.filter(|other| letters(other) != letters(name)), far)
+    spelling::nearest(
+        name,
+        names.filter(|other| letters(other) != letters(name)),
+        far,
+    )
 }
 
 #[cfg(test)]

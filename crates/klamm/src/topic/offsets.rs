@@ -53,7 +53,9 @@ fn spec(text: &str) -> Result<OffsetSpec, String> {
         "earliest" => Ok(OffsetSpec::Earliest),
         "latest" => Ok(OffsetSpec::Latest),
         "max-timestamp" => Ok(OffsetSpec::MaxTimestamp),
-        time => parse_time(time, now_ms()).map(OffsetSpec::Timestamp).map_err(|error| error.to_string()),
+        time => parse_time(time, now_ms())
+            .map(OffsetSpec::Timestamp)
+            .map_err(|error| error.to_string()),
     }
 }
 
@@ -66,7 +68,9 @@ impl Offsets {
         let partitions = named_partitions(&admin, &self.topics).await?;
         let mut output = Output::stdout();
         match self.at {
-            Some(spec) => self.print_at(&mut output, &self.list(&admin, &partitions, spec).await?)?,
+            Some(spec) => {
+                self.print_at(&mut output, &self.list(&admin, &partitions, spec).await?)?
+            }
             None => {
                 let first = self.list(&admin, &partitions, OffsetSpec::Earliest).await?;
                 let end = self.list(&admin, &partitions, OffsetSpec::Latest).await?;
@@ -88,10 +92,17 @@ impl Offsets {
         };
         let mut specs = BTreeMap::new();
         specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
-        let (listed, refused) = sort_out(admin.list_offsets(&specs, level).await?, ToString::to_string);
+        let (listed, refused) = sort_out(
+            admin.list_offsets(&specs, level).await?,
+            ToString::to_string,
+        );
         refused?;
         let mut offsets = BTreeMap::new();
-        offsets.extend(listed.into_iter().map(|(name, found)| (name, (found.offset, found.timestamp_ms))));
+        offsets.extend(
+            listed
+                .into_iter()
+                .map(|(name, found)| (name, (found.offset, found.timestamp_ms))),
+        );
         Ok(offsets)
     }
 
@@ -101,15 +112,17 @@ impl Offsets {
         first: &BTreeMap<TopicPartition, Listed>,
         end: &BTreeMap<TopicPartition, Listed>,
     ) -> Result<(), Failure> {
-        let rows = first.iter().filter_map(|(name, (first, _))| Some((name, (*first)?, end.get(name)?.0?)));
+        let rows = first
+            .iter()
+            .filter_map(|(name, (first, _))| Some((name, (*first)?, end.get(name)?.0?)));
         if self.json {
             let row = |(name, first, end): (&TopicPartition, i64, i64)| json!({ "topic": *name.topic, "partition": name.partition, "first": first, "end": end });
             return output.json(&rows.map(row).collect::<Value>());
         }
         let mut table = Table::new(&["TOPIC", ">PARTITION", ">FIRST", ">END", ">OFFSETS"]);
         for (name, first, end) in rows {
-            let numbers =
-                [i64::from(name.partition), first, end, end - first].map(|number| number.to_string());
+            let numbers = [i64::from(name.partition), first, end, end - first]
+                .map(|number| number.to_string());
             let [partition, first, end, count] = numbers;
             table.row([name.topic.to_string(), partition, first, end, count]);
         }
@@ -117,7 +130,11 @@ impl Offsets {
     }
 
     /// Partitions without such a record have none to show.
-    fn print_at(&self, output: &mut Output, found: &BTreeMap<TopicPartition, Listed>) -> Result<(), Failure> {
+    fn print_at(
+        &self,
+        output: &mut Output,
+        found: &BTreeMap<TopicPartition, Listed>,
+    ) -> Result<(), Failure> {
         if self.json {
             let row = |(name, (offset, time)): (&TopicPartition, &Listed)| json!({ "topic": *name.topic, "partition": name.partition, "offset": offset, "timestamp": time });
             return output.json(&found.iter().map(row).collect::<Value>());

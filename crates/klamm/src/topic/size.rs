@@ -52,7 +52,10 @@ impl Size {
         let admin = self.connection.admin()?;
         let wanted = topics_matching(&admin, &self.topics).await?;
         if !wanted.is_empty() {
-            sort_out(admin.describe_topics(&wanted).await?, |name| format!("topic {name}")).1?;
+            sort_out(admin.describe_topics(&wanted).await?, |name| {
+                format!("topic {name}")
+            })
+            .1?;
         }
         let mut topics: Vec<(String, Taken)> = sizes(&admin, &wanted).await?.into_iter().collect();
         topics.sort_by(|(a, x), (b, y)| (y.all_copies, a).cmp(&(x.all_copies, b)));
@@ -69,13 +72,18 @@ async fn sizes(admin: &Admin, wanted: &[String]) -> Result<BTreeMap<String, Take
     let mut replicas: Vec<(TopicPartition, u64)> = Vec::new();
     for node in admin.describe_cluster(false).await?.brokers {
         for directory in admin.describe_log_dirs(node.broker.id).await? {
-            let held = directory.replicas.into_iter().filter(|replica| !replica.is_future);
-            replicas
-                .extend(held.map(|replica| (replica.partition, replica.size_bytes.max(0).unsigned_abs())));
+            let held = directory
+                .replicas
+                .into_iter()
+                .filter(|replica| !replica.is_future);
+            replicas.extend(
+                held.map(|replica| (replica.partition, replica.size_bytes.max(0).unsigned_abs())),
+            );
         }
     }
-    replicas
-        .retain(|(partition, _)| wanted.is_empty() || wanted.iter().any(|topic| *topic == *partition.topic));
+    replicas.retain(|(partition, _)| {
+        wanted.is_empty() || wanted.iter().any(|topic| *topic == *partition.topic)
+    });
     Ok(by_topic(&replicas))
 }
 
@@ -126,9 +134,27 @@ mod tests {
     #[test]
     fn copies_are_counted_once_and_together() {
         let replica = |topic: &str, partition, size| (TopicPartition::new(topic, partition), size);
-        let replicas = [replica("a", 0, 10), replica("a", 0, 8), replica("a", 1, 5), replica("b", 0, 1)];
-        let a = Taken { partitions: 2, replicas: 3, one_copy: 15, all_copies: 23 };
-        let b = Taken { partitions: 1, replicas: 1, one_copy: 1, all_copies: 1 };
-        assert_eq!(by_topic(&replicas), BTreeMap::from([("a".to_owned(), a), ("b".to_owned(), b)]));
+        let replicas = [
+            replica("a", 0, 10),
+            replica("a", 0, 8),
+            replica("a", 1, 5),
+            replica("b", 0, 1),
+        ];
+        let a = Taken {
+            partitions: 2,
+            replicas: 3,
+            one_copy: 15,
+            all_copies: 23,
+        };
+        let b = Taken {
+            partitions: 1,
+            replicas: 1,
+            one_copy: 1,
+            all_copies: 1,
+        };
+        assert_eq!(
+            by_topic(&replicas),
+            BTreeMap::from([("a".to_owned(), a), ("b".to_owned(), b)])
+        );
     }
 }

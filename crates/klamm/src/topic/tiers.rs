@@ -26,19 +26,29 @@ impl Tiers {
             return tiers;
         }
         let mut leaders = BTreeSet::<i32>::new();
-        leaders.extend(topics.iter().flat_map(|topic| topic.partitions.iter()).filter_map(|it| it.leader));
+        leaders.extend(
+            topics
+                .iter()
+                .flat_map(|topic| topic.partitions.iter())
+                .filter_map(|it| it.leader),
+        );
         for leader in leaders {
             let directories = admin.describe_log_dirs(leader).await;
             let directories =
                 directories.inspect_err(|error| tracing::warn!("local sizes are unknown: {error}"));
-            let replicas =
-                directories.into_iter().flatten().flat_map(|it| it.replicas).filter(|it| !it.is_future);
-            tiers
-                .local
-                .extend(replicas.map(|it| ((leader, it.partition), it.size_bytes.max(0).unsigned_abs())));
+            let replicas = directories
+                .into_iter()
+                .flatten()
+                .flat_map(|it| it.replicas)
+                .filter(|it| !it.is_future);
+            tiers.local.extend(
+                replicas.map(|it| ((leader, it.partition), it.size_bytes.max(0).unsigned_abs())),
+            );
         }
         let catalog = read_catalog(connection).await;
-        tiers.catalog = catalog.inspect_err(|error| tracing::warn!("remote sizes are unknown: {error}")).ok();
+        tiers.catalog = catalog
+            .inspect_err(|error| tracing::warn!("remote sizes are unknown: {error}"))
+            .ok();
         tiers
     }
 
@@ -68,12 +78,23 @@ impl Tiers {
     }
 
     fn local_bytes(&self, topic: &Topic, partition: &Partition) -> Option<u64> {
-        self.local.get(&(partition.leader?, TopicPartition::new(&topic.name, partition.index))).copied()
+        self.local
+            .get(&(
+                partition.leader?,
+                TopicPartition::new(&topic.name, partition.index),
+            ))
+            .copied()
     }
 
     fn remote(&self, topic: &Topic, partition: &Partition) -> Option<Backlog> {
-        let log =
-            self.catalog.as_ref()?.log(TopicIdPartition { topic_id: topic.id, partition: partition.index });
-        Some(log.copied_beyond(0).map(|segment| segment.bytes()).collect())
+        let log = self.catalog.as_ref()?.log(TopicIdPartition {
+            topic_id: topic.id,
+            partition: partition.index,
+        });
+        Some(
+            log.copied_beyond(0)
+                .map(|segment| segment.bytes())
+                .collect(),
+        )
     }
 }

@@ -61,7 +61,9 @@ impl Abort {
             let mut open = hanging::open(&admin, TopicPartition::new(topic, index)).await?;
             open.retain(|it| self.producer_id.is_none_or(|id| id == it.producer_id));
             if open.is_empty() {
-                return Err(Failure::new(format!("{topic}-{index} has no such transaction")));
+                return Err(Failure::new(format!(
+                    "{topic}-{index} has no such transaction"
+                )));
             }
             self.consent.confirm(|| {
                 let producers = listed(open.iter().map(|it| it.producer_id));
@@ -83,5 +85,8 @@ impl Abort {
 }
 
 fn fenced(transactional_id: &str) -> String {
-    format!("aborted the transaction of {} and fenced its producer", printable(transactional_id))
+    format!(
+        "aborted the transaction of {} and fenced its producer",
+        printable(transactional_id)
+    )
 }

@@ -43,7 +43,9 @@ impl Describe {
 }
 
 fn print(output: &mut Output, it: &TransactionDescription) -> Result<(), Failure> {
-    let age = it.start_ms.map(|start_ms| format!("  begun {} ms ago", (time::now_ms() - start_ms).max(0)));
+    let age = it
+        .start_ms
+        .map(|start_ms| format!("  begun {} ms ago", (time::now_ms() - start_ms).max(0)));
     output.line(format!(
         "{}  {}{}  producer {} epoch {}  timeout {} ms  coordinator {}",
         it.transactional_id,
@@ -54,7 +56,9 @@ fn print(output: &mut Output, it: &TransactionDescription) -> Result<(), Failure
         it.timeout_ms,
         it.coordinator
     ))?;
-    it.partitions.iter().try_for_each(|partition| output.line(format!("  {partition}")))
+    it.partitions
+        .iter()
+        .try_for_each(|partition| output.line(format!("  {partition}")))
 }
 
 fn as_json(it: &TransactionDescription) -> Value {

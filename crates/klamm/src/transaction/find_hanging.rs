@@ -42,7 +42,8 @@ pub(crate) struct FindHanging {
 impl FindHanging {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let hanging = hanging::find(&admin, &self.topics, self.longer_than_ms, time::now_ms()).await?;
+        let hanging =
+            hanging::find(&admin, &self.topics, self.longer_than_ms, time::now_ms()).await?;
         let mut output = Output::stdout();
         if self.json {
             output.json(&hanging.iter().map(as_json).collect())?;

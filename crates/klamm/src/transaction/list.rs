@@ -54,8 +54,14 @@ impl List {
         } else {
             let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", ">PRODUCER", ">COORDINATOR"]);
             for it in &listed {
-                let (producer, coordinator) = (it.producer_id.to_string(), it.coordinator.to_string());
-                table.row([it.transactional_id.clone(), it.state.clone(), producer, coordinator]);
+                let (producer, coordinator) =
+                    (it.producer_id.to_string(), it.coordinator.to_string());
+                table.row([
+                    it.transactional_id.clone(),
+                    it.state.clone(),
+                    producer,
+                    coordinator,
+                ]);
             }
             output.bytes(table.render().as_bytes())?;
         }

@@ -36,16 +36,30 @@ impl Broker {
     pub(crate) fn start_with_open_files(data: &Path, soft_limit: u32) -> Self {
         let starting = starting(data, "127.0.0.1:0");
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("ulimit -S -n {soft_limit} && exec \"$0\" \"$@\"")]);
-        shell.arg(starting.get_program()).args(starting.get_args()).env_remove("RUST_LOG");
+        shell.args([
+            "-c",
+            &format!("ulimit -S -n {soft_limit} && exec \"$0\" \"$@\""),
+        ]);
+        shell
+            .arg(starting.get_program())
+            .args(starting.get_args())
+            .env_remove("RUST_LOG");
         Self::wait_until_ready(shell)
     }
 
     fn wait_until_ready(mut starting: Command) -> Self {
-        let mut process = Process::spawn(starting.stderr(Stdio::piped())).expect("the binary was built");
+        let mut process =
+            Process::spawn(starting.stderr(Stdio::piped())).expect("the binary was built");
         let ready = process.wait_until_ready().unwrap();
-        let address = ready.word_after("PLAINTEXT://").expect("the line names the listener").to_owned();
-        Self { process, address, ready }
+        let address = ready
+            .word_after("PLAINTEXT://")
+            .expect("the line names the listener")
+            .to_owned();
+        Self {
+            process,
+            address,
+            ready,
+        }
     }
 
     pub(crate) fn klamm(&self, arguments: &[&str], input: &[u8]) -> Run {
@@ -74,14 +88,27 @@ impl Broker {
 
     /// All records of a topic, a line for each.
     pub(crate) fn consume(&self, topic: &str) -> Vec<String> {
-        let out =
-            self.out(&["consume", topic, "--from-beginning", "--until-end", "--format", "%o %s\\n"], b"");
+        let out = self.out(
+            &[
+                "consume",
+                topic,
+                "--from-beginning",
+                "--until-end",
+                "--format",
+                "%o %s\\n",
+            ],
+            b"",
+        );
         out.lines().map(str::to_owned).collect()
     }
 
     /// What it said on the way to being ready.
     pub(crate) fn warnings_of_start(&self) -> Vec<&str> {
-        self.ready.said.lines().filter(|line| !line.contains(" is ready on ")).collect()
+        self.ready
+            .said
+            .lines()
+            .filter(|line| !line.contains(" is ready on "))
+            .collect()
     }
 
     /// Asks it to stop, and returns what it said since it was ready.
@@ -107,7 +134,9 @@ pub(crate) fn lasting_address() -> String {
 
 fn starting(data: &Path, listen: &str) -> Command {
     let mut starting = command(&["start", "--listen", listen, "--data"]);
-    starting.arg(data).args(["--set", "offsets.topic.num.partitions=1"]);
+    starting
+        .arg(data)
+        .args(["--set", "offsets.topic.num.partitions=1"]);
     starting
 }
 
@@ -122,14 +151,19 @@ pub(crate) fn assert_refused(data: &Path, arguments: &[&str], parts: &[&str]) {
     let Run { code, err, .. } = ended(starting.args(arguments)).into();
     assert_eq!((code, err.lines().count()), (1, 1), "{arguments:?}: {err}");
     assert!(err.starts_with("klamm: "), "{err}");
-    parts.iter().for_each(|part| assert!(err.contains(part), "{part} is not in: {err}"));
+    parts
+        .iter()
+        .for_each(|part| assert!(err.contains(part), "{part} is not in: {err}"));
     assert!(contents(data) == before, "the folder was changed: {err}");
 }
 
 /// Runs a start to its end, and puts an end to it where it becomes ready against expectation.
 fn ended(starting: &mut Command) -> Output {
-    let mut process =
-        starting.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary was built");
+    let mut process = starting
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary was built");
     let mut stderr = BufReader::new(process.stderr.take().expect("it is piped"));
     let mut said = String::new();
     while stderr.read_line(&mut said).expect("it says text") > 0 {
@@ -140,7 +174,10 @@ fn ended(starting: &mut Command) -> Output {
         }
     }
     let output = process.wait_with_output().expect("it ends");
-    Output { stderr: said.into_bytes(), ..output }
+    Output {
+        stderr: said.into_bytes(),
+        ..output
+    }
 }
 
 /// All files below a folder; none where there is no folder.

@@ -47,7 +47,12 @@ fn a_changed_byte_of_metadata_is_never_believed() {
         let bytes = fs::read(base.path().join(file)).unwrap();
         for batch in batches(&bytes) {
             // The batch's length, a timestamp, the first record's length, and the end of the last record.
-            for at in [batch.start + 10, batch.start + 30, batch.start + 61, batch.end - 1] {
+            for at in [
+                batch.start + 10,
+                batch.start + 30,
+                batch.start + 61,
+                batch.end - 1,
+            ] {
                 assert_change_refused(base.path(), file, bytes.len() - at, named);
             }
         }
@@ -55,21 +60,31 @@ fn a_changed_byte_of_metadata_is_never_believed() {
     // The offset is not covered by the CRC: the last batch claims to be far behind the others.
     let bytes = fs::read(base.path().join(LOG)).unwrap();
     let last = batches(&bytes).pop().unwrap();
-    assert_change_refused(base.path(), LOG, bytes.len() - last.start - 5, "__cluster_metadata-0");
+    assert_change_refused(
+        base.path(),
+        LOG,
+        bytes.len() - last.start - 5,
+        "__cluster_metadata-0",
+    );
 }
 
 fn assert_change_refused(base: &Path, file: &str, from_end: usize, named: &str) {
     let data = tempfile::tempdir().unwrap();
     copy(base, data.path());
     flip(&data.path().join(file), from_end);
-    assert_refused(data.path(), &[], &[data.path().join(named).to_str().unwrap()]);
+    assert_refused(
+        data.path(),
+        &[],
+        &[data.path().join(named).to_str().unwrap()],
+    );
 }
 
 /// Where the batches of a file lie.
 fn batches(bytes: &[u8]) -> Vec<Range<usize>> {
     let mut found: Vec<Range<usize>> = Vec::new();
-    while let Some(rest) =
-        bytes.get(found.last().map_or(0, |last| last.end)..).filter(|rest| !rest.is_empty())
+    while let Some(rest) = bytes
+        .get(found.last().map_or(0, |last| last.end)..)
+        .filter(|rest| !rest.is_empty())
     {
         let start = bytes.len() - rest.len();
         let length = u32::from_be_bytes(*rest[8..].first_chunk().unwrap()) as usize;
@@ -82,7 +97,12 @@ fn batches(bytes: &[u8]) -> Vec<Range<usize>> {
 fn tear(data: &Path) {
     let path = data.join(LOG);
     let size = fs::metadata(&path).unwrap().len();
-    fs::OpenOptions::new().write(true).open(&path).unwrap().set_len(size - 7).unwrap();
+    fs::OpenOptions::new()
+        .write(true)
+        .open(&path)
+        .unwrap()
+        .set_len(size - 7)
+        .unwrap();
 }
 
 #[test]
@@ -94,8 +114,14 @@ fn a_torn_end_of_the_metadata_log_is_cut_off_and_said() {
     let broker = Broker::start(data.path());
     let warnings = broker.warnings_of_start();
     assert_eq!(warnings.len(), 1, "{warnings:?}");
-    assert!(warnings[0].contains("__cluster_metadata-0 was recovered"), "{warnings:?}");
-    assert!(warnings[0].contains("bytes cut off at offset"), "{warnings:?}");
+    assert!(
+        warnings[0].contains("__cluster_metadata-0 was recovered"),
+        "{warnings:?}"
+    );
+    assert!(
+        warnings[0].contains("bytes cut off at offset"),
+        "{warnings:?}"
+    );
     assert_eq!(broker.consume("kept"), ["0 a", "1 b"]);
 }
 

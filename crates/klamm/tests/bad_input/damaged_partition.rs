@@ -22,22 +22,37 @@ enum Intact {
 fn stopped(data: &Path) {
     let settings = ["log.index.interval.bytes=1000", "log.segment.bytes=1048576"];
     let broker = Broker::start_at(data, "127.0.0.1:0", &settings);
-    let lines: String = (0..RECORDS).map(|number| format!("{number} {}\n", "x".repeat(500))).collect();
-    broker.out(&["produce", "t", "--create", "--property", "batch.size=4000"], lines.as_bytes());
+    let lines: String = (0..RECORDS)
+        .map(|number| format!("{number} {}\n", "x".repeat(500)))
+        .collect();
+    broker.out(
+        &["produce", "t", "--create", "--property", "batch.size=4000"],
+        lines.as_bytes(),
+    );
     broker.stop();
 }
 
 /// The files of the partition with this ending, in order.
 fn files(data: &Path, ending: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(data.join("t-0")).unwrap().map(|entry| entry.unwrap().path());
-    let mut found: Vec<_> = entries.filter(|path| path.to_string_lossy().ends_with(ending)).collect();
+    let entries = fs::read_dir(data.join("t-0"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let mut found: Vec<_> = entries
+        .filter(|path| path.to_string_lossy().ends_with(ending))
+        .collect();
     found.sort();
     found
 }
 
 fn overwrite(path: &Path) {
     let size = fs::metadata(path).unwrap().len() as usize;
-    fs::write(path, (0..size.max(50)).map(|at| (at * 151 + 77) as u8).collect::<Vec<_>>()).unwrap();
+    fs::write(
+        path,
+        (0..size.max(50))
+            .map(|at| (at * 151 + 77) as u8)
+            .collect::<Vec<_>>(),
+    )
+    .unwrap();
 }
 
 fn unclean(data: &Path) {
@@ -81,7 +96,12 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
         Intact::All,
         &[],
     ),
-    ("older indexes are garbage", |data| overwrite(&files(data, ".index")[0]), Intact::All, &[]),
+    (
+        "older indexes are garbage",
+        |data| overwrite(&files(data, ".index")[0]),
+        Intact::All,
+        &[],
+    ),
     (
         "leader-epoch-checkpoint is garbage",
         |data| overwrite(&data.join("t-0/leader-epoch-checkpoint")),
@@ -123,7 +143,12 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
         |data| {
             let last = files(data, ".log").pop().unwrap();
             let size = fs::metadata(&last).unwrap().len();
-            fs::OpenOptions::new().write(true).open(last).unwrap().set_len(size - 100).unwrap();
+            fs::OpenOptions::new()
+                .write(true)
+                .open(last)
+                .unwrap()
+                .set_len(size - 100)
+                .unwrap();
             unclean(data);
         },
         Intact::Before(RECORDS * 9 / 10),
@@ -136,7 +161,10 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
             let batch = fs::metadata(middle).unwrap().len() as usize / 2;
             // Records are in the way of most positions: this one is in the middle of a value.
             let bytes = fs::read(middle).unwrap();
-            let value = bytes[bytes.len() - batch..].windows(40).position(|w| w == [b'x'; 40]).unwrap();
+            let value = bytes[bytes.len() - batch..]
+                .windows(40)
+                .position(|w| w == [b'x'; 40])
+                .unwrap();
             flip(middle, batch - value - 20);
         },
         Intact::Around,
@@ -155,7 +183,10 @@ fn what_is_intact_is_served() {
         damage(data.path());
         let broker = Broker::start(data.path());
         let warnings = broker.warnings_of_start().join("\n");
-        assert!(said.iter().all(|part| warnings.contains(part)), "{name}: {warnings}");
+        assert!(
+            said.iter().all(|part| warnings.contains(part)),
+            "{name}: {warnings}"
+        );
         if said.is_empty() {
             assert_eq!(warnings, "", "{name}");
         }
@@ -185,8 +216,13 @@ fn check_around(broker: &Broker) {
     let Run { code, out, err } = broker.klamm(&[&consume[..], &["--from-beginning"]].concat(), b"");
     let before: Vec<String> = out.lines().map(str::to_owned).collect();
     assert_eq!((code, numbers(&before)), (1, (0..before.len()).collect()));
-    let damaged = err.split("the batch at offset ").nth(1).and_then(|rest| rest.split(' ').next());
-    let damaged: usize = damaged.and_then(|offset| offset.parse().ok()).unwrap_or_else(|| panic!("{err}"));
+    let damaged = err
+        .split("the batch at offset ")
+        .nth(1)
+        .and_then(|rest| rest.split(' ').next());
+    let damaged: usize = damaged
+        .and_then(|offset| offset.parse().ok())
+        .unwrap_or_else(|| panic!("{err}"));
     assert_eq!(before.len(), damaged);
     let behind = (damaged + 20).to_string();
     let out = broker.out(&[&consume[..], &["--from", &behind]].concat(), b"");
@@ -213,9 +249,22 @@ fn a_batch_without_bounds_is_told_and_not_asked_for_again_and_again() {
     // The first byte of the first batch's length.
     flip(second, size - 8);
     let broker = Broker::start(data.path());
-    let consume = ["consume", "t", "--from-beginning", "--until-end", "--format", "%o\\n"];
+    let consume = [
+        "consume",
+        "t",
+        "--from-beginning",
+        "--until-end",
+        "--format",
+        "%o\\n",
+    ];
     let Run { code, out, err } = broker.klamm(&consume, b"");
-    let base_offset: usize = second.file_stem().unwrap().to_str().unwrap().parse().unwrap();
+    let base_offset: usize = second
+        .file_stem()
+        .unwrap()
+        .to_str()
+        .unwrap()
+        .parse()
+        .unwrap();
     assert_eq!(code, 1, "{err}");
     assert_eq!(out.lines().count(), base_offset);
     assert!(err.contains("CORRUPT_MESSAGE"), "{err}");

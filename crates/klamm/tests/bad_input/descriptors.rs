@@ -11,8 +11,9 @@ const CONNECTIONS: usize = 300;
 fn idle_connections_beyond_the_soft_limit_of_open_files_take_nothing_offline() {
     let data = tempfile::tempdir().unwrap();
     let broker = Broker::start_with_open_files(data.path(), SOFT_LIMIT);
-    let idle: Vec<TcpStream> =
-        (0..CONNECTIONS).map(|_| TcpStream::connect(&broker.address).unwrap()).collect();
+    let idle: Vec<TcpStream> = (0..CONNECTIONS)
+        .map(|_| TcpStream::connect(&broker.address).unwrap())
+        .collect();
     broker.out(&["topic", "create", "t", "--partitions", "200"], b"");
     broker.out(&["produce", "t"], b"value\n");
     assert_eq!(broker.consume("t"), ["0 value"]);

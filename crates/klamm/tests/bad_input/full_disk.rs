@@ -24,7 +24,10 @@ impl SmallVolume {
             .args(["-t", "tmpfs", "-o", options, "klamm-test"])
             .arg(folder.path())
             .status();
-        assert!(mounted.unwrap().success(), "mounting needs root, or `unshare --map-root-user --mount`");
+        assert!(
+            mounted.unwrap().success(),
+            "mounting needs root, or `unshare --map-root-user --mount`"
+        );
         Self { folder }
     }
 
@@ -36,7 +39,10 @@ impl SmallVolume {
 impl Drop for SmallVolume {
     fn drop(&mut self) {
         // What stays mounted is told by the folder that cannot be removed.
-        let _ = Command::new("umount").arg("-l").arg(self.folder.path()).status();
+        let _ = Command::new("umount")
+            .arg("-l")
+            .arg(self.folder.path())
+            .status();
     }
 }
 
@@ -48,10 +54,21 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
     fs::write(&ballast, vec![1; 3 << 20]).unwrap();
     let broker = Broker::start(&volume.path("data"));
     broker.out(&["topic", "create", "t"], b"");
-    let lines: String = (0..8000).map(|number| format!("{number} {}\n", "x".repeat(1000))).collect();
-    let give_up = ["--property", "delivery.timeout.ms=2500", "--property", "request.timeout.ms=2000"];
+    let lines: String = (0..8000)
+        .map(|number| format!("{number} {}\n", "x".repeat(1000)))
+        .collect();
+    let give_up = [
+        "--property",
+        "delivery.timeout.ms=2500",
+        "--property",
+        "request.timeout.ms=2000",
+    ];
     let produce = [&["produce", "t", "--print-offsets"][..], &give_up].concat();
-    let Run { code, out: acknowledged, err } = broker.klamm(&produce, lines.as_bytes());
+    let Run {
+        code,
+        out: acknowledged,
+        err,
+    } = broker.klamm(&produce, lines.as_bytes());
     assert_eq!(code, 1, "{err}");
     assert!(err.contains("KAFKA_STORAGE_ERROR"), "{err}");
     let count = acknowledged.lines().count();
@@ -59,12 +76,24 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
     check(&broker, count);
 
     fs::remove_file(&ballast).unwrap();
-    assert_eq!(broker.out(&produce, format!("{count} after\n").as_bytes()), format!("0 {count}\n"));
+    assert_eq!(
+        broker.out(&produce, format!("{count} after\n").as_bytes()),
+        format!("0 {count}\n")
+    );
     check(&broker, count + 1);
     let said = broker.stop();
     // The watch tells of the disk too, if it has looked while the disk was full.
-    assert_eq!(said.lines().filter(|line| !line.contains(" the disk of ")).count(), 1, "{said}");
-    assert!(said.contains("t-0 cannot be appended to") && said.contains("No space left"), "{said}");
+    assert_eq!(
+        said.lines()
+            .filter(|line| !line.contains(" the disk of "))
+            .count(),
+        1,
+        "{said}"
+    );
+    assert!(
+        said.contains("t-0 cannot be appended to") && said.contains("No space left"),
+        "{said}"
+    );
 
     let broker = Broker::start(&volume.path("data"));
     assert_eq!(broker.warnings_of_start(), [""; 0]);
@@ -79,7 +108,16 @@ fn a_node_starts_on_a_full_disk() {
     let broker = Broker::start(&volume.path("data"));
     broker.out(&["topic", "create", "kept"], b"");
     broker.out(&["produce", "kept"], b"0 kept\n");
-    broker.out(&["topic", "create", "big", "--config", "segment.bytes=1048576"], b"");
+    broker.out(
+        &[
+            "topic",
+            "create",
+            "big",
+            "--config",
+            "segment.bytes=1048576",
+        ],
+        b"",
+    );
     let lines = format!("{}\n", "x".repeat(1000)).repeat(4000);
     broker.out(&["produce", "big"], lines.as_bytes());
     broker.kill();
@@ -90,7 +128,10 @@ fn a_node_starts_on_a_full_disk() {
     assert_eq!(broker.consume("kept"), ["0 0 kept"]);
     broker.out(&["topic", "delete", "big"], b"");
     fs::remove_file(&rest).unwrap();
-    assert_eq!(broker.out(&["produce", "kept", "--print-offsets"], b"1 after\n"), "0 1\n");
+    assert_eq!(
+        broker.out(&["produce", "kept", "--print-offsets"], b"1 after\n"),
+        "0 1\n"
+    );
 }
 
 #[test]
@@ -102,7 +143,10 @@ fn a_topic_that_is_created_on_a_full_disk_works_once_there_is_room() {
     fs::write(&ballast, vec![1; 16 << 20]).unwrap_err();
     broker.out(&["topic", "create", "late"], b"");
     fs::remove_file(&ballast).unwrap();
-    assert_eq!(broker.out(&["produce", "late", "--print-offsets"], b"first\n"), "0 0\n");
+    assert_eq!(
+        broker.out(&["produce", "late", "--print-offsets"], b"first\n"),
+        "0 0\n"
+    );
     let said = broker.stop();
     assert_eq!(said.matches("late-0 cannot be opened").count(), 1, "{said}");
 }
@@ -114,17 +158,26 @@ fn a_partition_that_gets_no_inode_makes_the_cluster_unhealthy() {
     let broker = Broker::start(&volume.path("data"));
     let ballast = volume.path("ballast");
     fs::create_dir(&ballast).unwrap();
-    (0..).map_while(|number| fs::write(ballast.join(format!("{number}")), b"").ok()).for_each(drop);
+    (0..)
+        .map_while(|number| fs::write(ballast.join(format!("{number}")), b"").ok())
+        .for_each(drop);
     broker.out(&["topic", "create", "late"], b"");
     let health = || broker.klamm(&["cluster", "health"], b"");
     eventually("the cluster is unhealthy", || health().code == 1);
     let Run { out, err, .. } = health();
-    assert_eq!(out, format!("full disk: {} of broker 1\n", volume.path("data").display()), "{err}");
+    assert_eq!(
+        out,
+        format!("full disk: {} of broker 1\n", volume.path("data").display()),
+        "{err}"
+    );
     let Run { out, .. } = broker.klamm(&["doctor"], b"");
     assert!(out.contains("it refuses new partitions"), "{out}");
     fs::remove_dir_all(&ballast).unwrap();
     eventually("the cluster is healthy", || health().out == "healthy\n");
-    assert_eq!(broker.out(&["produce", "late", "--print-offsets"], b"first\n"), "0 0\n");
+    assert_eq!(
+        broker.out(&["produce", "late", "--print-offsets"], b"first\n"),
+        "0 0\n"
+    );
 }
 
 /// The records with these numbers are there, in order, and no others.
@@ -132,6 +185,10 @@ fn check(broker: &Broker, count: usize) {
     let read = broker.consume("t");
     assert_eq!(read.len(), count);
     for (offset, line) in read.iter().enumerate() {
-        assert!(line.starts_with(&format!("{offset} {offset} ")), "{offset}: {}", &line[..20]);
+        assert!(
+            line.starts_with(&format!("{offset} {offset} ")),
+            "{offset}: {}",
+            &line[..20]
+        );
     }
 }

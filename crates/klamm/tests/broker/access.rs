@@ -38,25 +38,51 @@ fn a_secure_cluster_in_five_minutes() {
         klamm topic list --command-config job.properties || echo expired token is refused
         echo $NODE_PASSWORD $ADMIN_PASSWORD $TOKEN_KEY $(cat alice.password) > secrets
         klamm config describe --broker 1 --all $ADMIN"#;
-    let script = script.replace("1909", &brokers).replace("1919", &controllers);
-    let printed =
-        bash(&script.replace("min.insync", "offsets.topic.num.partitions=1\nmin.insync"), folder.path());
-    for line in ["hello", "refused", "orders", "deleted user is refused", "expired token is refused"] {
-        assert!(printed.lines().any(|printed| printed == line), "{line}: {printed}");
+    let script = script
+        .replace("1909", &brokers)
+        .replace("1919", &controllers);
+    let printed = bash(
+        &script.replace("min.insync", "offsets.topic.num.partitions=1\nmin.insync"),
+        folder.path(),
+    );
+    for line in [
+        "hello",
+        "refused",
+        "orders",
+        "deleted user is refused",
+        "expired token is refused",
+    ] {
+        assert!(
+            printed.lines().any(|printed| printed == line),
+            "{line}: {printed}"
+        );
     }
     assert!(
         printed.contains(r#"refused principal="User:alice" host=127.0.0.1 api=DeleteTopics"#),
         "{printed}"
     );
     // A node that is not the active controller asks that one for the topic of offsets, which is a change.
-    let is_expected = |line: &str| line.contains(r#"api=CreateTopics count=1 names=["__consumer_offsets"]"#);
-    assert!(printed.lines().filter(|line| line.contains("User:node")).all(is_expected), "{printed}");
+    let is_expected =
+        |line: &str| line.contains(r#"api=CreateTopics count=1 names=["__consumer_offsets"]"#);
+    assert!(
+        printed
+            .lines()
+            .filter(|line| line.contains("User:node"))
+            .all(is_expected),
+        "{printed}"
+    );
     let secrets = fs::read_to_string(folder.path().join("secrets")).unwrap();
-    assert!(!secrets.split_whitespace().any(|secret| printed.contains(secret)), "{printed}");
+    assert!(
+        !secrets
+            .split_whitespace()
+            .any(|secret| printed.contains(secret)),
+        "{printed}"
+    );
 }
 
 fn authorizing_broker(folder: &Path) -> Broker {
-    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let data = folder.join("data");
     Broker::start_with(&[
         "--data",
@@ -76,29 +102,67 @@ fn the_examples_for_acls_and_quotas_take_effect() {
         .map(|page| blocks(page, "sh"))
         .concat()
         .concat();
-    bash(&format!("export KLAMM_BOOTSTRAP={}\n{examples}", broker.address), folder.path());
+    bash(
+        &format!("export KLAMM_BOOTSTRAP={}\n{examples}", broker.address),
+        folder.path(),
+    );
     for (line, code, part) in [
-        ("acl check alice --operation write --transactional-id checkout", 0, "ALLOW User:alice"),
-        ("acl check bob --operation describe --topic orders --host 10.0.0.7", 0, "PREFIXED ord"),
-        ("acl check bob --operation describe --topic orders --host 10.9.0.7", 1, "DENY User:bob"),
-        ("acl check bob --operation read --group billing", 1, "denied"),
+        (
+            "acl check alice --operation write --transactional-id checkout",
+            0,
+            "ALLOW User:alice",
+        ),
+        (
+            "acl check bob --operation describe --topic orders --host 10.0.0.7",
+            0,
+            "PREFIXED ord",
+        ),
+        (
+            "acl check bob --operation describe --topic orders --host 10.9.0.7",
+            1,
+            "DENY User:bob",
+        ),
+        (
+            "acl check bob --operation read --group billing",
+            1,
+            "denied",
+        ),
         ("acl check bob --topic orders", 2, "--host"),
         (
             "acl --add --allow-principal User:c --allow-host ::1 --operation Alter --cluster",
             0,
             "0:0:0:0:0:0:0:1",
         ),
-        ("acl add --allow c --operation read --topic ord*", 2, "--prefixed"),
-        ("acl add --allow c --operation write --group g", 2, "read, describe"),
+        (
+            "acl add --allow c --operation read --topic ord*",
+            2,
+            "--prefixed",
+        ),
+        (
+            "acl add --allow c --operation write --group g",
+            2,
+            "read, describe",
+        ),
         ("acl remove --execute", 2, "name a resource"),
-        ("quota list --user alice --json", 0, "\"consumer_byte_rate\": 5000000"),
-        ("quota delete --user alice --client-id backfill request_percentage", 1, "no such quota"),
+        (
+            "quota list --user alice --json",
+            0,
+            "\"consumer_byte_rate\": 5000000",
+        ),
+        (
+            "quota delete --user alice --client-id backfill request_percentage",
+            1,
+            "no such quota",
+        ),
         ("user create shop", 1, "--replace"),
         ("user delete nobody", 1, "klamm user list"),
         ("token create", 1, "log in"),
     ] {
         let run = broker.klamm(&line.split(' ').collect::<Vec<_>>());
-        assert!(run.code == code && (run.out.contains(part) || run.err.contains(part)), "{line}: {run:?}");
+        assert!(
+            run.code == code && (run.out.contains(part) || run.err.contains(part)),
+            "{line}: {run:?}"
+        );
     }
     let metadata = fs::metadata(folder.path().join("data/__cluster_metadata-0")).unwrap();
     assert_eq!(metadata.permissions().mode() & 0o777, 0o700);
@@ -110,6 +174,16 @@ fn a_malformed_initial_user_is_not_quoted() {
     let file = folder.path().join("server.properties");
     fs::write(&file, format!("log.dirs={}/data", folder.path().display())).unwrap();
     let user = "SCRAM-SHA-256=[name=a,password=top,secret]";
-    let Run { code, err, .. } = klamm(&["format", "-s", "-c", file.to_str().unwrap(), "--add-scram", user]);
-    assert!(code == 2 && err.contains("field 3") && !err.contains("secret"), "{err}");
+    let Run { code, err, .. } = klamm(&[
+        "format",
+        "-s",
+        "-c",
+        file.to_str().unwrap(),
+        "--add-scram",
+        user,
+    ]);
+    assert!(
+        code == 2 && err.contains("field 3") && !err.contains("secret"),
+        "{err}"
+    );
 }

@@ -17,11 +17,21 @@ struct Worker {
 
 impl Worker {
     fn start(broker: &Broker, arguments: &[&str]) -> Self {
-        let own = ["-b", &broker.address, "--listen", "127.0.0.1:0", "--set", "offset.storage.partitions=1"];
+        let own = [
+            "-b",
+            &broker.address,
+            "--listen",
+            "127.0.0.1:0",
+            "--set",
+            "offset.storage.partitions=1",
+        ];
         let mut start = command(&[&["connect"], arguments, &own].concat());
         let mut process = Process::spawn(start.stderr(Stdio::piped())).unwrap();
         let ready = process.wait_until_ready().unwrap();
-        Self { url: format!("http://{}", ready.word_after("http://").unwrap()), _process: process }
+        Self {
+            url: format!("http://{}", ready.word_after("http://").unwrap()),
+            _process: process,
+        }
     }
 
     fn ask(&self, line: &str) -> Run {
@@ -36,7 +46,11 @@ impl Worker {
     fn wait_for(&self, line: &str, text: &str) {
         let deadline = Instant::now() + Duration::from_secs(60);
         while !self.ask(line).out.contains(text) {
-            assert!(Instant::now() < deadline, "{line} never printed {text}: {}", self.ask(line).err);
+            assert!(
+                Instant::now() < deadline,
+                "{line} never printed {text}: {}",
+                self.ask(line).err
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -49,10 +63,22 @@ fn connectors_are_run_from_files_and_managed_by_commands() {
     let broker = Broker::start(&folder.path().join("data"));
     fs::write(path("in"), "a\nb\n").unwrap();
     let source = path("lines.properties");
-    fs::write(&source, format!("connector.class=FileStreamSource\nfile={}\ntopic=t\n", path("in"))).unwrap();
+    fs::write(
+        &source,
+        format!(
+            "connector.class=FileStreamSource\nfile={}\ntopic=t\n",
+            path("in")
+        ),
+    )
+    .unwrap();
     let _standalone = Worker::start(
         &broker,
-        &["run", &source, "-s", &format!("offset.storage.file.filename={}", path("offsets"))],
+        &[
+            "run",
+            &source,
+            "-s",
+            &format!("offset.storage.file.filename={}", path("offsets")),
+        ],
     );
 
     let worker = Worker::start(&broker, &["-s", "offset.flush.interval.ms=100"]);
@@ -63,8 +89,10 @@ fn connectors_are_run_from_files_and_managed_by_commands() {
         "{}",
         invalid.err
     );
-    let create =
-        format!("create -s name=c -s connector.class=FileStreamSink -s topics=t -s file={}", path("no/out"));
+    let create = format!(
+        "create -s name=c -s connector.class=FileStreamSink -s topics=t -s file={}",
+        path("no/out")
+    );
     assert_eq!(worker.ask(&create).out, "created connector c\n");
     worker.wait_for("list", "Couldn't find or create file");
     worker.wait_for(&format!("edit c --set file={}", path("out")), "changed");
@@ -76,5 +104,8 @@ fn connectors_are_run_from_files_and_managed_by_commands() {
     worker.wait_for("offsets c", r#"{"kafka_offset":2}"#);
     assert_eq!(fs::read_to_string(path("out")).unwrap(), "a\nb\na\nb\n");
     assert_eq!(worker.ask("delete c").out, "deleted connector c\n");
-    assert_eq!(worker.ask("describe c").err, "klamm: Connector c not found\n");
+    assert_eq!(
+        worker.ask("describe c").err,
+        "klamm: Connector c not found\n"
+    );
 }

@@ -17,20 +17,31 @@ const ALONE: &str = "KAFKA_NODE_ID=7 KAFKA_PROCESS_ROLES=broker,controller KAFKA
     KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0 KAFKA_CONTROLLER_QUORUM_VOTERS=7@127.0.0.1:0";
 
 fn with(mut command: Command, variables: &str) -> Command {
-    command.envs(variables.split_whitespace().filter_map(|pair| pair.split_once('='))).stderr(Stdio::piped());
+    command
+        .envs(
+            variables
+                .split_whitespace()
+                .filter_map(|pair| pair.split_once('=')),
+        )
+        .stderr(Stdio::piped());
     command
 }
 
 /// The entry command of Apache's image, with `root` for the container's file system.
 fn entry(root: &Path, variables: &str) -> Command {
     let mut entry = with(command(&["--root", root.to_str().unwrap()]), variables);
-    entry.arg0("/etc/kafka/docker/run").env("KLAMM_HEALTH_SOCKET", root.join("health"));
+    entry
+        .arg0("/etc/kafka/docker/run")
+        .env("KLAMM_HEALTH_SOCKET", root.join("health"));
     entry
 }
 
 fn health(root: &Path) -> i32 {
     Run::from(
-        command(&["container", "health"]).env("KLAMM_HEALTH_SOCKET", root.join("health")).output().unwrap(),
+        command(&["container", "health"])
+            .env("KLAMM_HEALTH_SOCKET", root.join("health"))
+            .output()
+            .unwrap(),
     )
     .code
 }
@@ -38,7 +49,10 @@ fn health(root: &Path) -> i32 {
 /// Returns the node and its log so far.
 fn ready(mut process: Process, listener: &str) -> (Broker, String) {
     let ready = process.wait_until_ready().unwrap();
-    let address = ready.word_after(&format!("{listener}://")).unwrap().to_owned();
+    let address = ready
+        .word_after(&format!("{listener}://"))
+        .unwrap()
+        .to_owned();
     (Broker { process, address }, ready.said)
 }
 
@@ -57,8 +71,14 @@ fn the_first_start_formats_and_later_ones_keep_to_that_cluster() {
     broker.process.stop(Duration::from_secs(60)).unwrap();
     assert_eq!(health(root.path()), 1);
 
-    let other: Run = entry(root.path(), &format!("{ALONE} CLUSTER_ID=another")).output().unwrap().into();
-    assert!(other.code == 1 && other.err.contains(&format!("belongs to cluster {ID}")), "{other:?}");
+    let other: Run = entry(root.path(), &format!("{ALONE} CLUSTER_ID=another"))
+        .output()
+        .unwrap()
+        .into();
+    assert!(
+        other.code == 1 && other.err.contains(&format!("belongs to cluster {ID}")),
+        "{other:?}"
+    );
     let (broker, _) = start(entry(root.path(), ALONE));
     assert_eq!(broker.out(&["topic", "list"]), "kept\n");
     assert_eq!(health(root.path()), 0);
@@ -66,7 +86,10 @@ fn the_first_start_formats_and_later_ones_keep_to_that_cluster() {
 
     std::fs::remove_file(root.path().join("var/lib/kafka/data/meta.properties")).unwrap();
     let damaged: Run = entry(root.path(), ALONE).output().unwrap().into();
-    assert!(damaged.code == 1 && damaged.err.contains("has no meta.properties"), "{damaged:?}");
+    assert!(
+        damaged.code == 1 && damaged.err.contains("has no meta.properties"),
+        "{damaged:?}"
+    );
 }
 
 #[test]
@@ -76,7 +99,11 @@ fn a_file_for_zookeeper_starts_in_confluents_steps_and_says_so_on_standard_outpu
     let variables = "KAFKA_ZOOKEEPER_CONNECT=127.0.0.1:1 KAFKA_BROKER_ID=0
         KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0,";
     for step in ["configure", "ensure"] {
-        let done: Run = entry(root.path(), variables).args(["--step", step]).output().unwrap().into();
+        let done: Run = entry(root.path(), variables)
+            .args(["--step", step])
+            .output()
+            .unwrap()
+            .into();
         assert_eq!((done.code, done.err.as_str()), (0, ""));
     }
     let (reader, writer) = std::io::pipe().unwrap();
@@ -85,15 +112,24 @@ fn a_file_for_zookeeper_starts_in_confluents_steps_and_says_so_on_standard_outpu
     let (_broker, said) = start(launch);
     assert!(said.contains("runs as a cluster of its own"), "{said}");
     let line = BufReader::new(reader).lines().next().unwrap().unwrap();
-    assert!(line.starts_with("[KafkaServer id=0] started: Kafka Server started"), "{line}");
+    assert!(
+        line.starts_with("[KafkaServer id=0] started: Kafka Server started"),
+        "{line}"
+    );
 }
 
 #[test]
 fn three_nodes_in_bitnamis_spelling_form_a_quorum_with_logins() {
     let base = free_ports_from(&[0, 1, 2]).unwrap();
-    let directories = ["AAAAAAAAAAAAAAAAAAAB0A", "AAAAAAAAAAAAAAAAAAAB0Q", "AAAAAAAAAAAAAAAAAAAB0g"];
+    let directories = [
+        "AAAAAAAAAAAAAAAAAAAB0A",
+        "AAAAAAAAAAAAAAAAAAAB0Q",
+        "AAAAAAAAAAAAAAAAAAAB0g",
+    ];
     let servers = [0, 1, 2].map(|id| format!("127.0.0.1:{}", base + id));
-    let voters = [0, 1, 2].map(|id| format!("{id}@{}:{}", servers[id], directories[id])).join(",");
+    let voters = [0, 1, 2]
+        .map(|id| format!("{id}@{}:{}", servers[id], directories[id]))
+        .join(",");
     let roots = [0, 1, 2].map(|_| tempfile::tempdir().unwrap());
     let passwords = roots[0].path().join("passwords");
     std::fs::write(&passwords, "first,second\n").unwrap();
@@ -117,7 +153,9 @@ fn three_nodes_in_bitnamis_spelling_form_a_quorum_with_logins() {
         let settings = [
             "security.protocol=SASL_PLAINTEXT".to_owned(),
             format!("sasl.mechanism={mechanism}"),
-            format!("sasl.jaas.config={module}LoginModule required username=\"bo\" password=\"{password}\";"),
+            format!(
+                "sasl.jaas.config={module}LoginModule required username=\"bo\" password=\"{password}\";"
+            ),
         ];
         let mut arguments = vec![
             "kafka-metadata-quorum",
@@ -126,19 +164,31 @@ fn three_nodes_in_bitnamis_spelling_form_a_quorum_with_logins() {
             "describe",
             "--replication",
         ];
-        arguments.extend(settings.iter().flat_map(|setting| ["--command-property", setting.as_str()]));
+        arguments.extend(
+            settings
+                .iter()
+                .flat_map(|setting| ["--command-property", setting.as_str()]),
+        );
         nodes[0].klamm(&arguments)
     };
     for (mechanism, module) in [("PLAIN", "Plain"), ("SCRAM-SHA-512", "Scram")] {
         let quorum = as_bo(mechanism, module, "second");
         assert_eq!(
-            (quorum.out.matches("Leader").count(), quorum.out.matches("Follower").count()),
+            (
+                quorum.out.matches("Leader").count(),
+                quorum.out.matches("Follower").count()
+            ),
             (1, 2),
             "{quorum:?}"
         );
         assert_eq!(as_bo(mechanism, module, "bitnami").code, 1);
     }
-    assert!(roots[2].path().join("bitnami/kafka/data/meta.properties").exists());
+    assert!(
+        roots[2]
+            .path()
+            .join("bitnami/kafka/data/meta.properties")
+            .exists()
+    );
 }
 
 #[test]
@@ -146,9 +196,18 @@ fn outside_an_image_variables_are_read_on_request_and_otherwise_named() {
     let folder = tempfile::tempdir().unwrap();
     let (own, named) = (folder.path().join("own"), folder.path().join("named"));
     let variables = format!("{ALONE} CLUSTER_ID={ID} KAFKA_LOG_DIRS={}", named.display());
-    let plain = command(&["start", "--listen", "127.0.0.1:0", "--data", own.to_str().unwrap()]);
+    let plain = command(&[
+        "start",
+        "--listen",
+        "127.0.0.1:0",
+        "--data",
+        own.to_str().unwrap(),
+    ]);
     let (_broker, said) = start(with(plain, &variables));
-    assert!(said.contains("KAFKA_LOG_DIRS, KAFKA_NODE_ID") && said.contains("node 1 of"), "{said}");
+    assert!(
+        said.contains("KAFKA_LOG_DIRS, KAFKA_NODE_ID") && said.contains("node 1 of"),
+        "{said}"
+    );
     assert!(!named.exists());
     let (_broker, said) = start(with(command(&["start", "--from-env"]), &variables));
     assert!(
@@ -161,7 +220,9 @@ fn outside_an_image_variables_are_read_on_request_and_otherwise_named() {
 fn systemd_hears_of_readiness_and_of_the_stop() {
     let folder = tempfile::tempdir().unwrap();
     let systemd = UnixDatagram::bind(folder.path().join("notify")).unwrap();
-    systemd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    systemd
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
     let heard = || {
         let mut bytes = [0; 64];
         let count = systemd.recv(&mut bytes).unwrap();
@@ -174,7 +235,10 @@ fn systemd_hears_of_readiness_and_of_the_stop() {
         "--data",
         folder.path().join("data").to_str().unwrap(),
     ]);
-    let (mut broker, _) = start(with(node, &format!("NOTIFY_SOCKET={}/notify", folder.path().display())));
+    let (mut broker, _) = start(with(
+        node,
+        &format!("NOTIFY_SOCKET={}/notify", folder.path().display()),
+    ));
     assert_eq!(heard(), "READY=1");
     broker.process.stop(Duration::from_secs(60)).unwrap();
     assert_eq!(heard(), "STOPPING=1");

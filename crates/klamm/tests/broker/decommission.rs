@@ -44,7 +44,10 @@ fn drain(balances_itself: bool) {
     let [controller, brokers @ ..] = [(); 4].map(|()| free_port().unwrap());
     for (node, port) in (1..).zip(brokers) {
         let (roles, second_listener) = match node {
-            1 => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{controller}")),
+            1 => (
+                "broker,controller",
+                format!(",CONTROLLER://127.0.0.1:{controller}"),
+            ),
             _ => ("broker", String::new()),
         };
         let settings = [
@@ -57,10 +60,20 @@ fn drain(balances_itself: bool) {
             format!("klamm.balance.enable={balances_itself}\nklamm.balance.interval.ms=500"),
             ANY_DISK.to_owned(),
         ];
-        fs::write(folder.path().join(format!("{node}.properties")), settings.join("\n")).unwrap();
+        fs::write(
+            folder.path().join(format!("{node}.properties")),
+            settings.join("\n"),
+        )
+        .unwrap();
     }
-    let printed = bash(&format!("export KLAMM_BOOTSTRAP=127.0.0.1:{}{SCRIPT}", brokers[0]), folder.path());
-    assert!(printed.lines().any(|line| line == "records: 100"), "{printed}");
+    let printed = bash(
+        &format!("export KLAMM_BOOTSTRAP=127.0.0.1:{}{SCRIPT}", brokers[0]),
+        folder.path(),
+    );
+    assert!(
+        printed.lines().any(|line| line == "records: 100"),
+        "{printed}"
+    );
 }
 
 #[test]

@@ -12,10 +12,22 @@ use super::Broker;
 use crate::binary::{Run, command};
 
 fn dev(data: &Path, registry_port: u16) -> Command {
-    let mut dev = command(&["dev", "--sample", "--port=0", "--connect-port=0", "--console-port=0"]);
-    dev.args(["--set=offsets.topic.num.partitions=1", &format!("--registry-port={registry_port}")]);
+    let mut dev = command(&[
+        "dev",
+        "--sample",
+        "--port=0",
+        "--connect-port=0",
+        "--console-port=0",
+    ]);
+    dev.args([
+        "--set=offsets.topic.num.partitions=1",
+        &format!("--registry-port={registry_port}"),
+    ]);
     // The parts must reach each other on a machine that has a proxy. This one refuses every connection.
-    dev.env("HTTP_PROXY", format!("http://127.0.0.1:{}", free_port().unwrap()));
+    dev.env(
+        "HTTP_PROXY",
+        format!("http://127.0.0.1:{}", free_port().unwrap()),
+    );
     dev.env_remove("NO_PROXY").env_remove("no_proxy");
     dev.arg("--data").arg(data).stderr(Stdio::piped());
     dev
@@ -31,7 +43,10 @@ fn start(data: &Path) -> (Broker, [String; 4]) {
 /// Also returns the rest of the log, which the caller has to read.
 fn start_with_log(data: &Path) -> (Broker, [String; 4], BufReader<ChildStderr>) {
     let mut process = Process::spawn(&mut dev(data, 0)).unwrap();
-    let (mut log, mut said) = (BufReader::new(process.stderr.take().unwrap()), String::new());
+    let (mut log, mut said) = (
+        BufReader::new(process.stderr.take().unwrap()),
+        String::new(),
+    );
     while !said.contains("everything is ready") {
         assert_ne!(log.read_line(&mut said).unwrap(), 0, "{said}");
     }
@@ -40,19 +55,33 @@ fn start_with_log(data: &Path) -> (Broker, [String; 4], BufReader<ChildStderr>) 
         env!("KLAMM_OPT_LEVEL") == "0",
         "{said}"
     );
-    let of =
-        |part| said.lines().find_map(|line| line.strip_prefix(part)).unwrap_or_default().trim().to_owned();
+    let of = |part| {
+        said.lines()
+            .find_map(|line| line.strip_prefix(part))
+            .unwrap_or_default()
+            .trim()
+            .to_owned()
+    };
     (
-        Broker { process, address: of("  broker") },
+        Broker {
+            process,
+            address: of("  broker"),
+        },
         ["  registry", "  Connect", "  console", "  catalog"].map(of),
         log,
     )
 }
 
 pub(super) fn get(url: &str, path: &str) -> String {
-    let (mut stream, mut page) =
-        (TcpStream::connect(url.trim_start_matches("http://")).unwrap(), String::new());
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
+    let (mut stream, mut page) = (
+        TcpStream::connect(url.trim_start_matches("http://")).unwrap(),
+        String::new(),
+    );
+    write!(
+        stream,
+        "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+    )
+    .unwrap();
     stream.read_to_string(&mut page).unwrap();
     page
 }
@@ -62,13 +91,34 @@ fn the_sample_shows_in_all_parts_and_is_loaded_once() {
     let data = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         let (mut broker, [registry, connect, console, _]) = start(data.path());
-        let live = broker.out(&["consume", "sample.orders", "-n", "1", "--schema", "--registry", &registry]);
+        let live = broker.out(&[
+            "consume",
+            "sample.orders",
+            "-n",
+            "1",
+            "--schema",
+            "--registry",
+            &registry,
+        ]);
         assert!(live.contains("\"total_cents\":"), "{live}");
-        assert_eq!(broker.out(&["consume", "sample.products", "--until-end"]).lines().count(), 6);
+        assert_eq!(
+            broker
+                .out(&["consume", "sample.products", "--until-end"])
+                .lines()
+                .count(),
+            6
+        );
         assert!(get(&connect, "/connectors").contains("sample-products-to-file"));
         assert!(get(&console, "/connectors").contains("sample-products-to-file"));
         assert!(get(&console, "/topics").contains("sample.page-views"));
-        assert!(broker.process.stop(Duration::from_secs(60)).unwrap().unwrap().success());
+        assert!(
+            broker
+                .process
+                .stop(Duration::from_secs(60))
+                .unwrap()
+                .unwrap()
+                .success()
+        );
     }
 }
 
@@ -77,38 +127,86 @@ fn the_sample_shows_in_all_parts_and_is_loaded_once() {
 fn the_statements_for_a_table_name_the_port_that_the_catalog_has() {
     let data = tempfile::tempdir().unwrap();
     let (broker, [registry, connect, _, catalog]) = start(data.path());
-    let create = ["table", "create", "sample.page-views", "--format=bytes", "--mode=append"];
-    broker.out(&[&create[..], &["--url", &connect, "--registry", &registry, "--catalog", &catalog]].concat());
+    let create = [
+        "table",
+        "create",
+        "sample.page-views",
+        "--format=bytes",
+        "--mode=append",
+    ];
+    broker.out(
+        &[
+            &create[..],
+            &[
+                "--url",
+                &connect,
+                "--registry",
+                &registry,
+                "--catalog",
+                &catalog,
+            ],
+        ]
+        .concat(),
+    );
     let describe = ["table", "describe", "sample.page-views", "--url", &connect];
     let run: Run = command(&describe).output().unwrap().into();
-    assert!(run.out.contains(&format!("ENDPOINT '{catalog}'")), "{catalog}: {run:?}");
+    assert!(
+        run.out.contains(&format!("ENDPOINT '{catalog}'")),
+        "{catalog}: {run:?}"
+    );
 }
 
 #[test]
 fn a_taken_port_ends_it_and_names_the_flag() {
-    let (data, taken) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let run: Run = dev(data.path(), taken.local_addr().unwrap().port()).output().unwrap().into();
-    assert!(run.code == 1 && run.err.contains("--registry-port"), "{run:?}");
+    let (data, taken) = (
+        tempfile::tempdir().unwrap(),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let run: Run = dev(data.path(), taken.local_addr().unwrap().port())
+        .output()
+        .unwrap()
+        .into();
+    assert!(
+        run.code == 1 && run.err.contains("--registry-port"),
+        "{run:?}"
+    );
 }
 
 #[test]
 fn a_failure_of_the_sample_leaves_the_other_parts_running() {
     let data = tempfile::tempdir().unwrap();
     let (mut broker, [_, connect, ..], mut log) = start_with_log(data.path());
-    broker.out(&["config", "set", "--topic", "sample.page-views", "max.message.bytes=1"]);
+    broker.out(&[
+        "config",
+        "set",
+        "--topic",
+        "sample.page-views",
+        "max.message.bytes=1",
+    ]);
     let mut said = String::new();
     while !said.contains("its traffic has stopped") {
         assert_ne!(log.read_line(&mut said).unwrap(), 0, "{said}");
     }
     drop(read_aside(Some(log)));
     assert!(get(&connect, "/connectors").contains("sample-products-to-file"));
-    assert!(broker.process.stop(Duration::from_secs(60)).unwrap().unwrap().success());
+    assert!(
+        broker
+            .process
+            .stop(Duration::from_secs(60))
+            .unwrap()
+            .unwrap()
+            .success()
+    );
 }
 
 #[test]
 fn a_folder_with_a_comma_is_refused_before_anything_is_written() {
     let folder = tempfile::tempdir().unwrap();
-    let run: Run = dev(Path::new("a,b"), 0).current_dir(folder.path()).output().unwrap().into();
+    let run: Run = dev(Path::new("a,b"), 0)
+        .current_dir(folder.path())
+        .output()
+        .unwrap()
+        .into();
     assert!(run.code == 2 && run.err.contains("no comma"), "{run:?}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }

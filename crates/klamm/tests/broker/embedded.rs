@@ -14,7 +14,10 @@ const PATIENCE: Duration = Duration::from_secs(120);
 fn wait_for_page(address: &str, path: &str, wanted: &str) {
     let began = Instant::now();
     while TcpStream::connect(address).is_err() || !get(address, path).contains(wanted) {
-        assert!(began.elapsed() < PATIENCE, "{address}{path} never shows {wanted}");
+        assert!(
+            began.elapsed() < PATIENCE,
+            "{address}{path} never shows {wanted}"
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -22,7 +25,10 @@ fn wait_for_page(address: &str, path: &str, wanted: &str) {
 #[test]
 fn the_registry_and_the_proxy_serve_and_come_back_after_a_restart() {
     let [registry, proxy] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port().unwrap()));
-    let settings = [("klamm.registry.listener", &*registry), ("klamm.rest.listener", &*proxy)];
+    let settings = [
+        ("klamm.registry.listener", &*registry),
+        ("klamm.rest.listener", &*proxy),
+    ];
     let mut broker = Broker::start_with(&settings).unwrap();
     for is_last in [false, true] {
         wait_for_page(&registry, "/config", "BACKWARD");
@@ -35,7 +41,12 @@ fn the_registry_and_the_proxy_serve_and_come_back_after_a_restart() {
 
 #[test]
 fn a_wrong_setting_of_a_service_stops_the_start() {
-    let settings = [("klamm.rest.listener", "127.0.0.1:0"), ("klamm.rest.config.file", "/no/such/file")];
-    let Err(Error::Settings(problem)) = Broker::start_with(&settings) else { panic!("it is not refused") };
+    let settings = [
+        ("klamm.rest.listener", "127.0.0.1:0"),
+        ("klamm.rest.config.file", "/no/such/file"),
+    ];
+    let Err(Error::Settings(problem)) = Broker::start_with(&settings) else {
+        panic!("it is not refused")
+    };
     assert!(problem.contains("/no/such/file"), "{problem}");
 }

@@ -8,14 +8,22 @@ use super::Broker;
 
 fn level(broker: &Broker) -> i64 {
     let features: Vec<Value> = serde_json::from_str(&broker.out(&["features", "--json"])).unwrap();
-    features.iter().find(|it| it["name"] == "share.version").unwrap()["level"].as_i64().unwrap()
+    features
+        .iter()
+        .find(|it| it["name"] == "share.version")
+        .unwrap()["level"]
+        .as_i64()
+        .unwrap()
 }
 
 /// The broker learns of a change a moment after the controller has answered.
 fn wait_for_level(broker: &Broker, wanted: i64) {
     let began = Instant::now();
     while level(broker) != wanted {
-        assert!(began.elapsed() < Duration::from_secs(60), "the level has not become {wanted}");
+        assert!(
+            began.elapsed() < Duration::from_secs(60),
+            "the level has not become {wanted}"
+        );
     }
 }
 
@@ -31,10 +39,21 @@ fn a_level_is_lowered_and_raised_only_with_execute() {
     let lowered = broker.out(&[&lower[..], &["--execute"]].concat());
     assert_eq!(lowered, format!("share.version: {first} → 0\ndone\n"));
     wait_for_level(&broker, 0);
-    assert!(broker.out(&["features", "upgrade", "--execute"]).ends_with("done\n"));
+    assert!(
+        broker
+            .out(&["features", "upgrade", "--execute"])
+            .ends_with("done\n")
+    );
     wait_for_level(&broker, first);
-    for (wrong, code, part) in [("nope=1", 2, "has no feature nope"), ("share.version=99", 1, "99")] {
+    for (wrong, code, part) in [
+        ("nope=1", 2, "has no feature nope"),
+        ("share.version=99", 1, "99"),
+    ] {
         let refused = broker.klamm(&["features", "upgrade", wrong, "--execute"]);
-        assert!(refused.code == code && refused.err.contains(part), "{wrong}: {}", refused.err);
+        assert!(
+            refused.code == code && refused.err.contains(part),
+            "{wrong}: {}",
+            refused.err
+        );
     }
 }

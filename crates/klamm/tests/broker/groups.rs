@@ -17,14 +17,26 @@ pub(crate) fn start_quick(data: &Path, more: &[&str]) -> Broker {
         "group.share.min.heartbeat.interval.ms=50",
         "group.share.heartbeat.interval.ms=50",
     ];
-    let settings = quick.iter().chain(more).flat_map(|setting| ["--set", setting]);
-    Broker::start_with(&settings.chain(["--data", data.to_str().unwrap()]).collect::<Vec<_>>())
+    let settings = quick
+        .iter()
+        .chain(more)
+        .flat_map(|setting| ["--set", setting]);
+    Broker::start_with(
+        &settings
+            .chain(["--data", data.to_str().unwrap()])
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// Runs clients, and fails instead of hanging.
 pub(crate) fn in_time(work: impl Future<Output = ()>) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(120), work).await }).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime
+        .block_on(async { tokio::time::timeout(Duration::from_secs(120), work).await })
+        .unwrap();
 }
 
 /// Repeats a command until it prints `part`.
@@ -35,7 +47,10 @@ pub(crate) async fn until_printed(broker: &Broker, arguments: &[&str], part: &st
 }
 
 fn worker(broker: &Broker, topics: &[&str]) -> ShareConsumer {
-    let settings = [("bootstrap.servers", &*broker.address), ("group.id", "workers")];
+    let settings = [
+        ("bootstrap.servers", &*broker.address),
+        ("group.id", "workers"),
+    ];
     let consumer = ShareConsumer::new(ConsumerConfig::from_properties(settings).unwrap()).unwrap();
     consumer.subscribe(topics);
     consumer
@@ -47,22 +62,64 @@ fn groups_of_each_type_are_listed_reset_and_deleted() {
     let broker = start_quick(data.path(), &[]);
     broker.out(&["topic", "create", "t", "--partitions", "2"]);
     broker.klamm_with_input(&["produce", "t", "--partition", "0"], b"1\n2\n3\n");
-    broker.out(&["config", "set", "--group", "share", "share.auto.offset.reset=earliest"]);
-    let consumer = ["--group", "consumer", "--group-protocol", "consumer", "--from-beginning"];
-    for (group, options) in [("consumer", &consumer[..]), ("share", &["--share", "share"])] {
+    broker.out(&[
+        "config",
+        "set",
+        "--group",
+        "share",
+        "share.auto.offset.reset=earliest",
+    ]);
+    let consumer = [
+        "--group",
+        "consumer",
+        "--group-protocol",
+        "consumer",
+        "--from-beginning",
+    ];
+    for (group, options) in [
+        ("consumer", &consumer[..]),
+        ("share", &["--share", "share"]),
+    ] {
         let consume = [&["consume", "t", "--max-count", "2"], options].concat();
         assert_eq!(broker.out(&consume), "1\n2\n");
-        assert!(broker.out(&["group", "describe", group]).contains("lag 1\n"), "{group}");
-        broker.out(&["group", "reset-offsets", group, "--topic", "t:0", "--to-offset", "1", "--execute"]);
+        assert!(
+            broker
+                .out(&["group", "describe", group])
+                .contains("lag 1\n"),
+            "{group}"
+        );
+        broker.out(&[
+            "group",
+            "reset-offsets",
+            group,
+            "--topic",
+            "t:0",
+            "--to-offset",
+            "1",
+            "--execute",
+        ]);
         assert_eq!(broker.out(&consume), "2\n3\n");
         let listed = broker.out(&["group", "list", "--type", group, "--state", "Empty"]);
-        assert!(listed.lines().skip(1).map(|row| row.split(' ').next()).eq([Some(group)]), "{listed}");
+        assert!(
+            listed
+                .lines()
+                .skip(1)
+                .map(|row| row.split(' ').next())
+                .eq([Some(group)]),
+            "{listed}"
+        );
     }
     let part = broker.klamm(&["group", "delete-offsets", "share", "--topic", "t:0"]);
-    assert!(part.code == 1 && part.err.contains("whole topics"), "{part:?}");
+    assert!(
+        part.code == 1 && part.err.contains("whole topics"),
+        "{part:?}"
+    );
     for group in ["consumer", "share"] {
         broker.out(&["group", "delete-offsets", group, "--topic", "t"]);
-        assert!(!broker.out(&["group", "describe", group]).contains("lag"), "{group}");
+        assert!(
+            !broker.out(&["group", "describe", group]).contains("lag"),
+            "{group}"
+        );
         broker.out(&["group", "delete", group]);
     }
 }
@@ -70,9 +127,20 @@ fn groups_of_each_type_are_listed_reset_and_deleted() {
 #[test]
 fn a_protocol_that_is_turned_off_is_refused() {
     let data = tempfile::tempdir().unwrap();
-    let broker = start_quick(data.path(), &["group.coordinator.rebalance.protocols=classic"]);
+    let broker = start_quick(
+        data.path(),
+        &["group.coordinator.rebalance.protocols=classic"],
+    );
     broker.klamm_with_input(&["produce", "t"], b"1\n");
-    let run = broker.klamm(&["consume", "t", "--group", "g", "--group-protocol", "consumer", "-e"]);
+    let run = broker.klamm(&[
+        "consume",
+        "t",
+        "--group",
+        "g",
+        "--group-protocol",
+        "consumer",
+        "-e",
+    ]);
     assert_eq!((run.code, run.out.as_str()), (1, ""), "{}", run.err);
 }
 
@@ -81,7 +149,13 @@ fn shared_records_of_interleaved_topics_come_under_their_own_partitions() {
     let data = tempfile::tempdir().unwrap();
     let broker = start_quick(data.path(), &[]);
     broker.out(&["topic", "create", "a", "b", "--partitions", "2"]);
-    broker.out(&["config", "set", "--group", "workers", "share.auto.offset.reset=earliest"]);
+    broker.out(&[
+        "config",
+        "set",
+        "--group",
+        "workers",
+        "share.auto.offset.reset=earliest",
+    ]);
     let places = [("a", "0"), ("b", "0"), ("a", "1"), ("b", "1")];
     in_time(async {
         let mut consumer = worker(&broker, &["a", "b"]);
@@ -96,7 +170,10 @@ fn shared_records_of_interleaved_topics_come_under_their_own_partitions() {
             for _ in round {
                 let records = consumer.next().await.unwrap();
                 let value = records.iter().next().unwrap().unwrap().value.unwrap();
-                assert_eq!(String::from_utf8_lossy(value), records.partition().to_string());
+                assert_eq!(
+                    String::from_utf8_lossy(value),
+                    records.partition().to_string()
+                );
             }
         }
     });
@@ -117,14 +194,23 @@ fn a_share_group_that_began_at_the_end_loses_nothing_by_sigkill() {
     drop(broker);
     let broker = start_quick(data.path(), &[]);
     broker.klamm_with_input(&["produce", "t"], b"after\n");
-    assert_eq!(broker.out(&["consume", "t", "--share", "workers", "--max-count", "1"]), "after\n");
+    assert_eq!(
+        broker.out(&["consume", "t", "--share", "workers", "--max-count", "1"]),
+        "after\n"
+    );
 }
 
 #[test]
 fn rejected_records_are_copied_to_the_dead_letter_topic() {
     let data = tempfile::tempdir().unwrap();
     let broker = start_quick(data.path(), &[]);
-    broker.out(&["topic", "create", "dlq.t", "--config", "errors.deadletterqueue.group.enable=true"]);
+    broker.out(&[
+        "topic",
+        "create",
+        "dlq.t",
+        "--config",
+        "errors.deadletterqueue.group.enable=true",
+    ]);
     for setting in [
         "share.auto.offset.reset=earliest",
         "errors.deadletterqueue.topic.name=dlq.t",
@@ -133,7 +219,9 @@ fn rejected_records_are_copied_to_the_dead_letter_topic() {
         broker.out(&["config", "set", "--group", "workers", setting]);
     }
     // More than one read of the log holds.
-    let lines = ["a", "b", "c"].map(|letter| letter.repeat(400_000) + "\n").concat();
+    let lines = ["a", "b", "c"]
+        .map(|letter| letter.repeat(400_000) + "\n")
+        .concat();
     broker.klamm_with_input(&["produce", "t"], lines.as_bytes());
     in_time(async {
         let mut consumer = worker(&broker, &["t"]);
@@ -157,22 +245,46 @@ fn a_lossless_group_keeps_a_dead_letter_until_it_is_written_with_its_headers() {
         "klamm.share.dead.letters.lossless=true",
     ];
     broker.out(&[&["config", "set", "--group", "workers"], &settings[..]].concat());
-    broker.klamm_with_input(&["produce", "t", "--key", "k", "--header", "trace=7"], b"bad\n");
+    broker.klamm_with_input(
+        &["produce", "t", "--key", "k", "--header", "trace=7"],
+        b"bad\n",
+    );
     in_time(async {
         let mut consumer = worker(&broker, &["t"]);
         consumer.next().await.unwrap();
         assert!(consumer.acknowledge(0, Acknowledgement::Reject));
         consumer.close().await.unwrap();
         // Without the setting, the letter would have been dropped by now.
-        broker.out(&["topic", "create", "dlq.t", "--config", "errors.deadletterqueue.group.enable=true"]);
+        broker.out(&[
+            "topic",
+            "create",
+            "dlq.t",
+            "--config",
+            "errors.deadletterqueue.group.enable=true",
+        ]);
         broker.klamm_with_input(&["produce", "t"], b"good\n");
         worker(&broker, &["t"]).next().await.unwrap();
-        until_printed(&broker, &["consume", "dlq.t", "--from-beginning", "--until-end"], "bad").await;
+        until_printed(
+            &broker,
+            &["consume", "dlq.t", "--from-beginning", "--until-end"],
+            "bad",
+        )
+        .await;
     });
-    let letter = broker.out(&["consume", "dlq.t", "--from-beginning", "--max-count", "1", "--json"]);
+    let letter = broker.out(&[
+        "consume",
+        "dlq.t",
+        "--from-beginning",
+        "--max-count",
+        "1",
+        "--json",
+    ]);
     assert!(letter.contains(r#""key":"k""#), "{letter}");
     for (name, value) in [("trace", "7"), ("__dlq.errors.group", "workers")] {
-        assert!(letter.contains(&format!(r#"{{"name":"{name}","value":"{value}"}}"#)), "{letter}");
+        assert!(
+            letter.contains(&format!(r#"{{"name":"{name}","value":"{value}"}}"#)),
+            "{letter}"
+        );
     }
 }
 
@@ -186,22 +298,40 @@ fn a_record_that_backs_off_lets_the_others_pass() {
         "klamm.share.retry.backoff.ms=900000",
     ];
     broker.out(&[&["config", "set", "--group", "workers"], &settings[..]].concat());
-    broker
-        .klamm_with_input(&["produce", "t", "--property", "batch.size=200"], "job\n".repeat(1000).as_bytes());
+    broker.klamm_with_input(
+        &["produce", "t", "--property", "batch.size=200"],
+        "job\n".repeat(1000).as_bytes(),
+    );
     in_time(async {
         let (mut consumer, mut offsets) = (worker(&broker, &["t"]), Vec::new());
         while offsets.len() < 1000 {
-            for offset in consumer.next().await.unwrap().iter().map(|record| record.unwrap().offset) {
+            for offset in consumer
+                .next()
+                .await
+                .unwrap()
+                .iter()
+                .map(|record| record.unwrap().offset)
+            {
                 consumer.acknowledge(
                     offset,
-                    if offset == 0 { Acknowledgement::Release } else { Acknowledgement::Accept },
+                    if offset == 0 {
+                        Acknowledgement::Release
+                    } else {
+                        Acknowledgement::Accept
+                    },
                 );
                 offsets.push(offset);
             }
         }
         assert_eq!(offsets, Vec::from_iter(0..1000));
         consumer.commit().await.unwrap();
-        broker.out(&["config", "set", "--group", "workers", "klamm.share.retry.backoff.ms=0"]);
+        broker.out(&[
+            "config",
+            "set",
+            "--group",
+            "workers",
+            "klamm.share.retry.backoff.ms=0",
+        ]);
         assert_eq!(consumer.next().await.unwrap().delivery_count(0), 2);
     });
 }

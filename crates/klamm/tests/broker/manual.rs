@@ -11,7 +11,8 @@ use tempfile::TempDir;
 
 /// Returns the blocks of a page of the manual that are in this language.
 pub(super) fn blocks(page: &str, language: &str) -> Vec<String> {
-    let text = fs::read_to_string(format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let text =
+        fs::read_to_string(format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     text.split(&format!("```{language}\n"))
         .skip(1)
         .map(|rest| rest.split("```").next().unwrap().to_owned())
@@ -23,10 +24,20 @@ pub(super) fn bash(script: &str, folder: &Path) -> String {
     let binaries = Path::new(env!("CARGO_BIN_EXE_klamm")).parent().unwrap();
     let printed = File::create(folder.join("printed")).unwrap();
     let mut bash = Command::new("bash");
-    bash.args(["-euo", "pipefail", "-c", script]).current_dir(folder).process_group(0).env_remove("RUST_LOG");
-    bash.env("PATH", format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()));
-    let mut bash =
-        bash.stdin(Stdio::null()).stdout(printed.try_clone().unwrap()).stderr(printed).spawn().unwrap();
+    bash.args(["-euo", "pipefail", "-c", script])
+        .current_dir(folder)
+        .process_group(0)
+        .env_remove("RUST_LOG");
+    bash.env(
+        "PATH",
+        format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()),
+    );
+    let mut bash = bash
+        .stdin(Stdio::null())
+        .stdout(printed.try_clone().unwrap())
+        .stderr(printed)
+        .spawn()
+        .unwrap();
     let deadline = Instant::now() + Duration::from_secs(180);
     while bash.try_wait().unwrap().is_none() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
@@ -51,8 +62,11 @@ pub(super) fn folder_with_room() -> TempDir {
                 && volume.f_bavail * volume.f_frsize >= FREE_BYTES_MIN
         })
     };
-    let volume = [std::env::temp_dir(), PathBuf::from("/dev/shm")].into_iter().find(has_room);
-    tempfile::tempdir_in(volume.expect("set TMPDIR to a volume of which 8 % and 1 GiB are free")).unwrap()
+    let volume = [std::env::temp_dir(), PathBuf::from("/dev/shm")]
+        .into_iter()
+        .find(has_room);
+    tempfile::tempdir_in(volume.expect("set TMPDIR to a volume of which 8 % and 1 GiB are free"))
+        .unwrap()
 }
 
 /// Each machine is a folder. `on` runs a block there, and `stop` ends the node that it has started.
@@ -70,22 +84,50 @@ until_done() { until bash -ec "$1"; do sleep 0.2; done; }
 "#;
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "only Linux answers on all of 127.0.0.0/8")]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "only Linux answers on all of 127.0.0.0/8"
+)]
 fn a_cluster_is_started_restarted_grown_mended_and_shrunk() {
-    let [broker, controller] = [(); 2].map(|()| klamm_peers::launcher::free_port().unwrap().to_string());
+    let [broker, controller] =
+        [(); 2].map(|()| klamm_peers::launcher::free_port().unwrap().to_string());
     let local = |text: &String| {
-        text.replace("10.0.0.", "127.0.0.").replace("9092", &broker).replace("9093", &controller)
+        text.replace("10.0.0.", "127.0.0.")
+            .replace("9092", &broker)
+            .replace("9093", &controller)
     };
     let folder = folder_with_room();
-    let settings = local(&blocks("operations.md", "properties")[0]).replace("/var/lib/klamm", "data");
-    fs::write(folder.path().join("server.properties"), format!("{settings}{ANY_DISK}\n")).unwrap();
+    let settings =
+        local(&blocks("operations.md", "properties")[0]).replace("/var/lib/klamm", "data");
+    fs::write(
+        folder.path().join("server.properties"),
+        format!("{settings}{ANY_DISK}\n"),
+    )
+    .unwrap();
     let blocks: Vec<_> = blocks("operations.md", "sh").iter().map(local).collect();
-    let [ids, first, look, trouble, healthy, join, reassign, vote, vote_anew, leave] = &blocks[..] else {
-        panic!("the page has {} blocks, and this test does not know them all", blocks.len());
+    let [
+        ids,
+        first,
+        look,
+        trouble,
+        healthy,
+        join,
+        reassign,
+        vote,
+        vote_anew,
+        leave,
+    ] = &blocks[..]
+    else {
+        panic!(
+            "the page has {} blocks, and this test does not know them all",
+            blocks.len()
+        );
     };
     let start = first.lines().last().unwrap();
     let (remove_voter, add_voter) = vote_anew.split_once('\n').unwrap();
-    let [plan, decommission, last_vote] = leave.lines().collect::<Vec<_>>()[..] else { panic!("{leave}") };
+    let [plan, decommission, last_vote] = leave.lines().collect::<Vec<_>>()[..] else {
+        panic!("{leave}")
+    };
     let healthy_of_four = healthy.replace("--brokers 3", "--brokers 4");
     let script = format!(
         "{MACHINES}{ids}
@@ -111,19 +153,31 @@ fn a_cluster_is_started_restarted_grown_mended_and_shrunk() {
         echo records: $(klamm consume orders --from-beginning --until-end | sort -u | wc -l)"
     );
     let printed = bash(&script, folder.path());
-    assert!(printed.lines().any(|line| line == "records: 100"), "{printed}");
+    assert!(
+        printed.lines().any(|line| line == "records: 100"),
+        "{printed}"
+    );
 }
 
 #[test]
 fn a_tiered_topic_is_made_and_clients_are_asked_for_metrics() {
-    let address = format!("127.0.0.1:{}", klamm_peers::launcher::free_ports_from(&[0, 1]).unwrap());
+    let address = format!(
+        "127.0.0.1:{}",
+        klamm_peers::launcher::free_ports_from(&[0, 1]).unwrap()
+    );
     let tiering = blocks("tiered-storage.md", "sh")[0]
         .replace("/tmp/tier", "$PWD/tier")
-        .replace("&\n", &format!("--listen {address} &\nuntil klamm cluster health; do sleep 0.1; done\n"));
+        .replace(
+            "&\n",
+            &format!("--listen {address} &\nuntil klamm cluster health; do sleep 0.1; done\n"),
+        );
     let metrics = blocks("metrics.md", "sh").concat();
     let script = format!(
         "export KLAMM_BOOTSTRAP={address}\n{tiering}{metrics}klamm config describe --client-metrics shop"
     );
     let printed = bash(&script, tempfile::tempdir().unwrap().path());
-    assert!(printed.contains("remote.storage.enable") && printed.contains("client_id=shop-.*"), "{printed}");
+    assert!(
+        printed.contains("remote.storage.enable") && printed.contains("client_id=shop-.*"),
+        "{printed}"
+    );
 }

@@ -28,10 +28,14 @@ struct Node {
 
 impl Node {
     fn start(file: &str, log: &Path) -> Self {
-        let process =
-            Process::spawn(command(&["mirror", "--config", file]).stderr(File::create(log).unwrap()))
-                .unwrap();
-        let mut node = Self { _process: process, address: String::new() };
+        let process = Process::spawn(
+            command(&["mirror", "--config", file]).stderr(File::create(log).unwrap()),
+        )
+        .unwrap();
+        let mut node = Self {
+            _process: process,
+            address: String::new(),
+        };
         let address = || {
             Some(
                 fs::read_to_string(log)
@@ -70,14 +74,21 @@ pub(crate) fn eventually(subject: &str, is_done: impl Fn() -> bool) {
 
 /// Writes to both partitions of topic `t` for as long as `work` lasts.
 fn under_load<T>(broker: &Broker, work: impl FnOnce() -> T) -> T {
-    let mut producer =
-        command(&["produce", "t", "--json", "-b", &broker.address]).stdin(Stdio::piped()).spawn().unwrap();
+    let mut producer = command(&["produce", "t", "--json", "-b", &broker.address])
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
     let ((running, stopped), mut input) = (mpsc::channel::<()>(), producer.stdin.take().unwrap());
     thread::spawn(move || {
-        for number in (0..u64::MAX)
-            .take_while(|_| stopped.recv_timeout(Duration::from_millis(2)) == Err(RecvTimeoutError::Timeout))
-        {
-            writeln!(input, r#"{{"value":"{number}","partition":{}}}"#, number % 2).unwrap();
+        for number in (0..u64::MAX).take_while(|_| {
+            stopped.recv_timeout(Duration::from_millis(2)) == Err(RecvTimeoutError::Timeout)
+        }) {
+            writeln!(
+                input,
+                r#"{{"value":"{number}","partition":{}}}"#,
+                number % 2
+            )
+            .unwrap();
         }
     });
     let outcome = work();
@@ -91,13 +102,21 @@ fn under_load<T>(broker: &Broker, work: impl FnOnce() -> T) -> T {
 fn records_are_copied_exactly_once_although_nodes_are_killed() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
-    let quick =
-        ["--set", "group.min.session.timeout.ms=1000", "--set", "transaction.state.log.num.partitions=1"];
-    let [a, b] = ["a", "b"].map(|name| Broker::start_with(&[&["--data", &path(name)], &quick[..]].concat()));
+    let quick = [
+        "--set",
+        "group.min.session.timeout.ms=1000",
+        "--set",
+        "transaction.state.log.num.partitions=1",
+    ];
+    let [a, b] =
+        ["a", "b"].map(|name| Broker::start_with(&[&["--data", &path(name)], &quick[..]].concat()));
     let file = path("mm2.properties");
     fs::write(
         &file,
-        format!("{SETTINGS}\nA.bootstrap.servers={}\nB.bootstrap.servers={}", a.address, b.address),
+        format!(
+            "{SETTINGS}\nA.bootstrap.servers={}\nB.bootstrap.servers={}",
+            a.address, b.address
+        ),
     )
     .unwrap();
     a.out(&["topic", "create", "t", "--partitions", "2"]);
@@ -107,7 +126,9 @@ fn records_are_copied_exactly_once_although_nodes_are_killed() {
             start(0),
             |leader, number| {
                 let next = start(number);
-                eventually("copies from both nodes", || leader.copies() && next.copies());
+                eventually("copies from both nodes", || {
+                    leader.copies() && next.copies()
+                });
                 next
             },
         )
@@ -126,13 +147,27 @@ fn records_are_copied_exactly_once_although_nodes_are_killed() {
     };
     for partition in ["0", "1"] {
         let original = read(&a, "t", partition);
-        eventually("the whole copy", || read(&b, "A.t", partition).lines().last() == original.lines().last());
-        assert!(read(&b, "A.t", partition) == original, "partition {partition} differs");
+        eventually("the whole copy", || {
+            read(&b, "A.t", partition).lines().last() == original.lines().last()
+        });
+        assert!(
+            read(&b, "A.t", partition) == original,
+            "partition {partition} differs"
+        );
     }
 
-    a.out(&["consume", "t", "--group", "g", "--from-beginning", "--until-end"]);
+    a.out(&[
+        "consume",
+        "t",
+        "--group",
+        "g",
+        "--from-beginning",
+        "--until-end",
+    ]);
     eventually("the checkpoints", || {
-        klamm(&["mirror", "status", "-c", &file]).out.contains(" 0  checkpointed")
+        klamm(&["mirror", "status", "-c", &file])
+            .out
+            .contains(" 0  checkpointed")
     });
     drop(a);
     assert_eq!(

@@ -13,12 +13,32 @@ use crate::broker::Broker;
 
 /// Returns a broker with a registry inside, and the registry's URL.
 fn with_registry(data: &Path) -> (Broker, String) {
-    let mut start = command(&["start", "--listen=127.0.0.1:0", "--data", data.to_str().unwrap()]);
-    start.args(["-sklamm.registry.listener=127.0.0.1:0", "-sgroup.initial.rebalance.delay.ms=0"]);
+    let mut start = command(&[
+        "start",
+        "--listen=127.0.0.1:0",
+        "--data",
+        data.to_str().unwrap(),
+    ]);
+    start.args([
+        "-sklamm.registry.listener=127.0.0.1:0",
+        "-sgroup.initial.rebalance.delay.ms=0",
+    ]);
     let mut process = Process::spawn(start.stderr(Stdio::piped())).unwrap();
-    let mut lines = BufReader::new(process.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+    let mut lines = BufReader::new(process.stderr.as_mut().unwrap())
+        .lines()
+        .map(Result::unwrap);
     let [address, url] = ["PLAINTEXT://", " serves "].map(|before| {
-        lines.find_map(|line| Some(line.split_once(before)?.1.split([',', ' ']).next()?.to_owned())).unwrap()
+        lines
+            .find_map(|line| {
+                Some(
+                    line.split_once(before)?
+                        .1
+                        .split([',', ' '])
+                        .next()?
+                        .to_owned(),
+                )
+            })
+            .unwrap()
     });
     (Broker { process, address }, url)
 }
@@ -27,13 +47,30 @@ fn with_registry(data: &Path) -> (Broker, String) {
 fn records_are_encoded_and_still_decoded_after_a_crash() {
     let folder = tempfile::tempdir().unwrap();
     let (data, file) = (folder.path().join("data"), folder.path().join("order.avsc"));
-    let schema = r#"{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}"#;
+    let schema =
+        r#"{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}"#;
     std::fs::write(&file, format!("\u{feff}{schema}\r\n")).unwrap();
     let (broker, url) = with_registry(&data);
-    let produce = ["produce", "orders", "--create", "--registry", &url, "--schema", file.to_str().unwrap()];
-    let refused = broker.klamm_with_input(&produce, b"{\"id\": 1}\r\n\n{\"id\": \"2\"}\n").err;
-    assert!(refused.contains("line 3: the value: it does not fit schema 1: id: expected int"), "{refused}");
-    assert_eq!(broker.out(&["consume", "orders", "-e"]), "\0\0\0\0\x01\x02\n");
+    let produce = [
+        "produce",
+        "orders",
+        "--create",
+        "--registry",
+        &url,
+        "--schema",
+        file.to_str().unwrap(),
+    ];
+    let refused = broker
+        .klamm_with_input(&produce, b"{\"id\": 1}\r\n\n{\"id\": \"2\"}\n")
+        .err;
+    assert!(
+        refused.contains("line 3: the value: it does not fit schema 1: id: expected int"),
+        "{refused}"
+    );
+    assert_eq!(
+        broker.out(&["consume", "orders", "-e"]),
+        "\0\0\0\0\x01\x02\n"
+    );
     broker.klamm_with_input(&["produce", "orders"], b"plain\n");
     drop(broker);
 
@@ -41,7 +78,9 @@ fn records_are_encoded_and_still_decoded_after_a_crash() {
     let consumed = broker.klamm(&["consume", "orders", "-e", "--schema", "--registry", &url]);
     assert_eq!((consumed.code, consumed.out.as_str()), (1, "{\"id\":1}\n"));
     assert!(
-        consumed.err.contains("offset 1: the value: it does not begin with a schema id"),
+        consumed
+            .err
+            .contains("offset 1: the value: it does not begin with a schema id"),
         "{}",
         consumed.err
     );
@@ -50,10 +89,15 @@ fn records_are_encoded_and_still_decoded_after_a_crash() {
 #[test]
 fn a_topic_that_validates_takes_only_records_that_fit_a_schema_of_its_subject() {
     let folder = tempfile::tempdir().unwrap();
-    let (file, (broker, url)) = (folder.path().join("id.avsc"), with_registry(&folder.path().join("data")));
+    let (file, (broker, url)) = (
+        folder.path().join("id.avsc"),
+        with_registry(&folder.path().join("data")),
+    );
     std::fs::write(&file, "\"int\"").unwrap();
-    let checks =
-        ["--config=confluent.value.schema.validation=true", "--config=klamm.schema.validation.content=true"];
+    let checks = [
+        "--config=confluent.value.schema.validation=true",
+        "--config=klamm.schema.validation.content=true",
+    ];
     assert!(
         broker
             .klamm(&["topic", "create", "ids", checks[1]])
@@ -61,10 +105,20 @@ fn a_topic_that_validates_takes_only_records_that_fit_a_schema_of_its_subject() 
             .contains("needs confluent.value.schema.validation")
     );
     broker.out(&["topic", "create", "ids", checks[0], checks[1]]);
-    let produce = ["produce", "ids", "--registry", &url, "--schema", file.to_str().unwrap()];
+    let produce = [
+        "produce",
+        "ids",
+        "--registry",
+        &url,
+        "--schema",
+        file.to_str().unwrap(),
+    ];
     assert_eq!(broker.klamm_with_input(&produce, b"1\n").code, 0);
     let refused: [(&[u8], _); 3] = [
-        (b"plain", "record 0: the value is refused: it does not begin with a schema id"),
+        (
+            b"plain",
+            "record 0: the value is refused: it does not begin with a schema id",
+        ),
         (b"\0\0\0\0\x02\x02", "the registry has no schema 2"),
         (b"\0\0\0\0\x01\x02\x02", "it does not fit schema 1"),
     ];
@@ -86,13 +140,20 @@ fn a_topic_that_would_lose_schemas_is_refused() {
 
 /// Returns a broker that allows the short session of [`node`].
 fn broker_for_nodes(data: &Path) -> Broker {
-    Broker::start_with(&["--data", data.to_str().unwrap(), "--set", "group.min.session.timeout.ms=1000"])
+    Broker::start_with(&[
+        "--data",
+        data.to_str().unwrap(),
+        "--set",
+        "group.min.session.timeout.ms=1000",
+    ])
 }
 
 async fn node(broker: &Broker) -> (Server, Client) {
     let mut config = Config::default();
     config.set("listeners", "127.0.0.1:0").unwrap();
-    config.set("kafkastore.bootstrap.servers", &broker.address).unwrap();
+    config
+        .set("kafkastore.bootstrap.servers", &broker.address)
+        .unwrap();
     config.set("kafkagroup.session.timeout.ms", "2000").unwrap();
     let server = Server::start(config).await.unwrap();
     let client = Client::new(&format!("http://{}", server.address())).unwrap();
@@ -104,9 +165,10 @@ async fn register(client: Client, number: usize) -> (i32, Schema) {
     let schema = Schema::new(SchemaType::Json, format!(r#"{{"title":"{number}"}}"#));
     for _ in 0..600 {
         match client.register("s", &schema).await {
-            Err(Error::Refused { code: 50001..=50004 | 503, .. }) => {
-                tokio::time::sleep(std::time::Duration::from_millis(100)).await
-            }
+            Err(Error::Refused {
+                code: 50001..=50004 | 503,
+                ..
+            }) => tokio::time::sleep(std::time::Duration::from_millis(100)).await,
             registered => return (registered.unwrap().id, schema),
         }
     }
@@ -117,7 +179,11 @@ async fn register(client: Client, number: usize) -> (i32, Schema) {
 async fn nodes_give_each_id_once_while_their_leaders_crash() {
     let data = tempfile::tempdir().unwrap();
     let broker = broker_for_nodes(data.path());
-    let mut nodes = vec![node(&broker).await, node(&broker).await, node(&broker).await];
+    let mut nodes = vec![
+        node(&broker).await,
+        node(&broker).await,
+        node(&broker).await,
+    ];
     // The lowest address leads.
     nodes.sort_by_key(|(server, _)| server.address().to_string());
     let mut given = BTreeMap::new();
@@ -145,11 +211,17 @@ async fn a_node_without_its_brokers_does_not_call_a_schema_missing() {
     let (_server, client) = node(&broker).await;
     let (id, schema) = register(client.clone(), 1).await;
     let unknown = client.schema(SchemaId::Id(id + 1)).await;
-    assert!(matches!(unknown, Err(Error::Refused { code: 40403, .. })), "{unknown:?}");
+    assert!(
+        matches!(unknown, Err(Error::Refused { code: 40403, .. })),
+        "{unknown:?}"
+    );
 
     drop(broker);
     let unknown = client.schema(SchemaId::Id(id + 2)).await;
-    assert!(matches!(unknown, Err(Error::Refused { code: 50002, .. })), "{unknown:?}");
+    assert!(
+        matches!(unknown, Err(Error::Refused { code: 50002, .. })),
+        "{unknown:?}"
+    );
     assert_eq!(client.schema(SchemaId::Id(id)).await.unwrap(), schema);
 }
 
@@ -157,14 +229,31 @@ async fn a_node_without_its_brokers_does_not_call_a_schema_missing() {
 fn the_late_record_of_a_deposed_leader_is_undone_before_compaction_keeps_it() {
     let folder = tempfile::tempdir().unwrap();
     let (broker, url) = with_registry(folder.path());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     runtime.block_on(register(Client::new(&url).unwrap(), 7));
-    let late = br#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}|{"id":1,"schema":"[]"}"#;
+    let late =
+        br#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}|{"id":1,"schema":"[]"}"#;
     broker.klamm_with_input(&["produce", "_schemas", "-K", "|"], late);
     // A NOOP, the acknowledged schema, the late record, and the repair.
-    let records =
-        broker.out(&["consume", "_schemas", "--from-beginning", "-K", "|", "-n", "4", "--timeout", "60s"]);
-    assert_eq!(records.lines().nth(3), records.lines().find(|line| line.contains("title")), "{records}");
+    let records = broker.out(&[
+        "consume",
+        "_schemas",
+        "--from-beginning",
+        "-K",
+        "|",
+        "-n",
+        "4",
+        "--timeout",
+        "60s",
+    ]);
+    assert_eq!(
+        records.lines().nth(3),
+        records.lines().find(|line| line.contains("title")),
+        "{records}"
+    );
 }
 
 #[tokio::test]
@@ -178,7 +267,13 @@ async fn other_sites_pages_are_refused_and_programs_use_any_host_name() {
         ("user-agent", "curl/8.14.1", 404),
     ];
     for (name, value, status) in cases {
-        let request = http.delete(format!("{url}/subjects/s")).header("host", "other.example");
-        assert_eq!(request.header(name, value).send().await.unwrap().status(), status, "{value}");
+        let request = http
+            .delete(format!("{url}/subjects/s"))
+            .header("host", "other.example");
+        assert_eq!(
+            request.header(name, value).send().await.unwrap().status(),
+            status,
+            "{value}"
+        );
     }
 }

@@ -16,13 +16,21 @@ const RECORDS: &str = include_str!("released-format-1.jsonl");
 
 /// Unpacks an archive that lies beside this file.
 pub(crate) fn unpack(name: &str, into: &Path) {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/broker").join(name);
-    let unpacked = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(into).status();
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/broker")
+        .join(name);
+    let unpacked = Command::new("tar")
+        .arg("-xzf")
+        .arg(archive)
+        .arg("-C")
+        .arg(into)
+        .status();
     assert!(unpacked.expect("there is a tar command").success());
 }
 
 fn read(broker: &Broker, arguments: &[&str]) -> Value {
-    serde_json::from_str(&broker.out(&[arguments, &["--json"]].concat())).expect("the output is JSON")
+    serde_json::from_str(&broker.out(&[arguments, &["--json"]].concat()))
+        .expect("the output is JSON")
 }
 
 #[test]
@@ -32,15 +40,27 @@ fn a_released_data_folder_opens_whole() {
     let broker = Broker::start(data.path());
 
     let consumed = ["orders", "inventory"]
-        .map(|topic| broker.out(&["consume", topic, "--from-beginning", "--until-end", "--json"]))
+        .map(|topic| {
+            broker.out(&[
+                "consume",
+                topic,
+                "--from-beginning",
+                "--until-end",
+                "--json",
+            ])
+        })
         .concat();
     let in_any_order = |records: &str| records.lines().map(str::to_owned).collect::<BTreeSet<_>>();
     assert_eq!(in_any_order(&consumed), in_any_order(RECORDS));
 
     let group = read(&broker, &["group", "describe", "billing"]);
-    let offsets = group[0]["offsets"].as_array().expect("the group has offsets");
-    let offsets: Vec<_> =
-        offsets.iter().map(|at| (at["partition"].as_i64(), at["offset"].as_i64())).collect();
+    let offsets = group[0]["offsets"]
+        .as_array()
+        .expect("the group has offsets");
+    let offsets: Vec<_> = offsets
+        .iter()
+        .map(|at| (at["partition"].as_i64(), at["offset"].as_i64()))
+        .collect();
     assert_eq!(offsets, [(Some(0), Some(5)), (Some(1), Some(2))]);
 
     let settings = read(&broker, &["config", "list"]);
@@ -52,10 +72,18 @@ fn a_released_data_folder_opens_whole() {
         ("topic inventory", "min.cleanable.dirty.ratio", "0.2"),
     ] {
         let setting = json!({ "whose": whose, "name": name, "value": value });
-        assert!(settings.as_array().expect("a list").contains(&setting), "{setting} is missing: {settings}");
+        assert!(
+            settings.as_array().expect("a list").contains(&setting),
+            "{setting} is missing: {settings}"
+        );
     }
 
     let record = b"{\"partition\":0,\"value\":\"one more\"}\n";
-    let produced = broker.klamm_with_input(&["produce", "orders", "--json", "--print-offsets"], record);
-    assert_eq!((produced.out.as_str(), produced.err.as_str()), ("0 5\n", ""), "the log goes on at its end");
+    let produced =
+        broker.klamm_with_input(&["produce", "orders", "--json", "--print-offsets"], record);
+    assert_eq!(
+        (produced.out.as_str(), produced.err.as_str()),
+        ("0 5\n", ""),
+        "the log goes on at its end"
+    );
 }

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use klamm_client::{
-    Consumer, ConsumerConfig, Event, GroupOffset, Producer, ProducerConfig, ProducerRecord, TopicPartition,
-    TransactionError,
+    Consumer, ConsumerConfig, Event, GroupOffset, Producer, ProducerConfig, ProducerRecord,
+    TopicPartition, TransactionError,
 };
 
 use crate::binary::command;
@@ -15,7 +15,10 @@ use crate::broker::Broker;
 use crate::broker::groups::{in_time, start_quick, until_printed};
 
 fn start(data: &Path) -> Broker {
-    let broker = start_quick(data, &["transaction.abort.timed.out.transaction.cleanup.interval.ms=50"]);
+    let broker = start_quick(
+        data,
+        &["transaction.abort.timed.out.transaction.cleanup.interval.ms=50"],
+    );
     broker.out(&["topic", "create", "input", "output"]);
     broker
 }
@@ -33,7 +36,12 @@ async fn producer(broker: &Broker, timeout_ms: &str) -> Producer {
 
 async fn begin_with(producer: &Producer, value: &str) {
     producer.begin_transaction().unwrap();
-    producer.send(ProducerRecord::new("output").value(value)).await.unwrap().await.unwrap();
+    producer
+        .send(ProducerRecord::new("output").value(value))
+        .await
+        .unwrap()
+        .await
+        .unwrap();
 }
 
 /// Returns the first committed record of a topic.
@@ -59,12 +67,18 @@ fn aborted_and_fenced_transactions_stay_unseen_after_sigkill() {
         old.abort_transaction().await.unwrap();
         begin_with(&old, "fenced").await;
         let new = producer(&broker, "600000").await;
-        assert!(matches!(old.commit_transaction().await, Err(TransactionError::Fenced)));
+        assert!(matches!(
+            old.commit_transaction().await,
+            Err(TransactionError::Fenced)
+        ));
         begin_with(&new, "committed").await;
         new.commit_transaction().await.unwrap();
     });
     drop(broker);
-    assert_eq!(first_committed(&start_quick(data.path(), &[]), "output"), "committed\n");
+    assert_eq!(
+        first_committed(&start_quick(data.path(), &[]), "output"),
+        "committed\n"
+    );
 }
 
 #[test]
@@ -74,9 +88,17 @@ fn a_producer_goes_on_after_its_transaction_timed_out() {
     in_time(async {
         let producer = producer(&broker, "1000").await;
         producer.begin_transaction().unwrap();
-        drop(producer.send(ProducerRecord::new("output").value("late")).await.unwrap());
+        drop(
+            producer
+                .send(ProducerRecord::new("output").value("late"))
+                .await
+                .unwrap(),
+        );
         until_printed(&broker, &["transaction", "describe", "id"], "CompleteAbort").await;
-        assert!(matches!(producer.commit_transaction().await, Err(TransactionError::MustAbort { .. })));
+        assert!(matches!(
+            producer.commit_transaction().await,
+            Err(TransactionError::MustAbort { .. })
+        ));
         producer.abort_transaction().await.unwrap();
         producer.begin_transaction().unwrap();
     });
@@ -90,34 +112,71 @@ fn an_operator_aborts_a_transaction_on_all_of_its_partitions() {
         in_time(async {
             let producer = producer(&broker, "600000").await;
             begin_with(&producer, "open").await;
-            producer.send(ProducerRecord::new("input").value("open")).await.unwrap().await.unwrap();
-            assert!(broker.out(&["transaction", "list", "--state", "Ongoing"]).contains("\nid "));
+            producer
+                .send(ProducerRecord::new("input").value("open"))
+                .await
+                .unwrap()
+                .await
+                .unwrap();
+            assert!(
+                broker
+                    .out(&["transaction", "list", "--state", "Ongoing"])
+                    .contains("\nid ")
+            );
             let hanging = broker.out(&["transaction", "find-hanging", "--longer-than-ms", "0"]);
             assert_eq!(hanging, "no transaction was left behind\n");
             broker.out(&[["transaction", "abort"], which].concat());
-            assert!(matches!(producer.commit_transaction().await, Err(TransactionError::Fenced)));
+            assert!(matches!(
+                producer.commit_transaction().await,
+                Err(TransactionError::Fenced)
+            ));
         });
     }
     broker.klamm_with_input(&["produce", "output"], b"after\n");
     assert_eq!(first_committed(&broker, "output"), "after\n");
-    assert_eq!(broker.klamm(&["transaction", "list", "--state", "Open"]).code, 1);
+    assert_eq!(
+        broker
+            .klamm(&["transaction", "list", "--state", "Open"])
+            .code,
+        1
+    );
 }
 
 #[test]
 fn produce_writes_all_input_or_nothing() {
     let data = tempfile::tempdir().unwrap();
     let broker = start(data.path());
-    let produce =
-        ["produce", "output", "--transactional", "-K", ":", "--print-offsets", "-b", &broker.address];
-    assert_eq!(broker.klamm_with_input(&produce, b"k:first\nno key\n").code, 1);
+    let produce = [
+        "produce",
+        "output",
+        "--transactional",
+        "-K",
+        ":",
+        "--print-offsets",
+        "-b",
+        &broker.address,
+    ];
+    assert_eq!(
+        broker.klamm_with_input(&produce, b"k:first\nno key\n").code,
+        1
+    );
 
-    let mut running =
-        command(&produce).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut running = command(&produce)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
     let mut input = running.stdin.take().unwrap();
     input.write_all(b"k:interrupted\n").unwrap();
-    BufReader::new(running.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
-    rustix::process::kill_process(rustix::process::Pid::from_child(&running), rustix::process::Signal::TERM)
+    BufReader::new(running.stdout.as_mut().unwrap())
+        .read_line(&mut String::new())
         .unwrap();
+    rustix::process::kill_process(
+        rustix::process::Pid::from_child(&running),
+        rustix::process::Signal::TERM,
+    )
+    .unwrap();
     assert_eq!(running.wait().unwrap().code(), Some(1));
     assert!(!broker.out(&["transaction", "list"]).contains("Ongoing"));
 
@@ -130,7 +189,11 @@ fn offsets_count_only_while_the_consumer_has_its_partitions() {
     let data = tempfile::tempdir().unwrap();
     let broker = start(data.path());
     broker.klamm_with_input(&["produce", "input"], b"1\n");
-    let offset = GroupOffset { offset: 1, leader_epoch: None, metadata: String::new() };
+    let offset = GroupOffset {
+        offset: 1,
+        leader_epoch: None,
+        metadata: String::new(),
+    };
     let offsets = BTreeMap::from([(TopicPartition::new("input", 0), offset)]);
     for protocol in ["classic", "consumer"] {
         in_time(async {
@@ -138,13 +201,21 @@ fn offsets_count_only_while_the_consumer_has_its_partitions() {
             let slow = member_with_records(&broker, protocol, "500").await;
             until_printed(&broker, &["group", "describe", protocol], "Empty").await;
             producer.begin_transaction().unwrap();
-            let sent = producer.send_offsets_to_transaction(&offsets, &slow.group_metadata().unwrap()).await;
-            assert!(matches!(sent, Err(TransactionError::MustAbort { .. })), "{protocol}: {sent:?}");
+            let sent = producer
+                .send_offsets_to_transaction(&offsets, &slow.group_metadata().unwrap())
+                .await;
+            assert!(
+                matches!(sent, Err(TransactionError::MustAbort { .. })),
+                "{protocol}: {sent:?}"
+            );
             producer.abort_transaction().await.unwrap();
 
             let next = member_with_records(&broker, protocol, "600000").await;
             producer.begin_transaction().unwrap();
-            producer.send_offsets_to_transaction(&offsets, &next.group_metadata().unwrap()).await.unwrap();
+            producer
+                .send_offsets_to_transaction(&offsets, &next.group_metadata().unwrap())
+                .await
+                .unwrap();
             producer.commit_transaction().await.unwrap();
             assert_eq!(next.committed(&next.assignment()).await.unwrap(), offsets);
         });

@@ -7,8 +7,16 @@ use super::{assert_none, cargo, members};
 
 /// Returns each package of a test build with its features.
 fn packages_with_features(selection: &str) -> BTreeSet<String> {
-    let tree = cargo(&["tree", selection, "--prefix=none", "--edges=normal,build,dev", "--format={p} {f}"]);
-    tree.lines().map(|line| line.trim_end_matches("(*)").trim().to_owned()).collect()
+    let tree = cargo(&[
+        "tree",
+        selection,
+        "--prefix=none",
+        "--edges=normal,build,dev",
+        "--format={p} {f}",
+    ]);
+    tree.lines()
+        .map(|line| line.trim_end_matches("(*)").trim().to_owned())
+        .collect()
 }
 
 #[test]
@@ -16,9 +24,15 @@ fn the_tests_of_one_crate_compile_nothing_again() {
     let all = packages_with_features("--workspace");
     let mut broken = BTreeSet::new();
     // A crate's tests get these two small ones without the services. With them, each would wait for the console.
-    let is_lean =
-        |line: &&String| ["klamm-node ", "klamm-embedded "].iter().any(|name| line.starts_with(name));
-    for member in members().iter().filter(|member| !member.name.ends_with("features")) {
+    let is_lean = |line: &&String| {
+        ["klamm-node ", "klamm-embedded "]
+            .iter()
+            .any(|name| line.starts_with(name))
+    };
+    for member in members()
+        .iter()
+        .filter(|member| !member.name.ends_with("features"))
+    {
         let prefix = if member.name == "klamm" { "" } else { "klamm-" };
         let own = packages_with_features(&format!("--package={prefix}{}", member.name));
         let again = own.difference(&all).filter(|line| !is_lean(line));
@@ -34,16 +48,23 @@ fn a_crate_has_one_test_executable_and_no_test_stands_outside_of_it() {
     let mut broken = Vec::new();
     for member in members() {
         let tests = member.folder.join("tests");
-        let entries = fs::read_dir(&tests).into_iter().flatten().map(|entry| entry.unwrap().path());
+        let entries = fs::read_dir(&tests)
+            .into_iter()
+            .flatten()
+            .map(|entry| entry.unwrap().path());
         let suites = entries.filter(|path| {
             path.extension().is_some_and(|it| it == "rs")
-                || ["main.rs", "mod.rs"].iter().any(|it| path.join(it).exists())
+                || ["main.rs", "mod.rs"]
+                    .iter()
+                    .any(|it| path.join(it).exists())
         });
-        let names: Vec<_> =
-            suites.map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned()).collect();
+        let names: Vec<_> = suites
+            .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned())
+            .collect();
         let Ok(main) = fs::read_to_string(tests.join("main.rs")) else {
             broken.extend(
-                (names.len() > 1).then(|| format!("{} needs a tests/main.rs for {names:?}", member.name)),
+                (names.len() > 1)
+                    .then(|| format!("{} needs a tests/main.rs for {names:?}", member.name)),
             );
             continue;
         };
@@ -59,7 +80,10 @@ fn a_crate_has_one_test_executable_and_no_test_stands_outside_of_it() {
                 .map(|name| format!("{}: {name}", member.name)),
         );
     }
-    assert_none(broken, "the tests of a crate are modules of its tests/main.rs");
+    assert_none(
+        broken,
+        "the tests of a crate are modules of its tests/main.rs",
+    );
 }
 
 /// The crates whose features change how a whole program behaves, and the features that a library may force.
@@ -73,9 +97,21 @@ const FORCED: [(&str, &str); 4] = [
 #[test]
 fn a_users_library_forces_only_the_listed_features() {
     let mut broken = BTreeSet::new();
-    for library in ["klamm-client", "klamm-streams", "klamm-serdes", "klamm-streams-serdes", "klamm-embedded"]
-    {
-        let mut arguments = vec!["tree", "-p", library, "--prefix=none", "-enormal", "-f{p} {f}"];
+    for library in [
+        "klamm-client",
+        "klamm-streams",
+        "klamm-serdes",
+        "klamm-streams-serdes",
+        "klamm-embedded",
+    ] {
+        let mut arguments = vec![
+            "tree",
+            "-p",
+            library,
+            "--prefix=none",
+            "-enormal",
+            "-f{p} {f}",
+        ];
         // The embedded broker's feature `services` brings the registry's server, whose needs docs/embedded.md names.
         arguments.extend((library != "klamm-embedded").then_some("--all-features"));
         let tree = cargo(&arguments);
@@ -91,9 +127,15 @@ serde_json v"
         );
         let is_unlisted = |line: &&str| {
             let words: Vec<_> = line.split(' ').collect();
-            FORCED.iter().any(|(name, features)| words[0] == *name && words.get(2) != Some(features))
+            FORCED
+                .iter()
+                .any(|(name, features)| words[0] == *name && words.get(2) != Some(features))
         };
-        broken.extend(tree.lines().filter(is_unlisted).map(|line| format!("{library} forces {line}")));
+        broken.extend(
+            tree.lines()
+                .filter(is_unlisted)
+                .map(|line| format!("{library} forces {line}")),
+        );
     }
     assert_none(
         broken.into_iter().collect(),

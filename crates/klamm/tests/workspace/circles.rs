@@ -17,13 +17,21 @@ fn exported<'t>(root: &'t str, modules: &BTreeSet<&str>) -> BTreeMap<&'t str, &'
     let tokens = tokens(root);
     let mut items = BTreeMap::new();
     for statement in tokens.split(|token| *token == ";") {
-        let Some(at) = statement.iter().position(|token| *token == "use") else { continue };
+        let Some(at) = statement.iter().position(|token| *token == "use") else {
+            continue;
+        };
         let path = match &statement[at + 1..] {
             ["crate" | "self", "::", rest @ ..] => rest,
             whole => whole,
         };
-        let [module, "::", names @ ..] = path else { continue };
-        let is_item = |at: usize| names.get(at + 1).is_none_or(|next| [",", "}"].contains(next));
+        let [module, "::", names @ ..] = path else {
+            continue;
+        };
+        let is_item = |at: usize| {
+            names
+                .get(at + 1)
+                .is_none_or(|next| [",", "}"].contains(next))
+        };
         let named = (0..names.len()).filter(|at| is_item(*at) && modules.contains(module));
         items.extend(named.map(|at| (names[at], *module)));
     }
@@ -33,8 +41,12 @@ fn exported<'t>(root: &'t str, modules: &BTreeSet<&str>) -> BTreeMap<&'t str, &'
 /// Tests may use everything, so they are left out.
 fn uses(files: &[(String, String)]) -> Uses<'_> {
     let all = files.iter().map(|(path, _)| module_of(path));
-    let modules: BTreeSet<_> = all.filter(|module| !["lib", "main", "bin"].contains(module)).collect();
-    let root = ["lib.rs", "main.rs"].iter().find_map(|name| files.iter().find(|(path, _)| path == name));
+    let modules: BTreeSet<_> = all
+        .filter(|module| !["lib", "main", "bin"].contains(module))
+        .collect();
+    let root = ["lib.rs", "main.rs"]
+        .iter()
+        .find_map(|name| files.iter().find(|(path, _)| path == name));
     let exported = exported(&root.unwrap().1, &modules);
     let mut uses = Uses::new();
     for (path, text) in files {
@@ -44,7 +56,9 @@ fn uses(files: &[(String, String)]) -> Uses<'_> {
         }
         let named = named_at_root(path, without_tests(text)).into_iter();
         let used = named.filter_map(|name| modules.get(name).or(exported.get(name)).copied());
-        uses.entry(module).or_default().extend(used.filter(|used| *used != module));
+        uses.entry(module)
+            .or_default()
+            .extend(used.filter(|used| *used != module));
     }
     uses
 }
@@ -64,7 +78,12 @@ fn in_circles<'t>(uses: &Uses<'t>) -> Vec<&'t str> {
         let mut reached = BTreeSet::new();
         let mut next = vec![*start];
         while let Some(module) = next.pop() {
-            next.extend(uses.get(module).into_iter().flatten().filter(|used| reached.insert(**used)));
+            next.extend(
+                uses.get(module)
+                    .into_iter()
+                    .flatten()
+                    .filter(|used| reached.insert(**used)),
+            );
         }
         reached.contains(start)
     };
@@ -78,9 +97,14 @@ fn no_crate_has_a_circle_between_its_folders() {
         let root = member.folder.join("src");
         let files = sources(&root, &root);
         let modules = in_circles(&uses(&files));
-        broken.extend((!modules.is_empty()).then(|| format!("{}: {}", member.name, modules.join(", "))));
+        broken.extend(
+            (!modules.is_empty()).then(|| format!("{}: {}", member.name, modules.join(", "))),
+        );
     }
-    assert_none(broken, "move what these modules need of each other into a module below them");
+    assert_none(
+        broken,
+        "move what these modules need of each other into a module below them",
+    );
 }
 
 #[test]
@@ -95,7 +119,10 @@ fn a_circle_is_found_also_behind_an_export_of_the_root() {
         ];
         files.map(|(path, text)| (path.to_owned(), text.to_owned()))
     };
-    assert_eq!(in_circles(&uses(&files("use crate::Second;"))), ["a", "b", "c"]);
+    assert_eq!(
+        in_circles(&uses(&files("use crate::Second;"))),
+        ["a", "b", "c"]
+    );
     let only_in_tests = files("fn g() {}\n#[cfg(test)]\nmod tests {\n    use crate::Second;\n}");
     assert_eq!(in_circles(&uses(&only_in_tests)), [] as [&str; 0]);
 }

@@ -5,11 +5,17 @@ use std::path::Path;
 
 /// Returns the files below a folder, by their path from `root`, with their text.
 pub(super) fn sources(root: &Path, folder: &Path) -> Vec<(String, String)> {
-    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let paths = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     let files = paths.flat_map(|path| match path.is_dir() {
         true => sources(root, &path),
         false => {
-            let within = path.strip_prefix(root).unwrap().to_string_lossy().into_owned();
+            let within = path
+                .strip_prefix(root)
+                .unwrap()
+                .to_string_lossy()
+                .into_owned();
             vec![(within, fs::read_to_string(&path).unwrap())]
         }
     });
@@ -20,7 +26,11 @@ pub(super) fn sources(root: &Path, folder: &Path) -> Vec<(String, String)> {
 pub(super) fn tokens(text: &str) -> Vec<&str> {
     let is_word = |sign: char| sign.is_alphanumeric() || sign == '_';
     let mut tokens = Vec::new();
-    for mut rest in text.lines().map(str::trim).filter(|line| !line.starts_with("//")) {
+    for mut rest in text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.starts_with("//"))
+    {
         while let Some(first) = rest.chars().next() {
             let length = match first {
                 _ if is_word(first) => rest.find(|sign| !is_word(sign)).unwrap_or(rest.len()),
@@ -66,7 +76,9 @@ pub(super) fn named_at_root<'t>(path: &str, text: &'t str) -> Vec<&'t str> {
         match *token {
             "{" => braces.push(at >= 2 && tokens[at - 2] == "mod"),
             "}" => _ = braces.pop(),
-            "crate" | "super" if tokens.get(at + 1) == Some(&"::") && (at == 0 || tokens[at - 1] != "::") => {
+            "crate" | "super"
+                if tokens.get(at + 1) == Some(&"::") && (at == 0 || tokens[at - 1] != "::") =>
+            {
                 let depth = file_depth + braces.iter().filter(|is_module| **is_module).count();
                 follow(&tokens[at..], depth, &mut named);
             }

@@ -22,14 +22,32 @@ const MACHINES: &[&str] = &["quorum", "controller", "replica", "coordinator", "s
 /// Input and output behind small seams.
 const MECHANISMS: &[&str] = &["system", "log", "net", "http"];
 /// What proves the others; only tests depend on it.
-const PROOF: &[&str] =
-    &["peers", "sim", "chaos", "conformance", "bench", "fuzz", "random", "features", "own-features"];
+const PROOF: &[&str] = &[
+    "peers",
+    "sim",
+    "chaos",
+    "conformance",
+    "bench",
+    "fuzz",
+    "random",
+    "features",
+    "own-features",
+];
 /// The proof crates that other proofs and the tests of any crate may use.
 const FOR_TESTS: &[&str] = &["peers", "random", "features", "own-features"];
 
 /// What each program may use besides the vocabulary.
 const PROGRAMS: &[(&str, &[&str])] = &[
-    ("examples", &["client", "streams", "streams-serdes", "registry", "embedded"]),
+    (
+        "examples",
+        &[
+            "client",
+            "streams",
+            "streams-serdes",
+            "registry",
+            "embedded",
+        ],
+    ),
     ("login", &["net", "http", "security"]),
     ("client", &["net", "security", "login"]),
     (
@@ -50,17 +68,58 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("formats", &[]),
     ("serdes", &["formats", "net", "http"]),
     ("streams", &["client", "http"]),
-    ("streams-serdes", &["streams", "serdes", "client", "registry"]),
+    (
+        "streams-serdes",
+        &["streams", "serdes", "client", "registry"],
+    ),
     ("scheduler", &["streams", "operations", "client", "http"]),
     ("operations", &["client", "registry"]),
     ("connect-api", &["formats", "client", "http"]),
-    ("connect", &["connect-api", "registry", "client", "net", "http", "security"]),
+    (
+        "connect",
+        &[
+            "connect-api",
+            "registry",
+            "client",
+            "net",
+            "http",
+            "security",
+        ],
+    ),
     ("columns", &["connect-api"]),
-    ("iceberg", &["formats", "columns", "remote", "connect-api", "client", "http"]),
-    ("connectors", &["formats", "iceberg", "columns", "remote", "connect-api", "client", "net", "http"]),
-    ("registry", &["serdes", "formats", "client", "security", "net", "http"]),
+    (
+        "iceberg",
+        &[
+            "formats",
+            "columns",
+            "remote",
+            "connect-api",
+            "client",
+            "http",
+        ],
+    ),
+    (
+        "connectors",
+        &[
+            "formats",
+            "iceberg",
+            "columns",
+            "remote",
+            "connect-api",
+            "client",
+            "net",
+            "http",
+        ],
+    ),
+    (
+        "registry",
+        &["serdes", "formats", "client", "security", "net", "http"],
+    ),
     ("rest", &["registry", "client", "net", "http"]),
-    ("converters", &["connect-api", "registry", "serdes", "formats", "http"]),
+    (
+        "converters",
+        &["connect-api", "registry", "serdes", "formats", "http"],
+    ),
     (
         "node",
         &[
@@ -84,11 +143,27 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("filter", &["formats"]),
     (
         "console",
-        &["formats", "operations", "filter", "connect-api", "registry", "client", "net", "http", "security"],
+        &[
+            "formats",
+            "operations",
+            "filter",
+            "connect-api",
+            "registry",
+            "client",
+            "net",
+            "http",
+            "security",
+        ],
     ),
     ("exact", &["client", "net"]),
-    ("backup", &["exact", "operations", "registry", "remote", "client", "log"]),
-    ("mirror", &["exact", "connect", "connect-api", "client", "net"]),
+    (
+        "backup",
+        &["exact", "operations", "registry", "remote", "client", "log"],
+    ),
+    (
+        "mirror",
+        &["exact", "connect", "connect-api", "client", "net"],
+    ),
     (
         "klamm",
         &[
@@ -122,8 +197,17 @@ const PROGRAMS: &[(&str, &[&str])] = &[
 ];
 
 /// Crates from elsewhere that bring time, chance, threads or the outside world with them.
-const WORLDLY: &[&str] =
-    &["tokio", "hyper", "hyper-util", "mio", "socket2", "rustix", "rustls", "rand", "getrandom"];
+const WORLDLY: &[&str] = &[
+    "tokio",
+    "hyper",
+    "hyper-util",
+    "mio",
+    "socket2",
+    "rustix",
+    "rustls",
+    "rand",
+    "getrandom",
+];
 
 /// What a machine never names.
 const NOT_IN_MACHINES: &[&str] = &[
@@ -153,11 +237,15 @@ const WALKS: &[&str] = &[
 ];
 
 /// What, within a few lines of a walk, makes its order not matter.
-const ORDER_FREE: &[&str] = &[".sort", ".min", ".max", ".sum()", ".count()", ".any(", ".all("];
+const ORDER_FREE: &[&str] = &[
+    ".sort", ".min", ".max", ".sum()", ".count()", ".any(", ".all(",
+];
 
 /// Files whose walks of a `HashMap` have no order that could be seen, and why.
-const SEEN_IN_NO_ORDER: &[(&str, &str)] =
-    &[("crates/coordinator/src/offsets/store.rs", "the end of a transaction settles each offset by itself")];
+const SEEN_IN_NO_ORDER: &[(&str, &str)] = &[(
+    "crates/coordinator/src/offsets/store.rs",
+    "the end of a transaction settles each offset by itself",
+)];
 
 /// What a crate of the vocabulary never names.
 const NOT_IN_VOCABULARY: &[&str] = &["tokio", "std::thread", "Instant", "SystemTime", "rand::"];
@@ -167,7 +255,8 @@ const UNSAFE_FILES: &[&str] = &[];
 
 /// Names that say nothing of what is inside.
 const EMPTY_NAMES: &[&str] = &[
-    "common", "core", "helper", "helpers", "manager", "managers", "misc", "shared", "stuff", "util", "utils",
+    "common", "core", "helper", "helpers", "manager", "managers", "misc", "shared", "stuff",
+    "util", "utils",
 ];
 
 const LINES_MAX: usize = 1200;
@@ -187,33 +276,57 @@ fn root() -> PathBuf {
 
 /// Returns what a command of cargo prints. It may download crates: no test build needs those of all features.
 fn cargo(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO")).args(arguments).arg("--locked").current_dir(root()).output();
+    let output = Command::new(env!("CARGO"))
+        .args(arguments)
+        .arg("--locked")
+        .current_dir(root())
+        .output();
     let output = output.unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
 fn members() -> Vec<Member> {
     let metadata: Value =
         serde_json::from_str(&cargo(&["metadata", "--no-deps", "--format-version", "1"])).unwrap();
-    metadata["packages"].as_array().unwrap().iter().map(member).collect()
+    metadata["packages"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(member)
+        .collect()
 }
 
 fn member(package: &Value) -> Member {
     let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let own = |name: String| name.strip_prefix("klamm-").map(str::to_owned).unwrap_or(name);
+    let own = |name: String| {
+        name.strip_prefix("klamm-")
+            .map(str::to_owned)
+            .unwrap_or(name)
+    };
     let dependencies = package["dependencies"].as_array().unwrap();
     // Tests of the programs above the client start a broker in their own process. Connect's
     // recordings also ask for MirrorMaker's connectors.
     let is_for_tests = |it: &Value| {
-        let is_part = ["klamm-broker", "klamm-log", "klamm-mirror"].iter().any(|name| it["name"] == *name);
+        let is_part = ["klamm-broker", "klamm-log", "klamm-mirror"]
+            .iter()
+            .any(|name| it["name"] == *name);
         let is_proof = FOR_TESTS.contains(&&*own(text(&it["name"])));
         it["kind"] == "dev"
-            && (is_proof || it["name"] == "klamm-embedded" || package["name"] == "klamm-connect" && is_part)
+            && (is_proof
+                || it["name"] == "klamm-embedded"
+                || package["name"] == "klamm-connect" && is_part)
     };
     Member {
         name: own(text(&package["name"])),
-        folder: Path::new(&text(&package["manifest_path"])).parent().unwrap().to_owned(),
+        folder: Path::new(&text(&package["manifest_path"]))
+            .parent()
+            .unwrap()
+            .to_owned(),
         dependencies: dependencies
             .iter()
             .filter(|it| !is_for_tests(it))
@@ -239,7 +352,11 @@ fn allowed(name: &str) -> Option<Vec<&'static str>> {
     if PROOF.contains(&name) {
         let programs = PROGRAMS.iter().map(|(program, _)| *program);
         return Some(
-            [VOCABULARY, MACHINES, MECHANISMS, FOR_TESTS].concat().into_iter().chain(programs).collect(),
+            [VOCABULARY, MACHINES, MECHANISMS, FOR_TESTS]
+                .concat()
+                .into_iter()
+                .chain(programs)
+                .collect(),
         );
     }
     let (_, below) = PROGRAMS.iter().find(|(program, _)| *program == name)?;
@@ -249,7 +366,11 @@ fn allowed(name: &str) -> Option<Vec<&'static str>> {
 /// All Rust files of a member, with their text, by their path in the repository.
 fn sources(member: &Member) -> BTreeMap<String, String> {
     let mut sources = BTreeMap::new();
-    let home = if PROOF.contains(&&*member.name) { "proof" } else { "crates" };
+    let home = if PROOF.contains(&&*member.name) {
+        "proof"
+    } else {
+        "crates"
+    };
     let mut folders = vec![member.folder.clone()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {
@@ -257,9 +378,15 @@ fn sources(member: &Member) -> BTreeMap<String, String> {
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let within = path.strip_prefix(&member.folder).unwrap().to_string_lossy().into_owned();
-                sources
-                    .insert(format!("{home}/{}/{within}", member.name), fs::read_to_string(&path).unwrap());
+                let within = path
+                    .strip_prefix(&member.folder)
+                    .unwrap()
+                    .to_string_lossy()
+                    .into_owned();
+                sources.insert(
+                    format!("{home}/{}/{within}", member.name),
+                    fs::read_to_string(&path).unwrap(),
+                );
             }
         }
     }
@@ -285,8 +412,10 @@ fn names(line: &str, word: &str) -> bool {
 /// Fields that a crate declares as hash maps or sets.
 fn hashed_fields(sources: &BTreeMap<String, String>) -> Vec<&str> {
     let lines = sources.values().flat_map(|text| code(text));
-    let declared =
-        lines.filter_map(|(_, line)| line.split_once(": HashMap<").or(line.split_once(": HashSet<")));
+    let declared = lines.filter_map(|(_, line)| {
+        line.split_once(": HashMap<")
+            .or(line.split_once(": HashSet<"))
+    });
     let names = declared.filter_map(|(before, _)| before.split([' ', '(', '&']).next_back());
     names.filter(|name| !name.is_empty()).collect()
 }
@@ -299,9 +428,15 @@ fn unordered_walks(text: &str, hashed: &[&str]) -> Vec<usize> {
     for (i, (number, line)) in lines.iter().enumerate() {
         checks_invariants |= line.contains("fn check_invariants");
         let is_walk = hashed.iter().any(|field| {
-            let whole = [format!("in &self.{field} "), format!("in &mut self.{field} ")];
+            let whole = [
+                format!("in &self.{field} "),
+                format!("in &mut self.{field} "),
+            ];
             let walked = WALKS.iter().map(|walk| format!("self.{field}{walk}"));
-            whole.into_iter().chain(walked).any(|walk| line.contains(&walk))
+            whole
+                .into_iter()
+                .chain(walked)
+                .any(|walk| line.contains(&walk))
         });
         let mut next = lines[i..].iter().take(8);
         if is_walk
@@ -329,7 +464,11 @@ fn arrows_go_downwards_only() {
             broken.push(format!("{} has no band: give it one here", member.name));
             continue;
         };
-        let used = member.dependencies.iter().map(String::as_str).filter(|name| ours.contains(name));
+        let used = member
+            .dependencies
+            .iter()
+            .map(String::as_str)
+            .filter(|name| ours.contains(name));
         let wrong = used.filter(|name| !allowed.contains(name) && *name != member.name);
         broken.extend(wrong.map(|name| format!("{} depends on {name}", member.name)));
     }
@@ -343,52 +482,86 @@ fn backup_and_migration_do_not_depend_on_connect() {
     let mut below = vec!["backup", "exact", "operations"];
     let mut broken = Vec::new();
     while let Some(name) = below.pop() {
-        let Some(member) = members.iter().find(|member| member.name == name) else { continue };
-        let used = member.dependencies.iter().map(String::as_str).filter(|used| *used != name);
+        let Some(member) = members.iter().find(|member| member.name == name) else {
+            continue;
+        };
+        let used = member
+            .dependencies
+            .iter()
+            .map(String::as_str)
+            .filter(|used| *used != name);
         let (wrong, others): (Vec<_>, Vec<_>) = used.partition(|used| OF_CONNECT.contains(used));
         broken.extend(wrong.iter().map(|used| format!("{name} depends on {used}")));
         below.extend(others);
     }
-    let binary = members.iter().find(|member| member.name == "klamm").unwrap();
+    let binary = members
+        .iter()
+        .find(|member| member.name == "klamm")
+        .unwrap();
     for (path, text) in sources(binary) {
         let is_command = path.contains("/src/backup/") || path.contains("/src/migrate/");
         if is_command && (text.contains("klamm_connect") || text.contains("klamm_mirror")) {
             broken.push(format!("{path} uses Connect"));
         }
     }
-    assert_none(broken, "backups and migrations stand on exact mirrors alone");
+    assert_none(
+        broken,
+        "backups and migrations stand on exact mirrors alone",
+    );
 }
 
 #[test]
 fn vocabulary_and_machines_stay_away_from_the_world() {
-    let inner = |member: &Member| VOCABULARY.contains(&&*member.name) || MACHINES.contains(&&*member.name);
+    let inner =
+        |member: &Member| VOCABULARY.contains(&&*member.name) || MACHINES.contains(&&*member.name);
     let mut broken = Vec::new();
     for member in members().iter().filter(|member| inner(member)) {
-        let worldly = member.dependencies.iter().filter(|name| WORLDLY.contains(&name.as_str()));
+        let worldly = member
+            .dependencies
+            .iter()
+            .filter(|name| WORLDLY.contains(&name.as_str()));
         broken.extend(worldly.map(|name| format!("{} depends on {name}", member.name)));
         let is_machine = MACHINES.contains(&&*member.name);
-        let forbidden = if is_machine { NOT_IN_MACHINES } else { NOT_IN_VOCABULARY };
-        for (path, text) in sources(member).iter().filter(|(path, _)| path.contains("/src/")) {
+        let forbidden = if is_machine {
+            NOT_IN_MACHINES
+        } else {
+            NOT_IN_VOCABULARY
+        };
+        for (path, text) in sources(member)
+            .iter()
+            .filter(|(path, _)| path.contains("/src/"))
+        {
             for (number, line) in code(text) {
                 let words = forbidden.iter().filter(|word| names(line, word));
                 broken.extend(words.map(|word| format!("{path}:{number} names {word}")));
             }
         }
     }
-    assert_none(broken, "the inner bands take time, chance and input from their callers");
+    assert_none(
+        broken,
+        "the inner bands take time, chance and input from their callers",
+    );
 }
 
 #[test]
 fn no_order_of_a_hash_map_gets_out_of_a_machine() {
     let mut broken = Vec::new();
-    for member in members().iter().filter(|member| MACHINES.contains(&&*member.name)) {
+    for member in members()
+        .iter()
+        .filter(|member| MACHINES.contains(&&*member.name))
+    {
         let mut sources = sources(member);
         sources.retain(|path, _| path.contains("/src/"));
         let hashed = hashed_fields(&sources);
-        for (path, text) in
-            sources.iter().filter(|(path, _)| SEEN_IN_NO_ORDER.iter().all(|(known, _)| known != path))
+        for (path, text) in sources
+            .iter()
+            .filter(|(path, _)| SEEN_IN_NO_ORDER.iter().all(|(known, _)| known != path))
         {
-            broken.extend(unordered_walks(text, &hashed).iter().map(|number| format!("{path}:{number}")));
+            broken.extend(
+                unordered_walks(text, &hashed)
+                    .iter()
+                    .map(|number| format!("{path}:{number}")),
+            );
         }
     }
     assert_none(
@@ -410,7 +583,10 @@ fn a_walk_in_no_order_is_found() {
 #[test]
 fn only_net_opens_sockets_securely_and_nothing_uses_proof() {
     let mut broken = Vec::new();
-    for member in members().iter().filter(|member| !PROOF.contains(&&*member.name)) {
+    for member in members()
+        .iter()
+        .filter(|member| !PROOF.contains(&&*member.name))
+    {
         for name in &member.dependencies {
             if PROOF.contains(&name.as_str()) || (name == "rustls" && member.name != "net") {
                 broken.push(format!("{} depends on {name}", member.name));
@@ -423,11 +599,20 @@ fn only_net_opens_sockets_securely_and_nothing_uses_proof() {
 #[test]
 fn only_http_serves_http() {
     let mut broken = Vec::new();
-    for member in members().iter().filter(|member| member.name != "http" && !PROOF.contains(&&*member.name)) {
-        for (path, text) in sources(member).iter().filter(|(path, _)| path.contains("/src/")) {
-            let serves = |line: &str| line.contains("axum::serve") || line.contains("serve_connection");
+    for member in members()
+        .iter()
+        .filter(|member| member.name != "http" && !PROOF.contains(&&*member.name))
+    {
+        for (path, text) in sources(member)
+            .iter()
+            .filter(|(path, _)| path.contains("/src/"))
+        {
+            let serves =
+                |line: &str| line.contains("axum::serve") || line.contains("serve_connection");
             broken.extend(
-                code(text).filter(|(_, line)| serves(line)).map(|(number, _)| format!("{path}:{number}")),
+                code(text)
+                    .filter(|(_, line)| serves(line))
+                    .map(|(number, _)| format!("{path}:{number}")),
             );
         }
     }
@@ -443,12 +628,22 @@ fn unsafe_code_is_where_it_is_listed() {
     for member in &members() {
         let manifest = fs::read_to_string(member.folder.join("Cargo.toml")).unwrap();
         if !manifest.contains("[lints]\nworkspace = true") {
-            broken.push(format!("crates/{}/Cargo.toml does not take the workspace's lints", member.name));
+            broken.push(format!(
+                "crates/{}/Cargo.toml does not take the workspace's lints",
+                member.name
+            ));
         }
         for (path, text) in &sources(member) {
-            let starts = ["unsafe {", "unsafe fn", "unsafe impl", "unsafe extern", "allow(unsafe_code)"];
+            let starts = [
+                "unsafe {",
+                "unsafe fn",
+                "unsafe impl",
+                "unsafe extern",
+                "allow(unsafe_code)",
+            ];
             let holds = code(text).any(|(_, line)| starts.iter().any(|start| line.contains(start)));
-            if holds && !UNSAFE_FILES.contains(&path.as_str()) && !path.contains("tests/workspace/") {
+            if holds && !UNSAFE_FILES.contains(&path.as_str()) && !path.contains("tests/workspace/")
+            {
                 broken.push(format!("{path} holds unsafe code"));
             }
         }
@@ -470,7 +665,10 @@ fn a_file_says_what_it_is_for_and_can_be_read_in_one_sitting() {
             }
         }
     }
-    assert_none(broken, "every file begins with what it is for, and is not too long");
+    assert_none(
+        broken,
+        "every file begins with what it is for, and is not too long",
+    );
 }
 
 #[test]
@@ -492,14 +690,25 @@ fn names_say_what_is_inside() {
 
 #[test]
 fn only_remote_opens_a_bucket() {
-    const OPENERS: [&str; 4] =
-        ["AmazonS3Builder", "GoogleCloudStorageBuilder", "MicrosoftAzureBuilder", "LocalFileSystem"];
+    const OPENERS: [&str; 4] = [
+        "AmazonS3Builder",
+        "GoogleCloudStorageBuilder",
+        "MicrosoftAzureBuilder",
+        "LocalFileSystem",
+    ];
     let mut broken = Vec::new();
     for member in members().iter().filter(|member| member.name != "remote") {
-        for (path, text) in sources(member).iter().filter(|(path, _)| path.contains("/src/")) {
-            let opening = code(text).filter(|(_, line)| OPENERS.iter().any(|opener| names(line, opener)));
+        for (path, text) in sources(member)
+            .iter()
+            .filter(|(path, _)| path.contains("/src/"))
+        {
+            let opening =
+                code(text).filter(|(_, line)| OPENERS.iter().any(|opener| names(line, opener)));
             broken.extend(opening.map(|(number, _)| format!("{path}:{number}")));
         }
     }
-    assert_none(broken, "klamm-remote has the credentials, retries and guards that every store needs");
+    assert_none(
+        broken,
+        "klamm-remote has the credentials, retries and guards that every store needs",
+    );
 }

@@ -4,19 +4,43 @@ use super::{assert_none, code, members, names, sources};
 
 /// The files that may name an engine for regular expressions, and why.
 const NEAR_ENGINES: &[(&str, &str)] = &[
-    ("crates/config/src/pattern/", "the translation of Java's dialect"),
-    ("crates/coordinator/src/re2.rs", "the translation of RE2's dialect, which Kafka uses for groups"),
-    ("crates/connect-api/src/config/patterns.rs", "the released whole_pattern returns a Regex"),
-    ("crates/connectors/src/files/source.rs", "a file name with * and ?, escaped"),
-    ("crates/serdes/src/languages/json/load.rs", "checks only the brackets of a pattern"),
-    ("crates/security/src/kerberos_principal.rs", "the fixed grammar of rules"),
-    ("crates/security/src/ssl_principal.rs", "the fixed grammar of rules"),
+    (
+        "crates/config/src/pattern/",
+        "the translation of Java's dialect",
+    ),
+    (
+        "crates/coordinator/src/re2.rs",
+        "the translation of RE2's dialect, which Kafka uses for groups",
+    ),
+    (
+        "crates/connect-api/src/config/patterns.rs",
+        "the released whole_pattern returns a Regex",
+    ),
+    (
+        "crates/connectors/src/files/source.rs",
+        "a file name with * and ?, escaped",
+    ),
+    (
+        "crates/serdes/src/languages/json/load.rs",
+        "checks only the brackets of a pattern",
+    ),
+    (
+        "crates/security/src/kerberos_principal.rs",
+        "the fixed grammar of rules",
+    ),
+    (
+        "crates/security/src/ssl_principal.rs",
+        "the fixed grammar of rules",
+    ),
 ];
 
 #[test]
 fn patterns_of_users_go_through_one_type() {
-    let names_engine =
-        |line: &str| ["regex::", "regex_syntax::", "fancy_regex::"].iter().any(|it| names(line, it));
+    let names_engine = |line: &str| {
+        ["regex::", "regex_syntax::", "fancy_regex::"]
+            .iter()
+            .any(|it| names(line, it))
+    };
     let mut found = Vec::new();
     for (path, text) in members().iter().flat_map(sources) {
         let is_product = path.starts_with("crates/") && path.contains("/src/");
@@ -26,7 +50,13 @@ fn patterns_of_users_go_through_one_type() {
     }
     let listed = || NEAR_ENGINES.iter().map(|(start, _)| *start);
     let stale = listed().filter(|start| !found.iter().any(|path| path.starts_with(start)));
-    assert_none(stale.map(str::to_owned).collect(), "a file that names no engine is taken off the list");
+    assert_none(
+        stale.map(str::to_owned).collect(),
+        "a file that names no engine is taken off the list",
+    );
     found.retain(|path| !listed().any(|start| path.starts_with(start)));
-    assert_none(found, "klamm_config::pattern::Pattern reads the regular expressions of users");
+    assert_none(
+        found,
+        "klamm_config::pattern::Pattern reads the regular expressions of users",
+    );
 }

@@ -35,7 +35,11 @@ impl CleanShutdown {
 
     /// Returns when the file in `dir` was written; `None` when there is none.
     pub(crate) fn written_ms(disk: &dyn Disk, dir: &Path) -> Option<i64> {
-        Some(disk.metadata(&dir.join(CLEAN_SHUTDOWN_FILE)).ok()?.modified_ms)
+        Some(
+            disk.metadata(&dir.join(CLEAN_SHUTDOWN_FILE))
+                .ok()?
+                .modified_ms,
+        )
     }
 
     fn read_named(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, StorageError> {
@@ -61,7 +65,9 @@ impl CleanShutdown {
         match disk.rename(&path, &dir.join(LAST_CLEAN_SHUTDOWN_FILE)) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
             Err(e) => Err(StorageError::new("rename", &path, e)),
-            Ok(()) => disk.sync_dir(dir).map_err(|e| StorageError::new(SYNC, dir, e)),
+            Ok(()) => disk
+                .sync_dir(dir)
+                .map_err(|e| StorageError::new(SYNC, dir, e)),
         }
     }
 }

@@ -25,8 +25,12 @@ impl MetaProperties {
     /// Reads the file in `dir`; `None` when there is none, which is a directory that was not formatted.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = dir.join(META_PROPERTIES_FILE);
-        let Some(text) = read_text(disk, &path)? else { return Ok(None) };
-        Self::parse(&text).map(Some).map_err(|what| StorageError::damaged("read", &path, what))
+        let Some(text) = read_text(disk, &path)? else {
+            return Ok(None);
+        };
+        Self::parse(&text)
+            .map(Some)
+            .map_err(|what| StorageError::damaged("read", &path, what))
     }
 
     /// Writes the file into `dir`; durable on return.
@@ -42,14 +46,21 @@ impl MetaProperties {
             other => return Err(format!("version {other} is not known")),
         }
         // Version 0 is that of ZooKeeper brokers, which called the node a broker.
-        let node_id = get("node.id").or(get("broker.id")).ok_or("node.id is missing")?;
+        let node_id = get("node.id")
+            .or(get("broker.id"))
+            .ok_or("node.id is missing")?;
         let directory_id = match get("directory.id") {
-            Some(id) => Some(id.parse().map_err(|_| format!("directory.id {id} is no uuid"))?),
+            Some(id) => Some(
+                id.parse()
+                    .map_err(|_| format!("directory.id {id} is no uuid"))?,
+            ),
             None => None,
         };
         Ok(Self {
             cluster_id: need("cluster.id")?.to_owned(),
-            node_id: node_id.parse().map_err(|_| format!("node.id {node_id} is no number"))?,
+            node_id: node_id
+                .parse()
+                .map_err(|_| format!("node.id {node_id} is no number"))?,
             directory_id,
         })
     }

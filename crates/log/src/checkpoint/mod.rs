@@ -34,9 +34,16 @@ pub(crate) trait CheckpointLine: Sized {
 }
 
 /// The entries of a checkpoint; `None` when there is no such file.
-pub(crate) fn read<L: CheckpointLine>(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<L>>, StorageError> {
-    let Some(text) = read_text(disk, path)? else { return Ok(None) };
-    parse(&text).map(Some).map_err(|what| StorageError::damaged("read", path, what))
+pub(crate) fn read<L: CheckpointLine>(
+    disk: &dyn Disk,
+    path: &Path,
+) -> Result<Option<Vec<L>>, StorageError> {
+    let Some(text) = read_text(disk, path)? else {
+        return Ok(None);
+    };
+    parse(&text)
+        .map(Some)
+        .map_err(|what| StorageError::damaged("read", path, what))
 }
 
 /// Replaces a checkpoint. With `sync` it is durable on return.
@@ -72,12 +79,15 @@ fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageErro
 }
 
 fn write_text(disk: &dyn Disk, path: &Path, text: &str, sync: bool) -> Result<(), StorageError> {
-    disk::replace_file(disk, path, text.as_bytes(), sync).map_err(|e| StorageError::new("write", path, e))
+    disk::replace_file(disk, path, text.as_bytes(), sync)
+        .map_err(|e| StorageError::new("write", path, e))
 }
 
 pub(crate) fn parse<L: CheckpointLine>(text: &str) -> Result<Vec<L>, String> {
     let mut entries = Vec::new();
-    parse_lines(text, |fields| L::parse(fields).map(|entry| entries.push(entry)))?;
+    parse_lines(text, |fields| {
+        L::parse(fields).map(|entry| entries.push(entry))
+    })?;
     Ok(entries)
 }
 
@@ -86,7 +96,11 @@ fn parse_lines(text: &str, mut take: impl FnMut(&[&str]) -> Option<()>) -> Resul
     let mut lines = text.lines();
     match lines.next().map(str::trim) {
         Some(VERSION) => {}
-        other => return Err(format!("line 1: version {VERSION} expected, found {other:?}")),
+        other => {
+            return Err(format!(
+                "line 1: version {VERSION} expected, found {other:?}"
+            ));
+        }
     }
     let count: usize = match lines.next().map(|line| line.trim().parse()) {
         Some(Ok(count)) => count,
@@ -107,8 +121,10 @@ fn parse_lines(text: &str, mut take: impl FnMut(&[&str]) -> Option<()>) -> Resul
 
 /// The value of `key` in lines of `key=value` or `key: value`.
 fn property<'a>(text: &'a str, key: &str, separator: char) -> Option<&'a str> {
-    text.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
-        let (name, value) = line.split_once(separator)?;
-        (name.trim() == key).then_some(value.trim())
-    })
+    text.lines()
+        .filter(|line| !line.starts_with('#'))
+        .find_map(|line| {
+            let (name, value) = line.split_once(separator)?;
+            (name.trim() == key).then_some(value.trim())
+        })
 }

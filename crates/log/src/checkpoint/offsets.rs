@@ -24,7 +24,10 @@ pub type OffsetCheckpoint = BTreeMap<TopicPartition, i64>;
 /// Reads an offset checkpoint; empty when there is no such file.
 pub fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<OffsetCheckpoint, StorageError> {
     let table = OffsetTable::read(disk, path)?;
-    Ok(table.entries().map(|(topic, index, offset)| (TopicPartition::new(topic, index), offset)).collect())
+    Ok(table
+        .entries()
+        .map(|(topic, index, offset)| (TopicPartition::new(topic, index), offset))
+        .collect())
 }
 
 /// An offset checkpoint in 16 bytes for each partition: by topic, the offsets sorted by partition.
@@ -35,17 +38,23 @@ impl OffsetTable {
     /// Reads a checkpoint; empty when there is no such file.
     pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Self, StorageError> {
         let mut table = Self::default();
-        let Some(text) = read_text(disk, path)? else { return Ok(table) };
+        let Some(text) = read_text(disk, path)? else {
+            return Ok(table);
+        };
         // Kafka creates its checkpoints as empty files, and fills each only once it has something to say.
         if text.is_empty() {
             return Ok(table);
         }
         let parsed = parse_lines(&text, |fields| {
-            let [topic, index, offset] = fields else { return None };
+            let [topic, index, offset] = fields else {
+                return None;
+            };
             table.insert(topic, index.parse().ok()?, offset.parse().ok()?);
             Some(())
         });
-        parsed.map(|()| table).map_err(|what| StorageError::damaged("read", path, what))
+        parsed
+            .map(|()| table)
+            .map_err(|what| StorageError::damaged("read", path, what))
     }
 
     /// Replaces a checkpoint; durable on return.
@@ -94,7 +103,9 @@ impl OffsetTable {
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, i32, i64)> {
         self.0.iter().flat_map(|(topic, offsets)| {
-            offsets.iter().map(|(index, offset)| (topic.as_str(), *index, *offset))
+            offsets
+                .iter()
+                .map(|(index, offset)| (topic.as_str(), *index, *offset))
         })
     }
 }

@@ -22,11 +22,17 @@ impl PartitionMetadata {
     /// that was not synced, has the id [`Uuid::ZERO`].
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = dir.join(PARTITION_METADATA_FILE);
-        let Some(text) = read_text(disk, &path)? else { return Ok(None) };
+        let Some(text) = read_text(disk, &path)? else {
+            return Ok(None);
+        };
         if text.bytes().all(|byte| byte == 0) {
-            return Ok(Some(Self { topic_id: Uuid::ZERO }));
+            return Ok(Some(Self {
+                topic_id: Uuid::ZERO,
+            }));
         }
-        Self::parse(&text).map(Some).map_err(|what| StorageError::damaged("read", &path, what))
+        Self::parse(&text)
+            .map(Some)
+            .map_err(|what| StorageError::damaged("read", &path, what))
     }
 
     /// Writes the file into `dir`. With `sync` it is durable on return.
@@ -41,7 +47,9 @@ impl PartitionMetadata {
             other => return Err(format!("version 0 expected, found {other:?}")),
         }
         let topic_id = property(text, "topic_id", ':').ok_or("topic_id is missing")?;
-        let topic_id = topic_id.parse().map_err(|_| format!("topic_id {topic_id} is no uuid"))?;
+        let topic_id = topic_id
+            .parse()
+            .map_err(|_| format!("topic_id {topic_id} is no uuid"))?;
         Ok(Self { topic_id })
     }
 }

@@ -59,7 +59,11 @@ impl Checkpoint {
         Ok(Arc::clone(self.content.insert(Arc::new(table))))
     }
 
-    pub(super) fn write(&mut self, disk: &dyn Disk, table: OffsetTable) -> Result<(), StorageError> {
+    pub(super) fn write(
+        &mut self,
+        disk: &dyn Disk,
+        table: OffsetTable,
+    ) -> Result<(), StorageError> {
         (self.content, self.is_durable) = (None, false);
         table.write(disk, &self.path)?;
         (self.content, self.is_durable) = (Some(Arc::new(table)), true);
@@ -71,27 +75,44 @@ impl Checkpoint {
         disk: &dyn Disk,
         table: OffsetTable,
     ) -> Result<(), StorageError> {
-        if *self.read(disk)? == table { Ok(()) } else { self.write(disk, table) }
+        if *self.read(disk)? == table {
+            Ok(())
+        } else {
+            self.write(disk, table)
+        }
     }
 
     /// Removes the file for good, which needs no room.
     fn remove(&mut self, disk: &dyn Disk) -> io::Result<()> {
         (self.content, self.is_durable) = (None, false);
-        disk.remove(&self.path)
-            .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-        self.path.parent().map_or(Ok(()), |directory| disk.sync_dir(directory))?;
+        disk.remove(&self.path).or_else(|error| {
+            if error.kind() == io::ErrorKind::NotFound {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })?;
+        self.path
+            .parent()
+            .map_or(Ok(()), |directory| disk.sync_dir(directory))?;
         (self.content, self.is_durable) = (Some(Arc::default()), true);
         Ok(())
     }
 
     fn says(&self, name: &TopicPartition, holds: impl FnOnce(Option<i64>) -> bool) -> bool {
-        self.content.as_ref().is_some_and(|table| holds(table.get(name)))
+        self.content
+            .as_ref()
+            .is_some_and(|table| holds(table.get(name)))
     }
 }
 
 impl Checkpoints {
     pub(super) fn new(directory: &Path) -> Self {
-        let file = |name| Checkpoint { path: directory.join(name), content: None, is_durable: false };
+        let file = |name| Checkpoint {
+            path: directory.join(name),
+            content: None,
+            is_durable: false,
+        };
         Self {
             recovery_points: file(RECOVERY_POINT_CHECKPOINT),
             log_starts: file(LOG_START_OFFSET_CHECKPOINT),
@@ -126,25 +147,42 @@ impl Checkpoints {
     /// only its newest records.
     pub(super) fn hold_for(&self, name: &TopicPartition, log: &Log) -> bool {
         self.recovery_points.is_durable
-            && self.recovery_points.says(name, |offset| offset <= Some(log.verified_to()))
-            && self.log_starts.says(name, |offset| offset == log.log_start_to_checkpoint())
-            && self.compacted_to.says(name, |offset| offset <= Some(log.compacted_to()))
+            && self
+                .recovery_points
+                .says(name, |offset| offset <= Some(log.verified_to()))
+            && self
+                .log_starts
+                .says(name, |offset| offset == log.log_start_to_checkpoint())
+            && self
+                .compacted_to
+                .says(name, |offset| offset <= Some(log.compacted_to()))
     }
 
     /// Makes the checkpoints true of a log that was truncated, without a write. Returns whether that has worked. A start
     /// after a crash then verifies and compacts all logs of the directory from their beginning.
     pub(super) fn withdraw(&mut self, disk: &dyn Disk, name: &TopicPartition, log: &Log) -> bool {
         self.is_start_true(disk, name, log)
-            && self.recovery_points.remove(disk).and_then(|()| self.compacted_to.remove(disk)).is_ok()
+            && self
+                .recovery_points
+                .remove(disk)
+                .and_then(|()| self.compacted_to.remove(disk))
+                .is_ok()
     }
 
     /// Whether the log could be opened with the start that is stored for it.
-    pub(super) fn is_start_true(&mut self, disk: &dyn Disk, name: &TopicPartition, log: &Log) -> bool {
+    pub(super) fn is_start_true(
+        &mut self,
+        disk: &dyn Disk,
+        name: &TopicPartition,
+        log: &Log,
+    ) -> bool {
         // An older start is harmless, unless records below the present one may have no remote copy.
-        self.log_starts.read(disk).is_ok_and(|starts| match log.config().is_tiered {
-            true => starts.get(name) == log.log_start_to_checkpoint(),
-            false => starts.get(name) <= Some(log.log_start_offset()),
-        })
+        self.log_starts
+            .read(disk)
+            .is_ok_and(|starts| match log.config().is_tiered {
+                true => starts.get(name) == log.log_start_to_checkpoint(),
+                false => starts.get(name) <= Some(log.log_start_offset()),
+            })
     }
 
     /// Removes the entries of logs that are gone. Writes only where there are some.
@@ -153,7 +191,13 @@ impl Checkpoints {
         disk: &dyn Disk,
         is_gone: impl Fn(&TopicPartition) -> bool,
     ) -> Result<(), StorageError> {
-        let Self { recovery_points, log_starts, high_watermarks, compacted_to, .. } = self;
+        let Self {
+            recovery_points,
+            log_starts,
+            high_watermarks,
+            compacted_to,
+            ..
+        } = self;
         for checkpoint in [recovery_points, log_starts, high_watermarks, compacted_to] {
             let kept = checkpoint.read(disk)?.without(&is_gone);
             checkpoint.write_if_changed(disk, kept)?;
@@ -194,7 +238,12 @@ pub(super) struct Offsets {
 impl Offsets {
     /// Returns the partition of each entry.
     pub(super) fn names(&self) -> impl Iterator<Item = TopicPartition> {
-        let tables = [&self.recovery_points, &self.log_starts, &self.high_watermarks, &self.compacted_to];
+        let tables = [
+            &self.recovery_points,
+            &self.log_starts,
+            &self.high_watermarks,
+            &self.compacted_to,
+        ];
         let entries = tables.into_iter().flat_map(|table| table.entries());
         entries.map(|(topic, index, _)| TopicPartition::new(topic, index))
     }
@@ -209,6 +258,14 @@ impl Offsets {
     ) -> LogOpening {
         let of = |offsets: &OffsetTable| offsets.get(partition).unwrap_or(0);
         let (log_start_offset, recovery_point) = (of(&self.log_starts), of(&self.recovery_points));
-        LogOpening { dir, config, log_start_offset, recovery_point, was_clean, is_contiguous: false, now_ms }
+        LogOpening {
+            dir,
+            config,
+            log_start_offset,
+            recovery_point,
+            was_clean,
+            is_contiguous: false,
+            now_ms,
+        }
     }
 }

@@ -48,15 +48,23 @@ impl LogDirs {
             (listed(&contents.replicas), listed(&contents.futures))
         };
         let describe = |directory: &Arc<super::LogDirectory>| {
-            let is_here =
-                |(_, replica): &&(TopicPartition, Replica)| Arc::ptr_eq(&replica.directory, directory);
+            let is_here = |(_, replica): &&(TopicPartition, Replica)| {
+                Arc::ptr_eq(&replica.directory, directory)
+            };
             let replicas = current.iter().filter(is_here).map(|(partition, replica)| {
                 let lag = replica.log.high_watermark() - replica.log.log_end_offset();
                 describe_replica(partition, replica, lag.max(0), false)
             });
             let futures = futures.iter().filter(is_here).map(|(partition, future)| {
-                let end = self.get(partition).map_or(0, |current| current.log.log_end_offset());
-                describe_replica(partition, future, (end - future.log.log_end_offset()).max(0), true)
+                let end = self
+                    .get(partition)
+                    .map_or(0, |current| current.log.log_end_offset());
+                describe_replica(
+                    partition,
+                    future,
+                    (end - future.log.log_end_offset()).max(0),
+                    true,
+                )
             });
             DirectoryDescription {
                 path: directory.path().to_string_lossy().into_owned(),
@@ -78,5 +86,10 @@ fn describe_replica(
     is_future: bool,
 ) -> ReplicaDescription {
     let (partition, size_bytes) = (partition.clone(), replica.log.size());
-    ReplicaDescription { partition, size_bytes, offset_lag, is_future }
+    ReplicaDescription {
+        partition,
+        size_bytes,
+        offset_lag,
+        is_future,
+    }
 }

@@ -48,7 +48,9 @@ impl LogDirectory {
         };
         match directory.try_open(disk) {
             // Told by whoever opens the directories: it is no news where no other is left to go on with.
-            Err(DirsError::Storage(error)) if !error.is_damage() => *directory.error.lock() = Some(error),
+            Err(DirsError::Storage(error)) if !error.is_damage() => {
+                *directory.error.lock() = Some(error)
+            }
             other => other?,
         }
         Ok(directory)
@@ -67,7 +69,9 @@ impl LogDirectory {
         self.lock = Mutex::new(Some(lock));
         self.meta = Mutex::new(MetaProperties::read(disk, path)?);
         self.clean_shutdown = CleanShutdown::read(disk, path)?;
-        self.stopped_ms = self.clean_shutdown.and_then(|_| CleanShutdown::written_ms(disk, path));
+        self.stopped_ms = self
+            .clean_shutdown
+            .and_then(|_| CleanShutdown::written_ms(disk, path));
         self.last_clean_shutdown = match self.clean_shutdown {
             None => CleanShutdown::read_set_aside(disk, path)?,
             clean => clean,
@@ -134,7 +138,8 @@ impl LogDirectory {
     /// A broken disk takes the directory offline for good. A full one, a damaged file or a lack of file
     /// descriptors does not. True when this error did.
     pub(super) fn note_error(&self, error: &StorageError) -> bool {
-        let is_disk = !error.is_full() && !error.is_shortage() && !error.is_damage() && !error.is_not_found();
+        let is_disk =
+            !error.is_full() && !error.is_shortage() && !error.is_damage() && !error.is_not_found();
         is_disk && self.take_offline(error)
     }
 
@@ -184,9 +189,11 @@ impl LogDirectory {
     /// The names of the folders in it.
     pub(super) fn folders(&self, disk: &dyn Disk) -> Result<Vec<String>, StorageError> {
         match disk.list(&self.path) {
-            Ok(entries) => {
-                Ok(entries.into_iter().filter(|entry| entry.is_dir).map(|entry| entry.name).collect())
-            }
+            Ok(entries) => Ok(entries
+                .into_iter()
+                .filter(|entry| entry.is_dir)
+                .map(|entry| entry.name)
+                .collect()),
             Err(e) if is_missing(&e) => Ok(Vec::new()),
             Err(e) => Err(StorageError::new("list", &self.path, e)),
         }
@@ -194,8 +201,11 @@ impl LogDirectory {
 }
 
 fn create_durably(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-    disk.create_dir(path).map_err(|e| StorageError::new("create", path, e))?;
+    disk.create_dir(path)
+        .map_err(|e| StorageError::new("create", path, e))?;
     // Folders above that were there already may belong to somebody else, who does not let them be opened.
-    path.ancestors().skip(1).for_each(|above| drop(disk.sync_dir(above)));
+    path.ancestors()
+        .skip(1)
+        .for_each(|above| drop(disk.sync_dir(above)));
     Ok(())
 }

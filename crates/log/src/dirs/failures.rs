@@ -14,7 +14,15 @@ pub(super) struct FailureListener(OnceLock<Box<dyn Fn() + Send + Sync>>);
 
 impl fmt::Debug for FailureListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FailureListener({})", if self.0.get().is_some() { "set" } else { "none" })
+        write!(
+            f,
+            "FailureListener({})",
+            if self.0.get().is_some() {
+                "set"
+            } else {
+                "none"
+            }
+        )
     }
 }
 
@@ -28,7 +36,10 @@ impl LogDirs {
     /// The directory that an error came from goes offline, unless its disk is only full or a file's content
     /// at fault.
     pub fn note_error(&self, error: &StorageError) {
-        let directory = self.directories.iter().find(|directory| error.path.starts_with(directory.path()));
+        let directory = self
+            .directories
+            .iter()
+            .find(|directory| error.path.starts_with(directory.path()));
         if let Some(directory) = directory {
             self.note(directory, error);
         }
@@ -36,7 +47,10 @@ impl LogDirs {
 
     /// The same for the error of an append, which also counts in [`LogDirectory::refused_appends`].
     pub fn note_append_error(&self, error: &StorageError) {
-        let directory = self.directories.iter().find(|directory| error.path.starts_with(directory.path()));
+        let directory = self
+            .directories
+            .iter()
+            .find(|directory| error.path.starts_with(directory.path()));
         if let Some(directory) = directory.filter(|_| error.is_full() || error.is_shortage()) {
             directory.count_refused_append();
         }
@@ -46,7 +60,10 @@ impl LogDirs {
     /// Takes the directories offline in which a file could not be synced when it was closed. The next flush of its
     /// log would do that too, but an idle log has none.
     pub fn note_failed_syncs(&self) {
-        self.files.take_failed_syncs().iter().for_each(|error| self.note_error(error));
+        self.files
+            .take_failed_syncs()
+            .iter()
+            .for_each(|error| self.note_error(error));
     }
 
     /// Whether a path is in a directory that is offline.
@@ -75,7 +92,10 @@ impl LogDirs {
     pub fn give_up(&self, log: &Log, error: &StorageError) {
         log.fail();
         let dir = log.dir();
-        let directory = self.directories.iter().find(|directory| dir.starts_with(directory.path()));
+        let directory = self
+            .directories
+            .iter()
+            .find(|directory| dir.starts_with(directory.path()));
         if directory.is_some_and(|directory| directory.take_offline(error)) {
             self.tell_listener();
         }

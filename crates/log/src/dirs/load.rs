@@ -58,18 +58,28 @@ type Outcome = Result<Loaded, StorageError>;
 
 /// The directories in which a log ends before what its checkpoint says is on the device: it was cut right
 /// before a crash. What is appended to it from now on must not be trusted for that.
-fn directories_with_shorter_logs(folders: &[Folder], outcomes: &[Outcome]) -> Vec<Arc<LogDirectory>> {
+fn directories_with_shorter_logs(
+    folders: &[Folder],
+    outcomes: &[Outcome],
+) -> Vec<Arc<LogDirectory>> {
     let is_shorter = |(folder, outcome): &(&Folder, &Outcome)| {
         let known = folder
             .offsets
             .recovery_points
             .get(&folder.partition)
             .filter(|_| folder.kind == FolderKind::Current);
-        let loaded = outcome.as_ref().ok().map(|(replica, _)| replica.log.log_end_offset());
+        let loaded = outcome
+            .as_ref()
+            .ok()
+            .map(|(replica, _)| replica.log.log_end_offset());
         known.zip(loaded).is_some_and(|(known, end)| known > end)
     };
-    let mut shorter: Vec<_> =
-        folders.iter().zip(outcomes).filter(is_shorter).map(|(folder, _)| folder.directory.clone()).collect();
+    let mut shorter: Vec<_> = folders
+        .iter()
+        .zip(outcomes)
+        .filter(is_shorter)
+        .map(|(folder, _)| folder.directory.clone())
+        .collect();
     shorter.dedup_by(|one, other| Arc::ptr_eq(one, other));
     shorter
 }
@@ -82,7 +92,10 @@ impl LogDirs {
     /// # Errors
     /// Also if a folder needs room or descriptors that are lacking. That passes, and only another start would load it.
     pub fn load(&self, loading: &Loading<'_>) -> Result<LoadReport, StorageError> {
-        self.contents.write().reserved.insert(loading.except.clone());
+        self.contents
+            .write()
+            .reserved
+            .insert(loading.except.clone());
         let mut folders = Vec::new();
         let mut directories: Vec<_> = self.online().collect();
         directories.sort_by_key(|directory| directory.path());
@@ -94,7 +107,9 @@ impl LogDirs {
             let found = self.folders_of(directory, loading);
             folders.extend(self.on(directory, found).unwrap_or_default());
         }
-        let outcomes = in_parallel(&folders, loading.threads, |folder| self.load_folder(folder, loading));
+        let outcomes = in_parallel(&folders, loading.threads, |folder| {
+            self.load_folder(folder, loading)
+        });
         let shorter = directories_with_shorter_logs(&folders, &outcomes);
         for (folder, outcome) in folders.into_iter().zip(outcomes) {
             match outcome {
@@ -132,7 +147,11 @@ impl LogDirs {
             // count as online and empty.
             Err(error) => {
                 self.note(directory, &error);
-                return if directory.is_online() { Err(error) } else { Ok(false) };
+                return if directory.is_online() {
+                    Err(error)
+                } else {
+                    Ok(false)
+                };
             }
         };
         replayed.extend(notes);
@@ -144,11 +163,17 @@ impl LogDirs {
 
     /// Notes it if a log that flushes each record ends before its checkpointed high watermark.
     fn note_loss(&self, folder: &Folder, log: &Log) {
-        let (committed, end) = (folder.offsets.high_watermarks.get(&folder.partition), log.log_end_offset());
+        let (committed, end) = (
+            folder.offsets.high_watermarks.get(&folder.partition),
+            log.log_end_offset(),
+        );
         let flushes_all = folder.kind == FolderKind::Current && log.config().flush_messages == 1;
         if let Some(committed) = committed.filter(|committed| flushes_all && *committed > end) {
-            let loss =
-                format!("{} lacked the committed offsets {end} to {}", folder.path.display(), committed - 1);
+            let loss = format!(
+                "{} lacked the committed offsets {end} to {}",
+                folder.path.display(),
+                committed - 1
+            );
             self.losses.lock().push(loss);
         }
     }
@@ -161,7 +186,9 @@ impl LogDirs {
     /// Keeps the name of a partition whose folder cannot be loaded from being used for a new one.
     fn note_failed(&self, folder: &Folder) {
         if folder.kind == FolderKind::Current {
-            let topic_id = PartitionMetadata::read(&*self.disk, &folder.path).ok().flatten();
+            let topic_id = PartitionMetadata::read(&*self.disk, &folder.path)
+                .ok()
+                .flatten();
             let topic_id = topic_id.filter(|metadata| metadata.topic_id != Uuid::ZERO);
             let failed = FailedReplica {
                 directory: Arc::clone(&folder.directory),
@@ -169,7 +196,10 @@ impl LogDirs {
                 path: folder.path.clone(),
                 log_start_offset: folder.offsets.log_starts.get(&folder.partition),
             };
-            self.contents.write().failed.insert(folder.partition.clone(), failed);
+            self.contents
+                .write()
+                .failed
+                .insert(folder.partition.clone(), failed);
         }
     }
 
@@ -181,7 +211,9 @@ impl LogDirs {
         directory.begin(&*self.disk)?;
         let mut summaries = self.take_summaries(directory, now_ms)?;
         let names = directory.folders(&*self.disk)?.into_iter();
-        let mut names: Vec<_> = names.filter_map(|name| Some((parse_folder_name(&name)?, name))).collect();
+        let mut names: Vec<_> = names
+            .filter_map(|name| Some((parse_folder_name(&name)?, name)))
+            .collect();
         // Logs that lie in memory in this order are visited faster.
         names.sort_by(|((one, _), _), ((other, _), _)| one.cmp(other));
         let offsets = Arc::new(self.offsets_of(directory, &names, except)?);
@@ -194,7 +226,14 @@ impl LogDirs {
                 FolderKind::Current | FolderKind::Future if partition != *except => {
                     let (directory, offsets) = (Arc::clone(directory), Arc::clone(&offsets));
                     let summary = summaries.remove(&name);
-                    folders.push(Folder { partition, kind, path, directory, offsets, summary });
+                    folders.push(Folder {
+                        partition,
+                        kind,
+                        path,
+                        directory,
+                        offsets,
+                        summary,
+                    });
                 }
                 FolderKind::Current | FolderKind::Future => {}
             }
@@ -211,13 +250,18 @@ impl LogDirs {
         except: &TopicPartition,
     ) -> Result<Offsets, StorageError> {
         let mut current = OffsetTable::default();
-        for ((name, _), _) in names.iter().filter(|((_, kind), _)| *kind == FolderKind::Current) {
+        for ((name, _), _) in names
+            .iter()
+            .filter(|((_, kind), _)| *kind == FolderKind::Current)
+        {
             current.insert(&name.topic, name.partition, 0);
         }
         let mut checkpoints = directory.checkpoints();
         let offsets = checkpoints.load(&*self.disk)?;
-        checkpoints.deleted =
-            offsets.names().filter(|name| name != except && current.get(name).is_none()).collect();
+        checkpoints.deleted = offsets
+            .names()
+            .filter(|name| name != except && current.get(name).is_none())
+            .collect();
         match checkpoints.forget_deleted(&*self.disk) {
             // They are removed before a new log takes one of the names.
             Err(error) if error.is_full() => {
@@ -229,20 +273,32 @@ impl LogDirs {
     }
 
     fn remove_folder(&self, path: &std::path::Path) -> Result<(), StorageError> {
-        let entries = self.disk.list(path).map_err(|e| StorageError::new("list", path, e))?;
+        let entries = self
+            .disk
+            .list(path)
+            .map_err(|e| StorageError::new("list", path, e))?;
         for entry in entries.iter().filter(|entry| !entry.is_dir) {
             let file = path.join(&entry.name);
-            self.disk.remove(&file).map_err(|e| StorageError::new("remove", &file, e))?;
+            self.disk
+                .remove(&file)
+                .map_err(|e| StorageError::new("remove", &file, e))?;
         }
-        self.disk.remove_dir(path).map_err(|e| StorageError::new("remove", path, e))
+        self.disk
+            .remove_dir(path)
+            .map_err(|e| StorageError::new("remove", path, e))
     }
 
     fn load_folder(&self, folder: &Folder, loading: &Loading<'_>) -> Outcome {
         let partition = &folder.partition;
         let config = (loading.config_of)(partition);
         let was_clean = folder.directory.was_clean();
-        let mut opening =
-            folder.offsets.opening(partition, folder.path.clone(), config, was_clean, loading.now_ms);
+        let mut opening = folder.offsets.opening(
+            partition,
+            folder.path.clone(),
+            config,
+            was_clean,
+            loading.now_ms,
+        );
         if folder.kind == FolderKind::Future {
             // The checkpoints are about the current replica.
             (opening.recovery_point, opening.log_start_offset) = (0, 0);
@@ -255,20 +311,31 @@ impl LogDirs {
             replica.log.set_compacted_to(compacted_to);
         }
         // Without records it does not matter whose folder it was.
-        replica.topic_id = replica.topic_id.filter(|id| *id != Uuid::ZERO || replica.log.size() > 0);
+        replica.topic_id = replica
+            .topic_id
+            .filter(|id| *id != Uuid::ZERO || replica.log.size() > 0);
         Ok((replica, report))
     }
 
     fn open_folder(&self, folder: &Folder, opening: LogOpening) -> Outcome {
         if let Some(summary) = &folder.summary
-            && let Some(replica) = self.open_from_summary(&folder.directory, opening.clone(), summary)
+            && let Some(replica) =
+                self.open_from_summary(&folder.directory, opening.clone(), summary)
         {
             return Ok((replica, None));
         }
-        let topic_id = PartitionMetadata::read(&*self.disk, &folder.path)?.map(|metadata| metadata.topic_id);
+        let topic_id =
+            PartitionMetadata::read(&*self.disk, &folder.path)?.map(|metadata| metadata.topic_id);
         let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
         let directory = Arc::clone(&folder.directory);
-        Ok((Replica { log: Arc::new(log), directory, topic_id }, Some(Box::new(report))))
+        Ok((
+            Replica {
+                log: Arc::new(log),
+                directory,
+                topic_id,
+            },
+            Some(Box::new(report)),
+        ))
     }
 
     fn add_loaded(
@@ -280,7 +347,10 @@ impl LogDirs {
         report: &mut LoadReport,
     ) {
         report.loaded += 1;
-        folder.directory.replica_count().fetch_add(1, Ordering::Relaxed);
+        folder
+            .directory
+            .replica_count()
+            .fetch_add(1, Ordering::Relaxed);
         if !recovery.is_empty() {
             report.recovered.push((folder.partition.clone(), recovery));
         }
@@ -303,14 +373,24 @@ impl LogDirs {
     }
 
     /// A stop in the middle of a move leaves two folders of a partition, both whole; one is enough.
-    fn drop_copy(&self, partition: &TopicPartition, copy: &Replica, now_ms: i64, report: &mut LoadReport) {
+    fn drop_copy(
+        &self,
+        partition: &TopicPartition,
+        copy: &Replica,
+        now_ms: i64,
+        report: &mut LoadReport,
+    ) {
         report.loaded -= 1;
         let mut recovery = RecoveryReport::default();
         let dir = copy.log.dir();
         let retired = self.retire(partition, copy, now_ms);
-        match retired.and_then(|()| self.forget(&[Arc::clone(&copy.directory)], |gone| gone == partition)) {
+        match retired
+            .and_then(|()| self.forget(&[Arc::clone(&copy.directory)], |gone| gone == partition))
+        {
             Ok(()) => {
-                recovery.repairs.push(format!("{} is a second copy and is removed", dir.display()));
+                recovery
+                    .repairs
+                    .push(format!("{} is a second copy and is removed", dir.display()));
                 report.recovered.push((partition.clone(), recovery));
             }
             Err(error) => report.failed.push((partition.clone(), error)),

@@ -106,14 +106,19 @@ impl Contents {
             return Err(CreateError::Reserved(partition.clone()));
         }
         match self.failed.get(partition) {
-            Some(failed) => Err(CreateError::Failed { path: failed.path.clone() }),
+            Some(failed) => Err(CreateError::Failed {
+                path: failed.path.clone(),
+            }),
             None => Ok(()),
         }
     }
 }
 
 fn listed(replicas: &BTreeMap<TopicPartition, Replica>) -> Vec<(TopicPartition, Replica)> {
-    replicas.iter().map(|(partition, replica)| (partition.clone(), replica.clone())).collect()
+    replicas
+        .iter()
+        .map(|(partition, replica)| (partition.clone(), replica.clone()))
+        .collect()
 }
 
 /// All log directories of a node.
@@ -200,7 +205,11 @@ pub enum CreateError {
 impl LogDirs {
     /// Makes the directories that are missing, and locks all. One that the disk refuses is offline from the
     /// start; if none is left, or another process has one, this fails.
-    pub fn open(disk: Arc<dyn Disk>, paths: &[PathBuf], open_files_max: usize) -> Result<Self, DirsError> {
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        paths: &[PathBuf],
+        open_files_max: usize,
+    ) -> Result<Self, DirsError> {
         let files = OpenFiles::new(open_files_max);
         let disk: Arc<dyn Disk> = SparingDisk::new(disk, files.clone());
         let mut directories = Vec::new();
@@ -208,13 +217,19 @@ impl LogDirs {
             directories.push(Arc::new(LogDirectory::open(&*disk, path)?));
         }
         let usable = directories.iter().any(|directory| directory.is_online());
-        if let Some(error) = directories.first().and_then(|first| first.error()).filter(|_| !usable) {
+        if let Some(error) = directories
+            .first()
+            .and_then(|first| first.error())
+            .filter(|_| !usable)
+        {
             return Err(DirsError::AllOffline(error));
         }
         if directories.is_empty() {
             return Err(DirsError::None);
         }
-        directories.iter().for_each(|directory| directory.tell_offline());
+        directories
+            .iter()
+            .for_each(|directory| directory.tell_offline());
         check_same_node(directories.iter())?;
         Ok(Self {
             disk,
@@ -243,7 +258,9 @@ impl LogDirs {
 
     /// Whose the directories are, if at least one of them is formatted.
     pub fn meta_properties(&self) -> Option<MetaProperties> {
-        self.directories.iter().find_map(|directory| directory.meta())
+        self.directories
+            .iter()
+            .find_map(|directory| directory.meta())
     }
 
     /// Checks that these directories and those of another set belong to one node of one cluster.
@@ -276,7 +293,14 @@ impl LogDirs {
         id: Uuid,
     ) -> Result<(), StorageError> {
         let cluster_id = cluster_id.to_owned();
-        directory.format(&*self.disk, MetaProperties { cluster_id, node_id, directory_id: Some(id) })
+        directory.format(
+            &*self.disk,
+            MetaProperties {
+                cluster_id,
+                node_id,
+                directory_id: Some(id),
+            },
+        )
     }
 
     /// The partition's replica.
@@ -332,7 +356,10 @@ impl LogDirs {
     /// replica on this node before it heard that all are cordoned.
     fn choose_directory(&self) -> Option<&Arc<LogDirectory>> {
         let rank = |directory: &&Arc<LogDirectory>| {
-            (self.is_cordoned(directory), directory.replica_count().load(Ordering::Relaxed))
+            (
+                self.is_cordoned(directory),
+                directory.replica_count().load(Ordering::Relaxed),
+            )
         };
         self.online().min_by_key(rank)
     }
@@ -384,24 +411,42 @@ impl LogDirs {
         };
         let log = Log::in_new_folder(Arc::clone(&self.disk), Arc::clone(&self.files), opening);
         directory.replica_count().fetch_add(1, Ordering::Relaxed);
-        Ok(Replica { log: Arc::new(log), directory, topic_id })
+        Ok(Replica {
+            log: Arc::new(log),
+            directory,
+            topic_id,
+        })
     }
 
     fn create_empty_folder(&self, dir: &Path) -> Result<(), StorageError> {
-        self.disk.create_dir(dir).map_err(|e| StorageError::new("create", dir, e))
+        self.disk
+            .create_dir(dir)
+            .map_err(|e| StorageError::new("create", dir, e))
     }
 
     /// Whether a folder holds more than an attempt to make it leaves.
     fn holds_log(&self, dir: &Path) -> Result<bool, StorageError> {
-        let entries = self.disk.list(dir).map_err(|e| StorageError::new("list", dir, e))?;
-        Ok(entries.iter().any(|entry| !entry.name.starts_with(PARTITION_METADATA_FILE)))
+        let entries = self
+            .disk
+            .list(dir)
+            .map_err(|e| StorageError::new("list", dir, e))?;
+        Ok(entries
+            .iter()
+            .any(|entry| !entry.name.starts_with(PARTITION_METADATA_FILE)))
     }
 
     /// Gives a replica that has none, or lost it, its topic's id, in its folder as well.
-    pub fn assign_topic_id(&self, partition: &TopicPartition, topic_id: Uuid) -> Result<(), StorageError> {
+    pub fn assign_topic_id(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+    ) -> Result<(), StorageError> {
         let replicas = &mut self.contents.write().replicas;
         let is_known = |replica: &Replica| replica.topic_id.is_some_and(|id| id != Uuid::ZERO);
-        let Some(replica) = replicas.get_mut(partition).filter(|replica| !is_known(replica)) else {
+        let Some(replica) = replicas
+            .get_mut(partition)
+            .filter(|replica| !is_known(replica))
+        else {
             return Ok(());
         };
         let written = PartitionMetadata { topic_id }.write(&*self.disk, &replica.log.dir(), true);
@@ -426,18 +471,31 @@ impl LogDirs {
         self.create_empty_folder(&dir)?;
         let offsets = directory.checkpoints().load(&*self.disk)?;
         let opening = offsets.opening(partition, dir, config, directory.was_clean(), now_ms);
-        let opening = LogOpening { is_contiguous: true, ..opening };
+        let opening = LogOpening {
+            is_contiguous: true,
+            ..opening
+        };
         let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
         if !report.is_empty() {
             self.begin(directory)?;
         }
         log.folder_is_new();
         // A log that was cut right before a crash may end before what its checkpoint says is on the device.
-        directory.checkpoints().lower_recovery_point(&*self.disk, partition, log.log_end_offset())?;
+        directory.checkpoints().lower_recovery_point(
+            &*self.disk,
+            partition,
+            log.log_end_offset(),
+        )?;
         let log = Arc::new(log);
-        let separate = Separate { log: Arc::clone(&log), directory: Arc::clone(directory) };
+        let separate = Separate {
+            log: Arc::clone(&log),
+            directory: Arc::clone(directory),
+        };
         self.contents.write().reserved.insert(partition.clone());
-        self.contents.write().separate.insert(partition.clone(), separate);
+        self.contents
+            .write()
+            .separate
+            .insert(partition.clone(), separate);
         Ok((log, report))
     }
 
@@ -450,7 +508,8 @@ impl LogDirs {
     /// wait for the device one by one. For a periodic task.
     /// After an error the directory stays online, and each first append syncs its own folder.
     pub fn sync_new_folders(&self) -> Result<(), StorageError> {
-        self.online().try_for_each(|directory| self.volume(directory).sync_topic_ids(&*self.disk))
+        self.online()
+            .try_for_each(|directory| self.volume(directory).sync_topic_ids(&*self.disk))
     }
 
     /// Closes the synced files that were not used since the last call.
@@ -474,8 +533,10 @@ impl LogDirs {
         mut visit: impl FnMut(&TopicPartition, &Replica),
     ) {
         let contents = self.contents.read();
-        let namesakes =
-            contents.namesakes.iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one)));
+        let namesakes = contents
+            .namesakes
+            .iter()
+            .flat_map(|(name, all)| all.iter().map(move |one| (name, one)));
         for (name, replica) in contents.replicas.iter().chain(namesakes) {
             if Arc::ptr_eq(&replica.directory, directory) {
                 visit(name, replica);
@@ -484,28 +545,48 @@ impl LogDirs {
     }
 
     fn online(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
-        self.directories.iter().filter(|directory| directory.is_online())
+        self.directories
+            .iter()
+            .filter(|directory| directory.is_online())
     }
 
     fn unique(&self, now_ms: i64) -> u128 {
-        u128::from(now_ms as u64) << 64 | u128::from(self.folders_made.fetch_add(1, Ordering::Relaxed))
+        u128::from(now_ms as u64) << 64
+            | u128::from(self.folders_made.fetch_add(1, Ordering::Relaxed))
     }
 }
 
 /// All formatted directories belong to one node of one cluster, and each is itself.
-fn check_same_node<'d>(directories: impl Iterator<Item = &'d Arc<LogDirectory>>) -> Result<(), DirsError> {
-    let formatted: Vec<_> =
-        directories.filter_map(|directory| Some((directory.path(), directory.meta()?))).collect();
-    let mismatch = |path: &Path, what| Err(DirsError::Mismatch { path: path.to_owned(), what });
+fn check_same_node<'d>(
+    directories: impl Iterator<Item = &'d Arc<LogDirectory>>,
+) -> Result<(), DirsError> {
+    let formatted: Vec<_> = directories
+        .filter_map(|directory| Some((directory.path(), directory.meta()?)))
+        .collect();
+    let mismatch = |path: &Path, what| {
+        Err(DirsError::Mismatch {
+            path: path.to_owned(),
+            what,
+        })
+    };
     for (number, (path, meta)) in formatted.iter().enumerate() {
         for (other_path, other) in &formatted[..number] {
             if (&meta.cluster_id, meta.node_id) != (&other.cluster_id, other.node_id) {
-                let ours = format!("belongs to node {} of cluster {}", meta.node_id, meta.cluster_id);
+                let ours = format!(
+                    "belongs to node {} of cluster {}",
+                    meta.node_id, meta.cluster_id
+                );
                 let theirs = format!("node {} of cluster {}", other.node_id, other.cluster_id);
-                return mismatch(path, format!("{ours}, but {} to {theirs}", other_path.display()));
+                return mismatch(
+                    path,
+                    format!("{ours}, but {} to {theirs}", other_path.display()),
+                );
             }
             if meta.directory_id.is_some() && meta.directory_id == other.directory_id {
-                return mismatch(path, format!("has the same directory.id as {}", other_path.display()));
+                return mismatch(
+                    path,
+                    format!("has the same directory.id as {}", other_path.display()),
+                );
             }
         }
     }

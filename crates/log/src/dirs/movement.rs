@@ -75,10 +75,14 @@ impl LogDirs {
         now_ms: i64,
     ) -> Result<bool, MoveError> {
         let _changing = self.changing.lock();
-        let current = self.get(partition).ok_or_else(|| MoveError::NoReplica(partition.clone()))?;
+        let current = self
+            .get(partition)
+            .ok_or_else(|| MoveError::NoReplica(partition.clone()))?;
         let target = self.online().find(|target| target.id() == Some(directory));
         let target = Arc::clone(target.ok_or(MoveError::NoDirectory)?);
-        let earlier = self.future(partition).filter(|future| future.topic_id == current.topic_id);
+        let earlier = self
+            .future(partition)
+            .filter(|future| future.topic_id == current.topic_id);
         if earlier.is_some_and(|future| Arc::ptr_eq(&future.directory, &target)) {
             return Ok(true);
         }
@@ -90,16 +94,29 @@ impl LogDirs {
         self.check_place(&target, partition)?;
         let name = folder_name(partition, FolderKind::Future, self.unique(now_ms));
         let start = current.log.log_start_offset();
-        let future =
-            self.make_folder(target, &name, current.topic_id, current.log.config(), start, now_ms)?;
-        self.contents.write().futures.insert(partition.clone(), future);
+        let future = self.make_folder(
+            target,
+            &name,
+            current.topic_id,
+            current.log.config(),
+            start,
+            now_ms,
+        )?;
+        self.contents
+            .write()
+            .futures
+            .insert(partition.clone(), future);
         // A tombstone that is not copied yet must not go as long as what it deletes is in the copy.
         current.log.interrupt_compaction();
         Ok(true)
     }
 
     /// Gives a move up. Whether there was one.
-    pub fn cancel_move(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, StorageError> {
+    pub fn cancel_move(
+        &self,
+        partition: &TopicPartition,
+        now_ms: i64,
+    ) -> Result<bool, StorageError> {
         let removed = {
             let _changing = self.changing.lock();
             self.contents.write().futures.remove(partition)
@@ -115,27 +132,43 @@ impl LogDirs {
         let removed = {
             let _changing = self.changing.lock();
             let is_under_way = self.check_under_way(moving).is_ok();
-            is_under_way.then(|| self.contents.write().futures.remove(&moving.partition)).flatten()
+            is_under_way
+                .then(|| self.contents.write().futures.remove(&moving.partition))
+                .flatten()
         };
-        removed.map_or(Ok(()), |future| self.retire(&moving.partition, &future, now_ms))
+        removed.map_or(Ok(()), |future| {
+            self.retire(&moving.partition, &future, now_ms)
+        })
     }
 
     /// The partition's move, if one is under way.
     pub fn move_of(&self, partition: &TopicPartition) -> Option<Move> {
         let (current, future) = self.get(partition).zip(self.future(partition))?;
-        Some(Move { partition: partition.clone(), current, future })
+        Some(Move {
+            partition: partition.clone(),
+            current,
+            future,
+        })
     }
 
     /// Copies up to about `bytes_max` bytes into the future log. Blocks on the disk.
     ///
     /// # Errors
     /// [`MoveError::NoReplica`] where the move is over.
-    pub fn copy_step(&self, moving: &Move, bytes_max: usize, now_ms: i64) -> Result<Copied, MoveError> {
+    pub fn copy_step(
+        &self,
+        moving: &Move,
+        bytes_max: usize,
+        now_ms: i64,
+    ) -> Result<Copied, MoveError> {
         let (current, future) = (&moving.current.log, &moving.future.log);
         let copied = copy(current, future, bytes_max, now_ms);
         self.check_under_way(moving)?;
         let is_caught_up = future.log_end_offset() >= current.log_end_offset();
-        Ok(Copied { bytes: copied?, is_caught_up })
+        Ok(Copied {
+            bytes: copied?,
+            is_caught_up,
+        })
     }
 
     /// Ends appends to the current log, copies what is still missing, and puts the future log in its place.
@@ -151,7 +184,8 @@ impl LogDirs {
         self.check_under_way(moving)?;
         caught_up?;
         moving.current.log.end_appends();
-        self.replace(moving, now_ms).inspect_err(|_| moving.current.log.resume_appends())?;
+        self.replace(moving, now_ms)
+            .inspect_err(|_| moving.current.log.resume_appends())?;
         self.leave_old_folder(moving, now_ms);
         Ok(moving.future.clone())
     }
@@ -159,16 +193,25 @@ impl LogDirs {
     /// Up to the last step, which cannot fail, the current log may stay as well. The new one counts as not
     /// compacted: what a round took out of the current one may have been copied before.
     fn replace(&self, moving: &Move, now_ms: i64) -> Result<(), MoveError> {
-        let Move { partition, current, future } = moving;
+        let Move {
+            partition,
+            current,
+            future,
+        } = moving;
         cut_where_they_part(&current.log, &future.log, now_ms)?;
         copy_up_to(i64::MAX, &current.log, &future.log, now_ms)?;
-        future.log.advance_high_watermark(current.log.high_watermark());
+        future
+            .log
+            .advance_high_watermark(current.log.high_watermark());
         future.log.advance_log_start(current.log.log_start_offset());
         future.log.note_gap_of(&current.log);
         future.log.flush(i64::MAX)?;
         self.free_name(&future.directory, partition)?;
         let name = folder_name(partition, FolderKind::Current, 0);
-        self.on(&future.directory, future.log.rename(&future.directory.path().join(name)))?;
+        self.on(
+            &future.directory,
+            future.log.rename(&future.directory.path().join(name)),
+        )?;
         self.on(&future.directory, future.log.sync_names())?;
         let mut contents = self.contents.write();
         contents.replicas.insert(partition.clone(), future.clone());
@@ -179,20 +222,42 @@ impl LogDirs {
     /// The old folder goes only after the new one has its name for good, and the new directory knows where
     /// the log starts. A stop in between leaves two whole folders, of which loading takes one. The move is
     /// done whatever the disks refuse here.
-    fn leave_old_folder(&self, Move { partition, current, future }: &Move, now_ms: i64) {
+    fn leave_old_folder(
+        &self,
+        Move {
+            partition,
+            current,
+            future,
+        }: &Move,
+        now_ms: i64,
+    ) {
         let known = self.on(&future.directory, self.write_checkpoints(&future.directory));
         let retired = self.retire(partition, current, now_ms);
         let forgotten = self.forget(&[Arc::clone(&current.directory)], |name| name == partition);
-        for error in [known, retired, forgotten].into_iter().filter_map(Result::err) {
+        for error in [known, retired, forgotten]
+            .into_iter()
+            .filter_map(Result::err)
+        {
             tracing::error!(%partition, %error, "cannot delete the old folder of a moved replica");
         }
     }
 
     /// A folder that nobody could load may have the name already that the future log is to get.
-    fn check_place(&self, target: &Arc<LogDirectory>, partition: &TopicPartition) -> Result<(), CreateError> {
-        let path = target.path().join(folder_name(partition, FolderKind::Current, 0));
-        let is_taken = self.disk.metadata(&path).is_ok() && self.on(target, self.holds_log(&path))?;
-        if is_taken { Err(CreateError::NotEmpty { path }) } else { Ok(()) }
+    fn check_place(
+        &self,
+        target: &Arc<LogDirectory>,
+        partition: &TopicPartition,
+    ) -> Result<(), CreateError> {
+        let path = target
+            .path()
+            .join(folder_name(partition, FolderKind::Current, 0));
+        let is_taken =
+            self.disk.metadata(&path).is_ok() && self.on(target, self.holds_log(&path))?;
+        if is_taken {
+            Err(CreateError::NotEmpty { path })
+        } else {
+            Ok(())
+        }
     }
 
     fn check_under_way(&self, moving: &Move) -> Result<(), MoveError> {
@@ -200,7 +265,11 @@ impl LogDirs {
             Arc::ptr_eq(&now.current.log, &moving.current.log)
                 && Arc::ptr_eq(&now.future.log, &moving.future.log)
         });
-        if is_same { Ok(()) } else { Err(MoveError::NoReplica(moving.partition.clone())) }
+        if is_same {
+            Ok(())
+        } else {
+            Err(MoveError::NoReplica(moving.partition.clone()))
+        }
     }
 }
 
@@ -234,7 +303,12 @@ fn copy(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Result<us
     }
 }
 
-fn copy_once(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Result<usize, MoveError> {
+fn copy_once(
+    current: &Log,
+    future: &Log,
+    bytes_max: usize,
+    now_ms: i64,
+) -> Result<usize, MoveError> {
     cut_where_they_part(current, future, now_ms)?;
     let offset = future.log_end_offset();
     let slice = current.read_unguarded(offset, i64::MAX, bytes_max, true, None)?;
@@ -244,7 +318,9 @@ fn copy_once(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Resu
         .map_err(|e| StorageError::new("read", &current.dir(), e))?;
     if current.first_missing_offset() == Some(offset) {
         // A recovery finds what is missing between segments only.
-        let next = bytes.first_chunk().map_or(offset, |first| i64::from_be_bytes(*first));
+        let next = bytes
+            .first_chunk()
+            .map_or(offset, |first| i64::from_be_bytes(*first));
         future.begin_segment(next, now_ms)?;
     }
     let appended = append(future, &bytes, now_ms)?;
@@ -256,9 +332,14 @@ fn copy_once(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Resu
 fn may_be_of_a_cut(error: &MoveError) -> bool {
     match error {
         MoveError::Read(ReadError::OffsetOutOfRange { .. }) => true,
-        MoveError::Read(ReadError::Storage(error)) | MoveError::Storage(error) => error.may_be_of_a_cut(),
+        MoveError::Read(ReadError::Storage(error)) | MoveError::Storage(error) => {
+            error.may_be_of_a_cut()
+        }
         MoveError::Append(error) => {
-            matches!(error, AppendError::Corrupt(_) | AppendError::UnexpectedOffset { .. })
+            matches!(
+                error,
+                AppendError::Corrupt(_) | AppendError::UnexpectedOffset { .. }
+            )
         }
         _ => false,
     }
@@ -269,9 +350,10 @@ fn may_be_of_a_cut(error: &MoveError) -> bool {
 fn append(future: &Log, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendError> {
     let append = || future.append_as_follower(bytes, i32::MAX, now_ms);
     match append() {
-        Err(AppendError::UnexpectedOffset { found, log_end_offset })
-            if found < log_end_offset && future.local_log_start_offset() == log_end_offset =>
-        {
+        Err(AppendError::UnexpectedOffset {
+            found,
+            log_end_offset,
+        }) if found < log_end_offset && future.local_log_start_offset() == log_end_offset => {
             future.truncate_fully_and_start_at(found, found, now_ms)?;
             append()
         }
@@ -291,13 +373,16 @@ fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), M
         future.truncate_fully_and_start_at(start, start, now_ms)?;
     }
     // What a loss of power took from the copy is still in the original.
-    if let Some(gap) =
-        future.first_missing_offset().filter(|gap| current.first_missing_offset() != Some(*gap))
+    if let Some(gap) = future
+        .first_missing_offset()
+        .filter(|gap| current.first_missing_offset() != Some(*gap))
     {
         future.truncate_to(gap, now_ms)?;
     }
     future.truncate_to(current.log_end_offset(), now_ms)?;
-    while let Some(offset) = agreed_end(current, future).filter(|offset| *offset < future.log_end_offset()) {
+    while let Some(offset) =
+        agreed_end(current, future).filter(|offset| *offset < future.log_end_offset())
+    {
         future.truncate_to(offset, now_ms)?;
     }
     Ok(())

@@ -16,9 +16,17 @@ impl LogDirs {
     /// beside it.
     pub fn choose(&self, partition: &TopicPartition, topic_id: Uuid) {
         let _changing = self.changing.lock();
-        let Contents { replicas, namesakes, .. } = &mut *self.contents.write();
-        let Some(others) = namesakes.get_mut(partition) else { return };
-        let chosen = others.iter().position(|other| other.topic_id == Some(topic_id));
+        let Contents {
+            replicas,
+            namesakes,
+            ..
+        } = &mut *self.contents.write();
+        let Some(others) = namesakes.get_mut(partition) else {
+            return;
+        };
+        let chosen = others
+            .iter()
+            .position(|other| other.topic_id == Some(topic_id));
         if let Some(chosen) = chosen.map(|index| others.swap_remove(index)) {
             others.extend(replicas.insert(partition.clone(), chosen));
         }
@@ -26,9 +34,17 @@ impl LogDirs {
 
     /// Gives those that were not chosen Kafka's `-stray` names, under which they are never loaded and never
     /// removed. What the disk refuses stays for the next start.
-    pub fn rename_namesakes_to_stray(&self, is_meant: impl Fn(&TopicPartition) -> bool, now_ms: i64) {
-        let meant: Vec<_> =
-            self.contents.write().namesakes.extract_if(.., |partition, _| is_meant(partition)).collect();
+    pub fn rename_namesakes_to_stray(
+        &self,
+        is_meant: impl Fn(&TopicPartition) -> bool,
+        now_ms: i64,
+    ) {
+        let meant: Vec<_> = self
+            .contents
+            .write()
+            .namesakes
+            .extract_if(.., |partition, _| is_meant(partition))
+            .collect();
         for (partition, others) in meant {
             for other in others.iter().filter(|other| other.directory.is_online()) {
                 let dir = other.log.dir();
@@ -45,8 +61,16 @@ impl LogDirs {
 
     /// Takes a replica in that was loaded. Of two copies of one topic's replica the one that is not needed is
     /// returned.
-    pub(super) fn add_replica(&self, partition: &TopicPartition, replica: Replica) -> Option<Replica> {
-        let Contents { replicas, namesakes, .. } = &mut *self.contents.write();
+    pub(super) fn add_replica(
+        &self,
+        partition: &TopicPartition,
+        replica: Replica,
+    ) -> Option<Replica> {
+        let Contents {
+            replicas,
+            namesakes,
+            ..
+        } = &mut *self.contents.write();
         let first = match replicas.entry(partition.clone()) {
             Entry::Occupied(first) => first.into_mut(),
             Entry::Vacant(place) => {
@@ -54,11 +78,15 @@ impl LogDirs {
                 return None;
             }
         };
-        let mut known = std::iter::once(first).chain(namesakes.get_mut(partition).into_iter().flatten());
+        let mut known =
+            std::iter::once(first).chain(namesakes.get_mut(partition).into_iter().flatten());
         if let Some(known) = known.find(|known| known.topic_id == replica.topic_id) {
             return Some(keep_better(known, replica));
         }
-        namesakes.entry(partition.clone()).or_default().push(replica);
+        namesakes
+            .entry(partition.clone())
+            .or_default()
+            .push(replica);
         None
     }
 }
@@ -75,5 +103,10 @@ pub(super) fn keep_better(kept: &mut Replica, mut other: Replica) -> Replica {
 /// middle, and knows more of what was deleted.
 fn rank(replica: &Replica) -> (Option<i32>, i64, bool, i64) {
     let log = &replica.log;
-    (log.latest_epoch(), log.log_end_offset(), log.first_missing_offset().is_none(), log.log_start_offset())
+    (
+        log.latest_epoch(),
+        log.log_end_offset(),
+        log.first_missing_offset().is_none(),
+        log.log_start_offset(),
+    )
 }

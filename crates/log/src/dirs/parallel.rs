@@ -15,8 +15,17 @@ pub(super) fn in_parallel<T: Sync, R: Send>(
     // Small pieces even out logs of different sizes; single items would have threads wait for the queue.
     let piece = items.len() / (threads * 256) + 1;
     let queue = Mutex::new(items.chunks(piece).zip(results.chunks_mut(piece)));
-    let next = || queue.lock().next().map(|(items, results)| items.iter().zip(results));
-    let work = || std::iter::from_fn(next).flatten().for_each(|(item, result)| *result = Some(map(item)));
+    let next = || {
+        queue
+            .lock()
+            .next()
+            .map(|(items, results)| items.iter().zip(results))
+    };
+    let work = || {
+        std::iter::from_fn(next)
+            .flatten()
+            .for_each(|(item, result)| *result = Some(map(item)))
+    };
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     results.into_iter().flatten().collect()
 }

@@ -22,19 +22,24 @@ impl LogDirs {
     }
 
     /// The same for many. Goes on with the others where one cannot be deleted; returns what the disk refused.
-    pub fn delete_all(&self, partitions: &BTreeSet<TopicPartition>, now_ms: i64) -> Vec<StorageError> {
+    pub fn delete_all(
+        &self,
+        partitions: &BTreeSet<TopicPartition>,
+        now_ms: i64,
+    ) -> Vec<StorageError> {
         let mut errors = Vec::new();
         for partition in partitions {
             match self.take_out(partition, now_ms) {
-                Ok(taken) => taken
-                    .iter()
-                    .for_each(|directory| _ = directory.checkpoints().deleted.insert(partition.clone())),
+                Ok(taken) => taken.iter().for_each(|directory| {
+                    _ = directory.checkpoints().deleted.insert(partition.clone())
+                }),
                 Err(error) => errors.push(error),
             }
         }
-        errors.extend(
-            self.online().filter_map(|directory| self.on(directory, self.settle_deletions(directory)).err()),
-        );
+        errors
+            .extend(self.online().filter_map(|directory| {
+                self.on(directory, self.settle_deletions(directory)).err()
+            }));
         errors
     }
 
@@ -44,7 +49,10 @@ impl LogDirs {
         let (mut checkpoints, path) = (directory.checkpoints(), directory.path());
         let are_many = directory.replica_count().load(Ordering::Relaxed) >= self.disk.many_logs();
         match are_many && !checkpoints.deleted.is_empty() {
-            true => self.disk.sync_dir(path).map_err(|e| StorageError::new(SYNC, path, e)),
+            true => self
+                .disk
+                .sync_dir(path)
+                .map_err(|e| StorageError::new(SYNC, path, e)),
             false => checkpoints.forget_deleted(&*self.disk),
         }
     }
@@ -71,7 +79,10 @@ impl LogDirs {
         let found = {
             let _changing = self.changing.lock();
             let mut contents = self.contents.write();
-            [contents.replicas.remove(partition), contents.futures.remove(partition)]
+            [
+                contents.replicas.remove(partition),
+                contents.futures.remove(partition),
+            ]
         };
         let mut directories = Vec::new();
         for replica in found.into_iter().flatten() {
@@ -93,9 +104,13 @@ impl LogDirs {
         directories: &[Arc<LogDirectory>],
         is_gone: impl Fn(&TopicPartition) -> bool,
     ) -> Result<(), StorageError> {
-        let is_meant = |known: &&Arc<LogDirectory>| directories.iter().any(|one| Arc::ptr_eq(one, known));
+        let is_meant =
+            |known: &&Arc<LogDirectory>| directories.iter().any(|one| Arc::ptr_eq(one, known));
         for directory in self.online().filter(is_meant) {
-            self.on(directory, directory.checkpoints().forget(&*self.disk, &is_gone))?;
+            self.on(
+                directory,
+                directory.checkpoints().forget(&*self.disk, &is_gone),
+            )?;
         }
         Ok(())
     }
@@ -109,8 +124,9 @@ impl LogDirs {
         topic_id: Option<Uuid>,
         now_ms: i64,
     ) -> Result<bool, StorageError> {
-        let failed =
-            remove_if(&mut self.contents.write().failed, partition, |failed| failed.topic_id == topic_id);
+        let failed = remove_if(&mut self.contents.write().failed, partition, |failed| {
+            failed.topic_id == topic_id
+        });
         if let Some(failed) = failed {
             self.rename_failed(partition, &failed, FolderKind::Stray, now_ms)?;
             self.forget(&[failed.directory], |name| name == partition)?;
@@ -119,9 +135,12 @@ impl LogDirs {
         let (replica, future) = {
             let _changing = self.changing.lock();
             let mut contents = self.contents.write();
-            let replica =
-                remove_if(&mut contents.replicas, partition, |replica| replica.topic_id == topic_id);
-            let Some(replica) = replica else { return Ok(false) };
+            let replica = remove_if(&mut contents.replicas, partition, |replica| {
+                replica.topic_id == topic_id
+            });
+            let Some(replica) = replica else {
+                return Ok(false);
+            };
             (replica, contents.futures.remove(partition))
         };
         future.map_or(Ok(()), |future| self.retire(partition, &future, now_ms))?;
@@ -148,9 +167,15 @@ impl LogDirs {
         kind: FolderKind,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let to = failed.directory.path().join(folder_name(partition, kind, self.unique(now_ms)));
+        let to = failed
+            .directory
+            .path()
+            .join(folder_name(partition, kind, self.unique(now_ms)));
         let renamed = self.disk.rename(&failed.path, &to);
-        self.on(&failed.directory, renamed.map_err(|e| StorageError::new("rename", &failed.path, e)))
+        self.on(
+            &failed.directory,
+            renamed.map_err(|e| StorageError::new("rename", &failed.path, e)),
+        )
     }
 
     pub(super) fn retire(
@@ -175,21 +200,38 @@ impl LogDirs {
     ) -> Result<(), StorageError> {
         let name = folder_name(partition, kind, self.unique(now_ms));
         replica.log.end_appends();
-        replica.directory.replica_count().fetch_sub(1, Ordering::Relaxed);
-        self.on(&replica.directory, replica.log.rename(&replica.directory.path().join(name)))
+        replica
+            .directory
+            .replica_count()
+            .fetch_sub(1, Ordering::Relaxed);
+        self.on(
+            &replica.directory,
+            replica.log.rename(&replica.directory.path().join(name)),
+        )
     }
 
     /// Removes folders and segments whose deletion is due. Takes as long as the file system needs for it.
     pub fn remove_deleted(&self, now_ms: i64) -> Result<(), StorageError> {
-        let due: Vec<_> = self.deleted.lock().extract_if(.., |(due_ms, _)| *due_ms <= now_ms).collect();
-        let mut due = due.into_iter().filter(|(_, log)| !self.is_offline(&log.dir()));
+        let due: Vec<_> = self
+            .deleted
+            .lock()
+            .extract_if(.., |(due_ms, _)| *due_ms <= now_ms)
+            .collect();
+        let mut due = due
+            .into_iter()
+            .filter(|(_, log)| !self.is_offline(&log.dir()));
         due.try_for_each(|(_, log)| log.remove())?;
-        self.online()
-            .try_for_each(|directory| self.on(directory, self.remove_deleted_files(directory, now_ms)))
+        self.online().try_for_each(|directory| {
+            self.on(directory, self.remove_deleted_files(directory, now_ms))
+        })
     }
 
     /// Looks at the logs only while one of them has deleted segments.
-    fn remove_deleted_files(&self, directory: &Arc<LogDirectory>, now_ms: i64) -> Result<(), StorageError> {
+    fn remove_deleted_files(
+        &self,
+        directory: &Arc<LogDirectory>,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
         let (volume, mut logs) = (self.volume(directory), Vec::new());
         if volume.take_deleted_files() {
             self.visit_replicas(directory, |_, replica| logs.push(Arc::clone(&replica.log)));
@@ -210,5 +252,7 @@ fn remove_if<T>(
     partition: &TopicPartition,
     is_meant: impl FnOnce(&T) -> bool,
 ) -> Option<T> {
-    all.get(partition).is_some_and(is_meant).then(|| all.remove(partition))?
+    all.get(partition)
+        .is_some_and(is_meant)
+        .then(|| all.remove(partition))?
 }

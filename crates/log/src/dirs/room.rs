@@ -8,22 +8,31 @@ use std::path::Path;
 
 use super::{LogDirectory, LogDirs};
 use crate::error::StorageError;
-use crate::names::{FileKind, FolderKind, TopicPartition, file_name, parse_file_name, parse_folder_name};
+use crate::names::{
+    FileKind, FolderKind, TopicPartition, file_name, parse_file_name, parse_folder_name,
+};
 use crate::volume::has_room;
 
 impl LogDirs {
     /// Removes indexes of finished segments where a disk is full, until there is room for a start. To be
     /// called before any log is opened; that of `except` keeps its own.
     pub fn make_room(&self, except: &TopicPartition) {
-        for directory in self.online().filter(|directory| !has_room(&*self.disk, directory.path())) {
+        for directory in self
+            .online()
+            .filter(|directory| !has_room(&*self.disk, directory.path()))
+        {
             let path = directory.path().display();
             match self.remove_indexes(directory, except) {
-                Ok(0) => tracing::warn!("the disk of {path} is full, and there are no indexes to remove"),
+                Ok(0) => {
+                    tracing::warn!("the disk of {path} is full, and there are no indexes to remove")
+                }
                 Ok(count) => tracing::warn!(
                     "the disk of {path} is full: {count} indexes are removed so that the node can start. Reading is slower until a start \
                      finds room for them"
                 ),
-                Err(error) => tracing::warn!("cannot free space on the full disk of {path}: {error}"),
+                Err(error) => {
+                    tracing::warn!("cannot free space on the full disk of {path}: {error}")
+                }
             }
         }
     }
@@ -35,16 +44,25 @@ impl LogDirs {
     ) -> Result<usize, StorageError> {
         let mut count = 0;
         for name in directory.folders(&*self.disk)? {
-            let is_current = parse_folder_name(&name)
-                .is_some_and(|(partition, kind)| kind == FolderKind::Current && partition != *except);
+            let is_current = parse_folder_name(&name).is_some_and(|(partition, kind)| {
+                kind == FolderKind::Current && partition != *except
+            });
             let dir = directory.path().join(name);
-            for base_offset in if is_current { self.finished_segments(&dir)? } else { Vec::new() } {
+            for base_offset in if is_current {
+                self.finished_segments(&dir)?
+            } else {
+                Vec::new()
+            } {
                 if has_room(&*self.disk, directory.path()) {
                     return Ok(count);
                 }
                 // A segment without the first is one whose indexes are made anew.
                 for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
-                    count += usize::from(self.disk.remove(&dir.join(file_name(base_offset, kind))).is_ok());
+                    count += usize::from(
+                        self.disk
+                            .remove(&dir.join(file_name(base_offset, kind)))
+                            .is_ok(),
+                    );
                 }
             }
         }
@@ -53,11 +71,16 @@ impl LogDirs {
 
     /// The base offsets of all segments but the last.
     fn finished_segments(&self, dir: &Path) -> Result<Vec<i64>, StorageError> {
-        let entries = self.disk.list(dir).map_err(|e| StorageError::new("list", dir, e))?;
-        let logs = entries.iter().filter_map(|entry| match parse_file_name(&entry.name)? {
-            (base_offset, FileKind::Log, "") => Some(base_offset),
-            _ => None,
-        });
+        let entries = self
+            .disk
+            .list(dir)
+            .map_err(|e| StorageError::new("list", dir, e))?;
+        let logs = entries
+            .iter()
+            .filter_map(|entry| match parse_file_name(&entry.name)? {
+                (base_offset, FileKind::Log, "") => Some(base_offset),
+                _ => None,
+            });
         let mut logs: Vec<i64> = logs.collect();
         logs.sort_unstable();
         logs.pop();

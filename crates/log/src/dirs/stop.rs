@@ -28,7 +28,10 @@ impl LogDirs {
     /// # Errors
     /// The first directory's that cannot be written.
     pub fn checkpoint_starts_of(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
-        for directory in self.online().filter(|it| logs.iter().any(|log| log.dir().starts_with(it.path()))) {
+        for directory in self
+            .online()
+            .filter(|it| logs.iter().any(|log| log.dir().starts_with(it.path())))
+        {
             let mut checkpoints = directory.checkpoints();
             let starts = self.log_starts(directory, &checkpoints);
             let written = checkpoints.log_starts.write_if_changed(&*self.disk, starts);
@@ -46,8 +49,13 @@ impl LogDirs {
             return Ok(start);
         }
         let dir = log.dir();
-        let name = dir.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
-        let Some(directory) = self.online().find(|directory| dir.starts_with(directory.path())) else {
+        let name = dir
+            .file_name()
+            .and_then(|name| TopicPartition::parse(name.to_str()?));
+        let Some(directory) = self
+            .online()
+            .find(|directory| dir.starts_with(directory.path()))
+        else {
             return Ok(start);
         };
         if !name.is_some_and(|name| directory.checkpoints().hold_for(&name, log)) {
@@ -63,13 +71,23 @@ impl LogDirs {
     /// Why it could not be written. The cut has to wait then.
     pub fn checkpoint_before_cut(&self, log: &Arc<Log>) -> Result<(), StorageError> {
         let dir = log.dir();
-        let name = dir.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
-        let directory = self.online().find(|directory| dir.starts_with(directory.path()));
+        let name = dir
+            .file_name()
+            .and_then(|name| TopicPartition::parse(name.to_str()?));
+        let directory = self
+            .online()
+            .find(|directory| dir.starts_with(directory.path()));
         let is_due = log.config().is_tiered
             && directory.zip(name).is_some_and(|(directory, name)| {
-                !directory.checkpoints().is_start_true(&*self.disk, &name, log)
+                !directory
+                    .checkpoints()
+                    .is_start_true(&*self.disk, &name, log)
             });
-        if is_due { self.checkpoint_starts_of(std::slice::from_ref(log)) } else { Ok(()) }
+        if is_due {
+            self.checkpoint_starts_of(std::slice::from_ref(log))
+        } else {
+            Ok(())
+        }
     }
 
     /// Writes down from where on a log is to be recovered, after it was cut: what is appended behind the cut
@@ -80,18 +98,35 @@ impl LogDirs {
     /// Why it could not be written: the directory may have been offline before.
     pub fn checkpoint_cut(&self, log: &Log) -> Result<(), StorageError> {
         let dir = log.dir();
-        let Some(directory) = self.directories.iter().find(|directory| dir.starts_with(directory.path()))
+        let Some(directory) = self
+            .directories
+            .iter()
+            .find(|directory| dir.starts_with(directory.path()))
         else {
             return Ok(());
         };
-        let name = dir.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
+        let name = dir
+            .file_name()
+            .and_then(|name| TopicPartition::parse(name.to_str()?));
         let written = match directory.error() {
             Some(error) => Err(error),
-            None if name.as_ref().is_some_and(|name| directory.checkpoints().hold_for(name, log)) => Ok(()),
-            None => self.on(directory, self.write_checkpoints(directory)).or_else(|error| {
-                let is_withdrawn = |name| directory.checkpoints().withdraw(&*self.disk, &name, log);
-                if error.is_full() && name.is_some_and(is_withdrawn) { Ok(()) } else { Err(error) }
-            }),
+            None if name
+                .as_ref()
+                .is_some_and(|name| directory.checkpoints().hold_for(name, log)) =>
+            {
+                Ok(())
+            }
+            None => self
+                .on(directory, self.write_checkpoints(directory))
+                .or_else(|error| {
+                    let is_withdrawn =
+                        |name| directory.checkpoints().withdraw(&*self.disk, &name, log);
+                    if error.is_full() && name.is_some_and(is_withdrawn) {
+                        Ok(())
+                    } else {
+                        Err(error)
+                    }
+                }),
         };
         written.inspect_err(|error| self.give_up(log, error))
     }
@@ -99,12 +134,23 @@ impl LogDirs {
     /// Sees to it that a start after a crash does not trust what a log that was opened separately gets from
     /// `offset` on: to be called before such a log is cut while the other logs are not loaded, whose
     /// checkpoints stay as they are.
-    pub fn lower_recovery_point(&self, partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
-        let separate =
-            self.contents.read().separate.get(partition).map(|separate| Arc::clone(&separate.directory));
+    pub fn lower_recovery_point(
+        &self,
+        partition: &TopicPartition,
+        offset: i64,
+    ) -> Result<(), StorageError> {
+        let separate = self
+            .contents
+            .read()
+            .separate
+            .get(partition)
+            .map(|separate| Arc::clone(&separate.directory));
         match separate {
             Some(directory) => {
-                let lowered = directory.checkpoints().lower_recovery_point(&*self.disk, partition, offset);
+                let lowered =
+                    directory
+                        .checkpoints()
+                        .lower_recovery_point(&*self.disk, partition, offset);
                 self.on(&directory, lowered)
             }
             None => Ok(()),
@@ -151,14 +197,17 @@ impl LogDirs {
         broker_epoch: i64,
         threads: usize,
     ) -> Result<(), StorageError> {
-        let futures = futures.values().filter(|future| Arc::ptr_eq(&future.directory, directory));
+        let futures = futures
+            .values()
+            .filter(|future| Arc::ptr_eq(&future.directory, directory));
         let mut logs = Vec::new();
         self.visit_logs(directory, |_, log| logs.push(Arc::clone(log)));
         logs.extend(futures.map(|future| Arc::clone(&future.log)));
         let (volume, are_many) = (self.volume(directory), logs.len() >= self.disk.many_logs());
         let journal = volume.journal.get().inspect(|journal| journal.stop());
         let changed = logs.iter().filter(|log| log.is_changed()).count();
-        let together = (are_many || changed >= CHANGED_LOGS_FOR_VOLUME_SYNC) && volume.reports_errors();
+        let together =
+            (are_many || changed >= CHANGED_LOGS_FOR_VOLUME_SYNC) && volume.reports_errors();
         // Closing raises the recovery points before the volume is synced: no checkpoint may record them yet.
         let checkpoints = directory.checkpoints();
         let closed = in_parallel(&logs, threads, |log| log.close(!together).map(drop));
@@ -172,7 +221,11 @@ impl LogDirs {
         // The next start has to look at a log that failed, since what it has on the disk contradicts itself,
         // at one that misses records, and at one that has not been recovered since a crash.
         let has_unrecovered = !directory.was_clean() && !self.failed_in(directory).is_empty();
-        if has_unrecovered || logs.iter().any(|log| log.is_failed() || log.first_missing_offset().is_some()) {
+        if has_unrecovered
+            || logs
+                .iter()
+                .any(|log| log.is_failed() || log.first_missing_offset().is_some())
+        {
             return self.remove_summaries(directory);
         }
         journal.map_or(Ok(()), |journal| journal.remove(&*self.disk))?;
@@ -185,14 +238,19 @@ impl LogDirs {
     }
 
     /// Writes even if nothing changed, so that an idle directory notices a failed disk.
-    pub(super) fn write_checkpoints(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
+    pub(super) fn write_checkpoints(
+        &self,
+        directory: &Arc<LogDirectory>,
+    ) -> Result<(), StorageError> {
         let mut checkpoints = directory.checkpoints();
         let mut recovery_points = OffsetTable::default();
         self.visit_logs(directory, |name, log| {
             recovery_points.insert(&name.topic, name.partition, log.verified_to())
         });
         let log_starts = self.log_starts(directory, &checkpoints);
-        checkpoints.recovery_points.write(&*self.disk, recovery_points)?;
+        checkpoints
+            .recovery_points
+            .write(&*self.disk, recovery_points)?;
         checkpoints.log_starts.write(&*self.disk, log_starts)?;
         checkpoints.forget_deleted(&*self.disk)?;
         drop(checkpoints);
@@ -204,9 +262,16 @@ impl LogDirs {
         let (mut starts, mut leaving) = (OffsetTable::default(), Vec::new());
         self.visit_logs(directory, |name, log| match log.log_start_to_checkpoint() {
             Some(offset) => starts.insert(&name.topic, name.partition, offset),
-            None => leaving.extend(written.has_log_start(name).then(|| (name.clone(), Arc::clone(log)))),
+            None => leaving.extend(
+                written
+                    .has_log_start(name)
+                    .then(|| (name.clone(), Arc::clone(log))),
+            ),
         });
-        for (name, log) in leaving.into_iter().filter(|(_, log)| self.disk.sync_dir(&log.dir()).is_err()) {
+        for (name, log) in leaving
+            .into_iter()
+            .filter(|(_, log)| self.disk.sync_dir(&log.dir()).is_err())
+        {
             starts.insert(&name.topic, name.partition, log.log_start_offset());
         }
         for (name, failed) in self.failed_in(directory) {
@@ -220,8 +285,12 @@ impl LogDirs {
     /// Returns the directory's folders that could not be loaded.
     fn failed_in(&self, directory: &Arc<LogDirectory>) -> Vec<(TopicPartition, FailedReplica)> {
         let contents = self.contents.read();
-        let here = contents.failed.iter().filter(|(_, failed)| Arc::ptr_eq(&failed.directory, directory));
-        here.map(|(name, failed)| (name.clone(), failed.clone())).collect()
+        let here = contents
+            .failed
+            .iter()
+            .filter(|(_, failed)| Arc::ptr_eq(&failed.directory, directory));
+        here.map(|(name, failed)| (name.clone(), failed.clone()))
+            .collect()
     }
 
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
@@ -235,11 +304,16 @@ impl LogDirs {
 
     fn write_compacted_to(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
         let checkpoint = &mut directory.checkpoints().compacted_to;
-        let compacted_to = |log: &Log| Some(log.compacted_to()).filter(|to| *to > log.log_start_offset());
+        let compacted_to =
+            |log: &Log| Some(log.compacted_to()).filter(|to| *to > log.log_start_offset());
         checkpoint.write_if_changed(&*self.disk, self.offsets_in(directory, compacted_to))
     }
 
-    fn offsets_in(&self, directory: &Arc<LogDirectory>, of: impl Fn(&Log) -> Option<i64>) -> OffsetTable {
+    fn offsets_in(
+        &self,
+        directory: &Arc<LogDirectory>,
+        of: impl Fn(&Log) -> Option<i64>,
+    ) -> OffsetTable {
         let mut table = OffsetTable::default();
         self.visit_replicas(directory, |name, replica| {
             if let Some(offset) = of(&replica.log) {
@@ -250,7 +324,11 @@ impl LogDirs {
     }
 
     /// Visits the current logs in a directory, with those that were opened separately.
-    fn visit_logs(&self, directory: &Arc<LogDirectory>, mut visit: impl FnMut(&TopicPartition, &Arc<Log>)) {
+    fn visit_logs(
+        &self,
+        directory: &Arc<LogDirectory>,
+        mut visit: impl FnMut(&TopicPartition, &Arc<Log>),
+    ) {
         self.visit_replicas(directory, |name, replica| visit(name, &replica.log));
         for (name, separate) in &self.contents.read().separate {
             if Arc::ptr_eq(&separate.directory, directory) {

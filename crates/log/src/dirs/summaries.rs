@@ -48,22 +48,41 @@ impl Validity {
 
 impl LogDirs {
     /// Writes the file, after the stop was marked as clean. Leaves the room that a start needs.
-    pub(super) fn write_summaries(&self, directory: &Arc<LogDirectory>, broker_epoch: i64, threads: usize) {
-        let Some(marked_ms) = CleanShutdown::written_ms(&*self.disk, directory.path()) else { return };
+    pub(super) fn write_summaries(
+        &self,
+        directory: &Arc<LogDirectory>,
+        broker_epoch: i64,
+        threads: usize,
+    ) {
+        let Some(marked_ms) = CleanShutdown::written_ms(&*self.disk, directory.path()) else {
+            return;
+        };
         let mut replicas = Vec::new();
-        self.visit_replicas(directory, |name, replica| replicas.push((name.to_string(), replica.clone())));
+        self.visit_replicas(directory, |name, replica| {
+            replicas.push((name.to_string(), replica.clone()))
+        });
         let entries = in_parallel(&replicas, threads, |(name, replica)| entry(name, replica));
         let validity = Validity::Stop(broker_epoch, marked_ms);
-        self.store_summaries(directory, &encode(validity, entries.into_iter().flatten()), true);
+        self.store_summaries(
+            directory,
+            &encode(validity, entries.into_iter().flatten()),
+            true,
+        );
     }
 
     fn store_summaries(&self, directory: &LogDirectory, bytes: &[u8], sync: bool) {
-        let room = self.disk.space(directory.path()).map_or(0, |space| space.usable_bytes);
+        let room = self
+            .disk
+            .space(directory.path())
+            .map_or(0, |space| space.usable_bytes);
         let path = directory.path().join(SUMMARIES_FILE);
         if bytes.len() as u64 <= room.saturating_sub(ROOM_BYTES_MIN).min(SUMMARIES_BYTES_MAX)
             && let Err(error) = disk::replace_file(&*self.disk, &path, bytes, sync)
         {
-            tracing::warn!("cannot write {}: {error}; the next start is slower", path.display());
+            tracing::warn!(
+                "cannot write {}: {error}; the next start is slower",
+                path.display()
+            );
         }
     }
 
@@ -82,11 +101,17 @@ impl LogDirs {
             return Ok(summaries);
         }
         self.remove_summaries(directory)?;
-        let stop = directory.previous_broker_epoch().zip(directory.stopped_ms());
+        let stop = directory
+            .previous_broker_epoch()
+            .zip(directory.stopped_ms());
         let stop = stop.map(|(broker_epoch, marked_ms)| Validity::Stop(broker_epoch, marked_ms));
-        let Some(summaries) = stop.and_then(|stop| decode(&bytes, stop)) else { return Ok(Summaries::new()) };
+        let Some(summaries) = stop.and_then(|stop| decode(&bytes, stop)) else {
+            return Ok(Summaries::new());
+        };
         if let Some(boot) = boot {
-            let settled = summaries.iter().filter(|(_, summary)| is_settled(summary, now_ms));
+            let settled = summaries
+                .iter()
+                .filter(|(_, summary)| is_settled(summary, now_ms));
             let entries = settled.filter_map(|(name, summary)| named(name, summary));
             self.store_summaries(directory, &encode(boot, entries), false);
         }
@@ -111,8 +136,17 @@ impl LogDirs {
     ) -> Option<Replica> {
         let mut r = Reader::new(summary);
         let topic_id = Some(r.uuid().ok()?);
-        let log = Log::from_summary(Arc::clone(&self.disk), Arc::clone(&self.files), opening, &mut r)?;
-        Some(Replica { log: Arc::new(log), directory: Arc::clone(directory), topic_id })
+        let log = Log::from_summary(
+            Arc::clone(&self.disk),
+            Arc::clone(&self.files),
+            opening,
+            &mut r,
+        )?;
+        Some(Replica {
+            log: Arc::new(log),
+            directory: Arc::clone(directory),
+            topic_id,
+        })
     }
 }
 
@@ -159,7 +193,10 @@ fn decode(bytes: &[u8], validity: Validity) -> Option<Summaries> {
     }
     let mut entries = Vec::new();
     while !r.remaining().is_empty() {
-        entries.push((r.string(true).ok()?.into_owned(), r.bytes(true).ok()?.into_owned()));
+        entries.push((
+            r.string(true).ok()?.into_owned(),
+            r.bytes(true).ok()?.into_owned(),
+        ));
     }
     Some(entries.into_iter().collect())
 }
@@ -170,10 +207,19 @@ mod tests {
 
     #[test]
     fn only_the_whole_file_of_the_last_stop_counts() {
-        let bytes = encode(Validity::Stop(3, 99), [b"\x04t-0\x03ab".to_vec()].into_iter());
-        assert_eq!(decode(&bytes, Validity::Stop(3, 99)), Some([("t-0".to_owned(), b"ab".to_vec())].into()));
+        let bytes = encode(
+            Validity::Stop(3, 99),
+            [b"\x04t-0\x03ab".to_vec()].into_iter(),
+        );
         assert_eq!(
-            (decode(&bytes, Validity::Stop(4, 99)), decode(&bytes, Validity::Stop(3, 100))),
+            decode(&bytes, Validity::Stop(3, 99)),
+            Some([("t-0".to_owned(), b"ab".to_vec())].into())
+        );
+        assert_eq!(
+            (
+                decode(&bytes, Validity::Stop(4, 99)),
+                decode(&bytes, Validity::Stop(3, 100))
+            ),
             (None, None)
         );
         assert_eq!(decode(&bytes, Validity::Boot(3 << 64 | 99)), None);
@@ -181,7 +227,10 @@ mod tests {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(
-                (decode(&flipped, Validity::Stop(3, 99)), decode(&bytes[..bit / 8], Validity::Stop(3, 99))),
+                (
+                    decode(&flipped, Validity::Stop(3, 99)),
+                    decode(&bytes[..bit / 8], Validity::Stop(3, 99))
+                ),
                 (None, None)
             );
         }

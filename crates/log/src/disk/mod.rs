@@ -199,7 +199,11 @@ pub fn read_up_to_at(file: &dyn File, buffer: &mut [u8], position: u64) -> io::R
 }
 
 /// Writes all parts at `position`, continuing short writes. On an error the file may hold a part of them.
-pub fn write_all_at(file: &dyn File, mut parts: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
+pub fn write_all_at(
+    file: &dyn File,
+    mut parts: &mut [IoSlice<'_>],
+    mut position: u64,
+) -> io::Result<()> {
     // A call takes no more than this many parts (IOV_MAX on Linux is 1024).
     const PARTS_MAX: usize = 1024;
     IoSlice::advance_slices(&mut parts, 0);

@@ -37,14 +37,24 @@ pub struct RealDisk;
 impl Disk for RealDisk {
     fn open(&self, path: &Path, access: Access) -> io::Result<Box<dyn File>> {
         let mut options = fs::OpenOptions::new();
-        options.read(true).write(access != Access::Read).create(access == Access::Create);
+        options
+            .read(true)
+            .write(access != Access::Read)
+            .create(access == Access::Create);
         Ok(Box::new(RealFile(options.open(path)?)))
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
         let found = fs::metadata(path)?;
-        let modified = found.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
-        Ok(Metadata { is_dir: found.is_dir(), size: found.len(), modified_ms: modified.as_millis() as i64 })
+        let modified = found
+            .modified()?
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        Ok(Metadata {
+            is_dir: found.is_dir(),
+            size: found.len(),
+            modified_ms: modified.as_millis() as i64,
+        })
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
@@ -87,7 +97,11 @@ impl Disk for RealDisk {
     }
 
     fn sync_volume(&self, path: &Path) -> io::Result<()> {
-        let held = LOCKED.lock().values().find(|(folder, _)| folder == path).map(|(_, file)| file.clone());
+        let held = LOCKED
+            .lock()
+            .values()
+            .find(|(folder, _)| folder == path)
+            .map(|(_, file)| file.clone());
         match held {
             Some(folder) => klamm_system::sync_volume(&folder),
             None => klamm_system::sync_volume(&fs::File::open(path)?),
@@ -105,7 +119,12 @@ impl Disk for RealDisk {
         if fs::metadata(path).is_ok_and(|found| locked.contains_key(&(found.dev(), found.ino()))) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let file = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = fs::OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path)?;
         match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}
             Err(rustix::io::Errno::ACCESS) => return Err(io::ErrorKind::WouldBlock.into()),
@@ -115,17 +134,25 @@ impl Disk for RealDisk {
         let folder = path.with_file_name(".");
         let opened = Arc::new(fs::File::open(&folder)?);
         locked.insert((found.dev(), found.ino()), (folder, opened));
-        Ok(Box::new(RealLock { file: Some(file), id: (found.dev(), found.ino()) }))
+        Ok(Box::new(RealLock {
+            file: Some(file),
+            id: (found.dev(), found.ino()),
+        }))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         let volume = rustix::fs::statvfs(path)?;
         let block = volume.f_frsize;
-        Ok(Space { total_bytes: volume.f_blocks * block, usable_bytes: volume.f_bavail * block })
+        Ok(Space {
+            total_bytes: volume.f_blocks * block,
+            usable_bytes: volume.f_bavail * block,
+        })
     }
 
     fn open_files_max(&self) -> u64 {
-        rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
+        rustix::process::getrlimit(rustix::process::Resource::Nofile)
+            .current
+            .unwrap_or(u64::MAX)
     }
 
     fn boot_id(&self) -> Option<u128> {
@@ -160,7 +187,9 @@ impl File for RealFile {
 
     fn sync_data(&self) -> io::Result<()> {
         // Linux keeps the bytes that it has failed to write in its cache. The next recovery would take them for intact.
-        self.0.sync_data().inspect_err(|_| klamm_system::forget_cached(&self.0))
+        self.0
+            .sync_data()
+            .inspect_err(|_| klamm_system::forget_cached(&self.0))
     }
 
     fn is_cached(&self, position: u64, length: usize) -> bool {
@@ -178,7 +207,12 @@ impl File for RealFile {
     }
 
     fn allocate(&self, size: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), 0, size)?)
+        Ok(rustix::fs::fallocate(
+            &self.0,
+            rustix::fs::FallocateFlags::empty(),
+            0,
+            size,
+        )?)
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
@@ -190,7 +224,9 @@ impl File for RealFile {
 fn gather<'b>(parts: &[IoSlice<'_>], buffer: &'b mut [u8; GATHERED_BYTES_MAX]) -> Option<&'b [u8]> {
     let mut filled = 0;
     for part in parts {
-        buffer.get_mut(filled..filled + part.len())?.copy_from_slice(part);
+        buffer
+            .get_mut(filled..filled + part.len())?
+            .copy_from_slice(part);
         filled += part.len();
     }
     Some(&buffer[..filled])
@@ -223,14 +259,23 @@ mod tests {
     fn a_lock_excludes_others_of_this_process_until_it_is_dropped() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(".lock");
-        let is_taken = || RealDisk.lock(&path).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        let is_taken = || {
+            RealDisk
+                .lock(&path)
+                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        };
         let lock = RealDisk.lock(&path).unwrap();
         assert!(is_taken() && is_taken());
         // The system knows of it as well, and did not forget it by the attempts.
         if cfg!(target_os = "linux") {
             let locks = fs::read_to_string("/proc/locks").unwrap();
             let inode = format!(":{} ", fs::metadata(&path).unwrap().ino());
-            assert!(locks.lines().any(|line| line.contains("POSIX") && line.contains(&inode)), "{locks}");
+            assert!(
+                locks
+                    .lines()
+                    .any(|line| line.contains("POSIX") && line.contains(&inode)),
+                "{locks}"
+            );
         }
         drop(lock);
         assert!(!is_taken());
@@ -239,17 +284,28 @@ mod tests {
     #[test]
     fn what_was_just_written_or_read_is_cached() {
         let folder = tempfile::tempdir().unwrap();
-        let file = RealDisk.open(&folder.path().join("file"), Access::Create).unwrap();
+        let file = RealDisk
+            .open(&folder.path().join("file"), Access::Create)
+            .unwrap();
         let bytes = vec![7; 1_000_000];
         crate::disk::write_all_at(&*file, &mut [IoSlice::new(&bytes)], 0).unwrap();
         assert!(file.is_cached(0, bytes.len()));
         assert!(file.is_cached(999_999, 1));
         file.sync_data().unwrap();
         #[cfg(target_os = "linux")]
-        rustix::fs::fadvise(file.descriptor().unwrap(), 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        rustix::fs::fadvise(
+            file.descriptor().unwrap(),
+            0,
+            None,
+            rustix::fs::Advice::DontNeed,
+        )
+        .unwrap();
         file.prefetch(0, bytes.len());
         let mut read = vec![0; bytes.len()];
         crate::disk::read_exact_at(&*file, &mut read, 0).unwrap();
-        assert!(file.is_cached(0, bytes.len()), "whether the kernel forgot it or not, it was read again");
+        assert!(
+            file.is_cached(0, bytes.len()),
+            "whether the kernel forgot it or not, it was read again"
+        );
     }
 }

@@ -117,7 +117,9 @@ impl Home {
             return Ok(());
         }
         let path = self.join(PARTITION_METADATA_FILE);
-        match self.on(SYNC, &path, |disk| disk.open(&path, Access::Write)?.sync_data()) {
+        match self.on(SYNC, &path, |disk| {
+            disk.open(&path, Access::Write)?.sync_data()
+        }) {
             Err(e) if !e.is_not_found() => return Err(e),
             _ => self.topic_id.clear(),
         }
@@ -223,7 +225,12 @@ impl SegmentFile {
         Self::at_stage(home, base_offset, kind, Stage::InUse)
     }
 
-    pub(crate) fn at_stage(home: &Arc<Home>, base_offset: i64, kind: FileKind, stage: Stage) -> Arc<Self> {
+    pub(crate) fn at_stage(
+        home: &Arc<Home>,
+        base_offset: i64,
+        kind: FileKind,
+        stage: Stage,
+    ) -> Arc<Self> {
         Arc::new(Self {
             home: Arc::clone(home),
             base_offset,
@@ -240,7 +247,8 @@ impl SegmentFile {
     }
 
     pub(crate) fn path(&self) -> PathBuf {
-        self.home.join(&(file_name(self.base_offset, self.kind) + self.stage().suffix()))
+        self.home
+            .join(&(file_name(self.base_offset, self.kind) + self.stage().suffix()))
     }
 
     fn stage(&self) -> Stage {
@@ -269,9 +277,15 @@ impl SegmentFile {
             self.home.name_changed();
         }
         let has_tail = self.kind == FileKind::Log;
-        let opened = Arc::new(if has_tail { self.home.files.tails().attach(opened) } else { opened });
+        let opened = Arc::new(if has_tail {
+            self.home.files.tails().attach(opened)
+        } else {
+            opened
+        });
         // Threads that open the file at the same time share the first handle, since a tail must see every write.
-        let earlier = self.open.compare_and_swap(&None::<Arc<_>>, Some(Arc::clone(&opened)));
+        let earlier = self
+            .open
+            .compare_and_swap(&None::<Arc<_>>, Some(Arc::clone(&opened)));
         if let Some(first) = &*earlier {
             return Ok(FileHandle(Arc::clone(first)));
         }
@@ -313,7 +327,10 @@ impl SegmentFile {
     }
 
     pub(crate) fn set_size(self: &Arc<Self>, size: u64) -> Result<(), StorageError> {
-        let result = self.handle()?.set_size(size).map_err(|e| self.error("truncate", e));
+        let result = self
+            .handle()?
+            .set_size(size)
+            .map_err(|e| self.error("truncate", e));
         self.note_change();
         result
     }
@@ -331,7 +348,9 @@ impl SegmentFile {
     /// Makes the content durable, if the file exists and was changed.
     pub(crate) fn sync(self: &Arc<Self>) -> Result<(), StorageError> {
         self.is_flushed_often.store(true, Ordering::Relaxed);
-        self.home.volume.cover(self.home.disk(), &self.closed_unsynced)?;
+        self.home
+            .volume
+            .cover(self.home.disk(), &self.closed_unsynced)?;
         self.sync_alone()
     }
 
@@ -366,7 +385,8 @@ impl SegmentFile {
             tracing::error!(%error, "cannot sync a log file before closing it; its last records may be lost");
             self.home.files.note_failed_sync(error);
         }
-        self.is_flushed_often.fetch_and(!is_written, Ordering::Relaxed);
+        self.is_flushed_often
+            .fetch_and(!is_written, Ordering::Relaxed);
         self.close();
         is_written
     }
@@ -389,7 +409,10 @@ impl SegmentFile {
             self.home.volume.note_deleted_files();
         }
         self.home.name_changed();
-        match self.home.on("rename", &from, |disk| disk.rename(&from, &to)) {
+        match self
+            .home
+            .on("rename", &from, |disk| disk.rename(&from, &to))
+        {
             Err(e) if e.is_not_found() => Ok(()),
             other => other,
         }

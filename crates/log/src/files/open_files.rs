@@ -63,7 +63,12 @@ impl OpenFiles {
 
     /// How many files are open, without those that only a reader still holds.
     pub fn count(&self) -> usize {
-        self.queue.lock().iter().filter_map(Weak::upgrade).filter(|file| file.is_open()).count()
+        self.queue
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|file| file.is_open())
+            .count()
     }
 
     /// Closes the files that were not used since the last call. A file with unsynced writes stays open, because
@@ -72,8 +77,12 @@ impl OpenFiles {
         let count = self.queue.lock().len();
         // The lock is taken for one file at a time, so that an append that opens a file does not wait.
         for _ in 0..count {
-            let Some(oldest) = self.queue.lock().pop_front() else { return };
-            let Some(file) = oldest.upgrade().filter(|file| file.is_open()) else { continue };
+            let Some(oldest) = self.queue.lock().pop_front() else {
+                return;
+            };
+            let Some(file) = oldest.upgrade().filter(|file| file.is_open()) else {
+                continue;
+            };
             if file.take_used() || file.is_written() {
                 self.queue.lock().push_back(oldest);
             } else {
@@ -145,8 +154,12 @@ fn enqueue(queue: &mut VecDeque<Weak<SegmentFile>>, file: Weak<SegmentFile>) {
 fn take_surplus(queue: &mut VecDeque<Weak<SegmentFile>>, limit: usize) -> Vec<Arc<SegmentFile>> {
     let mut surplus = Vec::new();
     while queue.len() > limit {
-        let Some(oldest) = queue.pop_front() else { break };
-        let Some(oldest) = oldest.upgrade().filter(|file| file.is_open()) else { continue };
+        let Some(oldest) = queue.pop_front() else {
+            break;
+        };
+        let Some(oldest) = oldest.upgrade().filter(|file| file.is_open()) else {
+            continue;
+        };
         if oldest.take_used() {
             queue.push_back(Arc::downgrade(&oldest));
         } else {
@@ -259,7 +272,9 @@ mod tests {
         let kept = SegmentFile::new(&home, 0, FileKind::Log);
         kept.handle_or_create().unwrap();
         for _ in 0..1000 {
-            SegmentFile::new(&home, 1, FileKind::Log).handle_or_create().unwrap();
+            SegmentFile::new(&home, 1, FileKind::Log)
+                .handle_or_create()
+                .unwrap();
         }
         assert_eq!(files.count(), 1);
         assert!(files.queue.lock().len() < 20);

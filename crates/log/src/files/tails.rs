@@ -56,16 +56,24 @@ struct TailedFile {
 impl Tails {
     /// Gives a file that was just opened a tail.
     pub(crate) fn attach(self: &Arc<Self>, file: Box<dyn File>) -> Box<dyn File> {
-        let tail =
-            Tail { all: Arc::clone(self), has_readers: AtomicBool::new(false), window: Mutex::default() };
-        Box::new(TailedFile { file, tail: Arc::new(tail) })
+        let tail = Tail {
+            all: Arc::clone(self),
+            has_readers: AtomicBool::new(false),
+            window: Mutex::default(),
+        };
+        Box::new(TailedFile {
+            file,
+            tail: Arc::new(tail),
+        })
     }
 
     /// Frees the tails that were not written since the last call, and shrinks those that got little.
     pub(crate) fn release_idle(&self) {
         let mut listed = std::mem::take(&mut *self.listed.lock());
         listed.retain(|tail| {
-            let Some(tail) = tail.upgrade() else { return false };
+            let Some(tail) = tail.upgrade() else {
+                return false;
+            };
             let mut window = tail.window.lock();
             let recent_bytes = std::mem::take(&mut window.recent_bytes);
             window.is_listed = recent_bytes > 0;
@@ -80,7 +88,9 @@ impl Tails {
 
 impl Tail {
     fn release(&self, window: &mut Window) {
-        self.all.bytes.fetch_sub(std::mem::take(&mut window.bytes).capacity(), Relaxed);
+        self.all
+            .bytes
+            .fetch_sub(std::mem::take(&mut window.bytes).capacity(), Relaxed);
     }
 
     /// Keeps only the last `count` bytes.
@@ -88,7 +98,9 @@ impl Tail {
         let capacity = window.bytes.capacity();
         window.keep_last(count);
         window.bytes.shrink_to_fit();
-        self.all.bytes.fetch_sub(capacity - window.bytes.capacity(), Relaxed);
+        self.all
+            .bytes
+            .fetch_sub(capacity - window.bytes.capacity(), Relaxed);
     }
 
     /// Takes the first `count` bytes of `parts`, which were written at `position`.
@@ -127,7 +139,9 @@ impl Tail {
         let has_room = self.all.bytes.load(Relaxed) + wanted - capacity <= TAILS_BYTES_MAX;
         if has_room {
             window.bytes.reserve_exact(wanted - window.bytes.len());
-            self.all.bytes.fetch_add(window.bytes.capacity() - capacity, Relaxed);
+            self.all
+                .bytes
+                .fetch_add(window.bytes.capacity() - capacity, Relaxed);
         }
         has_room
     }
@@ -135,7 +149,9 @@ impl Tail {
 
 impl Drop for Tail {
     fn drop(&mut self) {
-        self.all.bytes.fetch_sub(self.window.get_mut().bytes.capacity(), Relaxed);
+        self.all
+            .bytes
+            .fetch_sub(self.window.get_mut().bytes.capacity(), Relaxed);
     }
 }
 
@@ -183,7 +199,9 @@ impl File for TailedFile {
 
     fn sync_data(&self) -> io::Result<()> {
         // After a failed sync the file may lack what was written.
-        self.file.sync_data().inspect_err(|_| self.tail.release(&mut self.tail.window.lock()))
+        self.file
+            .sync_data()
+            .inspect_err(|_| self.tail.release(&mut self.tail.window.lock()))
     }
 
     fn expect_reads(&self) {
@@ -221,12 +239,18 @@ mod tests {
     use crate::disk::{Access, Disk, read_up_to_at, write_all_at};
 
     fn open(disk: &SimulatedDisk, name: &str) -> Box<dyn File> {
-        disk.open(&Path::new("/").join(name), Access::Create).unwrap()
+        disk.open(&Path::new("/").join(name), Access::Create)
+            .unwrap()
     }
 
     fn append(file: &dyn File, bytes: &[u8]) {
         let (front, back) = bytes.split_at(bytes.len() / 3);
-        write_all_at(file, &mut [IoSlice::new(front), IoSlice::new(back)], file.size().unwrap()).unwrap();
+        write_all_at(
+            file,
+            &mut [IoSlice::new(front), IoSlice::new(back)],
+            file.size().unwrap(),
+        )
+        .unwrap();
     }
 
     fn read(file: &dyn File, position: u64, length: usize) -> io::Result<Vec<u8>> {
@@ -239,24 +263,37 @@ mod tests {
     #[test]
     fn a_reader_gets_the_bytes_of_the_file_whatever_happens_to_it() {
         for seed in 0..20 {
-            let (disk, tails, mut random) =
-                (SimulatedDisk::seeded(seed), Arc::<Tails>::default(), Random::of_part(seed, "tail"));
+            let (disk, tails, mut random) = (
+                SimulatedDisk::seeded(seed),
+                Arc::<Tails>::default(),
+                Random::of_part(seed, "tail"),
+            );
             let (file, plain) = (tails.attach(open(&disk, "log")), open(&disk, "log"));
             file.expect_reads();
             for step in 0..300_u64 {
                 let size = file.size().unwrap();
                 match random.below(30) {
-                    0 => file.set_size(size.saturating_sub(random.below(9000))).unwrap(),
+                    0 => file
+                        .set_size(size.saturating_sub(random.below(9000)))
+                        .unwrap(),
                     1 => tails.release_idle(),
                     2 => append(&*file, &vec![step as u8; TAIL_WRITE_BYTES_MAX + 1]),
-                    3 => write_all_at(&*file, &mut [IoSlice::new(b"over")], size.saturating_sub(50)).unwrap(),
-                    _ => {
-                        append(&*file, &Vec::from_iter((step..step + random.below(9000)).map(|it| it as u8)))
-                    }
+                    3 => write_all_at(
+                        &*file,
+                        &mut [IoSlice::new(b"over")],
+                        size.saturating_sub(50),
+                    )
+                    .unwrap(),
+                    _ => append(
+                        &*file,
+                        &Vec::from_iter((step..step + random.below(9000)).map(|it| it as u8)),
+                    ),
                 }
                 let back = *random.pick(&[100, 5000, 2 * TAIL_BYTES_MAX as u64]);
-                let (position, length) =
-                    (size.saturating_sub(random.below(back)), random.below(back) as usize);
+                let (position, length) = (
+                    size.saturating_sub(random.below(back)),
+                    random.below(back) as usize,
+                );
                 assert_eq!(
                     read(&*file, position, length).unwrap(),
                     read(&*plain, position, length).unwrap(),
@@ -296,7 +333,10 @@ mod tests {
         assert_eq!(tails.bytes.load(Relaxed), 8192);
         append(&*file, b"trickle");
         tails.release_idle();
-        assert_eq!((tails.bytes.load(Relaxed), read(&*file, 8192, 7).unwrap()), (7, b"trickle".to_vec()));
+        assert_eq!(
+            (tails.bytes.load(Relaxed), read(&*file, 8192, 7).unwrap()),
+            (7, b"trickle".to_vec())
+        );
     }
 
     #[test]

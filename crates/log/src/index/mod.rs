@@ -34,7 +34,8 @@ fn count_entries<const SIZE: usize>(file: &dyn File) -> io::Result<u32> {
             low = middle + 1;
         }
     }
-    u32::try_from(low).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the index is too large"))
+    u32::try_from(low)
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the index is too large"))
 }
 
 fn read_entry<const SIZE: usize>(file: &dyn File, number: u64) -> io::Result<[u8; SIZE]> {
@@ -50,7 +51,10 @@ fn read_all_entries<const SIZE: usize>(file: &dyn File) -> io::Result<Vec<[u8; S
 }
 
 /// How many of the first `count` entries fulfil `is_low`, where those that do come first.
-fn partition_point<E>(count: u32, mut is_low: impl FnMut(u32) -> Result<bool, E>) -> Result<u32, E> {
+fn partition_point<E>(
+    count: u32,
+    mut is_low: impl FnMut(u32) -> Result<bool, E>,
+) -> Result<u32, E> {
     let (mut low, mut high) = (0, count);
     while low < high {
         let middle = low + (high - low) / 2;

@@ -52,7 +52,13 @@ impl OffsetIndex {
 
     fn with_count(file: Arc<SegmentFile>, base_offset: i64, count: u32) -> Self {
         let (written, entries) = (AtomicU32::new(count), AtomicU32::new(count));
-        Self { file, base_offset, written, entries, ring: OnceLock::new() }
+        Self {
+            file,
+            base_offset,
+            written,
+            entries,
+            ring: OnceLock::new(),
+        }
     }
 
     /// How many entries there are.
@@ -71,12 +77,19 @@ impl OffsetIndex {
 
     /// The last entry; the segment's beginning when there is none.
     pub(crate) fn last(&self) -> Result<OffsetPosition, StorageError> {
-        let last = self.len()?.checked_sub(1).map(|number| self.entry(number)).transpose()?;
+        let last = self
+            .len()?
+            .checked_sub(1)
+            .map(|number| self.entry(number))
+            .transpose()?;
         Ok(last.unwrap_or(self.beginning()))
     }
 
     /// The last entry whose batch begins at `position` or before it.
-    pub(crate) fn last_at_or_before(&self, position: u64) -> Result<Option<OffsetPosition>, StorageError> {
+    pub(crate) fn last_at_or_before(
+        &self,
+        position: u64,
+    ) -> Result<Option<OffsetPosition>, StorageError> {
         Ok(self.search(position as i64, by_position)?.1)
     }
 
@@ -86,8 +99,9 @@ impl OffsetIndex {
         if (count - self.written.load(Ordering::Acquire)) as usize == INDEX_ENTRIES_PENDING_MAX {
             self.write()?;
         }
-        let ring =
-            self.ring.get_or_init(|| Box::new([const { AtomicU64::new(0) }; INDEX_ENTRIES_PENDING_MAX]));
+        let ring = self
+            .ring
+            .get_or_init(|| Box::new([const { AtomicU64::new(0) }; INDEX_ENTRIES_PENDING_MAX]));
         let packed = ((offset - self.base_offset) as u64) << 32 | position;
         // Whoever sees this value also sees that the one before is in the file.
         ring[count as usize % INDEX_ENTRIES_PENDING_MAX].store(packed, Ordering::Release);
@@ -112,12 +126,21 @@ impl OffsetIndex {
 
     /// Writes the entries that wait in memory.
     pub(crate) fn write(&self) -> Result<(), StorageError> {
-        let (written, count) = (self.written.load(Ordering::Acquire), self.entries.load(Ordering::Acquire));
-        let Some(ring) = self.ring.get().filter(|_| count != UNKNOWN && written < count) else {
+        let (written, count) = (
+            self.written.load(Ordering::Acquire),
+            self.entries.load(Ordering::Acquire),
+        );
+        let Some(ring) = self
+            .ring
+            .get()
+            .filter(|_| count != UNKNOWN && written < count)
+        else {
             return Ok(());
         };
         let slot = |n: u32| ring[n as usize % INDEX_ENTRIES_PENDING_MAX].load(Ordering::Acquire);
-        let bytes: Vec<u8> = (written..count).flat_map(|n| slot(n).to_be_bytes()).collect();
+        let bytes: Vec<u8> = (written..count)
+            .flat_map(|n| slot(n).to_be_bytes())
+            .collect();
         let position = u64::from(written) * ENTRY_BYTES as u64;
         let file = self.file.handle_or_create()?;
         disk::write_all_at(&*file, &mut [io_slice(&bytes)], position)
@@ -132,9 +155,9 @@ impl OffsetIndex {
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), StorageError> {
         match self.write() {
             // A truncation must work on a full disk, and a missing entry only makes a look-up slower.
-            Err(error) if error.is_full() => {
-                self.entries.store(self.written.load(Ordering::Acquire), Ordering::Release)
-            }
+            Err(error) if error.is_full() => self
+                .entries
+                .store(self.written.load(Ordering::Acquire), Ordering::Release),
             written => written?,
         }
         let (keep, _) = self.search(offset - 1, by_offset)?;
@@ -173,20 +196,30 @@ impl OffsetIndex {
 
     fn count(&self) -> Result<u32, StorageError> {
         let count = match self.file.handle() {
-            Ok(file) => count_entries::<ENTRY_BYTES>(&*file).map_err(|e| self.file.error("read", e))?,
+            Ok(file) => {
+                count_entries::<ENTRY_BYTES>(&*file).map_err(|e| self.file.error("read", e))?
+            }
             Err(e) if e.is_not_found() => 0,
             Err(e) => return Err(e),
         };
         // Another thread may have counted and the writer appended meanwhile: its numbers stand.
-        let _ = self.written.compare_exchange(UNKNOWN, count, Ordering::AcqRel, Ordering::Acquire);
-        match self.entries.compare_exchange(UNKNOWN, count, Ordering::AcqRel, Ordering::Acquire) {
+        let _ = self
+            .written
+            .compare_exchange(UNKNOWN, count, Ordering::AcqRel, Ordering::Acquire);
+        match self
+            .entries
+            .compare_exchange(UNKNOWN, count, Ordering::AcqRel, Ordering::Acquire)
+        {
             Ok(_) => Ok(count),
             Err(newer) => Ok(newer),
         }
     }
 
     fn beginning(&self) -> OffsetPosition {
-        OffsetPosition { offset: self.base_offset, position: 0 }
+        OffsetPosition {
+            offset: self.base_offset,
+            position: 0,
+        }
     }
 
     /// How many entries have a key of at most `bound`, and the last of them. Searches near the end need no
@@ -200,7 +233,10 @@ impl OffsetIndex {
             if first_waiting <= bound || written == 0 {
                 let is_low = |n| Ok::<_, StorageError>(key(&self.entry(written + n)?) <= bound);
                 let count = written + partition_point(len - written, is_low)?;
-                return Ok((count, count.checked_sub(1).map(|n| self.entry(n)).transpose()?));
+                return Ok((
+                    count,
+                    count.checked_sub(1).map(|n| self.entry(n)).transpose()?,
+                ));
             }
             above = Some(first_waiting);
         }
@@ -226,11 +262,16 @@ impl OffsetIndex {
         };
         let mut halves = false;
         while low < high {
-            let part =
-                if halves { (1, 2) } else { (bound.saturating_sub(below), above.saturating_sub(below)) };
+            let part = if halves {
+                (1, 2)
+            } else {
+                (bound.saturating_sub(below), above.saturating_sub(below))
+            };
             let guess = low + share_of(high - low, part);
             let last_from = high.saturating_sub(ENTRIES_READ_AT_ONCE).max(low);
-            let from = guess.saturating_sub(ENTRIES_READ_AT_ONCE / 2).clamp(low, last_from);
+            let from = guess
+                .saturating_sub(ENTRIES_READ_AT_ONCE / 2)
+                .clamp(low, last_from);
             let to = (from + ENTRIES_READ_AT_ONCE).min(high);
             let entries = self.read_entries(from, to)?;
             let lows = entries.count_up_to(bound, key);
@@ -271,8 +312,8 @@ impl OffsetIndex {
             }
         }
         let file = self.file.handle()?;
-        let bytes =
-            read_entry::<ENTRY_BYTES>(&*file, u64::from(number)).map_err(|e| self.file.error("read", e))?;
+        let bytes = read_entry::<ENTRY_BYTES>(&*file, u64::from(number))
+            .map_err(|e| self.file.error("read", e))?;
         Ok(unpack(self.base_offset, u64::from_be_bytes(bytes)))
     }
 }
@@ -303,19 +344,26 @@ struct Entries {
 
 impl Entries {
     fn get(&self, at: u32) -> OffsetPosition {
-        unpack(self.base_offset, u64::from_be_bytes(self.packed[at as usize]))
+        unpack(
+            self.base_offset,
+            u64::from_be_bytes(self.packed[at as usize]),
+        )
     }
 
     fn count_up_to(&self, bound: i64, key: Key) -> u32 {
         let entries = &self.packed[..self.count as usize];
-        let is_low =
-            |packed: &[u8; ENTRY_BYTES]| key(&unpack(self.base_offset, u64::from_be_bytes(*packed))) <= bound;
+        let is_low = |packed: &[u8; ENTRY_BYTES]| {
+            key(&unpack(self.base_offset, u64::from_be_bytes(*packed))) <= bound
+        };
         entries.partition_point(is_low) as u32
     }
 }
 
 fn unpack(base_offset: i64, packed: u64) -> OffsetPosition {
-    OffsetPosition { offset: base_offset + (packed >> 32) as i64, position: packed & 0xffff_ffff }
+    OffsetPosition {
+        offset: base_offset + (packed >> 32) as i64,
+        position: packed & 0xffff_ffff,
+    }
 }
 
 fn io_slice(bytes: &[u8]) -> std::io::IoSlice<'_> {
@@ -323,9 +371,15 @@ fn io_slice(bytes: &[u8]) -> std::io::IoSlice<'_> {
 }
 
 /// All entries of an offset index file of the segment at `base_offset`, without zeros behind the last.
-pub fn read_offset_index(file: &dyn File, base_offset: i64) -> std::io::Result<Vec<OffsetPosition>> {
+pub fn read_offset_index(
+    file: &dyn File,
+    base_offset: i64,
+) -> std::io::Result<Vec<OffsetPosition>> {
     let entries = read_all_entries::<ENTRY_BYTES>(file)?;
-    Ok(entries.into_iter().map(|entry| unpack(base_offset, u64::from_be_bytes(entry))).collect())
+    Ok(entries
+        .into_iter()
+        .map(|entry| unpack(base_offset, u64::from_be_bytes(entry)))
+        .collect())
 }
 
 #[cfg(test)]
@@ -340,7 +394,11 @@ mod tests {
     /// folder it is in.
     fn index(offsets: &[i64]) -> (OffsetIndex, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();
-        let home = Home::new(Arc::new(RealDisk), OpenFiles::new(10), folder.path().to_owned());
+        let home = Home::new(
+            Arc::new(RealDisk),
+            OpenFiles::new(10),
+            folder.path().to_owned(),
+        );
         let index = OffsetIndex::empty(SegmentFile::new(&home, 100, FileKind::OffsetIndex), 100);
         for (number, offset) in offsets.iter().enumerate() {
             index.append(100 + offset, number as u64 * 1000).unwrap();
@@ -360,11 +418,21 @@ mod tests {
                 if written {
                     index.write().unwrap();
                 }
-                for probe in offsets.iter().step_by(97).flat_map(|offset| offset - 1..=offset + 1) {
-                    let count = offsets.iter().take_while(|offset| **offset <= probe).count();
+                for probe in offsets
+                    .iter()
+                    .step_by(97)
+                    .flat_map(|offset| offset - 1..=offset + 1)
+                {
+                    let count = offsets
+                        .iter()
+                        .take_while(|offset| **offset <= probe)
+                        .count();
                     let found = index.lookup(100 + probe).unwrap();
                     let expected = match count {
-                        0 => OffsetPosition { offset: 100, position: 0 },
+                        0 => OffsetPosition {
+                            offset: 100,
+                            position: 0,
+                        },
                         _ => OffsetPosition {
                             offset: 100 + offsets[count - 1],
                             position: (count as u64 - 1) * 1000,

@@ -45,12 +45,20 @@ struct Loaded {
 impl TimeIndex {
     /// An index without entries and file.
     pub(crate) fn empty(file: Arc<SegmentFile>, base_offset: i64) -> Self {
-        Self { file, base_offset, state: Mutex::new(Some(Loaded::default())) }
+        Self {
+            file,
+            base_offset,
+            state: Mutex::new(Some(Loaded::default())),
+        }
     }
 
     /// The index in an existing file, which is looked at when needed.
     pub(crate) fn existing(file: Arc<SegmentFile>, base_offset: i64) -> Self {
-        Self { file, base_offset, state: Mutex::new(None) }
+        Self {
+            file,
+            base_offset,
+            state: Mutex::new(None),
+        }
     }
 
     /// How many entries there are.
@@ -60,15 +68,22 @@ impl TimeIndex {
 
     /// The last entry; timestamp −1 at the segment's beginning when there is none.
     pub(crate) fn last(&self) -> Result<TimestampOffset, StorageError> {
-        let none = TimestampOffset { timestamp: -1, offset: self.base_offset };
+        let none = TimestampOffset {
+            timestamp: -1,
+            offset: self.base_offset,
+        };
         self.with(|loaded| Ok(loaded.last.unwrap_or(none)))
     }
 
     /// The last entry whose timestamp is at most `timestamp`.
     pub(crate) fn lookup(&self, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
         self.with(|loaded| {
-            let low = partition_point(loaded.len(), |n| Ok(self.entry(loaded, n)?.timestamp <= timestamp))?;
-            low.checked_sub(1).map(|n| self.entry(loaded, n)).transpose()
+            let low = partition_point(loaded.len(), |n| {
+                Ok(self.entry(loaded, n)?.timestamp <= timestamp)
+            })?;
+            low.checked_sub(1)
+                .map(|n| self.entry(loaded, n))
+                .transpose()
         })
     }
 
@@ -79,7 +94,8 @@ impl TimeIndex {
             return Ok(true);
         }
         let file = self.file.handle()?;
-        let entries = read_time_index(&*file, self.base_offset).map_err(|e| self.file.error("read", e))?;
+        let entries =
+            read_time_index(&*file, self.base_offset).map_err(|e| self.file.error("read", e))?;
         Ok(entries
             .windows(2)
             .all(|pair| pair[0].timestamp < pair[1].timestamp && pair[0].offset <= pair[1].offset))
@@ -88,7 +104,10 @@ impl TimeIndex {
     /// Adds an entry if its timestamp is larger than the last one's.
     pub(crate) fn append(&self, entry: TimestampOffset) -> Result<(), StorageError> {
         self.with(|loaded| {
-            let last = loaded.last.unwrap_or(TimestampOffset { timestamp: -1, offset: self.base_offset });
+            let last = loaded.last.unwrap_or(TimestampOffset {
+                timestamp: -1,
+                offset: self.base_offset,
+            });
             if entry.timestamp <= last.timestamp || entry.offset < last.offset {
                 return Ok(());
             }
@@ -110,8 +129,12 @@ impl TimeIndex {
                 Err(error) if error.is_full() => loaded.pending.clear(),
                 written => written?,
             }
-            let keep = partition_point(loaded.len(), |n| Ok(self.entry(loaded, n)?.offset < offset))?;
-            loaded.last = keep.checked_sub(1).map(|n| self.entry(loaded, n)).transpose()?;
+            let keep =
+                partition_point(loaded.len(), |n| Ok(self.entry(loaded, n)?.offset < offset))?;
+            loaded.last = keep
+                .checked_sub(1)
+                .map(|n| self.entry(loaded, n))
+                .transpose()?;
             loaded.written = keep;
             if self.file.size()? > u64::from(keep) * ENTRY_BYTES as u64 {
                 self.file.set_size(u64::from(keep) * ENTRY_BYTES as u64)?;
@@ -148,7 +171,10 @@ impl TimeIndex {
         &self.file
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut Loaded) -> Result<T, StorageError>) -> Result<T, StorageError> {
+    fn with<T>(
+        &self,
+        act: impl FnOnce(&mut Loaded) -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
         let mut state = self.state.lock();
         if let Some(loaded) = &mut *state {
             return act(loaded);
@@ -158,12 +184,20 @@ impl TimeIndex {
 
     fn load(&self) -> Result<Loaded, StorageError> {
         let written = match self.file.handle() {
-            Ok(file) => count_entries::<ENTRY_BYTES>(&*file).map_err(|e| self.file.error("read", e))?,
+            Ok(file) => {
+                count_entries::<ENTRY_BYTES>(&*file).map_err(|e| self.file.error("read", e))?
+            }
             Err(e) if e.is_not_found() => 0,
             Err(e) => return Err(e),
         };
-        let mut loaded = Loaded { written, ..Loaded::default() };
-        loaded.last = written.checked_sub(1).map(|n| self.entry(&loaded, n)).transpose()?;
+        let mut loaded = Loaded {
+            written,
+            ..Loaded::default()
+        };
+        loaded.last = written
+            .checked_sub(1)
+            .map(|n| self.entry(&loaded, n))
+            .transpose()?;
         Ok(loaded)
     }
 
@@ -172,7 +206,8 @@ impl TimeIndex {
             return Ok(loaded.pending[pending as usize]);
         }
         let file = self.file.handle()?;
-        let bytes = read_entry(&*file, u64::from(number)).map_err(|e| self.file.error("read", e))?;
+        let bytes =
+            read_entry(&*file, u64::from(number)).map_err(|e| self.file.error("read", e))?;
         Ok(unpack(self.base_offset, bytes))
     }
 
@@ -180,7 +215,11 @@ impl TimeIndex {
         if loaded.pending.is_empty() {
             return Ok(());
         }
-        let bytes: Vec<u8> = loaded.pending.iter().flat_map(|entry| pack(self.base_offset, *entry)).collect();
+        let bytes: Vec<u8> = loaded
+            .pending
+            .iter()
+            .flat_map(|entry| pack(self.base_offset, *entry))
+            .collect();
         let position = u64::from(loaded.written) * ENTRY_BYTES as u64;
         let file = self.file.handle_or_create()?;
         disk::write_all_at(&*file, &mut [IoSlice::new(&bytes)], position)
@@ -216,5 +255,8 @@ fn unpack(base_offset: i64, bytes: [u8; ENTRY_BYTES]) -> TimestampOffset {
 /// All entries of a time index file of the segment at `base_offset`, without zeros behind the last.
 pub fn read_time_index(file: &dyn File, base_offset: i64) -> io::Result<Vec<TimestampOffset>> {
     let entries = read_all_entries::<ENTRY_BYTES>(file)?;
-    Ok(entries.into_iter().map(|entry| unpack(base_offset, entry)).collect())
+    Ok(entries
+        .into_iter()
+        .map(|entry| unpack(base_offset, entry))
+        .collect())
 }

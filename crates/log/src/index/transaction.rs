@@ -31,7 +31,12 @@ impl AbortedTransaction {
     fn to_bytes(self) -> [u8; ENTRY_BYTES] {
         let mut bytes = [0; ENTRY_BYTES];
         bytes[..2].copy_from_slice(&VERSION.to_be_bytes());
-        let numbers = [self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset];
+        let numbers = [
+            self.producer_id,
+            self.first_offset,
+            self.last_offset,
+            self.last_stable_offset,
+        ];
         for (place, number) in bytes[2..].chunks_exact_mut(8).zip(numbers) {
             place.copy_from_slice(&number.to_be_bytes());
         }
@@ -40,14 +45,20 @@ impl AbortedTransaction {
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (version, rest) = bytes.split_first_chunk::<2>()?;
-        let number = |n: usize| rest.get(n * 8..n * 8 + 8)?.try_into().ok().map(i64::from_be_bytes);
+        let number = |n: usize| {
+            rest.get(n * 8..n * 8 + 8)?
+                .try_into()
+                .ok()
+                .map(i64::from_be_bytes)
+        };
         let entry = Self {
             producer_id: number(0)?,
             first_offset: number(1)?,
             last_offset: number(2)?,
             last_stable_offset: number(3)?,
         };
-        (i16::from_be_bytes(*version) == VERSION && entry.first_offset <= entry.last_offset).then_some(entry)
+        (i16::from_be_bytes(*version) == VERSION && entry.first_offset <= entry.last_offset)
+            .then_some(entry)
     }
 }
 
@@ -61,12 +72,18 @@ pub(crate) struct TransactionIndex {
 impl TransactionIndex {
     /// An index without entries and file.
     pub(crate) fn empty(file: Arc<SegmentFile>) -> Self {
-        Self { file, length: Mutex::new(Some(0)) }
+        Self {
+            file,
+            length: Mutex::new(Some(0)),
+        }
     }
 
     /// The index in a file that may exist.
     pub(crate) fn existing(file: Arc<SegmentFile>) -> Self {
-        Self { file, length: Mutex::new(None) }
+        Self {
+            file,
+            length: Mutex::new(None),
+        }
     }
 
     pub(crate) fn append(&self, entry: AbortedTransaction) -> Result<(), StorageError> {
@@ -78,8 +95,11 @@ impl TransactionIndex {
     pub(crate) fn make_room(&self, entries: usize) -> Result<FileHandle, StorageError> {
         let position = self.known(&mut self.length.lock())?;
         let file = self.file.handle_or_create()?;
-        let written =
-            disk::write_all_at(&*file, &mut [IoSlice::new(&vec![0; entries * ENTRY_BYTES])], position);
+        let written = disk::write_all_at(
+            &*file,
+            &mut [IoSlice::new(&vec![0; entries * ENTRY_BYTES])],
+            position,
+        );
         if let Err(e) = written {
             self.give_room_back(&file)?;
             return Err(self.file.error("write", e));
@@ -89,12 +109,17 @@ impl TransactionIndex {
 
     pub(crate) fn give_room_back(&self, file: &FileHandle) -> Result<(), StorageError> {
         let length = self.known(&mut self.length.lock())?;
-        file.set_size(length).map_err(|e| self.file.error("truncate", e))?;
+        file.set_size(length)
+            .map_err(|e| self.file.error("truncate", e))?;
         self.file.note_change();
         Ok(())
     }
 
-    pub(crate) fn append_to(&self, file: &FileHandle, entry: AbortedTransaction) -> Result<(), StorageError> {
+    pub(crate) fn append_to(
+        &self,
+        file: &FileHandle,
+        entry: AbortedTransaction,
+    ) -> Result<(), StorageError> {
         let mut length = self.length.lock();
         let position = self.known(&mut length)?;
         disk::write_all_at(&**file, &mut [IoSlice::new(&entry.to_bytes())], position)
@@ -138,7 +163,11 @@ impl TransactionIndex {
         let (mut low, mut high) = (0, count);
         while high - low > TRANSACTIONS_READ_MAX {
             let middle = low.midpoint(high);
-            match self.read(middle, 1)?.first().is_some_and(|entry| entry.last_offset < offset) {
+            match self
+                .read(middle, 1)?
+                .first()
+                .is_some_and(|entry| entry.last_offset < offset)
+            {
                 true => low = middle + 1,
                 false => high = middle,
             }
@@ -164,7 +193,11 @@ impl TransactionIndex {
 
     /// Forgets transactions whose markers are at `offset` or later.
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), StorageError> {
-        let kept = self.entries()?.iter().take_while(|entry| entry.last_offset < offset).count();
+        let kept = self
+            .entries()?
+            .iter()
+            .take_while(|entry| entry.last_offset < offset)
+            .count();
         let mut length = self.length.lock();
         let kept = kept as u64 * ENTRY_BYTES as u64;
         if self.file.size()? > kept {
@@ -209,9 +242,16 @@ fn read_entries(file: &dyn File, range: Range<u64>) -> io::Result<Vec<AbortedTra
     let mut bytes = vec![0; (range.end - range.start).min(INDEX_READ_BYTES) as usize];
     let read = disk::read_up_to_at(file, &mut bytes, range.start)?;
     let entry = |(n, bytes)| {
-        let damaged =
-            || io::Error::new(io::ErrorKind::InvalidData, format!("entry {n} is no aborted transaction"));
+        let damaged = || {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("entry {n} is no aborted transaction"),
+            )
+        };
         AbortedTransaction::from_bytes(bytes).ok_or_else(damaged)
     };
-    (range.start / ENTRY_BYTES as u64..).zip(bytes[..read].chunks_exact(ENTRY_BYTES)).map(entry).collect()
+    (range.start / ENTRY_BYTES as u64..)
+        .zip(bytes[..read].chunks_exact(ENTRY_BYTES))
+        .map(entry)
+        .collect()
 }

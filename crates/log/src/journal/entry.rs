@@ -138,12 +138,14 @@ pub(super) fn has_later_write(rest: &[u8], generations: &RangeInclusive<u64>) ->
     };
     let pairs = (0..rest.len())
         .filter_map(|at| entry_at(at).and_then(|entry| Some((entry, entry_at(at + entry.len())?))));
-    pairs.filter(|(_, next)| next[KIND_AT] & BEGINS_WRITE != 0).take(CANDIDATES_MAX).any(
-        |(mut entry, next)| {
+    pairs
+        .filter(|(_, next)| next[KIND_AT] & BEGINS_WRITE != 0)
+        .take(CANDIDATES_MAX)
+        .any(|(mut entry, next)| {
             let checksum = take(&mut entry).map_or(0, u32::from_le_bytes);
-            next[..CHECKSUM_BYTES] == crc32c::crc32c_append(checksum, &next[CHECKSUM_BYTES..]).to_le_bytes()
-        },
-    )
+            next[..CHECKSUM_BYTES]
+                == crc32c::crc32c_append(checksum, &next[CHECKSUM_BYTES..]).to_le_bytes()
+        })
 }
 
 /// Returns the length that the first entry claims, if an entry can be that short.
@@ -188,7 +190,10 @@ mod tests {
             changed[at] ^= 0x10;
             for damaged in [&whole[..at], &changed[..]] {
                 let content = parse(damaged).unwrap();
-                assert!(content.bytes <= at && ENTRIES.starts_with(&content.entries), "at byte {at}");
+                assert!(
+                    content.bytes <= at && ENTRIES.starts_with(&content.entries),
+                    "at byte {at}"
+                );
             }
         }
     }
@@ -198,6 +203,9 @@ mod tests {
         let first_bytes = length_of(&sealed(3)).unwrap();
         let reused = [&sealed(3)[..first_bytes], &sealed(1)[first_bytes..]].concat();
         let content = parse(&reused).unwrap();
-        assert_eq!((content.generation, &content.entries[..]), (3, &ENTRIES[..1]));
+        assert_eq!(
+            (content.generation, &content.entries[..]),
+            (3, &ENTRIES[..1])
+        );
     }
 }

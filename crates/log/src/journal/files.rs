@@ -16,13 +16,24 @@ pub(super) fn path(directory: &Path, generation: u64) -> PathBuf {
 }
 
 /// Removes both files. The older one goes first, since it may have entries that the newer one voids.
-pub(super) fn remove(disk: &dyn Disk, directory: &Path, newest_generation: u64) -> Result<(), StorageError> {
-    for path in [path(directory, newest_generation + 1), path(directory, newest_generation)] {
-        match disk.remove(&path).map_err(|e| StorageError::new("remove", &path, e)) {
+pub(super) fn remove(
+    disk: &dyn Disk,
+    directory: &Path,
+    newest_generation: u64,
+) -> Result<(), StorageError> {
+    for path in [
+        path(directory, newest_generation + 1),
+        path(directory, newest_generation),
+    ] {
+        match disk
+            .remove(&path)
+            .map_err(|e| StorageError::new("remove", &path, e))
+        {
             Err(error) if error.is_not_found() => continue,
             removed => removed?,
         }
-        disk.sync_dir(directory).map_err(|e| StorageError::new(SYNC, directory, e))?;
+        disk.sync_dir(directory)
+            .map_err(|e| StorageError::new(SYNC, directory, e))?;
     }
     Ok(())
 }
@@ -39,7 +50,11 @@ pub(super) struct Files {
 }
 
 impl Files {
-    pub(super) fn create(disk: &dyn Disk, directory: &Path, bytes: u64) -> Result<Self, StorageError> {
+    pub(super) fn create(
+        disk: &dyn Disk,
+        directory: &Path,
+        bytes: u64,
+    ) -> Result<Self, StorageError> {
         let zeros = vec![0; bytes.min(ZEROS_BYTES) as usize];
         let create = |path: &Path| {
             let file = disk.open(path, Access::Create)?;
@@ -52,8 +67,15 @@ impl Files {
         for path in [path(directory, 0), path(directory, 1)] {
             files.push(create(&path).map_err(|e| StorageError::new("create", &path, e))?);
         }
-        disk.sync_dir(directory).map_err(|e| StorageError::new(SYNC, directory, e))?;
-        Ok(Self { directory: directory.to_owned(), files, generation: 1, position: 0, checksum: 0 })
+        disk.sync_dir(directory)
+            .map_err(|e| StorageError::new(SYNC, directory, e))?;
+        Ok(Self {
+            directory: directory.to_owned(),
+            files,
+            generation: 1,
+            position: 0,
+            checksum: 0,
+        })
     }
 
     /// Goes on at the beginning of the other file.
@@ -65,7 +87,8 @@ impl Files {
     pub(super) fn append(&mut self, entries: &mut [u8]) -> Result<(), StorageError> {
         let checksum = entry::seal(entries, self.generation, self.checksum);
         let file = &*self.files[(self.generation % 2) as usize];
-        let failed = |operation, e| StorageError::new(operation, &path(&self.directory, self.generation), e);
+        let failed =
+            |operation, e| StorageError::new(operation, &path(&self.directory, self.generation), e);
         disk::write_all_at(file, &mut [IoSlice::new(entries)], self.position)
             .map_err(|e| failed("write", e))?;
         file.sync_data().map_err(|e| failed(SYNC, e))?;

@@ -91,13 +91,20 @@ pub struct Retirement {
 
 /// Whether a log directory has a journal. Its node then runs, or has not stopped cleanly.
 pub fn has_journal(disk: &dyn Disk, directory: &Path) -> bool {
-    [0, 1].into_iter().any(|generation| disk.metadata(&files::path(directory, generation)).is_ok())
+    [0, 1]
+        .into_iter()
+        .any(|generation| disk.metadata(&files::path(directory, generation)).is_ok())
 }
 
 impl Journal {
     pub(crate) fn new(directory: &Path, file_bytes: u64) -> Arc<Self> {
         let directory = directory.to_owned();
-        Arc::new(Self { directory, file_bytes, files: Mutex::default(), state: Mutex::default() })
+        Arc::new(Self {
+            directory,
+            file_bytes,
+            files: Mutex::default(),
+            state: Mutex::default(),
+        })
     }
 
     /// Whether records are likely to be taken. It does not wait.
@@ -117,7 +124,11 @@ impl Journal {
             *files = self.create_files(disk);
             let mut state = self.state.lock();
             state.has_files = files.is_some();
-            state.pause = if files.is_some() { 0 } else { JOURNAL_FLUSHES_BETWEEN_ATTEMPTS };
+            state.pause = if files.is_some() {
+                0
+            } else {
+                JOURNAL_FLUSHES_BETWEEN_ATTEMPTS
+            };
         }
         files.is_some()
     }
@@ -147,7 +158,9 @@ impl Journal {
             return None;
         }
         let last = state.add(Entry::Records(records));
-        state.members.insert(Arc::clone(folder), Member { log, last });
+        state
+            .members
+            .insert(Arc::clone(folder), Member { log, last });
         Some(last)
     }
 
@@ -170,7 +183,9 @@ impl Journal {
         let mut files = self.files.lock();
         let mut state = self.state.lock();
         // Without files the journal was removed, after all of its logs had been synced.
-        let Some(files) = files.as_mut().filter(|_| state.durable < sequence) else { return Ok(()) };
+        let Some(files) = files.as_mut().filter(|_| state.durable < sequence) else {
+            return Ok(());
+        };
         let (mut entries, last) = (std::mem::take(&mut state.pending), state.added);
         let fits = files.position == 0 || files.position + entries.len() as u64 <= self.file_bytes;
         if !fits && state.older == OlderFile::Free {
@@ -193,9 +208,14 @@ impl Journal {
     /// Returns the work that is due to free the older file. The caller runs it on a thread that may wait.
     pub fn take_retirement(self: &Arc<Self>) -> Option<Retirement> {
         let mut state = self.state.lock();
-        let OlderFile::Needed(up_to) = state.older else { return None };
+        let OlderFile::Needed(up_to) = state.older else {
+            return None;
+        };
         state.older = OlderFile::Retiring;
-        Some(Retirement { journal: Arc::clone(self), up_to })
+        Some(Retirement {
+            journal: Arc::clone(self),
+            up_to,
+        })
     }
 
     /// Ends all additions of records, and all retirements. Closing a log raises its recovery point before it is synced,
@@ -206,7 +226,9 @@ impl Journal {
 
     /// Removes the files of a stopped journal whose logs are synced.
     pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), StorageError> {
-        let Some(generation) = self.files.lock().take().map(|files| files.generation) else { return Ok(()) };
+        let Some(generation) = self.files.lock().take().map(|files| files.generation) else {
+            return Ok(());
+        };
         files::remove(disk, &self.directory, generation)
     }
 }
@@ -235,8 +257,14 @@ impl Retirement {
 
     /// Returns whether the retirement is durable.
     fn retire(&self) -> Result<bool, StorageError> {
-        let members =
-            Vec::from_iter(self.journal.state.lock().members.values().map(|member| member.log.clone()));
+        let members = Vec::from_iter(
+            self.journal
+                .state
+                .lock()
+                .members
+                .values()
+                .map(|member| member.log.clone()),
+        );
         // A log that is gone was deleted, and its records with it.
         for log in members.iter().filter_map(Weak::upgrade) {
             log.flush_all()?;

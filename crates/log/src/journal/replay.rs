@@ -46,10 +46,13 @@ pub(crate) fn run(
     // This gives a full disk the room for the replay.
     for (number, content) in contents.iter().enumerate() {
         let other = &contents[1 - number];
-        let is_retired = other.generation > content.generation && other.entries.contains(&Entry::Retired);
+        let is_retired =
+            other.generation > content.generation && other.entries.contains(&Entry::Retired);
         let (path, needed_bytes) = (&paths[number], if is_retired { 0 } else { content.bytes });
         if needed_bytes < bytes[number].len() {
-            let cut = disk.open(path, Access::Write).and_then(|file| file.set_size(needed_bytes as u64));
+            let cut = disk
+                .open(path, Access::Write)
+                .and_then(|file| file.set_size(needed_bytes as u64));
             cut.map_err(|e| StorageError::new("truncate", path, e))?;
         }
     }
@@ -65,10 +68,13 @@ pub(crate) fn run(
     }
     for (folder, entries) in by_folder.into_iter().filter(|_| !was_clean) {
         // A folder that was renamed has no such name, and neither has a path.
-        let Some(partition) = TopicPartition::parse(folder).filter(|_| !folder.contains('/')) else {
+        let Some(partition) = TopicPartition::parse(folder).filter(|_| !folder.contains('/'))
+        else {
             continue;
         };
-        notes.extend(restore_log(disk, &directory.join(folder), &entries)?.map(|note| (partition, note)));
+        notes.extend(
+            restore_log(disk, &directory.join(folder), &entries)?.map(|note| (partition, note)),
+        );
     }
     files::remove(disk, directory, contents[1].generation)?;
     Ok(notes)
@@ -83,7 +89,11 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, StorageError> {
 
 fn parse<'a>(path: &Path, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> {
     entry::parse(bytes).ok_or_else(|| {
-        StorageError::damaged("read", path, "it has an entry of a later release; start that release")
+        StorageError::damaged(
+            "read",
+            path,
+            "it has an entry of a later release; start that release",
+        )
     })
 }
 
@@ -94,7 +104,9 @@ fn check_ends(
     contents: &[Content<'_>; 2],
 ) -> Result<(), StorageError> {
     let newer = &contents[usize::from(contents[1].generation > contents[0].generation)];
-    let oldest = newer.generation.saturating_sub(u64::from(!newer.entries.contains(&Entry::Retired)));
+    let oldest = newer
+        .generation
+        .saturating_sub(u64::from(!newer.entries.contains(&Entry::Retired)));
     let needed = oldest.max(1)..=newer.generation + 1;
     for ((path, bytes), Content { bytes: end, .. }) in paths.iter().zip(bytes).zip(contents) {
         if entry::has_later_write(&bytes[*end..], &needed) {
@@ -111,7 +123,11 @@ fn check_ends(
 
 /// Returns the records that are neither retired nor void, in their order.
 fn live_records<'a>([older, newer]: &[Content<'a>; 2]) -> BTreeMap<&'a str, Vec<Records<'a>>> {
-    let older = if newer.entries.contains(&Entry::Retired) { &[][..] } else { &older.entries };
+    let older = if newer.entries.contains(&Entry::Retired) {
+        &[][..]
+    } else {
+        &older.entries
+    };
     let mut by_folder: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for entry in older.iter().chain(&newer.entries) {
         match entry {
@@ -137,9 +153,14 @@ fn restore_log(
             None => return Ok(None),
         },
     };
-    let own =
-        Vec::from_iter(entries.iter().filter(|records| topic_id.is_none_or(|id| id == records.topic_id)));
-    let names = disk.list(folder).map_err(|e| StorageError::new("list", folder, e))?;
+    let own = Vec::from_iter(
+        entries
+            .iter()
+            .filter(|records| topic_id.is_none_or(|id| id == records.topic_id)),
+    );
+    let names = disk
+        .list(folder)
+        .map_err(|e| StorageError::new("list", folder, e))?;
     let files = names.iter().filter_map(|file| parse_file_name(&file.name));
     let segments = files.filter(|(_, kind, suffix)| *kind == FileKind::Log && suffix.is_empty());
     let base_offsets = Vec::from_iter(segments.map(|(base_offset, ..)| base_offset));
@@ -150,10 +171,15 @@ fn restore_log(
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             opened => opened.map_err(|e| StorageError::new("open", &path, e))?,
         };
-        let later = base_offsets.iter().copied().filter(|offset| *offset > of_segment[0].base_offset);
+        let later = base_offsets
+            .iter()
+            .copied()
+            .filter(|offset| *offset > of_segment[0].base_offset);
         let (end_offset, mut conflict) = (later.min().unwrap_or(i64::MAX), None);
         for records in of_segment {
-            match restore(&*file, records, end_offset).map_err(|e| StorageError::new(RESTORE, &path, e))? {
+            match restore(&*file, records, end_offset)
+                .map_err(|e| StorageError::new(RESTORE, &path, e))?
+            {
                 Restored::Bytes(count) => restored_bytes += count,
                 Restored::Conflict => {
                     conflict = Some(records.position);
@@ -161,7 +187,8 @@ fn restore_log(
                 }
             }
         }
-        file.sync_data().map_err(|e| StorageError::new(SYNC, &path, e))?;
+        file.sync_data()
+            .map_err(|e| StorageError::new(SYNC, &path, e))?;
         if let Some(position) = conflict {
             return Ok(Some(format!(
                 "{} does not fit the journal at byte {position}, so another program has changed it; the journal's \
@@ -170,7 +197,8 @@ fn restore_log(
             )));
         }
     }
-    Ok((restored_bytes > 0).then(|| format!("{restored_bytes} bytes were restored from the journal")))
+    Ok((restored_bytes > 0)
+        .then(|| format!("{restored_bytes} bytes were restored from the journal")))
 }
 
 /// `end_offset` is the base offset of the next segment.
@@ -210,7 +238,10 @@ fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Resul
 
 /// Whether a file's bytes differ from the journal's only where they are zero.
 fn is_torn(present: &[u8], own: &[u8]) -> bool {
-    present.iter().zip(own).all(|(present, own)| present == own || *present == 0)
+    present
+        .iter()
+        .zip(own)
+        .all(|(present, own)| present == own || *present == 0)
 }
 
 /// Whether the batches from the file's start lead to this position. It reads the length of each.
@@ -219,7 +250,9 @@ fn begins_batch(file: &dyn File, position: u64) -> io::Result<bool> {
     while at < position {
         let mut front = [0; LENGTH_END];
         disk::read_up_to_at(file, &mut front, at)?;
-        let Some(length) = batch_length(&front) else { break };
+        let Some(length) = batch_length(&front) else {
+            break;
+        };
         at += length as u64;
     }
     Ok(at == position)
@@ -228,14 +261,17 @@ fn begins_batch(file: &dyn File, position: u64) -> io::Result<bool> {
 /// Returns the length that the first batch claims.
 fn batch_length(batches: &[u8]) -> Option<usize> {
     let field = batches.get(..LENGTH_END)?.last_chunk()?;
-    Some(LENGTH_END + u32::from_be_bytes(*field) as usize).filter(|length| *length >= BatchHeader::SIZE)
+    Some(LENGTH_END + u32::from_be_bytes(*field) as usize)
+        .filter(|length| *length >= BatchHeader::SIZE)
 }
 
 fn is_intact_batch(file: &dyn File, position: u64) -> io::Result<bool> {
     let mut front = [0; LENGTH_END];
     disk::read_up_to_at(file, &mut front, position)?;
     let left = file.size()?.saturating_sub(position);
-    let Some(length) = batch_length(&front).filter(|length| *length as u64 <= left) else { return Ok(false) };
+    let Some(length) = batch_length(&front).filter(|length| *length as u64 <= left) else {
+        return Ok(false);
+    };
     let mut bytes = vec![0; length];
     disk::read_exact_at(file, &mut bytes, position)?;
     let batch = klamm_records::batches(&bytes).next().and_then(Result::ok);

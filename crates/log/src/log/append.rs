@@ -13,7 +13,9 @@ use super::{Log, State};
 use crate::error::StorageError;
 use crate::files::FileHandle;
 use crate::index::TransactionIndex;
-use crate::producers::{AppendOrigin, BatchMetadata, ProducerError, Rules, Staged, VerificationGuard};
+use crate::producers::{
+    AppendOrigin, BatchMetadata, ProducerError, Rules, Staged, VerificationGuard,
+};
 use crate::segment::{Appender, Segment};
 
 /// How the leader appends.
@@ -36,12 +38,21 @@ impl LeaderAppend {
     /// An append of a producer's batches without verification of transactions.
     pub fn client(leader_epoch: i32, now_ms: i64) -> Self {
         let origin = AppendOrigin::Client;
-        Self { leader_epoch, origin, now_ms, is_transaction_v2: false, verification: None }
+        Self {
+            leader_epoch,
+            origin,
+            now_ms,
+            is_transaction_v2: false,
+            verification: None,
+        }
     }
 
     /// An append of this broker's own batches: a coordinator's records, markers, the metadata log.
     pub fn coordinator(leader_epoch: i32, now_ms: i64) -> Self {
-        Self { origin: AppendOrigin::Coordinator, ..Self::client(leader_epoch, now_ms) }
+        Self {
+            origin: AppendOrigin::Coordinator,
+            ..Self::client(leader_epoch, now_ms)
+        }
     }
 }
 
@@ -100,7 +111,9 @@ pub enum AppendError {
         log_end_offset: i64,
     },
     /// A follower got batches of two histories.
-    #[error("the batch at offset {offset} has leader epoch {epoch}, behind records of epoch {last_epoch}")]
+    #[error(
+        "the batch at offset {offset} has leader epoch {epoch}, behind records of epoch {last_epoch}"
+    )]
     EpochGoesDown {
         /// The batch's first offset.
         offset: i64,
@@ -145,10 +158,27 @@ impl Log {
         let batches = Batches::stamped(batches, self.log_end_offset(), how.leader_epoch)?;
         let segment_bytes = self.config.load().segment_bytes;
         if batches.bytes > segment_bytes {
-            return Err(AppendError::TooLarge { size: batches.bytes, segment_bytes });
+            return Err(AppendError::TooLarge {
+                size: batches.bytes,
+                segment_bytes,
+            });
         }
-        let LeaderAppend { origin, is_transaction_v2, verification, .. } = how;
-        self.append(&mut state, &batches, Rules { origin, is_transaction_v2, verification }, how.now_ms)
+        let LeaderAppend {
+            origin,
+            is_transaction_v2,
+            verification,
+            ..
+        } = how;
+        self.append(
+            &mut state,
+            &batches,
+            Rules {
+                origin,
+                is_transaction_v2,
+                verification,
+            },
+            how.now_ms,
+        )
     }
 
     /// Appends the leader's batches with their own offsets and epochs. An incomplete batch at the
@@ -163,7 +193,9 @@ impl Log {
         let mut state = self.lock_for_append(leader_epoch)?;
         let copied = Batches::copied(bytes, self.log_end_offset(), leader_epoch)?;
         // Not the latest epoch: a former leader may have begun one and written nothing in it.
-        let last_epoch = self.epoch_for_offset(self.log_end_offset() - 1).unwrap_or(-1);
+        let last_epoch = self
+            .epoch_for_offset(self.log_end_offset() - 1)
+            .unwrap_or(-1);
         copied.check_epochs_ascend(last_epoch, &mut state.doubted)?;
         self.append_copied(&mut state, copied, now_ms)
     }
@@ -181,7 +213,10 @@ impl Log {
         let mut state = self.lock_for_append(leader_epoch)?;
         let log_end_offset = self.log_end_offset();
         if end_offset != log_end_offset {
-            return Err(AppendError::UnexpectedOffset { found: end_offset, log_end_offset });
+            return Err(AppendError::UnexpectedOffset {
+                found: end_offset,
+                log_end_offset,
+            });
         }
         self.append_copied(&mut state, copied, now_ms)
     }
@@ -196,18 +231,27 @@ impl Log {
         for batches in copied.split(self.config.load().segment_bytes) {
             let appended = self.append(state, &batches, Rules::REPLICATION, now_ms)?;
             let base_offset = result.map_or(appended.base_offset, |first| first.base_offset);
-            result = Some(Appended { base_offset, ..appended });
+            result = Some(Appended {
+                base_offset,
+                ..appended
+            });
         }
         result.ok_or(AppendError::Empty)
     }
 
-    fn lock_for_append(&self, leader_epoch: i32) -> Result<parking_lot::MutexGuard<'_, State>, AppendError> {
+    fn lock_for_append(
+        &self,
+        leader_epoch: i32,
+    ) -> Result<parking_lot::MutexGuard<'_, State>, AppendError> {
         let state = self.lock();
         if state.is_closed || self.is_failed() {
             return Err(AppendError::Closed);
         }
         match state.leader_epoch {
-            current if leader_epoch < current => Err(AppendError::Fenced { leader_epoch, current }),
+            current if leader_epoch < current => Err(AppendError::Fenced {
+                leader_epoch,
+                current,
+            }),
             _ => Ok(state),
         }
     }
@@ -221,8 +265,10 @@ impl Log {
         if origin != AppendOrigin::Client {
             return None;
         }
-        let mut of_producers =
-            batches.iter().map(AcceptedBatch::header).filter(|header| header.has_producer_id());
+        let mut of_producers = batches
+            .iter()
+            .map(AcceptedBatch::header)
+            .filter(|header| header.has_producer_id());
         let duplicate: BatchMetadata =
             of_producers.find_map(|header| state.producers.find_duplicate(header))?;
         Some(Appended {
@@ -255,24 +301,37 @@ impl Log {
         state.is_changed = true;
         // A full disk has to refuse an abort's index entry before its marker is written.
         let aborts = staged.aborts();
-        let index = (aborts > 0).then(|| segment.transaction_index().make_room(aborts)).transpose()?;
+        let index = (aborts > 0)
+            .then(|| segment.transaction_index().make_room(aborts))
+            .transpose()?;
         if let Err(error) = batches.write(&segment, &mut state.appender, &self.config.load()) {
-            index.iter().try_for_each(|file| segment.transaction_index().give_room_back(file))?;
+            index
+                .iter()
+                .try_for_each(|file| segment.transaction_index().give_room_back(file))?;
             return Err(error.into());
         }
         let next_offset = last.last_offset + 1;
         // The epoch is noted after the write, so that a failed write leaves none. It is noted
         // before the log end moves, so that a reader finds an epoch for every offset.
-        batches.iter().filter_map(|batch| batch.header.as_ref()).for_each(|header| self.note_epoch(header));
+        batches
+            .iter()
+            .filter_map(|batch| batch.header.as_ref())
+            .for_each(|header| self.note_epoch(header));
         // The producer state is updated before the log end moves. Otherwise the last stable offset
         // could pass the first batch of a transaction.
         self.commit(
             state,
-            index.as_ref().map(|file| (segment.transaction_index(), file)),
+            index
+                .as_ref()
+                .map(|file| (segment.transaction_index(), file)),
             staged,
             next_offset,
         )?;
-        debug_assert_eq!(state.producers.end_offset(), next_offset, "the producer state is at the log end");
+        debug_assert_eq!(
+            state.producers.end_offset(),
+            next_offset,
+            "the producer state is at the log end"
+        );
         self.end_offset.store(next_offset, Ordering::Release);
         let flush_due = self.flush_due(next_offset, rolled);
         // Without followers the append is committed now. If it must be flushed first, the flush
@@ -293,7 +352,12 @@ impl Log {
     fn note_epoch(&self, header: &BatchHeader) {
         let epoch = header.partition_leader_epoch;
         // Most of the time the epoch is known, which needs only the shared lock.
-        if self.epochs.read().latest().is_none_or(|latest| latest.epoch != epoch) {
+        if self
+            .epochs
+            .read()
+            .latest()
+            .is_none_or(|latest| latest.epoch != epoch)
+        {
             self.epochs.write().assign(epoch, header.base_offset);
         }
     }
@@ -308,12 +372,18 @@ impl Log {
         let is_unchanged = staged.is_empty();
         let aborted = state.producers.commit(staged, next_offset);
         if let Some((index, file)) = index
-            && let Err(error) = aborted.into_iter().try_for_each(|aborted| index.append_to(file, aborted))
+            && let Err(error) = aborted
+                .into_iter()
+                .try_for_each(|aborted| index.append_to(file, aborted))
         {
             // Without its index entry an aborted transaction would be read as committed. So this ends all appends, and
             // counts as a broken disk even if it is only full.
             self.fail();
-            return Err(StorageError::new(error.operation, &error.path, io::Error::other(error.source)));
+            return Err(StorageError::new(
+                error.operation,
+                &error.path,
+                io::Error::other(error.source),
+            ));
         }
         if !is_unchanged {
             self.publish_first_unstable(state);
@@ -335,11 +405,22 @@ impl Log {
         now_ms: i64,
     ) -> Result<Option<i64>, StorageError> {
         let (first, last) = batches.first_and_last();
-        let max_timestamp = batches.iter().map(|batch| batch.max_timestamp).max().unwrap_or(-1);
+        let max_timestamp = batches
+            .iter()
+            .map(|batch| batch.max_timestamp)
+            .max()
+            .unwrap_or(-1);
         let segment = self.active();
         let config = self.config.load();
         let offset = last.last_offset;
-        if !segment.should_roll(&mut state.appender, &config, batches.bytes, offset, max_timestamp, now_ms)? {
+        if !segment.should_roll(
+            &mut state.appender,
+            &config,
+            batches.bytes,
+            offset,
+            max_timestamp,
+            now_ms,
+        )? {
             return Ok(None);
         }
         self.roll(state, first.base_offset, now_ms)?;
@@ -350,13 +431,20 @@ impl Log {
     pub(crate) fn begin_segment(&self, base_offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let mut state = self.lock();
         match self.active().base_offset() < base_offset && !state.is_closed {
-            true => self.roll(&mut state, base_offset, now_ms).map_err(|error| self.failed(error)),
+            true => self
+                .roll(&mut state, base_offset, now_ms)
+                .map_err(|error| self.failed(error)),
             false => Ok(()),
         }
     }
 
     /// Finishes the last segment and begins a new one at `base_offset`.
-    pub(super) fn roll(&self, state: &mut State, base_offset: i64, now_ms: i64) -> Result<(), StorageError> {
+    pub(super) fn roll(
+        &self,
+        state: &mut State,
+        base_offset: i64,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
         let segments = self.segments.load_full();
         let active = &segments[segments.len() - 1];
         state.is_changed = true;

@@ -42,7 +42,11 @@ impl<'a> OneBatch<'a> {
     }
 
     fn new_batch(&self) -> NewBatch {
-        NewBatch { last_offset: self.last_offset, size: self.size, max_timestamp: self.max_timestamp }
+        NewBatch {
+            last_offset: self.last_offset,
+            size: self.size,
+            max_timestamp: self.max_timestamp,
+        }
     }
 }
 
@@ -53,14 +57,24 @@ impl<'a> Batches<'a> {
         mut offset: i64,
         epoch: i32,
     ) -> Result<Self, AppendError> {
-        let mut stamped = Self { batches: Vec::with_capacity(accepted.len()), bytes: 0 };
+        let mut stamped = Self {
+            batches: Vec::with_capacity(accepted.len()),
+            bytes: 0,
+        };
         for batch in accepted {
-            let header =
-                BatchHeader { base_offset: offset, partition_leader_epoch: epoch, ..*batch.header() };
+            let header = BatchHeader {
+                base_offset: offset,
+                partition_leader_epoch: epoch,
+                ..*batch.header()
+            };
             offset = header.next_offset();
             stamped.push(OneBatch::new(header, batch.body()));
         }
-        if stamped.batches.is_empty() { Err(AppendError::Empty) } else { Ok(stamped) }
+        if stamped.batches.is_empty() {
+            Err(AppendError::Empty)
+        } else {
+            Ok(stamped)
+        }
     }
 
     /// The leader's batches as a follower got them, each verified, up to one of an epoch above
@@ -70,11 +84,15 @@ impl<'a> Batches<'a> {
         log_end_offset: i64,
         leader_epoch: i32,
     ) -> Result<Self, AppendError> {
-        let mut copied = Self { batches: Vec::new(), bytes: 0 };
+        let mut copied = Self {
+            batches: Vec::new(),
+            bytes: 0,
+        };
         let mut log_end_offset = log_end_offset;
         for batch in any_batches(bytes) {
             let batch = batch?;
-            if matches!(batch, AnyBatch::V2(v2) if v2.header().partition_leader_epoch > leader_epoch) {
+            if matches!(batch, AnyBatch::V2(v2) if v2.header().partition_leader_epoch > leader_epoch)
+            {
                 break;
             }
             batch.check_crc()?;
@@ -86,9 +104,17 @@ impl<'a> Batches<'a> {
     }
 
     /// Another cluster's batches, each verified, with the epoch of this cluster's leader.
-    pub(super) fn mirrored(bytes: &'a [u8], log_end_offset: i64, epoch: i32) -> Result<Self, AppendError> {
+    pub(super) fn mirrored(
+        bytes: &'a [u8],
+        log_end_offset: i64,
+        epoch: i32,
+    ) -> Result<Self, AppendError> {
         let mut mirrored = Self::copied(bytes, log_end_offset, i32::MAX)?;
-        for header in mirrored.batches.iter_mut().filter_map(|batch| batch.header.as_mut()) {
+        for header in mirrored
+            .batches
+            .iter_mut()
+            .filter_map(|batch| batch.header.as_mut())
+        {
             header.partition_leader_epoch = epoch;
         }
         Ok(mirrored)
@@ -103,14 +129,21 @@ impl<'a> Batches<'a> {
         doubted: &mut Vec<(i64, i32)>,
     ) -> Result<(), AppendError> {
         let (seen_before, mut checked) = (std::mem::take(doubted), Ok(()));
-        let headers = self.batches.iter().filter_map(|batch| batch.header.as_ref());
+        let headers = self
+            .batches
+            .iter()
+            .filter_map(|batch| batch.header.as_ref());
         // Batches from before Kafka 0.11 that were converted have no epoch.
         for header in headers.filter(|header| header.partition_leader_epoch >= 0) {
             let (offset, epoch) = (header.base_offset, header.partition_leader_epoch);
             if epoch < last_epoch {
                 doubted.push((offset, epoch));
                 if seen_before.binary_search(&(offset, epoch)).is_err() {
-                    checked = checked.and(Err(AppendError::EpochGoesDown { offset, epoch, last_epoch }));
+                    checked = checked.and(Err(AppendError::EpochGoesDown {
+                        offset,
+                        epoch,
+                        last_epoch,
+                    }));
                 }
             }
             last_epoch = epoch;
@@ -135,7 +168,10 @@ impl<'a> Batches<'a> {
         for batch in self.batches {
             match groups.last_mut() {
                 Some(group) if group.has_room_for(&batch, bytes_max) => group.push(batch),
-                _ => groups.push(Self { bytes: batch.size, batches: vec![batch] }),
+                _ => groups.push(Self {
+                    bytes: batch.size,
+                    batches: vec![batch],
+                }),
             }
         }
         groups
@@ -152,7 +188,11 @@ impl<'a> Batches<'a> {
     pub(super) fn stage(&self, state: &State, rules: Rules) -> Result<Staged, ProducerError> {
         let mut staged = Staged::default();
         for batch in &self.batches {
-            let Some(header) = batch.header.as_ref().filter(|header| header.has_producer_id()) else {
+            let Some(header) = batch
+                .header
+                .as_ref()
+                .filter(|header| header.has_producer_id())
+            else {
                 continue;
             };
             let marker = match header.attributes.is_control() {
@@ -171,13 +211,22 @@ impl<'a> Batches<'a> {
         config: &LogConfig,
     ) -> Result<(), StorageError> {
         // The usual single batch needs no memory of its own.
-        if let [batch @ OneBatch { header: Some(header), .. }] = &*self.batches {
+        if let [
+            batch @ OneBatch {
+                header: Some(header),
+                ..
+            },
+        ] = &*self.batches
+        {
             let head = header.write();
             let mut parts = [IoSlice::new(&head), IoSlice::new(batch.body)];
             return segment.append(appender, &[batch.new_batch()], &mut parts, config);
         }
-        let heads: Vec<_> =
-            self.batches.iter().map(|batch| batch.header.as_ref().map(BatchHeader::write)).collect();
+        let heads: Vec<_> = self
+            .batches
+            .iter()
+            .map(|batch| batch.header.as_ref().map(BatchHeader::write))
+            .collect();
         let pairs = heads.iter().zip(&self.batches);
         let mut parts: Vec<_> = pairs
             .flat_map(|(head, batch)| {
@@ -193,7 +242,12 @@ impl<'a> Batches<'a> {
 impl<'a> OneBatch<'a> {
     /// A copy that continues the log.
     fn copied(batch: AnyBatch<'a>, log_end_offset: i64) -> Result<Self, AppendError> {
-        let unexpected = |found| Err(AppendError::UnexpectedOffset { found, log_end_offset });
+        let unexpected = |found| {
+            Err(AppendError::UnexpectedOffset {
+                found,
+                log_end_offset,
+            })
+        };
         // No checksum covers the offset, and sums with it must not overflow.
         let offsets = log_end_offset..i64::MAX / 2;
         match batch {

@@ -32,7 +32,11 @@ pub(super) struct FlushState {
 impl FlushState {
     pub(super) fn new(recovery_point: i64) -> Self {
         let recovery_point = AtomicI64::new(recovery_point);
-        Self { recovery_point, is_busy: Mutex::new(false), idle: Condvar::new() }
+        Self {
+            recovery_point,
+            is_busy: Mutex::new(false),
+            idle: Condvar::new(),
+        }
     }
 
     pub(super) fn recovery_point(&self) -> i64 {
@@ -72,7 +76,10 @@ impl Log {
     /// the device has is unknown.
     pub fn flush(&self, offset: i64) -> Result<Flushed, StorageError> {
         let offset = offset.min(self.log_end_offset());
-        let done = |recovery_point| Flushed { recovery_point, did_sync: false };
+        let done = |recovery_point| Flushed {
+            recovery_point,
+            did_sync: false,
+        };
         if self.recovery_point() >= offset {
             return Ok(done(self.recovery_point()));
         }
@@ -84,10 +91,14 @@ impl Log {
         // The flush covers the whole log, not only what was asked for. The end is read before the
         // sync, because later appends may miss it.
         let (segment, end, end_offset) = self.active_with_ends();
-        self.sync_range(self.recovery_point(), end_offset).map_err(|error| self.failed(error))?;
+        self.sync_range(self.recovery_point(), end_offset)
+            .map_err(|error| self.failed(error))?;
         exclusion.set_recovery_point(end_offset);
         self.journaled.note_flush(&segment, end);
-        Ok(Flushed { recovery_point: end_offset, did_sync: true })
+        Ok(Flushed {
+            recovery_point: end_offset,
+            did_sync: true,
+        })
     }
 
     /// Offsets that are appended but not durable.
@@ -109,12 +120,17 @@ impl Log {
         // The segment that ends there may have been finished after its last sync, and its indexes with it.
         let first = super::floor(&segments, from - 1);
         let is_due = |segment: &&Arc<Segment>| segment.base_offset() < to;
-        segments[first..].iter().filter(is_due).try_for_each(|segment| segment.sync())
+        segments[first..]
+            .iter()
+            .filter(is_due)
+            .try_for_each(|segment| segment.sync())
     }
 
     fn sync_snapshots(&self) -> Result<(), StorageError> {
         let unsynced = self.lock().snapshots.take_unsynced();
-        unsynced.into_iter().try_for_each(|offset| super::snapshots::sync(&self.home, offset))
+        unsynced
+            .into_iter()
+            .try_for_each(|offset| super::snapshots::sync(&self.home, offset))
     }
 
     /// Ends all changes, and gives the files their final form. With `sync`, everything is durable
@@ -141,13 +157,17 @@ impl Log {
         drop(guard);
         let end_offset = self.log_end_offset();
         if sync && (has_unsynced || self.recovery_point() < end_offset) {
-            self.sync_range(self.recovery_point(), end_offset).map_err(|error| self.failed(error))?;
+            self.sync_range(self.recovery_point(), end_offset)
+                .map_err(|error| self.failed(error))?;
         } else if !self.epochs.read().is_saved_below(end_offset) {
             // Epochs without records are not worth a write: the next start drops them.
             self.save_epochs(sync)?;
         }
         exclusion.set_recovery_point(end_offset);
-        self.segments.load().iter().for_each(|segment| segment.close_files());
+        self.segments
+            .load()
+            .iter()
+            .for_each(|segment| segment.close_files());
         Ok(is_changed)
     }
 

@@ -61,14 +61,20 @@ struct Added<'a> {
 
 impl Default for Journaled {
     fn default() -> Self {
-        Self { offset: AtomicI64::new(i64::MIN), state: Mutex::default() }
+        Self {
+            offset: AtomicI64::new(i64::MIN),
+            state: Mutex::default(),
+        }
     }
 }
 
 impl Journaled {
     /// Notes that a flush has synced the active segment up to this end.
     pub(super) fn note_flush(&self, segment: &Segment, end: SegmentEnd) {
-        self.state.lock().next = Some(Place { base_offset: segment.base_offset(), position: end.size });
+        self.state.lock().next = Some(Place {
+            base_offset: segment.base_offset(),
+            position: end.size,
+        });
     }
 
     /// Notes that the records from `offset` on are removed. The next ones need a flush of the log itself.
@@ -84,13 +90,17 @@ impl Journaled {
 pub fn flush_together(logs: &[Arc<Log>]) -> Vec<Result<(), StorageError>> {
     // A log that is written alone gains nothing from the journal, and would be written twice.
     let is_alone = matches!(logs, [only] if !only.has_journal_entries());
-    let added = Vec::from_iter(logs.iter().map(|log| if is_alone { None } else { log.add_to_journal() }));
-    let finish =
-        |(log, added): (&Arc<Log>, Option<Added<'_>>)| match added.map(|added| log.commit_entry(&added)) {
-            Some(Err(error)) if !error.is_full() => Err(log.failed(error)),
-            Some(Ok(())) => Ok(()),
-            _ => log.flush_all(),
-        };
+    let added = Vec::from_iter(
+        logs.iter()
+            .map(|log| if is_alone { None } else { log.add_to_journal() }),
+    );
+    let finish = |(log, added): (&Arc<Log>, Option<Added<'_>>)| match added
+        .map(|added| log.commit_entry(&added))
+    {
+        Some(Err(error)) if !error.is_full() => Err(log.failed(error)),
+        Some(Ok(())) => Ok(()),
+        _ => log.flush_all(),
+    };
     logs.iter().zip(added).map(finish).collect()
 }
 
@@ -103,7 +113,8 @@ impl Flushable for Log {
 impl Log {
     /// Returns the offset below which the records survive a power loss, in the log's files or in the journal.
     pub fn durable_offset(&self) -> i64 {
-        self.recovery_point().max(self.journaled.offset.load(Ordering::Acquire))
+        self.recovery_point()
+            .max(self.journaled.offset.load(Ordering::Acquire))
     }
 
     /// Returns the journal of the log's directory. `None` for a log that was opened by itself.
@@ -117,14 +128,20 @@ impl Log {
         let segment = self.active();
         (config.flush_messages != i64::MAX || config.flush_ms != i64::MAX)
             && self.journal_position(&segment, segment.end()).is_some()
-            && self.journal().is_some_and(|journal| journal.takes_records())
+            && self
+                .journal()
+                .is_some_and(|journal| journal.takes_records())
     }
 
     /// Returns the position from which a segment's bytes go into the journal. `None` for a new segment, and for so
     /// many bytes that a sync of their own costs less than writing them twice.
     fn journal_position(&self, segment: &Segment, end: SegmentEnd) -> Option<u64> {
-        let next =
-            self.journaled.state.lock().next.filter(|next| next.base_offset == segment.base_offset())?;
+        let next = self
+            .journaled
+            .state
+            .lock()
+            .next
+            .filter(|next| next.base_offset == segment.base_offset())?;
         (end.size.saturating_sub(next.position) <= JOURNAL_RANGE_BYTES_MAX).then_some(next.position)
     }
 
@@ -134,14 +151,17 @@ impl Log {
 
     fn journal_with_entries(&self) -> Option<(&Journal, Arc<str>)> {
         let folder = Arc::clone(&self.journaled.state.lock().identity.as_ref()?.folder);
-        let journal = self.journal().filter(|journal| journal.has_entries(&folder))?;
+        let journal = self
+            .journal()
+            .filter(|journal| journal.has_entries(&folder))?;
         Some((journal, folder))
     }
 
     /// `None` if the log has to be flushed by itself. That flush meets any error of the disk again, and reports it.
     fn add_to_journal(self: &Arc<Self>) -> Option<Added<'_>> {
-        let journal =
-            self.journal().filter(|journal| !self.is_failed() && journal.prepare(self.home.disk()))?;
+        let journal = self
+            .journal()
+            .filter(|journal| !self.is_failed() && journal.prepare(self.home.disk()))?;
         let _exclusion = self.flush.exclude();
         let (segment, end, end_offset) = self.active_with_ends();
         // In this order, a rename either finds the identity or has taken the position away.
@@ -154,18 +174,34 @@ impl Log {
         disk::read_exact_at(&*file, &mut batches, position).ok()?;
         let base_offset = segment.base_offset();
         // Even an entry without bytes is added, because the one before it may not be durable yet.
-        let records = Records { folder: &folder, topic_id, base_offset, position, batches: &batches };
+        let records = Records {
+            folder: &folder,
+            topic_id,
+            base_offset,
+            position,
+            batches: &batches,
+        };
         let sequence = journal.add(Arc::<Self>::downgrade(self), &folder, records)?;
         let mut state = self.journaled.state.lock();
-        state.next = Some(Place { base_offset, position: end.size });
-        Some(Added { journal, sequence, end_offset, era: state.era })
+        state.next = Some(Place {
+            base_offset,
+            position: end.size,
+        });
+        Some(Added {
+            journal,
+            sequence,
+            end_offset,
+            era: state.era,
+        })
     }
 
     fn commit_entry(&self, added: &Added<'_>) -> Result<(), StorageError> {
         added.journal.commit(added.sequence)?;
         let state = self.journaled.state.lock();
         if state.era == added.era {
-            self.journaled.offset.fetch_max(added.end_offset, Ordering::AcqRel);
+            self.journaled
+                .offset
+                .fetch_max(added.end_offset, Ordering::AcqRel);
             return Ok(());
         }
         drop(state);
@@ -177,22 +213,41 @@ impl Log {
             return Some(known);
         }
         let dir = self.dir();
-        let topic_id = PartitionMetadata::read(self.home.disk(), &dir).ok()??.topic_id;
+        let topic_id = PartitionMetadata::read(self.home.disk(), &dir)
+            .ok()??
+            .topic_id;
         // Such a folder gets its id later.
         if topic_id.is_zero() {
             return None;
         }
-        let identity = Identity { folder: dir.file_name()?.to_str()?.into(), topic_id };
-        Some(self.journaled.state.lock().identity.insert(identity).clone())
+        let identity = Identity {
+            folder: dir.file_name()?.to_str()?.into(),
+            topic_id,
+        };
+        Some(
+            self.journaled
+                .state
+                .lock()
+                .identity
+                .insert(identity)
+                .clone(),
+        )
     }
 
     /// Syncs the records that the journal has, and voids its entries. It comes before every change to the bytes of a
     /// segment. After an error the log is as it was.
     pub(super) fn leave_journal(&self, _: &Exclusion<'_>) -> Result<(), StorageError> {
-        let Some((journal, folder)) = self.journal_with_entries() else { return Ok(()) };
-        let left = self.sync_segments(self.recovery_point(), i64::MAX).and_then(|()| journal.void(&folder));
+        let Some((journal, folder)) = self.journal_with_entries() else {
+            return Ok(());
+        };
+        let left = self
+            .sync_segments(self.recovery_point(), i64::MAX)
+            .and_then(|()| journal.void(&folder));
         left.map_err(|error| match error.is_full() || error.is_shortage() {
-            true => StorageError { operation: LEAVE_JOURNAL, ..error },
+            true => StorageError {
+                operation: LEAVE_JOURNAL,
+                ..error
+            },
             false => self.failed(error),
         })
     }
@@ -205,7 +260,10 @@ impl Log {
         let exclusion = self.flush.exclude();
         // A full or failing disk must not keep a topic from being deleted. The topic id guards the entries that stay.
         if let Err(error) = self.leave_journal(&exclusion) {
-            tracing::warn!("{error}; the journal keeps entries of {}", self.dir().display());
+            tracing::warn!(
+                "{error}; the journal keeps entries of {}",
+                self.dir().display()
+            );
         }
         self.journaled.note_cut(i64::MAX);
         self.journaled.state.lock().identity = None;

@@ -167,19 +167,24 @@ impl Log {
 
     /// The offset up to which every transaction is decided, at most the high watermark.
     pub fn last_stable_offset(&self) -> i64 {
-        self.high_watermark().min(self.first_unstable_offset.load(Ordering::Acquire))
+        self.high_watermark()
+            .min(self.first_unstable_offset.load(Ordering::Acquire))
     }
 
     /// Returns the first offset of a gap that a power loss has left in the middle of the log. A
     /// follower fetches from there, since the leader may have the records.
     pub fn first_missing_offset(&self) -> Option<i64> {
         let gap = self.gap.load(Ordering::Acquire);
-        (self.log_start_offset()..NO_GAP).contains(&gap).then_some(gap)
+        (self.log_start_offset()..NO_GAP)
+            .contains(&gap)
+            .then_some(gap)
     }
 
     /// Takes over what is missing in the log that this one is a copy of.
     pub(crate) fn note_gap_of(&self, original: &Self) {
-        let gap = original.first_missing_offset().filter(|gap| *gap < self.log_end_offset());
+        let gap = original
+            .first_missing_offset()
+            .filter(|gap| *gap < self.log_end_offset());
         self.gap.fetch_min(gap.unwrap_or(NO_GAP), Ordering::AcqRel);
     }
 
@@ -191,7 +196,8 @@ impl Log {
     /// Returns the offset from which the next recovery must verify the log. It stays below a gap,
     /// so that each recovery finds the gap again until it is closed.
     pub fn verified_to(&self) -> i64 {
-        self.recovery_point().min(self.first_missing_offset().unwrap_or(i64::MAX))
+        self.recovery_point()
+            .min(self.first_missing_offset().unwrap_or(i64::MAX))
     }
 
     /// Raises the high watermark, at most to the log end; returns the old and the new one if it moved.
@@ -254,7 +260,9 @@ impl Log {
     }
 
     fn set_high_watermark_locked(&self, state: &mut State, offset: i64) -> i64 {
-        let offset = offset.min(self.log_end_offset()).max(self.local_log_start_offset());
+        let offset = offset
+            .min(self.log_end_offset())
+            .max(self.local_log_start_offset());
         self.high_watermark.store(offset, Ordering::Release);
         state.producers.on_high_watermark(offset);
         self.publish_first_unstable(state);
@@ -269,19 +277,28 @@ impl Log {
 
     /// Bytes of all segments.
     pub fn size(&self) -> u64 {
-        self.segments.load().iter().map(|segment| segment.size()).sum()
+        self.segments
+            .load()
+            .iter()
+            .map(|segment| segment.size())
+            .sum()
     }
 
     /// The log start as its checkpoint needs it: `None` if the first segment's name says it. It never
     /// does in a tiered log.
     pub(crate) fn log_start_to_checkpoint(&self) -> Option<i64> {
         let base_offset = self.segments.load()[0].base_offset();
-        Some(self.log_start_offset()).filter(|start| *start != base_offset || self.config.load().is_tiered)
+        Some(self.log_start_offset())
+            .filter(|start| *start != base_offset || self.config.load().is_tiered)
     }
 
     /// The base offsets of the segments.
     pub fn segment_base_offsets(&self) -> Vec<i64> {
-        self.segments.load().iter().map(|segment| segment.base_offset()).collect()
+        self.segments
+            .load()
+            .iter()
+            .map(|segment| segment.base_offset())
+            .collect()
     }
 
     /// The latest leader epoch of which a record may be here.
@@ -296,7 +313,9 @@ impl Log {
 
     /// Where the largest epoch at or below `epoch` ends; `None` when nothing is known of such an epoch.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<EpochEnd> {
-        self.epochs.read().end_offset_for(epoch, self.log_end_offset())
+        self.epochs
+            .read()
+            .end_offset_for(epoch, self.log_end_offset())
     }
 
     /// The epoch of the leader that wrote the record at `offset`.
@@ -326,12 +345,18 @@ impl Log {
     /// open.
     pub fn remove_expired_producers(&self, now_ms: i64) {
         let expired_before_ms = now_ms.saturating_sub(self.config.load().producer_id_expiration_ms);
-        self.state.lock().producers.remove_expired(expired_before_ms);
+        self.state
+            .lock()
+            .producers
+            .remove_expired(expired_before_ms);
     }
 
     /// Whether the producer has a transaction open here in this epoch.
     pub fn has_ongoing_transaction(&self, producer_id: i64, producer_epoch: i16) -> bool {
-        self.state.lock().producers.has_ongoing_transaction(producer_id, producer_epoch)
+        self.state
+            .lock()
+            .producers
+            .has_ongoing_transaction(producer_id, producer_epoch)
     }
 
     /// Begins the verification of a transaction whose first batch has this header (KIP-890). `None` when the
@@ -344,10 +369,18 @@ impl Log {
         now_ms: i64,
     ) -> Option<VerificationGuard> {
         let mut state = self.state.lock();
-        if state.producers.has_ongoing_transaction(header.producer_id, header.producer_epoch) {
+        if state
+            .producers
+            .has_ongoing_transaction(header.producer_id, header.producer_epoch)
+        {
             return None;
         }
-        Some(state.producers.verifications().start(header, supports_epoch_bump, now_ms))
+        Some(
+            state
+                .producers
+                .verifications()
+                .start(header, supports_epoch_bump, now_ms),
+        )
     }
 
     /// The aborted transactions that have records from `start_offset` up to `end_offset`, in the order of
@@ -360,15 +393,17 @@ impl Log {
         let segments = self.segments.load();
         let mut found = Vec::new();
         for segment in &segments[floor(&segments, start_offset)..] {
-            let visited = segment.transaction_index().visit_from(start_offset, |entry| {
-                if entry.first_offset < end_offset {
-                    found.push(entry);
-                }
-                match entry.last_stable_offset >= end_offset {
-                    true => ControlFlow::Break(()),
-                    false => ControlFlow::Continue(()),
-                }
-            })?;
+            let visited = segment
+                .transaction_index()
+                .visit_from(start_offset, |entry| {
+                    if entry.first_offset < end_offset {
+                        found.push(entry);
+                    }
+                    match entry.last_stable_offset >= end_offset {
+                        true => ControlFlow::Break(()),
+                        false => ControlFlow::Continue(()),
+                    }
+                })?;
             if visited.is_break() {
                 break;
             }
@@ -391,20 +426,36 @@ impl Log {
         let state = self.state.lock();
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         let high_watermark = self.high_watermark();
-        assert!(start <= high_watermark && high_watermark <= end, "{start} <= {high_watermark} <= {end}");
-        assert!(self.durable_offset() <= end, "{} <= {end}", self.durable_offset());
+        assert!(
+            start <= high_watermark && high_watermark <= end,
+            "{start} <= {high_watermark} <= {end}"
+        );
+        assert!(
+            self.durable_offset() <= end,
+            "{} <= {end}",
+            self.durable_offset()
+        );
         let segments = self.segments.load();
         assert!(
-            segments.windows(2).all(|pair| pair[0].end().next_offset <= pair[1].base_offset()),
+            segments
+                .windows(2)
+                .all(|pair| pair[0].end().next_offset <= pair[1].base_offset()),
             "segments overlap"
         );
         let may_be_remote = self.config.load().is_tiered || state.leader_epoch < 0;
-        assert!(segments[0].base_offset() <= start || may_be_remote, "the log start is in a segment");
+        assert!(
+            segments[0].base_offset() <= start || may_be_remote,
+            "the log start is in a segment"
+        );
         assert!(
             segments[segments.len() - 1].end().next_offset <= end,
             "the last segment ends at the log end"
         );
-        assert_eq!(state.producers.end_offset(), end, "producer state is that of the log end");
+        assert_eq!(
+            state.producers.end_offset(),
+            end,
+            "producer state is that of the log end"
+        );
         state.producers.check_invariants();
     }
 
@@ -449,5 +500,7 @@ impl Log {
 
 /// The number of the segment that holds `offset`: the last one that begins at or before it, or the first.
 fn floor(segments: &[Arc<Segment>], offset: i64) -> usize {
-    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
+    segments
+        .partition_point(|segment| segment.base_offset() <= offset)
+        .saturating_sub(1)
 }

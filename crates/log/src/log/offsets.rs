@@ -6,10 +6,16 @@ use crate::segment::RecordPosition;
 
 impl Log {
     /// The first record whose timestamp is at least `timestamp`.
-    pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<RecordPosition>, StorageError> {
+    pub fn offset_for_timestamp(
+        &self,
+        timestamp: i64,
+    ) -> Result<Option<RecordPosition>, StorageError> {
         let start = self.log_start_offset();
         let segments = self.segments.load_full();
-        for segment in segments.iter().filter(|segment| segment.end().next_offset > start) {
+        for segment in segments
+            .iter()
+            .filter(|segment| segment.end().next_offset > start)
+        {
             if segment.max_timestamp()?.timestamp >= timestamp {
                 let found = segment.find_timestamp(timestamp, start)?;
                 if found.is_some() {

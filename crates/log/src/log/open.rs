@@ -20,7 +20,9 @@ use crate::epochs::{LEADER_EPOCH_CHECKPOINT, LeaderEpochs};
 use crate::error::StorageError;
 use crate::files::Home;
 use crate::files::open_files::OpenFiles;
-use crate::names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name, parse_file_name};
+use crate::names::{
+    CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, file_name, parse_file_name,
+};
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment, SegmentEnd};
 
@@ -80,13 +82,20 @@ impl RecoveryReport {
 impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} segments verified", self.segments_verified)?;
-        if let Some(Truncation { offset, bytes, reason }) = &self.truncation {
+        if let Some(Truncation {
+            offset,
+            bytes,
+            reason,
+        }) = &self.truncation
+        {
             write!(f, "; {bytes} bytes cut off at offset {offset} ({reason})")?;
         }
         if let Some(gap) = self.gap {
             write!(f, "; records from offset {gap} on are missing")?;
         }
-        self.repairs.iter().try_for_each(|repair| write!(f, "; {repair}"))
+        self.repairs
+            .iter()
+            .try_for_each(|repair| write!(f, "; {repair}"))
     }
 }
 
@@ -128,12 +137,26 @@ impl Log {
         if !opening.was_clean {
             snapshots.unsynced_from(opening.recovery_point);
         }
-        let log = Self::assemble(home, opening, Opened { segments, producers, snapshots, epochs }, &report);
+        let log = Self::assemble(
+            home,
+            opening,
+            Opened {
+                segments,
+                producers,
+                snapshots,
+                epochs,
+            },
+            &report,
+        );
         Ok((log, report))
     }
 
     /// Returns the empty log of a folder that was just made.
-    pub(crate) fn in_new_folder(disk: Arc<dyn Disk>, files: Arc<OpenFiles>, opening: LogOpening) -> Self {
+    pub(crate) fn in_new_folder(
+        disk: Arc<dyn Disk>,
+        files: Arc<OpenFiles>,
+        opening: LogOpening,
+    ) -> Self {
         let home = Home::new(disk, files, opening.dir.clone());
         home.topic_id_changed();
         home.folder_changed();
@@ -152,16 +175,28 @@ impl Log {
         opened: Opened,
         report: &RecoveryReport,
     ) -> Self {
-        let Opened { segments, producers, snapshots, epochs } = opened;
+        let Opened {
+            segments,
+            producers,
+            snapshots,
+            epochs,
+        } = opened;
         let end_offset = producers.end_offset();
-        let base_offset = if opening.config.is_tiered { 0 } else { segments[0].base_offset() };
+        let base_offset = if opening.config.is_tiered {
+            0
+        } else {
+            segments[0].base_offset()
+        };
         let log_start_offset = opening.log_start_offset.max(base_offset);
         let mut epochs = epochs.unwrap_or_default();
         // The checkpoint may have epochs of records that were lost or deleted since it was written.
         epochs.truncate_from_end(end_offset);
         epochs.truncate_from_start(log_start_offset);
-        let recovery_point =
-            if opening.was_clean { end_offset } else { opening.recovery_point.min(end_offset) };
+        let recovery_point = if opening.was_clean {
+            end_offset
+        } else {
+            opening.recovery_point.min(end_offset)
+        };
         let log = Self {
             home,
             config: ArcSwap::new(opening.config),
@@ -208,7 +243,9 @@ fn load_epochs(
         // Kafka creates the file empty, and leaves it so in a follower that has no records.
         Err(e) if e.is_damage() && listing.logs.values().all(|size| *size == 0) => Ok(None),
         Err(e) if e.is_damage() => {
-            report.repairs.push(format!("{e}: leader epochs are taken from the batches"));
+            report
+                .repairs
+                .push(format!("{e}: leader epochs are taken from the batches"));
             Ok(None)
         }
         other => other,
@@ -229,14 +266,19 @@ impl Listing {
     /// Lists the folder; finishes deletions and replacements of segments that a stop interrupted.
     fn read(home: &Home, report: &mut RecoveryReport) -> Result<Self, StorageError> {
         let mut names = list(home)?;
-        if names.iter().any(|name| name.ends_with(SWAP_SUFFIX) || name.ends_with(CLEANED_SUFFIX)) {
+        if names
+            .iter()
+            .any(|name| name.ends_with(SWAP_SUFFIX) || name.ends_with(CLEANED_SUFFIX))
+        {
             finish_swaps(home, &names, report)?;
             names = list(home)?;
         }
         let mut listing = Self::default();
         let mut indexes = BTreeSet::new();
         for name in &names {
-            let Some((offset, kind, suffix)) = parse_file_name(name) else { continue };
+            let Some((offset, kind, suffix)) = parse_file_name(name) else {
+                continue;
+            };
             if suffix.ends_with(DELETED_SUFFIX) {
                 home.remove_file(name)?;
                 continue;
@@ -257,7 +299,10 @@ impl Listing {
         }
         for (offset, kind) in &indexes {
             if !listing.logs.contains_key(offset) {
-                report.repairs.push(format!("{} has no log file and is removed", file_name(*offset, *kind)));
+                report.repairs.push(format!(
+                    "{} has no log file and is removed",
+                    file_name(*offset, *kind)
+                ));
                 home.remove_file(&file_name(*offset, *kind))?;
             }
         }
@@ -271,7 +316,15 @@ impl Listing {
     pub(super) fn segments(&self, home: &Arc<Home>) -> Segments {
         let next_offsets = self.logs.keys().skip(1).copied().chain([i64::MAX]);
         let segment = |((base, size), next): ((&i64, &u64), i64)| {
-            Arc::new(Segment::existing(home, *base, SegmentEnd { next_offset: next, size: *size }, None))
+            Arc::new(Segment::existing(
+                home,
+                *base,
+                SegmentEnd {
+                    next_offset: next,
+                    size: *size,
+                },
+                None,
+            ))
         };
         self.logs.iter().zip(next_offsets).map(segment).collect()
     }
@@ -280,16 +333,32 @@ impl Listing {
 fn list(home: &Home) -> Result<Vec<String>, StorageError> {
     let path = home.path();
     let entries = home.on("list", &path, |disk| disk.list(&path))?;
-    Ok(entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect())
+    Ok(entries
+        .into_iter()
+        .filter(|entry| !entry.is_dir)
+        .map(|entry| entry.name)
+        .collect())
 }
 
 /// Completes or undoes an interrupted compaction. Unfinished segments (`.cleaned`) are removed.
 /// Finished ones (`.swap`) replace the segments that they were made from.
-fn finish_swaps(home: &Home, names: &[String], report: &mut RecoveryReport) -> Result<(), StorageError> {
-    let parsed: Vec<_> = names.iter().filter_map(|name| Some((name, parse_file_name(name)?))).collect();
-    let cleaned = parsed.iter().filter(|(_, (_, _, suffix))| *suffix == CLEANED_SUFFIX);
+fn finish_swaps(
+    home: &Home,
+    names: &[String],
+    report: &mut RecoveryReport,
+) -> Result<(), StorageError> {
+    let parsed: Vec<_> = names
+        .iter()
+        .filter_map(|name| Some((name, parse_file_name(name)?)))
+        .collect();
+    let cleaned = parsed
+        .iter()
+        .filter(|(_, (_, _, suffix))| *suffix == CLEANED_SUFFIX);
     // Swap files at or above an unfinished segment belong to a replacement that was not complete.
-    let unfinished_from = cleaned.map(|(_, (offset, _, _))| *offset).min().unwrap_or(i64::MAX);
+    let unfinished_from = cleaned
+        .map(|(_, (offset, _, _))| *offset)
+        .min()
+        .unwrap_or(i64::MAX);
     let mut replaced: Option<(i64, i64)> = None;
     for (name, (offset, kind, suffix)) in &parsed {
         if *suffix == CLEANED_SUFFIX || *suffix == SWAP_SUFFIX && *offset >= unfinished_from {
@@ -300,8 +369,12 @@ fn finish_swaps(home: &Home, names: &[String], report: &mut RecoveryReport) -> R
             replaced = Some((from.min(*offset), to.max(next)));
         }
     }
-    let Some((from, to)) = replaced else { return finish_renames(home, &parsed, unfinished_from, report) };
-    report.repairs.push(format!("an interrupted compaction of offsets {from} to {to} is finished"));
+    let Some((from, to)) = replaced else {
+        return finish_renames(home, &parsed, unfinished_from, report);
+    };
+    report.repairs.push(format!(
+        "an interrupted compaction of offsets {from} to {to} is finished"
+    ));
     // The old segments are removed before the new ones are renamed. After a crash in between, the
     // swap files are still there, and the next start finishes the job.
     for (name, (offset, _, suffix)) in &parsed {
@@ -328,17 +401,25 @@ fn finish_renames(
     report: &mut RecoveryReport,
 ) -> Result<(), StorageError> {
     let is_left = |offset: i64, suffix: &str| suffix == SWAP_SUFFIX && offset < unfinished_from;
-    for (name, (offset, kind, _)) in parsed.iter().filter(|(_, (offset, _, suffix))| is_left(*offset, suffix))
+    for (name, (offset, kind, _)) in parsed
+        .iter()
+        .filter(|(_, (offset, _, suffix))| is_left(*offset, suffix))
     {
         let in_use = file_name(*offset, *kind);
-        let has_log = parsed.iter().any(|(_, file)| *file == (*offset, FileKind::Log, ""));
+        let has_log = parsed
+            .iter()
+            .any(|(_, file)| *file == (*offset, FileKind::Log, ""));
         // Compaction makes no snapshots.
         if has_log && *kind != FileKind::Snapshot {
-            report.repairs.push(format!("{name} follows its log file as {in_use}"));
+            report
+                .repairs
+                .push(format!("{name} follows its log file as {in_use}"));
             let (old, new) = (home.join(name), home.join(&in_use));
             home.on("rename", &old, |disk| disk.rename(&old, &new))?;
         } else {
-            report.repairs.push(format!("{name} belongs to no log file and is removed"));
+            report
+                .repairs
+                .push(format!("{name} belongs to no log file and is removed"));
             home.remove_file(name)?;
         }
     }
@@ -348,8 +429,12 @@ fn finish_renames(
 
 fn next_offset_of(home: &Home, name: &str, base_offset: i64) -> Result<i64, StorageError> {
     let path = home.join(name);
-    let file = home.on("open", &path, |disk| disk.open(&path, crate::disk::Access::Read))?;
-    let size = file.size().map_err(|e| StorageError::new("look at", &path, e))?;
+    let file = home.on("open", &path, |disk| {
+        disk.open(&path, crate::disk::Access::Read)
+    })?;
+    let size = file
+        .size()
+        .map_err(|e| StorageError::new("look at", &path, e))?;
     let mut headers = crate::scan::Headers::new(&*file, 0, size);
     let mut next_offset = base_offset;
     loop {

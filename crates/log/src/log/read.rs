@@ -31,7 +31,13 @@ pub struct Slice {
 
 impl Slice {
     fn empty(end_offset: i64, next: Option<ReadHint>, has_more: bool) -> Self {
-        Self { data: None, end_offset, next, has_more, withdrawals: 0 }
+        Self {
+            data: None,
+            end_offset,
+            next,
+            has_more,
+            withdrawals: 0,
+        }
     }
 }
 
@@ -94,12 +100,17 @@ impl Log {
         let read = |hint| -> Result<Slice, ReadError> {
             let withdrawals = self.withdrawals.load(Ordering::SeqCst);
             let slice = self.read_unguarded(offset, end_offset, bytes_max, min_one_batch, hint)?;
-            Ok(Slice { withdrawals, ..slice })
+            Ok(Slice {
+                withdrawals,
+                ..slice
+            })
         };
         match read(hint) {
             // A truncation may have shortened the files during the read. None can run while the log
             // is locked, so an error of the second read is real.
-            Err(ReadError::Storage(error)) if error.may_be_of_a_cut() => self.while_unchanged(|| read(None)),
+            Err(ReadError::Storage(error)) if error.may_be_of_a_cut() => {
+                self.while_unchanged(|| read(None))
+            }
             // A truncation has replaced the file during the read, so the slice may mix old
             // positions with the new file.
             Ok(slice) if self.is_overtaken(&slice) => self.while_unchanged(|| read(None)),
@@ -145,8 +156,12 @@ impl Log {
         hint: Option<ReadHint>,
     ) -> Result<Option<FileSlice>, ReadError> {
         let segments = self.segments.load();
-        let Some(segment) = segments[floor(&segments, offset)..].first() else { return Ok(None) };
-        segment.bytes_to_read(offset, bytes_max, hint).map_err(|e| self.read_error(segment, offset, e))
+        let Some(segment) = segments[floor(&segments, offset)..].first() else {
+            return Ok(None);
+        };
+        segment
+            .bytes_to_read(offset, bytes_max, hint)
+            .map_err(|e| self.read_error(segment, offset, e))
     }
 
     fn read_present(
@@ -179,7 +194,11 @@ impl Log {
                 None => continue,
             }
         }
-        Ok(Slice::empty(offset, hint.filter(|hint| hint.offset == offset), false))
+        Ok(Slice::empty(
+            offset,
+            hint.filter(|hint| hint.offset == offset),
+            false,
+        ))
     }
 
     /// The aborted transactions that a reader of `slice`, which was read from `offset` on, must know.
@@ -193,15 +212,26 @@ impl Log {
     ) -> Result<Vec<AbortedTransaction>, StorageError> {
         let aborted = self.aborted_transactions(offset, slice.end_offset);
         if self.is_overtaken(slice) {
-            let cause = io::Error::new(io::ErrorKind::Interrupted, "the log was truncated meanwhile");
-            return Err(StorageError::new("list the aborted transactions of", &self.dir(), cause));
+            let cause = io::Error::new(
+                io::ErrorKind::Interrupted,
+                "the log was truncated meanwhile",
+            );
+            return Err(StorageError::new(
+                "list the aborted transactions of",
+                &self.dir(),
+                cause,
+            ));
         }
         aborted
     }
 
     fn out_of_range(&self, offset: i64) -> ReadError {
         let (log_start_offset, log_end_offset) = (self.log_start_offset(), self.log_end_offset());
-        ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset }
+        ReadError::OffsetOutOfRange {
+            offset,
+            log_start_offset,
+            log_end_offset,
+        }
     }
 
     /// A file that is gone because its segment was deleted means that the offset is gone.
@@ -230,11 +260,17 @@ impl Segment {
             None => self.indexed_position(offset, size)?,
         };
         // The header of the batch at the end is read in a piece.
-        let length = size.saturating_sub(position).min(bytes_max.saturating_add(2 * SCAN_BYTES) as u64);
+        let length = size
+            .saturating_sub(position)
+            .min(bytes_max.saturating_add(2 * SCAN_BYTES) as u64);
         if length == 0 {
             return Ok(None);
         }
-        Ok(Some(FileSlice { file: self.handle()?, position, length: length as usize }))
+        Ok(Some(FileSlice {
+            file: self.handle()?,
+            position,
+            length: length as usize,
+        }))
     }
 }
 
@@ -250,8 +286,9 @@ fn read_segment(
     if offset >= next_offset {
         return Ok(None);
     }
-    let hint =
-        hint.filter(|hint| hint.segment == segment.id() && hint.offset == offset && hint.position < size);
+    let hint = hint.filter(|hint| {
+        hint.segment == segment.id() && hint.offset == offset && hint.position < size
+    });
     let position = match hint {
         Some(hint) => hint.position,
         None => match segment.locate(offset, size)? {
@@ -262,7 +299,9 @@ fn read_segment(
     // `limit` is where the batches end that the reader may see, and `bound` is where its room ends.
     let limit = match end_offset >= next_offset {
         true => size,
-        false => segment.locate(end_offset, size)?.map_or(size, |batch| batch.position),
+        false => segment
+            .locate(end_offset, size)?
+            .map_or(size, |batch| batch.position),
     };
     let bound = position.saturating_add(bytes_max as u64);
     let fitting = match bound >= limit {
@@ -270,13 +309,17 @@ fn read_segment(
         false => segment.last_end_within(position, bound, size)?,
     };
     let end = match fitting {
-        None if min_one_batch => {
-            segment.batch_at(position, size)?.map(|batch| (batch.end(), batch.next_offset()))
-        }
+        None if min_one_batch => segment
+            .batch_at(position, size)?
+            .map(|batch| (batch.end(), batch.next_offset())),
         fitting => fitting,
     };
     let Some((end, slice_end_offset)) = end else {
-        let next = ReadHint { segment: segment.id(), offset, position };
+        let next = ReadHint {
+            segment: segment.id(),
+            offset,
+            position,
+        };
         return Ok(Some(Slice::empty(offset, Some(next), true)));
     };
     let length = end.saturating_sub(position) as usize;
@@ -284,9 +327,17 @@ fn read_segment(
         return Ok(Some(Slice::empty(slice_end_offset, None, false)));
     }
     Ok(Some(Slice {
-        data: Some(FileSlice { file: segment.handle()?, position, length }),
+        data: Some(FileSlice {
+            file: segment.handle()?,
+            position,
+            length,
+        }),
         end_offset: slice_end_offset,
-        next: Some(ReadHint { segment: segment.id(), offset: slice_end_offset, position: end }),
+        next: Some(ReadHint {
+            segment: segment.id(),
+            offset: slice_end_offset,
+            position: end,
+        }),
         has_more: slice_end_offset < end_offset,
         withdrawals: 0,
     }))

@@ -38,7 +38,10 @@ struct Cut {
 
 impl Recovery<'_> {
     /// The segments, of which there is at least one, and the producer state at the log end.
-    pub(super) fn run(&mut self, listing: &Listing) -> Result<(Segments, ProducerStates), StorageError> {
+    pub(super) fn run(
+        &mut self,
+        listing: &Listing,
+    ) -> Result<(Segments, ProducerStates), StorageError> {
         let mut segments = listing.segments(self.home);
         self.remove_orphaned_snapshots(&segments)?;
         // The indexes come first, because loading the producer state looks offsets up in them.
@@ -49,7 +52,10 @@ impl Recovery<'_> {
             states = self.start_empty(&mut segments, states.end_offset())?;
         }
         if segments.is_empty() {
-            segments.push(Arc::new(Segment::empty(self.home, self.opening.log_start_offset)));
+            segments.push(Arc::new(Segment::empty(
+                self.home,
+                self.opening.log_start_offset,
+            )));
         }
         let log_start_offset = self.opening.log_start_offset.max(segments[0].base_offset());
         match self.epochs.earliest() {
@@ -61,7 +67,10 @@ impl Recovery<'_> {
             }
             Some(_) => {}
         }
-        let base_offsets: Vec<i64> = segments.iter().map(|segment| segment.base_offset()).collect();
+        let base_offsets: Vec<i64> = segments
+            .iter()
+            .map(|segment| segment.base_offset())
+            .collect();
         self.snapshots.remove_strays(self.home, &base_offsets)?;
         Ok((segments, states))
     }
@@ -79,10 +88,15 @@ impl Recovery<'_> {
     ///
     /// After a crash it also rebuilds those of a segment that ends at the recovery point. A roll has written their last
     /// entries after the flush, and without the right largest timestamp retention could take the segment at once.
-    fn restore_indexes(&mut self, segments: &mut Segments, listing: &Listing) -> Result<(), StorageError> {
+    fn restore_indexes(
+        &mut self,
+        segments: &mut Segments,
+        listing: &Listing,
+    ) -> Result<(), StorageError> {
         let unflushed = self.first_unflushed(segments);
-        let is_at_roll =
-            segments.get(unflushed).is_some_and(|it| it.base_offset() == self.opening.recovery_point);
+        let is_at_roll = segments
+            .get(unflushed)
+            .is_some_and(|it| it.base_offset() == self.opening.recovery_point);
         for (number, segment) in segments[..unflushed].iter_mut().enumerate() {
             let is_missing = listing.without_index.contains(&segment.base_offset());
             let may_be_torn = !self.opening.was_clean && is_at_roll && number + 1 == unflushed;
@@ -96,10 +110,16 @@ impl Recovery<'_> {
                 rebuilt => rebuilt.transpose()?.is_some(),
             };
             if !is_rebuilt {
-                self.report.repairs.push(format!("{} has no index, and no room for one", path.display()));
+                self.report.repairs.push(format!(
+                    "{} has no index, and no room for one",
+                    path.display()
+                ));
                 *segment = Arc::new(segment.without_indexes(self.home)?);
             } else if is_missing {
-                self.report.repairs.push(format!("{} had no index and was read to make it", path.display()));
+                self.report.repairs.push(format!(
+                    "{} had no index and was read to make it",
+                    path.display()
+                ));
             }
         }
         Ok(())
@@ -127,7 +147,10 @@ impl Recovery<'_> {
         if self.opening.was_clean {
             match next_offset(last) {
                 Ok(next_offset) => {
-                    let end = SegmentEnd { next_offset, size: last.size() };
+                    let end = SegmentEnd {
+                        next_offset,
+                        size: last.size(),
+                    };
                     let last = Segment::existing(self.home, last.base_offset(), end, None);
                     segments.pop();
                     segments.push(Arc::new(last));
@@ -136,9 +159,10 @@ impl Recovery<'_> {
                 // A clean stop leaves no torn batch, so the disk has damaged this one. A
                 // partition's log is truncated there. The metadata log must not continue without
                 // its records, and fails.
-                Err(e) if e.is_damage() && !self.opening.is_contiguous => {
-                    self.report.repairs.push(format!("{e}: the segment is verified"))
-                }
+                Err(e) if e.is_damage() && !self.opening.is_contiguous => self
+                    .report
+                    .repairs
+                    .push(format!("{e}: the segment is verified")),
                 Err(e) => return Err(e),
             }
         }
@@ -147,19 +171,35 @@ impl Recovery<'_> {
 
     /// Verifies the segments from number `first` on, and truncates the log at the first bad batch.
     /// Returns the producer state at the resulting end.
-    fn verify_from(&mut self, segments: &mut Segments, first: usize) -> Result<ProducerStates, StorageError> {
-        let trusted_to = if self.opening.was_clean { 0 } else { self.opening.recovery_point };
+    fn verify_from(
+        &mut self,
+        segments: &mut Segments,
+        first: usize,
+    ) -> Result<ProducerStates, StorageError> {
+        let trusted_to = if self.opening.was_clean {
+            0
+        } else {
+            self.opening.recovery_point
+        };
         let start = segments[first].recovery_start(trusted_to);
         // Later snapshots may be torn, or describe records that were lost. They are removed, and
         // written again at each segment's start. The one that a clean stop left at the recovery
         // point stays if the log has been idle since.
         let last_base_offset = segments[segments.len() - 1].base_offset();
-        let of_stop = self.snapshots.latest_in(start.offset.max(last_base_offset), trusted_to);
-        self.snapshots.retain(self.home, |offset| offset <= start.offset || Some(offset) == of_stop)?;
+        let of_stop = self
+            .snapshots
+            .latest_in(start.offset.max(last_base_offset), trusted_to);
+        self.snapshots.retain(self.home, |offset| {
+            offset <= start.offset || Some(offset) == of_stop
+        })?;
         let mut states = self.producers_at(segments, start.offset)?;
         for number in first..segments.len() {
             let segment = Arc::clone(&segments[number]);
-            let start = if number == first { start } else { segment.recovery_start(segment.base_offset()) };
+            let start = if number == first {
+                start
+            } else {
+                segment.recovery_start(segment.base_offset())
+            };
             if let Some(reason) = self.hole(&segments[first..number], &segment) {
                 let lost = segments.split_off(number);
                 self.cut(&lost, segments[number - 1].end().next_offset, 0, reason)?;
@@ -198,7 +238,10 @@ impl Recovery<'_> {
         let expected = before.last()?.end().next_offset;
         let base_offset = segment.base_offset();
         if base_offset < expected {
-            return Some(format!("offsets {base_offset} to {} are there already", expected - 1));
+            return Some(format!(
+                "offsets {base_offset} to {} are there already",
+                expected - 1
+            ));
         }
         (self.opening.is_contiguous && expected < base_offset)
             .then(|| format!("offsets {expected} to {} are missing", base_offset - 1))
@@ -207,7 +250,9 @@ impl Recovery<'_> {
     /// Reports the first gap between segments. A compacted log has none, since lost records look
     /// like compacted ones.
     fn note_gap(&mut self, before: &[Arc<Segment>], segment: &Segment) {
-        let Some(expected) = before.last().map(|before| before.end().next_offset) else { return };
+        let Some(expected) = before.last().map(|before| before.end().next_offset) else {
+            return;
+        };
         let expected = expected.max(self.opening.log_start_offset);
         if expected < segment.base_offset() && !self.opening.config.compact {
             self.report.gap = self.report.gap.or(Some(expected));
@@ -223,7 +268,11 @@ impl Recovery<'_> {
         reason: String,
     ) -> Result<(), StorageError> {
         let bytes = bytes + lost.iter().map(|segment| segment.size()).sum::<u64>();
-        self.report.truncation = Some(Truncation { offset, bytes, reason });
+        self.report.truncation = Some(Truncation {
+            offset,
+            bytes,
+            reason,
+        });
         self.remove(lost)
     }
 
@@ -235,10 +284,14 @@ impl Recovery<'_> {
         start: RecoveryStart,
         states: &mut ProducerStates,
     ) -> Result<Option<Cut>, StorageError> {
-        let index_interval_bytes = self.has_room().then_some(self.opening.config.index_interval_bytes);
+        let index_interval_bytes = self
+            .has_room()
+            .then_some(self.opening.config.index_interval_bytes);
         let epochs = &mut *self.epochs;
         let recovered = segment.recover(start, index_interval_bytes, |batch, bytes| {
-            let Some(header) = &batch.header else { return Ok(()) };
+            let Some(header) = &batch.header else {
+                return Ok(());
+            };
             // The batches override the checkpoint, which may have an epoch that was truncated
             // since. Assigning drops the later epochs too, and the batches that follow bring them
             // back.
@@ -249,17 +302,28 @@ impl Recovery<'_> {
                 return Ok(());
             }
             let body = &bytes[klamm_records::BatchHeader::SIZE..];
-            let marker = header.attributes.is_control().then(|| EndMarker::parse(header, body)).flatten();
+            let marker = header
+                .attributes
+                .is_control()
+                .then(|| EndMarker::parse(header, body))
+                .flatten();
             replay(states, batch, marker)
                 .into_iter()
                 .try_for_each(|aborted| segment.transaction_index().append(aborted))
         })?;
         self.report.segments_verified += 1;
-        Ok(recovered.reason.map(|reason| Cut { bytes: recovered.truncated_bytes, reason }))
+        Ok(recovered.reason.map(|reason| Cut {
+            bytes: recovered.truncated_bytes,
+            reason,
+        }))
     }
 
     /// Producer state at `offset`: the newest usable snapshot, and the batches behind it.
-    fn producers_at(&mut self, segments: &Segments, offset: i64) -> Result<ProducerStates, StorageError> {
+    fn producers_at(
+        &mut self,
+        segments: &Segments,
+        offset: i64,
+    ) -> Result<ProducerStates, StorageError> {
         let loader = ProducerLoader {
             home: self.home,
             segments,
@@ -280,9 +344,9 @@ impl Recovery<'_> {
         end_offset: i64,
     ) -> Result<ProducerStates, StorageError> {
         let start = self.opening.log_start_offset;
-        self.report
-            .repairs
-            .push(format!("the log ended at {end_offset}, before its start {start}: it is empty now"));
+        self.report.repairs.push(format!(
+            "the log ended at {end_offset}, before its start {start}: it is empty now"
+        ));
         self.remove(&std::mem::take(segments))?;
         self.snapshots.retain(self.home, |_| false)?;
         self.epochs.clear();
@@ -290,7 +354,9 @@ impl Recovery<'_> {
     }
 
     fn remove(&self, segments: &[Arc<Segment>]) -> Result<(), StorageError> {
-        segments.iter().try_for_each(|segment| segment.remove_files())
+        segments
+            .iter()
+            .try_for_each(|segment| segment.remove_files())
     }
 
     /// Rebuilds the leader epochs below `end` from the batches, and keeps the known ones from there
@@ -298,19 +364,27 @@ impl Recovery<'_> {
     fn rebuild_epochs(&mut self, segments: &Segments, end: i64) -> Result<(), StorageError> {
         let known = std::mem::take(self.epochs);
         let epochs = &mut *self.epochs;
-        for segment in segments.iter().take_while(|segment| segment.base_offset() < end) {
+        for segment in segments
+            .iter()
+            .take_while(|segment| segment.base_offset() < end)
+        {
             segment.for_each_header(0, |batch| {
                 if batch.base_offset >= end {
                     return Ok(ControlFlow::Break(()));
                 }
-                let epoch = batch.header.map_or(-1, |header| header.partition_leader_epoch);
+                let epoch = batch
+                    .header
+                    .map_or(-1, |header| header.partition_leader_epoch);
                 if epochs.latest().is_none_or(|latest| epoch > latest.epoch) {
                     epochs.assign(epoch, batch.base_offset);
                 }
                 Ok(ControlFlow::Continue(()))
             })?;
         }
-        known.entries().iter().for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
+        known
+            .entries()
+            .iter()
+            .for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
         Ok(())
     }
 }
@@ -320,8 +394,15 @@ fn next_offset(segment: &Segment) -> Result<i64, StorageError> {
     let size = segment.size();
     let indexed = segment.offset_index().last()?;
     if indexed.position > 0 && indexed.position >= size {
-        let what = format!("the last entry points to byte {} of {size}", indexed.position);
-        return Err(StorageError::damaged("use", &segment.offset_index().file().path(), what));
+        let what = format!(
+            "the last entry points to byte {} of {size}",
+            indexed.position
+        );
+        return Err(StorageError::damaged(
+            "use",
+            &segment.offset_index().file().path(),
+            what,
+        ));
     }
     let mut next_offset = segment.base_offset();
     segment.for_each_header(indexed.position, |batch| {
@@ -399,13 +480,19 @@ impl ProducerLoader<'_> {
         let concerned = self.segments[floor(self.segments, from)..].iter();
         for segment in concerned.take_while(|segment| segment.base_offset() < offset) {
             let size = segment.size();
-            let start = if size == 0 { None } else { segment.locate(from, size)? };
+            let start = if size == 0 {
+                None
+            } else {
+                segment.locate(from, size)?
+            };
             let Some(start) = start else { continue };
             segment.for_each_header(start.position, |batch| {
                 if batch.last_offset >= offset {
                     return Ok(ControlFlow::Break(()));
                 }
-                if batch.base_offset >= from && batch.header.is_some_and(|header| header.has_producer_id()) {
+                if batch.base_offset >= from
+                    && batch.header.is_some_and(|header| header.has_producer_id())
+                {
                     let marker = self.marker(segment, batch)?;
                     replay(states, batch, marker);
                 }
@@ -415,11 +502,18 @@ impl ProducerLoader<'_> {
         Ok(())
     }
 
-    fn marker(&self, segment: &Segment, batch: &BatchEntry) -> Result<Option<EndMarker>, StorageError> {
+    fn marker(
+        &self,
+        segment: &Segment,
+        batch: &BatchEntry,
+    ) -> Result<Option<EndMarker>, StorageError> {
         let Some(header) = batch.header.filter(|header| header.attributes.is_control()) else {
             return Ok(None);
         };
         let bytes = segment.read_batch(batch)?;
-        Ok(EndMarker::parse(&header, &bytes[klamm_records::BatchHeader::SIZE..]))
+        Ok(EndMarker::parse(
+            &header,
+            &bytes[klamm_records::BatchHeader::SIZE..],
+        ))
     }
 }

@@ -87,8 +87,9 @@ impl Log {
             }
             let is_below_start = next_base.is_some_and(|base| base <= start.min(start_max));
             let is_excess = expires && config.retention_bytes >= 0 && excess >= size;
-            let is_old =
-                expires && config.retention_ms >= 0 && self.age_ms(segment, now_ms)? > config.retention_ms;
+            let is_old = expires
+                && config.retention_ms >= 0
+                && self.age_ms(segment, now_ms)? > config.retention_ms;
             if !(is_below_start || is_excess || is_old) {
                 if expires && config.retention_ms >= 0 && next_base.is_some() {
                     self.warn_of_future(segment, now_ms)?;
@@ -124,7 +125,10 @@ impl Log {
             return Ok(now_ms.saturating_sub(timestamp));
         }
         let path = segment.file().path();
-        let modified_ms = self.home.on("look at", &path, |disk| disk.metadata(&path))?.modified_ms;
+        let modified_ms = self
+            .home
+            .on("look at", &path, |disk| disk.metadata(&path))?
+            .modified_ms;
         Ok(now_ms.saturating_sub(modified_ms))
     }
 
@@ -162,9 +166,16 @@ impl Log {
         for segment in deleted {
             segment.mark_deleted()?;
             state.snapshots.remove(&self.home, segment.base_offset())?;
-            state.deletions.push(Deletion { due_ms, segment: Arc::clone(segment) });
+            state.deletions.push(Deletion {
+                due_ms,
+                segment: Arc::clone(segment),
+            });
         }
-        Ok(DeletedSegments { count, bytes, log_start_offset: self.log_start_offset() })
+        Ok(DeletedSegments {
+            count,
+            bytes,
+            log_start_offset: self.log_start_offset(),
+        })
     }
 
     /// Removes the files of deleted segments whose delay is over; returns when the next are due.
@@ -181,8 +192,14 @@ impl Log {
             let due: Vec<Deletion> = due;
             due
         };
-        due.iter().try_for_each(|deletion| deletion.segment.remove_files())?;
-        Ok(self.lock().deletions.iter().map(|deletion| deletion.due_ms).min())
+        due.iter()
+            .try_for_each(|deletion| deletion.segment.remove_files())?;
+        Ok(self
+            .lock()
+            .deletions
+            .iter()
+            .map(|deletion| deletion.due_ms)
+            .min())
     }
 
     /// Removes every file of the log, and the folder. For a folder that was renamed for deletion; the log is
@@ -191,7 +208,10 @@ impl Log {
         let _exclusion = self.flush.exclude();
         let mut state = self.lock();
         state.is_closed = true;
-        self.segments.load().iter().for_each(|segment| segment.close_files());
+        self.segments
+            .load()
+            .iter()
+            .for_each(|segment| segment.close_files());
         let dir = self.dir();
         let entries = self.home.on("list", &dir, |disk| disk.list(&dir))?;
         for entry in entries.into_iter().filter(|entry| !entry.is_dir) {

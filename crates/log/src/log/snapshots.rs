@@ -22,12 +22,19 @@ pub(super) struct Snapshots {
 
 impl Snapshots {
     pub(super) fn new(offsets: BTreeSet<i64>) -> Self {
-        Self { offsets, ..Self::default() }
+        Self {
+            offsets,
+            ..Self::default()
+        }
     }
 
     /// The newest one above an offset and at most at another.
     pub(super) fn latest_in(&self, above: i64, up_to: i64) -> Option<i64> {
-        self.offsets.range(..=up_to).next_back().copied().filter(|offset| *offset > above)
+        self.offsets
+            .range(..=up_to)
+            .next_back()
+            .copied()
+            .filter(|offset| *offset > above)
     }
 
     pub(super) fn offsets(&self) -> Vec<i64> {
@@ -39,7 +46,11 @@ impl Snapshots {
     }
 
     /// Writes the state's snapshot, unless there is one at its offset.
-    pub(super) fn take(&mut self, home: &Home, states: &ProducerStates) -> Result<(), StorageError> {
+    pub(super) fn take(
+        &mut self,
+        home: &Home,
+        states: &ProducerStates,
+    ) -> Result<(), StorageError> {
         let offset = states.end_offset();
         if offset <= self.last_offset || self.offsets.contains(&offset) {
             return Ok(());
@@ -48,7 +59,11 @@ impl Snapshots {
     }
 
     /// Writes the state's snapshot, which may be older than others.
-    pub(super) fn write(&mut self, home: &Home, states: &ProducerStates) -> Result<(), StorageError> {
+    pub(super) fn write(
+        &mut self,
+        home: &Home,
+        states: &ProducerStates,
+    ) -> Result<(), StorageError> {
         let offset = states.end_offset();
         let path = path(home, offset);
         let bytes = snapshot::write(states);
@@ -83,8 +98,17 @@ impl Snapshots {
     }
 
     /// Removes the snapshots for which `wanted` says no.
-    pub(super) fn retain(&mut self, home: &Home, wanted: impl Fn(i64) -> bool) -> Result<(), StorageError> {
-        let unwanted: Vec<i64> = self.offsets.iter().copied().filter(|offset| !wanted(*offset)).collect();
+    pub(super) fn retain(
+        &mut self,
+        home: &Home,
+        wanted: impl Fn(i64) -> bool,
+    ) -> Result<(), StorageError> {
+        let unwanted: Vec<i64> = self
+            .offsets
+            .iter()
+            .copied()
+            .filter(|offset| !wanted(*offset))
+            .collect();
         for offset in unwanted {
             self.remove(home, offset)?;
         }
@@ -100,22 +124,32 @@ impl Snapshots {
 
     /// Of the snapshots that belong to no segment only the newest is of use, and only if it is beyond all
     /// segments' bases.
-    pub(super) fn remove_strays(&mut self, home: &Home, base_offsets: &[i64]) -> Result<(), StorageError> {
+    pub(super) fn remove_strays(
+        &mut self,
+        home: &Home,
+        base_offsets: &[i64],
+    ) -> Result<(), StorageError> {
         let newest = self.offsets.last().copied();
-        self.retain(home, |offset| base_offsets.binary_search(&offset).is_ok() || Some(offset) == newest)
+        self.retain(home, |offset| {
+            base_offsets.binary_search(&offset).is_ok() || Some(offset) == newest
+        })
     }
 }
 
 /// The producers in a snapshot; an error of damage if the bytes are not what was written.
 pub(super) fn read(home: &Home, offset: i64) -> Result<Vec<ProducerState>, StorageError> {
     let path = path(home, offset);
-    let bytes = home.on("read", &path, |disk| disk::read_file(disk, &path, SNAPSHOT_BYTES_MAX))?;
+    let bytes = home.on("read", &path, |disk| {
+        disk::read_file(disk, &path, SNAPSHOT_BYTES_MAX)
+    })?;
     read_snapshot(&bytes).map_err(|what| StorageError::damaged("read", &path, what))
 }
 
 pub(super) fn sync(home: &Home, offset: i64) -> Result<(), StorageError> {
     let path = path(home, offset);
-    match home.on(SYNC, &path, |disk| disk.open(&path, Access::Write)?.sync_data()) {
+    match home.on(SYNC, &path, |disk| {
+        disk.open(&path, Access::Write)?.sync_data()
+    }) {
         Err(e) if e.is_not_found() => Ok(()),
         other => other,
     }

@@ -33,7 +33,10 @@ impl Log {
     pub(crate) fn summarize(&self, out: &mut Writer) -> Option<()> {
         let mut state = self.lock();
         let (segments, last) = (self.segments.load(), self.active());
-        state.snapshots.remove_strays(&self.home, &self.segment_base_offsets()).ok()?;
+        state
+            .snapshots
+            .remove_strays(&self.home, &self.segment_base_offsets())
+            .ok()?;
         let (folder_ms, segment_ms) = stamp(&self.home, &last)?;
         let is_plain = state.producers.len() <= SUMMARY_PRODUCERS_MAX
             && last.end().next_offset == self.log_end_offset()
@@ -50,8 +53,13 @@ impl Log {
         out.array(true, &self.segments.load(), |out, segment| {
             let SegmentEnd { next_offset, size } = segment.end();
             let largest = segment.max_timestamp_in_memory();
-            for field in [segment.base_offset(), next_offset, size as i64, largest.timestamp, largest.offset]
-            {
+            for field in [
+                segment.base_offset(),
+                next_offset,
+                size as i64,
+                largest.timestamp,
+                largest.offset,
+            ] {
                 out.varlong(field);
             }
             Ok(())
@@ -88,43 +96,82 @@ impl Log {
         if expected.1 == NO_FILE {
             *last = Arc::new(Segment::empty(&home, last.base_offset()));
         }
-        let epochs =
-            summary.array(true, |r| Ok(EpochStart { epoch: r.varint()?, start_offset: r.varlong()? }));
+        let epochs = summary.array(true, |r| {
+            Ok(EpochStart {
+                epoch: r.varint()?,
+                start_offset: r.varlong()?,
+            })
+        });
         let epochs = Some(LeaderEpochs::saved_below(end_offset, epochs.ok()?));
-        let mut snapshots = Snapshots::new(summary.fixed_array::<i64>(true).ok()?.into_iter().collect());
-        snapshots.set_last_offset(snapshots.latest_in(-1, end_offset).unwrap_or(opening.log_start_offset));
+        let mut snapshots =
+            Snapshots::new(summary.fixed_array::<i64>(true).ok()?.into_iter().collect());
+        snapshots.set_last_offset(
+            snapshots
+                .latest_in(-1, end_offset)
+                .unwrap_or(opening.log_start_offset),
+        );
         let producers = read_snapshot(&summary.bytes(true).ok()?).ok()?;
-        let expired_before_ms = opening.now_ms.saturating_sub(opening.config.producer_id_expiration_ms);
+        let expired_before_ms = opening
+            .now_ms
+            .saturating_sub(opening.config.producer_id_expiration_ms);
         let producers = ProducerStates::from_snapshot(end_offset, producers, expired_before_ms);
-        let opened = Opened { segments, producers, snapshots, epochs };
-        Some(Self::assemble(home, opening, opened, &RecoveryReport::default()))
+        let opened = Opened {
+            segments,
+            producers,
+            snapshots,
+            epochs,
+        };
+        Some(Self::assemble(
+            home,
+            opening,
+            opened,
+            &RecoveryReport::default(),
+        ))
     }
 }
 
 fn read_segment(home: &Arc<Home>, r: &mut Reader<'_>) -> Result<Arc<Segment>, DecodeError> {
     let base_offset = r.varlong()?;
-    let end = SegmentEnd { next_offset: r.varlong()?, size: r.varlong()? as u64 };
-    let largest = TimestampOffset { timestamp: r.varlong()?, offset: r.varlong()? };
-    Ok(Arc::new(Segment::existing(home, base_offset, end, Some(largest))))
+    let end = SegmentEnd {
+        next_offset: r.varlong()?,
+        size: r.varlong()? as u64,
+    };
+    let largest = TimestampOffset {
+        timestamp: r.varlong()?,
+        offset: r.varlong()?,
+    };
+    Ok(Arc::new(Segment::existing(
+        home,
+        base_offset,
+        end,
+        Some(largest),
+    )))
 }
 
 /// `None` if the file of the last segment does not have the segment's size.
 fn stamp(home: &Home, last: &Segment) -> Option<Stamp> {
     let folder = home.disk().metadata(&home.path()).ok()?;
-    let (size, modified_ms) =
-        match home.disk().metadata(&home.join(&file_name(last.base_offset(), FileKind::Log))) {
-            Ok(file) => (file.size, file.modified_ms),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => (0, NO_FILE),
-            Err(_) => return None,
-        };
+    let (size, modified_ms) = match home
+        .disk()
+        .metadata(&home.join(&file_name(last.base_offset(), FileKind::Log)))
+    {
+        Ok(file) => (file.size, file.modified_ms),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => (0, NO_FILE),
+        Err(_) => return None,
+    };
     (size == last.size()).then_some((folder.modified_ms, modified_ms))
 }
 
 /// Whether all segments with records have their log file and index, and no file is left of a deletion or a
 /// compaction.
 fn is_tidy(home: &Home, segments: &Segments) -> bool {
-    let Ok(entries) = home.disk().list(&home.path()) else { return false };
-    let files: BTreeSet<_> = entries.iter().filter_map(|entry| parse_file_name(&entry.name)).collect();
+    let Ok(entries) = home.disk().list(&home.path()) else {
+        return false;
+    };
+    let files: BTreeSet<_> = entries
+        .iter()
+        .filter_map(|entry| parse_file_name(&entry.name))
+        .collect();
     let is_whole = |segment: &Arc<Segment>| {
         let has = |kind| files.contains(&(segment.base_offset(), kind, ""));
         segment.size() == 0 || has(FileKind::Log) && has(FileKind::OffsetIndex)

@@ -89,7 +89,8 @@ impl ClosedSegment {
             RemoteFile::Snapshot => Ok(self.producers.slice(within)),
             RemoteFile::LeaderEpochs => Ok(self.epochs.slice(within)),
             _ => {
-                let (file, mut bytes) = (self.segment.files()[file as usize], vec![0; within.len()]);
+                let (file, mut bytes) =
+                    (self.segment.files()[file as usize], vec![0; within.len()]);
                 file.handle().and_then(|open| {
                     disk::read_exact_at(&*open, &mut bytes, range.start)
                         .map_err(|e| file.error("read", e))?;
@@ -98,7 +99,12 @@ impl ClosedSegment {
             }
         };
         let is_there = self.log.is_uncut(&self.log.lock(), self.cuts)
-            && self.log.segments.load().iter().any(|segment| segment.id() == self.segment.id());
+            && self
+                .log
+                .segments
+                .load()
+                .iter()
+                .any(|segment| segment.id() == self.segment.id());
         is_there.then_some(read).transpose()
     }
 }
@@ -106,7 +112,8 @@ impl ClosedSegment {
 impl Log {
     /// Returns the first offset that can be read from the local disk.
     pub fn local_log_start_offset(&self) -> i64 {
-        self.log_start_offset().max(self.segments.load()[0].base_offset())
+        self.log_start_offset()
+            .max(self.segments.load()[0].base_offset())
     }
 
     /// Whether `offset` is in the log but no longer on the local disk.
@@ -117,7 +124,11 @@ impl Log {
     /// Returns the sizes of the closed segments that end after `offset`.
     pub fn closed_sizes_from(&self, offset: i64) -> Vec<u64> {
         let segments = self.segments.load();
-        segments.windows(2).filter(|pair| pair[1].base_offset() > offset).map(|pair| pair[0].size()).collect()
+        segments
+            .windows(2)
+            .filter(|pair| pair[1].base_offset() > offset)
+            .map(|pair| pair[0].size())
+            .collect()
     }
 
     /// Gives up the remote records of a log that is not tiered any more. Before the replica's first epoch its
@@ -135,22 +146,39 @@ impl Log {
     /// Describes the local segments. Waits for the disk.
     pub fn local_segments(&self, now_ms: i64) -> Result<LocalSegments, StorageError> {
         let (segments, end_offset, mut local) = self.while_unchanged(|| {
-            let (log_start_offset, cuts) = (self.log_start_offset(), self.cuts.load(Ordering::Acquire));
-            let local = LocalSegments { segments: Vec::new(), epochs: self.epochs(), log_start_offset, cuts };
+            let (log_start_offset, cuts) =
+                (self.log_start_offset(), self.cuts.load(Ordering::Acquire));
+            let local = LocalSegments {
+                segments: Vec::new(),
+                epochs: self.epochs(),
+                log_start_offset,
+                cuts,
+            };
             (self.segments.load_full(), self.log_end_offset(), local)
         });
-        let ends = segments.iter().skip(1).map(|next| next.base_offset()).chain([end_offset]);
+        let ends = segments
+            .iter()
+            .skip(1)
+            .map(|next| next.base_offset())
+            .chain([end_offset]);
         for (segment, end) in segments.iter().zip(ends) {
             let (bytes, timestamp) = (segment.size(), segment.max_timestamp()?.timestamp);
             let written_ms = if bytes == 0 || (0..=now_ms).contains(&timestamp) {
                 timestamp
             } else {
                 let path = segment.file().path();
-                self.home.on("look at", &path, |disk| disk.metadata(&path))?.modified_ms
+                self.home
+                    .on("look at", &path, |disk| disk.metadata(&path))?
+                    .modified_ms
             };
             let max_timestamp = if timestamp < 0 { written_ms } else { timestamp };
             let offsets = segment.base_offset()..end;
-            local.segments.push(SegmentSummary { offsets, bytes, max_timestamp, written_ms });
+            local.segments.push(SegmentSummary {
+                offsets,
+                bytes,
+                max_timestamp,
+                written_ms,
+            });
         }
         Ok(local)
     }
@@ -162,18 +190,40 @@ impl Log {
         seen: &LocalSegments,
         offsets: Range<i64>,
     ) -> Result<Option<ClosedSegment>, StorageError> {
-        let found =
-            self.segments.load().iter().find(|segment| segment.base_offset() == offsets.start).cloned();
-        let Some(segment) = found.filter(|_| self.is_uncut(&self.lock(), seen.cuts)) else { return Ok(None) };
+        let found = self
+            .segments
+            .load()
+            .iter()
+            .find(|segment| segment.base_offset() == offsets.start)
+            .cloned();
+        let Some(segment) = found.filter(|_| self.is_uncut(&self.lock(), seen.cuts)) else {
+            return Ok(None);
+        };
         self.flush(offsets.end)?;
         let producers = Bytes::from(snapshot::write(&self.producers_at(offsets.end)?));
-        let below = seen.epochs.partition_point(|entry| entry.start_offset < offsets.end);
+        let below = seen
+            .epochs
+            .partition_point(|entry| entry.start_offset < offsets.end);
         let epochs = Bytes::from(checkpoint::text(&seen.epochs[..below]));
-        let mut sizes = [segment.size() as u32, 0, 0, 0, producers.len() as u32, epochs.len() as u32];
+        let mut sizes = [
+            segment.size() as u32,
+            0,
+            0,
+            0,
+            producers.len() as u32,
+            epochs.len() as u32,
+        ];
         for (size, index) in sizes.iter_mut().zip(segment.files()).skip(1) {
             *size = index.size()? as u32;
         }
-        Ok(Some(ClosedSegment { sizes, log: self.clone(), cuts: seen.cuts, segment, producers, epochs }))
+        Ok(Some(ClosedSegment {
+            sizes,
+            log: self.clone(),
+            cuts: seen.cuts,
+            segment,
+            producers,
+            epochs,
+        }))
     }
 
     /// Returns the producers at a segment's base offset, without taking the log's lock.
@@ -192,7 +242,12 @@ impl Log {
     pub(crate) fn local_start(&self) -> Result<TierStart, StorageError> {
         let offset = self.segments.load()[0].base_offset();
         let producers = self.producers_at(offset)?.iter().cloned().collect();
-        Ok(TierStart { offset, log_start_offset: self.log_start_offset(), epochs: self.epochs(), producers })
+        Ok(TierStart {
+            offset,
+            log_start_offset: self.log_start_offset(),
+            epochs: self.epochs(),
+            producers,
+        })
     }
 
     /// Puts back the epochs of remote records that a damaged checkpoint lost.
@@ -212,17 +267,23 @@ impl Log {
     /// Closes the active segment, so that it can be copied, unless the log has rolled since it was seen.
     pub fn roll_for_tier(&self, seen: &LocalSegments, now_ms: i64) -> Result<(), StorageError> {
         let mut state = self.lock();
-        let is_same =
-            seen.segments.last().is_some_and(|last| last.offsets.start == self.active().base_offset());
+        let is_same = seen
+            .segments
+            .last()
+            .is_some_and(|last| last.offsets.start == self.active().base_offset());
         if !is_same || !self.is_uncut(&state, seen.cuts) {
             return Ok(());
         }
-        self.roll(&mut state, self.log_end_offset(), now_ms).map_err(|e| self.failed(e))
+        self.roll(&mut state, self.log_end_offset(), now_ms)
+            .map_err(|e| self.failed(e))
     }
 
     /// Whether the first local segment begins below the log start.
     pub(crate) fn has_segment_below_start(&self) -> bool {
-        self.segments.load().first().is_some_and(|first| first.base_offset() < self.log_start_offset())
+        self.segments
+            .load()
+            .first()
+            .is_some_and(|first| first.base_offset() < self.log_start_offset())
     }
 
     /// Deletes the closed segments below `offset` from the local disk. The log start stays.
@@ -235,10 +296,19 @@ impl Log {
         {
             // Epochs and producer state cannot be rebuilt from the batches afterwards.
             let _exclusion = self.flush.exclude();
-            self.sync_range(self.recovery_point().min(offset), offset).map_err(|e| self.failed(e))?;
+            self.sync_range(self.recovery_point().min(offset), offset)
+                .map_err(|e| self.failed(e))?;
         }
-        let mut evicted = DeletedSegments { log_start_offset: self.log_start_offset(), ..Default::default() };
-        let second_base_offset = || self.segments.load().get(1).map(|second| second.base_offset());
+        let mut evicted = DeletedSegments {
+            log_start_offset: self.log_start_offset(),
+            ..Default::default()
+        };
+        let second_base_offset = || {
+            self.segments
+                .load()
+                .get(1)
+                .map(|second| second.base_offset())
+        };
         while let Some(next) = second_base_offset().filter(|next| *next <= offset) {
             self.restore_snapshot(next, seen)?;
             let mut state = self.lock();
@@ -249,8 +319,10 @@ impl Log {
             if second_base_offset() != Some(next) {
                 continue;
             }
-            evicted.bytes +=
-                self.delete_first(&mut state, 1, true, now_ms).map_err(|e| self.failed(e))?.bytes;
+            evicted.bytes += self
+                .delete_first(&mut state, 1, true, now_ms)
+                .map_err(|e| self.failed(e))?
+                .bytes;
             evicted.count += 1;
             if self.gap.load(Ordering::Acquire) < next {
                 self.gap.store(NO_GAP, Ordering::Release);
@@ -287,7 +359,9 @@ impl Log {
 
     /// Removes all local records and goes on at `start`.
     pub fn start_from_tier(&self, start: &TierStart, now_ms: i64) -> Result<(), StorageError> {
-        let Some((exclusion, mut state)) = self.begin_emptying(start.offset)? else { return Ok(()) };
+        let Some((exclusion, mut state)) = self.begin_emptying(start.offset)? else {
+            return Ok(());
+        };
         let _withdrawal = self.begin_withdrawal();
         let old_start_offset = self.log_start_offset();
         match self.replace_with(&mut state, start, now_ms) {
@@ -296,7 +370,10 @@ impl Log {
                 exclusion.set_recovery_point(old_start_offset);
                 self.start_at(&mut state, old_start_offset, old_start_offset, now_ms)
                     .map_err(|e| self.failed(e))?;
-                Err(StorageError { operation: START_FROM_TIER, ..error })
+                Err(StorageError {
+                    operation: START_FROM_TIER,
+                    ..error
+                })
             }
             replaced => replaced.map_err(|e| self.failed(e)),
         }
@@ -304,20 +381,33 @@ impl Log {
 
     /// The new segment's name becomes durable last. After a crash before that, the log is empty at its old
     /// start, and never at the new offset without its producers.
-    fn replace_with(&self, state: &mut State, start: &TierStart, now_ms: i64) -> Result<(), StorageError> {
+    fn replace_with(
+        &self,
+        state: &mut State,
+        start: &TierStart,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
         let log_start_offset = start.log_start_offset.min(start.offset);
-        self.segments.load().iter().rev().try_for_each(|segment| segment.remove_files())?;
+        self.segments
+            .load()
+            .iter()
+            .rev()
+            .try_for_each(|segment| segment.remove_files())?;
         state.snapshots.retain(&self.home, |_| false)?;
         self.home.sync_names()?;
         self.home.sync_topic_id()?;
-        state.producers = ProducerStates::from_snapshot(start.offset, start.producers.clone(), i64::MIN);
+        state.producers =
+            ProducerStates::from_snapshot(start.offset, start.producers.clone(), i64::MIN);
         state.snapshots.set_last_offset(-1);
         state.snapshots.take(&self.home, &state.producers)?;
         snapshots::sync(&self.home, start.offset)?;
         {
             let mut epochs = self.epochs.write();
             epochs.clear();
-            start.epochs.iter().for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
+            start
+                .epochs
+                .iter()
+                .for_each(|entry| epochs.assign(entry.epoch, entry.start_offset));
             epochs.truncate_from_start(log_start_offset);
             epochs.truncate_from_end(start.offset);
         }
@@ -327,7 +417,8 @@ impl Log {
         segment.file().handle_or_create()?;
         self.segments.store(Arc::new(vec![Arc::new(segment)]));
         self.end_offset.store(start.offset, Ordering::Release);
-        self.log_start_offset.store(log_start_offset, Ordering::Release);
+        self.log_start_offset
+            .store(log_start_offset, Ordering::Release);
         state.appender = Appender::new(now_ms);
         self.set_high_watermark_locked(state, start.offset);
         self.home.sync_names()

@@ -58,14 +58,18 @@ impl Log {
     /// # Errors
     /// The log is as it was if [`StorageError::postpones_truncation`]; otherwise it must not be used any more.
     pub fn truncate_to(&self, offset: i64, now_ms: i64) -> Result<bool, StorageError> {
-        let Some(exclusion) = self.exclude_flushes_if_open() else { return Ok(false) };
+        let Some(exclusion) = self.exclude_flushes_if_open() else {
+            return Ok(false);
+        };
         if offset < self.log_end_offset() {
             self.leave_journal(&exclusion)?;
         }
         let mut state = self.lock();
         let is_committed = offset < self.high_watermark();
         // The copy may take seconds. The exclusion keeps compaction and other truncations out meanwhile.
-        let copy = match is_committed.then(|| MutexGuard::unlocked(&mut state, || self.copy_below(offset))) {
+        let copy = match is_committed
+            .then(|| MutexGuard::unlocked(&mut state, || self.copy_below(offset)))
+        {
             // The segment was deleted meanwhile, or the folder renamed.
             Some(Err(error)) if error.is_not_found() => self.copy_below(offset)?,
             copied => copied.transpose()?.flatten(),
@@ -75,7 +79,11 @@ impl Log {
             return Ok(false);
         }
         // The producer state at a remote offset is not known here, so the replica starts over.
-        let offset = if self.is_remote(offset) { self.log_start_offset() } else { offset };
+        let offset = if self.is_remote(offset) {
+            self.log_start_offset()
+        } else {
+            offset
+        };
         self.compacted_to.fetch_min(offset, Ordering::AcqRel);
         if offset >= self.log_end_offset() {
             self.epochs.write().truncate_from_end(self.log_end_offset());
@@ -111,7 +119,9 @@ impl Log {
         &self,
         offset: i64,
     ) -> Result<Option<(Exclusion<'_>, MutexGuard<'_, State>)>, StorageError> {
-        let Some(exclusion) = self.exclude_flushes_if_open() else { return Ok(None) };
+        let Some(exclusion) = self.exclude_flushes_if_open() else {
+            return Ok(None);
+        };
         self.leave_journal(&exclusion)?;
         let mut state = self.lock();
         // A deletion or a move closes the log without waiting for the exclusion.
@@ -133,11 +143,20 @@ impl Log {
         }
         let segment = &segments[floor(&segments, offset)];
         // A copy for another truncation is removed here, because the new one takes its name.
-        if let Some(copy) = self.prepared.lock().take().filter(|copy| copy.is_for(segment, offset)) {
+        if let Some(copy) = self
+            .prepared
+            .lock()
+            .take()
+            .filter(|copy| copy.is_for(segment, offset))
+        {
             return Ok(Some(copy));
         }
         let copied = segment.copy_below(&self.home, offset);
-        copied.map_err(|e| StorageError { operation: COPY_FOR_TRUNCATION, path: segment.file().path(), ..e })
+        copied.map_err(|e| StorageError {
+            operation: COPY_FOR_TRUNCATION,
+            path: segment.file().path(),
+            ..e
+        })
     }
 
     /// Makes reads that overlap with the life of the result start again. The log must be locked.
@@ -154,8 +173,11 @@ impl Log {
         log_start_offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let Some((_exclusion, mut state)) = self.begin_emptying(offset)? else { return Ok(()) };
-        self.compacted_to.store(log_start_offset.min(offset), Ordering::Release);
+        let Some((_exclusion, mut state)) = self.begin_emptying(offset)? else {
+            return Ok(());
+        };
+        self.compacted_to
+            .store(log_start_offset.min(offset), Ordering::Release);
         let _withdrawal = self.begin_withdrawal();
         self.start_at(&mut state, offset, log_start_offset.min(offset), now_ms)
             .map_err(|error| self.failed(error))
@@ -174,10 +196,18 @@ impl Log {
         // New reads stop seeing the later segments before their files are removed.
         self.segments.store(Arc::new(kept.clone()));
         // The last segment is removed first, so that a crash in between leaves no hole.
-        removed.iter().rev().try_for_each(|segment| segment.remove_files())?;
+        removed
+            .iter()
+            .rev()
+            .try_for_each(|segment| segment.remove_files())?;
         if let Some(cut) = kept.pop() {
             let (end, largest) = cut.truncate_to(offset, copy)?;
-            kept.push(Arc::new(Segment::existing(&self.home, cut.base_offset(), end, Some(largest))));
+            kept.push(Arc::new(Segment::existing(
+                &self.home,
+                cut.base_offset(),
+                end,
+                Some(largest),
+            )));
         }
         self.segments.store(Arc::new(kept));
         self.end_offset.store(offset, Ordering::Release);
@@ -198,13 +228,20 @@ impl Log {
 
     /// Fails before anything is changed if a tiered log could not store the epochs that a truncation leaves it.
     fn check_room_for_epochs(&self, offset: i64) -> Result<(), StorageError> {
-        let loses_epoch = self.epochs.read().latest().is_some_and(|latest| latest.start_offset >= offset);
+        let loses_epoch = self
+            .epochs
+            .read()
+            .latest()
+            .is_some_and(|latest| latest.start_offset >= offset);
         let is_emptied = offset < self.segments.load()[0].base_offset();
         if !loses_epoch || is_emptied || !self.config.load().is_tiered {
             return Ok(());
         }
         self.epochs.write().note_unsaved();
-        self.save_epochs(true).map_err(|error| StorageError { operation: STORE_EPOCHS, ..error })
+        self.save_epochs(true).map_err(|error| StorageError {
+            operation: STORE_EPOCHS,
+            ..error
+        })
     }
 
     /// Leaves no epoch of a removed record in the checkpoint. A full disk removes the file, and the next start takes
@@ -221,7 +258,12 @@ impl Log {
         }
     }
 
-    fn reload_producers(&self, state: &mut State, offset: i64, now_ms: i64) -> Result<(), StorageError> {
+    fn reload_producers(
+        &self,
+        state: &mut State,
+        offset: i64,
+        now_ms: i64,
+    ) -> Result<(), StorageError> {
         state.snapshots.retain(&self.home, |at| at <= offset)?;
         let loader = ProducerLoader {
             home: &self.home,
@@ -245,7 +287,10 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         let removed = self.segments.load_full();
-        removed.iter().rev().try_for_each(|segment| segment.remove_files())?;
+        removed
+            .iter()
+            .rev()
+            .try_for_each(|segment| segment.remove_files())?;
         let segment = Segment::empty(&self.home, offset);
         match segment.file().handle_or_create() {
             // The first append creates it too. After a crash before that, the log is empty at an earlier offset.
@@ -254,7 +299,8 @@ impl Log {
         }
         self.segments.store(Arc::new(vec![Arc::new(segment)]));
         self.end_offset.store(offset, Ordering::Release);
-        self.log_start_offset.store(log_start_offset, Ordering::Release);
+        self.log_start_offset
+            .store(log_start_offset, Ordering::Release);
         state.snapshots.retain(&self.home, |_| false)?;
         state.snapshots.set_last_offset(offset);
         state.producers = ProducerStates::starting_at(offset);

@@ -26,7 +26,9 @@ pub enum AppendOrigin {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ProducerError {
     /// A newer instance of the producer wrote here (INVALID_PRODUCER_EPOCH).
-    #[error("producer {producer_id} has epoch {producer_epoch}, but epoch {current_epoch} was seen")]
+    #[error(
+        "producer {producer_id} has epoch {producer_epoch}, but epoch {current_epoch} was seen"
+    )]
     InvalidEpoch {
         /// The producer.
         producer_id: i64,
@@ -84,7 +86,11 @@ impl EndMarker {
             ControlRecord::Commit(marker) => (false, marker),
             _ => return None,
         };
-        Some(Self { is_abort, coordinator_epoch: marker.coordinator_epoch, timestamp: record.timestamp })
+        Some(Self {
+            is_abort,
+            coordinator_epoch: marker.coordinator_epoch,
+            timestamp: record.timestamp,
+        })
     }
 }
 
@@ -122,20 +128,35 @@ impl Staged {
 
     /// Counts the transactions that the batches abort.
     pub(crate) fn aborts(&self) -> usize {
-        self.completed.iter().filter(|completed| completed.is_aborted).count()
+        self.completed
+            .iter()
+            .filter(|completed| completed.is_aborted)
+            .count()
     }
 
     fn producer(&mut self, states: &ProducerStates, producer_id: i64) -> usize {
-        let first = self.producers.first().filter(|first| first.state.producer_id == producer_id).map(|_| 0);
-        first.or_else(|| self.places.get(&producer_id).copied()).unwrap_or_else(|| {
-            if !self.producers.is_empty() {
-                self.places.insert(producer_id, self.producers.len());
-            }
-            let state =
-                states.get(producer_id).cloned().unwrap_or_else(|| ProducerState::unknown(producer_id));
-            self.producers.push(StagedProducer { state, is_transactional: false, is_marker: false });
-            self.producers.len() - 1
-        })
+        let first = self
+            .producers
+            .first()
+            .filter(|first| first.state.producer_id == producer_id)
+            .map(|_| 0);
+        first
+            .or_else(|| self.places.get(&producer_id).copied())
+            .unwrap_or_else(|| {
+                if !self.producers.is_empty() {
+                    self.places.insert(producer_id, self.producers.len());
+                }
+                let state = states
+                    .get(producer_id)
+                    .cloned()
+                    .unwrap_or_else(|| ProducerState::unknown(producer_id));
+                self.producers.push(StagedProducer {
+                    state,
+                    is_transactional: false,
+                    is_marker: false,
+                });
+                self.producers.len() - 1
+            })
     }
 }
 
@@ -151,8 +172,11 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    pub(crate) const REPLICATION: Self =
-        Self { origin: AppendOrigin::Replication, is_transaction_v2: false, verification: None };
+    pub(crate) const REPLICATION: Self = Self {
+        origin: AppendOrigin::Replication,
+        is_transaction_v2: false,
+        verification: None,
+    };
 }
 
 impl ProducerStates {
@@ -181,12 +205,13 @@ impl ProducerStates {
 
     fn check_verified(&self, header: &BatchHeader, rules: Rules) -> Result<(), ProducerError> {
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
-        let is_start =
-            header.attributes.is_transactional() && !self.has_ongoing_transaction(producer_id, epoch);
+        let is_start = header.attributes.is_transactional()
+            && !self.has_ongoing_transaction(producer_id, epoch);
         match rules.verification {
             Some(guard) if is_start && !self.verifications.is_verified(producer_id, guard) => {
                 // A marker overtook the batch. Producers recover from an old epoch, not from this error.
-                self.get(producer_id).map_or(Ok(()), |state| check_epoch(state, header, rules, false))?;
+                self.get(producer_id)
+                    .map_or(Ok(()), |state| check_epoch(state, header, rules, false))?;
                 let what = "the batch is not part of a transaction that the coordinator knows";
                 Err(ProducerError::InvalidTransactionState { producer_id, what })
             }
@@ -219,11 +244,16 @@ impl ProducerStates {
         match producer.state.current_transaction_start {
             Some(_) if !is_transactional && rules.origin != AppendOrigin::Replication => {
                 let what = "a batch outside of the transaction that is open";
-                return Err(ProducerError::InvalidTransactionState { producer_id: header.producer_id, what });
+                return Err(ProducerError::InvalidTransactionState {
+                    producer_id: header.producer_id,
+                    what,
+                });
             }
             None if is_transactional => {
                 producer.state.current_transaction_start = Some(header.base_offset);
-                staged.started.push((header.base_offset, header.producer_id));
+                staged
+                    .started
+                    .push((header.base_offset, header.producer_id));
             }
             _ => {}
         }
@@ -243,7 +273,11 @@ impl ProducerStates {
         let current_epoch = producer.state.coordinator_epoch;
         if current_epoch > marker.coordinator_epoch && rules.origin != AppendOrigin::Replication {
             let (producer_id, coordinator_epoch) = (header.producer_id, marker.coordinator_epoch);
-            return Err(ProducerError::CoordinatorFenced { producer_id, coordinator_epoch, current_epoch });
+            return Err(ProducerError::CoordinatorFenced {
+                producer_id,
+                coordinator_epoch,
+                current_epoch,
+            });
         }
         producer.is_transactional = true;
         producer.is_marker = true;
@@ -256,7 +290,11 @@ impl ProducerStates {
             });
         }
         let state = &mut staged.producers[number].state;
-        state.end_transaction(header.producer_epoch, marker.coordinator_epoch, marker.timestamp);
+        state.end_transaction(
+            header.producer_epoch,
+            marker.coordinator_epoch,
+            marker.timestamp,
+        );
         Ok(())
     }
 }
@@ -279,7 +317,11 @@ fn check_epoch(
     if is_valid || rules.origin == AppendOrigin::Replication {
         return Ok(());
     }
-    Err(ProducerError::InvalidEpoch { producer_id: header.producer_id, producer_epoch, current_epoch })
+    Err(ProducerError::InvalidEpoch {
+        producer_id: header.producer_id,
+        producer_epoch,
+        current_epoch,
+    })
 }
 
 /// Checks that a batch continues its producer's sequence. A new epoch starts at 0. An unknown
@@ -297,5 +339,9 @@ fn check_sequence(state: &ProducerState, header: &BatchHeader) -> Result<(), Pro
     if follows {
         return Ok(());
     }
-    Err(ProducerError::OutOfOrderSequence { producer_id: header.producer_id, sequence, last_sequence })
+    Err(ProducerError::OutOfOrderSequence {
+        producer_id: header.producer_id,
+        sequence,
+        last_sequence,
+    })
 }

@@ -1,6 +1,8 @@
 //! The state of one producer.
 
-use klamm_records::{BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, increment_sequence};
+use klamm_records::{
+    BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, increment_sequence,
+};
 
 use crate::bounds::PRODUCER_BATCHES_KEPT;
 
@@ -66,7 +68,9 @@ impl ProducerState {
 
     /// Sequence number of its last record, −1 for none in this epoch.
     pub fn last_sequence(&self) -> i32 {
-        self.batches.last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
+        self.batches
+            .last()
+            .map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
     /// Offset of its last record, −1 for none in this epoch.
@@ -81,7 +85,8 @@ impl ProducerState {
     /// The batch in the log that `header`'s repeats: of the same epoch and the same sequence numbers.
     pub(crate) fn find_duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         let sequences = (header.base_sequence, header.last_sequence());
-        let same = |batch: &&BatchMetadata| (batch.first_sequence(), batch.last_sequence) == sequences;
+        let same =
+            |batch: &&BatchMetadata| (batch.first_sequence(), batch.last_sequence) == sequences;
         if header.producer_epoch != self.producer_epoch {
             return None;
         }
@@ -98,7 +103,12 @@ impl ProducerState {
         self.last_timestamp = batch.timestamp;
     }
 
-    pub(crate) fn end_transaction(&mut self, producer_epoch: i16, coordinator_epoch: i32, timestamp: i64) {
+    pub(crate) fn end_transaction(
+        &mut self,
+        producer_epoch: i16,
+        coordinator_epoch: i32,
+        timestamp: i64,
+    ) {
         self.set_epoch(producer_epoch);
         self.coordinator_epoch = coordinator_epoch;
         self.last_timestamp = timestamp;

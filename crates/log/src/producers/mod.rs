@@ -42,13 +42,23 @@ pub(crate) struct ProducerStates {
 impl ProducerStates {
     /// No producers, at this offset.
     pub(crate) fn starting_at(offset: i64) -> Self {
-        Self { end_offset: offset, ..Self::default() }
+        Self {
+            end_offset: offset,
+            ..Self::default()
+        }
     }
 
     /// The producers of a snapshot, without those that expired.
-    pub(crate) fn from_snapshot(offset: i64, producers: Vec<ProducerState>, expired_before_ms: i64) -> Self {
+    pub(crate) fn from_snapshot(
+        offset: i64,
+        producers: Vec<ProducerState>,
+        expired_before_ms: i64,
+    ) -> Self {
         let mut states = Self::starting_at(offset);
-        for producer in producers.into_iter().filter(|producer| !producer.is_expired(expired_before_ms)) {
+        for producer in producers
+            .into_iter()
+            .filter(|producer| !producer.is_expired(expired_before_ms))
+        {
             if let Some(first_offset) = producer.current_transaction_start {
                 states.ongoing.insert(first_offset, producer.producer_id);
             }
@@ -82,18 +92,33 @@ impl ProducerStates {
     pub(crate) fn commit(&mut self, staged: Staged, next_offset: i64) -> Vec<AbortedTransaction> {
         for producer in staged.producers {
             self.verifications.forget_used(&producer);
-            self.producers.insert(producer.state.producer_id, producer.state);
+            self.producers
+                .insert(producer.state.producer_id, producer.state);
         }
         self.ongoing.extend(staged.started);
         self.end_offset = next_offset;
-        staged.completed.into_iter().filter_map(|completed| self.complete(completed)).collect()
+        staged
+            .completed
+            .into_iter()
+            .filter_map(|completed| self.complete(completed))
+            .collect()
     }
 
     fn complete(&mut self, completed: CompletedTransaction) -> Option<AbortedTransaction> {
-        let CompletedTransaction { producer_id, first_offset, last_offset, is_aborted } = completed;
+        let CompletedTransaction {
+            producer_id,
+            first_offset,
+            last_offset,
+            is_aborted,
+        } = completed;
         self.ongoing.remove(&first_offset);
         self.unreplicated.insert(first_offset, last_offset);
-        let last_stable_offset = self.ongoing.keys().next().copied().unwrap_or(last_offset + 1);
+        let last_stable_offset = self
+            .ongoing
+            .keys()
+            .next()
+            .copied()
+            .unwrap_or(last_offset + 1);
         is_aborted.then_some(AbortedTransaction {
             producer_id,
             first_offset,
@@ -105,12 +130,16 @@ impl ProducerStates {
     /// The first offset of a transaction that is open or whose marker is not replicated.
     pub(crate) fn first_unstable_offset(&self) -> Option<i64> {
         let first = |map: &BTreeMap<i64, i64>| map.keys().next().copied();
-        [first(&self.ongoing), first(&self.unreplicated)].into_iter().flatten().min()
+        [first(&self.ongoing), first(&self.unreplicated)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Transactions whose markers are below `offset` are stable from now on.
     pub(crate) fn on_high_watermark(&mut self, offset: i64) {
-        self.unreplicated.retain(|_, marker_offset| *marker_offset >= offset);
+        self.unreplicated
+            .retain(|_, marker_offset| *marker_offset >= offset);
     }
 
     pub(crate) fn on_log_start(&mut self, log_start_offset: i64) {
@@ -120,7 +149,8 @@ impl ProducerStates {
 
     /// Forgets producers without an open transaction whose last write was at or before this time.
     pub(crate) fn remove_expired(&mut self, expired_before_ms: i64) {
-        self.producers.retain(|_, producer| !producer.is_expired(expired_before_ms));
+        self.producers
+            .retain(|_, producer| !producer.is_expired(expired_before_ms));
         self.verifications.remove_expired(expired_before_ms);
     }
 
@@ -140,11 +170,17 @@ impl ProducerStates {
     pub(crate) fn check_invariants(&self) {
         let open: BTreeMap<i64, i64> = self
             .iter()
-            .filter_map(|producer| Some((producer.current_transaction_start?, producer.producer_id)))
+            .filter_map(|producer| {
+                Some((producer.current_transaction_start?, producer.producer_id))
+            })
             .collect();
         assert_eq!(open, self.ongoing, "open transactions");
         for producer in self.iter() {
-            assert!(producer.last_offset() < self.end_offset, "{producer:?} is beyond {}", self.end_offset);
+            assert!(
+                producer.last_offset() < self.end_offset,
+                "{producer:?} is beyond {}",
+                self.end_offset
+            );
         }
     }
 }

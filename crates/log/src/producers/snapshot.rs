@@ -20,9 +20,12 @@ pub(crate) fn write(states: &ProducerStates) -> Vec<u8> {
     let producer_entries = states.iter().flat_map(to_entries).collect();
     let mut writer = Writer::new();
     writer.i16(VERSION);
-    ProducerSnapshot { crc: 0, producer_entries }
-        .encode(&mut writer, VERSION)
-        .expect("a snapshot holds numbers only, which can always be written");
+    ProducerSnapshot {
+        crc: 0,
+        producer_entries,
+    }
+    .encode(&mut writer, VERSION)
+    .expect("a snapshot holds numbers only, which can always be written");
     let mut bytes = writer.into_bytes();
     let crc = crc32c::crc32c(&bytes[COVERED_AT..]);
     bytes[2..COVERED_AT].copy_from_slice(&crc.to_be_bytes());
@@ -39,13 +42,20 @@ pub fn read_snapshot(bytes: &[u8]) -> Result<Vec<ProducerState>, String> {
     let snapshot = ProducerSnapshot::decode(&mut reader, version).map_err(|e| e.to_string())?;
     let computed = crc32c::crc32c(&bytes[COVERED_AT..]);
     if snapshot.crc != computed {
-        return Err(format!("stored CRC {:08x}, computed {computed:08x}", snapshot.crc));
+        return Err(format!(
+            "stored CRC {:08x}, computed {computed:08x}",
+            snapshot.crc
+        ));
     }
     let mut states: Vec<ProducerState> = Vec::new();
     for entry in &snapshot.producer_entries {
-        let earlier = states
-            .pop_if(|state| (state.producer_id, state.producer_epoch) == (entry.producer_id, entry.epoch));
-        states.push(with_entry(earlier.unwrap_or_else(|| ProducerState::unknown(entry.producer_id)), entry));
+        let earlier = states.pop_if(|state| {
+            (state.producer_id, state.producer_epoch) == (entry.producer_id, entry.epoch)
+        });
+        states.push(with_entry(
+            earlier.unwrap_or_else(|| ProducerState::unknown(entry.producer_id)),
+            entry,
+        ));
     }
     Ok(states)
 }

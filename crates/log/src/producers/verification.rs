@@ -54,7 +54,13 @@ impl Verifications {
         let entry = self.entries.entry(header.producer_id).or_insert_with(|| {
             *guards_made += 1;
             let guard = VerificationGuard(*guards_made);
-            Verification { guard, lowest_sequence: sequence, epoch, supports_epoch_bump, started_ms: now_ms }
+            Verification {
+                guard,
+                lowest_sequence: sequence,
+                epoch,
+                supports_epoch_bump,
+                started_ms: now_ms,
+            }
         });
         if entry.supports_epoch_bump && epoch > entry.epoch {
             (entry.epoch, entry.lowest_sequence) = (epoch, sequence);
@@ -73,12 +79,19 @@ impl Verifications {
         header: &BatchHeader,
         state: &ProducerState,
     ) -> Result<(), ProducerError> {
-        let Some(entry) = self.entries.get(&header.producer_id) else { return Ok(()) };
+        let Some(entry) = self.entries.get(&header.producer_id) else {
+            return Ok(());
+        };
         let (producer_id, sequence) = (header.producer_id, header.base_sequence);
-        let begins_in_the_middle = entry.supports_epoch_bump && sequence != 0 && state.batches().is_empty();
+        let begins_in_the_middle =
+            entry.supports_epoch_bump && sequence != 0 && state.batches().is_empty();
         if begins_in_the_middle || sequence > entry.lowest_sequence {
             let last_sequence = state.last_sequence();
-            return Err(ProducerError::OutOfOrderSequence { producer_id, sequence, last_sequence });
+            return Err(ProducerError::OutOfOrderSequence {
+                producer_id,
+                sequence,
+                last_sequence,
+            });
         }
         Ok(())
     }
@@ -90,12 +103,18 @@ impl Verifications {
         let is_for_next = |entry: &Verification| {
             entry.supports_epoch_bump && producer.is_marker && state.producer_epoch == entry.epoch
         };
-        if producer.is_transactional && !self.entries.get(&state.producer_id).is_some_and(is_for_next) {
+        if producer.is_transactional
+            && !self
+                .entries
+                .get(&state.producer_id)
+                .is_some_and(is_for_next)
+        {
             self.entries.remove(&state.producer_id);
         }
     }
 
     pub(crate) fn remove_expired(&mut self, expired_before_ms: i64) {
-        self.entries.retain(|_, entry| entry.started_ms > expired_before_ms);
+        self.entries
+            .retain(|_, entry| entry.started_ms > expired_before_ms);
     }
 }

@@ -44,7 +44,11 @@ impl SegmentObjects {
     /// Returns the key of an object that every whole segment has, and the range of its last byte: the end of
     /// the batches, or without batches that of the producer snapshot.
     pub fn last_byte(&self) -> (String, Range<u64>) {
-        let file = if self.size(RemoteFile::Log) > 0 { RemoteFile::Log } else { RemoteFile::Snapshot };
+        let file = if self.size(RemoteFile::Log) > 0 {
+            RemoteFile::Log
+        } else {
+            RemoteFile::Snapshot
+        };
         let position = self.size(file).saturating_sub(1);
         let within = position % self.object_bytes;
         (self.key(file, position), within..within + 1)
@@ -56,7 +60,9 @@ impl SegmentObjects {
             RemoteFile::Log => file_name(self.offsets.start, FileKind::Log),
             RemoteFile::OffsetIndex => file_name(self.offsets.start, FileKind::OffsetIndex),
             RemoteFile::TimeIndex => file_name(self.offsets.start, FileKind::TimeIndex),
-            RemoteFile::TransactionIndex => file_name(self.offsets.start, FileKind::TransactionIndex),
+            RemoteFile::TransactionIndex => {
+                file_name(self.offsets.start, FileKind::TransactionIndex)
+            }
             RemoteFile::Snapshot => file_name(self.offsets.end, FileKind::Snapshot),
             RemoteFile::LeaderEpochs => LEADER_EPOCH_CHECKPOINT.to_owned(),
         };
@@ -84,7 +90,11 @@ pub fn partition_folder(cluster_id: &str, topic: &str, partition: i32, topic_id:
 
 /// Returns the folder of a segment.
 pub fn segment_folder(partition_folder: &str, offsets: &Range<i64>, id: Uuid) -> String {
-    format!("{partition_folder}/{:020}-{:020}-{id}", offsets.start, offsets.end - 1)
+    format!(
+        "{partition_folder}/{:020}-{:020}-{id}",
+        offsets.start,
+        offsets.end - 1
+    )
 }
 
 /// Returns the partition and the topic's id in the name of a partition's folder.

@@ -15,8 +15,8 @@ use std::sync::Arc;
 pub use crate::names::RemoteFile;
 pub use bytes::Bytes;
 pub use layout::{
-    SegmentObjects, marker_key, parse_partition_folder, parse_segment_folder, partition_folder, relay_folder,
-    segment_folder,
+    SegmentObjects, marker_key, parse_partition_folder, parse_segment_folder, partition_folder,
+    relay_folder, segment_folder,
 };
 pub use reader::{Block, BlockSource, RemoteBatches, SegmentReader};
 

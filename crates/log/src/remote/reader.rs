@@ -41,19 +41,41 @@ impl BlockSource for dyn RemoteStore {
         if content.len() as u64 == bytes {
             return Ok(content);
         }
-        let what = format!("{bytes} bytes expected from byte {start}, found {}", content.len());
+        let what = format!(
+            "{bytes} bytes expected from byte {start}, found {}",
+            content.len()
+        );
         Err(StoreError::Damaged { key, what })
     }
 }
 
 impl SegmentObjects {
     /// Returns the blocks of a file from the one that holds `position` on, each with its position in the file.
-    pub fn blocks(&self, file: RemoteFile, position: u64) -> impl Iterator<Item = (u64, Block)> + '_ {
-        let step = if file == RemoteFile::Log { REMOTE_BLOCK_BYTES } else { REMOTE_INDEX_BLOCK_BYTES };
+    pub fn blocks(
+        &self,
+        file: RemoteFile,
+        position: u64,
+    ) -> impl Iterator<Item = (u64, Block)> + '_ {
+        let step = if file == RemoteFile::Log {
+            REMOTE_BLOCK_BYTES
+        } else {
+            REMOTE_INDEX_BLOCK_BYTES
+        };
         let (step, size) = (step.min(self.object_bytes), self.size(file));
-        let first = if position < size { position - position % step } else { size };
+        let first = if position < size {
+            position - position % step
+        } else {
+            size
+        };
         (first..size).step_by(step as usize).map(move |at| {
-            (at, Block { key: self.key(file, at), start: at % self.object_bytes, bytes: step.min(size - at) })
+            (
+                at,
+                Block {
+                    key: self.key(file, at),
+                    start: at % self.object_bytes,
+                    bytes: step.min(size - at),
+                },
+            )
         })
     }
 }
@@ -81,7 +103,11 @@ pub struct SegmentReader<'a, S: ?Sized> {
 impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
     /// Returns a reader that has read nothing yet.
     pub fn new(objects: &'a SegmentObjects, source: &'a S) -> Self {
-        Self { objects, source, held: VecDeque::new() }
+        Self {
+            objects,
+            source,
+            held: VecDeque::new(),
+        }
     }
 
     /// Returns the batches that end within `offsets`, as many as fit into `bytes_max` but at least one.
@@ -92,9 +118,14 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         bytes_max: u64,
     ) -> Result<Option<RemoteBatches>, StoreError> {
         let first = self.locate(offsets.start).await?;
-        let Some(first) = first.filter(|first| first.last_offset < offsets.end) else { return Ok(None) };
-        let is_transactional =
-            |batch: &BatchEntry| batch.header.is_some_and(|header| header.attributes.is_transactional());
+        let Some(first) = first.filter(|first| first.last_offset < offsets.end) else {
+            return Ok(None);
+        };
+        let is_transactional = |batch: &BatchEntry| {
+            batch
+                .header
+                .is_some_and(|header| header.attributes.is_transactional())
+        };
         let (mut last, mut has_transactions) = (first, is_transactional(&first));
         while let Some(next) = self.batch_at(last.end()).await?
             && next.last_offset < offsets.end
@@ -103,7 +134,9 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             has_transactions |= is_transactional(&next);
             last = next;
         }
-        let pieces = self.pieces(RemoteFile::Log, first.position..last.end()).await?;
+        let pieces = self
+            .pieces(RemoteFile::Log, first.position..last.end())
+            .await?;
         Ok(Some(RemoteBatches {
             pieces,
             end_offset: last.next_offset(),
@@ -119,14 +152,23 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         start_offset: i64,
     ) -> Result<Option<RecordPosition>, StoreError> {
         let is_low = |entry: &[u8]| number(&entry[..8]) <= timestamp;
-        let (_, entry) = self.bisect(RemoteFile::TimeIndex, TIME_ENTRY_BYTES, is_low).await?;
-        let hint = self.objects.offsets.start.saturating_add(entry.map_or(0, |entry| number(&entry[8..])));
+        let (_, entry) = self
+            .bisect(RemoteFile::TimeIndex, TIME_ENTRY_BYTES, is_low)
+            .await?;
+        let hint = self
+            .objects
+            .offsets
+            .start
+            .saturating_add(entry.map_or(0, |entry| number(&entry[8..])));
         let mut next = self.locate(hint.max(start_offset)).await?;
         while let Some(batch) = next {
             if batch.max_timestamp >= timestamp {
-                let bytes = self.read(RemoteFile::Log, batch.position..batch.end()).await?;
-                let found =
-                    find_in_batch(&batch, &bytes, |offset, at| at >= timestamp && offset >= start_offset);
+                let bytes = self
+                    .read(RemoteFile::Log, batch.position..batch.end())
+                    .await?;
+                let found = find_in_batch(&batch, &bytes, |offset, at| {
+                    at >= timestamp && offset >= start_offset
+                });
                 if let Some(found) =
                     found.map_err(|what| self.damaged(RemoteFile::Log, batch.position, what))?
                 {
@@ -148,7 +190,8 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
     ) -> Result<ControlFlow<()>, StoreError> {
         let (file, size) = (RemoteFile::TransactionIndex, TRANSACTION_ENTRY_BYTES);
         let is_low = |entry: &[u8]| {
-            AbortedTransaction::from_bytes(entry).is_some_and(|aborted| aborted.last_offset < markers.start)
+            AbortedTransaction::from_bytes(entry)
+                .is_some_and(|aborted| aborted.last_offset < markers.start)
         };
         let (first, _) = self.bisect(file, size, is_low).await?;
         for at in (first..self.objects.size(file) / size).map(|number| number * size) {
@@ -169,22 +212,37 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
     pub async fn state_at_end(&mut self, log_start_offset: i64) -> Result<TierStart, StoreError> {
         let epochs = self.whole(RemoteFile::LeaderEpochs).await?;
         let producers = self.whole(RemoteFile::Snapshot).await?;
-        TierStart::parse(log_start_offset..self.objects.offsets.end, &epochs, &producers)
-            .map_err(|what| StoreError::Damaged { key: self.objects.folder.clone(), what })
+        TierStart::parse(
+            log_start_offset..self.objects.offsets.end,
+            &epochs,
+            &producers,
+        )
+        .map_err(|what| StoreError::Damaged {
+            key: self.objects.folder.clone(),
+            what,
+        })
     }
 
     /// Reads all files. Checks the batches' checksums and offsets, and that the indexes lead to batches.
     pub async fn verify(&mut self) -> Result<(), StoreError> {
         let Range { start, end } = self.objects.offsets;
-        let (offsets, times) =
-            (self.whole(RemoteFile::OffsetIndex).await?, self.whole(RemoteFile::TimeIndex).await?);
+        let (offsets, times) = (
+            self.whole(RemoteFile::OffsetIndex).await?,
+            self.whole(RemoteFile::TimeIndex).await?,
+        );
         let entries = |index: &Bytes, size: u64| {
-            let set = index.chunks_exact(size as usize).filter(|entry| !is_unused(entry));
+            let set = index
+                .chunks_exact(size as usize)
+                .filter(|entry| !is_unused(entry));
             let halves = set.map(|entry| entry.split_at(entry.len() - 4));
-            halves.map(|(key, value)| (number(key), number(value))).collect::<VecDeque<_>>()
+            halves
+                .map(|(key, value)| (number(key), number(value)))
+                .collect::<VecDeque<_>>()
         };
-        let (mut offsets, mut times) =
-            (entries(&offsets, OFFSET_ENTRY_BYTES), entries(&times, TIME_ENTRY_BYTES));
+        let (mut offsets, mut times) = (
+            entries(&offsets, OFFSET_ENTRY_BYTES),
+            entries(&times, TIME_ENTRY_BYTES),
+        );
         let (mut position, mut next_offset, mut max_timestamp) = (0, start, -1);
         while let Some(batch) = self.batch_at(position).await? {
             let bytes = self.read(RemoteFile::Log, position..batch.end()).await?;
@@ -194,18 +252,29 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
                 return Err(self.damaged(RemoteFile::Log, position, "offsets do not ascend"));
             }
             max_timestamp = max_timestamp.max(batch.max_timestamp);
-            offsets
-                .pop_front_if(|(offset, at)| *at == position as i64 && *offset >= batch.base_offset - start);
-            times.pop_front_if(|(at, offset)| *at == max_timestamp && *offset <= batch.last_offset - start);
+            offsets.pop_front_if(|(offset, at)| {
+                *at == position as i64 && *offset >= batch.base_offset - start
+            });
+            times.pop_front_if(|(at, offset)| {
+                *at == max_timestamp && *offset <= batch.last_offset - start
+            });
             (position, next_offset) = (batch.end(), batch.next_offset());
         }
-        for (file, left) in [(RemoteFile::OffsetIndex, offsets), (RemoteFile::TimeIndex, times)] {
+        for (file, left) in [
+            (RemoteFile::OffsetIndex, offsets),
+            (RemoteFile::TimeIndex, times),
+        ] {
             if !left.is_empty() {
                 let what = "an entry matches no batch".to_owned();
-                return Err(StoreError::Damaged { key: self.objects.key(file, 0), what });
+                return Err(StoreError::Damaged {
+                    key: self.objects.key(file, 0),
+                    what,
+                });
             }
         }
-        let _ = self.collect_aborted(start..end, i64::MAX, &mut Vec::new()).await?;
+        let _ = self
+            .collect_aborted(start..end, i64::MAX, &mut Vec::new())
+            .await?;
         self.state_at_end(start).await.map(drop)
     }
 
@@ -215,7 +284,9 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         let mut position = 0;
         if relative > 0 {
             let is_low = |entry: &[u8]| number(&entry[..4]) <= relative;
-            let (_, entry) = self.bisect(RemoteFile::OffsetIndex, OFFSET_ENTRY_BYTES, is_low).await?;
+            let (_, entry) = self
+                .bisect(RemoteFile::OffsetIndex, OFFSET_ENTRY_BYTES, is_low)
+                .await?;
             position = entry.map_or(0, |entry| number(&entry[4..]) as u64);
         }
         let mut next = self.batch_at(position).await?;
@@ -234,9 +305,16 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         if position >= size {
             return Ok(None);
         }
-        let head = self.read(file, position..size.min(position + BatchHeader::SIZE as u64)).await?;
+        let head = self
+            .read(
+                file,
+                position..size.min(position + BatchHeader::SIZE as u64),
+            )
+            .await?;
         match BatchEntry::parse(position, &head) {
-            Ok(batch) if batch.end() <= size && self.objects.offsets.contains(&batch.last_offset) => {
+            Ok(batch)
+                if batch.end() <= size && self.objects.offsets.contains(&batch.last_offset) =>
+            {
                 Ok(Some(batch))
             }
             Ok(_) => Err(self.damaged(file, position, "the batch does not fit into its segment")),
@@ -254,7 +332,9 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         let (mut low, mut high, mut found) = (0_u64, self.objects.size(file) / entry_bytes, None);
         while low < high {
             let middle = low.midpoint(high);
-            let entry = self.read(file, middle * entry_bytes..(middle + 1) * entry_bytes).await?;
+            let entry = self
+                .read(file, middle * entry_bytes..(middle + 1) * entry_bytes)
+                .await?;
             match !is_unused(&entry) && is_low(&entry) {
                 true => (low, found) = (middle + 1, Some(entry)),
                 false => high = middle,
@@ -269,10 +349,18 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
 
     async fn read(&mut self, file: RemoteFile, range: Range<u64>) -> Result<Bytes, StoreError> {
         let mut pieces = self.pieces(file, range).await?;
-        Ok(if pieces.len() == 1 { pieces.swap_remove(0) } else { pieces.concat().into() })
+        Ok(if pieces.len() == 1 {
+            pieces.swap_remove(0)
+        } else {
+            pieces.concat().into()
+        })
     }
 
-    async fn pieces(&mut self, file: RemoteFile, mut range: Range<u64>) -> Result<Vec<Bytes>, StoreError> {
+    async fn pieces(
+        &mut self,
+        file: RemoteFile,
+        mut range: Range<u64>,
+    ) -> Result<Vec<Bytes>, StoreError> {
         let mut pieces = Vec::new();
         while !range.is_empty() {
             let mut piece = self.rest_of_block(file, range.start).await?;
@@ -283,14 +371,19 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         Ok(pieces)
     }
 
-    async fn rest_of_block(&mut self, file: RemoteFile, position: u64) -> Result<Bytes, StoreError> {
+    async fn rest_of_block(
+        &mut self,
+        file: RemoteFile,
+        position: u64,
+    ) -> Result<Bytes, StoreError> {
         for (of, start, bytes) in &self.held {
             if *of == file && (*start..start + bytes.len() as u64).contains(&position) {
                 return Ok(bytes.slice((position - start) as usize..));
             }
         }
         let block = self.objects.blocks(file, position).next();
-        let (start, block) = block.ok_or_else(|| self.damaged(file, position, "the file ends before"))?;
+        let (start, block) =
+            block.ok_or_else(|| self.damaged(file, position, "the file ends before"))?;
         let bytes = self.source.block(block).await?;
         self.held.truncate(REMOTE_BLOCKS_HELD_MAX - 1);
         self.held.push_front((file, start, bytes.clone()));
@@ -299,7 +392,10 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
 
     fn damaged(&self, file: RemoteFile, position: u64, what: impl std::fmt::Display) -> StoreError {
         let what = format!("at byte {}: {what}", position % self.objects.object_bytes);
-        StoreError::Damaged { key: self.objects.key(file, position), what }
+        StoreError::Damaged {
+            key: self.objects.key(file, position),
+            what,
+        }
     }
 }
 
@@ -309,5 +405,7 @@ fn is_unused(entry: &[u8]) -> bool {
 }
 
 fn number(big_endian: &[u8]) -> i64 {
-    big_endian.iter().fold(0, |number, byte| number << 8 | i64::from(*byte))
+    big_endian
+        .iter()
+        .fold(0, |number, byte| number << 8 | i64::from(*byte))
 }

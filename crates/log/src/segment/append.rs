@@ -85,10 +85,16 @@ impl Segment {
         self.log.note_change();
         let mut position = start;
         let before = self.max_timestamp.load();
-        let mut largest = TimestampOffset { timestamp: before.0, offset: before.1 };
+        let mut largest = TimestampOffset {
+            timestamp: before.0,
+            offset: before.1,
+        };
         for batch in batches {
             if batch.max_timestamp > largest.timestamp {
-                largest = TimestampOffset { timestamp: batch.max_timestamp, offset: batch.last_offset };
+                largest = TimestampOffset {
+                    timestamp: batch.max_timestamp,
+                    offset: batch.last_offset,
+                };
             }
             if appender.bytes_since_index_entry > config.index_interval_bytes {
                 self.add_index_entries(batch.last_offset, position, largest);
@@ -123,7 +129,10 @@ impl Segment {
     /// Adds an entry to both indexes. A failure is only logged, since a missing entry just makes a
     /// look-up slower.
     pub(super) fn add_index_entries(&self, offset: i64, position: u64, largest: TimestampOffset) {
-        let added = self.offset_index.append(offset, position).and_then(|()| self.time_index.append(largest));
+        let added = self
+            .offset_index
+            .append(offset, position)
+            .and_then(|()| self.time_index.append(largest));
         if let Err(error) = added {
             tracing::warn!(%error, "cannot write an index entry; reads near it are slower");
         }
@@ -141,7 +150,9 @@ impl Segment {
     ) -> Result<bool, StorageError> {
         let size = self.size();
         // The indexes store an offset as 31 bits above the base offset.
-        if size + bytes > config.segment_bytes || last_offset - self.base_offset > i64::from(i32::MAX) {
+        if size + bytes > config.segment_bytes
+            || last_offset - self.base_offset > i64::from(i32::MAX)
+        {
             return Ok(size > 0 || last_offset - self.base_offset > i64::from(i32::MAX));
         }
         if size == 0 {
@@ -192,7 +203,8 @@ impl Segment {
             self.time_index.append(largest)?;
         }
         // This also frees reserved blocks.
-        if appender.has_unclean_tail || self.reserves_blocks() && appender.may_have_blocks_behind(self.size())
+        if appender.has_unclean_tail
+            || self.reserves_blocks() && appender.may_have_blocks_behind(self.size())
         {
             self.log.set_size(self.size())?;
             appender.has_unclean_tail = false;

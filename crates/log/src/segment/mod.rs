@@ -79,8 +79,10 @@ impl Segment {
         SegmentEnd { next_offset, size }: SegmentEnd,
         largest: Option<TimestampOffset>,
     ) -> Self {
-        let largest =
-            largest.unwrap_or(TimestampOffset { timestamp: UNKNOWN_TIMESTAMP, offset: base_offset });
+        let largest = largest.unwrap_or(TimestampOffset {
+            timestamp: UNKNOWN_TIMESTAMP,
+            offset: base_offset,
+        });
         let file = |kind| SegmentFile::new(home, base_offset, kind);
         Self {
             id: next_id(),
@@ -105,7 +107,10 @@ impl Segment {
 
     pub(crate) fn end(&self) -> SegmentEnd {
         let (next_offset, size) = self.end.load();
-        SegmentEnd { next_offset, size: size as u64 }
+        SegmentEnd {
+            next_offset,
+            size: size as u64,
+        }
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -138,7 +143,12 @@ impl Segment {
         // stores.
         let last = self.time_index.last()?;
         // A start on a full disk leaves segments without indexes.
-        let is_missing = || self.time_index.file().handle().is_err_and(|error| error.is_not_found());
+        let is_missing = || {
+            self.time_index
+                .file()
+                .handle()
+                .is_err_and(|error| error.is_not_found())
+        };
         if last.timestamp < 0 && self.size() > 0 && is_missing() {
             return self.largest_timestamp_in(self.size());
         }
@@ -167,7 +177,9 @@ impl Segment {
 
     /// Renames the files, the log file first.
     pub(crate) fn change_stage(&self, stage: Stage) -> Result<(), StorageError> {
-        self.files().into_iter().try_for_each(|file| file.change_stage(stage))
+        self.files()
+            .into_iter()
+            .try_for_each(|file| file.change_stage(stage))
     }
 
     /// Removes the files. Readers that hold a handle may go on.
@@ -181,7 +193,12 @@ impl Segment {
     }
 
     pub(crate) fn files(&self) -> [&Arc<SegmentFile>; 4] {
-        [&self.log, self.offset_index.file(), self.time_index.file(), self.transaction_index.file()]
+        [
+            &self.log,
+            self.offset_index.file(),
+            self.time_index.file(),
+            self.transaction_index.file(),
+        ]
     }
 }
 

@@ -45,18 +45,31 @@ impl Segment {
     /// and the batch that they name is really there. Otherwise the whole segment is verified.
     pub(crate) fn recovery_start(&self, offset: i64) -> RecoveryStart {
         let from_index = || {
-            let entry = self.offset_index.lookup(offset - 1).ok().filter(|entry| entry.position > 0)?;
+            let entry = self
+                .offset_index
+                .lookup(offset - 1)
+                .ok()
+                .filter(|entry| entry.position > 0)?;
             let file = self.handle().ok()?;
-            let (batch, _) =
-                Batches::new(&*file, entry.position, self.log.size().ok()?).next_batch().ok()??;
+            let (batch, _) = Batches::new(&*file, entry.position, self.log.size().ok()?)
+                .next_batch()
+                .ok()??;
             let (position, offset) = (batch.position, batch.base_offset);
             let is_there = batch.last_offset == entry.offset
                 && self.offset_index.is_ascending().ok()?
                 && self.time_index.is_ascending().ok()?
                 && self.transaction_index.is_ascending(self.base_offset).ok()?;
-            is_there.then_some(RecoveryStart { position, offset, indexed_to: entry.offset + 1 })
+            is_there.then_some(RecoveryStart {
+                position,
+                offset,
+                indexed_to: entry.offset + 1,
+            })
         };
-        let beginning = RecoveryStart { position: 0, offset: self.base_offset, indexed_to: self.base_offset };
+        let beginning = RecoveryStart {
+            position: 0,
+            offset: self.base_offset,
+            indexed_to: self.base_offset,
+        };
         from_index().unwrap_or(beginning)
     }
 
@@ -106,20 +119,29 @@ impl Segment {
         }
         let truncated_bytes = file_size.saturating_sub(kept.size);
         self.finish_recovery(kept, index_interval_bytes.is_some())?;
-        Ok(Recovered { truncated_bytes, reason })
+        Ok(Recovered {
+            truncated_bytes,
+            reason,
+        })
     }
 
     fn out_of_order(&self, batch: &BatchEntry, kept: &Kept) -> Option<String> {
         let is_far = batch.last_offset - self.base_offset > i64::from(i32::MAX);
         (batch.base_offset < kept.next_offset || is_far).then(|| {
             let (position, offset) = (batch.position, batch.base_offset);
-            format!("byte {position}: offset {offset} behind {}", kept.next_offset - 1)
+            format!(
+                "byte {position}: offset {offset} behind {}",
+                kept.next_offset - 1
+            )
         })
     }
 
     fn keep(&self, batch: &BatchEntry, kept: &mut Kept, index_interval_bytes: u64) {
         if batch.max_timestamp > kept.largest.timestamp {
-            kept.largest = TimestampOffset { timestamp: batch.max_timestamp, offset: batch.last_offset };
+            kept.largest = TimestampOffset {
+                timestamp: batch.max_timestamp,
+                offset: batch.last_offset,
+            };
         }
         if batch.position - kept.indexed_at > index_interval_bytes {
             self.add_index_entries(batch.last_offset, batch.position, kept.largest);
@@ -138,7 +160,10 @@ impl Segment {
         let mut indexed_at = 0;
         self.for_each_header(0, |batch| {
             if batch.max_timestamp > largest.timestamp {
-                largest = TimestampOffset { timestamp: batch.max_timestamp, offset: batch.last_offset };
+                largest = TimestampOffset {
+                    timestamp: batch.max_timestamp,
+                    offset: batch.last_offset,
+                };
             }
             if batch.position - indexed_at > index_interval_bytes {
                 self.add_index_entries(batch.last_offset, batch.position, largest);
@@ -154,7 +179,12 @@ impl Segment {
     pub(crate) fn without_indexes(&self, home: &Arc<Home>) -> Result<Self, StorageError> {
         self.remove_indexes()?;
         let largest = self.largest_timestamp_in(self.size())?;
-        Ok(Self::existing(home, self.base_offset, self.end(), Some(largest)))
+        Ok(Self::existing(
+            home,
+            self.base_offset,
+            self.end(),
+            Some(largest),
+        ))
     }
 
     fn remove_indexes(&self) -> Result<(), StorageError> {
@@ -176,7 +206,12 @@ impl Segment {
     }
 
     fn finish_recovery(&self, kept: Kept, has_indexes: bool) -> Result<(), StorageError> {
-        let Kept { size, next_offset, largest, .. } = kept;
+        let Kept {
+            size,
+            next_offset,
+            largest,
+            ..
+        } = kept;
         if self.log.size()? > size {
             self.cut_log(size)?;
         }

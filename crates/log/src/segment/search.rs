@@ -12,7 +12,11 @@ use crate::scan::{BatchEntry, Headers, ScanError};
 
 impl Segment {
     /// The first batch whose last offset is at least `offset`, among the first `size` bytes.
-    pub(crate) fn locate(&self, offset: i64, size: u64) -> Result<Option<BatchEntry>, StorageError> {
+    pub(crate) fn locate(
+        &self,
+        offset: i64,
+        size: u64,
+    ) -> Result<Option<BatchEntry>, StorageError> {
         let start = self.indexed_position(offset, size)?;
         let found = self.first_from(start, size, |batch| batch.last_offset >= offset);
         match found {
@@ -31,7 +35,11 @@ impl Segment {
     }
 
     /// The batch that begins at `position`.
-    pub(crate) fn batch_at(&self, position: u64, size: u64) -> Result<Option<BatchEntry>, StorageError> {
+    pub(crate) fn batch_at(
+        &self,
+        position: u64,
+        size: u64,
+    ) -> Result<Option<BatchEntry>, StorageError> {
         self.first_from(position, size, |_| true)
     }
 
@@ -43,13 +51,17 @@ impl Segment {
         bound: u64,
         size: u64,
     ) -> Result<Option<(u64, i64)>, StorageError> {
-        let indexed = self.last_batch_before(bound, size)?.filter(|batch| batch.position > start);
+        let indexed = self
+            .last_batch_before(bound, size)?
+            .filter(|batch| batch.position > start);
         let mut end = indexed.map(|batch| (batch.position, batch.base_offset));
         let file = self.handle()?;
         let mut headers = Headers::new(&*file, end.map_or(start, |(position, _)| position), size);
         loop {
             match headers.next_batch().map_err(|e| self.scan_error(e)) {
-                Ok(Some(batch)) if batch.end() <= bound => end = Some((batch.end(), batch.next_offset())),
+                Ok(Some(batch)) if batch.end() <= bound => {
+                    end = Some((batch.end(), batch.next_offset()))
+                }
                 Ok(_) => return Ok(end),
                 // The batches before the damage can be read all the same.
                 Err(e) if e.is_damage() && end.is_some() => return Ok(end),
@@ -60,13 +72,20 @@ impl Segment {
 
     /// The last batch in the index that begins at `position` or before it, unless the index or the file is
     /// damaged there.
-    fn last_batch_before(&self, position: u64, size: u64) -> Result<Option<BatchEntry>, StorageError> {
-        let found = self.offset_index.last_at_or_before(position).and_then(|entry| match entry {
-            Some(entry) if entry.position < size => {
-                Ok(self.batch_at(entry.position, size)?.filter(|batch| batch.last_offset == entry.offset))
-            }
-            _ => Ok(None),
-        });
+    fn last_batch_before(
+        &self,
+        position: u64,
+        size: u64,
+    ) -> Result<Option<BatchEntry>, StorageError> {
+        let found = self
+            .offset_index
+            .last_at_or_before(position)
+            .and_then(|entry| match entry {
+                Some(entry) if entry.position < size => Ok(self
+                    .batch_at(entry.position, size)?
+                    .filter(|batch| batch.last_offset == entry.offset)),
+                _ => Ok(None),
+            });
         match found {
             Err(error) if error.is_damage() => Ok(None),
             found => found,
@@ -107,13 +126,22 @@ impl Segment {
         start_offset: i64,
     ) -> Result<Option<RecordPosition>, StorageError> {
         let size = self.size();
-        let hint = self.time_index.lookup(timestamp)?.map_or(self.base_offset, |entry| entry.offset);
-        let mut start = self.index_position(self.offset_index.lookup(hint.max(start_offset)), size)?;
+        let hint = self
+            .time_index
+            .lookup(timestamp)?
+            .map_or(self.base_offset, |entry| entry.offset);
+        let mut start =
+            self.index_position(self.offset_index.lookup(hint.max(start_offset)), size)?;
         loop {
-            let wanted =
-                |batch: &BatchEntry| batch.max_timestamp >= timestamp && batch.last_offset >= start_offset;
-            let Some(batch) = self.first_from(start, size, wanted)? else { return Ok(None) };
-            let found = self.find_record(&batch, |offset, at| at >= timestamp && offset >= start_offset)?;
+            let wanted = |batch: &BatchEntry| {
+                batch.max_timestamp >= timestamp && batch.last_offset >= start_offset
+            };
+            let Some(batch) = self.first_from(start, size, wanted)? else {
+                return Ok(None);
+            };
+            let found = self.find_record(&batch, |offset, at| {
+                at >= timestamp && offset >= start_offset
+            })?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -125,7 +153,9 @@ impl Segment {
     pub(crate) fn find_max_timestamp(&self) -> Result<Option<RecordPosition>, StorageError> {
         let largest = self.max_timestamp()?;
         let size = self.size();
-        let Some(batch) = self.locate(largest.offset, size)? else { return Ok(None) };
+        let Some(batch) = self.locate(largest.offset, size)? else {
+            return Ok(None);
+        };
         self.find_record(&batch, |_, timestamp| timestamp >= largest.timestamp)
     }
 
@@ -138,7 +168,10 @@ impl Segment {
             let mut headers = Headers::new(&*file, start, size);
             while let Some(batch) = headers.next_batch().map_err(|e| self.scan_error(e))? {
                 if batch.max_timestamp > largest.timestamp {
-                    largest = TimestampOffset { timestamp: batch.max_timestamp, offset: batch.last_offset };
+                    largest = TimestampOffset {
+                        timestamp: batch.max_timestamp,
+                        offset: batch.last_offset,
+                    };
                 }
             }
         }
@@ -149,7 +182,8 @@ impl Segment {
     pub(crate) fn read_batch(&self, batch: &BatchEntry) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; batch.size as usize];
         let file = self.handle()?;
-        disk::read_exact_at(&*file, &mut bytes, batch.position).map_err(|e| self.log.error("read", e))?;
+        disk::read_exact_at(&*file, &mut bytes, batch.position)
+            .map_err(|e| self.log.error("read", e))?;
         Ok(bytes)
     }
 
@@ -209,12 +243,21 @@ pub(crate) fn find_in_batch(
     wanted: impl Fn(i64, i64) -> bool,
 ) -> Result<Option<RecordPosition>, String> {
     let parsed = AnyBatch::parse(bytes).map_err(|e| e.to_string())?;
-    let leader_epoch = batch.header.map(|header| header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
-    let mut records = parsed.records(DecompressLimits::default()).map_err(|e| e.to_string())?;
+    let leader_epoch = batch
+        .header
+        .map(|header| header.partition_leader_epoch)
+        .filter(|epoch| *epoch >= 0);
+    let mut records = parsed
+        .records(DecompressLimits::default())
+        .map_err(|e| e.to_string())?;
     while let Some(record) = records.next_record().map_err(|e| e.to_string())? {
         if wanted(record.offset, record.timestamp) {
             let (offset, timestamp) = (record.offset, record.timestamp);
-            return Ok(Some(RecordPosition { offset, timestamp, leader_epoch }));
+            return Ok(Some(RecordPosition {
+                offset,
+                timestamp,
+                leader_epoch,
+            }));
         }
     }
     Ok(None)

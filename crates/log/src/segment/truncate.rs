@@ -51,21 +51,42 @@ impl Segment {
         if self.size() == 0 {
             return Ok(None);
         }
-        let Some(first_cut) = self.locate(offset, self.size())? else { return Ok(None) };
+        let Some(first_cut) = self.locate(offset, self.size())? else {
+            return Ok(None);
+        };
         let name = file_name(self.base_offset, FileKind::Log) + SHORTENED_SUFFIX;
         let path = home.join(&name);
         home.remove_file(&name)?;
         // A copy that cannot fit would fill the disk for other partitions at each attempt.
-        if home.disk().space(&home.path()).is_ok_and(|space| space.usable_bytes < first_cut.position) {
-            return Err(StorageError::new("write", &path, std::io::ErrorKind::StorageFull.into()));
+        if home
+            .disk()
+            .space(&home.path())
+            .is_ok_and(|space| space.usable_bytes < first_cut.position)
+        {
+            return Err(StorageError::new(
+                "write",
+                &path,
+                std::io::ErrorKind::StorageFull.into(),
+            ));
         }
-        let copy = ShortenedCopy { home: Arc::clone(home), segment_id: self.id, offset, name };
-        let (from, to) = (self.handle()?, home.on("open", &path, |disk| disk.open(&path, Access::Create))?);
+        let copy = ShortenedCopy {
+            home: Arc::clone(home),
+            segment_id: self.id,
+            offset,
+            name,
+        };
+        let (from, to) = (
+            self.handle()?,
+            home.on("open", &path, |disk| disk.open(&path, Access::Create))?,
+        );
         let mut buffer = vec![0; first_cut.position.min(SHORTENING_COPY_BYTES) as usize];
         for position in (0..first_cut.position).step_by(SHORTENING_COPY_BYTES as usize) {
-            let piece = &mut buffer[..(first_cut.position - position).min(SHORTENING_COPY_BYTES) as usize];
+            let piece =
+                &mut buffer[..(first_cut.position - position).min(SHORTENING_COPY_BYTES) as usize];
             disk::read_exact_at(&*from, piece, position).map_err(|e| self.log.error("read", e))?;
-            home.on("write", &path, |_| disk::write_all_at(&*to, &mut [IoSlice::new(piece)], position))?;
+            home.on("write", &path, |_| {
+                disk::write_all_at(&*to, &mut [IoSlice::new(piece)], position)
+            })?;
         }
         home.on(SYNC, &path, |_| to.sync_data())?;
         Ok(Some(copy))
@@ -80,17 +101,27 @@ impl Segment {
         copy: Option<ShortenedCopy>,
     ) -> Result<(SegmentEnd, TimestampOffset), StorageError> {
         let SegmentEnd { next_offset, size } = self.end();
-        let position = self.locate(offset, size)?.map_or(size, |batch| batch.position);
+        let position = self
+            .locate(offset, size)?
+            .map_or(size, |batch| batch.position);
         self.offset_index.truncate_to(offset)?;
         self.time_index.truncate_to(offset)?;
         self.transaction_index.truncate_to(offset)?;
         let largest = self.largest_timestamp_in(position)?;
         // This comes last: after a failure behind it, appends would go to a file without a name.
         match copy.filter(|copy| copy.segment_id == self.id) {
-            Some(copy) => copy.home.replace_file(&copy.name, &file_name(self.base_offset, FileKind::Log))?,
+            Some(copy) => copy
+                .home
+                .replace_file(&copy.name, &file_name(self.base_offset, FileKind::Log))?,
             None if position < size => self.cut_log(position)?,
             None => {}
         }
-        Ok((SegmentEnd { next_offset: next_offset.min(offset), size: position }, largest))
+        Ok((
+            SegmentEnd {
+                next_offset: next_offset.min(offset),
+                size: position,
+            },
+            largest,
+        ))
     }
 }

@@ -15,12 +15,24 @@ fn nothing_is_written_before_the_first_append() {
 fn several_batches_are_appended_as_one() {
     let (_, log) = new_log(LogConfig::default());
     let batches = [batch(10, &["a", "b"]), batch(20, &["c"])];
-    let appended = log.append_as_leader(&batches, LeaderAppend { leader_epoch: 5, ..LEADER }).unwrap();
+    let appended = log
+        .append_as_leader(
+            &batches,
+            LeaderAppend {
+                leader_epoch: 5,
+                ..LEADER
+            },
+        )
+        .unwrap();
     assert_eq!((appended.base_offset, appended.last_offset), (0, 2));
-    assert_eq!((appended.is_duplicate, appended.flush_due), (false, FlushDue::No));
+    assert_eq!(
+        (appended.is_duplicate, appended.flush_due),
+        (false, FlushDue::No)
+    );
     let bytes = read_all(&log, 0);
-    let epochs: Vec<_> =
-        klamm_records::batches(&bytes).map(|b| b.unwrap().header().partition_leader_epoch).collect();
+    let epochs: Vec<_> = klamm_records::batches(&bytes)
+        .map(|b| b.unwrap().header().partition_leader_epoch)
+        .collect();
     assert_eq!(epochs, [5, 5]);
     assert_eq!(values(&log, 1), [(1, "b".to_owned()), (2, "c".to_owned())]);
     assert_eq!(log.latest_epoch(), Some(5));
@@ -28,9 +40,15 @@ fn several_batches_are_appended_as_one() {
 
 #[test]
 fn batches_larger_than_a_segment_are_refused() {
-    let (_, log) = new_log(LogConfig { segment_bytes: 100, ..LogConfig::default() });
+    let (_, log) = new_log(LogConfig {
+        segment_bytes: 100,
+        ..LogConfig::default()
+    });
     let error = append(&log, batch(0, &[&"x".repeat(100)])).unwrap_err();
-    assert_eq!(error.to_string(), "170 bytes of batches are more than the 100 of a segment");
+    assert_eq!(
+        error.to_string(),
+        "170 bytes of batches are more than the 100 of a segment"
+    );
     assert_eq!(log.log_end_offset(), 0);
 }
 
@@ -45,11 +63,21 @@ fn segments_roll_by_size_time_index_and_offset() {
         log.segment_base_offsets()
     };
     assert_eq!(bases(small(), &[0, 0, 0, 0, 0]), [0, 2, 4]);
-    let by_time = LogConfig { segment_ms: 100, ..LogConfig::default() };
+    let by_time = LogConfig {
+        segment_ms: 100,
+        ..LogConfig::default()
+    };
     assert_eq!(bases(by_time.clone(), &[5, 105, 106, 107, 250]), [0, 2, 4]);
-    let jitter = LogConfig { segment_jitter_ms: 100, ..by_time };
+    let jitter = LogConfig {
+        segment_jitter_ms: 100,
+        ..by_time
+    };
     assert!(bases(jitter, &[0, 99]).len() <= 2);
-    let by_index = LogConfig { index_bytes_max: 36, index_interval_bytes: 1, ..LogConfig::default() };
+    let by_index = LogConfig {
+        index_bytes_max: 36,
+        index_interval_bytes: 1,
+        ..LogConfig::default()
+    };
     assert_eq!(bases(by_index, &[1, 2, 3, 4, 5, 6, 7, 8]), [0, 3, 6]);
 
     let (_, log) = new_log(LogConfig::default());
@@ -67,24 +95,46 @@ fn segments_roll_by_size_time_index_and_offset() {
 fn followers_take_what_continues_their_log() {
     let (_, leader) = new_log(LogConfig::default());
     for epoch in 0..3 {
-        leader.append_as_leader(&[batch(0, &["a"])], LeaderAppend { leader_epoch: epoch, ..LEADER }).unwrap();
+        leader
+            .append_as_leader(
+                &[batch(0, &["a"])],
+                LeaderAppend {
+                    leader_epoch: epoch,
+                    ..LEADER
+                },
+            )
+            .unwrap();
     }
     let bytes = read_all(&leader, 0);
     let (_, follower) = new_log(LogConfig::default());
     // The last batch is cut short, the one before is of an epoch that was not asked for.
-    let appended = follower.append_as_follower(&bytes[..bytes.len() - 1], 0, 0).unwrap();
+    let appended = follower
+        .append_as_follower(&bytes[..bytes.len() - 1], 0, 0)
+        .unwrap();
     assert_eq!((appended.base_offset, appended.last_offset), (0, 0));
     let again = follower.append_as_follower(&bytes, 2, 0).unwrap_err();
-    assert!(matches!(again, AppendError::UnexpectedOffset { found: 0, log_end_offset: 1 }));
+    assert!(matches!(
+        again,
+        AppendError::UnexpectedOffset {
+            found: 0,
+            log_end_offset: 1
+        }
+    ));
     let mut damaged = bytes.clone();
     *damaged.last_mut().unwrap() ^= 1;
-    assert!(matches!(follower.append_as_follower(&damaged[70..], 2, 0), Err(AppendError::Corrupt(_))));
+    assert!(matches!(
+        follower.append_as_follower(&damaged[70..], 2, 0),
+        Err(AppendError::Corrupt(_))
+    ));
     assert_eq!(follower.log_end_offset(), 1);
     let rest = read_all(&leader, 1);
     follower.append_as_follower(&rest, 2, 0).unwrap();
     assert_eq!(read_all(&follower, 0), bytes);
     assert_eq!(follower.epochs(), leader.epochs());
-    assert!(matches!(follower.append_as_follower(&[], 2, 0), Err(AppendError::Empty)));
+    assert!(matches!(
+        follower.append_as_follower(&[], 2, 0),
+        Err(AppendError::Empty)
+    ));
 }
 
 /// Messages of magic 0 and 1, and a compressed set of two, as Kafka before 0.11 wrote them.
@@ -98,28 +148,60 @@ const OLD_FORMATS: [&str; 3] = [
 fn followers_copy_batches_of_old_formats_as_they_are() {
     let disk = simulated(1);
     let digits = OLD_FORMATS.concat();
-    let old: Vec<u8> =
-        (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect();
-    let file = disk.open(&Path::new(DIR).join("00000000000000000000.log"), Access::Create).unwrap();
+    let old: Vec<u8> = (0..digits.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap())
+        .collect();
+    let file = disk
+        .open(
+            &Path::new(DIR).join("00000000000000000000.log"),
+            Access::Create,
+        )
+        .unwrap();
     write_all_at(&*file, &mut [io::IoSlice::new(&old)], 0).unwrap();
-    let (leader, _) = open_simulated(&disk, LogOpening { was_clean: false, ..with(LogConfig::default()) });
+    let (leader, _) = open_simulated(
+        &disk,
+        LogOpening {
+            was_clean: false,
+            ..with(LogConfig::default())
+        },
+    );
     append(&leader, batch(10, &["new"])).unwrap();
     let bytes = read_all(&leader, 0);
     assert!(bytes.starts_with(&old));
 
-    let (_, follower) = new_log(LogConfig { segment_bytes: 100, ..LogConfig::default() });
+    let (_, follower) = new_log(LogConfig {
+        segment_bytes: 100,
+        ..LogConfig::default()
+    });
     let appended = follower.append_as_follower(&bytes, 0, 0).unwrap();
-    assert_eq!((appended.base_offset, appended.last_offset, follower.log_end_offset()), (0, 4, 5));
+    assert_eq!(
+        (
+            appended.base_offset,
+            appended.last_offset,
+            follower.log_end_offset()
+        ),
+        (0, 4, 5)
+    );
     assert_eq!(read_all(&follower, 0), bytes);
     assert_eq!(follower.segment_base_offsets(), [0, 2, 4]);
     assert_eq!(follower.epochs(), leader.epochs());
     follower.check_invariants();
     let again = follower.append_as_follower(&old, 0, 0).unwrap_err();
-    assert!(matches!(again, AppendError::UnexpectedOffset { found: 0, log_end_offset: 5 }));
+    assert!(matches!(
+        again,
+        AppendError::UnexpectedOffset {
+            found: 0,
+            log_end_offset: 5
+        }
+    ));
     let (_, other) = new_log(LogConfig::default());
     let mut damaged = old;
     damaged[26] ^= 1;
-    assert!(matches!(other.append_as_follower(&damaged, 0, 0), Err(AppendError::Corrupt(_))));
+    assert!(matches!(
+        other.append_as_follower(&damaged, 0, 0),
+        Err(AppendError::Corrupt(_))
+    ));
 }
 
 /// A fetch may bring batches of several epochs. The first may be one that the log has already.
@@ -127,14 +209,28 @@ fn followers_copy_batches_of_old_formats_as_they_are() {
 fn what_cannot_be_written_leaves_no_epoch() {
     let (_, leader) = new_log(LogConfig::default());
     for epoch in [1, 1, 2] {
-        leader.append_as_leader(&[batch(0, &["a"])], LeaderAppend { leader_epoch: epoch, ..LEADER }).unwrap();
+        leader
+            .append_as_leader(
+                &[batch(0, &["a"])],
+                LeaderAppend {
+                    leader_epoch: epoch,
+                    ..LEADER
+                },
+            )
+            .unwrap();
     }
     let bytes = read_all(&leader, 0);
     let second = bytes.len() / 3;
     let (disk, follower) = new_log(LogConfig::default());
     follower.append_as_follower(&bytes[..second], 2, 0).unwrap();
-    disk.inject(Fault::once(Operation::Write, ".log", io::ErrorKind::StorageFull));
-    follower.append_as_follower(&bytes[second..], 2, 0).unwrap_err();
+    disk.inject(Fault::once(
+        Operation::Write,
+        ".log",
+        io::ErrorKind::StorageFull,
+    ));
+    follower
+        .append_as_follower(&bytes[second..], 2, 0)
+        .unwrap_err();
     assert_eq!(follower.epochs(), leader.epochs()[..1]);
     follower.append_as_follower(&bytes[second..], 2, 0).unwrap();
     assert_eq!(follower.epochs(), leader.epochs());
@@ -143,15 +239,34 @@ fn what_cannot_be_written_leaves_no_epoch() {
 #[test]
 fn who_appends_for_an_epoch_that_is_over_is_refused() {
     let (_, log) = new_log(LogConfig::default());
-    let as_leader =
-        |leader_epoch| log.append_as_leader(&[batch(1000, &["a"])], LeaderAppend { leader_epoch, ..LEADER });
+    let as_leader = |leader_epoch| {
+        log.append_as_leader(
+            &[batch(1000, &["a"])],
+            LeaderAppend {
+                leader_epoch,
+                ..LEADER
+            },
+        )
+    };
     log.begin_epoch(3, false);
     assert_eq!(as_leader(3).unwrap().last_offset, 0);
     log.begin_epoch(5, false);
-    assert!(matches!(as_leader(4), Err(AppendError::Fenced { leader_epoch: 4, current: 5 })));
+    assert!(matches!(
+        as_leader(4),
+        Err(AppendError::Fenced {
+            leader_epoch: 4,
+            current: 5
+        })
+    ));
     let copied = read_all(&log, 0);
     let as_follower = log.append_as_follower(&copied, 4, 0);
-    assert!(matches!(as_follower, Err(AppendError::Fenced { leader_epoch: 4, current: 5 })));
+    assert!(matches!(
+        as_follower,
+        Err(AppendError::Fenced {
+            leader_epoch: 4,
+            current: 5
+        })
+    ));
     assert_eq!((log.log_end_offset(), log.high_watermark()), (1, 0));
 }
 
@@ -163,11 +278,16 @@ fn reserved_blocks_never_show_in_the_length_and_are_freed_by_the_close() {
     let file = || std::fs::metadata(folder.path().join("00000000000000000000.log")).unwrap();
     let batches = [batch(0, &[&"v".repeat(1 << 20)])];
     for _ in 0..4 {
-        log.append_as_leader(&batches, LeaderAppend::client(0, 0)).unwrap();
+        log.append_as_leader(&batches, LeaderAppend::client(0, 0))
+            .unwrap();
         assert_eq!(file().len(), log.size());
     }
     log.close(true).unwrap();
-    assert!(file().blocks() * 512 < log.size() + (256 << 10), "{:?}", file());
+    assert!(
+        file().blocks() * 512 < log.size() + (256 << 10),
+        "{:?}",
+        file()
+    );
 }
 
 #[test]
@@ -181,7 +301,8 @@ fn a_segment_that_is_nearly_full_has_no_blocks_to_free_at_its_roll() {
     // The next batch would not fit, and a megabyte of the segment stays unused.
     let batches = [batch(0, &[&"v".repeat(1 << 20)])];
     for _ in 0..15 {
-        log.append_as_leader(&batches, LeaderAppend::client(0, 0)).unwrap();
+        log.append_as_leader(&batches, LeaderAppend::client(0, 0))
+            .unwrap();
     }
     let file = std::fs::metadata(folder.path().join("00000000000000000000.log")).unwrap();
     assert_eq!(file.len(), log.size());

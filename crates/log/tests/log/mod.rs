@@ -13,14 +13,14 @@ use std::sync::Arc;
 
 use crate::support::interposed::{InterposedDisk, Moment};
 use crate::support::{
-    DIR, batch, batch_of, marker, open_on, open_simulated, opening, read_all, simulated, transactional,
-    values,
+    DIR, batch, batch_of, marker, open_on, open_simulated, opening, read_all, simulated,
+    transactional, values,
 };
 use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{Access, Disk, write_all_at};
 use klamm_log::{
-    AppendError, Appended, FlushDue, LeaderAppend, Log, LogConfig, LogOpening, ProducerError, ReadError,
-    verify,
+    AppendError, Appended, FlushDue, LeaderAppend, Log, LogConfig, LogOpening, ProducerError,
+    ReadError, verify,
 };
 
 const LEADER: LeaderAppend = LeaderAppend {
@@ -32,7 +32,10 @@ const LEADER: LeaderAppend = LeaderAppend {
 };
 
 fn with(config: LogConfig) -> LogOpening {
-    LogOpening { config: Arc::new(config), ..opening(DIR) }
+    LogOpening {
+        config: Arc::new(config),
+        ..opening(DIR)
+    }
 }
 
 fn new_log(config: LogConfig) -> (SimulatedDisk, Log) {
@@ -43,7 +46,11 @@ fn new_log(config: LogConfig) -> (SimulatedDisk, Log) {
 
 /// Segments of two small batches.
 fn small() -> LogConfig {
-    LogConfig { segment_bytes: 160, index_interval_bytes: 50, ..LogConfig::default() }
+    LogConfig {
+        segment_bytes: 160,
+        index_interval_bytes: 50,
+        ..LogConfig::default()
+    }
 }
 
 fn append(log: &Log, batch: klamm_records::AcceptedBatch<'_>) -> Result<Appended, AppendError> {

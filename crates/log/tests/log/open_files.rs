@@ -8,7 +8,10 @@ use super::*;
 
 /// Returns a log of 30 records in 15 segments.
 fn filled(disk: Arc<dyn Disk>, files: &Arc<OpenFiles>, dir: &Path) -> Log {
-    let opening = LogOpening { dir: dir.to_owned(), ..with(small()) };
+    let opening = LogOpening {
+        dir: dir.to_owned(),
+        ..with(small())
+    };
     let (log, _) = Log::open(disk, Arc::clone(files), opening).unwrap();
     for n in 0..30 {
         append(&log, batch(n, &["0123456789"])).unwrap();
@@ -48,10 +51,19 @@ fn a_segment_stays_open_while_it_is_read() {
     log.flush(30).unwrap();
     disk.inject(Fault::always(Operation::Open, "", io::ErrorKind::Other));
     for _ in 0..3 {
-        assert!(log.read(10, 30, usize::MAX, true, None).unwrap().data.is_some());
+        assert!(
+            log.read(10, 30, usize::MAX, true, None)
+                .unwrap()
+                .data
+                .is_some()
+        );
         files.close_unused();
     }
-    assert!((1..=2).contains(&files.count()), "{} files are open", files.count());
+    assert!(
+        (1..=2).contains(&files.count()),
+        "{} files are open",
+        files.count()
+    );
 }
 
 #[test]
@@ -69,6 +81,15 @@ fn a_file_stays_open_until_its_writes_are_synced() {
     assert_eq!(files.count(), 0);
 
     disk.restart(Crash::Power);
-    let (log, _) = open_simulated(&disk, LogOpening { was_clean: false, ..with(small()) });
-    assert_eq!(values(&log, 30), [(30, "after the files were closed".to_owned())]);
+    let (log, _) = open_simulated(
+        &disk,
+        LogOpening {
+            was_clean: false,
+            ..with(small())
+        },
+    );
+    assert_eq!(
+        values(&log, 30),
+        [(30, "after the files were closed".to_owned())]
+    );
 }

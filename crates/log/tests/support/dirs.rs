@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::SimulatedDisk;
-use klamm_log::{DirsError, LeaderAppend, LoadReport, Loading, LogConfig, LogDirs, Replica, TopicPartition};
+use klamm_log::{
+    DirsError, LeaderAppend, LoadReport, Loading, LogConfig, LogDirs, Replica, TopicPartition,
+};
 use klamm_protocol::Uuid;
 
 use super::batch;
@@ -38,7 +40,13 @@ pub(crate) fn metadata() -> TopicPartition {
 
 pub(crate) fn load(dirs: &LogDirs, threads: usize) -> LoadReport {
     let config_of = |_: &TopicPartition| Arc::new(LogConfig::default());
-    dirs.load(&Loading { config_of: &config_of, except: &metadata(), threads, now_ms: 0 }).unwrap()
+    dirs.load(&Loading {
+        config_of: &config_of,
+        except: &metadata(),
+        threads,
+        now_ms: 0,
+    })
+    .unwrap()
 }
 
 pub(crate) fn partition(number: i32) -> TopicPartition {
@@ -47,11 +55,21 @@ pub(crate) fn partition(number: i32) -> TopicPartition {
 
 pub(crate) fn create(dirs: &LogDirs, number: i32) -> Replica {
     let topic_id = Some(Uuid::from_u128(7));
-    dirs.create(&partition(number), topic_id, None, Arc::new(LogConfig::default()), 0).unwrap()
+    dirs.create(
+        &partition(number),
+        topic_id,
+        None,
+        Arc::new(LogConfig::default()),
+        0,
+    )
+    .unwrap()
 }
 
 pub(crate) fn append(replica: &Replica, value: &str) {
-    replica.log.append_as_leader(&[batch(0, &[value])], LeaderAppend::client(0, 0)).unwrap();
+    replica
+        .log
+        .append_as_leader(&[batch(0, &[value])], LeaderAppend::client(0, 0))
+        .unwrap();
 }
 
 /// A partition whose records below 5 are deleted, as the checkpoints have it.

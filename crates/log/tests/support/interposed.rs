@@ -37,7 +37,10 @@ pub(crate) enum Moment {
 
 impl InterposedDisk {
     pub(crate) fn new(disk: &SimulatedDisk) -> Self {
-        Self { disk: disk.clone(), expected: Arc::default() }
+        Self {
+            disk: disk.clone(),
+            expected: Arc::default(),
+        }
     }
 
     /// Has `act` called once, when the next such operation on a path that contains this has succeeded.
@@ -47,7 +50,11 @@ impl InterposedDisk {
         path_contains: &'static str,
         act: impl FnOnce() + Send + 'static,
     ) {
-        *self.expected.lock() = Some(Expected { moment, path_contains, act: Box::new(act) });
+        *self.expected.lock() = Some(Expected {
+            moment,
+            path_contains,
+            act: Box::new(act),
+        });
     }
 
     /// Whether that moment has come.
@@ -88,7 +95,9 @@ struct InterposedFile {
 
 impl File for InterposedFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        self.disk.around(Moment::FileRead, &self.path, || self.file.read_at(buffer, position))
+        self.disk.around(Moment::FileRead, &self.path, || {
+            self.file.read_at(buffer, position)
+        })
     }
 
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
@@ -104,7 +113,8 @@ impl File for InterposedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.disk.around(Moment::FileSync, &self.path, || self.file.sync_data())
+        self.disk
+            .around(Moment::FileSync, &self.path, || self.file.sync_data())
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
@@ -124,7 +134,11 @@ impl Disk for InterposedDisk {
             (expected.act)();
         }
         let file = self.disk.open(path, access)?;
-        Ok(Box::new(InterposedFile { file, path: path.to_owned(), disk: self.clone() }))
+        Ok(Box::new(InterposedFile {
+            file,
+            path: path.to_owned(),
+            disk: self.clone(),
+        }))
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {

@@ -46,7 +46,8 @@ pub(crate) fn open_real(opening: LogOpening) -> (Log, RecoveryReport) {
 /// A simulated disk with the partition's folder.
 pub(crate) fn simulated(seed: u64) -> SimulatedDisk {
     let disk = SimulatedDisk::seeded(seed);
-    disk.create_dir(Path::new(DIR)).expect("an empty disk takes a folder");
+    disk.create_dir(Path::new(DIR))
+        .expect("an empty disk takes a folder");
     disk
 }
 
@@ -67,31 +68,68 @@ pub(crate) fn batch(timestamp: i64, values: &[&str]) -> AcceptedBatch<'static> {
 }
 
 /// The same by an idempotent producer.
-pub(crate) fn batch_of(producer: (i64, i16), sequence: i32, values: &[&str]) -> AcceptedBatch<'static> {
-    fill(BatchBuilder::new(0).producer(producer.0, producer.1, sequence), 1000, values)
+pub(crate) fn batch_of(
+    producer: (i64, i16),
+    sequence: i32,
+    values: &[&str],
+) -> AcceptedBatch<'static> {
+    fill(
+        BatchBuilder::new(0).producer(producer.0, producer.1, sequence),
+        1000,
+        values,
+    )
 }
 
 /// The same within a transaction.
-pub(crate) fn transactional(producer: (i64, i16), sequence: i32, values: &[&str]) -> AcceptedBatch<'static> {
-    let builder = BatchBuilder::new(0).producer(producer.0, producer.1, sequence).transactional(true);
+pub(crate) fn transactional(
+    producer: (i64, i16),
+    sequence: i32,
+    values: &[&str],
+) -> AcceptedBatch<'static> {
+    let builder = BatchBuilder::new(0)
+        .producer(producer.0, producer.1, sequence)
+        .transactional(true);
     fill(builder, 1000, values)
 }
 
 /// The marker that ends a producer's transaction.
-pub(crate) fn marker(producer: (i64, i16), is_abort: bool, coordinator_epoch: i32) -> AcceptedBatch<'static> {
+pub(crate) fn marker(
+    producer: (i64, i16),
+    is_abort: bool,
+    coordinator_epoch: i32,
+) -> AcceptedBatch<'static> {
     let marker = EndTxnMarker { coordinator_epoch };
-    let record = if is_abort { ControlRecord::Abort(marker) } else { ControlRecord::Commit(marker) };
-    let (key, value) = (record.key_bytes(), record.value_bytes().expect("a marker can be written"));
-    let mut builder =
-        BatchBuilder::new(0).producer(producer.0, producer.1, -1).transactional(true).control(true);
-    builder.append(&NewRecord { timestamp: 2000, key: Some(&key), value: Some(&value), headers: &[] });
+    let record = if is_abort {
+        ControlRecord::Abort(marker)
+    } else {
+        ControlRecord::Commit(marker)
+    };
+    let (key, value) = (
+        record.key_bytes(),
+        record.value_bytes().expect("a marker can be written"),
+    );
+    let mut builder = BatchBuilder::new(0)
+        .producer(producer.0, producer.1, -1)
+        .transactional(true)
+        .control(true);
+    builder.append(&NewRecord {
+        timestamp: 2000,
+        key: Some(&key),
+        value: Some(&value),
+        headers: &[],
+    });
     builder.finish()
 }
 
 fn fill(mut builder: BatchBuilder, timestamp: i64, values: &[&str]) -> AcceptedBatch<'static> {
     for (n, value) in values.iter().enumerate() {
         let timestamp = timestamp + n as i64;
-        builder.append(&NewRecord { timestamp, key: None, value: Some(value.as_bytes()), headers: &[] });
+        builder.append(&NewRecord {
+            timestamp,
+            key: None,
+            value: Some(value.as_bytes()),
+            headers: &[],
+        });
     }
     builder.finish()
 }
@@ -100,7 +138,9 @@ fn fill(mut builder: BatchBuilder, timestamp: i64, values: &[&str]) -> AcceptedB
 pub(crate) fn read_all(log: &Log, offset: i64) -> Vec<u8> {
     let (mut offset, mut bytes, mut hint) = (offset, Vec::new(), None);
     while offset < log.log_end_offset() {
-        let slice = log.read(offset, i64::MAX, usize::MAX, true, hint).unwrap_or_else(|e| panic!("{e}"));
+        let slice = log
+            .read(offset, i64::MAX, usize::MAX, true, hint)
+            .unwrap_or_else(|e| panic!("{e}"));
         let Some(data) = slice.data else { break };
         let start = bytes.len();
         bytes.resize(start + data.length, 0);
@@ -121,7 +161,9 @@ pub(crate) fn values(log: &Log, offset: i64) -> Vec<(i64, String)> {
         if batch.header().attributes.is_control() {
             continue;
         }
-        let mut records = batch.records(Default::default()).expect("records follow the header");
+        let mut records = batch
+            .records(Default::default())
+            .expect("records follow the header");
         while let Some(record) = records.next_record().expect("records are well formed") {
             let value = String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned();
             if record.offset >= offset {
@@ -136,11 +178,14 @@ pub(crate) fn values(log: &Log, offset: i64) -> Vec<(i64, String)> {
 pub(crate) fn copy_golden(folder: &str, to: &Path) -> PathBuf {
     let target = to.join(folder);
     std::fs::create_dir_all(&target).expect("a temporary folder can be made");
-    for entry in std::fs::read_dir(Path::new(GOLDEN).join(folder)).expect("the golden folder is there") {
+    for entry in
+        std::fs::read_dir(Path::new(GOLDEN).join(folder)).expect("the golden folder is there")
+    {
         let entry = entry.expect("the golden folder can be read");
         if entry.file_type().is_ok_and(|kind| kind.is_file()) {
             let content = std::fs::read(entry.path()).expect("a golden file can be read");
-            std::fs::write(target.join(entry.file_name()), content).expect("a temporary file can be written");
+            std::fs::write(target.join(entry.file_name()), content)
+                .expect("a temporary file can be written");
         }
     }
     target

@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use klamm_http::requester::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
-use klamm_http::requester::{Answer, Method, NoAnswer, Options, Request, Requester, StatusCode, Url};
+use klamm_http::requester::{
+    Answer, Method, NoAnswer, Options, Request, Requester, StatusCode, Url,
+};
 use klamm_net::peer::LoginError;
 use klamm_net::tls::TlsConnector;
 use klamm_net::{SecuritySettings, SettingError};
@@ -32,11 +34,19 @@ impl Server {
         // As in Kafka, the provider's trust store stands among the login module's options.
         let module = crate::login_module(settings)?;
         let has_tls = url.scheme() == "https" || !module.options_under("ssl.").is_empty();
-        let tls = has_tls.then(|| TlsConnector::new(&module.options.into_iter().collect())).transpose();
+        let tls = has_tls
+            .then(|| TlsConnector::new(&module.options.into_iter().collect()))
+            .transpose();
         let tls = tls.map_err(|error| SettingError::new(crate::JAAS, error))?;
-        let timeout = |name| settings.number(name, TIMEOUT_MS).map(|ms| Duration::from_millis(ms.into()));
-        let (connect, read) =
-            (timeout("sasl.login.connect.timeout.ms")?, timeout("sasl.login.read.timeout.ms")?);
+        let timeout = |name| {
+            settings
+                .number(name, TIMEOUT_MS)
+                .map(|ms| Duration::from_millis(ms.into()))
+        };
+        let (connect, read) = (
+            timeout("sasl.login.connect.timeout.ms")?,
+            timeout("sasl.login.read.timeout.ms")?,
+        );
         let requester = Requester::new(&Options {
             tls: tls.as_ref(),
             connect_timeout: connect,
@@ -53,15 +63,20 @@ impl Server {
         let mut url = self.url.clone();
         for _ in 0..=REDIRECTS_MAX {
             let origin = url.origin().ascii_serialization();
-            let mut answer = self.exchange(&url, form).await.map_err(|error| match error {
-                NoAnswer::TooLong(bytes_max) => {
-                    LoginError::Refused(format!("the token or key set has more than {bytes_max} bytes"))
-                }
-                NoAnswer::Failed(cause) => LoginError::Unavailable(format!(
-                    "the identity provider at {origin} cannot be reached: {cause}"
-                )),
-            })?;
-            let Some(next) = answer.moved_to.take() else { return body_of(answer, &origin) };
+            let mut answer = self
+                .exchange(&url, form)
+                .await
+                .map_err(|error| match error {
+                    NoAnswer::TooLong(bytes_max) => LoginError::Refused(format!(
+                        "the token or key set has more than {bytes_max} bytes"
+                    )),
+                    NoAnswer::Failed(cause) => LoginError::Unavailable(format!(
+                        "the identity provider at {origin} cannot be reached: {cause}"
+                    )),
+                })?;
+            let Some(next) = answer.moved_to.take() else {
+                return body_of(answer, &origin);
+            };
             check_redirect(&url, &next, form.is_some())?;
             url = next;
         }
@@ -73,15 +88,19 @@ impl Server {
 
     async fn exchange(&self, url: &Url, form: Option<&Form>) -> Result<Answer, NoAnswer> {
         let mut request = Request::new(Method::GET, url.clone());
-        request.headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
+        request
+            .headers
+            .insert(ACCEPT, HeaderValue::from_static("application/json"));
         if let Some(form) = form {
             let login = HeaderValue::try_from(&form.authorization);
-            request
-                .headers
-                .insert(AUTHORIZATION, login.map_err(|error| NoAnswer::Failed(error.to_string()))?);
-            request
-                .headers
-                .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+            request.headers.insert(
+                AUTHORIZATION,
+                login.map_err(|error| NoAnswer::Failed(error.to_string()))?,
+            );
+            request.headers.insert(
+                CONTENT_TYPE,
+                HeaderValue::from_static("application/x-www-form-urlencoded"),
+            );
             request.method = Method::POST;
             request.body = form.body.clone().into_bytes();
         }
@@ -95,10 +114,17 @@ fn body_of(answer: Answer, origin: &str) -> Result<Vec<u8>, LoginError> {
         return Ok(body);
     }
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let code = answer["error"].as_str().map(|code| format!(" ({code:?})")).unwrap_or_default();
+    let code = answer["error"]
+        .as_str()
+        .map(|code| format!(" ({code:?})"))
+        .unwrap_or_default();
     let text = format!("the identity provider at {origin} answered {status}{code}");
     let may_pass = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-    Err(if may_pass { LoginError::Unavailable(text) } else { LoginError::Refused(text) })
+    Err(if may_pass {
+        LoginError::Unavailable(text)
+    } else {
+        LoginError::Refused(text)
+    })
 }
 
 fn check_redirect(from: &Url, to: &Url, has_secret: bool) -> Result<(), LoginError> {
@@ -107,7 +133,10 @@ fn check_redirect(from: &Url, to: &Url, has_secret: bool) -> Result<(), LoginErr
         (_, "https") | ("http", "http") => return Ok(()),
         _ => "keys from there could be forged",
     };
-    let (from, origin) = (from.origin().ascii_serialization(), to.origin().ascii_serialization());
+    let (from, origin) = (
+        from.origin().ascii_serialization(),
+        to.origin().ascii_serialization(),
+    );
     Err(LoginError::Refused(format!(
         "the identity provider at {from} redirects to {origin}{}, which is not followed: {reason}",
         to.path()
@@ -121,12 +150,17 @@ mod tests {
     #[test]
     fn a_redirect_neither_drops_tls_nor_carries_a_secret() {
         let check = |from: &str, to: &str, has_secret| {
-            let [from, to] = [from, to].map(|scheme| Url::parse(&format!("{scheme}://a.test/b?c")).unwrap());
+            let [from, to] =
+                [from, to].map(|scheme| Url::parse(&format!("{scheme}://a.test/b?c")).unwrap());
             check_redirect(&from, &to, has_secret).map_err(|error| error.to_string())
         };
         for (from, to) in [("http", "http"), ("http", "https"), ("https", "https")] {
             assert_eq!(check(from, to, false), Ok(()));
-            assert!(check(from, to, true).unwrap_err().contains(&format!("to {to}://a.test/b, which")));
+            assert!(
+                check(from, to, true)
+                    .unwrap_err()
+                    .contains(&format!("to {to}://a.test/b, which"))
+            );
         }
         assert!(check("https", "http", false).is_err() && check("http", "file", false).is_err());
     }

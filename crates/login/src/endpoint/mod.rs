@@ -35,15 +35,25 @@ impl Endpoint {
     ///
     /// # Errors
     /// When the URL, or the TLS options of the login module, cannot be used.
-    pub fn new(settings: &SecuritySettings, setting: &'static str) -> Result<Option<Self>, SettingError> {
-        let Some(url) = settings.get(setting) else { return Ok(None) };
+    pub fn new(
+        settings: &SecuritySettings,
+        setting: &'static str,
+    ) -> Result<Option<Self>, SettingError> {
+        let Some(url) = settings.get(setting) else {
+            return Ok(None);
+        };
         let place = match url.split_once(':') {
             Some(("file", path)) => Place::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
             #[cfg(feature = "oauth")]
-            Some(("http" | "https", _)) => Place::Http(Box::new(http::Server::new(settings, setting, url)?)),
+            Some(("http" | "https", _)) => {
+                Place::Http(Box::new(http::Server::new(settings, setting, url)?))
+            }
             #[cfg(not(feature = "oauth"))]
             Some(("http" | "https", _)) => {
-                return Err(SettingError::new(setting, "HTTP needs the cargo feature `oauth`"));
+                return Err(SettingError::new(
+                    setting,
+                    "HTTP needs the cargo feature `oauth`",
+                ));
             }
             _ => {
                 return Err(SettingError::new(
@@ -92,7 +102,9 @@ impl Endpoint {
 async fn read_file(path: String) -> io::Result<Vec<u8>> {
     let read = move || {
         let mut bytes = Vec::new();
-        File::open(path)?.take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+        File::open(path)?
+            .take(BODY_BYTES_MAX as u64 + 1)
+            .read_to_end(&mut bytes)?;
         Ok(bytes)
     };
     tokio::task::spawn_blocking(read).await?

@@ -27,18 +27,28 @@ const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 /// # Errors
 /// When the login module names no principal, or the keytab lacks its key.
 pub fn service(module: &LoginModule) -> Result<Box<dyn Service>, SettingError> {
-    let missing =
-        || SettingError::new(JAAS, "the login module for GSSAPI needs principal=\"kafka/HOST@REALM\"");
+    let missing = || {
+        SettingError::new(
+            JAAS,
+            "the login module for GSSAPI needs principal=\"kafka/HOST@REALM\"",
+        )
+    };
     let principal = module.option("principal").ok_or_else(missing)?;
     let key = credential(Some(principal), CredUsage::Accept).map_err(|error| {
         let keytab = module.option("keyTab").unwrap_or("FILE");
         let error = one_line(error);
-        SettingError::new(JAAS, format!("no key for {principal}: {error}; start with KRB5_KTNAME={keytab}"))
+        SettingError::new(
+            JAAS,
+            format!("no key for {principal}: {error}; start with KRB5_KTNAME={keytab}"),
+        )
     })?;
     let completed = Name::new(b"any", Some(GSS_NT_KRB5_PRINCIPAL))
         .and_then(|name| name.canonicalize(Some(GSS_MECH_KRB5)));
     let completed = completed.map(|name| name.to_string()).unwrap_or_default();
-    let default_realm = completed.strip_prefix("any@").unwrap_or_default().to_owned();
+    let default_realm = completed
+        .strip_prefix("any@")
+        .unwrap_or_default()
+        .to_owned();
     Ok(Box::new(Keytab { key, default_realm }))
 }
 
@@ -48,18 +58,33 @@ pub(crate) fn initiator(
 ) -> Result<Arc<dyn Authenticator>, SettingError> {
     const NAME: &str = "sasl.kerberos.service.name";
     let service = settings.get(NAME).or(module.option("serviceName"));
-    let service =
-        service.ok_or_else(|| SettingError::new(NAME, "GSSAPI, the default of sasl.mechanism, needs it"))?;
-    Ok(Arc::new(Initiator { service: service.to_owned(), module: module.clone() }))
+    let service = service.ok_or_else(|| {
+        SettingError::new(NAME, "GSSAPI, the default of sasl.mechanism, needs it")
+    })?;
+    Ok(Arc::new(Initiator {
+        service: service.to_owned(),
+        module: module.clone(),
+    }))
 }
 
 fn credential(principal: Option<&str>, usage: CredUsage) -> Result<Cred, Error> {
-    let name = principal.map(|name| Name::new(name.as_bytes(), Some(GSS_NT_KRB5_PRINCIPAL))).transpose()?;
-    Cred::acquire(name.as_ref(), None, usage, Some(&OidSet::singleton(GSS_MECH_KRB5)?))
+    let name = principal
+        .map(|name| Name::new(name.as_bytes(), Some(GSS_NT_KRB5_PRINCIPAL)))
+        .transpose()?;
+    Cred::acquire(
+        name.as_ref(),
+        None,
+        usage,
+        Some(&OidSet::singleton(GSS_MECH_KRB5)?),
+    )
 }
 
 fn one_line(error: Error) -> String {
-    error.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
+    error
+        .to_string()
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 struct Keytab {
@@ -73,7 +98,10 @@ impl Service for Keytab {
     }
 
     fn accept(&self) -> Box<dyn Acceptor> {
-        Box::new(Accepting { context: ServerCtx::new(Some(self.key.clone())), has_offered: false })
+        Box::new(Accepting {
+            context: ServerCtx::new(Some(self.key.clone())),
+            has_offered: false,
+        })
     }
 }
 
@@ -92,16 +120,30 @@ impl Acceptor for Accepting {
             return Ok(Step::Challenge(proof.to_vec()));
         }
         if !std::mem::replace(&mut self.has_offered, true) {
-            return Ok(Step::Challenge(self.context.wrap(false, &NO_LAYER).map_err(refused)?.to_vec()));
+            return Ok(Step::Challenge(
+                self.context
+                    .wrap(false, &NO_LAYER)
+                    .map_err(refused)?
+                    .to_vec(),
+            ));
         }
         let choice = self.context.unwrap(message).map_err(refused)?;
-        let name = self.context.source_name().and_then(|name| name.display_name()).map_err(refused)?;
-        let user = str::from_utf8(&name).map_err(|_| Refusal::Untold("the principal is not UTF-8"))?;
+        let name = self
+            .context
+            .source_name()
+            .and_then(|name| name.display_name())
+            .map_err(refused)?;
+        let user =
+            str::from_utf8(&name).map_err(|_| Refusal::Untold("the principal is not UTF-8"))?;
         let [1, _, _, _, authorization_id @ ..] = &choice[..] else {
-            return Err(Refusal::Untold("the client chose a security layer that was not offered"));
+            return Err(Refusal::Untold(
+                "the client chose a security layer that was not offered",
+            ));
         };
         if !authorization_id.is_empty() && authorization_id != user.as_bytes() {
-            return Err(Refusal::Untold("the authorization id differs from the ticket's principal"));
+            return Err(Refusal::Untold(
+                "the authorization id differs from the ticket's principal",
+            ));
         }
         Ok(Step::Done(Vec::new(), Identity::user(&user)))
     }
@@ -116,20 +158,38 @@ struct Initiator {
 impl Initiator {
     /// Waits for the KDC.
     fn ticket(&self, host: &str) -> Result<Begun, LoginError> {
-        let own = credential(self.module.option("principal"), CredUsage::Initiate).map_err(|error| {
-            let (error, keytab) = (one_line(error), self.module.option("keyTab").unwrap_or("FILE"));
-            LoginError::Refused(format!(
-                "no Kerberos ticket: {error}; run kinit, or set KRB5_CLIENT_KTNAME={keytab}"
-            ))
-        })?;
+        let own =
+            credential(self.module.option("principal"), CredUsage::Initiate).map_err(|error| {
+                let (error, keytab) = (
+                    one_line(error),
+                    self.module.option("keyTab").unwrap_or("FILE"),
+                );
+                LoginError::Refused(format!(
+                    "no Kerberos ticket: {error}; run kinit, or set KRB5_CLIENT_KTNAME={keytab}"
+                ))
+            })?;
         let target = format!("{}@{host}", self.service);
-        let failed =
-            |error| LoginError::Unavailable(format!("no Kerberos ticket for {target}: {}", one_line(error)));
+        let failed = |error| {
+            LoginError::Unavailable(format!(
+                "no Kerberos ticket for {target}: {}",
+                one_line(error)
+            ))
+        };
         let name = Name::new(target.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(failed)?;
         let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
         let mut context = ClientCtx::new(Some(own), name, flags, Some(GSS_MECH_KRB5));
-        let first = context.step(None, None).map_err(failed)?.map(|token| token.to_vec()).unwrap_or_default();
-        Ok((Box::new(Initiating { context, has_chosen: false }), first))
+        let first = context
+            .step(None, None)
+            .map_err(failed)?
+            .map(|token| token.to_vec())
+            .unwrap_or_default();
+        Ok((
+            Box::new(Initiating {
+                context,
+                has_chosen: false,
+            }),
+            first,
+        ))
     }
 }
 
@@ -155,7 +215,10 @@ struct Initiating {
 impl Exchange for Initiating {
     fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         let refused = |error| {
-            LoginError::Refused(format!("this client refused the server's proof: {}", one_line(error)))
+            LoginError::Refused(format!(
+                "this client refused the server's proof: {}",
+                one_line(error)
+            ))
         };
         if !self.context.is_complete() {
             let next = self.context.step(Some(challenge), None).map_err(refused)?;
@@ -166,8 +229,15 @@ impl Exchange for Initiating {
         }
         let offer = self.context.unwrap(challenge).map_err(refused)?;
         if offer.first().is_none_or(|layers| layers & NO_LAYER[0] == 0) {
-            return Err(LoginError::Refused("the server demands a GSSAPI security layer".to_owned()));
+            return Err(LoginError::Refused(
+                "the server demands a GSSAPI security layer".to_owned(),
+            ));
         }
-        Ok(Some(self.context.wrap(false, &NO_LAYER).map_err(refused)?.to_vec()))
+        Ok(Some(
+            self.context
+                .wrap(false, &NO_LAYER)
+                .map_err(refused)?
+                .to_vec(),
+        ))
     }
 }

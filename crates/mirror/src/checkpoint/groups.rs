@@ -33,10 +33,17 @@ pub fn sync_group<'a>(
         let (current, mut ahead) = (committed(target, group).await?, Committed::new());
         for checkpoint in checkpoints.of_group(group) {
             let (offset, metadata) = (checkpoint.offsets.downstream, checkpoint.metadata.clone());
-            if current.get(&checkpoint.partition).is_none_or(|it| it.offset < offset) {
+            if current
+                .get(&checkpoint.partition)
+                .is_none_or(|it| it.offset < offset)
+            {
                 ahead.insert(
                     checkpoint.partition.clone(),
-                    GroupOffset { offset, leader_epoch: None, metadata },
+                    GroupOffset {
+                        offset,
+                        leader_epoch: None,
+                        metadata,
+                    },
                 );
             }
         }
@@ -46,7 +53,11 @@ pub fn sync_group<'a>(
         }
         let outcomes: Vec<_> = match target.alter_group_offsets(group, &ahead).await {
             Err(AdminError::Refused { refusal, .. }) => vec![Err(refusal)],
-            answer => answer.context(&failed)?.into_iter().map(|(_, outcome)| outcome).collect(),
+            answer => answer
+                .context(&failed)?
+                .into_iter()
+                .map(|(_, outcome)| outcome)
+                .collect(),
         };
         for outcome in outcomes {
             match outcome.as_ref().map_err(|refusal| refusal.code) {
@@ -96,5 +107,8 @@ pub(crate) async fn committed_offsets(
 }
 
 async fn committed(admin: &Admin, group: &str) -> Result<Committed, Error> {
-    admin.list_group_offsets(group, None).await.context(format!("cannot list the offsets of group {group}"))
+    admin
+        .list_group_offsets(group, None)
+        .await
+        .context(format!("cannot list the offsets of group {group}"))
 }

@@ -28,7 +28,10 @@ impl SyncHistory {
     /// Adds the next sync. If the mirror went back on the source, earlier ones are void.
     pub fn add(&mut self, offsets: OffsetPair) {
         let (before, slots) = (*self.0, &mut *self.0);
-        let mut filler = Kept { offsets, serial: before[0].serial + 1 };
+        let mut filler = Kept {
+            offsets,
+            serial: before[0].serial + 1,
+        };
         if offsets.upstream < before[0].offsets.upstream {
             return slots.fill(filler);
         }
@@ -45,7 +48,9 @@ impl SyncHistory {
                 let has_room = is_apart(newer, candidate, slot - 1);
                 let fits = has_room
                     && is_near(newer, candidate, slot - 1)
-                    && slots.get(slot + 1).is_none_or(|older| is_apart(candidate, *older, slot));
+                    && slots
+                        .get(slot + 1)
+                        .is_none_or(|older| is_apart(candidate, *older, slot));
                 let is_spent = !has_room || before[displaced + 1] == candidate;
                 if fits {
                     filler = candidate;
@@ -64,7 +69,10 @@ impl SyncHistory {
     /// Past a sync, only the next offset is safe: a transform may have dropped the records in between.
     pub fn translate(&self, upstream: i64) -> Option<i64> {
         let sync = self.syncs().find(|sync| sync.upstream <= upstream)?;
-        Some(sync.downstream.saturating_add((upstream > sync.upstream).into()))
+        Some(
+            sync.downstream
+                .saturating_add((upstream > sync.upstream).into()),
+        )
     }
 
     /// Returns the kept syncs, the newest first.
@@ -82,5 +90,8 @@ fn is_apart(newer: Kept, older: Kept, slot: usize) -> bool {
 }
 
 fn distance(newer: Kept, older: Kept) -> i64 {
-    newer.offsets.upstream.saturating_sub(older.offsets.upstream)
+    newer
+        .offsets
+        .upstream
+        .saturating_sub(older.offsets.upstream)
 }

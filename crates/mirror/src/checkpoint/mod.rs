@@ -36,10 +36,23 @@ impl SourceConnector for MirrorCheckpoint {
     async fn start(config: Config, context: SourceConnectorContext) -> Result<Self, Error> {
         let flow = Flow::new(config.settings())?;
         if !flow.is_on("enabled") || !has_checkpoints(&flow) {
-            return Ok(Self { flow, groups: watch::Sender::default(), _refreshing: None });
+            return Ok(Self {
+                flow,
+                groups: watch::Sender::default(),
+                _refreshing: None,
+            });
         }
-        ensure_internal_topic(&flow, Side::Target, &flow.checkpoints_topic(), "checkpoints").await?;
-        let (source, mut timer) = (flow.admin(Side::Source)?, Periodic::new(&flow, "refresh.groups")?);
+        ensure_internal_topic(
+            &flow,
+            Side::Target,
+            &flow.checkpoints_topic(),
+            "checkpoints",
+        )
+        .await?;
+        let (source, mut timer) = (
+            flow.admin(Side::Source)?,
+            Periodic::new(&flow, "refresh.groups")?,
+        );
         let groups = watch::Sender::new(find_groups(&flow, &source).await?);
         timer.done(Ok(()));
         let (own_flow, known) = (flow.clone(), groups.clone());
@@ -53,7 +66,11 @@ impl SourceConnector for MirrorCheckpoint {
                 }));
             }
         }));
-        Ok(Self { flow, groups, _refreshing: Some(refreshing) })
+        Ok(Self {
+            flow,
+            groups,
+            _refreshing: Some(refreshing),
+        })
     }
 
     async fn task_configs(&self, max_tasks: usize) -> Result<Vec<Settings>, Error> {
@@ -63,7 +80,10 @@ impl SourceConnector for MirrorCheckpoint {
     async fn validate(config: &Settings, report: &mut Report) {
         let is_off = |name: &str| config.get(name).is_some_and(|it| it == "false");
         for (name, lack) in [
-            ("emit.checkpoints.enabled", "with emit.checkpoints.enabled set to false"),
+            (
+                "emit.checkpoints.enabled",
+                "with emit.checkpoints.enabled set to false",
+            ),
             ("emit.offset-syncs.enabled", "without offset syncs"),
         ] {
             if is_off(name) && !is_off("enabled") {
@@ -78,7 +98,8 @@ impl SourceConnector for MirrorCheckpoint {
 }
 
 fn has_checkpoints(flow: &Flow) -> bool {
-    flow.is_on("emit.offset-syncs.enabled") && matches!(flow.interval("emit.checkpoints"), Ok(Some(_)))
+    flow.is_on("emit.offset-syncs.enabled")
+        && matches!(flow.interval("emit.checkpoints"), Ok(Some(_)))
 }
 
 /// A group whose offsets cannot be listed is kept, so that its task reports the problem.
@@ -87,7 +108,9 @@ async fn find_groups(flow: &Flow, source: &Admin) -> Result<Vec<String>, Error> 
     groups.retain(|group| group_refusal(flow, group).is_none());
     let mut listed = committed_offsets(source, &groups).await;
     listed.retain(|_, found| {
-        !found.as_ref().is_ok_and(|offsets| offsets.keys().all(|it| !flow.topics.allows(&it.topic)))
+        !found
+            .as_ref()
+            .is_ok_and(|offsets| offsets.keys().all(|it| !flow.topics.allows(&it.topic)))
     });
     Ok(listed.into_keys().collect())
 }

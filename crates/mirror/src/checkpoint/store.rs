@@ -25,7 +25,13 @@ impl Checkpoints {
     pub fn read(flow: &Flow) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
             let mut checkpoints = Self::default();
-            checkpoints.follow(&mut Tail::new(flow, Side::Target, flow.checkpoints_topic())?).await?;
+            checkpoints
+                .follow(&mut Tail::new(
+                    flow,
+                    Side::Target,
+                    flow.checkpoints_topic(),
+                )?)
+                .await?;
             Ok(checkpoints)
         })
     }
@@ -37,15 +43,19 @@ impl Checkpoints {
 
     /// Returns a group's checkpoints.
     pub fn of_group<'a>(&'a self, group: &str) -> impl Iterator<Item = &'a Checkpoint> + use<'a> {
-        self.0.get(group).map(|it| it.partitions.values()).unwrap_or_default()
+        self.0
+            .get(group)
+            .map(|it| it.partitions.values())
+            .unwrap_or_default()
     }
 
     /// Keeps a new checkpoint if it is worth writing: it translates further than the last one, or the group
     /// went back on the source. Syncs thin out, so the same offset may translate lower than before.
     pub fn advance(&mut self, next: &Checkpoint, now_ms: i64) -> bool {
         let last = self.get(&next.group, &next.partition).map(|it| it.offsets);
-        let is_news = last
-            .is_none_or(|it| next.offsets.downstream > it.downstream || next.offsets.upstream < it.upstream);
+        let is_news = last.is_none_or(|it| {
+            next.offsets.downstream > it.downstream || next.offsets.upstream < it.upstream
+        });
         if is_news {
             self.insert(next.clone(), now_ms);
         }
@@ -61,13 +71,17 @@ impl Checkpoints {
     }
 
     pub(crate) async fn follow(&mut self, tail: &mut Tail) -> Result<(), Error> {
-        tail.read(&mut |key, value, at_ms| Checkpoint::decode(key, value).map(|it| self.insert(it, at_ms)))
-            .await
+        tail.read(&mut |key, value, at_ms| {
+            Checkpoint::decode(key, value).map(|it| self.insert(it, at_ms))
+        })
+        .await
     }
 
     fn insert(&mut self, checkpoint: Checkpoint, written_ms: i64) {
         let group = self.0.entry(checkpoint.group.clone()).or_default();
         group.written_ms = written_ms;
-        group.partitions.insert(checkpoint.partition.clone(), checkpoint);
+        group
+            .partitions
+            .insert(checkpoint.partition.clone(), checkpoint);
     }
 }

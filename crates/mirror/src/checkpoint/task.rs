@@ -9,8 +9,8 @@ use klamm_client::{Admin, GroupOffset, TopicPartition};
 use klamm_connect::config::Config;
 use klamm_connect::data::Value;
 use klamm_connect::{
-    Background, Context, Error, MetricSource, RecordMetadata, SourceRecord, SourceTask, SourceTaskContext,
-    now_ms,
+    Background, Context, Error, MetricSource, RecordMetadata, SourceRecord, SourceTask,
+    SourceTaskContext, now_ms,
 };
 use tokio::sync::mpsc;
 
@@ -46,14 +46,23 @@ impl SourceTask for CheckpointTask {
             flow: flow.clone(),
             output,
         };
-        let rounds = translator
-            .run(Periodic::new(&flow, "emit.checkpoints")?, Periodic::new(&flow, "sync.group.offsets")?);
+        let rounds = translator.run(
+            Periodic::new(&flow, "emit.checkpoints")?,
+            Periodic::new(&flow, "sync.group.offsets")?,
+        );
         let metrics = TaskMetrics::new(&flow, CHECKPOINT_CONNECTOR, &context)?;
-        Ok(Self { records, metrics, _rounds: Background::spawn(Box::pin(rounds)) })
+        Ok(Self {
+            records,
+            metrics,
+            _rounds: Background::spawn(Box::pin(rounds)),
+        })
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
-        self.records.recv().await.ok_or_else(|| Error::new("the translation of offsets has panicked"))
+        self.records
+            .recv()
+            .await
+            .ok_or_else(|| Error::new("the translation of offsets has panicked"))
     }
 
     fn commit_record(&mut self, record: &SourceRecord, delivered: Option<RecordMetadata>) {
@@ -61,8 +70,10 @@ impl SourceTask for CheckpointTask {
         if let (Some(delivered), Some(Value::String(topic)), Some(&Value::Int32(index))) =
             (delivered, member("topic"), member("partition"))
         {
-            let (group, latency) =
-                (member("group").and_then(Value::as_str), Summary::of(now_ms() - delivered.timestamp_ms));
+            let (group, latency) = (
+                member("group").and_then(Value::as_str),
+                Summary::of(now_ms() - delivered.timestamp_ms),
+            );
             self.metrics.record(
                 Metric::CheckpointLatency,
                 &TopicPartition::new(topic, index),
@@ -106,22 +117,30 @@ impl Translator {
         let (mut records, mut problems) = (Vec::new(), Vec::new());
         for (group, committed) in committed_offsets(&self.source, &self.groups).await {
             match committed {
-                Ok(offsets) => {
-                    records.extend(offsets.into_iter().filter_map(|it| self.checkpoint(&group, it)))
-                }
+                Ok(offsets) => records.extend(
+                    offsets
+                        .into_iter()
+                        .filter_map(|it| self.checkpoint(&group, it)),
+                ),
                 Err(error) => problems.push(error.to_string()),
             }
         }
-        self.output.send(records).await.context("the task has stopped")?;
+        self.output
+            .send(records)
+            .await
+            .context("the task has stopped")?;
         first_of(&problems)
     }
 
     async fn read_syncs(&mut self) -> Result<(), Error> {
-        let mut apply = |OffsetSync { partition, offsets }| match self.histories.get_mut(&partition) {
+        let mut apply = |OffsetSync { partition, offsets }| match self.histories.get_mut(&partition)
+        {
             Some(history) if !self.skips_old_syncs => history.add(offsets),
             _ => _ = self.histories.insert(partition, SyncHistory::new(offsets)),
         };
-        self.syncs.read(&mut |key, value, _| OffsetSync::decode(key, value).map(&mut apply)).await?;
+        self.syncs
+            .read(&mut |key, value, _| OffsetSync::decode(key, value).map(&mut apply))
+            .await?;
         self.skips_old_syncs = false;
         Ok(())
     }
@@ -132,27 +151,44 @@ impl Translator {
         group: &str,
         (partition, committed): (TopicPartition, GroupOffset),
     ) -> Option<SourceRecord> {
-        let history = self.histories.get(&partition).filter(|_| self.flow.topics.allows(&partition.topic))?;
+        let history = self
+            .histories
+            .get(&partition)
+            .filter(|_| self.flow.topics.allows(&partition.topic))?;
         let checkpoint = Checkpoint {
             group: group.to_owned(),
-            partition: TopicPartition::new(self.flow.remote_topic(&partition.topic), partition.partition),
+            partition: TopicPartition::new(
+                self.flow.remote_topic(&partition.topic),
+                partition.partition,
+            ),
             offsets: OffsetPair {
                 upstream: committed.offset,
                 downstream: history.translate(committed.offset)?,
             },
             metadata: committed.metadata,
         };
-        let (key, now) = (source_partition("group", group, &checkpoint.partition), now_ms());
-        self.checkpoints
-            .advance(&checkpoint, now)
-            .then(|| internal_record(&self.flow.checkpoints_topic(), checkpoint.encode(), key, now))
+        let (key, now) = (
+            source_partition("group", group, &checkpoint.partition),
+            now_ms(),
+        );
+        self.checkpoints.advance(&checkpoint, now).then(|| {
+            internal_record(
+                &self.flow.checkpoints_topic(),
+                checkpoint.encode(),
+                key,
+                now,
+            )
+        })
     }
 
     async fn sync_groups(&self) -> Result<(), Error> {
         let mut problems = Vec::new();
         for group in &self.groups {
             problems.extend(
-                sync_group(&self.target, group, &self.checkpoints).await.err().map(|it| it.to_string()),
+                sync_group(&self.target, group, &self.checkpoints)
+                    .await
+                    .err()
+                    .map(|it| it.to_string()),
             );
         }
         first_of(&problems)

@@ -10,15 +10,25 @@ use crate::policy::{DEFAULT_POLICY, IDENTITY_POLICY};
 pub(crate) const BANDWIDTH: &str = "klamm.bandwidth.bytes.per.second";
 
 /// Settings that name a Java class, and the only class that each can have here.
-pub(crate) const FIXED_CLASSES: [(&str, &str); 4] = [ADMIN, TOPIC_FILTER, GROUP_FILTER, CONFIG_FILTER];
+pub(crate) const FIXED_CLASSES: [(&str, &str); 4] =
+    [ADMIN, TOPIC_FILTER, GROUP_FILTER, CONFIG_FILTER];
 
-const ADMIN: (&str, &str) = ("forwarding.admin.class", "org.apache.kafka.clients.admin.ForwardingAdmin");
-const TOPIC_FILTER: (&str, &str) =
-    ("topic.filter.class", "org.apache.kafka.connect.mirror.DefaultTopicFilter");
-const GROUP_FILTER: (&str, &str) =
-    ("group.filter.class", "org.apache.kafka.connect.mirror.DefaultGroupFilter");
-const CONFIG_FILTER: (&str, &str) =
-    ("config.property.filter.class", "org.apache.kafka.connect.mirror.DefaultConfigPropertyFilter");
+const ADMIN: (&str, &str) = (
+    "forwarding.admin.class",
+    "org.apache.kafka.clients.admin.ForwardingAdmin",
+);
+const TOPIC_FILTER: (&str, &str) = (
+    "topic.filter.class",
+    "org.apache.kafka.connect.mirror.DefaultTopicFilter",
+);
+const GROUP_FILTER: (&str, &str) = (
+    "group.filter.class",
+    "org.apache.kafka.connect.mirror.DefaultGroupFilter",
+);
+const CONFIG_FILTER: (&str, &str) = (
+    "config.property.filter.class",
+    "org.apache.kafka.connect.mirror.DefaultConfigPropertyFilter",
+);
 
 const EXCLUDED_CONFIGS: &str = "follower.replication.throttled.replicas,leader.replication.throttled.replicas,\
     message.timestamp.difference.max.ms,log.message.timestamp.before.max.ms,log.message.timestamp.after.max.ms,\
@@ -32,18 +42,38 @@ pub(crate) fn all() -> ConfigDef {
 pub(crate) fn source() -> ConfigDef {
     let filters = [
         patterns("topics", ".*", "topics to copy"),
-        patterns("topics.exclude", r"mm2.*\.internal,.*\.replica,__.*", "topics to leave out"),
-        patterns("config.properties.exclude", EXCLUDED_CONFIGS, "topic settings to leave out"),
+        patterns(
+            "topics.exclude",
+            r"mm2.*\.internal,.*\.replica,__.*",
+            "topics to leave out",
+        ),
+        patterns(
+            "config.properties.exclude",
+            EXCLUDED_CONFIGS,
+            "topic settings to leave out",
+        ),
         fixed_class(TOPIC_FILTER),
         fixed_class(CONFIG_FILTER),
         poll_timeout(),
     ];
     let copies = [
-        minor(Setting::int("replication.factor"), "2", "Replicas of new remote topics."),
+        minor(
+            Setting::int("replication.factor"),
+            "2",
+            "Replicas of new remote topics.",
+        ),
         replicas("offset-syncs"),
-        minor(Setting::long("offset.lag.max"), "100", "Records between two offset syncs of a partition."),
+        minor(
+            Setting::long("offset.lag.max"),
+            "100",
+            "Records between two offset syncs of a partition.",
+        ),
         syncs_location(),
-        minor(Setting::boolean("emit.offset-syncs.enabled"), "true", "Whether offset syncs are written."),
+        minor(
+            Setting::boolean("emit.offset-syncs.enabled"),
+            "true",
+            "Whether offset syncs are written.",
+        ),
         minor(
             Setting::boolean("heartbeats.replication.enabled"),
             "true",
@@ -69,37 +99,77 @@ pub(crate) fn checkpoint() -> ConfigDef {
     let filters = [
         poll_timeout(),
         patterns("groups", ".*", "groups whose offsets are translated"),
-        patterns("groups.exclude", "console-consumer-.*,connect-.*,__.*", "groups to leave out"),
+        patterns(
+            "groups.exclude",
+            "console-consumer-.*,connect-.*,__.*",
+            "groups to leave out",
+        ),
         fixed_class(GROUP_FILTER),
     ];
     connector(&[
         &filters,
-        &periodic("refresh.groups", "true", "600", "look for new groups (every 60 s unless set)"),
+        &periodic(
+            "refresh.groups",
+            "true",
+            "600",
+            "look for new groups (every 60 s unless set)",
+        ),
         &periodic("emit.checkpoints", "true", "60", "write checkpoints"),
-        &periodic("sync.group.offsets", "false", "60", "commit translated offsets on the target"),
-        &[replicas("checkpoints"), syncs_location(), fixed_class(TOPIC_FILTER), metric_names()],
+        &periodic(
+            "sync.group.offsets",
+            "false",
+            "60",
+            "commit translated offsets on the target",
+        ),
+        &[
+            replicas("checkpoints"),
+            syncs_location(),
+            fixed_class(TOPIC_FILTER),
+            metric_names(),
+        ],
     ])
 }
 
 pub(crate) fn heartbeat() -> ConfigDef {
-    connector(&[&periodic("emit.heartbeats", "true", "1", "write heartbeats"), &[replicas("heartbeats")]])
+    connector(&[
+        &periodic("emit.heartbeats", "true", "1", "write heartbeats"),
+        &[replicas("heartbeats")],
+    ])
 }
 
 fn connector(own: &[&[Setting]]) -> ConfigDef {
     let general = [
-        minor(Setting::boolean("enabled"), "true", "Whether records and offsets are copied."),
-        Setting::string("source.cluster.alias").importance(High).doc("The source cluster's name."),
+        minor(
+            Setting::boolean("enabled"),
+            "true",
+            "Whether records and offsets are copied.",
+        ),
+        Setting::string("source.cluster.alias")
+            .importance(High)
+            .doc("The source cluster's name."),
         Setting::string("target.cluster.alias")
             .default("target")
             .importance(High)
             .doc("The target cluster's name."),
-        minor(Setting::long("admin.timeout.ms"), "60000", "Time for one admin request with its retries."),
-        minor(Setting::class("replication.policy.class"), DEFAULT_POLICY, "The naming of remote topics.")
-            .check(|class| match class {
-                DEFAULT_POLICY | IDENTITY_POLICY => Ok(()),
-                _ => Err(format!("Class {class} could not be found.")),
-            }),
-        minor(Setting::string("replication.policy.separator"), ".", "The text between alias and topic."),
+        minor(
+            Setting::long("admin.timeout.ms"),
+            "60000",
+            "Time for one admin request with its retries.",
+        ),
+        minor(
+            Setting::class("replication.policy.class"),
+            DEFAULT_POLICY,
+            "The naming of remote topics.",
+        )
+        .check(|class| match class {
+            DEFAULT_POLICY | IDENTITY_POLICY => Ok(()),
+            _ => Err(format!("Class {class} could not be found.")),
+        }),
+        minor(
+            Setting::string("replication.policy.separator"),
+            ".",
+            "The text between alias and topic.",
+        ),
         minor(
             Setting::boolean("replication.policy.internal.topic.separator.enabled"),
             "true",
@@ -112,9 +182,16 @@ fn connector(own: &[&[Setting]]) -> ConfigDef {
             "Has no effect; metrics are served at /metrics.",
         ),
         security::protocol(),
-        minor(Setting::list("config.providers"), "", "Names of the worker's config providers."),
+        minor(
+            Setting::list("config.providers"),
+            "",
+            "Names of the worker's config providers.",
+        ),
     ];
-    let all = general.into_iter().chain(security::settings()).chain(own.concat());
+    let all = general
+        .into_iter()
+        .chain(security::settings())
+        .chain(own.concat());
     all.fold(ConfigDef::of_every_connector(), ConfigDef::define)
 }
 
@@ -123,13 +200,24 @@ fn minor(setting: Setting, default: &str, doc: &str) -> Setting {
 }
 
 fn patterns(name: &str, default: &str, subject: &str) -> Setting {
-    Setting::list(name).default(default).importance(High).doc(format!("Names or patterns of {subject}."))
+    Setting::list(name)
+        .default(default)
+        .importance(High)
+        .doc(format!("Names or patterns of {subject}."))
 }
 
 fn periodic(name: &str, is_on: &str, seconds: &str, work: &str) -> [Setting; 2] {
     [
-        minor(Setting::boolean(format!("{name}.enabled")), is_on, &format!("Whether to {work}.")),
-        minor(Setting::long(format!("{name}.interval.seconds")), seconds, &format!("How often to {work}.")),
+        minor(
+            Setting::boolean(format!("{name}.enabled")),
+            is_on,
+            &format!("Whether to {work}."),
+        ),
+        minor(
+            Setting::long(format!("{name}.interval.seconds")),
+            seconds,
+            &format!("How often to {work}."),
+        ),
     ]
 }
 
@@ -142,7 +230,11 @@ fn replicas(topic: &str) -> Setting {
 }
 
 fn fixed_class((name, class): (&str, &str)) -> Setting {
-    minor(Setting::class(name), class, "Only the default works, because Java classes cannot be loaded.")
+    minor(
+        Setting::class(name),
+        class,
+        "Only the default works, because Java classes cannot be loaded.",
+    )
 }
 
 fn poll_timeout() -> Setting {
@@ -163,10 +255,17 @@ fn syncs_location() -> Setting {
 }
 
 fn metric_names() -> Setting {
-    minor(Setting::list("metric.names.formats"), "legacy", "Names of metrics: legacy, new or both.").check(
-        |list| {
-            let is_known = list.split(',').all(|format| ["legacy", "new"].contains(&format));
-            is_known.then_some(()).ok_or_else(|| "String must be one of: legacy, new".to_owned())
-        },
+    minor(
+        Setting::list("metric.names.formats"),
+        "legacy",
+        "Names of metrics: legacy, new or both.",
     )
+    .check(|list| {
+        let is_known = list
+            .split(',')
+            .all(|format| ["legacy", "new"].contains(&format));
+        is_known
+            .then_some(())
+            .ok_or_else(|| "String must be one of: legacy, new".to_owned())
+    })
 }

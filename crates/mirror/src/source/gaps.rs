@@ -26,8 +26,15 @@ pub(super) struct Gaps {
 impl Gaps {
     pub(super) fn start(flow: String, source: Admin) -> Self {
         let unchecked = Unchecked::default();
-        let checking = Background::spawn(Box::pin(keep_checking(flow, source, Arc::clone(&unchecked))));
-        Self { unchecked, _checking: checking }
+        let checking = Background::spawn(Box::pin(keep_checking(
+            flow,
+            source,
+            Arc::clone(&unchecked),
+        )));
+        Self {
+            unchecked,
+            _checking: checking,
+        }
     }
 
     /// Notes offsets that the consumer has passed over. A single one is usually a transaction marker.
@@ -45,10 +52,19 @@ async fn keep_checking(flow: String, source: Admin, unchecked: Unchecked) {
         sleep(GAP_INTERVAL).await;
         let names: Vec<_> = unchecked.lock().keys().cloned().collect();
         // A gap stays unchecked until its log start is known.
-        let starts =
-            list_offsets(&source, &names, OffsetSpec::Earliest, IsolationLevel::ReadUncommitted).await;
+        let starts = list_offsets(
+            &source,
+            &names,
+            OffsetSpec::Earliest,
+            IsolationLevel::ReadUncommitted,
+        )
+        .await;
         for (name, log_start) in starts.unwrap_or_default() {
-            if let Some(gap) = unchecked.lock().remove(&name).filter(|gap| gap.start < log_start) {
+            if let Some(gap) = unchecked
+                .lock()
+                .remove(&name)
+                .filter(|gap| gap.start < log_start)
+            {
                 let (first, last) = (gap.start, gap.end.min(log_start) - 1);
                 tracing::warn!(
                     "{flow}: offsets {first} to {last} of {name} were deleted before they were copied"

@@ -35,7 +35,11 @@ impl SourceConnector for MirrorSource {
     async fn start(config: Config, context: SourceConnectorContext) -> Result<Self, Error> {
         let (flow, partitions) = (Flow::new(config.settings())?, watch::Sender::default());
         if !flow.is_on("enabled") {
-            return Ok(Self { flow, partitions, _upkeep: None });
+            return Ok(Self {
+                flow,
+                partitions,
+                _upkeep: None,
+            });
         }
         let mut upkeep = Upkeep {
             topics: Topics::new(&flow)?,
@@ -48,7 +52,11 @@ impl SourceConnector for MirrorSource {
         };
         let problems = Box::pin(upkeep.refresh()).await?;
         upkeep.refresh.done(first_of(&problems));
-        Ok(Self { flow, partitions, _upkeep: Some(Background::spawn(Box::pin(upkeep.run()))) })
+        Ok(Self {
+            flow,
+            partitions,
+            _upkeep: Some(Background::spawn(Box::pin(upkeep.run()))),
+        })
     }
 
     async fn task_configs(&self, max_tasks: usize) -> Result<Vec<Settings>, Error> {
@@ -95,7 +103,9 @@ impl SourceConnector for MirrorSource {
 }
 
 pub(crate) fn reads_committed(config: &Settings) -> bool {
-    let level = config.get("source.consumer.isolation.level").or(config.get("consumer.isolation.level"));
+    let level = config
+        .get("source.consumer.isolation.level")
+        .or(config.get("consumer.isolation.level"));
     level.is_some_and(|level| level.trim() == "read_committed")
 }
 
@@ -137,8 +147,9 @@ impl Upkeep {
                 Err(error) => problems.push(format!("{error}; see offset-syncs.topic.location")),
             }
         }
-        let names =
-            ready.iter().flat_map(|(topic, count)| (0..*count).map(move |index| format!("{topic}-{index}")));
+        let names = ready
+            .iter()
+            .flat_map(|(topic, count)| (0..*count).map(move |index| format!("{topic}-{index}")));
         let before = self.partitions.send_replace(names.collect());
         if before != *self.partitions.borrow() {
             self.context.request_task_reconfiguration();

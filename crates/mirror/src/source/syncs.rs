@@ -26,15 +26,21 @@ pub struct SyncSchedule {
 impl SyncSchedule {
     /// Returns the schedule of a task that has copied nothing yet, for this `offset.lag.max`.
     pub fn new(lag_max: i64) -> Self {
-        Self { lag_max, previous: None, synced_downstream: 0, delayed: None }
+        Self {
+            lag_max,
+            previous: None,
+            synced_downstream: 0,
+            delayed: None,
+        }
     }
 
     /// Notes a copied record. Returns whether it gets a sync at once: the first one does, one after a gap on
     /// the source or a truncation on the target, and one that is too far from the last sync.
     #[inline]
     pub fn copied(&mut self, record: OffsetPair) -> bool {
-        let follows =
-            |it: OffsetPair| record.upstream - 1 == it.upstream && record.downstream >= it.downstream;
+        let follows = |it: OffsetPair| {
+            record.upstream - 1 == it.upstream && record.downstream >= it.downstream
+        };
         let is_due = !self.previous.replace(record).is_some_and(follows)
             || record.downstream - self.synced_downstream > self.lag_max;
         if is_due {
@@ -61,11 +67,20 @@ pub(super) struct SyncWriter {
 impl SyncWriter {
     pub(super) fn start(flow: &Flow) -> Result<Self, Error> {
         let (side, topic) = flow.offset_syncs_topic();
-        let producer = Producer::new(flow.producer_config(side)?).context("the producer of offset syncs")?;
+        let producer =
+            Producer::new(flow.producer_config(side)?).context("the producer of offset syncs")?;
         let (pending, (news, changes)) = (Arc::default(), watch::channel(()));
-        let writing =
-            Background::spawn(Box::pin(keep_writing(producer, topic, Arc::clone(&pending), changes)));
-        Ok(Self { pending, news, writing })
+        let writing = Background::spawn(Box::pin(keep_writing(
+            producer,
+            topic,
+            Arc::clone(&pending),
+            changes,
+        )));
+        Ok(Self {
+            pending,
+            news,
+            writing,
+        })
     }
 
     pub(super) fn queue(&self, partition: &TopicPartition, offsets: OffsetPair) {
@@ -96,7 +111,9 @@ async fn keep_writing(
         while let Err(error) = write(&producer, &topic, &syncs).await {
             tracing::warn!("offsets of groups cannot be translated, retrying: {error}");
             // Some may be written already, and an older sync behind a newer one voids the history.
-            syncs.values_mut().for_each(|queue| *queue = Vec::from_iter(queue.pop()));
+            syncs
+                .values_mut()
+                .for_each(|queue| *queue = Vec::from_iter(queue.pop()));
             sleep(RETRY_PAUSE).await;
         }
         sleep(SYNC_PAUSE).await;
@@ -108,8 +125,15 @@ async fn write(producer: &Producer, topic: &str, syncs: &Pending) -> Result<(), 
     let mut deliveries = Vec::new();
     for (partition, queue) in syncs {
         for &offsets in queue {
-            let (key, value) = OffsetSync { partition: partition.clone(), offsets }.encode();
-            let record = ProducerRecord::new(topic).partition(0).key(&key).value(&value);
+            let (key, value) = OffsetSync {
+                partition: partition.clone(),
+                offsets,
+            }
+            .encode();
+            let record = ProducerRecord::new(topic)
+                .partition(0)
+                .key(&key)
+                .value(&value);
             deliveries.push(producer.send(record).await.context(FAILED)?);
         }
     }

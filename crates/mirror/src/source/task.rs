@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_client::{AutoOffsetReset, ConsumeError, Consumer, Event, Records, StartAt, TopicPartition};
+use klamm_client::{
+    AutoOffsetReset, ConsumeError, Consumer, Event, Records, StartAt, TopicPartition,
+};
 use klamm_connect::config::Config;
 use klamm_connect::data::Map;
 use klamm_connect::{
@@ -51,17 +53,23 @@ struct Partition {
 impl SourceTask for CopyTask {
     async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
         let flow = Flow::new(config.settings())?;
-        let bandwidth = config.get::<Option<u64>>(TASK_BANDWIDTH)?.map_or(flow.bandwidth()?, Bandwidth::new);
+        let bandwidth = config
+            .get::<Option<u64>>(TASK_BANDWIDTH)?
+            .map_or(flow.bandwidth()?, Bandwidth::new);
         let mut settings = flow.consumer_config(Side::Source)?;
         if let Some(limit) = bandwidth.bytes_per_second() {
-            settings.fetch_max_bytes =
-                limit.div_ceil(FETCHES_PER_SECOND).min(settings.fetch_max_bytes as u64) as i32;
+            settings.fetch_max_bytes = limit
+                .div_ceil(FETCHES_PER_SECOND)
+                .min(settings.fetch_max_bytes as u64) as i32;
         }
         let partitions = load(&flow, &context, settings.auto_offset_reset).await?;
         let task = Self {
             poll_bytes: POLL_BYTES.min(settings.fetch_max_bytes as usize),
             consumer: Consumer::new(settings).context("the consumer of the source")?,
-            syncs: flow.is_on("emit.offset-syncs.enabled").then(|| SyncWriter::start(&flow)).transpose()?,
+            syncs: flow
+                .is_on("emit.offset-syncs.enabled")
+                .then(|| SyncWriter::start(&flow))
+                .transpose()?,
             metrics: TaskMetrics::new(&flow, SOURCE_CONNECTOR, &context)?,
             gaps: Gaps::start(flow.to_string(), flow.admin(Side::Source)?),
             stalled: Vec::new(),
@@ -71,7 +79,11 @@ impl SourceTask for CopyTask {
             bandwidth,
         };
         task.consumer
-            .assign(task.partitions.iter().map(|(name, it)| (name.clone(), it.start)))
+            .assign(
+                task.partitions
+                    .iter()
+                    .map(|(name, it)| (name.clone(), it.start)),
+            )
             .context(ASSIGNED)?;
         Ok(task)
     }
@@ -88,7 +100,11 @@ impl SourceTask for CopyTask {
             match event {
                 Ok(Event::Records(records)) => {
                     self.advance(&records);
-                    let Partition { remote, source_partition, .. } = &self.partitions[records.partition()];
+                    let Partition {
+                        remote,
+                        source_partition,
+                        ..
+                    } = &self.partitions[records.partition()];
                     bytes += self.measure(remote, &records);
                     batches.push(SourceRecord::of_batch(
                         records,
@@ -99,24 +115,42 @@ impl SourceTask for CopyTask {
                 Ok(_) => {}
                 Err(error) => self.stall(error)?,
             }
-            next = if bytes < self.poll_bytes { self.consumer.try_next() } else { None };
+            next = if bytes < self.poll_bytes {
+                self.consumer.try_next()
+            } else {
+                None
+            };
         }
         Ok(batches)
     }
 
     fn commit_copies(&mut self, from: &TopicPartition, copies: &[Copied]) {
-        let Some(partition) = self.partitions.get_mut(from) else { return };
+        let Some(partition) = self.partitions.get_mut(from) else {
+            return;
+        };
         let (mut latencies, now) = (Summary::default(), now_ms());
-        for &Copied { source_offset: upstream, copy } in copies {
+        for &Copied {
+            source_offset: upstream,
+            copy,
+        } in copies
+        {
             latencies = latencies.and(Summary::of(now.saturating_sub(copy.timestamp_ms)));
-            let offsets = copy.offset.map(|downstream| OffsetPair { upstream, downstream });
+            let offsets = copy.offset.map(|downstream| OffsetPair {
+                upstream,
+                downstream,
+            });
             if let (Some(syncs), Some(offsets)) = (&self.syncs, offsets)
                 && partition.schedule.copied(offsets)
             {
                 syncs.queue(from, offsets);
             }
         }
-        self.metrics.record(Metric::ReplicationLatency, &partition.remote, None, latencies);
+        self.metrics.record(
+            Metric::ReplicationLatency,
+            &partition.remote,
+            None,
+            latencies,
+        );
     }
 
     fn metrics(&self) -> Option<Arc<dyn MetricSource>> {
@@ -124,7 +158,9 @@ impl SourceTask for CopyTask {
     }
 
     async fn commit(&mut self) -> Result<(), Error> {
-        let Some(syncs) = &self.syncs else { return Ok(()) };
+        let Some(syncs) = &self.syncs else {
+            return Ok(());
+        };
         for (name, partition) in &mut self.partitions {
             if let Some(offsets) = partition.schedule.take_delayed() {
                 syncs.queue(name, offsets);
@@ -142,9 +178,14 @@ impl SourceTask for CopyTask {
 
 impl CopyTask {
     fn advance(&mut self, records: &Records) {
-        let Some(partition) = self.partitions.get_mut(records.partition()) else { return };
+        let Some(partition) = self.partitions.get_mut(records.partition()) else {
+            return;
+        };
         if let StartAt::Offset(expected) = partition.start {
-            let first = records.iter().find_map(Result::ok).map_or(expected, |record| record.offset);
+            let first = records
+                .iter()
+                .find_map(Result::ok)
+                .map_or(expected, |record| record.offset);
             self.gaps.note(records.partition(), expected..first);
         }
         partition.start = StartAt::Offset(records.next_offset());
@@ -152,26 +193,34 @@ impl CopyTask {
 
     /// Counts a fetched batch. Returns about how much memory it takes until it is written.
     fn measure(&self, remote: &TopicPartition, records: &Records) -> usize {
-        let (mut ages, mut value_bytes, mut other_bytes, now) = (Summary::default(), 0, 0, now_ms());
+        let (mut ages, mut value_bytes, mut other_bytes, now) =
+            (Summary::default(), 0, 0, now_ms());
         for record in records.iter().map_while(Result::ok) {
             ages = ages.and(Summary::of(now.saturating_sub(record.timestamp)));
             value_bytes += record.value.map_or(0, <[u8]>::len);
             other_bytes += record.key.map_or(0, <[u8]>::len) + RECORD_BYTES;
-            other_bytes +=
-                record.headers.map(|it| it.key.len() + it.value.map_or(0, <[u8]>::len)).sum::<usize>();
+            other_bytes += record
+                .headers
+                .map(|it| it.key.len() + it.value.map_or(0, <[u8]>::len))
+                .sum::<usize>();
         }
         self.metrics.record(Metric::RecordAge, remote, None, ages);
-        self.metrics.record(Metric::Bytes, remote, None, Summary::of(value_bytes as i64));
+        self.metrics
+            .record(Metric::Bytes, remote, None, Summary::of(value_bytes as i64));
         self.bandwidth.spend(records.size());
         records.size().max(value_bytes + other_bytes)
     }
 
     fn stall(&mut self, error: ConsumeError) -> Result<(), Error> {
-        let (ConsumeError::Partition { partition, .. } | ConsumeError::Corrupt { partition, .. }) = &error
+        let (ConsumeError::Partition { partition, .. } | ConsumeError::Corrupt { partition, .. }) =
+            &error
         else {
             return Err(error).context(format!("cannot read cluster {}", self.flow.source));
         };
-        tracing::error!("{}: a partition is not copied, retrying in {RETRY_PAUSE:?}: {error}", self.flow);
+        tracing::error!(
+            "{}: a partition is not copied, retrying in {RETRY_PAUSE:?}: {error}",
+            self.flow
+        );
         if self.stalled.is_empty() {
             self.retry_at = Instant::now() + RETRY_PAUSE;
         }
@@ -181,8 +230,10 @@ impl CopyTask {
 
     fn retry(&mut self) -> Result<(), Error> {
         self.stalled.drain(..).try_for_each(|partition| {
-            let start =
-                self.consumer.position(&partition).map_or(self.partitions[&partition].start, StartAt::Offset);
+            let start = self
+                .consumer
+                .position(&partition)
+                .map_or(self.partitions[&partition].start, StartAt::Offset);
             self.consumer.seek(&partition, start).context(ASSIGNED)
         })
     }
@@ -194,9 +245,16 @@ async fn load(
     context: &SourceTaskContext,
     reset: AutoOffsetReset,
 ) -> Result<BTreeMap<TopicPartition, Partition>, Error> {
-    let names =
-        flow.config.get::<Vec<String>>(ASSIGNED)?.into_iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-    let keys: Vec<_> = names.iter().map(|name| source_partition("cluster", &flow.source, name)).collect();
+    let names = flow
+        .config
+        .get::<Vec<String>>(ASSIGNED)?
+        .into_iter()
+        .map(parse)
+        .collect::<Result<Vec<_>, _>>()?;
+    let keys: Vec<_> = names
+        .iter()
+        .map(|name| source_partition("cluster", &flow.source, name))
+        .collect();
     let stored = context.offsets(keys.clone()).await?;
     let (mut all, lag_max) = (BTreeMap::new(), flow.config.get("offset.lag.max")?);
     for ((name, source_partition), stored) in names.into_iter().zip(keys).zip(stored) {
@@ -207,7 +265,15 @@ async fn load(
             (_, AutoOffsetReset::Earliest | AutoOffsetReset::None) => StartAt::Earliest,
         };
         let remote = TopicPartition::new(flow.remote_topic(&name.topic), name.partition);
-        all.insert(name, Partition { remote, source_partition, start, schedule: SyncSchedule::new(lag_max) });
+        all.insert(
+            name,
+            Partition {
+                remote,
+                source_partition,
+                start,
+                schedule: SyncSchedule::new(lag_max),
+            },
+        );
     }
     Ok(all)
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 
 use klamm_client::{
-    Acl, AclFilter, AclOperation, AclResourceType, Admin, AdminError, AlterConfig, ConfigChange, ConfigEntry,
-    ConfigResource, ConfigSource, ErrorCode, NewPartitions, NewTopic, PatternFilter, PatternType, Permission,
-    Refusal,
+    Acl, AclFilter, AclOperation, AclResourceType, Admin, AdminError, AlterConfig, ConfigChange,
+    ConfigEntry, ConfigResource, ConfigSource, ErrorCode, NewPartitions, NewTopic, PatternFilter,
+    PatternType, Permission, Refusal,
 };
 use klamm_connect::{Context, Error};
 
@@ -30,15 +30,25 @@ impl Topics {
             flow: flow.clone(),
             source: flow.admin(Side::Source)?,
             target: flow.admin(Side::Target)?,
-            copies_defaults: flow.config.get::<Option<String>>("use.defaults.from")?.as_deref()
+            copies_defaults: flow
+                .config
+                .get::<Option<String>>("use.defaults.from")?
+                .as_deref()
                 == Some("source"),
         })
     }
 
     /// Returns all topics of a cluster.
     pub(crate) async fn list(&self, side: Side) -> Result<PartitionCounts, Error> {
-        let topics = self.admin(side).list_topics(false).await.context(self.cannot("list topics", side))?;
-        Ok(topics.iter().map(|topic| (topic.name.to_string(), topic.partitions.len())).collect())
+        let topics = self
+            .admin(side)
+            .list_topics(false)
+            .await
+            .context(self.cannot("list topics", side))?;
+        Ok(topics
+            .iter()
+            .map(|topic| (topic.name.to_string(), topic.partitions.len()))
+            .collect())
     }
 
     /// Returns the source partitions that can be copied afterwards, and why others cannot.
@@ -47,7 +57,10 @@ impl Topics {
         let mut problems = Vec::new();
         for (topic, problem) in self.create(&wanted, &present, false).await? {
             problems.push(format!("topic {topic}: {problem}"));
-            let count = present.get(&self.flow.remote_topic(&topic)).copied().unwrap_or(0);
+            let count = present
+                .get(&self.flow.remote_topic(&topic))
+                .copied()
+                .unwrap_or(0);
             wanted.insert(topic, count);
         }
         Ok((wanted, problems))
@@ -64,7 +77,9 @@ impl Topics {
         for (topic, &count) in wanted {
             let refusal = match present.get(&self.flow.remote_topic(topic)) {
                 None => self.create_topic(topic, count, validate_only).await?,
-                Some(&known) if known < count => self.grow_topic(topic, count, validate_only).await?,
+                Some(&known) if known < count => {
+                    self.grow_topic(topic, count, validate_only).await?
+                }
                 Some(_) => None,
             };
             refusals.extend(refusal.map(|refusal| (topic.clone(), refusal)));
@@ -78,28 +93,42 @@ impl Topics {
         count: usize,
         validate_only: bool,
     ) -> Result<Option<String>, Error> {
-        let entries =
-            match self.configs(Side::Source, vec![topic.to_owned()]).await?.remove(topic).transpose() {
-                Ok(entries) => entries.unwrap_or_default(),
-                Err(refusal) => {
-                    return Ok(Some(format!(
-                        "{}: {refusal}",
-                        self.cannot("read its settings", Side::Source)
-                    )));
-                }
-            };
+        let entries = match self
+            .configs(Side::Source, vec![topic.to_owned()])
+            .await?
+            .remove(topic)
+            .transpose()
+        {
+            Ok(entries) => entries.unwrap_or_default(),
+            Err(refusal) => {
+                return Ok(Some(format!(
+                    "{}: {refusal}",
+                    self.cannot("read its settings", Side::Source)
+                )));
+            }
+        };
         let new = NewTopic {
             partitions: Some(count as i32),
             replication_factor: Some(
                 replication_factor(&self.flow, &self.target, "replication.factor").await?,
             ),
-            configs: self.copied(entries).filter_map(|(name, value)| Some((name, value?))).collect(),
+            configs: self
+                .copied(entries)
+                .filter_map(|(name, value)| Some((name, value?)))
+                .collect(),
             ..NewTopic::new(self.flow.remote_topic(topic))
         };
         let failed = self.cannot(&format!("create {}", new.name), Side::Target);
-        let is_tiered = new.configs.get("remote.storage.enable").is_some_and(|value| value == "true");
-        let advice = |refusal: &Refusal| match is_tiered && refusal.code == ErrorCode::INVALID_CONFIG {
-            true => "; if that cluster has no tiered storage, add remote.* to config.properties.exclude",
+        let is_tiered = new
+            .configs
+            .get("remote.storage.enable")
+            .is_some_and(|value| value == "true");
+        let advice = |refusal: &Refusal| match is_tiered
+            && refusal.code == ErrorCode::INVALID_CONFIG
+        {
+            true => {
+                "; if that cluster has no tiered storage, add remote.* to config.properties.exclude"
+            }
             false => "",
         };
         let refusal = self
@@ -120,8 +149,14 @@ impl Topics {
         count: usize,
         validate_only: bool,
     ) -> Result<Option<String>, Error> {
-        let growth =
-            [(self.flow.remote_topic(topic), NewPartitions { total: count as i32, assignment: None })].into();
+        let growth = [(
+            self.flow.remote_topic(topic),
+            NewPartitions {
+                total: count as i32,
+                assignment: None,
+            },
+        )]
+        .into();
         let failed = self.cannot("add partitions", Side::Target);
         let refusal = self
             .target
@@ -136,25 +171,43 @@ impl Topics {
     /// Alters the settings of remote topics that differ from the source's.
     pub(super) async fn sync_configs(&self) -> Result<(), Error> {
         let (wanted, present) = self.both().await?;
-        let topics: Vec<_> =
-            wanted.into_keys().filter(|it| present.contains_key(&self.flow.remote_topic(it))).collect();
+        let topics: Vec<_> = wanted
+            .into_keys()
+            .filter(|it| present.contains_key(&self.flow.remote_topic(it)))
+            .collect();
         let (mut problems, failed) = (Vec::new(), self.cannot("alter settings", Side::Target));
         for chunk in topics.chunks(TOPICS_PER_REQUEST) {
             let mut current = self
-                .configs(Side::Target, chunk.iter().map(|it| self.flow.remote_topic(it)).collect())
+                .configs(
+                    Side::Target,
+                    chunk.iter().map(|it| self.flow.remote_topic(it)).collect(),
+                )
                 .await?;
             let mut changes = Vec::new();
             for (topic, entries) in self.configs(Side::Source, chunk.to_vec()).await? {
                 let remote = self.flow.remote_topic(&topic);
-                match entries.map(|it| self.differences(it, current.remove(&remote).and_then(Result::ok))) {
+                match entries
+                    .map(|it| self.differences(it, current.remove(&remote).and_then(Result::ok)))
+                {
                     Ok(differences) if differences.is_empty() => {}
                     Ok(differences) => changes.push((ConfigResource::topic(remote), differences)),
-                    Err(refusal) => problems.push(format!("cannot read the settings of {topic}: {refusal}")),
+                    Err(refusal) => {
+                        problems.push(format!("cannot read the settings of {topic}: {refusal}"))
+                    }
                 }
             }
             if !changes.is_empty() {
-                for (topic, outcome) in self.target.alter_configs(&changes, false).await.context(&failed)? {
-                    problems.extend(outcome.err().map(|it| format!("topic {}: {failed}: {it}", topic.name)));
+                for (topic, outcome) in self
+                    .target
+                    .alter_configs(&changes, false)
+                    .await
+                    .context(&failed)?
+                {
+                    problems.extend(
+                        outcome
+                            .err()
+                            .map(|it| format!("topic {}: {failed}: {it}", topic.name)),
+                    );
                 }
             }
         }
@@ -163,8 +216,12 @@ impl Topics {
 
     /// Creates the remote ACLs that the target lacks.
     pub(super) async fn sync_acls(&self) -> Result<(), Error> {
-        let Some(acls) = self.acls(Side::Source).await? else { return Ok(()) };
-        let Some(present) = self.acls(Side::Target).await? else { return Ok(()) };
+        let Some(acls) = self.acls(Side::Source).await? else {
+            return Ok(());
+        };
+        let Some(present) = self.acls(Side::Target).await? else {
+            return Ok(());
+        };
         let identity = |acl: &Acl| {
             (
                 acl.resource_name.clone(),
@@ -183,8 +240,11 @@ impl Topics {
         let (mut problems, failed) = (Vec::new(), self.cannot("create ACLs", Side::Target));
         for chunk in missing.chunks(TOPICS_PER_REQUEST) {
             for (acl, outcome) in self.target.create_acls(chunk).await.context(&failed)? {
-                problems
-                    .extend(outcome.err().map(|it| format!("topic {}: {failed}: {it}", acl.resource_name)));
+                problems.extend(
+                    outcome
+                        .err()
+                        .map(|it| format!("topic {}: {failed}: {it}", acl.resource_name)),
+                );
             }
         }
         first_of(&problems)
@@ -210,7 +270,9 @@ impl Topics {
             ..AclFilter::default()
         };
         match self.admin(side).describe_acls(&filter).await {
-            Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::SECURITY_DISABLED => {
+            Err(AdminError::Refused { refusal, .. })
+                if refusal.code == ErrorCode::SECURITY_DISABLED =>
+            {
                 Ok(None)
             }
             listed => listed.map(Some).context(self.cannot("list ACLs", side)),
@@ -218,12 +280,17 @@ impl Topics {
     }
 
     /// Without the `current` settings, which need a permission of their own, all settings count as different.
-    fn differences(&self, source: Vec<ConfigEntry>, current: Option<Vec<ConfigEntry>>) -> Vec<AlterConfig> {
+    fn differences(
+        &self,
+        source: Vec<ConfigEntry>,
+        current: Option<Vec<ConfigEntry>>,
+    ) -> Vec<AlterConfig> {
         let differs = |(name, value): &(String, Option<String>)| {
-            let is_it = |it: &&ConfigEntry| it.name == *name && it.source == ConfigSource::DynamicTopic;
-            current
-                .as_ref()
-                .is_none_or(|all| all.iter().find(is_it).and_then(|it| it.value.as_ref()) != value.as_ref())
+            let is_it =
+                |it: &&ConfigEntry| it.name == *name && it.source == ConfigSource::DynamicTopic;
+            current.as_ref().is_none_or(|all| {
+                all.iter().find(is_it).and_then(|it| it.value.as_ref()) != value.as_ref()
+            })
         };
         let different = self.copied(source).filter(differs);
         different
@@ -235,7 +302,10 @@ impl Topics {
     }
 
     /// Returns the settings that follow the source. `None` stands for the target's default.
-    fn copied(&self, mut entries: Vec<ConfigEntry>) -> impl Iterator<Item = (String, Option<String>)> {
+    fn copied(
+        &self,
+        mut entries: Vec<ConfigEntry>,
+    ) -> impl Iterator<Item = (String, Option<String>)> {
         entries.retain(|it| {
             !it.is_read_only
                 && !it.is_sensitive
@@ -245,7 +315,11 @@ impl Topics {
                 && it.name != "klamm.replication.relay"
         });
         entries.into_iter().map(|it| {
-            (it.name, it.value.filter(|_| self.copies_defaults || it.source != ConfigSource::Default))
+            (
+                it.name,
+                it.value
+                    .filter(|_| self.copies_defaults || it.source != ConfigSource::Default),
+            )
         })
     }
 
@@ -260,7 +334,10 @@ impl Topics {
             .describe_configs(&resources, false)
             .await
             .context(self.cannot("read settings", side))?;
-        Ok(described.into_iter().map(|(topic, entries)| (topic.name, entries)).collect())
+        Ok(described
+            .into_iter()
+            .map(|(topic, entries)| (topic.name, entries))
+            .collect())
     }
 
     /// Returns the source's topics that pass the filters, and all of the target's.
@@ -271,7 +348,11 @@ impl Topics {
     }
 
     fn admin(&self, side: Side) -> &Admin {
-        if side == Side::Source { &self.source } else { &self.target }
+        if side == Side::Source {
+            &self.source
+        } else {
+            &self.target
+        }
     }
 
     fn cannot(&self, work: &str, side: Side) -> String {

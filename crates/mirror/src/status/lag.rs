@@ -27,7 +27,9 @@ impl Progress {
     /// Returns how many records a group reads again if it moves from one offset to the other.
     pub(super) fn repeated(&self, upstream: i64, downstream: Option<i64>) -> i64 {
         let unread = self.position.saturating_sub(upstream).max(0);
-        (self.target.end - downstream.unwrap_or(0).max(self.target.start)).saturating_sub(unread).max(0)
+        (self.target.end - downstream.unwrap_or(0).max(self.target.start))
+            .saturating_sub(unread)
+            .max(0)
     }
 }
 
@@ -36,7 +38,9 @@ impl Progress {
 /// A gap, or more than `offset.lag.max` records, would have caused another sync. So up to that many records
 /// behind the sync on the target are the records behind it on the source.
 pub(super) fn position_after(sync: OffsetPair, target_end: i64, lag_max: i64) -> Option<i64> {
-    let copied = target_end.saturating_sub(sync.downstream).min(lag_max.max(0).saturating_add(1));
+    let copied = target_end
+        .saturating_sub(sync.downstream)
+        .min(lag_max.max(0).saturating_add(1));
     (copied > 0).then(|| sync.upstream.saturating_add(copied))
 }
 
@@ -47,11 +51,14 @@ pub(super) async fn date(
     consumer: &mut Consumer,
     all: &mut BTreeMap<TopicPartition, Progress>,
 ) -> Result<Vec<String>, Error> {
-    all.values_mut().for_each(|it| it.lag_ms = (it.lag() == 0).then_some(0));
+    all.values_mut()
+        .for_each(|it| it.lag_ms = (it.lag() == 0).then_some(0));
     let mut open = BTreeMap::new();
     open.extend(all.iter_mut().filter(|(_, it)| it.lag() > 0));
-    let starts: Vec<_> =
-        open.iter().map(|(&name, it)| (name.clone(), StartAt::Offset(it.position))).collect();
+    let starts: Vec<_> = open
+        .iter()
+        .map(|(&name, it)| (name.clone(), StartAt::Offset(it.position)))
+        .collect();
     consumer.assign(starts).context("cannot read the source")?;
     let mut problems = Vec::new();
     while !open.is_empty()
@@ -59,10 +66,17 @@ pub(super) async fn date(
     {
         let (partition, first) = match event {
             Ok(Event::Records(records)) => {
-                let Some(Ok(record)) = records.iter().next() else { continue };
-                (records.partition().clone(), Some((record.offset, record.timestamp)))
+                let Some(Ok(record)) = records.iter().next() else {
+                    continue;
+                };
+                (
+                    records.partition().clone(),
+                    Some((record.offset, record.timestamp)),
+                )
             }
-            Ok(Event::EndOfPartition { partition, offset }) => (partition, Some((offset, i64::MAX))),
+            Ok(Event::EndOfPartition { partition, offset }) => {
+                (partition, Some((offset, i64::MAX)))
+            }
             Err(
                 ref error @ (ConsumeError::Partition { ref partition, .. }
                 | ConsumeError::Corrupt { ref partition, .. }),

@@ -18,7 +18,10 @@ impl StatusMetrics {
 
 impl MetricSource for StatusMetrics {
     fn collect(&self, samples: &mut Samples) {
-        self.0.lock().values().for_each(|status| collect(status, samples));
+        self.0
+            .lock()
+            .values()
+            .for_each(|status| collect(status, samples));
     }
 }
 
@@ -31,10 +34,20 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
         }
     };
     let (count, seconds) = (|count: i64| count as f64, |ms: i64| ms as f64 / 1000.0);
-    add("problems", "Faults that klamm mirror status lists.", &[], Some(status.problems.len() as f64));
+    add(
+        "problems",
+        "Faults that klamm mirror status lists.",
+        &[],
+        Some(status.problems.len() as f64),
+    );
     for topic in &status.topics {
         let labels = [("topic", topic.remote_topic.as_str())];
-        add("lag_records", "Offsets that are not copied yet.", &labels, topic.lag_records.map(count));
+        add(
+            "lag_records",
+            "Offsets that are not copied yet.",
+            &labels,
+            topic.lag_records.map(count),
+        );
         add(
             "lag_seconds",
             "The age of the oldest record not copied yet.",
@@ -43,8 +56,16 @@ fn collect(status: &FlowStatus, samples: &mut Samples) {
         );
     }
     for group in &status.groups {
-        let (labels, written) = ([("group", group.group.as_str())], group.last_checkpoint_ms.map(seconds));
-        add("last_checkpoint_timestamp_seconds", "The time of the newest checkpoint.", &labels, written);
+        let (labels, written) = (
+            [("group", group.group.as_str())],
+            group.last_checkpoint_ms.map(seconds),
+        );
+        add(
+            "last_checkpoint_timestamp_seconds",
+            "The time of the newest checkpoint.",
+            &labels,
+            written,
+        );
         add(
             "repeated_records",
             "Records read again after a fail-over.",

@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use futures_util::future::BoxFuture;
 use klamm_client::{
-    Admin, AdminError, AutoOffsetReset, Consumer, ConsumerConfig, ErrorCode, IsolationLevel, OffsetSpec,
-    TopicPartition,
+    Admin, AdminError, AutoOffsetReset, Consumer, ConsumerConfig, ErrorCode, IsolationLevel,
+    OffsetSpec, TopicPartition,
 };
 use klamm_connect::{Context, Error};
 
@@ -40,7 +40,10 @@ impl Observer {
         settings
             .entry("admin.timeout.ms".to_owned())
             .or_insert_with(|| STATUS_TIMEOUT.as_millis().to_string());
-        let flow = Flow { worker: flow.worker.clone(), ..Flow::new(&settings)? };
+        let flow = Flow {
+            worker: flow.worker.clone(),
+            ..Flow::new(&settings)?
+        };
         let config = ConsumerConfig {
             enable_partition_eof: true,
             auto_offset_reset: AutoOffsetReset::Earliest,
@@ -67,11 +70,22 @@ impl Observer {
         Box::pin(async move {
             let present = self.topics.list(Side::Target).await?;
             Box::pin(self.stored.read_target()).await?;
-            let mut status = FlowStatus { flow: self.flow().to_string(), ..FlowStatus::default() };
-            status
-                .problems
-                .extend(self.stored.failures.iter().map(|(job, error)| format!("{job} fails: {error}")));
-            status.problems.extend(self.check_running().await.err().map(|error| error.to_string()));
+            let mut status = FlowStatus {
+                flow: self.flow().to_string(),
+                ..FlowStatus::default()
+            };
+            status.problems.extend(
+                self.stored
+                    .failures
+                    .iter()
+                    .map(|(job, error)| format!("{job} fails: {error}")),
+            );
+            status.problems.extend(
+                self.check_running()
+                    .await
+                    .err()
+                    .map(|error| error.to_string()),
+            );
             if let Err(error) = Box::pin(self.compare(&present, &mut status)).await {
                 status.problems.push(error.to_string());
                 self.describe_target(&present, &mut status);
@@ -83,10 +97,16 @@ impl Observer {
     async fn check_running(&self) -> Result<(), Error> {
         let group = self.flow().worker_setting("group.id");
         let members = match self.topics.target.describe_group(group).await {
-            Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND => {
+            Err(AdminError::Refused { refusal, .. })
+                if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND =>
+            {
                 Vec::new()
             }
-            described => described.context("cannot tell whether a mirror runs")?.members,
+            described => {
+                described
+                    .context("cannot tell whether a mirror runs")?
+                    .members
+            }
         };
         if members.is_empty() {
             return Err(Error::new(format!(
@@ -97,23 +117,44 @@ impl Observer {
         Ok(())
     }
 
-    async fn compare(&mut self, present: &PartitionCounts, status: &mut FlowStatus) -> Result<(), Error> {
+    async fn compare(
+        &mut self,
+        present: &PartitionCounts,
+        status: &mut FlowStatus,
+    ) -> Result<(), Error> {
         let mut wanted = self.topics.list(Side::Source).await?;
         wanted.retain(|topic, _| passes(status, "topic", topic, self.flow().topic_refusal(topic)));
         let refusals = self.topics.create(&wanted, present, true).await?;
-        status.problems.extend(refusals.iter().map(|(topic, refusal)| format!("topic {topic}: {refusal}")));
-        let progress = self.progress(&wanted, present, &mut status.problems).await?;
-        status.topics = wanted.into_iter().map(|it| self.topic_status(it, present, &progress)).collect();
+        status.problems.extend(
+            refusals
+                .iter()
+                .map(|(topic, refusal)| format!("topic {topic}: {refusal}")),
+        );
+        let progress = self
+            .progress(&wanted, present, &mut status.problems)
+            .await?;
+        status.topics = wanted
+            .into_iter()
+            .map(|it| self.topic_status(it, present, &progress))
+            .collect();
 
         let mut groups = consumer_groups(self.flow(), &self.topics.source).await?;
         groups.retain(|group| passes(status, "group", group, group_refusal(self.flow(), group)));
         let mut on_target = committed_offsets(&self.topics.target, &groups).await;
         for (group, committed) in committed_offsets(&self.topics.source, &groups).await {
-            let synced = on_target.remove(&group).and_then(Result::ok).unwrap_or_default();
+            let synced = on_target
+                .remove(&group)
+                .and_then(Result::ok)
+                .unwrap_or_default();
             match committed.map(|it| self.group_status(&group, &it, &synced, &progress)) {
                 Ok(Some(row)) => status.groups.push(row),
                 Ok(None) => {
-                    _ = passes(status, "group", &group, Some("has no offsets in copied topics".to_owned()))
+                    _ = passes(
+                        status,
+                        "group",
+                        &group,
+                        Some("has no offsets in copied topics".to_owned()),
+                    )
                 }
                 Err(error) => status.problems.push(error.to_string()),
             }
@@ -128,27 +169,50 @@ impl Observer {
         present: &PartitionCounts,
         problems: &mut Vec<String>,
     ) -> Result<Partitions, Error> {
-        let names: Vec<_> = wanted.iter().flat_map(|(topic, count)| partitions(topic, *count)).collect();
+        let names: Vec<_> = wanted
+            .iter()
+            .flat_map(|(topic, count)| partitions(topic, *count))
+            .collect();
         let mut copies: Vec<_> = names.iter().map(|name| self.remote(name)).collect();
-        copies.retain(|it| present.get(&*it.topic).is_some_and(|count| (it.partition as usize) < *count));
+        copies.retain(|it| {
+            present
+                .get(&*it.topic)
+                .is_some_and(|count| (it.partition as usize) < *count)
+        });
         let earlier = self.stored.offsets.clone();
         let sources = ranges(&self.topics.source, &names, self.isolation).await?;
         self.stored.read_offsets().await?;
         // With exactly-once, stored offsets are always current.
         if self.flow().is_on("emit.offset-syncs.enabled") && !self.flow().is_exactly_once() {
-            problems.extend(self.stored.read_syncs().await.err().map(|error| error.to_string()));
+            problems.extend(
+                self.stored
+                    .read_syncs()
+                    .await
+                    .err()
+                    .map(|error| error.to_string()),
+            );
         }
-        let mut targets = ranges(&self.topics.target, &copies, IsolationLevel::ReadCommitted).await?;
+        let mut targets =
+            ranges(&self.topics.target, &copies, IsolationLevel::ReadCommitted).await?;
         if self.flow().is_exactly_once() {
             // The last offset of a copy is a transaction marker.
-            targets.values_mut().for_each(|it| it.end = it.start.max(it.end - 1));
+            targets
+                .values_mut()
+                .for_each(|it| it.end = it.start.max(it.end - 1));
         }
         let (mut all, lag_max) = (Partitions::new(), self.flow().config.get("offset.lag.max")?);
         for (name, source) in sources {
             let target = targets.remove(&self.remote(&name)).unwrap_or_default();
-            let stored = self.stored.offsets.get(&name).map(|last| last.saturating_add(1));
-            let synced =
-                self.stored.syncs.get(&name).and_then(|sync| lag::position_after(*sync, target.end, lag_max));
+            let stored = self
+                .stored
+                .offsets
+                .get(&name)
+                .map(|last| last.saturating_add(1));
+            let synced = self
+                .stored
+                .syncs
+                .get(&name)
+                .and_then(|sync| lag::position_after(*sync, target.end, lag_max));
             let position = stored.max(synced).unwrap_or(source.start);
             if earlier.get(&name) >= Some(&source.end) {
                 problems.push(format!("{name} ends at offset {}, but was copied up to {position}: it was truncated or created again", source.end));
@@ -159,7 +223,15 @@ impl Observer {
                     source.start - 1
                 ));
             }
-            all.insert(name, Progress { position: position.max(source.start), source, target, lag_ms: None });
+            all.insert(
+                name,
+                Progress {
+                    position: position.max(source.start),
+                    source,
+                    target,
+                    lag_ms: None,
+                },
+            );
         }
         let dated = lag::date(&mut self.consumer, &mut all).await;
         self.consumer.unsubscribe();
@@ -173,9 +245,14 @@ impl Observer {
         present: &PartitionCounts,
         all: &Partitions,
     ) -> TopicStatus {
-        let own: Vec<_> = partitions(&topic, count).iter().map(|name| all.get(name)).collect();
+        let own: Vec<_> = partitions(&topic, count)
+            .iter()
+            .map(|name| all.get(name))
+            .collect();
         let lag_records = own.iter().map(|it| it.map(Progress::lag)).sum();
-        let lag_ms = own.iter().try_fold(0, |oldest: i64, it| Some(oldest.max((*it)?.lag_ms?)));
+        let lag_ms = own
+            .iter()
+            .try_fold(0, |oldest: i64, it| Some(oldest.max((*it)?.lag_ms?)));
         let remote_topic = self.flow().remote_topic(&topic);
         let state = match (present.get(&remote_topic), lag_records) {
             (None, _) => "not created yet",
@@ -184,7 +261,14 @@ impl Observer {
             (_, Some(0)) => "caught up",
             _ => "behind",
         };
-        TopicStatus { topic, remote_topic, partitions: count, lag_records, lag_ms, state: state.to_owned() }
+        TopicStatus {
+            topic,
+            remote_topic,
+            partitions: count,
+            lag_records,
+            lag_ms,
+            state: state.to_owned(),
+        }
     }
 
     /// Returns `None` if the group reads no copied partition.
@@ -197,11 +281,18 @@ impl Observer {
     ) -> Option<GroupStatus> {
         let (mut repeated, mut missing, mut is_synced) = (None, 0, true);
         for (name, upstream) in committed {
-            let Some(progress) = all.get(name) else { continue };
+            let Some(progress) = all.get(name) else {
+                continue;
+            };
             let remote = self.remote(name);
-            let checkpoint = self.stored.checkpoints.get(group, &remote).map(|it| it.offsets.downstream);
+            let checkpoint = self
+                .stored
+                .checkpoints
+                .get(group, &remote)
+                .map(|it| it.offsets.downstream);
             let on_target = synced.get(&remote).map(|it| it.offset);
-            *repeated.get_or_insert(0) += progress.repeated(upstream.offset, checkpoint.max(on_target));
+            *repeated.get_or_insert(0) +=
+                progress.repeated(upstream.offset, checkpoint.max(on_target));
             missing += usize::from(checkpoint.is_none() && !progress.source.is_empty());
             is_synced &= on_target >= checkpoint;
         }
@@ -210,12 +301,21 @@ impl Observer {
             0 => "checkpointed".to_owned(),
             _ => format!("no checkpoint for {missing} of its partitions"),
         };
-        Some(GroupStatus { repeated_records: Some(repeated?), state, ..self.known_group(group) })
+        Some(GroupStatus {
+            repeated_records: Some(repeated?),
+            state,
+            ..self.known_group(group)
+        })
     }
 
     /// Lists the topics and groups that the target knows of.
     fn describe_target(&self, present: &PartitionCounts, status: &mut FlowStatus) {
-        let mut topics: Vec<_> = self.stored.offsets.keys().map(|it| it.topic.to_string()).collect();
+        let mut topics: Vec<_> = self
+            .stored
+            .offsets
+            .keys()
+            .map(|it| it.topic.to_string())
+            .collect();
         topics.dedup();
         let row = |topic: String| {
             let count = *present.get(&self.flow().remote_topic(&topic))?;
@@ -224,7 +324,12 @@ impl Observer {
         if status.topics.is_empty() {
             status.topics = topics.into_iter().filter_map(row).collect();
         }
-        status.groups = self.stored.checkpoints.groups().map(|group| self.known_group(group)).collect();
+        status.groups = self
+            .stored
+            .checkpoints
+            .groups()
+            .map(|group| self.known_group(group))
+            .collect();
     }
 
     fn known_group(&self, group: &str) -> GroupStatus {
@@ -243,13 +348,26 @@ impl Observer {
 }
 
 /// Notes a refusal. Returns whether there is none.
-fn passes(status: &mut FlowStatus, kind: &'static str, name: &str, refusal: Option<String>) -> bool {
+fn passes(
+    status: &mut FlowStatus,
+    kind: &'static str,
+    name: &str,
+    refusal: Option<String>,
+) -> bool {
     let Some(reason) = refusal else { return true };
-    status.skipped.push(Skipped { kind, name: name.to_owned(), reason });
+    status.skipped.push(Skipped {
+        kind,
+        name: name.to_owned(),
+        reason,
+    });
     false
 }
 
-async fn ranges(admin: &Admin, names: &[TopicPartition], isolation: IsolationLevel) -> Result<Ranges, Error> {
+async fn ranges(
+    admin: &Admin,
+    names: &[TopicPartition],
+    isolation: IsolationLevel,
+) -> Result<Ranges, Error> {
     let starts = list_offsets(admin, names, OffsetSpec::Earliest, isolation).await?;
     let ends = list_offsets(admin, names, OffsetSpec::Latest, isolation).await?;
     Ok(ends

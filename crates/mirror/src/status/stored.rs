@@ -27,7 +27,8 @@ pub(super) struct Stored {
 
 impl Stored {
     pub(super) fn new(flow: &Flow) -> Result<Self, Error> {
-        let of_worker = |setting| Tail::new(flow, Side::Target, flow.worker_setting(setting).to_owned());
+        let of_worker =
+            |setting| Tail::new(flow, Side::Target, flow.worker_setting(setting).to_owned());
         let (side, topic) = flow.offset_syncs_topic();
         let mut syncs_topic = Tail::new(flow, side, topic)?;
         syncs_topic.log.limit_to_last(STATUS_SYNCS_MAX);
@@ -58,8 +59,14 @@ impl Stored {
     pub(super) async fn read_target(&mut self) -> Result<(), Error> {
         self.read_offsets().await?;
         let mut on_status = |key: &[u8], value: &[u8], _| {
-            let job = String::from_utf8_lossy(key).trim_start_matches("status-").replacen('-', " ", 1);
-            set(&mut self.failures, job, json(value)["trace"].as_str().map(messages));
+            let job = String::from_utf8_lossy(key)
+                .trim_start_matches("status-")
+                .replacen('-', " ", 1);
+            set(
+                &mut self.failures,
+                job,
+                json(value)["trace"].as_str().map(messages),
+            );
             Ok(())
         };
         self.status_topic.read(&mut on_status).await?;
@@ -68,7 +75,9 @@ impl Stored {
 
     pub(super) async fn read_syncs(&mut self) -> Result<(), Error> {
         let mut keep = |sync: OffsetSync| _ = self.syncs.insert(sync.partition, sync.offsets);
-        self.syncs_topic.read(&mut |key, value, _| OffsetSync::decode(key, value).map(&mut keep)).await
+        self.syncs_topic
+            .read(&mut |key, value, _| OffsetSync::decode(key, value).map(&mut keep))
+            .await
     }
 }
 
@@ -77,7 +86,11 @@ fn json(bytes: &[u8]) -> Value {
 }
 
 fn copied_partition(key: &Value, source: &str) -> Option<TopicPartition> {
-    let index = key["partition"].as_i64()?.try_into().ok().filter(|_| key["cluster"] == source)?;
+    let index = key["partition"]
+        .as_i64()?
+        .try_into()
+        .ok()
+        .filter(|_| key["cluster"] == source)?;
     Some(TopicPartition::new(key["topic"].as_str()?, index))
 }
 
@@ -90,6 +103,11 @@ fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
 
 /// Returns the messages of a trace without Java's class names and frames.
 fn messages(trace: &str) -> String {
-    let causes = trace.split("\nCaused by: ").filter_map(|cause| cause.lines().next());
-    causes.map(|line| line.split_once(": ").map_or(line, |it| it.1)).collect::<Vec<_>>().join(": ")
+    let causes = trace
+        .split("\nCaused by: ")
+        .filter_map(|cause| cause.lines().next());
+    causes
+        .map(|line| line.split_once(": ").map_or(line, |it| it.1))
+        .collect::<Vec<_>>()
+        .join(": ")
 }

@@ -15,8 +15,15 @@ use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_records::BatchHeader;
 
 const PATIENCE: Duration = Duration::from_secs(60);
-pub(crate) const PLANNED: Promotion = Promotion { force: false, reverse: false, timeout: PATIENCE };
-pub(crate) const FORCED: Promotion = Promotion { force: true, ..PLANNED };
+pub(crate) const PLANNED: Promotion = Promotion {
+    force: false,
+    reverse: false,
+    timeout: PATIENCE,
+};
+pub(crate) const FORCED: Promotion = Promotion {
+    force: true,
+    ..PLANNED
+};
 
 pub(crate) struct Site {
     pub(crate) cluster: Cluster,
@@ -35,8 +42,15 @@ pub(crate) fn mirrors(a: &Site, b: &Site, more: &[(&str, &str)]) -> Vec<Arc<Mirr
         ("sync.topic.configs.interval.seconds", "0"),
         ("sync.topic.acls.interval.seconds", "0"),
     ];
-    let settings = settings.iter().chain(more).map(|(name, value)| (name.to_string(), value.to_string()));
-    Mirror::of_file(&MirrorFile::new(settings.collect()).unwrap(), &Environment::default()).unwrap()
+    let settings = settings
+        .iter()
+        .chain(more)
+        .map(|(name, value)| (name.to_string(), value.to_string()));
+    Mirror::of_file(
+        &MirrorFile::new(settings.collect()).unwrap(),
+        &Environment::default(),
+    )
+    .unwrap()
 }
 
 pub(crate) fn forward(a: &Site, b: &Site) -> Arc<Mirror> {
@@ -59,7 +73,10 @@ pub(crate) async fn until<T: PartialEq + Debug>(expected: T, look: impl AsyncFn(
         if found == expected {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "expected {expected:?}, found {found:?}");
+        assert!(
+            began.elapsed() < PATIENCE,
+            "expected {expected:?}, found {found:?}"
+        );
         tokio::time::sleep(Duration::from_millis(25)).await;
     }
 }
@@ -78,20 +95,33 @@ pub(crate) fn first(topic: &str) -> TopicPartition {
 }
 
 /// Sends one batch, with a record for each word, whose first letter is its key.
-pub(crate) async fn send(producer: &Producer, topic: &str, words: &str) -> Result<(), DeliveryError> {
+pub(crate) async fn send(
+    producer: &Producer,
+    topic: &str,
+    words: &str,
+) -> Result<(), DeliveryError> {
     let mut deliveries = Vec::new();
     for word in words.split(' ') {
-        let record = ProducerRecord::new(topic).partition(0).key(&word[..1]).value(word);
+        let record = ProducerRecord::new(topic)
+            .partition(0)
+            .key(&word[..1])
+            .value(word);
         deliveries.push(producer.send(record).await.unwrap());
     }
-    join_all(deliveries).await.into_iter().try_for_each(|delivered| delivered.map(drop))
+    join_all(deliveries)
+        .await
+        .into_iter()
+        .try_for_each(|delivered| delivered.map(drop))
 }
 
 impl Site {
     pub(crate) fn start(nodes: usize, settings: &[(&str, &str)]) -> Self {
         let settings = [settings, &[("auto.create.topics.enable", "false")]].concat();
         let cluster = Cluster::start_with(nodes, &settings).unwrap();
-        Self { admin: Admin::new(AdminConfig::new(cluster.bootstrap_servers()).unwrap()), cluster }
+        Self {
+            admin: Admin::new(AdminConfig::new(cluster.bootstrap_servers()).unwrap()),
+            cluster,
+        }
     }
 
     pub(crate) fn pair() -> (Self, Self) {
@@ -99,30 +129,74 @@ impl Site {
     }
 
     pub(crate) async fn create(&self, topic: &str, configs: &[(&str, &str)], words: &str) {
-        let configs = configs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let created = self.admin.create_topics(&[NewTopic { configs, ..NewTopic::new(topic) }], false).await;
+        let configs = configs
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect();
+        let created = self
+            .admin
+            .create_topics(
+                &[NewTopic {
+                    configs,
+                    ..NewTopic::new(topic)
+                }],
+                false,
+            )
+            .await;
         created.unwrap().remove(0).1.unwrap();
         self.write(topic, words).await.unwrap();
     }
 
-    pub(crate) async fn set(&self, topic: &str, name: &str, change: ConfigChange) -> Result<(), Refusal> {
-        let change = (ConfigResource::topic(topic), vec![AlterConfig { name: name.to_owned(), change }]);
-        self.admin.alter_configs(&[change], false).await.unwrap().remove(0).1
+    pub(crate) async fn set(
+        &self,
+        topic: &str,
+        name: &str,
+        change: ConfigChange,
+    ) -> Result<(), Refusal> {
+        let change = (
+            ConfigResource::topic(topic),
+            vec![AlterConfig {
+                name: name.to_owned(),
+                change,
+            }],
+        );
+        self.admin
+            .alter_configs(&[change], false)
+            .await
+            .unwrap()
+            .remove(0)
+            .1
     }
 
     pub(crate) async fn setting(&self, topic: &str, name: &str) -> Option<String> {
-        let mut described =
-            self.admin.describe_configs(&[ConfigResource::topic(topic)], false).await.unwrap();
-        described.remove(0).1.ok()?.into_iter().find(|entry| entry.name == name)?.value
+        let mut described = self
+            .admin
+            .describe_configs(&[ConfigResource::topic(topic)], false)
+            .await
+            .unwrap();
+        described
+            .remove(0)
+            .1
+            .ok()?
+            .into_iter()
+            .find(|entry| entry.name == name)?
+            .value
     }
 
     pub(crate) async fn topics(&self) -> Vec<String> {
-        self.admin.list_topics(false).await.unwrap().iter().map(|topic| topic.name.to_string()).collect()
+        self.admin
+            .list_topics(false)
+            .await
+            .unwrap()
+            .iter()
+            .map(|topic| topic.name.to_string())
+            .collect()
     }
 
     pub(crate) fn producer(&self, settings: &[(&str, &str)]) -> Producer {
         let servers = [("bootstrap.servers", self.cluster.bootstrap_servers())];
-        Producer::new(ProducerConfig::from_properties([&servers, settings].concat()).unwrap()).unwrap()
+        Producer::new(ProducerConfig::from_properties([&servers, settings].concat()).unwrap())
+            .unwrap()
     }
 
     /// Writes with a new idempotent producer.
@@ -150,14 +224,21 @@ impl Site {
             ("enable.partition.eof", "true"),
             ("fetch.max.wait.ms", "10"),
         ];
-        let mut consumer = Consumer::new(ConsumerConfig::from_properties(settings).unwrap()).unwrap();
-        consumer.assign([(first(topic), StartAt::Committed)]).unwrap();
+        let mut consumer =
+            Consumer::new(ConsumerConfig::from_properties(settings).unwrap()).unwrap();
+        consumer
+            .assign([(first(topic), StartAt::Committed)])
+            .unwrap();
         let mut words = Vec::new();
-        while let Event::Records(records) =
-            tokio::time::timeout(PATIENCE, consumer.next()).await.unwrap().unwrap()
+        while let Event::Records(records) = tokio::time::timeout(PATIENCE, consumer.next())
+            .await
+            .unwrap()
+            .unwrap()
         {
             words.extend(
-                records.iter().map(|it| String::from_utf8_lossy(it.unwrap().value.unwrap()).into_owned()),
+                records
+                    .iter()
+                    .map(|it| String::from_utf8_lossy(it.unwrap().value.unwrap()).into_owned()),
             );
         }
         words.join(" ")
@@ -169,15 +250,31 @@ impl Site {
     }
 
     pub(crate) async fn commit(&self, group: &str, topic: &str, offset: i64) {
-        let offset = GroupOffset { offset, leader_epoch: Some(7), metadata: "note".to_owned() };
-        let committed =
-            self.admin.alter_group_offsets(group, &BTreeMap::from([(first(topic), offset)])).await;
+        let offset = GroupOffset {
+            offset,
+            leader_epoch: Some(7),
+            metadata: "note".to_owned(),
+        };
+        let committed = self
+            .admin
+            .alter_group_offsets(group, &BTreeMap::from([(first(topic), offset)]))
+            .await;
         committed.unwrap().remove(0).1.unwrap();
     }
 
-    pub(crate) async fn until_committed(&self, group: &str, topic: &str, offset: i64) -> GroupOffset {
-        let committed =
-            async || self.admin.list_group_offsets(group, None).await.unwrap().remove(&first(topic));
+    pub(crate) async fn until_committed(
+        &self,
+        group: &str,
+        topic: &str,
+        offset: i64,
+    ) -> GroupOffset {
+        let committed = async || {
+            self.admin
+                .list_group_offsets(group, None)
+                .await
+                .unwrap()
+                .remove(&first(topic))
+        };
         until(Some(offset), async || committed().await.map(|it| it.offset)).await;
         committed().await.unwrap()
     }
@@ -185,8 +282,19 @@ impl Site {
     /// Returns the start and the end of a topic's first partition, and the headers of its batches with records,
     /// without leader epochs. A header's checksum covers its records.
     pub(crate) async fn log(&self, topic: &str) -> Option<(i64, i64, Vec<BatchHeader>)> {
-        let described = self.admin.describe_topics([topic]).await.ok()?.remove(0).1.ok()?;
-        let leader = self.admin.connection(described.partitions[0].leader).await.ok()?;
+        let described = self
+            .admin
+            .describe_topics([topic])
+            .await
+            .ok()?
+            .remove(0)
+            .1
+            .ok()?;
+        let leader = self
+            .admin
+            .connection(described.partitions[0].leader)
+            .await
+            .ok()?;
         let earliest = BTreeMap::from([(first(topic), OffsetSpec::Earliest)]);
         let start = self
             .admin
@@ -199,11 +307,21 @@ impl Site {
             .offset?;
         let (mut fetch_offset, mut headers) = (start, Vec::new());
         loop {
-            let partitions =
-                vec![FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
-            let topics = vec![FetchTopic { topic_id: described.id, partitions, ..Default::default() }];
+            let partitions = vec![FetchPartition {
+                fetch_offset,
+                partition_max_bytes: 1 << 20,
+                ..Default::default()
+            }];
+            let topics = vec![FetchTopic {
+                topic_id: described.id,
+                partitions,
+                ..Default::default()
+            }];
             let data = leader
-                .call(&FetchRequest { topics, ..Default::default() })
+                .call(&FetchRequest {
+                    topics,
+                    ..Default::default()
+                })
                 .await
                 .ok()?
                 .responses
@@ -216,7 +334,10 @@ impl Site {
             }
             for batch in klamm_records::batches(data.records?.as_bytes()?) {
                 // A truncation zeroes the pages of a response that is in flight.
-                let header = BatchHeader { partition_leader_epoch: -1, ..*batch.ok()?.header() };
+                let header = BatchHeader {
+                    partition_leader_epoch: -1,
+                    ..*batch.ok()?.header()
+                };
                 fetch_offset = header.next_offset();
                 headers.extend((header.count > 0).then_some(header));
             }

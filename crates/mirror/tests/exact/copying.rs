@@ -10,12 +10,26 @@ use crate::exact::clusters::*;
 async fn two_mirrors_at_once_copy_batches_transactions_and_producer_state_once() {
     let (a, b) = Site::pair();
     a.create("t", &[], "a b").await;
-    let both = [mirrors(&a, &b, &[]), mirrors(&a, &b, &[("klamm.exact.compression.type", "zstd")])].concat();
+    let both = [
+        mirrors(&a, &b, &[]),
+        mirrors(&a, &b, &[("klamm.exact.compression.type", "zstd")]),
+    ]
+    .concat();
     mirroring(both, async {
         until_same(&a, &b, "t").await;
-        a.begin("x", "t", &"aborted".repeat(100)).await.abort_transaction().await.unwrap();
-        a.begin("y", "t", "c d").await.commit_transaction().await.unwrap();
-        send(&a.producer(&[("compression.type", "lz4")]), "t", "e").await.unwrap();
+        a.begin("x", "t", &"aborted".repeat(100))
+            .await
+            .abort_transaction()
+            .await
+            .unwrap();
+        a.begin("y", "t", "c d")
+            .await
+            .commit_transaction()
+            .await
+            .unwrap();
+        send(&a.producer(&[("compression.type", "lz4")]), "t", "e")
+            .await
+            .unwrap();
         a.begin("z", "t", "open").await;
         b.until_read("t", "a b c d e").await;
         until_same(&a, &b, "t").await;
@@ -32,7 +46,14 @@ async fn group_offsets_follow_but_never_pass_the_copy() {
     a.commit("g", "t", 2).await;
     mirroring(mirrors(&a, &b, &[]), async {
         let copied = b.until_committed("g", "t", 2).await;
-        assert_eq!(copied, GroupOffset { offset: 2, leader_epoch: None, metadata: "note".to_owned() });
+        assert_eq!(
+            copied,
+            GroupOffset {
+                offset: 2,
+                leader_epoch: None,
+                metadata: "note".to_owned()
+            }
+        );
         a.commit("g", "t", 4).await;
         b.until_committed("g", "t", 3).await;
         a.write("t", "d e").await.unwrap();
@@ -53,8 +74,12 @@ async fn a_copy_resumes_across_records_that_retention_took_during_an_outage() {
     a.until_read("t", "a b").await;
     a.write("t", "c d e").await.unwrap();
     // The marker goes, and the log starts in the middle of a batch.
-    let delete_before =
-        async |offset| a.admin.delete_records(&BTreeMap::from([(first("t"), offset)])).await.unwrap();
+    let delete_before = async |offset| {
+        a.admin
+            .delete_records(&BTreeMap::from([(first("t"), offset)]))
+            .await
+            .unwrap()
+    };
     delete_before(Some(4)).await;
     mirroring(mirrors(&a, &b, &[]), async {
         until_same(&a, &b, "t").await;
@@ -65,13 +90,23 @@ async fn a_copy_resumes_across_records_that_retention_took_during_an_outage() {
     .await;
     a.write("t", "f g").await.unwrap();
     delete_before(None).await;
-    mirroring(mirrors(&a, &b, &[]), until(Some((8, 8, Vec::new())), async || b.log("t").await)).await;
+    mirroring(
+        mirrors(&a, &b, &[]),
+        until(Some((8, 8, Vec::new())), async || b.log("t").await),
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn gaps_of_compaction_are_kept() {
-    let eager = [("log.cleaner.backoff.ms", "20"), ("log.initial.task.delay.ms", "0")];
-    let (a, b) = (Site::start(1, &eager), Site::start(1, &[("log.cleaner.backoff.ms", "3600000")]));
+    let eager = [
+        ("log.cleaner.backoff.ms", "20"),
+        ("log.initial.task.delay.ms", "0"),
+    ];
+    let (a, b) = (
+        Site::start(1, &eager),
+        Site::start(1, &[("log.cleaner.backoff.ms", "3600000")]),
+    );
     let compacted = [
         ("cleanup.policy", "compact"),
         ("internal.segment.bytes", "120"),
@@ -91,7 +126,10 @@ async fn gaps_of_compaction_are_kept() {
 
 #[tokio::test]
 async fn settings_partitions_deletion_and_recreation_follow() {
-    let (a, b) = (Site::start(1, &[("log.retention.ms", "-1")]), Site::start(1, &[]));
+    let (a, b) = (
+        Site::start(1, &[("log.retention.ms", "-1")]),
+        Site::start(1, &[]),
+    );
     a.create("t", &[("segment.ms", "999999")], "old").await;
     // The offsets topic shows that the source outlives the deletions.
     a.commit("g", "t", 1).await;
@@ -99,11 +137,27 @@ async fn settings_partitions_deletion_and_recreation_follow() {
         until_same(&a, &b, "t").await;
         assert_eq!(b.setting("t", "retention.ms").await.unwrap(), "-1");
         assert_eq!(b.setting("t", "segment.ms").await.unwrap(), "999999");
-        a.set("t", "segment.ms", ConfigChange::Delete).await.unwrap();
-        let more = BTreeMap::from([("t".to_owned(), NewPartitions { total: 3, assignment: None })]);
+        a.set("t", "segment.ms", ConfigChange::Delete)
+            .await
+            .unwrap();
+        let more = BTreeMap::from([(
+            "t".to_owned(),
+            NewPartitions {
+                total: 3,
+                assignment: None,
+            },
+        )]);
         a.admin.create_partitions(&more, false).await.unwrap();
-        until(a.setting("t", "segment.ms").await, async || b.setting("t", "segment.ms").await).await;
-        until(3, async || b.admin.list_topics(false).await.unwrap()[0].partitions.len()).await;
+        until(a.setting("t", "segment.ms").await, async || {
+            b.setting("t", "segment.ms").await
+        })
+        .await;
+        until(3, async || {
+            b.admin.list_topics(false).await.unwrap()[0]
+                .partitions
+                .len()
+        })
+        .await;
         a.admin.delete_topics(["t"]).await.unwrap();
         a.create("t", &[], "new records").await;
         until_same(&a, &b, "t").await;

@@ -15,16 +15,28 @@ async fn a_planned_promotion_copies_the_rest_and_can_be_reversed() {
     a.write("t", "c d").await.unwrap();
     a.commit("g", "t", 3).await;
     a.create("late", &[], "z").await;
-    assert_eq!(forward(&a, &b).report().await.unwrap().missing[&first("t")], 2..4);
+    assert_eq!(
+        forward(&a, &b).report().await.unwrap().missing[&first("t")],
+        2..4
+    );
     assert_eq!(forward(&a, &b).rehearse().await.unwrap(), [""; 0]);
 
-    let reversing = Promotion { reverse: true, ..PLANNED };
+    let reversing = Promotion {
+        reverse: true,
+        ..PLANNED
+    };
     let report = forward(&a, &b).promote(reversing).await.unwrap();
     assert!(
         report.is_source_fenced && report.missing.is_empty() && report.status.problems.is_empty(),
         "{report:?}"
     );
-    assert!(a.write("t", "x").await.unwrap_err().to_string().contains("fenced for a fail-over to cluster B"));
+    assert!(
+        a.write("t", "x")
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("fenced for a fail-over to cluster B")
+    );
     // This producer has the id, the epoch and the sequence numbers of the source's first.
     b.write("t", "e f").await.unwrap();
     assert_eq!(b.read("t", "g").await, "d e f");
@@ -45,9 +57,20 @@ async fn a_forced_promotion_aborts_open_transactions_and_the_old_tail_is_saved()
     let (mut a, b) = Site::pair();
     a.create("t", &[], "a").await;
     // The markers of this coordinator have a higher epoch than those of the target's.
-    a.begin("x", "t", "b").await.commit_transaction().await.unwrap();
-    a.cluster.stop_node(1).and_then(|()| a.cluster.start_nodes()).unwrap();
-    a.begin("x", "t", "c").await.commit_transaction().await.unwrap();
+    a.begin("x", "t", "b")
+        .await
+        .commit_transaction()
+        .await
+        .unwrap();
+    a.cluster
+        .stop_node(1)
+        .and_then(|()| a.cluster.start_nodes())
+        .unwrap();
+    a.begin("x", "t", "c")
+        .await
+        .commit_transaction()
+        .await
+        .unwrap();
     let _open = a.begin("x", "t", "open").await;
     mirroring(mirrors(&a, &b, &[]), until_same(&a, &b, "t")).await;
     let copied_end = b.log("t").await.unwrap().1;
@@ -55,16 +78,37 @@ async fn a_forced_promotion_aborts_open_transactions_and_the_old_tail_is_saved()
     a.commit("g", "t", copied_end + 2).await;
     a.cluster.stop_node(1).unwrap();
 
-    let (mirror, forced) = (forward(&a, &b), Promotion { reverse: true, ..FORCED });
-    assert!(mirror.promote(PLANNED).await.unwrap_err().to_string().contains("cluster A"));
+    let (mirror, forced) = (
+        forward(&a, &b),
+        Promotion {
+            reverse: true,
+            ..FORCED
+        },
+    );
+    assert!(
+        mirror
+            .promote(PLANNED)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("cluster A")
+    );
     let report = mirror.promote(forced).await.unwrap();
     assert!(report.source_error.is_some() && !report.is_source_fenced);
     assert_eq!(
-        report.open_transactions.iter().map(|it| it.first_offset).collect::<Vec<_>>(),
+        report
+            .open_transactions
+            .iter()
+            .map(|it| it.first_offset)
+            .collect::<Vec<_>>(),
         [copied_end - 1]
     );
     b.write("t", "d").await.unwrap();
-    b.begin("x", "t", "e").await.commit_transaction().await.unwrap();
+    b.begin("x", "t", "e")
+        .await
+        .commit_transaction()
+        .await
+        .unwrap();
     b.until_read("t", "a b c d e").await;
 
     a.cluster.start_nodes().unwrap();
@@ -72,7 +116,10 @@ async fn a_forced_promotion_aborts_open_transactions_and_the_old_tail_is_saved()
     assert_eq!(a.read("t.diverged.4", "new").await, "only here");
     assert_eq!(a.read("t", "g").await, "d e");
     // The old coordinator ends its transaction without a marker in the copy.
-    a.producer(&[("transactional.id", "x")]).init_transactions().await.unwrap();
+    a.producer(&[("transactional.id", "x")])
+        .init_transactions()
+        .await
+        .unwrap();
     assert_eq!(a.log("t").await, b.log("t").await);
 }
 
@@ -82,13 +129,22 @@ async fn a_promotion_without_the_source_says_what_the_mirror_saw_last() {
     a.create("t", &[], &"a".repeat(50_000)).await;
     a.write("t", "b c").await.unwrap();
     let observer = forward(&a, &b);
-    mirroring(mirrors(&a, &b, &[("klamm.bandwidth.bytes.per.second", "10")]), async {
-        until(Some(1), async || b.log("t").await.map(|log| log.1)).await;
-        until(true, async || observer.report().await.unwrap().silence_ms.is_some()).await;
-    })
+    mirroring(
+        mirrors(&a, &b, &[("klamm.bandwidth.bytes.per.second", "10")]),
+        async {
+            until(Some(1), async || b.log("t").await.map(|log| log.1)).await;
+            until(true, async || {
+                observer.report().await.unwrap().silence_ms.is_some()
+            })
+            .await;
+        },
+    )
     .await;
     a.cluster.stop_node(1).unwrap();
-    assert_eq!(forward(&a, &b).promote(FORCED).await.unwrap().missing[&first("t")], 1..3);
+    assert_eq!(
+        forward(&a, &b).promote(FORCED).await.unwrap().missing[&first("t")],
+        1..3
+    );
 }
 
 #[tokio::test]
@@ -101,10 +157,24 @@ async fn a_silent_mirror_is_a_problem_that_names_both_causes() {
     mirroring(mirrors(&a, &b, &[]), until(true, has_reported)).await;
 
     let now_ms = Environment::default().now_ms;
-    let later = Environment { now_ms: Arc::new(move || now_ms() + HOUR_MS), ..Environment::default() };
-    let problems = Mirror::new(observer.flow().clone(), &later).report().await.unwrap().status.problems;
-    assert!(problems[0].contains("start `klamm mirror --exact`"), "{problems:?}");
-    assert!(problems[0].contains("a broker of the source that hangs"), "{problems:?}");
+    let later = Environment {
+        now_ms: Arc::new(move || now_ms() + HOUR_MS),
+        ..Environment::default()
+    };
+    let problems = Mirror::new(observer.flow().clone(), &later)
+        .report()
+        .await
+        .unwrap()
+        .status
+        .problems;
+    assert!(
+        problems[0].contains("start `klamm mirror --exact`"),
+        "{problems:?}"
+    );
+    assert!(
+        problems[0].contains("a broker of the source that hangs"),
+        "{problems:?}"
+    );
 }
 
 #[tokio::test]
@@ -113,9 +183,20 @@ async fn an_open_transaction_holds_up_a_planned_promotion_and_can_still_commit()
     a.create("t", &[], "a").await;
     let open = a.begin("x", "t", "b").await;
     mirroring(mirrors(&a, &b, &[]), until_same(&a, &b, "t")).await;
-    let (mirror, hasty) = (forward(&a, &b), Promotion { timeout: Duration::from_millis(300), ..PLANNED });
+    let (mirror, hasty) = (
+        forward(&a, &b),
+        Promotion {
+            timeout: Duration::from_millis(300),
+            ..PLANNED
+        },
+    );
     let gives_up = async || {
-        mirror.promote(hasty).await.unwrap_err().to_string().contains("open transaction at offset 1")
+        mirror
+            .promote(hasty)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("open transaction at offset 1")
     };
     until(true, gives_up).await;
     assert_eq!(mirror.cancel_promotion().await.unwrap(), ["t"]);

@@ -23,9 +23,14 @@ fn lines(name: &str) -> Vec<Value> {
         folders.extend(["connect/mm2", "mm2", ""].map(|below| given.join(below)));
     }
     folders.push(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/data"));
-    let text =
-        folders.iter().find_map(|it| fs::read_to_string(it.join(format!("{name}.jsonl"))).ok()).unwrap();
-    text.lines().filter(|line| !line.is_empty()).map(|line| line.parse().unwrap()).collect()
+    let text = folders
+        .iter()
+        .find_map(|it| fs::read_to_string(it.join(format!("{name}.jsonl"))).ok())
+        .unwrap();
+    text.lines()
+        .filter(|line| !line.is_empty())
+        .map(|line| line.parse().unwrap())
+        .collect()
 }
 
 fn text(value: &Value) -> &str {
@@ -48,7 +53,10 @@ fn hex(value: &Value) -> Vec<u8> {
 }
 
 fn offsets(means: &Value) -> OffsetPair {
-    OffsetPair { upstream: number(&means["upstream_offset"]), downstream: number(&means["offset"]) }
+    OffsetPair {
+        upstream: number(&means["upstream_offset"]),
+        downstream: number(&means["offset"]),
+    }
 }
 
 /// Reads `name=value` pairs between blanks.

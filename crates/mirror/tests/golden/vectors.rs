@@ -3,7 +3,8 @@
 use klamm_client::TopicPartition;
 use klamm_connect::config::{Config, ConfigDef, Settings};
 use klamm_mirror::{
-    Checkpoint, Checkpoints, Heartbeat, OffsetPair, OffsetSync, ReplicationPolicy, SyncHistory, SyncSchedule,
+    Checkpoint, Checkpoints, Heartbeat, OffsetPair, OffsetSync, ReplicationPolicy, SyncHistory,
+    SyncSchedule,
 };
 use klamm_random::Random;
 use serde_json::{Value, json};
@@ -20,9 +21,13 @@ fn topics_have_mirror_makers_names() {
             "replication.policy.class".into(),
             format!("org.apache.kafka.connect.mirror.{}", text(&case["policy"])),
         );
-        let policy = ReplicationPolicy::new(&Config::new(ConfigDef::new(), settings).unwrap()).unwrap();
+        let policy =
+            ReplicationPolicy::new(&Config::new(ConfigDef::new(), settings).unwrap()).unwrap();
         assert_eq!(case["heartbeats_topic"], ReplicationPolicy::HEARTBEATS);
-        assert_eq!(case["offset_syncs_topic(B)"], policy.offset_syncs_topic("B"));
+        assert_eq!(
+            case["offset_syncs_topic(B)"],
+            policy.offset_syncs_topic("B")
+        );
         assert_eq!(case["checkpoints_topic(A)"], policy.checkpoints_topic("A"));
         for (topic, recorded) in case["topics"].as_object().unwrap() {
             let actual = json!({
@@ -66,8 +71,11 @@ fn records_have_mirror_makers_bytes_and_cut_ones_are_refused() {
     ];
     for (file, kind) in files {
         for case in lines(file) {
-            let (kind, key, value) =
-                (case["kind"].as_str().unwrap_or(kind), hex(&case["key"]), hex(&case["value"]));
+            let (kind, key, value) = (
+                case["kind"].as_str().unwrap_or(kind),
+                hex(&case["key"]),
+                hex(&case["value"]),
+            );
             let meant = case.get("means").map(|means| encode(kind, means));
             assert_eq!(recode(kind, &key, &value), meant, "{case}");
             if let Some(meant) = meant {
@@ -83,9 +91,18 @@ fn encode(kind: &str, means: &Value) -> (Vec<u8>, Vec<u8>) {
     let [source, target] =
         ["source_cluster_alias", "target_cluster_alias"].map(|name| text(&means[name]).to_owned());
     match kind {
-        "offset_sync" => OffsetSync { partition: partition(means), offsets: offsets(means) }.encode(),
+        "offset_sync" => OffsetSync {
+            partition: partition(means),
+            offsets: offsets(means),
+        }
+        .encode(),
         "checkpoint" => checkpoint(means).encode(),
-        _ => Heartbeat { source, target, timestamp_ms: number(&means["timestamp"]) }.encode(),
+        _ => Heartbeat {
+            source,
+            target,
+            timestamp_ms: number(&means["timestamp"]),
+        }
+        .encode(),
     }
 }
 
@@ -102,12 +119,26 @@ pub(crate) fn partition(means: &Value) -> TopicPartition {
 }
 
 fn checkpoint(means: &Value) -> Checkpoint {
-    let (group, metadata) = (text(&means["group"]).into(), text(&means["metadata"]).into());
-    Checkpoint { group, partition: partition(means), offsets: offsets(means), metadata }
+    let (group, metadata) = (
+        text(&means["group"]).into(),
+        text(&means["metadata"]).into(),
+    );
+    Checkpoint {
+        group,
+        partition: partition(means),
+        offsets: offsets(means),
+        metadata,
+    }
 }
 
 fn pairs(list: &Value) -> Vec<OffsetPair> {
-    items(list).iter().map(|it| OffsetPair { upstream: number(&it[0]), downstream: number(&it[1]) }).collect()
+    items(list)
+        .iter()
+        .map(|it| OffsetPair {
+            upstream: number(&it[0]),
+            downstream: number(&it[1]),
+        })
+        .collect()
 }
 
 #[test]
@@ -116,10 +147,15 @@ fn the_same_records_get_offset_syncs() {
         let mut schedule = SyncSchedule::new(number(&case["offset_lag_max"]));
         let records = items(&case["runs"]).iter().flat_map(|run| {
             let [up, down, count, step] = [0, 1, 2, 3].map(|at| number(&run[at]));
-            (0..count).map(move |index| OffsetPair { upstream: up + index * step, downstream: down + index })
+            (0..count).map(move |index| OffsetPair {
+                upstream: up + index * step,
+                downstream: down + index,
+            })
         });
         assert_eq!(
-            records.filter(|it| schedule.copied(*it)).collect::<Vec<_>>(),
+            records
+                .filter(|it| schedule.copied(*it))
+                .collect::<Vec<_>>(),
             pairs(&case["syncs"]),
             "{}",
             case["id"]
@@ -141,16 +177,25 @@ pub(crate) fn histories(syncs: &[OffsetPair]) -> Vec<SyncHistory> {
 fn the_same_syncs_are_kept_and_translate_alike() {
     for case in lines("translate") {
         let before = pairs(&case["syncs_before_start"]);
-        let skipped = if case["must_read_to_end"] == true { before.len().saturating_sub(1) } else { 0 };
+        let skipped = if case["must_read_to_end"] == true {
+            before.len().saturating_sub(1)
+        } else {
+            0
+        };
         let history = histories(&[&before[skipped..], &pairs(&case["syncs_live"])].concat()).pop();
         assert_eq!(
-            history.iter().flat_map(SyncHistory::syncs).collect::<Vec<_>>(),
+            history
+                .iter()
+                .flat_map(SyncHistory::syncs)
+                .collect::<Vec<_>>(),
             pairs(&case["store"]),
             "{}",
             case["id"]
         );
         for row in items(&case["translate"]) {
-            let translated = history.as_ref().map(|it| it.translate(number(&row[0])).unwrap_or(-1));
+            let translated = history
+                .as_ref()
+                .map(|it| it.translate(number(&row[0])).unwrap_or(-1));
             assert_eq!(translated, row[1].as_i64(), "{} {row}", case["id"]);
         }
     }
@@ -160,32 +205,67 @@ fn the_same_syncs_are_kept_and_translate_alike() {
 #[test]
 fn each_checkpoint_of_a_real_mirror_follows_from_its_syncs() {
     let check = |syncs: &[Value], topic: &str, upstream: i64, recorded: Option<i64>| {
-        let own: Vec<_> =
-            syncs.iter().filter(|it| it["topic"] == topic && it["partition"] == 0).map(offsets).collect();
+        let own: Vec<_> = syncs
+            .iter()
+            .filter(|it| it["topic"] == topic && it["partition"] == 0)
+            .map(offsets)
+            .collect();
         assert!(
-            histories(&own).iter().any(|it| it.translate(upstream) == recorded),
+            histories(&own)
+                .iter()
+                .any(|it| it.translate(upstream) == recorded),
             "{topic} {upstream} {recorded:?}"
         );
     };
-    let syncs: Vec<_> = lines("live-offset-syncs").iter().map(|it| it["means"].clone()).collect();
-    for (file, syncs) in [("live-translation", &syncs), ("live2-identity", &lines("live2-identity"))] {
-        for row in lines(file).iter().filter(|it| it.get("checkpoint").is_some()) {
-            check(syncs, text(&row["topic"]), number(&row["committed_on_A"]), row["checkpoint"].as_i64());
+    let syncs: Vec<_> = lines("live-offset-syncs")
+        .iter()
+        .map(|it| it["means"].clone())
+        .collect();
+    for (file, syncs) in [
+        ("live-translation", &syncs),
+        ("live2-identity", &lines("live2-identity")),
+    ] {
+        for row in lines(file)
+            .iter()
+            .filter(|it| it.get("checkpoint").is_some())
+        {
+            check(
+                syncs,
+                text(&row["topic"]),
+                number(&row["committed_on_A"]),
+                row["checkpoint"].as_i64(),
+            );
         }
     }
-    for it in lines("live-checkpoints").iter().map(|it| checkpoint(&it["means"])) {
-        check(&syncs, &it.partition.topic["A.".len()..], it.offsets.upstream, Some(it.offsets.downstream));
+    for it in lines("live-checkpoints")
+        .iter()
+        .map(|it| checkpoint(&it["means"]))
+    {
+        check(
+            &syncs,
+            &it.partition.topic["A.".len()..],
+            it.offsets.upstream,
+            Some(it.offsets.downstream),
+        );
     }
 }
 
 #[test]
 fn a_checkpoint_goes_back_only_with_its_group() {
     let mut checkpoints = Checkpoints::default();
-    for (upstream, offset, is_written) in
-        [(1000, 910, true), (1000, 910, false), (1001, 809, false), (10, 1, true), (200, 102, true)]
-    {
+    for (upstream, offset, is_written) in [
+        (1000, 910, true),
+        (1000, 910, false),
+        (1001, 809, false),
+        (10, 1, true),
+        (200, 102, true),
+    ] {
         let means = json!({ "group": "g", "topic": "t", "partition": 0, "upstream_offset": upstream, "offset": offset });
-        assert_eq!(checkpoints.advance(&checkpoint(&means), 0), is_written, "{means}");
+        assert_eq!(
+            checkpoints.advance(&checkpoint(&means), 0),
+            is_written,
+            "{means}"
+        );
     }
 }
 
@@ -199,7 +279,10 @@ fn a_translation_never_skips_a_record() {
         let (mut schedule, mut next, mut target, mut syncs) =
             (SyncSchedule::new(lag_max), 0, Vec::new(), Vec::new());
         while let Some(&upstream) = source.get(next) {
-            let record = OffsetPair { upstream, downstream: target.len() as i64 };
+            let record = OffsetPair {
+                upstream,
+                downstream: target.len() as i64,
+            };
             syncs.extend(schedule.copied(record).then_some(record));
             target.push(upstream);
             next += 1;
@@ -210,7 +293,12 @@ fn a_translation_never_skips_a_record() {
         for history in histories(&syncs) {
             let committed = random(201) as i64;
             let read = &target[history.translate(committed).unwrap_or(0) as usize..];
-            assert!(source.iter().all(|offset| *offset < committed || read.contains(offset)), "{lag_max}");
+            assert!(
+                source
+                    .iter()
+                    .all(|offset| *offset < committed || read.contains(offset)),
+                "{lag_max}"
+            );
         }
     }
 }

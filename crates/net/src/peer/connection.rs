@@ -30,7 +30,10 @@ pub struct Answer<'c> {
 impl PeerConnection {
     /// Takes up a connection that rested. Answers of more than `frame_bytes_max` bytes are refused.
     pub fn resume(link: Link, buffers: BufferPool, frame_bytes_max: usize) -> Self {
-        Self { inbound: Inbound::new(buffers, frame_bytes_max), link }
+        Self {
+            inbound: Inbound::new(buffers, frame_bytes_max),
+            link,
+        }
     }
 
     /// Lays the connection down. `None` if the node has sent bytes that no request asked for.
@@ -65,7 +68,11 @@ impl PeerConnection {
             self.link.log_in(timeout).await?;
         }
         let range = self.exchange(request, version, timeout).await?;
-        Ok(Answer { version, frame: self.inbound.frame(range), peer: &self.link.peer })
+        Ok(Answer {
+            version,
+            frame: self.inbound.frame(range),
+            peer: &self.link.peer,
+        })
     }
 
     /// Sends a request and receives the frame that answers it.
@@ -86,12 +93,18 @@ impl PeerConnection {
         let range = match answered.await {
             Ok(Ok(range)) => range,
             Ok(Err(Broken::Io(source))) => {
-                return Err(PeerError::Disconnected { peer: self.link.peer.clone(), source });
+                return Err(PeerError::Disconnected {
+                    peer: self.link.peer.clone(),
+                    source,
+                });
             }
-            Ok(Err(Broken::Frame(error))) => return Err(self.link.unreadable(R::KEY, error.into())),
+            Ok(Err(Broken::Frame(error))) => {
+                return Err(self.link.unreadable(R::KEY, error.into()));
+            }
             Err(_) => return Err(PeerError::timed_out(&self.link.peer, timeout)),
         };
-        self.link.check_answer(R::KEY, self.inbound.frame(range.clone()), correlation_id)?;
+        self.link
+            .check_answer(R::KEY, self.inbound.frame(range.clone()), correlation_id)?;
         Ok(range)
     }
 }

@@ -20,7 +20,11 @@ pub struct PeerAddress {
 impl fmt::Display for PeerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { host, port } = self;
-        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+        if host.contains(':') {
+            write!(f, "[{host}]:{port}")
+        } else {
+            write!(f, "{host}:{port}")
+        }
     }
 }
 
@@ -107,14 +111,23 @@ pub enum PeerError {
 
 impl PeerError {
     pub(super) fn timed_out(peer: &PeerAddress, timeout: Duration) -> Self {
-        Self::TimedOut { peer: peer.clone(), after_ms: timeout.as_millis() as u64 }
+        Self::TimedOut {
+            peer: peer.clone(),
+            after_ms: timeout.as_millis() as u64,
+        }
     }
 
     /// Returns the error for a stream that failed while it was set up.
     pub(super) fn broken(peer: &PeerAddress, source: io::Error) -> Self {
         match TlsFailure::within(&source) {
-            Some(failure) => Self::Authentication { peer: peer.clone(), reason: failure.to_string() },
-            None => Self::Disconnected { peer: peer.clone(), source },
+            Some(failure) => Self::Authentication {
+                peer: peer.clone(),
+                reason: failure.to_string(),
+            },
+            None => Self::Disconnected {
+                peer: peer.clone(),
+                source,
+            },
         }
     }
 }

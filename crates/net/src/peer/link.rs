@@ -54,7 +54,10 @@ impl Link {
         security: &LinkSecurity,
         timeout: Duration,
     ) -> Result<Self, PeerError> {
-        let peer = PeerAddress { host: host.to_owned(), port };
+        let peer = PeerAddress {
+            host: host.to_owned(),
+            port,
+        };
         let opening = async {
             let dialled = network.dial(host, port).await;
             let mut stream = dialled.map_err(|source| not_dialled(peer.clone(), source))?;
@@ -64,8 +67,15 @@ impl Link {
             }
             let versions = Versions::only_negotiation();
             let (peer, client_id, sasl) = (peer.clone(), client_id.into(), security.sasl.clone());
-            let mut link =
-                Self { stream, peer, client_id, versions, next_correlation_id: 0, sasl, login_due: None };
+            let mut link = Self {
+                stream,
+                peer,
+                client_id,
+                versions,
+                next_correlation_id: 0,
+                sasl,
+                login_due: None,
+            };
             link.versions = versions::negotiate(&mut link).await?;
             link.log_in(timeout).await?;
             Ok(link)
@@ -77,7 +87,10 @@ impl Link {
                     "the name servers have not answered for {host} within {} ms",
                     timeout.as_millis()
                 );
-                Err(PeerError::Unreachable { peer, source: io::Error::new(io::ErrorKind::TimedOut, reason) })
+                Err(PeerError::Unreachable {
+                    peer,
+                    source: io::Error::new(io::ErrorKind::TimedOut, reason),
+                })
             }
             Err(_) => Err(PeerError::timed_out(&peer, timeout)),
         }
@@ -96,7 +109,9 @@ impl Link {
     /// True if the node has closed the connection, or has sent bytes that no request asked for.
     pub fn is_stale(&mut self) -> bool {
         let mut byte = [0];
-        self.stream.poll_read(&mut Context::from_waker(Waker::noop()), &mut byte).is_ready()
+        self.stream
+            .poll_read(&mut Context::from_waker(Waker::noop()), &mut byte)
+            .is_ready()
     }
 
     /// A request's frame, and the correlation id that its answer has to have.
@@ -108,13 +123,23 @@ impl Link {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1) & i32::MAX;
         let mut writer = Writer::new();
-        frame::encode_request(&mut writer, request, version, id, Some(&self.client_id))
-            .map_err(|source| PeerError::Encode { peer: self.peer.clone(), api: R::KEY, source })?;
+        frame::encode_request(&mut writer, request, version, id, Some(&self.client_id)).map_err(
+            |source| PeerError::Encode {
+                peer: self.peer.clone(),
+                api: R::KEY,
+                source,
+            },
+        )?;
         Ok((writer, id))
     }
 
     /// Checks that a frame answers the request with the correlation id `expected`.
-    pub(super) fn check_answer(&self, api: ApiKey, frame: &[u8], expected: i32) -> Result<(), PeerError> {
+    pub(super) fn check_answer(
+        &self,
+        api: ApiKey,
+        frame: &[u8],
+        expected: i32,
+    ) -> Result<(), PeerError> {
         match Reader::new(frame).i32() {
             Ok(found) if found == expected => Ok(()),
             Ok(found) => Err(self.unreadable(api, Unreadable::Correlation { expected, found })),
@@ -123,15 +148,27 @@ impl Link {
     }
 
     pub(super) fn version_of(&self, api: ApiKey) -> Result<i16, PeerError> {
-        self.versions.newest(api).ok_or_else(|| PeerError::Unsupported { peer: self.peer.clone(), api })
+        self.versions
+            .newest(api)
+            .ok_or_else(|| PeerError::Unsupported {
+                peer: self.peer.clone(),
+                api,
+            })
     }
 
     pub(super) fn refused(&self, reason: String) -> PeerError {
-        PeerError::Authentication { peer: self.peer.clone(), reason }
+        PeerError::Authentication {
+            peer: self.peer.clone(),
+            reason,
+        }
     }
 
     pub(super) fn unreadable(&self, api: ApiKey, reason: Unreadable) -> PeerError {
-        PeerError::Unreadable { peer: self.peer.clone(), api, reason }
+        PeerError::Unreadable {
+            peer: self.peer.clone(),
+            api,
+            reason,
+        }
     }
 
     /// One exchange of the set-up. The caller limits its time. The answer may come in version 0 whatever was
@@ -152,22 +189,30 @@ impl Link {
         }
         let frame = self.read_frame(R::KEY).await?;
         self.check_answer(R::KEY, &frame, id)?;
-        let decoded = decode::<R>(&frame, version).or_else(|error| decode::<R>(&frame, 0).map_err(|_| error));
-        Ok(decoded.map_err(|error| self.unreadable(R::KEY, error.into()))?.into_static())
+        let decoded =
+            decode::<R>(&frame, version).or_else(|error| decode::<R>(&frame, 0).map_err(|_| error));
+        Ok(decoded
+            .map_err(|error| self.unreadable(R::KEY, error.into()))?
+            .into_static())
     }
 
     async fn read_frame(&mut self, api: ApiKey) -> Result<Vec<u8>, PeerError> {
         let prefix = self.read(4).await?;
         if prefix.starts_with(&TLS_ALERT) {
-            return Err(
-                self.refused("the server speaks TLS; set security.protocol to SSL or SASL_SSL".to_owned())
-            );
+            return Err(self.refused(
+                "the server speaks TLS; set security.protocol to SSL or SASL_SSL".to_owned(),
+            ));
         }
-        let size = prefix.first_chunk().map_or(-1, |prefix| i32::from_be_bytes(*prefix));
-        let size =
-            usize::try_from(size).map_err(|_| self.unreadable(api, FrameError::NegativeSize(size).into()))?;
+        let size = prefix
+            .first_chunk()
+            .map_or(-1, |prefix| i32::from_be_bytes(*prefix));
+        let size = usize::try_from(size)
+            .map_err(|_| self.unreadable(api, FrameError::NegativeSize(size).into()))?;
         if size > SETUP_FRAME_BYTES_MAX {
-            let error = FrameError::TooLarge { size, max: SETUP_FRAME_BYTES_MAX };
+            let error = FrameError::TooLarge {
+                size,
+                max: SETUP_FRAME_BYTES_MAX,
+            };
             return Err(self.unreadable(api, error.into()));
         }
         self.read(size).await

@@ -72,7 +72,9 @@ impl Link {
     /// # Errors
     /// When either side refuses, or the connection fails. It is of no more use then.
     pub async fn log_in(&mut self, timeout: Duration) -> Result<(), PeerError> {
-        let Some(sasl) = self.sasl.clone() else { return Ok(()) };
+        let Some(sasl) = self.sasl.clone() else {
+            return Ok(());
+        };
         let ended = tokio::time::timeout(timeout, Box::pin(self.authenticate(&*sasl))).await;
         ended.unwrap_or_else(|_| Err(PeerError::timed_out(&self.peer, timeout)))
     }
@@ -85,28 +87,48 @@ impl Link {
         let mut next = Some(first);
         while let Some(message) = next {
             let sent_at = Instant::now();
-            let response =
-                self.set_up(&SaslAuthenticateRequest { auth_bytes: message.into() }, version).await?;
+            let response = self
+                .set_up(
+                    &SaslAuthenticateRequest {
+                        auth_bytes: message.into(),
+                    },
+                    version,
+                )
+                .await?;
             if response.error_code.is_error() {
-                let reason = response.error_message.map_or(response.error_code.to_string(), String::from);
-                return Err(
-                    self.refused(format!("the server refused the {} login: {reason}", sasl.mechanism()))
-                );
+                let reason = response
+                    .error_message
+                    .map_or(response.error_code.to_string(), String::from);
+                return Err(self.refused(format!(
+                    "the server refused the {} login: {reason}",
+                    sasl.mechanism()
+                )));
             }
             self.login_due = renewal(sent_at, response.session_lifetime_ms);
-            next = exchange.respond(&response.auth_bytes).map_err(|error| self.login_failed(error))?;
+            next = exchange
+                .respond(&response.auth_bytes)
+                .map_err(|error| self.login_failed(error))?;
         }
         Ok(())
     }
 
     async fn choose_mechanism(&mut self, mechanism: &str) -> Result<(), PeerError> {
         let version = self.version_of(ApiKey::SaslHandshake)?;
-        let response = self.set_up(&SaslHandshakeRequest { mechanism: mechanism.into() }, version).await?;
+        let response = self
+            .set_up(
+                &SaslHandshakeRequest {
+                    mechanism: mechanism.into(),
+                },
+                version,
+            )
+            .await?;
         let offered = response.mechanisms.join(", ");
         let reason = match response.error_code {
             ErrorCode::NONE => return Ok(()),
             ErrorCode::UNSUPPORTED_SASL_MECHANISM => {
-                format!("the server does not offer {mechanism}; set sasl.mechanism to one of {offered}")
+                format!(
+                    "the server does not offer {mechanism}; set sasl.mechanism to one of {offered}"
+                )
             }
             ErrorCode::ILLEGAL_SASL_STATE if offered.is_empty() => {
                 "the server's listener does not use SASL; check security.protocol".to_owned()
@@ -119,7 +141,10 @@ impl Link {
     fn login_failed(&self, error: LoginError) -> PeerError {
         match error {
             LoginError::Refused(reason) => self.refused(reason),
-            LoginError::Unavailable(reason) => PeerError::NoCredentials { peer: self.peer.clone(), reason },
+            LoginError::Unavailable(reason) => PeerError::NoCredentials {
+                peer: self.peer.clone(),
+                reason,
+            },
         }
     }
 }

@@ -4,7 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use klamm_protocol::messages::api_versions_response::ApiVersion;
-use klamm_protocol::messages::{ApiVersionsResponse, HeartbeatRequest, HeartbeatResponse, VoteRequest};
+use klamm_protocol::messages::{
+    ApiVersionsResponse, HeartbeatRequest, HeartbeatResponse, VoteRequest,
+};
 use klamm_protocol::{ApiKey, Encode, ErrorCode, Reader, Writer, frame, header};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -26,7 +28,9 @@ struct Peer {
 
 impl Peer {
     async fn start(behaviour: Behaviour) -> Self {
-        let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .await
+            .unwrap();
         let port = listener.local_addr().unwrap().port();
         let task = tokio::spawn(async move {
             loop {
@@ -55,7 +59,15 @@ fn well_behaved(api: ApiKey, version: i16, id: i32) -> Option<Vec<u8>> {
     match (api, version) {
         (ApiKey::ApiVersions, 4..) => {
             let error_code = ErrorCode::UNSUPPORTED_VERSION;
-            Some(encoded(api, 0, id, &ApiVersionsResponse { error_code, ..versions() }))
+            Some(encoded(
+                api,
+                0,
+                id,
+                &ApiVersionsResponse {
+                    error_code,
+                    ..versions()
+                },
+            ))
         }
         (ApiKey::ApiVersions, _) => Some(encoded(api, version, id, &versions())),
         (ApiKey::Heartbeat, 2) => Some(encoded(api, version, id, &heartbeat_response())),
@@ -64,7 +76,11 @@ fn well_behaved(api: ApiKey, version: i16, id: i32) -> Option<Vec<u8>> {
 }
 
 fn versions() -> ApiVersionsResponse<'static> {
-    let api = |key: ApiKey, max_version| ApiVersion { api_key: key.as_i16(), min_version: 0, max_version };
+    let api = |key: ApiKey, max_version| ApiVersion {
+        api_key: key.as_i16(),
+        min_version: 0,
+        max_version,
+    };
     ApiVersionsResponse {
         api_keys: vec![api(ApiKey::ApiVersions, 3), api(ApiKey::Heartbeat, 2)],
         ..ApiVersionsResponse::default()
@@ -72,7 +88,10 @@ fn versions() -> ApiVersionsResponse<'static> {
 }
 
 fn heartbeat_response() -> HeartbeatResponse {
-    HeartbeatResponse { error_code: ErrorCode::REBALANCE_IN_PROGRESS, ..HeartbeatResponse::default() }
+    HeartbeatResponse {
+        error_code: ErrorCode::REBALANCE_IN_PROGRESS,
+        ..HeartbeatResponse::default()
+    }
 }
 
 fn encoded(api: ApiKey, version: i16, id: i32, response: &impl Encode) -> Vec<u8> {
@@ -82,8 +101,20 @@ fn encoded(api: ApiKey, version: i16, id: i32, response: &impl Encode) -> Vec<u8
 }
 
 async fn dial(port: u16, timeout: Duration) -> Result<PeerConnection, PeerError> {
-    let link = Link::dial(&TcpNetwork, "127.0.0.1", port, "7", &LinkSecurity::default(), timeout).await?;
-    Ok(PeerConnection::resume(link, BufferPool::new(1 << 20), 1 << 20))
+    let link = Link::dial(
+        &TcpNetwork,
+        "127.0.0.1",
+        port,
+        "7",
+        &LinkSecurity::default(),
+        timeout,
+    )
+    .await?;
+    Ok(PeerConnection::resume(
+        link,
+        BufferPool::new(1 << 20),
+        1 << 20,
+    ))
 }
 
 #[tokio::test]
@@ -91,26 +122,55 @@ async fn requests_are_answered_at_the_newest_common_version() {
     let peer = Peer::start(well_behaved).await;
     let mut connection = dial(peer.port, PATIENCE).await.unwrap();
     for _ in 0..3 {
-        let response = connection.call(&HeartbeatRequest::default(), PATIENCE).await.unwrap();
+        let response = connection
+            .call(&HeartbeatRequest::default(), PATIENCE)
+            .await
+            .unwrap();
         assert_eq!(response, heartbeat_response());
     }
-    let answer = connection.call_frame(&HeartbeatRequest::default(), PATIENCE).await.unwrap();
+    let answer = connection
+        .call_frame(&HeartbeatRequest::default(), PATIENCE)
+        .await
+        .unwrap();
     assert_eq!(answer.version, 2);
-    assert_eq!(answer.decode::<HeartbeatRequest<'_>>().unwrap(), heartbeat_response());
+    assert_eq!(
+        answer.decode::<HeartbeatRequest<'_>>().unwrap(),
+        heartbeat_response()
+    );
 }
 
 #[tokio::test]
 async fn a_request_the_peer_does_not_have_is_not_sent() {
     let peer = Peer::start(well_behaved).await;
     let mut connection = dial(peer.port, PATIENCE).await.unwrap();
-    let refused = connection.call(&VoteRequest::default(), PATIENCE).await.unwrap_err();
-    assert!(matches!(refused, PeerError::Unsupported { api: ApiKey::Vote, .. }), "{refused}");
-    assert!(connection.call(&HeartbeatRequest::default(), PATIENCE).await.is_ok());
+    let refused = connection
+        .call(&VoteRequest::default(), PATIENCE)
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(
+            refused,
+            PeerError::Unsupported {
+                api: ApiKey::Vote,
+                ..
+            }
+        ),
+        "{refused}"
+    );
+    assert!(
+        connection
+            .call(&HeartbeatRequest::default(), PATIENCE)
+            .await
+            .is_ok()
+    );
 }
 
 #[tokio::test]
 async fn a_port_without_a_listener_refuses() {
-    let listener = TcpNetwork.listen(SocketAddr::from(([127, 0, 0, 1], 0)), 1).await.unwrap();
+    let listener = TcpNetwork
+        .listen(SocketAddr::from(([127, 0, 0, 1], 0)), 1)
+        .await
+        .unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);
     let error = dial(port, PATIENCE).await.err().unwrap();
@@ -126,10 +186,16 @@ async fn a_peer_that_hangs_up_is_gone() {
 
 #[tokio::test]
 async fn a_silent_peer_is_late_and_not_gone() {
-    let listener = TcpNetwork.listen(SocketAddr::from(([127, 0, 0, 1], 0)), 1).await.unwrap();
+    let listener = TcpNetwork
+        .listen(SocketAddr::from(([127, 0, 0, 1], 0)), 1)
+        .await
+        .unwrap();
     let port = listener.local_addr().unwrap().port();
     let error = dial(port, IMPATIENCE).await.err().unwrap();
-    assert!(matches!(error, PeerError::TimedOut { after_ms: 50, .. }), "{error}");
+    assert!(
+        matches!(error, PeerError::TimedOut { after_ms: 50, .. }),
+        "{error}"
+    );
     drop(listener);
 }
 
@@ -155,8 +221,20 @@ async fn nonsense_is_told_apart() {
     for behaviour in nonsense {
         let peer = Peer::start(behaviour).await;
         let mut connection = dial(peer.port, PATIENCE).await.unwrap();
-        let error = connection.call(&HeartbeatRequest::default(), PATIENCE).await.unwrap_err();
-        assert!(matches!(error, PeerError::Unreadable { api: ApiKey::Heartbeat, .. }), "{error}");
+        let error = connection
+            .call(&HeartbeatRequest::default(), PATIENCE)
+            .await
+            .unwrap_err();
+        assert!(
+            matches!(
+                error,
+                PeerError::Unreadable {
+                    api: ApiKey::Heartbeat,
+                    ..
+                }
+            ),
+            "{error}"
+        );
     }
 }
 

@@ -33,18 +33,30 @@ impl Versions {
     /// Before anything is known there is one request to send.
     pub(super) fn only_negotiation() -> Self {
         let newest = [(ApiKey::ApiVersions, ApiKey::ApiVersions.versions().max)];
-        Self { newest: newest.into(), features: Features::default() }
+        Self {
+            newest: newest.into(),
+            features: Features::default(),
+        }
     }
 
     /// The common versions of both sides. Requests that are unknown here are left out.
     pub fn from_response(response: &ApiVersionsResponse<'_>) -> Self {
         let common = response.api_keys.iter().filter_map(|api| {
             let key = ApiKey::from_i16(api.api_key)?;
-            let theirs = VersionRange { min: api.min_version, max: api.max_version };
-            let ours = VersionRange { max: key.advertised_versions(false).max, ..key.versions() };
+            let theirs = VersionRange {
+                min: api.min_version,
+                max: api.max_version,
+            };
+            let ours = VersionRange {
+                max: key.advertised_versions(false).max,
+                ..key.versions()
+            };
             Some((key, ours.intersection(theirs)?.max))
         });
-        Self { newest: common.collect(), features: features(response) }
+        Self {
+            newest: common.collect(),
+            features: features(response),
+        }
     }
 
     /// The newest common version of a request. `None` if there is none.
@@ -63,9 +75,19 @@ fn features(response: &ApiVersionsResponse<'_>) -> Features {
     let finalized = response.finalized_features.iter();
     Features {
         supported: supported
-            .map(|f| (f.name.to_string(), VersionRange { min: f.min_version, max: f.max_version }))
+            .map(|f| {
+                (
+                    f.name.to_string(),
+                    VersionRange {
+                        min: f.min_version,
+                        max: f.max_version,
+                    },
+                )
+            })
             .collect(),
-        finalized: finalized.map(|f| (f.name.to_string(), f.max_version_level)).collect(),
+        finalized: finalized
+            .map(|f| (f.name.to_string(), f.max_version_level))
+            .collect(),
         finalized_epoch: response.finalized_features_epoch,
     }
 }
@@ -76,7 +98,10 @@ pub(super) async fn negotiate(link: &mut Link) -> Result<Versions, PeerError> {
     let newest = ApiKey::ApiVersions.versions().max;
     let mut response = link.set_up(&request, newest).await?;
     if response.error_code == ErrorCode::UNSUPPORTED_VERSION {
-        let named = response.api_keys.iter().find(|api| api.api_key == ApiKey::ApiVersions.as_i16());
+        let named = response
+            .api_keys
+            .iter()
+            .find(|api| api.api_key == ApiKey::ApiVersions.as_i16());
         let version = named.map_or(0, |api| api.max_version.clamp(0, newest));
         response = link.set_up(&request, version).await?;
     }
@@ -102,7 +127,11 @@ mod tests {
     use super::*;
 
     fn api(key: ApiKey, min_version: i16, max_version: i16) -> ApiVersion {
-        ApiVersion { api_key: key.as_i16(), min_version, max_version }
+        ApiVersion {
+            api_key: key.as_i16(),
+            min_version,
+            max_version,
+        }
     }
 
     #[test]
@@ -112,16 +141,27 @@ mod tests {
                 api(ApiKey::Metadata, 0, 9),
                 api(ApiKey::Fetch, 0, 99),
                 api(ApiKey::Produce, 90, 99),
-                ApiVersion { api_key: 9999, min_version: 0, max_version: 1 },
+                ApiVersion {
+                    api_key: 9999,
+                    min_version: 0,
+                    max_version: 1,
+                },
                 api(ApiKey::InitProducerId, 0, 6),
             ],
             ..ApiVersionsResponse::default()
         };
         let versions = Versions::from_response(&response);
         assert_eq!(versions.newest(ApiKey::Metadata), Some(9));
-        assert_eq!(versions.newest(ApiKey::Fetch), Some(ApiKey::Fetch.versions().max));
+        assert_eq!(
+            versions.newest(ApiKey::Fetch),
+            Some(ApiKey::Fetch.versions().max)
+        );
         assert_eq!(versions.newest(ApiKey::Produce), None, "nothing in common");
         assert_eq!(versions.newest(ApiKey::ListOffsets), None, "not offered");
-        assert_eq!(versions.newest(ApiKey::InitProducerId), Some(5), "an unstable version is not used");
+        assert_eq!(
+            versions.newest(ApiKey::InitProducerId),
+            Some(5),
+            "an unstable version is not used"
+        );
     }
 }

@@ -40,9 +40,17 @@ pub struct TlsStream {
 }
 
 impl TlsStream {
-    pub(crate) async fn handshake(transport: Stream, mut session: Connection) -> io::Result<Box<Self>> {
+    pub(crate) async fn handshake(
+        transport: Stream,
+        mut session: Connection,
+    ) -> io::Result<Box<Self>> {
         session.set_buffer_limit(None);
-        let mut stream = Box::new(Self { transport, session, unread: Vec::new(), queued_bytes: 0 });
+        let mut stream = Box::new(Self {
+            transport,
+            session,
+            unread: Vec::new(),
+            queued_bytes: 0,
+        });
         poll_fn(|cx| stream.poll_handshake(cx)).await?;
         Ok(stream)
     }
@@ -57,7 +65,11 @@ impl TlsStream {
 
     /// An end without `close_notify` reads as an ordinary end: frames carry their length, so a cut cannot go
     /// unnoticed.
-    pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+    pub(crate) fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         let unread = std::mem::take(&mut self.unread);
         let mut filled = self.decrypt(&unread, buffer)?;
         // With no plaintext left, rustls stops wanting to read only after `close_notify`.
@@ -73,7 +85,11 @@ impl TlsStream {
         Poll::Ready(Ok(filled))
     }
 
-    pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    pub(crate) fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         ready!(self.poll_room(cx))?;
         Poll::Ready(self.encrypt(&bytes[..bytes.len().min(STEP_BYTES)]))
     }
@@ -86,14 +102,19 @@ impl TlsStream {
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_room(cx))?;
         Poll::Ready(SCRATCH.with_borrow_mut(|scratch| {
-            let count = slice.source.read_at(&mut scratch[..length.min(STEP_BYTES)], slice.position)?;
+            let count = slice
+                .source
+                .read_at(&mut scratch[..length.min(STEP_BYTES)], slice.position)?;
             self.encrypt(&scratch[..count])
         }))
     }
 
     pub(crate) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
-            match self.session.write_tls(&mut Sender { transport: &mut self.transport, cx }) {
+            match self.session.write_tls(&mut Sender {
+                transport: &mut self.transport,
+                cx,
+            }) {
                 Ok(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Poll::Pending,
@@ -117,7 +138,11 @@ impl TlsStream {
     }
 
     fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.queued_bytes < QUEUED_BYTES_MAX { Poll::Ready(Ok(())) } else { self.poll_flush(cx) }
+        if self.queued_bytes < QUEUED_BYTES_MAX {
+            Poll::Ready(Ok(()))
+        } else {
+            self.poll_flush(cx)
+        }
     }
 
     fn encrypt(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -127,14 +152,20 @@ impl TlsStream {
     }
 
     /// Reads the transport once. Returns how much plaintext that gave; `None` at the transport's end.
-    fn poll_receive(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<Option<usize>>> {
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<Option<usize>>> {
         debug_assert!(self.unread.is_empty());
         SCRATCH.with_borrow_mut(|scratch| {
             let wanted = buffer.len().clamp(HANDSHAKE_READ_BYTES, STEP_BYTES);
-            Poll::Ready(match ready!(self.transport.poll_read(cx, &mut scratch[..wanted]))? {
-                0 => Ok(None),
-                count => self.decrypt(&scratch[..count], buffer).map(Some),
-            })
+            Poll::Ready(
+                match ready!(self.transport.poll_read(cx, &mut scratch[..wanted]))? {
+                    0 => Ok(None),
+                    count => self.decrypt(&scratch[..count], buffer).map(Some),
+                },
+            )
         })
     }
 
@@ -143,7 +174,11 @@ impl TlsStream {
         let mut filled = 0;
         loop {
             // The reader's only error here is that it has nothing yet.
-            filled += self.session.reader().read(&mut buffer[filled..]).unwrap_or(0);
+            filled += self
+                .session
+                .reader()
+                .read(&mut buffer[filled..])
+                .unwrap_or(0);
             let has_room = filled < buffer.len() || self.session.is_handshaking();
             if ciphertext.is_empty() || !has_room || self.session.read_tls(&mut ciphertext)? == 0 {
                 self.unread = ciphertext.to_vec();
@@ -151,7 +186,10 @@ impl TlsStream {
             }
             if let Err(error) = self.session.process_new_packets() {
                 let is_server = matches!(self.session, Connection::Server(_));
-                return Err(io::Error::new(io::ErrorKind::InvalidData, TlsFailure { error, is_server }));
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    TlsFailure { error, is_server },
+                ));
             }
         }
     }

@@ -64,7 +64,8 @@ impl Stream {
 
     /// Returns a cutter for a kernel socket. It works until [`Stream::move_to_this_thread`].
     pub fn cutter(&self) -> Option<Cutter> {
-        self.socket().map(|socket| Cutter::of_socket(Arc::downgrade(socket)))
+        self.socket()
+            .map(|socket| Cutter::of_socket(Arc::downgrade(socket)))
     }
 
     /// Has the current thread's runtime watch the socket, in place of the one that has done so until now.
@@ -89,7 +90,11 @@ impl Stream {
     ///
     /// After a read that did not fill the buffer, a socket is taken for empty without another call to see
     /// that it is.
-    pub fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+    pub fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         let mut read = ReadBuf::new(buffer);
         match self {
             Stream::Tcp(socket) => return poll_receive(socket, cx, read.initialized_mut()),
@@ -101,11 +106,16 @@ impl Stream {
 
     /// Sends some of `bytes`. `more` says that something follows at once, so that a packet need not leave
     /// yet. Call [`Stream::poll_flush`] after the last write.
-    pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8], more: bool) -> Poll<io::Result<usize>> {
+    pub fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+        more: bool,
+    ) -> Poll<io::Result<usize>> {
         match self {
-            Stream::Tcp(socket) => {
-                poll_socket(socket, cx, |socket| klamm_system::send(socket.as_fd(), bytes, more))
-            }
+            Stream::Tcp(socket) => poll_socket(socket, cx, |socket| {
+                klamm_system::send(socket.as_fd(), bytes, more)
+            }),
             Stream::Tls(stream) => stream.poll_write(cx, bytes),
             Stream::Other(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
@@ -118,9 +128,9 @@ impl Stream {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match self {
-            Stream::Tcp(socket) => {
-                poll_socket(socket, cx, |socket| klamm_system::send_vectored(socket.as_fd(), parts))
-            }
+            Stream::Tcp(socket) => poll_socket(socket, cx, |socket| {
+                klamm_system::send_vectored(socket.as_fd(), parts)
+            }),
             _ => self.poll_write(cx, parts.first().map_or(&[], |part| part), false),
         }
     }
@@ -135,7 +145,9 @@ impl Stream {
         let length = slice.length.min(bytes_max);
         match self {
             Stream::Tcp(socket) if slice.source.as_fd().is_some() => {
-                match ready!(poll_socket(socket, cx, |socket| send_file(socket, slice, length))) {
+                match ready!(poll_socket(socket, cx, |socket| send_file(
+                    socket, slice, length
+                ))) {
                     Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                         self.poll_write_copied(cx, slice, length)
                     }
@@ -185,14 +197,22 @@ impl Stream {
     }
 }
 
-fn poll_receive(socket: &TcpStream, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+fn poll_receive(
+    socket: &TcpStream,
+    cx: &mut Context<'_>,
+    buffer: &mut [u8],
+) -> Poll<io::Result<usize>> {
     loop {
         ready!(socket.poll_read_ready(cx))?;
         let mut received = None;
         let tried = socket.try_io(Interest::READABLE, || {
             let count = *received.insert(rustix::io::read(socket, &mut *buffer)?);
             // This error makes the runtime take the socket for empty, which it is after a short read.
-            if count > 0 && count < buffer.len() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+            if count > 0 && count < buffer.len() {
+                Err(io::ErrorKind::WouldBlock.into())
+            } else {
+                Ok(())
+            }
         });
         match (received, tried) {
             (Some(count), _) => return Poll::Ready(Ok(count)),

@@ -11,14 +11,24 @@ use super::x509::signature::{Curve, Hash};
 const SIGNATURE: &str = "its kind of signature needs the cargo feature `pkcs12`";
 
 pub(super) fn parse(_: &[u8], _: Opening<'_>) -> Result<Store, StoreError> {
-    Err(StoreError::Unusable("PKCS#12 needs the cargo feature `pkcs12`"))
+    Err(StoreError::Unusable(
+        "PKCS#12 needs the cargo feature `pkcs12`",
+    ))
 }
 
 pub(super) fn decrypt_key(_: &[u8], _: &str) -> Result<Vec<u8>, StoreError> {
-    Err(StoreError::Unusable("an encrypted key needs the cargo feature `pkcs12`"))
+    Err(StoreError::Unusable(
+        "an encrypted key needs the cargo feature `pkcs12`",
+    ))
 }
 
-pub(super) fn verify_ecdsa(_: &[u8], _: Curve, _: Hash, _: &[u8], _: &[u8]) -> Result<bool, String> {
+pub(super) fn verify_ecdsa(
+    _: &[u8],
+    _: Curve,
+    _: Hash,
+    _: &[u8],
+    _: &[u8],
+) -> Result<bool, String> {
     Err(SIGNATURE.to_owned())
 }
 

@@ -34,7 +34,8 @@ impl TlsAcceptor {
     pub fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
         let digest = StoreDigest::read(settings);
         let identity = Identity::load(settings)?.ok_or_else(|| {
-            let reason = "a TLS listener needs a key store; `klamm cert dev` makes one for trying it out";
+            let reason =
+                "a TLS listener needs a key store; `klamm cert dev` makes one for trying it out";
             SettingError::new("ssl.keystore.location", reason)
         })?;
         let builder = suites::choose(settings, ServerConfig::builder_with_provider)?;
@@ -42,9 +43,16 @@ impl TlsAcceptor {
             "none" => None,
             "requested" => Some(false),
             "required" => Some(true),
-            _ => return Err(SettingError::new("ssl.client.auth", "write required, requested or none")),
+            _ => {
+                return Err(SettingError::new(
+                    "ssl.client.auth",
+                    "write required, requested or none",
+                ));
+            }
         };
-        let trust = is_required.map(|_| Trust::load(settings).map(Arc::new)).transpose()?;
+        let trust = is_required
+            .map(|_| Trust::load(settings).map(Arc::new))
+            .transpose()?;
         let builder = match trust.clone().zip(is_required) {
             Some((trust, is_required)) => {
                 builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(trust, is_required)))
@@ -69,7 +77,9 @@ impl TlsAcceptor {
     /// # Errors
     /// When the lists or the trust store cannot be used. The lists from before then stay.
     pub fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
-        self.trust.as_ref().map_or(Ok(()), |trust| trust.reload_revocations(settings))
+        self.trust
+            .as_ref()
+            .map_or(Ok(()), |trust| trust.reload_revocations(settings))
     }
 
     /// Returns the names in the server's own certificate.
@@ -90,22 +100,28 @@ impl TlsAcceptor {
     pub fn check_accepts(&self, client: &SecuritySettings) -> Result<(), SettingError> {
         let mut settings = client.clone();
         settings.set("ssl.endpoint.identification.algorithm", "");
-        self.shake_hands_with(&TlsConnector::new(&settings)?).map_err(|error| {
-            let reason = format!("nodes with these stores could not connect to each other: {error}");
-            SettingError::new("ssl.truststore.location", reason)
-        })
+        self.shake_hands_with(&TlsConnector::new(&settings)?)
+            .map_err(|error| {
+                let reason =
+                    format!("nodes with these stores could not connect to each other: {error}");
+                SettingError::new("ssl.truststore.location", reason)
+            })
     }
 
     fn shake_hands_with(&self, client: &TlsConnector) -> Result<(), Box<dyn std::error::Error>> {
-        let mut sender =
-            Connection::from(ClientConnection::new(client.config(), Ipv4Addr::LOCALHOST.into())?);
+        let mut sender = Connection::from(ClientConnection::new(
+            client.config(),
+            Ipv4Addr::LOCALHOST.into(),
+        )?);
         let mut receiver = Connection::from(ServerConnection::new(self.config())?);
         while sender.wants_write() {
             let mut flight = Vec::new();
             sender.write_tls(&mut flight)?;
             let (mut rest, is_server) = (&flight[..], matches!(receiver, Connection::Server(_)));
             while !rest.is_empty() && receiver.read_tls(&mut rest)? > 0 {
-                receiver.process_new_packets().map_err(|error| TlsFailure { error, is_server })?;
+                receiver
+                    .process_new_packets()
+                    .map_err(|error| TlsFailure { error, is_server })?;
             }
             std::mem::swap(&mut sender, &mut receiver);
         }
@@ -120,9 +136,13 @@ impl TlsAcceptor {
     pub async fn accept(&self, stream: Stream) -> io::Result<(Stream, Option<String>)> {
         let session = ServerConnection::new(self.config.clone()).map_err(io::Error::other)?;
         let stream = TlsStream::handshake(stream, session.into()).await?;
-        let shown = stream.peer_certificate().map(|der| Certificate::parse(der)).transpose();
-        let subject =
-            shown.map_err(|error| io::Error::other(error.to_string()))?.map(|shown| shown.subject.text);
+        let shown = stream
+            .peer_certificate()
+            .map(|der| Certificate::parse(der))
+            .transpose();
+        let subject = shown
+            .map_err(|error| io::Error::other(error.to_string()))?
+            .map(|shown| shown.subject.text);
         Ok((Stream::Tls(stream), subject))
     }
 }

@@ -41,7 +41,13 @@ impl<'b> Element<'b> {
             return Some(self.content.to_vec());
         }
         let piece = |piece: &Self| (piece.tag & CONSTRUCTED == 0).then_some(piece.content);
-        Some(self.items()?.iter().map(piece).collect::<Option<Vec<_>>>()?.concat())
+        Some(
+            self.items()?
+                .iter()
+                .map(piece)
+                .collect::<Option<Vec<_>>>()?
+                .concat(),
+        )
     }
 
     fn first(bytes: &'b [u8], depth: usize) -> Option<Self> {
@@ -57,10 +63,18 @@ impl<'b> Element<'b> {
             }
             0x81..=0x84 => {
                 let (digits, rest) = rest.split_at_checked(usize::from(length - 0x80))?;
-                rest.split_at_checked(digits.iter().fold(0, |size, digit| size << 8 | usize::from(*digit)))?
+                rest.split_at_checked(
+                    digits
+                        .iter()
+                        .fold(0, |size, digit| size << 8 | usize::from(*digit)),
+                )?
             }
             _ => return None,
         };
-        Some(Self { tag, content, whole: &bytes[..bytes.len() - rest.len()] })
+        Some(Self {
+            tag,
+            content,
+            whole: &bytes[..bytes.len() - rest.len()],
+        })
     }
 }

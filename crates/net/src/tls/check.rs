@@ -32,7 +32,9 @@ impl Chain {
     /// # Errors
     /// With the reason, when the file cannot be read or holds no certificate.
     pub fn read(path: &str, password: Option<&str>) -> Result<Self, String> {
-        store::chain(path, password).map(Self).map_err(|error| error.to_string())
+        store::chain(path, password)
+            .map(Self)
+            .map_err(|error| error.to_string())
     }
 
     /// Checks that the certificate is made for servers and for clients, whoever trusts it.
@@ -72,8 +74,9 @@ impl Judge {
     /// # Errors
     /// With the reason why a client would refuse it.
     pub fn server(&self, chain: &Chain, host: Option<&str>) -> Result<CertificateNames, String> {
-        let name =
-            |host| ServerName::try_from(host).map_err(|_| format!("{host} is no host name or address"));
+        let name = |host| {
+            ServerName::try_from(host).map_err(|_| format!("{host} is no host name or address"))
+        };
         self.check(chain, Role::Server, host.map(name).transpose()?.as_ref())
     }
 
@@ -83,6 +86,8 @@ impl Judge {
         role: Role,
         host: Option<&ServerName<'_>>,
     ) -> Result<CertificateNames, String> {
-        self.0.check(&chain.0[0], &chain.0[1..], role, host, UnixTime::now()).map_err(|error| fault(&error))
+        self.0
+            .check(&chain.0[0], &chain.0[1..], role, host, UnixTime::now())
+            .map_err(|error| fault(&error))
     }
 }

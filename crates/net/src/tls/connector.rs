@@ -27,15 +27,23 @@ impl TlsConnector {
     /// When a setting or a store cannot be used.
     pub fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
         let trust = Arc::new(Trust::load(settings)?);
-        let verifier = ServerVerifier { trust: trust.clone(), checks_name: checks_name(settings)? };
+        let verifier = ServerVerifier {
+            trust: trust.clone(),
+            checks_name: checks_name(settings)?,
+        };
         let builder = suites::choose(settings, ClientConfig::builder_with_provider)?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let builder = builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match Identity::load(settings)? {
             Some(identity) => builder.with_client_cert_resolver(identity.resolver),
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        Ok(Self { config: Arc::new(config), trust })
+        Ok(Self {
+            config: Arc::new(config),
+            trust,
+        })
     }
 
     /// Reads the revocation lists again, for this connector and its clones. Waits for the disk.
@@ -57,18 +65,28 @@ impl TlsConnector {
     /// Those of the socket, and a [`TlsFailure`](super::TlsFailure) if one side refuses the other. In TLS 1.3
     /// the server's refusal of the client's certificate arrives with the first read.
     pub async fn connect(&self, stream: Stream, host: &str) -> io::Result<Stream> {
-        let name =
-            ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+            .map_err(io::Error::other)?;
         let session = ClientConnection::new(self.config.clone(), name).map_err(io::Error::other)?;
-        TlsStream::handshake(stream, session.into()).await.map(Stream::Tls)
+        TlsStream::handshake(stream, session.into())
+            .await
+            .map(Stream::Tls)
     }
 }
 
 fn checks_name(settings: &SecuritySettings) -> Result<bool, SettingError> {
     const NAME: &str = "ssl.endpoint.identification.algorithm";
-    match settings.get_even_empty(NAME).unwrap_or("https").to_ascii_lowercase().as_str() {
+    match settings
+        .get_even_empty(NAME)
+        .unwrap_or("https")
+        .to_ascii_lowercase()
+        .as_str()
+    {
         "https" => Ok(true),
         "" | "none" => Ok(false),
-        _ => Err(SettingError::new(NAME, "write https, or nothing to skip the check of the host name")),
+        _ => Err(SettingError::new(
+            NAME,
+            "write https, or nothing to skip the check of the host name",
+        )),
     }
 }

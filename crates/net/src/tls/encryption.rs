@@ -22,7 +22,8 @@ const MALFORMED: StoreError = StoreError::Malformed("PKCS#8");
 const UNSUPPORTED: StoreError = StoreError::Unusable(
     "its encryption is not supported; write it again with `openssl pkcs8 -topk8` or `keytool -importkeystore`",
 );
-const TOO_COSTLY: StoreError = StoreError::Unusable("opening it would take more than 5,000,000 iterations");
+const TOO_COSTLY: StoreError =
+    StoreError::Unusable("opening it would take more than 5,000,000 iterations");
 
 /// The schemes of PKCS#12 (RFC 7292, C), with the bytes of their keys.
 const PKCS12_SCHEMES: [(&str, Cipher, usize); 6] = [
@@ -43,8 +44,12 @@ type Cipher = fn(&[u8], &[u8], &[u8]) -> Option<Vec<u8>>;
 
 /// Decrypts an `EncryptedPrivateKeyInfo`.
 pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    let parts = Element::parse(encrypted).and_then(Element::items).unwrap_or_default();
-    let [scheme, data] = parts[..] else { return Err(MALFORMED) };
+    let parts = Element::parse(encrypted)
+        .and_then(Element::items)
+        .unwrap_or_default();
+    let [scheme, data] = parts[..] else {
+        return Err(MALFORMED);
+    };
     decrypt(scheme, &data.octets().ok_or(MALFORMED)?, password)?.ok_or(StoreError::KeyPassword)
 }
 
@@ -54,7 +59,9 @@ pub(super) fn decrypt(
     data: &[u8],
     password: &str,
 ) -> Result<Option<Vec<u8>>, StoreError> {
-    let [id, parameters] = scheme.items().unwrap_or_default()[..] else { return Err(UNSUPPORTED) };
+    let [id, parameters] = scheme.items().unwrap_or_default()[..] else {
+        return Err(UNSUPPORTED);
+    };
     // A wrong password often leaves a valid padding, and a stream cipher has none.
     let is_sequence = |plain: &Vec<u8>| {
         plain.starts_with(&[0x30])
@@ -62,33 +69,52 @@ pub(super) fn decrypt(
                 .is_some_and(|value| value.whole.len() == plain.len() && value.items().is_some())
     };
     if is_id(id.content, PBES2) {
-        return Ok(pbes2_parameters(parameters)?.decrypt(password, data).ok().filter(is_sequence));
+        return Ok(pbes2_parameters(parameters)?
+            .decrypt(password, data)
+            .ok()
+            .filter(is_sequence));
     }
-    let [salt, count] = parameters.items().unwrap_or_default()[..] else { return Err(UNSUPPORTED) };
+    let [salt, count] = parameters.items().unwrap_or_default()[..] else {
+        return Err(UNSUPPORTED);
+    };
     let (salt, rounds) = (salt.content, iterations(count)?);
     if is_id(id.content, MD5_DES) {
         let derived = (1..rounds).fold(md5(&[password.as_bytes(), salt]), |last, _| md5(&[&last]));
         return Ok(cbc::<des::Des>(&derived[..8], &derived[8..], data).filter(is_sequence));
     }
     if is_id(id.content, MD5_TRIPLE_DES) && salt.len() == 8 {
-        let half =
-            |half: &[u8]| (0..rounds).fold(half.to_vec(), |last, _| md5(&[&last, password.as_bytes()]));
+        let half = |half: &[u8]| {
+            (0..rounds).fold(half.to_vec(), |last, _| md5(&[&last, password.as_bytes()]))
+        };
         let derived = [half(&salt[..4]), half(&salt[4..])].concat();
         return Ok(cbc::<des::TdesEde3>(&derived[..24], &derived[24..], data).filter(is_sequence));
     }
-    let known = PKCS12_SCHEMES.into_iter().find(|(known, ..)| is_id(id.content, known));
+    let known = PKCS12_SCHEMES
+        .into_iter()
+        .find(|(known, ..)| is_id(id.content, known));
     let (_, cipher, key_bytes) = known.ok_or(UNSUPPORTED)?;
     Ok(spellings(password).into_iter().find_map(|password| {
         let derive = |kind, size| kdf::derive_key::<Sha1>(&password, salt, kind, rounds, size).ok();
-        let (key, vector) = (derive(Pkcs12KeyType::EncryptionKey, key_bytes)?, derive(Pkcs12KeyType::Iv, 8)?);
+        let (key, vector) = (
+            derive(Pkcs12KeyType::EncryptionKey, key_bytes)?,
+            derive(Pkcs12KeyType::Iv, 8)?,
+        );
         cipher(&key, &vector, data).filter(is_sequence)
     }))
 }
 
 /// Returns a password as PKCS#12 takes it: UTF-16 with a zero at the end. An empty one may lack that zero.
 pub(super) fn spellings(password: &str) -> Vec<Vec<u8>> {
-    let usual = password.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect();
-    if password.is_empty() { vec![usual, Vec::new()] } else { vec![usual] }
+    let usual = password
+        .encode_utf16()
+        .chain([0])
+        .flat_map(u16::to_be_bytes)
+        .collect();
+    if password.is_empty() {
+        vec![usual, Vec::new()]
+    } else {
+        vec![usual]
+    }
 }
 
 pub(super) fn iterations(count: Element<'_>) -> Result<i32, StoreError> {
@@ -106,7 +132,11 @@ fn pbes2_parameters(parameters: Element<'_>) -> Result<pbes2::Parameters, StoreE
         pbes2::Kdf::Scrypt(kdf) => {
             let bytes_each = 128 * u64::from(kdf.block_size) * u64::from(kdf.parallelization);
             let is_bounded = kdf.cost_parameter.saturating_mul(bytes_each) <= SCRYPT_BYTES_MAX;
-            if is_bounded { Ok(parameters) } else { Err(UNSUPPORTED) }
+            if is_bounded {
+                Ok(parameters)
+            } else {
+                Err(UNSUPPORTED)
+            }
         }
         _ => Ok(parameters),
     }
@@ -117,11 +147,16 @@ fn md5(parts: &[&[u8]]) -> Vec<u8> {
 }
 
 fn cbc<C: KeyInit + BlockCipherDecrypt>(key: &[u8], vector: &[u8], data: &[u8]) -> Option<Vec<u8>> {
-    cbc::Decryptor::<C>::new_from_slices(key, vector).ok()?.decrypt_padded_vec::<Pkcs7>(data).ok()
+    cbc::Decryptor::<C>::new_from_slices(key, vector)
+        .ok()?
+        .decrypt_padded_vec::<Pkcs7>(data)
+        .ok()
 }
 
 fn rc4(key: &[u8], _vector: &[u8], data: &[u8]) -> Option<Vec<u8>> {
     let mut plain = data.to_vec();
-    rc4::Rc4::new_from_slice(key).ok()?.apply_keystream(&mut plain);
+    rc4::Rc4::new_from_slice(key)
+        .ok()?
+        .apply_keystream(&mut plain);
     Some(plain)
 }

@@ -23,7 +23,9 @@ const DIGEST_PHRASE: &[u8] = b"Mighty Aphrodite";
 
 /// Without a password the digest is not checked, as in Java.
 pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
-    let (body, expected) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(MALFORMED)?;
+    let (body, expected) = bytes
+        .split_last_chunk::<SHA1_OUTPUT_LEN>()
+        .ok_or(MALFORMED)?;
     if opening
         .store_password
         .is_some_and(|password| sha1(password, &[DIGEST_PHRASE, body].concat()) != expected)
@@ -31,7 +33,9 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
         return Err(StoreError::StorePassword);
     }
     let mut fields = Fields(body);
-    let (_magic, VERSION) = (fields.take(4)?, fields.number(4)?) else { return Err(MALFORMED) };
+    let (_magic, VERSION) = (fields.take(4)?, fields.number(4)?) else {
+        return Err(MALFORMED);
+    };
     let mut trusted = Vec::new();
     for _ in 0..fields.number(4)? {
         let (tag, _alias, _date) = (fields.number(4)?, fields.sized(2)?, fields.take(8)?);
@@ -39,11 +43,16 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
             CERTIFICATE_ENTRY => trusted.push(fields.certificate()?),
             KEY_ENTRY => {
                 let protected = fields.sized(4)?;
-                let chain: Vec<_> =
-                    (0..fields.number(4)?).map(|_| fields.certificate()).collect::<Result<_, _>>()?;
+                let chain: Vec<_> = (0..fields.number(4)?)
+                    .map(|_| fields.certificate())
+                    .collect::<Result<_, _>>()?;
                 if opening.wants_key {
                     let key = unprotect(protected, opening.key_password.unwrap_or_default())?;
-                    return Ok(Store { key: Some(key), certificates: chain, ..Store::default() });
+                    return Ok(Store {
+                        key: Some(key),
+                        certificates: chain,
+                        ..Store::default()
+                    });
                 }
                 trusted.extend(chain.into_iter().next());
             }
@@ -55,21 +64,37 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
             _ => return Err(MALFORMED),
         }
     }
-    Ok(Store { certificates: trusted, ..Store::default() })
+    Ok(Store {
+        certificates: trusted,
+        ..Store::default()
+    })
 }
 
 /// A key of JKS is a salt, the key XORed with a chain of digests that starts from the salt, and a digest
 /// of the key.
 fn unprotect(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, StoreError> {
     let parts = Vec::<AnyRef<'_>>::from_der(der).map_err(|_| MALFORMED)?;
-    let [algorithm, data] = parts[..] else { return Err(MALFORMED) };
+    let [algorithm, data] = parts[..] else {
+        return Err(MALFORMED);
+    };
     if !algorithm.value().starts_with(JKS_PROTECTION) {
         return Ok(PrivateKeyDer::Pkcs8(decrypt_key(der, password)?.into()));
     }
-    let (salt, rest) = data.value().split_first_chunk::<SHA1_OUTPUT_LEN>().ok_or(MALFORMED)?;
-    let (encrypted, expected) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(MALFORMED)?;
-    let masks = std::iter::successors(Some(sha1(password, salt)), |last| Some(sha1(password, last)));
-    let key: Vec<u8> = encrypted.iter().zip(masks.flatten()).map(|(byte, mask)| byte ^ mask).collect();
+    let (salt, rest) = data
+        .value()
+        .split_first_chunk::<SHA1_OUTPUT_LEN>()
+        .ok_or(MALFORMED)?;
+    let (encrypted, expected) = rest
+        .split_last_chunk::<SHA1_OUTPUT_LEN>()
+        .ok_or(MALFORMED)?;
+    let masks = std::iter::successors(Some(sha1(password, salt)), |last| {
+        Some(sha1(password, last))
+    });
+    let key: Vec<u8> = encrypted
+        .iter()
+        .zip(masks.flatten())
+        .map(|(byte, mask)| byte ^ mask)
+        .collect();
     if sha1(password, &key) == expected {
         Ok(PrivateKeyDer::Pkcs8(key.into()))
     } else {
@@ -92,7 +117,10 @@ impl<'b> Fields<'b> {
     }
 
     fn number(&mut self, size: usize) -> Result<usize, StoreError> {
-        Ok(self.take(size)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
+        Ok(self
+            .take(size)?
+            .iter()
+            .fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
     fn sized(&mut self, prefix_size: usize) -> Result<&'b [u8], StoreError> {

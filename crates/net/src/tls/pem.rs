@@ -14,8 +14,15 @@ const MALFORMED: StoreError = StoreError::Malformed("PEM");
 
 pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
     // PEM is printable ASCII. Dropping all else also drops byte order marks and the zero bytes of UTF-16.
-    let text: String = bytes.iter().copied().filter(u8::is_ascii_graphic).map(char::from).collect();
-    let (_, blocks) = text.split_once("-----BEGIN").ok_or(StoreError::Malformed("PEM, PKCS#12 or JKS"))?;
+    let text: String = bytes
+        .iter()
+        .copied()
+        .filter(u8::is_ascii_graphic)
+        .map(char::from)
+        .collect();
+    let (_, blocks) = text
+        .split_once("-----BEGIN")
+        .ok_or(StoreError::Malformed("PEM, PKCS#12 or JKS"))?;
     let mut store = Store::default();
     for block in blocks.split("-----BEGIN") {
         let (label, rest) = block.split_once("-----").ok_or(MALFORMED)?;
@@ -31,7 +38,11 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     Ok(store)
 }
 
-fn key(label: &str, body: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, StoreError> {
+fn key(
+    label: &str,
+    body: &str,
+    password: Option<&str>,
+) -> Result<PrivateKeyDer<'static>, StoreError> {
     if body.starts_with("Proc-Type") {
         return Err(StoreError::Unusable(
             "the key has OpenSSL's old encryption; convert it with `openssl pkcs8 -topk8`",
@@ -41,9 +52,9 @@ fn key(label: &str, body: &str, password: Option<&str>) -> Result<PrivateKeyDer<
     Ok(match label {
         "RSAPRIVATEKEY" => PrivateKeyDer::Pkcs1(der.into()),
         "ECPRIVATEKEY" => PrivateKeyDer::Sec1(der.into()),
-        "ENCRYPTEDPRIVATEKEY" => {
-            PrivateKeyDer::Pkcs8(decrypt_key(&der, password.ok_or(StoreError::KeyPassword)?)?.into())
-        }
+        "ENCRYPTEDPRIVATEKEY" => PrivateKeyDer::Pkcs8(
+            decrypt_key(&der, password.ok_or(StoreError::KeyPassword)?)?.into(),
+        ),
         _ => PrivateKeyDer::Pkcs8(der.into()),
     })
 }

@@ -58,12 +58,18 @@ struct Bag {
 
 pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
     let store = Element::parse(bytes).ok_or(MALFORMED)?;
-    let safes = store.item(1).and_then(|info| info.item(1)?.item(0)?.octets()).ok_or(MALFORMED)?;
+    let safes = store
+        .item(1)
+        .and_then(|info| info.item(1)?.item(0)?.octets())
+        .ok_or(MALFORMED)?;
     if let (Some(mac), Some(password)) = (store.item(2), opening.store_password) {
         check_mac(mac, &safes, password)?;
     }
     let mut bags = Bags::default();
-    for safe in Element::parse(&safes).and_then(Element::items).ok_or(MALFORMED)? {
+    for safe in Element::parse(&safes)
+        .and_then(Element::items)
+        .ok_or(MALFORMED)?
+    {
         match open_safe(safe, opening.store_password.unwrap_or_default())? {
             Some(contents) => bags.add(&contents).ok_or(MALFORMED)?,
             None if opening.store_password.is_none() => bags.is_partial = true,
@@ -73,18 +79,35 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     if bags.is_partial && (opening.wants_key || bags.certificates.is_empty()) {
         return Err(StoreError::StorePassword);
     }
-    if opening.wants_key { bags.identity(opening) } else { Ok(bags.trusted()) }
+    if opening.wants_key {
+        bags.identity(opening)
+    } else {
+        Ok(bags.trusted())
+    }
 }
 
 fn check_mac(mac: Element<'_>, data: &[u8], password: &str) -> Result<(), StoreError> {
-    let parts = || Some((mac.item(0)?.item(0)?.item(0)?, mac.item(0)?.item(1)?, mac.item(1)?));
+    let parts = || {
+        Some((
+            mac.item(0)?.item(0)?.item(0)?,
+            mac.item(0)?.item(1)?,
+            mac.item(1)?,
+        ))
+    };
     let (hash, expected, salt) = parts().ok_or(MALFORMED)?;
     let rounds = mac.item(2).map_or(Ok(1), encryption::iterations)?;
-    let (_, has_mac) = MACS.into_iter().find(|(id, _)| is_id(hash.content, id)).ok_or(
-        StoreError::Unusable("its MAC is not supported; write it again with `keytool -importkeystore`"),
-    )?;
+    let (_, has_mac) = MACS
+        .into_iter()
+        .find(|(id, _)| is_id(hash.content, id))
+        .ok_or(StoreError::Unusable(
+            "its MAC is not supported; write it again with `keytool -importkeystore`",
+        ))?;
     let fits = |password: &Vec<u8>| has_mac(password, salt.content, rounds, data, expected.content);
-    if encryption::spellings(password).iter().any(fits) { Ok(()) } else { Err(StoreError::StorePassword) }
+    if encryption::spellings(password).iter().any(fits) {
+        Ok(())
+    } else {
+        Err(StoreError::StorePassword)
+    }
 }
 
 fn has_mac<D: Digest + FixedOutputReset + BlockSizeUser>(
@@ -94,23 +117,37 @@ fn has_mac<D: Digest + FixedOutputReset + BlockSizeUser>(
     data: &[u8],
     expected: &[u8],
 ) -> bool {
-    let key = kdf::derive_key::<D>(password, salt, Pkcs12KeyType::Mac, rounds, <D as Digest>::output_size());
-    let mac = key.ok().and_then(|key| SimpleHmac::<D>::new_from_slice(&key).ok());
+    let key = kdf::derive_key::<D>(
+        password,
+        salt,
+        Pkcs12KeyType::Mac,
+        rounds,
+        <D as Digest>::output_size(),
+    );
+    let mac = key
+        .ok()
+        .and_then(|key| SimpleHmac::<D>::new_from_slice(&key).ok());
     mac.is_some_and(|mac| Mac::chain_update(mac, data).verify_slice(expected).is_ok())
 }
 
 /// `None` if the password is wrong.
 fn open_safe(safe: Element<'_>, password: &str) -> Result<Option<Vec<u8>>, StoreError> {
-    let (kind, content) =
-        safe.item(0).zip(safe.item(1).and_then(|tagged| tagged.item(0))).ok_or(MALFORMED)?;
+    let (kind, content) = safe
+        .item(0)
+        .zip(safe.item(1).and_then(|tagged| tagged.item(0)))
+        .ok_or(MALFORMED)?;
     if is_id(kind.content, DATA) {
         content.octets().map(Some).ok_or(MALFORMED)
     } else if is_id(kind.content, ENCRYPTED_DATA) {
-        let encrypted = content.item(1).and_then(|info| Some((info.item(1)?, info.item(2)?.octets()?)));
+        let encrypted = content
+            .item(1)
+            .and_then(|info| Some((info.item(1)?, info.item(2)?.octets()?)));
         let (scheme, data) = encrypted.ok_or(MALFORMED)?;
         encryption::decrypt(scheme, &data, password)
     } else {
-        Err(StoreError::Unusable("it is protected by a key, not by a password, which is not supported"))
+        Err(StoreError::Unusable(
+            "it is protected by a key, not by a password, which is not supported",
+        ))
     }
 }
 
@@ -120,18 +157,34 @@ impl Bags {
             let (kind, value) = (bag.item(0)?.content, bag.item(1)?.item(0)?);
             let attributes = bag.item(2).and_then(Element::items).unwrap_or_default();
             let attribute = |id: &str| {
-                let is_it =
-                    |attribute: &&Element<'_>| attribute.item(0).is_some_and(|own| is_id(own.content, id));
+                let is_it = |attribute: &&Element<'_>| {
+                    attribute.item(0).is_some_and(|own| is_id(own.content, id))
+                };
                 attributes.iter().find(is_it)?.item(1)?.item(0)?.octets()
             };
-            let (alias, key_id, is_trusted) =
-                (attribute(ALIAS), attribute(KEY_ID), attribute(TRUSTED).is_some());
+            let (alias, key_id, is_trusted) = (
+                attribute(ALIAS),
+                attribute(KEY_ID),
+                attribute(TRUSTED).is_some(),
+            );
             let is_encrypted = is_id(kind, ENCRYPTED_KEY_BAG);
             if is_encrypted || is_id(kind, KEY_BAG) {
-                self.keys.push(Bag { value: value.whole.to_vec(), is_encrypted, alias, key_id, is_trusted });
+                self.keys.push(Bag {
+                    value: value.whole.to_vec(),
+                    is_encrypted,
+                    alias,
+                    key_id,
+                    is_trusted,
+                });
             } else if is_id(kind, CERTIFICATE_BAG) {
                 let value = value.item(1)?.item(0)?.octets()?;
-                self.certificates.push(Bag { value, is_encrypted, alias, key_id, is_trusted });
+                self.certificates.push(Bag {
+                    value,
+                    is_encrypted,
+                    alias,
+                    key_id,
+                    is_trusted,
+                });
             }
         }
         Some(())
@@ -140,31 +193,58 @@ impl Bags {
     /// As in Java, a key's own certificate is trusted, and the rest of its chain is not.
     fn trusted(self) -> Store {
         let is_trusted = |bag: &Bag| self.keys.is_empty() || bag.is_trusted || bag.key_id.is_some();
-        let certificates = self.certificates.into_iter().filter(is_trusted).map(|bag| bag.value.into());
-        Store { certificates: certificates.collect(), ..Store::default() }
+        let certificates = self
+            .certificates
+            .into_iter()
+            .filter(is_trusted)
+            .map(|bag| bag.value.into());
+        Store {
+            certificates: certificates.collect(),
+            ..Store::default()
+        }
     }
 
     /// Returns the key whose alias sorts first, with its chain.
     fn identity(&self, opening: Opening<'_>) -> Result<Store, StoreError> {
-        let Some(bag) = self.keys.iter().min_by_key(|key| &key.alias) else { return Ok(Store::default()) };
-        let decrypt = |password: Option<&str>| decrypt_key(&bag.value, password.unwrap_or_default());
+        let Some(bag) = self.keys.iter().min_by_key(|key| &key.alias) else {
+            return Ok(Store::default());
+        };
+        let decrypt =
+            |password: Option<&str>| decrypt_key(&bag.value, password.unwrap_or_default());
         let key = match bag.is_encrypted {
             true => decrypt(opening.key_password).or_else(|_| decrypt(opening.store_password))?,
             false => bag.value.clone(),
         };
-        let own = self.certificates.iter().position(|own| own.key_id.is_some() && own.key_id == bag.key_id);
+        let own = self
+            .certificates
+            .iter()
+            .position(|own| own.key_id.is_some() && own.key_id == bag.key_id);
         let certificates = match own {
             Some(own) => self.chain(own),
-            None => self.certificates.iter().map(|bag| bag.value.clone().into()).collect(),
+            None => self
+                .certificates
+                .iter()
+                .map(|bag| bag.value.clone().into())
+                .collect(),
         };
-        Ok(Store { key: Some(PrivateKeyDer::Pkcs8(key.into())), certificates, ..Store::default() })
+        Ok(Store {
+            key: Some(PrivateKeyDer::Pkcs8(key.into())),
+            certificates,
+            ..Store::default()
+        })
     }
 
     fn chain(&self, own: usize) -> Vec<CertificateDer<'static>> {
-        let parsed: Vec<_> =
-            self.certificates.iter().map(|bag| Certificate::parse(&bag.value).ok()).collect();
+        let parsed: Vec<_> = self
+            .certificates
+            .iter()
+            .map(|bag| Certificate::parse(&bag.value).ok())
+            .collect();
         let mut chain = vec![own];
-        while let Some(last) = parsed[chain[chain.len() - 1]].as_ref().filter(|last| !last.is_self_issued()) {
+        while let Some(last) = parsed[chain[chain.len() - 1]]
+            .as_ref()
+            .filter(|last| !last.is_self_issued())
+        {
             // A store may hold an authority's old and new certificate under one name.
             let has_signed = |issuer: &Certificate| {
                 issuer.subject == last.issuer && last.signed.is_by(&issuer.key) != Ok(false)
@@ -176,6 +256,9 @@ impl Bags {
                 None => break,
             }
         }
-        chain.into_iter().map(|at| self.certificates[at].value.clone().into()).collect()
+        chain
+            .into_iter()
+            .map(|at| self.certificates[at].value.clone().into())
+            .collect()
     }
 }

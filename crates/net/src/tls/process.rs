@@ -16,7 +16,9 @@ pub fn install_provider() {
 /// of them would make a library refuse them all.
 pub fn machine_roots() -> Vec<Vec<u8>> {
     let roots = rustls_native_certs::load_native_certs().certs;
-    let usable = roots.into_iter().filter(|root| RootCertStore::empty().add(root.clone()).is_ok());
+    let usable = roots
+        .into_iter()
+        .filter(|root| RootCertStore::empty().add(root.clone()).is_ok());
     usable.map(|root| root.to_vec()).collect()
 }
 
@@ -24,8 +26,8 @@ pub fn machine_roots() -> Vec<Vec<u8>> {
 pub fn machine_config() -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let builder =
-        ClientConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions();
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
+        .with_safe_default_protocol_versions();
     builder
         .expect("the provider has suites of both versions")
         .with_root_certificates(roots)

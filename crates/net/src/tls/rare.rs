@@ -16,7 +16,13 @@ use super::x509::signature::{Curve, Hash};
 /// Returns whether a P-521 key, as an uncompressed point, made an ES512 signature (RFC 7518).
 pub fn verify_es512(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
     p521::ecdsa::Signature::from_slice(signature).is_ok_and(|signature| {
-        verify_ecdsa(key, Curve::P521, Hash::Sha512, message, signature.to_der().as_bytes()) == Ok(true)
+        verify_ecdsa(
+            key,
+            Curve::P521,
+            Hash::Sha512,
+            message,
+            signature.to_der().as_bytes(),
+        ) == Ok(true)
     })
 }
 
@@ -31,7 +37,10 @@ pub(super) fn verify_ecdsa(
     macro_rules! verify {
         ($curve:ident) => {
             $curve::ecdsa::VerifyingKey::from_sec1_bytes(key).and_then(|key| {
-                key.verify_prehash(hashed.as_ref(), &$curve::ecdsa::Signature::from_der(signature)?)
+                key.verify_prehash(
+                    hashed.as_ref(),
+                    &$curve::ecdsa::Signature::from_der(signature)?,
+                )
             })
         };
     }
@@ -50,13 +59,27 @@ pub(super) fn verify_pss(
     message: &[u8],
     signature: &[u8],
 ) -> Result<bool, String> {
-    let Ok(key) = rsa::PublicKey::from_pkcs1_der(key) else { return Ok(false) };
+    let Ok(key) = rsa::PublicKey::from_pkcs1_der(key) else {
+        return Ok(false);
+    };
     let hashed = hashed(hash, message);
     let hashed = hashed.as_ref();
     let verified = match hash {
-        Hash::Sha256 => key.verify(rsa::Pss::<sha2::Sha256>::new_with_salt(salt_bytes), hashed, signature),
-        Hash::Sha384 => key.verify(rsa::Pss::<sha2::Sha384>::new_with_salt(salt_bytes), hashed, signature),
-        Hash::Sha512 => key.verify(rsa::Pss::<sha2::Sha512>::new_with_salt(salt_bytes), hashed, signature),
+        Hash::Sha256 => key.verify(
+            rsa::Pss::<sha2::Sha256>::new_with_salt(salt_bytes),
+            hashed,
+            signature,
+        ),
+        Hash::Sha384 => key.verify(
+            rsa::Pss::<sha2::Sha384>::new_with_salt(salt_bytes),
+            hashed,
+            signature,
+        ),
+        Hash::Sha512 => key.verify(
+            rsa::Pss::<sha2::Sha512>::new_with_salt(salt_bytes),
+            hashed,
+            signature,
+        ),
     };
     Ok(verified.is_ok())
 }
@@ -84,11 +107,16 @@ struct P521Key(p521::ecdsa::SigningKey);
 
 impl SigningKey for P521Key {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
-        offered.contains(&self.scheme()).then(|| Box::new(self.clone()) as Box<dyn Signer>)
+        offered
+            .contains(&self.scheme())
+            .then(|| Box::new(self.clone()) as Box<dyn Signer>)
     }
 
     fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
-        Some(public_key_to_spki(&alg_id::ECDSA_P521, self.0.verifying_key().to_sec1_point(false).as_bytes()))
+        Some(public_key_to_spki(
+            &alg_id::ECDSA_P521,
+            self.0.verifying_key().to_sec1_point(false).as_bytes(),
+        ))
     }
 
     fn algorithm(&self) -> SignatureAlgorithm {
@@ -100,7 +128,8 @@ impl Signer for P521Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
         let signed: Result<p521::ecdsa::Signature, _> =
             self.0.sign_prehash(hashed(Hash::Sha512, message).as_ref());
-        let signature = signed.map_err(|_| rustls::Error::General("the P-521 key cannot sign".to_owned()))?;
+        let signature =
+            signed.map_err(|_| rustls::Error::General("the P-521 key cannot sign".to_owned()))?;
         Ok(signature.to_der().as_bytes().to_vec())
     }
 

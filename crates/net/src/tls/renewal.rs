@@ -30,29 +30,43 @@ struct Stores {
 impl RenewingAcceptor {
     /// Begins with `current`.
     pub fn new(current: TlsAcceptor) -> Self {
-        Self(Mutex::new(Stores { tried: current.digest.clone(), current, next: None, failed_at: None }))
+        Self(Mutex::new(Stores {
+            tried: current.digest.clone(),
+            current,
+            next: None,
+            failed_at: None,
+        }))
     }
 
     /// Returns the configuration for a new connection.
     pub async fn config(&self) -> Arc<ServerConfig> {
         let mut stores = self.0.lock().await;
         let (current, tried) = (stores.current.clone(), stores.tried.clone());
-        let retries = stores.failed_at.is_some_and(|at| at.elapsed() >= RETRY_AFTER);
+        let retries = stores
+            .failed_at
+            .is_some_and(|at| at.elapsed() >= RETRY_AFTER);
         let changed = tokio::task::spawn_blocking(move || {
             let (settings, digest) = (&*current.settings, StoreDigest::read(&current.settings));
-            let load = || current.reload_revocations(settings).and_then(|()| TlsAcceptor::new(settings));
+            let load = || {
+                current
+                    .reload_revocations(settings)
+                    .and_then(|()| TlsAcceptor::new(settings))
+            };
             (retries || digest != tried).then(|| (digest, load()))
         });
         if let Ok(Some((digest, loaded))) = changed.await {
             stores.tried = digest;
             stores.failed_at = loaded.is_err().then(Instant::now);
             stores.next = loaded
-                .inspect_err(|error| tracing::warn!("{error}; keeping the certificates from before"))
+                .inspect_err(|error| {
+                    tracing::warn!("{error}; keeping the certificates from before")
+                })
                 .ok();
         }
         let now_ms = UnixTime::now().as_secs() as i64 * 1000;
-        let is_due =
-            |next: &mut TlsAcceptor| (next.names().begins_ms..=next.names().expires_ms).contains(&now_ms);
+        let is_due = |next: &mut TlsAcceptor| {
+            (next.names().begins_ms..=next.names().expires_ms).contains(&now_ms)
+        };
         if let Some(next) = stores.next.take_if(is_due) {
             stores.current = next;
         }

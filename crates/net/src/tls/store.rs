@@ -76,7 +76,13 @@ pub struct StoreDigest([Option<Vec<u8>>; 4]);
 impl StoreDigest {
     /// Reads the key store, the trust store and the revocation lists. Waits for the disk.
     pub fn read(settings: &SecuritySettings) -> Self {
-        let of = |name| Some(digest(&SHA256, &read_file(settings.get(name)?).ok()?).as_ref().to_vec());
+        let of = |name| {
+            Some(
+                digest(&SHA256, &read_file(settings.get(name)?).ok()?)
+                    .as_ref()
+                    .to_vec(),
+            )
+        };
         Self([KEY_STORE, TRUST_STORE, REVOKED[0], REVOKED[1]].map(of))
     }
 }
@@ -86,34 +92,65 @@ impl Identity {
     pub(super) fn load(settings: &SecuritySettings) -> Result<Option<Self>, SettingError> {
         let store_password = settings.get("ssl.keystore.password");
         let key_password = settings.get("ssl.key.password").or(store_password);
-        let opening = Opening { wants_key: true, store_password, key_password };
-        match (settings.get(KEY_STORE), settings.get(KEY), settings.get(CHAIN)) {
+        let opening = Opening {
+            wants_key: true,
+            store_password,
+            key_password,
+        };
+        match (
+            settings.get(KEY_STORE),
+            settings.get(KEY),
+            settings.get(CHAIN),
+        ) {
             (None, None, None) => Ok(None),
             (Some(path), None, None) => {
                 let identity = open(path, opening).and_then(Self::new);
-                identity.map(Some).map_err(|error| SettingError::new(KEY_STORE, format!("{path}: {error}")))
+                identity
+                    .map(Some)
+                    .map_err(|error| SettingError::new(KEY_STORE, format!("{path}: {error}")))
             }
             (None, Some(key), Some(chain)) => {
-                let identity = pem::parse([key, chain].concat().as_bytes(), opening).and_then(Self::new);
-                identity.map(Some).map_err(|error| SettingError::new(KEY, error))
+                let identity =
+                    pem::parse([key, chain].concat().as_bytes(), opening).and_then(Self::new);
+                identity
+                    .map(Some)
+                    .map_err(|error| SettingError::new(KEY, error))
             }
-            _ => Err(SettingError::new(KEY, format!("set either {KEY_STORE}, or both {KEY} and {CHAIN}"))),
+            _ => Err(SettingError::new(
+                KEY,
+                format!("set either {KEY_STORE}, or both {KEY} and {CHAIN}"),
+            )),
         }
     }
 
-    fn new(Store { key, mut certificates, .. }: Store) -> Result<Self, StoreError> {
-        let key =
-            key.ok_or(StoreError::Unusable("it holds no private key; put the key beside its certificates"))?;
+    fn new(
+        Store {
+            key,
+            mut certificates,
+            ..
+        }: Store,
+    ) -> Result<Self, StoreError> {
+        let key = key.ok_or(StoreError::Unusable(
+            "it holds no private key; put the key beside its certificates",
+        ))?;
         let key = super::provider::signing_key(&key).or_else(|| rare::signing_key(&key));
         let key = key.ok_or(StoreError::Unusable(if cfg!(feature = "pkcs12") {
             "the key is not RSA of 2048 to 4096 bits, ECDSA P-256, P-384 or P-521, or Ed25519"
         } else {
             "the key is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519"
         }))?;
-        let public =
-            key.public_key().and_then(|info| AnyRef::from_der(&info).and_then(PublicKey::parse).ok());
-        let parsed = certificates.iter().map(|der| Certificate::parse(der)).collect::<Vec<_>>();
-        let is_own = |own: &Certificate| public.as_ref().is_some_and(|public| public.bytes == own.key.bytes);
+        let public = key
+            .public_key()
+            .and_then(|info| AnyRef::from_der(&info).and_then(PublicKey::parse).ok());
+        let parsed = certificates
+            .iter()
+            .map(|der| Certificate::parse(der))
+            .collect::<Vec<_>>();
+        let is_own = |own: &Certificate| {
+            public
+                .as_ref()
+                .is_some_and(|public| public.bytes == own.key.bytes)
+        };
         let own = parsed
             .iter()
             .enumerate()
@@ -124,67 +161,108 @@ impl Identity {
         })?;
         certificates[..=at].rotate_right(1);
         let resolver = Arc::new(CertifiedKey::new(certificates.clone(), key).into());
-        Ok(Self { resolver, names: CertificateNames::of(own), certificates })
+        Ok(Self {
+            resolver,
+            names: CertificateNames::of(own),
+            certificates,
+        })
     }
 }
 
 /// Reads the trust store. Without one, the machine's root certificates are trusted.
 pub(super) fn trusted(settings: &SecuritySettings) -> Result<Store, SettingError> {
     let store_password = settings.get("ssl.truststore.password");
-    let opening = Opening { wants_key: false, store_password, key_password: None };
+    let opening = Opening {
+        wants_key: false,
+        store_password,
+        key_password: None,
+    };
     let certificates = |store: Store| match store.certificates.is_empty() {
         true => Err(StoreError::Unusable("it holds no certificate")),
         false => Ok(store),
     };
     match (settings.get(TRUST_STORE), settings.get(TRUSTED)) {
-        (None, None) => {
-            Ok(Store { certificates: rustls_native_certs::load_native_certs().certs, ..Store::default() })
-        }
+        (None, None) => Ok(Store {
+            certificates: rustls_native_certs::load_native_certs().certs,
+            ..Store::default()
+        }),
         (Some(path), None) => open(path, opening)
             .and_then(certificates)
             .map_err(|error| SettingError::new(TRUST_STORE, format!("{path}: {error}"))),
         (None, Some(text)) => pem::parse(text.as_bytes(), opening)
             .and_then(certificates)
             .map_err(|error| SettingError::new(TRUSTED, error)),
-        (Some(_), Some(_)) => Err(SettingError::new(TRUSTED, format!("set either this or {TRUST_STORE}"))),
+        (Some(_), Some(_)) => Err(SettingError::new(
+            TRUSTED,
+            format!("set either this or {TRUST_STORE}"),
+        )),
     }
 }
 
 /// Returns whether the settings name no trust store.
 pub(super) fn is_default(settings: &SecuritySettings) -> bool {
-    settings.get(TRUST_STORE).or(settings.get(TRUSTED)).is_none()
+    settings
+        .get(TRUST_STORE)
+        .or(settings.get(TRUSTED))
+        .is_none()
 }
 
 /// Reads the file of revocation lists, in PEM or DER. Also returns the setting that names it.
 pub(super) fn revocation_lists(
     settings: &SecuritySettings,
 ) -> Result<(&'static str, Vec<Vec<u8>>), SettingError> {
-    let Some((name, path)) = REVOKED.into_iter().find_map(|name| Some((name, settings.get(name)?))) else {
+    let Some((name, path)) = REVOKED
+        .into_iter()
+        .find_map(|name| Some((name, settings.get(name)?)))
+    else {
         return Ok((REVOKED[0], Vec::new()));
     };
-    let refused = |reason: &dyn std::fmt::Display| SettingError::new(name, format!("{path}: {reason}"));
+    let refused =
+        |reason: &dyn std::fmt::Display| SettingError::new(name, format!("{path}: {reason}"));
     let bytes = read_file(path).map_err(|error| refused(&error))?;
     if AnyRef::from_der(&bytes).is_ok() {
         return Ok((name, vec![bytes]));
     }
-    match pem::parse(&bytes, Opening { wants_key: false, store_password: None, key_password: None }) {
+    match pem::parse(
+        &bytes,
+        Opening {
+            wants_key: false,
+            store_password: None,
+            key_password: None,
+        },
+    ) {
         Ok(store) if !store.revocation_lists.is_empty() => Ok((name, store.revocation_lists)),
         _ => Err(refused(&"it holds no revocation list in PEM or DER")),
     }
 }
 
 /// Reads the certificates that the owner of a file would show, its own first. In PEM no key is needed.
-pub(super) fn chain(path: &str, password: Option<&str>) -> Result<Vec<CertificateDer<'static>>, StoreError> {
-    let (bytes, opening) =
-        (read_file(path)?, Opening { wants_key: true, store_password: password, key_password: password });
-    let store = match pem::parse(&bytes, Opening { wants_key: false, ..opening }) {
+pub(super) fn chain(
+    path: &str,
+    password: Option<&str>,
+) -> Result<Vec<CertificateDer<'static>>, StoreError> {
+    let (bytes, opening) = (
+        read_file(path)?,
+        Opening {
+            wants_key: true,
+            store_password: password,
+            key_password: password,
+        },
+    );
+    let store = match pem::parse(
+        &bytes,
+        Opening {
+            wants_key: false,
+            ..opening
+        },
+    ) {
         Ok(store) => store,
         Err(_) => parse(&bytes, opening)?,
     };
     match store.certificates.is_empty() {
-        true => {
-            Err(StoreError::Unusable("it holds neither a key with its certificates, nor certificates in PEM"))
-        }
+        true => Err(StoreError::Unusable(
+            "it holds neither a key with its certificates, nor certificates in PEM",
+        )),
         false => Ok(store.certificates),
     }
 }
@@ -197,9 +275,10 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => jks::parse(bytes, opening),
         // An ASN.1 sequence with a long length, which no text begins with.
-        [0x30, 0x80..=0x84, ..] if Certificate::parse(bytes).is_ok() => {
-            Ok(Store { certificates: vec![bytes.to_vec().into()], ..Store::default() })
-        }
+        [0x30, 0x80..=0x84, ..] if Certificate::parse(bytes).is_ok() => Ok(Store {
+            certificates: vec![bytes.to_vec().into()],
+            ..Store::default()
+        }),
         [0x30, 0x80..=0x84, ..] => pkcs12::parse(bytes, opening),
         _ => pem::parse(bytes, opening),
     }
@@ -207,8 +286,14 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
 
 fn read_file(path: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    if File::open(path)?.take(STORE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > STORE_BYTES_MAX {
-        return Err(io::Error::other(format!("a store has at most {STORE_BYTES_MAX} bytes")));
+    if File::open(path)?
+        .take(STORE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)? as u64
+        > STORE_BYTES_MAX
+    {
+        return Err(io::Error::other(format!(
+            "a store has at most {STORE_BYTES_MAX} bytes"
+        )));
     }
     Ok(bytes)
 }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{
-    ConfigBuilder, ConfigSide, SupportedCipherSuite, SupportedProtocolVersion, WantsVerifier, WantsVersions,
+    ConfigBuilder, ConfigSide, SupportedCipherSuite, SupportedProtocolVersion, WantsVerifier,
+    WantsVersions,
 };
 
 use super::provider::{self, provider};
@@ -25,33 +26,52 @@ pub(super) fn choose<S: ConfigSide>(
     let mut provider = provider();
     let wanted = settings.list(SUITES);
     if !wanted.is_empty() {
-        let find = |name: &&str| provider::SUITES.iter().find(|suite| java_name(suite) == *name);
+        let find = |name: &&str| {
+            provider::SUITES
+                .iter()
+                .find(|suite| java_name(suite) == *name)
+        };
         provider.cipher_suites = wanted.iter().filter_map(find).copied().collect();
     }
-    builder(Arc::new(provider)).with_protocol_versions(&versions(settings)?).map_err(|_| {
-        let known: Vec<_> = provider::SUITES.iter().map(java_name).collect();
-        SettingError::new(
-            SUITES,
-            format!("none fits the enabled protocols; choose from {}", known.join(", ")),
-        )
-    })
+    builder(Arc::new(provider))
+        .with_protocol_versions(&versions(settings)?)
+        .map_err(|_| {
+            let known: Vec<_> = provider::SUITES.iter().map(java_name).collect();
+            SettingError::new(
+                SUITES,
+                format!(
+                    "none fits the enabled protocols; choose from {}",
+                    known.join(", ")
+                ),
+            )
+        })
 }
 
-fn versions(settings: &SecuritySettings) -> Result<Vec<&'static SupportedProtocolVersion>, SettingError> {
+fn versions(
+    settings: &SecuritySettings,
+) -> Result<Vec<&'static SupportedProtocolVersion>, SettingError> {
     let enabled = match settings.list(PROTOCOLS) {
         listed if !listed.is_empty() => listed,
         _ if settings.get("ssl.protocol") == Some("TLSv1.2") => vec!["TLSv1.2"],
         _ => vec!["TLSv1.2", "TLSv1.3"],
     };
     let known = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)].into_iter();
-    let versions: Vec<_> =
-        known.filter_map(|(name, version)| enabled.contains(&name).then_some(version)).collect();
+    let versions: Vec<_> = known
+        .filter_map(|(name, version)| enabled.contains(&name).then_some(version))
+        .collect();
     if versions.is_empty() {
-        return Err(SettingError::new(PROTOCOLS, "enable TLSv1.2, TLSv1.3 or both"));
+        return Err(SettingError::new(
+            PROTOCOLS,
+            "enable TLSv1.2, TLSv1.3 or both",
+        ));
     }
     Ok(versions)
 }
 
 fn java_name(suite: &SupportedCipherSuite) -> String {
-    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+    suite
+        .suite()
+        .as_str()
+        .unwrap_or_default()
+        .replace("TLS13_", "TLS_")
 }

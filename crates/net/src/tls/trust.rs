@@ -35,8 +35,11 @@ pub(super) struct Trust {
 impl Trust {
     pub(super) fn load(settings: &SecuritySettings) -> Result<Self, SettingError> {
         let store = store::trusted(settings)?;
-        let certificates: Vec<_> =
-            store.certificates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
+        let certificates: Vec<_> = store
+            .certificates
+            .iter()
+            .filter_map(|der| Certificate::parse(der).ok())
+            .collect();
         if certificates.is_empty() {
             return Err(SettingError::new(
                 store::TRUST_STORE,
@@ -44,30 +47,53 @@ impl Trust {
             ));
         }
         let mut revocations = Revocations::new(settings.is_true(CHECK_REVOCATION));
-        for (name, lists) in
-            [(store::TRUST_STORE, store.revocation_lists), store::revocation_lists(settings)?]
-        {
+        for (name, lists) in [
+            (store::TRUST_STORE, store.revocation_lists),
+            store::revocation_lists(settings)?,
+        ] {
             for list in lists {
                 let added = revocations.add(&list, &certificates, UnixTime::now().as_secs());
                 added.map_err(|reason| SettingError::new(name, reason))?;
             }
         }
         revocations.follow_into(&certificates);
-        Ok(Self::new(certificates, revocations, store::is_default(settings)))
+        Ok(Self::new(
+            certificates,
+            revocations,
+            store::is_default(settings),
+        ))
     }
 
-    pub(super) fn new(certificates: Vec<Certificate>, revocations: Revocations, is_public: bool) -> Self {
+    pub(super) fn new(
+        certificates: Vec<Certificate>,
+        revocations: Revocations,
+        is_public: bool,
+    ) -> Self {
         let anchors = Anchors::among(&certificates);
-        Self { certificates, anchors, revocations: RwLock::new(Arc::new(revocations)), is_public }
+        Self {
+            certificates,
+            anchors,
+            revocations: RwLock::new(Arc::new(revocations)),
+            is_public,
+        }
     }
 
     pub(super) fn revocations(&self) -> Arc<Revocations> {
-        self.revocations.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.revocations
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
-    pub(super) fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
+    pub(super) fn reload_revocations(
+        &self,
+        settings: &SecuritySettings,
+    ) -> Result<(), SettingError> {
         let revocations = Self::load(settings)?.revocations();
-        *self.revocations.write().unwrap_or_else(PoisonError::into_inner) = revocations;
+        *self
+            .revocations
+            .write()
+            .unwrap_or_else(PoisonError::into_inner) = revocations;
         Ok(())
     }
 
@@ -82,7 +108,10 @@ impl Trust {
     ) -> Result<CertificateNames, CertificateError> {
         let own = Certificate::parse(der).map_err(|_| refusal("it is not valid X.509"))?;
         own.key.check_for_handshakes().map_err(refusal)?;
-        let shown: Vec<_> = others.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
+        let shown: Vec<_> = others
+            .iter()
+            .filter_map(|der| Certificate::parse(der).ok())
+            .collect();
         let path = match self.path(&own, &shown, now) {
             Err(CertificateError::UnknownIssuer) if shown.len() < others.len() => {
                 Err(refusal("a certificate of its chain is not valid X.509"))
@@ -93,17 +122,20 @@ impl Trust {
         if path.len() > 1 {
             java::check_usage(&own, role).map_err(refusal)?;
         }
-        if self.is_public && path.len() > 2 && !self.anchors.meets_all_rules(der, others, role, now) {
+        if self.is_public && path.len() > 2 && !self.anchors.meets_all_rules(der, others, role, now)
+        {
             return Err(refusal(
                 "its chain breaks the rules for public authorities; name a private one in ssl.truststore.location",
             ));
         }
         let names = CertificateNames::of(&own);
         match host {
-            Some(host) if !stands_for(&path, host) => Err(CertificateError::NotValidForNameContext {
-                expected: host.to_owned(),
-                presented: names.hosts.iter().map(|host| format!("{host:?}")).collect(),
-            }),
+            Some(host) if !stands_for(&path, host) => {
+                Err(CertificateError::NotValidForNameContext {
+                    expected: host.to_owned(),
+                    presented: names.hosts.iter().map(|host| format!("{host:?}")).collect(),
+                })
+            }
             _ => Ok(names),
         }
     }
@@ -117,7 +149,8 @@ impl Trust {
     ) -> Option<Vec<&'c Certificate>> {
         let revocations = self.revocations();
         let meets_rules = |path: &[&Certificate]| java::check_rules(path, &revocations).is_ok();
-        self.anchors.find_path(&self.certificates, own, shown, now, &meets_rules)
+        self.anchors
+            .find_path(&self.certificates, own, shown, now, &meets_rules)
     }
 
     /// Returns a valid path from `own` to a trusted certificate, with both ends.
@@ -128,7 +161,11 @@ impl Trust {
         now: UnixTime,
     ) -> Result<Vec<&'c Certificate>, CertificateError> {
         let revocations = self.revocations();
-        if self.certificates.iter().any(|trusted| trusted.signed.message == own.signed.message) {
+        if self
+            .certificates
+            .iter()
+            .any(|trusted| trusted.signed.message == own.signed.message)
+        {
             java::check_dates(&[own], 0, now.as_secs())?;
             return java::check_rules(&[own], &revocations).map(|()| vec![own]);
         }

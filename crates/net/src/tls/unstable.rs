@@ -22,34 +22,64 @@ pub fn examine_der(bytes: &[u8]) -> bool {
     use x509_cert::der::Encode;
 
     let values = asn1::values(bytes).unwrap_or_default();
-    let values: Vec<_> = values.iter().filter_map(|value| value.to_der().ok()).collect();
-    let mut certificates: Vec<_> = values.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
+    let values: Vec<_> = values
+        .iter()
+        .filter_map(|value| value.to_der().ok())
+        .collect();
+    let mut certificates: Vec<_> = values
+        .iter()
+        .filter_map(|der| Certificate::parse(der).ok())
+        .collect();
     let mut revocations = Revocations::new(false);
     for list in &values {
         let _ = revocations.add(list, &certificates, NOW.as_secs());
     }
-    let Some(own) = certificates.first() else { return false };
+    let Some(own) = certificates.first() else {
+        return false;
+    };
 
     // A fuzzer cannot sign, so the rules that follow the signatures are also called directly.
     let path: Vec<_> = certificates.iter().collect();
     let (host, now) = (GeneralName::of_host(HOST), UnixTime::since_unix_epoch(NOW));
-    let _ = (java::check_rules(&path, &revocations), web::objection(&path, now), CertificateNames::of(own));
+    let _ = (
+        java::check_rules(&path, &revocations),
+        web::objection(&path, now),
+        CertificateNames::of(own),
+    );
     let _ = (
         java::check_usage(own, Role::Server),
         java::is_for_host(own, &host),
         java::may_certify(&path, &host),
     );
 
-    let chain: Vec<_> = certificates.iter().map(|certificate| certificate.der.clone()).collect();
+    let chain: Vec<_> = certificates
+        .iter()
+        .map(|certificate| certificate.der.clone())
+        .collect();
     let trust = Trust::new(certificates.split_off(chain.len() - 1), revocations, false);
-    let _ = trust.check(&chain[0], &chain[1..], Role::Server, ServerName::try_from(HOST).ok().as_ref(), now);
-    trust.check(&chain[0], &chain[1..], Role::Client, None, now).is_ok()
+    let _ = trust.check(
+        &chain[0],
+        &chain[1..],
+        Role::Server,
+        ServerName::try_from(HOST).ok().as_ref(),
+        now,
+    );
+    trust
+        .check(&chain[0], &chain[1..], Role::Client, None, now)
+        .is_ok()
 }
 
 /// Returns whether webpki verifies the path of a chain, so that Java's search has no say.
 pub fn is_verified_by_webpki(judge: &Judge, chain: &Chain) -> bool {
-    let parsed: Vec<_> = chain.0.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
-    parsed
-        .split_first()
-        .is_some_and(|(own, shown)| judge.0.path_by_webpki(own, shown, UnixTime::now()).is_some())
+    let parsed: Vec<_> = chain
+        .0
+        .iter()
+        .filter_map(|der| Certificate::parse(der).ok())
+        .collect();
+    parsed.split_first().is_some_and(|(own, shown)| {
+        judge
+            .0
+            .path_by_webpki(own, shown, UnixTime::now())
+            .is_some()
+    })
 }

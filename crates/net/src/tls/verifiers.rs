@@ -27,12 +27,18 @@ fn check_signature(
         true => verify_tls13_signature(message, der, signed, &SIGNATURES),
         false => verify_tls12_signature(message, der, signed, &SIGNATURES),
     };
-    if matches!(by_webpki, Ok(_) | Err(Error::InvalidCertificate(CertificateError::BadSignature))) {
+    if matches!(
+        by_webpki,
+        Ok(_) | Err(Error::InvalidCertificate(CertificateError::BadSignature))
+    ) {
         return by_webpki;
     }
     // webpki cannot read the certificate, or lacks its kind of key.
     let certificate = Certificate::parse(der).map_err(|_| CertificateError::BadEncoding)?;
-    match certificate.key.signed_handshake(signed.scheme, is_tls_13, message, signed.signature()) {
+    match certificate
+        .key
+        .signed_handshake(signed.scheme, is_tls_13, message, signed.signature())
+    {
         true => Ok(HandshakeSignatureValid::assertion()),
         false => Err(CertificateError::BadSignature.into()),
     }
@@ -81,7 +87,13 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.check(der, intermediates, Role::Server, self.checks_name.then_some(name), now)?;
+        self.trust.check(
+            der,
+            intermediates,
+            Role::Server,
+            self.checks_name.then_some(name),
+            now,
+        )?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -101,11 +113,17 @@ impl ClientVerifier {
     pub(super) fn new(trust: Arc<Trust>, is_required: bool) -> Self {
         /// Java refuses handshake messages beyond 32 KiB. An empty list lets the client choose freely.
         const ISSUERS_MAX: usize = 64;
-        let can_list =
-            trust.certificates.len() <= ISSUERS_MAX && trust.certificates.iter().all(java::is_authority);
+        let can_list = trust.certificates.len() <= ISSUERS_MAX
+            && trust.certificates.iter().all(java::is_authority);
         let listed = trust.certificates.iter().filter(|_| can_list);
-        let issuers = listed.map(|authority| authority.subject.der.clone().into()).collect();
-        Self { trust, issuers, is_required }
+        let issuers = listed
+            .map(|authority| authority.subject.der.clone().into())
+            .collect();
+        Self {
+            trust,
+            issuers,
+            is_required,
+        }
     }
 }
 
@@ -124,7 +142,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[Der<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.check(der, intermediates, Role::Client, None, now)?;
+        self.trust
+            .check(der, intermediates, Role::Client, None, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -2,7 +2,9 @@
 //! and plain host names.
 
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
-use webpki::{EndEntityCert, Error, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage, VerifiedPath};
+use webpki::{
+    EndEntityCert, Error, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage, VerifiedPath,
+};
 
 use super::java::{self, Role};
 use super::provider::SIGNATURES;
@@ -29,8 +31,10 @@ impl Anchors {
     pub(super) fn among(trusted: &[Certificate]) -> Self {
         let mut found = Self::default();
         // webpki lets every anchor sign, also a client's own certificate in the trust store.
-        for (index, authority) in
-            trusted.iter().enumerate().filter(|(_, trusted)| java::is_authority(trusted))
+        for (index, authority) in trusted
+            .iter()
+            .enumerate()
+            .filter(|(_, trusted)| java::is_authority(trusted))
         {
             if let Ok(anchor) = webpki::anchor_from_trusted_cert(&authority.der) {
                 found.anchors.push(anchor.to_owned());
@@ -50,16 +54,27 @@ impl Anchors {
         now: UnixTime,
         is_acceptable: &dyn Fn(&[&Certificate]) -> bool,
     ) -> Option<Vec<&'c Certificate>> {
-        if shown.len() > SHOWN_MAX || shown.iter().any(|one| namesakes(one, shown) > SAME_SUBJECT_MAX) {
+        if shown.len() > SHOWN_MAX
+            || shown
+                .iter()
+                .any(|one| namesakes(one, shown) > SAME_SUBJECT_MAX)
+        {
             return None;
         }
         let certificates_of = |verified: &VerifiedPath<'_>| {
             let mut path = vec![own];
             for intermediate in verified.intermediate_certificates() {
-                path.push(shown.iter().find(|shown| shown.der[..] == intermediate.der()[..])?);
+                path.push(
+                    shown
+                        .iter()
+                        .find(|shown| shown.der[..] == intermediate.der()[..])?,
+                );
             }
             // Two issues of one authority are equal as anchors, but may differ in their key usage.
-            let at = self.anchors.iter().position(|anchor| std::ptr::addr_eq(anchor, verified.anchor()))?;
+            let at = self
+                .anchors
+                .iter()
+                .position(|anchor| std::ptr::addr_eq(anchor, verified.anchor()))?;
             path.push(&trusted[self.indexes[at]]);
             Some(path)
         };
@@ -68,8 +83,15 @@ impl Anchors {
             _ => Err(Error::UnknownIssuer),
         };
         let (end, others) = (EndEntityCert::try_from(&own.der).ok()?, encodings(shown));
-        let verified =
-            end.verify_for_usage(SIGNATURES.all, &self.anchors, &others, now, AnyPurpose, None, Some(&agree));
+        let verified = end.verify_for_usage(
+            SIGNATURES.all,
+            &self.anchors,
+            &others,
+            now,
+            AnyPurpose,
+            None,
+            Some(&agree),
+        );
         certificates_of(&verified.ok()?)
     }
 
@@ -85,8 +107,19 @@ impl Anchors {
             Role::Client => KeyUsage::client_auth(),
             Role::Server => KeyUsage::server_auth(),
         };
-        let Ok(end) = EndEntityCert::try_from(own) else { return false };
-        end.verify_for_usage(SIGNATURES.all, &self.anchors, others, now, usage, None, None).is_ok()
+        let Ok(end) = EndEntityCert::try_from(own) else {
+            return false;
+        };
+        end.verify_for_usage(
+            SIGNATURES.all,
+            &self.anchors,
+            others,
+            now,
+            usage,
+            None,
+            None,
+        )
+        .is_ok()
     }
 }
 
@@ -99,18 +132,37 @@ impl ExtendedKeyUsageValidator for AnyPurpose {
 /// Returns a fault that webpki finds in a path of Java's search, if it is a fault for Java too. So a mistake in
 /// that search does not let an ordinary chain in.
 pub(super) fn objection(path: &[&Certificate], now: UnixTime) -> Option<Error> {
-    let [own, intermediates @ .., anchor] = path else { return None };
+    let [own, intermediates @ .., anchor] = path else {
+        return None;
+    };
     // If authorities share a name, webpki also tries other orders and may report the fault of one of those. It
     // also counts an authority's new key into path lengths, which the standard does not.
     let authorities = &path[1..];
-    if authorities.iter().any(|one| one.is_self_issued() && !std::ptr::eq(*one, *anchor))
-        || authorities.iter().any(|one| namesakes(one, authorities.iter().copied()) > 1)
+    if authorities
+        .iter()
+        .any(|one| one.is_self_issued() && !std::ptr::eq(*one, *anchor))
+        || authorities
+            .iter()
+            .any(|one| namesakes(one, authorities.iter().copied()) > 1)
     {
         return None;
     }
     let anchors = [webpki::anchor_from_trusted_cert(&anchor.der).ok()?];
-    let (end, others) = (EndEntityCert::try_from(&own.der).ok()?, encodings(intermediates.iter().copied()));
-    let error = end.verify_for_usage(SIGNATURES.all, &anchors, &others, now, AnyPurpose, None, None).err()?;
+    let (end, others) = (
+        EndEntityCert::try_from(&own.der).ok()?,
+        encodings(intermediates.iter().copied()),
+    );
+    let error = end
+        .verify_for_usage(
+            SIGNATURES.all,
+            &anchors,
+            &others,
+            now,
+            AnyPurpose,
+            None,
+            None,
+        )
+        .err()?;
     let is_fault = matches!(
         error,
         Error::InvalidSignatureForPublicKey
@@ -126,7 +178,11 @@ pub(super) fn objection(path: &[&Certificate], now: UnixTime) -> Option<Error> {
 /// Returns whether a certificate stands for a host; `None` if it has no DNS names, or one that webpki skips.
 pub(super) fn is_for_host(own: &Certificate, host: &ServerName<'_>) -> Option<bool> {
     let end = EndEntityCert::try_from(&own.der).ok()?;
-    let stated = own.alternative_names.iter().filter(|name| matches!(name, GeneralName::Dns(_))).count();
+    let stated = own
+        .alternative_names
+        .iter()
+        .filter(|name| matches!(name, GeneralName::Dns(_)))
+        .count();
     if stated == 0 || end.valid_dns_names().count() < stated {
         return None;
     }
@@ -139,11 +195,18 @@ pub(super) fn is_for_host(own: &Certificate, host: &ServerName<'_>) -> Option<bo
 
 /// Counts the certificates with the subject of `one`.
 fn namesakes<'c>(one: &Certificate, all: impl IntoIterator<Item = &'c Certificate>) -> usize {
-    all.into_iter().filter(|other| other.subject == one.subject).count()
+    all.into_iter()
+        .filter(|other| other.subject == one.subject)
+        .count()
 }
 
-fn encodings<'c>(certificates: impl IntoIterator<Item = &'c Certificate>) -> Vec<CertificateDer<'c>> {
-    certificates.into_iter().map(|certificate| CertificateDer::from(&certificate.der[..])).collect()
+fn encodings<'c>(
+    certificates: impl IntoIterator<Item = &'c Certificate>,
+) -> Vec<CertificateDer<'c>> {
+    certificates
+        .into_iter()
+        .map(|certificate| CertificateDer::from(&certificate.der[..]))
+        .collect()
 }
 
 #[cfg(test)]
@@ -154,11 +217,18 @@ mod tests {
 
     /// Returns webpki's objection to the certificates of a file, as if Java's search had accepted them.
     fn objection_to(file: &str) -> String {
-        let file = format!("{}/tests/tls/java/chains/{file}.pem", env!("CARGO_MANIFEST_DIR"));
-        let parsed =
-            CertificateDer::pem_file_iter(file).unwrap().map(|der| Certificate::parse(&der.unwrap()));
+        let file = format!(
+            "{}/tests/tls/java/chains/{file}.pem",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        let parsed = CertificateDer::pem_file_iter(file)
+            .unwrap()
+            .map(|der| Certificate::parse(&der.unwrap()));
         let certificates: Vec<_> = parsed.map(Result::unwrap).collect();
-        format!("{:?}", objection(&certificates.iter().collect::<Vec<_>>(), UnixTime::now()))
+        format!(
+            "{:?}",
+            objection(&certificates.iter().collect::<Vec<_>>(), UnixTime::now())
+        )
     }
 
     #[test]
@@ -174,7 +244,11 @@ mod tests {
             ("authority-as-leaf", "None"),
         ];
         for (file, expected) in cases {
-            assert!(objection_to(file).contains(expected), "{file}: {}", objection_to(file));
+            assert!(
+                objection_to(file).contains(expected),
+                "{file}: {}",
+                objection_to(file)
+            );
         }
     }
 }

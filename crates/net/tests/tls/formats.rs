@@ -10,7 +10,11 @@ use crate::{assert_says, connect, outcome, path, stores, usual, with};
 fn load(bytes: &[u8], settings: SecuritySettings) -> Result<TlsAcceptor, SettingError> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, bytes).unwrap();
-    TlsAcceptor::new(&with(settings, "ssl.keystore.location", file.path().to_str().unwrap()))
+    TlsAcceptor::new(&with(
+        settings,
+        "ssl.keystore.location",
+        file.path().to_str().unwrap(),
+    ))
 }
 
 #[tokio::test]
@@ -24,7 +28,11 @@ async fn every_format_gives_the_key_with_its_chain() {
     ];
     for (key_store, trust_store) in pairs {
         let (accepted, _) = connect(&usual(), &stores(key_store, trust_store)).await;
-        assert_eq!(accepted.unwrap().1.as_deref(), Some("CN=server"), "{key_store}");
+        assert_eq!(
+            accepted.unwrap().1.as_deref(),
+            Some("CN=server"),
+            "{key_store}"
+        );
     }
 }
 
@@ -38,21 +46,50 @@ fn pem_is_read_however_it_was_saved() {
     }
     let line = text.replace('\n', " ");
     let (key, chain) = line.split_at(line.find("-----BEGIN CERT").unwrap());
-    let inline =
-        SecuritySettings::from_iter([("ssl.keystore.key", key), ("ssl.keystore.certificate.chain", chain)]);
-    assert_eq!(TlsAcceptor::new(&inline).unwrap().names().subject, "CN=server");
+    let inline = SecuritySettings::from_iter([
+        ("ssl.keystore.key", key),
+        ("ssl.keystore.certificate.chain", chain),
+    ]);
+    assert_eq!(
+        TlsAcceptor::new(&inline).unwrap().names().subject,
+        "CN=server"
+    );
 }
 
 #[test]
 fn errors_name_the_cause_and_no_secret() {
     let cases = [
-        ("server.jks", "ssl.keystore.password", "server.jks: the store's password is missing or wrong"),
-        ("server.p12", "ssl.keystore.password", "the store's password is missing or wrong"),
-        ("server.jks", "ssl.key.password", "ssl.key.password is missing or wrong"),
-        ("server-encrypted.pem", "ssl.key.password", "ssl.key.password is missing or wrong"),
+        (
+            "server.jks",
+            "ssl.keystore.password",
+            "server.jks: the store's password is missing or wrong",
+        ),
+        (
+            "server.p12",
+            "ssl.keystore.password",
+            "the store's password is missing or wrong",
+        ),
+        (
+            "server.jks",
+            "ssl.key.password",
+            "ssl.key.password is missing or wrong",
+        ),
+        (
+            "server-encrypted.pem",
+            "ssl.key.password",
+            "ssl.key.password is missing or wrong",
+        ),
         ("ca.jks", "ssl.key.password", "holds no private key"),
-        ("missing.pem", "ssl.key.password", "missing.pem: No such file"),
-        ("make.sh", "ssl.key.password", "not valid PEM, PKCS#12 or JKS"),
+        (
+            "missing.pem",
+            "ssl.key.password",
+            "missing.pem: No such file",
+        ),
+        (
+            "make.sh",
+            "ssl.key.password",
+            "not valid PEM, PKCS#12 or JKS",
+        ),
         ("server.pem", "ssl.keystore.key", "set either"),
         ("server.pem", "ssl.cipher.suites", "choose from TLS_"),
         ("server.pem", "ssl.enabled.protocols", "enable TLSv1.2"),
@@ -72,7 +109,10 @@ fn damaged_stores_are_refused_without_a_panic() {
         // Without the store's password no digest keeps the damage from the JKS parser.
         let settings = SecuritySettings::from_iter([("ssl.key.password", "key-secret")]);
         for at in (0..40).chain((40..bytes.len() - 30).step_by(97)) {
-            assert!(load(&bytes[..at], settings.clone()).is_err(), "{file} cut at {at}");
+            assert!(
+                load(&bytes[..at], settings.clone()).is_err(),
+                "{file} cut at {at}"
+            );
             let mut changed = bytes.clone();
             changed[at] ^= 0xff;
             drop(load(&changed, settings.clone()));
@@ -84,7 +124,11 @@ fn damaged_stores_are_refused_without_a_panic() {
 async fn a_replaced_store_is_served_if_it_is_usable_and_valid() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::copy(path("server.pem"), &file).unwrap();
-    let settings = with(usual(), "ssl.keystore.location", file.path().to_str().unwrap());
+    let settings = with(
+        usual(),
+        "ssl.keystore.location",
+        file.path().to_str().unwrap(),
+    );
     let acceptor = RenewingAcceptor::new(TlsAcceptor::new(&settings).unwrap());
     let first = acceptor.config().await;
     for (store, is_served) in [
@@ -94,6 +138,10 @@ async fn a_replaced_store_is_served_if_it_is_usable_and_valid() {
         ("server.jks", true),
     ] {
         fs::write(&file, fs::read(path(store)).unwrap()).unwrap();
-        assert_eq!(!std::sync::Arc::ptr_eq(&first, &acceptor.config().await), is_served, "{store}");
+        assert_eq!(
+            !std::sync::Arc::ptr_eq(&first, &acceptor.config().await),
+            is_served,
+            "{store}"
+        );
     }
 }

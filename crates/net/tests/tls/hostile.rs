@@ -16,7 +16,11 @@ use rustls::{ClientConfig, ClientConnection, ConnectionTrafficSecrets};
 use crate::{assert_says, outcome, path, usual, with};
 
 fn config(name: &str, value: &str) -> ClientConfig {
-    ClientConfig::clone(&TlsConnector::new(&with(usual(), name, value)).unwrap().config())
+    ClientConfig::clone(
+        &TlsConnector::new(&with(usual(), name, value))
+            .unwrap()
+            .config(),
+    )
 }
 
 fn session(config: ClientConfig) -> ClientConnection {
@@ -44,8 +48,15 @@ async fn a_certificate_is_of_no_use_without_its_key() {
         for version in ["TLSv1.2", "TLSv1.3"] {
             let mut config = config("ssl.enabled.protocols", version);
             let key = PrivateKeyDer::from_pem_file(path("self-signed.pem")).unwrap();
-            let key = config.crypto_provider().key_provider.load_private_key(key).unwrap();
-            let copied = CertifiedKey::new(vec![CertificateDer::from_pem_file(path(file)).unwrap()], key);
+            let key = config
+                .crypto_provider()
+                .key_provider
+                .load_private_key(key)
+                .unwrap();
+            let copied = CertifiedKey::new(
+                vec![CertificateDer::from_pem_file(path(file)).unwrap()],
+                key,
+            );
             config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(copied));
             let said = serve(|mut socket| drop(session(config).complete_io(&mut socket))).await;
             assert_says(&said, "this server refused the client's certificate");
@@ -57,12 +68,19 @@ async fn a_certificate_is_of_no_use_without_its_key() {
 async fn renegotiation_is_refused() {
     // Klamm's provider hands out no secrets.
     let mut provider = crate::provider::theirs();
-    provider.cipher_suites = vec![rustls::crypto::ring::cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256];
+    provider.cipher_suites =
+        vec![rustls::crypto::ring::cipher_suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256];
     let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(path("ca.pem")).unwrap()).unwrap();
-    let builder = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
+    roots
+        .add(CertificateDer::from_pem_file(path("ca.pem")).unwrap())
+        .unwrap();
+    let builder =
+        ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
     let identity = config("ssl.enabled.protocols", "TLSv1.2").client_auth_cert_resolver;
-    let mut config = builder.unwrap().with_root_certificates(roots).with_client_cert_resolver(identity);
+    let mut config = builder
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_client_cert_resolver(identity);
     config.enable_secret_extraction = true;
     let mut hello = Vec::new();
     session(config.clone()).write_tls(&mut hello).unwrap();
@@ -70,8 +88,8 @@ async fn renegotiation_is_refused() {
         let mut session = session(config);
         session.complete_io(&mut socket).unwrap();
         let (sequence, secrets) = session.dangerous_extract_secrets().unwrap().tx;
-        let hellos =
-            [sequence, sequence + 1].map(|sequence| handshake_record(&secrets, sequence, &hello[5..]));
+        let hellos = [sequence, sequence + 1]
+            .map(|sequence| handshake_record(&secrets, sequence, &hello[5..]));
         socket.write_all(&hellos.concat()).unwrap();
     });
     assert_says(&said.await, "TooManyRenegotiationRequests");
@@ -79,7 +97,9 @@ async fn renegotiation_is_refused() {
 
 /// Encrypts a record of TLS 1.2 (RFC 5288).
 fn handshake_record(secrets: &ConnectionTrafficSecrets, sequence: u64, message: &[u8]) -> Vec<u8> {
-    let ConnectionTrafficSecrets::Aes128Gcm { key, iv } = secrets else { panic!("another suite was chosen") };
+    let ConnectionTrafficSecrets::Aes128Gcm { key, iv } = secrets else {
+        panic!("another suite was chosen")
+    };
     let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, key.as_ref()).unwrap());
     let head = |size: usize| [22, 3, 3, (size >> 8) as u8, size as u8];
     let (sequence, mut sealed) = (sequence.to_be_bytes(), message.to_vec());

@@ -43,7 +43,10 @@ async fn connect(
     server: &SecuritySettings,
     client: &SecuritySettings,
 ) -> (io::Result<(Stream, Option<String>)>, io::Result<Stream>) {
-    let (acceptor, connector) = (TlsAcceptor::new(server).unwrap(), TlsConnector::new(client).unwrap());
+    let (acceptor, connector) = (
+        TlsAcceptor::new(server).unwrap(),
+        TlsConnector::new(client).unwrap(),
+    );
     let (one, other) = tokio::io::duplex(10_007);
     let (one, other) = (Stream::Other(Box::new(one)), Stream::Other(Box::new(other)));
     tokio::join!(acceptor.accept(one), connector.connect(other, "localhost"))

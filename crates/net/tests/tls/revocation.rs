@@ -12,18 +12,44 @@ async fn a_revoked_certificate_is_refused_and_so_is_all_below_it() {
         ("ordinary.pem", "ordinary.der", "certificate: it is revoked"),
         ("ordinary.pem", "middle.pem", "accepted"),
         ("with-root.pem", "ordinary.pem", "accepted"),
-        ("with-root.pem", "with-root.pem", "certificate: it is revoked"),
-        ("with-root.pem", "middle.pem", "its authority \"CN=ca\" is refused: it is revoked"),
-        ("trusted-middle.pem", "middle.pem", "its authority \"CN=ca\" is refused: it is revoked"),
+        (
+            "with-root.pem",
+            "with-root.pem",
+            "certificate: it is revoked",
+        ),
+        (
+            "with-root.pem",
+            "middle.pem",
+            "its authority \"CN=ca\" is refused: it is revoked",
+        ),
+        (
+            "trusted-middle.pem",
+            "middle.pem",
+            "its authority \"CN=ca\" is refused: it is revoked",
+        ),
     ];
     for (shown, list, expected) in cases {
         let (judge, judged) = (side("usage-signs.pem", shown), side(shown, "ordinary.pem"));
         let list = path(&format!("lists/{list}"));
         assert_says(
-            &outcome(connect(&with(judge.clone(), "klamm.ssl.crl.location", &list), &judged).await.0),
+            &outcome(
+                connect(
+                    &with(judge.clone(), "klamm.ssl.crl.location", &list),
+                    &judged,
+                )
+                .await
+                .0,
+            ),
             expected,
         );
-        assert_says(&outcome(connect(&judged, &with(judge, "ssl.crl.location", &list)).await.1), expected);
+        assert_says(
+            &outcome(
+                connect(&judged, &with(judge, "ssl.crl.location", &list))
+                    .await
+                    .1,
+            ),
+            expected,
+        );
     }
 }
 
@@ -46,7 +72,14 @@ fn a_file_that_cannot_revoke_anything_is_an_error() {
         ("missing", "No such file"),
     ];
     for (file, expected) in cases {
-        assert_says(&outcome(Judge::new(&with(usual.clone(), "ssl.crl.location", &path(file)))), expected);
+        assert_says(
+            &outcome(Judge::new(&with(
+                usual.clone(),
+                "ssl.crl.location",
+                &path(file),
+            ))),
+            expected,
+        );
     }
     let digest = |list| StoreDigest::read(&with(usual.clone(), "ssl.crl.location", &path(list)));
     assert_ne!(digest("lists/ordinary.pem"), digest("lists/middle.pem"));
@@ -54,25 +87,51 @@ fn a_file_that_cannot_revoke_anything_is_an_error() {
 
 #[tokio::test]
 async fn where_lists_are_required_every_authority_needs_one() {
-    let server = with(side("usage-signs.pem", "ordinary.pem"), klamm_net::tls::CHECK_REVOCATION, "true");
+    let server = with(
+        side("usage-signs.pem", "ordinary.pem"),
+        klamm_net::tls::CHECK_REVOCATION,
+        "true",
+    );
     let server = with(server, "ssl.crl.location", &path("lists/ordinary.pem"));
-    for (shown, expected) in
-        [("usage-signs.pem", "accepted"), ("with-root.pem", "there is none of its issuer")]
-    {
-        assert_says(&outcome(connect(&server, &side(shown, "ordinary.pem")).await.0), expected);
+    for (shown, expected) in [
+        ("usage-signs.pem", "accepted"),
+        ("with-root.pem", "there is none of its issuer"),
+    ] {
+        assert_says(
+            &outcome(connect(&server, &side(shown, "ordinary.pem")).await.0),
+            expected,
+        );
     }
 }
 
 #[tokio::test]
 async fn a_trusted_certificate_is_refused_below_a_revoked_authority_of_the_trust_store() {
-    let trust_of = |file| side(file, file).get("ssl.truststore.certificates").unwrap().to_owned();
+    let trust_of = |file| {
+        side(file, file)
+            .get("ssl.truststore.certificates")
+            .unwrap()
+            .to_owned()
+    };
     let trusted = trust_of("trusted-itself.pem") + &trust_of("trusted-middle.pem");
-    let server = with(side("usage-signs.pem", "ordinary.pem"), "ssl.truststore.certificates", &trusted);
+    let server = with(
+        side("usage-signs.pem", "ordinary.pem"),
+        "ssl.truststore.certificates",
+        &trusted,
+    );
     let client = side("trusted-itself.pem", "ordinary.pem");
-    let cases =
-        [("ordinary.pem", "accepted"), ("middle.pem", "an authority above it in the trust store is revoked")];
+    let cases = [
+        ("ordinary.pem", "accepted"),
+        (
+            "middle.pem",
+            "an authority above it in the trust store is revoked",
+        ),
+    ];
     for (list, expected) in cases {
-        let server = with(server.clone(), "ssl.crl.location", &path(&format!("lists/{list}")));
+        let server = with(
+            server.clone(),
+            "ssl.crl.location",
+            &path(&format!("lists/{list}")),
+        );
         assert_says(&outcome(connect(&server, &client).await.0), expected);
     }
 }

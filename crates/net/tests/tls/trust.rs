@@ -16,7 +16,11 @@ async fn servers_and_clients_are_judged_alike() {
         ("of-leaf.pem", "common-name.pem", UNTRUSTED),
         ("version-1.pem", "ca.pem", "accepted"),
         ("version-1-expired.pem", "ca.pem", "it has expired"),
-        ("version-1-expired.pem", "version-1-expired.pem", "it has expired"),
+        (
+            "version-1-expired.pem",
+            "version-1-expired.pem",
+            "it has expired",
+        ),
         ("version-1-forged.pem", "ca.pem", UNTRUSTED),
         ("version-1-of-leaf.pem", "version-1.pem", UNTRUSTED),
     ];
@@ -24,8 +28,10 @@ async fn servers_and_clients_are_judged_alike() {
         for version in ["TLSv1.2", "TLSv1.3"] {
             let judged = with(stores(shown, "ca.pem"), "ssl.enabled.protocols", version);
             let judge = stores("server.pem", trusted);
-            for said in [outcome(connect(&judge, &judged).await.0), outcome(connect(&judged, &judge).await.1)]
-            {
+            for said in [
+                outcome(connect(&judge, &judged).await.0),
+                outcome(connect(&judged, &judge).await.1),
+            ] {
                 assert_says(&format!("{shown}, {trusted}, {version}: {said}"), expected);
             }
         }
@@ -44,7 +50,10 @@ async fn the_host_name_is_checked_unless_that_is_switched_off() {
         let (server, client) = (stores(shown, "ca.pem"), stores("server.pem", trusted));
         let (accepted, connected) = connect(&server, &client).await;
         assert_says(&outcome(connected), "not valid for name \"localhost\"");
-        assert_says(&outcome(accepted), "the client refused this server's certificate");
+        assert_says(
+            &outcome(accepted),
+            "the client refused this server's certificate",
+        );
         let unchecked = with(client, "ssl.endpoint.identification.algorithm", "");
         assert_eq!(outcome(connect(&server, &unchecked).await.1), "accepted");
     }
@@ -60,15 +69,29 @@ async fn distinguished_names_are_written_as_java_writes_them() {
 #[tokio::test]
 async fn a_client_without_a_certificate_gets_in_unless_one_is_required() {
     let client = with(usual(), "ssl.keystore.location", "");
-    assert_says(&outcome(connect(&usual(), &client).await.0), "the client showed no certificate");
-    assert_eq!(connect(&with(usual(), "ssl.client.auth", "requested"), &client).await.0.unwrap().1, None);
+    assert_says(
+        &outcome(connect(&usual(), &client).await.0),
+        "the client showed no certificate",
+    );
+    assert_eq!(
+        connect(&with(usual(), "ssl.client.auth", "requested"), &client)
+            .await
+            .0
+            .unwrap()
+            .1,
+        None
+    );
 }
 
 #[tokio::test]
 async fn versions_and_suites_have_to_overlap() {
     let cases = [
         ("ssl.enabled.protocols", "TLSv1.3", "TLSv1.1,TLSv1.2"),
-        ("ssl.cipher.suites", "TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384"),
+        (
+            "ssl.cipher.suites",
+            "TLS_AES_128_GCM_SHA256",
+            "TLS_AES_256_GCM_SHA384",
+        ),
     ];
     for (name, one, other) in cases {
         let (server, client) = (with(usual(), name, one), with(usual(), name, other));
@@ -85,7 +108,8 @@ fn es512_is_checked_with_the_whole_message() {
     let key = p521::ecdsa::SigningKey::from_slice(&[1; 66]).unwrap();
     let (point, signature): (_, p521::ecdsa::Signature) =
         (key.verifying_key().to_sec1_point(false), key.sign(b"a.b"));
-    let verifies = |message: &[u8], signature: &[u8]| verify_es512(point.as_bytes(), message, signature);
+    let verifies =
+        |message: &[u8], signature: &[u8]| verify_es512(point.as_bytes(), message, signature);
     assert!(verifies(b"a.b", &signature.to_bytes()));
     assert!(!verifies(b"a.c", &signature.to_bytes()) && !verifies(b"a.b", &[0; 132]));
 }

@@ -25,20 +25,32 @@ type Login = (String, String);
 /// Whether the variables were written for Bitnami's image. A stray `KAFKA_CFG_*` beside Apache's is not enough.
 pub(super) fn is_meant(variables: &Variables) -> bool {
     let has = |name| variables.get(name).is_some();
-    let has_own = variables.names().any(|name| name.starts_with("KAFKA_CFG_")) || has("KAFKA_ENABLE_KRAFT");
-    has_own && (has("KAFKA_CFG_PROCESS_ROLES") || has("KAFKA_CFG_LISTENERS") || !has("KAFKA_PROCESS_ROLES"))
+    let has_own =
+        variables.names().any(|name| name.starts_with("KAFKA_CFG_")) || has("KAFKA_ENABLE_KRAFT");
+    has_own
+        && (has("KAFKA_CFG_PROCESS_ROLES")
+            || has("KAFKA_CFG_LISTENERS")
+            || !has("KAFKA_PROCESS_ROLES"))
 }
 
 /// Returns a file of the image's configuration folders, if it is there.
 pub(super) fn mounted(plan: &Plan, name: &str) -> Option<PathBuf> {
-    let own = plan.variables.get("KAFKA_MOUNTED_CONF_DIR").unwrap_or("bitnami/kafka/config");
+    let own = plan
+        .variables
+        .get("KAFKA_MOUNTED_CONF_DIR")
+        .unwrap_or("bitnami/kafka/config");
     let folders = [own.trim_start_matches('/'), "opt/bitnami/kafka/config"];
-    folders.iter().map(|folder| plan.root.join(folder).join(name)).find(|path| path.is_file())
+    folders
+        .iter()
+        .map(|folder| plan.root.join(folder).join(name))
+        .find(|path| path.is_file())
 }
 
 pub(super) fn unrun_scripts(root: &Path) -> Option<String> {
     root.join(SCRIPTS).read_dir().ok()?.next()?.ok()?;
-    Some(format!("the scripts in /{SCRIPTS} are not run; run them in a container that waits for this one"))
+    Some(format!(
+        "the scripts in /{SCRIPTS} are not run; run them in a container that waits for this one"
+    ))
 }
 
 /// Adds the settings that the image derives from its own variables.
@@ -57,29 +69,52 @@ pub(super) fn complete(plan: &mut Plan) -> Result<(), Error> {
 
 /// Returns the node's listeners, and the controllers' that it dials.
 fn listeners(plan: &Plan) -> BTreeMap<String, SecurityProtocol> {
-    let list = |name| plan.get(name).into_iter().flat_map(|list| list.split(',')).map(str::trim);
+    let list = |name| {
+        plan.get(name)
+            .into_iter()
+            .flat_map(|list| list.split(','))
+            .map(str::trim)
+    };
     let pairs = list("listener.security.protocol.map").filter_map(|it| it.split_once(':'));
-    let map: BTreeMap<_, _> = pairs.map(|(name, it)| (name.trim().to_uppercase(), it.trim())).collect();
+    let map: BTreeMap<_, _> = pairs
+        .map(|(name, it)| (name.trim().to_uppercase(), it.trim()))
+        .collect();
     let names = list("listeners").filter_map(|it| Some(it.split_once("://")?.0));
     let protocol = |name: &str| {
-        SecurityProtocol::from_name(&map.get(&name.to_uppercase()).copied().unwrap_or(name).to_uppercase())
+        SecurityProtocol::from_name(
+            &map.get(&name.to_uppercase())
+                .copied()
+                .unwrap_or(name)
+                .to_uppercase(),
+        )
     };
     let names = names.chain(list("controller.listener.names"));
-    names.filter_map(|name| Some((name.to_owned(), protocol(name)?))).collect()
+    names
+        .filter_map(|name| Some((name.to_owned(), protocol(name)?)))
+        .collect()
 }
 
 /// Takes the variables that ask clients for certificates. They count in every spelling of the other variables,
 /// because a listener would be open without them.
 pub(super) fn take_client_auth(plan: &mut Plan) {
     let made = |variable: &str| {
-        let name = match variable.strip_prefix("KAFKA_TLS_")?.strip_suffix("CLIENT_AUTH")? {
+        let name = match variable
+            .strip_prefix("KAFKA_TLS_")?
+            .strip_suffix("CLIENT_AUTH")?
+        {
             "" => "ssl.client.auth".to_owned(),
             listener => {
-                format!("listener.name.{}.ssl.client.auth", listener.strip_suffix('_')?.to_lowercase())
+                format!(
+                    "listener.name.{}.ssl.client.auth",
+                    listener.strip_suffix('_')?.to_lowercase()
+                )
             }
         };
         // A stray variable must not open a listener that another image's file closes.
-        let value = plan.variables.get(variable).filter(|value| plan.is_bitnami || *value != "none")?;
+        let value = plan
+            .variables
+            .get(variable)
+            .filter(|value| plan.is_bitnami || *value != "none")?;
         Some((name, value.to_owned(), variable.to_owned()))
     };
     let all: Vec<_> = plan.variables.names().filter_map(made).collect();
@@ -99,18 +134,34 @@ pub(super) fn unread(variables: &Variables) -> Option<String> {
         "KAFKA_TLS_TRUSTSTORE_FILE",
         "KAFKA_TLS_TYPE",
     ];
-    let set: Vec<_> = names.into_iter().filter(|name| variables.get(name).is_some()).collect();
+    let set: Vec<_> = names
+        .into_iter()
+        .filter(|name| variables.get(name).is_some())
+        .collect();
     let set = Some(set.join(", ")).filter(|set| !set.is_empty())?;
-    Some(format!("these variables are read only beside KAFKA_CFG_PROCESS_ROLES, and have no effect: {set}"))
+    Some(format!(
+        "these variables are read only beside KAFKA_CFG_PROCESS_ROLES, and have no effect: {set}"
+    ))
 }
 
 fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
     plan.put_missing("ssl.client.auth", "required", "KAFKA_TLS_CLIENT_AUTH");
-    let kind = plan.variables.get("KAFKA_TLS_TYPE").unwrap_or("JKS").to_uppercase();
+    let kind = plan
+        .variables
+        .get("KAFKA_TLS_TYPE")
+        .unwrap_or("JKS")
+        .to_uppercase();
     let (files, passwords): (&[_], &[_]) = match kind.as_str() {
         "JKS" => (
-            &[("ssl.keystore.location", "keystore.jks"), ("ssl.truststore.location", "truststore.jks")],
-            &["ssl.key.password", "ssl.keystore.password", "ssl.truststore.password"],
+            &[
+                ("ssl.keystore.location", "keystore.jks"),
+                ("ssl.truststore.location", "truststore.jks"),
+            ],
+            &[
+                "ssl.key.password",
+                "ssl.keystore.password",
+                "ssl.truststore.password",
+            ],
         ),
         "PEM" => (
             &[
@@ -120,23 +171,43 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
             ],
             &["ssl.key.password"],
         ),
-        _ => return Err(Error::new(format!("KAFKA_TLS_TYPE is {kind}; it is JKS or PEM"))),
+        _ => {
+            return Err(Error::new(format!(
+                "KAFKA_TLS_TYPE is {kind}; it is JKS or PEM"
+            )));
+        }
     };
     for (name, file) in files {
         if plan.get(name).is_some() {
             continue;
         }
-        let named = plan.variables.get("KAFKA_TLS_TRUSTSTORE_FILE").filter(|_| file.starts_with("trust"));
-        let path = named.map(PathBuf::from).or_else(|| mounted(plan, &format!("certs/kafka.{file}")));
-        let missing = format!("a listener has TLS; mount kafka.{file} in /opt/bitnami/kafka/config/certs");
+        let named = plan
+            .variables
+            .get("KAFKA_TLS_TRUSTSTORE_FILE")
+            .filter(|_| file.starts_with("trust"));
+        let path = named
+            .map(PathBuf::from)
+            .or_else(|| mounted(plan, &format!("certs/kafka.{file}")));
+        let missing =
+            format!("a listener has TLS; mount kafka.{file} in /opt/bitnami/kafka/config/certs");
         let path = path.ok_or_else(|| Error::new(missing))?;
-        let value = if kind == "PEM" { read_secret(&path, name)? } else { path.display().to_string() };
+        let value = if kind == "PEM" {
+            read_secret(&path, name)?
+        } else {
+            path.display().to_string()
+        };
         plan.put_missing(name, &value, "KAFKA_TLS_TYPE");
     }
     plan.put_missing("ssl.keystore.type", &kind, "KAFKA_TLS_TYPE");
     plan.put_missing("ssl.truststore.type", &kind, "KAFKA_TLS_TYPE");
-    if let Some(password) = plan.variables.get("KAFKA_CERTIFICATE_PASSWORD").map(str::to_owned) {
-        passwords.iter().for_each(|name| plan.put_missing(name, &password, "KAFKA_CERTIFICATE_PASSWORD"));
+    if let Some(password) = plan
+        .variables
+        .get("KAFKA_CERTIFICATE_PASSWORD")
+        .map(str::to_owned)
+    {
+        passwords
+            .iter()
+            .for_each(|name| plan.put_missing(name, &password, "KAFKA_CERTIFICATE_PASSWORD"));
     }
     Ok(())
 }
@@ -144,18 +215,37 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
 /// The controllers' listener takes only the controllers' user. All others take the clients' users.
 fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
     let prefix = format!("listener.name.{}", listener.to_lowercase());
-    let mut controllers = plan.get("controller.listener.names").unwrap_or("CONTROLLER").split(',');
+    let mut controllers = plan
+        .get("controller.listener.names")
+        .unwrap_or("CONTROLLER")
+        .split(',');
     let is_of_controllers = controllers.any(|name| name.trim() == listener);
     let is_of_brokers = plan.get("inter.broker.listener.name").unwrap_or("INTERNAL") == listener;
     let (role, user, setting) = match is_of_controllers {
-        true => ("CONTROLLER", "controller_user", "sasl.mechanism.controller.protocol"),
-        false => ("INTER_BROKER", "user", "sasl.mechanism.inter.broker.protocol"),
+        true => (
+            "CONTROLLER",
+            "controller_user",
+            "sasl.mechanism.controller.protocol",
+        ),
+        false => (
+            "INTER_BROKER",
+            "user",
+            "sasl.mechanism.inter.broker.protocol",
+        ),
     };
     let mut own = None;
     if is_of_controllers || is_of_brokers {
-        let unset = || Error::new(format!("the listener {listener} has SASL, so {setting} has to be set"));
+        let unset = || {
+            Error::new(format!(
+                "the listener {listener} has SASL, so {setting} has to be set"
+            ))
+        };
         let mechanism = plan.get(setting).ok_or_else(unset)?.to_owned();
-        let name = plan.variables.get(&format!("KAFKA_{role}_USER")).unwrap_or(user).to_owned();
+        let name = plan
+            .variables
+            .get(&format!("KAFKA_{role}_USER"))
+            .unwrap_or(user)
+            .to_owned();
         let login = (name, password(plan, &[&format!("KAFKA_{role}_PASSWORD")]));
         add_scram_user(plan, &mechanism, &login)?;
         if is_of_controllers {
@@ -163,11 +253,23 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
         }
         own = Some(login);
     }
-    let clients = if is_of_controllers { Vec::new() } else { clients(plan)? };
-    let mechanisms = plan.get(&format!("{prefix}.{MECHANISMS}")).or(plan.get(MECHANISMS)).unwrap_or_default();
-    let mechanisms: Vec<_> = mechanisms.split(',').map(|it| it.trim().to_owned()).collect();
+    let clients = if is_of_controllers {
+        Vec::new()
+    } else {
+        clients(plan)?
+    };
+    let mechanisms = plan
+        .get(&format!("{prefix}.{MECHANISMS}"))
+        .or(plan.get(MECHANISMS))
+        .unwrap_or_default();
+    let mechanisms: Vec<_> = mechanisms
+        .split(',')
+        .map(|it| it.trim().to_owned())
+        .collect();
     for mechanism in &mechanisms {
-        clients.iter().try_for_each(|login| add_scram_user(plan, mechanism, login))?;
+        clients
+            .iter()
+            .try_for_each(|login| add_scram_user(plan, mechanism, login))?;
         let module = login_module(mechanism, own.as_ref(), &clients);
         if let Some(module) = module.filter(|_| mounted(plan, JAAS_FILE).is_none()) {
             plan.default(
@@ -181,11 +283,20 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
 
 fn clients(plan: &mut Plan) -> Result<Vec<Login>, Error> {
     let list = |text: &str| -> Vec<String> {
-        text.split([',', ';', ' ']).filter(|it| !it.is_empty()).map(str::to_owned).collect()
+        text.split([',', ';', ' '])
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+            .collect()
     };
-    let names = plan.variables.get("KAFKA_BROKER_USER").or(plan.variables.get("KAFKA_CLIENT_USERS"));
+    let names = plan
+        .variables
+        .get("KAFKA_BROKER_USER")
+        .or(plan.variables.get("KAFKA_CLIENT_USERS"));
     let names = list(names.unwrap_or("user"));
-    let passwords = list(&password(plan, &["KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_PASSWORD"]));
+    let passwords = list(&password(
+        plan,
+        &["KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_PASSWORD"],
+    ));
     if names.len() != passwords.len() {
         return Err(Error::new(format!(
             "KAFKA_CLIENT_PASSWORDS needs as many passwords as KAFKA_CLIENT_USERS has users, but they list {} and \
@@ -202,8 +313,10 @@ fn password(plan: &mut Plan, variables: &[&str]) -> String {
     if let Some(password) = variables.iter().find_map(|name| plan.variables.get(name)) {
         return password.to_owned();
     }
-    let warning =
-        format!("{} is not set, so the public default password of Bitnami's image logs in", variables[0]);
+    let warning = format!(
+        "{} is not set, so the public default password of Bitnami's image logs in",
+        variables[0]
+    );
     if !plan.warnings.contains(&warning) {
         plan.warnings.push(warning);
     }
@@ -216,7 +329,8 @@ fn add_scram_user(plan: &mut Plan, mechanism: &str, (name, password): &Login) ->
     }
     let salt = SystemRandom.next_u128().to_be_bytes();
     let text = format!("{mechanism}=[name=\"{name}\",password=\"{password}\"]");
-    let user = InitialUser::parse(&text, &salt).context(|| format!("the {mechanism} user {name}"))?;
+    let user =
+        InitialUser::parse(&text, &salt).context(|| format!("the {mechanism} user {name}"))?;
     let key = |user: &InitialUser| (user.to_record().name, user.to_record().mechanism);
     if !plan.users.iter().any(|known| key(known) == key(&user)) {
         plan.users.push(user);
@@ -228,16 +342,23 @@ fn add_scram_user(plan: &mut Plan, mechanism: &str, (name, password): &Login) ->
 fn login_module(mechanism: &str, own: Option<&Login>, clients: &[Login]) -> Option<LoginModule> {
     let mut options = BTreeMap::new();
     if let Some((name, password)) = own {
-        options.extend([("username".to_owned(), name.clone()), ("password".to_owned(), password.clone())]);
+        options.extend([
+            ("username".to_owned(), name.clone()),
+            ("password".to_owned(), password.clone()),
+        ]);
     }
     let class = match mechanism {
         "PLAIN" => {
             let users = clients.iter().chain(own);
-            options.extend(users.map(|(name, password)| (format!("user_{name}"), password.clone())));
+            options
+                .extend(users.map(|(name, password)| (format!("user_{name}"), password.clone())));
             "plain.PlainLoginModule"
         }
         _ if mechanism.starts_with("SCRAM-") => "scram.ScramLoginModule",
         _ => return None,
     };
-    Some(LoginModule { class: format!("org.apache.kafka.common.security.{class}"), options })
+    Some(LoginModule {
+        class: format!("org.apache.kafka.common.security.{class}"),
+        options,
+    })
 }

@@ -30,7 +30,10 @@ pub(super) fn folders(node: &NodeConfig) -> Vec<PathBuf> {
 pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error> {
     let folders = folders(node);
     check_stored_id(plan, &folders)?;
-    let skips = plan.variables.get("KAFKA_SKIP_KRAFT_STORAGE_INIT").map(str::to_lowercase);
+    let skips = plan
+        .variables
+        .get("KAFKA_SKIP_KRAFT_STORAGE_INIT")
+        .map(str::to_lowercase);
     let skips = matches!(skips.as_deref(), Some("true" | "yes" | "1"));
     // The start has the checks for folders in use, and says what is wrong with them.
     if folders.iter().any(|folder| is_in_use(folder)) || skips {
@@ -41,7 +44,9 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
     let cluster_id = match given_id(plan) {
         Some((_, id)) => id.to_owned(),
         // Brokers of one ZooKeeper file that each run alone must not pass for one cluster.
-        None if plan.is_image && !plan.is_bitnami && !plan.replaces_zookeeper => APACHES_ID.to_owned(),
+        None if plan.is_image && !plan.is_bitnami && !plan.replaces_zookeeper => {
+            APACHES_ID.to_owned()
+        }
         None if is_only_voter && node.roles.controller => random_uuid().to_string(),
         None => {
             return Err(Error::new(
@@ -50,13 +55,24 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
         }
     };
     if controllers == InitialControllers::Nobody {
-        note("this controller joins a running quorum; a new quorum needs KAFKA_INITIAL_CONTROLLERS");
+        note(
+            "this controller joins a running quorum; a new quorum needs KAFKA_INITIAL_CONTROLLERS",
+        );
     }
     let features = Default::default();
-    let options =
-        FormatOptions { cluster_id, controllers, release_version: None, features, ignore_formatted: false };
+    let options = FormatOptions {
+        cluster_id,
+        controllers,
+        release_version: None,
+        features,
+        ignore_formatted: false,
+    };
     for directory in process::format(node, &options, &plan.users)? {
-        note(&format!("formatted {} for cluster {}", directory.path.display(), options.cluster_id));
+        note(&format!(
+            "formatted {} for cluster {}",
+            directory.path.display(),
+            options.cluster_id
+        ));
     }
     Ok(())
 }
@@ -64,7 +80,9 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
 /// Refuses folders of another cluster than the variables name.
 pub(super) fn check_stored_id(plan: &Plan, folders: &[PathBuf]) -> Result<(), Error> {
     for folder in folders {
-        if let (Ok(Some(meta)), Some(given)) = (MetaProperties::read(&RealDisk, folder), given_id(plan)) {
+        if let (Ok(Some(meta)), Some(given)) =
+            (MetaProperties::read(&RealDisk, folder), given_id(plan))
+        {
             check_id(plan, folder, &meta.cluster_id, given)?;
         }
     }
@@ -73,20 +91,36 @@ pub(super) fn check_stored_id(plan: &Plan, folders: &[PathBuf]) -> Result<(), Er
 
 /// Returns the variable with the cluster's id, and that id.
 fn given_id(plan: &Plan) -> Option<(&'static str, &str)> {
-    ID_VARIABLES.iter().find_map(|name| Some((*name, plan.variables.get(name)?.trim())))
+    ID_VARIABLES
+        .iter()
+        .find_map(|name| Some((*name, plan.variables.get(name)?.trim())))
 }
 
-fn check_id(plan: &Plan, folder: &Path, stored: &str, (variable, given): (&str, &str)) -> Result<(), Error> {
+fn check_id(
+    plan: &Plan,
+    folder: &Path,
+    stored: &str,
+    (variable, given): (&str, &str),
+) -> Result<(), Error> {
     if is_same_id(stored, given) {
         return Ok(());
     }
-    let mismatch = format!("{} belongs to cluster {stored}, and {variable} is {given}", folder.display());
+    let mismatch = format!(
+        "{} belongs to cluster {stored}, and {variable} is {given}",
+        folder.display()
+    );
     if plan.is_bitnami || plan.keeps_stored_id {
-        let image = if plan.is_bitnami { "Bitnami's" } else { "Confluent's" };
+        let image = if plan.is_bitnami {
+            "Bitnami's"
+        } else {
+            "Confluent's"
+        };
         tracing::warn!("{mismatch}; the stored id counts, as in {image} image");
         return Ok(());
     }
-    Err(Error::new(format!("{mismatch}; set the stored id, or mount another volume")))
+    Err(Error::new(format!(
+        "{mismatch}; set the stored id, or mount another volume"
+    )))
 }
 
 /// Kafka 3 stores an id after decoding it, which clears the spare bits of its last character.
@@ -100,11 +134,15 @@ fn is_same_id(one: &str, other: &str) -> bool {
 fn is_in_use(folder: &Path) -> bool {
     let names = |folder: &Path| -> Vec<String> {
         let entries = folder.read_dir().into_iter().flatten().flatten();
-        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+        entries
+            .map(|entry| entry.file_name().to_string_lossy().into_owned())
+            .collect()
     };
     names(folder).iter().any(|name| match name.as_str() {
         "meta.properties" => true,
-        METADATA_LOG => names(&folder.join(name)).iter().any(|file| file.ends_with(".log")),
+        METADATA_LOG => names(&folder.join(name))
+            .iter()
+            .any(|file| file.ends_with(".log")),
         _ => parse_folder_name(name).is_some(),
     })
 }
@@ -116,16 +154,36 @@ fn controllers(plan: &Plan, node: &NodeConfig) -> InitialControllers {
     if !plan.initial_controllers.is_empty() {
         return InitialControllers::Named(plan.initial_controllers.clone());
     }
-    let named = node.advertised_controller_listeners.iter().chain(&node.controller_listeners);
+    let named = node
+        .advertised_controller_listeners
+        .iter()
+        .chain(&node.controller_listeners);
     let system = rustix::system::uname();
-    let mut hosts: Vec<&str> = named.filter_map(|listener| listener.host.as_deref()).collect();
-    hosts.extend(node.advertised_broker_listeners.iter().filter_map(|listener| listener.host.as_deref()));
-    hosts.extend(["localhost", "127.0.0.1", "::1"].into_iter().chain(system.nodename().to_str()));
+    let mut hosts: Vec<&str> = named
+        .filter_map(|listener| listener.host.as_deref())
+        .collect();
+    hosts.extend(
+        node.advertised_broker_listeners
+            .iter()
+            .filter_map(|listener| listener.host.as_deref()),
+    );
+    hosts.extend(
+        ["localhost", "127.0.0.1", "::1"]
+            .into_iter()
+            .chain(system.nodename().to_str()),
+    );
     let is_alone = node.bootstrap_servers.iter().all(|server| {
         hosts.contains(&server.host.as_str())
-            && node.controller_listeners.iter().any(|it| it.port == server.port)
+            && node
+                .controller_listeners
+                .iter()
+                .any(|it| it.port == server.port)
     });
-    if is_alone { InitialControllers::Standalone } else { InitialControllers::Nobody }
+    if is_alone {
+        InitialControllers::Standalone
+    } else {
+        InitialControllers::Nobody
+    }
 }
 
 #[cfg(test)]
@@ -134,9 +192,15 @@ mod tests {
 
     #[test]
     fn an_id_equals_the_form_that_kafka_3_stored() {
-        assert!(is_same_id("abcdefghijklmnopqrstug", "abcdefghijklmnopqrstuv"));
+        assert!(is_same_id(
+            "abcdefghijklmnopqrstug",
+            "abcdefghijklmnopqrstuv"
+        ));
         assert!(is_same_id("not base 64", "not base 64"));
-        assert!(!is_same_id("abcdefghijklmnopqrstuA", "abcdefghijklmnopqrstuv"));
+        assert!(!is_same_id(
+            "abcdefghijklmnopqrstuA",
+            "abcdefghijklmnopqrstuv"
+        ));
         assert!(!is_same_id("not base 64", "nor is this"));
     }
 
@@ -144,7 +208,10 @@ mod tests {
     fn a_folder_with_partitions_or_metadata_is_in_use() {
         let table = [
             ("lost+found/x", false),
-            ("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", false),
+            (
+                "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint",
+                false,
+            ),
             ("__cluster_metadata-0/00000000000000000000.log", true),
             ("orders-0/x", true),
             ("meta.properties", true),

@@ -95,9 +95,13 @@ pub fn load_from_variables(options: Options) -> Result<Loaded, Error> {
 
 /// Names the variables of Kafka's images that are set, for a command that does not read them.
 pub fn warn_of_unread_variables(remedy: &str) {
-    let names = variables::unread(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()));
+    let names =
+        variables::unread(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()));
     if !names.is_empty() {
-        tracing::warn!("these variables are not read: {}; {remedy}", names.join(", "));
+        tracing::warn!(
+            "these variables are not read: {}; {remedy}",
+            names.join(", ")
+        );
     }
 }
 
@@ -107,7 +111,12 @@ fn start_again_with_jaas(file: &Path) -> Result<(), Error> {
     let before = std::env::var("KAFKA_OPTS").unwrap_or_default();
     let mut again = std::process::Command::new(std::env::current_exe().context(failed)?);
     let mut arguments = std::env::args_os();
-    again.arg0(arguments.next().unwrap_or_default()).args(arguments);
-    again.env("KAFKA_OPTS", format!("{before} -D{}={}", bitnami::JAAS_PROPERTY, file.display()));
+    again
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments);
+    again.env(
+        "KAFKA_OPTS",
+        format!("{before} -D{}={}", bitnami::JAAS_PROPERTY, file.display()),
+    );
     Err::<(), _>(again.exec()).context(failed)
 }

@@ -8,8 +8,12 @@ use rustix::fs::{Access, access};
 use crate::error::Error;
 
 /// The data folders of Confluent's, Bitnami's and Apache's images. Apache's takes the last once a variable is set.
-const FOLDERS: [&str; 4] =
-    ["var/lib/kafka/data", "bitnami/kafka/data", "tmp/kraft-combined-logs", "tmp/kafka-logs"];
+const FOLDERS: [&str; 4] = [
+    "var/lib/kafka/data",
+    "bitnami/kafka/data",
+    "tmp/kraft-combined-logs",
+    "tmp/kafka-logs",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Backing {
@@ -26,7 +30,9 @@ pub(super) struct Mounts(Vec<(PathBuf, Backing)>);
 
 impl Mounts {
     pub(super) fn of_process() -> Self {
-        Self::parse(&String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").unwrap_or_default()))
+        Self::parse(&String::from_utf8_lossy(
+            &std::fs::read("/proc/self/mountinfo").unwrap_or_default(),
+        ))
     }
 
     /// Reads the lines of `/proc/self/mountinfo`.
@@ -36,9 +42,12 @@ impl Mounts {
             let mut fields = fields.split(' ').skip(3);
             let (source, point) = (fields.next()?, fields.next()?.replace("\\040", " "));
             // Docker and Podman keep a volume in `NAME/_data`, containerd that of an image in `volumes/NAME`.
-            let name = source.strip_suffix("/_data").and_then(|volume| volume.rsplit('/').next());
+            let name = source
+                .strip_suffix("/_data")
+                .and_then(|volume| volume.rsplit('/').next());
             let name = name.or(source.rsplit_once("/volumes/").map(|(_, name)| name));
-            let is_drawn = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let is_drawn =
+                |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
             let backing = match () {
                 () if point == "/" => Backing::Container,
                 () if filesystem.starts_with("tmpfs ") => Backing::Memory,
@@ -65,21 +74,41 @@ pub(super) fn data_folder(is_bitnami: bool, mounts: &Mounts, root: &Path) -> Pat
     if is_bitnami {
         folders.swap(0, 1);
     }
-    let on_volume = || folders.iter().find(|folder| mounts.backing(folder) == Backing::Volume);
-    folders.iter().find(|folder| has_data(folder)).or_else(on_volume).unwrap_or(&folders[0]).clone()
+    let on_volume = || {
+        folders
+            .iter()
+            .find(|folder| mounts.backing(folder) == Backing::Volume)
+    };
+    folders
+        .iter()
+        .find(|folder| has_data(folder))
+        .or_else(on_volume)
+        .unwrap_or(&folders[0])
+        .clone()
 }
 
 /// Names data that is lost with the container, and data or volumes that the node leaves unused.
 pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<String> {
     let others = FOLDERS.map(|folder| root.join(folder));
-    let others = others.iter().filter(|other| !used.iter().any(|folder| folder.starts_with(other)));
+    let others = others
+        .iter()
+        .filter(|other| !used.iter().any(|folder| folder.starts_with(other)));
     let (with_data, empty): (Vec<_>, Vec<_>) = others.partition(|other| has_data(other));
     let unused = |other: &&PathBuf| {
-        format!("{} has the data of a node, and log.dirs does not name it", other.display())
+        format!(
+            "{} has the data of a node, and log.dirs does not name it",
+            other.display()
+        )
     };
     let mut warnings: Vec<_> = with_data.iter().map(unused).collect();
-    let remedy = match empty.iter().find(|other| mounts.backing(other) == Backing::Volume) {
-        Some(volume) => format!("set KAFKA_LOG_DIRS={} to use the mounted volume", volume.display()),
+    let remedy = match empty
+        .iter()
+        .find(|other| mounts.backing(other) == Backing::Volume)
+    {
+        Some(volume) => format!(
+            "set KAFKA_LOG_DIRS={} to use the mounted volume",
+            volume.display()
+        ),
         None => "mount a named volume there to keep it".to_owned(),
     };
     for folder in used {
@@ -100,19 +129,32 @@ pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<St
 /// Refuses folders that another user owns. Bitnami's image writes as user 1001, the other two as 1000.
 pub(super) fn check_writable(folders: &[PathBuf]) -> Result<(), Error> {
     for folder in folders {
-        let existing = folder.ancestors().find(|path| path.exists()).map(Path::to_owned);
+        let existing = folder
+            .ancestors()
+            .find(|path| path.exists())
+            .map(Path::to_owned);
         let inside = ["__cluster_metadata-0", ".lock"].map(|name| folder.join(name));
         for path in inside.into_iter().chain(existing) {
             let (Ok(found), Err(error)) = (path.metadata(), access(&path, Access::WRITE_OK)) else {
                 continue;
             };
-            let (own, owner, path) = (rustix::process::geteuid().as_raw(), found.uid(), path.display());
+            let (own, owner, path) = (
+                rustix::process::geteuid().as_raw(),
+                found.uid(),
+                path.display(),
+            );
             let remedy = match owner {
-                _ if error == rustix::io::Errno::ROFS => format!("mount a volume at {}", folder.display()),
+                _ if error == rustix::io::Errno::ROFS => {
+                    format!("mount a volume at {}", folder.display())
+                }
                 0 => format!("give the folder to user {own} with chown"),
-                _ => format!("it belongs to user {owner}, so run the container with `user: {owner}`"),
+                _ => {
+                    format!("it belongs to user {owner}, so run the container with `user: {owner}`")
+                }
             };
-            return Err(Error::new(format!("user {own} cannot write to {path}: {error}; {remedy}")));
+            return Err(Error::new(format!(
+                "user {own} cannot write to {path}: {error}; {remedy}"
+            )));
         }
     }
     Ok(())
@@ -148,7 +190,10 @@ mod tests {
         for (volume, expected) in table {
             let folder = data_folder(false, &mounts(volume), Path::new(ROOT));
             assert_eq!(folder, Path::new(&format!("{ROOT}{expected}")));
-            assert_eq!(warnings(&[folder], &mounts(volume), Path::new(ROOT)), [""; 0]);
+            assert_eq!(
+                warnings(&[folder], &mounts(volume), Path::new(ROOT)),
+                [""; 0]
+            );
         }
     }
 
@@ -159,18 +204,36 @@ mod tests {
             "2 1 8:1 /containers/{id}/volumes/{id} {ROOT}/var/lib/kafka/data rw - ext4 /dev/a rw\n\
              3 1 8:2 / {ROOT}/tmp/kafka-logs rw - ext4 /dev/b rw\n"
         ));
-        assert_eq!(data_folder(false, &mounts, Path::new(ROOT)), Path::new(ROOT).join("tmp/kafka-logs"));
+        assert_eq!(
+            data_folder(false, &mounts, Path::new(ROOT)),
+            Path::new(ROOT).join("tmp/kafka-logs")
+        );
     }
 
     #[test]
     fn data_outside_the_volume_is_named() {
         let warn = |folder: &str, volume| {
-            warnings(&[Path::new(ROOT).join(folder)], &mounts(volume), Path::new(ROOT))
+            warnings(
+                &[Path::new(ROOT).join(folder)],
+                &mounts(volume),
+                Path::new(ROOT),
+            )
         };
         let beside = warn("tmp/kraft-combined-logs", "/var/lib/kafka/data").concat();
-        assert!(beside.contains("in memory") && beside.contains("=/nowhere/var/lib/kafka/data "), "{beside}");
-        assert!(warn("var/lib/kafka/data", "/var/lib/kafka").concat().contains("anonymous"));
-        assert!(warn("data", "/etc/kafka/secrets").concat().contains("on no volume"));
+        assert!(
+            beside.contains("in memory") && beside.contains("=/nowhere/var/lib/kafka/data "),
+            "{beside}"
+        );
+        assert!(
+            warn("var/lib/kafka/data", "/var/lib/kafka")
+                .concat()
+                .contains("anonymous")
+        );
+        assert!(
+            warn("data", "/etc/kafka/secrets")
+                .concat()
+                .contains("on no volume")
+        );
     }
 
     #[test]
@@ -181,6 +244,9 @@ mod tests {
         std::fs::write(old.join("meta.properties"), "").unwrap();
         assert_eq!(data_folder(true, &Mounts::parse(""), root.path()), old);
         let elsewhere = warnings(&[root.path().join("new")], &Mounts::parse(""), root.path());
-        assert!(elsewhere[0].contains("kafka-logs has the data of a node"), "{elsewhere:?}");
+        assert!(
+            elsewhere[0].contains("kafka-logs has the data of a node"),
+            "{elsewhere:?}"
+        );
     }
 }

@@ -15,7 +15,13 @@ use crate::error::{Context, Error};
 pub fn raise_open_files_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current != maximum
-        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+        && let Err(error) = setrlimit(
+            Resource::Nofile,
+            Rlimit {
+                current: maximum,
+                maximum,
+            },
+        )
     {
         tracing::warn!("the limit of open files (ulimit -n) cannot be raised: {error}");
     }
@@ -26,7 +32,8 @@ pub(super) fn start(
     worker_threads: usize,
     log_level: Arc<LogLevel>,
 ) -> Result<(Environment, Arc<WorkerThreads>), Error> {
-    let threads = WorkerThreads::start(worker_threads).context(|| "cannot start the threads".to_owned())?;
+    let threads =
+        WorkerThreads::start(worker_threads).context(|| "cannot start the threads".to_owned())?;
     let threads = Arc::new(threads);
     let environment = Environment {
         network: Arc::new(TcpNetwork),

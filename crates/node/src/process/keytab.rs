@@ -26,7 +26,10 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
     if env::var_os(OF_SERVER).is_some() || settings_file.is_some_and(|file| !file.is_file()) {
         return Ok(());
     }
-    let keytabs: Vec<_> = named(loaded).into_iter().filter(|keytab| Path::new(keytab).is_file()).collect();
+    let keytabs: Vec<_> = named(loaded)
+        .into_iter()
+        .filter(|keytab| Path::new(keytab).is_file())
+        .collect();
     let keytab = match &keytabs[..] {
         [] => return Ok(()),
         [keytab] => keytab.as_str(),
@@ -39,33 +42,72 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
     };
     let failed = || format!("cannot start again with the keytab {keytab}");
     let mut again = Command::new(env::current_exe().context(failed)?);
-    let variables = [(OF_SERVER, keytab), ("KRB5_CLIENT_KTNAME", keytab), ("KRB5CCNAME", "MEMORY:klamm")];
-    again.envs(variables.into_iter().filter(|(name, _)| env::var_os(name).is_none()));
+    let variables = [
+        (OF_SERVER, keytab),
+        ("KRB5_CLIENT_KTNAME", keytab),
+        ("KRB5CCNAME", "MEMORY:klamm"),
+    ];
+    again.envs(
+        variables
+            .into_iter()
+            .filter(|(name, _)| env::var_os(name).is_none()),
+    );
     // The program's name may be that of one of Kafka's scripts.
     let mut arguments = env::args_os();
-    Err::<(), _>(again.arg0(arguments.next().unwrap_or_default()).args(arguments).exec()).context(failed)
+    Err::<(), _>(
+        again
+            .arg0(arguments.next().unwrap_or_default())
+            .args(arguments)
+            .exec(),
+    )
+    .context(failed)
 }
 
 /// A module that cannot be read is left to the start, which reports it.
 fn named(loaded: &Loaded) -> BTreeSet<String> {
     let Loaded { layers, node, .. } = loaded;
-    let listening = node.broker_listeners.iter().chain(&node.controller_listeners);
-    let dialled = node.controller_listener_names.first().map(|name| (name, node.controller_protocol));
-    let listeners = listening.map(|listener| (&listener.name, listener.protocol)).chain(dialled);
+    let listening = node
+        .broker_listeners
+        .iter()
+        .chain(&node.controller_listeners);
+    let dialled = node
+        .controller_listener_names
+        .first()
+        .map(|name| (name, node.controller_protocol));
+    let listeners = listening
+        .map(|listener| (&listener.name, listener.protocol))
+        .chain(dialled);
     let keytab = |name: &String| {
         let gssapi = Mechanism::Gssapi;
         let enabled = SecurityConfig::for_listener(layers, name).sasl_enabled_mechanisms;
-        enabled.iter().find(|mechanism| mechanism.trim() == gssapi.name())?;
+        enabled
+            .iter()
+            .find(|mechanism| mechanism.trim() == gssapi.name())?;
         let mut settings: SecuritySettings =
-            SecurityConfig::texts(layers, name, Some(gssapi.name())).iter().collect();
-        if layers.text(&format!("listener.name.{}.gssapi.{JAAS}", name.to_lowercase())).is_none() {
+            SecurityConfig::texts(layers, name, Some(gssapi.name()))
+                .iter()
+                .collect();
+        if layers
+            .text(&format!(
+                "listener.name.{}.gssapi.{JAAS}",
+                name.to_lowercase()
+            ))
+            .is_none()
+        {
             let own = format!("{}.KafkaServer", name.to_lowercase());
-            JavaOptions::of_process().complete(&mut settings, &[&own, "KafkaServer"], gssapi).ok()?;
+            JavaOptions::of_process()
+                .complete(&mut settings, &[&own, "KafkaServer"], gssapi)
+                .ok()?;
         }
         let module = login_module(&settings).ok()?;
-        module.option("keyTab").map(|keytab| keytab.trim_start_matches("file:").to_owned())
+        module
+            .option("keyTab")
+            .map(|keytab| keytab.trim_start_matches("file:").to_owned())
     };
-    listeners.filter(|(_, protocol)| protocol.has_sasl()).filter_map(|(name, _)| keytab(name)).collect()
+    listeners
+        .filter(|(_, protocol)| protocol.has_sasl())
+        .filter_map(|(name, _)| keytab(name))
+        .collect()
 }
 
 #[cfg(test)]
@@ -77,8 +119,10 @@ mod tests {
     #[test]
     fn only_the_keytabs_of_listeners_with_kerberos_count() {
         let mut set = vec![
-            "listeners=A://127.0.0.1:1,B://127.0.0.1:2,C://127.0.0.1:3,CONTROLLER://127.0.0.1:4".to_owned(),
-            "listener.security.protocol.map=A:SASL_SSL,B:SASL_SSL,C:SSL,CONTROLLER:PLAINTEXT".to_owned(),
+            "listeners=A://127.0.0.1:1,B://127.0.0.1:2,C://127.0.0.1:3,CONTROLLER://127.0.0.1:4"
+                .to_owned(),
+            "listener.security.protocol.map=A:SASL_SSL,B:SASL_SSL,C:SSL,CONTROLLER:PLAINTEXT"
+                .to_owned(),
             "inter.broker.listener.name=C".to_owned(),
             "listener.name.b.sasl.enabled.mechanisms=PLAIN".to_owned(),
         ];
@@ -87,6 +131,15 @@ mod tests {
                 "listener.name.{name}.gssapi.sasl.jaas.config=Krb5LoginModule required keyTab=\"/{name}\";"
             )
         }));
-        assert_eq!(named(&load(&Options { set, ..Options::default() }).unwrap()), ["/a".to_owned()].into());
+        assert_eq!(
+            named(
+                &load(&Options {
+                    set,
+                    ..Options::default()
+                })
+                .unwrap()
+            ),
+            ["/a".to_owned()].into()
+        );
     }
 }

@@ -9,7 +9,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use klamm_broker::environment::Place;
-use klamm_broker::{FormatOptions, FormattedDirectory, LogLevel, Server, StartProgress, format_with_users};
+use klamm_broker::{
+    FormatOptions, FormattedDirectory, LogLevel, Server, StartProgress, format_with_users,
+};
 use klamm_config::NodeConfig;
 use klamm_config::load::{Loaded, Options, load};
 use klamm_security::InitialUser;
@@ -74,7 +76,9 @@ pub(crate) fn run_with_progress(
     environment.spawn(Place::Control, move || async move {
         let _ = outcome.send(serve(launch, stop, ready).await);
     });
-    let result = result.recv().unwrap_or_else(|_| Err(Error::new("the broker ended without a reason")));
+    let result = result
+        .recv()
+        .unwrap_or_else(|_| Err(Error::new("the broker ended without a reason")));
     threads.stop();
     result
 }
@@ -99,7 +103,9 @@ async fn serve(
         started = launch.start() => started?,
         _ = &mut stop => return Ok(()),
     };
-    let health = opened_health.try_recv().expect("a node that has started has run its steps");
+    let health = opened_health
+        .try_recv()
+        .expect("a node that has started has run its steps");
     let failure = loop {
         tokio::select! {
             reason = node.failed() => break Some(reason),

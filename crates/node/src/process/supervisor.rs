@@ -18,7 +18,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends `state`, such as `READY=1`, to systemd if the unit has `Type=notify`.
 pub fn notify(state: &str) {
-    let Some(name) = std::env::var("NOTIFY_SOCKET").ok().filter(|name| !name.is_empty()) else { return };
+    let Some(name) = std::env::var("NOTIFY_SOCKET")
+        .ok()
+        .filter(|name| !name.is_empty())
+    else {
+        return;
+    };
     let send = || UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address(&name)?);
     if let Err(error) = send() {
         tracing::warn!("cannot send {state} to NOTIFY_SOCKET {name}: {error}");
@@ -40,11 +45,17 @@ impl HealthSocket {
     pub(crate) fn open() -> Self {
         Self(health_path().and_then(|path| {
             // A restarted container can still have the socket of its last run.
-            if path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket()) {
+            if path
+                .symlink_metadata()
+                .is_ok_and(|found| found.file_type().is_socket())
+            {
                 let _ = std::fs::remove_file(&path);
             }
             let failed = |error: &io::Error| {
-                tracing::warn!("{HEALTH_VARIABLE} {}: {error}; the health check will fail", path.display());
+                tracing::warn!(
+                    "{HEALTH_VARIABLE} {}: {error}; the health check will fail",
+                    path.display()
+                );
             };
             UnixListener::bind(&path).inspect_err(failed).ok()
         }))
@@ -52,7 +63,9 @@ impl HealthSocket {
 
     /// Waits for the next health check.
     pub(crate) async fn caller(&self) -> UnixStream {
-        let Some(listener) = &self.0 else { return std::future::pending().await };
+        let Some(listener) = &self.0 else {
+            return std::future::pending().await;
+        };
         loop {
             match listener.accept().await {
                 Ok((stream, _)) if stream.writable().await.is_ok() => return stream,
@@ -64,17 +77,29 @@ impl HealthSocket {
 
 /// The answer is a few lines, so it fits the socket's buffer and never waits for the caller.
 pub(crate) fn answer(caller: &UnixStream, problems: &[String]) {
-    let text = if problems.is_empty() { READY.to_owned() } else { problems.join("; ") };
+    let text = if problems.is_empty() {
+        READY.to_owned()
+    } else {
+        problems.join("; ")
+    };
     let _ = caller.try_write(text.as_bytes());
 }
 
 /// Asks the node of this container whether it is ready.
 pub fn check_health() -> Result<(), Error> {
-    let unset =
-        || Error::new(format!("{HEALTH_VARIABLE} is not set; set it to one path here and for the node"));
+    let unset = || {
+        Error::new(format!(
+            "{HEALTH_VARIABLE} is not set; set it to one path here and for the node"
+        ))
+    };
     let path = health_path().ok_or_else(unset)?;
-    let answer = ask(&path).context(|| format!("the node is not ready: no answer on {}", path.display()))?;
-    if answer == READY { Ok(()) } else { Err(Error::new(format!("the node is not ready: {answer}"))) }
+    let answer =
+        ask(&path).context(|| format!("the node is not ready: no answer on {}", path.display()))?;
+    if answer == READY {
+        Ok(())
+    } else {
+        Err(Error::new(format!("the node is not ready: {answer}")))
+    }
 }
 
 fn ask(path: &Path) -> io::Result<String> {
@@ -86,5 +111,7 @@ fn ask(path: &Path) -> io::Result<String> {
 }
 
 fn health_path() -> Option<PathBuf> {
-    std::env::var_os(HEALTH_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
+    std::env::var_os(HEALTH_VARIABLE)
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from)
 }

@@ -31,7 +31,9 @@ pub struct OfNode {
 
 impl OfNode {
     pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
-        text(&loaded.layers, LISTENER).map(|address| Self::new(loaded, address)).transpose()
+        text(&loaded.layers, LISTENER)
+            .map(|address| Self::new(loaded, address))
+            .transpose()
     }
 
     /// Returns the console that would serve this node's cluster at `address`.
@@ -41,28 +43,56 @@ impl OfNode {
         let is_trust = |name: &str| {
             name.starts_with("ssl.truststore.") || name == "ssl.endpoint.identification.algorithm"
         };
-        let mut security: SecuritySettings = texts.iter().filter(|(name, _)| is_trust(name)).collect();
+        let mut security: SecuritySettings =
+            texts.iter().filter(|(name, _)| is_trust(name)).collect();
         security.set("security.protocol", listener.protocol.name());
-        let client = ClientConfig { bootstrap_servers: Vec::new(), security, ..ClientConfig::default() };
+        let client = ClientConfig {
+            bootstrap_servers: Vec::new(),
+            security,
+            ..ClientConfig::default()
+        };
 
         let secure = address.strip_prefix("https://");
-        let mut config =
-            Config::new(secure.or(address.strip_prefix("http://")).unwrap_or(address), client, access);
+        let mut config = Config::new(
+            secure
+                .or(address.strip_prefix("http://"))
+                .unwrap_or(address),
+            client,
+            access,
+        );
         config.tls = secure.map(|_| https(layers));
         let own = |name: &str| text(layers, &format!("klamm.console.{name}"));
-        config.hosts = own("hosts").unwrap_or_default().split(',').map(|it| it.trim().to_owned()).collect();
+        config.hosts = own("hosts")
+            .unwrap_or_default()
+            .split(',')
+            .map(|it| it.trim().to_owned())
+            .collect();
         config.is_read_only = own("read.only").is_some_and(|it| it.eq_ignore_ascii_case("true"));
         config.public_url = own("public.url").map(str::to_owned);
-        config.masks =
-            own("masks.file").map(|file| read_masks(file.as_ref())).transpose()?.unwrap_or_default();
+        config.masks = own("masks.file")
+            .map(|file| read_masks(file.as_ref()))
+            .transpose()?
+            .unwrap_or_default();
         config.connect_url = own("connect.url").map(str::to_owned);
-        let inside = text(layers, "klamm.registry.listener")
-            .map(|it| if it.contains("://") { it.to_owned() } else { format!("http://{it}") });
+        let inside = text(layers, "klamm.registry.listener").map(|it| {
+            if it.contains("://") {
+                it.to_owned()
+            } else {
+                format!("http://{it}")
+            }
+        });
         // The node knows the password anyway, and its registry needs it to check rights.
         config.passes_password_to_registry = own("registry.url").is_none();
-        let registry = own("registry.url").or(inside.as_deref()).map(klamm_registry::Client::new);
-        config.registry = registry.transpose().context(|| "klamm.console.registry.url".to_owned())?;
-        Ok(Self { config, listener: listener.clone() })
+        let registry = own("registry.url")
+            .or(inside.as_deref())
+            .map(klamm_registry::Client::new);
+        config.registry = registry
+            .transpose()
+            .context(|| "klamm.console.registry.url".to_owned())?;
+        Ok(Self {
+            config,
+            listener: listener.clone(),
+        })
     }
 
     /// Starts inside a broker whose listeners have these addresses.
@@ -70,21 +100,38 @@ impl OfNode {
         let (_, own) = bound.iter().find(|(name, _)| *name == self.listener.name)?;
         // The broker's certificate names its advertised host.
         let host = self.listener.host.unwrap_or_else(|| "localhost".to_owned());
-        let port = if self.listener.port == 0 { own.port() } else { self.listener.port };
+        let port = if self.listener.port == 0 {
+            own.port()
+        } else {
+            self.listener.port
+        };
         self.config.client.bootstrap_servers.push((host, port));
         spawn(Server::bind(self.config))
     }
 
     /// Starts beside the nodes of a development cluster, on a free port if its own is taken.
     pub fn start_beside(mut self, nodes: &[Loaded]) -> Option<Running> {
-        let listeners = nodes.iter().flat_map(|it| &it.node.advertised_broker_listeners);
+        let listeners = nodes
+            .iter()
+            .flat_map(|it| &it.node.advertised_broker_listeners);
         let own = listeners.filter(|it| it.name == self.listener.name);
-        self.config.client.bootstrap_servers =
-            own.map(|it| (it.host.as_deref().unwrap_or("localhost").to_owned(), it.port)).collect();
+        self.config.client.bootstrap_servers = own
+            .map(|it| {
+                (
+                    it.host.as_deref().unwrap_or("localhost").to_owned(),
+                    it.port,
+                )
+            })
+            .collect();
         match Server::bind(self.config.clone()) {
             Err(ServerError::Listen(address, error)) if error.kind() == ErrorKind::AddrInUse => {
-                note(&format!("{address} is taken, so the console takes another port"));
-                self.config.listener = format!("{}0", address.trim_end_matches(|c: char| c.is_ascii_digit()));
+                note(&format!(
+                    "{address} is taken, so the console takes another port"
+                ));
+                self.config.listener = format!(
+                    "{}0",
+                    address.trim_end_matches(|c: char| c.is_ascii_digit())
+                );
                 spawn(Server::bind(self.config))
             }
             bound => spawn(bound),
@@ -94,24 +141,36 @@ impl OfNode {
 
 /// The console gets a thread of its own, so that it never delays a broker. Its failure ends nothing else.
 fn spawn(server: Result<Server, ServerError>) -> Option<Running> {
-    let server = server.inspect_err(|error| tracing::error!("{error}; going on without the console")).ok()?;
-    Some(Running::spawn("the console", move |mut stopped| async move {
-        tokio::select! {
-            failure = serve(server) => failure,
-            _ = stopped.changed() => Ok(()),
-        }
-    }))
+    let server = server
+        .inspect_err(|error| tracing::error!("{error}; going on without the console"))
+        .ok()?;
+    Some(Running::spawn(
+        "the console",
+        move |mut stopped| async move {
+            tokio::select! {
+                failure = serve(server) => failure,
+                _ = stopped.changed() => Ok(()),
+            }
+        },
+    ))
 }
 
 /// Serves until the console fails.
 pub async fn serve(server: Server) -> Result<(), Error> {
     note(&format!("the console is at {}", server.url()));
-    match server.serve().await.context(|| "the console cannot serve".to_owned())? {}
+    match server
+        .serve()
+        .await
+        .context(|| "the console cannot serve".to_owned())? {}
 }
 
 /// Returns the mechanisms in a list with commas that take a password.
 pub fn password_mechanisms(list: &str) -> Vec<&'static str> {
-    let known = |name: &str| PASSWORD_MECHANISMS.into_iter().find(|it| it.eq_ignore_ascii_case(name.trim()));
+    let known = |name: &str| {
+        PASSWORD_MECHANISMS
+            .into_iter()
+            .find(|it| it.eq_ignore_ascii_case(name.trim()))
+    };
     list.split(',').filter_map(known).collect()
 }
 
@@ -131,16 +190,16 @@ fn choose_listener(Loaded { layers, node, .. }: &Loaded) -> Result<(&Listener, A
         .advertised_broker_listeners
         .iter()
         .filter(|it| named.is_none_or(|name| it.name.eq_ignore_ascii_case(name)));
-    let chosen = listeners.map(|listener| (listener, access(layers, listener, openid.as_ref()))).min_by_key(
-        |(listener, access)| {
+    let chosen = listeners
+        .map(|listener| (listener, access(layers, listener, openid.as_ref())))
+        .min_by_key(|(listener, access)| {
             let rank = match access {
                 Some(Access::Login(_) | Access::OpenId(_)) => 0,
                 None => 1,
                 Some(Access::Shared) => 2,
             };
             (rank, listener.name == node.inter_broker_listener)
-        },
-    );
+        });
     chosen.and_then(|(listener, access)| Some((listener, access?))).ok_or_else(|| {
         let (mechanism, others) = match openid {
             Some(_) => ("OAUTHBEARER", ""),
@@ -155,17 +214,26 @@ fn choose_listener(Loaded { layers, node, .. }: &Loaded) -> Result<(&Listener, A
 
 /// `None` if a password, or with `openid` a token, does not get a visitor in.
 fn access(layers: &Layers, listener: &Listener, openid: Option<&OpenId>) -> Option<Access> {
-    let own = |name: &str| text(layers, &format!("listener.name.{}.{name}", listener.name.to_lowercase()));
+    let own = |name: &str| {
+        text(
+            layers,
+            &format!("listener.name.{}.{name}", listener.name.to_lowercase()),
+        )
+    };
     let setting = |name| own(name).or(text(layers, name));
     match listener.protocol {
         SecurityProtocol::Plaintext | SecurityProtocol::Ssl if openid.is_some() => None,
         SecurityProtocol::Plaintext => Some(Access::Shared),
-        SecurityProtocol::Ssl => setting(CLIENT_AUTH).is_none_or(|it| it == "none").then_some(Access::Shared),
+        SecurityProtocol::Ssl => setting(CLIENT_AUTH)
+            .is_none_or(|it| it == "none")
+            .then_some(Access::Shared),
         SecurityProtocol::SaslSsl if own(CLIENT_AUTH) == Some("required") => None,
         _ if openid.is_some() => {
             let mut mechanisms = setting("sasl.enabled.mechanisms")?.split(',');
             let takes_tokens = mechanisms.any(|it| it.trim().eq_ignore_ascii_case("OAUTHBEARER"));
-            openid.filter(|_| takes_tokens).map(|it| Access::OpenId(Box::new(it.clone())))
+            openid
+                .filter(|_| takes_tokens)
+                .map(|it| Access::OpenId(Box::new(it.clone())))
         }
         _ => Some(password_mechanisms(setting("sasl.enabled.mechanisms")?))
             .filter(|it| !it.is_empty())
@@ -175,8 +243,13 @@ fn access(layers: &Layers, listener: &Listener, openid: Option<&OpenId>) -> Opti
 
 /// Browsers are asked for certificates only by the console's own setting.
 fn https(layers: &Layers) -> SecuritySettings {
-    let mut settings: SecuritySettings = SecurityConfig::texts(layers, "console", None).iter().collect();
-    settings.set(CLIENT_AUTH, text(layers, "listener.name.console.ssl.client.auth").unwrap_or("none"));
+    let mut settings: SecuritySettings = SecurityConfig::texts(layers, "console", None)
+        .iter()
+        .collect();
+    settings.set(
+        CLIENT_AUTH,
+        text(layers, "listener.name.console.ssl.client.auth").unwrap_or("none"),
+    );
     settings
 }
 
@@ -193,33 +266,57 @@ mod tests {
              listener.security.protocol.map=A:PLAINTEXT,B:{protocol},C:PLAINTEXT sasl.jaas.config=secret \
              ssl.keystore.location=node.pem ssl.truststore.location=ca.pem {setting}"
         );
-        let options = Options { set: settings.split(' ').map(str::to_owned).collect(), ..Options::default() };
-        OfNode::new(&load(&options).unwrap(), "localhost:0").ok().map(|console| console.config)
+        let options = Options {
+            set: settings.split(' ').map(str::to_owned).collect(),
+            ..Options::default()
+        };
+        OfNode::new(&load(&options).unwrap(), "localhost:0")
+            .ok()
+            .map(|console| console.config)
     }
 
     #[test]
     fn the_console_gets_no_credentials_of_the_node() {
         let config = console("SASL_SSL", "sasl.enabled.mechanisms=GSSAPI,SCRAM-SHA-256").unwrap();
         assert_eq!(config.access, Access::Login(vec!["SCRAM-SHA-256"]));
-        let expected = [("security.protocol", "SASL_SSL"), ("ssl.truststore.location", "ca.pem")];
+        let expected = [
+            ("security.protocol", "SASL_SSL"),
+            ("ssl.truststore.location", "ca.pem"),
+        ];
         assert_eq!(config.client.security, expected.into_iter().collect());
     }
 
     #[test]
     fn passwords_go_only_to_the_registry_of_the_node() {
         let passes = |more| {
-            let config = console("SASL_SSL", &format!("sasl.enabled.mechanisms=PLAIN {more}")).unwrap();
-            (config.passes_password_to_registry, config.passes_password_to_connect)
+            let config =
+                console("SASL_SSL", &format!("sasl.enabled.mechanisms=PLAIN {more}")).unwrap();
+            (
+                config.passes_password_to_registry,
+                config.passes_password_to_connect,
+            )
         };
         assert_eq!(passes("klamm.registry.listener=localhost:4"), (true, false));
-        assert_eq!(passes("klamm.console.registry.url=http://localhost:4"), (false, false));
+        assert_eq!(
+            passes("klamm.console.registry.url=http://localhost:4"),
+            (false, false)
+        );
     }
 
     #[test]
     fn single_sign_on_takes_only_a_listener_that_checks_tokens() {
-        let openid = "klamm.console.oidc.issuer.url=https://id.invalid klamm.console.oidc.client.id=console";
-        let with = |more| console("SASL_SSL", &format!("{openid} sasl.enabled.mechanisms={more}"));
-        assert!(matches!(with("PLAIN,OAUTHBEARER").unwrap().access, Access::OpenId(_)));
+        let openid =
+            "klamm.console.oidc.issuer.url=https://id.invalid klamm.console.oidc.client.id=console";
+        let with = |more| {
+            console(
+                "SASL_SSL",
+                &format!("{openid} sasl.enabled.mechanisms={more}"),
+            )
+        };
+        assert!(matches!(
+            with("PLAIN,OAUTHBEARER").unwrap().access,
+            Access::OpenId(_)
+        ));
         assert!(with("PLAIN").is_none());
         assert!(with("OAUTHBEARER klamm.console.broker.listener.name=a").is_none());
     }
@@ -229,7 +326,9 @@ mod tests {
         assert!(console("SSL", "ssl.client.auth=required").is_none());
         assert!(console("SASL_SSL", "sasl.enabled.mechanisms=OAUTHBEARER").is_none());
         assert_eq!(
-            console("SASL_SSL", "klamm.console.broker.listener.name=a").unwrap().access,
+            console("SASL_SSL", "klamm.console.broker.listener.name=a")
+                .unwrap()
+                .access,
             Access::Shared
         );
     }

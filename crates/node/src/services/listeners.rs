@@ -13,23 +13,33 @@ use crate::error::{Context, Error};
 
 /// Returns the advertised listener at which callers log in: the one that `setting` names, or else a guarded one.
 /// An open listener beside a guarded one is usually meant for brokers, so it is taken only by name.
-pub(super) fn listener_of_callers<'l>(loaded: &'l Loaded, setting: &str) -> Result<&'l Listener, Error> {
+pub(super) fn listener_of_callers<'l>(
+    loaded: &'l Loaded,
+    setting: &str,
+) -> Result<&'l Listener, Error> {
     let Loaded { layers, node, .. } = loaded;
     let rank = |listener: &Listener| {
-        let own =
-            |name: &str| text(layers, &format!("listener.name.{}.{name}", listener.name.to_lowercase()));
+        let own = |name: &str| {
+            text(
+                layers,
+                &format!("listener.name.{}.{name}", listener.name.to_lowercase()),
+            )
+        };
         let effective = |name| own(name).or(text(layers, name));
         let takes_callers = effective("sasl.enabled.mechanisms").is_some_and(|it| it != "GSSAPI");
         match listener.protocol {
             SecurityProtocol::Plaintext => 2,
-            SecurityProtocol::Ssl if effective("ssl.client.auth").is_none_or(|it| it == "none") => 2,
+            SecurityProtocol::Ssl if effective("ssl.client.auth").is_none_or(|it| it == "none") => {
+                2
+            }
             SecurityProtocol::Ssl => 1,
             SecurityProtocol::SaslSsl if own("ssl.client.auth") == Some("required") => 1,
             _ => u8::from(!takes_callers),
         }
     };
-    let is_named =
-        |it: &&Listener| text(layers, setting).is_none_or(|name| it.name.eq_ignore_ascii_case(name));
+    let is_named = |it: &&Listener| {
+        text(layers, setting).is_none_or(|name| it.name.eq_ignore_ascii_case(name))
+    };
     let listeners = node.advertised_broker_listeners.iter().filter(is_named);
     let chosen = listeners.min_by_key(|it| (rank(it), it.name == node.inter_broker_listener));
     chosen.filter(|listener| rank(listener) != 1).ok_or_else(|| {
@@ -41,31 +51,50 @@ pub(super) fn listener_of_callers<'l>(loaded: &'l Loaded, setting: &str) -> Resu
 /// Returns the settings that reach a listener, without any credentials of the node.
 pub(super) fn without_login(layers: &Layers, listener: &Listener, prefix: &str) -> Settings {
     let texts = SecurityConfig::texts(layers, &listener.name, None);
-    let mechanisms = texts.get("sasl.enabled.mechanisms").map(|list| ("sasl.mechanism", list.as_str()));
-    let is_trust =
-        |name: &str| name.starts_with("ssl.truststore.") || name == "ssl.endpoint.identification.algorithm";
-    let trust =
-        texts.iter().map(|(name, value)| (name.as_str(), value.as_str())).filter(|(name, _)| is_trust(name));
-    prefixed(prefix, trust.chain(mechanisms).chain([("security.protocol", listener.protocol.name())]))
+    let mechanisms = texts
+        .get("sasl.enabled.mechanisms")
+        .map(|list| ("sasl.mechanism", list.as_str()));
+    let is_trust = |name: &str| {
+        name.starts_with("ssl.truststore.") || name == "ssl.endpoint.identification.algorithm"
+    };
+    let trust = texts
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .filter(|(name, _)| is_trust(name));
+    prefixed(
+        prefix,
+        trust
+            .chain(mechanisms)
+            .chain([("security.protocol", listener.protocol.name())]),
+    )
 }
 
 /// Returns the settings with which the node logs in to other brokers.
-pub(super) fn with_own_login(layers: &Layers, listener: &Listener, prefix: &str) -> Result<Settings, Error> {
+pub(super) fn with_own_login(
+    layers: &Layers,
+    listener: &Listener,
+    prefix: &str,
+) -> Result<Settings, Error> {
     let mechanism = text(layers, "sasl.mechanism.inter.broker.protocol").unwrap_or("GSSAPI");
     let texts = SecurityConfig::texts(layers, &listener.name, Some(mechanism));
     let mut own: SecuritySettings = texts.iter().collect();
     own.set("security.protocol", listener.protocol.name());
     own.set("sasl.mechanism", mechanism);
-    if let (true, None, Ok(mechanism)) =
-        (listener.protocol.has_sasl(), own.get(klamm_login::JAAS), mechanism.parse())
-    {
+    if let (true, None, Ok(mechanism)) = (
+        listener.protocol.has_sasl(),
+        own.get(klamm_login::JAAS),
+        mechanism.parse(),
+    ) {
         let section = format!("{}.KafkaServer", listener.name.to_lowercase());
-        let completed = JavaOptions::of_process().complete(&mut own, &[&section, "KafkaServer"], mechanism);
+        let completed =
+            JavaOptions::of_process().complete(&mut own, &[&section, "KafkaServer"], mechanism);
         completed.context(|| "the node's own login".to_owned())?;
     }
     Ok(prefixed(
         prefix,
-        AdminConfig::names().into_iter().filter_map(|name| Some((name, own.get_even_empty(name)?))),
+        AdminConfig::names()
+            .into_iter()
+            .filter_map(|name| Some((name, own.get_even_empty(name)?))),
     ))
 }
 
@@ -74,21 +103,44 @@ pub(super) fn with_own_login(layers: &Layers, listener: &Listener, prefix: &str)
 pub(super) fn of_port(layers: &Layers, service: &str, address: &str) -> Settings {
     let texts = SecurityConfig::texts(layers, service, None);
     let is_tls = |name: &str| {
-        address.contains("https://") && name.starts_with("ssl.") && AdminConfig::names().contains(&name)
+        address.contains("https://")
+            && name.starts_with("ssl.")
+            && AdminConfig::names().contains(&name)
     };
-    let tls =
-        texts.iter().map(|(name, value)| (name.as_str(), value.as_str())).filter(|(name, _)| is_tls(name));
+    let tls = texts
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .filter(|(name, _)| is_tls(name));
     let hosts = text(layers, "klamm.console.hosts").unwrap_or_default();
-    prefixed("", tls.chain([("listeners", address), ("klamm.allowed.hosts", hosts)]))
+    prefixed(
+        "",
+        tls.chain([("listeners", address), ("klamm.allowed.hosts", hosts)]),
+    )
 }
 
 /// Returns the address under which clients dial a listener. The broker's certificate names that host.
 pub(super) fn address_of(listener: &Listener, bound: &[(String, SocketAddr)]) -> String {
-    let own = bound.iter().find(|(name, _)| *name == listener.name).map_or(0, |(_, address)| address.port());
-    let host = listener.host.clone().unwrap_or_else(|| "localhost".to_owned());
-    HostPort { host, port: if listener.port == 0 { own } else { listener.port } }.to_string()
+    let own = bound
+        .iter()
+        .find(|(name, _)| *name == listener.name)
+        .map_or(0, |(_, address)| address.port());
+    let host = listener
+        .host
+        .clone()
+        .unwrap_or_else(|| "localhost".to_owned());
+    HostPort {
+        host,
+        port: if listener.port == 0 {
+            own
+        } else {
+            listener.port
+        },
+    }
+    .to_string()
 }
 
 fn prefixed<'s>(prefix: &str, settings: impl Iterator<Item = (&'s str, &'s str)>) -> Settings {
-    settings.map(|(name, value)| (format!("{prefix}{name}"), value.to_owned())).collect()
+    settings
+        .map(|(name, value)| (format!("{prefix}{name}"), value.to_owned()))
+        .collect()
 }

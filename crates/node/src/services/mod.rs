@@ -58,7 +58,9 @@ impl Services {
         RunningServices {
             registry: self.registry.map(|registry| registry.start(server)),
             rest: self.rest.map(|rest| rest.start(server.addresses())),
-            console: self.console.and_then(|console| console.start(server.addresses())),
+            console: self
+                .console
+                .and_then(|console| console.start(server.addresses())),
             balancer: self.has_balancer.then(|| start_balancer(server)),
         }
     }
@@ -80,7 +82,10 @@ impl RunningServices {
 pub(crate) fn open_store(loaded: &Loaded) -> Result<Option<Arc<dyn RemoteStore>>, Error> {
     let remote = RemoteConfig::new(&loaded.layers);
     let is_wanted = remote.is_enabled && remote.store.is_some() && loaded.node.roles.broker;
-    is_wanted.then(|| klamm_remote::open(&remote)).transpose().map_err(Error::new)
+    is_wanted
+        .then(|| klamm_remote::open(&remote))
+        .transpose()
+        .map_err(Error::new)
 }
 
 fn start_balancer(server: &Server) -> Running {

@@ -48,21 +48,38 @@ impl OfNode {
     pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
         const NAME: &str = "klamm.registry.listener";
         const CALLERS: &str = "klamm.registry.broker.listener.name";
-        let Loaded { layers, node, broker, .. } = loaded;
-        let Some(address) = text(layers, NAME) else { return Ok(None) };
+        let Loaded {
+            layers,
+            node,
+            broker,
+            ..
+        } = loaded;
+        let Some(address) = text(layers, NAME) else {
+            return Ok(None);
+        };
         let file = text(layers, "klamm.registry.config.file").map(Path::new);
         let own = file.map(read_properties).transpose()?.unwrap_or_default();
-        let in_file =
-            |name: &str| own.iter().rfind(|property| property.key == name).map(|it| it.value.trim());
+        let in_file = |name: &str| {
+            own.iter()
+                .rfind(|property| property.key == name)
+                .map(|it| it.value.trim())
+        };
         let mut settings = listeners::of_port(layers, "registry", address);
         // The first broker of a new cluster must not create the topic with a single replica.
         let replicas = broker.offsets_topic_replication_factor.to_string();
         settings.push(("kafkastore.topic.replication.factor".to_owned(), replicas));
 
-        let open = node.broker_listeners.iter().find(|it| it.protocol == SecurityProtocol::Plaintext);
-        let between_brokers =
-            node.advertised_broker_listeners.iter().find(|it| it.name == node.inter_broker_listener);
-        let store = open.or(between_brokers).ok_or_else(|| Error::new(format!("{NAME} needs a broker")))?;
+        let open = node
+            .broker_listeners
+            .iter()
+            .find(|it| it.protocol == SecurityProtocol::Plaintext);
+        let between_brokers = node
+            .advertised_broker_listeners
+            .iter()
+            .find(|it| it.name == node.inter_broker_listener);
+        let store = open
+            .or(between_brokers)
+            .ok_or_else(|| Error::new(format!("{NAME} needs a broker")))?;
         let store = Some(store).filter(|_| in_file(BOOTSTRAP_SERVERS).is_none());
         if let Some(secured) = store.filter(|_| open.is_none()) {
             settings.extend(listeners::with_own_login(layers, secured, "kafkastore.")?);
@@ -72,13 +89,18 @@ impl OfNode {
         let has_own_users =
             in_file("authentication.method").is_some_and(|it| it.eq_ignore_ascii_case("basic"));
         let by_default = !has_own_users && (open.is_none() || text(layers, CALLERS).is_some());
-        let checks_rights = in_file(AUTHORIZATION).map_or(by_default, |it| it.eq_ignore_ascii_case("acls"));
+        let checks_rights =
+            in_file(AUTHORIZATION).map_or(by_default, |it| it.eq_ignore_ascii_case("acls"));
         let is_chosen_here = checks_rights && in_file(SERVERS_OF_CALLERS).is_none();
-        let callers = is_chosen_here.then(|| listeners::listener_of_callers(loaded, CALLERS)).transpose()?;
+        let callers = is_chosen_here
+            .then(|| listeners::listener_of_callers(loaded, CALLERS))
+            .transpose()?;
         if let Some(listener) = callers {
             if !listener.protocol.has_sasl() {
                 let remedy = format!("or set {AUTHORIZATION}=none in klamm.registry.config.file");
-                return Err(Error::new(format!("{CALLERS} has to name a listener with SASL; {remedy}")));
+                return Err(Error::new(format!(
+                    "{CALLERS} has to name a listener with SASL; {remedy}"
+                )));
             }
             settings.extend(listeners::without_login(layers, listener, "klamm.callers."));
         }
@@ -91,14 +113,25 @@ impl OfNode {
         }
 
         let mut config = Config::default();
-        settings.iter().try_for_each(|(name, value)| config.set(name, value)).context(|| NAME.to_owned())?;
+        settings
+            .iter()
+            .try_for_each(|(name, value)| config.set(name, value))
+            .context(|| NAME.to_owned())?;
         config.set_from_file(file)?;
         let validates = text(layers, validation::URL).is_none();
-        Ok(Some(Self { config, store: store.cloned(), callers: callers.cloned(), validates }))
+        Ok(Some(Self {
+            config,
+            store: store.cloned(),
+            callers: callers.cloned(),
+            validates,
+        }))
     }
 
     pub(super) fn start(self, broker: &klamm_broker::Server) -> Running {
-        let (bound, slot) = (broker.addresses().to_vec(), self.validates.then(|| broker.schemas()));
+        let (bound, slot) = (
+            broker.addresses().to_vec(),
+            self.validates.then(|| broker.schemas()),
+        );
         Running::spawn("the schema registry", move |mut stopped| async move {
             let server = tokio::select! {
                 server = self.open(&bound) => server?,
@@ -113,11 +146,18 @@ impl OfNode {
 
     /// Waits for the rest of the cluster, which may still be starting.
     async fn open(mut self, bound: &[(String, SocketAddr)]) -> Result<Server, Error> {
-        for (name, listener) in [(BOOTSTRAP_SERVERS, &self.store), (SERVERS_OF_CALLERS, &self.callers)] {
+        for (name, listener) in [
+            (BOOTSTRAP_SERVERS, &self.store),
+            (SERVERS_OF_CALLERS, &self.callers),
+        ] {
             let Some(listener) = listener else { continue };
-            let own = bound.iter().find(|(name, _)| *name == listener.name && !listener.protocol.has_tls());
-            let address =
-                own.map_or_else(|| listeners::address_of(listener, bound), |(_, it)| it.to_string());
+            let own = bound
+                .iter()
+                .find(|(name, _)| *name == listener.name && !listener.protocol.has_tls());
+            let address = own.map_or_else(
+                || listeners::address_of(listener, bound),
+                |(_, it)| it.to_string(),
+            );
             self.config.set(name, &address).map_err(Error::new)?;
         }
         loop {

@@ -39,36 +39,54 @@ impl OfNode {
     pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
         const NAME: &str = "klamm.rest.listener";
         let layers = &loaded.layers;
-        let Some(address) = text(layers, NAME) else { return Ok(None) };
-        let listener = listeners::listener_of_callers(loaded, "klamm.rest.broker.listener.name")?.clone();
+        let Some(address) = text(layers, NAME) else {
+            return Ok(None);
+        };
+        let listener =
+            listeners::listener_of_callers(loaded, "klamm.rest.broker.listener.name")?.clone();
         let mut settings = [
             listeners::of_port(layers, "rest", address),
             listeners::without_login(layers, &listener, "client."),
         ]
         .concat();
         if let Some(inside) = text(layers, "klamm.registry.listener") {
-            let url = if inside.contains("://") { inside.to_owned() } else { format!("http://{inside}") };
+            let url = if inside.contains("://") {
+                inside.to_owned()
+            } else {
+                format!("http://{inside}")
+            };
             settings.push(("schema.registry.url".to_owned(), url));
             if inside.contains("https://") {
-                let trust = listeners::without_login(layers, &listener, "schema.registry.").into_iter();
+                let trust =
+                    listeners::without_login(layers, &listener, "schema.registry.").into_iter();
                 settings.extend(trust.filter(|(name, _)| name.starts_with("schema.registry.ssl.")));
             }
         }
         let mut config = Config::default();
-        settings.iter().try_for_each(|(name, value)| config.set(name, value)).context(|| NAME.to_owned())?;
+        settings
+            .iter()
+            .try_for_each(|(name, value)| config.set(name, value))
+            .context(|| NAME.to_owned())?;
         let file = text(layers, "klamm.rest.config.file").map(Path::new);
         config.set_from_file(file)?;
         let own = file.map(read_properties).transpose()?.unwrap_or_default();
-        let names_brokers = own.iter().any(|it| it.key.trim_start_matches("client.") == BOOTSTRAP_SERVERS);
+        let names_brokers = own
+            .iter()
+            .any(|it| it.key.trim_start_matches("client.") == BOOTSTRAP_SERVERS);
         let listener = Some(listener).filter(|_| !names_brokers);
         Ok(Some(Self { config, listener }))
     }
 
     pub(super) fn start(mut self, bound: &[(String, SocketAddr)]) -> Running {
-        let broker = self.listener.as_ref().map(|listener| listeners::address_of(listener, bound));
+        let broker = self
+            .listener
+            .as_ref()
+            .map(|listener| listeners::address_of(listener, bound));
         Running::spawn("the REST proxy", move |mut stopped| async move {
             if let Some(broker) = broker {
-                self.config.set(BOOTSTRAP_SERVERS, &broker).context(|| "the REST proxy".to_owned())?;
+                self.config
+                    .set(BOOTSTRAP_SERVERS, &broker)
+                    .context(|| "the REST proxy".to_owned())?;
             }
             serve(self.config, stopped.changed()).await
         })

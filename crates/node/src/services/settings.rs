@@ -25,8 +25,12 @@ pub trait Configurable {
     /// Takes pairs of an environment variable and its setting. An empty variable counts as unset.
     fn set_from_environment(&mut self, variables: &[(&str, &str)]) -> Result<(), Error> {
         for (variable, name) in variables {
-            if let Some(value) = std::env::var(variable).ok().filter(|value| !value.is_empty()) {
-                self.set_one(name, &value).context(|| (*variable).to_owned())?;
+            if let Some(value) = std::env::var(variable)
+                .ok()
+                .filter(|value| !value.is_empty())
+            {
+                self.set_one(name, &value)
+                    .context(|| (*variable).to_owned())?;
             }
         }
         Ok(())
@@ -38,7 +42,9 @@ pub trait Configurable {
         for property in read_properties(path)? {
             let place = format!("{}, line {}", path.display(), property.line);
             match self.set_one(&property.key, &property.value) {
-                Err(error) if Self::is_unknown(&error) => note(&format!("{place}: {error}; it is ignored")),
+                Err(error) if Self::is_unknown(&error) => {
+                    note(&format!("{place}: {error}; it is ignored"))
+                }
                 result => result.context(|| place)?,
             }
         }
@@ -51,7 +57,9 @@ pub trait Configurable {
         flags: &[(&str, &Option<String>)],
         pairs: &[(String, String)],
     ) -> Result<(), Error> {
-        let flags = flags.iter().filter_map(|(name, value)| Some((*name, value.as_ref()?)));
+        let flags = flags
+            .iter()
+            .filter_map(|(name, value)| Some((*name, value.as_ref()?)));
         for (name, value) in flags.chain(pairs.iter().map(|(name, value)| (name.as_str(), value))) {
             self.set_one(name, value).map_err(Error::new)?;
         }
@@ -61,7 +69,10 @@ pub trait Configurable {
 
 /// Returns the value of a node's setting without blanks. `None` if it is unset or empty.
 pub(super) fn text<'l>(layers: &'l Layers, name: &str) -> Option<&'l str> {
-    layers.text(name).map(str::trim).filter(|text| !text.is_empty())
+    layers
+        .text(name)
+        .map(str::trim)
+        .filter(|text| !text.is_empty())
 }
 
 /// Reads a file in the format of Java's properties.

@@ -33,7 +33,13 @@ impl Running {
 }
 
 /// Runs a future on a new runtime of this thread. It is erased, so that the runtime's loop is compiled once.
-pub(super) fn block_on(service: Pin<&mut dyn Future<Output = Result<(), Error>>>) -> Result<(), Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context(|| "cannot begin".to_owned())?.block_on(service)
+pub(super) fn block_on(
+    service: Pin<&mut dyn Future<Output = Result<(), Error>>>,
+) -> Result<(), Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime
+        .context(|| "cannot begin".to_owned())?
+        .block_on(service)
 }

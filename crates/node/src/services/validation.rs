@@ -25,10 +25,14 @@ struct Lookups(mpsc::UnboundedSender<(Question, oneshot::Sender<Answer>)>);
 /// Makes the broker ask the registry of its settings, if they name one. A broker whose settings for it are
 /// wrong still serves the topics that do not validate.
 pub(super) fn connect_configured(slot: &SchemasSlot, layers: &Layers) {
-    let Some(urls) = text(layers, URL) else { return };
+    let Some(urls) = text(layers, URL) else {
+        return;
+    };
     match urls.split(',').map(|url| client(layers, url)).collect() {
         Ok(nodes) => connect(slot, nodes),
-        Err(problem) => tracing::error!("{problem}; topics that validate schemas will take no records"),
+        Err(problem) => {
+            tracing::error!("{problem}; topics that validate schemas will take no records")
+        }
     }
 }
 
@@ -66,21 +70,37 @@ impl Schemas for Lookups {
         let (reply, answer) = oneshot::channel();
         let _ = self.0.send((question, reply));
         Box::pin(async {
-            answer.await.unwrap_or_else(|_| Answer::Unavailable("the lookup has failed".to_owned()))
+            answer
+                .await
+                .unwrap_or_else(|_| Answer::Unavailable("the lookup has failed".to_owned()))
         })
     }
 }
 
 /// Asks all nodes at once, since one that hangs would use up the time of a Produce request.
 async fn ask(nodes: &[Client], question: Question) -> Answer {
-    let Question { topic, is_key, strategy, checks_content, id } = question;
+    let Question {
+        topic,
+        is_key,
+        strategy,
+        checks_content,
+        id,
+    } = question;
     let id = match id {
         SchemaId::Id(id) => klamm_registry::SchemaId::Id(id),
         SchemaId::Guid(guid) => klamm_registry::SchemaId::Guid(Guid(guid)),
     };
     let mut asked = JoinSet::new();
     for node in nodes {
-        let (node, rules) = (node.clone(), Rules { topic: topic.clone(), is_key, strategy, checks_content });
+        let (node, rules) = (
+            node.clone(),
+            Rules {
+                topic: topic.clone(),
+                is_key,
+                strategy,
+                checks_content,
+            },
+        );
         asked.spawn(async move { rules.admit(&node, id).await });
     }
     let mut failure = String::new();
@@ -114,9 +134,14 @@ fn client(layers: &Layers, url: &str) -> Result<Client, String> {
             }
         }
     }
-    let stores =
-        layers.file().iter().filter_map(|(name, value)| Some((name.strip_prefix("confluent.ssl.")?, value)));
-    settings.extend(stores.map(|(name, value)| (format!("schema.registry.ssl.{name}"), value.as_str())));
-    let client = Client::from_properties(settings.iter().map(|(name, value)| (name.as_str(), *value)));
+    let stores = layers
+        .file()
+        .iter()
+        .filter_map(|(name, value)| Some((name.strip_prefix("confluent.ssl.")?, value)));
+    settings.extend(
+        stores.map(|(name, value)| (format!("schema.registry.ssl.{name}"), value.as_str())),
+    );
+    let client =
+        Client::from_properties(settings.iter().map(|(name, value)| (name.as_str(), *value)));
     client.map_err(|error| format!("the broker cannot use the schema registry: {error}"))
 }

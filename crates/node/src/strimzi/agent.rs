@@ -52,7 +52,8 @@ impl Agent {
     pub(super) fn answer_probes() -> Result<Arc<Self>, Error> {
         let agent = Arc::new(Self::default());
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, PROBES_PORT));
-        let socket = socket.context(|| format!("cannot open port {PROBES_PORT} for Strimzi's probes"))?;
+        let socket =
+            socket.context(|| format!("cannot open port {PROBES_PORT} for Strimzi's probes"))?;
         agent.spawn(socket, None, "/v1/ready", Self::readiness)?;
         Ok(agent)
     }
@@ -60,18 +61,30 @@ impl Agent {
     /// Opens the port of the operator, with the certificates of the controller listener. Every node has those.
     pub(super) fn answer_operator(self: &Arc<Self>, loaded: &Loaded) -> Result<(), Error> {
         let failed = || format!("cannot open port {OPERATOR_PORT} for Strimzi's operator");
-        self.is_only_controller.store(!loaded.node.roles.broker, Ordering::SeqCst);
-        let listener = loaded.node.controller_listener_names.first().map_or("", String::as_str);
-        let mut settings: SecuritySettings =
-            SecurityConfig::texts(&loaded.layers, listener, None).iter().collect();
+        self.is_only_controller
+            .store(!loaded.node.roles.broker, Ordering::SeqCst);
+        let listener = loaded
+            .node
+            .controller_listener_names
+            .first()
+            .map_or("", String::as_str);
+        let mut settings: SecuritySettings = SecurityConfig::texts(&loaded.layers, listener, None)
+            .iter()
+            .collect();
         settings.set("ssl.client.auth", "required");
         let tls = TlsAcceptor::new(&settings).context(failed)?;
         // The first address also takes IPv4, and the second is for pods without IPv6.
-        let anywhere: [SocketAddr; 2] =
-            [(Ipv6Addr::UNSPECIFIED, OPERATOR_PORT).into(), (Ipv4Addr::UNSPECIFIED, OPERATOR_PORT).into()];
+        let anywhere: [SocketAddr; 2] = [
+            (Ipv6Addr::UNSPECIFIED, OPERATOR_PORT).into(),
+            (Ipv4Addr::UNSPECIFIED, OPERATOR_PORT).into(),
+        ];
         let socket = TcpListener::bind(&anywhere[..]).context(failed)?;
         self.spawn(socket, Some(tls), "/v1/broker-state", |agent| {
-            ([(CONTENT_TYPE, "application/json")], agent.state().to_json().to_string()).into_response()
+            (
+                [(CONTENT_TYPE, "application/json")],
+                agent.state().to_json().to_string(),
+            )
+                .into_response()
         })
     }
 
@@ -93,17 +106,22 @@ impl Agent {
         } else if self.is_running.load(Ordering::SeqCst) {
             State::Running
         } else {
-            self.progress.logs_left().map_or(State::Starting, |logs_left| State::Recovery { logs_left })
+            self.progress
+                .logs_left()
+                .map_or(State::Starting, |logs_left| State::Recovery { logs_left })
         }
     }
 
     fn readiness(&self) -> Response {
-        let is_voting = self.is_only_controller.load(Ordering::SeqCst) && self.progress.accepts_controllers();
+        let is_voting =
+            self.is_only_controller.load(Ordering::SeqCst) && self.progress.accepts_controllers();
         let problem = match self.state() {
             State::Running => return StatusCode::NO_CONTENT.into_response(),
             State::Starting if is_voting => return StatusCode::NO_CONTENT.into_response(),
             State::Starting => "the node is starting; its log says what it waits for".to_owned(),
-            State::Recovery { logs_left } => format!("the node is loading its logs; {logs_left} are left"),
+            State::Recovery { logs_left } => {
+                format!("the node is loading its logs; {logs_left} are left")
+            }
             State::ShuttingDown => "the node is stopping".to_owned(),
         };
         (StatusCode::SERVICE_UNAVAILABLE, problem).into_response()
@@ -118,13 +136,22 @@ impl Agent {
         answer: fn(&Self) -> Response,
     ) -> Result<(), Error> {
         let failed = || format!("cannot serve {path}");
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context(failed)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .context(failed)?;
         socket.set_nonblocking(true).context(failed)?;
-        let socket = runtime.block_on(async { tokio::net::TcpListener::from_std(socket) }).context(failed)?;
+        let socket = runtime
+            .block_on(async { tokio::net::TcpListener::from_std(socket) })
+            .context(failed)?;
         let agent = self.clone();
         let handler: Handler = Arc::new(move |request: Request| {
             let is_known = request.uri().path().trim_end_matches('/') == path;
-            let response = if is_known { answer(&agent) } else { StatusCode::NOT_FOUND.into_response() };
+            let response = if is_known {
+                answer(&agent)
+            } else {
+                StatusCode::NOT_FOUND.into_response()
+            };
             Box::pin(std::future::ready(response))
         });
         let thread = std::thread::Builder::new().name("klamm-agent".to_owned());

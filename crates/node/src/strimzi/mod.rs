@@ -40,12 +40,22 @@ pub fn run(
     let agent = Agent::answer_probes()?;
 
     let file = Path::new(MOUNTED).join(SETTINGS_FILE);
-    let options = Options { file: Some(file), set, ..Options::default() };
+    let options = Options {
+        file: Some(file),
+        set,
+        ..Options::default()
+    };
     let mut kubernetes = Kubernetes::new(&written);
-    let loaded = load_with(&options, &mut |class, variable| kubernetes.look_up(class, variable))?;
+    let loaded = load_with(&options, &mut |class, variable| {
+        kubernetes.look_up(class, variable)
+    })?;
     let loaded = process::adopt_settings(loaded, &options)?;
     agent.answer_operator(&loaded)?;
-    storage::prepare(&loaded.node, mounted("cluster.id")?.trim(), mounted("metadata.version")?.trim())?;
+    storage::prepare(
+        &loaded.node,
+        mounted("cluster.id")?.trim(),
+        mounted("metadata.version")?.trim(),
+    )?;
 
     let (progress, stopping) = (agent.progress(), agent.clone());
     let stop = Box::pin(async move {
@@ -63,11 +73,18 @@ pub fn run(
 fn written_settings() -> Result<Values, Error> {
     let found = properties::parse(mounted(SETTINGS_FILE)?.as_bytes());
     let found = found.context(|| format!("{MOUNTED}/{SETTINGS_FILE}"))?;
-    Ok(found.into_iter().map(|property| (property.key, property.value)).collect())
+    Ok(found
+        .into_iter()
+        .map(|property| (property.key, property.value))
+        .collect())
 }
 
 fn mounted(name: &str) -> Result<String, Error> {
     let path = Path::new(MOUNTED).join(name);
-    std::fs::read_to_string(&path)
-        .context(|| format!("cannot read {}, which Strimzi's operator mounts into its pods", path.display()))
+    std::fs::read_to_string(&path).context(|| {
+        format!(
+            "cannot read {}, which Strimzi's operator mounts into its pods",
+            path.display()
+        )
+    })
 }

@@ -20,7 +20,10 @@ pub(super) fn replace(
     let has = |name: &str, part: &str| written.get(name).is_some_and(|value| value.contains(part));
     let is_on = |name: &str| variable(name).as_deref() == Some("true");
 
-    if written.values().any(|value| value.contains("CERTS_STORE_PASSWORD")) {
+    if written
+        .values()
+        .any(|value| value.contains("CERTS_STORE_PASSWORD"))
+    {
         return Err(Error::new(
             "this operator expects the image to make PKCS #12 stores; upgrade to Strimzi 1.0 or later",
         ));
@@ -30,7 +33,9 @@ pub(super) fn replace(
             "spec.kafka.quotas of type strimzi needs a Java plugin, so its limits would not act; use type kafka",
         ));
     }
-    if written.contains_key("remote.log.storage.manager.class.name") && !written.contains_key(STORE_SETTING) {
+    if written.contains_key("remote.log.storage.manager.class.name")
+        && !written.contains_key(STORE_SETTING)
+    {
         return Err(Error::new(format!(
             "spec.kafka.tieredStorage names a Java plugin, whose segments Klamm can neither read nor write; in a \
              new cluster, set {STORE_SETTING} in spec.kafka.config, as docs/tiered-storage.md says"
@@ -66,26 +71,50 @@ mod tests {
 
     fn replaced(name: &str, value: &str, switch: &str) -> Result<Vec<String>, String> {
         let written = Values::from([(name.to_owned(), value.to_owned())]);
-        replace(&written, &|asked| Some((asked == switch).to_string())).map_err(|error| error.to_string())
+        replace(&written, &|asked| Some((asked == switch).to_string()))
+            .map_err(|error| error.to_string())
     }
 
     #[test]
     fn both_kinds_of_metrics_open_the_port_unless_the_user_names_one() {
         let opened = Ok(vec!["klamm.metrics.listener=0.0.0.0:9404".to_owned()]);
-        assert_eq!(replaced("node.id", "0", "KAFKA_JMX_EXPORTER_ENABLED"), opened);
-        assert_eq!(replaced("metric.reporters", "a.B,io.strimzi.kafka.metrics.prometheus.C", ""), opened);
-        assert_eq!(replaced(METRICS_SETTING, ":9000", "KAFKA_JMX_EXPORTER_ENABLED"), Ok(Vec::new()));
-        assert_eq!(replaced("node.id", "0", "STRIMZI_JMX_ENABLED"), Ok(Vec::new()));
+        assert_eq!(
+            replaced("node.id", "0", "KAFKA_JMX_EXPORTER_ENABLED"),
+            opened
+        );
+        assert_eq!(
+            replaced(
+                "metric.reporters",
+                "a.B,io.strimzi.kafka.metrics.prometheus.C",
+                ""
+            ),
+            opened
+        );
+        assert_eq!(
+            replaced(METRICS_SETTING, ":9000", "KAFKA_JMX_EXPORTER_ENABLED"),
+            Ok(Vec::new())
+        );
+        assert_eq!(
+            replaced("node.id", "0", "STRIMZI_JMX_ENABLED"),
+            Ok(Vec::new())
+        );
     }
 
     #[test]
     fn limits_that_would_not_act_and_old_operators_are_refused() {
-        let quotas =
-            replaced("client.quota.callback.class", "io.strimzi.kafka.quotas.StaticQuotaCallback", "");
+        let quotas = replaced(
+            "client.quota.callback.class",
+            "io.strimzi.kafka.quotas.StaticQuotaCallback",
+            "",
+        );
         assert!(quotas.unwrap_err().contains("use type kafka"));
         let tier = replaced("remote.log.storage.manager.class.name", "a.B", "");
         assert!(tier.unwrap_err().contains("set klamm.remote.store"));
-        let stores = replaced("ssl.keystore.password", "${strimzienv:CERTS_STORE_PASSWORD}", "");
+        let stores = replaced(
+            "ssl.keystore.password",
+            "${strimzienv:CERTS_STORE_PASSWORD}",
+            "",
+        );
         assert!(stores.unwrap_err().contains("Strimzi 1.0"));
     }
 }

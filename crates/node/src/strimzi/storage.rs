@@ -22,10 +22,18 @@ const COPY: &str = "metadata-copy";
 const RETIRED: &str = "metadata-retired";
 
 /// Makes the volumes ready. Whatever is doubtful is left as it is, and the start then says what is wrong.
-pub(super) fn prepare(node: &NodeConfig, cluster_id: &str, metadata_version: &str) -> Result<(), Error> {
+pub(super) fn prepare(
+    node: &NodeConfig,
+    cluster_id: &str,
+    metadata_version: &str,
+) -> Result<(), Error> {
     let target = &node.metadata_log_dir;
-    let others: Vec<&Path> =
-        node.log_dirs.iter().filter(|dir| *dir != target).map(PathBuf::as_path).collect();
+    let others: Vec<&Path> = node
+        .log_dirs
+        .iter()
+        .filter(|dir| *dir != target)
+        .map(PathBuf::as_path)
+        .collect();
     for dir in others.iter().copied().chain([target.as_path()]) {
         check_cluster(dir, cluster_id)?;
     }
@@ -38,13 +46,24 @@ pub(super) fn prepare(node: &NodeConfig, cluster_id: &str, metadata_version: &st
             features: Default::default(),
             ignore_formatted: true,
         };
-        for directory in process::format(node, &options, &[])?.iter().filter(|found| !found.was_formatted) {
-            note(&format!("formatted {} for cluster {cluster_id}", directory.path.display()));
+        for directory in process::format(node, &options, &[])?
+            .iter()
+            .filter(|found| !found.was_formatted)
+        {
+            note(&format!(
+                "formatted {} for cluster {cluster_id}",
+                directory.path.display()
+            ));
         }
     }
     for source in others {
-        let failed =
-            || format!("cannot move the metadata log from {} to {}", source.display(), target.display());
+        let failed = || {
+            format!(
+                "cannot move the metadata log from {} to {}",
+                source.display(),
+                target.display()
+            )
+        };
         move_metadata(source, target).context(failed)?;
     }
     Ok(())
@@ -90,9 +109,17 @@ fn move_metadata(source: &Path, target: &Path) -> io::Result<()> {
     if copy.is_dir() && !has_segments(&new) {
         remove_if_present(&new)?;
         rename_durably(&copy, &new)?;
-        note(&format!("moved the metadata log from {} to {}", source.display(), target.display()));
+        note(&format!(
+            "moved the metadata log from {} to {}",
+            source.display(),
+            target.display()
+        ));
     }
-    if has_segments(&new) && !copy.is_dir() { fs::remove_dir_all(retired) } else { Ok(()) }
+    if has_segments(&new) && !copy.is_dir() {
+        fs::remove_dir_all(retired)
+    } else {
+        Ok(())
+    }
 }
 
 fn copy_durably(from: &Path, to: &Path) -> io::Result<()> {
@@ -114,11 +141,16 @@ fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    path.parent()
+        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
 fn remove_if_present(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() { fs::remove_dir_all(folder) } else { Ok(()) }
+    if folder.is_dir() {
+        fs::remove_dir_all(folder)
+    } else {
+        Ok(())
+    }
 }
 
 fn is_formatted(dir: &Path) -> bool {
@@ -156,8 +188,16 @@ mod tests {
             fs::write(root.path().join(file), content).unwrap();
         }
         move_metadata(&root.path().join("a/log"), &root.path().join("b/log")).unwrap();
-        let shown = |file: &str| Some(format!("{file}={}", fs::read_to_string(root.path().join(file)).ok()?));
-        [OLD, NEW, FORMATTED, COPIED, KEPT].into_iter().filter_map(shown).collect()
+        let shown = |file: &str| {
+            Some(format!(
+                "{file}={}",
+                fs::read_to_string(root.path().join(file)).ok()?
+            ))
+        };
+        [OLD, NEW, FORMATTED, COPIED, KEPT]
+            .into_iter()
+            .filter_map(shown)
+            .collect()
     }
 
     #[test]
@@ -177,7 +217,10 @@ mod tests {
 
     #[test]
     fn nothing_is_replaced_or_removed_in_doubt() {
-        assert_eq!(after_move(&[(OLD, "one"), (NEW, "two")]), [format!("{OLD}=one"), format!("{NEW}=two")]);
+        assert_eq!(
+            after_move(&[(OLD, "one"), (NEW, "two")]),
+            [format!("{OLD}=one"), format!("{NEW}=two")]
+        );
         assert_eq!(after_move(&[(COPIED, "who")]), [format!("{COPIED}=who")]);
         assert_eq!(after_move(&[(KEPT, "whole")]), [format!("{KEPT}=whole")]);
     }

@@ -49,11 +49,18 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
                 looked_at = None;
             }
             let interval = millis(config.klamm_balance_interval_ms);
-            let interval = if known_drains.is_empty() { interval } else { interval.min(DRAIN_LOOK) };
+            let interval = if known_drains.is_empty() {
+                interval
+            } else {
+                interval.min(DRAIN_LOOK)
+            };
             let has_work = is_wanted(&config) || !config.klamm_balance_in_flight.is_empty();
             if !has_work || !host.is_in_charge() {
                 if admin.is_some() || !work.failure.is_empty() {
-                    work = Work { steps_total: work.steps_total, ..Work::default() };
+                    work = Work {
+                        steps_total: work.steps_total,
+                        ..Work::default()
+                    };
                     host.publish(&work);
                 }
                 (memory, admin, looked_at) = (Memory::default(), None, None);
@@ -78,26 +85,47 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
     })
 }
 
-async fn round(host: &dyn Host, admin: &Admin, memory: &mut Memory, work: &mut Work) -> Result<(), Error> {
-    let Some(config) = host.config() else { return Ok(()) };
+async fn round(
+    host: &dyn Host,
+    admin: &Admin,
+    memory: &mut Memory,
+    work: &mut Work,
+) -> Result<(), Error> {
+    let Some(config) = host.config() else {
+        return Ok(());
+    };
     // Beside a drain that has nothing left to move, a person may balance, and those waves are not leftovers.
     let only_drains = !config.klamm_balance_enable && config.klamm_balance_in_flight.is_empty();
-    if only_drains && drain::first_holder(admin, &drains(&config)).await?.is_none() {
+    if only_drains
+        && drain::first_holder(admin, &drains(&config))
+            .await?
+            .is_none()
+    {
         work.notes.clear();
         return Ok(());
     }
-    let overseer = &mut OnHost { host, work, planned_drains: drains(&config) };
+    let overseer = &mut OnHost {
+        host,
+        work,
+        planned_drains: drains(&config),
+    };
     finish_leftovers(admin, overseer).await?;
     let mut picture = Picture::take(admin).await?;
-    memory.meter.watch(admin, &mut picture, TRAFFIC_WATCH_MIN).await;
+    memory
+        .meter
+        .watch(admin, &mut picture, TRAFFIC_WATCH_MIN)
+        .await;
     // The settings are read last, so that they exclude each broker whose decommission the picture shows.
-    let Some(config) = host.config().filter(|config| is_wanted(config)) else { return Ok(()) };
+    let Some(config) = host.config().filter(|config| is_wanted(config)) else {
+        return Ok(());
+    };
     overseer.planned_drains = drains(&config);
     let options = memory.options(&picture, &config);
     let mut plan = Plan::of(&picture, &options);
     let held = options.placed_by_hand.len();
-    plan.notes
-        .extend((held > 0).then(|| format!("partitions that a user has moved are not evened out: {held}")));
+    plan.notes.extend(
+        (held > 0).then(|| format!("partitions that a user has moved are not evened out: {held}")),
+    );
     memory
         .lasting_notes(&plan)
         .iter()
@@ -107,19 +135,33 @@ async fn round(host: &dyn Host, admin: &Admin, memory: &mut Memory, work: &mut W
         return Ok(());
     }
     overseer.work.plan = plan.summary();
-    (overseer.work.steps_left, overseer.work.bytes_left) = (plan.steps.len() as u64, plan.copied_bytes());
+    (overseer.work.steps_left, overseer.work.bytes_left) =
+        (plan.steps.len() as u64, plan.copied_bytes());
     host.publish(overseer.work);
     let reasons: BTreeSet<_> = plan.steps.iter().map(|step| step.reason).collect();
     let reasons: Vec<_> = reasons.iter().map(ToString::to_string).collect();
     host.report(
         false,
-        &format!("the balancer begins to {}; reasons: {}", plan.summary(), reasons.join(", ")),
+        &format!(
+            "the balancer begins to {}; reasons: {}",
+            plan.summary(),
+            reasons.join(", ")
+        ),
     );
     for step in &plan.steps {
-        memory.own_steps.insert(step.partition.clone(), [step.before.clone(), step.after.clone()]);
+        memory.own_steps.insert(
+            step.partition.clone(),
+            [step.before.clone(), step.after.clone()],
+        );
     }
     let (left_out, all) = (carry_out(admin, &plan, overseer).await?, plan.steps.len());
-    host.report(false, &format!("the balancer has completed {} of {all} steps", all - left_out));
+    host.report(
+        false,
+        &format!(
+            "the balancer has completed {} of {all} steps",
+            all - left_out
+        ),
+    );
     Ok(())
 }
 
@@ -142,14 +184,21 @@ impl Memory {
     fn options(&mut self, picture: &Picture, config: &BrokerConfig) -> Options {
         let now = Instant::now();
         let away = picture.brokers_that(State::is_away).into_iter();
-        self.away_since = away.map(|id| (id, self.away_since.get(&id).copied().unwrap_or(now))).collect();
+        self.away_since = away
+            .map(|id| (id, self.away_since.get(&id).copied().unwrap_or(now)))
+            .collect();
         let patience = config.klamm_balance_rebuild_after_ms;
-        let lost =
-            self.away_since.iter().filter(|(_, since)| patience >= 0 && now - **since >= millis(patience));
+        let lost = self
+            .away_since
+            .iter()
+            .filter(|(_, since)| patience >= 0 && now - **since >= millis(patience));
         let lost_brokers = lost.map(|(id, _)| *id).collect();
 
         // A cluster that restarts, catches up or is being changed by a user is not evened out.
-        let is_calm = picture.partitions.iter().all(|it| it.is_in_sync() && !it.is_moving);
+        let is_calm = picture
+            .partitions
+            .iter()
+            .all(|it| it.is_in_sync() && !it.is_moving);
         let calm_with = is_calm.then(|| picture.brokers_that(State::answers));
         let repairs_only = !config.klamm_balance_enable || !is_calm || calm_with != self.calm_with;
         self.calm_with = calm_with;
@@ -164,7 +213,10 @@ impl Memory {
             lost_brokers,
             leaving_brokers: drains(config).into_keys().collect(),
             resting_brokers: broker_modes::parse(
-                config.klamm_balance_maintenance_brokers.iter().map(String::as_str),
+                config
+                    .klamm_balance_maintenance_brokers
+                    .iter()
+                    .map(String::as_str),
             )
             .into_keys()
             .collect(),
@@ -174,18 +226,32 @@ impl Memory {
         }
     }
 
-    pub(super) fn note_moves_by_hand(&mut self, picture: &Picture, excluded: &BTreeSet<i32>, now: Instant) {
+    pub(super) fn note_moves_by_hand(
+        &mut self,
+        picture: &Picture,
+        excluded: &BTreeSet<i32>,
+        now: Instant,
+    ) {
         let stays = |id: &i32| {
-            picture.brokers.get(id).is_some_and(|it| it.state == State::Serving) && !excluded.contains(id)
+            picture
+                .brokers
+                .get(id)
+                .is_some_and(|it| it.state == State::Serving)
+                && !excluded.contains(id)
         };
-        for partition in picture.partitions.iter().filter(|partition| !partition.is_moving) {
+        for partition in picture
+            .partitions
+            .iter()
+            .filter(|partition| !partition.is_moving)
+        {
             let (name, replicas) = (&partition.name, partition.brokers());
             let is_own = self
                 .own_steps
                 .get(name)
                 .is_some_and(|step| step.contains(&replicas) || !step[1].iter().all(stays));
             // The moves of a decommission are no user's wish.
-            let is_by_hand = |before: &Vec<i32>| *before != replicas && !is_own && before.iter().all(stays);
+            let is_by_hand =
+                |before: &Vec<i32>| *before != replicas && !is_own && before.iter().all(stays);
             if self.replicas.get(name).is_some_and(is_by_hand) {
                 self.placed_by_hand.insert(name.clone(), now);
             }
@@ -195,16 +261,27 @@ impl Memory {
                 self.replicas.insert(name.clone(), replicas);
             }
         }
-        self.replicas.retain(|name, _| picture.partition(name).is_some());
-        self.own_steps.retain(|name, _| self.replicas.contains_key(name));
+        self.replicas
+            .retain(|name, _| picture.partition(name).is_some());
+        self.own_steps
+            .retain(|name, _| self.replicas.contains_key(name));
         self.placed_by_hand
             .retain(|name, at| now - *at < PLACED_BY_HAND_TIME && self.replicas.contains_key(name));
     }
 
     /// Returns the notes that a second plan in a row has, each once.
     fn lasting_notes(&mut self, plan: &Plan) -> Vec<String> {
-        let due = plan.notes.iter().filter(|note| self.notes.get(*note) == Some(&false)).cloned().collect();
-        self.notes = plan.notes.iter().map(|note| (note.clone(), self.notes.contains_key(note))).collect();
+        let due = plan
+            .notes
+            .iter()
+            .filter(|note| self.notes.get(*note) == Some(&false))
+            .cloned()
+            .collect();
+        self.notes = plan
+            .notes
+            .iter()
+            .map(|note| (note.clone(), self.notes.contains_key(note)))
+            .collect();
         due
     }
 }
@@ -227,16 +304,26 @@ impl Overseer for OnHost<'_> {
     }
 
     fn throttle(&self) -> u64 {
-        let Some(config) = self.host.config() else { return 0 };
+        let Some(config) = self.host.config() else {
+            return 0;
+        };
         let of_drains = drains(&config).into_values().flatten().min();
-        of_drains.unwrap_or(config.klamm_balance_throttle_bytes_per_second.unsigned_abs())
+        of_drains.unwrap_or(
+            config
+                .klamm_balance_throttle_bytes_per_second
+                .unsigned_abs(),
+        )
     }
 
     /// Evening out gives way to a new drain. An adopted step has no reason, so a drain's is known by its replicas.
     fn wants(&self, step: &Step) -> bool {
-        let Some(config) = self.host.config() else { return true };
+        let Some(config) = self.host.config() else {
+            return true;
+        };
         let drains = drains(&config);
-        let empties_one = drains.keys().any(|id| step.before.contains(id) && !step.after.contains(id));
+        let empties_one = drains
+            .keys()
+            .any(|id| step.before.contains(id) && !step.after.contains(id));
         let is_urgent = step.reason < Reason::Drain;
         empties_one
             || config.klamm_balance_enable
@@ -245,15 +332,21 @@ impl Overseer for OnHost<'_> {
     }
 
     fn adopted(&mut self, steps: usize) {
-        (self.work.plan, self.work.steps_left) =
-            ("finish the wave of an earlier balancer".to_owned(), steps as u64);
+        (self.work.plan, self.work.steps_left) = (
+            "finish the wave of an earlier balancer".to_owned(),
+            steps as u64,
+        );
         self.host.publish(self.work);
     }
 
     fn advanced(&mut self, steps: usize, bytes: u64) {
         let steps_left = self.work.steps_left.saturating_sub(steps as u64);
         let bytes_left = self.work.bytes_left.saturating_sub(bytes);
-        self.host.publish(&Work { steps_left, bytes_left, ..self.work.clone() });
+        self.host.publish(&Work {
+            steps_left,
+            bytes_left,
+            ..self.work.clone()
+        });
     }
 
     fn ended(&mut self, steps: usize, bytes: u64) {
@@ -268,7 +361,9 @@ impl Overseer for OnHost<'_> {
     }
 
     fn excludes(&self, broker: i32) -> bool {
-        self.host.config().is_some_and(|config| excluded_brokers(&config).any(|id| id == broker))
+        self.host
+            .config()
+            .is_some_and(|config| excluded_brokers(&config).any(|id| id == broker))
     }
 }
 
@@ -285,7 +380,12 @@ fn excluded_brokers(config: &BrokerConfig) -> impl Iterator<Item = i32> {
 }
 
 fn drains(config: &BrokerConfig) -> Listed {
-    broker_modes::parse(config.klamm_balance_draining_brokers.iter().map(String::as_str))
+    broker_modes::parse(
+        config
+            .klamm_balance_draining_brokers
+            .iter()
+            .map(String::as_str),
+    )
 }
 
 fn millis(ms: i64) -> Duration {

@@ -6,8 +6,8 @@
 //! looks at the steps that are planned already, so the next plan finds no detour that this one has missed.
 
 use super::bounds::{
-    DETOUR_BEGINNINGS_MAX, DETOUR_FAILURES_MAX, DETOUR_ITEMS_MAX, DETOUR_SHIFTS_MAX, DETOUR_STRESS_FACTOR,
-    DETOUR_STRESS_FIRST,
+    DETOUR_BEGINNINGS_MAX, DETOUR_FAILURES_MAX, DETOUR_ITEMS_MAX, DETOUR_SHIFTS_MAX,
+    DETOUR_STRESS_FACTOR, DETOUR_STRESS_FIRST,
 };
 use super::load::Band;
 use super::model::{Item, Model, Seat};
@@ -18,21 +18,32 @@ use super::{Load, Measure, Reason};
 pub(super) fn take(model: &mut Model) -> bool {
     let hosts: Vec<_> = model.serving().collect();
     let mut total = Load::default();
-    hosts.iter().for_each(|&host| total += model.hosts[host].load);
+    hosts
+        .iter()
+        .for_each(|&host| total += model.hosts[host].load);
     let bands = Measure::ALL.map(|it| Band::around(total.of(it) as f64 / hosts.len() as f64, it));
     let is_uneven = |&measure: &Measure| {
-        hosts
-            .iter()
-            .any(|&host| bands[measure as usize].excess(model.hosts[host].load.of(measure) as f64) > 0.0)
+        hosts.iter().any(|&host| {
+            bands[measure as usize].excess(model.hosts[host].load.of(measure) as f64) > 0.0
+        })
     };
-    let Some(measure) = Measure::ALL.into_iter().find(is_uneven) else { return false };
+    let Some(measure) = Measure::ALL.into_iter().find(is_uneven) else {
+        return false;
+    };
     // The search is dear, so it is left out where chains have failed, or one partition outweighs a broker's share.
     let Band { even, width } = bands[measure as usize];
     let outweighs = |item: &Item| item.load(true).of(measure) as f64 > even + width;
     if measure == Measure::Replicas || model.items.iter().any(outweighs) {
         return false;
     }
-    let mut search = Search { model, hosts: &hosts, bands, measure, held: Vec::new(), stress: Vec::new() };
+    let mut search = Search {
+        model,
+        hosts: &hosts,
+        bands,
+        measure,
+        held: Vec::new(),
+        stress: Vec::new(),
+    };
     let mut has_changed = false;
     while search.help_one() {
         has_changed = true;
@@ -62,13 +73,21 @@ struct Shift {
 
 impl Search<'_> {
     fn help_one(&mut self) -> bool {
-        let mut outside: Vec<_> = self.hosts.iter().copied().filter(|&it| self.excess(it) > 0.0).collect();
+        let mut outside: Vec<_> = self
+            .hosts
+            .iter()
+            .copied()
+            .filter(|&it| self.excess(it) > 0.0)
+            .collect();
         if outside.is_empty() {
             return false;
         }
         outside.sort_by(|&one, &other| self.excess(other).total_cmp(&self.excess(one)));
         self.choose_items();
-        outside.into_iter().take(DETOUR_FAILURES_MAX).any(|host| self.help(host))
+        outside
+            .into_iter()
+            .take(DETOUR_FAILURES_MAX)
+            .any(|host| self.help(host))
     }
 
     /// Of a large host it takes the heaviest items, which unbalance it, and the lightest, which mend counts.
@@ -76,10 +95,20 @@ impl Search<'_> {
         self.held = vec![Vec::new(); self.model.hosts.len()];
         let items = &self.model.items;
         for (index, item) in items.iter().enumerate().filter(|(_, item)| item.is_free) {
-            item.seats.iter().for_each(|seat| self.held[seat.host].push(index));
+            item.seats
+                .iter()
+                .for_each(|seat| self.held[seat.host].push(index));
         }
-        let by = if self.measure.is_count() { Measure::Traffic } else { self.measure };
-        for held in self.held.iter_mut().filter(|held| held.len() > DETOUR_ITEMS_MAX) {
+        let by = if self.measure.is_count() {
+            Measure::Traffic
+        } else {
+            self.measure
+        };
+        for held in self
+            .held
+            .iter_mut()
+            .filter(|held| held.len() > DETOUR_ITEMS_MAX)
+        {
             held.sort_by_cached_key(|&index| items[index].size_for(by));
             held.drain(DETOUR_ITEMS_MAX / 2..held.len() - DETOUR_ITEMS_MAX / 2);
         }
@@ -97,7 +126,10 @@ impl Search<'_> {
             }
         });
         beginnings.sort_by(|one, other| other.0.total_cmp(&one.0));
-        beginnings.into_iter().take(DETOUR_BEGINNINGS_MAX).any(|(_, shift)| self.follow(host, shift))
+        beginnings
+            .into_iter()
+            .take(DETOUR_BEGINNINGS_MAX)
+            .any(|(_, shift)| self.follow(host, shift))
     }
 
     /// Makes the first shift and those that mend it, or takes them all back.
@@ -115,7 +147,14 @@ impl Search<'_> {
             let harms = (0..at).any(|it| now[it] > unevenness[it]);
             if !harms && now[at] < unevenness[at] * 0.999 && self.excess(host) <= excess / 2.0 {
                 for (shift, _) in done {
-                    self.model.note(shift.item, if shift.is_copy() { Reason::Load } else { Reason::Leader });
+                    self.model.note(
+                        shift.item,
+                        if shift.is_copy() {
+                            Reason::Load
+                        } else {
+                            Reason::Leader
+                        },
+                    );
                 }
                 return true;
             }
@@ -146,32 +185,46 @@ impl Search<'_> {
 
     /// Returns the best shift for the worst of the touched hosts that has one.
     fn mending(&self, done: &[(Shift, Vec<Seat>)]) -> Option<Shift> {
-        let harms: Vec<_> =
-            self.model.hosts.iter().enumerate().map(|(at, host)| self.harm(at, &host.load)).collect();
+        let harms: Vec<_> = self
+            .model
+            .hosts
+            .iter()
+            .enumerate()
+            .map(|(at, host)| self.harm(at, &host.load))
+            .collect();
         // The last two shifts are not taken back, or the search would swing between two places.
         let recent = &done[done.len().saturating_sub(2)..];
-        let mut touched: Vec<_> = done.iter().flat_map(|(shift, _)| [shift.from, shift.to]).collect();
+        let mut touched: Vec<_> = done
+            .iter()
+            .flat_map(|(shift, _)| [shift.from, shift.to])
+            .collect();
         touched.sort_by(|&one, &other| harms[other].total_cmp(&harms[one]).then(one.cmp(&other)));
         touched.dedup();
-        touched.into_iter().filter(|&host| harms[host] > 0.0).find_map(|host| {
-            let (mut best, mut most) = (None, 1e-9);
-            self.each_shift(host, |shift| {
-                let (mut giver, mut taker) =
-                    (self.model.hosts[shift.from].load, self.model.hosts[shift.to].load);
-                giver -= shift.load;
-                taker += shift.load;
-                let gain = harms[shift.from] + harms[shift.to]
-                    - self.harm(shift.from, &giver)
-                    - self.harm(shift.to, &taker);
-                // Of two shifts that are about as good, the one without a copy is taken.
-                let worth = if shift.is_copy() { gain * 0.9 } else { gain };
-                let is_return = |(it, _): &(Shift, _)| it.item == shift.item && it.from == shift.to;
-                if worth > most && !recent.iter().any(is_return) && self.is_allowed(&shift) {
-                    (best, most) = (Some(shift), worth);
-                }
-            });
-            best
-        })
+        touched
+            .into_iter()
+            .filter(|&host| harms[host] > 0.0)
+            .find_map(|host| {
+                let (mut best, mut most) = (None, 1e-9);
+                self.each_shift(host, |shift| {
+                    let (mut giver, mut taker) = (
+                        self.model.hosts[shift.from].load,
+                        self.model.hosts[shift.to].load,
+                    );
+                    giver -= shift.load;
+                    taker += shift.load;
+                    let gain = harms[shift.from] + harms[shift.to]
+                        - self.harm(shift.from, &giver)
+                        - self.harm(shift.to, &taker);
+                    // Of two shifts that are about as good, the one without a copy is taken.
+                    let worth = if shift.is_copy() { gain * 0.9 } else { gain };
+                    let is_return =
+                        |(it, _): &(Shift, _)| it.item == shift.item && it.from == shift.to;
+                    if worth > most && !recent.iter().any(is_return) && self.is_allowed(&shift) {
+                        (best, most) = (Some(shift), worth);
+                    }
+                });
+                best
+            })
     }
 
     /// Visits the shifts from and to a host, whether or not racks and disks allow them.
@@ -180,37 +233,67 @@ impl Search<'_> {
             for (from, to) in [(host, other), (other, host)] {
                 for &index in &self.held[from] {
                     let item = &self.model.items[index];
-                    let Some(position) = item.position_on(from) else { continue };
+                    let Some(position) = item.position_on(from) else {
+                        continue;
+                    };
                     let load = match item.position_on(to) {
                         None => item.load(position == 0),
                         Some(_) if position > 0 || self.measure < Measure::Leaders => continue,
-                        Some(_) => {
-                            Load { leaders: 1, leader_traffic: item.leader_traffic, ..Load::default() }
-                        }
+                        Some(_) => Load {
+                            leaders: 1,
+                            leader_traffic: item.leader_traffic,
+                            ..Load::default()
+                        },
                     };
-                    visit(Shift { item: index, from, to, load });
+                    visit(Shift {
+                        item: index,
+                        from,
+                        to,
+                        load,
+                    });
                 }
             }
         }
     }
 
     fn is_allowed(&self, shift: &Shift) -> bool {
-        !shift.is_copy() || self.model.may_copy(&self.model.items[shift.item], shift.from, shift.to)
+        !shift.is_copy()
+            || self
+                .model
+                .may_copy(&self.model.items[shift.item], shift.from, shift.to)
     }
 
-    fn seats_after(&self, &Shift { item, from, to, load }: &Shift) -> Option<Vec<Seat>> {
-        if load.replicas > 0 { self.model.copied(item, from, to) } else { self.model.led_by(item, to) }
+    fn seats_after(
+        &self,
+        &Shift {
+            item,
+            from,
+            to,
+            load,
+        }: &Shift,
+    ) -> Option<Vec<Seat>> {
+        if load.replicas > 0 {
+            self.model.copied(item, from, to)
+        } else {
+            self.model.led_by(item, to)
+        }
     }
 
     fn excess(&self, host: usize) -> f64 {
-        self.bands[self.measure as usize].excess(self.model.hosts[host].load.of(self.measure) as f64)
+        self.bands[self.measure as usize]
+            .excess(self.model.hosts[host].load.of(self.measure) as f64)
     }
 
     /// Returns the sum of the squared excesses in each measure, which the other shifts lower as well.
     fn unevenness(&self) -> Weights {
         Measure::ALL.map(|measure| {
-            let loads = self.hosts.iter().map(|&host| self.model.hosts[host].load.of(measure) as f64);
-            loads.map(|load| self.bands[measure as usize].excess(load).powi(2)).sum()
+            let loads = self
+                .hosts
+                .iter()
+                .map(|&host| self.model.hosts[host].load.of(measure) as f64);
+            loads
+                .map(|load| self.bands[measure as usize].excess(load).powi(2))
+                .sum()
         })
     }
 
@@ -221,7 +304,11 @@ impl Search<'_> {
             let band = &self.bands[measure as usize];
             let excess = band.excess(load.of(measure) as f64);
             if excess > 0.0 {
-                let widths = if measure.is_count() { excess.ceil() } else { excess } / band.width;
+                let widths = if measure.is_count() {
+                    excess.ceil()
+                } else {
+                    excess
+                } / band.width;
                 harm += self.stress[host][measure as usize] * widths * (1.0 + widths);
             }
         }

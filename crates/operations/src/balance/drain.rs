@@ -71,8 +71,19 @@ impl Remainder {
 impl<'d> Drain<'d> {
     /// `throttle` is in bytes per second for each broker. Once `is_stopped` is set, the moves that this drain has
     /// under way are taken back.
-    pub fn new(admin: &'d Admin, broker: i32, throttle: Option<u64>, is_stopped: &'d AtomicBool) -> Self {
-        Self { admin, broker, throttle, is_stopped, is_stored: false }
+    pub fn new(
+        admin: &'d Admin,
+        broker: i32,
+        throttle: Option<u64>,
+        is_stopped: &'d AtomicBool,
+    ) -> Self {
+        Self {
+            admin,
+            broker,
+            throttle,
+            is_stopped,
+            is_stored: false,
+        }
     }
 
     /// Tells the cluster of the drain, so that neither the balancer nor another drain gives the broker replicas.
@@ -87,7 +98,9 @@ impl<'d> Drain<'d> {
             }
             let settings = settings::of_cluster(self.admin).await?;
             let of_balancer = settings.get("klamm.balance.throttle.bytes.per.second");
-            self.throttle = self.throttle.or(of_balancer.and_then(|rate| rate.parse().ok()));
+            self.throttle = self
+                .throttle
+                .or(of_balancer.and_then(|rate| rate.parse().ok()));
             Ok(())
         })
     }
@@ -96,7 +109,10 @@ impl<'d> Drain<'d> {
     ///
     /// It moves all that it can, and then fails with [`Error::Obstacles`] if anything is left.
     #[inline(never)]
-    pub fn empty<'a>(&'a mut self, watcher: &'a mut (dyn FnMut(&Remainder) + Send)) -> Operation<'a, ()> {
+    pub fn empty<'a>(
+        &'a mut self,
+        watcher: &'a mut (dyn FnMut(&Remainder) + Send),
+    ) -> Operation<'a, ()> {
         Box::pin(async move {
             let (admin, mut has_adopted, mut blocked_since) = (self.admin, false, None);
             let mut is_watching = false;
@@ -106,33 +122,49 @@ impl<'d> Drain<'d> {
                 }
                 let settings = settings::of_cluster(admin).await?;
                 self.check_listed(&settings)?;
-                let status = if self.is_stored { Status::of(admin).await? } else { Status::default() };
+                let status = if self.is_stored {
+                    Status::of(admin).await?
+                } else {
+                    Status::default()
+                };
                 // Once the cluster has a balancer, a moment without one in charge is no reason to step in.
                 is_watching |= status.has_balancer;
                 if !is_watching && !std::mem::replace(&mut has_adopted, true) {
                     self.finish_earlier_wave().await?;
                 }
                 let picture = Picture::take(admin).await?;
-                let (plan, mut remainder) = plan(&picture, Options::default().with(&settings), self.broker)?;
+                let (plan, mut remainder) =
+                    plan(&picture, Options::default().with(&settings), self.broker)?;
                 if remainder.partitions == 0 {
                     return Ok(());
                 }
-                let mut left: Vec<&Step> = plan.steps.iter().filter(|step| fits(step, &picture)).collect();
+                let mut left: Vec<&Step> = plan
+                    .steps
+                    .iter()
+                    .filter(|step| fits(step, &picture))
+                    .collect();
                 let wave = choose_wave(&mut left, &picture, self.throttle(), plan.disk_percent_max);
                 if is_watching && status.broker.is_none() {
-                    remainder
-                        .waits
-                        .push("no broker is in charge of balancing; is there a controller?".to_owned());
+                    remainder.waits.push(
+                        "no broker is in charge of balancing; is there a controller?".to_owned(),
+                    );
                 } else if !status.work.failure.is_empty() {
-                    remainder.waits.push(format!("the cluster's balancer fails: {}", status.work.failure));
+                    remainder.waits.push(format!(
+                        "the cluster's balancer fails: {}",
+                        status.work.failure
+                    ));
                 }
                 watcher(&remainder);
                 // A leader that is being elected, or a disk that is being freed, is an obstacle only for a moment.
                 if wave.is_some() || !remainder.waits.is_empty() {
                     blocked_since = None;
-                } else if blocked_since.get_or_insert_with(Instant::now).elapsed() >= DRAIN_OBSTACLE_TIME {
-                    let no_wave = format!("no move away from broker {} fits the disks", self.broker);
-                    let obstacles = Some(remainder.obstacles).filter(|obstacles| !obstacles.is_empty());
+                } else if blocked_since.get_or_insert_with(Instant::now).elapsed()
+                    >= DRAIN_OBSTACLE_TIME
+                {
+                    let no_wave =
+                        format!("no move away from broker {} fits the disks", self.broker);
+                    let obstacles =
+                        Some(remainder.obstacles).filter(|obstacles| !obstacles.is_empty());
                     return Err(Error::Obstacles(obstacles.unwrap_or_else(|| vec![no_wave])));
                 }
                 let completed = match wave.filter(|_| !is_watching) {
@@ -159,7 +191,10 @@ impl<'d> Drain<'d> {
 
     fn check_listed(&self, settings: &BTreeMap<String, String>) -> Result<(), Error> {
         if self.is_stored && !modes::among(settings, DRAINING).contains_key(&self.broker) {
-            let reason = format!("the drain of broker {} was cancelled; leave it running", self.broker);
+            let reason = format!(
+                "the drain of broker {} was cancelled; leave it running",
+                self.broker
+            );
             return Err(Error::Obstacles(vec![reason]));
         }
         Ok(())
@@ -177,7 +212,11 @@ impl<'d> Drain<'d> {
 
 impl Overseer for Drain<'_> {
     fn order(&self) -> Order {
-        if self.is_stopped.load(Ordering::Relaxed) { Order::Cancel } else { Order::Go }
+        if self.is_stopped.load(Ordering::Relaxed) {
+            Order::Cancel
+        } else {
+            Order::Go
+        }
     }
 
     fn throttle(&self) -> u64 {
@@ -215,8 +254,10 @@ pub(super) async fn first_holder(admin: &Admin, brokers: &Listed) -> Result<Opti
         return Ok(None);
     }
     let topics = admin.list_topics(true).await?;
-    let mut replicas =
-        topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
+    let mut replicas = topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .flat_map(|partition| &partition.replicas);
     Ok(replicas.find(|id| brokers.contains_key(id)).copied())
 }
 
@@ -224,36 +265,64 @@ pub(super) async fn first_holder(admin: &Admin, brokers: &Listed) -> Result<Opti
 pub fn needed_by_quorum(quorum: &Quorum, node: i32) -> Option<String> {
     let voters: BTreeSet<i32> = quorum.voters.iter().map(|voter| voter.id).collect();
     let behind = health::voters_behind(quorum);
-    let others = voters.iter().filter(|id| **id != node && !behind.contains(id)).count();
+    let others = voters
+        .iter()
+        .filter(|id| **id != node && !behind.contains(id))
+        .count();
     if !voters.contains(&node) || others * 2 > voters.len() {
         return None;
     }
     Some(match voters.len() {
         1 => format!("node {node} is the only voter of the metadata quorum"),
         all => {
-            format!("without node {node} only {others} of the {all} voters of the metadata quorum keep up")
+            format!(
+                "without node {node} only {others} of the {all} voters of the metadata quorum keep up"
+            )
         }
     })
 }
 
 /// Plans the moves away from one broker, and nothing else.
-pub(super) fn plan(picture: &Picture, mut options: Options, broker: i32) -> Result<(Plan, Remainder), Error> {
-    if picture.brokers.get(&broker).is_none_or(|found| found.state == State::Unregistered) {
+pub(super) fn plan(
+    picture: &Picture,
+    mut options: Options,
+    broker: i32,
+) -> Result<(Plan, Remainder), Error> {
+    if picture
+        .brokers
+        .get(&broker)
+        .is_none_or(|found| found.state == State::Unregistered)
+    {
         return Err(Error::NoSuchBroker(broker));
     }
-    (options.leaving_brokers, options.repairs_only, options.drains_only) = ([broker].into(), true, true);
+    (
+        options.leaving_brokers,
+        options.repairs_only,
+        options.drains_only,
+    ) = ([broker].into(), true, true);
     let plan = Plan::of(picture, &options);
     let planned: BTreeSet<_> = plan.steps.iter().map(|step| &step.partition).collect();
     let (mut remainder, mut hindered) = (Remainder::default(), BTreeMap::<_, Vec<_>>::new());
-    for partition in picture.partitions.iter().filter(|partition| partition.brokers().contains(&broker)) {
+    for partition in picture
+        .partitions
+        .iter()
+        .filter(|partition| partition.brokers().contains(&broker))
+    {
         remainder.partitions += 1;
         remainder.bytes += partition.bytes;
         if !planned.contains(&partition.name) {
-            hindered.entry(hindrance(partition, &plan, broker)).or_default().push(&partition.name);
+            hindered
+                .entry(hindrance(partition, &plan, broker))
+                .or_default()
+                .push(&partition.name);
         }
     }
     for (hindrance, partitions) in hindered {
-        let sentence = format!("{}: {}", names(&partitions), hindrance.reason(plan.disk_percent_max));
+        let sentence = format!(
+            "{}: {}",
+            names(&partitions),
+            hindrance.reason(plan.disk_percent_max)
+        );
         match hindrance {
             Hindrance::Moving | Hindrance::SilentLeader => remainder.waits.push(sentence),
             _ => remainder.obstacles.push(sentence),
@@ -265,10 +334,16 @@ pub(super) fn plan(picture: &Picture, mut options: Options, broker: i32) -> Resu
 
 fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
     let racks = |brokers: &[i32]| {
-        let racks = brokers.iter().filter_map(|id| picture.brokers.get(id)).map(|found| &found.rack);
+        let racks = brokers
+            .iter()
+            .filter_map(|id| picture.brokers.get(id))
+            .map(|found| &found.rack);
         racks.collect::<BTreeSet<_>>().len()
     };
-    let narrowed = plan.steps.iter().filter(|step| racks(&step.after) < racks(&step.before));
+    let narrowed = plan
+        .steps
+        .iter()
+        .filter(|step| racks(&step.after) < racks(&step.before));
     let narrowed: Vec<_> = narrowed.map(|step| &step.partition).collect();
     let mut warnings = Vec::new();
     if !narrowed.is_empty() {
@@ -277,7 +352,11 @@ fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
             names(&narrowed)
         ));
     }
-    if picture.brokers.get(&broker).is_some_and(|found| found.state == State::Cordoned) {
+    if picture
+        .brokers
+        .get(&broker)
+        .is_some_and(|found| found.state == State::Cordoned)
+    {
         warnings.push(format!(
             "the cordon stays with the id {broker}; a later broker with that id takes replicas only once its \
              cordoned.log.dirs is removed"
@@ -289,12 +368,22 @@ fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
 fn hindrance(partition: &Partition, plan: &Plan, leaving: i32) -> Hindrance {
     let replicas = partition.brokers();
     let staying_in = |state| {
-        let mut staying =
-            plan.brokers.iter().filter(|other| other.id != leaving && replicas.contains(&other.id));
-        staying.find(|other| other.state == state).map(|other| other.id)
+        let mut staying = plan
+            .brokers
+            .iter()
+            .filter(|other| other.id != leaving && replicas.contains(&other.id));
+        staying
+            .find(|other| other.state == state)
+            .map(|other| other.id)
     };
-    let mut candidates = plan.brokers.iter().filter(|other| !replicas.contains(&other.id));
-    let source = partition.replicas.iter().find(|replica| Some(replica.broker) == partition.leader);
+    let mut candidates = plan
+        .brokers
+        .iter()
+        .filter(|other| !replicas.contains(&other.id));
+    let source = partition
+        .replicas
+        .iter()
+        .find(|replica| Some(replica.broker) == partition.leader);
     if partition.is_moving {
         Hindrance::Moving
     } else if !candidates.any(|other| other.state == State::Serving) {
@@ -305,7 +394,9 @@ fn hindrance(partition: &Partition, plan: &Plan, leaving: i32) -> Hindrance {
         Hindrance::SilentLeader
     } else {
         let refused = staying_in(State::Cordoned).map(Hindrance::Cordoned);
-        refused.or(staying_in(State::Unregistered).map(Hindrance::Unregistered)).unwrap_or(Hindrance::NoRoom)
+        refused
+            .or(staying_in(State::Unregistered).map(Hindrance::Unregistered))
+            .unwrap_or(Hindrance::NoRoom)
     }
 }
 

@@ -40,7 +40,9 @@ pub(super) fn brokers(model: &mut Model) -> bool {
 pub(super) fn directories(model: &mut Model) -> bool {
     let mut held = vec![Vec::new(); model.hosts.len()];
     for (index, item) in model.items.iter().enumerate() {
-        item.seats.iter().for_each(|seat| held[seat.host].push(index));
+        item.seats
+            .iter()
+            .for_each(|seat| held[seat.host].push(index));
     }
     let mut has_changed = false;
     for host in model.serving().collect::<Vec<_>>() {
@@ -52,13 +54,28 @@ pub(super) fn directories(model: &mut Model) -> bool {
 }
 
 fn even_out(model: &mut Model, way: Way, measure: Measure, items: &[usize]) -> bool {
-    let Some(mut scales) = Scales::if_uneven(model, way, measure, items) else { return false };
-    let mut is_due: Vec<_> = (0..scales.pans.len()).map(|pan| scales.is_outside(pan)).collect();
+    let Some(mut scales) = Scales::if_uneven(model, way, measure, items) else {
+        return false;
+    };
+    let mut is_due: Vec<_> = (0..scales.pans.len())
+        .map(|pan| scales.is_outside(pan))
+        .collect();
     let is_unit = measure == Measure::Replicas || (measure, way) == (Measure::Leaders, Way::Lead);
     let mut has_changed = false;
-    for means in [Means::Single, if is_unit { Means::Chain } else { Means::Exchange }] {
+    for means in [
+        Means::Single,
+        if is_unit {
+            Means::Chain
+        } else {
+            Means::Exchange
+        },
+    ] {
         let count = scales.pans.len();
-        let mut round = Round { scales: &mut scales, means, is_closed: vec![vec![false; count]; count] };
+        let mut round = Round {
+            scales: &mut scales,
+            means,
+            is_closed: vec![vec![false; count]; count],
+        };
         has_changed |= round.run(&mut is_due);
     }
     has_changed
@@ -76,7 +93,9 @@ impl Round<'_, '_> {
         let mut open: Vec<_> = (0..is_due.len()).filter(|&pan| is_due[pan]).collect();
         let mut has_changed = false;
         loop {
-            let Some(at) = largest(&open, |pan| self.scales.surplus(pan).abs()) else { return has_changed };
+            let Some(at) = largest(&open, |pan| self.scales.surplus(pan).abs()) else {
+                return has_changed;
+            };
             let pan = open[at];
             is_due[pan] = !self.scales.is_near(pan);
             if is_due[pan] && self.help(pan) {
@@ -102,7 +121,9 @@ impl Round<'_, '_> {
         });
         while let Some(at) = largest(&partners, |other| sign * self.scales.surplus(other)) {
             let (from, to) = pair(partners.swap_remove(at));
-            let Some(leeway) = self.scales.leeway(from, to) else { continue };
+            let Some(leeway) = self.scales.leeway(from, to) else {
+                continue;
+            };
             if self.single(from, to, leeway)
                 || (self.means == Means::Exchange && self.exchange(from, to, leeway))
             {
@@ -115,19 +136,36 @@ impl Round<'_, '_> {
 
     fn single(&mut self, from: usize, to: usize, leeway: f64) -> bool {
         let scales = &*self.scales;
-        let rated = scales.candidates(from, to, leeway).into_iter().filter_map(|(item, carried)| {
-            Some((worth(scales.gain(from, to, &carried, leeway)?, scales.cost(item, from, to)), item))
-        });
+        let rated =
+            scales
+                .candidates(from, to, leeway)
+                .into_iter()
+                .filter_map(|(item, carried)| {
+                    Some((
+                        worth(
+                            scales.gain(from, to, &carried, leeway)?,
+                            scales.cost(item, from, to),
+                        ),
+                        item,
+                    ))
+                });
         best(rated).is_some_and(|item| self.scales.shift(item, from, to).is_some())
     }
 
     fn exchange(&mut self, from: usize, to: usize, leeway: f64) -> bool {
         let scales = &*self.scales;
         let given = scales.candidates(from, to, f64::MAX);
-        let taken = if given.is_empty() { Vec::new() } else { scales.candidates(to, from, f64::MAX) };
+        let taken = if given.is_empty() {
+            Vec::new()
+        } else {
+            scales.candidates(to, from, f64::MAX)
+        };
         let mut rated = Vec::new();
         for (going, load) in &given {
-            for (coming, other) in taken.iter().filter(|(_, other)| scales.is_worth_exchanging(load, other)) {
+            for (coming, other) in taken
+                .iter()
+                .filter(|(_, other)| scales.is_worth_exchanging(load, other))
+            {
                 let net: Weights = std::array::from_fn(|at| load[at] - other[at]);
                 if let Some(gain) = scales.gain(from, to, &net, leeway) {
                     let cost = scales.cost(*going, from, to) + scales.cost(*coming, to, from);
@@ -135,7 +173,9 @@ impl Round<'_, '_> {
                 }
             }
         }
-        let Some((going, coming)) = best(rated.into_iter()) else { return false };
+        let Some((going, coming)) = best(rated.into_iter()) else {
+            return false;
+        };
         self.shift_all([(Some(going), from, to), (Some(coming), to, from)])
     }
 
@@ -160,7 +200,8 @@ impl Round<'_, '_> {
                     .and_then(|most| self.scales.gain(from, to, &unit, most))
                     .is_some()
                 {
-                    let pans: Vec<_> = std::iter::successors(Some(far), |&pan| reached_from[pan]).collect();
+                    let pans: Vec<_> =
+                        std::iter::successors(Some(far), |&pan| reached_from[pan]).collect();
                     let hops = pans.windows(2).map(|hop| pair(hop[1], hop[0]));
                     return self.shift_all(hops.map(|(from, to)| (None, from, to)));
                 }
@@ -176,7 +217,10 @@ impl Round<'_, '_> {
     }
 
     /// Makes all these shifts or none. A shift that names no item takes the cheapest.
-    fn shift_all(&mut self, shifts: impl IntoIterator<Item = (Option<usize>, usize, usize)>) -> bool {
+    fn shift_all(
+        &mut self,
+        shifts: impl IntoIterator<Item = (Option<usize>, usize, usize)>,
+    ) -> bool {
         let mut done = Vec::new();
         for (item, from, to) in shifts {
             let item = item.or_else(|| {
@@ -215,5 +259,7 @@ fn largest(pans: &[usize], key: impl Fn(usize) -> f64) -> Option<usize> {
 }
 
 fn best<T>(rated: impl Iterator<Item = (f64, T)>) -> Option<T> {
-    rated.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, choice)| choice)
+    rated
+        .max_by(|one, other| one.0.total_cmp(&other.0))
+        .map(|(_, choice)| choice)
 }

@@ -73,7 +73,13 @@ impl<'e> Execution<'e> {
         is_stopped: &'e AtomicBool,
         watcher: impl FnMut(Progress) + Send + Sync + 'e,
     ) -> Self {
-        Self { admin, throttle, is_stopped, watcher: Box::new(watcher), progress: Progress::default() }
+        Self {
+            admin,
+            throttle,
+            is_stopped,
+            watcher: Box::new(watcher),
+            progress: Progress::default(),
+        }
     }
 
     /// Finishes the wave of an execution that was killed. Call it before planning. Fails if the cluster
@@ -85,9 +91,12 @@ impl<'e> Execution<'e> {
             if settings::balances_itself(&settings) {
                 return Err(Error::BalancesItself);
             }
-            if let Some(id) = drain::first_holder(self.admin, &modes::among(&settings, DRAINING)).await? {
-                let reason =
-                    format!("the cluster is draining broker {id}; wait until it is empty, or cancel that");
+            if let Some(id) =
+                drain::first_holder(self.admin, &modes::among(&settings, DRAINING)).await?
+            {
+                let reason = format!(
+                    "the cluster is draining broker {id}; wait until it is empty, or cancel that"
+                );
                 return Err(Error::Obstacles(vec![reason]));
             }
             finish_leftovers(self.admin, self).await
@@ -97,14 +106,21 @@ impl<'e> Execution<'e> {
     /// Carries a plan out, and returns the number of steps that were left out because they no longer fit.
     #[inline(never)]
     pub fn run<'a>(&'a mut self, plan: &'a Plan) -> Operation<'a, usize> {
-        self.progress = Progress { steps: (0, plan.steps.len()), bytes: (0, plan.copied_bytes()) };
+        self.progress = Progress {
+            steps: (0, plan.steps.len()),
+            bytes: (0, plan.copied_bytes()),
+        };
         Box::pin(carry_out(self.admin, plan, self))
     }
 }
 
 impl Overseer for Execution<'_> {
     fn order(&self) -> Order {
-        if self.is_stopped.load(Ordering::Relaxed) { Order::Cancel } else { Order::Go }
+        if self.is_stopped.load(Ordering::Relaxed) {
+            Order::Cancel
+        } else {
+            Order::Go
+        }
     }
 
     fn throttle(&self) -> u64 {
@@ -120,9 +136,15 @@ impl Overseer for Execution<'_> {
     }
 
     fn advanced(&mut self, steps: usize, bytes: u64) {
-        let Progress { steps: (done, all), bytes: (copied, whole) } = self.progress;
+        let Progress {
+            steps: (done, all),
+            bytes: (copied, whole),
+        } = self.progress;
         if all > 0 {
-            (self.watcher)(Progress { steps: (done + steps, all), bytes: (copied + bytes, whole) });
+            (self.watcher)(Progress {
+                steps: (done + steps, all),
+                bytes: (copied + bytes, whole),
+            });
         }
     }
 
@@ -136,17 +158,34 @@ impl Overseer for Execution<'_> {
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (copied, whole) = (self.bytes.0 as f64 / 1e6, self.bytes.1 as f64 / 1e6);
-        write!(f, "{} of {} steps done, {copied:.1} of {whole:.1} MB copied", self.steps.0, self.steps.1)
+        write!(
+            f,
+            "{} of {} steps done, {copied:.1} of {whole:.1} MB copied",
+            self.steps.0, self.steps.1
+        )
     }
 }
 
 /// Waits for the reassignments that an earlier balancer has begun, and takes all its throttles off.
-pub(super) async fn finish_leftovers(admin: &Admin, overseer: &mut dyn Overseer) -> Result<(), Error> {
+pub(super) async fn finish_leftovers(
+    admin: &Admin,
+    overseer: &mut dyn Overseer,
+) -> Result<(), Error> {
     let marked = Marked::find(admin).await?;
     let mut steps = Vec::new();
     for (partition, it) in admin.list_partition_reassignments(None).await? {
-        if !it.adding.is_empty() && it.adding.iter().all(|&broker| marked.has(&partition, broker)) {
-            let before = it.replicas.iter().copied().filter(|id| !it.adding.contains(id)).collect();
+        if !it.adding.is_empty()
+            && it
+                .adding
+                .iter()
+                .all(|&broker| marked.has(&partition, broker))
+        {
+            let before = it
+                .replicas
+                .iter()
+                .copied()
+                .filter(|id| !it.adding.contains(id))
+                .collect();
             let (after, directories) = (it.target(), BTreeMap::new());
             steps.push(Step {
                 partition,
@@ -174,7 +213,12 @@ pub(super) async fn carry_out(
     overseer: &mut dyn Overseer,
 ) -> Result<usize, Error> {
     let (mut left, mut completed) = (plan.steps.iter().collect::<Vec<_>>(), 0);
-    let planned_for = plan.brokers.iter().filter(|it| it.state.answers()).map(|it| it.id).collect();
+    let planned_for = plan
+        .brokers
+        .iter()
+        .filter(|it| it.state.answers())
+        .map(|it| it.id)
+        .collect();
     while let Some(first) = left.first() {
         let picture = Picture::take(admin).await?;
         if overseer.order() != Order::Go {
@@ -185,9 +229,16 @@ pub(super) async fn carry_out(
             return Err(Error::BalanceOutdated("other reassignments are under way"));
         }
         left.retain(|step| {
-            fits(step, &picture) && overseer.wants(step) && !step.adding().any(|id| overseer.excludes(id))
+            fits(step, &picture)
+                && overseer.wants(step)
+                && !step.adding().any(|id| overseer.excludes(id))
         });
-        let chosen = choose_wave(&mut left, &picture, overseer.throttle(), plan.disk_percent_max);
+        let chosen = choose_wave(
+            &mut left,
+            &picture,
+            overseer.throttle(),
+            plan.disk_percent_max,
+        );
         let Some(steps) = chosen else { break };
         let (count, bytes) = (steps.len(), steps.iter().map(Step::copied_bytes).sum());
         completed += Wave::new(admin, steps).run(overseer, false).await?;
@@ -198,8 +249,13 @@ pub(super) async fn carry_out(
 
 /// Whether a partition is still as the step has found it.
 pub(super) fn fits(step: &Step, picture: &Picture) -> bool {
-    let Some(partition) = picture.partition(&step.partition) else { return false };
-    let stays_in_sync = partition.replicas.iter().all(|it| it.is_in_sync || !step.after.contains(&it.broker));
+    let Some(partition) = picture.partition(&step.partition) else {
+        return false;
+    };
+    let stays_in_sync = partition
+        .replicas
+        .iter()
+        .all(|it| it.is_in_sync || !step.after.contains(&it.broker));
     partition.brokers() == step.before
         && !partition.is_moving
         && partition.leader.is_some()
@@ -217,32 +273,57 @@ pub(super) fn choose_wave(
 ) -> Option<Vec<Step>> {
     // A disk may pass the limit for a while only if no step can make room on it first.
     let mut limits = [disk_percent_max.min(DISK_PERCENT_LAST), DISK_PERCENT_LAST].into_iter();
-    limits.find_map(|limit| Some(next_wave(left, picture, throttle, limit)).filter(|wave| !wave.is_empty()))
+    limits.find_map(|limit| {
+        Some(next_wave(left, picture, throttle, limit)).filter(|wave| !wave.is_empty())
+    })
 }
 
 /// Takes as many steps out of `left` as the brokers can copy in about a minute, and as their disks can hold.
-fn next_wave(left: &mut Vec<&Step>, picture: &Picture, throttle: u64, percent_max: u64) -> Vec<Step> {
-    let (mut busy, mut added) = (BTreeMap::<_, (usize, u64)>::new(), BTreeMap::<_, u64>::new());
+fn next_wave(
+    left: &mut Vec<&Step>,
+    picture: &Picture,
+    throttle: u64,
+    percent_max: u64,
+) -> Vec<Step> {
+    let (mut busy, mut added) = (
+        BTreeMap::<_, (usize, u64)>::new(),
+        BTreeMap::<_, u64>::new(),
+    );
     let mut wave: Vec<Step> = Vec::new();
     left.retain(|&step| {
-        let Some(partition) = picture.partition(&step.partition) else { return true };
+        let Some(partition) = picture.partition(&step.partition) else {
+            return true;
+        };
         let is_repair = |step: &Step| step.reason <= Reason::Drain;
-        let is_of_kind = wave.first().is_none_or(|first| is_repair(first) == is_repair(step));
+        let is_of_kind = wave
+            .first()
+            .is_none_or(|first| is_repair(first) == is_repair(step));
         let source = partition.leader.filter(|_| step.adding().next().is_some());
-        let parties = || step.copiers().map(|id| (id, true)).chain(source.map(|id| (id, false)));
+        let parties = || {
+            step.copiers()
+                .map(|id| (id, true))
+                .chain(source.map(|id| (id, false)))
+        };
         let has_time = parties().all(|party| {
             busy.get(&party).is_none_or(|&(copies, bytes)| {
-                copies < WAVE_COPIES_MAX && bytes + partition.bytes <= throttle.saturating_mul(WAVE_SECONDS)
+                copies < WAVE_COPIES_MAX
+                    && bytes + partition.bytes <= throttle.saturating_mul(WAVE_SECONDS)
             })
         });
         let disks = || step.copiers().map(|id| (id, step.directories.get(&id)));
         let has_room = disks().all(|disk @ (id, path)| {
-            let mut directories = picture.brokers.get(&id).into_iter().flat_map(|it| &it.directories);
+            let mut directories = picture
+                .brokers
+                .get(&id)
+                .into_iter()
+                .flat_map(|it| &it.directories);
             let more = added.get(&disk).unwrap_or(&0) + partition.bytes;
             directories.any(|it| {
                 path.is_none_or(|path| *path == it.path)
                     && !it.is_cordoned
-                    && it.volume.is_none_or(|volume| volume.percent_with(more) <= percent_max)
+                    && it
+                        .volume
+                        .is_none_or(|volume| volume.percent_with(more) <= percent_max)
             })
         });
         if wave.len() == WAVE_STEPS_MAX || !is_of_kind || !has_time || !has_room {

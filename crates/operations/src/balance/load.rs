@@ -23,8 +23,13 @@ pub enum Measure {
 
 impl Measure {
     /// All measures, the most important first.
-    pub const ALL: [Self; 5] =
-        [Self::Replicas, Self::Bytes, Self::Traffic, Self::Leaders, Self::LeaderTraffic];
+    pub const ALL: [Self; 5] = [
+        Self::Replicas,
+        Self::Bytes,
+        Self::Traffic,
+        Self::Leaders,
+        Self::LeaderTraffic,
+    ];
 
     pub(super) fn is_count(self) -> bool {
         matches!(self, Self::Replicas | Self::Leaders)
@@ -109,7 +114,10 @@ impl Band {
             Measure::Bytes => BYTES_TOLERANCE_MIN,
             Measure::Traffic | Measure::LeaderTraffic => TRAFFIC_TOLERANCE_MIN,
         };
-        Self { even, width: (even * TOLERANCE).max(least) }
+        Self {
+            even,
+            width: (even * TOLERANCE).max(least),
+        }
     }
 
     /// Returns how far a load lies outside the band; 0 within it.

@@ -20,14 +20,20 @@ pub struct Leaderships {
 #[inline(never)]
 pub fn begin(admin: &Admin, broker: i32) -> Operation<'_, ()> {
     Box::pin(async move {
-        if admin.describe_cluster(true).await?.brokers.iter().all(|node| node.broker.id != broker) {
+        if admin
+            .describe_cluster(true)
+            .await?
+            .brokers
+            .iter()
+            .all(|node| node.broker.id != broker)
+        {
             return Err(Error::NoSuchBroker(broker));
         }
         match modes::add(admin, MAINTENANCE, broker, None).await? {
             true => Ok(()),
-            false => {
-                Err(Error::Obstacles(vec!["maintenance mode needs Klamm 0.2.0 on all nodes".to_owned()]))
-            }
+            false => Err(Error::Obstacles(vec![
+                "maintenance mode needs Klamm 0.2.0 on all nodes".to_owned(),
+            ])),
         }
     })
 }
@@ -39,9 +45,20 @@ pub fn leaderships(admin: &Admin, broker: i32) -> Operation<'_, Leaderships> {
         let resting = modes::among(&settings::of_cluster(admin).await?, MAINTENANCE);
         let mut led = Leaderships::default();
         for topic in admin.list_topics(true).await? {
-            for partition in topic.partitions.iter().filter(|partition| partition.leader == Some(broker)) {
-                let has_successor = partition.isr.iter().any(|id| *id != broker && !resting.contains_key(id));
-                let list = if has_successor { &mut led.moving } else { &mut led.staying };
+            for partition in topic
+                .partitions
+                .iter()
+                .filter(|partition| partition.leader == Some(broker))
+            {
+                let has_successor = partition
+                    .isr
+                    .iter()
+                    .any(|id| *id != broker && !resting.contains_key(id));
+                let list = if has_successor {
+                    &mut led.moving
+                } else {
+                    &mut led.staying
+                };
                 list.push(TopicPartition::new(&topic.name, partition.index));
             }
         }
@@ -59,13 +76,24 @@ pub fn end(admin: &Admin, broker: i32) -> Operation<'_, Option<usize>> {
         }
         let mut preferring = Vec::new();
         for topic in admin.list_topics(true).await? {
-            let own = topic.partitions.iter().filter(|partition| partition.replicas.first() == Some(&broker));
-            preferring.extend(own.map(|partition| TopicPartition::new(&topic.name, partition.index)));
+            let own = topic
+                .partitions
+                .iter()
+                .filter(|partition| partition.replicas.first() == Some(&broker));
+            preferring
+                .extend(own.map(|partition| TopicPartition::new(&topic.name, partition.index)));
         }
         if preferring.is_empty() {
             return Ok(Some(0));
         }
-        let outcomes = admin.elect_leaders(ElectionType::Preferred, Some(&preferring)).await?;
-        Ok(Some(outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).count()))
+        let outcomes = admin
+            .elect_leaders(ElectionType::Preferred, Some(&preferring))
+            .await?;
+        Ok(Some(
+            outcomes
+                .iter()
+                .filter(|(_, outcome)| outcome.is_ok())
+                .count(),
+        ))
     })
 }

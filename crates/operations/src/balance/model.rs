@@ -85,11 +85,25 @@ impl Model {
             change_count: 0,
         };
         model.add_hosts(picture, options);
-        for of_topic in picture.partitions.chunk_by(|one, next| one.name.topic == next.name.topic) {
+        for of_topic in picture
+            .partitions
+            .chunk_by(|one, next| one.name.topic == next.name.topic)
+        {
             let is_excluded = options.excludes(&of_topic[0].name.topic);
-            model.topic_counts.push(vec![0; if of_topic.len() > 1 { model.hosts.len() } else { 0 }]);
+            model.topic_counts.push(vec![
+                0;
+                if of_topic.len() > 1 {
+                    model.hosts.len()
+                } else {
+                    0
+                }
+            ]);
             for partition in of_topic {
-                model.add_item(partition, is_excluded, options.placed_by_hand.contains(&partition.name));
+                model.add_item(
+                    partition,
+                    is_excluded,
+                    options.placed_by_hand.contains(&partition.name),
+                );
             }
         }
         model
@@ -99,24 +113,33 @@ impl Model {
         let mut racks = BTreeMap::from([(None, 0)]);
         for (&id, broker) in &picture.brokers {
             let is_leaving = options.leaving_brokers.contains(&id);
-            let is_excluded =
-                broker.state == State::Serving && (is_leaving || options.excluded_brokers.contains(&id));
+            let is_excluded = broker.state == State::Serving
+                && (is_leaving || options.excluded_brokers.contains(&id));
             let (first, next_rack) = (self.disks.len(), racks.len());
-            self.disks.extend(broker.directories.iter().map(|directory| Disk {
-                volume: directory.volume,
-                takes_replicas: !directory.is_cordoned,
-                load: Load::default(),
-            }));
+            self.disks
+                .extend(broker.directories.iter().map(|directory| Disk {
+                    volume: directory.volume,
+                    takes_replicas: !directory.is_cordoned,
+                    load: Load::default(),
+                }));
             self.hosts.push(Host {
                 id,
                 rack: *racks.entry(broker.rack.as_deref()).or_insert(next_rack),
-                state: if is_excluded { State::Excluded } else { broker.state },
+                state: if is_excluded {
+                    State::Excluded
+                } else {
+                    broker.state
+                },
                 is_lost: broker.state.is_away() && options.lost_brokers.contains(&id),
                 is_leaving,
                 disks: first..self.disks.len(),
                 load: Load::default(),
             });
-            self.disks.push(Disk { volume: None, takes_replicas: false, load: Load::default() });
+            self.disks.push(Disk {
+                volume: None,
+                takes_replicas: false,
+                load: Load::default(),
+            });
         }
     }
 
@@ -124,17 +147,28 @@ impl Model {
         let seats = partition.replicas.iter().map(|replica| {
             let host = self.hosts.partition_point(|host| host.id < replica.broker);
             let disks = &self.hosts[host].disks;
-            let disk = replica.directory.map_or(disks.end, |index| disks.start + index);
-            Seat { host, disk, is_in_sync: replica.is_in_sync && replica.directory.is_some() }
+            let disk = replica
+                .directory
+                .map_or(disks.end, |index| disks.start + index);
+            Seat {
+                host,
+                disk,
+                is_in_sync: replica.is_in_sync && replica.directory.is_some(),
+            }
         });
         let seats: Vec<_> = seats.collect();
         // The controller refuses every assignment that names a cordoned broker.
-        let mut cordoned =
-            seats.iter().map(|seat| &self.hosts[seat.host]).filter(|host| host.state == State::Cordoned);
-        let (is_cordoned, stays_cordoned) =
-            (cordoned.clone().count() > 0, cordoned.any(|host| !host.is_leaving));
-        let has_source =
-            seats.iter().any(|it| it.is_in_sync && Some(self.hosts[it.host].id) == partition.leader);
+        let mut cordoned = seats
+            .iter()
+            .map(|seat| &self.hosts[seat.host])
+            .filter(|host| host.state == State::Cordoned);
+        let (is_cordoned, stays_cordoned) = (
+            cordoned.clone().count() > 0,
+            cordoned.any(|host| !host.is_leaving),
+        );
+        let has_source = seats
+            .iter()
+            .any(|it| it.is_in_sync && Some(self.hosts[it.host].id) == partition.leader);
         self.items.push(Item {
             bytes: partition.bytes,
             traffic: partition.traffic,
@@ -158,13 +192,17 @@ impl Model {
         let before = std::mem::replace(&mut self.items[item].seats, seats);
         let Item { bytes, seats, .. } = &self.items[item];
         for seat in &before {
-            let Some(volume) = &mut self.disks[seat.disk].volume else { continue };
+            let Some(volume) = &mut self.disks[seat.disk].volume else {
+                continue;
+            };
             if seats.iter().all(|it| it.disk != seat.disk) {
                 volume.used = volume.used.saturating_sub(*bytes);
             }
         }
         for seat in seats {
-            let Some(volume) = &mut self.disks[seat.disk].volume else { continue };
+            let Some(volume) = &mut self.disks[seat.disk].volume else {
+                continue;
+            };
             if before.iter().all(|it| it.disk != seat.disk) {
                 volume.used += bytes;
             }
@@ -175,7 +213,8 @@ impl Model {
 
     fn count_in(&mut self, item: usize) {
         let item = &mut self.items[item];
-        item.is_free = !item.is_fixed && !item.is_placed_by_hand && item.seats.iter().all(|it| it.is_in_sync);
+        item.is_free =
+            !item.is_fixed && !item.is_placed_by_hand && item.seats.iter().all(|it| it.is_in_sync);
         for (position, seat) in item.seats.iter().enumerate() {
             let load = item.load(position == 0);
             self.hosts[seat.host].load += load;
@@ -199,9 +238,19 @@ impl Model {
     }
 
     /// Returns an item's seats with one of them on another disk.
-    pub(super) fn moved(&self, item: usize, position: usize, host: usize, disk: usize) -> Vec<Seat> {
+    pub(super) fn moved(
+        &self,
+        item: usize,
+        position: usize,
+        host: usize,
+        disk: usize,
+    ) -> Vec<Seat> {
         let mut seats = self.items[item].seats.clone();
-        seats[position] = Seat { host, disk, is_in_sync: true };
+        seats[position] = Seat {
+            host,
+            disk,
+            is_in_sync: true,
+        };
         seats
     }
 
@@ -224,18 +273,26 @@ impl Model {
     pub(super) fn may_copy(&self, item: &Item, from: usize, to: usize) -> bool {
         item.position_on(to).is_none()
             && self.keeps_racks(item, from, to)
-            && item.position_on(from).is_some_and(|position| self.fits(item, &item.seats[position], to))
+            && item
+                .position_on(from)
+                .is_some_and(|position| self.fits(item, &item.seats[position], to))
     }
 
     /// Whether a host has room for none of the replicas that it could get for the sake of evenness.
     pub(super) fn lacks_room(&self, host: usize) -> bool {
-        let mut others = self.items.iter().filter(|item| item.position_on(host).is_none());
+        let mut others = self
+            .items
+            .iter()
+            .filter(|item| item.position_on(host).is_none());
         others.all(|item| item.seats.iter().all(|seat| !self.fits(item, seat, host)))
     }
 
     fn fits(&self, item: &Item, seat: &Seat, to: usize) -> bool {
         let ceiling = self.ceiling_from(seat.disk);
-        self.hosts[to].disks.clone().any(|disk| self.has_room(disk, item, ceiling))
+        self.hosts[to]
+            .disks
+            .clone()
+            .any(|disk| self.has_room(disk, item, ceiling))
     }
 
     /// Records that an item was changed, and why.
@@ -250,11 +307,17 @@ impl Model {
 
     /// Returns how many replicas of an item's topic a host has; 0 for a topic of one partition.
     pub(super) fn of_topic(&self, item: &Item, host: usize) -> u32 {
-        self.topic_counts[item.topic].get(host).copied().unwrap_or(0)
+        self.topic_counts[item.topic]
+            .get(host)
+            .copied()
+            .unwrap_or(0)
     }
 
     pub(super) fn in_rack(&self, item: &Item, rack: usize) -> usize {
-        item.seats.iter().filter(|seat| self.hosts[seat.host].rack == rack).count()
+        item.seats
+            .iter()
+            .filter(|seat| self.hosts[seat.host].rack == rack)
+            .count()
     }
 
     /// Whether an item is spread over racks at least as well after its replica has gone to another host.
@@ -265,25 +328,36 @@ impl Model {
 
     /// Returns the percentage to which a repair may fill a disk.
     pub(super) fn ceiling(&self) -> u64 {
-        self.disk_percent_max.saturating_sub(DISK_MARGIN_PERCENT).min(DISK_PERCENT_LAST)
+        self.disk_percent_max
+            .saturating_sub(DISK_MARGIN_PERCENT)
+            .min(DISK_PERCENT_LAST)
     }
 
     /// Returns the percentage to which a replica from `source` may fill a disk. It is never less than the
     /// source's own, so that brokers which share a volume, or are all rather full, are still evened out.
     pub(super) fn ceiling_from(&self, source: usize) -> u64 {
-        let own = self.disks[source].volume.map_or(0, |volume| volume.percent_with(0));
+        let own = self.disks[source]
+            .volume
+            .map_or(0, |volume| volume.percent_with(0));
         self.ceiling().max(own.min(DISK_PERCENT_LAST))
     }
 
     pub(super) fn has_room(&self, disk: usize, item: &Item, ceiling: u64) -> bool {
         let disk = &self.disks[disk];
-        disk.takes_replicas && disk.volume.is_none_or(|volume| volume.percent_with(item.bytes) <= ceiling)
+        disk.takes_replicas
+            && disk
+                .volume
+                .is_none_or(|volume| volume.percent_with(item.bytes) <= ceiling)
     }
 
     /// Returns the disk of a host that should take an item, if one can.
     pub(super) fn disk_for(&self, host: usize, item: &Item, ceiling: u64) -> Option<usize> {
-        let Host { disks, load: whole, .. } = &self.hosts[host];
-        let mut roomy = disks.clone().filter(|&disk| self.has_room(disk, item, ceiling));
+        let Host {
+            disks, load: whole, ..
+        } = &self.hosts[host];
+        let mut roomy = disks
+            .clone()
+            .filter(|&disk| self.has_room(disk, item, ceiling));
         if disks.len() == 1 {
             return roomy.next();
         }
@@ -307,11 +381,15 @@ impl Model {
 
     /// Returns the hosts that hold replicas and do not answer.
     pub(super) fn missed(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.iter().filter(|host| !host.state.answers() && host.load.replicas > 0)
+        self.hosts
+            .iter()
+            .filter(|host| !host.state.answers() && host.load.replicas > 0)
     }
 
     pub(super) fn is_full(&self, disk: usize) -> bool {
-        self.disks[disk].volume.is_some_and(|volume| volume.percent_with(0) > self.disk_percent_max)
+        self.disks[disk]
+            .volume
+            .is_some_and(|volume| volume.percent_with(0) > self.disk_percent_max)
     }
 }
 
@@ -319,7 +397,13 @@ impl Item {
     /// Returns the load of one of its replicas.
     pub(super) fn load(&self, leads: bool) -> Load {
         let (leaders, bytes, traffic) = (u64::from(leads), self.bytes, self.traffic);
-        Load { replicas: 1, bytes, traffic, leaders, leader_traffic: leaders * self.leader_traffic }
+        Load {
+            replicas: 1,
+            bytes,
+            traffic,
+            leaders,
+            leader_traffic: leaders * self.leader_traffic,
+        }
     }
 
     /// Returns the size by which items are ordered for a measure.

@@ -13,7 +13,12 @@ use crate::error::all;
 
 /// Returns the brokers of a list among a broker's settings.
 pub(crate) fn among(settings: &BTreeMap<String, String>, list: &str) -> Listed {
-    parse(settings.get(list).into_iter().flat_map(|entries| entries.split(',')))
+    parse(
+        settings
+            .get(list)
+            .into_iter()
+            .flat_map(|entries| entries.split(',')),
+    )
 }
 
 /// Adds a broker to a list. Returns false, and changes nothing, if a serving broker does not know the list.
@@ -26,7 +31,10 @@ pub(super) async fn add(
     if !is_known_to_all(admin, list).await? {
         return Ok(false);
     }
-    let entry = throttle.map_or_else(|| broker.to_string(), |throttle| format!("{broker}:{throttle}"));
+    let entry = throttle.map_or_else(
+        || broker.to_string(),
+        |throttle| format!("{broker}:{throttle}"),
+    );
     // Appending and subtracting keep the entry that another command writes at the same time.
     let earlier = entries_of(admin, list, broker).await?;
     if throttle.is_some() || earlier.is_empty() {
@@ -53,8 +61,9 @@ async fn until_shown(admin: &Admin, list: &str, broker: i32, is_listed: bool) ->
     let deadline = Instant::now() + MODE_SHOWN_WITHIN;
     while entries_of(admin, list, broker).await?.is_empty() == is_listed {
         if Instant::now() >= deadline {
-            let reason =
-                format!("the controller has changed {list}, and the brokers do not show it; try again");
+            let reason = format!(
+                "the controller has changed {list}, and the brokers do not show it; try again"
+            );
             return Err(Error::Obstacles(vec![reason]));
         }
         sleep(LOOK / 10).await;
@@ -64,22 +73,44 @@ async fn until_shown(admin: &Admin, list: &str, broker: i32, is_listed: bool) ->
 
 async fn entries_of(admin: &Admin, list: &str, broker: i32) -> Result<Vec<String>, Error> {
     let settings = settings::of_cluster(admin).await?;
-    let entries = settings.get(list).into_iter().flat_map(|entries| entries.split(',')).map(str::trim);
-    Ok(entries.filter(|entry| parse([*entry]).contains_key(&broker)).map(str::to_owned).collect())
+    let entries = settings
+        .get(list)
+        .into_iter()
+        .flat_map(|entries| entries.split(','))
+        .map(str::trim);
+    Ok(entries
+        .filter(|entry| parse([*entry]).contains_key(&broker))
+        .map(str::to_owned)
+        .collect())
 }
 
 /// Any serving broker may become the balancer or the controller.
 async fn is_known_to_all(admin: &Admin, list: &str) -> Result<bool, Error> {
     let serving = admin.describe_cluster(false).await?.brokers;
-    let brokers: Vec<_> = serving.iter().map(|node| ConfigResource::broker(Some(node.broker.id))).collect();
-    let described =
-        all(admin.describe_configs(&brokers, false).await?, |broker| format!("broker {}", broker.name))?;
+    let brokers: Vec<_> = serving
+        .iter()
+        .map(|node| ConfigResource::broker(Some(node.broker.id)))
+        .collect();
+    let described = all(admin.describe_configs(&brokers, false).await?, |broker| {
+        format!("broker {}", broker.name)
+    })?;
     // A broker shows a setting that it does not know as a secret, without its value.
     let is_list = |entry: &ConfigEntry| entry.name == list && entry.value.is_some();
-    Ok(described.iter().all(|(_, entries)| entries.iter().any(is_list)))
+    Ok(described
+        .iter()
+        .all(|(_, entries)| entries.iter().any(is_list)))
 }
 
 async fn alter(admin: &Admin, list: &str, change: ConfigChange) -> Result<(), Error> {
-    let changes = [(ConfigResource::broker(None), vec![AlterConfig { name: list.to_owned(), change }])];
-    all(admin.alter_configs(&changes, false).await?, |_| "the settings of the cluster".to_owned()).map(drop)
+    let changes = [(
+        ConfigResource::broker(None),
+        vec![AlterConfig {
+            name: list.to_owned(),
+            change,
+        }],
+    )];
+    all(admin.alter_configs(&changes, false).await?, |_| {
+        "the settings of the cluster".to_owned()
+    })
+    .map(drop)
 }

@@ -93,15 +93,26 @@ impl Picture {
             let described = join_all(nodes.iter().map(|node| log_dirs(admin, node))).await;
             // The assignments are read last, because a stale one would be written back by a move.
             let under_way = admin.list_partition_reassignments(None).await?;
-            let mut picture = Self { under_way, ..Self::default() };
+            let mut picture = Self {
+                under_way,
+                ..Self::default()
+            };
             for topic in admin.list_topics(true).await? {
                 for partition in &topic.partitions {
-                    let name = TopicPartition { topic: topic.name.clone(), partition: partition.index };
+                    let name = TopicPartition {
+                        topic: topic.name.clone(),
+                        partition: partition.index,
+                    };
                     picture.add_partition(name, partition);
                 }
             }
-            picture.partitions.sort_by(|one, other| one.name.cmp(&other.name));
-            let names = picture.partitions.iter().map(|partition| partition.name.clone());
+            picture
+                .partitions
+                .sort_by(|one, other| one.name.cmp(&other.name));
+            let names = picture
+                .partitions
+                .iter()
+                .map(|partition| partition.name.clone());
             let positions = names.zip(0..).collect();
             for (node, directories) in nodes.into_iter().zip(described) {
                 picture.add_broker(node, directories?, &positions);
@@ -112,11 +123,18 @@ impl Picture {
 
     fn add_partition(&mut self, name: TopicPartition, partition: &klamm_client::Partition) {
         for &id in &partition.replicas {
-            let unknown = || Broker { rack: None, state: State::Unregistered, directories: Vec::new() };
+            let unknown = || Broker {
+                rack: None,
+                state: State::Unregistered,
+                directories: Vec::new(),
+            };
             self.brokers.entry(id).or_insert_with(unknown);
         }
-        let replica =
-            |&broker| Replica { broker, directory: None, is_in_sync: partition.isr.contains(&broker) };
+        let replica = |&broker| Replica {
+            broker,
+            directory: None,
+            is_in_sync: partition.isr.contains(&broker),
+        };
         self.partitions.push(Partition {
             is_moving: self.under_way.contains_key(&name),
             name,
@@ -140,13 +158,20 @@ impl Picture {
         online.sort_by(|one, other| one.path.cmp(&other.path));
         for (index, directory) in online.iter().enumerate() {
             for listed in &directory.replicas {
-                let Some(&position) = positions.get(&listed.partition) else { continue };
+                let Some(&position) = positions.get(&listed.partition) else {
+                    continue;
+                };
                 let partition = &mut self.partitions[position];
                 partition.is_moving |= listed.is_future;
-                let replica = partition.replicas.iter_mut().find(|replica| replica.broker == node.broker.id);
+                let replica = partition
+                    .replicas
+                    .iter_mut()
+                    .find(|replica| replica.broker == node.broker.id);
                 if let Some(replica) = replica.filter(|_| !listed.is_future) {
                     replica.directory = Some(index);
-                    partition.bytes = partition.bytes.max(u64::try_from(listed.size_bytes).unwrap_or(0));
+                    partition.bytes = partition
+                        .bytes
+                        .max(u64::try_from(listed.size_bytes).unwrap_or(0));
                 }
             }
         }
@@ -157,17 +182,31 @@ impl Picture {
             () => State::Serving,
         };
         let directories = online.into_iter().map(Directory::from).collect();
-        self.brokers.insert(node.broker.id, Broker { rack: node.broker.rack, state, directories });
+        self.brokers.insert(
+            node.broker.id,
+            Broker {
+                rack: node.broker.rack,
+                state,
+                directories,
+            },
+        );
     }
 
     pub(super) fn partition(&self, name: &TopicPartition) -> Option<&Partition> {
-        let position = self.partitions.binary_search_by(|partition| partition.name.cmp(name)).ok()?;
+        let position = self
+            .partitions
+            .binary_search_by(|partition| partition.name.cmp(name))
+            .ok()?;
         Some(&self.partitions[position])
     }
 
     /// Returns the brokers whose state passes the test.
     pub(super) fn brokers_that(&self, test: fn(State) -> bool) -> BTreeSet<i32> {
-        self.brokers.iter().filter(|(_, broker)| test(broker.state)).map(|(id, _)| *id).collect()
+        self.brokers
+            .iter()
+            .filter(|(_, broker)| test(broker.state))
+            .map(|(id, _)| *id)
+            .collect()
     }
 }
 
@@ -209,11 +248,20 @@ impl fmt::Display for State {
 
 impl From<LogDir> for Directory {
     fn from(directory: LogDir) -> Self {
-        let sizes = u64::try_from(directory.total_bytes).ok().zip(u64::try_from(directory.usable_bytes).ok());
+        let sizes = u64::try_from(directory.total_bytes)
+            .ok()
+            .zip(u64::try_from(directory.usable_bytes).ok());
         let volume = sizes
             .filter(|(total, _)| *total > 0)
-            .map(|(total, usable)| Volume { used: total.saturating_sub(usable), total });
-        Self { path: directory.path, volume, is_cordoned: directory.is_cordoned }
+            .map(|(total, usable)| Volume {
+                used: total.saturating_sub(usable),
+                total,
+            });
+        Self {
+            path: directory.path,
+            volume,
+            is_cordoned: directory.is_cordoned,
+        }
     }
 }
 

@@ -124,10 +124,14 @@ impl Plan {
             let mut picture = Picture::take(admin).await?;
             if !options.traffic_sample.is_zero() {
                 let mut meter = Meter::default();
-                meter.watch(admin, &mut picture, options.traffic_sample).await;
+                meter
+                    .watch(admin, &mut picture, options.traffic_sample)
+                    .await;
                 tokio::time::sleep(options.traffic_sample).await;
                 picture = Picture::take(admin).await?;
-                meter.watch(admin, &mut picture, options.traffic_sample).await;
+                meter
+                    .watch(admin, &mut picture, options.traffic_sample)
+                    .await;
             }
             Ok(Self::of(&picture, &options))
         })
@@ -138,7 +142,9 @@ impl Plan {
         let mut model = Model::new(picture, options);
         // The load of a broker that is away will come back, or go to the others when it is replaced.
         let evens = |model: &Model| {
-            !options.repairs_only && options.resting_brokers.is_empty() && model.missed().next().is_none()
+            !options.repairs_only
+                && options.resting_brokers.is_empty()
+                && model.missed().next().is_none()
         };
         for _ in 0..PASSES_MAX {
             let mut has_changed =
@@ -158,7 +164,10 @@ impl Plan {
         let pairs = picture.partitions.iter().zip(&model.items);
         let mut steps: Vec<_> = pairs
             .filter_map(|(partition, item)| {
-                Some((item.turn, step(picture, &model, partition, item, evens(&model))?))
+                Some((
+                    item.turn,
+                    step(picture, &model, partition, item, evens(&model))?,
+                ))
             })
             .collect();
         // Repairs go first. The others keep the order in which they were found, since each builds on those
@@ -167,23 +176,49 @@ impl Plan {
         let steps = steps.into_iter().map(|(_, step)| step).collect();
         let mut notes = notes(picture, &model);
         let resting = options.resting_brokers.iter();
-        notes.extend(
-            resting.map(|id| format!("broker {id} is in maintenance; nothing is evened out until that ends")),
-        );
-        Self { brokers: changes(picture, &model), steps, notes, disk_percent_max: model.disk_percent_max }
+        notes.extend(resting.map(|id| {
+            format!("broker {id} is in maintenance; nothing is evened out until that ends")
+        }));
+        Self {
+            brokers: changes(picture, &model),
+            steps,
+            notes,
+            disk_percent_max: model.disk_percent_max,
+        }
     }
 
     /// Returns the skew of the serving brokers in one measure.
     pub fn skew(&self, measure: Measure) -> Skew {
-        let serving = || self.brokers.iter().filter(|broker| broker.state == State::Serving);
+        let serving = || {
+            self.brokers
+                .iter()
+                .filter(|broker| broker.state == State::Serving)
+        };
         let of = |side: fn(&BrokerChange) -> Load| {
             let loads = || serving().map(|broker| side(broker).of(measure) as f64);
-            let band = Band::around(loads().sum::<f64>() / serving().count().max(1) as f64, measure);
-            let distance = loads().map(|load| (load - band.even).abs()).fold(0.0, f64::max);
-            (if distance > 0.0 { distance * 100.0 / band.even } else { 0.0 }, distance > band.width)
+            let band = Band::around(
+                loads().sum::<f64>() / serving().count().max(1) as f64,
+                measure,
+            );
+            let distance = loads()
+                .map(|load| (load - band.even).abs())
+                .fold(0.0, f64::max);
+            (
+                if distance > 0.0 {
+                    distance * 100.0 / band.even
+                } else {
+                    0.0
+                },
+                distance > band.width,
+            )
         };
         let ((before, is_uneven), (after, stays_uneven)) = (of(|it| it.before), of(|it| it.after));
-        Skew { before, after, is_uneven, stays_uneven }
+        Skew {
+            before,
+            after,
+            is_uneven,
+            stays_uneven,
+        }
     }
 
     /// Returns the bytes that all steps copy.
@@ -193,11 +228,19 @@ impl Plan {
 
     /// Returns the plan in a few words, such as `copy 9 replicas (1.5 MB) and change 3 leaders`.
     pub fn summary(&self) -> String {
-        let counted = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+        let counted =
+            |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
         let copies = self.steps.iter().map(Step::copies).sum();
-        let leaders = self.steps.iter().filter(|step| step.changes_leader()).count();
-        let copy =
-            format!("copy {} ({:.1} MB)", counted(copies, "replica"), self.copied_bytes() as f64 / 1e6);
+        let leaders = self
+            .steps
+            .iter()
+            .filter(|step| step.changes_leader())
+            .count();
+        let copy = format!(
+            "copy {} ({:.1} MB)",
+            counted(copies, "replica"),
+            self.copied_bytes() as f64 / 1e6
+        );
         let lead = format!("change {}", counted(leaders, "leader"));
         match (copies, leaders) {
             (0, 0) => "move nothing".to_owned(),
@@ -211,12 +254,20 @@ impl Plan {
 impl Step {
     /// Returns the brokers that get a replica.
     pub fn adding(&self) -> impl Iterator<Item = i32> {
-        self.after.iter().copied().filter(|id| !self.before.contains(id))
+        self.after
+            .iter()
+            .copied()
+            .filter(|id| !self.before.contains(id))
     }
 
     /// Returns the brokers that copy the partition, from another broker or between their log directories.
     pub(super) fn copiers(&self) -> impl Iterator<Item = i32> {
-        self.adding().chain(self.directories.keys().copied().filter(|id| self.before.contains(id)))
+        self.adding().chain(
+            self.directories
+                .keys()
+                .copied()
+                .filter(|id| self.before.contains(id)),
+        )
     }
 
     /// Returns the number of replicas that are copied.
@@ -247,17 +298,30 @@ impl fmt::Display for Reason {
     }
 }
 
-fn step(picture: &Picture, model: &Model, partition: &Partition, item: &Item, elects: bool) -> Option<Step> {
+fn step(
+    picture: &Picture,
+    model: &Model,
+    partition: &Partition,
+    item: &Item,
+    elects: bool,
+) -> Option<Step> {
     let first = item.seats.first()?;
     let is_led = partition.leader == Some(model.hosts[first.host].id);
     let may_elect = elects && !item.is_fixed && first.is_in_sync;
-    let is_home = item.seats.iter().all(|seat| item.home.iter().any(|it| it.disk == seat.disk));
+    let is_home = item
+        .seats
+        .iter()
+        .all(|seat| item.home.iter().any(|it| it.disk == seat.disk));
     let keeps_order = first.host == item.home[0].host;
     if is_home && keeps_order && (is_led || !may_elect) {
         return None;
     }
     let mut directories = BTreeMap::new();
-    for seat in item.seats.iter().filter(|seat| item.home.iter().all(|it| it.disk != seat.disk)) {
+    for seat in item
+        .seats
+        .iter()
+        .filter(|seat| item.home.iter().all(|it| it.disk != seat.disk))
+    {
         let host = &model.hosts[seat.host];
         if host.disks.len() > 1 {
             let path = &picture.brokers[&host.id].directories[seat.disk - host.disks.start].path;
@@ -265,21 +329,30 @@ fn step(picture: &Picture, model: &Model, partition: &Partition, item: &Item, el
         }
     }
     // The controller refuses an assignment that names an unregistered broker.
-    let after: Vec<_> = item.seats.iter().map(|seat| model.hosts[seat.host].id).collect();
-    after.iter().all(|id| picture.brokers[id].state != State::Unregistered).then(|| Step {
-        partition: partition.name.clone(),
-        before: partition.brokers(),
-        after,
-        directories,
-        bytes: item.bytes,
-        traffic: item.traffic,
-        reason: item.reason.filter(|_| !is_home).unwrap_or(Reason::Leader),
-    })
+    let after: Vec<_> = item
+        .seats
+        .iter()
+        .map(|seat| model.hosts[seat.host].id)
+        .collect();
+    after
+        .iter()
+        .all(|id| picture.brokers[id].state != State::Unregistered)
+        .then(|| Step {
+            partition: partition.name.clone(),
+            before: partition.brokers(),
+            after,
+            directories,
+            bytes: item.bytes,
+            traffic: item.traffic,
+            reason: item.reason.filter(|_| !is_home).unwrap_or(Reason::Leader),
+        })
 }
 
 fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
-    let (mut hosts, mut disks) =
-        (vec![Load::default(); model.hosts.len()], vec![Load::default(); model.disks.len()]);
+    let (mut hosts, mut disks) = (
+        vec![Load::default(); model.hosts.len()],
+        vec![Load::default(); model.disks.len()],
+    );
     for (partition, item) in picture.partitions.iter().zip(&model.items) {
         for seat in &item.home {
             let leads = partition.leader == Some(model.hosts[seat.host].id);
@@ -288,25 +361,41 @@ fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
         }
     }
     let brokers = picture.brokers.values().zip(&model.hosts).zip(hosts);
-    let change = |((broker, host), before): ((&super::picture::Broker, &super::model::Host), Load)| {
-        let directories = broker.directories.iter().zip(host.disks.clone());
-        let directories = directories.map(|(directory, disk)| DirectoryChange {
-            path: directory.path.clone(),
-            before: disks[disk],
-            after: model.disks[disk].load,
-            percent_before: directory.volume.map(|volume| volume.percent_with(0)),
-            percent_after: model.disks[disk].volume.map(|volume| volume.percent_with(0)),
-        });
-        let (rack, directories) = (broker.rack.clone(), directories.collect());
-        BrokerChange { id: host.id, rack, state: host.state, before, after: host.load, directories }
-    };
+    let change =
+        |((broker, host), before): ((&super::picture::Broker, &super::model::Host), Load)| {
+            let directories = broker.directories.iter().zip(host.disks.clone());
+            let directories = directories.map(|(directory, disk)| DirectoryChange {
+                path: directory.path.clone(),
+                before: disks[disk],
+                after: model.disks[disk].load,
+                percent_before: directory.volume.map(|volume| volume.percent_with(0)),
+                percent_after: model.disks[disk]
+                    .volume
+                    .map(|volume| volume.percent_with(0)),
+            });
+            let (rack, directories) = (broker.rack.clone(), directories.collect());
+            BrokerChange {
+                id: host.id,
+                rack,
+                state: host.state,
+                before,
+                after: host.load,
+                directories,
+            }
+        };
     brokers.map(change).collect()
 }
 
 fn notes(picture: &Picture, model: &Model) -> Vec<String> {
     let mut notes = Vec::new();
-    let replicas: u64 = model.serving().map(|host| model.hosts[host].load.replicas).sum();
-    let band = Band::around(replicas as f64 / model.serving().count().max(1) as f64, Measure::Replicas);
+    let replicas: u64 = model
+        .serving()
+        .map(|host| model.hosts[host].load.replicas)
+        .sum();
+    let band = Band::around(
+        replicas as f64 / model.serving().count().max(1) as f64,
+        Measure::Replicas,
+    );
     for (index, (broker, host)) in picture.brokers.values().zip(&model.hosts).enumerate() {
         let (id, state, held) = (host.id, host.state, host.load.replicas);
         notes.extend(match state {
@@ -330,8 +419,11 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
                 "broker {id} is {state}; nothing is evened out until it serves or holds nothing"
             )),
         });
-        for (directory, _) in
-            broker.directories.iter().zip(host.disks.clone()).filter(|it| model.is_full(it.1))
+        for (directory, _) in broker
+            .directories
+            .iter()
+            .zip(host.disks.clone())
+            .filter(|it| model.is_full(it.1))
         {
             notes.push(format!(
                 "{} of broker {id} stays more than {} % full: no other disk has room for its replicas",
@@ -339,9 +431,20 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
             ));
         }
     }
-    let moving = picture.partitions.iter().filter(|partition| partition.is_moving).count();
-    let lagging = picture.partitions.iter().filter(|it| !it.is_moving && !it.is_in_sync()).count();
-    for (count, what) in [(moving, "that are being moved"), (lagging, "with replicas out of sync")] {
+    let moving = picture
+        .partitions
+        .iter()
+        .filter(|partition| partition.is_moving)
+        .count();
+    let lagging = picture
+        .partitions
+        .iter()
+        .filter(|it| !it.is_moving && !it.is_in_sync())
+        .count();
+    for (count, what) in [
+        (moving, "that are being moved"),
+        (lagging, "with replicas out of sync"),
+    ] {
         notes.extend((count > 0).then(|| format!("partitions {what} are not evened out: {count}")));
     }
     notes

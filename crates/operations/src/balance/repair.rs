@@ -24,7 +24,11 @@ pub(super) fn rebuild(model: &mut Model) -> bool {
 
 /// Replaces the replicas of the brokers that are leaving.
 pub(super) fn drain(model: &mut Model) -> bool {
-    let is_leaving = |item: &Item| item.seats.iter().any(|seat| model.hosts[seat.host].is_leaving);
+    let is_leaving = |item: &Item| {
+        item.seats
+            .iter()
+            .any(|seat| model.hosts[seat.host].is_leaving)
+    };
     let mut items: Vec<_> = (0..model.items.len())
         .filter(|&item| !model.items[item].is_stuck && is_leaving(&model.items[item]))
         .collect();
@@ -47,11 +51,19 @@ fn drain_target(model: &Model, item: &Item, position: usize) -> Option<(usize, u
     let seat = item.seats[position];
     // A dead broker shows no disk, so those of the other replicas tell how full the cluster is.
     let is_known = model.disks[seat.disk].volume.is_some();
-    let measures = item.seats.iter().filter(|other| !is_known || other.disk == seat.disk);
+    let measures = item
+        .seats
+        .iter()
+        .filter(|other| !is_known || other.disk == seat.disk);
     let highest = measures
         .map(|other| model.ceiling_from(other.disk))
         .fold(model.disk_percent_max.min(DISK_PERCENT_LAST), u64::max);
-    let wishes = [(true, model.ceiling()), (true, highest), (false, model.ceiling()), (false, highest)];
+    let wishes = [
+        (true, model.ceiling()),
+        (true, highest),
+        (false, model.ceiling()),
+        (false, highest),
+    ];
     wishes.into_iter().find_map(|(must_keep_racks, ceiling)| {
         best_target(model, item, position, ceiling, |to| {
             !must_keep_racks || model.keeps_racks(item, seat.host, to)
@@ -78,23 +90,36 @@ fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
         !item.is_fixed
             && item.bytes >= RELIEF_BYTES_MIN
             && item.seats.iter().any(|seat| seat.disk == disk)
-            && item.seats.iter().all(|seat| seat.is_in_sync || seat.disk == disk)
+            && item
+                .seats
+                .iter()
+                .all(|seat| seat.is_in_sync || seat.disk == disk)
     };
-    let mut by_size: Vec<_> = (0..model.items.len()).filter(|&item| may_leave(&model.items[item])).collect();
+    let mut by_size: Vec<_> = (0..model.items.len())
+        .filter(|&item| may_leave(&model.items[item]))
+        .collect();
     by_size.sort_by_key(|&item| model.items[item].bytes);
     let (ceiling, mut has_moved) = (model.ceiling(), false);
-    while let Some(volume) = model.disks[disk].volume.filter(|it| it.percent_with(0) > ceiling)
+    while let Some(volume) = model.disks[disk]
+        .volume
+        .filter(|it| it.percent_with(0) > ceiling)
         && let Some(largest) = by_size.len().checked_sub(1)
     {
         let excess = volume.used.saturating_sub(volume.total / 100 * ceiling);
         let enough = by_size.partition_point(|&item| model.items[item].bytes < excess);
         let item = by_size.remove(enough.min(largest));
         let found = &model.items[item];
-        let Some(position) = found.position_on(host) else { continue };
+        let Some(position) = found.position_on(host) else {
+            continue;
+        };
         // A copy within the broker spares the network, but needs a replica that keeps up.
-        let beside = model.disk_for(host, found, ceiling).filter(|_| found.seats[position].is_in_sync);
+        let beside = model
+            .disk_for(host, found, ceiling)
+            .filter(|_| found.seats[position].is_in_sync);
         let target = beside.map(|disk| (host, disk)).or_else(|| {
-            best_target(model, found, position, ceiling, |to| model.keeps_racks(found, host, to))
+            best_target(model, found, position, ceiling, |to| {
+                model.keeps_racks(found, host, to)
+            })
         });
         has_moved |= carry(model, item, position, target, Reason::FullDisk);
     }
@@ -113,14 +138,26 @@ pub(super) fn spread_over_racks(model: &mut Model) -> bool {
     let mut has_moved = false;
     for item in 0..model.items.len() {
         let found = &model.items[item];
-        let crowd = |position: usize| model.in_rack(found, model.hosts[found.seats[position].host].rack);
-        let burden =
-            |&position: &usize| (crowd(position), model.hosts[found.seats[position].host].load.replicas);
-        let Some(position) = (0..found.seats.len()).max_by_key(burden).filter(|_| found.is_free) else {
+        let crowd =
+            |position: usize| model.in_rack(found, model.hosts[found.seats[position].host].rack);
+        let burden = |&position: &usize| {
+            (
+                crowd(position),
+                model.hosts[found.seats[position].host].load.replicas,
+            )
+        };
+        let Some(position) = (0..found.seats.len())
+            .max_by_key(burden)
+            .filter(|_| found.is_free)
+        else {
             continue;
         };
         let most = crowd(position);
-        if most > 1 && racks.iter().any(|&rack| model.in_rack(found, rack) + 1 < most) {
+        if most > 1
+            && racks
+                .iter()
+                .any(|&rack| model.in_rack(found, rack) + 1 < most)
+        {
             let ceiling = model.ceiling_from(found.seats[position].disk);
             let is_better = |to: usize| model.in_rack(found, model.hosts[to].rack) + 1 < most;
             let target = best_target(model, found, position, ceiling, is_better);
@@ -139,8 +176,9 @@ fn best_target(
     is_allowed: impl Fn(usize) -> bool,
 ) -> Option<(usize, usize)> {
     let own_rack = model.hosts[item.seats[position].host].rack;
-    let (replicas, bytes) =
-        model.hosts.iter().fold((1, 1), |sum, host| (sum.0 + host.load.replicas, sum.1 + host.load.bytes));
+    let (replicas, bytes) = model.hosts.iter().fold((1, 1), |sum, host| {
+        (sum.0 + host.load.replicas, sum.1 + host.load.bytes)
+    });
     let mut best = None;
     for (to, host) in model.hosts.iter().enumerate() {
         if host.state != State::Serving || item.position_on(to).is_some() || !is_allowed(to) {
@@ -166,7 +204,9 @@ fn carry(
     target: Option<(usize, usize)>,
     why: Reason,
 ) -> bool {
-    let Some((host, disk)) = target else { return false };
+    let Some((host, disk)) = target else {
+        return false;
+    };
     model.seat(item, model.moved(item, position, host, disk));
     model.note(item, why);
     true

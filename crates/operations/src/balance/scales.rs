@@ -50,15 +50,29 @@ impl<'m> Scales<'m> {
         items: &[usize],
     ) -> Option<Self> {
         let shares = shares(model, way);
-        let mut scales =
-            Self { model, way, measure, pans: Vec::new(), pan_of: Vec::new(), average: [0.0; 5] };
+        let mut scales = Self {
+            model,
+            way,
+            measure,
+            pans: Vec::new(),
+            pan_of: Vec::new(),
+            average: [0.0; 5],
+        };
         let mut total = Load::default();
-        shares.iter().for_each(|&(place, _)| total += scales.load_at(place));
+        shares
+            .iter()
+            .for_each(|&(place, _)| total += scales.load_at(place));
         let all_shares: f64 = shares.iter().map(|(_, share)| share).sum();
         for &(place, share) in &shares {
-            let bands = Measure::ALL.map(|it| Band::around(total.of(it) as f64 * share / all_shares, it));
+            let bands =
+                Measure::ALL.map(|it| Band::around(total.of(it) as f64 * share / all_shares, it));
             let surplus = scales.load_at(place).of(measure) as f64 - bands[measure as usize].even;
-            scales.pans.push(Pan { place, surplus, bands, items: Vec::new() });
+            scales.pans.push(Pan {
+                place,
+                surplus,
+                bands,
+                items: Vec::new(),
+            });
         }
         if (0..scales.pans.len()).all(|pan| !scales.is_outside(pan)) {
             return None;
@@ -71,7 +85,10 @@ impl<'m> Scales<'m> {
         for &item in items {
             scales.on_pans(item, |items, entry| items.push(entry));
         }
-        scales.pans.iter_mut().for_each(|pan| pan.items.sort_unstable());
+        scales
+            .pans
+            .iter_mut()
+            .for_each(|pan| pan.items.sort_unstable());
         Some(scales)
     }
 
@@ -79,7 +96,11 @@ impl<'m> Scales<'m> {
     fn on_pans(&mut self, index: usize, edit: impl Fn(&mut Vec<(u64, usize)>, (u64, usize))) {
         let item = &self.model.items[index];
         let entry = (item.size_for(self.measure), index);
-        let seats = if self.way == Way::Lead { 1 } else { item.seats.len() };
+        let seats = if self.way == Way::Lead {
+            1
+        } else {
+            item.seats.len()
+        };
         for seat in item.seats.iter().take(seats).filter(|_| item.is_free) {
             if let Some(pan) = self.pan_at(seat) {
                 edit(&mut self.pans[pan].items, entry);
@@ -88,7 +109,11 @@ impl<'m> Scales<'m> {
     }
 
     fn pan_at(&self, seat: &Seat) -> Option<usize> {
-        self.pan_of[if matches!(self.way, Way::Within(_)) { seat.disk } else { seat.host }]
+        self.pan_of[if matches!(self.way, Way::Within(_)) {
+            seat.disk
+        } else {
+            seat.host
+        }]
     }
 
     fn load_at(&self, place: usize) -> Load {
@@ -100,7 +125,10 @@ impl<'m> Scales<'m> {
 
     fn weighed(&self, pan: usize, measure: Measure) -> (f64, Band) {
         let pan = &self.pans[pan];
-        (self.load_at(pan.place).of(measure) as f64, pan.bands[measure as usize])
+        (
+            self.load_at(pan.place).of(measure) as f64,
+            pan.bands[measure as usize],
+        )
     }
 
     /// Returns how much more than its even share a pan has.
@@ -122,9 +150,17 @@ impl<'m> Scales<'m> {
     /// to each other are left alone even if both are far from even, as in a rack with few brokers.
     pub(super) fn leeway(&self, from: usize, to: usize) -> Option<f64> {
         let gap = self.surplus(from) - self.surplus(to);
-        let close =
-            self.weighed(from, self.measure).1.width.min(self.weighed(to, self.measure).1.width) / 2.0;
-        let most = if self.measure.is_count() { gap - 1e-3 } else { gap * GAP_SHARE_MAX };
+        let close = self
+            .weighed(from, self.measure)
+            .1
+            .width
+            .min(self.weighed(to, self.measure).1.width)
+            / 2.0;
+        let most = if self.measure.is_count() {
+            gap - 1e-3
+        } else {
+            gap * GAP_SHARE_MAX
+        };
         (gap > close && most >= self.least()).then_some(most)
     }
 
@@ -137,22 +173,32 @@ impl<'m> Scales<'m> {
 
     /// Returns items that may go from one pan to another, of all sizes up to `weight_max`, with the load
     /// that each takes along. The list is empty only if there is no such item.
-    pub(super) fn candidates(&self, from: usize, to: usize, weight_max: f64) -> Vec<(usize, Weights)> {
+    pub(super) fn candidates(
+        &self,
+        from: usize,
+        to: usize,
+        weight_max: f64,
+    ) -> Vec<(usize, Weights)> {
         let items = &self.pans[from].items;
         let items = match self.measure.is_count() {
             true => &items[..],
             false => &items[..items.partition_point(|&(weight, _)| weight as f64 <= weight_max)],
         };
         let (from, to) = (self.pans[from].place, self.pans[to].place);
-        let movable =
-            |&(_, item): &(u64, usize)| Some((item, self.carried(&self.model.items[item], from, to)?));
+        let movable = |&(_, item): &(u64, usize)| {
+            Some((item, self.carried(&self.model.items[item], from, to)?))
+        };
         let strata = items.rchunks(items.len().div_ceil(CANDIDATES_MAX).max(1));
-        strata.filter_map(|stratum| stratum.iter().rev().find_map(movable)).collect()
+        strata
+            .filter_map(|stratum| stratum.iter().rev().find_map(movable))
+            .collect()
     }
 
     pub(super) fn has_candidate(&self, from: usize, to: usize) -> bool {
         let (Pan { place, items, .. }, to) = (&self.pans[from], self.pans[to].place);
-        items.iter().any(|&(_, item)| self.carried(&self.model.items[item], *place, to).is_some())
+        items
+            .iter()
+            .any(|&(_, item)| self.carried(&self.model.items[item], *place, to).is_some())
     }
 
     /// `None` if the item may not go between these places.
@@ -161,9 +207,9 @@ impl<'m> Scales<'m> {
         let led = item.leader_traffic as f64;
         match self.way {
             Way::Lead => item.position_on(to).map(|_| [0.0, 0.0, 0.0, 1.0, led]),
-            Way::Within(_) => {
-                model.has_room(to, item, model.ceiling_from(from)).then_some([1.0, bytes, traffic, 0.0, 0.0])
-            }
+            Way::Within(_) => model
+                .has_room(to, item, model.ceiling_from(from))
+                .then_some([1.0, bytes, traffic, 0.0, 0.0]),
             Way::Copy => model.may_copy(item, from, to).then(|| {
                 let leads = f64::from(item.seats[0].host == from);
                 [1.0, bytes, traffic, leads, leads * led]
@@ -179,7 +225,13 @@ impl<'m> Scales<'m> {
 
     /// Returns how much a shift evens out all measures together. `None` unless it brings the two pans closer
     /// in this measure, without taking them further outside the band of this one or a more important one.
-    pub(super) fn gain(&self, from: usize, to: usize, shifted: &Weights, leeway: f64) -> Option<f64> {
+    pub(super) fn gain(
+        &self,
+        from: usize,
+        to: usize,
+        shifted: &Weights,
+        leeway: f64,
+    ) -> Option<f64> {
         if !(self.least()..=leeway).contains(&shifted[self.measure as usize]) {
             return None;
         }
@@ -189,7 +241,8 @@ impl<'m> Scales<'m> {
             if amount == 0.0 {
                 continue;
             }
-            let ((giver, upper), (taker, lower)) = (self.weighed(from, measure), self.weighed(to, measure));
+            let ((giver, upper), (taker, lower)) =
+                (self.weighed(from, measure), self.weighed(to, measure));
             if measure <= self.measure {
                 let outside = |by: f64| {
                     let (over, under) = (upper.excess(giver - by), lower.excess(taker + by));
@@ -203,7 +256,11 @@ impl<'m> Scales<'m> {
             }
             let gap = (giver - upper.even) - (taker - lower.even);
             // Leaders can be evened out afterwards without a copy.
-            let importance = if measure > self.measure && measure >= Measure::Leaders { 0.25 } else { 1.0 };
+            let importance = if measure > self.measure && measure >= Measure::Leaders {
+                0.25
+            } else {
+                1.0
+            };
             gain += importance * amount * (gap - amount) / (upper.width * lower.width);
         }
         Some(gain)
@@ -211,7 +268,11 @@ impl<'m> Scales<'m> {
 
     /// Returns the cost of a shift; that of an empty replica is about 1.
     pub(super) fn cost(&self, item: usize, from: usize, to: usize) -> f64 {
-        let (item, from, to) = (&self.model.items[item], self.pans[from].place, self.pans[to].place);
+        let (item, from, to) = (
+            &self.model.items[item],
+            self.pans[from].place,
+            self.pans[to].place,
+        );
         let copy = 1.0 + item.bytes as f64 / self.average[Measure::Bytes as usize].max(1.0);
         // A change of what the plan changes anyway adds nothing to it.
         let revised = 0.05;
@@ -224,7 +285,8 @@ impl<'m> Scales<'m> {
             Way::Copy if item.home.iter().any(|seat| seat.host == to) => revised,
             Way::Copy => {
                 // A move that also spreads its topic counts as cheaper.
-                let [here, there] = [from, to].map(|host| f64::from(self.model.of_topic(item, host)));
+                let [here, there] =
+                    [from, to].map(|host| f64::from(self.model.of_topic(item, host)));
                 copy * (1.0 - 0.5 * (here - there - 1.0) / (here + there + 1.0))
             }
         }
@@ -236,7 +298,10 @@ impl<'m> Scales<'m> {
         let item = &model.items[index];
         let (seats, reason) = match self.way {
             Way::Lead => (model.led_by(index, to)?, Reason::Leader),
-            Way::Within(host) => (model.moved(index, item.position_on(host)?, host, to), Reason::Directory),
+            Way::Within(host) => (
+                model.moved(index, item.position_on(host)?, host, to),
+                Reason::Directory,
+            ),
             Way::Copy => (model.copied(index, from, to)?, Reason::Load),
         };
         self.model.note(index, reason);
@@ -248,7 +313,9 @@ impl<'m> Scales<'m> {
             items.remove(items.partition_point(|other| *other < entry));
         });
         let before = self.model.seat(item, seats);
-        self.on_pans(item, |items, entry| items.insert(items.partition_point(|other| *other < entry), entry));
+        self.on_pans(item, |items, entry| {
+            items.insert(items.partition_point(|other| *other < entry), entry)
+        });
         for seat in before.iter().chain(&self.model.items[item].seats) {
             if let Some(pan) = self.pan_at(seat) {
                 let (load, band) = self.weighed(pan, self.measure);
@@ -261,9 +328,16 @@ impl<'m> Scales<'m> {
 
 /// Returns the places with their shares of the load. Brokers share alike, log directories by their size.
 fn shares(model: &Model, way: Way) -> Vec<(usize, f64)> {
-    let Way::Within(host) = way else { return model.serving().map(|host| (host, 1.0)).collect() };
-    let disks = model.hosts[host].disks.clone().filter(|&disk| model.disks[disk].takes_replicas);
-    let sizes: Option<Vec<_>> =
-        disks.clone().map(|disk| Some((disk, model.disks[disk].volume?.total as f64))).collect();
+    let Way::Within(host) = way else {
+        return model.serving().map(|host| (host, 1.0)).collect();
+    };
+    let disks = model.hosts[host]
+        .disks
+        .clone()
+        .filter(|&disk| model.disks[disk].takes_replicas);
+    let sizes: Option<Vec<_>> = disks
+        .clone()
+        .map(|disk| Some((disk, model.disks[disk].volume?.total as f64)))
+        .collect();
     sizes.unwrap_or_else(|| disks.map(|disk| (disk, 1.0)).collect())
 }

@@ -51,11 +51,17 @@ impl Options {
             let items = settings.get(name).map_or("", String::as_str).split(',');
             items.map(str::trim).filter(|item| !item.is_empty())
         };
-        self.excluded_topics.extend(list("klamm.balance.excluded.topics").map(str::to_owned));
-        self.excluded_brokers.extend(list(EXCLUDED_BROKERS).filter_map(|id| id.parse::<i32>().ok()));
-        self.excluded_brokers.extend(modes::among(settings, DRAINING).into_keys());
-        self.resting_brokers.extend(modes::among(settings, MAINTENANCE).into_keys());
-        let percent = settings.get("klamm.balance.disk.max.percent").and_then(|text| text.parse().ok());
+        self.excluded_topics
+            .extend(list("klamm.balance.excluded.topics").map(str::to_owned));
+        self.excluded_brokers
+            .extend(list(EXCLUDED_BROKERS).filter_map(|id| id.parse::<i32>().ok()));
+        self.excluded_brokers
+            .extend(modes::among(settings, DRAINING).into_keys());
+        self.resting_brokers
+            .extend(modes::among(settings, MAINTENANCE).into_keys());
+        let percent = settings
+            .get("klamm.balance.disk.max.percent")
+            .and_then(|text| text.parse().ok());
         self.disk_percent_max = self.disk_percent_max.or(percent);
         self
     }
@@ -65,10 +71,12 @@ impl Options {
     }
 
     pub(super) fn excludes(&self, topic: &str) -> bool {
-        self.excluded_topics.iter().any(|name| match name.strip_suffix('*') {
-            Some(prefix) => topic.starts_with(prefix),
-            None => topic == name,
-        })
+        self.excluded_topics
+            .iter()
+            .any(|name| match name.strip_suffix('*') {
+                Some(prefix) => topic.starts_with(prefix),
+                None => topic == name,
+            })
     }
 }
 
@@ -77,21 +85,33 @@ impl Options {
 #[inline(never)]
 pub fn set_excluded(admin: &Admin, broker: i32, is_excluded: bool) -> Operation<'_, ()> {
     Box::pin(async move {
-        let Some(present) = of_cluster(admin).await?.remove(EXCLUDED_BROKERS) else { return Ok(()) };
+        let Some(present) = of_cluster(admin).await?.remove(EXCLUDED_BROKERS) else {
+            return Ok(());
+        };
         let id = broker.to_string();
         let change = match is_excluded {
             true => ConfigChange::Append(id),
             false if present.trim() == id => ConfigChange::Delete,
             false => ConfigChange::Subtract(id),
         };
-        let changes =
-            [(ConfigResource::broker(None), vec![AlterConfig { name: EXCLUDED_BROKERS.to_owned(), change }])];
-        all(admin.alter_configs(&changes, false).await?, |_| EXCLUDED_BROKERS.to_owned()).map(drop)
+        let changes = [(
+            ConfigResource::broker(None),
+            vec![AlterConfig {
+                name: EXCLUDED_BROKERS.to_owned(),
+                change,
+            }],
+        )];
+        all(admin.alter_configs(&changes, false).await?, |_| {
+            EXCLUDED_BROKERS.to_owned()
+        })
+        .map(drop)
     })
 }
 
 pub(super) fn balances_itself(settings: &BTreeMap<String, String>) -> bool {
-    settings.get("klamm.balance.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    settings
+        .get("klamm.balance.enable")
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// Returns the balancer's settings as the first serving broker has them.
@@ -100,8 +120,14 @@ pub(super) async fn of_cluster(admin: &Admin) -> Result<BTreeMap<String, String>
     let Some(broker) = cluster.brokers.iter().map(|node| node.broker.id).min() else {
         return Ok(BTreeMap::new());
     };
-    let described = admin.describe_configs(&[ConfigResource::broker(Some(broker))], false).await?;
-    let entries = described.into_iter().flat_map(|(_, entries)| entries.unwrap_or_default());
+    let described = admin
+        .describe_configs(&[ConfigResource::broker(Some(broker))], false)
+        .await?;
+    let entries = described
+        .into_iter()
+        .flat_map(|(_, entries)| entries.unwrap_or_default());
     let own = entries.filter(|entry| entry.name.starts_with("klamm.balance."));
-    Ok(own.filter_map(|entry| Some((entry.name, entry.value?))).collect())
+    Ok(own
+        .filter_map(|entry| Some((entry.name, entry.value?)))
+        .collect())
 }

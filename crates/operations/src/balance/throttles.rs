@@ -27,7 +27,10 @@ const MARK: &str = "2147483647:2147483647";
 const OWN_RATES: &str = "klamm.balance.replication.throttled.rates";
 const NO_RATES: &str = "none";
 const IN_FLIGHT: &str = "klamm.balance.in.flight";
-const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+const LISTS: [&str; 2] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
 const RATES: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
@@ -47,7 +50,12 @@ type Lists = BTreeMap<String, [Vec<String>; 2]>;
 
 /// Throttles the copies of these steps. It writes only what is missing, so it may be called again and again.
 /// `node` is the node of the continuous mode.
-pub(super) async fn set(admin: &Admin, steps: &[Step], rate: u64, node: Option<i32>) -> Result<(), Error> {
+pub(super) async fn set(
+    admin: &Admin,
+    steps: &[Step],
+    rate: u64,
+    node: Option<i32>,
+) -> Result<(), Error> {
     let rate = balancer_rates::with_ending(rate).to_string();
     let wanted = entries(steps);
     let present_lists = lists(admin, wanted.keys().cloned().collect()).await?;
@@ -78,8 +86,13 @@ pub(super) async fn clear(admin: &Admin, steps: &[Step]) -> Result<(), Error> {
     // A short wave is over before every broker knows of its throttles.
     loop {
         let present = lists(admin, wanted.keys().cloned().collect()).await?;
-        let is_shown = present.iter().all(|(topic, lists)| parted(&lists[1]).1 == Some(&wanted[topic][1]));
-        let has_rates = rates(admin).await?.iter().any(|rates| !rates.values.is_empty());
+        let is_shown = present
+            .iter()
+            .all(|(topic, lists)| parted(&lists[1]).1 == Some(&wanted[topic][1]));
+        let has_rates = rates(admin)
+            .await?
+            .iter()
+            .any(|rates| !rates.values.is_empty());
         if (is_shown && has_rates) || Instant::now() >= deadline {
             return Marked(present).remove(admin).await;
         }
@@ -93,13 +106,21 @@ pub(super) struct Marked(Lists);
 impl Marked {
     /// Reads the lists of all topics.
     pub(super) async fn find(admin: &Admin) -> Result<Self, Error> {
-        let topics = admin.list_topics(true).await?.iter().map(|topic| topic.name.to_string()).collect();
+        let topics = admin
+            .list_topics(true)
+            .await?
+            .iter()
+            .map(|topic| topic.name.to_string())
+            .collect();
         Ok(Self(lists(admin, topics).await?))
     }
 
     /// Whether a balancer has begun the copy of a partition to this broker.
     pub(super) fn has(&self, partition: &TopicPartition, broker: i32) -> bool {
-        let own = self.0.get(&*partition.topic).and_then(|lists| parted(&lists[1]).1);
+        let own = self
+            .0
+            .get(&*partition.topic)
+            .and_then(|lists| parted(&lists[1]).1);
         own.is_some_and(|own| own.contains(&format!("{}:{broker}", partition.partition)))
     }
 
@@ -107,15 +128,27 @@ impl Marked {
     pub(super) async fn remove(self, admin: &Admin) -> Result<(), Error> {
         let is_marked = has_mark(&self.0);
         let of_topic = |(topic, lists): (String, [Vec<String>; 2])| {
-            let marked = LISTS.iter().zip(&lists).filter(|(_, list)| parted(list).1.is_some());
+            let marked = LISTS
+                .iter()
+                .zip(&lists)
+                .filter(|(_, list)| parted(list).1.is_some());
             let restored = marked.map(|(name, list)| {
-                change(name, Some(parted(list).0.join(",")).filter(|it| !it.is_empty()).as_deref())
+                change(
+                    name,
+                    Some(parted(list).0.join(","))
+                        .filter(|it| !it.is_empty())
+                        .as_deref(),
+                )
             });
             (ConfigResource::topic(topic), restored.collect())
         };
         alter(admin, self.0.into_iter().map(of_topic).collect()).await?;
         let of_holder = |present: Rates| (present.holder.clone(), present.to_remove(is_marked));
-        alter(admin, rates(admin).await?.into_iter().map(of_holder).collect()).await
+        alter(
+            admin,
+            rates(admin).await?.into_iter().map(of_holder).collect(),
+        )
+        .await
     }
 }
 
@@ -132,7 +165,10 @@ impl Rates {
     /// Whether a rate is set, and by a balancer. `is_marked` says whether a topic has entries of a balancer.
     fn is_own(&self, name: &str, is_marked: bool) -> bool {
         // A user may replace the balancer's rate during a wave, and then it is the user's.
-        let has_ending = self.values.get(name).is_some_and(|rate| balancer_rates::has_ending(rate));
+        let has_ending = self
+            .values
+            .get(name)
+            .is_some_and(|rate| balancer_rates::has_ending(rate));
         has_ending
             && match self.values.get(OWN_RATES) {
                 Some(record) => record.split(',').any(|own| own == name),
@@ -143,25 +179,41 @@ impl Rates {
 
     /// Returns the changes that set every rate which no user has set, with their record.
     fn to_set(&self, rate: &str, is_marked: bool) -> Vec<AlterConfig> {
-        let is_free = |name: &&str| !self.values.contains_key(*name) || self.is_own(name, is_marked);
+        let is_free =
+            |name: &&str| !self.values.contains_key(*name) || self.is_own(name, is_marked);
         let own: Vec<&str> = RATES.into_iter().filter(is_free).collect();
-        let record = if own.is_empty() { NO_RATES.to_owned() } else { own.join(",") };
+        let record = if own.is_empty() {
+            NO_RATES.to_owned()
+        } else {
+            own.join(",")
+        };
         let mut wanted: Vec<(&str, &str)> = own.iter().map(|name| (*name, rate)).collect();
         wanted.extend(self.keeps_record.then_some((OWN_RATES, record.as_str())));
         wanted.retain(|(name, value)| self.values.get(*name).map(String::as_str) != Some(*value));
-        wanted.into_iter().map(|(name, value)| change(name, Some(value))).collect()
+        wanted
+            .into_iter()
+            .map(|(name, value)| change(name, Some(value)))
+            .collect()
     }
 
     /// Returns the changes that remove all that a balancer has set.
     fn to_remove(&self, is_marked: bool) -> Vec<AlterConfig> {
-        let is_own =
-            |name: &&String| *name == IN_FLIGHT || *name == OWN_RATES || self.is_own(name, is_marked);
-        self.values.keys().filter(is_own).map(|name| change(name, None)).collect()
+        let is_own = |name: &&String| {
+            *name == IN_FLIGHT || *name == OWN_RATES || self.is_own(name, is_marked)
+        };
+        self.values
+            .keys()
+            .filter(is_own)
+            .map(|name| change(name, None))
+            .collect()
     }
 }
 
 fn has_mark(lists: &Lists) -> bool {
-    lists.values().flatten().any(|list| parted(list).1.is_some())
+    lists
+        .values()
+        .flatten()
+        .any(|list| parted(list).1.is_some())
 }
 
 /// Returns the entries of users, and the balancer's if the list has the mark.
@@ -193,20 +245,35 @@ async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> 
             configuration_keys: Some(LISTS.map(Into::into).into()),
         };
         let resources = topics.iter().map(resource).collect();
-        let request = DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() };
+        let request = DescribeConfigsRequest {
+            resources,
+            ..DescribeConfigsRequest::default()
+        };
         for result in admin.connection(None).await?.call(&request).await?.results {
             let (topic, code) = (result.resource_name.to_string(), result.error_code);
             if code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
                 continue;
             } else if code.is_error() {
-                let refusal = klamm_client::Refusal { code, message: None };
-                return Err(Error::Refused(vec![(format!("the settings of topic {topic}"), refusal)]));
+                let refusal = klamm_client::Refusal {
+                    code,
+                    message: None,
+                };
+                return Err(Error::Refused(vec![(
+                    format!("the settings of topic {topic}"),
+                    refusal,
+                )]));
             }
             let list = |name| {
-                let value =
-                    result.configs.iter().find(|it| it.name == name).and_then(|it| it.value.as_deref());
+                let value = result
+                    .configs
+                    .iter()
+                    .find(|it| it.name == name)
+                    .and_then(|it| it.value.as_deref());
                 let entries = value.unwrap_or_default().split(',').map(str::trim);
-                entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
+                entries
+                    .filter(|entry| !entry.is_empty())
+                    .map(str::to_owned)
+                    .collect()
             };
             lists.insert(topic, LISTS.map(list));
         }
@@ -219,27 +286,49 @@ async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> 
 async fn rates(admin: &Admin) -> Result<Vec<Rates>, Error> {
     // The setting came with the declared extensions.
     let keeps_record = offers(&admin.connection(None).await?, ApiKey::DescribeNode);
-    let newest = admin.describe_features().await?.supported.get("metadata.version").map(|range| range.max);
+    let newest = admin
+        .describe_features()
+        .await?
+        .supported
+        .get("metadata.version")
+        .map(|range| range.max);
     let holders = match newest.is_some_and(|level| level >= CLUSTER_RATES_SINCE) {
         true => vec![ConfigResource::broker(None)],
         false => {
             let brokers = admin.describe_cluster(false).await?.brokers;
-            brokers.iter().map(|node| ConfigResource::broker(Some(node.broker.id))).collect()
+            brokers
+                .iter()
+                .map(|node| ConfigResource::broker(Some(node.broker.id)))
+                .collect()
         }
     };
     let described = all(admin.describe_configs(&holders, false).await?, name_of)?;
     let present = |(holder, entries): (_, Vec<klamm_client::ConfigEntry>)| {
-        let is_wanted = |name: &str| name == IN_FLIGHT || name == OWN_RATES || RATES.contains(&name);
-        let set = entries.into_iter().filter(|entry| entry.is_set() && is_wanted(&entry.name));
-        let values = set.filter_map(|entry| Some((entry.name, entry.value?))).collect();
-        Rates { holder, values, keeps_record }
+        let is_wanted =
+            |name: &str| name == IN_FLIGHT || name == OWN_RATES || RATES.contains(&name);
+        let set = entries
+            .into_iter()
+            .filter(|entry| entry.is_set() && is_wanted(&entry.name));
+        let values = set
+            .filter_map(|entry| Some((entry.name, entry.value?)))
+            .collect();
+        Rates {
+            holder,
+            values,
+            keeps_record,
+        }
     };
     Ok(described.into_iter().map(present).collect())
 }
 
 fn change(name: &str, value: Option<&str>) -> AlterConfig {
-    let change = value.map_or(ConfigChange::Delete, |value| ConfigChange::Set(value.to_owned()));
-    AlterConfig { name: name.to_owned(), change }
+    let change = value.map_or(ConfigChange::Delete, |value| {
+        ConfigChange::Set(value.to_owned())
+    });
+    AlterConfig {
+        name: name.to_owned(),
+        change,
+    }
 }
 
 async fn alter(admin: &Admin, mut changes: Changes) -> Result<(), Error> {
@@ -255,7 +344,14 @@ async fn alter(admin: &Admin, mut changes: Changes) -> Result<(), Error> {
 }
 
 fn name_of(resource: &ConfigResource) -> String {
-    format!("the throttle of {}", if resource.name.is_empty() { "the cluster" } else { &resource.name })
+    format!(
+        "the throttle of {}",
+        if resource.name.is_empty() {
+            "the cluster"
+        } else {
+            &resource.name
+        }
+    )
 }
 
 #[cfg(test)]
@@ -265,8 +361,15 @@ mod tests {
     const LEADER: &str = RATES[0];
 
     fn present(values: &[(&str, &str)], keeps_record: bool) -> Rates {
-        let values = values.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        Rates { holder: ConfigResource::broker(None), values, keeps_record }
+        let values = values
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect();
+        Rates {
+            holder: ConfigResource::broker(None),
+            values,
+            keeps_record,
+        }
     }
 
     fn apply(rates: &mut Rates, changes: Vec<AlterConfig>) {
@@ -286,7 +389,10 @@ mod tests {
         for (rate, is_marked) in [("5000557", false), ("9000557", true)] {
             let changes = rates.to_set(rate, is_marked);
             apply(&mut rates, changes);
-            assert_eq!(RATES.map(|name| rates.values[name].as_str()), ["1000557", rate, rate]);
+            assert_eq!(
+                RATES.map(|name| rates.values[name].as_str()),
+                ["1000557", rate, rate]
+            );
             assert!(rates.to_set(rate, true).is_empty());
         }
         let changes = rates.to_remove(true);

@@ -35,8 +35,14 @@ impl Meter {
         // Reads only refine a plan, so a broker that does not tell them counts as having none.
         let mut totals = BTreeMap::new();
         for (broker, answer) in nodes::partition_traffic(admin).await.unwrap_or_default() {
-            for row in answer.known().into_iter().flat_map(|counters| &counters.rows) {
-                let name = row.partition.map(|index| TopicPartition::new(&row.topic, index));
+            for row in answer
+                .known()
+                .into_iter()
+                .flat_map(|counters| &counters.rows)
+            {
+                let name = row
+                    .partition
+                    .map(|index| TopicPartition::new(&row.topic, index));
                 totals.extend(name.map(|name| ((name, broker), row.bytes_out)));
             }
         }
@@ -53,9 +59,12 @@ impl Meter {
     ) {
         let mut known = std::mem::take(&mut self.reads);
         for (replica, bytes) in totals {
-            let gauge =
-                known.remove(&replica).map_or_else(|| Gauge::new(bytes, now), |gauge| gauge.with(bytes, now));
-            let position = picture.partitions.binary_search_by(|partition| partition.name.cmp(&replica.0));
+            let gauge = known
+                .remove(&replica)
+                .map_or_else(|| Gauge::new(bytes, now), |gauge| gauge.with(bytes, now));
+            let position = picture
+                .partitions
+                .binary_search_by(|partition| partition.name.cmp(&replica.0));
             // The averages of an old and a new leader add up to that of the partition.
             if let Some(position) = position.ok().filter(|_| gauge.watched >= least) {
                 picture.partitions[position].reads += gauge.per_second as u64;
@@ -69,7 +78,10 @@ impl Meter {
         let mut known = std::mem::take(&mut self.partitions);
         for partition in &mut picture.partitions {
             // The size of a partition that no broker has listed is unknown, and not zero.
-            let is_listed = partition.replicas.iter().any(|replica| replica.directory.is_some());
+            let is_listed = partition
+                .replicas
+                .iter()
+                .any(|replica| replica.directory.is_some());
             let gauge = match known.remove(&partition.name) {
                 Some(gauge) if is_listed => gauge.with(partition.bytes, now),
                 Some(gauge) => gauge,
@@ -86,17 +98,31 @@ impl Meter {
 
 impl Gauge {
     fn new(bytes: u64, at: Instant) -> Self {
-        Self { bytes, at, per_second: 0.0, watched: Duration::ZERO }
+        Self {
+            bytes,
+            at,
+            per_second: 0.0,
+            watched: Duration::ZERO,
+        }
     }
 
     fn with(self, bytes: u64, now: Instant) -> Self {
         let passed = now - self.at;
         // A log that has shrunk was cleaned, which hides how much was appended.
         let Some(grown) = bytes.checked_sub(self.bytes).filter(|_| !passed.is_zero()) else {
-            return Self { bytes, at: now, ..self };
+            return Self {
+                bytes,
+                at: now,
+                ..self
+            };
         };
         let watched = self.watched.min(TRAFFIC_MEMORY) + passed;
         let earlier = self.per_second * (watched - passed).as_secs_f64();
-        Self { bytes, at: now, per_second: (earlier + grown as f64) / watched.as_secs_f64(), watched }
+        Self {
+            bytes,
+            at: now,
+            per_second: (earlier + grown as f64) / watched.as_secs_f64(),
+            watched,
+        }
     }
 }

@@ -40,17 +40,33 @@ struct Copy {
 
 impl<'w> Wave<'w> {
     pub(super) fn new(admin: &'w Admin, steps: Vec<Step>) -> Self {
-        Self { admin, is_dropped: vec![false; steps.len()], steps, serving: None }
+        Self {
+            admin,
+            is_dropped: vec![false; steps.len()],
+            steps,
+            serving: None,
+        }
     }
 
     /// Begins the steps unless they are `adopted`, and waits for them. Returns how many were completed.
     ///
     /// A wave that fails is cancelled and its throttles are taken off, as far as the cluster answers.
-    pub(super) async fn run(mut self, overseer: &mut dyn Overseer, is_adopted: bool) -> Result<usize, Error> {
-        let is_throttled = overseer.is_throttled() && self.steps.iter().any(|step| step.copies() > 0);
+    pub(super) async fn run(
+        mut self,
+        overseer: &mut dyn Overseer,
+        is_adopted: bool,
+    ) -> Result<usize, Error> {
+        let is_throttled =
+            overseer.is_throttled() && self.steps.iter().any(|step| step.copies() > 0);
         let ended = async {
             if is_throttled && overseer.order() == Order::Go {
-                throttles::set(self.admin, &self.steps, overseer.throttle(), overseer.node()).await?;
+                throttles::set(
+                    self.admin,
+                    &self.steps,
+                    overseer.throttle(),
+                    overseer.node(),
+                )
+                .await?;
             }
             if !is_adopted {
                 self.begin().await?;
@@ -75,21 +91,33 @@ impl<'w> Wave<'w> {
     }
 
     fn live(&self) -> impl Iterator<Item = &Step> {
-        self.steps.iter().zip(&self.is_dropped).filter(|(_, is_dropped)| !**is_dropped).map(|(step, _)| step)
+        self.steps
+            .iter()
+            .zip(&self.is_dropped)
+            .filter(|(_, is_dropped)| !**is_dropped)
+            .map(|(step, _)| step)
     }
 
     async fn begin(&self) -> Result<(), Error> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for step in self.steps.iter().filter(|step| step.before != step.after) {
             let (partition_index, replicas) = (step.partition.partition, Some(step.after.clone()));
-            let target = ReassignablePartition { partition_index, replicas };
-            topics.entry(&step.partition.topic).or_default().push(target);
+            let target = ReassignablePartition {
+                partition_index,
+                replicas,
+            };
+            topics
+                .entry(&step.partition.topic)
+                .or_default()
+                .push(target);
         }
         if topics.is_empty() {
             return Ok(());
         }
-        let topic =
-            |(name, partitions): (&str, _)| ReassignableTopic { name: name.to_owned().into(), partitions };
+        let topic = |(name, partitions): (&str, _)| ReassignableTopic {
+            name: name.to_owned().into(),
+            partitions,
+        };
         // A user may have added a replica since the picture was taken. The request is never repeated, since a
         // repeat could undo a later reassignment.
         let mut request = AlterPartitionReassignmentsRequest {
@@ -104,16 +132,31 @@ impl<'w> Wave<'w> {
             answer = connection.call(&request).await;
         }
         let answer = answer?;
-        let mut codes = vec![("the reassignment".to_owned(), answer.error_code, answer.error_message)];
+        let mut codes = vec![(
+            "the reassignment".to_owned(),
+            answer.error_code,
+            answer.error_message,
+        )];
         for topic in answer.responses {
             let of = |index| format!("{}-{index}", topic.name);
             codes.extend(
-                topic.partitions.into_iter().map(|p| (of(p.partition_index), p.error_code, p.error_message)),
+                topic
+                    .partitions
+                    .into_iter()
+                    .map(|p| (of(p.partition_index), p.error_code, p.error_message)),
             );
         }
-        codes.retain(|(_, code, _)| code.is_error() && *code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        codes.retain(|(_, code, _)| {
+            code.is_error() && *code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        });
         let refused = codes.into_iter().map(|(item, code, message)| {
-            (item, Err::<(), _>(Refusal { code, message: message.map(|it| it.to_string()) }))
+            (
+                item,
+                Err::<(), _>(Refusal {
+                    code,
+                    message: message.map(|it| it.to_string()),
+                }),
+            )
         });
         all(refused.collect(), String::clone).map(drop)
     }
@@ -128,20 +171,27 @@ impl<'w> Wave<'w> {
             }
             let under_way = self.admin.list_partition_reassignments(None).await?;
             let serving = self.admin.describe_cluster(false).await?.brokers;
-            let takes = |id: i32| serving.iter().any(|it| it.broker.id == id) && !overseer.excludes(id);
+            let takes =
+                |id: i32| serving.iter().any(|it| it.broker.id == id) && !overseer.excludes(id);
             let hopeless: Vec<_> = self
                 .live()
                 .filter(|step| !step.copiers().all(takes) || !overseer.wants(step))
                 .map(|step| step.partition.clone())
                 .collect();
             self.serving = Some(serving.iter().map(|node| node.broker.id).collect());
-            self.cancel(&under_way, |step| hopeless.contains(&step.partition)).await?;
+            self.cancel(&under_way, |step| hopeless.contains(&step.partition))
+                .await?;
 
             let counts = look.is_multiple_of(LOOKS_PER_COUNT);
-            let listed = if counts || has_directories { self.list().await } else { Listed::new() };
+            let listed = if counts || has_directories {
+                self.list().await
+            } else {
+                Listed::new()
+            };
             let astray = self.steer(&listed).await?;
-            let open =
-                self.live().filter(|it| is_under_way(it, &under_way) || astray.contains(&it.partition));
+            let open = self
+                .live()
+                .filter(|it| is_under_way(it, &under_way) || astray.contains(&it.partition));
             let open = open.count();
             if open == 0 {
                 return Ok(());
@@ -150,15 +200,22 @@ impl<'w> Wave<'w> {
                 let (sizes, left) = self.count(&listed);
                 overseer.advanced(
                     self.steps.len() - open,
-                    self.steps.iter().map(Step::copied_bytes).sum::<u64>().saturating_sub(left),
+                    self.steps
+                        .iter()
+                        .map(Step::copied_bytes)
+                        .sum::<u64>()
+                        .saturating_sub(left),
                 );
                 if open < least_left.0 || left < least_left.1 {
-                    (least_left, advanced_at) =
-                        ((open.min(least_left.0), left.min(least_left.1)), Instant::now());
+                    (least_left, advanced_at) = (
+                        (open.min(least_left.0), left.min(least_left.1)),
+                        Instant::now(),
+                    );
                 } else if advanced_at.elapsed() > STALL_TIME_MAX {
                     return Err(Error::BalanceStalled(open));
                 }
-                let (first_sizes, since) = first_count.get_or_insert_with(|| (sizes.clone(), Instant::now()));
+                let (first_sizes, since) =
+                    first_count.get_or_insert_with(|| (sizes.clone(), Instant::now()));
                 let traffic = self.own_traffic(first_sizes, &sizes, since.elapsed().as_secs_f64());
                 if traffic.abs_diff(allowance) > overseer.throttle() / 10 {
                     allowance = traffic;
@@ -174,9 +231,18 @@ impl<'w> Wave<'w> {
     }
 
     /// Drops the steps that pass the test, and takes back their reassignments.
-    async fn cancel(&mut self, under_way: &UnderWay, test: impl Fn(&Step) -> bool) -> Result<(), Error> {
+    async fn cancel(
+        &mut self,
+        under_way: &UnderWay,
+        test: impl Fn(&Step) -> bool,
+    ) -> Result<(), Error> {
         let mut targets = BTreeMap::new();
-        for (step, is_dropped) in self.steps.iter().zip(&mut self.is_dropped).filter(|(step, _)| test(step)) {
+        for (step, is_dropped) in self
+            .steps
+            .iter()
+            .zip(&mut self.is_dropped)
+            .filter(|(step, _)| test(step))
+        {
             *is_dropped = true;
             targets.extend(is_under_way(step, under_way).then(|| (step.partition.clone(), None)));
         }
@@ -190,12 +256,16 @@ impl<'w> Wave<'w> {
     /// Ends the copies between log directories, by naming the directory that the replica is in.
     async fn turn_back(&self) {
         for ((broker, partition), copy) in self.list().await {
-            let is_own =
-                self.steps.iter().any(|it| it.partition == partition && it.directories.contains_key(&broker));
+            let is_own = self
+                .steps
+                .iter()
+                .any(|it| it.partition == partition && it.directories.contains_key(&broker));
             if is_own && copy.future_bytes.is_some() {
                 // A copy that is not turned back ends by itself.
-                let _ =
-                    self.admin.alter_replica_log_dirs(broker, &[(partition, copy.directory)].into()).await;
+                let _ = self
+                    .admin
+                    .alter_replica_log_dirs(broker, &[(partition, copy.directory)].into())
+                    .await;
             }
         }
     }
@@ -203,17 +273,30 @@ impl<'w> Wave<'w> {
     /// A broker that does not answer lists nothing.
     async fn list(&self) -> Listed {
         let steps = self.steps.iter().filter(|step| step.copies() > 0);
-        let mut brokers: Vec<i32> =
-            steps.flat_map(|step| step.after.iter().chain(&step.before)).copied().collect();
+        let mut brokers: Vec<i32> = steps
+            .flat_map(|step| step.after.iter().chain(&step.before))
+            .copied()
+            .collect();
         brokers.sort_unstable();
         brokers.dedup();
-        brokers.retain(|id| self.serving.as_ref().is_none_or(|serving| serving.contains(id)));
-        let asked = brokers.iter().map(|&id| timeout(ANSWER_TIME_MAX, self.admin.describe_log_dirs(id)));
-        let own: std::collections::BTreeSet<_> = self.steps.iter().map(|step| &step.partition).collect();
+        brokers.retain(|id| {
+            self.serving
+                .as_ref()
+                .is_none_or(|serving| serving.contains(id))
+        });
+        let asked = brokers
+            .iter()
+            .map(|&id| timeout(ANSWER_TIME_MAX, self.admin.describe_log_dirs(id)));
+        let own: std::collections::BTreeSet<_> =
+            self.steps.iter().map(|step| &step.partition).collect();
         let mut listed = Listed::new();
         for (&broker, answer) in brokers.iter().zip(join_all(asked).await) {
             for directory in answer.ok().and_then(Result::ok).unwrap_or_default() {
-                for replica in directory.replicas.into_iter().filter(|it| own.contains(&it.partition)) {
+                for replica in directory
+                    .replicas
+                    .into_iter()
+                    .filter(|it| own.contains(&it.partition))
+                {
                     let bytes = u64::try_from(replica.size_bytes).unwrap_or(0);
                     let copy = listed.entry((broker, replica.partition)).or_default();
                     match replica.is_future {
@@ -233,17 +316,26 @@ impl<'w> Wave<'w> {
         for step in self.live() {
             for (&broker, path) in &step.directories {
                 let copy = listed.get(&(broker, step.partition.clone()));
-                let Some(copy) = copy.filter(|copy| copy.directory != *path) else { continue };
+                let Some(copy) = copy.filter(|copy| copy.directory != *path) else {
+                    continue;
+                };
                 astray.push(step.partition.clone());
                 if copy.future_bytes.is_none() {
-                    orders.entry(broker).or_default().insert(step.partition.clone(), path.clone());
+                    orders
+                        .entry(broker)
+                        .or_default()
+                        .insert(step.partition.clone(), path.clone());
                 }
             }
         }
         for (broker, targets) in orders {
             let mut outcomes = self.admin.alter_replica_log_dirs(broker, &targets).await?;
-            let passing = [ErrorCode::REPLICA_NOT_AVAILABLE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION];
-            outcomes.retain(|(_, it)| !matches!(it, Err(refusal) if passing.contains(&refusal.code)));
+            let passing = [
+                ErrorCode::REPLICA_NOT_AVAILABLE,
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            ];
+            outcomes
+                .retain(|(_, it)| !matches!(it, Err(refusal) if passing.contains(&refusal.code)));
             all(outcomes, ToString::to_string)?;
         }
         Ok(astray)
@@ -254,9 +346,16 @@ impl<'w> Wave<'w> {
         let (mut sizes, mut left) = (Vec::new(), 0);
         for step in &self.steps {
             let copy = |broker| listed.get(&(broker, step.partition.clone()));
-            let whole = step.before.iter().filter_map(|&id| copy(id)).map(|it| it.bytes).max().unwrap_or(0);
-            for copied in
-                step.copiers().map(|id| copy(id).map_or(0, |it| it.future_bytes.unwrap_or(it.bytes)))
+            let whole = step
+                .before
+                .iter()
+                .filter_map(|&id| copy(id))
+                .map(|it| it.bytes)
+                .max()
+                .unwrap_or(0);
+            for copied in step
+                .copiers()
+                .map(|id| copy(id).map_or(0, |it| it.future_bytes.unwrap_or(it.bytes)))
             {
                 left += whole.saturating_sub(copied);
             }
@@ -269,36 +368,66 @@ impl<'w> Wave<'w> {
     /// partitions. They count against the rate, so a copy would never catch up without this allowance.
     fn own_traffic(&self, first: &[u64], now: &[u64], seconds: f64) -> u64 {
         let mut grown: BTreeMap<i32, u64> = BTreeMap::new();
-        for (step, (first, now)) in self.steps.iter().zip(first.iter().zip(now)).filter(|it| *it.1.0 > 0) {
-            let (bytes, followers) = (now.saturating_sub(*first), step.before.len() - 1 + step.copies());
+        for (step, (first, now)) in self
+            .steps
+            .iter()
+            .zip(first.iter().zip(now))
+            .filter(|it| *it.1.0 > 0)
+        {
+            let (bytes, followers) = (
+                now.saturating_sub(*first),
+                step.before.len() - 1 + step.copies(),
+            );
             *grown.entry(step.before[0]).or_default() += bytes * followers as u64;
-            step.copiers().for_each(|id| *grown.entry(id).or_default() += bytes);
+            step.copiers()
+                .for_each(|id| *grown.entry(id).or_default() += bytes);
         }
         (grown.into_values().max().unwrap_or(0) as f64 / seconds.max(1.0)) as u64
     }
 
     /// Elects the preferred leaders of the steps that have arrived, and returns their number.
     async fn elect(&self) -> Result<usize, Error> {
-        let mut topics: Vec<_> = self.live().map(|step| step.partition.topic.to_string()).collect();
+        let mut topics: Vec<_> = self
+            .live()
+            .map(|step| step.partition.topic.to_string())
+            .collect();
         topics.sort();
         topics.dedup();
         let has_arrived = |topic: &str, replicas: &Replicas| {
             let mut own = self.live().filter(|step| *step.partition.topic == *topic);
-            own.all(|step| replicas.get(&step.partition.partition).is_none_or(|it| *it == step.after))
+            own.all(|step| {
+                replicas
+                    .get(&step.partition.partition)
+                    .is_none_or(|it| *it == step.after)
+            })
         };
         // The next picture must not come from a broker that is behind.
         shown::by_every_broker(self.admin, &topics, &has_arrived).await;
         let mut arrived = Vec::new();
-        for topic in self.admin.describe_topics(topics).await?.into_iter().filter_map(|(_, it)| it.ok()) {
-            for step in self.live().filter(|step| step.partition.topic == topic.name) {
+        for topic in self
+            .admin
+            .describe_topics(topics)
+            .await?
+            .into_iter()
+            .filter_map(|(_, it)| it.ok())
+        {
+            for step in self
+                .live()
+                .filter(|step| step.partition.topic == topic.name)
+            {
                 let mut partitions = topic.partitions.iter();
-                if partitions.any(|it| it.index == step.partition.partition && it.replicas == step.after) {
+                if partitions
+                    .any(|it| it.index == step.partition.partition && it.replicas == step.after)
+                {
                     arrived.push(step.partition.clone());
                 }
             }
         }
         if !arrived.is_empty() {
-            let mut outcomes = self.admin.elect_leaders(ElectionType::Preferred, Some(&arrived)).await?;
+            let mut outcomes = self
+                .admin
+                .elect_leaders(ElectionType::Preferred, Some(&arrived))
+                .await?;
             // A leader that is not available now is elected by a later plan.
             outcomes.retain(
                 |(_, it)| matches!(it, Err(it) if it.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
@@ -311,5 +440,7 @@ impl<'w> Wave<'w> {
 
 /// A reassignment with another target is a user's, which has replaced the step's.
 fn is_under_way(step: &Step, under_way: &UnderWay) -> bool {
-    under_way.get(&step.partition).is_some_and(|reassignment| reassignment.target() == step.after)
+    under_way
+        .get(&step.partition)
+        .is_some_and(|reassignment| reassignment.target() == step.after)
 }

@@ -30,7 +30,11 @@ pub struct Prices {
 
 impl Default for Prices {
     fn default() -> Self {
-        Self { gigabyte: 0.02, million_puts: 5.0, million_gets: 0.4 }
+        Self {
+            gigabyte: 0.02,
+            million_puts: 5.0,
+            million_gets: 0.4,
+        }
     }
 }
 
@@ -40,8 +44,11 @@ impl Prices {
     /// # Errors
     /// If it is no number, or below 0.
     pub fn parse(text: &str) -> Result<f64, &'static str> {
-        let price =
-            text.trim().parse::<f64>().ok().filter(|price| price.is_finite() && price.is_sign_positive());
+        let price = text
+            .trim()
+            .parse::<f64>()
+            .ok()
+            .filter(|price| price.is_finite() && price.is_sign_positive());
         price.ok_or("expected a price such as 0.02")
     }
 
@@ -98,7 +105,11 @@ impl Flow {
 
     /// Returns the rate for people, with a `~` if it rests on an estimate.
     pub fn shown(self) -> String {
-        format!("{}{}/s", if self.is_estimate() { "~" } else { "" }, shown_bytes(self.total() as u64))
+        format!(
+            "{}{}/s",
+            if self.is_estimate() { "~" } else { "" },
+            shown_bytes(self.total() as u64)
+        )
     }
 
     /// Whether any of it is estimated.
@@ -181,36 +192,59 @@ impl Measurement {
     pub fn bill(&self, prices: Prices) -> Result<Bill, String> {
         if self.racks < 2 {
             return Err(
-                "the brokers are not in two or more racks; set broker.rack on each to its zone".to_owned()
+                "the brokers are not in two or more racks; set broker.rack on each to its zone"
+                    .to_owned(),
             );
         }
         if self.brokers.is_empty() {
-            return Err(format!("no broker has told its traffic: {}", self.gaps.join("; ")));
+            return Err(format!(
+                "no broker has told its traffic: {}",
+                self.gaps.join("; ")
+            ));
         }
         let add = |one: f64, other: f64| one + other;
-        let requests =
-            self.brokers.iter().fold(Requests::default(), |sum, broker| sum.with(broker.requests, add));
+        let requests = self
+            .brokers
+            .iter()
+            .fold(Requests::default(), |sum, broker| {
+                sum.with(broker.requests, add)
+            });
         let mut topics: BTreeMap<&str, TopicCounters> = BTreeMap::new();
         for on_broker in self.brokers.iter().flat_map(|broker| &broker.topics) {
             let sum = topics.entry(&on_broker.topic).or_default();
             sum.topic.clone_from(&on_broker.topic);
-            (sum.is_relayed, sum.bytes) =
-                (sum.is_relayed || on_broker.is_relayed, sum.bytes.with(on_broker.bytes, add));
+            (sum.is_relayed, sum.bytes) = (
+                sum.is_relayed || on_broker.is_relayed,
+                sum.bytes.with(on_broker.bytes, add),
+            );
         }
         topics.retain(|_, TopicCounters { bytes, .. }| {
             bytes.produced.sum() + bytes.consumed.sum() + bytes.replicated.sum() > 0.0
         });
-        let all = topics.values().fold(Bytes::default(), |sum, topic| sum.with(topic.bytes, add));
+        let all = topics
+            .values()
+            .fold(Bytes::default(), |sum, topic| sum.with(topic.bytes, add));
         let requests_per_month = prices.of_requests(requests);
         let per_relayed_byte = requests_per_month / all.replicated.store.max(1.0);
         let cost = |topic: &TopicCounters| {
-            self.cost(topic, &prices, topic.bytes.replicated.store * per_relayed_byte)
+            self.cost(
+                topic,
+                &prices,
+                topic.bytes.replicated.store * per_relayed_byte,
+            )
         };
         let mut costs: Vec<_> = topics.values().map(cost).collect();
         costs.sort_by(|one, other| other.per_month.total_cmp(&one.per_month));
-        let mut advice: Vec<_> = topics.values().flat_map(|topic| self.advise(topic, &prices)).collect();
+        let mut advice: Vec<_> = topics
+            .values()
+            .flat_map(|topic| self.advise(topic, &prices))
+            .collect();
         advice.extend(self.advise_relay_for_all(&advice, &prices));
-        advice.extend(advise_against_relay(&prices, all.replicated.store, requests_per_month));
+        advice.extend(advise_against_relay(
+            &prices,
+            all.replicated.store,
+            requests_per_month,
+        ));
         advice.extend(self.strange_racks.iter().map(|rack| Advice {
             topic: None,
             saves_per_month: 0.0,
@@ -219,37 +253,84 @@ impl Measurement {
             ),
         }));
         advice.sort_by(|one, other| other.saves_per_month.total_cmp(&one.saves_per_month));
-        let total =
-            self.cost(&TopicCounters { bytes: all, ..TopicCounters::default() }, &prices, requests_per_month);
+        let total = self.cost(
+            &TopicCounters {
+                bytes: all,
+                ..TopicCounters::default()
+            },
+            &prices,
+            requests_per_month,
+        );
         let (racks, gaps) = (self.racks, self.gaps.clone());
-        Ok(Bill { prices, racks, topics: costs, total, requests, requests_per_month, advice, gaps })
-    }
-
-    fn flow(&self, routes: Routes) -> Flow {
-        Flow { measured: routes.other_rack, estimated: routes.unknown * (1.0 - 1.0 / self.racks as f64) }
-    }
-
-    fn cost(&self, counters: &TopicCounters, prices: &Prices, requests_per_month: f64) -> TopicCost {
-        let Bytes { produced, replicated, consumed } = counters.bytes;
-        let (relayed, [produced, replicated, consumed]) =
-            (replicated.store, [produced, replicated, consumed].map(|routes| self.flow(routes)));
-        let per_month =
-            prices.of_bytes(produced.total() + replicated.total() + consumed.total()) + requests_per_month;
-        let (topic, is_relayed) = (counters.topic.clone(), counters.is_relayed);
-        TopicCost { topic, is_relayed, produced, replicated, consumed, relayed, per_month }
-    }
-
-    fn advise(&self, topic: &TopicCounters, prices: &Prices) -> impl Iterator<Item = Advice> {
-        let advice = [self.advise_relay(topic, prices), self.advise_rack(topic, prices)];
-        advice.into_iter().flatten().map(|(saves_per_month, text)| Advice {
-            topic: Some(topic.topic.clone()),
-            saves_per_month,
-            text,
+        Ok(Bill {
+            prices,
+            racks,
+            topics: costs,
+            total,
+            requests,
+            requests_per_month,
+            advice,
+            gaps,
         })
     }
 
+    fn flow(&self, routes: Routes) -> Flow {
+        Flow {
+            measured: routes.other_rack,
+            estimated: routes.unknown * (1.0 - 1.0 / self.racks as f64),
+        }
+    }
+
+    fn cost(
+        &self,
+        counters: &TopicCounters,
+        prices: &Prices,
+        requests_per_month: f64,
+    ) -> TopicCost {
+        let Bytes {
+            produced,
+            replicated,
+            consumed,
+        } = counters.bytes;
+        let (relayed, [produced, replicated, consumed]) = (
+            replicated.store,
+            [produced, replicated, consumed].map(|routes| self.flow(routes)),
+        );
+        let per_month = prices.of_bytes(produced.total() + replicated.total() + consumed.total())
+            + requests_per_month;
+        let (topic, is_relayed) = (counters.topic.clone(), counters.is_relayed);
+        TopicCost {
+            topic,
+            is_relayed,
+            produced,
+            replicated,
+            consumed,
+            relayed,
+            per_month,
+        }
+    }
+
+    fn advise(&self, topic: &TopicCounters, prices: &Prices) -> impl Iterator<Item = Advice> {
+        let advice = [
+            self.advise_relay(topic, prices),
+            self.advise_rack(topic, prices),
+        ];
+        advice
+            .into_iter()
+            .flatten()
+            .map(|(saves_per_month, text)| Advice {
+                topic: Some(topic.topic.clone()),
+                saves_per_month,
+                text,
+            })
+    }
+
     fn advise_relay(&self, topic: &TopicCounters, prices: &Prices) -> Option<(f64, String)> {
-        let Routes { other_rack: direct, store, .. } = topic.bytes.replicated;
+        let Routes {
+            other_rack: direct,
+            store,
+            ..
+        } = topic.bytes.replicated;
         if gets_no_advice(topic) || prices.of_bytes(direct) < SAVING_MIN {
             return None;
         }
@@ -263,24 +344,39 @@ impl Measurement {
             );
             return (share > DIRECT_SHARE_MAX).then_some((0.0, text));
         }
-        Some(match self.relay_saving(prices, |other| other.topic == topic.topic) {
-            saving if saving >= SAVING_MIN => (saving, self.relay_text("klamm.replication.relay=true")),
-            _ => (
-                0.0,
-                format!("relaying it would not pay: that needs {} on a broker", self.shown_relay_rate_min()),
-            ),
-        })
+        Some(
+            match self.relay_saving(prices, |other| other.topic == topic.topic) {
+                saving if saving >= SAVING_MIN => {
+                    (saving, self.relay_text("klamm.replication.relay=true"))
+                }
+                _ => (
+                    0.0,
+                    format!(
+                        "relaying it would not pay: that needs {} on a broker",
+                        self.shown_relay_rate_min()
+                    ),
+                ),
+            },
+        )
     }
 
     /// Topics that are too small by themselves may pay together, since they share the objects.
     fn advise_relay_for_all(&self, single: &[Advice], prices: &Prices) -> Option<Advice> {
         let saves_per_month = self.relay_saving(prices, |topic| !gets_no_advice(topic));
-        let alone =
-            |advice: &Advice| self.relay_saving(prices, |topic| Some(&topic.topic) == advice.topic.as_ref());
-        let best_alone =
-            single.iter().filter(|advice| advice.saves_per_month > 0.0).map(alone).fold(0.0, f64::max);
+        let alone = |advice: &Advice| {
+            self.relay_saving(prices, |topic| Some(&topic.topic) == advice.topic.as_ref())
+        };
+        let best_alone = single
+            .iter()
+            .filter(|advice| advice.saves_per_month > 0.0)
+            .map(alone)
+            .fold(0.0, f64::max);
         let text = self.relay_text("klamm.replication.relay=true on all topics together");
-        (saves_per_month >= best_alone + SAVING_MIN).then_some(Advice { topic: None, saves_per_month, text })
+        (saves_per_month >= best_alone + SAVING_MIN).then_some(Advice {
+            topic: None,
+            saves_per_month,
+            text,
+        })
     }
 
     fn relay_text(&self, change: &str) -> String {
@@ -294,21 +390,39 @@ impl Measurement {
     /// Returns what relaying these topics too would save in a month.
     fn relay_saving(&self, prices: &Prices, is_added: impl Fn(&TopicCounters) -> bool) -> f64 {
         let saving = |broker: &Counters| {
-            let sum = |is_meant: &dyn Fn(&TopicCounters) -> bool, bytes: fn(&Bytes) -> f64| -> f64 {
-                broker.topics.iter().filter(|topic| is_meant(topic)).map(|topic| bytes(&topic.bytes)).sum()
-            };
-            let now = puts_per_second(broker, sum(&|topic| topic.is_relayed, |bytes| bytes.produced.sum()));
+            let sum =
+                |is_meant: &dyn Fn(&TopicCounters) -> bool, bytes: fn(&Bytes) -> f64| -> f64 {
+                    broker
+                        .topics
+                        .iter()
+                        .filter(|topic| is_meant(topic))
+                        .map(|topic| bytes(&topic.bytes))
+                        .sum()
+                };
+            let now = puts_per_second(
+                broker,
+                sum(&|topic| topic.is_relayed, |bytes| bytes.produced.sum()),
+            );
             let is_relayed_then = |topic: &TopicCounters| topic.is_relayed || is_added(topic);
             let then = puts_per_second(broker, sum(&is_relayed_then, |bytes| bytes.produced.sum()));
             if then == 0.0 {
                 return 0.0;
             }
             // A topic that is relayed already goes directly while the broker has too few such bytes.
-            let is_new = |topic: &TopicCounters| is_added(topic) && (!topic.is_relayed || now == 0.0);
-            let readers = self.brokers.iter().filter(|other| other.rack != broker.rack).count();
-            let requests =
-                Requests { put: then - now, get: (then - now) * readers as f64, ..Requests::default() };
-            prices.of_bytes(sum(&is_new, |bytes| bytes.replicated.other_rack)) - prices.of_requests(requests)
+            let is_new =
+                |topic: &TopicCounters| is_added(topic) && (!topic.is_relayed || now == 0.0);
+            let readers = self
+                .brokers
+                .iter()
+                .filter(|other| other.rack != broker.rack)
+                .count();
+            let requests = Requests {
+                put: then - now,
+                get: (then - now) * readers as f64,
+                ..Requests::default()
+            };
+            prices.of_bytes(sum(&is_new, |bytes| bytes.replicated.other_rack))
+                - prices.of_requests(requests)
         };
         self.brokers.iter().map(saving).sum()
     }
@@ -323,15 +437,26 @@ impl Measurement {
         // Consumers in a rack without a replica have to read across in any case.
         let unavoidable = topic.bytes.consumed.sum() * (1.0 - self.coverage.get(&topic.topic)?);
         let saving = prices.of_bytes(consumed.total() - unavoidable);
-        let selector = match self.brokers.iter().all(|broker| broker.selects_replicas_by_rack) {
+        let selector = match self
+            .brokers
+            .iter()
+            .all(|broker| broker.selects_replicas_by_rack)
+        {
             true => "",
             false => {
                 ", and replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector on the brokers"
             }
         };
-        let estimate = if consumed.is_estimate() { " (an estimate)" } else { "" };
+        let estimate = if consumed.is_estimate() {
+            " (an estimate)"
+        } else {
+            ""
+        };
         (saving >= SAVING_MIN).then(|| {
-            (saving, format!("client.rack on its consumers, set to a broker's rack{selector}{estimate}"))
+            (
+                saving,
+                format!("client.rack on its consumers, set to a broker's rack{selector}{estimate}"),
+            )
         })
     }
 }
@@ -340,8 +465,13 @@ impl Measurement {
 fn advise_against_relay(prices: &Prices, relayed: f64, requests_per_month: f64) -> Option<Advice> {
     let saves_per_month = requests_per_month - prices.of_bytes(relayed);
     let text =
-        "klamm.replication.relay=false on all topics, since the requests cost more than they save".to_owned();
-    (relayed > 0.0 && saves_per_month >= SAVING_MIN).then_some(Advice { topic: None, saves_per_month, text })
+        "klamm.replication.relay=false on all topics, since the requests cost more than they save"
+            .to_owned();
+    (relayed > 0.0 && saves_per_month >= SAVING_MIN).then_some(Advice {
+        topic: None,
+        saves_per_month,
+        text,
+    })
 }
 
 /// Returns the bytes in a second below which a broker sends its relayed topics directly.
@@ -354,7 +484,12 @@ fn puts_per_second(broker: &Counters, rate: f64) -> f64 {
     if rate < relay_rate_min(broker) {
         return 0.0;
     }
-    1000.0 / if rate >= broker.busy_bytes_per_second { broker.busy_beat_ms } else { broker.beat_ms }
+    1000.0
+        / if rate >= broker.busy_bytes_per_second {
+            broker.busy_beat_ms
+        } else {
+            broker.beat_ms
+        }
 }
 
 fn gets_no_advice(topic: &TopicCounters) -> bool {

@@ -104,28 +104,46 @@ impl Counters {
     /// Returns the rates since an earlier reading of the same process, or since its start.
     pub(super) fn rates_since(mut self, earlier: Option<&Self>) -> Self {
         let start = Self::default();
-        let earlier = earlier.filter(|earlier| earlier.since_ms == self.since_ms).unwrap_or(&start);
+        let earlier = earlier
+            .filter(|earlier| earlier.since_ms == self.since_ms)
+            .unwrap_or(&start);
         let seconds = (self.uptime_ms - earlier.uptime_ms).max(1) as f64 / 1000.0;
         // The counters of a topic that was created again have fallen, and count from 0.
         let growth = |now: f64, before: f64| if now >= before { now - before } else { now };
-        let (less, rate) = (|one: f64, other: f64| (one - other).max(0.0), |count: f64, _| count / seconds);
+        let (less, rate) = (
+            |one: f64, other: f64| (one - other).max(0.0),
+            |count: f64, _| count / seconds,
+        );
         // A deletion moves bytes from one counter to another, so only the growth of their sum tells the new ones.
         let mut rest = self.all_bytes().with(earlier.all_bytes(), less);
-        let before: BTreeMap<_, _> = earlier.topics.iter().map(|topic| (&topic.topic, topic.bytes)).collect();
+        let before: BTreeMap<_, _> = earlier
+            .topics
+            .iter()
+            .map(|topic| (&topic.topic, topic.bytes))
+            .collect();
         for topic in &mut self.topics {
-            let new = topic.bytes.with(before.get(&topic.topic).copied().unwrap_or_default(), growth);
+            let new = topic.bytes.with(
+                before.get(&topic.topic).copied().unwrap_or_default(),
+                growth,
+            );
             (rest, topic.bytes) = (rest.with(new, less), new.with(new, rate));
         }
         let bytes = rest.with(rest, rate);
-        self.topics.push(TopicCounters { topic: DELETED.to_owned(), is_relayed: false, bytes });
-        self.requests = self.requests.with(earlier.requests, |now, before| growth(now, before) / seconds);
+        self.topics.push(TopicCounters {
+            topic: DELETED.to_owned(),
+            is_relayed: false,
+            bytes,
+        });
+        self.requests = self.requests.with(earlier.requests, |now, before| {
+            growth(now, before) / seconds
+        });
         self
     }
 
     fn all_bytes(&self) -> Bytes {
-        self.topics
-            .iter()
-            .fold(self.deleted_topics, |sum, topic| sum.with(topic.bytes, |one, other| one + other))
+        self.topics.iter().fold(self.deleted_topics, |sum, topic| {
+            sum.with(topic.bytes, |one, other| one + other)
+        })
     }
 }
 
@@ -138,21 +156,28 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
             earlier = ask_all(admin, facts::RACKS).await?;
             tokio::time::sleep(time).await;
         }
-        let (mut brokers, mut gaps, mut named_racks) = (Vec::<Counters>::new(), Vec::new(), BTreeSet::new());
+        let (mut brokers, mut gaps, mut named_racks) =
+            (Vec::<Counters>::new(), Vec::new(), BTreeSet::new());
         for (id, answer) in ask_all::<Counters>(admin, facts::RACKS).await? {
             gaps.extend(answer.why_unknown().map(|why| format!("broker {id} {why}")));
             match answer.known() {
-                Some(now) if now.rack.is_none() => gaps.push(format!("broker {id} has no broker.rack")),
+                Some(now) if now.rack.is_none() => {
+                    gaps.push(format!("broker {id} has no broker.rack"))
+                }
                 Some(now) => {
                     named_racks.extend(now.subnet_racks.iter().cloned());
-                    brokers.push(now.clone().rates_since(earlier.get(&id).and_then(|it| it.known())))
+                    brokers.push(
+                        now.clone()
+                            .rates_since(earlier.get(&id).and_then(|it| it.known())),
+                    )
                 }
                 None => {}
             }
         }
         let nodes = admin.describe_cluster(true).await?.brokers.into_iter();
-        let rack_of: BTreeMap<_, _> =
-            nodes.filter_map(|node| Some((node.broker.id, node.broker.rack?))).collect();
+        let rack_of: BTreeMap<_, _> = nodes
+            .filter_map(|node| Some((node.broker.id, node.broker.rack?)))
+            .collect();
         let racks = rack_of.values().collect::<BTreeSet<_>>().len();
         let is_strange = |rack: &String| !rack_of.values().any(|known| known == rack);
         let strange_racks = named_racks.into_iter().filter(is_strange).collect();
@@ -164,16 +189,31 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
                 HIDDEN.clone_into(&mut counted.topic);
             }
         }
-        let coverage =
-            topics.iter().map(|topic| (topic.name.to_string(), mean_racks(topic, &rack_of) / racks as f64));
-        Ok(Measurement { brokers, racks, coverage: coverage.collect(), strange_racks, gaps })
+        let coverage = topics.iter().map(|topic| {
+            (
+                topic.name.to_string(),
+                mean_racks(topic, &rack_of) / racks as f64,
+            )
+        });
+        Ok(Measurement {
+            brokers,
+            racks,
+            coverage: coverage.collect(),
+            strange_racks,
+            gaps,
+        })
     })
 }
 
 /// Returns the number of racks that have a replica, as a mean over the partitions.
 fn mean_racks(topic: &Topic, rack_of: &BTreeMap<i32, String>) -> f64 {
     let racks = topic.partitions.iter().map(|partition| {
-        partition.replicas.iter().filter_map(|id| rack_of.get(id)).collect::<BTreeSet<_>>().len()
+        partition
+            .replicas
+            .iter()
+            .filter_map(|id| rack_of.get(id))
+            .collect::<BTreeSet<_>>()
+            .len()
     });
     racks.sum::<usize>() as f64 / topic.partitions.len().max(1) as f64
 }

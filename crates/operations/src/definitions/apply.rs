@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use klamm_client::{
-    Acl, AclFilter, AlterConfig, ConfigChange, ErrorCode, NewPartitions, NewTopic, Outcomes, Refusal,
+    Acl, AclFilter, AlterConfig, ConfigChange, ErrorCode, NewPartitions, NewTopic, Outcomes,
+    Refusal,
 };
 
 use super::change::name_of;
@@ -37,15 +38,24 @@ impl Plan {
             // The next command may ask a broker that is behind.
             let counts = self.changes.iter().filter_map(|change| match change {
                 Change::CreateTopic(name, _) => Some((name.clone(), 1..=usize::MAX)),
-                Change::AddPartitions(name, _, total) => Some((name.clone(), *total as usize..=usize::MAX)),
+                Change::AddPartitions(name, _, total) => {
+                    Some((name.clone(), *total as usize..=usize::MAX))
+                }
                 Change::DeleteTopic(name) => Some((name.clone(), 0..=0)),
                 _ => None,
             });
             let counts: BTreeMap<_, _> = counts.collect();
             let has_change = |name: &str, replicas: &Replicas| {
-                counts.get(name).is_none_or(|it| it.contains(&replicas.len()))
+                counts
+                    .get(name)
+                    .is_none_or(|it| it.contains(&replicas.len()))
             };
-            by_every_broker(cluster.admin, &counts.keys().cloned().collect::<Vec<_>>(), &has_change).await;
+            by_every_broker(
+                cluster.admin,
+                &counts.keys().cloned().collect::<Vec<_>>(),
+                &has_change,
+            )
+            .await;
             Ok(())
         })
     }
@@ -67,7 +77,11 @@ pub(super) fn batches(changes: &[Change]) -> Vec<&[Change]> {
 }
 
 /// Makes the changes of one batch, or only has them checked where the cluster can do that.
-pub(super) async fn make(cluster: Cluster<'_>, batch: &[Change], validate_only: bool) -> Result<(), Error> {
+pub(super) async fn make(
+    cluster: Cluster<'_>,
+    batch: &[Change],
+    validate_only: bool,
+) -> Result<(), Error> {
     let admin = cluster.admin;
     let (mut settings, mut topics, mut partitions) = (Vec::new(), Vec::new(), BTreeMap::new());
     let (mut names, mut acls) = (Vec::new(), Vec::new());
@@ -83,7 +97,13 @@ pub(super) async fn make(cluster: Cluster<'_>, batch: &[Change], validate_only: 
                 ..NewTopic::new(name)
             }),
             Change::AddPartitions(name, _, total) => {
-                partitions.insert(name.clone(), NewPartitions { total: *total, assignment: None });
+                partitions.insert(
+                    name.clone(),
+                    NewPartitions {
+                        total: *total,
+                        assignment: None,
+                    },
+                );
             }
             Change::DeleteTopic(name) => names.push(name.clone()),
             Change::CreateAcl(entry) | Change::DeleteAcl(entry) => acls.push(acl(entry)?),
@@ -92,21 +112,30 @@ pub(super) async fn make(cluster: Cluster<'_>, batch: &[Change], validate_only: 
     }
     let topic = |name: &String| format!("topic {name}");
     match &batch[0] {
-        Change::Settings(..) => done(admin.alter_configs(&settings, validate_only).await?, name_of),
+        Change::Settings(..) => done(
+            admin.alter_configs(&settings, validate_only).await?,
+            name_of,
+        ),
         Change::CreateTopic(..) => done(admin.create_topics(&topics, validate_only).await?, topic),
-        Change::AddPartitions(..) => done(admin.create_partitions(&partitions, validate_only).await?, topic),
+        Change::AddPartitions(..) => done(
+            admin.create_partitions(&partitions, validate_only).await?,
+            topic,
+        ),
         _ if validate_only => Ok(()),
         Change::DeleteTopic(_) => done(admin.delete_topics(names).await?, topic),
-        Change::CreateAcl(_) => {
-            done(admin.create_acls(&acls).await?, |acl| format!("ACL {}", AclEntry::from(acl)))
-        }
+        Change::CreateAcl(_) => done(admin.create_acls(&acls).await?, |acl| {
+            format!("ACL {}", AclEntry::from(acl))
+        }),
         Change::DeleteAcl(_) => {
             let filters: Vec<_> = acls.iter().map(AclFilter::from).collect();
             done(admin.delete_acls(&filters).await?, |_| "an ACL".to_owned())
         }
         Change::Quotas(entity, differences) => {
             let value = |it: &Difference| it.new.as_ref().and_then(|text| text.parse().ok());
-            let changes: Vec<_> = differences.iter().map(|it| (it.name.as_str(), value(it))).collect();
+            let changes: Vec<_> = differences
+                .iter()
+                .map(|it| (it.name.as_str(), value(it)))
+                .collect();
             Ok(admin.alter_client_quotas(entity, &changes).await?)
         }
         change => change_registry(cluster, change).await,
@@ -114,14 +143,19 @@ pub(super) async fn make(cluster: Cluster<'_>, batch: &[Change], validate_only: 
 }
 
 async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Error> {
-    let failed =
-        |reason: &dyn std::fmt::Display| Error::Obstacles(vec![format!("`{change}` failed: {reason}")]);
-    let client = cluster.registry.ok_or_else(|| failed(&"no schema registry is named"))?;
+    let failed = |reason: &dyn std::fmt::Display| {
+        Error::Obstacles(vec![format!("`{change}` failed: {reason}")])
+    };
+    let client = cluster
+        .registry
+        .ok_or_else(|| failed(&"no schema registry is named"))?;
     let outcome = match change {
         Change::SubjectSettings(subject, differences) => {
             registry::change_settings(client, subject, differences).await
         }
-        Change::RegisterSchema(subject, version) => registry::register(client, subject, version).await,
+        Change::RegisterSchema(subject, version) => {
+            registry::register(client, subject, version).await
+        }
         Change::DeleteSchema(subject, number) => registry::delete(client, subject, *number).await,
         _ => Ok(()),
     };
@@ -129,10 +163,13 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
     if let Change::RegisterSchema(subject, version) = change
         && has_rules(&version.schema)
     {
-        let stored =
-            registry::stored(client, subject, &version.schema).await.map_err(|error| failed(&error))?;
+        let stored = registry::stored(client, subject, &version.schema)
+            .await
+            .map_err(|error| failed(&error))?;
         if stored.is_some_and(|stored| !has_rules(&stored)) {
-            return Err(failed(&"the registry has stored the schema, and dropped its rules"));
+            return Err(failed(
+                &"the registry has stored the schema, and dropped its rules",
+            ));
         }
     }
     Ok(())
@@ -141,7 +178,10 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
 pub(super) fn alterations(differences: &[Difference]) -> Vec<AlterConfig> {
     let alteration = |it: &Difference| AlterConfig {
         name: it.name.clone(),
-        change: it.new.clone().map_or(ConfigChange::Delete, ConfigChange::Set),
+        change: it
+            .new
+            .clone()
+            .map_or(ConfigChange::Delete, ConfigChange::Set),
     };
     differences.iter().map(alteration).collect()
 }
@@ -151,7 +191,9 @@ fn acl(entry: &AclEntry) -> Result<Acl, Error> {
         code: ErrorCode::INVALID_REQUEST,
         message: Some("it has a name that Kafka does not know".to_owned()),
     };
-    entry.to_acl().ok_or_else(|| Error::Refused(vec![(format!("ACL {entry}"), refusal)]))
+    entry
+        .to_acl()
+        .ok_or_else(|| Error::Refused(vec![(format!("ACL {entry}"), refusal)]))
 }
 
 fn done<K, T>(outcomes: Outcomes<K, T>, name: fn(&K) -> String) -> Result<(), Error> {

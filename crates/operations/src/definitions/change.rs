@@ -49,7 +49,12 @@ impl fmt::Display for Difference {
         match (&self.old, &self.new) {
             (Some(old), Some(new)) => write!(f, "{} {old} -> {new}", self.name),
             (None, Some(new)) => write!(f, "set {}={new}", self.name),
-            (old, None) => write!(f, "remove {}={}", self.name, old.as_deref().unwrap_or_default()),
+            (old, None) => write!(
+                f,
+                "remove {}={}",
+                self.name,
+                old.as_deref().unwrap_or_default()
+            ),
         }
     }
 }
@@ -57,7 +62,11 @@ impl fmt::Display for Difference {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all = |differences: &[Difference]| {
-            differences.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+            differences
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(", ")
         };
         match self {
             Self::Settings(resource, differences) => {
@@ -66,20 +75,42 @@ impl fmt::Display for Change {
             Self::CreateTopic(name, topic) => {
                 let mut parts = Vec::new();
                 parts.extend(topic.partitions.map(|count| format!("partitions {count}")));
-                parts.extend(topic.replication_factor.map(|count| format!("replication factor {count}")));
-                parts.extend(topic.settings.iter().map(|(name, value)| format!("{name}={value}")));
-                write!(f, "+ topic {name}{}{}", if parts.is_empty() { "" } else { ": " }, parts.join(", "))
+                parts.extend(
+                    topic
+                        .replication_factor
+                        .map(|count| format!("replication factor {count}")),
+                );
+                parts.extend(
+                    topic
+                        .settings
+                        .iter()
+                        .map(|(name, value)| format!("{name}={value}")),
+                );
+                write!(
+                    f,
+                    "+ topic {name}{}{}",
+                    if parts.is_empty() { "" } else { ": " },
+                    parts.join(", ")
+                )
             }
-            Self::AddPartitions(name, from, to) => write!(f, "~ topic {name}: partitions {from} -> {to}"),
+            Self::AddPartitions(name, from, to) => {
+                write!(f, "~ topic {name}: partitions {from} -> {to}")
+            }
             Self::DeleteTopic(name) => write!(f, "- topic {name}, with all its records"),
-            Self::Quotas(entity, differences) => write!(f, "~ quotas of {entity}: {}", all(differences)),
+            Self::Quotas(entity, differences) => {
+                write!(f, "~ quotas of {entity}: {}", all(differences))
+            }
             Self::SubjectSettings(name, differences) if name.is_empty() => {
                 write!(f, "~ registry: {}", all(differences))
             }
-            Self::SubjectSettings(name, differences) => write!(f, "~ subject {name}: {}", all(differences)),
+            Self::SubjectSettings(name, differences) => {
+                write!(f, "~ subject {name}: {}", all(differences))
+            }
             Self::RegisterSchema(name, version) => {
                 write!(f, "+ subject {name}: {} schema", version.schema.schema_type)?;
-                version.version.map_or(Ok(()), |number| write!(f, ", version {number}"))?;
+                version
+                    .version
+                    .map_or(Ok(()), |number| write!(f, ", version {number}"))?;
                 version.id.map_or(Ok(()), |id| write!(f, ", id {id}"))
             }
             Self::DeleteSchema(name, number) => write!(f, "- subject {name}: version {number}"),
@@ -92,7 +123,9 @@ impl fmt::Display for Change {
 pub(super) fn name_of(resource: &ConfigResource) -> String {
     let kind = match resource.kind {
         ResourceType::Topic => "topic",
-        ResourceType::Broker if resource.name.is_empty() => return "the default of all brokers".to_owned(),
+        ResourceType::Broker if resource.name.is_empty() => {
+            return "the default of all brokers".to_owned();
+        }
         ResourceType::Broker | ResourceType::BrokerLogger => "broker",
         ResourceType::ClientMetrics => "metrics subscription",
         ResourceType::Group => "group",

@@ -183,7 +183,11 @@ impl AclEntry {
 
     /// Returns the kind of resource as a file names it: `topic`, `group-prefix`.
     fn resource_key(&self) -> String {
-        let prefix = if self.pattern_type == PatternType::Prefixed.name() { "-prefix" } else { "" };
+        let prefix = if self.pattern_type == PatternType::Prefixed.name() {
+            "-prefix"
+        } else {
+            ""
+        };
         word(&self.resource_type) + prefix
     }
 }
@@ -191,17 +195,37 @@ impl AclEntry {
 impl fmt::Display for AclEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (permission, operation) = (word(&self.permission), word(&self.operation));
-        write!(f, "{permission} {} to {operation} {} {}", self.principal, self.resource_key(), self.name)?;
-        if self.host == "*" { Ok(()) } else { write!(f, " from {}", self.host) }
+        write!(
+            f,
+            "{permission} {} to {operation} {} {}",
+            self.principal,
+            self.resource_key(),
+            self.name
+        )?;
+        if self.host == "*" {
+            Ok(())
+        } else {
+            write!(f, " from {}", self.host)
+        }
     }
 }
 
 impl Quota {
     /// Returns the entity as the admin client takes it.
     pub fn to_entity(&self) -> QuotaEntity {
-        let part =
-            |kind: &str| Some(self.entity.get(kind)?.clone().map_or(QuotaName::Default, QuotaName::Named));
-        QuotaEntity { user: part("user"), client_id: part("client-id"), ip: part("ip") }
+        let part = |kind: &str| {
+            Some(
+                self.entity
+                    .get(kind)?
+                    .clone()
+                    .map_or(QuotaName::Default, QuotaName::Named),
+            )
+        };
+        QuotaEntity {
+            user: part("user"),
+            client_id: part("client-id"),
+            ip: part("ip"),
+        }
     }
 }
 

@@ -9,7 +9,8 @@ use klamm_config::setting::Scope;
 use klamm_config::table;
 
 use super::{
-    ALL_BROKERS, AclEntry, Change, Definitions, Difference, Quota, Settings, TopicDefinition, is_managed,
+    ALL_BROKERS, AclEntry, Change, Definitions, Difference, Quota, Settings, TopicDefinition,
+    is_managed,
 };
 
 /// How a plan treats what the wanted definitions do not name.
@@ -47,11 +48,18 @@ impl Options {
 impl Plan {
     /// Returns the changes from `have` to `want`. [`Plan::make`] also has the cluster check them.
     pub fn between(have: &Definitions, want: &Definitions, options: &Options) -> Self {
-        let mut plan = Self { prunes: options.prunes, ..Self::default() };
+        let mut plan = Self {
+            prunes: options.prunes,
+            ..Self::default()
+        };
         let resources = [
             (ResourceType::Broker, &have.brokers, &want.brokers),
             (ResourceType::Group, &have.groups, &want.groups),
-            (ResourceType::ClientMetrics, &have.client_metrics, &want.client_metrics),
+            (
+                ResourceType::ClientMetrics,
+                &have.client_metrics,
+                &want.client_metrics,
+            ),
         ];
         for (kind, have, want) in resources {
             if let Some(want) = want {
@@ -63,9 +71,9 @@ impl Plan {
         }
         match (&have.schemas, &want.schemas) {
             (Some(have), Some(want)) => plan.schemas(have, want),
-            (None, Some(_)) => {
-                plan.obstacles.push("there are schemas, and no schema registry is named".to_owned())
-            }
+            (None, Some(_)) => plan
+                .obstacles
+                .push("there are schemas, and no schema registry is named".to_owned()),
             (_, None) => {}
         }
         if let Some(want) = &want.quotas {
@@ -84,7 +92,11 @@ impl Plan {
 
     /// Adds the removal of something that is not named.
     pub(super) fn prune(&mut self, change: Change) {
-        if self.prunes { self.changes.push(change) } else { self.spared.push(change) }
+        if self.prunes {
+            self.changes.push(change)
+        } else {
+            self.spared.push(change)
+        }
     }
 
     fn resources(
@@ -96,75 +108,120 @@ impl Plan {
         let is_broker = kind == ResourceType::Broker;
         let resource = |name: &String| match is_broker && name == ALL_BROKERS {
             true => ConfigResource::broker(None),
-            false => ConfigResource { kind, name: name.clone() },
+            false => ConfigResource {
+                kind,
+                name: name.clone(),
+            },
         };
         let none = Settings::new();
         for (name, wanted) in want {
             match have.get(name) {
-                None if is_broker && name != ALL_BROKERS && !wanted.is_empty() => self
-                    .obstacles
-                    .push(format!("broker {name} has settings, and is not serving in this cluster")),
-                present => self.changes.extend(settings(resource(name), present.unwrap_or(&none), wanted)),
+                None if is_broker && name != ALL_BROKERS && !wanted.is_empty() => {
+                    self.obstacles.push(format!(
+                        "broker {name} has settings, and is not serving in this cluster"
+                    ))
+                }
+                present => {
+                    self.changes
+                        .extend(settings(resource(name), present.unwrap_or(&none), wanted))
+                }
             }
         }
         for (name, present) in have.iter().filter(|(name, _)| !want.contains_key(*name)) {
-            settings(resource(name), present, &none).into_iter().for_each(|change| self.prune(change));
+            settings(resource(name), present, &none)
+                .into_iter()
+                .for_each(|change| self.prune(change));
         }
     }
 
-    fn topics(&mut self, have: &BTreeMap<String, TopicDefinition>, want: &BTreeMap<String, TopicDefinition>) {
+    fn topics(
+        &mut self,
+        have: &BTreeMap<String, TopicDefinition>,
+        want: &BTreeMap<String, TopicDefinition>,
+    ) {
         let new = want.iter().filter(|(name, _)| !have.contains_key(*name));
-        self.changes.extend(new.map(|(name, topic)| Change::CreateTopic(name.clone(), topic.clone())));
+        self.changes
+            .extend(new.map(|(name, topic)| Change::CreateTopic(name.clone(), topic.clone())));
         for (name, present) in have {
-            let Some(wanted) = want.get(name) else { continue };
-            self.changes.extend(settings(ConfigResource::topic(name), &present.settings, &wanted.settings));
+            let Some(wanted) = want.get(name) else {
+                continue;
+            };
+            self.changes.extend(settings(
+                ConfigResource::topic(name),
+                &present.settings,
+                &wanted.settings,
+            ));
             match present.partitions.zip(wanted.partitions) {
                 Some((from, to)) if from < to => {
-                    self.changes.push(Change::AddPartitions(name.clone(), from, to))
+                    self.changes
+                        .push(Change::AddPartitions(name.clone(), from, to))
                 }
                 Some((from, to)) if from > to => self.obstacles.push(format!(
                     "topic {name} has {from} partitions, and the number cannot be lowered to {to}"
                 )),
                 _ => {}
             }
-            if let Some((from, to)) =
-                present.replication_factor.zip(wanted.replication_factor).filter(|(a, b)| a != b)
+            if let Some((from, to)) = present
+                .replication_factor
+                .zip(wanted.replication_factor)
+                .filter(|(a, b)| a != b)
             {
                 self.obstacles.push(format!(
                     "topic {name} has the replication factor {from}, and {to} needs a reassignment of its partitions"
                 ));
             }
         }
-        let unnamed = have.keys().filter(|name| !want.contains_key(*name) && !name.starts_with('_'));
+        let unnamed = have
+            .keys()
+            .filter(|name| !want.contains_key(*name) && !name.starts_with('_'));
         unnamed.for_each(|name| self.prune(Change::DeleteTopic(name.clone())));
     }
 
     fn quotas(&mut self, have: &[Quota], want: &[Quota]) {
         let by_entity = |quotas: &[Quota]| -> BTreeMap<QuotaEntity, Settings> {
             let limits = |quota: &Quota| {
-                quota.limits.iter().map(|(name, it)| (name.clone(), it.to_string())).collect()
+                quota
+                    .limits
+                    .iter()
+                    .map(|(name, it)| (name.clone(), it.to_string()))
+                    .collect()
             };
-            quotas.iter().map(|quota| (quota.to_entity(), limits(quota))).collect()
+            quotas
+                .iter()
+                .map(|quota| (quota.to_entity(), limits(quota)))
+                .collect()
         };
         let (mut have, none) = (by_entity(have), Settings::new());
         for (entity, wanted) in by_entity(want) {
-            let differences =
-                differences(&have.remove(&entity).unwrap_or_default(), &wanted, |_, a, b| a == b);
-            self.changes.extend((!differences.is_empty()).then_some(Change::Quotas(entity, differences)));
+            let differences = differences(
+                &have.remove(&entity).unwrap_or_default(),
+                &wanted,
+                |_, a, b| a == b,
+            );
+            self.changes
+                .extend((!differences.is_empty()).then_some(Change::Quotas(entity, differences)));
         }
         for (entity, present) in have {
-            self.prune(Change::Quotas(entity, differences(&present, &none, |_, a, b| a == b)));
+            self.prune(Change::Quotas(
+                entity,
+                differences(&present, &none, |_, a, b| a == b),
+            ));
         }
     }
 
     /// Denials are created first and deleted last, so that nobody has a right in between that neither side gives.
     fn acls(&mut self, have: &BTreeSet<AclEntry>, want: &BTreeSet<AclEntry>) {
-        let (mut new, mut unnamed): (Vec<_>, Vec<_>) =
-            (want.difference(have).collect(), have.difference(want).collect());
+        let (mut new, mut unnamed): (Vec<_>, Vec<_>) = (
+            want.difference(have).collect(),
+            have.difference(want).collect(),
+        );
         new.sort_by_key(|acl| !acl.denies());
         unnamed.sort_by_key(|acl| acl.denies());
-        self.changes.extend(new.into_iter().cloned().map(Change::CreateAcl));
-        unnamed.into_iter().for_each(|acl| self.prune(Change::DeleteAcl(acl.clone())));
+        self.changes
+            .extend(new.into_iter().cloned().map(Change::CreateAcl));
+        unnamed
+            .into_iter()
+            .for_each(|acl| self.prune(Change::DeleteAcl(acl.clone())));
     }
 }
 
@@ -185,8 +242,9 @@ fn settings(resource: ConfigResource, have: &Settings, want: &Settings) -> Optio
     };
     let mut differences = differences(have, want, are_same);
     // The controller sets the cluster's minimum by itself, and refuses to remove it.
-    let is_fixed =
-        |it: &Difference| resource.name.is_empty() && it.name == "min.insync.replicas" && it.new.is_none();
+    let is_fixed = |it: &Difference| {
+        resource.name.is_empty() && it.name == "min.insync.replicas" && it.new.is_none()
+    };
     differences.retain(|difference| is_managed(&difference.name) && !is_fixed(difference));
     (!differences.is_empty()).then_some(Change::Settings(resource, differences))
 }
@@ -199,8 +257,14 @@ pub(super) fn differences(
     let names: BTreeSet<_> = have.keys().chain(want.keys()).collect();
     let differences = names.into_iter().filter_map(|name| {
         let (old, new) = (have.get(name), want.get(name));
-        let is_same = old.zip(new).is_some_and(|(old, new)| are_same(name, old, new));
-        (!is_same).then(|| Difference { name: name.clone(), old: old.cloned(), new: new.cloned() })
+        let is_same = old
+            .zip(new)
+            .is_some_and(|(old, new)| are_same(name, old, new));
+        (!is_same).then(|| Difference {
+            name: name.clone(),
+            old: old.cloned(),
+            new: new.cloned(),
+        })
     });
     differences.collect()
 }

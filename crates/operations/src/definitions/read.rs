@@ -11,7 +11,9 @@ use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_protocol::messages::ListConfigResourcesRequest;
 
 use super::change::name_of;
-use super::{ALL_BROKERS, AclEntry, Cluster, Definitions, Quota, Settings, TopicDefinition, registry};
+use super::{
+    ALL_BROKERS, AclEntry, Cluster, Definitions, Quota, Settings, TopicDefinition, registry,
+};
 use crate::error::all;
 use crate::{Error, Operation};
 
@@ -76,20 +78,30 @@ impl Definitions {
                 read.quotas = Some(quotas(admin).await?);
             }
             if let Some((client, like)) = cluster.registry.zip(like.schemas.as_ref()) {
-                read.schemas = Some(registry::read(client, like.subjects.keys().cloned().collect()).await?);
+                read.schemas =
+                    Some(registry::read(client, like.subjects.keys().cloned().collect()).await?);
             }
             Ok(read)
         })
     }
 }
 
-async fn topics(admin: &Admin, unread: &mut Vec<String>) -> Result<BTreeMap<String, TopicDefinition>, Error> {
+async fn topics(
+    admin: &Admin,
+    unread: &mut Vec<String>,
+) -> Result<BTreeMap<String, TopicDefinition>, Error> {
     let mut topics = admin.list_topics(false).await?;
     topics.retain(|topic| !topic.name.starts_with("__"));
-    let resources = topics.iter().map(|topic| ConfigResource::topic(&*topic.name)).collect();
+    let resources = topics
+        .iter()
+        .map(|topic| ConfigResource::topic(&*topic.name))
+        .collect();
     let mut settings = settings(admin, resources, unread).await?;
     // A partition that moves has the replicas of both places. Few users have the right to ask for moves.
-    let moves = admin.list_partition_reassignments(None).await.unwrap_or_default();
+    let moves = admin
+        .list_partition_reassignments(None)
+        .await
+        .unwrap_or_default();
     let topics = topics.iter().filter_map(|topic| {
         let replicas = topic.partitions.iter().map(|partition| {
             let moving = moves.get(&TopicPartition::new(&topic.name, partition.index));
@@ -106,13 +118,17 @@ async fn topics(admin: &Admin, unread: &mut Vec<String>) -> Result<BTreeMap<Stri
 }
 
 /// Has an entry for each broker that serves, also for one without settings.
-async fn brokers(admin: &Admin, unread: &mut Vec<String>) -> Result<BTreeMap<String, Settings>, Error> {
+async fn brokers(
+    admin: &Admin,
+    unread: &mut Vec<String>,
+) -> Result<BTreeMap<String, Settings>, Error> {
     let mut resources = vec![ConfigResource::broker(None)];
     for node in admin.describe_cluster(true).await?.brokers {
         match node.is_fenced {
-            true => {
-                unread.push(format!("broker {} is fenced, so its own settings are left out", node.broker.id))
-            }
+            true => unread.push(format!(
+                "broker {} is fenced, so its own settings are left out",
+                node.broker.id
+            )),
             false => resources.push(ConfigResource::broker(Some(node.broker.id))),
         }
     }
@@ -129,22 +145,33 @@ async fn listed(
     unread: &mut Vec<String>,
 ) -> Result<BTreeMap<String, Settings>, Error> {
     // Version 0 has no types, and lists the subscriptions.
-    let (resource_types, version) =
-        if kind == ResourceType::Group { (vec![GROUPS], 1) } else { (Vec::new(), 0) };
+    let (resource_types, version) = if kind == ResourceType::Group {
+        (vec![GROUPS], 1)
+    } else {
+        (Vec::new(), 0)
+    };
     let request = ListConfigResourcesRequest { resource_types };
     let frame = match admin.connection(None).await?.send(&request, version).await {
-        Err(RequestError::Unsupported { .. } | RequestError::Encode { .. }) => return Ok(BTreeMap::new()),
+        Err(RequestError::Unsupported { .. } | RequestError::Encode { .. }) => {
+            return Ok(BTreeMap::new());
+        }
         sent => sent?.response().await?,
     };
     let response = frame.decode::<ListConfigResourcesRequest>()?;
     if response.error_code.is_error() && response.error_code != ErrorCode::UNSUPPORTED_VERSION {
-        let refusal = Refusal { code: response.error_code, message: None };
-        return Err(Error::Refused(vec![("the resources that have settings".to_owned(), refusal)]));
+        let refusal = Refusal {
+            code: response.error_code,
+            message: None,
+        };
+        return Err(Error::Refused(vec![(
+            "the resources that have settings".to_owned(),
+            refusal,
+        )]));
     }
-    let resources = response
-        .config_resources
-        .iter()
-        .map(|it| ConfigResource { kind, name: it.resource_name.to_string() });
+    let resources = response.config_resources.iter().map(|it| ConfigResource {
+        kind,
+        name: it.resource_name.to_string(),
+    });
     let mut found = settings(admin, resources.collect(), unread).await?;
     found.retain(|_, settings| !settings.is_empty());
     Ok(found)
@@ -159,15 +186,23 @@ async fn settings(
     let mut found = BTreeMap::new();
     for chunk in resources.chunks(RESOURCES_MAX) {
         let mut outcomes = admin.describe_configs(chunk, false).await?;
-        outcomes
-            .retain(|(_, it)| !it.as_ref().is_err_and(|it| it.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+        outcomes.retain(|(_, it)| {
+            !it.as_ref()
+                .is_err_and(|it| it.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        });
         for (resource, entries) in all(outcomes, name_of)? {
             let mut own = Settings::new();
-            let record =
-                entries.iter().find(|entry| entry.name == BALANCERS_RATES && is_own(&resource, entry));
-            let of_balancer = record.and_then(|entry| entry.value.clone()).unwrap_or_default();
-            let is_users = |name: &str| is_managed(name) && !of_balancer.split(',').any(|rate| rate == name);
-            for entry in entries.into_iter().filter(|entry| is_own(&resource, entry) && is_users(&entry.name))
+            let record = entries
+                .iter()
+                .find(|entry| entry.name == BALANCERS_RATES && is_own(&resource, entry));
+            let of_balancer = record
+                .and_then(|entry| entry.value.clone())
+                .unwrap_or_default();
+            let is_users =
+                |name: &str| is_managed(name) && !of_balancer.split(',').any(|rate| rate == name);
+            for entry in entries
+                .into_iter()
+                .filter(|entry| is_own(&resource, entry) && is_users(&entry.name))
             {
                 match entry.value {
                     Some(value) if !entry.is_sensitive => drop(own.insert(entry.name, value)),
@@ -198,16 +233,26 @@ fn is_own(resource: &ConfigResource, entry: &ConfigEntry) -> bool {
 
 async fn acls(admin: &Admin) -> Result<Option<BTreeSet<AclEntry>>, Error> {
     match admin.describe_acls(&AclFilter::default()).await {
-        Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::SECURITY_DISABLED => Ok(None),
+        Err(AdminError::Refused { refusal, .. })
+            if refusal.code == ErrorCode::SECURITY_DISABLED =>
+        {
+            Ok(None)
+        }
         acls => Ok(Some(acls?.iter().map(AclEntry::from).collect())),
     }
 }
 
 async fn quotas(admin: &Admin) -> Result<Vec<Quota>, Error> {
-    let described =
-        admin.describe_client_quotas().await?.into_iter().filter(|(_, limits)| !limits.is_empty());
+    let described = admin
+        .describe_client_quotas()
+        .await?
+        .into_iter()
+        .filter(|(_, limits)| !limits.is_empty());
     let quotas = described.map(|(entity, limits)| Quota {
-        entity: entity.parts().map(|(kind, name)| (kind.to_owned(), name.map(str::to_owned))).collect(),
+        entity: entity
+            .parts()
+            .map(|(kind, name)| (kind.to_owned(), name.map(str::to_owned)))
+            .collect(),
         limits,
     });
     Ok(quotas.collect())

@@ -12,8 +12,13 @@ pub(super) const MODE: &str = "mode";
 pub(super) const COMPATIBILITY: &str = "compatibility";
 pub(super) const READ_WRITE: &str = "READWRITE";
 /// The fields of a config whose values are texts.
-pub(super) const TEXT_FIELDS: [&str; 5] =
-    ["alias", "aliasForDeks", COMPATIBILITY, "compatibilityGroup", "compatibilityPolicy"];
+pub(super) const TEXT_FIELDS: [&str; 5] = [
+    "alias",
+    "aliasForDeks",
+    COMPATIBILITY,
+    "compatibilityGroup",
+    "compatibilityPolicy",
+];
 /// The fields of a config whose values are other JSON.
 pub(super) const JSON_FIELDS: [&str; 8] = [
     "defaultMetadata",
@@ -29,22 +34,41 @@ const SUBJECTS_IN_FLIGHT_MAX: usize = 8;
 
 /// Reads all subjects. A registry lists none without versions, so those of `names` are asked for too.
 pub(super) async fn read(client: &Client, mut names: BTreeSet<String>) -> Result<Schemas, Error> {
-    let listed =
-        client.request("GET", &["subjects"], "deleted=true&subjectPrefix=%3A*%3A", Value::Null).await?;
+    let listed = client
+        .request(
+            "GET",
+            &["subjects"],
+            "deleted=true&subjectPrefix=%3A*%3A",
+            Value::Null,
+        )
+        .await?;
     names.extend(texts(&listed).map(str::to_owned));
     let contexts = get(client, &["contexts"], "").await?;
-    names.extend(texts(&contexts).filter(|name| *name != ".").map(|name| format!(":{name}:")));
+    names.extend(
+        texts(&contexts)
+            .filter(|name| *name != ".")
+            .map(|name| format!(":{name}:")),
+    );
     let subjects = stream::iter(names).map(|name| async move {
-        let subject =
-            Subject { settings: settings(client, &name).await?, versions: versions(client, &name).await? };
+        let subject = Subject {
+            settings: settings(client, &name).await?,
+            versions: versions(client, &name).await?,
+        };
         Ok::<_, Error>((name, subject))
     });
     let mut schemas = Schemas {
         settings: settings(client, "").await?,
-        subjects: subjects.buffered(SUBJECTS_IN_FLIGHT_MAX).try_collect().await?,
+        subjects: subjects
+            .buffered(SUBJECTS_IN_FLIGHT_MAX)
+            .try_collect()
+            .await?,
     };
-    schemas.settings.retain(|name, value| (name.as_str(), value.as_str()) != (MODE, READ_WRITE));
-    schemas.subjects.retain(|_, subject| *subject != Subject::default());
+    schemas
+        .settings
+        .retain(|name, value| (name.as_str(), value.as_str()) != (MODE, READ_WRITE));
+    schemas
+        .subjects
+        .retain(|_, subject| *subject != Subject::default());
     Ok(schemas)
 }
 
@@ -52,9 +76,23 @@ async fn settings(client: &Client, subject: &str) -> Result<Settings, Error> {
     let mut settings = Settings::new();
     for kind in ["config", MODE] {
         let answer = get(client, &path(kind, subject), "").await?;
-        for (name, value) in answer.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
-            let name = if name == "compatibilityLevel" { COMPATIBILITY } else { name };
-            settings.insert(name.to_owned(), value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        for (name, value) in answer
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(_, value)| !value.is_null())
+        {
+            let name = if name == "compatibilityLevel" {
+                COMPATIBILITY
+            } else {
+                name
+            };
+            settings.insert(
+                name.to_owned(),
+                value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned),
+            );
         }
     }
     Ok(settings)
@@ -67,8 +105,10 @@ async fn versions(client: &Client, subject: &str) -> Result<Vec<Version>, Error>
         return Ok(versions);
     }
     let numbers = |list: Value| -> Vec<i32> { serde_json::from_value(list).unwrap_or_default() };
-    let (all, live) =
-        (numbers(get(client, &path, "deleted=true").await?), numbers(get(client, &path, "").await?));
+    let (all, live) = (
+        numbers(get(client, &path, "deleted=true").await?),
+        numbers(get(client, &path, "").await?),
+    );
     for number in all {
         let Registered { id, schema, .. } = client.version(subject, number).await?;
         versions.push(Version {
@@ -82,11 +122,26 @@ async fn versions(client: &Client, subject: &str) -> Result<Vec<Version>, Error>
 }
 
 /// Returns a schema as a subject has stored it. The registry rewrites a text that it registers.
-pub(super) async fn stored(client: &Client, subject: &str, schema: &Schema) -> Result<Option<Schema>, Error> {
-    match client.request("POST", &["subjects", subject], "deleted=true", json!(schema)).await {
+pub(super) async fn stored(
+    client: &Client,
+    subject: &str,
+    schema: &Schema,
+) -> Result<Option<Schema>, Error> {
+    match client
+        .request(
+            "POST",
+            &["subjects", subject],
+            "deleted=true",
+            json!(schema),
+        )
+        .await
+    {
         Ok(answer) => Ok(serde_json::from_value(answer).ok()),
         // An invalid schema is named by the check of its registration.
-        Err(Error::Refused { code: 40400..40500 | 42201, .. }) => Ok(None),
+        Err(Error::Refused {
+            code: 40400..40500 | 42201,
+            ..
+        }) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -104,23 +159,42 @@ pub(super) async fn change_settings(
         return Ok(());
     }
     let path = path("config", subject);
-    if fields.iter().any(|it| it.name == COMPATIBILITY && it.new.is_none()) {
-        return client.request("DELETE", &path, "", Value::Null).await.map(drop);
+    if fields
+        .iter()
+        .any(|it| it.name == COMPATIBILITY && it.new.is_none())
+    {
+        return client
+            .request("DELETE", &path, "", Value::Null)
+            .await
+            .map(drop);
     }
     let value = |it: &Difference| match &it.new {
-        Some(text) if !TEXT_FIELDS.contains(&&*it.name) => text.parse().unwrap_or_else(|_| json!(text)),
+        Some(text) if !TEXT_FIELDS.contains(&&*it.name) => {
+            text.parse().unwrap_or_else(|_| json!(text))
+        }
         text => json!(text),
     };
     client
-        .request("PUT", &path, "", fields.into_iter().map(|it| (&it.name, value(it))).collect())
+        .request(
+            "PUT",
+            &path,
+            "",
+            fields.into_iter().map(|it| (&it.name, value(it))).collect(),
+        )
         .await
         .map(drop)
 }
 
 /// Registers a version. One with an id is imported, for which its subject has the mode `IMPORT` for a moment.
-pub(super) async fn register(client: &Client, subject: &str, version: &Version) -> Result<(), Error> {
+pub(super) async fn register(
+    client: &Client,
+    subject: &str,
+    version: &Version,
+) -> Result<(), Error> {
     let (path, mut body) = (["subjects", subject, "versions"], json!(version.schema));
-    let Some(id) = version.id else { return client.request("POST", &path, "", body).await.map(drop) };
+    let Some(id) = version.id else {
+        return client.request("POST", &path, "", body).await.map(drop);
+    };
     (body["id"], body["version"]) = (json!(id), json!(version.version));
     let before = get(client, &[MODE, subject], "").await?;
     set_mode(client, subject, Some("IMPORT")).await?;
@@ -131,7 +205,12 @@ pub(super) async fn register(client: &Client, subject: &str, version: &Version) 
 
 pub(super) async fn delete(client: &Client, subject: &str, number: i32) -> Result<(), Error> {
     client
-        .request("DELETE", &["subjects", subject, "versions", &number.to_string()], "", Value::Null)
+        .request(
+            "DELETE",
+            &["subjects", subject, "versions", &number.to_string()],
+            "",
+            Value::Null,
+        )
         .await
         .map(drop)
 }
@@ -142,21 +221,34 @@ async fn set_mode(client: &Client, subject: &str, mode: Option<&str>) -> Result<
         Some(mode) => ("PUT", "force=true", json!({ MODE: mode })),
         None => ("DELETE", "", Value::Null),
     };
-    client.request(method, &path(MODE, subject), query, body).await.map(drop)
+    client
+        .request(method, &path(MODE, subject), query, body)
+        .await
+        .map(drop)
 }
 
 /// Returns `null` for something that the registry does not have.
 async fn get(client: &Client, path: &[&str], query: &str) -> Result<Value, Error> {
     match client.request("GET", path, query, Value::Null).await {
-        Err(Error::Refused { code: 404 | 40400..40500, .. }) => Ok(Value::Null),
+        Err(Error::Refused {
+            code: 404 | 40400..40500,
+            ..
+        }) => Ok(Value::Null),
         answer => answer,
     }
 }
 
 fn path<'p>(kind: &'p str, subject: &'p str) -> Vec<&'p str> {
-    if subject.is_empty() { vec![kind] } else { vec![kind, subject] }
+    if subject.is_empty() {
+        vec![kind]
+    } else {
+        vec![kind, subject]
+    }
 }
 
 fn texts(list: &Value) -> impl Iterator<Item = &str> {
-    list.as_array().into_iter().flatten().filter_map(Value::as_str)
+    list.as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
 }

@@ -20,7 +20,10 @@ impl Plan {
         let mut ids = BTreeMap::new();
         for (name, subject) in &have.subjects {
             ids.extend(
-                subject.versions.iter().filter_map(|it| Some(((context(name), it.id?), (name, &it.schema)))),
+                subject
+                    .versions
+                    .iter()
+                    .filter_map(|it| Some(((context(name), it.id?), (name, &it.schema)))),
             );
         }
         let (mut new, mut deleted) = (Vec::new(), Vec::new());
@@ -29,7 +32,9 @@ impl Plan {
             self.subject_settings(name, &present.settings, &wanted.settings, &mut locks);
             for version in &wanted.versions {
                 if let Some(id) = version.id {
-                    let (other, schema) = *ids.entry((context(name), id)).or_insert((name, &version.schema));
+                    let (other, schema) = *ids
+                        .entry((context(name), id))
+                        .or_insert((name, &version.schema));
                     if !are_same(schema, &version.schema) {
                         self.obstacles.push(format!(
                             "subject {name}: id {id} is another schema, of subject {other}; a changed schema is a new version without an id"
@@ -39,9 +44,11 @@ impl Plan {
                 }
                 match find(present, version) {
                     Err(obstacle) => self.obstacles.push(format!("subject {name}: {obstacle}")),
-                    Ok(Some(found)) if has_rules(&version.schema) && !has_rules(&found.schema) => self
-                        .obstacles
-                        .push(format!("subject {name}: the registry has this schema without its rules")),
+                    Ok(Some(found)) if has_rules(&version.schema) && !has_rules(&found.schema) => {
+                        self.obstacles.push(format!(
+                            "subject {name}: the registry has this schema without its rules"
+                        ))
+                    }
                     Ok(Some(found)) if found.is_deleted == version.is_deleted => {}
                     Ok(Some(found)) if version.is_deleted => {
                         deleted.extend(found.version.map(|it| (found.id, name, it)))
@@ -49,7 +56,10 @@ impl Plan {
                     Ok(_) => {
                         new.push((name, version));
                         deleted.extend(
-                            version.version.filter(|_| version.is_deleted).map(|it| (version.id, name, it)),
+                            version
+                                .version
+                                .filter(|_| version.is_deleted)
+                                .map(|it| (version.id, name, it)),
                         );
                     }
                 }
@@ -59,13 +69,22 @@ impl Plan {
         // A schema has a higher id than those that it refers to, and has to go before them.
         deleted.sort();
         self.changes.extend(
-            deleted.into_iter().rev().map(|(_, name, number)| Change::DeleteSchema(name.clone(), number)),
+            deleted
+                .into_iter()
+                .rev()
+                .map(|(_, name, number)| Change::DeleteSchema(name.clone(), number)),
         );
         self.prune_subjects(have, want);
         self.changes.extend(locks.into_iter().rev());
     }
 
-    fn subject_settings(&mut self, name: &str, have: &Settings, want: &Settings, locks: &mut Vec<Change>) {
+    fn subject_settings(
+        &mut self,
+        name: &str,
+        have: &Settings,
+        want: &Settings,
+        locks: &mut Vec<Change>,
+    ) {
         let mut differences = differences(have, want, |setting, a, b| match setting {
             MODE | COMPATIBILITY => a.eq_ignore_ascii_case(b),
             _ => without_spaces(a) == without_spaces(b),
@@ -78,11 +97,16 @@ impl Plan {
             _ => true,
         });
         let (last, first): (Vec<_>, Vec<_>) = differences.into_iter().partition(|it| {
-            it.name == MODE && it.new.as_ref().is_some_and(|mode| !mode.eq_ignore_ascii_case(READ_WRITE))
+            it.name == MODE
+                && it
+                    .new
+                    .as_ref()
+                    .is_some_and(|mode| !mode.eq_ignore_ascii_case(READ_WRITE))
         });
         for (changes, differences) in [(&mut self.changes, first), (locks, last)] {
             changes.extend(
-                (!differences.is_empty()).then(|| Change::SubjectSettings(name.to_owned(), differences)),
+                (!differences.is_empty())
+                    .then(|| Change::SubjectSettings(name.to_owned(), differences)),
             );
         }
     }
@@ -92,7 +116,12 @@ impl Plan {
     fn register(&mut self, mut waiting: Vec<(&String, &Version)>) {
         while !waiting.is_empty() {
             let mut heads: BTreeMap<&str, &Version> = BTreeMap::new();
-            heads.extend(waiting.iter().rev().map(|(name, version)| (name.as_str(), *version)));
+            heads.extend(
+                waiting
+                    .iter()
+                    .rev()
+                    .map(|(name, version)| (name.as_str(), *version)),
+            );
             let is_ready = |name: &str, version: &Version| {
                 let mut references = version.schema.references.iter();
                 std::ptr::eq(heads[name], version)
@@ -102,23 +131,28 @@ impl Plan {
                             .or(heads.get(&*it.subject));
                         head.is_some_and(|head| {
                             !std::ptr::eq(*head, version)
-                                && head.version.is_none_or(|n| n <= it.version || it.version < 0)
+                                && head
+                                    .version
+                                    .is_none_or(|n| n <= it.version || it.version < 0)
                         })
                     })
             };
-            let imports = waiting.iter().any(|(name, it)| it.id.is_some() && is_ready(name, it));
-            let (ready, rest): (Vec<_>, Vec<_>) =
-                waiting.iter().partition(|(name, it)| it.id.is_some() == imports && is_ready(name, it));
+            let imports = waiting
+                .iter()
+                .any(|(name, it)| it.id.is_some() && is_ready(name, it));
+            let (ready, rest): (Vec<_>, Vec<_>) = waiting
+                .iter()
+                .partition(|(name, it)| it.id.is_some() == imports && is_ready(name, it));
             if ready.is_empty() {
-                return self
-                    .obstacles
-                    .push(format!("the references of subject {} form a circle", waiting[0].0));
+                return self.obstacles.push(format!(
+                    "the references of subject {} form a circle",
+                    waiting[0].0
+                ));
             }
-            self.changes.extend(
-                ready
-                    .into_iter()
-                    .map(|(name, it): (&String, &Version)| Change::RegisterSchema(name.clone(), it.clone())),
-            );
+            self.changes
+                .extend(ready.into_iter().map(|(name, it): (&String, &Version)| {
+                    Change::RegisterSchema(name.clone(), it.clone())
+                }));
             waiting = rest;
         }
     }
@@ -126,7 +160,11 @@ impl Plan {
     /// Only whole subjects are pruned. Producers add versions by themselves.
     fn prune_subjects(&mut self, have: &Schemas, want: &Schemas) {
         let mut live = Vec::new();
-        for (name, subject) in have.subjects.iter().filter(|(name, _)| !want.subjects.contains_key(*name)) {
+        for (name, subject) in have
+            .subjects
+            .iter()
+            .filter(|(name, _)| !want.subjects.contains_key(*name))
+        {
             let differences = differences(&subject.settings, &Settings::new(), |_, _, _| false);
             if !differences.is_empty() {
                 self.prune(Change::SubjectSettings(name.clone(), differences));
@@ -149,16 +187,23 @@ impl Plan {
 /// Returns the registered version that stands for a wanted one, or why there cannot be one.
 fn find<'s>(subject: &'s Subject, wanted: &Version) -> Result<Option<&'s Version>, String> {
     let Some(number) = wanted.version else {
-        let same = subject.versions.iter().filter(|it| are_same(&it.schema, &wanted.schema));
+        let same = subject
+            .versions
+            .iter()
+            .filter(|it| are_same(&it.schema, &wanted.schema));
         return Ok(same.min_by_key(|it| it.is_deleted));
     };
-    match subject.versions.iter().find(|it| it.version == Some(number)) {
-        Some(found) if !are_same(&found.schema, &wanted.schema) => {
-            Err(format!("version {number} is another schema; a changed schema is a new version"))
-        }
-        Some(Version { id: Some(id), .. }) if wanted.id.is_some_and(|wanted| wanted != *id) => {
-            Err(format!("version {number} has the id {id}, which cannot change"))
-        }
+    match subject
+        .versions
+        .iter()
+        .find(|it| it.version == Some(number))
+    {
+        Some(found) if !are_same(&found.schema, &wanted.schema) => Err(format!(
+            "version {number} is another schema; a changed schema is a new version"
+        )),
+        Some(Version { id: Some(id), .. }) if wanted.id.is_some_and(|wanted| wanted != *id) => Err(
+            format!("version {number} has the id {id}, which cannot change"),
+        ),
         found => Ok(found),
     }
 }
@@ -171,7 +216,11 @@ fn context(subject: &str) -> &str {
 
 /// Whether a schema has a rule. Klamm's registry and Confluent's community edition drop those of a request.
 pub(crate) fn has_rules(schema: &Schema) -> bool {
-    let mut lists = schema.rule_set.iter().filter_map(|it| it.as_object()).flat_map(|it| it.values());
+    let mut lists = schema
+        .rule_set
+        .iter()
+        .filter_map(|it| it.as_object())
+        .flat_map(|it| it.values());
     lists.any(|list| list.as_array().is_some_and(|rules| !rules.is_empty()))
 }
 

@@ -7,41 +7,74 @@ use super::*;
 const SAMPLE: &str = include_str!("../../../../examples/definitions/cluster.yaml");
 
 fn parse(text: &str) -> Result<Definitions, FileError> {
-    Definitions::parse(text, &|name| Ok(format!("{{\"type\": \"record\", \"doc\": \"{name}\"}}")))
+    Definitions::parse(text, &|name| {
+        Ok(format!("{{\"type\": \"record\", \"doc\": \"{name}\"}}"))
+    })
 }
 
 /// Returns the changes, then the obstacles after `!`, then the spared changes after `?`.
 fn plan(have: &str, want: &str, prunes: bool) -> Vec<String> {
-    let plan = Plan::between(&parse(have).unwrap(), &parse(want).unwrap(), &Options::pruning(prunes));
+    let plan = Plan::between(
+        &parse(have).unwrap(),
+        &parse(want).unwrap(),
+        &Options::pruning(prunes),
+    );
     let changes = plan.changes.iter().map(ToString::to_string);
     let obstacles = plan.obstacles.iter().map(|it| format!("! {it}"));
-    changes.chain(obstacles).chain(plan.spared.iter().map(|it| format!("? {it}"))).collect()
+    changes
+        .chain(obstacles)
+        .chain(plan.spared.iter().map(|it| format!("? {it}")))
+        .collect()
 }
 
 #[test]
 fn a_written_file_reads_as_the_same_definitions() {
     let sample = parse(SAMPLE).unwrap();
-    assert_eq!(sample.topics.as_ref().unwrap()["orders"].settings["retention.ms"], "2592000000");
+    assert_eq!(
+        sample.topics.as_ref().unwrap()["orders"].settings["retention.ms"],
+        "2592000000"
+    );
     assert_eq!(parse(&sample.to_yaml()).unwrap(), sample);
-    assert_eq!(serde_json::from_value::<Definitions>(serde_json::json!(sample)).unwrap(), sample);
+    assert_eq!(
+        serde_json::from_value::<Definitions>(serde_json::json!(sample)).unwrap(),
+        sample
+    );
 }
 
 #[test]
 fn any_name_and_any_schema_survive_the_file() {
     let pieces = [
-        "a", "1", "0", " ", "\n", "\t", "\r", ":", "#", "-", "*", "\"", "'", "\\", "{", "[", "]", ",",
-        "null", "~", "ü", "\u{85}", "\u{feff}", "\u{202e}", "|", "&", "!", "%", "true", "<<", "---", "😀",
+        "a", "1", "0", " ", "\n", "\t", "\r", ":", "#", "-", "*", "\"", "'", "\\", "{", "[", "]",
+        ",", "null", "~", "ü", "\u{85}", "\u{feff}", "\u{202e}", "|", "&", "!", "%", "true", "<<",
+        "---", "😀",
     ];
     let mut random = Random::new(1);
     for _ in 0..1_500 {
-        let mut text = || (0..random.within(1..5)).map(|_| *random.pick(&pieces)).collect::<String>();
-        let mut definitions = parse("acls: [{allow: 'User:a', operations: read, topic: t}]").unwrap();
-        let acl = AclEntry { name: text(), host: text(), ..definitions.acls.unwrap().pop_first().unwrap() };
+        let mut text = || {
+            (0..random.within(1..5))
+                .map(|_| *random.pick(&pieces))
+                .collect::<String>()
+        };
+        let mut definitions =
+            parse("acls: [{allow: 'User:a', operations: read, topic: t}]").unwrap();
+        let acl = AclEntry {
+            name: text(),
+            host: text(),
+            ..definitions.acls.unwrap().pop_first().unwrap()
+        };
         definitions.acls = Some([acl].into());
         let schema = Schema::new(klamm_registry::SchemaType::Protobuf, text() + &text());
-        let subject =
-            Subject { versions: vec![Version { schema, ..Version::default() }], ..Subject::default() };
-        definitions.schemas = Some(Schemas { subjects: [(text(), subject)].into(), ..Schemas::default() });
+        let subject = Subject {
+            versions: vec![Version {
+                schema,
+                ..Version::default()
+            }],
+            ..Subject::default()
+        };
+        definitions.schemas = Some(Schemas {
+            subjects: [(text(), subject)].into(),
+            ..Schemas::default()
+        });
         let written = definitions.to_yaml();
         assert_eq!(parse(&written), Ok(definitions), "{written}");
     }
@@ -58,30 +91,54 @@ fn damaged_files_do_not_panic() {
         }
         bytes.truncate(bytes.len() - random.index(200));
         if let Ok(definitions) = parse(&String::from_utf8_lossy(&bytes)) {
-            Plan::between(&parse(SAMPLE).unwrap(), &definitions, &Options::pruning(true));
+            Plan::between(
+                &parse(SAMPLE).unwrap(),
+                &definitions,
+                &Options::pruning(true),
+            );
         }
     }
 }
 
 #[test]
 fn faults_are_named_with_their_line() {
-    let doubling: String = (1..30).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1)).collect();
+    let doubling: String = (1..30)
+        .map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1))
+        .collect();
     let table = [
         ("", "line 1: the file defines nothing"),
         ("topics:\n", "line 1: expected lines of NAME: VALUE"),
         ("topics: {}\nacls:\n", "line 2: expected a list"),
         ("topic: {}", "did you mean topics?"),
-        ("topics:\n  a: {}\n  a: {}", "line 3: a stands here a second time"),
-        ("topics:\n  a:\n    partitions: 1.5", "line 3: expected a whole number"),
-        ("topics:\n  a:\n    settings:\n      retention.ms: soon", "line 4: "),
+        (
+            "topics:\n  a: {}\n  a: {}",
+            "line 3: a stands here a second time",
+        ),
+        (
+            "topics:\n  a:\n    partitions: 1.5",
+            "line 3: expected a whole number",
+        ),
+        (
+            "topics:\n  a:\n    settings:\n      retention.ms: soon",
+            "line 4: ",
+        ),
         ("topics: {}\n---\nacls: []", "line 3: a second document"),
         ("brokers: {default: {ssl.key.password: x}}", "is a secret"),
         ("brokers: {all: {}}", "expected a broker's id"),
-        ("acls: [{allow: alice, operations: read, topic: a}]", "write User:alice"),
-        ("acls: [{deny: 'user:a', operations: read, topic: a}]", "would match nobody"),
+        (
+            "acls: [{allow: alice, operations: read, topic: a}]",
+            "write User:alice",
+        ),
+        (
+            "acls: [{deny: 'user:a', operations: read, topic: a}]",
+            "would match nobody",
+        ),
         ("acls:\n- topic: *\n", "write a * as"),
         ("quotas: [{producer_byte_rate: 1}]", "a quota needs user"),
-        (&format!("a0: &a0 {}\n{doubling}", "x".repeat(100_000)), "aliases copy too much"),
+        (
+            &format!("a0: &a0 {}\n{doubling}", "x".repeat(100_000)),
+            "aliases copy too much",
+        ),
         (&"[".repeat(100), "nested too deeply"),
     ];
     for (text, expected) in table {
@@ -93,16 +150,28 @@ fn faults_are_named_with_their_line() {
 #[test]
 fn named_topics_get_their_settings_and_others_go_only_by_pruning() {
     let have = "topics: {a: {partitions: 2, settings: {retention.ms: 1000, cleanup.policy: 'compact,delete', flush.ms: 5}}, b: , _schemas: }";
-    let want =
-        "topics: {a: {partitions: 3, settings: {retention.ms: 2s, cleanup.policy: 'compact, delete'}}, c: }";
+    let want = "topics: {a: {partitions: 3, settings: {retention.ms: 2s, cleanup.policy: 'compact, delete'}}, c: }";
     let changes = [
         "+ topic c",
         "~ topic a: remove flush.ms=5, retention.ms 1000 -> 2000",
         "~ topic a: partitions 2 -> 3",
     ];
-    assert_eq!(plan(have, want, false), [&changes[..], &["? - topic b, with all its records"]].concat());
-    assert_eq!(plan(have, want, true), [&changes[..], &["- topic b, with all its records"]].concat());
-    assert_eq!(plan("brokers: {default: {min.insync.replicas: 1}}", "brokers: {}", true), [""; 0]);
+    assert_eq!(
+        plan(have, want, false),
+        [&changes[..], &["? - topic b, with all its records"]].concat()
+    );
+    assert_eq!(
+        plan(have, want, true),
+        [&changes[..], &["- topic b, with all its records"]].concat()
+    );
+    assert_eq!(
+        plan(
+            "brokers: {default: {min.insync.replicas: 1}}",
+            "brokers: {}",
+            true
+        ),
+        [""; 0]
+    );
     assert_eq!(plan(have, "quotas: []", true), [""; 0]);
     assert_eq!(
         plan(want, have, false)[3],
@@ -143,9 +212,15 @@ fn schemas_follow_their_references_and_keep_their_ids() {
     ];
     assert_eq!(plan("schemas: {subjects: {}}", want, false), expected);
     assert_eq!(plan(want, want, true), [""; 0]);
-    let taken = plan("schemas: {subjects: {x: {versions: [{version: 1, id: 7, schema: '9'}]}}}", want, false);
+    let taken = plan(
+        "schemas: {subjects: {x: {versions: [{version: 1, id: 7, schema: '9'}]}}}",
+        want,
+        false,
+    );
     assert!(
-        taken.iter().any(|it| it.starts_with("! subject m: id 7 is another schema, of subject x")),
+        taken
+            .iter()
+            .any(|it| it.starts_with("! subject m: id 7 is another schema, of subject x")),
         "{taken:?}"
     );
 }
@@ -155,7 +230,16 @@ fn a_schema_without_its_rules_is_not_the_wanted_one() {
     let with = |more: &str| {
         format!("schemas: {{subjects: {{a: {{versions: [{{version: 1, schema: '1'{more}}}]}}}}}}")
     };
-    let (plain, ruled) = (with(""), with(r#", rules: '{"domainRules": [{"type": "ENCRYPT"}]}'"#));
-    assert_eq!(plan(&plain, &ruled, false), ["! subject a: the registry has this schema without its rules"]);
-    assert_eq!([plan(&ruled, &ruled, false), plan(&ruled, &plain, false)], [[""; 0]; 2]);
+    let (plain, ruled) = (
+        with(""),
+        with(r#", rules: '{"domainRules": [{"type": "ENCRYPT"}]}'"#),
+    );
+    assert_eq!(
+        plan(&plain, &ruled, false),
+        ["! subject a: the registry has this schema without its rules"]
+    );
+    assert_eq!(
+        [plan(&ruled, &ruled, false), plan(&ruled, &plain, false)],
+        [[""; 0]; 2]
+    );
 }

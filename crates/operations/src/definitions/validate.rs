@@ -31,19 +31,25 @@ impl Plan {
             let mut plan = Self::between(&have, &want, options);
             for batch in batches(&plan.changes) {
                 match make(cluster, batch, true).await {
-                    Err(Error::Refused(refused)) => plan
-                        .obstacles
-                        .extend(refused.iter().map(|(item, refusal)| format!("{item}: {refusal}"))),
+                    Err(Error::Refused(refused)) => plan.obstacles.extend(
+                        refused
+                            .iter()
+                            .map(|(item, refusal)| format!("{item}: {refusal}")),
+                    ),
                     outcome => outcome?,
                 }
             }
             if let Some((client, have)) = cluster.registry.zip(have.schemas.as_ref()) {
-                plan.obstacles.extend(check_schemas(client, have, &plan.changes).await?);
+                plan.obstacles
+                    .extend(check_schemas(client, have, &plan.changes).await?);
             }
             for change in &plan.changes {
                 let consequence = consequence(cluster, change).await?;
-                plan.destructive
-                    .extend(consequence.clone().filter(|_| !matches!(change, Change::AddPartitions(..))));
+                plan.destructive.extend(
+                    consequence
+                        .clone()
+                        .filter(|_| !matches!(change, Change::AddPartitions(..))),
+                );
                 plan.irreversible.extend(consequence);
             }
             Ok(plan)
@@ -54,9 +60,14 @@ impl Plan {
 /// Replaces each wanted schema that the registry has in another spelling with the registry's.
 async fn adopt_spellings(client: &Client, have: &Schemas, want: &mut Schemas) -> Result<(), Error> {
     for (name, wanted) in &mut want.subjects {
-        let Some(present) = have.subjects.get(name) else { continue };
+        let Some(present) = have.subjects.get(name) else {
+            continue;
+        };
         for version in &mut wanted.versions {
-            if !present.versions.iter().any(|it| are_same(&it.schema, &version.schema))
+            if !present
+                .versions
+                .iter()
+                .any(|it| are_same(&it.schema, &version.schema))
                 && let Some(stored) = registry::stored(client, name, &version.schema).await?
             {
                 version.schema = stored;
@@ -67,31 +78,52 @@ async fn adopt_spellings(client: &Client, have: &Schemas, want: &mut Schemas) ->
 }
 
 /// Returns why new versions would be refused, as far as that does not depend on earlier changes of the plan.
-async fn check_schemas(client: &Client, have: &Schemas, changes: &[Change]) -> Result<Vec<String>, Error> {
+async fn check_schemas(
+    client: &Client,
+    have: &Schemas,
+    changes: &[Change],
+) -> Result<Vec<String>, Error> {
     let (mut obstacles, mut changed, mut added) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
     for change in changes {
         match change {
             Change::SubjectSettings(name, _) => drop(changed.insert(name.as_str())),
             Change::RegisterSchema(name, version) => {
-                let earlier = have.subjects.get(name).and_then(|it| it.versions.last()?.version).unwrap_or(0);
+                let earlier = have
+                    .subjects
+                    .get(name)
+                    .and_then(|it| it.versions.last()?.version)
+                    .unwrap_or(0);
                 let last = added.get(name.as_str()).copied().unwrap_or(earlier);
                 let next = last.saturating_add(1);
-                if let Some(number) = version.version.filter(|it| version.id.is_none() && *it != next) {
-                    obstacles.push(format!("subject {name}: the next version is {next}, not {number}"));
+                if let Some(number) = version
+                    .version
+                    .filter(|it| version.id.is_none() && *it != next)
+                {
+                    obstacles.push(format!(
+                        "subject {name}: the next version is {next}, not {number}"
+                    ));
                 }
-                let is_free = !version.schema.references.iter().any(|it| added.contains_key(&*it.subject));
+                let is_free = !version
+                    .schema
+                    .references
+                    .iter()
+                    .any(|it| added.contains_key(&*it.subject));
                 let has_new_rules = changed.contains("") || changed.contains(name.as_str());
                 // An import is not checked for compatibility.
                 let checks_history = version.id.is_none() && !has_new_rules && last == earlier;
                 if is_free && version.id.is_none() {
                     match client.incompatibilities(name, &version.schema).await {
-                        Ok(reasons) if checks_history && !reasons.is_empty() => {
-                            obstacles.push(format!("subject {name} refuses the new schema: {}", reasons[0]))
-                        }
-                        Err(klamm_registry::Error::Refused { code: 42200..42300, message }) => {
-                            obstacles.push(format!("subject {name}: {message}"))
-                        }
-                        Ok(_) | Err(klamm_registry::Error::Refused { code: 40400..40500, .. }) => {}
+                        Ok(reasons) if checks_history && !reasons.is_empty() => obstacles.push(
+                            format!("subject {name} refuses the new schema: {}", reasons[0]),
+                        ),
+                        Err(klamm_registry::Error::Refused {
+                            code: 42200..42300,
+                            message,
+                        }) => obstacles.push(format!("subject {name}: {message}")),
+                        Ok(_)
+                        | Err(klamm_registry::Error::Refused {
+                            code: 40400..40500, ..
+                        }) => {}
                         Err(error) => return Err(error.into()),
                     }
                 }
@@ -107,16 +139,25 @@ async fn check_schemas(client: &Client, have: &Schemas, changes: &[Change]) -> R
 async fn consequence(cluster: Cluster<'_>, change: &Change) -> Result<Option<String>, Error> {
     let topic = |name: &String| name_of(&ConfigResource::topic(name));
     Ok(match change {
-        Change::DeleteTopic(name) => Some(format!("{} is deleted with all its records", topic(name))),
-        Change::AddPartitions(name, _, to) => {
-            Some(format!("{} gets {to} partitions, so keys go to other ones", topic(name)))
+        Change::DeleteTopic(name) => {
+            Some(format!("{} is deleted with all its records", topic(name)))
         }
+        Change::AddPartitions(name, _, to) => Some(format!(
+            "{} gets {to} partitions, so keys go to other ones",
+            topic(name)
+        )),
         Change::Settings(resource, differences)
             if differences.iter().any(|it| retention::concerns(&it.name)) =>
         {
-            let deleting = retention::deleting(cluster.admin, resource, &alterations(differences)).await?;
-            (!deleting.is_empty())
-                .then(|| format!("{} keeps fewer records ({})", name_of(resource), deleting.join(", ")))
+            let deleting =
+                retention::deleting(cluster.admin, resource, &alterations(differences)).await?;
+            (!deleting.is_empty()).then(|| {
+                format!(
+                    "{} keeps fewer records ({})",
+                    name_of(resource),
+                    deleting.join(", ")
+                )
+            })
         }
         _ => None,
     })

@@ -39,7 +39,12 @@ struct Facts {
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let (mut report, mut has_statuses) = (Report::default(), false);
-    for topic in patient.picture.topics.iter().filter(|topic| topic.name.to_lowercase().contains("status")) {
+    for topic in patient
+        .picture
+        .topics
+        .iter()
+        .filter(|topic| topic.name.to_lowercase().contains("status"))
+    {
         if !is_compacted(patient, topic).await {
             continue;
         }
@@ -47,36 +52,54 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             Ok(Some(statuses)) => {
                 // A connector that has just been stopped or resumed may have its gaps in two statuses.
                 let open = statuses.iter().filter(|(_, status)| status.facts.gaps > 0);
-                let by_connector: BTreeMap<_, _> =
-                    open.filter_map(|(key, status)| Some((connector_of(key)?, status))).collect();
-                report.findings.extend(by_connector.into_iter().map(|(name, status)| judge(name, status)));
+                let by_connector: BTreeMap<_, _> = open
+                    .filter_map(|(key, status)| Some((connector_of(key)?, status)))
+                    .collect();
+                report.findings.extend(
+                    by_connector
+                        .into_iter()
+                        .map(|(name, status)| judge(name, status)),
+                );
             }
             Ok(None) => continue,
-            Err(error) => {
-                report.missed(&format!("the gaps of the connectors in {}", topic.name), Some(error))
-            }
+            Err(error) => report.missed(
+                &format!("the gaps of the connectors in {}", topic.name),
+                Some(error),
+            ),
         }
         has_statuses = true;
     }
     // The examination of the groups reports it if they cannot be listed.
     let listed = timeout(ANSWER_TIME_MAX, patient.admin.list_groups(&[], &[])).await;
     let groups = listed.ok().and_then(Result::ok).unwrap_or_default();
-    let workers: Vec<_> =
-        groups.iter().filter(|group| group.protocol_type == "connect").map(|group| &group.id).collect();
+    let workers: Vec<_> = groups
+        .iter()
+        .filter(|group| group.protocol_type == "connect")
+        .map(|group| &group.id)
+        .collect();
     if !has_statuses && !workers.is_empty() {
         let reason = "no visible topic with `status` in its name has their statuses";
-        report.unchecked.push(format!("the gaps of the connectors of {}: {reason}", names(&workers)));
+        report.unchecked.push(format!(
+            "the gaps of the connectors of {}: {reason}",
+            names(&workers)
+        ));
     }
     Ok(report)
 }
 
 /// A topic whose settings are withheld may be compacted.
 async fn is_compacted(patient: &Patient<'_>, topic: &Topic) -> bool {
-    !matches!(patient.admin.check_compacted(&topic.name).await, Err(CompactedLogError::NotCompacted(_)))
+    !matches!(
+        patient.admin.check_compacted(&topic.name).await,
+        Err(CompactedLogError::NotCompacted(_))
+    )
 }
 
 /// Returns the last status of each key; `None` if the topic has other records than Connect's statuses.
-async fn statuses(patient: &Patient<'_>, topic: &Topic) -> Result<Option<BTreeMap<String, Status>>, Error> {
+async fn statuses(
+    patient: &Patient<'_>,
+    topic: &Topic,
+) -> Result<Option<BTreeMap<String, Status>>, Error> {
     let mut statuses = BTreeMap::new();
     for reader in Reader::of_topic(patient.admin, topic).await? {
         let (offsets, mut is_foreign) = (reader.start_offset..reader.end_offset, false);
@@ -89,15 +112,20 @@ async fn statuses(patient: &Patient<'_>, topic: &Topic) -> Result<Option<BTreeMa
         }
         let mut note = |record: &Record<'_>| {
             let key = String::from_utf8_lossy(record.key.unwrap_or_default());
-            let status: Status =
-                record.value.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default();
+            let status: Status = record
+                .value
+                .and_then(|json| serde_json::from_slice(json).ok())
+                .unwrap_or_default();
             // A job that is between two workers still has its gaps.
             if status.state != "UNASSIGNED" && connector_of(&key).is_some() {
                 statuses.insert(key.into_owned(), status);
             }
         };
         if reader.read(offsets, PARTITION_BYTES_MAX, &mut note).await? > PARTITION_BYTES_MAX {
-            return Err(Error::Obstacles(vec![format!("{} is too large to be read", topic.name)]));
+            return Err(Error::Obstacles(vec![format!(
+                "{} is too large to be read",
+                topic.name
+            )]));
         }
     }
     Ok(Some(statuses))
@@ -109,17 +137,37 @@ fn connector_of(key: &str) -> Option<&str> {
         .or_else(|| Some(key.strip_prefix(TASK_KEY_START)?.rsplit_once('-')?.0))
 }
 
-fn judge(connector: &str, Status { facts: Facts { gaps }, warnings, .. }: &Status) -> Finding {
+fn judge(
+    connector: &str,
+    Status {
+        facts: Facts { gaps },
+        warnings,
+        ..
+    }: &Status,
+) -> Finding {
     let count = if *gaps == 1 {
         "a gap or a stopped table".to_owned()
     } else {
         format!("{gaps} gaps or stopped tables")
     };
-    let reported: String =
-        warnings.iter().take(SHOWN_WARNINGS_MAX).map(|warning| format!(" It reports: {warning}.")).collect();
-    let finding = Finding::new(Warning, "capture-gap", format!("The connector {connector} has {count}"));
+    let reported: String = warnings
+        .iter()
+        .take(SHOWN_WARNINGS_MAX)
+        .map(|warning| format!(" It reports: {warning}."))
+        .collect();
+    let finding = Finding::new(
+        Warning,
+        "capture-gap",
+        format!("The connector {connector} has {count}"),
+    );
     finding
-        .because(format!("Its topics lack changes of the database, so their copies may be wrong.{reported}"))
+        .because(format!(
+            "Its topics lack changes of the database, so their copies may be wrong.{reported}"
+        ))
         .step("with the --url of a worker, this names each one and how to close it:")
-        .run(format!("klamm connect describe {}{}", end_of_options(connector), word(connector)))
+        .run(format!(
+            "klamm connect describe {}{}",
+            end_of_options(connector),
+            word(connector)
+        ))
 }

@@ -34,39 +34,65 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         for (id, answer) in log_directories(patient.admin, &patient.picture).await {
             match answer {
                 Some(Ok(found)) => drop(later.insert(id, found)),
-                failed => report.missed(&format!("the growth of broker {id}"), failed.and_then(Result::err)),
+                failed => report.missed(
+                    &format!("the growth of broker {id}"),
+                    failed.and_then(Result::err),
+                ),
             }
         }
     }
     for (id, directories) in &patient.directories {
-        let remembered = conditions.get(id).and_then(|it| it.known()).map_or(&[][..], |it| &it.disks);
+        let remembered = conditions
+            .get(id)
+            .and_then(|it| it.known())
+            .map_or(&[][..], |it| &it.disks);
         for directory in directories {
-            let (total_bytes, usable_bytes) =
-                (directory.total_bytes.max(0) as u64, directory.usable_bytes.max(0) as u64);
+            let (total_bytes, usable_bytes) = (
+                directory.total_bytes.max(0) as u64,
+                directory.usable_bytes.max(0) as u64,
+            );
             let sampled = later
                 .get(id)
                 .into_iter()
                 .flatten()
                 .find(|it| it.path == directory.path && it.usable_bytes >= 0);
-            let sampled =
-                sampled.map(|it| (directory.usable_bytes - it.usable_bytes, now_ms() - patient.now_ms));
-            let remembered =
-                remembered.iter().find(|it| it.path == directory.path && it.growth_ms >= GROWTH_MS_MIN);
-            let (growth_bytes, growth_ms) =
-                sampled.or(remembered.map(|it| (it.growth_bytes, it.growth_ms))).unwrap_or_default();
-            let disk = Disk { total_bytes, usable_bytes, growth_bytes, growth_ms, ..Disk::default() };
+            let sampled = sampled.map(|it| {
+                (
+                    directory.usable_bytes - it.usable_bytes,
+                    now_ms() - patient.now_ms,
+                )
+            });
+            let remembered = remembered
+                .iter()
+                .find(|it| it.path == directory.path && it.growth_ms >= GROWTH_MS_MIN);
+            let (growth_bytes, growth_ms) = sampled
+                .or(remembered.map(|it| (it.growth_bytes, it.growth_ms)))
+                .unwrap_or_default();
+            let disk = Disk {
+                total_bytes,
+                usable_bytes,
+                growth_bytes,
+                growth_ms,
+                ..Disk::default()
+            };
             if directory.state.is_ok() && total_bytes == 0 {
-                report
-                    .unchecked
-                    .push(format!("the room in {}: broker {id} does not tell it", directory.path));
+                report.unchecked.push(format!(
+                    "the room in {}: broker {id} does not tell it",
+                    directory.path
+                ));
             }
             if let Some(finding) = judge_disk(*id, directory, &disk, patient.now_ms) {
                 let compacted = compacted_topics(patient, directory).await;
-                report.findings.push(advise_retention(finding, directory, &compacted));
+                report
+                    .findings
+                    .push(advise_retention(finding, directory, &compacted));
             }
         }
     }
-    for (id, condition) in conditions.iter().filter_map(|(id, it)| Some((id, it.known()?))) {
+    for (id, condition) in conditions
+        .iter()
+        .filter_map(|(id, it)| Some((id, it.known()?)))
+    {
         report.findings.extend(condition.troubles.iter().map(|trouble| {
             Finding::new(
                 Critical,
@@ -77,9 +103,13 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .run("klamm cluster events")
             .step(format!("fix the disk or the network of node {id}"))
         }));
-        report.findings.extend(judge_look_ups(*id, &condition.look_up_troubles));
+        report
+            .findings
+            .extend(judge_look_ups(*id, &condition.look_up_troubles));
         report.findings.extend(tier::judge(*id, condition));
-        report.findings.extend(growth::judge_uncleanable(*id, &condition.uncleanable));
+        report
+            .findings
+            .extend(growth::judge_uncleanable(*id, &condition.uncleanable));
         report.findings.extend(condition.losses.iter().map(|loss| {
             Finding::new(Critical, "records-lost", format!("When node {id} started, {loss}"))
                 .because("Unless the replica was still catching up, its journal was missing, or its disk has lost synced writes. The records are gone if this node was their last leader.")
@@ -87,10 +117,16 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 .run("klamm cluster events")
         }));
         report.findings.extend(
-            condition.certificates.iter().filter_map(|it| judge_certificate(*id, it, patient.now_ms)),
+            condition
+                .certificates
+                .iter()
+                .filter_map(|it| judge_certificate(*id, it, patient.now_ms)),
         );
     }
-    let known: Vec<_> = conditions.values().filter_map(|answer| answer.known()).collect();
+    let known: Vec<_> = conditions
+        .values()
+        .filter_map(|answer| answer.known())
+        .collect();
     report.findings.extend(growth::judge_producer_ids(&known));
     report.findings.extend(growth::judge_compactions(&known));
     report.findings.extend(relay::judge(&known));
@@ -99,7 +135,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 }
 
 pub(super) fn judge_look_ups(id: i32, troubles: &[String]) -> Option<Finding> {
-    let what = format!("The name servers of node {id} are slow or fail: {}", troubles.first()?);
+    let what = format!(
+        "The name servers of node {id} are slow or fail: {}",
+        troubles.first()?
+    );
     let finding = Finding::new(Warning, "look-ups-fail", what)
         .because("The node keeps the addresses that it has. It cannot reach a node that moves, nor any after its own restart.")
         .step(format!("check the name servers in /etc/resolv.conf of node {id}"));
@@ -108,7 +147,9 @@ pub(super) fn judge_look_ups(id: i32, troubles: &[String]) -> Option<Finding> {
 
 /// All nodes were asked at the same time, and have answered within a few seconds.
 pub(super) fn judge_clocks(conditions: &Answers<Condition>) -> Option<Finding> {
-    let clocks = conditions.iter().filter_map(|(id, answer)| Some((answer.known()?.at_ms, id)));
+    let clocks = conditions
+        .iter()
+        .filter_map(|(id, answer)| Some((answer.known()?.at_ms, id)));
     let ((earliest_ms, behind), (latest_ms, ahead)) = (clocks.clone().min()?, clocks.max()?);
     let seconds = latest_ms.saturating_sub(earliest_ms) / 1000;
     (seconds >= CLOCK_DIFFERENCE_SECONDS_MAX).then(|| {
@@ -120,48 +161,88 @@ pub(super) fn judge_clocks(conditions: &Answers<Condition>) -> Option<Finding> {
     })
 }
 
-pub(super) fn judge_disk(broker: i32, directory: &LogDir, disk: &Disk, now_ms: i64) -> Option<Finding> {
+pub(super) fn judge_disk(
+    broker: i32,
+    directory: &LogDir,
+    disk: &Disk,
+    now_ms: i64,
+) -> Option<Finding> {
     let name = format!("{} of broker {broker}", directory.path);
     if let Err(refusal) = &directory.state {
-        let finding = Finding::new(Critical, "disk-offline", format!("The log directory {name} is offline"))
-            .because(format!("The broker answers {refusal}, and serves none of the replicas there."));
+        let finding = Finding::new(
+            Critical,
+            "disk-offline",
+            format!("The log directory {name} is offline"),
+        )
+        .because(format!(
+            "The broker answers {refusal}, and serves none of the replicas there."
+        ));
         return Some(
             finding
-                .step(format!("repair or replace the disk, and restart broker {broker}"))
+                .step(format!(
+                    "repair or replace the disk, and restart broker {broker}"
+                ))
                 .run("klamm broker log-dirs"),
         );
     }
-    let percent = 100 - (u128::from(disk.usable_bytes) * 100).checked_div(disk.total_bytes.into())?.min(100);
+    let percent = 100
+        - (u128::from(disk.usable_bytes) * 100)
+            .checked_div(disk.total_bytes.into())?
+            .min(100);
     let full_in_ms = disk
         .full_in()
         .map(|it| i64::try_from(it.as_millis()).unwrap_or(i64::MAX))
         .filter(|ms| *ms < 7 * DAY_MS);
-    let severity =
-        if percent >= 95 || full_in_ms.is_some_and(|ms| ms < 6 * HOUR_MS) { Critical } else { Warning };
-    let (free, consequence) = (shown_bytes(disk.usable_bytes), "A full disk takes no records.");
+    let severity = if percent >= 95 || full_in_ms.is_some_and(|ms| ms < 6 * HOUR_MS) {
+        Critical
+    } else {
+        Warning
+    };
+    let (free, consequence) = (
+        shown_bytes(disk.usable_bytes),
+        "A full disk takes no records.",
+    );
     let finding = match full_in_ms {
         Some(ms) => {
             let (left, time) = (shown_duration(ms), format_time(now_ms + ms));
-            let (growth, period) =
-                (shown_bytes(disk.growth_bytes.unsigned_abs()), shown_duration(disk.growth_ms));
+            let (growth, period) = (
+                shown_bytes(disk.growth_bytes.unsigned_abs()),
+                shown_duration(disk.growth_ms),
+            );
             Finding::new(severity, "disk-filling", format!("The disk under {name} will be full in {left}, at {}Z", &time[..16]))
                 .because(format!("It has {free} left, and grew by {growth} in {period}. That goes on unless retention sets in. {consequence}"))
         }
-        None if percent >= 85 => {
-            Finding::new(severity, "disk-nearly-full", format!("The disk under {name} is {percent} % full"))
-                .because(format!("It has {free} left. {consequence}"))
-        }
+        None if percent >= 85 => Finding::new(
+            severity,
+            "disk-nearly-full",
+            format!("The disk under {name} is {percent} % full"),
+        )
+        .because(format!("It has {free} left. {consequence}")),
         None => return None,
     };
-    Some(finding.step("add room, or move replicas to emptier disks:").run("klamm cluster balance --execute"))
+    Some(
+        finding
+            .step("add room, or move replicas to emptier disks:")
+            .run("klamm cluster balance --execute"),
+    )
 }
 
 /// Returns none if the settings cannot be read, since the finding matters more than its advice.
 async fn compacted_topics(patient: &Patient<'_>, directory: &LogDir) -> BTreeSet<String> {
-    let names =
-        BTreeSet::from_iter(directory.replicas.iter().map(|replica| replica.partition.topic.to_string()));
-    let policies = policies::of_topics(patient.admin, &Vec::from_iter(names)).await.unwrap_or_default();
-    policies.into_iter().filter(|(_, policy)| policy.is_compacted).map(|(name, _)| name).collect()
+    let names = BTreeSet::from_iter(
+        directory
+            .replicas
+            .iter()
+            .map(|replica| replica.partition.topic.to_string()),
+    );
+    let policies = policies::of_topics(patient.admin, &Vec::from_iter(names))
+        .await
+        .unwrap_or_default();
+    policies
+        .into_iter()
+        .filter(|(_, policy)| policy.is_compacted)
+        .map(|(name, _)| name)
+        .collect()
 }
 
 /// Adds the advice to keep less of the directory's largest topic.
@@ -171,7 +252,10 @@ pub(super) fn advise_retention(
     compacted: &BTreeSet<String>,
 ) -> Finding {
     let mut topics = BTreeMap::<&str, i64>::new();
-    directory.replicas.iter().for_each(|it| *topics.entry(&it.partition.topic).or_default() += it.size_bytes);
+    directory
+        .replicas
+        .iter()
+        .for_each(|it| *topics.entry(&it.partition.topic).or_default() += it.size_bytes);
     // Retention would delete an inbox's unread records, and does nothing in a compacted topic.
     let holds_state = |name: &str| {
         name.starts_with('_')
@@ -179,21 +263,34 @@ pub(super) fn advise_retention(
             || name.ends_with("-changelog")
             || compacted.contains(name)
     };
-    let largest =
-        topics.into_iter().filter(|(name, _)| !holds_state(name)).min_by_key(|(_, bytes)| Reverse(*bytes));
+    let largest = topics
+        .into_iter()
+        .filter(|(name, _)| !holds_state(name))
+        .min_by_key(|(_, bytes)| Reverse(*bytes));
     match largest {
         Some((topic, bytes)) => finding
             .step(format!(
                 "or keep less of {topic}, the largest topic there with {}:",
                 shown_bytes(bytes.unsigned_abs())
             ))
-            .run(format!("klamm config set {} retention.ms=DURATION", topic_option(topic))),
+            .run(format!(
+                "klamm config set {} retention.ms=DURATION",
+                topic_option(topic)
+            )),
         None => finding,
     }
 }
 
-pub(super) fn judge_certificate(node: i32, certificate: &Certificate, now_ms: i64) -> Option<Finding> {
-    let Certificate { listener, subject, expires_ms } = certificate;
+pub(super) fn judge_certificate(
+    node: i32,
+    certificate: &Certificate,
+    now_ms: i64,
+) -> Option<Finding> {
+    let Certificate {
+        listener,
+        subject,
+        expires_ms,
+    } = certificate;
     let left_ms = Some(expires_ms.saturating_sub(now_ms)).filter(|ms| *ms < 30 * DAY_MS)?;
     let end = if left_ms > 0 {
         format!("expires in {}", shown_duration(left_ms))
@@ -201,7 +298,11 @@ pub(super) fn judge_certificate(node: i32, certificate: &Certificate, now_ms: i6
         "has expired".to_owned()
     };
     let finding = Finding::new(
-        if left_ms < 7 * DAY_MS { Critical } else { Warning },
+        if left_ms < 7 * DAY_MS {
+            Critical
+        } else {
+            Warning
+        },
         "certificate-expires",
         format!("The certificate of listener {listener} on node {node} {end}"),
     );

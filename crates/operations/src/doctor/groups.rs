@@ -30,29 +30,56 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     listed.retain(|group| !group.id.starts_with("__"));
     let mut lags = GroupLag::of(admin, listed).await?;
     GroupLag::measure_times(admin, &mut lags, patient.now_ms).await?;
-    let lagging = lags.iter().flat_map(|it| &it.positions).filter(|it| it.lag > Some(0));
-    let starts =
-        offsets::known(admin, lagging.map(|it| it.partition.clone()).collect(), OffsetSpec::Earliest).await?;
+    let lagging = lags
+        .iter()
+        .flat_map(|it| &it.positions)
+        .filter(|it| it.lag > Some(0));
+    let starts = offsets::known(
+        admin,
+        lagging.map(|it| it.partition.clone()).collect(),
+        OffsetSpec::Earliest,
+    )
+    .await?;
     for lag in &lags {
-        report.findings.extend(judge_lag(lag, patient.options.lag_ms_max));
+        report
+            .findings
+            .extend(judge_lag(lag, patient.options.lag_ms_max));
         report.findings.extend(judge_loss(lag, &starts));
         report.findings.extend(judge_lead(lag));
     }
-    let unknown: Vec<_> = lags.iter().filter(|it| it.behind_ms().is_none()).map(|it| &it.group.id).collect();
+    let unknown: Vec<_> = lags
+        .iter()
+        .filter(|it| it.behind_ms().is_none())
+        .map(|it| &it.group.id)
+        .collect();
     if !unknown.is_empty() {
-        report.unchecked.push(format!("the lag of {}: offsets or records cannot be read", names(&unknown)));
+        report.unchecked.push(format!(
+            "the lag of {}: offsets or records cannot be read",
+            names(&unknown)
+        ));
     }
     let answers = nodes::events(admin).await?;
     let mut flapping = flapping(&nodes::in_order(&answers), patient.now_ms);
     if patient.options.sample.is_zero() {
-        report.note_untold("flapping groups without a sample", &answers, &patient.picture);
+        report.note_untold(
+            "flapping groups without a sample",
+            &answers,
+            &patient.picture,
+        );
     } else {
-        let watched =
-            lags.iter().map(|it| async move { (&it.group.id, changes(patient, &it.group.id).await) });
-        for (group, count) in join_all(watched).await.into_iter().filter(|(_, count)| *count >= CHANGES_MIN) {
+        let watched = lags
+            .iter()
+            .map(|it| async move { (&it.group.id, changes(patient, &it.group.id).await) });
+        for (group, count) in join_all(watched)
+            .await
+            .into_iter()
+            .filter(|(_, count)| *count >= CHANGES_MIN)
+        {
             let period = shown_duration(patient.options.sample.as_millis() as i64);
             let what = format!("changed its members {count} times in {period}");
-            flapping.entry(group.clone()).or_insert_with(|| flaps(group, &what, ""));
+            flapping
+                .entry(group.clone())
+                .or_insert_with(|| flaps(group, &what, ""));
         }
     }
     report.findings.extend(flapping.into_values());
@@ -60,8 +87,11 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 }
 
 pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
-    let (behind_ms, worst) =
-        lag.positions.iter().filter_map(|it| Some((it.behind_ms?, it))).max_by_key(|(ms, _)| *ms)?;
+    let (behind_ms, worst) = lag
+        .positions
+        .iter()
+        .filter_map(|it| Some((it.behind_ms?, it)))
+        .max_by_key(|(ms, _)| *ms)?;
     if behind_ms <= lag_ms_max {
         return None;
     }
@@ -74,7 +104,11 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
     );
     let describe = format!("klamm group describe {}{group}", end_of_options(id));
     if lag.group.state == "Empty" {
-        let severity = if id.starts_with("console-consumer-") { Notice } else { Warning };
+        let severity = if id.starts_with("console-consumer-") {
+            Notice
+        } else {
+            Warning
+        };
         let finding = Finding::new(severity, "group-behind", what)
             .because("It has no members, so nothing reads for it.");
         return Some(
@@ -83,7 +117,11 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
                 .run(format!("klamm group delete {}{group}", end_of_options(id))),
         );
     }
-    let late = lag.positions.iter().filter(|it| it.behind_ms > Some(lag_ms_max)).count();
+    let late = lag
+        .positions
+        .iter()
+        .filter(|it| it.behind_ms > Some(lag_ms_max))
+        .count();
     let finding = Finding::new(Warning, "group-behind", what);
     Some(match late * 2 < lag.positions.len() {
         true => finding
@@ -103,9 +141,12 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
 }
 
 pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
-    let lost =
-        lag.positions.iter().filter_map(|it| Some((&it.partition, starts.get(&it.partition)? - it.offset?)));
-    let (partitions, counts): (Vec<&TopicPartition>, Vec<i64>) = lost.filter(|(_, count)| *count > 0).unzip();
+    let lost = lag
+        .positions
+        .iter()
+        .filter_map(|it| Some((&it.partition, starts.get(&it.partition)? - it.offset?)));
+    let (partitions, counts): (Vec<&TopicPartition>, Vec<i64>) =
+        lost.filter(|(_, count)| *count > 0).unzip();
     let (id, topic) = (&lag.group.id, &partitions.first()?.topic);
     let what = format!(
         "Group {id} has missed up to {} records of {}",
@@ -125,10 +166,18 @@ pub(super) fn judge_loss(lag: &GroupLag, starts: &Offsets) -> Option<Finding> {
 
 /// The ends were read after the offsets, so a group that merely keeps up is never beyond them.
 pub(super) fn judge_lead(lag: &GroupLag) -> Option<Finding> {
-    let is_ahead =
-        |position: &&Position| position.offset.zip(position.end).is_some_and(|(offset, end)| offset > end);
-    let partitions: Vec<_> =
-        lag.positions.iter().filter(is_ahead).map(|position| &position.partition).collect();
+    let is_ahead = |position: &&Position| {
+        position
+            .offset
+            .zip(position.end)
+            .is_some_and(|(offset, end)| offset > end)
+    };
+    let partitions: Vec<_> = lag
+        .positions
+        .iter()
+        .filter(is_ahead)
+        .map(|position| &position.partition)
+        .collect();
     let (id, chosen) = (&lag.group.id, partition_options(&partitions));
     (!partitions.is_empty()).then(|| {
         Finding::new(Warning, "group-ahead", format!("Group {id} has an offset beyond the end of {}", names(&partitions)))
@@ -139,22 +188,36 @@ pub(super) fn judge_lead(lag: &GroupLag) -> Option<Finding> {
 }
 
 fn partition_options(partitions: &[&TopicPartition]) -> String {
-    partitions.iter().map(|name| format!(" {}:{}", topic_option(&name.topic), name.partition)).collect()
+    partitions
+        .iter()
+        .map(|name| format!(" {}:{}", topic_option(&name.topic), name.partition))
+        .collect()
 }
 
 /// Returns a finding for each group that has rebalanced again and again, by its id. The events are in order.
 pub(super) fn flapping(events: &[Event], now_ms: i64) -> BTreeMap<String, Finding> {
     let mut groups = BTreeMap::<&str, Vec<&Event>>::new();
-    for event in events.iter().filter(|it| it.kind == "rebalance" && now_ms - it.at_ms < RECENT_MS) {
+    for event in events
+        .iter()
+        .filter(|it| it.kind == "rebalance" && now_ms - it.at_ms < RECENT_MS)
+    {
         groups.entry(&event.subject).or_default().push(event);
     }
     let findings = groups.into_iter().filter_map(|(group, events)| {
         let (first, last) = events.first().zip(events.last())?;
-        let what =
-            format!("has rebalanced {} times in {}", events.len(), shown_duration(now_ms - first.at_ms));
-        let is_flapping = events.len() >= REBALANCES_MIN && last.at_ms - first.at_ms >= FLAPPING_MS_MIN;
-        is_flapping
-            .then(|| (group.to_owned(), flaps(group, &what, &format!(" The last one: {}.", last.text))))
+        let what = format!(
+            "has rebalanced {} times in {}",
+            events.len(),
+            shown_duration(now_ms - first.at_ms)
+        );
+        let is_flapping =
+            events.len() >= REBALANCES_MIN && last.at_ms - first.at_ms >= FLAPPING_MS_MIN;
+        is_flapping.then(|| {
+            (
+                group.to_owned(),
+                flaps(group, &what, &format!(" The last one: {}.", last.text)),
+            )
+        })
     });
     findings.collect()
 }

@@ -11,19 +11,29 @@ const PRODUCER_IDS_PER_HOUR_MAX: i64 = 10_000;
 
 pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
     let mut clients = BTreeMap::<(&str, &str), (i64, i64)>::new();
-    for taker in conditions.iter().flat_map(|condition| &condition.producer_ids) {
+    for taker in conditions
+        .iter()
+        .flat_map(|condition| &condition.producer_ids)
+    {
         let (per_hour, refused) = clients.entry((&taker.user, &taker.client_id)).or_default();
-        (*per_hour, *refused) =
-            (per_hour.saturating_add(taker.per_hour), refused.saturating_add(taker.refused));
+        (*per_hour, *refused) = (
+            per_hour.saturating_add(taker.per_hour),
+            refused.saturating_add(taker.refused),
+        );
     }
     let finding = |((user, client_id), (per_hour, refused)): ((&str, &str), (i64, i64))| {
-        let what =
-            format!("Client {client_id:?} of user {user:?} has taken {per_hour} producer ids within an hour");
-        let advice = "change that program so that it keeps one producer, and opens none for each request";
+        let what = format!(
+            "Client {client_id:?} of user {user:?} has taken {per_hour} producer ids within an hour"
+        );
+        let advice =
+            "change that program so that it keeps one producer, and opens none for each request";
         if refused > 0 {
-            let why =
-                format!("The brokers have refused it {refused} more, so its new producers cannot write.");
-            let finding = Finding::new(Critical, "producer-ids", what).because(why).step(advice);
+            let why = format!(
+                "The brokers have refused it {refused} more, so its new producers cannot write."
+            );
+            let finding = Finding::new(Critical, "producer-ids", what)
+                .because(why)
+                .step(advice);
             return Some(
                 finding
                     .step("or raise the limit:")
@@ -45,8 +55,14 @@ pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
 
 pub(super) fn judge_compactions(conditions: &[&Condition]) -> Vec<Finding> {
     let mut replicas = BTreeMap::<i32, Vec<String>>::new();
-    for held in conditions.iter().flat_map(|condition| &condition.held_compactions) {
-        replicas.entry(held.replica).or_default().push(format!("{}-{}", held.topic, held.partition));
+    for held in conditions
+        .iter()
+        .flat_map(|condition| &condition.held_compactions)
+    {
+        replicas
+            .entry(held.replica)
+            .or_default()
+            .push(format!("{}-{}", held.topic, held.partition));
     }
     let finding = |(id, partitions): (i32, Vec<String>)| {
         Finding::new(
@@ -66,7 +82,10 @@ pub(super) fn judge_compactions(conditions: &[&Condition]) -> Vec<Finding> {
 }
 
 pub(super) fn judge_uncleanable(id: i32, folders: &[String]) -> Option<Finding> {
-    let what = format!("Broker {id} cannot compact {}", names(folders.first().map(|_| folders)?));
+    let what = format!(
+        "Broker {id} cannot compact {}",
+        names(folders.first().map(|_| folders)?)
+    );
     Some(
         Finding::new(Warning, "compaction-fails", what)
             .because("A batch there is damaged, so consumers cannot read it, and the log grows.")
@@ -84,8 +103,16 @@ mod tests {
     use crate::nodes::{HeldCompaction, ProducerIdTaker};
 
     fn taking(per_hour: i64, refused: i64) -> Condition {
-        let taker = ProducerIdTaker { user: "alice".into(), client_id: "shop-".into(), per_hour, refused };
-        Condition { producer_ids: vec![taker], ..Condition::default() }
+        let taker = ProducerIdTaker {
+            user: "alice".into(),
+            client_id: "shop-".into(),
+            per_hour,
+            refused,
+        };
+        Condition {
+            producer_ids: vec![taker],
+            ..Condition::default()
+        }
     }
 
     #[test]
@@ -101,7 +128,9 @@ mod tests {
     fn the_ids_of_a_client_are_summed_over_the_brokers() {
         let half = taking(PRODUCER_IDS_PER_HOUR_MAX / 2, 0);
         assert_eq!(judge_producer_ids(&[&half]), []);
-        let [finding] = &judge_producer_ids(&[&half, &half])[..] else { panic!("one finding") };
+        let [finding] = &judge_producer_ids(&[&half, &half])[..] else {
+            panic!("one finding")
+        };
         assert_eq!(
             finding.what,
             r#"Client "shop-" of user "alice" has taken 10000 producer ids within an hour"#
@@ -121,9 +150,13 @@ mod tests {
             ..Condition::default()
         };
         let findings = judge_compactions(&[&holding("a"), &holding("b"), &Condition::default()]);
-        let [finding] = &findings[..] else { panic!("one finding") };
+        let [finding] = &findings[..] else {
+            panic!("one finding")
+        };
         assert!(
-            finding.what.contains("broker 3") && finding.what.contains("a-0") && finding.what.contains("b-0")
+            finding.what.contains("broker 3")
+                && finding.what.contains("a-0")
+                && finding.what.contains("b-0")
         );
     }
 }

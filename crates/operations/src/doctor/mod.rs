@@ -152,7 +152,11 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { lag_ms_max: 5 * 60_000, transaction_ms_max: 15 * 60_000, sample: Duration::ZERO }
+        Self {
+            lag_ms_max: 5 * 60_000,
+            transaction_ms_max: 15 * 60_000,
+            sample: Duration::ZERO,
+        }
     }
 }
 
@@ -178,16 +182,33 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
         for (id, answer) in log_directories(admin, &picture).await {
             match answer {
                 Some(Ok(found)) => drop(directories.insert(id, found)),
-                failed => report.missed(&format!("the disks of broker {id}"), failed.and_then(Result::err)),
+                failed => report.missed(
+                    &format!("the disks of broker {id}"),
+                    failed.and_then(Result::err),
+                ),
             }
         }
-        let patient = Patient { admin, options, now_ms: time::now_ms(), picture, knows_moves, directories };
-        report.findings.extend(partitions::judge(&patient.picture, &patient.directories));
-        report.findings.extend(skew::of_partitions(&patient.directories));
+        let patient = Patient {
+            admin,
+            options,
+            now_ms: time::now_ms(),
+            picture,
+            knows_moves,
+            directories,
+        };
+        report
+            .findings
+            .extend(partitions::judge(&patient.picture, &patient.directories));
+        report
+            .findings
+            .extend(skew::of_partitions(&patient.directories));
         let subjects: [(&str, Operation<'_, Report>); 8] = [
             ("the nodes", Box::pin(disks::examine(&patient))),
             ("the groups", Box::pin(groups::examine(&patient))),
-            ("the transactions", Box::pin(transactions::examine(&patient))),
+            (
+                "the transactions",
+                Box::pin(transactions::examine(&patient)),
+            ),
             ("the settings", Box::pin(settings::examine(&patient))),
             ("the balance", Box::pin(skew::examine(&patient))),
             ("the backups", Box::pin(examine_backups(&patient))),
@@ -195,10 +216,14 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             ("the connectors", Box::pin(capture::examine(&patient))),
         ];
         // Without a controller, the partitions and coordinators of a lost node get no successor that is worth waiting for.
-        let patience = if patient.picture.quorum.leader < 0 { ANSWER_TIME_MAX } else { EXAMINATION_TIME_MAX };
+        let patience = if patient.picture.quorum.leader < 0 {
+            ANSWER_TIME_MAX
+        } else {
+            EXAMINATION_TIME_MAX
+        };
         let patience = patience.saturating_add(options.sample);
-        let subjects =
-            subjects.map(|(name, examination)| async move { (name, timeout(patience, examination).await) });
+        let subjects = subjects
+            .map(|(name, examination)| async move { (name, timeout(patience, examination).await) });
         for (name, outcome) in join_all(subjects).await {
             match outcome {
                 Ok(Ok(part)) => {
@@ -208,7 +233,12 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
                 failed => report.missed(name, failed.ok().and_then(Result::err)),
             }
         }
-        debug_assert!(report.findings.iter().all(|finding| checks().contains(&finding.check)));
+        debug_assert!(
+            report
+                .findings
+                .iter()
+                .all(|finding| checks().contains(&finding.check))
+        );
         report.findings.sort_by_key(|finding| finding.severity);
         Ok(report)
     })
@@ -220,10 +250,15 @@ async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), 
     // The first question fails if no broker answers, and must not count against the quorum's time.
     admin.describe_cluster(false).await?;
     let quorum = timeout(ANSWER_TIME_MAX, health::quorum(admin)).await;
-    let (topics, cluster) = (admin.list_topics(true).await?, admin.describe_cluster(true).await?);
+    let (topics, cluster) = (
+        admin.list_topics(true).await?,
+        admin.describe_cluster(true).await?,
+    );
     let moves = match quorum {
         Ok(Ok(Quorum { leader: ..0, .. })) | Err(_) => None,
-        Ok(_) => timeout(ANSWER_TIME_MAX, admin.list_partition_reassignments(None)).await.ok(),
+        Ok(_) => timeout(ANSWER_TIME_MAX, admin.list_partition_reassignments(None))
+            .await
+            .ok(),
     };
     let quorum = match quorum.map(|answer| answer.map_err(Error::from)) {
         Ok(Ok(quorum)) => quorum,
@@ -236,14 +271,30 @@ async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), 
     let moves = moves.and_then(Result::ok);
     let (knows_moves, moves) = (moves.is_some(), moves.unwrap_or_default());
     if !knows_moves {
-        report.unchecked.push("forgotten throttles: the controller does not list the moves".to_owned());
+        report
+            .unchecked
+            .push("forgotten throttles: the controller does not list the moves".to_owned());
     }
-    let expectations = Expectations { min_isr: health::min_isr(admin, &topics).await?, moves };
-    Ok((Picture { cluster, quorum, topics, expectations }, knows_moves))
+    let expectations = Expectations {
+        min_isr: health::min_isr(admin, &topics).await?,
+        moves,
+    };
+    Ok((
+        Picture {
+            cluster,
+            quorum,
+            topics,
+            expectations,
+        },
+        knows_moves,
+    ))
 }
 
 /// Asks all serving brokers at once. One that is silent has `None`.
-async fn log_directories(admin: &Admin, picture: &Picture) -> Vec<(i32, Option<Result<Vec<LogDir>, Error>>)> {
+async fn log_directories(
+    admin: &Admin,
+    picture: &Picture,
+) -> Vec<(i32, Option<Result<Vec<LogDir>, Error>>)> {
     let ask = |id| async move {
         (
             id,
@@ -257,28 +308,42 @@ async fn log_directories(admin: &Admin, picture: &Picture) -> Vec<(i32, Option<R
 }
 
 async fn examine_backups(patient: &Patient<'_>) -> Result<Report, Error> {
-    let findings = backups::list(patient.admin).await?.into_iter().filter_map(|backup| {
-        let state =
-            Some(backup.state(patient.now_ms)).filter(|it| matches!(it, State::Failing | State::Overdue))?;
-        let loss = backup.age_ms(patient.now_ms).map_or_else(
-            || "It has no restore point.".to_owned(),
-            |ms| format!("A restore would lose the last {}.", time::shown_duration(ms)),
-        );
-        let finding = Finding::new(
-            Severity::Warning,
-            "backup",
-            format!("The backup to {} is {}", backup.place, state.name()),
-        );
-        let cause =
-            backup.problems.first().map(|problem| format!(" It reports: {problem}.")).unwrap_or_default();
-        Some(
-            finding
-                .because(loss + &cause)
-                .step("this names each cause, and what to do about it:")
-                .run("klamm backup status"),
-        )
-    });
-    Ok(Report { findings: findings.collect(), unchecked: Vec::new() })
+    let findings = backups::list(patient.admin)
+        .await?
+        .into_iter()
+        .filter_map(|backup| {
+            let state = Some(backup.state(patient.now_ms))
+                .filter(|it| matches!(it, State::Failing | State::Overdue))?;
+            let loss = backup.age_ms(patient.now_ms).map_or_else(
+                || "It has no restore point.".to_owned(),
+                |ms| {
+                    format!(
+                        "A restore would lose the last {}.",
+                        time::shown_duration(ms)
+                    )
+                },
+            );
+            let finding = Finding::new(
+                Severity::Warning,
+                "backup",
+                format!("The backup to {} is {}", backup.place, state.name()),
+            );
+            let cause = backup
+                .problems
+                .first()
+                .map(|problem| format!(" It reports: {problem}."))
+                .unwrap_or_default();
+            Some(
+                finding
+                    .because(loss + &cause)
+                    .step("this names each cause, and what to do about it:")
+                    .run("klamm backup status"),
+            )
+        });
+    Ok(Report {
+        findings: findings.collect(),
+        unchecked: Vec::new(),
+    })
 }
 
 impl Severity {
@@ -294,11 +359,20 @@ impl Severity {
 
 impl Finding {
     pub(crate) fn new(severity: Severity, check: &'static str, what: impl Into<String>) -> Self {
-        Self { severity, check, what: what.into(), why: String::new(), mend: Vec::new() }
+        Self {
+            severity,
+            check,
+            what: what.into(),
+            why: String::new(),
+            mend: Vec::new(),
+        }
     }
 
     pub(crate) fn because(self, why: impl Into<String>) -> Self {
-        Self { why: why.into(), ..self }
+        Self {
+            why: why.into(),
+            ..self
+        }
     }
 
     pub(crate) fn run(self, command: impl Into<String>) -> Self {
@@ -311,7 +385,10 @@ impl Finding {
     }
 
     pub(crate) fn step(self, step: impl AsRef<str>) -> Self {
-        self.run(format!("# {}", step.as_ref().replace(char::is_control, " ")))
+        self.run(format!(
+            "# {}",
+            step.as_ref().replace(char::is_control, " ")
+        ))
     }
 }
 
@@ -319,18 +396,26 @@ impl Report {
     /// Notes a subject that could not be examined. Without an error, the time ran out.
     fn missed(&mut self, subject: &str, error: Option<Error>) {
         match error {
-            Some(error) if is_withheld(&error) => self.unchecked.push(format!("{subject}: {error}")),
+            Some(error) if is_withheld(&error) => {
+                self.unchecked.push(format!("{subject}: {error}"))
+            }
             _ => {
-                let reason =
-                    error.map_or_else(|| "no answer came in time".to_owned(), |error| error.to_string());
+                let reason = error.map_or_else(
+                    || "no answer came in time".to_owned(),
+                    |error| error.to_string(),
+                );
                 let finding = Finding::new(
                     Severity::Warning,
                     "not-examined",
                     format!("The examination of {subject} failed"),
                 );
-                let finding = finding.because(format!("A fault there would not be seen: {reason}."));
-                self.findings
-                    .push(finding.step("fix the other findings, then look again").run("klamm doctor"));
+                let finding =
+                    finding.because(format!("A fault there would not be seen: {reason}."));
+                self.findings.push(
+                    finding
+                        .step("fix the other findings, then look again")
+                        .run("klamm doctor"),
+                );
             }
         }
     }
@@ -345,8 +430,11 @@ impl Report {
                 .into_iter()
                 .for_each(|why| brokers.entry(why).or_default().push(id));
         }
-        self.unchecked
-            .extend(brokers.into_iter().map(|(why, ids)| format!("{facts}: broker {} {why}", names(&ids))));
+        self.unchecked.extend(
+            brokers
+                .into_iter()
+                .map(|(why, ids)| format!("{facts}: broker {} {why}", names(&ids))),
+        );
     }
 }
 
@@ -365,18 +453,35 @@ fn is_withheld(error: &Error) -> bool {
 }
 
 fn serving(picture: &Picture) -> Vec<i32> {
-    picture.cluster.brokers.iter().filter(|node| !node.is_fenced).map(|node| node.broker.id).collect()
+    picture
+        .cluster
+        .brokers
+        .iter()
+        .filter(|node| !node.is_fenced)
+        .map(|node| node.broker.id)
+        .collect()
 }
 
 /// Returns `1 topic has` or `2 topics have`.
 pub(crate) fn have(count: usize, noun: &str) -> String {
-    if count == 1 { format!("1 {noun} has") } else { format!("{count} {noun}s have") }
+    if count == 1 {
+        format!("1 {noun} has")
+    } else {
+        format!("{count} {noun}s have")
+    }
 }
 
 /// Returns a name as one word of a shell. Clients choose the names of groups and transactions.
 pub fn word(name: &str) -> String {
-    let is_plain = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:".contains(c));
-    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', "'\\''")) }
+    let is_plain = !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-/:".contains(c));
+    if is_plain {
+        name.to_owned()
+    } else {
+        format!("'{}'", name.replace('\'', "'\\''"))
+    }
 }
 
 /// A name that begins with a hyphen would be read as an option.
@@ -386,5 +491,8 @@ pub(crate) fn end_of_options(name: &str) -> &'static str {
 
 /// Returns the option that names a topic, also one that begins with a hyphen.
 fn topic_option(name: &str) -> String {
-    format!("--topic{}{name}", if name.starts_with('-') { '=' } else { ' ' })
+    format!(
+        "--topic{}{name}",
+        if name.starts_with('-') { '=' } else { ' ' }
+    )
 }

@@ -17,7 +17,10 @@ use crate::time::shown_duration;
 const MOVE_SECONDS_MAX: u64 = 7 * 24 * 60 * 60;
 
 /// Returns the topics whose mirror state passes the test.
-fn in_state(topics: &BTreeMap<String, Settings>, test: impl Fn(&MirrorState) -> bool) -> Vec<&String> {
+fn in_state(
+    topics: &BTreeMap<String, Settings>,
+    test: impl Fn(&MirrorState) -> bool,
+) -> Vec<&String> {
     let state = |settings: &Settings| settings.get(MIRROR_STATE)?.parse::<MirrorState>().ok();
     topics
         .iter()
@@ -28,7 +31,11 @@ fn in_state(topics: &BTreeMap<String, Settings>, test: impl Fn(&MirrorState) -> 
 
 pub(super) fn judge_restores(topics: &BTreeMap<String, Settings>) -> Option<Finding> {
     let topics = in_state(topics, MirrorState::is_being_restored);
-    let what = format!("{} not been restored to the end: {}", have(topics.len(), "topic"), names(&topics));
+    let what = format!(
+        "{} not been restored to the end: {}",
+        have(topics.len(), "topic"),
+        names(&topics)
+    );
     (!topics.is_empty()).then(|| {
         Finding::new(Warning, "restore-unfinished", what)
             .because("Such a topic lacks records, and refuses writes until it is whole.")
@@ -40,11 +47,15 @@ pub(super) fn judge_restores(topics: &BTreeMap<String, Settings>) -> Option<Find
 
 /// Each cluster sees only its own half of a switch, so a fence is a notice: it also stays after one that has ended.
 pub(super) fn judge_switches(topics: &BTreeMap<String, Settings>) -> Vec<Finding> {
-    let promoting =
-        in_state(topics, |state| state.role == MirrorRole::Promoting && !state.is_being_restored());
+    let promoting = in_state(topics, |state| {
+        state.role == MirrorRole::Promoting && !state.is_being_restored()
+    });
     let unfinished = (!promoting.is_empty()).then(|| {
-        let what =
-            format!("{} not been made writable: {}", have(promoting.len(), "topic"), names(&promoting));
+        let what = format!(
+            "{} not been made writable: {}",
+            have(promoting.len(), "topic"),
+            names(&promoting)
+        );
         Finding::new(Warning, "switch-unfinished", what)
             .because("A switch to this cluster has begun, and neither cluster takes their writes.")
             .step("unless it still runs, repeat its klamm migrate finish or klamm mirror promote")
@@ -60,27 +71,53 @@ pub(super) fn judge_switches(topics: &BTreeMap<String, Settings>) -> Vec<Finding
 }
 
 pub(super) fn judge_maintenance(brokers: &BTreeMap<String, Settings>) -> Vec<Finding> {
-    let resting =
-        brokers.values().next().map(|settings| modes::among(settings, MAINTENANCE)).unwrap_or_default();
+    let resting = brokers
+        .values()
+        .next()
+        .map(|settings| modes::among(settings, MAINTENANCE))
+        .unwrap_or_default();
     let finding = |id: i32| {
-        Finding::new(Notice, "broker-maintenance", format!("Broker {id} is in maintenance"))
-            .because("The other brokers lead its partitions, and nothing is evened out.")
-            .step("when the work on it is done:")
-            .run(format!("klamm broker maintenance {id} --end"))
+        Finding::new(
+            Notice,
+            "broker-maintenance",
+            format!("Broker {id} is in maintenance"),
+        )
+        .because("The other brokers lead its partitions, and nothing is evened out.")
+        .step("when the work on it is done:")
+        .run(format!("klamm broker maintenance {id} --end"))
     };
     resting.into_keys().map(finding).collect()
 }
 
-pub(super) fn judge_drains(picture: &Picture, brokers: &BTreeMap<String, Settings>) -> Vec<Finding> {
-    let drains = brokers.values().next().map(|settings| modes::among(settings, DRAINING)).unwrap_or_default();
+pub(super) fn judge_drains(
+    picture: &Picture,
+    brokers: &BTreeMap<String, Settings>,
+) -> Vec<Finding> {
+    let drains = brokers
+        .values()
+        .next()
+        .map(|settings| modes::among(settings, DRAINING))
+        .unwrap_or_default();
     let finding = |id: i32| {
-        let held = picture.partitions().filter(|(_, partition)| partition.replicas.contains(&id)).count();
-        let is_moving = picture.expectations.moves.values().any(|moving| moving.removing.contains(&id));
+        let held = picture
+            .partitions()
+            .filter(|(_, partition)| partition.replicas.contains(&id))
+            .count();
+        let is_moving = picture
+            .expectations
+            .moves
+            .values()
+            .any(|moving| moving.removing.contains(&id));
         let (go_on, cancel) = (
             format!("klamm broker decommission {id} --execute"),
             format!("klamm broker decommission {id} --cancel"),
         );
-        if !picture.cluster.brokers.iter().any(|node| node.broker.id == id) {
+        if !picture
+            .cluster
+            .brokers
+            .iter()
+            .any(|node| node.broker.id == id)
+        {
             return Finding::new(
                 Warning,
                 "broker-draining",
@@ -90,12 +127,16 @@ pub(super) fn judge_drains(picture: &Picture, brokers: &BTreeMap<String, Setting
             .run(cancel);
         }
         let what = format!("Broker {id} is being decommissioned, and holds replicas: {held}");
-        Finding::new(if is_moving { Notice } else { Warning }, "broker-draining", what)
-            .because("It gets no replicas from the balancer until its decommission ends.")
-            .step("if the command no longer runs, repeat it; it says when to stop the broker:")
-            .run(go_on)
-            .step("or, to keep the broker:")
-            .run(cancel)
+        Finding::new(
+            if is_moving { Notice } else { Warning },
+            "broker-draining",
+            what,
+        )
+        .because("It gets no replicas from the balancer until its decommission ends.")
+        .step("if the command no longer runs, repeat it; it says when to stop the broker:")
+        .run(go_on)
+        .step("or, to keep the broker:")
+        .run(cancel)
     };
     drains.into_keys().map(finding).collect()
 }
@@ -107,33 +148,51 @@ pub(super) fn judge_moves(
     brokers: &BTreeMap<String, Settings>,
 ) -> Vec<Finding> {
     let size = |broker: i32, name: &TopicPartition| {
-        let mut replicas =
-            directories.get(&broker).into_iter().flatten().flat_map(|directory| &directory.replicas);
+        let mut replicas = directories
+            .get(&broker)
+            .into_iter()
+            .flatten()
+            .flat_map(|directory| &directory.replicas);
         replicas
             .find(|replica| replica.partition == *name)
             .map_or(0, |replica| replica.size_bytes.max(0) as u64)
     };
     let mut by_target = BTreeMap::<i32, Vec<&TopicPartition>>::new();
     for (name, moving) in &picture.expectations.moves {
-        moving.adding.iter().for_each(|target| by_target.entry(*target).or_default().push(name));
+        moving
+            .adding
+            .iter()
+            .for_each(|target| by_target.entry(*target).or_default().push(name));
     }
     let stalled = |(target, mut partitions): (i32, Vec<&TopicPartition>)| {
         let why = if serving(picture).contains(&target) {
-            let rate: u64 =
-                brokers.get(&target.to_string())?.get("follower.replication.throttled.rate")?.parse().ok()?;
+            let rate: u64 = brokers
+                .get(&target.to_string())?
+                .get("follower.replication.throttled.rate")?
+                .parse()
+                .ok()?;
             partitions.retain(|name| is_throttled(topics, name, target));
             let lacking = |name: &&TopicPartition| {
-                let whole = picture.expectations.moves[*name].replicas.iter().map(|id| size(*id, name)).max();
+                let whole = picture.expectations.moves[*name]
+                    .replicas
+                    .iter()
+                    .map(|id| size(*id, name))
+                    .max();
                 whole.unwrap_or(0) - size(target, name).min(whole.unwrap_or(0))
             };
             let seconds = partitions.iter().map(lacking).sum::<u64>() / rate.max(1);
-            let needed = shown_duration(i64::try_from(seconds.saturating_mul(1000)).unwrap_or(i64::MAX));
-            (seconds > MOVE_SECONDS_MAX)
-                .then(|| format!("At its throttle of {rate} bytes a second the copy takes {needed}."))?
+            let needed =
+                shown_duration(i64::try_from(seconds.saturating_mul(1000)).unwrap_or(i64::MAX));
+            (seconds > MOVE_SECONDS_MAX).then(|| {
+                format!("At its throttle of {rate} bytes a second the copy takes {needed}.")
+            })?
         } else {
             format!("Broker {target} does not serve, so it copies nothing.")
         };
-        let what = format!("The move of {} to broker {target} does not end", names(&partitions));
+        let what = format!(
+            "The move of {} to broker {target} does not end",
+            names(&partitions)
+        );
         let chosen: String = partitions
             .iter()
             .map(|name| format!(" {}:{}", topic_option(&name.topic), name.partition))
@@ -150,8 +209,13 @@ pub(super) fn judge_moves(
 }
 
 fn is_throttled(topics: &BTreeMap<String, Settings>, name: &TopicPartition, follower: i32) -> bool {
-    let list =
-        topics.get(&*name.topic).and_then(|settings| settings.get("follower.replication.throttled.replicas"));
+    let list = topics
+        .get(&*name.topic)
+        .and_then(|settings| settings.get("follower.replication.throttled.replicas"));
     let entry = format!("{}:{follower}", name.partition);
-    list.is_some_and(|list| list.split(',').map(str::trim).any(|listed| listed == "*" || listed == entry))
+    list.is_some_and(|list| {
+        list.split(',')
+            .map(str::trim)
+            .any(|listed| listed == "*" || listed == entry)
+    })
 }

@@ -16,10 +16,16 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
     let (mut health, mut findings) = (picture.findings(), Vec::new());
     if !health.has_quorum_leader {
         findings.push(
-            Finding::new(Critical, "no-controller", "The cluster has no active controller")
-                .because("No leader is elected and no topic is created until a majority of the voters runs.")
-                .step("start the controllers that are down")
-                .run("klamm quorum describe"),
+            Finding::new(
+                Critical,
+                "no-controller",
+                "The cluster has no active controller",
+            )
+            .because(
+                "No leader is elected and no topic is created until a majority of the voters runs.",
+            )
+            .step("start the controllers that are down")
+            .run("klamm quorum describe"),
         );
     }
     findings.extend(health.voters_behind.iter().map(|id| {
@@ -29,7 +35,9 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             format!("Voter {id} does not keep up with the active controller"),
         )
         .because("It is down, cut off or slow, so the quorum tolerates one failure fewer.")
-        .step(format!("read the log of node {id}, and start it if it has stopped"))
+        .step(format!(
+            "read the log of node {id}, and start it if it has stopped"
+        ))
         .run("klamm quorum describe")
     }));
     findings.extend(health.fenced.iter().map(|id| {
@@ -43,11 +51,19 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             .run(format!("klamm broker decommission {id} --execute"))
     }));
     // A partition is named only with its worst fault.
-    health.under_replicated.retain(|it| health.under_min_isr.binary_search(it).is_err());
-    health.under_min_isr.retain(|it| health.offline.binary_search(it).is_err());
+    health
+        .under_replicated
+        .retain(|it| health.under_min_isr.binary_search(it).is_err());
+    health
+        .under_min_isr
+        .retain(|it| health.offline.binary_search(it).is_err());
     let absent = |partitions: &[TopicPartition]| absentees(picture, directories, partitions);
     let counted = |partitions: &[TopicPartition], fault: &str| {
-        format!("{} {fault}: {}", have(partitions.len(), "partition"), names(partitions))
+        format!(
+            "{} {fault}: {}",
+            have(partitions.len(), "partition"),
+            names(partitions)
+        )
     };
     if let Some(first) = health.offline.first() {
         findings.push(
@@ -84,7 +100,8 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             "They tolerate fewer failures than they should.",
         ),
     ];
-    for (severity, check, partitions, fault, consequence) in lacking.into_iter().filter(|it| !it.2.is_empty())
+    for (severity, check, partitions, fault, consequence) in
+        lacking.into_iter().filter(|it| !it.2.is_empty())
     {
         findings.push(
             Finding::new(severity, check, counted(partitions, fault))
@@ -106,24 +123,41 @@ fn absentees(
 ) -> String {
     let mut sizes = BTreeMap::new();
     for (id, directories) in directories {
-        let replicas = directories.iter().flat_map(|it| &it.replicas).filter(|it| !it.is_future);
+        let replicas = directories
+            .iter()
+            .flat_map(|it| &it.replicas)
+            .filter(|it| !it.is_future);
         sizes.extend(replicas.map(|it| ((*id, &it.partition), it.size_bytes)));
     }
     let (serving, mut lacks) = (serving(picture), BTreeMap::<i32, i64>::new());
-    for (name, partition) in picture.partitions().filter(|(name, _)| partitions.binary_search(name).is_ok()) {
-        let size = |id: Option<i32>| id.and_then(|id| sizes.get(&(id, &name)).copied()).unwrap_or(0);
-        for id in partition.replicas.iter().filter(|id| !partition.isr.contains(id) || !serving.contains(id))
+    for (name, partition) in picture
+        .partitions()
+        .filter(|(name, _)| partitions.binary_search(name).is_ok())
+    {
+        let size = |id: Option<i32>| {
+            id.and_then(|id| sizes.get(&(id, &name)).copied())
+                .unwrap_or(0)
+        };
+        for id in partition
+            .replicas
+            .iter()
+            .filter(|id| !partition.isr.contains(id) || !serving.contains(id))
         {
             *lacks.entry(*id).or_default() += (size(partition.leader) - size(Some(*id))).max(0);
         }
     }
-    let sentences = lacks.into_iter().map(|(id, bytes)| match (serving.contains(&id), bytes) {
-        (false, _) => format!("Broker {id} does not serve."),
-        (true, 0) => format!("Broker {id} serves, and is not in sync."),
-        (true, bytes) => {
-            format!("Broker {id} serves, and is about {} behind.", shown_bytes(bytes.unsigned_abs()))
-        }
-    });
+    let sentences = lacks
+        .into_iter()
+        .map(|(id, bytes)| match (serving.contains(&id), bytes) {
+            (false, _) => format!("Broker {id} does not serve."),
+            (true, 0) => format!("Broker {id} serves, and is not in sync."),
+            (true, bytes) => {
+                format!(
+                    "Broker {id} serves, and is about {} behind.",
+                    shown_bytes(bytes.unsigned_abs())
+                )
+            }
+        });
     sentences.collect::<Vec<_>>().join(" ")
 }
 

@@ -8,7 +8,9 @@ use crate::nodes::Condition;
 const TROUBLES_SHOWN_MAX: usize = 6;
 
 pub(super) fn judge(conditions: &[&Condition]) -> Vec<Finding> {
-    let troubles = conditions.iter().flat_map(|condition| &condition.relay_troubles);
+    let troubles = conditions
+        .iter()
+        .flat_map(|condition| &condition.relay_troubles);
     let finding = |trouble: &String| {
         Finding::new(Warning, "relay-fails", format!("The relay fails: {trouble}"))
             .because("No record is lost, but the bill is higher.")

@@ -30,14 +30,18 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 
 fn judge(schedule: &Schedule) -> Option<Finding> {
     let (inbox, names) = (&schedule.inbox, arguments(schedule));
-    let correction = (!schedule.faults.is_empty()).then(|| format!("klamm schedule create {names}"));
+    let correction =
+        (!schedule.faults.is_empty()).then(|| format!("klamm schedule create {names}"));
     match schedule.state() {
         State::Ok => None,
         State::Unserved => {
             let is_holding_back = schedule.lateness_ms > 0 || schedule.unread > 0;
             let severity = if is_holding_back { Critical } else { Warning };
-            let finding =
-                Finding::new(severity, "inbox-unserved", format!("No scheduler serves the inbox {inbox}"));
+            let finding = Finding::new(
+                severity,
+                "inbox-unserved",
+                format!("No scheduler serves the inbox {inbox}"),
+            );
             let why = format!(
                 "Nothing is delivered. Pending records: {}; unread offsets: {}.",
                 schedule.pending, schedule.unread
@@ -51,8 +55,14 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
             )
         }
         State::Failing => {
-            let reasons = [&schedule.problems[..], &schedule.faults].concat().join("; ");
-            let finding = Finding::new(Critical, "inbox-failing", format!("The inbox {inbox} has a problem"));
+            let reasons = [&schedule.problems[..], &schedule.faults]
+                .concat()
+                .join("; ");
+            let finding = Finding::new(
+                Critical,
+                "inbox-failing",
+                format!("The inbox {inbox} has a problem"),
+            );
             Some(
                 finding
                     .because(format!("It is this: {reasons}."))
@@ -62,8 +72,11 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
         }
         State::Late => {
             let late = shown_duration(schedule.lateness_ms.max(schedule.unread_age_ms));
-            let finding =
-                Finding::new(Warning, "inbox-late", format!("The scheduler of {inbox} is {late} behind"));
+            let finding = Finding::new(
+                Warning,
+                "inbox-late",
+                format!("The scheduler of {inbox} is {late} behind"),
+            );
             let why = "It is restoring its state, has more due records than its rate or a quota allows, or waits for a transaction that is open in the inbox.";
             Some(
                 finding
@@ -79,22 +92,38 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
 fn arguments(schedule: &Schedule) -> String {
     let target = schedule.target.as_deref().unwrap_or("TARGET");
     let is_usual = Inbox::of_target(target).name() == schedule.inbox;
-    let inbox = if is_usual { String::new() } else { format!("--inbox={} ", word(&schedule.inbox)) };
+    let inbox = if is_usual {
+        String::new()
+    } else {
+        format!("--inbox={} ", word(&schedule.inbox))
+    };
     format!("{inbox}{}{}", end_of_options(target), word(target))
 }
 
 async fn has_recent_dead_letters(patient: &Patient<'_>, inbox: &Inbox) -> bool {
     let since = OffsetSpec::Timestamp(patient.now_ms - DEAD_LETTER_AGE_MS_MAX);
-    let partitions = patient.picture.topics.iter().filter(|topic| *topic.name == *inbox.dead_letters());
+    let partitions = patient
+        .picture
+        .topics
+        .iter()
+        .filter(|topic| *topic.name == *inbox.dead_letters());
     let partitions: Vec<_> = partitions
         .flat_map(|topic| {
-            topic.partitions.iter().map(|partition| TopicPartition::new(&topic.name, partition.index))
+            topic
+                .partitions
+                .iter()
+                .map(|partition| TopicPartition::new(&topic.name, partition.index))
         })
         .collect();
     // Dead letters whose age cannot be told are reported.
-    !look_up(patient.admin, &partitions, since, IsolationLevel::ReadCommitted)
-        .await
-        .is_ok_and(|found| found.is_empty())
+    !look_up(
+        patient.admin,
+        &partitions,
+        since,
+        IsolationLevel::ReadCommitted,
+    )
+    .await
+    .is_ok_and(|found| found.is_empty())
 }
 
 fn dead_letters(inbox: &Inbox) -> Finding {
@@ -102,9 +131,14 @@ fn dead_letters(inbox: &Inbox) -> Finding {
     Finding::new(
         Notice,
         "inbox-dead-letters",
-        format!("Records of {} could not be delivered within the last day", inbox.name()),
+        format!(
+            "Records of {} could not be delivered within the last day",
+            inbox.name()
+        ),
     )
-    .because(format!("They are in {topic}, each with its reason in a header."))
+    .because(format!(
+        "They are in {topic}, each with its reason in a header."
+    ))
     .run(format!(
         "klamm consume --from-beginning --until-end --json {}{}",
         end_of_options(&topic),

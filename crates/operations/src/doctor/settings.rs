@@ -16,9 +16,14 @@ use crate::health::Picture;
 
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN: &str = "unclean.leader.election.enable";
-const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const THROTTLED: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+const RATES: [&str; 2] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+];
+const THROTTLED: [&str; 2] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
 /// DescribeConfigs' code for a topic.
 const TOPIC: i8 = 2;
 
@@ -29,54 +34,99 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         resource_type: TOPIC,
         resource_name: topic.name.to_string().into(),
         configuration_keys: Some(
-            [MIN_ISR, UNCLEAN, THROTTLED[0], THROTTLED[1], MIRROR_STATE].map(Into::into).into(),
+            [MIN_ISR, UNCLEAN, THROTTLED[0], THROTTLED[1], MIRROR_STATE]
+                .map(Into::into)
+                .into(),
         ),
     });
-    let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+    let request = DescribeConfigsRequest {
+        resources: resources.collect(),
+        ..Default::default()
+    };
     let (mut topics, mut refused) = (BTreeMap::new(), Vec::new());
     for result in admin.connection(None).await?.call(&request).await?.results {
         refused.extend(
-            result.error_code.is_error().then(|| format!("{} ({})", result.resource_name, result.error_code)),
+            result
+                .error_code
+                .is_error()
+                .then(|| format!("{} ({})", result.resource_name, result.error_code)),
         );
-        let values =
-            result.configs.into_iter().filter_map(|it| Some((it.name.into_owned(), it.value?.into_owned())));
+        let values = result
+            .configs
+            .into_iter()
+            .filter_map(|it| Some((it.name.into_owned(), it.value?.into_owned())));
         topics.insert(result.resource_name.into_owned(), values.collect());
     }
-    report
-        .unchecked
-        .extend((!refused.is_empty()).then(|| format!("the settings of the topics {}", names(&refused))));
+    report.unchecked.extend(
+        (!refused.is_empty()).then(|| format!("the settings of the topics {}", names(&refused))),
+    );
     report.findings.extend(judge_topics(picture, &topics));
     report.findings.extend(operations::judge_restores(&topics));
     report.findings.extend(operations::judge_switches(&topics));
-    let resources: Vec<_> = serving(picture).into_iter().map(|id| ConfigResource::broker(Some(id))).collect();
-    let described =
-        async { all(admin.describe_configs(&resources, false).await?, |it| format!("broker {}", it.name)) };
+    let resources: Vec<_> = serving(picture)
+        .into_iter()
+        .map(|id| ConfigResource::broker(Some(id)))
+        .collect();
+    let described = async {
+        all(admin.describe_configs(&resources, false).await?, |it| {
+            format!("broker {}", it.name)
+        })
+    };
     match described.await {
         Ok(described) => {
             let brokers = described.into_iter().map(|(broker, entries)| {
-                (broker.name, entries.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())
+                (
+                    broker.name,
+                    entries
+                        .into_iter()
+                        .filter_map(|it| Some((it.name, it.value?)))
+                        .collect(),
+                )
             });
             let brokers = brokers.collect();
             report.findings.extend(judge_brokers(picture, &brokers));
-            report.findings.extend(operations::judge_drains(picture, &brokers));
-            report.findings.extend(operations::judge_maintenance(&brokers));
-            report.findings.extend(operations::judge_moves(picture, &patient.directories, &topics, &brokers));
-            // The advice would take the throttle off a running move.
             report
                 .findings
-                .extend(judge_throttles(picture, &topics, &brokers).filter(|_| patient.knows_moves));
+                .extend(operations::judge_drains(picture, &brokers));
+            report
+                .findings
+                .extend(operations::judge_maintenance(&brokers));
+            report.findings.extend(operations::judge_moves(
+                picture,
+                &patient.directories,
+                &topics,
+                &brokers,
+            ));
+            // The advice would take the throttle off a running move.
+            report.findings.extend(
+                judge_throttles(picture, &topics, &brokers).filter(|_| patient.knows_moves),
+            );
         }
         Err(error) => report.missed("the settings of the brokers", Some(error)),
     }
     Ok(report)
 }
 
-pub(super) fn judge_topics(picture: &Picture, settings: &BTreeMap<String, Settings>) -> Vec<Finding> {
+pub(super) fn judge_topics(
+    picture: &Picture,
+    settings: &BTreeMap<String, Settings>,
+) -> Vec<Finding> {
     let brokers = serving(picture);
-    let replicas = |topic: &Topic| topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);
+    let replicas = |topic: &Topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|it| it.replicas.len())
+            .min()
+            .unwrap_or(0)
+    };
     let value = |topic: &Topic, name: &str| settings.get(&*topic.name)?.get(name).cloned();
     let minimum = |topic: &Topic| value(topic, MIN_ISR)?.parse::<usize>().ok();
-    let to = brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let to = brokers
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",");
     let replicate = |topic: &Topic| {
         format!(
             "klamm partition reassign {} --to {to} --replication-factor {} --execute",
@@ -84,15 +134,27 @@ pub(super) fn judge_topics(picture: &Picture, settings: &BTreeMap<String, Settin
             brokers.len().min(3)
         )
     };
-    let set =
-        |topic: &Topic, setting: String| format!("klamm config set {} {setting}", topic_option(&topic.name));
+    let set = |topic: &Topic, setting: String| {
+        format!("klamm config set {} {setting}", topic_option(&topic.name))
+    };
     let mut findings = Vec::new();
     let mut check = |check, fault: &str, why: &str, mend: &dyn Fn(&Topic) -> Option<String>| {
-        let (topics, commands): (Vec<_>, Vec<_>) =
-            picture.topics.iter().filter_map(|it| Some((&it.name, mend(it)?))).unzip();
+        let (topics, commands): (Vec<_>, Vec<_>) = picture
+            .topics
+            .iter()
+            .filter_map(|it| Some((&it.name, mend(it)?)))
+            .unzip();
         if !topics.is_empty() {
-            let what = format!("{} {fault}: {}", have(topics.len(), "topic"), names(&topics));
-            findings.push(Finding::new(Warning, check, what).because(why).run_all(commands));
+            let what = format!(
+                "{} {fault}: {}",
+                have(topics.len(), "topic"),
+                names(&topics)
+            );
+            findings.push(
+                Finding::new(Warning, check, what)
+                    .because(why)
+                    .run_all(commands),
+            );
         }
     };
     check(
@@ -105,19 +167,26 @@ pub(super) fn judge_topics(picture: &Picture, settings: &BTreeMap<String, Settin
         "minimum-too-low",
         "min.insync.replicas=1",
         "A record with acks=all may be on one disk alone, and is lost with it.",
-        &|it| (replicas(it) >= 3 && minimum(it) == Some(1)).then(|| set(it, format!("{MIN_ISR}=2"))),
+        &|it| {
+            (replicas(it) >= 3 && minimum(it) == Some(1)).then(|| set(it, format!("{MIN_ISR}=2")))
+        },
     );
     let why = "Writes with acks=all stop whenever one broker restarts.";
-    check("minimum-too-high", "no replica beyond min.insync.replicas", why, &|it| {
-        let mend = || {
-            if replicas(it) < brokers.len().min(3) {
-                replicate(it)
-            } else {
-                set(it, format!("{MIN_ISR}={}", replicas(it) - 1))
-            }
-        };
-        (replicas(it) > 1 && minimum(it) >= Some(replicas(it))).then(mend)
-    });
+    check(
+        "minimum-too-high",
+        "no replica beyond min.insync.replicas",
+        why,
+        &|it| {
+            let mend = || {
+                if replicas(it) < brokers.len().min(3) {
+                    replicate(it)
+                } else {
+                    set(it, format!("{MIN_ISR}={}", replicas(it) - 1))
+                }
+            };
+            (replicas(it) > 1 && minimum(it) >= Some(replicas(it))).then(mend)
+        },
+    );
     check(
         "unclean-election",
         "unclean elections enabled",
@@ -130,13 +199,29 @@ pub(super) fn judge_topics(picture: &Picture, settings: &BTreeMap<String, Settin
     findings
 }
 
-pub(super) fn judge_brokers(picture: &Picture, settings: &BTreeMap<String, Settings>) -> Vec<Finding> {
-    let (brokers, voters, mut findings) =
-        (picture.cluster.brokers.len(), picture.quorum.voters.len(), Vec::new());
+pub(super) fn judge_brokers(
+    picture: &Picture,
+    settings: &BTreeMap<String, Settings>,
+) -> Vec<Finding> {
+    let (brokers, voters, mut findings) = (
+        picture.cluster.brokers.len(),
+        picture.quorum.voters.len(),
+        Vec::new(),
+    );
     let having = |fault: &dyn Fn(&Settings) -> bool| -> Vec<&String> {
-        settings.iter().filter(|(_, it)| fault(it)).map(|(id, _)| id).collect()
+        settings
+            .iter()
+            .filter(|(_, it)| fault(it))
+            .map(|(id, _)| id)
+            .collect()
     };
-    if brokers == 1 && picture.topics.iter().flat_map(|it| &it.partitions).all(|it| it.replicas.len() == 1) {
+    if brokers == 1
+        && picture
+            .topics
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .all(|it| it.replicas.len() == 1)
+    {
         findings.push(
             Finding::new(Notice, "single-broker", "The cluster has one broker")
                 .because("It is away at each restart, and its records are lost with its disk.")
@@ -148,7 +233,9 @@ pub(super) fn judge_brokers(picture: &Picture, settings: &BTreeMap<String, Setti
             Finding::new(
                 Warning,
                 "voter-count",
-                format!("The metadata quorum has only {voters} of the 3 voters that tolerate a failure"),
+                format!(
+                    "The metadata quorum has only {voters} of the 3 voters that tolerate a failure"
+                ),
             )
             .because("While a voter is down, no leader is elected.")
             .step("start another controller, and give it a vote:")
@@ -156,10 +243,17 @@ pub(super) fn judge_brokers(picture: &Picture, settings: &BTreeMap<String, Setti
         );
     }
     let factor = "offsets.topic.replication.factor";
-    let wanted = settings.values().filter_map(|it| it.get(factor)?.parse::<usize>().ok()).max();
-    if let Some(wanted) = wanted
-        .filter(|it| *it > brokers && !picture.topics.iter().any(|it| &*it.name == "__consumer_offsets"))
-    {
+    let wanted = settings
+        .values()
+        .filter_map(|it| it.get(factor)?.parse::<usize>().ok())
+        .max();
+    if let Some(wanted) = wanted.filter(|it| {
+        *it > brokers
+            && !picture
+                .topics
+                .iter()
+                .any(|it| &*it.name == "__consumer_offsets")
+    }) {
         findings.push(
             Finding::new(
                 Critical,
@@ -168,7 +262,9 @@ pub(super) fn judge_brokers(picture: &Picture, settings: &BTreeMap<String, Setti
             )
             .because("The topic __consumer_offsets cannot be created, so no group works.")
             .step("start the other brokers, or restart each node with a lower number:")
-            .run(format!("klamm start --config server.properties --set {factor}={brokers}")),
+            .run(format!(
+                "klamm start --config server.properties --set {factor}={brokers}"
+            )),
         );
     }
     let open = having(&is_open);
@@ -201,15 +297,26 @@ pub(super) fn judge_brokers(picture: &Picture, settings: &BTreeMap<String, Setti
 }
 
 fn is_open(settings: &Settings) -> bool {
-    let list = |name: &str| settings.get(name).into_iter().flat_map(|it| it.split(',')).map(str::trim);
+    let list = |name: &str| {
+        settings
+            .get(name)
+            .into_iter()
+            .flat_map(|it| it.split(','))
+            .map(str::trim)
+    };
     let is_plain = |listener: &str| {
         let protocol = list("listener.security.protocol.map")
             .filter_map(|it| it.split_once(':'))
             .find(|(name, _)| name.eq_ignore_ascii_case(listener));
-        protocol.map_or(listener, |(_, protocol)| protocol).eq_ignore_ascii_case("PLAINTEXT")
+        protocol
+            .map_or(listener, |(_, protocol)| protocol)
+            .eq_ignore_ascii_case("PLAINTEXT")
     };
-    let is_local =
-        |address: &str| ["127.", "localhost:", "[::1]"].iter().any(|start| address.starts_with(start));
+    let is_local = |address: &str| {
+        ["127.", "localhost:", "[::1]"]
+            .iter()
+            .any(|start| address.starts_with(start))
+    };
     list("authorizer.class.name").all(str::is_empty)
         && list("listeners")
             .filter_map(|it| it.split_once("://"))
@@ -227,8 +334,11 @@ pub(super) fn judge_throttles(
             .filter_map(|name| settings.get(*name))
             .any(|it| !it.is_empty() && *it != i64::MAX.to_string())
     };
-    let throttled: Vec<_> =
-        topics.iter().filter(|(_, it)| has(it, THROTTLED)).map(|(name, _)| name).collect();
+    let throttled: Vec<_> = topics
+        .iter()
+        .filter(|(_, it)| has(it, THROTTLED))
+        .map(|(name, _)| name)
+        .collect();
     let is_left = !throttled.is_empty()
         && picture.expectations.moves.is_empty()
         && brokers.values().any(|it| has(it, RATES));

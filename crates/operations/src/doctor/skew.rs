@@ -17,30 +17,52 @@ const FACTOR_MIN: i64 = 3;
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut report = Report::default();
     if !patient.picture.findings().problems().is_empty() {
-        report.unchecked.push("the balance: it says little while brokers or replicas are missing".to_owned());
+        report
+            .unchecked
+            .push("the balance: it says little while brokers or replicas are missing".to_owned());
         return Ok(report);
     }
     let plan = Plan::make(patient.admin, &Options::default()).await?;
-    let uneven = Measure::ALL.into_iter().map(|measure| (measure, plan.skew(measure)));
+    let uneven = Measure::ALL
+        .into_iter()
+        .map(|measure| (measure, plan.skew(measure)));
     let uneven = uneven.filter(|(_, skew)| skew.is_uneven && skew.after < skew.before);
-    let uneven: Vec<_> = uneven.map(|(measure, skew)| format!("{measure} by {:.0} %", skew.before)).collect();
-    let moves = format!("The plan that fixes it copies {}.", shown_bytes(plan.copied_bytes()));
-    let mend = |finding: Finding| finding.run("klamm cluster balance").run("klamm cluster balance --execute");
+    let uneven: Vec<_> = uneven
+        .map(|(measure, skew)| format!("{measure} by {:.0} %", skew.before))
+        .collect();
+    let moves = format!(
+        "The plan that fixes it copies {}.",
+        shown_bytes(plan.copied_bytes())
+    );
+    let mend = |finding: Finding| {
+        finding
+            .run("klamm cluster balance")
+            .run("klamm cluster balance --execute")
+    };
     if !uneven.is_empty() {
         let finding = Finding::new(
             Warning,
             "brokers-uneven",
             format!("A broker is off the mean: {}", uneven.join(", ")),
         );
-        report
-            .findings
-            .push(mend(finding.because(format!("The busiest broker sets the cluster's limit. {moves}"))));
+        report.findings.push(mend(finding.because(format!(
+            "The busiest broker sets the cluster's limit. {moves}"
+        ))));
     }
-    let crowded = plan.steps.iter().filter(|step| step.reason == Reason::Racks).count();
+    let crowded = plan
+        .steps
+        .iter()
+        .filter(|step| step.reason == Reason::Racks)
+        .count();
     if crowded > 0 {
-        let what = format!("{} replicas that share a rack without need", super::have(crowded, "partition"));
+        let what = format!(
+            "{} replicas that share a rack without need",
+            super::have(crowded, "partition")
+        );
         let why = format!("The loss of that rack takes several replicas at once. {moves}");
-        report.findings.push(mend(Finding::new(Warning, "brokers-uneven", what).because(why)));
+        report.findings.push(mend(
+            Finding::new(Warning, "brokers-uneven", what).because(why),
+        ));
     }
     Ok(report)
 }

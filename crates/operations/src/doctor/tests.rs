@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use klamm_client::{
-    Broker, ClusterDescription, ClusterNode, GroupListing, LogDirReplica, Partition, Topic, TopicPartition,
-    Uuid,
+    Broker, ClusterDescription, ClusterNode, GroupListing, LogDirReplica, Partition, Topic,
+    TopicPartition, Uuid,
 };
 
 use super::*;
@@ -20,12 +20,24 @@ type Shape<'s> = (&'s str, &'s [i32], &'s [i32]);
 /// Returns a cluster of the brokers 1 to 3.
 fn cluster(fenced: &[i32], topics: &[Shape<'_>]) -> Picture {
     let node = |id| ClusterNode {
-        broker: Broker { id, host: "h".into(), port: 1, rack: None },
+        broker: Broker {
+            id,
+            host: "h".into(),
+            port: 1,
+            rack: None,
+        },
         is_fenced: fenced.contains(&id),
     };
     let topic = |(name, replicas, isr): &Shape<'_>| {
         let (leader, replicas, isr) = (isr.first().copied(), replicas.to_vec(), isr.to_vec());
-        let partition = Partition { index: 0, leader, leader_epoch: 0, replicas, isr, offline: Vec::new() };
+        let partition = Partition {
+            index: 0,
+            leader,
+            leader_epoch: 0,
+            replicas,
+            isr,
+            offline: Vec::new(),
+        };
         Arc::new(Topic {
             name: (*name).into(),
             id: Uuid::ZERO,
@@ -60,14 +72,27 @@ fn directory(sizes: &[(&str, i32, i64)]) -> LogDir {
         is_future: false,
     };
     let replicas = sizes.iter().map(replica).collect();
-    LogDir { path: "/d".into(), state: Ok(()), replicas, total_bytes: 0, usable_bytes: 0, is_cordoned: false }
+    LogDir {
+        path: "/d".into(),
+        state: Ok(()),
+        replicas,
+        total_bytes: 0,
+        usable_bytes: 0,
+        is_cordoned: false,
+    }
 }
 
 fn settings(resources: &[(&str, &str)]) -> BTreeMap<String, Settings> {
     let parse = |text: &str| {
-        text.split(' ').filter_map(|it| it.split_once('=')).map(|(a, b)| (a.into(), b.into())).collect()
+        text.split(' ')
+            .filter_map(|it| it.split_once('='))
+            .map(|(a, b)| (a.into(), b.into()))
+            .collect()
     };
-    resources.iter().map(|(name, text)| ((*name).to_owned(), parse(text))).collect()
+    resources
+        .iter()
+        .map(|(name, text)| ((*name).to_owned(), parse(text)))
+        .collect()
 }
 
 fn checks(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> {
@@ -86,10 +111,19 @@ fn checks(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> {
 #[test]
 fn a_partition_is_named_with_its_worst_fault_and_its_absent_brokers() {
     let all = &[1, 2, 3];
-    assert_eq!(partitions::judge(&cluster(&[], &[("a", all, all)]), &BTreeMap::new()), []);
-    let mut picture = cluster(&[3], &[("a", &[3], &[]), ("b", all, &[1]), ("c", all, &[2, 1])]);
+    assert_eq!(
+        partitions::judge(&cluster(&[], &[("a", all, all)]), &BTreeMap::new()),
+        []
+    );
+    let mut picture = cluster(
+        &[3],
+        &[("a", &[3], &[]), ("b", all, &[1]), ("c", all, &[2, 1])],
+    );
     picture.expectations.min_isr.insert("b".into(), 2);
-    let directories = [(1, vec![directory(&[("b", 0, 5_000)])]), (2, vec![directory(&[("b", 0, 1_000)])])];
+    let directories = [
+        (1, vec![directory(&[("b", 0, 5_000)])]),
+        (2, vec![directory(&[("b", 0, 1_000)])]),
+    ];
     let found = partitions::judge(&picture, &directories.into());
     assert_eq!(
         found[2].why,
@@ -119,7 +153,12 @@ fn failing_name_servers_are_one_finding_for_a_node() {
 #[test]
 fn clocks_are_compared_with_each_other() {
     let judge = |times: [i64; 3]| {
-        let answers = times.map(|at_ms| Answer::Known(Condition { at_ms, ..Condition::default() }));
+        let answers = times.map(|at_ms| {
+            Answer::Known(Condition {
+                at_ms,
+                ..Condition::default()
+            })
+        });
         disks::judge_clocks(&(1..).zip(answers).collect()).map(|finding| finding.what)
     };
     assert_eq!(judge([0, 3000, 59_999]), None);
@@ -133,15 +172,30 @@ fn clocks_are_compared_with_each_other() {
 fn a_disk_is_reported_by_its_room_and_by_its_growth() {
     let directory = directory(&[("small", 0, 1), ("large", 0, 9), ("connect-configs", 0, 99)]);
     let judge = |usable_bytes, growth_bytes| {
-        let disk =
-            Disk { total_bytes: 1000, usable_bytes, growth_bytes, growth_ms: DAY_MS, ..Disk::default() };
+        let disk = Disk {
+            total_bytes: 1000,
+            usable_bytes,
+            growth_bytes,
+            growth_ms: DAY_MS,
+            ..Disk::default()
+        };
         disks::judge_disk(1, &directory, &disk, 0)
     };
-    assert_eq!((judge(500, 0), judge(500, 50), judge(500, -900)), (None, None, None));
-    assert_eq!(judge(100, 0).unwrap().what, "The disk under /d of broker 1 is 90 % full");
+    assert_eq!(
+        (judge(500, 0), judge(500, 50), judge(500, -900)),
+        (None, None, None)
+    );
+    assert_eq!(
+        judge(100, 0).unwrap().what,
+        "The disk under /d of broker 1 is 90 % full"
+    );
     let filling = judge(500, 250).unwrap();
-    assert_eq!(filling.what, "The disk under /d of broker 1 will be full in 2d, at 1970-01-03T00:00Z");
-    let advised = disks::advise_retention(filling, &directory, &["connect-configs".to_owned()].into());
+    assert_eq!(
+        filling.what,
+        "The disk under /d of broker 1 will be full in 2d, at 1970-01-03T00:00Z"
+    );
+    let advised =
+        disks::advise_retention(filling, &directory, &["connect-configs".to_owned()].into());
     assert!(advised.mend.last().unwrap().contains("--topic large"));
     assert_eq!(
         [judge(500, 250), judge(500, 5000), judge(10, 0)].map(|it| it.unwrap().severity.name()),
@@ -152,10 +206,25 @@ fn a_disk_is_reported_by_its_room_and_by_its_growth() {
 #[test]
 fn a_certificate_is_reported_a_month_before_its_end() {
     let judge = |days: i64| {
-        disks::judge_certificate(1, &Certificate { expires_ms: days * DAY_MS, ..Certificate::default() }, 0)
+        disks::judge_certificate(
+            1,
+            &Certificate {
+                expires_ms: days * DAY_MS,
+                ..Certificate::default()
+            },
+            0,
+        )
     };
-    let expected = [None, Some(Severity::Warning), Some(Severity::Critical), Some(Severity::Critical)];
-    assert_eq!([31, 29, 6, -1].map(|days| judge(days).map(|it| it.severity)), expected);
+    let expected = [
+        None,
+        Some(Severity::Warning),
+        Some(Severity::Critical),
+        Some(Severity::Critical),
+    ];
+    assert_eq!(
+        [31, 29, 6, -1].map(|days| judge(days).map(|it| it.severity)),
+        expected
+    );
 }
 
 #[test]
@@ -175,17 +244,36 @@ fn a_group_is_behind_by_time_and_not_by_records() {
             kind: String::new(),
             coordinator: 1,
         };
-        GroupLag { group, positions: lags.iter().enumerate().map(position).collect(), error: None }
+        GroupLag {
+            group,
+            positions: lags.iter().enumerate().map(position).collect(),
+            error: None,
+        }
     };
-    assert_eq!(groups::judge_lag(&group("g", "Stable", &[(1_000_000, 500)]), 1000), None);
-    let stuck = groups::judge_lag(&group("g", "Stable", &[(0, 0), (1, 90_000), (2, 5)]), 1000).unwrap();
-    assert_eq!(stuck.what, "Group g is 1m30s and 3 records behind, most on t-1");
+    assert_eq!(
+        groups::judge_lag(&group("g", "Stable", &[(1_000_000, 500)]), 1000),
+        None
+    );
+    let stuck =
+        groups::judge_lag(&group("g", "Stable", &[(0, 0), (1, 90_000), (2, 5)]), 1000).unwrap();
+    assert_eq!(
+        stuck.what,
+        "Group g is 1m30s and 3 records behind, most on t-1"
+    );
     assert!(stuck.why.contains("a member is stuck"));
     let gone = group("-it's; x", "Empty", &[(9, 2000)]);
-    assert_eq!(groups::judge_lag(&gone, 1000).unwrap().mend[1], r"klamm group delete -- '-it'\''s; x'");
+    assert_eq!(
+        groups::judge_lag(&gone, 1000).unwrap().mend[1],
+        r"klamm group delete -- '-it'\''s; x'"
+    );
     let starts = |start| [(TopicPartition::new("t", 0), start)].into();
     assert_eq!(groups::judge_loss(&gone, &starts(10)), None);
-    assert!(groups::judge_loss(&gone, &starts(14)).unwrap().what.ends_with("up to 4 records of t-0"));
+    assert!(
+        groups::judge_loss(&gone, &starts(14))
+            .unwrap()
+            .what
+            .ends_with("up to 4 records of t-0")
+    );
 }
 
 #[test]
@@ -200,7 +288,11 @@ fn a_deployment_is_no_flapping() {
         checks(groups::flapping(&(0..8).map(event).collect::<Vec<_>>(), now_ms).into_values())
     };
     assert_eq!(
-        [flaps(3_000, 300_000), flaps(30_000, 300_000), flaps(30_000, DAY_MS)],
+        [
+            flaps(3_000, 300_000),
+            flaps(30_000, 300_000),
+            flaps(30_000, DAY_MS)
+        ],
         [vec![], vec!["group-flapping"], vec![]]
     );
 }
@@ -210,16 +302,29 @@ fn unsafe_topics_get_their_command() {
     let all = &[1, 2, 3];
     let picture = cluster(
         &[],
-        &[("good", all, all), ("high", &[1, 2], &[1, 2]), ("low", all, all), ("one", &[1], &[1])],
+        &[
+            ("good", all, all),
+            ("high", &[1, 2], &[1, 2]),
+            ("low", all, all),
+            ("one", &[1], &[1]),
+        ],
     );
     let values = [
         ("good", "min.insync.replicas=2"),
-        ("high", "min.insync.replicas=2 unclean.leader.election.enable=true"),
-        ("low", "min.insync.replicas=1 leader.replication.throttled.replicas=0:1"),
+        (
+            "high",
+            "min.insync.replicas=2 unclean.leader.election.enable=true",
+        ),
+        (
+            "low",
+            "min.insync.replicas=1 leader.replication.throttled.replicas=0:1",
+        ),
         ("one", "min.insync.replicas=1"),
     ];
-    let mends: Vec<_> =
-        settings::judge_topics(&picture, &settings(&values)).into_iter().flat_map(|it| it.mend).collect();
+    let mends: Vec<_> = settings::judge_topics(&picture, &settings(&values))
+        .into_iter()
+        .flat_map(|it| it.mend)
+        .collect();
     let expected = [
         "klamm partition reassign --topic one --to 1,2,3 --replication-factor 3 --execute",
         "klamm config set --topic low min.insync.replicas=2",
@@ -227,10 +332,18 @@ fn unsafe_topics_get_their_command() {
         "klamm config set --topic high unclean.leader.election.enable=false",
     ];
     assert_eq!(mends, expected);
-    let throttles =
-        |rate| checks(settings::judge_throttles(&picture, &settings(&values), &settings(&[("1", rate)])));
+    let throttles = |rate| {
+        checks(settings::judge_throttles(
+            &picture,
+            &settings(&values),
+            &settings(&[("1", rate)]),
+        ))
+    };
     assert_eq!(
-        [throttles("leader.replication.throttled.rate=5"), throttles("")],
+        [
+            throttles("leader.replication.throttled.rate=5"),
+            throttles("")
+        ],
         [vec!["throttle-left"], vec![]]
     );
 }
@@ -240,23 +353,41 @@ fn a_topic_that_begins_with_a_hyphen_is_no_option() {
     let picture = cluster(&[], &[("-x", &[1], &[])]);
     assert!(settings::judge_topics(&picture, &settings(&[]))[0].mend[0].contains(" --topic=-x "));
     let offline = &partitions::judge(&picture, &BTreeMap::new())[0];
-    assert_eq!(offline.mend.last().unwrap(), "klamm partition elect-leader --unclean -- -x:0");
+    assert_eq!(
+        offline.mend.last().unwrap(),
+        "klamm partition elect-leader --unclean -- -x:0"
+    );
 }
 
 #[test]
 fn unsafe_brokers_are_found() {
     let table: [(&str, &[&str]); 7] = [
-        ("listeners=PLAINTEXT://127.0.0.1:1 log.dirs=/var/tmp/k offsets.topic.replication.factor=3", &[]),
-        ("listeners=PLAINTEXT://:1 authorizer.class.name=", &["open-listener"]),
+        (
+            "listeners=PLAINTEXT://127.0.0.1:1 log.dirs=/var/tmp/k offsets.topic.replication.factor=3",
+            &[],
+        ),
+        (
+            "listeners=PLAINTEXT://:1 authorizer.class.name=",
+            &["open-listener"],
+        ),
         ("listeners=PLAINTEXT://:1 authorizer.class.name=A", &[]),
-        ("listeners=OUT://:1 listener.security.protocol.map=OUT:SASL_SSL", &[]),
-        ("listeners=OUT://h:1 listener.security.protocol.map=OUT:PLAINTEXT", &["open-listener"]),
+        (
+            "listeners=OUT://:1 listener.security.protocol.map=OUT:SASL_SSL",
+            &[],
+        ),
+        (
+            "listeners=OUT://h:1 listener.security.protocol.map=OUT:PLAINTEXT",
+            &["open-listener"],
+        ),
         ("log.dirs=/a,/tmp/k", &["data-in-tmp"]),
         ("offsets.topic.replication.factor=4", &["too-few-brokers"]),
     ];
     for (text, expected) in table {
         assert_eq!(
-            checks(settings::judge_brokers(&cluster(&[], &[]), &settings(&[("1", text)]))),
+            checks(settings::judge_brokers(
+                &cluster(&[], &[]),
+                &settings(&[("1", text)])
+            )),
             expected,
             "{text}"
         );
@@ -266,21 +397,44 @@ fn unsafe_brokers_are_found() {
 #[test]
 fn only_a_large_partition_is_uneven() {
     let judge = |sizes: &[_]| checks(skew::of_partitions(&[(1, vec![directory(sizes)])].into()));
-    assert_eq!(judge(&[("t", 0, 9 << 30), ("t", 1, 1 << 30)]), ["partitions-uneven"]);
+    assert_eq!(
+        judge(&[("t", 0, 9 << 30), ("t", 1, 1 << 30)]),
+        ["partitions-uneven"]
+    );
     assert!(
-        judge(&[("t", 0, 9 << 30), ("t", 1, 4 << 30), ("u", 0, 9 << 30), ("v", 0, 900), ("v", 1, 0)])
-            .is_empty()
+        judge(&[
+            ("t", 0, 9 << 30),
+            ("t", 1, 4 << 30),
+            ("u", 0, 9 << 30),
+            ("v", 0, 900),
+            ("v", 1, 0)
+        ])
+        .is_empty()
     );
 }
 
 #[test]
 fn the_guide_has_a_paragraph_for_each_alert_and_a_row_for_each_check() {
-    let read =
-        |path| std::fs::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let read = |path| {
+        std::fs::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    };
     let (rules, guide) = (read("monitoring/alerts.yml"), read("docs/on-call.md"));
-    let alerts: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
-    let paragraphs: Vec<_> = guide.split("\n### ").skip(1).filter_map(|it| it.split_once("\n\n")).collect();
-    assert_eq!(paragraphs.iter().map(|(heading, _)| *heading).collect::<Vec<_>>(), alerts);
+    let alerts: Vec<_> = rules
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: "))
+        .collect();
+    let paragraphs: Vec<_> = guide
+        .split("\n### ")
+        .skip(1)
+        .filter_map(|it| it.split_once("\n\n"))
+        .collect();
+    assert_eq!(
+        paragraphs
+            .iter()
+            .map(|(heading, _)| *heading)
+            .collect::<Vec<_>>(),
+        alerts
+    );
     for (alert, text) in paragraphs {
         assert!(
             text.split("\n\n").next().unwrap().contains("`klamm "),
@@ -301,8 +455,18 @@ fn a_group_beyond_the_end_is_reported() {
     let ahead = |offset| {
         let position = Position::new(TopicPartition::new("t", 0), Some(offset), Some(10), Some(0));
         let (protocol_type, state, kind) = Default::default();
-        let group = GroupListing { id: "g".into(), protocol_type, state, kind, coordinator: 1 };
-        checks(groups::judge_lead(&GroupLag { group, positions: vec![position], error: None }))
+        let group = GroupListing {
+            id: "g".into(),
+            protocol_type,
+            state,
+            kind,
+            coordinator: 1,
+        };
+        checks(groups::judge_lead(&GroupLag {
+            group,
+            positions: vec![position],
+            error: None,
+        }))
     };
     assert_eq!([ahead(10), ahead(11)], [vec![], vec!["group-ahead"]]);
 }
@@ -311,14 +475,32 @@ fn a_group_beyond_the_end_is_reported() {
 fn a_move_is_reported_if_its_throttle_or_its_target_keeps_it_from_ending() {
     let judge = |fenced: &[i32], list: &str, rate: u64| {
         let mut picture = cluster(fenced, &[("t", &[1, 3], &[1])]);
-        let moving = klamm_client::Reassignment { replicas: vec![3, 1], adding: vec![3], removing: vec![1] };
-        picture.expectations.moves.insert(TopicPartition::new("t", 0), moving);
+        let moving = klamm_client::Reassignment {
+            replicas: vec![3, 1],
+            adding: vec![3],
+            removing: vec![1],
+        };
+        picture
+            .expectations
+            .moves
+            .insert(TopicPartition::new("t", 0), moving);
         let directories = [(1, vec![directory(&[("t", 0, 20_000_000)])])].into();
-        let topics = settings(&[("t", &format!("follower.replication.throttled.replicas={list}"))]);
+        let topics = settings(&[(
+            "t",
+            &format!("follower.replication.throttled.replicas={list}"),
+        )]);
         let brokers = settings(&[("3", &format!("follower.replication.throttled.rate={rate}"))]);
-        checks(operations::judge_moves(&picture, &directories, &topics, &brokers))
+        checks(operations::judge_moves(
+            &picture,
+            &directories,
+            &topics,
+            &brokers,
+        ))
     };
-    assert_eq!([judge(&[], "0:3", 1), judge(&[3], "", 1_000)], [["move-stalled"]; 2]);
+    assert_eq!(
+        [judge(&[], "0:3", 1), judge(&[3], "", 1_000)],
+        [["move-stalled"]; 2]
+    );
     assert!(judge(&[], "0:3", 1_000).is_empty() && judge(&[], "1:3", 1).is_empty());
 }
 
@@ -330,7 +512,10 @@ fn a_drain_is_reported_until_it_has_ended() {
     };
     assert!(judge("").is_empty());
     let found = judge("3:1000,9");
-    assert_eq!(found[0].what, "Broker 3 is being decommissioned, and holds replicas: 1");
+    assert_eq!(
+        found[0].what,
+        "Broker 3 is being decommissioned, and holds replicas: 1"
+    );
     assert_eq!(found[1].mend, ["klamm broker decommission 9 --cancel"]);
     assert_eq!(checks(found), ["broker-draining"; 2]);
 }
@@ -347,12 +532,24 @@ fn a_restore_that_has_not_ended_is_told_from_a_mirror() {
             peer_cluster_id: peer.to_owned(),
             peer_alias: "backup-east".to_owned(),
         };
-        let topics = [("t".to_owned(), [(MIRROR_STATE.to_owned(), state.to_string())].into())].into();
-        checks(operations::judge_restores(&topics).into_iter().chain(operations::judge_switches(&topics)))
+        let topics = [(
+            "t".to_owned(),
+            [(MIRROR_STATE.to_owned(), state.to_string())].into(),
+        )]
+        .into();
+        checks(
+            operations::judge_restores(&topics)
+                .into_iter()
+                .chain(operations::judge_switches(&topics)),
+        )
     };
-    assert_eq!(judge(MirrorRole::Copy, RESTORE_PEER), ["restore-unfinished"]);
+    assert_eq!(
+        judge(MirrorRole::Copy, RESTORE_PEER),
+        ["restore-unfinished"]
+    );
     assert!(
-        judge(MirrorRole::Promoted, RESTORE_PEER).is_empty() && judge(MirrorRole::Copy, "east").is_empty()
+        judge(MirrorRole::Promoted, RESTORE_PEER).is_empty()
+            && judge(MirrorRole::Copy, "east").is_empty()
     );
     assert_eq!(judge(MirrorRole::Promoting, "east"), ["switch-unfinished"]);
     assert_eq!(judge(MirrorRole::Fenced, "east"), ["topic-fenced"]);

@@ -7,14 +7,24 @@ use super::{Finding, Patient, Report, end_of_options, names, word};
 use crate::Error;
 use crate::time::shown_duration;
 
-const CONSEQUENCE: &str =
-    "Consumers with read_committed get nothing behind its first record, and compaction stops there.";
+const CONSEQUENCE: &str = "Consumers with read_committed get nothing behind its first record, and compaction stops there.";
 
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
-    let (admin, ms_max, mut report) = (patient.admin, patient.options.transaction_ms_max, Report::default());
-    let led: Vec<_> =
-        patient.picture.partitions().filter(|(_, it)| it.leader.is_some()).map(|(name, _)| name).collect();
-    match admin.find_hanging_transactions(&led, ms_max, patient.now_ms).await {
+    let (admin, ms_max, mut report) = (
+        patient.admin,
+        patient.options.transaction_ms_max,
+        Report::default(),
+    );
+    let led: Vec<_> = patient
+        .picture
+        .partitions()
+        .filter(|(_, it)| it.leader.is_some())
+        .map(|(name, _)| name)
+        .collect();
+    match admin
+        .find_hanging_transactions(&led, ms_max, patient.now_ms)
+        .await
+    {
         Ok(found) => report.findings.extend(found.iter().map(hangs)),
         Err(error) => report.missed("hanging transactions", Some(error.into())),
     }
@@ -27,24 +37,45 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 }
 
 async fn find_long(patient: &Patient<'_>) -> Result<Vec<Finding>, Error> {
-    let (admin, ms_max, mut findings) = (patient.admin, patient.options.transaction_ms_max, Vec::new());
-    let open = TransactionFilter { states: vec!["Ongoing".to_owned()], ..TransactionFilter::default() };
+    let (admin, ms_max, mut findings) = (
+        patient.admin,
+        patient.options.transaction_ms_max,
+        Vec::new(),
+    );
+    let open = TransactionFilter {
+        states: vec!["Ongoing".to_owned()],
+        ..TransactionFilter::default()
+    };
     for listed in admin.list_transactions(&open).await? {
         let described = admin.describe_transaction(&listed.transactional_id).await?;
-        let open_ms =
-            described.start_ms.filter(|_| described.state == "Ongoing").map(|start| patient.now_ms - start);
-        findings.extend(open_ms.filter(|ms| *ms > ms_max).map(|ms| takes_long(&described, ms)));
+        let open_ms = described
+            .start_ms
+            .filter(|_| described.state == "Ongoing")
+            .map(|start| patient.now_ms - start);
+        findings.extend(
+            open_ms
+                .filter(|ms| *ms > ms_max)
+                .map(|ms| takes_long(&described, ms)),
+        );
     }
     Ok(findings)
 }
 
-fn hangs(OpenTransaction { partition, producer_id, .. }: &OpenTransaction) -> Finding {
+fn hangs(
+    OpenTransaction {
+        partition,
+        producer_id,
+        ..
+    }: &OpenTransaction,
+) -> Finding {
     Finding::new(
         Critical,
         "transaction-hanging",
         format!("A transaction of producer {producer_id} hangs on {partition}"),
     )
-    .because(format!("No coordinator knows it, so it never ends. {CONSEQUENCE}"))
+    .because(format!(
+        "No coordinator knows it, so it never ends. {CONSEQUENCE}"
+    ))
     .run(format!(
         "klamm transaction abort --producer-id {producer_id} {}{} {}",
         end_of_options(&partition.topic),
@@ -54,14 +85,22 @@ fn hangs(OpenTransaction { partition, producer_id, .. }: &OpenTransaction) -> Fi
 }
 
 fn takes_long(transaction: &TransactionDescription, open_ms: i64) -> Finding {
-    let (id, timeout) = (&transaction.transactional_id, shown_duration(transaction.timeout_ms.into()));
+    let (id, timeout) = (
+        &transaction.transactional_id,
+        shown_duration(transaction.timeout_ms.into()),
+    );
     let what = format!(
         "The transaction of {id} has been open for {} on {}",
         shown_duration(open_ms),
         names(&transaction.partitions)
     );
     Finding::new(Warning, "transaction-long", what)
-        .because(format!("Its coordinator waits for up to {timeout}. {CONSEQUENCE}"))
+        .because(format!(
+            "Its coordinator waits for up to {timeout}. {CONSEQUENCE}"
+        ))
         .step("if its producer is stuck or gone:")
-        .run(format!("klamm transaction abort --transactional-id={}", word(id)))
+        .run(format!(
+            "klamm transaction abort --transactional-id={}",
+            word(id)
+        ))
 }

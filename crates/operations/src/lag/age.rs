@@ -23,37 +23,55 @@ const FETCH_BYTES: i32 = 4096;
 /// Aborted records are skipped in larger steps.
 const TRANSACTIONS_BYTES: i32 = 256 << 10;
 const FETCH_WAIT_MS: i32 = 500;
-const DECOMPRESSED: DecompressLimits =
-    DecompressLimits { record_bytes_max: 8 << 20, batch_bytes_max: 8 << 20 };
+const DECOMPRESSED: DecompressLimits = DecompressLimits {
+    record_bytes_max: 8 << 20,
+    batch_bytes_max: 8 << 20,
+};
 
 /// Sets `behind_ms` of the positions. It stays `None` where the record cannot be read or has no timestamp.
 #[inline(never)]
-pub fn with_times<'a>(admin: &'a Admin, positions: &'a mut [Position], now_ms: i64) -> Operation<'a, ()> {
+pub fn with_times<'a>(
+    admin: &'a Admin,
+    positions: &'a mut [Position],
+    now_ms: i64,
+) -> Operation<'a, ()> {
     Box::pin(async move {
         let mut lagging = Vec::new();
         for (index, position) in positions.iter_mut().enumerate() {
             match (position.lag, position.offset.zip(position.end)) {
                 (Some(0), _) => position.behind_ms = Some(0),
-                (_, Some((offset, end))) => lagging.push((index, position.partition.clone(), offset, end)),
+                (_, Some((offset, end))) => {
+                    lagging.push((index, position.partition.clone(), offset, end))
+                }
                 _ => {}
             }
         }
         if lagging.is_empty() {
             return Ok(());
         }
-        let mut names: Vec<_> = lagging.iter().map(|(_, partition, ..)| partition.topic.clone()).collect();
+        let mut names: Vec<_> = lagging
+            .iter()
+            .map(|(_, partition, ..)| partition.topic.clone())
+            .collect();
         names.sort();
         names.dedup();
         let described = admin.describe_topics(names).await?.into_iter();
-        let topics: BTreeMap<String, Arc<Topic>> =
-            described.filter_map(|(name, topic)| Some((name, topic.ok()?))).collect();
+        let topics: BTreeMap<String, Arc<Topic>> = described
+            .filter_map(|(name, topic)| Some((name, topic.ok()?)))
+            .collect();
         let topics = &topics;
         let ages = stream::iter(lagging).map(|(index, partition, offset, end)| async move {
-            let Some(topic) = topics.get(&*partition.topic) else { return (index, None) };
-            (index, age_ms(admin, topic, &partition, offset, end, now_ms).await)
+            let Some(topic) = topics.get(&*partition.topic) else {
+                return (index, None);
+            };
+            (
+                index,
+                age_ms(admin, topic, &partition, offset, end, now_ms).await,
+            )
         });
         let ages: Vec<_> = ages.buffer_unordered(FETCHES_IN_FLIGHT_MAX).collect().await;
-        ages.into_iter().for_each(|(index, age_ms)| positions[index].behind_ms = age_ms);
+        ages.into_iter()
+            .for_each(|(index, age_ms)| positions[index].behind_ms = age_ms);
         Ok(())
     })
 }
@@ -67,30 +85,50 @@ pub(crate) async fn age_ms(
     end: i64,
     now_ms: i64,
 ) -> Option<i64> {
-    let leader = topic.partitions.iter().find(|it| it.index == partition.partition)?.leader?;
+    let leader = topic
+        .partitions
+        .iter()
+        .find(|it| it.index == partition.partition)?
+        .leader?;
     let connection = admin.connection(Some(leader)).await.ok()?;
     for _ in 0..FETCHES_MAX {
         if offset >= end {
             return Some(0);
         }
-        let from = FetchFrom { name: partition, topic_id: topic.id, leader_epoch: -1, offset };
-        let fetched = fetch_one(&connection, from, FETCH_BYTES, FETCH_WAIT_MS).await.ok()?;
+        let from = FetchFrom {
+            name: partition,
+            topic_id: topic.id,
+            leader_epoch: -1,
+            offset,
+        };
+        let fetched = fetch_one(&connection, from, FETCH_BYTES, FETCH_WAIT_MS)
+            .await
+            .ok()?;
         if matches!(fetched, Err(ErrorCode::OFFSET_OUT_OF_RANGE)) {
             let (spec, isolation) = (OffsetSpec::Earliest, IsolationLevel::ReadUncommitted);
-            let starts =
-                offsets::look_up(admin, std::slice::from_ref(partition), spec, isolation).await.ok()?;
+            let starts = offsets::look_up(admin, std::slice::from_ref(partition), spec, isolation)
+                .await
+                .ok()?;
             offset = *starts.get(partition)?;
             continue;
         }
         let (mut bytes, mut aborted) = (fetched.ok()?.bytes, Vec::new());
         // No consumer commits behind aborted records, so they would look like a lag that never ends.
-        if klamm_records::batches(&bytes).flatten().any(|batch| batch.header().attributes.is_transactional())
+        if klamm_records::batches(&bytes)
+            .flatten()
+            .any(|batch| batch.header().attributes.is_transactional())
         {
-            let committed =
-                Fetch { is_committed_only: true, ..Fetch::new(vec![from], TRANSACTIONS_BYTES, 0) };
+            let committed = Fetch {
+                is_committed_only: true,
+                ..Fetch::new(vec![from], TRANSACTIONS_BYTES, 0)
+            };
             let mut fetched = committed.send(&connection, Vec::new()).await.ok()?;
             // An open transaction gives no batches here, and counts.
-            if let Some(answer) = fetched.partitions.pop().filter(|answer| !answer.batches.is_empty()) {
+            if let Some(answer) = fetched
+                .partitions
+                .pop()
+                .filter(|answer| !answer.batches.is_empty())
+            {
                 (bytes, aborted) = (fetched.batches(&answer).to_vec(), answer.aborted);
             }
         }
@@ -105,7 +143,11 @@ pub(crate) async fn age_ms(
 /// the batches.
 fn first_timestamp(bytes: &[u8], mut aborted: Vec<AbortedRun>, offset: &mut i64) -> Option<i64> {
     for batch in any_batches(bytes).map_while(Result::ok) {
-        let header = if let AnyBatch::V2(batch) = &batch { Some(*batch.header()) } else { None };
+        let header = if let AnyBatch::V2(batch) = &batch {
+            Some(*batch.header())
+        } else {
+            None
+        };
         let is_marker = header.is_some_and(|header| header.attributes.is_control());
         let is_in = |run: &AbortedRun| {
             header.is_some_and(|header| {
@@ -144,14 +186,24 @@ mod tests {
     fn the_first_unread_record_counts_and_a_marker_does_not() {
         let mut builder = BatchBuilder::new(10);
         for timestamp in [100, 200, 300] {
-            builder.append(&NewRecord { timestamp, ..Default::default() });
+            builder.append(&NewRecord {
+                timestamp,
+                ..Default::default()
+            });
         }
-        let mut marker = EndTxnMarker { committed: true, coordinator_epoch: 0 }.to_batch(1, 0, 400);
+        let mut marker = EndTxnMarker {
+            committed: true,
+            coordinator_epoch: 0,
+        }
+        .to_batch(1, 0, 400);
         marker.stamp(13, 0);
         let bytes = [builder.build(), marker.into_bytes()].concat();
         for (from, expected) in [(5, (Some(100), 5)), (11, (Some(200), 11)), (13, (None, 14))] {
             let mut offset = from;
-            assert_eq!((first_timestamp(&bytes, Vec::new(), &mut offset), offset), expected);
+            assert_eq!(
+                (first_timestamp(&bytes, Vec::new(), &mut offset), offset),
+                expected
+            );
         }
     }
 }

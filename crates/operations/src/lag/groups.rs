@@ -43,11 +43,15 @@ impl GroupLag {
     pub fn of(admin: &Admin, groups: Vec<GroupListing>) -> Operation<'_, Vec<Self>> {
         Box::pin(async move {
             let asked = stream::iter(groups).map(|group| async move {
-                let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type).progress().await;
+                let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type)
+                    .progress()
+                    .await;
                 (group, progress)
             });
             let asked: Vec<_> = asked.buffered(GROUPS_IN_FLIGHT_MAX).collect().await;
-            let partitions = asked.iter().flat_map(|(_, progress)| progress.iter().flat_map(BTreeMap::keys));
+            let partitions = asked
+                .iter()
+                .flat_map(|(_, progress)| progress.iter().flat_map(BTreeMap::keys));
             let ends = ends(admin, partitions.cloned().collect()).await?;
             let lags = asked.into_iter().map(|(group, progress)| Self {
                 group,
@@ -64,9 +68,17 @@ impl GroupLag {
 
     /// Finds the lag of these groups as a time, which takes a fetch for each partition with a lag.
     #[inline(never)]
-    pub fn measure_times<'a>(admin: &'a Admin, groups: &'a mut [Self], now_ms: i64) -> Operation<'a, ()> {
+    pub fn measure_times<'a>(
+        admin: &'a Admin,
+        groups: &'a mut [Self],
+        now_ms: i64,
+    ) -> Operation<'a, ()> {
         Box::pin(async move {
-            let mut all: Vec<_> = groups.iter().flat_map(|group| &group.positions).cloned().collect();
+            let mut all: Vec<_> = groups
+                .iter()
+                .flat_map(|group| &group.positions)
+                .cloned()
+                .collect();
             with_times(admin, &mut all, now_ms).await?;
             groups
                 .iter_mut()

@@ -31,24 +31,49 @@ pub struct Position {
 
 impl Position {
     /// Returns a position whose time is not known yet.
-    pub fn new(partition: TopicPartition, offset: Option<i64>, end: Option<i64>, lag: Option<i64>) -> Self {
-        Self { partition, offset, end, lag, behind_ms: None }
+    pub fn new(
+        partition: TopicPartition,
+        offset: Option<i64>,
+        end: Option<i64>,
+        lag: Option<i64>,
+    ) -> Self {
+        Self {
+            partition,
+            offset,
+            end,
+            lag,
+            behind_ms: None,
+        }
     }
 }
 
 /// Returns the group's position in each partition that it has a state of.
 #[inline(never)]
-pub fn positions<'a>(admin: &'a Admin, group: &'a GroupDescription) -> Operation<'a, Vec<Position>> {
+pub fn positions<'a>(
+    admin: &'a Admin,
+    group: &'a GroupDescription,
+) -> Operation<'a, Vec<Position>> {
     Box::pin(async move {
-        let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type).progress().await?;
+        let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type)
+            .progress()
+            .await?;
         let ends = ends(admin, progress.keys().cloned().collect()).await?;
-        Ok(progress.into_iter().map(|(partition, progress)| position(partition, progress, &ends)).collect())
+        Ok(progress
+            .into_iter()
+            .map(|(partition, progress)| position(partition, progress, &ends))
+            .collect())
     })
 }
 
 fn position(partition: TopicPartition, progress: Progress, ends: &Offsets) -> Position {
     let end = ends.get(&partition).copied();
-    Position { partition, offset: progress.offset, end, lag: progress.lag(end), behind_ms: None }
+    Position {
+        partition,
+        offset: progress.offset,
+        end,
+        lag: progress.lag(end),
+        behind_ms: None,
+    }
 }
 
 async fn ends(admin: &Admin, partitions: Vec<TopicPartition>) -> Result<Offsets, Error> {
@@ -67,8 +92,12 @@ pub fn by_topic(positions: &[Position]) -> BTreeMap<&str, i64> {
 
 /// Returns the age of the oldest record that is left in any partition; `None` if one of those is unknown.
 pub fn behind_ms(positions: &[Position]) -> Option<i64> {
-    let lagging = positions.iter().filter(|it| it.offset.is_some() && it.lag != Some(0));
-    lagging.map(|it| it.behind_ms).try_fold(0, |oldest, ms| Some(ms?.max(oldest)))
+    let lagging = positions
+        .iter()
+        .filter(|it| it.offset.is_some() && it.lag != Some(0));
+    lagging
+        .map(|it| it.behind_ms)
+        .try_fold(0, |oldest, ms| Some(ms?.max(oldest)))
 }
 
 #[cfg(test)]
@@ -81,6 +110,9 @@ mod tests {
         assert_eq!(lag(Some(5), None, Some(18)), Some(13));
         assert_eq!(lag(Some(20), None, Some(18)), Some(0));
         assert_eq!(lag(Some(5), Some(2), Some(18)), Some(2));
-        assert_eq!((lag(None, None, Some(18)), lag(Some(5), None, None)), (None, None));
+        assert_eq!(
+            (lag(None, None, Some(18)), lag(Some(5), None, None)),
+            (None, None)
+        );
     }
 }

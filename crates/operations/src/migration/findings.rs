@@ -19,27 +19,42 @@ impl Inventory {
     /// a move by an exact mirror.
     pub fn check(&self, target: Option<&Self>) -> Report {
         let mut findings = self.obstacles();
-        findings.extend(target.map(|target| self.judge_target(target)).unwrap_or_default());
+        findings.extend(
+            target
+                .map(|target| self.judge_target(target))
+                .unwrap_or_default(),
+        );
         findings.extend(self.plugins());
         findings.extend(self.logins(target));
         findings.extend(self.lost_settings());
         findings.extend(self.left_behind());
         findings.sort_by_key(|finding| finding.severity);
-        Report { findings, unchecked: self.definitions.unread.clone() }
+        Report {
+            findings,
+            unchecked: self.definitions.unread.clone(),
+        }
     }
 
     /// Returns a sentence for each thing that no move copies, and that a comparison therefore leaves out.
     pub fn uncompared(&self) -> Vec<String> {
-        let left =
-            self.left_behind().into_iter().filter(|it| matches!(it.check, "share-groups" | "hidden-topics"));
-        left.map(|it| it.what).chain(self.definitions.unread.iter().cloned()).collect()
+        let left = self
+            .left_behind()
+            .into_iter()
+            .filter(|it| matches!(it.check, "share-groups" | "hidden-topics"));
+        left.map(|it| it.what)
+            .chain(self.definitions.unread.iter().cloned())
+            .collect()
     }
 
     fn obstacles(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
         if !self.denied_topics.is_empty() {
             let denied = &self.denied_topics;
-            let what = format!("{} ACLs that deny this user: {}", have(denied.len(), "topic"), names(denied));
+            let what = format!(
+                "{} ACLs that deny this user: {}",
+                have(denied.len(), "topic"),
+                names(denied)
+            );
             findings.push(
                 Finding::new(Critical, "topics-denied", what)
                     .because("A move would leave them behind.")
@@ -47,7 +62,8 @@ impl Inventory {
             );
         }
         let subjects = self.definitions.schemas.iter().flat_map(|it| &it.subjects);
-        let ruled = subjects.filter(|(_, it)| it.versions.iter().any(|version| has_rules(&version.schema)));
+        let ruled =
+            subjects.filter(|(_, it)| it.versions.iter().any(|version| has_rules(&version.schema)));
         let ruled: Vec<_> = ruled.map(|(name, _)| name).collect();
         if !ruled.is_empty() {
             findings.push(
@@ -64,12 +80,16 @@ impl Inventory {
                     .run("klamm mirror --config mm2.properties"),
             );
         }
-        let offline =
-            self.moved_topics().filter(|topic| topic.partitions.iter().any(|it| it.leader.is_none()));
+        let offline = self
+            .moved_topics()
+            .filter(|topic| topic.partitions.iter().any(|it| it.leader.is_none()));
         let offline: Vec<_> = offline.map(|topic| &topic.name).collect();
         if !offline.is_empty() {
-            let what =
-                format!("{} partitions without a leader: {}", have(offline.len(), "topic"), names(&offline));
+            let what = format!(
+                "{} partitions without a leader: {}",
+                have(offline.len(), "topic"),
+                names(&offline)
+            );
             findings.push(
                 Finding::new(Critical, "partitions-offline", what)
                     .because("They cannot be copied.")
@@ -81,28 +101,41 @@ impl Inventory {
 
     fn plugins(&self) -> Vec<Finding> {
         let names_class = |name: &str| {
-            let is_class =
-                matches!(classify(name), Name::Known(it) | Name::OfListener(it) if it.kind == Kind::Class);
+            let is_class = matches!(classify(name), Name::Known(it) | Name::OfListener(it) if it.kind == Kind::Class);
             is_class
-                || [".class", ".class.name", ".reporters", ".assignors", ".providers"]
-                    .iter()
-                    .any(|end| name.ends_with(end))
+                || [
+                    ".class",
+                    ".class.name",
+                    ".reporters",
+                    ".assignors",
+                    ".providers",
+                ]
+                .iter()
+                .any(|end| name.ends_with(end))
         };
         let set = self.settings.iter().filter(|(name, _)| {
             self.set.contains(*name) && names_class(name) && !name.starts_with("remote.")
         });
-        let classes = set.flat_map(|(name, value)| value.split(',').map(move |class| (name, class.trim())));
-        let foreign = classes
-            .filter(|(_, class)| class.contains('.') && !KAFKAS_OWN.iter().any(|it| class.starts_with(it)));
+        let classes =
+            set.flat_map(|(name, value)| value.split(',').map(move |class| (name, class.trim())));
+        let foreign = classes.filter(|(_, class)| {
+            class.contains('.') && !KAFKAS_OWN.iter().any(|it| class.starts_with(it))
+        });
         let finding = |(name, class)| {
-            Finding::new(Warning, "java-class", format!("{name} names the plug-in {class}"))
-                .because("Klamm loads no Java classes, so nothing does its work there.")
-                .step("do without it, or take Klamm's own setting for its purpose:")
-                .run("klamm settings")
+            Finding::new(
+                Warning,
+                "java-class",
+                format!("{name} names the plug-in {class}"),
+            )
+            .because("Klamm loads no Java classes, so nothing does its work there.")
+            .step("do without it, or take Klamm's own setting for its purpose:")
+            .run("klamm settings")
         };
         let mut findings: Vec<_> = foreign.map(finding).collect();
         if self.settings.iter().any(|(name, value)| {
-            name.ends_with("sasl.enabled.mechanisms") && self.set.contains(name) && value.contains("GSSAPI")
+            name.ends_with("sasl.enabled.mechanisms")
+                && self.set.contains(name)
+                && value.contains("GSSAPI")
         }) {
             findings.push(
                 Finding::new(Notice, "kerberos", "The brokers offer Kerberos")
@@ -116,23 +149,41 @@ impl Inventory {
     /// Returns the SCRAM users that a target lacks, and the other users that ACLs and quotas name.
     pub fn users_to_create<'s>(&'s self, target: Option<&Self>) -> (Vec<&'s str>, Vec<&'s str>) {
         let lacks = |user: &&str| target.is_none_or(|it| !it.users.contains(*user));
-        let of_acls =
-            self.definitions.acls.iter().flatten().filter_map(|acl| acl.principal.strip_prefix("User:"));
-        let of_quotas =
-            self.definitions.quotas.iter().flatten().filter_map(|quota| quota.entity.get("user")?.as_deref());
+        let of_acls = self
+            .definitions
+            .acls
+            .iter()
+            .flatten()
+            .filter_map(|acl| acl.principal.strip_prefix("User:"));
+        let of_quotas = self
+            .definitions
+            .quotas
+            .iter()
+            .flatten()
+            .filter_map(|quota| quota.entity.get("user")?.as_deref());
         let others = of_acls
             .chain(of_quotas)
             .filter(|user| !self.users.contains(*user) && !["*", "ANONYMOUS"].contains(user));
         let others: BTreeSet<_> = others.filter(lacks).collect();
-        (self.users.iter().map(String::as_str).filter(lacks).collect(), others.into_iter().collect())
+        (
+            self.users
+                .iter()
+                .map(String::as_str)
+                .filter(lacks)
+                .collect(),
+            others.into_iter().collect(),
+        )
     }
 
     /// Returns the findings on users who cannot log in to a new cluster as it is.
     pub fn logins(&self, target: Option<&Self>) -> Vec<Finding> {
         let ((scram, others), mut findings) = (self.users_to_create(target), Vec::new());
         if !scram.is_empty() {
-            let what =
-                format!("{} a password that cannot be read: {}", have(scram.len(), "user"), scram.join(", "));
+            let what = format!(
+                "{} a password that cannot be read: {}",
+                have(scram.len(), "user"),
+                scram.join(", ")
+            );
             findings.push(
                 Finding::new(Warning, "passwords", what)
                     .because("Kafka shows no SCRAM credentials. Set the same passwords in the new cluster, or leave the option out for new ones.")
@@ -151,7 +202,10 @@ impl Inventory {
                 Finding::new(
                     Warning,
                     "tokens",
-                    format!("{} to be issued again", have(self.tokens, "delegation token")),
+                    format!(
+                        "{} to be issued again",
+                        have(self.tokens, "delegation token")
+                    ),
                 )
                 .because("A token is valid only in the cluster that made it.")
                 .run("klamm token create --bootstrap-server TARGET"),
@@ -169,17 +223,25 @@ impl Inventory {
         };
         let mut of_topics = Vec::new();
         for (topic, definition) in self.definitions.topics.iter().flatten() {
-            let lost = definition.settings.iter().filter(|(name, value)| is_lost(name, value));
+            let lost = definition
+                .settings
+                .iter()
+                .filter(|(name, value)| is_lost(name, value));
             of_topics.extend(lost.map(|(name, value)| format!("{name}={value} of {topic}")));
         }
         let mut dynamic = Vec::new();
         for (broker, settings) in self.definitions.brokers.iter().flatten() {
-            let lost =
-                settings.keys().filter(|name| broker != ALL_BROKERS || !super::target::is_carried(name));
+            let lost = settings
+                .keys()
+                .filter(|name| broker != ALL_BROKERS || !super::target::is_carried(name));
             dynamic.extend(lost.map(|name| format!("{name} of broker {broker}")));
         }
         let kinds = [
-            (of_brokers, "no effect on Klamm's brokers", "Klamm accepts each with a warning."),
+            (
+                of_brokers,
+                "no effect on Klamm's brokers",
+                "Klamm accepts each with a warning.",
+            ),
             (
                 of_topics,
                 "no effect on Klamm's topics",
@@ -191,12 +253,18 @@ impl Inventory {
                 "It belongs to one node, or to the nodes' listeners and threads, so no move copies it.",
             ),
         ];
-        let findings =
-            kinds.into_iter().filter(|(found, ..)| !found.is_empty()).map(|(found, fault, why)| {
+        let findings = kinds
+            .into_iter()
+            .filter(|(found, ..)| !found.is_empty())
+            .map(|(found, fault, why)| {
                 Finding::new(
                     Notice,
                     "settings",
-                    format!("{} {fault}: {}", have(found.len(), "setting"), names(&found)),
+                    format!(
+                        "{} {fault}: {}",
+                        have(found.len(), "setting"),
+                        names(&found)
+                    ),
                 )
                 .because(why)
                 .run("klamm settings")
@@ -206,14 +274,19 @@ impl Inventory {
 
     fn left_behind(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
-        let mut add = |severity, check, found: Vec<&str>, noun: &str, fault: &str, why: &str, step: &str| {
-            if !found.is_empty() {
-                let what = format!("{} {fault}: {}", have(found.len(), noun), names(&found));
-                findings.push(Finding::new(severity, check, what).because(why).step(step));
-            }
-        };
+        let mut add =
+            |severity, check, found: Vec<&str>, noun: &str, fault: &str, why: &str, step: &str| {
+                if !found.is_empty() {
+                    let what = format!("{} {fault}: {}", have(found.len(), noun), names(&found));
+                    findings.push(Finding::new(severity, check, what).because(why).step(step));
+                }
+            };
         let groups = |protocol: &str| {
-            self.groups.iter().filter(|it| it.protocol_type == protocol).map(|it| it.id.as_str()).collect()
+            self.groups
+                .iter()
+                .filter(|it| it.protocol_type == protocol)
+                .map(|it| it.id.as_str())
+                .collect()
         };
         let why = "A mirror does not copy which records a share group has finished.";
         add(
@@ -249,12 +322,11 @@ impl Inventory {
             why,
             "let its owner create it again",
         );
-        let tiered = self
-            .definitions
-            .topics
-            .iter()
-            .flatten()
-            .filter(|(_, it)| it.settings.get("remote.storage.enable").is_some_and(|it| it == "true"));
+        let tiered = self.definitions.topics.iter().flatten().filter(|(_, it)| {
+            it.settings
+                .get("remote.storage.enable")
+                .is_some_and(|it| it == "true")
+        });
         let why = "Klamm cannot read the objects of Kafka's plug-ins. A mirror copies all records to the new brokers' disks.";
         let step = "plan room for the remote records too, which the sizes here leave out";
         add(
@@ -274,7 +346,9 @@ impl Inventory {
                     format!("The schemas are copied as the topic {SCHEMAS_TOPIC}"),
                 )
                 .because("A registry can write to the copy only after the switch.")
-                .step("start it then, or name both registries with --from-registry and --to-registry")
+                .step(
+                    "start it then, or name both registries with --from-registry and --to-registry",
+                )
                 .run("klamm registry"),
             );
         }

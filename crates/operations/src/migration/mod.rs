@@ -31,7 +31,8 @@ pub const SOURCE_ALIAS: &str = "old";
 
 const FETCH: i16 = 1;
 /// The oldest release that speaks each newest version of Fetch. A cluster with ZooKeeper tells no more.
-const FETCH_RELEASES: [(i16, &str); 5] = [(17, "3.9"), (16, "3.7"), (15, "3.5"), (13, "3.1"), (0, "")];
+const FETCH_RELEASES: [(i16, &str); 5] =
+    [(17, "3.9"), (16, "3.7"), (15, "3.5"), (13, "3.1"), (0, "")];
 /// The first version of Fetch that names topics by id, which an exact mirror needs.
 const FETCH_BY_ID: i16 = 13;
 /// DescribeConfigs' kinds of resources.
@@ -94,30 +95,47 @@ impl Inventory {
         Box::pin(async move {
             let admin = cluster.admin;
             let described = admin.describe_cluster(false).await?;
-            let ids: Vec<_> = described.brokers.iter().map(|node| node.broker.id).collect();
+            let ids: Vec<_> = described
+                .brokers
+                .iter()
+                .map(|node| node.broker.id)
+                .collect();
             let mut inventory = Self {
                 cluster_id: described.cluster_id,
                 brokers: ids.len(),
                 topics: admin.list_topics(true).await?,
                 groups: admin.list_groups(&[], &[]).await?,
                 definitions: Definitions::read(cluster).await?,
-                users: or_none(admin.describe_user_scram_credentials(&[]).await)?.into_keys().collect(),
+                users: or_none(admin.describe_user_scram_credentials(&[]).await)?
+                    .into_keys()
+                    .collect(),
                 tokens: or_none(admin.describe_delegation_tokens().await)?.len(),
-                transactional_ids: admin.list_transactions(&TransactionFilter::default()).await?.len(),
+                transactional_ids: admin
+                    .list_transactions(&TransactionFilter::default())
+                    .await?
+                    .len(),
                 ..Self::default()
             };
             inventory.groups.retain(|group| !group.id.starts_with("__"));
-            inventory.read_software(admin, ids.first().copied().unwrap_or(0)).await?;
-            let brokers: Vec<_> = ids.iter().map(|id| ConfigResource::broker(Some(*id))).collect();
-            let settings =
-                all(admin.describe_configs(&brokers, false).await?, |it| format!("broker {}", it.name))?;
+            inventory
+                .read_software(admin, ids.first().copied().unwrap_or(0))
+                .await?;
+            let brokers: Vec<_> = ids
+                .iter()
+                .map(|id| ConfigResource::broker(Some(*id)))
+                .collect();
+            let settings = all(admin.describe_configs(&brokers, false).await?, |it| {
+                format!("broker {}", it.name)
+            })?;
             for entry in settings.into_iter().flat_map(|(_, entries)| entries) {
                 if entry.source != ConfigSource::Default {
                     inventory.set.insert(entry.name.clone());
                 } else if inventory.set.contains(&entry.name) {
                     continue;
                 }
-                inventory.settings.extend(entry.value.map(|value| (entry.name, value)));
+                inventory
+                    .settings
+                    .extend(entry.value.map(|value| (entry.name, value)));
             }
             let mut directories = Vec::new();
             for id in ids {
@@ -126,7 +144,11 @@ impl Inventory {
             inventory.measure(&directories);
             inventory.denied_topics = inventory.find_denied_topics(admin).await?;
             if inventory.is_klamm {
-                let names: Vec<_> = inventory.topics.iter().map(|topic| topic.name.to_string()).collect();
+                let names: Vec<_> = inventory
+                    .topics
+                    .iter()
+                    .map(|topic| topic.name.to_string())
+                    .collect();
                 inventory.copies = one_setting(admin, TOPIC, names, MIRROR_STATE).await?;
             }
             Ok(inventory)
@@ -143,43 +165,70 @@ impl Inventory {
             return Ok(unlisted);
         }
         let mut outcomes = admin.describe_topics(unlisted).await?;
-        outcomes
-            .retain(|(_, it)| it.as_ref().is_err_and(|it| it.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+        outcomes.retain(|(_, it)| {
+            it.as_ref()
+                .is_err_and(|it| it.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        });
         Ok(outcomes.into_iter().map(|(name, _)| name).collect())
     }
 
     async fn read_software(&mut self, admin: &Admin, broker: i32) -> Result<(), Error> {
-        let frame =
-            admin.connection(None).await?.send(&ApiVersionsRequest::default(), 2).await?.response().await?;
+        let frame = admin
+            .connection(None)
+            .await?
+            .send(&ApiVersionsRequest::default(), 2)
+            .await?
+            .response()
+            .await?;
         let apis = frame.decode::<ApiVersionsRequest<'_>>()?.api_keys;
-        self.fetch_version = apis.iter().find(|it| it.api_key == FETCH).map_or(0, |it| it.max_version);
+        self.fetch_version = apis
+            .iter()
+            .find(|it| it.api_key == FETCH)
+            .map_or(0, |it| it.max_version);
         let features = admin.describe_features().await?;
-        self.is_on_kraft = features.finalized.contains_key(MetadataVersion::FEATURE_NAME);
-        let newest = features.supported.get(MetadataVersion::FEATURE_NAME).filter(|_| self.is_on_kraft);
-        let release_of = |version: MetadataVersion| version.to_string().split('-').next().map(str::to_owned);
-        let release = newest.and_then(|range| release_of(MetadataVersion::from_level(range.max).ok()?));
+        self.is_on_kraft = features
+            .finalized
+            .contains_key(MetadataVersion::FEATURE_NAME);
+        let newest = features
+            .supported
+            .get(MetadataVersion::FEATURE_NAME)
+            .filter(|_| self.is_on_kraft);
+        let release_of =
+            |version: MetadataVersion| version.to_string().split('-').next().map(str::to_owned);
+        let release =
+            newest.and_then(|range| release_of(MetadataVersion::from_level(range.max).ok()?));
         self.is_same_release = release == release_of(MetadataVersion::LATEST);
         let release = release.unwrap_or_else(|| {
-            match FETCH_RELEASES.iter().find(|(version, _)| self.fetch_version >= *version) {
+            match FETCH_RELEASES
+                .iter()
+                .find(|(version, _)| self.fetch_version >= *version)
+            {
                 _ if newest.is_some() => "newer than 4.4".to_owned(),
                 Some((17, release)) => (*release).to_owned(),
                 Some((1.., release)) => format!("{release} or newer"),
                 _ => "3.0 or older".to_owned(),
             }
         });
-        let klamm =
-            one_setting(admin, BROKER, vec![broker.to_string()], "klamm.version").await?.into_values().next();
+        let klamm = one_setting(admin, BROKER, vec![broker.to_string()], "klamm.version")
+            .await?
+            .into_values()
+            .next();
         self.is_klamm = klamm.is_some();
         if release == "4.0" {
-            self.definitions
-                .unread
-                .push("Kafka 4.0 cannot list the groups that have settings, so none are copied".to_owned());
+            self.definitions.unread.push(
+                "Kafka 4.0 cannot list the groups that have settings, so none are copied"
+                    .to_owned(),
+            );
         }
         self.software = match klamm {
             Some(version) => format!("Klamm {version}"),
             None => format!(
                 "Apache Kafka {release} {}",
-                if self.is_on_kraft { "with KRaft" } else { "without KRaft" }
+                if self.is_on_kraft {
+                    "with KRaft"
+                } else {
+                    "without KRaft"
+                }
             ),
         };
         Ok(())
@@ -191,15 +240,19 @@ impl Inventory {
             let size: &mut u64 = partitions.entry(&replica.partition).or_default();
             *size = (*size).max(replica.size_bytes.try_into().unwrap_or(0));
         }
-        partitions
-            .into_iter()
-            .for_each(|(name, size)| *self.sizes.entry(name.topic.to_string()).or_default() += size);
-        self.usable_bytes = directories.iter().map(|it| u64::try_from(it.usable_bytes).ok()).sum();
+        partitions.into_iter().for_each(|(name, size)| {
+            *self.sizes.entry(name.topic.to_string()).or_default() += size
+        });
+        self.usable_bytes = directories
+            .iter()
+            .map(|it| u64::try_from(it.usable_bytes).ok())
+            .sum();
     }
 
     /// Returns the topics that a move copies. With a registry, its API carries the schemas instead of its topic.
     pub fn moved_topics(&self) -> impl Iterator<Item = &Topic> {
-        let is_schemas = |topic: &Topic| self.definitions.schemas.is_some() && &*topic.name == SCHEMAS_TOPIC;
+        let is_schemas =
+            |topic: &Topic| self.definitions.schemas.is_some() && &*topic.name == SCHEMAS_TOPIC;
         self.topics
             .iter()
             .map(|topic| &**topic)
@@ -221,7 +274,9 @@ impl Inventory {
         if self.is_same_release && !self.has_tiers() {
             Way::NodeByNode
         } else if self.fetch_version >= FETCH_BY_ID
-            && self.moved_topics().all(|it| it.id != klamm_client::Uuid::ZERO)
+            && self
+                .moved_topics()
+                .all(|it| it.id != klamm_client::Uuid::ZERO)
         {
             Way::ExactMirror
         } else {
@@ -230,16 +285,25 @@ impl Inventory {
     }
 
     fn has_tiers(&self) -> bool {
-        self.settings.get("remote.log.storage.system.enable").is_some_and(|it| it == "true")
+        self.settings
+            .get("remote.log.storage.system.enable")
+            .is_some_and(|it| it == "true")
     }
 }
 
 /// A cluster has none of what it has turned off. Tokens are not shown to a client without a login.
 fn or_none<T: Default>(answer: Result<T, AdminError>) -> Result<T, Error> {
-    let none = [ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED, ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED];
+    let none = [
+        ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED,
+        ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED,
+    ];
     match answer {
-        Err(AdminError::Refused { refusal, .. }) if none.contains(&refusal.code) => Ok(T::default()),
-        Err(AdminError::Request(klamm_client::RequestError::Unsupported { .. })) => Ok(T::default()),
+        Err(AdminError::Refused { refusal, .. }) if none.contains(&refusal.code) => {
+            Ok(T::default())
+        }
+        Err(AdminError::Request(klamm_client::RequestError::Unsupported { .. })) => {
+            Ok(T::default())
+        }
         answer => Ok(answer?),
     }
 }
@@ -251,19 +315,32 @@ async fn one_setting(
     names: Vec<String>,
     setting: &'static str,
 ) -> Result<Settings, Error> {
-    let connection =
-        admin.connection(names.first().filter(|_| kind == BROKER).and_then(|id| id.parse().ok())).await?;
+    let connection = admin
+        .connection(
+            names
+                .first()
+                .filter(|_| kind == BROKER)
+                .and_then(|id| id.parse().ok()),
+        )
+        .await?;
     let resources = names.into_iter().map(|name| DescribeConfigsResource {
         resource_type: kind,
         resource_name: name.into(),
         configuration_keys: Some(vec![setting.into()]),
     });
     let response = connection
-        .call(&DescribeConfigsRequest { resources: resources.collect(), ..Default::default() })
+        .call(&DescribeConfigsRequest {
+            resources: resources.collect(),
+            ..Default::default()
+        })
         .await?;
     let values = response.results.into_iter().filter_map(|result| {
-        let value =
-            result.configs.into_iter().find(|it| it.name == setting)?.value.filter(|it| !it.is_empty())?;
+        let value = result
+            .configs
+            .into_iter()
+            .find(|it| it.name == setting)?
+            .value
+            .filter(|it| !it.is_empty())?;
         Some((result.resource_name.into_owned(), value.into_owned()))
     });
     Ok(values.collect())

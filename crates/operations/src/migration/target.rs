@@ -41,10 +41,18 @@ impl Inventory {
     /// Returns the definitions that a target is to get beside the topics. It keeps its other settings.
     pub fn definitions_for(&self, target: &Self) -> Definitions {
         let defaults = |it: &Self| {
-            it.definitions.brokers.as_ref().and_then(|it| it.get(ALL_BROKERS).cloned()).unwrap_or_default()
+            it.definitions
+                .brokers
+                .as_ref()
+                .and_then(|it| it.get(ALL_BROKERS).cloned())
+                .unwrap_or_default()
         };
         let mut settings = defaults(target);
-        settings.extend(defaults(self).into_iter().filter(|(name, _)| is_carried(name)));
+        settings.extend(
+            defaults(self)
+                .into_iter()
+                .filter(|(name, _)| is_carried(name)),
+        );
         Definitions {
             topics: None,
             brokers: Some([(ALL_BROKERS.to_owned(), settings)].into()),
@@ -62,7 +70,9 @@ impl Inventory {
             };
             let finding = Finding::new(Critical, "wrong-target", what)
                 .because("The target has to be another cluster, of this release of Klamm.");
-            return vec![finding.step("name the old cluster with --from, and the new one with --to")];
+            return vec![
+                finding.step("name the old cluster with --from, and the new one with --to"),
+            ];
         }
         let mut findings: Vec<_> = self.other_move(target).into_iter().collect();
         if self.definitions.acls.is_none() && target.definitions.acls.is_some() {
@@ -73,10 +83,14 @@ impl Inventory {
             );
         }
         let is_copy = |name: &str| {
-            let state = target.copies.get(name).and_then(|it| it.parse::<MirrorState>().ok());
+            let state = target
+                .copies
+                .get(name)
+                .and_then(|it| it.parse::<MirrorState>().ok());
             state.is_some_and(|it| it.peer_cluster_id == self.cluster_id)
         };
-        let present: std::collections::BTreeSet<_> = target.topics.iter().map(|it| &it.name).collect();
+        let present: std::collections::BTreeSet<_> =
+            target.topics.iter().map(|it| &it.name).collect();
         let taken: Vec<_> = self
             .moved_topics()
             .map(|it| &it.name)
@@ -84,8 +98,13 @@ impl Inventory {
             .collect();
         if !taken.is_empty() {
             let mend = taken.iter().map(|name| match &***name {
-                SCHEMAS_TOPIC => "# name both registries with --from-registry and --to-registry".to_owned(),
-                _ => format!("klamm topic delete --bootstrap-server TARGET {}{name}", end_of_options(name)),
+                SCHEMAS_TOPIC => {
+                    "# name both registries with --from-registry and --to-registry".to_owned()
+                }
+                _ => format!(
+                    "klamm topic delete --bootstrap-server TARGET {}{name}",
+                    end_of_options(name)
+                ),
             });
             let what = format!(
                 "{} a name that the target has already: {}",
@@ -103,8 +122,12 @@ impl Inventory {
         let needed: u64 = self
             .moved_topics()
             .map(|topic| {
-                let replicas =
-                    topic.partitions.first().map_or(0, |it| it.replicas.len()).max(3).min(target.brokers);
+                let replicas = topic
+                    .partitions
+                    .first()
+                    .map_or(0, |it| it.replicas.len())
+                    .max(3)
+                    .min(target.brokers);
                 size(self, &topic.name)
                     .saturating_sub(size(target, &topic.name))
                     .saturating_mul(replicas as u64)
@@ -124,7 +147,11 @@ impl Inventory {
         }
         let thinner: Vec<_> = self
             .moved_topics()
-            .filter(|it| it.partitions.iter().any(|it| it.replicas.len() > target.brokers))
+            .filter(|it| {
+                it.partitions
+                    .iter()
+                    .any(|it| it.replicas.len() > target.brokers)
+            })
             .map(|it| &it.name)
             .collect();
         if !thinner.is_empty() {
@@ -146,17 +173,24 @@ impl Inventory {
     /// A mirror knows its copies by the alias, so it would take those of another move for its own.
     fn other_move(&self, target: &Self) -> Option<Finding> {
         let is_foreign = |state: &String| {
-            state
-                .parse::<MirrorState>()
-                .is_ok_and(|it| it.peer_alias == SOURCE_ALIAS && it.peer_cluster_id != self.cluster_id)
+            state.parse::<MirrorState>().is_ok_and(|it| {
+                it.peer_alias == SOURCE_ALIAS && it.peer_cluster_id != self.cluster_id
+            })
         };
-        let foreign: Vec<_> =
-            target.copies.iter().filter(|(_, it)| is_foreign(it)).map(|(name, _)| name).collect();
+        let foreign: Vec<_> = target
+            .copies
+            .iter()
+            .filter(|(_, it)| is_foreign(it))
+            .map(|(name, _)| name)
+            .collect();
         (!foreign.is_empty()).then(|| {
             Finding::new(
                 Critical,
                 "other-move",
-                format!("The target has topics that were moved from another cluster: {}", names(&foreign)),
+                format!(
+                    "The target has topics that were moved from another cluster: {}",
+                    names(&foreign)
+                ),
             )
             .because("Their roles would be taken for the progress of this move.")
             .step("check --from; a second cluster needs an exact mirror with an alias of its own:")
@@ -165,26 +199,46 @@ impl Inventory {
     }
 
     fn other_defaults(&self, target: &Self) -> Option<Finding> {
-        let carried = self.definitions_for(&Self::default()).brokers?.remove(ALL_BROKERS)?;
-        let differing =
-            NOTICED.iter().filter(|name| self.set.contains(**name) && !carried.contains_key(**name));
+        let carried = self
+            .definitions_for(&Self::default())
+            .brokers?
+            .remove(ALL_BROKERS)?;
+        let differing = NOTICED
+            .iter()
+            .filter(|name| self.set.contains(**name) && !carried.contains_key(**name));
         let differing = differing.filter_map(|name| {
-            Some((*name, self.settings.get(*name).filter(|it| target.settings.get(*name) != Some(it))?))
+            Some((
+                *name,
+                self.settings
+                    .get(*name)
+                    .filter(|it| target.settings.get(*name) != Some(it))?,
+            ))
         });
         let (settings, mend): (Vec<_>, Vec<_>) = differing
             .map(|(name, value)| match is_carried(name) {
                 true => (
                     name,
-                    format!("klamm config set --cluster {name}={} --bootstrap-server TARGET", word(value)),
+                    format!(
+                        "klamm config set --cluster {name}={} --bootstrap-server TARGET",
+                        word(value)
+                    ),
                 ),
-                false => (name, format!("# set {name}={value} in the files of the target's nodes")),
+                false => (
+                    name,
+                    format!("# set {name}={value} in the files of the target's nodes"),
+                ),
             })
             .unzip();
-        let what =
-            format!("{} another value in the target: {}", have(settings.len(), "setting"), names(&settings));
-        let why =
-            "The old brokers have it from their files. Clients and new topics would notice the difference.";
-        (!settings.is_empty())
-            .then(|| Finding::new(Warning, "other-defaults", what).because(why).run_all(mend))
+        let what = format!(
+            "{} another value in the target: {}",
+            have(settings.len(), "setting"),
+            names(&settings)
+        );
+        let why = "The old brokers have it from their files. Clients and new topics would notice the difference.";
+        (!settings.is_empty()).then(|| {
+            Finding::new(Warning, "other-defaults", what)
+                .because(why)
+                .run_all(mend)
+        })
     }
 }

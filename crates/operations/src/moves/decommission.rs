@@ -18,9 +18,12 @@ pub fn remaining(admin: &Admin, broker: i32) -> Operation<'_, Moves> {
         let mut current = Assignment::new();
         for topic in &topics {
             let partitions = topic.partitions.iter();
-            current.extend(
-                partitions.map(|it| (TopicPartition::new(&topic.name, it.index), it.replicas.clone())),
-            );
+            current.extend(partitions.map(|it| {
+                (
+                    TopicPartition::new(&topic.name, it.index),
+                    it.replicas.clone(),
+                )
+            }));
         }
         plan(broker, &cluster, current, &under_way)
     })
@@ -35,7 +38,10 @@ pub fn plan(
 ) -> Result<Moves, Error> {
     let mut places = Places::new();
     for node in &cluster.brokers {
-        places.insert(node.broker.id, Place::new(node.broker.rack.clone(), !node.is_fenced));
+        places.insert(
+            node.broker.id,
+            Place::new(node.broker.rack.clone(), !node.is_fenced),
+        );
     }
     places.remove(&broker).ok_or(Error::NoSuchBroker(broker))?;
     let mut targets = settled(current.clone(), under_way);
@@ -50,7 +56,10 @@ pub fn plan(
 pub fn is_serving(admin: &Admin, broker: i32) -> Operation<'_, bool> {
     Box::pin(async move {
         let cluster = admin.describe_cluster(true).await?;
-        Ok(cluster.brokers.iter().any(|node| node.broker.id == broker && !node.is_fenced))
+        Ok(cluster
+            .brokers
+            .iter()
+            .any(|node| node.broker.id == broker && !node.is_fenced))
     })
 }
 
@@ -75,16 +84,35 @@ mod tests {
     #[test]
     fn moves_under_way_keep_their_targets_and_fenced_brokers_get_nothing() {
         let node = |id| ClusterNode {
-            broker: Broker { id, host: "h".to_owned(), port: 9092, rack: None },
+            broker: Broker {
+                id,
+                host: "h".to_owned(),
+                port: 9092,
+                rack: None,
+            },
             is_fenced: id == 2,
         };
         let brokers = [1, 2, 3, 4].map(node).into();
-        let cluster = ClusterDescription { cluster_id: "c".to_owned(), controller: None, brokers };
+        let cluster = ClusterDescription {
+            cluster_id: "c".to_owned(),
+            controller: None,
+            brokers,
+        };
         let current = assignment(&[("t", 0, &[3, 1]), ("t", 1, &[1]), ("t", 2, &[4])]);
-        let moving = Reassignment { replicas: vec![3, 1], adding: vec![3], removing: vec![1] };
+        let moving = Reassignment {
+            replicas: vec![3, 1],
+            adding: vec![3],
+            removing: vec![1],
+        };
         let under_way = [(TopicPartition::new("t", 0), moving)].into();
         let moves = plan(1, &cluster, current.clone(), &under_way).unwrap();
-        assert_eq!(moves.into_values().map(|it| it.after).collect::<Vec<_>>(), [[3], [3]]);
-        assert!(matches!(plan(9, &cluster, current, &under_way), Err(Error::NoSuchBroker(9))));
+        assert_eq!(
+            moves.into_values().map(|it| it.after).collect::<Vec<_>>(),
+            [[3], [3]]
+        );
+        assert!(matches!(
+            plan(9, &cluster, current, &under_way),
+            Err(Error::NoSuchBroker(9))
+        ));
     }
 }

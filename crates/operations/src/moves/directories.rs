@@ -15,7 +15,10 @@ pub type Places = BTreeMap<TopicPartition, String>;
 pub fn places(directories: &[LogDir]) -> Places {
     let mut places = Places::new();
     for directory in directories {
-        let current = directory.replicas.iter().filter(|replica| !replica.is_future);
+        let current = directory
+            .replicas
+            .iter()
+            .filter(|replica| !replica.is_future);
         places.extend(current.map(|replica| (replica.partition.clone(), directory.path.clone())));
     }
     places
@@ -26,8 +29,15 @@ pub fn check_directory(broker: i32, directories: &[LogDir], path: &str) -> Resul
     if directories.iter().any(|directory| directory.path == path) {
         return Ok(());
     }
-    let known = directories.iter().map(|directory| directory.path.clone()).collect();
-    Err(Error::NoSuchDirectory { broker, path: path.to_owned(), known })
+    let known = directories
+        .iter()
+        .map(|directory| directory.path.clone())
+        .collect();
+    Err(Error::NoSuchDirectory {
+        broker,
+        path: path.to_owned(),
+        known,
+    })
 }
 
 /// Moves replicas to these directories, and waits until they are there.
@@ -45,19 +55,28 @@ pub fn move_to<'a>(
         if moving.is_empty() {
             return Ok(());
         }
-        all(admin.alter_replica_log_dirs(broker, &moving).await?, ToString::to_string)?;
+        all(
+            admin.alter_replica_log_dirs(broker, &moving).await?,
+            ToString::to_string,
+        )?;
         wait(admin, broker, &moving, watcher).await
     })
 }
 
 /// Waits until every replica is in its new directory. What was deleted meanwhile is in none.
-async fn wait(admin: &Admin, broker: i32, moving: &Places, mut watcher: Watcher<'_>) -> Result<(), Error> {
+async fn wait(
+    admin: &Admin,
+    broker: i32,
+    moving: &Places,
+    mut watcher: Watcher<'_>,
+) -> Result<(), Error> {
     let mut was_idle = false;
     loop {
         let directories = admin.describe_log_dirs(broker).await?;
         let now = places(&directories);
-        let is_left =
-            |(partition, to): &(&TopicPartition, &String)| now.get(*partition).is_some_and(|at| at != *to);
+        let is_left = |(partition, to): &(&TopicPartition, &String)| {
+            now.get(*partition).is_some_and(|at| at != *to)
+        };
         let left = moving.iter().filter(is_left).count();
         if left == 0 {
             return Ok(());
@@ -65,11 +84,19 @@ async fn wait(admin: &Admin, broker: i32, moving: &Places, mut watcher: Watcher<
         // An answer that is made while a copy takes its replica's place may show the old place and no copy.
         let is_idle = !is_copying(&directories, moving);
         if is_idle && was_idle {
-            return Err(Error::NotMoved { broker, count: left });
+            return Err(Error::NotMoved {
+                broker,
+                count: left,
+            });
         }
         was_idle = is_idle;
         if let Some(watcher) = &mut watcher {
-            watcher(Progress { noun: "replicas", total: moving.len(), open: left, copied: None });
+            watcher(Progress {
+                noun: "replicas",
+                total: moving.len(),
+                open: left,
+                copied: None,
+            });
         }
         tokio::time::sleep(LOOK).await;
     }

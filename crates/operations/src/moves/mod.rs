@@ -38,7 +38,10 @@ pub struct Move {
 impl Move {
     /// Returns the brokers that have to copy the partition.
     pub fn adding(&self) -> impl Iterator<Item = i32> {
-        self.after.iter().copied().filter(|id| !self.before.contains(id))
+        self.after
+            .iter()
+            .copied()
+            .filter(|id| !self.before.contains(id))
     }
 }
 
@@ -63,10 +66,21 @@ pub struct Progress {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} {} moved", self.total.saturating_sub(self.open), self.total, self.noun)?;
+        write!(
+            f,
+            "{} of {} {} moved",
+            self.total.saturating_sub(self.open),
+            self.total,
+            self.noun
+        )?;
         match self.copied {
             Some((copied, all)) if all > 0 => {
-                write!(f, ", {:.1} of {:.1} MB copied", copied as f64 / 1e6, all as f64 / 1e6)
+                write!(
+                    f,
+                    ", {:.1} of {:.1} MB copied",
+                    copied as f64 / 1e6,
+                    all as f64 / 1e6
+                )
             }
             _ => Ok(()),
         }
@@ -78,7 +92,13 @@ pub fn between(current: &Assignment, planned: &Assignment) -> Moves {
     let mut moves = Moves::new();
     for (partition, after) in planned {
         if let Some(before) = current.get(partition).filter(|before| *before != after) {
-            moves.insert(partition.clone(), Move { before: before.clone(), after: after.clone() });
+            moves.insert(
+                partition.clone(),
+                Move {
+                    before: before.clone(),
+                    after: after.clone(),
+                },
+            );
         }
     }
     moves
@@ -101,8 +121,15 @@ pub fn begin<'a>(admin: &'a Admin, moves: &'a Moves) -> Operation<'a, ()> {
         let moves: Vec<_> = moves.iter().collect();
         for batch in moves.chunks(BATCH) {
             let mut targets = BTreeMap::new();
-            targets.extend(batch.iter().map(|&(partition, m)| (partition.clone(), Some(m.after.clone()))));
-            all(admin.alter_partition_reassignments(&targets).await?, ToString::to_string)?;
+            targets.extend(
+                batch
+                    .iter()
+                    .map(|&(partition, m)| (partition.clone(), Some(m.after.clone()))),
+            );
+            all(
+                admin.alter_partition_reassignments(&targets).await?,
+                ToString::to_string,
+            )?;
         }
         Ok(())
     })
@@ -142,7 +169,10 @@ pub fn carry_out<'a>(
 
 /// Takes back reassignments, and returns the outcome of each. Call [`clear_throttles`] afterwards.
 #[inline(never)]
-pub fn cancel<'a>(admin: &'a Admin, under_way: &UnderWay) -> Operation<'a, Outcomes<TopicPartition, ()>> {
+pub fn cancel<'a>(
+    admin: &'a Admin,
+    under_way: &UnderWay,
+) -> Operation<'a, Outcomes<TopicPartition, ()>> {
     let mut targets = BTreeMap::new();
     targets.extend(under_way.keys().map(|partition| (partition.clone(), None)));
     Box::pin(async move { Ok(admin.alter_partition_reassignments(&targets).await?) })
@@ -176,17 +206,31 @@ pub struct Standing {
 /// Returns the moves under way.
 #[inline(never)]
 pub fn standing(admin: &Admin) -> Operation<'_, Vec<Standing>> {
-    Box::pin(
-        async move { Ok(measured(admin, &as_moves(&admin.list_partition_reassignments(None).await?)).await) },
-    )
+    Box::pin(async move {
+        Ok(measured(
+            admin,
+            &as_moves(&admin.list_partition_reassignments(None).await?),
+        )
+        .await)
+    })
 }
 
 /// Returns reassignments as the moves that they were begun as.
 fn as_moves(under_way: &UnderWay) -> Moves {
     let mut moves = Moves::new();
     for (partition, reassignment) in under_way {
-        let before = reassignment.replicas.iter().copied().filter(|id| !reassignment.adding.contains(id));
-        moves.insert(partition.clone(), Move { before: before.collect(), after: reassignment.target() });
+        let before = reassignment
+            .replicas
+            .iter()
+            .copied()
+            .filter(|id| !reassignment.adding.contains(id));
+        moves.insert(
+            partition.clone(),
+            Move {
+                before: before.collect(),
+                after: reassignment.target(),
+            },
+        );
     }
     moves
 }
@@ -201,7 +245,10 @@ async fn wait(
     let mut copied = None;
     for look in 0u32.. {
         let under_way = admin.list_partition_reassignments(None).await?;
-        let open = under_way.keys().filter(|partition| moves.contains_key(partition)).count();
+        let open = under_way
+            .keys()
+            .filter(|partition| moves.contains_key(partition))
+            .count();
         if open == 0 {
             break;
         }
@@ -214,7 +261,12 @@ async fn wait(
             throttles::restore(admin, moving).await?;
         }
         if let Some(watcher) = &mut watcher {
-            watcher(Progress { noun: "partitions", total: moves.len(), open, copied });
+            watcher(Progress {
+                noun: "partitions",
+                total: moves.len(),
+                open,
+                copied,
+            });
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -226,23 +278,41 @@ async fn copied_bytes(admin: &Admin, moves: &Moves) -> (u64, u64) {
     measured(admin, moves)
         .await
         .iter()
-        .fold((0, 0), |(copied, all), it| (copied + it.copied_bytes, all + it.bytes))
+        .fold((0, 0), |(copied, all), it| {
+            (copied + it.copied_bytes, all + it.bytes)
+        })
 }
 
 async fn measured(admin: &Admin, moves: &Moves) -> Vec<Standing> {
     let mut sizes: BTreeMap<(i32, TopicPartition), u64> = BTreeMap::new();
     for broker in brokers(moves) {
         // A broker that is down has copied nothing that could be counted.
-        let Ok(directories) = admin.describe_log_dirs(broker).await else { continue };
-        for replica in directories.into_iter().flat_map(|directory| directory.replicas) {
-            sizes.insert((broker, replica.partition), u64::try_from(replica.size_bytes).unwrap_or(0));
+        let Ok(directories) = admin.describe_log_dirs(broker).await else {
+            continue;
+        };
+        for replica in directories
+            .into_iter()
+            .flat_map(|directory| directory.replicas)
+        {
+            sizes.insert(
+                (broker, replica.partition),
+                u64::try_from(replica.size_bytes).unwrap_or(0),
+            );
         }
     }
     let size = |broker: i32, partition: &TopicPartition| {
-        sizes.get(&(broker, partition.clone())).copied().unwrap_or(0)
+        sizes
+            .get(&(broker, partition.clone()))
+            .copied()
+            .unwrap_or(0)
     };
     let standing = |(partition, m): (&TopicPartition, &Move)| {
-        let whole = m.before.iter().map(|id| size(*id, partition)).max().unwrap_or(0);
+        let whole = m
+            .before
+            .iter()
+            .map(|id| size(*id, partition))
+            .max()
+            .unwrap_or(0);
         Standing {
             partition: partition.clone(),
             replicas: m.clone(),
@@ -259,9 +329,12 @@ async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
     let is_there = |topic: &str, index: i32, replicas: &[i32]| {
         moves
             .get(&TopicPartition::new(topic, index))
-            .is_none_or(|m| m.after.len() == replicas.len() && m.after.iter().all(|id| replicas.contains(id)))
+            .is_none_or(|m| {
+                m.after.len() == replicas.len() && m.after.iter().all(|id| replicas.contains(id))
+            })
     };
-    let has_arrived = |topic: &str, all: &Replicas| all.iter().all(|(at, ids)| is_there(topic, *at, ids));
+    let has_arrived =
+        |topic: &str, all: &Replicas| all.iter().all(|(at, ids)| is_there(topic, *at, ids));
     shown::by_every_broker(admin, &names, &has_arrived).await;
     let outcomes = admin.describe_topics(names).await?;
     let mut astray = Vec::new();
@@ -273,7 +346,11 @@ async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
             }
         }
     }
-    if astray.is_empty() { Ok(()) } else { Err(Error::MovedElsewhere(astray)) }
+    if astray.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::MovedElsewhere(astray))
+    }
 }
 
 fn topics(moves: &Moves) -> BTreeSet<&str> {
@@ -284,7 +361,12 @@ fn topics(moves: &Moves) -> BTreeSet<&str> {
 
 fn brokers(moves: &Moves) -> BTreeSet<i32> {
     let mut brokers = BTreeSet::new();
-    brokers.extend(moves.values().flat_map(|m| m.before.iter().chain(&m.after)).copied());
+    brokers.extend(
+        moves
+            .values()
+            .flat_map(|m| m.before.iter().chain(&m.after))
+            .copied(),
+    );
     brokers
 }
 
@@ -302,16 +384,35 @@ mod tests {
     #[test]
     fn only_what_changes_is_moved() {
         let current = assignment(&[("a", 0, &[1, 2]), ("a", 1, &[2, 1]), ("b", 0, &[1])]);
-        let planned = assignment(&[("a", 0, &[1, 2]), ("a", 1, &[1, 2]), ("b", 0, &[3]), ("c", 0, &[1])]);
+        let planned = assignment(&[
+            ("a", 0, &[1, 2]),
+            ("a", 1, &[1, 2]),
+            ("b", 0, &[3]),
+            ("c", 0, &[1]),
+        ]);
         let moves = between(&current, &planned);
-        assert_eq!(moves.keys().map(ToString::to_string).collect::<Vec<_>>(), ["a-1", "b-0"]);
+        assert_eq!(
+            moves.keys().map(ToString::to_string).collect::<Vec<_>>(),
+            ["a-1", "b-0"]
+        );
         let adding = |m: &Move| m.adding().collect::<Vec<_>>();
-        assert_eq!(moves.values().map(adding).collect::<Vec<_>>(), [vec![], vec![3]]);
+        assert_eq!(
+            moves.values().map(adding).collect::<Vec<_>>(),
+            [vec![], vec![3]]
+        );
     }
 
     #[test]
     fn progress_is_said_in_partitions_and_bytes() {
-        let progress = |total, open, copied| Progress { noun: "partitions", total, open, copied }.to_string();
+        let progress = |total, open, copied| {
+            Progress {
+                noun: "partitions",
+                total,
+                open,
+                copied,
+            }
+            .to_string()
+        };
         assert_eq!(progress(5, 2, None), "3 of 5 partitions moved");
         assert_eq!(
             progress(5, 2, Some((1_500_000, 3_000_000))),

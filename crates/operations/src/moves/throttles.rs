@@ -8,16 +8,32 @@ use super::{Moves, brokers, topics};
 use crate::Error;
 use crate::error::all;
 
-const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const THROTTLED: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+const RATES: [&str; 2] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+];
+const THROTTLED: [&str; 2] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
 
 /// Limits what the moves may take of the network, in bytes per second.
 pub(super) async fn set(admin: &Admin, moves: &Moves, rate: u64) -> Result<(), Error> {
     let rates = |broker| {
-        (ConfigResource::broker(Some(broker)), RATES.map(|name| setting(name, rate.to_string())).into())
+        (
+            ConfigResource::broker(Some(broker)),
+            RATES.map(|name| setting(name, rate.to_string())).into(),
+        )
     };
-    alter(admin, brokers(moves).into_iter().map(rates).chain(lists(moves)).collect()).await
+    alter(
+        admin,
+        brokers(moves)
+            .into_iter()
+            .map(rates)
+            .chain(lists(moves))
+            .collect(),
+    )
+    .await
 }
 
 /// Sets the lists of throttled replicas again on the topics that have lost them. Strimzi's topic operator and other
@@ -30,28 +46,51 @@ pub(super) async fn restore(admin: &Admin, mut moves: Moves) -> Result<(), Error
 
 /// Returns the changes that name the throttled replicas of each topic.
 fn lists(moves: &Moves) -> impl Iterator<Item = (ConfigResource, Vec<AlterConfig>)> {
-    throttled_replicas(moves).into_iter().map(|(topic, (leaders, followers))| {
-        (ConfigResource::topic(topic), vec![setting(THROTTLED[0], leaders), setting(THROTTLED[1], followers)])
-    })
+    throttled_replicas(moves)
+        .into_iter()
+        .map(|(topic, (leaders, followers))| {
+            (
+                ConfigResource::topic(topic),
+                vec![
+                    setting(THROTTLED[0], leaders),
+                    setting(THROTTLED[1], followers),
+                ],
+            )
+        })
 }
 
 fn setting(name: &str, value: String) -> AlterConfig {
-    AlterConfig { name: name.to_owned(), change: ConfigChange::Set(value) }
+    AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Set(value),
+    }
 }
 
 /// Takes away the throttles of `moves`, except on the topics and brokers that `others` have a part in.
 pub(super) async fn clear(admin: &Admin, moves: &Moves, others: &Moves) -> Result<(), Error> {
-    let delete = |name: &str| AlterConfig { name: name.to_owned(), change: ConfigChange::Delete };
+    let delete = |name: &str| AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Delete,
+    };
     let (topics, brokers) = without(moves, others);
     let mut changes: Vec<(ConfigResource, Vec<AlterConfig>)> = Vec::new();
-    changes
-        .extend(topics.into_iter().map(|topic| (ConfigResource::topic(topic), THROTTLED.map(delete).into())));
-    changes
-        .extend(brokers.into_iter().map(|id| (ConfigResource::broker(Some(id)), RATES.map(delete).into())));
+    changes.extend(
+        topics
+            .into_iter()
+            .map(|topic| (ConfigResource::topic(topic), THROTTLED.map(delete).into())),
+    );
+    changes.extend(
+        brokers
+            .into_iter()
+            .map(|id| (ConfigResource::broker(Some(id)), RATES.map(delete).into())),
+    );
     alter(admin, changes).await
 }
 
-async fn alter(admin: &Admin, changes: Vec<(ConfigResource, Vec<AlterConfig>)>) -> Result<(), Error> {
+async fn alter(
+    admin: &Admin,
+    changes: Vec<(ConfigResource, Vec<AlterConfig>)>,
+) -> Result<(), Error> {
     if changes.is_empty() {
         return Ok(());
     }
@@ -64,15 +103,20 @@ async fn alter(admin: &Admin, changes: Vec<(ConfigResource, Vec<AlterConfig>)>) 
 
 /// Returns those of the moves that are under a throttle.
 pub(super) async fn throttled(admin: &Admin, mut moves: Moves) -> Result<Moves, Error> {
-    let resources: Vec<_> = topics(&moves).into_iter().map(ConfigResource::topic).collect();
+    let resources: Vec<_> = topics(&moves)
+        .into_iter()
+        .map(ConfigResource::topic)
+        .collect();
     if resources.is_empty() {
         return Ok(moves);
     }
     let described = admin.describe_configs(&resources, false).await?.into_iter();
     let is_set = |entry: &ConfigEntry| {
-        THROTTLED.contains(&&*entry.name) && entry.value.as_ref().is_some_and(|value| !value.is_empty())
+        THROTTLED.contains(&&*entry.name)
+            && entry.value.as_ref().is_some_and(|value| !value.is_empty())
     };
-    let found = described.filter(|(_, entries)| entries.as_ref().is_ok_and(|it| it.iter().any(is_set)));
+    let found =
+        described.filter(|(_, entries)| entries.as_ref().is_ok_and(|it| it.iter().any(is_set)));
     let mut throttled = BTreeSet::new();
     throttled.extend(found.map(|(topic, _)| topic.name));
     moves.retain(|partition, _| throttled.contains(&*partition.topic));
@@ -117,7 +161,10 @@ mod tests {
         let planned = assignment(&[("a", 0, &[1, 3]), ("a", 1, &[3, 4])]);
         let moves = between(&current, &planned);
         let expected = ("0:1,0:2,1:2,1:1".to_owned(), "0:3,1:3,1:4".to_owned());
-        assert_eq!(throttled_replicas(&moves), BTreeMap::from([("a", expected)]));
+        assert_eq!(
+            throttled_replicas(&moves),
+            BTreeMap::from([("a", expected)])
+        );
         assert_eq!(brokers(&moves), BTreeSet::from([1, 2, 3, 4]));
     }
 
@@ -129,13 +176,27 @@ mod tests {
             removing: removing.to_vec(),
         };
         let cancelled = as_moves(&BTreeMap::from([
-            (TopicPartition::new("a", 0), reassignment(&[3, 1, 2], &[3], &[2])),
-            (TopicPartition::new("b", 0), reassignment(&[4, 1], &[4], &[1])),
+            (
+                TopicPartition::new("a", 0),
+                reassignment(&[3, 1, 2], &[3], &[2]),
+            ),
+            (
+                TopicPartition::new("b", 0),
+                reassignment(&[4, 1], &[4], &[1]),
+            ),
         ]));
-        let first = Move { before: vec![1, 2], after: vec![3, 1] };
+        let first = Move {
+            before: vec![1, 2],
+            after: vec![3, 1],
+        };
         assert_eq!(cancelled.get(&TopicPartition::new("a", 0)), Some(&first));
-        let rest =
-            as_moves(&BTreeMap::from([(TopicPartition::new("b", 1), reassignment(&[4, 2], &[4], &[2]))]));
-        assert_eq!(without(&cancelled, &rest), (BTreeSet::from(["a"]), BTreeSet::from([1, 3])));
+        let rest = as_moves(&BTreeMap::from([(
+            TopicPartition::new("b", 1),
+            reassignment(&[4, 2], &[4], &[2]),
+        )]));
+        assert_eq!(
+            without(&cancelled, &rest),
+            (BTreeSet::from(["a"]), BTreeSet::from([1, 3]))
+        );
     }
 }

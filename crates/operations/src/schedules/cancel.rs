@@ -53,36 +53,58 @@ pub fn cancel<'a>(
     Box::pin(async move {
         let admin = producer.admin();
         let topic = find_inbox(&admin, inbox).await?;
-        let header = |name: &'static str, value| Header { key: name.as_bytes(), value: Some(value) };
+        let header = |name: &'static str, value| Header {
+            key: name.as_bytes(),
+            value: Some(value),
+        };
         let (entry, mut headers) = (cancellation.entry(), vec![header(RECEIPT, &b"true"[..])]);
         let (key, partitions) = match cancellation {
             // Clients differ in the partition that they choose for a key, so all get it.
             Cancellation::ById { key, id } => {
                 headers.extend([header(CANCEL, &b"true"[..]), header(SCHEDULE_ID, id)]);
-                (key, topic.partitions.iter().map(|partition| partition.index).collect())
+                (
+                    key,
+                    topic
+                        .partitions
+                        .iter()
+                        .map(|partition| partition.index)
+                        .collect(),
+                )
             }
             Cancellation::At(position) => {
                 headers.push(header(CANCEL_ENTRY, entry.as_bytes()));
                 (None, vec![position.partition])
             }
         };
-        let not_written =
-            |reason: String| Error::Obstacles(vec![format!("the cancellation was not written: {reason}")]);
+        let not_written = |reason: String| {
+            Error::Obstacles(vec![format!("the cancellation was not written: {reason}")])
+        };
         let mut deliveries = Vec::new();
         for partition in partitions {
             let record = ProducerRecord {
                 key,
-                ..ProducerRecord::new(inbox.name()).partition(partition).headers(&headers)
+                ..ProducerRecord::new(inbox.name())
+                    .partition(partition)
+                    .headers(&headers)
             };
-            deliveries.push(producer.send(record).await.map_err(|error| not_written(error.to_string()))?);
+            deliveries.push(
+                producer
+                    .send(record)
+                    .await
+                    .map_err(|error| not_written(error.to_string()))?,
+            );
         }
         let mut offsets = BTreeMap::new();
         for delivery in deliveries {
-            let delivered = delivery.await.map_err(|error| not_written(error.to_string()))?;
+            let delivered = delivery
+                .await
+                .map_err(|error| not_written(error.to_string()))?;
             offsets.insert(delivered.partition, delivered.offset.unwrap_or(i64::MAX));
         }
         // A user may have the right to cancel without the right to read the scheduler's state.
-        Ok(wait_for_receipts(&admin, inbox, offsets).await.unwrap_or(Cancelled::Waiting))
+        Ok(wait_for_receipts(&admin, inbox, offsets)
+            .await
+            .unwrap_or(Cancelled::Waiting))
     })
 }
 
@@ -103,7 +125,11 @@ async fn wait_for_receipts(
     let deadline = Instant::now() + RECEIPT_PATIENCE;
     while Instant::now() < deadline && schedulers(admin, inbox).await? > 0 {
         for (partition, totals) in totals(admin, inbox).await? {
-            match totals.receipts.iter().find(|receipt| offsets.get(&partition) == Some(&receipt.offset)) {
+            match totals
+                .receipts
+                .iter()
+                .find(|receipt| offsets.get(&partition) == Some(&receipt.offset))
+            {
                 Some(receipt) if receipt.has_found => return Ok(Cancelled::Yes),
                 Some(_) => drop(offsets.remove(&partition)),
                 None => {}

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{
-    Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, IsolationLevel, NewPartitions, NewTopic,
-    OffsetSpec, Topic,
+    Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, IsolationLevel, NewPartitions,
+    NewTopic, OffsetSpec, Topic,
 };
 
 use super::Inbox;
@@ -20,8 +20,12 @@ const TOPIC_NAME_BYTES_MAX: usize = 249;
 const BROKERS_TIME: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
 /// The broker's clock dates the records, and only the scheduler deletes them. Compaction would let a record
 /// erase an earlier one of its key.
-const INBOX_SETTINGS: [(&str, &str); 4] =
-    [BROKERS_TIME, ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+const INBOX_SETTINGS: [(&str, &str); 4] = [
+    BROKERS_TIME,
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+];
 /// Small segments let compaction remove delivered records soon. An instance that has been away for longer than
 /// the tombstones live restores its stores again.
 const CHANGELOG_SETTINGS: [(&str, &str); 5] = [
@@ -32,11 +36,16 @@ const CHANGELOG_SETTINGS: [(&str, &str); 5] = [
     ("delete.retention.ms", "86400000"),
 ];
 /// Dead letters stay for 30 days.
-const DEAD_LETTER_SETTINGS: [(&str, &str); 3] =
-    [("cleanup.policy", "delete"), ("retention.ms", "2592000000"), BROKERS_TIME];
+const DEAD_LETTER_SETTINGS: [(&str, &str); 3] = [
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "2592000000"),
+    BROKERS_TIME,
+];
 /// A second instance keeps a copy of the state, and the first delivers without waiting for it.
-const GROUP_SETTINGS: [(&str, &str); 2] =
-    [("streams.num.standby.replicas", "1"), ("streams.initial.rebalance.delay.ms", "0")];
+const GROUP_SETTINGS: [(&str, &str); 2] = [
+    ("streams.num.standby.replicas", "1"),
+    ("streams.initial.rebalance.delay.ms", "0"),
+];
 /// Only Klamm's brokers know this one.
 const QUICK_FAIL_OVER: (&str, &str) = ("klamm.streams.session.timeout.ms", "2500");
 
@@ -90,7 +99,11 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         let partitions = new.partitions.max(partitions_before);
         let target_partitions = match find_topic(admin, target).await? {
             Some(topic) => {
-                let replicas = topic.partitions.iter().map(|partition| partition.replicas.len() as i16).min();
+                let replicas = topic
+                    .partitions
+                    .iter()
+                    .map(|partition| partition.replicas.len() as i16)
+                    .min();
                 maker.replication_factor = maker.replication_factor.or(replicas);
                 topic.partitions.len() as i32
             }
@@ -101,16 +114,27 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         let mut partitions = partitions.unwrap_or(target_partitions);
         if find_topic(admin, &inbox.dead_letters()).await?.is_none() {
             maker
-                .create(&inbox.dead_letters(), Some(1), &[&DEAD_LETTER_SETTINGS[..], &large].concat())
+                .create(
+                    &inbox.dead_letters(),
+                    Some(1),
+                    &[&DEAD_LETTER_SETTINGS[..], &large].concat(),
+                )
                 .await?;
         }
         // The changelogs come first, since a running scheduler reads a new partition of the inbox at once. An inbox
         // that was created again gets as many partitions as they have.
         for changelog in inbox.changelogs() {
-            partitions =
-                maker.ensure(&changelog, partitions, &[&CHANGELOG_SETTINGS[..], &large].concat()).await?;
+            partitions = maker
+                .ensure(
+                    &changelog,
+                    partitions,
+                    &[&CHANGELOG_SETTINGS[..], &large].concat(),
+                )
+                .await?;
         }
-        maker.ensure(inbox.name(), partitions, &INBOX_SETTINGS).await?;
+        maker
+            .ensure(inbox.name(), partitions, &INBOX_SETTINGS)
+            .await?;
         if partitions_before.is_some_and(|before| before < partitions) {
             let moved = "keys now go to other partitions, so a producer can no longer replace or cancel the records that are pending";
             maker.done.push(moved.to_owned());
@@ -119,7 +143,14 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             maker.done.push(format!(
                 "a second scheduler keeps no standby, since the group's settings were refused: {error}"
             ));
-        } else if set(admin, ConfigResource::group(inbox.name()), &[QUICK_FAIL_OVER]).await.is_err() {
+        } else if set(
+            admin,
+            ConfigResource::group(inbox.name()),
+            &[QUICK_FAIL_OVER],
+        )
+        .await
+        .is_err()
+        {
             maker.done.push(format!(
                 "the brokers do not know {}, so a standby takes over only after the group's session timeout",
                 QUICK_FAIL_OVER.0
@@ -135,10 +166,15 @@ pub fn check<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, Vec<String
         let partitions = find_inbox(admin, inbox).await?.partitions.len();
         let mut faults = Vec::new();
         for changelog in inbox.changelogs() {
-            match find_topic(admin, &changelog).await?.map(|topic| topic.partitions.len()) {
+            match find_topic(admin, &changelog)
+                .await?
+                .map(|topic| topic.partitions.len())
+            {
                 None => faults.push(format!("the topic {changelog} is missing")),
                 Some(count) if count != partitions => {
-                    faults.push(format!("{changelog} has {count} partitions, and the inbox {partitions}"));
+                    faults.push(format!(
+                        "{changelog} has {count} partitions, and the inbox {partitions}"
+                    ));
                 }
                 Some(_) => {}
             }
@@ -159,8 +195,14 @@ pub fn check<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, Vec<String
 /// Refuses a target that the inbox must not have.
 pub fn check_names(target: &str, inbox: &Inbox) -> Result<(), Error> {
     let own = [inbox.name().to_owned(), inbox.dead_letters()];
-    if own.iter().chain(&inbox.changelogs()).any(|name| name == target) {
-        return obstacle(format!("{target} belongs to the inbox, and cannot be its target"));
+    if own
+        .iter()
+        .chain(&inbox.changelogs())
+        .any(|name| name == target)
+    {
+        return obstacle(format!(
+            "{target} belongs to the inbox, and cannot be its target"
+        ));
     }
     if let Some(usual) = inbox.usual_target().filter(|usual| *usual != target) {
         return obstacle(format!(
@@ -175,7 +217,9 @@ pub fn check_names(target: &str, inbox: &Inbox) -> Result<(), Error> {
         ));
     }
     if target.starts_with("__") {
-        return obstacle(format!("{target} is an internal topic, and cannot be a target"));
+        return obstacle(format!(
+            "{target} is an internal topic, and cannot be a target"
+        ));
     }
     Ok(())
 }
@@ -187,7 +231,13 @@ async fn check_adoption(admin: &Admin, new: &NewInbox, existing: &Topic) -> Resu
         return Ok(());
     }
     let partitions = partitions_of(existing);
-    let ends = look_up(admin, &partitions, OffsetSpec::Latest, IsolationLevel::ReadUncommitted).await?;
+    let ends = look_up(
+        admin,
+        &partitions,
+        OffsetSpec::Latest,
+        IsolationLevel::ReadUncommitted,
+    )
+    .await?;
     if ends.values().all(|end| *end == 0) {
         return Ok(());
     }
@@ -231,7 +281,11 @@ impl Maker<'_> {
         settings: &[(&str, &str)],
     ) -> Result<i32, Error> {
         let mut configs = self.inherited.clone();
-        configs.extend(settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        configs.extend(
+            settings
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
+        );
         let topic = NewTopic {
             partitions,
             replication_factor: self.replication_factor,
@@ -242,7 +296,11 @@ impl Maker<'_> {
         // Two schedulers that start together both create the topics.
         outcomes.retain(|(_, outcome)| !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::TOPIC_ALREADY_EXISTS));
         let created = all(outcomes, |name| format!("topic {name}"))?;
-        self.done.extend(created.iter().map(|(name, _)| format!("created the topic {name}")));
+        self.done.extend(
+            created
+                .iter()
+                .map(|(name, _)| format!("created the topic {name}")),
+        );
         Ok(created
             .first()
             .map(|(_, topic)| topic.partitions)
@@ -252,21 +310,38 @@ impl Maker<'_> {
     }
 
     /// Gives a topic these settings and at least so many partitions. Returns their number.
-    async fn ensure(&mut self, name: &str, partitions: i32, settings: &[(&str, &str)]) -> Result<i32, Error> {
+    async fn ensure(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        settings: &[(&str, &str)],
+    ) -> Result<i32, Error> {
         let Some(topic) = find_topic(self.admin, name).await? else {
             return self.create(name, Some(partitions), settings).await;
         };
         let wrong = differences(self.admin, name, settings).await?;
         if !wrong.is_empty() {
             set(self.admin, ConfigResource::topic(name), &wrong).await?;
-            self.done.extend(wrong.iter().map(|(setting, value)| format!("set {setting}={value} on {name}")));
+            self.done.extend(
+                wrong
+                    .iter()
+                    .map(|(setting, value)| format!("set {setting}={value} on {name}")),
+            );
         }
         let count = topic.partitions.len() as i32;
         if count < partitions {
-            let more =
-                BTreeMap::from([(name.to_owned(), NewPartitions { total: partitions, assignment: None })]);
-            all(self.admin.create_partitions(&more, false).await?, |name| format!("topic {name}"))?;
-            self.done.push(format!("gave {name} {partitions} partitions"));
+            let more = BTreeMap::from([(
+                name.to_owned(),
+                NewPartitions {
+                    total: partitions,
+                    assignment: None,
+                },
+            )]);
+            all(self.admin.create_partitions(&more, false).await?, |name| {
+                format!("topic {name}")
+            })?;
+            self.done
+                .push(format!("gave {name} {partitions} partitions"));
         }
         Ok(count.max(partitions))
     }
@@ -274,12 +349,19 @@ impl Maker<'_> {
 
 /// Returns how durable and how large a topic's records are, as far as the topic itself sets that.
 async fn own_settings(admin: &Admin, topic: &str) -> Result<BTreeMap<String, String>, Error> {
-    let described = admin.describe_configs(&[ConfigResource::topic(topic)], false).await?;
-    let entries = described.into_iter().filter_map(|(_, entries)| entries.ok()).flatten();
+    let described = admin
+        .describe_configs(&[ConfigResource::topic(topic)], false)
+        .await?;
+    let entries = described
+        .into_iter()
+        .filter_map(|(_, entries)| entries.ok())
+        .flatten();
     let wanted = entries.filter(|entry| {
         entry.is_set() && ["min.insync.replicas", "max.message.bytes"].contains(&&*entry.name)
     });
-    Ok(wanted.filter_map(|entry| Some((entry.name, entry.value?))).collect())
+    Ok(wanted
+        .filter_map(|entry| Some((entry.name, entry.value?)))
+        .collect())
 }
 
 /// Returns the settings that the topic does not have; none if its settings cannot be seen.
@@ -288,21 +370,31 @@ async fn differences<'s>(
     topic: &str,
     settings: &[(&'s str, &'s str)],
 ) -> Result<Vec<(&'s str, &'s str)>, Error> {
-    let described = admin.describe_configs(&[ConfigResource::topic(topic)], false).await?;
-    let Some((_, Ok(entries))) = described.into_iter().next() else { return Ok(Vec::new()) };
+    let described = admin
+        .describe_configs(&[ConfigResource::topic(topic)], false)
+        .await?;
+    let Some((_, Ok(entries))) = described.into_iter().next() else {
+        return Ok(Vec::new());
+    };
     let differs = |(name, wanted): &&(&str, &str)| {
-        entries
-            .iter()
-            .any(|entry| entry.name == *name && entry.value.as_deref().map(str::trim) != Some(wanted))
+        entries.iter().any(|entry| {
+            entry.name == *name && entry.value.as_deref().map(str::trim) != Some(wanted)
+        })
     };
     Ok(settings.iter().filter(differs).copied().collect())
 }
 
-async fn set(admin: &Admin, resource: ConfigResource, settings: &[(&str, &str)]) -> Result<(), Error> {
+async fn set(
+    admin: &Admin,
+    resource: ConfigResource,
+    settings: &[(&str, &str)],
+) -> Result<(), Error> {
     let change = |(name, value): &(&str, &str)| AlterConfig {
         name: (*name).to_owned(),
         change: ConfigChange::Set((*value).to_owned()),
     };
-    let outcomes = admin.alter_configs(&[(resource, settings.iter().map(change).collect())], false).await?;
+    let outcomes = admin
+        .alter_configs(&[(resource, settings.iter().map(change).collect())], false)
+        .await?;
     all(outcomes, |resource| resource.name.clone()).map(drop)
 }

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_client::{Admin, AdminError, ErrorCode, IsolationLevel, OffsetSpec, Topic, TopicPartition};
+use klamm_client::{
+    Admin, AdminError, ErrorCode, IsolationLevel, OffsetSpec, Topic, TopicPartition,
+};
 
 use super::format::Totals;
 use super::reading::{find_inbox, partitions_of, totals};
@@ -100,15 +102,26 @@ impl Schedule {
     fn add(&mut self, totals: &Totals, now_ms: i64) {
         self.target = Some(totals.target.clone());
         self.pending += totals.pending;
-        self.next_due_ms = self.next_due_ms.into_iter().chain(totals.next.map(|next| next.time())).min();
-        self.lateness_ms = self.next_due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms).max(0));
+        self.next_due_ms = self
+            .next_due_ms
+            .into_iter()
+            .chain(totals.next.map(|next| next.time()))
+            .min();
+        self.lateness_ms = self
+            .next_due_ms
+            .map_or(0, |due_ms| now_ms.saturating_sub(due_ms).max(0));
         self.delivered += totals.delivered;
         self.replaced += totals.replaced;
         self.cancelled += totals.cancelled;
         self.missed_cancellations += totals.missed_cancellations;
         self.dead_letters += totals.dead_letters;
         self.lost += totals.lost;
-        self.problems.extend(totals.problem.clone().filter(|problem| !self.problems.contains(problem)));
+        self.problems.extend(
+            totals
+                .problem
+                .clone()
+                .filter(|problem| !self.problems.contains(problem)),
+        );
     }
 }
 
@@ -129,20 +142,29 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
         let totals = totals(admin, inbox).await?;
         let committed = committed_offsets(admin, inbox, &topic).await?;
         let ends = look_up(admin, &partitions, OffsetSpec::Latest, isolation).await?;
-        totals.values().for_each(|totals| schedule.add(totals, now_ms));
-        let mut is_loss_recent =
-            totals.values().any(|totals| totals.lost > 0 && now_ms - totals.lost_at_ms < LOSS_SHOWN_MS);
+        totals
+            .values()
+            .for_each(|totals| schedule.add(totals, now_ms));
+        let mut is_loss_recent = totals
+            .values()
+            .any(|totals| totals.lost > 0 && now_ms - totals.lost_at_ms < LOSS_SHOWN_MS);
         let mut is_age_unknown = false;
         for (partition, end) in &ends {
             let start = starts.get(partition).copied().unwrap_or(0);
-            let read = totals.get(&partition.partition).map(|totals| totals.read_offset);
+            let read = totals
+                .get(&partition.partition)
+                .map(|totals| totals.read_offset);
             let position = committed.get(partition).copied().or(read).unwrap_or(start);
             if position < start {
                 schedule.lost += (start - position) as u64;
                 is_loss_recent = true;
             }
             // A position beyond the end is that of an earlier inbox with this name.
-            let position = if position > *end { start } else { position.max(start) };
+            let position = if position > *end {
+                start
+            } else {
+                position.max(start)
+            };
             schedule.unread += end - position;
             if position < *end {
                 let age_ms = age_ms(admin, &topic, partition, position, *end, now_ms).await;
@@ -152,8 +174,7 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
         }
         // Without the age, a scheduler that has stopped reading would look healthy.
         if is_age_unknown {
-            let problem =
-                "the age of the unread records is unknown; the right Read on the inbox may be missing";
+            let problem = "the age of the unread records is unknown; the right Read on the inbox may be missing";
             schedule.problems.push(problem.to_owned());
         }
         if is_loss_recent {
@@ -169,8 +190,17 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
 /// Returns the number of schedulers that serve an inbox.
 pub async fn schedulers(admin: &Admin, inbox: &Inbox) -> Result<usize, Error> {
     match admin.describe_streams_application(inbox.name()).await {
-        Ok(group) => Ok(group.members.iter().map(|member| &member.process_id).collect::<BTreeSet<_>>().len()),
-        Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND => Ok(0),
+        Ok(group) => Ok(group
+            .members
+            .iter()
+            .map(|member| &member.process_id)
+            .collect::<BTreeSet<_>>()
+            .len()),
+        Err(AdminError::Refused { refusal, .. })
+            if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND =>
+        {
+            Ok(0)
+        }
         Err(error) => Err(error.into()),
     }
 }
@@ -180,6 +210,11 @@ pub(super) async fn committed_offsets(
     inbox: &Inbox,
     topic: &Topic,
 ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
-    let offsets = admin.list_group_offsets(inbox.name(), Some(&partitions_of(topic))).await?;
-    Ok(offsets.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
+    let offsets = admin
+        .list_group_offsets(inbox.name(), Some(&partitions_of(topic)))
+        .await?;
+    Ok(offsets
+        .into_iter()
+        .map(|(partition, committed)| (partition, committed.offset))
+        .collect())
 }

@@ -74,7 +74,10 @@ impl EntryKey {
     /// `None` unless the text is a key.
     pub fn from_text(text: &str) -> Option<Self> {
         let (time_ms, sequence) = text.split_once('-')?;
-        Some(Self { time_ms: time_ms.parse().ok()?, sequence: sequence.parse().ok()? })
+        Some(Self {
+            time_ms: time_ms.parse().ok()?,
+            sequence: sequence.parse().ok()?,
+        })
     }
 }
 
@@ -105,8 +108,14 @@ impl<'a> Entry<'a> {
         bytes.push(VERSION);
         bytes.extend(self.due_ms.to_be_bytes());
         bytes.extend(self.offset.to_be_bytes());
-        let headers = self.headers.iter().flat_map(|header| [Some(header.key), header.value]);
-        for field in [self.fault.map(str::as_bytes), self.key, self.value].into_iter().chain(headers) {
+        let headers = self
+            .headers
+            .iter()
+            .flat_map(|header| [Some(header.key), header.value]);
+        for field in [self.fault.map(str::as_bytes), self.key, self.value]
+            .into_iter()
+            .chain(headers)
+        {
             push_field(&mut bytes, field);
         }
         bytes
@@ -119,27 +128,39 @@ impl<'a> Entry<'a> {
         let mut entry = Self {
             due_ms: i64::from_be_bytes(*due_ms),
             offset: i64::from_be_bytes(*offset),
-            fault: take_field(&mut rest)?.map(str::from_utf8).transpose().ok()?,
+            fault: take_field(&mut rest)?
+                .map(str::from_utf8)
+                .transpose()
+                .ok()?,
             key: take_field(&mut rest)?,
             value: take_field(&mut rest)?,
             headers: Vec::new(),
         };
         while !rest.is_empty() {
-            entry.headers.push(Header { key: take_field(&mut rest)??, value: take_field(&mut rest)? });
+            entry.headers.push(Header {
+                key: take_field(&mut rest)??,
+                value: take_field(&mut rest)?,
+            });
         }
         Some(entry)
     }
 
     /// Returns the record's `klamm-schedule-id`. A bad record has none, so it neither replaces nor is replaced.
     pub fn id(&self) -> Option<&'a [u8]> {
-        let header = self.headers.iter().rfind(|header| header.key == SCHEDULE_ID.as_bytes());
+        let header = self
+            .headers
+            .iter()
+            .rfind(|header| header.key == SCHEDULE_ID.as_bytes());
         header.filter(|_| self.fault.is_none())?.value
     }
 
     /// Returns about the size of the key, the value and the headers as they are stored.
     pub fn size(&self) -> usize {
         let length = |field: Option<&[u8]>| size_of::<u32>() + field.map_or(0, <[u8]>::len);
-        let headers = self.headers.iter().map(|header| length(Some(header.key)) + length(header.value));
+        let headers = self
+            .headers
+            .iter()
+            .map(|header| length(Some(header.key)) + length(header.value));
         length(self.key) + length(self.value) + headers.sum::<usize>()
     }
 }
@@ -223,13 +244,30 @@ mod tests {
 
     #[test]
     fn the_bytes_of_an_entry_are_those_of_schedule_1() {
-        let headers = vec![Header { key: b"h", value: None }];
-        let entry = Entry { due_ms: 258, offset: 3, fault: None, key: Some(b""), value: Some(b"v"), headers };
+        let headers = vec![Header {
+            key: b"h",
+            value: None,
+        }];
+        let entry = Entry {
+            due_ms: 258,
+            offset: 3,
+            fault: None,
+            key: Some(b""),
+            value: Some(b"v"),
+            headers,
+        };
         let stored = b"\x01\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x03\xff\xff\xff\xff\0\0\0\0\0\0\0\x01v\0\0\0\x01h\xff\xff\xff\xff";
         assert_eq!(entry.to_bytes(), stored);
         assert_eq!(Entry::from_bytes(stored), Some(entry));
         assert_eq!(Entry::from_bytes(&stored[..stored.len() - 1]), None);
-        assert_eq!(EntryKey { time_ms: 1, sequence: 2 }.to_bytes(), b"\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02");
+        assert_eq!(
+            EntryKey {
+                time_ms: 1,
+                sequence: 2
+            }
+            .to_bytes(),
+            b"\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02"
+        );
     }
 
     #[test]

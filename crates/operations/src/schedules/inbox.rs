@@ -35,7 +35,9 @@ impl Inbox {
 
     /// Returns the topic whose usual inbox this is; `None` if it has another name.
     pub fn usual_target(&self) -> Option<&str> {
-        self.0.strip_suffix(INBOX_SUFFIX).filter(|target| !target.is_empty())
+        self.0
+            .strip_suffix(INBOX_SUFFIX)
+            .filter(|target| !target.is_empty())
     }
 
     /// Returns the name of the topic for records that cannot be delivered.
@@ -64,7 +66,9 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Inbox>> {
         let mut inboxes = Vec::new();
         for topic in &topics {
             let inbox = Inbox::named(&*topic.name);
-            let is_prepared = [PENDING, TOTALS].iter().all(|store| names.contains(&*inbox.changelog(store)));
+            let is_prepared = [PENDING, TOTALS]
+                .iter()
+                .all(|store| names.contains(&*inbox.changelog(store)));
             // A topic that this user may not read is not known to be an inbox.
             if is_prepared
                 || (inbox.usual_target().is_some()
@@ -75,10 +79,13 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Inbox>> {
         }
         // Records stay pending when their inbox is deleted, and must not vanish from sight.
         let pending_suffix = Inbox::named("").changelog(PENDING);
-        let orphans = names.iter().filter_map(|name| name.strip_suffix(&pending_suffix)).map(Inbox::named);
-        inboxes.extend(
-            orphans.filter(|inbox| !names.contains(inbox.name()) && names.contains(&*inbox.dead_letters())),
-        );
+        let orphans = names
+            .iter()
+            .filter_map(|name| name.strip_suffix(&pending_suffix))
+            .map(Inbox::named);
+        inboxes.extend(orphans.filter(|inbox| {
+            !names.contains(inbox.name()) && names.contains(&*inbox.dead_letters())
+        }));
         inboxes.sort();
         Ok(inboxes)
     })
@@ -89,7 +96,10 @@ pub(super) async fn has_scheduled_records(admin: &Admin, topic: &Topic) -> Resul
     let mut is_found = false;
     for reader in Reader::of_topic(admin, topic).await? {
         let (start, end) = (reader.start_offset, reader.end_offset);
-        for offsets in [start..end.min(start + SAMPLE_OFFSETS), start.max(end - SAMPLE_OFFSETS)..end] {
+        for offsets in [
+            start..end.min(start + SAMPLE_OFFSETS),
+            start.max(end - SAMPLE_OFFSETS)..end,
+        ] {
             reader
                 .read(offsets, usize::MAX, &mut |record| {
                     is_found |= [DELIVER_AT, DELAY_MS, CANCEL]

@@ -34,9 +34,14 @@ impl FromStr for Position {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let read = |(partition, key): (&str, &str)| {
-            Some(Self { partition: partition.parse().ok()?, key: EntryKey::from_text(key)? })
+            Some(Self {
+                partition: partition.parse().ok()?,
+                key: EntryKey::from_text(key)?,
+            })
         };
-        text.split_once('-').and_then(read).ok_or("an entry is three numbers, such as 0-1790000000000-17")
+        text.split_once('-')
+            .and_then(read)
+            .ok_or("an entry is three numbers, such as 0-1790000000000-17")
     }
 }
 
@@ -76,7 +81,12 @@ pub struct Selection {
 
 impl Default for Selection {
     fn default() -> Self {
-        Self { key: None, id: None, limit: 100, bytes_max: usize::MAX }
+        Self {
+            key: None,
+            id: None,
+            limit: 100,
+            bytes_max: usize::MAX,
+        }
     }
 }
 
@@ -91,32 +101,55 @@ pub struct Listing {
 }
 
 /// Lists pending records. The time grows with the changelog, and the memory with the limit.
-pub fn pending<'a>(admin: &'a Admin, inbox: &'a Inbox, selection: &'a Selection) -> Operation<'a, Listing> {
+pub fn pending<'a>(
+    admin: &'a Admin,
+    inbox: &'a Inbox,
+    selection: &'a Selection,
+) -> Operation<'a, Listing> {
     Box::pin(async move {
         find_inbox(admin, inbox).await?;
         let Some(topic) = find_topic(admin, &inbox.changelog(PENDING)).await? else {
             return Ok(Listing::default());
         };
         let totals = totals(admin, inbox).await?;
-        let mut first = FirstRecords { selection, kept: BTreeMap::new(), dropped_from: None };
+        let mut first = FirstRecords {
+            selection,
+            kept: BTreeMap::new(),
+            dropped_from: None,
+        };
         let mut bytes_left = selection.bytes_max;
         for reader in Reader::of_topic(admin, &topic).await? {
             let partition = reader.partition.partition;
             // Everything below the next key has been delivered, and would push the pending records out.
-            let Some(next) = totals.get(&partition).and_then(|totals| totals.next) else { continue };
+            let Some(next) = totals.get(&partition).and_then(|totals| totals.next) else {
+                continue;
+            };
             let mut is_damaged = false;
             let mut replay =
                 |record: &Record<'_>| is_damaged |= first.replay(partition, next, record).is_none();
-            let bytes = reader.read(reader.start_offset..reader.end_offset, bytes_left, &mut replay).await?;
+            let bytes = reader
+                .read(
+                    reader.start_offset..reader.end_offset,
+                    bytes_left,
+                    &mut replay,
+                )
+                .await?;
             if is_damaged {
                 return Err(reader.refused(ErrorCode::CORRUPT_MESSAGE));
             }
-            let too_large =
-                || Error::Obstacles(vec![format!("{} is too large to be listed here", topic.name)]);
+            let too_large = || {
+                Error::Obstacles(vec![format!(
+                    "{} is too large to be listed here",
+                    topic.name
+                )])
+            };
             bytes_left = bytes_left.checked_sub(bytes).ok_or_else(too_large)?;
         }
         let has_more = first.dropped_from.is_some() || first.kept.len() > selection.limit;
-        Ok(Listing { records: first.kept.into_values().take(selection.limit).collect(), has_more })
+        Ok(Listing {
+            records: first.kept.into_values().take(selection.limit).collect(),
+            has_more,
+        })
     })
 }
 
@@ -130,7 +163,10 @@ struct FirstRecords<'a> {
 impl FirstRecords<'_> {
     /// `None` if the record cannot be read.
     fn replay(&mut self, partition: i32, next: EntryKey, record: &Record<'_>) -> Option<()> {
-        let position = Position { key: EntryKey::from_bytes(record.key?)?, partition };
+        let position = Position {
+            key: EntryKey::from_bytes(record.key?)?,
+            partition,
+        };
         if position.key < next || self.dropped_from.is_some_and(|dropped| position >= dropped) {
             return Some(());
         }
@@ -139,8 +175,9 @@ impl FirstRecords<'_> {
             return Some(());
         };
         let entry = Entry::from_bytes(value)?;
-        let matches =
-            |wanted: &Option<Vec<u8>>, own: Option<&[u8]>| wanted.is_none() || wanted.as_deref() == own;
+        let matches = |wanted: &Option<Vec<u8>>, own: Option<&[u8]>| {
+            wanted.is_none() || wanted.as_deref() == own
+        };
         if !matches(&self.selection.key, entry.key) || !matches(&self.selection.id, entry.id()) {
             return Some(());
         }

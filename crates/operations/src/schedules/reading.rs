@@ -33,16 +33,32 @@ pub(crate) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(crate) async fn of_topic(admin: &'a Admin, topic: &Topic) -> Result<Vec<Self>, Error> {
         let partitions = partitions_of(topic);
-        let starts = look_up(admin, &partitions, OffsetSpec::Earliest, IsolationLevel::ReadCommitted).await?;
-        let ends = look_up(admin, &partitions, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
-        let readers = topic.partitions.iter().zip(partitions).map(|(known, partition)| Self {
+        let starts = look_up(
             admin,
-            topic_id: topic.id,
-            leader: known.leader,
-            start_offset: starts.get(&partition).copied().unwrap_or(0),
-            end_offset: ends.get(&partition).copied().unwrap_or(0),
-            partition,
-        });
+            &partitions,
+            OffsetSpec::Earliest,
+            IsolationLevel::ReadCommitted,
+        )
+        .await?;
+        let ends = look_up(
+            admin,
+            &partitions,
+            OffsetSpec::Latest,
+            IsolationLevel::ReadCommitted,
+        )
+        .await?;
+        let readers = topic
+            .partitions
+            .iter()
+            .zip(partitions)
+            .map(|(known, partition)| Self {
+                admin,
+                topic_id: topic.id,
+                leader: known.leader,
+                start_offset: starts.get(&partition).copied().unwrap_or(0),
+                end_offset: ends.get(&partition).copied().unwrap_or(0),
+                partition,
+            });
         Ok(readers.collect())
     }
 
@@ -56,20 +72,33 @@ impl<'a> Reader<'a> {
     ) -> Result<usize, Error> {
         let (mut offset, mut bytes) = (offsets.start, 0);
         while offset < offsets.end && bytes <= bytes_max {
-            let leader = self.leader.ok_or_else(|| self.refused(ErrorCode::LEADER_NOT_AVAILABLE))?;
+            let leader = self
+                .leader
+                .ok_or_else(|| self.refused(ErrorCode::LEADER_NOT_AVAILABLE))?;
             let connection = self.admin.connection(Some(leader)).await?;
-            let from = FetchFrom { name: &self.partition, topic_id: self.topic_id, leader_epoch: -1, offset };
-            let size = if offsets.end - offset > TAIL_OFFSETS { FETCH_BYTES } else { FETCH_BYTES / 64 };
-            let fetched =
-                Committed::fetch(&connection, from, size).await?.map_err(|code| self.refused(code))?;
+            let from = FetchFrom {
+                name: &self.partition,
+                topic_id: self.topic_id,
+                leader_epoch: -1,
+                offset,
+            };
+            let size = if offsets.end - offset > TAIL_OFFSETS {
+                FETCH_BYTES
+            } else {
+                FETCH_BYTES / 64
+            };
+            let fetched = Committed::fetch(&connection, from, size)
+                .await?
+                .map_err(|code| self.refused(code))?;
             bytes += fetched.size();
             let mut within = |record: &Record<'_>| {
                 if record.offset < offsets.end {
                     visit(record);
                 }
             };
-            let next_offset =
-                fetched.read(&mut within).map_err(|_| self.refused(ErrorCode::CORRUPT_MESSAGE))?;
+            let next_offset = fetched
+                .read(&mut within)
+                .map_err(|_| self.refused(ErrorCode::CORRUPT_MESSAGE))?;
             if next_offset <= offset {
                 // A leader that is throttling, or has just taken over, would make the result too short.
                 return Err(self.refused(ErrorCode::OFFSET_NOT_AVAILABLE));
@@ -94,7 +123,13 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn refused(&self, code: ErrorCode) -> Error {
-        Error::Refused(vec![(self.partition.to_string(), Refusal { code, message: None })])
+        Error::Refused(vec![(
+            self.partition.to_string(),
+            Refusal {
+                code,
+                message: None,
+            },
+        )])
     }
 }
 
@@ -109,8 +144,8 @@ pub fn totals<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, BTreeMap<
         let mut totals = BTreeMap::new();
         for (reader, value) in readers.iter().zip(values) {
             if let Some(value) = value {
-                let read =
-                    serde_json::from_slice(&value).map_err(|_| reader.refused(ErrorCode::CORRUPT_MESSAGE))?;
+                let read = serde_json::from_slice(&value)
+                    .map_err(|_| reader.refused(ErrorCode::CORRUPT_MESSAGE))?;
                 totals.insert(reader.partition.partition, read);
             }
         }
@@ -135,5 +170,9 @@ pub(super) async fn find_inbox(admin: &Admin, inbox: &Inbox) -> Result<Arc<Topic
 }
 
 pub(super) fn partitions_of(topic: &Topic) -> Vec<TopicPartition> {
-    topic.partitions.iter().map(|partition| TopicPartition::new(&topic.name, partition.index)).collect()
+    topic
+        .partitions
+        .iter()
+        .map(|partition| TopicPartition::new(&topic.name, partition.index))
+        .collect()
 }

@@ -50,7 +50,9 @@ pub mod facts {
 impl ApiKey {
     /// Returns the position in [`ApiKey::EXTENSIONS`]; `None` for one of Kafka's APIs.
     pub fn extension_index(self) -> Option<usize> {
-        Self::EXTENSIONS.iter().position(|extension| *extension == self)
+        Self::EXTENSIONS
+            .iter()
+            .position(|extension| *extension == self)
     }
 
     /// Whether this is one of Klamm's own requests.

@@ -32,7 +32,10 @@ pub fn audited_as(api: ApiKey) -> ApiKey {
 }
 
 fn describe_configs(resource: DescribeConfigsResource<'static>) -> DescribeConfigsRequest<'static> {
-    DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() }
+    DescribeConfigsRequest {
+        resources: vec![resource],
+        ..DescribeConfigsRequest::default()
+    }
 }
 
 /// MirrorWrite as a Produce request.
@@ -59,53 +62,93 @@ pub mod mirror_write {
     pub fn request(request: MirrorWriteRequest<'_>) -> ProduceRequest<'_> {
         let topic_data = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter();
-            let data = partitions
-                .map(|partition| PartitionProduceData { index: partition.index, records: partition.write });
-            TopicProduceData { topic_id: topic.topic_id, partition_data: data.collect(), name: "".into() }
+            let data = partitions.map(|partition| PartitionProduceData {
+                index: partition.index,
+                records: partition.write,
+            });
+            TopicProduceData {
+                topic_id: topic.topic_id,
+                partition_data: data.collect(),
+                name: "".into(),
+            }
         });
         let (timeout_ms, topic_data) = (request.timeout_ms, topic_data.collect());
-        ProduceRequest { transactional_id: None, acks: ACKS, timeout_ms, topic_data }
+        ProduceRequest {
+            transactional_id: None,
+            acks: ACKS,
+            timeout_ms,
+            topic_data,
+        }
     }
 
     /// Reads the old request.
     pub fn read_request(request: ProduceRequest<'_>) -> MirrorWriteRequest<'_> {
         let topics = request.topic_data.into_iter().map(|topic| {
             let data = topic.partition_data.into_iter();
-            let partitions = data.map(|data| PartitionWrite { index: data.index, write: data.records });
-            TopicWrites { topic_id: topic.topic_id, partitions: partitions.collect() }
+            let partitions = data.map(|data| PartitionWrite {
+                index: data.index,
+                write: data.records,
+            });
+            TopicWrites {
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+            }
         });
-        MirrorWriteRequest { timeout_ms: request.timeout_ms, topics: topics.collect() }
+        MirrorWriteRequest {
+            timeout_ms: request.timeout_ms,
+            topics: topics.collect(),
+        }
     }
 
     /// Returns the old response, whose base offset is the log end offset.
     pub fn response(response: MirrorWriteResponse) -> ProduceResponse<'static> {
         let responses = response.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.into_iter().map(|result| PartitionProduceResponse {
-                index: result.index,
-                error_code: result.error_code,
-                base_offset: result.log_end_offset,
-                log_start_offset: result.log_start_offset,
-                ..Default::default()
-            });
+            let partitions = topic
+                .partitions
+                .into_iter()
+                .map(|result| PartitionProduceResponse {
+                    index: result.index,
+                    error_code: result.error_code,
+                    base_offset: result.log_end_offset,
+                    log_start_offset: result.log_start_offset,
+                    ..Default::default()
+                });
             let partition_responses = partitions.collect();
-            TopicProduceResponse { topic_id: topic.topic_id, partition_responses, name: "".into() }
+            TopicProduceResponse {
+                topic_id: topic.topic_id,
+                partition_responses,
+                name: "".into(),
+            }
         });
         let throttle_time_ms = response.throttle_time_ms;
-        ProduceResponse { responses: responses.collect(), throttle_time_ms, ..Default::default() }
+        ProduceResponse {
+            responses: responses.collect(),
+            throttle_time_ms,
+            ..Default::default()
+        }
     }
 
     /// Reads the old response.
     pub fn read_response(response: ProduceResponse<'_>) -> MirrorWriteResponse {
         let topics = response.responses.into_iter().map(|topic| {
-            let partitions = topic.partition_responses.into_iter().map(|answer| PartitionResult {
-                index: answer.index,
-                error_code: answer.error_code,
-                log_start_offset: answer.log_start_offset,
-                log_end_offset: answer.base_offset,
-            });
-            TopicResults { topic_id: topic.topic_id, partitions: partitions.collect() }
+            let partitions = topic
+                .partition_responses
+                .into_iter()
+                .map(|answer| PartitionResult {
+                    index: answer.index,
+                    error_code: answer.error_code,
+                    log_start_offset: answer.log_start_offset,
+                    log_end_offset: answer.base_offset,
+                });
+            TopicResults {
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+            }
         });
-        MirrorWriteResponse { throttle_time_ms: response.throttle_time_ms, topics: topics.collect() }
+        MirrorWriteResponse {
+            throttle_time_ms: response.throttle_time_ms,
+            topics: topics.collect(),
+        }
     }
 }
 
@@ -113,7 +156,9 @@ pub mod mirror_write {
 pub mod mirror_commit {
     use crate::extensions::mirror_commit_response::{PartitionResult, TopicResults};
     use crate::extensions::{MirrorCommitRequest, MirrorCommitResponse};
-    use crate::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+    use crate::messages::offset_commit_request::{
+        OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    };
     use crate::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
     /// The epochs of mirrors are below this.
@@ -122,12 +167,16 @@ pub mod mirror_commit {
     /// Returns the old request.
     pub fn request(request: &MirrorCommitRequest<'_>) -> OffsetCommitRequest<'static> {
         let topics = request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|partition| OffsetCommitRequestPartition {
-                partition_index: partition.index,
-                committed_offset: partition.offset,
-                committed_leader_epoch: leader_epoch(partition.mirror_epoch),
-                committed_metadata: Some(partition.metadata.to_string().into()),
-            });
+            let partitions =
+                topic
+                    .partitions
+                    .iter()
+                    .map(|partition| OffsetCommitRequestPartition {
+                        partition_index: partition.index,
+                        committed_offset: partition.offset,
+                        committed_leader_epoch: leader_epoch(partition.mirror_epoch),
+                        committed_metadata: Some(partition.metadata.to_string().into()),
+                    });
             OffsetCommitRequestTopic {
                 topic_id: topic.topic_id,
                 partitions: partitions.collect(),
@@ -135,13 +184,22 @@ pub mod mirror_commit {
             }
         });
         let group_id = request.group_id.to_string().into();
-        OffsetCommitRequest { group_id, topics: topics.collect(), ..Default::default() }
+        OffsetCommitRequest {
+            group_id,
+            topics: topics.collect(),
+            ..Default::default()
+        }
     }
 
     /// Returns the leader epoch that stands for a mirror's epoch. An impossible epoch must not turn into the
     /// commit of a consumer, so it becomes the last one, which no topic reaches.
     pub fn leader_epoch(mirror_epoch: i32) -> i32 {
-        i32::MIN + if (0..EPOCH_LIMIT).contains(&mirror_epoch) { mirror_epoch } else { EPOCH_LIMIT - 1 }
+        i32::MIN
+            + if (0..EPOCH_LIMIT).contains(&mirror_epoch) {
+                mirror_epoch
+            } else {
+                EPOCH_LIMIT - 1
+            }
     }
 
     /// Returns the mirror's epoch if a mirror commits the offset that has this leader epoch.
@@ -157,9 +215,15 @@ pub mod mirror_commit {
                 index: answer.partition_index,
                 error_code: answer.error_code,
             });
-            TopicResults { topic_id: topic.topic_id, partitions: results.collect() }
+            TopicResults {
+                topic_id: topic.topic_id,
+                partitions: results.collect(),
+            }
         });
-        MirrorCommitResponse { throttle_time_ms: response.throttle_time_ms, topics: topics.collect() }
+        MirrorCommitResponse {
+            throttle_time_ms: response.throttle_time_ms,
+            topics: topics.collect(),
+        }
     }
 }
 
@@ -176,14 +240,24 @@ pub mod list_record_times {
     /// Returns the old request.
     pub fn request(request: &ListRecordTimesRequest<'_>) -> ListOffsetsRequest<'static> {
         let topics = request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|partition| ListOffsetsPartition {
-                partition_index: partition.index,
-                current_leader_epoch: -1,
-                timestamp: (i64::MIN + partition.offset.max(0)).min(TIMESTAMP_LIMIT - 1),
-            });
-            ListOffsetsTopic { name: topic.name.to_string().into(), partitions: partitions.collect() }
+            let partitions = topic
+                .partitions
+                .iter()
+                .map(|partition| ListOffsetsPartition {
+                    partition_index: partition.index,
+                    current_leader_epoch: -1,
+                    timestamp: (i64::MIN + partition.offset.max(0)).min(TIMESTAMP_LIMIT - 1),
+                });
+            ListOffsetsTopic {
+                name: topic.name.to_string().into(),
+                partitions: partitions.collect(),
+            }
         });
-        ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
+        ListOffsetsRequest {
+            replica_id: -1,
+            topics: topics.collect(),
+            ..Default::default()
+        }
     }
 
     /// Returns the offset whose time a timestamp of the old request asks for, if it does.
@@ -200,9 +274,15 @@ pub mod list_record_times {
                 offset: found.offset,
                 timestamp: found.timestamp,
             });
-            TopicTimes { partitions: partitions.collect(), name: topic.name }
+            TopicTimes {
+                partitions: partitions.collect(),
+                name: topic.name,
+            }
         });
-        ListRecordTimesResponse { throttle_time_ms: response.throttle_time_ms, topics: topics.collect() }
+        ListRecordTimesResponse {
+            throttle_time_ms: response.throttle_time_ms,
+            topics: topics.collect(),
+        }
     }
 }
 
@@ -253,8 +333,13 @@ pub mod describe_node {
     /// Reads the old response. Apache Kafka has no such settings, so its document is empty.
     pub fn read_response(response: DescribeConfigsResponse<'_>) -> DescribeNodeResponse<'static> {
         let result = response.results.into_iter().next().unwrap_or_default();
-        let pieces = result.configs.iter().filter(|setting| setting.name.starts_with(PREFIX));
-        let document: String = pieces.filter_map(|setting| setting.value.as_deref()).collect();
+        let pieces = result
+            .configs
+            .iter()
+            .filter(|setting| setting.name.starts_with(PREFIX));
+        let document: String = pieces
+            .filter_map(|setting| setting.value.as_deref())
+            .collect();
         DescribeNodeResponse {
             throttle_time_ms: response.throttle_time_ms,
             error_code: result.error_code,
@@ -301,14 +386,21 @@ pub mod describe_scram_keys {
 
     /// Reads the old response. A setting that is no credential fails the whole response, so that no user is
     /// left out silently.
-    pub fn read_response(response: DescribeConfigsResponse<'_>) -> DescribeScramKeysResponse<'static> {
+    pub fn read_response(
+        response: DescribeConfigsResponse<'_>,
+    ) -> DescribeScramKeysResponse<'static> {
         let result = response.results.into_iter().next().unwrap_or_default();
         let settings = result.configs.iter();
-        let credentials: Option<Vec<_>> =
-            settings.map(|setting| read_setting(&setting.name, setting.value.as_deref()?)).collect();
+        let credentials: Option<Vec<_>> = settings
+            .map(|setting| read_setting(&setting.name, setting.value.as_deref()?))
+            .collect();
         DescribeScramKeysResponse {
             throttle_time_ms: response.throttle_time_ms,
-            error_code: if credentials.is_some() { result.error_code } else { ErrorCode::CORRUPT_MESSAGE },
+            error_code: if credentials.is_some() {
+                result.error_code
+            } else {
+                ErrorCode::CORRUPT_MESSAGE
+            },
             credentials: credentials.unwrap_or_default(),
         }
     }
@@ -342,9 +434,14 @@ pub mod alter_scram_keys {
     const UNKNOWN_MECHANISM: i8 = 0;
 
     /// Returns the old request.
-    pub fn request(request: &AlterScramKeysRequest<'_>) -> AlterUserScramCredentialsRequest<'static> {
+    pub fn request(
+        request: &AlterScramKeysRequest<'_>,
+    ) -> AlterUserScramCredentialsRequest<'static> {
         let upsertions = request.credentials.iter().map(upsertion).collect();
-        AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions }
+        AlterUserScramCredentialsRequest {
+            deletions: Vec::new(),
+            upsertions,
+        }
     }
 
     fn upsertion(keys: &UpsertedKeys<'_>) -> ScramCredentialUpsertion<'static> {
@@ -353,7 +450,11 @@ pub mod alter_scram_keys {
         let is_valid = fits(&keys.stored_key) && fits(&keys.server_key);
         ScramCredentialUpsertion {
             name: keys.user.to_string().into(),
-            mechanism: if is_valid { -keys.mechanism } else { UNKNOWN_MECHANISM },
+            mechanism: if is_valid {
+                -keys.mechanism
+            } else {
+                UNKNOWN_MECHANISM
+            },
             iterations: keys.iterations,
             salt: keys.salt.to_vec().into(),
             salted_password: [&*keys.stored_key, &*keys.server_key].concat().into(),
@@ -368,7 +469,10 @@ pub mod alter_scram_keys {
             size.is_some_and(|size| upsertion.salted_password.len() == 2 * size)
         });
         if has_keys {
-            request.upsertions.iter_mut().for_each(|upsertion| upsertion.mechanism = -upsertion.mechanism);
+            request
+                .upsertions
+                .iter_mut()
+                .for_each(|upsertion| upsertion.mechanism = -upsertion.mechanism);
         }
         has_keys
     }
@@ -379,13 +483,18 @@ pub mod alter_scram_keys {
     }
 
     /// Reads the old response.
-    pub fn read_response(response: AlterUserScramCredentialsResponse<'_>) -> AlterScramKeysResponse<'_> {
+    pub fn read_response(
+        response: AlterUserScramCredentialsResponse<'_>,
+    ) -> AlterScramKeysResponse<'_> {
         let results = response.results.into_iter().map(|result| UserResult {
             user: result.user,
             error_code: result.error_code,
             error_message: result.error_message,
         });
-        AlterScramKeysResponse { throttle_time_ms: response.throttle_time_ms, results: results.collect() }
+        AlterScramKeysResponse {
+            throttle_time_ms: response.throttle_time_ms,
+            results: results.collect(),
+        }
     }
 
     /// Returns the size of a key of SCRAM-SHA-256 or SCRAM-SHA-512.
@@ -423,33 +532,61 @@ mod tests {
     use crate::extensions::mirror_write_response::{PartitionResult, TopicResults};
     use crate::extensions::{AlterScramKeysRequest, MirrorWriteRequest, MirrorWriteResponse};
     use crate::messages::DescribeConfigsResponse;
-    use crate::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
+    use crate::messages::describe_configs_response::{
+        DescribeConfigsResourceResult, DescribeConfigsResult,
+    };
 
     fn described(settings: Vec<(String, String)>) -> DescribeConfigsResponse<'static> {
-        let configs = settings.into_iter().map(|(name, value)| DescribeConfigsResourceResult {
-            name: name.into(),
-            value: Some(value.into()),
+        let configs = settings
+            .into_iter()
+            .map(|(name, value)| DescribeConfigsResourceResult {
+                name: name.into(),
+                value: Some(value.into()),
+                ..Default::default()
+            });
+        let results = vec![DescribeConfigsResult {
+            configs: configs.collect(),
             ..Default::default()
-        });
-        let results = vec![DescribeConfigsResult { configs: configs.collect(), ..Default::default() }];
-        DescribeConfigsResponse { results, ..Default::default() }
+        }];
+        DescribeConfigsResponse {
+            results,
+            ..Default::default()
+        }
     }
 
     #[test]
     fn a_mirrors_write_is_a_produce_with_the_released_acks() {
         let topic_id = crate::Uuid::from_u128(7);
-        let partitions = vec![PartitionWrite { index: 3, write: Some(vec![1, 2].into()) }];
-        let request =
-            MirrorWriteRequest { timeout_ms: 9, topics: vec![TopicWrites { topic_id, partitions }] };
+        let partitions = vec![PartitionWrite {
+            index: 3,
+            write: Some(vec![1, 2].into()),
+        }];
+        let request = MirrorWriteRequest {
+            timeout_ms: 9,
+            topics: vec![TopicWrites {
+                topic_id,
+                partitions,
+            }],
+        };
         let old = mirror_write::request(request.clone());
         assert_eq!(old.acks, 19277);
         assert!(mirror_write::is_meant(&old, 13) && !mirror_write::is_meant(&old, 12));
         assert_eq!(mirror_write::read_request(old), request);
 
-        let result =
-            PartitionResult { index: 3, error_code: ErrorCode::NONE, log_start_offset: 5, log_end_offset: 8 };
-        let topics = vec![TopicResults { topic_id, partitions: vec![result] }];
-        let response = MirrorWriteResponse { throttle_time_ms: 4, topics };
+        let result = PartitionResult {
+            index: 3,
+            error_code: ErrorCode::NONE,
+            log_start_offset: 5,
+            log_end_offset: 8,
+        };
+        let topics = vec![TopicResults {
+            topic_id,
+            partitions: vec![result],
+        }];
+        let response = MirrorWriteResponse {
+            throttle_time_ms: 4,
+            topics,
+        };
         let old = mirror_write::response(response.clone());
         assert_eq!(old.responses[0].partition_responses[0].base_offset, 8);
         assert_eq!(mirror_write::read_response(old), response);
@@ -460,20 +597,35 @@ mod tests {
         assert_eq!(mirror_commit::leader_epoch(7), -2_147_483_641);
         let last = (1 << 30) - 1;
         for (epoch, read) in [(0, 0), (7, 7), (last, last), (-1, last), (i32::MAX, last)] {
-            assert_eq!(mirror_commit::mirror_epoch(mirror_commit::leader_epoch(epoch)), Some(read));
+            assert_eq!(
+                mirror_commit::mirror_epoch(mirror_commit::leader_epoch(epoch)),
+                Some(read)
+            );
         }
-        assert_eq!([-2, -1, 0, i32::MAX].map(mirror_commit::mirror_epoch), [None; 4]);
+        assert_eq!(
+            [-2, -1, 0, i32::MAX].map(mirror_commit::mirror_epoch),
+            [None; 4]
+        );
     }
 
     #[test]
     fn a_long_document_is_cut_between_characters_and_joined_again() {
         let document = format!("x{}", "ä".repeat(30_000));
         let settings = describe_node::settings("events", &document);
-        let sizes: Vec<_> = settings.iter().map(|(name, value)| (name.as_str(), value.len())).collect();
-        let expected =
-            [("klamm.node.events", 29_999), ("klamm.node.events.1", 30_000), ("klamm.node.events.2", 2)];
+        let sizes: Vec<_> = settings
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.len()))
+            .collect();
+        let expected = [
+            ("klamm.node.events", 29_999),
+            ("klamm.node.events.1", 30_000),
+            ("klamm.node.events.2", 2),
+        ];
         assert_eq!(sizes, expected);
-        assert_eq!(&*describe_node::read_response(described(settings)).document, document.as_bytes());
+        assert_eq!(
+            &*describe_node::read_response(described(settings)).document,
+            document.as_bytes()
+        );
     }
 
     #[test]
@@ -487,18 +639,39 @@ mod tests {
             server_key: vec![3].into(),
         };
         let setting = describe_scram_keys::setting(&keys);
-        assert_eq!(setting, ("2:a:b".to_owned(), "4096,AQ==,Ag==,Aw==".to_owned()));
-        assert_eq!(describe_scram_keys::read_response(described(vec![setting.clone()])).credentials, [keys]);
+        assert_eq!(
+            setting,
+            ("2:a:b".to_owned(), "4096,AQ==,Ag==,Aw==".to_owned())
+        );
+        assert_eq!(
+            describe_scram_keys::read_response(described(vec![setting.clone()])).credentials,
+            [keys]
+        );
         let damaged = described(vec![setting, ("1:c".to_owned(), "4096,AQ==".to_owned())]);
-        assert_eq!(describe_scram_keys::read_response(damaged).error_code, ErrorCode::CORRUPT_MESSAGE);
+        assert_eq!(
+            describe_scram_keys::read_response(damaged).error_code,
+            ErrorCode::CORRUPT_MESSAGE
+        );
     }
 
     #[test]
     fn only_keys_of_their_mechanisms_size_are_taken_as_keys() {
-        let cases = [(1, 32, 32, -1), (2, 64, 64, -2), (1, 31, 33, 0), (2, 32, 32, 0), (-1, 32, 32, 0)];
+        let cases = [
+            (1, 32, 32, -1),
+            (2, 64, 64, -2),
+            (1, 31, 33, 0),
+            (2, 32, 32, 0),
+            (-1, 32, 32, 0),
+        ];
         for (mechanism, stored_bytes, server_bytes, spelled) in cases {
-            let (stored_key, server_key) = (vec![1; stored_bytes].into(), vec![2; server_bytes].into());
-            let credentials = vec![UpsertedKeys { mechanism, stored_key, server_key, ..Default::default() }];
+            let (stored_key, server_key) =
+                (vec![1; stored_bytes].into(), vec![2; server_bytes].into());
+            let credentials = vec![UpsertedKeys {
+                mechanism,
+                stored_key,
+                server_key,
+                ..Default::default()
+            }];
             let mut old = alter_scram_keys::request(&AlterScramKeysRequest { credentials });
             assert_eq!(old.upsertions[0].mechanism, spelled);
             assert_eq!(alter_scram_keys::read_request(&mut old), spelled != 0);

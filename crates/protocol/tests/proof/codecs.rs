@@ -1,7 +1,8 @@
 //! Every message by its name.
 
 use klamm_protocol::{
-    Decode, DecodeError, Encode, EncodeError, IntoStatic, Message, Reader, VersionRange, Writer, messages,
+    Decode, DecodeError, Encode, EncodeError, IntoStatic, Message, Reader, VersionRange, Writer,
+    messages,
 };
 
 /// What tests do with a message whose type they do not know.
@@ -51,14 +52,22 @@ impl Codec {
     }
 
     pub(crate) fn of(name: &str) -> &'static Codec {
-        CODECS.iter().find(|codec| codec.name == name).unwrap_or_else(|| panic!("no message {name}"))
+        CODECS
+            .iter()
+            .find(|codec| codec.name == name)
+            .unwrap_or_else(|| panic!("no message {name}"))
     }
 
     /// Decodes and encodes in the same version; panics unless every byte is used and comes back.
     pub(crate) fn assert_round_trip(&self, bytes: &[u8], version: i16) {
         let Self { name, .. } = self;
-        let transcoded = (self.transcode)(bytes, version, version).unwrap_or_else(|e| panic!("{name}: {e}"));
+        let transcoded =
+            (self.transcode)(bytes, version, version).unwrap_or_else(|e| panic!("{name}: {e}"));
         assert_eq!(transcoded.rest, 0, "{name} version {version} leaves bytes");
-        assert_eq!(transcoded.encoded.as_deref(), Ok(bytes), "{name} version {version}");
+        assert_eq!(
+            transcoded.encoded.as_deref(),
+            Ok(bytes),
+            "{name} version {version}"
+        );
     }
 }

@@ -29,7 +29,12 @@ pub(crate) fn exchanges() -> Vec<Exchange> {
             let (version, request) = side(&pair[0], "request");
             let (answered, response) = side(&pair[1], "response");
             assert_eq!(version, answered, "{file}");
-            exchanges.push(Exchange { key, version, request, response });
+            exchanges.push(Exchange {
+                key,
+                version,
+                request,
+                response,
+            });
         }
     }
     exchanges
@@ -37,7 +42,9 @@ pub(crate) fn exchanges() -> Vec<Exchange> {
 
 fn side(line: &str, expected: &str) -> (i16, Vec<u8>) {
     let words: Vec<&str> = line.split(' ').collect();
-    let ["version", version, kind, hex] = words[..] else { panic!("no exchange: {line}") };
+    let ["version", version, kind, hex] = words[..] else {
+        panic!("no exchange: {line}")
+    };
     assert_eq!(kind, expected);
     (version.parse().expect("a version"), golden::unhex(hex))
 }
@@ -63,7 +70,8 @@ fn assert_request(exchange: &Exchange) -> i32 {
     Codec::of(&format!("{key}Request")).assert_round_trip(body, version);
 
     let mut w = Writer::new();
-    header::encode_request(&mut w, key, version, header.correlation_id, Some("golden")).expect("a header");
+    header::encode_request(&mut w, key, version, header.correlation_id, Some("golden"))
+        .expect("a header");
     assert_eq!([w.as_bytes(), body].concat(), exchange.request);
     header.correlation_id
 }
@@ -71,7 +79,10 @@ fn assert_request(exchange: &Exchange) -> i32 {
 fn assert_response(exchange: &Exchange, correlation_id: i32) {
     let &Exchange { key, version, .. } = exchange;
     let mut r = Reader::new(&exchange.response);
-    assert_eq!(header::decode_response(&mut r, key, version), Ok(correlation_id));
+    assert_eq!(
+        header::decode_response(&mut r, key, version),
+        Ok(correlation_id)
+    );
     let body = r.remaining();
     Codec::of(&format!("{key}Response")).assert_round_trip(body, version);
 
@@ -82,7 +93,10 @@ fn assert_response(exchange: &Exchange, correlation_id: i32) {
 
 #[test]
 fn every_version_of_every_api_has_an_exchange() {
-    let seen: BTreeSet<_> = exchanges().into_iter().map(|e| (e.key, e.version)).collect();
+    let seen: BTreeSet<_> = exchanges()
+        .into_iter()
+        .map(|e| (e.key, e.version))
+        .collect();
     for key in ApiKey::ALL {
         let versions = key.versions();
         for version in versions.min..=versions.max {
@@ -96,17 +110,25 @@ fn every_version_of_every_api_has_an_exchange() {
 #[test]
 fn an_unknown_version_of_api_versions_has_a_readable_header() {
     let files = golden::files("rpc");
-    let (_, text) =
-        files.iter().find(|(name, _)| name == "18-ApiVersions-unknown-version.txt").expect("the file");
+    let (_, text) = files
+        .iter()
+        .find(|(name, _)| name == "18-ApiVersions-unknown-version.txt")
+        .expect("the file");
     let lines = golden::lines(text);
     let (version, request) = side(&lines[0], "request");
     let mut r = Reader::new(&request);
     let (key, header) = header::decode_request(&mut r).expect("a header");
-    assert_eq!((key, header.request_api_version, version), (ApiKey::ApiVersions, 99, 99));
+    assert_eq!(
+        (key, header.request_api_version, version),
+        (ApiKey::ApiVersions, 99, 99)
+    );
 
     let response = golden::unhex(lines[1].rsplit(' ').next().expect("hex"));
     let mut r = Reader::new(&response);
-    assert_eq!(header::decode_response(&mut r, key, 99), Ok(header.correlation_id));
+    assert_eq!(
+        header::decode_response(&mut r, key, 99),
+        Ok(header.correlation_id)
+    );
     Codec::of("ApiVersionsResponse").assert_round_trip(r.remaining(), 0);
 }
 
@@ -122,17 +144,34 @@ fn header_versions_follow_the_flexible_versions() {
         (ApiKey::Vote, 0, 2, 1),
     ];
     for (key, version, request, response) in cases {
-        assert_eq!(key.request_header_version(version), request, "{key} {version}");
-        assert_eq!(key.response_header_version(version), response, "{key} {version}");
+        assert_eq!(
+            key.request_header_version(version),
+            request,
+            "{key} {version}"
+        );
+        assert_eq!(
+            key.response_header_version(version),
+            response,
+            "{key} {version}"
+        );
     }
 }
 
 #[test]
 fn headers_encode_as_messages() {
-    let header =
-        RequestHeader { request_api_key: 3, request_api_version: 12, correlation_id: 7, client_id: None };
+    let header = RequestHeader {
+        request_api_key: 3,
+        request_api_version: 12,
+        correlation_id: 7,
+        client_id: None,
+    };
     let mut w = Writer::new();
     header.encode(&mut w, 2).expect("a header");
-    ResponseHeader { correlation_id: 7 }.encode(&mut w, 0).expect("a header");
-    assert_eq!(w.into_bytes(), [0, 3, 0, 12, 0, 0, 0, 7, 0xff, 0xff, 0, 0, 0, 0, 7]);
+    ResponseHeader { correlation_id: 7 }
+        .encode(&mut w, 0)
+        .expect("a header");
+    assert_eq!(
+        w.into_bytes(),
+        [0, 3, 0, 12, 0, 0, 0, 7, 0xff, 0xff, 0, 0, 0, 0, 7]
+    );
 }

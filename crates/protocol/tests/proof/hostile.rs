@@ -12,7 +12,11 @@ fn every_truncation_is_an_error() {
         let codec = Codec::of(&vector.name);
         for len in 0..vector.bytes.len() {
             let cut = &vector.bytes[..len];
-            assert!((codec.transcode)(cut, vector.version, vector.version).is_err(), "{} {len}", vector.name);
+            assert!(
+                (codec.transcode)(cut, vector.version, vector.version).is_err(),
+                "{} {len}",
+                vector.name
+            );
         }
     }
 }
@@ -23,9 +27,14 @@ fn every_truncated_request_frame_is_an_error() {
         let codec = Codec::of(&format!("{}Request", exchange.key));
         for len in 0..exchange.request.len() {
             let mut r = Reader::new(&exchange.request[..len]);
-            let Ok((key, header)) = header::decode_request(&mut r) else { continue };
+            let Ok((key, header)) = header::decode_request(&mut r) else {
+                continue;
+            };
             let version = header.request_api_version;
-            assert!((codec.transcode)(r.remaining(), version, version).is_err(), "{key} {len}");
+            assert!(
+                (codec.transcode)(r.remaining(), version, version).is_err(),
+                "{key} {len}"
+            );
         }
     }
 }
@@ -39,13 +48,18 @@ fn what_decodes_encodes() {
         let codec = Codec::of(&vector.name);
         for _ in 0..40 {
             let bytes = mutate(&mut random, &vector.bytes);
-            let Ok(transcoded) = (codec.transcode)(&bytes, vector.version, vector.version) else { continue };
+            let Ok(transcoded) = (codec.transcode)(&bytes, vector.version, vector.version) else {
+                continue;
+            };
             let encoded = transcoded.encoded.expect("what decodes encodes");
             codec.assert_round_trip(&encoded, vector.version);
             decoded += 1;
         }
     }
-    assert!(decoded > 20_000, "only {decoded} of the changed messages decoded");
+    assert!(
+        decoded > 20_000,
+        "only {decoded} of the changed messages decoded"
+    );
 }
 
 /// A message written for another version either says all that it must, or is refused; and where it is
@@ -56,21 +70,24 @@ fn other_versions_carry_a_message_or_refuse_it() {
     for vector in golden::vectors() {
         let codec = Codec::of(&vector.name);
         for version in codec.versions.min..=codec.versions.max {
-            let transcoded =
-                (codec.transcode)(&vector.bytes, vector.version, version).expect("a golden message");
+            let transcoded = (codec.transcode)(&vector.bytes, vector.version, version)
+                .expect("a golden message");
             match transcoded.encoded {
                 Ok(bytes) => {
                     codec.assert_round_trip(&bytes, version);
                     carried += 1;
                 }
-                Err(EncodeError::UnsupportedVersion { .. } | EncodeError::UnexpectedNull { .. }) => {
-                    refused += 1
-                }
+                Err(
+                    EncodeError::UnsupportedVersion { .. } | EncodeError::UnexpectedNull { .. },
+                ) => refused += 1,
                 Err(error) => panic!("{} {version}: {error}", vector.name),
             }
         }
     }
-    assert!(carried > 5_000 && refused > 500, "{carried} carried, {refused} refused");
+    assert!(
+        carried > 5_000 && refused > 500,
+        "{carried} carried, {refused} refused"
+    );
 }
 
 /// The bytes with one to four small changes, such as bring lengths, counts and numbers to their edges.

@@ -6,7 +6,9 @@ use std::{fs, path::PathBuf};
 use klamm_protocol::{
     Reader,
     control_record::ControlRecord,
-    coordinator_record::{GroupKey, GroupValue, ShareKey, ShareValue, TransactionKey, TransactionValue},
+    coordinator_record::{
+        GroupKey, GroupValue, ShareKey, ShareValue, TransactionKey, TransactionValue,
+    },
     metadata_record::MetadataRecord,
     remote_log_record::RemoteLogRecord,
 };
@@ -26,10 +28,16 @@ fn stored(folder: &str) -> Vec<Stored> {
     while let Some(dir) = folders.pop() {
         for entry in fs::read_dir(dir).expect("a golden folder") {
             let path = entry.expect("an entry").path();
-            let is_wanted = path.strip_prefix(&files).is_ok_and(|p| p.to_string_lossy().contains(folder));
+            let is_wanted = path
+                .strip_prefix(&files)
+                .is_ok_and(|p| p.to_string_lossy().contains(folder));
             if path.is_dir() {
                 folders.push(path);
-            } else if is_wanted && path.extension().is_some_and(|e| e == "log" || e == "checkpoint") {
+            } else if is_wanted
+                && path
+                    .extension()
+                    .is_some_and(|e| e == "log" || e == "checkpoint")
+            {
                 batches(&fs::read(&path).expect("a segment"), &mut records);
             }
         }
@@ -65,13 +73,18 @@ fn record(r: &mut Reader<'_>, is_control: bool) -> Stored {
     };
     let (key, value) = (field(), field());
     r.skip(end - r.position()).expect("headers");
-    Stored { is_control, key, value }
+    Stored {
+        is_control,
+        key,
+        value,
+    }
 }
 
 #[test]
 fn metadata_records_round_trip() {
-    let (control, records): (Vec<_>, Vec<_>) =
-        stored("__cluster_metadata").into_iter().partition(|r| r.is_control);
+    let (control, records): (Vec<_>, Vec<_>) = stored("__cluster_metadata")
+        .into_iter()
+        .partition(|r| r.is_control);
     for stored in &records {
         let value = stored.value.as_deref().expect("a value");
         let (record, version) = MetadataRecord::decode_versioned(value).expect("a metadata record");
@@ -89,7 +102,10 @@ fn metadata_records_round_trip() {
 }
 
 fn assert_control_record(stored: &Stored) {
-    let (key, value) = (stored.key.as_deref().expect("a key"), stored.value.as_deref().expect("a value"));
+    let (key, value) = (
+        stored.key.as_deref().expect("a key"),
+        stored.value.as_deref().expect("a value"),
+    );
     let record = ControlRecord::decode(key, value).expect("a control record");
     assert_eq!(record.key_bytes(), key);
     assert_eq!(record.value_bytes().as_deref(), Ok(value));
@@ -100,7 +116,8 @@ fn remote_log_records_round_trip() {
     let records = stored("__remote_log_metadata");
     for stored in &records {
         let value = stored.value.as_deref().expect("a value");
-        let (record, version) = RemoteLogRecord::decode_versioned(value).expect("a remote log record");
+        let (record, version) =
+            RemoteLogRecord::decode_versioned(value).expect("a remote log record");
         assert_eq!(record.to_bytes(version).as_deref(), Ok(value));
     }
     assert!(!records.is_empty());
@@ -119,7 +136,9 @@ macro_rules! coordinator_topic {
                 let bytes = stored.key.as_deref().expect("a key");
                 let key = $key::decode(bytes).expect("a key");
                 assert_eq!(key.to_bytes().as_deref(), Ok(bytes));
-                let Some(bytes) = stored.value.as_deref() else { continue };
+                let Some(bytes) = stored.value.as_deref() else {
+                    continue;
+                };
                 let (value, version) = $value::decode_versioned(key.key(), bytes).expect("a value");
                 assert_eq!(value.to_bytes(version).as_deref(), Ok(bytes));
                 assert_eq!(value.key(), key.key());
@@ -130,6 +149,21 @@ macro_rules! coordinator_topic {
     };
 }
 
-coordinator_topic!(group_records_round_trip, "__consumer_offsets", GroupKey, GroupValue);
-coordinator_topic!(transaction_records_round_trip, "__transaction_state", TransactionKey, TransactionValue);
-coordinator_topic!(share_records_round_trip, "__share_group_state", ShareKey, ShareValue);
+coordinator_topic!(
+    group_records_round_trip,
+    "__consumer_offsets",
+    GroupKey,
+    GroupValue
+);
+coordinator_topic!(
+    transaction_records_round_trip,
+    "__transaction_state",
+    TransactionKey,
+    TransactionValue
+);
+coordinator_topic!(
+    share_records_round_trip,
+    "__share_group_state",
+    ShareKey,
+    ShareValue
+);

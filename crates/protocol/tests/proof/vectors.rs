@@ -15,10 +15,17 @@ fn every_vector_round_trips() {
 
 #[test]
 fn every_version_of_every_message_has_a_vector() {
-    let seen: BTreeSet<_> = golden::vectors().into_iter().map(|v| (v.name, v.version)).collect();
+    let seen: BTreeSet<_> = golden::vectors()
+        .into_iter()
+        .map(|v| (v.name, v.version))
+        .collect();
     for codec in Codec::all() {
         for version in codec.versions.min..=codec.versions.max {
-            assert!(seen.contains(&(codec.name.to_owned(), version)), "{} {version}", codec.name);
+            assert!(
+                seen.contains(&(codec.name.to_owned(), version)),
+                "{} {version}",
+                codec.name
+            );
         }
     }
     assert_eq!(seen.len(), 744);

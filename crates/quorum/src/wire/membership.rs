@@ -33,7 +33,11 @@ impl AddVoter {
         let endpoints: Vec<_> = request.listeners.iter().map(endpoint).collect();
         check_endpoints(&endpoints, listener)?;
         let key = named_voter(request.voter_id, request.voter_directory_id)?;
-        Ok(Self { key, endpoints, ack_when_committed: request.ack_when_committed })
+        Ok(Self {
+            key,
+            endpoints,
+            ack_when_committed: request.ack_when_committed,
+        })
     }
 
     /// The request as it is sent.
@@ -70,7 +74,10 @@ pub fn removal(key: ReplicaKey, cluster_id: &str) -> RemoveRaftVoterRequest<'sta
 
 /// The voter as a request wants it described; an error for one that names no replica, not where it listens as
 /// `listener`, or impossible levels.
-pub fn updated_voter(request: &UpdateRaftVoterRequest<'_>, listener: &str) -> Result<VoterNode, ErrorCode> {
+pub fn updated_voter(
+    request: &UpdateRaftVoterRequest<'_>,
+    listener: &str,
+) -> Result<VoterNode, ErrorCode> {
     let endpoint = |endpoint: &update_raft_voter_request::Listener<'_>| VoterEndpoint {
         name: endpoint.name.to_string(),
         host: endpoint.host.to_string(),
@@ -84,12 +91,20 @@ pub fn updated_voter(request: &UpdateRaftVoterRequest<'_>, listener: &str) -> Re
     if min < 0 || max < min {
         return Err(ErrorCode::INVALID_REQUEST);
     }
-    Ok(VoterNode { key, endpoints, kraft_versions: (min, max) })
+    Ok(VoterNode {
+        key,
+        endpoints,
+        kraft_versions: (min, max),
+    })
 }
 
 impl VoterNode {
     /// The request by which a voter has its own description replaced.
-    pub fn to_update_request(&self, cluster_id: &str, epoch: i32) -> UpdateRaftVoterRequest<'static> {
+    pub fn to_update_request(
+        &self,
+        cluster_id: &str,
+        epoch: i32,
+    ) -> UpdateRaftVoterRequest<'static> {
         let listener = |endpoint: &VoterEndpoint| update_raft_voter_request::Listener {
             name: endpoint.name.clone().into(),
             host: endpoint.host.clone().into(),
@@ -111,7 +126,10 @@ impl VoterNode {
 
 impl EpochInfo {
     /// The response to an UpdateRaftVoter.
-    pub fn to_update_response(&self, leader: Option<&NodeAddress>) -> UpdateRaftVoterResponse<'static> {
+    pub fn to_update_response(
+        &self,
+        leader: Option<&NodeAddress>,
+    ) -> UpdateRaftVoterResponse<'static> {
         let leader = reachable(self, leader);
         UpdateRaftVoterResponse {
             throttle_time_ms: 0,
@@ -119,7 +137,10 @@ impl EpochInfo {
             current_leader: update_raft_voter_response::CurrentLeader {
                 leader_id: id_or_none(leader),
                 leader_epoch: self.epoch,
-                host: leader.map(|leader| leader.host.clone()).unwrap_or_default().into(),
+                host: leader
+                    .map(|leader| leader.host.clone())
+                    .unwrap_or_default()
+                    .into(),
                 port: leader.map_or(0, |leader| i32::from(leader.port)),
             },
         }

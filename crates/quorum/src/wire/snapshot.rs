@@ -55,7 +55,10 @@ impl SnapshotRequest {
             position: self.position,
             replica_directory_id: self.replica.directory_or_zero(),
         };
-        let topic = fetch_snapshot_request::TopicSnapshot { name: topic_name(), partitions: vec![partition] };
+        let topic = fetch_snapshot_request::TopicSnapshot {
+            name: topic_name(),
+            partitions: vec![partition],
+        };
         FetchSnapshotRequest {
             cluster_id: Some(cluster_id.to_owned().into()),
             replica_id: self.replica.id,
@@ -83,7 +86,13 @@ pub struct SnapshotPiece {
 impl SnapshotPiece {
     /// No piece, but an error.
     pub fn refused(info: EpochInfo, id: SnapshotId) -> Self {
-        Self { info, id, size: 0, position: 0, length: 0 }
+        Self {
+            info,
+            id,
+            size: 0,
+            position: 0,
+            length: 0,
+        }
     }
 
     /// The response as it is sent; the bytes are added by whoever sends it.
@@ -109,8 +118,10 @@ impl SnapshotPiece {
             host: leader.host.clone().into(),
             port: leader.port,
         };
-        let topic =
-            fetch_snapshot_response::TopicSnapshot { name: topic_name(), partitions: vec![partition] };
+        let topic = fetch_snapshot_response::TopicSnapshot {
+            name: topic_name(),
+            partitions: vec![partition],
+        };
         FetchSnapshotResponse {
             throttle_time_ms: 0,
             error_code: ErrorCode::NONE,
@@ -121,7 +132,9 @@ impl SnapshotPiece {
 
     /// Reads a response, with the bytes; an error for one that failed as a whole or is not about the metadata
     /// log.
-    pub fn from_wire(mut response: FetchSnapshotResponse<'_>) -> Result<(Self, Vec<u8>), ErrorCode> {
+    pub fn from_wire(
+        mut response: FetchSnapshotResponse<'_>,
+    ) -> Result<(Self, Vec<u8>), ErrorCode> {
         response.error_code.check()?;
         let topic = sole(&response.topics)?;
         let partition = sole(&topic.partitions)?;
@@ -139,6 +152,15 @@ impl SnapshotPiece {
             _ => Vec::new(),
         };
         let length = bytes.len();
-        Ok((Self { info, id: SnapshotId { end_offset, epoch }, size, position, length }, bytes))
+        Ok((
+            Self {
+                info,
+                id: SnapshotId { end_offset, epoch },
+                size,
+                position,
+                length,
+            },
+            bytes,
+        ))
     }
 }

@@ -5,17 +5,25 @@ use std::collections::BTreeMap;
 
 use klamm_metadata::ControlRecord;
 use klamm_quorum::message::{
-    EpochInfo, FetchAnswer, FetchReply, FetchRequest, Fetched, FetchedBatch, FetchedContents, Request,
-    VoteResponse,
+    EpochInfo, FetchAnswer, FetchReply, FetchRequest, Fetched, FetchedBatch, FetchedContents,
+    Request, VoteResponse,
 };
 use klamm_quorum::{
-    ElectionState, KRaftVersionError, Leadership, LogState, Output, Quorum, QuorumConfig, QuorumStart,
-    ReplicaKey, VoterChangeError, VoterEndpoint, VoterNode, VoterSet,
+    ElectionState, KRaftVersionError, Leadership, LogState, Output, Quorum, QuorumConfig,
+    QuorumStart, ReplicaKey, VoterChangeError, VoterEndpoint, VoterNode, VoterSet,
 };
 
 pub(crate) fn voter(id: i32) -> VoterNode {
-    let endpoint = VoterEndpoint { name: "CONTROLLER".into(), host: "localhost".into(), port: 9093 };
-    VoterNode { key: ReplicaKey::of_id(id), endpoints: vec![endpoint], kraft_versions: (0, 1) }
+    let endpoint = VoterEndpoint {
+        name: "CONTROLLER".into(),
+        host: "localhost".into(),
+        port: 9093,
+    };
+    VoterNode {
+        key: ReplicaKey::of_id(id),
+        endpoints: vec![endpoint],
+        kraft_versions: (0, 1),
+    }
 }
 
 pub(crate) fn config(id: i32) -> QuorumConfig {
@@ -117,7 +125,10 @@ impl Network {
     }
 
     pub(crate) fn draw(&mut self, below: u64) -> u64 {
-        self.random = self.random.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
+        self.random = self
+            .random
+            .wrapping_mul(0x5851_f42d_4c95_7f2d)
+            .wrapping_add(0x1405_7b7e_f767_814f);
         (self.random >> 33) % below.max(1)
     }
 
@@ -132,12 +143,19 @@ impl Network {
             log.append(record.epoch, 1);
         }
         log.flushed_offset = log.end_offset;
-        let mut history = vec![(-1, VoterSet::new(self.first_voters.iter().map(|&id| voter(id))))];
+        let mut history = vec![(
+            -1,
+            VoterSet::new(self.first_voters.iter().map(|&id| voter(id))),
+        )];
         let (mut kraft_version, mut older_kraft_version) = (self.kraft_version, None);
         for (offset, record) in (0..).zip(&disk.records) {
             match &record.control {
-                Some(ControlRecord::Voters(record)) => history.push((offset, VoterSet::from_record(record))),
-                Some(ControlRecord::KRaftVersion(record)) if record.kraft_version != kraft_version => {
+                Some(ControlRecord::Voters(record)) => {
+                    history.push((offset, VoterSet::from_record(record)))
+                }
+                Some(ControlRecord::KRaftVersion(record))
+                    if record.kraft_version != kraft_version =>
+                {
                     older_kraft_version = Some((offset, kraft_version));
                     kraft_version = record.kraft_version;
                 }
@@ -147,13 +165,28 @@ impl Network {
         let (voters_offset, voters) = history.pop().expect("the first voters are there");
         let election = disk.election.clone();
         let older_voters = history;
-        let voted = QuorumStart { voters, voters_offset, older_voters, ..QuorumStart::default() };
-        let start = QuorumStart { election, log, kraft_version, older_kraft_version, ..voted };
+        let voted = QuorumStart {
+            voters,
+            voters_offset,
+            older_voters,
+            ..QuorumStart::default()
+        };
+        let start = QuorumStart {
+            election,
+            log,
+            kraft_version,
+            older_kraft_version,
+            ..voted
+        };
         let seed = self.draw(u64::MAX);
-        let (quorum, outputs) = Quorum::open(QuorumConfig { seed, ..config(id) }, start, self.now_ms);
+        let (quorum, outputs) =
+            Quorum::open(QuorumConfig { seed, ..config(id) }, start, self.now_ms);
         let node = Node {
             quorum,
-            disk: Disk { flushed: disk.records.len(), ..disk },
+            disk: Disk {
+                flushed: disk.records.len(),
+                ..disk
+            },
             leading: None,
             flush_due_ms: None,
         };
@@ -179,19 +212,34 @@ impl Network {
 
     /// The node that was told it leads, in the highest epoch.
     pub(crate) fn leader(&self) -> Option<i32> {
-        let up = self.nodes.iter().filter_map(|(&id, node)| Some((node.as_ref()?.leading?, id)));
+        let up = self
+            .nodes
+            .iter()
+            .filter_map(|(&id, node)| Some((node.as_ref()?.leading?, id)));
         up.max().map(|(_, id)| id)
     }
 
     /// Has the leader append a record; false where nobody leads.
     pub(crate) fn append(&mut self) -> bool {
-        let Some(id) = self.leader() else { return false };
+        let Some(id) = self.leader() else {
+            return false;
+        };
         self.next_value += 1;
         let value = self.next_value;
-        let node = self.nodes.get_mut(&id).and_then(Option::as_mut).expect("the leader is up");
-        let Ok(slot) = node.quorum.append(1) else { return false };
+        let node = self
+            .nodes
+            .get_mut(&id)
+            .and_then(Option::as_mut)
+            .expect("the leader is up");
+        let Ok(slot) = node.quorum.append(1) else {
+            return false;
+        };
         assert_eq!(slot.base_offset, node.disk.records.len() as i64);
-        node.disk.records.push(StoredRecord { epoch: slot.epoch, value, control: None });
+        node.disk.records.push(StoredRecord {
+            epoch: slot.epoch,
+            value,
+            control: None,
+        });
         node.flush_due_ms.get_or_insert(self.now_ms + 1);
         true
     }
@@ -202,7 +250,11 @@ impl Network {
         change: impl FnOnce(&mut Quorum, i64) -> Result<(i64, Vec<Output>), VoterChangeError>,
     ) -> Result<i64, VoterChangeError> {
         let id = self.leader().ok_or(VoterChangeError::NotLeader)?;
-        let node = self.nodes.get_mut(&id).and_then(Option::as_mut).expect("the leader is up");
+        let node = self
+            .nodes
+            .get_mut(&id)
+            .and_then(Option::as_mut)
+            .expect("the leader is up");
         let (offset, outputs) = change(&mut node.quorum, self.now_ms)?;
         self.carry_out(id, outputs, &[]);
         Ok(offset)
@@ -211,7 +263,11 @@ impl Network {
     /// Has the leader raise `kraft.version`.
     pub(crate) fn raise_kraft_version(&mut self, level: i16) -> Result<(), KRaftVersionError> {
         let id = self.leader().ok_or(KRaftVersionError::NotLeader)?;
-        let node = self.nodes.get_mut(&id).and_then(Option::as_mut).expect("the leader is up");
+        let node = self
+            .nodes
+            .get_mut(&id)
+            .and_then(Option::as_mut)
+            .expect("the leader is up");
         let outputs = node.quorum.raise_kraft_version(level)?;
         self.carry_out(id, outputs, &[]);
         Ok(())
@@ -243,8 +299,9 @@ impl Network {
 
     fn deliver(&mut self) {
         let now_ms = self.now_ms;
-        let (due, later): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.in_flight).into_iter().partition(|(at_ms, ..)| *at_ms <= now_ms);
+        let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.in_flight)
+            .into_iter()
+            .partition(|(at_ms, ..)| *at_ms <= now_ms);
         self.in_flight = later;
         for (_, from, to, message) in due {
             self.receive(from, to, message);
@@ -253,14 +310,20 @@ impl Network {
 
     fn flush_and_tick(&mut self, id: i32) {
         let now_ms = self.now_ms;
-        let Some(node) = self.nodes.get_mut(&id).and_then(Option::as_mut) else { return };
+        let Some(node) = self.nodes.get_mut(&id).and_then(Option::as_mut) else {
+            return;
+        };
         let mut outputs = Vec::new();
         if node.flush_due_ms.is_some_and(|due_ms| due_ms <= now_ms) {
             node.flush_due_ms = None;
             node.disk.flushed = node.disk.records.len();
             outputs.extend(node.quorum.on_log_flushed(now_ms, node.disk.flushed as i64));
         }
-        if node.quorum.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
+        if node
+            .quorum
+            .deadline_ms()
+            .is_some_and(|deadline_ms| deadline_ms <= now_ms)
+        {
             outputs.extend(node.quorum.tick(now_ms));
         }
         if !outputs.is_empty() {
@@ -273,10 +336,16 @@ impl Network {
         let is_cut = self.cut_off.contains(&from) || self.cut_off.contains(&to);
         let delay_ms = 1 + self.draw(20) as i64;
         if !lost && !is_cut && self.is_up(to) {
-            self.in_flight.push((self.now_ms + delay_ms, from, to, message));
+            self.in_flight
+                .push((self.now_ms + delay_ms, from, to, message));
         } else if matches!(message, Message::Request(_)) {
-            let failure = if is_cut || lost { Message::Failed } else { Message::Gone };
-            self.in_flight.push((self.now_ms + delay_ms, to, from, failure));
+            let failure = if is_cut || lost {
+                Message::Failed
+            } else {
+                Message::Gone
+            };
+            self.in_flight
+                .push((self.now_ms + delay_ms, to, from, failure));
         }
     }
 
@@ -285,7 +354,9 @@ impl Network {
         if !self.is_up(to) && matches!(message, Message::Request(_)) {
             self.in_flight.push((now_ms + 1, to, from, Message::Gone));
         }
-        let Some(node) = self.nodes.get_mut(&to).and_then(Option::as_mut) else { return };
+        let Some(node) = self.nodes.get_mut(&to).and_then(Option::as_mut) else {
+            return;
+        };
         let quorum = &mut node.quorum;
         let (reply, outputs, fetched) = match message {
             Message::Request(Request::Vote(request)) => {
@@ -303,20 +374,34 @@ impl Network {
             Message::Request(Request::Fetch(request)) => {
                 let (reply, outputs) = quorum.handle_fetch(now_ms, &request);
                 let records = read(&node.disk, &request, &reply);
-                (Some(Message::Fetch(reply, request.offset, records)), outputs, Vec::new())
+                (
+                    Some(Message::Fetch(reply, request.offset, records)),
+                    outputs,
+                    Vec::new(),
+                )
             }
-            Message::Vote(response) => {
-                (None, quorum.handle_vote_response(now_ms, from, &response), Vec::new())
-            }
-            Message::BeginEpoch(info) => {
-                (None, quorum.handle_begin_epoch_response(now_ms, from, &info), Vec::new())
-            }
-            Message::EndEpoch(info) => {
-                (None, quorum.handle_end_epoch_response(now_ms, from, &info), Vec::new())
-            }
+            Message::Vote(response) => (
+                None,
+                quorum.handle_vote_response(now_ms, from, &response),
+                Vec::new(),
+            ),
+            Message::BeginEpoch(info) => (
+                None,
+                quorum.handle_begin_epoch_response(now_ms, from, &info),
+                Vec::new(),
+            ),
+            Message::EndEpoch(info) => (
+                None,
+                quorum.handle_end_epoch_response(now_ms, from, &info),
+                Vec::new(),
+            ),
             Message::Fetch(reply, offset, records) => {
                 let response = fetched(&reply, offset, &records);
-                (None, quorum.handle_fetch_response(now_ms, from, &response), records)
+                (
+                    None,
+                    quorum.handle_fetch_response(now_ms, from, &response),
+                    records,
+                )
             }
             Message::Gone => (None, quorum.on_node_gone(now_ms, from), Vec::new()),
             Message::Failed => (None, quorum.on_request_failed(now_ms, from), Vec::new()),
@@ -331,24 +416,42 @@ impl Network {
     fn carry_out(&mut self, id: i32, outputs: Vec<Output>, fetched: &[StoredRecord]) {
         let mut to_send = Vec::new();
         for output in outputs {
-            let node = self.nodes.get_mut(&id).and_then(Option::as_mut).expect("only nodes that are up act");
+            let node = self
+                .nodes
+                .get_mut(&id)
+                .and_then(Option::as_mut)
+                .expect("only nodes that are up act");
             match output {
                 Output::PersistElectionState(state) => node.disk.election = state,
                 Output::Truncate { end_offset } => {
                     node.disk.records.truncate(end_offset as usize);
                     node.disk.flushed = node.disk.flushed.min(end_offset as usize);
                 }
-                Output::AppendControl { base_offset, epoch, records, .. } => {
+                Output::AppendControl {
+                    base_offset,
+                    epoch,
+                    records,
+                    ..
+                } => {
                     assert_eq!(base_offset, node.disk.records.len() as i64);
                     let stored = |record: ControlRecord| {
-                        let is_kept =
-                            matches!(record, ControlRecord::Voters(_) | ControlRecord::KRaftVersion(_));
-                        StoredRecord { epoch, value: 0, control: is_kept.then_some(record) }
+                        let is_kept = matches!(
+                            record,
+                            ControlRecord::Voters(_) | ControlRecord::KRaftVersion(_)
+                        );
+                        StoredRecord {
+                            epoch,
+                            value: 0,
+                            control: is_kept.then_some(record),
+                        }
                     };
                     node.disk.records.extend(records.into_iter().map(stored));
                     node.flush_due_ms.get_or_insert(self.now_ms + 1);
                 }
-                Output::AppendFetched { base_offset, end_offset } => {
+                Output::AppendFetched {
+                    base_offset,
+                    end_offset,
+                } => {
                     assert_eq!(base_offset, node.disk.records.len() as i64);
                     let appended = &fetched[..(end_offset - base_offset) as usize];
                     for (offset, record) in (base_offset..).zip(appended) {
@@ -380,13 +483,21 @@ impl Network {
         let node = self.nodes[&id].as_ref().expect("the node is up");
         let records = &node.disk.records[..offset as usize];
         let common = records.len().min(self.committed.len());
-        assert_eq!(records[..common], self.committed[..common], "node {id} commits what others did");
+        assert_eq!(
+            records[..common],
+            self.committed[..common],
+            "node {id} commits what others did"
+        );
         self.committed.extend_from_slice(&records[common..]);
     }
 
     /// An epoch has one leader, and a leader has everything that was committed.
     fn check_leadership(&mut self, id: i32, leadership: Leadership) {
-        let node = self.nodes.get_mut(&id).and_then(Option::as_mut).expect("the node is up");
+        let node = self
+            .nodes
+            .get_mut(&id)
+            .and_then(Option::as_mut)
+            .expect("the node is up");
         node.leading = match leadership {
             Leadership::Leading { epoch } => {
                 let leader = *self.leaders.entry(epoch).or_insert(id);
@@ -419,5 +530,9 @@ fn fetched(reply: &FetchReply, offset: i64, records: &[StoredRecord]) -> Fetched
         FetchAnswer::Snapshot(id) => FetchedContents::Snapshot(id),
         _ => FetchedContents::Batches((offset..).zip(records).map(batch).collect()),
     };
-    Fetched { info: reply.info, high_watermark: reply.high_watermark, contents }
+    Fetched {
+        info: reply.info,
+        high_watermark: reply.high_watermark,
+        contents,
+    }
 }

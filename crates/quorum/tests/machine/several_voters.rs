@@ -25,7 +25,10 @@ fn three_voters_elect_a_leader_and_commit() {
         let leader = network.leader().unwrap();
         for id in network.ids() {
             assert_eq!(network.quorum(id).leader_id(), Some(leader));
-            assert_eq!(network.quorum(id).high_watermark(), network.quorum(leader).high_watermark());
+            assert_eq!(
+                network.quorum(id).high_watermark(),
+                network.quorum(leader).high_watermark()
+            );
         }
     }
 }
@@ -35,7 +38,10 @@ fn a_quiet_quorum_keeps_its_leader() {
     let mut network = elected(&[1, 2, 3], 7);
     let (leader, epoch) = (network.leader(), network.quorum(1).epoch());
     network.run(60_000);
-    assert_eq!((network.leader(), network.quorum(1).epoch()), (leader, epoch));
+    assert_eq!(
+        (network.leader(), network.quorum(1).epoch()),
+        (leader, epoch)
+    );
 }
 
 #[test]
@@ -50,7 +56,9 @@ fn a_leader_that_crashes_is_replaced_and_comes_back_as_a_follower() {
         append_and_commit(&mut network, 10);
         network.start(old);
         let wanted = network.quorum(network.leader().unwrap()).high_watermark();
-        network.run_until(5_000, |network| network.quorum(old).high_watermark() >= wanted);
+        network.run_until(5_000, |network| {
+            network.quorum(old).high_watermark() >= wanted
+        });
         assert_ne!(network.leader(), Some(old));
     }
 }
@@ -75,8 +83,13 @@ fn a_leader_that_is_cut_off_resigns_and_what_it_alone_had_is_truncated() {
         network.cut_off.clear();
         let leader = network.leader().unwrap();
         let wanted = network.quorum(leader).high_watermark();
-        network.run_until(10_000, |network| network.quorum(old).high_watermark() >= wanted);
-        assert_eq!(network.quorum(old).log().epochs, network.quorum(leader).log().epochs);
+        network.run_until(10_000, |network| {
+            network.quorum(old).high_watermark() >= wanted
+        });
+        assert_eq!(
+            network.quorum(old).log().epochs,
+            network.quorum(leader).log().epochs
+        );
     }
 }
 
@@ -120,7 +133,11 @@ fn a_minority_commits_nothing() {
 #[test]
 fn chaos() {
     for seed in 0..30 {
-        let ids: &[i32] = if seed % 3 == 0 { &[1, 2, 3, 4, 5] } else { &[1, 2, 3] };
+        let ids: &[i32] = if seed % 3 == 0 {
+            &[1, 2, 3, 4, 5]
+        } else {
+            &[1, 2, 3]
+        };
         let mut network = Network::of(ids, seed);
         network.loss = 10;
         for _ in 0..120 {

@@ -20,8 +20,10 @@ pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
     let mut context = match IDLE_COMPRESS.take() {
         Some((idle_level, context)) if idle_level == level => context,
         _ => Compress::new_gzip(
-            u32::try_from(level)
-                .map_or_else(|_| Default::default(), |level| flate2::Compression::new(level.max(LEVEL_MIN))),
+            u32::try_from(level).map_or_else(
+                |_| Default::default(),
+                |level| flate2::Compression::new(level.max(LEVEL_MIN)),
+            ),
             WINDOW_BITS,
         ),
     };
@@ -45,7 +47,10 @@ pub(crate) struct Inflate<'a> {
 
 impl<'a> Inflate<'a> {
     pub(super) fn new(input: &'a [u8]) -> Self {
-        Self { input, context: Some(fresh_context()) }
+        Self {
+            input,
+            context: Some(fresh_context()),
+        }
     }
 
     pub(super) fn fill(&mut self, out: &mut Vec<u8>) -> Result<(), InflateError> {
@@ -87,7 +92,9 @@ impl Drop for Inflate<'_> {
 }
 
 fn fresh_context() -> Decompress {
-    let mut context = IDLE_DECOMPRESS.take().unwrap_or_else(|| Decompress::new_gzip(WINDOW_BITS));
+    let mut context = IDLE_DECOMPRESS
+        .take()
+        .unwrap_or_else(|| Decompress::new_gzip(WINDOW_BITS));
     context.reset(true);
     context
 }

@@ -8,7 +8,9 @@ mod high;
 
 use std::cell::RefCell;
 
-use lz4_flex::block::{CompressTable, compress_into_with_table, decompress_into, get_maximum_output_size};
+use lz4_flex::block::{
+    CompressTable, compress_into_with_table, decompress_into, get_maximum_output_size,
+};
 use twox_hash::XxHash32;
 
 use super::InflateError;
@@ -48,8 +50,8 @@ fn compress_block(block: &[u8], high: Option<&mut high::Encoder>, out: &mut Vec<
         }
         None => {
             out.resize(start + get_maximum_output_size(block.len()), 0);
-            let size =
-                TABLE.with_borrow_mut(|table| compress_into_with_table(block, &mut out[start..], table));
+            let size = TABLE
+                .with_borrow_mut(|table| compress_into_with_table(block, &mut out[start..], table));
             size.expect("the buffer holds the largest possible block")
         }
     };
@@ -73,7 +75,12 @@ pub(crate) struct Inflate<'a> {
 
 impl<'a> Inflate<'a> {
     pub(super) fn new(input: &'a [u8], check_header: bool) -> Result<Self, InflateError> {
-        let mut inflate = Self { input, block_bytes_max: 0, block_checksums: false, finished: false };
+        let mut inflate = Self {
+            input,
+            block_bytes_max: 0,
+            block_checksums: false,
+            finished: false,
+        };
         inflate.read_header(check_header)?;
         Ok(inflate)
     }
@@ -85,7 +92,9 @@ impl<'a> Inflate<'a> {
         let descriptor = self.input;
         let [flags, sizes]: [u8; 2] = self.array()?;
         if flags >> 6 != 1 || flags & 0x03 != 0 || sizes & 0x8f != 0 || sizes >> 4 < 4 {
-            return Err(format!("lz4: frame descriptor {flags:02x} {sizes:02x} is not supported"));
+            return Err(format!(
+                "lz4: frame descriptor {flags:02x} {sizes:02x} is not supported"
+            ));
         }
         if flags & 0x20 == 0 {
             return Err("lz4: dependent blocks are not supported".to_owned());
@@ -118,10 +127,14 @@ impl<'a> Inflate<'a> {
             return Ok(());
         }
         if size > self.block_bytes_max {
-            return Err(format!("lz4: a block of {size} bytes exceeds {}", self.block_bytes_max));
+            return Err(format!(
+                "lz4: a block of {size} bytes exceeds {}",
+                self.block_bytes_max
+            ));
         }
         let block = self.take(size)?;
-        if self.block_checksums && u32::from_le_bytes(self.array()?) != XxHash32::oneshot(0, block) {
+        if self.block_checksums && u32::from_le_bytes(self.array()?) != XxHash32::oneshot(0, block)
+        {
             return Err("lz4: block checksum mismatch".to_owned());
         }
         if length & STORED == 0 {
@@ -133,14 +146,21 @@ impl<'a> Inflate<'a> {
 
     fn append_block(&self, block: &[u8], out: &mut Vec<u8>) -> Result<(), InflateError> {
         let start = out.len();
-        out.resize(start + self.block_bytes_max.min(block.len() * EXPANSION_MAX), 0);
-        let size = decompress_into(block, &mut out[start..]).map_err(|error| format!("lz4: {error}"))?;
+        out.resize(
+            start + self.block_bytes_max.min(block.len() * EXPANSION_MAX),
+            0,
+        );
+        let size =
+            decompress_into(block, &mut out[start..]).map_err(|error| format!("lz4: {error}"))?;
         out.truncate(start + size);
         Ok(())
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8], InflateError> {
-        let (taken, rest) = self.input.split_at_checked(len).ok_or("lz4: the stream ends early")?;
+        let (taken, rest) = self
+            .input
+            .split_at_checked(len)
+            .ok_or("lz4: the stream ends early")?;
         self.input = rest;
         Ok(taken)
     }

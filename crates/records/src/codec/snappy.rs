@@ -38,13 +38,20 @@ pub(crate) struct Inflate<'a> {
 
 impl<'a> Inflate<'a> {
     pub(super) fn new(input: &'a [u8]) -> Self {
-        Self { input, framed: input.starts_with(&MAGIC) }
+        Self {
+            input,
+            framed: input.starts_with(&MAGIC),
+        }
     }
 
     pub(super) fn fill(&mut self, out: &mut Vec<u8>) -> Result<(), InflateError> {
         let before = out.len();
         while out.len() == before && !self.input.is_empty() {
-            let block = if self.framed { self.next_block()? } else { std::mem::take(&mut self.input) };
+            let block = if self.framed {
+                self.next_block()?
+            } else {
+                std::mem::take(&mut self.input)
+            };
             append_block(block, out)?;
         }
         Ok(())
@@ -63,7 +70,10 @@ impl<'a> Inflate<'a> {
     }
 
     fn take(&mut self, len: usize) -> Result<&'a [u8], InflateError> {
-        let (taken, rest) = self.input.split_at_checked(len).ok_or("snappy: the stream ends early")?;
+        let (taken, rest) = self
+            .input
+            .split_at_checked(len)
+            .ok_or("snappy: the stream ends early")?;
         self.input = rest;
         Ok(taken)
     }
@@ -75,7 +85,10 @@ fn append_block(block: &[u8], out: &mut Vec<u8>) -> Result<(), InflateError> {
     }
     let size = snap::raw::decompress_len(block).map_err(|error| format!("snappy: {error}"))?;
     if size > block.len().saturating_mul(EXPANSION_MAX) {
-        return Err(format!("snappy: a block of {} bytes cannot hold {size}", block.len()));
+        return Err(format!(
+            "snappy: a block of {} bytes cannot hold {size}",
+            block.len()
+        ));
     }
     let start = out.len();
     out.resize(start + size, 0);
@@ -94,13 +107,17 @@ mod tests {
 
     #[test]
     fn raw_snappy_is_read() {
-        let raw = snap::raw::Encoder::new().compress_vec(b"raw raw raw raw raw").unwrap();
+        let raw = snap::raw::Encoder::new()
+            .compress_vec(b"raw raw raw raw raw")
+            .unwrap();
         assert_eq!(inflate(&raw), Ok(b"raw raw raw raw raw".to_vec()));
     }
 
     #[test]
     fn the_densest_block_is_read_and_a_lying_length_is_not_believed() {
-        let raw = snap::raw::Encoder::new().compress_vec(&[0; 60_000]).unwrap();
+        let raw = snap::raw::Encoder::new()
+            .compress_vec(&[0; 60_000])
+            .unwrap();
         assert_eq!(inflate(&raw).map(|out| out.len()), Ok(60_000));
         assert!(inflate(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0]).is_err());
     }

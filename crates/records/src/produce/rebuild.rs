@@ -2,7 +2,9 @@
 
 use super::{ProduceError, ProduceRules, RecordChecks, check_records, check_size};
 use crate::stream::{Scan, compression};
-use crate::{AcceptedBatch, Batch, BatchBuilder, BatchHeader, Codec, Compression, RecordIter, TimestampType};
+use crate::{
+    AcceptedBatch, Batch, BatchBuilder, BatchHeader, Codec, Compression, RecordIter, TimestampType,
+};
 
 /// The records under another codec. They are decompressed once, looked at, and compressed from the same
 /// memory.
@@ -68,7 +70,11 @@ pub(super) fn rewrite(
 fn builder(header: &BatchHeader, target: Codec, rules: &ProduceRules) -> BatchBuilder {
     let builder = BatchBuilder::new(0)
         .codec(target)
-        .producer(header.producer_id, header.producer_epoch, header.base_sequence)
+        .producer(
+            header.producer_id,
+            header.producer_epoch,
+            header.base_sequence,
+        )
         .transactional(header.attributes.is_transactional());
     match rules.timestamp_type {
         TimestampType::CreateTime => builder,
@@ -86,5 +92,12 @@ fn check_growth(size: usize, target: Codec, rules: &ProduceRules) -> Result<(), 
         Compression::Zstd => return Ok(()),
     };
     let max = rules.max_message_bytes;
-    if size / ratio_max > max { Err(ProduceError::TooLarge { size: size / ratio_max, max }) } else { Ok(()) }
+    if size / ratio_max > max {
+        Err(ProduceError::TooLarge {
+            size: size / ratio_max,
+            max,
+        })
+    } else {
+        Ok(())
+    }
 }

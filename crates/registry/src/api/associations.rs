@@ -22,9 +22,13 @@ pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     }
     resource["resourceType"] = one_of(&body, "resourceType", &["topic"], "topic")?.into();
     // The serializers of that topic would use the subject.
-    call.rights.require_on_topic(AclOperation::Write, text(&resource, "resourceName"))?;
+    call.rights
+        .require_on_topic(AclOperation::Write, text(&resource, "resourceName"))?;
     let wanted: Vec<Value> = member(&body, "associations")?.unwrap_or_default();
-    let links = wanted.iter().map(|wanted| link(call, wanted)).collect::<Result<Vec<_>>>()?;
+    let links = wanted
+        .iter()
+        .map(|wanted| link(call, wanted))
+        .collect::<Result<Vec<_>>>()?;
     match &links[..] {
         [] => return Err(invalid("associations", "cannot be null or empty")),
         [_] => {}
@@ -47,7 +51,10 @@ pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
 /// Reads and checks one entry of `associations`.
 fn link(call: &Call<'_>, wanted: &Value) -> Result<Value> {
     if !wanted["schema"].is_null() || wanted["frozen"] == true {
-        return Err(invalid("schema", "must be registered first, and cannot be frozen"));
+        return Err(invalid(
+            "schema",
+            "must be registered first, and cannot be frozen",
+        ));
     }
     let subject = call.qualified(&required(wanted, "subject")?);
     let part = one_of(wanted, "associationType", &["key", "value"], "value")?;
@@ -57,7 +64,9 @@ fn link(call: &Call<'_>, wanted: &Value) -> Result<Value> {
     if !call.store.has_subject(&subject, false) {
         return Err(Refusal::no_active_version(&subject));
     }
-    Ok(json!({"associationType": part, "subject": subject, "lifecycle": lifecycle, "frozen": false}))
+    Ok(
+        json!({"associationType": part, "subject": subject, "lifecycle": lifecycle, "frozen": false}),
+    )
 }
 
 /// Returns the association that a new one repeats or updates, and refuses one that conflicts.
@@ -103,17 +112,24 @@ pub(super) fn of_resource_id(call: &Call<'_>) -> Result<Value> {
 pub(super) fn of_resource_name(call: &Call<'_>) -> Result<Value> {
     match (call.path.parameters[0].as_str(), &call.path.parameters[1]) {
         ("-", name) => list(call, &[("resourceName", name)]),
-        (namespace, name) => list(call, &[("resourceNamespace", namespace), ("resourceName", name)]),
+        (namespace, name) => list(
+            call,
+            &[("resourceNamespace", namespace), ("resourceName", name)],
+        ),
     }
 }
 
 /// With `cascadeLifecycle` the subjects of strong associations go too, for good.
 pub(super) fn delete(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let associations = matching(call, &[("resourceId", &call.path.parameters[0])]);
-    call.rights.require_on_all(AclOperation::Write, associations.iter().map(|it| text(it, "subject")))?;
+    call.rights.require_on_all(
+        AclOperation::Write,
+        associations.iter().map(|it| text(it, "subject")),
+    )?;
     for association in associations {
         let subject = text(association, "subject");
-        call.rights.require_on_topic(AclOperation::Write, text(association, "resourceName"))?;
+        call.rights
+            .require_on_topic(AclOperation::Write, text(association, "resourceName"))?;
         call.check_writable(subject)?;
         records.push(Record::association(association, false));
         if call.flag("cascadeLifecycle") && association["lifecycle"] == "STRONG" {
@@ -134,16 +150,24 @@ pub(super) fn delete(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value
 }
 
 fn list(call: &Call<'_>, wanted: &[(&str, &str)]) -> Result<Value> {
-    let seen = matching(call, wanted).into_iter().filter(|it| call.rights.sees(text(it, "subject")));
+    let seen = matching(call, wanted)
+        .into_iter()
+        .filter(|it| call.rights.sees(text(it, "subject")));
     call.page(&mut seen.map(|association| without(association.clone(), &["tenant"])))
 }
 
 fn matching<'a>(call: &Call<'a>, wanted: &[(&str, &str)]) -> Vec<&'a Value> {
-    let filters = ["resourceType", "associationType", "lifecycle"].map(|name| (name, call.all(name)));
-    let named = call.store.associations().filter(|it| wanted.iter().all(|(name, value)| it[name] == *value));
+    let filters =
+        ["resourceType", "associationType", "lifecycle"].map(|name| (name, call.all(name)));
+    let named = call
+        .store
+        .associations()
+        .filter(|it| wanted.iter().all(|(name, value)| it[name] == *value));
     named
         .filter(|it| {
-            filters.iter().all(|(name, values)| values.is_empty() || values.contains(&text(it, name)))
+            filters
+                .iter()
+                .all(|(name, values)| values.is_empty() || values.contains(&text(it, name)))
         })
         .collect()
 }
@@ -162,13 +186,18 @@ fn one_of<'a>(json: &'a Value, name: &str, allowed: &[&str], default: &'a str) -
     match text(json, name) {
         "" => Ok(default),
         given if allowed.contains(&given) => Ok(given),
-        _ => Err(invalid(name, &format!("must be '{}'", allowed.join("' or '")))),
+        _ => Err(invalid(
+            name,
+            &format!("must be '{}'", allowed.join("' or '")),
+        )),
     }
 }
 
 fn invalid(name: &str, detail: &str) -> Refusal {
     Refusal::new(
         42212,
-        format!("The association specified an invalid value for property: '{name}', detail: {detail}"),
+        format!(
+            "The association specified an invalid value for property: '{name}', detail: {detail}"
+        ),
     )
 }

@@ -22,10 +22,24 @@ pub(super) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn new(registry: &'a Registry, request: &'a Request, rights: &'a Rights, path: Path) -> Self {
+    pub(super) fn new(
+        registry: &'a Registry,
+        request: &'a Request,
+        rights: &'a Rights,
+        path: Path,
+    ) -> Self {
         let query = request.target.split_once('?').unwrap_or_default().1;
-        let query = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        Self { registry, store: &registry.store, request, rights, path, query }
+        let query = url::form_urlencoded::parse(query.as_bytes())
+            .into_owned()
+            .collect();
+        Self {
+            registry,
+            store: &registry.store,
+            request,
+            rights,
+            path,
+            query,
+        }
     }
 
     /// Returns a name within the path's context.
@@ -47,7 +61,8 @@ impl<'a> Call<'a> {
     /// Returns the subjects that a read tries, and that the caller may see.
     pub(super) fn namesakes(&self, name: &str) -> Vec<String> {
         let all = self.store.namesakes(name).into_iter();
-        all.filter(|it| it == name || (self.store.has_subject(it, true) && self.rights.sees(it))).collect()
+        all.filter(|it| it == name || (self.store.has_subject(it, true) && self.rights.sees(it)))
+            .collect()
     }
 
     pub(super) fn version_number(&self) -> Result<i32> {
@@ -66,7 +81,11 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn all(&self, name: &str) -> Vec<&str> {
-        self.query.iter().filter(|(given, _)| given == name).map(|(_, value)| value.as_str()).collect()
+        self.query
+            .iter()
+            .filter(|(given, _)| given == name)
+            .map(|(_, value)| value.as_str())
+            .collect()
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
@@ -74,7 +93,8 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn flag(&self, name: &str) -> bool {
-        self.text(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.text(name)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// Returns the items that `offset` and `limit` ask for.
@@ -85,7 +105,9 @@ impl<'a> Call<'a> {
                 .map_or(Ok(0), integer)
                 .map(|count| count.max(0) as usize)
         };
-        let limit = Some(count("limit")?).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let limit = Some(count("limit")?)
+            .filter(|limit| *limit > 0)
+            .unwrap_or(usize::MAX);
         Ok(items.skip(count("offset")?).take(limit).collect())
     }
 
@@ -94,40 +116,63 @@ impl<'a> Call<'a> {
         if !media::is_readable(self.request.content_type.as_deref()) {
             return Err(Refusal::http(StatusCode::UNSUPPORTED_MEDIA_TYPE));
         }
-        let body = self.request.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&self.request.body);
+        let body = self
+            .request
+            .body
+            .strip_prefix(b"\xef\xbb\xbf")
+            .unwrap_or(&self.request.body);
         if matches!(body.trim_ascii(), b"" | b"null") {
-            return Err(Refusal::new(422, format!("{operation}.request must not be null (was null)")));
+            return Err(Refusal::new(
+                422,
+                format!("{operation}.request must not be null (was null)"),
+            ));
         }
         check_json(body, PARSED_BYTES_MAX)
             .map_err(|why| Refusal::new(413, format!("The body is refused; {why}")))?;
         let object = serde_json::from_slice::<Map<_, _>>(body).map(Value::from);
-        object.map_err(|error| Refusal::new(400, format!("The body must be a JSON object in UTF-8: {error}")))
+        object.map_err(|error| {
+            Refusal::new(
+                400,
+                format!("The body must be a JSON object in UTF-8: {error}"),
+            )
+        })
     }
 
     /// Returns `otherwise`, unless the whole subject is missing.
     pub(super) fn missing(&self, subject: &str, with_deleted: bool, otherwise: Refusal) -> Refusal {
-        if self.store.has_subject(subject, with_deleted) { otherwise } else { Refusal::no_subject(subject) }
+        if self.store.has_subject(subject, with_deleted) {
+            otherwise
+        } else {
+            Refusal::no_subject(subject)
+        }
     }
 }
 
 /// Reads a member of a body; `None` if it is missing or null. Numbers and booleans may be quoted.
 pub(super) fn member<T: DeserializeOwned>(body: &Value, name: &str) -> Result<Option<T>> {
     let read = <Option<T> as serde::Deserialize>::deserialize;
-    let unquoted =
-        body[name].as_str().filter(|text| text.len() < 12).and_then(|text| text.parse::<Value>().ok());
+    let unquoted = body[name]
+        .as_str()
+        .filter(|text| text.len() < 12)
+        .and_then(|text| text.parse::<Value>().ok());
     let value = read(&body[name]).or_else(|error| unquoted.as_ref().map_or(Err(error), read));
     value.map_err(|error| Refusal::new(400, format!("{name}: {error}")))
 }
 
 pub(super) fn integer(text: &str) -> Result<i32> {
-    text.parse().map_err(|_| Refusal::http(StatusCode::NOT_FOUND))
+    text.parse()
+        .map_err(|_| Refusal::http(StatusCode::NOT_FOUND))
 }
 
 /// Refuses reserved names. The global context has settings and no schemas.
 pub(super) fn check_name(name: &str, is_for_schema: bool) -> Result<()> {
-    let is_reserved = matches!(subject::split(name).1, "__GLOBAL" | "__EMPTY") || name.starts_with(":*:");
+    let is_reserved =
+        matches!(subject::split(name).1, "__GLOBAL" | "__EMPTY") || name.starts_with(":*:");
     if is_reserved || (is_for_schema && name.starts_with(GLOBAL)) {
-        return Err(Refusal::new(42208, format!("The specified subject '{name}' is not a valid.")));
+        return Err(Refusal::new(
+            42208,
+            format!("The specified subject '{name}' is not a valid."),
+        ));
     }
     Ok(())
 }

@@ -22,11 +22,18 @@ pub(super) fn test(call: &Call<'_>) -> Result<Value> {
     let earlier = match names_version.then(|| call.version_number()).transpose()? {
         None => call.store.versions(&subject, false).collect(),
         Some(LATEST) => Vec::from_iter(call.store.version(&subject, LATEST, false)),
-        Some(number) => vec![call.store.version(&subject, number, false).ok_or(Refusal::no_version(number))?],
+        Some(number) => vec![
+            call.store
+                .version(&subject, number, false)
+                .ok_or(Refusal::no_version(number))?,
+        ],
     };
     let new = schema_in(&body).and_then(|schema| call.canonical(&subject, &schema, true));
     let messages = match new.and_then(|new| call.incompatibilities(&subject, &new, &earlier)) {
-        Err(Refusal { code: INVALID_SCHEMA, message }) if call.flag("verbose") => vec![message],
+        Err(Refusal {
+            code: INVALID_SCHEMA,
+            message,
+        }) if call.flag("verbose") => vec![message],
         result => result?,
     };
     let mut answer = json!({"is_compatible": messages.is_empty()});
@@ -48,32 +55,50 @@ impl Call<'_> {
             return Ok(());
         }
         let problem = "Schema being registered is incompatible with an earlier schema";
-        Err(Refusal::new(40901, format!("{problem} for subject \"{subject}\", details: [{details}]")))
+        Err(Refusal::new(
+            40901,
+            format!("{problem} for subject \"{subject}\", details: [{details}]"),
+        ))
     }
 
     /// Goes from the newest version back, and reports the first that fails.
-    fn incompatibilities(&self, subject: &str, new: &Canonical, earlier: &[&Version]) -> Result<Vec<String>> {
+    fn incompatibilities(
+        &self,
+        subject: &str,
+        new: &Canonical,
+        earlier: &[&Version],
+    ) -> Result<Vec<String>> {
         let config = self.config_of(subject);
         let level = config["compatibilityLevel"].as_str().unwrap_or_default();
         let validates_fields = self.validates_fields(subject);
-        let mut messages =
-            if validates_fields { reserved_field_faults(new, earlier.last().copied()) } else { Vec::new() };
+        let mut messages = if validates_fields {
+            reserved_field_faults(new, earlier.last().copied())
+        } else {
+            Vec::new()
+        };
         let group = config["compatibilityGroup"].as_str();
-        let in_group = earlier
-            .iter()
-            .rev()
-            .filter(|old| group.is_none_or(|name| old.schema.property(name) == new.schema.property(name)));
-        let (direction, count) =
-            level.split_once('_').map_or((level, 1), |(direction, _)| (direction, usize::MAX));
+        let in_group = earlier.iter().rev().filter(|old| {
+            group.is_none_or(|name| old.schema.property(name) == new.schema.property(name))
+        });
+        let (direction, count) = level
+            .split_once('_')
+            .map_or((level, 1), |(direction, _)| (direction, usize::MAX));
         for old in in_group.take(count).filter(|_| direction != "NONE") {
-            let faults = self.compare(new, old, direction, config["compatibilityPolicy"] == "LENIENT")?;
+            let faults = self.compare(
+                new,
+                old,
+                direction,
+                config["compatibilityPolicy"] == "LENIENT",
+            )?;
             if !faults.is_empty() {
                 messages.extend(faults);
                 break;
             }
         }
         if !messages.is_empty() {
-            messages.push(format!("{{validateFields: '{validates_fields}', compatibility: '{level}'}}"));
+            messages.push(format!(
+                "{{validateFields: '{validates_fields}', compatibility: '{level}'}}"
+            ));
         }
         Ok(messages)
     }
@@ -89,8 +114,26 @@ impl Call<'_> {
             return Ok(vec![OTHER_TYPE.to_owned()]);
         }
         let old = self.parsed(&version.subject, &version.schema)?;
-        let forward = || old.faults_reading(&new.parsed, Check { reader: "old", writer: "new", is_lenient });
-        let backward = || new.parsed.faults_reading(&old, Check { reader: "new", writer: "old", is_lenient });
+        let forward = || {
+            old.faults_reading(
+                &new.parsed,
+                Check {
+                    reader: "old",
+                    writer: "new",
+                    is_lenient,
+                },
+            )
+        };
+        let backward = || {
+            new.parsed.faults_reading(
+                &old,
+                Check {
+                    reader: "new",
+                    writer: "old",
+                    is_lenient,
+                },
+            )
+        };
         // Under FULL only the backward faults are followed by the old schema.
         let (first, mut last) = match direction {
             "BACKWARD" => (Vec::new(), backward()),
@@ -100,7 +143,9 @@ impl Call<'_> {
         if !last.is_empty() {
             last.push(format!("{{oldSchemaVersion: {}}}", version.number));
             last.push(match old.text() {
-                text if text.chars().count() <= QUOTED_CHARS_MAX => format!("{{oldSchema: '{text}'}}"),
+                text if text.chars().count() <= QUOTED_CHARS_MAX => {
+                    format!("{{oldSchema: '{text}'}}")
+                }
                 text => format!("{{oldSchema: <truncated> '{text:.QUOTED_CHARS_MAX$}...'}}"),
             });
         }
@@ -109,25 +154,37 @@ impl Call<'_> {
 }
 
 fn reserved_field_faults(new: &Canonical, latest: Option<&Version>) -> Vec<String> {
-    let (now, before) =
-        (reserved(&new.schema), latest.map(|latest| reserved(&latest.schema)).unwrap_or_default());
+    let (now, before) = (
+        reserved(&new.schema),
+        latest
+            .map(|latest| reserved(&latest.schema))
+            .unwrap_or_default(),
+    );
     let removed = before.difference(&now).map(|name| {
         format!(
             "The new schema has reserved field {name} removed from its metadata \
              which is present in the old schema's metadata."
         )
     });
-    let used = new.parsed.top_level_fields().into_iter().filter(|name| now.contains(name));
+    let used = new
+        .parsed
+        .top_level_fields()
+        .into_iter()
+        .filter(|name| now.contains(name));
     removed
-        .chain(
-            used.map(|name| {
-                format!("The new schema has field that conflicts with the reserved field {name}.")
-            }),
-        )
+        .chain(used.map(|name| {
+            format!("The new schema has field that conflicts with the reserved field {name}.")
+        }))
         .collect()
 }
 
 fn reserved(schema: &Schema) -> BTreeSet<&str> {
-    let names = schema.property("confluent:reserved").unwrap_or_default().split(',');
-    names.map(str::trim).filter(|name| !name.is_empty()).collect()
+    let names = schema
+        .property("confluent:reserved")
+        .unwrap_or_default()
+        .split(',');
+    names
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .collect()
 }

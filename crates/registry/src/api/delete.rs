@@ -14,12 +14,20 @@ const ALREADY_DELETED: &str = "was soft deleted.Set permanent=true to delete per
 const NOT_YET_DELETED: &str = "was not deleted first before being permanently deleted";
 
 pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
-    let (subject, number, is_permanent) = (&call.subject(), call.version_number()?, call.flag("permanent"));
+    let (subject, number, is_permanent) = (
+        &call.subject(),
+        call.version_number()?,
+        call.flag("permanent"),
+    );
     let version = call.store.version(subject, number, true);
-    let version = version.ok_or_else(|| call.missing(subject, true, Refusal::no_version(number)))?;
+    let version =
+        version.ok_or_else(|| call.missing(subject, true, Refusal::no_version(number)))?;
     let number = version.number;
     if version.is_deleted && !is_permanent {
-        return Err(Refusal::new(40406, format!("Subject '{subject}' Version {number} {ALREADY_DELETED}")));
+        return Err(Refusal::new(
+            40406,
+            format!("Subject '{subject}' Version {number} {ALREADY_DELETED}"),
+        ));
     }
     call.check_writable(subject)?;
     let is_last = call.store.versions(subject, is_permanent).count() == 1;
@@ -29,7 +37,13 @@ pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
         _ if !call.store.referrers(version, is_permanent).is_empty() => {
             return Err(Refusal::referenced(version));
         }
-        (_, false) => records.push(Record::version(subject, number, version.id, &version.schema, true)),
+        (_, false) => records.push(Record::version(
+            subject,
+            number,
+            version.id,
+            &version.schema,
+            true,
+        )),
         _ if !version.is_deleted => {
             return Err(Refusal::new(
                 40407,
@@ -44,7 +58,11 @@ pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
 
 pub(super) fn subject(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let (subject, is_permanent) = (&call.subject(), call.flag("permanent"));
-    let numbers: Vec<_> = call.store.versions(subject, is_permanent).map(|version| version.number).collect();
+    let numbers: Vec<_> = call
+        .store
+        .versions(subject, is_permanent)
+        .map(|version| version.number)
+        .collect();
     let Some(&last) = numbers.last() else {
         return Err(call.missing(
             subject,
@@ -60,7 +78,12 @@ pub(super) fn subject(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
     match (is_permanent, call.store.has_subject(subject, false)) {
         (false, _) => records.push(Record::delete_subject(subject, last)),
         (true, false) => erase(call, subject, records),
-        (true, true) => return Err(Refusal::new(40405, format!("Subject '{subject}' {NOT_YET_DELETED}"))),
+        (true, true) => {
+            return Err(Refusal::new(
+                40405,
+                format!("Subject '{subject}' {NOT_YET_DELETED}"),
+            ));
+        }
     }
     Ok(numbers.into())
 }
@@ -68,8 +91,15 @@ pub(super) fn subject(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
 pub(super) fn context(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let scope = scope_named(&call.path.parameters[0]);
     call.rights.require(AclOperation::Delete, &scope)?;
-    if call.store.find(Index::Subject).any(|version| subject::has_prefix(&version.subject, &scope)) {
-        return Err(Refusal::new(42211, format!("The specified context '{scope}' is not empty.")));
+    if call
+        .store
+        .find(Index::Subject)
+        .any(|version| subject::has_prefix(&version.subject, &scope))
+    {
+        return Err(Refusal::new(
+            42211,
+            format!("The specified context '{scope}' is not empty."),
+        ));
     }
     records.push(Record::context(subject::context(&scope), false));
     Ok(Value::Null)
@@ -77,7 +107,12 @@ pub(super) fn context(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
 
 pub(super) fn check_unreferenced(call: &Call<'_>, subject: &str, with_deleted: bool) -> Result<()> {
     for version in call.store.versions(subject, with_deleted) {
-        if call.store.referrers(version, with_deleted).iter().any(|referrer| referrer.subject != subject) {
+        if call
+            .store
+            .referrers(version, with_deleted)
+            .iter()
+            .any(|referrer| referrer.subject != subject)
+        {
             return Err(Refusal::referenced(version));
         }
     }
@@ -86,12 +121,23 @@ pub(super) fn check_unreferenced(call: &Call<'_>, subject: &str, with_deleted: b
 
 /// Removes all versions of a subject for good, with its mode and config.
 pub(super) fn erase(call: &Call<'_>, subject: &str, records: &mut Vec<Record>) {
-    records.extend(call.store.versions(subject, true).rev().map(|it| Record::no_version(subject, it.number)));
+    records.extend(
+        call.store
+            .versions(subject, true)
+            .rev()
+            .map(|it| Record::no_version(subject, it.number)),
+    );
     for setting in [Setting::Mode, Setting::Config] {
-        records.extend(call.store.setting(setting, subject).map(|_| Record::setting(setting, subject, None)));
+        records.extend(
+            call.store
+                .setting(setting, subject)
+                .map(|_| Record::setting(setting, subject, None)),
+        );
     }
 }
 
 fn is_associated(call: &Call<'_>, subject: &str) -> bool {
-    call.store.associations().any(|association| association["subject"] == subject)
+    call.store
+        .associations()
+        .any(|association| association["subject"] == subject)
 }

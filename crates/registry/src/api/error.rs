@@ -16,7 +16,10 @@ pub(crate) struct Refusal {
 
 impl Refusal {
     pub(crate) fn new(code: u32, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self {
+            code,
+            message: message.into(),
+        }
     }
 
     pub(crate) fn http(status: axum::http::StatusCode) -> Self {
@@ -45,19 +48,35 @@ impl Refusal {
 
     pub(super) fn wrong_mode(subject: &str, how: &str) -> Self {
         let name = if subject.is_empty() { "null" } else { subject };
-        Self::not_permitted(format!("Subject {name} in context {} is {how} mode", scope(subject)))
+        Self::not_permitted(format!(
+            "Subject {name} in context {} is {how} mode",
+            scope(subject)
+        ))
     }
 
-    pub(super) fn referenced(Version { subject, number, .. }: &Version) -> Self {
+    pub(super) fn referenced(
+        Version {
+            subject, number, ..
+        }: &Version,
+    ) -> Self {
         let key = format!("{{magic=1,keytype=SCHEMA,subject={subject},version={number}}}");
-        Self::new(42206, format!("One or more references exist to the schema {key}."))
+        Self::new(
+            42206,
+            format!("One or more references exist to the schema {key}."),
+        )
     }
 
     pub(super) fn associated(subject: &str) -> Self {
-        Self::new(40904, format!("An association already exists for subject '{subject}'"))
+        Self::new(
+            40904,
+            format!("An association already exists for subject '{subject}'"),
+        )
     }
 
     pub(super) fn no_active_version(subject: &str) -> Self {
-        Self::new(40907, format!("No active (non-deleted) version exists for subject '{subject}'"))
+        Self::new(
+            40907,
+            format!("No active (non-deleted) version exists for subject '{subject}'"),
+        )
     }
 }

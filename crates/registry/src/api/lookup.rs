@@ -11,8 +11,15 @@ use super::submitted::{Canonical, schema_in};
 use crate::store::{LATEST, Version};
 
 pub(super) fn by_schema(call: &Call<'_>) -> Result<Value> {
-    let (subject, schema) = (call.subject(), schema_in(&call.body("lookUpSchemaUnderSubject")?)?);
-    for namesake in call.namesakes(&subject).iter().filter(|_| !schema.is_blank()) {
+    let (subject, schema) = (
+        call.subject(),
+        schema_in(&call.body("lookUpSchemaUnderSubject")?)?,
+    );
+    for namesake in call
+        .namesakes(&subject)
+        .iter()
+        .filter(|_| !schema.is_blank())
+    {
         match look_in(call, namesake, &schema) {
             Ok(Some(found)) => return Ok(found),
             Err(refusal) if *namesake == subject => return Err(refusal),
@@ -34,16 +41,26 @@ fn look_in(call: &Call<'_>, subject: &str, schema: &Schema) -> Result<Option<Val
         found = call.find_among(&versions, &wanted)?;
     }
     let Some(found) = found else { return Ok(None) };
-    let left_out: &[&str] = if found.schema == wanted.schema { &["ts", "deleted"] } else { &[] };
+    let left_out: &[&str] = if found.schema == wanted.schema {
+        &["ts", "deleted"]
+    } else {
+        &[]
+    };
     Ok(Some(without(call.show(found)?, left_out)))
 }
 
 pub(super) fn by_metadata(call: &Call<'_>) -> Result<Value> {
     let (subject, with_deleted) = (call.subject(), call.flag("deleted"));
     let wanted: Vec<_> = call.all("key").into_iter().zip(call.all("value")).collect();
-    let found = call.store.versions(&subject, with_deleted).rfind(|Version { schema, .. }| {
-        schema.metadata.is_some() && wanted.iter().all(|(name, value)| schema.property(name) == Some(value))
-    });
+    let found = call
+        .store
+        .versions(&subject, with_deleted)
+        .rfind(|Version { schema, .. }| {
+            schema.metadata.is_some()
+                && wanted
+                    .iter()
+                    .all(|(name, value)| schema.property(name) == Some(value))
+        });
     call.show(found.ok_or_else(|| call.missing(&subject, with_deleted, Refusal::no_schema()))?)
 }
 
@@ -54,11 +71,21 @@ impl Call<'_> {
         versions: &[&'v Version],
         wanted: &Canonical,
     ) -> Result<Option<&'v Version>> {
-        if let Some(same) = versions.iter().rfind(|version| version.schema == wanted.schema) {
+        if let Some(same) = versions
+            .iter()
+            .rfind(|version| version.schema == wanted.schema)
+        {
             return Ok(Some(same));
         }
-        for version in versions.iter().rev().filter(|version| has_same_attributes(&wanted.schema, version)) {
-            if wanted.parsed.is_equivalent(&self.parsed(&version.subject, &version.schema)?) {
+        for version in versions
+            .iter()
+            .rev()
+            .filter(|version| has_same_attributes(&wanted.schema, version))
+        {
+            if wanted
+                .parsed
+                .is_equivalent(&self.parsed(&version.subject, &version.schema)?)
+            {
                 return Ok(Some(version));
             }
         }
@@ -76,6 +103,8 @@ fn has_same_attributes(wanted: &Schema, version: &Version) -> bool {
     };
     wanted.schema_type == stored.schema_type
         && (wanted.references.is_empty() || wanted.references == stored.references)
-        && wanted.property(VERSION_PROPERTY).is_none_or(|number| number == version.number.to_string())
+        && wanted
+            .property(VERSION_PROPERTY)
+            .is_none_or(|number| number == version.number.to_string())
         && metadata(wanted) == metadata(stored)
 }

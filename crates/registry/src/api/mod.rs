@@ -69,7 +69,11 @@ pub struct Response {
 impl Registry {
     /// Returns an empty registry.
     pub fn new(config: Config, cluster_id: String) -> Self {
-        Self { store: Store::default(), config: config.into(), cluster_id }
+        Self {
+            store: Store::default(),
+            config: config.into(),
+            cluster_id,
+        }
     }
 
     /// Applies the next record of the topic.
@@ -104,6 +108,11 @@ impl From<Refusal> for Response {
     fn from(Refusal { code, message }: Refusal) -> Self {
         let status = if code < 1000 { code } else { code / 100 } as u16;
         let body = json!({"error_code": code, "message": message}).to_string();
-        Self { status, content_type: Some(MEDIA_TYPE), body, records: Vec::new() }
+        Self {
+            status,
+            content_type: Some(MEDIA_TYPE),
+            body,
+            records: Vec::new(),
+        }
     }
 }

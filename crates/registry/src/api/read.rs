@@ -17,7 +17,11 @@ pub(super) fn subjects(call: &Call<'_>) -> Result<Value> {
     let everywhere = if call.path.scope.is_some() { "" } else { ":*:" };
     let prefix = call.qualified(call.text("subjectPrefix").unwrap_or(everywhere));
     let mut are_deleted = BTreeMap::new();
-    for version in call.store.find(Index::Subject).filter(|version| has_prefix(&version.subject, &prefix)) {
+    for version in call
+        .store
+        .find(Index::Subject)
+        .filter(|version| has_prefix(&version.subject, &prefix))
+    {
         *are_deleted.entry(version.subject.as_str()).or_insert(true) &= version.is_deleted;
     }
     call.page(
@@ -33,9 +37,18 @@ pub(super) fn versions(call: &Call<'_>) -> Result<Value> {
     if !call.store.has_subject(&subject, call.lists(true)) {
         return Err(Refusal::no_subject(&subject));
     }
-    let listed =
-        call.store.versions(&subject, true).filter(|version| negates || call.lists(version.is_deleted));
-    call.page(&mut listed.map(|it| if negates && it.is_deleted { -it.number } else { it.number }.into()))
+    let listed = call
+        .store
+        .versions(&subject, true)
+        .filter(|version| negates || call.lists(version.is_deleted));
+    call.page(&mut listed.map(|it| {
+        if negates && it.is_deleted {
+            -it.number
+        } else {
+            it.number
+        }
+        .into()
+    }))
 }
 
 pub(super) fn version(call: &Call<'_>) -> Result<Value> {
@@ -43,34 +56,56 @@ pub(super) fn version(call: &Call<'_>) -> Result<Value> {
 }
 
 pub(super) fn referenced_by(call: &Call<'_>) -> Result<Value> {
-    let referrers = call.store.referrers(call.version(true)?, call.flag("deleted"));
-    let seen = referrers.iter().filter(|referrer| call.rights.sees(&referrer.subject));
-    let ids: BTreeSet<_> = seen.map(|referrer| (context(&referrer.subject), referrer.id)).collect();
+    let referrers = call
+        .store
+        .referrers(call.version(true)?, call.flag("deleted"));
+    let seen = referrers
+        .iter()
+        .filter(|referrer| call.rights.sees(&referrer.subject));
+    let ids: BTreeSet<_> = seen
+        .map(|referrer| (context(&referrer.subject), referrer.id))
+        .collect();
     call.page(&mut ids.into_iter().map(|(_, id)| id.into()))
 }
 
 pub(super) fn schemas(call: &Call<'_>) -> Result<Value> {
     let prefix = call.qualified(call.text("subjectPrefix").unwrap_or_default());
     let mut aliases = BTreeMap::<_, Vec<_>>::new();
-    for (name, _) in call.store.settings(Setting::Config).filter(|(name, _)| has_prefix(name, &prefix)) {
-        if let Some(subject) =
-            call.store.aliased(name).filter(|_| call.flag("aliases") && call.rights.sees(name))
+    for (name, _) in call
+        .store
+        .settings(Setting::Config)
+        .filter(|(name, _)| has_prefix(name, &prefix))
+    {
+        if let Some(subject) = call
+            .store
+            .aliased(name)
+            .filter(|_| call.flag("aliases") && call.rights.sees(name))
         {
             aliases.entry(subject).or_default().push(name);
         }
     }
-    let visible = call.store.find(Index::Subject).filter(|version| version.is_visible(call.flag("deleted")));
-    let mut listed: Vec<_> =
-        visible.filter(|it| has_prefix(&it.subject, &prefix) || aliases.contains_key(&it.subject)).collect();
+    let visible = call
+        .store
+        .find(Index::Subject)
+        .filter(|version| version.is_visible(call.flag("deleted")));
+    let mut listed: Vec<_> = visible
+        .filter(|it| has_prefix(&it.subject, &prefix) || aliases.contains_key(&it.subject))
+        .collect();
     listed.retain(|version| call.rights.sees(&version.subject));
     if call.flag("latestOnly") {
-        listed =
-            listed.chunk_by(|a, b| a.subject == b.subject).filter_map(|all| all.last().copied()).collect();
+        listed = listed
+            .chunk_by(|a, b| a.subject == b.subject)
+            .filter_map(|all| all.last().copied())
+            .collect();
     }
-    call.page(&mut listed.into_iter().map(|version| match aliases.get(&version.subject) {
-        Some(aliases) => joined(described(version), json!({"aliases": aliases})),
-        None => described(version),
-    }))
+    call.page(
+        &mut listed
+            .into_iter()
+            .map(|version| match aliases.get(&version.subject) {
+                Some(aliases) => joined(described(version), json!({"aliases": aliases})),
+                None => described(version),
+            }),
+    )
 }
 
 pub(super) fn by_id(call: &Call<'_>) -> Result<Value> {
@@ -87,16 +122,27 @@ pub(super) fn subjects_of_id(call: &Call<'_>) -> Result<Value> {
 }
 
 pub(super) fn versions_of_id(call: &Call<'_>) -> Result<Value> {
-    uses_of_id(call, |version| json!({"subject": version.subject, "version": version.number}))
+    uses_of_id(
+        call,
+        |version| json!({"subject": version.subject, "version": version.number}),
+    )
 }
 
 /// If an import gave one schema two ids, Confluent lists the uses of the later id for both.
 fn uses_of_id(call: &Call<'_>, show: fn(&Version) -> Value) -> Result<Value> {
     let version = version_with_id(call)?.ok_or(Refusal::no_schema())?;
     let context = context(&version.subject);
-    let later = call.store.with_guid(context, version.guid).filter(|later| later.schema == version.schema);
+    let later = call
+        .store
+        .with_guid(context, version.guid)
+        .filter(|later| later.schema == version.schema);
     let uses = call.uses_of(context, later.unwrap_or(version).id);
-    call.page(&mut uses.into_iter().filter(|version| version.is_visible(call.flag("deleted"))).map(show))
+    call.page(
+        &mut uses
+            .into_iter()
+            .filter(|version| version.is_visible(call.flag("deleted")))
+            .map(show),
+    )
 }
 
 /// Ids count within a context. The parameter `subject` names it, or a subject to look for in all contexts.
@@ -105,18 +151,26 @@ fn version_with_id<'a>(call: &Call<'a>) -> Result<Option<&'a Version>> {
     let named = call.qualified(call.text("subject").unwrap_or_default());
     let hint = call.store.aliased(&named).unwrap_or(named);
     let uses = |subject: &str| call.uses_of(context(subject), id).into_iter();
-    let own = call.store.namesakes(&hint).iter().find_map(|name| uses(name).find(|it| it.subject == *name));
+    let own = call
+        .store
+        .namesakes(&hint)
+        .iter()
+        .find_map(|name| uses(name).find(|it| it.subject == *name));
     let takes_any = matches!(subject::split(&hint), (DEFAULT_CONTEXT, _) | (_, ""));
     Ok(own.or_else(|| uses(&hint).next().filter(|_| takes_any)))
 }
 
 pub(super) fn by_guid(call: &Call<'_>) -> Result<Value> {
-    let version = versions_with_guid(call).next().ok_or_else(|| unknown(call))?;
+    let version = versions_with_guid(call)
+        .next()
+        .ok_or_else(|| unknown(call))?;
     Ok(without(call.show(version)?, &["subject", "version", "id"]))
 }
 
 pub(super) fn ids_of_guid(call: &Call<'_>) -> Result<Value> {
-    Ok(versions_with_guid(call).map(|it| json!({"context": context(&it.subject), "id": it.id})).collect())
+    Ok(versions_with_guid(call)
+        .map(|it| json!({"context": context(&it.subject), "id": it.id}))
+        .collect())
 }
 
 fn versions_with_guid<'a>(call: &Call<'a>) -> impl Iterator<Item = &'a Version> {
@@ -124,27 +178,37 @@ fn versions_with_guid<'a>(call: &Call<'a>) -> impl Iterator<Item = &'a Version> 
     let (store, rights) = (call.store, call.rights);
     store.contexts().filter_map(move |context| {
         let all = store.find(Index::Guid(context.to_owned(), guid?));
-        all.filter(|version| rights.sees(&version.subject)).max_by_key(|version| version.timestamp_ms)
+        all.filter(|version| rights.sees(&version.subject))
+            .max_by_key(|version| version.timestamp_ms)
     })
 }
 
 fn unknown(call: &Call<'_>) -> Refusal {
-    Refusal::new(super::SCHEMA_NOT_FOUND, format!("Schema {} not found", call.path.parameters[0]))
+    Refusal::new(
+        super::SCHEMA_NOT_FOUND,
+        format!("Schema {} not found", call.path.parameters[0]),
+    )
 }
 
 pub(super) fn contexts(call: &Call<'_>) -> Result<Value> {
     let prefix = call.text("contextPrefix").unwrap_or_default();
-    let seen = call.store.find(Index::Subject).filter(|version| call.rights.sees(&version.subject));
-    let seen: BTreeSet<_> = seen.map(|version| context(&version.subject)).chain([DEFAULT_CONTEXT]).collect();
+    let seen = call
+        .store
+        .find(Index::Subject)
+        .filter(|version| call.rights.sees(&version.subject));
+    let seen: BTreeSet<_> = seen
+        .map(|version| context(&version.subject))
+        .chain([DEFAULT_CONTEXT])
+        .collect();
     let is_listed = |name: &&str| {
-        name.starts_with(prefix) && (seen.contains(name) || call.rights.sees(&subject::join(name, "")))
+        name.starts_with(prefix)
+            && (seen.contains(name) || call.rights.sees(&subject::join(name, "")))
     };
     call.page(&mut call.store.contexts().filter(is_listed).map(Value::from))
 }
 
 pub(super) fn cluster(Call { registry, .. }: &Call<'_>) -> Result<Value> {
-    let clusters =
-        json!({"kafka-cluster": registry.cluster_id, "schema-registry-cluster": registry.config.group_id});
+    let clusters = json!({"kafka-cluster": registry.cluster_id, "schema-registry-cluster": registry.config.group_id});
     Ok(json!({"scope": {"path": [], "clusters": clusters}}))
 }
 
@@ -152,21 +216,32 @@ impl<'a> Call<'a> {
     /// Returns the version that the path names.
     pub(super) fn version(&self, with_deleted: bool) -> Result<&'a Version> {
         let (subject, number) = (self.subject(), self.version_number()?);
-        let found =
-            self.namesakes(&subject).iter().find_map(|name| self.store.version(name, number, with_deleted));
+        let found = self
+            .namesakes(&subject)
+            .iter()
+            .find_map(|name| self.store.version(name, number, with_deleted));
         found.ok_or_else(|| self.missing(&subject, with_deleted, Refusal::no_version(number)))
     }
 
     /// Describes a version as the parameters `format`, `referenceFormat` and `findTags` ask.
     pub(super) fn show(&self, version: &Version) -> Result<Value> {
-        let (mut json, Version { subject, schema, .. }) = (described(version), version);
+        let (
+            mut json,
+            Version {
+                subject, schema, ..
+            },
+        ) = (described(version), version);
         if let Some(format) = self.text("format").filter(|format| !format.is_empty()) {
-            json["schema"] =
-                self.parsed(subject, schema)?.formatted(format).map_err(|why| invalid(schema, why))?.into();
+            json["schema"] = self
+                .parsed(subject, schema)?
+                .formatted(format)
+                .map_err(|why| invalid(schema, why))?
+                .into();
         }
         if self.text("referenceFormat") == Some("qualified") {
             for (index, reference) in schema.references.iter().enumerate() {
-                json["references"][index]["subject"] = subject::beside(subject, &reference.subject).into();
+                json["references"][index]["subject"] =
+                    subject::beside(subject, &reference.subject).into();
             }
         }
         let tagged = tags::find(self, version, &self.all("findTags"))?;
@@ -178,18 +253,38 @@ impl<'a> Call<'a> {
 
     /// Returns the newest version of each subject that has an id, and that the caller may see.
     fn uses_of(&self, context: &str, id: i32) -> Vec<&'a Version> {
-        self.store.uses_of(context, id).into_iter().filter(|it| self.rights.sees(&it.subject)).collect()
+        self.store
+            .uses_of(context, id)
+            .into_iter()
+            .filter(|it| self.rights.sees(&it.subject))
+            .collect()
     }
 
     fn lists(&self, is_deleted: bool) -> bool {
-        if self.flag("deletedOnly") { is_deleted } else { !is_deleted || self.flag("deleted") }
+        if self.flag("deletedOnly") {
+            is_deleted
+        } else {
+            !is_deleted || self.flag("deleted")
+        }
     }
 }
 
 fn described(version: &Version) -> Value {
-    let Version { subject, number, id, guid, schema, timestamp_ms, is_deleted } = version;
-    let identity = json!({"subject": subject, "version": number, "id": id, "guid": guid.to_string()});
-    joined(joined(identity, json!(schema)), json!({"ts": timestamp_ms, "deleted": is_deleted}))
+    let Version {
+        subject,
+        number,
+        id,
+        guid,
+        schema,
+        timestamp_ms,
+        is_deleted,
+    } = version;
+    let identity =
+        json!({"subject": subject, "version": number, "id": id, "guid": guid.to_string()});
+    joined(
+        joined(identity, json!(schema)),
+        json!({"ts": timestamp_ms, "deleted": is_deleted}),
+    )
 }
 
 pub(super) fn without(mut json: Value, names: &[&str]) -> Value {

@@ -35,7 +35,12 @@ pub(super) fn register(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Val
         call.rights.require(AclOperation::Write, &scope(&subject))?;
     }
     let number = member::<i32>(&body, "version")?.filter(|number| *number != 0);
-    let mut registration = Registration { subject, schema: schema_in(&body)?, id, number };
+    let mut registration = Registration {
+        subject,
+        schema: schema_in(&body)?,
+        id,
+        number,
+    };
     tags::apply_to_registration(call, &body, &mut registration)?;
     registration.answer(call, records)
 }
@@ -48,7 +53,11 @@ impl Registration {
         };
         Ok(without(
             call.show(&version)?,
-            if is_as_stored { &["subject"] } else { &["subject", "ts", "deleted"] },
+            if is_as_stored {
+                &["subject"]
+            } else {
+                &["subject", "ts", "deleted"]
+            },
         ))
     }
 
@@ -73,8 +82,12 @@ impl Registration {
     fn decide(mut self, call: &Call<'_>, records: &mut Vec<Record>) -> Result<Version> {
         let live: Vec<_> = call.store.versions(&self.subject, false).collect();
         self.check_mode(call)?;
-        let next =
-            successor(call.store.versions(&self.subject, true).next_back().map_or(0, |last| last.number))?;
+        let next = successor(
+            call.store
+                .versions(&self.subject, true)
+                .next_back()
+                .map_or(0, |last| last.number),
+        )?;
         let is_import = self.id.is_some();
         if !is_import {
             self.complete(call, live.last().copied(), next)?;
@@ -87,7 +100,9 @@ impl Registration {
         if !is_import {
             call.check_compatible(&self.subject, &new, &live)?;
             if number != next {
-                return Err(Refusal::invalid_schema("Version is not one more than previous version"));
+                return Err(Refusal::invalid_schema(
+                    "Version is not one more than previous version",
+                ));
             }
         }
         let (id, guid) = (self.id_for(call, &new.schema)?, new.schema.guid());
@@ -105,11 +120,18 @@ impl Registration {
     }
 
     /// Returns the version that answers this request, if there is one already.
-    fn known(&self, call: &Call<'_>, live: &[&Version], wanted: &Canonical) -> Result<Option<Version>> {
+    fn known(
+        &self,
+        call: &Call<'_>,
+        live: &[&Version],
+        wanted: &Canonical,
+    ) -> Result<Option<Version>> {
         let is_candidate = |version: &&Version| match self.number {
             _ if self.id.is_some_and(|id| id != version.id) => false,
             None => true,
-            Some(LATEST) => live.last().is_some_and(|latest| latest.number == version.number),
+            Some(LATEST) => live
+                .last()
+                .is_some_and(|latest| latest.number == version.number),
             Some(number) => self.id.is_some() && number == version.number,
         };
         let candidates: Vec<_> = live.iter().copied().filter(is_candidate).collect();
@@ -128,12 +150,17 @@ impl Registration {
     /// Takes what the request leaves out from the latest version.
     fn complete(&mut self, call: &Call<'_>, latest: Option<&Version>, next: i32) -> Result<()> {
         if let Some(latest) = latest.filter(|_| self.schema.is_blank()) {
-            self.schema = Schema { metadata: self.schema.metadata.take(), ..latest.schema.clone() };
+            self.schema = Schema {
+                metadata: self.schema.metadata.take(),
+                ..latest.schema.clone()
+            };
         }
         call.inherit(&self.subject, &mut self.schema, latest)?;
         if self.number.is_some() || self.schema.property(VERSION_PROPERTY).is_some() {
             let metadata = self.schema.metadata.get_or_insert_default();
-            metadata.properties.insert(VERSION_PROPERTY.to_owned(), next.to_string());
+            metadata
+                .properties
+                .insert(VERSION_PROPERTY.to_owned(), next.to_string());
         }
         Ok(())
     }
@@ -141,11 +168,19 @@ impl Registration {
     /// One content has one id in a context, whatever its subjects.
     fn id_for(&self, call: &Call<'_>, schema: &Schema) -> Result<i32> {
         let context = context(&self.subject);
-        let same = call.store.with_guid(context, schema.guid()).filter(|version| version.schema == *schema);
+        let same = call
+            .store
+            .with_guid(context, schema.guid())
+            .filter(|version| version.schema == *schema);
         let Some(id) = self.id.or(same.map(|version| version.id)) else {
             return successor(call.store.id_max(context));
         };
-        if call.store.uses_of(context, id).first().is_some_and(|owner| owner.schema != *schema) {
+        if call
+            .store
+            .uses_of(context, id)
+            .first()
+            .is_some_and(|owner| owner.schema != *schema)
+        {
             let scope = scope(&self.subject);
             return Err(Refusal::not_permitted(format!(
                 "Overwrite new schema with id {id} in context {scope} is not permitted."
@@ -156,7 +191,11 @@ impl Registration {
 }
 
 fn write(call: &Call<'_>, new: &Version, records: &mut Vec<Record>) {
-    if call.store.contexts().all(|known| known != context(&new.subject)) {
+    if call
+        .store
+        .contexts()
+        .all(|known| known != context(&new.subject))
+    {
         records.push(Record::context(context(&new.subject), true));
     }
     // A soft-deleted version of the same schema is replaced, unless something refers to it.
@@ -169,7 +208,13 @@ fn write(call: &Call<'_>, new: &Version, records: &mut Vec<Record>) {
             records.push(Record::no_version(&old.subject, old.number));
         }
     }
-    records.push(Record::version(&new.subject, new.number, new.id, &new.schema, false));
+    records.push(Record::version(
+        &new.subject,
+        new.number,
+        new.id,
+        &new.schema,
+        false,
+    ));
 }
 
 fn successor(number: i32) -> Result<i32> {
@@ -181,10 +226,22 @@ fn successor(number: i32) -> Result<i32> {
 impl Call<'_> {
     /// Gives a schema the latest version's metadata if it has none, between the config's default and
     /// override.
-    pub(super) fn inherit(&self, subject: &str, schema: &mut Schema, latest: Option<&Version>) -> Result<()> {
+    pub(super) fn inherit(
+        &self,
+        subject: &str,
+        schema: &mut Schema,
+        latest: Option<&Version>,
+    ) -> Result<()> {
         let config = self.config_of(subject);
-        let own = schema.metadata.take().or_else(|| latest?.schema.metadata.clone());
-        let layers = [member(&config, "defaultMetadata")?, own, member(&config, "overrideMetadata")?];
+        let own = schema
+            .metadata
+            .take()
+            .or_else(|| latest?.schema.metadata.clone());
+        let layers = [
+            member(&config, "defaultMetadata")?,
+            own,
+            member(&config, "overrideMetadata")?,
+        ];
         schema.metadata = layers.into_iter().flatten().reduce(Metadata::merged);
         schema.rule_set = latest.and_then(|latest| latest.schema.rule_set.clone());
         Ok(())

@@ -25,7 +25,10 @@ pub(crate) struct Rights {
 
 impl Rights {
     pub(crate) fn unknown() -> Self {
-        Self { known: Some(HashMap::new()), ..Self::default() }
+        Self {
+            known: Some(HashMap::new()),
+            ..Self::default()
+        }
     }
 
     /// Returns the resources that were asked about and are not known. A response counts only if there are none.
@@ -38,7 +41,8 @@ impl Rights {
     }
 
     pub(super) fn sees(&self, subject: &str) -> bool {
-        self.known.is_none() || self.allows(AclOperation::Describe, &resource(subject)) == Some(true)
+        self.known.is_none()
+            || self.allows(AclOperation::Describe, &resource(subject)) == Some(true)
     }
 
     /// Like [`Self::sees`], but true while the right is not known, so that a walk finds all names at once.
@@ -56,7 +60,10 @@ impl Rights {
         operation: AclOperation,
         subjects: impl Iterator<Item = &'s str>,
     ) -> Result<()> {
-        match subjects.filter(|subject| self.require(operation, subject).is_err()).count() {
+        match subjects
+            .filter(|subject| self.require(operation, subject).is_err())
+            .count()
+        {
             0 => Ok(()),
             _ => Err(denied(operation, "every subject that the request concerns")),
         }
@@ -70,7 +77,9 @@ impl Rights {
     }
 
     fn allows(&self, operation: AclOperation, name: &str) -> Option<bool> {
-        let Some(known) = &self.known else { return Some(true) };
+        let Some(known) = &self.known else {
+            return Some(true);
+        };
         let operations = known.get(name);
         if operations.is_none() {
             self.missed.borrow_mut().insert(name.to_owned());
@@ -84,5 +93,8 @@ fn resource(subject: &str) -> String {
 }
 
 fn denied(operation: AclOperation, what: &str) -> Refusal {
-    Refusal::new(FORBIDDEN, format!("User is denied operation {} on {what}", operation.name()))
+    Refusal::new(
+        FORBIDDEN,
+        format!("User is denied operation {} on {what}", operation.name()),
+    )
 }

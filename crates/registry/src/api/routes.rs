@@ -10,8 +10,8 @@ use self::Need::{ByHandler, Nothing, Settings, Subject};
 use super::call::Call;
 use super::error::{Refusal, Result};
 use super::{
-    Registry, Request, Response, Rights, associations, compatibility, delete, lookup, media, read, register,
-    settings, tags,
+    Registry, Request, Response, Rights, associations, compatibility, delete, lookup, media, read,
+    register, settings, tags,
 };
 use crate::store::record::Record;
 use crate::store::subject;
@@ -40,51 +40,196 @@ const ROUTES: &[(&str, &str, Need, Handler)] = &[
     ("GET", "", Nothing, Read(|_| Ok(json!({})))),
     ("POST", "", Nothing, Read(|_| Ok(json!({})))),
     ("GET", "subjects", ByHandler, Read(read::subjects)),
-    ("POST", "subjects/*", Subject(Describe), Read(lookup::by_schema)),
-    ("DELETE", "subjects/*", Subject(Delete), Change(delete::subject)),
-    ("GET", "subjects/*/metadata", Subject(Describe), Read(lookup::by_metadata)),
-    ("GET", "subjects/*/versions", Subject(Describe), Read(read::versions)),
-    ("POST", "subjects/*/versions", Subject(Write), Change(register::register)),
-    ("GET", "subjects/*/versions/*", Subject(Describe), Read(read::version)),
-    ("DELETE", "subjects/*/versions/*", Subject(Delete), Change(delete::version)),
+    (
+        "POST",
+        "subjects/*",
+        Subject(Describe),
+        Read(lookup::by_schema),
+    ),
+    (
+        "DELETE",
+        "subjects/*",
+        Subject(Delete),
+        Change(delete::subject),
+    ),
+    (
+        "GET",
+        "subjects/*/metadata",
+        Subject(Describe),
+        Read(lookup::by_metadata),
+    ),
+    (
+        "GET",
+        "subjects/*/versions",
+        Subject(Describe),
+        Read(read::versions),
+    ),
+    (
+        "POST",
+        "subjects/*/versions",
+        Subject(Write),
+        Change(register::register),
+    ),
+    (
+        "GET",
+        "subjects/*/versions/*",
+        Subject(Describe),
+        Read(read::version),
+    ),
+    (
+        "DELETE",
+        "subjects/*/versions/*",
+        Subject(Delete),
+        Change(delete::version),
+    ),
     (
         "GET",
         "subjects/*/versions/*/schema",
         Subject(Describe),
         Read(|call| Ok(read::version(call)?["schema"].take())),
     ),
-    ("GET", "subjects/*/versions/*/referencedby", Subject(Describe), Read(read::referenced_by)),
-    ("POST", "subjects/*/versions/*/tags", Subject(Write), Change(tags::modify)),
-    ("POST", "compatibility/subjects/*/versions", Subject(Describe), Read(compatibility::test)),
-    ("POST", "compatibility/subjects/*/versions/*", Subject(Describe), Read(compatibility::test)),
+    (
+        "GET",
+        "subjects/*/versions/*/referencedby",
+        Subject(Describe),
+        Read(read::referenced_by),
+    ),
+    (
+        "POST",
+        "subjects/*/versions/*/tags",
+        Subject(Write),
+        Change(tags::modify),
+    ),
+    (
+        "POST",
+        "compatibility/subjects/*/versions",
+        Subject(Describe),
+        Read(compatibility::test),
+    ),
+    (
+        "POST",
+        "compatibility/subjects/*/versions/*",
+        Subject(Describe),
+        Read(compatibility::test),
+    ),
     ("GET", "schemas", ByHandler, Read(read::schemas)),
-    ("GET", "schemas/types", Nothing, Read(|_| Ok(json!(["JSON", "PROTOBUF", "AVRO"])))),
+    (
+        "GET",
+        "schemas/types",
+        Nothing,
+        Read(|_| Ok(json!(["JSON", "PROTOBUF", "AVRO"]))),
+    ),
     ("GET", "schemas/ids/*", ByHandler, Read(read::by_id)),
-    ("GET", "schemas/ids/*/schema", ByHandler, Read(|call| Ok(read::by_id(call)?["schema"].take()))),
-    ("GET", "schemas/ids/*/subjects", ByHandler, Read(read::subjects_of_id)),
-    ("GET", "schemas/ids/*/versions", ByHandler, Read(read::versions_of_id)),
+    (
+        "GET",
+        "schemas/ids/*/schema",
+        ByHandler,
+        Read(|call| Ok(read::by_id(call)?["schema"].take())),
+    ),
+    (
+        "GET",
+        "schemas/ids/*/subjects",
+        ByHandler,
+        Read(read::subjects_of_id),
+    ),
+    (
+        "GET",
+        "schemas/ids/*/versions",
+        ByHandler,
+        Read(read::versions_of_id),
+    ),
     ("GET", "schemas/guids/*", ByHandler, Read(read::by_guid)),
-    ("GET", "schemas/guids/*/ids", ByHandler, Read(read::ids_of_guid)),
+    (
+        "GET",
+        "schemas/guids/*/ids",
+        ByHandler,
+        Read(read::ids_of_guid),
+    ),
     ("GET", "config", Settings(Describe), Read(settings::config)),
-    ("GET", "config/*", Settings(Describe), Read(settings::config)),
-    ("PUT", "config", Settings(AlterConfigs), Change(settings::set_config)),
-    ("PUT", "config/*", Settings(AlterConfigs), Change(settings::set_config)),
-    ("DELETE", "config", Settings(AlterConfigs), Change(settings::delete_config)),
-    ("DELETE", "config/*", Settings(AlterConfigs), Change(settings::delete_config)),
+    (
+        "GET",
+        "config/*",
+        Settings(Describe),
+        Read(settings::config),
+    ),
+    (
+        "PUT",
+        "config",
+        Settings(AlterConfigs),
+        Change(settings::set_config),
+    ),
+    (
+        "PUT",
+        "config/*",
+        Settings(AlterConfigs),
+        Change(settings::set_config),
+    ),
+    (
+        "DELETE",
+        "config",
+        Settings(AlterConfigs),
+        Change(settings::delete_config),
+    ),
+    (
+        "DELETE",
+        "config/*",
+        Settings(AlterConfigs),
+        Change(settings::delete_config),
+    ),
     ("GET", "mode", Settings(Describe), Read(settings::mode)),
     ("GET", "mode/*", Settings(Describe), Read(settings::mode)),
-    ("PUT", "mode", Settings(AlterConfigs), Change(settings::set_mode)),
-    ("PUT", "mode/*", Settings(AlterConfigs), Change(settings::set_mode)),
-    ("DELETE", "mode", Settings(AlterConfigs), Change(settings::delete_mode)),
-    ("DELETE", "mode/*", Settings(AlterConfigs), Change(settings::delete_mode)),
+    (
+        "PUT",
+        "mode",
+        Settings(AlterConfigs),
+        Change(settings::set_mode),
+    ),
+    (
+        "PUT",
+        "mode/*",
+        Settings(AlterConfigs),
+        Change(settings::set_mode),
+    ),
+    (
+        "DELETE",
+        "mode",
+        Settings(AlterConfigs),
+        Change(settings::delete_mode),
+    ),
+    (
+        "DELETE",
+        "mode/*",
+        Settings(AlterConfigs),
+        Change(settings::delete_mode),
+    ),
     ("GET", "contexts", ByHandler, Read(read::contexts)),
     ("DELETE", "contexts/*", ByHandler, Change(delete::context)),
     ("POST", "associations", ByHandler, Change(associations::put)),
     ("PUT", "associations", ByHandler, Change(associations::put)),
-    ("GET", "associations/subjects/*", Subject(Describe), Read(associations::of_subject)),
-    ("GET", "associations/resources/*", ByHandler, Read(associations::of_resource_id)),
-    ("GET", "associations/resources/*/*", ByHandler, Read(associations::of_resource_name)),
-    ("DELETE", "associations/resources/*", ByHandler, Change(associations::delete)),
+    (
+        "GET",
+        "associations/subjects/*",
+        Subject(Describe),
+        Read(associations::of_subject),
+    ),
+    (
+        "GET",
+        "associations/resources/*",
+        ByHandler,
+        Read(associations::of_resource_id),
+    ),
+    (
+        "GET",
+        "associations/resources/*/*",
+        ByHandler,
+        Read(associations::of_resource_name),
+    ),
+    (
+        "DELETE",
+        "associations/resources/*",
+        ByHandler,
+        Change(associations::delete),
+    ),
     ("GET", "v1/metadata/id", Nothing, Read(read::cluster)),
     (
         "GET",
@@ -92,7 +237,12 @@ const ROUTES: &[(&str, &str, Need, Handler)] = &[
         Nothing,
         Read(|_| Ok(json!({"version": env!("CARGO_PKG_VERSION"), "commitId": "klamm"}))),
     ),
-    ("GET", "v1/metadata/deployment", Nothing, Read(|_| Ok(json!({"attributes": []})))),
+    (
+        "GET",
+        "v1/metadata/deployment",
+        Nothing,
+        Read(|_| Ok(json!({"attributes": []}))),
+    ),
 ];
 
 /// The parts of a path that its route leaves open.
@@ -124,10 +274,28 @@ pub(super) fn dispatch(registry: &Registry, request: &Request, rights: &Rights) 
         Change(handler) => handler(&call, &mut records),
     });
     match result {
-        Ok(Value::Null) => Response { status: 204, content_type: None, body: String::new(), records },
-        Ok(Value::String(body)) => Response { status: 200, content_type, body, records },
-        Ok(json) => Response { status: 200, content_type, body: json.to_string(), records },
-        Err(refusal) => Response { content_type, ..refusal.into() },
+        Ok(Value::Null) => Response {
+            status: 204,
+            content_type: None,
+            body: String::new(),
+            records,
+        },
+        Ok(Value::String(body)) => Response {
+            status: 200,
+            content_type,
+            body,
+            records,
+        },
+        Ok(json) => Response {
+            status: 200,
+            content_type,
+            body: json.to_string(),
+            records,
+        },
+        Err(refusal) => Response {
+            content_type,
+            ..refusal.into()
+        },
     }
 }
 
@@ -138,7 +306,8 @@ fn check(call: &Call<'_>, need: Need) -> Result<()> {
         Settings(operation) => call.rights.require(operation, &call.named_subject()),
         Subject(operation) => {
             call.rights.require(operation, &call.named_subject())?;
-            call.rights.require_on_all(operation, [call.subject().as_str()].into_iter())
+            call.rights
+                .require_on_all(operation, [call.subject().as_str()].into_iter())
         }
     }
 }
@@ -149,7 +318,11 @@ fn route(request: &Request) -> std::result::Result<(Need, Handler, Path), Status
         [first, name, _, ..] if first == "contexts" => (Some(scope_named(name)), &segments[2..]),
         all => (None, all),
     };
-    let wanted = if request.method == "HEAD" { "GET" } else { &request.method };
+    let wanted = if request.method == "HEAD" {
+        "GET"
+    } else {
+        &request.method
+    };
     let mut status = StatusCode::NOT_FOUND;
     for (method, pattern, need, handler) in ROUTES {
         let pairs = || pattern.split('/').zip(segments);
@@ -159,8 +332,10 @@ fn route(request: &Request) -> std::result::Result<(Need, Handler, Path), Status
             continue;
         }
         if *method == wanted {
-            let parameters =
-                pairs().filter(|(part, _)| *part == "*").map(|(_, given)| given.clone()).collect();
+            let parameters = pairs()
+                .filter(|(part, _)| *part == "*")
+                .map(|(_, given)| given.clone())
+                .collect();
             return Ok((*need, *handler, Path { scope, parameters }));
         }
         status = StatusCode::METHOD_NOT_ALLOWED;
@@ -173,7 +348,13 @@ fn segments(target: &str) -> Option<Vec<String>> {
         let text = percent_decode_str(segment).decode_utf8().ok()?;
         (!text.is_empty() && !text.contains(char::is_control)).then(|| text.into_owned())
     };
-    target.split('?').next()?.strip_prefix('/')?.split_terminator('/').map(decoded).collect()
+    target
+        .split('?')
+        .next()?
+        .strip_prefix('/')?
+        .split_terminator('/')
+        .map(decoded)
+        .collect()
 }
 
 /// Returns a context as a subject. In a path it may be `dev`, `.dev` or `:.dev:`.
@@ -183,10 +364,17 @@ pub(super) fn scope_named(name: &str) -> String {
 }
 
 fn unrouted(status: StatusCode) -> Response {
-    let response = Response { content_type: None, ..Refusal::http(status).into() };
+    let response = Response {
+        content_type: None,
+        ..Refusal::http(status).into()
+    };
     if status != StatusCode::BAD_REQUEST {
         return response;
     }
     let body = "<html><body>The path has an empty part, a control character or invalid UTF-8.</body></html>";
-    Response { content_type: Some("text/html;charset=iso-8859-1"), body: body.to_owned(), ..response }
+    Response {
+        content_type: Some("text/html;charset=iso-8859-1"),
+        body: body.to_owned(),
+        ..response
+    }
 }

@@ -12,7 +12,13 @@ use crate::store::Index;
 use crate::store::record::{Record, Setting, picked};
 use crate::store::subject::{self, GLOBAL};
 
-const MODES: [&str; 5] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT", "FORWARD"];
+const MODES: [&str; 5] = [
+    "READWRITE",
+    "READONLY",
+    "READONLY_OVERRIDE",
+    "IMPORT",
+    "FORWARD",
+];
 const LEVEL: &str = "compatibilityLevel";
 /// In the order of the topic's records.
 const CONFIG_FIELDS: [&str; 13] = [
@@ -44,20 +50,35 @@ fn get(call: &Call<'_>, setting: Setting, code: u32, what: &str) -> Result<Value
     if call.flag("defaultToGlobal") {
         return Ok(call.effective(setting, &subject));
     }
-    let unset =
-        || Refusal::new(code, format!("Subject '{subject}' does not have subject-level {what} configured"));
+    let unset = || {
+        Refusal::new(
+            code,
+            format!("Subject '{subject}' does not have subject-level {what} configured"),
+        )
+    };
     call.own(setting, &subject).ok_or_else(unset)
 }
 
 /// Merges the request into the stored config; null removes a field.
 pub(super) fn set_config(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let subject = call.named_subject();
-    let body =
-        call.body(if subject.is_empty() { "updateTopLevelConfig" } else { "updateSubjectLevelConfig" })?;
-    let mut config = call.store.setting(Setting::Config, &subject).cloned().unwrap_or(json!({}));
+    let body = call.body(if subject.is_empty() {
+        "updateTopLevelConfig"
+    } else {
+        "updateSubjectLevelConfig"
+    })?;
+    let mut config = call
+        .store
+        .setting(Setting::Config, &subject)
+        .cloned()
+        .unwrap_or(json!({}));
     let mut answer = json!({});
     for field in CONFIG_FIELDS {
-        let name = if field == LEVEL { "compatibility" } else { field };
+        let name = if field == LEVEL {
+            "compatibility"
+        } else {
+            field
+        };
         if body.get(name).is_some() {
             config[field] = config_value(&body, name)?;
         }
@@ -67,23 +88,30 @@ pub(super) fn set_config(call: &Call<'_>, records: &mut Vec<Record>) -> Result<V
     }
     check_name(&subject, false)?;
     call.check_writable(&subject)?;
-    records.push(Record::setting(Setting::Config, &subject, Some(picked(&config, &CONFIG_FIELDS))));
+    records.push(Record::setting(
+        Setting::Config,
+        &subject,
+        Some(picked(&config, &CONFIG_FIELDS)),
+    ));
     Ok(answer)
 }
 
 fn config_value(body: &Value, name: &str) -> Result<Value> {
     let word = || member::<String>(body, name).map(|word| word.map(|word| word.to_uppercase()));
     Ok(match name {
-        "compatibility" if word()?.is_none_or(|level| LEVELS.contains(&level.as_str())) => word()?.into(),
+        "compatibility" if word()?.is_none_or(|level| LEVELS.contains(&level.as_str())) => {
+            word()?.into()
+        }
         "compatibility" => {
-            let valid =
-                "none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive";
+            let valid = "none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive";
             return Err(Refusal::new(
                 42203,
                 format!("Invalid compatibility level. Valid values are {valid}"),
             ));
         }
-        "compatibilityPolicy" => word()?.filter(|policy| policy == "STRICT" || policy == "LENIENT").into(),
+        "compatibilityPolicy" => word()?
+            .filter(|policy| policy == "STRICT" || policy == "LENIENT")
+            .into(),
         "alias" | "aliasForDeks" | "compatibilityGroup" => member::<String>(body, name)?.into(),
         "defaultMetadata" | "overrideMetadata" => json!(member::<Metadata>(body, name)?),
         "defaultRuleSet" | "overrideRuleSet" => Value::Null,
@@ -93,7 +121,9 @@ fn config_value(body: &Value, name: &str) -> Result<Value> {
 
 pub(super) fn delete_config(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let subject = call.named_subject();
-    let deleted = call.own(Setting::Config, &subject).ok_or(Refusal::no_subject(&subject))?;
+    let deleted = call
+        .own(Setting::Config, &subject)
+        .ok_or(Refusal::no_subject(&subject))?;
     call.check_writable(&subject)?;
     records.push(Record::setting(Setting::Config, &subject, None));
     Ok(deleted)
@@ -101,7 +131,11 @@ pub(super) fn delete_config(call: &Call<'_>, records: &mut Vec<Record>) -> Resul
 
 pub(super) fn set_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let subject = call.named_subject();
-    let body = call.body(if subject.is_empty() { "updateTopLevelMode" } else { "updateMode" })?;
+    let body = call.body(if subject.is_empty() {
+        "updateTopLevelMode"
+    } else {
+        "updateMode"
+    })?;
     check_name(&subject, false)?;
     let mode = member::<String>(&body, "mode")?.map(|mode| mode.to_uppercase());
     if body.get("mode").is_none() || mode.as_deref().is_some_and(|mode| !MODES.contains(&mode)) {
@@ -111,24 +145,45 @@ pub(super) fn set_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Val
         ));
     }
     if mode.as_deref() == Some("FORWARD") && subject != GLOBAL {
-        return Err(Refusal::new(42204, "Forward mode only supported on global level"));
+        return Err(Refusal::new(
+            42204,
+            "Forward mode only supported on global level",
+        ));
     }
     check_mutable(call)?;
-    if mode.as_deref() == Some("IMPORT") && call.mode_of(&subject) != "IMPORT" && !call.flag("force") {
+    if mode.as_deref() == Some("IMPORT")
+        && call.mode_of(&subject) != "IMPORT"
+        && !call.flag("force")
+    {
         clear_for_import(call, &subject, records)?;
     }
-    records.push(Record::setting(Setting::Mode, &subject, mode.map(|mode| json!({"mode": mode}))));
+    records.push(Record::setting(
+        Setting::Mode,
+        &subject,
+        mode.map(|mode| json!({"mode": mode})),
+    ));
     Ok(json!({"mode": body["mode"]}))
 }
 
 /// An import begins empty, so that its ids meet no others. Soft-deleted versions go for good.
 fn clear_for_import(call: &Call<'_>, scope: &str, records: &mut Vec<Record>) -> Result<()> {
-    let versions = || call.store.find(Index::Subject).filter(|it| subject::is_within(&it.subject, scope));
+    let versions = || {
+        call.store
+            .find(Index::Subject)
+            .filter(|it| subject::is_within(&it.subject, scope))
+    };
     if versions().any(|version| !version.is_deleted) {
-        return Err(Refusal::not_permitted("Cannot import since found existing subjects"));
+        return Err(Refusal::not_permitted(
+            "Cannot import since found existing subjects",
+        ));
     }
-    call.rights.require_on_all(AclOperation::Delete, versions().map(|version| version.subject.as_str()))?;
-    if let Some(version) = versions().find(|version| !call.store.referrers(version, true).is_empty()) {
+    call.rights.require_on_all(
+        AclOperation::Delete,
+        versions().map(|version| version.subject.as_str()),
+    )?;
+    if let Some(version) =
+        versions().find(|version| !call.store.referrers(version, true).is_empty())
+    {
         return Err(Refusal::referenced(version));
     }
     records.extend(versions().map(|version| Record::no_version(&version.subject, version.number)));
@@ -138,15 +193,22 @@ fn clear_for_import(call: &Call<'_>, scope: &str, records: &mut Vec<Record>) -> 
 
 pub(super) fn delete_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let (scope, is_recursive) = (call.named_subject(), call.flag("recursive"));
-    let deleted = call.own(Setting::Mode, &scope).or(is_recursive.then(|| json!({})));
+    let deleted = call
+        .own(Setting::Mode, &scope)
+        .or(is_recursive.then(|| json!({})));
     let deleted = deleted.ok_or(Refusal::no_subject(&scope))?;
     check_mutable(call)?;
     let all = call.store.settings(Setting::Mode).map(|(name, _)| name);
-    let below: Vec<_> =
-        all.filter(|name| is_recursive && *name != scope && subject::scope(name) == scope).collect();
-    call.rights.require_on_all(AclOperation::AlterConfigs, below.iter().copied())?;
+    let below: Vec<_> = all
+        .filter(|name| is_recursive && *name != scope && subject::scope(name) == scope)
+        .collect();
+    call.rights
+        .require_on_all(AclOperation::AlterConfigs, below.iter().copied())?;
     records.extend(
-        [scope.as_str()].into_iter().chain(below).map(|name| Record::setting(Setting::Mode, name, None)),
+        [scope.as_str()]
+            .into_iter()
+            .chain(below)
+            .map(|name| Record::setting(Setting::Mode, name, None)),
     );
     Ok(deleted)
 }
@@ -165,7 +227,9 @@ impl Call<'_> {
     }
 
     pub(super) fn validates_fields(&self, subject: &str) -> bool {
-        self.config_of(subject)["validateFields"].as_bool().unwrap_or(self.registry.config.validates_fields)
+        self.config_of(subject)["validateFields"]
+            .as_bool()
+            .unwrap_or(self.registry.config.validates_fields)
     }
 
     pub(super) fn is_importing(&self, subject: &str) -> bool {
@@ -174,7 +238,9 @@ impl Call<'_> {
 
     pub(super) fn check_writable(&self, subject: &str) -> Result<()> {
         match self.mode_of(subject).as_str() {
-            Some("READONLY" | "READONLY_OVERRIDE") => Err(Refusal::wrong_mode(subject, "in read-only")),
+            Some("READONLY" | "READONLY_OVERRIDE") => {
+                Err(Refusal::wrong_mode(subject, "in read-only"))
+            }
             _ => Ok(()),
         }
     }
@@ -184,15 +250,17 @@ impl Call<'_> {
     }
 
     fn effective(&self, setting: Setting, subject: &str) -> Value {
-        let stored =
-            [subject, &subject::scope(subject), GLOBAL].iter().find_map(|it| self.store.setting(setting, it));
+        let stored = [subject, &subject::scope(subject), GLOBAL]
+            .iter()
+            .find_map(|it| self.store.setting(setting, it));
         self.with_defaults(setting, stored)
     }
 
     /// The default and the global context always have a setting of their own.
     fn own(&self, setting: Setting, subject: &str) -> Option<Value> {
         let stored = self.store.setting(setting, subject);
-        (stored.is_some() || matches!(subject, "" | GLOBAL)).then(|| self.with_defaults(setting, stored))
+        (stored.is_some() || matches!(subject, "" | GLOBAL))
+            .then(|| self.with_defaults(setting, stored))
     }
 
     fn with_defaults(&self, setting: Setting, stored: Option<&Value>) -> Value {
@@ -201,7 +269,10 @@ impl Call<'_> {
             return json!({"mode": stored["mode"].as_str().unwrap_or("READWRITE")});
         }
         let mut config = picked(stored, &CONFIG_FIELDS);
-        config[LEVEL] = stored[LEVEL].as_str().unwrap_or(&self.registry.config.compatibility).into();
+        config[LEVEL] = stored[LEVEL]
+            .as_str()
+            .unwrap_or(&self.registry.config.compatibility)
+            .into();
         config
     }
 }

@@ -31,22 +31,33 @@ pub(super) fn schema_in(body: &Value) -> Result<Schema> {
 }
 
 pub(super) fn invalid(schema: &Schema, details: String) -> Refusal {
-    Refusal::invalid_schema(format!("Invalid schema of type {}, details: {details}", schema.schema_type))
+    Refusal::invalid_schema(format!(
+        "Invalid schema of type {}, details: {details}",
+        schema.schema_type
+    ))
 }
 
 impl Call<'_> {
     /// Parses a schema that may refer to deleted versions.
     pub(super) fn parsed(&self, subject: &str, schema: &Schema) -> Result<Parsed> {
         let imports = Resolver::new(self, true).imports(subject, &schema.references);
-        imports.and_then(|imports| Parsed::new(schema, &imports)).map_err(|details| invalid(schema, details))
+        imports
+            .and_then(|imports| Parsed::new(schema, &imports))
+            .map_err(|details| invalid(schema, details))
     }
 
     /// A new schema must meet stricter rules than one that is looked up or imported.
-    pub(super) fn canonical(&self, subject: &str, schema: &Schema, is_new: bool) -> Result<Canonical> {
+    pub(super) fn canonical(
+        &self,
+        subject: &str,
+        schema: &Schema,
+        is_new: bool,
+    ) -> Result<Canonical> {
         if schema.is_blank() {
             return Err(Refusal::invalid_schema("Empty schema"));
         }
-        self.reprint(subject, schema.clone(), is_new).map_err(|details| invalid(schema, details))
+        self.reprint(subject, schema.clone(), is_new)
+            .map_err(|details| invalid(schema, details))
     }
 
     fn reprint(
@@ -57,20 +68,28 @@ impl Call<'_> {
     ) -> std::result::Result<Canonical, String> {
         let config = self.config_of(subject);
         let is_strict = is_new
-            && config["validateNewSchemas"].as_bool().unwrap_or(self.registry.config.validates_new_schemas);
+            && config["validateNewSchemas"]
+                .as_bool()
+                .unwrap_or(self.registry.config.validates_new_schemas);
         let resolver = Resolver::new(self, !is_strict);
         for reference in &mut schema.references {
             reference.version = resolver.target(subject, reference)?.number;
         }
         let imports = resolver.imports(subject, &schema.references)?;
         let parsed = Parsed::new(&schema, &imports)?;
-        let is_validated =
-            if schema.schema_type == SchemaType::Avro { is_strict } else { !self.is_importing(subject) };
+        let is_validated = if schema.schema_type == SchemaType::Avro {
+            is_strict
+        } else {
+            !self.is_importing(subject)
+        };
         if is_validated {
             parsed.validate()?;
         }
         if self.validates_fields(subject)
-            && parsed.top_level_fields().iter().any(|name| name.starts_with("$$"))
+            && parsed
+                .top_level_fields()
+                .iter()
+                .any(|name| name.starts_with("$$"))
         {
             return Err("field names cannot start with $$".to_owned());
         }
@@ -82,7 +101,10 @@ impl Call<'_> {
             schema.text = parsed.text();
         }
         // The kept text is parsed too, so that nothing is stored that cannot be read back.
-        Ok(Canonical { parsed: Parsed::new(&schema, &imports)?, schema })
+        Ok(Canonical {
+            parsed: Parsed::new(&schema, &imports)?,
+            schema,
+        })
     }
 }
 
@@ -105,12 +127,23 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    fn imports(mut self, parent: &str, references: &[Reference]) -> std::result::Result<Vec<Import>, String> {
+    fn imports(
+        mut self,
+        parent: &str,
+        references: &[Reference],
+    ) -> std::result::Result<Vec<Import>, String> {
         self.add(parent, references, 0).map(|()| self.imports)
     }
 
-    fn target(&self, parent: &str, reference: &Reference) -> std::result::Result<&'a Version, String> {
-        let (subject, number) = (subject::beside(parent, &reference.subject), reference.version);
+    fn target(
+        &self,
+        parent: &str,
+        reference: &Reference,
+    ) -> std::result::Result<&'a Version, String> {
+        let (subject, number) = (
+            subject::beside(parent, &reference.subject),
+            reference.version,
+        );
         if reference.name.is_empty() || number == 0 {
             return Err("a reference needs a name, a subject and a version".to_owned());
         }
@@ -139,7 +172,10 @@ impl<'a> Resolver<'a> {
             let target = self.target(parent, reference)?;
             if self.seen.insert(reference.name.clone()) {
                 self.add(&target.subject, &target.schema.references, depth + 1)?;
-                self.imports.push(Import { name: reference.name.clone(), text: target.schema.text.clone() });
+                self.imports.push(Import {
+                    name: reference.name.clone(),
+                    text: target.schema.text.clone(),
+                });
             }
         }
         Ok(())

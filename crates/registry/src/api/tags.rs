@@ -29,7 +29,10 @@ struct Entity {
 
 impl Entity {
     fn new(path: &str, entity_type: &str) -> Self {
-        Self { entity_path: path.trim_start_matches('.').to_owned(), entity_type: entity_type.to_lowercase() }
+        Self {
+            entity_path: path.trim_start_matches('.').to_owned(),
+            entity_type: entity_type.to_lowercase(),
+        }
     }
 }
 
@@ -37,15 +40,35 @@ pub(super) fn modify(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value
     let (subject, body) = (call.subject(), call.body("modifyTags")?);
     check_name(&subject, true)?;
     let base = call.version(false)?.schema.clone();
-    let schema = Schema { metadata: member(&body, "metadata")?.or(base.metadata), ..base };
+    let schema = Schema {
+        metadata: member(&body, "metadata")?.or(base.metadata),
+        ..base
+    };
     let number = member(&body, "newVersion")?.or(Some(LATEST));
-    let mut registration = Registration { subject, schema, id: None, number };
-    edit(call, &mut registration, &listed(&body, "tagsToAdd")?, &listed(&body, "tagsToRemove")?)?;
+    let mut registration = Registration {
+        subject,
+        schema,
+        id: None,
+        number,
+    };
+    edit(
+        call,
+        &mut registration,
+        &listed(&body, "tagsToAdd")?,
+        &listed(&body, "tagsToRemove")?,
+    )?;
     registration.answer(call, records)
 }
 
-pub(super) fn apply_to_registration(call: &Call<'_>, body: &Value, new: &mut Registration) -> Result<()> {
-    let (mut added, removed) = (listed(body, "schemaTagsToAdd")?, listed(body, "schemaTagsToRemove")?);
+pub(super) fn apply_to_registration(
+    call: &Call<'_>,
+    body: &Value,
+    new: &mut Registration,
+) -> Result<()> {
+    let (mut added, removed) = (
+        listed(body, "schemaTagsToAdd")?,
+        listed(body, "schemaTagsToRemove")?,
+    );
     if !added.is_empty() || !removed.is_empty() {
         new.number.get_or_insert(LATEST);
     }
@@ -64,8 +87,14 @@ pub(super) fn find(call: &Call<'_>, version: &Version, wanted: &[&str]) -> Resul
         && let Parsed::Avro(mut avro) = call.parsed(&version.subject, &version.schema)?
     {
         avro.edit_tags(&mut |path, entity_type, tags| {
-            if tags.iter().any(|tag| wanted.contains(&tag.as_str()) || wanted.contains(&"*")) {
-                found.push(Tagged { schema_entity: Entity::new(path, entity_type), tags: tags.clone() });
+            if tags
+                .iter()
+                .any(|tag| wanted.contains(&tag.as_str()) || wanted.contains(&"*"))
+            {
+                found.push(Tagged {
+                    schema_entity: Entity::new(path, entity_type),
+                    tags: tags.clone(),
+                });
             }
         });
     }
@@ -74,14 +103,27 @@ pub(super) fn find(call: &Call<'_>, version: &Version, wanted: &[&str]) -> Resul
 
 fn listed(body: &Value, name: &str) -> Result<Vec<Tagged>> {
     let mut list: Vec<Tagged> = member(body, name)?.unwrap_or_default();
-    for Tagged { schema_entity: entity, .. } in &mut list {
+    for Tagged {
+        schema_entity: entity,
+        ..
+    } in &mut list
+    {
         *entity = Entity::new(&entity.entity_path, &entity.entity_type);
     }
     Ok(list)
 }
 
-fn edit(call: &Call<'_>, new: &mut Registration, added: &[Tagged], removed: &[Tagged]) -> Result<()> {
-    let mut unmatched: Vec<_> = added.iter().chain(removed).map(|tagged| &tagged.schema_entity).collect();
+fn edit(
+    call: &Call<'_>,
+    new: &mut Registration,
+    added: &[Tagged],
+    removed: &[Tagged],
+) -> Result<()> {
+    let mut unmatched: Vec<_> = added
+        .iter()
+        .chain(removed)
+        .map(|tagged| &tagged.schema_entity)
+        .collect();
     if unmatched.is_empty() {
         return Ok(());
     }
@@ -92,14 +134,21 @@ fn edit(call: &Call<'_>, new: &mut Registration, added: &[Tagged], removed: &[Ta
     };
     avro.edit_tags(&mut |path, entity_type, tags| {
         let entity = Entity::new(path, entity_type);
-        let [added, removed] = [added, removed]
-            .map(|list| list.iter().filter(|it| it.schema_entity == entity).flat_map(|it| it.tags.clone()));
+        let [added, removed] = [added, removed].map(|list| {
+            list.iter()
+                .filter(|it| it.schema_entity == entity)
+                .flat_map(|it| it.tags.clone())
+        });
         let mut excluded: HashSet<_> = removed.collect();
         tags.extend(added);
         tags.retain(|tag| excluded.insert(tag.clone()));
         unmatched.retain(|named| **named != entity);
     });
-    if let Some(Entity { entity_path, entity_type }) = unmatched.first() {
+    if let Some(Entity {
+        entity_path,
+        entity_type,
+    }) = unmatched.first()
+    {
         return Err(Refusal::invalid_schema(format!(
             "The schema has no {entity_type} at the path '{entity_path}'"
         )));

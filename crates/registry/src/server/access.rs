@@ -15,11 +15,19 @@ pub(super) enum Access {
 
 impl Access {
     pub(super) fn rights(&self) -> Rights {
-        if matches!(self, Self::Unchecked) { Rights::default() } else { Rights::unknown() }
+        if matches!(self, Self::Unchecked) {
+            Rights::default()
+        } else {
+            Rights::unknown()
+        }
     }
 
     /// Adds the rights on these resources.
-    pub(super) async fn fetch(&self, names: Vec<String>, rights: &mut Rights) -> Result<(), Refusal> {
+    pub(super) async fn fetch(
+        &self,
+        names: Vec<String>,
+        rights: &mut Rights,
+    ) -> Result<(), Refusal> {
         let Self::Of(caller) = self else {
             rights.learn(names.into_iter().map(|name| (name, Vec::new())));
             return Ok(());
@@ -32,8 +40,9 @@ impl Access {
 fn refusal(error: NoCaller) -> Refusal {
     match error {
         NoCaller::Refused => Refusal::new(401, error.to_string()),
-        NoCaller::Unavailable(cause) => {
-            Refusal::new(503, format!("The cluster cannot tell the caller's rights: {cause}"))
-        }
+        NoCaller::Unavailable(cause) => Refusal::new(
+            503,
+            format!("The cluster cannot tell the caller's rights: {cause}"),
+        ),
     }
 }

@@ -36,7 +36,10 @@ pub struct Deed<'d> {
 
 impl Audit {
     pub(super) fn new(port: &'static str) -> Self {
-        Self { port, failures: Mutex::new((Instant::now(), 0)) }
+        Self {
+            port,
+            failures: Mutex::new((Instant::now(), 0)),
+        }
     }
 
     pub(super) fn failed_login(&self, user: Option<&str>, host: IpAddr, reason: &str) {
@@ -55,7 +58,11 @@ impl Audit {
 
     /// Notes a change. A port without a login stays quiet by default, as such a broker does.
     pub fn change(&self, deed: &Deed<'_>, status: u16) {
-        let result = if status < 300 { "done".to_owned() } else { format!("status {status}") };
+        let result = if status < 300 {
+            "done".to_owned()
+        } else {
+            format!("status {status}")
+        };
         if deed.user.is_none() {
             tracing::debug!(target: TARGET, "change {} result={result:?}", self.shown(deed));
         } else if status < 300 || self.has_room() {
@@ -63,7 +70,16 @@ impl Audit {
         }
     }
 
-    fn shown(&self, Deed { user, host, method, target, is_forwarded }: &Deed<'_>) -> String {
+    fn shown(
+        &self,
+        Deed {
+            user,
+            host,
+            method,
+            target,
+            is_forwarded,
+        }: &Deed<'_>,
+    ) -> String {
         let principal = cut(&format!("User:{}", user.unwrap_or("ANONYMOUS")));
         let (request, port) = (cut(&format!("{method} {target}")), self.port);
         let forwarded = if *is_forwarded { " forwarded=true" } else { "" };

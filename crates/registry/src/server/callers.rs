@@ -83,33 +83,66 @@ impl<T: Default> Callers<T> {
     ///
     /// # Errors
     /// If the listener asks for no login, so that any password would be accepted.
-    pub fn new(mut client: ClientConfig, name_claim: &str, port: &'static str) -> Result<Self, SettingError> {
+    pub fn new(
+        mut client: ClientConfig,
+        name_claim: &str,
+        port: &'static str,
+    ) -> Result<Self, SettingError> {
         const PROTOCOL: &str = "security.protocol";
-        if !client.security.get(PROTOCOL).is_some_and(|protocol| protocol.starts_with("SASL_")) {
+        if !client
+            .security
+            .get(PROTOCOL)
+            .is_some_and(|protocol| protocol.starts_with("SASL_"))
+        {
             return Err(SettingError::new(
                 PROTOCOL,
                 "callers can log in only with SASL_SSL or SASL_PLAINTEXT",
             ));
         }
-        let named =
-            [client.security.list("sasl.mechanism"), client.security.list("sasl.mechanisms")].concat();
-        let known = |name: &&str| PASSWORD_MECHANISMS.into_iter().find(|it| it.eq_ignore_ascii_case(name));
+        let named = [
+            client.security.list("sasl.mechanism"),
+            client.security.list("sasl.mechanisms"),
+        ]
+        .concat();
+        let known = |name: &&str| {
+            PASSWORD_MECHANISMS
+                .into_iter()
+                .find(|it| it.eq_ignore_ascii_case(name))
+        };
         let named: Vec<_> = named.iter().filter_map(known).collect();
-        let mechanisms = if named.is_empty() { PASSWORD_MECHANISMS.into() } else { named };
-        for name in AdminConfig::names().into_iter().filter(|name| name.starts_with("sasl.")) {
+        let mechanisms = if named.is_empty() {
+            PASSWORD_MECHANISMS.into()
+        } else {
+            named
+        };
+        for name in AdminConfig::names()
+            .into_iter()
+            .filter(|name| name.starts_with("sasl."))
+        {
             client.security.set(name, "");
         }
         client.default_api_timeout_ms = client.default_api_timeout_ms.min(LOGIN_TIMEOUT_MS);
         client.refusal_timeout_ms = Some(0);
         let (name_claim, logins) = (name_claim.to_owned(), Semaphore::new(LOGINS_MAX));
-        Ok(Self { client, mechanisms, name_claim, known: Mutex::default(), logins, audit: Audit::new(port) })
+        Ok(Self {
+            client,
+            mechanisms,
+            name_claim,
+            known: Mutex::default(),
+            logins,
+            audit: Audit::new(port),
+        })
     }
 
     /// Returns the caller with this header `Authorization`.
     ///
     /// # Errors
     /// If the cluster refuses the credentials, or cannot be asked.
-    pub async fn identify(&self, header: Option<&str>, host: IpAddr) -> Result<Arc<Caller<T>>, NoCaller> {
+    pub async fn identify(
+        &self,
+        header: Option<&str>,
+        host: IpAddr,
+    ) -> Result<Arc<Caller<T>>, NoCaller> {
         let header = header.ok_or(NoCaller::Refused)?;
         let credentials = Credentials::parse(header).ok_or(NoCaller::Refused)?;
         let name = || credentials.name(&self.name_claim);
@@ -129,7 +162,14 @@ impl<T: Default> Callers<T> {
         let outcome = until_expiry(credentials.time_left(), self.log_in(&credentials)).await;
         let failure = match outcome {
             Some(Ok((client, admin))) => {
-                let new = || Arc::new(Caller { name, client, admin, state: T::default() });
+                let new = || {
+                    Arc::new(Caller {
+                        name,
+                        client,
+                        admin,
+                        state: T::default(),
+                    })
+                };
                 let caller = session.take().map_or_else(new, |old| old.caller);
                 return Ok(session.insert(Session { caller, checked }).caller.clone());
             }
@@ -139,7 +179,9 @@ impl<T: Default> Callers<T> {
         *session = None;
         self.known().remove(header);
         let reason = match failure {
-            Some(error) if !is_refusal(&error) => return Err(NoCaller::Unavailable(error.to_string())),
+            Some(error) if !is_refusal(&error) => {
+                return Err(NoCaller::Unavailable(error.to_string()));
+            }
             Some(error) => error.to_string(),
             None => EXPIRED.to_owned(),
         };
@@ -154,7 +196,8 @@ impl<T: Default> Callers<T> {
 
     /// Closes the connections of callers that have not been seen for a while.
     pub fn forget_idle(&self) {
-        self.known().retain(|_, entry| entry.used.elapsed() < CALLER_IDLE_MAX);
+        self.known()
+            .retain(|_, entry| entry.used.elapsed() < CALLER_IDLE_MAX);
     }
 
     fn entry(&self, header: &str) -> Arc<tokio::sync::Mutex<Option<Session<T>>>> {
@@ -164,10 +207,20 @@ impl<T: Default> Callers<T> {
             return entry.login.clone();
         }
         if known.len() >= CALLERS_MAX {
-            let oldest = known.iter().min_by_key(|(_, entry)| entry.used).map(|(header, _)| header.clone());
+            let oldest = known
+                .iter()
+                .min_by_key(|(_, entry)| entry.used)
+                .map(|(header, _)| header.clone());
             known.remove(&oldest.unwrap_or_default());
         }
-        known.entry(header.to_owned()).or_insert(Entry { used, login: Arc::default() }).login.clone()
+        known
+            .entry(header.to_owned())
+            .or_insert(Entry {
+                used,
+                login: Arc::default(),
+            })
+            .login
+            .clone()
     }
 
     async fn log_in(&self, credentials: &Credentials) -> Result<(ClientConfig, Admin), AdminError> {
@@ -179,7 +232,9 @@ impl<T: Default> Callers<T> {
         let mut others = mechanisms.iter().peekable();
         loop {
             let client = credentials.applied_to(&self.client, others.next().unwrap_or(&"PLAIN"));
-            let admin = Admin::new(AdminConfig { client: client.clone() });
+            let admin = Admin::new(AdminConfig {
+                client: client.clone(),
+            });
             match admin.describe_cluster(false).await {
                 Err(error) if is_refusal(&error) && others.peek().is_some() => {}
                 result => return result.map(|_| (client, admin)),
@@ -201,7 +256,12 @@ impl<T> Caller<T> {
             (Some(name), None) => format!("password {name}"),
             (Some(name), Some(_)) => format!("token {name}"),
             (None, token) => {
-                format!("nameless {}", token.map(|token| token.get().to_string()).unwrap_or_default())
+                format!(
+                    "nameless {}",
+                    token
+                        .map(|token| token.get().to_string())
+                        .unwrap_or_default()
+                )
             }
         }
     }
@@ -223,10 +283,15 @@ impl<T> Caller<T> {
     ///
     /// # Errors
     /// If the cluster no longer accepts the caller, or cannot be asked.
-    pub async fn ask<A>(&self, call: impl Future<Output = Result<A, AdminError>>) -> Result<A, NoCaller> {
+    pub async fn ask<A>(
+        &self,
+        call: impl Future<Output = Result<A, AdminError>>,
+    ) -> Result<A, NoCaller> {
         match until_expiry(self.time_left(), call).await {
             Some(Ok(answer)) => Ok(answer),
-            Some(Err(error)) if !is_refusal(&error) => Err(NoCaller::Unavailable(error.to_string())),
+            Some(Err(error)) if !is_refusal(&error) => {
+                Err(NoCaller::Unavailable(error.to_string()))
+            }
             Some(Err(_)) | None => Err(NoCaller::Refused),
         }
     }
@@ -238,7 +303,10 @@ impl<T> Caller<T> {
 
 /// Returns the address that a request comes from.
 pub fn host_of(request: &Parts) -> IpAddr {
-    request.extensions.get::<SocketAddr>().map_or(Ipv4Addr::UNSPECIFIED.into(), SocketAddr::ip)
+    request
+        .extensions
+        .get::<SocketAddr>()
+        .map_or(Ipv4Addr::UNSPECIFIED.into(), SocketAddr::ip)
 }
 
 /// Returns the header `WWW-Authenticate` for a refused request with this header `Authorization`. Clients get a
@@ -273,23 +341,34 @@ async fn until_expiry<A>(time_left: Option<Duration>, call: impl Future<Output =
 
 impl Credentials {
     fn parse(header: &str) -> Option<Self> {
-        let (scheme, text) = header.split_once(' ').map(|(scheme, text)| (scheme, text.trim()))?;
+        let (scheme, text) = header
+            .split_once(' ')
+            .map(|(scheme, text)| (scheme, text.trim()))?;
         // Other characters could add parts to the message of a login.
         if text.is_empty()
-            || !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_~+/.=".contains(&byte))
+            || !text
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_~+/.=".contains(&byte))
         {
             return None;
         }
         if scheme.eq_ignore_ascii_case("bearer") {
             return Some(Self::Token(text.to_owned()));
         }
-        let bytes = BASE64_STANDARD.decode(text).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        let bytes = BASE64_STANDARD
+            .decode(text)
+            .ok()
+            .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
         // Clients send UTF-8 or ISO 8859-1.
         let text = String::from_utf8(bytes)
             .unwrap_or_else(|it| it.as_bytes().iter().copied().map(char::from).collect());
-        let (user, password) = text.split_once(':').filter(|_| !text.contains(char::is_control))?;
-        (!user.is_empty() && !password.is_empty())
-            .then(|| Self::Password { user: user.into(), password: password.into() })
+        let (user, password) = text
+            .split_once(':')
+            .filter(|_| !text.contains(char::is_control))?;
+        (!user.is_empty() && !password.is_empty()).then(|| Self::Password {
+            user: user.into(),
+            password: password.into(),
+        })
     }
 
     fn name(&self, claim: &str) -> Option<String> {
@@ -314,7 +393,8 @@ impl Credentials {
             Self::Password { user, password } => {
                 let [user, password] =
                     [user, password].map(|it| it.replace('\\', "\\\\").replace('"', "\\\""));
-                let module = format!("LoginModule required username=\"{user}\" password=\"{password}\";");
+                let module =
+                    format!("LoginModule required username=\"{user}\" password=\"{password}\";");
                 client.security.set("sasl.jaas.config", &module);
             }
         }

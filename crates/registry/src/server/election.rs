@@ -52,7 +52,10 @@ impl Identity {
         format!(
             "{}://{}",
             self.scheme,
-            klamm_config::endpoint::HostPort { host: self.host.clone(), port: self.port }
+            klamm_config::endpoint::HostPort {
+                host: self.host.clone(),
+                port: self.port
+            }
         )
     }
 }
@@ -84,23 +87,35 @@ impl Election {
     /// Joins the group, and stays until the generation ends.
     async fn generation(&mut self) -> Result<std::convert::Infallible, RequestError> {
         let protocols = [("v0", json!(self.identity).to_string().into_bytes())];
-        let session_timeout_ms = self.session_timeout.as_millis().try_into().unwrap_or(i32::MAX);
-        let generation = self.member.join(&protocols, session_timeout_ms, REBALANCE_TIMEOUT_MS).await?;
-        let assignment = self.member.sync(&generation, assignments(&generation)).await?;
+        let session_timeout_ms = self
+            .session_timeout
+            .as_millis()
+            .try_into()
+            .unwrap_or(i32::MAX);
+        let generation = self
+            .member
+            .join(&protocols, session_timeout_ms, REBALANCE_TIMEOUT_MS)
+            .await?;
+        let assignment = self
+            .member
+            .sync(&generation, assignments(&generation))
+            .await?;
         let assignment: Value = serde_json::from_slice(&assignment).unwrap_or_default();
         loop {
             // The lease counts from before the heartbeat, so it ends before the coordinator expires the
             // session.
             let lease_end = Instant::now() + self.session_timeout;
             self.member.heartbeat(&generation).await?;
-            self.node.follow(match Identity::deserialize(&assignment["master_identity"]) {
-                _ if assignment["error"] != 0 => {
-                    Leader::Unknown("two nodes have the same address; set host.name".to_owned())
-                }
-                _ if assignment["master"] == generation.member_id => Leader::This { lease_end },
-                Ok(leader) => Leader::Other { url: leader.url() },
-                Err(_) => Leader::Unknown("no node has leader.eligibility=true".to_owned()),
-            });
+            self.node.follow(
+                match Identity::deserialize(&assignment["master_identity"]) {
+                    _ if assignment["error"] != 0 => {
+                        Leader::Unknown("two nodes have the same address; set host.name".to_owned())
+                    }
+                    _ if assignment["master"] == generation.member_id => Leader::This { lease_end },
+                    Ok(leader) => Leader::Other { url: leader.url() },
+                    Err(_) => Leader::Unknown("no node has leader.eligibility=true".to_owned()),
+                },
+            );
             sleep(HEARTBEAT_INTERVAL).await;
         }
     }
@@ -108,13 +123,23 @@ impl Election {
 
 /// The eligible member with the lowest address leads. All members get the same assignment.
 fn assignments(generation: &Generation) -> Vec<(String, Vec<u8>)> {
-    let identity = |metadata| Identity::deserialize(&serde_json::from_slice::<Value>(metadata).ok()?).ok();
-    let members: Vec<_> =
-        generation.members.iter().filter_map(|(id, metadata)| Some((id, identity(metadata)?))).collect();
-    let has_duplicates = BTreeSet::from_iter(members.iter().map(|(_, it)| it.url())).len() < members.len();
-    let eligible = members.into_iter().filter(|(_, identity)| identity.master_eligibility);
+    let identity =
+        |metadata| Identity::deserialize(&serde_json::from_slice::<Value>(metadata).ok()?).ok();
+    let members: Vec<_> = generation
+        .members
+        .iter()
+        .filter_map(|(id, metadata)| Some((id, identity(metadata)?)))
+        .collect();
+    let has_duplicates =
+        BTreeSet::from_iter(members.iter().map(|(_, it)| it.url())).len() < members.len();
+    let eligible = members
+        .into_iter()
+        .filter(|(_, identity)| identity.master_eligibility);
     let (id, identity) = eligible.min_by_key(|(_, identity)| identity.url()).unzip();
-    let assignment =
-        json!({"error": u8::from(has_duplicates), "master": id, "master_identity": identity, "version": 1});
-    generation.members.iter().map(|(id, _)| (id.clone(), assignment.to_string().into_bytes())).collect()
+    let assignment = json!({"error": u8::from(has_duplicates), "master": id, "master_identity": identity, "version": 1});
+    generation
+        .members
+        .iter()
+        .map(|(id, _)| (id.clone(), assignment.to_string().into_bytes()))
+        .collect()
 }

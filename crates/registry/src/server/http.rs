@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
 use axum::body::Body;
-use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::header::{
+    ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
+};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use klamm_http::guard::Guard;
@@ -40,7 +42,12 @@ impl Api {
         callers: Option<Callers<Remembered>>,
     ) -> Self {
         let mut hosts = config.allowed_hosts.clone();
-        hosts.extend(config.listeners.iter().map(|(_, address)| address.host.clone()));
+        hosts.extend(
+            config
+                .listeners
+                .iter()
+                .map(|(_, address)| address.host.clone()),
+        );
         hosts.extend(config.host_name.clone());
         Self {
             node,
@@ -53,12 +60,23 @@ impl Api {
         }
     }
 
-    pub(super) async fn serve(self: Arc<Self>, request: axum::extract::Request) -> axum::response::Response {
-        let of_cluster = challenge(request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes));
+    pub(super) async fn serve(
+        self: Arc<Self>,
+        request: axum::extract::Request,
+    ) -> axum::response::Response {
+        let of_cluster = challenge(
+            request
+                .headers()
+                .get(AUTHORIZATION)
+                .map(HeaderValue::as_bytes),
+        );
         let mut response = encode(answer(&self, request).await.unwrap_or_else(Response::from));
         if response.status() == StatusCode::UNAUTHORIZED {
             let of_cluster = HeaderValue::from_static(of_cluster);
-            let challenge = self.login.as_ref().map_or(of_cluster, |login| login.challenge.clone());
+            let challenge = self
+                .login
+                .as_ref()
+                .map_or(of_cluster, |login| login.challenge.clone());
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
         }
         response
@@ -74,17 +92,30 @@ impl Api {
 
     /// Returns the user's name, if there is a login, and the source of its rights.
     async fn admit(&self, head: &Parts, host: IpAddr) -> Result<(Option<String>, Access), Refusal> {
-        let (header, is_open) = (head.headers.get(AUTHORIZATION), is_open(&self.open_paths, head.uri.path()));
+        let (header, is_open) = (
+            head.headers.get(AUTHORIZATION),
+            is_open(&self.open_paths, head.uri.path()),
+        );
         match (&self.callers, &self.login) {
             (Some(_), _) if is_open && header.is_none() => Ok((None, Access::Nobody)),
             (Some(callers), _) => {
-                match callers.identify(header.and_then(|it| it.to_str().ok()), host).await {
-                    Ok(caller) => Ok((Some(caller.name.clone().unwrap_or_default()), Access::Of(caller))),
+                match callers
+                    .identify(header.and_then(|it| it.to_str().ok()), host)
+                    .await
+                {
+                    Ok(caller) => Ok((
+                        Some(caller.name.clone().unwrap_or_default()),
+                        Access::Of(caller),
+                    )),
                     Err(error @ NoCaller::Refused) => Err(Refusal::new(401, error.to_string())),
-                    Err(error @ NoCaller::Unavailable(_)) => Err(Refusal::new(503, error.to_string())),
+                    Err(error @ NoCaller::Unavailable(_)) => {
+                        Err(Refusal::new(503, error.to_string()))
+                    }
                 }
             }
-            (None, Some(login)) if !is_open => Ok((Some(login.check(header)?.to_owned()), Access::Unchecked)),
+            (None, Some(login)) if !is_open => {
+                Ok((Some(login.check(header)?.to_owned()), Access::Unchecked))
+            }
             (None, _) => Ok((None, Access::Unchecked)),
         }
     }
@@ -92,8 +123,11 @@ impl Api {
 
 async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Response, Refusal> {
     let (head, body) = request.into_parts();
-    let advice = "see klamm.allowed.origins and klamm.allowed.hosts, or klamm.console.hosts inside a broker";
-    api.guard.check_head(&head).map_err(|foreign| Refusal::new(403, format!("{foreign}; {advice}")))?;
+    let advice =
+        "see klamm.allowed.origins and klamm.allowed.hosts, or klamm.console.hosts inside a broker";
+    api.guard
+        .check_head(&head)
+        .map_err(|foreign| Refusal::new(403, format!("{foreign}; {advice}")))?;
     let host = host_of(&head);
     let (user, access) = api.admit(&head, host).await?;
     let charged = match (&access, &user) {
@@ -102,9 +136,18 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         (_, None) => Ok(()),
     };
     charged.map_err(|spent| Refusal::new(429, spent.to_string()))?;
-    let (body, _turn) = api.bodies.read(body, REQUEST_BYTES_MAX).await.map_err(Refusal::http)?;
-    let header = |name| Some(String::from_utf8_lossy(head.headers.get(name)?.as_bytes()).into_owned());
-    let target = head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+    let (body, _turn) = api
+        .bodies
+        .read(body, REQUEST_BYTES_MAX)
+        .await
+        .map_err(Refusal::http)?;
+    let header =
+        |name| Some(String::from_utf8_lossy(head.headers.get(name)?.as_bytes()).into_owned());
+    let target = head
+        .uri
+        .path_and_query()
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let request = Request {
         method: head.method.to_string(),
         target,
@@ -112,13 +155,17 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         accept: header(ACCEPT),
         body,
     };
-    let node = api.node.upgrade().ok_or_else(|| Refusal::http(StatusCode::SERVICE_UNAVAILABLE))?;
+    let node = api
+        .node
+        .upgrade()
+        .ok_or_else(|| Refusal::http(StatusCode::SERVICE_UNAVAILABLE))?;
     let (request, is_forwarded) = (Arc::new(request), head.headers.contains_key("X-Forward"));
     let (api, authorization) = (api.clone(), head.headers.get(AUTHORIZATION).cloned());
     // A task of its own, so that a caller cannot keep its change out of the audit log by hanging up.
     let answering = tokio::spawn(async move {
-        let (response, is_change) =
-            node.answer(&request, &access, is_forwarded, authorization.as_ref()).await?;
+        let (response, is_change) = node
+            .answer(&request, &access, is_forwarded, authorization.as_ref())
+            .await?;
         let deed = Deed {
             user: user.as_deref(),
             host,
@@ -133,16 +180,22 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         }
         Ok(response)
     });
-    answering.await.unwrap_or_else(|_| Err(Refusal::http(StatusCode::INTERNAL_SERVER_ERROR)))
+    answering
+        .await
+        .unwrap_or_else(|_| Err(Refusal::http(StatusCode::INTERNAL_SERVER_ERROR)))
 }
 
 fn encode(response: Response) -> axum::response::Response {
     let mut encoded = axum::response::Response::new(Body::from(response.body));
     *encoded.status_mut() =
         StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    encoded.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    encoded
+        .headers_mut()
+        .insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if let Some(content_type) = response.content_type {
-        encoded.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        encoded
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     }
     encoded
 }

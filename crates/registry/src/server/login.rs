@@ -36,19 +36,19 @@ impl Login {
     pub(super) fn load(config: &LoginConfig) -> Result<Option<Self>, SettingError> {
         let users = match (&config.users_file, config.is_required) {
             (None, false) => return Ok(None),
-            (None, true) => {
-                Err("authentication.method=BASIC needs this file, with lines `user: password,role`"
-                    .to_owned())
-            }
+            (None, true) => Err(
+                "authentication.method=BASIC needs this file, with lines `user: password,role`"
+                    .to_owned(),
+            ),
             (Some(_), false) => Err("set authentication.method=BASIC too".to_owned()),
-            (Some(path), true) => {
-                read_users(path, &config.roles).map_err(|problem| format!("{}: {problem}", path.display()))
-            }
+            (Some(path), true) => read_users(path, &config.roles)
+                .map_err(|problem| format!("{}: {problem}", path.display())),
         };
         let challenge = HeaderValue::try_from(format!("Basic realm={:?}", config.realm));
         Ok(Some(Self {
             users: users.map_err(|problem| SettingError::new(USERS_FILE, problem))?,
-            challenge: challenge.map_err(|error| SettingError::new("authentication.realm", error))?,
+            challenge: challenge
+                .map_err(|error| SettingError::new("authentication.realm", error))?,
         }))
     }
 
@@ -56,30 +56,40 @@ impl Login {
     pub(super) fn check(&self, authorization: Option<&HeaderValue>) -> Result<&str, Refusal> {
         match authorization.and_then(|header| self.user(header)) {
             Some((name, user)) if user.has_role => Ok(name),
-            Some(_) => Err(Refusal::new(403, "The user has none of the roles in authentication.roles")),
+            Some(_) => Err(Refusal::new(
+                403,
+                "The user has none of the roles in authentication.roles",
+            )),
             None => Err(Refusal::new(401, "Unauthorized")),
         }
     }
 
     fn user(&self, authorization: &HeaderValue) -> Option<(&String, &User)> {
         let (scheme, encoded) = authorization.to_str().ok()?.split_once(' ')?;
-        let bytes =
-            BASE64_STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        let bytes = BASE64_STANDARD
+            .decode(encoded.trim())
+            .ok()
+            .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
         // A properties file is ISO 8859-1, and clients send that or UTF-8.
         let latin_1: String = bytes.iter().copied().map(char::from).collect();
-        [str::from_utf8(&bytes).ok(), Some(&latin_1)].into_iter().flatten().find_map(|credentials| {
-            let (name, password) = credentials.split_once(':')?;
-            self.users.get_key_value(name).filter(|(_, user)| user.password.matches(password.as_bytes()))
-        })
+        [str::from_utf8(&bytes).ok(), Some(&latin_1)]
+            .into_iter()
+            .flatten()
+            .find_map(|credentials| {
+                let (name, password) = credentials.split_once(':')?;
+                self.users
+                    .get_key_value(name)
+                    .filter(|(_, user)| user.password.matches(password.as_bytes()))
+            })
     }
 }
 
 /// Whether one of `authentication.skip.paths` covers a path.
 pub(super) fn is_open(open_paths: &[String], path: &str) -> bool {
     open_paths.iter().any(|open| match open.strip_suffix("/*") {
-        Some(folder) => {
-            path.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        }
+        Some(folder) => path
+            .strip_prefix(folder)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
         None => open == path,
     })
 }
@@ -89,9 +99,15 @@ fn read_users(path: &Path, allowed: &[String]) -> Result<HashMap<String, User>, 
     let allows = |role: &str| allowed.iter().any(|allowed| allowed == role);
     let mut users = HashMap::new();
     for property in properties::parse(&bytes).map_err(|error| error.to_string())? {
-        let (password, roles) = property.value.split_once(',').unwrap_or((&property.value, ""));
+        let (password, roles) = property
+            .value
+            .split_once(',')
+            .unwrap_or((&property.value, ""));
         let password = Password::parse(password.trim()).ok_or_else(|| {
-            format!("line {}: write the password as plain text, MD5:… or OBF:…", property.line)
+            format!(
+                "line {}: write the password as plain text, MD5:… or OBF:…",
+                property.line
+            )
         })?;
         let has_role = allows("**") || items(roles).any(|role| allows("*") || allows(role));
         users.insert(property.key, User { password, has_role });
@@ -105,9 +121,12 @@ impl Password {
             Some(("MD5", hex)) if hex.len() == 32 => {
                 Some(Self::Md5(u128::from_str_radix(hex, 16).ok()?.to_be_bytes()))
             }
-            Some(("OBF", groups)) if !groups.is_empty() => {
-                groups.as_bytes().chunks(4).map(reveal).collect::<Option<_>>().map(Self::Plain)
-            }
+            Some(("OBF", groups)) if !groups.is_empty() => groups
+                .as_bytes()
+                .chunks(4)
+                .map(reveal)
+                .collect::<Option<_>>()
+                .map(Self::Plain),
             // Taken for plain text, a hash would itself be the password.
             Some(("MD5" | "OBF" | "CRYPT" | "MD", _)) => None,
             _ => (!text.is_empty()).then(|| Self::Plain(text.into())),
@@ -124,7 +143,9 @@ impl Password {
 
 /// Jetty hides an ASCII character in four digits of base 36: two bytes whose mean is the character plus 127.
 fn reveal(group: &[u8]) -> Option<u8> {
-    let digits = str::from_utf8(group).ok().filter(|digits| digits.len() == 4)?;
+    let digits = str::from_utf8(group)
+        .ok()
+        .filter(|digits| digits.len() == 4)?;
     let number = u32::from_str_radix(digits, 36).ok()?;
     u8::try_from((number / 256).midpoint(number % 256).checked_sub(127)?).ok()
 }

@@ -93,7 +93,9 @@ impl Server {
             caught_up = topic.catch_up() => caught_up?,
         }
         let node = Arc::new(Node::new(topic, forwarding_tls.as_ref()));
-        let advertised = sockets.iter().find(|socket| socket.scheme == config.inter_instance_scheme);
+        let advertised = sockets
+            .iter()
+            .find(|socket| socket.scheme == config.inter_instance_scheme);
         let election = Election {
             member: ClassicMember::new(
                 AdminConfig::from_properties(config.client())?.client,
@@ -106,31 +108,60 @@ impl Server {
         };
         let (stop, stopped) = oneshot::channel();
         tasks.spawn(election.run(stopped));
-        let listeners = sockets.iter().map(|socket| (socket.scheme, socket.address)).collect();
+        let listeners = sockets
+            .iter()
+            .map(|socket| (socket.scheme, socket.address))
+            .collect();
         let api = Arc::new(Api::new(&config, Arc::downgrade(&node), login, callers));
         tasks.spawn(Arc::clone(&api).keep_forgetting_callers());
         for socket in sockets {
             tasks.spawn(socket.serve(Arc::clone(&api)));
         }
         tasks.spawn(node.clone().keep_repairing());
-        Ok(Self { listeners, tasks, stop, node: Arc::downgrade(&node) })
+        Ok(Self {
+            listeners,
+            tasks,
+            stop,
+            node: Arc::downgrade(&node),
+        })
     }
 
     /// Returns a client for the same process, which has every right.
     #[doc(hidden)]
     pub fn local_client(&self) -> Result<Client, crate::Error> {
         let node = self.node.clone();
-        Client::local(Arc::new(move |LocalRequest { method, target, body }| {
-            let request =
-                Request { method, target, content_type: Some(MEDIA_TYPE.to_owned()), accept: None, body };
-            let node = node.upgrade().ok_or_else(|| Refusal::new(503, "The registry has stopped"));
-            Box::pin(async move {
-                let answer =
-                    async { node?.answer(&Arc::new(request), &Access::Unchecked, false, None).await };
-                let response = answer.await.map_or_else(Response::from, |(response, _)| response);
-                LocalAnswer { status: response.status, body: response.body }
-            })
-        }))
+        Client::local(Arc::new(
+            move |LocalRequest {
+                      method,
+                      target,
+                      body,
+                  }| {
+                let request = Request {
+                    method,
+                    target,
+                    content_type: Some(MEDIA_TYPE.to_owned()),
+                    accept: None,
+                    body,
+                };
+                let node = node
+                    .upgrade()
+                    .ok_or_else(|| Refusal::new(503, "The registry has stopped"));
+                Box::pin(async move {
+                    let answer = async {
+                        node?
+                            .answer(&Arc::new(request), &Access::Unchecked, false, None)
+                            .await
+                    };
+                    let response = answer
+                        .await
+                        .map_or_else(Response::from, |(response, _)| response);
+                    LocalAnswer {
+                        status: response.status,
+                        body: response.body,
+                    }
+                })
+            },
+        ))
     }
 
     /// Returns the address of the first listener.
@@ -140,8 +171,12 @@ impl Server {
 
     /// Returns the URLs of all listeners, separated by commas.
     pub fn urls(&self) -> String {
-        Vec::from_iter(self.listeners.iter().map(|(scheme, address)| format!("{scheme}://{address}")))
-            .join(",")
+        Vec::from_iter(
+            self.listeners
+                .iter()
+                .map(|(scheme, address)| format!("{scheme}://{address}")),
+        )
+        .join(",")
     }
 
     /// Waits until the node cannot go on.
@@ -165,16 +200,28 @@ fn callers(config: &Config) -> Result<Callers<Remembered>, ServerError> {
     }
     let client = AdminConfig::from_properties(config.client_of_callers())?.client;
     let needs = |error: SettingError| {
-        SettingError::new(AUTHORIZATION, format!("{}; set klamm.callers.{}", error.reason, error.name))
+        SettingError::new(
+            AUTHORIZATION,
+            format!("{}; set klamm.callers.{}", error.reason, error.name),
+        )
     };
     Ok(Callers::new(client, &config.name_claim, "registry").map_err(needs)?)
 }
 
 fn forwarding_tls(config: &Config) -> Result<Option<TlsConnector>, SettingError> {
-    let has_https = config.listeners.iter().any(|(scheme, _)| *scheme == "https");
-    has_https.then(|| TlsConnector::new(&config.tls)).transpose()
+    let has_https = config
+        .listeners
+        .iter()
+        .any(|(scheme, _)| *scheme == "https");
+    has_https
+        .then(|| TlsConnector::new(&config.tls))
+        .transpose()
 }
 
 async fn first_error(tasks: &mut JoinSet<ServerError>) -> ServerError {
-    tasks.join_next().await.and_then(Result::ok).unwrap_or(ServerError::Stopped)
+    tasks
+        .join_next()
+        .await
+        .and_then(Result::ok)
+        .unwrap_or(ServerError::Stopped)
 }

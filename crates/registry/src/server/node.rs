@@ -59,7 +59,9 @@ impl Node {
         });
         Self {
             topic,
-            leader: watch::Sender::new(Leader::Unknown("the first election has not ended".to_owned())),
+            leader: watch::Sender::new(Leader::Unknown(
+                "the first election has not ended".to_owned(),
+            )),
             is_settled: Mutex::new(false),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
             forwarding,
@@ -84,14 +86,23 @@ impl Node {
         is_forwarded: bool,
         authorization: Option<&HeaderValue>,
     ) -> Result<(Response, bool), Refusal> {
-        let response = self.evaluate(self.topic.snapshot().registry, request, access).await?;
+        let response = self
+            .evaluate(self.topic.snapshot().registry, request, access)
+            .await?;
         if !request.is_change() {
             if response.status != 404 {
                 return Ok((response, false));
             }
             // A consumer may ask for an id that another node has only just given out.
-            if matches!(timeout(CATCH_UP_TIMEOUT, self.topic.catch_up()).await, Ok(Ok(()))) {
-                return Ok((self.evaluate(self.topic.snapshot().registry, request, access).await?, false));
+            if matches!(
+                timeout(CATCH_UP_TIMEOUT, self.topic.catch_up()).await,
+                Ok(Ok(()))
+            ) {
+                return Ok((
+                    self.evaluate(self.topic.snapshot().registry, request, access)
+                        .await?,
+                    false,
+                ));
             }
             // Consumers may skip a record whose schema does not exist, so a node that lags must not say that.
             if is_schema_not_found(&response) {
@@ -104,7 +115,9 @@ impl Node {
         if response.status == 403 || (response.status == 200 && response.records.is_empty()) {
             return Ok((response, false));
         }
-        let led = self.through_leader(request, access, is_forwarded, authorization).await;
+        let led = self
+            .through_leader(request, access, is_forwarded, authorization)
+            .await;
         Ok((led.unwrap_or_else(Response::from), true))
     }
 
@@ -121,16 +134,19 @@ impl Node {
                     50002,
                     "The operation timed out, and may still take effect; check the brokers",
                 );
-                timeout(WRITE_TIMEOUT, self.change(request, access)).await.unwrap_or(Err(late))
+                timeout(WRITE_TIMEOUT, self.change(request, access))
+                    .await
+                    .unwrap_or(Err(late))
             }
-            Leader::Other { url } if !is_forwarded => {
-                self.forward(&url, request, authorization).await.map_err(|cause| {
+            Leader::Other { url } if !is_forwarded => self
+                .forward(&url, request, authorization)
+                .await
+                .map_err(|cause| {
                     Refusal::new(
                         50003,
                         format!("Error while forwarding the request to the leader {url}: {cause}"),
                     )
-                })
-            }
+                }),
             Leader::Other { .. } => Err(no_leader("it has just changed; try again")),
             Leader::Unknown(reason) => Err(no_leader(&reason)),
         }
@@ -138,8 +154,11 @@ impl Node {
 
     async fn elected(&self) -> Leader {
         let mut leader = self.leader.subscribe();
-        let _ =
-            timeout(ELECTION_TIMEOUT, leader.wait_for(|leader| !matches!(leader, Leader::Unknown(_)))).await;
+        let _ = timeout(
+            ELECTION_TIMEOUT,
+            leader.wait_for(|leader| !matches!(leader, Leader::Unknown(_))),
+        )
+        .await;
         self.leader.borrow().clone()
     }
 
@@ -150,7 +169,9 @@ impl Node {
         request: &Arc<Request>,
         access: &Access,
     ) -> Result<Response, Refusal> {
-        let (mut rights, failed) = (access.rights(), || Refusal::new(500, "Internal Server Error"));
+        let (mut rights, failed) = (access.rights(), || {
+            Refusal::new(500, "Internal Server Error")
+        });
         for _ in 0..RIGHTS_ROUNDS_MAX {
             let permit = self.evaluations.clone().acquire_owned().await;
             let (registry, request) = (registry.clone(), request.clone());
@@ -180,7 +201,8 @@ impl Node {
         }
         self.topic.append(&response.records).await?;
         if self.topic.snapshot().changes != before.changes + response.records.len() {
-            let advice = "try again, and check that all nodes have the same schema.registry.group.id";
+            let advice =
+                "try again, and check that all nodes have the same schema.registry.group.id";
             return Err(Refusal::new(
                 50001,
                 format!("Another node wrote to the topic at the same time; {advice}"),
@@ -196,15 +218,25 @@ impl Node {
 
     /// Undoes the records that a deposed leader wrote too late. Never returns.
     pub(super) async fn keep_repairing(self: Arc<Self>) -> super::ServerError {
-        let since_ms = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+        let since_ms = std::time::UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .as_millis() as i64;
         loop {
             tokio::time::sleep(REPAIR_INTERVAL).await;
             let mut is_settled = self.is_settled.lock().await;
             let repairs = self.topic.snapshot().registry.store.repairs(since_ms);
             if self.leads() && !repairs.is_empty() {
                 // An unsettled leader first catches up, and repairs in the next round.
-                let records = if *is_settled { repairs } else { vec![Record::noop()] };
-                *is_settled = matches!(timeout(WRITE_TIMEOUT, self.topic.append(&records)).await, Ok(Ok(())));
+                let records = if *is_settled {
+                    repairs
+                } else {
+                    vec![Record::noop()]
+                };
+                *is_settled = matches!(
+                    timeout(WRITE_TIMEOUT, self.topic.append(&records)).await,
+                    Ok(Ok(()))
+                );
             }
         }
     }
@@ -216,25 +248,48 @@ impl Node {
         request: &Request,
         authorization: Option<&HeaderValue>,
     ) -> Result<Response, String> {
-        let method = request.method.parse().map_err(|_| "the method is unknown")?;
+        let method = request
+            .method
+            .parse()
+            .map_err(|_| "the method is unknown")?;
         // A URL would lose the dot, the name of the default context, as a step of a relative path.
         let target = request.target.replacen("/contexts/./", "/contexts/:.:/", 1);
-        let url = url::Url::parse(&format!("{leader}{target}")).map_err(|error| error.to_string())?;
-        let steps = |path: &str| path.split('?').next().map(|path| path.split_terminator('/').count());
+        let url =
+            url::Url::parse(&format!("{leader}{target}")).map_err(|error| error.to_string())?;
+        let steps = |path: &str| {
+            path.split('?')
+                .next()
+                .map(|path| path.split_terminator('/').count())
+        };
         if steps(url.path()) != steps(&target) {
-            return Err("the path has a part that a URL cannot carry; send it to the leader".to_owned());
+            return Err(
+                "the path has a part that a URL cannot carry; send it to the leader".to_owned(),
+            );
         }
-        let content_type = HeaderValue::try_from(request.content_type.as_deref().unwrap_or(MEDIA_TYPE));
+        let content_type =
+            HeaderValue::try_from(request.content_type.as_deref().unwrap_or(MEDIA_TYPE));
         let mut forwarded = requester::Request::new(method, url);
         forwarded.body = request.body.clone();
-        forwarded.headers.insert("x-forward", HeaderValue::from_static("true"));
-        forwarded.headers.insert(CONTENT_TYPE, content_type.map_err(|error| error.to_string())?);
-        forwarded.headers.extend(authorization.map(|value| (AUTHORIZATION, value.clone())));
-        let answer = self.forwarding.send(forwarded).await.map_err(|error| format!("{leader}: {error}"))?;
+        forwarded
+            .headers
+            .insert("x-forward", HeaderValue::from_static("true"));
+        forwarded.headers.insert(
+            CONTENT_TYPE,
+            content_type.map_err(|error| error.to_string())?,
+        );
+        forwarded
+            .headers
+            .extend(authorization.map(|value| (AUTHORIZATION, value.clone())));
+        let answer = self
+            .forwarding
+            .send(forwarded)
+            .await
+            .map_err(|error| format!("{leader}: {error}"))?;
         let status = answer.status.as_u16();
         let body = String::from_utf8(answer.body).map_err(|_| "the answer is not UTF-8")?;
         let json: Value = serde_json::from_str(&body).unwrap_or_default();
-        if let (Some(code), Some(message)) = (json["error_code"].as_u64(), json["message"].as_str()) {
+        if let (Some(code), Some(message)) = (json["error_code"].as_u64(), json["message"].as_str())
+        {
             return Ok(Response {
                 status,
                 ..Refusal::new(code as u32, format!("{message}; error code: {code}")).into()
@@ -252,7 +307,8 @@ impl Node {
 }
 
 fn is_schema_not_found(response: &Response) -> bool {
-    serde_json::from_str::<Value>(&response.body).is_ok_and(|body| body["error_code"] == SCHEMA_NOT_FOUND)
+    serde_json::from_str::<Value>(&response.body)
+        .is_ok_and(|body| body["error_code"] == SCHEMA_NOT_FOUND)
 }
 
 fn no_leader(reason: &str) -> Refusal {

@@ -7,7 +7,9 @@ use klamm_client::AclOperation;
 use tokio::time::Instant;
 
 use super::callers::{Caller, NoCaller};
-use crate::limits::{NAMES_PER_QUESTION_MAX, REMEMBERED_RIGHTS_MAX, RESOURCE_BYTES_MAX, RIGHTS_AGE_MAX};
+use crate::limits::{
+    NAMES_PER_QUESTION_MAX, REMEMBERED_RIGHTS_MAX, RESOURCE_BYTES_MAX, RIGHTS_AGE_MAX,
+};
 
 /// The cluster's last answers about one caller, with their times.
 #[derive(Default)]
@@ -34,7 +36,9 @@ impl Caller<Remembered> {
         }
         for names in unknown.chunks(NAMES_PER_QUESTION_MAX) {
             let asked = Instant::now();
-            let answers = self.ask(self.admin.authorized_operations_on_names(names)).await?;
+            let answers = self
+                .ask(self.admin.authorized_operations_on_names(names))
+                .await?;
             self.state.add(names, &answers, asked);
             rights.extend(names.iter().cloned().zip(answers));
         }
@@ -44,7 +48,10 @@ impl Caller<Remembered> {
 
 impl Remembered {
     fn get(&self, name: &str) -> Option<Vec<AclOperation>> {
-        self.lock().get(name).filter(|(_, at)| at.elapsed() < RIGHTS_AGE_MAX).map(|(it, _)| it.clone())
+        self.lock()
+            .get(name)
+            .filter(|(_, at)| at.elapsed() < RIGHTS_AGE_MAX)
+            .map(|(it, _)| it.clone())
     }
 
     fn add(&self, names: &[String], answers: &[Vec<AclOperation>], asked: Instant) {
@@ -52,7 +59,11 @@ impl Remembered {
         known.retain(|_, (_, at)| at.elapsed() < RIGHTS_AGE_MAX);
         let room = REMEMBERED_RIGHTS_MAX.saturating_sub(known.len());
         known.extend(
-            names.iter().zip(answers).take(room).map(|(name, it)| (name.clone(), (it.clone(), asked))),
+            names
+                .iter()
+                .zip(answers)
+                .take(room)
+                .map(|(name, it)| (name.clone(), (it.clone(), asked))),
         );
     }
 

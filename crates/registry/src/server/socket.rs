@@ -27,18 +27,37 @@ impl Socket {
         let mut sockets = Vec::new();
         for (scheme, wanted) in &config.listeners {
             let refused = |error| ServerError::Listen(wanted.to_string(), error);
-            let tls = (*scheme == "https").then(|| TlsAcceptor::new(&config.tls)).transpose()?;
-            let tcp = TcpListener::bind((wanted.host.as_str(), wanted.port)).await.map_err(refused)?;
+            let tls = (*scheme == "https")
+                .then(|| TlsAcceptor::new(&config.tls))
+                .transpose()?;
+            let tcp = TcpListener::bind((wanted.host.as_str(), wanted.port))
+                .await
+                .map_err(refused)?;
             let address = tcp.local_addr().map_err(refused)?;
-            sockets.push(Self { scheme, address, host: wanted.host.clone(), tcp, tls });
+            sockets.push(Self {
+                scheme,
+                address,
+                host: wanted.host.clone(),
+                tcp,
+                tls,
+            });
         }
         Ok(sockets)
     }
 
     /// Returns how other nodes reach this socket.
     pub(super) fn identity(&self, config: &Config) -> Identity {
-        let machine = self.address.ip().is_unspecified().then(|| TcpNetwork.host_name()).flatten();
-        let host = config.host_name.clone().or(machine).unwrap_or(self.host.clone());
+        let machine = self
+            .address
+            .ip()
+            .is_unspecified()
+            .then(|| TcpNetwork.host_name())
+            .flatten();
+        let host = config
+            .host_name
+            .clone()
+            .or(machine)
+            .unwrap_or(self.host.clone());
         Identity::new(self.scheme, host, self.address.port(), config.is_eligible)
     }
 

@@ -28,10 +28,15 @@ pub(super) struct Replayed {
 }
 
 impl Topic {
-    pub(super) async fn open(config: &Config, tasks: &mut JoinSet<ServerError>) -> Result<Self, ServerError> {
+    pub(super) async fn open(
+        config: &Config,
+        tasks: &mut JoinSet<ServerError>,
+    ) -> Result<Self, ServerError> {
         let name = config.topic.clone();
         let writing = [("acks", "all"), ("linger.ms", "0")];
-        let producer = Producer::new(ProducerConfig::from_properties(config.client().chain(writing))?)?;
+        let producer = Producer::new(ProducerConfig::from_properties(
+            config.client().chain(writing),
+        )?)?;
         let admin = producer.admin();
         let cluster = admin.describe_cluster(false).await?;
         let layout = NewTopic {
@@ -40,20 +45,34 @@ impl Topic {
             ..NewTopic::new(&name)
         };
         prepare(&admin, &layout).await?;
-        let reading =
-            ConsumerConfig::from_properties(config.client().chain([("auto.offset.reset", "none")]))?;
+        let reading = ConsumerConfig::from_properties(
+            config.client().chain([("auto.offset.reset", "none")]),
+        )?;
         let mut log = CompactedLog::new(reading, &name)?;
         log.limit_decompressed_bytes(crate::limits::REPLAYED_BATCH_BYTES_MAX);
-        let mut state = Replayed { registry: Registry::new(config.clone(), cluster.cluster_id), changes: 0 };
+        let mut state = Replayed {
+            registry: Registry::new(config.clone(), cluster.cluster_id),
+            changes: 0,
+        };
         let (sender, replayed) = watch::channel(state.clone());
         let (topic, progress) = (name.clone(), log.progress());
         tasks.spawn(async move {
             let mut replay = |_: &TopicPartition, records: &[klamm_client::Record<'_>]| {
-                state.apply(records).map(|()| drop(sender.send_replace(state.clone())))
+                state
+                    .apply(records)
+                    .map(|()| drop(sender.send_replace(state.clone())))
             };
-            ServerError::Topic { topic, problem: log.follow(1, &mut replay).await.to_string() }
+            ServerError::Topic {
+                topic,
+                problem: log.follow(1, &mut replay).await.to_string(),
+            }
         });
-        Ok(Self { name, producer, replayed, progress })
+        Ok(Self {
+            name,
+            producer,
+            replayed,
+            progress,
+        })
     }
 
     pub(super) fn snapshot(&self) -> Replayed {
@@ -62,7 +81,11 @@ impl Topic {
 
     /// Waits until all that is committed now has been applied. Never returns if the replay has ended.
     pub(super) async fn catch_up(&self) -> Result<(), AdminError> {
-        match self.progress.catch_up(&self.producer.admin(), &self.name, 1, Duration::MAX).await {
+        match self
+            .progress
+            .catch_up(&self.producer.admin(), &self.name, 1, Duration::MAX)
+            .await
+        {
             Ok(()) => Ok(()),
             Err(CompactedLogError::Admin(error)) => Err(error),
             Err(_) => std::future::pending().await,
@@ -71,24 +94,46 @@ impl Topic {
 
     /// Appends records, and waits until they have been applied.
     pub(super) async fn append(&self, records: &[Record]) -> Result<(), Refusal> {
-        let too_large = || Refusal::new(42209, "Register operation failed because schema is too large");
+        let too_large = || {
+            Refusal::new(
+                42209,
+                "Register operation failed because schema is too large",
+            )
+        };
         let failed = |error: String| {
-            Refusal::new(50001, format!("Error while writing to the topic {}: {error}", self.name))
+            Refusal::new(
+                50001,
+                format!("Error while writing to the topic {}: {error}", self.name),
+            )
         };
         let mut deliveries = Vec::new();
         for Record { key, value } in records {
             let record = ProducerRecord::new(&self.name).partition(0).key(key);
-            let record = ProducerRecord { value: value.as_deref().map(str::as_bytes), ..record };
-            deliveries.push(self.producer.send(record).await.map_err(|error| match error {
-                SendError::TooLarge { .. } => too_large(),
-                error => failed(error.to_string()),
-            })?);
+            let record = ProducerRecord {
+                value: value.as_deref().map(str::as_bytes),
+                ..record
+            };
+            deliveries.push(
+                self.producer
+                    .send(record)
+                    .await
+                    .map_err(|error| match error {
+                        SendError::TooLarge { .. } => too_large(),
+                        error => failed(error.to_string()),
+                    })?,
+            );
         }
         for delivery in deliveries {
             match delivery.await.map(|delivered| delivered.offset) {
                 Ok(Some(offset)) => self.reach(offset + 1).await.map_err(failed)?,
-                Ok(None) => self.catch_up().await.map_err(|error| failed(error.to_string()))?,
-                Err(DeliveryError::Refused { code: ErrorCode::MESSAGE_TOO_LARGE, .. }) => {
+                Ok(None) => self
+                    .catch_up()
+                    .await
+                    .map_err(|error| failed(error.to_string()))?,
+                Err(DeliveryError::Refused {
+                    code: ErrorCode::MESSAGE_TOO_LARGE,
+                    ..
+                }) => {
                     return Err(too_large());
                 }
                 Err(error) => return Err(failed(error.to_string())),
@@ -98,27 +143,39 @@ impl Topic {
     }
 
     async fn reach(&self, offset: i64) -> Result<(), String> {
-        let reached = self.progress.reach(&TopicPartition::new(&self.name, 0), offset, Duration::MAX).await;
+        let reached = self
+            .progress
+            .reach(&TopicPartition::new(&self.name, 0), offset, Duration::MAX)
+            .await;
         reached.map_err(|_| "the node is stopping".to_owned())
     }
 }
 
 /// Creates the topic if it is missing, and refuses one that would lose or reorder schemas.
 async fn prepare(admin: &Admin, topic: &NewTopic) -> Result<(), ServerError> {
-    let unusable = |problem| ServerError::Topic { topic: topic.name.clone(), problem };
+    let unusable = |problem| ServerError::Topic {
+        topic: topic.name.clone(),
+        problem,
+    };
     let checked = match admin.ensure_compacted_topic(topic).await {
         Ok(1) => admin.check_compacted(&topic.name).await,
-        Ok(partitions) => return Err(unusable(format!("it has {partitions} partitions and must have one"))),
+        Ok(partitions) => {
+            return Err(unusable(format!(
+                "it has {partitions} partitions and must have one"
+            )));
+        }
         Err(error) => Err(error),
     };
     checked.map_err(|error| match error {
         CompactedLogError::Admin(error) => error.into(),
-        CompactedLogError::NotCreated(refusal) => {
-            AdminError::Refused { what: topic.name.clone(), refusal }.into()
+        CompactedLogError::NotCreated(refusal) => AdminError::Refused {
+            what: topic.name.clone(),
+            refusal,
         }
-        CompactedLogError::NotCompacted(policy) => {
-            unusable(format!("cleanup.policy is {policy}, which would delete schemas; set it to compact"))
-        }
+        .into(),
+        CompactedLogError::NotCompacted(policy) => unusable(format!(
+            "cleanup.policy is {policy}, which would delete schemas; set it to compact"
+        )),
         error => unusable(error.to_string()),
     })
 }

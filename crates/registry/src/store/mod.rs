@@ -74,9 +74,11 @@ impl Version {
             Index::Guid(context.to_owned(), self.guid),
         ];
         let references = self.schema.references.iter();
-        let refers =
-            references.map(|it| Index::Refers(subject::beside(&self.subject, &it.subject), it.version));
-        own.into_iter().chain(refers).map(|index| (index, self.subject.clone(), self.number))
+        let refers = references
+            .map(|it| Index::Refers(subject::beside(&self.subject, &it.subject), it.version));
+        own.into_iter()
+            .chain(refers)
+            .map(|index| (index, self.subject.clone(), self.number))
     }
 
     pub(crate) fn is_visible(&self, with_deleted: bool) -> bool {
@@ -87,8 +89,11 @@ impl Version {
 impl Store {
     /// Returns the versions under an index, deleted ones too, by subject and number.
     pub(crate) fn find(&self, index: Index) -> impl Iterator<Item = &Version> {
-        let from = self.versions.range((index.clone(), String::new(), i32::MIN)..);
-        from.take_while(move |(key, _)| key.0 == index).map(|(_, version)| &**version)
+        let from = self
+            .versions
+            .range((index.clone(), String::new(), i32::MIN)..);
+        from.take_while(move |(key, _)| key.0 == index)
+            .map(|(_, version)| &**version)
     }
 
     /// Returns a subject's versions, the oldest first.
@@ -98,7 +103,10 @@ impl Store {
         with_deleted: bool,
     ) -> impl DoubleEndedIterator<Item = &Version> + use<'_> {
         let key = |number| (Index::Subject, subject.to_owned(), number);
-        let all = self.versions.range(key(i32::MIN)..=key(i32::MAX)).map(|(_, version)| &**version);
+        let all = self
+            .versions
+            .range(key(i32::MIN)..=key(i32::MAX))
+            .map(|(_, version)| &**version);
         all.filter(move |version| version.is_visible(with_deleted))
     }
 
@@ -107,44 +115,68 @@ impl Store {
     }
 
     /// The latest version is never a deleted one.
-    pub(crate) fn version(&self, subject: &str, number: i32, with_deleted: bool) -> Option<&Version> {
+    pub(crate) fn version(
+        &self,
+        subject: &str,
+        number: i32,
+        with_deleted: bool,
+    ) -> Option<&Version> {
         if number == LATEST {
             return self.versions(subject, false).next_back();
         }
-        let version: &Version = self.versions.get(&(Index::Subject, subject.to_owned(), number))?;
+        let version: &Version = self
+            .versions
+            .get(&(Index::Subject, subject.to_owned(), number))?;
         version.is_visible(with_deleted).then_some(version)
     }
 
     /// Returns the newest version of each subject that has an id, in Confluent's order.
     pub(crate) fn uses_of(&self, context: &str, id: i32) -> Vec<&Version> {
         let all = || self.find(Index::Id(context.to_owned(), id));
-        let newest: BTreeMap<_, _> = all().map(|version| (version.subject.as_str(), version)).collect();
-        hash_order(all().map(|version| &version.subject)).into_iter().map(|subject| newest[subject]).collect()
+        let newest: BTreeMap<_, _> = all()
+            .map(|version| (version.subject.as_str(), version))
+            .collect();
+        hash_order(all().map(|version| &version.subject))
+            .into_iter()
+            .map(|subject| newest[subject])
+            .collect()
     }
 
     /// Returns the last written version with this content. An import can give one content several ids.
     pub(crate) fn with_guid(&self, context: &str, guid: Guid) -> Option<&Version> {
-        self.find(Index::Guid(context.to_owned(), guid)).max_by_key(|version| version.timestamp_ms)
+        self.find(Index::Guid(context.to_owned(), guid))
+            .max_by_key(|version| version.timestamp_ms)
     }
 
     pub(crate) fn referrers(&self, version: &Version, with_deleted: bool) -> Vec<&Version> {
         let all = self.find(Index::Refers(version.subject.clone(), version.number));
-        all.filter(|referrer| referrer.is_visible(with_deleted)).collect()
+        all.filter(|referrer| referrer.is_visible(with_deleted))
+            .collect()
     }
 
     pub(crate) fn id_max(&self, context: &str) -> i32 {
-        self.contexts.get(context).map_or(0, |context| context.id_max)
+        self.contexts
+            .get(context)
+            .map_or(0, |context| context.id_max)
     }
 
     pub(crate) fn contexts(&self) -> impl Iterator<Item = &str> {
-        let listed = self.contexts.iter().filter(|(_, context)| context.is_listed);
-        [DEFAULT_CONTEXT].into_iter().chain(listed.map(|(name, _)| name.as_str()))
+        let listed = self
+            .contexts
+            .iter()
+            .filter(|(_, context)| context.is_listed);
+        [DEFAULT_CONTEXT]
+            .into_iter()
+            .chain(listed.map(|(name, _)| name.as_str()))
     }
 
     /// Returns the subjects that a read tries: a name without a context is looked for in all of them.
     pub(crate) fn namesakes(&self, name: &str) -> Vec<String> {
         match context(name) {
-            DEFAULT_CONTEXT => self.contexts().map(|context| subject::join(context, name)).collect(),
+            DEFAULT_CONTEXT => self
+                .contexts()
+                .map(|context| subject::join(context, name))
+                .collect(),
             _ => vec![name.to_owned()],
         }
     }

@@ -6,8 +6,14 @@ use klamm_serdes::Schema;
 use serde_json::{Map, Value, json};
 
 /// The fields of an association that make its key, in their order.
-const ASSOCIATION_KEY: [&str; 6] =
-    ["tenant", "resourceName", "resourceNamespace", "resourceType", "associationType", "subject"];
+const ASSOCIATION_KEY: [&str; 6] = [
+    "tenant",
+    "resourceName",
+    "resourceNamespace",
+    "resourceType",
+    "associationType",
+    "subject",
+];
 
 /// A record for the topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,12 +35,19 @@ impl Record {
     fn new(keytype: &str, identity: Value, value: Option<Value>) -> Self {
         let mut key = joined(json!({"keytype": keytype}), identity);
         key["magic"] = u8::from(keytype == "SCHEMA").into();
-        Self { key: java::json(&key), value: value.as_ref().map(java::json) }
+        Self {
+            key: java::json(&key),
+            value: value.as_ref().map(java::json),
+        }
     }
 
     /// Most values repeat their key.
     fn repeating(keytype: &str, identity: Value, more: Option<Value>) -> Self {
-        Self::new(keytype, identity.clone(), more.map(|more| joined(identity, more)))
+        Self::new(
+            keytype,
+            identity.clone(),
+            more.map(|more| joined(identity, more)),
+        )
     }
 
     /// Returns a record that changes nothing. A node that has read it back has read all before it.
@@ -42,18 +55,36 @@ impl Record {
         Self::new("NOOP", Value::Null, None)
     }
 
-    pub(crate) fn version(subject: &str, number: i32, id: i32, schema: &Schema, is_deleted: bool) -> Self {
+    pub(crate) fn version(
+        subject: &str,
+        number: i32,
+        id: i32,
+        schema: &Schema,
+        is_deleted: bool,
+    ) -> Self {
         let mut more = joined(json!({"id": id}), json!(schema));
         more["deleted"] = is_deleted.into();
-        Self::repeating("SCHEMA", json!({"subject": subject, "version": number}), Some(more))
+        Self::repeating(
+            "SCHEMA",
+            json!({"subject": subject, "version": number}),
+            Some(more),
+        )
     }
 
     pub(crate) fn no_version(subject: &str, number: i32) -> Self {
-        Self::new("SCHEMA", json!({"subject": subject, "version": number}), None)
+        Self::new(
+            "SCHEMA",
+            json!({"subject": subject, "version": number}),
+            None,
+        )
     }
 
     pub(crate) fn delete_subject(subject: &str, up_to: i32) -> Self {
-        Self::repeating("DELETE_SUBJECT", json!({"subject": subject}), Some(json!({"version": up_to})))
+        Self::repeating(
+            "DELETE_SUBJECT",
+            json!({"subject": subject}),
+            Some(json!({"version": up_to})),
+        )
     }
 
     pub(crate) fn clear_subject(subject: &str) -> Self {
@@ -61,7 +92,15 @@ impl Record {
     }
 
     pub(crate) fn setting(setting: Setting, subject: &str, value: Option<Value>) -> Self {
-        Self::repeating(if setting == Setting::Config { "CONFIG" } else { "MODE" }, about(subject), value)
+        Self::repeating(
+            if setting == Setting::Config {
+                "CONFIG"
+            } else {
+                "MODE"
+            },
+            about(subject),
+            value,
+        )
     }
 
     pub(crate) fn context(name: &str, exists: bool) -> Self {
@@ -73,12 +112,20 @@ impl Record {
     }
 
     pub(crate) fn association(association: &Value, exists: bool) -> Self {
-        Self::new("ASSOC", picked(association, &ASSOCIATION_KEY), exists.then(|| association.clone()))
+        Self::new(
+            "ASSOC",
+            picked(association, &ASSOCIATION_KEY),
+            exists.then(|| association.clone()),
+        )
     }
 }
 
 fn about(subject: &str) -> Value {
-    if subject.is_empty() { json!({}) } else { json!({"subject": subject}) }
+    if subject.is_empty() {
+        json!({})
+    } else {
+        json!({"subject": subject})
+    }
 }
 
 /// Returns an object with the members of another appended.

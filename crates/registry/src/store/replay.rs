@@ -22,8 +22,12 @@ impl Store {
         value: Option<&[u8]>,
         timestamp_ms: i64,
     ) -> Result<(), UnknownRecord> {
-        let object =
-            |bytes| serde_json::from_slice(bytes).ok().filter(Value::is_object).ok_or("it is no JSON object");
+        let object = |bytes| {
+            serde_json::from_slice(bytes)
+                .ok()
+                .filter(Value::is_object)
+                .ok_or("it is no JSON object")
+        };
         let applied = match (object(key), value.map(object).transpose()) {
             (Ok(key), Ok(value)) => self.apply_parsed(&key, value, timestamp_ms)?,
             (Err(problem), _) | (_, Err(problem)) => Err(problem),
@@ -45,25 +49,35 @@ impl Store {
         timestamp_ms: i64,
     ) -> Result<Result<(), &'static str>, UnknownRecord> {
         let subject = &subject::beside("", key["subject"].as_str().unwrap_or_default());
-        let Some(keytype) = key["keytype"].as_str() else { return Ok(Err("it has no keytype")) };
+        let Some(keytype) = key["keytype"].as_str() else {
+            return Ok(Err("it has no keytype"));
+        };
         match (keytype, value) {
             ("SCHEMA", value) => return Ok(self.apply_version(subject, key, value, timestamp_ms)),
             ("CONFIG", value) => self.set(Setting::Config, subject, value),
             ("MODE", value) => self.set(Setting::Mode, subject, value),
             ("CONTEXT", value) => {
-                self.context_mut(key["context"].as_str().unwrap_or_default()).is_listed = value.is_some()
+                self.context_mut(key["context"].as_str().unwrap_or_default())
+                    .is_listed = value.is_some()
             }
             ("ASSOC", value) => self.associate(key, value, timestamp_ms),
             ("DELETE_SUBJECT", Some(value)) => {
                 let up_to = integer(&value["version"]).unwrap_or_default();
-                for version in self.clone().versions(subject, false).filter(|version| version.number <= up_to)
+                for version in self
+                    .clone()
+                    .versions(subject, false)
+                    .filter(|version| version.number <= up_to)
                 {
-                    self.insert(Version { is_deleted: true, ..version.clone() });
+                    self.insert(Version {
+                        is_deleted: true,
+                        ..version.clone()
+                    });
                 }
             }
             ("CLEAR_SUBJECT", Some(_)) => {
-                let is_cleared =
-                    |version: &&Version| version.is_deleted && subject::is_within(&version.subject, subject);
+                let is_cleared = |version: &&Version| {
+                    version.is_deleted && subject::is_within(&version.subject, subject)
+                };
                 self.clone()
                     .find(Index::Subject)
                     .filter(is_cleared)
@@ -94,7 +108,10 @@ impl Store {
             self.remove(subject, number);
             return Ok(());
         };
-        let (id, context) = (integer(&value["id"]).ok_or("it has no id")?, subject::context(subject));
+        let (id, context) = (
+            integer(&value["id"]).ok_or("it has no id")?,
+            subject::context(subject),
+        );
         // Also the id of a schema that is skipped below is never given out again.
         self.context_mut(context).id_max = id.max(self.id_max(context));
         let schema = Schema::deserialize(&value).map_err(|_| "its schema has an unknown form")?;
@@ -106,8 +123,17 @@ impl Store {
             Arc::make_mut(&mut self.late).insert(place, timestamp_ms);
             return Err("its id belongs to another schema");
         }
-        let (subject, guid, is_deleted) = (subject.to_owned(), schema.guid(), value["deleted"] == true);
-        self.insert(Version { subject, number, id, guid, schema, timestamp_ms, is_deleted });
+        let (subject, guid, is_deleted) =
+            (subject.to_owned(), schema.guid(), value["deleted"] == true);
+        self.insert(Version {
+            subject,
+            number,
+            id,
+            guid,
+            schema,
+            timestamp_ms,
+            is_deleted,
+        });
         Ok(())
     }
 
@@ -117,24 +143,40 @@ impl Store {
     /// A late record from before `since_ms` that hides nothing is left alone, so that a takeover deletes
     /// nothing.
     pub(crate) fn repairs(&self, since_ms: i64) -> Vec<Record> {
-        let repairs = self.late.iter().filter_map(|((subject, number), timestamp_ms)| {
-            match self.version(subject, *number, true) {
-                Some(kept) => Some(Record::version(subject, *number, kept.id, &kept.schema, kept.is_deleted)),
-                None => (*timestamp_ms >= since_ms).then(|| Record::no_version(subject, *number)),
-            }
-        });
+        let repairs =
+            self.late
+                .iter()
+                .filter_map(|((subject, number), timestamp_ms)| {
+                    match self.version(subject, *number, true) {
+                        Some(kept) => Some(Record::version(
+                            subject,
+                            *number,
+                            kept.id,
+                            &kept.schema,
+                            kept.is_deleted,
+                        )),
+                        None => (*timestamp_ms >= since_ms)
+                            .then(|| Record::no_version(subject, *number)),
+                    }
+                });
         repairs.collect()
     }
 
     fn insert(&mut self, version: Version) {
         self.remove(&version.subject, version.number);
         let version = Arc::new(version);
-        self.versions.extend(version.indexes().map(|key| (key, version.clone())));
+        self.versions
+            .extend(version.indexes().map(|key| (key, version.clone())));
     }
 
     fn remove(&mut self, subject: &str, number: i32) {
-        if let Some(version) = self.versions.remove(&(Index::Subject, subject.to_owned(), number)) {
-            version.indexes().for_each(|key| _ = self.versions.remove(&key));
+        if let Some(version) = self
+            .versions
+            .remove(&(Index::Subject, subject.to_owned(), number))
+        {
+            version
+                .indexes()
+                .for_each(|key| _ = self.versions.remove(&key));
         }
     }
 
@@ -148,7 +190,10 @@ impl Store {
 
     fn associate(&mut self, key: &Value, value: Option<Value>, timestamp_ms: i64) {
         let key = Record::association(key, false).key;
-        let created = self.associations.remove(&key).map(|earlier| earlier["createTs"].clone());
+        let created = self
+            .associations
+            .remove(&key)
+            .map(|earlier| earlier["createTs"].clone());
         if let Some(mut value) = value {
             (value["createTs"], value["updateTs"]) =
                 (created.unwrap_or(timestamp_ms.into()), timestamp_ms.into());
@@ -157,7 +202,9 @@ impl Store {
     }
 
     fn context_mut(&mut self, name: &str) -> &mut Context {
-        Arc::make_mut(&mut self.contexts).entry(name.to_owned()).or_default()
+        Arc::make_mut(&mut self.contexts)
+            .entry(name.to_owned())
+            .or_default()
     }
 }
 

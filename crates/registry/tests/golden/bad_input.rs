@@ -22,7 +22,11 @@ impl Damage {
 }
 
 fn register(node: &mut Node, schema_type: &str, schema: &str) -> Value {
-    node.call("POST", "/subjects/s/versions", &json!({"schemaType": schema_type, "schema": schema}))
+    node.call(
+        "POST",
+        "/subjects/s/versions",
+        &json!({"schemaType": schema_type, "schema": schema}),
+    )
 }
 
 #[test]
@@ -30,8 +34,10 @@ fn a_damaged_schema_is_refused_or_kept_as_a_stable_text() {
     for (schema_type, whole) in [("AVRO", AVRO), ("JSON", JSON), ("PROTOBUF", PROTOBUF)] {
         let (mut damage, mut kept) = (Damage(Random::new(7)), 0);
         for _ in 0..300 {
-            let (mut node, damaged) =
-                (Node::empty(), String::from_utf8(damage.of(whole.as_bytes())).unwrap());
+            let (mut node, damaged) = (
+                Node::empty(),
+                String::from_utf8(damage.of(whole.as_bytes())).unwrap(),
+            );
             let answer = register(&mut node, schema_type, &damaged);
             if answer["error_code"] != 42201 {
                 assert_eq!(
@@ -39,7 +45,11 @@ fn a_damaged_schema_is_refused_or_kept_as_a_stable_text() {
                     answer,
                     "{damaged}"
                 );
-                assert_ne!(register(&mut node, schema_type, whole)["error_code"], 42201, "{damaged}");
+                assert_ne!(
+                    register(&mut node, schema_type, whole)["error_code"],
+                    42201,
+                    "{damaged}"
+                );
                 kept += 1;
             }
         }
@@ -57,7 +67,11 @@ fn deep_nesting_is_refused() {
         ("PROTOBUF", "message A {".repeat(50_000)),
         ("PROTOBUF", format!("option a = {}", "{a: [".repeat(50_000))),
     ] {
-        assert_eq!(register(&mut Node::empty(), schema_type, &schema)["error_code"], 42201, "{schema:.40}");
+        assert_eq!(
+            register(&mut Node::empty(), schema_type, &schema)["error_code"],
+            42201,
+            "{schema:.40}"
+        );
     }
 }
 
@@ -70,13 +84,17 @@ fn definitions_are_compared_once_and_to_a_bounded_depth() {
         json!({"$ref": "#/levels/0", "levels": Value::from_iter(levels.chain([json!({"type": last})]))})
             .to_string()
     };
-    for (levels, last, expected) in
-        [(60, "number", "\"version\":2"), (60, "string", "TYPE_CHANGED"), (1000, "number", "too complex")]
-    {
+    for (levels, last, expected) in [
+        (60, "number", "\"version\":2"),
+        (60, "string", "TYPE_CHANGED"),
+        (1000, "number", "too complex"),
+    ] {
         let mut node = Node::empty();
         register(&mut node, "JSON", &ladder(levels, "integer"));
         assert!(
-            register(&mut node, "JSON", &ladder(levels, last)).to_string().contains(expected),
+            register(&mut node, "JSON", &ladder(levels, last))
+                .to_string()
+                .contains(expected),
             "{levels} {last}"
         );
     }
@@ -92,5 +110,8 @@ fn a_ref_is_a_name_and_never_fetched() {
     register(&mut node, "JSON", JSON);
     let body = json!({"schemaType": "JSON", "schema": schema, "references": [{"name": address, "subject": "s", "version": 1}]});
     assert_eq!(node.call("POST", "/subjects/user/versions", &body)["id"], 2);
-    assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    assert_eq!(
+        listener.accept().unwrap_err().kind(),
+        std::io::ErrorKind::WouldBlock
+    );
 }

@@ -19,14 +19,26 @@ use serde_json::Value;
 /// Returns the lines of a file, or of all files in a folder.
 fn recorded(name: &str) -> Vec<Value> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/data");
-    let path = std::env::var_os("GOLDEN_DIR").map_or(own, PathBuf::from).join(name);
-    let mut files =
-        path.read_dir().map_or(vec![path], |entries| entries.map(|entry| entry.unwrap().path()).collect());
-    files.retain(|file| file.extension().is_some_and(|extension| extension == "jsonl"));
+    let path = std::env::var_os("GOLDEN_DIR")
+        .map_or(own, PathBuf::from)
+        .join(name);
+    let mut files = path.read_dir().map_or(vec![path], |entries| {
+        entries.map(|entry| entry.unwrap().path()).collect()
+    });
+    files.retain(|file| {
+        file.extension()
+            .is_some_and(|extension| extension == "jsonl")
+    });
     files.sort();
-    let texts: Vec<_> = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
-    let lines: Vec<_> =
-        texts.iter().flat_map(|text| text.lines()).map(|line| line.parse().unwrap()).collect();
+    let texts: Vec<_> = files
+        .iter()
+        .map(|file| std::fs::read_to_string(file).unwrap())
+        .collect();
+    let lines: Vec<_> = texts
+        .iter()
+        .flat_map(|text| text.lines())
+        .map(|line| line.parse().unwrap())
+        .collect();
     assert!(!lines.is_empty(), "{name} has no recordings");
     lines
 }
@@ -46,12 +58,18 @@ struct Differences(Vec<String>);
 impl Differences {
     fn check(&mut self, case: &str, ours: &Value, theirs: &Value) {
         if !agrees(ours, theirs) {
-            self.0.push(format!("{case}\n  ours:   {ours}\n  theirs: {theirs}"));
+            self.0
+                .push(format!("{case}\n  ours:   {ours}\n  theirs: {theirs}"));
         }
     }
 
     fn assert_none(self) {
-        assert!(self.0.is_empty(), "{} differences:\n{}", self.0.len(), self.0.join("\n"));
+        assert!(
+            self.0.is_empty(),
+            "{} differences:\n{}",
+            self.0.len(),
+            self.0.join("\n")
+        );
     }
 }
 
@@ -62,7 +80,9 @@ fn agrees(ours: &Value, theirs: &Value) -> bool {
         }
         (Value::Object(ours), Value::Object(theirs)) => {
             ours.len() == theirs.len()
-                && ours.iter().all(|(name, ours)| theirs.get(name).is_some_and(|it| agrees(ours, it)))
+                && ours
+                    .iter()
+                    .all(|(name, ours)| theirs.get(name).is_some_and(|it| agrees(ours, it)))
         }
         (Value::Array(ours), Value::Array(theirs)) => {
             ours.len() == theirs.len() && ours.iter().zip(theirs).all(|(a, b)| agrees(a, b))
@@ -73,9 +93,18 @@ fn agrees(ours: &Value, theirs: &Value) -> bool {
             ours.starts_with("Invalid schema")
         }
         (Value::String(ours), Value::String(theirs)) => {
-            let placeholders = ["<uuid>", "<cluster>", "<group>", "<version>", "<commit>", "<html>"];
+            let placeholders = [
+                "<uuid>",
+                "<cluster>",
+                "<group>",
+                "<version>",
+                "<commit>",
+                "<html>",
+            ];
             let around = placeholders.iter().find_map(|any| theirs.split_once(any));
-            around.map_or(ours == theirs, |(before, after)| ours.starts_with(before) && ours.ends_with(after))
+            around.map_or(ours == theirs, |(before, after)| {
+                ours.starts_with(before) && ours.ends_with(after)
+            })
         }
         _ => ours == theirs,
     }

@@ -13,8 +13,10 @@ fn conversations_and_their_records() {
     let (events, mut differences) = (recorded("topic/events.jsonl"), Differences::default());
     for scenario in recorded("rest") {
         let mut node = node_for(&scenario);
-        let events: Vec<_> =
-            events.iter().filter(|event| event["scenario"] == scenario["scenario"]).collect();
+        let events: Vec<_> = events
+            .iter()
+            .filter(|event| event["scenario"] == scenario["scenario"])
+            .collect();
         for (number, step) in (1..).zip(items(&scenario["steps"])) {
             let case = format!("{} step {number}", scenario["scenario"]);
             let written = play(&mut node, step, &case, &mut differences);
@@ -24,8 +26,10 @@ fn conversations_and_their_records() {
                     .iter()
                     .filter(|event| event["step"] == number)
                     .flat_map(|it| items(&it["records"]));
-                let theirs =
-                    theirs.filter(|record| !text(&record["key"]).contains("NOOP")).cloned().collect();
+                let theirs = theirs
+                    .filter(|record| !text(&record["key"]).contains("NOOP"))
+                    .cloned()
+                    .collect();
                 differences.check(&case, &written.into(), &theirs);
             }
         }
@@ -55,23 +59,34 @@ fn topics_that_others_wrote() {
 fn a_schema_of_a_plugins_type_keeps_its_version() {
     let mut node = Node::empty();
     let key = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
-    node.apply(key, Some(r#"{"id":1,"schemaType":"XML","schema":"<a/>"}"#)).unwrap();
-    assert_eq!(node.call("GET", "/schemas/ids/1", &Value::Null)["schemaType"], "XML");
+    node.apply(key, Some(r#"{"id":1,"schemaType":"XML","schema":"<a/>"}"#))
+        .unwrap();
+    assert_eq!(
+        node.call("GET", "/schemas/ids/1", &Value::Null)["schemaType"],
+        "XML"
+    );
     node.call("PUT", "/config", &json!({"compatibility": "NONE"}));
-    assert_eq!(node.call("POST", "/subjects/s/versions", &json!({"schema": "[]"}))["version"], 2);
+    assert_eq!(
+        node.call("POST", "/subjects/s/versions", &json!({"schema": "[]"}))["version"],
+        2
+    );
 }
 
 fn node_for(scenario: &Value) -> Node {
     let mut config = Config::default();
     for (name, value) in scenario["settings"].as_object().into_iter().flatten() {
-        config.set(name, value.as_str().unwrap_or(&value.to_string())).unwrap();
+        config
+            .set(name, value.as_str().unwrap_or(&value.to_string()))
+            .unwrap();
     }
     Node::new(config)
 }
 
 /// Returns the records that the step wrote.
 fn play(node: &mut Node, step: &Value, case: &str, differences: &mut Differences) -> Vec<Value> {
-    let body = step.get("body").map_or(text(&step["text"]).to_owned(), Value::to_string);
+    let body = step
+        .get("body")
+        .map_or(text(&step["text"]).to_owned(), Value::to_string);
     let media_type = |name| step.get(name).map_or(Some(MEDIA_TYPE), Value::as_str);
     let response = node.handle(&Request {
         content_type: media_type("content_type").map(str::to_owned),
@@ -88,7 +103,15 @@ fn play(node: &mut Node, step: &Value, case: &str, differences: &mut Differences
         differences.check(case, &(response.status / 100).into(), &4.into());
     } else {
         let theirs = json!([step["status"], media_type("response_type"), theirs]);
-        differences.check(case, &json!([response.status, response.content_type, ours]), &theirs);
+        differences.check(
+            case,
+            &json!([response.status, response.content_type, ours]),
+            &theirs,
+        );
     }
-    response.records.iter().map(|record| json!({"key": record.key, "value": record.value})).collect()
+    response
+        .records
+        .iter()
+        .map(|record| json!({"key": record.key, "value": record.value}))
+        .collect()
 }

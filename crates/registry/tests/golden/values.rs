@@ -35,12 +35,27 @@ pub(crate) const JSON: &str = r##"{"$id": "https://shop.example/order", "type": 
 async fn check(schema: Schema, good: Value, bad: &[(Value, &str)]) {
     let client = Node::empty().serve().await;
     let serializer = Serializer::register(&client, "a/b", &schema).await.unwrap();
-    let (mut deserializer, frame) = (Deserializer::new(client), serializer.serialize(&good).unwrap());
-    assert_eq!(deserializer.to_json(Payload::new(&frame)).await.unwrap(), good);
-    assert!(deserializer.to_json(Payload::new(&frame[..frame.len() - 1])).await.is_err());
+    let (mut deserializer, frame) = (
+        Deserializer::new(client),
+        serializer.serialize(&good).unwrap(),
+    );
+    assert_eq!(
+        deserializer.to_json(Payload::new(&frame)).await.unwrap(),
+        good
+    );
+    assert!(
+        deserializer
+            .to_json(Payload::new(&frame[..frame.len() - 1]))
+            .await
+            .is_err()
+    );
     let mut damage = Damage(Random::new(1));
     for _ in 0..300 {
-        let _ = deserializer.to_json(Payload::new(&[&frame[..5], &damage.of(&frame[5..])].concat())).await;
+        let _ = deserializer
+            .to_json(Payload::new(
+                &[&frame[..5], &damage.of(&frame[5..])].concat(),
+            ))
+            .await;
     }
     for (value, reason) in bad {
         let error = serializer.serialize(value).unwrap_err().to_string();
@@ -60,34 +75,60 @@ async fn avro() {
             "next: code: expected shop.Code",
         ),
     ];
-    check(Schema::new(SchemaType::Avro, AVRO), order(order(json!("end"))), &bad).await;
+    check(
+        Schema::new(SchemaType::Avro, AVRO),
+        order(order(json!("end"))),
+        &bad,
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn protobuf() {
-    let good =
-        json!({"id": i64::MAX, "line_states": {"a": "PAID"}, "note": "", "at": "2030-01-02T03:04:05Z"});
-    check(Schema::new(SchemaType::Protobuf, PROTOBUF), good, &[(json!({"due": {"unit": 1}}), "unit")]).await;
+    let good = json!({"id": i64::MAX, "line_states": {"a": "PAID"}, "note": "", "at": "2030-01-02T03:04:05Z"});
+    check(
+        Schema::new(SchemaType::Protobuf, PROTOBUF),
+        good,
+        &[(json!({"due": {"unit": 1}}), "unit")],
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn protobuf_with_required_fields() {
-    let schema =
-        Schema::new(SchemaType::Protobuf, "message A { required int32 id = 1; repeated A more = 2; }");
-    check(schema, json!({"id": 0, "more": []}), &[(json!({"id": 1, "more": [{}]}), "A.id is missing")]).await;
+    let schema = Schema::new(
+        SchemaType::Protobuf,
+        "message A { required int32 id = 1; repeated A more = 2; }",
+    );
+    check(
+        schema,
+        json!({"id": 0, "more": []}),
+        &[(json!({"id": 1, "more": [{}]}), "A.id is missing")],
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn json_schema() {
     let bad = [
         (json!({"id": 0}), "id: 0 violates minimum 1"),
-        (json!({"id": 1, "other": 1}), "other: the schema does not allow it"),
+        (
+            json!({"id": 1, "other": 1}),
+            "other: the schema does not allow it",
+        ),
         (json!({"id": 1, "next": {}}), "next: it matches none"),
-        (json!({"id": 1, "tags": ["a", "B"]}), "tags: item 1: it does not match the pattern"),
+        (
+            json!({"id": 1, "tags": ["a", "B"]}),
+            "tags: item 1: it does not match the pattern",
+        ),
         (json!({"id": 1, "tags": ["a", "a"]}), "twice"),
     ];
-    check(Schema::new(SchemaType::Json, JSON), json!({"id": 1, "next": {"id": 2, "tags": ["a"]}}), &bad)
-        .await;
+    check(
+        Schema::new(SchemaType::Json, JSON),
+        json!({"id": 1, "next": {"id": 2, "tags": ["a"]}}),
+        &bad,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -100,26 +141,64 @@ async fn a_struct_reads_a_referenced_schema_with_other_fields() {
         added_later: Option<String>,
     }
     let client = Node::empty().serve().await;
-    client.register("order", &Schema::new(SchemaType::Avro, AVRO)).await.unwrap();
-    let references =
-        vec![Reference { name: "shop.Order".to_owned(), subject: "order".to_owned(), version: -1 }];
-    let list =
-        Schema { references, ..Schema::new(SchemaType::Avro, r#"{"type": "array", "items": "shop.Order"}"#) };
-    let orders = [Order { id: 1, code: [0, 255], added_later: None }];
-    let frame = Serializer::register(&client, "list", &list).await.unwrap().serialize(&orders).unwrap();
+    client
+        .register("order", &Schema::new(SchemaType::Avro, AVRO))
+        .await
+        .unwrap();
+    let references = vec![Reference {
+        name: "shop.Order".to_owned(),
+        subject: "order".to_owned(),
+        version: -1,
+    }];
+    let list = Schema {
+        references,
+        ..Schema::new(
+            SchemaType::Avro,
+            r#"{"type": "array", "items": "shop.Order"}"#,
+        )
+    };
+    let orders = [Order {
+        id: 1,
+        code: [0, 255],
+        added_later: None,
+    }];
+    let frame = Serializer::register(&client, "list", &list)
+        .await
+        .unwrap()
+        .serialize(&orders)
+        .unwrap();
     assert_eq!(
-        Deserializer::new(client).deserialize::<Vec<Order>>(Payload::new(&frame)).await.unwrap(),
+        Deserializer::new(client)
+            .deserialize::<Vec<Order>>(Payload::new(&frame))
+            .await
+            .unwrap(),
         orders
     );
 }
 
 #[tokio::test]
 async fn a_generated_message_has_the_frame_of_its_json() {
-    let schema = Schema::new(SchemaType::Protobuf, "syntax = 'proto3'; message Span { int64 seconds = 1; }");
-    let serializer = Serializer::register(&Node::empty().serve().await, "span", &schema).await.unwrap();
-    let frame = serializer.serialize_message(&Duration { seconds: 9, nanos: 0 }).unwrap();
+    let schema = Schema::new(
+        SchemaType::Protobuf,
+        "syntax = 'proto3'; message Span { int64 seconds = 1; }",
+    );
+    let serializer = Serializer::register(&Node::empty().serve().await, "span", &schema)
+        .await
+        .unwrap();
+    let frame = serializer
+        .serialize_message(&Duration {
+            seconds: 9,
+            nanos: 0,
+        })
+        .unwrap();
     assert_eq!(frame, serializer.serialize(&json!({"seconds": 9})).unwrap());
-    assert_eq!(Payload::new(&frame).to_message::<Duration>().unwrap().seconds, 9);
+    assert_eq!(
+        Payload::new(&frame)
+            .to_message::<Duration>()
+            .unwrap()
+            .seconds,
+        9
+    );
 }
 
 #[test]
@@ -127,7 +206,11 @@ fn a_descriptor_names_the_same_schema_as_its_text() {
     let mut node = Node::empty();
     let mut register = |schema: &Value| {
         let body = json!({"schemaType": "PROTOBUF", "schema": schema});
-        node.call("POST", "/subjects/s/versions?normalize=true&format=serialized", &body)
+        node.call(
+            "POST",
+            "/subjects/s/versions?normalize=true&format=serialized",
+            &body,
+        )
     };
     let first = register(&PROTOBUF.into());
     assert_eq!(first["id"], 1, "{first}");

@@ -100,8 +100,12 @@ impl Beats {
     /// beats.
     pub fn tick(&mut self, now_ms: i64) -> BTreeSet<i32> {
         self.ticked_ms = now_ms;
-        self.listeners.retain(|_, asked_ms| now_ms - *asked_ms <= self.patience_ms);
-        let overdue = self.recent.iter().take_while(|beat| now_ms - beat.began_ms > 2 * self.patience_ms);
+        self.listeners
+            .retain(|_, asked_ms| now_ms - *asked_ms <= self.patience_ms);
+        let overdue = self
+            .recent
+            .iter()
+            .take_while(|beat| now_ms - beat.began_ms > 2 * self.patience_ms);
         if let Some(number) = overdue.last().map(|beat| beat.number) {
             self.send_directly_through(number);
         }
@@ -115,24 +119,40 @@ impl Beats {
 
     /// Returns the offset at which the partition's next span begins; `None` if it has to join first.
     pub fn next_offset(&self, key: FetchKey, leader_epoch: i32) -> Option<i64> {
-        self.progress(key, leader_epoch).map(|progress| progress.end_offset)
+        self.progress(key, leader_epoch)
+            .map(|progress| progress.end_offset)
     }
 
     /// Begins a beat, and returns its number. It has to end by [`Beats::stored`] or [`Beats::failed`].
     pub fn begin(&mut self, spans: impl IntoIterator<Item = Span>, now_ms: i64) -> i64 {
         self.last_begun += 1;
         let number = self.last_begun;
-        for Span { key, leader_epoch, offsets } in spans {
-            let joining = || Progress { leader_epoch, end_offset: offsets.start, starts: VecDeque::new() };
+        for Span {
+            key,
+            leader_epoch,
+            offsets,
+        } in spans
+        {
+            let joining = || Progress {
+                leader_epoch,
+                end_offset: offsets.start,
+                starts: VecDeque::new(),
+            };
             let progress = self.partitions.entry(key).or_insert_with(joining);
             if progress.leader_epoch != leader_epoch {
                 *progress = joining();
             }
-            progress.starts.retain(|(beat, _)| *beat > self.direct_through_beat);
+            progress
+                .starts
+                .retain(|(beat, _)| *beat > self.direct_through_beat);
             progress.starts.push_back((number, offsets.start));
             progress.end_offset = offsets.end;
         }
-        self.recent.push_back(Beat { number, began_ms: now_ms, pointers: None });
+        self.recent.push_back(Beat {
+            number,
+            began_ms: now_ms,
+            pointers: None,
+        });
         number
     }
 
@@ -157,13 +177,23 @@ impl Beats {
 
     /// Returns the news for a follower that knows of the beats up to `after`; `None` if there is none.
     pub fn news(&self, follower_id: i32, after: i64) -> Option<News> {
-        let ended = self.recent.iter().map_while(|beat| Some((beat.number, beat.pointers.as_ref()?)));
-        let last_beat = ended.clone().last().map_or(self.direct_through_beat, |(number, _)| number);
+        let ended = self
+            .recent
+            .iter()
+            .map_while(|beat| Some((beat.number, beat.pointers.as_ref()?)));
+        let last_beat = ended
+            .clone()
+            .last()
+            .map_or(self.direct_through_beat, |(number, _)| number);
         let new = ended.filter(|(number, _)| *number > after);
-        let pointers =
-            new.filter_map(|(number, pointers)| Some((number, pointers.get(&follower_id)?.clone())));
+        let pointers = new
+            .filter_map(|(number, pointers)| Some((number, pointers.get(&follower_id)?.clone())));
         let direct_through_beat = self.direct_through_beat;
-        (last_beat != after).then(|| News { last_beat, direct_through_beat, pointers: pointers.collect() })
+        (last_beat != after).then(|| News {
+            last_beat,
+            direct_through_beat,
+            pointers: pointers.collect(),
+        })
     }
 
     /// Returns the offset from which records are withheld from a follower that has finished the beats up to
@@ -178,12 +208,17 @@ impl Beats {
         let is_beating = now_ms.saturating_sub(self.ticked_ms) <= self.patience_ms;
         let progress = self.progress(key, leader_epoch).filter(|_| is_beating)?;
         let finished_beat = finished_beat.max(self.direct_through_beat);
-        let awaited = progress.starts.iter().find(|(beat, _)| *beat > finished_beat);
+        let awaited = progress
+            .starts
+            .iter()
+            .find(|(beat, _)| *beat > finished_beat);
         Some(awaited.map_or(progress.end_offset, |(_, start_offset)| *start_offset))
     }
 
     fn progress(&self, key: FetchKey, leader_epoch: i32) -> Option<&Progress> {
-        self.partitions.get(&key).filter(|progress| progress.leader_epoch == leader_epoch)
+        self.partitions
+            .get(&key)
+            .filter(|progress| progress.leader_epoch == leader_epoch)
     }
 
     fn send_directly_through(&mut self, number: i64) {
@@ -198,7 +233,10 @@ mod tests {
 
     use super::*;
 
-    const KEY: FetchKey = FetchKey { topic_id: Uuid([7; 16]), partition: 0 };
+    const KEY: FetchKey = FetchKey {
+        topic_id: Uuid([7; 16]),
+        partition: 0,
+    };
     const EPOCH: i32 = 3;
     const FOLLOWER: i32 = 2;
     const PATIENCE_MS: i64 = 2000;
@@ -208,21 +246,40 @@ mod tests {
         let mut beats = Beats::new(PATIENCE_MS);
         beats.tick(0);
         for offsets in [10..10, 10..20, 20..30] {
-            beats.begin([Span { key: KEY, leader_epoch: EPOCH, offsets }], 0);
+            beats.begin(
+                [Span {
+                    key: KEY,
+                    leader_epoch: EPOCH,
+                    offsets,
+                }],
+                0,
+            );
         }
         beats.stored(1, BTreeMap::new());
         beats
     }
 
     fn store(beats: &mut Beats, number: i64) {
-        let pointer = Pointer { key: number.to_string(), bytes: 0..1, checksum: 0 };
+        let pointer = Pointer {
+            key: number.to_string(),
+            bytes: 0..1,
+            checksum: 0,
+        };
         beats.stored(number, [(FOLLOWER, pointer)].into());
     }
 
     /// Returns the last beat, the last direct one, and those with a pointer.
     fn news(beats: &Beats, after: i64) -> Option<(i64, i64, Vec<i64>)> {
-        let News { last_beat, direct_through_beat, pointers } = beats.news(FOLLOWER, after)?;
-        Some((last_beat, direct_through_beat, pointers.into_iter().map(|(beat, _)| beat).collect()))
+        let News {
+            last_beat,
+            direct_through_beat,
+            pointers,
+        } = beats.news(FOLLOWER, after)?;
+        Some((
+            last_beat,
+            direct_through_beat,
+            pointers.into_iter().map(|(beat, _)| beat).collect(),
+        ))
     }
 
     #[test]
@@ -232,8 +289,16 @@ mod tests {
             [1, 2, 3].map(|finished| beats.offered_end(KEY, EPOCH, finished, 0)),
             [10, 20, 30].map(Some)
         );
-        assert_eq!(beats.offered_end(KEY, EPOCH + 1, 1, 0), None, "beats count only in their epoch");
-        assert_eq!(beats.offered_end(KEY, EPOCH, 1, PATIENCE_MS + 1), None, "no beats are made");
+        assert_eq!(
+            beats.offered_end(KEY, EPOCH + 1, 1, 0),
+            None,
+            "beats count only in their epoch"
+        );
+        assert_eq!(
+            beats.offered_end(KEY, EPOCH, 1, PATIENCE_MS + 1),
+            None,
+            "no beats are made"
+        );
     }
 
     #[test]
@@ -262,7 +327,10 @@ mod tests {
         let (mut aged, mut hurried) = (beats(), beats());
         aged.tick(2 * PATIENCE_MS + 1);
         hurried.hurry();
-        assert_eq!(aged.offered_end(KEY, EPOCH, 1, 2 * PATIENCE_MS + 1), Some(30));
+        assert_eq!(
+            aged.offered_end(KEY, EPOCH, 1, 2 * PATIENCE_MS + 1),
+            Some(30)
+        );
         assert_eq!(hurried.offered_end(KEY, EPOCH, 1, 0), Some(30));
         assert_eq!(news(&hurried, 1), Some((4, 4, vec![])));
     }
@@ -271,6 +339,9 @@ mod tests {
     fn a_follower_that_stops_asking_is_forgotten() {
         let mut beats = beats();
         beats.listen(FOLLOWER, 0);
-        assert_eq!([PATIENCE_MS, PATIENCE_MS + 1].map(|now_ms| beats.tick(now_ms).len()), [1, 0]);
+        assert_eq!(
+            [PATIENCE_MS, PATIENCE_MS + 1].map(|now_ms| beats.tick(now_ms).len()),
+            [1, 0]
+        );
     }
 }

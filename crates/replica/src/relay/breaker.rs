@@ -54,7 +54,10 @@ mod tests {
         assert_eq!(breaker.permit(0), Relied);
         breaker.ended(Relied, false, 0);
         breaker.ended(Relied, true, 0);
-        assert_eq!([499, 500, 9000].map(|now_ms| breaker.permit(now_ms)), [Denied, Probe, Denied]);
+        assert_eq!(
+            [499, 500, 9000].map(|now_ms| breaker.permit(now_ms)),
+            [Denied, Probe, Denied]
+        );
         breaker.ended(Probe, false, 9000);
         assert_eq!(breaker.permit(9500), Probe);
         breaker.ended(Probe, true, 9600);

@@ -63,7 +63,10 @@ pub fn entries(section: &[u8]) -> Result<Vec<(Head, &[u8])>, DecodeError> {
     let (mut reader, mut entries) = (Reader::new(section), Vec::new());
     while !reader.remaining().is_empty() {
         let head = Head {
-            key: FetchKey { topic_id: reader.uuid()?, partition: reader.i32()? },
+            key: FetchKey {
+                topic_id: reader.uuid()?,
+                partition: reader.i32()?,
+            },
             leader_epoch: reader.i32()?,
             start_offset: reader.i64()?,
             previous_epoch: reader.i32()?,
@@ -82,7 +85,10 @@ mod tests {
     use super::*;
 
     const HEAD: Head = Head {
-        key: FetchKey { topic_id: Uuid([7; 16]), partition: 4 },
+        key: FetchKey {
+            topic_id: Uuid([7; 16]),
+            partition: 4,
+        },
         leader_epoch: 5,
         start_offset: 100,
         previous_epoch: 3,
@@ -100,7 +106,10 @@ mod tests {
     #[test]
     fn entries_are_read_as_they_were_written() {
         assert_eq!(section().len(), 2 * HEAD_BYTES + 11);
-        assert_eq!(entries(&section()).unwrap(), [(HEAD, &b"first"[..]), (HEAD, b"second")]);
+        assert_eq!(
+            entries(&section()).unwrap(),
+            [(HEAD, &b"first"[..]), (HEAD, b"second")]
+        );
     }
 
     #[test]
@@ -112,7 +121,10 @@ mod tests {
             damaged[at] = dice.next_u64() as u8;
             damaged.truncate(dice.below(2 * damaged.len() as u64) as usize);
             if let Ok(read) = entries(&damaged) {
-                let bytes: usize = read.iter().map(|(_, batches)| HEAD_BYTES + batches.len()).sum();
+                let bytes: usize = read
+                    .iter()
+                    .map(|(_, batches)| HEAD_BYTES + batches.len())
+                    .sum();
                 assert_eq!(bytes, damaged.len());
             }
         }
@@ -120,11 +132,25 @@ mod tests {
 
     #[test]
     fn an_entry_continues_only_the_log_that_it_was_read_from() {
-        let at = Position { leader_epoch: 5, fetch_offset: 100, last_fetched_epoch: 3, log_start_offset: 0 };
+        let at = Position {
+            leader_epoch: 5,
+            fetch_offset: 100,
+            last_fetched_epoch: 3,
+            log_start_offset: 0,
+        };
         let others = [
-            Position { leader_epoch: 6, ..at },
-            Position { fetch_offset: 99, ..at },
-            Position { last_fetched_epoch: 4, ..at },
+            Position {
+                leader_epoch: 6,
+                ..at
+            },
+            Position {
+                fetch_offset: 99,
+                ..at
+            },
+            Position {
+                last_fetched_epoch: 4,
+                ..at
+            },
         ];
         assert!(HEAD.continues(at));
         assert!(!others.into_iter().any(|other| HEAD.continues(other)));

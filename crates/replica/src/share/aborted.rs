@@ -27,7 +27,8 @@ pub fn mark_aborted(batches: &mut [LogBatch], aborted: &[(i64, i64)]) {
     let mut waiting = waiting.into_iter().peekable();
     let mut open = BTreeSet::new();
     for batch in batches {
-        while let Some((producer_id, _)) = waiting.next_if(|(_, first)| *first <= batch.last_offset) {
+        while let Some((producer_id, _)) = waiting.next_if(|(_, first)| *first <= batch.last_offset)
+        {
             open.insert(producer_id);
         }
         match batch.transactional_producer {

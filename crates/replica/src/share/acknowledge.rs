@@ -42,11 +42,23 @@ pub fn are_well_formed(batches: &[Acknowledgement<'_>], may_renew: bool) -> bool
     let type_max = if may_renew { RENEW } else { RENEW - 1 };
     let mut last_offset = -1;
     batches.iter().all(|batch| {
-        let is_ascending = batch.first_offset >= last_offset && batch.first_offset <= batch.last_offset;
+        let is_ascending =
+            batch.first_offset >= last_offset && batch.first_offset <= batch.last_offset;
         last_offset = batch.last_offset;
         let count = batch.types.len() as u64;
-        let fits = count == 1 || batch.last_offset.abs_diff(batch.first_offset).checked_add(1) == Some(count);
-        is_ascending && count > 0 && fits && batch.types.iter().all(|kind| (GAP..=type_max).contains(kind))
+        let fits = count == 1
+            || batch
+                .last_offset
+                .abs_diff(batch.first_offset)
+                .checked_add(1)
+                == Some(count);
+        is_ascending
+            && count > 0
+            && fits
+            && batch
+                .types
+                .iter()
+                .all(|kind| (GAP..=type_max).contains(kind))
     })
 }
 
@@ -62,7 +74,10 @@ impl SharePartition {
         now_ms: i64,
     ) -> Result<Option<StateWrite>, AcknowledgeError> {
         let mut last_offset = i64::MIN;
-        for batch in batches.iter().filter(|batch| batch.last_offset >= self.start_offset) {
+        for batch in batches
+            .iter()
+            .filter(|batch| batch.last_offset >= self.start_offset)
+        {
             if batch.first_offset <= last_offset {
                 return Err(AcknowledgeError::NotAcquired(batch.first_offset));
             }
@@ -72,7 +87,13 @@ impl SharePartition {
         let mut changes = Changes::default();
         for batch in batches {
             for (first, last, kind) in batch.of_one_type() {
-                self.apply(first.max(self.start_offset), last, kind, now_ms, &mut changes);
+                self.apply(
+                    first.max(self.start_offset),
+                    last,
+                    kind,
+                    now_ms,
+                    &mut changes,
+                );
             }
         }
         Ok(self.write(changes, true))
@@ -82,7 +103,10 @@ impl SharePartition {
     pub fn release(&mut self, member_id: &str) -> Option<StateWrite> {
         let mut changes = Changes::default();
         let released = self.released_state();
-        let held = self.in_flight.iter_mut().filter(|(_, run)| run.is_held_by(member_id));
+        let held = self
+            .in_flight
+            .iter_mut()
+            .filter(|(_, run)| run.is_held_by(member_id));
         let completed = held.map(|(first, run)| {
             provisionally(
                 run,
@@ -129,7 +153,11 @@ impl SharePartition {
         }
         let (released, given_up) = (self.released_state(), self.given_up_state());
         let is_rejected = !matches!(kind, GAP | ACCEPT | RELEASE);
-        let cause = if is_rejected { DeadLetterCause::Rejected } else { DeadLetterCause::DeliveryLimit };
+        let cause = if is_rejected {
+            DeadLetterCause::Rejected
+        } else {
+            DeadLetterCause::DeliveryLimit
+        };
         let mut wait_end_ms = None;
         let completed = self.in_flight.isolate(first, last).map(|(first, run)| {
             let state = match kind {
@@ -139,7 +167,10 @@ impl SharePartition {
                 _ => given_up,
             };
             let completed = provisionally(run, first, state, self.next_write, cause, changes);
-            wait_end_ms = wait_end_ms.into_iter().chain(run.back_off(self.settings.backoff, now_ms)).min();
+            wait_end_ms = wait_end_ms
+                .into_iter()
+                .chain(run.back_off(self.settings.backoff, now_ms))
+                .min();
             completed
         });
         self.delivery_complete_count += completed.sum::<i64>() as i32;
@@ -160,14 +191,28 @@ fn provisionally(
     run.state = state;
     run.write = Some(id);
     changes.push(run.stored_as(first), cause);
-    if state.is_terminal() { run.last - first + 1 } else { 0 }
+    if state.is_terminal() {
+        run.last - first + 1
+    } else {
+        0
+    }
 }
 
 impl Run {
     /// What the share coordinator stores of the run.
     pub(super) fn stored_as(&self, first_offset: i64) -> StateBatch {
-        let Self { last, state, delivery_count, .. } = *self;
-        StateBatch { first_offset, last_offset: last, state, delivery_count }
+        let Self {
+            last,
+            state,
+            delivery_count,
+            ..
+        } = *self;
+        StateBatch {
+            first_offset,
+            last_offset: last,
+            state,
+            delivery_count,
+        }
     }
 }
 

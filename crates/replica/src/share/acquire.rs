@@ -77,8 +77,11 @@ impl SharePartition {
         let (Some(first), Some(last)) = (fetched.batches.first(), fetched.batches.last()) else {
             return Vec::new();
         };
-        let Some((room, last)) = self.room(acquisition.records_max, fetched.fetch_offset, last.last_offset)
-        else {
+        let Some((room, last)) = self.room(
+            acquisition.records_max,
+            fetched.fetch_offset,
+            last.last_offset,
+        ) else {
             return Vec::new();
         };
         self.finish_compacted(fetched.fetch_offset, first.base_offset);
@@ -87,7 +90,10 @@ impl SharePartition {
         let mut taking = Taking {
             acquisition,
             batches: fetched.batches,
-            holder: Holder { member_id, lock_deadline_ms },
+            holder: Holder {
+                member_id,
+                lock_deadline_ms,
+            },
             last,
             room,
             acquired: Vec::new(),
@@ -110,7 +116,10 @@ impl SharePartition {
         } else if room > 0 {
             Some((room, last))
         } else if fetch_offset < self.next_offset {
-            Some((records_max.min(self.next_offset - fetch_offset), last.min(self.next_offset - 1)))
+            Some((
+                records_max.min(self.next_offset - fetch_offset),
+                last.min(self.next_offset - 1),
+            ))
         } else {
             None
         }
@@ -130,17 +139,24 @@ impl SharePartition {
         let limit = self.settings.delivery_count_limit;
         let mut at = from.max(self.start_offset);
         while taking.room > 0 && at <= taking.last {
-            let available = self.in_flight.within(at, taking.last).find(|(_, _, run)| run.is_available());
-            let available =
-                available.map(|(first, last, run)| (first, last, run.delivery_count, run.acquired_with));
-            let Some((first, last, count, acquired_with)) = available else { break };
+            let available = self
+                .in_flight
+                .within(at, taking.last)
+                .find(|(_, _, run)| run.is_available());
+            let available = available
+                .map(|(first, last, run)| (first, last, run.delivery_count, run.acquired_with));
+            let Some((first, last, count, acquired_with)) = available else {
+                break;
+            };
             let length_max = match count >= careful {
                 true if !taking.acquired.is_empty() => return false,
                 true if count == limit - 1 => 1,
                 true => (acquired_with >> (count - careful + 1)).max(1),
                 false => i64::MAX,
             };
-            let end = taking.end(first, last).min(first.saturating_add(length_max - 1));
+            let end = taking
+                .end(first, last)
+                .min(first.saturating_add(length_max - 1));
             for (_, run) in self.in_flight.isolate(first, end) {
                 run.state = RecordState::Acquired;
                 run.delivery_count += 1;
@@ -163,7 +179,11 @@ impl SharePartition {
 
     /// Acquires what was never delivered.
     fn take_new(&mut self, taking: &mut Taking<'_>) {
-        let Some(batch) = taking.batches.iter().find(|batch| batch.last_offset >= self.next_offset) else {
+        let Some(batch) = taking
+            .batches
+            .iter()
+            .find(|batch| batch.last_offset >= self.next_offset)
+        else {
             return;
         };
         let first = batch.base_offset.max(self.next_offset);
@@ -207,7 +227,10 @@ impl SharePartition {
                 }
                 self.finish(first, last, Run::is_acquired);
                 if range.first_offset < first {
-                    kept.push(AcquiredRecords { last_offset: first - 1, ..range });
+                    kept.push(AcquiredRecords {
+                        last_offset: first - 1,
+                        ..range
+                    });
                 }
                 range.first_offset = last + 1;
             }
@@ -221,7 +244,11 @@ impl SharePartition {
     /// Ends records without asking the share coordinator: whoever loads the state comes to the same end.
     fn finish(&mut self, first: i64, last: i64, which: impl Fn(&Run) -> bool) {
         let mut count = 0;
-        for (first, run) in self.in_flight.isolate(first, last).filter(|(_, run)| which(run)) {
+        for (first, run) in self
+            .in_flight
+            .isolate(first, last)
+            .filter(|(_, run)| which(run))
+        {
             run.state = RecordState::Archived;
             run.holder = None;
             count += run.last - first + 1;
@@ -241,7 +268,8 @@ impl Taking<'_> {
             AcquireMode::RecordLimit => end,
             AcquireMode::BatchOptimized => {
                 let mut batches = self.batches.iter();
-                let batch = batches.find(|batch| (batch.base_offset..=batch.last_offset).contains(&end));
+                let batch =
+                    batches.find(|batch| (batch.base_offset..=batch.last_offset).contains(&end));
                 batch.map_or(end, |batch| batch.last_offset).min(last)
             }
         }
@@ -251,8 +279,13 @@ impl Taking<'_> {
     fn ranges(&self, first: i64, last: i64) -> Vec<(i64, i64)> {
         let mut ranges = Vec::new();
         let mut from = first;
-        let starts = self.batches.iter().map(|batch| batch.base_offset).filter(|base| *base <= last);
-        if self.acquisition.mode == AcquireMode::BatchOptimized && last - first >= self.acquisition.batch_size
+        let starts = self
+            .batches
+            .iter()
+            .map(|batch| batch.base_offset)
+            .filter(|base| *base <= last);
+        if self.acquisition.mode == AcquireMode::BatchOptimized
+            && last - first >= self.acquisition.batch_size
         {
             for base in starts {
                 if base - from >= self.acquisition.batch_size.max(1) {
@@ -270,11 +303,16 @@ impl Taking<'_> {
         self.room -= last_offset - first_offset + 1;
         match self.acquired.last_mut() {
             Some(range)
-                if range.last_offset + 1 == first_offset && range.delivery_count == delivery_count =>
+                if range.last_offset + 1 == first_offset
+                    && range.delivery_count == delivery_count =>
             {
                 range.last_offset = last_offset;
             }
-            _ => self.acquired.push(AcquiredRecords { first_offset, last_offset, delivery_count }),
+            _ => self.acquired.push(AcquiredRecords {
+                first_offset,
+                last_offset,
+                delivery_count,
+            }),
         }
     }
 }

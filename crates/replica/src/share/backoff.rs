@@ -31,7 +31,9 @@ impl Backoff {
     #[must_use]
     pub fn wait_ms(self, delivery_count: i16) -> i64 {
         let doublings = u32::try_from(delivery_count - 1).unwrap_or(0);
-        self.first_ms.saturating_mul(2_i64.saturating_pow(doublings)).min(self.max_ms)
+        self.first_ms
+            .saturating_mul(2_i64.saturating_pow(doublings))
+            .min(self.max_ms)
     }
 }
 
@@ -49,7 +51,8 @@ pub struct Wait {
 impl Run {
     /// Makes records wait that have just become available again. Returns when the wait ends.
     pub(super) fn back_off(&mut self, backoff: Option<Backoff>, now_ms: i64) -> Option<i64> {
-        let backoff = backoff.filter(|_| self.state == RecordState::Available && self.delivery_count > 0);
+        let backoff =
+            backoff.filter(|_| self.state == RecordState::Available && self.delivery_count > 0);
         self.waits_until_ms =
             backoff.map(|backoff| now_ms.saturating_add(backoff.wait_ms(self.delivery_count)));
         self.waits_until_ms
@@ -60,16 +63,25 @@ impl SharePartition {
     /// Returns the records that wait, in the order of their offsets.
     pub fn waits(&self) -> impl Iterator<Item = Wait> {
         self.in_flight.iter().filter_map(|(first_offset, run)| {
-            Some(Wait { first_offset, last_offset: run.last, until_ms: run.waits_until_ms? })
+            Some(Wait {
+                first_offset,
+                last_offset: run.last,
+                until_ms: run.waits_until_ms?,
+            })
         })
     }
 
     /// Makes loaded records wait again. `known` are the [waits](Self::waits) that this leader had when it last
     /// dropped the same state; without them, each record that was delivered before waits from now on.
     pub fn resume_waits(&mut self, known: Option<&[Wait]>, now_ms: i64) {
-        let Some(backoff) = self.settings.backoff else { return };
+        let Some(backoff) = self.settings.backoff else {
+            return;
+        };
         match known {
-            None => self.in_flight.iter_mut().for_each(|(_, run)| _ = run.back_off(Some(backoff), now_ms)),
+            None => self
+                .in_flight
+                .iter_mut()
+                .for_each(|(_, run)| _ = run.back_off(Some(backoff), now_ms)),
             Some(waits) => {
                 for wait in waits {
                     let runs = self.in_flight.isolate(wait.first_offset, wait.last_offset);
@@ -92,7 +104,10 @@ impl SharePartition {
         if self.settings.backoff.is_none() || reach >= self.next_offset {
             return None;
         }
-        let available = self.in_flight.within(fetch_offset, reach).filter(|(_, _, run)| run.is_available());
+        let available = self
+            .in_flight
+            .within(fetch_offset, reach)
+            .filter(|(_, _, run)| run.is_available());
         Some(available.last().map_or(fetch_offset, |(_, last, _)| last))
     }
 
@@ -104,8 +119,14 @@ impl SharePartition {
         if self.in_flight.run_count() >= RUNS_MAX || self.in_flight_count() >= SPAN_MAX {
             return 0;
         }
-        let unfinished = self.in_flight.iter().filter(|(_, run)| !run.state.is_terminal());
-        self.settings.max_record_locks - unfinished.map(|(first, run)| run.last - first + 1).sum::<i64>()
+        let unfinished = self
+            .in_flight
+            .iter()
+            .filter(|(_, run)| !run.state.is_terminal());
+        self.settings.max_record_locks
+            - unfinished
+                .map(|(first, run)| run.last - first + 1)
+                .sum::<i64>()
     }
 
     /// Returns a change in a form that the share coordinator merges with its finished neighbours.
@@ -117,8 +138,14 @@ impl SharePartition {
         if self.settings.backoff.is_none() || !batch.state.is_terminal() {
             return batch;
         }
-        let before = self.in_flight.before(batch.first_offset).filter(|(_, run)| run.is_finished());
-        let after = self.in_flight.after(batch.last_offset).filter(|run| run.is_finished());
+        let before = self
+            .in_flight
+            .before(batch.first_offset)
+            .filter(|(_, run)| run.is_finished());
+        let after = self
+            .in_flight
+            .after(batch.last_offset)
+            .filter(|run| run.is_finished());
         StateBatch {
             first_offset: before.map_or(batch.first_offset, |(first, _)| first),
             last_offset: after.map_or(batch.last_offset, |run| run.last),

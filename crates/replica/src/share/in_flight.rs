@@ -44,7 +44,9 @@ impl Run {
     }
 
     pub(super) fn is_available(&self) -> bool {
-        self.state == RecordState::Available && self.write.is_none() && self.waits_until_ms.is_none()
+        self.state == RecordState::Available
+            && self.write.is_none()
+            && self.waits_until_ms.is_none()
     }
 
     pub(super) fn is_acquired(&self) -> bool {
@@ -53,11 +55,18 @@ impl Run {
 
     /// `None` unless a member holds the records.
     pub(super) fn lock_deadline_ms(&self) -> Option<i64> {
-        self.holder.as_ref().filter(|_| self.is_acquired()).map(|holder| holder.lock_deadline_ms)
+        self.holder
+            .as_ref()
+            .filter(|_| self.is_acquired())
+            .map(|holder| holder.lock_deadline_ms)
     }
 
     pub(super) fn is_held_by(&self, member_id: &str) -> bool {
-        self.is_acquired() && self.holder.as_ref().is_some_and(|holder| &*holder.member_id == member_id)
+        self.is_acquired()
+            && self
+                .holder
+                .as_ref()
+                .is_some_and(|holder| &*holder.member_id == member_id)
     }
 
     /// Whether the start offset may pass the records.
@@ -100,7 +109,10 @@ impl InFlight {
 
     /// Returns the last run that begins below `offset`.
     pub(super) fn before(&self, offset: i64) -> Option<(i64, &Run)> {
-        self.runs.range(..offset).next_back().map(|(first, run)| (*first, run))
+        self.runs
+            .range(..offset)
+            .next_back()
+            .map(|(first, run)| (*first, run))
     }
 
     /// Returns the first run that begins above `offset`.
@@ -138,10 +150,16 @@ impl InFlight {
     }
 
     /// The same runs, split so that they lie within the range, to be changed.
-    pub(super) fn isolate(&mut self, first: i64, last: i64) -> impl Iterator<Item = (i64, &mut Run)> {
+    pub(super) fn isolate(
+        &mut self,
+        first: i64,
+        last: i64,
+    ) -> impl Iterator<Item = (i64, &mut Run)> {
         self.split_at(first);
         self.split_at(last + 1);
-        self.runs.range_mut(first..=last.max(first)).map(|(first, run)| (*first, run))
+        self.runs
+            .range_mut(first..=last.max(first))
+            .map(|(first, run)| (*first, run))
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (i64, &mut Run)> {
@@ -157,14 +175,19 @@ impl InFlight {
 
     /// Takes the first run out if it is finished.
     pub(super) fn pop_finished(&mut self) -> Option<(i64, Run)> {
-        let first = self.runs.first_entry().filter(|first| first.get().is_finished())?;
+        let first = self
+            .runs
+            .first_entry()
+            .filter(|first| first.get().is_finished())?;
         Some(first.remove_entry())
     }
 
     /// The first offset of the run that holds `offset`, or `offset` itself.
     fn floor(&self, offset: i64) -> i64 {
         let before = self.runs.range(..=offset).next_back();
-        before.filter(|(_, run)| run.last >= offset).map_or(offset, |(first, _)| *first)
+        before
+            .filter(|(_, run)| run.last >= offset)
+            .map_or(offset, |(first, _)| *first)
     }
 
     fn split_at(&mut self, offset: i64) {

@@ -100,7 +100,11 @@ impl SharePartition {
         for batch in batches {
             partition.load_batch(batch)?;
             let is_rejected = batch.delivery_count < partition.settings.delivery_count_limit;
-            let cause = if is_rejected { DeadLetterCause::Rejected } else { DeadLetterCause::DeliveryLimit };
+            let cause = if is_rejected {
+                DeadLetterCause::Rejected
+            } else {
+                DeadLetterCause::DeliveryLimit
+            };
             changes.push(*batch, cause);
         }
         partition.advance_start();
@@ -108,9 +112,18 @@ impl SharePartition {
     }
 
     fn load_batch(&mut self, batch: &StateBatch) -> Result<(), CorruptState> {
-        let StateBatch { first_offset, last_offset, state, delivery_count } = *batch;
-        if first_offset < self.next_offset || last_offset < first_offset || last_offset == i64::MAX {
-            return Err(CorruptState { first_offset, last_offset });
+        let StateBatch {
+            first_offset,
+            last_offset,
+            state,
+            delivery_count,
+        } = *batch;
+        if first_offset < self.next_offset || last_offset < first_offset || last_offset == i64::MAX
+        {
+            return Err(CorruptState {
+                first_offset,
+                last_offset,
+            });
         }
         if self.next_offset < first_offset {
             // Somebody held these when the earlier leader was lost: nothing is stored of them.
@@ -118,8 +131,15 @@ impl SharePartition {
             let run = Run::free(self.next_offset, last, RecordState::Available, 0);
             self.in_flight.insert(self.next_offset, run);
         }
-        let state = if state == RecordState::Acquired { RecordState::Available } else { state };
-        self.in_flight.insert(first_offset, Run::free(first_offset, last_offset, state, delivery_count));
+        let state = if state == RecordState::Acquired {
+            RecordState::Available
+        } else {
+            state
+        };
+        self.in_flight.insert(
+            first_offset,
+            Run::free(first_offset, last_offset, state, delivery_count),
+        );
         self.next_offset = last_offset + 1;
         if state.is_terminal() {
             self.delivery_complete_count += (last_offset - first_offset + 1) as i32;
@@ -130,7 +150,9 @@ impl SharePartition {
     /// Changes the settings; locks and waits keep their deadlines. Turning back-off off ends all waits.
     pub fn set_settings(&mut self, settings: ShareRecordSettings) {
         if self.settings.backoff.is_some() && settings.backoff.is_none() {
-            self.in_flight.iter_mut().for_each(|(_, run)| run.waits_until_ms = None);
+            self.in_flight
+                .iter_mut()
+                .for_each(|(_, run)| run.waits_until_ms = None);
             self.may_have_available = true;
         }
         self.settings = settings;
@@ -151,7 +173,10 @@ impl SharePartition {
     /// Returns how many records were given up and are not in the dead-letter topic yet.
     #[must_use]
     pub fn dead_letters_due(&self) -> i64 {
-        let due = self.in_flight.iter().filter(|(_, run)| run.state == RecordState::Archiving);
+        let due = self
+            .in_flight
+            .iter()
+            .filter(|(_, run)| run.state == RecordState::Archiving);
         due.map(|(first, run)| run.last - first + 1).sum()
     }
 
@@ -170,7 +195,11 @@ impl SharePartition {
     /// How many records are in flight, finished ones behind others included.
     #[must_use]
     pub fn in_flight_count(&self) -> i64 {
-        if self.in_flight.is_empty() { 0 } else { self.next_offset - self.start_offset }
+        if self.in_flight.is_empty() {
+            0
+        } else {
+            self.next_offset - self.start_offset
+        }
     }
 
     /// The first offset that a member could acquire, `None` while too many records are in flight.
@@ -192,7 +221,9 @@ impl SharePartition {
         }
         let gone = self.in_flight.take_below(log_start_offset);
         let finished = gone.filter(|(_, run)| run.state.is_terminal());
-        self.delivery_complete_count -= finished.map(|(first, run)| run.last - first + 1).sum::<i64>() as i32;
+        self.delivery_complete_count -= finished
+            .map(|(first, run)| run.last - first + 1)
+            .sum::<i64>() as i32;
         self.start_offset = log_start_offset;
         self.next_offset = self.next_offset.max(log_start_offset);
         self.advance_start();
@@ -213,14 +244,24 @@ impl SharePartition {
         let released = self.released_state();
         for (first, run) in self.in_flight.iter_mut() {
             run.waits_until_ms = run.waits_until_ms.filter(|until_ms| *until_ms > now_ms);
-            if run.lock_deadline_ms().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
+            if run
+                .lock_deadline_ms()
+                .is_some_and(|deadline_ms| deadline_ms <= now_ms)
+            {
                 run.state = released(run);
                 run.holder = None;
                 run.back_off(self.settings.backoff, now_ms);
-                completed += if run.state.is_terminal() { run.last - first + 1 } else { 0 };
+                completed += if run.state.is_terminal() {
+                    run.last - first + 1
+                } else {
+                    0
+                };
                 changes.push(run.stored_as(first), DeadLetterCause::DeliveryLimit);
             }
-            next_ms = [next_ms, run.lock_deadline_ms(), run.waits_until_ms].into_iter().flatten().min();
+            next_ms = [next_ms, run.lock_deadline_ms(), run.waits_until_ms]
+                .into_iter()
+                .flatten()
+                .min();
         }
         self.delivery_complete_count += completed as i32;
         self.may_have_available = true;
@@ -232,12 +273,22 @@ impl SharePartition {
     pub(super) fn released_state(&self) -> impl Fn(&Run) -> RecordState + use<> {
         let given_up = self.given_up_state();
         let limit = self.settings.delivery_count_limit;
-        move |run| if run.delivery_count >= limit { given_up } else { RecordState::Available }
+        move |run| {
+            if run.delivery_count >= limit {
+                given_up
+            } else {
+                RecordState::Available
+            }
+        }
     }
 
     /// What becomes of a record that is not delivered again.
     pub(super) fn given_up_state(&self) -> RecordState {
-        if self.settings.has_dead_letter_topic { RecordState::Archiving } else { RecordState::Archived }
+        if self.settings.has_dead_letter_topic {
+            RecordState::Archiving
+        } else {
+            RecordState::Archived
+        }
     }
 
     /// Calls for [`SharePartition::on_timer`] at `deadline_ms` at the latest.
@@ -269,23 +320,53 @@ impl SharePartition {
         let (mut end, mut finished) = (self.start_offset, 0);
         for (first, run) in self.in_flight.iter() {
             assert!(first >= end && run.last >= first, "runs overlap at {first}");
-            assert!(run.state != RecordState::Acquired || run.holder.is_some(), "{first} is held by nobody");
-            assert!(run.write.is_none_or(|id| self.writes.contains_key(&id)), "{first} waits for no write");
-            assert!(run.write.is_none() || run.holder.is_some(), "{first} cannot be undone");
+            assert!(
+                run.state != RecordState::Acquired || run.holder.is_some(),
+                "{first} is held by nobody"
+            );
+            assert!(
+                run.write.is_none_or(|id| self.writes.contains_key(&id)),
+                "{first} waits for no write"
+            );
+            assert!(
+                run.write.is_none() || run.holder.is_some(),
+                "{first} cannot be undone"
+            );
             if let Some(holder) = run.holder.as_ref().filter(|_| run.is_acquired()) {
                 let timer_ms = self.timer_ms.expect("a lock has a timer");
-                assert!(timer_ms <= holder.lock_deadline_ms, "the lock of {first} never expires");
+                assert!(
+                    timer_ms <= holder.lock_deadline_ms,
+                    "the lock of {first} never expires"
+                );
             }
             if let Some(until_ms) = run.waits_until_ms {
-                assert_eq!(run.state, RecordState::Available, "{first} waits for no delivery");
-                assert!(self.timer_ms.is_some_and(|timer_ms| timer_ms <= until_ms), "{first} waits for ever");
+                assert_eq!(
+                    run.state,
+                    RecordState::Available,
+                    "{first} waits for no delivery"
+                );
+                assert!(
+                    self.timer_ms.is_some_and(|timer_ms| timer_ms <= until_ms),
+                    "{first} waits for ever"
+                );
             }
-            finished += if run.state.is_terminal() { run.last - first + 1 } else { 0 };
+            finished += if run.state.is_terminal() {
+                run.last - first + 1
+            } else {
+                0
+            };
             end = run.last + 1;
         }
         assert!(end <= self.next_offset, "in flight, but never acquired");
-        assert_eq!(finished, i64::from(self.delivery_complete_count), "finished records");
+        assert_eq!(
+            finished,
+            i64::from(self.delivery_complete_count),
+            "finished records"
+        );
         let available = self.in_flight.iter().any(|(_, run)| run.is_available());
-        assert!(self.may_have_available || !available, "an available record is overlooked");
+        assert!(
+            self.may_have_available || !available,
+            "an available record is overlooked"
+        );
     }
 }

@@ -31,7 +31,13 @@ impl RecordState {
     /// The state with this number, `None` if there is none.
     #[must_use]
     pub fn from_id(id: i8) -> Option<Self> {
-        let all = [Self::Available, Self::Acquired, Self::Acknowledged, Self::Archiving, Self::Archived];
+        let all = [
+            Self::Available,
+            Self::Acquired,
+            Self::Acknowledged,
+            Self::Archiving,
+            Self::Archived,
+        ];
         all.into_iter().find(|state| state.id() == id)
     }
 

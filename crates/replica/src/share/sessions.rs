@@ -62,7 +62,10 @@ impl ShareSessions {
     /// No sessions, with room for `sessions_max` (`group.share.max.share.sessions`).
     #[must_use]
     pub fn new(sessions_max: usize) -> Self {
-        Self { sessions_max, sessions: BTreeMap::new() }
+        Self {
+            sessions_max,
+            sessions: BTreeMap::new(),
+        }
     }
 
     /// Begins a ShareFetch and returns the partitions that it fetches. A request that closes the session
@@ -97,7 +100,9 @@ impl ShareSessions {
             _ => {
                 let session = self.next(key, epoch)?;
                 session.add(partitions, true);
-                forgotten.iter().for_each(|partition| session.forget(partition));
+                forgotten
+                    .iter()
+                    .for_each(|partition| session.forget(partition));
                 Ok(session.all())
             }
         }
@@ -126,8 +131,13 @@ impl ShareSessions {
         is_error: bool,
     ) -> bool {
         let is_full = epoch == INITIAL_EPOCH;
-        let Some(session) = self.sessions.get_mut(key) else { return true };
-        let cached = session.places.get(&partition).and_then(|place| session.partitions.get_mut(place));
+        let Some(session) = self.sessions.get_mut(key) else {
+            return true;
+        };
+        let cached = session
+            .places
+            .get(&partition)
+            .and_then(|place| session.partitions.get_mut(place));
         let Some(cached) = cached else { return true };
         let is_named = is_full || has_records || is_error || cached.is_due;
         // After an error the partition is named even if it has nothing: the error is over.
@@ -147,8 +157,12 @@ impl ShareSessions {
     }
 
     /// Ends the sessions that were opened on a connection.
-    pub fn disconnected(&mut self, connection_id: u64) -> Vec<(ShareSessionKey, Vec<SessionPartition>)> {
-        let is_gone = |_: &ShareSessionKey, session: &mut Session| session.connection_id == connection_id;
+    pub fn disconnected(
+        &mut self,
+        connection_id: u64,
+    ) -> Vec<(ShareSessionKey, Vec<SessionPartition>)> {
+        let is_gone =
+            |_: &ShareSessionKey, session: &mut Session| session.connection_id == connection_id;
         let gone = self.sessions.extract_if(.., is_gone);
         gone.map(|(key, session)| (key, session.all())).collect()
     }
@@ -172,7 +186,10 @@ impl ShareSessions {
     }
 
     fn next(&mut self, key: &ShareSessionKey, epoch: i32) -> Result<&mut Session, ErrorCode> {
-        let session = self.sessions.get_mut(key).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
+        let session = self
+            .sessions
+            .get_mut(key)
+            .ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
         if session.next_epoch != epoch {
             return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH);
         }
@@ -184,14 +201,26 @@ impl ShareSessions {
 impl Session {
     fn new(connection_id: u64) -> Self {
         let (partitions, places) = (BTreeMap::new(), BTreeMap::new());
-        Self { connection_id, next_epoch: 1, partitions, places, next_place: 0 }
+        Self {
+            connection_id,
+            next_epoch: 1,
+            partitions,
+            places,
+            next_place: 0,
+        }
     }
 
     fn add(&mut self, partitions: &[SessionPartition], is_due: bool) {
         for partition in partitions {
             if let Entry::Vacant(place) = self.places.entry(*partition) {
                 place.insert(self.next_place);
-                self.partitions.insert(self.next_place, Cached { partition: *partition, is_due });
+                self.partitions.insert(
+                    self.next_place,
+                    Cached {
+                        partition: *partition,
+                        is_due,
+                    },
+                );
                 self.next_place += 1;
             }
         }
@@ -204,6 +233,9 @@ impl Session {
     }
 
     fn all(&self) -> Vec<SessionPartition> {
-        self.partitions.values().map(|cached| cached.partition).collect()
+        self.partitions
+            .values()
+            .map(|cached| cached.partition)
+            .collect()
     }
 }

@@ -100,21 +100,34 @@ impl SharePartition {
     /// The write with this id is stored, or was refused. A refused change of records that a member
     /// holds is undone: the member has them as before. Returns what goes to the dead-letter topic now.
     pub fn written(&mut self, id: u64, is_stored: bool) -> Vec<DeadLetter> {
-        let Some(pending) = self.writes.remove(&id) else { return Vec::new() };
+        let Some(pending) = self.writes.remove(&id) else {
+            return Vec::new();
+        };
         for (first, last) in &pending.ranges {
-            if is_stored { self.confirm(id, *first, *last) } else { self.undo(id, *first, *last) }
+            if is_stored {
+                self.confirm(id, *first, *last)
+            } else {
+                self.undo(id, *first, *last)
+            }
         }
         self.advance_start();
         // What nobody holds any more has been given up, whether that is stored or not.
         let is_given_up = is_stored || pending.ranges.is_empty();
-        if is_given_up { pending.dead_letters } else { Vec::new() }
+        if is_given_up {
+            pending.dead_letters
+        } else {
+            Vec::new()
+        }
     }
 
     /// The records are in the dead-letter topic, or cannot be brought there.
     pub fn dead_lettered(&mut self, letter: &DeadLetter) -> Option<StateWrite> {
         let mut changes = Changes::default();
         let mut count = 0;
-        for (first, run) in self.in_flight.isolate(letter.first_offset, letter.last_offset) {
+        for (first, run) in self
+            .in_flight
+            .isolate(letter.first_offset, letter.last_offset)
+        {
             if run.state == RecordState::Archiving {
                 run.state = RecordState::Archived;
                 count += run.last - first + 1;
@@ -134,22 +147,40 @@ impl SharePartition {
         let id = self.next_write;
         self.next_write += 1;
         let ranges: Vec<_> = match is_provisional {
-            true => changes.batches.iter().map(|batch| (batch.first_offset, batch.last_offset)).collect(),
+            true => changes
+                .batches
+                .iter()
+                .map(|batch| (batch.first_offset, batch.last_offset))
+                .collect(),
             false => Vec::new(),
         };
-        self.writes.insert(id, PendingWrite { ranges, dead_letters: changes.dead_letters });
+        self.writes.insert(
+            id,
+            PendingWrite {
+                ranges,
+                dead_letters: changes.dead_letters,
+            },
+        );
         Some(StateWrite {
             id,
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
             start_offset: self.start_offset,
             delivery_complete_count: self.delivery_complete_count,
-            batches: changes.batches.into_iter().map(|batch| self.mergeable(batch)).collect(),
+            batches: changes
+                .batches
+                .into_iter()
+                .map(|batch| self.mergeable(batch))
+                .collect(),
         })
     }
 
     fn confirm(&mut self, id: u64, first: i64, last: i64) {
-        for (_, run) in self.in_flight.isolate(first, last).filter(|(_, run)| run.write == Some(id)) {
+        for (_, run) in self
+            .in_flight
+            .isolate(first, last)
+            .filter(|(_, run)| run.write == Some(id))
+        {
             run.write = None;
             run.holder = None;
             self.may_have_available |= run.state == RecordState::Available;
@@ -158,7 +189,11 @@ impl SharePartition {
 
     fn undo(&mut self, id: u64, first: i64, last: i64) {
         let mut timer_ms = None;
-        for (first, run) in self.in_flight.isolate(first, last).filter(|(_, run)| run.write == Some(id)) {
+        for (first, run) in self
+            .in_flight
+            .isolate(first, last)
+            .filter(|(_, run)| run.write == Some(id))
+        {
             if run.state.is_terminal() {
                 self.delivery_complete_count -= (run.last - first + 1) as i32;
             }

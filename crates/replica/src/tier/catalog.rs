@@ -53,7 +53,8 @@ impl Catalog {
 
     /// Returns where a partition's next record goes. That stays the same when the metadata topic grows.
     pub fn home_among(&self, partition: TopicIdPartition, partition_count: i32) -> i32 {
-        self.home(partition).unwrap_or_else(|| metadata_partition(partition, partition_count))
+        self.home(partition)
+            .unwrap_or_else(|| metadata_partition(partition, partition_count))
     }
 
     /// Returns the next offset to replay of a partition of the metadata topic.
@@ -75,7 +76,9 @@ impl Catalog {
     /// Returns the offset below which a replay needs no record.
     pub fn needed_from(&self, home: i32) -> i64 {
         let logs = self.logs.values().filter(|log| log.home == home);
-        logs.filter_map(RemoteLog::oldest_record).min().unwrap_or(self.position(home))
+        logs.filter_map(RemoteLog::oldest_record)
+            .min()
+            .unwrap_or(self.position(home))
     }
 
     /// Whether the partition had segments and its topic is deleted. An image that is older than the segments
@@ -84,15 +87,27 @@ impl Catalog {
         if image.topics.by_id(partition.topic_id).is_some() {
             return false;
         }
-        let removed = || self.removed.iter().find(|(it, _)| *it == partition).map(|(_, offset)| *offset);
-        let existed_at = self.logs.get(&partition).map(|log| log.metadata_offset).or_else(removed);
+        let removed = || {
+            self.removed
+                .iter()
+                .find(|(it, _)| *it == partition)
+                .map(|(_, offset)| *offset)
+        };
+        let existed_at = self
+            .logs
+            .get(&partition)
+            .map(|log| log.metadata_offset)
+            .or_else(removed);
         existed_at.is_some_and(|offset| (1..=image.provenance.last_offset).contains(&offset))
     }
 
     /// Returns the newest finished segment of each partition, also of a deleted topic that is not removed yet.
     /// The cluster's store has them all, and another store none.
-    pub fn newest_segments(&self) -> impl Iterator<Item = (TopicIdPartition, &str, &RemoteSegment)> {
-        self.logs().filter_map(|(id, log)| Some((id, log.topic(), &**log.copied_beyond(-1).next_back()?)))
+    pub fn newest_segments(
+        &self,
+    ) -> impl Iterator<Item = (TopicIdPartition, &str, &RemoteSegment)> {
+        self.logs()
+            .filter_map(|(id, log)| Some((id, log.topic(), &**log.copied_beyond(-1).next_back()?)))
     }
 
     /// Applies a committed record. A record that was applied before changes nothing.
@@ -101,19 +116,29 @@ impl Catalog {
             return Ok(());
         }
         self.skip_to(home, offset + 1);
-        let key = |topic_id, partition| TopicIdPartition { topic_id, partition };
+        let key = |topic_id, partition| TopicIdPartition {
+            topic_id,
+            partition,
+        };
         match RemoteLogRecord::decode(value)? {
-            RemoteLogRecord::RemoteLogSegmentMetadata(record) => self.announce(home, offset, &record)?,
+            RemoteLogRecord::RemoteLogSegmentMetadata(record) => {
+                self.announce(home, offset, &record)?
+            }
             RemoteLogRecord::RemoteLogSegmentMetadataUpdate(record) => {
                 let of = &record.remote_log_segment_id.topic_id_partition;
-                if let Some((log, change)) =
-                    self.logs.get_mut(&key(of.id, of.partition)).zip(Transition::of(&record))
+                if let Some((log, change)) = self
+                    .logs
+                    .get_mut(&key(of.id, of.partition))
+                    .zip(Transition::of(&record))
                 {
                     log.change(record.remote_log_segment_id.id, change);
                 }
             }
             RemoteLogRecord::RemotePartitionDeleteMetadata(record) => {
-                let partition = key(record.topic_id_partition.id, record.topic_id_partition.partition);
+                let partition = key(
+                    record.topic_id_partition.id,
+                    record.topic_id_partition.partition,
+                );
                 if record.remote_partition_delete_state == DELETE_PARTITION_FINISHED
                     && let Some(log) = self.logs.remove(&partition)
                 {
@@ -133,10 +158,16 @@ impl Catalog {
         at: i64,
         record: &RemoteLogSegmentMetadataRecord<'_>,
     ) -> Result<(), ReplayError> {
-        let (id, of) = (record.remote_log_segment_id.id, &record.remote_log_segment_id.topic_id_partition);
+        let (id, of) = (
+            record.remote_log_segment_id.id,
+            &record.remote_log_segment_id.topic_id_partition,
+        );
         let offsets = record.start_offset..record.end_offset.saturating_add(1);
-        let epochs: Epochs =
-            record.segment_leader_epochs.iter().map(|it| (it.leader_epoch, it.offset)).collect();
+        let epochs: Epochs = record
+            .segment_leader_epochs
+            .iter()
+            .map(|it| (it.leader_epoch, it.offset))
+            .collect();
         let ascend = epochs.is_sorted_by(|one, next| one.0 < next.0 && one.1 <= next.1);
         // The name becomes part of a path.
         if offsets.start < 0
@@ -146,13 +177,28 @@ impl Catalog {
         {
             return Err(ReplayError::Impossible);
         }
-        let log = self.logs.entry(TopicIdPartition { topic_id: of.id, partition: of.partition }).or_default();
+        let log = self
+            .logs
+            .entry(TopicIdPartition {
+                topic_id: of.id,
+                partition: of.partition,
+            })
+            .or_default();
         if log.topic.is_empty() {
             (log.topic, log.home) = (of.name.to_string(), home);
         }
         let max_timestamp = record.max_timestamp_ms;
         match record.custom_metadata.as_deref().and_then(Stamp::parse) {
-            Some(stamp) => log.announce(RemoteSegment { id, offsets, max_timestamp, epochs, stamp }, at),
+            Some(stamp) => log.announce(
+                RemoteSegment {
+                    id,
+                    offsets,
+                    max_timestamp,
+                    epochs,
+                    stamp,
+                },
+                at,
+            ),
             None => log.foreign_end = log.foreign_end.max(offsets.end),
         }
         Ok(())

@@ -27,7 +27,11 @@ impl Limit {
     pub const NONE: Self = Self { ms: -1, bytes: -1 };
 
     /// Returns the oldest segments that are too old, or without which the rest still has the size.
-    fn passed(self, segments: &[LocalSegment], age_ms: impl Fn(&LocalSegment) -> i64) -> &[LocalSegment] {
+    fn passed(
+        self,
+        segments: &[LocalSegment],
+        age_ms: impl Fn(&LocalSegment) -> i64,
+    ) -> &[LocalSegment] {
         let mut rest: u64 = segments.iter().map(|segment| segment.bytes).sum();
         let is_passed = |segment: &&LocalSegment| {
             rest -= segment.bytes;
@@ -83,11 +87,17 @@ pub struct LocalLog {
 impl LocalLog {
     /// Returns the log's history.
     pub fn lineage(&self) -> Lineage<'_> {
-        Lineage { epochs: &self.epochs, end_offset: self.segments.last().map_or(0, |last| last.offsets.end) }
+        Lineage {
+            epochs: &self.epochs,
+            end_offset: self.segments.last().map_or(0, |last| last.offsets.end),
+        }
     }
 
     fn local_start(&self) -> i64 {
-        self.segments.first().map_or(0, |first| first.offsets.start).max(self.log_start_offset)
+        self.segments
+            .first()
+            .map_or(0, |first| first.offsets.start)
+            .max(self.log_start_offset)
     }
 
     fn closed(&self) -> &[LocalSegment] {
@@ -106,9 +116,10 @@ pub struct Backlog {
 
 impl FromIterator<u64> for Backlog {
     fn from_iter<I: IntoIterator<Item = u64>>(sizes: I) -> Self {
-        sizes
-            .into_iter()
-            .fold(Self::default(), |sum, size| Self { segments: sum.segments + 1, bytes: sum.bytes + size })
+        sizes.into_iter().fold(Self::default(), |sum, size| Self {
+            segments: sum.segments + 1,
+            bytes: sum.bytes + size,
+        })
     }
 }
 
@@ -143,7 +154,12 @@ pub struct Plan {
 impl Plan {
     /// Whether there is nothing to do.
     pub fn is_idle(&self) -> bool {
-        *self == Self { copied_to: self.copied_to, unlisted_offset: self.unlisted_offset, ..Self::default() }
+        *self
+            == Self {
+                copied_to: self.copied_to,
+                unlisted_offset: self.unlisted_offset,
+                ..Self::default()
+            }
     }
 }
 
@@ -151,7 +167,9 @@ impl Plan {
 /// any state from which the replica evicted segments.
 pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) -> Plan {
     // A segment from newer metadata may be a newer leader's.
-    let leads = local.leads_at.is_some_and(|offset| offset >= remote.metadata_offset);
+    let leads = local
+        .leads_at
+        .is_some_and(|offset| offset >= remote.metadata_offset);
     let mut plan = Plan::default();
     if !policy.is_tiered {
         if leads {
@@ -165,39 +183,75 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     }
     let copied_to = remote.copied_to(local.local_start(), local.lineage());
     let age_ms = |segment: &LocalSegment| now_ms.saturating_sub(segment.written_ms);
-    let passed = end_of(policy.local_retention.passed(&local.segments, age_ms), local.high_watermark);
+    let passed = end_of(
+        policy.local_retention.passed(&local.segments, age_ms),
+        local.high_watermark,
+    );
     let passed = passed.max(local.log_start_offset);
-    plan.evict_below = Some(end_of(local.closed(), passed.min(copied_to))).filter(|offset| *offset > 0);
-    let is_evicted = |span: &Span| plan.evict_below.is_some_and(|offset| span.offsets.start < offset);
-    plan.evicted_copies = remote.spans(local.local_start(), local.lineage()).take_while(is_evicted).collect();
+    plan.evict_below =
+        Some(end_of(local.closed(), passed.min(copied_to))).filter(|offset| *offset > 0);
+    let is_evicted = |span: &Span| {
+        plan.evict_below
+            .is_some_and(|offset| span.offsets.start < offset)
+    };
+    plan.evicted_copies = remote
+        .spans(local.local_start(), local.lineage())
+        .take_while(is_evicted)
+        .collect();
     // Only the last segment left is rolled, so an outage of the store does not cut the log into crumbs.
-    plan.roll = matches!(&local.segments[..], [active] if active.bytes > 0 && active.offsets.end <= passed);
+    plan.roll =
+        matches!(&local.segments[..], [active] if active.bytes > 0 && active.offsets.end <= passed);
     if !leads {
         return plan;
     }
     let start = remote.known_start(local.log_start_offset..local.local_start(), local.lineage());
-    let start = retained_from(remote, local, start.min(local.high_watermark), policy.retention, now_ms);
+    let start = retained_from(
+        remote,
+        local,
+        start.min(local.high_watermark),
+        policy.retention,
+        now_ms,
+    );
     plan.log_start_offset = Some(start).filter(|start| *start > local.log_start_offset);
     plan.unlisted_offset = unlisted(remote, local, &(start..i64::MAX));
     // If the record that finished a copy was lost, its objects are all that is left of evicted records.
-    let may_be_last_copy = |segment: &RemoteSegment| unlisted(remote, local, &segment.offsets).is_some();
+    let may_be_last_copy =
+        |segment: &RemoteSegment| unlisted(remote, local, &segment.offsets).is_some();
     plan_removals(&mut plan, remote, local.log_start_offset, may_be_last_copy);
     let copied_to = copied_to.max(plan.log_start_offset.unwrap_or(0));
-    let mut waiting = local.closed().iter().filter(|segment| segment.offsets.end > copied_to);
+    let mut waiting = local
+        .closed()
+        .iter()
+        .filter(|segment| segment.offsets.end > copied_to);
     plan.copied_to = Some(copied_to);
-    let due = policy.copy_lag.passed(&local.segments, |segment| age_ms(segment).max(0).saturating_add(1));
+    let due = policy.copy_lag.passed(&local.segments, |segment| {
+        age_ms(segment).max(0).saturating_add(1)
+    });
     let due = end_of(due, local.last_stable_offset);
-    let unfinished = remote.segments().filter(|(_, state)| *state == SegmentState::Abandoned).count();
-    plan.copy = waiting.next().filter(|next| next.offsets.end <= due && unfinished < UNFINISHED_MAX).cloned();
+    let unfinished = remote
+        .segments()
+        .filter(|(_, state)| *state == SegmentState::Abandoned)
+        .count();
+    plan.copy = waiting
+        .next()
+        .filter(|next| next.offsets.end <= due && unfinished < UNFINISHED_MAX)
+        .cloned();
     if plan.copy.is_some() && copied_to > start {
-        plan.copy_follows = remote.spans(copied_to - 1, local.lineage()).next().map(|span| span.segment);
+        plan.copy_follows = remote
+            .spans(copied_to - 1, local.lineage())
+            .next()
+            .map(|span| span.segment);
     }
     plan
 }
 
 /// Returns the last end of a segment that is at most `bound`, or 0.
 fn end_of(segments: &[LocalSegment], bound: i64) -> i64 {
-    segments.iter().map(|segment| segment.offsets.end).rfind(|end| *end <= bound).unwrap_or(0)
+    segments
+        .iter()
+        .map(|segment| segment.offsets.end)
+        .rfind(|end| *end <= bound)
+        .unwrap_or(0)
 }
 
 fn plan_removals(
@@ -222,12 +276,21 @@ fn plan_removals(
 /// Returns the log's first offset within `offsets` that is neither local nor in a readable segment.
 fn unlisted(remote: &RemoteLog, local: &LocalLog, offsets: &Range<i64>) -> Option<i64> {
     let start = offsets.start.max(local.log_start_offset);
-    let reached = remote.spans(start, local.lineage()).last().map_or(start, |span| span.offsets.end);
+    let reached = remote
+        .spans(start, local.lineage())
+        .last()
+        .map_or(start, |span| span.offsets.end);
     (reached < offsets.end.min(local.local_start())).then_some(reached)
 }
 
 /// Applies total retention to both tiers as one log. Records that are in both count once.
-fn retained_from(remote: &RemoteLog, local: &LocalLog, start: i64, retention: Limit, now_ms: i64) -> i64 {
+fn retained_from(
+    remote: &RemoteLog,
+    local: &LocalLog,
+    start: i64,
+    retention: Limit,
+    now_ms: i64,
+) -> i64 {
     let part = |offsets: Range<i64>, of: &Range<i64>, bytes: u64, max_timestamp| {
         let share = (offsets.end - offsets.start) as f64 / (of.end - of.start).max(1) as f64;
         LocalSegment {
@@ -241,13 +304,27 @@ fn retained_from(remote: &RemoteLog, local: &LocalLog, start: i64, retention: Li
     for span in remote.spans_beyond(start, local.lineage()) {
         if span.offsets.end > end {
             let (offsets, segment) = (span.offsets.start.max(end)..span.offsets.end, &span.segment);
-            parts.push(part(offsets, &segment.offsets, segment.bytes(), segment.max_timestamp));
+            parts.push(part(
+                offsets,
+                &segment.offsets,
+                segment.bytes(),
+                segment.max_timestamp,
+            ));
             end = span.offsets.end;
         }
     }
-    for segment in local.segments.iter().filter(|segment| segment.offsets.end > end) {
+    for segment in local
+        .segments
+        .iter()
+        .filter(|segment| segment.offsets.end > end)
+    {
         let offsets = segment.offsets.start.max(end)..segment.offsets.end;
-        parts.push(part(offsets, &segment.offsets, segment.bytes, segment.max_timestamp));
+        parts.push(part(
+            offsets,
+            &segment.offsets,
+            segment.bytes,
+            segment.max_timestamp,
+        ));
     }
     let passed = retention.passed(&parts, |part| now_ms.saturating_sub(part.max_timestamp));
     end_of(passed, local.high_watermark).max(start)
@@ -256,15 +333,35 @@ fn retained_from(remote: &RemoteLog, local: &LocalLog, start: i64, retention: Li
 /// Returns the epochs of remote records that the log has lost, found from segment to segment backwards.
 /// Without them those segments would count as another history's, and be deleted.
 fn earlier_epochs(remote: &RemoteLog, local: &LocalLog) -> Epochs {
-    let (mut epoch, mut start) = local.epochs.first().copied().unwrap_or((i32::MAX, local.local_start()));
+    let (mut epoch, mut start) = local
+        .epochs
+        .first()
+        .copied()
+        .unwrap_or((i32::MAX, local.local_start()));
     let mut found = Epochs::new();
     while start > local.log_start_offset && start <= local.local_start() {
-        let before = remote.copied_beyond(start - 1).take(CHANGES_MAX).filter_map(|segment| {
-            let last = segment.lineage().epoch_at(start - 1).filter(|last| *last <= epoch)?;
-            Some(((segment.lineage().epoch_at(start) == Some(epoch), last), segment))
-        });
-        let Some((_, segment)) = before.max_by_key(|(fit, _)| *fit) else { break };
-        for entry in segment.lineage().within(&(local.log_start_offset..start)).into_iter().rev() {
+        let before = remote
+            .copied_beyond(start - 1)
+            .take(CHANGES_MAX)
+            .filter_map(|segment| {
+                let last = segment
+                    .lineage()
+                    .epoch_at(start - 1)
+                    .filter(|last| *last <= epoch)?;
+                Some((
+                    (segment.lineage().epoch_at(start) == Some(epoch), last),
+                    segment,
+                ))
+            });
+        let Some((_, segment)) = before.max_by_key(|(fit, _)| *fit) else {
+            break;
+        };
+        for entry in segment
+            .lineage()
+            .within(&(local.log_start_offset..start))
+            .into_iter()
+            .rev()
+        {
             found.pop_if(|later| later.0 == entry.0);
             found.push(entry);
             (epoch, start) = entry;

@@ -4,7 +4,8 @@ use klamm_metadata::TopicIdPartition;
 use klamm_protocol::messages::{
     RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord,
     RemotePartitionDeleteMetadataRecord, remote_log_segment_metadata_record as announcement,
-    remote_log_segment_metadata_update_record as update, remote_partition_delete_metadata_record as deletion,
+    remote_log_segment_metadata_update_record as update,
+    remote_partition_delete_metadata_record as deletion,
 };
 use klamm_protocol::remote_log_record::RemoteLogRecord;
 use klamm_protocol::{Reader, Uuid};
@@ -40,7 +41,10 @@ pub enum Transition {
 
 impl Transition {
     pub(super) fn of(record: &RemoteLogSegmentMetadataUpdateRecord<'_>) -> Option<Self> {
-        match (record.remote_log_segment_state, record.custom_metadata.as_deref()) {
+        match (
+            record.remote_log_segment_state,
+            record.custom_metadata.as_deref(),
+        ) {
             (COPY_SEGMENT_FINISHED, _) => Some(Self::Finish),
             (DELETE_SEGMENT_STARTED, Some(IF_UNFINISHED)) => Some(Self::Abandon),
             (DELETE_SEGMENT_STARTED, _) => Some(Self::Expire),
@@ -66,9 +70,15 @@ pub struct Author<'a> {
 impl<'a> Author<'a> {
     /// Returns the record that announces a copy.
     pub fn announce(&self, segment: &RemoteSegment) -> RemoteLogRecord<'a> {
-        let TopicIdPartition { topic_id: id, partition } = self.partition;
-        let topic_id_partition =
-            announcement::TopicIdPartitionEntry { name: self.topic.into(), id, partition };
+        let TopicIdPartition {
+            topic_id: id,
+            partition,
+        } = self.partition;
+        let topic_id_partition = announcement::TopicIdPartitionEntry {
+            name: self.topic.into(),
+            id,
+            partition,
+        };
         let entry = |&(leader_epoch, offset): &(i32, i64)| announcement::SegmentLeaderEpochEntry {
             leader_epoch,
             offset,
@@ -93,10 +103,20 @@ impl<'a> Author<'a> {
 
     /// Returns the record that changes a segment's state.
     pub fn change(&self, segment_id: Uuid, transition: Transition) -> RemoteLogRecord<'a> {
-        let TopicIdPartition { topic_id: id, partition } = self.partition;
-        let topic_id_partition = update::TopicIdPartitionEntry { name: self.topic.into(), id, partition };
+        let TopicIdPartition {
+            topic_id: id,
+            partition,
+        } = self.partition;
+        let topic_id_partition = update::TopicIdPartitionEntry {
+            name: self.topic.into(),
+            id,
+            partition,
+        };
         RemoteLogRecord::RemoteLogSegmentMetadataUpdate(RemoteLogSegmentMetadataUpdateRecord {
-            remote_log_segment_id: update::RemoteLogSegmentIdEntry { topic_id_partition, id: segment_id },
+            remote_log_segment_id: update::RemoteLogSegmentIdEntry {
+                topic_id_partition,
+                id: segment_id,
+            },
             broker_id: self.broker_id,
             event_timestamp_ms: self.now_ms,
             custom_metadata: (transition == Transition::Abandon).then(|| IF_UNFINISHED.into()),
@@ -110,9 +130,16 @@ impl<'a> Author<'a> {
 
     /// Returns the records that say that all objects of a deleted partition are gone: Kafka's three states.
     pub fn partition_removed(&self) -> Vec<RemoteLogRecord<'a>> {
-        let TopicIdPartition { topic_id: id, partition } = self.partition;
+        let TopicIdPartition {
+            topic_id: id,
+            partition,
+        } = self.partition;
         let record = |remote_partition_delete_state| RemotePartitionDeleteMetadataRecord {
-            topic_id_partition: deletion::TopicIdPartitionEntry { name: self.topic.into(), id, partition },
+            topic_id_partition: deletion::TopicIdPartitionEntry {
+                name: self.topic.into(),
+                id,
+                partition,
+            },
             broker_id: self.broker_id,
             event_timestamp_ms: self.now_ms,
             remote_partition_delete_state,
@@ -127,8 +154,17 @@ impl<'a> Author<'a> {
 impl Stamp {
     fn to_bytes(self) -> Vec<u8> {
         let mut bytes = STAMP_MAGIC.to_vec();
-        bytes.extend([self.metadata_offset, self.log_start_offset].into_iter().flat_map(i64::to_be_bytes));
-        bytes.extend([self.object_bytes].into_iter().chain(self.sizes).flat_map(u32::to_be_bytes));
+        bytes.extend(
+            [self.metadata_offset, self.log_start_offset]
+                .into_iter()
+                .flat_map(i64::to_be_bytes),
+        );
+        bytes.extend(
+            [self.object_bytes]
+                .into_iter()
+                .chain(self.sizes)
+                .flat_map(u32::to_be_bytes),
+        );
         bytes
     }
 
@@ -138,7 +174,12 @@ impl Stamp {
         let mut size = || u32::try_from(reader.i32().ok()?).ok();
         let object_bytes = size().filter(|bytes| bytes.is_power_of_two())?;
         let sizes = [size()?, size()?, size()?, size()?, size()?, size()?];
-        Some(Self { metadata_offset, log_start_offset, object_bytes, sizes })
+        Some(Self {
+            metadata_offset,
+            log_start_offset,
+            object_bytes,
+            sizes,
+        })
     }
 }
 
@@ -146,8 +187,14 @@ impl Stamp {
 pub(super) fn metadata_partition(of: TopicIdPartition, partition_count: i32) -> i32 {
     const M: u32 = 0x5bd1_e995;
     let id = of.topic_id.as_u128();
-    let parts = [id as u32 ^ (id >> 32) as u32, (id >> 64) as u32 ^ (id >> 96) as u32, of.partition as u32];
-    let java = parts.into_iter().fold(1_u32, |hash, part| hash.wrapping_mul(31).wrapping_add(part));
+    let parts = [
+        id as u32 ^ (id >> 32) as u32,
+        (id >> 64) as u32 ^ (id >> 96) as u32,
+        of.partition as u32,
+    ];
+    let java = parts
+        .into_iter()
+        .fold(1_u32, |hash, part| hash.wrapping_mul(31).wrapping_add(part));
     let word = java.swap_bytes().wrapping_mul(M);
     let hash = (0x9747_b28c_u32 ^ 4).wrapping_mul(M) ^ (word ^ (word >> 24)).wrapping_mul(M);
     let hash = (hash ^ (hash >> 13)).wrapping_mul(M);

@@ -58,7 +58,10 @@ impl RemoteSegment {
     }
 
     pub(super) fn lineage(&self) -> Lineage<'_> {
-        Lineage { epochs: &self.epochs, end_offset: self.offsets.end }
+        Lineage {
+            epochs: &self.epochs,
+            end_offset: self.offsets.end,
+        }
     }
 }
 
@@ -96,22 +99,37 @@ impl Lineage<'_> {
 
     pub(super) fn epoch_at(&self, offset: i64) -> Option<i32> {
         let above = self.epochs.partition_point(|(_, start)| *start <= offset);
-        self.epochs[..above].last().filter(|_| offset < self.end_offset).map(|(epoch, _)| *epoch)
+        self.epochs[..above]
+            .last()
+            .filter(|_| offset < self.end_offset)
+            .map(|(epoch, _)| *epoch)
     }
 
     fn end_of(&self, epoch: i32) -> Option<i64> {
-        let at = self.epochs.binary_search_by_key(&epoch, |(epoch, _)| *epoch).ok()?;
-        Some(self.epochs.get(at + 1).map_or(self.end_offset, |(_, start)| *start))
+        let at = self
+            .epochs
+            .binary_search_by_key(&epoch, |(epoch, _)| *epoch)
+            .ok()?;
+        Some(
+            self.epochs
+                .get(at + 1)
+                .map_or(self.end_offset, |(_, start)| *start),
+        )
     }
 
     /// Returns the offset up to which the segment is part of this history.
     fn shared_end(&self, segment: &RemoteSegment) -> Option<i64> {
         if segment.epochs.is_empty() {
             // Records from before Kafka 0.11 have no epoch, and come first.
-            let first = self.epochs.first().map_or(self.end_offset, |(_, start)| *start);
+            let first = self
+                .epochs
+                .first()
+                .map_or(self.end_offset, |(_, start)| *start);
             return Some(first.min(segment.offsets.end));
         }
-        let end = |&(epoch, _): &(i32, i64)| Some(self.end_of(epoch)?.min(segment.lineage().end_of(epoch)?));
+        let end = |&(epoch, _): &(i32, i64)| {
+            Some(self.end_of(epoch)?.min(segment.lineage().end_of(epoch)?))
+        };
         segment.epochs.iter().rev().find_map(end)
     }
 }
@@ -161,19 +179,35 @@ impl RemoteLog {
 
     /// Returns all segments, by their end.
     pub fn segments(&self) -> impl Iterator<Item = (&Arc<RemoteSegment>, SegmentState)> {
-        self.segments.values().map(|entry| (&entry.segment, entry.state))
+        self.segments
+            .values()
+            .map(|entry| (&entry.segment, entry.state))
     }
 
     /// Returns the readable segments that end beyond `offset`, of any history, by their end.
-    pub fn copied_beyond(&self, offset: i64) -> impl DoubleEndedIterator<Item = &Arc<RemoteSegment>> {
-        let entries = self.segments.range((offset.saturating_add(1), Uuid::ZERO)..).map(|(_, entry)| entry);
-        entries.filter(|entry| entry.state == SegmentState::Copied).map(|entry| &entry.segment)
+    pub fn copied_beyond(
+        &self,
+        offset: i64,
+    ) -> impl DoubleEndedIterator<Item = &Arc<RemoteSegment>> {
+        let entries = self
+            .segments
+            .range((offset.saturating_add(1), Uuid::ZERO)..)
+            .map(|(_, entry)| entry);
+        entries
+            .filter(|entry| entry.state == SegmentState::Copied)
+            .map(|entry| &entry.segment)
     }
 
     /// Returns the spans that follow each other without a gap from `offset` on.
-    pub fn spans<'a>(&'a self, mut offset: i64, lineage: Lineage<'a>) -> impl Iterator<Item = Span> + 'a {
+    pub fn spans<'a>(
+        &'a self,
+        mut offset: i64,
+        lineage: Lineage<'a>,
+    ) -> impl Iterator<Item = Span> + 'a {
         std::iter::from_fn(move || {
-            let span = self.spans_beyond(offset, lineage).find(|span| span.offsets.start == offset)?;
+            let span = self
+                .spans_beyond(offset, lineage)
+                .find(|span| span.offsets.start == offset)?;
             offset = span.offsets.end;
             Some(span)
         })
@@ -187,20 +221,27 @@ impl RemoteLog {
     ) -> impl Iterator<Item = Span> + 'a {
         self.copied_beyond(offset).filter_map(move |segment| {
             let offsets = segment.offsets.start.max(offset)..lineage.shared_end(segment)?;
-            (!offsets.is_empty()).then(|| Span { offsets, segment: segment.clone() })
+            (!offsets.is_empty()).then(|| Span {
+                offsets,
+                segment: segment.clone(),
+            })
         })
     }
 
     /// Returns the offset up to which the log is in the store from `offset` on. Only the end of a segment
     /// counts, because a new follower needs the producer snapshot there.
     pub fn copied_to(&self, offset: i64, lineage: Lineage<'_>) -> i64 {
-        let whole = self.spans(offset, lineage).filter(|span| span.offsets.end == span.segment.offsets.end);
+        let whole = self
+            .spans(offset, lineage)
+            .filter(|span| span.offsets.end == span.segment.offsets.end);
         whole.last().map_or(offset, |span| span.offsets.end)
     }
 
     /// Returns the largest end of a segment that was copied, even if it has expired since; 0 if there is none.
     pub fn highest_end(&self) -> i64 {
-        self.copied_beyond(self.expired_end).next_back().map_or(self.expired_end, |last| last.offsets.end)
+        self.copied_beyond(self.expired_end)
+            .next_back()
+            .map_or(self.expired_end, |last| last.offsets.end)
     }
 
     /// Returns the log start of a replica that takes `offsets` for remote.
@@ -208,16 +249,24 @@ impl RemoteLog {
     /// The log start is checkpointed only now and then, and an earlier leader may have moved it further. Expired
     /// segments, the first leader epoch and copiers' stamps show that it moved. Absent segments do not.
     pub fn known_start(&self, offsets: Range<i64>, lineage: Lineage<'_>) -> i64 {
-        let deleted = lineage.epochs.first().map_or(0, |(_, start)| *start).max(self.expired_end);
+        let deleted = lineage
+            .epochs
+            .first()
+            .map_or(0, |(_, start)| *start)
+            .max(self.expired_end);
         // Every request for the earliest offset comes here, so a log start that is current reads no segment.
         if deleted.max(self.stamped_start) <= offsets.start {
             return offsets.start;
         }
         let spans = || self.spans_beyond(offsets.start, lineage);
-        let readable = spans().map(|span| span.offsets.start).fold(offsets.end, i64::min);
+        let readable = spans()
+            .map(|span| span.offsets.start)
+            .fold(offsets.end, i64::min);
         let first = readable.min(deleted).max(offsets.start);
         let whole = spans().filter(|span| span.offsets.end == span.segment.offsets.end);
-        whole.map(|span| span.segment.stamp.log_start_offset).fold(first, i64::max)
+        whole
+            .map(|span| span.segment.stamp.log_start_offset)
+            .fold(first, i64::max)
     }
 
     /// Whether a folder in the store is certainly the remains of a deleted segment.
@@ -229,7 +278,11 @@ impl RemoteLog {
     /// Returns the offset of the oldest record that a replay needs.
     pub(super) fn oldest_record(&self) -> Option<i64> {
         let foreign = (self.foreign_end > 0).then_some(0);
-        self.segments.values().map(|entry| entry.announced_at).chain(foreign).min()
+        self.segments
+            .values()
+            .map(|entry| entry.announced_at)
+            .chain(foreign)
+            .min()
     }
 
     pub(super) fn announce(&mut self, segment: RemoteSegment, announced_at: i64) {
@@ -240,14 +293,24 @@ impl RemoteLog {
         self.stamped_start = self.stamped_start.max(segment.stamp.log_start_offset);
         self.ends.insert(segment.id, segment.offsets.end);
         let key = (segment.offsets.end, segment.id);
-        self.segments
-            .insert(key, Entry { segment: Arc::new(segment), state: SegmentState::Copying, announced_at });
+        self.segments.insert(
+            key,
+            Entry {
+                segment: Arc::new(segment),
+                state: SegmentState::Copying,
+                announced_at,
+            },
+        );
     }
 
     /// An old leader's `Finish` and a new leader's `Abandon` may race. The first in the topic wins.
     pub(super) fn change(&mut self, id: Uuid, transition: Transition) {
-        let Some(&end) = self.ends.get(&id) else { return };
-        let Some(Entry { state, .. }) = self.segments.get_mut(&(end, id)) else { return };
+        let Some(&end) = self.ends.get(&id) else {
+            return;
+        };
+        let Some(Entry { state, .. }) = self.segments.get_mut(&(end, id)) else {
+            return;
+        };
         match (*state, transition) {
             (SegmentState::Copying, Transition::Finish) => *state = SegmentState::Copied,
             (SegmentState::Copying, Transition::Abandon | Transition::Expire) => {
@@ -271,8 +334,14 @@ impl RemoteLog {
         assert_eq!(self.segments.len(), self.ends.len());
         for ((end, id), entry) in &self.segments {
             assert_eq!(self.ends.get(id), Some(end));
-            assert!(entry.segment.stamp.log_start_offset <= self.stamped_start, "{entry:?}");
-            assert!(entry.state == SegmentState::Abandoned || !self.abandoned.contains(id), "{entry:?}");
+            assert!(
+                entry.segment.stamp.log_start_offset <= self.stamped_start,
+                "{entry:?}"
+            );
+            assert!(
+                entry.state == SegmentState::Abandoned || !self.abandoned.contains(id),
+                "{entry:?}"
+            );
         }
     }
 }

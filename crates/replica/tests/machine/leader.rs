@@ -13,37 +13,71 @@ fn all_live(id: i32) -> Option<i64> {
 
 /// Broker 1 leads 1, 2, 3 in epoch 5 from offset 10 on.
 fn leader(isr: &[i32]) -> Leader {
-    Leader::new(1, &partition(1, (5, 7), &[1, 2, 3], isr), all_live, moment(0, 10, 10))
+    Leader::new(
+        1,
+        &partition(1, (5, 7), &[1, 2, 3], isr),
+        all_live,
+        moment(0, 10, 10),
+    )
 }
 
 fn fetch(replica_id: i32, fetch_offset: i64) -> FollowerFetch {
     let broker_epoch = 100 + i64::from(replica_id);
-    FollowerFetch { replica_id, broker_epoch, fetch_offset, log_start_offset: 0, offered_end_offset: None }
+    FollowerFetch {
+        replica_id,
+        broker_epoch,
+        fetch_offset,
+        log_start_offset: 0,
+        offered_end_offset: None,
+    }
 }
 
 fn advance(high_watermark: i64) -> LeaderStep {
-    LeaderStep { high_watermark: Some(high_watermark), proposal: None }
+    LeaderStep {
+        high_watermark: Some(high_watermark),
+        proposal: None,
+    }
 }
 
 fn propose(partition_epoch: i32, isr: &[(i32, i64)]) -> LeaderStep {
-    LeaderStep { high_watermark: None, proposal: Some(proposed(partition_epoch, isr)) }
+    LeaderStep {
+        high_watermark: None,
+        proposal: Some(proposed(partition_epoch, isr)),
+    }
 }
 
 fn proposed(partition_epoch: i32, isr: &[(i32, i64)]) -> IsrProposal {
-    IsrProposal { leader_epoch: 5, partition_epoch, isr: isr.to_vec() }
+    IsrProposal {
+        leader_epoch: 5,
+        partition_epoch,
+        isr: isr.to_vec(),
+    }
 }
 
 fn altered(partition_epoch: i32, isr: &[i32]) -> ProposalAnswer {
-    ProposalAnswer::Altered { leader_epoch: 5, partition_epoch, isr: isr.to_vec() }
+    ProposalAnswer::Altered {
+        leader_epoch: 5,
+        partition_epoch,
+        isr: isr.to_vec(),
+    }
 }
 
 #[test]
 fn records_are_committed_when_all_in_sync_replicas_fetched_beyond_them() {
     let mut leader = leader(&[1, 2, 3]);
     assert_eq!(leader.appended(moment(0, 10, 14)), LeaderStep::default());
-    assert_eq!(leader.fetched(fetch(2, 14), moment(1, 10, 14)), Ok(LeaderStep::default()));
-    assert_eq!(leader.fetched(fetch(3, 12), moment(2, 10, 14)), Ok(advance(12)));
-    assert_eq!(leader.fetched(fetch(3, 14), moment(3, 12, 14)), Ok(advance(14)));
+    assert_eq!(
+        leader.fetched(fetch(2, 14), moment(1, 10, 14)),
+        Ok(LeaderStep::default())
+    );
+    assert_eq!(
+        leader.fetched(fetch(3, 12), moment(2, 10, 14)),
+        Ok(advance(12))
+    );
+    assert_eq!(
+        leader.fetched(fetch(3, 14), moment(3, 12, 14)),
+        Ok(advance(14))
+    );
     assert_eq!(leader.low_watermark(4), 0);
 }
 
@@ -52,16 +86,32 @@ fn records_are_replicated_as_far_as_the_last_replica_is_known_to_have_them() {
     assert_eq!(leader(&[1, 2, 3]).replicated_offset(10), 10);
     let mut leader = leader(&[1, 2]);
     assert_eq!(leader.replicated_offset(10), 0, "replica 3 has not fetched");
-    assert_eq!(leader.fetched(fetch(3, 7), moment(1, 10, 10)), Ok(LeaderStep::default()));
-    assert_eq!((leader.replicated_offset(10), Vec::from_iter(leader.held_below(10))), (7, vec![(3, 7)]));
+    assert_eq!(
+        leader.fetched(fetch(3, 7), moment(1, 10, 10)),
+        Ok(LeaderStep::default())
+    );
+    assert_eq!(
+        (
+            leader.replicated_offset(10),
+            Vec::from_iter(leader.held_below(10))
+        ),
+        (7, vec![(3, 7)])
+    );
     let _ = leader.brokers_changed(|id| all_live(id).filter(|_| id != 3), moment(2, 10, 10));
-    assert_eq!(leader.replicated_offset(10), 0, "it may come back with less");
+    assert_eq!(
+        leader.replicated_offset(10),
+        0,
+        "it may come back with less"
+    );
 }
 
 #[test]
 fn the_leaders_own_copy_counts_once_it_is_written() {
     let mut leader = leader(&[1, 2]);
-    let unflushed = LogPosition { own_offset: 12, ..moment(0, 10, 14) };
+    let unflushed = LogPosition {
+        own_offset: 12,
+        ..moment(0, 10, 14)
+    };
     assert_eq!(leader.fetched(fetch(2, 14), unflushed), Ok(advance(12)));
     assert_eq!(leader.appended(moment(0, 12, 14)), advance(14));
 }
@@ -69,40 +119,76 @@ fn the_leaders_own_copy_counts_once_it_is_written() {
 #[test]
 fn a_follower_joins_at_the_end_of_a_log_that_was_truncated_below_the_epochs_start() {
     let mut leader = leader(&[1]);
-    assert_eq!(leader.fetched(fetch(2, 3), moment(1, 3, 4)).unwrap().proposal, None);
-    assert_eq!(leader.fetched(fetch(2, 4), moment(2, 4, 4)), Ok(propose(7, &[(1, 101), (2, 102)])));
+    assert_eq!(
+        leader
+            .fetched(fetch(2, 3), moment(1, 3, 4))
+            .unwrap()
+            .proposal,
+        None
+    );
+    assert_eq!(
+        leader.fetched(fetch(2, 4), moment(2, 4, 4)),
+        Ok(propose(7, &[(1, 101), (2, 102)]))
+    );
 }
 
 #[test]
 fn an_isr_below_the_minimum_commits_nothing() {
     let mut leader = leader(&[1]);
-    let strict = |moment| LogPosition { min_insync_replicas: 2, ..moment };
-    assert_eq!(leader.appended(strict(moment(0, 10, 12))), LeaderStep::default());
+    let strict = |moment| LogPosition {
+        min_insync_replicas: 2,
+        ..moment
+    };
+    assert_eq!(
+        leader.appended(strict(moment(0, 10, 12))),
+        LeaderStep::default()
+    );
     assert_eq!(leader.appended(moment(0, 10, 12)), advance(12));
     let joining = leader.fetched(fetch(2, 12), strict(moment(0, 10, 12)));
-    assert_eq!(joining, Ok(propose(7, &[(1, 101), (2, 102)])), "what is proposed does not count yet");
+    assert_eq!(
+        joining,
+        Ok(propose(7, &[(1, 101), (2, 102)])),
+        "what is proposed does not count yet"
+    );
     let pending = proposed(7, &[(1, 101), (2, 102)]);
-    let answered = leader.proposal_answered(&pending, altered(8, &[1, 2]), strict(moment(0, 10, 12)));
+    let answered =
+        leader.proposal_answered(&pending, altered(8, &[1, 2]), strict(moment(0, 10, 12)));
     assert_eq!(answered, advance(12));
-    assert_eq!((leader.min_isr(9), leader.isr(), leader.partition_epoch()), (3, &[1, 2][..], 8));
+    assert_eq!(
+        (leader.min_isr(9), leader.isr(), leader.partition_epoch()),
+        (3, &[1, 2][..], 8)
+    );
 }
 
 #[test]
 fn who_may_join_is_waited_for_from_the_proposal_on() {
     let mut leader = leader(&[1]);
-    assert_eq!(leader.fetched(fetch(2, 10), moment(1, 10, 10)), Ok(propose(7, &[(1, 101), (2, 102)])));
+    assert_eq!(
+        leader.fetched(fetch(2, 10), moment(1, 10, 10)),
+        Ok(propose(7, &[(1, 101), (2, 102)]))
+    );
     assert_eq!((leader.isr(), leader.maximal_isr_len()), (&[1][..], 2));
     assert_eq!(leader.appended(moment(2, 10, 15)), LeaderStep::default());
-    assert_eq!(leader.fetched(fetch(3, 15), moment(3, 10, 15)), Ok(LeaderStep::default()), "one at a time");
+    assert_eq!(
+        leader.fetched(fetch(3, 15), moment(3, 10, 15)),
+        Ok(LeaderStep::default()),
+        "one at a time"
+    );
     let pending = proposed(7, &[(1, 101), (2, 102)]);
-    let earlier = IsrProposal { leader_epoch: 4, ..pending.clone() };
+    let earlier = IsrProposal {
+        leader_epoch: 4,
+        ..pending.clone()
+    };
     let answered = leader.proposal_answered(&earlier, altered(8, &[1, 2]), moment(4, 10, 15));
     assert_eq!(answered, LeaderStep::default());
     let answered = leader.proposal_answered(&pending, ProposalAnswer::Outdated, moment(4, 10, 15));
     assert_eq!(answered, LeaderStep::default());
     assert_eq!(leader.proposal(), Some(&pending), "the metadata will tell");
-    let refused =
-        leader.proposal_answered(&pending, ProposalAnswer::NotAttempted, moment(LAG_MS + 9, 10, 15));
+    let refused = leader.proposal_answered(
+        &pending,
+        ProposalAnswer::NotAttempted,
+        moment(LAG_MS + 9, 10, 15),
+    );
     assert_eq!((refused, leader.proposal()), (advance(15), None));
 }
 
@@ -114,24 +200,45 @@ fn a_proposal_that_is_sent_again_names_the_incarnations_that_were_fit_to_join() 
     let _ = leader.fetched(fetch(2, 10), moment(1, 10, 10));
     let reborn = |id| Some(if id == 2 { 200 } else { 101 });
     let _ = leader.brokers_changed(reborn, moment(2, 10, 10));
-    let behind = FollowerFetch { broker_epoch: 200, ..fetch(2, 4) };
-    assert_eq!(leader.fetched(behind, moment(3, 10, 10)), Ok(LeaderStep::default()));
+    let behind = FollowerFetch {
+        broker_epoch: 200,
+        ..fetch(2, 4)
+    };
+    assert_eq!(
+        leader.fetched(behind, moment(3, 10, 10)),
+        Ok(LeaderStep::default())
+    );
     assert_eq!(leader.proposal(), Some(&proposed(7, &[(1, 101), (2, 102)])));
 }
 
 #[test]
 fn an_answer_to_an_earlier_proposal_leaves_the_one_on_its_way() {
     let mut leader = leader(&[1]);
-    let first = leader.fetched(fetch(2, 10), moment(1, 10, 10)).unwrap().proposal.unwrap();
+    let first = leader
+        .fetched(fetch(2, 10), moment(1, 10, 10))
+        .unwrap()
+        .proposal
+        .unwrap();
     let carried_out = partition(1, (5, 8), &[1, 2, 3], &[1, 2]);
     let _ = leader.update(&carried_out, all_live, moment(2, 10, 10));
-    let second = leader.fetched(fetch(3, 10), moment(3, 10, 10)).unwrap().proposal.unwrap();
+    let second = leader
+        .fetched(fetch(3, 10), moment(3, 10, 10))
+        .unwrap()
+        .proposal
+        .unwrap();
     for answer in [altered(8, &[1, 2]), ProposalAnswer::NotAttempted] {
-        assert_eq!(leader.proposal_answered(&first, answer, moment(4, 10, 10)), LeaderStep::default());
+        assert_eq!(
+            leader.proposal_answered(&first, answer, moment(4, 10, 10)),
+            LeaderStep::default()
+        );
         assert_eq!(leader.proposal(), Some(&second));
     }
     let late = moment(2 * LAG_MS, 10, 20);
-    assert_eq!(leader.fetched(fetch(2, 20), late), Ok(LeaderStep::default()), "3 may be in sync already");
+    assert_eq!(
+        leader.fetched(fetch(2, 20), late),
+        Ok(LeaderStep::default()),
+        "3 may be in sync already"
+    );
 }
 
 #[test]
@@ -140,20 +247,47 @@ fn who_lacks_something_or_may_not_be_in_sync_does_not_join() {
     let partition = partition(1, (5, 7), &[1, 2, 3], &[1]);
     let at = moment(1, 20, 30);
     let mut behind = Leader::new(1, &partition, all_live, moment(0, 20, 25));
-    assert_eq!(behind.fetched(fetch(2, 19), at).unwrap().proposal, None, "below the high watermark");
-    assert_eq!(behind.fetched(fetch(2, 24), at).unwrap().proposal, None, "below the epoch's start");
+    assert_eq!(
+        behind.fetched(fetch(2, 19), at).unwrap().proposal,
+        None,
+        "below the high watermark"
+    );
+    assert_eq!(
+        behind.fetched(fetch(2, 24), at).unwrap().proposal,
+        None,
+        "below the epoch's start"
+    );
     assert!(behind.fetched(fetch(2, 25), at).unwrap().proposal.is_some());
     let mut fenced = Leader::new(1, &partition, known(2), moment(0, 20, 25));
     assert_eq!(fenced.fetched(fetch(2, 30), at).unwrap().proposal, None);
     let _ = fenced.brokers_changed(all_live, at);
     assert!(fenced.fetched(fetch(2, 30), at).unwrap().proposal.is_some());
     let mut reborn = Leader::new(1, &partition, all_live, moment(0, 20, 25));
-    let later = FollowerFetch { broker_epoch: 200, ..fetch(2, 30) };
-    assert_eq!(reborn.fetched(later, at).unwrap().proposal, None, "its registration is not known yet");
-    let earlier = FollowerFetch { broker_epoch: 50, ..fetch(2, 30) };
-    assert_eq!(reborn.fetched(earlier, at), Err(FetchRefused::StaleBroker(2)));
-    assert_eq!(reborn.fetched(fetch(4, 30), at), Err(FetchRefused::NoReplica(4)));
-    let silent = FollowerFetch { broker_epoch: -1, ..fetch(3, 30) };
+    let later = FollowerFetch {
+        broker_epoch: 200,
+        ..fetch(2, 30)
+    };
+    assert_eq!(
+        reborn.fetched(later, at).unwrap().proposal,
+        None,
+        "its registration is not known yet"
+    );
+    let earlier = FollowerFetch {
+        broker_epoch: 50,
+        ..fetch(2, 30)
+    };
+    assert_eq!(
+        reborn.fetched(earlier, at),
+        Err(FetchRefused::StaleBroker(2))
+    );
+    assert_eq!(
+        reborn.fetched(fetch(4, 30), at),
+        Err(FetchRefused::NoReplica(4))
+    );
+    let silent = FollowerFetch {
+        broker_epoch: -1,
+        ..fetch(3, 30)
+    };
     let proposal = reborn.fetched(silent, at).unwrap().proposal.unwrap();
     assert_eq!(proposal.isr, [(1, 101), (3, -1)]);
 }
@@ -164,14 +298,30 @@ fn who_lags_leaves() {
     for (id, at) in [(2, 12), (3, 10)] {
         let _ = leader.fetched(fetch(id, at), moment(10, 10, 12));
     }
-    assert_eq!(leader.check_lag(moment(LAG_MS, 10, 12)), LeaderStep::default());
+    assert_eq!(
+        leader.check_lag(moment(LAG_MS, 10, 12)),
+        LeaderStep::default()
+    );
     let step = leader.check_lag(moment(LAG_MS + 1, 10, 12));
-    assert_eq!(step, propose(7, &[(1, 101), (2, 102)]), "3 had all at the start, and then no more");
-    assert_eq!(leader.check_lag(moment(LAG_MS + 2, 10, 12)), LeaderStep::default(), "one at a time");
+    assert_eq!(
+        step,
+        propose(7, &[(1, 101), (2, 102)]),
+        "3 had all at the start, and then no more"
+    );
+    assert_eq!(
+        leader.check_lag(moment(LAG_MS + 2, 10, 12)),
+        LeaderStep::default(),
+        "one at a time"
+    );
     let pending = proposed(7, &[(1, 101), (2, 102)]);
-    let answered = leader.proposal_answered(&pending, altered(8, &[1, 2]), moment(LAG_MS + 3, 10, 12));
+    let answered =
+        leader.proposal_answered(&pending, altered(8, &[1, 2]), moment(LAG_MS + 3, 10, 12));
     assert_eq!(answered, advance(12));
-    assert_eq!(leader.check_lag(moment(9 * LAG_MS, 12, 12)), LeaderStep::default(), "2 has all there is");
+    assert_eq!(
+        leader.check_lag(moment(9 * LAG_MS, 12, 12)),
+        LeaderStep::default(),
+        "2 has all there is"
+    );
 }
 
 #[test]
@@ -182,7 +332,11 @@ fn who_keeps_up_with_a_busy_leader_stays() {
         let (now, end) = (round * LAG_MS / 2, 10 + 10 * round);
         let step = leader.fetched(fetch(2, end - 10), moment(now, end - 20, end));
         assert_eq!(step.unwrap().high_watermark, Some(end - 10));
-        assert_eq!(leader.check_lag(moment(now + 1, end - 10, end)).proposal, None, "round {round}");
+        assert_eq!(
+            leader.check_lag(moment(now + 1, end - 10, end)).proposal,
+            None,
+            "round {round}"
+        );
     }
 }
 
@@ -192,7 +346,10 @@ fn the_metadata_is_followed_forward_only() {
     let _ = leader.fetched(fetch(2, 10), moment(1, 10, 10));
     let same = partition(1, (5, 7), &[1, 2, 3], &[1]);
     let _ = leader.update(&same, all_live, moment(2, 10, 10));
-    assert!(leader.proposal().is_some(), "the proposal may still be carried out");
+    assert!(
+        leader.proposal().is_some(),
+        "the proposal may still be carried out"
+    );
     let moved = partition(1, (5, 9), &[1, 2, 4], &[1, 2]);
     let _ = leader.update(&moved, all_live, moment(3, 10, 10));
     assert_eq!((leader.isr(), leader.proposal()), (&[1, 2][..], None));
@@ -201,7 +358,10 @@ fn the_metadata_is_followed_forward_only() {
     assert_eq!(leader.partition_epoch(), 9, "an older image");
     let elected = partition(1, (6, 10), &[1, 2, 4], &[1, 2]);
     let _ = leader.update(&elected, all_live, moment(5, 10, 30));
-    assert_eq!((leader.leader_epoch(), leader.epoch_start_offset()), (6, 30));
+    assert_eq!(
+        (leader.leader_epoch(), leader.epoch_start_offset()),
+        (6, 30)
+    );
     leader.check_invariants();
 }
 
@@ -214,34 +374,75 @@ fn what_followers_had_before_somebody_else_led_is_forgotten() {
     }
     let mut next = leader.clone();
     let again = partition(1, (6, 8), &[1, 2, 3], &[1, 2, 3]);
-    assert_eq!(next.update(&again, all_live, moment(2, 10, 14)), advance(14), "it led all along");
+    assert_eq!(
+        next.update(&again, all_live, moment(2, 10, 14)),
+        advance(14),
+        "it led all along"
+    );
     let again = partition(1, (7, 9), &[1, 2, 3], &[1, 2, 3]);
-    assert_eq!(leader.update(&again, all_live, moment(2, 10, 14)), LeaderStep::default());
+    assert_eq!(
+        leader.update(&again, all_live, moment(2, 10, 14)),
+        LeaderStep::default()
+    );
     assert_eq!(leader.low_watermark(4), -1);
-    assert_eq!(leader.fetched(fetch(2, 14), moment(3, 10, 14)), Ok(LeaderStep::default()));
-    assert_eq!(leader.fetched(fetch(3, 14), moment(4, 10, 14)), Ok(advance(14)));
+    assert_eq!(
+        leader.fetched(fetch(2, 14), moment(3, 10, 14)),
+        Ok(LeaderStep::default())
+    );
+    assert_eq!(
+        leader.fetched(fetch(3, 14), moment(4, 10, 14)),
+        Ok(advance(14))
+    );
 }
 
 #[test]
 fn a_follower_that_gives_way_holds_no_commit_up() {
     let mut leader = leader(&[1, 2, 3]);
-    assert_eq!(leader.fetched(fetch(3, 10), moment(1, 10, 10)), Ok(LeaderStep::default()));
-    assert_eq!(leader.fetched(fetch(2, 14), moment(2, 10, 14)), Ok(LeaderStep::default()));
+    assert_eq!(
+        leader.fetched(fetch(3, 10), moment(1, 10, 10)),
+        Ok(LeaderStep::default())
+    );
+    assert_eq!(
+        leader.fetched(fetch(2, 14), moment(2, 10, 14)),
+        Ok(LeaderStep::default())
+    );
     let without = partition(1, (5, 8), &[1, 2, 3], &[1, 2]);
-    assert_eq!(leader.update(&without, all_live, moment(3, 10, 14)), advance(14));
+    assert_eq!(
+        leader.update(&without, all_live, moment(3, 10, 14)),
+        advance(14)
+    );
 }
 
 #[test]
 fn a_follower_outside_the_isr_that_cannot_append_holds_no_commit_up() {
     let mut leader = leader(&[1]);
-    let proposal = leader.fetched(fetch(2, 10), moment(1, 10, 10)).unwrap().proposal.unwrap();
+    let proposal = leader
+        .fetched(fetch(2, 10), moment(1, 10, 10))
+        .unwrap()
+        .proposal
+        .unwrap();
     let _ = leader.proposal_answered(&proposal, ProposalAnswer::NotAttempted, moment(2, 10, 10));
-    assert_eq!(leader.appended(moment(3, 10, 15)), LeaderStep::default(), "it may be about to join");
+    assert_eq!(
+        leader.appended(moment(3, 10, 15)),
+        LeaderStep::default(),
+        "it may be about to join"
+    );
     let mut fetch_again = |now_ms| {
-        let proposal = leader.fetched(fetch(2, 10), moment(now_ms, 10, 15)).unwrap().proposal.unwrap();
-        leader.proposal_answered(&proposal, ProposalAnswer::NotAttempted, moment(now_ms, 10, 15))
+        let proposal = leader
+            .fetched(fetch(2, 10), moment(now_ms, 10, 15))
+            .unwrap()
+            .proposal
+            .unwrap();
+        leader.proposal_answered(
+            &proposal,
+            ProposalAnswer::NotAttempted,
+            moment(now_ms, 10, 15),
+        )
     };
-    assert_eq!([fetch_again(4), fetch_again(5)], [LeaderStep::default(), advance(15)]);
+    assert_eq!(
+        [fetch_again(4), fetch_again(5)],
+        [LeaderStep::default(), advance(15)]
+    );
 }
 
 #[test]
@@ -249,7 +450,13 @@ fn a_hand_over_leaves_a_follower_behind_only_for_one_that_has_all_records() {
     let mut leader = leader(&[1, 2, 3]);
     assert_eq!(leader.leave_behind(12), LeaderStep::default());
     for (id, offset) in [(2, 11), (3, 12)] {
-        assert_eq!(leader.fetched(fetch(id, offset), moment(1, 10, 12)).unwrap().proposal, None);
+        assert_eq!(
+            leader
+                .fetched(fetch(id, offset), moment(1, 10, 12))
+                .unwrap()
+                .proposal,
+            None
+        );
     }
     assert_eq!(leader.leave_behind(11), LeaderStep::default());
     assert_eq!(leader.leave_behind(12), propose(7, &[(1, 101), (3, 103)]));

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use klamm_metadata::partition::Partition;
 use klamm_random::Random;
 use klamm_replica::follower::truncation;
-use klamm_replica::{EpochEnd, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer};
+use klamm_replica::{
+    EpochEnd, FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer,
+};
 
 use crate::machine::partition::{LAG_MS, moment, partition};
 
@@ -37,9 +39,21 @@ struct Broker {
 #[derive(Clone)]
 enum Message {
     Metadata(Box<Partition>, BTreeMap<i32, i64>),
-    Fetch { number: u64, epoch: i32, fetch: FollowerFetch, last_epoch: i32 },
-    Records { number: u64, records: Vec<Record>, high_watermark: i64 },
-    Diverging { number: u64, end: EpochEnd },
+    Fetch {
+        number: u64,
+        epoch: i32,
+        fetch: FollowerFetch,
+        last_epoch: i32,
+    },
+    Records {
+        number: u64,
+        records: Vec<Record>,
+        high_watermark: i64,
+    },
+    Diverging {
+        number: u64,
+        end: EpochEnd,
+    },
     Proposal(i64, IsrProposal),
     Answer(IsrProposal, ProposalAnswer),
 }
@@ -69,12 +83,18 @@ impl Broker {
         let end = self.log.iter().take_while(|(of, _)| *of <= epoch).count();
         // Below the first epoch that is known a log answers with where it begins.
         let known = if end == 0 { epoch } else { self.log[end - 1].0 };
-        EpochEnd { epoch: known, end_offset: end as i64 }
+        EpochEnd {
+            epoch: known,
+            end_offset: end as i64,
+        }
     }
 
     fn moment(&self, now_ms: i64) -> LogPosition {
         let at = moment(now_ms, self.high_watermark, self.end());
-        LogPosition { min_insync_replicas: MIN_ISR, ..at }
+        LogPosition {
+            min_insync_replicas: MIN_ISR,
+            ..at
+        }
     }
 }
 
@@ -82,7 +102,15 @@ impl Network {
     fn new(seed: u64) -> Self {
         let live: BTreeMap<i32, i64> = BROKERS.iter().map(|&id| (id, i64::from(id))).collect();
         let brokers = BROKERS.iter().map(|&id| {
-            (id, Broker { is_up: true, epoch: i64::from(id), brokers: live.clone(), ..Broker::default() })
+            (
+                id,
+                Broker {
+                    is_up: true,
+                    epoch: i64::from(id),
+                    brokers: live.clone(),
+                    ..Broker::default()
+                },
+            )
         });
         let mut network = Self {
             now_ms: 0,
@@ -138,8 +166,16 @@ impl Network {
         self.partition.partition_epoch += 1;
         if elected && leader > 0 {
             let log = &self.brokers[&leader].log;
-            let kept = self.acknowledged.iter().enumerate().all(|(at, record)| log.get(at) == Some(record));
-            assert!(kept, "{leader} is elected and lacks what was acknowledged, at {} ms", self.now_ms);
+            let kept = self
+                .acknowledged
+                .iter()
+                .enumerate()
+                .all(|(at, record)| log.get(at) == Some(record));
+            assert!(
+                kept,
+                "{leader} is elected and lacks what was acknowledged, at {} ms",
+                self.now_ms
+            );
         }
         self.tell_all();
     }
@@ -152,12 +188,22 @@ impl Network {
         if !self.partition.isr.contains(&id) {
             return self.tell_all();
         }
-        let mut isr: Vec<i32> = self.partition.isr.iter().copied().filter(|one| *one != id).collect();
+        let mut isr: Vec<i32> = self
+            .partition
+            .isr
+            .iter()
+            .copied()
+            .filter(|one| *one != id)
+            .collect();
         if isr.is_empty() {
             isr.push(id);
         }
         let is_led = self.partition.leader != id && self.partition.leader > 0;
-        let next = isr.iter().copied().find(|one| self.live.contains_key(one)).unwrap_or(-1);
+        let next = isr
+            .iter()
+            .copied()
+            .find(|one| self.live.contains_key(one))
+            .unwrap_or(-1);
         let leader = if is_led { self.partition.leader } else { next };
         self.change(isr, leader);
     }
@@ -175,11 +221,18 @@ impl Network {
     }
 
     fn alter(&mut self, from: i32, broker_epoch: i64, proposal: &IsrProposal) {
-        let current = (self.partition.leader, self.partition.leader_epoch, self.partition.partition_epoch);
+        let current = (
+            self.partition.leader,
+            self.partition.leader_epoch,
+            self.partition.partition_epoch,
+        );
         let is_current = current == (from, proposal.leader_epoch, proposal.partition_epoch)
             && self.live.get(&from) == Some(&broker_epoch);
-        let may_be =
-            |(id, epoch): &(i32, i64)| self.live.get(id).is_some_and(|live| *epoch == -1 || live == epoch);
+        let may_be = |(id, epoch): &(i32, i64)| {
+            self.live
+                .get(id)
+                .is_some_and(|live| *epoch == -1 || live == epoch)
+        };
         let answer = if !is_current {
             ProposalAnswer::Outdated
         } else if !proposal.isr.iter().all(may_be) {
@@ -189,7 +242,11 @@ impl Network {
             self.change(isr.clone(), from);
             let (leader_epoch, partition_epoch) =
                 (self.partition.leader_epoch, self.partition.partition_epoch);
-            ProposalAnswer::Altered { leader_epoch, partition_epoch, isr }
+            ProposalAnswer::Altered {
+                leader_epoch,
+                partition_epoch,
+                isr,
+            }
         };
         self.send(0, from, Message::Answer(proposal.clone(), answer));
     }
@@ -200,8 +257,15 @@ impl Network {
             assert!(high_watermark > broker.high_watermark && high_watermark <= broker.end());
             broker.high_watermark = high_watermark;
             let committed = &broker.log[..high_watermark as usize];
-            let agreed = committed.iter().zip(&self.acknowledged).all(|(one, other)| one == other);
-            assert!(agreed, "two histories are acknowledged, at {} ms", self.now_ms);
+            let agreed = committed
+                .iter()
+                .zip(&self.acknowledged)
+                .all(|(one, other)| one == other);
+            assert!(
+                agreed,
+                "two histories are acknowledged, at {} ms",
+                self.now_ms
+            );
             if committed.len() > self.acknowledged.len() {
                 self.acknowledged = committed.to_vec();
             }
@@ -236,24 +300,47 @@ impl Network {
         self.carry_out(id, step);
     }
 
-    fn serve(&mut self, id: i32, (number, epoch): (u64, i32), fetch: FollowerFetch, last_epoch: i32) {
+    fn serve(
+        &mut self,
+        id: i32,
+        (number, epoch): (u64, i32),
+        fetch: FollowerFetch,
+        last_epoch: i32,
+    ) {
         let now_ms = self.now_ms;
         let broker = self.brokers.get_mut(&id).unwrap();
         let at = broker.moment(now_ms);
         let end = broker.epoch_end(last_epoch);
-        let Some(leader) = broker.leader.as_mut().filter(|leader| leader.leader_epoch() == epoch) else {
+        let Some(leader) = broker
+            .leader
+            .as_mut()
+            .filter(|leader| leader.leader_epoch() == epoch)
+        else {
             return;
         };
         let to = fetch.replica_id;
         if last_epoch >= 0 && (end.epoch < last_epoch || end.end_offset < fetch.fetch_offset) {
             return self.send(id, to, Message::Diverging { number, end });
         }
-        let records: Vec<Record> =
-            broker.log[fetch.fetch_offset as usize..].iter().take(20).copied().collect();
-        let Ok(step) = leader.fetched(fetch, at) else { return };
+        let records: Vec<Record> = broker.log[fetch.fetch_offset as usize..]
+            .iter()
+            .take(20)
+            .copied()
+            .collect();
+        let Ok(step) = leader.fetched(fetch, at) else {
+            return;
+        };
         self.carry_out(id, step);
         let high_watermark = self.brokers[&id].high_watermark;
-        self.send(id, to, Message::Records { number, records, high_watermark });
+        self.send(
+            id,
+            to,
+            Message::Records {
+                number,
+                records,
+                high_watermark,
+            },
+        );
     }
 
     fn receive(&mut self, to: i32, from: i32, message: Message) {
@@ -267,10 +354,19 @@ impl Network {
         }
         match message {
             Message::Metadata(partition, live) => self.follow_metadata(to, *partition, live),
-            Message::Fetch { number, epoch, fetch, last_epoch } => {
+            Message::Fetch {
+                number,
+                epoch,
+                fetch,
+                last_epoch,
+            } => {
                 self.serve(to, (number, epoch), fetch, last_epoch);
             }
-            Message::Records { number, records, high_watermark } if broker.awaited.0 == number => {
+            Message::Records {
+                number,
+                records,
+                high_watermark,
+            } if broker.awaited.0 == number => {
                 broker.awaited = (0, 0);
                 broker.log.extend(records);
                 broker.high_watermark = broker.high_watermark.max(high_watermark.min(broker.end()));
@@ -283,7 +379,9 @@ impl Network {
             }
             Message::Answer(proposal, answer) => {
                 let at = broker.moment(now_ms);
-                let Some(leader) = &mut broker.leader else { return };
+                let Some(leader) = &mut broker.leader else {
+                    return;
+                };
                 let step = leader.proposal_answered(&proposal, answer, at);
                 self.carry_out(to, step);
             }
@@ -315,7 +413,16 @@ impl Network {
                 fetch_offset: broker.end(),
                 log_start_offset: 0,
             };
-            return self.send(id, leader, Message::Fetch { number, epoch, fetch, last_epoch });
+            return self.send(
+                id,
+                leader,
+                Message::Fetch {
+                    number,
+                    epoch,
+                    fetch,
+                    last_epoch,
+                },
+            );
         };
         if may_append {
             self.next_record += 1;
@@ -332,7 +439,10 @@ impl Network {
         let until_ms = self.now_ms + ms;
         while self.now_ms < until_ms {
             self.now_ms += 1;
-            while let Some(entry) = self.in_flight.first_entry().filter(|entry| entry.key().0 <= self.now_ms)
+            while let Some(entry) = self
+                .in_flight
+                .first_entry()
+                .filter(|entry| entry.key().0 <= self.now_ms)
             {
                 let (to, from, message) = entry.remove();
                 self.receive(to, from, message);
@@ -351,11 +461,21 @@ impl Network {
         self.partition.check_invariants();
         for id in self.partition.isr.iter() {
             let log = &self.brokers[id].log;
-            let has_all =
-                self.acknowledged.iter().enumerate().all(|(at, record)| log.get(at) == Some(record));
-            assert!(has_all, "{id} is in sync and lacks what was acknowledged, at {} ms", self.now_ms);
+            let has_all = self
+                .acknowledged
+                .iter()
+                .enumerate()
+                .all(|(at, record)| log.get(at) == Some(record));
+            assert!(
+                has_all,
+                "{id} is in sync and lacks what was acknowledged, at {} ms",
+                self.now_ms
+            );
         }
-        self.brokers.values().filter_map(|broker| broker.leader.as_ref()).for_each(Leader::check_invariants);
+        self.brokers
+            .values()
+            .filter_map(|broker| broker.leader.as_ref())
+            .for_each(Leader::check_invariants);
     }
 
     /// One more broker dies or comes back, or the leadership moves.
@@ -391,7 +511,11 @@ fn nothing_acknowledged_is_lost() {
             }
         }
         network.run(4 * LAG_MS);
-        assert_eq!(network.partition.isr.len(), 3, "seed {seed}: all are in sync again");
+        assert_eq!(
+            network.partition.isr.len(),
+            3,
+            "seed {seed}: all are in sync again"
+        );
         acknowledged += network.acknowledged.len();
     }
     assert!(acknowledged > 5_000, "{acknowledged} records are few");

@@ -1,12 +1,19 @@
 //! Records that wait between their deliveries.
 
-use klamm_replica::share::{Backoff, RecordState, SharePartition, ShareRecordSettings, StateBatch, Wait};
+use klamm_replica::share::{
+    Backoff, RecordState, SharePartition, ShareRecordSettings, StateBatch, Wait,
+};
 
 use crate::share::random::Stored;
 use crate::share::steps::{SETTINGS, acknowledge, acknowledgement, acquire, log, partition, wish};
 
-const BACKING_OFF: ShareRecordSettings =
-    ShareRecordSettings { backoff: Some(Backoff { first_ms: 100, max_ms: 300 }), ..SETTINGS };
+const BACKING_OFF: ShareRecordSettings = ShareRecordSettings {
+    backoff: Some(Backoff {
+        first_ms: 100,
+        max_ms: 300,
+    }),
+    ..SETTINGS
+};
 const NOTHING: [&str; 0] = [];
 const GAP: i8 = 0;
 const ACCEPT: i8 = 1;
@@ -24,17 +31,36 @@ fn the_wait_doubles_up_to_its_limit() {
     let (mut partition, log) = (partition(BACKING_OFF), log(0, 1, 1));
     let mut now_ms = 0;
     for (delivery, wait_ms) in [(1, 100), (2, 200), (3, 300), (4, 300)] {
-        assert_eq!(acquire(&mut partition, &wish("a", 10), &log, now_ms), [format!("0-0*{delivery}")]);
-        let write =
-            partition.acknowledge("a", &[acknowledgement(0, 0, &[RELEASE])], now_ms).unwrap().unwrap();
-        assert_eq!(write.batches[0].state, RecordState::Available, "the stored state is Kafka's");
+        assert_eq!(
+            acquire(&mut partition, &wish("a", 10), &log, now_ms),
+            [format!("0-0*{delivery}")]
+        );
+        let write = partition
+            .acknowledge("a", &[acknowledgement(0, 0, &[RELEASE])], now_ms)
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            write.batches[0].state,
+            RecordState::Available,
+            "the stored state is Kafka's"
+        );
         partition.written(write.id, true);
         pass_time(&mut partition, now_ms + wait_ms - 1);
-        assert_eq!(acquire(&mut partition, &wish("a", 10), &log, now_ms + wait_ms - 1), NOTHING);
+        assert_eq!(
+            acquire(&mut partition, &wish("a", 10), &log, now_ms + wait_ms - 1),
+            NOTHING
+        );
         now_ms += wait_ms;
         pass_time(&mut partition, now_ms);
     }
-    assert_eq!(Backoff { first_ms: 86_400_000, max_ms: 1 << 40 }.wait_ms(i16::MAX), 1 << 40);
+    assert_eq!(
+        Backoff {
+            first_ms: 86_400_000,
+            max_ms: 1 << 40
+        }
+        .wait_ms(i16::MAX),
+        1 << 40
+    );
 }
 
 #[test]
@@ -45,17 +71,25 @@ fn an_expired_lock_waits_and_a_member_that_leaves_causes_no_wait() {
     pass_time(&mut partition, 1000);
     let write = partition.release("b").unwrap();
     partition.written(write.id, true);
-    assert_eq!(acquire(&mut partition, &wish("c", 10), &log, 1000), ["1-1*2"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("c", 10), &log, 1000),
+        ["1-1*2"]
+    );
     assert_eq!(partition.next_deadline_ms(), Some(1100));
     pass_time(&mut partition, 1100);
-    assert_eq!(acquire(&mut partition, &wish("c", 10), &log, 1100), ["0-0*2"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("c", 10), &log, 1100),
+        ["0-0*2"]
+    );
 }
 
 #[test]
 fn a_waiting_record_holds_no_other_back_and_the_stored_state_stays_small() {
     let (mut partition, mut log) = (partition(BACKING_OFF), log(0, 3001, 1));
     // Aborted records are finished without a write, and markers are acknowledged as gaps.
-    log.iter_mut().filter(|batch| batch.base_offset % 30 == 15).for_each(|batch| batch.is_aborted = true);
+    log.iter_mut()
+        .filter(|batch| batch.base_offset % 30 == 15)
+        .for_each(|batch| batch.is_aborted = true);
     let mut stored = Stored::default();
     assert_eq!(acquire(&mut partition, &wish("a", 1), &log, 0), ["0-0*1"]);
     acknowledge(&mut partition, "a", &[acknowledgement(0, 0, &[RELEASE])]);
@@ -66,19 +100,29 @@ fn a_waiting_record_holds_no_other_back_and_the_stored_state_stays_small() {
         }
         assert_eq!(acquired, [format!("{offset}-{offset}*1")]);
         let kind = [if offset % 7 == 0 { GAP } else { ACCEPT }];
-        let write =
-            partition.acknowledge("a", &[acknowledgement(offset, offset, &kind)], 0).unwrap().unwrap();
+        let write = partition
+            .acknowledge("a", &[acknowledgement(offset, offset, &kind)], 0)
+            .unwrap()
+            .unwrap();
         partition.written(write.id, true);
         if offset == 3000 {
             stored.store(&write);
             assert_eq!(write.delivery_complete_count, 3000);
         }
     }
-    let is_finished = |batch: &StateBatch| (batch.state, batch.delivery_count) == (RecordState::Archived, 5);
-    assert_eq!(stored.batches().into_iter().filter(is_finished).count(), 3000, "the last write covers all");
+    let is_finished =
+        |batch: &StateBatch| (batch.state, batch.delivery_count) == (RecordState::Archived, 5);
+    assert_eq!(
+        stored.batches().into_iter().filter(is_finished).count(),
+        3000,
+        "the last write covers all"
+    );
     pass_time(&mut partition, 100);
     assert_eq!(partition.last_offset_to_read(0), Some(0));
-    assert_eq!(acquire(&mut partition, &wish("a", 10), &log, 100), ["0-0*2"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("a", 10), &log, 100),
+        ["0-0*2"]
+    );
     acknowledge(&mut partition, "a", &[acknowledgement(0, 0, &[ACCEPT])]);
     assert_eq!(partition.start_offset(), 3001);
 }
@@ -86,27 +130,55 @@ fn a_waiting_record_holds_no_other_back_and_the_stored_state_stays_small() {
 #[test]
 fn the_partition_pauses_while_all_locks_wait_and_goes_on_without_back_off() {
     let (mut partition, log) = (partition(BACKING_OFF), log(0, 200, 10));
-    assert_eq!(acquire(&mut partition, &wish("a", 500), &log, 0), ["0-99*1"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("a", 500), &log, 0),
+        ["0-99*1"]
+    );
     acknowledge(&mut partition, "a", &[acknowledgement(0, 99, &[RELEASE])]);
     assert_eq!(acquire(&mut partition, &wish("a", 500), &log, 0), ["full"]);
     partition.set_settings(SETTINGS);
-    assert_eq!(acquire(&mut partition, &wish("a", 500), &log, 0), ["0-99*2"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("a", 500), &log, 0),
+        ["0-99*2"]
+    );
 }
 
 #[test]
 fn a_new_leader_begins_the_wait_again_and_the_same_leader_continues_it() {
-    let stored =
-        [StateBatch { first_offset: 1, last_offset: 2, state: RecordState::Available, delivery_count: 2 }];
-    let load = || SharePartition::load(BACKING_OFF, (0, 0), 0, &stored).unwrap().0;
+    let stored = [StateBatch {
+        first_offset: 1,
+        last_offset: 2,
+        state: RecordState::Available,
+        delivery_count: 2,
+    }];
+    let load = || {
+        SharePartition::load(BACKING_OFF, (0, 0), 0, &stored)
+            .unwrap()
+            .0
+    };
     let mut partition = load();
     partition.resume_waits(None, 1000);
     assert_eq!(
         partition.waits().collect::<Vec<_>>(),
-        [Wait { first_offset: 1, last_offset: 2, until_ms: 1200 }]
+        [Wait {
+            first_offset: 1,
+            last_offset: 2,
+            until_ms: 1200
+        }]
     );
 
     let mut partition = load();
-    partition.resume_waits(Some(&[Wait { first_offset: 2, last_offset: 2, until_ms: 1050 }]), 1000);
-    assert_eq!(acquire(&mut partition, &wish("a", 10), &log(0, 3, 1), 1000), ["0-0*1", "1-1*3"]);
+    partition.resume_waits(
+        Some(&[Wait {
+            first_offset: 2,
+            last_offset: 2,
+            until_ms: 1050,
+        }]),
+        1000,
+    );
+    assert_eq!(
+        acquire(&mut partition, &wish("a", 10), &log(0, 3, 1), 1000),
+        ["0-0*1", "1-1*3"]
+    );
     assert_eq!(partition.next_deadline_ms(), Some(1050));
 }

@@ -67,7 +67,10 @@ impl World {
             delivery_count_limit: 2 + chance.below(5) as i16,
             max_record_locks: 5 + chance.below(50) as i64,
             has_dead_letter_topic: chance.below(2) == 0,
-            backoff: (seed.is_multiple_of(2)).then_some(Backoff { first_ms: 300, max_ms: 2000 }),
+            backoff: (seed.is_multiple_of(2)).then_some(Backoff {
+                first_ms: 300,
+                max_ms: 2000,
+            }),
             ..SETTINGS
         };
         let (partition, _) = SharePartition::load(settings.clone(), (0, 0), 0, &[]).unwrap();
@@ -105,20 +108,37 @@ impl World {
     }
 
     fn fetch(&mut self, member_id: &'static str) {
-        let Some(fetch_offset) = self.partition.next_fetch_offset() else { return };
-        let mode = [AcquireMode::BatchOptimized, AcquireMode::RecordLimit][self.chance.below(2) as usize];
+        let Some(fetch_offset) = self.partition.next_fetch_offset() else {
+            return;
+        };
+        let mode =
+            [AcquireMode::BatchOptimized, AcquireMode::RecordLimit][self.chance.below(2) as usize];
         let records_max = 1 + self.chance.below(20) as i64;
-        let wish = Acquisition { member_id, mode, batch_size: 7, records_max };
+        let wish = Acquisition {
+            member_id,
+            mode,
+            batch_size: 7,
+            records_max,
+        };
         let batches: Vec<_> = log(0, RECORDS, 4)
             .into_iter()
             .filter(|batch| batch.last_offset >= fetch_offset)
             .take(6)
             .collect();
-        let fetched = FetchedBatches { fetch_offset, batches: &batches };
+        let fetched = FetchedBatches {
+            fetch_offset,
+            batches: &batches,
+        };
         for range in self.partition.acquire(&wish, fetched, self.now_ms) {
-            self.held.entry(member_id).or_default().push((range.first_offset, range.last_offset));
+            self.held
+                .entry(member_id)
+                .or_default()
+                .push((range.first_offset, range.last_offset));
             for offset in range.first_offset..=range.last_offset {
-                assert!(!self.accepted.contains_key(&offset), "{offset} is delivered after it was accepted");
+                assert!(
+                    !self.accepted.contains_key(&offset),
+                    "{offset} is delivered after it was accepted"
+                );
                 assert!(range.delivery_count <= self.settings.delivery_count_limit);
                 *self.deliveries.entry(offset).or_default() += 1;
             }
@@ -126,10 +146,18 @@ impl World {
     }
 
     fn acknowledge(&mut self, member: &'static str, is_calm: bool) {
-        let Some((first, last)) = self.held.get_mut(member).and_then(Vec::pop) else { return };
+        let Some((first, last)) = self.held.get_mut(member).and_then(Vec::pop) else {
+            return;
+        };
         let kinds = if is_calm { [1; 4] } else { [1, 1, 2, 3] };
-        let types: Vec<i8> = (first..=last).map(|_| kinds[self.chance.below(4) as usize]).collect();
-        let batch = Acknowledgement { first_offset: first, last_offset: last, types: &types };
+        let types: Vec<i8> = (first..=last)
+            .map(|_| kinds[self.chance.below(4) as usize])
+            .collect();
+        let batch = Acknowledgement {
+            first_offset: first,
+            last_offset: last,
+            types: &types,
+        };
         // Refused where the lock has expired meanwhile.
         if let Ok(write) = self.partition.acknowledge(member, &[batch], self.now_ms) {
             self.on_their_way.extend(write);
@@ -147,11 +175,18 @@ impl World {
             self.stored.store(&write);
             // With back-off, accepted records are stored as archived.
             let is_finished = |state: RecordState| {
-                state == RecordState::Acknowledged || (self.settings.backoff.is_some() && state.is_terminal())
+                state == RecordState::Acknowledged
+                    || (self.settings.backoff.is_some() && state.is_terminal())
             };
-            write.batches.iter().filter(|batch| is_finished(batch.state)).for_each(|batch| {
-                self.accepted.extend((batch.first_offset..=batch.last_offset).map(|offset| (offset, ())));
-            });
+            write
+                .batches
+                .iter()
+                .filter(|batch| is_finished(batch.state))
+                .for_each(|batch| {
+                    self.accepted.extend(
+                        (batch.first_offset..=batch.last_offset).map(|offset| (offset, ())),
+                    );
+                });
         }
         let given_up = self.partition.written(write.id, is_stored);
         self.letters.extend(given_up);
@@ -191,8 +226,15 @@ fn no_record_is_lost() {
         while world.partition.start_offset() < RECORDS {
             world.step(true);
             steps += 1;
-            assert!(steps < 100_000, "seed {seed}: stuck at {}", world.partition.start_offset());
+            assert!(
+                steps < 100_000,
+                "seed {seed}: stuck at {}",
+                world.partition.start_offset()
+            );
         }
-        assert!((0..RECORDS).all(|offset| world.deliveries.contains_key(&offset)), "seed {seed}");
+        assert!(
+            (0..RECORDS).all(|offset| world.deliveries.contains_key(&offset)),
+            "seed {seed}"
+        );
     }
 }

@@ -2,8 +2,8 @@
 
 use klamm_replica::share::{
     AcknowledgeError, Acknowledgement, AcquireMode, AcquiredRecords, Acquisition, DeadLetter,
-    DeadLetterCause, FetchedBatches, LogBatch, RecordState, SharePartition, ShareRecordSettings, StateBatch,
-    are_well_formed, mark_aborted,
+    DeadLetterCause, FetchedBatches, LogBatch, RecordState, SharePartition, ShareRecordSettings,
+    StateBatch, are_well_formed, mark_aborted,
 };
 
 pub(crate) const SETTINGS: ShareRecordSettings = ShareRecordSettings {
@@ -16,7 +16,9 @@ pub(crate) const SETTINGS: ShareRecordSettings = ShareRecordSettings {
 };
 
 pub(crate) fn partition(settings: ShareRecordSettings) -> SharePartition {
-    SharePartition::load(settings, (3, 1), 0, &[]).expect("nothing is stored").0
+    SharePartition::load(settings, (3, 1), 0, &[])
+        .expect("nothing is stored")
+        .0
 }
 
 /// Batches of `length` records each, from `first` up to `end`.
@@ -31,7 +33,12 @@ pub(crate) fn log(first: i64, end: i64, length: usize) -> Vec<LogBatch> {
 }
 
 pub(crate) fn wish(member_id: &str, records_max: i64) -> Acquisition<'_> {
-    Acquisition { member_id, mode: AcquireMode::BatchOptimized, batch_size: 500, records_max }
+    Acquisition {
+        member_id,
+        mode: AcquireMode::BatchOptimized,
+        batch_size: 500,
+        records_max,
+    }
 }
 
 /// What a member gets, as `first-last*deliveries`.
@@ -41,16 +48,42 @@ pub(crate) fn acquire(
     batches: &[LogBatch],
     now_ms: i64,
 ) -> Vec<String> {
-    let Some(fetch_offset) = partition.next_fetch_offset() else { return vec!["full".to_owned()] };
-    let batches: Vec<_> = batches.iter().filter(|batch| batch.last_offset >= fetch_offset).copied().collect();
-    let acquired = partition.acquire(wish, FetchedBatches { fetch_offset, batches: &batches }, now_ms);
+    let Some(fetch_offset) = partition.next_fetch_offset() else {
+        return vec!["full".to_owned()];
+    };
+    let batches: Vec<_> = batches
+        .iter()
+        .filter(|batch| batch.last_offset >= fetch_offset)
+        .copied()
+        .collect();
+    let acquired = partition.acquire(
+        wish,
+        FetchedBatches {
+            fetch_offset,
+            batches: &batches,
+        },
+        now_ms,
+    );
     partition.check_invariants();
-    let text = |it: &AcquiredRecords| format!("{}-{}*{}", it.first_offset, it.last_offset, it.delivery_count);
+    let text = |it: &AcquiredRecords| {
+        format!(
+            "{}-{}*{}",
+            it.first_offset, it.last_offset, it.delivery_count
+        )
+    };
     acquired.iter().map(text).collect()
 }
 
-pub(crate) fn acknowledgement(first_offset: i64, last_offset: i64, types: &[i8]) -> Acknowledgement<'_> {
-    Acknowledgement { first_offset, last_offset, types }
+pub(crate) fn acknowledgement(
+    first_offset: i64,
+    last_offset: i64,
+    types: &[i8],
+) -> Acknowledgement<'_> {
+    Acknowledgement {
+        first_offset,
+        last_offset,
+        types,
+    }
 }
 
 /// Acknowledges, and has the state stored.
@@ -59,7 +92,10 @@ pub(crate) fn acknowledge(
     member_id: &str,
     batches: &[Acknowledgement<'_>],
 ) -> Vec<DeadLetter> {
-    let write = partition.acknowledge(member_id, batches, 0).expect("acquired").expect("something to store");
+    let write = partition
+        .acknowledge(member_id, batches, 0)
+        .expect("acquired")
+        .expect("something to store");
     partition.check_invariants();
     let settled = partition.written(write.id, true);
     partition.check_invariants();
@@ -71,11 +107,25 @@ fn released_records_come_again_and_the_start_offset_follows_what_is_finished() {
     let mut partition = partition(SETTINGS);
     let log = log(0, 5, 1);
     assert_eq!(acquire(&mut partition, &wish("a", 500), &log, 0), ["0-4*1"]);
-    let types = [acknowledgement(0, 0, &[1]), acknowledgement(1, 2, &[2]), acknowledgement(3, 3, &[3])];
-    let write = partition.acknowledge("a", &types, 0).expect("acquired").expect("something to store");
-    let batch =
-        |first_offset, last_offset, state| StateBatch { first_offset, last_offset, state, delivery_count: 1 };
-    assert_eq!((write.leader_epoch, write.state_epoch, write.start_offset), (3, 1, 0));
+    let types = [
+        acknowledgement(0, 0, &[1]),
+        acknowledgement(1, 2, &[2]),
+        acknowledgement(3, 3, &[3]),
+    ];
+    let write = partition
+        .acknowledge("a", &types, 0)
+        .expect("acquired")
+        .expect("something to store");
+    let batch = |first_offset, last_offset, state| StateBatch {
+        first_offset,
+        last_offset,
+        state,
+        delivery_count: 1,
+    };
+    assert_eq!(
+        (write.leader_epoch, write.state_epoch, write.start_offset),
+        (3, 1, 0)
+    );
     assert_eq!(write.delivery_complete_count, 2);
     let expected = [
         batch(0, 0, RecordState::Acknowledged),
@@ -83,7 +133,11 @@ fn released_records_come_again_and_the_start_offset_follows_what_is_finished() {
         batch(3, 3, RecordState::Archived),
     ];
     assert_eq!(write.batches, expected);
-    assert_eq!(acquire(&mut partition, &wish("b", 500), &log, 0), [] as [&str; 0], "not stored yet");
+    assert_eq!(
+        acquire(&mut partition, &wish("b", 500), &log, 0),
+        [] as [&str; 0],
+        "not stored yet"
+    );
     assert_eq!(partition.written(write.id, true), []);
     assert_eq!(partition.start_offset(), 1);
     assert_eq!(acquire(&mut partition, &wish("b", 500), &log, 0), ["1-2*2"]);
@@ -96,10 +150,20 @@ fn one_record_that_is_not_acquired_refuses_all() {
     let mut partition = partition(SETTINGS);
     acquire(&mut partition, &wish("a", 500), &log(0, 8, 8), 0);
     acknowledge(&mut partition, "a", &[acknowledgement(3, 3, &[1])]);
-    let mut refused = |member, batches: &[Acknowledgement<'_>]| partition.acknowledge(member, batches, 0);
-    assert_eq!(refused("a", &[acknowledgement(0, 7, &[1])]), Err(AcknowledgeError::NotAcquired(3)));
-    assert_eq!(refused("b", &[acknowledgement(0, 1, &[1])]), Err(AcknowledgeError::NotAcquired(0)));
-    assert_eq!(refused("a", &[acknowledgement(4, 20, &[1])]), Err(AcknowledgeError::NeverDelivered(20)));
+    let mut refused =
+        |member, batches: &[Acknowledgement<'_>]| partition.acknowledge(member, batches, 0);
+    assert_eq!(
+        refused("a", &[acknowledgement(0, 7, &[1])]),
+        Err(AcknowledgeError::NotAcquired(3))
+    );
+    assert_eq!(
+        refused("b", &[acknowledgement(0, 1, &[1])]),
+        Err(AcknowledgeError::NotAcquired(0))
+    );
+    assert_eq!(
+        refused("a", &[acknowledgement(4, 20, &[1])]),
+        Err(AcknowledgeError::NeverDelivered(20))
+    );
     let twice = [acknowledgement(0, 2, &[1]), acknowledgement(2, 2, &[1])];
     assert_eq!(refused("a", &twice), Err(AcknowledgeError::NotAcquired(2)));
     let settled = acknowledge(&mut partition, "a", &[acknowledgement(0, 2, &[1, 2, 3])]);
@@ -111,14 +175,22 @@ fn a_change_that_is_not_stored_is_undone() {
     let mut partition = partition(SETTINGS);
     let log = log(0, 4, 4);
     acquire(&mut partition, &wish("a", 500), &log, 0);
-    let write = partition.acknowledge("a", &[acknowledgement(0, 3, &[1])], 0).unwrap().unwrap();
+    let write = partition
+        .acknowledge("a", &[acknowledgement(0, 3, &[1])], 0)
+        .unwrap()
+        .unwrap();
     assert_eq!(partition.written(write.id, false), []);
     partition.check_invariants();
     acknowledge(&mut partition, "a", &[acknowledgement(0, 1, &[1])]);
     assert_eq!(partition.start_offset(), 2);
-    let write = partition.on_timer(1000).expect("the lock of the others has expired");
+    let write = partition
+        .on_timer(1000)
+        .expect("the lock of the others has expired");
     assert_eq!(partition.written(write.id, false), []);
-    assert_eq!(acquire(&mut partition, &wish("b", 500), &log, 1000), ["2-3*2"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("b", 500), &log, 1000),
+        ["2-3*2"]
+    );
 }
 
 #[test]
@@ -132,27 +204,45 @@ fn a_lock_expires_unless_it_is_renewed() {
     let write = partition.on_timer(1000).expect("one lock has expired");
     assert_eq!((write.batches[0].first_offset, write.batches.len()), (1, 1));
     assert_eq!(partition.next_deadline_ms(), Some(1900));
-    assert_eq!(acquire(&mut partition, &wish("b", 500), &log, 1000), ["1-1*2"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("b", 500), &log, 1000),
+        ["1-1*2"]
+    );
     assert_eq!(partition.on_timer(1899), None);
-    partition.set_settings(ShareRecordSettings { renew_acknowledge_enable: false, ..SETTINGS });
-    assert_eq!(partition.acknowledge("a", &renewal, 1000), Err(AcknowledgeError::RenewDisabled));
+    partition.set_settings(ShareRecordSettings {
+        renew_acknowledge_enable: false,
+        ..SETTINGS
+    });
+    assert_eq!(
+        partition.acknowledge("a", &renewal, 1000),
+        Err(AcknowledgeError::RenewDisabled)
+    );
 }
 
 #[test]
 fn so_many_records_are_in_flight_and_the_rest_of_a_batch() {
     let mut partition = partition(SETTINGS);
     let log = log(0, 150, 30);
-    assert_eq!(acquire(&mut partition, &wish("a", 500), &log, 0), ["0-119*1"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("a", 500), &log, 0),
+        ["0-119*1"]
+    );
     assert_eq!(acquire(&mut partition, &wish("a", 500), &log, 0), ["full"]);
     acknowledge(&mut partition, "a", &[acknowledgement(0, 29, &[1])]);
-    assert_eq!(acquire(&mut partition, &wish("a", 500), &log, 0), ["120-149*1"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("a", 500), &log, 0),
+        ["120-149*1"]
+    );
 }
 
 #[test]
 fn the_record_limit_splits_batches_and_the_other_mode_does_not() {
     let mut partition = partition(SETTINGS);
     let log = log(0, 8, 8);
-    let exactly = |records_max| Acquisition { mode: AcquireMode::RecordLimit, ..wish("a", records_max) };
+    let exactly = |records_max| Acquisition {
+        mode: AcquireMode::RecordLimit,
+        ..wish("a", records_max)
+    };
     assert_eq!(acquire(&mut partition, &exactly(3), &log, 0), ["0-2*1"]);
     assert_eq!(acquire(&mut partition, &exactly(2), &log, 0), ["3-4*1"]);
     assert_eq!(acquire(&mut partition, &wish("a", 2), &log, 0), ["5-7*1"]);
@@ -161,8 +251,14 @@ fn the_record_limit_splits_batches_and_the_other_mode_does_not() {
 #[test]
 fn large_acquisitions_are_split_where_batches_begin() {
     let mut partition = partition(SETTINGS);
-    let wish = Acquisition { batch_size: 4, ..wish("a", 500) };
-    assert_eq!(acquire(&mut partition, &wish, &log(0, 14, 3), 0), ["0-5*1", "6-11*1", "12-13*1"]);
+    let wish = Acquisition {
+        batch_size: 4,
+        ..wish("a", 500)
+    };
+    assert_eq!(
+        acquire(&mut partition, &wish, &log(0, 14, 3), 0),
+        ["0-5*1", "6-11*1", "12-13*1"]
+    );
 }
 
 #[test]
@@ -172,16 +268,31 @@ fn records_that_fail_again_and_again_are_delivered_with_few_others() {
     let mut got = Vec::new();
     for round in 0..7 {
         got.push(acquire(&mut partition, &wish("a", 500), &log, round * 1000).join(" "));
-        let write = partition.on_timer((round + 1) * 1000).expect("nobody acknowledges");
+        let write = partition
+            .on_timer((round + 1) * 1000)
+            .expect("nobody acknowledges");
         assert_eq!(partition.written(write.id, true), []);
     }
-    assert_eq!(got, ["0-7*1", "0-7*2", "0-7*3", "0-3*4", "0-0*5", "1-1*5", "2-2*5"]);
-    assert_eq!(partition.start_offset(), 3, "given up after five deliveries");
+    assert_eq!(
+        got,
+        [
+            "0-7*1", "0-7*2", "0-7*3", "0-3*4", "0-0*5", "1-1*5", "2-2*5"
+        ]
+    );
+    assert_eq!(
+        partition.start_offset(),
+        3,
+        "given up after five deliveries"
+    );
 }
 
 #[test]
 fn what_is_given_up_goes_to_the_dead_letter_topic_first() {
-    let settings = ShareRecordSettings { delivery_count_limit: 2, has_dead_letter_topic: true, ..SETTINGS };
+    let settings = ShareRecordSettings {
+        delivery_count_limit: 2,
+        has_dead_letter_topic: true,
+        ..SETTINGS
+    };
     let mut partition = partition(settings);
     let log = log(0, 3, 1);
     acquire(&mut partition, &wish("a", 500), &log, 0);
@@ -201,11 +312,16 @@ fn what_is_given_up_goes_to_the_dead_letter_topic_first() {
     let too_often = letter(1, 2, DeadLetterCause::DeliveryLimit);
     assert_eq!(settled, [too_often]);
     for letter in [rejected, too_often] {
-        let write = partition.dead_lettered(&letter).expect("it is archived now");
+        let write = partition
+            .dead_lettered(&letter)
+            .expect("it is archived now");
         assert_eq!(partition.written(write.id, true), []);
         partition.check_invariants();
     }
-    assert_eq!((partition.start_offset(), partition.in_flight_count()), (3, 0));
+    assert_eq!(
+        (partition.start_offset(), partition.in_flight_count()),
+        (3, 0)
+    );
 }
 
 #[test]
@@ -221,7 +337,10 @@ fn aborted_records_are_finished_and_their_marker_is_delivered() {
         log.iter().map(|batch| batch.is_aborted).collect::<Vec<_>>(),
         [false, true, false, false, false]
     );
-    assert_eq!(acquire(&mut partition, &wish("a", 500), &log, 0), ["0-0*1", "2-4*1"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("a", 500), &log, 0),
+        ["0-0*1", "2-4*1"]
+    );
     acknowledge(&mut partition, "a", &[acknowledgement(0, 0, &[1])]);
     assert_eq!(partition.start_offset(), 2);
 }
@@ -242,12 +361,18 @@ fn a_new_leader_delivers_what_nothing_is_stored_of() {
     let (mut partition, letters) = SharePartition::load(SETTINGS, (4, 1), 10, &stored).unwrap();
     partition.check_invariants();
     assert_eq!(letters.len(), 1);
-    assert_eq!((partition.start_offset(), partition.next_fetch_offset()), (12, Some(12)));
+    assert_eq!(
+        (partition.start_offset(), partition.next_fetch_offset()),
+        (12, Some(12))
+    );
     assert_eq!(
         acquire(&mut partition, &wish("a", 500), &log(12, 20, 1), 0),
         ["12-13*1", "14-14*3", "17-19*1"]
     );
-    let overlapping = [batch(3, 5, RecordState::Available, 1), batch(5, 6, RecordState::Available, 1)];
+    let overlapping = [
+        batch(3, 5, RecordState::Available, 1),
+        batch(5, 6, RecordState::Available, 1),
+    ];
     assert!(SharePartition::load(SETTINGS, (4, 1), 3, &overlapping).is_err());
 }
 
@@ -260,18 +385,30 @@ fn records_that_left_the_log_are_finished() {
     partition.check_invariants();
     assert_eq!(partition.start_offset(), 2);
     // Compaction has taken 2 and 3.
-    assert_eq!(acquire(&mut partition, &wish("a", 500), &log(4, 6, 1), 0), ["4-5*2"]);
+    assert_eq!(
+        acquire(&mut partition, &wish("a", 500), &log(4, 6, 1), 0),
+        ["4-5*2"]
+    );
     assert_eq!(partition.start_offset(), 4);
     partition.log_start_moved(10);
-    assert_eq!((partition.start_offset(), partition.next_fetch_offset()), (10, Some(10)));
-    assert_eq!(partition.acknowledge("a", &[acknowledgement(4, 5, &[1])], 0), Ok(None));
+    assert_eq!(
+        (partition.start_offset(), partition.next_fetch_offset()),
+        (10, Some(10))
+    );
+    assert_eq!(
+        partition.acknowledge("a", &[acknowledgement(4, 5, &[1])], 0),
+        Ok(None)
+    );
 }
 
 #[test]
 fn acknowledgements_are_well_formed_or_not() {
     let good: [&[Acknowledgement<'_>]; 3] = [
         &[],
-        &[acknowledgement(0, 9, &[1]), acknowledgement(10, 11, &[0, 3])],
+        &[
+            acknowledgement(0, 9, &[1]),
+            acknowledgement(10, 11, &[0, 3]),
+        ],
         &[acknowledgement(5, 5, &[2]), acknowledgement(5, 5, &[2])],
     ];
     let bad: [&[Acknowledgement<'_>]; 7] = [

@@ -17,7 +17,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::format::Format;
 use crate::limits::{DECODED_BYTES_MAX, GROUP_CHECK_TIME_MIN, READ_LINGER, RECORDS_MAX};
-use crate::problem::{FORBIDDEN, ILLEGAL_STATE, KAFKA_ERROR, Problem, RETRIABLE, Result, UNFIT_VALUE};
+use crate::problem::{
+    FORBIDDEN, ILLEGAL_STATE, KAFKA_ERROR, Problem, RETRIABLE, Result, UNFIT_VALUE,
+};
 
 pub(crate) struct Instance {
     pub(crate) consumer: Consumer,
@@ -84,12 +86,19 @@ impl Instance {
     pub(crate) fn change_source(&mut self, source: Source) -> BTreeMap<TopicPartition, i64> {
         self.acknowledge();
         let positions = self.consumer.assignment().into_iter();
-        let mut positions: BTreeMap<_, _> =
-            positions.filter_map(|it| Some((it.clone(), self.consumer.position(&it)?))).collect();
-        let unanswered = self.ready.drain(..).map(|(record, _)| record).chain(self.taken.take());
+        let mut positions: BTreeMap<_, _> = positions
+            .filter_map(|it| Some((it.clone(), self.consumer.position(&it)?)))
+            .collect();
+        let unanswered = self
+            .ready
+            .drain(..)
+            .map(|(record, _)| record)
+            .chain(self.taken.take());
         for record in unanswered.rev() {
             positions.insert(record.topic_partition().clone(), record.offset());
-            let _ = self.consumer.seek(record.topic_partition(), StartAt::Offset(record.offset()));
+            let _ = self
+                .consumer
+                .seek(record.topic_partition(), StartAt::Offset(record.offset()));
         }
         self.failures.clear();
         (self.source, self.is_second_attempt) = (source, false);
@@ -102,7 +111,8 @@ impl Instance {
             Source::Topics(topics) => self.consumer.subscribe(topics)?,
             Source::Pattern(matches) => {
                 let matches = Arc::clone(matches);
-                self.consumer.subscribe_matching(move |topic| matches(topic))?;
+                self.consumer
+                    .subscribe_matching(move |topic| matches(topic))?;
             }
             Source::Nothing | Source::Assigned => {}
         }
@@ -112,8 +122,10 @@ impl Instance {
     pub(crate) fn seek(&mut self, partition: &TopicPartition, start: StartAt) -> Result<()> {
         self.acknowledge();
         self.consumer.seek(partition, start)?;
-        self.taken.take_if(|record| record.topic_partition() == partition);
-        self.ready.retain(|(record, _)| record.topic_partition() != partition);
+        self.taken
+            .take_if(|record| record.topic_partition() == partition);
+        self.ready
+            .retain(|(record, _)| record.topic_partition() != partition);
         self.failures.remove(&Some(partition.clone()));
         Ok(())
     }
@@ -121,8 +133,7 @@ impl Instance {
     /// Returns a JSON list of records with at most `bytes_max` of keys and values, or with one larger record.
     pub(crate) async fn read(&mut self, deadline: Instant, bytes_max: usize) -> Result<String> {
         if matches!(self.source, Source::Nothing) {
-            let problem =
-                "Illegal state: Consumer is not subscribed to any topics or assigned any partitions";
+            let problem = "Illegal state: Consumer is not subscribed to any topics or assigned any partitions";
             return Err(Problem::new(ILLEGAL_STATE, problem));
         }
         self.acknowledge();
@@ -134,11 +145,14 @@ impl Instance {
             filled?;
         }
         let (mut list, mut bytes) = (Vec::new(), 0);
-        let fits = |bytes: usize, record: &ConsumerRecord| bytes == 0 || bytes + size(record) <= bytes_max;
-        while let Some((record, json)) = self.ready.pop_front_if(|(record, _)| fits(bytes, record)) {
+        let fits =
+            |bytes: usize, record: &ConsumerRecord| bytes == 0 || bytes + size(record) <= bytes_max;
+        while let Some((record, json)) = self.ready.pop_front_if(|(record, _)| fits(bytes, record))
+        {
             bytes += size(&record);
             list.push(json);
-            self.delivered.insert(record.topic_partition().clone(), record);
+            self.delivered
+                .insert(record.topic_partition().clone(), record);
         }
         Ok(format!("[{}]", list.join(",")))
     }
@@ -146,7 +160,11 @@ impl Instance {
     /// A read that ends before the consumer has heard from its group would seem to have no records.
     async fn check_group(&self, deadline: Instant) -> Result<()> {
         let assigned = self.consumer.assignment();
-        if !assigned.is_empty() && assigned.iter().all(|it| self.consumer.position(it).is_some()) {
+        if !assigned.is_empty()
+            && assigned
+                .iter()
+                .all(|it| self.consumer.position(it).is_some())
+        {
             return Ok(());
         }
         let deadline = deadline.max(Instant::now() + GROUP_CHECK_TIME_MIN);
@@ -162,10 +180,14 @@ impl Instance {
     /// Another member reads on from the committed offsets of these.
     fn drop_revoked(&mut self) {
         let assigned = self.consumer.assignment();
-        self.taken.take_if(|record| !assigned.contains(record.topic_partition()));
-        self.ready.retain(|(record, _)| assigned.contains(record.topic_partition()));
-        let is_stale = |partition: &TopicPartition| !assigned.contains(partition) && !assigned.is_empty();
-        self.failures.retain(|partition, _| !partition.as_ref().is_some_and(is_stale));
+        self.taken
+            .take_if(|record| !assigned.contains(record.topic_partition()));
+        self.ready
+            .retain(|(record, _)| assigned.contains(record.topic_partition()));
+        let is_stale =
+            |partition: &TopicPartition| !assigned.contains(partition) && !assigned.is_empty();
+        self.failures
+            .retain(|partition, _| !partition.as_ref().is_some_and(is_stale));
     }
 
     async fn fill(&mut self, deadline: Instant, bytes_max: usize) -> Result<()> {
@@ -173,10 +195,15 @@ impl Instance {
         let mut bytes: usize = self.ready.iter().map(|(record, _)| size(record)).sum();
         // A value can be far larger as JSON.
         let mut json_bytes: usize = self.ready.iter().map(|(_, json)| json.len()).sum();
-        while bytes < bytes_max && json_bytes < DECODED_BYTES_MAX && self.ready.len() < RECORDS_MAX {
+        while bytes < bytes_max && json_bytes < DECODED_BYTES_MAX && self.ready.len() < RECORDS_MAX
+        {
             if self.taken.is_none() {
                 let has_enough = !self.ready.is_empty() && bytes >= self.bytes_min;
-                let until = if has_enough { deadline.min(Instant::now() + READ_LINGER) } else { deadline };
+                let until = if has_enough {
+                    deadline.min(Instant::now() + READ_LINGER)
+                } else {
+                    deadline
+                };
                 match timeout_at(until, self.consumer.recv()).await {
                     Ok(Ok(record)) => self.taken = Some(record),
                     Ok(Err(error)) => self.note(error)?,
@@ -186,7 +213,8 @@ impl Instance {
             let Some(record) = &self.taken else { continue };
             let json = to_json(record, self.format, &mut self.schemas).await?;
             (bytes, json_bytes) = (bytes + size(record), json_bytes + json.len());
-            self.ready.extend(self.taken.take().map(|record| (record, json)));
+            self.ready
+                .extend(self.taken.take().map(|record| (record, json)));
         }
         Ok(())
     }
@@ -199,9 +227,10 @@ impl Instance {
             | ConsumeError::Corrupt { partition, .. }
             | ConsumeError::Partition { partition, .. } => Some(partition.clone()),
             // The refusal may be older than a right that the caller has got since.
-            ConsumeError::Group { code: ErrorCode::GROUP_AUTHORIZATION_FAILED, .. }
-                if !self.is_second_attempt =>
-            {
+            ConsumeError::Group {
+                code: ErrorCode::GROUP_AUTHORIZATION_FAILED,
+                ..
+            } if !self.is_second_attempt => {
                 self.is_second_attempt = true;
                 self.consumer.unsubscribe();
                 return self.subscribe();
@@ -213,19 +242,43 @@ impl Instance {
     }
 }
 
-async fn to_json(record: &ConsumerRecord, format: Format, schemas: &mut Deserializer) -> Result<String> {
-    let (whole, place, offset) = (record.as_record(), record.topic_partition(), record.offset());
+async fn to_json(
+    record: &ConsumerRecord,
+    format: Format,
+    schemas: &mut Deserializer,
+) -> Result<String> {
+    let (whole, place, offset) = (
+        record.as_record(),
+        record.topic_partition(),
+        record.offset(),
+    );
     let unreadable = |part: &str, problem: Problem| {
-        let advice = if problem.code == RETRIABLE { "" } else { "; seek behind it to go on" };
-        let code = if problem.code == UNFIT_VALUE { KAFKA_ERROR } else { problem.code };
+        let advice = if problem.code == RETRIABLE {
+            ""
+        } else {
+            "; seek behind it to go on"
+        };
+        let code = if problem.code == UNFIT_VALUE {
+            KAFKA_ERROR
+        } else {
+            problem.code
+        };
         Problem::new(
             code,
-            format!("The {part} of {place} at offset {offset} cannot be read: {}{advice}", problem.message),
+            format!(
+                "The {part} of {place} at offset {offset} cannot be read: {}{advice}",
+                problem.message
+            ),
         )
     };
-    let key = format.decode(Payload::key_of(&whole), schemas).await.map_err(|it| unreadable("key", it))?;
-    let value =
-        format.decode(Payload::value_of(&whole), schemas).await.map_err(|it| unreadable("value", it))?;
+    let key = format
+        .decode(Payload::key_of(&whole), schemas)
+        .await
+        .map_err(|it| unreadable("key", it))?;
+    let value = format
+        .decode(Payload::value_of(&whole), schemas)
+        .await
+        .map_err(|it| unreadable("value", it))?;
     let (topic, partition) = (Value::from(record.topic()), record.partition());
     Ok(format!(
         r#"{{"topic":{topic},"key":{key},"value":{value},"partition":{partition},"offset":{offset}}}"#

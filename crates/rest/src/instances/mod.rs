@@ -42,7 +42,10 @@ pub(crate) struct Instances {
 
 impl Instances {
     pub(crate) fn new(consumers_max: usize) -> Self {
-        Self { all: Mutex::default(), budget: Budget::new("consumers", consumers_max) }
+        Self {
+            all: Mutex::default(),
+            budget: Budget::new("consumers", consumers_max),
+        }
     }
 
     pub(crate) fn add(
@@ -54,25 +57,37 @@ impl Instances {
     ) -> Result<()> {
         let (mut all, key) = (self.all.lock(), key(user, group, name));
         if all.contains_key(&key) {
-            let problem =
-                "Consumer with specified consumer ID already exists in the specified consumer group.";
+            let problem = "Consumer with specified consumer ID already exists in the specified consumer group.";
             return Err(Problem::new(40902, problem));
         }
         let _share = user.take(&self.budget, CONSUMERS)?;
-        all.insert(key, Entry { slot: Arc::new(Some(make()?).into()), used: Instant::now(), _share });
+        all.insert(
+            key,
+            Entry {
+                slot: Arc::new(Some(make()?).into()),
+                used: Instant::now(),
+                _share,
+            },
+        );
         Ok(())
     }
 
     /// Waits for the turn of a request with the consumer that it names.
     pub(crate) async fn get(&self, user: &User, group: &str, name: &str) -> Result<Held> {
-        let slot = self.all.lock().get_mut(&key(user, group, name)).map(|Entry { slot, used, .. }| {
-            *used = Instant::now();
-            slot.clone()
-        });
+        let slot =
+            self.all
+                .lock()
+                .get_mut(&key(user, group, name))
+                .map(|Entry { slot, used, .. }| {
+                    *used = Instant::now();
+                    slot.clone()
+                });
         let turn = slot.ok_or_else(missing)?.lock_owned().await;
         let instance = OwnedMutexGuard::try_map(turn, Option::as_mut).map_err(|_| missing())?;
         // A consumer outlives the token with which it was made.
-        if let (Some(own), Some(latest)) = (&instance.token, user.caller.client.security.held_token()) {
+        if let (Some(own), Some(latest)) =
+            (&instance.token, user.caller.client.security.held_token())
+        {
             own.renew(&latest.get());
         }
         Ok(instance)
@@ -80,22 +95,28 @@ impl Instances {
 
     pub(crate) async fn remove(&self, user: &User, group: &str, name: &str) -> Result<Instance> {
         drop(self.get(user, group, name).await?);
-        let Entry { slot, .. } = self.all.lock().remove(&key(user, group, name)).ok_or_else(missing)?;
+        let Entry { slot, .. } = self
+            .all
+            .lock()
+            .remove(&key(user, group, name))
+            .ok_or_else(missing)?;
         slot.lock().await.take().ok_or_else(missing)
     }
 
     pub(crate) fn close_idle(&self, idle_max: Duration) {
-        self.all.lock().retain(|Key { group, name, .. }, Entry { slot, used, .. }| {
-            if slot.try_lock().is_err() {
-                *used = Instant::now();
-            }
-            let is_idle = used.elapsed() >= idle_max;
-            if is_idle {
-                tracing::info!("closing the idle REST consumer {name:?} of group {group:?}");
-                tokio::spawn(close(slot.clone()));
-            }
-            !is_idle
-        });
+        self.all
+            .lock()
+            .retain(|Key { group, name, .. }, Entry { slot, used, .. }| {
+                if slot.try_lock().is_err() {
+                    *used = Instant::now();
+                }
+                let is_idle = used.elapsed() >= idle_max;
+                if is_idle {
+                    tracing::info!("closing the idle REST consumer {name:?} of group {group:?}");
+                    tokio::spawn(close(slot.clone()));
+                }
+                !is_idle
+            });
     }
 
     pub(crate) async fn close_all(&self) {
@@ -115,7 +136,11 @@ async fn close(slot: Slot) {
 }
 
 fn key(user: &User, group: &str, name: &str) -> Key {
-    Key { owner: user.owner.clone(), group: group.to_owned(), name: name.to_owned() }
+    Key {
+        owner: user.owner.clone(),
+        group: group.to_owned(),
+        name: name.to_owned(),
+    }
 }
 
 fn missing() -> Problem {

@@ -17,7 +17,15 @@ use crate::problem::Result;
 /// partition, and then it is replaced. No record passes another by that, since a wave is settled before the next.
 async fn reach(call: &Call, topic: &str, index: i32) -> Result<()> {
     let index = usize::try_from(index).map_err(|_| no_partition())?;
-    if index < call.user.producer(&call.proxy.config)?.topic(topic).await?.partitions.len() {
+    if index
+        < call
+            .user
+            .producer(&call.proxy.config)?
+            .topic(topic)
+            .await?
+            .partitions
+            .len()
+    {
         return Ok(());
     }
     if index >= call.topic(topic).await?.partitions.len() {
@@ -29,8 +37,10 @@ async fn reach(call: &Call, topic: &str, index: i32) -> Result<()> {
 
 /// Returns the text with which a key is encoded; `None` if that is the text that was sent.
 fn respelled(call: &Call, format: Format, key: Option<&RawValue>) -> Result<Option<Box<RawValue>>> {
-    let applies = call.proxy.config.rewrites_json_keys && matches!(format, Format::Json | Format::JsonSchema);
-    if applies && format == Format::JsonSchema && key.is_some_and(|key| key.get().starts_with('{')) {
+    let applies =
+        call.proxy.config.rewrites_json_keys && matches!(format, Format::Json | Format::JsonSchema);
+    if applies && format == Format::JsonSchema && key.is_some_and(|key| key.get().starts_with('{'))
+    {
         call.proxy.warning_of_object_keys.call_once(|| {
             tracing::warn!(
                 "a key under a JSON Schema is an object, and its members keep their order; under draft 7 or older, \

@@ -17,7 +17,10 @@ impl Objects {
             match byte {
                 _ if self.depth == 0 && byte.is_ascii_whitespace() => continue,
                 _ if self.depth == 0 && byte != b'{' => {
-                    return Err(Problem::new(400, "The body must be JSON objects, one after the other"));
+                    return Err(Problem::new(
+                        400,
+                        "The body must be JSON objects, one after the other",
+                    ));
                 }
                 _ if self.current.len() >= bytes_max => {
                     return Err(Problem::new(
@@ -42,7 +45,11 @@ impl Objects {
 
     /// Fails if the stream has ended within an object.
     pub(super) fn finish(&self) -> Result<()> {
-        if self.depth == 0 { Ok(()) } else { Err(Problem::new(400, "The body ends within a record")) }
+        if self.depth == 0 {
+            Ok(())
+        } else {
+            Err(Problem::new(400, "The body ends within a record"))
+        }
     }
 }
 
@@ -64,19 +71,27 @@ mod tests {
     fn objects_are_found_wherever_the_pieces_end() {
         let all = [r#"{"a":"}\"{\\"}"#, "{}", r#"{"b":[{"c":{}}]}"#];
         for piece in 1..20 {
-            assert_eq!(cut(all.join("\r\n").as_bytes(), piece, 16).unwrap(), all.map(str::as_bytes));
+            assert_eq!(
+                cut(all.join("\r\n").as_bytes(), piece, 16).unwrap(),
+                all.map(str::as_bytes)
+            );
         }
         let code = |text: &str| cut(text.as_bytes(), 3, 8).unwrap_err().code;
-        assert_eq!(["[{}]", "{}}", "{\"a", "{\"a\":1234}"].map(code), [400, 400, 400, 413]);
+        assert_eq!(
+            ["[{}]", "{}}", "{\"a", "{\"a\":1234}"].map(code),
+            [400, 400, 400, 413]
+        );
     }
 
     #[test]
     fn every_short_text_is_cut_like_a_parser_would_or_refused() {
         let signs = br#"{}"\:a "#;
         for number in 0..signs.len().pow(6) {
-            let text: Vec<_> =
-                (0..6).map(|place| signs[number / signs.len().pow(place) % signs.len()]).collect();
-            let parsed = serde_json::Deserializer::from_slice(&text).into_iter::<serde_json::Map<_, _>>();
+            let text: Vec<_> = (0..6)
+                .map(|place| signs[number / signs.len().pow(place) % signs.len()])
+                .collect();
+            let parsed =
+                serde_json::Deserializer::from_slice(&text).into_iter::<serde_json::Map<_, _>>();
             let found = cut(&text, 2, 6);
             if let Ok(parsed) = parsed.collect::<serde_json::Result<Vec<_>>>() {
                 assert_eq!(found.unwrap().len(), parsed.len());

@@ -17,15 +17,37 @@ use crate::serializers::{Found, Named, Wanted};
 impl Wanted {
     pub(super) async fn find(self, call: &Call) -> Result<Arc<Found>> {
         let kept = &call.user.caller.state.serializers.0;
-        if let Some((found, _)) = kept.lock().get(&self).filter(|(_, at)| at.elapsed() < SERIALIZER_AGE_MAX) {
+        if let Some((found, _)) = kept
+            .lock()
+            .get(&self)
+            .filter(|(_, at)| at.elapsed() < SERIALIZER_AGE_MAX)
+        {
             return Ok(found.clone());
         }
         let (registry, asked) = (call.user.registry(&call.proxy.registry), Instant::now());
         let version = self.version(call, &registry).await?;
-        let serializer = Serializer::new(&registry, &version).await?.with_standard_json();
-        let Registered { subject, id, version, schema, .. } = version;
-        let format = Format::of_schema(&schema.schema_type).ok_or_else(|| invalid("its type is unknown"))?;
-        let (found, mut kept) = (Arc::new(Found { format, subject, id, version, serializer }), kept.lock());
+        let serializer = Serializer::new(&registry, &version)
+            .await?
+            .with_standard_json();
+        let Registered {
+            subject,
+            id,
+            version,
+            schema,
+            ..
+        } = version;
+        let format =
+            Format::of_schema(&schema.schema_type).ok_or_else(|| invalid("its type is unknown"))?;
+        let (found, mut kept) = (
+            Arc::new(Found {
+                format,
+                subject,
+                id,
+                version,
+                serializer,
+            }),
+            kept.lock(),
+        );
         if kept.len() >= SERIALIZERS_MAX {
             kept.clear();
         }
@@ -35,27 +57,40 @@ impl Wanted {
 
     async fn version(&self, call: &Call, registry: &Client) -> Result<Registered> {
         Ok(match &self.schema {
-            Named::Latest => registry.latest(&self.subject(registry, None).await?).await?,
+            Named::Latest => {
+                registry
+                    .latest(&self.subject(registry, None).await?)
+                    .await?
+            }
             Named::Version(number) => {
                 let subject = self.subject(registry, None).await?;
                 match registry.versions(&subject).await?.contains(number) {
                     true => registry.version(&subject, *number).await?,
                     false => {
-                        return Err(Problem::new(400, format!("Subject {subject} has no version {number}")));
+                        return Err(Problem::new(
+                            400,
+                            format!("Subject {subject} has no version {number}"),
+                        ));
                     }
                 }
             }
             Named::Id(id) => {
                 let schema = registry.schema(SchemaId::Id(*id)).await?;
                 let subject = self.subject(registry, Some(&schema)).await?;
-                Registered { id: *id, ..registry.look_up(&subject, &schema).await? }
+                Registered {
+                    id: *id,
+                    ..registry.look_up(&subject, &schema).await?
+                }
             }
             Named::Text(format, text) => {
                 let schema = Schema::new(format.schema_type().unwrap_or_default(), text);
                 let subject = self.subject(registry, Some(&schema)).await?;
                 // A caller that may not register can still use a schema that is there.
                 match registry.look_up(&subject, &schema).await {
-                    Err(Error::Refused { code: 40401 | 40403, .. }) => {
+                    Err(Error::Refused {
+                        code: 40401 | 40403,
+                        ..
+                    }) => {
                         self.require_write(call).await?;
                         registry.register(&subject, &schema).await?
                     }
@@ -68,10 +103,18 @@ impl Wanted {
     /// The registry may be open, or know only the proxy's login. A caller who cannot produce must not change it.
     async fn require_write(&self, call: &Call) -> Result<()> {
         let topic = std::slice::from_ref(&self.topic);
-        let rights = call.user.caller.admin.authorized_operations_on_names(topic).await?;
+        let rights = call
+            .user
+            .caller
+            .admin
+            .authorized_operations_on_names(topic)
+            .await?;
         match rights.concat().contains(&AclOperation::Write) {
             true => Ok(()),
-            false => Err(Problem::new(FORBIDDEN, format!("Not authorized to write to topic {}", self.topic))),
+            false => Err(Problem::new(
+                FORBIDDEN,
+                format!("Not authorized to write to topic {}", self.topic),
+            )),
         }
     }
 
@@ -86,8 +129,12 @@ impl Wanted {
             _ => None,
         };
         let subject = subject_by(self.strategy, &self.topic, self.is_key, record.as_deref());
-        subject
-            .ok_or_else(|| Problem::new(400, "The subject name strategy needs a schema with a record's name"))
+        subject.ok_or_else(|| {
+            Problem::new(
+                400,
+                "The subject name strategy needs a schema with a record's name",
+            )
+        })
     }
 }
 

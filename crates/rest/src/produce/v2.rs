@@ -47,24 +47,59 @@ struct Record<'b> {
 }
 
 pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
-    let format = Format::named_in(&call.media_type()).pop().ok_or(StatusCode::UNSUPPORTED_MEDIA_TYPE)?;
-    let named =
-        call.parameters.get(1).map(|index| index.parse::<i32>().map_err(|_| no_partition())).transpose()?;
-    let (bytes, _turn) = call.bytes(body, call.proxy.config.request_bytes_max).await?;
+    let format = Format::named_in(&call.media_type())
+        .pop()
+        .ok_or(StatusCode::UNSUPPORTED_MEDIA_TYPE)?;
+    let named = call
+        .parameters
+        .get(1)
+        .map(|index| index.parse::<i32>().map_err(|_| no_partition()))
+        .transpose()?;
+    let (bytes, _turn) = call
+        .bytes(body, call.proxy.config.request_bytes_max)
+        .await?;
     let request: Request<'_> = serde_json::from_slice(&bytes)?;
     if !(1..=RECORDS_MAX).contains(&request.records.len()) {
-        return Err(Problem::new(422, format!("A request has from 1 to {RECORDS_MAX} records")));
+        return Err(Problem::new(
+            422,
+            format!("A request has from 1 to {RECORDS_MAX} records"),
+        ));
     }
-    let keys = schema(&call, format, true, request.key_schema_id, request.key_schema).await?;
-    let values = schema(&call, format, false, request.value_schema_id, request.value_schema).await?;
+    let keys = schema(
+        &call,
+        format,
+        true,
+        request.key_schema_id,
+        request.key_schema,
+    )
+    .await?;
+    let values = schema(
+        &call,
+        format,
+        false,
+        request.value_schema_id,
+        request.value_schema,
+    )
+    .await?;
     let mut encoded = Vec::with_capacity(request.records.len());
     for (index, record) in request.records.iter().enumerate() {
-        let placed = |it: Problem| Problem::new(it.code, format!("{} (record {index})", it.message));
+        let placed =
+            |it: Problem| Problem::new(it.code, format!("{} (record {index})", it.message));
         let respelled = respelled(&call, format, record.key).map_err(placed)?;
-        let key =
-            encode(format, keys.as_deref(), respelled.as_deref().or(record.key), true).map_err(placed)?;
+        let key = encode(
+            format,
+            keys.as_deref(),
+            respelled.as_deref().or(record.key),
+            true,
+        )
+        .map_err(placed)?;
         let value = encode(format, values.as_deref(), record.value, false).map_err(placed)?;
-        encoded.push(Outgoing { partition: record.partition.or(named), key, value, ..Outgoing::default() });
+        encoded.push(Outgoing {
+            partition: record.partition.or(named),
+            key,
+            value,
+            ..Outgoing::default()
+        });
         tokio::task::consume_budget().await;
     }
     let topic = &call.parameters[0];
@@ -99,19 +134,38 @@ async fn schema(
     id: Option<i32>,
     text: Option<String>,
 ) -> Result<Option<Arc<Found>>> {
-    let Some(schema) = id.map(Named::Id).or(text.map(|text| Named::Text(format, text))) else {
+    let Some(schema) = id
+        .map(Named::Id)
+        .or(text.map(|text| Named::Text(format, text)))
+    else {
         return Ok(None);
     };
     if format.schema_type().is_none() {
         return Err(Problem::new(
             422,
-            format!("The format {} has no schemas; see Content-Type", format.name()),
+            format!(
+                "The format {} has no schemas; see Content-Type",
+                format.name()
+            ),
         ));
     }
     let (topic, strategy) = (call.parameters[0].clone(), SubjectStrategy::TopicName);
-    match (Wanted { topic, is_key, subject: None, strategy, schema }).find(call).await? {
+    match (Wanted {
+        topic,
+        is_key,
+        subject: None,
+        strategy,
+        schema,
+    })
+    .find(call)
+    .await?
+    {
         found if found.format == format => Ok(Some(found)),
-        found => Err(invalid(&format!("schema {} has the format {}", found.id, found.format.name()))),
+        found => Err(invalid(&format!(
+            "schema {} has the format {}",
+            found.id,
+            found.format.name()
+        ))),
     }
 }
 
@@ -125,7 +179,13 @@ fn encode(
     match schema {
         Some(schema) => schema.encode(data).map(Some),
         None if format.schema_type().is_none() => format.encode(data).map(Some),
-        None if is_key => Err(Problem::new(42201, "Request includes keys but does not include key schema")),
-        None => Err(Problem::new(42202, "Request includes values but does not include value schema")),
+        None if is_key => Err(Problem::new(
+            42201,
+            "Request includes keys but does not include key schema",
+        )),
+        None => Err(Problem::new(
+            42202,
+            "Request includes values but does not include value schema",
+        )),
     }
 }

@@ -77,11 +77,18 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         return Err(StatusCode::UNSUPPORTED_MEDIA_TYPE.into());
     }
     call.check_cluster().await?;
-    let is_small = body.size_hint().upper().is_some_and(|size| size <= SMALL_BODY_BYTES_MAX as u64);
-    let share = (!is_small).then(|| call.user.take(&call.proxy.streams, STREAMS)).transpose()?;
+    let is_small = body
+        .size_hint()
+        .upper()
+        .is_some_and(|size| size <= SMALL_BODY_BYTES_MAX as u64);
+    let share = (!is_small)
+        .then(|| call.user.take(&call.proxy.streams, STREAMS))
+        .transpose()?;
     // Reading before answering sends `100 Continue` to a client that waits for it.
     let mut body = body.into_data_stream();
-    let first = timeout(STEP_TIMEOUT, body.next()).await.map_err(|_| StatusCode::REQUEST_TIMEOUT)?;
+    let first = timeout(STEP_TIMEOUT, body.next())
+        .await
+        .map_err(|_| StatusCode::REQUEST_TIMEOUT)?;
     let first = first.ok_or_else(|| Problem::new(400, "Null input provided. Data is required."))?;
     let (sender, receiver) = mpsc::channel(STREAMED_RECORDS_MAX);
     tokio::spawn(async move {
@@ -113,20 +120,30 @@ async fn read_all<'r>(
     room: &'r Semaphore,
 ) -> Result<()> {
     let (mut body, mut objects) = (pin!(body), Objects::default());
-    while let Some(piece) =
-        timeout(IDLE_TIMEOUT, body.next()).await.map_err(|_| StatusCode::REQUEST_TIMEOUT)?
+    while let Some(piece) = timeout(IDLE_TIMEOUT, body.next())
+        .await
+        .map_err(|_| StatusCode::REQUEST_TIMEOUT)?
     {
         let piece = piece.map_err(|_| Problem::new(400, "The body has broken off"))?;
         call.proxy.users.confirm(&call.user).await?;
         let mut input = &piece[..];
         while let Some(object) = objects.take(&mut input, STREAMED_RECORD_BYTES_MAX)? {
             let encoded = read(call, &object).await;
-            let bytes = encoded.as_ref().map_or(0, |(record, _)| record.bytes().min(STREAMED_BYTES_MAX));
-            if queue.send((encoded, room.acquire_many(bytes as u32).await.ok())).await.is_err() {
+            let bytes = encoded
+                .as_ref()
+                .map_or(0, |(record, _)| record.bytes().min(STREAMED_BYTES_MAX));
+            if queue
+                .send((encoded, room.acquire_many(bytes as u32).await.ok()))
+                .await
+                .is_err()
+            {
                 return Ok(());
             }
         }
-        let pause = call.proxy.rates.count_bytes(&call.user.account, piece.len());
+        let pause = call
+            .proxy
+            .rates
+            .count_bytes(&call.user.account, piece.len());
         if !pause.is_zero() {
             sleep(pause).await;
         }
@@ -136,17 +153,31 @@ async fn read_all<'r>(
 
 /// Writes all records that have come while the ones before them were written. It goes on when the client has hung
 /// up, until the records that were read are written.
-async fn write_all(call: &Call, mut waiting: mpsc::Receiver<Waiting<'_>>, results: &mpsc::Sender<Value>) {
+async fn write_all(
+    call: &Call,
+    mut waiting: mpsc::Receiver<Waiting<'_>>,
+    results: &mpsc::Sender<Value>,
+) {
     let mut taken = Vec::new();
     while waiting.recv_many(&mut taken, STREAMED_RECORDS_MAX).await > 0 {
-        let ready = taken.iter_mut().filter_map(|(encoded, _)| encoded.as_mut().ok());
+        let ready = taken
+            .iter_mut()
+            .filter_map(|(encoded, _)| encoded.as_mut().ok());
         let records: Vec<_> = ready.map(|(record, _)| std::mem::take(record)).collect();
-        let mut written = waves::write(call, &call.parameters[1], &records).await.into_iter();
+        let mut written = waves::write(call, &call.parameters[1], &records)
+            .await
+            .into_iter();
         for (encoded, _room) in taken.drain(..) {
             let result = encoded.and_then(|(_, parts)| {
-                Ok(result_of(call, written.next().expect("each record has a result")?, parts))
+                Ok(result_of(
+                    call,
+                    written.next().expect("each record has a result")?,
+                    parts,
+                ))
             });
-            let _ = results.send(result.unwrap_or_else(|problem| problem.to_json())).await;
+            let _ = results
+                .send(result.unwrap_or_else(|problem| problem.to_json()))
+                .await;
         }
     }
 }
@@ -158,7 +189,11 @@ fn result_of(call: &Call, delivered: Delivered, parts: [Value; 2]) -> Value {
         "partition_id": delivered.partition, "offset": delivered.offset,
         "timestamp": timestamp.map(|time| format!("{time:.3}")),
     });
-    for (name, part) in ["key", "value"].into_iter().zip(parts).filter(|(_, part)| !part.is_null()) {
+    for (name, part) in ["key", "value"]
+        .into_iter()
+        .zip(parts)
+        .filter(|(_, part)| !part.is_null())
+    {
         result[name] = part;
     }
     result
@@ -173,57 +208,103 @@ async fn read(call: &Call, object: &[u8]) -> Encoded {
     }
     let mut headers = Vec::new();
     for NamedValue { name, value } in record.headers.unwrap_or_default() {
-        let value =
-            value.map(|it| from_base64(&it).ok_or_else(|| bad(format!("Header {name:.100} is not base64"))));
+        let value = value.map(|it| {
+            from_base64(&it).ok_or_else(|| bad(format!("Header {name:.100} is not base64")))
+        });
         let value = value.transpose()?;
         headers.push((name, value));
     }
     let (key, of_key) = encode(call, record.key, true).await?;
     let (value, of_value) = encode(call, record.value, false).await?;
     let timestamp_ms = record.timestamp.map(jiff::Timestamp::as_millisecond);
-    Ok((Outgoing { partition: record.partition_id, timestamp_ms, key, value, headers }, [of_key, of_value]))
+    Ok((
+        Outgoing {
+            partition: record.partition_id,
+            timestamp_ms,
+            key,
+            value,
+            headers,
+        },
+        [of_key, of_value],
+    ))
 }
 
 /// Returns the bytes of a key or value, and what the result says of them.
-async fn encode(call: &Call, data: Option<Data<'_>>, is_key: bool) -> Result<(Option<Vec<u8>>, Value)> {
-    let Some(data) = data else { return Ok((None, Value::Null)) };
+async fn encode(
+    call: &Call,
+    data: Option<Data<'_>>,
+    is_key: bool,
+) -> Result<(Option<Vec<u8>>, Value)> {
+    let Some(data) = data else {
+        return Ok((None, Value::Null));
+    };
     let bad = |message: &str| Problem::new(400, message);
-    let format = data.r#type.as_deref().map(str::parse::<Format>).transpose().map_err(|it| bad(&it))?;
+    let format = data
+        .r#type
+        .as_deref()
+        .map(str::parse::<Format>)
+        .transpose()
+        .map_err(|it| bad(&it))?;
     let size = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
     let names_subject = data.subject.is_some() || data.subject_name_strategy.is_some();
     let schema = match (format, data.schema_id, data.schema_version, data.schema) {
         (Some(format), None, None, None) if format.schema_type().is_none() && !names_subject => {
             let respelled = respelled(call, format, data.data.filter(|_| is_key))?;
-            let bytes = respelled.as_deref().or(data.data).map(|data| format.encode(data)).transpose()?;
+            let bytes = respelled
+                .as_deref()
+                .or(data.data)
+                .map(|data| format.encode(data))
+                .transpose()?;
             let shown = json!({"type": format.name(), "size": size(&bytes)});
             return Ok((bytes, shown));
         }
-        (Some(format), None, None, Some(text)) if format.schema_type().is_some() => Named::Text(format, text),
+        (Some(format), None, None, Some(text)) if format.schema_type().is_some() => {
+            Named::Text(format, text)
+        }
         (Some(_), ..) => {
-            return Err(bad("A type with a schema goes with 'schema' alone, and others with none"));
+            return Err(bad(
+                "A type with a schema goes with 'schema' alone, and others with none",
+            ));
         }
         (None, Some(id), None, None) => Named::Id(id),
         (None, None, Some(number), None) => Named::Version(number),
         (None, None, None, None) => Named::Latest,
         (None, None, None, Some(_)) => return Err(bad("'schema' needs 'type'.")),
-        _ => return Err(bad("Only one of 'schema_id', 'schema_version' or 'schema' can be used.")),
+        _ => {
+            return Err(bad(
+                "Only one of 'schema_id', 'schema_version' or 'schema' can be used.",
+            ));
+        }
     };
     let strategy = match (&data.subject, data.subject_name_strategy.as_deref()) {
         (Some(_), Some(_)) => {
-            return Err(bad("Only one of 'subject_name_strategy' or 'subject' can be used."));
+            return Err(bad(
+                "Only one of 'subject_name_strategy' or 'subject' can be used.",
+            ));
         }
         (_, None | Some("TOPIC_NAME")) => SubjectStrategy::TopicName,
         (_, Some("RECORD_NAME")) => SubjectStrategy::RecordName,
         (_, Some("TOPIC_RECORD_NAME")) => SubjectStrategy::TopicRecordName,
         _ => {
-            return Err(bad("'subject_name_strategy' is one of TOPIC_NAME, RECORD_NAME, TOPIC_RECORD_NAME."));
+            return Err(bad(
+                "'subject_name_strategy' is one of TOPIC_NAME, RECORD_NAME, TOPIC_RECORD_NAME.",
+            ));
         }
     };
-    let wanted =
-        Wanted { topic: call.parameters[1].clone(), is_key, subject: data.subject, strategy, schema };
+    let wanted = Wanted {
+        topic: call.parameters[1].clone(),
+        is_key,
+        subject: data.subject,
+        strategy,
+        schema,
+    };
     let found = wanted.find(call).await?;
     let respelled = respelled(call, found.format, data.data.filter(|_| is_key))?;
-    let bytes = respelled.as_deref().or(data.data).map(|data| found.encode(data)).transpose()?;
+    let bytes = respelled
+        .as_deref()
+        .or(data.data)
+        .map(|data| found.encode(data))
+        .transpose()?;
     let shown = json!({
         "type": found.format.name(), "subject": found.subject, "schema_id": found.id,
         "schema_version": found.version, "size": size(&bytes),

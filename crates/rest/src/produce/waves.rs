@@ -9,7 +9,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use klamm_client::{Delivered, DeliveryError, ErrorCode, Header, Producer, ProducerConfig, ProducerRecord};
+use klamm_client::{
+    Delivered, DeliveryError, ErrorCode, Header, Producer, ProducerConfig, ProducerRecord,
+};
 
 use crate::call::Call;
 use crate::limits::{RECORD_OVERHEAD_BYTES, WAVE_BYTES_MAX};
@@ -47,7 +49,11 @@ enum Outcome {
 }
 
 /// Returns the result of each record, in their order.
-pub(super) async fn write(call: &Call, topic: &str, mut records: &[Outgoing]) -> Vec<Result<Delivered>> {
+pub(super) async fn write(
+    call: &Call,
+    topic: &str,
+    mut records: &[Outgoing],
+) -> Vec<Result<Delivered>> {
     let mut results: Vec<Result<Delivered>> = Vec::with_capacity(records.len());
     while !records.is_empty() {
         let (wave, rest) = records.split_at(wave_length(records));
@@ -68,7 +74,10 @@ pub(super) async fn write(call: &Call, topic: &str, mut records: &[Outgoing]) ->
 
 /// After a record that found no broker or no room, each further one would wait as long, and might pass it.
 fn jam_of<T>(result: &Result<T>) -> Option<&Problem> {
-    result.as_ref().err().filter(|problem| problem.code == RETRIABLE && problem.message != PASSED)
+    result
+        .as_ref()
+        .err()
+        .filter(|problem| problem.code == RETRIABLE && problem.message != PASSED)
 }
 
 /// Records that share no lane cannot pass each other, so any number of them is one wave.
@@ -89,7 +98,10 @@ async fn write_wave(
     topic: &str,
     wave: &[Outgoing],
 ) -> Vec<Result<Delivered>> {
-    let records: Vec<_> = wave.iter().map(|record| (record, record.partition)).collect();
+    let records: Vec<_> = wave
+        .iter()
+        .map(|record| (record, record.partition))
+        .collect();
     let (outcomes, has_failed) = attempt(producer, topic, &records, false).await;
     if has_failed {
         call.user.drop_producer();
@@ -100,8 +112,11 @@ async fn write_wave(
             last_written.extend(record.lane().map(|lane| (lane, index)));
         }
     }
-    let is_passed =
-        |index: usize| wave[index].lane().is_some_and(|lane| last_written.get(&lane) > Some(&index));
+    let is_passed = |index: usize| {
+        wave[index]
+            .lane()
+            .is_some_and(|lane| last_written.get(&lane) > Some(&index))
+    };
     let (mut results, mut suspects) = (Vec::with_capacity(wave.len()), Vec::new());
     for (index, outcome) in outcomes.into_iter().enumerate() {
         results.push(match outcome {
@@ -115,9 +130,14 @@ async fn write_wave(
     }
     suspects.sort_unstable();
     for of_partition in suspects.chunk_by(|left, right| left.0 == right.0) {
-        let records: Vec<_> =
-            of_partition.iter().map(|&(partition, index)| (&wave[index], Some(partition))).collect();
-        for (&(_, index), result) in of_partition.iter().zip(send_again(call, topic, &records).await) {
+        let records: Vec<_> = of_partition
+            .iter()
+            .map(|&(partition, index)| (&wave[index], Some(partition)))
+            .collect();
+        for (&(_, index), result) in of_partition
+            .iter()
+            .zip(send_again(call, topic, &records).await)
+        {
             results[index] = result;
         }
     }
@@ -141,10 +161,19 @@ async fn send_again(
         let part = &rest[..fitting.count().max(1)];
         let outcomes = match attempt_alone(call, topic, part).await {
             Ok(outcomes) => outcomes,
-            Err(problem) => part.iter().map(|_| Outcome::Settled(Err(problem.clone()))).collect(),
+            Err(problem) => part
+                .iter()
+                .map(|_| Outcome::Settled(Err(problem.clone())))
+                .collect(),
         };
-        let is_refused = outcomes.iter().all(|outcome| matches!(outcome, Outcome::Suspect { .. }));
-        length_max = if is_refused { part.len().div_ceil(2) } else { part.len() * 2 };
+        let is_refused = outcomes
+            .iter()
+            .all(|outcome| matches!(outcome, Outcome::Suspect { .. }));
+        length_max = if is_refused {
+            part.len().div_ceil(2)
+        } else {
+            part.len() * 2
+        };
         if is_refused && part.len() > 1 {
             continue;
         }
@@ -159,7 +188,11 @@ async fn send_again(
     results
 }
 
-async fn attempt_alone(call: &Call, topic: &str, part: &[(&Outgoing, Option<i32>)]) -> Result<Vec<Outcome>> {
+async fn attempt_alone(
+    call: &Call,
+    topic: &str,
+    part: &[(&Outgoing, Option<i32>)],
+) -> Result<Vec<Outcome>> {
     let mut kept = call.user.caller.state.second_producer.lock().await;
     // It is put back only when it is empty, so the records of a request that is given up join no other part.
     let producer = match kept.take() {
@@ -172,7 +205,10 @@ async fn attempt_alone(call: &Call, topic: &str, part: &[(&Outgoing, Option<i32>
                 batch_size: 2 * WAVE_BYTES_MAX,
                 ..config
             };
-            config.map(own).and_then(Producer::new).map_err(|error| Problem::new(KAFKA_ERROR, error))?
+            config
+                .map(own)
+                .and_then(Producer::new)
+                .map_err(|error| Problem::new(KAFKA_ERROR, error))?
         }
     };
     let (outcomes, has_failed) = attempt(&producer, topic, part, true).await;
@@ -182,8 +218,12 @@ async fn attempt_alone(call: &Call, topic: &str, part: &[(&Outgoing, Option<i32>
 
 /// A producer's picture of the topic may be older than the partition.
 async fn knows(producer: &Producer, topic: &str, part: &[(&Outgoing, Option<i32>)]) -> bool {
-    let count = producer.topic(topic).await.map_or(0, |topic| topic.partitions.len());
-    part.iter().all(|(_, partition)| partition.is_none_or(|index| (index as usize) < count))
+    let count = producer
+        .topic(topic)
+        .await
+        .map_or(0, |topic| topic.partitions.len());
+    part.iter()
+        .all(|(_, partition)| partition.is_none_or(|index| (index as usize) < count))
 }
 
 /// Sends records to these partitions. Also returns whether the producer has failed for good.
@@ -194,13 +234,33 @@ async fn attempt(
     flushes: bool,
 ) -> (Vec<Outcome>, bool) {
     let (mut deliveries, mut jam) = (Vec::with_capacity(records.len()), None::<Problem>);
-    for &(Outgoing { timestamp_ms, key, value, headers, .. }, partition) in records {
+    for &(
+        Outgoing {
+            timestamp_ms,
+            key,
+            value,
+            headers,
+            ..
+        },
+        partition,
+    ) in records
+    {
         let headers: Vec<_> = headers
             .iter()
-            .map(|(name, value)| Header { key: name.as_bytes(), value: value.as_deref() })
+            .map(|(name, value)| Header {
+                key: name.as_bytes(),
+                value: value.as_deref(),
+            })
             .collect();
         let (timestamp_ms, key, value) = (*timestamp_ms, key.as_deref(), value.as_deref());
-        let record = ProducerRecord { topic, partition, timestamp_ms, key, value, headers: &headers };
+        let record = ProducerRecord {
+            topic,
+            partition,
+            timestamp_ms,
+            key,
+            value,
+            headers: &headers,
+        };
         let delivery = match &jam {
             Some(problem) => Err(problem.clone()),
             // `send` yields now and then, which would let the wave leave in several batches.
@@ -220,9 +280,14 @@ async fn attempt(
         outcomes.push(match delivery {
             Err(problem) => Outcome::Settled(Err(problem)),
             Ok(delivery) => match delivery.await {
-                Err(error @ DeliveryError::Refused { partition, code, .. }) if is_of_one_record(code) => {
-                    Outcome::Suspect { partition, problem: error.into() }
-                }
+                Err(
+                    error @ DeliveryError::Refused {
+                        partition, code, ..
+                    },
+                ) if is_of_one_record(code) => Outcome::Suspect {
+                    partition,
+                    problem: error.into(),
+                },
                 result => {
                     has_failed |= matches!(result, Err(DeliveryError::NoProducerId { .. }));
                     Outcome::Settled(result.map_err(Problem::from))
@@ -236,18 +301,25 @@ async fn attempt(
 /// These cover validation, a missing key in a compacted topic, and a timestamp out of bounds. The producer itself
 /// splits a batch that is too large.
 fn is_of_one_record(code: ErrorCode) -> bool {
-    matches!(code, ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP)
+    matches!(
+        code,
+        ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP
+    )
 }
 
 impl Outgoing {
     pub(super) fn bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
-        let headers =
-            self.headers.iter().map(|(name, value)| RECORD_OVERHEAD_BYTES + name.len() + length(value));
+        let headers = self
+            .headers
+            .iter()
+            .map(|(name, value)| RECORD_OVERHEAD_BYTES + name.len() + length(value));
         RECORD_OVERHEAD_BYTES + length(&self.key) + length(&self.value) + headers.sum::<usize>()
     }
 
     fn lane(&self) -> Option<Lane<'_>> {
-        self.partition.map(Lane::Partition).or(self.key.as_deref().map(Lane::Key))
+        self.partition
+            .map(Lane::Partition)
+            .or(self.key.as_deref().map(Lane::Key))
     }
 }

@@ -74,21 +74,35 @@ impl fmt::Display for Rule<'_> {
 
 /// Reads `super.users`: principals between semicolons.
 fn super_users(text: &str) -> Result<BTreeSet<Principal>, InvalidPrincipal> {
-    let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
+    let parts = text
+        .split(';')
+        .map(str::trim)
+        .filter(|part| !part.is_empty());
     parts.map(str::parse).collect()
 }
 
 impl Authorizer {
     /// An authorizer without entries: `super.users` as in the settings, and
     /// `allow.everyone.if.no.acl.found`.
-    pub fn new(super_users_text: &str, allows_without_acls: bool) -> Result<Self, InvalidPrincipal> {
+    pub fn new(
+        super_users_text: &str,
+        allows_without_acls: bool,
+    ) -> Result<Self, InvalidPrincipal> {
         let super_users = super_users(super_users_text)?;
-        Ok(Self { super_users, allows_without_acls, entries: HashMap::new() })
+        Ok(Self {
+            super_users,
+            allows_without_acls,
+            entries: HashMap::new(),
+        })
     }
 
     /// The same settings with other entries.
     pub fn with_entries(&self, entries: impl IntoIterator<Item = Acl>) -> Self {
-        let mut next = Self { super_users: self.super_users.clone(), entries: HashMap::new(), ..*self };
+        let mut next = Self {
+            super_users: self.super_users.clone(),
+            entries: HashMap::new(),
+            ..*self
+        };
         for acl in entries {
             next.insert(acl);
         }
@@ -122,10 +136,16 @@ impl Authorizer {
         kind: ResourceType,
         name: &str,
     ) -> Decision<'_> {
-        let has_super_group =
-            || self.super_users.iter().any(|it| &*it.name != WILDCARD && groups.include(it));
+        let has_super_group = || {
+            self.super_users
+                .iter()
+                .any(|it| &*it.name != WILDCARD && groups.include(it))
+        };
         if self.is_super_user(principal) || (!groups.is_empty() && has_super_group()) {
-            return Decision { allowed: true, rule: Rule::SuperUser };
+            return Decision {
+                allowed: true,
+                rule: Rule::SuperUser,
+            };
         }
         let mut has_entries = false;
         let mut allowing = None;
@@ -135,14 +155,28 @@ impl Authorizer {
                 continue;
             }
             match acl.permission {
-                Permission::Deny => return Decision { allowed: false, rule: Rule::Entry(acl) },
+                Permission::Deny => {
+                    return Decision {
+                        allowed: false,
+                        rule: Rule::Entry(acl),
+                    };
+                }
                 Permission::Allow => allowing = Some(acl),
             }
         }
         match allowing {
-            Some(acl) => Decision { allowed: true, rule: Rule::Entry(acl) },
-            None if has_entries => Decision { allowed: false, rule: Rule::NoEntry },
-            None => Decision { allowed: self.allows_without_acls, rule: Rule::Default },
+            Some(acl) => Decision {
+                allowed: true,
+                rule: Rule::Entry(acl),
+            },
+            None if has_entries => Decision {
+                allowed: false,
+                rule: Rule::NoEntry,
+            },
+            None => Decision {
+                allowed: self.allows_without_acls,
+                rule: Rule::Default,
+            },
         }
     }
 
@@ -167,17 +201,25 @@ impl Authorizer {
         kind: ResourceType,
     ) -> bool {
         // Kafka asks for this name too: it finds super users, and clusters that are open without ACLs.
-        if self.decide_with_groups(principal, groups, host, operation, kind, "hardcode").allowed {
+        if self
+            .decide_with_groups(principal, groups, host, operation, kind, "hardcode")
+            .allowed
+        {
             return true;
         }
-        let Some(entries) = self.entries.get(&kind) else { return false };
+        let Some(entries) = self.entries.get(&kind) else {
+            return false;
+        };
         let names = |from: &HashMap<Box<str>, Vec<Acl>>, permission| -> BTreeSet<Box<str>> {
             let concerned = |acl: &Acl| {
                 acl.permission == permission
                     && concerns(acl, principal, groups, host)
                     && (acl.operation == operation || acl.operation == Operation::All)
             };
-            from.iter().filter(|(_, acls)| acls.iter().any(concerned)).map(|(name, _)| name.clone()).collect()
+            from.iter()
+                .filter(|(_, acls)| acls.iter().any(concerned))
+                .map(|(name, _)| name.clone())
+                .collect()
         };
         let denied = names(&entries.literal, Permission::Deny);
         let denied_prefixes = names(&entries.prefixed, Permission::Deny);
@@ -191,7 +233,9 @@ impl Authorizer {
         let literal = names(&entries.literal, Permission::Allow);
         let prefixed = names(&entries.prefixed, Permission::Allow);
         literal.contains(WILDCARD)
-            || literal.iter().any(|name| !denied.contains(name) && is_open(name))
+            || literal
+                .iter()
+                .any(|name| !denied.contains(name) && is_open(name))
             || prefixed.iter().any(|name| is_open(name))
     }
 
@@ -204,7 +248,10 @@ impl Authorizer {
                 &mut entries.prefixed
             }
         };
-        by_name.entry(acl.resource_name.as_ref().into()).or_default().push(acl);
+        by_name
+            .entry(acl.resource_name.as_ref().into())
+            .or_default()
+            .push(acl);
     }
 
     /// Every entry whose pattern matches the name.
@@ -213,13 +260,27 @@ impl Authorizer {
         kind: ResourceType,
         name: &'n str,
     ) -> impl Iterator<Item = &'a Acl> + use<'a, 'n> {
-        self.entries.get(&kind).into_iter().flat_map(move |entries| {
-            // In Kafka the wildcard does not cover names that begin with an asterisk themselves.
-            let wildcard = if name.starts_with(WILDCARD) { None } else { entries.literal.get(WILDCARD) };
-            let prefixes = entries.prefix_lengths.range(..=name.len());
-            let prefixed = prefixes.filter_map(|length| entries.prefixed.get(name.get(..*length)?));
-            entries.literal.get(name).into_iter().chain(prefixed).chain(wildcard).flatten()
-        })
+        self.entries
+            .get(&kind)
+            .into_iter()
+            .flat_map(move |entries| {
+                // In Kafka the wildcard does not cover names that begin with an asterisk themselves.
+                let wildcard = if name.starts_with(WILDCARD) {
+                    None
+                } else {
+                    entries.literal.get(WILDCARD)
+                };
+                let prefixes = entries.prefix_lengths.range(..=name.len());
+                let prefixed =
+                    prefixes.filter_map(|length| entries.prefixed.get(name.get(..*length)?));
+                entries
+                    .literal
+                    .get(name)
+                    .into_iter()
+                    .chain(prefixed)
+                    .chain(wildcard)
+                    .flatten()
+            })
     }
 }
 

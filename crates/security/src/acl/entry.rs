@@ -62,19 +62,30 @@ impl Acl {
 
     /// The entry that a metadata record holds.
     pub fn from_record(record: &AccessControlEntryRecord<'_>) -> Result<Self, InvalidAcl> {
-        let unknown = |field, value: i8| move || InvalidAcl { field, value: value.to_string() };
+        let unknown = |field, value: i8| {
+            move || InvalidAcl {
+                field,
+                value: value.to_string(),
+            }
+        };
         let kind = ResourceType::from_code(record.resource_type)
             .ok_or_else(unknown("the resource type", record.resource_type))?;
         let pattern = PatternType::from_code(record.pattern_type)
             .ok_or_else(unknown("the pattern type", record.pattern_type))?;
-        let operation =
-            Operation::from_code(record.operation).ok_or_else(unknown("the operation", record.operation))?;
+        let operation = Operation::from_code(record.operation)
+            .ok_or_else(unknown("the operation", record.operation))?;
         let permission = Permission::from_code(record.permission_type)
             .ok_or_else(unknown("the permission", record.permission_type))?;
-        let principal = record
-            .principal
-            .parse()
-            .map_err(|_| InvalidAcl { field: "the principal", value: record.principal.to_string() })?;
-        Ok(Self::new(permission, principal, &record.host, operation, (kind, pattern, &record.resource_name)))
+        let principal = record.principal.parse().map_err(|_| InvalidAcl {
+            field: "the principal",
+            value: record.principal.to_string(),
+        })?;
+        Ok(Self::new(
+            permission,
+            principal,
+            &record.host,
+            operation,
+            (kind, pattern, &record.resource_name),
+        ))
     }
 }

@@ -51,10 +51,16 @@ fn range(address: &str, bits: &str) -> Option<HostPattern> {
     let bits: u32 = bits.parse().ok()?;
     if let Ok(address) = address.parse::<Ipv6Addr>() {
         let is_v6 = address.to_canonical().is_ipv6() && bits <= 128;
-        return is_v6.then_some(HostPattern::V6Range { network: address.into(), bits });
+        return is_v6.then_some(HostPattern::V6Range {
+            network: address.into(),
+            bits,
+        });
     }
     let address: Ipv4Addr = address.parse().ok()?;
-    (bits <= 32).then_some(HostPattern::V4Range { network: address.into(), bits })
+    (bits <= 32).then_some(HostPattern::V4Range {
+        network: address.into(),
+        bits,
+    })
 }
 
 /// The address as Java's `getHostAddress` writes it.

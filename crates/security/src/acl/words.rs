@@ -113,7 +113,10 @@ impl Operation {
     pub fn implies(self, wanted: Self) -> bool {
         match wanted {
             Self::Describe => {
-                matches!(self, Self::Describe | Self::Read | Self::Write | Self::Delete | Self::Alter)
+                matches!(
+                    self,
+                    Self::Describe | Self::Read | Self::Write | Self::Delete | Self::Alter
+                )
             }
             Self::DescribeConfigs => matches!(self, Self::DescribeConfigs | Self::AlterConfigs),
             _ => self == wanted,
@@ -126,15 +129,30 @@ impl ResourceType {
     /// "authorized operations".
     pub fn operations(self) -> &'static [Operation] {
         use Operation::{
-            Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
-            DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,
+            Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
+            DescribeConfigs, DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,
         };
         match self {
-            Self::Topic => &[Read, Write, Create, Describe, Delete, Alter, DescribeConfigs, AlterConfigs],
+            Self::Topic => &[
+                Read,
+                Write,
+                Create,
+                Describe,
+                Delete,
+                Alter,
+                DescribeConfigs,
+                AlterConfigs,
+            ],
             Self::Group => &[Read, Describe, Delete, DescribeConfigs, AlterConfigs],
-            Self::Cluster => {
-                &[Create, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite, Alter, Describe]
-            }
+            Self::Cluster => &[
+                Create,
+                ClusterAction,
+                DescribeConfigs,
+                AlterConfigs,
+                IdempotentWrite,
+                Alter,
+                Describe,
+            ],
             Self::TransactionalId => &[Describe, Write, TwoPhaseCommit],
             Self::DelegationToken => &[Describe],
             Self::User => &[CreateTokens, DescribeTokens],

@@ -32,12 +32,16 @@ impl<K: Ord, A: Default> Ledger<K, A> {
     /// Runs `charge` on the account of `key`, and returns its result: how long the client has to wait.
     pub fn charge(&mut self, key: K, now_ms: i64, charge: impl FnOnce(&mut A) -> i64) -> i64 {
         if now_ms >= self.next_sweep_ms {
-            self.accounts.retain(|_, (_, kept_until_ms)| now_ms < *kept_until_ms);
+            self.accounts
+                .retain(|_, (_, kept_until_ms)| now_ms < *kept_until_ms);
             self.next_sweep_ms = now_ms.saturating_add(self.idle_ms);
         }
         let has_room = self.accounts.len() < self.accounts_max || self.accounts.contains_key(&key);
-        let (account, kept_until_ms) =
-            if has_room { self.accounts.entry(key).or_default() } else { &mut self.overflow };
+        let (account, kept_until_ms) = if has_room {
+            self.accounts.entry(key).or_default()
+        } else {
+            &mut self.overflow
+        };
         let wait_ms = charge(account);
         *kept_until_ms = now_ms.saturating_add(wait_ms).saturating_add(self.idle_ms);
         wait_ms
@@ -59,7 +63,10 @@ mod tests {
     #[test]
     fn clients_beyond_the_bound_share_an_account() {
         let mut ledger = Ledger::new(2, 1000);
-        assert_eq!([1, 2, 3, 4, 5, 1].map(|key| add(&mut ledger, key, 1, 0)), [1, 1, 1, 2, 3, 2]);
+        assert_eq!(
+            [1, 2, 3, 4, 5, 1].map(|key| add(&mut ledger, key, 1, 0)),
+            [1, 1, 1, 2, 3, 2]
+        );
         assert_eq!(ledger.accounts.len(), 2);
     }
 

@@ -28,7 +28,10 @@ pub struct Windows {
 impl Windows {
     /// Windows from the values of the two settings.
     pub fn new(count: i32, seconds: i32) -> Self {
-        Self { count: count.max(1) as u32, length_ms: i64::from(seconds.max(1)) * 1000 }
+        Self {
+            count: count.max(1) as u32,
+            length_ms: i64::from(seconds.max(1)) * 1000,
+        }
     }
 
     /// Returns the length of all windows together.

@@ -18,7 +18,11 @@ struct Sample {
 
 impl Sample {
     fn new(now_ms: i64) -> Self {
-        Self { start_ms: now_ms, last_ms: now_ms, value: 0.0 }
+        Self {
+            start_ms: now_ms,
+            last_ms: now_ms,
+            value: 0.0,
+        }
     }
 }
 
@@ -54,17 +58,31 @@ impl Rate {
     /// How long nothing may be used until the rate is within `limit` a second.
     pub fn throttle_ms(&mut self, limit: f64, windows: Windows, now_ms: i64) -> i64 {
         let measured_ms = self.measured_ms(windows, now_ms);
-        let rate = self.samples.iter().map(|sample| sample.value).sum::<f64>() / (measured_ms / 1000.0);
-        if rate > limit { round((rate - limit) / limit * measured_ms) } else { 0 }
+        let rate =
+            self.samples.iter().map(|sample| sample.value).sum::<f64>() / (measured_ms / 1000.0);
+        if rate > limit {
+            round((rate - limit) / limit * measured_ms)
+        } else {
+            0
+        }
     }
 
     /// The time that the samples stand for: at least all windows but the last.
     fn measured_ms(&mut self, windows: Windows, now_ms: i64) -> f64 {
         let kept_ms = windows.span_ms();
-        for sample in self.samples.iter_mut().filter(|sample| now_ms - sample.last_ms >= kept_ms) {
+        for sample in self
+            .samples
+            .iter_mut()
+            .filter(|sample| now_ms - sample.last_ms >= kept_ms)
+        {
             *sample = Sample::new(now_ms);
         }
-        let oldest_ms = self.samples.iter().map(|sample| sample.start_ms).min().unwrap_or(now_ms);
+        let oldest_ms = self
+            .samples
+            .iter()
+            .map(|sample| sample.start_ms)
+            .min()
+            .unwrap_or(now_ms);
         let elapsed_ms = now_ms - oldest_ms;
         let missing = (i64::from(windows.count) - 1 - elapsed_ms / windows.length_ms).max(0);
         (elapsed_ms + missing * windows.length_ms).max(1) as f64

@@ -34,7 +34,8 @@ pub struct Applied {
 impl QuotaTable {
     /// Sets the quota of an entity.
     pub fn insert(&mut self, user: Level, client_id: Level, limit: f64) {
-        self.shapes.insert((user != Level::Any, client_id != Level::Any));
+        self.shapes
+            .insert((user != Level::Any, client_id != Level::Any));
         self.quotas.insert((user, client_id), limit);
     }
 
@@ -47,17 +48,29 @@ impl QuotaTable {
     pub fn find(&self, user: &str, client_id: &str) -> Applied {
         let (shares_user, shares_client) = self.sharing(user, client_id);
         let user: Arc<str> = if shares_user { user.into() } else { "".into() };
-        let client_id: Arc<str> = if shares_client { client_id.into() } else { "".into() };
+        let client_id: Arc<str> = if shares_client {
+            client_id.into()
+        } else {
+            "".into()
+        };
         let levels = |name: &Arc<str>| match &**name {
             "" => vec![Level::Any],
             _ => vec![Level::Named(name.clone()), Level::Default],
         };
         let clients = levels(&client_id);
         let users = levels(&user).into_iter();
-        let entities =
-            users.flat_map(|user| clients.iter().map(move |client| (user.clone(), client.clone())));
-        let limit = entities.into_iter().find_map(|entity| self.quotas.get(&entity).copied());
-        Applied { limit, shared_by: (user, client_id) }
+        let entities = users.flat_map(|user| {
+            clients
+                .iter()
+                .map(move |client| (user.clone(), client.clone()))
+        });
+        let limit = entities
+            .into_iter()
+            .find_map(|entity| self.quotas.get(&entity).copied());
+        Applied {
+            limit,
+            shared_by: (user, client_id),
+        }
     }
 
     /// Whether use is counted for each user, and for each client id. Where quotas of only one shape are
@@ -75,7 +88,9 @@ impl QuotaTable {
             (Level::Default, Level::Default),
             (Level::Default, Level::Any),
         ];
-        let first = precedence.iter().find(|entity| self.quotas.contains_key(entity));
+        let first = precedence
+            .iter()
+            .find(|entity| self.quotas.contains_key(entity));
         first.map_or((false, true), |(_, client)| (true, *client != Level::Any))
     }
 }

@@ -19,7 +19,13 @@ impl TokenBucket {
 
     /// Takes `amount` unless the credit is below zero already: then nothing is taken, and the error is
     /// how long to wait.
-    pub fn try_take(&mut self, amount: f64, limit: f64, windows: Windows, now_ms: i64) -> Result<(), i64> {
+    pub fn try_take(
+        &mut self,
+        amount: f64,
+        limit: f64,
+        windows: Windows,
+        now_ms: i64,
+    ) -> Result<(), i64> {
         self.refill(limit, windows, now_ms);
         if self.tokens < 0.0 {
             return Err(self.wait_ms(limit));
@@ -36,6 +42,10 @@ impl TokenBucket {
 
     /// Returns how long it takes until the credit is back at zero.
     pub fn wait_ms(&self, limit: f64) -> i64 {
-        if self.tokens < 0.0 { round(-self.tokens / limit * 1000.0) } else { 0 }
+        if self.tokens < 0.0 {
+            round(-self.tokens / limit * 1000.0)
+        } else {
+            0
+        }
     }
 }

@@ -90,13 +90,20 @@ impl Login {
     pub fn start(&self, nonce: &str) -> (Client, Vec<u8>) {
         match self {
             Self::Plain { user, password } => (Client::Single, plain::message(user, password)),
-            Self::Scram { hash, user, password, is_token } => {
-                let (client, message) = scram::Client::start(*hash, user, password, *is_token, nonce);
+            Self::Scram {
+                hash,
+                user,
+                password,
+                is_token,
+            } => {
+                let (client, message) =
+                    scram::Client::start(*hash, user, password, *is_token, nonce);
                 (Client::Scram(client), message)
             }
-            Self::OauthBearer { token, extensions } => {
-                (Client::OauthBearer(oauthbearer::Client), oauthbearer::first_message(token, extensions))
-            }
+            Self::OauthBearer { token, extensions } => (
+                Client::OauthBearer(oauthbearer::Client),
+                oauthbearer::first_message(token, extensions),
+            ),
         }
     }
 }

@@ -20,8 +20,13 @@ pub enum Mechanism {
 
 impl Mechanism {
     /// Every mechanism.
-    pub const ALL: &[Self] =
-        &[Self::Plain, Self::Scram(Hash::Sha256), Self::Scram(Hash::Sha512), Self::OauthBearer, Self::Gssapi];
+    pub const ALL: &[Self] = &[
+        Self::Plain,
+        Self::Scram(Hash::Sha256),
+        Self::Scram(Hash::Sha512),
+        Self::OauthBearer,
+        Self::Gssapi,
+    ];
 
     /// The name on the wire and in settings.
     pub const fn name(self) -> &'static str {
@@ -44,6 +49,10 @@ impl FromStr for Mechanism {
     type Err = ();
 
     fn from_str(name: &str) -> Result<Self, ()> {
-        Self::ALL.iter().copied().find(|mechanism| mechanism.name() == name).ok_or(())
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|mechanism| mechanism.name() == name)
+            .ok_or(())
     }
 }

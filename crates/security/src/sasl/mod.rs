@@ -13,4 +13,6 @@ mod server;
 
 pub use client::{Client, ClientError, Login};
 pub use mechanism::Mechanism;
-pub use server::{Acceptor, Credentials, Identity, Refusal, Server, Step, TokenLogin, claimed_user};
+pub use server::{
+    Acceptor, Credentials, Identity, Refusal, Server, Step, TokenLogin, claimed_user,
+};

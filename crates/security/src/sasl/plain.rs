@@ -12,7 +12,8 @@ pub(super) fn message(user: &str, password: &str) -> Vec<u8> {
 }
 
 pub(super) fn respond(message: &[u8], credentials: &dyn Credentials) -> Result<Step, Refusal> {
-    let text = std::str::from_utf8(message).map_err(|_| Refusal::Untold("the message is not UTF-8"))?;
+    let text =
+        std::str::from_utf8(message).map_err(|_| Refusal::Untold("the message is not UTF-8"))?;
     let parts: Vec<_> = text.splitn(5, '\0').collect();
     let &[authorization_id, user, password] = parts.as_slice() else {
         return Err(Refusal::Told(format!(

@@ -51,7 +51,12 @@ pub struct Identity {
 impl Identity {
     /// A user without groups whose credential does not end.
     pub fn user(name: &str) -> Self {
-        Self { user: name.into(), expires_ms: None, by_delegation_token: false, groups: Groups::default() }
+        Self {
+            user: name.into(),
+            expires_ms: None,
+            by_delegation_token: false,
+            groups: Groups::default(),
+        }
     }
 }
 
@@ -131,9 +136,10 @@ impl Server {
             Self::Plain => plain::respond(message, credentials),
             Self::Scram(server) => server.respond(message, credentials),
             Self::OauthBearer(server) => server.respond(message, credentials, now_ms),
-            Self::Gssapi(acceptor) => {
-                acceptor.as_mut().ok_or(Refusal::Untold("there is no keytab"))?.respond(message)
-            }
+            Self::Gssapi(acceptor) => acceptor
+                .as_mut()
+                .ok_or(Refusal::Untold("there is no keytab"))?
+                .respond(message),
         }
     }
 }

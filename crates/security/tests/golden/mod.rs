@@ -15,11 +15,17 @@ use serde_json::Value;
 
 /// The cases of one table.
 fn cases(table: &str) -> Vec<Value> {
-    let folder = std::env::var_os("GOLDEN_DIR")
-        .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden"), PathBuf::from);
+    let folder = std::env::var_os("GOLDEN_DIR").map_or_else(
+        || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden"),
+        PathBuf::from,
+    );
     let path = folder.join(table);
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let cases: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let text = std::fs::read_to_string(&path)
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let cases: Vec<Value> = text
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
     assert!(!cases.is_empty(), "{table} has no cases");
     cases
 }
@@ -31,14 +37,23 @@ fn compare<T: PartialEq + Debug>(results: impl IntoIterator<Item = (String, T, T
         .filter(|(_, ours, kafkas)| ours != kafkas)
         .map(|(case, ours, kafkas)| format!("{case}\n  ours:   {ours:?}\n  Kafka's: {kafkas:?}"))
         .collect();
-    assert!(wrong.is_empty(), "{} cases differ:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} cases differ:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
 }
 
 fn text<'a>(case: &'a Value, field: &str) -> &'a str {
-    case[field].as_str().unwrap_or_else(|| panic!("{field} is missing in {case}"))
+    case[field]
+        .as_str()
+        .unwrap_or_else(|| panic!("{field} is missing in {case}"))
 }
 
 fn base64(case: &Value, field: &str) -> Vec<u8> {
     use base64::Engine;
-    base64::engine::general_purpose::STANDARD.decode(text(case, field)).unwrap()
+    base64::engine::general_purpose::STANDARD
+        .decode(text(case, field))
+        .unwrap()
 }

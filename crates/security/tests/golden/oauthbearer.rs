@@ -39,11 +39,20 @@ fn outcome(case: &Value) -> Value {
 
 #[test]
 fn unsecured_tokens() {
-    super::compare(super::cases("oauthbearer/unsecured.jsonl").iter().map(|case| {
-        let fields = ["accepted", "refused", "exception"].iter();
-        let kafkas = fields.filter_map(|field| Some((field.to_string(), case.get(field)?.clone())));
-        (case.to_string(), outcome(case), Value::Object(kafkas.collect()))
-    }));
+    super::compare(
+        super::cases("oauthbearer/unsecured.jsonl")
+            .iter()
+            .map(|case| {
+                let fields = ["accepted", "refused", "exception"].iter();
+                let kafkas =
+                    fields.filter_map(|field| Some((field.to_string(), case.get(field)?.clone())));
+                (
+                    case.to_string(),
+                    outcome(case),
+                    Value::Object(kafkas.collect()),
+                )
+            }),
+    );
 }
 
 struct Tokens(UnsecuredPolicy);
@@ -69,23 +78,33 @@ impl Credentials for Tokens {
 #[test]
 fn exchanges() {
     let tokens = Tokens(UnsecuredPolicy::from_options(&BTreeMap::new()).unwrap());
-    super::compare(super::cases("oauthbearer/exchanges.jsonl").iter().map(|case| {
-        let messages = case["messages"].as_array().unwrap();
-        let mut server = Server::new(Mechanism::OauthBearer, String::new());
-        let (mut answers, mut user) = (Vec::new(), None);
-        for message in messages.iter().step_by(2) {
-            let message = message.as_str().unwrap().as_bytes();
-            answers.push(match server.respond(message, &tokens, case["now_ms"].as_i64().unwrap()) {
-                Ok(Step::Challenge(answer)) => Some(String::from_utf8(answer).unwrap()),
-                Ok(Step::Done(answer, identity)) => {
-                    user = Some(identity.user.to_string());
-                    Some(String::from_utf8(answer).unwrap())
+    super::compare(
+        super::cases("oauthbearer/exchanges.jsonl")
+            .iter()
+            .map(|case| {
+                let messages = case["messages"].as_array().unwrap();
+                let mut server = Server::new(Mechanism::OauthBearer, String::new());
+                let (mut answers, mut user) = (Vec::new(), None);
+                for message in messages.iter().step_by(2) {
+                    let message = message.as_str().unwrap().as_bytes();
+                    answers.push(
+                        match server.respond(message, &tokens, case["now_ms"].as_i64().unwrap()) {
+                            Ok(Step::Challenge(answer)) => Some(String::from_utf8(answer).unwrap()),
+                            Ok(Step::Done(answer, identity)) => {
+                                user = Some(identity.user.to_string());
+                                Some(String::from_utf8(answer).unwrap())
+                            }
+                            Err(_) => None,
+                        },
+                    );
                 }
-                Err(_) => None,
-            });
-        }
-        let kafkas = messages.iter().skip(1).step_by(2).map(|answer| answer.as_str().map(str::to_owned));
-        let id = case["authorization_id"].as_str().map(str::to_owned);
-        (case.to_string(), (answers, user), (kafkas.collect(), id))
-    }));
+                let kafkas = messages
+                    .iter()
+                    .skip(1)
+                    .step_by(2)
+                    .map(|answer| answer.as_str().map(str::to_owned));
+                let id = case["authorization_id"].as_str().map(str::to_owned);
+                (case.to_string(), (answers, user), (kafkas.collect(), id))
+            }),
+    );
 }

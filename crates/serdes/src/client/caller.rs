@@ -14,10 +14,18 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn with_authorization(&self, header: &str) -> Self {
-        let has_credentials = self.login.is_some() || self.nodes.iter().any(|url| !url.username().is_empty());
-        let mut caller = HeaderValue::try_from(header).ok().filter(|_| !has_credentials);
-        caller.iter_mut().for_each(|header| header.set_sensitive(true));
-        Self { caller, ..self.clone() }
+        let has_credentials =
+            self.login.is_some() || self.nodes.iter().any(|url| !url.username().is_empty());
+        let mut caller = HeaderValue::try_from(header)
+            .ok()
+            .filter(|_| !has_credentials);
+        caller
+            .iter_mut()
+            .for_each(|header| header.set_sensitive(true));
+        Self {
+            caller,
+            ..self.clone()
+        }
     }
 
     /// Returns whether the registry learns who the caller is, so that it can check the caller's rights.
@@ -26,8 +34,14 @@ impl Client {
         if self.caller.is_none() {
             return Ok(false);
         }
-        let anonymous = Self { caller: None, ..self.clone() };
-        match anonymous.call(Method::GET, &["config"], "", Value::Null).await {
+        let anonymous = Self {
+            caller: None,
+            ..self.clone()
+        };
+        match anonymous
+            .call(Method::GET, &["config"], "", Value::Null)
+            .await
+        {
             Err(error) if asks_for_login(&error) => Ok(true),
             Ok(_) | Err(Error::Refused { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -35,7 +49,9 @@ impl Client {
     }
 
     pub(super) async fn send_for_caller(&self, mut request: Request) -> Result<Value, Error> {
-        let Some(caller) = &self.caller else { return self.send(request).await };
+        let Some(caller) = &self.caller else {
+            return self.send(request).await;
+        };
         match self.send(request.clone()).await {
             Err(error) if asks_for_login(&error) => {
                 request.headers.insert(AUTHORIZATION, caller.clone());
@@ -47,5 +63,11 @@ impl Client {
 }
 
 fn asks_for_login(error: &Error) -> bool {
-    matches!(error, Error::Refused { code: 401 | 40100..40200, .. })
+    matches!(
+        error,
+        Error::Refused {
+            code: 401 | 40100..40200,
+            ..
+        }
+    )
 }

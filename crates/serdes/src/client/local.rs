@@ -31,16 +31,32 @@ impl Client {
     /// Returns a client whose requests go to a function.
     #[doc(hidden)]
     pub fn local(local: Local) -> Result<Self, Error> {
-        Ok(Self { local: Some(local), ..Self::new("http://localhost")? })
+        Ok(Self {
+            local: Some(local),
+            ..Self::new("http://localhost")?
+        })
     }
 }
 
-pub(super) async fn call(local: &Local, method: &Method, url: &Url, body: &Value) -> Result<Value, Error> {
+pub(super) async fn call(
+    local: &Local,
+    method: &Method,
+    url: &Url,
+    body: &Value,
+) -> Result<Value, Error> {
     let answer = local(LocalRequest {
         method: method.to_string(),
         target: url[url::Position::BeforePath..].to_owned(),
-        body: if body.is_null() { Vec::new() } else { body.to_string().into_bytes() },
+        body: if body.is_null() {
+            Vec::new()
+        } else {
+            body.to_string().into_bytes()
+        },
     });
     let LocalAnswer { status, body } = answer.await;
-    interpret(StatusCode::from_u16(status).unwrap_or_default(), url, body.as_bytes())
+    interpret(
+        StatusCode::from_u16(status).unwrap_or_default(),
+        url,
+        body.as_bytes(),
+    )
 }

@@ -66,9 +66,16 @@ impl Client {
     }
 
     fn with_tls(urls: &str, tls: Option<&TlsConnector>) -> Result<Self, Error> {
-        let node =
-            |url: &str| Url::parse(url.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let nodes: Vec<_> = urls.split(',').map(node).collect::<Option<_>>().ok_or(Error::Address)?;
+        let node = |url: &str| {
+            Url::parse(url.trim())
+                .ok()
+                .filter(|url| matches!(url.scheme(), "http" | "https"))
+        };
+        let nodes: Vec<_> = urls
+            .split(',')
+            .map(node)
+            .collect::<Option<_>>()
+            .ok_or(Error::Address)?;
         let requester = Requester::new(&Options {
             tls,
             connect_timeout: CONNECT_TIMEOUT,
@@ -99,18 +106,40 @@ impl Client {
 
     /// Returns the latest version of a subject.
     pub async fn latest(&self, subject: &str) -> Result<Registered, Error> {
-        registered(&self.get(&["subjects", subject, "versions", "latest"], "").await?)
+        registered(
+            &self
+                .get(&["subjects", subject, "versions", "latest"], "")
+                .await?,
+        )
     }
 
     /// Returns a version of a subject, also a soft-deleted one.
     pub async fn version(&self, subject: &str, version: i32) -> Result<Registered, Error> {
-        registered(&self.get(&["subjects", subject, "versions", &version.to_string()], "deleted=true").await?)
+        registered(
+            &self
+                .get(
+                    &["subjects", subject, "versions", &version.to_string()],
+                    "deleted=true",
+                )
+                .await?,
+        )
     }
 
     /// Returns the schema with an id or guid.
     pub async fn schema(&self, id: SchemaId) -> Result<Schema, Error> {
-        let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
-        read(&self.get(&["schemas", kind, &id.to_string()], "referenceFormat=qualified").await?)
+        let kind = if matches!(id, SchemaId::Id(_)) {
+            "ids"
+        } else {
+            "guids"
+        };
+        read(
+            &self
+                .get(
+                    &["schemas", kind, &id.to_string()],
+                    "referenceFormat=qualified",
+                )
+                .await?,
+        )
     }
 
     /// Returns the names of all subjects.
@@ -124,20 +153,41 @@ impl Client {
     }
 
     /// Returns the reasons why a subject would refuse a schema; none if it is compatible.
-    pub async fn incompatibilities(&self, subject: &str, schema: &Schema) -> Result<Vec<String>, Error> {
+    pub async fn incompatibilities(
+        &self,
+        subject: &str,
+        schema: &Schema,
+    ) -> Result<Vec<String>, Error> {
         let path = ["compatibility", "subjects", subject, "versions"];
-        let answer = self.call(Method::POST, &path, "verbose=true", json!(schema)).await?;
-        if answer["is_compatible"] == true { Ok(Vec::new()) } else { read(&answer["messages"]) }
+        let answer = self
+            .call(Method::POST, &path, "verbose=true", json!(schema))
+            .await?;
+        if answer["is_compatible"] == true {
+            Ok(Vec::new())
+        } else {
+            read(&answer["messages"])
+        }
     }
 
     /// Sets a subject's compatibility level, such as `FULL_TRANSITIVE`.
     pub async fn set_compatibility(&self, subject: &str, level: &str) -> Result<(), Error> {
-        self.call(Method::PUT, &["config", subject], "", json!({"compatibility": level})).await.map(drop)
+        self.call(
+            Method::PUT,
+            &["config", subject],
+            "",
+            json!({"compatibility": level}),
+        )
+        .await
+        .map(drop)
     }
 
     /// Soft-deletes a subject and returns its versions. Their ids stay readable.
     pub async fn delete_subject(&self, subject: &str) -> Result<Vec<i32>, Error> {
-        read(&self.call(Method::DELETE, &["subjects", subject], "", Value::Null).await?)
+        read(
+            &self
+                .call(Method::DELETE, &["subjects", subject], "", Value::Null)
+                .await?,
+        )
     }
 
     pub(crate) async fn parse(&self, subject: &str, schema: &Schema) -> Result<Parsed, Error> {
@@ -148,21 +198,37 @@ impl Client {
     #[doc(hidden)]
     pub async fn imports(&self, subject: &str, schema: &Schema) -> Result<Vec<Import>, Error> {
         let (mut imports, mut seen) = (Vec::new(), HashSet::new());
-        let mut open = vec![(subject.to_owned(), schema.references.clone().into_iter(), None)];
+        let mut open = vec![(
+            subject.to_owned(),
+            schema.references.clone().into_iter(),
+            None,
+        )];
         while let Some((parent, references, _)) = open.last_mut() {
-            let Some(reference) = references.find(|reference| seen.insert(reference.name.clone())) else {
+            let Some(reference) = references.find(|reference| seen.insert(reference.name.clone()))
+            else {
                 imports.extend(open.pop().and_then(|(_, _, import)| import));
                 continue;
             };
             if seen.len() > IMPORTS_MAX {
-                return Err(Error::Schema(format!("it has more than {IMPORTS_MAX} references")));
+                return Err(Error::Schema(format!(
+                    "it has more than {IMPORTS_MAX} references"
+                )));
             }
-            let Registered { subject, schema, .. } =
-                self.version(&subject::beside(parent, &reference.subject), reference.version).await?;
+            let Registered {
+                subject, schema, ..
+            } = self
+                .version(
+                    &subject::beside(parent, &reference.subject),
+                    reference.version,
+                )
+                .await?;
             open.push((
                 subject,
                 schema.references.into_iter(),
-                Some(Import { name: reference.name, text: schema.text }),
+                Some(Import {
+                    name: reference.name,
+                    text: schema.text,
+                }),
             ));
         }
         Ok(imports)
@@ -172,12 +238,20 @@ impl Client {
         self.call(Method::GET, path, query, Value::Null).await
     }
 
-    async fn call(&self, method: Method, path: &[&str], query: &str, body: Value) -> Result<Value, Error> {
+    async fn call(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &str,
+        body: Value,
+    ) -> Result<Value, Error> {
         // Registering and looking up may happen twice. The repeat of a deletion would be refused.
         let may_overlap = method == Method::GET
             || (method == Method::POST && matches!(path, ["subjects" | "compatibility", ..]));
         let ask = |node| self.call_node(node, &method, path, query, &body);
-        self.preference.first_answer(self.nodes.len(), may_overlap, ask).await
+        self.preference
+            .first_answer(self.nodes.len(), may_overlap, ask)
+            .await
     }
 
     async fn call_node(
@@ -189,15 +263,22 @@ impl Client {
         body: &Value,
     ) -> Result<Value, Error> {
         let mut url = self.nodes[node].clone();
-        url.path_segments_mut().map_err(|()| Error::Address)?.pop_if_empty().extend(path);
+        url.path_segments_mut()
+            .map_err(|()| Error::Address)?
+            .pop_if_empty()
+            .extend(path);
         url.set_query(Some(query).filter(|query| !query.is_empty()));
         if let Some(local) = &self.local {
             return local::call(local, method, &url, body).await;
         }
         let login = self.login.clone().filter(|_| url.username().is_empty());
         let mut request = Request::new(method.clone(), url);
-        request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-        request.headers.extend(login.map(|login| (AUTHORIZATION, login)));
+        request
+            .headers
+            .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+        request
+            .headers
+            .extend(login.map(|login| (AUTHORIZATION, login)));
         if !body.is_null() {
             request.body = body.to_string().into_bytes();
         }
@@ -219,17 +300,23 @@ fn interpret(status: StatusCode, url: &Url, body: &[u8]) -> Result<Value, Error>
             code: read(&json["error_code"]).unwrap_or(status.as_u16().into()),
             message: read(&json["message"]).unwrap_or_default(),
         }),
-        Err(_) => Err(Error::Unreachable(format!("{url} answered {status} without JSON"))),
+        Err(_) => Err(Error::Unreachable(format!(
+            "{url} answered {status} without JSON"
+        ))),
     }
 }
 
 fn read<T: DeserializeOwned>(json: &Value) -> Result<T, Error> {
-    T::deserialize(json).map_err(|error| Error::Unreachable(format!("its answer has another form: {error}")))
+    T::deserialize(json)
+        .map_err(|error| Error::Unreachable(format!("its answer has another form: {error}")))
 }
 
 fn registered(json: &Value) -> Result<Registered, Error> {
     let schema: Schema = read(json)?;
-    let guid = json["guid"].as_str().and_then(Guid::parse).unwrap_or_else(|| schema.guid());
+    let guid = json["guid"]
+        .as_str()
+        .and_then(Guid::parse)
+        .unwrap_or_else(|| schema.guid());
     Ok(Registered {
         subject: read(&json["subject"])?,
         version: read(&json["version"])?,

@@ -28,14 +28,17 @@ impl Preference {
         ask: impl Fn(usize) -> F,
     ) -> Result<T, Error> {
         let first = self.0.load(Ordering::Relaxed);
-        let (mut turns, mut asked, mut failure) = (0..count, FuturesUnordered::new(), Error::Address);
+        let (mut turns, mut asked, mut failure) =
+            (0..count, FuturesUnordered::new(), Error::Address);
         loop {
             if let Some(turn) = turns.next() {
                 let node = (first + turn) % count;
                 asked.push(ask(node).map(move |result| (node, result)));
             }
             let ended = if may_overlap && !turns.is_empty() {
-                let Ok(ended) = timeout(SILENCE_MAX, asked.next()).await else { continue };
+                let Ok(ended) = timeout(SILENCE_MAX, asked.next()).await else {
+                    continue;
+                };
                 ended
             } else {
                 asked.next().await
@@ -81,12 +84,31 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_hanging_node_is_passed_and_not_asked_first_again() {
-        let (hangs, slow, fast) = (Some(100 * SILENCE_MAX), Some(3 * SILENCE_MAX), Some(Duration::ZERO));
+        let (hangs, slow, fast) = (
+            Some(100 * SILENCE_MAX),
+            Some(3 * SILENCE_MAX),
+            Some(Duration::ZERO),
+        );
         let nodes = Preference::default();
-        assert_eq!(ask(&nodes, true, &[hangs, None, fast]).await, (Some(2), vec![0, 1, 2]));
-        assert_eq!(ask(&nodes, true, &[hangs, None, fast]).await, (Some(2), vec![2]));
-        assert_eq!(ask(&nodes, true, &[hangs, None, slow]).await, (Some(2), vec![2, 0, 1]));
-        assert_eq!(ask(&nodes, false, &[fast, None, hangs]).await, (Some(2), vec![2]));
-        assert_eq!(ask(&nodes, true, &[None, None, None]).await, (None, vec![2, 0, 1]));
+        assert_eq!(
+            ask(&nodes, true, &[hangs, None, fast]).await,
+            (Some(2), vec![0, 1, 2])
+        );
+        assert_eq!(
+            ask(&nodes, true, &[hangs, None, fast]).await,
+            (Some(2), vec![2])
+        );
+        assert_eq!(
+            ask(&nodes, true, &[hangs, None, slow]).await,
+            (Some(2), vec![2, 0, 1])
+        );
+        assert_eq!(
+            ask(&nodes, false, &[fast, None, hangs]).await,
+            (Some(2), vec![2])
+        );
+        assert_eq!(
+            ask(&nodes, true, &[None, None, None]).await,
+            (None, vec![2, 0, 1])
+        );
     }
 }

@@ -18,14 +18,17 @@ impl Client {
         for (name, value) in properties {
             let (own, value) = (name.strip_prefix("schema.registry."), value.trim());
             let mut log_in = |credentials: String| {
-                let mut header = HeaderValue::try_from(credentials).map_err(|error| invalid(name, error))?;
+                let mut header =
+                    HeaderValue::try_from(credentials).map_err(|error| invalid(name, error))?;
                 header.set_sensitive(true);
                 login = Some(header);
                 Ok(())
             };
             match own.unwrap_or(name) {
                 "url" if own.is_some() => urls = value,
-                "basic.auth.user.info" => log_in(format!("Basic {}", BASE64_STANDARD.encode(value)))?,
+                "basic.auth.user.info" => {
+                    log_in(format!("Basic {}", BASE64_STANDARD.encode(value)))?
+                }
                 "bearer.auth.token" => log_in(format!("Bearer {value}"))?,
                 ssl if own.is_some() && ssl.starts_with("ssl.") => {
                     tls.get_or_insert_default().set(ssl, value)
@@ -34,13 +37,17 @@ impl Client {
             }
         }
         let tls = tls.as_ref().map(TlsConnector::new).transpose();
-        let tls = tls.map_err(|error| invalid(&format!("schema.registry.{}", error.name), error.reason))?;
-        let client =
-            Self::with_tls(urls, tls.as_ref()).map_err(|error| invalid("schema.registry.url", error))?;
+        let tls =
+            tls.map_err(|error| invalid(&format!("schema.registry.{}", error.name), error.reason))?;
+        let client = Self::with_tls(urls, tls.as_ref())
+            .map_err(|error| invalid("schema.registry.url", error))?;
         Ok(Self { login, ..client })
     }
 }
 
 fn invalid(name: &str, problem: impl ToString) -> ConfigError {
-    ConfigError::Invalid { name: name.to_owned(), problem: problem.to_string() }
+    ConfigError::Invalid {
+        name: name.to_owned(),
+        problem: problem.to_string(),
+    }
 }

@@ -17,7 +17,13 @@ impl Client {
         query: &str,
         body: Value,
     ) -> Result<Value, Error> {
-        self.call(method.parse().map_err(|_| Error::Address)?, path, query, body).await
+        self.call(
+            method.parse().map_err(|_| Error::Address)?,
+            path,
+            query,
+            body,
+        )
+        .await
     }
 
     /// Returns the version of a subject that has this schema, after registering it if `registers`.
@@ -32,26 +38,41 @@ impl Client {
         // Without the parameter, the subject's own setting decides.
         let query = if normalizes { "normalize=true" } else { "" };
         if registers {
-            let mut answer =
-                self.call(Method::POST, &["subjects", subject, "versions"], query, json!(schema)).await?;
+            let mut answer = self
+                .call(
+                    Method::POST,
+                    &["subjects", subject, "versions"],
+                    query,
+                    json!(schema),
+                )
+                .await?;
             // Older registries answer with the id alone.
             if !answer["version"].is_null() {
                 answer["subject"] = subject.into();
                 return registered(&answer);
             }
         }
-        registered(&self.call(Method::POST, &["subjects", subject], query, json!(schema)).await?)
+        registered(
+            &self
+                .call(Method::POST, &["subjects", subject], query, json!(schema))
+                .await?,
+        )
     }
 
     /// Returns the schema with an id, which is looked for in the context of the subject first.
     #[doc(hidden)]
     pub async fn schema_for(&self, subject: Option<&str>, id: SchemaId) -> Result<Schema, Error> {
-        let (SchemaId::Id(id), Some(subject)) = (id, subject.filter(|it| it.starts_with(":."))) else {
+        let (SchemaId::Id(id), Some(subject)) = (id, subject.filter(|it| it.starts_with(":.")))
+        else {
             return self.schema(id).await;
         };
         let pairs = [("subject", subject), ("referenceFormat", "qualified")];
         let query = Query::new(String::new()).extend_pairs(pairs).finish();
-        read(&self.get(&["schemas", "ids", &id.to_string()], &query).await?)
+        read(
+            &self
+                .get(&["schemas", "ids", &id.to_string()], &query)
+                .await?,
+        )
     }
 
     /// Returns the full name of a schema's record, for the strategies that name a subject after it.
@@ -62,15 +83,28 @@ impl Client {
 
     /// Returns the subjects that are associated with the `key` or `value` of a topic.
     #[doc(hidden)]
-    pub async fn associated(&self, cluster: &str, topic: &str, part: &str) -> Result<Vec<String>, Error> {
+    pub async fn associated(
+        &self,
+        cluster: &str,
+        topic: &str,
+        part: &str,
+    ) -> Result<Vec<String>, Error> {
         let (path, query) = (
             ["associations", "resources", cluster, topic],
             format!("resourceType=topic&associationType={part}"),
         );
         match self.get(&path, &query).await {
-            Ok(answer) => answer.as_array().into_iter().flatten().map(|it| read(&it["subject"])).collect(),
+            Ok(answer) => answer
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|it| read(&it["subject"]))
+                .collect(),
             // Registries without associations.
-            Err(Error::Refused { code: 404 | 405 | 40400..40600, .. }) => Ok(Vec::new()),
+            Err(Error::Refused {
+                code: 404 | 405 | 40400..40600,
+                ..
+            }) => Ok(Vec::new()),
             Err(Error::Unreachable(reason)) if reason.contains(" answered 404 ") => Ok(Vec::new()),
             Err(error) => Err(error),
         }

@@ -49,17 +49,26 @@ pub struct Payload<'a> {
 impl<'a> Payload<'a> {
     /// Returns a payload that begins with its schema's id.
     pub fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, header: None }
+        Self {
+            bytes,
+            header: None,
+        }
     }
 
     /// Returns a record's key; `None` if it has none.
     pub fn key_of(record: &Record<'a>) -> Option<Self> {
-        Some(Self { bytes: record.key?, header: header(record, KEY_HEADER) })
+        Some(Self {
+            bytes: record.key?,
+            header: header(record, KEY_HEADER),
+        })
     }
 
     /// Returns a record's value; `None` for a tombstone.
     pub fn value_of(record: &Record<'a>) -> Option<Self> {
-        Some(Self { bytes: record.value?, header: header(record, VALUE_HEADER) })
+        Some(Self {
+            bytes: record.value?,
+            header: header(record, VALUE_HEADER),
+        })
     }
 
     /// Decodes a type that prost generated. That needs no registry, and the schema's id is skipped.
@@ -87,7 +96,13 @@ impl<'a> Payload<'a> {
 impl Deserializer {
     /// Returns a deserializer that knows no schema yet.
     pub fn new(client: Client) -> Self {
-        Self { client, codecs: HashMap::new(), cached_bytes: 0, bytes_max: None, form: Form::Underlying }
+        Self {
+            client,
+            codecs: HashMap::new(),
+            cached_bytes: 0,
+            bytes_max: None,
+            form: Form::Underlying,
+        }
     }
 
     /// Refuses values that would take more than about `bytes` of memory once they are decoded, and keeps
@@ -95,7 +110,10 @@ impl Deserializer {
     /// each of its own.
     #[must_use]
     pub fn with_decoded_bytes_max(self, bytes: usize) -> Self {
-        Self { bytes_max: Some(bytes), ..self }
+        Self {
+            bytes_max: Some(bytes),
+            ..self
+        }
     }
 
     /// Fetches further schemas with another client.
@@ -108,12 +126,18 @@ impl Deserializer {
     /// and UUIDs as strings. Without this call they get the underlying numbers and bytes.
     #[must_use]
     pub fn with_logical_types(self) -> Self {
-        Self { form: Form::Logical, ..self }
+        Self {
+            form: Form::Logical,
+            ..self
+        }
     }
 
     /// Decodes a value with its writer's schema into a serde type. Give fields that older schemas lack
     /// `#[serde(default)]`.
-    pub async fn deserialize<T: DeserializeOwned>(&mut self, payload: Payload<'_>) -> Result<T, Error> {
+    pub async fn deserialize<T: DeserializeOwned>(
+        &mut self,
+        payload: Payload<'_>,
+    ) -> Result<T, Error> {
         let (id, decoded) = self.decode(payload, self.form).await?;
         let value = match decoded {
             Decoded::Tree(value) => T::deserialize(value),
@@ -167,9 +191,12 @@ impl Deserializer {
         let Codec::Protobuf(file) = &self.codecs[&id] else {
             return Err(unfit("its schema is not one of Protobuf".to_owned()));
         };
-        let message = take_message(file, payload.prefix()).ok_or_else(|| unfit(NO_MESSAGE.to_owned()))?;
+        let message =
+            take_message(file, payload.prefix()).ok_or_else(|| unfit(NO_MESSAGE.to_owned()))?;
         let full_name = message.full_name();
-        let short_name = full_name.strip_prefix(file.package_name()).and_then(|rest| rest.strip_prefix('.'));
+        let short_name = full_name
+            .strip_prefix(file.package_name())
+            .and_then(|rest| rest.strip_prefix('.'));
         if full_name != name && short_name != Some(name) {
             return Err(unfit(format!("it is a message {full_name}, not {name}")));
         }
@@ -200,13 +227,21 @@ impl Deserializer {
         form: Form,
     ) -> Result<(SchemaId, Decoded<'p>), Error> {
         let id = self.load(&mut payload).await?;
-        let bytes_max = self.bytes_max.unwrap_or(decoded_bytes_max(payload.bytes.len()));
+        let bytes_max = self
+            .bytes_max
+            .unwrap_or(decoded_bytes_max(payload.bytes.len()));
         let value = match &self.codecs[&id] {
-            Codec::Avro(avro) => avro.decode(payload.bytes, form, bytes_max).map(Decoded::Tree),
+            Codec::Avro(avro) => avro
+                .decode(payload.bytes, form, bytes_max)
+                .map(Decoded::Tree),
             Codec::Json(_) => footprint::check_json(payload.bytes, bytes_max).and_then(|()| {
-                str::from_utf8(payload.bytes).map(Decoded::Text).map_err(|error| error.to_string())
+                str::from_utf8(payload.bytes)
+                    .map(Decoded::Text)
+                    .map_err(|error| error.to_string())
             }),
-            Codec::Protobuf(file) => decode_protobuf(file, payload, form, bytes_max).map(Decoded::Tree),
+            Codec::Protobuf(file) => {
+                decode_protobuf(file, payload, form, bytes_max).map(Decoded::Tree)
+            }
         };
         Ok((id, value.map_err(|problem| Error::Value(id, problem))?))
     }
@@ -224,9 +259,15 @@ fn decode_protobuf(
     let standard = (form == Form::Standard)
         .then(|| message.serialize_with_options(serde_json::value::Serializer, &options));
     // The standard has no form for an `Any` of an unknown type, or a time beyond the calendar.
-    Ok(standard.and_then(Result::ok).unwrap_or_else(|| to_json(&message)))
+    Ok(standard
+        .and_then(Result::ok)
+        .unwrap_or_else(|| to_json(&message)))
 }
 
 fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
-    record.headers.filter(|header| header.key_str() == name).last()?.value
+    record
+        .headers
+        .filter(|header| header.key_str() == name)
+        .last()?
+        .value
 }

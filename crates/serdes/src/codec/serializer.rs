@@ -30,28 +30,43 @@ impl Serializer {
         let codec = match Codec::load(client, &version.subject, &version.schema).await? {
             Codec::Avro(avro) => Codec::Avro(avro),
             Codec::Json(json) => Codec::Json(json),
-            Codec::Protobuf(file) => {
-                Codec::Protobuf(file.messages().next().ok_or(Error::Schema("it has no message".to_owned()))?)
-            }
+            Codec::Protobuf(file) => Codec::Protobuf(
+                file.messages()
+                    .next()
+                    .ok_or(Error::Schema("it has no message".to_owned()))?,
+            ),
         };
-        Ok(Self { id: version.id, guid: version.guid, codec, is_standard: false })
+        Ok(Self {
+            id: version.id,
+            guid: version.guid,
+            codec,
+            is_standard: false,
+        })
     }
 
     /// Takes Avro's values in Avro's own JSON encoding, as Confluent's REST proxy does.
     #[doc(hidden)]
     #[must_use]
     pub fn with_standard_json(self) -> Self {
-        Self { is_standard: true, ..self }
+        Self {
+            is_standard: true,
+            ..self
+        }
     }
 
     /// Chooses another message of a Protobuf schema, such as `Order.Line`. The package may be left out.
     pub fn with_message(self, name: &str) -> Result<Self, Error> {
         let file = self.message()?.parent_file();
         let names = [name.to_owned(), format!("{}.{name}", file.package_name())];
-        let mut found = names.iter().filter_map(|name| file.parent_pool().get_message_by_name(name));
+        let mut found = names
+            .iter()
+            .filter_map(|name| file.parent_pool().get_message_by_name(name));
         let message = found.find(|message| message.parent_file() == file);
         let message = message.ok_or_else(|| Error::Schema(format!("it has no message {name}")))?;
-        Ok(Self { codec: Codec::Protobuf(message), ..self })
+        Ok(Self {
+            codec: Codec::Protobuf(message),
+            ..self
+        })
     }
 
     /// Returns the schema's id, followed by the encoded value.
@@ -62,13 +77,17 @@ impl Serializer {
     /// The same for a value that is given as JSON text. Its numbers keep all their digits.
     pub fn serialize_json(&self, json: &str) -> Result<Vec<u8>, Error> {
         let checked = Raw::whole(json.as_bytes()).map_err(|error| self.unfit(error.to_string()))?;
-        self.encode(&compact(checked.as_str()), self.prefix(SchemaId::Id(self.id)))
+        self.encode(
+            &compact(checked.as_str()),
+            self.prefix(SchemaId::Id(self.id)),
+        )
     }
 
     /// The same for a type that prost generated from this schema. The message is not checked against the
     /// schema.
     pub fn serialize_message(&self, message: &impl Message) -> Result<Vec<u8>, Error> {
-        self.message().map(|_| [self.prefix(SchemaId::Id(self.id)), message.encode_to_vec()].concat())
+        self.message()
+            .map(|_| [self.prefix(SchemaId::Id(self.id)), message.encode_to_vec()].concat())
     }
 
     /// Returns the encoded value alone, for a record that carries [`Serializer::header`].
@@ -84,7 +103,9 @@ impl Serializer {
     fn message(&self) -> Result<&MessageDescriptor, Error> {
         match &self.codec {
             Codec::Protobuf(message) => Ok(message),
-            _ => Err(Error::Schema("only a Protobuf schema has messages".to_owned())),
+            _ => Err(Error::Schema(
+                "only a Protobuf schema has messages".to_owned(),
+            )),
         }
     }
 
@@ -106,11 +127,12 @@ impl Serializer {
 
     fn encode(&self, text: &str, mut out: Vec<u8>) -> Result<Vec<u8>, Error> {
         let unfit = |problem| self.unfit(problem);
-        let parse = |form| digits::parse(text.as_bytes(), form).map_err(|error| unfit(error.to_string()));
+        let parse =
+            |form| digits::parse(text.as_bytes(), form).map_err(|error| unfit(error.to_string()));
         match &self.codec {
-            Codec::Avro(avro) => {
-                avro.encode(&parse(LongAs::Marked)?, self.is_standard, &mut out).map_err(unfit)?
-            }
+            Codec::Avro(avro) => avro
+                .encode(&parse(LongAs::Marked)?, self.is_standard, &mut out)
+                .map_err(unfit)?,
             Codec::Json(json) => {
                 json.check(&parse(LongAs::Rounded)?).map_err(unfit)?;
                 out.extend(text.as_bytes());

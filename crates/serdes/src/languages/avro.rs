@@ -8,11 +8,24 @@ use klamm_formats::json::java;
 use crate::languages::Check;
 use crate::limits::{Budget, FAULTS_MAX};
 
-pub(crate) fn compare(reader: &Avro, writer: &Avro, check: Check, budget: &mut Budget) -> Vec<String> {
-    let mut resolution = Resolution { reader, writer, budget, known: HashMap::new(), ambiguity: None };
+pub(crate) fn compare(
+    reader: &Avro,
+    writer: &Avro,
+    check: Check,
+    budget: &mut Budget,
+) -> Vec<String> {
+    let mut resolution = Resolution {
+        reader,
+        writer,
+        budget,
+        known: HashMap::new(),
+        ambiguity: None,
+    };
     let faults = resolution.pair(reader.root, writer.root, "");
     match resolution.ambiguity {
-        Some(ambiguity) => vec![format!("Unexpected exception during compatibility check: {ambiguity}")],
+        Some(ambiguity) => vec![format!(
+            "Unexpected exception during compatibility check: {ambiguity}"
+        )],
         None => faults.iter().map(|fault| fault.message(check)).collect(),
     }
 }
@@ -52,19 +65,31 @@ impl Resolution<'_> {
                     .collect()
             }
             (Kind::Union(read), _)
-                if read.iter().any(|branch| self.pair(*branch, writer_id, "").is_empty()) =>
+                if read
+                    .iter()
+                    .any(|branch| self.pair(*branch, writer_id, "").is_empty()) =>
             {
                 Vec::new()
             }
-            (Kind::Union(_), _) => vec![
-                Rule::Branch.broken(path, format!("reader union lacking writer type: {}", upper(writer))),
-            ],
-            (Kind::Array(read), Kind::Array(written)) => self.pair(*read, *written, &format!("{path}/items")),
-            (Kind::Map(read), Kind::Map(written)) => self.pair(*read, *written, &format!("{path}/values")),
+            (Kind::Union(_), _) => vec![Rule::Branch.broken(
+                path,
+                format!("reader union lacking writer type: {}", upper(writer)),
+            )],
+            (Kind::Array(read), Kind::Array(written)) => {
+                self.pair(*read, *written, &format!("{path}/items"))
+            }
+            (Kind::Map(read), Kind::Map(written)) => {
+                self.pair(*read, *written, &format!("{path}/values"))
+            }
             _ if reader.keyword() == writer.keyword() => {
                 let mut faults = own_faults(reader, writer, path);
                 for (index, field) in reader.fields().iter().enumerate() {
-                    faults.extend(self.field(field, index, writer_id, &format!("{path}/fields/{index}")));
+                    faults.extend(self.field(
+                        field,
+                        index,
+                        writer_id,
+                        &format!("{path}/fields/{index}"),
+                    ));
                 }
                 faults
             }
@@ -81,15 +106,27 @@ impl Resolution<'_> {
     }
 
     fn field(&mut self, field: &Field, index: usize, record: Id, path: &str) -> Vec<Fault> {
-        let is_source =
-            |written: &&Field| written.name == field.name || field.notes.aliases.contains(&written.name);
-        let sources: Vec<_> = self.writer.types[record].fields().iter().filter(is_source).collect();
+        let is_source = |written: &&Field| {
+            written.name == field.name || field.notes.aliases.contains(&written.name)
+        };
+        let sources: Vec<_> = self.writer.types[record]
+            .fields()
+            .iter()
+            .filter(is_source)
+            .collect();
         let of = &self.reader.types[field.of];
         match sources[..] {
             [written] => self.pair(field.of, written.of, &format!("{path}/type")),
             [] if field.default.is_some() => Vec::new(),
             // Java reports a missing enum field against the whole record if the enum has a default.
-            [] if matches!(of.kind, Kind::Enum { default: Some(_), .. }) => {
+            [] if matches!(
+                of.kind,
+                Kind::Enum {
+                    default: Some(_),
+                    ..
+                }
+            ) =>
+            {
                 self.pair(field.of, record, &format!("{path}/type"))
             }
             [] => vec![Rule::Default.broken(path, field.name.clone())],
@@ -108,23 +145,38 @@ impl Resolution<'_> {
 /// Compares the names, sizes and symbols of two types of one kind.
 fn own_faults(reader: &Type, writer: &Type, path: &str) -> Vec<Fault> {
     let mut faults = Vec::new();
-    if split(&reader.name).1 != split(&writer.name).1 && !reader.notes.aliases.contains(&writer.name) {
-        faults.push(Rule::Name.broken(&format!("{path}/name"), format!("expected: {}", writer.name)));
+    if split(&reader.name).1 != split(&writer.name).1
+        && !reader.notes.aliases.contains(&writer.name)
+    {
+        faults.push(Rule::Name.broken(
+            &format!("{path}/name"),
+            format!("expected: {}", writer.name),
+        ));
     }
     match (&reader.kind, &writer.kind) {
         (Kind::Fixed(read), Kind::Fixed(written)) if read != written => {
-            faults.push(
-                Rule::Size.broken(&format!("{path}/size"), format!("expected: {written}, found: {read}")),
-            );
+            faults.push(Rule::Size.broken(
+                &format!("{path}/size"),
+                format!("expected: {written}, found: {read}"),
+            ));
         }
-        (Kind::Enum { symbols: read, default: None }, Kind::Enum { symbols: written, .. }) => {
-            let [read, written] =
-                [read, written].map(|symbols| BTreeSet::from_iter(symbols.iter().map(String::as_str)));
+        (
+            Kind::Enum {
+                symbols: read,
+                default: None,
+            },
+            Kind::Enum {
+                symbols: written, ..
+            },
+        ) => {
+            let [read, written] = [read, written]
+                .map(|symbols| BTreeSet::from_iter(symbols.iter().map(String::as_str)));
             let missing: Vec<_> = written.difference(&read).copied().collect();
             if !missing.is_empty() {
-                faults.push(
-                    Rule::Symbols.broken(&format!("{path}/symbols"), format!("[{}]", missing.join(", "))),
-                );
+                faults.push(Rule::Symbols.broken(
+                    &format!("{path}/symbols"),
+                    format!("[{}]", missing.join(", ")),
+                ));
             }
         }
         _ => {}
@@ -159,7 +211,11 @@ enum Rule {
 
 impl Rule {
     fn broken(self, path: &str, detail: String) -> Fault {
-        Fault { rule: self, path: if path.is_empty() { "/" } else { path }.to_owned(), detail }
+        Fault {
+            rule: self,
+            path: if path.is_empty() { "/" } else { path }.to_owned(),
+            detail,
+        }
     }
 }
 
@@ -178,12 +234,22 @@ impl Fault {
             format!("The {reader} schema is missing {what} at path '{path}' in the {writer} schema")
         };
         let (name, description) = match rule {
-            Rule::Type => ("TYPE_MISMATCH", format!("The type (path '{path}') of a field {differs}")),
-            Rule::Name => ("NAME_MISMATCH", format!("The name of the schema has changed (path '{path}')")),
-            Rule::Size => {
-                ("FIXED_SIZE_MISMATCH", format!("The size of FIXED type field at path '{path}' {differs}"))
-            }
-            Rule::Symbols => ("MISSING_ENUM_SYMBOLS", lacks(&format!("enum symbols '{detail}'"))),
+            Rule::Type => (
+                "TYPE_MISMATCH",
+                format!("The type (path '{path}') of a field {differs}"),
+            ),
+            Rule::Name => (
+                "NAME_MISMATCH",
+                format!("The name of the schema has changed (path '{path}')"),
+            ),
+            Rule::Size => (
+                "FIXED_SIZE_MISMATCH",
+                format!("The size of FIXED type field at path '{path}' {differs}"),
+            ),
+            Rule::Symbols => (
+                "MISSING_ENUM_SYMBOLS",
+                lacks(&format!("enum symbols '{detail}'")),
+            ),
             Rule::Branch => ("MISSING_UNION_BRANCH", lacks("a type inside a union field")),
             Rule::Default => (
                 "READER_FIELD_MISSING_DEFAULT_VALUE",

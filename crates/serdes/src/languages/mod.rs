@@ -46,15 +46,23 @@ impl Parsed {
     /// Parses a schema within a bound on memory.
     pub fn new(schema: &Schema, imports: &[Import]) -> Result<Self, String> {
         let mut allowance = Allowance::new(PARSED_BYTES_MAX);
-        for text in imports.iter().map(|import| &import.text).chain([&schema.text]) {
+        for text in imports
+            .iter()
+            .map(|import| &import.text)
+            .chain([&schema.text])
+        {
             allowance.spend(footprint::of_schema(text));
             allowance.check()?;
         }
         Ok(match &schema.schema_type {
-            SchemaType::Other(_) => return Err("the type must be AVRO, JSON or PROTOBUF".to_owned()),
+            SchemaType::Other(_) => {
+                return Err("the type must be AVRO, JSON or PROTOBUF".to_owned());
+            }
             SchemaType::Avro => Self::Avro(Avro::parse(&schema.text, imports)?),
             SchemaType::Json => Self::Json(JsonSchema::parse(&schema.text, imports)?),
-            SchemaType::Protobuf => Self::Protobuf(Box::new(Protobuf::parse(&schema.text, imports)?)),
+            SchemaType::Protobuf => {
+                Self::Protobuf(Box::new(Protobuf::parse(&schema.text, imports)?))
+            }
         })
     }
 
@@ -100,16 +108,29 @@ impl Parsed {
     pub fn is_equivalent(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Avro(one), Self::Avro(other)) => one.resolved() == other.resolved(),
-            _ => std::mem::discriminant(self) == std::mem::discriminant(other) && self.text() == other.text(),
+            _ => {
+                std::mem::discriminant(self) == std::mem::discriminant(other)
+                    && self.text() == other.text()
+            }
         }
     }
 
     /// Returns the name of an Avro type, the title of a JSON Schema, or the name of the first message.
     pub fn record_name(&self) -> Option<String> {
         match self {
-            Self::Avro(avro) => Some(avro.types[avro.root].name.clone()).filter(|name| !name.is_empty()),
+            Self::Avro(avro) => {
+                Some(avro.types[avro.root].name.clone()).filter(|name| !name.is_empty())
+            }
             Self::Json(json) => json.title().map(str::to_owned),
-            Self::Protobuf(protobuf) => Some(protobuf.link().ok()?.messages().next()?.full_name().to_owned()),
+            Self::Protobuf(protobuf) => Some(
+                protobuf
+                    .link()
+                    .ok()?
+                    .messages()
+                    .next()?
+                    .full_name()
+                    .to_owned(),
+            ),
         }
     }
 
@@ -124,15 +145,26 @@ impl Parsed {
 
     /// Returns the reasons why this schema is not backward compatible with an older one.
     pub fn backward_faults(&self, old: &Self) -> Vec<String> {
-        self.faults_reading(old, Check { reader: "new", writer: "old", is_lenient: false })
+        self.faults_reading(
+            old,
+            Check {
+                reader: "new",
+                writer: "old",
+                is_lenient: false,
+            },
+        )
     }
 
     /// Returns the reasons why this schema cannot read all data that was written with `writer`.
     pub fn faults_reading(&self, writer: &Self, check: Check) -> Vec<String> {
         let budget = &mut Budget::default();
         let mut faults = match (self, writer) {
-            (Self::Avro(reader), Self::Avro(writer)) => avro::compare(reader, writer, check, budget),
-            (Self::Json(reader), Self::Json(writer)) => json::compare(reader, writer, check, budget),
+            (Self::Avro(reader), Self::Avro(writer)) => {
+                avro::compare(reader, writer, check, budget)
+            }
+            (Self::Json(reader), Self::Json(writer)) => {
+                json::compare(reader, writer, check, budget)
+            }
             (Self::Protobuf(reader), Self::Protobuf(writer)) => {
                 protobuf::compare(reader, writer, check, budget)
             }

@@ -10,9 +10,19 @@ pub(super) fn types(schema: &Avro) -> Vec<Type> {
 
 fn convert(of: &avro::Type) -> Type {
     let field = |field: &avro::Field| {
-        (field.name.clone(), Field { tags: listed(field.notes.properties.get(ATTRIBUTE)), of: field.of })
+        (
+            field.name.clone(),
+            Field {
+                tags: listed(field.notes.properties.get(ATTRIBUTE)),
+                of: field.of,
+            },
+        )
     };
-    let logical_type = of.notes.properties.get("logicalType").and_then(|name| name.as_str());
+    let logical_type = of
+        .notes
+        .properties
+        .get("logicalType")
+        .and_then(|name| name.as_str());
     Type {
         full_name: of.name.clone(),
         tags: listed(of.notes.properties.get(ATTRIBUTE)),
@@ -22,7 +32,11 @@ fn convert(of: &avro::Type) -> Type {
             Kind::Union(branches) => branches.clone(),
             _ => Vec::new(),
         },
-        values: if let Kind::Map(values) = of.kind { vec![values] } else { Vec::new() },
+        values: if let Kind::Map(values) = of.kind {
+            vec![values]
+        } else {
+            Vec::new()
+        },
         is_bytes: matches!(of.kind, Kind::Primitive("bytes"))
             && !matches!(logical_type, Some("decimal" | "big-decimal")),
         is_unknown: false,

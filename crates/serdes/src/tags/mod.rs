@@ -76,10 +76,17 @@ impl FieldTags {
     pub fn new(schema: &Schema, imports: &[Import]) -> Result<Self, String> {
         let (types, root) = match Parsed::new(schema, imports)? {
             Parsed::Avro(parsed) => (avro::types(&parsed), Root::Single(parsed.root)),
-            Parsed::Json(_) => (json::types(&schema.text, imports)?, Root::Single(json::ROOT)),
+            Parsed::Json(_) => (
+                json::types(&schema.text, imports)?,
+                Root::Single(json::ROOT),
+            ),
             Parsed::Protobuf(parsed) => protobuf::types(&parsed)?,
         };
-        let mut fields = Self { types, root, unplaced: Vec::new() };
+        let mut fields = Self {
+            types,
+            root,
+            unplaced: Vec::new(),
+        };
         for (pattern, tags) in schema.metadata.iter().flat_map(|metadata| &metadata.tags) {
             fields.add(pattern.trim_start_matches('.'), tags);
         }
@@ -126,8 +133,15 @@ impl FieldTags {
         fields.peek().is_some() && fields.all(|field| field.tags.contains(tag))
     }
 
-    fn fields<'s>(&'s self, position: &'s Position, name: &'s str) -> impl Iterator<Item = &'s Field> {
-        position.0.iter().filter_map(move |id| self.types[*id].fields.get(name))
+    fn fields<'s>(
+        &'s self,
+        position: &'s Position,
+        name: &'s str,
+    ) -> impl Iterator<Item = &'s Field> {
+        position
+            .0
+            .iter()
+            .filter_map(move |id| self.types[*id].fields.get(name))
     }
 
     fn position(&self, types: impl IntoIterator<Item = Id>) -> Position {
@@ -137,16 +151,26 @@ impl FieldTags {
                 open.extend(&self.types[id].alike);
             }
         }
-        Position(found.into_iter().filter(|id| !self.types[*id].fields.is_empty()).collect())
+        Position(
+            found
+                .into_iter()
+                .filter(|id| !self.types[*id].fields.is_empty())
+                .collect(),
+        )
     }
 
     /// Returns the fields whose type is a chosen one, or a union, list or map of one.
     fn holders(&self, is_chosen: impl Fn(&Type) -> bool) -> Holders {
         let mut containers = vec![Vec::new(); self.types.len()];
         for (id, of) in self.types.iter().enumerate() {
-            of.alike.iter().chain(&of.values).for_each(|inner| containers[*inner].push(id));
+            of.alike
+                .iter()
+                .chain(&of.values)
+                .for_each(|inner| containers[*inner].push(id));
         }
-        let mut open: Vec<Id> = (0..self.types.len()).filter(|id| is_chosen(&self.types[*id])).collect();
+        let mut open: Vec<Id> = (0..self.types.len())
+            .filter(|id| is_chosen(&self.types[*id]))
+            .collect();
         let mut chosen = BTreeSet::new();
         while let Some(id) = open.pop() {
             if chosen.insert(id) {
@@ -182,10 +206,15 @@ impl FieldTags {
         if !is_placed {
             let last = pattern.rsplit('.').next().unwrap_or(pattern);
             let last = last.split('[').next().unwrap_or(last);
-            let declared = self.types.iter().flat_map(|of| of.fields.keys()).map(String::as_str);
+            let declared = self
+                .types
+                .iter()
+                .flat_map(|of| of.fields.keys())
+                .map(String::as_str);
             let undeclared = Some(last).filter(|name| !name.contains(['*', '?']));
             let names = declared.filter(|name| fits(last, name)).chain(undeclared);
-            self.unplaced.extend(names.map(|name| (name.to_owned(), tags.clone())));
+            self.unplaced
+                .extend(names.map(|name| (name.to_owned(), tags.clone())));
         }
     }
 }
@@ -199,8 +228,17 @@ impl Position {
 
 /// Reads the value of [`ATTRIBUTE`].
 fn listed(attribute: Option<&Value>) -> Tags {
-    let items = attribute.map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
-    items.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+    let items = attribute.map(|value| {
+        value
+            .as_array()
+            .map_or(std::slice::from_ref(value), Vec::as_slice)
+    });
+    items
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .map(str::to_owned)
+        .collect()
 }
 
 /// `?` stands for a character and `*` for any text, both within a name. `**` also reaches across dots.
@@ -261,24 +299,48 @@ mod tests {
 
     #[test]
     fn every_language_names_the_same_fields() {
-        for (language, text) in
-            [(SchemaType::Avro, AVRO), (SchemaType::Json, JSON), (SchemaType::Protobuf, PROTOBUF)]
-        {
+        for (language, text) in [
+            (SchemaType::Avro, AVRO),
+            (SchemaType::Json, JSON),
+            (SchemaType::Protobuf, PROTOBUF),
+        ] {
             let tags = [("**.ssn".to_owned(), ["PII".to_owned()].into())].into();
-            let metadata = Some(Metadata { tags, ..Metadata::default() });
-            let fields = FieldTags::new(&Schema { metadata, ..Schema::new(language, text) }, &[]).unwrap();
+            let metadata = Some(Metadata {
+                tags,
+                ..Metadata::default()
+            });
+            let fields = FieldTags::new(
+                &Schema {
+                    metadata,
+                    ..Schema::new(language, text)
+                },
+                &[],
+            )
+            .unwrap();
             let personal = fields.holders_of("PII");
-            assert_eq!(Vec::from_iter(&personal.names), ["cards", "email", "pan", "ssn"], "{text}");
+            assert_eq!(
+                Vec::from_iter(&personal.names),
+                ["cards", "email", "pan", "ssn"],
+                "{text}"
+            );
             assert!(!personal.has_root);
-            assert_eq!(Vec::from_iter(fields.holders_of_bytes().names), ["photo"], "{text}");
+            assert_eq!(
+                Vec::from_iter(fields.holders_of_bytes().names),
+                ["photo"],
+                "{text}"
+            );
 
             let root = fields.root(Payload::new(&[0, 0, 0, 0, 1, 0]));
             let partner = fields.member(&fields.member(&root, "partner"), "partner");
             assert!(fields.member_has(&partner, "city", "PUBLIC"), "{text}");
             assert!(
-                !fields.member_has(&root, "email", "PUBLIC") && !fields.member_has(&root, "other", "PUBLIC")
+                !fields.member_has(&root, "email", "PUBLIC")
+                    && !fields.member_has(&root, "other", "PUBLIC")
             );
-            assert!(!fields.member(&root, "cards").has_fields(), "the keys of a map are data");
+            assert!(
+                !fields.member(&root, "cards").has_fields(),
+                "the keys of a map are data"
+            );
         }
     }
 
@@ -293,8 +355,10 @@ mod tests {
 
     #[test]
     fn one_star_stays_within_a_name() {
-        let fitting = ["a.B.c", "a.*.c", "**.c", "a.**", "a.?.c*", "*.c", "a.B", "a?B.c"]
-            .map(|pattern| fits(pattern, "a.B.c"));
+        let fitting = [
+            "a.B.c", "a.*.c", "**.c", "a.**", "a.?.c*", "*.c", "a.B", "a?B.c",
+        ]
+        .map(|pattern| fits(pattern, "a.B.c"));
         assert_eq!(fitting, [true, true, true, true, true, false, false, false]);
     }
 }

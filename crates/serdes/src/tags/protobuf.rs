@@ -14,32 +14,51 @@ const BYTES: Id = 1;
 pub(super) fn types(schema: &Protobuf) -> Result<(Vec<Type>, Root), String> {
     let (file, tags) = (schema.link()?, schema.tags());
     let messages: Vec<MessageDescriptor> = file.parent_pool().all_messages().collect();
-    let mut types = vec![Type::default(), Type { is_bytes: true, ..Type::default() }];
-    let ids: HashMap<String, Id> =
-        messages.iter().map(|message| message.full_name().to_owned()).zip(types.len()..).collect();
+    let mut types = vec![
+        Type::default(),
+        Type {
+            is_bytes: true,
+            ..Type::default()
+        },
+    ];
+    let ids: HashMap<String, Id> = messages
+        .iter()
+        .map(|message| message.full_name().to_owned())
+        .zip(types.len()..)
+        .collect();
     let id_of = |kind: Kind| match kind {
         Kind::Bytes => BYTES,
         Kind::Message(message) => ids[message.full_name()],
         _ => SCALAR,
     };
     let tags_of = |full_name: &str| tags.get(full_name).cloned().unwrap_or_default();
-    let field = |full_name: &str, kind| Field { tags: tags_of(full_name), of: id_of(kind) };
+    let field = |full_name: &str, kind| Field {
+        tags: tags_of(full_name),
+        of: id_of(kind),
+    };
     for message in &messages {
         let name = message.full_name();
-        let mut of = Type { tags: tags_of(name), ..Type::default() };
+        let mut of = Type {
+            tags: tags_of(name),
+            ..Type::default()
+        };
         if message.is_map_entry() {
-            of.values.push(id_of(message.map_entry_value_field().kind()));
+            of.values
+                .push(id_of(message.map_entry_value_field().kind()));
         } else if name.starts_with("google.protobuf.") || name == "confluent.type.Decimal" {
             // These stand for one value each. Their own field `value` says nothing about others of that name.
             of.is_bytes = name == "google.protobuf.BytesValue";
         } else {
             name.clone_into(&mut of.full_name);
             of.fields.extend(
-                message.fields().map(|own| (own.name().to_owned(), field(own.full_name(), own.kind()))),
+                message
+                    .fields()
+                    .map(|own| (own.name().to_owned(), field(own.full_name(), own.kind()))),
             );
             for extension in message.extensions() {
                 let name = extension.full_name();
-                of.fields.insert(format!("[{name}]"), field(name, extension.kind()));
+                of.fields
+                    .insert(format!("[{name}]"), field(name, extension.kind()));
             }
         }
         types.push(of);

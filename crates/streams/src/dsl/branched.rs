@@ -21,7 +21,10 @@ struct Split<K, V> {
 
 impl<K, V> Clone for Split<K, V> {
     fn clone(&self) -> Self {
-        Self { predicates: self.predicates.clone(), names: self.names.clone() }
+        Self {
+            predicates: self.predicates.clone(),
+            names: self.names.clone(),
+        }
     }
 }
 
@@ -36,7 +39,10 @@ pub struct BranchedStream<K, V> {
 
 impl<K: 'static, V: 'static> BranchedStream<K, V> {
     pub(crate) fn new(source: &KStream<K, V>) -> Self {
-        let split = Arc::new(RwLock::new(Split { predicates: Vec::new(), names: Vec::new() }));
+        let split = Arc::new(RwLock::new(Split {
+            predicates: Vec::new(),
+            names: Vec::new(),
+        }));
         let name = source.place.next("KSTREAM-BRANCH-");
         let supplier: Supplier = {
             let split: Arc<RwLock<Split<K, V>>> = split.clone();
@@ -48,15 +54,25 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
             })
         };
         let place = source.place.process(name, supplier, Traits::default());
-        let splitter =
-            KStream::new(place, source.key.clone(), source.value.clone(), source.needs_repartition);
-        Self { source: source.clone(), splitter, split, branches: Branches::new() }
+        let splitter = KStream::new(
+            place,
+            source.key.clone(),
+            source.value.clone(),
+            source.needs_repartition,
+        );
+        Self {
+            source: source.clone(),
+            splitter,
+            split,
+            branches: Branches::new(),
+        }
     }
 
     /// Adds a branch for the records that match and did not match an earlier one.
     pub fn branch(self, matches: impl Fn(Option<&K>, &V) -> bool + Send + Sync + 'static) -> Self {
-        let matches =
-            move |key: Option<&K>, value: Option<&V>| Ok(value.is_some_and(|value| matches(key, value)));
+        let matches = move |key: Option<&K>, value: Option<&V>| {
+            Ok(value.is_some_and(|value| matches(key, value)))
+        };
         self.branch_with(None, matches, Some)
     }
 
@@ -109,11 +125,19 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
         }
         self.source.place.graph().generate(&name);
         let supplier = stateless(|context, flow| context.forward(flow));
-        let place = self.splitter.place.process(name.clone(), supplier, Traits::default());
+        let place = self
+            .splitter
+            .place
+            .process(name.clone(), supplier, Traits::default());
         let needs_repartition = self.source.needs_repartition;
-        let branch =
-            KStream::new(place, self.source.key.clone(), self.source.value.clone(), needs_repartition);
-        self.branches.extend(then(branch).map(|branch| (name, branch)));
+        let branch = KStream::new(
+            place,
+            self.source.key.clone(),
+            self.source.value.clone(),
+            needs_repartition,
+        );
+        self.branches
+            .extend(then(branch).map(|branch| (name, branch)));
         self
     }
 }

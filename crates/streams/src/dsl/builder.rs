@@ -54,7 +54,9 @@ impl Default for StreamsBuilder {
 impl StreamsBuilder {
     /// An empty builder.
     pub fn new() -> Self {
-        Self { graph: Rc::new(RefCell::new(Graph::new())) }
+        Self {
+            graph: Rc::new(RefCell::new(Graph::new())),
+        }
     }
 
     /// Reads topics as a stream, with the types' own serdes.
@@ -75,11 +77,21 @@ impl StreamsBuilder {
         topics: impl Into<Topics>,
         consumed: Consumed<K, V>,
     ) -> KStream<K, V> {
-        let Consumed { name, key, value, timestamps, reset } = consumed;
+        let Consumed {
+            name,
+            key,
+            value,
+            timestamps,
+            reset,
+        } = consumed;
         let mut graph = self.graph.borrow_mut();
         let name = graph.name_or_generate(name.as_deref(), "KSTREAM-SOURCE-");
         let reader = Arc::new(TypedReader::new(key.clone(), value.clone(), timestamps));
-        let source = SourceSpec { topics: topics.into(), reader, reset };
+        let source = SourceSpec {
+            topics: topics.into(),
+            reader,
+            reset,
+        };
         let id = graph.add_source(&name, Kind::Source(source), Traits::default());
         let place = Place::new(self.graph.clone(), id, name.clone(), [name].into());
         KStream::new(place, Some(key), Some(value), false)
@@ -105,7 +117,13 @@ impl StreamsBuilder {
         consumed: Consumed<K, V>,
         materialized: impl Into<Materialized<V>>,
     ) -> KTable<K, V> {
-        let Consumed { name, key, value, timestamps, reset } = consumed;
+        let Consumed {
+            name,
+            key,
+            value,
+            timestamps,
+            reset,
+        } = consumed;
         let mut graph = self.graph.borrow_mut();
         let materialized = materialized.into();
         let value_serde = materialized.value.clone().unwrap_or_else(|| value.clone());
@@ -113,16 +131,34 @@ impl StreamsBuilder {
         let (store, is_named) = table_store(&mut graph, materialized, &format!("{topic}-"), serdes);
         let source = graph.suffixed(name.as_deref(), "-source", "KSTREAM-SOURCE-");
         let name = graph.name_or_generate(name.as_deref(), "KTABLE-SOURCE-");
-        let is_stored = if is_named { Switch::on() } else { Switch::default() };
-        let view = SourceView { store: store.name.clone(), is_stored, sends_old: Switch::default() };
-        let traits = Traits { versioned: Some(store.is_versioned()), ..Traits::default() };
-        let connection = Connection { store, is_needed: view.is_stored.clone() };
+        let is_stored = if is_named {
+            Switch::on()
+        } else {
+            Switch::default()
+        };
+        let view = SourceView {
+            store: store.name.clone(),
+            is_stored,
+            sends_old: Switch::default(),
+        };
+        let traits = Traits {
+            versioned: Some(store.is_versioned()),
+            ..Traits::default()
+        };
+        let connection = Connection {
+            store,
+            is_needed: view.is_stored.clone(),
+        };
         let supplier = source_supplier::<K, V>(view.clone());
         let reader = Arc::new(TypedReader::new(key.clone(), value.clone(), timestamps));
         let table = TableSource {
             source: source.clone(),
             topic: topic.to_owned(),
-            spec: SourceSpec { topics: topic.into(), reader, reset },
+            spec: SourceSpec {
+                topics: topic.into(),
+                reader,
+                reset,
+            },
             processor: ProcessorSpec::new(&name, supplier).with_store(connection),
         };
         let id = graph.add_source(&name, Kind::Table(table), traits);
@@ -149,18 +185,29 @@ impl StreamsBuilder {
         consumed: Consumed<K, V>,
         materialized: impl Into<Materialized<V>>,
     ) -> GlobalKTable<K, V> {
-        let Consumed { name, key, value, timestamps, .. } = consumed;
+        let Consumed {
+            name,
+            key,
+            value,
+            timestamps,
+            ..
+        } = consumed;
         let mut graph = self.graph.borrow_mut();
         let serdes = (key.clone(), value.clone());
         let materialized = materialized.into().without_changelog();
         let (store, _) = table_store(&mut graph, materialized, &format!("{topic}-"), serdes);
         if store.is_versioned() {
-            graph.fail(TopologyError::InvalidArgument("global tables cannot be versioned".to_owned()));
+            graph.fail(TopologyError::InvalidArgument(
+                "global tables cannot be versioned".to_owned(),
+            ));
         }
         let source = graph.suffixed(name.as_deref(), "-source", "KSTREAM-SOURCE-");
         let processor = graph.name_or_generate(name.as_deref(), "KTABLE-SOURCE-");
-        let view =
-            SourceView { store: store.name.clone(), is_stored: Switch::on(), sends_old: Switch::default() };
+        let view = SourceView {
+            store: store.name.clone(),
+            is_stored: Switch::on(),
+            sends_old: Switch::default(),
+        };
         let global = GlobalTable {
             source,
             topic: topic.to_owned(),
@@ -176,7 +223,9 @@ impl StreamsBuilder {
     /// Adds a store for processors. Connect it where it is used.
     pub fn add_state_store(&self, store: StoreBuilder) -> &Self {
         let name = store.name.clone();
-        self.graph.borrow_mut().add_source(&name, Kind::Store(Arc::new(store)), Traits::default());
+        self.graph
+            .borrow_mut()
+            .add_source(&name, Kind::Store(Arc::new(store)), Traits::default());
         self
     }
 
@@ -194,7 +243,13 @@ impl StreamsBuilder {
         V: 'static,
         P: Processor<K, V>,
     {
-        let Consumed { name, key, value, timestamps, .. } = consumed;
+        let Consumed {
+            name,
+            key,
+            value,
+            timestamps,
+            ..
+        } = consumed;
         let mut graph = self.graph.borrow_mut();
         let source = graph.suffixed(name.as_deref(), "-source", "KSTREAM-SOURCE-");
         let processor = graph.name_or_generate(name.as_deref(), "KTABLE-SOURCE-");

@@ -30,7 +30,13 @@ trait Group<K, A> {
     /// The place behind the repartition topic, if one is needed.
     fn repartitioned(&self, store: &str, is_store_named: bool) -> Place;
     fn plain(&self, store: &str, start: &Start<A>, sends_old: &Switch) -> Supplier;
-    fn windowed(&self, store: &str, windows: Windows, start: &Start<A>, sends_old: &Switch) -> Supplier;
+    fn windowed(
+        &self,
+        store: &str,
+        windows: Windows,
+        start: &Start<A>,
+        sends_old: &Switch,
+    ) -> Supplier;
     fn sessions(
         &self,
         store: &str,
@@ -47,7 +53,10 @@ struct TypedGroup<K, V, F> {
 
 impl<K, V, F> TypedGroup<K, V, F> {
     fn with_start<A>(&self, start: &Start<A>) -> Arc<CogroupFold<A, F>> {
-        Arc::new(CogroupFold { start: start.clone(), fold: self.fold.clone() })
+        Arc::new(CogroupFold {
+            start: start.clone(),
+            fold: self.fold.clone(),
+        })
     }
 }
 
@@ -98,7 +107,13 @@ where
         aggregate_supplier::<K, V, A, _>(store, self.with_start(start), sends_old)
     }
 
-    fn windowed(&self, store: &str, windows: Windows, start: &Start<A>, sends_old: &Switch) -> Supplier {
+    fn windowed(
+        &self,
+        store: &str,
+        windows: Windows,
+        start: &Start<A>,
+        sends_old: &Switch,
+    ) -> Supplier {
         let windows = (windows, EmitStrategy::OnWindowUpdate);
         window_supplier::<K, V, A, _>(store, windows, self.with_start(start), sends_old)
     }
@@ -123,18 +138,27 @@ pub struct CogroupedKStream<K, A> {
 
 impl<K, A> Clone for CogroupedKStream<K, A> {
     fn clone(&self) -> Self {
-        Self { groups: self.groups.clone(), next_name: self.next_name.clone() }
+        Self {
+            groups: self.groups.clone(),
+            next_name: self.next_name.clone(),
+        }
     }
 }
 
 impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
     pub(crate) fn new() -> Self {
-        Self { groups: Vec::new(), next_name: None }
+        Self {
+            groups: Vec::new(),
+            next_name: None,
+        }
     }
 
     /// Names the next operator.
     pub fn named(&self, name: &str) -> Self {
-        Self { next_name: Some(name.to_owned()), ..self.clone() }
+        Self {
+            next_name: Some(name.to_owned()),
+            ..self.clone()
+        }
     }
 
     /// Adds a stream, and how its values are folded into the aggregate.
@@ -153,8 +177,14 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
         fold: impl Fn(&K, Option<&V>, Option<A>) -> ProcessResult<Option<A>> + Send + Sync + 'static,
     ) -> Self {
         let mut groups = self.groups.clone();
-        groups.push(Arc::new(TypedGroup { grouped: grouped.clone(), fold: Arc::new(fold) }));
-        Self { groups, next_name: None }
+        groups.push(Arc::new(TypedGroup {
+            grouped: grouped.clone(),
+            fold: Arc::new(fold),
+        }));
+        Self {
+            groups,
+            next_name: None,
+        }
     }
 
     /// Makes the aggregate of each key.
@@ -170,25 +200,44 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
         let (store, is_named) = table_store(&mut place.graph(), materialized, AGGREGATE, serdes);
         let (start, sends_old): (Start<A>, _) = (Arc::new(start), Switch::default());
         let name = store.name.clone();
-        let traits = Traits { versioned: Some(store.is_versioned()), ..Traits::default() };
-        let suppliers = self.groups.iter().map(|group| group.plain(&name, &start, &sends_old)).collect();
+        let traits = Traits {
+            versioned: Some(store.is_versioned()),
+            ..Traits::default()
+        };
+        let suppliers = self
+            .groups
+            .iter()
+            .map(|group| group.plain(&name, &start, &sends_old))
+            .collect();
         let place = self.add(store, is_named, suppliers, &traits);
-        let view: Arc<dyn TableView<K, A>> = Arc::new(StoredView { store: name, sends_old });
+        let view: Arc<dyn TableView<K, A>> = Arc::new(StoredView {
+            store: name,
+            sends_old,
+        });
         KTable::new(place, Some(key), Some(value), view)
     }
 
     /// Makes an aggregate for each key and window.
     pub fn windowed_by(&self, windows: impl Into<Windows>) -> WindowedCogroupedKStream<K, A> {
-        WindowedCogroupedKStream { streams: self.clone(), windows: windows.into() }
+        WindowedCogroupedKStream {
+            streams: self.clone(),
+            windows: windows.into(),
+        }
     }
 
     /// Makes an aggregate for each key and session.
     pub fn windowed_by_sessions(&self, windows: SessionWindows) -> SessionCogroupedKStream<K, A> {
-        SessionCogroupedKStream { streams: self.clone(), windows }
+        SessionCogroupedKStream {
+            streams: self.clone(),
+            windows,
+        }
     }
 
     fn serdes(&self, materialized: &Materialized<A>) -> (SharedSerde<K>, SharedSerde<A>) {
-        (self.groups[0].key(), materialized.value.clone().unwrap_or_else(A::serde))
+        (
+            self.groups[0].key(),
+            materialized.value.clone().unwrap_or_else(A::serde),
+        )
     }
 
     /// Adds an aggregation for each stream, and the place where their results come together.
@@ -200,20 +249,33 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
         traits: &Traits,
     ) -> Place {
         let first = self.groups[0].place();
-        let parents: Vec<_> =
-            self.groups.iter().map(|group| group.repartitioned(&store.name, is_named)).collect();
-        let sources: Vec<&BTreeSet<String>> = parents.iter().map(|parent| &parent.sources).collect();
+        let parents: Vec<_> = self
+            .groups
+            .iter()
+            .map(|group| group.repartitioned(&store.name, is_named))
+            .collect();
+        let sources: Vec<&BTreeSet<String>> =
+            parents.iter().map(|parent| &parent.sources).collect();
         first.copartition(&sources);
         let mut aggregations = Vec::new();
         for (i, (parent, supplier)) in parents.iter().zip(suppliers).enumerate() {
             let suffix = format!("-cogroup-agg-{i}");
-            let name = first.graph().suffixed(self.next_name.as_deref(), &suffix, AGGREGATE);
+            let name = first
+                .graph()
+                .suffixed(self.next_name.as_deref(), &suffix, AGGREGATE);
             let spec = ProcessorSpec::new(&name, supplier).with_store(store.clone());
             aggregations.push(parent.add(name, Kind::Processor(spec), traits.clone()).id);
         }
-        let name = first.graph().suffixed(self.next_name.as_deref(), "-cogroup-merge", MERGE);
+        let name = first
+            .graph()
+            .suffixed(self.next_name.as_deref(), "-cogroup-merge", MERGE);
         let spec = ProcessorSpec::new(&name, stateless(|context, flow| context.forward(flow)));
-        let id = first.graph().add(&aggregations, &name, Kind::Processor(spec), Traits::default());
+        let id = first.graph().add(
+            &aggregations,
+            &name,
+            Kind::Processor(spec),
+            Traits::default(),
+        );
         first.at(id, name.clone()).with_sources([name])
     }
 }
@@ -234,21 +296,41 @@ impl<K: Clone + 'static, A: HasSerde + Clone> WindowedCogroupedKStream<K, A> {
         let materialized = materialized.into();
         let (key, value) = self.streams.serdes(&materialized);
         let place = self.streams.groups[0].place();
-        let (name, is_named) = place.graph().store_name(materialized.name.as_deref(), AGGREGATE);
+        let (name, is_named) = place
+            .graph()
+            .store_name(materialized.name.as_deref(), AGGREGATE);
         let size_ms = self.windows.size_ms();
-        let kind =
-            |retention_ms| StoreKind::Window(WindowSettings { size_ms, retention_ms, duplicates: false });
+        let kind = |retention_ms| {
+            StoreKind::Window(WindowSettings {
+                size_ms,
+                retention_ms,
+                duplicates: false,
+            })
+        };
         let needed = (self.windows.retention_ms(), EmitStrategy::OnWindowUpdate);
         let serdes = (key.clone(), value.clone());
         let (store, error) = time_store(name.clone(), &materialized, serdes, needed, kind);
         error.into_iter().for_each(|error| place.fail(error));
         let (start, sends_old): (Start<A>, _) = (Arc::new(start), Switch::default());
-        let windowed = |group: &Arc<dyn Group<K, A>>| group.windowed(&name, self.windows, &start, &sends_old);
+        let windowed =
+            |group: &Arc<dyn Group<K, A>>| group.windowed(&name, self.windows, &start, &sends_old);
         let suppliers = self.streams.groups.iter().map(windowed).collect();
-        let traits = Traits { grace_ms: Some(self.windows.grace_ms()), ..Traits::default() };
+        let traits = Traits {
+            grace_ms: Some(self.windows.grace_ms()),
+            ..Traits::default()
+        };
         let place = self.streams.add(store, is_named, suppliers, &traits);
-        let view = Arc::new(WindowView { store: name, size_ms, sends_old });
-        KTable::new(place, Some(Arc::new(TimeWindowed::new(key, size_ms))), Some(value), view)
+        let view = Arc::new(WindowView {
+            store: name,
+            size_ms,
+            sends_old,
+        });
+        KTable::new(
+            place,
+            Some(Arc::new(TimeWindowed::new(key, size_ms))),
+            Some(value),
+            view,
+        )
     }
 }
 
@@ -269,7 +351,9 @@ impl<K: Clone + 'static, A: HasSerde + Clone> SessionCogroupedKStream<K, A> {
         let materialized = materialized.into();
         let (key, value) = self.streams.serdes(&materialized);
         let place = self.streams.groups[0].place();
-        let (name, is_named) = place.graph().store_name(materialized.name.as_deref(), AGGREGATE);
+        let (name, is_named) = place
+            .graph()
+            .store_name(materialized.name.as_deref(), AGGREGATE);
         let needed = self.windows.gap_ms.saturating_add(self.windows.grace_ms);
         let kind = |retention_ms| StoreKind::Session { retention_ms };
         let serdes = (key.clone(), value.clone());
@@ -282,9 +366,20 @@ impl<K: Clone + 'static, A: HasSerde + Clone> SessionCogroupedKStream<K, A> {
             group.sessions(&name, self.windows, (&start, merge.clone()), &sends_old)
         };
         let suppliers = self.streams.groups.iter().map(sessions).collect();
-        let traits = Traits { grace_ms: Some(needed), ..Traits::default() };
+        let traits = Traits {
+            grace_ms: Some(needed),
+            ..Traits::default()
+        };
         let place = self.streams.add(store, is_named, suppliers, &traits);
-        let view = Arc::new(SessionView { store: name, sends_old });
-        KTable::new(place, Some(Arc::new(SessionWindowed::new(key))), Some(value), view)
+        let view = Arc::new(SessionView {
+            store: name,
+            sends_old,
+        });
+        KTable::new(
+            place,
+            Some(Arc::new(SessionWindowed::new(key))),
+            Some(value),
+            view,
+        )
     }
 }

@@ -9,8 +9,8 @@ use super::settings::{Materialized, unnamed};
 use super::table::{KTable, table_store};
 use crate::error::ProcessResult;
 use crate::operators::{
-    Announce, Answer, Receive, Respond, Response, ResponseSerde, SourceView, Subscribe, Subscription,
-    SubscriptionSerde, TableJoinFn, TableView,
+    Announce, Answer, Receive, Respond, Response, ResponseSerde, SourceView, Subscribe,
+    Subscription, SubscriptionSerde, TableJoinFn, TableView,
 };
 use crate::serde::{HasSerde, SharedSerde};
 use crate::task::state::{StoreBuilder, StoreKind, ValueFormat};
@@ -38,8 +38,9 @@ impl Names {
     fn new(place: &Place) -> Self {
         let chosen = place.next_name.as_deref();
         let mut graph = place.graph();
-        let mut next =
-            |suffix: &str, prefix: &str| graph.suffixed(chosen, suffix, &format!("KTABLE-{prefix}-"));
+        let mut next = |suffix: &str, prefix: &str| {
+            graph.suffixed(chosen, suffix, &format!("KTABLE-{prefix}-"))
+        };
         const REGISTRATION: &str = "FK-JOIN-SUBSCRIPTION-REGISTRATION";
         const PROCESSOR: &str = "FK-JOIN-SUBSCRIPTION-PROCESSOR";
         Self {
@@ -51,7 +52,8 @@ impl Names {
             receive: next("-subscription-receive", PROCESSOR),
             answer: next("-subscription-join-foreign", PROCESSOR),
             announce: next("-foreign-join-subscription", PROCESSOR),
-            response_topic: next("-subscription-response", "FK-JOIN-SUBSCRIPTION-RESPONSE") + "-topic",
+            response_topic: next("-subscription-response", "FK-JOIN-SUBSCRIPTION-RESPONSE")
+                + "-topic",
             response_sink: next("-subscription-response-sink", "SINK"),
             response_source: next("-subscription-response-source", "SOURCE"),
             respond: next(
@@ -83,13 +85,22 @@ fn add_topic<K: 'static, V: 'static>(
     };
     let mut graph = place.graph();
     graph.internal_topics.push(topic.to_owned());
-    let kind = Kind::Sink { topic: Some(topic.to_owned()), supplier };
+    let kind = Kind::Sink {
+        topic: Some(topic.to_owned()),
+        supplier,
+    };
     let sink = graph.add(parents, sink, kind, Traits::default());
     let reader = Arc::new(TypedReader::internal(key, value, Flow::of));
-    let kind = Kind::Source(SourceSpec { topics: topic.into(), reader, reset: None });
+    let kind = Kind::Source(SourceSpec {
+        topics: topic.into(),
+        reader,
+        reset: None,
+    });
     let id = graph.add(&[sink], source, kind, Traits::default());
     drop(graph);
-    place.at(id, source.to_owned()).with_sources([source.to_owned()])
+    place
+        .at(id, source.to_owned())
+        .with_sources([source.to_owned()])
 }
 
 impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
@@ -108,7 +119,13 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         let join = move |left: Option<&V>, right: Option<&V2>| {
             Ok(left.zip(right).map(|(left, right)| join(left, right)))
         };
-        self.try_join_by(other, move |key, value| Ok(foreign_key(key, value)), join, false, unnamed())
+        self.try_join_by(
+            other,
+            move |key, value| Ok(foreign_key(key, value)),
+            join,
+            false,
+            unnamed(),
+        )
     }
 
     /// Joins each row with the other table's row whose key it names, or nothing.
@@ -123,8 +140,15 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         V2: HasSerde + Clone,
         R: HasSerde,
     {
-        let join = move |left: Option<&V>, right: Option<&V2>| Ok(left.map(|left| join(left, right)));
-        self.try_join_by(other, move |key, value| Ok(foreign_key(key, value)), join, true, unnamed())
+        let join =
+            move |left: Option<&V>, right: Option<&V2>| Ok(left.map(|left| join(left, right)));
+        self.try_join_by(
+            other,
+            move |key, value| Ok(foreign_key(key, value)),
+            join,
+            true,
+            unnamed(),
+        )
     }
 
     /// Any join by a foreign key.
@@ -156,24 +180,47 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             versioned_semantics: Switch::default(),
         };
         let subscribed = self.subscribe(&names, subscribe.clone());
-        let registration =
-            (&*names.registration_topic, &*names.registration_sink, &*names.registration_source);
+        let registration = (
+            &*names.registration_topic,
+            &*names.registration_sink,
+            &*names.registration_source,
+        );
         let serdes = (foreign_serde.clone(), subscriptions.clone());
-        let to_owner = other.partitioner.clone().map(|partition| -> PartitionFn<F, Subscription<K>> {
-            Arc::new(move |record, count| Some(partition(record.key?, count)))
-        });
-        let registered = add_topic(&subscribed, &[subscribed.id], registration, serdes, to_owner);
+        let to_owner =
+            other
+                .partitioner
+                .clone()
+                .map(|partition| -> PartitionFn<F, Subscription<K>> {
+                    Arc::new(move |record, count| Some(partition(record.key?, count)))
+                });
+        let registered = add_topic(
+            &subscribed,
+            &[subscribed.id],
+            registration,
+            serdes,
+            to_owner,
+        );
         registered.copartition(&[&other.place.sources]);
         let store = subscription_store(&names.store, subscriptions);
         let received = receive(&registered, &names, &store, (&key, &foreign_serde));
         let answered = answer::<K, F, V2>(&received, &names, other, &foreign_serde);
         let announced = announce::<K, F, V2>(other, &names, &store, &foreign_serde);
         let responses = Arc::new(ResponseSerde(other.value.clone().unwrap_or_else(V2::serde)));
-        let response = (&*names.response_topic, &*names.response_sink, &*names.response_source);
+        let response = (
+            &*names.response_topic,
+            &*names.response_sink,
+            &*names.response_source,
+        );
         let to_asker: PartitionFn<K, Response<V2>> =
             Arc::new(|record, _| record.value.and_then(|response| response.partition));
         let parents = [answered.id, announced.id];
-        let responded = add_topic(&answered, &parents, response, (key.clone(), responses), Some(to_asker));
+        let responded = add_topic(
+            &answered,
+            &parents,
+            response,
+            (key.clone(), responses),
+            Some(to_asker),
+        );
         let sources = responded.copartition(&[&self.place.sources]);
         let joined = self.respond(&responded, &names, Arc::new(join), subscribe);
         self.result(&joined.with_sources(sources), names.result, key, stored)
@@ -181,9 +228,13 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
 
     fn subscribe<F: 'static>(&self, names: &Names, subscribe: Subscribe<K, V, F>) -> Place {
         let versioned_semantics = vec![(None, subscribe.versioned_semantics.clone())];
-        let traits = Traits { versioned_semantics, ..Traits::default() };
+        let traits = Traits {
+            versioned_semantics,
+            ..Traits::default()
+        };
         let supplier: Supplier = Arc::new(move || Box::new(subscribe.clone()));
-        self.place.process(names.registration.clone(), supplier, traits)
+        self.place
+            .process(names.registration.clone(), supplier, traits)
     }
 
     fn respond<F: 'static, U: 'static, R: 'static>(
@@ -204,7 +255,11 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             })
         });
         let spec = ProcessorSpec::new(&names.respond, supplier).using(uses);
-        place.add(names.respond.clone(), Kind::Processor(spec), Traits::default())
+        place.add(
+            names.respond.clone(),
+            Kind::Processor(spec),
+            Traits::default(),
+        )
     }
 
     fn result<R: HasSerde>(
@@ -216,15 +271,35 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
     ) -> KTable<K, R> {
         let value = stored.value.clone().unwrap_or_else(R::serde);
         let serdes = (key.clone(), value.clone());
-        let (store, is_named) = table_store(&mut place.graph(), stored, "KTABLE-FK-JOIN-OUTPUT-", serdes);
-        let is_stored = if is_named { Switch::on() } else { Switch::default() };
-        let view = SourceView { store: store.name.clone(), is_stored, sends_old: Switch::default() };
-        let traits = Traits { versioned: Some(store.is_versioned()), ..Traits::default() };
-        let connection = super::graph::Connection { store, is_needed: view.is_stored.clone() };
+        let (store, is_named) =
+            table_store(&mut place.graph(), stored, "KTABLE-FK-JOIN-OUTPUT-", serdes);
+        let is_stored = if is_named {
+            Switch::on()
+        } else {
+            Switch::default()
+        };
+        let view = SourceView {
+            store: store.name.clone(),
+            is_stored,
+            sends_old: Switch::default(),
+        };
+        let traits = Traits {
+            versioned: Some(store.is_versioned()),
+            ..Traits::default()
+        };
+        let connection = super::graph::Connection {
+            store,
+            is_needed: view.is_stored.clone(),
+        };
         let supplier = super::builder::source_supplier::<K, R>(view.clone());
         let spec = ProcessorSpec::new(&name, supplier).with_store(connection);
         let place = place.add(name, Kind::Processor(spec), traits);
-        KTable::new(place, Some(key), Some(value), Arc::new(view) as Arc<dyn TableView<K, R>>)
+        KTable::new(
+            place,
+            Some(key),
+            Some(value),
+            Arc::new(view) as Arc<dyn TableView<K, R>>,
+        )
     }
 }
 
@@ -233,7 +308,13 @@ fn subscription_store<K: 'static>(
     subscriptions: SharedSerde<Subscription<K>>,
 ) -> Arc<StoreBuilder> {
     let kind = StoreKind::KeyValue { capacity: None };
-    Arc::new(StoreBuilder::new(name, kind, ValueFormat::Timestamped, Vec::<u8>::serde(), subscriptions))
+    Arc::new(StoreBuilder::new(
+        name,
+        kind,
+        ValueFormat::Timestamped,
+        Vec::<u8>::serde(),
+        subscriptions,
+    ))
 }
 
 fn receive<K: 'static, F: 'static>(
@@ -252,7 +333,11 @@ fn receive<K: 'static, F: 'static>(
         })
     });
     let spec = ProcessorSpec::new(&names.receive, supplier).with_store(store.clone());
-    place.add(names.receive.clone(), Kind::Processor(spec), Traits::default())
+    place.add(
+        names.receive.clone(),
+        Kind::Processor(spec),
+        Traits::default(),
+    )
 }
 
 fn answer<K: 'static, F: 'static, U: 'static>(
@@ -271,7 +356,11 @@ fn answer<K: 'static, F: 'static, U: 'static>(
         })
     });
     let spec = ProcessorSpec::new(&names.answer, supplier).using(uses);
-    place.add(names.answer.clone(), Kind::Processor(spec), Traits::default())
+    place.add(
+        names.answer.clone(),
+        Kind::Processor(spec),
+        Traits::default(),
+    )
 }
 
 fn announce<K: 'static, F: 'static, U: Clone + 'static>(
@@ -282,8 +371,10 @@ fn announce<K: 'static, F: 'static, U: Clone + 'static>(
 ) -> Place {
     let (foreign_key, name, versioned_semantics) =
         (foreign_key.clone(), store.name.clone(), Switch::default());
-    let traits =
-        Traits { versioned_semantics: vec![(None, versioned_semantics.clone())], ..Traits::default() };
+    let traits = Traits {
+        versioned_semantics: vec![(None, versioned_semantics.clone())],
+        ..Traits::default()
+    };
     let supplier: Supplier = Arc::new(move || {
         Box::new(Announce::<K, F, U> {
             store: name.clone(),
@@ -293,5 +384,7 @@ fn announce<K: 'static, F: 'static, U: Clone + 'static>(
         })
     });
     let spec = ProcessorSpec::new(&names.announce, supplier).with_store(store.clone());
-    other.place.add(names.announce.clone(), Kind::Processor(spec), traits)
+    other
+        .place
+        .add(names.announce.clone(), Kind::Processor(spec), traits)
 }

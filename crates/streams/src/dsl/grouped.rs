@@ -64,22 +64,38 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         needs_repartition: bool,
     ) -> Self {
         let place = place.unnamed();
-        Self { place, name, key, value, needs_repartition, shared: Rc::default() }
+        Self {
+            place,
+            name,
+            key,
+            value,
+            needs_repartition,
+            shared: Rc::default(),
+        }
     }
 
     /// Names the next operator.
     pub fn named(&self, name: &str) -> Self {
-        Self { place: self.place.named(name), ..self.clone() }
+        Self {
+            place: self.place.named(name),
+            ..self.clone()
+        }
     }
 
     /// Uses this serde for the keys of the repartition topic and of the aggregate's store.
     pub fn key_serde(&self, key: SharedSerde<K>) -> Self {
-        Self { key, ..self.clone() }
+        Self {
+            key,
+            ..self.clone()
+        }
     }
 
     /// Uses this serde for the values of the repartition topic.
     pub fn value_serde(&self, value: SharedSerde<V>) -> Self {
-        Self { value, ..self.clone() }
+        Self {
+            value,
+            ..self.clone()
+        }
     }
 
     /// Counts the records of each key. Those with null values do not count.
@@ -148,8 +164,9 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         fold: impl Fn(&K, &V, A) -> A + Send + Sync + 'static,
         materialized: impl Into<Materialized<A>>,
     ) -> KTable<K, A> {
-        let fold =
-            move |key: &K, value: &V, aggregate: Option<A>| Ok(aggregate.map(|it| fold(key, value, it)));
+        let fold = move |key: &K, value: &V, aggregate: Option<A>| {
+            Ok(aggregate.map(|it| fold(key, value, it)))
+        };
         self.try_aggregate(move || Some(start()), fold, materialized)
     }
 
@@ -164,7 +181,12 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
             Some(value) => fold(key, value, aggregate),
             None => Ok(aggregate),
         };
-        self.fold(AGGREGATE, materialized.into(), A::serde(), StreamFold { start, fold })
+        self.fold(
+            AGGREGATE,
+            materialized.into(),
+            A::serde(),
+            StreamFold { start, fold },
+        )
     }
 
     /// Groups the records of each key in time, too.
@@ -223,19 +245,43 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
     ) -> KTable<K, A> {
         let value = materialized.value.clone().unwrap_or(serde);
         let serdes = (self.key.clone(), value.clone());
-        let (store, is_store_named) = table_store(&mut self.place.graph(), materialized, prefix, serdes);
+        let (store, is_store_named) =
+            table_store(&mut self.place.graph(), materialized, prefix, serdes);
         let name = self.place.next(prefix);
         let sends_old = Switch::default();
         let supplier = aggregate_supplier::<K, V, A, _>(&store.name, Arc::new(fold), &sends_old);
-        let traits = Traits { versioned: Some(store.is_versioned()), ..Traits::default() };
-        let view = Arc::new(StoredView { store: store.name.clone(), sends_old });
-        let place = self.add(Aggregation { name, supplier, store, is_store_named, traits });
-        KTable::new(place, Some(self.key.clone()), Some(value), view as Arc<dyn TableView<K, A>>)
+        let traits = Traits {
+            versioned: Some(store.is_versioned()),
+            ..Traits::default()
+        };
+        let view = Arc::new(StoredView {
+            store: store.name.clone(),
+            sends_old,
+        });
+        let place = self.add(Aggregation {
+            name,
+            supplier,
+            store,
+            is_store_named,
+            traits,
+        });
+        KTable::new(
+            place,
+            Some(self.key.clone()),
+            Some(value),
+            view as Arc<dyn TableView<K, A>>,
+        )
     }
 
     /// Adds an aggregation, behind a repartition topic if keys have changed.
     pub(crate) fn add(&self, aggregation: Aggregation) -> Place {
-        let Aggregation { name, supplier, store, is_store_named, traits } = aggregation;
+        let Aggregation {
+            name,
+            supplier,
+            store,
+            is_store_named,
+            traits,
+        } = aggregation;
         let parent = if self.needs_repartition {
             self.repartition(&store.name, is_store_named)
         } else {
@@ -275,7 +321,10 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
 /// Counts, null values too.
 pub(crate) fn counting<K: 'static, V: 'static>() -> impl Fold<K, V, i64> {
     let fold = |_: &K, _: Option<&V>, count: Option<i64>| Ok(count.map(|count| count + 1));
-    StreamFold { start: || Some(0), fold }
+    StreamFold {
+        start: || Some(0),
+        fold,
+    }
 }
 
 /// Kafka takes a number for a store's name, and does not use it, if a count is told how to store
@@ -286,7 +335,11 @@ pub(crate) fn skip_number<V>(place: &Place, materialized: &Materialized<V>) {
     }
 }
 
-pub(crate) fn aggregate_supplier<K, V, A, F>(store: &str, fold: Arc<F>, sends_old: &Switch) -> Supplier
+pub(crate) fn aggregate_supplier<K, V, A, F>(
+    store: &str,
+    fold: Arc<F>,
+    sends_old: &Switch,
+) -> Supplier
 where
     K: 'static,
     V: 'static,
@@ -294,5 +347,11 @@ where
     F: Fold<K, V, A>,
 {
     let (store, sends_old) = (store.to_owned(), sends_old.clone());
-    Arc::new(move || Box::new(Aggregate::<K, V, A, F>::new(store.clone(), fold.clone(), sends_old.clone())))
+    Arc::new(move || {
+        Box::new(Aggregate::<K, V, A, F>::new(
+            store.clone(),
+            fold.clone(),
+            sends_old.clone(),
+        ))
+    })
 }

@@ -11,7 +11,8 @@ use super::settings::Materialized;
 use super::table::{KTable, table_store};
 use crate::error::ProcessResult;
 use crate::operators::{
-    ChangeReader, ChangeWriter, Fold, StoredView, StreamFold, StreamReduce, TableAggregate, change_flow,
+    ChangeReader, ChangeWriter, Fold, StoredView, StreamFold, StreamReduce, TableAggregate,
+    change_flow,
 };
 use crate::serde::{HasSerde, SharedSerde};
 use crate::task::{SinkNode, SinkTopic, Supplier, TypedReader};
@@ -33,28 +34,49 @@ pub struct KGroupedTable<K, V> {
 impl<K, V> Clone for KGroupedTable<K, V> {
     fn clone(&self) -> Self {
         let (place, name) = (self.place.clone(), self.name.clone());
-        Self { place, name, shared: self.shared.clone(), key: self.key.clone(), value: self.value.clone() }
+        Self {
+            place,
+            name,
+            shared: self.shared.clone(),
+            key: self.key.clone(),
+            value: self.value.clone(),
+        }
     }
 }
 
 impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
     pub(crate) fn new(place: Place, name: Option<String>) -> Self {
-        Self { place, name, shared: Rc::default(), key: K::serde(), value: V::serde() }
+        Self {
+            place,
+            name,
+            shared: Rc::default(),
+            key: K::serde(),
+            value: V::serde(),
+        }
     }
 
     /// Names the next operator.
     pub fn named(&self, name: &str) -> Self {
-        Self { place: self.place.named(name), ..self.clone() }
+        Self {
+            place: self.place.named(name),
+            ..self.clone()
+        }
     }
 
     /// Uses this serde for the groups' keys, in the repartition topic and in the store.
     pub fn key_serde(&self, key: SharedSerde<K>) -> Self {
-        Self { key, ..self.clone() }
+        Self {
+            key,
+            ..self.clone()
+        }
     }
 
     /// Uses this serde for the rows in the repartition topic.
     pub fn value_serde(&self, value: SharedSerde<V>) -> Self {
-        Self { value, ..self.clone() }
+        Self {
+            value,
+            ..self.clone()
+        }
     }
 
     /// Counts the rows of each group.
@@ -63,7 +85,13 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             start: || Some(0),
             fold: |_: &K, _: Option<&V>, count: Option<i64>| Ok(count.map(|it| it + 1)),
         };
-        self.fold(AGGREGATE, materialized.into(), i64::serde(), add, |_, _, count| Ok(Some(count - 1)))
+        self.fold(
+            AGGREGATE,
+            materialized.into(),
+            i64::serde(),
+            add,
+            |_, _, count| Ok(Some(count - 1)),
+        )
     }
 
     /// Combines the rows of each group; `remove` takes one out again.
@@ -77,7 +105,11 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
         V: Clone,
     {
         let add = move |old, new: &V| Ok(Some(add(old, new)));
-        self.try_reduce(add, move |old, new| Ok(Some(remove(old, new))), materialized)
+        self.try_reduce(
+            add,
+            move |old, new| Ok(Some(remove(old, new))),
+            materialized,
+        )
     }
 
     /// Like [`Self::reduce`], with a closure that may fail; `None` deletes the group.
@@ -94,9 +126,13 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             Some(new) => add(old, new),
             None => Ok(Some(old)),
         });
-        self.fold(REDUCE, materialized.into(), self.value.clone(), add, move |_, value, old| {
-            remove(old, value)
-        })
+        self.fold(
+            REDUCE,
+            materialized.into(),
+            self.value.clone(),
+            add,
+            move |_, value, old| remove(old, value),
+        )
     }
 
     /// Folds the rows of each group into an aggregate; `remove` takes one out again.
@@ -124,7 +160,13 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             Some(value) => add(key, value, aggregate),
             None => Ok(aggregate),
         };
-        self.fold(AGGREGATE, materialized.into(), A::serde(), StreamFold { start, fold }, remove)
+        self.fold(
+            AGGREGATE,
+            materialized.into(),
+            A::serde(),
+            StreamFold { start, fold },
+            remove,
+        )
     }
 
     fn fold<A: Clone + 'static>(
@@ -141,8 +183,14 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
         let parent = self.repartition(&store.name);
         let name = self.place.next(prefix);
         let sends_old = Switch::default();
-        let view = Arc::new(StoredView { store: store.name.clone(), sends_old: sends_old.clone() });
-        let traits = Traits { versioned: Some(store.is_versioned()), ..Traits::default() };
+        let view = Arc::new(StoredView {
+            store: store.name.clone(),
+            sends_old: sends_old.clone(),
+        });
+        let traits = Traits {
+            versioned: Some(store.is_versioned()),
+            ..Traits::default()
+        };
         let (store_name, add, remove) = (store.name.clone(), Arc::new(add), Arc::new(remove));
         let supplier: Supplier = Arc::new(move || {
             Box::new(TableAggregate::<K, V, A, _, _> {
@@ -200,7 +248,11 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             can_share: false,
             keeps_null_keys: true,
         };
-        let place = self.place.add(source.clone(), Kind::Repartition(repartition), Traits::default());
+        let place = self.place.add(
+            source.clone(),
+            Kind::Repartition(repartition),
+            Traits::default(),
+        );
         let place = place.with_sources([source]);
         self.shared.replace(Some(place.clone()));
         place

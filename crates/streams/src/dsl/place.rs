@@ -24,8 +24,19 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    pub(crate) fn new(graph: SharedGraph, id: GraphId, name: String, sources: BTreeSet<String>) -> Self {
-        Self { graph, id, name, sources, next_name: None }
+    pub(crate) fn new(
+        graph: SharedGraph,
+        id: GraphId,
+        name: String,
+        sources: BTreeSet<String>,
+    ) -> Self {
+        Self {
+            graph,
+            id,
+            name,
+            sources,
+            next_name: None,
+        }
     }
 
     pub(crate) fn graph(&self) -> RefMut<'_, Graph> {
@@ -33,17 +44,24 @@ impl Place {
     }
 
     pub(crate) fn named(&self, name: &str) -> Self {
-        Self { next_name: Some(name.to_owned()), ..self.clone() }
+        Self {
+            next_name: Some(name.to_owned()),
+            ..self.clone()
+        }
     }
 
     /// Forgets the name that was chosen for the next operator.
     pub(crate) fn unnamed(self) -> Self {
-        Self { next_name: None, ..self }
+        Self {
+            next_name: None,
+            ..self
+        }
     }
 
     /// The chosen name of the next operator, or a generated one.
     pub(crate) fn next(&self, prefix: &str) -> String {
-        self.graph().name_or_generate(self.next_name.as_deref(), prefix)
+        self.graph()
+            .name_or_generate(self.next_name.as_deref(), prefix)
     }
 
     /// Notes a call that cannot be.
@@ -65,16 +83,31 @@ impl Place {
 
     /// The place of an operator that was added below this one.
     pub(crate) fn at(&self, id: GraphId, name: String) -> Self {
-        Self { graph: self.graph.clone(), id, name, sources: self.sources.clone(), next_name: None }
+        Self {
+            graph: self.graph.clone(),
+            id,
+            name,
+            sources: self.sources.clone(),
+            next_name: None,
+        }
     }
 
     pub(crate) fn with_sources(self, sources: impl IntoIterator<Item = String>) -> Self {
-        Self { sources: sources.into_iter().collect(), ..self }
+        Self {
+            sources: sources.into_iter().collect(),
+            ..self
+        }
     }
 
     /// Notes that the sources of both need the same number of partitions; returns them all.
     pub(crate) fn copartition(&self, others: &[&BTreeSet<String>]) -> BTreeSet<String> {
-        let all: BTreeSet<_> = others.iter().copied().flatten().chain(&self.sources).cloned().collect();
+        let all: BTreeSet<_> = others
+            .iter()
+            .copied()
+            .flatten()
+            .chain(&self.sources)
+            .cloned()
+            .collect();
         self.graph().copartitioned.push(all.clone());
         all
     }

@@ -17,7 +17,8 @@ pub(crate) fn repartition_sink<K: 'static, V: 'static>(
     let topic = repartition_topic(prefix);
     let value = Arc::new(ValueWriter(value));
     Arc::new(move || {
-        let mut sink = SinkNode::<K, V>::new(SinkTopic::Named(topic.clone()), key.clone(), value.clone());
+        let mut sink =
+            SinkNode::<K, V>::new(SinkTopic::Named(topic.clone()), key.clone(), value.clone());
         sink.partitioner.clone_from(&partitioner);
         sink.places_by_prefix = false;
         Box::new(sink)
@@ -39,6 +40,10 @@ pub(crate) fn add_repartition<K: 'static, V: 'static>(
         place.graph().note_generated(repartition.topic.clone());
     }
     let source = repartition.source.clone();
-    let added = place.add(source.clone(), Kind::Repartition(repartition), Traits::default());
+    let added = place.add(
+        source.clone(),
+        Kind::Repartition(repartition),
+        Traits::default(),
+    );
     added.with_sources([source])
 }

@@ -60,53 +60,92 @@ impl<V> From<String> for Materialized<V> {
 impl<V> Materialized<V> {
     /// A store of this name.
     pub fn named(name: impl Into<String>) -> Self {
-        Self { name: Some(name.into()), is_chosen: true, ..unnamed() }
+        Self {
+            name: Some(name.into()),
+            is_chosen: true,
+            ..unnamed()
+        }
     }
 
     /// Uses this serde for the values.
     pub fn value_serde(self, serde: SharedSerde<V>) -> Self {
-        Self { value: Some(serde), is_chosen: true, ..self }
+        Self {
+            value: Some(serde),
+            is_chosen: true,
+            ..self
+        }
     }
 
     /// Keeps the store in memory.
     pub fn in_memory(self) -> Self {
-        Self { in_memory: true, is_chosen: true, ..self }
+        Self {
+            in_memory: true,
+            is_chosen: true,
+            ..self
+        }
     }
 
     /// Keeps the store in an engine of your own, in the application's `state.dir`.
     pub fn engine(self, engine: Arc<dyn StoreEngine>) -> Self {
-        Self { engine: Some(engine), is_chosen: true, ..self }
+        Self {
+            engine: Some(engine),
+            is_chosen: true,
+            ..self
+        }
     }
 
     /// Writes and forwards several changes of a key as one, within `statestore.cache.max.bytes`.
     /// This is the default.
     pub fn with_cache(self) -> Self {
-        Self { cached: true, is_chosen: true, ..self }
+        Self {
+            cached: true,
+            is_chosen: true,
+            ..self
+        }
     }
 
     /// Writes and forwards each change at once.
     pub fn without_cache(self) -> Self {
-        Self { cached: false, is_chosen: true, ..self }
+        Self {
+            cached: false,
+            is_chosen: true,
+            ..self
+        }
     }
 
     /// Keeps no changelog: the store is empty after a restart.
     pub fn without_changelog(self) -> Self {
-        Self { logged: false, is_chosen: true, ..self }
+        Self {
+            logged: false,
+            is_chosen: true,
+            ..self
+        }
     }
 
     /// Sets a setting of the changelog topic.
     pub fn topic_setting(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.topic_settings.insert(name.into(), value.into());
-        Self { is_chosen: true, ..self }
+        Self {
+            is_chosen: true,
+            ..self
+        }
     }
 
     /// Keeps windows for this long; at least for their size and grace period.
     pub fn retention(self, retention: Duration) -> Self {
-        Self { retention_ms: Some(millis(retention)), is_chosen: true, ..self }
+        Self {
+            retention_ms: Some(millis(retention)),
+            is_chosen: true,
+            ..self
+        }
     }
 
     /// Keeps the history of each key for this long.
     pub fn versioned(self, history: Duration) -> Self {
-        Self { history_ms: Some(millis(history)), is_chosen: true, ..self }
+        Self {
+            history_ms: Some(millis(history)),
+            is_chosen: true,
+            ..self
+        }
     }
 }

@@ -53,17 +53,26 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     /// Names the next operator. Names stay as they are when operators are added or removed
     /// elsewhere, generated ones do not: name what has a store or a repartition topic.
     pub fn named(&self, name: &str) -> Self {
-        Self { place: self.place.named(name), ..self.clone() }
+        Self {
+            place: self.place.named(name),
+            ..self.clone()
+        }
     }
 
     /// Uses this serde for repartition topics, stores and sinks below, until an operator changes the keys.
     pub fn key_serde(&self, serde: SharedSerde<K>) -> Self {
-        Self { key: Some(serde), ..self.clone() }
+        Self {
+            key: Some(serde),
+            ..self.clone()
+        }
     }
 
     /// Uses this serde below, until an operator changes the values.
     pub fn value_serde(&self, serde: SharedSerde<V>) -> Self {
-        Self { value: Some(serde), ..self.clone() }
+        Self {
+            value: Some(serde),
+            ..self.clone()
+        }
     }
 
     /// Keeps the records that match. A null value does not match.
@@ -80,7 +89,10 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     }
 
     /// Keeps the records that do not match. A null value does not match.
-    pub fn filter_not(&self, matches: impl Fn(Option<&K>, &V) -> bool + Send + Sync + 'static) -> Self {
+    pub fn filter_not(
+        &self,
+        matches: impl Fn(Option<&K>, &V) -> bool + Send + Sync + 'static,
+    ) -> Self {
         self.try_filter_not(move |key, value| Ok(value.is_some_and(|value| matches(key, value))))
     }
 
@@ -102,7 +114,9 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         V2: 'static,
     {
         let map = move |context: &Context<'_>, flow: Flow<'_>| {
-            let Some((key, value)) = flow.value().map(|value| map(flow.key(), value)) else { return Ok(()) };
+            let Some((key, value)) = flow.value().map(|value| map(flow.key(), value)) else {
+                return Ok(());
+            };
             context.forward(flow.with_key(Some(&key)).with_value(Some(&value)))
         };
         self.rekey("KSTREAM-MAP-", stateless(map))
@@ -117,7 +131,10 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     /// lines.map_values(|line| line.to_uppercase()).to("loud");
     /// # builder.build().unwrap();
     /// ```
-    pub fn map_values<V2: 'static>(&self, map: impl Fn(&V) -> V2 + Send + Sync + 'static) -> KStream<K, V2> {
+    pub fn map_values<V2: 'static>(
+        &self,
+        map: impl Fn(&V) -> V2 + Send + Sync + 'static,
+    ) -> KStream<K, V2> {
         self.try_map_values(move |_, value| Ok(value.map(&map)))
     }
 
@@ -162,12 +179,17 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     /// lines.flat_map_values(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>()).to("words");
     /// # builder.build().unwrap();
     /// ```
-    pub fn flat_map_values<V2, I>(&self, map: impl Fn(&V) -> I + Send + Sync + 'static) -> KStream<K, V2>
+    pub fn flat_map_values<V2, I>(
+        &self,
+        map: impl Fn(&V) -> I + Send + Sync + 'static,
+    ) -> KStream<K, V2>
     where
         V2: 'static,
         I: IntoIterator<Item = V2>,
     {
-        self.try_flat_map_values(move |_, value| Ok(value.map(&map).into_iter().flatten().map(Some)))
+        self.try_flat_map_values(move |_, value| {
+            Ok(value.map(&map).into_iter().flatten().map(Some))
+        })
     }
 
     /// Calls the closure for each record, and passes it on.
@@ -224,7 +246,11 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     }
 
     /// Groups the records by their keys, with these serdes. The types need no [`HasSerde`].
-    pub fn group_by_key_with(&self, key: SharedSerde<K>, value: SharedSerde<V>) -> KGroupedStream<K, V> {
+    pub fn group_by_key_with(
+        &self,
+        key: SharedSerde<K>,
+        value: SharedSerde<V>,
+    ) -> KGroupedStream<K, V> {
         KGroupedStream::new(
             self.place.clone(),
             self.place.next_name.clone(),
@@ -283,6 +309,9 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         K: HasSerde,
         V: HasSerde,
     {
-        (self.key.clone().unwrap_or_else(K::serde), self.value.clone().unwrap_or_else(V::serde))
+        (
+            self.key.clone().unwrap_or_else(K::serde),
+            self.value.clone().unwrap_or_else(V::serde),
+        )
     }
 }

@@ -37,6 +37,9 @@ impl<K: Clone + 'static, V: 'static> KStream<K, V> {
             Box::pin(async move { call.await.map_err(Into::into) })
         });
         // It has the name of `map_values`, which it may replace in an application that has state.
-        self.revalue("KSTREAM-MAPVALUES-", Arc::new(move || Box::new(AsyncMap::new(start.clone(), limits))))
+        self.revalue(
+            "KSTREAM-MAPVALUES-",
+            Arc::new(move || Box::new(AsyncMap::new(start.clone(), limits))),
+        )
     }
 }

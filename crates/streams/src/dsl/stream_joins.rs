@@ -13,8 +13,8 @@ use super::stream::KStream;
 use super::table::KTable;
 use crate::error::ProcessResult;
 use crate::operators::{
-    BufferedJoin, JoinSide, JoinWindow, MappedKey, OwnKey, SelfJoin, StreamJoin, StreamJoiner, StreamTableFn,
-    StreamTableJoin, TableKey, TableLookup, TableView,
+    BufferedJoin, JoinSide, JoinWindow, MappedKey, OwnKey, SelfJoin, StreamJoin, StreamJoiner,
+    StreamTableFn, StreamTableJoin, TableKey, TableLookup, TableView,
 };
 use crate::serde::{HasSerde, SharedSerde};
 use crate::task::state::{StoreBuilder, StoreKind, ValueFormat, WindowSettings};
@@ -46,17 +46,26 @@ pub struct StreamJoined {
 impl StreamJoined {
     /// Gives the stores names that begin with this.
     pub fn store(self, name: impl Into<String>) -> Self {
-        Self { store: Some(name.into()), ..self }
+        Self {
+            store: Some(name.into()),
+            ..self
+        }
     }
 
     /// Keeps the stores in memory.
     pub fn in_memory(self) -> Self {
-        Self { is_in_memory: true, ..self }
+        Self {
+            is_in_memory: true,
+            ..self
+        }
     }
 
     /// Keeps no changelogs: partners from before a restart are not found.
     pub fn without_changelog(self) -> Self {
-        Self { is_unlogged: true, ..self }
+        Self {
+            is_unlogged: true,
+            ..self
+        }
     }
 }
 
@@ -86,9 +95,11 @@ impl Names {
             JoinType::Inner => ("KSTREAM-JOINOTHER-", "-other-join"),
             _ => ("KSTREAM-OUTEROTHER-", "-outer-other-join"),
         };
-        let (this_generated, other_generated) = (graph.generate(this_prefix), graph.generate(other_prefix));
-        let named =
-            |suffix, generated: &str| name.map_or(generated.to_owned(), |name| format!("{name}{suffix}"));
+        let (this_generated, other_generated) =
+            (graph.generate(this_prefix), graph.generate(other_prefix));
+        let named = |suffix, generated: &str| {
+            name.map_or(generated.to_owned(), |name| format!("{name}{suffix}"))
+        };
         Self {
             this: named(this_suffix, &this_generated),
             other: named(other_suffix, &other_generated),
@@ -117,7 +128,11 @@ impl Names {
 
     /// Name of the store in which records wait for a partner.
     fn shared_store(&self, joined: &StreamJoined, kind: JoinType) -> String {
-        let side = if kind == JoinType::Outer { "outer" } else { "left" };
+        let side = if kind == JoinType::Outer {
+            "outer"
+        } else {
+            "left"
+        };
         let number = self.this_generated.rsplit('-').next().unwrap_or_default();
         match &joined.store {
             Some(name) => format!("{name}-{side}-shared-join-store"),
@@ -147,7 +162,13 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let join = move |_: Option<&K>, left: Option<&V>, right: Option<&V2>| {
             Ok(left.zip(right).map(|(left, right)| join(left, right)))
         };
-        self.try_join(JoinType::Inner, other, join, windows, StreamJoined::default())
+        self.try_join(
+            JoinType::Inner,
+            other,
+            join,
+            windows,
+            StreamJoined::default(),
+        )
     }
 
     /// Like [`Self::join`], but a record of this stream that finds no partner gives a result too, when its
@@ -158,9 +179,16 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         join: impl Fn(&V, Option<&V2>) -> R + Send + Sync + 'static,
         windows: JoinWindows,
     ) -> KStream<K, R> {
-        let join =
-            move |_: Option<&K>, left: Option<&V>, right: Option<&V2>| Ok(left.map(|left| join(left, right)));
-        self.try_join(JoinType::Left, other, join, windows, StreamJoined::default())
+        let join = move |_: Option<&K>, left: Option<&V>, right: Option<&V2>| {
+            Ok(left.map(|left| join(left, right)))
+        };
+        self.try_join(
+            JoinType::Left,
+            other,
+            join,
+            windows,
+            StreamJoined::default(),
+        )
     }
 
     /// Like [`Self::join`], but a record of either stream that finds no partner gives a result too, when its
@@ -171,8 +199,15 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         join: impl Fn(Option<&V>, Option<&V2>) -> R + Send + Sync + 'static,
         windows: JoinWindows,
     ) -> KStream<K, R> {
-        let join = move |_: Option<&K>, left: Option<&V>, right: Option<&V2>| Ok(Some(join(left, right)));
-        self.try_join(JoinType::Outer, other, join, windows, StreamJoined::default())
+        let join =
+            move |_: Option<&K>, left: Option<&V>, right: Option<&V2>| Ok(Some(join(left, right)));
+        self.try_join(
+            JoinType::Outer,
+            other,
+            join,
+            windows,
+            StreamJoined::default(),
+        )
     }
 
     /// Any join of two streams.
@@ -180,7 +215,10 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         &self,
         kind: JoinType,
         other: &KStream<K, V2>,
-        join: impl Fn(Option<&K>, Option<&V>, Option<&V2>) -> ProcessResult<Option<R>> + Send + Sync + 'static,
+        join: impl Fn(Option<&K>, Option<&V>, Option<&V2>) -> ProcessResult<Option<R>>
+        + Send
+        + Sync
+        + 'static,
         windows: JoinWindows,
         joined: StreamJoined,
     ) -> KStream<K, R> {
@@ -194,8 +232,13 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let this_store = join_store(store(true), windows, &joined, left_serdes.clone());
         let other_store = join_store(store(false), windows, &joined, right_serdes.clone());
         let waits = windows.waits && kind != JoinType::Inner;
-        let shared =
-            waits.then(|| shared_store(names.shared_store(&joined, kind), &joined, left_serdes.0.clone()));
+        let shared = waits.then(|| {
+            shared_store(
+                names.shared_store(&joined, kind),
+                &joined,
+                left_serdes.0.clone(),
+            )
+        });
         if joined.store.is_none() {
             let stores = [Some(&this_store), Some(&other_store), shared.as_ref()];
             stores
@@ -240,9 +283,15 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             self_join: self_join_spec(&names.merge, &this_store, windows, joiner),
             is_self_join: false,
         };
-        let traits = Traits { joins_null_keys: kind != JoinType::Inner, ..Traits::default() };
+        let traits = Traits {
+            joins_null_keys: kind != JoinType::Inner,
+            ..Traits::default()
+        };
         let node = Kind::StreamJoin(Box::new(node));
-        let id = self.place.graph().add(&[this.id, other.id], &names.merge, node, traits);
+        let id = self
+            .place
+            .graph()
+            .add(&[this.id, other.id], &names.merge, node, traits);
         let place = this.at(id, names.merge).with_sources(sources);
         KStream::new(place, self.key.clone(), None, false)
     }
@@ -254,7 +303,11 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         }
         let is_named = name.is_some();
         let prefix = name.unwrap_or_else(|| self.place.name.clone());
-        let known = self.repartition.borrow().clone().filter(|_| self.place.name == prefix);
+        let known = self
+            .repartition
+            .borrow()
+            .clone()
+            .filter(|_| self.place.name == prefix);
         let added = match known {
             Some(known) => {
                 let mut graph = self.place.graph();
@@ -308,26 +361,45 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
     pub fn try_join_table<V2: 'static, R: 'static>(
         &self,
         table: &KTable<K, V2>,
-        join: impl Fn(Option<&K>, Option<&V>, Option<&V2>) -> ProcessResult<Option<R>> + Send + Sync + 'static,
+        join: impl Fn(Option<&K>, Option<&V>, Option<&V2>) -> ProcessResult<Option<R>>
+        + Send
+        + Sync
+        + 'static,
         is_left: bool,
         grace: Option<Duration>,
     ) -> KStream<K, R> {
         let this = self.for_join(self.place.next_name.clone());
         let sources = this.copartition(&[&table.place.sources]);
-        let prefix = if is_left { "KSTREAM-LEFTJOIN-" } else { "KSTREAM-JOIN-" };
+        let prefix = if is_left {
+            "KSTREAM-LEFTJOIN-"
+        } else {
+            "KSTREAM-JOIN-"
+        };
         let name = self.place.next(prefix);
         let joiner: StreamTableFn<K, K, V, V2, R> =
             Arc::new(move |key, _, value, found| join(key, value, found));
-        let lookup = TableLookup { select: Arc::new(OwnKey), joiner, is_left };
+        let lookup = TableLookup {
+            select: Arc::new(OwnKey),
+            joiner,
+            is_left,
+        };
         let view = table.view.clone();
         let uses = view.store_names();
         let spec = match grace {
             None => ProcessorSpec::new(&name, lookup_supplier(lookup, view)),
             Some(grace) => self.buffered_spec(&name, lookup, view, grace),
         };
-        let traits = Traits { joins_null_keys: is_left, ..Traits::default() };
-        let spec = ProcessorSpec { needs_history_ms: grace.map(millis), ..spec.using(uses) };
-        let place = this.add(name, Kind::Processor(spec), traits).with_sources(sources);
+        let traits = Traits {
+            joins_null_keys: is_left,
+            ..Traits::default()
+        };
+        let spec = ProcessorSpec {
+            needs_history_ms: grace.map(millis),
+            ..spec.using(uses)
+        };
+        let place = this
+            .add(name, Kind::Processor(spec), traits)
+            .with_sources(sources);
         KStream::new(place, self.key.clone(), None, false)
     }
 
@@ -341,12 +413,21 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let buffer = format!("{name}-Buffer");
         let grace_ms = millis(grace);
         let (key, value) = self.serdes();
-        let store = StoreBuilder::new(buffer.clone(), StoreKind::Joins, ValueFormat::Plain, key, value);
+        let store = StoreBuilder::new(
+            buffer.clone(),
+            StoreKind::Joins,
+            ValueFormat::Plain,
+            key,
+            value,
+        );
         if self.place.next_name.is_none() {
             self.place.graph().note_generated(buffer.clone());
         }
         let supplier: Supplier = Arc::new(move || {
-            let join = StreamTableJoin { lookup: lookup.clone(), table: view.getter() };
+            let join = StreamTableJoin {
+                lookup: lookup.clone(),
+                table: view.getter(),
+            };
             Box::new(BufferedJoin::new(join, buffer.clone(), grace_ms))
         });
         ProcessorSpec::new(name, supplier).with_store(Arc::new(store))
@@ -360,7 +441,8 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         select: impl Fn(Option<&K>, &V) -> K2 + Send + Sync + 'static,
         join: impl Fn(&V, &V2) -> R + Send + Sync + 'static,
     ) -> KStream<K, R> {
-        let select = move |key: Option<&K>, value: Option<&V>| Ok(value.map(|value| select(key, value)));
+        let select =
+            move |key: Option<&K>, value: Option<&V>| Ok(value.map(|value| select(key, value)));
         let join = move |_: Option<&K>, _: Option<&K2>, value: Option<&V>, found: Option<&V2>| {
             Ok(value.zip(found).map(|(value, found)| join(value, found)))
         };
@@ -374,7 +456,8 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         select: impl Fn(Option<&K>, &V) -> K2 + Send + Sync + 'static,
         join: impl Fn(&V, Option<&V2>) -> R + Send + Sync + 'static,
     ) -> KStream<K, R> {
-        let select = move |key: Option<&K>, value: Option<&V>| Ok(value.map(|value| select(key, value)));
+        let select =
+            move |key: Option<&K>, value: Option<&V>| Ok(value.map(|value| select(key, value)));
         let join = move |_: Option<&K>, _: Option<&K2>, value: Option<&V>, found: Option<&V2>| {
             Ok(value.map(|value| join(value, found)))
         };
@@ -394,9 +477,18 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         is_left: bool,
     ) -> KStream<K, R> {
         let name = self.place.next("KSTREAM-LEFTJOIN-");
-        let lookup = TableLookup { select: Arc::new(MappedKey(select)), joiner: Arc::new(join), is_left };
-        let traits = Traits { joins_null_keys: is_left, ..Traits::default() };
-        let place = self.place.process(name, lookup_supplier(lookup, table.view.clone()), traits);
+        let lookup = TableLookup {
+            select: Arc::new(MappedKey(select)),
+            joiner: Arc::new(join),
+            is_left,
+        };
+        let traits = Traits {
+            joins_null_keys: is_left,
+            ..Traits::default()
+        };
+        let place = self
+            .place
+            .process(name, lookup_supplier(lookup, table.view.clone()), traits);
         KStream::new(place, self.key.clone(), None, self.needs_repartition)
     }
 }
@@ -413,7 +505,12 @@ where
     R: 'static,
     F: TableKey<K, V, T>,
 {
-    Arc::new(move || Box::new(StreamTableJoin { lookup: lookup.clone(), table: view.getter() }))
+    Arc::new(move || {
+        Box::new(StreamTableJoin {
+            lookup: lookup.clone(),
+            table: view.getter(),
+        })
+    })
 }
 
 /// Describes a side's window store.
@@ -423,16 +520,29 @@ fn join_store<K: 'static, V: 'static>(
     joined: &StreamJoined,
     (key, value): (SharedSerde<K>, SharedSerde<V>),
 ) -> Arc<StoreBuilder> {
-    let settings =
-        WindowSettings { size_ms: windows.size_ms(), retention_ms: windows.retention_ms(), duplicates: true };
-    let mut store = StoreBuilder::new(name, StoreKind::Window(settings), ValueFormat::Plain, key, value);
+    let settings = WindowSettings {
+        size_ms: windows.size_ms(),
+        retention_ms: windows.retention_ms(),
+        duplicates: true,
+    };
+    let mut store = StoreBuilder::new(
+        name,
+        StoreKind::Window(settings),
+        ValueFormat::Plain,
+        key,
+        value,
+    );
     store.in_memory = joined.is_in_memory;
     store.logged = !joined.is_unlogged;
     Arc::new(store)
 }
 
 /// Describes the store in which records of both sides wait.
-fn shared_store<K: 'static>(name: String, joined: &StreamJoined, key: SharedSerde<K>) -> Arc<StoreBuilder> {
+fn shared_store<K: 'static>(
+    name: String,
+    joined: &StreamJoined,
+    key: SharedSerde<K>,
+) -> Arc<StoreBuilder> {
     let kind = StoreKind::KeyValue { capacity: None };
     let mut store = StoreBuilder::new(name, kind, ValueFormat::List, key, Vec::<u8>::serde());
     store.in_memory = joined.is_in_memory;
@@ -442,7 +552,8 @@ fn shared_store<K: 'static>(name: String, joined: &StreamJoined, key: SharedSerd
 
 fn add_window<K: 'static, V: 'static>(place: &Place, name: &str, store: &Arc<StoreBuilder>) {
     let store_name = store.name.clone();
-    let supplier: Supplier = Arc::new(move || Box::new(JoinWindow::<K, V>::new(store_name.clone())));
+    let supplier: Supplier =
+        Arc::new(move || Box::new(JoinWindow::<K, V>::new(store_name.clone())));
     let spec = ProcessorSpec::new(name, supplier).with_store(store.clone());
     place.add(name.to_owned(), Kind::Processor(spec), Traits::default());
 }

@@ -12,7 +12,9 @@ use super::stream::KStream;
 use super::table::{KTable, table_store};
 use crate::error::ProcessResult;
 use crate::operators::{SourceView, TableView};
-use crate::processor::{FixedKeyNode, FixedKeyProcessor, Processor, ProcessorNode, ProcessorSupplier};
+use crate::processor::{
+    FixedKeyNode, FixedKeyProcessor, Processor, ProcessorNode, ProcessorSupplier,
+};
 use crate::serde::HasSerde;
 use crate::task::{Context, Flow, Node, PartitionFn, SinkTopic, Supplier, TypedReader, stateless};
 use crate::topology::Produced;
@@ -25,35 +27,59 @@ pub struct Repartitioned<K, V> {
 
 impl<K, V> Default for Repartitioned<K, V> {
     fn default() -> Self {
-        Self { partitions: None, partitioner: None }
+        Self {
+            partitions: None,
+            partitioner: None,
+        }
     }
 }
 
 impl<K, V> Repartitioned<K, V> {
     /// Gives the topic this number of partitions, instead of as many as its source has.
     pub fn partitions(self, partitions: i32) -> Self {
-        Self { partitions: Some(partitions), ..self }
+        Self {
+            partitions: Some(partitions),
+            ..self
+        }
     }
 
     /// Chooses the partition of each record.
     pub fn partitioner(self, partitioner: PartitionFn<K, V>) -> Self {
-        Self { partitioner: Some(partitioner), ..self }
+        Self {
+            partitioner: Some(partitioner),
+            ..self
+        }
     }
 }
 
-const CHANGES_KEY: fn() -> Traits = || Traits { changes_key: true, ..Traits::default() };
-const CHANGES_VALUE: fn() -> Traits = || Traits { changes_value: true, ..Traits::default() };
+const CHANGES_KEY: fn() -> Traits = || Traits {
+    changes_key: true,
+    ..Traits::default()
+};
+const CHANGES_VALUE: fn() -> Traits = || Traits {
+    changes_value: true,
+    ..Traits::default()
+};
 
 impl<K: 'static, V: 'static> KStream<K, V> {
     /// Adds a stateless operator that keeps types and keys.
     fn keep(&self, prefix: &str, supplier: Supplier) -> Self {
-        let place = self.place.process(self.place.next(prefix), supplier, Traits::default());
-        Self::new(place, self.key.clone(), self.value.clone(), self.needs_repartition)
+        let place = self
+            .place
+            .process(self.place.next(prefix), supplier, Traits::default());
+        Self::new(
+            place,
+            self.key.clone(),
+            self.value.clone(),
+            self.needs_repartition,
+        )
     }
 
     /// Adds a stateless operator that makes new values.
     pub(super) fn revalue<V2: 'static>(&self, prefix: &str, supplier: Supplier) -> KStream<K, V2> {
-        let place = self.place.process(self.place.next(prefix), supplier, CHANGES_VALUE());
+        let place = self
+            .place
+            .process(self.place.next(prefix), supplier, CHANGES_VALUE());
         KStream::new(place, self.key.clone(), None, self.needs_repartition)
     }
 
@@ -63,7 +89,9 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         prefix: &str,
         supplier: Supplier,
     ) -> KStream<K2, V2> {
-        let place = self.place.process(self.place.next(prefix), supplier, CHANGES_KEY());
+        let place = self
+            .place
+            .process(self.place.next(prefix), supplier, CHANGES_KEY());
         KStream::new(place, None, None, true)
     }
 
@@ -73,7 +101,11 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         matches: impl Fn(Option<&K>, Option<&V>) -> ProcessResult<bool> + Send + Sync + 'static,
     ) -> Self {
         let filter = move |context: &Context<'_>, flow: Flow<'_>| {
-            if matches(flow.key(), flow.value())? { context.forward(flow) } else { Ok(()) }
+            if matches(flow.key(), flow.value())? {
+                context.forward(flow)
+            } else {
+                Ok(())
+            }
         };
         self.keep("KSTREAM-FILTER-", stateless(filter))
     }
@@ -89,7 +121,10 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     /// Gives each record a new key and value.
     pub fn try_map<K2, V2>(
         &self,
-        map: impl Fn(Option<&K>, Option<&V>) -> ProcessResult<(Option<K2>, Option<V2>)> + Send + Sync + 'static,
+        map: impl Fn(Option<&K>, Option<&V>) -> ProcessResult<(Option<K2>, Option<V2>)>
+        + Send
+        + Sync
+        + 'static,
     ) -> KStream<K2, V2>
     where
         K2: 'static,
@@ -158,7 +193,10 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             let key = select(flow.key::<K>(), flow.value::<V>())?;
             context.forward(flow.with_key(key.as_ref()))
         };
-        KStream { value: self.value.clone(), ..self.rekey("KSTREAM-KEY-SELECT-", stateless(select)) }
+        KStream {
+            value: self.value.clone(),
+            ..self.rekey("KSTREAM-KEY-SELECT-", stateless(select))
+        }
     }
 
     /// Groups the records by a new key; those that get none are left out.
@@ -204,8 +242,12 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     {
         let label = label.unwrap_or(&self.place.name).to_owned();
         let print = move |_: &Context<'_>, flow: Flow<'_>| {
-            let key = flow.key::<K>().map_or_else(|| "null".to_owned(), ToString::to_string);
-            let value = flow.value::<V>().map_or_else(|| "null".to_owned(), ToString::to_string);
+            let key = flow
+                .key::<K>()
+                .map_or_else(|| "null".to_owned(), ToString::to_string);
+            let value = flow
+                .value::<V>()
+                .map_or_else(|| "null".to_owned(), ToString::to_string);
             write(&format!("[{label}]: {key}, {value}"));
             Ok(())
         };
@@ -215,13 +257,26 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     /// Joins the records of both streams into one; their order is that of processing.
     pub fn merge(&self, other: &Self) -> Self {
         let name = self.place.next("KSTREAM-MERGE-");
-        let kind =
-            Kind::Processor(ProcessorSpec::new(&name, stateless(|context, flow| context.forward(flow))));
-        let traits = Traits { merges: true, ..Traits::default() };
-        let id = self.place.graph().add(&[self.place.id, other.place.id], &name, kind, traits);
+        let kind = Kind::Processor(ProcessorSpec::new(
+            &name,
+            stateless(|context, flow| context.forward(flow)),
+        ));
+        let traits = Traits {
+            merges: true,
+            ..Traits::default()
+        };
+        let id = self
+            .place
+            .graph()
+            .add(&[self.place.id, other.place.id], &name, kind, traits);
         let sources = self.place.sources.union(&other.place.sources).cloned();
         let place = self.place.at(id, name).with_sources(sources);
-        Self::new(place, None, None, self.needs_repartition || other.needs_repartition)
+        Self::new(
+            place,
+            None,
+            None,
+            self.needs_repartition || other.needs_repartition,
+        )
     }
 
     /// Writes the records to an internal topic and reads them back, partitioned by their keys.
@@ -234,8 +289,15 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     {
         let name = self.place.next_name.clone();
         let (key, value) = self.serdes();
-        let prefix = name.clone().unwrap_or_else(|| self.place.graph().generate("KSTREAM-REPARTITION-"));
-        let sink = repartition_sink(&prefix, key.clone(), value.clone(), repartitioned.partitioner);
+        let prefix = name
+            .clone()
+            .unwrap_or_else(|| self.place.graph().generate("KSTREAM-REPARTITION-"));
+        let sink = repartition_sink(
+            &prefix,
+            key.clone(),
+            value.clone(),
+            repartitioned.partitioner,
+        );
         let reader = Arc::new(TypedReader::internal(key.clone(), value.clone(), Flow::of));
         let mut repartition = self.place.graph().repartition(&prefix, sink, reader);
         if name.is_none() {
@@ -244,7 +306,11 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         repartition.partitions = repartitioned.partitions;
         repartition.can_share = false;
         let source = repartition.source.clone();
-        let place = self.place.add(source.clone(), Kind::Repartition(repartition), Traits::default());
+        let place = self.place.add(
+            source.clone(),
+            Kind::Repartition(repartition),
+            Traits::default(),
+        );
         Self::new(place.with_sources([source]), Some(key), Some(value), false)
     }
 
@@ -278,13 +344,23 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         to_node: fn(P) -> Box<dyn Node>,
     ) -> Place {
         // A processor that has a name takes no number.
-        let name = self.place.next_name.clone().unwrap_or_else(|| self.place.graph().generate(prefix));
-        let stores = processor.own_stores().iter().cloned().map(Into::into).collect();
+        let name = self
+            .place
+            .next_name
+            .clone()
+            .unwrap_or_else(|| self.place.graph().generate(prefix));
+        let stores = processor
+            .own_stores()
+            .iter()
+            .cloned()
+            .map(Into::into)
+            .collect();
         let connected = processor.connected_stores().to_vec();
         let supplier: Supplier = Arc::new(move || to_node(processor.new_processor()));
         let mut spec = ProcessorSpec::new(&name, supplier).using(connected);
         spec.stores = stores;
-        self.place.add(name, Kind::Processor(spec), Traits::default())
+        self.place
+            .add(name, Kind::Processor(spec), Traits::default())
     }
 
     /// Writes the records to a topic.
@@ -295,7 +371,10 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             SinkTopic::Named(topic) => Some(topic.clone()),
             SinkTopic::Chosen(_) => None,
         };
-        let kind = Kind::Sink { topic: named, supplier: produced.supplier(topic) };
+        let kind = Kind::Sink {
+            topic: named,
+            supplier: produced.supplier(topic),
+        };
         self.place.add(name, kind, Traits::default());
     }
 
@@ -311,19 +390,43 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         let (key, own_value) = self.serdes();
         let value = materialized.value.clone().unwrap_or(own_value);
         let serdes = (key.clone(), value.clone());
-        let (store, is_named) = table_store(&mut self.place.graph(), materialized, PREFIX, serdes.clone());
+        let (store, is_named) = table_store(
+            &mut self.place.graph(),
+            materialized,
+            PREFIX,
+            serdes.clone(),
+        );
         let parent = if self.needs_repartition {
             add_repartition(&self.place, &name, serdes, self.place.next_name.is_some())
         } else {
             self.place.clone()
         };
-        let is_stored = if is_named { Switch::on() } else { Switch::default() };
-        let view = SourceView { store: store.name.clone(), is_stored, sends_old: Switch::default() };
-        let traits = Traits { versioned: Some(store.is_versioned()), ..Traits::default() };
-        let connection = Connection { store, is_needed: view.is_stored.clone() };
+        let is_stored = if is_named {
+            Switch::on()
+        } else {
+            Switch::default()
+        };
+        let view = SourceView {
+            store: store.name.clone(),
+            is_stored,
+            sends_old: Switch::default(),
+        };
+        let traits = Traits {
+            versioned: Some(store.is_versioned()),
+            ..Traits::default()
+        };
+        let connection = Connection {
+            store,
+            is_needed: view.is_stored.clone(),
+        };
         let supplier = super::builder::source_supplier::<K, V>(view.clone());
         let spec = ProcessorSpec::new(&name, supplier).with_store(connection);
         let place = parent.add(name, Kind::Processor(spec), traits);
-        KTable::new(place, Some(key), Some(value), Arc::new(view) as Arc<dyn TableView<K, V>>)
+        KTable::new(
+            place,
+            Some(key),
+            Some(value),
+            Arc::new(view) as Arc<dyn TableView<K, V>>,
+        )
     }
 }

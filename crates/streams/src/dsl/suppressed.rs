@@ -24,12 +24,20 @@ pub struct Buffer {
 impl Buffer {
     /// As much as there is.
     pub fn unbounded() -> Self {
-        Self { records_max: usize::MAX, bytes_max: usize::MAX, emits_early: false, is_logged: true }
+        Self {
+            records_max: usize::MAX,
+            bytes_max: usize::MAX,
+            emits_early: false,
+            is_logged: true,
+        }
     }
 
     /// At most so many keys.
     pub fn records_max(self, records_max: usize) -> Self {
-        Self { records_max, ..self }
+        Self {
+            records_max,
+            ..self
+        }
     }
 
     /// At most so many bytes.
@@ -40,12 +48,18 @@ impl Buffer {
     /// A full buffer lets its oldest records go early. Otherwise it ends the task. Not for final
     /// results.
     pub fn emit_early_when_full(self) -> Self {
-        Self { emits_early: true, ..self }
+        Self {
+            emits_early: true,
+            ..self
+        }
     }
 
     /// Keeps no changelog: what is held back is lost in a restart.
     pub fn without_changelog(self) -> Self {
-        Self { is_logged: false, ..self }
+        Self {
+            is_logged: false,
+            ..self
+        }
     }
 }
 
@@ -85,11 +99,24 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
             return self.clone();
         };
         self.view.send_old_values(true);
-        let serdes = (self.key.clone().unwrap_or_else(K::serde), self.value.clone().unwrap_or_else(V::serde));
-        let mut spec =
-            StoreBuilder::new(store.clone(), StoreKind::Changes, ValueFormat::Plain, serdes.0, serdes.1);
+        let serdes = (
+            self.key.clone().unwrap_or_else(K::serde),
+            self.value.clone().unwrap_or_else(V::serde),
+        );
+        let mut spec = StoreBuilder::new(
+            store.clone(),
+            StoreKind::Changes,
+            ValueFormat::Plain,
+            serdes.0,
+            serdes.1,
+        );
         spec.logged = buffer.is_logged;
-        let Buffer { records_max, bytes_max, emits_early, .. } = buffer;
+        let Buffer {
+            records_max,
+            bytes_max,
+            emits_early,
+            ..
+        } = buffer;
         let settings = SuppressSettings {
             store: store.clone(),
             wait_ms,
@@ -99,12 +126,23 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
             time,
             drops_deletes,
         };
-        let supplier: Supplier = Arc::new(move || Box::new(Suppress::<K, V>::new(settings.clone())));
+        let supplier: Supplier =
+            Arc::new(move || Box::new(Suppress::<K, V>::new(settings.clone())));
         let spec = ProcessorSpec::new(&name, supplier).with_store(Arc::new(spec));
-        let traits = Traits { versioned: Some(false), suppresses: true, ..Traits::default() };
+        let traits = Traits {
+            versioned: Some(false),
+            suppresses: true,
+            ..Traits::default()
+        };
         let parent = self.place.name.clone();
-        let place = self.place.add(name, Kind::Processor(spec), traits).with_sources([parent]);
-        let view = Arc::new(SuppressView { parent: self.view.clone(), store });
+        let place = self
+            .place
+            .add(name, Kind::Processor(spec), traits)
+            .with_sources([parent]);
+        let view = Arc::new(SuppressView {
+            parent: self.view.clone(),
+            store,
+        });
         Self::new(place, self.key.clone(), self.value.clone(), view)
     }
 }
@@ -113,6 +151,14 @@ impl<K: HasSerde, V: HasSerde> KTable<Windowed<K>, V> {
     /// Sends one result for each window, when it is closed: its end and grace period are over.
     pub fn suppress_until_window_closes(&self, buffer: Buffer) -> Self {
         let time = Arc::new(|key: &Windowed<K>, _| key.window.end);
-        self.suppress_with(Buffer { emits_early: false, ..buffer }, |grace_ms| grace_ms, time, true)
+        self.suppress_with(
+            Buffer {
+                emits_early: false,
+                ..buffer
+            },
+            |grace_ms| grace_ms,
+            time,
+            true,
+        )
     }
 }

@@ -50,14 +50,19 @@ pub(crate) fn table_store<K: 'static, V: 'static>(
     let (name, is_named) = graph.store_name(materialized.name.as_deref(), prefix);
     let (kind, format) = match materialized.history_ms {
         Some(retention_ms) => (StoreKind::Versioned { retention_ms }, ValueFormat::Plain),
-        None => (StoreKind::KeyValue { capacity: None }, ValueFormat::Timestamped),
+        None => (
+            StoreKind::KeyValue { capacity: None },
+            ValueFormat::Timestamped,
+        ),
     };
     let mut store = StoreBuilder::new(name, kind, format, key, value);
     store.is_of_dsl = true;
     store.in_memory = materialized.in_memory;
     store.engine.clone_from(&materialized.engine);
     store.logged = materialized.logged;
-    store.topic_settings.clone_from(&materialized.topic_settings);
+    store
+        .topic_settings
+        .clone_from(&materialized.topic_settings);
     store.cached = materialized.cached && !store.is_versioned();
     (Arc::new(store), is_named)
 }
@@ -69,18 +74,33 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         value: Option<SharedSerde<V>>,
         view: Arc<dyn TableView<K, V>>,
     ) -> Self {
-        Self { place, key, value, view, partitioner: None }
+        Self {
+            place,
+            key,
+            value,
+            view,
+            partitioner: None,
+        }
     }
 
     /// Names the next operator.
     pub fn named(&self, name: &str) -> Self {
-        Self { place: self.place.named(name), ..self.clone() }
+        Self {
+            place: self.place.named(name),
+            ..self.clone()
+        }
     }
 
     /// Tells a foreign-key join with this table on which partition each key is, given their number.
     /// It is needed if the table's topic was not written with Kafka's default partitioner.
-    pub fn partitioned_by(&self, partition: impl Fn(&K, i32) -> i32 + Send + Sync + 'static) -> Self {
-        Self { partitioner: Some(Arc::new(partition)), ..self.clone() }
+    pub fn partitioned_by(
+        &self,
+        partition: impl Fn(&K, i32) -> i32 + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            partitioner: Some(Arc::new(partition)),
+            ..self.clone()
+        }
     }
 
     /// Keeps the rows that match.
@@ -148,7 +168,13 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             Some(value) => map(key, value),
             None => Ok(None),
         });
-        self.derive("KTABLE-MAPVALUES-", &[], map, stored, (None, Switch::default(), false))
+        self.derive(
+            "KTABLE-MAPVALUES-",
+            &[],
+            map,
+            stored,
+            (None, Switch::default(), false),
+        )
     }
 
     /// Gives each row a new value. Called for deletes, too, and can turn them into values.
@@ -180,11 +206,24 @@ impl<K: 'static, V: 'static> KTable<K, V> {
     {
         // A join may ask for a value from its own node, so the context belongs to no node.
         let map: MapFn<K, V, V2> = Arc::new(move |context, key, value| {
-            transform(&ProcessorContext::new(Context { node: Context::OUTSIDE, ..*context }), key, value)
+            transform(
+                &ProcessorContext::new(Context {
+                    node: Context::OUTSIDE,
+                    ..*context
+                }),
+                key,
+                value,
+            )
         });
         // Kafka takes no number for a store without a name here.
         let stored = stored.filter(|stored| stored.name.is_some());
-        self.derive("KTABLE-TRANSFORMVALUES-", stores, map, stored, (None, Switch::default(), false))
+        self.derive(
+            "KTABLE-TRANSFORMVALUES-",
+            stores,
+            map,
+            stored,
+            (None, Switch::default(), false),
+        )
     }
 
     /// Adds a table that is made from this one alone.
@@ -200,7 +239,10 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         K: HasSerde,
         V2: HasSerde,
     {
-        let value = stored.as_ref().and_then(|stored| stored.value.clone()).or(value);
+        let value = stored
+            .as_ref()
+            .and_then(|stored| stored.value.clone())
+            .or(value);
         let versioned = stored.as_ref().map(|stored| stored.history_ms.is_some());
         let store = stored.and_then(|stored| self.derived_store(prefix, stored, value.clone()));
         let name = self.place.next(prefix);
@@ -217,11 +259,23 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             let view = view.clone();
             Arc::new(move || Box::new(TableValues::new((*view).clone())))
         };
-        let mut spec = ProcessorSpec::new(&name, supplier)
-            .using(connected.iter().map(ToString::to_string).collect::<Vec<_>>());
+        let mut spec = ProcessorSpec::new(&name, supplier).using(
+            connected
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>(),
+        );
         spec.stores.extend(store.map(Into::into));
-        let versioned_semantics = if skips_nothing { vec![(None, versioned_semantics)] } else { Vec::new() };
-        let traits = Traits { versioned, versioned_semantics, ..Traits::default() };
+        let versioned_semantics = if skips_nothing {
+            vec![(None, versioned_semantics)]
+        } else {
+            Vec::new()
+        };
+        let traits = Traits {
+            versioned,
+            versioned_semantics,
+            ..Traits::default()
+        };
         let place = self.place.add(name, Kind::Processor(spec), traits);
         KTable::new(place, self.key.clone(), value, view)
     }
@@ -241,7 +295,10 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             graph.generate_store(prefix);
             return None;
         }
-        let serdes = (self.key.clone().unwrap_or_else(K::serde), value.unwrap_or_else(V2::serde));
+        let serdes = (
+            self.key.clone().unwrap_or_else(K::serde),
+            value.unwrap_or_else(V2::serde),
+        );
         Some(table_store(&mut graph, stored, prefix, serdes).0)
     }
 
@@ -256,7 +313,11 @@ impl<K: 'static, V: 'static> KTable<K, V> {
     pub fn to_stream(&self) -> KStream<K, V> {
         let name = self.place.next("KTABLE-TOSTREAM-");
         let supplier = stateless(|context: &Context<'_>, flow: Flow<'_>| {
-            context.forward(Flow { old: None, is_latest: true, ..flow })
+            context.forward(Flow {
+                old: None,
+                is_latest: true,
+                ..flow
+            })
         });
         let place = self.place.process(name, supplier, Traits::default());
         KStream::new(place, self.key.clone(), self.value.clone(), false)
@@ -288,11 +349,17 @@ impl<K: 'static, V: 'static> KTable<K, V> {
     {
         let name = self.place.next("KTABLE-SELECT-");
         let versioned_semantics = Switch::default();
-        let operator = Regroup { select, versioned_semantics: versioned_semantics.clone() };
+        let operator = Regroup {
+            select,
+            versioned_semantics: versioned_semantics.clone(),
+        };
         let supplier = stateless(move |context: &Context<'_>, flow: Flow<'_>| {
             regroup::<K, V, K2, V2, _>(&operator, context, flow)
         });
-        let traits = Traits { versioned_semantics: vec![(None, versioned_semantics)], ..Traits::default() };
+        let traits = Traits {
+            versioned_semantics: vec![(None, versioned_semantics)],
+            ..Traits::default()
+        };
         let place = self.place.process(name, supplier, traits);
         self.view.send_old_values(true);
         KGroupedTable::new(place, self.place.next_name.clone())

@@ -7,7 +7,9 @@ use super::settings::Materialized;
 use super::stream_joins::JoinType;
 use super::table::{KTable, table_store};
 use crate::error::ProcessResult;
-use crate::operators::{JoinKind, JoinMerge, JoinMergeView, JoinView, TableJoinFn, TableJoiner, TableView};
+use crate::operators::{
+    JoinKind, JoinMerge, JoinMergeView, JoinView, TableJoinFn, TableJoiner, TableView,
+};
 use crate::serde::HasSerde;
 use crate::task::Supplier;
 
@@ -32,7 +34,8 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         other: &KTable<K, V2>,
         join: impl Fn(&V, Option<&V2>) -> R + Send + Sync + 'static,
     ) -> KTable<K, R> {
-        let join = move |left: Option<&V>, right: Option<&V2>| Ok(left.map(|left| join(left, right)));
+        let join =
+            move |left: Option<&V>, right: Option<&V2>| Ok(left.map(|left| join(left, right)));
         self.try_join(JoinType::Left, other, join, None)
     }
 
@@ -42,7 +45,12 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         other: &KTable<K, V2>,
         join: impl Fn(Option<&V>, Option<&V2>) -> R + Send + Sync + 'static,
     ) -> KTable<K, R> {
-        self.try_join(JoinType::Outer, other, move |left, right| Ok(Some(join(left, right))), None)
+        self.try_join(
+            JoinType::Outer,
+            other,
+            move |left, right| Ok(Some(join(left, right))),
+            None,
+        )
     }
 
     /// Any join of two tables, in a store if one is given.
@@ -81,7 +89,10 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         let (this_name, other_name) = {
             let (mut graph, chosen) = (self.place.graph(), self.place.next_name.as_deref());
             let this = graph.suffixed(chosen, "-join-this", "KTABLE-JOINTHIS-");
-            (this, graph.suffixed(chosen, "-join-other", "KTABLE-JOINOTHER-"))
+            (
+                this,
+                graph.suffixed(chosen, "-join-other", "KTABLE-JOINOTHER-"),
+            )
         };
         let sends_old = Switch::default();
         let store_name = store.as_ref().map(|store| store.name.clone());
@@ -95,8 +106,14 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         let traits = Traits {
             versioned: Some(is_versioned),
             versioned_semantics: vec![
-                (Some(self.place.name.clone()), this.versioned_semantics.clone()),
-                (Some(other.place.name.clone()), that.versioned_semantics.clone()),
+                (
+                    Some(self.place.name.clone()),
+                    this.versioned_semantics.clone(),
+                ),
+                (
+                    Some(other.place.name.clone()),
+                    that.versioned_semantics.clone(),
+                ),
             ],
             ..Traits::default()
         };
@@ -108,10 +125,23 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
             merge,
         };
         let parents = [self.place.id, other.place.id];
-        let id = self.place.graph().add(&parents, &name, Kind::TableJoin(Box::new(node)), traits);
+        let id = self
+            .place
+            .graph()
+            .add(&parents, &name, Kind::TableJoin(Box::new(node)), traits);
         let place = self.place.at(id, name).with_sources(sources);
-        let view = Arc::new(JoinMergeView { this, other: that, store: store_name, sends_old });
-        KTable::new(place, self.key.clone(), None, view as Arc<dyn TableView<K, R>>)
+        let view = Arc::new(JoinMergeView {
+            this,
+            other: that,
+            store: store_name,
+            sends_old,
+        });
+        KTable::new(
+            place,
+            self.key.clone(),
+            None,
+            view as Arc<dyn TableView<K, R>>,
+        )
     }
 }
 
@@ -131,7 +161,9 @@ fn side<K: 'static, T: 'static, U: 'static, R: 'static>(
     })
 }
 
-fn joiner<K: 'static, T: 'static, U: 'static, R: 'static>(side: &Arc<JoinView<K, T, U, R>>) -> Supplier {
+fn joiner<K: 'static, T: 'static, U: 'static, R: 'static>(
+    side: &Arc<JoinView<K, T, U, R>>,
+) -> Supplier {
     let side = side.clone();
     Arc::new(move || Box::new(TableJoiner::new((*side).clone())))
 }

@@ -9,8 +9,8 @@ use super::settings::Materialized;
 use super::table::KTable;
 use crate::error::{ProcessResult, TopologyError};
 use crate::operators::{
-    Closing, FixedWindows, Fold, Merger, SessionAggregate, SessionView, SlidingAggregate, StreamFold,
-    StreamReduce, WindowAggregate, WindowView,
+    Closing, FixedWindows, Fold, Merger, SessionAggregate, SessionView, SlidingAggregate,
+    StreamFold, StreamReduce, WindowAggregate, WindowView,
 };
 use crate::serde::{HasSerde, SessionWindowed, SharedSerde, TimeWindowed};
 use crate::task::Supplier;
@@ -26,7 +26,10 @@ pub struct WindowedKStream<K, V> {
 
 impl<K, V> Clone for WindowedKStream<K, V> {
     fn clone(&self) -> Self {
-        Self { grouped: self.grouped.clone(), ..*self }
+        Self {
+            grouped: self.grouped.clone(),
+            ..*self
+        }
     }
 }
 
@@ -49,8 +52,14 @@ impl Windows {
 
     /// How long rows are needed at least.
     pub(crate) fn retention_ms(self) -> i64 {
-        let times = if matches!(self, Self::Sliding(_)) { 2 } else { 1 };
-        self.size_ms().saturating_mul(times).saturating_add(self.grace_ms())
+        let times = if matches!(self, Self::Sliding(_)) {
+            2
+        } else {
+            1
+        };
+        self.size_ms()
+            .saturating_mul(times)
+            .saturating_add(self.grace_ms())
     }
 
     pub(crate) fn error(self) -> Option<String> {
@@ -86,7 +95,9 @@ pub(crate) fn time_store<K: 'static, A: 'static>(
     store.in_memory = materialized.in_memory;
     store.engine.clone_from(&materialized.engine);
     store.logged = materialized.logged;
-    store.topic_settings.clone_from(&materialized.topic_settings);
+    store
+        .topic_settings
+        .clone_from(&materialized.topic_settings);
     store.cached = materialized.cached && emit == EmitStrategy::OnWindowUpdate;
     (Arc::new(store), error)
 }
@@ -142,21 +153,34 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         if let Some(error) = windows.error() {
             grouped.place.fail(TopologyError::InvalidArgument(error));
         }
-        Self { grouped, windows, emit: EmitStrategy::default() }
+        Self {
+            grouped,
+            windows,
+            emit: EmitStrategy::default(),
+        }
     }
 
     /// Names the next operator.
     pub fn named(&self, name: &str) -> Self {
-        Self { grouped: self.grouped.named(name), ..*self }
+        Self {
+            grouped: self.grouped.named(name),
+            ..*self
+        }
     }
 
     /// Says when results are sent.
     pub fn emit_strategy(&self, emit: EmitStrategy) -> Self {
         if matches!(self.windows, Windows::Unlimited(_)) && emit == EmitStrategy::OnWindowClose {
             let reason = "unlimited windows never close".to_owned();
-            self.grouped.place.fail(TopologyError::InvalidArgument(reason));
+            self.grouped
+                .place
+                .fail(TopologyError::InvalidArgument(reason));
         }
-        Self { grouped: self.grouped.clone(), windows: self.windows, emit }
+        Self {
+            grouped: self.grouped.clone(),
+            windows: self.windows,
+            emit,
+        }
     }
 
     /// Counts the records of each key and window; those with null values count, too, but for
@@ -194,7 +218,12 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
     where
         V: Clone,
     {
-        self.fold(REDUCE, materialized.into(), self.grouped.value.clone(), StreamReduce(reduce))
+        self.fold(
+            REDUCE,
+            materialized.into(),
+            self.grouped.value.clone(),
+            StreamReduce(reduce),
+        )
     }
 
     /// Folds the values of each key and window into an aggregate. Null values leave it as it is.
@@ -214,7 +243,12 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         fold: impl Fn(&K, Option<&V>, Option<A>) -> ProcessResult<Option<A>> + Send + Sync + 'static,
         materialized: impl Into<Materialized<A>>,
     ) -> KTable<Windowed<K>, A> {
-        self.fold(AGGREGATE, materialized.into(), A::serde(), StreamFold { start, fold })
+        self.fold(
+            AGGREGATE,
+            materialized.into(),
+            A::serde(),
+            StreamFold { start, fold },
+        )
     }
 
     fn fold<A: Clone + 'static>(
@@ -225,11 +259,21 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         fold: impl Fold<K, V, A>,
     ) -> KTable<Windowed<K>, A> {
         let place = &self.grouped.place;
-        let (key, value) = (self.grouped.key.clone(), materialized.value.clone().unwrap_or(serde));
-        let (store, is_store_named) = place.graph().store_name(materialized.name.as_deref(), prefix);
+        let (key, value) = (
+            self.grouped.key.clone(),
+            materialized.value.clone().unwrap_or(serde),
+        );
+        let (store, is_store_named) = place
+            .graph()
+            .store_name(materialized.name.as_deref(), prefix);
         let size_ms = self.windows.size_ms();
-        let kind =
-            |retention_ms| StoreKind::Window(WindowSettings { size_ms, retention_ms, duplicates: false });
+        let kind = |retention_ms| {
+            StoreKind::Window(WindowSettings {
+                size_ms,
+                retention_ms,
+                duplicates: false,
+            })
+        };
         let needed = (self.windows.retention_ms(), self.emit);
         let serdes = (key.clone(), value.clone());
         let (store, error) = time_store(store, &materialized, serdes, needed, kind);
@@ -237,12 +281,31 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         let name = place.next(prefix);
         let sends_old = Switch::default();
         let windows = (self.windows, self.emit);
-        let supplier = window_supplier::<K, V, A, _>(&store.name, windows, Arc::new(fold), &sends_old);
-        let view = Arc::new(WindowView { store: store.name.clone(), size_ms, sends_old });
-        let traits =
-            Traits { versioned: Some(false), grace_ms: Some(self.windows.grace_ms()), ..Traits::default() };
-        let place = self.grouped.add(Aggregation { name, supplier, store, is_store_named, traits });
-        KTable::new(place, Some(Arc::new(TimeWindowed::new(key, size_ms))), Some(value), view)
+        let supplier =
+            window_supplier::<K, V, A, _>(&store.name, windows, Arc::new(fold), &sends_old);
+        let view = Arc::new(WindowView {
+            store: store.name.clone(),
+            size_ms,
+            sends_old,
+        });
+        let traits = Traits {
+            versioned: Some(false),
+            grace_ms: Some(self.windows.grace_ms()),
+            ..Traits::default()
+        };
+        let place = self.grouped.add(Aggregation {
+            name,
+            supplier,
+            store,
+            is_store_named,
+            traits,
+        });
+        KTable::new(
+            place,
+            Some(Arc::new(TimeWindowed::new(key, size_ms))),
+            Some(value),
+            view,
+        )
     }
 }
 
@@ -267,23 +330,37 @@ pub struct SessionWindowedKStream<K, V> {
 
 impl<K, V> Clone for SessionWindowedKStream<K, V> {
     fn clone(&self) -> Self {
-        Self { grouped: self.grouped.clone(), ..*self }
+        Self {
+            grouped: self.grouped.clone(),
+            ..*self
+        }
     }
 }
 
 impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
     pub(crate) fn new(grouped: KGroupedStream<K, V>, windows: SessionWindows) -> Self {
-        Self { grouped, windows, emit: EmitStrategy::default() }
+        Self {
+            grouped,
+            windows,
+            emit: EmitStrategy::default(),
+        }
     }
 
     /// Names the next operator.
     pub fn named(&self, name: &str) -> Self {
-        Self { grouped: self.grouped.named(name), ..*self }
+        Self {
+            grouped: self.grouped.named(name),
+            ..*self
+        }
     }
 
     /// Says when results are sent.
     pub fn emit_strategy(&self, emit: EmitStrategy) -> Self {
-        Self { grouped: self.grouped.clone(), windows: self.windows, emit }
+        Self {
+            grouped: self.grouped.clone(),
+            windows: self.windows,
+            emit,
+        }
     }
 
     /// Counts the records of each session.
@@ -328,7 +405,13 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
             None => Ok(b),
         });
         let fold = StreamReduce(move |old, new: Option<&V>| reduce(old, new));
-        self.fold(REDUCE, materialized.into(), self.grouped.value.clone(), fold, merge)
+        self.fold(
+            REDUCE,
+            materialized.into(),
+            self.grouped.value.clone(),
+            fold,
+            merge,
+        )
     }
 
     /// Folds the values of each session into an aggregate; `merge` joins those of two sessions that
@@ -340,7 +423,8 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
         merge: impl Fn(&K, A, A) -> A + Send + Sync + 'static,
         materialized: impl Into<Materialized<A>>,
     ) -> KTable<Windowed<K>, A> {
-        let merge = move |key: &K, a: Option<A>, b: Option<A>| Ok(a.zip(b).map(|(a, b)| merge(key, a, b)));
+        let merge =
+            move |key: &K, a: Option<A>, b: Option<A>| Ok(a.zip(b).map(|(a, b)| merge(key, a, b)));
         self.try_aggregate(move || Some(start()), plain_fold(fold), merge, materialized)
     }
 
@@ -352,7 +436,13 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
         merge: impl Fn(&K, Option<A>, Option<A>) -> ProcessResult<Option<A>> + Send + Sync + 'static,
         materialized: impl Into<Materialized<A>>,
     ) -> KTable<Windowed<K>, A> {
-        self.fold(AGGREGATE, materialized.into(), A::serde(), StreamFold { start, fold }, Arc::new(merge))
+        self.fold(
+            AGGREGATE,
+            materialized.into(),
+            A::serde(),
+            StreamFold { start, fold },
+            Arc::new(merge),
+        )
     }
 
     fn fold<A: Clone + 'static>(
@@ -364,8 +454,13 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
         merge: Merger<K, A>,
     ) -> KTable<Windowed<K>, A> {
         let place = &self.grouped.place;
-        let (key, value) = (self.grouped.key.clone(), materialized.value.clone().unwrap_or(serde));
-        let (store, is_store_named) = place.graph().store_name(materialized.name.as_deref(), prefix);
+        let (key, value) = (
+            self.grouped.key.clone(),
+            materialized.value.clone().unwrap_or(serde),
+        );
+        let (store, is_store_named) = place
+            .graph()
+            .store_name(materialized.name.as_deref(), prefix);
         let needed = self.windows.gap_ms.saturating_add(self.windows.grace_ms);
         let kind = |retention_ms| StoreKind::Session { retention_ms };
         let serdes = (key.clone(), value.clone());
@@ -374,12 +469,34 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
         let name = place.next(prefix);
         let sends_old = Switch::default();
         let windows = (self.windows, self.emit);
-        let supplier =
-            session_supplier::<K, V, A, _>(&store.name, windows, (Arc::new(fold), merge), &sends_old);
-        let view = Arc::new(SessionView { store: store.name.clone(), sends_old });
-        let traits = Traits { versioned: Some(false), grace_ms: Some(needed), ..Traits::default() };
-        let place = self.grouped.add(Aggregation { name, supplier, store, is_store_named, traits });
-        KTable::new(place, Some(Arc::new(SessionWindowed::new(key))), Some(value), view)
+        let supplier = session_supplier::<K, V, A, _>(
+            &store.name,
+            windows,
+            (Arc::new(fold), merge),
+            &sends_old,
+        );
+        let view = Arc::new(SessionView {
+            store: store.name.clone(),
+            sends_old,
+        });
+        let traits = Traits {
+            versioned: Some(false),
+            grace_ms: Some(needed),
+            ..Traits::default()
+        };
+        let place = self.grouped.add(Aggregation {
+            name,
+            supplier,
+            store,
+            is_store_named,
+            traits,
+        });
+        KTable::new(
+            place,
+            Some(Arc::new(SessionWindowed::new(key))),
+            Some(value),
+            view,
+        )
     }
 }
 
@@ -399,6 +516,11 @@ where
     let (store, sends_old) = (store.to_owned(), sends_old.clone());
     Arc::new(move || {
         let folds = (fold.clone(), merge.clone());
-        Box::new(SessionAggregate::<K, V, A, F>::new(store.clone(), windows, folds, sends_old.clone()))
+        Box::new(SessionAggregate::<K, V, A, F>::new(
+            store.clone(),
+            windows,
+            folds,
+            sends_old.clone(),
+        ))
     })
 }

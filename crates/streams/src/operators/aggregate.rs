@@ -66,7 +66,13 @@ pub(crate) struct Aggregate<K, V, A, F> {
 
 impl<K, V, A, F> Aggregate<K, V, A, F> {
     pub(crate) fn new(store: String, fold: Arc<F>, sends_old: Switch) -> Self {
-        Self { store, fold, sends_old, output: None, takes: PhantomData }
+        Self {
+            store,
+            fold,
+            sends_old,
+            output: None,
+            takes: PhantomData,
+        }
     }
 }
 
@@ -78,7 +84,11 @@ where
     F: Fold<K, V, A>,
 {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
-        self.output = Some(TableOutput::open(context, &self.store, self.sends_old.is_on())?);
+        self.output = Some(TableOutput::open(
+            context,
+            &self.store,
+            self.sends_old.is_on(),
+        )?);
         Ok(())
     }
 
@@ -96,6 +106,11 @@ where
         };
         let kept = old.clone().filter(|_| self.sends_old.is_on());
         let new = self.fold.fold(key, Some(value), old)?;
-        output.put(context, flow.at(timestamp), key, (new.as_ref(), kept.as_ref()))
+        output.put(
+            context,
+            flow.at(timestamp),
+            key,
+            (new.as_ref(), kept.as_ref()),
+        )
     }
 }

@@ -28,7 +28,10 @@ pub struct AsyncCalls {
 impl AsyncCalls {
     /// At most so many calls of each task are in flight. Each has 5 s.
     pub fn at_most(in_flight: usize) -> Self {
-        Self { in_flight_max: in_flight.max(1), timeout: Duration::from_secs(5) }
+        Self {
+            in_flight_max: in_flight.max(1),
+            timeout: Duration::from_secs(5),
+        }
     }
 
     /// Fails a call that takes longer. With exactly-once, keep it well below `transaction.timeout.ms`.
@@ -75,7 +78,11 @@ impl<R> Drop for Call<R> {
 impl<R> Call<R> {
     /// Returns the result; `None` if there is none yet and `waits` is false. A call's panic becomes the thread's.
     fn result(&self, waits: bool) -> Option<Result<R, BoxError>> {
-        match if waits { self.result.recv().map_err(TryRecvError::from) } else { self.result.try_recv() } {
+        match if waits {
+            self.result.recv().map_err(TryRecvError::from)
+        } else {
+            self.result.try_recv()
+        } {
             Ok(result) => Some(result),
             Err(TryRecvError::Empty) => None,
             Err(TryRecvError::Disconnected) => panic!("a call of map_values_async panicked"),
@@ -89,17 +96,27 @@ fn runtime() -> Result<&'static Handle, BoxError> {
     static RUNTIME: OnceLock<std::io::Result<Handle>> = OnceLock::new();
     let started = RUNTIME.get_or_init(|| {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (handle, thread) =
-            (runtime.handle().clone(), std::thread::Builder::new().name("StreamsCalls".to_owned()));
+        let (handle, thread) = (
+            runtime.handle().clone(),
+            std::thread::Builder::new().name("StreamsCalls".to_owned()),
+        );
         thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
         Ok(handle)
     });
-    started.as_ref().map_err(|error| format!("cannot start the thread for async calls: {error}").into())
+    started
+        .as_ref()
+        .map_err(|error| format!("cannot start the thread for async calls: {error}").into())
 }
 
 impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
     pub(crate) fn new(start: CallFn<K, V, R>, limits: AsyncCalls) -> Self {
-        Self { start, limits, in_flight: VecDeque::new(), polling: None, is_full: false }
+        Self {
+            start,
+            limits,
+            in_flight: VecDeque::new(),
+            polling: None,
+            is_full: false,
+        }
     }
 
     fn call(&self, runtime: &Handle, key: Option<&K>, value: &V) -> Call<R> {
@@ -110,22 +127,36 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
         let task = runtime.spawn(async move {
             let ended = tokio::time::timeout(limit, call).await;
             // Nobody waits if the task has closed meanwhile.
-            let _ = answer.send(
-                ended.unwrap_or_else(|_| Err(format!("the call has not ended within {limit:?}").into())),
-            );
+            let _ = answer.send(ended.unwrap_or_else(|_| {
+                Err(format!("the call has not ended within {limit:?}").into())
+            }));
         });
-        Call { result, task: task.abort_handle() }
+        Call {
+            result,
+            task: task.abort_handle(),
+        }
     }
 
     /// Forwards the results that are there, and waits for more until at most `left_max` calls are in flight.
     fn forward_results(&mut self, context: &Context<'_>, left_max: usize) -> ProcessResult {
         while let Some(oldest) = self.in_flight.front() {
-            let result = match oldest.call.as_ref().map(|call| call.result(self.in_flight.len() > left_max)) {
+            let result = match oldest
+                .call
+                .as_ref()
+                .map(|call| call.result(self.in_flight.len() > left_max))
+            {
                 Some(None) => break,
                 Some(Some(result)) => result.map(Some),
                 None => Ok(None),
             };
-            let Some(InFlight { key, timestamp, headers, source, .. }) = self.in_flight.pop_front() else {
+            let Some(InFlight {
+                key,
+                timestamp,
+                headers,
+                source,
+                ..
+            }) = self.in_flight.pop_front()
+            else {
                 break;
             };
             // An error, also of a sink below, is about this record and not about the one in process.
@@ -140,7 +171,10 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
         }
         let is_full = self.in_flight.len() >= self.limits.in_flight_max;
         let was_full = std::mem::replace(&mut self.is_full, is_full);
-        context.graph.full_operators.update(|count| count + usize::from(is_full) - usize::from(was_full));
+        context
+            .graph
+            .full_operators
+            .update(|count| count + usize::from(is_full) - usize::from(was_full));
         if !self.in_flight.is_empty() {
             self.polling.get_or_insert_with(|| {
                 context.schedule(CALL_POLL_INTERVAL_MS, PunctuationType::WallClockTime)
@@ -155,7 +189,10 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
 impl<K: Clone + 'static, V: 'static, R: Send + 'static> Node for AsyncMap<K, V, R> {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         let allowed = CallOverlap::of(context.graph, context.node);
-        context.graph.call_overlap.update(|overlap| overlap.max(allowed));
+        context
+            .graph
+            .call_overlap
+            .update(|overlap| overlap.max(allowed));
         runtime().map(drop).map_err(ProcessError::from_boxed)
     }
 
@@ -168,7 +205,9 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> Node for AsyncMap<K, V, 
             timestamp: flow.timestamp,
             headers: flow.headers.clone(),
             source: context.graph.source.borrow().clone(),
-            call: flow.value::<V>().map(|value| self.call(runtime, flow.key(), value)),
+            call: flow
+                .value::<V>()
+                .map(|value| self.call(runtime, flow.key(), value)),
         });
         self.forward_results(context, usize::MAX)
     }

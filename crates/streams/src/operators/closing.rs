@@ -14,7 +14,10 @@ pub(crate) struct Closing {
 
 impl Default for Closing {
     fn default() -> Self {
-        Self { observed: -1, next_look: 0 }
+        Self {
+            observed: -1,
+            next_look: 0,
+        }
     }
 }
 
@@ -40,12 +43,20 @@ impl Closing {
     }
 
     /// Returns up to where windows are already sent, unless that is `close_time` or later.
-    pub(crate) fn begin(context: &Context<'_>, store: &str, close_time: i64) -> Option<Option<i64>> {
+    pub(crate) fn begin(
+        context: &Context<'_>,
+        store: &str,
+        close_time: i64,
+    ) -> Option<Option<i64>> {
         let sent = context.graph.emitted.borrow().get(store).copied();
         sent.is_none_or(|sent| sent < close_time).then_some(sent)
     }
 
     pub(crate) fn done(context: &Context<'_>, store: &str, close_time: i64) {
-        context.graph.emitted.borrow_mut().insert(store.to_owned(), close_time);
+        context
+            .graph
+            .emitted
+            .borrow_mut()
+            .insert(store.to_owned(), close_time);
     }
 }

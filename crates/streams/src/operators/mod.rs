@@ -24,9 +24,12 @@ pub use self::async_calls::AsyncCalls;
 pub(crate) use self::async_calls::{AsyncMap, CallFn};
 pub(crate) use self::closing::Closing;
 pub(crate) use self::foreign_key::{
-    Announce, Answer, Receive, Respond, Response, ResponseSerde, Subscribe, Subscription, SubscriptionSerde,
+    Announce, Answer, Receive, Respond, Response, ResponseSerde, Subscribe, Subscription,
+    SubscriptionSerde,
 };
-pub(crate) use self::regroup::{ChangeReader, ChangeWriter, Regroup, TableAggregate, change_flow, regroup};
+pub(crate) use self::regroup::{
+    ChangeReader, ChangeWriter, Regroup, TableAggregate, change_flow, regroup,
+};
 pub(crate) use self::self_join::SelfJoin;
 pub(crate) use self::sessions::{Merger, SessionAggregate, SessionView};
 pub(crate) use self::sliding::SlidingAggregate;
@@ -36,7 +39,9 @@ pub(crate) use self::stream_table_join::{
 };
 pub(crate) use self::suppress::{BufferTime, Suppress, SuppressSettings, SuppressView};
 pub(crate) use self::switch::Switch;
-pub(crate) use self::table_join::{JoinKind, JoinMerge, JoinMergeView, JoinView, TableJoinFn, TableJoiner};
+pub(crate) use self::table_join::{
+    JoinKind, JoinMerge, JoinMergeView, JoinView, TableJoinFn, TableJoiner,
+};
 pub(crate) use self::table_source::{SourceView, TableSourceNode};
 pub(crate) use self::table_values::{MapFn, MapView, TableValues};
 pub(crate) use self::view::{StoredView, TableView};

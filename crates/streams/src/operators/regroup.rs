@@ -54,7 +54,9 @@ impl<V: 'static> FlowWriter for ChangeWriter<V> {
                 self.0.serialize(old, bytes)?;
                 bytes.push(OLD);
             }
-            (None, None) => return Err(SerdeError::Unwritable("a change needs a value".to_owned())),
+            (None, None) => {
+                return Err(SerdeError::Unwritable("a change needs a value".to_owned()));
+            }
         }
         Ok(true)
     }
@@ -68,7 +70,9 @@ impl<V> ChangeReader<V> {
         let (kind, rest) = bytes.split_last()?;
         let (is_latest, rest) = match kind {
             0..=2 => (true, rest),
-            _ => rest.split_last().map(|(is_latest, rest)| (*is_latest == 1, rest))?,
+            _ => rest
+                .split_last()
+                .map(|(is_latest, rest)| (*is_latest == 1, rest))?,
         };
         let (new, old) = match kind % WITH_LATEST {
             OLD => (None, Some(rest)),
@@ -80,26 +84,41 @@ impl<V> ChangeReader<V> {
             }
         };
         let read = |value: Option<&[u8]>| value.map(|value| self.0.deserialize(value)).transpose();
-        Some(read(new).and_then(|new| Ok(Change { new, old: read(old)?, is_latest })))
+        Some(read(new).and_then(|new| {
+            Ok(Change {
+                new,
+                old: read(old)?,
+                is_latest,
+            })
+        }))
     }
 }
 
 impl<V: 'static> Serde<Change<V>> for ChangeReader<V> {
     fn serialize(&self, _: &Change<V>, _: &mut Vec<u8>) -> Result<(), SerdeError> {
-        Err(SerdeError::Unwritable("changes are written where they arise".to_owned()))
+        Err(SerdeError::Unwritable(
+            "changes are written where they arise".to_owned(),
+        ))
     }
 
     fn deserialize(&self, bytes: &[u8]) -> Result<Change<V>, SerdeError> {
-        self.read(bytes)
-            .unwrap_or_else(|| Err(SerdeError::Unreadable("damaged change of a table".to_owned())))
+        self.read(bytes).unwrap_or_else(|| {
+            Err(SerdeError::Unreadable(
+                "damaged change of a table".to_owned(),
+            ))
+        })
     }
 }
 
 /// Takes a change apart for the operators below.
 pub(crate) fn change_flow<K: 'static, V: 'static>(record: Record<'_, K, Change<V>>) -> Flow<'_> {
     let change = record.value;
-    let (new, old) = change.map_or((None, None), |change| (change.new.as_ref(), change.old.as_ref()));
-    Flow::of(record).with_change(new, old).latest(change.is_none_or(|change| change.is_latest))
+    let (new, old) = change.map_or((None, None), |change| {
+        (change.new.as_ref(), change.old.as_ref())
+    });
+    Flow::of(record)
+        .with_change(new, old)
+        .latest(change.is_none_or(|change| change.is_latest))
 }
 
 /// Zigzag numbers of 7 bits a byte.
@@ -149,21 +168,26 @@ where
         return Ok(());
     }
     let select = |value: Option<&V>| {
-        let selected = value.map(|value| (regroup.select)(key, value)).transpose()?;
+        let selected = value
+            .map(|value| (regroup.select)(key, value))
+            .transpose()?;
         let pair = selected.and_then(|(key, value)| Some((key?, value?)));
         ProcessResult::Ok(pair)
     };
     let (new, old) = (select(flow.value())?, select(flow.old())?);
     match (&new, &old) {
-        (Some((new_key, new)), Some((old_key, old))) if new_key == old_key => {
-            context.forward(flow.with_key(Some(old_key)).with_change(Some(new), Some(old)))
-        }
+        (Some((new_key, new)), Some((old_key, old))) if new_key == old_key => context.forward(
+            flow.with_key(Some(old_key))
+                .with_change(Some(new), Some(old)),
+        ),
         _ => {
             if let Some((key, old)) = &old {
                 context.forward(flow.with_key(Some(key)).with_change(None, Some(old)))?;
             }
             match &new {
-                Some((key, new)) => context.forward(flow.with_key(Some(key)).with_change(Some(new), None)),
+                Some((key, new)) => {
+                    context.forward(flow.with_key(Some(key)).with_change(Some(new), None))
+                }
                 None => Ok(()),
             }
         }
@@ -189,7 +213,11 @@ where
     R: Fn(&K, &V, A) -> ProcessResult<Option<A>> + 'static,
 {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
-        self.output = Some(TableOutput::open(context, &self.store, self.sends_old.is_on())?);
+        self.output = Some(TableOutput::open(
+            context,
+            &self.store,
+            self.sends_old.is_on(),
+        )?);
         Ok(())
     }
 
@@ -198,8 +226,9 @@ where
             return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
         };
         let stored = output.get(key)?;
-        let timestamp =
-            stored.as_ref().map_or(flow.timestamp, |(_, timestamp)| flow.timestamp.max(*timestamp));
+        let timestamp = stored.as_ref().map_or(flow.timestamp, |(_, timestamp)| {
+            flow.timestamp.max(*timestamp)
+        });
         let before = stored.map(|(aggregate, _)| aggregate);
         let kept = before.clone().filter(|_| self.sends_old.is_on());
         let rest = match (before, flow.old::<V>()) {
@@ -207,9 +236,16 @@ where
             (aggregate, _) => aggregate,
         };
         let new = match flow.value::<V>() {
-            Some(value) => self.add.fold(key, Some(value), rest.or_else(|| self.add.start()))?,
+            Some(value) => self
+                .add
+                .fold(key, Some(value), rest.or_else(|| self.add.start()))?,
             None => rest,
         };
-        output.put(context, flow.at(timestamp), key, (new.as_ref(), kept.as_ref()))
+        output.put(
+            context,
+            flow.at(timestamp),
+            key,
+            (new.as_ref(), kept.as_ref()),
+        )
     }
 }

@@ -20,8 +20,18 @@ pub(crate) struct SelfJoin<K, V, U, R> {
 }
 
 impl<K, V, U, R> SelfJoin<K, V, U, R> {
-    pub(crate) fn new(store: String, windows: JoinWindows, joiner: StreamJoiner<K, V, U, R>) -> Self {
-        Self { store, windows, joiner, stream_time: -1, slot: None }
+    pub(crate) fn new(
+        store: String,
+        windows: JoinWindows,
+        joiner: StreamJoiner<K, V, U, R>,
+    ) -> Self {
+        Self {
+            store,
+            windows,
+            joiner,
+            stream_time: -1,
+            slot: None,
+        }
     }
 }
 
@@ -50,9 +60,14 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
         };
         let time = flow.timestamp;
         self.stream_time = self.stream_time.max(time);
-        let JoinWindows { before_ms, after_ms, .. } = self.windows;
+        let JoinWindows {
+            before_ms,
+            after_ms,
+            ..
+        } = self.windows;
         let key = to_bytes(&**key_serde, key)?;
-        let times = |before: i64, after: i64| ((time - before).max(0), time.saturating_add(after).max(0));
+        let times =
+            |before: i64, after: i64| ((time - before).max(0), time.saturating_add(after).max(0));
         for found in window::fetch(slot, &key, times(before_ms, after_ms), false)? {
             let other = value_serde.deserialize(&found.row)?;
             self.forward(context, flow.at(time.max(found.start)), value, &other)?;
@@ -67,6 +82,10 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
             let other = value_serde.deserialize(&found.row)?;
             self.forward(context, flow.at(time.max(found.start)), &other, value)?;
         }
-        if meets_itself { self.forward(context, flow, value, value) } else { Ok(()) }
+        if meets_itself {
+            self.forward(context, flow, value, value)
+        } else {
+            Ok(())
+        }
     }
 }

@@ -26,19 +26,39 @@ struct Rows<K, A> {
 }
 
 impl<K: 'static, A: 'static> Rows<K, A> {
-    fn open(context: &Context<'_>, store: &str, emit: EmitStrategy, sends_old: bool) -> ProcessResult<Self> {
+    fn open(
+        context: &Context<'_>,
+        store: &str,
+        emit: EmitStrategy,
+        sends_old: bool,
+    ) -> ProcessResult<Self> {
         let slot = context.store(store)?.clone();
         let (key, value) = serdes(&slot)?;
-        Ok(Self { slot, key, value, emit, sends_old })
+        Ok(Self {
+            slot,
+            key,
+            value,
+            emit,
+            sends_old,
+        })
     }
 
     fn decode(&self, row: &[u8]) -> Result<A, SerdeError> {
         self.value.deserialize(row)
     }
 
-    fn put(&self, context: &Context<'_>, key: &[u8], window: Window, value: Option<&A>) -> ProcessResult {
-        let row = value.map(|value| to_bytes(&*self.value, value)).transpose()?;
-        self.slot.write(context, &session::row_key(key, window), row.as_deref())
+    fn put(
+        &self,
+        context: &Context<'_>,
+        key: &[u8],
+        window: Window,
+        value: Option<&A>,
+    ) -> ProcessResult {
+        let row = value
+            .map(|value| to_bytes(&*self.value, value))
+            .transpose()?;
+        self.slot
+            .write(context, &session::row_key(key, window), row.as_deref())
     }
 
     /// Forwards an update, unless a cache or the session's end decides when. It belongs to no
@@ -52,7 +72,12 @@ impl<K: 'static, A: 'static> Rows<K, A> {
         if self.slot.holds_back() || self.emit == EmitStrategy::OnWindowClose {
             return Ok(());
         }
-        self.send(context, Flow::nothing(0, Headers::NONE), windowed, (new, old))
+        self.send(
+            context,
+            Flow::nothing(0, Headers::NONE),
+            windowed,
+            (new, old),
+        )
     }
 
     /// Forwards a session with its end as the time.
@@ -80,7 +105,10 @@ impl<K: 'static, A: 'static> FlushListener for Rows<K, A> {
         let Some((key, window)) = session::split(key) else {
             return Ok(());
         };
-        let windowed = Windowed { key: self.key.deserialize(key)?, window };
+        let windowed = Windowed {
+            key: self.key.deserialize(key)?,
+            window,
+        };
         let new = new.map(|row| self.decode(row)).transpose()?;
         let old = old.map(|row| self.decode(row)).transpose()?;
         let flow = Flow::nothing(context.timestamp, context.headers);
@@ -118,7 +146,17 @@ where
         sends_old: Switch,
     ) -> Self {
         let (closing, rows, takes) = (Closing::default(), None, PhantomData);
-        Self { store, windows, fold, merge, emit, sends_old, closing, rows, takes }
+        Self {
+            store,
+            windows,
+            fold,
+            merge,
+            emit,
+            sends_old,
+            closing,
+            rows,
+            takes,
+        }
     }
 
     /// Makes one session of the record and those within its gap.
@@ -131,7 +169,10 @@ where
     ) -> ProcessResult {
         let (time, gap) = (flow.timestamp, self.windows.gap_ms);
         let key_bytes = to_bytes(&*rows.key, key)?;
-        let own = Window { start: time, end: time };
+        let own = Window {
+            start: time,
+            end: time,
+        };
         let (mut merged, mut aggregate) = (own, self.fold.start());
         let mut sessions = Vec::new();
         for Found { window, row, .. } in
@@ -139,7 +180,10 @@ where
         {
             let value = rows.decode(&row)?;
             aggregate = (self.merge)(key, aggregate, Some(value.clone()))?;
-            merged = Window { start: merged.start.min(window.start), end: merged.end.max(window.end) };
+            merged = Window {
+                start: merged.start.min(window.start),
+                end: merged.end.max(window.end),
+            };
             sessions.push((window, value));
         }
         if merged.end < close_time {
@@ -149,13 +193,23 @@ where
         if merged != own {
             for (window, value) in &sessions {
                 rows.put(context, &key_bytes, *window, None)?;
-                let windowed = Windowed { key: key.clone(), window: *window };
+                let windowed = Windowed {
+                    key: key.clone(),
+                    window: *window,
+                };
                 rows.forward(context, &windowed, (None, Some(value)))?;
             }
         }
         let new = self.fold.fold(key, flow.value(), aggregate)?;
         rows.put(context, &key_bytes, merged, new.as_ref())?;
-        rows.forward(context, &Windowed { key: key.clone(), window: merged }, (new.as_ref(), None))
+        rows.forward(
+            context,
+            &Windowed {
+                key: key.clone(),
+                window: merged,
+            },
+            (new.as_ref(), None),
+        )
     }
 
     fn emit_closed(
@@ -173,8 +227,16 @@ where
             return Ok(());
         }
         for found in session::closed(&rows.slot, (from, to))? {
-            let windowed = Windowed { key: rows.key.deserialize(&found.key)?, window: found.window };
-            rows.send(context, flow, &windowed, (Some(&rows.decode(&found.row)?), None))?;
+            let windowed = Windowed {
+                key: rows.key.deserialize(&found.key)?,
+                window: found.window,
+            };
+            rows.send(
+                context,
+                flow,
+                &windowed,
+                (Some(&rows.decode(&found.row)?), None),
+            )?;
         }
         Closing::done(context, &self.store, close_time);
         Ok(())
@@ -189,7 +251,12 @@ where
     F: Fold<K, V, A>,
 {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
-        let rows = Rc::new(Rows::open(context, &self.store, self.emit, self.sends_old.is_on())?);
+        let rows = Rc::new(Rows::open(
+            context,
+            &self.store,
+            self.emit,
+            self.sends_old.is_on(),
+        )?);
         if rows.slot.holds_back() && self.emit == EmitStrategy::OnWindowUpdate {
             rows.slot.listen(context.node, rows.clone());
         }
@@ -202,8 +269,9 @@ where
             context.drop_record("an aggregation needs a key");
             return Ok(());
         };
-        let close_time =
-            self.closing.observe(flow.timestamp, &rows.slot) - self.windows.grace_ms - self.windows.gap_ms;
+        let close_time = self.closing.observe(flow.timestamp, &rows.slot)
+            - self.windows.grace_ms
+            - self.windows.gap_ms;
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
         if emits_closed && rows.slot.forgets_at(flow.timestamp) {
             self.emit_closed(context, flow, &rows, close_time)?;
@@ -233,7 +301,10 @@ impl<K: 'static, A: 'static> TableView<Windowed<K>, A> for SessionView {
     }
 
     fn getter(&self) -> Box<dyn Getter<Windowed<K>, A>> {
-        Box::new(SessionGetter { store: self.store.clone(), rows: None })
+        Box::new(SessionGetter {
+            store: self.store.clone(),
+            rows: None,
+        })
     }
 }
 
@@ -244,7 +315,12 @@ struct SessionGetter<K, A> {
 
 impl<K: 'static, A: 'static> Getter<Windowed<K>, A> for SessionGetter<K, A> {
     fn open(&mut self, context: &Context<'_>) -> ProcessResult {
-        self.rows = Some(Rows::open(context, &self.store, EmitStrategy::OnWindowUpdate, false)?);
+        self.rows = Some(Rows::open(
+            context,
+            &self.store,
+            EmitStrategy::OnWindowUpdate,
+            false,
+        )?);
         Ok(())
     }
 
@@ -252,7 +328,10 @@ impl<K: 'static, A: 'static> Getter<Windowed<K>, A> for SessionGetter<K, A> {
         let Some(rows) = &self.rows else {
             return Ok(None);
         };
-        let row = rows.slot.row(&session::row_key(&to_bytes(&*rows.key, &key.key)?, key.window))?;
+        let row = rows.slot.row(&session::row_key(
+            &to_bytes(&*rows.key, &key.key)?,
+            key.window,
+        ))?;
         let value = row.map(|row| rows.decode(&row)).transpose()?;
         Ok(value.map(|value| (value, key.window.end)))
     }

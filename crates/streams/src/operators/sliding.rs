@@ -71,12 +71,26 @@ where
             return Ok(());
         }
         let time = self.flow.timestamp;
-        let timestamp = if old.is_some() { time.max(old_timestamp) } else { time };
+        let timestamp = if old.is_some() {
+            time.max(old_timestamp)
+        } else {
+            time
+        };
         let kept = old.clone().filter(|_| self.sends_old);
         let new = self.fold.fold(self.key, self.flow.value(), old)?;
-        self.output.rows.put(self.context, self.key_bytes, start, (new.as_ref(), timestamp))?;
+        self.output.rows.put(
+            self.context,
+            self.key_bytes,
+            start,
+            (new.as_ref(), timestamp),
+        )?;
         let flow = self.flow.at(timestamp);
-        self.output.forward(self.context, flow, (self.key, window), (new.as_ref(), kept.as_ref()))
+        self.output.forward(
+            self.context,
+            flow,
+            (self.key, window),
+            (new.as_ref(), kept.as_ref()),
+        )
     }
 
     fn start_new(&self, start: i64) -> ProcessResult {
@@ -85,15 +99,26 @@ where
 
     /// The window just after the record holds what others beyond it hold.
     fn make_right(&self, right: &Value<A>) -> ProcessResult {
-        let Some((value, timestamp)) =
-            right.as_ref().filter(|(_, timestamp)| *timestamp > self.flow.timestamp)
+        let Some((value, timestamp)) = right
+            .as_ref()
+            .filter(|(_, timestamp)| *timestamp > self.flow.timestamp)
         else {
             return Ok(());
         };
         let start = self.flow.timestamp.saturating_add(1);
-        self.output.rows.put(self.context, self.key_bytes, start, (Some(value), *timestamp))?;
+        self.output.rows.put(
+            self.context,
+            self.key_bytes,
+            start,
+            (Some(value), *timestamp),
+        )?;
         let window = self.output.rows.window(start);
-        self.output.forward(self.context, self.flow.at(*timestamp), (self.key, window), (Some(value), None))
+        self.output.forward(
+            self.context,
+            self.flow.at(*timestamp),
+            (self.key, window),
+            (Some(value), None),
+        )
     }
 
     /// A record that comes when windows could start before 0: those start at 0 instead.
@@ -133,8 +158,11 @@ where
     /// needed.
     fn update_around(&self) -> ProcessResult<Option<Around<A>>> {
         let time = self.flow.timestamp;
-        let times =
-            (time.saturating_sub(self.difference_ms.saturating_mul(2)).max(0), time.saturating_add(1));
+        let times = (
+            time.saturating_sub(self.difference_ms.saturating_mul(2))
+                .max(0),
+            time.saturating_add(1),
+        );
         let mut around = Around {
             starts: Vec::new(),
             left: None,
@@ -186,7 +214,11 @@ where
                 _ => self.start_new(start)?,
             }
         }
-        if around.has_right { Ok(()) } else { self.make_right(&around.right) }
+        if around.has_right {
+            Ok(())
+        } else {
+            self.make_right(&around.right)
+        }
     }
 }
 
@@ -204,7 +236,8 @@ where
         key: &K,
         output: &WindowOutput<K, A>,
     ) -> ProcessResult {
-        let close_time = self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms;
+        let close_time =
+            self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms;
         let difference_ms = self.windows.difference_ms;
         if flow.timestamp.saturating_add(difference_ms) < close_time {
             context.drop_record("its window is closed");
@@ -212,7 +245,12 @@ where
         }
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
         // The last window that a record can add starts right after it.
-        if emits_closed && output.rows.slot.forgets_at(flow.timestamp.saturating_add(1)) {
+        if emits_closed
+            && output
+                .rows
+                .slot
+                .forgets_at(flow.timestamp.saturating_add(1))
+        {
             self.emit_closed(context, flow, output, close_time)?;
         }
         let update = Update {
@@ -271,7 +309,12 @@ where
 {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         let store = (&*self.store, self.windows.difference_ms);
-        self.output = Some(WindowOutput::open(context, store, self.emit, &self.sends_old)?);
+        self.output = Some(WindowOutput::open(
+            context,
+            store,
+            self.emit,
+            &self.sends_old,
+        )?);
         Ok(())
     }
 

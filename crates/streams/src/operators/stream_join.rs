@@ -38,11 +38,21 @@ impl<K: 'static, V: 'static> Node for JoinWindow<K, V> {
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
         context.forward(flow)?;
-        let (Some(key), Some((slot, key_serde, value_serde))) = (flow.key::<K>(), &self.slot) else {
+        let (Some(key), Some((slot, key_serde, value_serde))) = (flow.key::<K>(), &self.slot)
+        else {
             return Ok(());
         };
-        let value = flow.value::<V>().map(|value| to_bytes(&**value_serde, value)).transpose()?;
-        window::put(slot, context, &to_bytes(&**key_serde, key)?, flow.timestamp, value.as_deref())
+        let value = flow
+            .value::<V>()
+            .map(|value| to_bytes(&**value_serde, value))
+            .transpose()?;
+        window::put(
+            slot,
+            context,
+            &to_bytes(&**key_serde, key)?,
+            flow.timestamp,
+            value.as_deref(),
+        )
     }
 }
 
@@ -102,13 +112,22 @@ struct Open<K, U> {
 
 impl<K, T, U, R> StreamJoin<K, T, U, R> {
     pub(crate) fn new(side: JoinSide<K, T, U, R>) -> Self {
-        Self { side, open: None, takes: PhantomData }
+        Self {
+            side,
+            open: None,
+            takes: PhantomData,
+        }
     }
 }
 
 /// Key of a waiting record: time, side, key.
 fn waiting_key(time: i64, is_left: bool, key: &[u8]) -> Vec<u8> {
-    [&time.to_be_bytes(), &[if is_left { LEFT } else { RIGHT }][..], key].concat()
+    [
+        &time.to_be_bytes(),
+        &[if is_left { LEFT } else { RIGHT }][..],
+        key,
+    ]
+    .concat()
 }
 
 /// The time and side in a waiting record's key, and the rest of it.
@@ -121,8 +140,16 @@ fn split_waiting_key(key: &[u8]) -> Option<(i64, bool, &[u8])> {
 impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
     /// How far before and after a record's time its partners may be.
     fn reach(&self) -> (i64, i64) {
-        let JoinWindows { before_ms, after_ms, .. } = self.side.windows;
-        if self.side.is_left { (before_ms, after_ms) } else { (after_ms, before_ms) }
+        let JoinWindows {
+            before_ms,
+            after_ms,
+            ..
+        } = self.side.windows;
+        if self.side.is_left {
+            (before_ms, after_ms)
+        } else {
+            (after_ms, before_ms)
+        }
     }
 
     fn forward_joined(
@@ -152,7 +179,9 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         if closes >= clock.stream_time.get() || now < clock.next_look.get() {
             return Ok(());
         }
-        clock.next_look.set(now + context.graph.config.emit_interval_joins_ms());
+        clock
+            .next_look
+            .set(now + context.graph.config.emit_interval_joins_ms());
         let mut last: Option<Vec<u8>> = None;
         for (waiting, row) in self.closed(clock, slot)? {
             self.forward_waiting(context, flow, open, &waiting, &row)?;
@@ -165,7 +194,12 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
 
     /// The waiting records whose windows are closed, the oldest first.
     fn closed(&self, clock: &JoinClock, slot: &StoreSlot) -> Result<Vec<Row>, OperatorError> {
-        let JoinWindows { before_ms, after_ms, grace_ms, .. } = self.side.windows;
+        let JoinWindows {
+            before_ms,
+            after_ms,
+            grace_ms,
+            ..
+        } = self.side.windows;
         let (mut left_is_open, mut right_is_open) = (false, false);
         let mut closed = Vec::new();
         clock.min_time.set(i64::MAX);
@@ -251,20 +285,45 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         let (Some(slot), Some(value)) = (slot, flow.value::<T>()) else {
             return self.forward_joined(context, flow, flow.key(), (flow.value(), None));
         };
-        open.clock.min_time.set(open.clock.min_time.get().min(flow.timestamp));
+        open.clock
+            .min_time
+            .set(open.clock.min_time.get().min(flow.timestamp));
         let mut bytes = vec![if self.side.is_left { LEFT } else { RIGHT }];
         self.side.this_value.serialize(value, &mut bytes)?;
-        append(slot, context, &waiting_key(flow.timestamp, self.side.is_left, key), &bytes)
+        append(
+            slot,
+            context,
+            &waiting_key(flow.timestamp, self.side.is_left, key),
+            &bytes,
+        )
     }
 }
 
 impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U, R> {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
-        let clock = context.graph.join_clocks.borrow_mut().entry(self.side.join.clone()).or_default().clone();
+        let clock = context
+            .graph
+            .join_clocks
+            .borrow_mut()
+            .entry(self.side.join.clone())
+            .or_default()
+            .clone();
         let other = context.store(&self.side.other_store)?.clone();
         let (key, other_value) = serdes(&other)?;
-        let waiting = self.side.shared_store.as_ref().map(|name| context.store(name)).transpose()?.cloned();
-        self.open = Some(Open { clock, other, key, other_value, waiting });
+        let waiting = self
+            .side
+            .shared_store
+            .as_ref()
+            .map(|name| context.store(name))
+            .transpose()?
+            .cloned();
+        self.open = Some(Open {
+            clock,
+            other,
+            key,
+            other_value,
+            waiting,
+        });
         Ok(())
     }
 
@@ -273,7 +332,9 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             return Ok(());
         };
         let time = flow.timestamp;
-        open.clock.stream_time.set(open.clock.stream_time.get().max(time));
+        open.clock
+            .stream_time
+            .set(open.clock.stream_time.get().max(time));
         let (key, value) = (flow.key::<K>(), flow.value::<T>());
         if self.side.is_outer && key.is_none() && value.is_some() {
             return self.forward_joined(context, flow, None, (value, None));
@@ -282,14 +343,20 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             context.drop_record("a stream join needs a key and a value");
             return Ok(());
         };
-        if let Some(slot) = open.waiting.as_ref().filter(|_| time == open.clock.stream_time.get()) {
+        if let Some(slot) = open
+            .waiting
+            .as_ref()
+            .filter(|_| time == open.clock.stream_time.get())
+        {
             self.let_go(context, flow, open, slot)?;
         }
         let (before, after) = self.reach();
         let (from, to) = ((time - before).max(0), time.saturating_add(after).max(0));
         let key = to_bytes(&*open.key, key)?;
         let partners = window::fetch(&open.other, &key, (from, to), false)?;
-        partners.iter().try_for_each(|partner| self.join_partner(context, flow, open, partner))?;
+        partners
+            .iter()
+            .try_for_each(|partner| self.join_partner(context, flow, open, partner))?;
         if self.side.is_outer && partners.is_empty() {
             self.keep_waiting(context, flow, open, (&key, to))?;
         }

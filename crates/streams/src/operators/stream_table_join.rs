@@ -53,8 +53,11 @@ where
 }
 
 /// Joins a record's key, the table's key and both values.
-pub(crate) type StreamTableFn<K, T, V, U, R> =
-    Arc<dyn Fn(Option<&K>, Option<&T>, Option<&V>, Option<&U>) -> ProcessResult<Option<R>> + Send + Sync>;
+pub(crate) type StreamTableFn<K, T, V, U, R> = Arc<
+    dyn Fn(Option<&K>, Option<&T>, Option<&V>, Option<&U>) -> ProcessResult<Option<R>>
+        + Send
+        + Sync,
+>;
 
 /// What a join needs beside the table.
 pub(crate) struct TableLookup<K, T, V, U, R, F> {
@@ -65,7 +68,11 @@ pub(crate) struct TableLookup<K, T, V, U, R, F> {
 
 impl<K, T, V, U, R, F> Clone for TableLookup<K, T, V, U, R, F> {
     fn clone(&self) -> Self {
-        Self { select: self.select.clone(), joiner: self.joiner.clone(), is_left: self.is_left }
+        Self {
+            select: self.select.clone(),
+            joiner: self.joiner.clone(),
+            is_left: self.is_left,
+        }
     }
 }
 
@@ -86,7 +93,10 @@ where
     /// Whether the record can have a result.
     fn accepts(&self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult<bool> {
         let (key, value) = (flow.key::<K>(), flow.value::<V>());
-        let has_key = self.lookup.select.find(key, value, |mapped| Ok(mapped.is_some()))?;
+        let has_key = self
+            .lookup
+            .select
+            .find(key, value, |mapped| Ok(mapped.is_some()))?;
         let accepts = value.is_some() && (has_key || self.lookup.is_left);
         if !accepts {
             context.drop_record("a join with a table needs a key and a value");
@@ -128,7 +138,11 @@ where
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-        if self.accepts(context, flow)? { self.join(context, flow) } else { Ok(()) }
+        if self.accepts(context, flow)? {
+            self.join(context, flow)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -143,8 +157,18 @@ pub(crate) struct BufferedJoin<K, V, U, R, F> {
 }
 
 impl<K, V, U, R, F> BufferedJoin<K, V, U, R, F> {
-    pub(crate) fn new(join: StreamTableJoin<K, K, V, U, R, F>, buffer: String, grace_ms: i64) -> Self {
-        Self { join, buffer, grace_ms, slot: None, takes: PhantomData }
+    pub(crate) fn new(
+        join: StreamTableJoin<K, K, V, U, R, F>,
+        buffer: String,
+        grace_ms: i64,
+    ) -> Self {
+        Self {
+            join,
+            buffer,
+            grace_ms,
+            slot: None,
+            takes: PhantomData,
+        }
     }
 }
 
@@ -163,11 +187,18 @@ where
         };
         while let Some((row_key, key, record)) = due(slot, self.grace_ms) {
             let key = key_serde.deserialize(&key)?;
-            let value = record.new.as_deref().map(|value| value_serde.deserialize(value)).transpose()?;
+            let value = record
+                .new
+                .as_deref()
+                .map(|value| value_serde.deserialize(value))
+                .transpose()?;
             let before = context.graph.source.replace(record.source);
             let context = context.at(record.timestamp, &record.headers);
             let flow = Flow::nothing(record.timestamp, &record.headers);
-            let result = self.join.join(&context, flow.with_key(Some(&key)).with_value(value.as_ref()));
+            let result = self.join.join(
+                &context,
+                flow.with_key(Some(&key)).with_value(value.as_ref()),
+            );
             context.graph.source.replace(before);
             result?;
             if let Contents::Joins(buffer) = &mut *slot.contents.borrow_mut() {
@@ -205,18 +236,30 @@ where
         if !self.join.accepts(context, flow)? {
             return Ok(());
         }
-        let (Some((slot, key_serde, value_serde)), Some(key)) = (&self.slot, flow.key::<K>()) else {
+        let (Some((slot, key_serde, value_serde)), Some(key)) = (&self.slot, flow.key::<K>())
+        else {
             return Err(OperatorError::UnbufferedNullKey(context.node_name().to_owned()).into());
         };
         let key = to_bytes(&**key_serde, key)?;
-        let new = flow.value::<V>().map(|value| to_bytes(&**value_serde, value)).transpose()?;
+        let new = flow
+            .value::<V>()
+            .map(|value| to_bytes(&**value_serde, value))
+            .transpose()?;
         let record = Buffered::of(context, Parts { old: None, new });
         let is_buffered = match &mut *slot.contents.borrow_mut() {
-            Contents::Joins(buffer) => {
-                buffer.put(context, slot.changelog.as_ref(), self.grace_ms, &key, record)
-            }
+            Contents::Joins(buffer) => buffer.put(
+                context,
+                slot.changelog.as_ref(),
+                self.grace_ms,
+                &key,
+                record,
+            ),
             _ => false,
         };
-        if is_buffered { self.join_due(context, slot) } else { self.join.join(context, flow) }
+        if is_buffered {
+            self.join_due(context, slot)
+        } else {
+            self.join.join(context, flow)
+        }
     }
 }

@@ -26,7 +26,11 @@ pub(crate) struct SuppressSettings<K> {
 
 impl<K> Clone for SuppressSettings<K> {
     fn clone(&self) -> Self {
-        Self { store: self.store.clone(), time: self.time.clone(), ..*self }
+        Self {
+            store: self.store.clone(),
+            time: self.time.clone(),
+            ..*self
+        }
     }
 }
 
@@ -38,7 +42,11 @@ pub(crate) struct Suppress<K, V> {
 
 impl<K, V> Suppress<K, V> {
     pub(crate) fn new(settings: SuppressSettings<K>) -> Self {
-        Self { settings, stream_time: -1, slot: None }
+        Self {
+            settings,
+            stream_time: -1,
+            slot: None,
+        }
     }
 }
 
@@ -52,13 +60,22 @@ fn with_buffer<R>(slot: &StoreSlot, look: impl FnOnce(&mut ChangeBuffer) -> R) -
 
 impl<K: 'static, V: 'static> Suppress<K, V> {
     fn is_full(&self, slot: &StoreSlot) -> bool {
-        let SuppressSettings { records_max, bytes_max, .. } = self.settings;
-        with_buffer(slot, |buffer| buffer.len() > records_max || buffer.weight > bytes_max).unwrap_or(false)
+        let SuppressSettings {
+            records_max,
+            bytes_max,
+            ..
+        } = self.settings;
+        with_buffer(slot, |buffer| {
+            buffer.len() > records_max || buffer.weight > bytes_max
+        })
+        .unwrap_or(false)
     }
 
     fn is_due(&self, slot: &StoreSlot) -> bool {
         let expired = self.stream_time.saturating_sub(self.settings.wait_ms);
-        with_buffer(slot, |buffer| buffer.min_time()).flatten().is_some_and(|time| time <= expired)
+        with_buffer(slot, |buffer| buffer.min_time())
+            .flatten()
+            .is_some_and(|time| time <= expired)
     }
 
     /// Forwards the oldest record as it was when it came, and takes it from the buffer.
@@ -79,11 +96,18 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
             return Ok(());
         }
         let read = |value: &Option<Vec<u8>>| {
-            value.as_deref().map(|value| value_serde.deserialize(value)).transpose()
+            value
+                .as_deref()
+                .map(|value| value_serde.deserialize(value))
+                .transpose()
         };
         // The operators below have last seen the prior value. Kafka forwards the old value of the last update,
         // which an aggregate would then subtract without ever having added it.
-        let (key, new, old) = (key_serde.deserialize(key)?, read(&record.new)?, read(&record.prior)?);
+        let (key, new, old) = (
+            key_serde.deserialize(key)?,
+            read(&record.new)?,
+            read(&record.prior)?,
+        );
         let before = context.graph.source.replace(record.source);
         let flow = Flow::nothing(record.timestamp, &record.headers).with_key(Some(&key));
         let result = context.forward(flow.with_change(new.as_ref(), old.as_ref()));
@@ -101,14 +125,27 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-        let (Some((slot, key_serde, value_serde)), Some(key)) = (&self.slot, flow.key::<K>()) else {
+        let (Some((slot, key_serde, value_serde)), Some(key)) = (&self.slot, flow.key::<K>())
+        else {
             return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
         };
         self.stream_time = self.stream_time.max(flow.timestamp);
-        let write = |value: Option<&V>| value.map(|value| to_bytes(&**value_serde, value)).transpose();
-        let parts = Parts { old: write(flow.old())?, new: write(flow.value())? };
-        let (time, key) = ((self.settings.time)(key, flow.timestamp), to_bytes(&**key_serde, key)?);
-        with_buffer(slot, |buffer| buffer.put(time, key, Buffered::of(context, parts)));
+        let write = |value: Option<&V>| {
+            value
+                .map(|value| to_bytes(&**value_serde, value))
+                .transpose()
+        };
+        let parts = Parts {
+            old: write(flow.old())?,
+            new: write(flow.value())?,
+        };
+        let (time, key) = (
+            (self.settings.time)(key, flow.timestamp),
+            to_bytes(&**key_serde, key)?,
+        );
+        with_buffer(slot, |buffer| {
+            buffer.put(time, key, Buffered::of(context, parts))
+        });
         while self.is_due(slot) {
             self.let_go(context, slot)?;
         }
@@ -117,7 +154,12 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
                 let counts = with_buffer(slot, |buffer| (buffer.len(), buffer.weight));
                 let (records, bytes) = counts.unwrap_or_default();
                 let node = context.node_name().to_owned();
-                return Err(OperatorError::BufferFull { node, records, bytes }.into());
+                return Err(OperatorError::BufferFull {
+                    node,
+                    records,
+                    bytes,
+                }
+                .into());
             }
             self.let_go(context, slot)?;
         }
@@ -143,7 +185,11 @@ impl<K: 'static, V: 'static> TableView<K, V> for SuppressView<K, V> {
     }
 
     fn getter(&self) -> Box<dyn Getter<K, V>> {
-        Box::new(SuppressGetter { parent: self.parent.getter(), store: self.store.clone(), slot: None })
+        Box::new(SuppressGetter {
+            parent: self.parent.getter(),
+            store: self.store.clone(),
+            slot: None,
+        })
     }
 }
 
@@ -165,7 +211,9 @@ impl<K: 'static, V: 'static> Getter<K, V> for SuppressGetter<K, V> {
         if let Some((slot, key_serde, value_serde)) = &self.slot {
             let key = to_bytes(&**key_serde, key)?;
             if let Some(prior) = with_buffer(slot, |buffer| buffer.prior(&key)).flatten() {
-                let value = prior.map(|prior| value_serde.deserialize(&prior)).transpose()?;
+                let value = prior
+                    .map(|prior| value_serde.deserialize(&prior))
+                    .transpose()?;
                 return Ok(value.map(|value| (value, -1)));
             }
         }

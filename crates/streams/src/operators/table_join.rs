@@ -68,7 +68,12 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> TableView<K, R> for JoinVie
 
     fn getter(&self) -> Box<dyn Getter<K, R>> {
         let (this, other) = (self.this.getter(), self.other.getter());
-        Box::new(JoinGetter { kind: self.kind, this, other, join: self.join.clone() })
+        Box::new(JoinGetter {
+            kind: self.kind,
+            this,
+            other,
+            join: self.join.clone(),
+        })
     }
 }
 
@@ -97,8 +102,12 @@ impl<K, T, U, R> Getter<K, R> for JoinGetter<K, T, U, R> {
             return Ok(None);
         }
         let time = |timestamp: Option<i64>| timestamp.unwrap_or(-1);
-        let timestamp = time(this.as_ref().map(|this| this.1)).max(time(other.as_ref().map(|other| other.1)));
-        let (this, other) = (this.as_ref().map(|this| &this.0), other.as_ref().map(|other| &other.0));
+        let timestamp =
+            time(this.as_ref().map(|this| this.1)).max(time(other.as_ref().map(|other| other.1)));
+        let (this, other) = (
+            this.as_ref().map(|this| &this.0),
+            other.as_ref().map(|other| &other.0),
+        );
         Ok((self.join)(this, other)?.map(|joined| (joined, timestamp)))
     }
 }
@@ -132,7 +141,11 @@ impl<K, T, U, R> TableJoiner<K, T, U, R> {
             JoinKind::Right => true,
             JoinKind::Outer => this.is_some() || other.is_some(),
         };
-        if joins { (self.view.join)(this, other) } else { Ok(None) }
+        if joins {
+            (self.view.join)(this, other)
+        } else {
+            Ok(None)
+        }
     }
 }
 
@@ -156,12 +169,20 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for TableJoiner<K, T, 
         if other.is_none() && (needs_other || (new.is_none() && old.is_none())) {
             return Ok(());
         }
-        let timestamp =
-            other.as_ref().map_or(flow.timestamp, |(_, timestamp)| flow.timestamp.max(*timestamp));
+        let timestamp = other.as_ref().map_or(flow.timestamp, |(_, timestamp)| {
+            flow.timestamp.max(*timestamp)
+        });
         let other = other.as_ref().map(|(other, _)| other);
         let joined = self.join(new, other)?;
-        let before = if self.view.sends_old.is_on() { self.join(old, other)? } else { None };
-        context.forward(flow.with_change(joined.as_ref(), before.as_ref()).at(timestamp))
+        let before = if self.view.sends_old.is_on() {
+            self.join(old, other)?
+        } else {
+            None
+        };
+        context.forward(
+            flow.with_change(joined.as_ref(), before.as_ref())
+                .at(timestamp),
+        )
     }
 }
 
@@ -182,7 +203,9 @@ impl<K: 'static, R: 'static> TableView<K, R> for JoinMergeView<K, R> {
     }
 
     fn store_names(&self) -> Vec<String> {
-        self.store.as_ref().map_or_else(|| self.this.store_names(), |store| vec![store.clone()])
+        self.store
+            .as_ref()
+            .map_or_else(|| self.this.store_names(), |store| vec![store.clone()])
     }
 
     fn getter(&self) -> Box<dyn Getter<K, R>> {
@@ -202,7 +225,12 @@ pub(crate) struct JoinMerge<K, R> {
 
 impl<K, R> JoinMerge<K, R> {
     pub(crate) fn new(store: Option<String>, sends_old: Switch) -> Self {
-        Self { store, sends_old, output: None, takes: PhantomData }
+        Self {
+            store,
+            sends_old,
+            output: None,
+            takes: PhantomData,
+        }
     }
 }
 

@@ -47,7 +47,11 @@ impl<K, V> TableSourceNode<K, V> {
 impl<K: 'static, V: 'static> Node for TableSourceNode<K, V> {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         if self.view.is_stored.is_on() {
-            self.output = Some(TableOutput::open(context, &self.view.store, self.view.sends_old.is_on())?);
+            self.output = Some(TableOutput::open(
+                context,
+                &self.view.store,
+                self.view.sends_old.is_on(),
+            )?);
         }
         Ok(())
     }

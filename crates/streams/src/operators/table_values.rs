@@ -48,13 +48,18 @@ impl<K: 'static, V: 'static, R: 'static> TableView<K, R> for MapView<K, V, R> {
     }
 
     fn store_names(&self) -> Vec<String> {
-        self.store.as_ref().map_or_else(|| self.parent.store_names(), |store| vec![store.clone()])
+        self.store
+            .as_ref()
+            .map_or_else(|| self.parent.store_names(), |store| vec![store.clone()])
     }
 
     fn getter(&self) -> Box<dyn Getter<K, R>> {
         match &self.store {
             Some(store) => Box::new(StoreGetter::new(store.clone())),
-            None => Box::new(MapGetter { parent: self.parent.getter(), map: self.map.clone() }),
+            None => Box::new(MapGetter {
+                parent: self.parent.getter(),
+                map: self.map.clone(),
+            }),
         }
     }
 }
@@ -66,7 +71,8 @@ struct MapGetter<K, V, R> {
 
 impl<K, V, R> MapGetter<K, V, R> {
     fn map(&self, context: &Context<'_>, key: &K, value: Value<V>) -> ProcessResult<Value<R>> {
-        let (value, timestamp) = value.map_or((None, -1), |(value, timestamp)| (Some(value), timestamp));
+        let (value, timestamp) =
+            value.map_or((None, -1), |(value, timestamp)| (Some(value), timestamp));
         Ok((self.map)(context, key, value.as_ref())?.map(|mapped| (mapped, timestamp)))
     }
 }
@@ -97,7 +103,11 @@ pub(crate) struct TableValues<K, V, R> {
 
 impl<K, V, R> TableValues<K, V, R> {
     pub(crate) fn new(view: MapView<K, V, R>) -> Self {
-        Self { view, output: None, sends_old: false }
+        Self {
+            view,
+            output: None,
+            sends_old: false,
+        }
     }
 }
 

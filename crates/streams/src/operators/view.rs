@@ -32,8 +32,13 @@ pub(crate) trait Getter<K, V> {
         stores.iter().for_each(|store| store.read_forwarded());
         let value = self.get(context, key);
         let mut is_behind = false;
-        stores.iter().for_each(|store| is_behind |= store.read_newest());
-        Ok(Forwarded { value: value?, is_behind })
+        stores
+            .iter()
+            .for_each(|store| is_behind |= store.read_newest());
+        Ok(Forwarded {
+            value: value?,
+            is_behind,
+        })
     }
 
     /// The value that was valid at a time; without versions, the newest.
@@ -102,7 +107,9 @@ impl<K: 'static, V: 'static> Getter<K, V> for StoreGetter<K, V> {
     }
 
     fn get_as_of(&self, _: &Context<'_>, key: &K, time: i64) -> ProcessResult<Value<V>> {
-        self.store.as_ref().map_or(Ok(None), |store| store.get_as_of(key, time))
+        self.store
+            .as_ref()
+            .map_or(Ok(None), |store| store.get_as_of(key, time))
     }
 
     fn is_versioned(&self) -> bool {
@@ -121,7 +128,10 @@ impl<K: 'static, V: 'static> TableOutput<K, V> {
     pub(crate) fn open(context: &Context<'_>, store: &str, sends_old: bool) -> ProcessResult<Self> {
         let store = Rc::new(TableStore::open(context, store)?);
         if store.slot.holds_back() {
-            let listener = Self { store: store.clone(), sends_old };
+            let listener = Self {
+                store: store.clone(),
+                sends_old,
+            };
             store.slot.listen(context.node, Rc::new(listener));
         }
         Ok(Self { store, sends_old })
@@ -144,7 +154,10 @@ impl<K: 'static, V: 'static> TableOutput<K, V> {
             return Ok(());
         }
         let old = old.filter(|_| self.sends_old);
-        context.forward(flow.with_change(new, old).latest(valid_to == VALID_TO_UNDEFINED))
+        context.forward(
+            flow.with_change(new, old)
+                .latest(valid_to == VALID_TO_UNDEFINED),
+        )
     }
 }
 
@@ -158,10 +171,18 @@ impl<K: 'static, V: 'static> FlushListener for TableOutput<K, V> {
     ) -> ProcessResult {
         let key = self.store.decode_key(key)?;
         let new = new.map(|row| self.store.decode(row)).transpose()?;
-        let old = old.filter(|_| self.sends_old).map(|row| self.store.decode(row)).transpose()?;
-        let timestamp = new.as_ref().map_or(context.timestamp, |(_, timestamp)| *timestamp);
+        let old = old
+            .filter(|_| self.sends_old)
+            .map(|row| self.store.decode(row))
+            .transpose()?;
+        let timestamp = new
+            .as_ref()
+            .map_or(context.timestamp, |(_, timestamp)| *timestamp);
         let flow = Flow::nothing(timestamp, context.headers).with_key(Some(&key));
-        let (new, old) = (new.as_ref().map(|(value, _)| value), old.as_ref().map(|(value, _)| value));
+        let (new, old) = (
+            new.as_ref().map(|(value, _)| value),
+            old.as_ref().map(|(value, _)| value),
+        );
         context.forward(flow.with_change(new, old))
     }
 }

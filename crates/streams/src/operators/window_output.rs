@@ -25,7 +25,12 @@ impl<K: 'static, A: 'static> WindowRows<K, A> {
     pub(crate) fn open(context: &Context<'_>, store: &str, size_ms: i64) -> ProcessResult<Self> {
         let slot = context.store(store)?.clone();
         let (key, value) = serdes(&slot)?;
-        Ok(Self { slot, key, value, size_ms })
+        Ok(Self {
+            slot,
+            key,
+            value,
+            size_ms,
+        })
     }
 
     pub(crate) fn key_bytes(&self, key: &K) -> Result<Vec<u8>, SerdeError> {
@@ -37,17 +42,26 @@ impl<K: 'static, A: 'static> WindowRows<K, A> {
     }
 
     pub(crate) fn window(&self, start: i64) -> Window {
-        Window { start, end: start.saturating_add(self.size_ms) }
+        Window {
+            start,
+            end: start.saturating_add(self.size_ms),
+        }
     }
 
     pub(crate) fn windowed(&self, key: &[u8], start: i64) -> Result<Windowed<K>, SerdeError> {
-        Ok(Windowed { key: self.key.deserialize(key)?, window: self.window(start) })
+        Ok(Windowed {
+            key: self.key.deserialize(key)?,
+            window: self.window(start),
+        })
     }
 
     /// The value of the window that starts then.
     pub(crate) fn get(&self, key: &[u8], start: i64) -> ProcessResult<Value<A>> {
         let mut found = Ok(None);
-        self.slot.read(&window::row_key(key, start, 0), &mut |row| found = self.decode(row).map(Some))?;
+        self.slot
+            .read(&window::row_key(key, start, 0), &mut |row| {
+                found = self.decode(row).map(Some)
+            })?;
         Ok(found?)
     }
 
@@ -60,7 +74,10 @@ impl<K: 'static, A: 'static> WindowRows<K, A> {
     ) -> ProcessResult {
         let mut row = Vec::with_capacity(2 * size_of::<i64>());
         if let Some(value) = value {
-            self.slot.spec.values.write_prefix(timestamp, Headers::NONE, &mut row);
+            self.slot
+                .spec
+                .values
+                .write_prefix(timestamp, Headers::NONE, &mut row);
             self.value.serialize(value, &mut row)?;
         }
         window::put(&self.slot, context, key, start, value.map(|_| &row[..]))
@@ -83,9 +100,14 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
         sends_old: &Switch,
     ) -> ProcessResult<Self> {
         let rows = Rc::new(WindowRows::open(context, store, size_ms)?);
-        let output = |rows| Self { rows, emit, sends_old: sends_old.is_on() };
+        let output = |rows| Self {
+            rows,
+            emit,
+            sends_old: sends_old.is_on(),
+        };
         if rows.slot.holds_back() && emit == EmitStrategy::OnWindowUpdate {
-            rows.slot.listen(context.node, Rc::new(output(rows.clone())));
+            rows.slot
+                .listen(context.node, Rc::new(output(rows.clone())));
         }
         Ok(output(rows))
     }
@@ -101,9 +123,16 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
         if self.rows.slot.holds_back() || self.emit == EmitStrategy::OnWindowClose {
             return Ok(());
         }
-        let windowed = Windowed { key: key.clone(), window };
+        let windowed = Windowed {
+            key: key.clone(),
+            window,
+        };
         let old = old.filter(|_| self.sends_old);
-        context.forward(flow.with_key(Some(&windowed)).with_change(new, old).latest(true))
+        context.forward(
+            flow.with_key(Some(&windowed))
+                .with_change(new, old)
+                .latest(true),
+        )
     }
 
     /// Forwards the last result of a window that has closed.
@@ -115,7 +144,9 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
     ) -> ProcessResult {
         let (value, timestamp) = self.rows.decode(&found.row)?;
         let windowed = self.rows.windowed(&found.key, found.start)?;
-        let flow = flow.with_key(Some(&windowed)).with_change(Some(&value), None);
+        let flow = flow
+            .with_key(Some(&windowed))
+            .with_change(Some(&value), None);
         context.forward(flow.at(timestamp).latest(true))
     }
 }
@@ -133,10 +164,18 @@ impl<K: 'static, A: 'static> FlushListener for WindowOutput<K, A> {
         };
         let windowed = self.rows.windowed(key, start)?;
         let new = new.map(|row| self.rows.decode(row)).transpose()?;
-        let old = old.filter(|_| self.sends_old).map(|row| self.rows.decode(row)).transpose()?;
-        let timestamp = new.as_ref().map_or(context.timestamp, |(_, timestamp)| *timestamp);
+        let old = old
+            .filter(|_| self.sends_old)
+            .map(|row| self.rows.decode(row))
+            .transpose()?;
+        let timestamp = new
+            .as_ref()
+            .map_or(context.timestamp, |(_, timestamp)| *timestamp);
         let flow = Flow::nothing(timestamp, context.headers).with_key(Some(&windowed));
-        let (new, old) = (new.as_ref().map(|(value, _)| value), old.as_ref().map(|(value, _)| value));
+        let (new, old) = (
+            new.as_ref().map(|(value, _)| value),
+            old.as_ref().map(|(value, _)| value),
+        );
         context.forward(flow.with_change(new, old))
     }
 }
@@ -159,7 +198,11 @@ impl<K: 'static, A: 'static> TableView<Windowed<K>, A> for WindowView {
     }
 
     fn getter(&self) -> Box<dyn Getter<Windowed<K>, A>> {
-        Box::new(WindowGetter { store: self.store.clone(), size_ms: self.size_ms, rows: None })
+        Box::new(WindowGetter {
+            store: self.store.clone(),
+            size_ms: self.size_ms,
+            rows: None,
+        })
     }
 }
 

@@ -38,7 +38,10 @@ impl FixedWindows {
         match self {
             Self::Time(windows) => windows.windows_for(timestamp).collect(),
             Self::Unlimited(windows) if timestamp >= windows.start_ms => {
-                vec![Window { start: windows.start_ms, end: i64::MAX }]
+                vec![Window {
+                    start: windows.start_ms,
+                    end: i64::MAX,
+                }]
             }
             Self::Unlimited(_) => Vec::new(),
         }
@@ -76,8 +79,15 @@ where
         };
         let kept = old.clone().filter(|_| self.sends_old.is_on());
         let new = self.fold.fold(key, flow.value(), old)?;
-        output.rows.put(context, key_bytes, window.start, (new.as_ref(), timestamp))?;
-        output.forward(context, flow.at(timestamp), (key, window), (new.as_ref(), kept.as_ref()))
+        output
+            .rows
+            .put(context, key_bytes, window.start, (new.as_ref(), timestamp))?;
+        output.forward(
+            context,
+            flow.at(timestamp),
+            (key, window),
+            (new.as_ref(), kept.as_ref()),
+        )
     }
 
     /// Forwards the results of windows that have closed since the last time.
@@ -117,7 +127,12 @@ where
 {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         let store = (&*self.store, self.windows.size_ms());
-        self.output = Some(WindowOutput::open(context, store, self.emit, &self.sends_old)?);
+        self.output = Some(WindowOutput::open(
+            context,
+            store,
+            self.emit,
+            &self.sends_old,
+        )?);
         Ok(())
     }
 
@@ -129,9 +144,14 @@ where
         let Some(output) = self.output.take() else {
             return Ok(());
         };
-        let close_time = self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms();
+        let close_time =
+            self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms();
         let mut key_bytes = Vec::new();
-        let mut result = output.rows.key_bytes(key).map(|bytes| key_bytes = bytes).map_err(Into::into);
+        let mut result = output
+            .rows
+            .key_bytes(key)
+            .map(|bytes| key_bytes = bytes)
+            .map_err(Into::into);
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
         let windows = self.windows.windows_for(flow.timestamp);
         let forgets = |newest: &Window| output.rows.slot.forgets_at(newest.start);

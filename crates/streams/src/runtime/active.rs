@@ -11,7 +11,9 @@ use tokio::time::Instant;
 
 use super::StreamsError;
 use super::state_dir::TaskStores;
-use crate::limits::{BUFFERED_BYTES_MAX, OUTPUTS_PER_RUN, RECORDS_PER_CLOCK_READING, RUN_MAX, RUN_TIME_MAX};
+use crate::limits::{
+    BUFFERED_BYTES_MAX, OUTPUTS_PER_RUN, RECORDS_PER_CLOCK_READING, RUN_MAX, RUN_TIME_MAX,
+};
 use crate::record::{Header, Headers};
 use crate::task::{RawRecord, Task};
 
@@ -74,7 +76,8 @@ impl Active {
     ) {
         let queue = self.task.queue_of(&partition.topic, partition.partition);
         let queue = queue.expect("a task has a source for each topic of its sub-topology");
-        self.task.resume(queue, committed.map_or("", |committed| &committed.metadata));
+        self.task
+            .resume(queue, committed.map_or("", |committed| &committed.metadata));
         let committed = committed.map(|committed| committed.offset);
         self.inputs.push(Input {
             partition,
@@ -116,7 +119,8 @@ impl Active {
     }
 
     fn is_run_over(&self, count: usize, began: Instant) -> bool {
-        let reads_clock = count.is_power_of_two() || count.is_multiple_of(RECORDS_PER_CLOCK_READING);
+        let reads_clock =
+            count.is_power_of_two() || count.is_multiple_of(RECORDS_PER_CLOCK_READING);
         count >= RUN_MAX
             || self.awaits_calls()
             || self.task.graph.outputs.borrow().len() >= OUTPUTS_PER_RUN
@@ -130,7 +134,9 @@ impl Active {
         let mut is_ready = true;
         for input in &mut self.inputs {
             if let (false, Ok(idle_max)) = (input.fill(&mut self.task)?, idle_max) {
-                is_ready &= input.at_end_since.is_some_and(|since| since.elapsed().as_millis() >= idle_max);
+                is_ready &= input
+                    .at_end_since
+                    .is_some_and(|since| since.elapsed().as_millis() >= idle_max);
             }
         }
         Ok(is_ready && self.task.has_records())
@@ -138,30 +144,50 @@ impl Active {
 
     /// Returns the offsets to commit. A task that has only sent records names its offsets, too, since
     /// the coordinator fences a zombie by them. It leaves out topics that may be gone, which would fail the commit.
-    pub(super) fn offsets(&self, consumer: &Consumer) -> impl Iterator<Item = (TopicPartition, GroupOffset)> {
+    pub(super) fn offsets(
+        &self,
+        consumer: &Consumer,
+    ) -> impl Iterator<Item = (TopicPartition, GroupOffset)> {
         self.inputs.iter().filter_map(|input| {
             if input.is_replaced {
                 // Without an offset the next owner would apply the reset policy, and `latest` would skip records.
                 return Some((input.partition.clone(), GroupOffset::new(0)));
             }
-            let is_due = if input.is_later { self.renews_offsets } else { self.has_sent };
-            let offset =
-                input.position(&self.task).filter(|offset| is_due || Some(*offset) != input.committed)?;
+            let is_due = if input.is_later {
+                self.renews_offsets
+            } else {
+                self.has_sent
+            };
+            let offset = input
+                .position(&self.task)
+                .filter(|offset| is_due || Some(*offset) != input.committed)?;
             let metadata = self.task.progress(input.queue);
             let leader_epoch = consumer.leader_epoch_before(&input.partition, offset);
-            let leader_epoch =
-                leader_epoch.or(input.decoded.filter(|(end, _)| offset <= *end).map(|(_, epoch)| epoch));
-            Some((input.partition.clone(), GroupOffset { offset, leader_epoch, metadata }))
+            let leader_epoch = leader_epoch.or(input
+                .decoded
+                .filter(|(end, _)| offset <= *end)
+                .map(|(_, epoch)| epoch));
+            Some((
+                input.partition.clone(),
+                GroupOffset {
+                    offset,
+                    leader_epoch,
+                    metadata,
+                },
+            ))
         })
     }
 
     pub(super) fn note_committed(&mut self) {
         (self.has_sent, self.renews_offsets) = (false, false);
         for input in &mut self.inputs {
-            let Some(position) = input.position(&self.task) else { continue };
+            let Some(position) = input.position(&self.task) else {
+                continue;
+            };
             input.committed = Some(position);
             let stores = self.stores.slots.iter();
-            let mirrors = stores.filter(|store| store.restored_from.as_ref() == Some(&input.partition.topic));
+            let mirrors =
+                stores.filter(|store| store.restored_from.as_ref() == Some(&input.partition.topic));
             mirrors.for_each(|store| store.offset.set(position));
         }
     }
@@ -178,16 +204,24 @@ impl Active {
 
     /// Returns whether an input has no records left here.
     pub(super) fn lacks_records(&self) -> bool {
-        self.inputs.iter().any(|input| input.batches.is_empty() && self.task.queue(input.queue).len() == 0)
+        self.inputs
+            .iter()
+            .any(|input| input.batches.is_empty() && self.task.queue(input.queue).len() == 0)
     }
 
     pub(super) fn cached_bytes(&self) -> usize {
-        self.stores.slots.iter().map(|store| store.cached_bytes()).sum()
+        self.stores
+            .slots
+            .iter()
+            .map(|store| store.cached_bytes())
+            .sum()
     }
 
     /// Stops reading, closes the processors and returns the stores.
     pub(super) fn close(self, consumer: &Consumer) -> TaskStores {
-        self.inputs.iter().for_each(|input| consumer.unassign(&input.partition));
+        self.inputs
+            .iter()
+            .for_each(|input| consumer.unassign(&input.partition));
         self.task.close();
         self.stores
     }
@@ -236,7 +270,9 @@ impl Input {
     /// Returns whether the queue has records afterwards.
     fn fill(&mut self, task: &mut Task) -> Result<bool, StreamsError> {
         while task.queue(self.queue).len() == 0 {
-            let Some(batch) = self.batches.pop_front() else { return Ok(false) };
+            let Some(batch) = self.batches.pop_front() else {
+                return Ok(false);
+            };
             self.buffered_bytes -= batch.size();
             self.decoded = Some((batch.next_offset(), batch.header().partition_leader_epoch));
             self.consumed_bytes += batch.size() as u64;
@@ -251,12 +287,25 @@ impl Input {
 
     /// Returns the offset of the next record to process, once it is known.
     pub(super) fn position(&self, task: &Task) -> Option<i64> {
-        let fetched = || self.batches.iter().flatten().flatten().next().map(|record| record.offset);
-        task.queue(self.queue).next_offset().or_else(fetched).or(self.fetched_to)
+        let fetched = || {
+            self.batches
+                .iter()
+                .flatten()
+                .flatten()
+                .next()
+                .map(|record| record.offset)
+        };
+        task.queue(self.queue)
+            .next_offset()
+            .or_else(fetched)
+            .or(self.fetched_to)
     }
 }
 
-pub(super) fn raw_record(partition: &TopicPartition, record: klamm_client::Record<'_>) -> RawRecord {
+pub(super) fn raw_record(
+    partition: &TopicPartition,
+    record: klamm_client::Record<'_>,
+) -> RawRecord {
     RawRecord {
         topic: partition.topic.clone(),
         partition: partition.partition,
@@ -270,6 +319,9 @@ pub(super) fn raw_record(partition: &TopicPartition, record: klamm_client::Recor
 
 pub(super) fn headers(headers: klamm_client::Headers<'_>) -> Headers {
     headers
-        .map(|it| Header { name: it.key_str().into_owned(), value: it.value.map(<[u8]>::to_vec) })
+        .map(|it| Header {
+            name: it.key_str().into_owned(),
+            value: it.value.map(<[u8]>::to_vec),
+        })
         .collect()
 }

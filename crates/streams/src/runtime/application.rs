@@ -91,12 +91,19 @@ impl Application {
         environment: Arc<dyn Environment>,
     ) -> Result<Arc<Self>, StreamsError> {
         if topology.nodes.is_empty() {
-            return Err(TopologyError::InvalidArgument("the topology reads no topic".to_owned()).into());
+            return Err(
+                TopologyError::InvalidArgument("the topology reads no topic".to_owned()).into(),
+            );
         }
-        topology.store_specs().try_for_each(|store| check_name("a store's name", &store.name))?;
+        topology
+            .store_specs()
+            .try_for_each(|store| check_name("a store's name", &store.name))?;
         let has_no_folder =
             |store: &&StoreBuilder| store.in_memory || config.state_dir.as_os_str().is_empty();
-        if let Some(store) = topology.store_specs().filter(has_no_folder).find(|store| store.engine.is_some())
+        if let Some(store) = topology
+            .store_specs()
+            .filter(has_no_folder)
+            .find(|store| store.engine.is_some())
         {
             let reason = format!(
                 "store {} has an engine, so it needs a state.dir and cannot be in memory",
@@ -127,7 +134,10 @@ impl Application {
     }
 
     pub(super) fn client_id(&self) -> String {
-        self.config.client_id.clone().unwrap_or_else(|| self.process_name())
+        self.config
+            .client_id
+            .clone()
+            .unwrap_or_else(|| self.process_name())
     }
 
     pub(super) fn thread_name(&self, number: usize) -> String {
@@ -144,7 +154,9 @@ impl Application {
     /// Notes that a thread waits for brokers or for a serde's service. Returns whether it should go on waiting.
     pub(super) fn note_outage(&self, thread: usize) -> bool {
         self.change(|board| {
-            let Some(link) = board.threads.get_mut(&thread) else { return false };
+            let Some(link) = board.threads.get_mut(&thread) else {
+                return false;
+            };
             // The thread's next report corrects this.
             link.report.is_running = false;
             link.stop.is_some()
@@ -164,13 +176,21 @@ impl Application {
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut Board) -> T) -> T {
         let mut board = self.board.lock();
         let result = change(&mut board);
-        self.thread_count.store(board.threads.len(), Ordering::Relaxed);
+        self.thread_count
+            .store(board.threads.len(), Ordering::Relaxed);
         let state = board.state();
         if state.has_ended() {
             self.dir.unlock();
         }
-        if self.state.send_if_modified(|known| std::mem::replace(known, state) != state) {
-            tracing::info!(application = self.config.application_id, ?state, "the state has changed");
+        if self
+            .state
+            .send_if_modified(|known| std::mem::replace(known, state) != state)
+        {
+            tracing::info!(
+                application = self.config.application_id,
+                ?state,
+                "the state has changed"
+            );
         }
         result
     }
@@ -178,7 +198,9 @@ impl Application {
     /// Waits for a state that `is_reached` accepts, or for the instance's end.
     pub(super) async fn wait_for(&self, is_reached: impl Fn(State) -> bool) -> State {
         let mut states = self.state.subscribe();
-        let reached = states.wait_for(|state| is_reached(*state) || state.has_ended()).await;
+        let reached = states
+            .wait_for(|state| is_reached(*state) || state.has_ended())
+            .await;
         *reached.expect("the application holds the sender")
     }
 }
@@ -186,18 +208,31 @@ impl Application {
 impl Board {
     /// Makes room for a thread under the lowest free number; `None` if the instance is closing.
     pub(super) fn enlist(&mut self) -> Option<Orders> {
-        let number = (1..=self.threads.len() + 1).find(|number| !self.threads.contains_key(number))?;
+        let number =
+            (1..=self.threads.len() + 1).find(|number| !self.threads.contains_key(number))?;
         let ((questions, asked), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());
         (!self.is_closing).then(|| {
-            self.threads
-                .insert(number, ThreadLink { questions, stop: Some(stop), report: Report::default() });
-            Orders { number, questions: asked, stop: stopped }
+            self.threads.insert(
+                number,
+                ThreadLink {
+                    questions,
+                    stop: Some(stop),
+                    report: Report::default(),
+                },
+            );
+            Orders {
+                number,
+                questions: asked,
+                stop: stopped,
+            }
         })
     }
 
     pub(super) fn close(&mut self, patience: Duration) {
         self.is_closing = true;
-        self.threads.values_mut().for_each(|thread| thread.stop(patience));
+        self.threads
+            .values_mut()
+            .for_each(|thread| thread.stop(patience));
     }
 
     /// Removes a thread that has ended. Its error ends the instance.

@@ -17,12 +17,24 @@ use super::{State, StreamsError};
 /// Starts the thread, which ends with the instance. Returns the address of the metrics.
 pub(super) fn start(application: &Arc<Application>) -> Result<Option<SocketAddr>, StreamsError> {
     let listener = application.config.metrics_listener.as_ref().map(listen);
-    let (listener, address) = listener.transpose().map_err(StreamsError::MetricsListener)?.unzip();
-    let runtime = Builder::new_current_thread().enable_all().build().map_err(StreamsError::Thread)?;
-    application.background.get_or_init(|| runtime.handle().clone());
-    listener.into_iter().for_each(|listener| drop(runtime.spawn(serve(listener, application.clone()))));
-    let (application, thread) =
-        (application.clone(), std::thread::Builder::new().name("StreamsHeartbeat".to_owned()));
+    let (listener, address) = listener
+        .transpose()
+        .map_err(StreamsError::MetricsListener)?
+        .unzip();
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(StreamsError::Thread)?;
+    application
+        .background
+        .get_or_init(|| runtime.handle().clone());
+    listener
+        .into_iter()
+        .for_each(|listener| drop(runtime.spawn(serve(listener, application.clone()))));
+    let (application, thread) = (
+        application.clone(),
+        std::thread::Builder::new().name("StreamsHeartbeat".to_owned()),
+    );
     thread
         .spawn(move || runtime.block_on(application.wait_for(State::has_ended)))
         .map_err(StreamsError::Thread)?;
@@ -35,21 +47,41 @@ fn listen(address: &(String, u16)) -> std::io::Result<(std::net::TcpListener, So
     listener.local_addr().map(|address| (listener, address))
 }
 
-async fn serve(listener: std::net::TcpListener, application: Arc<Application>) -> std::io::Result<()> {
-    let addresses = application.config.metrics_listener.iter().chain(&application.config.application_server);
-    let guard = Guard::new(&Vec::from_iter(addresses.map(|(host, _)| host.clone())), &[]);
+async fn serve(
+    listener: std::net::TcpListener,
+    application: Arc<Application>,
+) -> std::io::Result<()> {
+    let addresses = application
+        .config
+        .metrics_listener
+        .iter()
+        .chain(&application.config.application_server);
+    let guard = Guard::new(
+        &Vec::from_iter(addresses.map(|(host, _)| host.clone())),
+        &[],
+    );
     let handler: Handler = Arc::new(move |request| {
-        Box::pin(std::future::ready(answer(&application, &guard, &request.into_parts().0)))
+        Box::pin(std::future::ready(answer(
+            &application,
+            &guard,
+            &request.into_parts().0,
+        )))
     });
     match klamm_http::server::serve(TcpListener::from_std(listener)?, None, handler).await {}
 }
 
 fn answer(application: &Application, guard: &Guard, request: &Parts) -> Response {
     if let Err(foreign) = guard.check_head(request) {
-        return (StatusCode::FORBIDDEN, format!("{foreign}; use an IP address\n")).into_response();
+        return (
+            StatusCode::FORBIDDEN,
+            format!("{foreign}; use an IP address\n"),
+        )
+            .into_response();
     }
     match request.uri.path() {
-        "/metrics" | "/health" | "/ready" if !matches!(request.method, Method::GET | Method::HEAD) => {
+        "/metrics" | "/health" | "/ready"
+            if !matches!(request.method, Method::GET | Method::HEAD) =>
+        {
             (StatusCode::METHOD_NOT_ALLOWED, [("allow", "GET,HEAD")]).into_response()
         }
         "/metrics" => application.exposition().into_response(),
@@ -61,6 +93,10 @@ fn answer(application: &Application, guard: &Guard, request: &Parts) -> Response
 
 fn probe(application: &Application, good: &[State]) -> Response {
     let state = *application.state.borrow();
-    let status = if good.contains(&state) { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let status = if good.contains(&state) {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
     (status, format!("{state:?}\n")).into_response()
 }

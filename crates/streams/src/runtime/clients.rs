@@ -8,8 +8,13 @@ use klamm_client::{
 
 use crate::config::StreamsConfig;
 
-const PREFIXES: &[&str] =
-    &["consumer.", "main.consumer.", "restore.consumer.", "global.consumer.", "producer."];
+const PREFIXES: &[&str] = &[
+    "consumer.",
+    "main.consumer.",
+    "restore.consumer.",
+    "global.consumer.",
+    "producer.",
+];
 
 /// Beginnings of the settings of Kafka Streams that have no meaning here: accepted with a warning.
 const WITHOUT_EFFECT: &[&str] = &[
@@ -43,9 +48,12 @@ impl StreamsConfig {
                 ProducerConfig::default().set(name, value)?;
             }
         }
-        ["main", "restore", "global"].iter().try_for_each(|role| self.consumer("", role)?.validate())?;
+        ["main", "restore", "global"]
+            .iter()
+            .try_for_each(|role| self.consumer("", role)?.validate())?;
         let producer = self.producer("", "id")?;
-        if self.is_exactly_once() && self.commit_every().as_millis() > producer.transaction_timeout_ms as u128
+        if self.is_exactly_once()
+            && self.commit_every().as_millis() > producer.transaction_timeout_ms as u128
         {
             return Err(ConfigError::Conflict {
                 name: "commit.interval.ms",
@@ -59,15 +67,18 @@ impl StreamsConfig {
     /// `None` without exactly-once.
     pub(super) fn transaction_timeout(&self) -> Result<Option<Duration>, ConfigError> {
         let timeout_ms = self.producer("", "id")?.transaction_timeout_ms;
-        Ok(self.is_exactly_once().then(|| Duration::from_millis(timeout_ms as u64)))
+        Ok(self
+            .is_exactly_once()
+            .then(|| Duration::from_millis(timeout_ms as u64)))
     }
 
     pub(super) fn commit_every(&self) -> Duration {
-        self.commit_interval.unwrap_or(Duration::from_millis(if self.is_exactly_once() {
-            100
-        } else {
-            30_000
-        }))
+        self.commit_interval
+            .unwrap_or(Duration::from_millis(if self.is_exactly_once() {
+                100
+            } else {
+                30_000
+            }))
     }
 
     /// Gives a client the plain settings that it knows, then those under each prefix.
@@ -78,7 +89,11 @@ impl StreamsConfig {
     ) -> Result<(), ConfigError> {
         // `check_clients` has warned of the settings without effect once.
         let has_effect = |name: &str| !ClientConfig::names_without_effect().contains(&name);
-        for (name, value) in self.client_settings.iter().filter(|(name, _)| has_effect(name)) {
+        for (name, value) in self
+            .client_settings
+            .iter()
+            .filter(|(name, _)| has_effect(name))
+        {
             match set(name, value) {
                 Ok(()) | Err(ConfigError::Unknown { .. }) => {}
                 Err(error) => return Err(error),
@@ -86,7 +101,8 @@ impl StreamsConfig {
         }
         for prefix in prefixes {
             for (name, value) in &self.client_settings {
-                name.strip_prefix(prefix).map_or(Ok(()), |name| set(name, value))?;
+                name.strip_prefix(prefix)
+                    .map_or(Ok(()), |name| set(name, value))?;
             }
         }
         Ok(())
@@ -100,20 +116,29 @@ impl StreamsConfig {
         config.fetch_max_wait_ms = 100;
         config.max_partition_fetch_bytes = 256 << 10;
         config.client.default_api_timeout_ms = self.task_timeout.as_millis() as u64;
-        self.apply(&["consumer.", &format!("{role}.consumer.")], |name, value| config.set(name, value))?;
+        self.apply(
+            &["consumer.", &format!("{role}.consumer.")],
+            |name, value| config.set(name, value),
+        )?;
         Ok(config)
     }
 
     /// Returns a consumer's settings. It joins no group, and leaves offset resets to its thread.
     pub(super) fn consumer(&self, thread: &str, role: &str) -> Result<ConsumerConfig, ConfigError> {
         let mut config = self.chosen_consumer(role)?;
-        config.client.client_id =
-            if role == "main" { format!("{thread}-consumer") } else { format!("{thread}-{role}-consumer") };
+        config.client.client_id = if role == "main" {
+            format!("{thread}-consumer")
+        } else {
+            format!("{thread}-{role}-consumer")
+        };
         (config.group_id, config.group_instance_id) = (None, None);
         (config.enable_auto_commit, config.allow_auto_create_topics) = (false, false);
         (config.enable_partition_eof, config.auto_offset_reset) = (true, AutoOffsetReset::None);
         // A task asks the leaders for the ends that it restores up to. A global store relies on the consumer's.
-        config.set("enable.follower.eof", if role == "global" { "false" } else { "true" })?;
+        config.set(
+            "enable.follower.eof",
+            if role == "global" { "false" } else { "true" },
+        )?;
         if self.is_exactly_once() {
             config.isolation_level = IsolationLevel::ReadCommitted;
         }

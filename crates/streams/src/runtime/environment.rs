@@ -20,7 +20,9 @@ pub trait Environment: Send + Sync {
 
     /// Returns the wall clock's time in milliseconds since 1970.
     fn now_ms(&self) -> i64 {
-        SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
+        SystemTime::UNIX_EPOCH
+            .elapsed()
+            .map_or(0, |since| since.as_millis() as i64)
     }
 
     /// Returns a number for a process id or a member id.

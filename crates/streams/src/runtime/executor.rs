@@ -26,7 +26,11 @@ pub(super) fn run(runtime: &Runtime, future: impl Future<Output = ()>) {
     let wakeup = Arc::new(Wakeup::default());
     let waker = Waker::from(wakeup.clone());
     let mut future = pin!(future);
-    while future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+    while future
+        .as_mut()
+        .poll(&mut Context::from_waker(&waker))
+        .is_pending()
+    {
         runtime.block_on(async {
             // A busy stream thread has woken itself already. The clients still get their turn.
             tokio::task::yield_now().await;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::{
-    Admin, AdminError, ConsumeError, Consumer, ErrorCode, Event, StartAt, Topic, TopicPartition, Uuid,
+    Admin, AdminError, ConsumeError, Consumer, ErrorCode, Event, StartAt, Topic, TopicPartition,
+    Uuid,
 };
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -36,35 +37,71 @@ pub(super) struct Globals {
 }
 
 impl Globals {
-    pub(super) async fn open(application: &Application, thread: usize) -> Result<Self, StreamsError> {
-        let Application { topology, config, environment, .. } = application;
+    pub(super) async fn open(
+        application: &Application,
+        thread: usize,
+    ) -> Result<Self, StreamsError> {
+        let Application {
+            topology,
+            config,
+            environment,
+            ..
+        } = application;
         let stores = topology.make_global_stores(config);
         if stores.is_empty() {
             return Ok(Self::default());
         }
         for store in &stores {
-            let folder = application.dir.folder(format!("global-{thread}"), store, config);
-            folder.map_or(Ok(()), |folder| store.attach(folder, None, environment.now_ms()))?;
+            let folder = application
+                .dir
+                .folder(format!("global-{thread}"), store, config);
+            folder.map_or(Ok(()), |folder| {
+                store.attach(folder, None, environment.now_ms())
+            })?;
         }
-        let consumer = environment.consumer(config.consumer(&application.thread_name(thread), "global")?)?;
+        let consumer =
+            environment.consumer(config.consumer(&application.thread_name(thread), "global")?)?;
         let (mut loading, mut topics) = (BTreeSet::new(), BTreeMap::new());
         for name in topology.global_stores.iter().map(|store| &store.topic) {
             let topic = consumer.topic(name).await.map_err(|error| match error {
                 AdminError::Refused { refusal, .. }
                     if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION =>
                 {
-                    StreamsError::MissingTopics(format!("Topics of global stores are missing: {name}."))
+                    StreamsError::MissingTopics(format!(
+                        "Topics of global stores are missing: {name}."
+                    ))
                 }
                 error => error.into(),
             })?;
-            loading
-                .extend(topic.partitions.iter().map(|partition| TopicPartition::new(name, partition.index)));
+            loading.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|partition| TopicPartition::new(name, partition.index)),
+            );
             topics.insert(topic.name.clone(), topic);
         }
-        consumer.assign(loading.iter().map(|partition| (partition.clone(), StartAt::Earliest)))?;
-        let graph = TaskGraph::new(TaskId::GLOBAL, config, &stores, &stores, environment.now_ms());
-        let task = application.call_out(|| topology.make_task(&topology.global_members(), graph))?;
-        Ok(Self { stores, reading: Some((consumer, task)), loading, topics, ..Self::default() })
+        consumer.assign(
+            loading
+                .iter()
+                .map(|partition| (partition.clone(), StartAt::Earliest)),
+        )?;
+        let graph = TaskGraph::new(
+            TaskId::GLOBAL,
+            config,
+            &stores,
+            &stores,
+            environment.now_ms(),
+        );
+        let task =
+            application.call_out(|| topology.make_task(&topology.global_members(), graph))?;
+        Ok(Self {
+            stores,
+            reading: Some((consumer, task)),
+            loading,
+            topics,
+            ..Self::default()
+        })
     }
 
     pub(super) fn is_loaded(&self) -> bool {
@@ -74,18 +111,28 @@ impl Globals {
     /// Looks the topics up in the background, and begins to read the partitions that they have gained.
     pub(super) fn follow_topics(&mut self, interval: Duration) -> Result<(), StreamsError> {
         let found = self.take_lookup(interval);
-        let Some((consumer, _)) = &self.reading else { return Ok(()) };
+        let Some((consumer, _)) = &self.reading else {
+            return Ok(());
+        };
         for topic in found {
-            let Some(known) = self.topics.get_mut(&topic.name) else { continue };
+            let Some(known) = self.topics.get_mut(&topic.name) else {
+                continue;
+            };
             check_id(known, Some(topic.id))?;
             for index in known.partitions.len()..topic.partitions.len() {
-                consumer.assign_also(TopicPartition::new(&topic.name, index as i32), StartAt::Earliest);
+                consumer.assign_also(
+                    TopicPartition::new(&topic.name, index as i32),
+                    StartAt::Earliest,
+                );
                 *known = topic.clone();
             }
         }
         if self.lookup.is_empty() && self.lookup_due.is_none_or(|due| Instant::now() >= due) {
             self.unanswered_since.get_or_insert_with(Instant::now);
-            self.lookup.spawn(describe(consumer.admin(), self.topics.keys().cloned().collect()));
+            self.lookup.spawn(describe(
+                consumer.admin(),
+                self.topics.keys().cloned().collect(),
+            ));
         }
         Ok(())
     }
@@ -100,7 +147,10 @@ impl Globals {
             }
             Some(Err(error)) => {
                 self.lookup_due = Some(Instant::now() + interval.min(RETRY_PAUSE_MAX));
-                if self.warned_at.is_none_or(|at| at.elapsed() >= LOOKUP_WARNING_INTERVAL) {
+                if self
+                    .warned_at
+                    .is_none_or(|at| at.elapsed() >= LOOKUP_WARNING_INTERVAL)
+                {
                     self.warned_at = Some(Instant::now());
                     tracing::warn!(%error, "cannot look up the topics of the global stores; trying again");
                 }
@@ -119,7 +169,11 @@ impl Globals {
 
     /// Takes in the records that have been fetched.
     pub(super) fn update(&mut self, now_ms: i64) -> Result<(), StreamsError> {
-        while let Some(event) = self.reading.as_mut().and_then(|(consumer, _)| consumer.try_next()) {
+        while let Some(event) = self
+            .reading
+            .as_mut()
+            .and_then(|(consumer, _)| consumer.try_next())
+        {
             self.handle(event, now_ms)?;
         }
         Ok(())
@@ -130,7 +184,9 @@ impl Globals {
         event: Result<Event, ConsumeError>,
         now_ms: i64,
     ) -> Result<(), StreamsError> {
-        let Some((consumer, task)) = &mut self.reading else { return Ok(()) };
+        let Some((consumer, task)) = &mut self.reading else {
+            return Ok(());
+        };
         match event {
             Ok(Event::Records(records)) => {
                 for record in &records {
@@ -144,7 +200,10 @@ impl Globals {
             Ok(Event::EndOfPartition { partition, .. }) => drop(self.loading.remove(&partition)),
             Ok(_) => {}
             Err(ConsumeError::NoOffset { partition }) => {
-                check_id(&self.topics[&partition.topic], consumer.known_topic_id(&partition.topic))?;
+                check_id(
+                    &self.topics[&partition.topic],
+                    consumer.known_topic_id(&partition.topic),
+                )?;
                 tracing::warn!(%partition, "a global store's position is out of range; reading from the start, so the store may have missed records");
                 consumer.seek(&partition, StartAt::Earliest)?;
             }
@@ -158,7 +217,10 @@ async fn describe(admin: Admin, names: Vec<Arc<str>>) -> Result<Vec<Arc<Topic>>,
     let described = admin.describe_topics(names).await?.into_iter();
     described
         .map(|(name, topic)| {
-            topic.map_err(|refusal| AdminError::Refused { what: format!("topic `{name}`"), refusal })
+            topic.map_err(|refusal| AdminError::Refused {
+                what: format!("topic `{name}`"),
+                refusal,
+            })
         })
         .collect()
 }
@@ -167,7 +229,9 @@ async fn describe(admin: Admin, names: Vec<Arc<str>>) -> Result<Vec<Arc<Topic>>,
 /// later does not have.
 fn check_id(known: &Topic, id: Option<Uuid>) -> Result<(), StreamsError> {
     if id.is_some_and(|id| id != known.id) {
-        return Err(StreamsError::StoreTopicReplaced { topic: known.name.to_string() });
+        return Err(StreamsError::StoreTopicReplaced {
+            topic: known.name.to_string(),
+        });
     }
     Ok(())
 }

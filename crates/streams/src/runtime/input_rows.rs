@@ -28,18 +28,34 @@ impl InputRows<'_> {
         if let Err(error) = self.reader.rewrite(&mut record, &self.store.spec) {
             return Ok(self.skip(&record, error.into())?);
         }
-        let Some(key) = &record.key else { return Ok(()) };
-        Ok(self.store.restore(key, record.value.as_deref(), record.timestamp, &record.headers)?)
+        let Some(key) = &record.key else {
+            return Ok(());
+        };
+        Ok(self.store.restore(
+            key,
+            record.value.as_deref(),
+            record.timestamp,
+            &record.headers,
+        )?)
     }
 
     /// Skips an unreadable record if the deserialization handler does. Its dead letters were sent when the record
     /// was processed.
     fn skip(&self, record: &RawRecord, error: BoxError) -> Result<(), TaskError> {
-        let RawRecord { topic, partition, offset, .. } = record;
+        let RawRecord {
+            topic,
+            partition,
+            offset,
+            ..
+        } = record;
         let failed = |cause| TaskError {
             task: self.task.to_string(),
             node: None,
-            origin: Some(RecordOrigin { topic: topic.to_string(), partition: *partition, offset: *offset }),
+            origin: Some(RecordOrigin {
+                topic: topic.to_string(),
+                partition: *partition,
+                offset: *offset,
+            }),
             cause,
         };
         if let Some(failure) = outage::take_failure() {
@@ -59,7 +75,12 @@ impl InputRows<'_> {
             source_key: record.key.as_deref(),
             source_value: record.value.as_deref(),
         };
-        match self.config.deserialization_handler().handle(&context, &error).0 {
+        match self
+            .config
+            .deserialization_handler()
+            .handle(&context, &error)
+            .0
+        {
             Decision::Resume => Ok(()),
             Decision::Fail => Err(failed(error)),
         }

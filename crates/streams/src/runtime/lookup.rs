@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_client::{
-    Admin, AdminError, ConfigEntry, ConfigResource, ErrorCode, GroupMetadata, GroupOffset, IsolationLevel,
-    OffsetSpec, Refusal, TopicPartition, Uuid,
+    Admin, AdminError, ConfigEntry, ConfigResource, ErrorCode, GroupMetadata, GroupOffset,
+    IsolationLevel, OffsetSpec, Refusal, TopicPartition, Uuid,
 };
 
 use super::StreamsError;
@@ -52,44 +52,66 @@ impl Lookup {
         let topics = admin.list_topics(false).await?;
         let mut lookup = Self {
             counts: Arc::new(
-                topics.iter().map(|it| (it.name.to_string(), it.partitions.len() as i32)).collect(),
+                topics
+                    .iter()
+                    .map(|it| (it.name.to_string(), it.partitions.len() as i32))
+                    .collect(),
             ),
-            topic_ids: topics.iter().map(|topic| (topic.name.clone(), topic.id)).collect(),
+            topic_ids: topics
+                .iter()
+                .map(|topic| (topic.name.clone(), topic.id))
+                .collect(),
             tasks,
             ..Self::default()
         };
         let plan = plan.following(&lookup.counts)?;
         lookup.plan = plan.clone();
         if is_stale {
-            let idle = lookup.tasks.extract_if(.., |task, _| plan.inputs(*task, &lookup.counts).is_empty());
+            let idle = lookup
+                .tasks
+                .extract_if(.., |task, _| plan.inputs(*task, &lookup.counts).is_empty());
             lookup.without_input = idle.map(|(task, _)| task).collect();
         }
         lookup.check_topics(&plan)?;
         let (mut inputs, mut changelogs) = (Vec::new(), BTreeMap::new());
         for (task, role) in &lookup.tasks {
             let (part, own_inputs) = (plan.part(*task), plan.inputs(*task, &lookup.counts));
-            let restored = own_inputs.iter().filter(|input| part.restored_inputs.contains(&input.topic));
+            let restored = own_inputs
+                .iter()
+                .filter(|input| part.restored_inputs.contains(&input.topic));
             changelogs.extend(restored.map(|input| (input.clone(), OffsetSpec::Latest)));
             if *role == Role::Active || part.restores_from_input() {
                 inputs.extend(own_inputs);
             }
             for topic in &part.topics.changelogs {
-                changelogs.insert(TopicPartition::new(&topic.name, task.partition), OffsetSpec::Latest);
+                changelogs.insert(
+                    TopicPartition::new(&topic.name, task.partition),
+                    OffsetSpec::Latest,
+                );
             }
         }
         // The coordinator is asked even without inputs. A broker that has lost its cluster still lists topics, and
         // an idle thread would look ready.
         lookup.committed = admin.list_group_offsets_as(&member, &inputs).await?;
         if !changelogs.is_empty() {
-            for (partition, end) in admin.list_offsets(&changelogs, IsolationLevel::ReadUncommitted).await? {
-                let end =
-                    end.map_err(|refusal| AdminError::Refused { what: partition.to_string(), refusal })?;
+            for (partition, end) in admin
+                .list_offsets(&changelogs, IsolationLevel::ReadUncommitted)
+                .await?
+            {
+                let end = end.map_err(|refusal| AdminError::Refused {
+                    what: partition.to_string(),
+                    refusal,
+                })?;
                 lookup.ends.extend(end.offset.map(|end| (partition, end)));
             }
             lookup.tombstone_ms = tombstone_times(&admin, changelogs.keys()).await?;
         }
-        let unanswered = changelogs.keys().find(|partition| !lookup.ends.contains_key(partition));
-        unanswered.map_or(Ok(lookup), |partition| Err(unknown(partition.to_string()).into()))
+        let unanswered = changelogs
+            .keys()
+            .find(|partition| !lookup.ends.contains_key(partition));
+        unanswered.map_or(Ok(lookup), |partition| {
+            Err(unknown(partition.to_string()).into())
+        })
     }
 
     /// The broker that was asked may not have heard of new topics or partitions yet.
@@ -97,25 +119,46 @@ impl Lookup {
         let mut needed = BTreeSet::new();
         for part in plan.0.values() {
             needed.extend(part.inputs.keys().map(|topic| &**topic));
-            needed.extend(part.topics.changelogs.iter().map(|topic| topic.name.as_str()));
+            needed.extend(
+                part.topics
+                    .changelogs
+                    .iter()
+                    .map(|topic| topic.name.as_str()),
+            );
         }
-        if let Some(topic) =
-            needed.iter().find(|topic| self.counts.get(**topic).is_none_or(|count| *count == 0))
+        if let Some(topic) = needed
+            .iter()
+            .find(|topic| self.counts.get(**topic).is_none_or(|count| *count == 0))
         {
             return Err(unknown(format!("topic `{topic}`")));
         }
-        let idle = self.tasks.keys().find(|task| plan.inputs(**task, &self.counts).is_empty());
-        idle.map_or(Ok(()), |task| Err(unknown(format!("the input of task {task}"))))
+        let idle = self
+            .tasks
+            .keys()
+            .find(|task| plan.inputs(**task, &self.counts).is_empty());
+        idle.map_or(Ok(()), |task| {
+            Err(unknown(format!("the input of task {task}")))
+        })
     }
 
     /// Returns the partition that a store is restored from, and the offset up to which. An input topic
     /// counts only as far as it was processed, and its committed offset may lie beyond its end.
-    pub(super) fn restore_range(&self, task: TaskId, store: &StoreSlot) -> Option<(TopicPartition, i64)> {
-        let partition = TopicPartition { topic: store.restored_from.clone()?, partition: task.partition };
+    pub(super) fn restore_range(
+        &self,
+        task: TaskId,
+        store: &StoreSlot,
+    ) -> Option<(TopicPartition, i64)> {
+        let partition = TopicPartition {
+            topic: store.restored_from.clone()?,
+            partition: task.partition,
+        };
         let end = self.ends.get(&partition).copied().unwrap_or(0);
         let end = match store.changelog {
             Some(_) => end,
-            None => self.committed.get(&partition).map_or(0, |committed| committed.offset.min(end)),
+            None => self
+                .committed
+                .get(&partition)
+                .map_or(0, |committed| committed.offset.min(end)),
         };
         Some((partition, end))
     }
@@ -132,7 +175,11 @@ impl Lookup {
     /// Returns for how long a store may be behind its topic: half of the time that tombstones are kept. The other
     /// half is left for the restore, and for clocks that differ.
     pub(super) fn age_ms_max(&self, topic: &str) -> i64 {
-        self.tombstone_ms.get(topic).copied().unwrap_or(TOMBSTONE_RETENTION_MS) / 2
+        self.tombstone_ms
+            .get(topic)
+            .copied()
+            .unwrap_or(TOMBSTONE_RETENTION_MS)
+            / 2
     }
 }
 
@@ -143,11 +190,19 @@ async fn tombstone_times(
     let topics: BTreeSet<_> = partitions.map(|partition| &*partition.topic).collect();
     let topics: Vec<_> = topics.into_iter().map(ConfigResource::topic).collect();
     let described = admin.describe_configs(&topics, false).await?.into_iter();
-    Ok(described.filter_map(|(topic, settings)| Some((topic.name, tombstone_ms(&settings.ok()?)?))).collect())
+    Ok(described
+        .filter_map(|(topic, settings)| Some((topic.name, tombstone_ms(&settings.ok()?)?)))
+        .collect())
 }
 
 fn tombstone_ms(settings: &[ConfigEntry]) -> Option<i64> {
-    let value = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.as_deref();
+    let value = |name: &str| {
+        settings
+            .iter()
+            .find(|setting| setting.name == name)?
+            .value
+            .as_deref()
+    };
     if value("cleanup.policy")?.contains("compact") {
         value("delete.retention.ms")?.parse().ok()
     } else {
@@ -158,6 +213,9 @@ fn tombstone_ms(settings: &[ConfigEntry]) -> Option<i64> {
 pub(super) fn unknown(what: String) -> AdminError {
     AdminError::Refused {
         what,
-        refusal: Refusal { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message: None },
+        refusal: Refusal {
+            code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            message: None,
+        },
     }
 }

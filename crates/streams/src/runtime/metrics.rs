@@ -89,16 +89,40 @@ struct Scope<'s> {
 
 impl Scope<'_> {
     fn with(&mut self, tag: &'static str, value: impl ToString) -> Scope<'_> {
-        let tags = self.tags.iter().cloned().chain([(tag, value.to_string())]).collect();
-        Scope { metrics: self.metrics, tags }
+        let tags = self
+            .tags
+            .iter()
+            .cloned()
+            .chain([(tag, value.to_string())])
+            .collect();
+        Scope {
+            metrics: self.metrics,
+            tags,
+        }
     }
 
     fn counter(&mut self, group: &'static str, name: &'static str, value: f64) {
-        self.metrics.push((Kind::Counter, Metric { group, name, tags: self.tags.clone(), value }));
+        self.metrics.push((
+            Kind::Counter,
+            Metric {
+                group,
+                name,
+                tags: self.tags.clone(),
+                value,
+            },
+        ));
     }
 
     fn gauge(&mut self, group: &'static str, name: &'static str, value: f64) {
-        self.metrics.push((Kind::Gauge, Metric { group, name, tags: self.tags.clone(), value }));
+        self.metrics.push((
+            Kind::Gauge,
+            Metric {
+                group,
+                name,
+                tags: self.tags.clone(),
+                value,
+            },
+        ));
     }
 }
 
@@ -109,18 +133,36 @@ impl StreamThread {
             has_handed_over: self.has_handed_over(),
             ..Report::default()
         };
-        let mut thread = Scope { metrics: &mut report.metrics, tags: vec![("thread-id", self.name.clone())] };
+        let mut thread = Scope {
+            metrics: &mut report.metrics,
+            tags: vec![("thread-id", self.name.clone())],
+        };
         self.measure_thread(&mut thread);
-        for (&id, role) in self.assigned.iter().flatten().filter(|(id, _)| !self.lacks_input_of(**id)) {
+        for (&id, role) in self
+            .assigned
+            .iter()
+            .flatten()
+            .filter(|(id, _)| !self.lacks_input_of(**id))
+        {
             let mut task = thread.with("task-id", id);
             let mut lag = self.restorer.role(id).map(|_| self.restorer.lag(id));
-            let mut state = if *role == Role::Active { TaskState::Restoring } else { TaskState::Standby };
+            let mut state = if *role == Role::Active {
+                TaskState::Restoring
+            } else {
+                TaskState::Standby
+            };
             if let Some(active) = self.active.get(&id) {
                 (state, lag) = (TaskState::Running, Some(0));
                 self.measure_task(&mut task, active);
             }
-            lag.into_iter().for_each(|lag| task.gauge(TASK, "restore-remaining-records-total", lag as f64));
-            report.tasks.push(TaskMetadata { id, thread: self.name.clone(), state, lag });
+            lag.into_iter()
+                .for_each(|lag| task.gauge(TASK, "restore-remaining-records-total", lag as f64));
+            report.tasks.push(TaskMetadata {
+                id,
+                thread: self.name.clone(),
+                state,
+                lag,
+            });
         }
         report
     }
@@ -133,7 +175,11 @@ impl StreamThread {
         thread.counter(THREAD, "commit-total", totals.commits as f64);
         thread.counter(THREAD, "task-created-total", totals.tasks_created as f64);
         thread.counter(THREAD, "task-closed-total", totals.tasks_closed as f64);
-        thread.counter(OWN, "process-seconds-total", totals.processing.as_secs_f64());
+        thread.counter(
+            OWN,
+            "process-seconds-total",
+            totals.processing.as_secs_f64(),
+        );
         thread.counter(OWN, "commit-seconds-total", totals.committing.as_secs_f64());
         thread.counter(OWN, "rollbacks-total", totals.rollbacks as f64);
         thread.counter(OWN, "offset-resets-total", totals.offset_resets as f64);
@@ -148,12 +194,28 @@ impl StreamThread {
     fn measure_task(&self, task: &mut Scope<'_>, active: &Active) {
         let graph = &active.task.graph;
         task.counter(TASK, "process-total", active.processed as f64);
-        task.counter(TASK, "dropped-records-total", active.task.dropped_records() as f64);
+        task.counter(
+            TASK,
+            "dropped-records-total",
+            active.task.dropped_records() as f64,
+        );
         task.gauge(TASK, "active-buffer-count", active.task.buffered() as f64);
         task.gauge(TASK, "cache-size-bytes-total", active.cached_bytes() as f64);
-        task.counter(OWN, "lateness-seconds-total", active.task.lateness_ms / 1000.0);
-        task.counter(OWN, "e2e-latency-seconds-total", active.task.age_ms / 1000.0);
-        task.counter(OWN, "other-key-schema-records-total", graph.key_schemas.borrow().others as f64);
+        task.counter(
+            OWN,
+            "lateness-seconds-total",
+            active.task.lateness_ms / 1000.0,
+        );
+        task.counter(
+            OWN,
+            "e2e-latency-seconds-total",
+            active.task.age_ms / 1000.0,
+        );
+        task.counter(
+            OWN,
+            "other-key-schema-records-total",
+            graph.key_schemas.borrow().others as f64,
+        );
         task.gauge(OWN, "stream-time-ms", graph.stream_time.get() as f64);
         for node in graph.nodes.iter().filter(|node| node.processed.get() > 0) {
             let mut scope = task.with("processor-node-id", &node.name);
@@ -161,10 +223,16 @@ impl StreamThread {
         }
         for input in &active.inputs {
             let mut topic = task.with("topic", &input.partition.topic);
-            topic.counter(TOPIC, "records-consumed-total", input.consumed_records as f64);
+            topic.counter(
+                TOPIC,
+                "records-consumed-total",
+                input.consumed_records as f64,
+            );
             topic.counter(TOPIC, "bytes-consumed-total", input.consumed_bytes as f64);
-            if let Some((end, position)) =
-                self.consumer.high_watermark(&input.partition).zip(input.position(&active.task))
+            if let Some((end, position)) = self
+                .consumer
+                .high_watermark(&input.partition)
+                .zip(input.position(&active.task))
             {
                 topic.gauge(OWN, "records-lag", (end - position).max(0) as f64);
             }
@@ -190,19 +258,38 @@ fn measure_store(scope: &mut Scope<'_>, store: &Rc<StoreSlot>) {
 impl Application {
     /// Returns all metrics, sorted by group and name.
     pub(super) fn metrics(&self) -> Vec<Metric> {
-        self.typed_metrics().into_iter().map(|(_, metric)| metric).collect()
+        self.typed_metrics()
+            .into_iter()
+            .map(|(_, metric)| metric)
+            .collect()
     }
 
     /// Returns all metrics in Prometheus' text format, named as its JMX exporter names Kafka's.
     pub(super) fn exposition(&self) -> String {
         let (mut page, mut family) = (Page::default(), None);
-        for (kind, Metric { group, name, tags, value }) in self.typed_metrics() {
+        for (
+            kind,
+            Metric {
+                group,
+                name,
+                tags,
+                value,
+            },
+        ) in self.typed_metrics()
+        {
             if family.replace((group, name)) != Some((group, name)) {
                 let prefix = if group == OWN { "" } else { "kafka-streams-" };
-                page.family(&format!("{prefix}{group}-{name}").replace('-', "_"), kind, "");
+                page.family(
+                    &format!("{prefix}{group}-{name}").replace('-', "_"),
+                    kind,
+                    "",
+                );
             }
             let names = Vec::from_iter(tags.iter().map(|(tag, _)| tag.replace('-', "_")));
-            let labels = names.iter().zip(&tags).map(|(name, (_, text))| (name.as_str(), text.as_str()));
+            let labels = names
+                .iter()
+                .zip(&tags)
+                .map(|(name, (_, text))| (name.as_str(), text.as_str()));
             page.sample(&Vec::from_iter(labels), &value);
         }
         page.into_string()
@@ -211,11 +298,27 @@ impl Application {
     fn typed_metrics(&self) -> Vec<(Kind, Metric)> {
         let (mut metrics, state) = (Vec::new(), *self.state.borrow());
         self.read(|board| {
-            let mut client = Scope { metrics: &mut metrics, tags: vec![("client-id", self.client_id())] };
+            let mut client = Scope {
+                metrics: &mut metrics,
+                tags: vec![("client-id", self.client_id())],
+            };
             client.gauge("stream-metrics", "client-state", f64::from(state as u8));
-            client.gauge("stream-metrics", "alive-stream-threads", board.threads.len() as f64);
-            client.gauge("stream-metrics", "failed-stream-threads", board.failed_threads as f64);
-            metrics.extend(board.threads.values().flat_map(|thread| thread.report.metrics.iter().cloned()));
+            client.gauge(
+                "stream-metrics",
+                "alive-stream-threads",
+                board.threads.len() as f64,
+            );
+            client.gauge(
+                "stream-metrics",
+                "failed-stream-threads",
+                board.failed_threads as f64,
+            );
+            metrics.extend(
+                board
+                    .threads
+                    .values()
+                    .flat_map(|thread| thread.report.metrics.iter().cloned()),
+            );
         });
         metrics.sort_by_key(|(_, metric)| (metric.group, metric.name));
         metrics

@@ -39,7 +39,9 @@ use self::application::{Application, Board};
 pub use self::environment::Environment;
 use self::environment::System;
 pub use self::metrics::{Metric, TaskMetadata, TaskState};
-pub use self::queries::{Answer, Instance, KeyMetadata, Position, QueryError, StoreQuery, StoreReader};
+pub use self::queries::{
+    Answer, Instance, KeyMetadata, Position, QueryError, StoreQuery, StoreReader,
+};
 use self::state_dir::StateDir;
 use crate::config::StreamsConfig;
 use crate::limits::{CLOSE_PATIENCE, HAND_OVER_PATIENCE, IDLE_MAX};
@@ -72,7 +74,12 @@ impl Streams {
     /// Starts an instance and waits until it is [`State::Running`].
     pub async fn start(topology: Topology, config: StreamsConfig) -> Result<Self, StreamsError> {
         let streams = Self::spawn(topology, config)?;
-        if streams.application.wait_for(|state| state == State::Running).await.has_ended() {
+        if streams
+            .application
+            .wait_for(|state| state == State::Running)
+            .await
+            .has_ended()
+        {
             streams.wait().await?;
         }
         Ok(streams)
@@ -81,7 +88,10 @@ impl Streams {
     /// Starts an instance and returns at once. It needs no async runtime.
     pub fn spawn(topology: Topology, config: StreamsConfig) -> Result<Self, StreamsError> {
         let application = Application::new(topology, config, Arc::new(System))?;
-        let streams = Self { metrics_address: background::start(&application)?, application };
+        let streams = Self {
+            metrics_address: background::start(&application)?,
+            application,
+        };
         for _ in 0..streams.application.config.stream_threads.max(1) {
             streams.add_thread();
         }
@@ -96,9 +106,17 @@ impl Streams {
         environment: Arc<dyn Environment>,
     ) -> Result<(Self, impl Future<Output = ()>), StreamsError> {
         let application = Application::new(topology, config, environment)?;
-        let orders = application.change(Board::enlist).expect("a new instance is not closing");
+        let orders = application
+            .change(Board::enlist)
+            .expect("a new instance is not closing");
         let thread = thread::run(application.clone(), orders);
-        Ok((Self { application, metrics_address: None }, thread))
+        Ok((
+            Self {
+                application,
+                metrics_address: None,
+            },
+            thread,
+        ))
     }
 
     /// Deletes the local stores of an instance that is not running; its next start restores them.
@@ -116,7 +134,10 @@ impl Streams {
         let fail = move |application: &Application, error| {
             application.change(|board| board.dismiss(number, Err(StreamsError::Thread(error))));
         };
-        let work = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        let work = move || match tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+        {
             Ok(runtime) => {
                 let watched = application.clone();
                 outage::watch_this_thread(move || watched.note_outage(number));
@@ -124,15 +145,22 @@ impl Streams {
             }
             Err(error) => fail(&application, error),
         };
-        let spawned = std::thread::Builder::new().name(format!("StreamThread-{number}")).spawn(work);
-        spawned.map_err(|error| fail(&self.application, error)).ok()?;
+        let spawned = std::thread::Builder::new()
+            .name(format!("StreamThread-{number}"))
+            .spawn(work);
+        spawned
+            .map_err(|error| fail(&self.application, error))
+            .ok()?;
         Some(self.application.thread_name(number))
     }
 
     /// Lets one stream thread commit and leave, and waits for it. Returns its name; `None` if there is none.
     pub async fn remove_thread(&self) -> Option<String> {
         let (number, questions) = self.application.change(|board| {
-            let (number, thread) = board.threads.iter_mut().rfind(|(_, thread)| thread.stop.is_some())?;
+            let (number, thread) = board
+                .threads
+                .iter_mut()
+                .rfind(|(_, thread)| thread.stop.is_some())?;
             thread.stop(CLOSE_PATIENCE);
             Some((*number, thread.questions.clone()))
         })?;
@@ -173,13 +201,22 @@ impl Streams {
     /// println!("{:?}", counts.get("word".to_owned()).await?.value);
     /// # Ok(()) }
     /// ```
-    pub fn store<K: Send + Sync + 'static, V: Send + 'static>(&self, name: &str) -> StoreQuery<K, V> {
+    pub fn store<K: Send + Sync + 'static, V: Send + 'static>(
+        &self,
+        name: &str,
+    ) -> StoreQuery<K, V> {
         StoreQuery::new(self.application.clone(), name)
     }
 
     /// Returns the tasks of this instance with the lag of their stores.
     pub fn tasks(&self) -> Vec<TaskMetadata> {
-        self.application.read(|board| board.threads.values().flat_map(|it| it.report.tasks.clone()).collect())
+        self.application.read(|board| {
+            board
+                .threads
+                .values()
+                .flat_map(|it| it.report.tasks.clone())
+                .collect()
+        })
     }
 
     /// Returns the metrics, as the threads last published them.
@@ -200,7 +237,9 @@ impl Streams {
     /// Waits until the instance has ended. The first caller gets the error that ended it.
     pub async fn wait(&self) -> Result<(), StreamsError> {
         self.application.wait_for(State::has_ended).await;
-        self.application.change(|board| board.error.take()).map_or(Ok(()), Err)
+        self.application
+            .change(|board| board.error.take())
+            .map_or(Ok(()), Err)
     }
 
     /// Runs until SIGINT or SIGTERM, [hands its tasks over](Streams::hand_over) for up to 15 s, and closes.
@@ -214,7 +253,13 @@ impl Streams {
             _ = terminate.recv() => {}
         }
         // A static member comes back for its tasks.
-        if self.application.config.chosen_consumer("main")?.group_instance_id.is_none() {
+        if self
+            .application
+            .config
+            .chosen_consumer("main")?
+            .group_instance_id
+            .is_none()
+        {
             tokio::select! {
                 _ = self.hand_over(HAND_OVER_PATIENCE) => {}
                 _ = interrupt.recv() => {}
@@ -231,7 +276,12 @@ impl Streams {
     /// other instances, or if the coordinator is Apache Kafka's.
     pub async fn hand_over(&self, patience: Duration) -> bool {
         self.application.is_leaving.store(true, Ordering::Relaxed);
-        let is_done = |board: &Board| board.threads.values().all(|thread| thread.report.has_handed_over);
+        let is_done = |board: &Board| {
+            board
+                .threads
+                .values()
+                .all(|thread| thread.report.has_handed_over)
+        };
         let handed_over = async {
             while !self.application.read(is_done) {
                 tokio::time::sleep(IDLE_MAX).await;

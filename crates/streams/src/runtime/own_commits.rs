@@ -28,7 +28,11 @@ pub(super) struct Behind {
 
 impl OwnCommits {
     pub(super) fn note(&mut self, offsets: BTreeMap<TopicPartition, GroupOffset>) {
-        self.offsets.extend(offsets.into_iter().map(|(partition, it)| (partition, it.offset)));
+        self.offsets.extend(
+            offsets
+                .into_iter()
+                .map(|(partition, it)| (partition, it.offset)),
+        );
         self.has_rejoined = false;
     }
 
@@ -38,7 +42,9 @@ impl OwnCommits {
 
     /// Forgets the offsets of topics that were deleted or created again.
     pub(super) fn note_topics(&mut self, ids: &BTreeMap<Arc<str>, Uuid>) {
-        self.offsets.retain(|partition, _| ids.get(&partition.topic) == self.topic_ids.get(&partition.topic));
+        self.offsets.retain(|partition, _| {
+            ids.get(&partition.topic) == self.topic_ids.get(&partition.topic)
+        });
         self.topic_ids.clone_from(ids);
     }
 
@@ -51,7 +57,11 @@ impl OwnCommits {
         inputs.find_map(|partition| {
             let committed = *self.offsets.get(&partition)?;
             let found = told.get(&partition).map(|told| told.offset);
-            (found < Some(committed)).then_some(Behind { partition, committed, found })
+            (found < Some(committed)).then_some(Behind {
+                partition,
+                committed,
+                found,
+            })
         })
     }
 }
@@ -66,13 +76,17 @@ mod tests {
         let at = |offset| BTreeMap::from([(partition.clone(), GroupOffset::new(offset))]);
         let ids = |id| BTreeMap::from([(Arc::<str>::from("t"), Uuid::from_u128(id))]);
         let found = |own: &OwnCommits, told: BTreeMap<TopicPartition, GroupOffset>| {
-            own.behind([partition.clone()].into_iter(), &told).map(|behind| behind.found)
+            own.behind([partition.clone()].into_iter(), &told)
+                .map(|behind| behind.found)
         };
         let mut own = OwnCommits::default();
         own.note_topics(&ids(1));
         own.note(at(7));
         own.note_topics(&ids(1));
-        assert_eq!([7, 8, 6].map(|offset| found(&own, at(offset))), [None, None, Some(Some(6))]);
+        assert_eq!(
+            [7, 8, 6].map(|offset| found(&own, at(offset))),
+            [None, None, Some(Some(6))]
+        );
         assert_eq!(found(&own, BTreeMap::new()), Some(None));
         own.note_topics(&ids(2));
         assert_eq!(found(&own, BTreeMap::new()), None);

@@ -28,7 +28,10 @@ impl Plan {
     }
 
     /// Returns the plan with the topics that match now.
-    pub(super) fn following(self: Arc<Self>, counts: &PartitionCounts) -> Result<Arc<Self>, StreamsError> {
+    pub(super) fn following(
+        self: Arc<Self>,
+        counts: &PartitionCounts,
+    ) -> Result<Arc<Self>, StreamsError> {
         if !self.has_patterns() {
             return Ok(self);
         }
@@ -38,12 +41,18 @@ impl Plan {
                 part.is_announced(topic) || part.topics.changelogs.iter().any(|it| it.name == topic)
             })
         };
-        let others: Vec<_> = counts.keys().filter(|topic| !is_own(topic)).cloned().collect();
+        let others: Vec<_> = counts
+            .keys()
+            .filter(|topic| !is_own(topic))
+            .cloned()
+            .collect();
         let (mut parts, mut taken) = (self.0.clone(), Vec::new());
         for part in parts.values_mut() {
             let later: Vec<_> = part.later_inputs().cloned().collect();
             part.inputs.retain(|topic, _| !later.contains(topic));
-            let Some(tasks) = part.task_count(counts) else { continue };
+            let Some(tasks) = part.task_count(counts) else {
+                continue;
+            };
             for source in &part.patterns {
                 for topic in matching(&source.pattern, &others)? {
                     if taken.contains(&topic) {
@@ -75,7 +84,11 @@ impl PatternSource {
 impl Part {
     fn is_announced(&self, topic: &str) -> bool {
         self.topics.source_topics.iter().any(|name| name == topic)
-            || self.topics.repartition_sources.iter().any(|it| it.name == topic)
+            || self
+                .topics
+                .repartition_sources
+                .iter()
+                .any(|it| it.name == topic)
     }
 
     /// Returns the topics that it reads and that its group does not know of.

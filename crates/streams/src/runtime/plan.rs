@@ -41,12 +41,15 @@ impl Plan {
         config: &StreamsConfig,
         existing: &[String],
     ) -> Result<Self, StreamsError> {
-        let internal = topology.internal_topics(config).into_iter().map(|topic| NewTopic {
-            partitions: topic.partitions,
-            replication_factor: Some(config.replication_factor),
-            configs: topic.settings,
-            ..NewTopic::new(topic.name)
-        });
+        let internal = topology
+            .internal_topics(config)
+            .into_iter()
+            .map(|topic| NewTopic {
+                partitions: topic.partitions,
+                replication_factor: Some(config.replication_factor),
+                configs: topic.settings,
+                ..NewTopic::new(topic.name)
+            });
         let mut matched = BTreeMap::new();
         for (topics, _) in topology.sources() {
             if let Topics::Pattern(pattern) = topics {
@@ -54,7 +57,12 @@ impl Plan {
                 matched.insert(pattern.as_str(), (matching(&compiled, existing)?, compiled));
             }
         }
-        let planner = Planner { topology, config, matched, internal: internal.collect() };
+        let planner = Planner {
+            topology,
+            config,
+            matched,
+            internal: internal.collect(),
+        };
         let mut parts = BTreeMap::new();
         for (id, members) in topology.subtopologies() {
             let part = planner.part(id, members);
@@ -88,7 +96,11 @@ impl Plan {
         if distinct.is_empty() || distinct.len() < ids.iter().flatten().count() {
             return self;
         }
-        let mut last_id = known.iter().filter_map(|part| part.id.parse::<i32>().ok()).max().unwrap_or(0);
+        let mut last_id = known
+            .iter()
+            .filter_map(|part| part.id.parse::<i32>().ok())
+            .max()
+            .unwrap_or(0);
         let renumber = |(mut part, id): (Part, Option<i32>)| {
             let id = id.unwrap_or_else(|| {
                 last_id += 1;
@@ -106,21 +118,41 @@ impl Plan {
 
     /// `None` if the topology has no such task.
     pub(super) fn task_id(&self, (subtopology, partition): &StreamsTask) -> Option<TaskId> {
-        let subtopology = subtopology.parse().ok().filter(|id| self.0.contains_key(id))?;
-        Some(TaskId { subtopology, partition: *partition })
+        let subtopology = subtopology
+            .parse()
+            .ok()
+            .filter(|id| self.0.contains_key(id))?;
+        Some(TaskId {
+            subtopology,
+            partition: *partition,
+        })
     }
 
     pub(super) fn reader_of(&self, partition: &TopicPartition) -> Option<TaskId> {
-        let (id, _) = self.0.iter().find(|(_, part)| part.inputs.contains_key(&partition.topic))?;
-        Some(TaskId { subtopology: *id, partition: partition.partition })
+        let (id, _) = self
+            .0
+            .iter()
+            .find(|(_, part)| part.inputs.contains_key(&partition.topic))?;
+        Some(TaskId {
+            subtopology: *id,
+            partition: partition.partition,
+        })
     }
 
     /// Returns the partition of the task's number from each of its topics that has so many.
     pub(super) fn inputs(&self, task: TaskId, counts: &PartitionCounts) -> Vec<TopicPartition> {
         let topics = self.part(task).inputs.keys();
-        let topics =
-            topics.filter(|topic| counts.get(&***topic).is_some_and(|count| task.partition < *count));
-        topics.map(|topic| TopicPartition { topic: topic.clone(), partition: task.partition }).collect()
+        let topics = topics.filter(|topic| {
+            counts
+                .get(&***topic)
+                .is_some_and(|count| task.partition < *count)
+        });
+        topics
+            .map(|topic| TopicPartition {
+                topic: topic.clone(),
+                partition: task.partition,
+            })
+            .collect()
     }
 }
 
@@ -131,12 +163,19 @@ impl Part {
 
     /// Returns the topics that its stores are restored from.
     pub(super) fn store_topics(&self) -> impl Iterator<Item = &str> {
-        let changelogs = self.topics.changelogs.iter().map(|topic| topic.name.as_str());
+        let changelogs = self
+            .topics
+            .changelogs
+            .iter()
+            .map(|topic| topic.name.as_str());
         changelogs.chain(self.restored_inputs.iter().map(|topic| &**topic))
     }
 
     pub(super) fn task_count(&self, counts: &PartitionCounts) -> Option<i32> {
-        self.inputs.keys().filter_map(|topic| counts.get(&**topic).copied()).max()
+        self.inputs
+            .keys()
+            .filter_map(|topic| counts.get(&**topic).copied())
+            .max()
     }
 }
 
@@ -157,19 +196,34 @@ impl Planner<'_> {
             match &node.kind {
                 NodeKind::Source { topics, reset, .. } => {
                     if let Topics::Pattern(pattern) = topics {
-                        let is_joined =
-                            self.topology.copartitioned.iter().flatten().any(|it| *it == node.name);
+                        let is_joined = self
+                            .topology
+                            .copartitioned
+                            .iter()
+                            .flatten()
+                            .any(|it| *it == node.name);
                         let pattern = self.matched[pattern.as_str()].1.clone();
-                        patterns.push(PatternSource { pattern, reset: *reset, is_joined });
+                        patterns.push(PatternSource {
+                            pattern,
+                            reset: *reset,
+                            is_joined,
+                        });
                     }
                     for topic in self.read_by(node) {
-                        let reset =
-                            if self.is_internal(&topic) { Some(OffsetReset::Earliest) } else { *reset };
+                        let reset = if self.is_internal(&topic) {
+                            Some(OffsetReset::Earliest)
+                        } else {
+                            *reset
+                        };
                         inputs.insert(Arc::<str>::from(topic), reset);
                     }
                 }
                 NodeKind::Sink { topic, .. } => {
-                    sinks.extend(topic.iter().map(|topic| self.topology.full_topic(topic, self.config)));
+                    sinks.extend(
+                        topic
+                            .iter()
+                            .map(|topic| self.topology.full_topic(topic, self.config)),
+                    );
                 }
                 NodeKind::Processor { .. } => {}
             }
@@ -183,14 +237,30 @@ impl Planner<'_> {
                 .map(ToString::to_string)
                 .collect(),
             repartition_sources: self.internal(|topic| inputs.contains_key(topic)),
-            repartition_sinks: sinks.into_iter().filter(|topic| self.is_internal(topic)).collect(),
-            changelogs: self.internal(|topic| stores.iter().any(|it| it.changelog.as_deref() == Some(topic))),
+            repartition_sinks: sinks
+                .into_iter()
+                .filter(|topic| self.is_internal(topic))
+                .collect(),
+            changelogs: self.internal(|topic| {
+                stores
+                    .iter()
+                    .any(|it| it.changelog.as_deref() == Some(topic))
+            }),
             copartitioned: self.copartitioned(|topic| inputs.contains_key(topic)),
         };
         let mirrors = stores.iter().filter(|store| store.changelog.is_none());
-        let restored_inputs = mirrors.filter_map(|store| store.restored_from.clone()).collect();
+        let restored_inputs = mirrors
+            .filter_map(|store| store.restored_from.clone())
+            .collect();
         let stores = stores.iter().map(|store| store.spec.name.clone()).collect();
-        Part { members, inputs, patterns, stores, restored_inputs, topics }
+        Part {
+            members,
+            inputs,
+            patterns,
+            stores,
+            restored_inputs,
+            topics,
+        }
     }
 
     fn is_internal(&self, topic: &str) -> bool {
@@ -198,17 +268,31 @@ impl Planner<'_> {
     }
 
     fn internal(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<NewTopic> {
-        self.internal.iter().filter(|topic| is_wanted(&topic.name)).cloned().collect()
+        self.internal
+            .iter()
+            .filter(|topic| is_wanted(&topic.name))
+            .cloned()
+            .collect()
     }
 
     fn read_by(&self, node: &TopologyNode) -> Vec<String> {
         match &node.kind {
-            NodeKind::Source { topics: Topics::Names(names), .. } => {
-                names.iter().map(|name| self.topology.full_topic(name, self.config)).collect()
-            }
-            NodeKind::Source { topics: Topics::Pattern(pattern), .. } => {
+            NodeKind::Source {
+                topics: Topics::Names(names),
+                ..
+            } => names
+                .iter()
+                .map(|name| self.topology.full_topic(name, self.config))
+                .collect(),
+            NodeKind::Source {
+                topics: Topics::Pattern(pattern),
+                ..
+            } => {
                 let matched = self.matched[pattern.as_str()].0.iter().copied();
-                matched.filter(|it| !self.is_internal(it)).cloned().collect()
+                matched
+                    .filter(|it| !self.is_internal(it))
+                    .cloned()
+                    .collect()
             }
             _ => Vec::new(),
         }
@@ -218,14 +302,24 @@ impl Planner<'_> {
     fn copartitioned(&self, is_read: impl Fn(&str) -> bool) -> Vec<Vec<String>> {
         let mut sets: Vec<BTreeSet<String>> = Vec::new();
         for sources in &self.topology.copartitioned {
-            let nodes = sources.iter().filter_map(|source| self.topology.node(source));
-            let mut set: BTreeSet<_> =
-                nodes.flat_map(|node| self.read_by(node)).filter(|it| is_read(it)).collect();
-            let overlapping: Vec<_> = sets.extract_if(.., |other| !other.is_disjoint(&set)).collect();
+            let nodes = sources
+                .iter()
+                .filter_map(|source| self.topology.node(source));
+            let mut set: BTreeSet<_> = nodes
+                .flat_map(|node| self.read_by(node))
+                .filter(|it| is_read(it))
+                .collect();
+            let overlapping: Vec<_> = sets
+                .extract_if(.., |other| !other.is_disjoint(&set))
+                .collect();
             set.extend(overlapping.into_iter().flatten());
             sets.extend((!set.is_empty()).then_some(set));
         }
-        let ordered = sets.iter().map(|set| hash_order(set.iter().map(String::as_str)));
-        ordered.map(|topics| topics.into_iter().map(str::to_owned).collect()).collect()
+        let ordered = sets
+            .iter()
+            .map(|set| hash_order(set.iter().map(String::as_str)));
+        ordered
+            .map(|topics| topics.into_iter().map(str::to_owned).collect())
+            .collect()
     }
 }

@@ -14,9 +14,15 @@ pub(super) struct Processed {
 
 /// Kafka deletes records by the topic's name, so this first asks whether the name still has the same topic.
 pub(super) async fn purge(admin: Admin, processed: Vec<Processed>) {
-    let names: BTreeSet<_> = processed.iter().map(|records| &*records.partition.topic).collect();
+    let names: BTreeSet<_> = processed
+        .iter()
+        .map(|records| &*records.partition.topic)
+        .collect();
     let ids: BTreeMap<_, _> = match admin.describe_topics(names).await {
-        Ok(topics) => topics.into_iter().filter_map(|(name, topic)| Some((name, topic.ok()?.id))).collect(),
+        Ok(topics) => topics
+            .into_iter()
+            .filter_map(|(name, topic)| Some((name, topic.ok()?.id)))
+            .collect(),
         Err(error) => {
             return tracing::warn!(%error, "could not look up repartition topics; their processed records stay");
         }
@@ -27,8 +33,14 @@ pub(super) async fn purge(admin: Admin, processed: Vec<Processed>) {
         .map(|records| (records.partition, Some(records.offset)))
         .collect();
     let outcomes = admin.delete_records(&offsets).await;
-    if !outcomes.as_ref().is_ok_and(|outcomes| outcomes.iter().all(|(_, outcome)| outcome.is_ok())) {
-        tracing::warn!(?outcomes, "could not delete processed records of repartition topics");
+    if !outcomes
+        .as_ref()
+        .is_ok_and(|outcomes| outcomes.iter().all(|(_, outcome)| outcome.is_ok()))
+    {
+        tracing::warn!(
+            ?outcomes,
+            "could not delete processed records of repartition topics"
+        );
     }
 }
 
@@ -45,15 +57,34 @@ mod tests {
 
     /// Creates the topic with two records, in place of an earlier one, and returns its id.
     async fn replace(broker: &Broker) -> Uuid {
-        let producer =
-            Producer::new(ProducerConfig::builder(broker.bootstrap_servers()).build().unwrap()).unwrap();
+        let producer = Producer::new(
+            ProducerConfig::builder(broker.bootstrap_servers())
+                .build()
+                .unwrap(),
+        )
+        .unwrap();
         let admin = producer.admin();
         admin.delete_topics([TOPIC]).await.unwrap();
-        admin.create_topics(&[NewTopic::new(TOPIC)], false).await.unwrap();
+        admin
+            .create_topics(&[NewTopic::new(TOPIC)], false)
+            .await
+            .unwrap();
         for value in ["first", "second"] {
-            producer.send(ProducerRecord::new(TOPIC).value(value)).await.unwrap().await.unwrap();
+            producer
+                .send(ProducerRecord::new(TOPIC).value(value))
+                .await
+                .unwrap()
+                .await
+                .unwrap();
         }
-        admin.describe_topics([TOPIC]).await.unwrap().remove(0).1.unwrap().id
+        admin
+            .describe_topics([TOPIC])
+            .await
+            .unwrap()
+            .remove(0)
+            .1
+            .unwrap()
+            .id
     }
 
     #[tokio::test]
@@ -63,11 +94,22 @@ mod tests {
         let current = replace(&broker).await;
         let partition = TopicPartition::new(TOPIC, 0);
         for (topic_id, first_left) in [(former, 0), (current, 1)] {
-            let config = ConsumerConfig::builder(broker.bootstrap_servers()).build().unwrap();
+            let config = ConsumerConfig::builder(broker.bootstrap_servers())
+                .build()
+                .unwrap();
             let consumer = Consumer::new(config).unwrap();
-            purge(consumer.admin(), vec![Processed { partition: partition.clone(), topic_id, offset: 1 }])
-                .await;
-            consumer.assign([(partition.clone(), StartAt::Earliest)]).unwrap();
+            purge(
+                consumer.admin(),
+                vec![Processed {
+                    partition: partition.clone(),
+                    topic_id,
+                    offset: 1,
+                }],
+            )
+            .await;
+            consumer
+                .assign([(partition.clone(), StartAt::Earliest)])
+                .unwrap();
             assert_eq!(consumer.recv().await.unwrap().offset(), first_left);
         }
     }

@@ -17,12 +17,18 @@ const RATES: &[(Name, Name)] = &[
     ((THREAD, "process-rate"), (THREAD, "process-total")),
     ((THREAD, "commit-rate"), (THREAD, "commit-total")),
     ((THREAD, "punctuate-rate"), (THREAD, "punctuate-total")),
-    ((THREAD, "task-created-rate"), (THREAD, "task-created-total")),
+    (
+        (THREAD, "task-created-rate"),
+        (THREAD, "task-created-total"),
+    ),
     ((THREAD, "task-closed-rate"), (THREAD, "task-closed-total")),
     ((THREAD, "process-ratio"), (OWN, "process-seconds-total")),
     ((THREAD, "commit-ratio"), (OWN, "commit-seconds-total")),
     ((TASK, "process-rate"), (TASK, "process-total")),
-    ((TASK, "dropped-records-rate"), (TASK, "dropped-records-total")),
+    (
+        (TASK, "dropped-records-rate"),
+        (TASK, "dropped-records-total"),
+    ),
     ((NODE, "process-rate"), (NODE, "process-total")),
     ((STATE, "get-rate"), (OWN, "store-gets-total")),
     ((STATE, "put-rate"), (OWN, "store-puts-total")),
@@ -30,10 +36,26 @@ const RATES: &[(Name, Name)] = &[
 
 /// A metric in milliseconds, the total of its seconds, and the total of its events.
 const AVERAGES: &[(Name, Name, Name)] = &[
-    ((THREAD, "process-latency-avg"), (OWN, "process-seconds-total"), (THREAD, "process-total")),
-    ((THREAD, "commit-latency-avg"), (OWN, "commit-seconds-total"), (THREAD, "commit-total")),
-    ((TASK, "record-lateness-avg"), (OWN, "lateness-seconds-total"), (TASK, "process-total")),
-    ((NODE, "record-e2e-latency-avg"), (OWN, "e2e-latency-seconds-total"), (TASK, "process-total")),
+    (
+        (THREAD, "process-latency-avg"),
+        (OWN, "process-seconds-total"),
+        (THREAD, "process-total"),
+    ),
+    (
+        (THREAD, "commit-latency-avg"),
+        (OWN, "commit-seconds-total"),
+        (THREAD, "commit-total"),
+    ),
+    (
+        (TASK, "record-lateness-avg"),
+        (OWN, "lateness-seconds-total"),
+        (TASK, "process-total"),
+    ),
+    (
+        (NODE, "record-e2e-latency-avg"),
+        (OWN, "e2e-latency-seconds-total"),
+        (TASK, "process-total"),
+    ),
 ];
 
 /// The values at the starts of the last two samples, the older first.
@@ -46,21 +68,38 @@ impl Rates {
 
     /// Adds the derived metrics to the totals.
     pub(super) fn derive(&mut self, metrics: &mut Vec<(Kind, Metric)>, now: Instant) {
-        let values: Values =
-            metrics.iter().map(|(_, it)| (((it.group, it.name), it.tags.clone()), it.value)).collect();
+        let values: Values = metrics
+            .iter()
+            .map(|(_, it)| (((it.group, it.name), it.tags.clone()), it.value))
+            .collect();
         let (since, before) = &self.0[0];
         for (total, tags) in values.keys() {
             let growth = |name: Name| {
                 let key = (name, tags.clone());
                 let value = values.get(&key).copied().unwrap_or(0.0);
                 // The totals of a task start again with the task.
-                value - before.get(&key).filter(|earlier| **earlier <= value).unwrap_or(&0.0)
+                value
+                    - before
+                        .get(&key)
+                        .filter(|earlier| **earlier <= value)
+                        .unwrap_or(&0.0)
             };
             let mut add = |(group, name), value| {
-                metrics.push((Kind::Gauge, Metric { group, name, tags: tags.clone(), value }))
+                metrics.push((
+                    Kind::Gauge,
+                    Metric {
+                        group,
+                        name,
+                        tags: tags.clone(),
+                        value,
+                    },
+                ))
             };
             for (rate, _) in RATES.iter().filter(|(_, source)| source == total) {
-                add(*rate, growth(*total) / (now - *since).as_secs_f64().max(1.0));
+                add(
+                    *rate,
+                    growth(*total) / (now - *since).as_secs_f64().max(1.0),
+                );
             }
             for (average, _, events) in AVERAGES.iter().filter(|(_, source, _)| source == total) {
                 add(*average, 1000.0 * growth(*total) / growth(*events).max(1.0));
@@ -83,10 +122,18 @@ mod tests {
         for (samples, rate) in [(1, 20.0), (2, 10.0), (3, 0.0)] {
             let mut metrics = vec![(
                 Kind::Counter,
-                Metric { group: THREAD, name: "commit-total", tags: Vec::new(), value: 600.0 },
+                Metric {
+                    group: THREAD,
+                    name: "commit-total",
+                    tags: Vec::new(),
+                    value: 600.0,
+                },
             )];
             rates.derive(&mut metrics, start + samples * METRICS_SAMPLE);
-            assert_eq!((metrics[1].1.name, metrics[1].1.value), ("commit-rate", rate));
+            assert_eq!(
+                (metrics[1].1.name, metrics[1].1.value),
+                ("commit-rate", rate)
+            );
         }
     }
 }

@@ -45,7 +45,13 @@ pub(super) struct Restorer {
 
 impl Restorer {
     pub(super) fn new(consumer: Consumer, config: Arc<StreamsConfig>) -> Self {
-        Self { consumer, followers: BTreeMap::new(), restored: 0, readings: BTreeMap::new(), config }
+        Self {
+            consumer,
+            followers: BTreeMap::new(),
+            restored: 0,
+            readings: BTreeMap::new(),
+            config,
+        }
     }
 
     /// Keeps stores until a look-up says how far to restore them.
@@ -53,26 +59,53 @@ impl Restorer {
         self.followers.insert(task, Follower { stores, goal: None });
     }
 
-    pub(super) fn follow(&mut self, task: TaskId, stores: TaskStores, role: Role, lookup: &Rc<Lookup>) {
+    pub(super) fn follow(
+        &mut self,
+        task: TaskId,
+        stores: TaskStores,
+        role: Role,
+        lookup: &Rc<Lookup>,
+    ) {
         for store in &stores.slots {
-            let Some((partition, end)) = lookup.restore_range(task, store) else { continue };
+            let Some((partition, end)) = lookup.restore_range(task, store) else {
+                continue;
+            };
             store.age_ms_max.set(lookup.age_ms_max(&partition.topic));
-            let reading =
-                Reading { task, role, store: store.clone(), end, restored: 0, catch_up: CatchUp::default() };
+            let reading = Reading {
+                task,
+                role,
+                store: store.clone(),
+                end,
+                restored: 0,
+                catch_up: CatchUp::default(),
+            };
             if !reading.is_done() {
                 let offset = store.offset.get();
-                let start = if offset == 0 { StartAt::Earliest } else { StartAt::Offset(offset) };
+                let start = if offset == 0 {
+                    StartAt::Earliest
+                } else {
+                    StartAt::Offset(offset)
+                };
                 self.consumer.assign_also(partition.clone(), start);
             }
             reading.tell(&self.config, RestoreStage::Started);
             self.readings.insert(partition, reading);
         }
-        self.followers.insert(task, Follower { stores, goal: Some((role, lookup.clone())) });
+        self.followers.insert(
+            task,
+            Follower {
+                stores,
+                goal: Some((role, lookup.clone())),
+            },
+        );
     }
 
     /// Stops restoring a task and returns it.
     pub(super) fn remove(&mut self, task: TaskId, stage: RestoreStage) -> Option<Follower> {
-        for (partition, reading) in self.readings.extract_if(.., |_, reading| reading.task == task) {
+        for (partition, reading) in self
+            .readings
+            .extract_if(.., |_, reading| reading.task == task)
+        {
             self.consumer.unassign(&partition);
             reading.tell(&self.config, stage);
         }
@@ -81,31 +114,51 @@ impl Restorer {
 
     /// Returns the role that a task is being restored for.
     pub(super) fn role(&self, task: TaskId) -> Option<Role> {
-        self.followers.get(&task)?.goal.as_ref().map(|(role, _)| *role)
+        self.followers
+            .get(&task)?
+            .goal
+            .as_ref()
+            .map(|(role, _)| *role)
     }
 
     /// Takes an active task whose stores have caught up.
     pub(super) fn take_restored(&mut self) -> Option<(TaskId, TaskStores, Rc<Lookup>)> {
         let mut tasks = self.followers.keys().copied();
-        let task = tasks.find(|task| self.role(*task) == Some(Role::Active) && self.lag(*task) == 0)?;
+        let task =
+            tasks.find(|task| self.role(*task) == Some(Role::Active) && self.lag(*task) == 0)?;
         let Follower { stores, goal } = self.remove(task, RestoreStage::Ended)?;
         Some((task, stores, goal?.1))
     }
 
     /// Returns the number of changelog offsets that a task's stores are behind.
     pub(super) fn lag(&self, task: TaskId) -> i64 {
-        let stores = self.followers.get(&task).into_iter().flat_map(|follower| &follower.stores.slots);
+        let stores = self
+            .followers
+            .get(&task)
+            .into_iter()
+            .flat_map(|follower| &follower.stores.slots);
         let readings = stores.filter_map(|store| {
-            self.readings
-                .get(&TopicPartition { topic: store.restored_from.clone()?, partition: task.partition })
+            self.readings.get(&TopicPartition {
+                topic: store.restored_from.clone()?,
+                partition: task.partition,
+            })
         });
-        readings.map(|reading| (reading.end - reading.store.offset.get()).max(0)).sum()
+        readings
+            .map(|reading| (reading.end - reading.store.offset.get()).max(0))
+            .sum()
     }
 
     /// Notes how far the standbys are up to date.
     pub(super) fn note_time(&mut self, now_ms: i64) {
-        for Reading { store, end, catch_up, .. } in
-            self.readings.values_mut().filter(|reading| reading.role == Role::Standby)
+        for Reading {
+            store,
+            end,
+            catch_up,
+            ..
+        } in self
+            .readings
+            .values_mut()
+            .filter(|reading| reading.role == Role::Standby)
         {
             catch_up
                 .note(store.offset.get(), *end, now_ms)
@@ -117,21 +170,29 @@ impl Restorer {
     /// Deletes the stores that may have missed tombstones while the thread was away. They are restored again.
     pub(super) fn wipe_outdated(&mut self, absence_ms: i64) -> Result<(), StreamsError> {
         let is_outdated = |store: &Rc<StoreSlot>| absence_ms > store.age_ms_max.get();
-        let outdated =
-            self.followers.iter().filter(|(_, follower)| follower.stores.slots.iter().any(is_outdated));
+        let outdated = self
+            .followers
+            .iter()
+            .filter(|(_, follower)| follower.stores.slots.iter().any(is_outdated));
         for task in outdated.map(|(task, _)| *task).collect::<Vec<_>>() {
             tracing::warn!(%task, absence_ms, "the task's stores may have missed deletes that compaction has removed; restoring them from the start");
-            self.remove(task, RestoreStage::Suspended).map_or(Ok(()), |follower| follower.stores.wipe())?;
+            self.remove(task, RestoreStage::Suspended)
+                .map_or(Ok(()), |follower| follower.stores.wipe())?;
         }
         Ok(())
     }
 
-    pub(super) fn handle(&mut self, event: Result<Event, ConsumeError>) -> Result<(), StreamsError> {
+    pub(super) fn handle(
+        &mut self,
+        event: Result<Event, ConsumeError>,
+    ) -> Result<(), StreamsError> {
         match event {
             Ok(Event::Records(records)) => {
                 self.advance(records.partition(), records.next_offset(), Some(&records))
             }
-            Ok(Event::EndOfPartition { partition, offset }) => self.advance(&partition, offset, None),
+            Ok(Event::EndOfPartition { partition, offset }) => {
+                self.advance(&partition, offset, None)
+            }
             Ok(_) => Ok(()),
             Err(ConsumeError::NoOffset { partition }) => {
                 tracing::warn!(%partition, "the changelog no longer has a store's offset; restoring from its start");
@@ -149,7 +210,9 @@ impl Restorer {
         next: i64,
         records: Option<&Records>,
     ) -> Result<(), StreamsError> {
-        let Some(reading) = self.readings.get_mut(partition) else { return Ok(()) };
+        let Some(reading) = self.readings.get_mut(partition) else {
+            return Ok(());
+        };
         if reading.is_endless() {
             reading.end = next.max(self.consumer.high_watermark(partition).unwrap_or(0));
         }
@@ -158,10 +221,20 @@ impl Restorer {
             if let Some(key) = record.key.filter(|_| record.offset < reading.end) {
                 let (task, store) = (reading.task, &*reading.store);
                 match store.source.as_deref() {
-                    Some(reader) => {
-                        InputRows { task, partition, store, reader, config: &self.config }.restore(record)?
+                    Some(reader) => InputRows {
+                        task,
+                        partition,
+                        store,
+                        reader,
+                        config: &self.config,
                     }
-                    None => store.restore(key, record.value, record.timestamp, &headers(record.headers))?,
+                    .restore(record)?,
+                    None => store.restore(
+                        key,
+                        record.value,
+                        record.timestamp,
+                        &headers(record.headers),
+                    )?,
                 }
                 reading.restored += 1;
                 self.restored += 1;
@@ -188,14 +261,30 @@ impl Reading {
     }
 
     fn tell(&self, config: &StreamsConfig, stage: RestoreStage) {
-        let Self { task, end: end_offset, restored, .. } = *self;
-        let (store, offset, is_standby) =
-            (self.store.spec.name(), self.store.offset.get(), self.role == Role::Standby);
+        let Self {
+            task,
+            end: end_offset,
+            restored,
+            ..
+        } = *self;
+        let (store, offset, is_standby) = (
+            self.store.spec.name(),
+            self.store.offset.get(),
+            self.role == Role::Standby,
+        );
         if stage != RestoreStage::Batch && !is_standby {
             tracing::info!(%task, store, ?stage, offset, end_offset, restored, "restore");
         }
         if let Some(listener) = &config.restore_listener {
-            listener(&RestoreEvent { stage, task, store, is_standby, offset, end_offset, restored });
+            listener(&RestoreEvent {
+                stage,
+                task,
+                store,
+                is_standby,
+                offset,
+                end_offset,
+                restored,
+            });
         }
     }
 }

@@ -47,7 +47,11 @@ enum Purpose {
 
 impl Sender {
     pub(super) fn new(producer: Producer, is_exactly_once: bool) -> Self {
-        let transaction = if is_exactly_once { Transaction::Uninitialized } else { Transaction::Never };
+        let transaction = if is_exactly_once {
+            Transaction::Uninitialized
+        } else {
+            Transaction::Never
+        };
         Self {
             producer,
             transaction,
@@ -84,7 +88,9 @@ impl Sender {
             let causes = outputs.take_causes();
             for (output, cause) in outputs.iter().zip(causes) {
                 match self.produce(&output, task.graph.wall_clock.get()).await {
-                    Ok(delivery) => self.unsettled.push_back((delivery, purpose(task, &output, cause))),
+                    Ok(delivery) => self
+                        .unsettled
+                        .push_back((delivery, purpose(task, &output, cause))),
                     Err(error) => refused(task, output.topic, cause, error.into())?,
                 }
             }
@@ -94,7 +100,9 @@ impl Sender {
     }
 
     async fn produce(&mut self, output: &Output<'_>, now_ms: i64) -> Result<Delivery, SendError> {
-        let Output { topic, key, value, .. } = *output;
+        let Output {
+            topic, key, value, ..
+        } = *output;
         let partition = match (output.partitioning, key) {
             (Partitioning::Exact(partition), _) => Some(*partition),
             (Partitioning::KeyPrefix(length), Some(key)) => {
@@ -103,10 +111,22 @@ impl Sender {
             }
             _ => None,
         };
-        let headers =
-            output.headers.iter().map(|it| Header { key: it.name.as_bytes(), value: it.value.as_deref() });
-        let (headers, timestamp_ms) = (headers.collect::<Vec<_>>(), output.timestamp.or(Some(now_ms)));
-        let record = ProducerRecord { topic, partition, timestamp_ms, key, value, headers: &headers };
+        let headers = output.headers.iter().map(|it| Header {
+            key: it.name.as_bytes(),
+            value: it.value.as_deref(),
+        });
+        let (headers, timestamp_ms) = (
+            headers.collect::<Vec<_>>(),
+            output.timestamp.or(Some(now_ms)),
+        );
+        let record = ProducerRecord {
+            topic,
+            partition,
+            timestamp_ms,
+            key,
+            value,
+            headers: &headers,
+        };
         let delivery = match self.producer.try_send(&record)? {
             Some(delivery) => delivery,
             None => Box::pin(self.wait_for_room(record)).await?,
@@ -131,9 +151,15 @@ impl Sender {
 
     /// Takes in the acknowledgements that have come. A handler may leave dead letters in a task.
     pub(super) fn settle(&mut self, tasks: &BTreeMap<TaskId, Active>) -> Result<(), StreamsError> {
-        while let Some(result) = self.unsettled.front().and_then(|(delivery, _)| delivery.try_get()) {
-            match (result.map_err(StreamsError::from), self.unsettled.pop_front().map(|(_, purpose)| purpose))
-            {
+        while let Some(result) = self
+            .unsettled
+            .front()
+            .and_then(|(delivery, _)| delivery.try_get())
+        {
+            match (
+                result.map_err(StreamsError::from),
+                self.unsettled.pop_front().map(|(_, purpose)| purpose),
+            ) {
                 (Ok(delivered), Some(Purpose::Changelog(store))) => {
                     if let (Some(store), Some(offset)) = (store.upgrade(), delivered.offset) {
                         store.offset.set(offset + 1);
@@ -155,7 +181,10 @@ impl Sender {
     }
 
     /// Sends all outputs and waits until they are acknowledged.
-    pub(super) async fn flush(&mut self, tasks: &mut BTreeMap<TaskId, Active>) -> Result<(), StreamsError> {
+    pub(super) async fn flush(
+        &mut self,
+        tasks: &mut BTreeMap<TaskId, Active>,
+    ) -> Result<(), StreamsError> {
         loop {
             for active in tasks.values_mut() {
                 self.send(active).await?;
@@ -181,7 +210,10 @@ impl Sender {
             return Ok(consumer.commit_by_id_as(member, offsets, read_from).await?);
         }
         self.begin()?;
-        let replaced = self.producer.send_offsets_by_id(offsets, read_from, member).await?;
+        let replaced = self
+            .producer
+            .send_offsets_by_id(offsets, read_from, member)
+            .await?;
         if replaced.is_empty() {
             self.producer.commit_transaction().await?;
             self.transaction = Transaction::Ready;
@@ -195,14 +227,21 @@ impl Sender {
             // A changelog record that arrived after its task was restored again would be missed.
             Transaction::Never => self.producer.flush().await,
             // If this fails, the next producer or the transaction's timeout aborts it.
-            Transaction::Open => {
-                drop(tokio::time::timeout(FAREWELL_PATIENCE, self.producer.abort_transaction()).await)
-            }
+            Transaction::Open => drop(
+                tokio::time::timeout(FAREWELL_PATIENCE, self.producer.abort_transaction()).await,
+            ),
             Transaction::Uninitialized | Transaction::Ready => {}
         }
-        let errors = self.unsettled.drain(..).filter_map(|(delivery, _)| delivery.try_get()?.err());
-        let mut errors = errors.map(StreamsError::from).filter(|_| self.transaction == Transaction::Open);
-        errors.find(|error| !error.is_recoverable()).map_or(Ok(()), Err)
+        let errors = self
+            .unsettled
+            .drain(..)
+            .filter_map(|(delivery, _)| delivery.try_get()?.err());
+        let mut errors = errors
+            .map(StreamsError::from)
+            .filter(|_| self.transaction == Transaction::Open);
+        errors
+            .find(|error| !error.is_recoverable())
+            .map_or(Ok(()), Err)
     }
 
     /// Returns the number of records whose acknowledgement has not been taken in.
@@ -212,8 +251,12 @@ impl Sender {
 }
 
 fn purpose(task: &Task, output: &Output<'_>, cause: Option<Box<Cause>>) -> Purpose {
-    let logs_there =
-        |store: &&Rc<StoreSlot>| store.changelog.as_ref().is_some_and(|it| Arc::ptr_eq(it, output.topic));
+    let logs_there = |store: &&Rc<StoreSlot>| {
+        store
+            .changelog
+            .as_ref()
+            .is_some_and(|it| Arc::ptr_eq(it, output.topic))
+    };
     match (cause, task.graph.stores.iter().find(logs_there)) {
         (Some(cause), _) => Purpose::Handled(task.id(), cause),
         (None, Some(store)) => Purpose::Changelog(Rc::downgrade(store)),
@@ -235,6 +278,12 @@ fn refused(
     let error = format!("cannot send a record to {topic}: {error}").into();
     match cause {
         Some(cause) => Ok(task.production_failed(*cause, error)?),
-        None => Err(TaskError { task: task.id().to_string(), node: None, origin: None, cause: error }.into()),
+        None => Err(TaskError {
+            task: task.id().to_string(),
+            node: None,
+            origin: None,
+            cause: error,
+        }
+        .into()),
     }
 }

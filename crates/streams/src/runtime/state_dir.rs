@@ -61,11 +61,19 @@ impl StateDir {
     /// Locks the folder. `new_id` becomes the process id unless the folder has one.
     pub(super) fn open(config: &StreamsConfig, new_id: Uuid) -> Result<Self, StreamsError> {
         check_name("application.id", &config.application_id)?;
-        let mut dir = Self { process_id: new_id, root: None, lock: Mutex::default(), uses: Mutex::default() };
+        let mut dir = Self {
+            process_id: new_id,
+            root: None,
+            lock: Mutex::default(),
+            uses: Mutex::default(),
+        };
         if config.state_dir.as_os_str().is_empty() {
             return Ok(dir);
         }
-        let root = Folder::new(config.state_dir.join(&config.application_id), config.block_cache_bytes);
+        let root = Folder::new(
+            config.state_dir.join(&config.application_id),
+            config.block_cache_bytes,
+        );
         let mut file = open_process_file(&root).map_err(|error| root.error(error))?;
         match file.try_lock() {
             Ok(()) => {}
@@ -74,7 +82,9 @@ impl StateDir {
         }
         dir.process_id = keep_process_id(&mut file, new_id).map_err(|error| root.error(error))?;
         (dir.root, dir.lock) = (Some(root), Mutex::new(Some(file)));
-        config.folder_age_max.map_or(Ok(()), |age| dir.remove_stores_older_than(age))?;
+        config
+            .folder_age_max
+            .map_or(Ok(()), |age| dir.remove_stores_older_than(age))?;
         Ok(dir)
     }
 
@@ -93,7 +103,8 @@ impl StateDir {
         store: &StoreSlot,
         config: &StreamsConfig,
     ) -> Option<Folder> {
-        let is_in_memory = store.spec.is_of_dsl && config.dsl_stores_in_memory && store.spec.engine.is_none();
+        let is_in_memory =
+            store.spec.is_of_dsl && config.dsl_stores_in_memory && store.spec.engine.is_none();
         let root = self.root.as_ref().filter(|_| !is_in_memory)?;
         Some(root.join(owner).join(&store.spec.name))
     }
@@ -110,19 +121,29 @@ impl StateDir {
         if !self.uses.lock().claimed.insert(task) {
             return Ok(None);
         }
-        let stores = TaskStores { slots, task, dir: self.clone() };
+        let stores = TaskStores {
+            slots,
+            task,
+            dir: self.clone(),
+        };
         for store in &stores.slots {
             let source = lookup.restore_source(task, store);
-            self.folder(task, store, config).map_or(Ok(()), |folder| store.attach(folder, source, now_ms))?;
+            self.folder(task, store, config)
+                .map_or(Ok(()), |folder| store.attach(folder, source, now_ms))?;
         }
         Ok(Some(stores))
     }
 
     fn task_folders(&self) -> Vec<(TaskId, Folder)> {
-        let Some(root) = &self.root else { return Vec::new() };
+        let Some(root) = &self.root else {
+            return Vec::new();
+        };
         let task = |name: String| {
             let (subtopology, partition) = name.split_once('_')?;
-            let task = TaskId { subtopology: subtopology.parse().ok()?, partition: partition.parse().ok()? };
+            let task = TaskId {
+                subtopology: subtopology.parse().ok()?,
+                partition: partition.parse().ok()?,
+            };
             Some((task, root.join(name)))
         };
         root.names().into_iter().filter_map(task).collect()
@@ -131,18 +152,27 @@ impl StateDir {
     /// Returns the sum of the checkpointed offsets of each task on disk.
     pub(super) fn offset_sums(&self) -> impl Iterator<Item = (TaskId, i64)> {
         self.task_folders().into_iter().map(|(task, folder)| {
-            let checkpoints =
-                folder.names().into_iter().filter_map(|store| Checkpoint::read(&folder.join(store)));
+            let checkpoints = folder
+                .names()
+                .into_iter()
+                .filter_map(|store| Checkpoint::read(&folder.join(store)));
             (task, checkpoints.map(|checkpoint| checkpoint.offset).sum())
         })
     }
 
     /// Deletes the folders of tasks that no thread has had for this long.
     pub(super) fn remove_unused(&self, delay: Duration) -> Result<(), TableError> {
-        let Uses { claimed, unused_since } = &mut *self.uses.lock();
+        let Uses {
+            claimed,
+            unused_since,
+        } = &mut *self.uses.lock();
         for (task, folder) in self.task_folders() {
             if !claimed.contains(&task)
-                && unused_since.entry(task).or_insert_with(Instant::now).elapsed() >= delay
+                && unused_since
+                    .entry(task)
+                    .or_insert_with(Instant::now)
+                    .elapsed()
+                    >= delay
             {
                 tracing::info!(%task, "deleting the stores of a task that no longer runs here");
                 folder.remove()?;
@@ -154,7 +184,10 @@ impl StateDir {
     fn remove_stores_older_than(&self, age: Duration) -> Result<(), TableError> {
         for (_, task) in self.task_folders() {
             for store in task.names().into_iter().map(|name| task.join(name)) {
-                let saved_at = store.path.metadata().and_then(|metadata| metadata.modified());
+                let saved_at = store
+                    .path
+                    .metadata()
+                    .and_then(|metadata| metadata.modified());
                 if saved_at.is_ok_and(|at| at.elapsed().is_ok_and(|since| since > age)) {
                     store.remove()?;
                 }
@@ -166,8 +199,15 @@ impl StateDir {
 
 fn open_process_file(root: &Folder) -> std::io::Result<File> {
     root.path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-    std::fs::DirBuilder::new().recursive(true).mode(0o750).create(&root.path)?;
-    File::options().read(true).append(true).create(true).open(root.path.join(PROCESS_FILE))
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o750)
+        .create(&root.path)?;
+    File::options()
+        .read(true)
+        .append(true)
+        .create(true)
+        .open(root.path.join(PROCESS_FILE))
 }
 
 fn keep_process_id(file: &mut File, new_id: Uuid) -> std::io::Result<Uuid> {
@@ -182,10 +222,12 @@ fn keep_process_id(file: &mut File, new_id: Uuid) -> std::io::Result<Uuid> {
 impl TaskStores {
     /// Saves the stores, whose changes must all be committed, and gives up their folder.
     pub(super) fn close(self) -> Result<(), TableError> {
-        self.slots.iter().try_for_each(|store| match store.save(Compaction::Lazy) {
-            Err(_) if store.damage().is_some() => Ok(()),
-            saved => saved,
-        })
+        self.slots
+            .iter()
+            .try_for_each(|store| match store.save(Compaction::Lazy) {
+                Err(_) if store.damage().is_some() => Ok(()),
+                saved => saved,
+            })
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -195,13 +237,18 @@ impl TaskStores {
     /// Deletes the stores with their files.
     pub(super) fn wipe(mut self) -> Result<(), TableError> {
         self.slots.clear();
-        self.dir.root.as_ref().map_or(Ok(()), |root| root.join(self.task).remove())
+        self.dir
+            .root
+            .as_ref()
+            .map_or(Ok(()), |root| root.join(self.task).remove())
     }
 }
 
 impl Drop for TaskStores {
     fn drop(&mut self) {
-        self.slots.drain(..).for_each(|store| store.disown_damaged_files());
+        self.slots
+            .drain(..)
+            .for_each(|store| store.disown_damaged_files());
         let mut uses = self.dir.uses.lock();
         uses.claimed.remove(&self.task);
         uses.unused_since.insert(self.task, Instant::now());

@@ -25,7 +25,13 @@ pub(super) struct TransactionSize {
 
 impl TransactionSize {
     pub(super) fn new(timeout: Option<Duration>) -> Self {
-        Self { timeout, bytes_max: None, sent_before: 0, bytes: 0, began: None }
+        Self {
+            timeout,
+            bytes_max: None,
+            sent_before: 0,
+            bytes: 0,
+            began: None,
+        }
     }
 
     /// Notes the bytes that the thread has sent in its life.
@@ -38,11 +44,14 @@ impl TransactionSize {
 
     /// Returns the bytes that each of so many tasks may add in one round.
     pub(super) fn share(&self, tasks: usize) -> usize {
-        self.bytes_max.map_or(usize::MAX, |bytes_max| (bytes_max as usize / tasks.max(1)).max(1))
+        self.bytes_max.map_or(usize::MAX, |bytes_max| {
+            (bytes_max as usize / tasks.max(1)).max(1)
+        })
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes_max.is_some_and(|bytes_max| self.bytes >= bytes_max)
+        self.bytes_max
+            .is_some_and(|bytes_max| self.bytes >= bytes_max)
     }
 
     /// The open transaction has been committed or given up.
@@ -51,7 +60,9 @@ impl TransactionSize {
             if !is_committed && began.elapsed() >= timeout {
                 self.bytes_max = Some((self.bytes / 4).max(BYTES_MIN));
             } else if is_committed && self.is_full() && began.elapsed() < timeout / 8 {
-                self.bytes_max = self.bytes_max.map(|bytes_max| bytes_max.saturating_add(bytes_max / 8));
+                self.bytes_max = self
+                    .bytes_max
+                    .map(|bytes_max| bytes_max.saturating_add(bytes_max / 8));
             }
         }
         self.sent_before += std::mem::take(&mut self.bytes);

@@ -15,12 +15,19 @@ pub struct SerdeContext<'r> {
 impl<'r> SerdeContext<'r> {
     /// Returns the context of a record's key.
     pub fn of_key(topic: &'r str, headers: &'r Headers) -> Self {
-        Self { topic, is_key: true, headers: Cow::Borrowed(headers) }
+        Self {
+            topic,
+            is_key: true,
+            headers: Cow::Borrowed(headers),
+        }
     }
 
     /// Returns the context of a record's value.
     pub fn of_value(topic: &'r str, headers: &'r Headers) -> Self {
-        Self { is_key: false, ..Self::of_key(topic, headers) }
+        Self {
+            is_key: false,
+            ..Self::of_key(topic, headers)
+        }
     }
 
     /// Turns from the key to the value, and keeps what the key's serde has done to the headers.

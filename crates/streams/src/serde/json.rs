@@ -44,13 +44,19 @@ impl JsonSerde {
 impl<T: Serialize + DeserializeOwned> Serde<T> for JsonSerde {
     fn serialize(&self, value: &T, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
         serde_json::to_writer(bytes, value).map_err(|error| {
-            SerdeError::Unwritable(format!("cannot write {} as JSON: {error}", std::any::type_name::<T>()))
+            SerdeError::Unwritable(format!(
+                "cannot write {} as JSON: {error}",
+                std::any::type_name::<T>()
+            ))
         })
     }
 
     fn deserialize(&self, bytes: &[u8]) -> Result<T, SerdeError> {
         serde_json::from_slice(bytes).map_err(|error| {
-            SerdeError::Unreadable(format!("cannot read {} from JSON: {error}", std::any::type_name::<T>()))
+            SerdeError::Unreadable(format!(
+                "cannot read {} from JSON: {error}",
+                std::any::type_name::<T>()
+            ))
         })
     }
 }

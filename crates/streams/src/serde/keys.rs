@@ -41,7 +41,8 @@ impl<K> Serde<K> for CheckedKeys<K> {
         self.serde.serialize(key, bytes)?;
         if self.checked.load(Ordering::Relaxed) < KEYS_CHECKED {
             self.checked.fetch_add(1, Ordering::Relaxed);
-            self.has_failed.fetch_or(self.differs(&bytes[start..]), Ordering::Relaxed);
+            self.has_failed
+                .fetch_or(self.differs(&bytes[start..]), Ordering::Relaxed);
         }
         if self.has_failed.load(Ordering::Relaxed) {
             return Err(SerdeError::Unwritable(format!(

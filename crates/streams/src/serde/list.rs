@@ -35,7 +35,10 @@ pub struct List<T> {
 impl<T: HasSerde> List<T> {
     /// Lists whose elements have lengths of their own.
     pub fn of() -> Self {
-        Self { element: T::serde(), fixed_size: None }
+        Self {
+            element: T::serde(),
+            fixed_size: None,
+        }
     }
 
     /// Lists whose elements all have the same size.
@@ -43,13 +46,19 @@ impl<T: HasSerde> List<T> {
     where
         T: FixedSize,
     {
-        Self { element: T::serde(), fixed_size: Some(T::SIZE) }
+        Self {
+            element: T::serde(),
+            fixed_size: Some(T::SIZE),
+        }
     }
 }
 
 impl<T> Serde<Vec<T>> for List<T> {
     fn serialize(&self, list: &Vec<T>, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
-        let elements: Result<Vec<_>, _> = list.iter().map(|value| to_bytes(&*self.element, value)).collect();
+        let elements: Result<Vec<_>, _> = list
+            .iter()
+            .map(|value| to_bytes(&*self.element, value))
+            .collect();
         let elements = elements?;
         match self.fixed_size {
             None => write_list(elements.iter().map(|element| Some(&element[..])), bytes),
@@ -57,7 +66,9 @@ impl<T> Serde<Vec<T>> for List<T> {
                 bytes.push(FIXED);
                 bytes.extend_from_slice(&0_i32.to_be_bytes());
                 bytes.extend_from_slice(&(elements.len() as i32).to_be_bytes());
-                elements.iter().for_each(|element| bytes.extend_from_slice(element));
+                elements
+                    .iter()
+                    .for_each(|element| bytes.extend_from_slice(element));
             }
         }
         Ok(())
@@ -69,12 +80,18 @@ impl<T> Serde<Vec<T>> for List<T> {
             Some(size) => read_fixed(bytes, size),
         };
         let elements = elements.ok_or_else(|| SerdeError::Unreadable("damaged list".to_owned()))?;
-        elements.into_iter().map(|element| self.element.deserialize(element)).collect()
+        elements
+            .into_iter()
+            .map(|element| self.element.deserialize(element))
+            .collect()
     }
 }
 
 /// Elements of own lengths.
-pub(crate) fn write_list<'e>(elements: impl ExactSizeIterator<Item = Option<&'e [u8]>>, bytes: &mut Vec<u8>) {
+pub(crate) fn write_list<'e>(
+    elements: impl ExactSizeIterator<Item = Option<&'e [u8]>>,
+    bytes: &mut Vec<u8>,
+) {
     bytes.push(VARIABLE);
     bytes.extend_from_slice(&(elements.len() as i32).to_be_bytes());
     for element in elements {
@@ -107,7 +124,9 @@ fn read_fixed(bytes: &[u8], size: usize) -> Option<Vec<&[u8]>> {
     let (nulls, rest) = read_i32(rest)?;
     let rest = rest.get(usize::try_from(nulls).ok()?.checked_mul(4)?..)?;
     let (_, rest) = read_i32(rest)?;
-    rest.len().is_multiple_of(size).then(|| rest.chunks_exact(size).collect())
+    rest.len()
+        .is_multiple_of(size)
+        .then(|| rest.chunks_exact(size).collect())
 }
 
 fn read_i32(bytes: &[u8]) -> Option<(i32, &[u8])> {

@@ -33,7 +33,9 @@ impl Format for bool {
         match bytes {
             [0] => Ok(false),
             [1] => Ok(true),
-            [_] => Err(SerdeError::Unreadable("Unexpected byte received by BooleanDeserializer".to_owned())),
+            [_] => Err(SerdeError::Unreadable(
+                "Unexpected byte received by BooleanDeserializer".to_owned(),
+            )),
             _ => Err(SerdeError::size("Boolean", 1)),
         }
     }

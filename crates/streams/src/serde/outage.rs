@@ -27,12 +27,18 @@ pub struct Outage {
 impl Outage {
     /// A service does not answer, and is waited for. The reason should name its address.
     pub fn passing(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), may_pass: true }
+        Self {
+            reason: reason.into(),
+            may_pass: true,
+        }
     }
 
     /// A service refuses, and would do so for every record. The stream thread fails at once.
     pub fn lasting(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), may_pass: false }
+        Self {
+            reason: reason.into(),
+            may_pass: false,
+        }
     }
 
     /// Repeats an attempt until it succeeds, and warns every 10 s. The instance is not ready meanwhile.
@@ -51,8 +57,14 @@ impl Outage {
                 return Err(give_up(reason));
             }
             let waited = began.get_or_insert_with(Instant::now).elapsed();
-            if !WATCHER.with(|watcher| watcher.get().map_or(waited < OUTAGE_PATIENCE, |goes_on| goes_on())) {
-                return Err(give_up(format!("stopped waiting after {waited:.1?}: {reason}")));
+            if !WATCHER.with(|watcher| {
+                watcher
+                    .get()
+                    .map_or(waited < OUTAGE_PATIENCE, |goes_on| goes_on())
+            }) {
+                return Err(give_up(format!(
+                    "stopped waiting after {waited:.1?}: {reason}"
+                )));
             }
             if warned.is_none_or(|at| at.elapsed() >= OUTAGE_WARNING_INTERVAL) {
                 warned = Some(Instant::now());

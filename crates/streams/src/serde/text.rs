@@ -14,7 +14,10 @@ impl Format for String {
     /// Like Kafka's, this never fails: bytes that are not UTF-8 become U+FFFD.
     fn read(bytes: &[u8]) -> Result<Self, SerdeError> {
         // The strict check is several times faster than the lossy one.
-        Ok(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), str::to_owned))
+        Ok(str::from_utf8(bytes).map_or_else(
+            |_| String::from_utf8_lossy(bytes).into_owned(),
+            str::to_owned,
+        ))
     }
 }
 
@@ -35,7 +38,15 @@ pub struct Uuid(pub u128);
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hex = format!("{:032x}", self.0);
-        write!(f, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+        write!(
+            f,
+            "{}-{}-{}-{}-{}",
+            &hex[..8],
+            &hex[8..12],
+            &hex[12..16],
+            &hex[16..20],
+            &hex[20..]
+        )
     }
 }
 
@@ -48,7 +59,9 @@ impl FromStr for Uuid {
         if lengths != [8, 4, 4, 4, 12] {
             return Err(wrong());
         }
-        u128::from_str_radix(&text.replace('-', ""), 16).map(Uuid).map_err(|_| wrong())
+        u128::from_str_radix(&text.replace('-', ""), 16)
+            .map(Uuid)
+            .map_err(|_| wrong())
     }
 }
 
@@ -69,7 +82,9 @@ impl Format for () {
     fn read(bytes: &[u8]) -> Result<Self, SerdeError> {
         match bytes {
             [] => Ok(()),
-            _ => Err(SerdeError::Unreadable("Data should be null for a VoidDeserializer.".to_owned())),
+            _ => Err(SerdeError::Unreadable(
+                "Data should be null for a VoidDeserializer.".to_owned(),
+            )),
         }
     }
 }

@@ -23,7 +23,13 @@ impl<K> TimeWindowed<K> {
 
     fn split<'b>(&self, bytes: &'b [u8]) -> Result<(&'b [u8], Window), SerdeError> {
         let (key, start) = split_i64(bytes)?;
-        Ok((key, Window { start, end: start.saturating_add(self.size_ms) }))
+        Ok((
+            key,
+            Window {
+                start,
+                end: start.saturating_add(self.size_ms),
+            },
+        ))
     }
 }
 
@@ -47,12 +53,22 @@ impl<K> Serde<Windowed<K>> for TimeWindowed<K> {
 
     fn deserialize(&self, bytes: &[u8]) -> Result<Windowed<K>, SerdeError> {
         let (key, window) = self.split(bytes)?;
-        Ok(Windowed { key: self.key.deserialize(key)?, window })
+        Ok(Windowed {
+            key: self.key.deserialize(key)?,
+            window,
+        })
     }
 
-    fn deserialize_in(&self, context: &SerdeContext<'_>, bytes: &[u8]) -> Result<Windowed<K>, SerdeError> {
+    fn deserialize_in(
+        &self,
+        context: &SerdeContext<'_>,
+        bytes: &[u8],
+    ) -> Result<Windowed<K>, SerdeError> {
         let (key, window) = self.split(bytes)?;
-        Ok(Windowed { key: self.key.deserialize_in(context, key)?, window })
+        Ok(Windowed {
+            key: self.key.deserialize_in(context, key)?,
+            window,
+        })
     }
 
     fn partition_prefix(&self, bytes: &[u8]) -> Option<usize> {
@@ -96,12 +112,22 @@ impl<K> Serde<Windowed<K>> for SessionWindowed<K> {
 
     fn deserialize(&self, bytes: &[u8]) -> Result<Windowed<K>, SerdeError> {
         let (key, window) = split_session(bytes)?;
-        Ok(Windowed { key: self.key.deserialize(key)?, window })
+        Ok(Windowed {
+            key: self.key.deserialize(key)?,
+            window,
+        })
     }
 
-    fn deserialize_in(&self, context: &SerdeContext<'_>, bytes: &[u8]) -> Result<Windowed<K>, SerdeError> {
+    fn deserialize_in(
+        &self,
+        context: &SerdeContext<'_>,
+        bytes: &[u8],
+    ) -> Result<Windowed<K>, SerdeError> {
         let (key, window) = split_session(bytes)?;
-        Ok(Windowed { key: self.key.deserialize_in(context, key)?, window })
+        Ok(Windowed {
+            key: self.key.deserialize_in(context, key)?,
+            window,
+        })
     }
 
     fn partition_prefix(&self, bytes: &[u8]) -> Option<usize> {

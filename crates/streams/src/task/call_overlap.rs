@@ -31,7 +31,11 @@ impl CallOverlap {
             let beside = reached(graph, node, Some(operator));
             beside.contains(&operator) && beside.intersection(&below).next().is_some()
         };
-        if (0..graph.nodes.len()).any(leads_around) { Self::Never } else { Self::WithinSource }
+        if (0..graph.nodes.len()).any(leads_around) {
+            Self::Never
+        } else {
+            Self::WithinSource
+        }
     }
 
     /// Returns whether a record waits for the calls in flight.
@@ -45,7 +49,13 @@ fn reached(graph: &TaskGraph, start: usize, barrier: Option<usize>) -> BTreeSet<
     let (mut found, mut parents) = (BTreeSet::new(), vec![start]);
     while let Some(parent) = parents.pop() {
         if Some(parent) != barrier {
-            parents.extend(graph.nodes[parent].children.iter().copied().filter(|child| found.insert(*child)));
+            parents.extend(
+                graph.nodes[parent]
+                    .children
+                    .iter()
+                    .copied()
+                    .filter(|child| found.insert(*child)),
+            );
         }
     }
     found

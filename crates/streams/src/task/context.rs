@@ -40,21 +40,32 @@ impl<'t> Context<'t> {
     /// Gives the record to the child of that name alone.
     pub(crate) fn forward_to(&self, child: &str, flow: Flow<'_>) -> ProcessResult {
         let children = self.children();
-        let Some(&found) = children.iter().find(|&&index| self.graph.nodes[index].name == child) else {
-            return Err(
-                OperatorError::UnknownChild { node: self.node_name().into(), child: child.into() }.into()
-            );
+        let Some(&found) = children
+            .iter()
+            .find(|&&index| self.graph.nodes[index].name == child)
+        else {
+            return Err(OperatorError::UnknownChild {
+                node: self.node_name().into(),
+                child: child.into(),
+            }
+            .into());
         };
         self.graph.process(found, flow)
     }
 
     /// A caller that is no operator has none.
     fn children(&self) -> &'t [usize] {
-        self.graph.nodes.get(self.node).map_or(&[], |node| &node.children)
+        self.graph
+            .nodes
+            .get(self.node)
+            .map_or(&[], |node| &node.children)
     }
 
     pub(crate) fn node_name(&self) -> &'t str {
-        self.graph.nodes.get(self.node).map_or("", |node| &node.name)
+        self.graph
+            .nodes
+            .get(self.node)
+            .map_or("", |node| &node.name)
     }
 
     /// Finds a store that is connected to this operator, or a global one.
@@ -63,8 +74,17 @@ impl<'t> Context<'t> {
             Some(node) => node.stores.iter().any(|store| store == name),
             None => true,
         };
-        let own = self.graph.stores.iter().find(|store| connected && store.spec.name == name);
-        let found = own.or_else(|| self.graph.global_stores.iter().find(|store| store.spec.name == name));
+        let own = self
+            .graph
+            .stores
+            .iter()
+            .find(|store| connected && store.spec.name == name);
+        let found = own.or_else(|| {
+            self.graph
+                .global_stores
+                .iter()
+                .find(|store| store.spec.name == name)
+        });
         found.ok_or_else(|| OperatorError::StoreNotConnected {
             node: self.node_name().to_owned(),
             store: name.to_owned(),
@@ -79,8 +99,14 @@ impl<'t> Context<'t> {
     /// Returns the context of another operator of this task, to forward in its place.
     pub(crate) fn of(&self, name: &str) -> Result<Self, OperatorError> {
         let node = self.graph.nodes.iter().position(|node| node.name == name);
-        let unknown = || OperatorError::UnknownChild { node: self.node_name().into(), child: name.into() };
-        Ok(Self { node: node.ok_or_else(unknown)?, ..*self })
+        let unknown = || OperatorError::UnknownChild {
+            node: self.node_name().into(),
+            child: name.into(),
+        };
+        Ok(Self {
+            node: node.ok_or_else(unknown)?,
+            ..*self
+        })
     }
 
     /// Counts a record that the operator does not process, and warns of it.
@@ -97,7 +123,12 @@ impl<'t> Context<'t> {
     /// Warns of a dropped record, unless the operator has just done so for the same reason.
     pub(crate) fn warn_of_drop(&self, reason: &'static str) {
         let Self { graph, node, .. } = *self;
-        let Some(total) = graph.drop_warnings.borrow_mut().note(node, reason, graph.wall_clock.get()) else {
+        let Some(total) =
+            graph
+                .drop_warnings
+                .borrow_mut()
+                .note(node, reason, graph.wall_clock.get())
+        else {
             return;
         };
         let source = graph.source.borrow();
@@ -117,11 +148,19 @@ impl<'t> Context<'t> {
             PunctuationType::StreamTime => 0,
             PunctuationType::WallClockTime => self.graph.wall_clock.get() + interval_ms,
         };
-        self.graph.punctuations.borrow_mut().schedule(self.node, kind, first, interval_ms, false)
+        self.graph
+            .punctuations
+            .borrow_mut()
+            .schedule(self.node, kind, first, interval_ms, false)
     }
 
     /// Schedules calls on the grid that starts at `start`.
-    pub(crate) fn schedule_from(&self, start: i64, interval_ms: i64, kind: PunctuationType) -> PunctuationId {
+    pub(crate) fn schedule_from(
+        &self,
+        start: i64,
+        interval_ms: i64,
+        kind: PunctuationType,
+    ) -> PunctuationId {
         let now = match kind {
             PunctuationType::StreamTime => self.graph.stream_time.get(),
             PunctuationType::WallClockTime => self.graph.wall_clock.get(),
@@ -131,7 +170,10 @@ impl<'t> Context<'t> {
         } else {
             start
         };
-        self.graph.punctuations.borrow_mut().schedule(self.node, kind, first, interval_ms, true)
+        self.graph
+            .punctuations
+            .borrow_mut()
+            .schedule(self.node, kind, first, interval_ms, true)
     }
 
     /// The same context for what was stored with a record that came earlier.
@@ -139,6 +181,10 @@ impl<'t> Context<'t> {
     where
         't: 'n,
     {
-        Context { timestamp, headers, ..self }
+        Context {
+            timestamp,
+            headers,
+            ..self
+        }
     }
 }

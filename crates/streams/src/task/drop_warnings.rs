@@ -20,7 +20,10 @@ impl DropWarnings {
         let drops = self.0.entry((node, reason)).or_default();
         drops.total += 1;
         // The wall clock may also be set back.
-        if drops.warned_at_ms.is_some_and(|at_ms| at_ms.abs_diff(now_ms) < DROP_WARNING_INTERVAL_MS) {
+        if drops
+            .warned_at_ms
+            .is_some_and(|at_ms| at_ms.abs_diff(now_ms) < DROP_WARNING_INTERVAL_MS)
+        {
             return None;
         }
         drops.warned_at_ms = Some(now_ms);

@@ -9,12 +9,15 @@ use std::any::Any;
 use super::context::Context;
 use super::flow::Flow;
 use super::output::{Output, Partitioning};
-use crate::error::{BoxError, OperatorError, ProcessError, ProcessResult, Raised, SerdeError, TaskError};
+use crate::error::{
+    BoxError, OperatorError, ProcessError, ProcessResult, Raised, SerdeError, TaskError,
+};
 use crate::error_handler::{DeadLetter, Decision, ErrorContext, ErrorHandler};
 use crate::serde::outage;
 
 /// What Kafka calls bytes that cannot be read.
-pub(crate) const SERIALIZATION_EXCEPTION: &str = "org.apache.kafka.common.errors.SerializationException";
+pub(crate) const SERIALIZATION_EXCEPTION: &str =
+    "org.apache.kafka.common.errors.SerializationException";
 
 /// What the operator was doing.
 pub(crate) enum Failed<'r> {
@@ -23,14 +26,22 @@ pub(crate) enum Failed<'r> {
 }
 
 /// Asks the processing error handler about an error.
-pub(crate) fn handle(context: &Context<'_>, failed: Failed<'_>, error: ProcessError) -> ProcessResult {
+pub(crate) fn handle(
+    context: &Context<'_>,
+    failed: Failed<'_>,
+    error: ProcessError,
+) -> ProcessResult {
     let (error_type, error) = match error.into_raised() {
         Raised::Here(error_type, error) => (error_type, error),
         Raised::Fatal(error) => return Err(ProcessError::fatal(error)),
     };
     if matches!(error.downcast_ref(), Some(OperatorError::Storage(_))) {
         // Skipping records because the disk fails would lose them all.
-        return Err(context.graph.fatal(context.node, context.graph.source.borrow().clone(), error));
+        return Err(context.graph.fatal(
+            context.node,
+            context.graph.source.borrow().clone(),
+            error,
+        ));
     }
     let (key, value) = match failed {
         Failed::Record(flow) => (flow.key, flow.value),
@@ -65,7 +76,11 @@ pub(crate) fn ask(
             headers: context.headers,
             key,
             value,
-            error_type: if error.is::<SerdeError>() { SERIALIZATION_EXCEPTION } else { error_type },
+            error_type: if error.is::<SerdeError>() {
+                SERIALIZATION_EXCEPTION
+            } else {
+                error_type
+            },
             source_key: source.key.as_deref(),
             source_value: source.value.as_deref(),
         },

@@ -23,15 +23,34 @@ pub(crate) struct Flow<'r> {
 
 impl Flow<'_> {
     pub(crate) fn of<'n, K: 'static, V: 'static>(record: Record<'n, K, V>) -> Flow<'n> {
-        let Record { key, value, timestamp, headers } = record;
-        Flow { key: erase(key), value: erase(value), old: None, is_latest: true, timestamp, headers }
+        let Record {
+            key,
+            value,
+            timestamp,
+            headers,
+        } = record;
+        Flow {
+            key: erase(key),
+            value: erase(value),
+            old: None,
+            is_latest: true,
+            timestamp,
+            headers,
+        }
     }
 }
 
 impl<'r> Flow<'r> {
     /// A record of which only time and headers are known yet.
     pub(crate) fn nothing(timestamp: i64, headers: &'r Headers) -> Self {
-        Self { key: None, value: None, old: None, is_latest: true, timestamp, headers }
+        Self {
+            key: None,
+            value: None,
+            old: None,
+            is_latest: true,
+            timestamp,
+            headers,
+        }
     }
 
     pub(crate) fn key<K: 'static>(&self) -> Option<&'r K> {
@@ -47,29 +66,49 @@ impl<'r> Flow<'r> {
     }
 
     pub(crate) fn record<K: 'static, V: 'static>(&self) -> Record<'r, K, V> {
-        Record { key: self.key(), value: self.value(), timestamp: self.timestamp, headers: self.headers }
+        Record {
+            key: self.key(),
+            value: self.value(),
+            timestamp: self.timestamp,
+            headers: self.headers,
+        }
     }
 
     pub(crate) fn with_key<'n, K: 'static>(self, key: Option<&'n K>) -> Flow<'n>
     where
         'r: 'n,
     {
-        Flow { key: erase(key), ..self }
+        Flow {
+            key: erase(key),
+            ..self
+        }
     }
 
     pub(crate) fn with_value<'n, V: 'static>(self, value: Option<&'n V>) -> Flow<'n>
     where
         'r: 'n,
     {
-        Flow { value: erase(value), old: None, ..self }
+        Flow {
+            value: erase(value),
+            old: None,
+            ..self
+        }
     }
 
     /// A table's change.
-    pub(crate) fn with_change<'n, V: 'static>(self, new: Option<&'n V>, old: Option<&'n V>) -> Flow<'n>
+    pub(crate) fn with_change<'n, V: 'static>(
+        self,
+        new: Option<&'n V>,
+        old: Option<&'n V>,
+    ) -> Flow<'n>
     where
         'r: 'n,
     {
-        Flow { value: erase(new), old: erase(old), ..self }
+        Flow {
+            value: erase(new),
+            old: erase(old),
+            ..self
+        }
     }
 
     pub(crate) fn at(self, timestamp: i64) -> Self {

@@ -51,12 +51,20 @@ pub(crate) struct Source {
 impl Source {
     /// What punctuators see.
     pub(crate) fn none() -> Self {
-        Self { partition: -1, offset: -1, ..Self::default() }
+        Self {
+            partition: -1,
+            offset: -1,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn origin(&self) -> Option<RecordOrigin> {
         let topic = self.topic.as_ref()?.to_string();
-        Some(RecordOrigin { topic, partition: self.partition, offset: self.offset })
+        Some(RecordOrigin {
+            topic,
+            partition: self.partition,
+            offset: self.offset,
+        })
     }
 }
 
@@ -130,8 +138,13 @@ impl TaskGraph {
     }
 
     pub(crate) fn partition_count(&self, topic: &str) -> Result<i32, OperatorError> {
-        let count = self.partition_counts.as_ref().map_or(Some(&1), |counts| counts.get(topic));
-        count.copied().ok_or_else(|| OperatorError::UnknownSinkTopic(topic.to_owned()))
+        let count = self
+            .partition_counts
+            .as_ref()
+            .map_or(Some(&1), |counts| counts.get(topic));
+        count
+            .copied()
+            .ok_or_else(|| OperatorError::UnknownSinkTopic(topic.to_owned()))
     }
 
     /// Takes the schema prefix of a key that a source has read, and warns if its partners have another.
@@ -139,7 +152,10 @@ impl TaskGraph {
         if self.partition_count(topic) == Ok(1) {
             return;
         }
-        if let Some(other) = self.key_schemas.borrow_mut().note(source, topic, prefix, self.wall_clock.get())
+        if let Some(other) =
+            self.key_schemas
+                .borrow_mut()
+                .note(source, topic, prefix, self.wall_clock.get())
         {
             tracing::warn!(
                 task = %self.id,
@@ -153,8 +169,18 @@ impl TaskGraph {
         self.outputs.borrow().size() >= self.output_bytes_max
     }
 
-    pub(crate) fn context<'t>(&'t self, node: usize, timestamp: i64, headers: &'t Headers) -> Context<'t> {
-        Context { graph: self, node, timestamp, headers }
+    pub(crate) fn context<'t>(
+        &'t self,
+        node: usize,
+        timestamp: i64,
+        headers: &'t Headers,
+    ) -> Context<'t> {
+        Context {
+            graph: self,
+            node,
+            timestamp,
+            headers,
+        }
     }
 
     /// Lets an operator process a record. An error that it does not handle itself goes to the error
@@ -165,7 +191,9 @@ impl TaskGraph {
         slot.processed.update(|count| count + 1);
         let result = slot.node.borrow_mut().process(&context, flow);
         match result {
-            Err(error) if slot.handles_errors => failure::handle(&context, Failed::Record(flow), error),
+            Err(error) if slot.handles_errors => {
+                failure::handle(&context, Failed::Record(flow), error)
+            }
             result => result,
         }
     }
@@ -186,7 +214,10 @@ impl TaskGraph {
         self.source.replace(Source::none());
         self.punctuated.update(|count| count + 1);
         let context = self.context(node, timestamp, Headers::NONE);
-        let result = self.nodes[node].node.borrow_mut().punctuate(&context, id, timestamp);
+        let result = self.nodes[node]
+            .node
+            .borrow_mut()
+            .punctuate(&context, id, timestamp);
         result.or_else(|error| failure::handle(&context, Failed::Punctuation, error))
     }
 
@@ -210,12 +241,23 @@ impl TaskGraph {
         headers: &Headers,
     ) {
         let partitioning = &Partitioning::Exact(self.id.partition);
-        self.send(Output { topic, partitioning, key: Some(key), value, timestamp, headers });
+        self.send(Output {
+            topic,
+            partitioning,
+            key: Some(key),
+            value,
+            timestamp,
+            headers,
+        });
     }
 
     /// A topic's full name: internal ones start with the application's id.
     pub(crate) fn full_topic(&self, topic: &str) -> Arc<str> {
-        if self.internal_topics.iter().any(|internal| internal == topic) {
+        if self
+            .internal_topics
+            .iter()
+            .any(|internal| internal == topic)
+        {
             format!("{}-{topic}", self.config.application_id).into()
         } else {
             topic.into()

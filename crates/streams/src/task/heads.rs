@@ -55,8 +55,10 @@ impl Heads {
                 break;
             };
             // At equal timestamps the left child wins, as in Java's PriorityQueue.
-            let goes_right =
-                self.0.get(right).is_some_and(|right_head| left_head.timestamp > right_head.timestamp);
+            let goes_right = self
+                .0
+                .get(right)
+                .is_some_and(|right_head| left_head.timestamp > right_head.timestamp);
             let child = if goes_right { right } else { left };
             if self.0[position].timestamp <= self.0[child].timestamp {
                 break;

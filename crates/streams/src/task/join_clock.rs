@@ -15,6 +15,10 @@ pub(crate) struct JoinClock {
 
 impl Default for JoinClock {
     fn default() -> Self {
-        Self { stream_time: Cell::new(-1), min_time: Cell::new(i64::MAX), next_look: Cell::new(0) }
+        Self {
+            stream_time: Cell::new(-1),
+            min_time: Cell::new(i64::MAX),
+            next_look: Cell::new(0),
+        }
     }
 }

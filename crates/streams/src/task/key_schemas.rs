@@ -21,25 +21,41 @@ pub(crate) struct KeySchemas {
 impl KeySchemas {
     /// Watches these sources as one group, with all that one of them is grouped with already.
     pub(crate) fn join(&mut self, sources: &[usize]) {
-        let Some(&group) = sources.first() else { return };
+        let Some(&group) = sources.first() else {
+            return;
+        };
         let group = self.groups.get(&group).copied().unwrap_or(group);
         for &source in sources {
             if let Some(former) = self.groups.insert(source, group) {
-                self.groups.values_mut().filter(|other| **other == former).for_each(|other| *other = group);
+                self.groups
+                    .values_mut()
+                    .filter(|other| **other == former)
+                    .for_each(|other| *other = group);
             }
         }
     }
 
     /// Takes a key's schema prefix. Returns the topic of its group's first key if they differ and a warning is due.
-    pub(super) fn note(&mut self, source: usize, topic: &str, prefix: &[u8], now_ms: i64) -> Option<&str> {
+    pub(super) fn note(
+        &mut self,
+        source: usize,
+        topic: &str,
+        prefix: &[u8],
+        now_ms: i64,
+    ) -> Option<&str> {
         let group = *self.groups.get(&source)?;
-        let (first, first_topic) =
-            self.first.entry(group).or_insert_with(|| (prefix.to_vec(), topic.to_owned()));
+        let (first, first_topic) = self
+            .first
+            .entry(group)
+            .or_insert_with(|| (prefix.to_vec(), topic.to_owned()));
         if first == prefix {
             return None;
         }
         self.others += 1;
-        if self.warned_at_ms.is_some_and(|at_ms| at_ms.abs_diff(now_ms) < DROP_WARNING_INTERVAL_MS) {
+        if self
+            .warned_at_ms
+            .is_some_and(|at_ms| at_ms.abs_diff(now_ms) < DROP_WARNING_INTERVAL_MS)
+        {
             return None;
         }
         self.warned_at_ms = Some(now_ms);

@@ -129,7 +129,8 @@ impl Task {
 
     /// Adds a record to its partition's queue.
     pub(crate) fn add(&mut self, record: RawRecord) -> Result<(), TaskError> {
-        self.queue_of(&record.topic, record.partition).map_or(Ok(()), |queue| self.add_to(queue, record))
+        self.queue_of(&record.topic, record.partition)
+            .map_or(Ok(()), |queue| self.add_to(queue, record))
     }
 
     /// Returns the number of a partition's queue; `None` if no source reads the topic.
@@ -139,14 +140,21 @@ impl Task {
             return Some(*queue);
         }
         let (node, _, reader) = self.readers.iter().find(|(_, topics, _)| topics(topic))?;
-        self.queues.push(Input { node: *node, queue: reader.queue() });
+        self.queues.push(Input {
+            node: *node,
+            queue: reader.queue(),
+        });
         self.inputs.insert(partition, self.queues.len() - 1);
         Some(self.queues.len() - 1)
     }
 
     pub(crate) fn add_to(&mut self, queue: usize, record: RawRecord) -> Result<(), TaskError> {
         self.queues[queue].queue.push(record);
-        if self.heads.contains(queue) { Ok(()) } else { self.rank(queue) }
+        if self.heads.contains(queue) {
+            Ok(())
+        } else {
+            self.rank(queue)
+        }
     }
 
     pub(crate) fn queue(&self, queue: usize) -> &dyn Queue {
@@ -170,9 +178,17 @@ impl Task {
     /// Continues from committed metadata, so that stream time does not go back and no final result is sent
     /// twice.
     pub(crate) fn resume(&mut self, queue: usize, metadata: &str) {
-        let Some(Progress { partition_time, emitted }) = Progress::decode(metadata) else { return };
+        let Some(Progress {
+            partition_time,
+            emitted,
+        }) = Progress::decode(metadata)
+        else {
+            return;
+        };
         self.queues[queue].queue.resume(partition_time);
-        self.graph.stream_time.update(|time| time.max(partition_time));
+        self.graph
+            .stream_time
+            .update(|time| time.max(partition_time));
         for (store, time) in emitted {
             let known = self.graph.emitted.get_mut().entry(store).or_insert(time);
             *known = time.max(*known);
@@ -182,10 +198,17 @@ impl Task {
     /// Asks the production error handler about a record that could not be sent.
     pub(crate) fn production_failed(&self, cause: Cause, error: BoxError) -> Result<(), TaskError> {
         self.graph.source.replace(cause.source);
-        let context = self.graph.context(cause.node, cause.timestamp, &cause.headers);
+        let context = self
+            .graph
+            .context(cause.node, cause.timestamp, &cause.headers);
         let handler = self.graph.config.production_handler();
-        let asked =
-            failure::ask(&context, &*handler, (None, None), "org.apache.kafka.common.KafkaException", error);
+        let asked = failure::ask(
+            &context,
+            &*handler,
+            (None, None),
+            "org.apache.kafka.common.KafkaException",
+            error,
+        );
         asked.map_err(|error| self.error(cause.node, error))
     }
 
@@ -203,11 +226,17 @@ impl Task {
     /// Puts a changelog record into its store.
     pub(crate) fn restore(&mut self, record: &RawRecord) -> Result<(), TaskError> {
         let stores = &self.graph.stores;
-        let is_restored = |store: &&Rc<StoreSlot>| store.restored_from.as_ref() == Some(&record.topic);
+        let is_restored =
+            |store: &&Rc<StoreSlot>| store.restored_from.as_ref() == Some(&record.topic);
         let (Some(store), Some(key)) = (stores.iter().find(is_restored), &record.key) else {
             return Ok(());
         };
-        let result = store.restore(key, record.value.as_deref(), record.timestamp, &record.headers);
+        let result = store.restore(
+            key,
+            record.value.as_deref(),
+            record.timestamp,
+            &record.headers,
+        );
         result.map_err(|error| self.error(NO_NODE, error.into()))
     }
 
@@ -238,7 +267,9 @@ impl Task {
         let timestamp = input.head(&self.graph, node).ok().flatten().unwrap_or(-1);
         // Stream time advances before the operators run, since they compare the record with it to
         // find late ones.
-        self.graph.stream_time.set(self.graph.stream_time.get().max(timestamp));
+        self.graph
+            .stream_time
+            .set(self.graph.stream_time.get().max(timestamp));
         self.lateness_ms += (self.graph.stream_time.get() - timestamp) as f64;
         self.age_ms += now.saturating_sub(timestamp).max(0) as f64;
         let result = input.process(&self.graph, node);
@@ -263,7 +294,9 @@ impl Task {
             };
             // A punctuator by stream time expects all records up to that time.
             while kind == PunctuationType::StreamTime && self.finish_calls()? {}
-            self.graph.punctuate(node, id, now).map_err(|error| self.error(node, error))?;
+            self.graph
+                .punctuate(node, id, now)
+                .map_err(|error| self.error(node, error))?;
         }
     }
 
@@ -294,7 +327,9 @@ impl Task {
     fn finish_calls(&self) -> Result<bool, TaskError> {
         let mut had_calls = false;
         for (node, slot) in self.graph.nodes.iter().enumerate() {
-            let context = self.graph.context(node, self.graph.wall_clock.get(), Headers::NONE);
+            let context = self
+                .graph
+                .context(node, self.graph.wall_clock.get(), Headers::NONE);
             let finished = slot.node.borrow_mut().finish(&context);
             had_calls |= finished.map_err(|error| self.error(node, error))?;
         }
@@ -302,7 +337,9 @@ impl Task {
     }
 
     pub(crate) fn flush_caches(&mut self) -> Result<(), TaskError> {
-        self.graph.flush_stores().map_err(|error| self.error(NO_NODE, error))
+        self.graph
+            .flush_stores()
+            .map_err(|error| self.error(NO_NODE, error))
     }
 
     /// Takes the records to be sent. Give the buffer back with [`Task::reuse`].
@@ -326,13 +363,19 @@ impl Task {
 
     /// Ends all processors.
     pub(crate) fn close(self) {
-        self.graph.nodes.iter().for_each(|slot| slot.node.borrow_mut().close());
+        self.graph
+            .nodes
+            .iter()
+            .for_each(|slot| slot.node.borrow_mut().close());
     }
 }
 
 impl Drop for Task {
     /// Breaks the cycle between stores and the operators that listen to them.
     fn drop(&mut self) {
-        self.graph.stores.iter().for_each(|store| store.forget_listener());
+        self.graph
+            .stores
+            .iter()
+            .for_each(|store| store.forget_listener());
     }
 }

@@ -51,7 +51,9 @@ where
     let operator = Arc::new(operator);
     Arc::new(move || {
         let operator = operator.clone();
-        Box::new(Stateless(move |context: &Context<'_>, flow: Flow<'_>| operator(context, flow)))
+        Box::new(Stateless(move |context: &Context<'_>, flow: Flow<'_>| {
+            operator(context, flow)
+        }))
     })
 }
 

@@ -79,7 +79,10 @@ impl Outputs {
 
     /// Takes the causes of the records, in order.
     pub(crate) fn take_causes(&mut self) -> Vec<Option<Box<Cause>>> {
-        self.entries.iter_mut().map(|entry| entry.cause.take()).collect()
+        self.entries
+            .iter_mut()
+            .map(|entry| entry.cause.take())
+            .collect()
     }
 
     /// Number of records.

@@ -35,7 +35,9 @@ impl Progress {
     /// `None` if the offset was committed by something else, such as a reset.
     pub(super) fn decode(text: &str) -> Option<Self> {
         let bytes = STANDARD.decode(text).ok()?;
-        let [1 | VERSION, rest @ ..] = &bytes[..] else { return None };
+        let [1 | VERSION, rest @ ..] = &bytes[..] else {
+            return None;
+        };
         let (time, rest) = rest.split_first_chunk()?;
         let (count, mut rest) = rest.split_first_chunk().unwrap_or((&[0; 4], &[]));
         let mut emitted = BTreeMap::new();
@@ -43,10 +45,16 @@ impl Progress {
             let (length, entry) = rest.split_first_chunk()?;
             let (store, entry) = entry.split_at_checked(u32::from_be_bytes(*length) as usize)?;
             let (time, after) = entry.split_first_chunk()?;
-            emitted.insert(String::from_utf8_lossy(store).into_owned(), i64::from_be_bytes(*time));
+            emitted.insert(
+                String::from_utf8_lossy(store).into_owned(),
+                i64::from_be_bytes(*time),
+            );
             rest = after;
         }
-        Some(Self { partition_time: i64::from_be_bytes(*time), emitted })
+        Some(Self {
+            partition_time: i64::from_be_bytes(*time),
+            emitted,
+        })
     }
 }
 
@@ -56,15 +64,31 @@ mod tests {
 
     #[test]
     fn progress_is_read_back_and_damage_never_passes_for_it() {
-        assert_eq!(Progress { partition_time: 1, emitted: BTreeMap::new() }.encode(), "AgAAAAAAAAAB");
-        let progress = Progress { partition_time: 99, emitted: [("a".into(), 5), ("bc".into(), -1)].into() };
-        assert_eq!(Progress::decode(&progress.encode()).as_ref(), Some(&progress));
+        assert_eq!(
+            Progress {
+                partition_time: 1,
+                emitted: BTreeMap::new()
+            }
+            .encode(),
+            "AgAAAAAAAAAB"
+        );
+        let progress = Progress {
+            partition_time: 99,
+            emitted: [("a".into(), 5), ("bc".into(), -1)].into(),
+        };
+        assert_eq!(
+            Progress::decode(&progress.encode()).as_ref(),
+            Some(&progress)
+        );
         let bytes = STANDARD.decode(progress.encode()).unwrap();
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 0xff;
             for damaged in [&changed[..], &bytes[..at]] {
-                assert_ne!(Progress::decode(&STANDARD.encode(damaged)).as_ref(), Some(&progress));
+                assert_ne!(
+                    Progress::decode(&STANDARD.encode(damaged)).as_ref(),
+                    Some(&progress)
+                );
             }
         }
     }

@@ -63,7 +63,11 @@ impl Punctuations {
 
     pub(crate) fn all(&self) -> impl Iterator<Item = (PunctuationId, Duration, PunctuationType)> {
         self.schedules.iter().map(|schedule| {
-            (PunctuationId(schedule.id), Duration::from_millis(schedule.interval as u64), schedule.kind)
+            (
+                PunctuationId(schedule.id),
+                Duration::from_millis(schedule.interval as u64),
+                schedule.kind,
+            )
         })
     }
 
@@ -72,8 +76,10 @@ impl Punctuations {
     pub(crate) fn take_due(&mut self, kind: PunctuationType, now: i64) -> Option<(usize, u64)> {
         if kind == PunctuationType::WallClockTime {
             // A clock that was set back must not stop the calls for that long.
-            for schedule in
-                self.schedules.iter_mut().filter(|schedule| schedule.kind == kind && !schedule.is_anchored)
+            for schedule in self
+                .schedules
+                .iter_mut()
+                .filter(|schedule| schedule.kind == kind && !schedule.is_anchored)
             {
                 schedule.next = schedule.next.min(now.saturating_add(schedule.interval));
             }
@@ -90,7 +96,10 @@ impl Punctuations {
 
     /// When the next call by the wall clock is due.
     pub(crate) fn next_wall_clock(&self) -> Option<i64> {
-        let wall = self.schedules.iter().filter(|schedule| schedule.kind == PunctuationType::WallClockTime);
+        let wall = self
+            .schedules
+            .iter()
+            .filter(|schedule| schedule.kind == PunctuationType::WallClockTime);
         wall.map(|schedule| schedule.next).min()
     }
 }

@@ -81,7 +81,9 @@ fn write_part<T>(
     part: Option<&T>,
     bytes: &mut Vec<u8>,
 ) -> Result<bool, SerdeError> {
-    part.map(|part| serde.serialize_in(context, part, bytes)).transpose().map(|written| written.is_some())
+    part.map(|part| serde.serialize_in(context, part, bytes))
+        .transpose()
+        .map(|written| written.is_some())
 }
 
 pub(crate) struct SinkNode<K, V> {
@@ -98,7 +100,11 @@ pub(crate) struct SinkNode<K, V> {
 }
 
 impl<K: 'static, V: 'static> SinkNode<K, V> {
-    pub(crate) fn new(topic: SinkTopic<K, V>, key: SharedSerde<K>, value: Arc<dyn FlowWriter>) -> Self {
+    pub(crate) fn new(
+        topic: SinkTopic<K, V>,
+        key: SharedSerde<K>,
+        value: Arc<dyn FlowWriter>,
+    ) -> Self {
         Self {
             topic,
             key,
@@ -113,8 +119,11 @@ impl<K: 'static, V: 'static> SinkNode<K, V> {
     }
 
     fn partitioning(&self, has_key: bool) -> Partitioning {
-        let prefix =
-            if has_key && self.places_by_prefix { self.key.partition_prefix(&self.key_bytes) } else { None };
+        let prefix = if has_key && self.places_by_prefix {
+            self.key.partition_prefix(&self.key_bytes)
+        } else {
+            None
+        };
         prefix.map_or(Partitioning::Producer, Partitioning::KeyPrefix)
     }
 }
@@ -131,8 +140,12 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
         let graph = context.graph;
         // Sinks of internal topics see values of other types than `V`; nothing there looks at the
         // record.
-        let record =
-            Record { key: flow.key(), value: None, timestamp: flow.timestamp, headers: flow.headers };
+        let record = Record {
+            key: flow.key(),
+            value: None,
+            timestamp: flow.timestamp,
+            headers: flow.headers,
+        };
         let record = match (&self.topic, &self.partitioner) {
             (SinkTopic::Named(_), None) if self.multicast.is_none() => record,
             _ => record.with_value(flow.value()),
@@ -145,16 +158,26 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
         self.key_bytes.clear();
         self.value_bytes.clear();
         let mut target = SerdeContext::of_key(topic, flow.headers);
-        let written =
-            write_part(&*self.key, &mut target, flow.key(), &mut self.key_bytes).and_then(|has_key| {
+        let written = write_part(&*self.key, &mut target, flow.key(), &mut self.key_bytes)
+            .and_then(|has_key| {
                 target.turn_to_value();
-                Ok((has_key, self.value.write(&mut target, &flow, &mut self.value_bytes)?))
+                Ok((
+                    has_key,
+                    self.value
+                        .write(&mut target, &flow, &mut self.value_bytes)?,
+                ))
             });
         let (has_key, has_value) = match written {
             Ok(parts) => parts,
             Err(error) if graph.config.has_production_handler() => {
                 let handler = graph.config.production_handler();
-                return failure::ask(context, &*handler, (flow.key, flow.value), "", Box::new(error));
+                return failure::ask(
+                    context,
+                    &*handler,
+                    (flow.key, flow.value),
+                    "",
+                    Box::new(error),
+                );
             }
             Err(error) => return Err(error.into()),
         };
@@ -175,18 +198,37 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
             return Ok(());
         };
         for partition in choose(&record, graph.partition_count(topic)?) {
-            send(context, Output { partitioning: &Partitioning::Exact(partition), ..output });
+            send(
+                context,
+                Output {
+                    partitioning: &Partitioning::Exact(partition),
+                    ..output
+                },
+            );
         }
         Ok(())
     }
 }
 
 fn send(context: &Context<'_>, output: Output<'_>) {
-    let Context { graph, node, timestamp, headers } = *context;
+    let Context {
+        graph,
+        node,
+        timestamp,
+        headers,
+    } = *context;
     // The producer reports a failure much later. The input is copied for that only if a handler
     // will read it.
     let cause = || {
-        Box::new(Cause { node, source: graph.source.borrow().clone(), timestamp, headers: headers.clone() })
+        Box::new(Cause {
+            node,
+            source: graph.source.borrow().clone(),
+            timestamp,
+            headers: headers.clone(),
+        })
     };
-    graph.outputs.borrow_mut().push(output, graph.config.handles_production_errors().then(cause));
+    graph
+        .outputs
+        .borrow_mut()
+        .push(output, graph.config.handles_production_errors().then(cause));
 }

@@ -77,7 +77,9 @@ impl<K, V> TimestampExtractor<K, V> {
             Self::SkipInvalid => Ok(timestamp),
             Self::FailOnInvalid | Self::UsePartitionTime if timestamp >= 0 => Ok(timestamp),
             Self::UsePartitionTime if partition_time >= 0 => Ok(partition_time),
-            Self::FailOnInvalid | Self::UsePartitionTime => Err(OperatorError::InvalidTimestamp(timestamp)),
+            Self::FailOnInvalid | Self::UsePartitionTime => {
+                Err(OperatorError::InvalidTimestamp(timestamp))
+            }
         }
     }
 }
@@ -127,7 +129,12 @@ impl<K: 'static, V: 'static> TypedReader<K, V> {
         value: SharedSerde<V>,
         timestamps: TimestampExtractor<K, V>,
     ) -> Self {
-        Self { key, value, timestamps, to_flow: Flow::of }
+        Self {
+            key,
+            value,
+            timestamps,
+            to_flow: Flow::of,
+        }
     }
 
     /// Reads an internal topic, whose timestamps are Streams' own.
@@ -136,14 +143,26 @@ impl<K: 'static, V: 'static> TypedReader<K, V> {
         value: SharedSerde<V>,
         to_flow: fn(Record<'_, K, V>) -> Flow<'_>,
     ) -> Self {
-        Self { key, value, timestamps: TimestampExtractor::FailOnInvalid, to_flow }
+        Self {
+            key,
+            value,
+            timestamps: TimestampExtractor::FailOnInvalid,
+            to_flow,
+        }
     }
 
     fn read(&self, raw: &RawRecord) -> Result<(Option<K>, Option<V>), SerdeError> {
         let mut context = SerdeContext::of_key(&raw.topic, &raw.headers);
-        let key = raw.key.as_deref().map(|key| self.key.deserialize_in(&context, key)).transpose()?;
+        let key = raw
+            .key
+            .as_deref()
+            .map(|key| self.key.deserialize_in(&context, key))
+            .transpose()?;
         context.turn_to_value();
-        let value = raw.value.as_deref().map(|value| self.value.deserialize_in(&context, value));
+        let value = raw
+            .value
+            .as_deref()
+            .map(|value| self.value.deserialize_in(&context, value));
         Ok((key, value.transpose()?))
     }
 }
@@ -174,7 +193,10 @@ impl<K: 'static, V: 'static> Reader for TypedReader<K, V> {
         let (key, value) = self.read(record)?;
         let key = key.map(|key| to_bytes(&**keys, &key)).transpose()?;
         let value = value.map(|value| to_bytes(&**values, &value)).transpose()?;
-        (record.key, record.value) = (key.as_deref().map(Blob::from), value.as_deref().map(Blob::from));
+        (record.key, record.value) = (
+            key.as_deref().map(Blob::from),
+            value.as_deref().map(Blob::from),
+        );
         Ok(())
     }
 }
@@ -204,22 +226,40 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
         };
         let (timestamp, headers) = (raw.timestamp, &raw.headers);
         let context = SerdeContext::of_key(&raw.topic, headers);
-        if let Some(prefix) = raw.key.as_deref().and_then(|key| self.reader.key.schema_prefix(&context, key))
+        if let Some(prefix) = raw
+            .key
+            .as_deref()
+            .and_then(|key| self.reader.key.schema_prefix(&context, key))
         {
             graph.note_key_schema(node, &raw.topic, prefix);
         }
-        let record = Record { key: key.as_ref(), value: value.as_ref(), timestamp, headers };
-        let extracted = self.reader.timestamps.extract(&record, self.partition_time, graph.wall_clock.get());
+        let record = Record {
+            key: key.as_ref(),
+            value: value.as_ref(),
+            timestamp,
+            headers,
+        };
+        let extracted =
+            self.reader
+                .timestamps
+                .extract(&record, self.partition_time, graph.wall_clock.get());
         let timestamp = match extracted {
             Ok(timestamp) => timestamp,
             Err(error) => return Err(graph.fatal(node, source_of(&raw), Box::new(error))),
         };
         if timestamp < 0 {
             let before = graph.source.replace(source_of(&raw));
-            graph.context(node, timestamp, headers).drop_record("it has no valid timestamp");
+            graph
+                .context(node, timestamp, headers)
+                .drop_record("it has no valid timestamp");
             graph.source.replace(before);
         } else {
-            self.head = Some(Head { raw, key, value, timestamp });
+            self.head = Some(Head {
+                raw,
+                key,
+                value,
+                timestamp,
+            });
         }
         Ok(())
     }
@@ -240,7 +280,13 @@ fn unreadable(graph: &TaskGraph, node: usize, raw: &RawRecord, error: BoxError) 
     // afterwards.
     let before = graph.source.replace(source_of(raw));
     let context = graph.context(node, raw.timestamp, &raw.headers);
-    let result = failure::ask(&context, &*graph.config.deserialization_handler(), (None, None), "", error);
+    let result = failure::ask(
+        &context,
+        &*graph.config.deserialization_handler(),
+        (None, None),
+        "",
+        error,
+    );
     graph.source.replace(before);
     result
 }
@@ -265,11 +311,25 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
     }
 
     fn process(&mut self, graph: &TaskGraph, node: usize) -> ProcessResult {
-        let Some(Head { raw, key, value, timestamp }) = self.head.take() else {
+        let Some(Head {
+            raw,
+            key,
+            value,
+            timestamp,
+        }) = self.head.take()
+        else {
             return Ok(());
         };
         self.partition_time = self.partition_time.max(timestamp);
-        let RawRecord { topic, partition, offset, key: raw_key, value: raw_value, headers, .. } = raw;
+        let RawRecord {
+            topic,
+            partition,
+            offset,
+            key: raw_key,
+            value: raw_value,
+            headers,
+            ..
+        } = raw;
         graph.source.replace(Source {
             topic: Some(topic),
             partition,
@@ -277,13 +337,22 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             key: raw_key,
             value: raw_value,
         });
-        let record = Record { key: key.as_ref(), value: value.as_ref(), timestamp, headers: &headers };
+        let record = Record {
+            key: key.as_ref(),
+            value: value.as_ref(),
+            timestamp,
+            headers: &headers,
+        };
         let flow = (self.reader.to_flow)(record);
         graph.context(node, timestamp, &headers).forward(flow)
     }
 
     fn next_offset(&self) -> Option<i64> {
-        self.head.as_ref().map(|head| &head.raw).or(self.waiting.front()).map(|raw| raw.offset)
+        self.head
+            .as_ref()
+            .map(|head| &head.raw)
+            .or(self.waiting.front())
+            .map(|raw| raw.offset)
     }
 
     fn partition_time(&self) -> i64 {

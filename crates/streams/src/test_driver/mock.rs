@@ -11,7 +11,8 @@ use crate::processor::{FixedKeyContext, ProcessorContext};
 use crate::record::{Headers, Record};
 use crate::task::state::{StoreBuilder, StoreSlot};
 use crate::task::{
-    Context, Flow, Node, NodeSlot, PunctuationId, PunctuationType, Source, Stateless, TaskGraph, TaskId,
+    Context, Flow, Node, NodeSlot, PunctuationId, PunctuationType, Source, Stateless, TaskGraph,
+    TaskId,
 };
 
 /// The index of the node that stands for the processor.
@@ -63,22 +64,42 @@ impl<K: Clone + 'static, V: Clone + 'static> Default for MockProcessorContext<K,
 impl<K: Clone + 'static, V: Clone + 'static> MockProcessorContext<K, V> {
     /// A context of task `0_0` of the application `test`, with one child and no store.
     pub fn new() -> Self {
-        Self::of_task(StreamsConfig::new("test", ""), TaskId { subtopology: 0, partition: 0 })
+        Self::of_task(
+            StreamsConfig::new("test", ""),
+            TaskId {
+                subtopology: 0,
+                partition: 0,
+            },
+        )
     }
 
     /// A context of this application and task.
     pub fn of_task(config: StreamsConfig, task: TaskId) -> Self {
         let mut graph = TaskGraph::new(task, &Arc::new(config.for_tests()), &[], &[], 0);
-        graph.nodes.push(slot("processor", Stateless(|_: &Context<'_>, _: Flow<'_>| Ok(()))));
-        Self { graph, forwarded: Rc::default() }.with_children(&["child"])
+        graph.nodes.push(slot(
+            "processor",
+            Stateless(|_: &Context<'_>, _: Flow<'_>| Ok(())),
+        ));
+        Self {
+            graph,
+            forwarded: Rc::default(),
+        }
+        .with_children(&["child"])
     }
 
     /// Connects an empty store. It holds no change back.
     #[must_use]
     pub fn with_store(mut self, store: StoreBuilder) -> Self {
         self.graph.nodes[PROCESSOR].stores.push(store.name.clone());
-        let spec = Arc::new(StoreBuilder { cached: false, ..store });
-        self.graph.stores.push(Rc::new(StoreSlot::new(spec, (None, None), &self.graph.config)));
+        let spec = Arc::new(StoreBuilder {
+            cached: false,
+            ..store
+        });
+        self.graph.stores.push(Rc::new(StoreSlot::new(
+            spec,
+            (None, None),
+            &self.graph.config,
+        )));
         self
     }
 
@@ -90,10 +111,22 @@ impl<K: Clone + 'static, V: Clone + 'static> MockProcessorContext<K, V> {
         for name in names {
             let forwarded = self.forwarded.clone();
             let keep = move |context: &Context<'_>, flow: Flow<'_>| {
-                let Record { key, value, timestamp, headers } = flow.record::<K, V>();
+                let Record {
+                    key,
+                    value,
+                    timestamp,
+                    headers,
+                } = flow.record::<K, V>();
                 let (key, value, headers) = (key.cloned(), value.cloned(), headers.clone());
-                let record = TestRecord { key, value, timestamp, headers };
-                forwarded.borrow_mut().push((context.node_name().to_owned(), record));
+                let record = TestRecord {
+                    key,
+                    value,
+                    timestamp,
+                    headers,
+                };
+                forwarded
+                    .borrow_mut()
+                    .push((context.node_name().to_owned(), record));
                 Ok(())
             };
             self.graph.nodes.push(slot(name, Stateless(keep)));
@@ -108,13 +141,25 @@ impl<K: Clone + 'static, V: Clone + 'static> MockProcessorContext<K, V> {
     }
 
     /// Returns the context in which a [`FixedKeyProcessor`](crate::FixedKeyProcessor) handles this record.
-    pub fn fixed_key_context<'c, In>(&'c self, record: Record<'c, K, In>) -> FixedKeyContext<'c, K, V> {
-        FixedKeyContext::of(self.graph.context(PROCESSOR, record.timestamp, record.headers), record.key)
+    pub fn fixed_key_context<'c, In>(
+        &'c self,
+        record: Record<'c, K, In>,
+    ) -> FixedKeyContext<'c, K, V> {
+        FixedKeyContext::of(
+            self.graph
+                .context(PROCESSOR, record.timestamp, record.headers),
+            record.key,
+        )
     }
 
     /// Sets where the next records were read.
     pub fn set_record_metadata(&self, topic: &str, partition: i32, offset: i64) {
-        self.graph.source.replace(Source { topic: Some(topic.into()), partition, offset, ..Source::none() });
+        self.graph.source.replace(Source {
+            topic: Some(topic.into()),
+            partition,
+            offset,
+            ..Source::none()
+        });
     }
 
     /// Sets the stream time, in milliseconds since the epoch.
@@ -129,13 +174,19 @@ impl<K: Clone + 'static, V: Clone + 'static> MockProcessorContext<K, V> {
 
     /// Takes the records that were forwarded since the last call, once for each child that got them.
     pub fn forwarded(&self) -> Vec<TestRecord<K, V>> {
-        self.forwarded.take().into_iter().map(|(_, record)| record).collect()
+        self.forwarded
+            .take()
+            .into_iter()
+            .map(|(_, record)| record)
+            .collect()
     }
 
     /// Takes the records that one child got since the last call.
     pub fn forwarded_to(&self, child: &str) -> Vec<TestRecord<K, V>> {
         let mut all = self.forwarded.borrow_mut();
-        all.extract_if(.., |(name, _)| name == child).map(|(_, record)| record).collect()
+        all.extract_if(.., |(name, _)| name == child)
+            .map(|(_, record)| record)
+            .collect()
     }
 
     /// Returns the punctuations that are scheduled and not cancelled, with their intervals.
@@ -151,7 +202,9 @@ impl<K: Clone + 'static, V: Clone + 'static> MockProcessorContext<K, V> {
 
 impl<K, V> std::fmt::Debug for MockProcessorContext<K, V> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("MockProcessorContext").field("task", &self.graph.id).finish_non_exhaustive()
+        f.debug_struct("MockProcessorContext")
+            .field("task", &self.graph.id)
+            .finish_non_exhaustive()
     }
 }
 

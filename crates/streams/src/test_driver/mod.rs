@@ -16,7 +16,9 @@ use crate::error::{BoxError, OperatorError, TaskError};
 use crate::processor::ProcessorContext;
 use crate::record::Headers;
 use crate::serde::HasSerde;
-use crate::task::state::{KeyValueStore, SessionStore, StoreEntry, StoreSlot, VersionedStore, WindowStore};
+use crate::task::state::{
+    KeyValueStore, SessionStore, StoreEntry, StoreSlot, VersionedStore, WindowStore,
+};
 use crate::task::{Context, RawRecord, Task, TaskGraph, TaskId};
 use crate::topology::Topology;
 
@@ -54,16 +56,33 @@ impl TopologyTestDriver {
     }
 
     /// Starts the topology at a time of the wall clock, in milliseconds since the epoch.
-    pub fn starting_at(topology: &Topology, config: StreamsConfig, now: i64) -> Result<Self, TaskError> {
+    pub fn starting_at(
+        topology: &Topology,
+        config: StreamsConfig,
+        now: i64,
+    ) -> Result<Self, TaskError> {
         let config = Arc::new(config.for_tests());
         let stores: Vec<Rc<StoreSlot>> = topology.make_global_stores(&config);
         let global = TaskGraph::new(TaskId::GLOBAL, &config, &[], &stores, now);
         let global = topology.make_task(&topology.global_members(), global)?;
-        let members: Vec<_> = topology.subtopologies().into_iter().flat_map(|(_, members)| members).collect();
-        let id = TaskId { subtopology: 0, partition: 0 };
+        let members: Vec<_> = topology
+            .subtopologies()
+            .into_iter()
+            .flat_map(|(_, members)| members)
+            .collect();
+        let id = TaskId {
+            subtopology: 0,
+            partition: 0,
+        };
         let own = topology.make_stores(&members, &config);
         let task = topology.make_task(&members, TaskGraph::new(id, &config, &own, &stores, now))?;
-        Ok(Self { task, global, now, offsets: BTreeMap::new(), produced: Vec::new() })
+        Ok(Self {
+            task,
+            global,
+            now,
+            offsets: BTreeMap::new(),
+            produced: Vec::new(),
+        })
     }
 
     /// Gives a record to the topology and processes all that comes of it.
@@ -75,7 +94,9 @@ impl TopologyTestDriver {
         if !self.task.reads(topic) && !self.global.reads(topic) {
             return Err(self.error(format!("the topology does not read topic {topic}").into()));
         }
-        let raw = record.to_raw(topic).map_err(|error| self.error(Box::new(error)))?;
+        let raw = record
+            .to_raw(topic)
+            .map_err(|error| self.error(Box::new(error)))?;
         self.add(raw)?;
         self.process()
     }
@@ -86,16 +107,25 @@ impl TopologyTestDriver {
         topic: &str,
         records: impl IntoIterator<Item = TestRecord<K, V>>,
     ) -> Result<(), TaskError> {
-        records.into_iter().try_for_each(|record| self.pipe(topic, record))
+        records
+            .into_iter()
+            .try_for_each(|record| self.pipe(topic, record))
     }
 
     /// Puts records of changelogs into the stores, as happens when an application starts anew.
     pub fn restore(&mut self, records: &[ProducedRecord]) -> Result<(), TaskError> {
-        records.iter().try_for_each(|record| self.task.restore(&record.to_raw(self.now)))
+        records
+            .iter()
+            .try_for_each(|record| self.task.restore(&record.to_raw(self.now)))
     }
 
     fn error(&self, cause: BoxError) -> TaskError {
-        TaskError { task: self.task.id().to_string(), node: None, origin: None, cause }
+        TaskError {
+            task: self.task.id().to_string(),
+            node: None,
+            origin: None,
+            cause,
+        }
     }
 
     /// Moves the wall clock on, and lets punctuations act.
@@ -117,7 +147,11 @@ impl TopologyTestDriver {
             while self.global.process(self.now)? {}
             self.global.prepare_commit()?;
         }
-        if self.task.reads(&record.topic) { self.task.add(record) } else { Ok(()) }
+        if self.task.reads(&record.topic) {
+            self.task.add(record)
+        } else {
+            Ok(())
+        }
     }
 
     fn process(&mut self) -> Result<(), TaskError> {
@@ -152,8 +186,9 @@ impl TopologyTestDriver {
         &mut self,
         topic: &str,
     ) -> Result<Vec<TestRecord<K, V>>, crate::SerdeError> {
-        let (wanted, others) =
-            std::mem::take(&mut self.produced).into_iter().partition(|record| record.topic == topic);
+        let (wanted, others) = std::mem::take(&mut self.produced)
+            .into_iter()
+            .partition(|record| record.topic == topic);
         self.produced = others;
         let wanted: Vec<ProducedRecord> = wanted;
         wanted.iter().map(TestRecord::read).collect()

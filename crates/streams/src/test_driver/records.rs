@@ -22,7 +22,12 @@ pub struct TestRecord<K, V> {
 impl<K, V> TestRecord<K, V> {
     /// A record with key and value.
     pub fn new(key: K, value: V, timestamp: i64) -> Self {
-        Self { key: Some(key), value: Some(value), timestamp, headers: Headers::default() }
+        Self {
+            key: Some(key),
+            value: Some(value),
+            timestamp,
+            headers: Headers::default(),
+        }
     }
 
     /// Returns the record as a processor takes it.
@@ -43,14 +48,25 @@ impl<K: HasSerde, V: HasSerde> TestRecord<K, V> {
         context.turn_to_value();
         let value = write(&mut context, self.value.as_ref())?;
         let (timestamp, headers) = (self.timestamp, context.headers().clone());
-        Ok(RawRecord { topic: topic.into(), partition: 0, offset: 0, timestamp, key, value, headers })
+        Ok(RawRecord {
+            topic: topic.into(),
+            partition: 0,
+            offset: 0,
+            timestamp,
+            key,
+            value,
+            headers,
+        })
     }
 
     pub(super) fn read(record: &ProducedRecord) -> Result<Self, SerdeError> {
         let (topic, headers) = (&*record.topic, &record.headers);
         Ok(Self {
             key: read(&SerdeContext::of_key(topic, headers), record.key.as_deref())?,
-            value: read(&SerdeContext::of_value(topic, headers), record.value.as_deref())?,
+            value: read(
+                &SerdeContext::of_value(topic, headers),
+                record.value.as_deref(),
+            )?,
             timestamp: record.timestamp.unwrap_or(-1),
             headers: record.headers.clone(),
         })
@@ -103,13 +119,21 @@ impl ProducedRecord {
     }
 }
 
-fn write<T: HasSerde>(context: &mut SerdeContext<'_>, part: Option<&T>) -> Result<Option<Blob>, SerdeError> {
+fn write<T: HasSerde>(
+    context: &mut SerdeContext<'_>,
+    part: Option<&T>,
+) -> Result<Option<Blob>, SerdeError> {
     let Some(part) = part else { return Ok(None) };
     let mut bytes = Vec::new();
     T::serde().serialize_in(context, part, &mut bytes)?;
     Ok(Some(Blob::from(&bytes[..])))
 }
 
-fn read<T: HasSerde>(context: &SerdeContext<'_>, bytes: Option<&[u8]>) -> Result<Option<T>, SerdeError> {
-    bytes.map(|bytes| T::serde().deserialize_in(context, bytes)).transpose()
+fn read<T: HasSerde>(
+    context: &SerdeContext<'_>,
+    bytes: Option<&[u8]>,
+) -> Result<Option<T>, SerdeError> {
+    bytes
+        .map(|bytes| T::serde().deserialize_in(context, bytes))
+        .transpose()
 }

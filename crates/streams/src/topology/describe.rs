@@ -49,13 +49,24 @@ impl Topology {
     /// Describes all sub-topologies.
     pub fn describe(&self) -> TopologyDescription {
         let groups = self.groups();
-        let subtopologies = groups.iter().map(|members| self.describe_group(members)).collect();
+        let subtopologies = groups
+            .iter()
+            .map(|members| self.describe_group(members))
+            .collect();
         TopologyDescription { subtopologies }
     }
 
     fn describe_group(&self, members: &[usize]) -> Subtopology {
-        let names = hash_order(hash_order(members.iter().map(|&member| self.nodes[member].name.as_str())));
-        let index: HashMap<_, _> = names.iter().enumerate().map(|(i, name)| (*name, i)).collect();
+        let names = hash_order(hash_order(
+            members
+                .iter()
+                .map(|&member| self.nodes[member].name.as_str()),
+        ));
+        let index: HashMap<_, _> = names
+            .iter()
+            .enumerate()
+            .map(|(i, name)| (*name, i))
+            .collect();
         let new = |name: &&str| Ranked {
             node: self.node(name).expect("a member of the group"),
             size: 1,
@@ -74,7 +85,10 @@ impl Topology {
         if is_global {
             order.sort_by_key(|&i| !matches!(ranked[i].node.kind, NodeKind::Source { .. }));
         }
-        Subtopology { is_global, nodes: order.iter().map(|&i| described(&ranked, i)).collect() }
+        Subtopology {
+            is_global,
+            nodes: order.iter().map(|&i| described(&ranked, i)).collect(),
+        }
     }
 }
 
@@ -102,19 +116,29 @@ fn grow(ranked: &mut [Ranked<'_>], i: usize, by: usize) {
 }
 
 fn described(ranked: &[Ranked<'_>], i: usize) -> DescribedNode {
-    let names = |set: &ShapedSet| set.items().into_iter().map(|i| ranked[i].node.name.clone()).collect();
+    let names = |set: &ShapedSet| {
+        set.items()
+            .into_iter()
+            .map(|i| ranked[i].node.name.clone())
+            .collect()
+    };
     let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
     let node = ranked[i].node;
     let what = match &node.kind {
-        NodeKind::Source { topics: Topics::Pattern(pattern), .. } => {
-            What::Source(pattern.clone(), Vec::new())
-        }
-        NodeKind::Source { topics: Topics::Names(topics), .. } => {
-            What::Source(String::new(), owned(hash_order(topics.iter().map(String::as_str))))
-        }
-        NodeKind::Processor { stores, .. } => {
-            What::Processor(owned(hash_order(hash_order(stores.iter().map(String::as_str)))))
-        }
+        NodeKind::Source {
+            topics: Topics::Pattern(pattern),
+            ..
+        } => What::Source(pattern.clone(), Vec::new()),
+        NodeKind::Source {
+            topics: Topics::Names(topics),
+            ..
+        } => What::Source(
+            String::new(),
+            owned(hash_order(topics.iter().map(String::as_str))),
+        ),
+        NodeKind::Processor { stores, .. } => What::Processor(owned(hash_order(hash_order(
+            stores.iter().map(String::as_str),
+        )))),
         NodeKind::Sink { topic, .. } => What::Sink(topic.clone()),
     };
     DescribedNode {
@@ -126,20 +150,35 @@ fn described(ranked: &[Ranked<'_>], i: usize) -> DescribedNode {
 }
 
 fn joined(names: &[String]) -> String {
-    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+    if names.is_empty() {
+        "none".to_owned()
+    } else {
+        names.join(", ")
+    }
 }
 
 impl fmt::Display for DescribedNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, what, successors, predecessors } = self;
+        let Self {
+            name,
+            what,
+            successors,
+            predecessors,
+        } = self;
         match what {
             What::Source(pattern, topics) if topics.is_empty() => {
                 write!(f, "Source: {name} (topics: {pattern})")?;
             }
-            What::Source(_, topics) => write!(f, "Source: {name} (topics: [{}])", topics.join(", "))?,
-            What::Processor(stores) => write!(f, "Processor: {name} (stores: [{}])", stores.join(", "))?,
+            What::Source(_, topics) => {
+                write!(f, "Source: {name} (topics: [{}])", topics.join(", "))?
+            }
+            What::Processor(stores) => {
+                write!(f, "Processor: {name} (stores: [{}])", stores.join(", "))?
+            }
             What::Sink(Some(topic)) => write!(f, "Sink: {name} (topic: {topic})")?,
-            What::Sink(None) => write!(f, "Sink: {name} (extractor class: chosen for each record)")?,
+            What::Sink(None) => {
+                write!(f, "Sink: {name} (extractor class: chosen for each record)")?
+            }
         }
         if !matches!(what, What::Sink(_)) {
             write!(f, "\n      --> {}", joined(successors))?;
@@ -155,10 +194,16 @@ impl fmt::Display for TopologyDescription {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Topologies:\n ")?;
         for (id, subtopology) in self.subtopologies.iter().enumerate() {
-            let global =
-                if subtopology.is_global { " for global store (will not generate tasks)" } else { "" };
+            let global = if subtopology.is_global {
+                " for global store (will not generate tasks)"
+            } else {
+                ""
+            };
             writeln!(f, "  Sub-topology: {id}{global}")?;
-            subtopology.nodes.iter().try_for_each(|node| writeln!(f, "    {node}"))?;
+            subtopology
+                .nodes
+                .iter()
+                .try_for_each(|node| writeln!(f, "    {node}"))?;
             if !subtopology.is_global {
                 writeln!(f)?;
             }
@@ -177,7 +222,10 @@ impl TopologyDescription {
                 let _ = writeln!(chart, "    {0}[\"{0}\"]", node.name);
             }
             chart.push_str("  end\n");
-            subtopology.nodes.iter().for_each(|node| node.draw_edges(&mut chart));
+            subtopology
+                .nodes
+                .iter()
+                .for_each(|node| node.draw_edges(&mut chart));
         }
         chart
     }
@@ -194,16 +242,22 @@ impl DescribedNode {
                 edge(format!("t_{name}([\"{pattern}\"]) --> {name}"));
             }
             What::Source(_, topics) => {
-                topics.iter().for_each(|topic| edge(format!("{topic}([\"{topic}\"]) --> {name}")));
+                topics
+                    .iter()
+                    .for_each(|topic| edge(format!("{topic}([\"{topic}\"]) --> {name}")));
             }
             What::Processor(stores) => {
-                stores.iter().for_each(|store| edge(format!("{name} --- {store}[(\"{store}\")]")));
+                stores
+                    .iter()
+                    .for_each(|store| edge(format!("{name} --- {store}[(\"{store}\")]")));
             }
             What::Sink(topic) => {
                 let topic = topic.as_deref().unwrap_or("chosen-for-each-record");
                 edge(format!("{name} --> {topic}([\"{topic}\"])"));
             }
         }
-        self.successors.iter().for_each(|successor| edge(format!("{name} --> {successor}")));
+        self.successors
+            .iter()
+            .for_each(|successor| edge(format!("{name} --> {successor}")));
     }
 }

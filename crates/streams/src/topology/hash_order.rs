@@ -8,7 +8,9 @@ const CAPACITY_MIN: usize = 16;
 
 /// Java's hash of a string, spread as `HashMap` does.
 fn hash(name: &str) -> u32 {
-    let hash = name.encode_utf16().fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+    let hash = name.encode_utf16().fold(0_u32, |hash, unit| {
+        hash.wrapping_mul(31).wrapping_add(unit.into())
+    });
     hash ^ (hash >> 16)
 }
 
@@ -53,12 +55,21 @@ impl ShapedSet {
             if self.links[current].item == item {
                 return;
             }
-            side = if is_before(self.links[current].item) { LEFT } else { RIGHT };
+            side = if is_before(self.links[current].item) {
+                LEFT
+            } else {
+                RIGHT
+            };
             parent = next;
             next = self.links[current].children[side];
         }
         let added = self.links.len();
-        self.links.push(Link { item, parent, children: [None; 2], is_red: true });
+        self.links.push(Link {
+            item,
+            parent,
+            children: [None; 2],
+            is_red: true,
+        });
         match parent {
             Some(parent) => self.links[parent].children[side] = Some(added),
             None => self.root = Some(added),
@@ -71,7 +82,10 @@ impl ShapedSet {
     }
 
     fn balance(&mut self, mut link: usize) {
-        while let Some(parent) = self.links[link].parent.filter(|parent| self.links[*parent].is_red) {
+        while let Some(parent) = self.links[link]
+            .parent
+            .filter(|parent| self.links[*parent].is_red)
+        {
             let Some(grandparent) = self.links[parent].parent else {
                 break;
             };
@@ -145,7 +159,9 @@ mod tests {
     fn a_set_of_fixed_ranks_is_sorted() {
         let mut set = ShapedSet::default();
         let numbers = [5, 3, 8, 1, 4, 7, 9, 2, 6, 0, 3];
-        numbers.iter().for_each(|&number| set.add(number, |other| number < other));
+        numbers
+            .iter()
+            .for_each(|&number| set.add(number, |other| number < other));
         assert_eq!(set.items(), (0..10).collect::<Vec<_>>());
     }
 

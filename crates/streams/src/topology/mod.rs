@@ -69,9 +69,19 @@ pub enum OffsetReset {
 pub(crate) type Types = (TypeId, TypeId);
 
 pub(crate) enum NodeKind {
-    Source { topics: Topics, reader: Arc<dyn Reader>, reset: Option<OffsetReset> },
-    Processor { supplier: Supplier, stores: Vec<String> },
-    Sink { topic: Option<String>, supplier: Supplier },
+    Source {
+        topics: Topics,
+        reader: Arc<dyn Reader>,
+        reset: Option<OffsetReset>,
+    },
+    Processor {
+        supplier: Supplier,
+        stores: Vec<String>,
+    },
+    Sink {
+        topic: Option<String>,
+        supplier: Supplier,
+    },
 }
 
 pub(crate) struct TopologyNode {
@@ -130,7 +140,9 @@ pub struct Topology {
 impl std::fmt::Debug for Topology {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let nodes: Vec<_> = self.nodes.iter().map(|node| &node.name).collect();
-        f.debug_struct("Topology").field("nodes", &nodes).finish_non_exhaustive()
+        f.debug_struct("Topology")
+            .field("nodes", &nodes)
+            .finish_non_exhaustive()
     }
 }
 
@@ -158,9 +170,13 @@ impl Topology {
 
     fn is_global(&self, node: usize) -> bool {
         match &self.nodes[node].kind {
-            NodeKind::Source { topics: Topics::Names(topics), .. } => {
-                self.global_stores.iter().any(|store| topics == std::slice::from_ref(&store.topic))
-            }
+            NodeKind::Source {
+                topics: Topics::Names(topics),
+                ..
+            } => self
+                .global_stores
+                .iter()
+                .any(|store| topics == std::slice::from_ref(&store.topic)),
             _ => false,
         }
     }
@@ -175,8 +191,14 @@ impl Topology {
                 .for_each(|parent| groups.unite(parent, i));
         }
         for store in &self.stores {
-            let users: Vec<_> = store.processors.iter().filter_map(|name| self.index(name)).collect();
-            users.windows(2).for_each(|pair| groups.unite(pair[0], pair[1]));
+            let users: Vec<_> = store
+                .processors
+                .iter()
+                .filter_map(|name| self.index(name))
+                .collect();
+            users
+                .windows(2)
+                .for_each(|pair| groups.unite(pair[0], pair[1]));
         }
         groups.members()
     }
@@ -184,24 +206,36 @@ impl Topology {
     /// Sub-topologies that have tasks, with their numbers.
     pub(crate) fn subtopologies(&self) -> Vec<(i32, Vec<usize>)> {
         let groups = self.groups().into_iter().enumerate();
-        let local = groups.filter(|(_, members)| !members.iter().any(|&member| self.is_global(member)));
+        let local =
+            groups.filter(|(_, members)| !members.iter().any(|&member| self.is_global(member)));
         local.map(|(id, members)| (id as i32, members)).collect()
     }
 
     /// Whether a task may read more than one partition, as that of a join does.
     pub(crate) fn has_task_with_several_inputs(&self) -> bool {
         let inputs = |member: &usize| match &self.nodes[*member].kind {
-            NodeKind::Source { topics: Topics::Names(names), .. } => names.len(),
-            NodeKind::Source { topics: Topics::Pattern(_), .. } => 2,
+            NodeKind::Source {
+                topics: Topics::Names(names),
+                ..
+            } => names.len(),
+            NodeKind::Source {
+                topics: Topics::Pattern(_),
+                ..
+            } => 2,
             NodeKind::Processor { .. } | NodeKind::Sink { .. } => 0,
         };
-        self.subtopologies().iter().any(|(_, members)| members.iter().map(inputs).sum::<usize>() > 1)
+        self.subtopologies()
+            .iter()
+            .any(|(_, members)| members.iter().map(inputs).sum::<usize>() > 1)
     }
 
     /// Members of all global stores' sub-topologies.
     pub(crate) fn global_members(&self) -> Vec<usize> {
         let groups = self.groups().into_iter();
-        groups.filter(|members| members.iter().any(|&member| self.is_global(member))).flatten().collect()
+        groups
+            .filter(|members| members.iter().any(|&member| self.is_global(member)))
+            .flatten()
+            .collect()
     }
 
     /// Repartition topics and changelogs of the application, by name.
@@ -217,7 +251,10 @@ impl Topology {
         let repartition = repartition.map(|(name, partitions)| InternalTopic {
             name: full(name),
             partitions: *partitions,
-            settings: repartition_settings().into_iter().chain(config.topic_settings.clone()).collect(),
+            settings: repartition_settings()
+                .into_iter()
+                .chain(config.topic_settings.clone())
+                .collect(),
         });
         let logged = self.stores.iter().filter(|store| {
             store.spec.logged && store.source_topic.is_none() && !store.processors.is_empty()
@@ -242,7 +279,13 @@ impl Topology {
 
     /// How much history a versioned store keeps.
     pub(crate) fn history_ms(&self, store: &str) -> Option<i64> {
-        match self.stores.iter().find(|entry| entry.spec.name == store)?.spec.kind {
+        match self
+            .stores
+            .iter()
+            .find(|entry| entry.spec.name == store)?
+            .spec
+            .kind
+        {
             StoreKind::Versioned { retention_ms } => Some(retention_ms),
             _ => None,
         }
@@ -251,22 +294,36 @@ impl Topology {
     /// Names of all processors, in order.
     pub(crate) fn processor_names(&self) -> impl Iterator<Item = &str> {
         let is_processor = |node: &&TopologyNode| matches!(node.kind, NodeKind::Processor { .. });
-        self.nodes.iter().filter(is_processor).map(|node| node.name.as_str())
+        self.nodes
+            .iter()
+            .filter(is_processor)
+            .map(|node| node.name.as_str())
     }
 
     /// Checks what can be known of partitions before the application runs.
     pub(crate) fn check_copartitioning(&self) -> Result<(), TopologyError> {
         for sources in &self.copartitioned {
-            let topics = sources.iter().filter_map(|source| match &self.node(source)?.kind {
-                NodeKind::Source { topics: Topics::Names(topics), .. } => Some(topics),
-                _ => None,
-            });
+            let topics = sources
+                .iter()
+                .filter_map(|source| match &self.node(source)?.kind {
+                    NodeKind::Source {
+                        topics: Topics::Names(topics),
+                        ..
+                    } => Some(topics),
+                    _ => None,
+                });
             let topics: BTreeSet<_> = topics.flatten().collect();
             let given = |topic: &&String| self.internal_topics.get(*topic).copied().flatten();
             let counts: Vec<_> = topics.iter().map(given).collect();
-            if counts.iter().all(Option::is_some) && counts.windows(2).any(|pair| pair[0] != pair[1]) {
-                let topics = topics.iter().map(|topic| format!("{topic}: {}", given(topic).unwrap_or(0)));
-                return Err(TopologyError::NotCopartitioned(topics.collect::<Vec<_>>().join(", ")));
+            if counts.iter().all(Option::is_some)
+                && counts.windows(2).any(|pair| pair[0] != pair[1])
+            {
+                let topics = topics
+                    .iter()
+                    .map(|topic| format!("{topic}: {}", given(topic).unwrap_or(0)));
+                return Err(TopologyError::NotCopartitioned(
+                    topics.collect::<Vec<_>>().join(", "),
+                ));
             }
         }
         Ok(())
@@ -279,6 +336,14 @@ fn create_time(mut settings: BTreeMap<String, String>) -> BTreeMap<String, Strin
 }
 
 fn repartition_settings() -> BTreeMap<String, String> {
-    let settings = [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("segment.bytes", "52428800")];
-    create_time(settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into())
+    let settings = [
+        ("cleanup.policy", "delete"),
+        ("retention.ms", "-1"),
+        ("segment.bytes", "52428800"),
+    ];
+    create_time(
+        settings
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+    )
 }

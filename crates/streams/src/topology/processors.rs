@@ -34,7 +34,13 @@ impl Topology {
         topics: impl Into<Topics>,
         consumed: Consumed<K, V>,
     ) -> Result<&mut Self, TopologyError> {
-        let Consumed { key, value, timestamps, reset, .. } = consumed;
+        let Consumed {
+            key,
+            value,
+            timestamps,
+            reset,
+            ..
+        } = consumed;
         let reader = Arc::new(TypedReader::new(key, value, timestamps));
         self.insert_source(name, topics.into(), reader, reset, Some(types_of::<K, V>()))?;
         Ok(self)
@@ -55,7 +61,12 @@ impl Topology {
         self.check_types(name, parents, types_of::<K, V>())?;
         let supplier: Supplier = Arc::new(move || Box::new(ProcessorNode::<P, K, V>::new(new())));
         let parents = parents.iter().map(|&parent| parent.to_owned()).collect();
-        self.insert_processor(name, supplier, parents, Some(types_of::<P::Key, P::Value>()))?;
+        self.insert_processor(
+            name,
+            supplier,
+            parents,
+            Some(types_of::<P::Key, P::Value>()),
+        )?;
         Ok(self)
     }
 
@@ -92,7 +103,9 @@ impl Topology {
     ) -> Result<&mut Self, TopologyError> {
         let name = store.name.clone();
         self.insert_store(Arc::new(store))?;
-        processors.iter().try_for_each(|processor| self.connect(processor, &name))?;
+        processors
+            .iter()
+            .try_for_each(|processor| self.connect(processor, &name))?;
         Ok(self)
     }
 
@@ -102,7 +115,9 @@ impl Topology {
         processor: &str,
         stores: &[&str],
     ) -> Result<&mut Self, TopologyError> {
-        stores.iter().try_for_each(|store| self.connect(processor, store))?;
+        stores
+            .iter()
+            .try_for_each(|store| self.connect(processor, store))?;
         Ok(self)
     }
 
@@ -144,19 +159,38 @@ impl Topology {
         V: 'static,
         P: Processor<K, V>,
     {
-        let Consumed { key, value, timestamps, .. } = consumed;
+        let Consumed {
+            key,
+            value,
+            timestamps,
+            ..
+        } = consumed;
         let reader = Arc::new(TypedReader::new(key, value, timestamps));
         let supplier: Supplier = Arc::new(move || Box::new(ProcessorNode::<P, K, V>::new(new())));
-        self.insert_global_store(Arc::new(store), (source, topic), reader, (processor, supplier))?;
+        self.insert_global_store(
+            Arc::new(store),
+            (source, topic),
+            reader,
+            (processor, supplier),
+        )?;
         Ok(self)
     }
 
-    fn check_types(&self, child: &str, parents: &[&str], takes: Types) -> Result<(), TopologyError> {
+    fn check_types(
+        &self,
+        child: &str,
+        parents: &[&str],
+        takes: Types,
+    ) -> Result<(), TopologyError> {
         for &parent in parents {
             let gives = self.node(parent).and_then(|node| node.gives);
             if gives.is_some_and(|gives| gives != takes) {
                 let reason = "forwards records of other types";
-                return Err(TopologyError::BadParent { child: child.into(), parent: parent.into(), reason });
+                return Err(TopologyError::BadParent {
+                    child: child.into(),
+                    parent: parent.into(),
+                    reason,
+                });
             }
         }
         Ok(())
@@ -171,7 +205,11 @@ impl Topology {
 
     fn check_parents(&self, child: &str, parents: &[String]) -> Result<(), TopologyError> {
         let bad = |parent: &str, reason| {
-            Err(TopologyError::BadParent { child: child.to_owned(), parent: parent.to_owned(), reason })
+            Err(TopologyError::BadParent {
+                child: child.to_owned(),
+                parent: parent.to_owned(),
+                reason,
+            })
         };
         if parents.is_empty() {
             return bad("nobody", "is not a node");
@@ -194,7 +232,9 @@ impl Topology {
         });
         for known in taken {
             let overlap = match (known, topics) {
-                (Topics::Names(known), Topics::Names(new)) => new.iter().find(|topic| known.contains(topic)),
+                (Topics::Names(known), Topics::Names(new)) => {
+                    new.iter().find(|topic| known.contains(topic))
+                }
                 (Topics::Pattern(pattern), Topics::Names(names))
                 | (Topics::Names(names), Topics::Pattern(pattern)) => {
                     let pattern = whole_name(pattern)?;
@@ -222,8 +262,17 @@ impl Topology {
             whole_name(pattern)?;
         }
         self.check_topics(&topics)?;
-        let kind = NodeKind::Source { topics, reader, reset };
-        self.nodes.push(TopologyNode { name: name.to_owned(), parents: Vec::new(), kind, gives });
+        let kind = NodeKind::Source {
+            topics,
+            reader,
+            reset,
+        };
+        self.nodes.push(TopologyNode {
+            name: name.to_owned(),
+            parents: Vec::new(),
+            kind,
+            gives,
+        });
         Ok(())
     }
 
@@ -236,8 +285,16 @@ impl Topology {
     ) -> Result<(), TopologyError> {
         self.check_name(name)?;
         self.check_parents(name, &parents)?;
-        let kind = NodeKind::Processor { supplier, stores: Vec::new() };
-        self.nodes.push(TopologyNode { name: name.to_owned(), parents, kind, gives });
+        let kind = NodeKind::Processor {
+            supplier,
+            stores: Vec::new(),
+        };
+        self.nodes.push(TopologyNode {
+            name: name.to_owned(),
+            parents,
+            kind,
+            gives,
+        });
         Ok(())
     }
 
@@ -251,17 +308,32 @@ impl Topology {
         self.check_name(name)?;
         self.check_parents(name, &parents)?;
         let kind = NodeKind::Sink { topic, supplier };
-        self.nodes.push(TopologyNode { name: name.to_owned(), parents, kind, gives: None });
+        self.nodes.push(TopologyNode {
+            name: name.to_owned(),
+            parents,
+            kind,
+            gives: None,
+        });
         Ok(())
     }
 
     pub(crate) fn insert_store(&mut self, spec: Arc<StoreBuilder>) -> Result<(), TopologyError> {
-        let known = self.stores.iter().find(|store| store.spec.name == spec.name);
-        let is_global = self.global_stores.iter().any(|store| store.spec.name == spec.name);
+        let known = self
+            .stores
+            .iter()
+            .find(|store| store.spec.name == spec.name);
+        let is_global = self
+            .global_stores
+            .iter()
+            .any(|store| store.spec.name == spec.name);
         match known {
             Some(known) if Arc::ptr_eq(&known.spec, &spec) => Ok(()),
             None if !is_global => {
-                self.stores.push(StoreEntry { spec, processors: Vec::new(), source_topic: None });
+                self.stores.push(StoreEntry {
+                    spec,
+                    processors: Vec::new(),
+                    source_topic: None,
+                });
                 Ok(())
             }
             _ => Err(TopologyError::StoreTaken(spec.name.clone())),
@@ -282,19 +354,34 @@ impl Topology {
         }
         self.insert_source(source, topic.into(), reader, None, None)?;
         self.insert_processor(processor, supplier, vec![source.to_owned()], None)?;
-        if let Some(TopologyNode { kind: NodeKind::Processor { stores, .. }, .. }) = self.nodes.last_mut() {
+        if let Some(TopologyNode {
+            kind: NodeKind::Processor { stores, .. },
+            ..
+        }) = self.nodes.last_mut()
+        {
             stores.push(spec.name.clone());
         }
-        self.global_stores.push(GlobalStore { spec, topic: topic.to_owned() });
+        self.global_stores.push(GlobalStore {
+            spec,
+            topic: topic.to_owned(),
+        });
         Ok(())
     }
 
     pub(crate) fn connect(&mut self, processor: &str, store: &str) -> Result<(), TopologyError> {
-        let Some(entry) = self.stores.iter_mut().find(|entry| entry.spec.name == store) else {
+        let Some(entry) = self
+            .stores
+            .iter_mut()
+            .find(|entry| entry.spec.name == store)
+        else {
             return Err(TopologyError::UnknownStore(store.to_owned()));
         };
         let node = self.nodes.iter_mut().find(|node| node.name == processor);
-        let Some(TopologyNode { kind: NodeKind::Processor { stores, .. }, .. }) = node else {
+        let Some(TopologyNode {
+            kind: NodeKind::Processor { stores, .. },
+            ..
+        }) = node
+        else {
             return Err(TopologyError::UnknownProcessor(processor.to_owned()));
         };
         if !stores.iter().any(|known| known == store) {
@@ -306,7 +393,10 @@ impl Topology {
 
     /// Restores a store from its source topic instead of a changelog.
     pub(crate) fn use_source_as_changelog(&mut self, store: &str, topic: &str) {
-        let entry = self.stores.iter_mut().find(|entry| entry.spec.name == store);
+        let entry = self
+            .stores
+            .iter_mut()
+            .find(|entry| entry.spec.name == store);
         if let Some(entry) = entry {
             entry.source_topic = Some(topic.to_owned());
         }
@@ -326,8 +416,16 @@ pub(crate) fn whole_name(pattern: &str) -> Result<Pattern, TopologyError> {
 }
 
 /// Returns the names that a pattern matches.
-pub(crate) fn matching<'n>(pattern: &Pattern, names: &'n [String]) -> Result<Vec<&'n String>, TopologyError> {
-    let matched = |name: &'n String| pattern.matches(name).map(|matches| matches.then_some(name)).transpose();
+pub(crate) fn matching<'n>(
+    pattern: &Pattern,
+    names: &'n [String],
+) -> Result<Vec<&'n String>, TopologyError> {
+    let matched = |name: &'n String| {
+        pattern
+            .matches(name)
+            .map(|matches| matches.then_some(name))
+            .transpose()
+    };
     let found: Result<_, _> = names.iter().filter_map(matched).collect();
     found.map_err(|error| TopologyError::InvalidArgument(error.to_string()))
 }
@@ -335,7 +433,12 @@ pub(crate) fn matching<'n>(pattern: &Pattern, names: &'n [String]) -> Result<Vec
 impl<K: 'static, V: 'static> Produced<K, V> {
     /// Makes sinks that write to the topic.
     pub(crate) fn supplier(self, topic: SinkTopic<K, V>) -> Supplier {
-        let Self { key, value, partitioner, multicast } = self;
+        let Self {
+            key,
+            value,
+            partitioner,
+            multicast,
+        } = self;
         let value = Arc::new(ValueWriter(value));
         Arc::new(move || {
             let mut sink = SinkNode::new(topic.clone(), key.clone(), value.clone());

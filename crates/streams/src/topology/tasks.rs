@@ -18,11 +18,17 @@ impl Topology {
     /// Makes the stores that all tasks of a thread share, empty and in memory.
     pub(crate) fn make_global_stores(&self, config: &StreamsConfig) -> Vec<Rc<StoreSlot>> {
         let specs = self.global_stores.iter().map(|store| store.spec.clone());
-        specs.map(|spec| Rc::new(StoreSlot::new(spec, (None, None), config))).collect()
+        specs
+            .map(|spec| Rc::new(StoreSlot::new(spec, (None, None), config)))
+            .collect()
     }
 
     /// Makes a task of these nodes and initializes its processors.
-    pub(crate) fn make_task(&self, members: &[usize], mut graph: TaskGraph) -> Result<Task, TaskError> {
+    pub(crate) fn make_task(
+        &self,
+        members: &[usize],
+        mut graph: TaskGraph,
+    ) -> Result<Task, TaskError> {
         graph.nodes = self.make_nodes(members, &graph.config);
         graph.internal_topics = self.internal_topics.keys().cloned().collect();
         let readers = self.readers(members, &graph.config);
@@ -33,25 +39,40 @@ impl Topology {
     /// Names the sources whose keys must be on their right partitions: joined ones, and those of a task with stores.
     fn group_sources(&self, members: &[usize], graph: &mut TaskGraph) {
         let sources = |is_wanted: &dyn Fn(&String) -> bool| {
-            let nodes = members.iter().map(|&member| &self.nodes[member]).enumerate();
+            let nodes = members
+                .iter()
+                .map(|&member| &self.nodes[member])
+                .enumerate();
             let sources = nodes.filter(|(_, node)| matches!(node.kind, NodeKind::Source { .. }));
-            Vec::from_iter(sources.filter(|(_, node)| is_wanted(&node.name)).map(|(index, _)| index))
+            Vec::from_iter(
+                sources
+                    .filter(|(_, node)| is_wanted(&node.name))
+                    .map(|(index, _)| index),
+            )
         };
         let schemas = graph.key_schemas.get_mut();
         if !graph.stores.is_empty() {
-            sources(&|_| true).into_iter().for_each(|source| schemas.join(&[source]));
+            sources(&|_| true)
+                .into_iter()
+                .for_each(|source| schemas.join(&[source]));
         }
-        self.copartitioned.iter().for_each(|joined| schemas.join(&sources(&|name| joined.contains(name))));
+        self.copartitioned
+            .iter()
+            .for_each(|joined| schemas.join(&sources(&|name| joined.contains(name))));
     }
 
     fn make_nodes(&self, members: &[usize], config: &StreamsConfig) -> Vec<NodeSlot> {
-        let position: BTreeMap<_, _> =
-            members.iter().enumerate().map(|(i, &member)| (&*self.nodes[member].name, i)).collect();
+        let position: BTreeMap<_, _> = members
+            .iter()
+            .enumerate()
+            .map(|(i, &member)| (&*self.nodes[member].name, i))
+            .collect();
         let new = |&member: &usize| {
             let node = &self.nodes[member];
             let (made, stores, handles_errors) = match &node.kind {
                 NodeKind::Source { .. } => {
-                    let pass_on = Stateless(|context: &Context<'_>, flow: Flow<'_>| context.forward(flow));
+                    let pass_on =
+                        Stateless(|context: &Context<'_>, flow: Flow<'_>| context.forward(flow));
                     (Box::new(pass_on) as Box<dyn Node>, Vec::new(), false)
                 }
                 NodeKind::Processor { supplier, stores } => (supplier(), stores.clone(), true),
@@ -82,7 +103,11 @@ impl Topology {
     }
 
     /// Makes the members' stores, empty and in memory, in the order in which they are flushed.
-    pub(crate) fn make_stores(&self, members: &[usize], config: &StreamsConfig) -> Vec<Rc<StoreSlot>> {
+    pub(crate) fn make_stores(
+        &self,
+        members: &[usize],
+        config: &StreamsConfig,
+    ) -> Vec<Rc<StoreSlot>> {
         let mut opened: Vec<Rc<StoreSlot>> = Vec::new();
         for &member in members {
             let NodeKind::Processor { stores, .. } = &self.nodes[member].kind else {
@@ -90,13 +115,24 @@ impl Topology {
             };
             for name in hash_order(stores.iter().map(String::as_str)) {
                 let is_open = opened.iter().any(|slot| slot.spec.name == name);
-                let entry = self.stores.iter().find(|entry| entry.spec.name == name && !is_open);
+                let entry = self
+                    .stores
+                    .iter()
+                    .find(|entry| entry.spec.name == name && !is_open);
                 if let Some(entry) = entry {
-                    let source =
-                        entry.source_topic.as_ref().map(|topic| self.full_topic(topic, config).into());
-                    let mut slot =
-                        StoreSlot::new(entry.spec.clone(), (entry.changelog(config), source), config);
-                    slot.source = entry.source_topic.as_ref().and_then(|topic| self.reader_of(topic));
+                    let source = entry
+                        .source_topic
+                        .as_ref()
+                        .map(|topic| self.full_topic(topic, config).into());
+                    let mut slot = StoreSlot::new(
+                        entry.spec.clone(),
+                        (entry.changelog(config), source),
+                        config,
+                    );
+                    slot.source = entry
+                        .source_topic
+                        .as_ref()
+                        .and_then(|topic| self.reader_of(topic));
                     opened.push(Rc::new(slot));
                 }
             }
@@ -106,9 +142,11 @@ impl Topology {
 
     fn reader_of(&self, topic: &String) -> Option<Arc<dyn Reader>> {
         self.nodes.iter().find_map(|node| match &node.kind {
-            NodeKind::Source { topics: Topics::Names(names), reader, .. } if names.contains(topic) => {
-                Some(reader.clone())
-            }
+            NodeKind::Source {
+                topics: Topics::Names(names),
+                reader,
+                ..
+            } if names.contains(topic) => Some(reader.clone()),
             _ => None,
         })
     }
@@ -130,7 +168,10 @@ impl Topology {
     fn source_topics(&self, topics: &Topics, config: &StreamsConfig) -> SourceTopics {
         match topics {
             Topics::Names(names) => {
-                let names: Vec<_> = names.iter().map(|name| self.full_topic(name, config)).collect();
+                let names: Vec<_> = names
+                    .iter()
+                    .map(|name| self.full_topic(name, config))
+                    .collect();
                 Arc::new(move |topic| names.iter().any(|name| name == topic))
             }
             // The pattern was compiled when the source was added, so it is valid. A task gets only topics

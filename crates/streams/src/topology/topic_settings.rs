@@ -29,12 +29,21 @@ impl<K: HasSerde, V: HasSerde> Default for Consumed<K, V> {
 impl<K, V> Consumed<K, V> {
     /// With these serdes.
     pub fn with(key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
-        Self { name: None, key, value, timestamps: TimestampExtractor::FailOnInvalid, reset: None }
+        Self {
+            name: None,
+            key,
+            value,
+            timestamps: TimestampExtractor::FailOnInvalid,
+            reset: None,
+        }
     }
 
     /// Names the source.
     pub fn named(self, name: impl Into<String>) -> Self {
-        Self { name: Some(name.into()), ..self }
+        Self {
+            name: Some(name.into()),
+            ..self
+        }
     }
 
     /// Says where timestamps come from.
@@ -44,7 +53,10 @@ impl<K, V> Consumed<K, V> {
 
     /// Says where to start without a committed offset.
     pub fn offset_reset(self, reset: OffsetReset) -> Self {
-        Self { reset: Some(reset), ..self }
+        Self {
+            reset: Some(reset),
+            ..self
+        }
     }
 }
 
@@ -72,16 +84,27 @@ impl<K: HasSerde, V: HasSerde> Default for Produced<K, V> {
 impl<K, V> Produced<K, V> {
     /// With these serdes.
     pub fn with(key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
-        Self { key, value, partitioner: None, multicast: None }
+        Self {
+            key,
+            value,
+            partitioner: None,
+            multicast: None,
+        }
     }
 
     /// Sends each record to all partitions that the function returns; to none if it returns none.
     pub fn multicast(self, partitions: MulticastFn<K, V>) -> Self {
-        Self { multicast: Some(partitions), ..self }
+        Self {
+            multicast: Some(partitions),
+            ..self
+        }
     }
 
     /// Chooses the partition of each record.
     pub fn partitioner(self, partitioner: PartitionFn<K, V>) -> Self {
-        Self { partitioner: Some(partitioner), ..self }
+        Self {
+            partitioner: Some(partitioner),
+            ..self
+        }
     }
 }

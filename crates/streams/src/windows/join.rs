@@ -22,7 +22,12 @@ impl JoinWindows {
     /// Records at most this far apart, whichever is first.
     pub fn of_difference(difference: Duration) -> Self {
         let difference = millis(difference);
-        Self { before_ms: difference, after_ms: difference, grace_ms: 0, waits: true }
+        Self {
+            before_ms: difference,
+            after_ms: difference,
+            grace_ms: 0,
+            waits: true,
+        }
     }
 
     /// What Kafka's deprecated `JoinWindows.of` does: left and outer joins send a result without
@@ -30,22 +35,35 @@ impl JoinWindows {
     /// as they were.
     pub fn eager(difference: Duration) -> Self {
         let windows = Self::of_difference(difference);
-        Self { grace_ms: (EAGER_GRACE_MS - windows.size_ms()).max(0), waits: false, ..windows }
+        Self {
+            grace_ms: (EAGER_GRACE_MS - windows.size_ms()).max(0),
+            waits: false,
+            ..windows
+        }
     }
 
     /// How much older than the left record the right one may be.
     pub fn before(self, before: Duration) -> Self {
-        Self { before_ms: millis(before), ..self }
+        Self {
+            before_ms: millis(before),
+            ..self
+        }
     }
 
     /// How much newer than the left record the right one may be.
     pub fn after(self, after: Duration) -> Self {
-        Self { after_ms: millis(after), ..self }
+        Self {
+            after_ms: millis(after),
+            ..self
+        }
     }
 
     /// Accepts late records until stream time is this long after the window's end.
     pub fn grace(self, grace: Duration) -> Self {
-        Self { grace_ms: millis(grace), ..self }
+        Self {
+            grace_ms: millis(grace),
+            ..self
+        }
     }
 
     pub(crate) fn size_ms(self) -> i64 {

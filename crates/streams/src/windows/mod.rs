@@ -34,7 +34,11 @@ pub struct Windowed<K> {
 
 impl<K: fmt::Display> fmt::Display for Windowed<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "[{}@{}/{}]", self.key, self.window.start, self.window.end)
+        write!(
+            f,
+            "[{}@{}/{}]",
+            self.key, self.window.start, self.window.end
+        )
     }
 }
 

@@ -14,11 +14,17 @@ pub struct SessionWindows {
 impl SessionWindows {
     /// Sessions that end when nothing comes for longer than this.
     pub fn of_inactivity_gap(gap: Duration) -> Self {
-        Self { gap_ms: millis(gap), grace_ms: 0 }
+        Self {
+            gap_ms: millis(gap),
+            grace_ms: 0,
+        }
     }
 
     /// Accepts late records until stream time is this long after the session's end and gap.
     pub fn grace(self, grace: Duration) -> Self {
-        Self { grace_ms: millis(grace), ..self }
+        Self {
+            grace_ms: millis(grace),
+            ..self
+        }
     }
 }

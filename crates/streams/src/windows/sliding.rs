@@ -15,11 +15,17 @@ pub struct SlidingWindows {
 impl SlidingWindows {
     /// Windows of records that are at most this far apart.
     pub fn of_difference(difference: Duration) -> Self {
-        Self { difference_ms: millis(difference), grace_ms: 0 }
+        Self {
+            difference_ms: millis(difference),
+            grace_ms: 0,
+        }
     }
 
     /// Accepts late records until stream time is this long after the window's end.
     pub fn grace(self, grace: Duration) -> Self {
-        Self { grace_ms: millis(grace), ..self }
+        Self {
+            grace_ms: millis(grace),
+            ..self
+        }
     }
 }

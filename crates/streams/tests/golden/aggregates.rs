@@ -4,9 +4,9 @@ use std::any::Any;
 use std::rc::Rc;
 
 use klamm_streams::{
-    Buffer, CogroupedKStream, EmitStrategy, KGroupedStream, KTable, ProcessResult, SessionCogroupedKStream,
-    SessionWindowedKStream, SessionWindows, SlidingWindows, TimeWindows, UnlimitedWindows, Windowed,
-    WindowedCogroupedKStream, WindowedKStream, Windows,
+    Buffer, CogroupedKStream, EmitStrategy, KGroupedStream, KTable, ProcessResult,
+    SessionCogroupedKStream, SessionWindowedKStream, SessionWindows, SlidingWindows, TimeWindows,
+    UnlimitedWindows, Windowed, WindowedCogroupedKStream, WindowedKStream, Windows,
 };
 
 use crate::golden::datum::{Cell, Datum};
@@ -64,27 +64,38 @@ fn windows(call: &Call) -> Option<Windows> {
             if let Some(advance) = call.duration("advance") {
                 windows = windows.advance_by(advance);
             }
-            call.duration("grace").map_or(windows, |grace| windows.grace(grace)).into()
+            call.duration("grace")
+                .map_or(windows, |grace| windows.grace(grace))
+                .into()
         }
         "sliding" => {
-            let windows = SlidingWindows::of_difference(call.duration("diff").expect("a difference"));
-            call.duration("grace").map_or(windows, |grace| windows.grace(grace)).into()
+            let windows =
+                SlidingWindows::of_difference(call.duration("diff").expect("a difference"));
+            call.duration("grace")
+                .map_or(windows, |grace| windows.grace(grace))
+                .into()
         }
-        "unlimited" => UnlimitedWindows::starting_at(call.number("start").unwrap_or(0) as i64).into(),
+        "unlimited" => {
+            UnlimitedWindows::starting_at(call.number("start").unwrap_or(0) as i64).into()
+        }
         _ => return None,
     })
 }
 
 fn sessions(call: &Call) -> SessionWindows {
     let windows = SessionWindows::of_inactivity_gap(call.duration("gap").expect("a gap"));
-    call.duration("grace").map_or(windows, |grace| windows.grace(grace))
+    call.duration("grace")
+        .map_or(windows, |grace| windows.grace(grace))
 }
 
 /// An aggregator as the API wants it.
 fn fold<K: Cell, V: Cell>(
     function: &str,
-) -> impl Fn(&K, Option<&V>, Option<Datum>) -> ProcessResult<Option<Datum>> + Clone + Send + Sync + use<K, V>
-{
+) -> impl Fn(&K, Option<&V>, Option<Datum>) -> ProcessResult<Option<Datum>>
++ Clone
++ Send
++ Sync
++ use<K, V> {
     let fold = aggregator(function);
     move |_, value, aggregate| fold(value.map(Cell::datum).as_ref(), aggregate)
 }
@@ -93,12 +104,18 @@ fn reduce<V: Cell>(
     function: &str,
 ) -> impl Fn(V, Option<&V>) -> ProcessResult<Option<V>> + Clone + Send + Sync + use<V> {
     let reduce = reducer(function);
-    move |old, new| Ok(V::of(reduce(Some(&old.datum()), new.map(Cell::datum).as_ref())))
+    move |old, new| {
+        Ok(V::of(reduce(
+            Some(&old.datum()),
+            new.map(Cell::datum).as_ref(),
+        )))
+    }
 }
 
 fn merge<K: Cell>(
     function: &str,
-) -> impl Fn(&K, Option<Datum>, Option<Datum>) -> ProcessResult<Option<Datum>> + Send + Sync + use<K> {
+) -> impl Fn(&K, Option<Datum>, Option<Datum>) -> ProcessResult<Option<Datum>> + Send + Sync + use<K>
+{
     let merge = merger(function);
     move |_, left, right| Ok(merge(left.as_ref(), right.as_ref()))
 }
@@ -109,18 +126,28 @@ impl<K: Key, V: Cell> Object for KGroupedStream<K, V> {
     }
 
     fn call(&self, call: &Call, _: &Scope) -> Option<Rc<dyn Object>> {
-        let grouped = call.option("name").map_or_else(|| self.clone(), |name| self.named(name));
-        let grouped = call.serde("ks").map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
+        let grouped = call
+            .option("name")
+            .map_or_else(|| self.clone(), |name| self.named(name));
+        let grouped = call
+            .serde("ks")
+            .map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
         Some(match call.operator.as_str() {
             "count" => Rc::new(grouped.count(call.materialized())),
             "reduce" => {
                 let reduce = reduce::<V>(call.argument(0));
-                Rc::new(grouped.try_reduce(move |old, new| reduce(old, Some(new)), call.materialized()))
+                Rc::new(
+                    grouped.try_reduce(move |old, new| reduce(old, Some(new)), call.materialized()),
+                )
             }
             "aggregate" => {
                 let fold = fold(call.argument(1));
                 let fold = move |key: &K, value: &V, aggregate| fold(key, Some(value), aggregate);
-                Rc::new(grouped.try_aggregate(initializer(call.argument(0)), fold, call.materialized()))
+                Rc::new(grouped.try_aggregate(
+                    initializer(call.argument(0)),
+                    fold,
+                    call.materialized(),
+                ))
             }
             "cogroup" => Rc::new(grouped.try_cogroup(fold(call.argument(0)))),
             "windowedBy" => K::window(&grouped, call),
@@ -135,7 +162,9 @@ impl<V: Cell> Object for WindowedKStream<Datum, V> {
     }
 
     fn call(&self, call: &Call, _: &Scope) -> Option<Rc<dyn Object>> {
-        let windowed = call.option("name").map_or_else(|| self.clone(), |name| self.named(name));
+        let windowed = call
+            .option("name")
+            .map_or_else(|| self.clone(), |name| self.named(name));
         Some(match call.operator.as_str() {
             "emitStrategy" => Rc::new(windowed.emit_strategy(emit(call))),
             "count" => Rc::new(windowed.count(call.materialized())),
@@ -162,14 +191,21 @@ impl<V: Cell> Object for SessionWindowedKStream<Datum, V> {
     }
 
     fn call(&self, call: &Call, _: &Scope) -> Option<Rc<dyn Object>> {
-        let windowed = call.option("name").map_or_else(|| self.clone(), |name| self.named(name));
+        let windowed = call
+            .option("name")
+            .map_or_else(|| self.clone(), |name| self.named(name));
         Some(match call.operator.as_str() {
             "emitStrategy" => Rc::new(windowed.emit_strategy(emit(call))),
             "count" => Rc::new(windowed.count(call.materialized())),
             "reduce" => Rc::new(windowed.try_reduce(reduce(call.argument(0)), call.materialized())),
             "aggregate" => {
                 let (start, fold) = (initializer(call.argument(0)), fold(call.argument(1)));
-                Rc::new(windowed.try_aggregate(start, fold, merge(call.argument(2)), call.materialized()))
+                Rc::new(windowed.try_aggregate(
+                    start,
+                    fold,
+                    merge(call.argument(2)),
+                    call.materialized(),
+                ))
             }
             operator => panic!("operator {operator} of a stream with sessions"),
         })
@@ -182,13 +218,17 @@ impl<K: Key> Object for CogroupedKStream<K, Datum> {
     }
 
     fn call(&self, call: &Call, scope: &Scope) -> Option<Rc<dyn Object>> {
-        let cogrouped = call.option("name").map_or_else(|| self.clone(), |name| self.named(name));
+        let cogrouped = call
+            .option("name")
+            .map_or_else(|| self.clone(), |name| self.named(name));
         Some(match call.operator.as_str() {
             "cogroup" => {
                 let other: KGroupedStream<K, Datum> = same(scope, call.argument(0));
                 Rc::new(cogrouped.try_cogroup(&other, fold(call.argument(1))))
             }
-            "aggregate" => Rc::new(cogrouped.aggregate(initializer(call.argument(0)), call.materialized())),
+            "aggregate" => {
+                Rc::new(cogrouped.aggregate(initializer(call.argument(0)), call.materialized()))
+            }
             "windowedBy" => K::window_cogrouped(&cogrouped, call),
             operator => panic!("operator {operator} of a cogrouped stream"),
         })
@@ -201,7 +241,10 @@ impl Object for WindowedCogroupedKStream<Datum, Datum> {
     }
 
     fn call(&self, call: &Call, _: &Scope) -> Option<Rc<dyn Object>> {
-        Some(Rc::new(self.aggregate(initializer(call.argument(0)), call.materialized())))
+        Some(Rc::new(self.aggregate(
+            initializer(call.argument(0)),
+            call.materialized(),
+        )))
     }
 }
 
@@ -212,6 +255,10 @@ impl Object for SessionCogroupedKStream<Datum, Datum> {
 
     fn call(&self, call: &Call, _: &Scope) -> Option<Rc<dyn Object>> {
         let start = initializer(call.argument(0));
-        Some(Rc::new(self.aggregate(start, merge(call.argument(1)), call.materialized())))
+        Some(Rc::new(self.aggregate(
+            start,
+            merge(call.argument(1)),
+            call.materialized(),
+        )))
     }
 }

@@ -11,12 +11,27 @@ use crate::golden::{run, vectors};
 const LOST_BY_JAVA: &[(&str, &str)] = &[
     ("emit-on-close", "out a@10/20 0x0000000000000002 15"),
     ("emit-on-close", "out c@10/20 0x0000000000000001 13"),
-    ("emit-on-close-after-a-jump", "short a@30/40 0x0000000000000001 30"),
-    ("emit-on-close-after-a-jump", "short a@500/510 0x0000000000000001 500"),
-    ("emit-on-close-after-a-jump", "long a@500/510 0x0000000000000001 500"),
+    (
+        "emit-on-close-after-a-jump",
+        "short a@30/40 0x0000000000000001 30",
+    ),
+    (
+        "emit-on-close-after-a-jump",
+        "short a@500/510 0x0000000000000001 500",
+    ),
+    (
+        "emit-on-close-after-a-jump",
+        "long a@500/510 0x0000000000000001 500",
+    ),
     ("emit-on-close-throttled", "out a@0/10 0x0000000000000001 1"),
-    ("emit-on-close-throttled", "out a@10/20 0x0000000000000001 10"),
-    ("emit-on-close-throttled", "out a@20/30 0x0000000000000001 20"),
+    (
+        "emit-on-close-throttled",
+        "out a@10/20 0x0000000000000001 10",
+    ),
+    (
+        "emit-on-close-throttled",
+        "out a@20/30 0x0000000000000001 20",
+    ),
     ("sliding-emit-on-close", "out a@13/18 +4+5+6 18"),
     ("sliding-emit-on-close", "out a@16/21 +5+6 18"),
     ("sliding-emit-on-close", "out a@17/22 +6 18"),
@@ -36,7 +51,9 @@ pub(crate) fn read_all(folder: &Path) -> Vec<Case> {
         .filter(|path| path.extension().is_some_and(|extension| extension == "txt"))
         .collect();
     files.sort();
-    let texts = files.iter().map(|file| std::fs::read_to_string(file).expect("a text"));
+    let texts = files
+        .iter()
+        .map(|file| std::fs::read_to_string(file).expect("a text"));
     texts.flat_map(|text| parse(&text)).collect()
 }
 
@@ -45,7 +62,10 @@ fn parse(text: &str) -> Vec<Case> {
     for line in text.lines().filter(|line| !line.trim().is_empty()) {
         let (tag, rest) = line.split_once(' ').unwrap_or((line, ""));
         if tag == "case" {
-            cases.push(Case { name: rest.to_owned(), lines: Vec::new() });
+            cases.push(Case {
+                name: rest.to_owned(),
+                lines: Vec::new(),
+            });
         } else if let Some(case) = cases.last_mut() {
             for line in corrected(&case.name, line) {
                 let (tag, rest) = line.split_once(' ').unwrap_or((line, ""));
@@ -59,13 +79,20 @@ fn parse(text: &str) -> Vec<Case> {
 impl Case {
     /// The lines with a tag, without it.
     pub(crate) fn with_tag<'c>(&'c self, tag: &'c str) -> impl Iterator<Item = &'c str> {
-        self.lines.iter().filter(move |(found, _)| found == tag).map(|(_, rest)| rest.as_str())
+        self.lines
+            .iter()
+            .filter(move |(found, _)| found == tag)
+            .map(|(_, rest)| rest.as_str())
     }
 
     /// Runs the case. Returns what differs.
     pub(crate) fn check(&self) -> Option<String> {
         let answers = catch_unwind(AssertUnwindSafe(|| {
-            if self.with_tag("|").next().is_some() { run::run(self) } else { vectors::answer(self) }
+            if self.with_tag("|").next().is_some() {
+                run::run(self)
+            } else {
+                vectors::answer(self)
+            }
         }));
         let Ok(answers) = answers else {
             return Some(format!("case {}: panicked", self.name));
@@ -74,12 +101,19 @@ impl Case {
         let wanted = normalise(self.lines.iter().filter(given));
         let mut answers = normalise(answers.iter());
         for (_, lost) in LOST_BY_JAVA.iter().filter(|(name, _)| *name == self.name) {
-            let Some(at) = answers.iter().position(|line| *line == format!("> {}", record(lost))) else {
-                return Some(format!("case {}: the final result `{lost}` was not sent", self.name));
+            let Some(at) = answers
+                .iter()
+                .position(|line| *line == format!("> {}", record(lost)))
+            else {
+                return Some(format!(
+                    "case {}: the final result `{lost}` was not sent",
+                    self.name
+                ));
             };
             answers.remove(at);
         }
-        (wanted != answers).then(|| format!("case {}:\n{}", self.name, difference(&wanted, &answers)))
+        (wanted != answers)
+            .then(|| format!("case {}:\n{}", self.name, difference(&wanted, &answers)))
     }
 }
 
@@ -89,7 +123,10 @@ fn normalise<'l>(lines: impl Iterator<Item = &'l (String, String)>) -> Vec<Strin
     for (tag, rest) in lines {
         let line = match tag.as_str() {
             ">" | "*" => format!("{tag} {}", record(rest)),
-            "=" => format!("= {}", rest.split(' ').map(word).collect::<Vec<_>>().join(" ")),
+            "=" => format!(
+                "= {}",
+                rest.split(' ').map(word).collect::<Vec<_>>().join(" ")
+            ),
             _ => format!("{tag} {rest}").trim_end().to_owned(),
         };
         normal.push(line);
@@ -111,12 +148,19 @@ fn normalise<'l>(lines: impl Iterator<Item = &'l (String, String)>) -> Vec<Strin
 fn record(text: &str) -> String {
     let mut fields = text.split(' ');
     let topic = fields.next().unwrap_or_default();
-    let (key, value) = (fields.next().unwrap_or_default(), fields.next().unwrap_or_default());
+    let (key, value) = (
+        fields.next().unwrap_or_default(),
+        fields.next().unwrap_or_default(),
+    );
     let time = fields.next().unwrap_or_default();
     let mut line = format!("{topic} {} {} {time}", word(key), word(value));
     for header in fields {
         let (name, value) = header.split_once('=').unwrap_or((header, "-"));
-        let value = if name.ends_with("stacktrace") { "*".to_owned() } else { word(value) };
+        let value = if name.ends_with("stacktrace") {
+            "*".to_owned()
+        } else {
+            word(value)
+        };
         write!(line, " {name}={value}").expect("a string");
     }
     line
@@ -131,18 +175,32 @@ fn word(text: &str) -> String {
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold("0x".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+    bytes
+        .iter()
+        .fold("0x".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
 
 /// Both sides, with a mark at the first line that differs.
 fn difference(wanted: &[String], answers: &[String]) -> String {
-    let same = wanted.iter().zip(answers).take_while(|(wanted, answer)| wanted == answer).count();
+    let same = wanted
+        .iter()
+        .zip(answers)
+        .take_while(|(wanted, answer)| wanted == answer)
+        .count();
     let from = same.saturating_sub(3);
     let show = |lines: &[String]| {
-        let lines = lines.iter().skip(from).take(14).map(|line| format!("      {}", readable(line)));
+        let lines = lines
+            .iter()
+            .skip(from)
+            .take(14)
+            .map(|line| format!("      {}", readable(line)));
         lines.collect::<Vec<_>>().join("\n")
     };
-    format!("  wanted, from line {from}:\n{}\n  got:\n{}\n", show(wanted), show(answers))
+    format!(
+        "  wanted, from line {from}:\n{}\n  got:\n{}\n",
+        show(wanted),
+        show(answers)
+    )
 }
 
 /// Hex that is text, as text.

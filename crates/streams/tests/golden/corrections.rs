@@ -28,7 +28,11 @@ const CORRECTIONS: &[Correction] = &[
     Correction {
         case: "left-join",
         recorded: "store KSTREAM-OUTERSHARED-0000000004-store keyvalue",
-        right: &["store KSTREAM-OUTERSHARED-0000000004-store keyvalue", "= left 20 q a8", "= left 21 q a9"],
+        right: &[
+            "store KSTREAM-OUTERSHARED-0000000004-store keyvalue",
+            "= left 20 q a8",
+            "= left 21 q a9",
+        ],
     },
     Correction {
         case: "left-join-spurious-null",
@@ -61,12 +65,17 @@ const CORRECTIONS: &[Correction] = &[
             "> out x +x3-x3 11",
         ],
     },
-    Correction { case: "suppress-then-regroup", recorded: "= x +x3 5", right: &["= x +x3-x3 11"] },
+    Correction {
+        case: "suppress-then-regroup",
+        recorded: "= x +x3 5",
+        right: &["= x +x3-x3 11"],
+    },
 ];
 
 /// Returns the lines that stand for a recorded line of a case.
 pub(crate) fn corrected<'l>(case: &str, line: &'l str) -> Vec<&'l str> {
-    let correction =
-        CORRECTIONS.iter().find(|correction| correction.case == case && correction.recorded == line);
+    let correction = CORRECTIONS
+        .iter()
+        .find(|correction| correction.case == case && correction.recorded == line);
     correction.map_or_else(|| vec![line], |correction| correction.right.to_vec())
 }

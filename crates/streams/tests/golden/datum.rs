@@ -82,7 +82,10 @@ impl Cell for i64 {
 
 impl Cell for Windowed<Datum> {
     fn datum(&self) -> Datum {
-        Datum::Text(format!("{}@{}/{}", self.key, self.window.start, self.window.end))
+        Datum::Text(format!(
+            "{}@{}/{}",
+            self.key, self.window.start, self.window.end
+        ))
     }
 
     fn of(datum: Option<Datum>) -> Option<Self> {
@@ -92,7 +95,8 @@ impl Cell for Windowed<Datum> {
     fn serde_named(name: &str) -> SharedSerde<Self> {
         match name.split_once(':') {
             Some((inner, size)) => {
-                let inner = Datum::serde_named(inner.strip_prefix("window-").expect("a windowed serde"));
+                let inner =
+                    Datum::serde_named(inner.strip_prefix("window-").expect("a windowed serde"));
                 Arc::new(TimeWindowed::new(inner, size.parse().expect("a size")))
             }
             None => {
@@ -143,7 +147,10 @@ impl Serde<Datum> for DatumSerde {
             ($kind:ident, $serde:expr) => {
                 match value {
                     Datum::$kind(value) => $serde.serialize(value, bytes),
-                    _ => Err(SerdeError::Unwritable(format!("{value:?} is no {}", self.0))),
+                    _ => Err(SerdeError::Unwritable(format!(
+                        "{value:?} is no {}",
+                        self.0
+                    ))),
                 }
             };
         }

@@ -58,7 +58,9 @@ pub(crate) fn mapper(
 }
 
 fn split(value: Part<'_>) -> Vec<String> {
-    value.map_or_else(Vec::new, |value| value.to_string().split('+').map(str::to_owned).collect())
+    value.map_or_else(Vec::new, |value| {
+        value.to_string().split('+').map(str::to_owned).collect()
+    })
 }
 
 /// Several values of one.
@@ -69,7 +71,15 @@ pub(crate) fn words(
     assert!(has_key || function == "words", "value mapper {function}");
     move |key, value| {
         let words = split(value).into_iter();
-        words.map(|word| Some(of(if has_key { format!("{}:{word}", text(key)) } else { word }))).collect()
+        words
+            .map(|word| {
+                Some(of(if has_key {
+                    format!("{}:{word}", text(key))
+                } else {
+                    word
+                }))
+            })
+            .collect()
     }
 }
 
@@ -84,9 +94,10 @@ pub(crate) fn pairs(
             "swap" => vec![(value.cloned(), key.cloned())],
             "firstPair" => vec![(first(value), value.cloned())],
             "keyPair" => vec![(first(key), value.cloned())],
-            "wordPairs" => {
-                split(value).into_iter().map(|word| (Some(of(word)), Some(of(text(key))))).collect()
-            }
+            "wordPairs" => split(value)
+                .into_iter()
+                .map(|word| (Some(of(word)), Some(of(text(key)))))
+                .collect(),
             "noPair" => return Err(null_pointer("the mapper returned null")),
             name => panic!("pair mapper {name}"),
         })
@@ -121,7 +132,8 @@ fn number(value: Part<'_>) -> i64 {
 /// Adds a value to an aggregate, or takes it away.
 pub(crate) fn aggregator(
     function: &str,
-) -> impl Fn(Part<'_>, Option<Datum>) -> ProcessResult<Option<Datum>> + Clone + Send + Sync + use<> {
+) -> impl Fn(Part<'_>, Option<Datum>) -> ProcessResult<Option<Datum>> + Clone + Send + Sync + use<>
+{
     let (name, argument) = named(function);
     let name = name.to_owned();
     move |value, aggregate| {
@@ -153,7 +165,9 @@ pub(crate) fn reducer(
 }
 
 /// Merges the aggregates of two sessions.
-pub(crate) fn merger(function: &str) -> impl Fn(Part<'_>, Part<'_>) -> Option<Datum> + Send + Sync + use<> {
+pub(crate) fn merger(
+    function: &str,
+) -> impl Fn(Part<'_>, Part<'_>) -> Option<Datum> + Send + Sync + use<> {
     assert_eq!(function, "glue", "session merger");
     |left, right| Some(of(text(left) + "|" + &text(right)))
 }
@@ -175,17 +189,28 @@ pub(crate) fn joiner(
             "pair" => Some(of(pair)),
             "pairOrNull" => (left.is_some() && right.is_some()).then(|| of(pair)),
             "pairKey" => Some(of(text(keys.key) + ":" + &pair)),
-            "pairKeys" => Some(of(format!("{}:{}:{pair}", text(keys.key), text(keys.mapped)))),
+            "pairKeys" => Some(of(format!(
+                "{}:{}:{pair}",
+                text(keys.key),
+                text(keys.mapped)
+            ))),
             name => panic!("joiner {name}"),
         }
     }
 }
 
-pub(crate) fn foreign_key(function: &str) -> impl Fn(&Datum, &Datum) -> Option<Datum> + Send + Sync + use<> {
+pub(crate) fn foreign_key(
+    function: &str,
+) -> impl Fn(&Datum, &Datum) -> Option<Datum> + Send + Sync + use<> {
     let name = function.to_owned();
     move |key, value| match name.as_str() {
-        "owner" => value.to_string().split_once('.').map(|(owner, _)| of(owner)),
-        "keyOwner" => Some(of(text(first(Some(key)).as_ref()) + &text(first(Some(value)).as_ref()))),
+        "owner" => value
+            .to_string()
+            .split_once('.')
+            .map(|(owner, _)| of(owner)),
+        "keyOwner" => Some(of(
+            text(first(Some(key)).as_ref()) + &text(first(Some(value)).as_ref())
+        )),
         name => panic!("foreign key {name}"),
     }
 }

@@ -53,7 +53,14 @@ fn with_global<K: Key, V: Cell>(
         global,
         move |key, value| Ok(select(datum(key).as_ref(), datum(value).as_ref())),
         move |key, mapped, left, right| {
-            Ok(join(Keys { key: datum(key).as_ref(), mapped }, datum(left).as_ref(), right))
+            Ok(join(
+                Keys {
+                    key: datum(key).as_ref(),
+                    mapped,
+                },
+                datum(left).as_ref(),
+                right,
+            ))
         },
         call.operator == "leftJoin",
     ))
@@ -69,7 +76,10 @@ fn with_table<K: Key, V: Cell, V2: Cell>(
         table,
         move |key, left, right| {
             Ok(join(
-                Keys { key: datum(key).as_ref(), mapped: None },
+                Keys {
+                    key: datum(key).as_ref(),
+                    mapped: None,
+                },
                 datum(left).as_ref(),
                 datum(right).as_ref(),
             ))
@@ -91,7 +101,8 @@ fn windows(call: &Call) -> JoinWindows {
     if let Some(after) = call.duration("after") {
         windows = windows.after(after);
     }
-    call.duration("grace").map_or(windows, |grace| windows.grace(grace))
+    call.duration("grace")
+        .map_or(windows, |grace| windows.grace(grace))
 }
 
 fn with_stream<K: Key, V: Cell, V2: Cell>(
@@ -111,27 +122,49 @@ fn with_stream<K: Key, V: Cell, V2: Cell>(
         joined = joined.without_changelog();
     }
     let join = move |key: Option<&K>, left: Option<&V>, right: Option<&V2>| {
-        Ok(join(Keys { key: datum(key).as_ref(), mapped: None }, datum(left).as_ref(), datum(right).as_ref()))
+        Ok(join(
+            Keys {
+                key: datum(key).as_ref(),
+                mapped: None,
+            },
+            datum(left).as_ref(),
+            datum(right).as_ref(),
+        ))
     };
     Rc::new(stream.try_join(kind(call), other, join, windows(call), joined))
 }
 
-pub(crate) fn of_table<K: Key, V: Cell>(table: &KTable<K, V>, call: &Call, scope: &Scope) -> Rc<dyn Object> {
+pub(crate) fn of_table<K: Key, V: Cell>(
+    table: &KTable<K, V>,
+    call: &Call,
+    scope: &Scope,
+) -> Rc<dyn Object> {
     let other = scope.object(call.argument(0));
     let other = other.as_any();
     if call.arguments.len() == 3 {
         return match other.downcast_ref::<KTable<Datum, Datum>>() {
             Some(other) => by_foreign_key(table, other, call),
-            None => by_foreign_key(table, other.downcast_ref::<KTable<Datum, i64>>().expect("a table"), call),
+            None => by_foreign_key(
+                table,
+                other.downcast_ref::<KTable<Datum, i64>>().expect("a table"),
+                call,
+            ),
         };
     }
     match other.downcast_ref::<KTable<K, Datum>>() {
         Some(other) => by_key(table, other, call),
-        None => by_key(table, other.downcast_ref::<KTable<K, i64>>().expect("a table"), call),
+        None => by_key(
+            table,
+            other.downcast_ref::<KTable<K, i64>>().expect("a table"),
+            call,
+        ),
     }
 }
 
-const NO_KEYS: Keys<'static> = Keys { key: None, mapped: None };
+const NO_KEYS: Keys<'static> = Keys {
+    key: None,
+    mapped: None,
+};
 
 fn by_key<K: Key, V: Cell, V2: Cell>(
     table: &KTable<K, V>,

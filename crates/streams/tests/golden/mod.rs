@@ -30,8 +30,11 @@ fn topologies_answer_as_kafka_streams_does() {
     let wanted = std::env::var("GOLDEN_CASE").unwrap_or_default();
     let cases = case::read_all(&folder);
     assert!(!cases.is_empty(), "no cases in {}", folder.display());
-    let failures: Vec<_> =
-        cases.iter().filter(|case| case.name.contains(&wanted)).filter_map(Case::check).collect();
+    let failures: Vec<_> = cases
+        .iter()
+        .filter(|case| case.name.contains(&wanted))
+        .filter_map(Case::check)
+        .collect();
     assert!(
         failures.is_empty(),
         "{} of {} cases differ\n\n{}",

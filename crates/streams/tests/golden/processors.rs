@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use klamm_streams::{
-    FixedKeyContext, FixedKeyProcessor, Headers, KStream, KeyValueStore, OperatorError, ProcessResult,
-    Processor, ProcessorContext, PunctuationId, PunctuationType, Record, Stamped, Version, Window,
-    with_stores,
+    FixedKeyContext, FixedKeyProcessor, Headers, KStream, KeyValueStore, OperatorError,
+    ProcessResult, Processor, ProcessorContext, PunctuationId, PunctuationType, Record, Stamped,
+    Version, Window, with_stores,
 };
 
 use crate::golden::datum::{Cell, Datum, text};
@@ -18,18 +18,23 @@ type Context<'c> = ProcessorContext<'c, Datum, Datum>;
 
 /// Names of the stores that an operator uses.
 fn connected(call: &Call) -> Vec<&str> {
-    call.option("stores").map_or_else(Vec::new, |stores| stores.split('+').collect())
+    call.option("stores")
+        .map_or_else(Vec::new, |stores| stores.split('+').collect())
 }
 
 pub(crate) fn process<K: Cell, V: Cell>(stream: &KStream<K, V>, call: &Call) -> Rc<dyn Object> {
     let name = call.argument(0).to_owned();
-    let own =
-        name.strip_prefix("ownCount:").map(|store_name| store(store_name, "keyvalue", "string", "long"));
+    let own = name
+        .strip_prefix("ownCount:")
+        .map(|store_name| store(store_name, "keyvalue", "string", "long"));
     let new = move || Scripted::new(&name);
     Rc::new(stream.process::<Scripted>(with_stores(new, own, &connected(call))))
 }
 
-pub(crate) fn process_values<K: Cell, V: Cell>(stream: &KStream<K, V>, call: &Call) -> Rc<dyn Object>
+pub(crate) fn process_values<K: Cell, V: Cell>(
+    stream: &KStream<K, V>,
+    call: &Call,
+) -> Rc<dyn Object>
 where
     KStream<K, Datum>: Object,
 {
@@ -50,12 +55,24 @@ impl Scripted {
         let mut parts = text.split(':').map(str::to_owned);
         let name = parts.next().unwrap_or_default();
         let arguments: Vec<_> = parts.collect();
-        let calls_left = if name == "tick" { arguments.get(3).map(|times| parse(times)) } else { None };
-        Self { name, arguments, calls_left }
+        let calls_left = if name == "tick" {
+            arguments.get(3).map(|times| parse(times))
+        } else {
+            None
+        };
+        Self {
+            name,
+            arguments,
+            calls_left,
+        }
     }
 
     fn schedule(&self, kind: &str, interval: &str, start: Option<&String>, context: &Context<'_>) {
-        let kind = if kind == "wall" { PunctuationType::WallClockTime } else { PunctuationType::StreamTime };
+        let kind = if kind == "wall" {
+            PunctuationType::WallClockTime
+        } else {
+            PunctuationType::StreamTime
+        };
         let interval = Duration::from_millis(parse(interval));
         match start {
             Some(start) => context.schedule_from(parse(start), interval, kind),
@@ -65,7 +82,8 @@ impl Scripted {
 }
 
 fn parse<T: std::str::FromStr>(text: &str) -> T {
-    text.parse().unwrap_or_else(|_| panic!("{text} is no number"))
+    text.parse()
+        .unwrap_or_else(|_| panic!("{text} is no number"))
 }
 
 fn of(text: String) -> Option<Datum> {
@@ -78,7 +96,9 @@ impl<K: Cell, V: Cell> Processor<K, V> for Scripted {
 
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         match (self.name.as_str(), self.arguments.as_slice()) {
-            ("tick", [kind, interval, rest @ ..]) => self.schedule(kind, interval, rest.first(), context),
+            ("tick", [kind, interval, rest @ ..]) => {
+                self.schedule(kind, interval, rest.first(), context)
+            }
             ("drain", [_, kind, interval]) => self.schedule(kind, interval, None, context),
             _ => {}
         }
@@ -102,7 +122,8 @@ impl<K: Cell, V: Cell> Processor<K, V> for Scripted {
                 return context.forward(record.with_headers(&headers));
             }
             "later" => {
-                return context.forward(record.with_timestamp(record.timestamp + parse::<i64>(argument(0))));
+                return context
+                    .forward(record.with_timestamp(record.timestamp + parse::<i64>(argument(0))));
             }
             "route" => {
                 let is_first = text(record.value).starts_with('a');
@@ -115,7 +136,9 @@ impl<K: Cell, V: Cell> Processor<K, V> for Scripted {
             "info" => info(record, context),
             "count" | "ownCount" => count(record, context, argument(0))?,
             "putIfAbsent" => of(text(
-                key_value(context, argument(0))?.put_if_absent(key_of(&record)?, record.value)?.as_ref(),
+                key_value(context, argument(0))?
+                    .put_if_absent(key_of(&record)?, record.value)?
+                    .as_ref(),
             )),
             "lookup" => lookup(record, context, argument(0))?,
             "range" => ranges(record, context, argument(0))?,
@@ -123,7 +146,11 @@ impl<K: Cell, V: Cell> Processor<K, V> for Scripted {
                 return key_value(context, argument(0))?.put(key_of(&record)?, record.value);
             }
             "keepTimed" | "keepHeaders" => {
-                let headers = if self.name == "keepTimed" { Headers::NONE } else { record.headers };
+                let headers = if self.name == "keepTimed" {
+                    Headers::NONE
+                } else {
+                    record.headers
+                };
                 let store = key_value(context, argument(0))?;
                 store.put_stamped(key_of(&record)?, record.value, record.timestamp, headers)?;
                 return context.forward(record);
@@ -141,9 +168,17 @@ impl<K: Cell, V: Cell> Processor<K, V> for Scripted {
             return drain(context, &self.arguments[0], now);
         }
         // Metadata is always there, though nobody has read a record.
-        assert_eq!(context.record_metadata().topic, None, "the topic below a punctuation");
+        assert_eq!(
+            context.record_metadata().topic,
+            None,
+            "the topic below a punctuation"
+        );
         let value = Datum::Text(format!("{now};true;stream={}", context.stream_time()));
-        context.forward(Record::new(Some(&Datum::Text("tick".to_owned())), Some(&value), now))?;
+        context.forward(Record::new(
+            Some(&Datum::Text("tick".to_owned())),
+            Some(&value),
+            now,
+        ))?;
         if let Some(left) = &mut self.calls_left {
             *left -= 1;
             if *left == 0 {
@@ -158,7 +193,9 @@ type Scripts<'r> = Record<'r, Datum, Datum>;
 
 /// A record's key; a store's method throws if it is null.
 fn key_of<'r>(record: &Scripts<'r>) -> ProcessResult<&'r Datum> {
-    record.key.ok_or_else(|| Thrown::NullPointer("key cannot be null".to_owned()).into())
+    record
+        .key
+        .ok_or_else(|| Thrown::NullPointer("key cannot be null".to_owned()).into())
 }
 
 fn key_value<'c>(
@@ -207,7 +244,9 @@ fn lookup(record: Scripts<'_>, context: &Context<'_>, name: &str) -> ProcessResu
     let key = key_of(&record)?;
     // Counts hold plain numbers, all other stores what the scripts put into them.
     let found = match key_value(context, name) {
-        Ok(store) => store.get_stamped(key)?.map(|found| (found.value.to_string(), found.timestamp)),
+        Ok(store) => store
+            .get_stamped(key)?
+            .map(|found| (found.value.to_string(), found.timestamp)),
         Err(_) => {
             let store = context.key_value_store::<Datum, i64>(name)?;
             let found: Option<Stamped<i64>> = store.get_stamped(key)?;
@@ -241,7 +280,11 @@ fn ranges(record: Scripts<'_>, context: &Context<'_>, name: &str) -> ProcessResu
     Ok(of(keys))
 }
 
-fn keep_version(record: Scripts<'_>, context: &Context<'_>, name: &str) -> ProcessResult<Option<Datum>> {
+fn keep_version(
+    record: Scripts<'_>,
+    context: &Context<'_>,
+    name: &str,
+) -> ProcessResult<Option<Datum>> {
     let store = context.versioned_store::<Datum, Datum>(name)?;
     let key = key_of(&record)?;
     let valid_to = match store.put(key, record.value, record.timestamp)? {
@@ -249,27 +292,55 @@ fn keep_version(record: Scripts<'_>, context: &Context<'_>, name: &str) -> Proce
         Err(()) => i64::MIN,
     };
     let show = |found: Option<Version<Datum>>| {
-        found.map_or_else(|| "none".to_owned(), |found| format!("{},{}", found.value, found.valid_from))
+        found.map_or_else(
+            || "none".to_owned(),
+            |found| format!("{},{}", found.value, found.valid_from),
+        )
     };
     let (now, before) = (store.get(key)?, store.get_as_of(key, record.timestamp - 5)?);
-    Ok(of(format!("to={valid_to};now={};5ago={}", show(now), show(before))))
+    Ok(of(format!(
+        "to={valid_to};now={};5ago={}",
+        show(now),
+        show(before)
+    )))
 }
 
-fn keep_window(record: Scripts<'_>, context: &Context<'_>, name: &str) -> ProcessResult<Option<Datum>> {
+fn keep_window(
+    record: Scripts<'_>,
+    context: &Context<'_>,
+    name: &str,
+) -> ProcessResult<Option<Datum>> {
     let store = context.window_store::<Datum, Datum>(name)?;
     let (key, time) = (key_of(&record)?, record.timestamp);
     store.put(key, record.value, time)?;
     let found = store.fetch(key, time - 10, time + 10)?;
-    Ok(of(found.iter().map(|(start, found)| format!("{start}={},", found.value)).collect()))
+    Ok(of(found
+        .iter()
+        .map(|(start, found)| format!("{start}={},", found.value))
+        .collect()))
 }
 
-fn keep_session(record: Scripts<'_>, context: &Context<'_>, name: &str) -> ProcessResult<Option<Datum>> {
+fn keep_session(
+    record: Scripts<'_>,
+    context: &Context<'_>,
+    name: &str,
+) -> ProcessResult<Option<Datum>> {
     let store = context.session_store::<Datum, Datum>(name)?;
     let (key, time) = (key_of(&record)?, record.timestamp);
-    store.put(key, Window { start: (time - 5).max(0), end: time }, record.value)?;
+    store.put(
+        key,
+        Window {
+            start: (time - 5).max(0),
+            end: time,
+        },
+        record.value,
+    )?;
     let found = store.find(key, time - 10, time + 10)?;
     let show = |(found, value): &(klamm_streams::Windowed<Datum>, Datum)| {
-        format!("{}@{}/{}={value},", found.key, found.window.start, found.window.end)
+        format!(
+            "{}@{}/{}={value},",
+            found.key, found.window.start, found.window.end
+        )
     };
     Ok(of(found.iter().map(show).collect()))
 }

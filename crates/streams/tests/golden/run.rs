@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
 use klamm_streams::{
-    BoxError, DeadLetter, Decision, ErrorContext, ErrorHandler, Header, OperatorError, ProducedRecord,
-    SerdeError, StreamsBuilder, StreamsConfig, TaskError, TestRecord, Topology, TopologyError,
-    TopologyTestDriver,
+    BoxError, DeadLetter, Decision, ErrorContext, ErrorHandler, Header, OperatorError,
+    ProducedRecord, SerdeError, StreamsBuilder, StreamsConfig, TaskError, TestRecord, Topology,
+    TopologyError, TopologyTestDriver,
 };
 
 use crate::golden::case::{Case, hex};
@@ -47,10 +47,13 @@ pub(crate) fn run(case: &Case) -> Lines {
         lines.push(("wrapped".to_owned(), wrapped));
     }
     internal_topics(&topology, &config, &mut lines);
-    let mut driver = TopologyTestDriver::starting_at(&topology, config.clone(), START_MS).expect("a driver");
+    let mut driver =
+        TopologyTestDriver::starting_at(&topology, config.clone(), START_MS).expect("a driver");
     let mut produced = Vec::new();
-    let failed =
-        case.lines.iter().any(|(tag, rest)| !step(&mut driver, tag, rest, &mut lines, &mut produced));
+    let failed = case
+        .lines
+        .iter()
+        .any(|(tag, rest)| !step(&mut driver, tag, rest, &mut lines, &mut produced));
     if !failed {
         stores(case, &driver, &mut lines);
         check_restored(&topology, &config, &driver, &produced);
@@ -67,7 +70,9 @@ pub(crate) fn run(case: &Case) -> Lines {
 
 fn config(case: &Case) -> (StreamsConfig, Arc<Mutex<Vec<String>>>) {
     let mut config = StreamsConfig::new("app", "");
-    config.set("statestore.cache.max.bytes", "0").expect("a setting");
+    config
+        .set("statestore.cache.max.bytes", "0")
+        .expect("a setting");
     let wrapped: Arc<Mutex<Vec<String>>> = Arc::default();
     for setting in case.with_tag("set") {
         let (name, value) = setting.split_once('=').expect("a setting");
@@ -75,8 +80,9 @@ fn config(case: &Case) -> (StreamsConfig, Arc<Mutex<Vec<String>>>) {
             "SoftHandler" => config.set_processing_handler(SoftHandler),
             "Namer" => {
                 let wrapped = wrapped.clone();
-                config
-                    .set_processor_wrapper(move |name| wrapped.lock().expect("names").push(name.to_owned()));
+                config.set_processor_wrapper(move |name| {
+                    wrapped.lock().expect("names").push(name.to_owned())
+                });
             }
             value => config.set(name, value).expect("a setting"),
         }
@@ -85,7 +91,10 @@ fn config(case: &Case) -> (StreamsConfig, Arc<Mutex<Vec<String>>>) {
 }
 
 fn build(case: &Case, scope: &Scope, config: &StreamsConfig) -> Result<Topology, TopologyError> {
-    let is_topology = case.with_tag("|").next().is_some_and(|line| line.starts_with("addSource"));
+    let is_topology = case
+        .with_tag("|")
+        .next()
+        .is_some_and(|line| line.starts_with("addSource"));
     for line in case.with_tag("|") {
         let call = Call::parse(line);
         if is_topology {
@@ -100,17 +109,25 @@ fn build(case: &Case, scope: &Scope, config: &StreamsConfig) -> Result<Topology,
             scope.objects.borrow_mut().insert(name.clone(), result);
         }
     }
-    if is_topology { Ok(scope.topology.take()) } else { scope.builder.build_with(config) }
+    if is_topology {
+        Ok(scope.topology.take())
+    } else {
+        scope.builder.build_with(config)
+    }
 }
 
 fn on_builder(call: &Call, scope: &Scope) -> Option<Rc<dyn crate::golden::script::Object>> {
     let builder = &scope.builder;
     Some(match call.operator.as_str() {
         "stream" => Rc::new(builder.stream_with(topics(call.argument(0)), consumed(call, 1))),
-        "table" => Rc::new(builder.table_with(call.argument(0), consumed(call, 1), call.materialized())),
-        "globalTable" => {
-            Rc::new(builder.global_table_with(call.argument(0), consumed(call, 1), call.materialized()))
+        "table" => {
+            Rc::new(builder.table_with(call.argument(0), consumed(call, 1), call.materialized()))
         }
+        "globalTable" => Rc::new(builder.global_table_with(
+            call.argument(0),
+            consumed(call, 1),
+            call.materialized(),
+        )),
         "addStateStore" => {
             builder.add_state_store(stores::added(call));
             return None;
@@ -130,23 +147,38 @@ fn on_builder(call: &Call, scope: &Scope) -> Option<Rc<dyn crate::golden::script
 
 fn add_to_topology(topology: &mut Topology, call: &Call) -> Result<(), TopologyError> {
     let name = call.argument(0);
-    let rest = |from: usize| call.arguments.iter().skip(from).map(String::as_str).collect::<Vec<_>>();
+    let rest = |from: usize| {
+        call.arguments
+            .iter()
+            .skip(from)
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+    };
     match call.operator.as_str() {
         "addSource" => topology.add_source_with(name, topics(call.argument(1)), consumed(call, 2)),
         "addProcessor" => {
             let processor = call.argument(1).to_owned();
-            topology.add_processor::<Datum, Datum, _>(name, move || Scripted::new(&processor), &rest(2))
+            topology.add_processor::<Datum, Datum, _>(
+                name,
+                move || Scripted::new(&processor),
+                &rest(2),
+            )
         }
         "addSink" => {
             let mut serdes = call.clone();
-            serdes.options.insert("ks".to_owned(), call.argument(2).to_owned());
-            serdes.options.insert("vs".to_owned(), call.argument(3).to_owned());
+            serdes
+                .options
+                .insert("ks".to_owned(), call.argument(2).to_owned());
+            serdes
+                .options
+                .insert("vs".to_owned(), call.argument(3).to_owned());
             let produced = produced::<Datum, Datum>(&serdes).expect("serdes");
             topology.add_sink_with(name, sink_topic(call.argument(1)), produced, &rest(4))
         }
         "addStateStore" => {
-            let processors: Vec<_> =
-                call.option("to").map_or_else(Vec::new, |processors| processors.split('+').collect());
+            let processors: Vec<_> = call
+                .option("to")
+                .map_or_else(Vec::new, |processors| processors.split('+').collect());
             topology.add_state_store(stores::added(call), &processors)
         }
         "addReadOnlyStateStore" => {
@@ -162,7 +194,9 @@ fn add_to_topology(topology: &mut Topology, call: &Call) -> Result<(), TopologyE
                 consumed(call, 2),
             )
         }
-        "connectProcessorAndStateStores" => topology.connect_processor_and_state_stores(name, &rest(1)),
+        "connectProcessorAndStateStores" => {
+            topology.connect_processor_and_state_stores(name, &rest(1))
+        }
         operator => panic!("topology operator {operator}"),
     }
     .map(|_| ())
@@ -174,7 +208,10 @@ fn internal_topics(topology: &Topology, config: &StreamsConfig, lines: &mut Line
         if let Some(partitions) = topic.partitions {
             write!(line, " partitions={partitions}").expect("a string");
         }
-        let settings = topic.settings.iter().filter(|(name, _)| *name != "message.timestamp.type");
+        let settings = topic
+            .settings
+            .iter()
+            .filter(|(name, _)| *name != "message.timestamp.type");
         for (name, value) in settings {
             write!(line, " {name}={value}").expect("a string");
         }
@@ -225,7 +262,10 @@ fn record(text: &str) -> (&str, TestRecord<Vec<u8>, Vec<u8>>) {
     };
     let header = |text: &&str| {
         let (name, value) = text.split_once('=').expect("a header");
-        Header { name: name.to_owned(), value: bytes(value) }
+        Header {
+            name: name.to_owned(),
+            value: bytes(value),
+        }
     };
     let record = TestRecord {
         key: bytes(key),
@@ -244,16 +284,26 @@ fn show(record: &ProducedRecord) -> (String, String) {
         Some(partition) if !is_changelog => format!("#{partition}"),
         _ => String::new(),
     };
-    let timestamp = record.timestamp.map_or_else(|| "-".to_owned(), |time| time.to_string());
+    let timestamp = record
+        .timestamp
+        .map_or_else(|| "-".to_owned(), |time| time.to_string());
     let (key, value) = (word(record.key.as_deref()), word(record.value.as_deref()));
     let mut line = format!("{}{partition} {key} {value} {timestamp}", record.topic);
     // Responses of foreign-key joins have one header more than Kafka's. It must not reach other topics.
-    let is_response = record.topic.to_lowercase().contains("-subscription-response");
-    for header in record.headers.iter().filter(|header| !(is_response && header.name == "klamm.foreign.key"))
+    let is_response = record
+        .topic
+        .to_lowercase()
+        .contains("-subscription-response");
+    for header in record
+        .headers
+        .iter()
+        .filter(|header| !(is_response && header.name == "klamm.foreign.key"))
     {
         let value = match header.value.as_deref() {
             // The same error has another name here.
-            Some(value) if value.ends_with(b"::Thrown") => word(Some(b"java.lang.IllegalStateException")),
+            Some(value) if value.ends_with(b"::Thrown") => {
+                word(Some(b"java.lang.IllegalStateException"))
+            }
             value => word(value),
         };
         write!(line, " {}={value}", header.name).expect("a string");
@@ -270,23 +320,39 @@ fn check_restored(
 ) {
     let mut restored = TopologyTestDriver::new(topology, config.clone()).expect("a driver");
     restored.restore(produced).expect("readable changelogs");
-    let changelogs: Vec<_> = produced.iter().map(|record| record.topic.as_str()).collect();
+    let changelogs: Vec<_> = produced
+        .iter()
+        .map(|record| record.topic.as_str())
+        .collect();
     for name in driver.store_names() {
         if changelogs.contains(&format!("app-{name}-changelog").as_str()) {
-            let entries = |driver: &TopologyTestDriver| driver.store_entries(name).expect("entries");
-            assert_eq!(entries(&restored), entries(driver), "store {name} after a restart");
+            let entries =
+                |driver: &TopologyTestDriver| driver.store_entries(name).expect("entries");
+            assert_eq!(
+                entries(&restored),
+                entries(driver),
+                "store {name} after a restart"
+            );
         }
     }
 }
 
 fn stores(case: &Case, driver: &TopologyTestDriver, lines: &mut Lines) {
-    let kinds: Vec<_> = case.with_tag("store").filter_map(|line| line.split_once(' ')).collect();
+    let kinds: Vec<_> = case
+        .with_tag("store")
+        .filter_map(|line| line.split_once(' '))
+        .collect();
     let in_memory = case.with_tag("|").any(|line| line.contains("memory=on"));
     for name in driver.store_names() {
-        let kind = kinds.iter().find(|(known, _)| *known == name).map_or("unknown", |(_, kind)| kind);
+        let kind = kinds
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map_or("unknown", |(_, kind)| kind);
         lines.push(("store".to_owned(), format!("{name} {kind}")));
         let entries = driver.store_entries(name).expect("entries");
-        let shown = entries.iter().flat_map(|entry| stores::show(kind, name, entry, in_memory));
+        let shown = entries
+            .iter()
+            .flat_map(|entry| stores::show(kind, name, entry, in_memory));
         lines.extend(shown.map(|line| ("=".to_owned(), line)));
     }
 }
@@ -302,7 +368,11 @@ fn of_topology(error: &TopologyError) -> &'static str {
 /// The Java exceptions of a task that failed.
 fn of_task(error: &TaskError) -> String {
     let cause = &error.cause;
-    let cause = match (cause.downcast_ref(), cause.downcast_ref(), cause.downcast_ref()) {
+    let cause = match (
+        cause.downcast_ref(),
+        cause.downcast_ref(),
+        cause.downcast_ref(),
+    ) {
         (Some(SerdeError::Unreadable(_)), ..) => "SerializationException",
         (Some(SerdeError::Unwritable(_)), ..) => "ClassCastException",
         (_, Some(OperatorError::InvalidTimestamp(_)), _) => return "StreamsException".to_owned(),
@@ -328,7 +398,9 @@ impl ErrorHandler for SoftHandler {
         let letter = DeadLetter {
             topic: "own-dlq".to_owned(),
             key: Some(crate::golden::datum::text(key).into_bytes()),
-            value: Some(format!("{};{topic},{partition},{}", context.node, context.offset).into_bytes()),
+            value: Some(
+                format!("{};{topic},{partition},{}", context.node, context.offset).into_bytes(),
+            ),
             timestamp: context.timestamp,
             headers: klamm_streams::Headers::default(),
         };

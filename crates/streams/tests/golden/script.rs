@@ -31,7 +31,8 @@ impl Call {
             None => (None, callee),
         };
         let is_option = |part: &&str| {
-            part.split_once('=').is_some_and(|(name, _)| name.bytes().all(|byte| byte.is_ascii_lowercase()))
+            part.split_once('=')
+                .is_some_and(|(name, _)| name.bytes().all(|byte| byte.is_ascii_lowercase()))
         };
         let parts = arguments.split(", ").filter(|part| !part.is_empty());
         let (options, arguments): (Vec<_>, Vec<_>) = parts.partition(is_option);
@@ -41,12 +42,16 @@ impl Call {
             target,
             operator: operator.to_owned(),
             arguments: arguments.into_iter().map(str::to_owned).collect(),
-            options: options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            options: options
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
         }
     }
 
     pub(crate) fn argument(&self, index: usize) -> &str {
-        self.arguments.get(index).unwrap_or_else(|| panic!("argument {index} of {self:?}"))
+        self.arguments
+            .get(index)
+            .unwrap_or_else(|| panic!("argument {index} of {self:?}"))
     }
 
     pub(crate) fn option(&self, name: &str) -> Option<&str> {
@@ -58,7 +63,8 @@ impl Call {
     }
 
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
-        self.option(name).map(|value| value.parse().expect("a number"))
+        self.option(name)
+            .map(|value| value.parse().expect("a number"))
     }
 
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
@@ -72,8 +78,19 @@ impl Call {
 
     /// The store that was asked for, if any.
     pub(crate) fn stored<V: Cell>(&self) -> Option<Materialized<V>> {
-        const NAMES: [&str; 8] = ["store", "ks", "vs", "cache", "log", "memory", "retention", "versioned"];
-        NAMES.iter().find(|name| self.options.contains_key(**name))?;
+        const NAMES: [&str; 8] = [
+            "store",
+            "ks",
+            "vs",
+            "cache",
+            "log",
+            "memory",
+            "retention",
+            "versioned",
+        ];
+        NAMES
+            .iter()
+            .find(|name| self.options.contains_key(**name))?;
         let mut stored: Materialized<V> = match self.option("store") {
             Some(name) => Materialized::named(name),
             None => unnamed().with_cache(),
@@ -126,6 +143,10 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub(crate) fn object(&self, name: &str) -> Rc<dyn Object> {
-        self.objects.borrow().get(name).unwrap_or_else(|| panic!("{name} is not there")).clone()
+        self.objects
+            .borrow()
+            .get(name)
+            .unwrap_or_else(|| panic!("{name} is not there"))
+            .clone()
     }
 }

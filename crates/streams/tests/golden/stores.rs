@@ -26,9 +26,11 @@ pub(crate) fn added(call: &Call) -> StoreBuilder {
     let retention = call.duration("retention").unwrap_or_default();
     let mut builder = match kind.as_str() {
         "versioned" => StoreBuilder::versioned::<Datum, Datum>(name, retention),
-        "window" => {
-            StoreBuilder::window::<Datum, Datum>(name, call.duration("size").unwrap_or_default(), retention)
-        }
+        "window" => StoreBuilder::window::<Datum, Datum>(
+            name,
+            call.duration("size").unwrap_or_default(),
+            retention,
+        ),
         "session" => StoreBuilder::session::<Datum, Datum>(name, retention),
         kind => store(name, kind, key, value),
     };
@@ -39,24 +41,36 @@ pub(crate) fn added(call: &Call) -> StoreBuilder {
     if call.is_on("memory") {
         builder = builder.in_memory();
     }
-    if call.is_on("cache") { builder.cached() } else { builder }
+    if call.is_on("cache") {
+        builder.cached()
+    } else {
+        builder
+    }
 }
 
 /// An entry as the cases show it. Lists of records without a partner make several lines.
 pub(crate) fn show(kind: &str, name: &str, entry: &StoreEntry, in_memory: bool) -> Vec<String> {
     let (key, value) = (hex(&entry.key), hex(&entry.value));
     let time = |time: Option<i64>| time.map_or_else(|| "-".to_owned(), |time| time.to_string());
-    let stamp = entry.timestamp.map_or_else(String::new, |time| format!(" {time}"));
+    let stamp = entry
+        .timestamp
+        .map_or_else(String::new, |time| format!(" {time}"));
     let window = entry.window.unwrap_or(Window { start: 0, end: 0 });
     vec![match kind {
-        "versioned" => format!("{key} {value} {} {}", time(entry.timestamp), time(entry.valid_to)),
+        "versioned" => format!(
+            "{key} {value} {} {}",
+            time(entry.timestamp),
+            time(entry.valid_to)
+        ),
         "window" if is_of_join(name) => {
             let shown = if in_memory { window.start } else { -1 };
             format!("{key} {} {value} {shown}", window.start)
         }
         "window" => format!("{key} {} {value}{stamp}", window.start),
         "session" => format!("{key} {} {} {value}", window.start, window.end),
-        _ if name.contains("OUTERSHARED") || name.contains("-shared-join-store") => return outer_join(entry),
+        _ if name.contains("OUTERSHARED") || name.contains("-shared-join-store") => {
+            return outer_join(entry);
+        }
         _ if name.contains("SUBSCRIPTION-STATE-STORE") || name.ends_with("-subscription-store") => {
             subscription(entry)
         }
@@ -66,9 +80,14 @@ pub(crate) fn show(kind: &str, name: &str, entry: &StoreEntry, in_memory: bool) 
 
 fn is_of_join(name: &str) -> bool {
     let generated = ["JOINTHIS", "JOINOTHER", "OUTERTHIS", "OUTEROTHER"];
-    let chosen =
-        ["-this-join-store", "-other-join-store", "-outer-this-join-store", "-outer-other-join-store"];
-    generated.iter().any(|part| name.contains(part)) || chosen.iter().any(|part| name.ends_with(part))
+    let chosen = [
+        "-this-join-store",
+        "-other-join-store",
+        "-outer-this-join-store",
+        "-outer-other-join-store",
+    ];
+    generated.iter().any(|part| name.contains(part))
+        || chosen.iter().any(|part| name.ends_with(part))
 }
 
 /// Records without a partner: side, time, key, value.
@@ -76,9 +95,17 @@ fn outer_join(entry: &StoreEntry) -> Vec<String> {
     let (time, rest) = entry.key.split_first_chunk().expect("a time");
     let (side, key) = rest.split_first().expect("a side");
     let side = if *side == 1 { "left" } else { "right" };
-    let values: Vec<Vec<u8>> = List::<Vec<u8>>::of().deserialize(&entry.value).expect("a list");
-    let show =
-        |value: &Vec<u8>| format!("{side} {} {} {}", i64::from_be_bytes(*time), hex(key), hex(&value[1..]));
+    let values: Vec<Vec<u8>> = List::<Vec<u8>>::of()
+        .deserialize(&entry.value)
+        .expect("a list");
+    let show = |value: &Vec<u8>| {
+        format!(
+            "{side} {} {} {}",
+            i64::from_be_bytes(*time),
+            hex(key),
+            hex(&value[1..])
+        )
+    };
     values.iter().map(show).collect()
 }
 
@@ -91,9 +118,16 @@ const INSTRUCTIONS: [&str; 4] = [
 
 /// A subscription: store key, primary key, instruction, hash, time.
 fn subscription(entry: &StoreEntry) -> String {
-    let (instruction, hash) = (INSTRUCTIONS[usize::from(entry.value[1])], &entry.value[2..18]);
+    let (instruction, hash) = (
+        INSTRUCTIONS[usize::from(entry.value[1])],
+        &entry.value[2..18],
+    );
     let primary_key = &entry.value[18..entry.value.len() - 4];
     let (key, hash) = (hex(&entry.key), hex(hash));
     let hash = hash.trim_start_matches("0x");
-    format!("{key} {} {instruction} {hash} {}", hex(primary_key), entry.timestamp.unwrap_or(-1))
+    format!(
+        "{key} {} {instruction} {hash} {}",
+        hex(primary_key),
+        entry.timestamp.unwrap_or(-1)
+    )
 }

@@ -47,7 +47,10 @@ pub(crate) fn consumed(call: &Call, key: usize) -> Consumed<Datum, Datum> {
 /// The digits after `~` in the value.
 fn value_time(record: &Record<'_, Datum, Datum>, _: i64) -> i64 {
     let value = record.value.map(ToString::to_string).unwrap_or_default();
-    value.split_once('~').and_then(|(_, time)| time.parse().ok()).unwrap_or(-1)
+    value
+        .split_once('~')
+        .and_then(|(_, time)| time.parse().ok())
+        .unwrap_or(-1)
 }
 
 pub(crate) fn produced<K: Cell, V: Cell>(call: &Call) -> Option<Produced<K, V>> {
@@ -55,7 +58,10 @@ pub(crate) fn produced<K: Cell, V: Cell>(call: &Call) -> Option<Produced<K, V>> 
     if key.is_none() && value.is_none() {
         return None;
     }
-    Some(Produced::with(key.unwrap_or_else(K::serde), value.unwrap_or_else(V::serde)))
+    Some(Produced::with(
+        key.unwrap_or_else(K::serde),
+        value.unwrap_or_else(V::serde),
+    ))
 }
 
 pub(crate) fn sink_topic<K: Cell, V: Cell>(topic: &str) -> SinkTopic<K, V> {
@@ -75,8 +81,11 @@ fn to<K: Cell, V: Cell>(stream: &KStream<K, V>, call: &Call) {
 
 /// Applies `ks=` and `vs=`; a serde that is not named is inherited.
 fn with_serdes<K: Cell, V: Cell>(stream: &KStream<K, V>, call: &Call) -> KStream<K, V> {
-    let stream = call.serde("ks").map_or_else(|| stream.clone(), |serde| stream.key_serde(serde));
-    call.serde("vs").map_or_else(|| stream.clone(), |serde| stream.value_serde(serde))
+    let stream = call
+        .serde("ks")
+        .map_or_else(|| stream.clone(), |serde| stream.key_serde(serde));
+    call.serde("vs")
+        .map_or_else(|| stream.clone(), |serde| stream.value_serde(serde))
 }
 
 fn repartitioned<K: Cell, V: Cell>(call: &Call) -> Repartitioned<K, V> {
@@ -108,11 +117,9 @@ impl<K: Key, V: Cell> Object for KStream<K, V> {
             }
             "mapValues" => {
                 let map = mapper(argument());
-                Rc::new(
-                    stream.try_map_values(move |key, value| {
-                        Ok(map(datum(key).as_ref(), datum(value).as_ref()))
-                    }),
-                )
+                Rc::new(stream.try_map_values(move |key, value| {
+                    Ok(map(datum(key).as_ref(), datum(value).as_ref()))
+                }))
             }
             "flatMapValues" => {
                 let map = words(argument());
@@ -122,29 +129,35 @@ impl<K: Key, V: Cell> Object for KStream<K, V> {
             }
             "map" => {
                 let map = pair(argument());
-                Rc::new(stream.try_map(move |key, value| map(datum(key).as_ref(), datum(value).as_ref())))
+                Rc::new(
+                    stream
+                        .try_map(move |key, value| map(datum(key).as_ref(), datum(value).as_ref())),
+                )
             }
             "flatMap" => {
                 let map = pairs(argument());
-                Rc::new(
-                    stream.try_flat_map(move |key, value| map(datum(key).as_ref(), datum(value).as_ref())),
-                )
+                Rc::new(stream.try_flat_map(move |key, value| {
+                    map(datum(key).as_ref(), datum(value).as_ref())
+                }))
             }
             "selectKey" => {
                 let map = mapper(argument());
-                Rc::new(
-                    stream.try_select_key(move |key, value| {
-                        Ok(map(datum(key).as_ref(), datum(value).as_ref()))
-                    }),
-                )
+                Rc::new(stream.try_select_key(move |key, value| {
+                    Ok(map(datum(key).as_ref(), datum(value).as_ref()))
+                }))
             }
             "groupBy" => {
                 let map = mapper(argument());
-                let grouped = stream
-                    .try_group_by(move |key, value| Ok(map(datum(key).as_ref(), datum(value).as_ref())));
-                let grouped =
-                    call.serde("ks").map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
-                Rc::new(call.serde("vs").map_or_else(|| grouped.clone(), |serde| grouped.value_serde(serde)))
+                let grouped = stream.try_group_by(move |key, value| {
+                    Ok(map(datum(key).as_ref(), datum(value).as_ref()))
+                });
+                let grouped = call
+                    .serde("ks")
+                    .map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
+                Rc::new(
+                    call.serde("vs")
+                        .map_or_else(|| grouped.clone(), |serde| grouped.value_serde(serde)),
+                )
             }
             "groupByKey" => Rc::new(with_serdes(&stream, call).group_by_key()),
             "peek" => Rc::new(stream.peek(|_, _| ())),
@@ -154,7 +167,9 @@ impl<K: Key, V: Cell> Object for KStream<K, V> {
             "split" => Rc::new(Split(RefCell::new(Some(stream.split())))),
             "process" => processors::process(&stream, call),
             "processValues" => processors::process_values(&stream, call),
-            "join" | "leftJoin" | "outerJoin" => crate::golden::joins::of_stream(&stream, call, scope),
+            "join" | "leftJoin" | "outerJoin" => {
+                crate::golden::joins::of_stream(&stream, call, scope)
+            }
             _ => {
                 end(&stream, call, scope);
                 return None;
@@ -182,7 +197,11 @@ fn end<K: Cell, V: Cell>(stream: &KStream<K, V>, call: &Call, scope: &Scope) {
 /// Another object of the same type.
 pub(crate) fn same<T: Clone + 'static>(scope: &Scope, name: &str) -> T {
     let object = scope.object(name);
-    object.as_any().downcast_ref::<T>().unwrap_or_else(|| panic!("{name} is of another type")).clone()
+    object
+        .as_any()
+        .downcast_ref::<T>()
+        .unwrap_or_else(|| panic!("{name} is of another type"))
+        .clone()
 }
 
 struct Split<K, V>(RefCell<Option<BranchedStream<K, V>>>);
@@ -215,7 +234,8 @@ impl<K: Key, V: Cell> Object for Split<K, V> {
         match call.operator.as_str() {
             "branch" => {
                 let matches = predicate(call.argument(0));
-                let matches = move |_: Option<&K>, value: Option<&V>| Ok(matches(datum(value).as_ref()));
+                let matches =
+                    move |_: Option<&K>, value: Option<&V>| Ok(matches(datum(value).as_ref()));
                 self.0.replace(Some(split.branch_with(name, matches, then)));
                 None
             }
@@ -236,6 +256,10 @@ impl<K: Key, V: Cell> Object for BranchMap<K, V> {
     fn call(&self, call: &Call, _: &Scope) -> Option<Rc<dyn Object>> {
         let name = call.argument(0);
         let branch = self.0.get(name);
-        Some(Rc::new(branch.unwrap_or_else(|| panic!("no {name} among {:?}", self.0.keys())).clone()))
+        Some(Rc::new(
+            branch
+                .unwrap_or_else(|| panic!("no {name} among {:?}", self.0.keys()))
+                .clone(),
+        ))
     }
 }

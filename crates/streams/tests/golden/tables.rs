@@ -16,7 +16,9 @@ impl<K: Key, V: Cell> Object for KTable<K, V> {
     }
 
     fn call(&self, call: &Call, scope: &Scope) -> Option<Rc<dyn Object>> {
-        let table = call.option("name").map_or_else(|| self.clone(), |name| self.named(name));
+        let table = call
+            .option("name")
+            .map_or_else(|| self.clone(), |name| self.named(name));
         let argument = || call.argument(0);
         Some(match call.operator.as_str() {
             "filter" | "filterNot" => {
@@ -26,7 +28,8 @@ impl<K: Key, V: Cell> Object for KTable<K, V> {
             }
             "mapValues" => {
                 let map = mapper(argument());
-                let map = move |key: &K, value: &V| Ok(map(Some(&key.datum()), Some(&value.datum())));
+                let map =
+                    move |key: &K, value: &V| Ok(map(Some(&key.datum()), Some(&value.datum())));
                 let stored: Option<Materialized<Datum>> = call.stored();
                 Rc::new(table.try_map_values(map, stored))
             }
@@ -42,27 +45,40 @@ impl<K: Key, V: Cell> Object for KTable<K, V> {
                 Some(select) => {
                     let select = mapper(select);
                     let stream = table.to_stream();
-                    let stream =
-                        call.option("name").map_or_else(|| stream.clone(), |name| stream.named(name));
+                    let stream = call
+                        .option("name")
+                        .map_or_else(|| stream.clone(), |name| stream.named(name));
                     Rc::new(stream.try_select_key(move |key, value| {
-                        Ok(select(key.map(Cell::datum).as_ref(), value.map(Cell::datum).as_ref()))
+                        Ok(select(
+                            key.map(Cell::datum).as_ref(),
+                            value.map(Cell::datum).as_ref(),
+                        ))
                     }))
                 }
                 None => Rc::new(table.to_stream()),
             },
             "groupBy" => {
                 let select = pair(argument());
-                let grouped = table
-                    .try_group_by(move |key: &K, value: &V| select(Some(&key.datum()), Some(&value.datum())));
-                let grouped =
-                    call.serde("ks").map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
-                Rc::new(call.serde("vs").map_or_else(|| grouped.clone(), |serde| grouped.value_serde(serde)))
+                let grouped = table.try_group_by(move |key: &K, value: &V| {
+                    select(Some(&key.datum()), Some(&value.datum()))
+                });
+                let grouped = call
+                    .serde("ks")
+                    .map_or_else(|| grouped.clone(), |serde| grouped.key_serde(serde));
+                Rc::new(
+                    call.serde("vs")
+                        .map_or_else(|| grouped.clone(), |serde| grouped.value_serde(serde)),
+                )
             }
             "suppress" => match argument() {
                 "untilWindowCloses" => Rc::new(K::suppress_closed(&table, buffer(call))),
-                _ => Rc::new(table.suppress_for(call.duration("limit").expect("a limit"), buffer(call))),
+                _ => Rc::new(
+                    table.suppress_for(call.duration("limit").expect("a limit"), buffer(call)),
+                ),
             },
-            "join" | "leftJoin" | "outerJoin" => crate::golden::joins::of_table(&table, call, scope),
+            "join" | "leftJoin" | "outerJoin" => {
+                crate::golden::joins::of_table(&table, call, scope)
+            }
             operator => panic!("table operator {operator}"),
         })
     }
@@ -79,7 +95,11 @@ fn buffer(call: &Call) -> Buffer {
     if call.option("full") == Some("emit") {
         buffer = buffer.emit_early_when_full();
     }
-    if call.option("log") == Some("off") { buffer.without_changelog() } else { buffer }
+    if call.option("log") == Some("off") {
+        buffer.without_changelog()
+    } else {
+        buffer
+    }
 }
 
 impl Object for KGroupedTable<Datum, Datum> {
@@ -88,7 +108,9 @@ impl Object for KGroupedTable<Datum, Datum> {
     }
 
     fn call(&self, call: &Call, _: &Scope) -> Option<Rc<dyn Object>> {
-        let grouped = call.option("name").map_or_else(|| self.clone(), |name| self.named(name));
+        let grouped = call
+            .option("name")
+            .map_or_else(|| self.clone(), |name| self.named(name));
         Some(match call.operator.as_str() {
             "count" => Rc::new(grouped.count(call.materialized())),
             "reduce" => {
@@ -102,7 +124,8 @@ impl Object for KGroupedTable<Datum, Datum> {
             "aggregate" => {
                 let (add, remove) = (aggregator(call.argument(1)), aggregator(call.argument(2)));
                 let add = move |_: &Datum, value: &Datum, aggregate| add(Some(value), aggregate);
-                let remove = move |_: &Datum, value: &Datum, aggregate| remove(Some(value), Some(aggregate));
+                let remove =
+                    move |_: &Datum, value: &Datum, aggregate| remove(Some(value), Some(aggregate));
                 Rc::new(grouped.try_aggregate(
                     initializer(call.argument(0)),
                     add,

@@ -1,7 +1,9 @@
 //! Cases without a topology: bytes of values and keys, and the partitions of keys.
 
 use klamm_client::{murmur2, partition_for_key};
-use klamm_streams::{HasSerde, Serde, SessionWindowed, SharedSerde, TimeWindowed, Uuid, Window, Windowed};
+use klamm_streams::{
+    HasSerde, Serde, SessionWindowed, SharedSerde, TimeWindowed, Uuid, Window, Windowed,
+};
 
 use crate::golden::case::{Case, hex};
 use crate::golden::datum::{Cell, Datum};
@@ -9,7 +11,12 @@ use crate::golden::datum::{Cell, Datum};
 pub(crate) fn answer(case: &Case) -> Vec<(String, String)> {
     let questions = case.with_tag("?");
     questions
-        .flat_map(|question| [("?".to_owned(), question.to_owned()), ("=".to_owned(), answer_one(question))])
+        .flat_map(|question| {
+            [
+                ("?".to_owned(), question.to_owned()),
+                ("=".to_owned(), answer_one(question)),
+            ]
+        })
         .collect()
 }
 
@@ -43,15 +50,28 @@ fn answer_one(question: &str) -> String {
 
 fn windowed(serde: &dyn Serde<Windowed<String>>, key: &str, start: &str, end: &str) -> Vec<u8> {
     let time = |text: &str| text.parse().expect("a time");
-    let window = Window { start: time(start), end: time(end) };
+    let window = Window {
+        start: time(start),
+        end: time(end),
+    };
     let mut bytes = Vec::new();
-    serde.serialize(&Windowed { key: key.to_owned(), window }, &mut bytes).expect("bytes");
+    serde
+        .serialize(
+            &Windowed {
+                key: key.to_owned(),
+                window,
+            },
+            &mut bytes,
+        )
+        .expect("bytes");
     bytes
 }
 
 fn partitions(key: &[u8]) -> String {
     let counts = [1, 2, 3, 4, 5, 8, 12, 16, 50, 100, 1000];
-    counts.map(|count| format!("{count}:{}", partition_for_key(key, count))).join(" ")
+    counts
+        .map(|count| format!("{count}:{}", partition_for_key(key, count)))
+        .join(" ")
 }
 
 fn serialized(serde: &str, value: &str) -> Vec<u8> {
@@ -68,7 +88,12 @@ fn serialized(serde: &str, value: &str) -> Vec<u8> {
         "uuid" => Datum::Uuid(value.parse::<Uuid>().expect("a UUID")),
         "bytes" => Datum::Bytes(value.as_bytes().to_vec()),
         "list-string" => Datum::Texts(value.split('+').map(str::to_owned).collect()),
-        "list-int" => Datum::Ints(value.split('+').map(|value| value.parse().expect(number)).collect()),
+        "list-int" => Datum::Ints(
+            value
+                .split('+')
+                .map(|value| value.parse().expect(number))
+                .collect(),
+        ),
         serde => panic!("serde {serde}"),
     };
     let mut bytes = Vec::new();

@@ -17,7 +17,8 @@ use crate::failure::{Failure, Result, accepted};
 use crate::process::is_asleep;
 use crate::target::Cluster;
 use crate::wire::{
-    Acks, Connection, FETCH_VERSION, PreparedBatch, Topic, check_produced, now_ms, produce_frame, retrying,
+    Acks, Connection, FETCH_VERSION, PreparedBatch, Topic, check_produced, now_ms, produce_frame,
+    retrying,
 };
 
 /// The records of one pass.
@@ -65,26 +66,42 @@ impl<'a> LockStep<'a> {
         let (nodes, partitions) = (cluster.addresses(), topic.partitions as usize);
         let leaders = topic.leaders(nodes[0])?;
         let producer = |_| {
-            let mut connections =
-                nodes.iter().map(|node| Connection::open(*node)).collect::<Result<Vec<_>>>()?;
-            let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+            let mut connections = nodes
+                .iter()
+                .map(|node| Connection::open(*node))
+                .collect::<Result<Vec<_>>>()?;
+            let request = InitProducerIdRequest {
+                transactional_id: None,
+                ..Default::default()
+            };
             let id = retrying("InitProducerId", || {
                 let response = connections[0].call(&request, INIT_VERSION)?;
                 Ok((response.error_code, response.producer_id))
             })?;
-            Ok(Producer { id, connections, sequences: vec![0; partitions] })
+            Ok(Producer {
+                id,
+                connections,
+                sequences: vec![0; partitions],
+            })
         };
         let producers = (0..PRODUCERS).map(producer).collect::<Result<_>>()?;
         let mut assigned: BTreeMap<_, Vec<(i32, i64)>> = BTreeMap::new();
         for (group, partition) in
             (0..GROUPS).flat_map(|group| (0..topic.partitions).map(move |at| (group, at)))
         {
-            let key = (group, member_of(topic, partition), leaders[partition as usize]);
+            let key = (
+                group,
+                member_of(topic, partition),
+                leaders[partition as usize],
+            );
             assigned.entry(key).or_default().push((partition, 0));
         }
         let mut sessions = BTreeMap::new();
         for (key, positions) in assigned {
-            sessions.insert(key, Session::open(Connection::open(nodes[key.2])?, topic, &positions)?);
+            sessions.insert(
+                key,
+                Session::open(Connection::open(nodes[key.2])?, topic, &positions)?,
+            );
         }
         Ok(Self {
             topic,
@@ -104,8 +121,15 @@ impl<'a> LockStep<'a> {
             self.produce(number % PRODUCERS, partition)?;
             for group in 0..GROUPS {
                 self.wait_for_rest()?;
-                let key = (group, member_of(self.topic, partition as i32), self.leaders[partition]);
-                let session = self.sessions.get_mut(&key).expect("every partition is in a session");
+                let key = (
+                    group,
+                    member_of(self.topic, partition as i32),
+                    self.leaders[partition],
+                );
+                let session = self
+                    .sessions
+                    .get_mut(&key)
+                    .expect("every partition is in a session");
                 session.read(self.topic, partition as i32, self.end_offsets[partition])?;
             }
             self.end_offsets[partition] += 1;
@@ -116,7 +140,11 @@ impl<'a> LockStep<'a> {
     }
 
     fn produce(&mut self, producer: usize, partition: usize) -> Result<()> {
-        let Producer { id, connections, sequences } = &mut self.producers[producer];
+        let Producer {
+            id,
+            connections,
+            sequences,
+        } = &mut self.producers[producer];
         let mut builder = BatchBuilder::new(0).producer(*id, 0, sequences[partition]);
         sequences[partition] += 1;
         builder.append(&NewRecord {
@@ -125,18 +153,34 @@ impl<'a> LockStep<'a> {
             value: Some(&VALUE),
             headers: &[],
         });
-        let batch = PreparedBatch { bytes: builder.build(), records: 1, payload_bytes: VALUE.len() };
+        let batch = PreparedBatch {
+            bytes: builder.build(),
+            records: 1,
+            payload_bytes: VALUE.len(),
+        };
         let connection = &mut connections[self.leaders[partition]];
-        connection.send(&produce_frame(self.topic, &[partition as i32], &batch, Acks::All)?)?;
+        connection.send(&produce_frame(
+            self.topic,
+            &[partition as i32],
+            &batch,
+            Acks::All,
+        )?)?;
         check_produced(connection.receive()?)
     }
 
     fn wait_for_rest(&self) -> Result<()> {
         let deadline = Instant::now() + REST_TIME_MAX;
         // A thread may wake one that was already looked at, so all are looked at twice.
-        while !self.pids.iter().chain(&self.pids).all(|pid| is_asleep(*pid)) {
+        while !self
+            .pids
+            .iter()
+            .chain(&self.pids)
+            .all(|pid| is_asleep(*pid))
+        {
             if Instant::now() > deadline {
-                return Err(Failure::Other(format!("the nodes have not come to rest in {REST_TIME_MAX:?}")));
+                return Err(Failure::Other(format!(
+                    "the nodes have not come to rest in {REST_TIME_MAX:?}"
+                )));
             }
             thread::sleep(LOOK);
         }
@@ -150,12 +194,20 @@ fn member_of(topic: &Topic, partition: i32) -> i32 {
 
 impl Session {
     fn open(connection: Connection, topic: &Topic, positions: &[(i32, i64)]) -> Result<Self> {
-        let mut session = Self { connection, id: 0, epoch: 0 };
+        let mut session = Self {
+            connection,
+            id: 0,
+            epoch: 0,
+        };
         session.ask(topic, positions, 0)?;
-        let response = session.connection.answer::<FetchRequest<'_>>(FETCH_VERSION)?;
+        let response = session
+            .connection
+            .answer::<FetchRequest<'_>>(FETCH_VERSION)?;
         accepted("Fetch", response.error_code)?;
         if response.session_id == 0 {
-            return Err(Failure::Other("the broker has opened no fetch session".to_owned()));
+            return Err(Failure::Other(
+                "the broker has opened no fetch session".to_owned(),
+            ));
         }
         session.id = response.session_id;
         session.ask(topic, &[], FETCH_WAIT_MS).map(|()| session)
@@ -166,9 +218,17 @@ impl Session {
         loop {
             let response = self.connection.answer::<FetchRequest<'_>>(FETCH_VERSION)?;
             accepted("Fetch", response.error_code)?;
-            for part in response.responses.iter().flat_map(|topic| &topic.partitions) {
+            for part in response
+                .responses
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+            {
                 accepted("Fetch", part.error_code)?;
-                let records = part.records.as_ref().and_then(Records::as_bytes).unwrap_or_default();
+                let records = part
+                    .records
+                    .as_ref()
+                    .and_then(Records::as_bytes)
+                    .unwrap_or_default();
                 if part.partition_index == partition && records.starts_with(&offset.to_be_bytes()) {
                     return self.ask(topic, &[(partition, offset + 1)], FETCH_WAIT_MS);
                 } else if !records.is_empty() {
@@ -189,13 +249,21 @@ impl Session {
             ..Default::default()
         };
         let partitions = changed.iter().map(position).collect();
-        let topic = FetchTopic { topic_id: topic.id, partitions, ..Default::default() };
+        let topic = FetchTopic {
+            topic_id: topic.id,
+            partitions,
+            ..Default::default()
+        };
         let request = FetchRequest {
             max_wait_ms,
             min_bytes: 1,
             session_id: self.id,
             session_epoch: self.epoch,
-            topics: if changed.is_empty() { Vec::new() } else { vec![topic] },
+            topics: if changed.is_empty() {
+                Vec::new()
+            } else {
+                vec![topic]
+            },
             ..Default::default()
         };
         self.epoch += 1;

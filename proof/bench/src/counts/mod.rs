@@ -57,7 +57,9 @@ pub(crate) struct Counts {
 
 impl Counts {
     pub(crate) fn run(&self) -> Result<()> {
-        let baseline = (!self.rewrite).then(|| crate::read_json(&self.baseline)).transpose()?;
+        let baseline = (!self.rewrite)
+            .then(|| crate::read_json(&self.baseline))
+            .transpose()?;
         let folder = tempfile::tempdir()?;
         let launcher = Launcher {
             klamm: named_or_built(self.klamm.as_deref())?,
@@ -78,7 +80,9 @@ fn count(launcher: &Launcher) -> Result<Value> {
     valgrind::check_installed()?;
     let mut cluster = Cluster::create(launcher, Target::Klamm, &SETTINGS)?;
     for index in 0..cluster.nodes().len() {
-        cluster.node_mut(index).run_under(valgrind::command_line(&launcher.folder));
+        cluster
+            .node_mut(index)
+            .run_under(valgrind::command_line(&launcher.folder));
     }
     cluster.start(launcher)?;
     let topic = Topic::create_replicated(&cluster.addresses(), "counted", PARTITIONS, &[])?;
@@ -100,13 +104,20 @@ fn per_record(busy: &Tally, idle: &Tally) -> Value {
         (counted as f64 - when_idle as f64 * busy.seconds / idle.seconds) / RECORDS as f64
     };
     let calls = |tally: &Tally| {
-        tally.calls.iter().filter(|(name, _)| !WAITS.contains(&name.as_str())).map(|(_, count)| count).sum()
+        tally
+            .calls
+            .iter()
+            .filter(|(name, _)| !WAITS.contains(&name.as_str()))
+            .map(|(_, count)| count)
+            .sum()
     };
     let rounded = |value: f64| (value * 100.0).round() / 100.0;
-    let named = busy
-        .calls
-        .iter()
-        .map(|(name, count)| (name, rounded(net(*count, idle.calls.get(name).copied().unwrap_or(0)))));
+    let named = busy.calls.iter().map(|(name, count)| {
+        (
+            name,
+            rounded(net(*count, idle.calls.get(name).copied().unwrap_or(0))),
+        )
+    });
     json!({
         "architecture": ARCH,
         "instructions": net(busy.instructions, idle.instructions).round() as i64,
@@ -150,7 +161,9 @@ mod tests {
     #[test]
     fn growth_by_a_tenth_fails_and_so_does_a_count_of_nothing() {
         let counts = |instructions: u64, calls: f64| json!({ "architecture": ARCH, "instructions": instructions, "system calls": calls });
-        let passes = |instructions, calls| compare(&counts(instructions, calls), &counts(1000, 20.0)).is_ok();
+        let passes = |instructions, calls| {
+            compare(&counts(instructions, calls), &counts(1000, 20.0)).is_ok()
+        };
         assert!(passes(1090, 21.9) && passes(500, 10.0));
         assert!(!passes(1101, 20.0) && !passes(1000, 22.1) && !passes(1000, 0.0));
     }
@@ -162,8 +175,13 @@ mod tests {
             calls: [("read".to_owned(), calls)].into(),
             seconds,
         };
-        let counts =
-            per_record(&tally(7 * RECORDS as u64 + 300, 2 * RECORDS as u64 + 90, 3.0), &tally(100, 30, 1.0));
-        assert_eq!((&counts["instructions"], &counts["system calls"]), (&json!(7), &json!(2.0)));
+        let counts = per_record(
+            &tally(7 * RECORDS as u64 + 300, 2 * RECORDS as u64 + 90, 3.0),
+            &tally(100, 30, 1.0),
+        );
+        assert_eq!(
+            (&counts["instructions"], &counts["system calls"]),
+            (&json!(7), &json!(2.0))
+        );
     }
 }

@@ -26,13 +26,25 @@ pub(super) struct Tally {
 }
 
 pub(super) fn check_installed() -> Result<()> {
-    run_to_end(Command::new("valgrind").arg("--version"), "valgrind is needed")
+    run_to_end(
+        Command::new("valgrind").arg("--version"),
+        "valgrind is needed",
+    )
 }
 
 /// Returns the words that precede a program that is to be counted. Valgrind's files go into the folder.
 pub(super) fn command_line(folder: &Path) -> Vec<String> {
-    let words = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--trace-syscalls=yes"];
-    let files = [("--log-file", "calls-%p"), ("--callgrind-out-file", "dump-%p"), ("--vgdb-prefix", "vgdb")];
+    let words = [
+        "valgrind",
+        "--tool=callgrind",
+        "--instr-atstart=no",
+        "--trace-syscalls=yes",
+    ];
+    let files = [
+        ("--log-file", "calls-%p"),
+        ("--callgrind-out-file", "dump-%p"),
+        ("--vgdb-prefix", "vgdb"),
+    ];
     let files = files.map(|(option, name)| format!("{option}={}", folder.join(name).display()));
     words.map(str::to_owned).into_iter().chain(files).collect()
 }
@@ -48,16 +60,27 @@ pub(super) struct Counter {
 
 impl Counter {
     pub(super) fn begin(folder: &Path, pids: Vec<u32>) -> Result<Self> {
-        pids.iter().try_for_each(|pid| tell(folder, *pid, "instrumentation on"))?;
+        pids.iter()
+            .try_for_each(|pid| tell(folder, *pid, "instrumentation on"))?;
         let processes = pids.into_iter().map(|pid| (pid, 0)).collect();
-        let mut counter = Self { folder: folder.to_owned(), processes, dumps: 0, since: Instant::now() };
+        let mut counter = Self {
+            folder: folder.to_owned(),
+            processes,
+            dumps: 0,
+            since: Instant::now(),
+        };
         counter.take().map(|_| counter)
     }
 
     /// Returns the counts since the last call.
     pub(super) fn take(&mut self) -> Result<Tally> {
-        let seconds = std::mem::replace(&mut self.since, Instant::now()).elapsed().as_secs_f64();
-        let mut tally = Tally { seconds, ..Tally::default() };
+        let seconds = std::mem::replace(&mut self.since, Instant::now())
+            .elapsed()
+            .as_secs_f64();
+        let mut tally = Tally {
+            seconds,
+            ..Tally::default()
+        };
         self.dumps += 1;
         for (pid, _) in &self.processes {
             tell(&self.folder, *pid, "dump")?;
@@ -65,11 +88,16 @@ impl Counter {
         for (pid, counted) in &mut self.processes {
             let dump = read(&self.folder.join(format!("dump-{pid}.{}", self.dumps)))?;
             let dump = String::from_utf8_lossy(&dump);
-            let total = dump.lines().find_map(|line| line.strip_prefix("totals: ")?.parse::<u64>().ok());
+            let total = dump
+                .lines()
+                .find_map(|line| line.strip_prefix("totals: ")?.parse::<u64>().ok());
             tally.instructions +=
                 total.ok_or_else(|| Failure::Other("Valgrind's dump has no total".into()))?;
             let trace = read(&self.folder.join(format!("calls-{pid}")))?;
-            for name in String::from_utf8_lossy(&trace[*counted..]).lines().filter_map(call_in) {
+            for name in String::from_utf8_lossy(&trace[*counted..])
+                .lines()
+                .filter_map(call_in)
+            {
                 *tally.calls.entry(name.to_owned()).or_default() += 1;
             }
             *counted = trace.len();
@@ -80,7 +108,8 @@ impl Counter {
 
 fn tell(folder: &Path, pid: u32, order: &str) -> Result<()> {
     let mut vgdb = Command::new("vgdb");
-    vgdb.arg(format!("--vgdb-prefix={}", folder.join("vgdb").display())).arg(format!("--pid={pid}"));
+    vgdb.arg(format!("--vgdb-prefix={}", folder.join("vgdb").display()))
+        .arg(format!("--pid={pid}"));
     run_to_end(vgdb.args(order.split(' ')), "vgdb")
 }
 
@@ -92,7 +121,11 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 fn call_in(line: &str) -> Option<&str> {
     let (_, call) = line.strip_prefix("SYSCALL[")?.split_once(") ")?;
     let name = call.split([' ', '(']).next()?.trim_start_matches("sys_");
-    let name = if name == "write" && call.contains(", 8 )") { WAKE } else { name };
+    let name = if name == "write" && call.contains(", 8 )") {
+        WAKE
+    } else {
+        name
+    };
     (name != "..." && !CLOCK_CALLS.contains(&name)).then_some(name)
 }
 
@@ -107,6 +140,9 @@ mod tests {
                      SYSCALL[593,9](1) ... [async] --> Success(0x8)\n\
                      SYSCALL[593,9](1) sys_write ( 2, 0x669be30, 88 ) --> [async] ...\n\
                      ==593== Events    : Ir\n";
-        assert_eq!(trace.lines().filter_map(call_in).collect::<Vec<_>>(), [WAKE, "write"]);
+        assert_eq!(
+            trace.lines().filter_map(call_in).collect::<Vec<_>>(),
+            [WAKE, "write"]
+        );
     }
 }

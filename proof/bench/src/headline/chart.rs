@@ -1,7 +1,10 @@
 //! Small line charts as SVG. They have no background, and colours that stand out on white and on black.
 
 /// Each line's name, colour and dashes. The dashes tell them apart without colours.
-const STYLES: [(&str, &str, &str); 2] = [("Klamm", "#2f81f7", "none"), ("Apache Kafka", "#d4700a", "6 3")];
+const STYLES: [(&str, &str, &str); 2] = [
+    ("Klamm", "#2f81f7", "none"),
+    ("Apache Kafka", "#d4700a", "6 3"),
+];
 const GREY: &str = "#7a828c";
 /// The edges of the area of the lines.
 const LEFT: f64 = 56.0;
@@ -17,27 +20,54 @@ pub(super) struct Axis {
 
 impl Axis {
     pub(super) fn logarithmic(ticks: impl IntoIterator<Item = f64>) -> Self {
-        Self { ticks: ticks.into_iter().collect(), is_logarithmic: true }
+        Self {
+            ticks: ticks.into_iter().collect(),
+            is_logarithmic: true,
+        }
     }
 
     /// A logarithmic axis with ticks at `unit` times the powers of `factor`, around these positive values.
     pub(super) fn around(values: impl Iterator<Item = f64>, unit: f64, factor: f64) -> Self {
         // A value on a tick must not get a further tick from an error in rounding.
-        let powers: Vec<f64> = values.map(|value| ((value / unit).log(factor) * 1e6).round() / 1e6).collect();
-        let first = powers.iter().copied().reduce(f64::min).unwrap_or(0.0).floor() as i32;
-        let last = powers.iter().copied().reduce(f64::max).unwrap_or(0.0).ceil() as i32;
+        let powers: Vec<f64> = values
+            .map(|value| ((value / unit).log(factor) * 1e6).round() / 1e6)
+            .collect();
+        let first = powers
+            .iter()
+            .copied()
+            .reduce(f64::min)
+            .unwrap_or(0.0)
+            .floor() as i32;
+        let last = powers
+            .iter()
+            .copied()
+            .reduce(f64::max)
+            .unwrap_or(0.0)
+            .ceil() as i32;
         Self::logarithmic((first..=last.max(first + 1)).map(|power| unit * factor.powi(power)))
     }
 
     /// A linear axis from zero to the first multiple of `step` that no value exceeds.
     pub(super) fn from_zero(values: impl Iterator<Item = f64>, step: f64) -> Self {
         let steps = (values.fold(step, f64::max) / step).ceil() as u32;
-        Self { ticks: (0..=steps).map(|tick| f64::from(tick) * step).collect(), is_logarithmic: false }
+        Self {
+            ticks: (0..=steps).map(|tick| f64::from(tick) * step).collect(),
+            is_logarithmic: false,
+        }
     }
 
     fn place(&self, value: f64, from: f64, to: f64) -> f64 {
-        let scaled = |value: f64| if self.is_logarithmic { value.ln() } else { value };
-        let (first, last) = (scaled(self.ticks[0]), scaled(self.ticks[self.ticks.len() - 1]));
+        let scaled = |value: f64| {
+            if self.is_logarithmic {
+                value.ln()
+            } else {
+                value
+            }
+        };
+        let (first, last) = (
+            scaled(self.ticks[0]),
+            scaled(self.ticks[self.ticks.len() - 1]),
+        );
         (from + (to - from) * (scaled(value) - first) / (last - first)).round()
     }
 }
@@ -58,12 +88,22 @@ impl Chart<'_> {
                 r#"<svg xmlns="http://www.w3.org/2000/svg" width="410" height="256" viewBox="0 0 410 256" font-family="sans-serif" font-size="12" fill="{GREY}" role="img">"#
             ),
             format!("<title>{}</title>", self.title),
-            format!(r#"<text x="4" y="16" font-weight="bold">{}</text>"#, self.title),
-            text(f64::midpoint(LEFT, RIGHT), BOTTOM + 38.0, "middle", self.x_title),
+            format!(
+                r#"<text x="4" y="16" font-weight="bold">{}</text>"#,
+                self.title
+            ),
+            text(
+                f64::midpoint(LEFT, RIGHT),
+                BOTTOM + 38.0,
+                "middle",
+                self.x_title,
+            ),
         ];
         for tick in &self.y.ticks {
             let y = self.y.place(*tick, BOTTOM, TOP);
-            parts.push(format!(r#"<path d="M{LEFT} {y}H{RIGHT}" stroke="{GREY}" stroke-opacity="0.35"/>"#));
+            parts.push(format!(
+                r#"<path d="M{LEFT} {y}H{RIGHT}" stroke="{GREY}" stroke-opacity="0.35"/>"#
+            ));
             parts.push(text(LEFT - 8.0, y + 4.0, "end", &label(*tick)));
         }
         for tick in &self.x.ticks {
@@ -78,8 +118,11 @@ impl Chart<'_> {
     /// A line with its dots and its entry in the legend.
     fn line(&self, index: usize) -> Vec<String> {
         let (name, colour, dashes) = STYLES[index];
-        let stroke = format!(r#"fill="none" stroke="{colour}" stroke-width="2" stroke-dasharray="{dashes}""#);
-        let place = |(x, y): &(f64, f64)| (self.x.place(*x, LEFT, RIGHT), self.y.place(*y, BOTTOM, TOP));
+        let stroke = format!(
+            r#"fill="none" stroke="{colour}" stroke-width="2" stroke-dasharray="{dashes}""#
+        );
+        let place =
+            |(x, y): &(f64, f64)| (self.x.place(*x, LEFT, RIGHT), self.y.place(*y, BOTTOM, TOP));
         let dots: Vec<(f64, f64)> = self.lines[index].iter().map(place).collect();
         let points: Vec<String> = dots.iter().map(|(x, y)| format!("{x},{y}")).collect();
         let legend = LEFT + 90.0 * index as f64;
@@ -89,7 +132,8 @@ impl Chart<'_> {
             format!(r#"<polyline points="{}" {stroke}/>"#, points.join(" ")),
         ];
         parts.extend(
-            dots.iter().map(|(x, y)| format!(r#"<circle cx="{x}" cy="{y}" r="3" fill="{colour}"/>"#)),
+            dots.iter()
+                .map(|(x, y)| format!(r#"<circle cx="{x}" cy="{y}" r="3" fill="{colour}"/>"#)),
         );
         parts
     }
@@ -100,7 +144,11 @@ fn text(x: f64, y: f64, anchor: &str, text: &str) -> String {
 }
 
 fn label(tick: f64) -> String {
-    if tick < 1000.0 { tick.to_string() } else { crate::table::thousands(tick as i64) }
+    if tick < 1000.0 {
+        tick.to_string()
+    } else {
+        crate::table::thousands(tick as i64)
+    }
 }
 
 #[cfg(test)]
@@ -112,7 +160,13 @@ mod tests {
         let axis = Axis::around([9.0, 1000.0].into_iter(), 1.0, 10.0);
         assert_eq!(axis.ticks, [1.0, 10.0, 100.0, 1000.0]);
         assert_eq!(axis.place(10.0, 300.0, 0.0), 200.0);
-        assert_eq!(Axis::from_zero([0.2, 1.1].into_iter(), 0.5).ticks, [0.0, 0.5, 1.0, 1.5]);
-        assert_eq!(Axis::around([].into_iter(), 500.0, 4.0).ticks, [500.0, 2000.0]);
+        assert_eq!(
+            Axis::from_zero([0.2, 1.1].into_iter(), 0.5).ticks,
+            [0.0, 0.5, 1.0, 1.5]
+        );
+        assert_eq!(
+            Axis::around([].into_iter(), 500.0, 4.0).ticks,
+            [500.0, 2000.0]
+        );
     }
 }

@@ -20,12 +20,18 @@ pub(super) fn limit(rungs: &[(u32, f64)]) -> (Option<u32>, Option<u32>) {
 
 /// Returns the rate to measure next; `None` at the end.
 pub(super) fn next(rungs: &[(u32, f64)]) -> Option<u32> {
-    let fixed = FIXED.into_iter().find(|fixed| rungs.iter().all(|(rate, _)| rate != fixed));
+    let fixed = FIXED
+        .into_iter()
+        .find(|fixed| rungs.iter().all(|(rate, _)| rate != fixed));
     fixed.or(match limit(rungs) {
         (None, Some(failed)) => (failed > LOWEST).then_some(failed / 2),
         (Some(held), None) => (held < HIGHEST).then_some(held * 2),
         (Some(held), Some(failed)) if f64::from(failed) > f64::from(held) * STEP_MAX => {
-            Some(if failed > held * 2 { held * 2 } else { held * 7 / 5 })
+            Some(if failed > held * 2 {
+                held * 2
+            } else {
+                held * 7 / 5
+            })
         }
         _ => None,
     })
@@ -48,7 +54,10 @@ mod tests {
     fn the_search_closes_in_on_the_limit() {
         let high = vec![500, 2_000, 4_000, 8_000, 11_200, 16_000];
         assert_eq!(search(12_000), (high, (Some(11_200), Some(16_000))));
-        assert_eq!(search(600), (vec![500, 700, 1_000, 2_000, 4_000], (Some(500), Some(700))));
+        assert_eq!(
+            search(600),
+            (vec![500, 700, 1_000, 2_000, 4_000], (Some(500), Some(700)))
+        );
         assert_eq!(search(300).1, (Some(250), Some(350)));
     }
 

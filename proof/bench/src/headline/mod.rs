@@ -78,12 +78,22 @@ impl Headline {
         // A wrong path must not be noticed only after the measurements.
         page::check(&self.write)?;
         let keeps = self.no_run || (self.only.is_some() && self.json.exists());
-        let mut saved = if keeps { Saved::read(&self.json)? } else { Saved::default() };
-        let failures = if self.no_run { 0 } else { self.measure(&mut saved)? };
+        let mut saved = if keeps {
+            Saved::read(&self.json)?
+        } else {
+            Saved::default()
+        };
+        let failures = if self.no_run {
+            0
+        } else {
+            self.measure(&mut saved)?
+        };
         println!("{}", page::write(&saved, &self.write)?);
         match failures {
             0 => Ok(()),
-            _ => Err(Failure::Other(format!("{failures} measurements failed; the page names them"))),
+            _ => Err(Failure::Other(format!(
+                "{failures} measurements failed; the page names them"
+            ))),
         }
     }
 
@@ -94,7 +104,8 @@ impl Headline {
             ("static", Target::OtherBuild, KLAMM_WEIGHT),
             ("kafka", Target::Kafka, KAFKA_WEIGHT),
         ];
-        turns.retain(|(_, target, _)| *target != Target::OtherBuild || self.static_binary.is_some());
+        turns
+            .retain(|(_, target, _)| *target != Target::OtherBuild || self.static_binary.is_some());
         turns.retain(|(name, ..)| self.only.as_ref().is_none_or(|only| only == name));
         let total: f64 = turns.iter().map(|(.., weight)| weight).sum();
         let mut used = 0.0;
@@ -117,8 +128,14 @@ impl Headline {
         Clients::Plain.command()?;
         let machine = Machine::look();
         (saved.machine, saved.machine_cores) = (machine.to_string(), machine.cores);
-        let (began, limit) = (Instant::now(), Duration::from_secs(60 * u64::from(self.minutes)));
-        let run = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let (began, limit) = (
+            Instant::now(),
+            Duration::from_secs(60 * u64::from(self.minutes)),
+        );
+        let run = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs();
         // Deleting many files slows the creation of others, so all folders stay until the end.
         let (mut folders, mut failures) = (Vec::new(), 0);
         for (target, share) in self.turns() {
@@ -127,10 +144,23 @@ impl Headline {
                 _ => said(&launcher.binary(target)?.to_string_lossy(), &["--version"]),
             };
             let (seconds, warm_up_cap) = (self.seconds, self.warm_up);
-            *saved.side_mut(target) = Side { run, version, seconds, warm_up_cap, ..Side::default() };
+            *saved.side_mut(target) = Side {
+                run,
+                version,
+                seconds,
+                warm_up_cap,
+                ..Side::default()
+            };
             saved.write(&self.json)?;
             let deadline = began + limit.mul_f64(share).min(limit - CLEAN_UP);
-            let mut turn = Turn { target, began, deadline, saved, path: &self.json, failures: 0 };
+            let mut turn = Turn {
+                target,
+                began,
+                deadline,
+                saved,
+                path: &self.json,
+                failures: 0,
+            };
             folders.extend(turn.run(&launcher)?);
             failures += turn.failures;
             page::write(saved, &self.write)?;

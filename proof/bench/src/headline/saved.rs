@@ -55,13 +55,29 @@ impl Saved {
     pub(super) fn read(path: &Path) -> Result<Self> {
         let json = crate::read_json(path)?;
         let read = || {
-            let (klamm, kafka) = (Side::from_json(&json["klamm"])?, Side::from_json(&json["kafka"])?);
-            let (machine, machine_cores) = (text(&json["machine"])?, number(&json["machine_cores"])?);
-            let static_binary = json.get("static").map_or_else(|| Some(Side::default()), Side::from_json)?;
-            Some(Self { machine, machine_cores, klamm, static_binary, kafka })
+            let (klamm, kafka) = (
+                Side::from_json(&json["klamm"])?,
+                Side::from_json(&json["kafka"])?,
+            );
+            let (machine, machine_cores) =
+                (text(&json["machine"])?, number(&json["machine_cores"])?);
+            let static_binary = json
+                .get("static")
+                .map_or_else(|| Some(Side::default()), Side::from_json)?;
+            Some(Self {
+                machine,
+                machine_cores,
+                klamm,
+                static_binary,
+                kafka,
+            })
         };
-        read()
-            .ok_or_else(|| Failure::Other(format!("{} holds no results of the headline set", path.display())))
+        read().ok_or_else(|| {
+            Failure::Other(format!(
+                "{} holds no results of the headline set",
+                path.display()
+            ))
+        })
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<()> {
@@ -83,16 +99,28 @@ impl Side {
 
     /// Returns one figure of a load; `None` if it was not measured.
     pub(super) fn series(&self, load: (u32, i32), of: fn(&Round) -> f64) -> Option<Series> {
-        let point = self.points.iter().find(|point| (point.rate, point.partitions) == load)?;
+        let point = self
+            .points
+            .iter()
+            .find(|point| (point.rate, point.partitions) == load)?;
         Series::new(point.rounds.iter().map(of).collect())
     }
 
     /// Returns the rates at the usual number of partitions, ascending, each with its 99th percentile.
     pub(super) fn ladder(&self) -> Vec<(u32, f64)> {
-        let rates =
-            self.points.iter().filter(|point| point.partitions == PARTITIONS && point.rate != LONE_RATE);
-        let p99_ms = |rate| Some(self.series((rate, PARTITIONS), |round| round.p99_ms)?.median());
-        let mut rungs: Vec<_> = rates.filter_map(|point| Some((point.rate, p99_ms(point.rate)?))).collect();
+        let rates = self
+            .points
+            .iter()
+            .filter(|point| point.partitions == PARTITIONS && point.rate != LONE_RATE);
+        let p99_ms = |rate| {
+            Some(
+                self.series((rate, PARTITIONS), |round| round.p99_ms)?
+                    .median(),
+            )
+        };
+        let mut rungs: Vec<_> = rates
+            .filter_map(|point| Some((point.rate, p99_ms(point.rate)?)))
+            .collect();
         rungs.sort_by_key(|(rate, _)| *rate);
         rungs
     }
@@ -115,7 +143,11 @@ impl Side {
     fn from_json(json: &Value) -> Option<Self> {
         let point = |json: &Value| {
             let rounds = list(&json["rounds"], round_from_json)?;
-            Some(Point { rate: number(&json["rate"])?, partitions: number(&json["partitions"])?, rounds })
+            Some(Point {
+                rate: number(&json["rate"])?,
+                partitions: number(&json["partitions"])?,
+                rounds,
+            })
         };
         Some(Self {
             run: number(&json["run"])?,

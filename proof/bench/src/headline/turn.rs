@@ -47,15 +47,23 @@ enum Step {
 
 impl Step {
     /// The ladder leaves gigabytes to be written, so only the largest topic, which is never deleted, follows it.
-    const ALL: [Self; 6] =
-        [Self::Usual, Self::Lone, Self::Slow(SIZES[0]), Self::Slow(SIZES[1]), Self::Ladder, Self::LAST];
+    const ALL: [Self; 6] = [
+        Self::Usual,
+        Self::Lone,
+        Self::Slow(SIZES[0]),
+        Self::Slow(SIZES[1]),
+        Self::Ladder,
+        Self::LAST,
+    ];
     const LAST: Self = Self::Slow(SIZES[2]);
 
     fn name(self) -> String {
         match self {
             Self::Usual => "the usual load".to_owned(),
             Self::Lone => "the lone record".to_owned(),
-            Self::Slow(partitions) => format!("{} partitions", crate::table::thousands(partitions.into())),
+            Self::Slow(partitions) => {
+                format!("{} partitions", crate::table::thousands(partitions.into()))
+            }
             Self::Ladder => "the ladder of rates".to_owned(),
         }
     }
@@ -94,19 +102,31 @@ impl Turn<'_> {
 
     fn attempt(&mut self, cluster: &Cluster, number: usize, step: Step) -> Result<()> {
         let is_long = self.target == Target::Kafka && step == Step::LAST;
-        if self.left() <= if is_long { KAFKA_LARGEST_TIME } else { Duration::ZERO } {
+        if self.left()
+            <= if is_long {
+                KAFKA_LARGEST_TIME
+            } else {
+                Duration::ZERO
+            }
+        {
             return self.leave_out(format!("{} (no time was left)", step.name()));
         }
         self.say(&step.name());
         match self.step(cluster, &format!("headline-{number}"), step) {
             Ok(()) => Ok(()),
-            Err(_) if self.left().is_zero() => self.leave_out(format!("{} (the time ran out)", step.name())),
+            Err(_) if self.left().is_zero() => {
+                self.leave_out(format!("{} (the time ran out)", step.name()))
+            }
             Err(failure) => self.fail(&step.name(), &failure),
         }
     }
 
     fn step(&mut self, cluster: &Cluster, name: &str, step: Step) -> Result<()> {
-        let partitions = if let Step::Slow(partitions) = step { partitions } else { PARTITIONS };
+        let partitions = if let Step::Slow(partitions) = step {
+            partitions
+        } else {
+            PARTITIONS
+        };
         let topic = Topic::create_replicated(&cluster.addresses(), name, partitions, &[])?;
         let measured = self.measure(cluster, &topic, step);
         if step != Step::LAST {
@@ -119,7 +139,11 @@ impl Turn<'_> {
     }
 
     fn measure(&mut self, cluster: &Cluster, topic: &Topic, step: Step) -> Result<()> {
-        let clients = if step == Step::Lone { Clients::Lone } else { Clients::Plain };
+        let clients = if step == Step::Lone {
+            Clients::Lone
+        } else {
+            Clients::Plain
+        };
         let mut load = Everyday::start(cluster, topic, clients, Some(self.deadline))?;
         let window = Duration::from_secs(self.side().seconds.into());
         let first = match step {
@@ -155,14 +179,28 @@ impl Turn<'_> {
         (rate, partitions): (u32, i32),
         time: Duration,
     ) -> Result<()> {
-        let rounds = (0..ROUNDS).map(|_| self.round(load, rate, time)).collect::<Result<_>>()?;
-        self.side().points.push(Point { rate, partitions, rounds });
+        let rounds = (0..ROUNDS)
+            .map(|_| self.round(load, rate, time))
+            .collect::<Result<_>>()?;
+        self.side().points.push(Point {
+            rate,
+            partitions,
+            rounds,
+        });
         self.saved.write(self.path)
     }
 
     fn round(&self, load: &mut Everyday<'_>, rate: u32, time: Duration) -> Result<Round> {
         let round = load.round(rate, time)?;
-        let Round { cores, compiler_cores, client_cores, stolen_cores, p50_ms, p99_ms, .. } = round;
+        let Round {
+            cores,
+            compiler_cores,
+            client_cores,
+            stolen_cores,
+            p50_ms,
+            p99_ms,
+            ..
+        } = round;
         let (p50, p99) = (figure(p50_ms), figure(p99_ms));
         self.say(&format!(
             "  {rate}/s: {cores:.3} cores (compilers {compiler_cores:.3}), clients {client_cores:.2}, \
@@ -175,7 +213,10 @@ impl Turn<'_> {
         self.failures += 1;
         self.say(&failure.to_string());
         let reason = failure.to_string();
-        self.leave_out(format!("{what} (failed: {})", reason.lines().next().unwrap_or_default()))
+        self.leave_out(format!(
+            "{what} (failed: {})",
+            reason.lines().next().unwrap_or_default()
+        ))
     }
 
     fn leave_out(&mut self, what: String) -> Result<()> {
@@ -193,6 +234,10 @@ impl Turn<'_> {
     }
 
     fn say(&self, text: &str) {
-        eprintln!("{:4} s {}: {text}", self.began.elapsed().as_secs(), self.target);
+        eprintln!(
+            "{:4} s {}: {text}",
+            self.began.elapsed().as_secs(),
+            self.target
+        );
     }
 }

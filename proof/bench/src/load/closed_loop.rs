@@ -89,7 +89,9 @@ pub(crate) fn measure(
         let reading = read_between(pids, warm_up, counted, &tally, threads);
         tally.stop();
         for worker in running {
-            worker.join().map_err(|_| Failure::Other("a worker panicked".to_owned()))??;
+            worker
+                .join()
+                .map_err(|_| Failure::Other("a worker panicked".to_owned()))??;
         }
         reading
     })
@@ -115,7 +117,9 @@ fn read_between(
     let after = Snapshot::take(pids, tally)?;
     let seconds = (after.at - before.at).as_secs_f64();
     let driver_cpu = after.driver_cpu - before.driver_cpu;
-    let cores = thread::available_parallelism().map_or(1, usize::from).min(threads);
+    let cores = thread::available_parallelism()
+        .map_or(1, usize::from)
+        .min(threads);
     Ok(Reading {
         seconds,
         requests: after.requests - before.requests,
@@ -127,7 +131,8 @@ fn read_between(
 
 fn pass(phase: Phase, tally: &Tally) {
     let (begin, bytes) = (Instant::now(), tally.bytes());
-    while begin.elapsed() < phase.time && tally.bytes() - bytes < phase.bytes && !tally.is_stopped() {
+    while begin.elapsed() < phase.time && tally.bytes() - bytes < phase.bytes && !tally.is_stopped()
+    {
         thread::sleep(LOOK);
     }
 }
@@ -146,7 +151,10 @@ impl Snapshot {
             at: Instant::now(),
             requests: tally.requests.load(Ordering::Relaxed) as f64,
             bytes: tally.bytes() as f64,
-            broker_cpu: pids.iter().map(|pid| cpu_seconds(*pid)).sum::<Result<f64>>()?,
+            broker_cpu: pids
+                .iter()
+                .map(|pid| cpu_seconds(*pid))
+                .sum::<Result<f64>>()?,
             driver_cpu: cpu_seconds(std::process::id())?,
         })
     }
@@ -157,7 +165,10 @@ mod tests {
     use super::*;
 
     fn phase(bytes: u64) -> Phase {
-        Phase { time: Duration::from_secs(60), bytes }
+        Phase {
+            time: Duration::from_secs(60),
+            bytes,
+        }
     }
 
     #[test]
@@ -169,8 +180,13 @@ mod tests {
             }
             Ok(())
         };
-        let reading = measure(&[std::process::id()], phase(1000), phase(500), vec![Box::new(worker)])
-            .expect("a reading");
+        let reading = measure(
+            &[std::process::id()],
+            phase(1000),
+            phase(500),
+            vec![Box::new(worker)],
+        )
+        .expect("a reading");
         // Requests and bytes are two counters, and a reading may fall between them.
         let torn = (reading.requests * 10.0 - reading.bytes).abs();
         assert!(reading.bytes >= 500.0 && torn <= 10.0, "{reading:?}");
@@ -179,7 +195,12 @@ mod tests {
     #[test]
     fn a_worker_that_fails_ends_the_run() {
         let worker = |_: &Tally| Err(Failure::Other("no".to_owned()));
-        let error = measure(&[std::process::id()], phase(1), phase(1), vec![Box::new(worker)]);
+        let error = measure(
+            &[std::process::id()],
+            phase(1),
+            phase(1),
+            vec![Box::new(worker)],
+        );
         assert_eq!(error.expect_err("a failure").to_string(), "no");
     }
 }

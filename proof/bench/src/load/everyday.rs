@@ -10,7 +10,8 @@ use crate::machine::stolen_seconds;
 use crate::process::{compiler_seconds, cpu_seconds, resident_mib};
 use crate::target::Cluster;
 use crate::wire::{
-    Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, produce_frame, set_group_setting,
+    Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, produce_frame,
+    set_group_setting,
 };
 
 /// Records a second and partitions of the load that the others are variants of.
@@ -19,8 +20,10 @@ pub(crate) const PARTITIONS: i32 = 96;
 /// At this rate, each record finds the cluster idle.
 pub(crate) const LONE_RATE: u32 = 20;
 /// Retention is checked as seldom as by default, since each check visits all partitions. Groups form sooner.
-pub(crate) const SETTINGS: [(&str, &str); 2] =
-    [("log.retention.check.interval.ms", "300000"), ("group.initial.rebalance.delay.ms", "1000")];
+pub(crate) const SETTINGS: [(&str, &str); 2] = [
+    ("log.retention.check.interval.ms", "300000"),
+    ("group.initial.rebalance.delay.ms", "1000"),
+];
 /// The load runs for this long before a round counts, so that queues have their usual length.
 const SETTLE: Duration = Duration::from_millis(500);
 /// Partitions that get their first record in one request.
@@ -65,14 +68,30 @@ impl<'a> Everyday<'a> {
         write_first_records(cluster, topic)?;
         if clients == Clients::Shares {
             for group in [0, 1].map(|number| format!("{}-{number}", topic.name)) {
-                set_group_setting(&cluster.addresses(), &group, ("share.auto.offset.reset", "earliest"))?;
+                set_group_setting(
+                    &cluster.addresses(),
+                    &group,
+                    ("share.auto.offset.reset", "earliest"),
+                )?;
             }
         }
-        let servers: Vec<_> =
-            cluster.nodes().iter().map(|node| node.endpoint().address.to_string()).collect();
-        let load =
-            Load::start(clients, &servers.join(","), &topic.name, cluster.authority().as_deref(), deadline)?;
-        Ok(Self { cluster, topic, load })
+        let servers: Vec<_> = cluster
+            .nodes()
+            .iter()
+            .map(|node| node.endpoint().address.to_string())
+            .collect();
+        let load = Load::start(
+            clients,
+            &servers.join(","),
+            &topic.name,
+            cluster.authority().as_deref(),
+            deadline,
+        )?;
+        Ok(Self {
+            cluster,
+            topic,
+            load,
+        })
     }
 
     /// Fails unless both groups read every acknowledged record, and all replicas are in sync at the end.
@@ -80,7 +99,12 @@ impl<'a> Everyday<'a> {
         let (pids, clients) = (self.cluster.pids(), self.load.pid());
         let sum = |of: fn(u32) -> Result<f64>| pids.iter().map(|pid| of(*pid)).sum::<Result<f64>>();
         let used = || -> Result<_> {
-            Ok([sum(compiler_seconds)?, sum(cpu_seconds)?, cpu_seconds(clients)?, stolen_seconds()?])
+            Ok([
+                sum(compiler_seconds)?,
+                sum(cpu_seconds)?,
+                cpu_seconds(clients)?,
+                stolen_seconds()?,
+            ])
         };
         self.load.begin_round(per_second, SETTLE, counted)?;
         let end = Instant::now() + SETTLE + counted;
@@ -91,7 +115,8 @@ impl<'a> Everyday<'a> {
         let [compiler_cores, cores, client_cores, stolen_cores] =
             std::array::from_fn(|at| (after[at] - before[at]) / seconds);
         let [p50_ms, p99_ms] = self.load.end_round()?;
-        self.topic.check_in_sync(self.cluster.nodes()[0].address(), pids.len())?;
+        self.topic
+            .check_in_sync(self.cluster.nodes()[0].address(), pids.len())?;
         Ok(Round {
             cores,
             compiler_cores,
@@ -109,7 +134,9 @@ fn write_first_records(cluster: &Cluster, topic: &Topic) -> Result<()> {
     let leaders = topic.leaders(cluster.nodes()[0].address())?;
     let batch = PreparedBatch::new(BatchShape::single(1));
     for (node, address) in cluster.addresses().into_iter().enumerate() {
-        let led: Vec<i32> = (0..topic.partitions).filter(|index| leaders[*index as usize] == node).collect();
+        let led: Vec<i32> = (0..topic.partitions)
+            .filter(|index| leaders[*index as usize] == node)
+            .collect();
         let mut connection = Connection::open(address)?;
         for partitions in led.chunks(FIRST_RECORDS) {
             connection.send(&produce_frame(topic, partitions, &batch, Acks::All)?)?;
@@ -122,14 +149,21 @@ fn write_first_records(cluster: &Cluster, topic: &Topic) -> Result<()> {
 /// Whether the cost has stopped falling in the last of these windows.
 pub(crate) fn is_warm(windows: &[Round]) -> bool {
     let (earlier, last) = windows.split_at(windows.len().saturating_sub(LEVEL_WINDOWS));
-    let lowest = earlier.iter().map(|window| window.cores).fold(f64::INFINITY, f64::min);
+    let lowest = earlier
+        .iter()
+        .map(|window| window.cores)
+        .fold(f64::INFINITY, f64::min);
     let sum = |of: fn(&Round) -> f64| last.iter().map(of).sum::<f64>();
-    last.iter().all(|window| window.cores >= lowest * LEVEL_SHARE)
+    last.iter()
+        .all(|window| window.cores >= lowest * LEVEL_SHARE)
         && sum(|window| window.compiler_cores) < sum(|window| window.cores) * COMPILERS_SHARE_MAX
 }
 
 /// Runs windows until [`is_warm`] or until `cap` has passed, and returns them.
-pub(crate) fn warm_up(cap: Duration, mut window: impl FnMut() -> Result<Round>) -> Result<Vec<Round>> {
+pub(crate) fn warm_up(
+    cap: Duration,
+    mut window: impl FnMut() -> Result<Round>,
+) -> Result<Vec<Round>> {
     let (began, mut windows) = (Instant::now(), Vec::new());
     while !is_warm(&windows) && began.elapsed() < cap {
         windows.push(window()?);
@@ -142,7 +176,14 @@ mod tests {
     use super::*;
 
     fn windows(costs: &[f64], compiler_cores: f64) -> Vec<Round> {
-        costs.iter().map(|cores| Round { cores: *cores, compiler_cores, ..Round::default() }).collect()
+        costs
+            .iter()
+            .map(|cores| Round {
+                cores: *cores,
+                compiler_cores,
+                ..Round::default()
+            })
+            .collect()
     }
 
     #[test]

@@ -15,7 +15,10 @@ use crate::wire::{CORRELATION_AT, Connection, check_produced};
 
 /// Nanoseconds a sleep may last longer than asked for.
 const TIMER_SLACK_NS: NonZeroU64 = NonZeroU64::MIN;
-const SILENCE_MAX: Timespec = Timespec { tv_sec: 60, tv_nsec: 0 };
+const SILENCE_MAX: Timespec = Timespec {
+    tv_sec: 60,
+    tv_nsec: 0,
+};
 const LATENCY_NS_MAX: u64 = 300_000_000_000;
 
 /// Latencies in nanoseconds.
@@ -23,7 +26,10 @@ pub(crate) struct Latencies(Histogram<u64>);
 
 impl Latencies {
     pub(crate) fn new() -> Self {
-        Self(Histogram::new_with_bounds(1, LATENCY_NS_MAX, 3).expect("bounds that a histogram can have"))
+        Self(
+            Histogram::new_with_bounds(1, LATENCY_NS_MAX, 3)
+                .expect("bounds that a histogram can have"),
+        )
     }
 
     pub(crate) fn record(&mut self, latency: Duration) {
@@ -85,8 +91,18 @@ pub(crate) struct OpenLoop {
 impl OpenLoop {
     /// Requests over so many connections to one broker in turn.
     pub(crate) fn spread(address: SocketAddr, frames: Vec<Vec<u8>>, connections: usize) -> Self {
-        let mut lanes: Vec<Lane> = (0..connections).map(|_| Lane { address, frames: Vec::new() }).collect();
-        for (at, frame) in frames.iter().cycle().take(frames.len().max(connections)).enumerate() {
+        let mut lanes: Vec<Lane> = (0..connections)
+            .map(|_| Lane {
+                address,
+                frames: Vec::new(),
+            })
+            .collect();
+        for (at, frame) in frames
+            .iter()
+            .cycle()
+            .take(frames.len().max(connections))
+            .enumerate()
+        {
             lanes[at % connections].frames.push(frame.clone());
         }
         Self { lanes }
@@ -96,12 +112,16 @@ impl OpenLoop {
     pub(crate) fn run(self, timetable: Timetable) -> Result<Latencies> {
         let open = |lane: &Lane| Connection::open(lane.address);
         let mut connections = self.lanes.iter().map(open).collect::<Result<Vec<_>>>()?;
-        let streams = connections.iter().map(|connection| connection.stream().try_clone());
+        let streams = connections
+            .iter()
+            .map(|connection| connection.stream().try_clone());
         let streams = streams.collect::<std::io::Result<Vec<_>>>()?;
         thread::scope(|scope| {
             let sender = scope.spawn(move || send_all(self.lanes, streams, timetable));
             let latencies = receive_all(&mut connections, timetable);
-            sender.join().map_err(|_| Failure::Other("the sender panicked".to_owned()))??;
+            sender
+                .join()
+                .map_err(|_| Failure::Other("the sender panicked".to_owned()))??;
             latencies
         })
     }
@@ -111,12 +131,19 @@ impl OpenLoop {
 fn send_all(mut lanes: Vec<Lane>, mut streams: Vec<TcpStream>, timetable: Timetable) -> Result<()> {
     rustix::thread::set_current_timer_slack(Some(TIMER_SLACK_NS)).map_err(std::io::Error::from)?;
     for request in 0..timetable.total {
-        let (round, lane) = (request as usize / lanes.len(), request as usize % lanes.len());
+        let (round, lane) = (
+            request as usize / lanes.len(),
+            request as usize % lanes.len(),
+        );
         let frames = &mut lanes[lane].frames;
         let frames_len = frames.len();
         let frame = &mut frames[round % frames_len];
         frame[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&request.to_be_bytes());
-        thread::sleep(timetable.due(request).saturating_duration_since(Instant::now()));
+        thread::sleep(
+            timetable
+                .due(request)
+                .saturating_duration_since(Instant::now()),
+        );
         streams[lane].write_all(frame)?;
     }
     Ok(())
@@ -126,20 +153,31 @@ fn receive_all(connections: &mut [Connection], timetable: Timetable) -> Result<L
     let poll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(std::io::Error::from)?;
     for (index, connection) in connections.iter().enumerate() {
         let data = epoll::EventData::new_u64(index as u64);
-        epoll::add(&poll, connection.stream(), data, epoll::EventFlags::IN).map_err(std::io::Error::from)?;
+        epoll::add(&poll, connection.stream(), data, epoll::EventFlags::IN)
+            .map_err(std::io::Error::from)?;
     }
     let mut latencies = Latencies::new();
     let mut events = Vec::with_capacity(connections.len());
     let mut awaited = timetable.total;
     while awaited > 0 {
         events.clear();
-        epoll::wait(&poll, rustix::buffer::spare_capacity(&mut events), Some(&SILENCE_MAX))
-            .map_err(std::io::Error::from)?;
+        epoll::wait(
+            &poll,
+            rustix::buffer::spare_capacity(&mut events),
+            Some(&SILENCE_MAX),
+        )
+        .map_err(std::io::Error::from)?;
         if events.is_empty() {
-            return Err(Failure::Other(format!("{awaited} requests were not answered")));
+            return Err(Failure::Other(format!(
+                "{awaited} requests were not answered"
+            )));
         }
         for event in &events {
-            awaited -= take_answers(&mut connections[event.data.u64() as usize], &timetable, &mut latencies)?;
+            awaited -= take_answers(
+                &mut connections[event.data.u64() as usize],
+                &timetable,
+                &mut latencies,
+            )?;
         }
     }
     Ok(latencies)
@@ -154,7 +192,8 @@ fn take_answers(
     let mut taken = 0;
     while let Some(answer) = connection.received()? {
         let correlation = answer.first_chunk().map(|bytes| u32::from_be_bytes(*bytes));
-        let request = correlation.ok_or_else(|| Failure::Other("an answer without a header".to_owned()))?;
+        let request =
+            correlation.ok_or_else(|| Failure::Other("an answer without a header".to_owned()))?;
         timetable.record(request, latencies);
         check_produced(answer)?;
         taken += 1;
@@ -169,13 +208,24 @@ mod tests {
     #[test]
     fn latency_counts_from_the_intended_time() {
         let start = Instant::now() - Duration::from_secs(2);
-        let timetable = Timetable { start, interval: Duration::from_millis(10), warm_up: 1, total: 3 };
+        let timetable = Timetable {
+            start,
+            interval: Duration::from_millis(10),
+            warm_up: 1,
+            total: 3,
+        };
         let mut latencies = Latencies::new();
         for request in 0..3 {
             timetable.record(request, &mut latencies);
         }
         assert_eq!(latencies.0.len(), 2, "the first one is warm-up");
-        assert!(latencies.percentile_ms(100.0) >= 1990.0, "the second was due 1.99 s ago");
-        assert!(latencies.percentile_ms(0.0) >= 1970.0, "so was the third, but 10 ms");
+        assert!(
+            latencies.percentile_ms(100.0) >= 1990.0,
+            "the second was due 1.99 s ago"
+        );
+        assert!(
+            latencies.percentile_ms(0.0) >= 1970.0,
+            "so was the third, but 10 ms"
+        );
     }
 }

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use crate::failure::{Failure, Result};
 use crate::wire::{
-    Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, partition_states, produce_frame,
+    Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, partition_states,
+    produce_frame,
 };
 
 const VALUE_BYTES: usize = 100;
@@ -37,12 +38,21 @@ impl Probe {
     pub(crate) fn start(nodes: &[SocketAddr], topic: &Topic, partition: i32) -> Result<Self> {
         let batch = PreparedBatch::new(BatchShape::single(VALUE_BYTES));
         let request = produce_frame(topic, &[partition], &batch, Acks::All)?;
-        let producer =
-            Producer { nodes: nodes.to_vec(), topic: topic.name.clone(), partition, request, asked: 0 };
+        let producer = Producer {
+            nodes: nodes.to_vec(),
+            topic: topic.name.clone(),
+            partition,
+            request,
+            asked: 0,
+        };
         let (acknowledge, acknowledged) = channel();
         let (stop, stopped) = channel();
         let thread = thread::spawn(move || producer.run(&acknowledge, &stopped));
-        Ok(Self { acknowledged, stop, thread })
+        Ok(Self {
+            acknowledged,
+            stop,
+            thread,
+        })
     }
 
     /// When the first record that was sent after `moment` was acknowledged.
@@ -54,7 +64,9 @@ impl Probe {
                 Ok(record) if record.sent >= moment => return Ok(record.at),
                 Ok(_) => {}
                 Err(RecvTimeoutError::Timeout) => {
-                    return Err(Failure::Other(format!("nothing was acknowledged for {time_max:?}")));
+                    return Err(Failure::Other(format!(
+                        "nothing was acknowledged for {time_max:?}"
+                    )));
                 }
                 Err(RecvTimeoutError::Disconnected) => {
                     return Err(Failure::Other("the producer panicked".to_owned()));
@@ -85,18 +97,28 @@ impl Probes {
     /// Begins to produce to all partitions of a topic.
     pub(crate) fn start(nodes: &[SocketAddr], topic: &Topic) -> Result<Self> {
         let probe = |partition| Probe::start(nodes, topic, partition);
-        Ok(Self((0..topic.partitions).map(probe).collect::<Result<Vec<_>>>()?))
+        Ok(Self(
+            (0..topic.partitions)
+                .map(probe)
+                .collect::<Result<Vec<_>>>()?,
+        ))
     }
 
     /// Waits until each has been acknowledged a record that was sent from now on.
     pub(crate) fn wait_until_all_go(&self, time_max: Duration) -> Result<()> {
         let now = Instant::now();
-        self.0.iter().try_for_each(|probe| probe.first_after(now, time_max).map(drop))
+        self.0
+            .iter()
+            .try_for_each(|probe| probe.first_after(now, time_max).map(drop))
     }
 
     /// Ends them, and gives the longest time since `moment` that any of them was not acknowledged anything.
     pub(crate) fn longest_gap_since(self, moment: Instant) -> Duration {
-        self.0.into_iter().map(|probe| probe.longest_gap_since(moment)).max().unwrap_or_default()
+        self.0
+            .into_iter()
+            .map(|probe| probe.longest_gap_since(moment))
+            .max()
+            .unwrap_or_default()
     }
 }
 
@@ -134,7 +156,10 @@ impl Producer {
         let sent = Instant::now();
         connection.send(&self.request)?;
         check_produced(connection.receive()?)?;
-        Ok(Acknowledged { sent, at: Instant::now() })
+        Ok(Acknowledged {
+            sent,
+            at: Instant::now(),
+        })
     }
 
     /// Asks the next node for the leader, and connects to it.
@@ -142,7 +167,9 @@ impl Producer {
         self.asked = (self.asked + 1) % self.nodes.len();
         let mut any = Connection::open_with_patience(self.nodes[self.asked], PATIENCE)?;
         let states = partition_states(&mut any, &self.topic)?;
-        let leader = states.get(self.partition as usize).and_then(|state| state.leader);
+        let leader = states
+            .get(self.partition as usize)
+            .and_then(|state| state.leader);
         let leader = leader.ok_or_else(|| Failure::Other("there is no leader".to_owned()))?;
         Connection::open_with_patience(self.nodes[leader], PATIENCE)
     }

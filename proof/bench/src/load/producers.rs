@@ -22,7 +22,13 @@ pub(crate) struct ProduceLoad {
 impl ProduceLoad {
     /// One batch in a request, five requests in flight as clients have by default, `acks=1`.
     pub(crate) fn new(batch: PreparedBatch, connections: usize) -> Self {
-        Self { batch, connections, depth: 5, partitions_per_request: 1, acks: Acks::Leader }
+        Self {
+            batch,
+            connections,
+            depth: 5,
+            partitions_per_request: 1,
+            acks: Acks::Leader,
+        }
     }
 
     /// Produces until the counted phase is over.
@@ -34,7 +40,12 @@ impl ProduceLoad {
         counted: Phase,
     ) -> Result<Reading> {
         let all: Vec<i32> = (0..topic.partitions).collect();
-        measure(&[node.pid()], warm_up, counted, self.workers(node, topic, &all)?)
+        measure(
+            &[node.pid()],
+            warm_up,
+            counted,
+            self.workers(node, topic, &all)?,
+        )
     }
 
     /// Produces to the leaders of the topic's partitions until the counted phase is over; as many connections
@@ -48,14 +59,21 @@ impl ProduceLoad {
     ) -> Result<Reading> {
         let mut workers = Vec::new();
         for (index, node) in cluster.nodes().iter().enumerate() {
-            let led: Vec<i32> = (0..topic.partitions).filter(|p| leaders[*p as usize] == index).collect();
+            let led: Vec<i32> = (0..topic.partitions)
+                .filter(|p| leaders[*p as usize] == index)
+                .collect();
             workers.extend(self.workers(node, topic, &led)?);
         }
         measure(&cluster.pids(), warm_up, counted, workers)
     }
 
     /// Workers that produce to these partitions until they are told to stop.
-    fn workers<'a>(&self, node: &Node, topic: &Topic, partitions: &[i32]) -> Result<Vec<Worker<'a>>> {
+    fn workers<'a>(
+        &self,
+        node: &Node,
+        topic: &Topic,
+        partitions: &[i32],
+    ) -> Result<Vec<Worker<'a>>> {
         if partitions.is_empty() {
             return Ok(Vec::new());
         }
@@ -64,7 +82,9 @@ impl ProduceLoad {
         let worker = |first| -> Result<Worker<'a>> {
             let ring = FrameRing::new(&self.frames(topic, partitions, first)?, depth);
             let endpoint = node.endpoint();
-            Ok(Box::new(move |tally| produce(endpoint, ring, depth, payload, tally)))
+            Ok(Box::new(move |tally| {
+                produce(endpoint, ring, depth, payload, tally)
+            }))
         };
         (0..self.connections).map(worker).collect()
     }
@@ -74,7 +94,10 @@ impl ProduceLoad {
         let mut groups: Vec<&[i32]> = partitions.chunks(self.partitions_per_request).collect();
         let groups_len = groups.len();
         groups.rotate_left(first % groups_len);
-        groups.iter().map(|group| produce_frame(topic, group, &self.batch, self.acks)).collect()
+        groups
+            .iter()
+            .map(|group| produce_frame(topic, group, &self.batch, self.acks))
+            .collect()
     }
 }
 
@@ -110,7 +133,9 @@ pub(crate) fn fill(node: &Node, topic: &Topic, batch: &PreparedBatch, bytes: u64
     let rounds = (bytes as usize / batch.bytes.len() / topic.partitions as usize).max(1);
     let mut connection = Connection::open(node.address())?;
     let frames = |partition| produce_frame(topic, &[partition], batch, Acks::Leader);
-    let frames = (0..topic.partitions).map(frames).collect::<Result<Vec<_>>>()?;
+    let frames = (0..topic.partitions)
+        .map(frames)
+        .collect::<Result<Vec<_>>>()?;
     for _ in 0..rounds {
         for frame in &frames {
             connection.send(frame)?;

@@ -43,14 +43,24 @@ impl FetchLoad {
             batch_records: batch.records,
             end_offset: (batches * batch.records) as i64,
         };
-        let range = FetchRange { bytes_max: self.bytes_max, wait_ms_max: 500 };
+        let range = FetchRange {
+            bytes_max: self.bytes_max,
+            wait_ms_max: 500,
+        };
         let width = self.partitions_per_request;
         let worker = |index: usize| -> Worker<'_> {
-            let partitions: Vec<i32> = (index * width..(index + 1) * width).map(|p| p as i32).collect();
+            let partitions: Vec<i32> = (index * width..(index + 1) * width)
+                .map(|p| p as i32)
+                .collect();
             let endpoint = node.endpoint();
             Box::new(move |tally| read_around(endpoint, topic, range, extent, &partitions, tally))
         };
-        measure(&[node.pid()], warm_up, counted, (0..self.connections).map(worker).collect())
+        measure(
+            &[node.pid()],
+            warm_up,
+            counted,
+            (0..self.connections).map(worker).collect(),
+        )
     }
 }
 
@@ -63,14 +73,18 @@ fn read_around(
     tally: &Tally,
 ) -> Result<()> {
     let mut fetcher = Fetcher::new(Connection::open_to(endpoint)?, topic, range);
-    let mut positions: Vec<(i32, i64)> = partitions.iter().map(|partition| (*partition, 0)).collect();
+    let mut positions: Vec<(i32, i64)> =
+        partitions.iter().map(|partition| (*partition, 0)).collect();
     while !tally.is_stopped() {
         let (mut bytes, mut next) = (0, positions.clone());
         fetcher.fetch(&positions, |part| {
             bytes += part.records.len();
             let batches = part.records.len() / extent.batch_bytes;
-            let position = next.iter_mut().find(|(partition, _)| *partition == part.partition);
-            let (_, offset) = position.ok_or_else(|| Failure::Other("an answer not asked for".to_owned()))?;
+            let position = next
+                .iter_mut()
+                .find(|(partition, _)| *partition == part.partition);
+            let (_, offset) =
+                position.ok_or_else(|| Failure::Other("an answer not asked for".to_owned()))?;
             *offset += (batches * extent.batch_records) as i64;
             if *offset >= extent.end_offset {
                 *offset = 0;
@@ -78,7 +92,9 @@ fn read_around(
             Ok(())
         })?;
         if bytes == 0 {
-            return Err(Failure::Other("a fetch of stored data came back empty".to_owned()));
+            return Err(Failure::Other(
+                "a fetch of stored data came back empty".to_owned(),
+            ));
         }
         tally.add(1, bytes);
         positions = next;

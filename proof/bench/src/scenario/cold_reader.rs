@@ -15,7 +15,10 @@ use crate::target::Node;
 use crate::wire::{BatchShape, Connection, FetchRange, Fetcher, PreparedBatch, Topic};
 
 const PER_SECOND: u32 = 1_000;
-const READ: FetchRange = FetchRange { bytes_max: 1 << 20, wait_ms_max: 500 };
+const READ: FetchRange = FetchRange {
+    bytes_max: 1 << 20,
+    wait_ms_max: 500,
+};
 const BATCH_BYTES: usize = 64 << 10;
 const VALUE_BYTES: usize = 1 << 10;
 
@@ -44,7 +47,9 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
         fill(&node, cold, &batch, stage.scale.cold_bytes)?;
         // The writing that this causes is not to be measured.
         drop_from_page_cache(&segments_folder(&node, cold))?;
-        stage.with_topic(&node, 1, &[], |tail| measure(stage, &node, cold, tail, &batch))
+        stage.with_topic(&node, 1, &[], |tail| {
+            measure(stage, &node, cold, tail, &batch)
+        })
     })
 }
 
@@ -62,10 +67,16 @@ fn measure(
         let latencies = produce_and_follow(node, tail, timetable);
         let seconds = timetable.start.elapsed().as_secs_f64();
         tally.stop();
-        reader.join().map_err(|_| Failure::Other("the cold reader panicked".to_owned()))??;
+        reader
+            .join()
+            .map_err(|_| Failure::Other("the cold reader panicked".to_owned()))??;
         let latencies = latencies?;
         let cold_rate = tally.bytes() as f64 / 1e6 / seconds;
-        Ok(Figures::new([latencies.percentile_ms(50.0), latencies.percentile_ms(99.0), cold_rate]))
+        Ok(Figures::new([
+            latencies.percentile_ms(50.0),
+            latencies.percentile_ms(99.0),
+            cold_rate,
+        ]))
     })
 }
 

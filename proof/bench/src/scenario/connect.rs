@@ -28,8 +28,9 @@ const PROGRESS_LOOK: Duration = Duration::from_millis(500);
 pub(super) fn scenario() -> Scenario {
     Scenario {
         name: "connect-files".to_owned(),
-        about: "a Connect worker copies lines of 100 bytes from a file to a topic as JSON, and back"
-            .to_owned(),
+        about:
+            "a Connect worker copies lines of 100 bytes from a file to a topic as JSON, and back"
+                .to_owned(),
         floor: None,
         is_quick: false,
         metrics: vec![
@@ -45,10 +46,14 @@ pub(super) fn scenario() -> Scenario {
 }
 
 fn run(stage: &Stage<'_>) -> Result<Figures> {
-    let broker = stage.launcher.launch(Target::Klamm, &[("group.initial.rebalance.delay.ms", "0")])?;
+    let broker = stage
+        .launcher
+        .launch(Target::Klamm, &[("group.initial.rebalance.delay.ms", "0")])?;
     let folder = tempfile::tempdir_in(&stage.launcher.folder)?;
-    let (lines, input) =
-        (stage.scale.counted.as_secs().max(1) * LINES_PER_COUNTED_SECOND, folder.path().join("in"));
+    let (lines, input) = (
+        stage.scale.counted.as_secs().max(1) * LINES_PER_COUNTED_SECOND,
+        folder.path().join("in"),
+    );
     let mut file = BufWriter::new(File::create(&input)?);
     (0..lines + SPARE_LINES).try_for_each(|line| writeln!(file, "{line:099}"))?;
     file.flush()?;
@@ -58,7 +63,13 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     let idle = resident_mib(worker.process.id())?;
     worker.copy("warm", &input, lines)?;
     let [source, sink] = worker.copy("counted", &input, lines)?;
-    Ok(Figures::new([started.as_secs_f64() * 1e3, idle, source, sink, resident_mib(worker.process.id())?]))
+    Ok(Figures::new([
+        started.as_secs_f64() * 1e3,
+        idle,
+        source,
+        sink,
+        resident_mib(worker.process.id())?,
+    ]))
 }
 
 struct Worker {
@@ -75,8 +86,11 @@ impl Worker {
         let class = "org.apache.kafka.connect.cli.ConnectDistributed";
         let process = Program::start(stage, &["connect", "--config"], class, &properties)?;
         let (began, worker) = (process.began, Self { process, address });
-        let is_healthy =
-            || worker.call("GET", "/health", "").is_ok_and(|health| health["status"] == "healthy");
+        let is_healthy = || {
+            worker
+                .call("GET", "/health", "")
+                .is_ok_and(|health| health["status"] == "healthy")
+        };
         wait_for("the worker's start", Duration::from_millis(10), &is_healthy)?;
         Ok((worker, began.elapsed()))
     }
@@ -84,8 +98,12 @@ impl Worker {
     /// Returns the records per CPU second of a source into this topic, and of a sink out of it.
     fn copy(&self, topic: &str, input: &Path, lines: u64) -> Result<[f64; 2]> {
         let (bytes, output) = (lines * LINE_BYTES, input.with_file_name(topic));
-        let source = json!({ "connector.class": "FileStreamSource", "file": input, "topic": topic });
-        let offsets = || self.call("GET", &format!("/connectors/to-{topic}/offsets"), "").unwrap_or_default();
+        let source =
+            json!({ "connector.class": "FileStreamSource", "file": input, "topic": topic });
+        let offsets = || {
+            self.call("GET", &format!("/connectors/to-{topic}/offsets"), "")
+                .unwrap_or_default()
+        };
         let is_read = || offsets()["offsets"][0]["offset"]["position"].as_u64() >= Some(bytes);
         let sink = json!({ "connector.class": "FileStreamSink", "file": output, "topics": topic });
         let is_written = || fs::metadata(&output).is_ok_and(|file| file.len() >= bytes);
@@ -94,21 +112,37 @@ impl Worker {
         Ok([reading, writing].map(|seconds| lines as f64 / seconds))
     }
 
-    fn cpu_seconds_of(&self, name: &str, config: &Value, is_done: &dyn Fn() -> bool) -> Result<f64> {
+    fn cpu_seconds_of(
+        &self,
+        name: &str,
+        config: &Value,
+        is_done: &dyn Fn() -> bool,
+    ) -> Result<f64> {
         let before = cpu_seconds(self.process.id())?;
-        self.call("PUT", &format!("/connectors/{name}/config"), &config.to_string())?;
+        self.call(
+            "PUT",
+            &format!("/connectors/{name}/config"),
+            &config.to_string(),
+        )?;
         wait_for(name, PROGRESS_LOOK, is_done)?;
         let used = cpu_seconds(self.process.id())? - before;
-        self.call("DELETE", &format!("/connectors/{name}"), "").map(|_| used)
+        self.call("DELETE", &format!("/connectors/{name}"), "")
+            .map(|_| used)
     }
 
     fn call(&self, method: &str, path: &str, body: &str) -> Result<Value> {
-        let headers = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+        let headers = format!(
+            "Content-Type: application/json\r\nContent-Length: {}",
+            body.len()
+        );
         let (mut socket, mut answer) = (TcpStream::connect(self.address)?, String::new());
-        socket.write_all(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes())?;
+        socket
+            .write_all(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes())?;
         socket.read_to_string(&mut answer)?;
         match answer.split_once("\r\n\r\n") {
-            Some((head, body)) if head.get(9..10) == Some("2") => Ok(body.parse().unwrap_or_default()),
+            Some((head, body)) if head.get(9..10) == Some("2") => {
+                Ok(body.parse().unwrap_or_default())
+            }
             _ => Err(Failure::Other(format!("{method} {path}: {answer}"))),
         }
     }
@@ -118,8 +152,8 @@ impl Worker {
 fn settings(broker: SocketAddr, listener: SocketAddr) -> String {
     let topics = ["config", "offset", "status"]
         .map(|it| format!("{it}.storage.topic={it}\n{it}.storage.replication.factor=1\n"));
-    let converters =
-        ["key", "value"].map(|it| format!("{it}.converter=org.apache.kafka.connect.json.JsonConverter\n"));
+    let converters = ["key", "value"]
+        .map(|it| format!("{it}.converter=org.apache.kafka.connect.json.JsonConverter\n"));
     format!(
         "bootstrap.servers={broker}\nlisteners=http://{listener}\ngroup.id=bench\noffset.flush.interval.ms=500\n\
          producer.batch.size=131072\nplugin.discovery=service_load\n{}{}",

@@ -19,7 +19,11 @@ pub(super) fn scenario() -> Scenario {
         ),
         floor: None,
         is_quick: true,
-        metrics: vec![Metric::new("p50 ms"), Metric::new("p99 ms"), Metric::new("p99.9 ms")],
+        metrics: vec![
+            Metric::new("p50 ms"),
+            Metric::new("p99 ms"),
+            Metric::new("p99.9 ms"),
+        ],
         rounds_max: u32::MAX,
         run: Box::new(run),
     }
@@ -30,19 +34,31 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     stage.with_topic(&node, 1, &[], |topic| {
         let timetable = Timetable::new(PER_SECOND, stage.warm_up().time, stage.scale.open_loop);
         let latencies = produce_and_follow(&node, topic, timetable)?;
-        Ok(Figures::new([50.0, 99.0, 99.9].map(|percent| latencies.percentile_ms(percent))))
+        Ok(Figures::new(
+            [50.0, 99.0, 99.9].map(|percent| latencies.percentile_ms(percent)),
+        ))
     })
 }
 
 /// Produces to a new topic by the timetable, and times how long each record takes to its consumer.
-pub(super) fn produce_and_follow(node: &Node, topic: &Topic, timetable: Timetable) -> Result<Latencies> {
+pub(super) fn produce_and_follow(
+    node: &Node,
+    topic: &Topic,
+    timetable: Timetable,
+) -> Result<Latencies> {
     let batch = PreparedBatch::new(BatchShape::single(VALUE_BYTES));
     let address = node.address();
-    let load = OpenLoop::spread(address, vec![produce_frame(topic, &[0], &batch, Acks::Leader)?], 1);
+    let load = OpenLoop::spread(
+        address,
+        vec![produce_frame(topic, &[0], &batch, Acks::Leader)?],
+        1,
+    );
     thread::scope(|scope| {
         let producer = scope.spawn(move || load.run(timetable));
         let latencies = follow(address, topic, timetable);
-        producer.join().map_err(|_| Failure::Other("the producer panicked".to_owned()))??;
+        producer
+            .join()
+            .map_err(|_| Failure::Other("the producer panicked".to_owned()))??;
         latencies
     })
 }

@@ -7,7 +7,9 @@ use klamm_peers::everyday::Clients;
 use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
-use crate::load::everyday::{Everyday, LONE_RATE, PARTITIONS, RATE, Round, SETTINGS, is_warm, warm_up};
+use crate::load::everyday::{
+    Everyday, LONE_RATE, PARTITIONS, RATE, Round, SETTINGS, is_warm, warm_up,
+};
 use crate::target::{Cluster, Target};
 
 const WARM_UP_MAX: Duration = Duration::from_secs(600);
@@ -35,11 +37,22 @@ const PLAIN: Variant = Variant {
 };
 
 const fn slow(name: &'static str, partitions: i32) -> Variant {
-    Variant { name, about: "the same at 500 records/s", per_second: 500, partitions, ..PLAIN }
+    Variant {
+        name,
+        about: "the same at 500 records/s",
+        per_second: 500,
+        partitions,
+        ..PLAIN
+    }
 }
 
 const fn with(name: &'static str, clients: Clients, about: &'static str) -> Variant {
-    Variant { name, about, clients, ..PLAIN }
+    Variant {
+        name,
+        about,
+        clients,
+        ..PLAIN
+    }
 }
 
 const VARIANTS: [Variant; 13] = [
@@ -48,24 +61,67 @@ const VARIANTS: [Variant; 13] = [
     slow("500-into-960", 960),
     Variant {
         per_second: LONE_RATE,
-        ..with("lone", Clients::Lone, "20 records/s from one producer without a linger, timed from sending")
+        ..with(
+            "lone",
+            Clients::Lone,
+            "20 records/s from one producer without a linger, timed from sending",
+        )
     },
-    with("transactions", Clients::Transactions, "the everyday load in transactions of 100 ms"),
-    with("shares", Clients::Shares, "the everyday load, read by share groups"),
-    with("lz4", Clients::Lz4, "the everyday load, compressed with lz4"),
-    with("zstd", Clients::Zstd, "the everyday load, compressed with zstd"),
+    with(
+        "transactions",
+        Clients::Transactions,
+        "the everyday load in transactions of 100 ms",
+    ),
+    with(
+        "shares",
+        Clients::Shares,
+        "the everyday load, read by share groups",
+    ),
+    with(
+        "lz4",
+        Clients::Lz4,
+        "the everyday load, compressed with lz4",
+    ),
+    with(
+        "zstd",
+        Clients::Zstd,
+        "the everyday load, compressed with zstd",
+    ),
     Variant {
         per_second: 100_000,
         partitions: 6,
-        ..with("small", Clients::Small, "100,000 records/s of 100 bytes into 6 partitions")
+        ..with(
+            "small",
+            Clients::Small,
+            "100,000 records/s of 100 bytes into 6 partitions",
+        )
     },
-    with("java", Clients::Java, "the everyday load with Java's clients"),
-    with("librdkafka", Clients::Librdkafka, "the everyday load with librdkafka, driven from Python"),
+    with(
+        "java",
+        Clients::Java,
+        "the everyday load with Java's clients",
+    ),
+    with(
+        "librdkafka",
+        Clients::Librdkafka,
+        "the everyday load with librdkafka, driven from Python",
+    ),
     Variant {
         topic_settings: &[("flush.messages", "1")],
-        ..with("flush", Clients::Plain, "the everyday load with flush.messages=1")
+        ..with(
+            "flush",
+            Clients::Plain,
+            "the everyday load with flush.messages=1",
+        )
     },
-    Variant { has_tls: true, ..with("tls", Clients::Plain, "the everyday load with TLS, between nodes too") },
+    Variant {
+        has_tls: true,
+        ..with(
+            "tls",
+            Clients::Plain,
+            "the everyday load with TLS, between nodes too",
+        )
+    },
 ];
 
 pub(super) fn scenarios() -> Vec<Scenario> {
@@ -95,7 +151,11 @@ pub(super) fn scenarios() -> Vec<Scenario> {
 }
 
 fn run(stage: &Stage<'_>, variant: Variant) -> Result<Figures> {
-    let kind = if variant.has_tls { "everyday with TLS" } else { "everyday" };
+    let kind = if variant.has_tls {
+        "everyday with TLS"
+    } else {
+        "everyday"
+    };
     let cluster = stage.cluster_of_kind(kind, || {
         let mut cluster = Cluster::create(stage.launcher, stage.target, &SETTINGS)?;
         if variant.has_tls {
@@ -105,20 +165,44 @@ fn run(stage: &Stage<'_>, variant: Variant) -> Result<Figures> {
     })?;
     let window = 2 * stage.scale.counted;
     let (mut cluster, settings) = (cluster.borrow_mut(), variant.topic_settings);
-    stage.with_replicated_topic(&mut cluster, variant.partitions, settings, |cluster, topic| {
-        let mut load = Everyday::start(cluster, topic, variant.clients, None)?;
-        // The clients connect in this round. Java's are compiled, and share groups spread their partitions.
-        let is_slow = matches!(variant.clients, Clients::Java | Clients::Shares);
-        load.round(variant.per_second, if is_slow { 3 * window } else { window })?;
-        if stage.is_first && stage.target == Target::Kafka {
-            // A lone record's path would not be compiled at its own rate.
-            let windows = warm_up(WARM_UP_MAX, || load.round(RATE, window))?;
-            if !is_warm(&windows) {
-                return Err(Failure::Other(format!("the cost still falls after {WARM_UP_MAX:?}")));
+    stage.with_replicated_topic(
+        &mut cluster,
+        variant.partitions,
+        settings,
+        |cluster, topic| {
+            let mut load = Everyday::start(cluster, topic, variant.clients, None)?;
+            // The clients connect in this round. Java's are compiled, and share groups spread their partitions.
+            let is_slow = matches!(variant.clients, Clients::Java | Clients::Shares);
+            load.round(
+                variant.per_second,
+                if is_slow { 3 * window } else { window },
+            )?;
+            if stage.is_first && stage.target == Target::Kafka {
+                // A lone record's path would not be compiled at its own rate.
+                let windows = warm_up(WARM_UP_MAX, || load.round(RATE, window))?;
+                if !is_warm(&windows) {
+                    return Err(Failure::Other(format!(
+                        "the cost still falls after {WARM_UP_MAX:?}"
+                    )));
+                }
             }
-        }
-        let Round { cores, client_cores, stolen_cores, mib, p50_ms, p99_ms, .. } =
-            load.round(variant.per_second, window)?;
-        Ok(Figures::new([cores, client_cores, stolen_cores, mib, p50_ms, p99_ms]))
-    })
+            let Round {
+                cores,
+                client_cores,
+                stolen_cores,
+                mib,
+                p50_ms,
+                p99_ms,
+                ..
+            } = load.round(variant.per_second, window)?;
+            Ok(Figures::new([
+                cores,
+                client_cores,
+                stolen_cores,
+                mib,
+                p50_ms,
+                p99_ms,
+            ]))
+        },
+    )
 }

@@ -10,7 +10,9 @@ use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
 use crate::load::{Latencies, Phase, ProduceLoad};
 use crate::target::Cluster;
-use crate::wire::{Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, produce_frame};
+use crate::wire::{
+    Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, produce_frame,
+};
 
 const CONNECTIONS: usize = 100;
 const VALUE_BYTES: usize = 1 << 10;
@@ -30,7 +32,10 @@ fn many_producers() -> Scenario {
         ),
         floor: None,
         is_quick: false,
-        metrics: vec![Metric::new("requests/s"), Metric::new("fsyncs/request").absolute(AtMost(0.05))],
+        metrics: vec![
+            Metric::new("requests/s"),
+            Metric::new("fsyncs/request").absolute(AtMost(0.05)),
+        ],
         rounds_max: u32::MAX,
         run: Box::new(run),
     }
@@ -72,7 +77,12 @@ fn wide_request_ms(stage: &Stage<'_>, cluster: &Cluster, topic: &Topic) -> Resul
     let address = cluster.addresses()[0];
     let leaders = topic.leaders(address)?;
     let led = Vec::from_iter((0..topic.partitions).filter(|index| leaders[*index as usize] == 0));
-    let frame = produce_frame(topic, &led, &PreparedBatch::new(BatchShape::single(VALUE_BYTES)), Acks::All)?;
+    let frame = produce_frame(
+        topic,
+        &led,
+        &PreparedBatch::new(BatchShape::single(VALUE_BYTES)),
+        Acks::All,
+    )?;
     let (mut connection, mut latencies) = (Connection::open(address)?, Latencies::new());
     let counted_from = Instant::now() + stage.warm_up().time;
     // A request that is slower than the whole phase still counts.
@@ -92,16 +102,25 @@ fn wide_request_ms(stage: &Stage<'_>, cluster: &Cluster, topic: &Topic) -> Resul
 fn run(stage: &Stage<'_>) -> Result<Figures> {
     let node = stage.node()?;
     let batch = PreparedBatch::new(BatchShape::single(VALUE_BYTES));
-    let load = ProduceLoad { depth: 1, ..ProduceLoad::new(batch, CONNECTIONS) };
+    let load = ProduceLoad {
+        depth: 1,
+        ..ProduceLoad::new(batch, CONNECTIONS)
+    };
     stage.with_topic(&node, 1, &[("flush.messages", "1")], |topic| {
         // Flushes are counted over the whole run, hence no warm-up.
-        let nothing = Phase { bytes: 0, ..stage.counted() };
+        let nothing = Phase {
+            bytes: 0,
+            ..stage.counted()
+        };
         let counter = FlushCounter::start(node.pid());
         let reading = load.measure(&node, topic, nothing, stage.counted())?;
         let flushes = counter.map(FlushCounter::finish).transpose()?.flatten();
         let per_request = flushes.map(|flushes| flushes / reading.requests);
         let values = vec![Some(reading.requests / reading.seconds), per_request];
-        Ok(Figures { values, is_driver_bound: reading.is_driver_bound })
+        Ok(Figures {
+            values,
+            is_driver_bound: reading.is_driver_bound,
+        })
     })
 }
 
@@ -113,7 +132,12 @@ impl FlushCounter {
     fn start(pid: u32) -> Option<Self> {
         let mut perf = Command::new("perf");
         perf.args(["stat", "-x", ";", "-e", EVENTS, "-p", &pid.to_string()]);
-        perf.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().ok().map(Self)
+        perf.stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .ok()
+            .map(Self)
     }
 
     /// The sum of the counts; `None` where the kernel did not let `perf` count.
@@ -127,7 +151,9 @@ impl FlushCounter {
 /// Adds up the first column of `perf stat -x ';'`.
 fn sum_of_counts(table: &str) -> Option<f64> {
     let lines = table.lines().filter(|line| line.contains("sys_enter"));
-    let counts: Vec<f64> = lines.filter_map(|line| line.split(';').next()?.parse().ok()).collect();
+    let counts: Vec<f64> = lines
+        .filter_map(|line| line.split(';').next()?.parse().ok())
+        .collect();
     (!counts.is_empty()).then(|| counts.iter().sum())
 }
 
@@ -139,6 +165,9 @@ mod tests {
     fn counts_are_read_from_perf() {
         let table = "12;;syscalls:sys_enter_fsync;1;100.00;;\n30;;syscalls:sys_enter_fdatasync;1;100.00;;\n";
         assert_eq!(sum_of_counts(table), Some(42.0));
-        assert_eq!(sum_of_counts("<not supported>;;syscalls:sys_enter_fsync;0;100.00;;\n"), None);
+        assert_eq!(
+            sum_of_counts("<not supported>;;syscalls:sys_enter_fsync;0;100.00;;\n"),
+            None
+        );
     }
 }

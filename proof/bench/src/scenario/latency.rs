@@ -37,7 +37,9 @@ fn single_records() -> Scenario {
         metrics: vec![
             Metric::new("p50 ms"),
             Metric::new("p99 ms"),
-            Metric::new("p99.9 ms").against_kafka(AtMost(0.45)).against_floor(AtMost(1.3)),
+            Metric::new("p99.9 ms")
+                .against_kafka(AtMost(0.45))
+                .against_floor(AtMost(1.3)),
         ],
         rounds_max: u32::MAX,
         run: Box::new(|stage| run(stage, BatchShape::single(VALUE_BYTES), &CONFIGS)),
@@ -67,7 +69,9 @@ fn run(stage: &Stage<'_>, shape: BatchShape, configs: &[(&str, &str)]) -> Result
         let load = OpenLoop::spread(node.address(), frames(topic, shape)?, CONNECTIONS);
         let warm_up = stage.warm_up().time.max(Duration::from_secs(4));
         let latencies = load.run(Timetable::new(PER_SECOND, warm_up, stage.scale.open_loop))?;
-        Ok(Figures::new([50.0, 99.0, 99.9].map(|percent| latencies.percentile_ms(percent))))
+        Ok(Figures::new(
+            [50.0, 99.0, 99.9].map(|percent| latencies.percentile_ms(percent)),
+        ))
     })
 }
 

@@ -13,7 +13,8 @@ use crate::failure::Result;
 use crate::process::{cpu_seconds, resident_mib};
 use crate::target::{Cluster, Target};
 use crate::wire::{
-    Acks, BatchShape, Connection, PreparedBatch, Topic, active_controller, check_produced, produce_frame,
+    Acks, BatchShape, Connection, PreparedBatch, Topic, active_controller, check_produced,
+    produce_frame,
 };
 
 const TOPIC_PARTITIONS: i32 = 1000;
@@ -53,8 +54,20 @@ pub(super) fn scenarios() -> [Scenario; 2] {
     ]
 }
 
-fn scenario(name: &str, about: &str, more: &[Metric], run: fn(&Stage<'_>) -> Result<Figures>) -> Scenario {
-    let first = ["partitions", "create s", "write s", "idle % of a core", "one record ms", "one topic ms"];
+fn scenario(
+    name: &str,
+    about: &str,
+    more: &[Metric],
+    run: fn(&Stage<'_>) -> Result<Figures>,
+) -> Scenario {
+    let first = [
+        "partitions",
+        "create s",
+        "write s",
+        "idle % of a core",
+        "one record ms",
+        "one topic ms",
+    ];
     Scenario {
         name: name.to_owned(),
         about: about.to_owned(),
@@ -69,7 +82,11 @@ fn scenario(name: &str, about: &str, more: &[Metric], run: fn(&Stage<'_>) -> Res
 fn run_single(stage: &Stage<'_>) -> Result<Figures> {
     stage.shared.drop_all();
     let mut node = stage.fresh(&usual_retention_check())?;
-    let count = if stage.target == Target::Kafka { 15 } else { 200 };
+    let count = if stage.target == Target::Kafka {
+        15
+    } else {
+        200
+    };
     let (topics, mut figures) = fill(stage, &[node.address()], &[node.pid()], count)?;
     figures.push(seconds(|| node.stop())?);
     figures.push(partitions::start(&mut node, stage, &topics)?);
@@ -86,13 +103,16 @@ fn run_replicated(stage: &Stage<'_>) -> Result<Figures> {
     let nodes = cluster.addresses();
     let count = if stage.target == Target::Kafka { 6 } else { 60 };
     let (topics, mut figures) = fill(stage, &nodes, &cluster.pids(), count)?;
-    let active =
-        || -> Result<usize> { Ok(active_controller(&mut Connection::open(nodes[0])?)?.unwrap_or(0)) };
+    let active = || -> Result<usize> {
+        Ok(active_controller(&mut Connection::open(nodes[0])?)?.unwrap_or(0))
+    };
     let victim = (active()? + 1) % nodes.len();
     figures.push(fail_over(&mut cluster, victim, &topics)?);
     figures.push(seconds(|| {
         cluster.node_mut(victim).start(stage.launcher)?;
-        topics.iter().try_for_each(|topic| topic.wait_until_replicated(&nodes))
+        topics
+            .iter()
+            .try_for_each(|topic| topic.wait_until_replicated(&nodes))
     })?);
     thread::sleep(IDLE_TIME);
     figures.push(fail_over(&mut cluster, active()?, &topics)?);
@@ -116,7 +136,9 @@ fn fill(
     let count = count.div_ceil(stage.scale.many_partitions_divisor);
     let partitions = count as f64 * f64::from(TOPIC_PARTITIONS);
     let mean = |of: fn(u32) -> Result<f64>| {
-        pids.iter().map(|pid| Ok(of(*pid)? / pids.len() as f64)).sum::<Result<f64>>()
+        pids.iter()
+            .map(|pid| Ok(of(*pid)? / pids.len() as f64))
+            .sum::<Result<f64>>()
     };
     let begin = Instant::now();
     let create = |n| Topic::create_replicated(nodes, &format!("bench-{n}"), TOPIC_PARTITIONS, &[]);
@@ -130,17 +152,30 @@ fn fill(
     let idle = (mean(cpu_seconds)? - before) / IDLE_TIME.as_secs_f64() * 100.0;
     let (mut connection, led) = (Connection::open(nodes[0])?, led_by(nodes, 0, &topics[0])?);
     let record = median_ms(|n| write(&mut connection, &topics[0], &led[n..=n]))?;
-    let topic =
-        median_ms(|n| write_all(nodes, &Topic::create_replicated(nodes, &format!("small-{n}"), 1, &[])?))?;
+    let topic = median_ms(|n| {
+        write_all(
+            nodes,
+            &Topic::create_replicated(nodes, &format!("small-{n}"), 1, &[])?,
+        )
+    })?;
     let memory = mean(resident_mib)? * 1024.0 / partitions;
-    Ok((topics, vec![partitions, created, written, idle, record, topic, memory]))
+    Ok((
+        topics,
+        vec![partitions, created, written, idle, record, topic, memory],
+    ))
 }
 
 fn fail_over(cluster: &mut Cluster, victim: usize, topics: &[Topic]) -> Result<f64> {
     let mut nodes = cluster.addresses();
-    let lost = topics.iter().map(|topic| led_by(&nodes, victim, topic)).collect::<Result<Vec<_>>>()?;
+    let lost = topics
+        .iter()
+        .map(|topic| led_by(&nodes, victim, topic))
+        .collect::<Result<Vec<_>>>()?;
     nodes.remove(victim);
-    let mut others = nodes.into_iter().map(Connection::open).collect::<Result<Vec<_>>>()?;
+    let mut others = nodes
+        .into_iter()
+        .map(Connection::open)
+        .collect::<Result<Vec<_>>>()?;
     seconds(|| {
         cluster.node_mut(victim).kill()?;
         topics
@@ -152,7 +187,10 @@ fn fail_over(cluster: &mut Cluster, victim: usize, topics: &[Topic]) -> Result<f
 
 fn led_by(nodes: &[SocketAddr], node: usize, topic: &Topic) -> Result<Vec<i32>> {
     let leaders = (0..).zip(topic.leaders(nodes[node])?);
-    Ok(leaders.filter(|(_, leader)| *leader == node).map(|(index, _)| index).collect())
+    Ok(leaders
+        .filter(|(_, leader)| *leader == node)
+        .map(|(index, _)| index)
+        .collect())
 }
 
 fn write_all(nodes: &[SocketAddr], topic: &Topic) -> Result<()> {
@@ -177,7 +215,9 @@ fn seconds(act: impl FnOnce() -> Result<()>) -> Result<f64> {
 }
 
 fn median_ms(mut act: impl FnMut(usize) -> Result<()>) -> Result<f64> {
-    let mut times = (0..REPEATS).map(|n| seconds(|| act(n))).collect::<Result<Vec<_>>>()?;
+    let mut times = (0..REPEATS)
+        .map(|n| seconds(|| act(n)))
+        .collect::<Result<Vec<_>>>()?;
     times.sort_by(f64::total_cmp);
     Ok(times[REPEATS / 2] * 1000.0)
 }

@@ -31,12 +31,21 @@ pub(super) fn scenario() -> Scenario {
 
 fn run(stage: &Stage<'_>) -> Result<Figures> {
     // Segments are to go as they fill up, or the disk would fill up instead.
-    let node = stage.fresh(&[("log.segment.bytes", "67108864"), ("log.retention.bytes", "67108864")])?;
+    let node = stage.fresh(&[
+        ("log.segment.bytes", "67108864"),
+        ("log.retention.bytes", "67108864"),
+    ])?;
     let topic = Topic::create(node.address(), "bench", 16, &[])?;
     thread::sleep(REST);
     let idle = resident_mib(node.pid())?;
-    let load = ProduceLoad::new(PreparedBatch::new(BatchShape::filling(64 << 10, 1 << 10)), 4);
-    let all = Phase { time: TIME_MAX, bytes: stage.scale.memory_bytes };
+    let load = ProduceLoad::new(
+        PreparedBatch::new(BatchShape::filling(64 << 10, 1 << 10)),
+        4,
+    );
+    let all = Phase {
+        time: TIME_MAX,
+        bytes: stage.scale.memory_bytes,
+    };
     load.measure(&node, &topic, Phase { bytes: 0, ..all }, all)?;
     Ok(Figures::new([idle, resident_mib(node.pid())?]))
 }

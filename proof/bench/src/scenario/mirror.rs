@@ -17,7 +17,8 @@ use crate::load::{Latencies, OpenLoop, Timetable, fill, follow};
 use crate::process::{cpu_seconds, resident_mib};
 use crate::target::{Node, Target};
 use crate::wire::{
-    Acks, BatchShape, Connection, FetchRange, Fetcher, PreparedBatch, Topic, find_topic, produce_frame,
+    Acks, BatchShape, Connection, FetchRange, Fetcher, PreparedBatch, Topic, find_topic,
+    produce_frame,
 };
 
 const PARTITIONS: i32 = 4;
@@ -36,8 +37,18 @@ struct Mode {
 }
 
 const MODES: &[Mode] = &[
-    Mode { name: "mirror-1k", about: "a mirror", arguments: &["mirror", "--config"], value_bytes: 1 << 10 },
-    Mode { name: "mirror-100", about: "a mirror", arguments: &["mirror", "--config"], value_bytes: 100 },
+    Mode {
+        name: "mirror-1k",
+        about: "a mirror",
+        arguments: &["mirror", "--config"],
+        value_bytes: 1 << 10,
+    },
+    Mode {
+        name: "mirror-100",
+        about: "a mirror",
+        arguments: &["mirror", "--config"],
+        value_bytes: 100,
+    },
     Mode {
         name: "mirror-exact",
         about: "an exact mirror",
@@ -69,14 +80,23 @@ pub(super) fn scenarios() -> impl Iterator<Item = Scenario> {
 }
 
 fn run(stage: &Stage<'_>, mode: &Mode) -> Result<Figures> {
-    let launch = || stage.launcher.launch(Target::Klamm, &[("group.initial.rebalance.delay.ms", "0")]);
+    let launch = || {
+        stage
+            .launcher
+            .launch(Target::Klamm, &[("group.initial.rebalance.delay.ms", "0")])
+    };
     let (source, target) = (launch()?, launch()?);
     let backlog = Topic::create(source.address(), "backlog", PARTITIONS, &[])?;
     let stream = Topic::create(source.address(), "stream", 1, &[])?;
     let folder = tempfile::tempdir_in(&stage.launcher.folder)?;
     let file = folder.path().join("mm2.properties");
     fs::write(&file, settings(&source, &target))?;
-    let mirror = Program::start(stage, mode.arguments, "org.apache.kafka.connect.mirror.MirrorMaker", &file)?;
+    let mirror = Program::start(
+        stage,
+        mode.arguments,
+        "org.apache.kafka.connect.mirror.MirrorMaker",
+        &file,
+    )?;
 
     let batch = PreparedBatch::new(BatchShape::filling(BATCH_BYTES, mode.value_bytes));
     let bytes = stage.scale.counted.as_secs().max(1) * BYTES_PER_COUNTED_SECOND;
@@ -88,7 +108,9 @@ fn run(stage: &Stage<'_>, mode: &Mode) -> Result<Figures> {
         }
         records += (fill(&source, &backlog, &batch, bytes)? * batch.records) as i64;
         mirror.signal(Signal::CONT)?;
-        wait_for("the copy", LOOK, &|| has_records(&target, &backlog, records).unwrap_or(false))?;
+        wait_for("the copy", LOOK, &|| {
+            has_records(&target, &backlog, records).unwrap_or(false)
+        })?;
         cpu_seconds(mirror.id()).map(|after| (after - before) / (bytes as f64 / 1e9))
     };
     copy(false)?;
@@ -108,12 +130,23 @@ fn run(stage: &Stage<'_>, mode: &Mode) -> Result<Figures> {
 /// Whether each partition of a topic's copy has so many records.
 fn has_records(target: &Node, topic: &Topic, records: i64) -> Result<bool> {
     let (copy, mut complete) = (find_topic(target.address(), &topic.name)?, 0);
-    let mut fetcher =
-        Fetcher::new(Connection::open(target.address())?, &copy, FetchRange { bytes_max: 1, wait_ms_max: 0 });
-    fetcher.fetch(&(0..copy.partitions).map(|index| (index, 0)).collect::<Vec<_>>(), |part| {
-        complete += i32::from(part.high_watermark >= records);
-        Ok(())
-    })?;
+    let mut fetcher = Fetcher::new(
+        Connection::open(target.address())?,
+        &copy,
+        FetchRange {
+            bytes_max: 1,
+            wait_ms_max: 0,
+        },
+    );
+    fetcher.fetch(
+        &(0..copy.partitions)
+            .map(|index| (index, 0))
+            .collect::<Vec<_>>(),
+        |part| {
+            complete += i32::from(part.high_watermark >= records);
+            Ok(())
+        },
+    )?;
     Ok(complete == topic.partitions)
 }
 
@@ -123,13 +156,22 @@ fn delays(
     value_bytes: usize,
     timetable: Timetable,
 ) -> Result<Latencies> {
-    let frame =
-        produce_frame(topic, &[0], &PreparedBatch::new(BatchShape::single(value_bytes)), Acks::Leader)?;
-    let (load, copy) =
-        (OpenLoop::spread(source.address(), vec![frame], 1), find_topic(target.address(), &topic.name)?);
+    let frame = produce_frame(
+        topic,
+        &[0],
+        &PreparedBatch::new(BatchShape::single(value_bytes)),
+        Acks::Leader,
+    )?;
+    let (load, copy) = (
+        OpenLoop::spread(source.address(), vec![frame], 1),
+        find_topic(target.address(), &topic.name)?,
+    );
     let producer = thread::spawn(move || load.run(timetable));
     let delays = follow(target.address(), &copy, timetable);
-    producer.join().map_err(|_| Failure::Other("the producer panicked".to_owned()))?.and(delays)
+    producer
+        .join()
+        .map_err(|_| Failure::Other("the producer panicked".to_owned()))?
+        .and(delays)
 }
 
 /// MirrorMaker gets Klamm's larger batches and skips its slow scan for plug-ins. Each keeps its `linger.ms`.
@@ -149,6 +191,8 @@ fn settings(source: &Node, target: &Node) -> String {
          plugin.discovery=service_load\nB.plugin.discovery=service_load\n{}",
         source.address(),
         target.address(),
-        topics.map(|topic| format!("{topic}.replication.factor=1\n")).concat()
+        topics
+            .map(|topic| format!("{topic}.replication.factor=1\n"))
+            .concat()
     )
 }

@@ -72,19 +72,33 @@ pub(crate) struct Metric {
 
 impl Metric {
     pub(crate) fn new(name: &'static str) -> Self {
-        Self { name, against_kafka: None, against_floor: None, absolute: None }
+        Self {
+            name,
+            against_kafka: None,
+            against_floor: None,
+            absolute: None,
+        }
     }
 
     pub(crate) fn against_kafka(self, goal: Goal) -> Self {
-        Self { against_kafka: Some(goal), ..self }
+        Self {
+            against_kafka: Some(goal),
+            ..self
+        }
     }
 
     pub(crate) fn against_floor(self, goal: Goal) -> Self {
-        Self { against_floor: Some(goal), ..self }
+        Self {
+            against_floor: Some(goal),
+            ..self
+        }
     }
 
     pub(crate) fn absolute(self, goal: Goal) -> Self {
-        Self { absolute: Some(goal), ..self }
+        Self {
+            absolute: Some(goal),
+            ..self
+        }
     }
 }
 
@@ -123,11 +137,17 @@ pub(crate) struct Figures {
 
 impl Figures {
     pub(crate) fn new(values: impl IntoIterator<Item = f64>) -> Self {
-        Self { values: values.into_iter().map(Some).collect(), is_driver_bound: false }
+        Self {
+            values: values.into_iter().map(Some).collect(),
+            is_driver_bound: false,
+        }
     }
 
     pub(crate) fn of(reading: &Reading, values: impl IntoIterator<Item = f64>) -> Self {
-        Self { is_driver_bound: reading.is_driver_bound, ..Self::new(values) }
+        Self {
+            is_driver_bound: reading.is_driver_bound,
+            ..Self::new(values)
+        }
     }
 }
 
@@ -145,7 +165,12 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend([transactions::scenario(), rebalance::scenario()]);
     all.push(tls::scenario());
     all.push(tiered::scenario());
-    all.extend([start::scenario(), memory::scenario(), connections::scenario(), partitions::scenario()]);
+    all.extend([
+        start::scenario(),
+        memory::scenario(),
+        connections::scenario(),
+        partitions::scenario(),
+    ]);
     all.extend(client::scenarios());
     all.extend(streams::scenarios());
     all.push(connect::scenario());
@@ -165,6 +190,9 @@ mod tests {
         let all = all();
         let names: BTreeSet<&str> = all.iter().map(|scenario| scenario.name.as_str()).collect();
         assert_eq!(names.len(), all.len());
-        assert!(all.iter().all(|scenario| !scenario.metrics.is_empty() && !scenario.about.is_empty()));
+        assert!(
+            all.iter()
+                .all(|scenario| !scenario.metrics.is_empty() && !scenario.about.is_empty())
+        );
     }
 }

@@ -33,8 +33,14 @@ pub(super) fn scenario() -> Scenario {
 fn run(stage: &Stage<'_>) -> Result<Figures> {
     let mut node = stage.fresh(&[])?;
     let begin = Instant::now();
-    let create =
-        |n| Topic::create(node.address(), &format!("bench-{n}"), stage.scale.partitions / TOPICS, &[]);
+    let create = |n| {
+        Topic::create(
+            node.address(),
+            &format!("bench-{n}"),
+            stage.scale.partitions / TOPICS,
+            &[],
+        )
+    };
     let topics = (0..TOPICS).map(create).collect::<Result<Vec<_>>>()?;
     let created = begin.elapsed().as_secs_f64();
     let resident = resident_mib(node.pid())?;
@@ -50,6 +56,8 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
 pub(super) fn start(node: &mut Node, stage: &Stage<'_>, topics: &[Topic]) -> Result<f64> {
     let begin = Instant::now();
     node.start(stage.launcher)?;
-    topics.iter().try_for_each(|topic| topic.wait_until_ready(node.address()))?;
+    topics
+        .iter()
+        .try_for_each(|topic| topic.wait_until_ready(node.address()))?;
     Ok(begin.elapsed().as_secs_f64())
 }

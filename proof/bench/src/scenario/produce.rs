@@ -23,12 +23,36 @@ struct Variant {
 }
 
 const VARIANTS: [Variant; 6] = [
-    Variant { name: "produce-256k-1p", partitions: 1, ..LARGE },
-    Variant { name: "produce-256k-16p", ..LARGE },
-    Variant { name: "produce-16k-1p", partitions: 1, ..SMALL },
-    Variant { name: "produce-16k-16p", ..SMALL },
-    Variant { name: "produce-16k-grouped", partitions_per_request: 16, is_quick: false, ..SMALL },
-    Variant { name: "produce-16k-all", acks: Acks::All, is_quick: false, ..SMALL },
+    Variant {
+        name: "produce-256k-1p",
+        partitions: 1,
+        ..LARGE
+    },
+    Variant {
+        name: "produce-256k-16p",
+        ..LARGE
+    },
+    Variant {
+        name: "produce-16k-1p",
+        partitions: 1,
+        ..SMALL
+    },
+    Variant {
+        name: "produce-16k-16p",
+        ..SMALL
+    },
+    Variant {
+        name: "produce-16k-grouped",
+        partitions_per_request: 16,
+        is_quick: false,
+        ..SMALL
+    },
+    Variant {
+        name: "produce-16k-all",
+        acks: Acks::All,
+        is_quick: false,
+        ..SMALL
+    },
 ];
 const LARGE: Variant = Variant {
     name: "",
@@ -39,14 +63,25 @@ const LARGE: Variant = Variant {
     is_quick: true,
     cpu_against_kafka: 0.2,
 };
-const SMALL: Variant = Variant { batch_bytes: 16 << 10, cpu_against_kafka: 0.12, ..LARGE };
+const SMALL: Variant = Variant {
+    batch_bytes: 16 << 10,
+    cpu_against_kafka: 0.12,
+    ..LARGE
+};
 
 pub(super) fn scenarios() -> Vec<Scenario> {
     VARIANTS.into_iter().map(scenario).collect()
 }
 
 fn scenario(variant: Variant) -> Scenario {
-    let Variant { name, batch_bytes, partitions, partitions_per_request, acks, .. } = variant;
+    let Variant {
+        name,
+        batch_bytes,
+        partitions,
+        partitions_per_request,
+        acks,
+        ..
+    } = variant;
     Scenario {
         name: name.to_owned(),
         about: format!(
@@ -78,6 +113,9 @@ fn run(stage: &Stage<'_>, variant: Variant) -> Result<Figures> {
     };
     stage.with_topic(&node, variant.partitions, &[], |topic| {
         let reading = load.measure(&node, topic, stage.warm_up(), stage.counted())?;
-        Ok(Figures::of(&reading, [reading.cpu_per_gb(), reading.mb_per_second()]))
+        Ok(Figures::of(
+            &reading,
+            [reading.cpu_per_gb(), reading.mb_per_second()],
+        ))
     })
 }

@@ -15,7 +15,12 @@ use crate::target::Target;
 
 const TIME_MAX: Duration = Duration::from_secs(300);
 /// The options of Kafka's connect-distributed.sh.
-const JVM_OPTIONS: [&str; 4] = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"];
+const JVM_OPTIONS: [&str; 4] = [
+    "-Xms256M",
+    "-Xmx2G",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+];
 
 /// A process that is killed when this is dropped.
 pub(super) struct Program {
@@ -25,7 +30,12 @@ pub(super) struct Program {
 
 impl Program {
     /// Runs `klamm` with these arguments, or Kafka's class, on a properties file. The log goes beside it.
-    pub(super) fn start(stage: &Stage<'_>, arguments: &[&str], class: &str, file: &Path) -> Result<Self> {
+    pub(super) fn start(
+        stage: &Stage<'_>,
+        arguments: &[&str],
+        class: &str,
+        file: &Path,
+    ) -> Result<Self> {
         let mut command = Command::new(stage.launcher.binary(stage.target)?);
         command.args(arguments);
         if stage.target == Target::Kafka {
@@ -33,8 +43,13 @@ impl Program {
             command = jars::jvm(&jars, &JVM_OPTIONS);
             command.arg(class);
         }
-        command.arg(file).stderr(File::create(file.with_extension("log"))?);
-        Ok(Self { began: Instant::now(), process: Process::spawn(&mut command)? })
+        command
+            .arg(file)
+            .stderr(File::create(file.with_extension("log"))?);
+        Ok(Self {
+            began: Instant::now(),
+            process: Process::spawn(&mut command)?,
+        })
     }
 
     pub(super) fn signal(&self, signal: Signal) -> Result<()> {
@@ -50,7 +65,9 @@ pub(super) fn wait_for(what: &str, look: Duration, is_done: &dyn Fn() -> bool) -
     let began = Instant::now();
     while !is_done() {
         if began.elapsed() > TIME_MAX {
-            return Err(Failure::Other(format!("{what} did not finish within {TIME_MAX:?}")));
+            return Err(Failure::Other(format!(
+                "{what} did not finish within {TIME_MAX:?}"
+            )));
         }
         thread::sleep(look);
     }

@@ -60,7 +60,13 @@ impl<'t> Group<'t> {
         let mut members = Vec::new();
         for number in 0..MEMBERS {
             let (connection, id) = (Connection::open(address)?, format!("member-{number:015}"));
-            let mut member = Member { connection, topic, id, epoch: 0, owned: Vec::new() };
+            let mut member = Member {
+                connection,
+                topic,
+                id,
+                epoch: 0,
+                owned: Vec::new(),
+            };
             member.join()?;
             members.push(member);
         }
@@ -85,15 +91,23 @@ impl<'t> Group<'t> {
 
     /// Fails unless the coordinator agrees with [`settle`].
     fn check_stable(&mut self) -> Result<()> {
-        let Member { connection, topic, .. } = &mut self.members[0];
+        let Member {
+            connection, topic, ..
+        } = &mut self.members[0];
         let request = ConsumerGroupDescribeRequest {
             group_ids: vec![topic.name.as_str().into()],
             ..Default::default()
         };
-        let group = connection.call(&request, VERSION)?.groups.pop().unwrap_or_default();
+        let group = connection
+            .call(&request, VERSION)?
+            .groups
+            .pop()
+            .unwrap_or_default();
         match (&*group.group_state, group.members.len()) {
             ("Stable", MEMBERS) => Ok(()),
-            (state, count) => Err(Failure::Other(format!("the group is {state} with {count} members"))),
+            (state, count) => Err(Failure::Other(format!(
+                "the group is {state} with {count} members"
+            ))),
         }
     }
 }
@@ -102,16 +116,25 @@ impl<'t> Group<'t> {
 fn settle(members: &mut [Member<'_>], epoch_min: i32) -> Result<()> {
     let begin = Instant::now();
     while begin.elapsed() < SETTLE_TIME_MAX {
-        let epoch = members.iter().map(|member| member.epoch).fold(epoch_min, i32::max);
-        let mut behind: Vec<_> =
-            members.iter_mut().filter(|member| member.epoch < epoch || member.owned.is_empty()).collect();
+        let epoch = members
+            .iter()
+            .map(|member| member.epoch)
+            .fold(epoch_min, i32::max);
+        let mut behind: Vec<_> = members
+            .iter_mut()
+            .filter(|member| member.epoch < epoch || member.owned.is_empty())
+            .collect();
         if behind.is_empty() {
             return Ok(());
         }
         behind.iter_mut().try_for_each(|member| member.send())?;
-        behind.iter_mut().try_for_each(|member| accepted("ConsumerGroupHeartbeat", member.receive()?))?;
+        behind
+            .iter_mut()
+            .try_for_each(|member| accepted("ConsumerGroupHeartbeat", member.receive()?))?;
     }
-    Err(Failure::Other("the group does not become stable".to_owned()))
+    Err(Failure::Other(
+        "the group does not become stable".to_owned(),
+    ))
 }
 
 struct Member<'t> {
@@ -154,12 +177,17 @@ impl Member<'_> {
     }
 
     fn receive(&mut self) -> Result<ErrorCode> {
-        let answer = self.connection.answer::<ConsumerGroupHeartbeatRequest<'_>>(VERSION)?;
+        let answer = self
+            .connection
+            .answer::<ConsumerGroupHeartbeatRequest<'_>>(VERSION)?;
         self.epoch = answer.member_epoch;
         if let Some(assignment) = answer.assignment {
             let topics = assignment.topic_partitions.into_iter();
             self.owned = topics
-                .map(|it| TopicPartitions { topic_id: it.topic_id, partitions: it.partitions })
+                .map(|it| TopicPartitions {
+                    topic_id: it.topic_id,
+                    partitions: it.partitions,
+                })
                 .collect();
         }
         Ok(answer.error_code)

@@ -14,12 +14,21 @@ const CONNECTIONS: usize = 4;
 const PARTITIONS: i32 = 4;
 
 pub(super) fn scenarios() -> Vec<Scenario> {
-    let topics = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+    let topics = [
+        Compression::Gzip,
+        Compression::Snappy,
+        Compression::Lz4,
+        Compression::Zstd,
+    ];
     topics.into_iter().map(scenario).collect()
 }
 
 fn scenario(topic: Compression) -> Scenario {
-    let producer = if topic == Compression::Lz4 { Compression::Snappy } else { Compression::Lz4 };
+    let producer = if topic == Compression::Lz4 {
+        Compression::Snappy
+    } else {
+        Compression::Lz4
+    };
     Scenario {
         name: format!("recompress-{}", topic.name()),
         about: format!(
@@ -29,7 +38,10 @@ fn scenario(topic: Compression) -> Scenario {
         ),
         floor: None,
         is_quick: false,
-        metrics: vec![Metric::new("CPU s/GB").against_kafka(AtMost(0.5)), Metric::new("MB/s")],
+        metrics: vec![
+            Metric::new("CPU s/GB").against_kafka(AtMost(0.5)),
+            Metric::new("MB/s"),
+        ],
         rounds_max: u32::MAX,
         run: Box::new(move |stage| run(stage, producer, topic)),
     }
@@ -37,10 +49,21 @@ fn scenario(topic: Compression) -> Scenario {
 
 fn run(stage: &Stage<'_>, producer: Compression, topic: Compression) -> Result<Figures> {
     let node = stage.node()?;
-    let shape = BatchShape { compression: producer, ..BatchShape::filling(BATCH_BYTES, VALUE_BYTES) };
+    let shape = BatchShape {
+        compression: producer,
+        ..BatchShape::filling(BATCH_BYTES, VALUE_BYTES)
+    };
     let load = ProduceLoad::new(PreparedBatch::new(shape), CONNECTIONS);
-    stage.with_topic(&node, PARTITIONS, &[("compression.type", topic.name())], |topic| {
-        let reading = load.measure(&node, topic, stage.warm_up(), stage.counted())?;
-        Ok(Figures::of(&reading, [reading.cpu_per_gb(), reading.mb_per_second()]))
-    })
+    stage.with_topic(
+        &node,
+        PARTITIONS,
+        &[("compression.type", topic.name())],
+        |topic| {
+            let reading = load.measure(&node, topic, stage.warm_up(), stage.counted())?;
+            Ok(Figures::of(
+                &reading,
+                [reading.cpu_per_gb(), reading.mb_per_second()],
+            ))
+        },
+    )
 }

@@ -31,7 +31,9 @@ fn scenario(name: &'static str, connections: usize, depth: usize) -> Scenario {
         floor: Some(Target::Null),
         is_quick: connections == 4,
         metrics: vec![
-            Metric::new("requests/CPU s").against_kafka(AtLeast(against_kafka)).against_floor(AtLeast(0.6)),
+            Metric::new("requests/CPU s")
+                .against_kafka(AtLeast(against_kafka))
+                .against_floor(AtLeast(0.6)),
             Metric::new("requests/s"),
         ],
         rounds_max: u32::MAX,
@@ -42,10 +44,16 @@ fn scenario(name: &'static str, connections: usize, depth: usize) -> Scenario {
 fn run(stage: &Stage<'_>, connections: usize, depth: usize) -> Result<Figures> {
     let node = stage.node()?;
     let batch = PreparedBatch::new(BatchShape::single(VALUE_BYTES));
-    let load = ProduceLoad { depth, ..ProduceLoad::new(batch, connections) };
+    let load = ProduceLoad {
+        depth,
+        ..ProduceLoad::new(batch, connections)
+    };
     stage.with_topic(&node, PARTITIONS, &[], |topic| {
         let reading = load.measure(&node, topic, stage.warm_up(), stage.counted())?;
         let per_second = reading.requests / reading.seconds;
-        Ok(Figures::of(&reading, [reading.requests_per_cpu_second(), per_second]))
+        Ok(Figures::of(
+            &reading,
+            [reading.requests_per_cpu_second(), per_second],
+        ))
     })
 }

@@ -30,7 +30,9 @@ pub(super) fn scenario(batch_kib: usize) -> Scenario {
         floor: Some(Target::Null),
         is_quick: false,
         metrics: vec![
-            Metric::new("CPU s/GB").against_kafka(AtMost(0.15)).against_floor(AtMost(1.0)),
+            Metric::new("CPU s/GB")
+                .against_kafka(AtMost(0.15))
+                .against_floor(AtMost(1.0)),
             Metric::new("CPU s/GB, recycled"),
             Metric::new("CPU s/GB, whole path"),
             Metric::new("CPU s/GB, whole path, recycled"),
@@ -38,7 +40,8 @@ pub(super) fn scenario(batch_kib: usize) -> Scenario {
         rounds_max: u32::MAX,
         run: Box::new(move |stage| {
             let cost = |node: Result<Node>| cpu_per_gb(stage, &node?, batch_kib).map(Some);
-            let null = |expired, reader| cost(stage.launcher.launch_null_with_retention(expired, reader));
+            let null =
+                |expired, reader| cost(stage.launcher.launch_null_with_retention(expired, reader));
             let values = match stage.target {
                 Target::Null => {
                     let reader = Some(start_reader()?);
@@ -51,7 +54,10 @@ pub(super) fn scenario(batch_kib: usize) -> Scenario {
                 }
                 _ => vec![cost(stage.fresh(&PROMPT_RETENTION))?, None, None, None],
             };
-            Ok(Figures { values, is_driver_bound: false })
+            Ok(Figures {
+                values,
+                is_driver_bound: false,
+            })
         }),
     }
 }
@@ -62,18 +68,36 @@ fn start_reader() -> Result<SocketAddr> {
     let address = listener.local_addr()?;
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            thread::spawn(move || io::copy(&mut BufReader::with_capacity(1 << 20, stream), &mut io::sink()));
+            thread::spawn(move || {
+                io::copy(
+                    &mut BufReader::with_capacity(1 << 20, stream),
+                    &mut io::sink(),
+                )
+            });
         }
     });
     Ok(address)
 }
 
 fn cpu_per_gb(stage: &Stage<'_>, node: &Node, batch_kib: usize) -> Result<f64> {
-    let load = ProduceLoad::new(PreparedBatch::new(BatchShape::filling(batch_kib << 10, 1 << 10)), 2);
+    let load = ProduceLoad::new(
+        PreparedBatch::new(BatchShape::filling(batch_kib << 10, 1 << 10)),
+        2,
+    );
     let bytes = SEGMENT_BYTES.to_string();
     // Counting begins when files are being removed, and lasts for several rounds of that.
-    let phase = |phase: Phase| Phase { time: phase.time.max(Duration::from_secs(2)), bytes: u64::MAX };
-    stage.with_topic(node, 4, &[("segment.bytes", &bytes), ("retention.bytes", &bytes)], |topic| {
-        Ok(load.measure(node, topic, phase(stage.warm_up()), phase(stage.counted()))?.cpu_per_gb())
-    })
+    let phase = |phase: Phase| Phase {
+        time: phase.time.max(Duration::from_secs(2)),
+        bytes: u64::MAX,
+    };
+    stage.with_topic(
+        node,
+        4,
+        &[("segment.bytes", &bytes), ("retention.bytes", &bytes)],
+        |topic| {
+            Ok(load
+                .measure(node, topic, phase(stage.warm_up()), phase(stage.counted()))?
+                .cpu_per_gb())
+        },
+    )
 }

@@ -148,7 +148,11 @@ impl Stage<'_> {
         let name = format!("bench-{}", self.topics.get());
         if node.target().is_floor() {
             let id = Uuid::from_u128(u128::from(self.topics.get()));
-            return run(&Topic { name, id, partitions });
+            return run(&Topic {
+                name,
+                id,
+                partitions,
+            });
         }
         let topic = Topic::create(node.address(), &name, partitions, configs)?;
         let done = run(&topic);
@@ -175,12 +179,23 @@ impl Stage<'_> {
 
     /// Before anything is counted. What is compiled while it runs gets more time at first.
     pub(crate) fn warm_up(&self) -> Phase {
-        let time = if self.is_first && self.target == Target::Kafka { 3 } else { 1 } * self.scale.warm_up;
-        let bytes = if self.target == Target::Kafka { u64::MAX } else { self.scale.bytes_max / 4 };
+        let time = if self.is_first && self.target == Target::Kafka {
+            3
+        } else {
+            1
+        } * self.scale.warm_up;
+        let bytes = if self.target == Target::Kafka {
+            u64::MAX
+        } else {
+            self.scale.bytes_max / 4
+        };
         Phase { time, bytes }
     }
 
     pub(crate) fn counted(&self) -> Phase {
-        Phase { time: self.scale.counted, bytes: self.scale.bytes_max }
+        Phase {
+            time: self.scale.counted,
+            bytes: self.scale.bytes_max,
+        }
     }
 }

@@ -7,7 +7,9 @@ use super::Goal::AtMost;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::{Failure, Result};
 use crate::target::Node;
-use crate::wire::{Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, produce_frame};
+use crate::wire::{
+    Acks, BatchShape, Connection, PreparedBatch, Topic, check_produced, produce_frame,
+};
 
 const LOOK: Duration = Duration::from_micros(500);
 const TIME_MAX: Duration = Duration::from_secs(60);
@@ -19,7 +21,9 @@ pub(super) fn scenario() -> Scenario {
         floor: None,
         is_quick: true,
         metrics: vec![
-            Metric::new("first record ms").against_kafka(AtMost(0.02)).absolute(AtMost(50.0)),
+            Metric::new("first record ms")
+                .against_kafka(AtMost(0.02))
+                .absolute(AtMost(50.0)),
             Metric::new("stop ms"),
         ],
         rounds_max: u32::MAX,
@@ -33,7 +37,12 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     let stopping = Instant::now();
     node.stop()?;
     let stopped = stopping.elapsed();
-    let request = produce_frame(&topic, &[0], &PreparedBatch::new(BatchShape::single(100)), Acks::Leader)?;
+    let request = produce_frame(
+        &topic,
+        &[0],
+        &PreparedBatch::new(BatchShape::single(100)),
+        Acks::Leader,
+    )?;
 
     let begin = Instant::now();
     node.spawn(stage.launcher)?;
@@ -45,7 +54,9 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
         thread::sleep(LOOK);
     }
     let started = begin.elapsed();
-    Ok(Figures::new([started, stopped].map(|time| time.as_secs_f64() * 1e3)))
+    Ok(Figures::new(
+        [started, stopped].map(|time| time.as_secs_f64() * 1e3),
+    ))
 }
 
 fn produce_one(node: &Node, request: &[u8]) -> std::result::Result<(), Failure> {

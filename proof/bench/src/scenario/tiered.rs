@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use klamm_protocol::messages::IncrementalAlterConfigsRequest;
-use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use klamm_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 
 use super::end_to_end::produce_and_follow;
 use super::{Figures, Metric, Scenario, Stage};
@@ -18,11 +20,17 @@ use crate::target::{Node, Target};
 use crate::wire::{BatchShape, Connection, FetchRange, Fetcher, PreparedBatch, Topic};
 
 const PER_SECOND: u32 = 1_000;
-const READ: FetchRange = FetchRange { bytes_max: 1 << 20, wait_ms_max: 500 };
+const READ: FetchRange = FetchRange {
+    bytes_max: 1 << 20,
+    wait_ms_max: 500,
+};
 const LOOK: Duration = Duration::from_millis(10);
 const COPY_TIME_MAX: Duration = Duration::from_secs(300);
-const TOPIC: &[(&str, &str)] =
-    &[("segment.bytes", "134217728"), ("local.retention.bytes", "0"), ("retention.bytes", "-1")];
+const TOPIC: &[(&str, &str)] = &[
+    ("segment.bytes", "134217728"),
+    ("local.retention.bytes", "0"),
+    ("retention.bytes", "-1"),
+];
 const METRICS: [&str; 10] = [
     "copy CPU s/GB",
     "copy MB/s",
@@ -52,25 +60,40 @@ pub(super) fn scenario() -> Scenario {
 
 fn run(stage: &Stage<'_>) -> Result<Figures> {
     if stage.target == Target::Kafka {
-        return Ok(Figures { values: vec![None; METRICS.len()], is_driver_bound: false });
+        return Ok(Figures {
+            values: vec![None; METRICS.len()],
+            is_driver_bound: false,
+        });
     }
     let store = tempfile::tempdir_in(&stage.launcher.folder)?;
-    let (folder, other) = (store.path().to_string_lossy(), env::var("KLAMM_BENCH_STORE").unwrap_or_default());
+    let (folder, other) = (
+        store.path().to_string_lossy(),
+        env::var("KLAMM_BENCH_STORE").unwrap_or_default(),
+    );
     let mut settings = vec![
         ("remote.log.storage.system.enable", "true"),
         ("remote.log.manager.task.interval.ms", "100"),
         ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
-        ("rlmm.config.remote.log.metadata.topic.replication.factor", "1"),
+        (
+            "rlmm.config.remote.log.metadata.topic.replication.factor",
+            "1",
+        ),
         ("klamm.remote.store", "folder"),
         ("klamm.remote.folder", &folder),
     ];
-    settings.extend(other.split(',').filter_map(|setting| setting.split_once('=')));
+    settings.extend(
+        other
+            .split(',')
+            .filter_map(|setting| setting.split_once('=')),
+    );
     let (node, bytes) = (&stage.fresh(&settings)?, stage.scale.fetched_topic_bytes);
     let batch = PreparedBatch::new(BatchShape::filling(64 << 10, 1 << 10));
     let filled = |topic: &Topic| fill(node, topic, &batch, bytes).map(|_| rustix::fs::sync());
     let beside_reads_of = |topic: &Topic| {
         tail_beside(stage, node, stage.scale.counted, |tally| {
-            (0..).take_while(|_| !tally.is_stopped()).try_for_each(|_| read(node, topic, &batch))
+            (0..)
+                .take_while(|_| !tally.is_stopped())
+                .try_for_each(|_| read(node, topic, &batch))
         })
     };
     let (copying, reading, beside_reads) = stage.with_topic(node, 1, TOPIC, |topic| {
@@ -103,10 +126,15 @@ fn cost(node: &Node, bytes: u64, work: impl FnOnce() -> Result<()> + Send) -> Re
             peak = peak.max(resident_mib(node.pid())?);
             thread::sleep(LOOK);
         }
-        work.join().map_err(|_| Failure::Other("the load panicked".to_owned()))?
+        work.join()
+            .map_err(|_| Failure::Other("the load panicked".to_owned()))?
     })?;
     let gigabytes = bytes as f64 / 1e9;
-    Ok([(cpu_seconds(node.pid())? - cpu) / gigabytes, gigabytes * 1e3 / begin.elapsed().as_secs_f64(), peak])
+    Ok([
+        (cpu_seconds(node.pid())? - cpu) / gigabytes,
+        gigabytes * 1e3 / begin.elapsed().as_secs_f64(),
+        peak,
+    ])
 }
 
 fn tail_beside(
@@ -119,10 +147,14 @@ fn tail_beside(
     stage.with_topic(node, 1, &[], |tail| {
         thread::scope(|scope| {
             let work = scope.spawn(|| work(&tally));
-            let latencies =
-                produce_and_follow(node, tail, Timetable::new(PER_SECOND, time / 10, time * 9 / 10));
+            let latencies = produce_and_follow(
+                node,
+                tail,
+                Timetable::new(PER_SECOND, time / 10, time * 9 / 10),
+            );
             tally.stop();
-            work.join().map_err(|_| Failure::Other("the load panicked".to_owned()))??;
+            work.join()
+                .map_err(|_| Failure::Other("the load panicked".to_owned()))??;
             Ok(latencies?.percentile_ms(99.0))
         })
     })
@@ -135,14 +167,29 @@ fn copy(node: &Node, topic: &Topic) -> Result<()> {
         config_operation: 0,
         value: Some("true".into()),
     }];
-    let resources =
-        vec![AlterConfigsResource { resource_type: 2, resource_name: topic.name.as_str().into(), configs }];
-    let response = Connection::open(node.address())?
-        .call(&IncrementalAlterConfigsRequest { resources, validate_only: false }, 1)?;
-    response.responses.iter().try_for_each(|it| accepted("IncrementalAlterConfigs", it.error_code))?;
-    let (folder, begin) = (node.data().join(format!("{}-0", topic.name)), Instant::now());
+    let resources = vec![AlterConfigsResource {
+        resource_type: 2,
+        resource_name: topic.name.as_str().into(),
+        configs,
+    }];
+    let response = Connection::open(node.address())?.call(
+        &IncrementalAlterConfigsRequest {
+            resources,
+            validate_only: false,
+        },
+        1,
+    )?;
+    response
+        .responses
+        .iter()
+        .try_for_each(|it| accepted("IncrementalAlterConfigs", it.error_code))?;
+    let (folder, begin) = (
+        node.data().join(format!("{}-0", topic.name)),
+        Instant::now(),
+    );
     let has_records = |file: fs::DirEntry| {
-        file.path().extension().is_some_and(|it| it == "log") && file.metadata().is_ok_and(|it| it.len() > 0)
+        file.path().extension().is_some_and(|it| it == "log")
+            && file.metadata().is_ok_and(|it| it.len() > 0)
     };
     while fs::read_dir(&folder)?.flatten().any(has_records) {
         if begin.elapsed() > COPY_TIME_MAX {

@@ -15,7 +15,8 @@ pub(super) fn scenario() -> Scenario {
     let cpu = |name| Metric::new(name).against_kafka(AtMost(0.5));
     Scenario {
         name: "tls".to_owned(),
-        about: "the loads of produce-16k-16p and fetch-hot over TLS 1.3 with AES-256-GCM".to_owned(),
+        about: "the loads of produce-16k-16p and fetch-hot over TLS 1.3 with AES-256-GCM"
+            .to_owned(),
         floor: None,
         is_quick: false,
         metrics: vec![
@@ -32,15 +33,32 @@ pub(super) fn scenario() -> Scenario {
 fn run(stage: &Stage<'_>) -> Result<Figures> {
     let node = stage.launcher.launch_with_tls(stage.target)?;
     // The node is new in every round, so a JVM always needs the long warm-up.
-    let warm_up = Stage { is_first: true, ..*stage }.warm_up();
+    let warm_up = Stage {
+        is_first: true,
+        ..*stage
+    }
+    .warm_up();
     let batch = PreparedBatch::new(BatchShape::filling(BATCH_BYTES, VALUE_BYTES));
     let produced = stage.with_topic(&node, PRODUCED_PARTITIONS, &[], |topic| {
         ProduceLoad::new(batch.clone(), CONNECTIONS).measure(&node, topic, warm_up, stage.counted())
     })?;
-    let load = FetchLoad { connections: CONNECTIONS, partitions_per_request: 1, bytes_max: 1 << 20 };
+    let load = FetchLoad {
+        connections: CONNECTIONS,
+        partitions_per_request: 1,
+        bytes_max: 1 << 20,
+    };
     let fetched = stage.with_topic(&node, load.partitions(), &[], |topic| {
         let batches = fill(&node, topic, &batch, stage.scale.fetched_topic_bytes)?;
-        load.measure(&node, topic, (&batch, batches), warm_up, Phase { bytes: u64::MAX, ..stage.counted() })
+        load.measure(
+            &node,
+            topic,
+            (&batch, batches),
+            warm_up,
+            Phase {
+                bytes: u64::MAX,
+                ..stage.counted()
+            },
+        )
     })?;
     let values = [produced, fetched].map(|reading| [reading.cpu_per_gb(), reading.mb_per_second()]);
     Ok(Figures {

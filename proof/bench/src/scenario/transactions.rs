@@ -29,7 +29,10 @@ pub(super) fn scenario() -> Scenario {
         ),
         floor: None,
         is_quick: false,
-        metrics: vec![Metric::new("commits/CPU s").against_kafka(AtLeast(4.0)), Metric::new("commits/s")],
+        metrics: vec![
+            Metric::new("commits/CPU s").against_kafka(AtLeast(4.0)),
+            Metric::new("commits/s"),
+        ],
         rounds_max: u32::MAX,
         run: Box::new(run),
     }
@@ -40,8 +43,10 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     stage.with_topic(&node, PARTITIONS, &[], |topic| {
         let mut workers: Vec<Worker<'_>> = Vec::new();
         for number in 0..PRODUCERS {
-            let mut producer =
-                Producer::init(Connection::open(node.address())?, format!("{}-{number}", topic.name))?;
+            let mut producer = Producer::init(
+                Connection::open(node.address())?,
+                format!("{}-{number}", topic.name),
+            )?;
             workers.push(Box::new(move |tally: &Tally| {
                 while !tally.is_stopped() {
                     producer.produce(topic)?;
@@ -52,7 +57,13 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
             }));
         }
         let reading = measure(&[node.pid()], stage.warm_up(), stage.counted(), workers)?;
-        Ok(Figures::of(&reading, [reading.requests_per_cpu_second(), reading.requests / reading.seconds]))
+        Ok(Figures::of(
+            &reading,
+            [
+                reading.requests_per_cpu_second(),
+                reading.requests / reading.seconds,
+            ],
+        ))
     })
 }
 
@@ -71,28 +82,57 @@ impl Producer {
             transaction_timeout_ms: TIMEOUT_MS,
             ..Default::default()
         };
-        let answer =
-            retrying("InitProducerId", || connection.call(&request, VERSION).map(|it| (it.error_code, it)))?;
-        Ok(Self { connection, transactional_id, id: answer.producer_id, epoch: answer.producer_epoch })
+        let answer = retrying("InitProducerId", || {
+            connection
+                .call(&request, VERSION)
+                .map(|it| (it.error_code, it))
+        })?;
+        Ok(Self {
+            connection,
+            transactional_id,
+            id: answer.producer_id,
+            epoch: answer.producer_epoch,
+        })
     }
 
     fn produce(&mut self, topic: &Topic) -> Result<()> {
-        let timestamp = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-        let mut batch = BatchBuilder::new(0).producer(self.id, self.epoch, 0).transactional(true);
-        batch.append(&NewRecord { timestamp, value: Some(&[b'v'; VALUE_BYTES]), ..NewRecord::default() });
+        let timestamp = SystemTime::UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .as_millis() as i64;
+        let mut batch = BatchBuilder::new(0)
+            .producer(self.id, self.epoch, 0)
+            .transactional(true);
+        batch.append(&NewRecord {
+            timestamp,
+            value: Some(&[b'v'; VALUE_BYTES]),
+            ..NewRecord::default()
+        });
         let batch = batch.build();
-        let data = |index| PartitionProduceData { index, records: Some(batch.as_slice().into()) };
+        let data = |index| PartitionProduceData {
+            index,
+            records: Some(batch.as_slice().into()),
+        };
         let partition_data = (0..PARTITIONS).map(data).collect();
         let request = ProduceRequest {
             transactional_id: Some(self.transactional_id.as_str().into()),
             acks: -1,
             timeout_ms: TIMEOUT_MS,
-            topic_data: vec![TopicProduceData { topic_id: topic.id, partition_data, ..Default::default() }],
+            topic_data: vec![TopicProduceData {
+                topic_id: topic.id,
+                partition_data,
+                ..Default::default()
+            }],
         };
         retrying("Produce", || {
             let answer = self.connection.call(&request, PRODUCE_VERSION)?;
-            let partitions = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-            let error = partitions.map(|partition| partition.error_code).find(|code| code.is_error());
+            let partitions = answer
+                .responses
+                .iter()
+                .flat_map(|topic| &topic.partition_responses);
+            let error = partitions
+                .map(|partition| partition.error_code)
+                .find(|code| code.is_error());
             Ok((error.unwrap_or(ErrorCode::NONE), ()))
         })
     }
@@ -104,8 +144,11 @@ impl Producer {
             producer_epoch: self.epoch,
             committed: true,
         };
-        let answer =
-            retrying("EndTxn", || self.connection.call(&request, VERSION).map(|it| (it.error_code, it)))?;
+        let answer = retrying("EndTxn", || {
+            self.connection
+                .call(&request, VERSION)
+                .map(|it| (it.error_code, it))
+        })?;
         (self.id, self.epoch) = (answer.producer_id, answer.producer_epoch);
         Ok(())
     }

@@ -21,7 +21,11 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// The target's node; made if there is none.
-    pub(super) fn node(&self, target: Target, make: impl FnOnce() -> Result<Node>) -> Result<Rc<Node>> {
+    pub(super) fn node(
+        &self,
+        target: Target,
+        make: impl FnOnce() -> Result<Node>,
+    ) -> Result<Rc<Node>> {
         self.clusters.borrow_mut().clear();
         if let Some(node) = self.nodes.borrow().get(&target) {
             return Ok(node.clone());

@@ -34,7 +34,9 @@ pub(super) fn command(settings: &Path) -> Result<Command> {
 /// Formats the folder that the settings name.
 pub(super) fn format(settings: &Path) -> Result<()> {
     let mut command = java()?;
-    command.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"]).arg(settings);
+    command
+        .args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"])
+        .arg(settings);
     run_to_end(&mut command, "formatting Kafka's folder")
 }
 

@@ -10,10 +10,16 @@ use crate::failure::Result;
 
 /// Makes an authority and a node's certificate in a folder.
 pub(super) fn make_certificates(binary: &Path, folder: &Path) -> Result<()> {
-    run_to_end(Command::new(binary).args(["cert", "dev"]).arg(folder), "making certificates")
+    run_to_end(
+        Command::new(binary).args(["cert", "dev"]).arg(folder),
+        "making certificates",
+    )
 }
 
 /// Makes the folder that the settings name ready for a cluster.
 pub(super) fn format(binary: &Path, settings: &Path) -> Result<()> {
-    run_to_end(&mut launcher::format_command(binary, CLUSTER_ID, settings), "formatting Klamm's folder")
+    run_to_end(
+        &mut launcher::format_command(binary, CLUSTER_ID, settings),
+        "formatting Klamm's folder",
+    )
 }

@@ -96,7 +96,8 @@ impl Launcher {
     ) -> Result<Node> {
         let mut node = Node::create(self, Target::Null, (&Places::free(1)?, 0), &[])?;
         node.arguments.push(expired.to_owned());
-        node.arguments.extend(reader.map(|address| address.to_string()));
+        node.arguments
+            .extend(reader.map(|address| address.to_string()));
         node.start(self)?;
         Ok(node)
     }
@@ -113,12 +114,16 @@ impl Launcher {
 
 /// Returns the named binary, or builds Klamm from these sources.
 pub(crate) fn named_or_built(named: Option<&Path>) -> Result<PathBuf> {
-    named.map_or_else(|| klamm_peers::build_klamm().map_err(Failure::Other), existing)
+    named.map_or_else(
+        || klamm_peers::build_klamm().map_err(Failure::Other),
+        existing,
+    )
 }
 
 /// Returns the absolute path of a binary, or fails if there is no such file.
 pub(crate) fn existing(path: &Path) -> Result<PathBuf> {
-    path.canonicalize().map_err(Failure::doing(path.display().to_string()))
+    path.canonicalize()
+        .map_err(Failure::doing(path.display().to_string()))
 }
 
 /// Runs a program that prepares something, to its end. What it said becomes the failure.
@@ -128,5 +133,8 @@ pub(crate) fn run_to_end(command: &mut Command, what: &str) -> Result<()> {
         return Ok(());
     }
     let said = [output.stdout, output.stderr].concat();
-    Err(Failure::Other(format!("{what}: {}", String::from_utf8_lossy(&said))))
+    Err(Failure::Other(format!(
+        "{what}: {}",
+        String::from_utf8_lossy(&said)
+    )))
 }

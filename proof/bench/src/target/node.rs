@@ -45,13 +45,23 @@ struct Place {
 impl Places {
     pub(super) fn free(nodes: usize) -> Result<Self> {
         let address = || free_port().map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        let place = |_| Ok(Place { broker: address()?, controller: address()? });
+        let place = |_| {
+            Ok(Place {
+                broker: address()?,
+                controller: address()?,
+            })
+        };
         (0..nodes).map(place).collect::<Result<_>>().map(Self)
     }
 
     fn voters(&self) -> String {
         let voter = |(index, place): (usize, &Place)| format!("{}@{}", index + 1, place.controller);
-        self.0.iter().enumerate().map(voter).collect::<Vec<_>>().join(",")
+        self.0
+            .iter()
+            .enumerate()
+            .map(voter)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 }
 
@@ -83,7 +93,11 @@ impl Node {
             Target::Klamm | Target::OtherBuild if places.0.len() > 1 => {
                 klamm::format(launcher.binary(target)?, &node.settings())?;
             }
-            Target::Klamm | Target::OtherBuild | Target::Null | Target::Sendfile | Target::Librdkafka => {}
+            Target::Klamm
+            | Target::OtherBuild
+            | Target::Null
+            | Target::Sendfile
+            | Target::Librdkafka => {}
         }
         Ok(node)
     }
@@ -101,12 +115,22 @@ impl Node {
         let settings = fs::read_to_string(self.settings())?
             .replace("listeners=", &format!("listeners=SSL://{address},"))
             .replace("protocol.map=", "protocol.map=SSL:SSL,");
-        fs::write(self.settings(), settings + lines + &fs::read_to_string(folder.join("node.properties"))?)?;
+        fs::write(
+            self.settings(),
+            settings + lines + &fs::read_to_string(folder.join("node.properties"))?,
+        )?;
         let mut client = SecuritySettings::default();
-        client.set("ssl.truststore.location", &folder.join("ca.pem").to_string_lossy());
+        client.set(
+            "ssl.truststore.location",
+            &folder.join("ca.pem").to_string_lossy(),
+        );
         client.set("ssl.cipher.suites", "TLS_AES_256_GCM_SHA384");
-        let connector = TlsConnector::new(&client).map_err(|error| Failure::Other(error.to_string()))?;
-        self.tls = Some(Endpoint { address, tls: Some(connector.config()) });
+        let connector =
+            TlsConnector::new(&client).map_err(|error| Failure::Other(error.to_string()))?;
+        self.tls = Some(Endpoint {
+            address,
+            tls: Some(connector.config()),
+        });
         Ok(())
     }
 
@@ -129,7 +153,11 @@ impl Node {
             .ok_or_else(|| Failure::Other(format!("{} was not started", self.target)))?;
         let accepts = process.wait_until_it_accepts(self.address, START_TIME_MAX);
         accepts.map_err(|error| {
-            Failure::Other(format!("{} did not start: {error}; {}", self.target, tail(&self.log())))
+            Failure::Other(format!(
+                "{} did not start: {error}; {}",
+                self.target,
+                tail(&self.log())
+            ))
         })
     }
 
@@ -146,33 +174,50 @@ impl Node {
         };
         if let Some((runner, options)) = self.runner.split_first() {
             let mut outer = Command::new(runner);
-            outer.args(options).arg(command.get_program()).args(command.get_args());
+            outer
+                .args(options)
+                .arg(command.get_program())
+                .args(command.get_args());
             command = outer;
         }
-        let spawned = Process::spawn_logged(command.args(&self.arguments).stdin(Stdio::null()), &self.log());
+        let spawned = Process::spawn_logged(
+            command.args(&self.arguments).stdin(Stdio::null()),
+            &self.log(),
+        );
         self.process = Some(spawned.map_err(Failure::doing(format!("starting {}", self.target)))?);
         Ok(())
     }
 
     /// Fails if the process has ended.
     pub(crate) fn check_alive(&mut self) -> Result<()> {
-        let status = self.process.as_mut().map(|process| process.try_wait()).transpose()?.flatten();
+        let status = self
+            .process
+            .as_mut()
+            .map(|process| process.try_wait())
+            .transpose()?
+            .flatten();
         match status {
             None => Ok(()),
-            Some(status) => {
-                Err(Failure::Other(format!("{} ended: {status}; {}", self.target, tail(&self.log()))))
-            }
+            Some(status) => Err(Failure::Other(format!(
+                "{} ended: {status}; {}",
+                self.target,
+                tail(&self.log())
+            ))),
         }
     }
 
     /// Asks the process to end, and waits until it has.
     pub(crate) fn stop(&mut self) -> Result<()> {
-        self.process.take().map_or(Ok(()), |mut process| Ok(process.stop(STOP_TIME_MAX).map(drop)?))
+        self.process.take().map_or(Ok(()), |mut process| {
+            Ok(process.stop(STOP_TIME_MAX).map(drop)?)
+        })
     }
 
     /// Ends the process as a crash would.
     pub(crate) fn kill(&mut self) -> Result<()> {
-        self.process.take().map_or(Ok(()), |mut process| Ok(process.kill_and_wait()?))
+        self.process
+            .take()
+            .map_or(Ok(()), |mut process| Ok(process.kill_and_wait()?))
     }
 
     /// Ends the process as a crash would and gives the folder away, for the caller to say when its files are
@@ -187,9 +232,15 @@ impl Node {
     /// with them. A broker that takes longer than a while is not waited for.
     pub(crate) fn wait_until_gone(&self, topic: &Topic) {
         let is_there = || {
-            let names =
-                fs::read_dir(self.data()).into_iter().flatten().flatten().map(|entry| entry.file_name());
-            names.into_iter().any(|name| name.to_string_lossy().starts_with(&format!("{}-", topic.name)))
+            let names = fs::read_dir(self.data())
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|entry| entry.file_name());
+            names.into_iter().any(|name| {
+                name.to_string_lossy()
+                    .starts_with(&format!("{}-", topic.name))
+            })
         };
         let begin = Instant::now();
         while is_there() && begin.elapsed() < GONE_TIME_MAX {
@@ -208,7 +259,9 @@ impl Node {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        self.process.as_ref().map_or(Ok(()), |process| Ok(process.signal(signal)?))
+        self.process
+            .as_ref()
+            .map_or(Ok(()), |process| Ok(process.signal(signal)?))
     }
 
     pub(crate) fn target(&self) -> Target {
@@ -221,7 +274,10 @@ impl Node {
 
     /// Returns the listener for closed-loop loads: the one with TLS, if there is one.
     pub(crate) fn endpoint(&self) -> Endpoint {
-        self.tls.clone().unwrap_or(Endpoint { address: self.address, tls: None })
+        self.tls.clone().unwrap_or(Endpoint {
+            address: self.address,
+            tls: None,
+        })
     }
 
     /// The process's number; 0 while it does not run.
@@ -251,7 +307,10 @@ impl Node {
 /// The same settings for Klamm and Kafka. Retention is looked at and files are deleted often enough for a
 /// measurement to see it.
 fn properties(places: &Places, index: usize, data: &Path, settings: &[(&str, &str)]) -> String {
-    let Place { broker: address, controller } = places.0[index];
+    let Place {
+        broker: address,
+        controller,
+    } = places.0[index];
     let usual = format!(
         "process.roles=broker,controller\n\
          node.id={}\n\
@@ -272,6 +331,8 @@ fn properties(places: &Places, index: usize, data: &Path, settings: &[(&str, &st
         data.display(),
         places.0.len(),
     );
-    let more = settings.iter().map(|(name, value)| format!("{name}={value}\n"));
+    let more = settings
+        .iter()
+        .map(|(name, value)| format!("{name}={value}\n"));
     more.fold(usual, |text, line| text + &line)
 }

@@ -29,8 +29,12 @@ const CRC_FROM: usize = 21;
 
 /// This program as a null broker.
 pub(super) fn command(address: SocketAddr, data: &Path) -> Result<Command> {
-    let mut command = Command::new(env::current_exe().map_err(Failure::doing("the path of this program"))?);
-    command.arg("null-broker").arg(address.to_string()).arg(data);
+    let mut command =
+        Command::new(env::current_exe().map_err(Failure::doing("the path of this program"))?);
+    command
+        .arg("null-broker")
+        .arg(address.to_string())
+        .arg(data);
     Ok(command)
 }
 
@@ -42,15 +46,24 @@ pub(crate) fn serve(
     reader: Option<SocketAddr>,
 ) -> Result<()> {
     let listener = TcpListener::bind(address)?;
-    let runtimes = (0..THREADS).map(|_| runtime()).collect::<Result<Vec<_>>>()?;
+    let runtimes = (0..THREADS)
+        .map(|_| runtime())
+        .collect::<Result<Vec<_>>>()?;
     for next in runtimes.iter().cycle() {
         let (stream, peer) = listener.accept()?;
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
         let reader = reader.map(std::net::TcpStream::connect).transpose()?;
-        reader.iter().try_for_each(|reader| reader.set_nodelay(true))?;
-        let ring = expired.map(|expired| Segments::new(data.join(peer.port().to_string()), expired, reader));
-        let partitions = Partitions { ring, folder: data.to_owned(), files: HashMap::new() };
+        reader
+            .iter()
+            .try_for_each(|reader| reader.set_nodelay(true))?;
+        let ring = expired
+            .map(|expired| Segments::new(data.join(peer.port().to_string()), expired, reader));
+        let partitions = Partitions {
+            ring,
+            folder: data.to_owned(),
+            files: HashMap::new(),
+        };
         next.spawn(async move {
             // How a connection ends concerns nobody here; the driver notices what it misses.
             let _ = serve_connection(TcpStream::from_std(stream)?, partitions).await;
@@ -72,7 +85,12 @@ async fn serve_connection(mut stream: TcpStream, mut partitions: Partitions) -> 
     let mut inbound = Vec::with_capacity(READ_BYTES);
     let mut answers = Writer::new();
     let mut wanted = READ_BYTES;
-    while (&mut stream).take(wanted as u64).read_buf(&mut inbound).await? > 0 {
+    while (&mut stream)
+        .take(wanted as u64)
+        .read_buf(&mut inbound)
+        .await?
+        > 0
+    {
         let mut handled = 0;
         while let Some(request) = frame::complete(&inbound[handled..], FRAME_BYTES_MAX)? {
             produce(request, &mut partitions, &mut answers)?;
@@ -81,7 +99,8 @@ async fn serve_connection(mut stream: TcpStream, mut partitions: Partitions) -> 
         inbound.drain(..handled);
         // Reading a large frame up to its end and no further, there is nothing to move when the next one
         // begins.
-        let frame_len = frame::size(&inbound, FRAME_BYTES_MAX)?.map_or(0, |len| frame::PREFIX_LEN + len);
+        let frame_len =
+            frame::size(&inbound, FRAME_BYTES_MAX)?.map_or(0, |len| frame::PREFIX_LEN + len);
         wanted = READ_BYTES.max(frame_len.saturating_sub(inbound.len()));
         inbound.reserve(wanted);
         stream.write_all(answers.as_bytes()).await?;
@@ -102,8 +121,11 @@ struct Partitions {
 
 impl Partitions {
     fn append(&mut self, partition: (Uuid, i32), batch: &[u8]) -> Result<()> {
-        let crc = batch.get(CRC_AT..CRC_FROM).and_then(|bytes| bytes.first_chunk());
-        let crc = u32::from_be_bytes(*crc.ok_or_else(|| Failure::Other("a short batch".to_owned()))?);
+        let crc = batch
+            .get(CRC_AT..CRC_FROM)
+            .and_then(|bytes| bytes.first_chunk());
+        let crc =
+            u32::from_be_bytes(*crc.ok_or_else(|| Failure::Other("a short batch".to_owned()))?);
         if crc32c::crc32c(&batch[CRC_FROM..]) != crc {
             return Err(Failure::Other("a batch with a wrong CRC".to_owned()));
         }
@@ -113,7 +135,9 @@ impl Partitions {
         let file = match self.files.get_mut(&partition) {
             Some(file) => file,
             None => {
-                let path = self.folder.join(format!("{}-{}.log", partition.0, partition.1));
+                let path = self
+                    .folder
+                    .join(format!("{}-{}.log", partition.0, partition.1));
                 let file = File::options().create(true).append(true).open(path)?;
                 self.files.entry(partition).or_insert(file)
             }
@@ -192,15 +216,24 @@ mod tests {
     #[test]
     fn answers_are_those_of_a_broker_and_batches_are_kept() {
         let folder = tempfile::tempdir().expect("a folder");
-        let mut partitions =
-            Partitions { ring: None, folder: folder.path().to_owned(), files: HashMap::new() };
-        let topic = Topic { name: "t".to_owned(), id: Uuid::from_u128(7), partitions: 2 };
+        let mut partitions = Partitions {
+            ring: None,
+            folder: folder.path().to_owned(),
+            files: HashMap::new(),
+        };
+        let topic = Topic {
+            name: "t".to_owned(),
+            id: Uuid::from_u128(7),
+            partitions: 2,
+        };
         let batch = PreparedBatch::new(BatchShape::single(100));
         let request = produce_frame(&topic, &[0, 1], &batch, Acks::Leader).expect("a frame");
 
         let mut answers = Writer::new();
         produce(&request[frame::PREFIX_LEN..], &mut partitions, &mut answers).expect("an answer");
-        let answer = frame::complete(answers.as_bytes(), 1 << 20).expect("a frame").expect("all of it");
+        let answer = frame::complete(answers.as_bytes(), 1 << 20)
+            .expect("a frame")
+            .expect("all of it");
         check_produced(answer).expect("an answer that says yes");
         let file = folder.path().join(format!("{}-1.log", topic.id));
         assert_eq!(std::fs::read(file).expect("a file"), batch.bytes);
@@ -208,7 +241,14 @@ mod tests {
         let mut torn = request.clone();
         let last_value_byte = torn.len() - 8;
         torn[last_value_byte] ^= 1;
-        let error = produce(&torn[frame::PREFIX_LEN..], &mut partitions, &mut Writer::new());
-        assert_eq!(error.expect_err("a CRC").to_string(), "a batch with a wrong CRC");
+        let error = produce(
+            &torn[frame::PREFIX_LEN..],
+            &mut partitions,
+            &mut Writer::new(),
+        );
+        assert_eq!(
+            error.expect_err("a CRC").to_string(),
+            "a batch with a wrong CRC"
+        );
     }
 }

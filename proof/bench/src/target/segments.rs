@@ -36,13 +36,22 @@ pub(super) struct Segments {
 
 impl Segments {
     pub(super) fn new(stem: PathBuf, expired: Expired, reader: Option<TcpStream>) -> Self {
-        Self { stem, expired, rolled: 0, active: None, reader, copied: Vec::new() }
+        Self {
+            stem,
+            expired,
+            rolled: 0,
+            active: None,
+            reader,
+            copied: Vec::new(),
+        }
     }
 
     pub(super) fn append(&mut self, batch: &[u8]) -> io::Result<()> {
         let (mut file, written) = match self.active.take() {
             Some(active) if active.1 < SEGMENT_BYTES => active,
-            Some((full, _)) if self.reader.is_some() => (full.sync_data().and_then(|()| self.roll())?, 0),
+            Some((full, _)) if self.reader.is_some() => {
+                (full.sync_data().and_then(|()| self.roll())?, 0)
+            }
             _ => (self.roll()?, 0),
         };
         file.write_all(batch)?;
@@ -52,7 +61,9 @@ impl Segments {
     }
 
     fn send(&mut self, file: &File, mut range: Range<u64>) -> io::Result<()> {
-        let Some(reader) = &mut self.reader else { return Ok(()) };
+        let Some(reader) = &mut self.reader else {
+            return Ok(());
+        };
         if self.expired == Expired::Recycled {
             self.copied.resize((range.end - range.start) as usize, 0);
             file.read_exact_at(&mut self.copied, range.start)?;
@@ -65,12 +76,19 @@ impl Segments {
     }
 
     fn roll(&mut self) -> io::Result<File> {
-        let path = self.stem.with_extension((self.rolled % SEGMENTS_KEPT).to_string());
+        let path = self
+            .stem
+            .with_extension((self.rolled % SEGMENTS_KEPT).to_string());
         if self.rolled >= SEGMENTS_KEPT && self.expired == Expired::Removed {
             fs::remove_file(&path)?;
         }
         self.rolled += 1;
-        File::options().create(true).read(true).write(true).truncate(false).open(path)
+        File::options()
+            .create(true)
+            .read(true)
+            .write(true)
+            .truncate(false)
+            .open(path)
     }
 }
 
@@ -89,7 +107,12 @@ mod tests {
             segments.roll()?.write_all("old".repeat(1000).as_bytes())?;
             let listener = TcpListener::bind("127.0.0.1:0")?;
             let reader = TcpStream::connect(listener.local_addr()?)?;
-            rustix::fs::sendfile(listener.accept()?.0, File::open(folder.path().join("log.0"))?, None, 3000)?;
+            rustix::fs::sendfile(
+                listener.accept()?.0,
+                File::open(folder.path().join("log.0"))?,
+                None,
+                3000,
+            )?;
             for _ in 0..SEGMENTS_KEPT {
                 segments.roll()?.write_all("new".repeat(1000).as_bytes())?;
             }

@@ -9,7 +9,9 @@ use std::process::Command;
 use std::{env, thread};
 
 use klamm_protocol::messages::FetchRequest;
-use klamm_protocol::messages::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionData};
+use klamm_protocol::messages::fetch_response::{
+    FetchResponse, FetchableTopicResponse, PartitionData,
+};
 use klamm_protocol::{ApiKey, Decode, Reader, Records, Writer, frame, header};
 use rustix::net::SendFlags;
 
@@ -22,8 +24,12 @@ const PARTS: u64 = 4;
 
 /// This program as a `sendfile` loop over a file.
 pub(super) fn command(address: SocketAddr, file: &Path) -> Result<Command> {
-    let mut command = Command::new(env::current_exe().map_err(Failure::doing("the path of this program"))?);
-    command.arg("sendfile-loop").arg(address.to_string()).arg(file);
+    let mut command =
+        Command::new(env::current_exe().map_err(Failure::doing("the path of this program"))?);
+    command
+        .arg("sendfile-loop")
+        .arg(address.to_string())
+        .arg(file);
     Ok(command)
 }
 
@@ -55,7 +61,8 @@ fn serve_connection(mut stream: TcpStream, path: &Path, part: u64) -> Result<()>
         let piece_end = position + frame.records_len;
         while position < piece_end {
             let len = (piece_end - position) as usize;
-            rustix::fs::sendfile(&stream, &file, Some(&mut position), len).map_err(std::io::Error::from)?;
+            rustix::fs::sendfile(&stream, &file, Some(&mut position), len)
+                .map_err(std::io::Error::from)?;
         }
         stream.write_all(&frame.after)?;
         let request = read_request(&mut stream, &mut request)?;
@@ -67,7 +74,8 @@ fn serve_connection(mut stream: TcpStream, path: &Path, part: u64) -> Result<()>
 fn send_head(stream: &TcpStream, bytes: &[u8]) -> Result<()> {
     let mut sent = 0;
     while sent < bytes.len() {
-        sent += rustix::net::send(stream, &bytes[sent..], SendFlags::MORE).map_err(std::io::Error::from)?;
+        sent += rustix::net::send(stream, &bytes[sent..], SendFlags::MORE)
+            .map_err(std::io::Error::from)?;
     }
     Ok(())
 }
@@ -99,8 +107,14 @@ impl AnswerFrame {
         let (_, head) = header::decode_request(&mut r)?;
         let version = head.request_api_version;
         let request = FetchRequest::decode(&mut r, version)?;
-        let topic = request.topics.first().ok_or_else(|| Failure::Other("no topic".to_owned()))?;
-        let asked = topic.partitions.first().ok_or_else(|| Failure::Other("no partition".to_owned()))?;
+        let topic = request
+            .topics
+            .first()
+            .ok_or_else(|| Failure::Other("no topic".to_owned()))?;
+        let asked = topic
+            .partitions
+            .first()
+            .ok_or_else(|| Failure::Other("no partition".to_owned()))?;
         let records_len = asked.partition_max_bytes as usize;
         let partition = PartitionData {
             partition_index: asked.partition,
@@ -108,12 +122,29 @@ impl AnswerFrame {
             ..Default::default()
         };
         let partitions = vec![partition];
-        let topic = FetchableTopicResponse { topic_id: topic.topic_id, partitions, ..Default::default() };
-        let response = FetchResponse { responses: vec![topic], ..Default::default() };
+        let topic = FetchableTopicResponse {
+            topic_id: topic.topic_id,
+            partitions,
+            ..Default::default()
+        };
+        let response = FetchResponse {
+            responses: vec![topic],
+            ..Default::default()
+        };
         let mut w = Writer::new();
-        frame::encode_response(&mut w, ApiKey::Fetch, version, head.correlation_id, &response)?;
+        frame::encode_response(
+            &mut w,
+            ApiKey::Fetch,
+            version,
+            head.correlation_id,
+            &response,
+        )?;
         let (mut before, gaps) = w.into_parts();
         let after = before.split_off(gaps.first().map_or(before.len(), |gap| gap.position));
-        Ok(Self { before, records_len: records_len as u64, after })
+        Ok(Self {
+            before,
+            records_len: records_len as u64,
+            after,
+        })
     }
 }

@@ -17,12 +17,20 @@ pub(crate) struct BatchShape {
 impl BatchShape {
     /// As many records of this size as fill a batch of that size, not compressed.
     pub(crate) fn filling(batch_bytes: usize, value_bytes: usize) -> Self {
-        Self { records: batch_bytes / value_bytes, value_bytes, compression: Compression::None }
+        Self {
+            records: batch_bytes / value_bytes,
+            value_bytes,
+            compression: Compression::None,
+        }
     }
 
     /// One record.
     pub(crate) fn single(value_bytes: usize) -> Self {
-        Self { records: 1, value_bytes, compression: Compression::None }
+        Self {
+            records: 1,
+            value_bytes,
+            compression: Compression::None,
+        }
     }
 }
 
@@ -47,15 +55,26 @@ impl PreparedBatch {
         let timestamp = now_ms();
         for _ in 0..shape.records {
             let value = words.text(shape.value_bytes);
-            builder.append(&NewRecord { timestamp, key, value: Some(&value), headers: &[] });
+            builder.append(&NewRecord {
+                timestamp,
+                key,
+                value: Some(&value),
+                headers: &[],
+            });
         }
         let payload_bytes = shape.records * (shape.value_bytes + key.map_or(0, <[u8]>::len));
-        Self { bytes: builder.build(), records: shape.records, payload_bytes }
+        Self {
+            bytes: builder.build(),
+            records: shape.records,
+            payload_bytes,
+        }
     }
 }
 
 pub(crate) fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as i64)
 }
 
 /// Text that compresses about as well as log lines do, the same in every run.
@@ -66,9 +85,16 @@ struct Words {
 
 impl Words {
     fn new() -> Self {
-        let mut words = Self { vocabulary: Vec::new(), random: Random::new(1) };
+        let mut words = Self {
+            vocabulary: Vec::new(),
+            random: Random::new(1),
+        };
         for _ in 0..1024 {
-            let letters = words.random.next_u64().to_le_bytes().map(|byte| b'a' + byte % 26);
+            let letters = words
+                .random
+                .next_u64()
+                .to_le_bytes()
+                .map(|byte| b'a' + byte % 26);
             words.vocabulary.push(letters);
         }
         words
@@ -99,16 +125,20 @@ mod tests {
         let parsed = Batch::parse(&batch.bytes).expect("a batch");
         parsed.check_crc().expect("its CRC");
         assert_eq!((parsed.header().count, batch.payload_bytes), (16, 16 << 10));
-        let text = |shape| PreparedBatch::new(shape).bytes[BatchShape::single(1).records + 60..].to_vec();
+        let text =
+            |shape| PreparedBatch::new(shape).bytes[BatchShape::single(1).records + 60..].to_vec();
         assert_eq!(text(shape).len(), text(shape).len());
     }
 
     #[test]
     fn values_compress_like_text() {
         let plain = BatchShape::filling(64 << 10, 1 << 10);
-        let packed = BatchShape { compression: Compression::Zstd, ..plain };
-        let ratio =
-            PreparedBatch::new(plain).bytes.len() as f64 / PreparedBatch::new(packed).bytes.len() as f64;
+        let packed = BatchShape {
+            compression: Compression::Zstd,
+            ..plain
+        };
+        let ratio = PreparedBatch::new(plain).bytes.len() as f64
+            / PreparedBatch::new(packed).bytes.len() as f64;
         assert!((1.5..6.0).contains(&ratio), "{ratio}");
     }
 }

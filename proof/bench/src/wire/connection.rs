@@ -37,7 +37,10 @@ impl Connection {
     pub(crate) fn open_to(endpoint: Endpoint) -> Result<Self> {
         let mut connection = Self::open(endpoint.address)?;
         if let Some(config) = endpoint.tls {
-            connection.tls = Some(Box::new(Session::begin(config, connection.stream.try_clone()?)?));
+            connection.tls = Some(Box::new(Session::begin(
+                config,
+                connection.stream.try_clone()?,
+            )?));
         }
         Ok(connection)
     }
@@ -47,7 +50,12 @@ impl Connection {
         let stream = TcpStream::connect_timeout(&address, patience)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(patience))?;
-        Ok(Self { stream, tls: None, inbound: vec![0; INBOUND_BYTES], unread: 0..0 })
+        Ok(Self {
+            stream,
+            tls: None,
+            inbound: vec![0; INBOUND_BYTES],
+            unread: 0..0,
+        })
     }
 
     pub(crate) fn stream(&self) -> &TcpStream {
@@ -86,7 +94,11 @@ impl Connection {
     /// Takes what the socket holds without waiting. Says whether there was anything.
     pub(crate) fn take_in(&mut self) -> Result<bool> {
         self.make_room()?;
-        match rustix::net::recv(&self.stream, &mut self.inbound[self.unread.end..], RecvFlags::DONTWAIT) {
+        match rustix::net::recv(
+            &self.stream,
+            &mut self.inbound[self.unread.end..],
+            RecvFlags::DONTWAIT,
+        ) {
             Ok((received, _)) => self.count(received).map(|()| true),
             Err(Errno::AGAIN) => Ok(false),
             Err(errno) => Err(Failure::Connection(errno.into())),
@@ -94,7 +106,11 @@ impl Connection {
     }
 
     /// Asks and waits for the answer. Not to be used while other answers are due.
-    pub(crate) fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response<'static>> {
+    pub(crate) fn call<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response<'static>> {
         self.ask(request, version)?;
         self.answer::<R>(version)
     }
@@ -140,7 +156,9 @@ impl Connection {
     fn count(&mut self, received: usize) -> Result<()> {
         self.unread.end += received;
         match received {
-            0 => Err(Failure::Other("the broker closed the connection".to_owned())),
+            0 => Err(Failure::Other(
+                "the broker closed the connection".to_owned(),
+            )),
             _ => Ok(()),
         }
     }

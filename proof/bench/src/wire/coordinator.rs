@@ -24,8 +24,14 @@ pub(crate) enum Coordinator {
 impl Coordinator {
     /// Waits until the key has a coordinator. The first look-up creates the internal topic.
     pub(crate) fn find(self, connection: &mut Connection, key: &str) -> Result<()> {
-        let request = FindCoordinatorRequest { key: key.into(), key_type: self as i8, ..Default::default() };
-        retrying("FindCoordinator", || Ok((connection.call(&request, FIND_VERSION)?.error_code, ())))
+        let request = FindCoordinatorRequest {
+            key: key.into(),
+            key_type: self as i8,
+            ..Default::default()
+        };
+        retrying("FindCoordinator", || {
+            Ok((connection.call(&request, FIND_VERSION)?.error_code, ()))
+        })
     }
 }
 

@@ -34,7 +34,11 @@ pub(crate) struct Fetcher<'a> {
 
 impl<'a> Fetcher<'a> {
     pub(crate) fn new(connection: Connection, topic: &'a Topic, range: FetchRange) -> Self {
-        Self { connection, topic, range }
+        Self {
+            connection,
+            topic,
+            range,
+        }
     }
 
     /// Fetches from these partitions at these offsets and hands each part of the answer on.
@@ -49,12 +53,20 @@ impl<'a> Fetcher<'a> {
         header::decode_response(&mut r, ApiKey::Fetch, FETCH_VERSION)?;
         let response = FetchResponse::decode(&mut r, FETCH_VERSION)?;
         accepted("Fetch", response.error_code)?;
-        for part in response.responses.iter().flat_map(|topic| &topic.partitions) {
+        for part in response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+        {
             accepted("Fetch", part.error_code)?;
             take(FetchedPart {
                 partition: part.partition_index,
                 high_watermark: part.high_watermark,
-                records: part.records.as_ref().and_then(Records::as_bytes).unwrap_or_default(),
+                records: part
+                    .records
+                    .as_ref()
+                    .and_then(Records::as_bytes)
+                    .unwrap_or_default(),
             })?;
         }
         Ok(())

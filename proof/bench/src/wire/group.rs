@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use klamm_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use klamm_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
 use super::Connection;
@@ -22,11 +24,24 @@ pub(crate) fn set_group_setting(
     group: &str,
     (name, value): (&str, &str),
 ) -> Result<()> {
-    let configs =
-        vec![AlterableConfig { name: name.into(), config_operation: SET, value: Some(value.into()) }];
-    let resources = vec![AlterConfigsResource { resource_type: GROUP, resource_name: group.into(), configs }];
-    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-    for response in Connection::open(nodes[0])?.call(&request, ALTER_VERSION)?.responses {
+    let configs = vec![AlterableConfig {
+        name: name.into(),
+        config_operation: SET,
+        value: Some(value.into()),
+    }];
+    let resources = vec![AlterConfigsResource {
+        resource_type: GROUP,
+        resource_name: group.into(),
+        configs,
+    }];
+    let request = IncrementalAlterConfigsRequest {
+        resources,
+        validate_only: false,
+    };
+    for response in Connection::open(nodes[0])?
+        .call(&request, ALTER_VERSION)?
+        .responses
+    {
         accepted("IncrementalAlterConfigs", response.error_code)?;
     }
     let resource = DescribeConfigsResource {
@@ -34,7 +49,10 @@ pub(crate) fn set_group_setting(
         resource_name: group.into(),
         configuration_keys: Some(vec![name.into()]),
     };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let request = DescribeConfigsRequest {
+        resources: vec![resource],
+        ..Default::default()
+    };
     for address in nodes {
         let mut connection = Connection::open(*address)?;
         patiently(|| {

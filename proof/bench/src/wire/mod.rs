@@ -12,7 +12,9 @@ mod tls;
 mod topic;
 
 pub(crate) use batch::{BatchShape, PreparedBatch, now_ms};
-pub(crate) use cluster::{PartitionState, active_controller, find_topic, partition_states, wait_until_alive};
+pub(crate) use cluster::{
+    PartitionState, active_controller, find_topic, partition_states, wait_until_alive,
+};
 pub(crate) use connection::Connection;
 pub(crate) use coordinator::{Coordinator, retrying};
 pub(crate) use fetch::{FETCH_VERSION, FetchRange, Fetcher};

@@ -26,8 +26,10 @@ pub(crate) fn produce_frame(
     batch: &PreparedBatch,
     acks: Acks,
 ) -> Result<Vec<u8>> {
-    let data =
-        |index: &i32| PartitionProduceData { index: *index, records: Some(batch.bytes.as_slice().into()) };
+    let data = |index: &i32| PartitionProduceData {
+        index: *index,
+        records: Some(batch.bytes.as_slice().into()),
+    };
     let request = ProduceRequest {
         acks: if acks == Acks::All { -1 } else { 1 },
         timeout_ms: TIMEOUT_MS,
@@ -48,7 +50,10 @@ pub(crate) fn check_produced(answer: &[u8]) -> Result<()> {
     let mut r = Reader::new(answer);
     header::decode_response(&mut r, ApiKey::Produce, PRODUCE_VERSION)?;
     let response = ProduceResponse::decode(&mut r, PRODUCE_VERSION)?;
-    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let mut partitions = response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partition_responses);
     partitions.try_for_each(|partition| accepted("Produce", partition.error_code))
 }
 
@@ -64,8 +69,19 @@ pub(crate) struct FrameRing {
 impl FrameRing {
     /// A ring of these frames, of which up to `depth` are sent at once.
     pub(crate) fn new(frames: &[Vec<u8>], depth: usize) -> Self {
-        let bytes: Vec<u8> = frames.iter().cycle().take(frames.len() + depth).flatten().copied().collect();
-        Self { frame_len: bytes.len() / (frames.len() + depth), bytes, frames: frames.len(), next: 0 }
+        let bytes: Vec<u8> = frames
+            .iter()
+            .cycle()
+            .take(frames.len() + depth)
+            .flatten()
+            .copied()
+            .collect();
+        Self {
+            frame_len: bytes.len() / (frames.len() + depth),
+            bytes,
+            frames: frames.len(),
+            next: 0,
+        }
     }
 
     /// The next `count` frames.

@@ -27,7 +27,10 @@ impl Session {
         let connection = ClientConnection::new(config, socket.peer_addr()?.ip().into());
         let mut connection = connection.map_err(io::Error::other)?;
         connection.complete_io(&mut socket)?;
-        Ok(Self { connection, socket: BufReader::with_capacity(READ_BYTES, socket) })
+        Ok(Self {
+            connection,
+            socket: BufReader::with_capacity(READ_BYTES, socket),
+        })
     }
 
     pub(super) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -38,7 +41,9 @@ impl Session {
 
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.connection.wants_read() && self.connection.read_tls(&mut self.socket)? > 0 {
-            self.connection.process_new_packets().map_err(io::Error::other)?;
+            self.connection
+                .process_new_packets()
+                .map_err(io::Error::other)?;
         }
         self.connection.reader().read(buffer)
     }

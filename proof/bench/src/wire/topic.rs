@@ -63,7 +63,11 @@ impl Topic {
         let mut connection = Connection::open(address)?;
         // A broker that has only just started may not know itself or the others yet.
         let id = patiently(|| Self::try_create(&mut connection, name, size, configs))?;
-        Ok(Self { name: name.to_owned(), id, partitions: size.0 })
+        Ok(Self {
+            name: name.to_owned(),
+            id,
+            partitions: size.0,
+        })
     }
 
     /// Asks once for a topic of so many partitions and replicas; gives its id.
@@ -84,10 +88,16 @@ impl Topic {
             configs: configs.iter().map(config).collect(),
             ..Default::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, validate_only: false };
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: 60_000,
+            validate_only: false,
+        };
         let response = connection.call(&request, CREATE_VERSION)?;
-        let created =
-            response.topics.first().ok_or_else(|| Failure::Other("no topic in the answer".into()))?;
+        let created = response
+            .topics
+            .first()
+            .ok_or_else(|| Failure::Other("no topic in the answer".into()))?;
         accepted("CreateTopics", created.error_code)?;
         Ok(created.topic_id)
     }
@@ -111,7 +121,10 @@ impl Topic {
 
     /// Waits until each partition is answered for by one of these nodes as its leader.
     pub(crate) fn wait_until_led(&self, nodes: &[SocketAddr]) -> Result<()> {
-        let mut connections = nodes.iter().map(|node| Connection::open(*node)).collect::<Result<Vec<_>>>()?;
+        let mut connections = nodes
+            .iter()
+            .map(|node| Connection::open(*node))
+            .collect::<Result<Vec<_>>>()?;
         self.wait_until_these_are_led(&mut connections, (0..self.partitions).collect())
     }
 
@@ -149,7 +162,8 @@ impl Topic {
     pub(crate) fn leaders(&self, address: SocketAddr) -> Result<Vec<usize>> {
         let states = partition_states(&mut Connection::open(address)?, &self.name)?;
         let leaders: Option<Vec<usize>> = states.iter().map(|state| state.leader).collect();
-        leaders.ok_or_else(|| Failure::Other(format!("{} has partitions without a leader", self.name)))
+        leaders
+            .ok_or_else(|| Failure::Other(format!("{} has partitions without a leader", self.name)))
     }
 
     /// The partitions that a node leads, provided that all have a leader and so many replicas in sync.
@@ -159,7 +173,10 @@ impl Topic {
         if states.len() != self.partitions as usize || !states.iter().all(is_whole) {
             return accepted("Metadata", ErrorCode::LEADER_NOT_AVAILABLE).map(|()| Vec::new());
         }
-        let led = states.iter().enumerate().filter(|(_, state)| state.leader == Some(node));
+        let led = states
+            .iter()
+            .enumerate()
+            .filter(|(_, state)| state.leader == Some(node));
         Ok(led.map(|(index, _)| index as i32).collect())
     }
 
@@ -181,7 +198,11 @@ impl Topic {
             name: self.name.as_str().into(),
             partitions: partitions.iter().map(partition).collect(),
         };
-        let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![topic],
+            ..Default::default()
+        };
         let response = connection.call(&request, LIST_OFFSETS_VERSION)?;
         let answered = response.topics.iter().flat_map(|topic| &topic.partitions);
         let refused = answered.filter(|partition| partition.error_code != ErrorCode::NONE);
@@ -190,10 +211,20 @@ impl Topic {
 
     /// Deletes the topic, so that the next measurement begins with a clean disk and page cache.
     pub(crate) fn delete(&self, address: SocketAddr) -> Result<()> {
-        let state = DeleteTopicState { name: Some(self.name.as_str().into()), topic_id: Uuid::ZERO };
-        let request = DeleteTopicsRequest { topics: vec![state], timeout_ms: 60_000, ..Default::default() };
+        let state = DeleteTopicState {
+            name: Some(self.name.as_str().into()),
+            topic_id: Uuid::ZERO,
+        };
+        let request = DeleteTopicsRequest {
+            topics: vec![state],
+            timeout_ms: 60_000,
+            ..Default::default()
+        };
         let response = Connection::open(address)?.call(&request, DELETE_VERSION)?;
-        let code = response.responses.first().map_or(ErrorCode::NONE, |topic| topic.error_code);
+        let code = response
+            .responses
+            .first()
+            .map_or(ErrorCode::NONE, |topic| topic.error_code);
         accepted("DeleteTopics", code)
     }
 }

@@ -6,7 +6,8 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use klamm_client::{
-    Consumer, ConsumerConfig, Event, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
+    Consumer, ConsumerConfig, Event, Producer, ProducerConfig, ProducerRecord, StartAt,
+    TopicPartition,
 };
 use klamm_peers::{jars, python};
 
@@ -58,13 +59,31 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn start(kind: Kind, bootstrap: &str, topic: &str, own_offsets: Offsets) -> Result<Self> {
+    pub(super) fn start(
+        kind: Kind,
+        bootstrap: &str,
+        topic: &str,
+        own_offsets: Offsets,
+    ) -> Result<Self> {
         let mut command = command(kind).map_err(Failure::new)?;
         command.args([bootstrap, topic, &kind.group(topic)]);
-        command.args(own_offsets.iter().filter(|_| kind == Kind::OwnOffsets).map(i64::to_string));
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-        let mut output =
-            BufReader::new(child.stdout.take().ok_or_else(|| Failure::new("a consumer has no output"))?);
+        command.args(
+            own_offsets
+                .iter()
+                .filter(|_| kind == Kind::OwnOffsets)
+                .map(i64::to_string),
+        );
+        let mut child = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()?;
+        let mut output = BufReader::new(
+            child
+                .stdout
+                .take()
+                .ok_or_else(|| Failure::new("a consumer has no output"))?,
+        );
         let (sender, records) = channel();
         std::thread::spawn(move || {
             let mut line = String::new();
@@ -74,7 +93,10 @@ impl Reader {
                 line.clear();
             }
         });
-        Ok(Self { process: Process(child), records })
+        Ok(Self {
+            process: Process(child),
+            records,
+        })
     }
 
     /// Returns the records since the last call.
@@ -133,13 +155,21 @@ impl Writer {
                 self.next_value += 1;
                 let (value, partition) = (self.next_value, self.next_value as usize % PARTITIONS);
                 let sent = producer
-                    .send(ProducerRecord::new(topic).partition(partition as i32).value(&value.to_string()))
+                    .send(
+                        ProducerRecord::new(topic)
+                            .partition(partition as i32)
+                            .value(&value.to_string()),
+                    )
                     .await;
                 deliveries.push((partition, value, sent.map_err(failure)?));
             }
             for (partition, value, delivery) in deliveries {
                 let offset = delivery.await.map_err(failure)?.offset;
-                self.acknowledged.extend(offset.map(|offset| Record { partition, offset, value }));
+                self.acknowledged.extend(offset.map(|offset| Record {
+                    partition,
+                    offset,
+                    value,
+                }));
             }
         }
         Ok(())
@@ -148,20 +178,31 @@ impl Writer {
 
 /// Reads a topic from these offsets to its end.
 pub(super) async fn read_log(bootstrap: &str, topic: &str, starts: Offsets) -> Result<Vec<Record>> {
-    let settings =
-        [("bootstrap.servers", bootstrap), ("enable.partition.eof", "true"), ("fetch.max.wait.ms", "20")];
+    let settings = [
+        ("bootstrap.servers", bootstrap),
+        ("enable.partition.eof", "true"),
+        ("fetch.max.wait.ms", "20"),
+    ];
     let mut log = Vec::new();
     for (partition, start) in starts.into_iter().enumerate() {
         let mut consumer = Consumer::new(ConsumerConfig::from_properties(settings)?)?;
         consumer
-            .assign([(TopicPartition::new(topic, partition as i32), StartAt::Offset(start))])
+            .assign([(
+                TopicPartition::new(topic, partition as i32),
+                StartAt::Offset(start),
+            )])
             .map_err(failure)?;
         while let Event::Records(records) = consumer.next().await.map_err(failure)? {
             for record in &records {
                 let record = record.map_err(failure)?;
-                let value =
-                    String::from_utf8_lossy(record.value.unwrap_or_default()).parse().map_err(failure)?;
-                log.push(Record { partition, offset: record.offset, value });
+                let value = String::from_utf8_lossy(record.value.unwrap_or_default())
+                    .parse()
+                    .map_err(failure)?;
+                log.push(Record {
+                    partition,
+                    offset: record.offset,
+                    value,
+                });
             }
         }
     }
@@ -170,7 +211,9 @@ pub(super) async fn read_log(bootstrap: &str, topic: &str, starts: Offsets) -> R
 
 /// Returns the offsets behind these records, at least `starts`.
 pub(super) fn ends(records: &[Record], mut starts: Offsets) -> Offsets {
-    records.iter().for_each(|it| starts[it.partition] = starts[it.partition].max(it.offset + 1));
+    records
+        .iter()
+        .for_each(|it| starts[it.partition] = starts[it.partition].max(it.offset + 1));
     starts
 }
 

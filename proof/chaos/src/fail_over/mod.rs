@@ -17,7 +17,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;
 
 use self::check::{History, Reading};
-use self::clients::{Kind, Offsets, PARTITIONS, Process, Reader, Record, Writer, ends, failure, read_log};
+use self::clients::{
+    Kind, Offsets, PARTITIONS, Process, Reader, Record, Writer, ends, failure, read_log,
+};
 use crate::arguments::Arguments;
 use crate::arguments::Mode;
 use crate::cluster::Cluster;
@@ -60,14 +62,22 @@ struct Drill<'a> {
 }
 
 /// Returns whether all promises held.
-pub(crate) async fn run(arguments: &Arguments, mode: Mode, seed: u64, folder: &Path) -> Result<bool> {
+pub(crate) async fn run(
+    arguments: &Arguments,
+    mode: Mode,
+    seed: u64,
+    folder: &Path,
+) -> Result<bool> {
     let mut drill = Drill::start(arguments, mode, folder).await?;
     let mirror = drill.start_mirror(&folder.join("mirror.txt"))?;
     let (mut writer, mut rows, mut is_fine) = (Writer::default(), Vec::new(), true);
     let twice = drill.kinds().iter().map(|kind| format!("twice: {kind:?}"));
     print_row(
         "cycle",
-        ["acknowledged", "promotion ms", "not copied"].map(String::from).into_iter().chain(twice),
+        ["acknowledged", "promotion ms", "not copied"]
+            .map(String::from)
+            .into_iter()
+            .chain(twice),
     );
     for cycle in 1..=arguments.cycles {
         if cycle == 1 || !drill.reverses() {
@@ -75,10 +85,14 @@ pub(crate) async fn run(arguments: &Arguments, mode: Mode, seed: u64, folder: &P
         }
         // The kills are spread over the phases of the mirrors' timers.
         let lasts = Duration::from_millis(1000 + seed.wrapping_add(u64::from(cycle) * 617) % 1000);
-        let (history, promotion) =
-            drill.cycle(&mut writer, lasts, (cycle % 4 == 0).then_some(&mirror)).await?;
-        let row =
-            [vec![history.acknowledged.len(), promotion.as_millis() as usize], history.figures()].concat();
+        let (history, promotion) = drill
+            .cycle(&mut writer, lasts, (cycle % 4 == 0).then_some(&mirror))
+            .await?;
+        let row = [
+            vec![history.acknowledged.len(), promotion.as_millis() as usize],
+            history.figures(),
+        ]
+        .concat();
         print_row(&cycle.to_string(), row.iter());
         rows.push(row);
         for fault in history.faults(drill.is_exact) {
@@ -86,11 +100,18 @@ pub(crate) async fn run(arguments: &Arguments, mode: Mode, seed: u64, folder: &P
             is_fine = false;
         }
     }
-    let mut columns: Vec<Vec<usize>> =
-        (0..rows.first().map_or(0, Vec::len)).map(|at| rows.iter().map(|row| row[at]).collect()).collect();
+    let mut columns: Vec<Vec<usize>> = (0..rows.first().map_or(0, Vec::len))
+        .map(|at| rows.iter().map(|row| row[at]).collect())
+        .collect();
     columns.iter_mut().for_each(|column| column.sort_unstable());
-    print_row("median", columns.iter().map(|column| column[column.len() / 2]));
-    print_row("most", columns.iter().map(|column| column[column.len() - 1]));
+    print_row(
+        "median",
+        columns.iter().map(|column| column[column.len() / 2]),
+    );
+    print_row(
+        "most",
+        columns.iter().map(|column| column[column.len() - 1]),
+    );
     println!(
         "{}",
         if is_fine {
@@ -103,25 +124,32 @@ pub(crate) async fn run(arguments: &Arguments, mode: Mode, seed: u64, folder: &P
 }
 
 fn print_row(label: &str, cells: impl Iterator<Item = impl std::fmt::Display>) {
-    let cells =
-        cells.enumerate().map(|(at, cell)| format!("{cell:>width$}", width = if at < 3 { 13 } else { 23 }));
+    let cells = cells
+        .enumerate()
+        .map(|(at, cell)| format!("{cell:>width$}", width = if at < 3 { 13 } else { 23 }));
     println!("{label:<7}{}", cells.collect::<Vec<_>>().join(" "));
 }
 
 impl<'a> Drill<'a> {
     async fn start(arguments: &'a Arguments, mode: Mode, folder: &Path) -> Result<Self> {
         let mut own = arguments.clone();
-        own.set.push("group.initial.rebalance.delay.ms=0".to_owned());
+        own.set
+            .push("group.initial.rebalance.delay.ms=0".to_owned());
         let source = Cluster::start(&own, &folder.join(ALIASES[0]), false).await?;
         (own.base_port, own.node_command) = (own.base_port + 100, None);
         let target = Cluster::start(&own, &folder.join(ALIASES[1]), false).await?;
         let (is_exact, file) = (mode == Mode::Exact, folder.join("mm2.properties"));
-        let (a, b, more) =
-            (source.bootstrap(), target.bootstrap(), if is_exact { "" } else { MIRROR_MAKER_SETTINGS });
+        let (a, b, more) = (
+            source.bootstrap(),
+            target.bootstrap(),
+            if is_exact { "" } else { MIRROR_MAKER_SETTINGS },
+        );
         let flow = "A->B.enabled=true\ntopics=orders-[0-9]+\nreplication.factor=3";
         std::fs::write(
             &file,
-            format!("clusters=A,B\nA.bootstrap.servers={a}\nB.bootstrap.servers={b}\n{flow}\n{more}"),
+            format!(
+                "clusters=A,B\nA.bootstrap.servers={a}\nB.bootstrap.servers={b}\n{flow}\n{more}"
+            ),
         )?;
         let (klamm, clusters) = (arguments.klamm()?, [source, target]);
         let drill = Self {
@@ -144,7 +172,8 @@ impl<'a> Drill<'a> {
 
     /// MirrorMaker's offsets differ from the source's, so an application cannot bring its own.
     fn kinds(&self) -> &'static [Kind] {
-        &[Kind::JavaGroup, Kind::LibrdkafkaGroup, Kind::OwnOffsets][..if self.is_exact { 3 } else { 2 }]
+        &[Kind::JavaGroup, Kind::LibrdkafkaGroup, Kind::OwnOffsets]
+            [..if self.is_exact { 3 } else { 2 }]
     }
 
     fn start_mirror(&self, log: &Path) -> Result<Process> {
@@ -152,26 +181,40 @@ impl<'a> Drill<'a> {
         if self.is_exact {
             command.args(["mirror", "--exact", "--config"]);
         } else {
-            let jars = jars::fetch(&klamm_peers::folder(), &jars::Jars::TOOLS).map_err(Failure::new)?;
-            command = jars::jvm(&jars, &["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+            let jars =
+                jars::fetch(&klamm_peers::folder(), &jars::Jars::TOOLS).map_err(Failure::new)?;
+            command = jars::jvm(
+                &jars,
+                &["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"],
+            );
             command.arg("org.apache.kafka.connect.mirror.MirrorMaker");
         }
         let log = File::create(log)?;
         Ok(Process(
-            command.arg(&self.file).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?,
+            command
+                .arg(&self.file)
+                .stdin(Stdio::null())
+                .stdout(log.try_clone()?)
+                .stderr(log)
+                .spawn()?,
         ))
     }
 
     async fn wait_in_sync(&self) -> Result<()> {
         for cluster in &self.clusters {
-            sync::wait(&cluster.addresses(), PATIENCE, || Ok(())).await?.map_err(failure)?;
+            sync::wait(&cluster.addresses(), PATIENCE, || Ok(()))
+                .await?
+                .map_err(failure)?;
         }
         Ok(())
     }
 
     async fn begin_topic(&mut self, name: String) -> Result<()> {
         let source = &self.clusters[self.source];
-        let topic = NewTopic { partitions: Some(PARTITIONS as i32), ..NewTopic::new(&name) };
+        let topic = NewTopic {
+            partitions: Some(PARTITIONS as i32),
+            ..NewTopic::new(&name)
+        };
         source
             .admin()?
             .create_topics(&[topic], false)
@@ -197,7 +240,10 @@ impl<'a> Drill<'a> {
         stalled: Option<&Process>,
     ) -> Result<(History, Duration)> {
         let (topic, rate, old) = (self.topic.clone(), self.arguments.rate, self.source);
-        let (source, target) = (self.clusters[old].bootstrap(), self.clusters[1 - old].bootstrap());
+        let (source, target) = (
+            self.clusters[old].bootstrap(),
+            self.clusters[1 - old].bootstrap(),
+        );
         tokio::select! {
             failed = writer.write(&source, &topic, rate, usize::MAX) => failed?,
             killed = self.kill_source_after(lasts, stalled) => killed?,
@@ -208,33 +254,54 @@ impl<'a> Drill<'a> {
         let promotion = self.promote().await?;
         copied.extend(read_log(&target, &topic, ends(&copied, self.starts)).await?);
         writer.write(&target, &topic, rate, 3).await?;
-        let (added, log) =
-            (std::mem::take(&mut writer.acknowledged), read_log(&target, &topic, self.starts).await?);
-        let readings = self.move_readers(before, ends(&copied, self.starts), ends(&log, self.starts)).await?;
+        let (added, log) = (
+            std::mem::take(&mut writer.acknowledged),
+            read_log(&target, &topic, self.starts).await?,
+        );
+        let readings = self
+            .move_readers(before, ends(&copied, self.starts), ends(&log, self.starts))
+            .await?;
         self.clusters[old].start_all()?;
         self.wait_in_sync().await?;
         if self.reverses() {
             (self.source, self.starts) = (1 - old, ends(&log, self.starts));
         }
-        Ok((History { acknowledged, copied, added, log, readings }, promotion))
+        Ok((
+            History {
+                acknowledged,
+                copied,
+                added,
+                log,
+                readings,
+            },
+            promotion,
+        ))
     }
 
     /// Waits until the mirror keeps every group's offsets moving, lets the load go on, and kills all nodes.
-    async fn kill_source_after(&mut self, lasts: Duration, stalled: Option<&Process>) -> Result<()> {
+    async fn kill_source_after(
+        &mut self,
+        lasts: Duration,
+        stalled: Option<&Process>,
+    ) -> Result<()> {
         let began = Instant::now();
         for kind in [Kind::JavaGroup, Kind::LibrdkafkaGroup] {
             let mut last = self.starts;
             for _ in 0..2 {
                 last = loop {
                     match self.offsets_on_target(kind).await? {
-                        offsets if offsets.iter().zip(last).all(|(now, last)| *now > last) => break offsets,
+                        offsets if offsets.iter().zip(last).all(|(now, last)| *now > last) => {
+                            break offsets;
+                        }
                         _ => pause(began, "the mirror does not copy the groups' offsets").await?,
                     }
                 };
             }
         }
         sleep(lasts).await;
-        let Some(mirror) = stalled else { return self.clusters[self.source].kill_all() };
+        let Some(mirror) = stalled else {
+            return self.clusters[self.source].kill_all();
+        };
         kill_process(Pid::from_child(&mirror.0), Signal::STOP)?;
         sleep(STALL).await;
         self.clusters[self.source].kill_all()?;
@@ -247,7 +314,9 @@ impl<'a> Drill<'a> {
             .list_group_offsets(&kind.group(&self.topic), None)
             .await?;
         Ok(std::array::from_fn(|at| {
-            offsets.get(&TopicPartition::new(&self.topic, at as i32)).map_or(0, |it| it.offset)
+            offsets
+                .get(&TopicPartition::new(&self.topic, at as i32))
+                .map_or(0, |it| it.offset)
         }))
     }
 
@@ -258,12 +327,21 @@ impl<'a> Drill<'a> {
         }
         let mut command = Command::new(&self.klamm);
         command
-            .args(["mirror", "promote", "--force", "--clusters", ALIASES[1 - self.source], "--config"])
+            .args([
+                "mirror",
+                "promote",
+                "--force",
+                "--clusters",
+                ALIASES[1 - self.source],
+                "--config",
+            ])
             .arg(&self.file);
         command.args(self.reverses().then_some("--reverse"));
         let began = Instant::now();
         // The proxies between the nodes run on this thread.
-        let output = tokio::task::spawn_blocking(move || command.output()).await.map_err(failure)??;
+        let output = tokio::task::spawn_blocking(move || command.output())
+            .await
+            .map_err(failure)??;
         output
             .status
             .success()
@@ -286,8 +364,14 @@ impl<'a> Drill<'a> {
                 Kind::OwnOffsets => std::array::from_fn(|at| positions[at].min(copied[at])),
                 _ => self.offsets_on_target(kind).await?,
             };
-            self.readers.push(Reader::start(kind, &target, &self.topic, resumes_at)?);
-            readings.push(Reading { kind, before, resumes_at, after: Vec::new() });
+            self.readers
+                .push(Reader::start(kind, &target, &self.topic, resumes_at)?);
+            readings.push(Reading {
+                kind,
+                before,
+                resumes_at,
+                after: Vec::new(),
+            });
         }
         for (reading, reader) in readings.iter_mut().zip(&self.readers) {
             while ends(&reading.after, log_ends) != ends(&reading.after, Offsets::default()) {
@@ -301,5 +385,7 @@ impl<'a> Drill<'a> {
 
 async fn pause(began: Instant, complaint: &str) -> Result<()> {
     sleep(POLL).await;
-    (began.elapsed() < PATIENCE).then_some(()).ok_or_else(|| Failure::new(complaint))
+    (began.elapsed() < PATIENCE)
+        .then_some(())
+        .ok_or_else(|| Failure::new(complaint))
 }

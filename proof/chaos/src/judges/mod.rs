@@ -10,8 +10,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use klamm_client::{
-    Admin, AlterConfig, ConfigChange, ConfigResource, ConsumeError, Consumer, ConsumerConfig, Event,
-    IsolationLevel, NewTopic, OffsetSpec, StartAt, TopicPartition,
+    Admin, AlterConfig, ConfigChange, ConfigResource, ConsumeError, Consumer, ConsumerConfig,
+    Event, IsolationLevel, NewTopic, OffsetSpec, StartAt, TopicPartition,
 };
 use klamm_peers::launcher::Process;
 use klamm_peers::{jars, python};
@@ -61,8 +61,10 @@ struct Judge {
 impl Programs {
     pub(crate) fn fetch() -> Result<Self> {
         let options = ["-Xmx200m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
-        let java = jars::program("Judge", include_str!("Judge.java"), &options).map_err(Failure::new)?;
-        let mut librdkafka = Command::new(python::fetch(&klamm_peers::folder()).map_err(Failure::new)?);
+        let java =
+            jars::program("Judge", include_str!("Judge.java"), &options).map_err(Failure::new)?;
+        let mut librdkafka =
+            Command::new(python::fetch(&klamm_peers::folder()).map_err(Failure::new)?);
         librdkafka.args(["-c", include_str!("judge.py")]);
         Ok(Self([("Java", java), ("librdkafka", librdkafka)]))
     }
@@ -81,10 +83,18 @@ impl Judges {
         for (producer, (name, mut command)) in (1_u8..).zip(programs.0) {
             let lines = folder.join(format!("{name}.txt"));
             command.args([bootstrap, TOPIC]);
-            command.args([producer.to_string(), PARTITIONS.to_string(), TRANSACTION_RECORDS.to_string()]);
+            command.args([
+                producer.to_string(),
+                PARTITIONS.to_string(),
+                TRANSACTION_RECORDS.to_string(),
+            ]);
             command.stdin(Stdio::piped()).stdout(File::create(&lines)?);
             command.stderr(File::create(lines.with_extension("log"))?);
-            judges.0.push(Judge { name, process: Process::spawn(&mut command)?, lines });
+            judges.0.push(Judge {
+                name,
+                process: Process::spawn(&mut command)?,
+                lines,
+            });
         }
         for judge in &mut judges.0 {
             judge.wait_for("committed").await?;
@@ -98,22 +108,37 @@ impl Judges {
     pub(crate) async fn finish(mut self, bootstrap: &str) -> Result<History> {
         for judge in &mut self.0 {
             judge.check_alive()?;
-            judge.process.stdin.as_mut().map_or(Ok(()), |input| input.write_all(b"\n"))?;
+            judge
+                .process
+                .stdin
+                .as_mut()
+                .map_or(Ok(()), |input| input.write_all(b"\n"))?;
         }
         for judge in &mut self.0 {
             judge.wait_for("stopped").await?;
         }
-        let stuck = |_| Failure::new(format!("{TOPIC} cannot be read to its end; a transaction may hang"));
-        let stored = timeout(CATCH_UP_TIME_MAX, read_committed(bootstrap)).await.map_err(stuck)??;
+        let stuck = |_| {
+            Failure::new(format!(
+                "{TOPIC} cannot be read to its end; a transaction may hang"
+            ))
+        };
+        let stored = timeout(CATCH_UP_TIME_MAX, read_committed(bootstrap))
+            .await
+            .map_err(stuck)??;
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;
         loop {
-            let mut history =
-                History { stored: stored.clone(), shared: Some(Shared::default()), ..History::default() };
+            let mut history = History {
+                stored: stored.clone(),
+                shared: Some(Shared::default()),
+                ..History::default()
+            };
             for judge in &mut self.0 {
                 judge.check_alive()?;
                 testimony::add(&mut history, judge.name, &fs::read_to_string(&judge.lines)?)?;
             }
-            let is_behind = check(&history).iter().any(|it| matches!(it, Violation::NotDelivered { .. }));
+            let is_behind = check(&history)
+                .iter()
+                .any(|it| matches!(it, Violation::NotDelivered { .. }));
             if !is_behind || Instant::now() >= deadline {
                 return Ok(history);
             }
@@ -124,16 +149,23 @@ impl Judges {
 
 impl Judge {
     fn check_alive(&mut self) -> Result<()> {
-        let Some(status) = self.process.try_wait()? else { return Ok(()) };
+        let Some(status) = self.process.try_wait()? else {
+            return Ok(());
+        };
         Err(self.failure(&format!("has ended with {status}")))
     }
 
     async fn wait_for(&mut self, event: &str) -> Result<()> {
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;
-        while !fs::read_to_string(&self.lines)?.lines().any(|line| line.starts_with(event)) {
+        while !fs::read_to_string(&self.lines)?
+            .lines()
+            .any(|line| line.starts_with(event))
+        {
             self.check_alive()?;
             if Instant::now() >= deadline {
-                return Err(self.failure(&format!("never gets to \"{event}\" on a cluster without faults")));
+                return Err(self.failure(&format!(
+                    "never gets to \"{event}\" on a cluster without faults"
+                )));
             }
             sleep(LOOK).await;
         }
@@ -141,21 +173,34 @@ impl Judge {
     }
 
     fn failure(&self, what: &str) -> Failure {
-        Failure::new(format!("{} {what}; see {}", self.name, self.lines.with_extension("log").display()))
+        Failure::new(format!(
+            "{} {what}; see {}",
+            self.name,
+            self.lines.with_extension("log").display()
+        ))
     }
 }
 
 async fn prepare(admin: &Admin) -> Result<()> {
-    let topic = NewTopic { partitions: Some(PARTITIONS), ..NewTopic::new(TOPIC) };
+    let topic = NewTopic {
+        partitions: Some(PARTITIONS),
+        ..NewTopic::new(TOPIC)
+    };
     for (name, created) in admin.create_topics(&[topic], false).await? {
         created.map_err(|refusal| Failure::new(format!("topic {name}: {refusal}")))?;
     }
-    let settings = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")];
+    let settings = [
+        ("share.auto.offset.reset", "earliest"),
+        ("share.isolation.level", "read_committed"),
+    ];
     let set = |(name, value): (&str, &str)| AlterConfig {
         name: name.to_owned(),
         change: ConfigChange::Set(value.to_owned()),
     };
-    let changes = [(ConfigResource::group(SHARE_GROUP), settings.map(set).to_vec())];
+    let changes = [(
+        ConfigResource::group(SHARE_GROUP),
+        settings.map(set).to_vec(),
+    )];
     for (_, altered) in admin.alter_configs(&changes, false).await? {
         altered.map_err(|refusal| Failure::new(format!("group {SHARE_GROUP}: {refusal}")))?;
     }
@@ -168,14 +213,27 @@ async fn read_committed(bootstrap: &str) -> Result<ByPartition> {
     (config.isolation_level, config.enable_partition_eof) = (IsolationLevel::ReadCommitted, true);
     let (mut consumer, mut stored) = (Consumer::new(config)?, ByPartition::new());
     let partitions = (0..PARTITIONS).map(|index| TopicPartition::new(TOPIC, index));
-    partitions.clone().for_each(|partition| consumer.assign_also(partition, StartAt::Earliest));
-    let latest = partitions.map(|partition| (partition, OffsetSpec::Latest)).collect();
-    for (partition, end) in consumer.admin().list_offsets(&latest, IsolationLevel::ReadUncommitted).await? {
-        let end = end.map_err(|refusal| Failure::new(format!("{partition}: {refusal}")))?.offset;
+    partitions
+        .clone()
+        .for_each(|partition| consumer.assign_also(partition, StartAt::Earliest));
+    let latest = partitions
+        .map(|partition| (partition, OffsetSpec::Latest))
+        .collect();
+    for (partition, end) in consumer
+        .admin()
+        .list_offsets(&latest, IsolationLevel::ReadUncommitted)
+        .await?
+    {
+        let end = end
+            .map_err(|refusal| Failure::new(format!("{partition}: {refusal}")))?
+            .offset;
         while consumer.position(&partition) < end {
             match consumer.next().await {
                 Ok(Event::Records(records)) => {
-                    stored.entry(records.partition().partition).or_default().extend(placed(&records));
+                    stored
+                        .entry(records.partition().partition)
+                        .or_default()
+                        .extend(placed(&records));
                 }
                 Ok(_) | Err(ConsumeError::Request(_)) => {}
                 Err(error) => return Err(Failure::new(format!("{TOPIC} cannot be read: {error}"))),

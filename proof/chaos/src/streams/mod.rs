@@ -52,11 +52,18 @@ repartition.purge.interval.ms=5000
 ";
 
 /// Returns whether every input was counted once.
-pub(crate) async fn run(arguments: &Arguments, seed: u64, folder: &Path, seconds: u64) -> Result<bool> {
+pub(crate) async fn run(
+    arguments: &Arguments,
+    seed: u64,
+    folder: &Path,
+    seconds: u64,
+) -> Result<bool> {
     let program = program()?;
     let mut cluster = Cluster::start(arguments, folder, false).await?;
     in_sync(&cluster, arguments).await?;
-    count_under_fire(&mut cluster, arguments, &program, seed, folder, seconds).await.map(|()| true)
+    count_under_fire(&mut cluster, arguments, &program, seed, folder, seconds)
+        .await
+        .map(|()| true)
 }
 
 /// Returns the application. Building it blocks, so it is done before the proxies run.
@@ -74,16 +81,22 @@ pub(crate) async fn count_under_fire(
     seconds: u64,
 ) -> Result<()> {
     let words = Words::create(cluster.bootstrap(), APPLICATION).await?;
-    let instances = (1..=INSTANCES).map(|id| start_instance(program, id, folder, &cluster.bootstrap()));
+    let instances =
+        (1..=INSTANCES).map(|id| start_instance(program, id, folder, &cluster.bootstrap()));
     let mut instances = instances.collect::<Result<Vec<_>>>()?;
     let (until, counted) = (Instant::now() + Duration::from_secs(seconds), Cell::new(0));
     let nodes = harm_nodes(cluster, arguments, seed, until);
-    let faults = async { tokio::try_join!(nodes, harm_instances(&mut instances, seed, until, &counted)) };
+    let faults =
+        async { tokio::try_join!(nodes, harm_instances(&mut instances, seed, until, &counted)) };
     let (sent, total) = tokio::sync::oneshot::channel();
     let load = async {
         let (count, faults) = tokio::try_join!(words.send(arguments.rate, until), faults)?;
-        println!("\n{} faults of nodes, {} of instances; {count} words sent", faults.0, faults.1);
-        sent.send(count).map_err(|_| Failure::new("the reader has ended early"))
+        println!(
+            "\n{} faults of nodes, {} of instances; {count} words sent",
+            faults.0, faults.1
+        );
+        sent.send(count)
+            .map_err(|_| Failure::new("the reader has ended early"))
     };
     let ((), mut counts) = tokio::try_join!(load, words.follow(&counted, total))?;
     for instance in &mut instances {
@@ -91,7 +104,10 @@ pub(crate) async fn count_under_fire(
         instance.stop().await?;
     }
     counts.finish().await?;
-    println!("{} counts read with read_committed: every input was counted once", counted.get());
+    println!(
+        "{} counts read with read_committed: every input was counted once",
+        counted.get()
+    );
     Ok(())
 }
 
@@ -114,24 +130,49 @@ pub(crate) async fn in_sync(cluster: &Cluster, arguments: &Arguments) -> Result<
 
 fn check_alive(instance: &mut Node) -> Result<()> {
     match instance.has_died()? {
-        true => Err(Failure::new(format!("instance {} ended by itself", instance.id))),
+        true => Err(Failure::new(format!(
+            "instance {} ended by itself",
+            instance.id
+        ))),
         false => Ok(()),
     }
 }
 
 /// Returns the number of faults.
-async fn harm_nodes(cluster: &mut Cluster, arguments: &Arguments, seed: u64, until: Instant) -> Result<u32> {
-    let mut kinds: Vec<_> = arguments.faults.iter().copied().filter(|kind| *kind != Kind::FullDisk).collect();
+async fn harm_nodes(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    seed: u64,
+    until: Instant,
+) -> Result<u32> {
+    let mut kinds: Vec<_> = arguments
+        .faults
+        .iter()
+        .copied()
+        .filter(|kind| *kind != Kind::FullDisk)
+        .collect();
     let mut cut_offs = None;
     if kinds.is_empty() {
-        cut_offs = Some(Draws::new(seed.wrapping_add(1), arguments.nodes, CUT_OFFS.to_vec()));
+        cut_offs = Some(Draws::new(
+            seed.wrapping_add(1),
+            arguments.nodes,
+            CUT_OFFS.to_vec(),
+        ));
         kinds = NODE_FAULTS.to_vec();
     }
     let (mut draws, mut faults) = (Draws::new(seed, arguments.nodes, kinds), 0_u32);
     while Instant::now() < until {
-        let cut_off = cut_offs.as_mut().filter(|_| faults % 2 == 0).map(Draws::draw);
-        let draw =
-            cut_off.map_or_else(|| draws.draw(), |it| Draw { lasts: CUT_OFF_TIME_MIN + 2 * it.lasts, ..it });
+        let cut_off = cut_offs
+            .as_mut()
+            .filter(|_| faults % 2 == 0)
+            .map(Draws::draw);
+        let draw = cut_off.map_or_else(
+            || draws.draw(),
+            |it| Draw {
+                lasts: CUT_OFF_TIME_MIN + 2 * it.lasts,
+                ..it
+            },
+        );
         sleep(6 * draw.after).await;
         println!("node {}: {} for {:.1?}", draw.node, draw.kind, draw.lasts);
         cluster.suffer(&draw).await?;
@@ -151,7 +192,13 @@ async fn harm_instances(
     until: Instant,
     counted: &Cell<u64>,
 ) -> Result<u32> {
-    let kinds = vec![Kind::Kill, Kind::Kill, Kind::Pause, Kind::Wipe, Kind::Restart];
+    let kinds = vec![
+        Kind::Kill,
+        Kind::Kill,
+        Kind::Pause,
+        Kind::Wipe,
+        Kind::Restart,
+    ];
     let (mut draws, mut faults) = (Draws::new(!seed, INSTANCES, kinds), 0);
     while Instant::now() < until {
         let draw = draws.draw();

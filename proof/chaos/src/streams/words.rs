@@ -6,8 +6,8 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use klamm_client::{
-    Consumer, ConsumerConfig, Event, NewTopic, OffsetSpec, Producer, ProducerConfig, ProducerRecord, StartAt,
-    TopicPartition,
+    Consumer, ConsumerConfig, Event, NewTopic, OffsetSpec, Producer, ProducerConfig,
+    ProducerRecord, StartAt, TopicPartition,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -44,18 +44,27 @@ impl Words {
     pub(super) async fn create(bootstrap: String, application: &str) -> Result<Self> {
         let [input, output] = ["input", "output"].map(|topic| format!("{application}-{topic}"));
         let producer = Producer::new(ProducerConfig::new(&bootstrap)?)?;
-        let topics =
-            [&input, &output].map(|name| NewTopic { partitions: Some(PARTITIONS), ..NewTopic::new(name) });
+        let topics = [&input, &output].map(|name| NewTopic {
+            partitions: Some(PARTITIONS),
+            ..NewTopic::new(name)
+        });
         for (_, created) in producer.admin().create_topics(&topics, false).await? {
             created.map_err(failure)?;
         }
-        Ok(Self { bootstrap, producer, input, output })
+        Ok(Self {
+            bootstrap,
+            producer,
+            input,
+            output,
+        })
     }
 
     /// Sends so many words a second. Returns their number once all are acknowledged.
     pub(super) async fn send(&self, rate: u32, until: Instant) -> Result<u64> {
-        let (mut ticks, mut deliveries) =
-            (tokio::time::interval(Duration::from_secs(1) / TICKS_PER_SECOND), Vec::new());
+        let (mut ticks, mut deliveries) = (
+            tokio::time::interval(Duration::from_secs(1) / TICKS_PER_SECOND),
+            Vec::new(),
+        );
         while ticks.tick().await < until {
             for _ in 0..rate / TICKS_PER_SECOND {
                 let number = deliveries.len() as u64;
@@ -80,9 +89,15 @@ impl Words {
         config.set("isolation.level", "read_committed")?;
         config.enable_partition_eof = true;
         let consumer = Consumer::new(config)?;
-        (0..PARTITIONS)
-            .for_each(|it| consumer.assign_also(TopicPartition::new(&self.output, it), StartAt::Earliest));
-        let mut counts = Counts { consumer, latest: vec![0; WORDS as usize], counted, sent: 0 };
+        (0..PARTITIONS).for_each(|it| {
+            consumer.assign_also(TopicPartition::new(&self.output, it), StartAt::Earliest)
+        });
+        let mut counts = Counts {
+            consumer,
+            latest: vec![0; WORDS as usize],
+            counted,
+            sent: 0,
+        };
         counts.sent = loop {
             tokio::select! {
                 sent = &mut sent => break sent.map_err(failure)?,
@@ -99,8 +114,12 @@ impl Words {
 impl Counts<'_> {
     /// Reads to the end of the output, and compares each word's last count with the input.
     pub(super) async fn finish(&mut self) -> Result<()> {
-        let ends =
-            self.consumer.assignment().into_iter().map(|partition| (partition, OffsetSpec::Latest)).collect();
+        let ends = self
+            .consumer
+            .assignment()
+            .into_iter()
+            .map(|partition| (partition, OffsetSpec::Latest))
+            .collect();
         for (partition, end) in self.consumer.list_offsets(&ends).await? {
             let end = end.map_err(failure)?.offset;
             while self.consumer.position(&partition) < end {
@@ -121,17 +140,30 @@ impl Counts<'_> {
     async fn read_in_time(&mut self) -> Result<()> {
         let read = timeout(CATCH_UP_TIME_MAX, self.read()).await;
         read.map_err(|_| {
-            failure(format_args!("the output ends after {} of {} counts", self.counted.get(), self.sent))
+            failure(format_args!(
+                "the output ends after {} of {} counts",
+                self.counted.get(),
+                self.sent
+            ))
         })?
     }
 
     async fn read(&mut self) -> Result<()> {
-        let Event::Records(records) = self.consumer.next().await.map_err(failure)? else { return Ok(()) };
+        let Event::Records(records) = self.consumer.next().await.map_err(failure)? else {
+            return Ok(());
+        };
         for record in &records {
             let record = record.map_err(failure)?;
-            let word: usize =
-                String::from_utf8_lossy(record.key.unwrap_or_default()).parse().map_err(failure)?;
-            let count = u64::from_be_bytes(record.value.unwrap_or_default().try_into().map_err(failure)?);
+            let word: usize = String::from_utf8_lossy(record.key.unwrap_or_default())
+                .parse()
+                .map_err(failure)?;
+            let count = u64::from_be_bytes(
+                record
+                    .value
+                    .unwrap_or_default()
+                    .try_into()
+                    .map_err(failure)?,
+            );
             let before = std::mem::replace(&mut self.latest[word], count);
             if count != before + 1 {
                 let place = format!("{}@{}", records.partition(), record.offset);

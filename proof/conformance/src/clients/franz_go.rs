@@ -10,8 +10,18 @@ use crate::verdict::{Fault, Verdict, expect};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("franz-go", "kgo-tests", Needs::Broker, kgo_tests),
-    Check::new("franz-go", "kgo-tests-on-three", Needs::Machine, kgo_tests_on_three),
-    Check::new("franz-go", "kgo-tests-through-kills", Needs::Machine, kgo_tests_through_kills),
+    Check::new(
+        "franz-go",
+        "kgo-tests-on-three",
+        Needs::Machine,
+        kgo_tests_on_three,
+    ),
+    Check::new(
+        "franz-go",
+        "kgo-tests-through-kills",
+        Needs::Machine,
+        kgo_tests_through_kills,
+    ),
 ];
 
 /// All but two of SCRAM and one for brokers that do not advertise Produce v2. Others would skip
@@ -59,16 +69,23 @@ fn kgo_tests_through_kills(stage: &Stage<'_>) -> Verdict {
         cluster.kill(node)
     })?;
     judge(stage, &output)?;
-    stage
-        .report(format!("{kills} times a node was killed meanwhile, each down for {} s", DOWN_TIME.as_secs()))
+    stage.report(format!(
+        "{kills} times a node was killed meanwhile, each down for {} s",
+        DOWN_TIME.as_secs()
+    ))
 }
 
 /// Three nodes that are broker and controller each, and the tests for them.
 fn three<'a>(stage: &'a Stage<'_>) -> Verdict<(Cluster<'a>, Command)> {
-    let software = stage.software.ok_or_else(|| Fault::Skipped("it needs nodes of its own".to_owned()))?;
+    let software = stage
+        .software
+        .ok_or_else(|| Fault::Skipped("it needs nodes of its own".to_owned()))?;
     only_in_full(stage)?;
     let members = [(software, "broker,controller"); NODES];
-    let settings = [("default.replication.factor", "3"), ("min.insync.replicas", "2")];
+    let settings = [
+        ("default.replication.factor", "3"),
+        ("min.insync.replicas", "2"),
+    ];
     let root = stage.scratch().join("cluster");
     let mut cluster = Cluster::format(&root, stage.peers, &members, &settings, Voters::Static)?;
     cluster.start_all()?;
@@ -77,29 +94,52 @@ fn three<'a>(stage: &'a Stage<'_>) -> Verdict<(Cluster<'a>, Command)> {
 }
 
 fn only_in_full(stage: &Stage<'_>) -> Verdict {
-    if stage.is_full { Ok(()) } else { Err(Fault::Skipped("it takes minutes; --full runs it".to_owned())) }
+    if stage.is_full {
+        Ok(())
+    } else {
+        Err(Fault::Skipped(
+            "it takes minutes; --full runs it".to_owned(),
+        ))
+    }
 }
 
 fn tests(stage: &Stage<'_>, bootstrap: &str, replicas: usize) -> Verdict<Command> {
     only_in_full(stage)?;
     let package = stage.peers.franz_go()?;
     let mut command = Command::new(package.join("kgo.test"));
-    command.args(["-test.v", "-test.timeout=14m"]).current_dir(package);
-    command.env("KGO_SEEDS", bootstrap).env("KGO_TEST_RF", replicas.to_string());
+    command
+        .args(["-test.v", "-test.timeout=14m"])
+        .current_dir(package);
+    command
+        .env("KGO_SEEDS", bootstrap)
+        .env("KGO_TEST_RF", replicas.to_string());
     command.env("KGO_TEST_RECORDS", "50000");
     Ok(command)
 }
 
 fn judge(stage: &Stage<'_>, output: &Output) -> Verdict {
     let names = |word: &str| -> Vec<String> {
-        let lines = output.stdout.lines().filter_map(|line| line.strip_prefix(word));
-        lines.filter_map(|rest| rest.split_whitespace().next().map(str::to_owned)).collect()
+        let lines = output
+            .stdout
+            .lines()
+            .filter_map(|line| line.strip_prefix(word));
+        lines
+            .filter_map(|rest| rest.split_whitespace().next().map(str::to_owned))
+            .collect()
     };
     let [passed, failed, skipped] = ["--- PASS: ", "--- FAIL: ", "--- SKIP: "].map(names);
     stage.note(format!("skipped: {skipped:?}"))?;
-    expect(failed.is_empty(), "no test to fail", || format!("{} fail: {}", failed.len(), failed.join(" ")))?;
-    expect(passed.len() >= PASSED_MIN, &format!("at least {PASSED_MIN} tests to pass"), || {
-        format!("{} pass; {:?}: {}", passed.len(), output.end, output.stderr)
+    expect(failed.is_empty(), "no test to fail", || {
+        format!("{} fail: {}", failed.len(), failed.join(" "))
     })?;
-    stage.report(format!("{} tests pass, {} skip themselves", passed.len(), skipped.len()))
+    expect(
+        passed.len() >= PASSED_MIN,
+        &format!("at least {PASSED_MIN} tests to pass"),
+        || format!("{} pass; {:?}: {}", passed.len(), output.end, output.stderr),
+    )?;
+    stage.report(format!(
+        "{} tests pass, {} skip themselves",
+        passed.len(),
+        skipped.len()
+    ))
 }

@@ -13,9 +13,19 @@ pub(crate) const CHECKS: &[Check] = &[
     Check::new(KCAT, "codecs", Needs::Broker, codecs),
     Check::new(KCAT, "nulls", Needs::Broker, nulls),
     Check::new(KCAT, "offsets", Needs::Broker, offsets),
-    Check::new(KCAT, "offset-by-timestamp", Needs::Broker, offset_by_timestamp),
+    Check::new(
+        KCAT,
+        "offset-by-timestamp",
+        Needs::Broker,
+        offset_by_timestamp,
+    ),
     Check::new(KCAT, "balanced-group", Needs::Broker, balanced_group),
-    Check::new(KCAT, "idempotent-producer", Needs::Broker, idempotent_producer),
+    Check::new(
+        KCAT,
+        "idempotent-producer",
+        Needs::Broker,
+        idempotent_producer,
+    ),
 ];
 
 /// What kcat printed; arguments are separated by spaces.
@@ -26,7 +36,10 @@ fn kcat(stage: &Stage<'_>, args: &str, input: &str) -> Verdict<String> {
 /// The same with arguments that hold spaces.
 fn kcat_with(stage: &Stage<'_>, args: &str, more: &[&str], input: &str) -> Verdict<String> {
     let mut command = Command::new(stage.peers.kcat()?);
-    command.args(["-q", "-b", stage.bootstrap]).args(args.split_whitespace()).args(more);
+    command
+        .args(["-q", "-b", stage.bootstrap])
+        .args(args.split_whitespace())
+        .args(more);
     Ok(stage.run(&mut command, input)?.stdout)
 }
 
@@ -38,15 +51,31 @@ fn metadata(stage: &Stage<'_>) -> Verdict {
     let address = format!("at {}", stage.bootstrap);
     expect_all(
         &all,
-        &["1 brokers:", &address, "(controller)", &format!("topic \"{topic}\" with 1 partitions:")],
+        &[
+            "1 brokers:",
+            &address,
+            "(controller)",
+            &format!("topic \"{topic}\" with 1 partitions:"),
+        ],
     )?;
     let one = kcat(stage, &format!("-L -J -t {topic}"), "")?;
-    expect_all(&one, &[&format!("\"topic\":\"{topic}\""), "\"partition\":0", "\"isrs\":[{\"id\":"])
+    expect_all(
+        &one,
+        &[
+            &format!("\"topic\":\"{topic}\""),
+            "\"partition\":0",
+            "\"isrs\":[{\"id\":",
+        ],
+    )
 }
 
 fn keys_and_headers(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("keyed");
-    kcat(stage, &format!("-P -t {topic} -K : -H color=red -H size=9"), "a:1\nb:2\nc:3:4\n")?;
+    kcat(
+        stage,
+        &format!("-P -t {topic} -K : -H color=red -H size=9"),
+        "a:1\nb:2\nc:3:4\n",
+    )?;
     let came = kcat_with(
         stage,
         &format!("-C -t {topic} -o beginning -e -f"),
@@ -54,19 +83,35 @@ fn keys_and_headers(stage: &Stage<'_>) -> Verdict {
         "",
     )?;
     let line = |offset, key, value: &str| {
-        format!("{topic} 0 {offset} {key}={value} [color=red,size=9] 1 {}\n", value.len())
+        format!(
+            "{topic} 0 {offset} {key}={value} [color=red,size=9] 1 {}\n",
+            value.len()
+        )
     };
-    expect_equal("records", came, line(0, "a", "1") + &line(1, "b", "2") + &line(2, "c", "3:4"))
+    expect_equal(
+        "records",
+        came,
+        line(0, "a", "1") + &line(1, "b", "2") + &line(2, "c", "3:4"),
+    )
 }
 
 fn codecs(stage: &Stage<'_>) -> Verdict {
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let topic = stage.own(codec);
-        let input: String =
-            (0..2_000).map(|i| format!("record {i} of a batch that is worth compressing\n")).collect();
-        kcat(stage, &format!("-P -t {topic} -z {codec} -X linger.ms=50"), &input)?;
+        let input: String = (0..2_000)
+            .map(|i| format!("record {i} of a batch that is worth compressing\n"))
+            .collect();
+        kcat(
+            stage,
+            &format!("-P -t {topic} -z {codec} -X linger.ms=50"),
+            &input,
+        )?;
         let came = kcat(stage, &format!("-C -t {topic} -o beginning -e"), "")?;
-        expect(came == input, &format!("the {codec} records as produced"), || came.clone())?;
+        expect(
+            came == input,
+            &format!("the {codec} records as produced"),
+            || came.clone(),
+        )?;
     }
     Ok(())
 }
@@ -104,15 +149,28 @@ fn offsets(stage: &Stage<'_>) -> Verdict {
 fn offset_by_timestamp(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("times");
     kcat(stage, &format!("-P -t {topic} -p 0"), "first\n")?;
-    let first = kcat_with(stage, &format!("-C -t {topic} -o beginning -e -f"), &["%T"], "")?;
+    let first = kcat_with(
+        stage,
+        &format!("-C -t {topic} -o beginning -e -f"),
+        &["%T"],
+        "",
+    )?;
     let after = first.trim().parse::<i64>().map_or(0, |time| time + 1);
     kcat(stage, &format!("-P -t {topic} -p 0"), "second\nthird\n")?;
     for (time, offset) in [(after - 1, "0"), (after, "1"), (after + 3_600_000, "-1")] {
         let came = kcat(stage, &format!("-Q -t {topic}:0:{time}"), "")?;
-        expect_equal(&format!("offset at {time}"), came.trim(), &format!("{topic} [0] offset {offset}"))?;
+        expect_equal(
+            &format!("offset at {time}"),
+            came.trim(),
+            &format!("{topic} [0] offset {offset}"),
+        )?;
     }
     let came = kcat(stage, &format!("-C -t {topic} -p 0 -o s@{after} -e"), "")?;
-    expect_equal("records from the second's time on", came.as_str(), "second\nthird\n")
+    expect_equal(
+        "records from the second's time on",
+        came.as_str(),
+        "second\nthird\n",
+    )
 }
 
 /// `-G` joins a group, commits, and a second member goes on where the first stopped.
@@ -122,7 +180,11 @@ fn balanced_group(stage: &Stage<'_>) -> Verdict {
     let consume = format!("-G {group} -X auto.offset.reset=earliest -e {topic}");
     expect_equal("records", kcat(stage, &consume, "")?.as_str(), "1\n2\n3\n")?;
     kcat(stage, &format!("-P -t {topic}"), "4\n")?;
-    expect_equal("records after the committed offset", kcat(stage, &consume, "")?.as_str(), "4\n")
+    expect_equal(
+        "records after the committed offset",
+        kcat(stage, &consume, "")?.as_str(),
+        "4\n",
+    )
 }
 
 fn idempotent_producer(stage: &Stage<'_>) -> Verdict {
@@ -131,5 +193,7 @@ fn idempotent_producer(stage: &Stage<'_>) -> Verdict {
     let settings = "-X enable.idempotence=true -X batch.num.messages=100 -X linger.ms=0";
     kcat(stage, &format!("-P -t {topic} {settings}"), &input)?;
     let came = kcat(stage, &format!("-C -t {topic} -o beginning -e"), "")?;
-    expect(came == input, "5000 records in order, each once", || came.clone())
+    expect(came == input, "5000 records in order, each once", || {
+        came.clone()
+    })
 }

@@ -29,10 +29,14 @@ const SLOW_CREATION: (&str, &str) = (
 );
 
 fn rdkafka(stage: &Stage<'_>) -> Verdict {
-    let software = stage.software.ok_or_else(|| Fault::Skipped("it needs a node of its own".to_owned()))?;
+    let software = stage
+        .software
+        .ok_or_else(|| Fault::Skipped("it needs a node of its own".to_owned()))?;
     let executables = executables(stage, &Crate::RDKAFKA)?;
     let in_use = |error| Fault::Skipped(format!("its tests need port {RDKAFKA_PORT}: {error}"));
-    TcpListener::bind(("127.0.0.1", RDKAFKA_PORT)).map(drop).map_err(in_use)?;
+    TcpListener::bind(("127.0.0.1", RDKAFKA_PORT))
+        .map(drop)
+        .map_err(in_use)?;
     let ports = [RDKAFKA_PORT, free_ports()?[1]];
     let plan = Plan {
         node_id: 0,
@@ -44,26 +48,38 @@ fn rdkafka(stage: &Stage<'_>) -> Verdict {
     };
     let folder = NodeFolder::planned(stage.scratch().join("node"), &plan)?;
     let node = software.start(&folder, stage.peers)?;
-    run_all(stage, &executables, &[SLOW_CREATION], &[("KAFKA_HOST", folder.address()), ("RUST_LOG", "off")])?;
+    run_all(
+        stage,
+        &executables,
+        &[SLOW_CREATION],
+        &[("KAFKA_HOST", folder.address()), ("RUST_LOG", "off")],
+    )?;
     node.stop()
 }
 
 /// One of its tests is about a topic that nobody creates.
 fn rskafka(stage: &Stage<'_>) -> Verdict {
-    let software = stage.software.ok_or_else(|| Fault::Skipped("it needs a node of its own".to_owned()))?;
+    let software = stage
+        .software
+        .ok_or_else(|| Fault::Skipped("it needs a node of its own".to_owned()))?;
     let executables = executables(stage, &Crate::RSKAFKA)?;
     let settings = [("auto.create.topics.enable", "false"), KEPT];
     let folder = NodeFolder::create(stage.scratch().join("node"), &settings)?;
     let node = software.start(&folder, stage.peers)?;
-    let environment =
-        [("TEST_INTEGRATION", "1"), ("TEST_BROKER_IMPL", "kafka"), ("KAFKA_CONNECT", folder.address())];
+    let environment = [
+        ("TEST_INTEGRATION", "1"),
+        ("TEST_BROKER_IMPL", "kafka"),
+        ("KAFKA_CONNECT", folder.address()),
+    ];
     run_all(stage, &executables, &[], &environment)?;
     node.stop()
 }
 
 fn executables(stage: &Stage<'_>, of: &Crate) -> Verdict<Vec<String>> {
     if !stage.is_full {
-        return Err(Fault::Skipped("building it takes minutes; --full does".to_owned()));
+        return Err(Fault::Skipped(
+            "building it takes minutes; --full does".to_owned(),
+        ));
     }
     let folder = stage.peers.tests_of(of)?;
     let text = fs::read_to_string(folder.join(EXECUTABLES))?;
@@ -93,13 +109,25 @@ fn run_all(
         }
     }
     let named = |word: &str| -> Vec<&str> {
-        results.iter().filter(|(_, result)| result == word).map(|(name, _)| name.as_str()).collect()
+        results
+            .iter()
+            .filter(|(_, result)| result == word)
+            .map(|(name, _)| name.as_str())
+            .collect()
     };
     let (passed, failed, ignored) = (named("ok"), named("FAILED"), named("ignored"));
-    let counts = format!("{} pass, {} fail, {} are ignored", passed.len(), failed.len(), ignored.len());
+    let counts = format!(
+        "{} pass, {} fail, {} are ignored",
+        passed.len(),
+        failed.len(),
+        ignored.len()
+    );
     stage.report(format!("of its own tests {counts}"))?;
-    again.iter().try_for_each(|name| stage.report(format!("`{name}` was made once more by itself")))?;
-    left.iter().try_for_each(|(name, reason)| stage.report(format!("`{name}*` is left out: {reason}")))?;
+    again
+        .iter()
+        .try_for_each(|name| stage.report(format!("`{name}` was made once more by itself")))?;
+    left.iter()
+        .try_for_each(|(name, reason)| stage.report(format!("`{name}*` is left out: {reason}")))?;
     expect(failed.is_empty(), "no test to fail", || failed.join(" "))?;
     expect(!passed.is_empty(), "tests that pass", || counts)
 }
@@ -112,12 +140,17 @@ fn run_one(
     environment: &[(&str, &str)],
 ) -> Verdict<Vec<(String, String)>> {
     let mut command = Command::new(executable);
-    command.arg("--test-threads=1").args(args).envs(environment.iter().copied());
+    command
+        .arg("--test-threads=1")
+        .args(args)
+        .envs(environment.iter().copied());
     command.current_dir(stage.scratch());
     let output = stage.run_to_any_end(&mut command, "")?;
     let results: Vec<_> = output.stdout.lines().filter_map(result).collect();
     let has_run = !results.is_empty() || output.stdout.contains("running 0 tests");
-    expect(has_run, "results of tests", || format!("{executable}: {:?}: {}", output.end, output.stderr))?;
+    expect(has_run, "results of tests", || {
+        format!("{executable}: {:?}: {}", output.end, output.stderr)
+    })?;
     Ok(results)
 }
 

@@ -20,8 +20,18 @@ use crate::verdict::{Fault, Verdict, expect, expect_all, rows};
 
 pub(crate) const CHECKS: &[Check] = &[
     Check::new("klamm-streams", "examples", Needs::Broker, examples),
-    Check::new("klamm-streams", "from-java-and-back", Needs::Broker, from_java_and_back),
-    Check::new("klamm-streams", "in-one-group-with-java", Needs::Broker, in_one_group),
+    Check::new(
+        "klamm-streams",
+        "from-java-and-back",
+        Needs::Broker,
+        from_java_and_back,
+    ),
+    Check::new(
+        "klamm-streams",
+        "in-one-group-with-java",
+        Needs::Broker,
+        in_one_group,
+    ),
 ];
 
 /// Each example, and a line that it prints.
@@ -53,7 +63,12 @@ fn examples(stage: &Stage<'_>) -> Verdict {
     for (name, line) in EXAMPLES {
         let mut command = Command::new(built(streams::example(name))?);
         expect_all(
-            &stage.run(command.arg(stage.bootstrap).env("TMPDIR", stage.scratch()), "")?.stdout,
+            &stage
+                .run(
+                    command.arg(stage.bootstrap).env("TMPDIR", stage.scratch()),
+                    "",
+                )?
+                .stdout,
             &[line],
         )?;
     }
@@ -63,9 +78,11 @@ fn examples(stage: &Stage<'_>) -> Verdict {
 /// Java uses its default, the classic protocol. Each instance is stopped while input is arriving.
 fn from_java_and_back(stage: &Stage<'_>) -> Verdict {
     let mut application = WordCount::create(stage, "at_least_once")?;
-    for (command, protocol) in
-        [(java()?, "classic"), (built(streams::rust())?, "streams"), (java()?, "classic")]
-    {
+    for (command, protocol) in [
+        (java()?, "classic"),
+        (built(streams::rust())?, "streams"),
+        (java()?, "classic"),
+    ] {
         let instance = application.start(command, protocol)?;
         application.send_and_check(&instance)?;
         application.send()?;
@@ -114,14 +131,29 @@ impl<'w> WordCount<'w> {
         only_in_full_runs(stage)?;
         let id = stage.own("words");
         for topic in ["input", "output"] {
-            stage.admin("TopicCommand", &format!("--create --topic {id}-{topic} --partitions 4"))?;
+            stage.admin(
+                "TopicCommand",
+                &format!("--create --topic {id}-{topic} --partitions 4"),
+            )?;
         }
-        Ok(Self { stage, id, guarantee, instances: 0, expected: BTreeMap::new() })
+        Ok(Self {
+            stage,
+            id,
+            guarantee,
+            instances: 0,
+            expected: BTreeMap::new(),
+        })
     }
 
     fn start(&mut self, mut command: Command, protocol: &str) -> Verdict<Instance> {
         self.instances += 1;
-        let Self { stage, id, guarantee, instances, .. } = self;
+        let Self {
+            stage,
+            id,
+            guarantee,
+            instances,
+            ..
+        } = self;
         let state = stage.scratch().join(instances.to_string());
         let settings = format!(
             "application.id={id}\nbootstrap.servers={}\nstate.dir={}\ngroup.protocol={protocol}\n\
@@ -129,18 +161,31 @@ impl<'w> WordCount<'w> {
             stage.bootstrap,
             state.display()
         );
-        command.arg("word-count").arg(stage.file(&format!("{instances}.properties"), &settings)?);
+        command
+            .arg("word-count")
+            .arg(stage.file(&format!("{instances}.properties"), &settings)?);
         let log = state.with_extension("log");
         let file = File::create(&log)?;
         Ok(Instance {
-            process: Process::spawn(command.stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file))?,
+            process: Process::spawn(
+                command
+                    .stdin(Stdio::piped())
+                    .stdout(file.try_clone()?)
+                    .stderr(file),
+            )?,
             log,
         })
     }
 
     fn kcat(&self, topic: &str, arguments: &[&str], input: &str) -> Verdict<String> {
         let mut kcat = Command::new(self.stage.peers.kcat()?);
-        kcat.args(["-b", self.stage.bootstrap, "-t", &format!("{}-{topic}", self.id)]).args(arguments);
+        kcat.args([
+            "-b",
+            self.stage.bootstrap,
+            "-t",
+            &format!("{}-{topic}", self.id),
+        ])
+        .args(arguments);
         Ok(self.stage.run(&mut kcat, input)?.stdout)
     }
 
@@ -149,14 +194,20 @@ impl<'w> WordCount<'w> {
         for line in 0..LINES {
             let words = [7, 31, 101].map(|words| format!("wört{}", line * line % words));
             lines += &format!("{line}:{}\n", words.join(" "));
-            words.into_iter().for_each(|word| *self.expected.entry(word).or_default() += 1);
+            words
+                .into_iter()
+                .for_each(|word| *self.expected.entry(word).or_default() += 1);
         }
         self.kcat("input", &["-P", "-K:"], &lines).map(drop)
     }
 
     /// Returns whether the last committed count of each word is the expected one.
     fn is_exact(&self) -> Verdict<bool> {
-        let output = self.kcat("output", &["-C", "-e", "-q", "-s", "value=>q", "-f", "%k %s\n"], "")?;
+        let output = self.kcat(
+            "output",
+            &["-C", "-e", "-q", "-s", "value=>q", "-f", "%k %s\n"],
+            "",
+        )?;
         let counts = rows(&output)
             .into_iter()
             .filter_map(|row| Some((row.first()?.to_string(), row.get(1)?.parse().ok()?)));
@@ -170,10 +221,14 @@ impl<'w> WordCount<'w> {
 
     fn finish(self, last: Instance) -> Verdict {
         last.stop()?;
-        expect(self.is_exact()?, "the counts to stay", || "they changed".to_owned())?;
+        expect(self.is_exact()?, "the counts to stay", || {
+            "they changed".to_owned()
+        })?;
         let words: u64 = self.expected.values().sum();
-        self.stage
-            .report(format!("{words} words counted once by {} instances, {}", self.instances, self.guarantee))
+        self.stage.report(format!(
+            "{words} words counted once by {} instances, {}",
+            self.instances, self.guarantee
+        ))
     }
 }
 
@@ -190,6 +245,8 @@ impl Instance {
     fn stop(mut self) -> Verdict {
         drop(self.process.stdin.take());
         let end = program::wait(&mut self.process, PATIENCE)?;
-        expect(end == End::Exit(0), "the instance to close", || tail(&self.log))
+        expect(end == End::Exit(0), "the instance to close", || {
+            tail(&self.log)
+        })
     }
 }

@@ -42,12 +42,20 @@ impl Voters {
     /// The line in the nodes' settings; controllers are given with their ids and addresses.
     fn line(self, controllers: &[(usize, String)]) -> String {
         let (name, texts): (_, Vec<_>) = match self {
-            Self::Static => {
-                ("voters", controllers.iter().map(|(id, address)| format!("{id}@{address}")).collect())
-            }
-            Self::Dynamic => {
-                ("bootstrap.servers", controllers.iter().map(|(_, address)| address.clone()).collect())
-            }
+            Self::Static => (
+                "voters",
+                controllers
+                    .iter()
+                    .map(|(id, address)| format!("{id}@{address}"))
+                    .collect(),
+            ),
+            Self::Dynamic => (
+                "bootstrap.servers",
+                controllers
+                    .iter()
+                    .map(|(_, address)| address.clone())
+                    .collect(),
+            ),
         };
         format!("controller.quorum.{name}={}", texts.join(","))
     }
@@ -71,7 +79,10 @@ impl<'a> Cluster<'a> {
         settings: &[(&str, &str)],
         voters: Voters,
     ) -> Verdict<Self> {
-        let ports = members.iter().map(|_| free_ports()).collect::<Result<Vec<_>, _>>()?;
+        let ports = members
+            .iter()
+            .map(|_| free_ports())
+            .collect::<Result<Vec<_>, _>>()?;
         let address = |ports: &[u16; 2]| format!("127.0.0.1:{}", ports[1]);
         let ids = 1..;
         let controllers: Vec<(usize, String)> = ids
@@ -82,11 +93,21 @@ impl<'a> Cluster<'a> {
             .map(|((id, _), ports)| (id, address(ports)))
             .collect();
         let quorum = voters.line(&controllers);
-        let replication_factor =
-            members.iter().filter(|(_, roles)| roles.contains("broker")).count().clamp(1, 3);
+        let replication_factor = members
+            .iter()
+            .filter(|(_, roles)| roles.contains("broker"))
+            .count()
+            .clamp(1, 3);
         let mut running = Vec::new();
         for ((node_id, (software, roles)), ports) in ids.zip(members).zip(ports) {
-            let plan = Plan { node_id, roles, ports, quorum: &quorum, replication_factor, settings };
+            let plan = Plan {
+                node_id,
+                roles,
+                ports,
+                quorum: &quorum,
+                replication_factor,
+                settings,
+            };
             let folder = NodeFolder::planned(root.join(format!("node-{node_id}")), &plan)?;
             let is_first = controllers.first().is_some_and(|(id, _)| *id == node_id);
             format_with(software, &folder, peers, voters.options(is_first))?;
@@ -98,7 +119,10 @@ impl<'a> Cluster<'a> {
                 node: None,
             });
         }
-        Ok(Self { peers, members: running })
+        Ok(Self {
+            peers,
+            members: running,
+        })
     }
 
     /// Takes everything from the disk of a node that is stopped, and formats it as one that joins.
@@ -125,7 +149,11 @@ impl<'a> Cluster<'a> {
     /// Starts all nodes at once: the first may wait for a majority before it listens.
     pub(crate) fn start_all(&mut self) -> Verdict {
         for member in &mut self.members {
-            member.node = Some(member.software.launch(&member.folder, self.peers, QUICK_JVM)?);
+            member.node = Some(
+                member
+                    .software
+                    .launch(&member.folder, self.peers, QUICK_JVM)?,
+            );
         }
         for member in &mut self.members {
             if let Some(node) = &mut member.node {
@@ -137,7 +165,10 @@ impl<'a> Cluster<'a> {
 
     /// SIGKILL.
     pub(crate) fn kill(&mut self, id: usize) -> Verdict {
-        self.member(id)?.node.take().map_or(Ok(()), |node| Ok(node.kill()?))
+        self.member(id)?
+            .node
+            .take()
+            .map_or(Ok(()), |node| Ok(node.kill()?))
     }
 
     /// SIGTERM.
@@ -156,20 +187,37 @@ impl<'a> Cluster<'a> {
     /// no follower had fetched that, and the logs would end differently.
     pub(crate) fn stop_all_without_election(&mut self, leader: usize) -> Verdict {
         let mut ids: Vec<usize> = (1..=self.members.len()).collect();
-        ids.sort_by_key(|id| (*id == leader, self.members[id - 1].roles.contains("controller")));
+        ids.sort_by_key(|id| {
+            (
+                *id == leader,
+                self.members[id - 1].roles.contains("controller"),
+            )
+        });
         ids.into_iter().try_for_each(|id| self.stop(id))
     }
 
     /// Where clients reach the brokers.
     pub(crate) fn bootstrap(&self) -> String {
-        let brokers = self.members.iter().filter(|member| member.roles.contains("broker"));
-        brokers.map(|member| member.folder.address().to_owned()).collect::<Vec<_>>().join(",")
+        let brokers = self
+            .members
+            .iter()
+            .filter(|member| member.roles.contains("broker"));
+        brokers
+            .map(|member| member.folder.address().to_owned())
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Where the controllers are reached.
     pub(crate) fn controllers(&self) -> String {
-        let controllers = self.members.iter().filter(|member| member.roles.contains("controller"));
-        controllers.map(|member| member.controller_address.clone()).collect::<Vec<_>>().join(",")
+        let controllers = self
+            .members
+            .iter()
+            .filter(|member| member.roles.contains("controller"));
+        controllers
+            .map(|member| member.controller_address.clone())
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     pub(crate) fn folder(&self, id: usize) -> &NodeFolder {

@@ -33,14 +33,27 @@ impl NodeFolder {
         let ports = free_ports()?;
         let quorum = format!("controller.quorum.voters=1@127.0.0.1:{}", ports[1]);
         let (roles, replication_factor) = ("broker,controller", 1);
-        Self::planned(root, &Plan { node_id: 1, roles, ports, quorum: &quorum, replication_factor, settings })
+        Self::planned(
+            root,
+            &Plan {
+                node_id: 1,
+                roles,
+                ports,
+                quorum: &quorum,
+                replication_factor,
+                settings,
+            },
+        )
     }
 
     /// Settings for this node.
     pub(crate) fn planned(root: PathBuf, plan: &Plan<'_>) -> io::Result<Self> {
         fs::create_dir_all(&root)?;
         fs::write(root.join("server.properties"), plan.properties(&root))?;
-        Ok(Self { root, address: plan.address() })
+        Ok(Self {
+            root,
+            address: plan.address(),
+        })
     }
 
     /// Where others reach a node that runs here: clients, or controllers if it is no broker.
@@ -87,7 +100,13 @@ impl Plan<'_> {
     }
 
     fn properties(&self, root: &Path) -> String {
-        let Self { node_id, roles, quorum, replication_factor, .. } = self;
+        let Self {
+            node_id,
+            roles,
+            quorum,
+            replication_factor,
+            ..
+        } = self;
         let mut file = format!(
             "process.roles={roles}\n\
              node.id={node_id}\n\
@@ -106,7 +125,10 @@ impl Plan<'_> {
             root.join("data").display()
         );
         if self.is_broker() {
-            file.push_str(&format!("advertised.listeners=PLAINTEXT://{}\n", self.address()));
+            file.push_str(&format!(
+                "advertised.listeners=PLAINTEXT://{}\n",
+                self.address()
+            ));
         }
         for (name, value) in self.settings {
             file.push_str(&format!("{name}={value}\n"));

@@ -67,23 +67,35 @@ impl Software {
                 let mut command = java(peers.broker_jars()?, jvm, "kafka.Kafka");
                 // Kafka reads signing keys only from URLs that its JVM is given.
                 let allowed = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://";
-                command.env("JDK_JAVA_OPTIONS", format!("{allowed}{}", folder.jwks().display()));
+                command.env(
+                    "JDK_JAVA_OPTIONS",
+                    format!("{allowed}{}", folder.jwks().display()),
+                );
                 command.arg(folder.settings());
                 command
             }
         };
-        Ok(Node(Process::spawn_logged(command.stdin(Stdio::null()), &folder.log())?))
+        Ok(Node(Process::spawn_logged(
+            command.stdin(Stdio::null()),
+            &folder.log(),
+        )?))
     }
 }
 
 /// Formats the folder with Kafka's own tool, and these options.
 pub(crate) fn format(folder: &NodeFolder, peers: &Peers, options: &[&str]) -> Verdict {
     let mut command = peers.broker_jvm("kafka.tools.StorageTool")?;
-    command.args(["format", "-t", CLUSTER_ID, "-c"]).arg(folder.settings()).args(options);
+    command
+        .args(["format", "-t", CLUSTER_ID, "-c"])
+        .arg(folder.settings())
+        .args(options);
     let output = program::run(&mut command, b"", START_TIME_MAX)?;
     match output.end {
         End::Exit(0) => Ok(()),
-        _ => Err(Fault::failed("StorageTool to format the folder", format!("{output:?}"))),
+        _ => Err(Fault::failed(
+            "StorageTool to format the folder",
+            format!("{output:?}"),
+        )),
     }
 }
 
@@ -94,7 +106,9 @@ pub(crate) fn format_with(
     peers: &Peers,
     options: &[&str],
 ) -> Verdict {
-    let Software::Klamm(binary) = software else { return format(folder, peers, options) };
+    let Software::Klamm(binary) = software else {
+        return format(folder, peers, options);
+    };
     let mut command = launcher::format_command(binary, CLUSTER_ID, &folder.settings());
     command.args(options);
     let output = program::run(&mut command, b"", START_TIME_MAX)?;
@@ -109,9 +123,14 @@ pub(crate) struct Node(Process);
 
 impl Node {
     fn wait_until_ready(&mut self, folder: &NodeFolder) -> Verdict {
-        self.0.wait_until_it_accepts(folder.address(), START_TIME_MAX).map_err(|error| {
-            Fault::failed("the node to accept connections", format!("{error}; {}", tail(&folder.log())))
-        })
+        self.0
+            .wait_until_it_accepts(folder.address(), START_TIME_MAX)
+            .map_err(|error| {
+                Fault::failed(
+                    "the node to accept connections",
+                    format!("{error}; {}", tail(&folder.log())),
+                )
+            })
     }
 
     /// The process's id.
@@ -122,7 +141,9 @@ impl Node {
     /// SIGTERM, and its end waited for.
     pub(crate) fn stop(mut self) -> Verdict {
         let status = self.0.stop(STOP_TIME_MAX)?;
-        status.map(drop).ok_or_else(|| Fault::failed("the node to stop after SIGTERM", "it ran on"))
+        status
+            .map(drop)
+            .ok_or_else(|| Fault::failed("the node to stop after SIGTERM", "it ran on"))
     }
 
     /// SIGKILL, and its end waited for.

@@ -21,10 +21,14 @@ pub(super) fn fetch(peers: &Path) -> Result<PathBuf, String> {
         fs::create_dir_all(&folder).map_err(said)?;
         let source = download()?;
         let mut copy = Command::new("cp");
-        copy.args(["-r", "--no-preserve=mode"]).arg(source.join(".")).arg(&folder);
+        copy.args(["-r", "--no-preserve=mode"])
+            .arg(source.join("."))
+            .arg(&folder);
         fetch_step(&mut copy, "franz-go could not be copied")?;
         let mut build = Command::new("go");
-        build.args(["test", "-c", "-o", "kgo.test", "."]).current_dir(&package);
+        build
+            .args(["test", "-c", "-o", "kgo.test", "."])
+            .current_dir(&package);
         fetch_step(&mut build, "franz-go's tests could not be built")?;
     }
     Ok(package)
@@ -34,10 +38,15 @@ pub(super) fn fetch(peers: &Path) -> Result<PathBuf, String> {
 fn download() -> Result<PathBuf, String> {
     let mut command = Command::new("go");
     command.args(["mod", "download", "-json", &format!("{MODULE}@{VERSION}")]);
-    let output = command.output().map_err(|error| format!("go is needed: {error}"))?;
+    let output = command
+        .output()
+        .map_err(|error| format!("go is needed: {error}"))?;
     let answer: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     match answer["Dir"].as_str() {
         Some(folder) => Ok(PathBuf::from(folder)),
-        None => Err(format!("franz-go could not be fetched with go: {}", answer["Error"])),
+        None => Err(format!(
+            "franz-go could not be fetched with go: {}",
+            answer["Error"]
+        )),
     }
 }

@@ -32,17 +32,25 @@ impl Engine {
     };
     pub(crate) const SPRING: Self = Self {
         name: "spring",
-        artifacts: &["org.springframework.kafka:spring-kafka:4.2.0", "org.slf4j:slf4j-simple:2.0.17"],
+        artifacts: &[
+            "org.springframework.kafka:spring-kafka:4.2.0",
+            "org.slf4j:slf4j-simple:2.0.17",
+        ],
     };
 
     fn pom(&self) -> String {
         let dependency = |artifact: &&str| {
-            let parts = ["groupId", "artifactId", "version"].into_iter().zip(artifact.split(':'));
-            let elements: Vec<_> = parts.map(|(tag, text)| format!("<{tag}>{text}</{tag}>")).collect();
+            let parts = ["groupId", "artifactId", "version"]
+                .into_iter()
+                .zip(artifact.split(':'));
+            let elements: Vec<_> = parts
+                .map(|(tag, text)| format!("<{tag}>{text}</{tag}>"))
+                .collect();
             format!("<dependency>{}</dependency>", elements.concat())
         };
         let dependencies: Vec<_> = self.artifacts.iter().map(dependency).collect();
-        include_str!("../../../peers/src/pom.xml").replace("{dependencies}", &dependencies.join("\n"))
+        include_str!("../../../peers/src/pom.xml")
+            .replace("{dependencies}", &dependencies.join("\n"))
     }
 }
 
@@ -58,11 +66,24 @@ pub(super) fn fetch(peers: &Path, engine: &Engine) -> Result<PathBuf, String> {
     if folder.exists() {
         fs::remove_dir_all(&folder).map_err(said)?;
     }
-    fs::create_dir_all(&folder).and_then(|()| fs::write(&wanted, pom)).map_err(said)?;
+    fs::create_dir_all(&folder)
+        .and_then(|()| fs::write(&wanted, pom))
+        .map_err(said)?;
     let mut maven = Command::new("mvn");
-    maven.args(["-q", "-B", "dependency:copy-dependencies", "-DincludeScope=runtime", "-f"]).arg(&wanted);
+    maven
+        .args([
+            "-q",
+            "-B",
+            "dependency:copy-dependencies",
+            "-DincludeScope=runtime",
+            "-f",
+        ])
+        .arg(&wanted);
     maven.arg(format!("-DoutputDirectory={}", folder.display()));
-    fetch_step(&mut maven, &format!("the jars of {} could not be fetched with mvn", engine.name))?;
+    fetch_step(
+        &mut maven,
+        &format!("the jars of {} could not be fetched with mvn", engine.name),
+    )?;
     fs::rename(wanted, fetched).map_err(said)?;
     Ok(folder)
 }

@@ -57,7 +57,10 @@ impl Peers {
     }
 
     pub(crate) fn kcat(&self) -> Verdict<&Path> {
-        found(self.kcat.get_or_init(|| on_path("kcat", "-V").or_else(|_| on_path("kafkacat", "-V"))))
+        found(
+            self.kcat
+                .get_or_init(|| on_path("kcat", "-V").or_else(|_| on_path("kafkacat", "-V"))),
+        )
     }
 
     /// A Python that can import `confluent_kafka`.
@@ -88,11 +91,17 @@ impl Peers {
 
     /// Apache Kafka's broker and its storage tool.
     pub(crate) fn broker_jars(&self) -> Verdict<&Path> {
-        found(self.broker_jars.get_or_init(|| jars::fetch(&self.folder, &Jars::BROKER)))
+        found(
+            self.broker_jars
+                .get_or_init(|| jars::fetch(&self.folder, &Jars::BROKER)),
+        )
     }
 
     fn tool_jars(&self) -> Verdict<&Path> {
-        found(self.tool_jars.get_or_init(|| jars::fetch(&self.folder, &Jars::TOOLS)))
+        found(
+            self.tool_jars
+                .get_or_init(|| jars::fetch(&self.folder, &Jars::TOOLS)),
+        )
     }
 
     /// Runs one of Kafka's tools, in a JVM that is kept for the next one.
@@ -107,7 +116,10 @@ impl Peers {
                 lock(&self.idle_tool_servers).push(server);
                 Ok(output)
             }
-            None => Err(Fault::failed(format!("{class} to end"), server.last_words())),
+            None => Err(Fault::failed(
+                format!("{class} to end"),
+                server.last_words(),
+            )),
         }
     }
 
@@ -134,7 +146,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn found(found: &Found) -> Verdict<&Path> {
-    found.as_deref().map_err(|reason| Fault::Skipped(reason.clone()))
+    found
+        .as_deref()
+        .map_err(|reason| Fault::Skipped(reason.clone()))
 }
 
 /// The program's name, if it can be run.

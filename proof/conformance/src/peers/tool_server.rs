@@ -35,7 +35,10 @@ impl ToolServer {
         let mut command = java(jars, QUICK_JVM, &source.to_string_lossy());
         command.current_dir(folder.path());
         command.stderr(fs::File::create(folder.path().join("stderr"))?);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
         let broken = || io::Error::other("a pipe to the JVM is missing");
         let requests = child.stdin.take().ok_or_else(broken)?;
         let mut output = child.stdout.take().ok_or_else(broken)?;
@@ -49,11 +52,21 @@ impl ToolServer {
                 }
             }
         });
-        Ok(Self { child, requests, answers, folder })
+        Ok(Self {
+            child,
+            requests,
+            answers,
+            folder,
+        })
     }
 
     /// `None` if the tool did not end in time; this server is of no use any more then.
-    pub(super) fn run(&mut self, class: &str, args: &[String], input: &[u8]) -> io::Result<Option<Output>> {
+    pub(super) fn run(
+        &mut self,
+        class: &str,
+        args: &[String],
+        input: &[u8],
+    ) -> io::Result<Option<Output>> {
         let mut request = Vec::new();
         push_length(&mut request, args.len() + 1);
         for text in std::iter::once(class).chain(args.iter().map(String::as_str)) {
@@ -72,7 +85,10 @@ impl ToolServer {
     /// Why the JVM is not answering.
     pub(super) fn last_words(&self) -> String {
         let said = fs::read_to_string(self.folder.path().join("stderr")).unwrap_or_default();
-        format!("no answer within {} s; the JVM said: {said:?}", TOOL_TIME_MAX.as_secs())
+        format!(
+            "no answer within {} s; the JVM said: {said:?}",
+            TOOL_TIME_MAX.as_secs()
+        )
     }
 }
 
@@ -97,7 +113,11 @@ fn read_answer(stream: &mut impl Read) -> io::Result<Output> {
     let status = i32::from_be_bytes(read_four(stream)?);
     let stdout = read_text(stream)?;
     let stderr = read_text(stream)?;
-    Ok(Output { end: End::Exit(status), stdout, stderr })
+    Ok(Output {
+        end: End::Exit(status),
+        stdout,
+        stderr,
+    })
 }
 
 fn read_four(stream: &mut impl Read) -> io::Result<[u8; 4]> {
@@ -109,7 +129,9 @@ fn read_four(stream: &mut impl Read) -> io::Result<[u8; 4]> {
 fn read_text(stream: &mut impl Read) -> io::Result<String> {
     let length = u32::from_be_bytes(read_four(stream)?);
     if length > TEXT_MAX {
-        return Err(io::Error::other(format!("a text of {length} bytes from the JVM")));
+        return Err(io::Error::other(format!(
+            "a text of {length} bytes from the JVM"
+        )));
     }
     let mut bytes = Vec::new();
     stream.take(u64::from(length)).read_to_end(&mut bytes)?;

@@ -44,7 +44,11 @@ fn score(score: &Score) -> Value {
 }
 
 pub(super) fn brokers(card: &Value) -> impl Iterator<Item = &str> {
-    card["brokers"].as_array().into_iter().flatten().filter_map(Value::as_str)
+    card["brokers"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
 }
 
 /// Returns the score of a check against a broker in an earlier run.
@@ -59,14 +63,23 @@ fn read_score(score: &Value) -> Option<Score> {
     let outcome = match score["outcome"].as_str()? {
         "pass" => Outcome::Pass,
         "skip" => Outcome::Skip(text("reason")?),
-        _ => Outcome::Fail { expected: text("expected")?, came: text("came")? },
+        _ => Outcome::Fail {
+            expected: text("expected")?,
+            came: text("came")?,
+        },
     };
-    let figures = score["figures"].as_array()?.iter().filter_map(|figure| figure.as_str().map(str::to_owned));
+    let figures = score["figures"]
+        .as_array()?
+        .iter()
+        .filter_map(|figure| figure.as_str().map(str::to_owned));
     Some(Score {
         outcome,
         took: Duration::try_from_secs_f64(score["seconds"].as_f64()?).ok()?,
         figures: figures.collect(),
         transcript: text("transcript")?.into(),
-        origin: Origin { version: text("version")?, was_machine_idle: score["was_machine_idle"].as_bool()? },
+        origin: Origin {
+            version: text("version")?,
+            was_machine_idle: score["was_machine_idle"].as_bool()?,
+        },
     })
 }

@@ -24,15 +24,21 @@ const REASON_MAX: usize = 300;
 /// The page.
 pub(crate) fn compatibility(card: &Scorecard) -> String {
     let mut page = format!("{HEAD}\n| Broker | Version | Checks |\n|---|---|---|\n");
-    let versions: Vec<_> = (0..card.brokers.len()).map(|column| versions(card, column)).collect();
+    let versions: Vec<_> = (0..card.brokers.len())
+        .map(|column| versions(card, column))
+        .collect();
     for (broker, versions) in card.brokers.iter().zip(&versions) {
         for Tested { version, checks } in versions {
             let _ = writeln!(page, "| {broker} | {version} | {checks} |");
         }
     }
-    page.push_str("\nA result below names its version where that is not the first one of its broker.\n");
+    page.push_str(
+        "\nA result below names its version where that is not the first one of its broker.\n",
+    );
     page.push_str("\n| Client | Check |");
-    card.brokers.iter().for_each(|broker| page.push_str(&format!(" {broker} |")));
+    card.brokers
+        .iter()
+        .for_each(|broker| page.push_str(&format!(" {broker} |")));
     page.push_str("\n|---|---|");
     card.brokers.iter().for_each(|_| page.push_str("---|"));
     page.push('\n');
@@ -40,10 +46,20 @@ pub(crate) fn compatibility(card: &Scorecard) -> String {
         let cell = |(column, score): (usize, &Score)| {
             let (word, version) = (word(&card.brokers[column], score), &score.origin.version);
             let is_usual = version.is_empty() || versions[column][0].version == version;
-            if is_usual { word.to_owned() } else { format!("{word}, {version}") }
+            if is_usual {
+                word.to_owned()
+            } else {
+                format!("{word}, {version}")
+            }
         };
         let words: Vec<_> = row.scores.iter().enumerate().map(cell).collect();
-        let _ = writeln!(page, "| {} | {} | {} |", row.client, row.name, words.join(" | "));
+        let _ = writeln!(
+            page,
+            "| {} | {} | {} |",
+            row.client,
+            row.name,
+            words.join(" | ")
+        );
     }
     page.push('\n');
     for (i, broker) in card.brokers.iter().enumerate() {
@@ -69,7 +85,10 @@ struct Tested<'a> {
 /// Returns the versions in a broker's column, the one with most checks first.
 fn versions(card: &Scorecard, column: usize) -> Vec<Tested<'_>> {
     let mut found: Vec<Tested<'_>> = Vec::new();
-    let all = card.rows.iter().map(|row| row.scores[column].origin.version.as_str());
+    let all = card
+        .rows
+        .iter()
+        .map(|row| row.scores[column].origin.version.as_str());
     // A check that was never run has no version.
     for version in all.filter(|version| !version.is_empty()) {
         match found.iter_mut().find(|tested| tested.version == version) {
@@ -91,13 +110,20 @@ fn word(broker: &str, score: &Score) -> &'static str {
 }
 
 fn totals(card: &Scorecard, column: usize) -> String {
-    let words: Vec<_> =
-        card.rows.iter().map(|row| word(&card.brokers[column], &row.scores[column])).collect();
+    let words: Vec<_> = card
+        .rows
+        .iter()
+        .map(|row| word(&card.brokers[column], &row.scores[column]))
+        .collect();
     let total = |wanted: &str| {
         let count = words.iter().filter(|word| **word == wanted).count();
         (count > 0 || wanted != NO_VERDICT).then(|| format!("{count} {wanted}"))
     };
-    ["pass", "fail", "skip", NO_VERDICT].into_iter().filter_map(total).collect::<Vec<_>>().join(", ")
+    ["pass", "fail", "skip", NO_VERDICT]
+        .into_iter()
+        .filter_map(total)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// A section with a line for each sentence about a check, if there are any.
@@ -107,7 +133,11 @@ fn push_section(
     card: &Scorecard,
     sentences: impl Fn(&str, &Score) -> Vec<String>,
 ) {
-    let lines: String = card.rows.iter().map(|row| lines(card, row, &sentences)).collect();
+    let lines: String = card
+        .rows
+        .iter()
+        .map(|row| lines(card, row, &sentences))
+        .collect();
     if !lines.is_empty() {
         let _ = write!(page, "\n## {title}\n\n{lines}");
     }
@@ -125,7 +155,12 @@ fn lines(card: &Scorecard, row: &Row, sentences: impl Fn(&str, &Score) -> Vec<St
         }
     }
     let line = |(sentence, brokers): &(String, Vec<&str>)| {
-        format!("- **{} {}**, {}: {sentence}.\n", row.client, row.name, brokers.join(" and "))
+        format!(
+            "- **{} {}**, {}: {sentence}.\n",
+            row.client,
+            row.name,
+            brokers.join(" and ")
+        )
     };
     lines.iter().map(line).collect()
 }
@@ -137,7 +172,9 @@ fn reason(broker: &str, score: &Score) -> Option<String> {
         Outcome::Fail { .. } if word(broker, score) == NO_VERDICT => {
             Some("it did not pass on a busy machine, and has not run on an idle one".to_owned())
         }
-        Outcome::Fail { expected, .. } => Some(format!("expected {}, in vain", on_one_line(expected))),
+        Outcome::Fail { expected, .. } => {
+            Some(format!("expected {}, in vain", on_one_line(expected)))
+        }
     }
 }
 

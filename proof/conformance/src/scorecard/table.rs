@@ -12,15 +12,25 @@ pub(crate) fn progress(broker: &str, check: &Check, score: &Score) -> String {
 
 fn described(broker: &str, name: &str, score: &Score) -> String {
     let seconds = score.took.as_secs_f64();
-    let mut text = format!("{} {name:40} {seconds:6.1} s  {broker}\n", score.outcome.word());
-    score.figures.iter().for_each(|figure| push_indented(&mut text, "", figure));
+    let mut text = format!(
+        "{} {name:40} {seconds:6.1} s  {broker}\n",
+        score.outcome.word()
+    );
+    score
+        .figures
+        .iter()
+        .for_each(|figure| push_indented(&mut text, "", figure));
     match &score.outcome {
         Outcome::Pass => {}
         Outcome::Skip(reason) => push_indented(&mut text, "because", reason),
         Outcome::Fail { expected, came } => {
             push_indented(&mut text, "expected", expected);
             push_indented(&mut text, "came", came);
-            push_indented(&mut text, "all of it", &score.transcript.display().to_string());
+            push_indented(
+                &mut text,
+                "all of it",
+                &score.transcript.display().to_string(),
+            );
         }
     }
     text
@@ -46,7 +56,11 @@ pub(crate) fn table(card: &Scorecard) -> String {
     for row in &card.rows {
         for (broker, score) in card.brokers.iter().zip(&row.scores) {
             if matches!(score.outcome, Outcome::Fail { .. }) {
-                text.push_str(&described(broker, &format!("{}/{}", row.client, row.name), score));
+                text.push_str(&described(
+                    broker,
+                    &format!("{}/{}", row.client, row.name),
+                    score,
+                ));
             }
         }
     }
@@ -57,16 +71,34 @@ pub(crate) fn table(card: &Scorecard) -> String {
 }
 
 fn cells(row: &Row) -> Vec<String> {
-    let score = |score: &Score| format!("{} {:4.1} s", score.outcome.word(), score.took.as_secs_f64());
+    let score = |score: &Score| {
+        format!(
+            "{} {:4.1} s",
+            score.outcome.word(),
+            score.took.as_secs_f64()
+        )
+    };
     let names = [row.client.to_owned(), row.name.to_owned()];
-    names.into_iter().chain(row.scores.iter().map(score)).collect()
+    names
+        .into_iter()
+        .chain(row.scores.iter().map(score))
+        .collect()
 }
 
 fn aligned(lines: &[Vec<String>]) -> String {
-    let width = |column: usize| lines.iter().map(|line| line[column].len()).max().unwrap_or(0);
+    let width = |column: usize| {
+        lines
+            .iter()
+            .map(|line| line[column].len())
+            .max()
+            .unwrap_or(0)
+    };
     let widths: Vec<usize> = (0..lines[0].len()).map(width).collect();
     let line = |cells: &Vec<String>| {
-        let padded = cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        let padded = cells
+            .iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell:width$}"));
         format!("{}\n", padded.collect::<Vec<_>>().join("  ").trim_end())
     };
     lines.iter().map(line).collect()

@@ -16,7 +16,11 @@ pub fn java() -> Result<Command, String> {
     jars::program(
         "ClientLoad",
         include_str!("ClientLoad.java"),
-        &["-Xms512m", "-Xmx512m", "-XX:-UseDynamicNumberOfCompilerThreads"],
+        &[
+            "-Xms512m",
+            "-Xmx512m",
+            "-XX:-UseDynamicNumberOfCompilerThreads",
+        ],
     )
 }
 
@@ -27,7 +31,10 @@ pub fn librdkafka() -> Result<Command, String> {
         .and_then(|()| fs::write(&source, include_str!("client_load.c")))
         .map_err(|error| format!("{}: {error}", source.display()))?;
     let mut cc = Command::new("cc");
-    cc.args(["-O2", "-o"]).arg(&program).arg(source).arg("-lrdkafka");
+    cc.args(["-O2", "-o"])
+        .arg(&program)
+        .arg(source)
+        .arg("-lrdkafka");
     fetch_step(&mut cc, "a C compiler and librdkafka-dev are needed")?;
     Ok(Command::new(program))
 }

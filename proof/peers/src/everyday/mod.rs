@@ -95,13 +95,25 @@ impl Load {
         deadline: Option<Instant>,
     ) -> io::Result<Self> {
         let mut command = clients.command()?;
-        command.args([servers, topic, clients.style()]).args(authority);
+        command
+            .args([servers, topic, clients.style()])
+            .args(authority);
         let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let orders = process.stdin.take().expect("it is piped");
         let output = BufReader::new(process.stdout.take().expect("it is piped"));
         let (said, answers) = channel();
-        thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| said.send(line)));
-        let load = Self { process, orders, answers, deadline };
+        thread::spawn(move || {
+            output
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|line| said.send(line))
+        });
+        let load = Self {
+            process,
+            orders,
+            answers,
+            deadline,
+        };
         load.answer("the groups have not formed").map(|_| load)
     }
 
@@ -111,8 +123,17 @@ impl Load {
     }
 
     /// Begins a round, whose records count once `settle` has passed.
-    pub fn begin_round(&mut self, per_second: u32, settle: Duration, counted: Duration) -> io::Result<()> {
-        let line = format!("{per_second} {} {}\n", settle.as_millis(), counted.as_millis());
+    pub fn begin_round(
+        &mut self,
+        per_second: u32,
+        settle: Duration,
+        counted: Duration,
+    ) -> io::Result<()> {
+        let line = format!(
+            "{per_second} {} {}\n",
+            settle.as_millis(),
+            counted.as_millis()
+        );
         self.orders.write_all(line.as_bytes())
     }
 
@@ -120,16 +141,26 @@ impl Load {
     /// Fails unless both groups have read every acknowledged record.
     pub fn end_round(&mut self) -> io::Result<[f64; 2]> {
         let line = self.answer("a round's records have not all arrived")?;
-        let figures: Vec<f64> = line.split_whitespace().filter_map(|word| word.parse().ok()).collect();
-        figures.try_into().map_err(|_| io::Error::other(format!("the load printed {line:?}")))
+        let figures: Vec<f64> = line
+            .split_whitespace()
+            .filter_map(|word| word.parse().ok())
+            .collect();
+        figures
+            .try_into()
+            .map_err(|_| io::Error::other(format!("the load printed {line:?}")))
     }
 
     fn answer(&self, fault: &str) -> io::Result<String> {
-        let left =
-            self.deadline.map_or(PATIENCE, |deadline| deadline.saturating_duration_since(Instant::now()));
-        self.answers.recv_timeout(left.min(PATIENCE)).map_err(|error| match error {
-            RecvTimeoutError::Timeout => io::Error::other(format!("{fault} in time")),
-            RecvTimeoutError::Disconnected => io::Error::other(format!("{fault}, and the load has ended")),
-        })
+        let left = self.deadline.map_or(PATIENCE, |deadline| {
+            deadline.saturating_duration_since(Instant::now())
+        });
+        self.answers
+            .recv_timeout(left.min(PATIENCE))
+            .map_err(|error| match error {
+                RecvTimeoutError::Timeout => io::Error::other(format!("{fault} in time")),
+                RecvTimeoutError::Disconnected => {
+                    io::Error::other(format!("{fault}, and the load has ended"))
+                }
+            })
     }
 }

@@ -47,7 +47,10 @@ impl Clients {
         let folder = crate::folder();
         let mut clients = Self(Vec::new());
         for (name, library, work) in CLIENTS {
-            clients.0.push(Client::start(name, library(&folder)?.args([bootstrap, topic, work]))?);
+            clients.0.push(Client::start(
+                name,
+                library(&folder)?.args([bootstrap, topic, work]),
+            )?);
         }
         clients.pauses_since(Instant::now())?;
         Ok(clients)
@@ -56,9 +59,11 @@ impl Clients {
     /// Waits until each client gets a record through, and returns each one's longest pause since `begin`.
     pub fn pauses_since(&self, begin: Instant) -> Result<Vec<Duration>, String> {
         let now = Instant::now();
-        let stopped = |name| format!("{name} has ended, or got no record through for {PAUSE_MAX:?}");
-        let pause =
-            |client: &Client| longest_pause(&client.records, begin, now).ok_or_else(|| stopped(client.name));
+        let stopped =
+            |name| format!("{name} has ended, or got no record through for {PAUSE_MAX:?}");
+        let pause = |client: &Client| {
+            longest_pause(&client.records, begin, now).ok_or_else(|| stopped(client.name))
+        };
         self.0.iter().map(pause).collect()
     }
 }
@@ -84,15 +89,28 @@ struct Client {
 
 impl Client {
     fn start(name: &'static str, command: &mut Command) -> Result<Self, String> {
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut process = command.spawn().map_err(|error| format!("cannot start {name}: {error}"))?;
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
+        let mut process = command
+            .spawn()
+            .map_err(|error| format!("cannot start {name}: {error}"))?;
         let output = process.stdout.take();
         let (arrived, records) = channel();
         thread::spawn(move || {
-            let lines = output.into_iter().flat_map(|output| BufReader::new(output).lines());
-            lines.map_while(Result::ok).try_for_each(|_| arrived.send(Instant::now()))
+            let lines = output
+                .into_iter()
+                .flat_map(|output| BufReader::new(output).lines());
+            lines
+                .map_while(Result::ok)
+                .try_for_each(|_| arrived.send(Instant::now()))
         });
-        Ok(Self { name, process, records })
+        Ok(Self {
+            name,
+            process,
+            records,
+        })
     }
 }
 
@@ -113,7 +131,11 @@ fn librdkafka(folder: &Path) -> Result<Command, String> {
 fn java(folder: &Path) -> Result<Command, String> {
     let options = ["-Xmx200m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
     let mut command = jars::jvm(&jars::fetch(folder, &Jars::BROKER)?, &options);
-    command.arg(source(folder, "FailoverClient.java", include_str!("FailoverClient.java"))?);
+    command.arg(source(
+        folder,
+        "FailoverClient.java",
+        include_str!("FailoverClient.java"),
+    )?);
     Ok(command)
 }
 
@@ -128,7 +150,10 @@ pub fn go_program(folder: &Path, name: &str, main: &str) -> Result<Command, Stri
     source(&folder, "go.mod", include_str!("franz_go/go.mod.txt"))?;
     source(&folder, "go.sum", include_str!("franz_go/go.sum.txt"))?;
     let mut go = Command::new("go");
-    fetch_step(go.args(["build", "-o", name, "."]).current_dir(&folder), "cannot build franz-go")?;
+    fetch_step(
+        go.args(["build", "-o", name, "."]).current_dir(&folder),
+        "cannot build franz-go",
+    )?;
     Ok(Command::new(folder.join(name)))
 }
 

@@ -21,6 +21,8 @@ pub fn start_command(binary: &Path, settings: &Path) -> Command {
 /// Returns the command that formats the folders that a `server.properties` names.
 pub fn format_command(binary: &Path, cluster_id: &str, settings: &Path) -> Command {
     let mut command = Command::new(binary);
-    command.args(["format", "--cluster-id", cluster_id, "--config"]).arg(settings);
+    command
+        .args(["format", "--cluster-id", cluster_id, "--config"])
+        .arg(settings);
     command
 }

@@ -28,15 +28,28 @@ pub fn free_ports_in_steps(step: u16, distances: &[u16]) -> io::Result<u16> {
     static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     // Processes begin at different places, so that one rarely takes a port that another has just given up.
     let start = std::process::id() as usize * 997 % PORTS.len();
-    for first in PORTS.cycle().skip(start).take(PORTS.len()).filter(|port| port.is_multiple_of(step)) {
-        let reservations: io::Result<Vec<_>> =
-            distances.iter().map(|distance| reserve(first + distance)).collect();
+    for first in PORTS
+        .cycle()
+        .skip(start)
+        .take(PORTS.len())
+        .filter(|port| port.is_multiple_of(step))
+    {
+        let reservations: io::Result<Vec<_>> = distances
+            .iter()
+            .map(|distance| reserve(first + distance))
+            .collect();
         if let Ok(reservations) = reservations {
-            RESERVED.lock().unwrap_or_else(PoisonError::into_inner).extend(reservations);
+            RESERVED
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .extend(reservations);
             return Ok(first);
         }
     }
-    Err(io::Error::new(io::ErrorKind::AddrInUse, format!("no port of {PORTS:?} is free")))
+    Err(io::Error::new(
+        io::ErrorKind::AddrInUse,
+        format!("no port of {PORTS:?} is free"),
+    ))
 }
 
 fn reserve(port: u16) -> io::Result<UdpSocket> {
@@ -56,7 +69,10 @@ mod tests {
     fn no_port_is_given_twice() {
         let pair = free_ports_from(&[0, 2]).unwrap();
         let later: Vec<u16> = (0..5).map(|_| free_port().unwrap()).collect();
-        assert!(!later.contains(&pair) && !later.contains(&(pair + 2)), "{pair} and {later:?}");
+        assert!(
+            !later.contains(&pair) && !later.contains(&(pair + 2)),
+            "{pair} and {later:?}"
+        );
         assert_eq!(BTreeSet::from_iter(&later).len(), 5);
     }
 

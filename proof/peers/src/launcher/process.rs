@@ -51,11 +51,17 @@ impl Process {
 
     /// Waits for the line with which Klamm's servers say that they are ready. Standard error must be piped.
     pub fn wait_until_ready(&mut self) -> io::Result<Ready> {
-        let stderr = self.0.stderr.take().ok_or_else(|| io::Error::other("standard error is not piped"))?;
+        let stderr = self
+            .0
+            .stderr
+            .take()
+            .ok_or_else(|| io::Error::other("standard error is not piped"))?;
         let (mut stderr, mut said) = (BufReader::new(stderr), String::new());
         while !said.contains(" is ready on ") {
             if stderr.read_line(&mut said)? == 0 {
-                return Err(io::Error::other(format!("the process ended before it was ready: {said}")));
+                return Err(io::Error::other(format!(
+                    "the process ended before it was ready: {said}"
+                )));
             }
         }
         let rest = read_aside(Some(stderr));
@@ -63,14 +69,20 @@ impl Process {
     }
 
     /// Waits until the address accepts connections. Fails if the process ends first or the limit passes.
-    pub fn wait_until_it_accepts(&mut self, address: impl ToSocketAddrs, limit: Duration) -> io::Result<()> {
+    pub fn wait_until_it_accepts(
+        &mut self,
+        address: impl ToSocketAddrs,
+        limit: Duration,
+    ) -> io::Result<()> {
         let deadline = Instant::now() + limit;
         while TcpStream::connect(&address).is_err() {
             if let Some(status) = self.0.try_wait()? {
                 return Err(io::Error::other(format!("the process ended with {status}")));
             }
             if Instant::now() > deadline {
-                return Err(io::Error::other(format!("the process accepted no connection in {limit:?}")));
+                return Err(io::Error::other(format!(
+                    "the process accepted no connection in {limit:?}"
+                )));
             }
             thread::sleep(LOOK);
         }
@@ -107,10 +119,17 @@ impl Process {
 
     /// Waits for the end, and returns the outputs that are piped.
     pub fn output(&mut self) -> io::Result<Output> {
-        let (stdout, stderr) = (read_aside(self.0.stdout.take()), read_aside(self.0.stderr.take()));
+        let (stdout, stderr) = (
+            read_aside(self.0.stdout.take()),
+            read_aside(self.0.stderr.take()),
+        );
         let status = self.0.wait()?;
         let [stdout, stderr] = [stdout, stderr].map(|reader| reader.join().unwrap_or_default());
-        Ok(Output { status, stdout, stderr })
+        Ok(Output {
+            status,
+            stdout,
+            stderr,
+        })
     }
 
     /// Sends SIGKILL and waits for the end.
@@ -158,12 +177,19 @@ pub fn tail(log: &Path) -> String {
     let text = fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<_> = text.lines().collect();
     let last = lines.len().saturating_sub(LINES_SHOWN);
-    let is_error =
-        |line: &&str| ["ERROR", "FATAL", "Exception", "panicked"].iter().any(|word| line.contains(word));
+    let is_error = |line: &&str| {
+        ["ERROR", "FATAL", "Exception", "panicked"]
+            .iter()
+            .any(|word| line.contains(word))
+    };
     match lines[..last].iter().position(is_error) {
         None => lines[last..].join("\n"),
         Some(first) => {
-            let shown = [&lines[first..last.min(first + LINES_SHOWN)], &["…"], &lines[last..]];
+            let shown = [
+                &lines[first..last.min(first + LINES_SHOWN)],
+                &["…"],
+                &lines[last..],
+            ];
             shown.concat().join("\n")
         }
     }

@@ -29,12 +29,20 @@ struct Write {
 impl Commits {
     /// A commit leaves.
     pub(super) fn sent(&mut self, offset: i64, sent_at: u64) {
-        self.writes.push(Write { offset, sent_at, acknowledged_at: None });
+        self.writes.push(Write {
+            offset,
+            sent_at,
+            acknowledged_at: None,
+        });
     }
 
     /// The commit that was sent at that moment was acknowledged.
     pub(super) fn acknowledged(&mut self, sent_at: u64, now: u64) {
-        if let Some(write) = self.writes.iter_mut().find(|write| write.sent_at == sent_at) {
+        if let Some(write) = self
+            .writes
+            .iter_mut()
+            .find(|write| write.sent_at == sent_at)
+        {
             write.acknowledged_at = Some(now);
         }
     }
@@ -46,7 +54,11 @@ impl Commits {
 
     /// What was committed may be lost.
     pub(super) fn lost(&mut self, now: u64) {
-        for acknowledged_at in self.writes.iter_mut().filter_map(|write| write.acknowledged_at.as_mut()) {
+        for acknowledged_at in self
+            .writes
+            .iter_mut()
+            .filter_map(|write| write.acknowledged_at.as_mut())
+        {
             *acknowledged_at = now;
         }
         self.none_at = now;
@@ -63,26 +75,41 @@ impl Commits {
 
     /// The lowest offset that may be the committed one now; none if there may be none.
     pub(super) fn lowest(&self, now: u64) -> Option<i64> {
-        if self.may_be(-1, now) { None } else { self.possible(now).map(|write| write.offset).min() }
+        if self.may_be(-1, now) {
+            None
+        } else {
+            self.possible(now).map(|write| write.offset).min()
+        }
     }
 
     /// The last commit that was acknowledged, for messages.
     pub(super) fn last(&self) -> Option<i64> {
-        let acknowledged = self.writes.iter().filter(|write| write.acknowledged_at.is_some());
-        acknowledged.max_by_key(|write| write.acknowledged_at).map(|write| write.offset)
+        let acknowledged = self
+            .writes
+            .iter()
+            .filter(|write| write.acknowledged_at.is_some());
+        acknowledged
+            .max_by_key(|write| write.acknowledged_at)
+            .map(|write| write.offset)
     }
 
     fn possible(&self, asked_at: u64) -> impl Iterator<Item = &Write> {
-        self.writes.iter().filter(move |write| match write.acknowledged_at {
-            None => true,
-            Some(acknowledged_at) => !self.is_over(acknowledged_at, asked_at),
-        })
+        self.writes
+            .iter()
+            .filter(move |write| match write.acknowledged_at {
+                None => true,
+                Some(acknowledged_at) => !self.is_over(acknowledged_at, asked_at),
+            })
     }
 
     /// Whether what was there at one moment was certainly written over before another.
     fn is_over(&self, at: u64, before: u64) -> bool {
         let mut later = self.writes.iter().filter(|write| write.sent_at > at);
-        later.any(|write| write.acknowledged_at.is_some_and(|acknowledged_at| acknowledged_at < before))
+        later.any(|write| {
+            write
+                .acknowledged_at
+                .is_some_and(|acknowledged_at| acknowledged_at < before)
+        })
     }
 }
 
@@ -120,7 +147,11 @@ mod tests {
         acknowledged(&mut commits, 5, 1, 2);
         acknowledged(&mut commits, 9, 3, 4);
         commits.lost(5);
-        assert!([-1, 5, 9].into_iter().all(|offset| commits.may_be(offset, 6)));
+        assert!(
+            [-1, 5, 9]
+                .into_iter()
+                .all(|offset| commits.may_be(offset, 6))
+        );
         acknowledged(&mut commits, 6, 7, 8);
         assert_eq!(commits.lowest(9), Some(6));
         assert!(!commits.may_be(-1, 9));

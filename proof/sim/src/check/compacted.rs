@@ -33,7 +33,11 @@ pub(crate) fn lost_by_compaction(
     let mut replayed = Vec::new();
     for (node, disk, dir) in replicas {
         let place = format!("{} of node {node}", dir.display());
-        let skipped = if place.contains("__share_group_state") { SHARE_KEY_TYPE_BYTES } else { 0 };
+        let skipped = if place.contains("__share_group_state") {
+            SHARE_KEY_TYPE_BYTES
+        } else {
+            0
+        };
         let batches = read(disk, dir).map_err(|error| format!("{place}: {error}"))?;
         let latest = replay(&batches, skipped).map_err(|error| format!("{place}: {error}"))?;
         replayed.push((place, batches, latest));
@@ -54,12 +58,17 @@ pub(crate) fn lost_by_compaction(
 }
 
 fn lost_key<'l>(latest: &'l Latest, others: &Latest, agreed_end: i64) -> Option<(&'l [u8], i64)> {
-    let mut owed = latest.iter().filter(|(_, kept)| kept.committed_at < agreed_end && kept.value.is_some());
+    let mut owed = latest
+        .iter()
+        .filter(|(_, kept)| kept.committed_at < agreed_end && kept.value.is_some());
     let is_kept = |key: &Vec<u8>, kept: &Kept| {
         let is_as_new = |other: &Kept| other.offset == kept.offset && other.value == kept.value;
-        others.get(key).is_some_and(|other| other.offset > kept.offset || is_as_new(other))
+        others
+            .get(key)
+            .is_some_and(|other| other.offset > kept.offset || is_as_new(other))
     };
-    owed.find(|(key, kept)| !is_kept(key, kept)).map(|(key, kept)| (&key[..], kept.offset))
+    owed.find(|(key, kept)| !is_kept(key, kept))
+        .map(|(key, kept)| (&key[..], kept.offset))
 }
 
 fn replay(batches: &Batches, skipped_key_bytes: usize) -> Result<Latest, Box<dyn Error>> {
@@ -70,12 +79,27 @@ fn replay(batches: &Batches, skipped_key_bytes: usize) -> Result<Latest, Box<dyn
         let (attributes, producer) = (batch.header().attributes, batch.header().producer_id);
         let mut records = batch.records(DecompressLimits::default())?;
         while let Some(record) = records.next_record()? {
-            let key = record.key.and_then(|key| key.get(skipped_key_bytes..)).unwrap_or_default().to_vec();
+            let key = record
+                .key
+                .and_then(|key| key.get(skipped_key_bytes..))
+                .unwrap_or_default()
+                .to_vec();
             let (offset, value) = (record.offset, record.value.map(<[u8]>::to_vec));
-            let own = (key, Kept { offset, committed_at: offset, value });
+            let own = (
+                key,
+                Kept {
+                    offset,
+                    committed_at: offset,
+                    value,
+                },
+            );
             let committed = if attributes.is_control() {
                 let ended = open.remove(&producer).unwrap_or_default();
-                if ControlType::of(&record)? == ControlType::Commit { ended } else { Vec::new() }
+                if ControlType::of(&record)? == ControlType::Commit {
+                    ended
+                } else {
+                    Vec::new()
+                }
             } else if attributes.is_transactional() {
                 open.entry(producer).or_default().push(own);
                 continue;
@@ -83,8 +107,17 @@ fn replay(batches: &Batches, skipped_key_bytes: usize) -> Result<Latest, Box<dyn
                 vec![own]
             };
             for (key, kept) in committed {
-                if latest.get(&key).is_none_or(|known| known.offset < kept.offset) {
-                    latest.insert(key, Kept { committed_at: offset, ..kept });
+                if latest
+                    .get(&key)
+                    .is_none_or(|known| known.offset < kept.offset)
+                {
+                    latest.insert(
+                        key,
+                        Kept {
+                            committed_at: offset,
+                            ..kept
+                        },
+                    );
                 }
             }
         }

@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::TopicPartition;
 use klamm_protocol::messages::{
-    JoinGroupRequest, JoinGroupResponse, MetadataResponse, OffsetCommitRequest, OffsetCommitResponse,
-    OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
+    JoinGroupRequest, JoinGroupResponse, MetadataResponse, OffsetCommitRequest,
+    OffsetCommitResponse, OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse,
+    TxnOffsetCommitRequest,
 };
 use klamm_protocol::{ApiKey, ErrorCode, Uuid};
 
@@ -71,7 +72,9 @@ impl Groups {
     /// A power loss may have taken commits.
     pub(super) fn lose_commits(&mut self) {
         let now = self.tick();
-        self.committed.values_mut().for_each(|commits| commits.lost(now));
+        self.committed
+            .values_mut()
+            .for_each(|commits| commits.lost(now));
         self.generations.clear();
         self.owners.clear();
     }
@@ -84,14 +87,21 @@ impl Groups {
         if call.key != ApiKey::OffsetCommit {
             return;
         }
-        let Some(request) = read::<OffsetCommitRequest<'_>>(&call.request, call) else { return };
+        let Some(request) = read::<OffsetCommitRequest<'_>>(&call.request, call) else {
+            return;
+        };
         for (key, offset) in self.commits_in(&request) {
-            self.committed.entry(key).or_default().sent(offset, call.sent_at);
+            self.committed
+                .entry(key)
+                .or_default()
+                .sent(offset, call.sent_at);
         }
     }
 
     fn sent_in_transaction(&mut self, call: &Call) {
-        let Some(request) = read::<TxnOffsetCommitRequest<'_>>(&call.request, call) else { return };
+        let Some(request) = read::<TxnOffsetCommitRequest<'_>>(&call.request, call) else {
+            return;
+        };
         for topic in &request.topics {
             for partition in &topic.partitions {
                 let key = (
@@ -99,7 +109,10 @@ impl Groups {
                     self.name(&topic.name, topic.topic_id),
                     partition.partition_index,
                 );
-                self.sent_in_transactions.entry(key).or_default().insert(partition.committed_offset);
+                self.sent_in_transactions
+                    .entry(key)
+                    .or_default()
+                    .insert(partition.committed_offset);
             }
         }
     }
@@ -149,7 +162,11 @@ impl Groups {
 
     /// Returns the name of a topic that a message gives by name or by id.
     pub(super) fn name(&self, name: &str, id: Uuid) -> String {
-        if name.is_empty() { self.names.get(&id).cloned().unwrap_or_default() } else { name.to_owned() }
+        if name.is_empty() {
+            self.names.get(&id).cloned().unwrap_or_default()
+        } else {
+            name.to_owned()
+        }
     }
 
     fn synced(&mut self, call: &Call, response: &[u8], trace: &Trace) -> Result<(), String> {
@@ -165,7 +182,10 @@ impl Groups {
         self.assignments += 1;
         let (group, member) = (request.group_id.to_string(), request.member_id.to_string());
         let (id, since) = (request.generation_id, self.moment);
-        let known = self.generations.entry(group.clone()).or_insert(Generation { id, since });
+        let known = self
+            .generations
+            .entry(group.clone())
+            .or_insert(Generation { id, since });
         if id > known.id {
             *known = Generation { id, since };
         }
@@ -183,7 +203,9 @@ impl Groups {
         ));
         for partition in partitions {
             let (topic, index) = partition.clone();
-            let before = owners.insert(partition, member.clone()).filter(|owner| *owner != member);
+            let before = owners
+                .insert(partition, member.clone())
+                .filter(|owner| *owner != member);
             if let Some(owner) = before {
                 return Err(format!(
                     "{topic}-{index} belongs to {owner} and to {member} in generation {generation}"
@@ -193,25 +215,43 @@ impl Groups {
         Ok(())
     }
 
-    fn offsets_committed(&mut self, call: &Call, response: &[u8], trace: &Trace) -> Result<(), String> {
+    fn offsets_committed(
+        &mut self,
+        call: &Call,
+        response: &[u8],
+        trace: &Trace,
+    ) -> Result<(), String> {
         let (Some(request), Some(response)) = (
             read::<OffsetCommitRequest<'_>>(&call.request, call),
             read::<OffsetCommitResponse<'_>>(response, call),
         ) else {
             return Err("the answer to an OffsetCommit is unreadable".to_owned());
         };
-        let answers = response.topics.iter().flat_map(|topic| topic.partitions.iter());
+        let answers = response
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter());
         let codes: Vec<ErrorCode> = answers.map(|partition| partition.error_code).collect();
         if codes.iter().any(|code| !code.is_error()) {
             self.is_current(&request.group_id, &request, call.sent_at)?;
-            self.last_commits.insert((call.client.clone(), request.group_id.to_string()), self.moment);
+            self.last_commits.insert(
+                (call.client.clone(), request.group_id.to_string()),
+                self.moment,
+            );
         }
-        let who = (&call.client, request.generation_id_or_member_epoch, &request.member_id);
+        let who = (
+            &call.client,
+            request.generation_id_or_member_epoch,
+            &request.member_id,
+        );
         let now = self.moment;
         for ((key, offset), code) in self.commits_in(&request).into_iter().zip(codes) {
             if !code.is_error() {
                 self.commits += 1;
-                trace.detail(format_args!("{who:?} has committed {}-{} {offset}", key.1, key.2));
+                trace.detail(format_args!(
+                    "{who:?} has committed {}-{} {offset}",
+                    key.1, key.2
+                ));
             }
             let commits = self.committed.entry(key).or_default();
             match code {
@@ -224,13 +264,20 @@ impl Groups {
     }
 
     /// A commit that was accepted was not of a generation that was over when it was sent.
-    fn is_current(&self, group: &str, request: &OffsetCommitRequest<'_>, sent_at: u64) -> Result<(), String> {
+    fn is_current(
+        &self,
+        group: &str,
+        request: &OffsetCommitRequest<'_>,
+        sent_at: u64,
+    ) -> Result<(), String> {
         let stated = request.generation_id_or_member_epoch;
         match self.generations.get(group) {
-            Some(known) if stated >= 0 && stated < known.id && known.since < sent_at => Err(format!(
-                "a commit of generation {stated} of {group} was accepted in generation {}",
-                known.id
-            )),
+            Some(known) if stated >= 0 && stated < known.id && known.since < sent_at => {
+                Err(format!(
+                    "a commit of generation {stated} of {group} was accepted in generation {}",
+                    known.id
+                ))
+            }
             _ => Ok(()),
         }
     }
@@ -247,14 +294,23 @@ impl Groups {
         let Some(response) = read::<OffsetFetchResponse<'_>>(response, call) else {
             return Err("the answer to an OffsetFetch is unreadable".to_owned());
         };
-        for group in response.groups.iter().filter(|group| !group.error_code.is_error()) {
-            let own_commit = self.last_commits.get(&(call.client.clone(), group.group_id.to_string()));
+        for group in response
+            .groups
+            .iter()
+            .filter(|group| !group.error_code.is_error())
+        {
+            let own_commit = self
+                .last_commits
+                .get(&(call.client.clone(), group.group_id.to_string()));
             let as_of = match nodes.is_deposed_coordinator(call, &group.group_id) {
                 true => own_commit.map_or(0, |at| at + 1).min(call.sent_at),
                 false => call.sent_at,
             };
             for topic in &group.topics {
-                let fine = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());
+                let fine = topic
+                    .partitions
+                    .iter()
+                    .filter(|partition| !partition.error_code.is_error());
                 for partition in fine {
                     let name = self.name(&topic.name, topic.topic_id);
                     let (index, offset) = (partition.partition_index, partition.committed_offset);
@@ -263,9 +319,13 @@ impl Groups {
                         call.client
                     ));
                     let key = (group.group_id.to_string(), name, partition.partition_index);
-                    let Some(commits) = self.committed.get(&key) else { continue };
-                    let is_transactional =
-                        self.sent_in_transactions.get(&key).is_some_and(|sent| sent.contains(&offset));
+                    let Some(commits) = self.committed.get(&key) else {
+                        continue;
+                    };
+                    let is_transactional = self
+                        .sent_in_transactions
+                        .get(&key)
+                        .is_some_and(|sent| sent.contains(&offset));
                     if !commits.may_be(offset, as_of) && !is_transactional {
                         let (group, topic, index) = key;
                         let last = commits.last();
@@ -288,9 +348,18 @@ impl Groups {
         deletable_below: i64,
         assigned_after: u64,
     ) -> Result<(), String> {
-        let key = (group.to_owned(), partition.topic.to_string(), partition.partition);
-        let Some(commits) = self.committed.get(&key) else { return Ok(()) };
-        match commits.lowest(assigned_after).filter(|lowest| offset < *lowest && *lowest >= deletable_below) {
+        let key = (
+            group.to_owned(),
+            partition.topic.to_string(),
+            partition.partition,
+        );
+        let Some(commits) = self.committed.get(&key) else {
+            return Ok(());
+        };
+        match commits
+            .lowest(assigned_after)
+            .filter(|lowest| offset < *lowest && *lowest >= deletable_below)
+        {
             Some(lowest) => Err(format!("{lowest} was committed")),
             None => Ok(()),
         }
@@ -298,16 +367,21 @@ impl Groups {
 }
 
 fn joined(call: &Call, response: &[u8], trace: &Trace) -> Result<(), String> {
-    let (Some(request), Some(response)) =
-        (read::<JoinGroupRequest<'_>>(&call.request, call), read::<JoinGroupResponse<'_>>(response, call))
-    else {
+    let (Some(request), Some(response)) = (
+        read::<JoinGroupRequest<'_>>(&call.request, call),
+        read::<JoinGroupResponse<'_>>(response, call),
+    ) else {
         return Err("the answer to a JoinGroup is unreadable".to_owned());
     };
     if !response.error_code.is_error() {
-        let subscription =
-            request.protocols.first().map(|protocol| protocol.metadata.escape_ascii().to_string());
+        let subscription = request
+            .protocols
+            .first()
+            .map(|protocol| protocol.metadata.escape_ascii().to_string());
         let (member, generation) = (&response.member_id, response.generation_id);
-        trace.detail(format_args!("{member} joins generation {generation} with {subscription:?}"));
+        trace.detail(format_args!(
+            "{member} joins generation {generation} with {subscription:?}"
+        ));
     }
     Ok(())
 }
@@ -332,7 +406,11 @@ fn parse_assignment(bytes: &[u8]) -> Option<Vec<(String, i32)>> {
         rest = &rest[length..];
         Some(taken)
     };
-    let number = |bytes: &[u8]| bytes.iter().fold(0_usize, |number, byte| number << 8 | usize::from(*byte));
+    let number = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .fold(0_usize, |number, byte| number << 8 | usize::from(*byte))
+    };
     let mut partitions = Vec::new();
     for _ in 0..number(take(4)?) {
         let length = number(take(2)?);

@@ -32,25 +32,36 @@ impl Journals {
     }
 
     pub(crate) fn synced(&mut self, file: &Path) {
-        let (Some(entries), Some(directory)) = (self.unsynced.remove(file), file.parent()) else { return };
-        for Entry { generation, folder, kind, .. } in entries {
+        let (Some(entries), Some(directory)) = (self.unsynced.remove(file), file.parent()) else {
+            return;
+        };
+        for Entry {
+            generation,
+            folder,
+            kind,
+            ..
+        } in entries
+        {
             let folder = directory.join(folder);
             match kind {
                 Kind::Records { base_offset, end } => {
-                    self.live
-                        .insert(folder.join(file_name(base_offset, FileKind::Log)), Live { generation, end });
+                    self.live.insert(
+                        folder.join(file_name(base_offset, FileKind::Log)),
+                        Live { generation, end },
+                    );
                 }
                 Kind::Void => self.forget(&folder),
-                Kind::Retired => self
-                    .live
-                    .retain(|segment, live| !segment.starts_with(directory) || live.generation >= generation),
+                Kind::Retired => self.live.retain(|segment, live| {
+                    !segment.starts_with(directory) || live.generation >= generation
+                }),
             }
         }
     }
 
     /// Forgets the entries of a folder. One that is renamed may keep them on a failing disk.
     pub(crate) fn forget(&mut self, folder: &Path) {
-        self.live.retain(|segment, _| segment.parent() != Some(folder));
+        self.live
+            .retain(|segment, _| segment.parent() != Some(folder));
     }
 
     /// Fails if a replay would write into a file of which only so many bytes stay.

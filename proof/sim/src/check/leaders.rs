@@ -9,7 +9,8 @@ use std::path::Path;
 
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_protocol::messages::{
-    BeginQuorumEpochRequest, FetchRequest, FetchResponse, MetadataResponse, VoteRequest, VoteResponse,
+    BeginQuorumEpochRequest, FetchRequest, FetchResponse, MetadataResponse, VoteRequest,
+    VoteResponse,
 };
 use klamm_protocol::{ApiKey, Uuid, quorum_state};
 
@@ -46,7 +47,12 @@ struct Told {
 
 impl Leaders {
     /// An answer is given, at a moment of the checks' count.
-    pub(super) fn answered(&mut self, call: &Call, response: &[u8], now: u64) -> Result<(), String> {
+    pub(super) fn answered(
+        &mut self,
+        call: &Call,
+        response: &[u8],
+        now: u64,
+    ) -> Result<(), String> {
         match call.key {
             ApiKey::Metadata => self.metadata(call, response),
             ApiKey::Fetch => self.fetched(call, response, now),
@@ -68,11 +74,19 @@ impl Leaders {
     }
 
     /// Checks that the last vote that a node has granted is on its disk.
-    pub(super) fn check_vote_stored(&self, voter: &str, disk: &SimulatedDisk) -> Result<(), String> {
-        let Some(((_, epoch), candidate)) = self.votes.iter().rfind(|((name, _), _)| name == voter) else {
+    pub(super) fn check_vote_stored(
+        &self,
+        voter: &str,
+        disk: &SimulatedDisk,
+    ) -> Result<(), String> {
+        let Some(((_, epoch), candidate)) = self.votes.iter().rfind(|((name, _), _)| name == voter)
+        else {
             return Ok(());
         };
-        let text = match read_file(disk, &Path::new(LOG_DIRS[0]).join("__cluster_metadata-0/quorum-state")) {
+        let text = match read_file(
+            disk,
+            &Path::new(LOG_DIRS[0]).join("__cluster_metadata-0/quorum-state"),
+        ) {
             // The schedule has broken the disk.
             Err(error) if error.kind() != ErrorKind::NotFound => return Ok(()),
             read => read.unwrap_or_default(),
@@ -81,17 +95,22 @@ impl Leaders {
         // A voter that knows the epoch's leader grants no other vote either.
         let is_bound = stored.is_ok_and(|(state, _)| {
             state.leader_epoch > *epoch
-                || state.leader_epoch == *epoch && (state.voted_id == *candidate || state.leader_id >= 0)
+                || state.leader_epoch == *epoch
+                    && (state.voted_id == *candidate || state.leader_id >= 0)
         });
         if is_bound {
             Ok(())
         } else {
-            Err(format!("its vote for {candidate} in epoch {epoch} is not stored"))
+            Err(format!(
+                "its vote for {candidate} in epoch {epoch} is not stored"
+            ))
         }
     }
 
     fn note_epochs(&mut self, call: &Call) {
-        let Some(request) = read::<FetchRequest<'_>>(&call.request, call) else { return };
+        let Some(request) = read::<FetchRequest<'_>>(&call.request, call) else {
+            return;
+        };
         for topic in &request.topics {
             for partition in &topic.partitions {
                 let key = (call.link, topic.topic_id, partition.partition);
@@ -102,7 +121,9 @@ impl Leaders {
 
     /// A leader of the quorum says that it is one.
     fn leads(&mut self, call: &Call) -> Result<(), String> {
-        let Some(request) = read::<BeginQuorumEpochRequest<'_>>(&call.request, call) else { return Ok(()) };
+        let Some(request) = read::<BeginQuorumEpochRequest<'_>>(&call.request, call) else {
+            return Ok(());
+        };
         for partition in request.topics.iter().flat_map(|topic| &topic.partitions) {
             let (epoch, leader) = (partition.leader_epoch, partition.leader_id);
             only(self.quorum.entry(epoch), leader).map_err(|other| {
@@ -113,13 +134,26 @@ impl Leaders {
     }
 
     fn metadata(&mut self, call: &Call, response: &[u8]) -> Result<(), String> {
-        let Some(response) = read::<MetadataResponse<'_>>(response, call) else { return Ok(()) };
+        let Some(response) = read::<MetadataResponse<'_>>(response, call) else {
+            return Ok(());
+        };
         for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
-            for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
-                let (index, epoch, leader) =
-                    (partition.partition_index, partition.leader_epoch, partition.leader_id);
-                only(self.partitions.entry((topic.topic_id, index, epoch)), leader).map_err(|other| {
+            for partition in topic
+                .partitions
+                .iter()
+                .filter(|partition| partition.leader_id >= 0)
+            {
+                let (index, epoch, leader) = (
+                    partition.partition_index,
+                    partition.leader_epoch,
+                    partition.leader_id,
+                );
+                only(
+                    self.partitions.entry((topic.topic_id, index, epoch)),
+                    leader,
+                )
+                .map_err(|other| {
                     format!("{leader} leads {name}-{index} in epoch {epoch}, and so does {other}")
                 })?;
             }
@@ -128,14 +162,18 @@ impl Leaders {
     }
 
     fn voted(&mut self, call: &Call, response: &[u8]) -> Result<(), String> {
-        let (Some(request), Some(response)) =
-            (read::<VoteRequest<'_>>(&call.request, call), read::<VoteResponse<'_>>(response, call))
-        else {
+        let (Some(request), Some(response)) = (
+            read::<VoteRequest<'_>>(&call.request, call),
+            read::<VoteResponse<'_>>(response, call),
+        ) else {
             return Ok(());
         };
         let asked = request.topics.iter().flat_map(|topic| &topic.partitions);
         let answers = response.topics.iter().flat_map(|topic| &topic.partitions);
-        for (asked, _) in asked.zip(answers).filter(|(asked, it)| it.vote_granted && !asked.pre_vote) {
+        for (asked, _) in asked
+            .zip(answers)
+            .filter(|(asked, it)| it.vote_granted && !asked.pre_vote)
+        {
             let (candidate, epoch, voter) = (asked.replica_id, asked.replica_epoch, &call.server);
             only(self.votes.entry((voter.clone(), epoch)), candidate).map_err(|other| {
                 format!("{voter} votes for {candidate} in epoch {epoch}, and has voted for {other}")
@@ -145,12 +183,22 @@ impl Leaders {
     }
 
     fn fetched(&mut self, call: &Call, response: &[u8], now: u64) -> Result<(), String> {
-        let Some(response) = read::<FetchResponse<'_>>(response, call) else { return Ok(()) };
+        let Some(response) = read::<FetchResponse<'_>>(response, call) else {
+            return Ok(());
+        };
         for topic in &response.responses {
-            if call.server_image.as_ref().is_some_and(|image| is_unclean(image, topic.topic_id)) {
+            if call
+                .server_image
+                .as_ref()
+                .is_some_and(|image| is_unclean(image, topic.topic_id))
+            {
                 self.unclean.insert(topic.topic_id);
             }
-            for partition in topic.partitions.iter().filter(|partition| !partition.error_code.is_error()) {
+            for partition in topic
+                .partitions
+                .iter()
+                .filter(|partition| !partition.error_code.is_error())
+            {
                 let key = (call.link, topic.topic_id, partition.partition_index);
                 // A new leader of the quorum does not know it before an entry of its own epoch is committed.
                 if partition.high_watermark < 0 {
@@ -161,10 +209,14 @@ impl Leaders {
                 if self.unclean.contains(&topic.topic_id) {
                     *known = 0;
                 }
-                let before = self.epochs.get(&key).filter(|epoch| **epoch >= 0).map_or(*known, |epoch| {
-                    let told = self.told.entry((key.1, key.2, *epoch)).or_default();
-                    note_told(told, partition.high_watermark, call.sent_at, now).max(*known)
-                });
+                let before =
+                    self.epochs
+                        .get(&key)
+                        .filter(|epoch| **epoch >= 0)
+                        .map_or(*known, |epoch| {
+                            let told = self.told.entry((key.1, key.2, *epoch)).or_default();
+                            note_told(told, partition.high_watermark, call.sent_at, now).max(*known)
+                        });
                 if partition.high_watermark < before {
                     return Err(format!(
                         "the high watermark of {}-{} was {before}, and is {}",
@@ -183,8 +235,14 @@ impl Leaders {
 fn note_told(told: &mut Vec<Told>, high_watermark: i64, asked_at: u64, now: u64) -> i64 {
     let before = told[..told.partition_point(|told| told.at < asked_at)].last();
     let before = before.map_or(0, |told| told.high_watermark);
-    if told.last().is_none_or(|last| last.high_watermark < high_watermark) {
-        told.push(Told { at: now, high_watermark });
+    if told
+        .last()
+        .is_none_or(|last| last.high_watermark < high_watermark)
+    {
+        told.push(Told {
+            at: now,
+            high_watermark,
+        });
     }
     before
 }

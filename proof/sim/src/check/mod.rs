@@ -158,14 +158,20 @@ impl Checks {
     pub(crate) fn process_ended(&self, node: usize, disk: &SimulatedDisk) {
         let mut state = self.0.lock();
         let voter = name(Party::Node(node));
-        state.trace.judge(&voter, state.leaders.check_vote_stored(&voter, disk));
+        state
+            .trace
+            .judge(&voter, state.leaders.check_vote_stored(&voter, disk));
         state.life += 1;
         state.nodes.ended(node);
     }
 
     /// A machine lost its power: offsets of which nobody was told may be missing in its logs.
     pub(crate) fn power_lost(&self) {
-        self.0.lock().partitions.values_mut().for_each(Partition::power_lost);
+        self.0
+            .lock()
+            .partitions
+            .values_mut()
+            .for_each(Partition::power_lost);
     }
 
     /// A reader begins, at an offset if it knows one.
@@ -173,7 +179,14 @@ impl Checks {
         let mut state = self.0.lock();
         let (era, life) = (state.era, state.life);
         let from = state.partition(partition).deleted_below();
-        Reading { era, next, from, life, has_outlived_one: false, may_begin_again: false }
+        Reading {
+            era,
+            next,
+            from,
+            life,
+            has_outlived_one: false,
+            may_begin_again: false,
+        }
     }
 
     /// A record is about to be sent.
@@ -185,12 +198,20 @@ impl Checks {
     }
 
     /// A record was acknowledged; it was sent in the era given.
-    pub(crate) fn acknowledged(&self, partition: &TopicPartition, stamp: Stamp, offset: i64, era: u32) {
+    pub(crate) fn acknowledged(
+        &self,
+        partition: &TopicPartition,
+        stamp: Stamp,
+        offset: i64,
+        era: u32,
+    ) {
         let mut state = self.0.lock();
         if state.era == era {
             state.acknowledged += 1;
             let said = state.partition(partition).acknowledged(offset, stamp);
-            state.judge(said, || format!("acknowledged {stamp} at {partition} {offset}"));
+            state.judge(said, || {
+                format!("acknowledged {stamp} at {partition} {offset}")
+            });
         }
     }
 
@@ -219,7 +240,12 @@ impl Checks {
             Some(stamp) => state.partition(partition).seen(reading, offset, stamp),
             None => Err("it is no record of this run".to_owned()),
         };
-        state.judge(said, || format!("{who} got {:?} at {partition} {offset}", Stamp::parse(value)));
+        state.judge(said, || {
+            format!(
+                "{who} got {:?} at {partition} {offset}",
+                Stamp::parse(value)
+            )
+        });
     }
 
     /// All readable records from the start on were read, up to the end: nothing that was promised may be
@@ -246,16 +272,27 @@ impl Checks {
     }
 
     /// A `read_committed` consumer got its record number `index` of a partition.
-    pub(crate) fn visible(&self, who: &str, partition: &TopicPartition, index: usize, record: &Visible) {
+    pub(crate) fn visible(
+        &self,
+        who: &str,
+        partition: &TopicPartition,
+        index: usize,
+        record: &Visible,
+    ) {
         let mut state = self.0.lock();
         state.seen += 1;
         let said = match state.pipeline.seen(partition, index, record) {
-            Ok(true) if &*partition.topic == INPUT => {
-                state.transactions.visible(partition.partition, record.stamp)
-            }
+            Ok(true) if &*partition.topic == INPUT => state
+                .transactions
+                .visible(partition.partition, record.stamp),
             seen => seen.map(drop),
         };
-        state.judge(said, || format!("{who} got {} at {partition} {}", record.stamp, record.offset));
+        state.judge(said, || {
+            format!(
+                "{who} got {} at {partition} {}",
+                record.stamp, record.offset
+            )
+        });
     }
 
     /// Locks the model of transactions.
@@ -277,7 +314,9 @@ impl Checks {
     pub(crate) fn check_all_shared(&self) -> Result<(), String> {
         let state = self.0.lock();
         state.partitions.iter().try_for_each(|(at, known)| {
-            known.records().try_for_each(|(offset, stamp)| state.shares.check_done(at, offset, stamp))
+            known
+                .records()
+                .try_for_each(|(offset, stamp)| state.shares.check_done(at, offset, stamp))
         })
     }
 
@@ -309,7 +348,15 @@ impl Checks {
     /// A request was answered.
     pub(crate) fn answered(&self, call: &Call, response: &[u8]) {
         let mut state = self.0.lock();
-        let State { trace, groups, nodes, owners, shares, leaders, .. } = &mut *state;
+        let State {
+            trace,
+            groups,
+            nodes,
+            owners,
+            shares,
+            leaders,
+            ..
+        } = &mut *state;
         let said = groups.answered(call, response, nodes, trace);
         let now = groups.tick();
         let said = said
@@ -331,8 +378,13 @@ impl Checks {
         let mut state = self.0.lock();
         if state.era == era {
             let deletable_below = state.partition(partition).deletable_below();
-            let said = state.groups.starts_at(group, partition, offset, deletable_below, assigned_after);
-            state.judge(said, || format!("group {group} goes on at {partition} {offset}"));
+            let said =
+                state
+                    .groups
+                    .starts_at(group, partition, offset, deletable_below, assigned_after);
+            state.judge(said, || {
+                format!("group {group} goes on at {partition} {offset}")
+            });
         }
     }
 
@@ -349,7 +401,9 @@ impl Checks {
             progress.push((format!("the records of {at}"), known as u64));
         }
         let own = match suite {
-            Suite::Records | Suite::Tiered | Suite::Groups => Some(("the commits of groups", counts.commits)),
+            Suite::Records | Suite::Tiered | Suite::Groups => {
+                Some(("the commits of groups", counts.commits))
+            }
             Suite::Shares => Some(("the acknowledgements of the share group", counts.shared)),
             _ => None,
         };

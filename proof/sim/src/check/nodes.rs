@@ -49,11 +49,17 @@ struct Seen {
 
 impl Nodes {
     pub(super) fn new(min_isr: usize) -> Self {
-        Self { min_isr, ..Self::default() }
+        Self {
+            min_isr,
+            ..Self::default()
+        }
     }
 
     pub(super) fn newest_running(&self) -> Option<Arc<MetadataImage>> {
-        self.observers.values().filter_map(Observer::image).max_by_key(|image| image.provenance.last_offset)
+        self.observers
+            .values()
+            .filter_map(Observer::image)
+            .max_by_key(|image| image.provenance.last_offset)
     }
 
     pub(super) fn runs(&mut self, node: usize, observer: Observer) {
@@ -66,11 +72,19 @@ impl Nodes {
 
     /// Looks at all nodes that run.
     pub(super) fn look(&mut self) -> Result<(), String> {
-        let seen: Vec<Seen> = self.observers.iter().filter_map(|(node, it)| Seen::of(*node, it)).collect();
-        seen.iter().try_for_each(|seen| self.note_image(seen.node, &seen.image))?;
+        let seen: Vec<Seen> = self
+            .observers
+            .iter()
+            .filter_map(|(node, it)| Seen::of(*node, it))
+            .collect();
+        seen.iter()
+            .try_for_each(|seen| self.note_image(seen.node, &seen.image))?;
         seen.iter().try_for_each(|seen| self.note_leaders(seen))?;
-        let Some(newest) = self.newest().cloned() else { return Ok(()) };
-        seen.iter().try_for_each(|seen| self.check_claims(seen, &newest))
+        let Some(newest) = self.newest().cloned() else {
+            return Ok(());
+        };
+        seen.iter()
+            .try_for_each(|seen| self.check_claims(seen, &newest))
     }
 
     /// Returns the metadata of a node; `None` if it is not up.
@@ -82,20 +96,34 @@ impl Nodes {
     pub(super) fn is_deposed_coordinator(&self, call: &Call, group: &str) -> bool {
         self.is_behind(call, |image| {
             let topic = image.topics.by_name(CONSUMER_OFFSETS)?;
-            Some(topic.partition(partition_for(group, topic.partition_count() as i32))?.leader_epoch)
+            Some(
+                topic
+                    .partition(partition_for(group, topic.partition_count() as i32))?
+                    .leader_epoch,
+            )
         })
     }
 
     /// Whether the server of a call did not know a partition's newest leader epoch when it was asked.
     pub(super) fn is_deposed_leader(&self, call: &Call, at: &TopicPartition) -> bool {
         self.is_behind(call, |image| {
-            Some(image.topics.by_name(&at.topic)?.partition(at.partition)?.leader_epoch)
+            Some(
+                image
+                    .topics
+                    .by_name(&at.topic)?
+                    .partition(at.partition)?
+                    .leader_epoch,
+            )
         })
     }
 
     fn is_behind(&self, call: &Call, epoch: impl Fn(&MetadataImage) -> Option<i32>) -> bool {
         let known = call.server_image.as_deref().and_then(&epoch);
-        let mut images = self.observers.values().filter_map(Observer::image).chain(self.newest().cloned());
+        let mut images = self
+            .observers
+            .values()
+            .filter_map(Observer::image)
+            .chain(self.newest().cloned());
         images.any(|image| known < epoch(&image))
     }
 
@@ -104,7 +132,11 @@ impl Nodes {
     }
 
     fn note_image(&mut self, node: usize, image: &Arc<MetadataImage>) -> Result<(), String> {
-        if self.compared.insert(node, image.clone()).is_some_and(|last| Arc::ptr_eq(&last, image)) {
+        if self
+            .compared
+            .insert(node, image.clone())
+            .is_some_and(|last| Arc::ptr_eq(&last, image))
+        {
             return Ok(());
         }
         let offset = image.provenance.last_offset;
@@ -112,22 +144,25 @@ impl Nodes {
         if Arc::ptr_eq(known, image) || known == image {
             return Ok(());
         }
-        Err(format!("node {node} has other metadata at offset {offset} than another one"))
+        Err(format!(
+            "node {node} has other metadata at offset {offset} than another one"
+        ))
     }
 
     fn note_leaders(&mut self, seen: &Seen) -> Result<(), String> {
         for (id, replica) in &seen.replicas {
-            let Some(partition_epoch) = replica.led_in else { continue };
+            let Some(partition_epoch) = replica.led_in else {
+                continue;
+            };
             let end = self
                 .committed
                 .entry(*id)
                 .or_default()
                 .entry(partition_epoch)
                 .or_insert(replica.high_watermark);
-            let known =
-                seen.image.topics.partition(*id).filter(|it| {
-                    it.partition_epoch == partition_epoch && !is_unclean(&seen.image, id.topic_id)
-                });
+            let known = seen.image.topics.partition(*id).filter(|it| {
+                it.partition_epoch == partition_epoch && !is_unclean(&seen.image, id.topic_id)
+            });
             if let Some(known) =
                 known.filter(|it| it.isr.len() < self.min_isr && *end < replica.high_watermark)
             {
@@ -137,11 +172,22 @@ impl Nodes {
                 ));
             }
             *end = replica.high_watermark.max(*end);
-            let leader = *self.leaders.entry((*id, replica.leader_epoch)).or_insert(seen.node);
+            let leader = *self
+                .leaders
+                .entry((*id, replica.leader_epoch))
+                .or_insert(seen.node);
             if leader != seen.node {
-                let (TopicIdPartition { topic_id, partition }, epoch) = (id, replica.leader_epoch);
+                let (
+                    TopicIdPartition {
+                        topic_id,
+                        partition,
+                    },
+                    epoch,
+                ) = (id, replica.leader_epoch);
                 let nodes = [leader, seen.node];
-                return Err(format!("nodes {nodes:?} both lead {topic_id}-{partition} in epoch {epoch}"));
+                return Err(format!(
+                    "nodes {nodes:?} both lead {topic_id}-{partition} in epoch {epoch}"
+                ));
             }
         }
         Ok(())
@@ -152,9 +198,15 @@ impl Nodes {
         if !seen.is_as_registered(newest) {
             return Ok(());
         }
-        for (id, replica) in seen.replicas.iter().filter(|(_, replica)| !replica.is_failed) {
-            let (Some(now), Some(known)) = (newest.topics.partition(*id), seen.image.topics.partition(*id))
-            else {
+        for (id, replica) in seen
+            .replicas
+            .iter()
+            .filter(|(_, replica)| !replica.is_failed)
+        {
+            let (Some(now), Some(known)) = (
+                newest.topics.partition(*id),
+                seen.image.topics.partition(*id),
+            ) else {
                 continue;
             };
             let committed = self.committed_in(*id, now.partition_epoch);
@@ -174,27 +226,46 @@ impl Nodes {
     /// Up to where records were committed by leaders that knew the partition in this epoch, or an earlier
     /// one.
     fn committed_in(&self, id: TopicIdPartition, partition_epoch: i32) -> i64 {
-        let epochs = self.committed.get(&id).map(|epochs| epochs.range(..=partition_epoch));
-        epochs.into_iter().flatten().map(|(_, end)| *end).max().unwrap_or(0)
+        let epochs = self
+            .committed
+            .get(&id)
+            .map(|epochs| epochs.range(..=partition_epoch));
+        epochs
+            .into_iter()
+            .flatten()
+            .map(|(_, end)| *end)
+            .max()
+            .unwrap_or(0)
     }
 }
 
 /// Whether a topic may lose committed records by its own settings.
 pub(super) fn is_unclean(image: &MetadataImage, topic: Uuid) -> bool {
-    image.topics.by_id(topic).is_some_and(|topic| &*topic.name == UNCLEAN_TOPIC)
+    image
+        .topics
+        .by_id(topic)
+        .is_some_and(|topic| &*topic.name == UNCLEAN_TOPIC)
 }
 
 impl Seen {
     fn of(node: usize, observer: &Observer) -> Option<Self> {
         let (replicas, image) = (observer.replicas().into_iter().collect(), observer.image()?);
-        Some(Self { node, image, replicas })
+        Some(Self {
+            node,
+            image,
+            replicas,
+        })
     }
 
     /// Whether the broker is not fenced, and of no earlier life than the newest that is registered.
     fn is_as_registered(&self, newest: &MetadataImage) -> bool {
         let id = node_id(self.node);
         let registered = |image: &MetadataImage| {
-            image.cluster.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch)
+            image
+                .cluster
+                .broker(id)
+                .filter(|broker| broker.is_active())
+                .map(|broker| broker.epoch)
         };
         registered(newest).is_some() && registered(newest) == registered(&self.image)
     }

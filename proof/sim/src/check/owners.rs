@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, OffsetCommitRequest, OffsetCommitResponse,
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, OffsetCommitRequest,
+    OffsetCommitResponse, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
 use super::nodes::Nodes;
@@ -64,8 +64,22 @@ struct Claim {
 impl Owners {
     /// A request leaves.
     pub(super) fn sent(&mut self, call: &Call) {
-        let Some(Claim { group, member, epoch, units }) = heartbeat(call) else { return };
-        let member = self.groups.entry(group).or_default().members.entry(member).or_default();
+        let Some(Claim {
+            group,
+            member,
+            epoch,
+            units,
+        }) = heartbeat(call)
+        else {
+            return;
+        };
+        let member = self
+            .groups
+            .entry(group)
+            .or_default()
+            .members
+            .entry(member)
+            .or_default();
         member.epoch = epoch;
         if epoch <= 0 || units.is_some() {
             member.reported = units.unwrap_or_default();
@@ -83,23 +97,40 @@ impl Owners {
         if let Some(commit) = accepted_commit(call, body) {
             return self.check_not_fenced(&commit, call);
         }
-        let Some(asked) = heartbeat(call) else { return Ok(()) };
-        let Some(told) = accepted_heartbeat(call, body, &asked.group) else { return Ok(()) };
+        let Some(asked) = heartbeat(call) else {
+            return Ok(());
+        };
+        let Some(told) = accepted_heartbeat(call, body, &asked.group) else {
+            return Ok(());
+        };
         if !nodes.is_deposed_coordinator(call, &asked.group) {
             self.check_not_fenced(&asked, call)?;
         }
         self.assignments += u64::from(told.units.is_some());
         let group = self.groups.entry(asked.group).or_default();
-        told.units.iter().flatten().try_for_each(|unit| group.assign(unit, &told, now))
+        told.units
+            .iter()
+            .flatten()
+            .try_for_each(|unit| group.assign(unit, &told, now))
     }
 
     fn check_not_fenced(
         &self,
-        Claim { group, member, epoch, .. }: &Claim,
+        Claim {
+            group,
+            member,
+            epoch,
+            ..
+        }: &Claim,
         call: &Call,
     ) -> Result<(), String> {
-        let fenced = self.groups.get(group).and_then(|group| group.members.get(member)?.fenced.as_ref());
-        match fenced.filter(|fenced| fenced.since < call.sent_at && (1..=fenced.epoch).contains(epoch)) {
+        let fenced = self
+            .groups
+            .get(group)
+            .and_then(|group| group.members.get(member)?.fenced.as_ref());
+        match fenced
+            .filter(|fenced| fenced.since < call.sent_at && (1..=fenced.epoch).contains(epoch))
+        {
             Some(Fenced { unit, .. }) => Err(format!(
                 "{} of {member} in epoch {epoch} is accepted, though another member got its {unit}",
                 call.key.name()
@@ -110,14 +141,32 @@ impl Owners {
 }
 
 impl Group {
-    fn assign(&mut self, unit: &str, Claim { member, epoch, .. }: &Claim, now: u64) -> Result<(), String> {
-        let owner = self.owners.entry((*epoch, unit.to_owned())).or_insert_with(|| member.clone());
+    fn assign(
+        &mut self,
+        unit: &str,
+        Claim { member, epoch, .. }: &Claim,
+        now: u64,
+    ) -> Result<(), String> {
+        let owner = self
+            .owners
+            .entry((*epoch, unit.to_owned()))
+            .or_insert_with(|| member.clone());
         if owner != member {
-            return Err(format!("{unit} belongs to {owner} and to {member} in epoch {epoch}"));
+            return Err(format!(
+                "{unit} belongs to {owner} and to {member} in epoch {epoch}"
+            ));
         }
-        for (_, other) in self.members.iter_mut().filter(|(id, it)| *id != member && it.epoch < *epoch) {
+        for (_, other) in self
+            .members
+            .iter_mut()
+            .filter(|(id, it)| *id != member && it.epoch < *epoch)
+        {
             if other.reported.remove(unit) {
-                other.fenced = Some(Fenced { epoch: other.epoch, since: now, unit: unit.to_owned() });
+                other.fenced = Some(Fenced {
+                    epoch: other.epoch,
+                    since: now,
+                    unit: unit.to_owned(),
+                });
             }
         }
         Ok(())
@@ -126,7 +175,12 @@ impl Group {
 
 impl Claim {
     fn new(group: &str, member: &str, epoch: i32, units: Option<Units>) -> Self {
-        Self { group: group.to_owned(), member: member.to_owned(), epoch, units }
+        Self {
+            group: group.to_owned(),
+            member: member.to_owned(),
+            epoch,
+            units,
+        }
     }
 }
 
@@ -135,12 +189,24 @@ fn heartbeat(call: &Call) -> Option<Claim> {
         ApiKey::ConsumerGroupHeartbeat => {
             let request = read::<ConsumerGroupHeartbeatRequest<'_>>(&call.request, call)?;
             let owned = units(request.topic_partitions, |it| (it.topic_id, it.partitions));
-            Claim::new(&request.group_id, &request.member_id, request.member_epoch, owned)
+            Claim::new(
+                &request.group_id,
+                &request.member_id,
+                request.member_epoch,
+                owned,
+            )
         }
         ApiKey::StreamsGroupHeartbeat => {
             let request = read::<StreamsGroupHeartbeatRequest<'_>>(&call.request, call)?;
-            let owned = units(request.active_tasks, |it| (it.subtopology_id, it.partitions));
-            Claim::new(&request.group_id, &request.member_id, request.member_epoch, owned)
+            let owned = units(request.active_tasks, |it| {
+                (it.subtopology_id, it.partitions)
+            });
+            Claim::new(
+                &request.group_id,
+                &request.member_id,
+                request.member_epoch,
+                owned,
+            )
         }
         _ => return None,
     };
@@ -151,21 +217,38 @@ fn accepted_heartbeat(call: &Call, body: &[u8], group: &str) -> Option<Claim> {
     if call.key == ApiKey::StreamsGroupHeartbeat {
         let response = read::<StreamsGroupHeartbeatResponse<'_>>(body, call)?;
         response.error_code.check().ok()?;
-        let assigned = units(response.active_tasks, |it| (it.subtopology_id, it.partitions));
-        return Some(Claim::new(group, &response.member_id, response.member_epoch, assigned));
+        let assigned = units(response.active_tasks, |it| {
+            (it.subtopology_id, it.partitions)
+        });
+        return Some(Claim::new(
+            group,
+            &response.member_id,
+            response.member_epoch,
+            assigned,
+        ));
     }
     let response = read::<ConsumerGroupHeartbeatResponse<'_>>(body, call)?;
     response.error_code.check().ok()?;
-    let topics = response.assignment.map(|assignment| assignment.topic_partitions);
+    let topics = response
+        .assignment
+        .map(|assignment| assignment.topic_partitions);
     let assigned = units(topics, |it| (it.topic_id, it.partitions));
-    Some(Claim::new(group, &response.member_id?, response.member_epoch, assigned))
+    Some(Claim::new(
+        group,
+        &response.member_id?,
+        response.member_epoch,
+        assigned,
+    ))
 }
 
 fn accepted_commit(call: &Call, body: &[u8]) -> Option<Claim> {
     match call.key {
         ApiKey::OffsetCommit => {
             let topics = read::<OffsetCommitResponse<'_>>(body, call)?.topics;
-            topics.iter().flat_map(|topic| &topic.partitions).find(|it| !it.error_code.is_error())?;
+            topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .find(|it| !it.error_code.is_error())?;
             let request = read::<OffsetCommitRequest<'_>>(&call.request, call)?;
             Some(Claim::new(
                 &request.group_id,
@@ -176,7 +259,10 @@ fn accepted_commit(call: &Call, body: &[u8]) -> Option<Claim> {
         }
         ApiKey::TxnOffsetCommit => {
             let topics = read::<TxnOffsetCommitResponse<'_>>(body, call)?.topics;
-            topics.iter().flat_map(|topic| &topic.partitions).find(|it| !it.error_code.is_error())?;
+            topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .find(|it| !it.error_code.is_error())?;
             let request = read::<TxnOffsetCommitRequest<'_>>(&call.request, call)?;
             Some(Claim::new(
                 &request.group_id,
@@ -189,8 +275,14 @@ fn accepted_commit(call: &Call, body: &[u8]) -> Option<Claim> {
     }
 }
 
-fn units<T, N: std::fmt::Display>(list: Option<Vec<T>>, parts: impl Fn(T) -> (N, Vec<i32>)) -> Option<Units> {
-    let names =
-        |(name, indexes): (N, Vec<i32>)| indexes.into_iter().map(move |index| format!("{name}_{index}"));
+fn units<T, N: std::fmt::Display>(
+    list: Option<Vec<T>>,
+    parts: impl Fn(T) -> (N, Vec<i32>),
+) -> Option<Units> {
+    let names = |(name, indexes): (N, Vec<i32>)| {
+        indexes
+            .into_iter()
+            .map(move |index| format!("{name}_{index}"))
+    };
     Some(list?.into_iter().map(parts).flat_map(names).collect())
 }

@@ -22,8 +22,13 @@ impl Stamp {
 
     /// The stamp in a value.
     pub(crate) fn parse(value: &[u8]) -> Option<Self> {
-        let mut parts = value.splitn(3, |byte| *byte == b'/').map(|part| std::str::from_utf8(part).ok());
-        Some(Self { producer: parts.next()??.parse().ok()?, sequence: parts.next()??.parse().ok()? })
+        let mut parts = value
+            .splitn(3, |byte| *byte == b'/')
+            .map(|part| std::str::from_utf8(part).ok());
+        Some(Self {
+            producer: parts.next()??.parse().ok()?,
+            sequence: parts.next()??.parse().ok()?,
+        })
     }
 }
 
@@ -117,7 +122,11 @@ impl Partition {
             Some(before) if before != stamp => return Err(format!("before, {before} was there")),
             _ => {}
         }
-        if promise == Promise::None { Ok(()) } else { self.in_order(offset, stamp) }
+        if promise == Promise::None {
+            Ok(())
+        } else {
+            self.in_order(offset, stamp)
+        }
     }
 
     /// Idempotent producers' records are here once, in the order of sending.
@@ -128,20 +137,38 @@ impl Partition {
             }
             _ => {}
         }
-        let first = Stamp { sequence: 0, ..stamp };
-        let last = Stamp { sequence: u64::MAX, ..stamp };
+        let first = Stamp {
+            sequence: 0,
+            ..stamp
+        };
+        let last = Stamp {
+            sequence: u64::MAX,
+            ..stamp
+        };
         let before = self.places.range(first..stamp).next_back();
         let after = self.places.range(stamp..=last).nth(1);
         match (before, after) {
-            (Some((other, at)), _) if *at > offset => Err(format!("{other}, sent before it, is at {at}")),
-            (_, Some((other, at))) if *at < offset => Err(format!("{other}, sent after it, is at {at}")),
+            (Some((other, at)), _) if *at > offset => {
+                Err(format!("{other}, sent before it, is at {at}"))
+            }
+            (_, Some((other, at))) if *at < offset => {
+                Err(format!("{other}, sent after it, is at {at}"))
+            }
             _ => Ok(()),
         }
     }
 
     /// A reader got a record.
-    pub(super) fn seen(&mut self, reading: &mut Reading, offset: i64, stamp: Stamp) -> Result<(), String> {
-        let expected = reading.next.replace(offset + 1).filter(|_| !reading.may_begin_again);
+    pub(super) fn seen(
+        &mut self,
+        reading: &mut Reading,
+        offset: i64,
+        stamp: Stamp,
+    ) -> Result<(), String> {
+        let expected = reading
+            .next
+            .replace(offset + 1)
+            .filter(|_| !reading.may_begin_again);
         reading.may_begin_again = false;
         if let Some(expected) = expected
             && (offset < expected || !self.may_skip(expected, offset))
@@ -174,7 +201,11 @@ impl Partition {
     /// Below this a place in the partition may be gone: by a deletion that may be forgotten again when the
     /// process ends, or, once records were lost, because the log ends before it.
     pub(super) fn deletable_below(&self) -> i64 {
-        if self.is_lossy { i64::MAX } else { self.delete_requested }
+        if self.is_lossy {
+            i64::MAX
+        } else {
+            self.delete_requested
+        }
     }
 
     /// Nothing that was said to be here is at or behind the end.
@@ -198,8 +229,14 @@ impl Partition {
     }
 
     pub(super) fn some_offset(&self, random: u64) -> Option<i64> {
-        let readable: Vec<i64> = self.at.range(self.delete_requested..).map(|(offset, _)| *offset).collect();
-        readable.get((random % readable.len().max(1) as u64) as usize).copied()
+        let readable: Vec<i64> = self
+            .at
+            .range(self.delete_requested..)
+            .map(|(offset, _)| *offset)
+            .collect();
+        readable
+            .get((random % readable.len().max(1) as u64) as usize)
+            .copied()
     }
 }
 
@@ -222,10 +259,22 @@ mod tests {
     fn partition(count: u64) -> Partition {
         let mut partition = Partition::default();
         for sequence in 0..count {
-            partition.sent(Stamp { producer: 0, sequence }, Promise::Once);
+            partition.sent(
+                Stamp {
+                    producer: 0,
+                    sequence,
+                },
+                Promise::Once,
+            );
         }
         for sequence in 0..count - 1 {
-            let acknowledged = partition.acknowledged(sequence as i64, Stamp { producer: 0, sequence });
+            let acknowledged = partition.acknowledged(
+                sequence as i64,
+                Stamp {
+                    producer: 0,
+                    sequence,
+                },
+            );
             assert_eq!(acknowledged, Ok(()));
         }
         partition
@@ -233,11 +282,20 @@ mod tests {
 
     #[test]
     fn offsets_nobody_was_told_of_may_be_missing_after_a_power_loss() {
-        let last = Stamp { producer: 0, sequence: 2 };
-        assert!(partition(3).seen(&mut reading(2), 3, last).is_err(), "no power was lost");
+        let last = Stamp {
+            producer: 0,
+            sequence: 2,
+        };
+        assert!(
+            partition(3).seen(&mut reading(2), 3, last).is_err(),
+            "no power was lost"
+        );
         let mut partition = partition(3);
         partition.power_lost();
-        assert!(partition.seen(&mut reading(1), 3, last).is_err(), "the one at 1 was acknowledged");
+        assert!(
+            partition.seen(&mut reading(1), 3, last).is_err(),
+            "the one at 1 was acknowledged"
+        );
         assert_eq!(partition.seen(&mut reading(2), 3, last), Ok(()));
     }
 
@@ -245,8 +303,34 @@ mod tests {
     fn what_is_missing_once_is_missing_for_good() {
         let mut partition = partition(4);
         partition.power_lost();
-        assert_eq!(partition.seen(&mut reading(3), 4, Stamp { producer: 0, sequence: 3 }), Ok(()));
-        partition.sent(Stamp { producer: 1, sequence: 0 }, Promise::None);
-        assert!(partition.holds(3, Stamp { producer: 1, sequence: 0 }).is_err());
+        assert_eq!(
+            partition.seen(
+                &mut reading(3),
+                4,
+                Stamp {
+                    producer: 0,
+                    sequence: 3
+                }
+            ),
+            Ok(())
+        );
+        partition.sent(
+            Stamp {
+                producer: 1,
+                sequence: 0,
+            },
+            Promise::None,
+        );
+        assert!(
+            partition
+                .holds(
+                    3,
+                    Stamp {
+                        producer: 1,
+                        sequence: 0
+                    }
+                )
+                .is_err()
+        );
     }
 }

@@ -13,7 +13,10 @@ use crate::names::{INPUT, OUTPUT, PARTITIONS};
 use crate::suite::Suite;
 
 /// The tally of no records.
-pub(crate) const EMPTY_TALLY: Stamp = Stamp { producer: 0, sequence: 0 };
+pub(crate) const EMPTY_TALLY: Stamp = Stamp {
+    producer: 0,
+    sequence: 0,
+};
 
 /// Returns the key by which the Streams application groups a record.
 pub(crate) fn key_of(record: Stamp) -> String {
@@ -21,8 +24,17 @@ pub(crate) fn key_of(record: Stamp) -> String {
 }
 
 /// Adds a record to a count and a checksum. By the checksum a duplicate cannot make up for a loss.
-pub(crate) fn tally(Stamp { producer: count, sequence: checksum }: Stamp, record: Stamp) -> Stamp {
-    Stamp { producer: count + 1, sequence: checksum + u64::from(crc32c::crc32c(&record.value(0))) }
+pub(crate) fn tally(
+    Stamp {
+        producer: count,
+        sequence: checksum,
+    }: Stamp,
+    record: Stamp,
+) -> Stamp {
+    Stamp {
+        producer: count + 1,
+        sequence: checksum + u64::from(crc32c::crc32c(&record.value(0))),
+    }
 }
 
 /// A record that a `read_committed` consumer got.
@@ -48,7 +60,10 @@ impl Pipeline {
         let visible = self.0.entry(at.clone()).or_default();
         match visible.get(index) {
             Some(known) if known == record => Ok(false),
-            Some(known) => Err(format!("another consumer got {} at {} instead", known.stamp, known.offset)),
+            Some(known) => Err(format!(
+                "another consumer got {} at {} instead",
+                known.stamp, known.offset
+            )),
             None => {
                 visible.push(record.clone());
                 Ok(true)
@@ -58,7 +73,9 @@ impl Pipeline {
 
     /// Returns the records of a partition that any consumer got.
     pub(crate) fn visible(&self, topic: &str, partition: i32) -> &[Visible] {
-        self.0.get(&TopicPartition::new(topic, partition)).map_or(&[], Vec::as_slice)
+        self.0
+            .get(&TopicPartition::new(topic, partition))
+            .map_or(&[], Vec::as_slice)
     }
 
     /// Checks that all input was processed exactly once.
@@ -70,16 +87,25 @@ impl Pipeline {
     }
 
     fn check_copies(&self, partition: i32) -> Result<(), String> {
-        let (input, output) = (self.visible(INPUT, partition), self.visible(OUTPUT, partition));
-        let differing = input.iter().zip(output).find(|(original, copy)| original.stamp != copy.stamp);
+        let (input, output) = (
+            self.visible(INPUT, partition),
+            self.visible(OUTPUT, partition),
+        );
+        let differing = input
+            .iter()
+            .zip(output)
+            .find(|(original, copy)| original.stamp != copy.stamp);
         match differing {
-            Some((original, Visible { offset, stamp, .. })) => {
-                Err(format!("{OUTPUT}-{partition} has {stamp} at {offset}, where {} belongs", original.stamp))
-            }
+            Some((original, Visible { offset, stamp, .. })) => Err(format!(
+                "{OUTPUT}-{partition} has {stamp} at {offset}, where {} belongs",
+                original.stamp
+            )),
             None if input.len() == output.len() => Ok(()),
-            None => {
-                Err(format!("{OUTPUT}-{partition} has {} copies of {} records", output.len(), input.len()))
-            }
+            None => Err(format!(
+                "{OUTPUT}-{partition} has {} copies of {} records",
+                output.len(),
+                input.len()
+            )),
         }
     }
 
@@ -93,13 +119,21 @@ impl Pipeline {
         for Visible { offset, key, stamp } in self.all_of(OUTPUT) {
             let before = written.insert(key.clone(), *stamp).unwrap_or(EMPTY_TALLY);
             if before.producer >= stamp.producer {
-                return Err(format!("the tally of {key} goes from {before} to {stamp} at offset {offset}"));
+                return Err(format!(
+                    "the tally of {key} goes from {before} to {stamp} at offset {offset}"
+                ));
             }
         }
-        let differing = model.keys().chain(written.keys()).find(|key| model.get(*key) != written.get(*key));
+        let differing = model
+            .keys()
+            .chain(written.keys())
+            .find(|key| model.get(*key) != written.get(*key));
         differing.map_or(Ok(()), |key| {
-            let [is, expected] = [&written, &model].map(|tallies| tallies.get(key).unwrap_or(&EMPTY_TALLY));
-            Err(format!("the tally of {key} is {is}, and the model has {expected}"))
+            let [is, expected] =
+                [&written, &model].map(|tallies| tallies.get(key).unwrap_or(&EMPTY_TALLY));
+            Err(format!(
+                "the tally of {key} is {is}, and the model has {expected}"
+            ))
         })
     }
 

@@ -31,14 +31,16 @@ pub(crate) fn differences(
     let mut found = Vec::new();
     let mut first: Option<(usize, Batches)> = None;
     for (node, disk, dir) in replicas {
-        let batches =
-            read(disk, dir).map_err(|error| format!("{} of node {node}: {error}", dir.display()))?;
+        let batches = read(disk, dir)
+            .map_err(|error| format!("{} of node {node}: {error}", dir.display()))?;
         match &first {
             None => first = Some((*node, batches)),
             Some((other, others)) => {
                 let what = difference(others, &batches, are_in_sync);
                 found.extend(
-                    what.map(|what| format!("{} of nodes {other} and {node}: {what}", dir.display())),
+                    what.map(|what| {
+                        format!("{} of nodes {other} and {node}: {what}", dir.display())
+                    }),
                 );
             }
         }
@@ -49,19 +51,36 @@ pub(crate) fn differences(
 fn difference(one: &Batches, other: &Batches, are_in_sync: bool) -> Option<String> {
     let start = start(one).max(start(other));
     if are_in_sync && end(one) != end(other) {
-        return Some(format!("one ends at {}, the other at {}", end(one), end(other)));
+        return Some(format!(
+            "one ends at {}, the other at {}",
+            end(one),
+            end(other)
+        ));
     }
-    let common_end = if are_in_sync { end(one) } else { agreed_end(one, other) };
-    let offsets = one.range(start..).chain(other.range(start..)).map(|(offset, _)| *offset);
+    let common_end = if are_in_sync {
+        end(one)
+    } else {
+        agreed_end(one, other)
+    };
+    let offsets = one
+        .range(start..)
+        .chain(other.range(start..))
+        .map(|(offset, _)| *offset);
     let mut differing = offsets.filter(|at| *at < common_end && one.get(at) != other.get(at));
-    differing.next().map(|offset| format!("the batches at {offset} differ"))
+    differing
+        .next()
+        .map(|offset| format!("the batches at {offset} differ"))
 }
 
 /// The last offset at which both have a batch of the same epoch.
 pub(super) fn agreed_end(one: &Batches, other: &Batches) -> i64 {
     let epoch = |batch: &Vec<u8>| batch.get(EPOCH_AT).map(<[u8]>::to_vec);
-    let is_shared = |(offset, batch): &(&i64, &Vec<u8>)| other.get(offset).map(epoch) == Some(epoch(batch));
-    one.iter().rev().find(is_shared).map_or(0, |(offset, _)| *offset + 1)
+    let is_shared =
+        |(offset, batch): &(&i64, &Vec<u8>)| other.get(offset).map(epoch) == Some(epoch(batch));
+    one.iter()
+        .rev()
+        .find(is_shared)
+        .map_or(0, |(offset, _)| *offset + 1)
 }
 
 fn start(batches: &Batches) -> i64 {
@@ -72,7 +91,10 @@ fn start(batches: &Batches) -> i64 {
 fn end(batches: &Batches) -> i64 {
     let last = batches.last_key_value();
     last.map_or(0, |(offset, bytes)| {
-        any_batches(bytes).flatten().last().map_or(*offset, |batch| batch.last_offset() + 1)
+        any_batches(bytes)
+            .flatten()
+            .last()
+            .map_or(*offset, |batch| batch.last_offset() + 1)
     })
 }
 
@@ -105,7 +127,11 @@ pub(crate) fn read_file(disk: &SimulatedDisk, path: &Path) -> io::Result<Vec<u8>
 }
 
 fn read_segments(disk: &SimulatedDisk, dir: &Path) -> io::Result<Batches> {
-    let mut names: Vec<String> = disk.list(dir)?.into_iter().map(|entry| entry.name).collect();
+    let mut names: Vec<String> = disk
+        .list(dir)?
+        .into_iter()
+        .map(|entry| entry.name)
+        .collect();
     names.retain(|name| name.ends_with(".log"));
     names.sort();
     let mut batches = Batches::new();
@@ -113,7 +139,9 @@ fn read_segments(disk: &SimulatedDisk, dir: &Path) -> io::Result<Batches> {
         let bytes = read_file(disk, &dir.join(name))?;
         let mut rest = &bytes[..];
         while let Some((offset, length)) = head(rest) {
-            let Some(batch) = rest.get(..length) else { break };
+            let Some(batch) = rest.get(..length) else {
+                break;
+            };
             batches.insert(offset, batch.to_vec());
             rest = &rest[length..];
         }

@@ -37,19 +37,37 @@ struct Log {
 impl ShareState {
     /// A follower's fetch is answered.
     pub(super) fn fetched(&mut self, call: &Call, body: &[u8]) -> Result<(), String> {
-        let Some(response) = read::<FetchResponse<'_>>(body, call) else { return Ok(()) };
-        let id = call.server_image.as_ref().and_then(|image| Some(image.topics.by_name(TOPIC)?.id));
-        let topics = response.responses.iter().filter(|topic| Some(topic.topic_id) == id);
-        for data in topics.flat_map(|topic| &topic.partitions).filter(|data| !data.error_code.is_error()) {
+        let Some(response) = read::<FetchResponse<'_>>(body, call) else {
+            return Ok(());
+        };
+        let id = call
+            .server_image
+            .as_ref()
+            .and_then(|image| Some(image.topics.by_name(TOPIC)?.id));
+        let topics = response
+            .responses
+            .iter()
+            .filter(|topic| Some(topic.topic_id) == id);
+        for data in topics
+            .flat_map(|topic| &topic.partitions)
+            .filter(|data| !data.error_code.is_error())
+        {
             let log = self.logs.entry(data.partition_index).or_default();
             log.note(data);
             let (start, end) = (data.log_start_offset, log.high_watermark);
             if !(start..end).all(|offset| log.shown.contains(&offset)) {
                 continue;
             }
-            let is_lost =
-                |offsets: &BTreeSet<i64>| offsets.range(..end).next_back().is_some_and(|at| *at < start);
-            let lost = log.snapshots.iter().find(|(shared, at)| self.in_use.contains(shared) && is_lost(at));
+            let is_lost = |offsets: &BTreeSet<i64>| {
+                offsets
+                    .range(..end)
+                    .next_back()
+                    .is_some_and(|at| *at < start)
+            };
+            let lost = log
+                .snapshots
+                .iter()
+                .find(|(shared, at)| self.in_use.contains(shared) && is_lost(at));
             if let Some(((topic, index), _)) = lost {
                 return Err(format!(
                     "{TOPIC}-{} starts at {start}, behind all snapshots of {topic}-{index} below its high watermark {end}",
@@ -64,13 +82,22 @@ impl ShareState {
 impl Log {
     fn note(&mut self, data: &PartitionData<'_>) {
         self.high_watermark = self.high_watermark.max(data.high_watermark);
-        let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+        let bytes = data
+            .records
+            .as_ref()
+            .and_then(|records| records.as_bytes())
+            .unwrap_or_default();
         for batch in batches(bytes).map_while(Result::ok) {
-            let Ok(mut records) = batch.records(DecompressLimits::default()) else { continue };
+            let Ok(mut records) = batch.records(DecompressLimits::default()) else {
+                continue;
+            };
             while let Ok(Some(record)) = records.next_record() {
                 self.shown.insert(record.offset);
                 if let Some(Ok(ShareKey::ShareSnapshot(key))) = record.key.map(ShareKey::decode) {
-                    self.snapshots.entry((key.topic_id, key.partition)).or_default().insert(record.offset);
+                    self.snapshots
+                        .entry((key.topic_id, key.partition))
+                        .or_default()
+                        .insert(record.offset);
                 }
             }
         }

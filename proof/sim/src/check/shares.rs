@@ -59,7 +59,10 @@ impl Shares {
         committed_at: Option<u64>,
     ) {
         for offset in offsets {
-            let record = self.records.entry((partition.clone(), *offset)).or_default();
+            let record = self
+                .records
+                .entry((partition.clone(), *offset))
+                .or_default();
             record.is_finished = true;
             record.committed_at = record.committed_at.or(committed_at);
         }
@@ -74,7 +77,10 @@ impl Shares {
             let is_over = fetch.is_server_done.load(Ordering::Relaxed);
             fetch.over_at = fetch.over_at.or(is_over.then_some(call.sent_at));
         }
-        let fetch = Fetch { is_server_done: call.is_server_done.clone(), over_at: None };
+        let fetch = Fetch {
+            is_server_done: call.is_server_done.clone(),
+            over_at: None,
+        };
         self.unanswered_fetches.insert(call.sent_at, fetch);
     }
 
@@ -93,14 +99,21 @@ impl Shares {
             return Ok(());
         }
         self.unanswered_fetches.remove(&call.sent_at);
-        let response =
-            read::<ShareFetchResponse<'_>>(body, call).ok_or("a ShareFetch answer is unreadable")?;
+        let response = read::<ShareFetchResponse<'_>>(body, call)
+            .ok_or("a ShareFetch answer is unreadable")?;
         for topic in &response.responses {
             for data in &topic.partitions {
-                let partition = TopicPartition::new(groups.name("", topic.topic_id), data.partition_index);
-                let asked_at = if nodes.is_deposed_leader(call, &partition) { 0 } else { call.sent_at };
+                let partition =
+                    TopicPartition::new(groups.name("", topic.topic_id), data.partition_index);
+                let asked_at = if nodes.is_deposed_leader(call, &partition) {
+                    0
+                } else {
+                    call.sent_at
+                };
                 for range in &data.acquired_records {
-                    self.state.in_use.insert((topic.topic_id, data.partition_index));
+                    self.state
+                        .in_use
+                        .insert((topic.topic_id, data.partition_index));
                     (range.first_offset..=range.last_offset).try_for_each(|offset| {
                         self.delivered(&partition, offset, range.delivery_count, asked_at)
                     })?;
@@ -127,8 +140,13 @@ impl Shares {
                 self.delivery_limit
             ));
         }
-        if record.committed_at.is_some_and(|committed_at| committed_at < asked_at) {
-            return Err(format!("{at} {offset} is delivered again after its acknowledgement was committed"));
+        if record
+            .committed_at
+            .is_some_and(|committed_at| committed_at < asked_at)
+        {
+            return Err(format!(
+                "{at} {offset} is delivered again after its acknowledgement was committed"
+            ));
         }
         Ok(())
     }
@@ -140,18 +158,34 @@ impl Shares {
         offset: i64,
         stamp: Stamp,
     ) -> Result<(), String> {
-        let Record { delivery_count, fetched_at, is_finished, .. } =
-            self.records.get(&(partition.clone(), offset)).copied().unwrap_or_default();
+        let Record {
+            delivery_count,
+            fetched_at,
+            is_finished,
+            ..
+        } = self
+            .records
+            .get(&(partition.clone(), offset))
+            .copied()
+            .unwrap_or_default();
         let since = fetched_at.max(self.produced_at.get(&stamp).copied().unwrap_or(0));
-        let unseen = self.unanswered_fetches.values().filter(|it| it.over_at.is_none_or(|at| at > since));
+        let unseen = self
+            .unanswered_fetches
+            .values()
+            .filter(|it| it.over_at.is_none_or(|at| at > since));
         if is_finished || i64::from(self.delivery_limit - delivery_count) <= unseen.count() as i64 {
             return Ok(());
         }
-        Err(format!("{partition} {offset} is lost: nobody acknowledged it in {delivery_count} deliveries"))
+        Err(format!(
+            "{partition} {offset} is lost: nobody acknowledged it in {delivery_count} deliveries"
+        ))
     }
 
     /// Returns how many acknowledgements were committed.
     pub(super) fn count(&self) -> u64 {
-        self.records.values().filter(|record| record.committed_at.is_some()).count() as u64
+        self.records
+            .values()
+            .filter(|record| record.committed_at.is_some())
+            .count() as u64
     }
 }

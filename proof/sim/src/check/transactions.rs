@@ -62,7 +62,10 @@ impl Transactions {
         let known = self.ids.entry(id).or_default();
         known.fenced_below = known.fenced_below.max(holders_before);
         known.holders += 1;
-        Holder { id, number: known.holders - 1 }
+        Holder {
+            id,
+            number: known.holders - 1,
+        }
     }
 
     /// Whether a later producer has certainly taken the id over.
@@ -72,13 +75,20 @@ impl Transactions {
 
     /// Returns the number of a new transaction.
     pub(crate) fn begin(&mut self, holder: Holder) -> u32 {
-        self.all.push(Transaction { holder, fate: Fate::Open, unseen: BTreeSet::new(), has_offset: false });
+        self.all.push(Transaction {
+            holder,
+            fate: Fate::Open,
+            unseen: BTreeSet::new(),
+            has_offset: false,
+        });
         self.all.len() as u32 - 1
     }
 
     /// The producer has accepted a record.
     pub(crate) fn sent(&mut self, partition: i32, stamp: Stamp) {
-        self.all[stamp.producer as usize].unseen.insert((partition, stamp.sequence));
+        self.all[stamp.producer as usize]
+            .unseen
+            .insert((partition, stamp.sequence));
     }
 
     /// The transaction commits its number as an offset of the group that is named like its id.
@@ -89,22 +99,33 @@ impl Transactions {
     /// The producer is about to ask for the commit.
     pub(crate) fn committing(&mut self, number: u32) {
         let is_fenced = self.is_fenced(self.all[number as usize].holder);
-        self.all[number as usize].fate = if is_fenced { Fate::Fenced } else { Fate::Committing };
+        self.all[number as usize].fate = if is_fenced {
+            Fate::Fenced
+        } else {
+            Fate::Committing
+        };
     }
 
     /// The commit was acknowledged, or a part of the transaction is visible.
     pub(crate) fn committed(&mut self, number: u32) -> Result<(), String> {
-        let transaction = self.all.get_mut(number as usize).ok_or("nobody began this transaction")?;
+        let transaction = self
+            .all
+            .get_mut(number as usize)
+            .ok_or("nobody began this transaction")?;
         match std::mem::replace(&mut transaction.fate, Fate::Committed) {
             Fate::Committing | Fate::Committed => Ok(()),
-            fate => Err(format!("transaction {number} counts as committed, and is {fate:?}")),
+            fate => Err(format!(
+                "transaction {number} counts as committed, and is {fate:?}"
+            )),
         }
     }
 
     /// The producer aborts, by its own choice or because it was told that it must.
     pub(crate) fn aborted(&mut self, number: u32) -> Result<(), String> {
         match std::mem::replace(&mut self.all[number as usize].fate, Fate::Aborted) {
-            Fate::Committed => Err(format!("transaction {number} must be aborted, and is visible")),
+            Fate::Committed => Err(format!(
+                "transaction {number} must be aborted, and is visible"
+            )),
             _ => Ok(()),
         }
     }
@@ -116,28 +137,44 @@ impl Transactions {
         if !transaction.unseen.remove(&(partition, stamp.sequence)) {
             return Err("it is there twice, or was sent to another partition".to_owned());
         }
-        match self.ids.entry(transaction.holder.id).or_default().last.insert(partition, stamp) {
-            Some(last) if last > stamp => Err(format!("{last} was sent after it, and is before it")),
+        match self
+            .ids
+            .entry(transaction.holder.id)
+            .or_default()
+            .last
+            .insert(partition, stamp)
+        {
+            Some(last) if last > stamp => {
+                Err(format!("{last} was sent after it, and is before it"))
+            }
             _ => Ok(()),
         }
     }
 
     /// Everything was read: no part of a committed transaction may be missing.
     pub(crate) fn check_whole(&self) -> Result<(), String> {
-        match self.all_committed().find(|(_, transaction)| !transaction.unseen.is_empty()) {
-            Some((number, Transaction { unseen, .. })) => {
-                Err(format!("transaction {number} is committed without (partition, sequence) {unseen:?}"))
-            }
+        match self
+            .all_committed()
+            .find(|(_, transaction)| !transaction.unseen.is_empty())
+        {
+            Some((number, Transaction { unseen, .. })) => Err(format!(
+                "transaction {number} is committed without (partition, sequence) {unseen:?}"
+            )),
             None => Ok(()),
         }
     }
 
     /// Everything was read: the group's offset must be that of the last committed transaction.
     pub(crate) fn check_offset(&self, id: &str, offset: Option<i64>) -> Result<(), String> {
-        let last = self.all_committed().filter(|(_, it)| it.holder.id == id && it.has_offset).last();
+        let last = self
+            .all_committed()
+            .filter(|(_, it)| it.holder.id == id && it.has_offset)
+            .last();
         match last.map(|(number, _)| number) {
             last if last == offset => Ok(()),
-            last => Err(format!("{id} has committed offset {last:?} last, and {offset:?} is there")),
+            last => Err(format!(
+                "{id} has committed offset {last:?} last, and {offset:?} is there"
+            )),
         }
     }
 
@@ -147,6 +184,8 @@ impl Transactions {
     }
 
     fn all_committed(&self) -> impl Iterator<Item = (i64, &Transaction)> {
-        (0..).zip(&self.all).filter(|(_, transaction)| transaction.fate == Fate::Committed)
+        (0..)
+            .zip(&self.all)
+            .filter(|(_, transaction)| transaction.fate == Fate::Committed)
     }
 }

@@ -35,11 +35,15 @@ pub(super) struct Log {
 pub(super) type Logs = BTreeMap<TopicPartition, Log>;
 
 /// Repeats an attempt until it succeeds, for as long as a cluster may take to recover.
-pub(super) async fn eventually<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(super) async fn eventually<T>(
+    attempt: impl AsyncFn() -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let began = Instant::now();
     loop {
         match attempt().await {
-            Err(_) if began.elapsed() < PATIENCE => sleep(Duration::from_secs(1) + began.elapsed() / 4).await,
+            Err(_) if began.elapsed() < PATIENCE => {
+                sleep(Duration::from_secs(1) + began.elapsed() / 4).await
+            }
             outcome => return outcome,
         }
     }
@@ -64,16 +68,30 @@ impl Clients {
                 .values
                 .range(log.start..)
                 .find(|(at, value)| log.values.get(at) != Some(value));
-            require(lost.is_none(), || format!("{partition}: the promotion lost {lost:?}"))?;
+            require(lost.is_none(), || {
+                format!("{partition}: the promotion lost {lost:?}")
+            })?;
             let offset = resumed.get(&partition).map_or(0, |it| it.offset);
-            let least = ledger.committed.remove(&partition).filter(|_| is_planned).unwrap_or(0);
-            let most = ledger.attempted.get(&partition).map_or(0, |it| log.end.min(*it));
+            let least = ledger
+                .committed
+                .remove(&partition)
+                .filter(|_| is_planned)
+                .unwrap_or(0);
+            let most = ledger
+                .attempted
+                .get(&partition)
+                .map_or(0, |it| log.end.min(*it));
             require((least..=most).contains(&offset), || {
                 format!("the group resumes {partition} at {offset}, not within {least} to {most}")
             })?;
         }
         let is_beyond = |it: &mut Acknowledged| {
-            !is_planned && logs[&it.partition].values.range(it.offset..).next().is_none()
+            !is_planned
+                && logs[&it.partition]
+                    .values
+                    .range(it.offset..)
+                    .next()
+                    .is_none()
         };
         let left_behind: Vec<_> = ledger.records.extract_if(.., is_beyond).collect();
         ledger.left_behind.extend(left_behind);
@@ -84,18 +102,26 @@ impl Clients {
         let (logs, copies) = eventually(async || {
             let (logs, copies) = (self.logs(primary).await?, self.logs(1 - primary).await?);
             let differing = partitions().find(|it| !logs[it].equals(&copies[it]));
-            require(differing.is_none(), || format!("the clusters keep differing in {differing:?}"))?;
+            require(differing.is_none(), || {
+                format!("the clusters keep differing in {differing:?}")
+            })?;
             Ok((logs, copies))
         })
         .await?;
         let mut ledger = self.ledger.borrow_mut();
         let mut seen = BTreeSet::new();
-        let repeated =
-            partitions().flat_map(|it| logs[&it].values.values()).find(|value| !seen.insert(*value));
-        require(repeated.is_none(), || format!("{repeated:?} is there twice"))?;
+        let repeated = partitions()
+            .flat_map(|it| logs[&it].values.values())
+            .find(|value| !seen.insert(*value));
+        require(repeated.is_none(), || {
+            format!("{repeated:?} is there twice")
+        })?;
         ledger.counts.seen = seen.len() as u64;
         for record in &ledger.left_behind {
-            let mut tails = logs.iter().chain(&copies).filter(|(name, _)| !TOPICS.contains(&&*name.topic));
+            let mut tails = logs
+                .iter()
+                .chain(&copies)
+                .filter(|(name, _)| !TOPICS.contains(&&*name.topic));
             require(tails.any(|(_, log)| log.has(record)), || {
                 format!("{record:?} was truncated and not saved")
             })?;
@@ -115,7 +141,9 @@ impl Clients {
                 );
             }
         }
-        require(partitions().all(|it| logs.contains_key(&it)), || format!("cluster {side} lacks a topic"))?;
+        require(partitions().all(|it| logs.contains_key(&it)), || {
+            format!("cluster {side} lacks a topic")
+        })?;
         Ok(logs)
     }
 }
@@ -139,7 +167,13 @@ impl Log {
 async fn read(admin: &Admin, topic: &Topic, partition: &Partition) -> Result<Log, Failure> {
     let list = async |spec, isolation| -> Result<i64, Failure> {
         let specs = [(TopicPartition::new(&topic.name, partition.index), spec)].into();
-        Ok(admin.list_offsets(&specs, isolation).await?.remove(0).1?.offset.ok_or("no offset")?)
+        Ok(admin
+            .list_offsets(&specs, isolation)
+            .await?
+            .remove(0)
+            .1?
+            .offset
+            .ok_or("no offset")?)
     };
     let mut log = Log {
         start: list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted).await?,
@@ -156,16 +190,28 @@ async fn read(admin: &Admin, topic: &Topic, partition: &Partition) -> Result<Log
             partition_max_bytes: 1 << 20,
             ..Default::default()
         };
-        let topics = vec![FetchTopic { topic_id: topic.id, partitions: vec![wanted], ..Default::default() }];
-        let mut response = leader.call(&FetchRequest { topics, ..Default::default() }).await?;
+        let topics = vec![FetchTopic {
+            topic_id: topic.id,
+            partitions: vec![wanted],
+            ..Default::default()
+        }];
+        let mut response = leader
+            .call(&FetchRequest {
+                topics,
+                ..Default::default()
+            })
+            .await?;
         let records = response
             .responses
             .pop()
             .and_then(|mut it| it.partitions.pop()?.records)
             .filter(|it| !it.is_empty());
-        for batch in
-            klamm_records::batches(records.ok_or("a fetch brings nothing")?.as_bytes().unwrap_or_default())
-        {
+        for batch in klamm_records::batches(
+            records
+                .ok_or("a fetch brings nothing")?
+                .as_bytes()
+                .unwrap_or_default(),
+        ) {
             let batch = batch?;
             let mut records = batch.records(DecompressLimits::default())?;
             while let Some(record) = records.next_record()? {
@@ -187,11 +233,18 @@ async fn read(admin: &Admin, topic: &Topic, partition: &Partition) -> Result<Log
 fn require_all(logs: &Logs, records: &[Acknowledged]) -> Result<(), Failure> {
     records.iter().try_for_each(|it| {
         require(logs[&it.partition].has(it), || {
-            format!("{} is not at offset {} of {}", it.value, it.offset, it.partition)
+            format!(
+                "{} is not at offset {} of {}",
+                it.value, it.offset, it.partition
+            )
         })
     })
 }
 
 fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(otherwise().into()) }
+    if holds {
+        Ok(())
+    } else {
+        Err(otherwise().into())
+    }
 }

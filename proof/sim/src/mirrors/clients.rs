@@ -28,7 +28,9 @@ pub(super) const GROUP: &str = "readers";
 const PARTITIONS: i32 = 2;
 
 pub(super) fn partitions() -> impl Iterator<Item = TopicPartition> {
-    TOPICS.into_iter().flat_map(|topic| (0..PARTITIONS).map(move |index| TopicPartition::new(topic, index)))
+    TOPICS
+        .into_iter()
+        .flat_map(|topic| (0..PARTITIONS).map(move |index| TopicPartition::new(topic, index)))
 }
 
 /// An acknowledged record of the first topic.
@@ -63,7 +65,12 @@ pub(super) struct Clients {
 
 impl Clients {
     pub(super) fn new(nodes_per_side: usize, net: Net, dice: Dice) -> Self {
-        Self { ledger: Rc::default(), nodes_per_side, net, dice }
+        Self {
+            ledger: Rc::default(),
+            nodes_per_side,
+            net,
+            dice,
+        }
     }
 
     pub(super) fn counts(&self) -> Counts {
@@ -75,7 +82,10 @@ impl Clients {
     }
 
     pub(super) fn servers(&self, side: usize) -> String {
-        self.nodes(side).map(broker_address).collect::<Vec<_>>().join(",")
+        self.nodes(side)
+            .map(broker_address)
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Returns a name that is new in this run.
@@ -90,7 +100,10 @@ impl Clients {
     }
 
     pub(super) fn admin(&self, side: usize) -> Result<Admin, Failure> {
-        Ok(Admin::with_network(AdminConfig::new(&self.servers(side))?, self.network("admin")))
+        Ok(Admin::with_network(
+            AdminConfig::new(&self.servers(side))?,
+            self.network("admin"),
+        ))
     }
 
     pub(super) async fn create_topics(&self) -> Result<(), Failure> {
@@ -100,8 +113,12 @@ impl Clients {
             configs: configs.clone(),
             ..NewTopic::new(name)
         });
-        let mut refusals =
-            self.admin(0)?.create_topics(&topics, false).await?.into_iter().filter_map(|(_, it)| it.err());
+        let mut refusals = self
+            .admin(0)?
+            .create_topics(&topics, false)
+            .await?
+            .into_iter()
+            .filter_map(|(_, it)| it.err());
         refusals
             .find(|it| it.code != ErrorCode::TOPIC_ALREADY_EXISTS)
             .map_or(Ok(()), |refusal| Err(refusal.into()))
@@ -112,7 +129,8 @@ impl Clients {
         let mut tasks = JoinSet::new();
         for is_transactional in [false, true] {
             tasks.spawn_local(
-                self.clone().repeat(async move |clients| clients.write(side, is_transactional).await),
+                self.clone()
+                    .repeat(async move |clients| clients.write(side, is_transactional).await),
             );
         }
         tasks
@@ -121,7 +139,10 @@ impl Clients {
     /// Starts a group that commits the end offsets, and the deletion of records.
     pub(super) fn start_group(&self, side: usize) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(self.clone().repeat(async move |clients| clients.commit(side).await));
+        tasks.spawn_local(
+            self.clone()
+                .repeat(async move |clients| clients.commit(side).await),
+        );
         tasks
     }
 
@@ -169,11 +190,19 @@ impl Clients {
                 deliveries.push((producer.send(record.value(&value)).await?, value));
             }
             for (delivery, value) in deliveries {
-                let Some(offset) = delivery.await?.offset.filter(|_| &*partition.topic == TOPICS[0]) else {
+                let Some(offset) = delivery
+                    .await?
+                    .offset
+                    .filter(|_| &*partition.topic == TOPICS[0])
+                else {
                     continue;
                 };
                 let mut ledger = self.ledger.borrow_mut();
-                ledger.records.push(Acknowledged { partition: partition.clone(), offset, value });
+                ledger.records.push(Acknowledged {
+                    partition: partition.clone(),
+                    offset,
+                    value,
+                });
                 ledger.counts.acknowledged += 1;
             }
             self.pause(150).await;
@@ -183,9 +212,14 @@ impl Clients {
 
     async fn commit(&self, side: usize) -> Result<(), Failure> {
         let admin = self.admin(side)?;
-        let latest = partitions().map(|partition| (partition, OffsetSpec::Latest)).collect();
+        let latest = partitions()
+            .map(|partition| (partition, OffsetSpec::Latest))
+            .collect();
         loop {
-            for (partition, listed) in admin.list_offsets(&latest, IsolationLevel::ReadUncommitted).await? {
+            for (partition, listed) in admin
+                .list_offsets(&latest, IsolationLevel::ReadUncommitted)
+                .await?
+            {
                 let end = listed?.offset.ok_or("no end offset")?;
                 if &*partition.topic == TOPICS[0] {
                     self.ledger
@@ -195,7 +229,10 @@ impl Clients {
                         .and_modify(|it| *it = end.max(*it))
                         .or_insert(end);
                     admin
-                        .alter_group_offsets(GROUP, &[(partition.clone(), GroupOffset::new(end))].into())
+                        .alter_group_offsets(
+                            GROUP,
+                            &[(partition.clone(), GroupOffset::new(end))].into(),
+                        )
                         .await?
                         .remove(0)
                         .1?;
@@ -204,7 +241,9 @@ impl Clients {
                     ledger.counts.commits += 1;
                 } else if self.dice.percent(10) {
                     admin
-                        .delete_records(&[(partition, Some((end - self.dice.below(4) as i64).max(0)))].into())
+                        .delete_records(
+                            &[(partition, Some((end - self.dice.below(4) as i64).max(0)))].into(),
+                        )
                         .await?;
                 }
             }

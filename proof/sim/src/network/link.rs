@@ -48,18 +48,37 @@ struct Pipe {
 impl Pipe {
     fn new() -> Self {
         let last_at = Instant::now();
-        Self { segments: VecDeque::new(), bytes: 0, last_at, is_closed: false, reader: None, writer: None }
+        Self {
+            segments: VecDeque::new(),
+            bytes: 0,
+            last_at,
+            is_closed: false,
+            reader: None,
+            writer: None,
+        }
     }
 
     fn wake(&mut self) {
-        self.reader.take().into_iter().chain(self.writer.take()).for_each(Waker::wake);
+        self.reader
+            .take()
+            .into_iter()
+            .chain(self.writer.take())
+            .for_each(Waker::wake);
     }
 }
 
 impl Link {
     pub(super) fn new(id: u64, names: [String; 2], parties: [Party; 2]) -> Self {
         let pipes = [Pipe::new(), Pipe::new()];
-        Self { id, names, parties, pipes, is_reset: false, is_deaf: false, is_server_done: Arc::default() }
+        Self {
+            id,
+            names,
+            parties,
+            pipes,
+            is_reset: false,
+            is_deaf: false,
+            is_server_done: Arc::default(),
+        }
     }
 
     pub(super) fn wake(&mut self) {
@@ -86,9 +105,21 @@ pub(super) struct End {
 }
 
 impl End {
-    pub(super) fn new(link: Arc<Mutex<Link>>, side: usize, process: Option<Arc<Process>>, net: Net) -> Self {
+    pub(super) fn new(
+        link: Arc<Mutex<Link>>,
+        side: usize,
+        process: Option<Arc<Process>>,
+        net: Net,
+    ) -> Self {
         let arrival = Box::pin(tokio::time::sleep(Duration::ZERO));
-        Self { link, side, process, net, arrival, descriptor: None }
+        Self {
+            link,
+            side,
+            process,
+            net,
+            arrival,
+            descriptor: None,
+        }
     }
 
     pub(super) fn holding(mut self, descriptor: Option<Descriptor>) -> Self {
@@ -98,7 +129,11 @@ impl End {
 
     pub(super) fn cutter(&self) -> Cutter {
         let link = Arc::downgrade(&self.link);
-        Cutter::new(move || link.upgrade().into_iter().for_each(|link| link.lock().cut(Cut::Reset)))
+        Cutter::new(move || {
+            link.upgrade()
+                .into_iter()
+                .for_each(|link| link.lock().cut(Cut::Reset))
+        })
     }
 }
 
@@ -110,7 +145,15 @@ impl AsyncRead for End {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let mut link = this.link.lock();
-        let Link { id, names, parties, pipes, is_reset, is_deaf, .. } = &mut *link;
+        let Link {
+            id,
+            names,
+            parties,
+            pipes,
+            is_reset,
+            is_deaf,
+            ..
+        } = &mut *link;
         let pipe = &mut pipes[1 - this.side];
         if *is_reset {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
@@ -121,7 +164,11 @@ impl AsyncRead for End {
             return Poll::Pending;
         }
         let Some((at, bytes)) = pipe.segments.front_mut() else {
-            return if pipe.is_closed { Poll::Ready(Ok(())) } else { Poll::Pending };
+            return if pipe.is_closed {
+                Poll::Ready(Ok(()))
+            } else {
+                Poll::Pending
+            };
         };
         if *at > Instant::now() {
             this.arrival.as_mut().reset(*at);
@@ -131,7 +178,11 @@ impl AsyncRead for End {
         }
         let count = bytes.len().min(buf.remaining());
         buf.put_slice(&bytes[..count]);
-        this.net.0.lock().trace.bytes(format_args!("net {id} to {}", this.side), &bytes[..count]);
+        this.net
+            .0
+            .lock()
+            .trace
+            .bytes(format_args!("net {id} to {}", this.side), &bytes[..count]);
         bytes.drain(..count);
         if bytes.is_empty() {
             pipe.segments.pop_front();
@@ -143,9 +194,21 @@ impl AsyncRead for End {
 }
 
 impl AsyncWrite for End {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let mut link = self.link.lock();
-        let Link { id, names, parties, pipes, is_reset, is_deaf, is_server_done } = &mut *link;
+        let Link {
+            id,
+            names,
+            parties,
+            pipes,
+            is_reset,
+            is_deaf,
+            is_server_done,
+        } = &mut *link;
         if *is_reset || pipes[1 - self.side].is_closed {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
@@ -157,13 +220,20 @@ impl AsyncWrite for End {
         }
         let mut state = self.net.0.lock();
         let count = bytes.len().min(room);
-        if *is_deaf || state.weather.is_deaf || self.process.as_ref().is_some_and(|process| process.is_dead())
+        if *is_deaf
+            || state.weather.is_deaf
+            || self
+                .process
+                .as_ref()
+                .is_some_and(|process| process.is_dead())
         {
             *is_deaf = true;
             is_server_done.fetch_or(self.side == 1, Ordering::Relaxed);
             return Poll::Ready(Ok(count));
         }
-        let sent = state.tap.pass(*id, names, is_server_done, self.side, &bytes[..count]);
+        let sent = state
+            .tap
+            .pass(*id, names, is_server_done, self.side, &bytes[..count]);
         let mut rest = &sent[..];
         while !rest.is_empty() {
             let length = if state.dice.percent(80) {
@@ -171,7 +241,9 @@ impl AsyncWrite for End {
             } else {
                 1 + state.dice.below(rest.len() as u64) as usize
             };
-            let at = pipe.last_at.max(state.arrival(&names[0], parties[1], length));
+            let at = pipe
+                .last_at
+                .max(state.arrival(&names[0], parties[1], length));
             pipe.last_at = at;
             pipe.segments.push_back((at, rest[..length].to_vec()));
             pipe.bytes += length;
@@ -196,7 +268,8 @@ impl Drop for End {
     fn drop(&mut self) {
         let mut link = self.link.lock();
         link.pipes[self.side].is_closed = true;
-        link.is_server_done.fetch_or(self.side == 1, Ordering::Relaxed);
+        link.is_server_done
+            .fetch_or(self.side == 1, Ordering::Relaxed);
         link.wake();
     }
 }

@@ -74,7 +74,11 @@ pub(crate) struct Weather {
 
 impl Weather {
     /// A fast network where little happens.
-    pub(crate) const FAIR: Self = Self { slow_percent: 5, slow_ms_max: 20, is_deaf: false };
+    pub(crate) const FAIR: Self = Self {
+        slow_percent: 5,
+        slow_ms_max: 20,
+        is_deaf: false,
+    };
 }
 
 /// The client that floods a node with connections.
@@ -208,15 +212,20 @@ impl Net {
         let party = Party::Node(node);
         let mut state = self.0.lock();
         let listeners = std::mem::take(&mut state.listeners);
-        let (closed, open): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            listeners.into_iter().partition(|(_, waiting)| waiting.party == party);
+        let (closed, open): (BTreeMap<_, _>, BTreeMap<_, _>) = listeners
+            .into_iter()
+            .partition(|(_, waiting)| waiting.party == party);
         state.listeners = open;
         drop(state);
         drop(closed);
     }
 
     async fn dial_to(&self, address: SocketAddr, host: &Host) -> io::Result<Stream> {
-        let descriptor = host.descriptors.as_ref().map(SimulatedDisk::take_descriptor).transpose()?;
+        let descriptor = host
+            .descriptors
+            .as_ref()
+            .map(SimulatedDisk::take_descriptor)
+            .transpose()?;
         let delay_ms = self.0.lock().delay_ms();
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         if self.0.lock().weather.is_deaf {
@@ -242,8 +251,13 @@ impl Net {
         if state.rejected.contains(&(host.party, party)) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        let link = Arc::new(Mutex::new(Link::new(id, [from.clone(), name(party)], [host.party, party])));
-        let near = End::new(link.clone(), 0, host.process.clone(), self.clone()).holding(descriptor);
+        let link = Arc::new(Mutex::new(Link::new(
+            id,
+            [from.clone(), name(party)],
+            [host.party, party],
+        )));
+        let near =
+            End::new(link.clone(), 0, host.process.clone(), self.clone()).holding(descriptor);
         let Some(waiting) = state.listeners.get_mut(&address) else {
             drop(state);
             return Err(io::ErrorKind::ConnectionRefused.into());
@@ -254,7 +268,9 @@ impl Net {
         let waker = waiting.waker.take();
         state.next_id += 1;
         state.links.push((id, link));
-        state.trace.detail(format_args!("net {from} connects as {id}"));
+        state
+            .trace
+            .detail(format_args!("net {from} connects as {id}"));
         drop(state);
         waker.into_iter().for_each(Waker::wake);
         Ok(Stream::Other(Box::new(near)))
@@ -268,12 +284,17 @@ impl State {
         let listening = self.listeners.get(&address).map(|waiting| waiting.party);
         self.cut_off.contains(&host.name)
             || listening.is_some_and(|to| self.keeps_out([from, to]))
-            || listening
-                .is_some_and(|to| self.blocked.contains(&(from, to)) || self.blocked.contains(&(to, from)))
+            || listening.is_some_and(|to| {
+                self.blocked.contains(&(from, to)) || self.blocked.contains(&(to, from))
+            })
     }
 
     fn delay_ms(&self) -> u64 {
-        let Weather { slow_percent, slow_ms_max, .. } = self.weather;
+        let Weather {
+            slow_percent,
+            slow_ms_max,
+            ..
+        } = self.weather;
         if self.dice.percent(slow_percent) {
             self.dice.within(1..slow_ms_max + 1)
         } else {
@@ -283,8 +304,10 @@ impl State {
 
     /// Returns when a segment of a connection arrives, unless those before it are later.
     fn arrival(&mut self, dialler: &str, server: Party, bytes: usize) -> Instant {
-        let distant =
-            self.wide_area.as_mut().and_then(|link| link.arrival(&self.dice, dialler, server, bytes));
+        let distant = self
+            .wide_area
+            .as_mut()
+            .and_then(|link| link.arrival(&self.dice, dialler, server, bytes));
         distant.unwrap_or_else(Instant::now) + Duration::from_millis(self.delay_ms())
     }
 
@@ -344,14 +367,28 @@ impl Network for Host {
             }
             let process = self.process.clone();
             let (party, accepted) = (self.party, VecDeque::new());
-            let waiting = Waiting { party, process: process.clone(), accepted, waker: None };
+            let waiting = Waiting {
+                party,
+                process: process.clone(),
+                accepted,
+                waker: None,
+            };
             state.listeners.insert(address, waiting);
             let descriptors = self.descriptors.clone();
-            Ok(Box::new(Ear { net: self.net.clone(), address, process, descriptors }) as Box<dyn Listener>)
+            Ok(Box::new(Ear {
+                net: self.net.clone(),
+                address,
+                process,
+                descriptors,
+            }) as Box<dyn Listener>)
         })
     }
 
-    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+    fn resolve<'a>(
+        &'a self,
+        host: &'a str,
+        port: u16,
+    ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         // A node needs no name server to find its own listeners, so only a dial waits for the look-up.
         if let Some(resolver) = &self.resolver {
             let _ = std::pin::pin!(resolver.addresses(host))
@@ -385,12 +422,22 @@ impl Listener for Ear {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Accepted>> {
         Box::pin(poll_fn(|cx| {
             let mut state = self.net.0.lock();
-            let Some(waiting) = state.listeners.get_mut(&self.address) else { return Poll::Pending };
-            let descriptors = self.descriptors.as_ref().filter(|_| !waiting.accepted.is_empty());
-            let descriptor = descriptors.map(SimulatedDisk::take_descriptor).transpose()?;
+            let Some(waiting) = state.listeners.get_mut(&self.address) else {
+                return Poll::Pending;
+            };
+            let descriptors = self
+                .descriptors
+                .as_ref()
+                .filter(|_| !waiting.accepted.is_empty());
+            let descriptor = descriptors
+                .map(SimulatedDisk::take_descriptor)
+                .transpose()?;
             match waiting.accepted.pop_front() {
                 Some((peer, end)) => {
-                    let (cutter, stream) = (end.cutter(), Stream::Other(Box::new(end.holding(descriptor))));
+                    let (cutter, stream) = (
+                        end.cutter(),
+                        Stream::Other(Box::new(end.holding(descriptor))),
+                    );
                     Poll::Ready(Ok(Accepted::with_cutter(peer, stream, cutter)))
                 }
                 None => {
@@ -409,7 +456,11 @@ impl Listener for Ear {
 impl Drop for Ear {
     fn drop(&mut self) {
         // The listeners of a dead process are gone already, and their address may be another's.
-        if !self.process.as_ref().is_some_and(|process| process.is_dead()) {
+        if !self
+            .process
+            .as_ref()
+            .is_some_and(|process| process.is_dead())
+        {
             self.net.0.lock().listeners.remove(&self.address);
         }
     }

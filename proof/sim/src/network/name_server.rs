@@ -39,14 +39,18 @@ impl NameServer {
     pub(crate) fn resolver(&self) -> Arc<Resolver> {
         let server = self.clone();
         Resolver::new(Box::new(move |host, answer| {
-            let found = host.parse().map(|ip| vec![SocketAddr::new(ip, 0)]).map_err(io::Error::other);
+            let found = host
+                .parse()
+                .map(|ip| vec![SocketAddr::new(ip, 0)])
+                .map_err(io::Error::other);
             let (wait, result) = match *server.0.lock() {
                 None => (Duration::ZERO, found),
                 Some(LookUps::Slow) => (SILENCE, found),
                 Some(LookUps::TimingOut) => (2 * SILENCE, Err(io::ErrorKind::TimedOut.into())),
-                Some(LookUps::Failing) => {
-                    (Duration::ZERO, Err(io::Error::other("the name server has failed")))
-                }
+                Some(LookUps::Failing) => (
+                    Duration::ZERO,
+                    Err(io::Error::other("the name server has failed")),
+                ),
             };
             tokio::spawn(async move {
                 tokio::time::sleep(wait).await;

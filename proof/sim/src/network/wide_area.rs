@@ -36,9 +36,13 @@ impl WideArea {
         {
             return None;
         }
-        self.busy_until =
-            self.busy_until.max(Instant::now()) + Duration::from_millis(bytes as u64 / self.bytes_per_ms);
-        let resent_after_ms = if dice.percent(self.loss_percent) { dice.within(200..1000) } else { 0 };
+        self.busy_until = self.busy_until.max(Instant::now())
+            + Duration::from_millis(bytes as u64 / self.bytes_per_ms);
+        let resent_after_ms = if dice.percent(self.loss_percent) {
+            dice.within(200..1000)
+        } else {
+            0
+        };
         Some(self.busy_until + Duration::from_millis(self.latency_ms + resent_after_ms))
     }
 }
@@ -61,6 +65,8 @@ impl Net {
 
     /// Ends about half of the mirrors' connections.
     pub(crate) fn cut_mirrors(&self, how: Cut) {
-        self.cut_those(how, |dice, link| link.names[0].starts_with(MIRROR) && dice.percent(50));
+        self.cut_those(how, |dice, link| {
+            link.names[0].starts_with(MIRROR) && dice.percent(50)
+        });
     }
 }

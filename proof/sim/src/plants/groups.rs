@@ -34,8 +34,12 @@ impl Plants {
             }
             ApiKey::IncrementalAlterConfigs if self.is(Plant::DeliveryLimitIgnored) => {
                 change::<IncrementalAlterConfigsRequest<'_>>(body, version, |request| {
-                    let configs = request.resources.iter_mut().flat_map(|resource| &mut resource.configs);
-                    let limits = configs.filter(|config| config.name == "share.delivery.count.limit");
+                    let configs = request
+                        .resources
+                        .iter_mut()
+                        .flat_map(|resource| &mut resource.configs);
+                    let limits =
+                        configs.filter(|config| config.name == "share.delivery.count.limit");
                     limits.for_each(|limit| limit.value = Some("25".into()));
                 });
             }
@@ -61,7 +65,10 @@ impl Plants {
             }
             ApiKey::ConsumerGroupHeartbeat if self.strikes(Plant::TwoOwnersInEpoch, 30) => {
                 change::<ConsumerGroupHeartbeatResponse<'_>>(body, call.version, |response| {
-                    let topics = response.assignment.iter_mut().flat_map(|it| &mut it.topic_partitions);
+                    let topics = response
+                        .assignment
+                        .iter_mut()
+                        .flat_map(|it| &mut it.topic_partitions);
                     topics.for_each(|topic| topic.partitions = (0..PARTITIONS).collect());
                 });
             }
@@ -73,16 +80,23 @@ impl Plants {
             }
             ApiKey::Fetch if call.is_from_node && self.is(Plant::ShareStatePruned) => {
                 change::<FetchResponse<'_>>(body, call.version, |response| {
-                    let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+                    let partitions = response
+                        .responses
+                        .iter_mut()
+                        .flat_map(|topic| &mut topic.partitions);
                     let with_snapshots =
                         partitions.filter(|partition| has_uncommitted_share_snapshot(partition));
-                    with_snapshots
-                        .for_each(|partition| partition.log_start_offset = partition.high_watermark);
+                    with_snapshots.for_each(|partition| {
+                        partition.log_start_offset = partition.high_watermark
+                    });
                 });
             }
             ApiKey::ReadShareGroupState if self.is(Plant::ShareStateLost) => {
                 change::<ReadShareGroupStateResponse<'_>>(body, call.version, |response| {
-                    let partitions = response.results.iter_mut().flat_map(|topic| &mut topic.partitions);
+                    let partitions = response
+                        .results
+                        .iter_mut()
+                        .flat_map(|topic| &mut topic.partitions);
                     partitions.for_each(|partition| partition.state_batches.clear());
                 });
             }
@@ -97,17 +111,33 @@ fn has_uncommitted_share_snapshot(partition: &PartitionData<'_>) -> bool {
         Ok(key @ ShareKey::ShareSnapshot(_)) => key.to_bytes().is_ok_and(|again| again == bytes),
         _ => false,
     };
-    let bytes = partition.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+    let bytes = partition
+        .records
+        .as_ref()
+        .and_then(|records| records.as_bytes())
+        .unwrap_or_default();
     let batches = klamm_records::batches(bytes).map_while(Result::ok);
-    batches.filter(|batch| batch.header().base_offset >= partition.high_watermark).any(|batch| {
-        let Ok(mut records) = batch.records(Default::default()) else { return false };
-        records.next_record().ok().flatten().and_then(|record| record.key).is_some_and(is_snapshot)
-    })
+    batches
+        .filter(|batch| batch.header().base_offset >= partition.high_watermark)
+        .any(|batch| {
+            let Ok(mut records) = batch.records(Default::default()) else {
+                return false;
+            };
+            records
+                .next_record()
+                .ok()
+                .flatten()
+                .and_then(|record| record.key)
+                .is_some_and(is_snapshot)
+        })
 }
 
 fn accept_commits(body: &mut Vec<u8>, version: i16, despite: &[ErrorCode]) {
     change::<OffsetCommitResponse<'_>>(body, version, |response| {
-        let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        let partitions = response
+            .topics
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions);
         let stale = partitions.filter(|partition| despite.contains(&partition.error_code));
         stale.for_each(|partition| partition.error_code = ErrorCode::NONE);
     });
@@ -115,9 +145,14 @@ fn accept_commits(body: &mut Vec<u8>, version: i16, despite: &[ErrorCode]) {
 
 fn mistake_acknowledgements(body: &mut Vec<u8>, version: i16, meant: i8, taken: i8) {
     change::<ShareAcknowledgeRequest<'_>>(body, version, |request| {
-        let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        let partitions = request
+            .topics
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions);
         let batches = partitions.flat_map(|partition| &mut partition.acknowledgement_batches);
         let types = batches.flat_map(|batch| &mut batch.acknowledge_types);
-        types.filter(|kind| **kind == meant).for_each(|kind| *kind = taken);
+        types
+            .filter(|kind| **kind == meant)
+            .for_each(|kind| *kind = taken);
     });
 }

@@ -20,11 +20,21 @@ pub(crate) struct Forgery {
 
 impl Plants {
     /// Changes the entries of a write to the journal, and keeps their chain of checksums valid.
-    pub(crate) fn forge_entries(&self, forgery: &mut Forgery, file: &Path, position: u64, bytes: &mut [u8]) {
+    pub(crate) fn forge_entries(
+        &self,
+        forgery: &mut Forgery,
+        file: &Path,
+        position: u64,
+        bytes: &mut [u8],
+    ) {
         if !self.is(Plant::JournalVoidLost) && !self.is(Plant::JournalOldTopicId) {
             return;
         }
-        let mut checksum = forgery.checksums.get(&(file.to_owned(), position)).copied().unwrap_or(0);
+        let mut checksum = forgery
+            .checksums
+            .get(&(file.to_owned(), position))
+            .copied()
+            .unwrap_or(0);
         for entry in journal::entries(bytes) {
             let end = position + entry.place.end as u64;
             let own = &mut bytes[entry.place];
@@ -33,7 +43,10 @@ impl Plants {
                 Kind::Void if self.is(Plant::JournalVoidLost) => own[FOLDER_AT] = b'?',
                 Kind::Records { .. } if self.is(Plant::JournalOldTopicId) => {
                     let id = &mut own[FOLDER_AT + entry.folder.len()..][..TOPIC_ID_BYTES];
-                    let first = forgery.first_ids.entry(entry.folder).or_insert_with(|| id.to_vec());
+                    let first = forgery
+                        .first_ids
+                        .entry(entry.folder)
+                        .or_insert_with(|| id.to_vec());
                     id.copy_from_slice(first);
                 }
                 _ => {}
@@ -50,7 +63,9 @@ impl Plants {
         }
         let generation = |path: &Path| {
             let file = read_file(disk, path).unwrap_or_default();
-            file.get(GENERATION).and_then(|bytes| bytes.try_into().ok()).map(u64::from_le_bytes)
+            file.get(GENERATION)
+                .and_then(|bytes| bytes.try_into().ok())
+                .map(u64::from_le_bytes)
         };
         let paths = [0, 1].map(|number| directory.join(format!(".klamm-journal-{number}")));
         if let Some(older) = paths.iter().min_by_key(|path| generation(path)) {

@@ -27,7 +27,9 @@ impl Plants {
                     }
                 })
             }
-            ApiKey::MirrorCommit if self.is(Plant::OffsetBeyondCopy) => raise_offsets(body, version),
+            ApiKey::MirrorCommit if self.is(Plant::OffsetBeyondCopy) => {
+                raise_offsets(body, version)
+            }
             _ => {}
         }
     }
@@ -40,16 +42,27 @@ impl Plants {
         }
         let hides_open = self.is(Plant::TransactionLeftOpen);
         change::<DescribeProducersResponse<'_>>(body, call.version, |response| {
-            for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-                partition.active_producers.retain(|it| (it.current_txn_start_offset >= 0) != hides_open);
+            for partition in response
+                .topics
+                .iter_mut()
+                .flat_map(|topic| &mut topic.partitions)
+            {
+                partition
+                    .active_producers
+                    .retain(|it| (it.current_txn_start_offset >= 0) != hides_open);
             }
         });
     }
 }
 
 fn raise_offsets(body: &mut Vec<u8>, version: i16) {
-    let Ok(mut request) = MirrorCommitRequest::decode(&mut Reader::new(body), version) else { return };
-    let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    let Ok(mut request) = MirrorCommitRequest::decode(&mut Reader::new(body), version) else {
+        return;
+    };
+    let partitions = request
+        .topics
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partitions);
     partitions.for_each(|partition| partition.offset += 10);
     let mut writer = Writer::new();
     if request.encode(&mut writer, version).is_ok() {
@@ -58,10 +71,16 @@ fn raise_offsets(body: &mut Vec<u8>, version: i16) {
 }
 
 fn change_writes(body: &mut Vec<u8>, version: i16, alter: impl Fn(&mut MirrorAction<'_>)) {
-    let Ok(mut request) = MirrorWriteRequest::decode(&mut Reader::new(body), version) else { return };
-    let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    let Ok(mut request) = MirrorWriteRequest::decode(&mut Reader::new(body), version) else {
+        return;
+    };
+    let partitions = request
+        .topics
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partitions);
     for bytes in partitions.filter_map(|partition| partition.write.as_mut()) {
-        if let Ok(mut write) = MirrorWrite::decode(bytes.as_bytes().unwrap_or_default(), usize::MAX) {
+        if let Ok(mut write) = MirrorWrite::decode(bytes.as_bytes().unwrap_or_default(), usize::MAX)
+        {
             alter(&mut write.action);
             *bytes = write.encode(Compression::None.into()).into();
         }

@@ -42,7 +42,10 @@ struct Followed {
 impl Default for Followed {
     /// Nothing yet: whatever it has stays.
     fn default() -> Self {
-        Self { leader_epoch: i32::MAX, high_watermark: i64::MAX }
+        Self {
+            leader_epoch: i32::MAX,
+            high_watermark: i64::MAX,
+        }
     }
 }
 
@@ -94,7 +97,10 @@ impl Plants {
             Some(Plant::TombstoneMissed) => &["klamm.log.cleaner.wait.for.replicas=false"],
             _ => &[],
         };
-        settings.iter().map(|setting| (*setting).to_owned()).collect()
+        settings
+            .iter()
+            .map(|setting| (*setting).to_owned())
+            .collect()
     }
 
     /// Whether the setting that asks for flushing is left out.

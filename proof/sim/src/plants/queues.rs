@@ -23,7 +23,11 @@ impl Plants {
     pub(super) fn on_queue_request(&self, key: ApiKey, version: i16, body: &mut Vec<u8>) {
         if key == ApiKey::Produce && self.is(Plant::DeliveredOutsideTransaction) {
             change::<ProduceRequest<'_>>(body, version, |request| {
-                for partition in request.topic_data.iter_mut().flat_map(|topic| &mut topic.partition_data) {
+                for partition in request
+                    .topic_data
+                    .iter_mut()
+                    .flat_map(|topic| &mut topic.partition_data)
+                {
                     for batch in batches(&mut partition.records)
                         .into_iter()
                         .filter(|batch| find(batch, "klamm-due-at").is_some())
@@ -40,18 +44,28 @@ impl Plants {
     pub(super) fn on_queue_response(&self, call: &Call, body: &mut Vec<u8>) {
         let is_for_scheduler = call.key == ApiKey::Fetch && call.client.starts_with("scheduler");
         match self.plant {
-            Some(Plant::OneClockTrusted) if is_for_scheduler => change_fetched(call, body, |batches| {
-                for batch in batches.into_iter().filter(|batch| is_tick(batch)) {
-                    let Ok(header) = BatchHeader::parse(batch) else { continue };
-                    batch[MAX_TIMESTAMP_AT].copy_from_slice(&(header.max_timestamp + HOUR_MS).to_be_bytes());
-                    seal(batch);
-                }
-            }),
+            Some(Plant::OneClockTrusted) if is_for_scheduler => {
+                change_fetched(call, body, |batches| {
+                    for batch in batches.into_iter().filter(|batch| is_tick(batch)) {
+                        let Ok(header) = BatchHeader::parse(batch) else {
+                            continue;
+                        };
+                        batch[MAX_TIMESTAMP_AT]
+                            .copy_from_slice(&(header.max_timestamp + HOUR_MS).to_be_bytes());
+                        seal(batch);
+                    }
+                })
+            }
             // A cancellation that comes together with a later tick was unread when a timer would have fired.
             Some(Plant::UnreadCancellationIgnored) if is_for_scheduler => {
                 change_fetched(call, body, |batches| {
-                    let from_last_tick = batches.into_iter().rev().skip_while(|batch| !is_tick(batch));
-                    for batch in from_last_tick.filter(|batch| find(batch, "klamm-cancel").is_some()) {
+                    let from_last_tick = batches
+                        .into_iter()
+                        .rev()
+                        .skip_while(|batch| !is_tick(batch));
+                    for batch in
+                        from_last_tick.filter(|batch| find(batch, "klamm-cancel").is_some())
+                    {
                         if let Some(at) = find(batch, "id-") {
                             batch[at] = b'x';
                             seal(batch);
@@ -61,8 +75,14 @@ impl Plants {
             }
             Some(Plant::SpanCounted) if call.key == ApiKey::ShareFetch => {
                 change::<ShareFetchResponse<'_>>(body, call.version, |response| {
-                    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
-                        partition.acquired_records.retain(|range| range.first_offset <= LAST_OFFSET_IN_SPAN);
+                    for partition in response
+                        .responses
+                        .iter_mut()
+                        .flat_map(|topic| &mut topic.partitions)
+                    {
+                        partition
+                            .acquired_records
+                            .retain(|range| range.first_offset <= LAST_OFFSET_IN_SPAN);
                     }
                 });
             }
@@ -73,16 +93,23 @@ impl Plants {
 
 fn change_fetched(call: &Call, body: &mut Vec<u8>, alter: impl Fn(Vec<&mut [u8]>)) {
     change::<FetchResponse<'_>>(body, call.version, |response| {
-        let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+        let partitions = response
+            .responses
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions);
         partitions.for_each(|partition| alter(batches(&mut partition.records)));
     });
 }
 
 fn batches<'b>(records: &'b mut Option<Records<'_>>) -> Vec<&'b mut [u8]> {
-    let Some(Records::Bytes(bytes)) = records else { return Vec::new() };
+    let Some(Records::Bytes(bytes)) = records else {
+        return Vec::new();
+    };
     let (mut rest, mut batches) = (Cow::to_mut(bytes).as_mut_slice(), Vec::new());
-    while let Some(size) =
-        BatchHeader::parse(rest).ok().map(|header| header.size()).filter(|size| *size <= rest.len())
+    while let Some(size) = BatchHeader::parse(rest)
+        .ok()
+        .map(|header| header.size())
+        .filter(|size| *size <= rest.len())
     {
         let (batch, behind) = rest.split_at_mut(size);
         batches.push(batch);
@@ -96,5 +123,7 @@ fn is_tick(batch: &[u8]) -> bool {
 }
 
 fn find(batch: &[u8], text: &str) -> Option<usize> {
-    batch.windows(text.len()).position(|window| window == text.as_bytes())
+    batch
+        .windows(text.len())
+        .position(|window| window == text.as_bytes())
 }

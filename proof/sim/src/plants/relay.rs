@@ -36,7 +36,9 @@ impl Plants {
         let mut relayed = self.relayed.lock();
         relayed.objects.insert(key.to_owned(), content.clone());
         for (head, batches) in section::entries(content).unwrap_or_default() {
-            relayed.last_entries.insert((head.key, head.leader_epoch), batches.to_vec());
+            relayed
+                .last_entries
+                .insert((head.key, head.leader_epoch), batches.to_vec());
         }
     }
 
@@ -48,15 +50,22 @@ impl Plants {
     pub(super) fn on_relay_response(&self, call: &Call, body: &mut Vec<u8>) {
         if call.key == ApiKey::RelayPointers && self.forges() {
             change::<RelayPointersResponse<'_>>(body, call.version, |response| {
-                response.pointers.iter_mut().for_each(|pointer| self.forge(pointer));
+                response
+                    .pointers
+                    .iter_mut()
+                    .for_each(|pointer| self.forge(pointer));
             });
         }
     }
 
     fn forge(&self, pointer: &mut RelayPointer<'_>) {
         let mut relayed = self.relayed.lock();
-        let Some(object) = relayed.objects.get(&*pointer.key) else { return };
-        let genuine = object.slice(pointer.position as usize..).slice(..pointer.length as usize);
+        let Some(object) = relayed.objects.get(&*pointer.key) else {
+            return;
+        };
+        let genuine = object
+            .slice(pointer.position as usize..)
+            .slice(..pointer.length as usize);
         let mut forged = Vec::new();
         for (head, batches) in section::entries(&genuine).unwrap_or_default() {
             let batches = self.forged_batches(&relayed, head, batches);
@@ -74,9 +83,16 @@ impl Plants {
         if self.strikes(Plant::OtherObjectTaken, 10) {
             let mut records = Some(Records::Bytes(batches.into()));
             alter(&mut records);
-            return records.as_ref().and_then(Records::as_bytes).unwrap_or_default().to_vec();
+            return records
+                .as_ref()
+                .and_then(Records::as_bytes)
+                .unwrap_or_default()
+                .to_vec();
         }
-        let earlier = relayed.last_entries.range((head.key, 0)..(head.key, head.leader_epoch)).next_back();
+        let earlier = relayed
+            .last_entries
+            .range((head.key, 0)..(head.key, head.leader_epoch))
+            .next_back();
         match earlier.filter(|_| self.is(Plant::OldEpochRelayed)) {
             Some((_, old)) => continuing(head, old),
             None => batches.to_vec(),
@@ -88,8 +104,11 @@ impl Plants {
 fn continuing(head: Head, batches: &[u8]) -> Vec<u8> {
     let (mut moved, mut base_offset) = (Vec::new(), head.start_offset);
     for batch in klamm_records::batches(batches).map_while(Result::ok) {
-        let header =
-            BatchHeader { base_offset, partition_leader_epoch: head.leader_epoch, ..*batch.header() };
+        let header = BatchHeader {
+            base_offset,
+            partition_leader_epoch: head.leader_epoch,
+            ..*batch.header()
+        };
         moved.extend(header.write());
         moved.extend(batch.body());
         base_offset = header.next_offset();

@@ -38,7 +38,10 @@ impl Plants {
     pub(super) fn on_remedy_response(&self, call: &Call, body: &mut Vec<u8>) {
         if call.key == ApiKey::Fetch && call.is_from_node && self.is(Plant::FullReplicaUntold) {
             change::<FetchResponse<'_>>(body, call.version, |response| {
-                let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+                let partitions = response
+                    .responses
+                    .iter_mut()
+                    .flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(|partition| partition.log_start_offset = 0);
             });
         }

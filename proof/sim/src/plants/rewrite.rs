@@ -25,7 +25,11 @@ pub(super) trait Readable {
     type Read<'a>;
 
     /// The bytes of the changed message.
-    fn changed(body: &[u8], version: i16, change: impl FnOnce(&mut Self::Read<'_>)) -> Option<Vec<u8>>;
+    fn changed(
+        body: &[u8],
+        version: i16,
+        change: impl FnOnce(&mut Self::Read<'_>),
+    ) -> Option<Vec<u8>>;
 }
 
 macro_rules! readable {
@@ -84,12 +88,17 @@ readable!(@ RelayPointersResponse, RelayPointersResponse<'_>, RelayPointersRespo
 
 /// Another last byte, and the checksum that goes with it.
 pub(super) fn alter(records: &mut Option<Records<'_>>) {
-    let Some(Records::Bytes(bytes)) = records else { return };
+    let Some(Records::Bytes(bytes)) = records else {
+        return;
+    };
     if bytes.len() <= PRODUCER_AT.end {
         return;
     }
     let batch = bytes.to_mut();
-    let length = 12 + batch[8..12].iter().fold(0_usize, |number, byte| number << 8 | usize::from(*byte));
+    let length = 12
+        + batch[8..12]
+            .iter()
+            .fold(0_usize, |number, byte| number << 8 | usize::from(*byte));
     if length > PRODUCER_AT.end && batch.len() >= length {
         batch[length - 2] ^= 1;
         seal(&mut batch[..length]);
@@ -101,13 +110,30 @@ pub(super) fn change_producers(
     request: &mut messages::ProduceRequest<'_>,
     change: impl Fn((i64, i16, i32)) -> (i64, i16, i32),
 ) {
-    for partition in request.topic_data.iter_mut().flat_map(|topic| &mut topic.partition_data) {
-        let Some(Records::Bytes(bytes)) = &mut partition.records else { continue };
-        let Ok(header) = BatchHeader::parse(bytes) else { continue };
-        let (id, epoch, sequence) = change((header.producer_id, header.producer_epoch, header.base_sequence));
+    for partition in request
+        .topic_data
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partition_data)
+    {
+        let Some(Records::Bytes(bytes)) = &mut partition.records else {
+            continue;
+        };
+        let Ok(header) = BatchHeader::parse(bytes) else {
+            continue;
+        };
+        let (id, epoch, sequence) = change((
+            header.producer_id,
+            header.producer_epoch,
+            header.base_sequence,
+        ));
         let batch = bytes.to_mut();
         batch[PRODUCER_AT].copy_from_slice(
-            &[&id.to_be_bytes()[..], &epoch.to_be_bytes(), &sequence.to_be_bytes()].concat(),
+            &[
+                &id.to_be_bytes()[..],
+                &epoch.to_be_bytes(),
+                &sequence.to_be_bytes(),
+            ]
+            .concat(),
         );
         seal(batch);
     }

@@ -26,9 +26,10 @@ impl Plants {
     /// Returns how the keys begin that the removal of a folder takes.
     pub(crate) fn removed_prefix(&self, folder: &str) -> String {
         match self.plant {
-            Some(Plant::LiveSegmentRemoved) => {
-                folder.rsplit_once('/').map_or(folder, |(above, _)| above).to_owned()
-            }
+            Some(Plant::LiveSegmentRemoved) => folder
+                .rsplit_once('/')
+                .map_or(folder, |(above, _)| above)
+                .to_owned(),
             Some(Plant::OrphanLeft) => format!("{folder}/0"),
             _ => format!("{folder}/"),
         }

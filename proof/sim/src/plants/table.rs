@@ -213,7 +213,9 @@ plants! {
 impl Plant {
     /// Returns the bug of that name.
     pub fn named(name: &str) -> Option<Self> {
-        ALL.iter().find(|known| known.name == name).map(|known| known.plant)
+        ALL.iter()
+            .find(|known| known.name == name)
+            .map(|known| known.plant)
     }
 
     /// Returns its row of [`ALL`].

@@ -2,8 +2,9 @@
 
 use klamm_protocol::ApiKey;
 use klamm_protocol::messages::{
-    EndTxnRequest, EndTxnResponse, FetchRequest, FetchResponse, InitProducerIdResponse, OffsetFetchRequest,
-    ProduceRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    EndTxnRequest, EndTxnResponse, FetchRequest, FetchResponse, InitProducerIdResponse,
+    OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
 };
 
 use super::rewrite::{change, change_producers};
@@ -24,17 +25,25 @@ impl Plants {
                 change::<FetchRequest<'_>>(body, version, |request| request.isolation_level = 0);
             }
             ApiKey::OffsetFetch if self.is(Plant::UnstableOffsetServed) => {
-                change::<OffsetFetchRequest<'_>>(body, version, |request| request.require_stable = false);
+                change::<OffsetFetchRequest<'_>>(body, version, |request| {
+                    request.require_stable = false
+                });
             }
             ApiKey::WriteTxnMarkers if self.strikes(Plant::MarkerLost, 50) => {
                 change::<WriteTxnMarkersRequest<'_>>(body, version, |request| {
-                    let after_failover = request.markers.iter_mut().filter(|it| it.coordinator_epoch > 0);
+                    let after_failover = request
+                        .markers
+                        .iter_mut()
+                        .filter(|it| it.coordinator_epoch > 0);
                     after_failover.for_each(|marker| marker.producer_id |= NOBODY);
                 });
             }
             ApiKey::WriteTxnMarkers if self.strikes(Plant::HalfCommitted, 5) => {
                 change::<WriteTxnMarkersRequest<'_>>(body, version, |request| {
-                    request.markers.iter_mut().for_each(|marker| marker.transaction_result = false);
+                    request
+                        .markers
+                        .iter_mut()
+                        .for_each(|marker| marker.transaction_result = false);
                 });
             }
             _ => self.defeat_fencing(key, version, body),
@@ -42,11 +51,19 @@ impl Plants {
     }
 
     fn defeat_fencing(&self, key: ApiKey, version: i16, body: &mut Vec<u8>) {
-        let newest = |id, epoch| self.producer_epochs.lock().get(&id).copied().unwrap_or(epoch);
+        let newest = |id, epoch| {
+            self.producer_epochs
+                .lock()
+                .get(&id)
+                .copied()
+                .unwrap_or(epoch)
+        };
         match key {
             ApiKey::Produce if self.is(Plant::FencedProducerWrites) => {
                 change::<ProduceRequest<'_>>(body, version, |request| {
-                    change_producers(request, |(id, epoch, sequence)| (id, newest(id, epoch), sequence));
+                    change_producers(request, |(id, epoch, sequence)| {
+                        (id, newest(id, epoch), sequence)
+                    });
                 });
             }
             ApiKey::TxnOffsetCommit if self.is(Plant::FencedProducerCommits) => {
@@ -69,21 +86,31 @@ impl Plants {
         match call.key {
             ApiKey::InitProducerId => {
                 let told = read::<InitProducerIdResponse>(body, call);
-                self.producer_epochs.lock().extend(told.map(|it| (it.producer_id, it.producer_epoch)));
+                self.producer_epochs
+                    .lock()
+                    .extend(told.map(|it| (it.producer_id, it.producer_epoch)));
             }
             ApiKey::EndTxn => {
                 let told = read::<EndTxnResponse>(body, call);
-                self.producer_epochs.lock().extend(told.map(|it| (it.producer_id, it.producer_epoch)));
+                self.producer_epochs
+                    .lock()
+                    .extend(told.map(|it| (it.producer_id, it.producer_epoch)));
             }
             ApiKey::Fetch if self.forgets_aborts_for(call) => {
                 change::<FetchResponse<'_>>(body, call.version, |response| {
-                    let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+                    let partitions = response
+                        .responses
+                        .iter_mut()
+                        .flat_map(|topic| &mut topic.partitions);
                     partitions.for_each(|partition| partition.aborted_transactions = None);
                 });
             }
             ApiKey::WriteTxnMarkers if self.is(Plant::MarkerLost) => {
                 change::<WriteTxnMarkersResponse<'_>>(body, call.version, |response| {
-                    response.markers.iter_mut().for_each(|marker| marker.producer_id &= !NOBODY);
+                    response
+                        .markers
+                        .iter_mut()
+                        .for_each(|marker| marker.producer_id &= !NOBODY);
                 });
             }
             _ => {}

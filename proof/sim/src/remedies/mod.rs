@@ -49,7 +49,11 @@ const DELETED_BELOW: i64 = 3;
 pub(crate) async fn simulate(scenario: &Scenario) -> Outcome {
     let trace = Trace::new(scenario.has_details);
     let _logs = trace.capture_logs();
-    let shape = if scenario.shape == Shape::Separate { Shape::Separate } else { Shape::Three };
+    let shape = if scenario.shape == Shape::Separate {
+        Shape::Separate
+    } else {
+        Shape::Three
+    };
     let trial = Trial::draw(scenario.seed, shape, scenario.focus);
     let mut scores = Vec::new();
     for switch in [None, Some(trial.switch())] {
@@ -65,12 +69,22 @@ pub(crate) async fn simulate(scenario: &Scenario) -> Outcome {
         }
     }
     if let ([with, without], false) = (&scores[..], trace.is_violated()) {
-        trace.note(format_args!("{with:?} with the remedy, and {without:?} without it"));
+        trace.note(format_args!(
+            "{with:?} with the remedy, and {without:?} without it"
+        ));
         trace.judge("remedies", trial.judge(*with, *without));
     }
-    panics::take().iter().for_each(|panic| trace.violation(panic));
+    panics::take()
+        .iter()
+        .for_each(|panic| trace.violation(panic));
     let (recorded, virtual_ms) = (trace.recorded(), trace.now_ms());
-    Outcome { recorded, counts: Counts::default(), virtual_ms, schedule: Vec::new(), states: States::new() }
+    Outcome {
+        recorded,
+        counts: Counts::default(),
+        virtual_ms,
+        schedule: Vec::new(),
+        states: States::new(),
+    }
 }
 
 struct Run {
@@ -82,21 +96,48 @@ impl Run {
     fn new(scenario: &Scenario, shape: Shape, switch: Option<&str>, trace: &Trace) -> Self {
         let (seed, dice) = (scenario.seed, Dice::new(scenario.seed, "misfortunes"));
         let (is_durable, min_isr) = (dice.percent(50), dice.within(1..3) as usize);
-        let layout = Layout { shape, has_dynamic_voters: false, is_durable, min_isr };
+        let layout = Layout {
+            shape,
+            has_dynamic_voters: false,
+            is_durable,
+            min_isr,
+        };
         trace.note(format_args!("{layout:?}"));
         let checks = Checks::new(trace.clone(), min_isr);
         // The bugs are in the remedies.
-        let plants = Plants::new(scenario.plant.filter(|_| switch.is_none()), Dice::new(seed, "plants"));
-        let net =
-            Net::new(Dice::new(seed, "network"), trace.clone(), Tap::new(checks.clone(), plants.clone()));
-        let workload =
-            Workload::new(seed, scenario.suite, layout, net.clone(), checks.clone(), trace.clone(), None);
+        let plants = Plants::new(
+            scenario.plant.filter(|_| switch.is_none()),
+            Dice::new(seed, "plants"),
+        );
+        let net = Net::new(
+            Dice::new(seed, "network"),
+            trace.clone(),
+            Tap::new(checks.clone(), plants.clone()),
+        );
+        let workload = Workload::new(
+            seed,
+            scenario.suite,
+            layout,
+            net.clone(),
+            checks.clone(),
+            trace.clone(),
+            None,
+        );
         let machines = (0..shape.nodes()).map(|node| {
             let mut machine = machine(seed, node, &workload, &plants);
-            machine.settings.extend(SETTINGS.into_iter().chain(switch).map(str::to_owned));
+            machine
+                .settings
+                .extend(SETTINGS.into_iter().chain(switch).map(str::to_owned));
             machine
         });
-        let cluster = Cluster::new(machines.collect(), net, checks, trace.clone(), dice, is_durable);
+        let cluster = Cluster::new(
+            machines.collect(),
+            net,
+            checks,
+            trace.clone(),
+            dice,
+            is_durable,
+        );
         Self { cluster, workload }
     }
 
@@ -125,7 +166,9 @@ impl Run {
         match trial.second {
             Some(SecondFault::Stopped(node)) => self.cluster.stop(node, Some(DOWN_MS)),
             Some(SecondFault::Killed(node)) => {
-                self.cluster.kill(node, Crash::Process, Some(Cut::Reset), DOWN_MS).await
+                self.cluster
+                    .kill(node, Crash::Process, Some(Cut::Reset), DOWN_MS)
+                    .await
             }
             None => {}
         }
@@ -133,8 +176,15 @@ impl Run {
         let served_seconds = pulse.served_seconds(began_ms, trial.usual_wait_seconds());
         // All nodes may be down.
         let after = self.image().unwrap_or_default();
-        let safe = after.topics.by_name(SAFE).into_iter().flat_map(|topic| topic.partitions());
-        let copies = safe.map(|(_, partition)| partition.isr.len()).min().unwrap_or(0);
+        let safe = after
+            .topics
+            .by_name(SAFE)
+            .into_iter()
+            .flat_map(|topic| topic.partitions());
+        let copies = safe
+            .map(|(_, partition)| partition.isr.len())
+            .min()
+            .unwrap_or(0);
         self.cluster.calm_down().await?;
         // The deleted records were acknowledged long before.
         let lost = pulse.finish(began_ms - 1000).await?;
@@ -155,12 +205,18 @@ impl Run {
         for &victim in &trial.victims {
             match trial.fault {
                 Fault::Sick(sickness) => self.cluster.sicken(victim, sickness),
-                Fault::Killed => self.cluster.kill(victim, Crash::Process, Some(Cut::Reset), DOWN_MS).await,
+                Fault::Killed => {
+                    self.cluster
+                        .kill(victim, Crash::Process, Some(Cut::Reset), DOWN_MS)
+                        .await
+                }
                 Fault::Moves => {}
                 Fault::Rejected => {
-                    self.workload
-                        .net
-                        .reject(controllers.clone().map(|node| (Party::Node(node), Party::Node(victim))));
+                    self.workload.net.reject(
+                        controllers
+                            .clone()
+                            .map(|node| (Party::Node(node), Party::Node(victim))),
+                    );
                 }
             }
         }
@@ -173,12 +229,18 @@ impl Run {
 
     /// A replica whose disk takes no writes must still learn of deleted records, or it would never get room.
     fn check_deletion(&self, trial: &Trial) -> Result<(), String> {
-        let (Fault::Sick(sickness), [victim]) = (trial.fault, &trial.victims[..]) else { return Ok(()) };
-        let (Some(observer), true) = (self.cluster.observer(*victim), sickness.refuses_writes()) else {
+        let (Fault::Sick(sickness), [victim]) = (trial.fault, &trial.victims[..]) else {
+            return Ok(());
+        };
+        let (Some(observer), true) = (self.cluster.observer(*victim), sickness.refuses_writes())
+        else {
             return Ok(());
         };
         let topic_id = self.image()?.topics.by_name(SAFE).map(|topic| topic.id);
-        let mut replicas = observer.replicas().into_iter().filter(|(id, _)| Some(id.topic_id) == topic_id);
+        let mut replicas = observer
+            .replicas()
+            .into_iter()
+            .filter(|(id, _)| Some(id.topic_id) == topic_id);
         match replicas.find(|(_, replica)| replica.log_start_offset < DELETED_BELOW) {
             Some((id, _)) => Err(format!(
                 "node {victim} keeps deleted records of {SAFE}-{} on its full disk",
@@ -189,7 +251,10 @@ impl Run {
     }
 
     fn image(&self) -> Result<Arc<MetadataImage>, String> {
-        self.workload.checks.newest_image().ok_or_else(|| "no node is up".to_owned())
+        self.workload
+            .checks
+            .newest_image()
+            .ok_or_else(|| "no node is up".to_owned())
     }
 }
 

@@ -77,11 +77,21 @@ impl Trial {
         };
         if let Some(fault) = lone {
             let victims = vec![*dice.pick(&shape.brokers())];
-            return Self { fault, victims, is_shared: false, is_brief: false, second: None, is_combined };
+            return Self {
+                fault,
+                victims,
+                is_shared: false,
+                is_brief: false,
+                second: None,
+                is_combined,
+            };
         }
         let sick = Fault::Sick(*dice.pick(&Sickness::ALL));
-        let other =
-            if shape == Shape::Separate && dice.percent(50) { Fault::Rejected } else { Fault::Killed };
+        let other = if shape == Shape::Separate && dice.percent(50) {
+            Fault::Rejected
+        } else {
+            Fault::Killed
+        };
         let fault = if dice.percent(85) { sick } else { other };
         let mut well = shape.brokers();
         let count = *dice.pick(&[1, 1, 1, 2, well.len(), well.len()]);
@@ -90,15 +100,28 @@ impl Trial {
         let victims = (0..count).filter_map(|_| take()).collect();
         let next = take();
         let second = next.and_then(|node| {
-            *dice.pick(&[None, Some(SecondFault::Stopped(node)), Some(SecondFault::Killed(node))])
+            *dice.pick(&[
+                None,
+                Some(SecondFault::Stopped(node)),
+                Some(SecondFault::Killed(node)),
+            ])
         });
-        Self { fault, victims, is_shared: next.is_none(), is_brief: dice.percent(35), second, is_combined }
+        Self {
+            fault,
+            victims,
+            is_shared: next.is_none(),
+            is_brief: dice.percent(35),
+            second,
+            is_combined,
+        }
     }
 
     /// Returns the setting that turns the remedy for the fault off.
     pub(super) fn switch(&self) -> &'static str {
         match self.fault {
-            Fault::Sick(Sickness::CutOff | Sickness::Deaf) => "klamm.cut.off.detection.enable=false",
+            Fault::Sick(Sickness::CutOff | Sickness::Deaf) => {
+                "klamm.cut.off.detection.enable=false"
+            }
             Fault::Sick(_) | Fault::Moves => "klamm.step.down.enable=false",
             Fault::Killed | Fault::Rejected => "klamm.dead.broker.detection.enable=false",
         }
@@ -112,30 +135,41 @@ impl Trial {
 
     /// Checks that the run with the remedy is no worse than the one without.
     pub(super) fn judge(&self, with: Score, without: Score) -> Result<(), String> {
-        let sickness = if let Fault::Sick(sickness) = self.fault { Some(sickness) } else { None };
+        let sickness = if let Fault::Sick(sickness) = self.fault {
+            Some(sickness)
+        } else {
+            None
+        };
         let is_shared_by_disks = self.is_shared && sickness.is_some_and(|it| !it.is_of_network());
         // Sessions that end during a long standstill move leaders in both runs, and by chance.
         let is_standstill = sickness == Some(Sickness::Frozen) && !self.is_brief;
         // A disk that shows free bytes looks well until it has led, and so has refused a record of its own.
-        let must_move_nothing = is_shared_by_disks && !is_standstill && sickness != Some(Sickness::Refusing);
+        let must_move_nothing =
+            is_shared_by_disks && !is_standstill && sickness != Some(Sickness::Refusing);
         // A leader that cannot reach its followers has failed, and `acks=1` promises nothing then.
         let is_planned = self.second.is_none()
-            && sickness
-                .is_some_and(|it| !it.is_disabling() || it == Sickness::Frozen && self.victims.len() == 1);
+            && sickness.is_some_and(|it| {
+                !it.is_disabling() || it == Sickness::Frozen && self.victims.len() == 1
+            });
         let is_lone_disk = self.victims.len() == 1
             && self.second.is_none()
             && sickness.is_some_and(|it| !it.is_of_network());
         // If a majority needs a voter with a slow disk, its votes come about when a round ends. Chance then decides how
         // many rounds the election of a controller takes.
         let needs_slow_votes = sickness == Some(Sickness::Slow) && self.second.is_some();
-        let more_rounds =
-            if needs_slow_votes { (with.quorum_epoch - without.quorum_epoch).max(0) } else { 0 };
+        let more_rounds = if needs_slow_votes {
+            (with.quorum_epoch - without.quorum_epoch).max(0)
+        } else {
+            0
+        };
         let allowed_seconds = HAND_OVER_SECONDS + more_rounds as usize * ELECTION_ROUND_SECONDS;
         // A voter that is not reached and one that has ended leave no controller, so no leader changes after that.
         // A leader that has become the only copy by then serves on, and one that has kept its followers cannot. The
         // writes are then paid for with copies, so only those before count.
-        let has_no_quorum =
-            self.is_combined && sickness == Some(Sickness::OneWay) && self.second.is_some() && !self.is_brief;
+        let has_no_quorum = self.is_combined
+            && sickness == Some(Sickness::OneWay)
+            && self.second.is_some()
+            && !self.is_brief;
         let served = |score: Score| match has_no_quorum && without.copies < with.copies {
             true => score.early_seconds,
             false => score.served_seconds,
@@ -143,26 +177,36 @@ impl Trial {
         let faults = [
             (
                 is_lone_disk
-                    && with.served_seconds < (TRIAL_SECONDS - LONE_DISK_SECONDS) * PARTITIONS as usize,
+                    && with.served_seconds
+                        < (TRIAL_SECONDS - LONE_DISK_SECONDS) * PARTITIONS as usize,
                 "one sick disk stops writes for too long",
             ),
-            (with.lost.safe + without.lost.safe > 0, "records with acks=all are lost"),
+            (
+                with.lost.safe + without.lost.safe > 0,
+                "records with acks=all are lost",
+            ),
             (
                 served(with) + allowed_seconds * (PARTITIONS as usize) < served(without),
                 "the remedy costs writes",
             ),
             (with.copies < without.copies, "the remedy costs copies"),
-            (must_move_nothing && with.elections > without.elections, "a fault of all disks moves leaders"),
-            (is_planned && with.lost.hasty > without.lost.hasty, "a hand-over loses records with acks=1"),
+            (
+                must_move_nothing && with.elections > without.elections,
+                "a fault of all disks moves leaders",
+            ),
+            (
+                is_planned && with.lost.hasty > without.lost.hasty,
+                "a hand-over loses records with acks=1",
+            ),
             (
                 self.fault == Fault::Moves && with.lost.hasty > 0,
                 "a planned election loses records with acks=1",
             ),
         ];
         match faults.into_iter().find(|(is_so, _)| *is_so) {
-            Some((_, fault)) => {
-                Err(format!("{fault}: {with:?} with it, {without:?} without it, in {self:?}"))
-            }
+            Some((_, fault)) => Err(format!(
+                "{fault}: {with:?} with it, {without:?} without it, in {self:?}"
+            )),
             None => Ok(()),
         }
     }

@@ -11,8 +11,10 @@ use crate::suite::Suite;
 
 const GROUP: &str = "abandoned";
 /// The settings of the nodes. A minute is the shortest retention.
-pub(super) const SETTINGS: [&str; 2] =
-    ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=2000"];
+pub(super) const SETTINGS: [&str; 2] = [
+    "offsets.retention.minutes=1",
+    "offsets.retention.check.interval.ms=2000",
+];
 const RETENTION: Duration = Duration::from_secs(60);
 
 impl Workload {
@@ -31,9 +33,16 @@ pub(super) async fn audit(workload: &Workload) -> Result<(), String> {
     let admin = Admin::open(workload).ok_or("no client")?;
     sleep(RETENTION.saturating_sub(Duration::from_millis(workload.trace.now_ms()))).await;
     eventually(workload, async || {
-        let offsets =
-            admin.client().list_group_offsets(GROUP, None).await.map_err(|error| error.to_string())?;
-        if offsets.is_empty() { Ok(()) } else { Err(format!("the group {GROUP} keeps {offsets:?}")) }
+        let offsets = admin
+            .client()
+            .list_group_offsets(GROUP, None)
+            .await
+            .map_err(|error| error.to_string())?;
+        if offsets.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("the group {GROUP} keeps {offsets:?}"))
+        }
     })
     .await
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{AdminError, AlterConfig, ConfigChange, ConfigResource, Consumer, NewTopic, Outcomes};
+use klamm_client::{
+    AdminError, AlterConfig, ConfigChange, ConfigResource, Consumer, NewTopic, Outcomes,
+};
 
 use super::{PARTITIONS, TOPICS, Workload, eventually, producers};
 use crate::shape::Shape;
@@ -17,17 +19,28 @@ impl Admin {
     /// A client of its own.
     pub(crate) fn open(workload: &Workload) -> Option<Self> {
         let consumer = workload.consumer(&workload.name("admin"), &[])?;
-        Some(Self { admin: consumer.admin(), _consumer: consumer })
+        Some(Self {
+            admin: consumer.admin(),
+            _consumer: consumer,
+        })
     }
 
     /// Changes settings of a group.
-    pub(super) async fn configure_group(&self, group: &str, settings: &[(&str, &str)]) -> Result<(), String> {
+    pub(super) async fn configure_group(
+        &self,
+        group: &str,
+        settings: &[(&str, &str)],
+    ) -> Result<(), String> {
         let set = |(name, value): &(&str, &str)| AlterConfig {
             name: (*name).to_owned(),
             change: ConfigChange::Set((*value).to_owned()),
         };
         let changes = settings.iter().map(set).collect();
-        all_done(self.admin.alter_configs(&[(ConfigResource::group(group), changes)], false).await)
+        all_done(
+            self.admin
+                .alter_configs(&[(ConfigResource::group(group), changes)], false)
+                .await,
+        )
     }
 
     /// Creates a topic of one partition.
@@ -40,7 +53,10 @@ impl Admin {
         let topic = NewTopic {
             partitions: Some(1),
             replication_factor: Some(replicas as i16),
-            configs: settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+            configs: settings
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+                .collect(),
             ..NewTopic::new(name)
         };
         all_done(self.admin.create_topics(&[topic], false).await)
@@ -57,7 +73,10 @@ impl Admin {
 /// # Errors
 /// Why they were not made.
 pub(crate) async fn create_topics(workload: &Workload, admin: &Admin) -> Result<(), String> {
-    let segment_bytes = workload.dice.pick(&["2000", "10000", "1000000"]).to_string();
+    let segment_bytes = workload
+        .dice
+        .pick(&["2000", "10000", "1000000"])
+        .to_string();
     let index_bytes = workload.dice.pick(&["0", "300", "4096"]).to_string();
     let configs = BTreeMap::from([
         ("internal.segment.bytes".to_owned(), segment_bytes),
@@ -97,7 +116,10 @@ pub(super) fn all_done<K, V>(outcomes: Result<Outcomes<K, V>, AdminError>) -> Re
 /// Which partition still has replicas that are not after a minute in which nothing goes wrong.
 pub(crate) async fn wait_for_sync(workload: &Workload) -> Result<(), String> {
     let admin = Admin::open(workload).ok_or("no client")?;
-    eventually(workload, async || all_hold_all(workload, &admin.admin).await).await
+    eventually(workload, async || {
+        all_hold_all(workload, &admin.admin).await
+    })
+    .await
 }
 
 async fn all_hold_all(workload: &Workload, admin: &klamm_client::Admin) -> Result<(), String> {
@@ -107,24 +129,33 @@ async fn all_hold_all(workload: &Workload, admin: &klamm_client::Admin) -> Resul
 }
 
 async fn whole_isr(admin: &klamm_client::Admin) -> Result<(), String> {
-    let behind = what_is_behind(admin).await.map_err(|error| error.to_string())?;
+    let behind = what_is_behind(admin)
+        .await
+        .map_err(|error| error.to_string())?;
     behind.map_or(Ok(()), |behind| Err(format!("not in sync: {behind}")))
 }
 
 /// A partition that has replicas which are not in sync, or which moves.
 async fn what_is_behind(admin: &klamm_client::Admin) -> Result<Option<String>, AdminError> {
     let described = admin.describe_partitions(TOPICS).await?;
-    let behind = described.iter().find(|it| it.isr.len() < it.replicas.len() || it.leader.is_none());
+    let behind = described
+        .iter()
+        .find(|it| it.isr.len() < it.replicas.len() || it.leader.is_none());
     if let Some(behind) = behind {
         return Ok(Some(format!("{behind:?}")));
     }
     let moving = admin.list_partition_reassignments(None).await?;
-    Ok(moving.into_iter().next().map(|moving| format!("{moving:?}")))
+    Ok(moving
+        .into_iter()
+        .next()
+        .map(|moving| format!("{moving:?}")))
 }
 
 /// Administers until the workload stops.
 pub(super) async fn run(workload: Workload) {
-    let Some(admin) = Admin::open(&workload) else { return };
+    let Some(admin) = Admin::open(&workload) else {
+        return;
+    };
     while !workload.is_stopping() {
         workload.pause(3000).await;
         match workload.dice.below(3) {
@@ -137,11 +168,23 @@ pub(super) async fn run(workload: Workload) {
 
 async fn delete_records(workload: &Workload, admin: &Admin) {
     let partition = workload.some_partition();
-    let Some(before) = workload.checks.some_offset(&partition, workload.dice.next()) else { return };
+    let Some(before) = workload
+        .checks
+        .some_offset(&partition, workload.dice.next())
+    else {
+        return;
+    };
     workload.checks.delete_requested(&partition, before);
-    let deleted = admin.admin.delete_records(&BTreeMap::from([(partition.clone(), Some(before))])).await;
-    let low = deleted.ok().and_then(|outcomes| outcomes.into_iter().next()?.1.ok());
-    workload.trace.note(format_args!("records of {partition} below {before} are deleted: {low:?}"));
+    let deleted = admin
+        .admin
+        .delete_records(&BTreeMap::from([(partition.clone(), Some(before))]))
+        .await;
+    let low = deleted
+        .ok()
+        .and_then(|outcomes| outcomes.into_iter().next()?.1.ok());
+    workload.trace.note(format_args!(
+        "records of {partition} below {before} are deleted: {low:?}"
+    ));
     // A replica that is cut off keeps them, and whoever takes it for the leader may read them: the answer
     // waits for those that live.
     if let Some(low) = low.filter(|_| workload.shape == Shape::One) {
@@ -151,21 +194,45 @@ async fn delete_records(workload: &Workload, admin: &Admin) {
 
 async fn alter_settings(workload: &Workload, admin: &Admin) {
     let topic = *workload.dice.pick(&TOPICS);
-    let choices =
-        [("internal.segment.bytes", "3000"), ("index.interval.bytes", "1"), ("compression.type", "lz4")];
+    let choices = [
+        ("internal.segment.bytes", "3000"),
+        ("index.interval.bytes", "1"),
+        ("compression.type", "lz4"),
+    ];
     let (name, value) = *workload.dice.pick(&choices);
-    let change = AlterConfig { name: name.to_owned(), change: ConfigChange::Set(value.to_owned()) };
-    let altered = admin.admin.alter_configs(&[(ConfigResource::topic(topic), vec![change])], false).await;
-    workload.trace.note(format_args!("{topic} gets {name}={value}: {}", altered.is_ok()));
+    let change = AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Set(value.to_owned()),
+    };
+    let altered = admin
+        .admin
+        .alter_configs(&[(ConfigResource::topic(topic), vec![change])], false)
+        .await;
+    workload.trace.note(format_args!(
+        "{topic} gets {name}={value}: {}",
+        altered.is_ok()
+    ));
 }
 
 /// A topic that is made, and deleted a while later.
 async fn come_and_go(workload: &Workload, admin: &Admin) {
     let name = workload.name("passing");
-    let created =
-        admin.admin.create_topics(&[NewTopic { partitions: Some(1), ..NewTopic::new(&name) }], false).await;
-    workload.trace.note(format_args!("{name} is made: {}", created.is_ok()));
+    let created = admin
+        .admin
+        .create_topics(
+            &[NewTopic {
+                partitions: Some(1),
+                ..NewTopic::new(&name)
+            }],
+            false,
+        )
+        .await;
+    workload
+        .trace
+        .note(format_args!("{name} is made: {}", created.is_ok()));
     workload.pause(1000).await;
     let deleted = admin.admin.delete_topics([&name]).await;
-    workload.trace.note(format_args!("{name} is deleted: {}", deleted.is_ok()));
+    workload
+        .trace
+        .note(format_args!("{name} is deleted: {}", deleted.is_ok()));
 }

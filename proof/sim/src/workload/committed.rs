@@ -14,7 +14,9 @@ use crate::check::{Stamp, Visible};
 /// Reads until the workload stops.
 pub(super) async fn run(workload: Workload) {
     while !workload.is_stopping() {
-        let Ok(mut reader) = Reader::open(&workload) else { return };
+        let Ok(mut reader) = Reader::open(&workload) else {
+            return;
+        };
         reader.read_for(workload.dice.within(1000..8000)).await;
     }
 }
@@ -49,12 +51,22 @@ impl<'w> Reader<'w> {
         let settings = [
             ("isolation.level", "read_committed"),
             ("auto.offset.reset", "none"),
-            ("max.partition.fetch.bytes", *workload.dice.pick(&["500", "4000", "1048576"])),
+            (
+                "max.partition.fetch.bytes",
+                *workload.dice.pick(&["500", "4000", "1048576"]),
+            ),
         ];
         let consumer = workload.consumer(&name, &settings).ok_or("no client")?;
-        let all = partitions().into_iter().map(|partition| (partition, StartAt::Earliest));
+        let all = partitions()
+            .into_iter()
+            .map(|partition| (partition, StartAt::Earliest));
         consumer.assign(all).map_err(|error| error.to_string())?;
-        Ok(Self { workload, name, consumer, counts: BTreeMap::new() })
+        Ok(Self {
+            workload,
+            name,
+            consumer,
+            counts: BTreeMap::new(),
+        })
     }
 
     async fn read_for(&mut self, duration_ms: u64) {
@@ -72,11 +84,20 @@ impl<'w> Reader<'w> {
         let count = self.counts.entry(records.partition().clone()).or_default();
         for record in records {
             let record = record.map_err(|error| error.to_string())?;
-            let stamp = record.value.and_then(Stamp::parse).ok_or("it got no record of this run")?;
+            let stamp = record
+                .value
+                .and_then(Stamp::parse)
+                .ok_or("it got no record of this run")?;
             if stamp.producer != WITNESS {
                 let key = String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned();
-                let visible = Visible { offset: record.offset, key, stamp };
-                self.workload.checks.visible(&self.name, records.partition(), *count, &visible);
+                let visible = Visible {
+                    offset: record.offset,
+                    key,
+                    stamp,
+                };
+                self.workload
+                    .checks
+                    .visible(&self.name, records.partition(), *count, &visible);
                 *count += 1;
             }
         }
@@ -85,10 +106,19 @@ impl<'w> Reader<'w> {
 
     /// Checks that it has reached the high watermarks, and got all that other consumers got.
     async fn check_at_end(&self) -> Result<(), String> {
-        let latest = partitions().into_iter().map(|partition| (partition, OffsetSpec::Latest)).collect();
-        let ends = self.consumer.admin().list_offsets(&latest, IsolationLevel::ReadUncommitted).await;
+        let latest = partitions()
+            .into_iter()
+            .map(|partition| (partition, OffsetSpec::Latest))
+            .collect();
+        let ends = self
+            .consumer
+            .admin()
+            .list_offsets(&latest, IsolationLevel::ReadUncommitted)
+            .await;
         for (partition, end) in ends.map_err(|error| error.to_string())? {
-            let end = end.map_err(|refusal| format!("{partition}: {refusal}"))?.offset;
+            let end = end
+                .map_err(|refusal| format!("{partition}: {refusal}"))?
+                .offset;
             let position = self.consumer.position(&partition);
             if position < end {
                 return Err(format!(
@@ -96,10 +126,17 @@ impl<'w> Reader<'w> {
                 ));
             }
             let count = self.counts.get(&partition).copied().unwrap_or(0);
-            if let Some(lost) =
-                self.workload.checks.pipeline().visible(&partition.topic, partition.partition).get(count)
+            if let Some(lost) = self
+                .workload
+                .checks
+                .pipeline()
+                .visible(&partition.topic, partition.partition)
+                .get(count)
             {
-                return Err(format!("{} at {partition} {} is lost", lost.stamp, lost.offset));
+                return Err(format!(
+                    "{} at {partition} {} is lost",
+                    lost.stamp, lost.offset
+                ));
             }
         }
         Ok(())

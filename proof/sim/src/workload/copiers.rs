@@ -26,7 +26,10 @@ pub(super) async fn copy(workload: &Workload, name: &str) -> Result<(), Box<dyn 
     producer.init_transactions().await?;
     let is_classic = workload.dice_of_run("copiers").percent(50);
     let mut settings = members::settings(workload, "copiers", is_classic);
-    settings.extend([("isolation.level", "read_committed"), ("enable.auto.commit", "false")]);
+    settings.extend([
+        ("isolation.level", "read_committed"),
+        ("enable.auto.commit", "false"),
+    ]);
     let mut consumer = workload.consumer(name, &settings).ok_or("no client")?;
     consumer.subscribe([INPUT])?;
     loop {
@@ -51,17 +54,35 @@ async fn copy_batch(
     let (from, next_offset) = (records.partition(), records.next_offset());
     workload.maybe_stall(name, 2).await;
     producer.begin_transaction()?;
-    let copy = ProducerRecord::new(OUTPUT).partition(from.partition).timestamp_ms(OLD_MS);
+    let copy = ProducerRecord::new(OUTPUT)
+        .partition(from.partition)
+        .timestamp_ms(OLD_MS);
     for record in records {
-        drop(producer.send(ProducerRecord { value: record?.value, ..copy }).await?);
+        drop(
+            producer
+                .send(ProducerRecord {
+                    value: record?.value,
+                    ..copy
+                })
+                .await?,
+        );
     }
     let leader_epoch = Some(records.header().partition_leader_epoch);
-    let offsets =
-        BTreeMap::from([(from.clone(), GroupOffset { leader_epoch, ..GroupOffset::new(next_offset) })]);
+    let offsets = BTreeMap::from([(
+        from.clone(),
+        GroupOffset {
+            leader_epoch,
+            ..GroupOffset::new(next_offset)
+        },
+    )]);
     // `group_metadata` would note the consumer in a list of the process, which other runs share.
-    producer.send_consumed_offsets(&consumer.consumed(offsets).ok_or("no group")?).await?;
+    producer
+        .send_consumed_offsets(&consumer.consumed(offsets).ok_or("no group")?)
+        .await?;
     workload.maybe_stall(name, 6).await;
     producer.commit_transaction().await?;
-    workload.trace.note(format_args!("{name} has copied {from} below {next_offset}"));
+    workload
+        .trace
+        .note(format_args!("{name} has copied {from} below {next_offset}"));
     Ok(())
 }

@@ -16,22 +16,38 @@ pub(crate) const DELETING_TOPIC: &str = "deleting";
 const LIVING_KEYS: usize = 3;
 
 pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), String> {
-    let retention_ms = if workload.expires_tombstones() { "500" } else { "86400000" };
+    let retention_ms = if workload.expires_tombstones() {
+        "500"
+    } else {
+        "86400000"
+    };
     let settings = [
         ("cleanup.policy", "compact"),
         ("delete.retention.ms", retention_ms),
         ("internal.segment.bytes", "300"),
         ("min.cleanable.dirty.ratio", "0.01"),
         ("file.delete.delay.ms", "1000"),
-        ("klamm.replication.relay", if workload.is_relayed { "true" } else { "false" }),
+        (
+            "klamm.replication.relay",
+            if workload.is_relayed { "true" } else { "false" },
+        ),
     ];
-    admin.create(DELETING_TOPIC, workload.shape.replicas(), &settings).await
+    admin
+        .create(DELETING_TOPIC, workload.shape.replicas(), &settings)
+        .await
 }
 
 /// Writes and deletes until the workload stops.
 pub(super) async fn run(workload: Workload) {
-    let settings = [("acks", "all"), ("enable.idempotence", "false"), ("linger.ms", "0")];
-    let Some(producer) = producers::open(&workload, &workload.name(DELETING_TOPIC), settings) else { return };
+    let settings = [
+        ("acks", "all"),
+        ("enable.idempotence", "false"),
+        ("linger.ms", "0"),
+    ];
+    let Some(producer) = producers::open(&workload, &workload.name(DELETING_TOPIC), settings)
+    else {
+        return;
+    };
     let mut living = VecDeque::new();
     while !workload.is_stopping() {
         let key = workload.name("key");
@@ -48,7 +64,10 @@ pub(super) async fn run(workload: Workload) {
 }
 
 async fn write(workload: &Workload, producer: &Producer, key: &str, value: Option<&[u8]>) {
-    let record = ProducerRecord::new(DELETING_TOPIC).partition(0).key(key.as_bytes()).timestamp_ms(START_MS);
+    let record = ProducerRecord::new(DELETING_TOPIC)
+        .partition(0)
+        .key(key.as_bytes())
+        .timestamp_ms(START_MS);
     let record = match value {
         Some(value) => record.value(value),
         None => record,
@@ -57,6 +76,12 @@ async fn write(workload: &Workload, producer: &Producer, key: &str, value: Optio
         Ok(delivery) => delivery.await.is_ok(),
         Err(_) => false,
     };
-    let what = if value.is_some() { "written" } else { "deleted" };
-    workload.trace.note(format_args!("{key} is {what}: {is_acknowledged}"));
+    let what = if value.is_some() {
+        "written"
+    } else {
+        "deleted"
+    };
+    workload
+        .trace
+        .note(format_args!("{key} is {what}: {is_acknowledged}"));
 }

@@ -37,20 +37,48 @@ pub(super) struct Contents {
 impl<'w> Ledger<'w> {
     pub(super) fn open(workload: &'w Workload, topic: &'static str) -> Option<Self> {
         // Without compression all batches have about the same size.
-        let settings = [("acks", "all"), ("enable.idempotence", "true"), ("compression.type", "none")];
+        let settings = [
+            ("acks", "all"),
+            ("enable.idempotence", "true"),
+            ("compression.type", "none"),
+        ];
         let producer = producers::open(workload, &workload.name(topic), settings)?;
-        Some(Self { workload, topic, producer, sent: 0, acknowledged: Numbers::new() })
+        Some(Self {
+            workload,
+            topic,
+            producer,
+            sent: 0,
+            acknowledged: Numbers::new(),
+        })
     }
 
     /// Sends the next record, and waits for its offset.
     pub(super) async fn write(&mut self, timestamp_ms: i64) -> Result<i64, String> {
         let number = self.sent;
         self.sent += 1;
-        let value = Stamp { producer: 0, sequence: number }.value(PADDING);
-        let record = ProducerRecord::new(self.topic).partition(0).value(&value).timestamp_ms(timestamp_ms);
-        let delivery = self.producer.send(record).await.map_err(|error| error.to_string())?;
-        let offset = delivery.await.map_err(|error| error.to_string())?.offset.ok_or("no offset")?;
-        self.workload.trace.note(format_args!("{} has {number} acknowledged at {offset}", self.topic));
+        let value = Stamp {
+            producer: 0,
+            sequence: number,
+        }
+        .value(PADDING);
+        let record = ProducerRecord::new(self.topic)
+            .partition(0)
+            .value(&value)
+            .timestamp_ms(timestamp_ms);
+        let delivery = self
+            .producer
+            .send(record)
+            .await
+            .map_err(|error| error.to_string())?;
+        let offset = delivery
+            .await
+            .map_err(|error| error.to_string())?
+            .offset
+            .ok_or("no offset")?;
+        self.workload.trace.note(format_args!(
+            "{} has {number} acknowledged at {offset}",
+            self.topic
+        ));
         self.acknowledged.insert(offset, number);
         Ok(offset)
     }
@@ -63,7 +91,9 @@ impl<'w> Ledger<'w> {
             while !contents.take(consumer.next().await.map_err(|error| error.to_string())?)? {}
             Ok::<(), String>(())
         };
-        timeout(READ_TIME_MAX, reading).await.map_err(|_| "it cannot be read to its end")??;
+        timeout(READ_TIME_MAX, reading)
+            .await
+            .map_err(|_| "it cannot be read to its end")??;
         Ok(contents)
     }
 }
@@ -72,11 +102,16 @@ impl Contents {
     /// Takes records, in the place of those that it had from their offsets on. Returns whether the event is
     /// the topic's end.
     pub(super) fn take(&mut self, event: Event) -> Result<bool, String> {
-        let Event::Records(records) = event else { return Ok(matches!(event, Event::EndOfPartition { .. })) };
+        let Event::Records(records) = event else {
+            return Ok(matches!(event, Event::EndOfPartition { .. }));
+        };
         self.bytes += records.size();
         for record in &records {
             let record = record.map_err(|error| error.to_string())?;
-            let stamp = record.value.and_then(Stamp::parse).ok_or("it has no record of this run")?;
+            let stamp = record
+                .value
+                .and_then(Stamp::parse)
+                .ok_or("it has no record of this run")?;
             self.numbers.split_off(&record.offset);
             self.numbers.insert(record.offset, stamp.sequence);
         }

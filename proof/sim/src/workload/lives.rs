@@ -7,9 +7,17 @@ use super::Workload;
 
 impl Workload {
     /// Runs a client until it ends, or kills it at a random time. Nothing of it reaches a broker afterwards.
-    pub(super) async fn live(&self, name: &str, client: impl Future<Output = Result<(), Box<dyn Error>>>) {
+    pub(super) async fn live(
+        &self,
+        name: &str,
+        client: impl Future<Output = Result<(), Box<dyn Error>>>,
+    ) {
         let life = Duration::from_millis(self.dice.within(500..20_000));
-        let life = if self.is_stranded { Duration::MAX } else { life };
+        let life = if self.is_stranded {
+            Duration::MAX
+        } else {
+            life
+        };
         let stopped = async {
             while !self.is_stopping() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
@@ -38,7 +46,8 @@ impl Workload {
             return;
         }
         let for_ms = self.dice.within(1500..4500);
-        self.trace.note(format_args!("{name} stalls for {for_ms} ms"));
+        self.trace
+            .note(format_args!("{name} stalls for {for_ms} ms"));
         self.net.set_cut_off(name, true);
         tokio::time::sleep(Duration::from_millis(for_ms)).await;
         self.net.set_cut_off(name, false);

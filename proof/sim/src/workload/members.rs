@@ -12,7 +12,9 @@ use crate::suite::Suite;
 /// One member after the other, until the workload stops.
 pub(super) async fn run(workload: Workload, group: &'static str) {
     while !workload.is_stopping() {
-        let Some(mut member) = Member::join(&workload, group) else { return };
+        let Some(mut member) = Member::join(&workload, group) else {
+            return;
+        };
         for _ in 0..workload.dice.within(10..200) {
             if workload.is_stopping() || member.era != workload.checks.era() {
                 break;
@@ -20,8 +22,11 @@ pub(super) async fn run(workload: Workload, group: &'static str) {
             member.next().await;
         }
         if workload.dice.percent(70) {
-            let closed = tokio::time::timeout(Duration::from_secs(10), member.consumer.close()).await;
-            workload.trace.note(format_args!("{} leaves: {}", member.name, closed.is_ok()));
+            let closed =
+                tokio::time::timeout(Duration::from_secs(10), member.consumer.close()).await;
+            workload
+                .trace
+                .note(format_args!("{} leaves: {}", member.name, closed.is_ok()));
         }
         workload.net.kill_client(&member.name);
         workload.pause(1000).await;
@@ -40,11 +45,17 @@ pub(super) async fn converge(workload: &Workload) -> Result<(), String> {
             for member in &mut members {
                 member.next().await;
             }
-            let halves = members.each_ref().map(|member| member.consumer.assignment());
+            let halves = members
+                .each_ref()
+                .map(|member| member.consumer.assignment());
             let mut all = halves.concat();
             all.sort();
             let is_even = all == partitions() && halves[0].len() == halves[1].len();
-            if is_even { Ok(()) } else { Err(format!("the members of {group} have {halves:?}")) }
+            if is_even {
+                Ok(())
+            } else {
+                Err(format!("the members of {group} have {halves:?}"))
+            }
         })
         .await?;
     }
@@ -57,10 +68,15 @@ pub(super) fn settings(
     group: &'static str,
     is_classic: bool,
 ) -> Vec<(&'static str, &'static str)> {
-    let mut settings =
-        vec![("group.id", group), ("auto.offset.reset", "earliest"), ("max.poll.interval.ms", "8000")];
+    let mut settings = vec![
+        ("group.id", group),
+        ("auto.offset.reset", "earliest"),
+        ("max.poll.interval.ms", "8000"),
+    ];
     if is_classic {
-        let strategy = *workload.dice_of_run(group).pick(&["range", "cooperative-sticky"]);
+        let strategy = *workload
+            .dice_of_run(group)
+            .pick(&["range", "cooperative-sticky"]);
         settings.extend([
             ("session.timeout.ms", "2000"),
             ("heartbeat.interval.ms", "300"),
@@ -68,7 +84,10 @@ pub(super) fn settings(
         ]);
     } else {
         let assignor = *workload.dice.pick(&["uniform", "range"]);
-        settings.extend([("group.protocol", "consumer"), ("group.remote.assignor", assignor)]);
+        settings.extend([
+            ("group.protocol", "consumer"),
+            ("group.remote.assignor", assignor),
+        ]);
     }
     settings
 }
@@ -88,7 +107,12 @@ struct Member<'w> {
 
 impl<'w> Member<'w> {
     fn join(workload: &'w Workload, group: &'static str) -> Option<Self> {
-        let Workload { checks, trace, dice, .. } = workload;
+        let Workload {
+            checks,
+            trace,
+            dice,
+            ..
+        } = workload;
         let name = workload.name(group);
         let is_classic = matches!(workload.suite, Suite::Records | Suite::Tiered)
             || group == MIGRATING_GROUP && dice.percent(50);
@@ -98,14 +122,33 @@ impl<'w> Member<'w> {
             ("auto.commit.interval.ms", "700"),
         ]);
         let consumer = workload.consumer(&name, &settings)?;
-        trace.judge(&name, consumer.subscribe(TOPICS).map_err(|error| error.to_string()));
+        trace.judge(
+            &name,
+            consumer
+                .subscribe(TOPICS)
+                .map_err(|error| error.to_string()),
+        );
         let (era, current_at) = (checks.era(), checks.moment());
         let (readings, assigned_after) = Default::default();
-        Some(Self { workload, name, group, consumer, era, readings, current_at, assigned_after })
+        Some(Self {
+            workload,
+            name,
+            group,
+            consumer,
+            era,
+            readings,
+            current_at,
+            assigned_after,
+        })
     }
 
     async fn next(&mut self) {
-        let Workload { checks, trace, dice, .. } = self.workload;
+        let Workload {
+            checks,
+            trace,
+            dice,
+            ..
+        } = self.workload;
         match tokio::time::timeout(Duration::from_millis(400), self.consumer.next()).await {
             Ok(Ok(Event::Records(records))) => {
                 self.current_at = checks.moment();
@@ -113,12 +156,15 @@ impl<'w> Member<'w> {
             }
             Ok(Ok(Event::Assigned(partitions))) => {
                 trace.note(format_args!("{} gets {}", self.name, list(&partitions)));
-                self.readings.retain(|partition, _| !partitions.contains(partition));
-                self.assigned_after.extend(partitions.into_iter().map(|it| (it, self.current_at)));
+                self.readings
+                    .retain(|partition, _| !partitions.contains(partition));
+                self.assigned_after
+                    .extend(partitions.into_iter().map(|it| (it, self.current_at)));
             }
             Ok(Ok(Event::Revoked(partitions) | Event::Lost(partitions))) => {
                 trace.note(format_args!("{} loses {}", self.name, list(&partitions)));
-                self.readings.retain(|partition, _| !partitions.contains(partition));
+                self.readings
+                    .retain(|partition, _| !partitions.contains(partition));
                 self.workload.pause(*dice.pick(&[0, 1500])).await;
             }
             Ok(Ok(Event::EndOfPartition { .. })) | Err(_) => self.current_at = checks.moment(),
@@ -126,8 +172,11 @@ impl<'w> Member<'w> {
         }
         if dice.percent(10) {
             self.workload.maybe_stall(&self.name, 8).await;
-            let committed =
-                self.consumer.commit().await.map_or_else(|error| error.to_string(), |()| "done".into());
+            let committed = self
+                .consumer
+                .commit()
+                .await
+                .map_or_else(|error| error.to_string(), |()| "done".into());
             trace.note(format_args!("{} commits: {committed}", self.name));
         }
     }
@@ -147,17 +196,35 @@ impl<'w> Member<'w> {
                     self.era,
                     self.assigned_after[partition],
                 );
-                let reading = Reading { era: self.era, from: 0, ..checks.reading(partition, None) };
+                let reading = Reading {
+                    era: self.era,
+                    from: 0,
+                    ..checks.reading(partition, None)
+                };
                 self.readings.insert(partition.clone(), reading);
             }
             if let Some(reading) = self.readings.get_mut(partition) {
-                checks.seen(reading, &self.name, partition, record.offset, record.value.unwrap_or_default());
+                checks.seen(
+                    reading,
+                    &self.name,
+                    partition,
+                    record.offset,
+                    record.value.unwrap_or_default(),
+                );
             }
         }
-        trace.note(format_args!("{} is at {partition} {}", self.name, records.next_offset()));
+        trace.note(format_args!(
+            "{} is at {partition} {}",
+            self.name,
+            records.next_offset()
+        ));
     }
 }
 
 fn list(partitions: &[TopicPartition]) -> String {
-    partitions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    partitions
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }

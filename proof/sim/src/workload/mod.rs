@@ -154,11 +154,32 @@ fn clients(suite: Suite) -> &'static [Kind] {
             Operator,
             Deleter,
         ],
-        Suite::Relay => &[Producer(0), Producer(1), Producer(2), Reader, Member("group-a")],
-        Suite::Balance => &[Producer(0), Producer(1), Reader, Member("group-a"), Member("group-a"), Admin],
+        Suite::Relay => &[
+            Producer(0),
+            Producer(1),
+            Producer(2),
+            Reader,
+            Member("group-a"),
+        ],
+        Suite::Balance => &[
+            Producer(0),
+            Producer(1),
+            Reader,
+            Member("group-a"),
+            Member("group-a"),
+            Admin,
+        ],
         // These have clients of their own.
         Suite::Mirrors | Suite::Remedies => &[],
-        Suite::Queues => &[Producer(0), JobSender, JobReader, Scheduler, Scheduler, Retrier, Retrier],
+        Suite::Queues => &[
+            Producer(0),
+            JobSender,
+            JobReader,
+            Scheduler,
+            Scheduler,
+            Retrier,
+            Retrier,
+        ],
         Suite::Shares => &[Producer(0), Sharer, Sharer, Sharer, Operator],
         Suite::Streams => &[A, Instance, Instance, Instance, CommittedReader, Operator],
     }
@@ -207,11 +228,14 @@ impl Workload {
 
     /// Starts the clients but those left out. They end some time after [`Workload::stop`].
     pub(crate) fn start(&self, without: &BTreeSet<usize>) -> Vec<JoinHandle<()>> {
-        let chosen = clients(self.suite).iter().enumerate().filter(|(number, _)| !without.contains(number));
+        let chosen = clients(self.suite)
+            .iter()
+            .enumerate()
+            .filter(|(number, _)| !without.contains(number));
         let clients = chosen.map(|(number, kind)| self.of_client(number).start_client(*kind));
         let is_switched = self.is_relayed && !self.is_calm;
-        let switching =
-            is_switched.then(|| spawn_local(relay::switch(self.of_client(client_count(self.suite)))));
+        let switching = is_switched
+            .then(|| spawn_local(relay::switch(self.of_client(client_count(self.suite)))));
         clients.chain(switching).collect()
     }
 
@@ -223,7 +247,11 @@ impl Workload {
     /// another.
     fn of_client(&self, number: usize) -> Self {
         let dice = Dice::new(self.seed, &format!("client {number}"));
-        Self { dice, next_client: Arc::new(AtomicU64::new(1000 * (number as u64 + 1))), ..self.clone() }
+        Self {
+            dice,
+            next_client: Arc::new(AtomicU64::new(1000 * (number as u64 + 1))),
+            ..self.clone()
+        }
     }
 
     fn start_client(self, kind: Kind) -> JoinHandle<()> {
@@ -270,7 +298,10 @@ impl Workload {
     }
 
     fn name(&self, what: &str) -> String {
-        format!("{what}-{}", self.next_client.fetch_add(1, Ordering::Relaxed))
+        format!(
+            "{what}-{}",
+            self.next_client.fetch_add(1, Ordering::Relaxed)
+        )
     }
 
     fn network(&self, name: &str) -> Arc<dyn Network> {
@@ -287,7 +318,11 @@ impl Workload {
         self.suite == Suite::Transactions && self.dice_of_run("transaction version").percent(25)
     }
 
-    fn consumer_config(&self, name: &str, own: &[(&str, &str)]) -> Result<ConsumerConfig, ConfigError> {
+    fn consumer_config(
+        &self,
+        name: &str,
+        own: &[(&str, &str)],
+    ) -> Result<ConsumerConfig, ConfigError> {
         let common = common(self, name);
         let common = common.iter().map(|(name, value)| (*name, value.as_str()));
         ConsumerConfig::from_properties(common.chain(own.iter().copied()))
@@ -298,7 +333,9 @@ impl Workload {
         let opened = self
             .consumer_config(name, own)
             .and_then(|config| Consumer::with_network(config, self.network(name)));
-        opened.map_err(|error| self.trace.violation(format_args!("{name}: {error}"))).ok()
+        opened
+            .map_err(|error| self.trace.violation(format_args!("{name}: {error}")))
+            .ok()
     }
 
     pub(crate) async fn pause(&self, ms_max: u64) {
@@ -321,9 +358,15 @@ impl Workload {
 /// Settings that all clients have, patient enough for a restart and impatient enough for a run.
 fn common(workload: &Workload, name: &str) -> Vec<(&'static str, String)> {
     vec![
-        ("bootstrap.servers", workload.shape.bootstrap_servers(workload.dice.next())),
+        (
+            "bootstrap.servers",
+            workload.shape.bootstrap_servers(workload.dice.next()),
+        ),
         ("client.id", name.to_owned()),
-        ("request.timeout.ms", REQUEST_TIMEOUT.as_millis().to_string()),
+        (
+            "request.timeout.ms",
+            REQUEST_TIMEOUT.as_millis().to_string(),
+        ),
         ("default.api.timeout.ms", "8000".to_owned()),
         ("socket.connection.setup.timeout.ms", "2000".to_owned()),
         ("reconnect.backoff.max.ms", "300".to_owned()),

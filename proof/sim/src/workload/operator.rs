@@ -14,7 +14,9 @@ pub(super) async fn run(workload: Workload) {
     if workload.shape == Shape::One {
         return;
     }
-    let Some(admin) = Admin::open(&workload) else { return };
+    let Some(admin) = Admin::open(&workload) else {
+        return;
+    };
     while !workload.is_stopping() {
         workload.pause(4000).await;
         match workload.dice.below(5) {
@@ -35,23 +37,35 @@ async fn reassign(workload: &Workload, admin: &Client) {
     let partition = workload.some_partition();
     let mut brokers = workload.shape.broker_ids();
     let count = workload.dice.within(2..4) as usize;
-    let replicas: Vec<i32> =
-        (0..count).map(|_| brokers.swap_remove(workload.dice.below(brokers.len() as u64) as usize)).collect();
+    let replicas: Vec<i32> = (0..count)
+        .map(|_| brokers.swap_remove(workload.dice.below(brokers.len() as u64) as usize))
+        .collect();
     let wanted = BTreeMap::from([(partition.clone(), Some(replicas.clone()))]);
     let begun = admin.alter_partition_reassignments(&wanted).await;
-    workload.trace.note(format_args!("{partition} is to move to {replicas:?}: {}", begun.is_ok()));
+    workload.trace.note(format_args!(
+        "{partition} is to move to {replicas:?}: {}",
+        begun.is_ok()
+    ));
 }
 
 async fn cancel(workload: &Workload, admin: &Client) {
     let partition = workload.some_partition();
-    let cancelled = admin.alter_partition_reassignments(&BTreeMap::from([(partition.clone(), None)])).await;
-    workload.trace.note(format_args!("{partition} is not to move any more: {}", cancelled.is_ok()));
+    let cancelled = admin
+        .alter_partition_reassignments(&BTreeMap::from([(partition.clone(), None)]))
+        .await;
+    workload.trace.note(format_args!(
+        "{partition} is not to move any more: {}",
+        cancelled.is_ok()
+    ));
 }
 
 /// Unclean elections are not asked for: only one topic allows for what they lose.
 async fn elect(workload: &Workload, admin: &Client) {
     let elected = admin.elect_leaders(ElectionType::Preferred, None).await;
-    workload.trace.note(format_args!("preferred leaders are elected: {}", elected.is_ok()));
+    workload.trace.note(format_args!(
+        "preferred leaders are elected: {}",
+        elected.is_ok()
+    ));
 }
 
 /// Takes one voter out, or one back in.
@@ -61,15 +75,18 @@ async fn change_voters(workload: &Workload, admin: &Client) {
     }
     let changed = try_change_voters(workload, admin).await;
     if let Err(error) = changed {
-        workload.trace.note(format_args!("the voters stay as they are: {error}"));
+        workload
+            .trace
+            .note(format_args!("the voters stay as they are: {error}"));
     }
 }
 
 async fn try_change_voters(workload: &Workload, admin: &Client) -> Result<(), AdminError> {
     let quorum = admin.describe_quorum().await?;
     let is_voter = |node: usize| quorum.voters.iter().any(|voter| voter.id == node_id(node));
-    let controllers: Vec<usize> =
-        (0..workload.shape.nodes()).filter(|node| workload.shape.is_controller(*node)).collect();
+    let controllers: Vec<usize> = (0..workload.shape.nodes())
+        .filter(|node| workload.shape.is_controller(*node))
+        .collect();
     let node = match controllers.iter().find(|node| !is_voter(**node)) {
         Some(node) => *node,
         None => *workload.dice.pick(&controllers),
@@ -77,10 +94,16 @@ async fn try_change_voters(workload: &Workload, admin: &Client) -> Result<(), Ad
     let (id, directory) = (node_id(node), directory_id(node));
     if is_voter(node) {
         admin.remove_raft_voter(id, directory).await?;
-        workload.trace.note(format_args!("controller {id} votes no more"));
+        workload
+            .trace
+            .note(format_args!("controller {id} votes no more"));
     } else {
-        admin.add_raft_voter(id, directory, &[controller_listener(node)]).await?;
-        workload.trace.note(format_args!("controller {id} votes again"));
+        admin
+            .add_raft_voter(id, directory, &[controller_listener(node)])
+            .await?;
+        workload
+            .trace
+            .note(format_args!("controller {id} votes again"));
     }
     Ok(())
 }

@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep};
 
 use super::admin::{self, Admin};
 use super::{
-    Workload, abandoned, balanced, committed, copiers, deleted, denied, members, readers, relay, retained,
-    retriers, scheduled, schedulers, sharers, streams, tier, unclean, writers,
+    Workload, abandoned, balanced, committed, copiers, deleted, denied, members, readers, relay,
+    retained, retriers, scheduled, schedulers, sharers, streams, tier, unclean, writers,
 };
 use crate::suite::Suite;
 
@@ -33,7 +33,9 @@ impl Workload {
             | Suite::Remedies => {
                 return Ok(());
             }
-            Suite::Transactions | Suite::TieredTransactions => writers::prepare(self, &admin).await?,
+            Suite::Transactions | Suite::TieredTransactions => {
+                writers::prepare(self, &admin).await?
+            }
             Suite::Balance => balanced::prepare(self, &admin).await?,
             Suite::Shares => sharers::prepare(self, &admin).await?,
             Suite::Streams => streams::prepare(self, &admin).await?,
@@ -59,12 +61,21 @@ impl Workload {
     /// Waits until the running clients have done more of everything, while a node stays cut off.
     pub(crate) async fn demand_progress(&self) -> Result<(), String> {
         self.trace.note("the clients must make progress");
-        let (before, deadline) = (self.checks.progress(self.suite), Instant::now() + STRANDED_PATIENCE);
+        let (before, deadline) = (
+            self.checks.progress(self.suite),
+            Instant::now() + STRANDED_PATIENCE,
+        );
         loop {
             let now = self.checks.progress(self.suite);
-            match before.iter().zip(&now).find(|(before, now)| now.1 <= before.1) {
+            match before
+                .iter()
+                .zip(&now)
+                .find(|(before, now)| now.1 <= before.1)
+            {
                 Some(((what, count), _)) if Instant::now() >= deadline => {
-                    return Err(format!("{what} stay at {count} while a minority is cut off"));
+                    return Err(format!(
+                        "{what} stay at {count} while a minority is cut off"
+                    ));
                 }
                 Some(_) if !self.trace.is_violated() => sleep(RECOVERY_PAUSE).await,
                 _ => return Ok(()),
@@ -148,7 +159,16 @@ pub(super) async fn eventually_copied(
     workload: &Workload,
     check: impl AsyncFnMut() -> Result<(), String>,
 ) -> Result<(), String> {
-    within(if workload.is_relayed { RELAYED_COPYING } else { RECOVERY }, workload, check).await
+    within(
+        if workload.is_relayed {
+            RELAYED_COPYING
+        } else {
+            RECOVERY
+        },
+        workload,
+        check,
+    )
+    .await
 }
 
 async fn within(

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use klamm_client::{
-    ElectionType, Event, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
+    ElectionType, Event, NewTopic, Producer, ProducerConfig, ProducerRecord, StartAt,
+    TopicPartition,
 };
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::Instant;
@@ -57,21 +58,38 @@ impl Pulse {
             replication_factor: Some(3),
             ..NewTopic::new(name)
         };
-        all_done(admin.client().create_topics(&[SAFE, HASTY].map(topic), false).await)?;
+        all_done(
+            admin
+                .client()
+                .create_topics(&[SAFE, HASTY].map(topic), false)
+                .await,
+        )?;
         let (acknowledged, mut writers) = (Rc::<RefCell<Acknowledged>>::default(), Vec::new());
         for (topic, acks) in [(SAFE, "all"), (HASTY, "1")] {
             for partition in partitions(topic) {
                 let producer = open(workload, acks)?;
-                writers.push(spawn_local(write(workload.clone(), producer, partition, acknowledged.clone())));
+                writers.push(spawn_local(write(
+                    workload.clone(),
+                    producer,
+                    partition,
+                    acknowledged.clone(),
+                )));
             }
         }
-        Ok(Self { workload: workload.clone(), admin, acknowledged, writers })
+        Ok(Self {
+            workload: workload.clone(),
+            admin,
+            acknowledged,
+            writers,
+        })
     }
 
     /// Asks for the deletion of the first records of [`SAFE`], and does not wait for the answer.
     pub(crate) fn delete_below(&self, offset: i64) {
-        let (admin, wanted) =
-            (self.admin.client().clone(), partitions(SAFE).map(|it| (it, Some(offset))).collect());
+        let (admin, wanted) = (
+            self.admin.client().clone(),
+            partitions(SAFE).map(|it| (it, Some(offset))).collect(),
+        );
         spawn_local(async move { drop(admin.delete_records(&wanted).await) });
     }
 
@@ -80,13 +98,18 @@ impl Pulse {
     pub(crate) fn move_leaders_until(&self, end: Instant) {
         let (admin, workload) = (self.admin.client().clone(), self.workload.clone());
         spawn_local(async move {
-            workload.net.set_weather(Weather { slow_percent: 50, slow_ms_max: 40, is_deaf: false });
+            workload.net.set_weather(Weather {
+                slow_percent: 50,
+                slow_ms_max: 40,
+                is_deaf: false,
+            });
             let mut brokers = workload.shape.broker_ids();
             while Instant::now() < end {
                 brokers.rotate_left(1);
                 let replicas = &brokers[..workload.dice.within(2..4) as usize];
-                let wanted =
-                    partitions(HASTY).map(|partition| (partition, Some(replicas.to_vec()))).collect();
+                let wanted = partitions(HASTY)
+                    .map(|partition| (partition, Some(replicas.to_vec())))
+                    .collect();
                 let _ = admin.alter_partition_reassignments(&wanted).await;
                 workload.pause(1000).await;
                 let _ = admin.elect_leaders(ElectionType::Preferred, None).await;
@@ -102,9 +125,12 @@ impl Pulse {
         let seconds = |partition| {
             let times = acknowledged.get(&partition).into_iter().flatten();
             let seconds = times.filter_map(|(_, at_ms)| Some(at_ms.checked_sub(since_ms)? / 1000));
-            let served: BTreeSet<_> =
-                seconds.flat_map(|second| second.saturating_sub(earlier)..=second).collect();
-            self.workload.trace.detail(format_args!("{partition} took writes in the seconds {served:?}"));
+            let served: BTreeSet<_> = seconds
+                .flat_map(|second| second.saturating_sub(earlier)..=second)
+                .collect();
+            self.workload.trace.detail(format_args!(
+                "{partition} took writes in the seconds {served:?}"
+            ));
             served.len()
         };
         partitions(SAFE).map(seconds).sum()
@@ -118,13 +144,22 @@ impl Pulse {
             writer.await.map_err(|error| error.to_string())?;
         }
         eventually(&self.workload, async || {
-            let described =
-                self.admin.client().describe_partitions([SAFE, HASTY]).await.map_err(|it| it.to_string())?;
-            let behind = described.iter().find(|it| it.isr.len() < it.replicas.len() || it.leader.is_none());
+            let described = self
+                .admin
+                .client()
+                .describe_partitions([SAFE, HASTY])
+                .await
+                .map_err(|it| it.to_string())?;
+            let behind = described
+                .iter()
+                .find(|it| it.isr.len() < it.replicas.len() || it.leader.is_none());
             behind.map_or(Ok(()), |behind| Err(format!("not in sync: {behind:?}")))
         })
         .await?;
-        Ok(Lost { safe: self.lost(SAFE, since_ms).await?, hasty: self.lost(HASTY, since_ms).await? })
+        Ok(Lost {
+            safe: self.lost(SAFE, since_ms).await?,
+            hasty: self.lost(HASTY, since_ms).await?,
+        })
     }
 
     async fn lost(&self, topic: &str, since_ms: u64) -> Result<usize, String> {
@@ -134,7 +169,9 @@ impl Pulse {
             let values = read.map_err(|_| format!("{partition} cannot be read"))??;
             let acknowledged = self.acknowledged.borrow();
             let promised = acknowledged.get(&partition).into_iter().flatten();
-            lost += promised.filter(|(value, at_ms)| *at_ms >= since_ms && !values.contains(value)).count();
+            lost += promised
+                .filter(|(value, at_ms)| *at_ms >= since_ms && !values.contains(value))
+                .count();
         }
         Ok(lost)
     }
@@ -142,7 +179,9 @@ impl Pulse {
     async fn read(&self, partition: &TopicPartition) -> Result<BTreeSet<u64>, String> {
         let mut consumer =
             readers::open(&self.workload, &self.workload.name("auditor")).ok_or("no client")?;
-        consumer.assign([(partition.clone(), StartAt::Earliest)]).map_err(|error| error.to_string())?;
+        consumer
+            .assign([(partition.clone(), StartAt::Earliest)])
+            .map_err(|error| error.to_string())?;
         let mut values = BTreeSet::new();
         loop {
             match consumer.next().await.map_err(|error| error.to_string())? {
@@ -150,7 +189,10 @@ impl Pulse {
                     for record in &records {
                         let record = record.map_err(|error| error.to_string())?;
                         values.extend(
-                            record.value.and_then(|value| value.try_into().ok()).map(u64::from_be_bytes),
+                            record
+                                .value
+                                .and_then(|value| value.try_into().ok())
+                                .map(u64::from_be_bytes),
                         );
                     }
                 }
@@ -170,8 +212,12 @@ fn open(workload: &Workload, acks: &str) -> Result<Producer, String> {
         ("linger.ms", "0"),
         ("delivery.timeout.ms", "10000"),
     ];
-    let config =
-        ProducerConfig::from_properties(common.iter().map(|(name, value)| (*name, &**value)).chain(own));
+    let config = ProducerConfig::from_properties(
+        common
+            .iter()
+            .map(|(name, value)| (*name, &**value))
+            .chain(own),
+    );
     config
         .and_then(|config| Producer::with_network(config, workload.network(&name)))
         .map_err(|it| it.to_string())
@@ -190,10 +236,15 @@ async fn write(
             .value(&bytes)
             .timestamp_ms(workload.now_ms());
         if let Ok(delivery) = producer.send(record).await {
-            let (trace, at, acknowledged) = (workload.trace.clone(), at.clone(), acknowledged.clone());
+            let (trace, at, acknowledged) =
+                (workload.trace.clone(), at.clone(), acknowledged.clone());
             spawn_local(async move {
                 if delivery.await.is_ok() {
-                    acknowledged.borrow_mut().entry(at).or_default().push((value, trace.now_ms()));
+                    acknowledged
+                        .borrow_mut()
+                        .entry(at)
+                        .or_default()
+                        .push((value, trace.now_ms()));
                 }
             });
         }

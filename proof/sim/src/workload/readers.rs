@@ -13,7 +13,9 @@ use crate::shape::Shape;
 pub(super) async fn run(workload: Workload) {
     while !workload.is_stopping() {
         let name = workload.name("reader");
-        let Some(consumer) = open(&workload, &name) else { return };
+        let Some(consumer) = open(&workload, &name) else {
+            return;
+        };
         let events = workload.dice.within(5..120);
         let mut reader = Reader::new(&workload, name, consumer);
         reader.assign();
@@ -30,7 +32,9 @@ pub(super) async fn run(workload: Workload) {
 /// Reads all partitions from their beginning to their end. Returns false when that takes too long.
 pub(crate) async fn audit(workload: &Workload) -> bool {
     let name = workload.name("auditor");
-    let Some(consumer) = open(workload, &name) else { return false };
+    let Some(consumer) = open(workload, &name) else {
+        return false;
+    };
     let mut reader = Reader::new(workload, name, consumer);
     reader.assign_all();
     let audit = async {
@@ -38,7 +42,9 @@ pub(crate) async fn audit(workload: &Workload) -> bool {
             reader.next(Duration::from_secs(5)).await;
         }
     };
-    let is_done = tokio::time::timeout(Duration::from_secs(60), audit).await.is_ok();
+    let is_done = tokio::time::timeout(Duration::from_secs(60), audit)
+        .await
+        .is_ok();
     for (partition, end) in &reader.ends {
         workload.checks.read_to_end(partition, *end);
     }
@@ -50,7 +56,10 @@ pub(super) fn open(workload: &Workload, name: &str) -> Option<Consumer> {
     let settings = [
         ("auto.offset.reset", "earliest"),
         ("enable.partition.eof", "true"),
-        ("max.partition.fetch.bytes", *workload.dice.pick(&["500", "4000", "1048576"])),
+        (
+            "max.partition.fetch.bytes",
+            *workload.dice.pick(&["500", "4000", "1048576"]),
+        ),
     ];
     workload.consumer(name, &settings)
 }
@@ -67,7 +76,14 @@ struct Reader<'w> {
 impl<'w> Reader<'w> {
     fn new(workload: &'w Workload, name: String, consumer: Consumer) -> Self {
         let era = workload.checks.era();
-        Self { workload, name, consumer, era, readings: BTreeMap::new(), ends: BTreeMap::new() }
+        Self {
+            workload,
+            name,
+            consumer,
+            era,
+            readings: BTreeMap::new(),
+            ends: BTreeMap::new(),
+        }
     }
 
     fn is_of_this_era(&self) -> bool {
@@ -79,13 +95,18 @@ impl<'w> Reader<'w> {
         let Workload { dice, checks, .. } = self.workload;
         let mut wanted = Vec::new();
         for partition in partitions() {
-            let somewhere = checks.some_offset(&partition, dice.next()).filter(|_| dice.percent(60));
+            let somewhere = checks
+                .some_offset(&partition, dice.next())
+                .filter(|_| dice.percent(60));
             let mut reading = checks.reading(&partition, somewhere);
             // Who does not know in which epoch a record was written may ask a leader of an earlier one, who
             // does not have it.
             reading.may_begin_again = somewhere.is_some() && self.workload.shape != Shape::One;
             self.readings.insert(partition.clone(), reading);
-            wanted.push((partition, somewhere.map_or(StartAt::Earliest, StartAt::Offset)));
+            wanted.push((
+                partition,
+                somewhere.map_or(StartAt::Earliest, StartAt::Offset),
+            ));
         }
         let _ = self.consumer.assign(wanted);
     }
@@ -93,16 +114,25 @@ impl<'w> Reader<'w> {
     /// Reads all partitions from the beginning.
     fn assign_all(&mut self) {
         for partition in partitions() {
-            self.readings.insert(partition.clone(), self.workload.checks.reading(&partition, None));
+            self.readings.insert(
+                partition.clone(),
+                self.workload.checks.reading(&partition, None),
+            );
         }
-        let _ =
-            self.consumer.assign(partitions().into_iter().map(|partition| (partition, StartAt::Earliest)));
+        let _ = self.consumer.assign(
+            partitions()
+                .into_iter()
+                .map(|partition| (partition, StartAt::Earliest)),
+        );
     }
 
     async fn next(&mut self, patience: Duration) {
         match tokio::time::timeout(patience, self.consumer.next()).await {
             Ok(Ok(event)) => self.take(event),
-            Ok(Err(error)) => self.workload.trace.violation(format_args!("{}: {error}", self.name)),
+            Ok(Err(error)) => self
+                .workload
+                .trace
+                .violation(format_args!("{}: {error}", self.name)),
             Err(_) => {}
         }
     }
@@ -111,12 +141,20 @@ impl<'w> Reader<'w> {
         match event {
             Event::Records(records) => {
                 let partition = records.partition().clone();
-                let Some(reading) = self.readings.get_mut(&partition) else { return };
+                let Some(reading) = self.readings.get_mut(&partition) else {
+                    return;
+                };
                 for record in &records {
                     match record {
                         Ok(record) => {
                             let value = record.value.unwrap_or_default();
-                            self.workload.checks.seen(reading, &self.name, &partition, record.offset, value);
+                            self.workload.checks.seen(
+                                reading,
+                                &self.name,
+                                &partition,
+                                record.offset,
+                                value,
+                            );
                         }
                         Err(error) => {
                             self.workload
@@ -126,7 +164,9 @@ impl<'w> Reader<'w> {
                     }
                 }
                 let next = records.next_offset();
-                self.workload.trace.note(format_args!("{} is at {partition} {next}", self.name));
+                self.workload
+                    .trace
+                    .note(format_args!("{} is at {partition} {next}", self.name));
             }
             Event::EndOfPartition { partition, offset } => {
                 self.ends.insert(partition, offset);

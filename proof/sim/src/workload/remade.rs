@@ -25,7 +25,9 @@ pub(super) async fn run(workload: Workload) {
     if workload.shape == Shape::One && !workload.layout.is_durable {
         return;
     }
-    let Some(admin) = Admin::open(&workload) else { return };
+    let Some(admin) = Admin::open(&workload) else {
+        return;
+    };
     while !workload.is_stopping() {
         let topic = workload.name("remade");
         let mut life = 0;
@@ -39,19 +41,38 @@ pub(super) async fn run(workload: Workload) {
 
 /// One topic, from its making to its deletion. Returns whether both are certain.
 async fn live(workload: &Workload, admin: &Admin, topic: &str, life: u32) -> bool {
-    let configs = workload.tiered_topic().into_iter().chain(workload.relayed_topic()).collect();
+    let configs = workload
+        .tiered_topic()
+        .into_iter()
+        .chain(workload.relayed_topic())
+        .collect();
     let partitions = if has_companion(workload) { 2 } else { 1 };
-    let new = NewTopic { partitions: Some(partitions), configs, ..NewTopic::new(topic) };
+    let new = NewTopic {
+        partitions: Some(partitions),
+        configs,
+        ..NewTopic::new(topic)
+    };
     let created = admin.client().create_topics(&[new], false).await;
-    let id = created.ok().and_then(|outcomes| outcomes.into_iter().next()?.1.ok()).map(|created| created.id);
-    workload.trace.note(format_args!("{topic} is made for the time {life}: {}", id.is_some()));
+    let id = created
+        .ok()
+        .and_then(|outcomes| outcomes.into_iter().next()?.1.ok())
+        .map(|created| created.id);
+    workload.trace.note(format_args!(
+        "{topic} is made for the time {life}: {}",
+        id.is_some()
+    ));
     let Some(id) = id else { return false };
     let acknowledged = write(workload, topic, id, life).await;
     workload.pause(3000).await;
-    if let Ok(Some((read, consumer))) = tokio::time::timeout(READ_TIME_MAX, read(workload, topic, id)).await {
+    if let Ok(Some((read, consumer))) =
+        tokio::time::timeout(READ_TIME_MAX, read(workload, topic, id)).await
+    {
         // Metadata of such a broker may have led the consumer back to the earlier topic while it read.
         if let Some(fault) = fault(workload, topic, life, &acknowledged, &read)
-            && !consumer.topic(topic).await.is_ok_and(|known| known.id != id)
+            && !consumer
+                .topic(topic)
+                .await
+                .is_ok_and(|known| known.id != id)
         {
             workload.trace.violation(format_args!("{fault}"));
         }
@@ -68,10 +89,21 @@ fn has_companion(workload: &Workload) -> bool {
 /// Writes some records; those that were acknowledged.
 async fn write(workload: &Workload, topic: &str, id: Uuid, life: u32) -> BTreeSet<String> {
     let name = workload.name("remaker");
-    let settings = [("acks", "all"), ("enable.idempotence", "false"), ("linger.ms", "0")];
+    let settings = [
+        ("acks", "all"),
+        ("enable.idempotence", "false"),
+        ("linger.ms", "0"),
+    ];
     let mut acknowledged = BTreeSet::new();
-    let Some(producer) = producers::open(workload, &name, settings) else { return acknowledged };
-    let is_current = || async { producer.topic(topic).await.is_ok_and(|known| known.id == id) };
+    let Some(producer) = producers::open(workload, &name, settings) else {
+        return acknowledged;
+    };
+    let is_current = || async {
+        producer
+            .topic(topic)
+            .await
+            .is_ok_and(|known| known.id == id)
+    };
     for number in 0..workload.dice.within(1..6) {
         // A retried deletion may arrive late and take this topic. Each record then waits for its timeout.
         if workload.is_stopping() {
@@ -79,14 +111,22 @@ async fn write(workload: &Workload, topic: &str, id: Uuid, life: u32) -> BTreeSe
         }
         let value = format!("{life}-{number}");
         let timestamp_ms = START_MS + workload.trace.now_ms() as i64;
-        let record = ProducerRecord::new(topic).partition(0).value(&value).timestamp_ms(timestamp_ms);
+        let record = ProducerRecord::new(topic)
+            .partition(0)
+            .value(&value)
+            .timestamp_ms(timestamp_ms);
         let was_current = is_current().await;
         if has_companion(workload) {
-            let companion = ProducerRecord::new(topic).partition(1).value(&value).timestamp_ms(timestamp_ms);
+            let companion = ProducerRecord::new(topic)
+                .partition(1)
+                .value(&value)
+                .timestamp_ms(timestamp_ms);
             // Nobody reads it, so its outcome does not matter.
             drop(producer.send(companion).await);
         }
-        let Ok(delivery) = producer.send(record).await else { break };
+        let Ok(delivery) = producer.send(record).await else {
+            break;
+        };
         if delivery.await.is_ok() && was_current && is_current().await {
             acknowledged.insert(value);
         }
@@ -99,8 +139,14 @@ async fn write(workload: &Workload, topic: &str, id: Uuid, life: u32) -> BTreeSe
 async fn read(workload: &Workload, topic: &str, id: Uuid) -> Option<(BTreeSet<String>, Consumer)> {
     let name = workload.name("remade-reader");
     let mut consumer = readers::open(workload, &name)?;
-    consumer.topic(topic).await.ok().filter(|known| known.id == id)?;
-    consumer.assign([(TopicPartition::new(topic, 0), StartAt::Earliest)]).ok()?;
+    consumer
+        .topic(topic)
+        .await
+        .ok()
+        .filter(|known| known.id == id)?;
+    consumer
+        .assign([(TopicPartition::new(topic, 0), StartAt::Earliest)])
+        .ok()?;
     let mut values = BTreeSet::new();
     loop {
         match consumer.next().await.ok()? {
@@ -125,8 +171,14 @@ fn fault(
 ) -> Option<String> {
     let missing: Vec<_> = acknowledged.difference(read).collect();
     let own = format!("{life}-");
-    let foreign: Vec<_> = read.iter().filter(|value| !value.starts_with(&own)).collect();
-    workload.trace.note(format_args!("{topic} has {} records the time {life}", read.len()));
+    let foreign: Vec<_> = read
+        .iter()
+        .filter(|value| !value.starts_with(&own))
+        .collect();
+    workload.trace.note(format_args!(
+        "{topic} has {} records the time {life}",
+        read.len()
+    ));
     (!missing.is_empty() || !foreign.is_empty()).then(|| {
         format!(
             "{topic}, made for the time {life}, lacks the acknowledged records {missing:?}, and has {foreign:?} of earlier times"

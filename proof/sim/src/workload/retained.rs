@@ -31,26 +31,39 @@ impl Retention {
 pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), String> {
     let [segment_bytes, bytes] = [SEGMENT_BYTES, RETENTION_BYTES].map(|bytes| bytes.to_string());
     let ms = RETENTION_MS.to_string();
-    for (retention, ms, bytes) in [(Retention::ByTime, &*ms, "-1"), (Retention::BySize, "-1", &*bytes)] {
+    for (retention, ms, bytes) in [
+        (Retention::ByTime, &*ms, "-1"),
+        (Retention::BySize, "-1", &*bytes),
+    ] {
         let settings = [
             ("retention.ms", ms),
             ("retention.bytes", bytes),
             ("internal.segment.bytes", &*segment_bytes),
             ("file.delete.delay.ms", "1000"),
         ];
-        admin.create(retention.topic(), workload.shape.replicas(), &settings).await?;
+        admin
+            .create(retention.topic(), workload.shape.replicas(), &settings)
+            .await?;
     }
     Ok(())
 }
 
 /// Writes old records and then young ones until the workload stops, and audits the topic.
 pub(super) async fn run(workload: Workload, retention: Retention) {
-    let Some(mut ledger) = Ledger::open(&workload, retention.topic()) else { return };
+    let Some(mut ledger) = Ledger::open(&workload, retention.topic()) else {
+        return;
+    };
     let old_count = workload.dice.within(10..80);
     while !workload.is_stopping() {
-        let timestamp_ms = if ledger.sent < old_count { OLD_MS } else { START_MS };
+        let timestamp_ms = if ledger.sent < old_count {
+            OLD_MS
+        } else {
+            START_MS
+        };
         if let Err(error) = ledger.write(timestamp_ms).await {
-            workload.trace.note(format_args!("{}: {error}", retention.topic()));
+            workload
+                .trace
+                .note(format_args!("{}: {error}", retention.topic()));
         }
         workload.pause(200).await;
     }
@@ -62,15 +75,28 @@ pub(super) async fn run(workload: Workload, retention: Retention) {
     workload.trace.judge(retention.topic(), audited.await);
 }
 
-fn check(retention: Retention, ledger: &Ledger<'_>, found: &Contents, young_from: u64) -> Result<(), String> {
+fn check(
+    retention: Retention,
+    ledger: &Ledger<'_>,
+    found: &Contents,
+    young_from: u64,
+) -> Result<(), String> {
     let start = found.numbers.keys().next().copied().ok_or("it is empty")?;
     let mut owed = ledger.acknowledged.iter().filter(|(offset, number)| {
         **offset >= start || retention == Retention::ByTime && **number >= young_from
     });
-    if let Some((offset, number)) = owed.find(|(offset, number)| found.numbers.get(offset) != Some(number)) {
-        return Err(format!("record {number} at {offset} is lost; the log starts at {start}"));
+    if let Some((offset, number)) =
+        owed.find(|(offset, number)| found.numbers.get(offset) != Some(number))
+    {
+        return Err(format!(
+            "record {number} at {offset} is lost; the log starts at {start}"
+        ));
     }
-    let old_count = found.numbers.values().filter(|number| **number < young_from).count() as i64;
+    let old_count = found
+        .numbers
+        .values()
+        .filter(|number| **number < young_from)
+        .count() as i64;
     match retention {
         Retention::ByTime if old_count > RECORDS_PER_SEGMENT => {
             Err(format!("{old_count} old records are kept"))

@@ -48,13 +48,28 @@ pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), St
     ];
     admin.configure_group(GROUP, &settings).await?;
     admin.create(TOPIC, workload.shape.replicas(), &[]).await?;
-    let settings = [("acks", "all"), ("enable.idempotence", "true"), ("batch.size", "100")];
-    let producer = producers::open(workload, &workload.name("filler"), settings).ok_or("no client")?;
+    let settings = [
+        ("acks", "all"),
+        ("enable.idempotence", "true"),
+        ("batch.size", "100"),
+    ];
+    let producer =
+        producers::open(workload, &workload.name("filler"), settings).ok_or("no client")?;
     for _ in 0..RECORDS {
-        let record = ProducerRecord::new(TOPIC).value("job").timestamp_ms(workload.now_ms());
-        drop(producer.send(record).await.map_err(|error| error.to_string())?);
+        let record = ProducerRecord::new(TOPIC)
+            .value("job")
+            .timestamp_ms(workload.now_ms());
+        drop(
+            producer
+                .send(record)
+                .await
+                .map_err(|error| error.to_string())?,
+        );
     }
-    producer.try_flush().await.map_err(|error| error.to_string())
+    producer
+        .try_flush()
+        .await
+        .map_err(|error| error.to_string())
 }
 
 /// Runs one member after the other, until the workload stops.
@@ -76,13 +91,21 @@ pub(super) async fn audit(workload: &Workload) -> Result<(), String> {
         }
         let retries = workload.retries.lock();
         let missing = (0..RECORDS).find(|offset| !retries.seen.contains(offset));
-        missing.map_or(Ok(()), |offset| Err(format!("{TOPIC} {offset} does not pass the record that waits")))
+        missing.map_or(Ok(()), |offset| {
+            Err(format!(
+                "{TOPIC} {offset} does not pass the record that waits"
+            ))
+        })
     })
     .await
 }
 
 fn open(workload: &Workload, name: &str) -> Result<ShareConsumer, Box<dyn Error>> {
-    let settings = [("group.id", GROUP), ("fetch.max.wait.ms", "200"), ("max.poll.records", "10")];
+    let settings = [
+        ("group.id", GROUP),
+        ("fetch.max.wait.ms", "200"),
+        ("max.poll.records", "10"),
+    ];
     let member_id = Uuid::from_u128(workload.dice.next_u128());
     let consumer = ShareConsumer::with_member_id(
         workload.consumer_config(name, &settings)?,
@@ -103,19 +126,27 @@ async fn work(workload: &Workload, name: &str) -> Result<(), Box<dyn Error>> {
 }
 
 async fn next(workload: &Workload, consumer: &mut ShareConsumer) {
-    let Ok(Ok(records)) = timeout(Duration::from_millis(400), consumer.next()).await else { return };
+    let Ok(Ok(records)) = timeout(Duration::from_millis(400), consumer.next()).await else {
+        return;
+    };
     let mut release = None;
     for offset in records.iter().flatten().map(|record| record.offset) {
         workload.retries.lock().seen.insert(offset);
         if offset == FAILING_OFFSET {
-            let again =
-                Release { delivery_count: records.delivery_count(offset), sent_ms: workload.now_ms() };
+            let again = Release {
+                delivery_count: records.delivery_count(offset),
+                sent_ms: workload.now_ms(),
+            };
             check_wait(workload, again);
             release = Some(again);
         }
         consumer.acknowledge(
             offset,
-            if offset == FAILING_OFFSET { Acknowledgement::Release } else { Acknowledgement::Accept },
+            if offset == FAILING_OFFSET {
+                Acknowledgement::Release
+            } else {
+                Acknowledgement::Accept
+            },
         );
     }
     if consumer.commit().await.is_ok() && release.is_some() {
@@ -125,13 +156,17 @@ async fn next(workload: &Workload, consumer: &mut ShareConsumer) {
 
 /// A deposed leader may still deliver the record with a count that the group has passed.
 fn check_wait(workload: &Workload, again: Release) {
-    let before =
-        workload.retries.lock().release.filter(|before| before.delivery_count < again.delivery_count);
-    if let Some(waited_ms) =
-        before.map(|before| again.sent_ms - before.sent_ms).filter(|ms| ms + DRIFT_MS < WAIT_MS)
+    let before = workload
+        .retries
+        .lock()
+        .release
+        .filter(|before| before.delivery_count < again.delivery_count);
+    if let Some(waited_ms) = before
+        .map(|before| again.sent_ms - before.sent_ms)
+        .filter(|ms| ms + DRIFT_MS < WAIT_MS)
     {
-        workload
-            .trace
-            .violation(format_args!("a released record returns after {waited_ms} ms, and not {WAIT_MS}"));
+        workload.trace.violation(format_args!(
+            "a released record returns after {waited_ms} ms, and not {WAIT_MS}"
+        ));
     }
 }

@@ -19,14 +19,22 @@ pub(super) async fn run(workload: Workload) {
         let name = workload.name("scheduler");
         let instance = Arc::new(Instance::new(&workload, &name));
         let stop = misfortunes(&workload, &name, &instance);
-        workload.live(&name, serve(&workload, &name, instance.clone(), stop)).await;
+        workload
+            .live(&name, serve(&workload, &name, instance.clone(), stop))
+            .await;
     }
 }
 
 /// Delivers what is left, with a right clock.
 pub(super) async fn finish(workload: &Workload) -> ! {
     let name = workload.name("scheduler");
-    let ended = serve(workload, &name, Arc::new(Instance::new(workload, &name)), pending()).await;
+    let ended = serve(
+        workload,
+        &name,
+        Arc::new(Instance::new(workload, &name)),
+        pending(),
+    )
+    .await;
     workload.note_end(&name, ended);
     pending().await
 }
@@ -38,8 +46,12 @@ async fn misfortunes(workload: &Workload, name: &str, instance: &Instance) {
         workload.maybe_stall(name, 5).await;
         // The promise covers one wrong clock, so the brokers' clocks are right in such a run.
         if !workload.has_clock_jumps && workload.dice.percent(10) {
-            let ahead_ms = *workload.dice.pick(&[0, 0, -3000, 3000, -1_800_000, 1_800_000]);
-            workload.trace.note(format_args!("the clock of {name} is set to {ahead_ms} ms ahead"));
+            let ahead_ms = *workload
+                .dice
+                .pick(&[0, 0, -3000, 3000, -1_800_000, 1_800_000]);
+            workload.trace.note(format_args!(
+                "the clock of {name} is set to {ahead_ms} ms ahead"
+            ));
             instance.ahead_ms.store(ahead_ms, Ordering::Relaxed);
         }
     }
@@ -56,11 +68,19 @@ async fn serve(
     config.environment = Some(instance);
     config.inbox_retention = Duration::ZERO;
     config.rate_max = *workload.dice.pick(&[None, Some(40)]);
-    let own = [("state.dir", String::new()), ("max.block.ms", "5000".to_owned())];
-    config.settings =
-        common(workload, name).into_iter().chain(own).map(|(name, value)| (name.to_owned(), value)).collect();
+    let own = [
+        ("state.dir", String::new()),
+        ("max.block.ms", "5000".to_owned()),
+    ];
+    config.settings = common(workload, name)
+        .into_iter()
+        .chain(own)
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect();
     if let Err(error) = klamm_scheduler::run(config, stop).await {
-        workload.trace.violation(format_args!("{name} gives up: {error}"));
+        workload
+            .trace
+            .violation(format_args!("{name} gives up: {error}"));
     }
     Ok(())
 }

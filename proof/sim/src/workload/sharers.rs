@@ -22,7 +22,10 @@ pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), St
     admin
         .configure_group(
             GROUP,
-            &[("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", &limit)],
+            &[
+                ("share.auto.offset.reset", "earliest"),
+                ("share.delivery.count.limit", &limit),
+            ],
         )
         .await
 }
@@ -71,16 +74,27 @@ async fn consume(workload: &Workload, name: &str) -> Result<(), Box<dyn Error>> 
 
 /// Processes the next records. Their acknowledgements are committed, or go with the next fetch.
 async fn next(workload: &Workload, name: &str, consumer: &mut ShareConsumer) {
-    let Workload { checks, trace, dice, .. } = workload;
+    let Workload {
+        checks,
+        trace,
+        dice,
+        ..
+    } = workload;
     let records = match tokio::time::timeout(Duration::from_millis(400), consumer.next()).await {
         Ok(Ok(records)) => records,
         Ok(Err(error)) => return trace.note(format_args!("{name}: {error}")),
         Err(_) => return,
     };
     workload.maybe_stall(name, 2).await;
-    let (partition, finished) = (records.partition(), acknowledge(workload, name, consumer, &records));
+    let (partition, finished) = (
+        records.partition(),
+        acknowledge(workload, name, consumer, &records),
+    );
     checks.shares().finished(partition, &finished, None);
-    trace.note(format_args!("{name} finishes {partition} {finished:?} of {} records", records.len()));
+    trace.note(format_args!(
+        "{name} finishes {partition} {finished:?} of {} records",
+        records.len()
+    ));
     if dice.percent(50) {
         let committed = consumer.commit().await;
         trace.note(format_args!("{name} commits: {committed:?}"));
@@ -100,7 +114,13 @@ fn acknowledge(
     let mut finished = Vec::new();
     for record in records.iter().flatten() {
         let value = record.value.unwrap_or_default();
-        checks.seen(&mut checks.reading(partition, None), name, partition, record.offset, value);
+        checks.seen(
+            &mut checks.reading(partition, None),
+            name,
+            partition,
+            record.offset,
+            value,
+        );
         let acknowledgement = match workload.dice.below(10) {
             _ if workload.is_stopping() => Acknowledgement::Accept,
             _ if record.offset % POISON_EVERY == 1 => Acknowledgement::Release,

@@ -26,20 +26,36 @@ const DAMAGED_BYTE: usize = 40;
 /// Gives the group standby tasks, if the seed says so.
 pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), String> {
     admin
-        .configure_group(APPLICATION, &[("streams.num.standby.replicas", *workload.dice.pick(&["0", "1"]))])
+        .configure_group(
+            APPLICATION,
+            &[(
+                "streams.num.standby.replicas",
+                *workload.dice.pick(&["0", "1"]),
+            )],
+        )
         .await
 }
 
 /// Runs one instance after the other, until the workload stops.
 pub(super) async fn run(workload: Workload) {
     // Stores have no simulated disk. A real folder outlives crashes, and nothing of it depends on time.
-    let folder = workload.dice.percent(30).then(|| TempDir::new().expect("the temporary folder is writable"));
+    let folder = workload
+        .dice
+        .percent(30)
+        .then(|| TempDir::new().expect("the temporary folder is writable"));
     while !workload.is_stopping() {
         workload.pause(1500).await;
         let name = workload.name("instance");
-        workload.live(&name, process(&workload, &name, folder.as_ref().map(TempDir::path))).await;
+        workload
+            .live(
+                &name,
+                process(&workload, &name, folder.as_ref().map(TempDir::path)),
+            )
+            .await;
         if let Some(folder) = folder.as_ref().filter(|_| workload.dice.percent(30)) {
-            workload.trace.note(format_args!("the stores of {name} are damaged"));
+            workload
+                .trace
+                .note(format_args!("the stores of {name} are damaged"));
             damage(folder.path()).expect("the temporary folder is writable");
         }
     }
@@ -53,7 +69,10 @@ fn damage(folder: &Path) -> std::io::Result<()> {
             damage(&path)?;
         } else if folder.ends_with("tables") {
             let mut bytes = std::fs::read(&path)?;
-            bytes.get_mut(DAMAGED_BYTE).into_iter().for_each(|byte| *byte = byte.wrapping_add(1));
+            bytes
+                .get_mut(DAMAGED_BYTE)
+                .into_iter()
+                .for_each(|byte| *byte = byte.wrapping_add(1));
             std::fs::write(&path, bytes)?;
         }
     }
@@ -67,13 +86,21 @@ pub(super) async fn process(
     folder: Option<&Path>,
 ) -> Result<(), Box<dyn Error>> {
     let instance = Instance::new(workload, name);
-    let (streams, thread) =
-        Streams::on_this_thread(topology()?, config(workload, name, folder)?, Arc::new(instance))?;
+    let (streams, thread) = Streams::on_this_thread(
+        topology()?,
+        config(workload, name, folder)?,
+        Arc::new(instance),
+    )?;
     let mut thread = pin!(thread);
     while workload.is_stopping() || workload.is_stranded || !workload.dice.percent(3) {
-        if timeout(Duration::from_millis(workload.dice.below(600)), &mut thread).await.is_ok() {
+        if timeout(Duration::from_millis(workload.dice.below(600)), &mut thread)
+            .await
+            .is_ok()
+        {
             let reason = streams.close().await;
-            workload.trace.violation(format_args!("{name} gives up: {reason:?}"));
+            workload
+                .trace
+                .violation(format_args!("{name} gives up: {reason:?}"));
             return Ok(());
         }
         workload.maybe_stall(name, 5).await;
@@ -98,24 +125,58 @@ fn topology() -> Result<Topology, TopologyError> {
     builder.build()
 }
 
-fn config(workload: &Workload, name: &str, folder: Option<&Path>) -> Result<StreamsConfig, TopologyError> {
+fn config(
+    workload: &Workload,
+    name: &str,
+    folder: Option<&Path>,
+) -> Result<StreamsConfig, TopologyError> {
     let mut config = StreamsConfig::new(APPLICATION, workload.shape.bootstrap_servers(0));
-    common(workload, name).iter().try_for_each(|(name, value)| config.set(name, value))?;
+    common(workload, name)
+        .iter()
+        .try_for_each(|(name, value)| config.set(name, value))?;
     let settings = [
         ("processing.guarantee", "exactly_once_v2"),
-        ("state.dir", folder.and_then(Path::to_str).unwrap_or_default()),
-        ("statestore.uncommitted.max.bytes", *workload.dice.pick(&["300", "100000"])),
+        (
+            "state.dir",
+            folder.and_then(Path::to_str).unwrap_or_default(),
+        ),
+        (
+            "statestore.uncommitted.max.bytes",
+            *workload.dice.pick(&["300", "100000"]),
+        ),
         ("repartition.purge.interval.ms", "3000"),
         ("commit.interval.ms", *workload.dice.pick(&["100", "500"])),
-        ("statestore.cache.max.bytes", *workload.dice.pick(&["0", "100000"])),
-        ("transaction.timeout.ms", *workload.dice.pick(&["2000", "6000"])),
+        (
+            "statestore.cache.max.bytes",
+            *workload.dice.pick(&["0", "100000"]),
+        ),
+        (
+            "transaction.timeout.ms",
+            *workload.dice.pick(&["2000", "6000"]),
+        ),
         ("max.poll.interval.ms", "8000"),
         ("max.block.ms", "5000"),
-        ("topic.internal.segment.bytes", if workload.is_compacting() { "1500" } else { "1000000" }),
+        (
+            "topic.internal.segment.bytes",
+            if workload.is_compacting() {
+                "1500"
+            } else {
+                "1000000"
+            },
+        ),
         // A broker refuses a batch that is larger than a segment, and those of the output have 2000 bytes or more.
-        ("producer.batch.size", if workload.is_compacting() { "1000" } else { "1900" }),
+        (
+            "producer.batch.size",
+            if workload.is_compacting() {
+                "1000"
+            } else {
+                "1900"
+            },
+        ),
     ];
-    settings.into_iter().try_for_each(|(name, value)| config.set(name, value))?;
+    settings
+        .into_iter()
+        .try_for_each(|(name, value)| config.set(name, value))?;
     Ok(config)
 }
 
@@ -129,7 +190,11 @@ pub(super) struct Instance {
 
 impl Instance {
     pub(super) fn new(workload: &Workload, name: &str) -> Self {
-        Self { workload: workload.clone(), name: name.to_owned(), ahead_ms: AtomicI64::new(0) }
+        Self {
+            workload: workload.clone(),
+            name: name.to_owned(),
+            ahead_ms: AtomicI64::new(0),
+        }
     }
 }
 

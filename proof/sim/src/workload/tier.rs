@@ -26,8 +26,14 @@ impl Workload {
             "remote.log.manager.task.interval.ms=500".to_owned(),
             "klamm.remote.sweep.interval.ms=2000".to_owned(),
             format!("klamm.remote.object.bytes={}", dice.pick(&[1024, 1 << 20])),
-            format!("klamm.remote.cache.bytes={}", dice.pick(&[0, 10_000, 1 << 20])),
-            format!("follower.fetch.last.tiered.offset.enable={}", dice.percent(50)),
+            format!(
+                "klamm.remote.cache.bytes={}",
+                dice.pick(&[0, 10_000, 1 << 20])
+            ),
+            format!(
+                "follower.fetch.last.tiered.offset.enable={}",
+                dice.percent(50)
+            ),
             format!("{metadata}.num.partitions={METADATA_PARTITIONS}"),
             format!("{metadata}.replication.factor={replicas}"),
             format!("{metadata}.min.isr={}", replicas.min(self.layout.min_isr)),
@@ -44,9 +50,14 @@ impl Workload {
             ("local.retention.bytes", "5000"),
             ("local.retention.ms", "300"),
         ];
-        let settings =
-            [("remote.storage.enable", "true"), ("internal.segment.bytes", "2000"), *self.dice.pick(&limits)];
-        settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+        let settings = [
+            ("remote.storage.enable", "true"),
+            ("internal.segment.bytes", "2000"),
+            *self.dice.pick(&limits),
+        ];
+        settings
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into()
     }
 }
 
@@ -58,13 +69,18 @@ fn strangers_key(cluster_id: &str) -> String {
 
 pub(super) async fn audit(workload: &Workload, store: &Store) -> Result<(), String> {
     let admin = Admin::open(workload).ok_or("no client")?;
-    let cluster_id =
-        admin.client().describe_cluster(false).await.map_err(|error| error.to_string())?.cluster_id;
+    let cluster_id = admin
+        .client()
+        .describe_cluster(false)
+        .await
+        .map_err(|error| error.to_string())?
+        .cluster_id;
     store.place(&strangers_key(&cluster_id));
     sleep(Duration::from_millis(LATE_MS_MAX)).await;
     eventually(workload, async || {
-        let catalog =
-            timeout(REQUEST_TIMEOUT, replay(workload)).await.map_err(|error| error.to_string())??;
+        let catalog = timeout(REQUEST_TIMEOUT, replay(workload))
+            .await
+            .map_err(|error| error.to_string())??;
         let mut expected = listed_keys(workload, admin.client(), &catalog, &cluster_id).await?;
         expected.insert(strangers_key(&cluster_id));
         let mut stored = store.keys();
@@ -86,17 +102,27 @@ async fn listed_keys(
     catalog: &Catalog,
     cluster_id: &str,
 ) -> Result<BTreeSet<String>, String> {
-    let topics = admin.list_topics(false).await.map_err(|error| error.to_string())?;
+    let topics = admin
+        .list_topics(false)
+        .await
+        .map_err(|error| error.to_string())?;
     let (starts, mut keys) = (log_starts(workload, admin).await?, BTreeSet::new());
     for (id, log) in catalog.logs() {
-        let start = starts.get(&TopicPartition::new(log.topic(), id.partition)).copied().unwrap_or(0);
+        let start = starts
+            .get(&TopicPartition::new(log.topic(), id.partition))
+            .copied()
+            .unwrap_or(0);
         let exists = topics.iter().any(|topic| topic.id == id.topic_id);
         for (segment, state) in log.segments() {
             let objects = segment_objects(cluster_id, log.topic(), id, segment);
             if !exists || state != SegmentState::Copied || segment.offsets.end <= start {
                 return Err(format!("{} is still {state:?}", objects.folder));
             }
-            keys.extend(objects.parts().map(|(file, range)| objects.key(file, range.start)));
+            keys.extend(
+                objects
+                    .parts()
+                    .map(|(file, range)| objects.key(file, range.start)),
+            );
         }
     }
     Ok(keys)
@@ -106,15 +132,27 @@ async fn log_starts(
     workload: &Workload,
     admin: &klamm_client::Admin,
 ) -> Result<BTreeMap<TopicPartition, i64>, String> {
-    let earliest = partitions().into_iter().map(|partition| (partition, OffsetSpec::Earliest)).collect();
-    let listed = admin.list_offsets(&earliest, IsolationLevel::ReadUncommitted).await;
+    let earliest = partitions()
+        .into_iter()
+        .map(|partition| (partition, OffsetSpec::Earliest))
+        .collect();
+    let listed = admin
+        .list_offsets(&earliest, IsolationLevel::ReadUncommitted)
+        .await;
     let mut starts = BTreeMap::new();
     for (partition, start) in listed.map_err(|error| error.to_string())? {
-        let start = start.map_err(|refusal| refusal.to_string())?.offset.unwrap_or(0);
-        if let Some(lost) = workload.checks.some_offset(&partition, 0).filter(|first| *first < start) {
-            workload
-                .trace
-                .violation(format_args!("{partition} starts at {start}, and nobody deleted {lost}"));
+        let start = start
+            .map_err(|refusal| refusal.to_string())?
+            .offset
+            .unwrap_or(0);
+        if let Some(lost) = workload
+            .checks
+            .some_offset(&partition, 0)
+            .filter(|first| *first < start)
+        {
+            workload.trace.violation(format_args!(
+                "{partition} starts at {start}, and nobody deleted {lost}"
+            ));
         }
         starts.insert(partition, start);
     }
@@ -122,18 +160,30 @@ async fn log_starts(
 }
 
 async fn replay(workload: &Workload) -> Result<Catalog, String> {
-    let consumer = workload.consumer(&workload.name("auditor"), &[("enable.partition.eof", "true")]);
+    let consumer = workload.consumer(
+        &workload.name("auditor"),
+        &[("enable.partition.eof", "true")],
+    );
     let mut consumer = consumer.ok_or("no client")?;
-    let all =
-        (0..METADATA_PARTITIONS).map(|index| (TopicPartition::new(METADATA_TOPIC, index), StartAt::Earliest));
+    let all = (0..METADATA_PARTITIONS).map(|index| {
+        (
+            TopicPartition::new(METADATA_TOPIC, index),
+            StartAt::Earliest,
+        )
+    });
     consumer.assign(all).map_err(|error| error.to_string())?;
     let (mut catalog, mut ended) = (Catalog::default(), BTreeSet::new());
     while ended.len() < METADATA_PARTITIONS as usize {
         match consumer.next().await.map_err(|error| error.to_string())? {
             Event::Records(records) => {
                 for record in (&records).into_iter().flatten() {
-                    let (home, value) = (records.partition().partition, record.value.unwrap_or_default());
-                    catalog.replay(home, record.offset, value).map_err(|error| error.to_string())?;
+                    let (home, value) = (
+                        records.partition().partition,
+                        record.value.unwrap_or_default(),
+                    );
+                    catalog
+                        .replay(home, record.offset, value)
+                        .map_err(|error| error.to_string())?;
                 }
                 catalog.check_invariants();
             }

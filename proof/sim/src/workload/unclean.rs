@@ -14,9 +14,14 @@ pub(super) async fn prepare(workload: &Workload, admin: &Admin) -> Result<(), St
     let settings = [
         ("unclean.leader.election.enable", "true"),
         ("min.insync.replicas", "1"),
-        ("internal.segment.bytes", *workload.dice.pick(&["2000", "1000000"])),
+        (
+            "internal.segment.bytes",
+            *workload.dice.pick(&["2000", "1000000"]),
+        ),
     ];
-    admin.create(UNCLEAN_TOPIC, workload.shape.replicas().min(2), &settings).await
+    admin
+        .create(UNCLEAN_TOPIC, workload.shape.replicas().min(2), &settings)
+        .await
 }
 
 /// Writes and follows until the workload stops, and audits the topic.
@@ -43,7 +48,9 @@ async fn write(workload: &Workload, followed: &RefCell<Contents>) -> Result<(), 
     let mut ledger = Ledger::open(workload, UNCLEAN_TOPIC).ok_or("no client")?;
     while !workload.is_stopping() {
         if let Err(error) = ledger.write(START_MS).await {
-            workload.trace.note(format_args!("{UNCLEAN_TOPIC}: {error}"));
+            workload
+                .trace
+                .note(format_args!("{UNCLEAN_TOPIC}: {error}"));
         }
         workload.pause(200).await;
     }
@@ -51,10 +58,15 @@ async fn write(workload: &Workload, followed: &RefCell<Contents>) -> Result<(), 
         let last = ledger.write(START_MS).await?;
         let found = ledger.read().await?.numbers;
         if !found.contains_key(&last) || !found.values().is_sorted() {
-            return Err(format!("the record at {last} is missing, or records are out of order: {found:?}"));
+            return Err(format!(
+                "the record at {last} is missing, or records are out of order: {found:?}"
+            ));
         }
         let followed = followed.borrow();
-        match found.range(..last).find(|(offset, number)| followed.numbers.get(offset) != Some(number)) {
+        match found
+            .range(..last)
+            .find(|(offset, number)| followed.numbers.get(offset) != Some(number))
+        {
             Some((offset, number)) => Err(format!(
                 "{number} is at {offset}, where a consumer that has read all along has {:?}",
                 followed.numbers.get(offset)

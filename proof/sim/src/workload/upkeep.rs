@@ -8,7 +8,8 @@ use crate::suite::Suite;
 impl Workload {
     /// Whether the coordinators' topics and the changelog are compacted during the run.
     pub(crate) fn is_compacting(&self) -> bool {
-        !matches!(self.suite, Suite::Mirrors | Suite::Remedies) && self.dice_of_run("compaction").percent(50)
+        !matches!(self.suite, Suite::Mirrors | Suite::Remedies)
+            && self.dice_of_run("compaction").percent(50)
     }
 
     /// Whether tombstones and markers expire during the run. A replica that does not flush could lose one again
@@ -28,7 +29,10 @@ impl Workload {
                 "log.cleaner.dedupe.buffer.size=2000000",
                 "log.segment.delete.delay.ms=1000",
             ]);
-            settings.extend(self.expires_tombstones().then_some("log.cleaner.delete.retention.ms=1500"));
+            settings.extend(
+                self.expires_tombstones()
+                    .then_some("log.cleaner.delete.retention.ms=1500"),
+            );
         }
         // An expiry below `delivery.timeout.ms` withdraws the promise of idempotence, unless each transaction has an
         // epoch of its own. Clients that must make progress beside a slow disk need their ids for longer than a write.
@@ -51,7 +55,10 @@ impl Workload {
                 "unclean.leader.election.interval.ms=500",
             ]);
             if !self.is_compacting() {
-                settings.extend(["log.cleaner.backoff.ms=1500", "log.cleaner.dedupe.buffer.size=2000000"]);
+                settings.extend([
+                    "log.cleaner.backoff.ms=1500",
+                    "log.cleaner.dedupe.buffer.size=2000000",
+                ]);
             }
         }
         settings.into_iter().map(str::to_owned).collect()

@@ -140,7 +140,11 @@ impl<M: Machine> Hosted<M> {
     /// Does one thing that is due.
     pub(super) fn run_timer(self: &Arc<Self>, now: Moment) {
         let mut state = self.state.lock();
-        if state.machine.next_deadline_ms().is_some_and(|deadline| deadline <= now.monotonic_ms) {
+        if state
+            .machine
+            .next_deadline_ms()
+            .is_some_and(|deadline| deadline <= now.monotonic_ms)
+        {
             let step = state.machine.on_timer(now);
             let answers = self.carry_out(&mut state, step, TIMER_WRITE_EXTRA_BYTES_MAX, now);
             state.deliver_all(answers);
@@ -151,7 +155,10 @@ impl<M: Machine> Hosted<M> {
         if redundant_below > self.partition.log_start_offset()
             && let Err(error) = self.partition.delete_records(redundant_below)
         {
-            tracing::warn!("{}: superseded records could not be deleted: {error}", self.name());
+            tracing::warn!(
+                "{}: superseded records could not be deleted: {error}",
+                self.name()
+            );
         }
     }
 
@@ -168,9 +175,13 @@ impl<M: Machine> Hosted<M> {
     pub(super) fn topics_deleted(&self, topics: &[(Uuid, &str)]) {
         let mut state = self.state.lock();
         if state.is_loading {
-            state.deleted_meanwhile.extend(topics.iter().map(|(id, name)| (*id, (*name).to_owned())));
+            state
+                .deleted_meanwhile
+                .extend(topics.iter().map(|(id, name)| (*id, (*name).to_owned())));
         }
-        state.machine.topics_deleted(topics, moment(&self.environment));
+        state
+            .machine
+            .topics_deleted(topics, moment(&self.environment));
         self.reschedule(&state);
     }
 
@@ -185,12 +196,19 @@ impl<M: Machine> Hosted<M> {
         let image = state.image.clone();
         // The replay ran on another thread, and has missed the images and the deleted topics since
         // its start.
-        state.machine.follow_metadata(&image, &MetadataDelta::default());
+        state
+            .machine
+            .follow_metadata(&image, &MetadataDelta::default());
         state.is_loading = false;
         let deleted = std::mem::take(&mut state.deleted_meanwhile);
-        let deleted: Vec<_> = deleted.iter().map(|(id, name)| (*id, name.as_str())).collect();
+        let deleted: Vec<_> = deleted
+            .iter()
+            .map(|(id, name)| (*id, name.as_str()))
+            .collect();
         if !deleted.is_empty() {
-            state.machine.topics_deleted(&deleted, moment(&self.environment));
+            state
+                .machine
+                .topics_deleted(&deleted, moment(&self.environment));
         }
         self.reschedule(&state);
     }
@@ -223,7 +241,9 @@ impl<M: Machine> Hosted<M> {
         now: Moment,
     ) -> Answers<M> {
         let mut answers = step.answers;
-        let Some(write) = step.write else { return answers };
+        let Some(write) = step.write else {
+            return answers;
+        };
         match self.append(&write, extra_bytes, now.wall_ms) {
             Ok(appended) => {
                 state.machine.appended(write, appended.base_offset, now);
@@ -242,14 +262,24 @@ impl<M: Machine> Hosted<M> {
         answers
     }
 
-    fn append(&self, write: &M::Write<'_>, extra_bytes: usize, now_ms: i64) -> Result<Appended, ErrorCode> {
+    fn append(
+        &self,
+        write: &M::Write<'_>,
+        extra_bytes: usize,
+        now_ms: i64,
+    ) -> Result<Appended, ErrorCode> {
         let batch = M::batch(write, now_ms).map_err(|error| {
-            tracing::error!("a coordinator's records do not fit into {}: {error}", self.name());
+            tracing::error!(
+                "a coordinator's records do not fit into {}: {error}",
+                self.name()
+            );
             ErrorCode::UNKNOWN_SERVER_ERROR
         })?;
         if batch.size() > self.partition.config().max_message_bytes.max(0) as usize + extra_bytes {
             let (name, bytes) = (self.name(), batch.size());
-            tracing::warn!("{name} refuses {bytes} bytes from its coordinator; raise its max.message.bytes");
+            tracing::warn!(
+                "{name} refuses {bytes} bytes from its coordinator; raise its max.message.bytes"
+            );
             return Err(ErrorCode::MESSAGE_TOO_LARGE);
         }
         self.partition
@@ -269,7 +299,10 @@ impl<M: Machine> Hosted<M> {
         let (hosted, mut from) = (self.clone(), Some(appended.base_offset));
         self.environment.spawn(Place::Control, move || async move {
             while let Some(offset) = from {
-                let committed = hosted.partition.commits(offset + 1, hosted.leader_epoch).await;
+                let committed = hosted
+                    .partition
+                    .commits(offset + 1, hosted.leader_epoch)
+                    .await;
                 from = hosted.take_commit(committed);
             }
         });
@@ -279,10 +312,13 @@ impl<M: Machine> Hosted<M> {
     fn take_commit(&self, high_watermark: Result<i64, ErrorCode>) -> Option<i64> {
         let mut state = self.state.lock();
         let uncommitted = state.uncommitted.take()?;
-        let lost =
-            |error: &ErrorCode| tracing::info!("records in {} are not committed: {error}", self.name());
+        let lost = |error: &ErrorCode| {
+            tracing::info!("records in {} are not committed: {error}", self.name())
+        };
         let end_offset = high_watermark.inspect_err(lost).ok()?.min(uncommitted.end);
-        let answers = state.machine.committed(end_offset, moment(&self.environment));
+        let answers = state
+            .machine
+            .committed(end_offset, moment(&self.environment));
         state.deliver_all(answers);
         self.commits.notify_waiters();
         self.reschedule(&state);
@@ -312,6 +348,8 @@ impl<M: Machine> State<M> {
     }
 
     fn deliver_all(&mut self, answers: Answers<M>) {
-        answers.into_iter().for_each(|(request, response)| self.deliver(request, response));
+        answers
+            .into_iter()
+            .for_each(|(request, response)| self.deliver(request, response));
     }
 }

@@ -47,7 +47,12 @@ pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>
 }
 
 /// Waits until what was replayed is committed. If the lead is lost meanwhile, the machine is dropped.
-fn finish<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>>, mut machine: M, end_offset: i64) {
+fn finish<M: Machine>(
+    environment: &Environment,
+    hosted: Arc<Hosted<M>>,
+    mut machine: M,
+    end_offset: i64,
+) {
     let clocks = environment.clone();
     environment.spawn(Place::Control, move || async move {
         let partition = hosted.partition().clone();
@@ -71,8 +76,10 @@ fn replay<M: Machine>(partition: &Partition, machine: &mut M) -> Result<i64, Loa
         let bytes = partition.read_bytes(offset, READ_BYTES)?;
         let mut next = offset;
         for batch in any_batches(&bytes) {
-            let batch =
-                batch.map_err(|error| LoadError::Record { offset: next, reason: error.to_string() })?;
+            let batch = batch.map_err(|error| LoadError::Record {
+                offset: next,
+                reason: error.to_string(),
+            })?;
             next = replay_batch(&batch, offset, machine)?;
         }
         if next == offset {
@@ -82,21 +89,35 @@ fn replay<M: Machine>(partition: &Partition, machine: &mut M) -> Result<i64, Loa
     }
 }
 
-fn replay_batch<M: Machine>(batch: &AnyBatch<'_>, from: i64, machine: &mut M) -> Result<i64, LoadError> {
+fn replay_batch<M: Machine>(
+    batch: &AnyBatch<'_>,
+    from: i64,
+    machine: &mut M,
+) -> Result<i64, LoadError> {
     let next = batch.last_offset() + 1;
-    let broken = |reason: String| LoadError::Record { offset: next - 1, reason };
+    let broken = |reason: String| LoadError::Record {
+        offset: next - 1,
+        reason,
+    };
     let (producer_id, is_control) = match batch {
         AnyBatch::V2(batch) => {
             let header = batch.header();
-            let producer_id =
-                if header.attributes.is_transactional() { header.producer_id } else { NO_PRODUCER_ID };
+            let producer_id = if header.attributes.is_transactional() {
+                header.producer_id
+            } else {
+                NO_PRODUCER_ID
+            };
             (producer_id, header.attributes.is_control())
         }
         AnyBatch::Legacy(_) => (NO_PRODUCER_ID, false),
     };
-    let mut records =
-        batch.records(DecompressLimits::default()).map_err(|error| broken(error.to_string()))?;
-    while let Some(record) = records.next_record().map_err(|error| broken(error.to_string()))? {
+    let mut records = batch
+        .records(DecompressLimits::default())
+        .map_err(|error| broken(error.to_string()))?;
+    while let Some(record) = records
+        .next_record()
+        .map_err(|error| broken(error.to_string()))?
+    {
         if record.offset < from {
             continue;
         }

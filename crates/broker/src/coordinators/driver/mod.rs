@@ -51,7 +51,11 @@ pub(crate) enum Reply<R> {
 
 impl<M: Machine> Coordinator<M> {
     /// A coordinator that leads no partition yet.
-    pub(crate) fn new(environment: Environment, settings: M::Settings, partitions_by_default: i32) -> Self {
+    pub(crate) fn new(
+        environment: Environment,
+        settings: M::Settings,
+        partitions_by_default: i32,
+    ) -> Self {
         let rescheduled = Arc::new(Notify::new());
         let (partitions, machines, image) = (OnceLock::new(), RwLock::default(), RwLock::default());
         let is_cut_off = AtomicBool::new(false);
@@ -78,7 +82,9 @@ impl<M: Machine> Coordinator<M> {
         let topic = || image.topics.by_name(M::TOPIC);
         let count = match (self.partitions.get(), topic()) {
             (Some(count), _) => *count,
-            (None, Some(topic)) => *self.partitions.get_or_init(|| topic.partition_count() as i32),
+            (None, Some(topic)) => *self
+                .partitions
+                .get_or_init(|| topic.partition_count() as i32),
             (None, None) => self.partitions_by_default,
         };
         klamm_coordinator::partition_for(key, count)
@@ -116,7 +122,11 @@ impl<M: Machine> Coordinator<M> {
             None => {
                 let step = input(&mut M::inactive(self.settings.clone()), RequestId(0));
                 let answer = step.answers.into_iter().next();
-                Reply::Now(answer.expect("a machine that is inactive answers at once").1)
+                Reply::Now(
+                    answer
+                        .expect("a machine that is inactive answers at once")
+                        .1,
+                )
             }
         }
     }
@@ -131,20 +141,31 @@ impl<M: Machine> Coordinator<M> {
 
     /// Returns the signal that a partition's machine gives after each commit.
     pub(crate) fn commits(&self, partition: i32) -> Arc<Notify> {
-        self.machine(partition).map(|machine| machine.commits.clone()).unwrap_or_default()
+        self.machine(partition)
+            .map(|machine| machine.commits.clone())
+            .unwrap_or_default()
     }
 
     /// Reads the state of each machine in turn, or of an inactive one while the broker is cut off.
-    pub(crate) fn read_all<T, E>(&self, mut read: impl FnMut(&M) -> Result<T, E>) -> Result<Vec<T>, E> {
+    pub(crate) fn read_all<T, E>(
+        &self,
+        mut read: impl FnMut(&M) -> Result<T, E>,
+    ) -> Result<Vec<T>, E> {
         if self.is_cut_off.load(Ordering::Acquire) {
             return Ok(vec![read(&M::inactive(self.settings.clone()))?]);
         }
-        self.all().iter().map(|machine| machine.read(&mut read)).collect()
+        self.all()
+            .iter()
+            .map(|machine| machine.read(&mut read))
+            .collect()
     }
 
     /// How many machines still replay their partition.
     pub(crate) fn loading_count(&self) -> usize {
-        self.all().iter().filter(|machine| machine.read(M::is_loading)).count()
+        self.all()
+            .iter()
+            .filter(|machine| machine.read(M::is_loading))
+            .count()
     }
 
     /// This broker leads a partition of the topic now: replays it, and then coordinates.
@@ -176,12 +197,16 @@ impl<M: Machine> Coordinator<M> {
     /// Tells every machine what the cluster's metadata is now.
     pub(crate) fn follow_metadata(&self, image: &Arc<MetadataImage>, delta: &MetadataDelta) {
         *self.image.write() = image.clone();
-        self.all().iter().for_each(|machine| machine.follow_metadata(image, delta));
+        self.all()
+            .iter()
+            .for_each(|machine| machine.follow_metadata(image, delta));
     }
 
     /// Tells every machine which topics are gone.
     pub(crate) fn topics_deleted(&self, topics: &[(Uuid, &str)]) {
-        self.all().iter().for_each(|machine| machine.topics_deleted(topics));
+        self.all()
+            .iter()
+            .for_each(|machine| machine.topics_deleted(topics));
     }
 
     /// Runs the machines' timers for ever.
@@ -195,7 +220,8 @@ impl<M: Machine> Coordinator<M> {
 
     /// Returns the machine of a partition, if it may answer clients.
     fn serving(&self, index: i32) -> Option<Arc<Hosted<M>>> {
-        self.machine(index).filter(|_| !self.is_cut_off.load(Ordering::Acquire))
+        self.machine(index)
+            .filter(|_| !self.is_cut_off.load(Ordering::Acquire))
     }
 
     fn machine(&self, index: i32) -> Option<Arc<Hosted<M>>> {
@@ -209,5 +235,8 @@ impl<M: Machine> Coordinator<M> {
 
 /// Now, as machines want it.
 pub(crate) fn moment(environment: &Environment) -> Moment {
-    Moment { monotonic_ms: environment.clock.monotonic_ms(), wall_ms: environment.clock.now_ms() }
+    Moment {
+        monotonic_ms: environment.clock.monotonic_ms(),
+        wall_ms: environment.clock.now_ms(),
+    }
 }

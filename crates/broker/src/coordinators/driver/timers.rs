@@ -26,11 +26,18 @@ pub(super) async fn run<M: Machine>(coordinator: &Coordinator<M>) {
 }
 
 async fn wait_for_deadline<M: Machine>(coordinator: &Coordinator<M>) {
-    let next_ms = coordinator.all().iter().map(|machine| machine.deadline_ms()).min().unwrap_or(i64::MAX);
+    let next_ms = coordinator
+        .all()
+        .iter()
+        .map(|machine| machine.deadline_ms())
+        .min()
+        .unwrap_or(i64::MAX);
     let rescheduled = coordinator.rescheduled.notified();
     if next_ms == i64::MAX {
         return rescheduled.await;
     }
-    let wait_ms = next_ms.saturating_sub(coordinator.environment.clock.monotonic_ms()).max(1);
+    let wait_ms = next_ms
+        .saturating_sub(coordinator.environment.clock.monotonic_ms())
+        .max(1);
     let _ = tokio::time::timeout(Duration::from_millis(wait_ms as u64), rescheduled).await;
 }

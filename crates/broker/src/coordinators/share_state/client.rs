@@ -8,9 +8,10 @@ use klamm_coordinator::{
 };
 use klamm_protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
-    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest, delete_share_group_state_request,
-    initialize_share_group_state_request, read_share_group_state_request,
-    read_share_group_state_summary_request, write_share_group_state_request,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+    delete_share_group_state_request, initialize_share_group_state_request,
+    read_share_group_state_request, read_share_group_state_summary_request,
+    write_share_group_state_request,
 };
 use klamm_protocol::{ErrorCode, Request};
 
@@ -46,26 +47,42 @@ impl Coordinators {
         key: &ShareStateKey,
         request: &ShareStateRequest,
     ) -> ShareStateResult {
-        if self.node().image().topics.by_name(SHARE_GROUP_STATE).is_none() {
-            self.create_topics_automatically(vec![SHARE_GROUP_STATE.to_owned()]).await;
+        if self
+            .node()
+            .image()
+            .topics
+            .by_name(SHARE_GROUP_STATE)
+            .is_none()
+        {
+            self.create_topics_automatically(vec![SHARE_GROUP_STATE.to_owned()])
+                .await;
         }
-        let index = self.share_states().partition_for(&key.coordinator_key(), &self.node().image());
+        let index = self
+            .share_states()
+            .partition_for(&key.coordinator_key(), &self.node().image());
         let (leader_id, endpoint) = {
             let image = self.node().image();
-            let topic =
-                image.topics.by_name(SHARE_GROUP_STATE).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
-            let leader_id = topic.partition(index).map_or(-1, |partition| partition.leader);
+            let topic = image
+                .topics
+                .by_name(SHARE_GROUP_STATE)
+                .ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+            let leader_id = topic
+                .partition(index)
+                .map_or(-1, |partition| partition.leader);
             let leader = image.cluster.broker(leader_id);
             (
                 leader_id,
-                leader.and_then(|leader| leader.endpoint(self.node().inter_broker_listener())).cloned(),
+                leader
+                    .and_then(|leader| leader.endpoint(self.node().inter_broker_listener()))
+                    .cloned(),
             )
         };
         if leader_id == self.node().node_id() {
             return self.share_states().call(self.node(), key, request).await;
         }
         let endpoint = endpoint.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
-        self.ask_other_share_coordinator(&endpoint.host, endpoint.port, key, request).await
+        self.ask_other_share_coordinator(&endpoint.host, endpoint.port, key, request)
+            .await
     }
 
     async fn ask_other_share_coordinator(
@@ -77,14 +94,29 @@ impl Coordinators {
     ) -> ShareStateResult {
         let address = (host, port);
         match request {
-            ShareStateRequest::Initialize { state_epoch, start_offset } => {
-                let answer = self.send(address, initialize(key, *state_epoch, *start_offset)).await?;
-                let partition = only(answer.results.into_iter().flat_map(|topic| topic.partitions))?;
+            ShareStateRequest::Initialize {
+                state_epoch,
+                start_offset,
+            } => {
+                let answer = self
+                    .send(address, initialize(key, *state_epoch, *start_offset))
+                    .await?;
+                let partition = only(
+                    answer
+                        .results
+                        .into_iter()
+                        .flat_map(|topic| topic.partitions),
+                )?;
                 stored(partition.error_code)
             }
             ShareStateRequest::Read { leader_epoch } => {
                 let answer = self.send(address, read(key, *leader_epoch)).await?;
-                let partition = only(answer.results.into_iter().flat_map(|topic| topic.partitions))?;
+                let partition = only(
+                    answer
+                        .results
+                        .into_iter()
+                        .flat_map(|topic| topic.partitions),
+                )?;
                 partition.error_code.check()?;
                 let batches = partition.state_batches.iter().map(|batch| ShareStateBatch {
                     first_offset: batch.first_offset,
@@ -94,21 +126,40 @@ impl Coordinators {
                 });
                 let batches = batches.collect();
                 let (state_epoch, start_offset) = (partition.state_epoch, partition.start_offset);
-                Ok(ShareStateReply::State { state_epoch, start_offset, batches })
+                Ok(ShareStateReply::State {
+                    state_epoch,
+                    start_offset,
+                    batches,
+                })
             }
             ShareStateRequest::Write(change) => {
                 let answer = self.send(address, write(key, change)).await?;
-                let partition = only(answer.results.into_iter().flat_map(|topic| topic.partitions))?;
+                let partition = only(
+                    answer
+                        .results
+                        .into_iter()
+                        .flat_map(|topic| topic.partitions),
+                )?;
                 stored(partition.error_code)
             }
             ShareStateRequest::Delete => {
                 let answer = self.send(address, delete(key)).await?;
-                let partition = only(answer.results.into_iter().flat_map(|topic| topic.partitions))?;
+                let partition = only(
+                    answer
+                        .results
+                        .into_iter()
+                        .flat_map(|topic| topic.partitions),
+                )?;
                 stored(partition.error_code)
             }
             ShareStateRequest::ReadSummary => {
                 let answer = self.send(address, read_summary(key)).await?;
-                let partition = only(answer.results.into_iter().flat_map(|topic| topic.partitions))?;
+                let partition = only(
+                    answer
+                        .results
+                        .into_iter()
+                        .flat_map(|topic| topic.partitions),
+                )?;
                 partition.error_code.check()?;
                 Ok(ShareStateReply::Summary {
                     state_epoch: partition.state_epoch,
@@ -126,10 +177,14 @@ impl Coordinators {
         request: R,
     ) -> Result<R::Response<'static>, ErrorCode> {
         let patience = Duration::from_millis(self.node().config().request_timeout_ms.max(1) as u64);
-        self.replicas().peers().call(host, port, &request, patience).await.map_err(|error| {
-            tracing::debug!("a share coordinator does not answer: {error}");
-            ErrorCode::COORDINATOR_NOT_AVAILABLE
-        })
+        self.replicas()
+            .peers()
+            .call(host, port, &request, patience)
+            .await
+            .map_err(|error| {
+                tracing::debug!("a share coordinator does not answer: {error}");
+                ErrorCode::COORDINATOR_NOT_AVAILABLE
+            })
     }
 }
 
@@ -156,16 +211,35 @@ fn initialize(
     start_offset: i64,
 ) -> InitializeShareGroupStateRequest<'_> {
     use initialize_share_group_state_request::{InitializeStateData, PartitionData};
-    let partition = PartitionData { partition: key.partition, state_epoch, start_offset };
-    let topic = InitializeStateData { topic_id: key.topic_id, partitions: vec![partition] };
-    InitializeShareGroupStateRequest { group_id: key.group_id.as_str().into(), topics: vec![topic] }
+    let partition = PartitionData {
+        partition: key.partition,
+        state_epoch,
+        start_offset,
+    };
+    let topic = InitializeStateData {
+        topic_id: key.topic_id,
+        partitions: vec![partition],
+    };
+    InitializeShareGroupStateRequest {
+        group_id: key.group_id.as_str().into(),
+        topics: vec![topic],
+    }
 }
 
 fn read(key: &ShareStateKey, leader_epoch: i32) -> ReadShareGroupStateRequest<'_> {
     use read_share_group_state_request::{PartitionData, ReadStateData};
-    let partition = PartitionData { partition: key.partition, leader_epoch };
-    let topic = ReadStateData { topic_id: key.topic_id, partitions: vec![partition] };
-    ReadShareGroupStateRequest { group_id: key.group_id.as_str().into(), topics: vec![topic] }
+    let partition = PartitionData {
+        partition: key.partition,
+        leader_epoch,
+    };
+    let topic = ReadStateData {
+        topic_id: key.topic_id,
+        partitions: vec![partition],
+    };
+    ReadShareGroupStateRequest {
+        group_id: key.group_id.as_str().into(),
+        topics: vec![topic],
+    }
 }
 
 fn write<'k>(key: &'k ShareStateKey, change: &ShareStateChange) -> WriteShareGroupStateRequest<'k> {
@@ -184,20 +258,43 @@ fn write<'k>(key: &'k ShareStateKey, change: &ShareStateChange) -> WriteShareGro
         delivery_complete_count: change.delivery_complete_count,
         state_batches: change.batches.iter().map(batch).collect(),
     };
-    let topic = WriteStateData { topic_id: key.topic_id, partitions: vec![partition] };
-    WriteShareGroupStateRequest { group_id: key.group_id.as_str().into(), topics: vec![topic] }
+    let topic = WriteStateData {
+        topic_id: key.topic_id,
+        partitions: vec![partition],
+    };
+    WriteShareGroupStateRequest {
+        group_id: key.group_id.as_str().into(),
+        topics: vec![topic],
+    }
 }
 
 fn delete(key: &ShareStateKey) -> DeleteShareGroupStateRequest<'_> {
     use delete_share_group_state_request::{DeleteStateData, PartitionData};
-    let partition = PartitionData { partition: key.partition };
-    let topic = DeleteStateData { topic_id: key.topic_id, partitions: vec![partition] };
-    DeleteShareGroupStateRequest { group_id: key.group_id.as_str().into(), topics: vec![topic] }
+    let partition = PartitionData {
+        partition: key.partition,
+    };
+    let topic = DeleteStateData {
+        topic_id: key.topic_id,
+        partitions: vec![partition],
+    };
+    DeleteShareGroupStateRequest {
+        group_id: key.group_id.as_str().into(),
+        topics: vec![topic],
+    }
 }
 
 fn read_summary(key: &ShareStateKey) -> ReadShareGroupStateSummaryRequest<'_> {
     use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
-    let partition = PartitionData { partition: key.partition, ..PartitionData::default() };
-    let topic = ReadStateSummaryData { topic_id: key.topic_id, partitions: vec![partition] };
-    ReadShareGroupStateSummaryRequest { group_id: key.group_id.as_str().into(), topics: vec![topic] }
+    let partition = PartitionData {
+        partition: key.partition,
+        ..PartitionData::default()
+    };
+    let topic = ReadStateSummaryData {
+        topic_id: key.topic_id,
+        partitions: vec![partition],
+    };
+    ReadShareGroupStateSummaryRequest {
+        group_id: key.group_id.as_str().into(),
+        topics: vec![topic],
+    }
 }

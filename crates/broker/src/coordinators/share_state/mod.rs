@@ -36,7 +36,13 @@ impl ShareCoordinator {
         };
         let now = moment(node.environment());
         let reply = self.request(index, now, |shard, id| {
-            let context = RequestContext { request: id, api_version: 0, client_id: "", client_host: "", now };
+            let context = RequestContext {
+                request: id,
+                api_version: 0,
+                client_id: "",
+                client_host: "",
+                now,
+            };
             request.apply(shard, &context, key, exists).into()
         });
         match reply {
@@ -48,12 +54,18 @@ impl ShareCoordinator {
 
 impl From<ShareStateStep> for Step<'_, ShareStateShard> {
     fn from(step: ShareStateStep) -> Self {
-        Self { answers: pairs(step.answers), write: step.write }
+        Self {
+            answers: pairs(step.answers),
+            write: step.write,
+        }
     }
 }
 
 fn pairs(answers: Vec<ShareStateAnswer>) -> Answers<ShareStateShard> {
-    answers.into_iter().map(|answer| (answer.request, answer.result)).collect()
+    answers
+        .into_iter()
+        .map(|answer| (answer.request, answer.result))
+        .collect()
 }
 
 impl Machine for ShareStateShard {
@@ -105,7 +117,12 @@ impl Machine for ShareStateShard {
         Self::appended(self, write, base_offset, now);
     }
 
-    fn append_failed(&mut self, write: ShareStateWrite, error: ErrorCode, now: Moment) -> Answers<Self> {
+    fn append_failed(
+        &mut self,
+        write: ShareStateWrite,
+        error: ErrorCode,
+        now: Moment,
+    ) -> Answers<Self> {
         pairs(Self::append_failed(self, write, error, now))
     }
 

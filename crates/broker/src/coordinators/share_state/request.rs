@@ -1,6 +1,8 @@
 //! Requests to the share coordinator about one share partition.
 
-use klamm_coordinator::{RequestContext, ShareStateChange, ShareStateKey, ShareStateShard, ShareStateStep};
+use klamm_coordinator::{
+    RequestContext, ShareStateChange, ShareStateKey, ShareStateShard, ShareStateStep,
+};
 
 /// A request about the state of one share partition.
 #[derive(Debug, Clone)]
@@ -29,9 +31,10 @@ impl ShareStateRequest {
         exists: bool,
     ) -> ShareStateStep {
         match self {
-            Self::Initialize { state_epoch, start_offset } => {
-                shard.initialize(context, key, (*state_epoch, *start_offset), exists)
-            }
+            Self::Initialize {
+                state_epoch,
+                start_offset,
+            } => shard.initialize(context, key, (*state_epoch, *start_offset), exists),
             Self::Read { leader_epoch } => shard.read(context, key, *leader_epoch, exists),
             Self::Write(change) => shard.write(context, key, change, exists),
             Self::Delete => shard.delete(context, key, exists),

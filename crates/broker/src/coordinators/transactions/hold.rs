@@ -29,8 +29,9 @@ impl CommitHold {
     /// Begins a hold, unless the last one is too recent. Returns whether it has.
     pub(crate) fn begin(&self, duration: Duration, now: Instant) -> bool {
         self.0.send_if_modified(|last| {
-            let has_rested =
-                last.is_none_or(|last| now >= last.ends + (last.ends - last.began) * COMMIT_HOLD_REST_FACTOR);
+            let has_rested = last.is_none_or(|last| {
+                now >= last.ends + (last.ends - last.began) * COMMIT_HOLD_REST_FACTOR
+            });
             if has_rested {
                 let ends = now + duration.min(Duration::from_millis(COMMIT_HOLD_MS_MAX));
                 *last = Some(Span { began: now, ends });
@@ -41,15 +42,24 @@ impl CommitHold {
 
     /// Ends the hold before its time.
     pub(crate) fn end(&self, now: Instant) {
-        self.0.send_modify(|last| last.iter_mut().for_each(|span| span.ends = span.ends.min(now)));
+        self.0.send_modify(|last| {
+            last.iter_mut()
+                .for_each(|span| span.ends = span.ends.min(now))
+        });
     }
 
     /// Waits until the present hold is over; returns at once if there is none.
     pub(crate) async fn wait(&self) {
         let held = self.0.borrow().filter(|span| span.ends > Instant::now());
-        let Some(Span { ends, .. }) = held else { return };
+        let Some(Span { ends, .. }) = held else {
+            return;
+        };
         let mut changes = self.0.subscribe();
-        let _ = timeout_at(ends, changes.wait_for(|last| last.is_none_or(|span| span.ends != ends))).await;
+        let _ = timeout_at(
+            ends,
+            changes.wait_for(|last| last.is_none_or(|span| span.ends != ends)),
+        )
+        .await;
     }
 }
 

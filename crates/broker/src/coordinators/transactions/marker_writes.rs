@@ -30,20 +30,31 @@ pub(crate) async fn write_here(
         for (topic_at, topic) in marker.topics.iter().enumerate() {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for (at, &partition_index) in topic.partition_indexes.iter().enumerate() {
-                let (error_code, wait) = match append(coordinators, marker, &topic.name, partition_index) {
-                    Ok(wait) => (ErrorCode::NONE, wait),
-                    Err(error) => (error, None),
-                };
+                let (error_code, wait) =
+                    match append(coordinators, marker, &topic.name, partition_index) {
+                        Ok(wait) => (ErrorCode::NONE, wait),
+                        Err(error) => (error, None),
+                    };
                 waits.extend(wait.map(|wait| ((marker_at, topic_at, at), wait)));
-                partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code });
+                partitions.push(WritableTxnMarkerPartitionResult {
+                    partition_index,
+                    error_code,
+                });
             }
-            topics.push(WritableTxnMarkerTopicResult { name: topic.name.to_string().into(), partitions });
+            topics.push(WritableTxnMarkerTopicResult {
+                name: topic.name.to_string().into(),
+                partitions,
+            });
         }
-        results.push(WritableTxnMarkerResult { producer_id: marker.producer_id, topics });
+        results.push(WritableTxnMarkerResult {
+            producer_id: marker.producer_id,
+            topics,
+        });
     }
     for ((marker_at, topic_at, at), wait) in waits {
         let settled = wait.settled(deadline).await;
-        results[marker_at].topics[topic_at].partitions[at].error_code = settled.err().unwrap_or_default();
+        results[marker_at].topics[topic_at].partitions[at].error_code =
+            settled.err().unwrap_or_default();
     }
     results
 }
@@ -74,8 +85,10 @@ fn append(
     index: i32,
 ) -> Result<Option<Wait>, ErrorCode> {
     let producer = (marker.producer_id, marker.producer_epoch);
-    let end =
-        EndTxnMarker { committed: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch };
+    let end = EndTxnMarker {
+        committed: marker.transaction_result,
+        coordinator_epoch: marker.coordinator_epoch,
+    };
     let is_v2 = marker.transaction_version >= 2;
     let partition = coordinators.replicas().partition_by_name(topic, index)?;
     if topic == CONSUMER_OFFSETS {
@@ -88,7 +101,9 @@ fn append(
             transaction_version: i16::from(marker.transaction_version),
         };
         let now = moment(coordinators.node().environment());
-        return Ok(Some(Wait::Group(coordinators.groups().end_transaction(now, index, marker))));
+        return Ok(Some(Wait::Group(
+            coordinators.groups().end_transaction(now, index, marker),
+        )));
     }
     let now_ms = coordinators.node().environment().clock.now_ms();
     let appended = match partition.append_marker(producer, end, is_v2, now_ms) {

@@ -15,7 +15,9 @@ use klamm_coordinator::{
 use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::WriteTxnMarkersRequest;
-use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use klamm_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use klamm_protocol::messages::write_txn_markers_response::WritableTxnMarkerResult;
 use tokio::sync::mpsc;
 
@@ -39,7 +41,10 @@ pub(crate) fn send_for(coordinators: &Arc<Coordinators>, partition: &Partition) 
         coordinators
             .node()
             .environment()
-            .spawn(Place::Control, move || async move { run(&sending, index).await });
+            .spawn(
+                Place::Control,
+                move || async move { run(&sending, index).await },
+            );
     }
 }
 
@@ -50,7 +55,10 @@ async fn run(coordinators: &Arc<Coordinators>, partition: i32) {
             Some(TransactionResponse::Markers(Ok(markers))) => {
                 let sending = coordinators.clone();
                 let send = move || async move { send(&sending, partition, markers).await };
-                coordinators.node().environment().spawn(Place::Control, send);
+                coordinators
+                    .node()
+                    .environment()
+                    .spawn(Place::Control, send);
             }
             Some(TransactionResponse::Markers(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))) => {
                 tokio::time::sleep(LOADING_PAUSE).await;
@@ -84,10 +92,13 @@ async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<Tra
     let (done, mut answers) = mpsc::unbounded_channel();
     for (Destination { leader_id, .. }, markers) in by_leader.markers {
         let (sending, done) = (coordinators.clone(), done.clone());
-        coordinators.node().environment().spawn(Place::Control, move || async move {
-            let results = write_at(&sending, leader_id, &markers).await;
-            let _ = done.send((markers, results));
-        });
+        coordinators
+            .node()
+            .environment()
+            .spawn(Place::Control, move || async move {
+                let results = write_at(&sending, leader_id, &markers).await;
+                let _ = done.send((markers, results));
+            });
     }
     drop(done);
     // Transactions without any leader to ask are reported at once.
@@ -95,10 +106,16 @@ async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<Tra
     while let Some((markers, results)) = answers.recv().await {
         for marker in &markers {
             let producer = (marker.producer_id, marker.producer_epoch);
-            let Some(sent) = sent.get_mut(&producer) else { continue };
+            let Some(sent) = sent.get_mut(&producer) else {
+                continue;
+            };
             sent.awaited -= 1;
-            let written = results.iter().filter(|result| result.producer_id == marker.producer_id);
-            sent.outcome.written.extend(written.flat_map(written_partitions));
+            let written = results
+                .iter()
+                .filter(|result| result.producer_id == marker.producer_id);
+            sent.outcome
+                .written
+                .extend(written.flat_map(written_partitions));
         }
         report(coordinators, partition, take_complete(&mut sent)).await;
     }
@@ -114,7 +131,10 @@ async fn report(coordinators: &Arc<Coordinators>, partition: i32, outcomes: Vec<
     if outcomes.is_empty() {
         return;
     }
-    wait(call(coordinators, partition, |shard, context| shard.markers_written(context, outcomes))).await;
+    wait(call(coordinators, partition, |shard, context| {
+        shard.markers_written(context, outcomes)
+    }))
+    .await;
 }
 
 fn call(
@@ -123,9 +143,21 @@ fn call(
     input: impl FnOnce(&mut TransactionShard, &RequestContext<'_>) -> TransactionStep,
 ) -> Reply {
     let now = moment(coordinators.node().environment());
-    coordinators.transactions().own_request(partition, now, |shard, request| {
-        input(shard, &RequestContext { request, api_version: 0, client_id: "", client_host: "", now }).into()
-    })
+    coordinators
+        .transactions()
+        .own_request(partition, now, |shard, request| {
+            input(
+                shard,
+                &RequestContext {
+                    request,
+                    api_version: 0,
+                    client_id: "",
+                    client_host: "",
+                    now,
+                },
+            )
+            .into()
+        })
 }
 
 /// The receiver of one request.
@@ -149,9 +181,13 @@ impl Shipments {
         let mut shipments = Self::default();
         for markers in markers {
             let mut written = Vec::new();
-            let mut by_leader: BTreeMap<Destination, BTreeMap<Box<str>, Vec<i32>>> = BTreeMap::new();
+            let mut by_leader: BTreeMap<Destination, BTreeMap<Box<str>, Vec<i32>>> =
+                BTreeMap::new();
             for (topic, index) in &markers.partitions {
-                let known = image.topics.by_name(topic).and_then(|topic| topic.partition(*index));
+                let known = image
+                    .topics
+                    .by_name(topic)
+                    .and_then(|topic| topic.partition(*index));
                 match known {
                     None => written.push((topic.clone(), *index)),
                     Some(state) if state.leader < 0 => {}
@@ -167,24 +203,44 @@ impl Shipments {
             }
             let awaited = by_leader.len();
             for (leader, topics) in by_leader {
-                shipments.markers.entry(leader).or_default().push(marker(&markers, topics));
+                shipments
+                    .markers
+                    .entry(leader)
+                    .or_default()
+                    .push(marker(&markers, topics));
             }
             let TransactionMarkers {
-                transactional_id, producer_id, producer_epoch, coordinator_epoch, ..
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                coordinator_epoch,
+                ..
             } = markers;
-            let outcome =
-                WrittenMarkers { transactional_id, producer_id, producer_epoch, coordinator_epoch, written };
-            shipments.sent.insert((producer_id, producer_epoch), Sent { outcome, awaited });
+            let outcome = WrittenMarkers {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                coordinator_epoch,
+                written,
+            };
+            shipments
+                .sent
+                .insert((producer_id, producer_epoch), Sent { outcome, awaited });
         }
         shipments
     }
 }
 
-fn marker(markers: &TransactionMarkers, topics: BTreeMap<Box<str>, Vec<i32>>) -> WritableTxnMarker<'static> {
-    let topics = topics.into_iter().map(|(name, partition_indexes)| WritableTxnMarkerTopic {
-        name: name.into_string().into(),
-        partition_indexes,
-    });
+fn marker(
+    markers: &TransactionMarkers,
+    topics: BTreeMap<Box<str>, Vec<i32>>,
+) -> WritableTxnMarker<'static> {
+    let topics = topics
+        .into_iter()
+        .map(|(name, partition_indexes)| WritableTxnMarkerTopic {
+            name: name.into_string().into(),
+            partition_indexes,
+        });
     WritableTxnMarker {
         producer_id: markers.producer_id,
         producer_epoch: markers.producer_epoch,
@@ -197,10 +253,12 @@ fn marker(markers: &TransactionMarkers, topics: BTreeMap<Box<str>, Vec<i32>>) ->
 
 /// Returns the partitions that have the marker now, or will never need it.
 fn written_partitions(result: &WritableTxnMarkerResult<'_>) -> Vec<(Box<str>, i32)> {
-    let partitions = result
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.name, partition)));
+    let partitions = result.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|partition| (&topic.name, partition))
+    });
     let written = partitions.filter(|(topic, partition)| match partition.error_code {
         ErrorCode::NONE => true,
         ErrorCode::INVALID_PRODUCER_EPOCH => {
@@ -213,7 +271,9 @@ fn written_partitions(result: &WritableTxnMarkerResult<'_>) -> Vec<(Box<str>, i3
         }
         _ => false,
     });
-    written.map(|(topic, partition)| (topic.as_ref().into(), partition.partition_index)).collect()
+    written
+        .map(|(topic, partition)| (topic.as_ref().into(), partition.partition_index))
+        .collect()
 }
 
 /// Has a broker write markers; no results if it cannot be reached.
@@ -225,8 +285,12 @@ async fn write_at(
     if leader_id == coordinators.node().node_id() {
         return write_here(coordinators, markers).await;
     }
-    let Some((host, port)) = coordinators.node().peer_address(leader_id) else { return Vec::new() };
-    let request = WriteTxnMarkersRequest { markers: markers.to_vec() };
+    let Some((host, port)) = coordinators.node().peer_address(leader_id) else {
+        return Vec::new();
+    };
+    let request = WriteTxnMarkersRequest {
+        markers: markers.to_vec(),
+    };
     match coordinators
         .replicas()
         .peers()

@@ -41,7 +41,11 @@ impl Membership {
     pub(crate) async fn confirm(&self, coordinators: &Arc<Coordinators>) -> Vec<ErrorCode> {
         let deadline = retry_deadline(coordinators);
         let pause = Duration::from_millis(
-            coordinators.node().config().add_partitions_to_txn_retry_backoff_ms.max(0) as u64,
+            coordinators
+                .node()
+                .config()
+                .add_partitions_to_txn_retry_backoff_ms
+                .max(0) as u64,
         );
         loop {
             let confirmed = self.ask(coordinators).await;
@@ -56,7 +60,10 @@ impl Membership {
     async fn ask(&self, coordinators: &Arc<Coordinators>) -> Vec<ErrorCode> {
         let partition = coordinators.transaction_partition(&self.transactional_id);
         let image = coordinators.node().image().clone();
-        let state = image.topics.by_name(TRANSACTION_STATE).and_then(|topic| topic.partition(partition));
+        let state = image
+            .topics
+            .by_name(TRANSACTION_STATE)
+            .and_then(|topic| topic.partition(partition));
         match state.map(|state| state.leader) {
             Some(leader) if leader == coordinators.node().node_id() => {
                 self.ask_here(coordinators, partition).await
@@ -76,15 +83,25 @@ impl Membership {
             producer_id: self.producer_id,
             producer_epoch: self.producer_epoch,
         };
-        let partitions = self.partitions.iter().map(|(topic, index)| (topic.as_str(), *index));
+        let partitions = self
+            .partitions
+            .iter()
+            .map(|(topic, index)| (topic.as_str(), *index));
         if !self.adds {
-            let verified = coordinators
-                .transactions()
-                .read(partition, |shard| shard.verify_partitions(&producer, partitions));
+            let verified = coordinators.transactions().read(partition, |shard| {
+                shard.verify_partitions(&producer, partitions)
+            });
             return verified.unwrap_or_else(|error| self.all(error));
         }
         self.all(
-            add_here(coordinators, &producer, partitions, ADDING_VERSION, retry_deadline(coordinators)).await,
+            add_here(
+                coordinators,
+                &producer,
+                partitions,
+                ADDING_VERSION,
+                retry_deadline(coordinators),
+            )
+            .await,
         )
     }
 
@@ -92,8 +109,10 @@ impl Membership {
         let Some((host, port)) = coordinators.node().peer_address(leader_id) else {
             return self.all(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         };
-        let topics =
-            self.partitions.chunk_by(|one, next| one.0 == next.0).map(|of_topic| AddPartitionsToTxnTopic {
+        let topics = self
+            .partitions
+            .chunk_by(|one, next| one.0 == next.0)
+            .map(|of_topic| AddPartitionsToTxnTopic {
                 name: of_topic[0].0.as_str().into(),
                 partitions: of_topic.iter().map(|(_, index)| *index).collect(),
             });
@@ -126,13 +145,19 @@ impl Membership {
                 return self.all(ErrorCode::NETWORK_EXCEPTION);
             }
         };
-        let results =
-            response.results_by_transaction.iter().flat_map(|transaction| &transaction.topic_results);
+        let results = response
+            .results_by_transaction
+            .iter()
+            .flat_map(|transaction| &transaction.topic_results);
         let code_of = |(topic, index): &(String, i32)| {
-            let of_topic = results.clone().filter(|result| result.name == topic.as_str());
+            let of_topic = results
+                .clone()
+                .filter(|result| result.name == topic.as_str());
             let mut partitions = of_topic.flat_map(|result| &result.results_by_partition);
             let found = partitions.find(|result| result.partition_index == *index);
-            found.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |result| result.partition_error_code)
+            found.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |result| {
+                result.partition_error_code
+            })
         };
         self.partitions.iter().map(code_of).collect()
     }
@@ -141,7 +166,9 @@ impl Membership {
 /// Returns the time until which a request may wait for its producer's last transaction to end.
 pub(crate) fn retry_deadline(coordinators: &Coordinators) -> Instant {
     let config = coordinators.node().config();
-    let patience_ms = config.add_partitions_to_txn_retry_backoff_max_ms.min(config.request_timeout_ms);
+    let patience_ms = config
+        .add_partitions_to_txn_retry_backoff_max_ms
+        .min(config.request_timeout_ms);
     Instant::now() + Duration::from_millis(patience_ms.max(0) as u64)
 }
 
@@ -164,9 +191,13 @@ pub(crate) async fn add_here<'p>(
         let reply = coordinators.transactions().call(
             moment(coordinators.node().environment()),
             at,
-            |shard, context| shard.add_partitions(context, producer, partitions.clone(), client_version),
+            |shard, context| {
+                shard.add_partitions(context, producer, partitions.clone(), client_version)
+            },
         );
-        let error = markers::wait(reply).await.map_or(ErrorCode::NOT_COORDINATOR, error_of);
+        let error = markers::wait(reply)
+            .await
+            .map_or(ErrorCode::NOT_COORDINATOR, error_of);
         if error != ErrorCode::CONCURRENT_TRANSACTIONS || Instant::now() >= deadline {
             return error;
         }

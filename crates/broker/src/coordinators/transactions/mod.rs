@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use klamm_config::BrokerConfig;
 use klamm_coordinator::{
-    Moment, RequestContext, TransactionAnswer, TransactionResponse, TransactionSettings, TransactionShard,
-    TransactionStep, TransactionWrite,
+    Moment, RequestContext, TransactionAnswer, TransactionResponse, TransactionSettings,
+    TransactionShard, TransactionStep, TransactionWrite,
 };
 use klamm_metadata::{MetadataDelta, MetadataImage, features};
 use klamm_protocol::{DecodeError, EncodeError, ErrorCode};
@@ -40,7 +40,13 @@ impl TransactionCoordinator {
         input: impl FnOnce(&mut TransactionShard, &RequestContext<'_>) -> TransactionStep,
     ) -> Reply {
         self.request(partition, now, |shard, request| {
-            let context = RequestContext { request, api_version: 0, client_id: "", client_host: "", now };
+            let context = RequestContext {
+                request,
+                api_version: 0,
+                client_id: "",
+                client_host: "",
+                now,
+            };
             input(shard, &context).into()
         })
     }
@@ -63,12 +69,18 @@ pub(crate) fn settings(config: &BrokerConfig) -> TransactionSettings {
 }
 
 fn pairs(answers: Vec<TransactionAnswer>) -> Answers<TransactionShard> {
-    answers.into_iter().map(|answer| (answer.request, answer.response)).collect()
+    answers
+        .into_iter()
+        .map(|answer| (answer.request, answer.response))
+        .collect()
 }
 
 impl From<TransactionStep> for machine::Step<'_, TransactionShard> {
     fn from(step: TransactionStep) -> Self {
-        Self { answers: pairs(step.answers), write: step.write }
+        Self {
+            answers: pairs(step.answers),
+            write: step.write,
+        }
     }
 }
 
@@ -125,7 +137,12 @@ impl Machine for TransactionShard {
         Self::appended(self, write, base_offset, now);
     }
 
-    fn append_failed(&mut self, write: TransactionWrite, error: ErrorCode, now: Moment) -> Answers<Self> {
+    fn append_failed(
+        &mut self,
+        write: TransactionWrite,
+        error: ErrorCode,
+        now: Moment,
+    ) -> Answers<Self> {
         pairs(Self::append_failed(self, write, error, now))
     }
 
@@ -150,7 +167,11 @@ impl Machine for TransactionShard {
 pub(crate) fn error_of(response: TransactionResponse) -> ErrorCode {
     match response {
         TransactionResponse::Done(error) => error,
-        TransactionResponse::Producer(Err(error)) | TransactionResponse::Markers(Err(error)) => error,
-        TransactionResponse::Producer(Ok(_)) | TransactionResponse::Markers(Ok(_)) => ErrorCode::NONE,
+        TransactionResponse::Producer(Err(error)) | TransactionResponse::Markers(Err(error)) => {
+            error
+        }
+        TransactionResponse::Producer(Ok(_)) | TransactionResponse::Markers(Ok(_)) => {
+            ErrorCode::NONE
+        }
     }
 }

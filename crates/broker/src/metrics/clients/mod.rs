@@ -34,15 +34,25 @@ impl ClientMetrics {
     /// Returns the subscription of the client that sent a request.
     pub(crate) fn subscription(&self, pusher: &Pusher<'_>, instance: Uuid) -> Subscription {
         let (mut client, address) = (identity(pusher, instance), pusher.peer.address);
-        client.push(("client_source_address", address.ip().to_canonical().to_string()));
+        client.push((
+            "client_source_address",
+            address.ip().to_canonical().to_string(),
+        ));
         client.push(("client_source_port", address.port().to_string()));
         let mut subscriptions = self.subscriptions.lock();
         subscriptions.follow(&pusher.node.image().configs);
         subscriptions.of(&client)
     }
 
-    pub(crate) fn is_too_early(&self, instance: Uuid, subscription: &Subscription, now_ms: i64) -> bool {
-        self.pushes.lock().is_too_early(instance, subscription.interval_ms.into(), now_ms)
+    pub(crate) fn is_too_early(
+        &self,
+        instance: Uuid,
+        subscription: &Subscription,
+        now_ms: i64,
+    ) -> bool {
+        self.pushes
+            .lock()
+            .is_too_early(instance, subscription.interval_ms.into(), now_ms)
     }
 
     /// Replaces a client's series by those of `metrics`, an uncompressed OTLP `MetricsData`.
@@ -53,9 +63,13 @@ impl ClientMetrics {
         subscription: &Subscription,
         metrics: &[u8],
     ) -> Result<(), ErrorCode> {
-        let series = series::decode(metrics, subscription).map_err(|_| ErrorCode::INVALID_RECORD)?;
+        let series =
+            series::decode(metrics, subscription).map_err(|_| ErrorCode::INVALID_RECORD)?;
         let mut client = identity(pusher, instance);
-        client.push(("client_principal", pusher.peer.session.client().principal.to_string()));
+        client.push((
+            "client_principal",
+            pusher.peer.session.client().principal.to_string(),
+        ));
         let at_ms = pusher.node.environment().clock.monotonic_ms();
         self.pushes.lock().keep(
             instance,
@@ -78,7 +92,11 @@ impl ClientMetrics {
             current.len(),
         );
         let help = "Pushes of client metrics that found no room.";
-        page.counter("klamm_client_metrics_dropped_total", help, self.pushes.lock().dropped);
+        page.counter(
+            "klamm_client_metrics_dropped_total",
+            help,
+            self.pushes.lock().dropped,
+        );
         pushes::write(page, &current);
     }
 }

@@ -29,16 +29,31 @@ impl Push {
             return;
         }
         let present: BTreeSet<_> = self.series.iter().map(Series::key).collect();
-        let missing =
-            last.series.iter().filter(|it| it.kind == Kind::Counter && !present.contains(&it.key()));
-        let missing: Vec<_> = missing.take(CLIENT_SERIES_MAX - self.series.len()).cloned().collect();
+        let missing = last
+            .series
+            .iter()
+            .filter(|it| it.kind == Kind::Counter && !present.contains(&it.key()));
+        let missing: Vec<_> = missing
+            .take(CLIENT_SERIES_MAX - self.series.len())
+            .cloned()
+            .collect();
         self.series.extend(missing);
     }
 
     /// The client's labels count for each series, because the page repeats them.
     fn bytes(&self) -> usize {
-        let client: usize = self.client.iter().map(|(name, value)| name.len() + value.len()).sum();
-        size_of::<Self>() + client + self.series.iter().map(|it| client + it.bytes()).sum::<usize>()
+        let client: usize = self
+            .client
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum();
+        size_of::<Self>()
+            + client
+            + self
+                .series
+                .iter()
+                .map(|it| client + it.bytes())
+                .sum::<usize>()
     }
 }
 
@@ -54,7 +69,9 @@ pub(super) struct Pushes {
 impl Pushes {
     /// Clients may shorten an interval by half, to spread their pushes.
     pub(super) fn is_too_early(&self, instance: Uuid, interval_ms: i64, now_ms: i64) -> bool {
-        self.by_instance.get(&instance).is_some_and(|last| now_ms - last.at_ms < interval_ms / 2)
+        self.by_instance
+            .get(&instance)
+            .is_some_and(|last| now_ms - last.at_ms < interval_ms / 2)
     }
 
     pub(super) fn keep(&mut self, instance: Uuid, mut push: Push) {
@@ -80,9 +97,9 @@ impl Pushes {
     fn expire(&mut self, now_ms: i64) {
         if now_ms - self.swept_ms >= SWEEP_INTERVAL_MS {
             self.swept_ms = now_ms;
-            let expired = self
-                .by_instance
-                .extract_if(.., |_, it| now_ms - it.at_ms > KEPT_MS_MIN.max(3 * it.interval_ms));
+            let expired = self.by_instance.extract_if(.., |_, it| {
+                now_ms - it.at_ms > KEPT_MS_MIN.max(3 * it.interval_ms)
+            });
             self.bytes -= expired.map(|(_, push)| push.bytes()).sum::<usize>();
         }
     }
@@ -90,14 +107,22 @@ impl Pushes {
 
 /// Writes the series of all clients, grouped into families.
 pub(super) fn write(page: &mut Page, pushes: &[Arc<Push>]) {
-    let mut all: Vec<_> =
-        pushes.iter().flat_map(|push| push.series.iter().map(move |it| (it, push))).collect();
+    let mut all: Vec<_> = pushes
+        .iter()
+        .flat_map(|push| push.series.iter().map(move |it| (it, push)))
+        .collect();
     all.sort_by_key(|(series, _)| &series.name);
     for same in all.chunk_by(|a, b| a.0.name == b.0.name) {
         let mut family = page.family(&same[0].0.name, same[0].0.kind, "Pushed by clients.");
         for (series, push) in same {
-            let client = push.client.iter().map(|(name, value)| (*name, value.as_str()));
-            let own = series.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            let client = push
+                .client
+                .iter()
+                .map(|(name, value)| (*name, value.as_str()));
+            let own = series
+                .labels
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str()));
             family.sample(&client.chain(own).collect::<Vec<_>>(), series.value);
         }
     }
@@ -113,15 +138,37 @@ mod tests {
         let mut shown = |subscription_id, sent: &[(&str, Kind, f64)]| {
             let series = sent
                 .iter()
-                .map(|&(name, kind, value)| Series { name: name.into(), labels: Vec::new(), kind, value })
+                .map(|&(name, kind, value)| Series {
+                    name: name.into(),
+                    labels: Vec::new(),
+                    kind,
+                    value,
+                })
                 .collect();
             pushes.keep(
                 Uuid::ZERO,
-                Push { client: Vec::new(), series, subscription_id, at_ms: 0, interval_ms: 1 },
+                Push {
+                    client: Vec::new(),
+                    series,
+                    subscription_id,
+                    at_ms: 0,
+                    interval_ms: 1,
+                },
             );
-            pushes.current(0)[0].series.iter().map(|it| it.value).collect::<Vec<_>>()
+            pushes.current(0)[0]
+                .series
+                .iter()
+                .map(|it| it.value)
+                .collect::<Vec<_>>()
         };
-        shown(1, &[("a", Kind::Counter, 1.0), ("b", Kind::Counter, 2.0), ("c", Kind::Gauge, 3.0)]);
+        shown(
+            1,
+            &[
+                ("a", Kind::Counter, 1.0),
+                ("b", Kind::Counter, 2.0),
+                ("c", Kind::Gauge, 3.0),
+            ],
+        );
         assert_eq!(shown(1, &[("a", Kind::Counter, 4.0)]), [4.0, 2.0]);
         assert_eq!(shown(2, &[("a", Kind::Counter, 5.0)]), [5.0]);
     }
@@ -130,16 +177,28 @@ mod tests {
     fn a_push_without_room_is_dropped_until_another_expires() {
         let large = |at_ms| {
             let client = vec![("client_id", "x".repeat(CLIENT_METRICS_BYTES_MAX / 2))];
-            Push { client, series: Vec::new(), subscription_id: 1, at_ms, interval_ms: 1000 }
+            Push {
+                client,
+                series: Vec::new(),
+                subscription_id: 1,
+                at_ms,
+                interval_ms: 1000,
+            }
         };
         let (mut pushes, [first, second]) = (Pushes::default(), [5, 6].map(Uuid::from_u128));
         for (instance, at_ms) in [(first, 0), (first, 1000), (second, 2000)] {
             pushes.keep(instance, large(at_ms));
         }
         assert_eq!((pushes.current(2000)[0].at_ms, pushes.dropped), (1000, 1));
-        assert_eq!([1499, 1500].map(|now_ms| pushes.is_too_early(first, 1000, now_ms)), [true, false]);
+        assert_eq!(
+            [1499, 1500].map(|now_ms| pushes.is_too_early(first, 1000, now_ms)),
+            [true, false]
+        );
         pushes.keep(second, large(62_000));
-        assert_eq!((pushes.current(62_000)[0].at_ms, pushes.dropped), (62_000, 1));
+        assert_eq!(
+            (pushes.current(62_000)[0].at_ms, pushes.dropped),
+            (62_000, 1)
+        );
         assert_eq!((pushes.current(200_000).len(), pushes.bytes), (0, 0));
     }
 }

@@ -30,25 +30,45 @@ impl Series {
 
     /// Returns roughly the memory that the series takes.
     pub(super) fn bytes(&self) -> usize {
-        let labels = self.labels.iter().map(|label| size_of_val(label) + label.0.len() + label.1.len());
+        let labels = self
+            .labels
+            .iter()
+            .map(|label| size_of_val(label) + label.0.len() + label.1.len());
         size_of::<Self>() + self.name.len() + labels.sum::<usize>()
     }
 }
 
 /// Returns the subscribed sums and gauges that have a value, each series once.
-pub(super) fn decode(bytes: &[u8], subscription: &Subscription) -> Result<Vec<Series>, DecodeError> {
+pub(super) fn decode(
+    bytes: &[u8],
+    subscription: &Subscription,
+) -> Result<Vec<Series>, DecodeError> {
     let mut series = Vec::new();
     for pushed in MetricsData::decode(bytes)?.resources {
         let metrics = pushed.scopes.iter().flat_map(|scope| &scope.metrics);
         for metric in metrics.filter(|metric| subscription.covers(&metric.name)) {
-            let Some(numbers) = metric.sum.as_ref().or(metric.gauge.as_ref()) else { continue };
+            let Some(numbers) = metric.sum.as_ref().or(metric.gauge.as_ref()) else {
+                continue;
+            };
             let is_counter = numbers.is_monotonic && numbers.temporality == TEMPORALITY_CUMULATIVE;
-            let kind = if is_counter { Kind::Counter } else { Kind::Gauge };
+            let kind = if is_counter {
+                Kind::Counter
+            } else {
+                Kind::Gauge
+            };
             for point in numbers.points.iter().take(CLIENT_SERIES_MAX - series.len()) {
-                let value = point.double.or(point.integer.map(|it| it as f64)).filter(|it| it.is_finite());
+                let value = point
+                    .double
+                    .or(point.integer.map(|it| it as f64))
+                    .filter(|it| it.is_finite());
                 series.extend(value.map(|value| {
                     let labels = labels(pushed.resource.attributes.iter().chain(&point.attributes));
-                    Series { name: name(&metric.name), labels, kind, value }
+                    Series {
+                        name: name(&metric.name),
+                        labels,
+                        kind,
+                        value,
+                    }
                 }));
             }
         }
@@ -60,14 +80,19 @@ pub(super) fn decode(bytes: &[u8], subscription: &Subscription) -> Result<Vec<Se
 }
 
 fn name(metric: &str) -> String {
-    let prefix = if metric.starts_with("org.apache.kafka.") { "" } else { "client_" };
+    let prefix = if metric.starts_with("org.apache.kafka.") {
+        ""
+    } else {
+        "client_"
+    };
     prefix.to_owned() + &identifier(metric)
 }
 
 fn labels<'a>(attributes: impl Iterator<Item = &'a KeyValue>) -> Vec<(String, String)> {
     let labels = attributes.take(CLIENT_LABELS_MAX).filter_map(|attribute| {
         let (name, value) = (identifier(&attribute.key), attribute.text()?);
-        let is_free = name.starts_with(|it: char| it.is_ascii_alphabetic()) && !name.starts_with(OWN_LABELS);
+        let is_free =
+            name.starts_with(|it: char| it.is_ascii_alphabetic()) && !name.starts_with(OWN_LABELS);
         (is_free && !value.is_empty()).then_some((name, value))
     });
     labels.collect::<BTreeMap<_, _>>().into_iter().collect()
@@ -82,7 +107,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::metrics::otlp::messages::{Metric, NumberPoint, Numbers, ResourceMetrics, ScopeMetrics};
+    use crate::metrics::otlp::messages::{
+        Metric, NumberPoint, Numbers, ResourceMetrics, ScopeMetrics,
+    };
 
     fn push(name: &str, keys: &[&str], values: &[f64]) -> Vec<u8> {
         let attributes: Vec<_> = keys.iter().map(|key| KeyValue::new(key, "v")).collect();
@@ -91,26 +118,50 @@ mod tests {
             attributes: attributes.clone(),
             ..Default::default()
         };
-        let gauge = Some(Numbers { points: values.iter().map(point).collect(), ..Default::default() });
+        let gauge = Some(Numbers {
+            points: values.iter().map(point).collect(),
+            ..Default::default()
+        });
         let scopes = vec![ScopeMetrics {
             scope: None,
-            metrics: vec![Metric { name: name.into(), gauge, ..Default::default() }],
+            metrics: vec![Metric {
+                name: name.into(),
+                gauge,
+                ..Default::default()
+            }],
         }];
-        MetricsData { resources: vec![ResourceMetrics { scopes, ..Default::default() }] }.encode_to_vec()
+        MetricsData {
+            resources: vec![ResourceMetrics {
+                scopes,
+                ..Default::default()
+            }],
+        }
+        .encode_to_vec()
     }
 
     fn to(prefix: &str) -> Subscription {
-        Subscription { prefixes: [prefix.to_owned()].into(), interval_ms: 100 }
+        Subscription {
+            prefixes: [prefix.to_owned()].into(),
+            interval_ms: 100,
+        }
     }
 
     #[test]
     fn a_client_cannot_pose_as_the_broker_or_break_the_page() {
         let keys = ["a.b", "a_b", "__name__", "client.id", "1", ""];
         let bytes = push("process_threads 1\n", &keys, &[f64::NAN, 2.0, 3.0]);
-        let (name, labels) = ("client_process_threads_1_".into(), vec![("a_b".into(), "v".into())]);
+        let (name, labels) = (
+            "client_process_threads_1_".into(),
+            vec![("a_b".into(), "v".into())],
+        );
         assert_eq!(
             decode(&bytes, &to("*")),
-            Ok(vec![Series { name, labels, kind: Kind::Gauge, value: 2.0 }])
+            Ok(vec![Series {
+                name,
+                labels,
+                kind: Kind::Gauge,
+                value: 2.0
+            }])
         );
         assert_eq!(decode(&bytes, &to("org.")), Ok(vec![]));
     }

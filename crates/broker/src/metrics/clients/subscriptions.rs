@@ -28,7 +28,9 @@ impl Subscription {
     }
 
     pub(super) fn covers(&self, metric: &str) -> bool {
-        self.prefixes.iter().any(|prefix| prefix == ALL || metric.starts_with(prefix))
+        self.prefixes
+            .iter()
+            .any(|prefix| prefix == ALL || metric.starts_with(prefix))
     }
 }
 
@@ -55,21 +57,30 @@ impl Subscriptions {
 
     /// Returns the subscription of a client, which is given as selectors with their values.
     pub(super) fn of(&self, client: &[(&str, String)]) -> Subscription {
-        let matching =
-            || self.0.iter().filter(|rule| rule.matches(client)).filter_map(|rule| rule.config.as_ref());
+        let matching = || {
+            self.0
+                .iter()
+                .filter(|rule| rule.matches(client))
+                .filter_map(|rule| rule.config.as_ref())
+        };
         let mut prefixes: BTreeSet<_> = matching().flat_map(|it| &it.metrics).cloned().collect();
         if prefixes.contains(ALL) {
             prefixes.retain(|prefix| prefix == ALL);
         }
         let intervals = matching().map(|it| it.interval_ms);
-        Subscription { prefixes, interval_ms: intervals.fold(INTERVAL_MS_DEFAULT, i32::min) }
+        Subscription {
+            prefixes,
+            interval_ms: intervals.fold(INTERVAL_MS_DEFAULT, i32::min),
+        }
     }
 }
 
 impl Rule {
     fn new(settings: &ConfigMap) -> Self {
         let config = ClientMetricsConfig::new(&values(settings.iter()))
-            .inspect_err(|error| tracing::warn!("a client metrics subscription selects no client: {error}"))
+            .inspect_err(|error| {
+                tracing::warn!("a client metrics subscription selects no client: {error}")
+            })
             .ok();
         let compile = |entry: &String| {
             let (selector, pattern) = entry.split_once('=')?;
@@ -80,8 +91,14 @@ impl Rule {
             });
             Some((selector.trim().to_owned(), regex.ok()?))
         };
-        let patterns = config.as_ref().and_then(|config| config.selectors.iter().map(compile).collect());
-        Self { settings: settings.clone(), config, patterns }
+        let patterns = config
+            .as_ref()
+            .and_then(|config| config.selectors.iter().map(compile).collect());
+        Self {
+            settings: settings.clone(),
+            config,
+            patterns,
+        }
     }
 
     fn matches(&self, client: &[(&str, String)]) -> bool {
@@ -92,9 +109,13 @@ impl Rule {
                 };
                 regex.matches(value).inspect_err(warn) == Ok(true)
             };
-            client.iter().any(|(name, value)| name == selector && matches(value))
+            client
+                .iter()
+                .any(|(name, value)| name == selector && matches(value))
         };
-        self.patterns.as_ref().is_some_and(|patterns| patterns.iter().all(holds))
+        self.patterns
+            .as_ref()
+            .is_some_and(|patterns| patterns.iter().all(holds))
     }
 }
 
@@ -106,7 +127,13 @@ mod tests {
     fn matching_subscriptions_are_united() {
         let rule = |metrics, interval, patterns| {
             Rule::new(
-                &[("metrics", metrics), ("interval.ms", interval), ("match", patterns)].into_iter().collect(),
+                &[
+                    ("metrics", metrics),
+                    ("interval.ms", interval),
+                    ("match", patterns),
+                ]
+                .into_iter()
+                .collect(),
             )
         };
         let subscriptions = Subscriptions(vec![
@@ -116,8 +143,10 @@ mod tests {
             rule("d", "100", "client_id=("),
         ]);
         let of = |id: &str| {
-            let it =
-                subscriptions.of(&[("client_id", id.to_owned()), ("client_source_port", "7".to_owned())]);
+            let it = subscriptions.of(&[
+                ("client_id", id.to_owned()),
+                ("client_source_port", "7".to_owned()),
+            ]);
             (it.prefixes.into_iter().collect::<String>(), it.interval_ms)
         };
         assert_eq!(of("a-shop-1"), ("ab".to_owned(), 9000));

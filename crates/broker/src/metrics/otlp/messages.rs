@@ -122,14 +122,23 @@ impl KeyValue {
     pub(crate) fn new(key: &str, value: impl ToString) -> Self {
         Self {
             key: key.to_owned(),
-            value: AnyValue { string: Some(value.to_string()), ..AnyValue::default() },
+            value: AnyValue {
+                string: Some(value.to_string()),
+                ..AnyValue::default()
+            },
         }
     }
 
     /// Returns the value as a label. `None` if the value is no string, integer or boolean.
     pub(crate) fn text(&self) -> Option<String> {
-        let AnyValue { string, boolean, integer } = &self.value;
+        let AnyValue {
+            string,
+            boolean,
+            integer,
+        } = &self.value;
         let string = string.as_deref().map(|it| shortened(it).to_owned());
-        string.or(integer.map(|it| it.to_string())).or(boolean.map(|it| it.to_string()))
+        string
+            .or(integer.map(|it| it.to_string()))
+            .or(boolean.map(|it| it.to_string()))
     }
 }

@@ -11,8 +11,8 @@ use std::sync::{Arc, Weak};
 use prost::Message;
 
 use self::messages::{
-    ExportResponse, KeyValue, MetricsData, Resource, ResourceMetrics, ResourceSpans, Scope, ScopeMetrics,
-    ScopeSpans, TracesData,
+    ExportResponse, KeyValue, MetricsData, Resource, ResourceMetrics, ResourceSpans, Scope,
+    ScopeMetrics, ScopeSpans, TracesData,
 };
 pub(super) use self::points::Points;
 pub use self::spans::Sampling;
@@ -35,9 +35,21 @@ impl Telemetry {
         resource: &[(String, String)],
         sampling: Option<Sampling>,
     ) -> Self {
-        let attributes = resource.iter().map(|(key, value)| KeyValue::new(key, value)).collect();
-        let spans = sampling.map(|it| metrics.spans.get_or_init(|| Arc::new(Spans::new(it))).clone());
-        Self { metrics: Arc::downgrade(metrics), resource: Resource { attributes }, spans }
+        let attributes = resource
+            .iter()
+            .map(|(key, value)| KeyValue::new(key, value))
+            .collect();
+        let spans = sampling.map(|it| {
+            metrics
+                .spans
+                .get_or_init(|| Arc::new(Spans::new(it)))
+                .clone()
+        });
+        Self {
+            metrics: Arc::downgrade(metrics),
+            resource: Resource { attributes },
+            spans,
+        }
     }
 
     /// Returns everything on `/metrics` as an `ExportMetricsServiceRequest`; `None` if the node is gone.
@@ -48,11 +60,18 @@ impl Telemetry {
         let page = Page::with_points(Points::new(metrics.started_ms, now_ms));
         let (filled, scraped) = std::sync::mpsc::channel();
         let environment = metrics.node().environment().clone();
-        environment
-            .spawn(Place::Control, move || async move { _ = filled.send(scrape::fill(metrics, page).await) });
+        environment.spawn(Place::Control, move || async move {
+            _ = filled.send(scrape::fill(metrics, page).await)
+        });
         let page = scraped.recv().ok()?.ok()?;
-        let scopes = vec![ScopeMetrics { scope: scope(), metrics: page.into_points()?.finish() }];
-        let resources = vec![ResourceMetrics { resource: self.resource.clone(), scopes }];
+        let scopes = vec![ScopeMetrics {
+            scope: scope(),
+            metrics: page.into_points()?.finish(),
+        }];
+        let resources = vec![ResourceMetrics {
+            resource: self.resource.clone(),
+            scopes,
+        }];
         Some(MetricsData { resources }.encode_to_vec())
     }
 
@@ -61,20 +80,31 @@ impl Telemetry {
         let spans = Some(self.spans.as_ref()?.take()).filter(|spans| !spans.is_empty())?;
         let resources = vec![ResourceSpans {
             resource: self.resource.clone(),
-            scopes: vec![ScopeSpans { scope: scope(), spans }],
+            scopes: vec![ScopeSpans {
+                scope: scope(),
+                spans,
+            }],
         }];
         Some(TracesData { resources }.encode_to_vec())
     }
 
     /// Says what a collector's answer to an export rejects; `None` if it took everything.
     pub fn rejection(answer: &[u8]) -> Option<String> {
-        let partial = ExportResponse::decode(answer).ok()?.partial_success.filter(|it| it.rejected > 0)?;
-        Some(format!("the collector rejects {} points or spans: {:?}", partial.rejected, partial.message))
+        let partial = ExportResponse::decode(answer)
+            .ok()?
+            .partial_success
+            .filter(|it| it.rejected > 0)?;
+        Some(format!(
+            "the collector rejects {} points or spans: {:?}",
+            partial.rejected, partial.message
+        ))
     }
 }
 
 fn scope() -> Option<Scope> {
-    Some(Scope { name: "klamm".to_owned() })
+    Some(Scope {
+        name: "klamm".to_owned(),
+    })
 }
 
 fn nanoseconds(milliseconds: i64) -> u64 {

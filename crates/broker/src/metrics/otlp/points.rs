@@ -19,11 +19,20 @@ pub(in crate::metrics) struct Points {
 impl Points {
     pub(super) fn new(started_ms: i64, now_ms: i64) -> Self {
         let (start_ns, time_ns) = (nanoseconds(started_ms), nanoseconds(now_ms));
-        Self { metrics: Vec::new(), open: HistogramPoint::default(), start_ns, time_ns }
+        Self {
+            metrics: Vec::new(),
+            open: HistogramPoint::default(),
+            start_ns,
+            time_ns,
+        }
     }
 
     pub(in crate::metrics) fn family(&mut self, name: &str, kind: Kind, help: &str) {
-        let mut metric = Metric { name: name.to_owned(), description: help.to_owned(), ..Metric::default() };
+        let mut metric = Metric {
+            name: name.to_owned(),
+            description: help.to_owned(),
+            ..Metric::default()
+        };
         // Only a unit that the name has already: a receiver for Prometheus would append another to the name.
         metric.unit = match name.trim_end_matches("_total").rsplit('_').next() {
             Some("bytes") => "By".to_owned(),
@@ -34,19 +43,39 @@ impl Points {
         match kind {
             Kind::Gauge => metric.gauge = Some(Numbers::default()),
             Kind::Counter => {
-                metric.sum = Some(Numbers { points: Vec::new(), temporality, is_monotonic: true })
+                metric.sum = Some(Numbers {
+                    points: Vec::new(),
+                    temporality,
+                    is_monotonic: true,
+                })
             }
-            Kind::Histogram => metric.histogram = Some(Histogram { points: Vec::new(), temporality }),
+            Kind::Histogram => {
+                metric.histogram = Some(Histogram {
+                    points: Vec::new(),
+                    temporality,
+                })
+            }
         }
         self.metrics.push(metric);
     }
 
     /// Adds a sample to the last family.
     pub(in crate::metrics) fn sample(&mut self, suffix: &str, labels: &[Label<'_>], value: f64) {
-        let Self { start_ns, time_ns, .. } = *self;
-        let Some(metric) = self.metrics.last_mut() else { return };
-        let attributes = labels.iter().map(|(name, value)| KeyValue::new(name, value)).collect();
-        match (metric.gauge.as_mut().or(metric.sum.as_mut()), &mut metric.histogram, suffix) {
+        let Self {
+            start_ns, time_ns, ..
+        } = *self;
+        let Some(metric) = self.metrics.last_mut() else {
+            return;
+        };
+        let attributes = labels
+            .iter()
+            .map(|(name, value)| KeyValue::new(name, value))
+            .collect();
+        match (
+            metric.gauge.as_mut().or(metric.sum.as_mut()),
+            &mut metric.histogram,
+            suffix,
+        ) {
             (Some(numbers), ..) => {
                 numbers.points.push(NumberPoint {
                     start_ns,
@@ -71,16 +100,27 @@ impl Points {
 
     /// A bucket of Prometheus includes the smaller ones; one of OTLP does not.
     fn bucket(&mut self, labels: &[Label<'_>], cumulative: u64) {
-        let bound = labels.iter().find(|(name, _)| *name == "le").and_then(|(_, it)| it.parse::<f64>().ok());
-        self.open.bounds.extend(bound.filter(|bound| bound.is_finite()));
-        self.open.bucket_counts.push(cumulative.saturating_sub(self.open.count));
+        let bound = labels
+            .iter()
+            .find(|(name, _)| *name == "le")
+            .and_then(|(_, it)| it.parse::<f64>().ok());
+        self.open
+            .bounds
+            .extend(bound.filter(|bound| bound.is_finite()));
+        self.open
+            .bucket_counts
+            .push(cumulative.saturating_sub(self.open.count));
         self.open.count = cumulative;
     }
 
     /// Returns the families that have samples; some receivers refuse the others.
     pub(super) fn finish(mut self) -> Vec<Metric> {
         self.metrics.retain(|metric| {
-            metric.gauge.iter().chain(&metric.sum).any(|it| !it.points.is_empty())
+            metric
+                .gauge
+                .iter()
+                .chain(&metric.sum)
+                .any(|it| !it.points.is_empty())
                 || metric.histogram.iter().any(|it| !it.points.is_empty())
         });
         self.metrics
@@ -112,6 +152,9 @@ mod tests {
             bounds: vec![0.5, 2.0],
             attributes: vec![KeyValue::new("api", "Fetch")],
         };
-        assert_eq!(points.finish().remove(0).histogram.unwrap().points, [point.clone(), point]);
+        assert_eq!(
+            points.finish().remove(0).histogram.unwrap().points,
+            [point.clone(), point]
+        );
     }
 }

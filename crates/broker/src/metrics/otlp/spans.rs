@@ -38,7 +38,11 @@ pub(crate) struct Spans {
 
 impl Spans {
     pub(super) fn new(sampling: Sampling) -> Self {
-        Self { sampling, requests: AtomicU64::new(0), ended: Mutex::default() }
+        Self {
+            sampling,
+            requests: AtomicU64::new(0),
+            ended: Mutex::default(),
+        }
     }
 
     pub(super) fn take(&self) -> Vec<Span> {
@@ -54,14 +58,22 @@ impl Spans {
         received_at: Instant,
         outcome: Outcome,
     ) -> Outcome {
-        let Some(spans) = self.begin(metrics, peer, frame, received_at) else { return outcome };
+        let Some(spans) = self.begin(metrics, peer, frame, received_at) else {
+            return outcome;
+        };
         let (queue, no_errors) = (self.clone(), Vec::new());
         let later = |spans, answer: LaterResponse| -> LaterResponse {
-            Box::pin(async move { answer.await.inspect(|it| queue.end(spans, received_at, &it.error_codes)) })
+            Box::pin(async move {
+                answer
+                    .await
+                    .inspect(|it| queue.end(spans, received_at, &it.error_codes))
+            })
         };
         let errors = match outcome {
             Outcome::Later(answer) => return Outcome::Later(later(spans, answer)),
-            Outcome::BlocksConnection(answer) => return Outcome::BlocksConnection(later(spans, answer)),
+            Outcome::BlocksConnection(answer) => {
+                return Outcome::BlocksConnection(later(spans, answer));
+            }
             Outcome::Respond(ref response) | Outcome::Last(ref response) => &response.error_codes,
             Outcome::Silent => &no_errors,
         };
@@ -69,12 +81,21 @@ impl Spans {
         outcome
     }
 
-    fn begin(&self, metrics: &Metrics, peer: &Peer, frame: &[u8], received_at: Instant) -> Option<Vec<Span>> {
+    fn begin(
+        &self,
+        metrics: &Metrics,
+        peer: &Peer,
+        frame: &[u8],
+        received_at: Instant,
+    ) -> Option<Vec<Span>> {
         let mut body = Reader::new(frame);
         let (api, header) = header::decode_request(&mut body).ok()?;
         let mut spans = Vec::new();
         if api == ApiKey::Produce && self.sampling.follows_parents {
-            spans = children(metrics, &ProduceRequest::decode(&mut body, header.request_api_version).ok()?);
+            spans = children(
+                metrics,
+                &ProduceRequest::decode(&mut body, header.request_api_version).ok()?,
+            );
         }
         if spans.is_empty() && self.samples_next() {
             spans.push(Span {
@@ -102,16 +123,25 @@ impl Spans {
 
     /// Multiples of the golden ratio spread evenly, and do not fall in step with a client's requests.
     fn samples_next(&self) -> bool {
-        let position = self.requests.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
+        let position = self
+            .requests
+            .fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
         (position as f64 / u64::MAX as f64) < self.sampling.ratio
     }
 
     fn end(&self, spans: Vec<Span>, received_at: Instant, errors: &[ErrorCode]) {
-        let status = errors.first().map(|error| Status { message: error.to_string(), code: STATUS_ERROR });
+        let status = errors.first().map(|error| Status {
+            message: error.to_string(),
+            code: STATUS_ERROR,
+        });
         let took_ns = received_at.elapsed().as_nanos() as u64;
         let mut ended = self.ended.lock();
         for span in spans.into_iter().take(SPANS_QUEUED_MAX - ended.len()) {
-            ended.push(Span { end_ns: span.start_ns + took_ns, status: status.clone(), ..span });
+            ended.push(Span {
+                end_ns: span.start_ns + took_ns,
+                status: status.clone(),
+                ..span
+            });
         }
     }
 }
@@ -123,12 +153,21 @@ fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
         batch_bytes_max: TRACED_BATCH_BYTES_MAX,
     };
     let (hosted, mut spans) = (metrics.replicas().hosted(), Vec::new());
-    let partitions =
-        request.topic_data.iter().flat_map(|topic| topic.partition_data.iter().map(move |it| (topic, it)));
+    let partitions = request
+        .topic_data
+        .iter()
+        .flat_map(|topic| topic.partition_data.iter().map(move |it| (topic, it)));
     for (topic, partition) in partitions.take(TRACES_PER_REQUEST_MAX) {
-        let name = hosted.by_id(topic.topic_id).map_or(&*topic.name, |hosted| hosted.name());
-        let batch = partition.records.as_ref().and_then(|records| Batch::parse(records.as_bytes()?).ok());
-        let Some(Ok(mut records)) = batch.map(|batch| batch.records(limits)) else { continue };
+        let name = hosted
+            .by_id(topic.topic_id)
+            .map_or(&*topic.name, |hosted| hosted.name());
+        let batch = partition
+            .records
+            .as_ref()
+            .and_then(|records| Batch::parse(records.as_bytes()?).ok());
+        let Some(Ok(mut records)) = batch.map(|batch| batch.records(limits)) else {
+            continue;
+        };
         while spans.len() < TRACES_PER_REQUEST_MAX
             && let Ok(Some(record)) = records.next_record()
         {
@@ -151,9 +190,11 @@ fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
 /// Returns the trace id and span id of a W3C `traceparent`; `None` if it is malformed or not sampled.
 fn sampled_parent(header: &[u8]) -> Option<(u128, u64)> {
     let mut fields = std::str::from_utf8(header).ok()?.split('-');
-    let mut hex = |digits| u128::from_str_radix(fields.next().filter(|it| it.len() == digits)?, 16).ok();
+    let mut hex =
+        |digits| u128::from_str_radix(fields.next().filter(|it| it.len() == digits)?, 16).ok();
     let (version, trace_id, span_id, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
-    (version != 0xff && trace_id != 0 && span_id != 0 && flags & 1 == 1).then_some((trace_id, span_id as u64))
+    (version != 0xff && trace_id != 0 && span_id != 0 && flags & 1 == 1)
+        .then_some((trace_id, span_id as u64))
 }
 
 #[cfg(test)]
@@ -162,20 +203,33 @@ mod tests {
 
     #[test]
     fn only_sampled_parents_are_followed() {
-        let parent =
-            |trace: u8, flags| sampled_parent(format!("00-{trace:032x}-{:016x}-{flags}", 9).as_bytes());
+        let parent = |trace: u8, flags| {
+            sampled_parent(format!("00-{trace:032x}-{:016x}-{flags}", 9).as_bytes())
+        };
         assert_eq!(parent(200, "01"), Some((200, 9)));
         assert_eq!(
-            [parent(200, "00"), parent(0, "01"), parent(200, "1"), sampled_parent(b"\xff-")],
+            [
+                parent(200, "00"),
+                parent(0, "01"),
+                parent(200, "1"),
+                sampled_parent(b"\xff-")
+            ],
             [None; 4]
         );
     }
 
     #[test]
     fn the_ratio_holds_and_the_queue_is_bounded() {
-        let spans = Spans::new(Sampling { ratio: 0.1, follows_parents: true });
+        let spans = Spans::new(Sampling {
+            ratio: 0.1,
+            follows_parents: true,
+        });
         assert!((98..=102).contains(&(0..1000).filter(|_| spans.samples_next()).count()));
-        spans.end(vec![Span::default(); SPANS_QUEUED_MAX + 1], Instant::now(), &[]);
+        spans.end(
+            vec![Span::default(); SPANS_QUEUED_MAX + 1],
+            Instant::now(),
+            &[],
+        );
         assert_eq!(spans.take().len(), SPANS_QUEUED_MAX);
     }
 }

@@ -73,7 +73,9 @@ impl Appended {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AppendError {
     /// This broker does not lead the partition.
-    #[error("this broker does not lead the partition; broker {leader_id} does, in epoch {leader_epoch}")]
+    #[error(
+        "this broker does not lead the partition; broker {leader_id} does, in epoch {leader_epoch}"
+    )]
     NotLeader { leader_id: i32, leader_epoch: i32 },
     /// The ISR is smaller than `min.insync.replicas`, and the append has `acks=all`.
     #[error("fewer replicas are in sync than min.insync.replicas")]
@@ -120,7 +122,9 @@ impl AppendError {
                 ProducerError::InvalidEpoch { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
                 ProducerError::OutOfOrderSequence { .. } => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
                 ProducerError::InvalidTransactionState { .. } => ErrorCode::INVALID_TXN_STATE,
-                ProducerError::CoordinatorFenced { .. } => ErrorCode::TRANSACTION_COORDINATOR_FENCED,
+                ProducerError::CoordinatorFenced { .. } => {
+                    ErrorCode::TRANSACTION_COORDINATOR_FENCED
+                }
             },
         }
     }
@@ -139,7 +143,11 @@ pub(crate) struct TransactionRules {
 
 impl TransactionRules {
     fn apply(self, how: LeaderAppend) -> LeaderAppend {
-        LeaderAppend { is_transaction_v2: self.raises_epoch, verification: self.verification, ..how }
+        LeaderAppend {
+            is_transaction_v2: self.raises_epoch,
+            verification: self.verification,
+            ..how
+        }
     }
 }
 
@@ -153,7 +161,9 @@ impl Partition {
         now_ms: i64,
         due_flushes: &mut DueFlushes,
     ) -> Result<Appended, AppendError> {
-        self.append_as(batch, acks, due_flushes, |epoch| rules.apply(LeaderAppend::client(epoch, now_ms)))
+        self.append_as(batch, acks, due_flushes, |epoch| {
+            rules.apply(LeaderAppend::client(epoch, now_ms))
+        })
     }
 
     /// Appends a batch of one of this broker's own machines.
@@ -175,8 +185,15 @@ impl Partition {
         raises_epoch: bool,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        let rules = TransactionRules { raises_epoch, verification: None };
-        self.append_own(marker.to_batch(producer_id, producer_epoch, now_ms), rules, now_ms)
+        let rules = TransactionRules {
+            raises_epoch,
+            verification: None,
+        };
+        self.append_own(
+            marker.to_batch(producer_id, producer_epoch, now_ms),
+            rules,
+            now_ms,
+        )
     }
 
     fn append_as(
@@ -191,13 +208,17 @@ impl Partition {
         let leadership = self.leadership();
         if !leadership.is_here {
             let (leader_id, leader_epoch) = (leadership.leader_id, leadership.leader_epoch);
-            return Err(AppendError::NotLeader { leader_id, leader_epoch });
+            return Err(AppendError::NotLeader {
+                leader_id,
+                leader_epoch,
+            });
         }
         self.check_writable(batch.header().attributes.is_control())?;
         // Checked before the append, so that a producer which tries again leaves no duplicates. The
         // ISR may still shrink before the commit, so `settled` checks it once more.
         if acks == Acks::All && !leadership.is_alone {
-            self.check_isr(&leadership).map_err(|_| AppendError::NotEnoughReplicas)?;
+            self.check_isr(&leadership)
+                .map_err(|_| AppendError::NotEnoughReplicas)?;
         }
         let (log, appended) = self.append_to_log(&batch, how(leadership.leader_epoch))?;
         let end_offset = appended.last_offset + 1;
@@ -224,7 +245,12 @@ impl Partition {
     }
 
     /// Wakes the followers and consumers that wait for records. Returns the high watermark.
-    pub(super) fn announce_append(&self, leadership: &Leadership, log: &Log, end_offset: i64) -> i64 {
+    pub(super) fn announce_append(
+        &self,
+        leadership: &Leadership,
+        log: &Log,
+        end_offset: i64,
+    ) -> i64 {
         if !leadership.is_alone {
             self.note_own_append();
             self.log_end_waiters.advance(end_offset);
@@ -268,9 +294,14 @@ impl Partition {
         if self.appends_fail.load(Ordering::Relaxed) == refusal.is_some() {
             return;
         }
-        self.appends_fail.store(refusal.is_some(), Ordering::Relaxed);
+        self.appends_fail
+            .store(refusal.is_some(), Ordering::Relaxed);
         if let Some(error) = refusal {
-            tracing::error!("{}-{} cannot be appended to: {error}", self.topic, self.index);
+            tracing::error!(
+                "{}-{} cannot be appended to: {error}",
+                self.topic,
+                self.index
+            );
         }
     }
 
@@ -288,7 +319,11 @@ impl Partition {
     /// `REQUEST_TIMED_OUT` at the deadline, `NOT_LEADER_OR_FOLLOWER` when the leader changed,
     /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` when fewer replicas than wanted have it, `KAFKA_STORAGE_ERROR` when
     /// the flush failed. The records may be there all the same.
-    pub(crate) async fn settled(&self, appended: &Appended, deadline: Instant) -> Result<(), ErrorCode> {
+    pub(crate) async fn settled(
+        &self,
+        appended: &Appended,
+        deadline: Instant,
+    ) -> Result<(), ErrorCode> {
         let settling = async {
             match appended.awaits {
                 Awaits::Nothing => Ok(()),
@@ -299,7 +334,9 @@ impl Partition {
                 }
             }
         };
-        timeout_at(deadline, settling).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
+        timeout_at(deadline, settling)
+            .await
+            .unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))
     }
 
     /// Waits until what was appended is committed, without a deadline.
@@ -307,7 +344,9 @@ impl Partition {
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` or `KAFKA_STORAGE_ERROR`.
     pub(crate) async fn committed(&self, appended: &Appended) -> Result<(), ErrorCode> {
-        self.commits(appended.end_offset, appended.leader_epoch).await.map(drop)
+        self.commits(appended.end_offset, appended.leader_epoch)
+            .await
+            .map(drop)
     }
 
     /// Waits until the records below `end_offset` are committed, which this broker had in its log
@@ -315,7 +354,11 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::committed`].
-    pub(crate) async fn commits(&self, end_offset: i64, leader_epoch: i32) -> Result<i64, ErrorCode> {
+    pub(crate) async fn commits(
+        &self,
+        end_offset: i64,
+        leader_epoch: i32,
+    ) -> Result<i64, ErrorCode> {
         let woken = Arc::new(Notify::new());
         loop {
             // Registered before the read, so that an advance in between is not missed.

@@ -7,7 +7,9 @@ use std::task::Waker;
 use klamm_log::{ReadError, ReadHint, Slice};
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
-use klamm_protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch};
+use klamm_protocol::messages::fetch_response::{
+    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch,
+};
 use klamm_replica::{FollowerFetch, IsrProposal, PartitionAnswer, Wanted};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -27,7 +29,11 @@ pub(crate) enum Isolation {
 
 impl Isolation {
     pub(crate) fn from_wire(level: i8) -> Self {
-        if level == 1 { Self::ReadCommitted } else { Self::ReadUncommitted }
+        if level == 1 {
+            Self::ReadCommitted
+        } else {
+            Self::ReadUncommitted
+        }
     }
 }
 
@@ -100,7 +106,9 @@ impl FetchedPartition {
 
     /// True when the answer must not wait for more bytes.
     pub(crate) fn is_urgent(&self) -> bool {
-        self.error_code.is_error() || self.diverging_epoch.is_some() || self.preferred_read_replica.is_some()
+        self.error_code.is_error()
+            || self.diverging_epoch.is_some()
+            || self.preferred_read_replica.is_some()
     }
 
     /// An answer that sends a consumer elsewhere.
@@ -150,15 +158,27 @@ struct RecentRead {
 impl ReadHints {
     fn get(&self, offset: i64) -> Option<ReadHint> {
         let recent = self.0.lock();
-        recent.hints.iter().flatten().find(|read| read.end_offset == offset).map(|read| read.hint)
+        recent
+            .hints
+            .iter()
+            .flatten()
+            .find(|read| read.end_offset == offset)
+            .map(|read| read.hint)
     }
 
     fn put(&self, slice: &Slice) {
         let Some(hint) = slice.next else { return };
         let mut recent = self.0.lock();
         let Recent { hints, oldest } = &mut *recent;
-        if !hints.iter().flatten().any(|read| read.end_offset == slice.end_offset) {
-            hints[*oldest] = Some(RecentRead { end_offset: slice.end_offset, hint });
+        if !hints
+            .iter()
+            .flatten()
+            .any(|read| read.end_offset == slice.end_offset)
+        {
+            hints[*oldest] = Some(RecentRead {
+                end_offset: slice.end_offset,
+                hint,
+            });
             *oldest = (*oldest + 1) % hints.len();
         }
     }
@@ -195,7 +215,10 @@ impl Partition {
                 leader_id: leadership.leader_id,
                 leader_epoch: leadership.leader_epoch,
             });
-            return FetchedPartition { current_leader, ..FetchedPartition::failed(error_code) };
+            return FetchedPartition {
+                current_leader,
+                ..FetchedPartition::failed(error_code)
+            };
         }
         let log = self.log.load();
         let mut fetched = FetchedPartition {
@@ -215,7 +238,12 @@ impl Partition {
         // must learn where to truncate instead of getting OFFSET_OUT_OF_RANGE.
         match self.diverging_epoch(wanted) {
             Ok(diverging_epoch) => fetched.diverging_epoch = diverging_epoch,
-            Err(error_code) => return FetchedPartition { error_code, ..fetched },
+            Err(error_code) => {
+                return FetchedPartition {
+                    error_code,
+                    ..fetched
+                };
+            }
         }
         if fetched.diverging_epoch.is_some() {
             return fetched;
@@ -223,25 +251,49 @@ impl Partition {
         // Consumers read only up to the offsets that this response reports. Followers read
         // everything, since records are committed only after they have fetched them.
         let end_offset = match reader {
-            Reader::Consumer { isolation: Isolation::ReadUncommitted, .. } => fetched.high_watermark,
-            Reader::Consumer { isolation: Isolation::ReadCommitted, .. } => fetched.last_stable_offset,
+            Reader::Consumer {
+                isolation: Isolation::ReadUncommitted,
+                ..
+            } => fetched.high_watermark,
+            Reader::Consumer {
+                isolation: Isolation::ReadCommitted,
+                ..
+            } => fetched.last_stable_offset,
             Reader::Follower { .. } => offered_end.unwrap_or(i64::MAX),
         };
         // Most partitions of most fetches have nothing new.
         if wanted.fetch_offset == log.log_end_offset() {
-            let is_committed = matches!(reader, Reader::Consumer { isolation: Isolation::ReadCommitted, .. });
-            return FetchedPartition { aborted_transactions: is_committed.then(Vec::new), ..fetched };
+            let is_committed = matches!(
+                reader,
+                Reader::Consumer {
+                    isolation: Isolation::ReadCommitted,
+                    ..
+                }
+            );
+            return FetchedPartition {
+                aborted_transactions: is_committed.then(Vec::new),
+                ..fetched
+            };
         }
         let hint = self.hints.get(wanted.fetch_offset);
-        match log.read(wanted.fetch_offset, end_offset, bytes_max, min_one_batch, hint) {
+        match log.read(
+            wanted.fetch_offset,
+            end_offset,
+            bytes_max,
+            min_one_batch,
+            hint,
+        ) {
             Ok(slice) => self.take_slice(slice, wanted.fetch_offset, reader, &mut fetched),
             Err(error) => fetched.error_code = self.read_error(wanted.fetch_offset, &error),
         }
         // Asked last, because a segment that is evicted during the read takes its aborted transactions along.
         if log.is_remote(wanted.fetch_offset) {
             let is_remote = matches!(reader, Reader::Consumer { .. });
-            let error_code =
-                if is_remote { ErrorCode::NONE } else { ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE };
+            let error_code = if is_remote {
+                ErrorCode::NONE
+            } else {
+                ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
+            };
             return FetchedPartition {
                 error_code,
                 is_remote,
@@ -282,11 +334,24 @@ impl Partition {
         (!part.file.is_cached(part.position, part.length)).then(|| file_slice(part))
     }
 
-    fn take_slice(&self, slice: Slice, offset: i64, reader: Reader, fetched: &mut FetchedPartition) {
-        if matches!(reader, Reader::Consumer { isolation: Isolation::ReadCommitted, .. }) {
+    fn take_slice(
+        &self,
+        slice: Slice,
+        offset: i64,
+        reader: Reader,
+        fetched: &mut FetchedPartition,
+    ) {
+        if matches!(
+            reader,
+            Reader::Consumer {
+                isolation: Isolation::ReadCommitted,
+                ..
+            }
+        ) {
             match self.log.load().aborted_transactions_in(offset, &slice) {
                 Ok(aborted) => {
-                    fetched.aborted_transactions = Some(aborted.iter().map(aborted_transaction).collect())
+                    fetched.aborted_transactions =
+                        Some(aborted.iter().map(aborted_transaction).collect())
                 }
                 Err(error) => {
                     tracing::error!("{}-{}: {error}", self.topic, self.index);
@@ -329,10 +394,17 @@ impl Partition {
         if epoch < 0 {
             return Ok(None);
         }
-        let end = self.log.load().end_offset_for_epoch(epoch).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
+        let end = self
+            .log
+            .load()
+            .end_offset_for_epoch(epoch)
+            .ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
         // Either this log has nothing of the reader's last epoch, or the reader has more of it.
         let is_diverging = end.epoch < epoch || end.end_offset < wanted.fetch_offset;
-        Ok(is_diverging.then_some(EpochEndOffset { epoch: end.epoch, end_offset: end.end_offset }))
+        Ok(is_diverging.then_some(EpochEndOffset {
+            epoch: end.epoch,
+            end_offset: end.end_offset,
+        }))
     }
 
     /// Tells the leader machine how far a follower's log goes, and puts the resulting high
@@ -371,7 +443,10 @@ impl Partition {
 
     fn check_reader(&self, leader_epoch: i32, reader: Reader) -> Result<(), ErrorCode> {
         match reader {
-            Reader::Consumer { from_follower: true, .. } => self.check_replica(leader_epoch),
+            Reader::Consumer {
+                from_follower: true,
+                ..
+            } => self.check_replica(leader_epoch),
             Reader::Consumer { .. } => self.check_leader(leader_epoch),
             Reader::Follower { replica_id, .. } => {
                 self.check_leader(leader_epoch)?;
@@ -389,22 +464,38 @@ impl Partition {
     }
 
     /// Has `waker` woken at the next change, if the reader has all that there is for it.
-    pub(crate) fn watch_if_idle(&self, reader: Reader, wanted: &Wanted, waker: Waker) -> Option<Waiting> {
+    pub(crate) fn watch_if_idle(
+        &self,
+        reader: Reader,
+        wanted: &Wanted,
+        waker: Waker,
+    ) -> Option<Waiting> {
         if let Reader::Follower { replica_id, .. } = reader {
             return self.watch_for_follower(replica_id, wanted, waker);
         }
         // A change is visible before it wakes the waiters, so it is either seen below or wakes this one.
-        let waiting = self.high_watermark_waiters.register_waker(wanted.fetch_offset + 1, waker);
-        let is_served = self.check_reader(wanted.current_leader_epoch, reader).is_ok();
+        let waiting = self
+            .high_watermark_waiters
+            .register_waker(wanted.fetch_offset + 1, waker);
+        let is_served = self
+            .check_reader(wanted.current_leader_epoch, reader)
+            .is_ok();
         (is_served && self.high_watermark() == wanted.fetch_offset).then_some(waiting)
     }
 }
 
 fn file_slice(data: klamm_log::FileSlice) -> FileSlice {
     data.file.expect_reads();
-    FileSlice { source: Arc::new(LogFile(data.file)), position: data.position, length: data.length }
+    FileSlice {
+        source: Arc::new(LogFile(data.file)),
+        position: data.position,
+        length: data.length,
+    }
 }
 
 fn aborted_transaction(entry: &klamm_log::AbortedTransaction) -> AbortedTransaction {
-    AbortedTransaction { producer_id: entry.producer_id, first_offset: entry.first_offset }
+    AbortedTransaction {
+        producer_id: entry.producer_id,
+        first_offset: entry.first_offset,
+    }
 }

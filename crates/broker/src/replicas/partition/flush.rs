@@ -34,8 +34,16 @@ pub(super) struct Flushes {
 impl Flushes {
     /// True when the caller must start the flushing.
     fn request(&self) -> bool {
-        let next = |state| Some(if state == IDLE { RUNNING } else { RUNNING_AND_DUE });
-        self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, next) == Ok(IDLE)
+        let next = |state| {
+            Some(if state == IDLE {
+                RUNNING
+            } else {
+                RUNNING_AND_DUE
+            })
+        };
+        self.state
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, next)
+            == Ok(IDLE)
     }
 
     /// Call before each flush: what is requested from now on needs another one.
@@ -50,7 +58,9 @@ impl Flushes {
 
     /// True when no other flush is due.
     fn end(&self) -> bool {
-        self.state.compare_exchange(RUNNING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        self.state
+            .compare_exchange(RUNNING, IDLE, Ordering::AcqRel, Ordering::Acquire)
+            .is_ok()
     }
 }
 
@@ -100,7 +110,8 @@ impl Partition {
             since_ms => since_ms,
         };
         let is_due = now_ms + period_ms - since_ms > flush_ms;
-        self.unflushed_since_ms.store(if is_due { NEVER } else { since_ms }, Ordering::Relaxed);
+        self.unflushed_since_ms
+            .store(if is_due { NEVER } else { since_ms }, Ordering::Relaxed);
         if is_due {
             self.start_flush();
         }
@@ -110,8 +121,12 @@ impl Partition {
     /// roll at about the same time. Syncing their whole segments then would stall the appends, and with them the relay.
     pub(crate) fn flush_if_grown(self: &Arc<Self>) {
         let size = self.log.load().size();
-        if size.abs_diff(self.flushes.size_at_last_step.load(Ordering::Relaxed)) >= RELAY_FLUSH_STEP_BYTES {
-            self.flushes.size_at_last_step.store(size, Ordering::Relaxed);
+        if size.abs_diff(self.flushes.size_at_last_step.load(Ordering::Relaxed))
+            >= RELAY_FLUSH_STEP_BYTES
+        {
+            self.flushes
+                .size_at_last_step
+                .store(size, Ordering::Relaxed);
             self.start_flush();
         }
     }
@@ -131,12 +146,16 @@ impl Partition {
                 continue;
             }
             let asked = vec![(partition.clone(), Asker::Partition)];
-            partition.environment.executors.run_blocking(Box::new(move || Self::flush_as_asked(asked)));
+            partition
+                .environment
+                .executors
+                .run_blocking(Box::new(move || Self::flush_as_asked(asked)));
         }
         // All partitions of a node have the same queues.
         if let Some((_, first)) = journaled.first() {
-            let mut asked =
-                journaled.iter().map(|(journal, partition)| (journal, *partition, Asker::Partition));
+            let mut asked = journaled
+                .iter()
+                .map(|(journal, partition)| (journal, *partition, Asker::Partition));
             first.flush_queues.push(&mut asked);
         }
     }
@@ -145,7 +164,9 @@ impl Partition {
     pub(super) fn flush_as_asked(asked: Vec<(Arc<Self>, Asker)>) {
         // This comes before the flush reads the log end. An append after it is then either flushed
         // now, or requests another flush.
-        let requested = asked.iter().filter(|(_, asker)| matches!(asker, Asker::Partition));
+        let requested = asked
+            .iter()
+            .filter(|(_, asker)| matches!(asker, Asker::Partition));
         requested.for_each(|(partition, _)| partition.flushes.begin());
         let (partitions, askers): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
         let outcomes = Self::flush_together(&partitions);
@@ -177,14 +198,20 @@ impl Partition {
         let mut flushed = Vec::with_capacity(logs.len());
         for ((partition, log), outcome) in partitions.iter().zip(logs).zip(outcomes) {
             partition.retire_journal_file_if_due(&log);
-            flushed.push(outcome.map(|()| log).inspect_err(|error| partition.log_dirs.note_error(error)));
+            flushed.push(
+                outcome
+                    .map(|()| log)
+                    .inspect_err(|error| partition.log_dirs.note_error(error)),
+            );
         }
         flushed
     }
 
     /// A retirement flushes many logs, so it gets a thread of its own.
     fn retire_journal_file_if_due(&self, log: &Log) {
-        let Some(retirement) = log.journal().and_then(|journal| journal.take_retirement()) else { return };
+        let Some(retirement) = log.journal().and_then(|journal| journal.take_retirement()) else {
+            return;
+        };
         let log_dirs = self.log_dirs.clone();
         self.environment.executors.run_blocking(Box::new(move || {
             if let Err(error) = retirement.run() {
@@ -197,7 +224,9 @@ impl Partition {
     /// Flushes again after a worker has had a turn. The producers that were just acknowledged can
     /// then send their next records in time for this flush.
     fn flush_after_a_turn(self: Arc<Self>) {
-        let place = self.environment.worker_for(self.index.unsigned_abs() as usize, Instant::now());
+        let place = self
+            .environment
+            .worker_for(self.index.unsigned_abs() as usize, Instant::now());
         self.environment.clone().spawn(place, move || async move {
             tokio::task::yield_now().await;
             Self::flush_on_helpers(&[self]);

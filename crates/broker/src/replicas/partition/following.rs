@@ -46,7 +46,11 @@ impl Partition {
         let leadership = self.leadership();
         let log = self.log.load();
         let (fetch_offset, epoch) = match self.first_missing_offset(&log) {
-            Some(gap) => (gap, gap.checked_sub(1).and_then(|before| log.epoch_for_offset(before))),
+            Some(gap) => (
+                gap,
+                gap.checked_sub(1)
+                    .and_then(|before| log.epoch_for_offset(before)),
+            ),
             None => (log.log_end_offset(), log.latest_epoch()),
         };
         (!leadership.is_here).then(|| Position {
@@ -108,12 +112,17 @@ impl Partition {
         let now_ms = self.environment.clock.now_ms();
         let append = || log.append_as_follower(fetched.records, leader_epoch, now_ms);
         let mut appended = append();
-        if let Err(klamm_log::AppendError::UnexpectedOffset { found, log_end_offset }) = appended
+        if let Err(klamm_log::AppendError::UnexpectedOffset {
+            found,
+            log_end_offset,
+        }) = appended
             && found < log_end_offset
             && log_end_offset <= log.log_start_offset().max(fetched.log_start_offset)
         {
             let (topic, index) = (&self.topic, self.index);
-            tracing::info!("{topic}-{index} starts at {found}, with the batch that holds {log_end_offset}");
+            tracing::info!(
+                "{topic}-{index} starts at {found}, with the batch that holds {log_end_offset}"
+            );
             self.hints.clear();
             appended = log
                 .truncate_fully_and_start_at(found, found, now_ms)
@@ -126,10 +135,17 @@ impl Partition {
     }
 
     /// Truncates the log at the point of divergence that the leader has named. Waits for the disk.
-    pub(crate) fn cut_diverging(&self, asked: Position, leader: EpochEnd) -> Result<(), FollowError> {
+    pub(crate) fn cut_diverging(
+        &self,
+        asked: Position,
+        leader: EpochEnd,
+    ) -> Result<(), FollowError> {
         let parting_offset = |log: &Log| {
             let own = log.end_offset_for_epoch(leader.epoch);
-            let own = own.map(|end| EpochEnd { epoch: end.epoch, end_offset: end.end_offset });
+            let own = own.map(|end| EpochEnd {
+                epoch: end.epoch,
+                end_offset: end.end_offset,
+            });
             truncation(leader, own, log.log_end_offset()).offset
         };
         // The slow copy is made before the lock is taken, because applying metadata to all
@@ -152,7 +168,8 @@ impl Partition {
     /// records behind its gap were acknowledged on that basis. The next start counts as unclean,
     /// which takes it out of the ISR if there are other replicas.
     fn first_missing_offset(&self, log: &Log) -> Option<i64> {
-        log.first_missing_offset().filter(|_| !self.has_led.load(Ordering::Relaxed))
+        log.first_missing_offset()
+            .filter(|_| !self.has_led.load(Ordering::Relaxed))
     }
 
     /// Truncates the log at its gap, to fetch everything from there on again. Waits for the disk.
@@ -178,8 +195,10 @@ impl Partition {
         self.check_following(asked)?;
         let log = self.log.load();
         // If the leader no longer has the records of the gap, this log can only start over.
-        let beyond_gap =
-            self.first_missing_offset(&log).filter(|gap| *gap < leader_start).map(|_| leader_start);
+        let beyond_gap = self
+            .first_missing_offset(&log)
+            .filter(|gap| *gap < leader_start)
+            .map(|_| leader_start);
         let out_of_range = match beyond_gap {
             Some(offset) => OutOfRange::StartOver { offset },
             None => out_of_range(log.log_end_offset(), leader_start, leader_end),
@@ -189,10 +208,15 @@ impl Partition {
             OutOfRange::Truncate { offset } => self.truncate_to(offset),
             OutOfRange::StartOver { offset } => {
                 let (topic, index) = (&self.topic, self.index);
-                tracing::warn!("{topic}-{index}: starting over at {offset}, where the leader's log begins");
+                tracing::warn!(
+                    "{topic}-{index}: starting over at {offset}, where the leader's log begins"
+                );
                 let now_ms = self.environment.clock.now_ms();
                 self.hints.clear();
-                self.finish_truncation(&log, log.truncate_fully_and_start_at(offset, offset, now_ms))
+                self.finish_truncation(
+                    &log,
+                    log.truncate_fully_and_start_at(offset, offset, now_ms),
+                )
             }
         }
     }
@@ -207,18 +231,28 @@ impl Partition {
         );
         self.hints.clear();
         let now_ms = self.environment.clock.now_ms();
-        self.finish_truncation(&log, log.truncate_fully_and_start_at(leader_start, leader_start, now_ms))
+        self.finish_truncation(
+            &log,
+            log.truncate_fully_and_start_at(leader_start, leader_start, now_ms),
+        )
     }
 
     /// Replaces the log by an empty one behind the records in tiered storage. Waits for the disk.
-    pub(crate) fn start_from_tier(&self, asked: Position, start: &TierStart) -> Result<(), FollowError> {
+    pub(crate) fn start_from_tier(
+        &self,
+        asked: Position,
+        start: &TierStart,
+    ) -> Result<(), FollowError> {
         let _leader = self.leader.lock();
         self.check_following(asked)?;
         let log = self.log();
         self.hints.clear();
         let started = log.start_from_tier(start, self.environment.clock.now_ms());
         // The log may have been emptied even if the start is postponed.
-        if started.as_ref().is_err_and(StorageError::postpones_truncation) {
+        if started
+            .as_ref()
+            .is_err_and(StorageError::postpones_truncation)
+        {
             self.log_dirs.checkpoint_cut(&log)?;
         }
         self.finish_truncation(&log, started)
@@ -230,27 +264,43 @@ impl Partition {
         let high_watermark = log.high_watermark();
         let (topic, index) = (&self.topic, self.index);
         if offset < end {
-            self.log_dirs.checkpoint_before_cut(&log).inspect_err(|error| {
-                tracing::error!("{topic}-{index}: the truncation is tried again: {error}");
-            })?;
+            self.log_dirs
+                .checkpoint_before_cut(&log)
+                .inspect_err(|error| {
+                    tracing::error!("{topic}-{index}: the truncation is tried again: {error}");
+                })?;
         }
         if offset < high_watermark {
             tracing::warn!(
                 "{topic}-{index}: truncated to {offset}, below its high watermark {high_watermark}"
             );
         } else if offset < end {
-            tracing::info!("{topic}-{index}: truncated to {offset}, where it diverged from the leader's log");
+            tracing::info!(
+                "{topic}-{index}: truncated to {offset}, where it diverged from the leader's log"
+            );
         }
         self.hints.clear();
-        self.finish_truncation(&log, log.truncate_to(offset, self.environment.clock.now_ms()).map(drop))
+        self.finish_truncation(
+            &log,
+            log.truncate_to(offset, self.environment.clock.now_ms())
+                .map(drop),
+        )
     }
 
     /// Handles the outcome of a truncation. After a success it lowers the checkpointed recovery
     /// point at once: the records that will be appended there are not flushed, so a recovery must
     /// verify them.
-    fn finish_truncation(&self, log: &Log, cut: Result<(), StorageError>) -> Result<(), FollowError> {
+    fn finish_truncation(
+        &self,
+        log: &Log,
+        cut: Result<(), StorageError>,
+    ) -> Result<(), FollowError> {
         cut.inspect_err(|error| match error.postpones_truncation() {
-            true => tracing::error!("{}-{}: the truncation is tried again: {error}", self.topic, self.index),
+            true => tracing::error!(
+                "{}-{}: the truncation is tried again: {error}",
+                self.topic,
+                self.index
+            ),
             false => self.log_dirs.give_up(log, error),
         })?;
         Ok(self.log_dirs.checkpoint_cut(log)?)
@@ -261,7 +311,11 @@ impl Partition {
     fn check_following(&self, asked: Position) -> Result<Leadership, FollowError> {
         let leadership = self.leadership();
         let is_same = self.position() == Some(asked);
-        if is_same { Ok(leadership) } else { Err(FollowError::Outdated) }
+        if is_same {
+            Ok(leadership)
+        } else {
+            Err(FollowError::Outdated)
+        }
     }
 }
 
@@ -269,7 +323,9 @@ impl FollowError {
     /// Whether the disk is at fault.
     pub(crate) fn storage(&self) -> Option<&StorageError> {
         match self {
-            Self::Storage(error) | Self::Append(klamm_log::AppendError::Storage(error)) => Some(error),
+            Self::Storage(error) | Self::Append(klamm_log::AppendError::Storage(error)) => {
+                Some(error)
+            }
             _ => None,
         }
     }

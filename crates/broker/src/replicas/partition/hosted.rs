@@ -79,9 +79,12 @@ impl HostedTopics {
         &self,
         has_setting: fn(&Partition) -> bool,
     ) -> impl Iterator<Item = &Arc<Partition>> + '_ {
-        let topics = self
-            .topics()
-            .filter(move |topic| topic.partitions().next().is_some_and(|first| has_setting(first)));
+        let topics = self.topics().filter(move |topic| {
+            topic
+                .partitions()
+                .next()
+                .is_some_and(|first| has_setting(first))
+        });
         topics.flat_map(|topic| topic.partitions())
     }
 
@@ -93,8 +96,11 @@ impl HostedTopics {
         partitions: impl IntoIterator<Item = Arc<Partition>>,
     ) {
         let known = self.by_id.get(&id).map(|topic| HostedTopic::clone(topic));
-        let mut topic =
-            known.unwrap_or_else(|| HostedTopic { name: name.clone(), id, partitions: Vec::new() });
+        let mut topic = known.unwrap_or_else(|| HostedTopic {
+            name: name.clone(),
+            id,
+            partitions: Vec::new(),
+        });
         for partition in partitions {
             let at = partition.index() as usize;
             if topic.partitions.len() <= at {
@@ -112,7 +118,9 @@ impl HostedTopics {
         let partition = self.by_id(id)?.partition(index)?.clone();
         // Out of both maps, the topic is copied only for the first of many removals.
         let mut topic = self.by_id.remove(&id)?;
-        let is_named = self.by_name(&topic.name).is_some_and(|named| named.id == id);
+        let is_named = self
+            .by_name(&topic.name)
+            .is_some_and(|named| named.id == id);
         if is_named {
             self.by_name.remove(&topic.name);
         }
@@ -129,8 +137,14 @@ impl HostedTopics {
 
     /// Removes a topic and returns its partitions.
     pub(crate) fn remove(&mut self, id: Uuid) -> Vec<Arc<Partition>> {
-        let Some(topic) = self.by_id.remove(&id) else { return Vec::new() };
-        if self.by_name.get(&topic.name).is_some_and(|named| named.id == id) {
+        let Some(topic) = self.by_id.remove(&id) else {
+            return Vec::new();
+        };
+        if self
+            .by_name
+            .get(&topic.name)
+            .is_some_and(|named| named.id == id)
+        {
             self.by_name.remove(&topic.name);
         }
         topic.partitions().cloned().collect()

@@ -12,7 +12,9 @@ use klamm_log::Log;
 use klamm_metadata::cluster::{BrokerRegistration, ClusterImage};
 use klamm_metadata::partition::Partition as Registration;
 use klamm_protocol::ErrorCode;
-use klamm_replica::{FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer, Wanted};
+use klamm_replica::{
+    FollowerFetch, IsrProposal, Leader, LeaderStep, LogPosition, ProposalAnswer, Wanted,
+};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -88,12 +90,19 @@ pub(crate) struct Followed {
 
 /// Returns a look-up of the broker epoch of each replica that may be in the ISR. It gives `None`
 /// for a broker that is fenced or shutting down, or whose log directory has failed.
-fn live_epoch<'s>(state: &'s Registration, cluster: &'s ClusterImage) -> impl Fn(i32) -> Option<i64> + 's {
+fn live_epoch<'s>(
+    state: &'s Registration,
+    cluster: &'s ClusterImage,
+) -> impl Fn(i32) -> Option<i64> + 's {
     let is_on_disk = |broker: &BrokerRegistration| {
-        state.directory(broker.id).is_none_or(|directory| broker.has_online_directory(directory))
+        state
+            .directory(broker.id)
+            .is_none_or(|directory| broker.has_online_directory(directory))
     };
     move |id| {
-        let broker = cluster.broker(id).filter(|broker| broker.is_active() && is_on_disk(broker))?;
+        let broker = cluster
+            .broker(id)
+            .filter(|broker| broker.is_active() && is_on_disk(broker))?;
         Some(broker.epoch)
     }
 }
@@ -130,7 +139,11 @@ impl Partition {
             log.assign_epoch(state.leader_epoch);
             self.begin_mirrored_epoch(&mut leader, old.leader_epoch);
         }
-        let led_since_epoch = if old.is_here { old.led_since_epoch } else { state.leader_epoch };
+        let led_since_epoch = if old.is_here {
+            old.led_since_epoch
+        } else {
+            state.leader_epoch
+        };
         let new = Leadership {
             is_here,
             is_alone,
@@ -149,7 +162,12 @@ impl Partition {
             vacant => {
                 let moment = self.moment(&log);
                 vacant
-                    .insert(Leader::new(broker_id, state, live_epoch(state, cluster), moment))
+                    .insert(Leader::new(
+                        broker_id,
+                        state,
+                        live_epoch(state, cluster),
+                        moment,
+                    ))
                     .appended(moment)
             }
         };
@@ -168,7 +186,10 @@ impl Partition {
         if is_new_epoch || old.is_here != is_here {
             self.wake_all();
         }
-        Followed { is_new_epoch, proposal }
+        Followed {
+            is_new_epoch,
+            proposal,
+        }
     }
 
     /// Stops serving the partition for good, and wakes the requests that wait for it so that they
@@ -176,7 +197,12 @@ impl Partition {
     pub(crate) fn retire(&self) {
         let mut leader = self.leader.lock();
         *leader = None;
-        let gone = Leadership { is_here: false, is_alone: false, is_retired: true, ..self.leadership() };
+        let gone = Leadership {
+            is_here: false,
+            is_alone: false,
+            is_retired: true,
+            ..self.leadership()
+        };
         self.leadership.store(Arc::new(gone));
         // No epoch is higher, so this fences appends that have already passed the leadership check.
         self.log.load().begin_epoch(i32::MAX, false);
@@ -187,7 +213,8 @@ impl Partition {
     /// Tells the leader machine that brokers were fenced, unfenced or registered again, or lost a
     /// disk.
     pub(crate) fn brokers_changed(&self, state: &Registration, cluster: &ClusterImage) {
-        let _ = self.step(|leader, moment| leader.brokers_changed(live_epoch(state, cluster), moment));
+        let _ =
+            self.step(|leader, moment| leader.brokers_changed(live_epoch(state, cluster), moment));
     }
 
     /// Looks for replicas that have lagged for longer than this. Returns what is to be proposed to the controller.
@@ -196,7 +223,10 @@ impl Partition {
             return None;
         }
         self.step(|leader, moment| {
-            leader.check_lag(LogPosition { lag_time_max_ms: lag_time_max_ms(), ..moment })
+            leader.check_lag(LogPosition {
+                lag_time_max_ms: lag_time_max_ms(),
+                ..moment
+            })
         })
     }
 
@@ -229,7 +259,9 @@ impl Partition {
         self.check_leader(leader_epoch)?;
         let moment = self.moment(&self.log.load());
         let known = leader.as_mut().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-        let step = known.fetched(fetch, moment).map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        let step = known
+            .fetched(fetch, moment)
+            .map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         if step.proposal.is_some() {
             self.note_isr(known);
         }
@@ -241,7 +273,11 @@ impl Partition {
     ///
     /// # Errors
     /// `UNKNOWN_LEADER_EPOCH` where the follower may know more than is known here, and comes again.
-    pub(super) fn check_follower(&self, replica_id: i32, leader_epoch: i32) -> Result<(), ErrorCode> {
+    pub(super) fn check_follower(
+        &self,
+        replica_id: i32,
+        leader_epoch: i32,
+    ) -> Result<(), ErrorCode> {
         match &*self.leader.lock() {
             Some(leader) if leader.has_follower(replica_id) => Ok(()),
             _ if leader_epoch >= 0 => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
@@ -263,7 +299,10 @@ impl Partition {
             && machine.isr().contains(&replica_id)
             && log.log_end_offset() == wanted.fetch_offset
             && log.log_start_offset() <= wanted.log_start_offset;
-        is_idle.then(|| self.log_end_waiters.register_waker(wanted.fetch_offset + 1, waker))
+        is_idle.then(|| {
+            self.log_end_waiters
+                .register_waker(wanted.fetch_offset + 1, waker)
+        })
     }
 
     /// Moves the log start to an offset, −1 for the high watermark, and returns to where.
@@ -291,16 +330,23 @@ impl Partition {
     ///
     /// # Errors
     /// `REQUEST_TIMED_OUT` at the deadline, `NOT_LEADER_OR_FOLLOWER` when this broker does not lead.
-    pub(crate) async fn deleted_everywhere(&self, offset: i64, deadline: Instant) -> Result<i64, ErrorCode> {
+    pub(crate) async fn deleted_everywhere(
+        &self,
+        offset: i64,
+        deadline: Instant,
+    ) -> Result<i64, ErrorCode> {
         let woken = Arc::new(Notify::new());
         loop {
             let _place = self.low_watermark_waiters.register(offset, &woken);
-            let low_watermark = self.as_leader(|leader| leader.low_watermark(self.log_start_offset()));
+            let low_watermark =
+                self.as_leader(|leader| leader.low_watermark(self.log_start_offset()));
             let low_watermark = low_watermark.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
             if low_watermark >= offset {
                 return Ok(low_watermark);
             }
-            timeout_at(deadline, woken.notified()).await.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?;
+            timeout_at(deadline, woken.notified())
+                .await
+                .map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?;
         }
     }
 
@@ -347,7 +393,11 @@ impl Partition {
     pub(super) fn own_offset(&self, log: &Log) -> i64 {
         let end_offset = log.log_end_offset();
         let durable_offset = log.durable_offset();
-        if end_offset - durable_offset < log.config().flush_messages { end_offset } else { durable_offset }
+        if end_offset - durable_offset < log.config().flush_messages {
+            end_offset
+        } else {
+            durable_offset
+        }
     }
 
     /// One step of the leader machine, where this broker leads.
@@ -366,7 +416,8 @@ impl Partition {
     /// Wakes DeleteRecords requests. The low watermark also rises when a replica is removed or
     /// fenced.
     fn note_low_watermark(&self, leader: &Leader) {
-        self.low_watermark_waiters.advance(leader.low_watermark(self.log_start_offset()));
+        self.low_watermark_waiters
+            .advance(leader.low_watermark(self.log_start_offset()));
     }
 
     fn moment(&self, log: &Log) -> LogPosition {

@@ -42,15 +42,19 @@ impl Partition {
     /// the leader epoch: a later change of the role then fences the append.
     pub(super) fn check_writable(&self, is_marker: bool) -> Result<(), AppendError> {
         let settings = self.settings.load();
-        let Some(state) = &settings.mirror else { return Ok(()) };
+        let Some(state) = &settings.mirror else {
+            return Ok(());
+        };
         match state.role {
             role if role.is_mirrored() => Err(match state.is_being_restored() {
                 true => AppendError::BeingRestored,
-                false => AppendError::ReadOnlyCopy { source_alias: state.peer_alias.clone() },
+                false => AppendError::ReadOnlyCopy {
+                    source_alias: state.peer_alias.clone(),
+                },
             }),
-            MirrorRole::Fenced if !is_marker => {
-                Err(AppendError::FailedOver { target_alias: state.peer_alias.clone() })
-            }
+            MirrorRole::Fenced if !is_marker => Err(AppendError::FailedOver {
+                target_alias: state.peer_alias.clone(),
+            }),
             _ => Ok(()),
         }
     }
@@ -63,7 +67,10 @@ impl Partition {
             // Waiting for a high watermark that cannot rise would hold up the mirror's other partitions.
             self.check_isr(&leadership)?;
         }
-        Ok(MirrorEnd { end_offset, leader_epoch: leadership.leader_epoch })
+        Ok(MirrorEnd {
+            end_offset,
+            leader_epoch: leadership.leader_epoch,
+        })
     }
 
     /// Appends the source's batches if the log ends at `end_offset`.
@@ -77,8 +84,9 @@ impl Partition {
         batches: &[u8],
         now_ms: i64,
     ) -> Result<MirrorEnd, ErrorCode> {
-        let leadership =
-            self.check_mirror(mirror_epoch, |role| matches!(role, MirrorRole::Copy | MirrorRole::Promoting))?;
+        let leadership = self.check_mirror(mirror_epoch, |role| {
+            matches!(role, MirrorRole::Copy | MirrorRole::Promoting)
+        })?;
         let leader_epoch = leadership.leader_epoch;
         if self.truncated_in_epoch.load(Ordering::Acquire) == leader_epoch {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
@@ -95,9 +103,17 @@ impl Partition {
         // An error may have come after some of the batches.
         self.announce_append(&leadership, &log, log.log_end_offset());
         match appended {
-            Ok(appended) => Ok(MirrorEnd { end_offset: appended.last_offset + 1, leader_epoch }),
-            Err(klamm_log::AppendError::Empty) => Ok(MirrorEnd { end_offset, leader_epoch }),
-            Err(klamm_log::AppendError::UnexpectedOffset { .. }) => Err(ErrorCode::OFFSET_OUT_OF_RANGE),
+            Ok(appended) => Ok(MirrorEnd {
+                end_offset: appended.last_offset + 1,
+                leader_epoch,
+            }),
+            Err(klamm_log::AppendError::Empty) => Ok(MirrorEnd {
+                end_offset,
+                leader_epoch,
+            }),
+            Err(klamm_log::AppendError::UnexpectedOffset { .. }) => {
+                Err(ErrorCode::OFFSET_OUT_OF_RANGE)
+            }
             Err(error) => Err(AppendError::Log(error).error_code()),
         }
     }
@@ -117,20 +133,31 @@ impl Partition {
         deadline: Instant,
     ) -> Result<MirrorEnd, ErrorCode> {
         let partition = self.clone();
-        let truncating =
-            self.environment.blocking(move || partition.truncate_as_leader(mirror_epoch, offset, end_offset));
-        let leader_epoch = truncating.await.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)??;
+        let truncating = self
+            .environment
+            .blocking(move || partition.truncate_as_leader(mirror_epoch, offset, end_offset));
+        let leader_epoch = truncating
+            .await
+            .map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)??;
         let is_followed = |leader: &Leader| {
-            leader.followers().all(|(id, state)| !leader.isr().contains(&id) || state.end_offset == offset)
+            leader
+                .followers()
+                .all(|(id, state)| !leader.isr().contains(&id) || state.end_offset == offset)
         };
-        while !self.as_leader(is_followed).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)? {
+        while !self
+            .as_leader(is_followed)
+            .ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?
+        {
             if Instant::now() >= deadline {
                 return Err(ErrorCode::REQUEST_TIMED_OUT);
             }
             tokio::time::sleep(FOLLOWERS_POLL).await;
         }
         self.check_isr(&self.leadership())?;
-        Ok(MirrorEnd { end_offset: offset, leader_epoch })
+        Ok(MirrorEnd {
+            end_offset: offset,
+            leader_epoch,
+        })
     }
 
     /// Waits for the disk. Returns the leader epoch.
@@ -157,8 +184,10 @@ impl Partition {
         if self.config().remote_storage_enable {
             return Err(ErrorCode::POLICY_VIOLATION);
         }
-        self.truncated_in_epoch.store(leader_epoch, Ordering::Release);
-        self.truncate_to(offset).map_err(|error| error.error_code())?;
+        self.truncated_in_epoch
+            .store(leader_epoch, Ordering::Release);
+        self.truncate_to(offset)
+            .map_err(|error| error.error_code())?;
         // A log that is closed for a move stays as it is. The mirror asks again.
         if log.log_end_offset() > offset {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
@@ -176,7 +205,8 @@ impl Partition {
         }
         if self.mirror_role().is_some_and(MirrorRole::is_writable) {
             // Promotion resets only the producers that its leader had not expired yet.
-            self.log().remove_expired_producers(self.environment.clock.now_ms());
+            self.log()
+                .remove_expired_producers(self.environment.clock.now_ms());
         }
     }
 
@@ -186,7 +216,13 @@ impl Partition {
         is_allowed: impl Fn(MirrorRole) -> bool,
     ) -> Result<Leadership, ErrorCode> {
         let leadership = self.leadership();
-        match self.settings.load().mirror.as_ref().filter(|state| state.epoch == mirror_epoch) {
+        match self
+            .settings
+            .load()
+            .mirror
+            .as_ref()
+            .filter(|state| state.epoch == mirror_epoch)
+        {
             _ if !leadership.is_here => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             None => Err(ErrorCode::FENCED_LEADER_EPOCH),
             Some(state) if !is_allowed(state.role) => Err(ErrorCode::POLICY_VIOLATION),

@@ -130,7 +130,10 @@ enum ReadFailure {
 impl Partition {
     pub(crate) fn new(
         topic: Arc<str>,
-        TopicIdPartition { topic_id, partition: index }: TopicIdPartition,
+        TopicIdPartition {
+            topic_id,
+            partition: index,
+        }: TopicIdPartition,
         log: Arc<Log>,
         settings: Arc<PartitionSettings>,
         log_dirs: Arc<LogDirs>,
@@ -248,20 +251,35 @@ impl Partition {
 
     /// Whether the leader's replication throttle applies to this partition on that broker.
     pub(crate) fn is_throttled_leader(&self, broker_id: i32) -> bool {
-        self.settings.load().throttled_leaders.contains(self.index, broker_id)
+        self.settings
+            .load()
+            .throttled_leaders
+            .contains(self.index, broker_id)
     }
 
     /// Whether the follower's replication throttle applies to this partition on that broker.
     pub(crate) fn is_throttled_follower(&self, broker_id: i32) -> bool {
-        self.settings.load().throttled_followers.contains(self.index, broker_id)
+        self.settings
+            .load()
+            .throttled_followers
+            .contains(self.index, broker_id)
     }
 
     /// What a produced batch must satisfy.
     /// The topic's settings come with it if it validates its records against a schema registry.
-    pub(crate) fn rules_and_validation(&self, now_ms: i64) -> (ProduceRules, Option<Arc<TopicConfig>>) {
+    pub(crate) fn rules_and_validation(
+        &self,
+        now_ms: i64,
+    ) -> (ProduceRules, Option<Arc<TopicConfig>>) {
         let settings = self.settings.load();
         let validates = settings.topic.validates_keys || settings.topic.validates_values;
-        (ProduceRules { now_ms, ..settings.produce }, validates.then(|| settings.topic.clone()))
+        (
+            ProduceRules {
+                now_ms,
+                ..settings.produce
+            },
+            validates.then(|| settings.topic.clone()),
+        )
     }
 
     /// Replaces the log with its copy in another log directory. The copy must be flushed.
@@ -303,7 +321,11 @@ impl Partition {
     pub(crate) fn check_leader(&self, known_epoch: i32) -> Result<(), ErrorCode> {
         let leadership = self.leadership();
         check_epoch(&leadership, known_epoch)?;
-        if leadership.is_here { Ok(()) } else { Err(ErrorCode::NOT_LEADER_OR_FOLLOWER) }
+        if leadership.is_here {
+            Ok(())
+        } else {
+            Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+        }
     }
 
     /// As [`Partition::check_leader`], for a consumer that may read from a follower (KIP-392).
@@ -313,7 +335,11 @@ impl Partition {
     pub(crate) fn check_replica(&self, known_epoch: i32) -> Result<(), ErrorCode> {
         let leadership = self.leadership();
         check_epoch(&leadership, known_epoch)?;
-        if leadership.is_retired { Err(ErrorCode::NOT_LEADER_OR_FOLLOWER) } else { Ok(()) }
+        if leadership.is_retired {
+            Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+        } else {
+            Ok(())
+        }
     }
 
     fn wake_all(&self) {
@@ -328,11 +354,17 @@ impl Partition {
 
     /// The log's bytes from the batch that holds `offset` on, up to the log end: at least one batch, if there
     /// is one.
-    pub(crate) fn read_bytes(&self, offset: i64, bytes_max: usize) -> Result<Vec<u8>, LogReadError> {
+    pub(crate) fn read_bytes(
+        &self,
+        offset: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, LogReadError> {
         let read = || {
             let log = self.log.load();
             let slice = log.read(offset, i64::MAX, bytes_max, true, None)?;
-            let Some(data) = slice.data else { return Ok(Vec::new()) };
+            let Some(data) = slice.data else {
+                return Ok(Vec::new());
+            };
             let mut bytes = vec![0; data.length];
             klamm_log::disk::read_exact_at(&*data.file, &mut bytes, data.position)?;
             Ok(bytes)
@@ -348,7 +380,9 @@ impl Partition {
 
 fn check_epoch(leadership: &Leadership, known_epoch: i32) -> Result<(), ErrorCode> {
     match known_epoch {
-        epoch if epoch >= 0 && epoch < leadership.leader_epoch => Err(ErrorCode::FENCED_LEADER_EPOCH),
+        epoch if epoch >= 0 && epoch < leadership.leader_epoch => {
+            Err(ErrorCode::FENCED_LEADER_EPOCH)
+        }
         epoch if epoch > leadership.leader_epoch => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
         _ => Ok(()),
     }

@@ -34,7 +34,11 @@ pub(crate) struct Waiting {
 
 impl Default for OffsetWaiters {
     fn default() -> Self {
-        Self { least: AtomicI64::new(i64::MAX), next_id: AtomicU64::new(0), by_offset: Mutex::default() }
+        Self {
+            least: AtomicI64::new(i64::MAX),
+            next_id: AtomicU64::new(0),
+            by_offset: Mutex::default(),
+        }
     }
 }
 
@@ -55,7 +59,10 @@ impl OffsetWaiters {
         let mut by_offset = self.by_offset.lock();
         by_offset.insert(key, waiter);
         self.note_least(&by_offset);
-        Waiting { waiters: self.clone(), key }
+        Waiting {
+            waiters: self.clone(),
+            key,
+        }
     }
 
     /// The offset is now `offset`: wakes those who waited for it. Call after the new offset can be seen.
@@ -73,7 +80,10 @@ impl OffsetWaiters {
     fn wake_up_to(&self, offset: i64) {
         let mut by_offset = self.by_offset.lock();
         let mut due = Vec::new();
-        while let Some(first) = by_offset.first_entry().filter(|first| first.key().0 <= offset) {
+        while let Some(first) = by_offset
+            .first_entry()
+            .filter(|first| first.key().0 <= offset)
+        {
             due.push(first.remove());
         }
         self.note_least(&by_offset);
@@ -87,7 +97,9 @@ impl OffsetWaiters {
     }
 
     fn note_least(&self, by_offset: &BTreeMap<(i64, u64), Waiter>) {
-        let least = by_offset.first_key_value().map_or(i64::MAX, |((offset, _), _)| *offset);
+        let least = by_offset
+            .first_key_value()
+            .map_or(i64::MAX, |((offset, _), _)| *offset);
         self.least.store(least, Ordering::SeqCst);
     }
 }
@@ -110,7 +122,9 @@ mod tests {
     use super::*;
 
     fn is_woken(notify: &Notify) -> bool {
-        pin!(notify.notified()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        pin!(notify.notified())
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_ready()
     }
 
     #[test]
@@ -122,7 +136,12 @@ mod tests {
             .zip(&notifies)
             .map(|(at, notify)| waiters.register(at, notify))
             .collect();
-        let woken = || notifies.iter().map(|notify| is_woken(notify)).collect::<Vec<_>>();
+        let woken = || {
+            notifies
+                .iter()
+                .map(|notify| is_woken(notify))
+                .collect::<Vec<_>>()
+        };
         waiters.advance(4);
         assert_eq!(woken(), [false; 4]);
         waiters.advance(7);

@@ -54,7 +54,9 @@ impl Partition {
                 () = hand_over.released(|| self.is_handed_over(hand_over)) => {}
             }
             // The leadership is read last. A hand-over ends only after the broker has heard of its new leaders.
-            if self.promise(appended, hand_over) && self.leadership().lasts_since(appended.leader_epoch) {
+            if self.promise(appended, hand_over)
+                && self.leadership().lasts_since(appended.leader_epoch)
+            {
                 return Ok(());
             }
         }
@@ -67,8 +69,13 @@ impl Partition {
         }
         let promised_offset = self.promised_offset();
         let lagging = self.as_leader(|leader| {
-            let behind = leader.followers().filter(|(_, state)| state.end_offset < promised_offset);
-            behind.map(|(id, _)| id).filter(|id| leader.isr().contains(id)).collect()
+            let behind = leader
+                .followers()
+                .filter(|(_, state)| state.end_offset < promised_offset);
+            behind
+                .map(|(id, _)| id)
+                .filter(|id| leader.isr().contains(id))
+                .collect()
         });
         lagging.unwrap_or_default()
     }
@@ -86,6 +93,8 @@ impl Partition {
 
     fn promised_offset(&self) -> i64 {
         // A former leadership may have promised records that were truncated since.
-        self.promised_offset.load(SeqCst).min(self.log().log_end_offset())
+        self.promised_offset
+            .load(SeqCst)
+            .min(self.log().log_end_offset())
     }
 }

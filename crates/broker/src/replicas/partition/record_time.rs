@@ -14,12 +14,16 @@ impl Partition {
     pub(crate) fn first_waiting_batch(&self, offset: i64) -> Option<(i64, i64)> {
         let log = self.log();
         let end_offset = log.high_watermark();
-        let mut offset = offset.max(log.local_log_start_offset()).max(log.log_start_offset());
+        let mut offset = offset
+            .max(log.local_log_start_offset())
+            .max(log.log_start_offset());
         for _ in 0..MARKERS_MAX {
             if offset >= end_offset {
                 break;
             }
-            let Some(data) = log.read(offset, end_offset, 1, true, None).ok()?.data else { break };
+            let Some(data) = log.read(offset, end_offset, 1, true, None).ok()?.data else {
+                break;
+            };
             let mut bytes = [0; BatchHeader::SIZE];
             read_exact_at(&*data.file, &mut bytes, data.position).ok()?;
             let header = BatchHeader::parse(&bytes).ok()?;

@@ -34,9 +34,14 @@ impl Partition {
     /// Returns each follower outside the ISR, with the number of offsets in which compaction waits for it.
     pub(crate) fn held_back_offsets(&self) -> Vec<(i32, i64)> {
         let (high_watermark, log_start) = (self.high_watermark(), self.log_start_offset());
-        let count =
-            |(id, offset): (i32, i64)| (id, high_watermark - offset.max(log_start).min(high_watermark));
-        self.as_leader(|leader| leader.held_below(high_watermark).map(count).collect()).unwrap_or_default()
+        let count = |(id, offset): (i32, i64)| {
+            (
+                id,
+                high_watermark - offset.max(log_start).min(high_watermark),
+            )
+        };
+        self.as_leader(|leader| leader.held_below(high_watermark).map(count).collect())
+            .unwrap_or_default()
     }
 
     /// Returns what an answer to a follower says of it.

@@ -43,16 +43,28 @@ impl PartitionSettings {
         broker: &BrokerConfig,
     ) -> (Self, Vec<TopicConfigError>) {
         let overrides = image.configs.of(&ConfigResource::topic(topic));
-        let overrides = overrides.map(|settings| values(settings.iter())).unwrap_or_default();
+        let overrides = overrides
+            .map(|settings| values(settings.iter()))
+            .unwrap_or_default();
         let (mut config, refused) = TopicConfig::defaults(layers).with_valid_overrides(&overrides);
         // Brokers replay their own topics from the local disk.
         config.remote_storage_enable &= !is_internal(topic) && topic != METADATA_TOPIC;
         if topic == METADATA_TOPIC {
             // Segments are evicted on the strength of its records, whoever created the topic.
             config.retention_ms = klamm_config::RemoteConfig::new(layers).metadata_retention_ms;
-            (config.retention_bytes, config.flush_messages, config.cleanup_policy.compact) = (-1, 1, false);
+            (
+                config.retention_bytes,
+                config.flush_messages,
+                config.cleanup_policy.compact,
+            ) = (-1, 1, false);
         }
-        (Self { mirror: MirrorState::of(image, topic), ..Self::new(config, broker) }, refused)
+        (
+            Self {
+                mirror: MirrorState::of(image, topic),
+                ..Self::new(config, broker)
+            },
+            refused,
+        )
     }
 
     pub(crate) fn new(topic: TopicConfig, broker: &BrokerConfig) -> Self {
@@ -60,7 +72,9 @@ impl PartitionSettings {
             log: Arc::new(log_config(&topic, broker)),
             produce: produce_rules(&topic),
             throttled_leaders: ThrottledReplicas::new(&topic.leader_replication_throttled_replicas),
-            throttled_followers: ThrottledReplicas::new(&topic.follower_replication_throttled_replicas),
+            throttled_followers: ThrottledReplicas::new(
+                &topic.follower_replication_throttled_replicas,
+            ),
             replica_lag_time_max_ms: broker.replica_lag_time_max_ms,
             topic: Arc::new(topic),
             mirror: None,
@@ -113,7 +127,10 @@ fn produce_rules(topic: &TopicConfig) -> ProduceRules {
         compacted: topic.cleanup_policy.compact,
         codec: codec(topic),
         zstd_allowed: true,
-        limits: DecompressLimits { record_bytes_max, ..DecompressLimits::default() },
+        limits: DecompressLimits {
+            record_bytes_max,
+            ..DecompressLimits::default()
+        },
         now_ms: 0,
     }
 }
@@ -124,8 +141,14 @@ fn codec(topic: &TopicConfig) -> Option<Codec> {
         CompressionType::Producer => return None,
         CompressionType::Uncompressed => Codec::new(Compression::None),
         CompressionType::Snappy => Codec::new(Compression::Snappy),
-        CompressionType::Gzip => Codec::new(Compression::Gzip).with_level(topic.compression_gzip_level),
-        CompressionType::Lz4 => Codec::new(Compression::Lz4).with_level(topic.compression_lz4_level),
-        CompressionType::Zstd => Codec::new(Compression::Zstd).with_level(topic.compression_zstd_level),
+        CompressionType::Gzip => {
+            Codec::new(Compression::Gzip).with_level(topic.compression_gzip_level)
+        }
+        CompressionType::Lz4 => {
+            Codec::new(Compression::Lz4).with_level(topic.compression_lz4_level)
+        }
+        CompressionType::Zstd => {
+            Codec::new(Compression::Zstd).with_level(topic.compression_zstd_level)
+        }
     })
 }

@@ -75,17 +75,35 @@ pub(crate) fn partition_on(dirs: &Arc<LogDirs>, topic: &str) -> Arc<Partition> {
     let environment = environment();
     let dirs = dirs.clone();
     let layers = Layers::default();
-    let settings =
-        PartitionSettings::new(TopicConfig::defaults(&layers), &BrokerConfig::new(&layers).unwrap());
+    let settings = PartitionSettings::new(
+        TopicConfig::defaults(&layers),
+        &BrokerConfig::new(&layers).unwrap(),
+    );
     let log = new_log(&dirs, topic);
-    let id = TopicIdPartition { topic_id: Uuid::from_u128(1), partition: 0 };
-    let queues = Arc::new(FlushQueues::new(Arc::new(Gathering::new(u32::MAX.into(), 0))));
-    Arc::new(Partition::new(topic.into(), id, log, Arc::new(settings), dirs, queues, environment))
+    let id = TopicIdPartition {
+        topic_id: Uuid::from_u128(1),
+        partition: 0,
+    };
+    let queues = Arc::new(FlushQueues::new(Arc::new(Gathering::new(
+        u32::MAX.into(),
+        0,
+    ))));
+    Arc::new(Partition::new(
+        topic.into(),
+        id,
+        log,
+        Arc::new(settings),
+        dirs,
+        queues,
+        environment,
+    ))
 }
 
 fn new_log(dirs: &LogDirs, topic: &str) -> Arc<Log> {
     let name = TopicPartition::new(topic, 0);
-    dirs.create(&name, None, None, Arc::new(LogConfig::default()), 0).unwrap().log
+    dirs.create(&name, None, None, Arc::new(LogConfig::default()), 0)
+        .unwrap()
+        .log
 }
 
 /// Broker 1 leads 1 and 2.
@@ -112,34 +130,61 @@ fn cluster(brokers: &[i32]) -> MetadataImage {
         })
     });
     let records: Vec<_> = registered.collect();
-    MetadataImage::default().apply(&records, Provenance::default()).unwrap().0
+    MetadataImage::default()
+        .apply(&records, Provenance::default())
+        .unwrap()
+        .0
 }
 
 fn append(log: &Log, values: i64) {
-    log.append_as_leader(&[batch(values)], LeaderAppend::client(5, 0)).unwrap();
+    log.append_as_leader(&[batch(values)], LeaderAppend::client(5, 0))
+        .unwrap();
 }
 
 fn produce(partition: &Arc<Partition>, due_flushes: &mut DueFlushes) -> Appended {
-    partition.append(batch(1), Acks::Leader, TransactionRules::default(), 0, due_flushes).unwrap()
+    partition
+        .append(
+            batch(1),
+            Acks::Leader,
+            TransactionRules::default(),
+            0,
+            due_flushes,
+        )
+        .unwrap()
 }
 
 fn batch(values: i64) -> AcceptedBatch<'static> {
     let mut builder = BatchBuilder::new(0);
     for timestamp in 0..values {
-        builder.append(&NewRecord { timestamp, key: None, value: Some(b"value"), headers: &[] });
+        builder.append(&NewRecord {
+            timestamp,
+            key: None,
+            value: Some(b"value"),
+            headers: &[],
+        });
     }
     builder.finish()
 }
 
 #[test]
 fn the_flushes_of_a_request_start_after_its_last_append() {
-    let (partitions, mut due_flushes) = (["a", "b", "unflushed"].map(partition), DueFlushes::default());
+    let (partitions, mut due_flushes) = (
+        ["a", "b", "unflushed"].map(partition),
+        DueFlushes::default(),
+    );
     for (partition, flush_messages) in partitions.iter().zip([1, 1, i64::MAX]) {
         partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
-        partition.log().set_config(Arc::new(LogConfig { flush_messages, ..LogConfig::default() }));
+        partition.log().set_config(Arc::new(LogConfig {
+            flush_messages,
+            ..LogConfig::default()
+        }));
         produce(partition, &mut due_flushes);
     }
-    let under_way = || partitions.each_ref().map(|partition| partition.flushes.is_under_way());
+    let under_way = || {
+        partitions
+            .each_ref()
+            .map(|partition| partition.flushes.is_under_way())
+    };
     assert_eq!(under_way(), [false; 3]);
     drop(due_flushes);
     assert_eq!(under_way(), [true, true, false]);
@@ -150,22 +195,37 @@ fn the_flushes_of_a_request_start_after_its_last_append() {
 fn a_follower_flushes_the_segments_it_has_filled() {
     let partition = partition("t");
     partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
-    partition.log().set_config(Arc::new(LogConfig { segment_bytes: 100, ..LogConfig::default() }));
+    partition.log().set_config(Arc::new(LogConfig {
+        segment_bytes: 100,
+        ..LogConfig::default()
+    }));
     let is_flushing = [0, 1].map(|base_offset| {
         let mut fetched = batch(1);
         fetched.stamp(base_offset, 5);
-        let fetched =
-            FetchedRecords { records: &fetched.into_bytes(), high_watermark: 0, log_start_offset: 0 };
-        partition.take_fetched(partition.position().unwrap(), fetched).unwrap();
+        let fetched = FetchedRecords {
+            records: &fetched.into_bytes(),
+            high_watermark: 0,
+            log_start_offset: 0,
+        };
+        partition
+            .take_fetched(partition.position().unwrap(), fetched)
+            .unwrap();
         partition.flushes.is_under_way()
     });
-    assert_eq!(is_flushing, [false, true], "the second batch begins a segment");
+    assert_eq!(
+        is_flushing,
+        [false, true],
+        "the second batch begins a segment"
+    );
 }
 
 /// A partition of an exact mirror, which is led here.
 fn mirrored(role: MirrorRole) -> Arc<Partition> {
     let (partition, layers) = (partition("t"), Layers::default());
-    let plain = PartitionSettings::new(TopicConfig::defaults(&layers), &BrokerConfig::new(&layers).unwrap());
+    let plain = PartitionSettings::new(
+        TopicConfig::defaults(&layers),
+        &BrokerConfig::new(&layers).unwrap(),
+    );
     let mirror = MirrorState {
         role,
         epoch: 0,
@@ -173,7 +233,10 @@ fn mirrored(role: MirrorRole) -> Arc<Partition> {
         peer_cluster_id: "source".into(),
         peer_alias: "source".into(),
     };
-    partition.set_settings(Arc::new(PartitionSettings { mirror: Some(mirror), ..plain }));
+    partition.set_settings(Arc::new(PartitionSettings {
+        mirror: Some(mirror),
+        ..plain
+    }));
     partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
     partition
 }
@@ -186,8 +249,12 @@ fn a_mirror_is_told_that_a_closed_log_was_not_truncated() {
         append(&partition.log(), 1);
     }
     closed.log().close(true).unwrap();
-    let truncate =
-        |partition: &Partition| (partition.truncate_as_leader(0, 1, 2), partition.log().log_end_offset());
+    let truncate = |partition: &Partition| {
+        (
+            partition.truncate_as_leader(0, 1, 2),
+            partition.log().log_end_offset(),
+        )
+    };
     assert_eq!(truncate(&open), (Ok(5), 1));
     assert_eq!(truncate(&closed), (Err(ErrorCode::KAFKA_STORAGE_ERROR), 2));
 }
@@ -198,8 +265,13 @@ fn a_copy_is_flushed_while_it_is_filled() {
     let value = vec![0; COPY_FLUSH_BYTES as usize / 2];
     let is_flushing = [0, 1].map(|offset| {
         let mut builder = BatchBuilder::new(offset);
-        builder.append(&NewRecord { value: Some(&value), ..NewRecord::default() });
-        partition.append_for_mirror(0, offset, &builder.build(), 0).unwrap();
+        builder.append(&NewRecord {
+            value: Some(&value),
+            ..NewRecord::default()
+        });
+        partition
+            .append_for_mirror(0, offset, &builder.build(), 0)
+            .unwrap();
         partition.flushes.is_under_way()
     });
     assert_eq!(is_flushing, [false, true]);
@@ -211,13 +283,22 @@ fn a_follower_goes_on_where_records_are_missing() {
     let partition = partition("t");
     partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
     let with_gap = log_with_gap();
-    let (gap, end) = (with_gap.first_missing_offset().unwrap(), with_gap.log_end_offset());
+    let (gap, end) = (
+        with_gap.first_missing_offset().unwrap(),
+        with_gap.log_end_offset(),
+    );
     partition.replace_log(Arc::new(with_gap));
     let position = partition.position().unwrap();
     assert!(partition.has_gap() && position.fetch_offset == gap && gap < end);
     partition.cut_at_gap(position).unwrap();
     assert!(!partition.has_gap());
-    assert_eq!((partition.position().unwrap().fetch_offset, partition.log().log_end_offset()), (gap, gap));
+    assert_eq!(
+        (
+            partition.position().unwrap().fetch_offset,
+            partition.log().log_end_offset()
+        ),
+        (gap, gap)
+    );
 }
 
 /// Who has led with a gap may be in sync, and what was acknowledged since lies behind the gap.
@@ -235,16 +316,25 @@ fn what_has_led_is_not_cut_at_its_gap() {
 #[test]
 fn a_tiered_follower_whose_disk_cannot_store_its_log_start_truncates_later() {
     let disk = SimulatedDisk::seeded(1);
-    let dirs = Arc::new(LogDirs::open(Arc::new(disk.clone()), &[PathBuf::from("/data")], 10).unwrap());
+    let dirs =
+        Arc::new(LogDirs::open(Arc::new(disk.clone()), &[PathBuf::from("/data")], 10).unwrap());
     let partition = partition_on(&dirs, "t");
     partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
     let log = partition.log();
-    log.set_config(Arc::new(LogConfig { is_tiered: true, ..LogConfig::default() }));
+    log.set_config(Arc::new(LogConfig {
+        is_tiered: true,
+        ..LogConfig::default()
+    }));
     (0..3).for_each(|_| append(&log, 1));
     let truncate = || partition.come_into_range(partition.position().unwrap(), 0, 2);
 
     disk.set_capacity(disk.used_bytes());
-    assert!(truncate().unwrap_err().storage().is_some_and(klamm_log::StorageError::is_full));
+    assert!(
+        truncate()
+            .unwrap_err()
+            .storage()
+            .is_some_and(klamm_log::StorageError::is_full)
+    );
     assert!(dirs.directories()[0].is_online() && !log.is_failed());
     assert_eq!(log.log_end_offset(), 3);
 
@@ -259,8 +349,14 @@ fn a_log_is_flushed_once_it_has_grown_by_a_step() {
     let value = vec![0; RELAY_FLUSH_STEP_BYTES as usize / 2];
     let is_flushing = [(); 2].map(|()| {
         let mut builder = BatchBuilder::new(0);
-        builder.append(&NewRecord { value: Some(&value), ..NewRecord::default() });
-        partition.log().append_as_leader(&[builder.finish()], LeaderAppend::client(5, 0)).unwrap();
+        builder.append(&NewRecord {
+            value: Some(&value),
+            ..NewRecord::default()
+        });
+        partition
+            .log()
+            .append_as_leader(&[builder.finish()], LeaderAppend::client(5, 0))
+            .unwrap();
         partition.flush_if_grown();
         partition.flushes.is_under_way()
     });
@@ -274,15 +370,25 @@ fn log_with_gap() -> Log {
     disk.create_dir(dir).unwrap();
     let opening = |was_clean| klamm_log::LogOpening {
         dir: dir.to_owned(),
-        config: Arc::new(LogConfig { segment_bytes: 100, ..LogConfig::default() }),
+        config: Arc::new(LogConfig {
+            segment_bytes: 100,
+            ..LogConfig::default()
+        }),
         log_start_offset: 0,
         recovery_point: 0,
         was_clean,
         is_contiguous: false,
         now_ms: 0,
     };
-    let open =
-        |was_clean| Log::open(disk.clone(), klamm_log::OpenFiles::new(10), opening(was_clean)).unwrap().0;
+    let open = |was_clean| {
+        Log::open(
+            disk.clone(),
+            klamm_log::OpenFiles::new(10),
+            opening(was_clean),
+        )
+        .unwrap()
+        .0
+    };
     let log = open(true);
     (0..3).for_each(|_| append(&log, 1));
     drop(log);
@@ -301,7 +407,11 @@ fn a_log_that_moved_knows_the_leaders_epoch() {
     partition.follow(2, &led(6), &cluster(&[1, 2]).cluster);
     let moved = new_log(&partition.log_dirs, "moved-again");
     partition.replace_log(moved.clone());
-    assert_eq!(moved.latest_epoch(), None, "a follower learns of epochs with the records");
+    assert_eq!(
+        moved.latest_epoch(),
+        None,
+        "a follower learns of epochs with the records"
+    );
 }
 
 /// Between the copying of the offsets and the swap the old log is still what clients and followers see.
@@ -320,10 +430,19 @@ fn a_log_that_moved_takes_over_what_is_committed_and_deleted() {
         offered_end_offset: None,
     };
     partition.follower_fetched(5, fetch).unwrap();
-    assert_eq!((partition.high_watermark(), partition.delete_records(2)), (3, Ok(2)));
+    assert_eq!(
+        (partition.high_watermark(), partition.delete_records(2)),
+        (3, Ok(2))
+    );
     partition.replace_log(moved);
-    assert_eq!((partition.high_watermark(), partition.log_start_offset()), (3, 2));
-    assert_eq!(partition.delete_records(4), Err(ErrorCode::OFFSET_OUT_OF_RANGE));
+    assert_eq!(
+        (partition.high_watermark(), partition.log_start_offset()),
+        (3, 2)
+    );
+    assert_eq!(
+        partition.delete_records(4),
+        Err(ErrorCode::OFFSET_OUT_OF_RANGE)
+    );
     assert_eq!(partition.delete_records(-1), Ok(3));
 }
 
@@ -332,11 +451,17 @@ fn a_deletion_of_records_does_not_wait_for_who_is_fenced_meanwhile() {
     type News<'n> = &'n dyn Fn(&Arc<Partition>);
     let all = cluster(&[1, 2]);
     let gone = cluster(&[1]);
-    let news: [News<'_>; 2] =
-        [&|partition| partition.brokers_changed(&led(5), &gone.cluster), &|partition| {
-            let shrunk = Registration { partition_epoch: 6, isr: [1].as_slice().into(), ..led(5) };
+    let news: [News<'_>; 2] = [
+        &|partition| partition.brokers_changed(&led(5), &gone.cluster),
+        &|partition| {
+            let shrunk = Registration {
+                partition_epoch: 6,
+                isr: [1].as_slice().into(),
+                ..led(5)
+            };
             partition.follow(1, &shrunk, &gone.cluster);
-        }];
+        },
+    ];
     for tell in news {
         let partition = partition("t");
         partition.follow(1, &led(5), &all.cluster);
@@ -350,7 +475,10 @@ fn a_deletion_of_records_does_not_wait_for_who_is_fenced_meanwhile() {
         };
         partition.follower_fetched(5, fetch).unwrap();
         partition.log().advance_log_start(2);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()
+            .unwrap();
         let done = runtime.block_on(async {
             let deadline = Instant::now() + Duration::from_secs(10);
             let told = async { tell(&partition) };
@@ -371,30 +499,52 @@ fn fetched_at(offset: i64) -> Vec<u8> {
 fn a_follower_that_compaction_has_overtaken_copies_again_once() {
     let partition = partition("t");
     partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
-    partition.log().set_config(Arc::new(LogConfig { compact: true, ..LogConfig::default() }));
+    partition.log().set_config(Arc::new(LogConfig {
+        compact: true,
+        ..LogConfig::default()
+    }));
     // Returns whether the batch was taken.
     let fetch = |offset, high_watermark, told| {
-        let fetched = FetchedRecords { records: &fetched_at(offset), high_watermark, log_start_offset: 0 };
+        let fetched = FetchedRecords {
+            records: &fetched_at(offset),
+            high_watermark,
+            log_start_offset: 0,
+        };
         partition.note_replicated_offset(told);
         let asked = partition.position().unwrap();
         match partition.may_have_missed_tombstones(fetched) {
             true => partition.copy_again(asked, 0).map(|()| false).unwrap(),
-            false => partition.take_fetched(asked, fetched).map(|_| true).unwrap(),
+            false => partition
+                .take_fetched(asked, fetched)
+                .map(|_| true)
+                .unwrap(),
         }
     };
     let untold = replicated::UNTOLD;
     assert!(fetch(0, 0, untold) && fetch(1, 1, untold));
-    assert!(fetch(5, 2, untold), "a hole above the high watermark is not the leader's compaction");
+    assert!(
+        fetch(5, 2, untold),
+        "a hole above the high watermark is not the leader's compaction"
+    );
     assert!(fetch(8, 20, 6), "this leader has kept the tombstones");
     assert!(!fetch(12, 20, untold));
     assert_eq!(partition.log().log_end_offset(), 0);
-    assert!(fetch(12, 20, untold) && fetch(19, 20, untold), "the new copy has nothing outdated");
-    assert!(fetch(20, 20, untold) && !fetch(25, 30, untold), "it is overtaken again after it has caught up");
+    assert!(
+        fetch(12, 20, untold) && fetch(19, 20, untold),
+        "the new copy has nothing outdated"
+    );
+    assert!(
+        fetch(20, 20, untold) && !fetch(25, 30, untold),
+        "it is overtaken again after it has caught up"
+    );
 }
 
 #[test]
 fn a_hand_over_names_the_followers_that_lack_acknowledged_records_and_holds_new_ones() {
-    let (partition, hand_over) = (partition("t"), crate::condition::hand_over::HandOver::default());
+    let (partition, hand_over) = (
+        partition("t"),
+        crate::condition::hand_over::HandOver::default(),
+    );
     partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
     let append = || produce(&partition, &mut DueFlushes::default());
     let fetch_at = |fetch_offset| {
@@ -413,11 +563,26 @@ fn a_hand_over_names_the_followers_that_lack_acknowledged_records_and_holds_new_
     assert!(!partition.promise(&held, &hand_over));
     assert_eq!(partition.lagging_followers(), [2]);
     fetch_at(1);
-    assert_eq!(partition.lagging_followers(), [0; 0], "the held record was not promised");
-    let outlast = || futures_util::FutureExt::now_or_never(partition.outlast_hand_over(&held, &hand_over));
+    assert_eq!(
+        partition.lagging_followers(),
+        [0; 0],
+        "the held record was not promised"
+    );
+    let outlast =
+        || futures_util::FutureExt::now_or_never(partition.outlast_hand_over(&held, &hand_over));
     assert_eq!(outlast(), None);
     drop(hold);
-    assert_eq!((outlast(), partition.lagging_followers()), (Some(Ok(())), vec![2]));
-    partition.follow(1, &Registration { leader: 2, ..led(6) }, &cluster(&[1, 2]).cluster);
+    assert_eq!(
+        (outlast(), partition.lagging_followers()),
+        (Some(Ok(())), vec![2])
+    );
+    partition.follow(
+        1,
+        &Registration {
+            leader: 2,
+            ..led(6)
+        },
+        &cluster(&[1, 2]).cluster,
+    );
     assert_eq!(outlast(), Some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)));
 }

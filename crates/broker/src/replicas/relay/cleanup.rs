@@ -35,12 +35,24 @@ impl Relay {
     /// Returns a key that was never used.
     pub(super) fn next_key(&self, replicas: &Replicas) -> Option<String> {
         let (now_ms, mut slots) = (self.now_ms(), self.slots.lock());
-        if slots.folders.back().is_none_or(|slot| now_ms - slot.began_ms >= self.slot_ms()) {
+        if slots
+            .folders
+            .back()
+            .is_none_or(|slot| now_ms - slot.began_ms >= self.slot_ms())
+        {
             let directory_id = own_directories(replicas).next()?;
             slots.count += 1;
-            let folder =
-                format!("{}/{directory_id}/{}-{}", self.root(), self.node.incarnation_id(), slots.count);
-            slots.folders.push_back(Slot { folder, began_ms: now_ms, objects: 0 });
+            let folder = format!(
+                "{}/{directory_id}/{}-{}",
+                self.root(),
+                self.node.incarnation_id(),
+                slots.count
+            );
+            slots.folders.push_back(Slot {
+                folder,
+                began_ms: now_ms,
+                objects: 0,
+            });
         }
         let slot = slots.folders.back_mut()?;
         slot.objects += 1;
@@ -58,10 +70,25 @@ impl Relay {
     /// Removes the folders of crashed processes, and objects that arrived after their folder was removed.
     async fn sweep(&self, owners: &BTreeSet<Uuid>) -> Result<(), StoreError> {
         let writers = self.list(&self.root()).await?;
-        for writer in owners.iter().map(ToString::to_string).filter(|owner| writers.contains(owner)) {
+        for writer in owners
+            .iter()
+            .map(ToString::to_string)
+            .filter(|owner| writers.contains(owner))
+        {
             let writer = format!("{}/{writer}", self.root());
-            for folder in self.list(&writer).await?.into_iter().map(|slot| format!("{writer}/{slot}")) {
-                if !self.slots.lock().folders.iter().any(|slot| slot.folder == folder) {
+            for folder in self
+                .list(&writer)
+                .await?
+                .into_iter()
+                .map(|slot| format!("{writer}/{slot}"))
+            {
+                if !self
+                    .slots
+                    .lock()
+                    .folders
+                    .iter()
+                    .any(|slot| slot.folder == folder)
+                {
                     self.remove(&folder, 0).await?;
                 }
             }
@@ -72,14 +99,20 @@ impl Relay {
 
     async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         self.requests.count(StoreRequest::List, 1);
-        self.store.folders(folder).await.inspect_err(|_| self.requests.count_failure(StoreRequest::List))
+        self.store
+            .folders(folder)
+            .await
+            .inspect_err(|_| self.requests.count_failure(StoreRequest::List))
     }
 
     async fn remove(&self, folder: &str, known_objects: u64) -> Result<(), StoreError> {
         self.requests.count(StoreRequest::List, 1);
         self.requests.count(StoreRequest::Delete, known_objects);
         let removed = self.store.remove_folder(folder).await;
-        let failure = removed.as_ref().err().map(|error| error.to_string().replace(folder, "FOLDER"));
+        let failure = removed
+            .as_ref()
+            .err()
+            .map(|error| error.to_string().replace(folder, "FOLDER"));
         self.requests.note_removal(failure.as_deref());
         removed.inspect_err(|_| self.requests.count_failure(StoreRequest::Delete))
     }
@@ -107,36 +140,55 @@ pub(super) async fn remove_old_slots(relay: Arc<Relay>) {
 /// Sweeps at the start, each `klamm.remote.sweep.interval.ms`, and whenever a broker is fenced or a log directory has
 /// left the metadata. A sweep that fails is repeated.
 pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
-    let (Some(relay), replicas) = (replicas.relay().cloned(), replicas.clone()) else { return };
-    relay.node.clone().environment().spawn(Place::Control, move || async move {
-        let (mut known, mut swept, mut due_ms) = (BTreeSet::new(), BTreeSet::new(), i64::MIN);
-        loop {
-            let image = relay.node.image().clone();
-            let directories = |is_fenced| {
-                let brokers = image.cluster.brokers().filter(move |broker| broker.fenced == is_fenced);
-                brokers.flat_map(|broker| broker.directories.iter().copied())
-            };
-            let serving: BTreeSet<_> = directories(false).collect();
-            known.extend(serving.iter().copied().chain(directories(true)));
-            let owners: BTreeSet<_> =
-                known.difference(&serving).copied().chain(own_directories(&replicas)).collect();
-            drop(image);
-            swept.retain(|owner| owners.contains(owner));
-            if owners != swept || relay.now_ms() >= due_ms {
-                match relay.sweep(&owners).await {
-                    Ok(()) => {
-                        let interval_ms = RemoteConfig::new(&relay.node.layers()).sweep_interval_ms;
-                        (swept, due_ms) = (owners, relay.now_ms().saturating_add(interval_ms));
+    let (Some(relay), replicas) = (replicas.relay().cloned(), replicas.clone()) else {
+        return;
+    };
+    relay
+        .node
+        .clone()
+        .environment()
+        .spawn(Place::Control, move || async move {
+            let (mut known, mut swept, mut due_ms) = (BTreeSet::new(), BTreeSet::new(), i64::MIN);
+            loop {
+                let image = relay.node.image().clone();
+                let directories = |is_fenced| {
+                    let brokers = image
+                        .cluster
+                        .brokers()
+                        .filter(move |broker| broker.fenced == is_fenced);
+                    brokers.flat_map(|broker| broker.directories.iter().copied())
+                };
+                let serving: BTreeSet<_> = directories(false).collect();
+                known.extend(serving.iter().copied().chain(directories(true)));
+                let owners: BTreeSet<_> = known
+                    .difference(&serving)
+                    .copied()
+                    .chain(own_directories(&replicas))
+                    .collect();
+                drop(image);
+                swept.retain(|owner| owners.contains(owner));
+                if owners != swept || relay.now_ms() >= due_ms {
+                    match relay.sweep(&owners).await {
+                        Ok(()) => {
+                            let interval_ms =
+                                RemoteConfig::new(&relay.node.layers()).sweep_interval_ms;
+                            (swept, due_ms) = (owners, relay.now_ms().saturating_add(interval_ms));
+                        }
+                        // The tier's own sweep reports a store that cannot be reached.
+                        Err(error) => {
+                            tracing::debug!("the relay's objects are swept next time: {error}")
+                        }
                     }
-                    // The tier's own sweep reports a store that cannot be reached.
-                    Err(error) => tracing::debug!("the relay's objects are swept next time: {error}"),
                 }
+                sleep(Duration::from_millis(relay.slot_ms() as u64)).await;
             }
-            sleep(Duration::from_millis(relay.slot_ms() as u64)).await;
-        }
-    });
+        });
 }
 
 fn own_directories(replicas: &Replicas) -> impl Iterator<Item = Uuid> {
-    replicas.log_dirs().directories().iter().filter_map(|directory| directory.id())
+    replicas
+        .log_dirs()
+        .directories()
+        .iter()
+        .filter_map(|directory| directory.id())
 }

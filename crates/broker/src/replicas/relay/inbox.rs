@@ -42,8 +42,18 @@ type Download = Pin<Box<dyn Future<Output = Result<Bytes, String>>>>;
 impl Inbox {
     pub(crate) fn new(relay: Arc<Relay>, leader_id: i32) -> Self {
         let (awaited, breaker) = (VecDeque::new(), Breaker::default());
-        let state = RefCell::new(State { last_beat: NO_BEAT, awaited, probe: None, breaker, waker: None });
-        Self { relay, leader_id, state }
+        let state = RefCell::new(State {
+            last_beat: NO_BEAT,
+            awaited,
+            probe: None,
+            breaker,
+            waker: None,
+        });
+        Self {
+            relay,
+            leader_id,
+            state,
+        }
     }
 
     /// Returns the beat up to which the store brings nothing more, for the next Fetch.
@@ -56,7 +66,9 @@ impl Inbox {
         poll_fn(|cx| {
             let state = &mut *self.state.borrow_mut();
             state.waker = Some(cx.waker().clone());
-            if let Some(Poll::Ready(read)) = state.probe.as_mut().map(|probe| probe.as_mut().poll(cx)) {
+            if let Some(Poll::Ready(read)) =
+                state.probe.as_mut().map(|probe| probe.as_mut().poll(cx))
+            {
                 state.probe = None;
                 self.note(state, Permit::Probe, &read);
             }
@@ -64,7 +76,9 @@ impl Inbox {
             if state.finished_beat() != told_beat {
                 return Poll::Ready(None);
             }
-            let Some((_, download)) = state.awaited.front_mut() else { return Poll::Pending };
+            let Some((_, download)) = state.awaited.front_mut() else {
+                return Poll::Pending;
+            };
             let read = ready!(download.as_mut().poll(cx));
             state.awaited.pop_front();
             self.note(state, Permit::Relied, &read);
@@ -78,7 +92,10 @@ impl Inbox {
     }
 
     /// Asks the leader for pointers, and starts to read their sections.
-    pub(crate) async fn listen<E>(&self, dial: impl AsyncFn() -> Result<PeerConnection, E>) -> Infallible {
+    pub(crate) async fn listen<E>(
+        &self,
+        dial: impl AsyncFn() -> Result<PeerConnection, E>,
+    ) -> Infallible {
         let store = self.relay.prompt_store().await;
         loop {
             if let Ok(mut connection) = dial().await {
@@ -112,20 +129,31 @@ impl Inbox {
                 "broker {} answers {}; it needs broker.rack, and the settings of tiered storage",
                 self.leader_id, response.error_code
             );
-            self.relay.requests.fail(StoreRequest::Get, self.leader_id, &reason);
+            self.relay
+                .requests
+                .fail(StoreRequest::Get, self.leader_id, &reason);
             self.change(|state| (state.last_beat, state.awaited) = (NO_BEAT, VecDeque::new()));
             tokio::time::sleep(Duration::from_millis(RELAY_RETRY_MS)).await;
         }
     }
 
-    fn take(&self, state: &mut State, response: &RelayPointersResponse<'_>, store: &dyn RemoteStore) {
+    fn take(
+        &self,
+        state: &mut State,
+        response: &RelayPointersResponse<'_>,
+        store: &dyn RemoteStore,
+    ) {
         // The first answer has sections that the follower has already fetched directly.
         let is_first = state.last_beat == NO_BEAT;
         state.last_beat = response.last_beat;
-        state.awaited.retain(|(beat, _)| *beat > response.direct_through_beat);
+        state
+            .awaited
+            .retain(|(beat, _)| *beat > response.direct_through_beat);
         for pointer in response.pointers.iter().filter(|_| !is_first) {
             match state.breaker.permit(self.relay.now_ms()) {
-                Permit::Relied => state.awaited.push_back((pointer.beat, self.download(pointer, store))),
+                Permit::Relied => state
+                    .awaited
+                    .push_back((pointer.beat, self.download(pointer, store))),
                 Permit::Probe => state.probe = Some(self.download(pointer, store)),
                 Permit::Denied => {}
             }
@@ -134,7 +162,9 @@ impl Inbox {
 
     fn download(&self, pointer: &RelayPointer<'_>, store: &dyn RemoteStore) -> Download {
         let (key, checksum) = (pointer.key.to_string(), pointer.checksum);
-        let start = u64::try_from(pointer.position).ok().filter(|_| key.starts_with(&self.relay.root()));
+        let start = u64::try_from(pointer.position)
+            .ok()
+            .filter(|_| key.starts_with(&self.relay.root()));
         let Some((start, length)) = start.zip(u64::try_from(pointer.length).ok()) else {
             return Box::pin(async move { Err(format!("the pointer to {key} is not valid")) });
         };
@@ -146,15 +176,21 @@ impl Inbox {
             if is_intact {
                 Ok(bytes)
             } else {
-                Err(format!("the store has other bytes in {key} than were written"))
+                Err(format!(
+                    "the store has other bytes in {key} than were written"
+                ))
             }
         })
     }
 
     fn note(&self, state: &mut State, permit: Permit, read: &Result<Bytes, String>) {
-        state.breaker.ended(permit, read.is_ok(), self.relay.now_ms());
+        state
+            .breaker
+            .ended(permit, read.is_ok(), self.relay.now_ms());
         if let Err(reason) = read {
-            self.relay.requests.fail(StoreRequest::Get, self.leader_id, reason);
+            self.relay
+                .requests
+                .fail(StoreRequest::Get, self.leader_id, reason);
         }
     }
 
@@ -167,6 +203,8 @@ impl Inbox {
 
 impl State {
     fn finished_beat(&self) -> i64 {
-        self.awaited.front().map_or(self.last_beat, |(beat, _)| beat - 1)
+        self.awaited
+            .front()
+            .map_or(self.last_beat, |(beat, _)| beat - 1)
     }
 }

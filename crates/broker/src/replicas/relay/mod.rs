@@ -80,8 +80,12 @@ impl Relay {
         self.asked.notify_one();
         if !self.is_sending.swap(true, Relaxed) {
             let (relay, replicas, cleaning) = (self.clone(), replicas.clone(), self.clone());
-            self.node.environment().spawn(Place::Control, move || sending::run(relay, replicas));
-            self.node.environment().spawn(Place::Control, move || cleanup::remove_old_slots(cleaning));
+            self.node
+                .environment()
+                .spawn(Place::Control, move || sending::run(relay, replicas));
+            self.node
+                .environment()
+                .spawn(Place::Control, move || cleanup::remove_old_slots(cleaning));
         }
         loop {
             // It is created before the look, so that it sees a beat in between.
@@ -106,7 +110,12 @@ impl Relay {
             return None;
         }
         let leader_epoch = partition.leadership().leader_epoch;
-        self.beats.lock().offered_end(key_of(partition), leader_epoch, finished_beat, self.now_ms())
+        self.beats.lock().offered_end(
+            key_of(partition),
+            leader_epoch,
+            finished_beat,
+            self.now_ms(),
+        )
     }
 
     /// Has all followers fetch at once what is on its way through the store.
@@ -122,7 +131,11 @@ impl Relay {
     async fn prompt_store(&self) -> Arc<dyn RemoteStore> {
         let open = async || {
             let store = self.store.clone();
-            let opened = self.node.environment().blocking(move || store.prompt()).await;
+            let opened = self
+                .node
+                .environment()
+                .blocking(move || store.prompt())
+                .await;
             opened.ok().flatten().unwrap_or_else(|| self.store.clone())
         };
         self.prompt_store.get_or_init(open).await.clone()

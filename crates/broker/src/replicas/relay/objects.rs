@@ -39,15 +39,28 @@ pub(super) struct Object {
 
 impl Piece {
     fn span(&self) -> Span {
-        let Head { key, leader_epoch, start_offset, .. } = self.head;
-        Span { key, leader_epoch, offsets: start_offset..self.end_offset }
+        let Head {
+            key,
+            leader_epoch,
+            start_offset,
+            ..
+        } = self.head;
+        Span {
+            key,
+            leader_epoch,
+            offsets: start_offset..self.end_offset,
+        }
     }
 
     fn read_into(&self, object: &mut Vec<u8>) -> io::Result<()> {
         self.head.write(self.batches.length, object);
         let start = object.len();
         object.resize(start + self.batches.length, 0);
-        klamm_log::disk::read_exact_at(&*self.batches.file, &mut object[start..], self.batches.position)?;
+        klamm_log::disk::read_exact_at(
+            &*self.batches.file,
+            &mut object[start..],
+            self.batches.position,
+        )?;
         // A leader that has lost the partition meanwhile may have truncated it, and appended other records.
         match self.partition.still_relays_in(self.head.leader_epoch) {
             true => Ok(()),
@@ -59,16 +72,30 @@ impl Piece {
 /// Finds the batches of a tail, in pieces of at most `bytes_max`. They end early if the log cannot be read, which a
 /// follower's Fetch then reports.
 pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
-    let (log, Span { leader_epoch, offsets, .. }) = (tail.partition.log(), tail.span.clone());
+    let (
+        log,
+        Span {
+            leader_epoch,
+            offsets,
+            ..
+        },
+    ) = (tail.partition.log(), tail.span.clone());
     let (mut pieces, mut start_offset) = (Vec::new(), offsets.start);
     while start_offset < offsets.end {
-        let Ok(slice) = log.read(start_offset, offsets.end, bytes_max, true, None) else { break };
+        let Ok(slice) = log.read(start_offset, offsets.end, bytes_max, true, None) else {
+            break;
+        };
         let Some(batches) = slice.data else { break };
         let previous_epoch = log.epoch_for_offset(start_offset - 1).unwrap_or(-1);
         pieces.push(Piece {
             partition: tail.partition.clone(),
             followers: tail.followers.clone(),
-            head: Head { key: key_of(&tail.partition), leader_epoch, start_offset, previous_epoch },
+            head: Head {
+                key: key_of(&tail.partition),
+                leader_epoch,
+                start_offset,
+                previous_epoch,
+            },
             end_offset: slice.end_offset,
             batches,
         });
@@ -86,7 +113,11 @@ pub(super) fn read(pieces: &[Piece], bytes_max: usize) -> io::Result<Vec<Object>
     let mut bytes = pieces.first().map_or(0, |piece| piece.batches.length);
     let fits = |_: &Piece, next: &Piece| {
         let fits = bytes + next.batches.length <= bytes_max;
-        bytes = if fits { bytes + next.batches.length } else { next.batches.length };
+        bytes = if fits {
+            bytes + next.batches.length
+        } else {
+            next.batches.length
+        };
         fits
     };
     pieces.chunk_by(fits).map(read_one).collect()
@@ -95,7 +126,10 @@ pub(super) fn read(pieces: &[Piece], bytes_max: usize) -> io::Result<Vec<Object>
 fn read_one(pieces: &[Piece]) -> io::Result<Object> {
     let mut by_follower: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (number, piece) in pieces.iter().enumerate() {
-        piece.followers.iter().for_each(|id| by_follower.entry(*id).or_default().push(number));
+        piece
+            .followers
+            .iter()
+            .for_each(|id| by_follower.entry(*id).or_default().push(number));
     }
     let mut object = Object {
         spans: pieces.iter().map(Piece::span).collect(),
@@ -109,8 +143,13 @@ fn read_one(pieces: &[Piece]) -> io::Result<Object> {
             Some(section) => section.clone(),
             None => {
                 let start = object.bytes.len();
-                numbers.iter().try_for_each(|number| pieces[*number].read_into(&mut object.bytes))?;
-                (start as u64..object.bytes.len() as u64, section::checksum(&object.bytes[start..]))
+                numbers
+                    .iter()
+                    .try_for_each(|number| pieces[*number].read_into(&mut object.bytes))?;
+                (
+                    start as u64..object.bytes.len() as u64,
+                    section::checksum(&object.bytes[start..]),
+                )
             }
         };
         written.insert(numbers, section.clone());

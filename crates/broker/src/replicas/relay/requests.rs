@@ -64,26 +64,40 @@ impl Trouble {
 }
 
 /// Gives a request for this key the time that records may wait for it. The time runs from now on.
-pub(super) fn in_time<T>(reply: StoreReply<T>, key: String) -> impl Future<Output = Result<T, String>> {
+pub(super) fn in_time<T>(
+    reply: StoreReply<T>,
+    key: String,
+) -> impl Future<Output = Result<T, String>> {
     let limited: Timeout<_> = timeout(Duration::from_millis(RELAY_PATIENCE_MS), reply);
     async move {
         match limited.await {
             // An error repeats the long key several times before it tells the cause, which must not be cut off.
             Ok(answer) => answer.map_err(|error| error.to_string().replace(&key, "OBJECT")),
-            Err(_) => Err(format!("the store has not answered within {RELAY_PATIENCE_MS} ms")),
+            Err(_) => Err(format!(
+                "the store has not answered within {RELAY_PATIENCE_MS} ms"
+            )),
         }
     }
 }
 
 /// Returns a store's error as one line of bounded length.
 fn brief(reason: &str) -> String {
-    format!("{:.REASON_CHARS_MAX$}", reason.split_whitespace().collect::<Vec<_>>().join(" "))
+    format!(
+        "{:.REASON_CHARS_MAX$}",
+        reason.split_whitespace().collect::<Vec<_>>().join(" ")
+    )
 }
 
 impl Requests {
     pub(super) fn new(node: Arc<Node>) -> Self {
         let (troubles, removal_trouble) = Default::default();
-        Self { node, made: Default::default(), failed: Default::default(), troubles, removal_trouble }
+        Self {
+            node,
+            made: Default::default(),
+            failed: Default::default(),
+            troubles,
+            removal_trouble,
+        }
     }
 
     pub(crate) fn made(&self, request: StoreRequest) -> u64 {
@@ -131,8 +145,11 @@ impl Requests {
         let now_ms = self.node.environment().clock.monotonic_ms();
         let mut troubles = self.troubles.lock();
         troubles.retain(|_, trouble| !trouble.is_over(now_ms));
-        let trouble =
-            troubles.entry(leader_id).or_insert(Trouble { since_ms: now_ms, latest_ms: now_ms, text: None });
+        let trouble = troubles.entry(leader_id).or_insert(Trouble {
+            since_ms: now_ms,
+            latest_ms: now_ms,
+            text: None,
+        });
         if trouble.text.is_none() && now_ms - trouble.latest_ms > RELAY_TROUBLE_MS {
             trouble.since_ms = now_ms;
         }
@@ -143,7 +160,9 @@ impl Requests {
         let (own_id, reason) = (self.node.node_id(), brief(reason));
         let what = match request {
             StoreRequest::Put => format!("broker {own_id} cannot write to the store"),
-            _ => format!("broker {own_id} cannot get the records of broker {leader_id} through the store"),
+            _ => format!(
+                "broker {own_id} cannot get the records of broker {leader_id} through the store"
+            ),
         };
         let text = format!(
             "{what}, so relayed topics are replicated directly, at the full price (new settings or credentials \
@@ -152,7 +171,9 @@ impl Requests {
         let is_new = trouble.text.replace(text.clone()).is_none();
         drop(troubles);
         if is_new {
-            self.node.tell(Event::new(EventKind::Condition, self.node.node_id(), &text).warning_if(true));
+            self.node.tell(
+                Event::new(EventKind::Condition, self.node.node_id(), &text).warning_if(true),
+            );
         }
     }
 }

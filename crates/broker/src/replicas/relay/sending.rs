@@ -40,7 +40,10 @@ struct Counted {
 impl Counted {
     fn new(bytes: Vec<u8>, storing_bytes: Arc<AtomicUsize>) -> Self {
         storing_bytes.fetch_add(bytes.len(), Relaxed);
-        Self { bytes, storing_bytes }
+        Self {
+            bytes,
+            storing_bytes,
+        }
     }
 }
 
@@ -59,7 +62,13 @@ impl Drop for Counted {
 /// Never returns.
 pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
     let (store, breaker) = (relay.prompt_store().await, Mutex::default());
-    let sender = Arc::new(Sender { relay, replicas, store, breaker, storing_bytes: Arc::default() });
+    let sender = Arc::new(Sender {
+        relay,
+        replicas,
+        store,
+        breaker,
+        storing_bytes: Arc::default(),
+    });
     let mut ticks = interval(Duration::from_millis(RELAY_BEAT_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut beat_ms = RELAY_BEAT_MS;
@@ -68,7 +77,11 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         let listeners = sender.relay.beats.lock().tick(sender.relay.now_ms());
         let bytes = sender.send(sender.tails(&listeners)).await;
         let is_busy = bytes as u64 * 1000 >= RELAY_BUSY_BYTES_PER_SECOND * beat_ms;
-        beat_ms = if is_busy { RELAY_BUSY_BEAT_MS } else { RELAY_BEAT_MS };
+        beat_ms = if is_busy {
+            RELAY_BUSY_BEAT_MS
+        } else {
+            RELAY_BEAT_MS
+        };
         if is_busy {
             ticks.reset_at(began + Duration::from_millis(beat_ms));
         }
@@ -89,7 +102,10 @@ impl Sender {
         for partition in hosted.partitions_of_topics(|partition| partition.is_relayed()) {
             let (key, leader_epoch) = (key_of(partition), partition.leadership().leader_epoch);
             // The metadata's ISR needs no lock. A follower that has left it since only gets a section too many.
-            let isr = image.topics.partition(key).map_or(&[][..], |state| &state.isr);
+            let isr = image
+                .topics
+                .partition(key)
+                .map_or(&[][..], |state| &state.isr);
             let followers = || isr.iter().copied().filter(|id| far_listeners.contains(id));
             if !partition.still_relays_in(leader_epoch) || followers().next().is_none() {
                 continue;
@@ -98,8 +114,16 @@ impl Sender {
             let end_offset = partition.log().log_end_offset();
             let next_offset = self.relay.beats.lock().next_offset(key, leader_epoch);
             if next_offset != Some(end_offset) {
-                let span = Span { key, leader_epoch, offsets: next_offset.unwrap_or(end_offset)..end_offset };
-                tails.push(Tail { partition: partition.clone(), span, followers: followers().collect() });
+                let span = Span {
+                    key,
+                    leader_epoch,
+                    offsets: next_offset.unwrap_or(end_offset)..end_offset,
+                };
+                tails.push(Tail {
+                    partition: partition.clone(),
+                    span,
+                    followers: followers().collect(),
+                });
             }
         }
         self.relay.beats.lock().retain(|key| relayed.contains(key));
@@ -111,10 +135,17 @@ impl Sender {
         if tails.is_empty() {
             return 0;
         }
-        let mut rest: BTreeMap<_, _> = tails.iter().map(|tail| (tail.span.key, tail.span.clone())).collect();
+        let mut rest: BTreeMap<_, _> = tails
+            .iter()
+            .map(|tail| (tail.span.key, tail.span.clone()))
+            .collect();
         let reading = self.clone();
-        let Ok((permit, objects)) =
-            self.relay.node.environment().blocking(move || reading.read(&tails)).await
+        let Ok((permit, objects)) = self
+            .relay
+            .node
+            .environment()
+            .blocking(move || reading.read(&tails))
+            .await
         else {
             return 0;
         };
@@ -122,16 +153,29 @@ impl Sender {
         for mut object in objects {
             let beat = (permit == Permit::Relied).then(|| {
                 for span in &object.spans {
-                    if let Some(tail) =
-                        rest.remove(&span.key).filter(|tail| span.offsets.end < tail.offsets.end)
+                    if let Some(tail) = rest
+                        .remove(&span.key)
+                        .filter(|tail| span.offsets.end < tail.offsets.end)
                     {
-                        rest.insert(span.key, Span { offsets: span.offsets.end..tail.offsets.end, ..tail });
+                        rest.insert(
+                            span.key,
+                            Span {
+                                offsets: span.offsets.end..tail.offsets.end,
+                                ..tail
+                            },
+                        );
                     }
                 }
-                self.relay.beats.lock().begin(std::mem::take(&mut object.spans), self.relay.now_ms())
+                self.relay
+                    .beats
+                    .lock()
+                    .begin(std::mem::take(&mut object.spans), self.relay.now_ms())
             });
             let storing = self.clone();
-            self.relay.node.environment().spawn(Place::Control, move || storing.store(object, permit, beat));
+            self.relay
+                .node
+                .environment()
+                .spawn(Place::Control, move || storing.store(object, permit, beat));
         }
         if !rest.is_empty() {
             let now_ms = self.relay.now_ms();
@@ -147,9 +191,12 @@ impl Sender {
     fn read(&self, tails: &[Tail]) -> (Permit, Vec<Object>) {
         let bounds = self.relay.node.environment().bounds();
         let hand_over = self.relay.node.condition().hand_over();
-        let staying = tails.iter().filter(|tail| !tail.partition.is_handed_over(hand_over));
-        let pieces: Vec<_> =
-            staying.flat_map(|tail| objects::pieces(tail, bounds.relay_object_bytes_max)).collect();
+        let staying = tails
+            .iter()
+            .filter(|tail| !tail.partition.is_handed_over(hand_over));
+        let pieces: Vec<_> = staying
+            .flat_map(|tail| objects::pieces(tail, bounds.relay_object_bytes_max))
+            .collect();
         let bytes = objects::batch_bytes(&pieces);
         let has_room = self.storing_bytes.load(Relaxed) + bytes <= RELAY_STORING_BYTES_MAX;
         if bytes < bounds.relay_object_bytes_min || !has_room {
@@ -161,40 +208,62 @@ impl Sender {
             Permit::Probe => &pieces[..1],
             Permit::Denied => &[],
         };
-        let objects = objects::read(pieces, bounds.relay_object_bytes_max).unwrap_or_else(|error| {
-            tracing::debug!("a beat of the relay goes directly: {error}");
-            if permit == Permit::Probe {
-                self.breaker.lock().ended(permit, false, self.relay.now_ms());
-            }
-            Vec::new()
-        });
+        let objects =
+            objects::read(pieces, bounds.relay_object_bytes_max).unwrap_or_else(|error| {
+                tracing::debug!("a beat of the relay goes directly: {error}");
+                if permit == Permit::Probe {
+                    self.breaker
+                        .lock()
+                        .ended(permit, false, self.relay.now_ms());
+                }
+                Vec::new()
+            });
         (permit, objects)
     }
 
     /// Stores an object, and ends its beat. A probe has none.
     async fn store(
         self: Arc<Self>,
-        Object { bytes, sections, .. }: Object,
+        Object {
+            bytes, sections, ..
+        }: Object,
         permit: Permit,
         beat: Option<i64>,
     ) {
-        let (relay, bytes) =
-            (&self.relay, Bytes::from_owner(Counted::new(bytes, self.storing_bytes.clone())));
+        let (relay, bytes) = (
+            &self.relay,
+            Bytes::from_owner(Counted::new(bytes, self.storing_bytes.clone())),
+        );
         let stored = match relay.next_key(&self.replicas) {
             Some(key) => {
                 relay.requests.count(StoreRequest::Put, 1);
-                in_time(self.store.put(&key, bytes), key.clone()).await.map(|()| key)
+                in_time(self.store.put(&key, bytes), key.clone())
+                    .await
+                    .map(|()| key)
             }
             None => Err("no log directory has an id".to_owned()),
         };
-        self.breaker.lock().ended(permit, stored.is_ok(), relay.now_ms());
+        self.breaker
+            .lock()
+            .ended(permit, stored.is_ok(), relay.now_ms());
         if let Err(reason) = &stored {
-            relay.requests.fail(StoreRequest::Put, relay.node.node_id(), reason);
+            relay
+                .requests
+                .fail(StoreRequest::Put, relay.node.node_id(), reason);
         }
         let Some(beat) = beat else { return };
         relay.change_beats(|beats| match stored {
             Ok(key) => {
-                let point = |(id, (bytes, checksum))| (id, Pointer { key: key.clone(), bytes, checksum });
+                let point = |(id, (bytes, checksum))| {
+                    (
+                        id,
+                        Pointer {
+                            key: key.clone(),
+                            bytes,
+                            checksum,
+                        },
+                    )
+                };
                 beats.stored(beat, sections.into_iter().map(point).collect());
             }
             Err(_) => beats.failed(beat),

@@ -59,7 +59,11 @@ pub(super) struct PartitionDuty {
 
 impl PartitionDuty {
     pub(super) fn flush(key: FetchKey, asked: Position) -> Self {
-        Self { key, asked, duty: Duty::Flush }
+        Self {
+            key,
+            asked,
+            duty: Duty::Flush,
+        }
     }
 }
 
@@ -84,7 +88,9 @@ pub(super) fn take(
         return duties;
     }
     for (key, data) in partitions(response) {
-        let (Some(asked), Some(known)) = (fetcher.position(key), followed.get_mut(&key)) else { continue };
+        let (Some(asked), Some(known)) = (fetcher.position(key), followed.get_mut(&key)) else {
+            continue;
+        };
         if data.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
             && let Some(start_from_tier) = &replicas.start_from_tier
         {
@@ -124,7 +130,8 @@ pub(super) async fn take_section(
 ) -> Vec<PartitionDuty> {
     let (mut duties, mut step_bytes) = (BTreeMap::new(), 0);
     for (head, records) in section::entries(section).unwrap_or_default() {
-        let (Some(asked), Some(known)) = (fetcher.position(head.key), followed.get(&head.key)) else {
+        let (Some(asked), Some(known)) = (fetcher.position(head.key), followed.get(&head.key))
+        else {
             continue;
         };
         let partition = &known.partition;
@@ -132,11 +139,22 @@ pub(super) async fn take_section(
             continue;
         }
         // Only a Fetch response moves the high watermark and the log start.
-        let taken =
-            partition.take_fetched(asked, FetchedRecords { records, high_watermark: 0, log_start_offset: 0 });
+        let taken = partition.take_fetched(
+            asked,
+            FetchedRecords {
+                records,
+                high_watermark: 0,
+                log_start_offset: 0,
+            },
+        );
         if taken.is_ok() {
-            partition.traffic().add_route(Route::Relayed, records.len() as u64);
-            replicas.counts().replicated_in.fetch_add(records.len() as u64, Relaxed);
+            partition
+                .traffic()
+                .add_route(Route::Relayed, records.len() as u64);
+            replicas
+                .counts()
+                .replicated_in
+                .fetch_add(records.len() as u64, Relaxed);
         }
         go_on(fetcher, head.key, partition);
         if partition.owes_flush() {
@@ -156,7 +174,10 @@ pub(super) fn has_records(response: &FetchResponse<'_>) -> bool {
 }
 
 fn records_of<'r>(data: &'r PartitionData<'_>) -> &'r [u8] {
-    data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default()
+    data.records
+        .as_ref()
+        .and_then(|records| records.as_bytes())
+        .unwrap_or_default()
 }
 
 fn partitions<'r>(
@@ -164,7 +185,10 @@ fn partitions<'r>(
 ) -> impl Iterator<Item = (FetchKey, &'r PartitionData<'r>)> + 'r {
     response.responses.iter().flat_map(|topic| {
         let topic_id = topic.topic_id;
-        let key = move |data: &PartitionData<'_>| FetchKey { topic_id, partition: data.partition_index };
+        let key = move |data: &PartitionData<'_>| FetchKey {
+            topic_id,
+            partition: data.partition_index,
+        };
         topic.partitions.iter().map(move |data| (key(data), data))
     })
 }
@@ -181,7 +205,10 @@ fn take_one(
     }
     let diverging = &data.diverging_epoch;
     if diverging.end_offset >= 0 {
-        let end = EpochEnd { epoch: diverging.epoch, end_offset: diverging.end_offset };
+        let end = EpochEnd {
+            epoch: diverging.epoch,
+            end_offset: diverging.end_offset,
+        };
         return Ok(Some(Duty::Cut(end)));
     }
     // The gap is cut only now that the leader has accepted the position. Until then the records
@@ -196,18 +223,24 @@ fn take_one(
     };
     partition.note_replicated_offset(data.klamm_replicated_offset);
     if partition.may_have_missed_tombstones(fetched) {
-        return Ok(Some(Duty::CopyAgain { leader_start: data.log_start_offset }));
+        return Ok(Some(Duty::CopyAgain {
+            leader_start: data.log_start_offset,
+        }));
     }
     match partition.take_fetched(asked, fetched) {
         Ok(must_flush) => Ok(must_flush.then_some(Duty::Flush)),
         // The partition's former fetcher may have appended meanwhile, and not flushed yet.
         Err(FollowError::Outdated) => Ok(partition.owes_flush().then_some(Duty::Flush)),
         // The log is about to be replaced, or to close.
-        Err(FollowError::Append(klamm_log::AppendError::Closed)) if !partition.log().is_failed() => {
+        Err(FollowError::Append(klamm_log::AppendError::Closed))
+            if !partition.log().is_failed() =>
+        {
             Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
         }
         // The partition logs the first of a series of these.
-        Err(error @ FollowError::Append(klamm_log::AppendError::Storage(_))) => Err(error.error_code()),
+        Err(error @ FollowError::Append(klamm_log::AppendError::Storage(_))) => {
+            Err(error.error_code())
+        }
         Err(error) => {
             tracing::error!(
                 "{}-{}: cannot append the leader's records at offset {}: {error}",
@@ -223,13 +256,24 @@ fn take_one(
 /// Updates the follower's lag and charges its throttle. A follower that has caught up is not
 /// throttled.
 fn note_progress(replicas: &Replicas, followed: &mut Followed, data: &PartitionData<'_>) {
-    let lag = data.high_watermark.saturating_sub(followed.partition.log().log_end_offset());
+    let lag = data
+        .high_watermark
+        .saturating_sub(followed.partition.log().log_end_offset());
     followed.is_caught_up = lag <= 0;
     followed.partition.set_follower_lag(lag);
     let bytes = records_of(data).len();
-    replicas.counts().replicated_in.fetch_add(bytes as u64, Relaxed);
-    if followed.partition.is_throttled_follower(replicas.node().node_id()) {
-        replicas.throttles().follower.record(bytes, replicas.node().environment().clock.monotonic_ms());
+    replicas
+        .counts()
+        .replicated_in
+        .fetch_add(bytes as u64, Relaxed);
+    if followed
+        .partition
+        .is_throttled_follower(replicas.node().node_id())
+    {
+        replicas
+            .throttles()
+            .follower
+            .record(bytes, replicas.node().environment().clock.monotonic_ms());
     }
 }
 
@@ -261,7 +305,10 @@ fn back_off(
     go_on(fetcher, key, &followed.partition);
     let wait_ms = back_off_ms(replicas, followed.failures) as i64;
     followed.failures = followed.failures.saturating_add(1);
-    fetcher.delay(key, replicas.node().environment().clock.monotonic_ms() + wait_ms);
+    fetcher.delay(
+        key,
+        replicas.node().environment().clock.monotonic_ms() + wait_ms,
+    );
 }
 
 /// Runs the duties of a response on helper threads. The fetcher sends its next request only after
@@ -283,8 +330,13 @@ pub(super) async fn carry_out(
     let mut connected = Ok(());
     let flushes_max = replicas.node().environment().bounds().follower_flushes_max;
     for (number, PartitionDuty { key, asked, duty }) in duties.into_iter().enumerate() {
-        let Some(known) = followed.get_mut(&key) else { continue };
-        let range = match (duty, connection.as_deref_mut().filter(|_| connected.is_ok())) {
+        let Some(known) = followed.get_mut(&key) else {
+            continue;
+        };
+        let range = match (
+            duty,
+            connection.as_deref_mut().filter(|_| connected.is_ok()),
+        ) {
             (Duty::ComeIntoRange, None) => continue,
             (Duty::ComeIntoRange, Some(connection)) => {
                 match leader_range(replicas, connection, &known.partition, asked).await {
@@ -302,15 +354,24 @@ pub(super) async fn carry_out(
             _ => None,
         };
         let partition = known.partition.clone();
-        if let Some(journal) = (duty == Duty::Flush).then(|| partition.suitable_journal()).flatten() {
+        if let Some(journal) = (duty == Duty::Flush)
+            .then(|| partition.suitable_journal())
+            .flatten()
+        {
             journaled_keys.push(key);
             journaled.push((journal, partition));
             continue;
         }
         // A file system commits the syncs that wait together in one go. Truncations stay in one row, since each
         // rewrites the same checkpoint.
-        let row = if duty == Duty::Flush { number % flushes_max } else { 0 };
-        rows.entry(row).or_default().push(move || (key, fulfil(&partition, asked, duty, range)));
+        let row = if duty == Duty::Flush {
+            number % flushes_max
+        } else {
+            0
+        };
+        rows.entry(row)
+            .or_default()
+            .push(move || (key, fulfil(&partition, asked, duty, range)));
     }
     let environment = replicas.node().environment();
     let rows = rows
@@ -319,10 +380,16 @@ pub(super) async fn carry_out(
     let in_journal = replicas.flush_queues.flush_followers(&journaled);
     let mut results = Vec::from_iter(join_all(rows).await.into_iter().flatten().flatten());
     for (key, outcome) in journaled_keys.into_iter().zip(in_journal) {
-        results.extend(outcome.await.map(|outcome| (key, outcome.map_err(FollowError::from))));
+        results.extend(
+            outcome
+                .await
+                .map(|outcome| (key, outcome.map_err(FollowError::from))),
+        );
     }
     for (key, result) in results {
-        let Some(known) = followed.get_mut(&key) else { continue };
+        let Some(known) = followed.get_mut(&key) else {
+            continue;
+        };
         match result {
             Ok(()) | Err(FollowError::Outdated) => {
                 known.failures = 0;
@@ -347,7 +414,8 @@ fn fulfil(
 ) -> Result<(), FollowError> {
     match (duty, range) {
         (Duty::Flush, _) => {
-            let mut outcomes = Partition::flush_together(std::slice::from_ref(partition)).into_iter();
+            let mut outcomes =
+                Partition::flush_together(std::slice::from_ref(partition)).into_iter();
             Ok(outcomes.try_for_each(|outcome| outcome.map(drop))?)
         }
         (Duty::Cut(end), _) => partition.cut_diverging(asked, end),
@@ -385,7 +453,10 @@ async fn leader_range(
             ..ListOffsetsRequest::default()
         };
         let response = connection.call(&request, timeout).await?;
-        let found = response.topics.first().and_then(|topic| topic.partitions.first());
+        let found = response
+            .topics
+            .first()
+            .and_then(|topic| topic.partitions.first());
         match found.map(|found| (found.error_code, found.offset)) {
             Some((ErrorCode::NONE, found)) => *offset = found,
             Some((error_code, _)) => return Ok(Err(error_code)),
@@ -393,5 +464,8 @@ async fn leader_range(
         }
     }
     let [start_offset, end_offset] = offsets;
-    Ok(Ok(LeaderRange { start_offset, end_offset }))
+    Ok(Ok(LeaderRange {
+        start_offset,
+        end_offset,
+    }))
 }

@@ -19,7 +19,9 @@ use klamm_log::remote::Bytes;
 use klamm_net::BufferPool;
 use klamm_net::peer::Link;
 use klamm_protocol::messages::FetchRequest;
-use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
+use klamm_protocol::messages::fetch_request::{
+    FetchPartition, FetchTopic, ForgottenTopic, ReplicaState,
+};
 use klamm_replica::relay::NO_BEAT;
 use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
 
@@ -64,7 +66,10 @@ enum FetcherError {
 impl FetcherError {
     /// Whether the leader's process may be gone, which a slow one's is not.
     fn is_loss(&self) -> bool {
-        matches!(self, Self::Peer(PeerError::Disconnected { .. } | PeerError::Refused { .. }))
+        matches!(
+            self,
+            Self::Peer(PeerError::Disconnected { .. } | PeerError::Refused { .. })
+        )
     }
 }
 
@@ -74,18 +79,45 @@ pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
     let (fetcher, followed) = Default::default();
     move_to(
         place,
-        Task { replicas, slot, fetcher, followed, connection: None, failures: 0, has_moved: false },
+        Task {
+            replicas,
+            slot,
+            fetcher,
+            followed,
+            connection: None,
+            failures: 0,
+            has_moved: false,
+        },
     );
 }
 
 /// Has a worker go on with the task. It keeps its connection, and so its fetch session.
 fn move_to(place: Place, task: Task) {
-    let Task { replicas, slot, fetcher, followed, connection, failures, has_moved } = task;
+    let Task {
+        replicas,
+        slot,
+        fetcher,
+        followed,
+        connection,
+        failures,
+        has_moved,
+    } = task;
     let link = connection.and_then(PeerConnection::rest);
     replicas.clone().node().environment().spawn(place, move || {
-        let connection =
-            link.and_then(|mut link| link.move_to_this_thread().ok().map(|()| with_own_buffer(link)));
-        let mut task = Task { replicas, slot, fetcher, followed, connection, failures, has_moved };
+        let connection = link.and_then(|mut link| {
+            link.move_to_this_thread()
+                .ok()
+                .map(|()| with_own_buffer(link))
+        });
+        let mut task = Task {
+            replicas,
+            slot,
+            fetcher,
+            followed,
+            connection,
+            failures,
+            has_moved,
+        };
         if task.connection.is_none() {
             task.hang_up();
         }
@@ -132,9 +164,13 @@ impl Task {
                 _ => self.wait_for_section(inbox, finished_beat).await,
             };
             if let Some(section) = section {
-                let duties =
-                    answers::take_section(&self.replicas, &mut self.fetcher, &mut self.followed, &section)
-                        .await;
+                let duties = answers::take_section(
+                    &self.replicas,
+                    &mut self.fetcher,
+                    &mut self.followed,
+                    &section,
+                )
+                .await;
                 self.carry_out_alone(duties).await;
             }
         }
@@ -144,7 +180,10 @@ impl Task {
     async fn wait_for_section(&self, inbox: &Inbox, finished_beat: i64) -> Option<Bytes> {
         let now_ms = self.replicas.node().environment().clock.monotonic_ms();
         let wait_ms = i64::from(self.replicas.node().config().replica_fetch_wait_max_ms).max(1);
-        let wait_ms = self.fetcher.next_due_ms(now_ms).map_or(wait_ms, |due_ms| wait_ms.min(due_ms - now_ms));
+        let wait_ms = self
+            .fetcher
+            .next_due_ms(now_ms)
+            .map_or(wait_ms, |due_ms| wait_ms.min(due_ms - now_ms));
         tokio::select! {
             biased;
             section = inbox.next(finished_beat) => section,
@@ -155,7 +194,14 @@ impl Task {
     /// Runs duties that ask the leader nothing.
     async fn carry_out_alone(&mut self, duties: Vec<PartitionDuty>) {
         // Only a connection can fail.
-        let _ = answers::carry_out(&self.replicas, &mut self.fetcher, &mut self.followed, None, duties).await;
+        let _ = answers::carry_out(
+            &self.replicas,
+            &mut self.fetcher,
+            &mut self.followed,
+            None,
+            duties,
+        )
+        .await;
     }
 
     /// Makes one fetch. With a beat, the leader withholds the records of later ones, and answers at once.
@@ -171,14 +217,20 @@ impl Task {
         match self.exchange(&request, finished_beat, now_ms).await {
             Ok(Exchanged::Answered) => {
                 self.failures = 0;
-                self.replicas.fetchers().lost_leaders().find(self.slot.leader_id);
+                self.replicas
+                    .fetchers()
+                    .lost_leaders()
+                    .find(self.slot.leader_id);
             }
             Ok(Exchanged::Interrupted) => self.hang_up(),
             Err(error) => {
                 let leader_id = self.slot.leader_id;
                 if error.is_loss() {
                     let now_ms = self.replicas.node().environment().clock.monotonic_ms();
-                    self.replicas.fetchers().lost_leaders().lose(leader_id, now_ms);
+                    self.replicas
+                        .fetchers()
+                        .lost_leaders()
+                        .lose(leader_id, now_ms);
                 }
                 match self.failures {
                     0 => tracing::info!("cannot fetch from leader {leader_id}: {error}"),
@@ -200,8 +252,19 @@ impl Task {
                     let key = key_of(&partition);
                     if let Some(position) = partition.position() {
                         self.fetcher.follow(key, position);
-                        duties.extend(partition.owes_flush().then(|| PartitionDuty::flush(key, position)));
-                        self.followed.insert(key, Followed { partition, is_caught_up: false, failures: 0 });
+                        duties.extend(
+                            partition
+                                .owes_flush()
+                                .then(|| PartitionDuty::flush(key, position)),
+                        );
+                        self.followed.insert(
+                            key,
+                            Followed {
+                                partition,
+                                is_caught_up: false,
+                                failures: 0,
+                            },
+                        );
                     }
                 }
                 Change::Leave(key) => {
@@ -216,9 +279,15 @@ impl Task {
     /// Leaves throttled partitions that lag out of the fetches while the throttle is exceeded.
     fn hold_up_throttled(&mut self, now_ms: i64) {
         let replicas = &self.replicas;
-        let Some(due_ms) = replicas.throttles().follower.due_ms(now_ms) else { return };
+        let Some(due_ms) = replicas.throttles().follower.due_ms(now_ms) else {
+            return;
+        };
         for (key, followed) in &self.followed {
-            if !followed.is_caught_up && followed.partition.is_throttled_follower(replicas.node().node_id()) {
+            if !followed.is_caught_up
+                && followed
+                    .partition
+                    .is_throttled_follower(replicas.node().node_id())
+            {
                 self.fetcher.delay(*key, due_ms);
             }
         }
@@ -237,7 +306,8 @@ impl Task {
 
     /// Waits, but only until there is a new partition to follow.
     async fn pause(&self, ms: u64) {
-        let _ = tokio::time::timeout(Duration::from_millis(ms), self.slot.something_to_follow()).await;
+        let _ =
+            tokio::time::timeout(Duration::from_millis(ms), self.slot.something_to_follow()).await;
     }
 
     fn hang_up(&mut self) {
@@ -272,7 +342,13 @@ impl Task {
             (request.klamm_relayed_beat, request.max_wait_ms) = (finished_beat, 0);
         }
         let session_len = self.fetcher.session_len();
-        let is_small = session_len < self.replicas.node().environment().bounds().large_session_partitions;
+        let is_small = session_len
+            < self
+                .replicas
+                .node()
+                .environment()
+                .bounds()
+                .large_session_partitions;
         let left_min = if is_small { 0 } else { session_len };
         let answer = tokio::select! {
             biased;
@@ -281,7 +357,12 @@ impl Task {
         };
         let response = answer.decode::<FetchRequest<'_>>()?;
         let is_idle = response.responses.is_empty();
-        let duties = answers::take(&self.replicas, &mut self.fetcher, &mut self.followed, &response);
+        let duties = answers::take(
+            &self.replicas,
+            &mut self.fetcher,
+            &mut self.followed,
+            &response,
+        );
         self.has_moved =
             !duties.is_empty() || response.error_code.is_error() || answers::has_records(&response);
         answers::carry_out(
@@ -292,8 +373,11 @@ impl Task {
             duties,
         )
         .await?;
-        self.connection =
-            if is_new || is_idle { connection.rest().map(with_own_buffer) } else { Some(connection) };
+        self.connection = if is_new || is_idle {
+            connection.rest().map(with_own_buffer)
+        } else {
+            Some(connection)
+        };
         Ok(Exchanged::Answered)
     }
 }
@@ -301,11 +385,20 @@ impl Task {
 async fn dial(replicas: &Replicas, leader_id: i32) -> Result<PeerConnection, FetcherError> {
     let image = replicas.node().image().clone();
     let leader = image.cluster.broker(leader_id);
-    let endpoint = leader.and_then(|leader| leader.endpoint(replicas.node().inter_broker_listener()));
+    let endpoint =
+        leader.and_then(|leader| leader.endpoint(replicas.node().inter_broker_listener()));
     let endpoint = endpoint.ok_or(FetcherError::NoEndpoint(leader_id))?;
     let client_id = format!("broker-{}-fetcher", replicas.node().node_id());
     let (environment, dialer) = (replicas.node().environment(), replicas.peers().dialer());
-    Ok(dialer.dial(environment, &endpoint.host, endpoint.port, &client_id, socket_timeout(replicas)).await?)
+    Ok(dialer
+        .dial(
+            environment,
+            &endpoint.host,
+            endpoint.port,
+            &client_id,
+            socket_timeout(replicas),
+        )
+        .await?)
 }
 
 pub(super) fn socket_timeout(replicas: &Replicas) -> Duration {
@@ -315,14 +408,20 @@ pub(super) fn socket_timeout(replicas: &Replicas) -> Duration {
 /// Gives a connection an empty receive buffer of its own. Responses are too large for the thread's shared
 /// buffers, and allocating one for each costs page faults and copies.
 fn with_own_buffer(link: Link) -> PeerConnection {
-    PeerConnection::resume(link, BufferPool::new(FETCHER_BUFFER_BYTES_MAX), PEER_FRAME_BYTES_MAX)
+    PeerConnection::resume(
+        link,
+        BufferPool::new(FETCHER_BUFFER_BYTES_MAX),
+        PEER_FRAME_BYTES_MAX,
+    )
 }
 
 /// The wait before the next attempt: short at first, since leaders move quickly, and
 /// `replica.fetch.backoff.ms` at most.
 pub(super) fn back_off_ms(replicas: &Replicas, failures: u32) -> u64 {
     let max = replicas.node().config().replica_fetch_backoff_ms.max(0) as u64;
-    REPLICA_RETRY_MS_MIN.saturating_mul(1 << failures.min(16)).min(max)
+    REPLICA_RETRY_MS_MIN
+        .saturating_mul(1 << failures.min(16))
+        .min(max)
 }
 
 fn fetch_request(replicas: &Replicas, request: &FetcherRequest) -> FetchRequest<'static> {
@@ -330,7 +429,10 @@ fn fetch_request(replicas: &Replicas, request: &FetcherRequest) -> FetchRequest<
     let mut topics: Vec<FetchTopic<'static>> = Vec::new();
     for (key, position) in &request.partitions {
         let wanted = fetch_partition(key.partition, position, config.replica_fetch_max_bytes);
-        match topics.last_mut().filter(|topic| topic.topic_id == key.topic_id) {
+        match topics
+            .last_mut()
+            .filter(|topic| topic.topic_id == key.topic_id)
+        {
             Some(topic) => topic.partitions.push(wanted),
             None => topics.push(FetchTopic {
                 topic_id: key.topic_id,
@@ -360,7 +462,11 @@ fn fetch_request(replicas: &Replicas, request: &FetcherRequest) -> FetchRequest<
     }
 }
 
-fn fetch_partition(partition: i32, position: &Position, partition_max_bytes: i32) -> FetchPartition {
+fn fetch_partition(
+    partition: i32,
+    position: &Position,
+    partition_max_bytes: i32,
+) -> FetchPartition {
     FetchPartition {
         partition,
         current_leader_epoch: position.leader_epoch,

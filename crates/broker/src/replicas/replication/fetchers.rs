@@ -58,7 +58,10 @@ impl Slot {
     pub(super) fn place(&self, replicas: &Replicas) -> Place {
         match self.is_relayed {
             true => Place::Worker(self.number),
-            false => replicas.node().environment().worker_for(self.number, Instant::now()),
+            false => replicas
+                .node()
+                .environment()
+                .worker_for(self.number, Instant::now()),
         }
     }
 
@@ -68,7 +71,12 @@ impl Slot {
 
     /// Waits until there is something to follow that was not followed, or not in its present epoch.
     pub(super) async fn something_to_follow(&self) {
-        while !self.changes.lock().iter().any(|change| matches!(change, Change::Follow(_))) {
+        while !self
+            .changes
+            .lock()
+            .iter()
+            .any(|change| matches!(change, Change::Follow(_)))
+        {
             self.woken.notified().await;
         }
     }
@@ -76,7 +84,12 @@ impl Slot {
     /// The same, but waits for ever unless at least `left_min` partitions have been left by then.
     pub(super) async fn something_to_follow_after(&self, left_min: usize) {
         self.something_to_follow().await;
-        let left = self.changes.lock().iter().filter(|change| matches!(change, Change::Leave(_))).count();
+        let left = self
+            .changes
+            .lock()
+            .iter()
+            .filter(|change| matches!(change, Change::Leave(_)))
+            .count();
         if left < left_min {
             std::future::pending().await
         }
@@ -166,26 +179,39 @@ impl Slot {
     }
 }
 
-fn slot_id(replicas: &Replicas, image: &MetadataImage, partition: &Partition, leader_id: i32) -> SlotId {
+fn slot_id(
+    replicas: &Replicas,
+    image: &MetadataImage,
+    partition: &Partition,
+    leader_id: i32,
+) -> SlotId {
     let node = replicas.node();
     let is_relayed = partition.is_relayed()
         && replicas.relay().is_some()
         && node.distance_to_broker(image, leader_id) == Distance::OtherRack;
     let count = node.config().num_replica_fetchers.max(1) as usize;
-    (leader_id, if is_relayed { RELAYED } else { spread(key_of(partition)) % count })
+    (
+        leader_id,
+        if is_relayed {
+            RELAYED
+        } else {
+            spread(key_of(partition)) % count
+        },
+    )
 }
 
 /// A partition as fetchers name it.
 pub(crate) fn key_of(partition: &Partition) -> FetchKey {
-    FetchKey { topic_id: partition.topic_id(), partition: partition.index() }
+    FetchKey {
+        topic_id: partition.topic_id(),
+        partition: partition.index(),
+    }
 }
 
 /// A number that is the same for a partition on every broker and in every run.
 fn spread(key: FetchKey) -> usize {
-    let topic = key
-        .topic_id
-        .0
-        .iter()
-        .fold(0_usize, |sum, byte| sum.wrapping_mul(31).wrapping_add(usize::from(*byte)));
+    let topic = key.topic_id.0.iter().fold(0_usize, |sum, byte| {
+        sum.wrapping_mul(31).wrapping_add(usize::from(*byte))
+    });
     topic.wrapping_add(key.partition.unsigned_abs() as usize)
 }

@@ -31,7 +31,10 @@ pub(crate) struct IsrChanges {
 impl IsrChanges {
     /// Has a proposal sent to the controller.
     pub(crate) fn propose(&self, partition: Arc<Partition>, proposal: IsrProposal) {
-        let id = TopicIdPartition { topic_id: partition.topic_id(), partition: partition.index() };
+        let id = TopicIdPartition {
+            topic_id: partition.topic_id(),
+            partition: partition.index(),
+        };
         self.waiting.lock().insert(id, (partition, proposal));
         self.woken.notify_one();
     }
@@ -53,19 +56,38 @@ pub(crate) async fn send_all(replicas: Arc<Replicas>) {
 }
 
 async fn send(replicas: &Arc<Replicas>, proposals: Proposals) {
-    prepare_completion(replicas, proposals.values().map(|(partition, _)| partition.clone()).collect()).await;
+    prepare_completion(
+        replicas,
+        proposals
+            .values()
+            .map(|(partition, _)| partition.clone())
+            .collect(),
+    )
+    .await;
     let request = request(replicas, &proposals);
-    let answered =
-        replicas.controller_client().ask_controller(request, Duration::from_millis(ISR_CHANGE_MS_MAX)).await;
+    let answered = replicas
+        .controller_client()
+        .ask_controller(request, Duration::from_millis(ISR_CHANGE_MS_MAX))
+        .await;
     match answered {
-        Ok(response) if !response.error_code.is_error() => take_answers(replicas, &proposals, &response),
+        Ok(response) if !response.error_code.is_error() => {
+            take_answers(replicas, &proposals, &response)
+        }
         Ok(AlterPartitionResponse { error_code, .. }) => {
             tracing::info!("the controller refused an ISR change: {error_code}");
-            retry(replicas, proposals.into_values().map(|(partition, _)| partition)).await;
+            retry(
+                replicas,
+                proposals.into_values().map(|(partition, _)| partition),
+            )
+            .await;
         }
         Err(error) => {
             tracing::info!("ISR changes are waiting for an active controller: {error}");
-            retry(replicas, proposals.into_values().map(|(partition, _)| partition)).await;
+            retry(
+                replicas,
+                proposals.into_values().map(|(partition, _)| partition),
+            )
+            .await;
         }
     }
 }
@@ -78,14 +100,23 @@ fn request(replicas: &Replicas, proposals: &Proposals) -> AlterPartitionRequest 
             partition_index: id.partition,
             leader_epoch: proposal.leader_epoch,
             new_isr_with_epochs: members
-                .map(|&(broker_id, broker_epoch)| BrokerState { broker_id, broker_epoch })
+                .map(|&(broker_id, broker_epoch)| BrokerState {
+                    broker_id,
+                    broker_epoch,
+                })
                 .collect(),
             partition_epoch: proposal.partition_epoch,
             ..PartitionData::default()
         };
-        match topics.last_mut().filter(|topic| topic.topic_id == id.topic_id) {
+        match topics
+            .last_mut()
+            .filter(|topic| topic.topic_id == id.topic_id)
+        {
             Some(topic) => topic.partitions.push(data),
-            None => topics.push(TopicData { topic_id: id.topic_id, partitions: vec![data] }),
+            None => topics.push(TopicData {
+                topic_id: id.topic_id,
+                partitions: vec![data],
+            }),
         }
     }
     AlterPartitionRequest {
@@ -101,10 +132,19 @@ fn take_answers(replicas: &Replicas, proposals: &Proposals, response: &AlterPart
     let mut left: BTreeMap<_, _> = proposals.iter().collect();
     for topic in &response.topics {
         for answer in &topic.partitions {
-            let id = TopicIdPartition { topic_id: topic.topic_id, partition: answer.partition_index };
-            let Some((partition, proposal)) = left.remove(&id) else { continue };
+            let id = TopicIdPartition {
+                topic_id: topic.topic_id,
+                partition: answer.partition_index,
+            };
+            let Some((partition, proposal)) = left.remove(&id) else {
+                continue;
+            };
             let outcome = outcome(answer);
-            tracing::debug!("{}-{}: {proposal:?} → {outcome:?}", partition.topic(), partition.index());
+            tracing::debug!(
+                "{}-{}: {proposal:?} → {outcome:?}",
+                partition.topic(),
+                partition.index()
+            );
             let next = match outcome {
                 Some(outcome) => partition.proposal_answered(proposal, outcome),
                 None => partition.pending_proposal(),
@@ -132,7 +172,9 @@ fn outcome(answer: &PartitionAnswer) -> Option<ProposalAnswer> {
         ErrorCode::OPERATION_NOT_ATTEMPTED | ErrorCode::INELIGIBLE_REPLICA => {
             Some(ProposalAnswer::NotAttempted)
         }
-        ErrorCode::NOT_CONTROLLER | ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::REQUEST_TIMED_OUT => None,
+        ErrorCode::NOT_CONTROLLER
+        | ErrorCode::UNKNOWN_SERVER_ERROR
+        | ErrorCode::REQUEST_TIMED_OUT => None,
         _ => Some(ProposalAnswer::Outdated),
     }
 }

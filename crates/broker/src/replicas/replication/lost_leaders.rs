@@ -53,7 +53,11 @@ impl LostLeaders {
         }
         let is_recent = |since_ms: i64| now_ms - since_ms < LOST_LEADER_MS_MAX as i64;
         let since_ms = self.since_ms.lock();
-        since_ms.iter().filter(|(_, since_ms)| is_recent(**since_ms)).map(|(id, _)| *id).collect()
+        since_ms
+            .iter()
+            .filter(|(_, since_ms)| is_recent(**since_ms))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Waits until `names` finds none of the `lost` leaders any more, looking again whenever there is new
@@ -82,18 +86,26 @@ impl LostLeaders {
 impl Replicas {
     /// Returns the brokers whose connection has ended a moment ago.
     pub(crate) fn lost_leaders(&self) -> BTreeSet<i32> {
-        self.fetchers().lost_leaders().recent(self.node().environment().clock.monotonic_ms())
+        self.fetchers()
+            .lost_leaders()
+            .recent(self.node().environment().clock.monotonic_ms())
     }
 
     /// Whether an answer from the present metadata would name a lost leader; `names` looks for any of the
     /// given ones.
-    pub(crate) fn names_lost_leader(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) -> bool {
+    pub(crate) fn names_lost_leader(
+        &self,
+        names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool,
+    ) -> bool {
         let lost = self.lost_leaders();
         !lost.is_empty() && names(&self.node().image(), &lost)
     }
 
     /// Waits until that is so no longer, as long as an election takes at most.
-    pub(crate) async fn wait_for_successors(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) {
+    pub(crate) async fn wait_for_successors(
+        &self,
+        names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool,
+    ) {
         let elected = self.fetchers().lost_leaders().wait_until_unnamed(
             self.node().image_changes(),
             || self.lost_leaders(),
@@ -105,7 +117,11 @@ impl Replicas {
 
     /// Notes that a broker may be cut off. Returns `false` if it is doubted already.
     pub(crate) fn doubt(&self, broker_id: i32) -> bool {
-        self.fetchers().lost_leaders().doubted.lock().insert(broker_id)
+        self.fetchers()
+            .lost_leaders()
+            .doubted
+            .lock()
+            .insert(broker_id)
     }
 
     pub(crate) fn end_doubt(&self, broker_id: i32) {
@@ -128,7 +144,10 @@ impl Replicas {
     }
 
     /// Waits until such a leader is replaced or no longer doubted, for a limited time.
-    pub(crate) async fn wait_out_doubts(&self, names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool) {
+    pub(crate) async fn wait_out_doubts(
+        &self,
+        names: impl Fn(&MetadataImage, &BTreeSet<i32>) -> bool,
+    ) {
         let settled = self.fetchers().lost_leaders().wait_until_unnamed(
             self.node().image_changes(),
             || self.doubted(),
@@ -169,13 +188,18 @@ mod tests {
     fn an_answer_waits_for_new_metadata_or_the_leader_itself() {
         let mut context = Context::from_waker(Waker::noop());
         for comes_back in [true, false] {
-            let (lost, leader, images) = (LostLeaders::default(), Cell::new(1), watch::Sender::new(()));
+            let (lost, leader, images) =
+                (LostLeaders::default(), Cell::new(1), watch::Sender::new(()));
             lost.lose(1, 0);
             let names = |lost: &BTreeSet<i32>| lost.contains(&leader.get());
-            let mut waiting = Box::pin(lost.wait_until_unnamed(images.subscribe(), || lost.recent(1), names));
+            let mut waiting =
+                Box::pin(lost.wait_until_unnamed(images.subscribe(), || lost.recent(1), names));
             assert!(waiting.as_mut().poll(&mut context).is_pending());
             images.send_replace(());
-            assert!(waiting.as_mut().poll(&mut context).is_pending(), "the metadata still names it");
+            assert!(
+                waiting.as_mut().poll(&mut context).is_pending(),
+                "the metadata still names it"
+            );
             if comes_back {
                 lost.find(1);
             } else {

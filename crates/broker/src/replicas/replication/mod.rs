@@ -27,17 +27,29 @@ use crate::replicas::Replicas;
 /// Starts what every broker does for its replicas.
 pub(crate) fn start(replicas: &Arc<Replicas>) {
     let sending = replicas.clone();
-    replicas.node().environment().spawn(Place::Control, move || isr_changes::send_all(sending));
+    replicas
+        .node()
+        .environment()
+        .spawn(Place::Control, move || isr_changes::send_all(sending));
     let checking = replicas.clone();
-    replicas.node().environment().spawn(Place::Control, move || check_lag(checking));
+    replicas
+        .node()
+        .environment()
+        .spawn(Place::Control, move || check_lag(checking));
 }
 
 /// Looks for followers that lag, often enough that none does so for much more than half as long again as it
 /// may.
 async fn check_lag(replicas: Arc<Replicas>) {
-    let (clock, condition) = (&replicas.node().environment().clock, replicas.node().condition());
+    let (clock, condition) = (
+        &replicas.node().environment().clock,
+        replicas.node().condition(),
+    );
     loop {
-        let (interval_ms, began_ms) = ((lag_time_max_ms(&replicas) / 2).max(1), clock.monotonic_ms());
+        let (interval_ms, began_ms) = (
+            (lag_time_max_ms(&replicas) / 2).max(1),
+            clock.monotonic_ms(),
+        );
         tokio::time::sleep(Duration::from_millis(interval_ms as u64)).await;
         if clock.monotonic_ms() - began_ms >= interval_ms + STALL_MS {
             condition.note_stall(clock.monotonic_ms());
@@ -45,10 +57,11 @@ async fn check_lag(replicas: Arc<Replicas>) {
         let (hosted, lag_time_max_ms) = (replicas.hosted().clone(), lag_time_max_ms(&replicas));
         // No follower can fetch from a leader that hangs, so each gets a moment afterwards. The check itself may hang
         // at a partition's lock, so it asks only once it has that.
-        let allowed_ms = || match condition.has_stalled_since(clock.monotonic_ms() - LAG_AFTER_STALL_MS) {
-            true => i64::MAX,
-            false => lag_time_max_ms,
-        };
+        let allowed_ms =
+            || match condition.has_stalled_since(clock.monotonic_ms() - LAG_AFTER_STALL_MS) {
+                true => i64::MAX,
+                false => lag_time_max_ms,
+            };
         for partition in hosted.partitions() {
             if let Some(proposal) = partition.check_lag(allowed_ms) {
                 replicas.isr_changes().propose(partition.clone(), proposal);
@@ -63,9 +76,14 @@ async fn check_lag(replicas: Arc<Replicas>) {
 /// it has to lead again, it does not start the wait over. It waits only until the controller has had time to find a
 /// better leader.
 fn lag_time_max_ms(replicas: &Replicas) -> i64 {
-    let (config, unreached_ms) = (replicas.node().config(), replicas.node().condition().unreached_ms());
+    let (config, unreached_ms) = (
+        replicas.node().config(),
+        replicas.node().condition().unreached_ms(),
+    );
     match config.klamm_step_down_enable && unreached_ms >= config.replica_lag_time_max_ms {
-        true => config.replica_lag_time_max_ms.min(config.klamm_cut_off_timeout_ms.into()),
+        true => config
+            .replica_lag_time_max_ms
+            .min(config.klamm_cut_off_timeout_ms.into()),
         false => config.replica_lag_time_max_ms,
     }
 }

@@ -16,9 +16,18 @@ pub(crate) struct Nearby {
 impl Nearby {
     /// None where consumers read from the leader.
     pub(crate) fn of(replicas: &Replicas, reader: Reader, rack: &str) -> Option<Self> {
-        let is_consumer = matches!(reader, Reader::Consumer { from_follower: true, .. });
+        let is_consumer = matches!(
+            reader,
+            Reader::Consumer {
+                from_follower: true,
+                ..
+            }
+        );
         (is_consumer && replicas.node().config().selects_replicas_by_rack() && !rack.is_empty())
-            .then(|| Self { rack: rack.to_owned(), image: replicas.node().image().clone() })
+            .then(|| Self {
+                rack: rack.to_owned(),
+                image: replicas.node().image().clone(),
+            })
     }
 
     /// The follower to read from; none where the leader is as good. Only replicas in sync that have the
@@ -50,7 +59,11 @@ impl Nearby {
     }
 
     fn is_here(&self, broker_id: i32) -> bool {
-        let registered = self.image.cluster.broker(broker_id).filter(|broker| !broker.fenced);
+        let registered = self
+            .image
+            .cluster
+            .broker(broker_id)
+            .filter(|broker| !broker.fenced);
         registered.is_some_and(|broker| broker.rack.as_deref() == Some(&*self.rack))
     }
 }

@@ -66,7 +66,14 @@ impl Contact {
         let client_id = format!("broker-{}-watch", broker.node_id());
         let peers = Arc::new(Peers::new(broker.environment().clone(), dialer, client_id));
         let (knocking, has_answer, has_owing_answer, hearing) = Default::default();
-        Self { peers, knocking, has_answer, has_owing_answer, knocked_ms: 0, hearing }
+        Self {
+            peers,
+            knocking,
+            has_answer,
+            has_owing_answer,
+            knocked_ms: 0,
+            hearing,
+        }
     }
 
     pub(super) fn is_suspect(&self) -> bool {
@@ -88,10 +95,18 @@ impl Contact {
             self.knocked_ms = now_ms;
             self.knock(broker, Duration::from_millis(timeout_ms as u64));
         }
-        let ((fetch, knock), answer) = (condition.take_fetches(), self.has_answer.swap(false, Relaxed));
+        let ((fetch, knock), answer) = (
+            condition.take_fetches(),
+            self.has_answer.swap(false, Relaxed),
+        );
         let owing_answer = self.has_owing_answer.swap(false, Relaxed);
-        let has_followers =
-            || broker.replicas().hosted().partitions().any(|it| it.leadership().has_followers());
+        let has_followers = || {
+            broker
+                .replicas()
+                .hosted()
+                .partitions()
+                .any(|it| it.leadership().has_followers())
+        };
         let is_excused = condition.is_closed()
             || broker.is_cut_off()
             || threads_waited_ms >= timeout_ms / 6
@@ -100,12 +115,21 @@ impl Contact {
         let unknocked_ms = 3 * timeout_ms.max(config.replica_fetch_wait_max_ms.into());
         self.hearing.tick(
             now_ms,
-            Heard { fetch, knock, answer, owing_answer, is_excused },
+            Heard {
+                fetch,
+                knock,
+                answer,
+                owing_answer,
+                is_excused,
+            },
             timeout_ms,
             unknocked_ms,
         );
         // The verdict comes after a silence of at least the time-out.
-        let unreached_ms = self.hearing.unreachable_since_ms.map(|since_ms| now_ms - since_ms + timeout_ms);
+        let unreached_ms = self
+            .hearing
+            .unreachable_since_ms
+            .map(|since_ms| now_ms - since_ms + timeout_ms);
         condition.set_unreached_ms(unreached_ms.unwrap_or(0));
         let is_silent = now_ms - self.hearing.contact_ms >= timeout_ms - timeout_ms / 10;
         condition.set_isolated(is_silent && !self.knocking.is_empty());
@@ -114,7 +138,8 @@ impl Contact {
     fn knock(&mut self, broker: &Arc<Broker>, timeout: Duration) {
         let image = broker.image();
         let neighbours = neighbours(image.cluster.brokers().map(AsRef::as_ref), broker.node_id());
-        self.knocking.retain(|id, _| neighbours.iter().any(|it| it.id == *id));
+        self.knocking
+            .retain(|id, _| neighbours.iter().any(|it| it.id == *id));
         for neighbour in neighbours {
             let Some(endpoint) = neighbour.endpoint(broker.inter_broker_listener()).cloned() else {
                 continue;
@@ -123,31 +148,43 @@ impl Contact {
             if Arc::strong_count(running) > 1 {
                 continue;
             }
-            let (peers, has_answer, running) = (self.peers.clone(), self.has_answer.clone(), running.clone());
-            let has_owing_answer = is_owing(broker, neighbour.id).then(|| self.has_owing_answer.clone());
-            let replica_state = ReplicaState { replica_id: broker.node_id(), replica_epoch: broker.epoch() };
-            let request = FetchRequest { replica_state, session_epoch: -1, ..FetchRequest::default() };
+            let (peers, has_answer, running) =
+                (self.peers.clone(), self.has_answer.clone(), running.clone());
+            let has_owing_answer =
+                is_owing(broker, neighbour.id).then(|| self.has_owing_answer.clone());
+            let replica_state = ReplicaState {
+                replica_id: broker.node_id(),
+                replica_epoch: broker.epoch(),
+            };
+            let request = FetchRequest {
+                replica_state,
+                session_epoch: -1,
+                ..FetchRequest::default()
+            };
             let (knocker, neighbour_id) = (broker.clone(), neighbour.id);
-            broker.environment().spawn(Place::Watch, move || async move {
-                let mut call = pin!(peers.call(&endpoint.host, endpoint.port, &request, timeout));
-                let prompt = tokio::time::timeout(timeout / 3, &mut call).await.ok();
-                // One doubt for each silence, or a broker that only this one cannot reach would be doubted for ever.
-                if !matches!(prompt, Some(Ok(_))) && running.swap(false, Relaxed) {
-                    doubts::begin(&knocker, neighbour_id);
-                }
-                let is_answered = match prompt {
-                    Some(answer) => answer.is_ok(),
-                    None => call.await.is_ok(),
-                };
-                if is_answered {
-                    running.store(true, Relaxed);
-                    has_answer.store(true, Relaxed);
-                    if let Some(has_owing_answer) = has_owing_answer {
-                        has_owing_answer.store(true, Relaxed);
+            broker
+                .environment()
+                .spawn(Place::Watch, move || async move {
+                    let mut call =
+                        pin!(peers.call(&endpoint.host, endpoint.port, &request, timeout));
+                    let prompt = tokio::time::timeout(timeout / 3, &mut call).await.ok();
+                    // One doubt for each silence, or a broker that only this one cannot reach would be doubted for ever.
+                    if !matches!(prompt, Some(Ok(_))) && running.swap(false, Relaxed) {
+                        doubts::begin(&knocker, neighbour_id);
                     }
-                }
-                drop(running);
-            });
+                    let is_answered = match prompt {
+                        Some(answer) => answer.is_ok(),
+                        None => call.await.is_ok(),
+                    };
+                    if is_answered {
+                        running.store(true, Relaxed);
+                        has_answer.store(true, Relaxed);
+                        if let Some(has_owing_answer) = has_owing_answer {
+                            has_owing_answer.store(true, Relaxed);
+                        }
+                    }
+                    drop(running);
+                });
         }
     }
 }
@@ -156,7 +193,10 @@ impl Contact {
 fn is_owing(broker: &Broker, other_id: i32) -> bool {
     let hosted = broker.replicas().hosted();
     broker.condition().is_knocker(other_id)
-        || hosted.partitions().any(|it| it.as_leader(|leader| leader.has_follower(other_id)).unwrap_or(false))
+        || hosted.partitions().any(|it| {
+            it.as_leader(|leader| leader.has_follower(other_id))
+                .unwrap_or(false)
+        })
 }
 
 /// Returns the next broker in each direction of the ring of ids that is not fenced, and the fenced ones on the
@@ -169,7 +209,10 @@ fn neighbours<'b>(
     ring.sort_by_key(|it| (it.id < own_id, it.id));
     let mut found = Vec::new();
     for _ in 0..2 {
-        let count = ring.iter().position(|it| !it.fenced).map_or(ring.len(), |at| at + 1);
+        let count = ring
+            .iter()
+            .position(|it| !it.fenced)
+            .map_or(ring.len(), |at| at + 1);
         found.extend(ring.iter().take(count).rev().take(KNOCKS_EACH_WAY_MAX));
         ring.reverse();
     }
@@ -184,9 +227,13 @@ impl Hearing {
             self.contact_ms = now_ms;
         }
         // A broker without leaders gets no fetches, so without knocks it has to try again by itself.
-        let is_due =
-            |since_ms: &mut i64| !self.has_knocker && now_ms - *since_ms >= UNREACHABLE_UNCONFIRMED_MS;
-        let is_back = self.unreachable_since_ms.take_if(|since_ms| is_reached || is_due(since_ms)).is_some();
+        let is_due = |since_ms: &mut i64| {
+            !self.has_knocker && now_ms - *since_ms >= UNREACHABLE_UNCONFIRMED_MS
+        };
+        let is_back = self
+            .unreachable_since_ms
+            .take_if(|since_ms| is_reached || is_due(since_ms))
+            .is_some();
         if is_reached || is_back || heard.is_excused {
             (self.heard_ms, self.one_way_since_ms) = (now_ms, None);
         } else if heard.owing_answer && now_ms - self.heard_ms >= timeout_ms / 4 {
@@ -195,9 +242,17 @@ impl Hearing {
         } else if now_ms - self.answered_ms > timeout_ms / 2 {
             self.one_way_since_ms = None;
         }
-        let is_one_way =
-            self.one_way_since_ms.is_some_and(|since_ms| now_ms - since_ms >= timeout_ms * 6 / 10);
-        if is_one_way && now_ms - self.heard_ms >= if self.has_knocker { timeout_ms } else { unknocked_ms } {
+        let is_one_way = self
+            .one_way_since_ms
+            .is_some_and(|since_ms| now_ms - since_ms >= timeout_ms * 6 / 10);
+        if is_one_way
+            && now_ms - self.heard_ms
+                >= if self.has_knocker {
+                    timeout_ms
+                } else {
+                    unknocked_ms
+                }
+        {
             self.unreachable_since_ms.get_or_insert(now_ms);
         }
     }
@@ -211,9 +266,16 @@ mod tests {
 
     /// Returns when the broker counts as unreachable, if it has these inputs at each 600 ms after a first knock.
     fn verdict_ms(has_knocker: bool, inputs: impl Fn(i64) -> Heard) -> Option<i64> {
-        let mut hearing = Hearing { has_knocker, ..Hearing::default() };
+        let mut hearing = Hearing {
+            has_knocker,
+            ..Hearing::default()
+        };
         (100..30_000).step_by(100).find(|&now_ms| {
-            let heard = if now_ms % 600 == 0 { inputs(now_ms) } else { Heard::default() };
+            let heard = if now_ms % 600 == 0 {
+                inputs(now_ms)
+            } else {
+                Heard::default()
+            };
             hearing.tick(now_ms, heard, 3000, 9000);
             hearing.unreachable_since_ms.is_some()
         })
@@ -221,23 +283,53 @@ mod tests {
 
     #[test]
     fn only_answers_without_requests_make_a_broker_unreachable() {
-        let answer = Heard { answer: true, owing_answer: true, ..Heard::default() };
+        let answer = Heard {
+            answer: true,
+            owing_answer: true,
+            ..Heard::default()
+        };
         assert_eq!(
-            verdict_ms(true, |_| Heard { owing_answer: false, ..answer }),
+            verdict_ms(true, |_| Heard {
+                owing_answer: false,
+                ..answer
+            }),
             None,
             "its follower is down"
         );
-        assert_eq!([true, false].map(|knocks| verdict_ms(knocks, |_| answer)), [Some(3000), Some(9000)]);
-        assert_eq!(verdict_ms(true, |_| Heard::default()), None, "the others may be down");
-        assert_eq!(verdict_ms(true, |_| Heard { knock: true, ..answer }), None);
-        assert_eq!(verdict_ms(true, |_| Heard { is_excused: true, ..answer }), None);
+        assert_eq!(
+            [true, false].map(|knocks| verdict_ms(knocks, |_| answer)),
+            [Some(3000), Some(9000)]
+        );
+        assert_eq!(
+            verdict_ms(true, |_| Heard::default()),
+            None,
+            "the others may be down"
+        );
+        assert_eq!(
+            verdict_ms(true, |_| Heard {
+                knock: true,
+                ..answer
+            }),
+            None
+        );
+        assert_eq!(
+            verdict_ms(true, |_| Heard {
+                is_excused: true,
+                ..answer
+            }),
+            None
+        );
         let resumed = |now_ms| Heard {
             answer: now_ms >= 12_000,
             owing_answer: now_ms >= 12_000,
             knock: now_ms >= 13_000,
             ..Heard::default()
         };
-        assert_eq!(verdict_ms(true, resumed), None, "a paused neighbour answers before it knocks");
+        assert_eq!(
+            verdict_ms(true, resumed),
+            None,
+            "a paused neighbour answers before it knocks"
+        );
     }
 
     #[test]
@@ -249,7 +341,15 @@ mod tests {
                 ..Default::default()
             })
         });
-        let ids = |own_id| neighbours(brokers.iter(), own_id).iter().map(|it| it.id).collect::<Vec<_>>();
-        assert_eq!([ids(3), ids(5), ids(1)], [vec![4, 2], vec![1, 6, 4], vec![2, 5, 6]]);
+        let ids = |own_id| {
+            neighbours(brokers.iter(), own_id)
+                .iter()
+                .map(|it| it.id)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            [ids(3), ids(5), ids(1)],
+            [vec![4, 2], vec![1, 6, 4], vec![2, 5, 6]]
+        );
     }
 }

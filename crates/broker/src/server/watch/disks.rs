@@ -63,12 +63,26 @@ struct Probe {
 impl Disks {
     pub(super) fn new(broker: &Broker, metadata_dir: Arc<LogDirectory>) -> Self {
         let directories = broker.replicas().log_dirs().directories();
-        let directories = if broker.roles().broker { directories } else { &[] };
-        let (same, others): (Vec<_>, Vec<_>) =
-            directories.iter().partition(|it| it.path() == metadata_dir.path());
-        let first = same.first().map_or(metadata_dir, |directory| Arc::clone(directory));
-        let mut all = vec![Watched { has_replicas: !same.is_empty(), ..Watched::new(first, true) }];
-        all.extend(others.into_iter().map(|directory| Watched::new(directory.clone(), false)));
+        let directories = if broker.roles().broker {
+            directories
+        } else {
+            &[]
+        };
+        let (same, others): (Vec<_>, Vec<_>) = directories
+            .iter()
+            .partition(|it| it.path() == metadata_dir.path());
+        let first = same
+            .first()
+            .map_or(metadata_dir, |directory| Arc::clone(directory));
+        let mut all = vec![Watched {
+            has_replicas: !same.is_empty(),
+            ..Watched::new(first, true)
+        }];
+        all.extend(
+            others
+                .into_iter()
+                .map(|directory| Watched::new(directory.clone(), false)),
+        );
         Self(all)
     }
 
@@ -79,45 +93,73 @@ impl Disks {
         let mut has_news = self.0.len() < count;
         for watched in &mut self.0 {
             has_news |= watched.look(broker, now_ms);
-            watched.refuses_partitions =
-                broker.condition().refuses_partitions(watched.probe.directory.path());
+            watched.refuses_partitions = broker
+                .condition()
+                .refuses_partitions(watched.probe.directory.path());
             watched.judge_room(now_ms);
             if watched.running.is_none() && now_ms - watched.began_ms >= DISK_PROBE_MS {
-                watched.begin(broker, now_ms, !is_alone && broker.config().klamm_disk_timeout_ms > 0);
+                watched.begin(
+                    broker,
+                    now_ms,
+                    !is_alone && broker.config().klamm_disk_timeout_ms > 0,
+                );
             }
             has_news |= watched.tell_change(broker, is_alone);
         }
         if has_news {
-            broker.condition().set_disks(self.0.iter().map(Watched::report).collect());
+            broker
+                .condition()
+                .set_disks(self.0.iter().map(Watched::report).collect());
         }
     }
 
     /// Returns the log directories that are not well.
     pub(super) fn sick(&self, now_ms: i64, timeout_ms: i64) -> Vec<(Uuid, Health)> {
         let all = self.0.iter().filter(|watched| watched.has_replicas);
-        let all = all.map(|it| (it.probe.directory.id().unwrap_or_default(), it.health(now_ms, timeout_ms)));
+        let all = all.map(|it| {
+            (
+                it.probe.directory.id().unwrap_or_default(),
+                it.health(now_ms, timeout_ms),
+            )
+        });
         all.filter(|(_, health)| *health != Health::Well).collect()
     }
 
     pub(super) fn is_suspect(&self, now_ms: i64, timeout_ms: i64) -> bool {
-        timeout_ms > 0 && self.0.iter().any(|watched| watched.speed.is_suspect(now_ms, timeout_ms))
+        timeout_ms > 0
+            && self
+                .0
+                .iter()
+                .any(|watched| watched.speed.is_suspect(now_ms, timeout_ms))
     }
 
     /// Whether any disk is slow or silent.
     pub(super) fn is_any_late(&self) -> bool {
-        self.0.iter().any(|watched| watched.speed.state() != DiskState::Well)
+        self.0
+            .iter()
+            .any(|watched| watched.speed.state() != DiskState::Well)
     }
 
     /// Judges only the speed, since the metadata log has a reserve of room.
     pub(super) fn metadata_health(&self, now_ms: i64, timeout_ms: i64) -> Health {
-        let metadata = self.0.iter().find(|watched| watched.probe.has_metadata && timeout_ms > 0);
-        metadata.map_or(Health::Well, |watched| watched.speed.health(now_ms, timeout_ms))
+        let metadata = self
+            .0
+            .iter()
+            .find(|watched| watched.probe.has_metadata && timeout_ms > 0);
+        metadata.map_or(Health::Well, |watched| {
+            watched.speed.health(now_ms, timeout_ms)
+        })
     }
 }
 
 impl Watched {
     fn new(directory: Arc<LogDirectory>, has_metadata: bool) -> Self {
-        let [is_syncing, is_new_file_refused, has_probe_file, has_reserve_file] = Default::default();
+        let [
+            is_syncing,
+            is_new_file_refused,
+            has_probe_file,
+            has_reserve_file,
+        ] = Default::default();
         let device = OnceLock::new();
         let probe = Arc::new(Probe {
             directory,
@@ -147,15 +189,26 @@ impl Watched {
 
     fn state(&self) -> DiskState {
         let is_refusing = self.refused_ms.is_some() || self.refuses_partitions;
-        let refusals = if is_refusing { DiskState::Full } else { DiskState::Well };
+        let refusals = if is_refusing {
+            DiskState::Full
+        } else {
+            DiskState::Well
+        };
         self.room.state().max(self.speed.state()).max(refusals)
     }
 
     fn health(&self, now_ms: i64, timeout_ms: i64) -> Health {
         // Disks get their room back one after the other, and the first must not take all leaders.
-        let room =
-            self.room_health.max(if self.improved_ms.is_some() { Health::Doubtful } else { Health::Well });
-        if timeout_ms > 0 { room.max(self.speed.health(now_ms, timeout_ms)) } else { room }
+        let room = self.room_health.max(if self.improved_ms.is_some() {
+            Health::Doubtful
+        } else {
+            Health::Well
+        });
+        if timeout_ms > 0 {
+            room.max(self.speed.health(now_ms, timeout_ms))
+        } else {
+            room
+        }
     }
 
     /// Only a refused append proves that a disk takes no writes. Its free bytes are a forecast.
@@ -165,7 +218,8 @@ impl Watched {
         if std::mem::replace(&mut self.refused_appends, count) != count || is_probe_refused {
             self.refused_ms = Some(now_ms);
         }
-        self.refused_ms.take_if(|refused_ms| now_ms - *refused_ms >= REFUSED_APPEND_MS);
+        self.refused_ms
+            .take_if(|refused_ms| now_ms - *refused_ms >= REFUSED_APPEND_MS);
         let health = match self.room.state() {
             _ if self.refused_ms.is_some() => Health::Failed,
             _ if self.refuses_partitions => Health::Ailing,
@@ -176,7 +230,8 @@ impl Watched {
         if health < std::mem::replace(&mut self.room_health, health) {
             self.improved_ms = Some(now_ms);
         }
-        self.improved_ms.take_if(|improved_ms| now_ms - *improved_ms >= ROOM_DOUBT_MS);
+        self.improved_ms
+            .take_if(|improved_ms| now_ms - *improved_ms >= ROOM_DOUBT_MS);
     }
 
     fn begin(&mut self, broker: &Broker, now_ms: i64, writes: bool) {
@@ -205,10 +260,20 @@ impl Watched {
         match self.running.as_mut().map(oneshot::Receiver::try_recv) {
             None => false,
             Some(Err(TryRecvError::Empty)) => {
-                let (is_writing, work) =
-                    (!self.probe.is_syncing.load(Relaxed), self.probe.device.get().and_then(Device::work));
+                let (is_writing, work) = (
+                    !self.probe.is_syncing.load(Relaxed),
+                    self.probe.device.get().and_then(Device::work),
+                );
                 if timeout_ms > 0 {
-                    self.speed.waiting(now_ms, Waiting { began_ms, is_writing, work }, timeout_ms);
+                    self.speed.waiting(
+                        now_ms,
+                        Waiting {
+                            began_ms,
+                            is_writing,
+                            work,
+                        },
+                        timeout_ms,
+                    );
                 }
                 false
             }
@@ -216,7 +281,8 @@ impl Watched {
                 self.running = None;
                 self.speed.returned(now_ms, began_ms, timeout_ms);
                 if let Ok(Some(space)) = ended {
-                    self.room.measured(now_ms, space, config.klamm_disk_free_bytes_min as u64);
+                    self.room
+                        .measured(now_ms, space, config.klamm_disk_free_bytes_min as u64);
                 }
                 true
             }
@@ -238,7 +304,10 @@ impl Watched {
             _ => tell(
                 broker,
                 true,
-                &format!("{}; its leaders move to healthier replicas, if there are any", self.trouble()),
+                &format!(
+                    "{}; its leaders move to healthier replicas, if there are any",
+                    self.trouble()
+                ),
             ),
         }
         true
@@ -246,7 +315,10 @@ impl Watched {
 
     fn trouble(&self) -> String {
         let room = || {
-            let usable_mib = self.room.space().map_or(0, |space| space.usable_bytes >> 20);
+            let usable_mib = self
+                .room
+                .space()
+                .map_or(0, |space| space.usable_bytes >> 20);
             let needed_mib = self.room.needed_bytes().div_ceil(1 << 20);
             format!(
                 "{usable_mib} MiB are free, and it is well again with {needed_mib} MiB (klamm.disk.free.bytes.min)"
@@ -259,18 +331,38 @@ impl Watched {
             DiskState::Full => format!(
                 "full: it refuses {} although bytes were free a moment ago. Check its room, its inodes, its quotas and \
                  the limit of open files",
-                if self.refused_ms.is_some() { "appends" } else { "new partitions" }
+                if self.refused_ms.is_some() {
+                    "appends"
+                } else {
+                    "new partitions"
+                }
             ),
-            DiskState::Slow => "slow: it completes hardly any writes (klamm.disk.timeout.ms)".to_owned(),
-            DiskState::Silent => "silent: it completes no writes (klamm.disk.timeout.ms)".to_owned(),
+            DiskState::Slow => {
+                "slow: it completes hardly any writes (klamm.disk.timeout.ms)".to_owned()
+            }
+            DiskState::Silent => {
+                "silent: it completes no writes (klamm.disk.timeout.ms)".to_owned()
+            }
         };
-        format!("the disk of {} is {what}", self.probe.directory.path().display())
+        format!(
+            "the disk of {} is {what}",
+            self.probe.directory.path().display()
+        )
     }
 
     fn report(&self) -> DiskReport {
-        let (path, space, growth) =
-            (self.probe.directory.path().to_owned(), self.room.space(), self.room.growth());
-        DiskReport { path, state: self.state(), trouble: self.trouble(), space, growth }
+        let (path, space, growth) = (
+            self.probe.directory.path().to_owned(),
+            self.room.space(),
+            self.room.growth(),
+        );
+        DiskReport {
+            path,
+            state: self.state(),
+            trouble: self.trouble(),
+            space,
+            growth,
+        }
     }
 }
 
@@ -283,7 +375,14 @@ impl Probe {
         }
         let space = disk.space(dir).ok()?;
         if self.has_metadata
-            && reserve::keep(disk, dir, space, reserve_bytes, access(&self.has_reserve_file)).unwrap_or(false)
+            && reserve::keep(
+                disk,
+                dir,
+                space,
+                reserve_bytes,
+                access(&self.has_reserve_file),
+            )
+            .unwrap_or(false)
         {
             self.has_reserve_file.store(true, Relaxed);
         }
@@ -302,12 +401,15 @@ impl Probe {
 
     fn write(&self, disk: &dyn Disk) -> io::Result<()> {
         // Creating the file waits for the file system's journal, so the device has to be known before.
-        let folder =
-            (!self.has_probe_file.load(Relaxed)).then(|| disk.open(self.directory.path(), Access::Read));
+        let folder = (!self.has_probe_file.load(Relaxed))
+            .then(|| disk.open(self.directory.path(), Access::Read));
         if let Some(device) = folder.and_then(|folder| Device::of(folder.ok()?.descriptor()?)) {
             self.device.get_or_init(|| device);
         }
-        let file = disk.open(&self.directory.path().join(PROBE_FILE), access(&self.has_probe_file))?;
+        let file = disk.open(
+            &self.directory.path().join(PROBE_FILE),
+            access(&self.has_probe_file),
+        )?;
         file.write_vectored_at(&[IoSlice::new(b"\n")], 0)?;
         self.is_syncing.store(true, Relaxed);
         self.device.get().map_or(Ok(()), |_| file.sync_data())
@@ -315,5 +417,9 @@ impl Probe {
 }
 
 fn access(exists: &AtomicBool) -> Access {
-    if exists.load(Relaxed) { Access::Write } else { Access::Create }
+    if exists.load(Relaxed) {
+        Access::Write
+    } else {
+        Access::Create
+    }
 }

@@ -38,16 +38,20 @@ pub(super) fn begin(broker: &Arc<Broker>, other_id: i32) {
         return;
     }
     let doubting = broker.clone();
-    broker.environment().spawn(Place::Watch, move || async move {
-        dial_until_answered(&doubting, other_id).await;
-        doubting.replicas().end_doubt(other_id);
-    });
+    broker
+        .environment()
+        .spawn(Place::Watch, move || async move {
+            dial_until_answered(&doubting, other_id).await;
+            doubting.replicas().end_doubt(other_id);
+        });
 }
 
 async fn dial_until_answered(broker: &Broker, other_id: i32) {
     let limit = Duration::from_millis(broker.config().klamm_cut_off_timeout_ms as u64) / 3;
     for _ in 0..DOUBT_DIALS_MAX {
-        let Some((host, port)) = broker.peer_address(other_id) else { return };
+        let Some((host, port)) = broker.peer_address(other_id) else {
+            return;
+        };
         // A dial that fails at once must not shorten the doubt.
         let turn = sleep(limit);
         if reach(broker.environment(), &host, port, limit).await != Reach::Silent {

@@ -32,17 +32,28 @@ use crate::limits::{STALL_MS, WATCH_ALONE_MS, WATCH_MS};
 /// Starts the watch of a node that has joined its cluster.
 pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     let [watching, reporting, resigning, doubting, naming] = [(); 5].map(|()| broker.clone());
-    broker.environment().spawn(Place::Watch, move || run(watching, metadata_dir));
-    broker.environment().spawn(Place::Watch, move || reports::run(reporting));
-    broker.environment().spawn(Place::Watch, move || resignation::run(resigning));
-    broker.environment().spawn(Place::Watch, move || doubts::follow_controller(doubting));
-    broker.environment().spawn(Place::Watch, move || names::run(naming));
+    broker
+        .environment()
+        .spawn(Place::Watch, move || run(watching, metadata_dir));
+    broker
+        .environment()
+        .spawn(Place::Watch, move || reports::run(reporting));
+    broker
+        .environment()
+        .spawn(Place::Watch, move || resignation::run(resigning));
+    broker
+        .environment()
+        .spawn(Place::Watch, move || doubts::follow_controller(doubting));
+    broker
+        .environment()
+        .spawn(Place::Watch, move || names::run(naming));
 }
 
 async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     let (mut disks, mut contact) = (Disks::new(&broker, metadata_dir), Contact::new(&broker));
     let mut workers = Pulse::of((0..broker.environment().executors.workers()).map(Place::Worker));
-    let (mut control, mut verdicts, mut now_ms) = (Pulse::of([Place::Control]), Verdicts::default(), 0);
+    let (mut control, mut verdicts, mut now_ms) =
+        (Pulse::of([Place::Control]), Verdicts::default(), 0);
     let clock = &broker.environment().clock;
     while !broker.is_stopping() {
         let is_alone = is_alone(&broker);
@@ -51,7 +62,11 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
         let is_suspect = disks.is_suspect(now_ms, timeout_ms) || contact.is_suspect();
         workers.tick(&broker, now_ms, is_suspect);
         control.tick(&broker, now_ms, is_suspect);
-        contact.tick(&broker, now_ms, workers.waited_ms(now_ms).max(control.waited_ms(now_ms)));
+        contact.tick(
+            &broker,
+            now_ms,
+            workers.waited_ms(now_ms).max(control.waited_ms(now_ms)),
+        );
         let next = Verdicts {
             directories: disks.sick(now_ms, timeout_ms),
             metadata_disk: disks.metadata_health(now_ms, timeout_ms),
@@ -59,9 +74,16 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
             is_worker_stuck: workers.is_stuck(now_ms, timeout_ms, disks.is_any_late()),
             is_control_stuck: control.is_stuck(now_ms, timeout_ms, disks.is_any_late()),
         };
-        tell_changes(&broker, &std::mem::replace(&mut verdicts, next.clone()), &next);
+        tell_changes(
+            &broker,
+            &std::mem::replace(&mut verdicts, next.clone()),
+            &next,
+        );
         broker.condition().set_verdicts(next);
-        let (tick_ms, began_ms) = (if is_alone { WATCH_ALONE_MS } else { WATCH_MS }, clock.monotonic_ms());
+        let (tick_ms, began_ms) = (
+            if is_alone { WATCH_ALONE_MS } else { WATCH_MS },
+            clock.monotonic_ms(),
+        );
         tokio::time::sleep(Duration::from_millis(tick_ms as u64)).await;
         let ended_ms = clock.monotonic_ms();
         if verdicts.is_stuck() || ended_ms - began_ms >= tick_ms + STALL_MS {
@@ -85,7 +107,10 @@ fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
     }
     match (before.is_unreachable, after.is_unreachable) {
         (false, true) => {
-            let text = format!("{}. Check its firewall and its advertised.listeners", condition::UNREACHABLE);
+            let text = format!(
+                "{}. Check its firewall and its advertised.listeners",
+                condition::UNREACHABLE
+            );
             tell(broker, true, &text);
         }
         (true, false) => tell(broker, false, "this broker no longer counts as unreachable"),
@@ -96,7 +121,13 @@ fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
 /// Keeps an event now, and has a helper thread log it: standard error may be a file on the sick disk.
 fn tell(broker: &Broker, is_warning: bool, text: &str) {
     let event = Event::new(EventKind::Condition, broker.node_id(), text).warning_if(is_warning);
-    if let Some(skipped) = broker.events().keep(broker.environment().clock.now_ms(), event.clone()) {
-        broker.environment().executors.run_watching(Box::new(move || event.log(skipped)));
+    if let Some(skipped) = broker
+        .events()
+        .keep(broker.environment().clock.now_ms(), event.clone())
+    {
+        broker
+            .environment()
+            .executors
+            .run_watching(Box::new(move || event.log(skipped)));
     }
 }

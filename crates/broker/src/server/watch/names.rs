@@ -37,8 +37,16 @@ fn names(broker: &Broker) -> BTreeSet<(String, i64)> {
     for host in &broker.controller().replica_status().borrow().voter_hosts {
         names.insert((host.clone(), NO_EPOCH));
     }
-    for other in broker.image().cluster.brokers().filter(|other| other.id != broker.node_id()) {
-        if let Some(endpoint) = other.endpoint(broker.inter_broker_listener()).or(other.endpoints.first()) {
+    for other in broker
+        .image()
+        .cluster
+        .brokers()
+        .filter(|other| other.id != broker.node_id())
+    {
+        if let Some(endpoint) = other
+            .endpoint(broker.inter_broker_listener())
+            .or(other.endpoints.first())
+        {
             names.insert((endpoint.host.clone(), other.epoch));
         }
     }

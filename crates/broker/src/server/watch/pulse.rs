@@ -18,12 +18,18 @@ pub(super) struct Pulse {
 
 impl Pulse {
     pub(super) fn of(places: impl IntoIterator<Item = Place>) -> Self {
-        Self { places: places.into_iter().collect(), is_stuck: false, round: None, late_at_ms: 0 }
+        Self {
+            places: places.into_iter().collect(),
+            is_stuck: false,
+            round: None,
+            late_at_ms: 0,
+        }
     }
 
     /// Begins a round if the last one is over. A node that suspects nothing leaves its threads asleep.
     pub(super) fn tick(&mut self, broker: &Broker, now_ms: i64, is_wanted: bool) {
-        self.round.take_if(|(_, token)| Arc::strong_count(token) == 1);
+        self.round
+            .take_if(|(_, token)| Arc::strong_count(token) == 1);
         if self.round.is_some() || !is_wanted {
             return;
         }
@@ -32,17 +38,26 @@ impl Pulse {
             let token = token.clone();
             Box::new(move || Box::pin(async move { drop(token) }))
         };
-        self.places.iter().for_each(|place| executors.spawn(*place, task()));
+        self.places
+            .iter()
+            .for_each(|place| executors.spawn(*place, task()));
         self.round = Some((now_ms, token));
     }
 
     /// Returns for how long some thread has not run its task.
     pub(super) fn waited_ms(&self, now_ms: i64) -> i64 {
-        self.round.as_ref().map_or(0, |(began_ms, _)| now_ms - began_ms)
+        self.round
+            .as_ref()
+            .map_or(0, |(began_ms, _)| now_ms - began_ms)
     }
 
     /// Whether a thread hangs in a disk, which it can only while one is late. Call it at each tick.
-    pub(super) fn is_stuck(&mut self, now_ms: i64, timeout_ms: i64, is_any_disk_late: bool) -> bool {
+    pub(super) fn is_stuck(
+        &mut self,
+        now_ms: i64,
+        timeout_ms: i64,
+        is_any_disk_late: bool,
+    ) -> bool {
         let is_late = self.waited_ms(now_ms) >= timeout_ms / 3;
         if is_late {
             self.late_at_ms = now_ms;

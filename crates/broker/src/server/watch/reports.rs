@@ -49,7 +49,11 @@ pub(super) async fn run(broker: Arc<Broker>) {
         return;
     }
     let (mut reporter, mut verdicts) = (Reporter::new(&broker), broker.condition().verdicts());
-    while verdicts.wait_for(|verdicts| !verdicts.is_well()).await.is_ok() {
+    while verdicts
+        .wait_for(|verdicts| !verdicts.is_well())
+        .await
+        .is_ok()
+    {
         if is_alone(&broker) || !broker.config().klamm_step_down_enable {
             sleep_ms(REPORT_CALM_MS).await;
         } else {
@@ -63,7 +67,11 @@ impl<'b> Reporter<'b> {
         let dialer = broker.controller_client().controllers().dialer().clone();
         Self {
             broker,
-            peers: Peers::new(broker.environment().clone(), dialer, broker.node_id().to_string()),
+            peers: Peers::new(
+                broker.environment().clone(),
+                dialer,
+                broker.node_id().to_string(),
+            ),
             sequence: Cell::new(0),
             answerer: None,
             has_warned: Cell::new(false),
@@ -75,8 +83,10 @@ impl<'b> Reporter<'b> {
 
     async fn report_until_well(&mut self) {
         let broker = self.broker;
-        let (mut changes, mut active) =
-            (broker.condition().verdicts(), broker.controller().active_controller());
+        let (mut changes, mut active) = (
+            broker.condition().verdicts(),
+            broker.controller().active_controller(),
+        );
         let mut news_at = Instant::now();
         loop {
             changes.mark_unchanged();
@@ -115,8 +125,11 @@ impl<'b> Reporter<'b> {
         };
         let mut has_moved = false;
         if answer.is_hand_over_due && Instant::now() >= self.next_hand_over {
-            let Some(decided) = self.hand_over().await else { return };
-            has_moved = decided.metadata_offset > answer.metadata_offset && decided.has_stepped_down;
+            let Some(decided) = self.hand_over().await else {
+                return;
+            };
+            has_moved =
+                decided.metadata_offset > answer.metadata_offset && decided.has_stepped_down;
             answer = decided;
         }
         self.follow(&answer, has_moved).await;
@@ -145,24 +158,34 @@ impl<'b> Reporter<'b> {
     /// Asks a worker, since the answer needs the partitions' locks. Returns `None` if that hangs.
     async fn lagging_followers(&self) -> Option<Vec<LaggingFollowers>> {
         let (replicas, (done, lagging)) = (self.broker.replicas().clone(), oneshot::channel());
-        self.broker.environment().spawn(Place::Worker(0), move || async move {
-            let _ = done.send(wait_for_followers(&replicas).await);
-        });
-        timeout(Duration::from_millis(2 * HAND_OVER_CATCH_UP_MS_MAX), lagging).await.ok()?.ok()
+        self.broker
+            .environment()
+            .spawn(Place::Worker(0), move || async move {
+                let _ = done.send(wait_for_followers(&replicas).await);
+            });
+        timeout(
+            Duration::from_millis(2 * HAND_OVER_CATCH_UP_MS_MAX),
+            lagging,
+        )
+        .await
+        .ok()?
+        .ok()
     }
 
     /// Sends clients on if they would otherwise wait for this broker, and takes them again afterwards.
     async fn follow(&self, answer: &ReportHealthResponse, has_moved: bool) {
         let (broker, verdicts) = (self.broker, self.verdicts());
         let is_node_sick = verdicts.node_health() >= Health::Ailing;
-        let closes =
-            answer.has_stepped_down && (verdicts.is_worker_stuck || answer.is_fenced && is_node_sick);
+        let closes = answer.has_stepped_down
+            && (verdicts.is_worker_stuck || answer.is_fenced && is_node_sick);
         let was_closed = broker.condition().is_closed();
         if closes && !was_closed || has_moved && is_node_sick {
             sleep_ms(HAND_OVER_SPREAD_MS).await;
             let text = match answer.is_fenced {
                 true => "the controller has fenced this broker, which sends its clients away",
-                false => "the controller has moved leaders from this broker, which sends its clients on",
+                false => {
+                    "the controller has moved leaders from this broker, which sends its clients on"
+                }
             };
             tell(broker, true, text);
             broker.condition().set_closed(closes);
@@ -180,14 +203,23 @@ impl<'b> Reporter<'b> {
 
     /// Reports to the active controller. The node's own replica of the metadata log may never learn of a new one,
     /// so all are asked, the latest answerer first. With `lagging`, the report says that a hand-over is prepared.
-    async fn report(&mut self, lagging: Option<Vec<LaggingFollowers>>) -> Option<ReportHealthResponse> {
+    async fn report(
+        &mut self,
+        lagging: Option<Vec<LaggingFollowers>>,
+    ) -> Option<ReportHealthResponse> {
         let (this, lagging) = (&*self, lagging.as_deref());
-        let asked = controllers(self.broker).into_iter().map(|address| async move {
-            if this.answerer.as_ref().is_some_and(|answerer| *answerer != address) {
-                sleep_ms(REPORT_MS).await;
-            }
-            (this.ask(&address, lagging).await, address)
-        });
+        let asked = controllers(self.broker)
+            .into_iter()
+            .map(|address| async move {
+                if this
+                    .answerer
+                    .as_ref()
+                    .is_some_and(|answerer| *answerer != address)
+                {
+                    sleep_ms(REPORT_MS).await;
+                }
+                (this.ask(&address, lagging).await, address)
+            });
         let mut asked: FuturesUnordered<_> = asked.collect();
         let first = timeout(Duration::from_millis(REPORT_ROUND_MS_MAX), asked.next()).await;
         drop(asked);
@@ -197,10 +229,18 @@ impl<'b> Reporter<'b> {
     }
 
     /// Asks one controller until it is the active one and has answered.
-    async fn ask(&self, address: &PeerAddress, lagging: Option<&[LaggingFollowers]>) -> ReportHealthResponse {
+    async fn ask(
+        &self,
+        address: &PeerAddress,
+        lagging: Option<&[LaggingFollowers]>,
+    ) -> ReportHealthResponse {
         let limit = Duration::from_millis(REPORT_CALL_MS_MAX);
         loop {
-            match self.peers.call(&address.host, address.port, &self.request(lagging), limit).await {
+            match self
+                .peers
+                .call(&address.host, address.port, &self.request(lagging), limit)
+                .await
+            {
                 Ok(response) if !response.error_code.is_error() => return response,
                 Err(PeerError::Unsupported { .. }) => {
                     if !self.has_warned.replace(true) {
@@ -217,7 +257,10 @@ impl<'b> Reporter<'b> {
 
     fn request(&self, lagging: Option<&[LaggingFollowers]>) -> ReportHealthRequest {
         let verdicts = self.verdicts();
-        let directory = |&(id, health): &(_, Health)| DirectoryHealth { id, health: health as i8 };
+        let directory = |&(id, health): &(_, Health)| DirectoryHealth {
+            id,
+            health: health as i8,
+        };
         self.sequence.set(self.sequence.get() + 1);
         ReportHealthRequest {
             broker_id: self.broker.node_id(),
@@ -234,11 +277,23 @@ impl<'b> Reporter<'b> {
 
 fn controllers(broker: &Broker) -> Vec<PeerAddress> {
     let image = broker.image();
-    let endpoints = image.cluster.controllers().flat_map(|controller| &controller.endpoints);
-    let endpoints = endpoints.filter(|it| it.name.eq_ignore_ascii_case(broker.controller_listener()));
-    let mut all: Vec<_> = endpoints.map(|it| PeerAddress { host: it.host.clone(), port: it.port }).collect();
+    let endpoints = image
+        .cluster
+        .controllers()
+        .flat_map(|controller| &controller.endpoints);
+    let endpoints =
+        endpoints.filter(|it| it.name.eq_ignore_ascii_case(broker.controller_listener()));
+    let mut all: Vec<_> = endpoints
+        .map(|it| PeerAddress {
+            host: it.host.clone(),
+            port: it.port,
+        })
+        .collect();
     let active = broker.controller().active_controller().borrow().clone();
-    all.extend(active.map(|active| PeerAddress { host: active.host, port: active.port }));
+    all.extend(active.map(|active| PeerAddress {
+        host: active.host,
+        port: active.port,
+    }));
     all.sort();
     all.dedup();
     all

@@ -21,22 +21,47 @@ use crate::replicas::catching_up::wait_for_followers;
 /// partition without such a follower has to move all the same. Call it while the hand-over is held.
 pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollowers> {
     let hosted = broker.replicas().hosted().clone();
-    if !hosted.partitions().any(|partition| partition.has_uncommitted_promise()) {
+    if !hosted
+        .partitions()
+        .any(|partition| partition.has_uncommitted_promise())
+    {
         return Vec::new();
     }
     broker.condition().set_rescuing(true);
     broker.open_connections().cut_followers();
     let (replicas, (done, caught_up)) = (broker.replicas().clone(), oneshot::channel());
-    broker.environment().spawn(Place::Spare, move || async move {
-        let _ = done.send(wait_for_followers(&replicas).await);
-    });
-    let lagging = timeout(Duration::from_millis(2 * HAND_OVER_CATCH_UP_MS_MAX), caught_up).await;
+    broker
+        .environment()
+        .spawn(Place::Spare, move || async move {
+            let _ = done.send(wait_for_followers(&replicas).await);
+        });
+    let lagging = timeout(
+        Duration::from_millis(2 * HAND_OVER_CATCH_UP_MS_MAX),
+        caught_up,
+    )
+    .await;
     broker.condition().set_rescuing(false);
-    let (mut lagging, image) = (lagging.ok().and_then(Result::ok).unwrap_or_default(), broker.image());
-    lagging.retain(|LaggingFollowers { topic_id, partition_index, broker_ids }| {
-        let state =
-            image.topics.partition(TopicIdPartition { topic_id: *topic_id, partition: *partition_index });
-        state.is_some_and(|state| state.isr.iter().any(|id| *id != state.leader && !broker_ids.contains(id)))
-    });
+    let (mut lagging, image) = (
+        lagging.ok().and_then(Result::ok).unwrap_or_default(),
+        broker.image(),
+    );
+    lagging.retain(
+        |LaggingFollowers {
+             topic_id,
+             partition_index,
+             broker_ids,
+         }| {
+            let state = image.topics.partition(TopicIdPartition {
+                topic_id: *topic_id,
+                partition: *partition_index,
+            });
+            state.is_some_and(|state| {
+                state
+                    .isr
+                    .iter()
+                    .any(|id| *id != state.leader && !broker_ids.contains(id))
+            })
+        },
+    );
     lagging
 }

@@ -15,7 +15,9 @@ pub(super) async fn run(broker: Arc<Broker>) {
     let mut verdicts = broker.condition().verdicts();
     while verdicts.wait_for(Verdicts::is_stale).await.is_ok() {
         let resigning = broker.clone();
-        broker.environment().spawn(Place::Control, move || resign_if_alone_late(resigning));
+        broker
+            .environment()
+            .spawn(Place::Control, move || resign_if_alone_late(resigning));
         let _ = verdicts.wait_for(|verdicts| !verdicts.is_stale()).await;
     }
 }

@@ -79,7 +79,10 @@ impl AssignedMembership {
             instance_id,
             retry_backoff_ms,
             topics: Vec::new(),
-            identity: Identity { member_id: String::new(), generation: JOINING_EPOCH },
+            identity: Identity {
+                member_id: String::new(),
+                generation: JOINING_EPOCH,
+            },
             phase: Phase::Idle,
             owned: Vec::new(),
             target: None,
@@ -167,7 +170,11 @@ impl AssignedMembership {
     pub(crate) fn coordinator_found(&mut self, found: bool, now_ms: i64) {
         self.is_finding = false;
         self.has_coordinator = found;
-        self.due_ms = if found { now_ms } else { now_ms + self.retry_backoff_ms };
+        self.due_ms = if found {
+            now_ms
+        } else {
+            now_ms + self.retry_backoff_ms
+        };
     }
 
     /// A heartbeat got no answer. The coordinator may have heard it or not, so the next one says everything.
@@ -199,7 +206,11 @@ impl AssignedMembership {
         }
         self.identity.generation = answer.epoch;
         let has_news = !self.knows_topics || !self.knows_owned;
-        self.due_ms = if has_news { now_ms } else { now_ms + answer.interval_ms };
+        self.due_ms = if has_news {
+            now_ms
+        } else {
+            now_ms + answer.interval_ms
+        };
         if answer.assigned.is_some() {
             self.target = answer.assigned;
         }
@@ -211,15 +222,25 @@ impl AssignedMembership {
         if !self.giving_up.is_empty() {
             return;
         }
-        let Some(target) = self.target.take() else { return };
-        self.giving_up = self.owned.iter().filter(|partition| !target.contains(partition)).cloned().collect();
+        let Some(target) = self.target.take() else {
+            return;
+        };
+        self.giving_up = self
+            .owned
+            .iter()
+            .filter(|partition| !target.contains(partition))
+            .cloned()
+            .collect();
         if !self.giving_up.is_empty() {
             self.pending.push(Action::GiveUp(self.giving_up.clone()));
             self.target = Some(target);
             return;
         }
-        let added: Vec<_> =
-            target.iter().filter(|partition| !self.owned.contains(partition)).cloned().collect();
+        let added: Vec<_> = target
+            .iter()
+            .filter(|partition| !self.owned.contains(partition))
+            .cloned()
+            .collect();
         self.owned = target;
         if !added.is_empty() {
             self.pending.push(Action::Assigned(added));
@@ -240,7 +261,10 @@ impl AssignedMembership {
 
     /// What an answer of the coordinator to a commit says about our membership.
     pub(crate) fn group_said(&mut self, code: ErrorCode, now_ms: i64) {
-        if matches!(code, ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH) {
+        if matches!(
+            code,
+            ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH
+        ) {
             self.refused(code, now_ms);
         }
     }
@@ -292,19 +316,31 @@ mod tests {
     use super::*;
 
     fn partitions(indexes: &[i32]) -> Vec<TopicPartition> {
-        indexes.iter().map(|index| TopicPartition::new("t", *index)).collect()
+        indexes
+            .iter()
+            .map(|index| TopicPartition::new("t", *index))
+            .collect()
     }
 
     fn answer(epoch: i32, assigned: Option<&[i32]>) -> Beaten {
         let member_id = Some("m".to_owned());
         let assigned = assigned.map(partitions);
-        Beaten { epoch, member_id, interval_ms: 1_000, assigned, ..Beaten::default() }
+        Beaten {
+            epoch,
+            member_id,
+            interval_ms: 1_000,
+            assigned,
+            ..Beaten::default()
+        }
     }
 
     fn beat(epoch: i32, topics: Option<&str>, owned: Option<&[i32]>) -> Action {
         let member_id = if epoch == JOINING_EPOCH { "" } else { "m" };
         Action::Beat(Beat {
-            identity: Identity { member_id: member_id.to_owned(), generation: epoch },
+            identity: Identity {
+                member_id: member_id.to_owned(),
+                generation: epoch,
+            },
             topics: topics.map(|topic| vec![topic.to_owned()]),
             owned: owned.map(partitions),
         })
@@ -318,7 +354,13 @@ mod tests {
         member.coordinator_found(true, 0);
         assert_eq!(member.poll(0), [beat(0, Some("t"), Some(&[]))]);
         member.answered(answer(1, Some(&[0, 1])), 0);
-        assert_eq!(member.poll(0), [Action::Assigned(partitions(&[0, 1])), beat(1, None, Some(&[0, 1]))]);
+        assert_eq!(
+            member.poll(0),
+            [
+                Action::Assigned(partitions(&[0, 1])),
+                beat(1, None, Some(&[0, 1]))
+            ]
+        );
         member.answered(answer(1, None), 0);
         member
     }
@@ -326,7 +368,10 @@ mod tests {
     #[test]
     fn what_is_too_much_is_given_up_before_anything_new_comes() {
         let mut member = joined();
-        assert_eq!((member.next_ms(), member.poll(999)), (Some(1_000), Vec::new()));
+        assert_eq!(
+            (member.next_ms(), member.poll(999)),
+            (Some(1_000), Vec::new())
+        );
         assert_eq!(member.poll(1_000), [beat(1, None, None)]);
         member.answered(answer(1, Some(&[0])), 1_000);
         assert_eq!(member.poll(1_000), [Action::GiveUp(partitions(&[1]))]);
@@ -336,27 +381,48 @@ mod tests {
         member.answered(answer(1, None), 2_000);
         assert_eq!(member.poll(2_000), [beat(1, None, Some(&[0]))]);
         member.answered(answer(2, Some(&[0, 2])), 2_000);
-        assert_eq!(member.poll(2_000), [Action::Assigned(partitions(&[2])), beat(2, None, Some(&[0, 2]))]);
+        assert_eq!(
+            member.poll(2_000),
+            [
+                Action::Assigned(partitions(&[2])),
+                beat(2, None, Some(&[0, 2]))
+            ]
+        );
     }
 
     #[test]
     fn a_member_that_is_fenced_has_lost_everything_and_joins_again() {
         let mut member = joined();
         assert_eq!(member.poll(1_000), [beat(1, None, None)]);
-        member.answered(Beaten { code: ErrorCode::FENCED_MEMBER_EPOCH, ..Beaten::default() }, 1_000);
+        member.answered(
+            Beaten {
+                code: ErrorCode::FENCED_MEMBER_EPOCH,
+                ..Beaten::default()
+            },
+            1_000,
+        );
         let rejoin = Beat {
-            identity: Identity { member_id: "m".to_owned(), generation: JOINING_EPOCH },
+            identity: Identity {
+                member_id: "m".to_owned(),
+                generation: JOINING_EPOCH,
+            },
             topics: Some(vec!["t".to_owned()]),
             owned: Some(Vec::new()),
         };
-        assert_eq!(member.poll(1_000), [Action::Lost(partitions(&[0, 1])), Action::Beat(rejoin)]);
+        assert_eq!(
+            member.poll(1_000),
+            [Action::Lost(partitions(&[0, 1])), Action::Beat(rejoin)]
+        );
     }
 
     #[test]
     fn who_wants_no_topics_any_more_leaves() {
         let mut member = joined();
         member.subscribe(Vec::new());
-        let expected = [Action::Lost(partitions(&[0, 1])), Action::Leave("m".to_owned())];
+        let expected = [
+            Action::Lost(partitions(&[0, 1])),
+            Action::Leave("m".to_owned()),
+        ];
         assert_eq!(member.poll(1_000), expected);
         assert_eq!(member.next_ms(), None);
     }

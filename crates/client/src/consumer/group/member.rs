@@ -65,8 +65,12 @@ impl GroupMember {
     /// protocol says nothing: it is expected back.
     pub(crate) fn leaving_id(&self) -> Option<&str> {
         match self {
-            Self::Classic(member) => member.member_id().filter(|_| member.instance_id().is_none()),
-            Self::Consumer(member) => member.identity().map(|identity| identity.member_id.as_str()),
+            Self::Classic(member) => member
+                .member_id()
+                .filter(|_| member.instance_id().is_none()),
+            Self::Consumer(member) => member
+                .identity()
+                .map(|identity| identity.member_id.as_str()),
         }
     }
 

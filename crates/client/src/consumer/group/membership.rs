@@ -151,7 +151,10 @@ impl Membership {
         Self {
             config,
             topics: Vec::new(),
-            identity: Identity { member_id: String::new(), generation: NO_GENERATION },
+            identity: Identity {
+                member_id: String::new(),
+                generation: NO_GENERATION,
+            },
             owned: Vec::new(),
             phase: Phase::Idle,
             leads: false,
@@ -207,7 +210,10 @@ impl Membership {
 
     /// Forgets the member id and loses all partitions, after this member was removed or has left.
     pub(crate) fn reset(&mut self) {
-        self.identity = Identity { member_id: String::new(), generation: NO_GENERATION };
+        self.identity = Identity {
+            member_id: String::new(),
+            generation: NO_GENERATION,
+        };
         self.lose_everything();
         if !matches!(self.phase, Phase::Idle | Phase::Failed) {
             self.phase = Phase::Unjoined;
@@ -219,20 +225,34 @@ impl Membership {
     /// A coordinator that restarts during a rebalance gives out the same generation again. A member that joined it
     /// early would make a commit valid that the application has begun before the loss, and records would count twice.
     pub(crate) fn hold_join(&mut self, has_unreported_loss: bool) {
-        self.is_join_held =
-            has_unreported_loss || self.pending.iter().any(|action| matches!(action, Action::Lost(_)));
+        self.is_join_held = has_unreported_loss
+            || self
+                .pending
+                .iter()
+                .any(|action| matches!(action, Action::Lost(_)));
     }
 
     /// When [`Membership::poll`] has something to do even if nothing happens; `None` while it waits for a
     /// report.
     pub(crate) fn next_ms(&self) -> Option<i64> {
         let is_due = (self.phase == Phase::Unjoined && !self.is_join_held)
-            || matches!(self.phase, Phase::Syncing { request: Some(_), .. });
+            || matches!(
+                self.phase,
+                Phase::Syncing {
+                    request: Some(_),
+                    ..
+                }
+            );
         let request = (is_due && !self.is_request_sent).then_some(self.not_before_ms);
         let find = (!self.has_coordinator && !self.is_finding && self.needs_coordinator())
             .then_some(self.not_before_ms);
-        let heartbeat = (self.sends_heartbeats() && !self.is_heartbeat_sent).then_some(self.heartbeat_due_ms);
-        let talking = if self.has_coordinator { request.into_iter().chain(heartbeat).min() } else { None };
+        let heartbeat =
+            (self.sends_heartbeats() && !self.is_heartbeat_sent).then_some(self.heartbeat_due_ms);
+        let talking = if self.has_coordinator {
+            request.into_iter().chain(heartbeat).min()
+        } else {
+            None
+        };
         find.into_iter().chain(talking).min()
     }
 
@@ -263,11 +283,18 @@ impl Membership {
     /// What the caller must know before anything is sent.
     fn tell(&mut self, actions: &mut Vec<Action>) {
         match &mut self.phase {
-            Phase::GivingUp { partitions, is_told: is_told @ false } => {
+            Phase::GivingUp {
+                partitions,
+                is_told: is_told @ false,
+            } => {
                 *is_told = true;
                 actions.push(Action::GiveUp(partitions.clone()));
             }
-            Phase::Assigning { members, is_told: is_told @ false, .. } if !self.is_counting => {
+            Phase::Assigning {
+                members,
+                is_told: is_told @ false,
+                ..
+            } if !self.is_counting => {
                 (*is_told, self.is_counting) = (true, true);
                 actions.push(Action::CountPartitions(topics_of(members)));
             }
@@ -297,13 +324,19 @@ impl Membership {
     fn join(&self) -> Join {
         let subscription = |assignor: &Assignor| {
             let generation = self.identity.generation;
-            let bytes = subscription::encode_subscription(*assignor, &self.topics, &self.owned, generation);
+            let bytes =
+                subscription::encode_subscription(*assignor, &self.topics, &self.owned, generation);
             // Topic names that fit into metadata fit into a subscription.
             bytes.ok().map(|bytes| (assignor.name(), bytes))
         };
         Join {
             member_id: self.identity.member_id.clone(),
-            protocols: self.config.assignors.iter().filter_map(subscription).collect(),
+            protocols: self
+                .config
+                .assignors
+                .iter()
+                .filter_map(subscription)
+                .collect(),
         }
     }
 
@@ -318,7 +351,10 @@ impl Membership {
     }
 
     fn is_cooperative(&self) -> bool {
-        self.config.assignors.iter().all(|assignor| assignor.is_cooperative())
+        self.config
+            .assignors
+            .iter()
+            .all(|assignor| assignor.is_cooperative())
     }
 
     /// Joins again, after giving up what may not be kept through a rebalance.
@@ -326,7 +362,10 @@ impl Membership {
         if self.is_cooperative() || self.owned.is_empty() {
             self.phase = Phase::Unjoined;
         } else if !matches!(self.phase, Phase::GivingUp { .. }) {
-            self.phase = Phase::GivingUp { partitions: self.owned.clone(), is_told: false };
+            self.phase = Phase::GivingUp {
+                partitions: self.owned.clone(),
+                is_told: false,
+            };
         }
     }
 
@@ -389,22 +428,34 @@ impl Membership {
         if answer.code.is_error() {
             return self.refused(answer.code, now_ms);
         }
-        let Some(assignor) =
-            self.config.assignors.iter().find(|assignor| assignor.name() == answer.protocol).copied()
+        let Some(assignor) = self
+            .config
+            .assignors
+            .iter()
+            .find(|assignor| assignor.name() == answer.protocol)
+            .copied()
         else {
             return self.fail(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         };
-        self.identity = Identity { member_id: answer.member_id, generation: answer.generation };
+        self.identity = Identity {
+            member_id: answer.member_id,
+            generation: answer.generation,
+        };
         self.leads = answer.leader == self.identity.member_id;
         let members: Vec<Member> = answer.members.into_iter().map(member).collect();
         if answer.skip_assignment && self.leads && !self.is_counting {
             // A leader that comes back finds the assignment made, and looks after the topics from now on
             // (KIP-814).
             self.is_counting = true;
-            self.pending.push(Action::CountPartitions(topics_of(&members)));
+            self.pending
+                .push(Action::CountPartitions(topics_of(&members)));
         }
         self.phase = match self.leads && !answer.skip_assignment {
-            true => Phase::Assigning { assignor, members, is_told: false },
+            true => Phase::Assigning {
+                assignor,
+                members,
+                is_told: false,
+            },
             false => self.syncing(assignor, Vec::new()),
         };
     }
@@ -424,14 +475,28 @@ impl Membership {
 
     fn syncing(&self, assignor: Assignor, assignments: Vec<(String, Vec<u8>)>) -> Phase {
         let identity = self.identity.clone();
-        Phase::Syncing { assignor, request: Some(Sync { identity, protocol: assignor.name(), assignments }) }
+        Phase::Syncing {
+            assignor,
+            request: Some(Sync {
+                identity,
+                protocol: assignor.name(),
+                assignments,
+            }),
+        }
     }
 
     /// The numbers of partitions that were asked for; topics that do not exist are left out.
     pub(crate) fn counted(&mut self, partition_counts: &BTreeMap<String, i32>) {
         self.is_counting = false;
         // Those asked for before this assignment began may be of other topics.
-        let Phase::Assigning { assignor, members, is_told: true } = &self.phase else { return };
+        let Phase::Assigning {
+            assignor,
+            members,
+            is_told: true,
+        } = &self.phase
+        else {
+            return;
+        };
         let assignment = assignor.assign(members, partition_counts);
         let encoded = assignment.into_iter().filter_map(|(member, partitions)| {
             Some((member, subscription::encode_assignment(&partitions).ok()?))
@@ -452,23 +517,34 @@ impl Membership {
             return self.fail(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         };
         self.heartbeat_due_ms = now_ms + self.config.heartbeat_interval_ms;
-        let added: Vec<_> =
-            assigned.iter().filter(|partition| !self.owned.contains(partition)).cloned().collect();
-        let taken: Vec<_> =
-            self.owned.iter().filter(|partition| !assigned.contains(partition)).cloned().collect();
+        let added: Vec<_> = assigned
+            .iter()
+            .filter(|partition| !self.owned.contains(partition))
+            .cloned()
+            .collect();
+        let taken: Vec<_> = self
+            .owned
+            .iter()
+            .filter(|partition| !assigned.contains(partition))
+            .cloned()
+            .collect();
         self.owned.extend(added.iter().cloned());
         self.pending.push(Action::Assigned(added));
         self.phase = if taken.is_empty() {
             Phase::Stable
         } else {
-            Phase::GivingUp { partitions: taken, is_told: false }
+            Phase::GivingUp {
+                partitions: taken,
+                is_told: false,
+            }
         };
     }
 
     /// The caller has finished with what it was to give up.
     pub(crate) fn gave_up(&mut self) {
         if let Phase::GivingUp { partitions, .. } = &self.phase {
-            self.owned.retain(|partition| !partitions.contains(partition));
+            self.owned
+                .retain(|partition| !partitions.contains(partition));
             self.phase = Phase::Unjoined;
         }
     }
@@ -531,14 +607,22 @@ impl Membership {
 
 /// All topics that members read.
 fn topics_of(members: &[Member]) -> Vec<String> {
-    let topics: BTreeSet<_> = members.iter().flat_map(|member| &member.topics).cloned().collect();
+    let topics: BTreeSet<_> = members
+        .iter()
+        .flat_map(|member| &member.topics)
+        .cloned()
+        .collect();
     topics.into_iter().collect()
 }
 
 /// A member as its subscription describes it. One that cannot be read wants nothing.
 fn member((id, instance_id, subscription): (String, Option<String>, Vec<u8>)) -> Member {
     let read = subscription::decode_subscription(&subscription).unwrap_or_default();
-    Member { id, instance_id, ..read }
+    Member {
+        id,
+        instance_id,
+        ..read
+    }
 }
 
 #[cfg(test)]

@@ -19,16 +19,25 @@ impl Member {
     }
 
     fn with_protocol(protocol: &str) -> Self {
-        let settings =
-            [("bootstrap.servers", "127.0.0.1:1"), ("group.id", "g"), ("group.protocol", protocol)];
+        let settings = [
+            ("bootstrap.servers", "127.0.0.1:1"),
+            ("group.id", "g"),
+            ("group.protocol", protocol),
+        ];
         let config = ConsumerConfig::from_properties(settings).expect("valid");
         let driver = GroupDriver::new("g", &config);
         let consumer = Consumer::new(config).expect("valid");
-        Self { consumer, driver, requests: JoinSet::new(), now: now_ms() }
+        Self {
+            consumer,
+            driver,
+            requests: JoinSet::new(),
+            now: now_ms(),
+        }
     }
 
     fn act(&mut self) {
-        self.driver.act(&self.consumer.shared, &mut self.requests, self.now);
+        self.driver
+            .act(&self.consumer.shared, &mut self.requests, self.now);
     }
 
     fn handle(&mut self, event: GroupEvent) {
@@ -40,9 +49,16 @@ impl Member {
         self.act();
         self.handle(GroupEvent::CoordinatorFound(Ok(1)));
         self.act();
-        let joined =
-            Joined { generation: 1, protocol: "range".into(), leader: "other".into(), ..Joined::default() };
-        self.handle(GroupEvent::Joined(Ok(Joined { member_id: "me".into(), ..joined })));
+        let joined = Joined {
+            generation: 1,
+            protocol: "range".into(),
+            leader: "other".into(),
+            ..Joined::default()
+        };
+        self.handle(GroupEvent::Joined(Ok(Joined {
+            member_id: "me".into(),
+            ..joined
+        })));
         self.act();
         let assignment = subscription::encode_assignment(partitions).expect("encodes");
         self.handle(GroupEvent::Synced(Ok((ErrorCode::NONE, assignment))));
@@ -82,7 +98,13 @@ async fn who_subscribes_again_joins_again() {
     member.act();
     assert_eq!(member.consumer.assignment(), given);
     let state = member.consumer.shared.state.lock();
-    assert!(state.notices.iter().all(|notice| matches!(notice, Ok(Event::Assigned(_)))), "nothing was lost");
+    assert!(
+        state
+            .notices
+            .iter()
+            .all(|notice| matches!(notice, Ok(Event::Assigned(_)))),
+        "nothing was lost"
+    );
 }
 
 #[tokio::test]
@@ -92,14 +114,23 @@ async fn a_member_joins_again_only_after_the_application_has_taken_the_loss() {
     member.consumer.subscribe(["t"]).expect("a group");
     member.is_given(&given);
     member.act();
-    assert!(matches!(member.consumer.try_next(), Some(Ok(Event::Assigned(_)))));
+    assert!(matches!(
+        member.consumer.try_next(),
+        Some(Ok(Event::Assigned(_)))
+    ));
     member.handle(GroupEvent::Heartbeat(Ok(ErrorCode::ILLEGAL_GENERATION)));
     member.now += 1000;
     let sent = member.requests.len();
     member.act();
     member.act();
-    assert_eq!((member.requests.len(), member.driver.membership.next_ms()), (sent, None));
-    assert!(matches!(member.consumer.try_next(), Some(Ok(Event::Lost(_)))));
+    assert_eq!(
+        (member.requests.len(), member.driver.membership.next_ms()),
+        (sent, None)
+    );
+    assert!(matches!(
+        member.consumer.try_next(),
+        Some(Ok(Event::Lost(_)))
+    ));
     member.is_given(&given);
     member.act();
     assert_eq!(member.consumer.assignment(), given);
@@ -118,17 +149,33 @@ async fn no_topics_are_no_subscription() {
 
 #[tokio::test]
 async fn a_group_that_may_not_be_described_is_reported() {
-    let (denied, passing) = (ErrorCode::GROUP_AUTHORIZATION_FAILED, ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    for (protocol, code) in [("classic", denied), ("consumer", denied), ("classic", passing)] {
+    let (denied, passing) = (
+        ErrorCode::GROUP_AUTHORIZATION_FAILED,
+        ErrorCode::COORDINATOR_NOT_AVAILABLE,
+    );
+    for (protocol, code) in [
+        ("classic", denied),
+        ("consumer", denied),
+        ("classic", passing),
+    ] {
         let mut member = Member::with_protocol(protocol);
         member.consumer.subscribe(["t"]).expect("a group");
         member.act();
-        let broker = BrokerName { id: Some(1), host: "127.0.0.1".into(), port: 1 };
-        let refusal = RequestError::Refused { broker, api: ApiKey::FindCoordinator, code };
+        let broker = BrokerName {
+            id: Some(1),
+            host: "127.0.0.1".into(),
+            port: 1,
+        };
+        let refusal = RequestError::Refused {
+            broker,
+            api: ApiKey::FindCoordinator,
+            code,
+        };
         member.handle(GroupEvent::CoordinatorFound(Err(refusal)));
         member.act();
         let notice = member.consumer.shared.state.lock().notices.pop_front();
-        let is_reported = matches!(notice, Some(Err(ConsumeError::Group { code, .. })) if code == denied);
+        let is_reported =
+            matches!(notice, Some(Err(ConsumeError::Group { code, .. })) if code == denied);
         assert_eq!(is_reported, code == denied, "{protocol}, {code}");
     }
 }
@@ -142,6 +189,9 @@ async fn a_poll_without_a_time_counts_once() {
     for has_timed_out in [false, true] {
         member.now += 2 * i64::from(member.consumer.shared.config.max_poll_interval_ms);
         member.act();
-        assert_eq!(member.consumer.shared.state.lock().has_timed_out, has_timed_out);
+        assert_eq!(
+            member.consumer.shared.state.lock().has_timed_out,
+            has_timed_out
+        );
     }
 }

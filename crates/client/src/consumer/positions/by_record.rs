@@ -34,7 +34,12 @@ impl Positions {
     /// Whether the next record is of the only partition that has unprocessed ones.
     /// [`Positions::next_record`] then does all that [`Positions::note_processed`] would do, if it returns one.
     pub(crate) fn continues_batch(&self) -> bool {
-        let Some(Fetched { partition, content: Content::Rest(_), .. }) = self.buffer.front() else {
+        let Some(Fetched {
+            partition,
+            content: Content::Rest(_),
+            ..
+        }) = self.buffer.front()
+        else {
             return false;
         };
         matches!(&self.unprocessed[..], [only] if only == partition)
@@ -43,10 +48,18 @@ impl Positions {
     /// Takes a record of the batch that was put back; `None` if it is used up or paused. Earlier records of its
     /// partition then count as processed.
     pub(crate) fn next_record(&mut self) -> Option<ConsumerRecord> {
-        let Fetched { partition, content: Content::Rest(unread), .. } = self.buffer.front_mut()? else {
+        let Fetched {
+            partition,
+            content: Content::Rest(unread),
+            ..
+        } = self.buffer.front_mut()?
+        else {
             return None;
         };
-        let state = self.states.get_mut(partition).filter(|state| !state.is_paused)?;
+        let state = self
+            .states
+            .get_mut(partition)
+            .filter(|state| !state.is_paused)?;
         let record = unread.take(state.version)?;
         if !self.is_store_manual {
             state.processed = state.position;
@@ -63,7 +76,11 @@ impl Positions {
 
     /// Marks a record as processed. False if it is from before a seek, a rebalance or a truncation.
     pub(crate) fn store(&mut self, record: &ConsumerRecord) -> bool {
-        self.store_before(record.topic_partition(), Some(record.version), record.offset() + 1)
+        self.store_before(
+            record.topic_partition(),
+            Some(record.version),
+            record.offset() + 1,
+        )
     }
 
     /// Marks the records before `offset` as processed. False if they have not been delivered, or the partition
@@ -74,8 +91,11 @@ impl Positions {
         version: Option<u64>,
         offset: i64,
     ) -> bool {
-        let Some(state) = self.states.get_mut(partition) else { return false };
-        let is_delivered = version.is_none_or(|version| version == state.version) && offset <= state.position;
+        let Some(state) = self.states.get_mut(partition) else {
+            return false;
+        };
+        let is_delivered =
+            version.is_none_or(|version| version == state.version) && offset <= state.position;
         if is_delivered {
             state.processed = state.processed.max(offset);
         }
@@ -84,7 +104,9 @@ impl Positions {
 
     pub(crate) fn store_manually(&mut self) {
         self.is_store_manual = true;
-        self.states.values_mut().for_each(|state| state.is_store_manual = true);
+        self.states
+            .values_mut()
+            .for_each(|state| state.is_store_manual = true);
     }
 
     pub(crate) fn version(&self, partition: &TopicPartition) -> Option<u64> {

@@ -19,8 +19,17 @@ impl Positions {
     /// lie before `end`. If even the position is behind `end`, the records there take the place of those
     /// that were delivered: go on at `end`, or tell the application if it wants to decide by itself
     /// (`auto.offset.reset=none`).
-    pub(crate) fn diverged(&mut self, partition: &TopicPartition, version: u64, end: EpochEnd, now_ms: i64) {
-        let is_asked = self.states.get(partition).is_some_and(|state| state.version == version);
+    pub(crate) fn diverged(
+        &mut self,
+        partition: &TopicPartition,
+        version: u64,
+        end: EpochEnd,
+        now_ms: i64,
+    ) {
+        let is_asked = self
+            .states
+            .get(partition)
+            .is_some_and(|state| state.version == version);
         if !is_asked {
             return;
         }
@@ -33,7 +42,9 @@ impl Positions {
             }
             _ => self.drop_buffered(partition),
         }
-        let Some(state) = self.states.get_mut(partition) else { return };
+        let Some(state) = self.states.get_mut(partition) else {
+            return;
+        };
         (state.fetch_offset, state.fetched_epoch) = (state.position, state.leader_epoch);
         state.end.forget();
         if state.position <= end_offset {

@@ -43,11 +43,17 @@ pub(crate) struct EndCheck {
 impl End {
     /// The answers so far, and one that is under way, are about another log or another position.
     pub(super) fn forget(&mut self) {
-        *self = Self { round: self.round + 1, ..Self::default() };
+        *self = Self {
+            round: self.round + 1,
+            ..Self::default()
+        };
     }
 
     pub(super) fn note_fetched(&mut self, offset: i64, leader_epoch: i32) {
-        self.fetched = Some(NamedEnd { offset, leader_epoch });
+        self.fetched = Some(NamedEnd {
+            offset,
+            leader_epoch,
+        });
     }
 
     /// Returns the time at which a check may be sent, if one is wanted.
@@ -59,11 +65,18 @@ impl End {
 impl Positions {
     /// Puts the end into the buffer if it is reached and certain.
     pub(super) fn tell_end(&mut self, partition: &TopicPartition) {
-        let Some(state) = self.states.get_mut(partition).filter(|_| self.limits.tells_ends) else { return };
+        let Some(state) = self
+            .states
+            .get_mut(partition)
+            .filter(|_| self.limits.tells_ends)
+        else {
+            return;
+        };
         let (end, offset) = (&mut state.end, state.fetch_offset);
         end.is_due = false;
-        let Some(fetched) =
-            end.fetched.filter(|fetched| offset >= fetched.offset && end.told != Some(offset))
+        let Some(fetched) = end
+            .fetched
+            .filter(|fetched| offset >= fetched.offset && end.told != Some(offset))
         else {
             return;
         };
@@ -75,19 +88,32 @@ impl Positions {
         if offset >= least {
             end.told = Some(offset);
             let (partition, content) = (partition.clone(), Content::End { offset });
-            self.buffer.push_back(Fetched { partition, version: state.version, content });
+            self.buffer.push_back(Fetched {
+                partition,
+                version: state.version,
+                content,
+            });
         }
     }
 
     /// Returns the checks to send now. They count as sent.
     pub(crate) fn take_end_checks(&mut self, now_ms: i64) -> Vec<EndCheck> {
         let mut checks = Vec::new();
-        for (partition, state) in self.states.iter_mut().take_while(|_| self.limits.tells_ends) {
+        for (partition, state) in self
+            .states
+            .iter_mut()
+            .take_while(|_| self.limits.tells_ends)
+        {
             let is_due = state.end.check_at_ms().is_some_and(|at_ms| at_ms <= now_ms);
             if let Some(NamedEnd { leader_epoch, .. }) = state.end.fetched.filter(|_| is_due) {
                 state.end.is_asking = true;
                 let (version, round) = (state.version, state.end.round);
-                checks.push(EndCheck { partition: partition.clone(), version, round, leader_epoch });
+                checks.push(EndCheck {
+                    partition: partition.clone(),
+                    version,
+                    round,
+                    leader_epoch,
+                });
             }
         }
         checks
@@ -104,7 +130,12 @@ impl Positions {
         };
         state.end.is_asking = false;
         match offset {
-            Some(offset) => state.end.confirmed = Some(NamedEnd { offset, leader_epoch: check.leader_epoch }),
+            Some(offset) => {
+                state.end.confirmed = Some(NamedEnd {
+                    offset,
+                    leader_epoch: check.leader_epoch,
+                })
+            }
             None => state.end.retry_at_ms = retry_at_ms,
         }
         self.tell_end(&check.partition);

@@ -15,7 +15,9 @@ impl Positions {
     /// Takes the topic id with which a partition is about to be fetched. False if its position is in another
     /// topic. A zero id, as old brokers give, is no evidence.
     pub(crate) fn is_in_topic(&mut self, partition: &TopicPartition, id: Uuid) -> bool {
-        let Some(state) = self.states.get_mut(partition) else { return true };
+        let Some(state) = self.states.get_mut(partition) else {
+            return true;
+        };
         state.asked_topic_id = id;
         state.topic_id == id || state.topic_id.is_zero() || id.is_zero()
     }
@@ -23,8 +25,15 @@ impl Positions {
     /// Moves a partition to the start of a new topic. All its records are newer than the consumer's start, so
     /// `latest` would skip them. With `auto.offset.reset=none` the application decides.
     /// Returns the former topic's id; `None` if the partition no longer has this version.
-    pub(crate) fn start_in_new_topic(&mut self, partition: &TopicPartition, version: u64) -> Option<Uuid> {
-        let before = self.states.get(partition).filter(|state| state.version == version)?;
+    pub(crate) fn start_in_new_topic(
+        &mut self,
+        partition: &TopicPartition,
+        version: u64,
+    ) -> Option<Uuid> {
+        let before = self
+            .states
+            .get(partition)
+            .filter(|state| state.version == version)?;
         let (former, delivered_from) = (before.topic_id, before.delivered_from());
         self.start(partition.clone(), StartAt::Earliest);
         let state = self.states.get_mut(partition)?;
@@ -33,7 +42,13 @@ impl Positions {
         state.former_topic_id = Some(delivered_from);
         let version = state.version;
         if self.limits.reset == AutoOffsetReset::None {
-            self.failed(partition, version, ConsumeError::NoOffset { partition: partition.clone() });
+            self.failed(
+                partition,
+                version,
+                ConsumeError::NoOffset {
+                    partition: partition.clone(),
+                },
+            );
         }
         Some(former)
     }
@@ -41,7 +56,10 @@ impl Positions {
     /// Takes the topics that committed offsets are in. A paused partition may not be fetched for a long time.
     pub(crate) fn note_committed_in(&mut self, asked: &[CommittedLookup], topic_ids: &TopicIds) {
         for CommittedLookup { partition, version } in asked {
-            let state = self.states.get_mut(partition).filter(|state| state.version == *version);
+            let state = self
+                .states
+                .get_mut(partition)
+                .filter(|state| state.version == *version);
             if let (Some(state), Some(id)) = (state, topic_ids.get(partition)) {
                 state.topic_id = *id;
             }
@@ -49,18 +67,29 @@ impl Positions {
     }
 
     /// Returns the topics that the positions of these partitions are in.
-    pub(crate) fn topics_of_positions(&self, offsets: &BTreeMap<TopicPartition, GroupOffset>) -> TopicIds {
+    pub(crate) fn topics_of_positions(
+        &self,
+        offsets: &BTreeMap<TopicPartition, GroupOffset>,
+    ) -> TopicIds {
         self.topics_of(offsets, |state| state.topic_id)
     }
 
     /// Returns the topics of the records that were delivered last. The application's own offsets are in those.
-    pub(crate) fn topics_of_deliveries(&self, offsets: &BTreeMap<TopicPartition, GroupOffset>) -> TopicIds {
+    pub(crate) fn topics_of_deliveries(
+        &self,
+        offsets: &BTreeMap<TopicPartition, GroupOffset>,
+    ) -> TopicIds {
         self.topics_of(offsets, State::delivered_from)
     }
 
-    fn topics_of(&self, offsets: &BTreeMap<TopicPartition, GroupOffset>, id: fn(&State) -> Uuid) -> TopicIds {
-        let ids =
-            offsets.keys().filter_map(|partition| Some((partition.clone(), id(self.states.get(partition)?))));
+    fn topics_of(
+        &self,
+        offsets: &BTreeMap<TopicPartition, GroupOffset>,
+        id: fn(&State) -> Uuid,
+    ) -> TopicIds {
+        let ids = offsets
+            .keys()
+            .filter_map(|partition| Some((partition.clone(), id(self.states.get(partition)?))));
         ids.filter(|(_, id)| !id.is_zero()).collect()
     }
 }

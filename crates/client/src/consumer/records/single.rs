@@ -72,7 +72,10 @@ impl ConsumerRecord {
     /// Returns the value; `None` for a tombstone.
     #[inline]
     pub fn value(&self) -> Option<&[u8]> {
-        self.span.value.clone().map(|range| &self.batch.body()[range])
+        self.span
+            .value
+            .clone()
+            .map(|range| &self.batch.body()[range])
     }
 
     /// Returns the headers, in order.
@@ -92,15 +95,26 @@ impl ConsumerRecord {
 
     /// Returns all fields at once.
     pub fn as_record(&self) -> Record<'_> {
-        let header = BatchHeader { count: 1, ..self.batch.header };
+        let header = BatchHeader {
+            count: 1,
+            ..self.batch.header
+        };
         let mut alone = RecordIter::new(&header, &self.batch.body()[self.span.bytes.clone()]);
-        alone.next().and_then(Result::ok).expect("the record was checked with its batch")
+        alone
+            .next()
+            .and_then(Result::ok)
+            .expect("the record was checked with its batch")
     }
 }
 
 impl fmt::Debug for ConsumerRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ConsumerRecord({} at offset {})", self.batch.partition, self.offset())
+        write!(
+            f,
+            "ConsumerRecord({} at offset {})",
+            self.batch.partition,
+            self.offset()
+        )
     }
 }
 
@@ -117,24 +131,42 @@ impl Unread {
         batch.decompressed_bytes()?;
         let body = batch.body();
         // The count comes from outside, so the body's size bounds what is allocated for it.
-        let count = usize::try_from(batch.header.count).unwrap_or(0).min(body.len() / RECORD_BYTES_MIN);
+        let count = usize::try_from(batch.header.count)
+            .unwrap_or(0)
+            .min(body.len() / RECORD_BYTES_MIN);
         let (mut spans, mut start) = (Vec::with_capacity(count), 0);
         for record in RecordIter::new(&batch.header, body) {
-            let Record { offset, key, value, .. } = record?;
+            let Record {
+                offset, key, value, ..
+            } = record?;
             let mut prefix = Reader::new(&body[start..]);
-            let end = start + prefix.varint().map_err(|_| RecordError::Ended)? as usize + prefix.position();
+            let end = start
+                + prefix.varint().map_err(|_| RecordError::Ended)? as usize
+                + prefix.position();
             if offset >= batch.from_offset {
                 let within_body = |part| range_within(body, part);
                 let (key, value) = (key.map(within_body), value.map(within_body));
-                spans.push(Span { offset, bytes: start..end, key, value });
+                spans.push(Span {
+                    offset,
+                    bytes: start..end,
+                    key,
+                    value,
+                });
             }
             start = end;
         }
-        Ok(Self { batch: Arc::new(batch), spans: spans.into_iter() })
+        Ok(Self {
+            batch: Arc::new(batch),
+            spans: spans.into_iter(),
+        })
     }
 
     pub(crate) fn take(&mut self, version: u64) -> Option<ConsumerRecord> {
-        Some(ConsumerRecord { span: self.spans.next()?, batch: Arc::clone(&self.batch), version })
+        Some(ConsumerRecord {
+            span: self.spans.next()?,
+            batch: Arc::clone(&self.batch),
+            version,
+        })
     }
 
     /// Returns the offset of the next record; `None` if all are taken.
@@ -153,6 +185,9 @@ impl Unread {
 
     pub(crate) fn into_records(self) -> Records {
         let from_offset = self.offset().unwrap_or(self.batch.next_offset());
-        Records { from_offset, ..Arc::unwrap_or_clone(self.batch) }
+        Records {
+            from_offset,
+            ..Arc::unwrap_or_clone(self.batch)
+        }
     }
 }

@@ -90,7 +90,9 @@ impl Membership {
     /// Returns why this member cannot be in its group, once for each failed heartbeat.
     pub(super) fn take_error(&self) -> Option<ConsumeError> {
         let mut state = self.state.lock();
-        let ended = || RequestError::from(ConnectError::runtime_ended(self.cluster.bootstrap_name())).into();
+        let ended = || {
+            RequestError::from(ConnectError::runtime_ended(self.cluster.bootstrap_name())).into()
+        };
         state.error.take().or_else(|| state.has_ended.then(ended))
     }
 
@@ -130,7 +132,13 @@ impl Membership {
         let connection = coordinator.connection().await?;
         let request = {
             let mut state = self.state.lock();
-            let names = || state.topics.iter().map(|topic| topic.clone().into()).collect();
+            let names = || {
+                state
+                    .topics
+                    .iter()
+                    .map(|topic| topic.clone().into())
+                    .collect()
+            };
             let names = (state.epoch != LEAVE && !state.is_told).then(names);
             state.is_told = true;
             ShareGroupHeartbeatRequest {
@@ -158,8 +166,12 @@ impl Membership {
                     Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64);
                 if let Some(assignment) = response.assignment {
                     let topics = assignment.topic_partitions.iter();
-                    let places = topics
-                        .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
+                    let places = topics.flat_map(|topic| {
+                        topic
+                            .partitions
+                            .iter()
+                            .map(|index| (topic.topic_id, *index))
+                    });
                     state.assigned = places.collect();
                 }
                 state.heartbeat_interval
@@ -180,7 +192,10 @@ impl Membership {
                     }
                     code => {
                         if !code.is_retriable() {
-                            state.error = Some(ConsumeError::Group { group: self.group.clone(), code });
+                            state.error = Some(ConsumeError::Group {
+                                group: self.group.clone(),
+                                code,
+                            });
                         }
                         backoff
                     }

@@ -96,7 +96,10 @@ impl ShareConsumer {
     }
 
     /// Makes a share consumer that uses another network, such as a simulated one.
-    pub fn with_network(config: ConsumerConfig, network: Arc<dyn Network>) -> Result<Self, ConfigError> {
+    pub fn with_network(
+        config: ConsumerConfig,
+        network: Arc<dyn Network>,
+    ) -> Result<Self, ConfigError> {
         Self::with_member_id(config, network, membership::random_member_id())
     }
 
@@ -107,7 +110,10 @@ impl ShareConsumer {
         member_id: Uuid,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let group = config.group_id.clone().ok_or(ConfigError::Missing { name: "group.id" })?;
+        let group = config
+            .group_id
+            .clone()
+            .ok_or(ConfigError::Missing { name: "group.id" })?;
         let cluster = Cluster::with_network(config.client.clone(), network);
         Ok(Self {
             membership: Membership::start(Arc::clone(&cluster), group.clone(), member_id),
@@ -126,14 +132,22 @@ impl ShareConsumer {
 
     /// Consumes these topics. Takes the place of an earlier subscription.
     pub fn subscribe<S: AsRef<str>>(&self, topics: impl IntoIterator<Item = S>) {
-        self.membership.subscribe(topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect());
+        self.membership.subscribe(
+            topics
+                .into_iter()
+                .map(|topic| topic.as_ref().to_owned())
+                .collect(),
+        );
     }
 
     /// The partitions that the group gives to this member, as far as their topics are known.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         let metadata = self.cluster.metadata();
         let assigned = self.membership.assigned();
-        assigned.iter().filter_map(|place| partition_of(&metadata, *place)).collect()
+        assigned
+            .iter()
+            .filter_map(|place| partition_of(&metadata, *place))
+            .collect()
     }
 
     /// Waits for the next records of a partition. Those of the call before are accepted by it, unless
@@ -148,7 +162,12 @@ impl ShareConsumer {
             }
             if let Some((node, place, records)) = self.buffered.pop_front() {
                 let acknowledgements = BTreeMap::new();
-                self.delivered = Some(Delivered { node, place, records: records.clone(), acknowledgements });
+                self.delivered = Some(Delivered {
+                    node,
+                    place,
+                    records: records.clone(),
+                    acknowledgements,
+                });
                 return Ok(records);
             }
             self.go_on().await;
@@ -158,7 +177,10 @@ impl ShareConsumer {
     /// Says what became of one of the records delivered last. It is told to the broker by the next call of
     /// [`ShareConsumer::next`] or [`ShareConsumer::commit`]. False if the record is not among them.
     pub fn acknowledge(&mut self, offset: i64, acknowledgement: Acknowledgement) -> bool {
-        let delivered = self.delivered.as_mut().filter(|delivered| delivered.records.has_acquired(offset));
+        let delivered = self
+            .delivered
+            .as_mut()
+            .filter(|delivered| delivered.records.has_acquired(offset));
         delivered.is_some_and(|delivered| {
             delivered.acknowledgements.insert(offset, acknowledgement);
             true
@@ -170,23 +192,42 @@ impl ShareConsumer {
     /// # Errors
     /// If their locks have expired, or the group does not allow it. They may be another member's then.
     pub async fn renew(&mut self) -> Result<(), ConsumeError> {
-        let Some(Delivered { node, place, records, .. }) = &self.delivered else { return Ok(()) };
+        let Some(Delivered {
+            node,
+            place,
+            records,
+            ..
+        }) = &self.delivered
+        else {
+            return Ok(());
+        };
         let (node, place, records) = (*node, *place, records.clone());
         let partition = records.partition().clone();
-        let lost = ConsumeError::Partition { partition, code: ErrorCode::SHARE_SESSION_NOT_FOUND };
+        let lost = ConsumeError::Partition {
+            partition,
+            code: ErrorCode::SHARE_SESSION_NOT_FOUND,
+        };
         self.wait_for_answer(node).await;
         let session = self.sessions.entry(node).or_default();
-        let Some(request) = session.renew(place, records.renewed()) else { return Err(lost) };
+        let Some(request) = session.renew(place, records.renewed()) else {
+            return Err(lost);
+        };
         let errors_before = self.errors.len();
         self.send_acknowledgements(node, request);
         self.wait_for_answer(node).await;
         let is_lost = !self.sessions.entry(node).or_default().has(place);
-        self.errors.remove(errors_before).or(is_lost.then_some(lost)).map_or(Ok(()), Err)
+        self.errors
+            .remove(errors_before)
+            .or(is_lost.then_some(lost))
+            .map_or(Ok(()), Err)
     }
 
     /// Takes answers in until no request to this leader is in flight.
     async fn wait_for_answer(&mut self, node: i32) {
-        while self.sessions.get(&node).is_some_and(|session| session.is_busy)
+        while self
+            .sessions
+            .get(&node)
+            .is_some_and(|session| session.is_busy)
             && let Some(Ok((from, answer))) = self.answers.join_next().await
         {
             self.take_in(from, answer);
@@ -199,14 +240,21 @@ impl ShareConsumer {
     /// The first one. Records whose time was over are delivered again. After `SHARE_SESSION_NOT_FOUND` they
     /// may be: the session ended before the leader confirmed their acknowledgements.
     pub async fn commit(&mut self) -> Result<(), ConsumeError> {
-        self.sessions.values_mut().for_each(|session| session.unconfirmed = None);
+        self.sessions
+            .values_mut()
+            .for_each(|session| session.unconfirmed = None);
         self.finish_delivered();
         let errors_before = self.errors.len();
         loop {
-            let idle = self.sessions.iter_mut().filter(|(_, session)| !session.is_busy);
-            let due: Vec<_> =
-                idle.filter_map(|(node, session)| Some((*node, session.acknowledge(false)?))).collect();
-            due.into_iter().for_each(|(node, request)| self.send_acknowledgements(node, request));
+            let idle = self
+                .sessions
+                .iter_mut()
+                .filter(|(_, session)| !session.is_busy);
+            let due: Vec<_> = idle
+                .filter_map(|(node, session)| Some((*node, session.acknowledge(false)?)))
+                .collect();
+            due.into_iter()
+                .for_each(|(node, request)| self.send_acknowledgements(node, request));
             let is_done = |session: &Session| !session.is_busy && !session.has_acknowledgements();
             if self.sessions.values().all(is_done) {
                 break;
@@ -221,9 +269,15 @@ impl ShareConsumer {
     }
 
     fn unconfirmed(&self) -> Option<ConsumeError> {
-        let place = self.sessions.values().find_map(|session| session.unconfirmed)?;
+        let place = self
+            .sessions
+            .values()
+            .find_map(|session| session.unconfirmed)?;
         let partition = partition_of(&self.cluster.metadata(), place)?;
-        Some(ConsumeError::Partition { partition, code: ErrorCode::SHARE_SESSION_NOT_FOUND })
+        Some(ConsumeError::Partition {
+            partition,
+            code: ErrorCode::SHARE_SESSION_NOT_FOUND,
+        })
     }
 
     /// Acknowledges what was delivered, gives back the rest and leaves the group.
@@ -233,9 +287,11 @@ impl ShareConsumer {
     pub async fn close(mut self) -> Result<(), ConsumeError> {
         let committed = self.commit().await;
         let open = self.sessions.iter_mut();
-        let last: Vec<_> =
-            open.filter_map(|(node, session)| Some((*node, session.acknowledge(true)?))).collect();
-        last.into_iter().for_each(|(node, request)| self.send_acknowledgements(node, request));
+        let last: Vec<_> = open
+            .filter_map(|(node, session)| Some((*node, session.acknowledge(true)?)))
+            .collect();
+        last.into_iter()
+            .for_each(|(node, request)| self.send_acknowledgements(node, request));
         while self.answers.join_next().await.is_some() {}
         self.membership.leave().await;
         committed
@@ -254,7 +310,13 @@ impl ShareConsumer {
     }
 
     fn finish_delivered(&mut self) {
-        let Some(Delivered { node, place, records, acknowledgements }) = self.delivered.take() else {
+        let Some(Delivered {
+            node,
+            place,
+            records,
+            acknowledgements,
+        }) = self.delivered.take()
+        else {
             return;
         };
         if let Some(session) = self.sessions.get_mut(&node) {
@@ -288,34 +350,51 @@ impl ShareConsumer {
     async fn refresh(&mut self) {
         let metadata = self.cluster.metadata();
         let is_led = |place: &Place| leader(&metadata, *place).is_some();
-        if !self.wants_refresh && !self.cluster.is_stale() && self.membership.assigned().iter().all(is_led) {
+        if !self.wants_refresh
+            && !self.cluster.is_stale()
+            && self.membership.assigned().iter().all(is_led)
+        {
             return;
         }
-        let topics: Vec<Arc<str>> =
-            self.membership.topics().iter().map(|topic| topic.as_str().into()).collect();
+        let topics: Vec<Arc<str>> = self
+            .membership
+            .topics()
+            .iter()
+            .map(|topic| topic.as_str().into())
+            .collect();
         match self.cluster.refresh(Topics::Named(&topics), false).await {
             Ok(metadata) => {
                 self.wants_refresh = false;
-                if self.membership.assigned().iter().any(|place| leader(&metadata, *place).is_none()) {
+                if self
+                    .membership
+                    .assigned()
+                    .iter()
+                    .any(|place| leader(&metadata, *place).is_none())
+                {
                     self.try_later();
                 }
             }
             Err(error) => {
                 tracing::debug!(%error, "metadata not refreshed");
-                self.errors.extend((!error.is_retriable()).then(|| error.into()));
+                self.errors
+                    .extend((!error.is_retriable()).then(|| error.into()));
                 self.try_later();
             }
         }
     }
 
     fn try_later(&mut self) {
-        self.retry_at = Instant::now() + Duration::from_millis(self.config.client.retry_backoff_max_ms);
+        self.retry_at =
+            Instant::now() + Duration::from_millis(self.config.client.retry_backoff_max_ms);
     }
 
     fn fetch(&mut self) {
         let metadata = self.cluster.metadata();
-        let mut wanted: BTreeMap<i32, BTreeSet<Place>> =
-            self.sessions.keys().map(|node| (*node, BTreeSet::new())).collect();
+        let mut wanted: BTreeMap<i32, BTreeSet<Place>> = self
+            .sessions
+            .keys()
+            .map(|node| (*node, BTreeSet::new()))
+            .collect();
         for place in self.membership.assigned() {
             if let Some(node) = leader(&metadata, place) {
                 wanted.entry(node).or_default().insert(place);
@@ -326,7 +405,9 @@ impl ShareConsumer {
             if session.is_busy {
                 continue;
             }
-            let Some(fetch) = session.fetch(&places) else { continue };
+            let Some(fetch) = session.fetch(&places) else {
+                continue;
+            };
             let request = ShareFetchRequest {
                 group_id: Some(self.group.clone().into()),
                 member_id: Some(self.membership.member_id().to_owned().into()),
@@ -342,8 +423,13 @@ impl ShareConsumer {
                 let answer = async {
                     let connection = cluster.broker_for_fetches(node).await?;
                     let version = connection.version_of(ApiKey::ShareFetch)?;
-                    let patience = connection.timeout() + Duration::from_millis(wait_ms.max(0) as u64);
-                    connection.enqueue(&request, version, patience).await?.response().await
+                    let patience =
+                        connection.timeout() + Duration::from_millis(wait_ms.max(0) as u64);
+                    connection
+                        .enqueue(&request, version, patience)
+                        .await?
+                        .response()
+                        .await
                 };
                 (node, Answer::Fetched(answer.await))
             });
@@ -361,7 +447,11 @@ impl ShareConsumer {
             let answer = async {
                 let connection = cluster.broker_for_fetches(node).await?;
                 let version = connection.version_of(ApiKey::ShareAcknowledge)?;
-                connection.enqueue(&request, version, connection.timeout()).await?.response().await
+                connection
+                    .enqueue(&request, version, connection.timeout())
+                    .await?
+                    .response()
+                    .await
             };
             (node, Answer::Acknowledged(answer.await))
         });
@@ -384,13 +474,17 @@ impl ShareConsumer {
                     FetchFailure::Later { .. } => self.try_later(),
                     _ => {
                         self.try_later();
-                        self.errors.push_back(ConsumeError::Group { group: self.group.clone(), code });
+                        self.errors.push_back(ConsumeError::Group {
+                            group: self.group.clone(),
+                            code,
+                        });
                     }
                 }
             }
             Err(error) => {
                 tracing::debug!(%error, "share fetch failed");
-                self.errors.extend((!error.is_retriable()).then(|| error.into()));
+                self.errors
+                    .extend((!error.is_retriable()).then(|| error.into()));
                 session.lost();
                 self.wants_refresh = true;
                 self.try_later();
@@ -399,11 +493,21 @@ impl ShareConsumer {
     }
 
     /// Buffers what an answer holds. Returns its error code.
-    fn take_in_records(&mut self, node: i32, response: Response) -> Result<ErrorCode, RequestError> {
+    fn take_in_records(
+        &mut self,
+        node: i32,
+        response: Response,
+    ) -> Result<ErrorCode, RequestError> {
         let (broker, version) = (response.broker().clone(), response.version());
         let frame = Arc::new(response.into_bytes());
-        let decoded = connection::decode::<ShareFetchRequest<'_>>(&frame, version)
-            .map_err(|source| RequestError::Decode { broker, api: ApiKey::ShareFetch, source })?;
+        let decoded =
+            connection::decode::<ShareFetchRequest<'_>>(&frame, version).map_err(|source| {
+                RequestError::Decode {
+                    broker,
+                    api: ApiKey::ShareFetch,
+                    source,
+                }
+            })?;
         let metadata = self.cluster.metadata();
         for topic in &decoded.responses {
             for data in &topic.partitions {
@@ -430,11 +534,15 @@ impl ShareConsumer {
             let leader = &data.current_leader;
             if leader.leader_id >= 0 {
                 let (id, epoch) = (leader.leader_id, leader.leader_epoch);
-                self.cluster.note_leader(&partition.topic, partition.partition, id, epoch);
+                self.cluster
+                    .note_leader(&partition.topic, partition.partition, id, epoch);
             }
             match fetch_failure(code) {
                 FetchFailure::Fatal => {
-                    self.errors.push_back(ConsumeError::Partition { partition: partition.clone(), code });
+                    self.errors.push_back(ConsumeError::Partition {
+                        partition: partition.clone(),
+                        code,
+                    });
                 }
                 _ => self.wants_refresh = true,
             }
@@ -452,7 +560,11 @@ impl ShareConsumer {
             Ok(records) => self.buffered.push_back((node, place, records)),
             Err(source) => {
                 let offset = data.acquired_records[0].first_offset;
-                self.errors.push_back(ConsumeError::Corrupt { partition: partition.clone(), offset, source });
+                self.errors.push_back(ConsumeError::Corrupt {
+                    partition: partition.clone(),
+                    offset,
+                    source,
+                });
             }
         }
     }
@@ -462,7 +574,9 @@ impl ShareConsumer {
         let metadata = self.cluster.metadata();
         for topic in &decoded.responses {
             for data in &topic.partitions {
-                if let Some(partition) = partition_of(&metadata, (topic.topic_id, data.partition_index)) {
+                if let Some(partition) =
+                    partition_of(&metadata, (topic.topic_id, data.partition_index))
+                {
                     self.note_refusal(&partition, data.error_code);
                 }
             }
@@ -472,7 +586,10 @@ impl ShareConsumer {
 
     fn note_refusal(&mut self, partition: &TopicPartition, code: ErrorCode) {
         if code.is_error() {
-            self.errors.push_back(ConsumeError::Partition { partition: partition.clone(), code });
+            self.errors.push_back(ConsumeError::Partition {
+                partition: partition.clone(),
+                code,
+            });
         }
     }
 }
@@ -484,7 +601,10 @@ impl Drop for ShareConsumer {
 }
 
 fn is_session_error(code: ErrorCode) -> bool {
-    matches!(code, ErrorCode::SHARE_SESSION_NOT_FOUND | ErrorCode::INVALID_SHARE_SESSION_EPOCH)
+    matches!(
+        code,
+        ErrorCode::SHARE_SESSION_NOT_FOUND | ErrorCode::INVALID_SHARE_SESSION_EPOCH
+    )
 }
 
 fn leader(metadata: &Metadata, (topic_id, partition): Place) -> Option<i32> {
@@ -492,5 +612,8 @@ fn leader(metadata: &Metadata, (topic_id, partition): Place) -> Option<i32> {
 }
 
 fn partition_of(metadata: &Metadata, (topic_id, partition): Place) -> Option<TopicPartition> {
-    Some(TopicPartition { topic: metadata.topic_name(topic_id)?.clone(), partition })
+    Some(TopicPartition {
+        topic: metadata.topic_name(topic_id)?.clone(),
+        partition,
+    })
 }

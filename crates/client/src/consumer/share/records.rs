@@ -33,9 +33,16 @@ impl ShareRecords {
         frame: &Arc<Vec<u8>>,
         data: &PartitionData<'_>,
     ) -> Result<Self, CorruptBatch> {
-        let bytes = data.records.as_ref().and_then(|records| records.as_bytes()).unwrap_or_default();
+        let bytes = data
+            .records
+            .as_ref()
+            .and_then(|records| records.as_bytes())
+            .unwrap_or_default();
         let acquired = data.acquired_records.clone();
-        let ranges: Arc<[_]> = acquired.iter().map(|range| (range.first_offset, range.last_offset)).collect();
+        let ranges: Arc<[_]> = acquired
+            .iter()
+            .map(|range| (range.first_offset, range.last_offset))
+            .collect();
         let (mut batches, mut offsets) = (Vec::new(), Vec::new());
         // All batches are kept at once, so they share the limit of one.
         let mut room = klamm_records::DecompressLimits::default().batch_bytes_max;
@@ -45,8 +52,8 @@ impl ShareRecords {
                 continue;
             }
             let range = range_within(frame, batch.bytes());
-            let records =
-                Records::read(partition.clone(), frame, range, 0, Some(room))?.only(Arc::clone(&ranges));
+            let records = Records::read(partition.clone(), frame, range, 0, Some(room))?
+                .only(Arc::clone(&ranges));
             let decompressed = records.decompressed_bytes()?;
             let before = offsets.len();
             for record in &records {
@@ -57,7 +64,12 @@ impl ShareRecords {
                 batches.push(records);
             }
         }
-        Ok(Self { partition: partition.clone(), batches, acquired, offsets: offsets.into() })
+        Ok(Self {
+            partition: partition.clone(),
+            batches,
+            acquired,
+            offsets: offsets.into(),
+        })
     }
 
     /// The partition.
@@ -87,8 +99,10 @@ impl ShareRecords {
 
     /// How often a record was delivered, this time included; 0 if it is not among these.
     pub fn delivery_count(&self, offset: i64) -> i16 {
-        let range =
-            self.acquired.iter().find(|range| (range.first_offset..=range.last_offset).contains(&offset));
+        let range = self
+            .acquired
+            .iter()
+            .find(|range| (range.first_offset..=range.last_offset).contains(&offset));
         range.map_or(0, |range| range.delivery_count)
     }
 
@@ -106,14 +120,19 @@ impl ShareRecords {
     }
 
     /// One acknowledgement for each acquired offset. What is not named is accepted.
-    pub(super) fn acknowledged(&self, named: &BTreeMap<i64, Acknowledgement>) -> Vec<AcknowledgementBatch> {
+    pub(super) fn acknowledged(
+        &self,
+        named: &BTreeMap<i64, Acknowledgement>,
+    ) -> Vec<AcknowledgementBatch> {
         let type_of = |offset: i64| match named.get(&offset) {
             Some(acknowledgement) => acknowledgement.code(),
             None if self.has_acquired(offset) => Acknowledgement::Accept.code(),
             None => GAP,
         };
         let batch = |range: &AcquiredRecords| {
-            let mut types: Vec<i8> = (range.first_offset..=range.last_offset).map(type_of).collect();
+            let mut types: Vec<i8> = (range.first_offset..=range.last_offset)
+                .map(type_of)
+                .collect();
             // One type stands for all.
             if types.iter().all(|kind| *kind == types[0]) {
                 types.truncate(1);
@@ -139,22 +158,48 @@ mod tests {
     fn what_others_have_is_left_out_and_gaps_are_acknowledged_as_such() {
         let mut builder = BatchBuilder::new(10);
         for offset in [10, 11, 13, 14] {
-            builder.append_at(offset, &NewRecord { value: Some(b"v"), ..NewRecord::default() });
+            builder.append_at(
+                offset,
+                &NewRecord {
+                    value: Some(b"v"),
+                    ..NewRecord::default()
+                },
+            );
         }
         let frame = Arc::new(builder.build());
-        let acquired =
-            |first_offset, last_offset| AcquiredRecords { first_offset, last_offset, delivery_count: 2 };
+        let acquired = |first_offset, last_offset| AcquiredRecords {
+            first_offset,
+            last_offset,
+            delivery_count: 2,
+        };
         let data = PartitionData {
             records: Some(Bytes::Bytes(frame.as_slice().into())),
             acquired_records: vec![acquired(11, 13)],
             ..PartitionData::default()
         };
-        let records = ShareRecords::read(&TopicPartition::new("t", 0), &frame, &data).expect("readable");
-        let offsets: Vec<_> = records.iter().map(|record| record.expect("a record").offset).collect();
-        assert_eq!((offsets, records.delivery_count(11), records.delivery_count(10)), (vec![11, 13], 2, 0));
-        let batch =
-            |acknowledge_types| AcknowledgementBatch { first_offset: 11, last_offset: 13, acknowledge_types };
-        assert_eq!(records.acknowledged(&BTreeMap::new()), [batch(vec![1, 0, 1])]);
+        let records =
+            ShareRecords::read(&TopicPartition::new("t", 0), &frame, &data).expect("readable");
+        let offsets: Vec<_> = records
+            .iter()
+            .map(|record| record.expect("a record").offset)
+            .collect();
+        assert_eq!(
+            (
+                offsets,
+                records.delivery_count(11),
+                records.delivery_count(10)
+            ),
+            (vec![11, 13], 2, 0)
+        );
+        let batch = |acknowledge_types| AcknowledgementBatch {
+            first_offset: 11,
+            last_offset: 13,
+            acknowledge_types,
+        };
+        assert_eq!(
+            records.acknowledged(&BTreeMap::new()),
+            [batch(vec![1, 0, 1])]
+        );
         let released = [(13, Acknowledgement::Release)].into();
         assert_eq!(records.acknowledged(&released), [batch(vec![1, 0, 2])]);
     }

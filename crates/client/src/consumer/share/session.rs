@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_protocol::Uuid;
-use klamm_protocol::messages::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
+use klamm_protocol::messages::share_acknowledge_request::{
+    self, AcknowledgePartition, AcknowledgeTopic,
+};
 use klamm_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
@@ -31,7 +33,10 @@ impl Session {
     /// already.
     pub(super) fn add(&mut self, place: Place, batches: Vec<AcknowledgementBatch>) {
         if self.known.contains(&place) {
-            self.acknowledgements.entry(place).or_default().extend(batches);
+            self.acknowledgements
+                .entry(place)
+                .or_default()
+                .extend(batches);
         } else {
             self.unconfirmed = Some(place);
         }
@@ -47,24 +52,39 @@ impl Session {
             return None;
         }
         let mut acknowledgements = self.take_acknowledgements();
-        let gone = self.known.difference(wanted).filter(|place| !acknowledgements.contains_key(place));
+        let gone = self
+            .known
+            .difference(wanted)
+            .filter(|place| !acknowledgements.contains_key(place));
         let gone: Vec<Place> = gone.copied().collect();
-        let named = wanted.difference(&self.known).chain(acknowledgements.keys());
+        let named = wanted
+            .difference(&self.known)
+            .chain(acknowledgements.keys());
         let named: BTreeSet<Place> = named.copied().collect();
         self.known.retain(|place| !gone.contains(place));
         self.known.extend(&named);
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (topic_id, partition_index) in named {
-            let batches = acknowledgements.remove(&(topic_id, partition_index)).unwrap_or_default();
-            let partition =
-                FetchPartition { partition_index, acknowledgement_batches: batches, ..Default::default() };
+            let batches = acknowledgements
+                .remove(&(topic_id, partition_index))
+                .unwrap_or_default();
+            let partition = FetchPartition {
+                partition_index,
+                acknowledgement_batches: batches,
+                ..Default::default()
+            };
             match topics.last_mut().filter(|topic| topic.topic_id == topic_id) {
                 Some(topic) => topic.partitions.push(partition),
-                None => topics.push(FetchTopic { topic_id, partitions: vec![partition] }),
+                None => topics.push(FetchTopic {
+                    topic_id,
+                    partitions: vec![partition],
+                }),
             }
         }
-        let forgotten =
-            gone.into_iter().map(|(topic_id, index)| ForgottenTopic { topic_id, partitions: vec![index] });
+        let forgotten = gone.into_iter().map(|(topic_id, index)| ForgottenTopic {
+            topic_id,
+            partitions: vec![index],
+        });
         self.is_busy = true;
         Some(ShareFetchRequest {
             share_session_epoch: self.epoch,
@@ -75,27 +95,42 @@ impl Session {
     }
 
     /// The acknowledgements alone; with `is_last` the session ends by it. `None` if there is nothing to say.
-    pub(super) fn acknowledge(&mut self, is_last: bool) -> Option<ShareAcknowledgeRequest<'static>> {
+    pub(super) fn acknowledge(
+        &mut self,
+        is_last: bool,
+    ) -> Option<ShareAcknowledgeRequest<'static>> {
         if self.epoch == 0 || !(is_last || self.has_acknowledgements()) {
             return None;
         }
         let mut topics: Vec<AcknowledgeTopic> = Vec::new();
         for ((topic_id, partition_index), batches) in self.take_acknowledgements() {
-            let batches = batches.into_iter().map(|batch| share_acknowledge_request::AcknowledgementBatch {
-                first_offset: batch.first_offset,
-                last_offset: batch.last_offset,
-                acknowledge_types: batch.acknowledge_types,
-            });
-            let partition =
-                AcknowledgePartition { partition_index, acknowledgement_batches: batches.collect() };
+            let batches =
+                batches
+                    .into_iter()
+                    .map(|batch| share_acknowledge_request::AcknowledgementBatch {
+                        first_offset: batch.first_offset,
+                        last_offset: batch.last_offset,
+                        acknowledge_types: batch.acknowledge_types,
+                    });
+            let partition = AcknowledgePartition {
+                partition_index,
+                acknowledgement_batches: batches.collect(),
+            };
             match topics.last_mut().filter(|topic| topic.topic_id == topic_id) {
                 Some(topic) => topic.partitions.push(partition),
-                None => topics.push(AcknowledgeTopic { topic_id, partitions: vec![partition] }),
+                None => topics.push(AcknowledgeTopic {
+                    topic_id,
+                    partitions: vec![partition],
+                }),
             }
         }
         self.is_busy = true;
         let share_session_epoch = if is_last { -1 } else { self.epoch };
-        Some(ShareAcknowledgeRequest { share_session_epoch, topics, ..ShareAcknowledgeRequest::default() })
+        Some(ShareAcknowledgeRequest {
+            share_session_epoch,
+            topics,
+            ..ShareAcknowledgeRequest::default()
+        })
     }
 
     /// Returns the request that renews locks; `None` if the session that held them is gone.
@@ -105,7 +140,10 @@ impl Session {
         batches: Vec<AcknowledgementBatch>,
     ) -> Option<ShareAcknowledgeRequest<'static>> {
         self.add(place, batches);
-        Some(ShareAcknowledgeRequest { is_renew_ack: true, ..self.acknowledge(false)? })
+        Some(ShareAcknowledgeRequest {
+            is_renew_ack: true,
+            ..self.acknowledge(false)?
+        })
     }
 
     pub(super) fn has(&self, place: Place) -> bool {
@@ -127,7 +165,10 @@ impl Session {
     /// another.
     pub(super) fn lost(&mut self) {
         let waiting = self.acknowledgements.keys().next().copied();
-        *self = Self { unconfirmed: self.unconfirmed.or(self.in_flight).or(waiting), ..Self::default() };
+        *self = Self {
+            unconfirmed: self.unconfirmed.or(self.in_flight).or(waiting),
+            ..Self::default()
+        };
     }
 }
 
@@ -138,7 +179,11 @@ mod tests {
     const TOPIC: Uuid = Uuid([1; 16]);
 
     fn batch(first_offset: i64, last_offset: i64) -> AcknowledgementBatch {
-        AcknowledgementBatch { first_offset, last_offset, acknowledge_types: vec![1] }
+        AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: vec![1],
+        }
     }
 
     fn topic(partitions: Vec<(i32, Vec<AcknowledgementBatch>)>) -> FetchTopic {
@@ -147,7 +192,10 @@ mod tests {
             acknowledgement_batches,
             ..FetchPartition::default()
         };
-        FetchTopic { topic_id: TOPIC, partitions: partitions.into_iter().map(partition).collect() }
+        FetchTopic {
+            topic_id: TOPIC,
+            partitions: partitions.into_iter().map(partition).collect(),
+        }
     }
 
     #[test]
@@ -163,16 +211,30 @@ mod tests {
         session.answered();
 
         session.add((TOPIC, 1), vec![batch(0, 4)]);
-        let second = session.fetch(&[(TOPIC, 0)].into()).expect("there is something to fetch");
+        let second = session
+            .fetch(&[(TOPIC, 0)].into())
+            .expect("there is something to fetch");
         assert_eq!(
             (second.share_session_epoch, second.topics),
             (1, vec![topic(vec![(1, vec![batch(0, 4)])])])
         );
-        assert_eq!(second.forgotten_topics_data, [], "the acknowledgements come first");
+        assert_eq!(
+            second.forgotten_topics_data,
+            [],
+            "the acknowledgements come first"
+        );
         session.answered();
-        let third = session.fetch(&[(TOPIC, 0)].into()).expect("there is something to fetch");
-        let forgotten = ForgottenTopic { topic_id: TOPIC, partitions: vec![1] };
-        assert_eq!((third.topics, third.forgotten_topics_data), (vec![], vec![forgotten]));
+        let third = session
+            .fetch(&[(TOPIC, 0)].into())
+            .expect("there is something to fetch");
+        let forgotten = ForgottenTopic {
+            topic_id: TOPIC,
+            partitions: vec![1],
+        };
+        assert_eq!(
+            (third.topics, third.forgotten_topics_data),
+            (vec![], vec![forgotten])
+        );
     }
 
     #[test]
@@ -189,7 +251,11 @@ mod tests {
             steps[..done].iter().for_each(|step| step(&mut session));
             session.lost();
             steps[done..].iter().for_each(|step| step(&mut session));
-            assert_eq!(session.unconfirmed.is_some(), done < steps.len(), "lost after {done} steps");
+            assert_eq!(
+                session.unconfirmed.is_some(),
+                done < steps.len(),
+                "lost after {done} steps"
+            );
         }
     }
 
@@ -203,6 +269,11 @@ mod tests {
         session.add((TOPIC, 0), vec![batch(5, 6)]);
         assert_eq!(session.acknowledge(false), None);
         assert_eq!(session.acknowledge(true), None);
-        assert_eq!(session.fetch(&[(TOPIC, 0)].into()).map(|fetch| fetch.share_session_epoch), Some(0));
+        assert_eq!(
+            session
+                .fetch(&[(TOPIC, 0)].into())
+                .map(|fetch| fetch.share_session_epoch),
+            Some(0)
+        );
     }
 }

@@ -19,8 +19,11 @@ struct Heartbeats {
 
 /// Runs until the member has left or is refused.
 pub(super) async fn run(link: Arc<Link>) {
-    let mut heartbeats =
-        Heartbeats { link: Arc::clone(&link), may_have_missed_tasks: false, has_warned: false };
+    let mut heartbeats = Heartbeats {
+        link: Arc::clone(&link),
+        may_have_missed_tasks: false,
+        has_warned: false,
+    };
     let mut backoff = link.cluster.retry_backoff();
     while link.membership.lock().leaving.is_none() {
         if link.membership.lock().must_leave {
@@ -65,7 +68,10 @@ impl Heartbeats {
         }
         let answer = self.call().await?;
         if answer.error_code.is_error() {
-            let refusal = Refusal { code: answer.error_code, message: answer.error_message.map(Into::into) };
+            let refusal = Refusal {
+                code: answer.error_code,
+                message: answer.error_message.map(Into::into),
+            };
             return Err(AdminError::Refused {
                 what: format!("group `{}`", self.link.profile.group_id),
                 refusal,
@@ -80,7 +86,12 @@ impl Heartbeats {
     }
 
     async fn call(&self) -> Result<StreamsGroupHeartbeatResponse<'static>, RequestError> {
-        let Link { cluster, profile, membership, .. } = &*self.link;
+        let Link {
+            cluster,
+            profile,
+            membership,
+            ..
+        } = &*self.link;
         let coordinator = cluster.group_coordinator(&profile.group_id).await?;
         let connection = coordinator.connection().await?;
         let version = connection.version_of(ApiKey::StreamsGroupHeartbeat)?;
@@ -91,9 +102,19 @@ impl Heartbeats {
     }
 
     async fn look_up_tasks(&self) -> Result<(), AdminError> {
-        let Link { cluster, profile, membership, .. } = &*self.link;
-        let group = Admin::over(Arc::clone(cluster)).describe_streams_application(&profile.group_id).await?;
-        let member = group.members.into_iter().find(|member| member.id == profile.member_id);
+        let Link {
+            cluster,
+            profile,
+            membership,
+            ..
+        } = &*self.link;
+        let group = Admin::over(Arc::clone(cluster))
+            .describe_streams_application(&profile.group_id)
+            .await?;
+        let member = group
+            .members
+            .into_iter()
+            .find(|member| member.id == profile.member_id);
         let mut membership = membership.lock();
         match member.filter(|member| Some(member.epoch) == membership.commit_epoch()) {
             Some(member) => membership.assign(member.tasks),

@@ -11,8 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_protocol::messages::{
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, streams_group_heartbeat_request as request,
-    streams_group_heartbeat_response as response,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    streams_group_heartbeat_request as request, streams_group_heartbeat_response as response,
 };
 
 use super::{StreamsEndpoint, StreamsProfile, StreamsTask, StreamsTasks};
@@ -105,7 +105,11 @@ pub(super) struct Membership {
 
 impl Membership {
     pub(super) fn new(task_offsets: BTreeMap<StreamsTask, i64>, now_ms: i64) -> Self {
-        Self { task_offsets, polled_at_ms: now_ms, ..Self::default() }
+        Self {
+            task_offsets,
+            polled_at_ms: now_ms,
+            ..Self::default()
+        }
     }
 
     pub(super) fn poll(&mut self, now_ms: i64) -> Option<StreamsNews> {
@@ -114,7 +118,8 @@ impl Membership {
     }
 
     pub(super) fn tell(&mut self, news: StreamsNews) {
-        self.news.retain(|earlier| std::mem::discriminant(earlier) != std::mem::discriminant(&news));
+        self.news
+            .retain(|earlier| std::mem::discriminant(earlier) != std::mem::discriminant(&news));
         self.news.push(news);
         self.pause_ms = 0;
     }
@@ -140,7 +145,8 @@ impl Membership {
     pub(super) fn fence(&mut self) {
         (self.epoch, self.assigned, self.owned) = (JOIN_EPOCH, None, StreamsTasks::default());
         (self.is_fenced, self.must_leave) = (true, true);
-        self.news.retain(|news| !matches!(news, StreamsNews::Assigned(_)));
+        self.news
+            .retain(|news| !matches!(news, StreamsNews::Assigned(_)));
         self.tell(StreamsNews::Fenced);
     }
 
@@ -159,13 +165,20 @@ impl Membership {
             member_id: profile.member_id.as_str().into(),
             member_epoch: self.epoch,
             instance_id: profile.instance_id.as_ref().map(Into::into),
-            endpoint_information_epoch: if self.epoch == JOIN_EPOCH { -1 } else { self.endpoint_epoch },
+            endpoint_information_epoch: if self.epoch == JOIN_EPOCH {
+                -1
+            } else {
+                self.endpoint_epoch
+            },
             shutdown_application: self.leaving == Some(true),
             ..StreamsGroupHeartbeatRequest::default()
         };
         if self.leaving.is_some() || self.must_leave {
-            request.member_epoch =
-                if profile.instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
+            request.member_epoch = if profile.instance_id.is_some() {
+                STATIC_LEAVE_EPOCH
+            } else {
+                LEAVE_EPOCH
+            };
             return request;
         }
         if self.epoch == JOIN_EPOCH {
@@ -179,7 +192,14 @@ impl Membership {
                 key: key.clone().into(),
                 value: value.clone().into(),
             };
-            request.client_tags = Some(profile.tags.iter().chain(&self.added_tags).map(tag).collect());
+            request.client_tags = Some(
+                profile
+                    .tags
+                    .iter()
+                    .chain(&self.added_tags)
+                    .map(tag)
+                    .collect(),
+            );
         }
         if version >= TASK_OFFSETS_SINCE {
             request.task_offsets = Some(task_offsets(&self.task_offsets));
@@ -194,26 +214,44 @@ impl Membership {
             // The owner has resigned while the heartbeat was under way.
             return 0;
         }
-        (self.epoch, self.endpoint_epoch) = (answer.member_epoch, answer.endpoint_information_epoch);
+        (self.epoch, self.endpoint_epoch) =
+            (answer.member_epoch, answer.endpoint_information_epoch);
         let status = answer.status.iter().flatten();
         let status: Vec<_> = status
-            .map(|it| (StreamsStatus::from_code(it.status_code), it.status_detail.to_string()))
+            .map(|it| {
+                (
+                    StreamsStatus::from_code(it.status_code),
+                    it.status_detail.to_string(),
+                )
+            })
             .collect();
         if status != self.status {
             self.status.clone_from(&status);
             self.tell(StreamsNews::Status(status));
         }
         if answer.active_tasks.is_some() {
-            let lists = [&answer.active_tasks, &answer.standby_tasks, &answer.warmup_tasks];
+            let lists = [
+                &answer.active_tasks,
+                &answer.standby_tasks,
+                &answer.warmup_tasks,
+            ];
             let lists = lists.map(|list| list.as_deref().unwrap_or_default());
-            self.assign(StreamsTasks::read(lists, |ids| (&ids.subtopology_id, &ids.partitions)));
+            self.assign(StreamsTasks::read(lists, |ids| {
+                (&ids.subtopology_id, &ids.partitions)
+            }));
         }
         let mut pause_ms = (self.pause_ms * 3 / 2).max(PAUSE_MS_MIN);
-        if self.status.iter().any(|(status, _)| status.holds_up_assignment()) {
+        if self
+            .status
+            .iter()
+            .any(|(status, _)| status.holds_up_assignment())
+        {
             pause_ms = pause_ms.min(WAITING_PAUSE_MS_MAX);
         }
         if let Some(endpoints) = &answer.partitions_by_user_endpoint {
-            self.tell(StreamsNews::Endpoints(endpoints.iter().map(endpoint).collect()));
+            self.tell(StreamsNews::Endpoints(
+                endpoints.iter().map(endpoint).collect(),
+            ));
         }
         self.pause_ms = pause_ms.min(answer.heartbeat_interval_ms.max(1) as u64);
         self.pause_ms
@@ -235,18 +273,32 @@ fn task_ids(tasks: &BTreeSet<StreamsTask>) -> Vec<request::TaskIds<'static>> {
         subtopology_id: tasks[0].0.clone().into(),
         partitions: tasks.iter().map(|(_, partition)| *partition).collect(),
     };
-    tasks.chunk_by(|left, right| left.0 == right.0).map(ids).collect()
+    tasks
+        .chunk_by(|left, right| left.0 == right.0)
+        .map(ids)
+        .collect()
 }
 
 fn endpoint(member: &response::EndpointToPartitions<'_>) -> StreamsEndpoint {
     let [active, standby] = [&member.active_partitions, &member.standby_partitions].map(|topics| {
         let topics = topics.iter();
         topics
-            .flat_map(|it| it.partitions.iter().map(|index| TopicPartition::new(&it.topic, *index)))
+            .flat_map(|it| {
+                it.partitions
+                    .iter()
+                    .map(|index| TopicPartition::new(&it.topic, *index))
+            })
             .collect()
     });
-    let address = (member.user_endpoint.host.to_string(), member.user_endpoint.port);
-    StreamsEndpoint { address, active, standby }
+    let address = (
+        member.user_endpoint.host.to_string(),
+        member.user_endpoint.port,
+    );
+    StreamsEndpoint {
+        address,
+        active,
+        standby,
+    }
 }
 
 #[cfg(test)]
@@ -254,7 +306,10 @@ mod tests {
     use super::*;
 
     fn assign(membership: &mut Membership, partitions: &[i32]) {
-        let ids = response::TaskIds { subtopology_id: "0".into(), partitions: partitions.to_vec() };
+        let ids = response::TaskIds {
+            subtopology_id: "0".into(),
+            partitions: partitions.to_vec(),
+        };
         let active_tasks = Some(vec![ids]);
         membership.heard(&StreamsGroupHeartbeatResponse {
             member_epoch: 3,
@@ -265,7 +320,11 @@ mod tests {
 
     fn reported(membership: &Membership) -> Vec<i32> {
         let profile = StreamsProfile::default();
-        let tasks = membership.request(&profile, 1).active_tasks.into_iter().flatten();
+        let tasks = membership
+            .request(&profile, 1)
+            .active_tasks
+            .into_iter()
+            .flatten();
         tasks.flat_map(|ids| ids.partitions).collect()
     }
 
@@ -273,11 +332,15 @@ mod tests {
     fn a_revoked_task_is_reported_until_the_owner_has_given_it_up() {
         let mut membership = Membership::default();
         assign(&mut membership, &[0, 1]);
-        let Some(StreamsNews::Assigned(first)) = membership.poll(0) else { panic!("no tasks") };
+        let Some(StreamsNews::Assigned(first)) = membership.poll(0) else {
+            panic!("no tasks")
+        };
         assign(&mut membership, &[0]);
         membership.acknowledge(&first);
         assert_eq!(reported(&membership), [0, 1]);
-        let Some(StreamsNews::Assigned(second)) = membership.poll(0) else { panic!("no tasks") };
+        let Some(StreamsNews::Assigned(second)) = membership.poll(0) else {
+            panic!("no tasks")
+        };
         membership.acknowledge(&second);
         assert_eq!(reported(&membership), [0]);
     }
@@ -291,9 +354,19 @@ mod tests {
         assert_eq!(membership.commit_epoch(), None);
         assert!(matches!(membership.poll(0), Some(StreamsNews::Fenced)));
         membership.rejoin();
-        assert_eq!(membership.request(&StreamsProfile::default(), 1).member_epoch, LEAVE_EPOCH);
+        assert_eq!(
+            membership
+                .request(&StreamsProfile::default(), 1)
+                .member_epoch,
+            LEAVE_EPOCH
+        );
         membership.must_leave = false;
         assert!(reported(&membership).is_empty());
-        assert!(membership.request(&StreamsProfile::default(), 1).topology.is_some());
+        assert!(
+            membership
+                .request(&StreamsProfile::default(), 1)
+                .topology
+                .is_some()
+        );
     }
 }

@@ -51,7 +51,10 @@ impl StreamsMember {
             wake: Notify::new(),
             news: Notify::new(),
         });
-        Self { heartbeats: tokio::spawn(heartbeat::run(Arc::clone(&link))), link }
+        Self {
+            heartbeats: tokio::spawn(heartbeat::run(Arc::clone(&link))),
+            link,
+        }
     }
 
     /// Returns the next piece of news. A member that is not polled within its rebalance timeout leaves.
@@ -95,7 +98,11 @@ impl StreamsMember {
     /// Adds a client tag. The coordinator hears of it when the member joins again, or after
     /// [`StreamsMember::announce_tags`].
     pub fn add_tag(&self, key: &str, value: &str) {
-        self.link.membership.lock().added_tags.insert(key.to_owned(), value.to_owned());
+        self.link
+            .membership
+            .lock()
+            .added_tags
+            .insert(key.to_owned(), value.to_owned());
     }
 
     /// Tells the coordinator of the member's tags at once, which starts a rebalance if they have changed.
@@ -141,18 +148,30 @@ impl Consumer {
     /// Adds a partition at a committed offset. Its leader epoch keeps the consumer from asking a former leader,
     /// for which the offset may be out of range (KIP-320).
     pub fn assign_committed(&self, partition: &TopicPartition, committed: &GroupOffset) {
-        self.shared.state.lock().positions.resume(partition, committed);
+        self.shared
+            .state
+            .lock()
+            .positions
+            .resume(partition, committed);
         self.shared.wake.notify_one();
     }
 
     /// Returns the leader epoch to commit with an offset; `None` unless it is the partition's position.
     pub fn leader_epoch_before(&self, partition: &TopicPartition, offset: i64) -> Option<i32> {
-        self.shared.state.lock().positions.epoch_before(partition, offset)
+        self.shared
+            .state
+            .lock()
+            .positions
+            .epoch_before(partition, offset)
     }
 
     /// Returns the id under which the consumer knows a topic now, without asking a broker.
     pub fn known_topic_id(&self, topic: &str) -> Option<Uuid> {
-        self.shared.cluster.metadata().topic(topic).map(|topic| topic.id)
+        self.shared
+            .cluster
+            .metadata()
+            .topic(topic)
+            .map(|topic| topic.id)
     }
 
     /// Removes a partition from an assignment made by hand, with the records fetched ahead for it.
@@ -167,7 +186,9 @@ impl Consumer {
         member: &GroupMetadata,
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
     ) -> Result<(), AdminError> {
-        self.commit_by_id_as(member, offsets, &TopicIds::new()).await.map(drop)
+        self.commit_by_id_as(member, offsets, &TopicIds::new())
+            .await
+            .map(drop)
     }
 
     /// The same for offsets that were read from these topics. Returns the partitions that are not committed since
@@ -181,17 +202,29 @@ impl Consumer {
     ) -> Result<TopicIds, AdminError> {
         let (group_id, committer) = (&member.group_id, Committer::of(member));
         let cluster = &self.shared.cluster;
-        let committed = cluster.retrying(cluster.api_deadline(), OffsetsError::is_retriable, || async {
-            let answers =
-                commit::attempt(cluster, group_id, &committer, Commit { offsets, read_from }).await?;
-            answers.codes.iter().try_for_each(|(_, code)| code.check()).map_err(OffsetsError::Refused)?;
-            Ok(answers.replaced)
-        });
+        let committed = cluster.retrying(
+            cluster.api_deadline(),
+            OffsetsError::is_retriable,
+            || async {
+                let answers =
+                    commit::attempt(cluster, group_id, &committer, Commit { offsets, read_from })
+                        .await?;
+                answers
+                    .codes
+                    .iter()
+                    .try_for_each(|(_, code)| code.check())
+                    .map_err(OffsetsError::Refused)?;
+                Ok(answers.replaced)
+            },
+        );
         committed.await.map_err(|error| match error {
             OffsetsError::Request(error) => error.into(),
             OffsetsError::Refused(code) => AdminError::Refused {
                 what: format!("offsets of group `{group_id}`"),
-                refusal: Refusal { code, message: None },
+                refusal: Refusal {
+                    code,
+                    message: None,
+                },
             },
         })
     }

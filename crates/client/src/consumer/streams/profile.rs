@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, streams_group_heartbeat_request as wire};
+use klamm_protocol::messages::{
+    StreamsGroupHeartbeatRequest, streams_group_heartbeat_request as wire,
+};
 
 use crate::{NewTopic, StreamsTask, Subtopology, TopicPartition};
 
@@ -43,18 +45,31 @@ pub struct StreamsProfile {
 impl StreamsProfile {
     /// Adds the fields of a join to a heartbeat.
     pub(super) fn introduce<'p>(&'p self, request: &mut StreamsGroupHeartbeatRequest<'p>) {
-        let subtopologies = self.subtopologies.iter().map(Subtopology::to_wire).collect();
-        request.topology = Some(wire::Topology { epoch: 0, subtopologies });
+        let subtopologies = self
+            .subtopologies
+            .iter()
+            .map(Subtopology::to_wire)
+            .collect();
+        request.topology = Some(wire::Topology {
+            epoch: 0,
+            subtopologies,
+        });
         request.rebalance_timeout_ms = self.rebalance_timeout_ms;
         request.process_id = Some(self.process_id.as_str().into());
-        request.user_endpoint =
-            self.endpoint.as_ref().map(|(host, port)| wire::Endpoint { host: host.into(), port: *port });
+        request.user_endpoint = self.endpoint.as_ref().map(|(host, port)| wire::Endpoint {
+            host: host.into(),
+            port: *port,
+        });
     }
 }
 
 impl Subtopology {
     fn to_wire(&self) -> wire::Subtopology<'_> {
-        let repartitioned: Vec<_> = self.repartition_sources.iter().map(|it| it.name.clone()).collect();
+        let repartitioned: Vec<_> = self
+            .repartition_sources
+            .iter()
+            .map(|it| it.name.clone())
+            .collect();
         let group = |topics: &Vec<String>| wire::CopartitionGroup {
             source_topics: indexes(topics, &self.source_topics),
             source_topic_regex: Vec::new(),
@@ -73,7 +88,10 @@ impl Subtopology {
 }
 
 fn indexes(topics: &[String], list: &[String]) -> Vec<i16> {
-    topics.iter().filter_map(|topic| list.iter().position(|it| it == topic)?.try_into().ok()).collect()
+    topics
+        .iter()
+        .filter_map(|topic| list.iter().position(|it| it == topic)?.try_into().ok())
+        .collect()
 }
 
 fn topic_info(topic: &NewTopic) -> wire::TopicInfo<'_> {
@@ -86,5 +104,11 @@ fn topic_info(topic: &NewTopic) -> wire::TopicInfo<'_> {
 }
 
 fn key_values(pairs: &BTreeMap<String, String>) -> Vec<wire::KeyValue<'_>> {
-    pairs.iter().map(|(key, value)| wire::KeyValue { key: key.into(), value: value.into() }).collect()
+    pairs
+        .iter()
+        .map(|(key, value)| wire::KeyValue {
+            key: key.into(),
+            value: value.into(),
+        })
+        .collect()
 }

@@ -63,7 +63,10 @@ impl JsonConverter {
 
     fn schema_text(&self, schema: &Schema) -> Result<Arc<[u8]>, Error> {
         self.written.get(schema, || {
-            let mut writer = Writer { out: Vec::new(), rules: self.rules };
+            let mut writer = Writer {
+                out: Vec::new(),
+                rules: self.rules,
+            };
             writer.schema(Some(schema), None)?;
             Ok(writer.out.into())
         })
@@ -73,35 +76,56 @@ impl JsonConverter {
 impl ConverterPlugin for JsonConverter {
     fn config() -> ConfigDef {
         let schemas = |setting: Setting, order, label| {
-            setting.importance(Importance::High).shown("Schemas", order, Width::Medium, label)
+            setting
+                .importance(Importance::High)
+                .shown("Schemas", order, Width::Medium, label)
         };
         let output = |setting: Setting, order, label| {
-            setting.importance(Importance::Low).shown("Serialization", order, Width::Medium, label)
+            setting
+                .importance(Importance::Low)
+                .shown("Serialization", order, Width::Medium, label)
         };
-        let enable =
-            Setting::boolean("schemas.enable").default("true").doc("Each record carries its schema.");
-        let cache = Setting::int("schemas.cache.size").default("1000").doc("Schemas that are kept parsed.");
-        let content =
-            Setting::string("schema.content").optional().doc("The schema by which a sink reads plain JSON.");
-        let decimals =
-            Setting::string("decimal.format").default("BASE64").doc("Writes decimals as BASE64 or NUMERIC.");
+        let enable = Setting::boolean("schemas.enable")
+            .default("true")
+            .doc("Each record carries its schema.");
+        let cache = Setting::int("schemas.cache.size")
+            .default("1000")
+            .doc("Schemas that are kept parsed.");
+        let content = Setting::string("schema.content")
+            .optional()
+            .doc("The schema by which a sink reads plain JSON.");
+        let decimals = Setting::string("decimal.format")
+            .default("BASE64")
+            .doc("Writes decimals as BASE64 or NUMERIC.");
         super::base_config()
             .define(schemas(enable, 0, "Enable Schemas"))
             .define(schemas(cache, 1, "Schema Cache Size"))
             .define(schemas(content, 2, "Schema Content"))
-            .define(output(one_of_any_case(decimals, &["BASE64", "NUMERIC"]), 0, "Decimal Format"))
+            .define(output(
+                one_of_any_case(decimals, &["BASE64", "NUMERIC"]),
+                0,
+                "Decimal Format",
+            ))
             .define(output(null_replacement(), 1, "Replace null with default"))
     }
 
     fn new(config: &Config, _: bool) -> Result<Self, Error> {
         let rules = Rules {
             keeps_nulls: !config.get::<bool>("replace.null.with.default")?,
-            has_numeric_decimals: config.get::<String>("decimal.format")?.eq_ignore_ascii_case("numeric"),
+            has_numeric_decimals: config
+                .get::<String>("decimal.format")?
+                .eq_ignore_ascii_case("numeric"),
         };
-        let content = config.get::<Option<String>>("schema.content")?.unwrap_or_default();
+        let content = config
+            .get::<Option<String>>("schema.content")?
+            .unwrap_or_default();
         let unparsed = "Failed to parse schema in converter config due to serialization error: ";
-        let content = Text::first(content.as_bytes()).map_err(|error| node::malformed(unparsed, error))?;
-        let (has_envelope, cache_size) = (config.get("schemas.enable")?, config.get("schemas.cache.size")?);
+        let content =
+            Text::first(content.as_bytes()).map_err(|error| node::malformed(unparsed, error))?;
+        let (has_envelope, cache_size) = (
+            config.get("schemas.enable")?,
+            config.get("schemas.cache.size")?,
+        );
         let fixed_schema = rules.optional_schema(content)?.filter(|_| has_envelope);
         Ok(Self {
             has_envelope,
@@ -120,11 +144,26 @@ impl Converter for JsonConverter {
         if data.schema.is_none() && data.value.is_null() {
             return Ok(None);
         }
-        let room = self.last_length.load(Ordering::Relaxed).min(RESERVED_BYTES_MAX) + SPARE_BYTES;
-        let mut writer = Writer { out: Vec::with_capacity(room), rules: self.rules };
+        let room = self
+            .last_length
+            .load(Ordering::Relaxed)
+            .min(RESERVED_BYTES_MAX)
+            + SPARE_BYTES;
+        let mut writer = Writer {
+            out: Vec::with_capacity(room),
+            rules: self.rules,
+        };
         if self.has_envelope {
-            let schema = data.schema.as_ref().map(|schema| self.schema_text(schema)).transpose()?;
-            for part in [b"{\"schema\":", schema.as_deref().unwrap_or(b"null"), b",\"payload\":"] {
+            let schema = data
+                .schema
+                .as_ref()
+                .map(|schema| self.schema_text(schema))
+                .transpose()?;
+            for part in [
+                b"{\"schema\":",
+                schema.as_deref().unwrap_or(b"null"),
+                b",\"payload\":",
+            ] {
                 writer.out.extend_from_slice(part);
             }
         }
@@ -135,17 +174,24 @@ impl Converter for JsonConverter {
     }
 
     fn decode(&self, _: &str, bytes: Option<&[u8]>) -> Result<SchemaAndValue, Error> {
-        let Some(bytes) = bytes else { return Ok(SchemaAndValue::null()) };
+        let Some(bytes) = bytes else {
+            return Ok(SchemaAndValue::null());
+        };
         let mut node = Node::first(bytes).map_err(node::unreadable)?;
         let mut schema = self.fixed_schema.clone();
         if self.has_envelope && schema.is_none() {
-            let (Some(text), Some(payload), 2) =
-                (node.member("schema"), node.member("payload"), node.members().len())
-            else {
+            let (Some(text), Some(payload), 2) = (
+                node.member("schema"),
+                node.member("payload"),
+                node.members().len(),
+            ) else {
                 return Err(Error::data(NO_ENVELOPE));
             };
             (schema, node) = (self.read_schema(text)?, node::open(payload)?);
         }
-        Ok(SchemaAndValue { value: self.rules.value(schema.as_ref(), node)?, schema })
+        Ok(SchemaAndValue {
+            value: self.rules.value(schema.as_ref(), node)?,
+            schema,
+        })
     }
 }

@@ -8,7 +8,8 @@ pub use klamm_formats::json::{Level as Node, Raw as Text};
 use crate::Error;
 use crate::data::java_text::serialization;
 
-const UNREADABLE: &str = "Converting byte[] to Kafka Connect data failed due to serialization error: ";
+const UNREADABLE: &str =
+    "Converting byte[] to Kafka Connect data failed due to serialization error: ";
 
 /// Parses the outermost level of a value.
 #[inline]

@@ -8,7 +8,8 @@ use super::node::{Node, Text, get, open, unexpected};
 use crate::Error;
 use crate::data::java_text::number_format;
 use crate::data::{
-    DATE, DAY_MS, DECIMAL, Decimal, Map, Schema, Struct, TIME, TIMESTAMP, Type, Value, numbers, validate,
+    DATE, DAY_MS, DECIMAL, Decimal, Map, Schema, Struct, TIME, TIMESTAMP, Type, Value, numbers,
+    validate,
 };
 
 impl Rules {
@@ -20,8 +21,9 @@ impl Rules {
     }
 
     fn schema(self, node: &Node<'_>) -> Result<Schema, Error> {
-        let mut schema =
-            self.bare_schema(node)?.set_optional(matches!(get(node, "optional")?, Node::Boolean(true)));
+        let mut schema = self
+            .bare_schema(node)?
+            .set_optional(matches!(get(node, "optional")?, Node::Boolean(true)));
         if let Node::String(name) = get(node, "name")? {
             schema = schema.named(name);
         }
@@ -39,7 +41,9 @@ impl Rules {
             };
             schema = schema.parameter(name.as_ref(), value);
         }
-        let Some(default) = node.member("default") else { return Ok(schema) };
+        let Some(default) = node.member("default") else {
+            return Ok(schema);
+        };
         let default = self.value(Some(&schema), open(default)?)?;
         schema.try_default(default)
     }
@@ -49,14 +53,19 @@ impl Rules {
             return Err(Error::data("Schema must contain 'type' field"));
         };
         let part = |member, whole, part| match get(node, member)? {
-            Node::Null => Err(Error::data(format!("{whole} schema did not specify the {part} type"))),
+            Node::Null => Err(Error::data(format!(
+                "{whole} schema did not specify the {part} type"
+            ))),
             inner => self.schema(&inner),
         };
         match (kind.as_str(), Type::named(&kind)) {
             ("float", _) => Ok(Schema::float32()),
             ("double", _) => Ok(Schema::float64()),
             ("array", _) => Ok(Schema::array(part("items", "Array", "element")?)),
-            ("map", _) => Ok(Schema::map(part("keys", "Map", "key")?, part("values", "Map", "value")?)),
+            ("map", _) => Ok(Schema::map(
+                part("keys", "Map", "key")?,
+                part("values", "Map", "value")?,
+            )),
             ("struct", _) => self.struct_schema(get(node, "fields")?),
             (_, None | Some(Type::Float32 | Type::Float64)) => {
                 Err(Error::data(format!("Unknown schema type: {kind}")))
@@ -67,24 +76,34 @@ impl Rules {
 
     fn struct_schema(self, fields: Node<'_>) -> Result<Schema, Error> {
         let Node::Array(fields) = fields else {
-            return Err(Error::data("Struct schema's \"fields\" argument is not an array."));
+            return Err(Error::data(
+                "Struct schema's \"fields\" argument is not an array.",
+            ));
         };
-        fields.into_iter().try_fold(Schema::structure(), |schema, field| {
-            let field = open(field)?;
-            let Node::String(name) = get(&field, "field")? else {
-                return Err(Error::data("Struct schema's field name not specified properly"));
-            };
-            schema.try_field(&name, self.schema(&field)?)
-        })
+        fields
+            .into_iter()
+            .try_fold(Schema::structure(), |schema, field| {
+                let field = open(field)?;
+                let Node::String(name) = get(&field, "field")? else {
+                    return Err(Error::data(
+                        "Struct schema's field name not specified properly",
+                    ));
+                };
+                schema.try_field(&name, self.schema(&field)?)
+            })
     }
 
     pub(super) fn value(self, schema: Option<&Schema>, node: Node<'_>) -> Result<Value, Error> {
-        let Some(schema) = schema else { return self.schemaless(node) };
+        let Some(schema) = schema else {
+            return self.schemaless(node);
+        };
         match (schema.name(), schema.kind(), node) {
             (_, kind, Node::Null) => match schema.default_value() {
                 Some(default) if !self.keeps_nulls => Ok(default.clone()),
                 _ if schema.is_optional() => Ok(Value::Null),
-                _ => Err(Error::data(format!("Invalid null value for required {kind} field"))),
+                _ => Err(Error::data(format!(
+                    "Invalid null value for required {kind} field"
+                ))),
             },
             (Some(DECIMAL), _, node) => decimal(schema, node).map(Value::Decimal),
             (Some(logical @ (DATE | TIME | TIMESTAMP)), _, node) => temporal(logical, &node),
@@ -115,9 +134,14 @@ impl Rules {
         match node {
             Node::Null => Ok(Value::Null),
             Node::Boolean(truth) => Ok(truth.into()),
-            Node::Number(digits) => {
-                number(digits, if is_integral(digits) { Type::Int64 } else { Type::Float64 })
-            }
+            Node::Number(digits) => number(
+                digits,
+                if is_integral(digits) {
+                    Type::Int64
+                } else {
+                    Type::Float64
+                },
+            ),
             Node::String(text) => Ok(text.into()),
             Node::Array(_) => self.array(None, node),
             Node::Object(_) => self.object(None, node),
@@ -144,9 +168,9 @@ impl Rules {
             ));
         };
         hash_map(
-            members
-                .into_iter()
-                .map(|(name, text)| Ok((name.into_owned().into(), self.value(schema, open(text)?)?))),
+            members.into_iter().map(|(name, text)| {
+                Ok((name.into_owned().into(), self.value(schema, open(text)?)?))
+            }),
         )
     }
 
@@ -166,13 +190,19 @@ impl Rules {
                 "Found invalid map entry, expected length 2 but found :{}",
                 items.len()
             ))),
-            other => Err(unexpected(&other, "Found invalid map entry instead of array tuple:")),
+            other => Err(unexpected(
+                &other,
+                "Found invalid map entry instead of array tuple:",
+            )),
         }))
     }
 
     fn structure(self, schema: &Schema, node: &Node<'_>) -> Result<Value, Error> {
         if !matches!(node, Node::Object(_)) {
-            return Err(unexpected(node, "Structs should be encoded as JSON objects, but found"));
+            return Err(unexpected(
+                node,
+                "Structs should be encoded as JSON objects, but found",
+            ));
         }
         let values = schema.fields().iter().map(|field| {
             let value = self.value(Some(&field.schema), get(node, &field.name)?)?;
@@ -183,7 +213,9 @@ impl Rules {
 }
 
 fn hash_map(pairs: impl Iterator<Item = Result<(Value, Value), Error>>) -> Result<Value, Error> {
-    Ok(Map::merged(pairs.collect::<Result<Vec<_>, _>>()?).in_java_order().into())
+    Ok(Map::merged(pairs.collect::<Result<Vec<_>, _>>()?)
+        .in_java_order()
+        .into())
 }
 
 fn is_integral(digits: &str) -> bool {
@@ -193,8 +225,14 @@ fn is_integral(digits: &str) -> bool {
 fn number(digits: &str, kind: Type) -> Result<Value, Error> {
     // Kafka reads floats as decimals, which have no negative zero; adding 0 drops that sign.
     let direct = match kind {
-        Type::Float32 => digits.parse().ok().map(|number: f32| Value::Float32(number + 0.0)),
-        Type::Float64 => digits.parse().ok().map(|number: f64| Value::Float64(number + 0.0)),
+        Type::Float32 => digits
+            .parse()
+            .ok()
+            .map(|number: f32| Value::Float32(number + 0.0)),
+        Type::Float64 => digits
+            .parse()
+            .ok()
+            .map(|number: f64| Value::Float64(number + 0.0)),
         _ => digits.parse().ok().map(Value::Int64),
     };
     let exact = direct.map_or_else(|| digits.parse().map(Value::Decimal), Ok)?;
@@ -202,14 +240,18 @@ fn number(digits: &str, kind: Type) -> Result<Value, Error> {
 }
 
 fn base64(text: &str) -> Result<Vec<u8>, Error> {
-    const ENGINE: GeneralPurpose =
-        GeneralPurpose::new(&STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
-    ENGINE.decode(text.split_whitespace().collect::<String>()).map_err(|error| {
-        Error::of_class(
-            "com.fasterxml.jackson.databind.exc.InvalidFormatException",
-            format!("invalid Base64: {error}"),
-        )
-    })
+    const ENGINE: GeneralPurpose = GeneralPurpose::new(
+        &STANDARD,
+        GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
+    );
+    ENGINE
+        .decode(text.split_whitespace().collect::<String>())
+        .map_err(|error| {
+            Error::of_class(
+                "com.fasterxml.jackson.databind.exc.InvalidFormatException",
+                format!("invalid Base64: {error}"),
+            )
+        })
 }
 
 fn decimal(schema: &Schema, node: Node<'_>) -> Result<Decimal, Error> {
@@ -219,9 +261,8 @@ fn decimal(schema: &Schema, node: Node<'_>) -> Result<Decimal, Error> {
     };
     match node {
         Node::Number(digits) => digits.parse(),
-        Node::String(text) => {
-            from_text(&text).map_err(|error| Error::data("Invalid bytes for Decimal field").caused_by(error))
-        }
+        Node::String(text) => from_text(&text)
+            .map_err(|error| Error::data("Invalid bytes for Decimal field").caused_by(error)),
         _ => Err(unexpected(
             &node,
             "Invalid type for Decimal, underlying representation should be numeric or bytes but was",
@@ -230,11 +271,17 @@ fn decimal(schema: &Schema, node: Node<'_>) -> Result<Decimal, Error> {
 }
 
 pub(super) fn scale(schema: &Schema) -> Result<i32, Error> {
-    schema.scale().ok_or_else(|| Error::data("Invalid Decimal schema: scale parameter not found."))
+    schema
+        .scale()
+        .ok_or_else(|| Error::data("Invalid Decimal schema: scale parameter not found."))
 }
 
 fn temporal(logical: &str, node: &Node<'_>) -> Result<Value, Error> {
-    let digits = if let Node::Number(digits) = node { Some(*digits) } else { None };
+    let digits = if let Node::Number(digits) = node {
+        Some(*digits)
+    } else {
+        None
+    };
     let wrong = |name, kind| {
         unexpected(
             node,
@@ -256,9 +303,13 @@ fn temporal(logical: &str, node: &Node<'_>) -> Result<Value, Error> {
             )),
         },
         _ => {
-            let digits =
-                digits.filter(|digits| is_integral(digits)).ok_or_else(|| wrong("Timestamp", "integral"))?;
-            Ok(number(digits, Type::Int64)?.as_i64().map(Value::Timestamp).into())
+            let digits = digits
+                .filter(|digits| is_integral(digits))
+                .ok_or_else(|| wrong("Timestamp", "integral"))?;
+            Ok(number(digits, Type::Int64)?
+                .as_i64()
+                .map(Value::Timestamp)
+                .into())
         }
     }
 }

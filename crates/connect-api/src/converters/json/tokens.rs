@@ -24,7 +24,9 @@ pub(super) fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     let start = out.len();
     out.resize(start + bytes.len().div_ceil(3) * 4, 0);
-    BASE64_STANDARD.encode_slice(bytes, &mut out[start..]).expect("three bytes take four characters");
+    BASE64_STANDARD
+        .encode_slice(bytes, &mut out[start..])
+        .expect("three bytes take four characters");
     out.push(b'"');
 }
 
@@ -39,7 +41,11 @@ pub(super) fn integer(out: &mut Vec<u8>, number: i64) {
     let first = usize::from(rest < GROUP * GROUP) + usize::from(rest < GROUP);
     let digits = eight_digits(groups[first]);
     let unused = (digits.trailing_zeros() as usize / 8).min(7);
-    prefix(out, &((digits | ZEROS) >> (8 * unused)).to_le_bytes(), 8 - unused);
+    prefix(
+        out,
+        &((digits | ZEROS) >> (8 * unused)).to_le_bytes(),
+        8 - unused,
+    );
     for group in &groups[first + 1..] {
         out.extend_from_slice(&(eight_digits(*group) | ZEROS).to_le_bytes());
     }
@@ -76,7 +82,9 @@ fn escape(mut text: &str, mut put: impl FnMut(&str)) {
             b'\t' => put("\\t"),
             0x08 => put("\\b"),
             0x0c => put("\\f"),
-            _ => text[at..end].encode_utf16().for_each(|unit| put(&format!("\\u{unit:04X}"))),
+            _ => text[at..end]
+                .encode_utf16()
+                .for_each(|unit| put(&format!("\\u{unit:04X}"))),
         }
         text = &text[end..];
     }
@@ -95,7 +103,11 @@ mod tests {
         let edges = (0..19).flat_map(|power| [-1, 0, 1].map(|step| 10_i64.pow(power) + step));
         let groups = (0..10_000).map(|number| number * 10_001);
         let others = (0..20_000).map(|round| random.next_u64() as i64 >> (round % 64));
-        for number in edges.chain(groups).chain(others).chain([i64::MIN, i64::MAX]) {
+        for number in edges
+            .chain(groups)
+            .chain(others)
+            .chain([i64::MIN, i64::MAX])
+        {
             let mut out = b"x".to_vec();
             integer(&mut out, number);
             assert_eq!(out, format!("x{number}").as_bytes());
@@ -110,7 +122,9 @@ mod tests {
             ("\0\x1f\x7f", "\\u0000\\u001F\x7f"),
             ("ä\u{ffff}😀", "ä\u{ffff}\\uD83D\\uDE00"),
         ];
-        for ((raw, escaped), place) in escapes.iter().flat_map(|pair| (0..40).map(move |place| (pair, place)))
+        for ((raw, escaped), place) in escapes
+            .iter()
+            .flat_map(|pair| (0..40).map(move |place| (pair, place)))
         {
             let (head, tail, mut out) = ("a".repeat(place), "b".repeat(40 - place), Vec::new());
             string(&mut out, &format!("{head}{raw}{tail}"));

@@ -6,7 +6,9 @@ use std::io::Write;
 use super::{Rules, tokens};
 use crate::Error;
 use crate::data::java_text::class_name;
-use crate::data::{DATE, DECIMAL, Decimal, Map, Schema, Struct, TIME, TIMESTAMP, Type, Value, numbers};
+use crate::data::{
+    DATE, DECIMAL, Decimal, Map, Schema, Struct, TIME, TIMESTAMP, Type, Value, numbers,
+};
 
 pub(super) struct Writer {
     pub(super) out: Vec<u8>,
@@ -15,8 +17,14 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Writes a schema; `field` is its name in the struct that holds it.
-    pub(super) fn schema(&mut self, schema: Option<&Schema>, field: Option<&str>) -> Result<(), Error> {
-        let Some(schema) = schema else { return self.null(None) };
+    pub(super) fn schema(
+        &mut self,
+        schema: Option<&Schema>,
+        field: Option<&str>,
+    ) -> Result<(), Error> {
+        let Some(schema) = schema else {
+            return self.null(None);
+        };
         self.out.extend_from_slice(b"{\"type\":");
         self.schema_type(schema)?;
         self.member("optional").plain(schema.is_optional());
@@ -30,7 +38,9 @@ impl Writer {
             self.member("doc").string(doc);
         }
         if !schema.parameters().is_empty() {
-            let pairs = schema.parameters_in_order().map(|(name, value)| (name.into(), value.into()));
+            let pairs = schema
+                .parameters_in_order()
+                .map(|(name, value)| (name.into(), value.into()));
             self.member("parameters").map(None, &pairs.collect())?;
         }
         if let Some(default) = schema.default_value() {
@@ -55,9 +65,11 @@ impl Writer {
                 self.member("keys").schema(schema.key_schema(), None)?;
                 self.member("values").schema(schema.value_schema(), None)
             }
-            Type::Struct => self.member("fields").list("[]", schema.fields(), |writer, field| {
-                writer.schema(Some(&field.schema), Some(&field.name))
-            }),
+            Type::Struct => self
+                .member("fields")
+                .list("[]", schema.fields(), |writer, field| {
+                    writer.schema(Some(&field.schema), Some(&field.name))
+                }),
             _ => Ok(()),
         }
     }
@@ -65,10 +77,15 @@ impl Writer {
     /// Writes the commonest values, which have a schema without a name, and leaves the rest to `any_value`.
     #[inline]
     pub(super) fn value(&mut self, schema: Option<&Schema>, value: &Value) -> Result<(), Error> {
-        match (schema.filter(|it| it.name().is_none()).map(Schema::kind), value) {
+        match (
+            schema.filter(|it| it.name().is_none()).map(Schema::kind),
+            value,
+        ) {
             (Some(Type::String), Value::String(text)) => self.string(text),
             (Some(Type::Int64), Value::Int64(number)) => tokens::integer(&mut self.out, *number),
-            (Some(Type::Int32), Value::Int32(number)) => tokens::integer(&mut self.out, (*number).into()),
+            (Some(Type::Int32), Value::Int32(number)) => {
+                tokens::integer(&mut self.out, (*number).into())
+            }
             (_, Value::Null) => return self.null(schema),
             _ => return self.any_value(schema, value),
         }
@@ -81,7 +98,10 @@ impl Writer {
         {
             return self.logical(name, schema, value);
         }
-        if value.kind().is_none_or(|found| schema.is_some_and(|it| it.kind() != found)) {
+        if value
+            .kind()
+            .is_none_or(|found| schema.is_some_and(|it| it.kind() != found))
+        {
             return Err(wrong_type(schema, value));
         }
         match value {
@@ -94,7 +114,9 @@ impl Writer {
             })?,
             Value::Map(map) => self.map(schema, map)?,
             Value::Struct(value) => self.structure(schema, value)?,
-            _ if value.as_f64().is_some_and(|number| !number.is_finite()) => self.string(&value.to_string()),
+            _ if value.as_f64().is_some_and(|number| !number.is_finite()) => {
+                self.string(&value.to_string())
+            }
             _ => match value.as_i64() {
                 Some(number) => tokens::integer(&mut self.out, number),
                 None => self.plain(value),
@@ -121,7 +143,9 @@ impl Writer {
 
     fn logical(&mut self, name: &str, schema: &Schema, value: &Value) -> Result<(), Error> {
         match (name, value, value.as_ms()) {
-            (DECIMAL, Value::Decimal(number), _) if self.rules.has_numeric_decimals => self.plain(number),
+            (DECIMAL, Value::Decimal(number), _) if self.rules.has_numeric_decimals => {
+                self.plain(number)
+            }
             (DECIMAL, Value::Decimal(number), _) => {
                 tokens::base64(&mut self.out, &decimal_bytes(schema, number)?)
             }
@@ -129,7 +153,11 @@ impl Writer {
                 tokens::integer(&mut self.out, numbers::physical_time(name, ms)?)
             }
             _ => {
-                let expected = if name == DECIMAL { "BigDecimal" } else { "Date" };
+                let expected = if name == DECIMAL {
+                    "BigDecimal"
+                } else {
+                    "Date"
+                };
                 let (name, class) = (name.rsplit('.').next().unwrap_or(name), class_name(value));
                 return Err(Error::data(format!(
                     "Invalid type for {name}, expected {expected} but was class {class}"
@@ -140,16 +168,21 @@ impl Writer {
     }
 
     fn map(&mut self, schema: Option<&Schema>, map: &Map) -> Result<(), Error> {
-        let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
+        let (keys, values) = (
+            schema.and_then(Schema::key_schema),
+            schema.and_then(Schema::value_schema),
+        );
         let is_object = keys.map_or_else(
             || map.iter().all(|(key, _)| key.as_str().is_some()),
             |keys| keys.kind() == Type::String,
         );
         if !is_object {
             return self.list("[]", map.iter(), |writer, (key, value)| {
-                writer.list("[]", [(keys, key), (values, value)], |writer, (schema, part)| {
-                    writer.value(schema, part)
-                })
+                writer.list(
+                    "[]",
+                    [(keys, key), (values, value)],
+                    |writer, (schema, part)| writer.value(schema, part),
+                )
             });
         }
         self.list("{}", map.iter(), |writer, (key, value)| {
@@ -169,7 +202,11 @@ impl Writer {
         if schema.fields().is_empty() {
             self.out.push(b'{');
         }
-        let fields = schema.fields().iter().zip(schema.labels()).zip(value.values());
+        let fields = schema
+            .fields()
+            .iter()
+            .zip(schema.labels())
+            .zip(value.values());
         for (index, ((field, label), value)) in fields.enumerate() {
             self.out.push(if index == 0 { b'{' } else { b',' });
             match label {

@@ -44,14 +44,22 @@ impl DateFormat {
             } else if LETTERS.contains(next) {
                 let count = 1 + std::iter::from_fn(|| chars.next_if_eq(&next)).count();
                 if next == 'X' && count > 3 {
-                    return Err(illegal_argument(format!("invalid ISO 8601 format: length={count}")));
+                    return Err(illegal_argument(format!(
+                        "invalid ISO 8601 format: length={count}"
+                    )));
                 }
                 items.push(Item::Field(next, count.min(u8::MAX.into())));
             } else {
-                return Err(illegal_argument(format!("Illegal pattern character '{next}'")));
+                return Err(illegal_argument(format!(
+                    "Illegal pattern character '{next}'"
+                )));
             }
         }
-        if is_quoted { Err(illegal_argument("Unterminated quote")) } else { Ok(Self(items)) }
+        if is_quoted {
+            Err(illegal_argument("Unterminated quote"))
+        } else {
+            Ok(Self(items))
+        }
     }
 
     /// Prints the moment `ms` milliseconds after the beginning of 1970.
@@ -120,7 +128,12 @@ fn historic_civil(ms: i64) -> Civil {
     let fifths = quarters.rem_euclid(1461) / 4 * 5 + 2;
     let month = (fifths / 153 + 2) % 12 + 1;
     let year = quarters.div_euclid(1461) + i64::from(month <= 2);
-    Civil { year, month: month as u32, day: (fifths % 153 / 5 + 1) as u32, ..at }
+    Civil {
+        year,
+        month: month as u32,
+        day: (fifths % 153 / 5 + 1) as u32,
+        ..at
+    }
 }
 
 /// Returns the days since 1970.
@@ -129,6 +142,9 @@ fn historic_days(year: i64, month: i64, day: i64) -> i64 {
     if gregorian_ms >= GREGORIAN_START_MS {
         return gregorian_ms / DAY_MS;
     }
-    let (year, from_march) = (year + (month - 3).div_euclid(12), (month - 3).rem_euclid(12));
+    let (year, from_march) = (
+        year + (month - 3).div_euclid(12),
+        (month - 3).rem_euclid(12),
+    );
     (1461 * year).div_euclid(4) + (153 * from_march + 2) / 5 + day - 1 - JULIAN_EPOCH_DAYS
 }

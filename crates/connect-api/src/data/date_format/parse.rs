@@ -38,11 +38,20 @@ impl DateFormat {
                 Item::Literal(literal) => rest.0 = rest.0.strip_prefix(literal)?,
                 Item::Field(letter, count) => {
                     let is_abutting = matches!(self.0.get(index + 1), Some(&Item::Field(next, count)) if is_numeric(next, count));
-                    fields.push(rest.field(letter, count, if is_abutting { count } else { usize::MAX })?);
+                    fields.push(rest.field(
+                        letter,
+                        count,
+                        if is_abutting { count } else { usize::MAX },
+                    )?);
                 }
             }
         }
-        moment(|letter| fields.iter().rfind(|(known, _)| *known == letter).map(|(_, value)| *value))
+        moment(|letter| {
+            fields
+                .iter()
+                .rfind(|(known, _)| *known == letter)
+                .map(|(_, value)| *value)
+        })
     }
 }
 
@@ -53,8 +62,12 @@ fn is_numeric(letter: char, count: usize) -> bool {
 fn moment(field: impl Fn(char) -> Option<i64>) -> Option<i64> {
     let or = |letter, default| field(letter).unwrap_or(default);
     let year = field('y').unwrap_or(or('Y', 1970));
-    let year =
-        Some(if field('G') == Some(0) { 1 - year } else { year }).filter(|year| year.abs() < YEAR_MAX)?;
+    let year = Some(if field('G') == Some(0) {
+        1 - year
+    } else {
+        year
+    })
+    .filter(|year| year.abs() < YEAR_MAX)?;
     let days = if field('w').is_some() || (field('Y').is_some() && field('y').is_none()) {
         let new_year = historic_days(year, 1, 1);
         new_year - (new_year + 4).rem_euclid(7) + (or('w', 1) - 1) * 7 + or('u', 7) % 7
@@ -64,7 +77,11 @@ fn moment(field: impl Fn(char) -> Option<i64>) -> Option<i64> {
         historic_days(year, or('M', 1), or('d', 1))
     };
     let hour = or('H', or('K', 0) + 12 * or('a', 0));
-    Some(days * DAY_MS + ((hour * 60 + or('m', 0) - or('Z', 0)) * 60 + or('s', 0)) * 1000 + or('S', 0))
+    Some(
+        days * DAY_MS
+            + ((hour * 60 + or('m', 0) - or('Z', 0)) * 60 + or('s', 0)) * 1000
+            + or('S', 0),
+    )
 }
 
 /// The text that is not parsed yet.
@@ -88,7 +105,9 @@ impl Rest<'_> {
         let sign = if self.skip("-") { -1 } else { 1 };
         let before = self.0.len();
         Some(match (letter, sign * self.digits(digits_max)?) {
-            ('y' | 'Y', year @ 0..) if count <= 2 && before - self.0.len() == 2 => (letter, near_year(year)),
+            ('y' | 'Y', year @ 0..) if count <= 2 && before - self.0.len() == 2 => {
+                (letter, near_year(year))
+            }
             ('L', month) => ('M', month),
             ('k', hour) => ('H', if hour == 24 { 0 } else { hour }),
             ('h', hour) => ('K', if hour == 12 { 0 } else { hour }),
@@ -97,18 +116,28 @@ impl Rest<'_> {
     }
 
     fn skip(&mut self, word: &str) -> bool {
-        let split = self.0.split_at_checked(word.len()).filter(|(head, _)| head.eq_ignore_ascii_case(word));
+        let split = self
+            .0
+            .split_at_checked(word.len())
+            .filter(|(head, _)| head.eq_ignore_ascii_case(word));
         split.map(|(_, tail)| self.0 = tail).is_some()
     }
 
     fn name(&mut self, names: &[&str]) -> Option<i64> {
-        let index = names.iter().position(|name| self.skip(name) || self.skip(&name[..name.len().min(3)]))?;
+        let index = names
+            .iter()
+            .position(|name| self.skip(name) || self.skip(&name[..name.len().min(3)]))?;
         Some(index as i64)
     }
 
     fn digits(&mut self, count_max: usize) -> Option<i64> {
-        let (digits, tail) =
-            self.0.split_at(self.0.bytes().take(count_max).take_while(u8::is_ascii_digit).count());
+        let (digits, tail) = self.0.split_at(
+            self.0
+                .bytes()
+                .take(count_max)
+                .take_while(u8::is_ascii_digit)
+                .count(),
+        );
         self.0 = tail;
         digits.parse::<i32>().ok().map(i64::from)
     }
@@ -124,8 +153,14 @@ impl Rest<'_> {
     /// Reads `+01`, `+0100` or `+01:00`, for a `style` of 1, 2 or 3.
     fn offset_minutes(&mut self, style: usize) -> Option<i64> {
         let sign = 1 - 2 * self.name(&["+", "-"])?;
-        let hours = self.digits(2).filter(|hours| *hours < 24 && (style < 3 || self.skip(":")))?;
-        let minutes = if style == 1 { 0 } else { self.digits(2).filter(|minutes| *minutes < 60)? };
+        let hours = self
+            .digits(2)
+            .filter(|hours| *hours < 24 && (style < 3 || self.skip(":")))?;
+        let minutes = if style == 1 {
+            0
+        } else {
+            self.digits(2).filter(|minutes| *minutes < 60)?
+        };
         Some(sign * (hours * 60 + minutes))
     }
 }

@@ -40,12 +40,20 @@ pub(super) struct Delete {
 }
 
 impl Deletes {
-    pub(super) fn start(consumer: Consumer, topic: &str, places: BTreeSet<Place>) -> Result<Self, Error> {
+    pub(super) fn start(
+        consumer: Consumer,
+        topic: &str,
+        places: BTreeSet<Place>,
+    ) -> Result<Self, Error> {
         let mut ranges: BTreeMap<i32, Range<i64>> = BTreeMap::new();
         for (partition, offset) in &places {
             ranges.entry(*partition).or_insert(*offset..*offset).end = offset + 1;
         }
-        Ok(Self { reading: Reading::start(consumer, topic, ranges)?, places, is_read: false })
+        Ok(Self {
+            reading: Reading::start(consumer, topic, ranges)?,
+            places,
+            is_read: false,
+        })
     }
 
     /// Returns the next batch, which may be empty.
@@ -55,7 +63,10 @@ impl Deletes {
         order: &SweepOrder,
     ) -> Result<Vec<Delete>, Error> {
         let (mut batch, mut bytes, began) = (Vec::new(), 0, Instant::now());
-        while batch.len() < SWEEP_BATCH_RECORDS && bytes < SWEEP_BATCH_BYTES && began.elapsed() < BATCH_TIME {
+        while batch.len() < SWEEP_BATCH_RECORDS
+            && bytes < SWEEP_BATCH_BYTES
+            && began.elapsed() < BATCH_TIME
+        {
             let Some((records, _)) = self.reading.next().await? else {
                 self.is_read = true;
                 break;
@@ -66,13 +77,21 @@ impl Deletes {
                 if !self.places.remove(&(partition, record.offset)) {
                     continue;
                 }
-                let mut event =
-                    pipeline.decode_value(&order.topic, &record).await.map_err(|failure| failure.error)?;
+                let mut event = pipeline
+                    .decode_value(&order.topic, &record)
+                    .await
+                    .map_err(|failure| failure.error)?;
                 make_delete(&mut event.value, order.shows_rows)?;
-                let event =
-                    pipeline.encode_value(&order.topic, &event).await.map_err(|failure| failure.error)?;
+                let event = pipeline
+                    .encode_value(&order.topic, &event)
+                    .await
+                    .map_err(|failure| failure.error)?;
                 bytes += event.as_ref().map_or(0, Vec::len);
-                batch.push(Delete { partition, key: record.key.map(<[u8]>::to_vec), event });
+                batch.push(Delete {
+                    partition,
+                    key: record.key.map(<[u8]>::to_vec),
+                    event,
+                });
             }
         }
         Ok(batch)
@@ -86,19 +105,41 @@ pub(super) async fn write(
     batch: &[Delete],
 ) -> Result<(), Error> {
     if has_transactions {
-        producer.begin_transaction().context("the transaction cannot begin")?;
+        producer
+            .begin_transaction()
+            .context("the transaction cannot begin")?;
     }
     let mut deliveries = Vec::with_capacity(2 * batch.len());
-    for Delete { partition, key, event } in batch {
+    for Delete {
+        partition,
+        key,
+        event,
+    } in batch
+    {
         for value in [event.as_deref(), None] {
             let (partition, key) = (Some(*partition), key.as_deref());
-            let record = ProducerRecord { partition, key, value, ..ProducerRecord::new(topic) };
-            deliveries.push(producer.send(record).await.context("a record cannot be sent")?);
+            let record = ProducerRecord {
+                partition,
+                key,
+                value,
+                ..ProducerRecord::new(topic)
+            };
+            deliveries.push(
+                producer
+                    .send(record)
+                    .await
+                    .context("a record cannot be sent")?,
+            );
         }
     }
-    try_join_all(deliveries).await.context("a record was refused")?;
+    try_join_all(deliveries)
+        .await
+        .context("a record was refused")?;
     if has_transactions {
-        producer.commit_transaction().await.context("the transaction was not committed")?;
+        producer
+            .commit_transaction()
+            .await
+            .context("the transaction was not committed")?;
     }
     Ok(())
 }
@@ -106,7 +147,14 @@ pub(super) async fn write(
 /// The event keeps its position in the log, since the row's loss has none. Its times become the present.
 fn make_delete(event: &mut Value, shows_row: bool) -> Result<(), Error> {
     let field = |name: &str| event.field(name).cloned().unwrap_or(Value::Null);
-    let (before, mut source) = (if shows_row { field("after") } else { Value::Null }, field("source"));
+    let (before, mut source) = (
+        if shows_row {
+            field("after")
+        } else {
+            Value::Null
+        },
+        field("source"),
+    );
     let now_ns = jiff::Timestamp::now().as_nanosecond() as i64;
     for (name, unit_ns) in TIMES {
         replace(&mut source, name, Value::Int64(now_ns / unit_ns))?;

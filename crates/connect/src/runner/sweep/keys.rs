@@ -72,12 +72,18 @@ enum Last {
 }
 
 impl Hashes {
-    pub(super) const ALL: Self = Self { first: 0, last: u64::MAX };
+    pub(super) const ALL: Self = Self {
+        first: 0,
+        last: u64::MAX,
+    };
 
     /// Returns the range of the same size behind this one.
     pub(super) fn next(self) -> Option<Self> {
         let first = self.last.checked_add(1)?;
-        Some(Self { first, last: first.saturating_add(self.last - self.first) })
+        Some(Self {
+            first,
+            last: first.saturating_add(self.last - self.first),
+        })
     }
 
     fn contains(self, identity: Identity) -> bool {
@@ -92,30 +98,41 @@ impl<'c> Census<'c> {
         hashes: Hashes,
         bytes_max: usize,
     ) -> Self {
-        Self { pipeline, order, tally: Tally::new(hashes, bytes_max) }
+        Self {
+            pipeline,
+            order,
+            tally: Tally::new(hashes, bytes_max),
+        }
     }
 
     /// Takes a record behind the mark. All of these come first.
     pub(super) async fn add_present(&mut self, record: &Record<'_>) -> Result<(), Error> {
         if record.key.is_some() {
             let key = self.pipeline.decode_key(&self.order.topic, record).await;
-            self.tally.add_present(&Key::of(&key.map_err(|failure| failure.error)?));
+            self.tally
+                .add_present(&Key::of(&key.map_err(|failure| failure.error)?));
         }
         Ok(())
     }
 
     /// Takes the records before the mark, in their partition's order.
-    pub(super) async fn add_earlier(&mut self, partition: i32, record: &Record<'_>) -> Result<(), Error> {
+    pub(super) async fn add_earlier(
+        &mut self,
+        partition: i32,
+        record: &Record<'_>,
+    ) -> Result<(), Error> {
         let decoded = readable(self.pipeline.decode_key(&self.order.topic, record).await)?;
         let key = match &decoded {
             Some(key) => Key::of(key),
-            None => Key::of(&SchemaAndValue::schemaless(record.key.map_or(Value::Null, Value::from))),
+            None => Key::of(&SchemaAndValue::schemaless(
+                record.key.map_or(Value::Null, Value::from),
+            )),
         };
         if !self.tally.is_candidate(&key) {
             return Ok(());
         }
-        let event =
-            readable(self.pipeline.decode_value(&self.order.topic, record).await)?.map(|event| event.value);
+        let event = readable(self.pipeline.decode_value(&self.order.topic, record).await)?
+            .map(|event| event.value);
         let last = match (event, record.key.filter(|_| decoded.is_some())) {
             _ if record.value.is_none() => Last::Deleted,
             (Some(event), bytes) if self.is_own(&event) => {
@@ -138,19 +155,34 @@ impl<'c> Census<'c> {
 
     fn is_own(&self, event: &Value) -> bool {
         let text = |name: &str| event.field("source")?.field(name)?.as_str();
-        self.order.origin.iter().all(|(name, value)| text(name) == Some(value))
+        self.order
+            .origin
+            .iter()
+            .all(|(name, value)| text(name) == Some(value))
     }
 }
 
 /// `None` if the bytes have another format. A registry that is away is an error.
 fn readable(decoded: Result<SchemaAndValue, Failure>) -> Result<Option<SchemaAndValue>, Error> {
-    decoded.map(Some).or_else(|failure| if failure.is_of_record { Ok(None) } else { Err(failure.error) })
+    decoded.map(Some).or_else(|failure| {
+        if failure.is_of_record {
+            Ok(None)
+        } else {
+            Err(failure.error)
+        }
+    })
 }
 
 impl Tally {
     fn new(hashes: Hashes, bytes_max: usize) -> Self {
         let (present, shapes, earlier) = Default::default();
-        Self { hashes, present, shapes, earlier, bytes_max }
+        Self {
+            hashes,
+            present,
+            shapes,
+            earlier,
+            bytes_max,
+        }
     }
 
     fn add_present(&mut self, key: &Key) {
@@ -168,7 +200,9 @@ impl Tally {
         let place = (key.identity, partition);
         match last {
             Last::Deleted => self.earlier.remove(&place),
-            Last::Row(offset) if !self.may_hit_present(key) => self.earlier.insert(place, Some(offset)),
+            Last::Row(offset) if !self.may_hit_present(key) => {
+                self.earlier.insert(place, Some(offset))
+            }
             Last::Row(_) | Last::Foreign => self.earlier.insert(place, None),
         };
         self.make_room();
@@ -176,7 +210,13 @@ impl Tally {
 
     /// Whether a sink might delete a present row for this key's delete.
     fn may_hit_present(&self, Key { identity, shape }: &Key) -> bool {
-        let similar = Identity { exact: 0, ..*identity }..=Identity { exact: u64::MAX, ..*identity };
+        let similar = Identity {
+            exact: 0,
+            ..*identity
+        }..=Identity {
+            exact: u64::MAX,
+            ..*identity
+        };
         self.present.range(similar).next().is_some()
             || !(self.shapes.is_empty() || self.shapes.contains(shape))
     }
@@ -189,7 +229,10 @@ impl Tally {
     fn make_room(&mut self) {
         while self.bytes() > self.bytes_max && self.hashes.first < self.hashes.last {
             self.hashes.last = self.hashes.first.midpoint(self.hashes.last);
-            let beyond = Identity { folded: self.hashes.last + 1, exact: 0 };
+            let beyond = Identity {
+                folded: self.hashes.last + 1,
+                exact: 0,
+            };
             drop(self.present.split_off(&beyond));
             drop(self.earlier.split_off(&(beyond, i32::MIN)));
         }
@@ -202,7 +245,11 @@ impl Tally {
             .into_iter()
             .filter_map(|((_, partition), offset)| Some((partition, offset?)))
             .collect();
-        Stale { hashes: self.hashes, spared: count - places.len(), places }
+        Stale {
+            hashes: self.hashes,
+            spared: count - places.len(),
+            places,
+        }
     }
 }
 
@@ -211,8 +258,16 @@ impl Key {
         let [mut shape, mut exact, mut folded] = std::array::from_fn(|_| DefaultHasher::new());
         let mut add = |name: Option<&str>, schema: Option<&Schema>, value: &Value| {
             // An integer that became wider is the same key.
-            let kind = value.as_i64().is_none().then(|| std::mem::discriminant(value));
-            let described = (name, kind, schema.and_then(Schema::name), schema.and_then(Schema::scale));
+            let kind = value
+                .as_i64()
+                .is_none()
+                .then(|| std::mem::discriminant(value));
+            let described = (
+                name,
+                kind,
+                schema.and_then(Schema::name),
+                schema.and_then(Schema::scale),
+            );
             let text = json::to_unquoted(value);
             described.hash(&mut shape);
             (described, &text).hash(&mut exact);
@@ -221,12 +276,21 @@ impl Key {
         match &key.value {
             Value::Struct(row) => {
                 let fields = row.schema().fields().iter().zip(row.values());
-                fields.for_each(|(field, value)| add(Some(&field.name), Some(&field.schema), value));
+                fields
+                    .for_each(|(field, value)| add(Some(&field.name), Some(&field.schema), value));
             }
-            Value::Map(row) => row.iter().for_each(|(name, value)| add(name.as_str(), None, value)),
+            Value::Map(row) => row
+                .iter()
+                .for_each(|(name, value)| add(name.as_str(), None, value)),
             other => add(None, key.schema.as_ref(), other),
         }
-        Self { identity: Identity { folded: folded.finish(), exact: exact.finish() }, shape: shape.finish() }
+        Self {
+            identity: Identity {
+                folded: folded.finish(),
+                exact: exact.finish(),
+            },
+            shape: shape.finish(),
+        }
     }
 }
 
@@ -236,7 +300,10 @@ mod tests {
     use crate::data::Map;
 
     fn key(name: &str, value: impl Into<Value>) -> Key {
-        Key::of(&SchemaAndValue::schemaless(Value::Map(Map::from([(name, value.into())]))))
+        Key::of(&SchemaAndValue::schemaless(Value::Map(Map::from([(
+            name,
+            value.into(),
+        )]))))
     }
 
     #[test]
@@ -245,7 +312,9 @@ mod tests {
         let (mut next, mut found, mut rounds) = (Some(Hashes::ALL), Vec::new(), 0);
         while let Some(hashes) = next {
             let mut tally = Tally::new(hashes, BYTES_MAX);
-            (0..1000_i64).filter(|id| id % 3 > 0).for_each(|id| tally.add_present(&key("id", id)));
+            (0..1000_i64)
+                .filter(|id| id % 3 > 0)
+                .for_each(|id| tally.add_present(&key("id", id)));
             for id in 0..1000_i32 {
                 if tally.is_candidate(&key("id", id)) {
                     tally.add_earlier(&key("id", id), 0, Last::Row(id.into()));
@@ -265,7 +334,12 @@ mod tests {
     fn a_key_that_a_sink_may_take_for_a_present_one_is_spared() {
         let mut tally = Tally::new(Hashes::ALL, usize::MAX);
         tally.add_present(&key("id", "abc"));
-        for similar in [key("id", "ABC"), key("id", "abc "), key("number", "x"), key("id", 7)] {
+        for similar in [
+            key("id", "ABC"),
+            key("id", "abc "),
+            key("number", "x"),
+            key("id", 7),
+        ] {
             tally.add_earlier(&similar, 0, Last::Row(3));
         }
         tally.add_earlier(&key("id", "foreign"), 0, Last::Foreign);

@@ -10,7 +10,9 @@ mod reading;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use klamm_client::{AutoOffsetReset, Consumer, ConsumerConfig, IsolationLevel, OffsetSpec, Producer};
+use klamm_client::{
+    AutoOffsetReset, Consumer, ConsumerConfig, IsolationLevel, OffsetSpec, Producer,
+};
 use serde::{Deserialize, Serialize};
 
 use self::deletes::Deletes;
@@ -82,24 +84,45 @@ impl Sweeper {
     /// `None` after a failure, which the sweep then reports.
     pub(super) async fn mark(&self, order: &SweepOrder, beside: &Map) -> Option<(Map, Map)> {
         let marking = async {
-            let (topic_id, ends) = list(&self.consumer()?, &order.topic, OffsetSpec::Latest).await?;
-            serde_json::to_string(&Mark { id: order.id.clone(), topic_id, ends }).context("it is no JSON")
+            let (topic_id, ends) =
+                list(&self.consumer()?, &order.topic, OffsetSpec::Latest).await?;
+            serde_json::to_string(&Mark {
+                id: order.id.clone(),
+                topic_id,
+                ends,
+            })
+            .context("it is no JSON")
         };
-        let warn = |error: &Error| tracing::warn!("the end of {} is not marked: {error}", order.topic);
+        let warn =
+            |error: &Error| tracing::warn!("the end of {} is not marked: {error}", order.topic);
         let mark = marking.await.inspect_err(warn).ok()?;
-        Some((mark_partition(order, beside), Map::from([("mark", mark.into())])))
+        Some((
+            mark_partition(order, beside),
+            Map::from([("mark", mark.into())]),
+        ))
     }
 
     /// `beside` is the source partition of the order's record.
     pub(super) fn add(&mut self, order: SweepOrder, beside: &Map) {
         let partition = mark_partition(&order, beside);
-        self.queue.push_back(Sweep { order, partition, hashes: Hashes::ALL, deleted: 0, spared: 0 });
+        self.queue.push_back(Sweep {
+            order,
+            partition,
+            hashes: Hashes::ALL,
+            deleted: 0,
+            spared: 0,
+        });
     }
 
     /// Shows in the status that a sweep is due. Returns false if there is none.
     pub(super) fn announce(&self) -> bool {
-        let Some(Sweep { order, .. }) = self.queue.front() else { return false };
-        let message = format!("the stream waits while {} is searched for deleted rows", order.topic);
+        let Some(Sweep { order, .. }) = self.queue.front() else {
+            return false;
+        };
+        let message = format!(
+            "the stream waits while {} is searched for deleted rows",
+            order.topic
+        );
         self.warnings.set(PROGRESS, &message);
         true
     }
@@ -117,26 +140,42 @@ impl Sweeper {
     }
 
     async fn read(&self, pipeline: &Pipeline) -> Result<Round, Error> {
-        let Sweep { order, partition, hashes, .. } = self.queue.front().expect("a sweep was announced");
+        let Sweep {
+            order,
+            partition,
+            hashes,
+            ..
+        } = self.queue.front().expect("a sweep was announced");
         let (consumer, topic) = (self.consumer()?, order.topic.as_str());
         pipeline.scope.require(topic)?;
         let stored = self.offsets.offset(partition).await?;
-        let mark = stored.as_ref().and_then(|offset| offset.get("mark")).and_then(Value::as_str);
-        let mark =
-            mark.and_then(|json| serde_json::from_str::<Mark>(json).ok()).filter(|mark| mark.id == order.id);
-        let mark =
-            mark.ok_or_else(|| Error::new(format!("the end of {topic} before the snapshot is not known")))?;
+        let mark = stored
+            .as_ref()
+            .and_then(|offset| offset.get("mark"))
+            .and_then(Value::as_str);
+        let mark = mark
+            .and_then(|json| serde_json::from_str::<Mark>(json).ok())
+            .filter(|mark| mark.id == order.id);
+        let mark = mark.ok_or_else(|| {
+            Error::new(format!(
+                "the end of {topic} before the snapshot is not known"
+            ))
+        })?;
         let (_, starts) = list(&consumer, topic, OffsetSpec::Earliest).await?;
         let (topic_id, ends) = list(&consumer, topic, OffsetSpec::Latest).await?;
         if mark.topic_id.is_some() && mark.topic_id != topic_id {
-            return Err(Error::new(format!("{topic} was deleted during the snapshot")));
+            return Err(Error::new(format!(
+                "{topic} was deleted during the snapshot"
+            )));
         }
         let (mut before, mut behind) = (BTreeMap::new(), BTreeMap::new());
         for (partition, end) in ends {
             let [start, marked] =
                 [&starts, &mark.ends].map(|offsets| offsets.get(&partition).copied().unwrap_or(0));
             if !(start..=end).contains(&marked) {
-                return Err(Error::new(format!("{topic}-{partition} has lost records of the snapshot")));
+                return Err(Error::new(format!(
+                    "{topic}-{partition} has lost records of the snapshot"
+                )));
             }
             before.insert(partition, start..marked);
             behind.insert(partition, marked..end);
@@ -150,14 +189,27 @@ impl Sweeper {
                     match is_behind_mark {
                         _ if record.offset >= end => break,
                         true => census.add_present(&record).await?,
-                        false => census.add_earlier(records.partition().partition, &record).await?,
+                        false => {
+                            census
+                                .add_earlier(records.partition().partition, &record)
+                                .await?
+                        }
                     }
                 }
             }
         }
-        let Stale { hashes, places, spared } = census.finish();
+        let Stale {
+            hashes,
+            places,
+            spared,
+        } = census.finish();
         let deletes = Deletes::start(consumer, topic, places)?;
-        Ok(Round { hashes, deletes, spared, has_lost_start: starts.values().any(|start| *start > 0) })
+        Ok(Round {
+            hashes,
+            deletes,
+            spared,
+            has_lost_start: starts.values().any(|start| *start > 0),
+        })
     }
 
     /// Sends a batch of the round's deletes. No transaction may be open.
@@ -167,11 +219,14 @@ impl Sweeper {
         producer: &Producer,
         has_transactions: bool,
     ) -> Result<(), Error> {
-        let Some((sweep, mut round)) = self.queue.front_mut().zip(self.round.take()) else { return Ok(()) };
+        let Some((sweep, mut round)) = self.queue.front_mut().zip(self.round.take()) else {
+            return Ok(());
+        };
         match round.deletes.next(pipeline, &sweep.order).await {
             Ok(batch) if batch.is_empty() => {}
             Ok(batch) => {
-                let written = deletes::write(producer, has_transactions, &sweep.order.topic, &batch).await;
+                let written =
+                    deletes::write(producer, has_transactions, &sweep.order.topic, &batch).await;
                 written.context("Failed to write the deletes of lost rows")?;
                 sweep.deleted += batch.len();
             }
@@ -189,13 +244,22 @@ impl Sweeper {
     }
 
     fn end_round(&mut self, round: &Round) {
-        let Some(Sweep { order: SweepOrder { topic, .. }, hashes, deleted, spared, .. }) =
-            self.queue.front_mut()
+        let Some(Sweep {
+            order: SweepOrder { topic, .. },
+            hashes,
+            deleted,
+            spared,
+            ..
+        }) = self.queue.front_mut()
         else {
             return;
         };
         *spared += round.spared;
-        if let Some(next) = round.hashes.next().filter(|_| round.deletes.places.is_empty()) {
+        if let Some(next) = round
+            .hashes
+            .next()
+            .filter(|_| round.deletes.places.is_empty())
+        {
             *hashes = next;
             return;
         }
@@ -206,7 +270,9 @@ impl Sweeper {
                  differ from one only in case, or belong to no event of this table"
             ))
         } else if round.has_lost_start || !round.deletes.places.is_empty() {
-            Some(format!("{topic} no longer has its oldest records, so their keys are not known"))
+            Some(format!(
+                "{topic} no longer has its oldest records, so their keys are not known"
+            ))
         } else {
             None
         };
@@ -216,7 +282,10 @@ impl Sweeper {
     fn end(&mut self, problem: Option<String>) {
         self.warnings.clear(PROGRESS);
         if let Some(sweep) = self.queue.pop_front() {
-            self.outcomes.add(SweepOutcome { id: sweep.order.id, problem });
+            self.outcomes.add(SweepOutcome {
+                id: sweep.order.id,
+                problem,
+            });
         }
     }
 
@@ -229,13 +298,19 @@ impl Sweeper {
 fn consumer_config(run: &Run, config: &Config) -> Result<ConsumerConfig, Error> {
     let clients = run.herder.clients(Some(config));
     if !config.get::<Vec<String>>("transforms")?.is_empty() {
-        return Err(Error::new("the connector has transforms, which may change topics, keys and deletes"));
+        return Err(Error::new(
+            "the connector has transforms, which may change topics, keys and deletes",
+        ));
     }
     if config.get::<String>("errors.tolerance")? == "all" {
-        return Err(Error::new("errors.tolerance=all may skip rows of the snapshot"));
+        return Err(Error::new(
+            "errors.tolerance=all may skip rows of the snapshot",
+        ));
     }
     if !clients.waits_for_all_replicas() {
-        return Err(Error::new("without acks=all, rows of the snapshot may not be in the topic"));
+        return Err(Error::new(
+            "without acks=all, rows of the snapshot may not be in the topic",
+        ));
     }
     Ok(ConsumerConfig {
         group_id: None,

@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use klamm_client::{
-    AdminError, Consumer, ErrorCode, Event, IsolationLevel, OffsetSpec, Records, StartAt, TopicPartition,
+    AdminError, Consumer, ErrorCode, Event, IsolationLevel, OffsetSpec, Records, StartAt,
+    TopicPartition,
 };
 use tokio::time::{Instant, timeout};
 
@@ -32,14 +33,23 @@ pub(super) async fn list(
 ) -> Result<(Option<String>, Offsets), Error> {
     let failed = format!("the offsets of {name} cannot be looked up");
     let topic = match consumer.topic(name).await {
-        Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+        Err(AdminError::Refused { refusal, .. })
+            if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION =>
+        {
             return Ok((None, Offsets::new()));
         }
         described => described.context(&failed)?,
     };
-    let specs = topic.partitions.iter().map(|known| (TopicPartition::new(name, known.index), spec)).collect();
-    let listed =
-        consumer.admin().list_offsets(&specs, IsolationLevel::ReadUncommitted).await.context(&failed)?;
+    let specs = topic
+        .partitions
+        .iter()
+        .map(|known| (TopicPartition::new(name, known.index), spec))
+        .collect();
+    let listed = consumer
+        .admin()
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await
+        .context(&failed)?;
     let found = listed
         .into_iter()
         .filter_map(|(partition, listed)| Some((partition.partition, listed.ok()?.offset?)));
@@ -61,8 +71,15 @@ impl Reading {
             wanted.map(|(index, range)| (TopicPartition::new(topic, *index), range))
         };
         let starts = ranges().map(|(partition, range)| (partition, StartAt::Offset(range.start)));
-        consumer.assign(starts).context("the partitions cannot be assigned")?;
-        Ok(Self { consumer, ends: ranges().map(|(partition, range)| (partition, range.end)).collect() })
+        consumer
+            .assign(starts)
+            .context("the partitions cannot be assigned")?;
+        Ok(Self {
+            consumer,
+            ends: ranges()
+                .map(|(partition, range)| (partition, range.end))
+                .collect(),
+        })
     }
 
     /// Returns a batch with the end of its range, beyond which it may reach. `None` once all ranges are read.
@@ -70,15 +87,26 @@ impl Reading {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
             let consumer = &mut self.consumer;
-            let is_read =
-                |partition: &TopicPartition, end: &mut i64| consumer.position(partition) >= Some(*end);
-            let read = Vec::from_iter(self.ends.extract_if(.., is_read).map(|(partition, _)| partition));
+            let is_read = |partition: &TopicPartition, end: &mut i64| {
+                consumer.position(partition) >= Some(*end)
+            };
+            let read = Vec::from_iter(
+                self.ends
+                    .extract_if(.., is_read)
+                    .map(|(partition, _)| partition),
+            );
             if !read.is_empty() {
-                consumer.pause(&read).context("the partitions cannot be paused")?;
+                consumer
+                    .pause(&read)
+                    .context("the partitions cannot be paused")?;
             }
-            let Some(waiting) = self.ends.keys().next() else { return Ok(None) };
+            let Some(waiting) = self.ends.keys().next() else {
+                return Ok(None);
+            };
             if Instant::now() > deadline {
-                return Err(Error::new(format!("{waiting} has no leader, or an open transaction")));
+                return Err(Error::new(format!(
+                    "{waiting} has no leader, or an open transaction"
+                )));
             }
             if let Ok(event) = timeout(POSITION_INTERVAL, consumer.next()).await
                 && let Event::Records(records) = event.context("the topic cannot be read")?

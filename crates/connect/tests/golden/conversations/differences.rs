@@ -34,10 +34,14 @@ pub(super) fn of_text(recorded: &str) -> String {
 
 /// Returns a status without its warning of skipped records, which Kafka does not have. `None` for all else.
 pub(super) fn without_skips(status: &Value) -> Option<Value> {
-    let [warning] = &status.get("warnings")?.as_array()?[..] else { return None };
+    let [warning] = &status.get("warnings")?.as_array()?[..] else {
+        return None;
+    };
     let mut plain = status.clone();
     plain.as_object_mut()?.remove("warnings");
-    text(warning).starts_with("errors.tolerance=all has skipped").then_some(plain)
+    text(warning)
+        .starts_with("errors.tolerance=all has skipped")
+        .then_some(plain)
 }
 
 /// Takes the test's own plug-ins out of lists.
@@ -55,34 +59,49 @@ pub(super) fn drop_foreign_plugins(body: &mut Value) {
 impl Scenario {
     /// Changes a recorded response, whose body is parsed, to the one that Klamm should give.
     pub(super) fn adjust(&self, request: &Value, recorded: &mut Value, actual: &Value) {
-        let (path, message) = (text(&request["path"]), text(&recorded["body"]["message"]).to_owned());
+        let (path, message) = (
+            text(&request["path"]),
+            text(&recorded["body"]["message"]).to_owned(),
+        );
         // A column depends on the length of the work folder's path.
-        if let Some((start, rest)) =
-            message.rsplit_once("column: ").filter(|_| text(&request["body"]).contains(&self.marks["<dir>"]))
+        if let Some((start, rest)) = message
+            .rsplit_once("column: ")
+            .filter(|_| text(&request["body"]).contains(&self.marks["<dir>"]))
         {
-            recorded["body"]["message"] =
-                json!(format!("{start}column: <any>{}", rest.trim_start_matches(char::is_numeric)));
+            recorded["body"]["message"] = json!(format!(
+                "{start}column: <any>{}",
+                rest.trim_start_matches(char::is_numeric)
+            ));
         }
         // Every transform has a logger from the start, not only once its class is loaded.
         // So Klamm may name more loggers, but only below the one that was changed.
         let changed = items(&recorded["body"]);
-        if let Some(logger) = path.strip_prefix("/admin/loggers/").and_then(|rest| rest.split('?').next())
+        if let Some(logger) = path
+            .strip_prefix("/admin/loggers/")
+            .and_then(|rest| rest.split('?').next())
             && changed.len() > 1
-            && items(&actual["body"]).iter().all(|name| logger == "root" || text(name).starts_with(logger))
+            && items(&actual["body"])
+                .iter()
+                .all(|name| logger == "root" || text(name).starts_with(logger))
             && changed.iter().all(|it| items(&actual["body"]).contains(it))
         {
             recorded["body"] = actual["body"].clone();
         }
         // The recording's topics were renamed everywhere but in lists of offsets.
-        for offset in
-            recorded.pointer_mut("/body/offsets").and_then(Value::as_array_mut).into_iter().flatten()
+        for offset in recorded
+            .pointer_mut("/body/offsets")
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
         {
             let is_made = |topic: &Value| {
-                self.steps
-                    .iter()
-                    .any(|step| [&step["create_topic"], &step["produce"], &step["topic"]].contains(&topic))
+                self.steps.iter().any(|step| {
+                    [&step["create_topic"], &step["produce"], &step["topic"]].contains(&topic)
+                })
             };
-            if let Some(topic) = offset.pointer_mut("/partition/kafka_topic").filter(|topic| !is_made(topic))
+            if let Some(topic) = offset
+                .pointer_mut("/partition/kafka_topic")
+                .filter(|topic| !is_made(topic))
             {
                 *topic = json!("<any>");
             }
@@ -96,7 +115,10 @@ impl Scenario {
     /// Whether a topic may hold more than was recorded: with a small `batch.size`, Kafka's file source holds
     /// lines back until the file grows.
     pub(super) fn is_held_back(&self, topic: &str) -> bool {
-        let mut bodies = self.steps.iter().flat_map(|step| text(&step["request"]["body"]).parse::<Value>());
+        let mut bodies = self
+            .steps
+            .iter()
+            .flat_map(|step| text(&step["request"]["body"]).parse::<Value>());
         bodies.any(|settings| settings["topic"] == topic && settings["batch.size"] == "1")
     }
 }
@@ -121,11 +143,21 @@ fn adjust_standalone(path: &str, recorded: &mut Value, has_reset_topics: bool) {
 /// Kafka 4.3.1 shows the value of a config provider in an error. Kafka 4.4 and Klamm hide it.
 fn hide_secrets(request: &Value, recorded: &mut Value) {
     let body: Value = text(&request["body"]).parse().unwrap_or_default();
-    let settings = body.get("config").unwrap_or(&body).as_object().into_iter().flatten();
+    let settings = body
+        .get("config")
+        .unwrap_or(&body)
+        .as_object()
+        .into_iter()
+        .flatten();
     for (name, _) in settings.filter(|(_, value)| text(value).contains("${file:")) {
-        let shown =
-            Regex::new(&format!(r#"Invalid value [^"$\\]* for configuration {name}: [^"\\]*"#)).unwrap();
+        let shown = Regex::new(&format!(
+            r#"Invalid value [^"$\\]* for configuration {name}: [^"\\]*"#
+        ))
+        .unwrap();
         let hidden = format!("Invalid value for configuration '{name}': <any>");
-        *recorded = shown.replace_all(&recorded.to_string(), hidden).parse().unwrap();
+        *recorded = shown
+            .replace_all(&recorded.to_string(), hidden)
+            .parse()
+            .unwrap();
     }
 }

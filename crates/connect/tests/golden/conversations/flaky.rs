@@ -17,7 +17,11 @@ pub(super) fn plugins() -> Plugins {
 }
 
 fn fail_if(config: &Config, setting: &str, message: &str) -> Result<(), Error> {
-    if config.settings().contains_key(setting) { Err(Error::new(message)) } else { Ok(()) }
+    if config.settings().contains_key(setting) {
+        Err(Error::new(message))
+    } else {
+        Ok(())
+    }
 }
 
 struct FlakySink(Config);
@@ -30,14 +34,22 @@ impl SinkConnector for FlakySink {
     }
 
     async fn start(config: Config, _: SinkConnectorContext) -> Result<Self, Error> {
-        fail_if(&config, "fail.connector.start", "the connector does not start").map(|()| Self(config))
+        fail_if(
+            &config,
+            "fail.connector.start",
+            "the connector does not start",
+        )
+        .map(|()| Self(config))
     }
 
     async fn task_configs(&self, max_tasks: usize) -> Result<Vec<Settings>, Error> {
         fail_if(&self.0, "fail.task.configs", "no task configs")?;
         let mut settings = self.0.settings().clone();
         settings.insert("task.class".into(), "golden.FlakySink$FlakyTask".into());
-        Ok(vec![settings; self.0.get::<Option<_>>("tasks")?.unwrap_or(max_tasks)])
+        Ok(vec![
+            settings;
+            self.0.get::<Option<_>>("tasks")?.unwrap_or(max_tasks)
+        ])
     }
 }
 
@@ -49,7 +61,10 @@ struct FlakyTask {
 impl SinkTask for FlakyTask {
     async fn start(config: Config, context: SinkTaskContext) -> Result<Self, Error> {
         fail_if(&config, "fail.task.start", "the task does not start")?;
-        Ok(Self { context, retries: config.get::<Option<_>>("put.retriable")?.unwrap_or(0) })
+        Ok(Self {
+            context,
+            retries: config.get::<Option<_>>("put.retriable")?.unwrap_or(0),
+        })
     }
 
     async fn put(&mut self, records: Vec<SinkRecord>) -> Result<(), Error> {
@@ -63,9 +78,15 @@ impl SinkTask for FlakyTask {
             if value.starts_with("fatal") {
                 return Err(Error::new("fatal value"));
             }
-            if let Some(reporter) = self.context.errant_records().filter(|_| value.starts_with("errant")) {
+            if let Some(reporter) = self
+                .context
+                .errant_records()
+                .filter(|_| value.starts_with("errant"))
+            {
                 let inner = Error::of_class("java.lang.IllegalStateException", "inner");
-                reporter.report(record, Error::data("errant value").caused_by(inner)).await?;
+                reporter
+                    .report(record, Error::data("errant value").caused_by(inner))
+                    .await?;
             }
         }
         Ok(())
@@ -83,13 +104,20 @@ impl TransformPlugin for FlakyTransform {
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        Ok(Self { times: config.get("times")?, calls: AtomicUsize::new(0) })
+        Ok(Self {
+            times: config.get("times")?,
+            calls: AtomicUsize::new(0),
+        })
     }
 }
 
 impl Transform for FlakyTransform {
     fn apply(&self, record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
         let is_due = self.calls.fetch_add(1, Ordering::Relaxed) % (self.times + 1) == self.times;
-        if is_due { Ok(Some(record)) } else { Err(Error::retriable("try again")) }
+        if is_due {
+            Ok(Some(record))
+        } else {
+            Err(Error::retriable("try again"))
+        }
     }
 }

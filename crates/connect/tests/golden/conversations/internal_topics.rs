@@ -16,17 +16,24 @@ impl Scenario {
         if !path.exists() || self.is_standalone() {
             return Ok(());
         }
-        let recorded: Vec<_> =
-            lines(&path).iter().filter(|it| self.is_certain(it)).map(|it| self.fill(it)).collect();
+        let recorded: Vec<_> = lines(&path)
+            .iter()
+            .filter(|it| self.is_certain(it))
+            .map(|it| self.fill(it))
+            .collect();
         for topic in ["configs", "offsets", "status"] {
             let mut expected: Vec<_> = recorded.iter().filter(|it| it["topic"] == topic).collect();
             // Offsets in between depend on when they were flushed.
             if topic == "offsets" {
-                expected.retain(|it| recorded.iter().rfind(|last| last["key"] == it["key"]) == Some(it));
+                expected.retain(|it| {
+                    recorded.iter().rfind(|last| last["key"] == it["key"]) == Some(it)
+                });
             }
             eventually(async || {
                 let written = self.broker.read(&format!("connect-{topic}")).await;
-                expected.iter().try_for_each(|record| self.find(record, &written))
+                expected
+                    .iter()
+                    .try_for_each(|record| self.find(record, &written))
             })
             .await?;
         }
@@ -37,15 +44,19 @@ impl Scenario {
         let key = text(&record["key"]);
         let has_waited_for = |name: &str, part: &str| {
             self.steps.iter().any(|step| {
-                step["until"] == true && step["request"]["path"] == format!("/connectors/{name}/{part}")
+                step["until"] == true
+                    && step["request"]["path"] == format!("/connectors/{name}/{part}")
             })
         };
         match key.split_once(":connector-") {
             // A connector may be deleted before its first record.
             Some((_, name)) => has_waited_for(name, "topics"),
-            None if record["topic"] == "offsets" => has_waited_for(text(&parse_body(key)[0]), "offsets"),
+            None if record["topic"] == "offsets" => {
+                has_waited_for(text(&parse_body(key)[0]), "offsets")
+            }
             None => {
-                !["UNASSIGNED", "RESTARTING"].contains(&text(&parse_body(text(&record["value"]))["state"]))
+                !["UNASSIGNED", "RESTARTING"]
+                    .contains(&text(&parse_body(text(&record["value"]))["state"]))
                     && !self.is_passing(record)
             }
         }
@@ -57,7 +68,10 @@ impl Scenario {
         let has_race = self.steps.iter().any(|step| step["race"] == true);
         let is_paused_by_stop = key.starts_with("status-task-")
             && value["state"] == "PAUSED"
-            && !self.steps.iter().any(|step| text(&step["request"]["path"]).ends_with("/pause"));
+            && !self
+                .steps
+                .iter()
+                .any(|step| text(&step["request"]["path"]).ends_with("/pause"));
         is_paused_by_stop || (has_race && key.starts_with("task-"))
     }
 
@@ -67,11 +81,17 @@ impl Scenario {
         let mut expected = comparable(recorded);
         if recorded["topic"] == "offsets" {
             let as_recorded = key.replace(&self.marks["<dir>"], RECORDED_FOLDER);
-            alike(&recorded["partition"], &json!(partition_for_key(as_recorded.as_bytes(), 25)))?;
+            alike(
+                &recorded["partition"],
+                &json!(partition_for_key(as_recorded.as_bytes(), 25)),
+            )?;
             expected["partition"] = json!(partition_for_key(key.as_bytes(), 25));
         }
-        let candidates: Vec<_> =
-            written.iter().filter(|record| record["key"] == key).map(comparable).collect();
+        let candidates: Vec<_> = written
+            .iter()
+            .filter(|record| record["key"] == key)
+            .map(comparable)
+            .collect();
         among(&[expected], &candidates, alike).map_err(|difference| format!("{key}{difference}"))
     }
 }

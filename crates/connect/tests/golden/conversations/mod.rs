@@ -41,16 +41,32 @@ struct Scenario {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conversations_and_internal_topics_are_kafka_connects() {
-    let folders =
-        ["rest", "errors"].into_iter().flat_map(|name| fs::read_dir(crate::golden::folder().join(name)));
-    let mut paths: Vec<_> = folders.flatten().map(|entry| entry.unwrap().path()).collect();
+    let folders = ["rest", "errors"]
+        .into_iter()
+        .flat_map(|name| fs::read_dir(crate::golden::folder().join(name)));
+    let mut paths: Vec<_> = folders
+        .flatten()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     if let Ok(only) = std::env::var("GOLDEN_ONLY") {
-        paths.retain(|path| only.split(',').any(|name| path.file_stem().unwrap() == name));
+        paths.retain(|path| {
+            only.split(',')
+                .any(|name| path.file_stem().unwrap() == name)
+        });
     }
     paths.sort();
     assert!(!paths.is_empty(), "there are no recordings");
-    let complaints = stream::iter(paths).map(replay).buffer_unordered(4).concat().await;
-    assert!(complaints.is_empty(), "{} differences:\n{}", complaints.len(), complaints.join("\n"));
+    let complaints = stream::iter(paths)
+        .map(replay)
+        .buffer_unordered(4)
+        .concat()
+        .await;
+    assert!(
+        complaints.is_empty(),
+        "{} differences:\n{}",
+        complaints.len(),
+        complaints.join("\n")
+    );
 }
 
 async fn replay(path: PathBuf) -> Vec<String> {
@@ -94,7 +110,15 @@ impl Scenario {
             ("<configs>", "connect-configs".to_owned()),
             ("<version>", "4.4.0".to_owned()),
             ("<admin>", "127.0.0.1:0".to_owned()),
-            ("<cluster>", broker.admin.describe_cluster(false).await.unwrap().cluster_id),
+            (
+                "<cluster>",
+                broker
+                    .admin
+                    .describe_cluster(false)
+                    .await
+                    .unwrap()
+                    .cluster_id,
+            ),
         ];
         fs::create_dir(broker.path("work")).unwrap();
         Self {
@@ -112,7 +136,9 @@ impl Scenario {
     fn fill(&self, recorded: &Value) -> Value {
         self.marks
             .iter()
-            .fold(recorded.to_string(), |json, (mark, text)| json.replace(mark, text))
+            .fold(recorded.to_string(), |json, (mark, text)| {
+                json.replace(mark, text)
+            })
             .parse()
             .unwrap()
     }
@@ -123,28 +149,54 @@ impl Scenario {
 
     async fn start_worker(&mut self, mark: &str) {
         let worker = if self.is_standalone() {
-            let worker = Worker::standalone(self.worker_settings(), flaky::plugins()).await.unwrap();
-            let connectors: Vec<_> =
-                self.connector_files.iter().flat_map(|path| NewConnector::read(path)).collect();
+            let worker = Worker::standalone(self.worker_settings(), flaky::plugins())
+                .await
+                .unwrap();
+            let connectors: Vec<_> = self
+                .connector_files
+                .iter()
+                .flat_map(|path| NewConnector::read(path))
+                .collect();
             worker.create_connectors(&connectors).await.unwrap();
             worker
         } else {
-            Worker::distributed(self.worker_settings(), flaky::plugins()).await.unwrap()
+            Worker::distributed(self.worker_settings(), flaky::plugins())
+                .await
+                .unwrap()
         };
-        for (mark, url) in [(mark, worker.url()), ("<admin>", worker.admin_url().unwrap_or_default())] {
-            self.marks.insert(mark.to_owned(), url.trim_start_matches("http://").to_owned());
+        for (mark, url) in [
+            (mark, worker.url()),
+            ("<admin>", worker.admin_url().unwrap_or_default()),
+        ] {
+            self.marks.insert(
+                mark.to_owned(),
+                url.trim_start_matches("http://").to_owned(),
+            );
         }
         self.workers.insert(mark.to_owned(), worker);
     }
 
     fn worker_settings(&self) -> Settings {
         // A recording with a group of its own shows it only in the leader's transactional id.
-        let mut ids = self.steps.iter().flat_map(|step| items(&step["transactional_ids"]));
+        let mut ids = self
+            .steps
+            .iter()
+            .flat_map(|step| items(&step["transactional_ids"]));
         let mut settings = self.broker.worker_settings(&[
-            ("group.id", ids.find_map(|id| text(id).strip_prefix("connect-cluster-")).unwrap_or("golden")),
+            (
+                "group.id",
+                ids.find_map(|id| text(id).strip_prefix("connect-cluster-"))
+                    .unwrap_or("golden"),
+            ),
             ("config.providers", "file"),
-            ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
-            ("config.providers.file.param.allowed.paths", &self.marks["<dir>"]),
+            (
+                "config.providers.file.class",
+                "org.apache.kafka.common.config.provider.FileConfigProvider",
+            ),
+            (
+                "config.providers.file.param.allowed.paths",
+                &self.marks["<dir>"],
+            ),
             ("klamm.restart.enable", "false"),
         ]);
         settings.extend(

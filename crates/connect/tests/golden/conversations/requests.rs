@@ -14,31 +14,62 @@ impl Scenario {
         if step["race"] == true {
             return Ok(());
         }
-        let address = request["worker"].as_str().unwrap_or(&self.marks["<worker>"]);
-        let check =
-            async || self.compare(request, step["response"].clone(), exchange(address, request).await);
+        let address = request["worker"]
+            .as_str()
+            .unwrap_or(&self.marks["<worker>"]);
+        let check = async || {
+            self.compare(
+                request,
+                step["response"].clone(),
+                exchange(address, request).await,
+            )
+        };
         // A restart's plan shows the statuses, and those of the restart before may still be on their way.
         let is_repeated = step["until"] == true || text(&request["path"]).contains("/restart?");
-        let checked = if is_repeated { eventually(check).await } else { check().await };
-        checked.map_err(|difference| format!("{} {}: {difference}", request["method"], request["path"]))?;
+        let checked = if is_repeated {
+            eventually(check).await
+        } else {
+            check().await
+        };
+        checked.map_err(|difference| {
+            format!("{} {}: {difference}", request["method"], request["path"])
+        })?;
         if text(&request["path"]).ends_with("/topics/reset") {
             self.has_reset_topics.set(true);
         }
         let has_changed = request["method"] != "GET"
             && text(&request["path"]).starts_with("/connectors")
             && step["response"]["status"].as_u64() < Some(300);
-        if has_changed { eventually(async || self.check_settled().await).await } else { Ok(()) }
+        if has_changed {
+            eventually(async || self.check_settled().await).await
+        } else {
+            Ok(())
+        }
     }
 
-    fn compare(&self, request: &Value, mut recorded: Value, mut actual: Value) -> Result<(), String> {
+    fn compare(
+        &self,
+        request: &Value,
+        mut recorded: Value,
+        mut actual: Value,
+    ) -> Result<(), String> {
         recorded["body"] = parse_body(text(&recorded["body"]));
         self.adjust(request, &mut recorded, &actual);
-        [&mut recorded, &mut actual].into_iter().for_each(drop_foreign_plugins);
+        [&mut recorded, &mut actual]
+            .into_iter()
+            .for_each(drop_foreign_plugins);
         alike(&recorded["status"], &actual["status"])
             .map_err(|status| format!("{status} {:.500}", actual["body"].to_string()))?;
         for (name, value) in recorded["headers"].as_object().into_iter().flatten() {
-            let expected = if text(value).ends_with(" GMT") { "<any> GMT" } else { text(value) };
-            within(&json!({ name.to_lowercase(): expected }), &actual["headers"])?;
+            let expected = if text(value).ends_with(" GMT") {
+                "<any> GMT"
+            } else {
+                text(value)
+            };
+            within(
+                &json!({ name.to_lowercase(): expected }),
+                &actual["headers"],
+            )?;
         }
         alike(
             &recorded["headers"]["Access-Control-Allow-Origin"],
@@ -55,13 +86,22 @@ impl Scenario {
     /// for that.
     async fn check_settled(&self) -> Result<(), String> {
         let get = async |path: &str| {
-            exchange(&self.marks["<worker>"], &json!({ "method": "GET", "path": path })).await["body"].take()
+            exchange(
+                &self.marks["<worker>"],
+                &json!({ "method": "GET", "path": path }),
+            )
+            .await["body"]
+                .take()
         };
         let all = get("/connectors?expand=status&expand=info").await;
         for name in items(&get("/connectors").await).iter().map(text) {
             let (status, info) = (&all[name]["status"], &all[name]["info"]);
-            let (tasks, is_running) = (items(&status["tasks"]), status["connector"]["state"] == "RUNNING");
-            let is_moving = |job: &Value| ["", "UNASSIGNED", "RESTARTING"].contains(&text(&job["state"]));
+            let (tasks, is_running) = (
+                items(&status["tasks"]),
+                status["connector"]["state"] == "RUNNING",
+            );
+            let is_moving =
+                |job: &Value| ["", "UNASSIGNED", "RESTARTING"].contains(&text(&job["state"]));
             let needs_tasks = is_running && info["config"]["fail.task.configs"].is_null();
             if is_moving(&status["connector"])
                 || tasks.iter().any(is_moving)
@@ -70,7 +110,10 @@ impl Scenario {
                 return Err(format!("{name} does not settle: {status}"));
             }
             if needs_tasks && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
-                within(&info["config"], &get(&format!("/connectors/{name}/tasks")).await[0]["config"])?;
+                within(
+                    &info["config"],
+                    &get(&format!("/connectors/{name}/tasks")).await[0]["config"],
+                )?;
             }
         }
         Ok(())
@@ -79,8 +122,12 @@ impl Scenario {
 
 /// Adds the errors by setting to the result of a validation.
 fn with_errors(mut infos: Value) -> Value {
-    let failed =
-        items(&infos["configs"]).iter().map(|it| &it["value"]).filter(|it| !items(&it["errors"]).is_empty());
-    infos["errors"] = failed.map(|it| (text(&it["name"]), it["errors"].clone())).collect();
+    let failed = items(&infos["configs"])
+        .iter()
+        .map(|it| &it["value"])
+        .filter(|it| !items(&it["errors"]).is_empty());
+    infos["errors"] = failed
+        .map(|it| (text(&it["name"]), it["errors"].clone()))
+        .collect();
     infos
 }

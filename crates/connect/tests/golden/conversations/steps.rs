@@ -28,9 +28,16 @@ impl Scenario {
             "topic_settings" => within(&self.topic_settings(name).await, &step)?,
             "group" => eventually(async || self.committed(name, &step["offsets"]).await).await?,
             "transactional_ids" => {
-                let listed =
-                    self.broker.admin.list_transactions(&TransactionFilter::default()).await.unwrap();
-                alike(subject, &listed.into_iter().map(|it| it.transactional_id).collect())?;
+                let listed = self
+                    .broker
+                    .admin
+                    .list_transactions(&TransactionFilter::default())
+                    .await
+                    .unwrap();
+                alike(
+                    subject,
+                    &listed.into_iter().map(|it| it.transactional_id).collect(),
+                )?;
             }
             "start" => self.start_worker(text(subject)).await,
             "kill" => drop(self.workers.remove(text(subject))),
@@ -57,7 +64,10 @@ impl Scenario {
         } else if let Some(recorded) = step["hex"].as_str() {
             return self.offsets_file(recorded).await;
         } else {
-            return eventually(async || alike(&step["reads"], &json!(fs::read_to_string(path).ok()))).await;
+            return eventually(async || {
+                alike(&step["reads"], &json!(fs::read_to_string(path).ok()))
+            })
+            .await;
         }
         Ok(())
     }
@@ -67,9 +77,18 @@ impl Scenario {
     async fn offsets_file(&mut self, recorded: &str) -> Result<(), String> {
         const HEAD_BYTES: usize = 77;
         let path = self.broker.path("sa.offsets");
-        alike(&json!(recorded[..HEAD_BYTES * 2]), &json!(hex(&fs::read(&path).unwrap()[..HEAD_BYTES])))?;
-        let mut asked = self.steps.iter().filter(|step| text(&step["request"]["path"]).ends_with("/offsets"));
-        let Some(step) = asked.next().map(|step| step.to_string().replace("<dir>", RECORDED_FOLDER)) else {
+        alike(
+            &json!(recorded[..HEAD_BYTES * 2]),
+            &json!(hex(&fs::read(&path).unwrap()[..HEAD_BYTES])),
+        )?;
+        let mut asked = self
+            .steps
+            .iter()
+            .filter(|step| text(&step["request"]["path"]).ends_with("/offsets"));
+        let Some(step) = asked
+            .next()
+            .map(|step| step.to_string().replace("<dir>", RECORDED_FOLDER))
+        else {
             return Ok(());
         };
         let bytes: Vec<_> = (0..recorded.len())
@@ -94,7 +113,14 @@ impl Scenario {
         let created = self
             .broker
             .admin
-            .create_topics(&[NewTopic { partitions, configs, ..NewTopic::new(name) }], false)
+            .create_topics(
+                &[NewTopic {
+                    partitions,
+                    configs,
+                    ..NewTopic::new(name)
+                }],
+                false,
+            )
             .await;
         created.unwrap().remove(0).1.unwrap();
     }
@@ -112,7 +138,10 @@ impl Scenario {
                 record["partition"] = json!("<any>");
             }
             // Dead letters from different partitions have no order.
-            if record["headers"].to_string().contains("__connect.errors.offset") {
+            if record["headers"]
+                .to_string()
+                .contains("__connect.errors.offset")
+            {
                 record["offset"] = json!("<any>");
             }
             record["headers"] = json!(items(&record["headers"]));
@@ -122,8 +151,12 @@ impl Scenario {
 
     async fn topic_settings(&self, topic: &str) -> Value {
         let admin = &self.broker.admin;
-        let entries =
-            admin.describe_configs(&[ConfigResource::topic(topic)], false).await.unwrap().remove(0).1;
+        let entries = admin
+            .describe_configs(&[ConfigResource::topic(topic)], false)
+            .await
+            .unwrap()
+            .remove(0)
+            .1;
         let changed: Value = entries
             .into_iter()
             .flatten()
@@ -136,11 +169,24 @@ impl Scenario {
 
     /// Compares a group's committed offsets, which are recorded by partition or as a list.
     async fn committed(&self, group: &str, recorded: &Value) -> Result<(), String> {
-        let entries: Vec<_> =
-            recorded.as_object().into_iter().flat_map(|it| it.values()).chain(items(recorded)).collect();
-        let offsets =
-            entries.into_iter().map(|it| it.get("offset").or(items(it).last()).unwrap_or(it).clone());
-        let committed = self.broker.admin.list_group_offsets(group, None).await.unwrap();
-        alike(&offsets.collect(), &committed.values().map(|it| it.offset).collect())
+        let entries: Vec<_> = recorded
+            .as_object()
+            .into_iter()
+            .flat_map(|it| it.values())
+            .chain(items(recorded))
+            .collect();
+        let offsets = entries
+            .into_iter()
+            .map(|it| it.get("offset").or(items(it).last()).unwrap_or(it).clone());
+        let committed = self
+            .broker
+            .admin
+            .list_group_offsets(group, None)
+            .await
+            .unwrap();
+        alike(
+            &offsets.collect(),
+            &committed.values().map(|it| it.offset).collect(),
+        )
     }
 }

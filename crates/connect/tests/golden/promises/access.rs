@@ -16,7 +16,11 @@ async fn status(url: &str, method: &str, path: &str, headers: Value) -> Value {
 #[tokio::test]
 async fn a_web_page_needs_an_allowed_origin_and_host() {
     let broker = Broker::start().await;
-    let worker = worker(&broker, &[("access.control.allow.origin", "http://ui.example")]).await;
+    let worker = worker(
+        &broker,
+        &[("access.control.allow.origin", "http://ui.example")],
+    )
+    .await;
     let cases = [
         ("POST", json!({}), 404),
         ("POST", json!({ "Origin": "http://ui.example" }), 404),
@@ -28,7 +32,13 @@ async fn a_web_page_needs_an_allowed_origin_and_host() {
     ];
     for (method, headers, expected) in cases {
         assert_eq!(
-            status(worker.url(), method, "/connectors/c/restart", headers.clone()).await,
+            status(
+                worker.url(),
+                method,
+                "/connectors/c/restart",
+                headers.clone()
+            )
+            .await,
             expected,
             "{headers}"
         );
@@ -43,11 +53,20 @@ async fn credentials_are_checked_and_forwarded_to_the_leader() {
     let (_leader, follower) = (worker(&broker, &own).await, worker(&broker, &own).await);
     for (credentials, expected) in [("", 401), ("Basic YTpj", 401), ("Basic YTpi", 404)] {
         assert_eq!(
-            status(follower.url(), "DELETE", "/connectors/c", json!({ "Authorization": credentials })).await,
+            status(
+                follower.url(),
+                "DELETE",
+                "/connectors/c",
+                json!({ "Authorization": credentials })
+            )
+            .await,
             expected
         );
     }
-    assert_eq!(status(follower.url(), "PUT", "/connectors/c/fence", json!({})).await, 400);
+    assert_eq!(
+        status(follower.url(), "PUT", "/connectors/c/fence", json!({})).await,
+        400
+    );
 }
 
 #[tokio::test]
@@ -56,8 +75,14 @@ async fn a_providers_value_reaches_the_task_but_no_config_record_or_error() {
     fs::write(broker.path("secrets"), "topic=hush\n").unwrap();
     fs::write(broker.path("in"), "a\n").unwrap();
     let class = "org.apache.kafka.common.config.provider.FileConfigProvider";
-    let worker =
-        worker(&broker, &[("config.providers", "file"), ("config.providers.file.class", class)]).await;
+    let worker = worker(
+        &broker,
+        &[
+            ("config.providers", "file"),
+            ("config.providers.file.class", class),
+        ],
+    )
+    .await;
     let variable = format!("${{file:{}:topic}}", broker.path("secrets"));
     let mut connector = settings(&[
         ("connector.class", "FileStreamSource"),
@@ -81,14 +106,23 @@ async fn workers_call_each_other_over_https_with_client_certificates() {
         ("listeners.https.ssl.client.auth", "required"),
         ("listeners.https.ssl.keystore.type", "PEM"),
         ("listeners.https.ssl.keystore.key", &key),
-        ("listeners.https.ssl.keystore.certificate.chain", &certificate),
+        (
+            "listeners.https.ssl.keystore.certificate.chain",
+            &certificate,
+        ),
         ("listeners.https.ssl.truststore.type", "PEM"),
         ("listeners.https.ssl.truststore.certificates", &certificate),
     ];
     let (leader, follower) = (worker(&broker, &own).await, worker(&broker, &own).await);
-    follower.put_connector("n", settings(&[("connector.class", "numbers")])).await.unwrap();
+    follower
+        .put_connector("n", settings(&[("connector.class", "numbers")]))
+        .await
+        .unwrap();
     let trusted = [reqwest::Certificate::from_pem(certificate.as_bytes()).unwrap()];
-    let stranger =
-        klamm_http::client_builder_for_own_trust().no_proxy().tls_certs_merge(trusted).build().unwrap();
+    let stranger = klamm_http::client_builder_for_own_trust()
+        .no_proxy()
+        .tls_certs_merge(trusted)
+        .build()
+        .unwrap();
     assert!(stranger.get(leader.url()).send().await.is_err());
 }

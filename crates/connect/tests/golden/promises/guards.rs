@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use klamm_connect::config::{Config, ConfigDef, Harm, NameRule, Setting};
 use klamm_connect::data::Map;
-use klamm_connect::{Error, Outbox, Plugin, Plugins, Reader, SourceRecord, SourceTaskContext, Worker};
+use klamm_connect::{
+    Error, Outbox, Plugin, Plugins, Reader, SourceRecord, SourceTaskContext, Worker,
+};
 
 use super::wait_for;
 use crate::golden::broker::{Broker, eventually, settings};
@@ -33,7 +35,10 @@ impl Reader for Scripted {
 
     async fn run(self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
         let (count, error) = match self.0.as_str() {
-            "halt" => (&HALTS, Error::new("outer").caused_by(Error::halt("wrong pin 4711"))),
+            "halt" => (
+                &HALTS,
+                Error::new("outer").caused_by(Error::halt("wrong pin 4711")),
+            ),
             "fail" => (&FAILURES, Error::new("on purpose")),
             _ => {
                 context.warnings().set("rows", "some rows are left out");
@@ -53,18 +58,39 @@ async fn worker(broker: &Broker, plugin: Plugin) -> Worker {
         ("klamm.restart.backoff.max.ms", "10"),
         ("scheduled.rebalance.max.delay.ms", "0"),
     ];
-    Worker::distributed(broker.worker_settings(&own), Plugins::built_in().with(plugin)).await.unwrap()
+    Worker::distributed(
+        broker.worker_settings(&own),
+        Plugins::built_in().with(plugin),
+    )
+    .await
+    .unwrap()
 }
 
 #[tokio::test]
 async fn a_halt_is_not_restarted_and_its_trace_has_no_secret() {
     let broker = Broker::start().await;
     let worker = worker(&broker, Plugin::reader::<Scripted>("scripted")).await;
-    let connector = |end| settings(&[("connector.class", "scripted"), ("end", end), ("pin", "4711")]);
-    worker.put_connector("halts", connector("halt")).await.unwrap();
+    let connector = |end| {
+        settings(&[
+            ("connector.class", "scripted"),
+            ("end", end),
+            ("pin", "4711"),
+        ])
+    };
+    worker
+        .put_connector("halts", connector("halt"))
+        .await
+        .unwrap();
     wait_for(&worker, ["halts", "status"], "wrong pin [hidden]").await;
-    worker.put_connector("fails", connector("fail")).await.unwrap();
-    let has_restarted = async || (FAILURES.load(Ordering::Relaxed) > 10).then_some(()).ok_or(String::new());
+    worker
+        .put_connector("fails", connector("fail"))
+        .await
+        .unwrap();
+    let has_restarted = async || {
+        (FAILURES.load(Ordering::Relaxed) > 10)
+            .then_some(())
+            .ok_or(String::new())
+    };
     eventually(has_restarted).await.unwrap();
     assert_eq!(HALTS.load(Ordering::Relaxed), 1);
 }
@@ -82,7 +108,11 @@ async fn a_stored_connector_keeps_running_unless_it_would_expose_data() {
     wait_for(&lenient, ["mask", "status"], "some rows are left out").await;
     lenient.stop().await;
 
-    let strict = worker(&broker, Plugin::reader::<Scripted>("scripted").strict(RULES)).await;
+    let strict = worker(
+        &broker,
+        Plugin::reader::<Scripted>("scripted").strict(RULES),
+    )
+    .await;
     wait_for(&strict, ["mask", "status"], r#""id":0,"state":"FAILED""#).await;
     wait_for(
         &strict,
@@ -92,9 +122,15 @@ async fn a_stored_connector_keeps_running_unless_it_would_expose_data() {
     .await;
     wait_for(&strict, ["zone", "status"], r#""id":0,"state":"RUNNING""#).await;
     for name in ["mask", "zone"] {
-        let refusal = strict.put_connector("new", connector(name)).await.unwrap_err();
+        let refusal = strict
+            .put_connector("new", connector(name))
+            .await
+            .unwrap_err();
         assert!(refusal.to_string().contains("does not obey"), "{refusal}");
     }
-    strict.put_connector("new", connector("colour")).await.unwrap();
+    strict
+        .put_connector("new", connector("colour"))
+        .await
+        .unwrap();
     wait_for(&strict, ["new", "status"], "colour is no setting").await;
 }

@@ -22,7 +22,9 @@ async fn worker(broker: &Broker, more: &[(&str, &str)]) -> Worker {
     let plugins = Plugins::built_in()
         .with(Plugin::source::<numbers::Numbers>("numbers"))
         .with(Plugin::writer::<topic_ids::Checker>("topic-ids"));
-    Worker::distributed(broker.worker_settings(&[&own, more].concat()), plugins).await.unwrap()
+    Worker::distributed(broker.worker_settings(&[&own, more].concat()), plugins)
+        .await
+        .unwrap()
 }
 
 /// Waits until the answer for a path below `/connectors` contains a text, and returns it.
@@ -33,7 +35,11 @@ async fn wait_for(worker: &Worker, path: [&str; 2], text: &str) -> Value {
             .call("GET", &["connectors", path[0], path[1]], "", None)
             .await
             .map_err(|it| it.to_string())?;
-        if answer.to_string().contains(text) { Ok(()) } else { Err(format!("{answer} lacks {text}")) }
+        if answer.to_string().contains(text) {
+            Ok(())
+        } else {
+            Err(format!("{answer} lacks {text}"))
+        }
     };
     eventually(check).await.unwrap();
     answer

@@ -44,9 +44,16 @@ pub(super) struct Counting {
 impl SourceTask for Counting {
     async fn start(_: Config, context: SourceTaskContext) -> Result<Self, Error> {
         let partition = Map::from([("task", (context.task() as i64).into())]);
-        let next =
-            context.offset(&partition).await?.map_or(0, |it| it.get("last").unwrap().as_i64().unwrap() + 1);
-        Ok(Self { context, partition, numbers: next..next + NUMBERS_PER_LIFE, has_aborted: false })
+        let next = context
+            .offset(&partition)
+            .await?
+            .map_or(0, |it| it.get("last").unwrap().as_i64().unwrap() + 1);
+        Ok(Self {
+            context,
+            partition,
+            numbers: next..next + NUMBERS_PER_LIFE,
+            has_aborted: false,
+        })
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
@@ -56,9 +63,14 @@ impl SourceTask for Counting {
             transactions.abort();
             return Ok(self.record(-7));
         }
-        let number = self.numbers.next().unwrap_or_else(|| std::panic::resume_unwind(Box::new("on purpose")));
-        if let Some(transactions) =
-            self.context.transactions().filter(|_| number % NUMBERS_PER_TRANSACTION == 0)
+        let number = self
+            .numbers
+            .next()
+            .unwrap_or_else(|| std::panic::resume_unwind(Box::new("on purpose")));
+        if let Some(transactions) = self
+            .context
+            .transactions()
+            .filter(|_| number % NUMBERS_PER_TRANSACTION == 0)
         {
             transactions.commit();
         }
@@ -68,7 +80,10 @@ impl SourceTask for Counting {
 
 impl Counting {
     fn record(&self, number: i64) -> Vec<SourceRecord> {
-        let record = SourceRecord::new(format!("numbers-{}", self.context.task()), number.to_string());
+        let record = SourceRecord::new(
+            format!("numbers-{}", self.context.task()),
+            number.to_string(),
+        );
         vec![record.at(self.partition.clone(), Map::from([("last", number.into())]))]
     }
 }

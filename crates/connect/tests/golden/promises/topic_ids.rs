@@ -26,7 +26,10 @@ impl Writer for Checker {
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
         for record in records {
-            let (own, told) = (record.value.value.as_str().unwrap(), self.0.topic_id("t").unwrap());
+            let (own, told) = (
+                record.value.value.as_str().unwrap(),
+                self.0.topic_id("t").unwrap(),
+            );
             if own != told {
                 return Err(Error::halt(format!("got {own} under the id {told}")));
             }
@@ -46,14 +49,34 @@ async fn a_sink_opens_a_recreated_topic_before_it_gets_its_records() {
     ];
     let worker = worker(&broker, &own).await;
     for round in 0..5 {
-        broker.admin.create_topics(&[NewTopic::new("t")], false).await.unwrap().remove(0).1.unwrap();
-        let described = async || broker.admin.describe_topics(["t"]).await.unwrap().remove(0).1;
-        eventually(async || described().await.map(drop).map_err(|it| it.to_string())).await.unwrap();
+        broker
+            .admin
+            .create_topics(&[NewTopic::new("t")], false)
+            .await
+            .unwrap()
+            .remove(0)
+            .1
+            .unwrap();
+        let described = async || {
+            broker
+                .admin
+                .describe_topics(["t"])
+                .await
+                .unwrap()
+                .remove(0)
+                .1
+        };
+        eventually(async || described().await.map(drop).map_err(|it| it.to_string()))
+            .await
+            .unwrap();
         let id = described().await.unwrap().id.to_string();
         broker.produce("t", &json!([{ "value": id }])).await;
         if round == 0 {
             let connector = [("connector.class", "topic-ids"), ("topics", "t")];
-            worker.put_connector("c", settings(&connector)).await.unwrap();
+            worker
+                .put_connector("c", settings(&connector))
+                .await
+                .unwrap();
         }
         let status = wait_for(&worker, ["c", "status"], &format!("got {id}")).await;
         assert_eq!(status["tasks"][0]["state"], "RUNNING", "{status}");

@@ -30,7 +30,11 @@ impl Coverage {
     /// [`take_record`](Self::take_record), and reads the job's first chunk only after that.
     pub(crate) fn begin_closing(&self, job: &Job, output: Output<'_>) -> bool {
         let (table, state) = (dotted(job), &mut *self.state());
-        if !job.is_requested || job.filter.is_some() || !job.after.is_empty() || !state.has_gap(&table) {
+        if !job.is_requested
+            || job.filter.is_some()
+            || !job.after.is_empty()
+            || !state.has_gap(&table)
+        {
             return false;
         }
         if let Some(obstacle) = output.obstacle {
@@ -47,7 +51,9 @@ impl Coverage {
             step: SweepStep::Mark,
             topic: output.topic,
             shows_rows: output.shows_rows,
-            origin: origin.map(|(field, value)| (field.to_owned(), value.to_owned())).into(),
+            origin: origin
+                .map(|(field, value)| (field.to_owned(), value.to_owned()))
+                .into(),
         };
         state.order(table, order);
         true
@@ -58,14 +64,25 @@ impl Coverage {
         let (table, state) = (dotted(job), &mut *self.state());
         let is_complete = job.is_requested && job.filter.is_none() && output.obstacle.is_none();
         if let Some(mark) = state.mark(&table, output).filter(|_| is_complete).cloned() {
-            state.order(table, SweepOrder { step: SweepStep::Sweep, shows_rows: output.shows_rows, ..mark });
+            state.order(
+                table,
+                SweepOrder {
+                    step: SweepStep::Sweep,
+                    shows_rows: output.shows_rows,
+                    ..mark
+                },
+            );
         }
     }
 
     /// Takes the outcomes of the worker's sweeps.
     pub(super) fn close_gaps(&self, state: &mut State) {
         for SweepOutcome { id, problem } in self.sweeps.take() {
-            let Some((table, _)) = state.closing.extract_if(.., |_, order| order.id == id).next() else {
+            let Some((table, _)) = state
+                .closing
+                .extract_if(.., |_, order| order.id == id)
+                .next()
+            else {
                 continue;
             };
             state.is_unstored = true;
@@ -73,7 +90,10 @@ impl Coverage {
                 self.warn_of_remains(&table, &problem);
                 continue;
             }
-            for gap in state.gaps.extract_if(.., |gap| gap.table == table && !gap.is_lasting) {
+            for gap in state
+                .gaps
+                .extract_if(.., |gap| gap.table == table && !gap.is_lasting)
+            {
                 tracing::info!("a snapshot has closed gap {} in {table}", gap.id);
             }
             self.show(state);
@@ -95,24 +115,33 @@ impl State {
         let mut closing = std::mem::take(&mut self.closing);
         let stored_count = closing.len();
         closing.retain(|table, _| self.has_gap(table));
-        self.orders = closing.values().filter(|order| order.step == SweepStep::Sweep).cloned().collect();
+        self.orders = closing
+            .values()
+            .filter(|order| order.step == SweepStep::Sweep)
+            .cloned()
+            .collect();
         self.is_unstored |= closing.len() < stored_count || !self.orders.is_empty();
         self.closing = closing;
     }
 
     pub(super) fn give_up_closing(&mut self, table: &str) {
         let count = self.closing.len();
-        self.closing.retain(|closing, _| closing != table && table != ALL_TABLES);
+        self.closing
+            .retain(|closing, _| closing != table && table != ALL_TABLES);
         self.is_unstored |= self.closing.len() < count;
     }
 
     fn has_gap(&self, table: &str) -> bool {
-        self.gaps.iter().any(|gap| [table, ALL_TABLES, FURTHER_TABLES].contains(&gap.table.as_str()))
+        self.gaps
+            .iter()
+            .any(|gap| [table, ALL_TABLES, FURTHER_TABLES].contains(&gap.table.as_str()))
     }
 
     /// A mark holds for any later snapshot too, as long as no gap opens.
     fn mark(&self, table: &str, output: &Output<'_>) -> Option<&SweepOrder> {
-        self.closing.get(table).filter(|order| order.step == SweepStep::Mark && order.topic == output.topic)
+        self.closing
+            .get(table)
+            .filter(|order| order.step == SweepStep::Mark && order.topic == output.topic)
     }
 
     fn order(&mut self, table: String, order: SweepOrder) {
@@ -122,7 +151,12 @@ impl State {
     }
 }
 
-fn dotted(Job { table: (namespace, table), .. }: &Job) -> String {
+fn dotted(
+    Job {
+        table: (namespace, table),
+        ..
+    }: &Job,
+) -> String {
     format!("{namespace}.{table}")
 }
 
@@ -138,7 +172,12 @@ mod tests {
     use super::*;
 
     fn job(is_requested: bool) -> Job {
-        Job { table: ("d".to_owned(), "t".to_owned()), filter: None, after: Vec::new(), is_requested }
+        Job {
+            table: ("d".to_owned(), "t".to_owned()),
+            filter: None,
+            after: Vec::new(),
+            is_requested,
+        }
     }
 
     fn output() -> Output<'static> {
@@ -158,24 +197,48 @@ mod tests {
     #[tokio::test]
     async fn a_requested_snapshot_closes_a_gap_once_its_sweep_has_ended_also_after_a_restart() {
         let (first, _) = start(&[], None).await;
-        assert!(!first.begin_closing(&job(true), output()), "there is no gap");
+        assert!(
+            !first.begin_closing(&job(true), output()),
+            "there is no gap"
+        );
         first.open_gap("d.t", "7", "it was truncated");
         first.open_lasting_gap("d.t", "8", "it has got a cascading foreign key");
         assert!(!first.begin_closing(&job(false), output()));
-        assert!(!first.begin_closing(&Job { filter: Some("id > 5".to_owned()), ..job(true) }, output()));
+        assert!(!first.begin_closing(
+            &Job {
+                filter: Some("id > 5".to_owned()),
+                ..job(true)
+            },
+            output()
+        ));
         assert!(first.begin_closing(&job(true), output()));
-        assert!(!first.begin_closing(&job(true), output()), "it has its mark");
+        assert!(
+            !first.begin_closing(&job(true), output()),
+            "it has its mark"
+        );
         first.end_closing(&job(true), &output());
 
         let (second, context) = start(&[], first.take_record()).await;
         let [sweep] = &orders(second.take_record().as_ref())[..] else {
             panic!("the sweep is ordered again")
         };
-        assert_eq!((sweep.step, context.gauges().gaps()), (SweepStep::Sweep, Some(2)));
-        context.sweeps().add(SweepOutcome { id: sweep.id.clone(), problem: None });
+        assert_eq!(
+            (sweep.step, context.gauges().gaps()),
+            (SweepStep::Sweep, Some(2))
+        );
+        context.sweeps().add(SweepOutcome {
+            id: sweep.id.clone(),
+            problem: None,
+        });
         let (_, restarted) = start(&[], second.take_record()).await;
-        for messages in [context.warnings().messages(), restarted.warnings().messages()] {
-            assert!(matches!(&messages[..], [only] if only.contains("cascading")), "{messages:?}");
+        for messages in [
+            context.warnings().messages(),
+            restarted.warnings().messages(),
+        ] {
+            assert!(
+                matches!(&messages[..], [only] if only.contains("cascading")),
+                "{messages:?}"
+            );
         }
     }
 
@@ -187,6 +250,12 @@ mod tests {
         coverage.take_record();
         coverage.open_gap("d.t", "7", "the log is read again");
         coverage.end_closing(&job(true), &output());
-        assert_eq!((orders(coverage.take_record().as_ref()), context.gauges().gaps()), (Vec::new(), Some(1)));
+        assert_eq!(
+            (
+                orders(coverage.take_record().as_ref()),
+                context.gauges().gaps()
+            ),
+            (Vec::new(), Some(1))
+        );
     }
 }

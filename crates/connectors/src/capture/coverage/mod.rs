@@ -21,7 +21,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::unstable::{
-    ACCEPTED_GAPS as ACCEPTED_IDS, GAPS_PART, SourceGauges, SweepOrder, SweepOutcomes, WrittenTopics,
+    ACCEPTED_GAPS as ACCEPTED_IDS, GAPS_PART, SourceGauges, SweepOrder, SweepOutcomes,
+    WrittenTopics,
 };
 use klamm_connect_api::{Error, SourceRecord, SourceTaskContext, Warnings};
 use serde::{Deserialize, Serialize};
@@ -80,14 +81,23 @@ impl Coverage {
     pub(crate) fn config() -> ConfigDef {
         let list = |name, doc| Setting::list(name).default("").doc(doc);
         ConfigDef::new()
-            .define(list(ACCEPTED_IDS, "The ids of gaps that the status need no longer show."))
-            .define(list(ACCEPTED_TABLES, "Patterns for tables whose gaps are only logged."))
+            .define(list(
+                ACCEPTED_IDS,
+                "The ids of gaps that the status need no longer show.",
+            ))
+            .define(list(
+                ACCEPTED_TABLES,
+                "Patterns for tables whose gaps are only logged.",
+            ))
     }
 
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
         let prefix: String = config.get("topic.prefix")?;
         Ok(Self {
-            partition: Map::from([("server", prefix.as_str().into()), ("part", GAPS_PART.into())]),
+            partition: Map::from([
+                ("server", prefix.as_str().into()),
+                ("part", GAPS_PART.into()),
+            ]),
             prefix,
             accepted_ids: config.get(ACCEPTED_IDS)?,
             accepted_tables: Patterns::of_setting(config, ACCEPTED_TABLES)?,
@@ -104,13 +114,22 @@ impl Coverage {
         (self.warnings, self.gauges) = (context.warnings().clone(), context.gauges().clone());
         (self.sweeps, self.topics) = (context.sweeps().clone(), context.written_topics().clone());
         let stored = context.offset(&self.partition).await?;
-        let json = |name: &str| stored.as_ref().and_then(|offset| offset.get(name)).and_then(Value::as_str);
+        let json = |name: &str| {
+            stored
+                .as_ref()
+                .and_then(|offset| offset.get(name))
+                .and_then(Value::as_str)
+        };
         let malformed = |_| Error::halt("the stored gaps are malformed; remove that offset");
-        let mut gaps: Vec<Gap> = serde_json::from_str(json("gaps").unwrap_or("[]")).map_err(malformed)?;
+        let mut gaps: Vec<Gap> =
+            serde_json::from_str(json("gaps").unwrap_or("[]")).map_err(malformed)?;
         let keys = serde_json::from_str(json("keys").unwrap_or("{}")).map_err(malformed)?;
         let closing = serde_json::from_str(json("closing").unwrap_or("{}")).map_err(malformed)?;
         let topic_ids = serde_json::from_str(json("topics").unwrap_or("{}")).map_err(malformed)?;
-        let stopped = stored.as_ref().and_then(|offset| offset.get("stopped")).and_then(Value::as_i64);
+        let stopped = stored
+            .as_ref()
+            .and_then(|offset| offset.get("stopped"))
+            .and_then(Value::as_i64);
         let stored_count = gaps.len();
         gaps.retain(|gap| !self.accepts(gap));
         let state = &mut *self.state();
@@ -163,7 +182,10 @@ impl Coverage {
         // earlier id does not hide this gap.
         if state.gaps.len() >= GAPS_MAX {
             state.gaps.truncate(GAPS_MAX);
-            (gap.table, gap.reason) = (FURTHER_TABLES.to_owned(), "the worker's log names them".to_owned());
+            (gap.table, gap.reason) = (
+                FURTHER_TABLES.to_owned(),
+                "the worker's log names them".to_owned(),
+            );
             gap.is_lasting = true;
         }
         state.gaps.push(gap);
@@ -191,15 +213,19 @@ impl Coverage {
             earlier
         };
         if let Some(earlier) = earlier.filter(|earlier| *earlier != key_hash) {
-            let reason =
-                format!("its key has become ({fields}), and its earlier records stay under their old keys");
+            let reason = format!(
+                "its key has become ({fields}), and its earlier records stay under their old keys"
+            );
             self.open_lasting_gap(table, &format!("key {earlier} {key_hash}"), &reason);
         }
     }
 
     /// Notes that the settings have begun to include a table. That is a gap if the table has had records before.
     pub(crate) fn note_inclusion(&self, table: &str) {
-        let is_known = self.state().keys.contains_key(&twox_hash::XxHash3_64::oneshot(table.as_bytes()));
+        let is_known = self
+            .state()
+            .keys
+            .contains_key(&twox_hash::XxHash3_64::oneshot(table.as_bytes()));
         if is_known {
             self.open_gap_now(
                 table,
@@ -247,13 +273,19 @@ impl Coverage {
             let keys = serde_json::to_string(&state.keys).expect("numbers are JSON");
             let mut offset = Map::from([("gaps", gaps.into()), ("keys", keys.into())]);
             if !state.topic_ids.is_empty() {
-                offset.insert("topics", serde_json::to_string(&state.topic_ids).expect("numbers are JSON"));
+                offset.insert(
+                    "topics",
+                    serde_json::to_string(&state.topic_ids).expect("numbers are JSON"),
+                );
             }
             if state.stopped_tables > 0 {
                 offset.insert("stopped", state.stopped_tables as i64);
             }
             if !state.closing.is_empty() {
-                offset.insert("closing", serde_json::to_string(&state.closing).expect("texts are JSON"));
+                offset.insert(
+                    "closing",
+                    serde_json::to_string(&state.closing).expect("texts are JSON"),
+                );
             }
             let record = SourceRecord::offset_only(self.partition.clone(), offset);
             SweepOrder::attach(&std::mem::take(&mut state.orders), record)
@@ -261,21 +293,31 @@ impl Coverage {
     }
 
     fn accepts(&self, gap: &Gap) -> bool {
-        self.accepted_ids.contains(&gap.id) || self.accepted_tables.matches(&gap.table).unwrap_or(false)
+        self.accepted_ids.contains(&gap.id)
+            || self.accepted_tables.matches(&gap.table).unwrap_or(false)
     }
 
     fn show(&self, state: &State) {
-        self.gauges.set_gaps(state.gaps.len() + state.stopped_tables);
+        self.gauges
+            .set_gaps(state.gaps.len() + state.stopped_tables);
         for index in 0..GAPS_SHOWN_MAX {
             // Subjects are shown in their order, and the blank puts these first.
             let subject = format!(" gap {index:02}");
-            let Some(Gap { id, table, reason, is_lasting }) = state.gaps.get(index) else {
+            let Some(Gap {
+                id,
+                table,
+                reason,
+                is_lasting,
+            }) = state.gaps.get(index)
+            else {
                 self.warnings.clear(&subject);
                 continue;
             };
             let advice = match is_lasting {
                 true => "Bring the copies up to date, and then",
-                false => "Request a snapshot of the table, which also deletes the rows that it has lost; or",
+                false => {
+                    "Request a snapshot of the table, which also deletes the rows that it has lost; or"
+                }
             };
             self.warnings.set(
                 &subject,
@@ -283,8 +325,9 @@ impl Coverage {
             );
         }
         if state.gaps.len() > GAPS_SHOWN_MAX {
-            let message =
-                format!("there are further gaps; the offsets list them, and {ACCEPTED_TABLES} accepts many");
+            let message = format!(
+                "there are further gaps; the offsets list them, and {ACCEPTED_TABLES} accepts many"
+            );
             self.warnings.set(" gaps", &message);
         } else {
             self.warnings.clear(" gaps");
@@ -308,10 +351,13 @@ mod tests {
         settings: &[(&str, &str)],
         stored: Option<SourceRecord>,
     ) -> (Coverage, SourceTaskContext) {
-        let offsets =
-            OffsetReader::fixed(stored.map(|record| (record.source_partition, record.source_offset)));
-        let (mut coverage, context) =
-            (common(settings).unwrap().coverage, SourceTaskContext::detached(offsets));
+        let offsets = OffsetReader::fixed(
+            stored.map(|record| (record.source_partition, record.source_offset)),
+        );
+        let (mut coverage, context) = (
+            common(settings).unwrap().coverage,
+            SourceTaskContext::detached(offsets),
+        );
         coverage.load(&context).await.unwrap();
         (coverage, context)
     }
@@ -319,21 +365,35 @@ mod tests {
     #[tokio::test]
     async fn a_gap_outlasts_restarts_until_its_id_or_its_table_is_accepted() {
         let (first, context) = start(&[], None).await;
-        assert_eq!((context.gauges().gaps(), first.take_record()), (Some(0), None));
+        assert_eq!(
+            (context.gauges().gaps(), first.take_record()),
+            (Some(0), None)
+        );
         for (table, place) in [("d.t", "7"), ("d.t", "7"), ("d.t", "9"), ("d.u", "7")] {
             first.open_gap(table, place, "it was dropped");
         }
         let (stored, messages) = (first.take_record(), context.warnings().messages());
         assert_eq!((context.gauges().gaps(), messages.len()), (Some(3), 3));
-        assert_eq!(start(&[], stored.clone()).await.1.warnings().messages(), messages);
+        assert_eq!(
+            start(&[], stored.clone()).await.1.warnings().messages(),
+            messages
+        );
 
         let id = messages[0].split(' ').nth(1).unwrap();
-        let (second, context) = start(&[(ACCEPTED_IDS, id), (ACCEPTED_TABLES, "d.u")], stored).await;
+        let (second, context) =
+            start(&[(ACCEPTED_IDS, id), (ACCEPTED_TABLES, "d.u")], stored).await;
         second.open_gap("d.t", "7", "the log is read again");
         second.open_gap("d.u", "11", "it was dropped");
         second.set_stopped_tables(2);
         assert_eq!(context.gauges().gaps(), Some(3));
-        assert_eq!(start(&[], second.take_record()).await.1.warnings().messages(), messages[1..2]);
+        assert_eq!(
+            start(&[], second.take_record())
+                .await
+                .1
+                .warnings()
+                .messages(),
+            messages[1..2]
+        );
     }
 
     #[tokio::test]
@@ -355,8 +415,11 @@ mod tests {
     #[tokio::test]
     async fn gaps_beyond_the_limit_stay_as_one() {
         let (first, _) = start(&[], None).await;
-        (0..2 * GAPS_MAX).for_each(|place| first.open_gap("d.t", &place.to_string(), "it was truncated"));
+        (0..2 * GAPS_MAX)
+            .for_each(|place| first.open_gap("d.t", &place.to_string(), "it was truncated"));
         let (_, context) = start(&[(ACCEPTED_TABLES, "d.t")], first.take_record()).await;
-        assert!(matches!(&context.warnings().messages()[..], [only] if only.contains(FURTHER_TABLES)));
+        assert!(
+            matches!(&context.warnings().messages()[..], [only] if only.contains(FURTHER_TABLES))
+        );
     }
 }

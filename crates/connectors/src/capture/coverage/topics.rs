@@ -11,7 +11,13 @@ impl Coverage {
     /// Notes that the task begins without a position in the log. That is a gap if the connector has written before.
     pub(crate) fn note_beginning(&self) {
         let is_noted = self.state().gaps.iter().any(|gap| gap.table == ALL_TABLES);
-        if !is_noted && self.topics.earlier().iter().any(|topic| self.table_of(topic).is_some()) {
+        if !is_noted
+            && self
+                .topics
+                .earlier()
+                .iter()
+                .any(|topic| self.table_of(topic).is_some())
+        {
             let reason = "the offsets were reset, so the rows that were deleted before the new beginning may have no \
                           events";
             self.open_gap_now(ALL_TABLES, reason);
@@ -20,11 +26,17 @@ impl Coverage {
 
     /// Compares the ids that the worker has found with the stored ones.
     pub(super) fn check_topics(&self) {
-        let Some(found) = self.topics.take_ids() else { return };
+        let Some(found) = self.topics.take_ids() else {
+            return;
+        };
         for (topic, id) in &found.topics {
-            let Some(table) = self.table_of(topic) else { continue };
+            let Some(table) = self.table_of(topic) else {
+                continue;
+            };
             let name_hash = XxHash3_64::oneshot(format!("{} {topic}", found.cluster_id).as_bytes());
-            let id_hash = id.as_ref().map(|id| XxHash3_64::oneshot(id.as_bytes()) as u32);
+            let id_hash = id
+                .as_ref()
+                .map(|id| XxHash3_64::oneshot(id.as_bytes()) as u32);
             if let Some(earlier) = self.replace_topic_id(name_hash, id_hash) {
                 let reason = format!(
                     "its topic {topic} was deleted, so it lacks the earlier rows, and a snapshot cannot delete those \
@@ -51,7 +63,9 @@ impl Coverage {
 
     /// Returns what follows the prefix and its delimiter. `None` for other topics, such as that of heartbeats.
     fn table_of<'t>(&self, topic: &'t str) -> Option<&'t str> {
-        topic.strip_prefix(&self.prefix)?.strip_prefix(['.', '_', '-'])
+        topic
+            .strip_prefix(&self.prefix)?
+            .strip_prefix(['.', '_', '-'])
     }
 }
 
@@ -64,13 +78,20 @@ mod tests {
     #[tokio::test]
     async fn a_topic_with_another_id_is_a_gap_unless_it_is_in_another_cluster() {
         let (mut stored, mut counts) = (None, Vec::new());
-        for (cluster, id) in
-            [("a", Some("1")), ("b", Some("2")), ("b", Some("3")), ("b", None), ("b", Some("4"))]
-        {
+        for (cluster, id) in [
+            ("a", Some("1")),
+            ("b", Some("2")),
+            ("b", Some("3")),
+            ("b", None),
+            ("b", Some("4")),
+        ] {
             let (coverage, context) = start(&[], stored.clone()).await;
             let topics = [format!("{}.d.t", coverage.prefix), "heartbeats".to_owned()];
             let topics = topics.map(|topic| (topic, id.map(str::to_owned))).into();
-            context.written_topics().set_ids(TopicIds { cluster_id: cluster.to_owned(), topics });
+            context.written_topics().set_ids(TopicIds {
+                cluster_id: cluster.to_owned(),
+                topics,
+            });
             stored = coverage.take_record().or(stored);
             counts.extend(context.gauges().gaps());
         }

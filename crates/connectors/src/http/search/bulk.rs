@@ -122,11 +122,11 @@ impl Bulk {
         match self.nodes.ask(Method::GET, "", String::new()).await? {
             (403, _) => Ok(Vec::new()),
             (_, answer) => {
-                let is_server =
-                    serde_json::from_slice::<Json>(&answer?).is_ok_and(|it| it["version"].is_object());
-                Ok(Vec::from_iter(
-                    (!is_server).then(|| Problem::error("connection.url is no OpenSearch or Elasticsearch")),
-                ))
+                let is_server = serde_json::from_slice::<Json>(&answer?)
+                    .is_ok_and(|it| it["version"].is_object());
+                Ok(Vec::from_iter((!is_server).then(|| {
+                    Problem::error("connection.url is no OpenSearch or Elasticsearch")
+                })))
             }
         }
     }
@@ -135,17 +135,28 @@ impl Bulk {
         self.outdated.clear();
         for action in actions {
             if !(1..=ID_BYTES_MAX).contains(&action.id.len()) {
-                return Err(Error::data(format!("the id of a document must have 1 to {ID_BYTES_MAX} bytes")));
+                return Err(Error::data(format!(
+                    "the id of a document must have 1 to {ID_BYTES_MAX} bytes"
+                )));
             }
             if let Some(schema) = &action.schema {
-                self.mappings.ensure(&mut self.nodes, &action.index, schema, self.context.warnings()).await?;
+                self.mappings
+                    .ensure(
+                        &mut self.nodes,
+                        &action.index,
+                        schema,
+                        self.context.warnings(),
+                    )
+                    .await?;
             }
         }
         while !actions.is_empty() {
             // An action that reads its document has to wait for the earlier ones on that document.
             let mut named = HashSet::new();
-            let count =
-                actions.iter().take_while(|it| named.insert((&it.index, &it.id)) || !it.reads()).count();
+            let count = actions
+                .iter()
+                .take_while(|it| named.insert((&it.index, &it.id)) || !it.reads())
+                .count();
             self.settle(&actions[..count]).await?;
             actions = &actions[count..];
         }
@@ -158,7 +169,9 @@ impl Bulk {
                 return Ok(());
             }
         }
-        Err(Error::retriable("another client keeps changing the documents that this task writes"))
+        Err(Error::retriable(
+            "another client keeps changing the documents that this task writes",
+        ))
     }
 
     /// Returns whether no action has met a conflict that a repeat resolves.
@@ -169,18 +182,32 @@ impl Bulk {
             items: Vec<BTreeMap<String, Outcome>>,
         }
         let (mut stored, mut body) = (self.read(actions).await?.into_iter(), String::new());
-        self.last_version = self.last_version.max(jiff::Timestamp::now().as_microsecond());
+        self.last_version = self
+            .last_version
+            .max(jiff::Timestamp::now().as_microsecond());
         for action in actions {
             self.last_version = self.last_version.saturating_add(1);
-            body += &action.lines(self.last_version, action.reads().then(|| stored.next()).flatten())?;
+            body += &action.lines(
+                self.last_version,
+                action.reads().then(|| stored.next()).flatten(),
+            )?;
         }
         self.context.confirm_assignment().await?;
-        let answer =
-            self.nodes.ask(Method::POST, "_bulk?filter_path=items.*.status,items.*.error", body).await?.1?;
+        let answer = self
+            .nodes
+            .ask(
+                Method::POST,
+                "_bulk?filter_path=items.*.status,items.*.error",
+                body,
+            )
+            .await?
+            .1?;
         let response: Response =
             serde_json::from_slice(&answer).context("connection.url gave no bulk response")?;
         if response.items.len() != actions.len() {
-            return Err(Error::new("connection.url did not answer for each document"));
+            return Err(Error::new(
+                "connection.url did not answer for each document",
+            ));
         }
         let mut is_settled = true;
         for (action, (name, outcome)) in actions.iter().zip(response.items.into_iter().flatten()) {
@@ -199,12 +226,23 @@ impl Bulk {
             let has_source = matches!(action.operation, Operation::Replace { .. });
             json!({ "_index": action.index, "_id": action.id, "_source": has_source })
         };
-        let questions: Vec<_> = actions.iter().filter(|action| action.reads()).map(question).collect();
+        let questions: Vec<_> = actions
+            .iter()
+            .filter(|action| action.reads())
+            .map(question)
+            .collect();
         if questions.is_empty() {
             return Ok(Vec::new());
         }
-        let answer =
-            self.nodes.ask(Method::POST, "_mget", json!({ "docs": questions }).to_string()).await?.1?;
+        let answer = self
+            .nodes
+            .ask(
+                Method::POST,
+                "_mget",
+                json!({ "docs": questions }).to_string(),
+            )
+            .await?
+            .1?;
         let Response { docs } =
             serde_json::from_slice(&answer).context("connection.url gave no documents")?;
         match docs
@@ -212,10 +250,13 @@ impl Bulk {
             .filter_map(|it| it.error.as_ref())
             .find(|it| it["type"] != "index_not_found_exception")
         {
-            Some(error) => Err(Error::retriable(format!("could not read a document: {}", error["reason"]))),
-            None if docs.len() != questions.len() => {
-                Err(Error::new("connection.url did not answer for each document"))
-            }
+            Some(error) => Err(Error::retriable(format!(
+                "could not read a document: {}",
+                error["reason"]
+            ))),
+            None if docs.len() != questions.len() => Err(Error::new(
+                "connection.url did not answer for each document",
+            )),
             None => Ok(docs),
         }
     }
@@ -227,7 +268,9 @@ impl Bulk {
         name: &str,
         Outcome { status, error }: Outcome,
     ) -> Result<bool, Error> {
-        let Some(error) = error.filter(|_| (name, status) != ("delete", 404)) else { return Ok(true) };
+        let Some(error) = error.filter(|_| (name, status) != ("delete", 404)) else {
+            return Ok(true);
+        };
         let kind = error["type"].as_str().unwrap_or_default();
         let reason = error["reason"].as_str().unwrap_or_default();
         let stored: Option<i64> = reason
@@ -241,14 +284,19 @@ impl Bulk {
                     action.index
                 )));
             }
-            if let (true, Some(own), Some(stored)) = (self.has_offset_versions, action.version, stored) {
-                self.outdated.insert((action.index.clone(), action.id.clone(), own), stored);
+            if let (true, Some(own), Some(stored)) =
+                (self.has_offset_versions, action.version, stored)
+            {
+                self.outdated
+                    .insert((action.index.clone(), action.id.clone(), own), stored);
             } else {
                 let message = format!(
                     "records were not written to {}, whose documents have higher versions",
                     action.index
                 );
-                self.context.warnings().set(&format!("versions {}", action.index), &message);
+                self.context
+                    .warnings()
+                    .set(&format!("versions {}", action.index), &message);
             }
             return Ok(true);
         }
@@ -259,8 +307,15 @@ impl Bulk {
         let is_of_document = DOCUMENT_ERRORS.contains(&kind)
             || (kind == "illegal_argument_exception"
                 && DOCUMENT_REASONS.iter().any(|part| reason.contains(part)));
-        let error = refusal(status, format!("could not {name} a document: {kind}: {reason}"));
-        Err(if error.is_data() && !is_of_document { Error::new(error.message()) } else { error })
+        let error = refusal(
+            status,
+            format!("could not {name} a document: {kind}: {reason}"),
+        );
+        Err(if error.is_data() && !is_of_document {
+            Error::new(error.message())
+        } else {
+            error
+        })
     }
 }
 
@@ -276,35 +331,56 @@ impl Action {
     /// Returns its lines of a bulk request.
     fn lines(&self, time: i64, stored: Option<Stored>) -> Result<String, Error> {
         let head = |name: &str, mut fields: Json| {
-            (fields["_index"], fields["_id"]) = (self.index.as_str().into(), self.id.as_str().into());
+            (fields["_index"], fields["_id"]) =
+                (self.index.as_str().into(), self.id.as_str().into());
             json!({ name: fields })
         };
         let versioned = |name| {
-            head(name, json!({ "version": self.version.unwrap_or(time), "version_type": "external_gte" }))
+            head(
+                name,
+                json!({ "version": self.version.unwrap_or(time), "version_type": "external_gte" }),
+            )
         };
-        Ok(match (&self.operation, stored.filter(|stored| stored.found)) {
-            (Operation::Delete, _) => format!("{}\n", versioned("delete")),
-            (Operation::Replace { document, .. }, None) => format!("{}\n{document}\n", versioned("index")),
-            (Operation::Replace { document, kept }, Some(stored)) => {
-                format!("{}\n{}\n", versioned("index"), completed(document, kept, stored)?)
-            }
-            (Operation::Merge { document }, None) => format!("{}\n{document}\n", head("create", json!({}))),
-            (Operation::Merge { document }, Some(stored)) => {
-                let condition = json!({ "if_seq_no": stored.sequence, "if_primary_term": stored.term });
-                format!("{}\n{{\"doc\":{document}}}\n", head("update", condition))
-            }
-        })
+        Ok(
+            match (&self.operation, stored.filter(|stored| stored.found)) {
+                (Operation::Delete, _) => format!("{}\n", versioned("delete")),
+                (Operation::Replace { document, .. }, None) => {
+                    format!("{}\n{document}\n", versioned("index"))
+                }
+                (Operation::Replace { document, kept }, Some(stored)) => {
+                    format!(
+                        "{}\n{}\n",
+                        versioned("index"),
+                        completed(document, kept, stored)?
+                    )
+                }
+                (Operation::Merge { document }, None) => {
+                    format!("{}\n{document}\n", head("create", json!({})))
+                }
+                (Operation::Merge { document }, Some(stored)) => {
+                    let condition =
+                        json!({ "if_seq_no": stored.sequence, "if_primary_term": stored.term });
+                    format!("{}\n{{\"doc\":{document}}}\n", head("update", condition))
+                }
+            },
+        )
     }
 }
 
 /// Adds the stored fields as their text, so that their numbers keep all digits.
 fn completed(document: &str, kept: &[String], stored: Stored) -> Result<String, Error> {
     const FAILED: &str = "could not keep the unchanged fields of a document";
-    let mut source = stored.source.ok_or("its index stores no _source").context(FAILED)?;
-    let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(document).context(FAILED)?;
+    let mut source = stored
+        .source
+        .ok_or("its index stores no _source")
+        .context(FAILED)?;
+    let mut fields: BTreeMap<String, Box<RawValue>> =
+        serde_json::from_str(document).context(FAILED)?;
     fields.extend(kept.iter().filter_map(|name| source.remove_entry(name)));
     // Another client may have stored the document with line breaks, which would end it in a bulk request.
-    Ok(serde_json::to_string(&fields).context(FAILED)?.replace(['\n', '\r'], " "))
+    Ok(serde_json::to_string(&fields)
+        .context(FAILED)?
+        .replace(['\n', '\r'], " "))
 }
 
 #[cfg(test)]
@@ -326,7 +402,14 @@ mod tests {
             let reason = format!(
                 "[a]: version conflict, current version [{stored}] is higher than the one provided [3]"
             );
-            bulk.judge(&action, "delete", Outcome { status: 409, error: Some(json!({ "reason": reason })) })
+            bulk.judge(
+                &action,
+                "delete",
+                Outcome {
+                    status: 409,
+                    error: Some(json!({ "reason": reason })),
+                },
+            )
         };
         assert!(judge(4).unwrap());
         assert!(judge(1_700_000_000_000_000).unwrap_err().is_halt());

@@ -27,7 +27,10 @@ struct Conflict {
 
 impl Conflicts {
     pub(super) fn new(halts: bool) -> Self {
-        Self { halts, open: BTreeMap::new() }
+        Self {
+            halts,
+            open: BTreeMap::new(),
+        }
     }
 
     /// Takes a batch that the server has answered, in its order.
@@ -46,7 +49,9 @@ impl Conflicts {
             own.insert(partition.clone());
             self.pass(context, &partition, record.offset, action)?;
             let (index, id, offset) = (action.index.clone(), action.id.clone(), record.offset);
-            let Some(&version) = outdated.get(&(index.clone(), id.clone(), offset)) else { continue };
+            let Some(&version) = outdated.get(&(index.clone(), id.clone(), offset)) else {
+                continue;
+            };
             if !ends.contains_key(&partition) {
                 ends.insert(partition.clone(), context.end_offset(&partition).await?);
             }
@@ -64,7 +69,8 @@ impl Conflicts {
             }
         }
         // The records that would explain these go to another task.
-        self.open.retain(|(partition, _), _| own.contains(partition));
+        self.open
+            .retain(|(partition, _), _| own.contains(partition));
         match self.open.is_empty() {
             true => context.warnings().clear("repeats"),
             false => context.warnings().set(
@@ -107,16 +113,25 @@ impl Conflicts {
             conflict.describe(place)
         );
         if self.halts {
-            return Err(Error::halt(format!("{message}; {SETTING}=warn goes on without such records")));
+            return Err(Error::halt(format!(
+                "{message}; {SETTING}=warn goes on without such records"
+            )));
         }
-        context.warnings().set(&format!("lost {}", conflict.index), &message);
+        context
+            .warnings()
+            .set(&format!("lost {}", conflict.index), &message);
         Ok(())
     }
 }
 
 fn doubt(context: &SinkTaskContext, place: &(TopicPartition, i64), conflict: &Conflict) {
-    let message = format!("{}, and no later record shows that it was a repeat", conflict.describe(place));
-    context.warnings().set(&format!("doubt {}", conflict.index), &message);
+    let message = format!(
+        "{}, and no later record shows that it was a repeat",
+        conflict.describe(place)
+    );
+    context
+        .warnings()
+        .set(&format!("doubt {}", conflict.index), &message);
 }
 
 impl Conflict {
@@ -146,8 +161,16 @@ mod tests {
         for (offset, id) in [(0, "a"), (offset, id)] {
             let record = SinkRecord::new("t", 0, offset, SchemaAndValue::null());
             let (index, id, operation) = ("i".to_owned(), id.to_owned(), Operation::Delete);
-            let action = Action { index, id, operation, version: Some(offset), schema: None };
-            conflicts.review(&context, [(&record, &action)].into_iter(), &outdated).await?;
+            let action = Action {
+                index,
+                id,
+                operation,
+                version: Some(offset),
+                schema: None,
+            };
+            conflicts
+                .review(&context, [(&record, &action)].into_iter(), &outdated)
+                .await?;
         }
         Ok(context.warnings().messages())
     }

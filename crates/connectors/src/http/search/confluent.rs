@@ -46,7 +46,10 @@ struct ForTopics(bool, Vec<String>);
 
 impl ForTopics {
     fn new(config: &Config, name: &str) -> Result<Self, Error> {
-        Ok(Self(config.get(name)?, config.get(&format!("topic.{name}"))?))
+        Ok(Self(
+            config.get(name)?,
+            config.get(&format!("topic.{name}"))?,
+        ))
     }
 
     fn has(&self, topic: &str) -> bool {
@@ -60,8 +63,16 @@ impl Writer for ElasticsearchSink {
         let list = |name: &str, doc: &str| Setting::list(name).default("").doc(doc);
         ConfigDef::new()
             .define(Setting::list("connection.url").doc("URLs of the nodes."))
-            .define(Setting::string("connection.username").optional().doc("User for basic authentication."))
-            .define(Setting::password("connection.password").optional().doc("The user's password."))
+            .define(
+                Setting::string("connection.username")
+                    .optional()
+                    .doc("User for basic authentication."),
+            )
+            .define(
+                Setting::password("connection.password")
+                    .optional()
+                    .doc("The user's password."),
+            )
             .define(
                 Setting::string("connection.ca.file")
                     .optional()
@@ -86,7 +97,10 @@ impl Writer for ElasticsearchSink {
                 &["fail", "warn", "ignore"],
                 "The effect of a document that the index refuses.",
             ))
-            .define(switch("drop.invalid.message", "Skips records that make no document."))
+            .define(switch(
+                "drop.invalid.message",
+                "Skips records that make no document.",
+            ))
             .define(
                 Setting::string("external.version.header")
                     .optional()
@@ -102,9 +116,20 @@ impl Writer for ElasticsearchSink {
                 &["disabled", "index", "alias_index"],
                 "Whether the next setting names the indexes.",
             ))
-            .define(list("topic.to.external.resource.mapping", "Pairs of TOPIC:INDEX."))
-            .define(list(EXCEPTIONS, "Such pairs for only some of the topics, as older releases had them."))
-            .define(Setting::int("batch.size").default("2000").at_least(1).doc("Most records in one write."))
+            .define(list(
+                "topic.to.external.resource.mapping",
+                "Pairs of TOPIC:INDEX.",
+            ))
+            .define(list(
+                EXCEPTIONS,
+                "Such pairs for only some of the topics, as older releases had them.",
+            ))
+            .define(
+                Setting::int("batch.size")
+                    .default("2000")
+                    .at_least(1)
+                    .doc("Most records in one write."),
+            )
             .define(
                 Setting::long("retry.backoff.ms")
                     .default("100")
@@ -118,7 +143,9 @@ impl Writer for ElasticsearchSink {
         if urls.is_empty() {
             return Err(Error::config("connection.url must name a node"));
         }
-        let endpoints = urls.into_iter().map(|url| Endpoint::at(config, url, "connection.username"));
+        let endpoints = urls
+            .into_iter()
+            .map(|url| Endpoint::at(config, url, "connection.username"));
         let mut bulk = Bulk::new(endpoints.collect::<Result<_, _>>()?, Dates::Numbers);
         let version_header = given(config, "external.version.header")?;
         bulk.has_offset_versions = version_header.is_none();
@@ -150,10 +177,14 @@ impl Writer for ElasticsearchSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
-        let actions =
-            records.iter().filter_map(|record| Some(self.action(record).transpose()?.map(|it| (record, it))));
+        let actions = records
+            .iter()
+            .filter_map(|record| Some(self.action(record).transpose()?.map(|it| (record, it))));
         let (outcome, skips) = match actions.collect::<Result<(Vec<_>, Vec<_>), _>>() {
-            Ok((records, actions)) => (self.carry_out(records, &actions).await, self.skips_malformed),
+            Ok((records, actions)) => (
+                self.carry_out(records, &actions).await,
+                self.skips_malformed,
+            ),
             Err(error) => (Err(error), self.skips_invalid),
         };
         match (outcome, records) {
@@ -161,8 +192,11 @@ impl Writer for ElasticsearchSink {
             (Err(error), [record])
                 if error.is_data() && skips && self.bulk.context.errant_records().is_none() =>
             {
-                let message =
-                    format!("skipped the record at offset {} of {}: {error}", record.offset, record.origin());
+                let message = format!(
+                    "skipped the record at offset {} of {}: {error}",
+                    record.offset,
+                    record.origin()
+                );
                 self.bulk.context.warnings().set("skipped", &message);
                 Ok(())
             }
@@ -172,14 +206,30 @@ impl Writer for ElasticsearchSink {
 }
 
 impl ElasticsearchSink {
-    async fn carry_out(&mut self, records: Vec<&SinkRecord>, actions: &[Action]) -> Result<(), Error> {
+    async fn carry_out(
+        &mut self,
+        records: Vec<&SinkRecord>,
+        actions: &[Action],
+    ) -> Result<(), Error> {
         self.bulk.write(actions).await?;
-        self.conflicts.review(&self.bulk.context, records.into_iter().zip(actions), &self.bulk.outdated).await
+        self.conflicts
+            .review(
+                &self.bulk.context,
+                records.into_iter().zip(actions),
+                &self.bulk.outdated,
+            )
+            .await
     }
 
     fn action(&self, record: &SinkRecord) -> Result<Option<Action>, Error> {
-        let (row, uses_schema) = (Typed::from(&record.value), !self.ignores_schema.has(&record.topic));
-        let plain = Plain { has_numeric_decimals: uses_schema, has_named_entries: uses_schema };
+        let (row, uses_schema) = (
+            Typed::from(&record.value),
+            !self.ignores_schema.has(&record.topic),
+        );
+        let plain = Plain {
+            has_numeric_decimals: uses_schema,
+            has_named_entries: uses_schema,
+        };
         let operation = match (row.value.is_null(), self.tombstones) {
             (true, Tombstones::Fail) => {
                 return Err(Error::data(
@@ -188,26 +238,43 @@ impl ElasticsearchSink {
             }
             (true, Tombstones::Delete) if !record.key.value.is_null() => Operation::Delete,
             (true, _) => return Ok(None),
-            (false, _) if row.fields().is_none() => return Err(Error::data("its value is no struct or map")),
+            (false, _) if row.fields().is_none() => {
+                return Err(Error::data("its value is no struct or map"));
+            }
             (false, _) => match document(row.fields_or("value"), |field| plain.value(field)) {
                 (document, _) if self.merges => Operation::Merge { document },
                 (document, kept) => Operation::Replace { document, kept },
             },
         };
         let (id, version) = match self.ignores_key.has(&record.topic) {
-            true => (format!("{}+{}+{}", record.topic, record.original_partition, record.offset), None),
+            true => (
+                format!(
+                    "{}+{}+{}",
+                    record.topic, record.original_partition, record.offset
+                ),
+                None,
+            ),
             // Merges count a document's version up, so an offset may be below it.
             false if self.merges => (id(&record.key.value)?, None),
             false => (id(&record.key.value)?, Some(self.version(record)?)),
         };
         let schema = row.schema.filter(|_| uses_schema).cloned();
-        Ok(Some(Action { index: self.index(&record.topic)?, id, operation, version, schema }))
+        Ok(Some(Action {
+            index: self.index(&record.topic)?,
+            id,
+            operation,
+            version,
+            schema,
+        }))
     }
 
     fn index(&self, topic: &str) -> Result<String, Error> {
         if let Some(indexes) = &self.indexes {
-            let missing =
-                || Error::new(format!("topic.to.external.resource.mapping lacks the topic {topic}"));
+            let missing = || {
+                Error::new(format!(
+                    "topic.to.external.resource.mapping lacks the topic {topic}"
+                ))
+            };
             return indexes.get(topic).cloned().ok_or_else(missing);
         }
         if let Some(index) = self.exceptions.get(topic) {
@@ -221,7 +288,9 @@ impl ElasticsearchSink {
     }
 
     fn version(&self, record: &SinkRecord) -> Result<i64, Error> {
-        let Some(name) = &self.version_header else { return Ok(record.offset) };
+        let Some(name) = &self.version_header else {
+            return Ok(record.offset);
+        };
         let header = record.headers.iter().rfind(|header| header.key == *name);
         let version = header.and_then(|header| json::to_unquoted(&header.value.value).parse().ok());
         version
@@ -231,7 +300,10 @@ impl ElasticsearchSink {
 }
 
 fn id(key: &Value) -> Result<String, Error> {
-    let text = key.as_str().map(str::to_owned).or_else(|| Some(key.as_i64()?.to_string()));
+    let text = key
+        .as_str()
+        .map(str::to_owned)
+        .or_else(|| Some(key.as_i64()?.to_string()));
     text.filter(|text| !text.is_empty()).ok_or_else(|| {
         Error::data("its key is the document's id, and so has to be a text or an integer; use the transform ExtractField or key.ignore=true")
     })
@@ -239,10 +311,14 @@ fn id(key: &Value) -> Result<String, Error> {
 
 fn indexes(config: &Config) -> Result<Option<HashMap<String, String>>, Error> {
     const PAIRS: &str = "topic.to.external.resource.mapping";
-    let (indexes, is_used) =
-        (pairs(config, PAIRS)?, chosen(config, "external.resource.usage")? != "disabled");
+    let (indexes, is_used) = (
+        pairs(config, PAIRS)?,
+        chosen(config, "external.resource.usage")? != "disabled",
+    );
     if indexes.is_empty() == is_used {
-        return Err(Error::config(format!("{PAIRS} and external.resource.usage work only together")));
+        return Err(Error::config(format!(
+            "{PAIRS} and external.resource.usage work only together"
+        )));
     }
     Ok(is_used.then_some(indexes))
 }
@@ -250,7 +326,13 @@ fn indexes(config: &Config) -> Result<Option<HashMap<String, String>>, Error> {
 fn pairs(config: &Config, setting: &str) -> Result<HashMap<String, String>, Error> {
     let pair = |text: &String| match text.split_once(':') {
         Some((topic, index)) => Ok((topic.trim().to_owned(), index.trim().to_owned())),
-        None => Err(Error::config(format!("{setting} must have pairs of TOPIC:INDEX"))),
+        None => Err(Error::config(format!(
+            "{setting} must have pairs of TOPIC:INDEX"
+        ))),
     };
-    config.get::<Vec<String>>(setting)?.iter().map(pair).collect()
+    config
+        .get::<Vec<String>>(setting)?
+        .iter()
+        .map(pair)
+        .collect()
 }

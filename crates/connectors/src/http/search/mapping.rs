@@ -35,7 +35,10 @@ pub(super) struct Mappings {
 
 impl Mappings {
     pub(super) fn new(dates: Dates) -> Self {
-        Self { dates, done: HashMap::new() }
+        Self {
+            dates,
+            done: HashMap::new(),
+        }
     }
 
     /// Adds the fields that the index lacks. A user who may only write documents gets a warning.
@@ -46,7 +49,12 @@ impl Mappings {
         schema: &Schema,
         warnings: &Warnings,
     ) -> Result<(), Error> {
-        if schema.fields().is_empty() || self.done.get(index).is_some_and(|done| done.contains(schema)) {
+        if schema.fields().is_empty()
+            || self
+                .done
+                .get(index)
+                .is_some_and(|done| done.contains(schema))
+        {
             return Ok(());
         }
         match self.extend(nodes, &url_encoded(index), schema).await {
@@ -76,9 +84,13 @@ impl Mappings {
         }
         let indexes: Map<String, Json> =
             serde_json::from_slice(&answer.1?).context("connection.url gave no mapping")?;
-        let [only] = Vec::from_iter(indexes.values())[..] else { return Ok(()) };
+        let [only] = Vec::from_iter(indexes.values())[..] else {
+            return Ok(());
+        };
         let mapping = &only["mappings"];
-        if mapping.as_object().is_none_or(|it| !it.is_empty()) && mapping["_meta"]["mapped_by"] != "klamm" {
+        if mapping.as_object().is_none_or(|it| !it.is_empty())
+            && mapping["_meta"]["mapped_by"] != "klamm"
+        {
             return Ok(());
         }
         let mut properties = self.properties(schema);
@@ -101,7 +113,13 @@ impl Mappings {
     /// The document keeps a value that its type cannot index, such as NaN or an infinite date.
     fn field(&self, schema: &Schema) -> Option<Json> {
         let lenient = |name: &str| json!({ "type": name, "ignore_malformed": true });
-        let kind = match (self.dates, logical::read(Typed { schema: Some(schema), value: &Value::Null })) {
+        let kind = match (
+            self.dates,
+            logical::read(Typed {
+                schema: Some(schema),
+                value: &Value::Null,
+            }),
+        ) {
             (Dates::Text, Ok(Some(logical))) => logical.kind,
             (Dates::Text, _) => Kind::of_schema(schema),
             _ if matches!(schema.name(), Some(DATE | TIME | TIMESTAMP)) => Kind::Instant,
@@ -113,7 +131,9 @@ impl Mappings {
             (Kind::Json, Type::Map) => return None,
             (Kind::Boolean, _) => json!({ "type": "boolean" }),
             // The widest type lets a column of the source grow. Confluent's sink has the narrow ones.
-            (Kind::Int16 | Kind::Int32, _) if self.dates == Dates::Text => json!({ "type": "long" }),
+            (Kind::Int16 | Kind::Int32, _) if self.dates == Dates::Text => {
+                json!({ "type": "long" })
+            }
             (Kind::Float32, _) if self.dates == Dates::Text => lenient("double"),
             (Kind::Int16, Type::Int8) => json!({ "type": "byte" }),
             (Kind::Int16, _) => json!({ "type": "short" }),

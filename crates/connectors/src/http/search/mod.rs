@@ -63,7 +63,9 @@ impl Writer for SearchSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
-        let actions = records.iter().filter_map(|record| self.action(record).transpose());
+        let actions = records
+            .iter()
+            .filter_map(|record| self.action(record).transpose());
         let actions = actions.collect::<Result<Vec<_>, _>>()?;
         self.bulk.write(&actions).await
     }
@@ -72,35 +74,58 @@ impl Writer for SearchSink {
 impl SearchSink {
     fn action(&self, record: &SinkRecord) -> Result<Option<Action>, Error> {
         let index = expand(&self.index, &record.topic).to_lowercase();
-        let (id, operation, schema) =
-            match (Change::of(record), key_text(record).filter(|_| !self.ignores_keys)) {
-                (Change::Put(row), key) => {
-                    let place = || {
-                        format!("{}+{}+{}", record.original_topic, record.original_partition, record.offset)
-                    };
-                    let mut fields = row.fields_or("value");
-                    // The server refuses a field of this name, and MongoDB's documents have their key in it.
-                    fields.retain(|(name, field)| *name != "_id" || key != Some(field.text()));
-                    let (document, kept) = document(fields, Typed::readable);
-                    (key.unwrap_or_else(place), Operation::Replace { document, kept }, row.schema)
-                }
-                (Change::Delete, Some(key)) => (key, Operation::Delete, None),
-                (Change::Delete, None) => {
-                    let message = "tombstones and deletes are skipped, because no key names their documents";
-                    self.bulk.context.warnings().set("deletes", message);
-                    return Ok(None);
-                }
-                (Change::Truncate, _) => return Err(unsupported_truncate()),
-            };
+        let (id, operation, schema) = match (
+            Change::of(record),
+            key_text(record).filter(|_| !self.ignores_keys),
+        ) {
+            (Change::Put(row), key) => {
+                let place = || {
+                    format!(
+                        "{}+{}+{}",
+                        record.original_topic, record.original_partition, record.offset
+                    )
+                };
+                let mut fields = row.fields_or("value");
+                // The server refuses a field of this name, and MongoDB's documents have their key in it.
+                fields.retain(|(name, field)| *name != "_id" || key != Some(field.text()));
+                let (document, kept) = document(fields, Typed::readable);
+                (
+                    key.unwrap_or_else(place),
+                    Operation::Replace { document, kept },
+                    row.schema,
+                )
+            }
+            (Change::Delete, Some(key)) => (key, Operation::Delete, None),
+            (Change::Delete, None) => {
+                let message =
+                    "tombstones and deletes are skipped, because no key names their documents";
+                self.bulk.context.warnings().set("deletes", message);
+                return Ok(None);
+            }
+            (Change::Truncate, _) => return Err(unsupported_truncate()),
+        };
         let schema = schema.filter(|_| !self.ignores_schemas).cloned();
-        Ok(Some(Action { index, id, operation, version: None, schema }))
+        Ok(Some(Action {
+            index,
+            id,
+            operation,
+            version: None,
+            schema,
+        }))
     }
 }
 
 /// Returns a row as JSON without its placeholders, and the names of their fields.
-fn document<'r>(fields: Vec<(&str, Typed<'r>)>, print: impl Fn(Typed<'r>) -> Value) -> (String, Vec<String>) {
-    let (kept, fields): (Vec<_>, Vec<_>) = fields.into_iter().partition(|(_, field)| field.is_unchanged());
-    let fields = fields.into_iter().map(|(name, field)| (name.into(), print(field)));
+fn document<'r>(
+    fields: Vec<(&str, Typed<'r>)>,
+    print: impl Fn(Typed<'r>) -> Value,
+) -> (String, Vec<String>) {
+    let (kept, fields): (Vec<_>, Vec<_>) = fields
+        .into_iter()
+        .partition(|(_, field)| field.is_unchanged());
+    let fields = fields
+        .into_iter()
+        .map(|(name, field)| (name.into(), print(field)));
     (
         json::to_string(&Value::Map(fields.collect())),
         kept.into_iter().map(|(name, _)| name.to_owned()).collect(),

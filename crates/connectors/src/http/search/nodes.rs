@@ -28,11 +28,20 @@ impl Nodes {
         let (asked, endpoint) = (self.next, &self.endpoints[self.next]);
         // A request that times out is dropped, so the turn passes before it is sent.
         self.next = (asked + 1) % self.endpoints.len();
-        let request = endpoint.request(method, &format!("{}/{path}", endpoint.url.trim_end_matches('/')));
-        let content_type =
-            if path.starts_with("_bulk") { "application/x-ndjson" } else { "application/json" };
-        let request =
-            if body.is_empty() { request } else { request.header(CONTENT_TYPE, content_type).body(body) };
+        let request = endpoint.request(
+            method,
+            &format!("{}/{path}", endpoint.url.trim_end_matches('/')),
+        );
+        let content_type = if path.starts_with("_bulk") {
+            "application/x-ndjson"
+        } else {
+            "application/json"
+        };
+        let request = if body.is_empty() {
+            request
+        } else {
+            request.header(CONTENT_TYPE, content_type).body(body)
+        };
         let (status, answer) = endpoint.exchange(request, DOCUMENTS_BYTES_MAX).await?;
         if status < 500 {
             self.next = asked;

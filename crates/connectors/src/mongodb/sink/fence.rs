@@ -23,14 +23,22 @@ pub(super) struct Fences {
 
 impl Fences {
     pub(super) fn new(connector: String) -> Self {
-        Self { connector, at_start: HashMap::new() }
+        Self {
+            connector,
+            at_start: HashMap::new(),
+        }
     }
 
     /// Must be called before the task gets its first record.
-    pub(super) async fn read(&mut self, connection: &mut Connection, database: &str) -> Result<(), Failure> {
+    pub(super) async fn read(
+        &mut self,
+        connection: &mut Connection,
+        database: &str,
+    ) -> Result<(), Failure> {
         let find = rawdoc! { "find": FENCES, "filter": { "connector": self.connector.as_str() } };
         for fence in connection.all(database, find).await? {
-            self.at_start.insert(fence.get_str("_id")?.to_owned(), fence.get_i64("writes")?);
+            self.at_start
+                .insert(fence.get_str("_id")?.to_owned(), fence.get_i64("writes")?);
         }
         Ok(())
     }
@@ -66,7 +74,10 @@ impl Fences {
             }
         };
         let updates: RawArrayBuf = spans.iter().map(update).collect();
-        transaction.run(rawdoc! { "update": FENCES, "updates": updates }).await.map(drop)
+        transaction
+            .run(rawdoc! { "update": FENCES, "updates": updates })
+            .await
+            .map(drop)
     }
 
     /// Aborts the open transactions of earlier writers. That of a killed worker would hold its fences for a minute.
@@ -80,7 +91,9 @@ impl Fences {
         for fence in connection.all(database, find(&self.spans(records))).await? {
             let writer = fence.get_binary("writer")?.to_binary();
             if writer != own.id {
-                connection.run("admin", rawdoc! { "killSessions": [{ "id": writer }] }).await?;
+                connection
+                    .run("admin", rawdoc! { "killSessions": [{ "id": writer }] })
+                    .await?;
             }
         }
         Ok(())
@@ -91,7 +104,10 @@ impl Fences {
         let mut spans = BTreeMap::new();
         for run in records.chunk_by(|left, right| left.origin() == right.origin()) {
             let (first, last) = (&run[0], &run[run.len() - 1]);
-            let id = format!("{}/{}/{}", self.connector, first.original_topic, first.original_partition);
+            let id = format!(
+                "{}/{}/{}",
+                self.connector, first.original_topic, first.original_partition
+            );
             spans.entry(id).or_insert((first.offset, 0)).1 = last.offset + 1;
         }
         spans

@@ -45,7 +45,9 @@ pub(super) struct Sink {
 impl Writer for Sink {
     fn config() -> ConfigDef {
         [
-            Setting::string("database").non_empty().doc("The database to write to."),
+            Setting::string("database")
+                .non_empty()
+                .doc("The database to write to."),
             Setting::string("collection")
                 .default("${topic}")
                 .non_empty()
@@ -69,7 +71,10 @@ impl Writer for Sink {
             server: Server::new(config)?,
             database: config.get("database")?,
             collection: config.get("collection")?,
-            format: Format { is_json: is_set_to(config, "document.format", "json")?, timestamps },
+            format: Format {
+                is_json: is_set_to(config, "document.format", "json")?,
+                timestamps,
+            },
             session: Session::new(),
             fences: Fences::new(config.get::<Option<String>>("name")?.unwrap_or_default()),
             created: HashSet::new(),
@@ -89,7 +94,9 @@ impl Writer for Sink {
                 &self.database,
             )
         };
-        Ok(Vec::from_iter((!self.may_write(&mut connection).await?).then(lacks)))
+        Ok(Vec::from_iter(
+            (!self.may_write(&mut connection).await?).then(lacks),
+        ))
     }
 
     async fn connect(&mut self) -> Result<(), Error> {
@@ -101,25 +108,39 @@ impl Writer for Sink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
-        let write =
-            |record: &SinkRecord| Ok((expand(&self.collection, &record.topic), self.format.write(record)?));
-        let writes: Vec<(String, Write)> = records.iter().map(write).collect::<Result<_, Error>>()?;
+        let write = |record: &SinkRecord| {
+            Ok((
+                expand(&self.collection, &record.topic),
+                self.format.write(record)?,
+            ))
+        };
+        let writes: Vec<(String, Write)> =
+            records.iter().map(write).collect::<Result<_, Error>>()?;
         self.apply(records, &writes).await
     }
 }
 
 impl Sink {
     /// Makes the writes of these records, each in its collection.
-    async fn apply(&mut self, records: &[SinkRecord], writes: &[(String, Write)]) -> Result<(), Error> {
+    async fn apply(
+        &mut self,
+        records: &[SinkRecord],
+        writes: &[(String, Write)],
+    ) -> Result<(), Error> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.server.connect().await?.connection,
         };
         let mut statements_max = writes.len().max(1);
         let outcome = loop {
-            match self.commit(&mut connection, records, writes, statements_max).await {
+            match self
+                .commit(&mut connection, records, writes, statements_max)
+                .await
+            {
                 // A write that moves its document to another shard must be the only one of its command.
-                Err(failure) if failure.is(INVALID_OPTIONS) && statements_max > 1 => statements_max = 1,
+                Err(failure) if failure.is(INVALID_OPTIONS) && statements_max > 1 => {
+                    statements_max = 1
+                }
                 Err(failure) if failure.is(WRITE_CONFLICT) => {
                     self.fences
                         .end_predecessors(&mut connection, &self.database, &self.session, records)
@@ -142,7 +163,8 @@ impl Sink {
         writes: &[(String, Write)],
         statements_max: usize,
     ) -> Result<(), Failure> {
-        let runs = || writes.chunk_by(|(left, a), (right, b)| left == right && a.is_delete == b.is_delete);
+        let runs =
+            || writes.chunk_by(|(left, a), (right, b)| left == right && a.is_delete == b.is_delete);
         for run in runs().collect::<Vec<_>>() {
             self.create(connection, &run[0].0).await?;
         }
@@ -152,7 +174,8 @@ impl Sink {
             let commands = Vec::from_iter(runs().flat_map(|run| run.chunks(statements_max)));
             for run in commands {
                 let (collection, first) = (run[0].0.as_str(), &run[0].1);
-                let statements: RawArrayBuf = run.iter().map(|(_, write)| &write.statement).collect();
+                let statements: RawArrayBuf =
+                    run.iter().map(|(_, write)| &write.statement).collect();
                 let command = match first.is_delete {
                     true => rawdoc! { "delete": collection, "deletes": statements },
                     false => rawdoc! { "update": collection, "updates": statements },
@@ -171,7 +194,10 @@ impl Sink {
             return Ok(());
         }
         match connection
-            .run(&self.database, rawdoc! { "create": name, "writeConcern": { "w": "majority" } })
+            .run(
+                &self.database,
+                rawdoc! { "create": name, "writeConcern": { "w": "majority" } },
+            )
             .await
         {
             Err(failure) if !failure.is(NAMESPACE_EXISTS) => return Err(failure),
@@ -185,20 +211,30 @@ impl Sink {
     /// Only the fences are looked at, since the other collections depend on the topics.
     async fn may_write(&self, connection: &mut Connection) -> Result<bool, Failure> {
         match connection
-            .run(&self.database, rawdoc! { "find": FENCES, "limit": 1, "singleBatch": true })
+            .run(
+                &self.database,
+                rawdoc! { "find": FENCES, "limit": 1, "singleBatch": true },
+            )
             .await
         {
             Err(failure) if failure.is(UNAUTHORIZED) => return Ok(false),
             other => drop(other?),
         }
-        let status =
-            connection.run("admin", rawdoc! { "connectionStatus": 1, "showPrivileges": true }).await?;
+        let status = connection
+            .run(
+                "admin",
+                rawdoc! { "connectionStatus": 1, "showPrivileges": true },
+            )
+            .await?;
         let login = status.get_document("authInfo")?;
         let mut actions = Vec::new();
         for privilege in documents(login, "authenticatedUserPrivileges")? {
             let resource = privilege.get_document("resource")?;
-            let covers =
-                |part, name: &str| resource.get_str(part).is_ok_and(|it| it.is_empty() || it == name);
+            let covers = |part, name: &str| {
+                resource
+                    .get_str(part)
+                    .is_ok_and(|it| it.is_empty() || it == name)
+            };
             if resource.get_bool("anyResource").is_ok()
                 || (covers("db", &self.database) && covers("collection", FENCES))
             {

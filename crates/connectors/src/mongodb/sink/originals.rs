@@ -57,7 +57,11 @@ enum Strategy {
 impl Writer for DebeziumSink {
     fn config() -> ConfigDef {
         Server::config()
-            .define(Setting::string("sink.database").non_empty().doc("The database to write to."))
+            .define(
+                Setting::string("sink.database")
+                    .non_empty()
+                    .doc("The database to write to."),
+            )
             .define(
                 Setting::string(COLLECTION_FORMAT)
                     .default("${topic}")
@@ -90,8 +94,13 @@ impl Writer for DebeziumSink {
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
         let mut writes = Vec::new();
         // The delete event before a tombstone has removed its document.
-        for record in records.iter().filter(|record| !record.value.value.is_null()) {
-            let collection = self.collection_format.replace("${topic}", &record.topic.replace('.', "_"));
+        for record in records
+            .iter()
+            .filter(|record| !record.value.value.is_null())
+        {
+            let collection = self
+                .collection_format
+                .replace("${topic}", &record.topic.replace('.', "_"));
             writes.push((collection, apply_event(record)?));
         }
         self.sink.apply(records, &writes).await
@@ -100,17 +109,27 @@ impl Writer for DebeziumSink {
 
 fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
     if record.value.value.field("op").is_none() {
-        return Err(Error::data("it is no change event; mongodb-sink writes other records"));
+        return Err(Error::data(
+            "it is no change event; mongodb-sink writes other records",
+        ));
     }
-    let no_key =
-        || Error::data("it has no key, so no later change would find its document; set message.key.columns");
-    let key = Typed::from(&record.key).fields().filter(|fields| !fields.is_empty()).ok_or_else(no_key)?;
+    let no_key = || {
+        Error::data(
+            "it has no key, so no later change would find its document; set message.key.columns",
+        )
+    };
+    let key = Typed::from(&record.key)
+        .fields()
+        .filter(|fields| !fields.is_empty())
+        .ok_or_else(no_key)?;
     let key = Timestamps::AsGiven.document(key)?;
     match Change::of(record) {
         Change::Truncate => Err(unsupported_truncate()),
         Change::Delete => Write::delete(key.into()),
         Change::Put(row) => {
-            let mut fields = row.fields().ok_or_else(|| Error::data("its field `after` is no row"))?;
+            let mut fields = row
+                .fields()
+                .ok_or_else(|| Error::data("its field `after` is no row"))?;
             fields.retain(|(name, _)| !key.contains_key(name));
             if fields.iter().any(|(name, _)| *name == "_id") {
                 return Err(Error::data("it has a column _id outside its key"));
@@ -118,7 +137,11 @@ fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
             let count = fields.len();
             fields.retain(|(_, field)| !field.is_unchanged());
             let is_partial = fields.len() < count;
-            Write::put(key.into(), Timestamps::AsGiven.document(fields)?, is_partial)
+            Write::put(
+                key.into(),
+                Timestamps::AsGiven.document(fields)?,
+                is_partial,
+            )
         }
     }
 }
@@ -127,13 +150,28 @@ impl Writer for VendorSink {
     fn config() -> ConfigDef {
         let flag = |name, doc| Setting::boolean(name).default("false").doc(doc);
         Server::vendor_config()
-            .define(Setting::string("database").non_empty().doc("The database to write to."))
             .define(
-                Setting::string("collection").default("").doc("The collection; the topic's name if empty."),
+                Setting::string("database")
+                    .non_empty()
+                    .doc("The database to write to."),
             )
-            .define(choice(STRATEGY, STRATEGIES).doc("The origin of the _id of a document that has none."))
-            .define(flag(OVERWRITES, "The strategy also replaces an _id that the document has."))
-            .define(flag("delete.on.null.values", "A tombstone deletes the document of its key."))
+            .define(
+                Setting::string("collection")
+                    .default("")
+                    .doc("The collection; the topic's name if empty."),
+            )
+            .define(
+                choice(STRATEGY, STRATEGIES)
+                    .doc("The origin of the _id of a document that has none."),
+            )
+            .define(flag(
+                OVERWRITES,
+                "The strategy also replaces an _id that the document has.",
+            ))
+            .define(flag(
+                "delete.on.null.values",
+                "A tombstone deletes the document of its key.",
+            ))
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -150,7 +188,12 @@ impl Writer for VendorSink {
                 "delete.on.null.values needs ProvidedInKeyStrategy or FullKeyStrategy",
             ));
         }
-        let own = translated(config, &Self::config(), Sink::config(), Server::from_vendor(config)?)?;
+        let own = translated(
+            config,
+            &Self::config(),
+            Sink::config(),
+            Server::from_vendor(config)?,
+        )?;
         Ok(Self {
             sink: Sink::new(&own)?,
             collection: config.get("collection")?,
@@ -170,10 +213,16 @@ impl Writer for VendorSink {
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
         let collection = |record: &SinkRecord| {
-            if self.collection.is_empty() { record.topic.to_string() } else { self.collection.clone() }
+            if self.collection.is_empty() {
+                record.topic.to_string()
+            } else {
+                self.collection.clone()
+            }
         };
-        let writes: Result<Vec<_>, Error> =
-            records.iter().map(|record| Ok((collection(record), self.statement(record)?))).collect();
+        let writes: Result<Vec<_>, Error> = records
+            .iter()
+            .map(|record| Ok((collection(record), self.statement(record)?)))
+            .collect();
         self.sink.apply(records, &writes?).await
     }
 }
@@ -183,7 +232,9 @@ impl VendorSink {
         if record.value.value.is_null() {
             return match self.deletes {
                 true => Write::delete(self.id(record, None)?),
-                false => Err(Error::data("it is a tombstone; set delete.on.null.values=true")),
+                false => Err(Error::data(
+                    "it is a tombstone; set delete.on.null.values=true",
+                )),
             };
         }
         let mut fields = document(Typed::from(&record.value), "value")?;
@@ -207,9 +258,11 @@ impl VendorSink {
             Strategy::InValue => provided(own, "value"),
             Strategy::FullKey if record.key.value.is_null() => Ok(doc! {}.into()),
             Strategy::FullKey => key().map(Bson::from),
-            Strategy::Coordinates => {
-                Ok(format!("{}#{}#{}", record.topic, record.original_partition, record.offset).into())
-            }
+            Strategy::Coordinates => Ok(format!(
+                "{}#{}#{}",
+                record.topic, record.original_partition, record.offset
+            )
+            .into()),
         }
     }
 }
@@ -223,6 +276,8 @@ fn document(data: Typed<'_>, part: &str) -> Result<Document, Error> {
     };
     match read {
         Some(Bson::Document(fields)) => Ok(fields),
-        _ => Err(Error::data(format!("its {part} is neither a struct, a map nor a JSON object"))),
+        _ => Err(Error::data(format!(
+            "its {part} is neither a struct, a map nor a JSON object"
+        ))),
     }
 }

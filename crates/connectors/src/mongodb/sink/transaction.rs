@@ -14,7 +14,10 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new() -> Self {
-        Self { id: Binary::from_uuid(Uuid::new()), last_number: 0 }
+        Self {
+            id: Binary::from_uuid(Uuid::new()),
+            last_number: 0,
+        }
     }
 }
 
@@ -26,27 +29,49 @@ pub(super) struct Transaction<'t> {
 }
 
 impl<'t> Transaction<'t> {
-    pub(super) fn begin(session: &'t mut Session, connection: &'t mut Connection, database: &'t str) -> Self {
+    pub(super) fn begin(
+        session: &'t mut Session,
+        connection: &'t mut Connection,
+        database: &'t str,
+    ) -> Self {
         session.last_number += 1;
-        Self { session, connection, database, has_begun: false }
+        Self {
+            session,
+            connection,
+            database,
+            has_begun: false,
+        }
     }
 
-    pub(super) async fn run(&mut self, mut command: RawDocumentBuf) -> Result<RawDocumentBuf, Failure> {
+    pub(super) async fn run(
+        &mut self,
+        mut command: RawDocumentBuf,
+    ) -> Result<RawDocumentBuf, Failure> {
         if !std::mem::replace(&mut self.has_begun, true) {
             command.append(cstr!("startTransaction"), true);
         }
-        self.connection.run(self.database, self.marked(command)).await
+        self.connection
+            .run(self.database, self.marked(command))
+            .await
     }
 
     /// Commits after a success, and aborts after a failure, which it returns.
     pub(super) async fn end(self, outcome: Result<(), Failure>) -> Result<(), Failure> {
         let Err(failure) = outcome else {
-            let commit = rawdoc! { "commitTransaction": 1, "writeConcern": { "w": "majority", "j": true } };
-            return self.connection.run("admin", self.marked(commit)).await.map(drop);
+            let commit =
+                rawdoc! { "commitTransaction": 1, "writeConcern": { "w": "majority", "j": true } };
+            return self
+                .connection
+                .run("admin", self.marked(commit))
+                .await
+                .map(drop);
         };
         if failure.code.is_some() || !failure.error.is_retriable() {
             // The server has usually aborted already, and then refuses this.
-            let aborted = self.connection.run("admin", self.marked(rawdoc! { "abortTransaction": 1 })).await;
+            let aborted = self
+                .connection
+                .run("admin", self.marked(rawdoc! { "abortTransaction": 1 }))
+                .await;
             if let Err(lost @ Failure { code: None, .. }) = aborted {
                 return Err(lost);
             }

@@ -32,10 +32,15 @@ impl Write {
         let mut whole = doc! { "_id": id.clone() };
         whole.extend(fields);
         let update = match is_partial {
-            true => bson::bson!([{ "$replaceWith": { "$mergeObjects": ["$$ROOT", { "$literal": whole }] } }]),
+            true => {
+                bson::bson!([{ "$replaceWith": { "$mergeObjects": ["$$ROOT", { "$literal": whole }] } }])
+            }
             false => whole.into(),
         };
-        Self::new(false, doc! { "q": { "_id": { "$eq": id } }, "u": update, "upsert": true })
+        Self::new(
+            false,
+            doc! { "q": { "_id": { "$eq": id } }, "u": update, "upsert": true },
+        )
     }
 
     fn new(is_delete: bool, statement: Document) -> Result<Self, Error> {
@@ -49,8 +54,11 @@ impl Write {
 impl Format {
     pub(in crate::mongodb) fn write(&self, record: &Record) -> Result<Write, Error> {
         let key = self.id(Typed::from(&record.key))?;
-        let no_key =
-            || Error::data("it has neither a key nor a field _id; make a key with the transform ValueToKey");
+        let no_key = || {
+            Error::data(
+                "it has neither a key nor a field _id; make a key with the transform ValueToKey",
+            )
+        };
         match Change::of(record) {
             Change::Truncate => Err(unsupported_truncate()),
             Change::Delete => Write::delete(key.ok_or_else(no_key)?),
@@ -98,8 +106,9 @@ impl Format {
         } else {
             "use the transform HoistField"
         };
-        let mut fields =
-            row.fields().ok_or_else(|| Error::data(format!("it is neither a struct nor a map; {advice}")))?;
+        let mut fields = row
+            .fields()
+            .ok_or_else(|| Error::data(format!("it is neither a struct nor a map; {advice}")))?;
         let count = fields.len();
         fields.retain(|(_, field)| !field.is_unchanged());
         let is_partial = fields.len() < count;
@@ -118,11 +127,17 @@ fn is_same(left: &Bson, right: &Bson) -> bool {
 
 /// Refuses the fields of the top level that the server would not store as they are.
 fn check_timestamps(fields: &Document) -> Result<(), Error> {
-    let is_zero = |value: &Bson| value.as_timestamp() == Some(Timestamp { time: 0, increment: 0 });
+    let is_zero = |value: &Bson| {
+        value.as_timestamp()
+            == Some(Timestamp {
+                time: 0,
+                increment: 0,
+            })
+    };
     match fields.iter().find(|(_, value)| is_zero(value)) {
-        Some((name, _)) => {
-            Err(Error::data(format!("{name} is the timestamp 0, which MongoDB replaces by the present time")))
-        }
+        Some((name, _)) => Err(Error::data(format!(
+            "{name} is the timestamp 0, which MongoDB replaces by the present time"
+        ))),
         None => Ok(()),
     }
 }

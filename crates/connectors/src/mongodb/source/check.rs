@@ -29,7 +29,9 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         Err(failure) if failure.is(UNAUTHORIZED) => {
             problems.push(match &source.database {
                 Some(database) => {
-                    source.server.lacks(&format!("watch the database {database}"), "read", database)
+                    source
+                        .server
+                        .lacks(&format!("watch the database {database}"), "read", database)
                 }
                 None => source.server.lacks(
                     "watch all databases, as capture.scope=deployment does",

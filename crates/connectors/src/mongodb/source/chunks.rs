@@ -30,9 +30,10 @@ impl Task<'_> {
         match self.backlog.obey_settings(&self.source.requests, &captured) {
             Ok(()) if is_covered => self.backlog.clear(),
             Ok(()) => {}
-            Err(error) => {
-                self.warnings.set("request", &format!("snapshot.request.tables is ignored: {error}"))
-            }
+            Err(error) => self.warnings.set(
+                "request",
+                &format!("snapshot.request.tables is ignored: {error}"),
+            ),
         }
         Ok(())
     }
@@ -61,14 +62,22 @@ impl Task<'_> {
         // A signal that is taken must not be lost with the connection, so the list comes first.
         if self.signals.has_any() {
             let captured = self.captured(primary).await?;
-            while let Some(TopicSignal { id, signal, position }) = self.signals.take() {
+            while let Some(TopicSignal {
+                id,
+                signal,
+                position,
+            }) = self.signals.take()
+            {
                 self.obey(&id, signal, &captured);
                 self.backlog.pass_signal(position);
             }
         }
         let began = Instant::now();
-        while let Some(job) =
-            self.backlog.current().filter(|_| began.elapsed() < MONGODB_CHUNKS_TIME).cloned()
+        while let Some(job) = self
+            .backlog
+            .current()
+            .filter(|_| began.elapsed() < MONGODB_CHUNKS_TIME)
+            .cloned()
         {
             // A new stream's token is one step ahead of a quiet server, which refuses that time until its next write.
             let is_at_start = self.position.reached() == Some(self.position.start());
@@ -81,9 +90,19 @@ impl Task<'_> {
             self.send(Vec::new()).await?;
         }
         match self.backlog.jobs().next() {
-            Some(Job { table: (database, collection), .. }) => {
-                let state = if self.backlog.current().is_some() { "is under way" } else { "is paused" };
-                self.warnings.set(PROGRESS, &format!("a snapshot of {database}.{collection} {state}"));
+            Some(Job {
+                table: (database, collection),
+                ..
+            }) => {
+                let state = if self.backlog.current().is_some() {
+                    "is under way"
+                } else {
+                    "is paused"
+                };
+                self.warnings.set(
+                    PROGRESS,
+                    &format!("a snapshot of {database}.{collection} {state}"),
+                );
             }
             None => self.warnings.clear(PROGRESS),
         }
@@ -98,30 +117,51 @@ impl Task<'_> {
             _ => self.backlog.obey(signal, captured),
         });
         if let Err(error) = obeyed {
-            self.warnings.set("signal", &format!("the signal {id:.100} is ignored: {error}"));
+            self.warnings.set(
+                "signal",
+                &format!("the signal {id:.100} is ignored: {error}"),
+            );
         }
     }
 
     async fn captured(&self, primary: &mut Primary) -> Result<Vec<Name>, Failure> {
         let listed = copy::list(self.source, &mut primary.connection).await?;
-        Ok(listed.into_iter().filter(|it| it.has_stream).map(|it| (it.database, it.name)).collect())
+        Ok(listed
+            .into_iter()
+            .filter(|it| it.has_stream)
+            .map(|it| (it.database, it.name))
+            .collect())
     }
 
     async fn read_chunk(&mut self, primary: &mut Primary, job: &Job) -> Result<(), Failure> {
         let namespace = (job.table.0.as_str(), job.table.1.as_str());
         if job.filter.is_some() {
-            let reason = "its snapshot was given up, since it has a condition that Debezium was given";
-            self.source.coverage.open_gap_now(&format!("{}.{}", namespace.0, namespace.1), reason);
+            let reason =
+                "its snapshot was given up, since it has a condition that Debezium was given";
+            self.source
+                .coverage
+                .open_gap_now(&format!("{}.{}", namespace.0, namespace.1), reason);
         }
         if job.filter.is_some() || !self.events.includes(namespace)? {
             self.backlog.advance(None);
             return Ok(());
         }
-        if self.source.coverage.begin_closing(job, self.source.output(namespace)) {
+        if self
+            .source
+            .coverage
+            .begin_closing(job, self.source.output(namespace))
+        {
             self.send(Vec::new()).await?;
         }
-        let time = self.position.reached().ok_or_else(|| Error::new("the stream's token names no time"))?;
-        let last = job.after.first().map(|(_, text)| copy::decode_id(text)).transpose()?;
+        let time = self
+            .position
+            .reached()
+            .ok_or_else(|| Error::new("the stream's token names no time"))?;
+        let last = job
+            .after
+            .first()
+            .map(|(_, text)| copy::decode_id(text))
+            .transpose()?;
         // The bound lets the last chunk's last document come again.
         let limit = self.source.requests.chunk_rows + usize::from(last.is_some());
         let mut find = rawdoc! {
@@ -142,7 +182,8 @@ impl Task<'_> {
             for document in batch.documents()? {
                 let id = copy::only_id(document)?;
                 if last.as_ref() != Some(&id) {
-                    self.events.add(&Change::read(namespace, time, document, true), &mut records)?;
+                    self.events
+                        .add(&Change::read(namespace, time, document, true), &mut records)?;
                     newest = Some(id);
                 }
             }
@@ -153,10 +194,13 @@ impl Task<'_> {
         }
         self.position.note_history(primary).await?;
         if newest.is_none() {
-            self.source.coverage.end_closing(job, &self.source.output(namespace));
+            self.source
+                .coverage
+                .end_closing(job, &self.source.output(namespace));
         }
-        self.backlog
-            .advance(newest.map(|id| vec![("_id".to_owned(), BASE64_STANDARD.encode(id.as_bytes()))]));
+        self.backlog.advance(
+            newest.map(|id| vec![("_id".to_owned(), BASE64_STANDARD.encode(id.as_bytes()))]),
+        );
         Ok(self.send(records).await?)
     }
 }

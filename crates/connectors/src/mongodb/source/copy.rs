@@ -42,10 +42,15 @@ impl Listed {
 }
 
 /// Returns the databases that the stream watches.
-pub(super) async fn databases(source: &Source, connection: &mut Connection) -> Result<Vec<String>, Failure> {
+pub(super) async fn databases(
+    source: &Source,
+    connection: &mut Connection,
+) -> Result<Vec<String>, Failure> {
     let mut databases = Vec::from_iter(source.database.clone());
     if databases.is_empty() {
-        let reply = connection.run("admin", rawdoc! { "listDatabases": 1, "nameOnly": true }).await?;
+        let reply = connection
+            .run("admin", rawdoc! { "listDatabases": 1, "nameOnly": true })
+            .await?;
         for database in documents(&reply, "databases")? {
             databases.push(database.get_str("name")?.to_owned());
         }
@@ -54,19 +59,34 @@ pub(super) async fn databases(source: &Source, connection: &mut Connection) -> R
 }
 
 /// Returns the included collections in the order of their full names.
-pub(super) async fn list(source: &Source, connection: &mut Connection) -> Result<Vec<Listed>, Failure> {
+pub(super) async fn list(
+    source: &Source,
+    connection: &mut Connection,
+) -> Result<Vec<Listed>, Failure> {
     let mut listed = Vec::new();
     for database in databases(source, connection).await? {
         if !source.collections.includes_database(&database)? {
             continue;
         }
-        for collection in connection.all(&database, rawdoc! { "listCollections": 1 }).await? {
+        for collection in connection
+            .all(&database, rawdoc! { "listCollections": 1 })
+            .await?
+        {
             let name = collection.get_str("name")?.to_owned();
-            let images = collection.get_document("options")?.get_document("changeStreamPreAndPostImages");
-            let has_images = images.and_then(|it| it.get_bool("enabled")).unwrap_or(false);
+            let images = collection
+                .get_document("options")?
+                .get_document("changeStreamPreAndPostImages");
+            let has_images = images
+                .and_then(|it| it.get_bool("enabled"))
+                .unwrap_or(false);
             let has_stream = collection.get_str("type")? == "collection";
             if source.collections.includes(&database, &name)? {
-                listed.push(Listed { database: database.clone(), name, has_stream, has_images });
+                listed.push(Listed {
+                    database: database.clone(),
+                    name,
+                    has_stream,
+                    has_images,
+                });
             }
         }
     }
@@ -76,9 +96,18 @@ pub(super) async fn list(source: &Source, connection: &mut Connection) -> Result
 
 impl Task<'_> {
     /// Copies the included collections that have no complete copy.
-    pub(super) async fn copy(&mut self, primary: &mut Primary, time: Timestamp) -> Result<(), Failure> {
+    pub(super) async fn copy(
+        &mut self,
+        primary: &mut Primary,
+        time: Timestamp,
+    ) -> Result<(), Failure> {
         let lists = Some(self.source.collections.lists.clone());
-        let copied = self.position.copied.as_deref().map(Collections::from_lists).transpose()?;
+        let copied = self
+            .position
+            .copied
+            .as_deref()
+            .map(Collections::from_lists)
+            .transpose()?;
         let is_new_copy = self.position.copying != lists;
         if is_new_copy {
             (self.position.copying_collection, self.position.copying_id) = (None, None);
@@ -92,14 +121,19 @@ impl Task<'_> {
             {
                 self.source.coverage.note_inclusion(&collection.full_name());
             }
-            self.events.includes((&collection.database, &collection.name))?;
+            self.events
+                .includes((&collection.database, &collection.name))?;
         }
         for collection in listed {
             let name = collection.full_name();
-            let is_old = copied
+            let is_old = copied.as_ref().map_or(Ok(false), |it| {
+                it.includes(&collection.database, &collection.name)
+            })?;
+            let is_done = self
+                .position
+                .copying_collection
                 .as_ref()
-                .map_or(Ok(false), |it| it.includes(&collection.database, &collection.name))?;
-            let is_done = self.position.copying_collection.as_ref().is_some_and(|running| name < *running);
+                .is_some_and(|running| name < *running);
             if !collection.has_stream {
                 self.warnings.set(&name, &collection.not_captured());
             } else if self.source.takes_copy && !is_old && !is_done {
@@ -108,17 +142,28 @@ impl Task<'_> {
             }
         }
         let position = &mut self.position;
-        (position.copying, position.copying_collection, position.copying_id) = (None, None, None);
+        (
+            position.copying,
+            position.copying_collection,
+            position.copying_id,
+        ) = (None, None, None);
         position.copied = lists;
         Ok(self.send(Vec::new()).await?)
     }
 
     /// Warns of the views and time series, of whose creation the stream says nothing. Returns when to look again.
-    pub(super) async fn warn_of_streamless(&self, primary: &mut Primary) -> Result<Instant, Failure> {
+    pub(super) async fn warn_of_streamless(
+        &self,
+        primary: &mut Primary,
+    ) -> Result<Instant, Failure> {
         let began = Instant::now();
-        for collection in list(self.source, &mut primary.connection).await?.iter().filter(|it| !it.has_stream)
+        for collection in list(self.source, &mut primary.connection)
+            .await?
+            .iter()
+            .filter(|it| !it.has_stream)
         {
-            self.warnings.set(&collection.full_name(), &collection.not_captured());
+            self.warnings
+                .set(&collection.full_name(), &collection.not_captured());
         }
         Ok(began + MONGODB_LIST_INTERVAL.max(began.elapsed() * MONGODB_LIST_PAUSE_FACTOR))
     }
@@ -130,7 +175,11 @@ impl Task<'_> {
         time: Timestamp,
     ) -> Result<(), Failure> {
         let name = Some(collection.full_name());
-        let last = self.position.copying_id.as_deref().filter(|_| self.position.copying_collection == name);
+        let last = self
+            .position
+            .copying_id
+            .as_deref()
+            .filter(|_| self.position.copying_collection == name);
         let mut last = last.map(decode_id).transpose()?;
         let mut find = rawdoc! {
             "find": collection.name.as_str(),
@@ -154,10 +203,14 @@ impl Task<'_> {
             }
             for document in &documents {
                 let namespace = (collection.database.as_str(), collection.name.as_str());
-                self.events.add(&Change::read(namespace, time, document, false), &mut records)?;
+                self.events.add(
+                    &Change::read(namespace, time, document, false),
+                    &mut records,
+                )?;
             }
             if let Some(document) = documents.last() {
-                self.position.copying_id = Some(BASE64_STANDARD.encode(only_id(document)?.as_bytes()));
+                self.position.copying_id =
+                    Some(BASE64_STANDARD.encode(only_id(document)?.as_bytes()));
                 self.position.copying_collection.clone_from(&name);
                 self.send(records).await?;
                 self.failures = 0;
@@ -171,9 +224,15 @@ impl Task<'_> {
 /// Reads a stored `_id`.
 pub(super) fn decode_id(text: &str) -> Result<RawDocumentBuf, Error> {
     let bytes = BASE64_STANDARD.decode(text).ok();
-    bytes.and_then(|bytes| RawDocumentBuf::from_bytes(bytes).ok()).ok_or_else(malformed)
+    bytes
+        .and_then(|bytes| RawDocumentBuf::from_bytes(bytes).ok())
+        .ok_or_else(malformed)
 }
 
 pub(super) fn only_id(document: &RawDocument) -> Result<RawDocumentBuf, Failure> {
-    Ok(document.get("_id")?.into_iter().map(|id| (cstr!("_id"), id)).collect())
+    Ok(document
+        .get("_id")?
+        .into_iter()
+        .map(|id| (cstr!("_id"), id))
+        .collect())
 }

@@ -16,13 +16,21 @@ use crate::mongodb::extended_json::{self, malformed};
 use crate::mongodb::from_bson;
 
 static SOURCE: LazyLock<Schema> = LazyLock::new(|| {
-    ["version", "connector", "name", "snapshot", "db", "collection"]
-        .into_iter()
-        .fold(Schema::structure().named("io.debezium.connector.mongo.Source"), |schema, name| {
-            schema.field(name, Schema::string())
-        })
-        .field("ts_ms", Schema::int64())
-        .field("ord", Schema::int64())
+    [
+        "version",
+        "connector",
+        "name",
+        "snapshot",
+        "db",
+        "collection",
+    ]
+    .into_iter()
+    .fold(
+        Schema::structure().named("io.debezium.connector.mongo.Source"),
+        |schema, name| schema.field(name, Schema::string()),
+    )
+    .field("ts_ms", Schema::int64())
+    .field("ord", Schema::int64())
 });
 
 pub(super) struct Change<'d> {
@@ -60,7 +68,10 @@ impl<'d> Change<'d> {
     }
 
     pub(super) fn id(&self) -> Result<RawBsonRef<'d>, Error> {
-        self.key.get("_id").map_err(malformed)?.ok_or_else(|| Error::data("it has no _id"))
+        self.key
+            .get("_id")
+            .map_err(malformed)?
+            .ok_or_else(|| Error::data("it has no _id"))
     }
 }
 
@@ -87,7 +98,11 @@ pub(super) struct Collection {
 
 impl<'s> Events<'s> {
     pub(super) fn new(source: &'s Source) -> Self {
-        Self { source, topics: Topics::default(), collections: HashMap::new() }
+        Self {
+            source,
+            topics: Topics::default(),
+            collections: HashMap::new(),
+        }
     }
 
     /// Halts if another collection has the same topic, where their keys would replace each other.
@@ -96,9 +111,15 @@ impl<'s> Events<'s> {
     }
 
     /// Adds the records of a change, or none if it fails.
-    pub(super) fn add(&mut self, change: &Change<'_>, records: &mut Vec<SourceRecord>) -> Result<(), Error> {
+    pub(super) fn add(
+        &mut self,
+        change: &Change<'_>,
+        records: &mut Vec<SourceRecord>,
+    ) -> Result<(), Error> {
         let source = self.source;
-        let Some(collection) = self.collection(change.namespace)? else { return Ok(()) };
+        let Some(collection) = self.collection(change.namespace)? else {
+            return Ok(());
+        };
         if !std::mem::replace(&mut collection.has_events, true) {
             source.coverage.note_key(&collection.name, "_id");
         }
@@ -112,7 +133,8 @@ impl<'s> Events<'s> {
             Ok(Some(event)) => {
                 let has_tombstone = change.op == "d" && source.sends_tombstones;
                 let tombstone = || {
-                    SourceRecord::new(Arc::clone(&event.topic), SchemaAndValue::null()).key(event.key.clone())
+                    SourceRecord::new(Arc::clone(&event.topic), SchemaAndValue::null())
+                        .key(event.key.clone())
                 };
                 let tombstone = has_tombstone.then(tombstone);
                 records.extend([event].into_iter().chain(tombstone));
@@ -133,10 +155,13 @@ impl<'s> Events<'s> {
             .and_then(|id| extended_json::write(id).ok())
             .unwrap_or_default();
         let name = format!("{}.{}", change.namespace.0, change.namespace.1);
-        let problem = format!("the document {id:.200} of {name} cannot be expressed, because {error}");
+        let problem =
+            format!("the document {id:.200} of {name} cannot be expressed, because {error}");
         if self.source.tolerates_documents {
             let place = format!("{} {id}", change.time);
-            self.source.coverage.open_gap(&name, &place, &format!("{problem}; it was skipped"));
+            self.source
+                .coverage
+                .open_gap(&name, &place, &format!("{problem}; it was skipped"));
             return Ok(());
         }
         Err(Error::halt(format!(
@@ -144,14 +169,18 @@ impl<'s> Events<'s> {
         )))
     }
 
-    fn collection(&mut self, (database, collection): (&str, &str)) -> Result<Option<&mut Collection>, Error> {
+    fn collection(
+        &mut self,
+        (database, collection): (&str, &str),
+    ) -> Result<Option<&mut Collection>, Error> {
         let name = format!("{database}.{collection}");
         if !self.collections.contains_key(&name) {
             if self.collections.len() >= MONGODB_NAMES_MAX {
                 (self.collections, self.topics) = Default::default();
             }
             let is_included = self.source.collections.includes(database, collection)?;
-            let new = is_included.then(|| Collection::new(self.source.topic(database, collection), &name));
+            let new = is_included
+                .then(|| Collection::new(self.source.topic(database, collection), &name));
             if let Some(new) = &new
                 && let Err(Taken { owner }) = self.topics.claim(&new.topic, &name)
             {
@@ -174,7 +203,9 @@ impl Collection {
             decisions: Decisions::new(),
             has_events: false,
             empty_key: Schema::structure().named(format!("{topic}.Key")),
-            empty_value: Schema::structure().named(format!("{topic}.Value")).optional(),
+            empty_value: Schema::structure()
+                .named(format!("{topic}.Value"))
+                .optional(),
             topic: topic.into(),
             key: None,
             value: None,
@@ -187,31 +218,62 @@ impl Collection {
         let mut only_id = RawDocumentBuf::new();
         only_id.append(cstr!("_id"), id);
         let key = if matches!(source.form, Form::Json) {
-            let schema = self.key.get_or_insert_with(|| self.empty_key.clone().field("id", Schema::string()));
+            let schema = self
+                .key
+                .get_or_insert_with(|| self.empty_key.clone().field("id", Schema::string()));
             Struct::from_values(schema, vec![extended_json::write(id)?.into()])
         } else {
             from_bson::document(&only_id, &self.empty_key, self.key.as_ref())?
         };
         self.key = Some(key.schema().clone());
         let before = change.before.or((change.op == "d").then_some(&only_id));
-        let images = [self.image(source, before)?, self.image(source, change.after)?];
-        let envelope = self.envelope(images.each_ref().map(|image| image.as_struct().map(Struct::schema)));
+        let images = [
+            self.image(source, before)?,
+            self.image(source, change.after)?,
+        ];
+        let envelope = self.envelope(
+            images
+                .each_ref()
+                .map(|image| image.as_struct().map(Struct::schema)),
+        );
         let (database, collection) = change.namespace;
         let snapshot = if change.op == "r" { "true" } else { "false" };
-        let texts = [env!("CARGO_PKG_VERSION"), "mongodb", &source.prefix, snapshot, database, collection];
-        let numbers = [i64::from(change.time.time) * 1000, change.time.increment.into()];
+        let texts = [
+            env!("CARGO_PKG_VERSION"),
+            "mongodb",
+            &source.prefix,
+            snapshot,
+            database,
+            collection,
+        ];
+        let numbers = [
+            i64::from(change.time.time) * 1000,
+            change.time.increment.into(),
+        ];
         let origin = Struct::from_values(
             &SOURCE,
-            texts.map(Value::from).into_iter().chain(numbers.map(Value::from)).collect(),
+            texts
+                .map(Value::from)
+                .into_iter()
+                .chain(numbers.map(Value::from))
+                .collect(),
         );
-        let rest = [origin.into(), change.op.into(), jiff::Timestamp::now().as_millisecond().into()];
+        let rest = [
+            origin.into(),
+            change.op.into(),
+            jiff::Timestamp::now().as_millisecond().into(),
+        ];
         let value = Struct::from_values(&envelope, images.into_iter().chain(rest).collect());
         Ok(SourceRecord::new(Arc::clone(&self.topic), value).key(key))
     }
 
     fn image(&mut self, source: &Source, document: Option<&RawDocument>) -> Result<Value, Error> {
-        let Some(document) = document else { return Ok(Value::Null) };
-        let chosen = source.fields.apply(&self.name, document, &mut self.decisions)?;
+        let Some(document) = document else {
+            return Ok(Value::Null);
+        };
+        let chosen = source
+            .fields
+            .apply(&self.name, document, &mut self.decisions)?;
         let document = chosen.as_deref().unwrap_or(document);
         if matches!(source.form, Form::Json) {
             return Ok(extended_json::write(document.into())?.into());
@@ -223,10 +285,14 @@ impl Collection {
 
     /// Returns the schema of an event whose images have these schemas. JSON text and an absent image have none.
     fn envelope(&mut self, [before, after]: [Option<&Schema>; 2]) -> Schema {
-        let images =
-            [before.or(after), after.or(before)].map(|it| it.cloned().unwrap_or_else(from_bson::json_schema));
-        self.envelope
-            .take_if(|last| last.fields().iter().zip(&images).any(|(field, image)| field.schema != *image));
+        let images = [before.or(after), after.or(before)]
+            .map(|it| it.cloned().unwrap_or_else(from_bson::json_schema));
+        self.envelope.take_if(|last| {
+            last.fields()
+                .iter()
+                .zip(&images)
+                .any(|(field, image)| field.schema != *image)
+        });
         let [before, after] = images;
         let new = || {
             Schema::structure()

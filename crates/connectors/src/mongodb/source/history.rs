@@ -29,13 +29,24 @@ impl History {
             let newest = entry(primary, rawdoc! {}, -1).await?;
             let (time, entry) =
                 newest.ok_or_else(|| Error::retriable("the oplog has no committed entry yet"))?;
-            return Ok(Self { deployment: name, time, entry: Some(entry) });
+            return Ok(Self {
+                deployment: name,
+                time,
+                entry: Some(entry),
+            });
         }
         let find = rawdoc! { "find": "version", "limit": 1, "singleBatch": true };
         let reply = primary.connection.run("config", find).await?;
-        let version = reply.get_document("cursor")?.get_array("firstBatch")?.get_document(0)?;
+        let version = reply
+            .get_document("cursor")?
+            .get_array("firstBatch")?
+            .get_document(0)?;
         let deployment = version.get_object_id("clusterId")?.to_hex();
-        Ok(Self { deployment, time: reply.get_timestamp("operationTime")?, entry: None })
+        Ok(Self {
+            deployment,
+            time: reply.get_timestamp("operationTime")?,
+            entry: None,
+        })
     }
 
     /// Halts unless the position is one in this history.
@@ -55,9 +66,14 @@ impl History {
         if position.database.as_deref() != database {
             return stop("capture.scope or capture.target has changed".to_owned());
         }
-        let Some(stored) = &position.oplog_entry else { return Ok(()) };
+        let Some(stored) = &position.oplog_entry else {
+            return Ok(());
+        };
         let time = time_of(stored).ok_or_else(malformed)?;
-        if entry(primary, rawdoc! { "ts": time }, 1).await?.is_some_and(|(_, found)| found == *stored) {
+        if entry(primary, rawdoc! { "ts": time }, 1)
+            .await?
+            .is_some_and(|(_, found)| found == *stored)
+        {
             return Ok(());
         }
         stop(match entry(primary, rawdoc! {}, 1).await? {
@@ -78,7 +94,12 @@ impl Position {
         if primary.replica_set.is_some() {
             let History { time, entry, .. } = History::read(primary).await?;
             // A new primary learns only after a moment how much is committed.
-            if self.oplog_entry.as_deref().and_then(time_of).is_none_or(|known| known < time) {
+            if self
+                .oplog_entry
+                .as_deref()
+                .and_then(time_of)
+                .is_none_or(|known| known < time)
+            {
                 self.oplog_entry = entry;
             }
         }
@@ -103,16 +124,27 @@ async fn entry(
     if order < 0 {
         find.append(cstr!("readConcern"), rawdoc! { "level": "majority" });
     }
-    let Some(found) = primary.connection.all("local", find).await?.pop() else { return Ok(None) };
-    let (time, wall_ms) = (found.get_timestamp("ts")?, found.get_datetime("wall")?.timestamp_millis());
+    let Some(found) = primary.connection.all("local", find).await?.pop() else {
+        return Ok(None);
+    };
+    let (time, wall_ms) = (
+        found.get_timestamp("ts")?,
+        found.get_datetime("wall")?.timestamp_millis(),
+    );
     // The first entry of a replica set has no term.
     let term = found.get_i64("t").unwrap_or(-1);
-    Ok(Some((time, format!("{}/{}/{term}/{wall_ms}", time.time, time.increment))))
+    Ok(Some((
+        time,
+        format!("{}/{}/{term}/{wall_ms}", time.time, time.increment),
+    )))
 }
 
 fn time_of(entry: &str) -> Option<Timestamp> {
     let mut numbers = entry.split('/').map(|part| part.parse().ok());
-    Some(Timestamp { time: numbers.next()??, increment: numbers.next()?? })
+    Some(Timestamp {
+        time: numbers.next()??,
+        increment: numbers.next()??,
+    })
 }
 
 /// Returns the error for changes that are, or would be, missing from the topics.

@@ -26,7 +26,9 @@ use std::time::Duration;
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Map;
-use klamm_connect_api::{Error, Outbox, Problem, Reader, SourceRecord, SourceTaskContext, Warnings};
+use klamm_connect_api::{
+    Error, Outbox, Problem, Reader, SourceRecord, SourceTaskContext, Warnings,
+};
 
 pub(super) use self::debezium::DebeziumSource;
 use self::events::Events;
@@ -101,14 +103,23 @@ struct Task<'s> {
 
 impl Reader for Source {
     fn config() -> ConfigDef {
-        let modes = &["change_streams_update_full", "change_streams_update_full_with_pre_image"];
+        let modes = &[
+            "change_streams_update_full",
+            "change_streams_update_full_with_pre_image",
+        ];
         [
-            Setting::string("topic.prefix").non_empty().doc("Topics are named PREFIX.DATABASE.COLLECTION."),
-            choice("capture.scope", &["deployment", "database"]).doc("The reach of the change stream."),
-            Setting::string("capture.target").optional().doc("The database, for capture.scope=database."),
+            Setting::string("topic.prefix")
+                .non_empty()
+                .doc("Topics are named PREFIX.DATABASE.COLLECTION."),
+            choice("capture.scope", &["deployment", "database"])
+                .doc("The reach of the change stream."),
+            Setting::string("capture.target")
+                .optional()
+                .doc("The database, for capture.scope=database."),
             choice("snapshot.mode", &["initial", "no_data", "never"])
                 .doc("initial copies the existing documents first."),
-            choice("capture.mode", modes).doc("With pre-images, updates and deletes have the old document."),
+            choice("capture.mode", modes)
+                .doc("With pre-images, updates and deletes have the old document."),
             choice("capture.mode.full.update.type", &["lookup", "post_image"])
                 .doc("An update has the present document, or exactly the one that it left."),
             choice("document.format", &["struct", "json"])
@@ -128,9 +139,13 @@ impl Reader for Source {
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
-        let database = config.get::<Option<String>>("capture.target")?.filter(|name| !name.is_empty());
+        let database = config
+            .get::<Option<String>>("capture.target")?
+            .filter(|name| !name.is_empty());
         if database.is_some() != is_set_to(config, "capture.scope", "database")? {
-            return Err(Error::config("capture.target and capture.scope=database must be set together"));
+            return Err(Error::config(
+                "capture.target and capture.scope=database must be set together",
+            ));
         }
         let has_post_images = is_set_to(config, "capture.mode.full.update.type", "post_image")?;
         Ok(Self {
@@ -145,10 +160,15 @@ impl Reader for Source {
             has_post_images,
             full_document: Some(if has_post_images { POST_IMAGE } else { LOOK_UP }),
             requests: Requests::new(config)?,
-            form: if is_set_to(config, "document.format", "json")? { Form::Json } else { Form::Struct },
+            form: if is_set_to(config, "document.format", "json")? {
+                Form::Json
+            } else {
+                Form::Struct
+            },
             sends_tombstones: config.get("tombstones.on.delete")?,
             halts_on_drop: is_set_to(config, "collection.drop.behavior", "halt")?,
-            tolerates_documents: config.get::<Option<String>>("errors.tolerance")?.as_deref() == Some("all"),
+            tolerates_documents: config.get::<Option<String>>("errors.tolerance")?.as_deref()
+                == Some("all"),
         })
     }
 
@@ -162,11 +182,16 @@ impl Reader for Source {
         if stored.is_none() {
             self.coverage.note_beginning();
         }
-        let (position, inherited) =
-            stored.as_ref().map(|offset| self.read_offset(offset)).transpose()?.unwrap_or_default();
+        let (position, inherited) = stored
+            .as_ref()
+            .map(|offset| self.read_offset(offset))
+            .transpose()?
+            .unwrap_or_default();
         let stored_backlog = context.offset(&self.backlog_partition()).await?;
-        let backlog =
-            Backlog::new(stored_backlog.as_ref(), stored.as_ref().filter(|_| stored_backlog.is_none()))?;
+        let backlog = Backlog::new(
+            stored_backlog.as_ref(),
+            stored.as_ref().filter(|_| stored_backlog.is_none()),
+        )?;
         let warnings = context.warnings().clone();
         let mut task = Task {
             source: &self,
@@ -177,7 +202,11 @@ impl Reader for Source {
             inherited,
             signals: TopicSignals::start(&self.requests, &backlog, &warnings),
             // Debezium's unfinished snapshots are only in its own offset, so a backlog with jobs is always sent.
-            sent_backlog: if stored_backlog.is_some() { backlog.clone() } else { Backlog::default() },
+            sent_backlog: if stored_backlog.is_some() {
+                backlog.clone()
+            } else {
+                Backlog::default()
+            },
             backlog,
             warnings,
             failures: 0,
@@ -186,8 +215,13 @@ impl Reader for Source {
             let mut primary = self.server.connect().await?;
             match Box::pin(task.follow(&mut primary)).await {
                 Ok(()) => {}
-                Err(Failure { code: Some(code), error }) if CANNOT_RESUME.contains(&code) => {
-                    return Err(halt(&format!("the change stream cannot go on from its position ({error})")));
+                Err(Failure {
+                    code: Some(code),
+                    error,
+                }) if CANNOT_RESUME.contains(&code) => {
+                    return Err(halt(&format!(
+                        "the change stream cannot go on from its position ({error})"
+                    )));
                 }
                 Err(Failure { error, .. })
                     if error.is_retriable() && task.failures < MONGODB_RECONNECTS_MAX =>
@@ -241,7 +275,10 @@ impl Source {
     }
 
     fn backlog_partition(&self) -> Map {
-        Map::from([("server", self.prefix.as_str().into()), ("part", Backlog::PART.into())])
+        Map::from([
+            ("server", self.prefix.as_str().into()),
+            ("part", Backlog::PART.into()),
+        ])
     }
 
     /// Returns Klamm's position, or else a new one and that of the Java connector.
@@ -249,7 +286,9 @@ impl Source {
         Ok(match self.form {
             Form::Debezium if Position::is_own(offset) => (debezium::read_position(offset)?, None),
             Form::Debezium => (Position::default(), debezium::inherited(offset)?),
-            Form::Vendor(_) if !Position::is_own(offset) => (Position::default(), vendor::inherited(offset)?),
+            Form::Vendor(_) if !Position::is_own(offset) => {
+                (Position::default(), vendor::inherited(offset)?)
+            }
             _ => (Position::from_offset(offset)?, None),
         })
     }
@@ -277,7 +316,9 @@ impl Task<'_> {
                 .iter()
                 .for_each(|inherited| position.inherit(inherited, &self.source.collections.lists));
         }
-        history.verify(primary, &position, self.source.database.as_deref()).await?;
+        history
+            .verify(primary, &position, self.source.database.as_deref())
+            .await?;
         // Lists of collections leave out what the user may not read. The stream needs the right to all of them,
         // so it is tried first, and no copy is stored as complete that is not.
         let probe = stream::open(self.source, primary, &position, None).await?;
@@ -300,7 +341,10 @@ impl Task<'_> {
             records.push(self.backlog.record_under(self.source.backlog_partition()));
             self.sent_backlog = self.backlog.clone();
         }
-        records.push(SourceRecord::offset_only(self.source.partition(), self.source.offset(&self.position)?));
+        records.push(SourceRecord::offset_only(
+            self.source.partition(),
+            self.source.offset(&self.position)?,
+        ));
         self.outbox.send(records).await
     }
 }

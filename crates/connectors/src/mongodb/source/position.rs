@@ -55,7 +55,10 @@ impl Position {
 
     pub(super) fn from_offset(offset: &Map) -> Result<Self, Error> {
         let position = serde_json::from_value::<Self>(json::to_json(&offset.clone().into()));
-        position.ok().filter(|it| !it.is_new()).ok_or_else(malformed)
+        position
+            .ok()
+            .filter(|it| !it.is_new())
+            .ok_or_else(malformed)
     }
 
     pub(super) fn to_offset(&self) -> Map {
@@ -63,7 +66,8 @@ impl Position {
             unreachable!("a struct of texts and numbers is an object")
         };
         let set = fields.into_iter().filter(|(_, value)| !value.is_null());
-        set.map(|(name, value)| (Value::from(name), json::from_json(value))).collect()
+        set.map(|(name, value)| (Value::from(name), json::from_json(value)))
+            .collect()
     }
 
     pub(super) fn is_new(&self) -> bool {
@@ -73,12 +77,20 @@ impl Position {
     /// Returns the time that the stream has reached. `None` for a token of an unknown form.
     pub(super) fn reached(&self) -> Option<Timestamp> {
         let Some(token) = &self.resume_token else {
-            return Some(Timestamp { time: self.sec, increment: self.ord });
+            return Some(Timestamp {
+                time: self.sec,
+                increment: self.ord,
+            });
         };
         // A token's digits begin with the mark of a timestamp, its seconds and its increment.
         let token: serde_json::Value = serde_json::from_str(token).ok()?;
-        let digits = u64::from_str_radix(token["_data"].as_str()?.strip_prefix("82")?.get(..16)?, 16).ok()?;
-        Some(Timestamp { time: (digits >> 32) as u32, increment: digits as u32 })
+        let digits =
+            u64::from_str_radix(token["_data"].as_str()?.strip_prefix("82")?.get(..16)?, 16)
+                .ok()?;
+        Some(Timestamp {
+            time: (digits >> 32) as u32,
+            increment: digits as u32,
+        })
     }
 
     /// Moves a new position to where another connector has stopped. That one has copied the collections of `lists`.
@@ -92,7 +104,10 @@ impl Position {
 
     /// Returns the first time that the first copy has not seen.
     pub(super) fn start(&self) -> Timestamp {
-        Timestamp { time: self.sec, increment: self.ord.saturating_add(1) }
+        Timestamp {
+            time: self.sec,
+            increment: self.ord.saturating_add(1),
+        }
     }
 }
 

@@ -21,7 +21,8 @@ pub(super) struct Collections {
 
 impl Collections {
     pub(super) fn config() -> ConfigDef {
-        Filter::config("database", "DATABASE").and(Filter::config("collection", "DATABASE.COLLECTION"))
+        Filter::config("database", "DATABASE")
+            .and(Filter::config("collection", "DATABASE.COLLECTION"))
     }
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
@@ -41,16 +42,21 @@ impl Collections {
     }
 
     pub(super) fn includes_database(&self, database: &str) -> Result<bool, Error> {
-        Ok(!["admin", "config", "local"].contains(&database) && self.databases.includes(database)?)
+        Ok(!["admin", "config", "local"].contains(&database)
+            && self.databases.includes(database)?)
     }
 
     pub(super) fn includes(&self, database: &str, collection: &str) -> Result<bool, Error> {
         // `$out` and map-reduce fill a collection of their own, and then rename it to their target.
-        let is_temporary = ["tmp.agg_out.", "tmp.mr."].iter().any(|start| collection.starts_with(start));
+        let is_temporary = ["tmp.agg_out.", "tmp.mr."]
+            .iter()
+            .any(|start| collection.starts_with(start));
         let is_internal = is_temporary || collection.starts_with("system.") || collection == FENCES;
         Ok(!is_internal
             && self.includes_database(database)?
-            && self.collections.includes(&format!("{database}.{collection}"))?)
+            && self
+                .collections
+                .includes(&format!("{database}.{collection}"))?)
     }
 }
 
@@ -72,8 +78,9 @@ impl Fields {
                     .doc("Patterns for DATABASE.COLLECTION.FIELD of the top level; all if empty."),
             )
             .define(
-                list("field.exclude.list")
-                    .doc("Patterns for DATABASE.COLLECTION.FIELD.FIELD to leave out, at any depth."),
+                list("field.exclude.list").doc(
+                    "Patterns for DATABASE.COLLECTION.FIELD.FIELD to leave out, at any depth.",
+                ),
             )
     }
 
@@ -92,7 +99,9 @@ impl Fields {
         known: &mut Decisions,
     ) -> Result<Option<RawDocumentBuf>, Error> {
         let has_lists = !self.included.is_empty() || !self.excluded.is_empty();
-        has_lists.then(|| self.fields(namespace, document, 0, known)).transpose()
+        has_lists
+            .then(|| self.fields(namespace, document, 0, known))
+            .transpose()
     }
 
     /// Whether an update's description may name this path, such as `items.0.card`.
@@ -103,7 +112,10 @@ impl Fields {
         known: &mut Decisions,
     ) -> Result<bool, Error> {
         for path in spellings(path) {
-            let ends = path.match_indices('.').map(|(end, _)| end).chain([path.len()]);
+            let ends = path
+                .match_indices('.')
+                .map(|(end, _)| end)
+                .chain([path.len()]);
             for (depth, end) in ends.enumerate() {
                 if !self.stays(&format!("{namespace}.{}", &path[..end]), depth == 0, known)? {
                     return Ok(false);
@@ -124,9 +136,13 @@ impl Fields {
         for field in values {
             let (path, value) = field.map_err(extended_json::malformed)?;
             if self.keeps_path(namespace, path.as_str(), known)? {
-                let [first, second] = spellings(path.as_str()).map(|path| format!("{namespace}.{path}"));
+                let [first, second] =
+                    spellings(path.as_str()).map(|path| format!("{namespace}.{path}"));
                 let value = self.value(&first, value, 1, known)?;
-                kept.append(path, self.value(&second, value.as_raw_bson_ref(), 1, known)?);
+                kept.append(
+                    path,
+                    self.value(&second, value.as_raw_bson_ref(), 1, known)?,
+                );
             }
         }
         Ok(kept)
@@ -165,9 +181,18 @@ impl Fields {
             RawBsonRef::Document(fields) => self.fields(path, fields, depth, known)?.into(),
             RawBsonRef::Array(items) => {
                 let item = |item: Result<_, _>| {
-                    self.value(path, item.map_err(extended_json::malformed)?, depth + 1, known)
+                    self.value(
+                        path,
+                        item.map_err(extended_json::malformed)?,
+                        depth + 1,
+                        known,
+                    )
                 };
-                items.into_iter().map(item).collect::<Result<RawArrayBuf, _>>()?.into()
+                items
+                    .into_iter()
+                    .map(item)
+                    .collect::<Result<RawArrayBuf, _>>()?
+                    .into()
             }
             _ => value.into(),
         })
@@ -196,7 +221,12 @@ fn spellings(path: &str) -> [String; 2] {
 
 /// Returns a pattern for exactly this text, which may stand in a list.
 pub(super) fn literal(text: &str) -> String {
-    let escaped =
-        |c: char| if c.is_ascii_alphanumeric() { c.into() } else { format!("\\x{{{:x}}}", u32::from(c)) };
+    let escaped = |c: char| {
+        if c.is_ascii_alphanumeric() {
+            c.into()
+        } else {
+            format!("\\x{{{:x}}}", u32::from(c))
+        }
+    };
     text.chars().map(escaped).collect()
 }

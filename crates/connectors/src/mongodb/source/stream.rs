@@ -36,19 +36,29 @@ pub(super) async fn open(
         options.append(cstr!("allChangesForCluster"), true);
     }
     if let Some(token) = &position.resume_token {
-        let token = extended_json::read(token).ok().and_then(|token| RawBson::try_from(token).ok());
+        let token = extended_json::read(token)
+            .ok()
+            .and_then(|token| RawBson::try_from(token).ok());
         options.append(cstr!("startAfter"), token.ok_or_else(malformed)?);
     } else if !position.is_new() {
         options.append(cstr!("startAtOperationTime"), position.start());
     }
-    let unset = source.form.is_own().then(|| rawdoc! { "$unset": "updateDescription" });
-    let stages = [Some(rawdoc! { "$changeStream": options }), filter, unset].into_iter().flatten();
+    let unset = source
+        .form
+        .is_own()
+        .then(|| rawdoc! { "$unset": "updateDescription" });
+    let stages = [Some(rawdoc! { "$changeStream": options }), filter, unset]
+        .into_iter()
+        .flatten();
     let mut stages = RawArrayBuf::from_iter(stages);
     if primary.wire_version >= WIRE_VERSION_SPLITS {
         stages.push(rawdoc! { "$changeStreamSplitLargeEvent": {} });
     }
     let command = rawdoc! { "aggregate": 1, "pipeline": stages, "cursor": { "batchSize": 0 } };
-    primary.connection.first(source.database.as_deref().unwrap_or("admin"), command).await
+    primary
+        .connection
+        .first(source.database.as_deref().unwrap_or("admin"), command)
+        .await
 }
 
 impl Task<'_> {
@@ -61,7 +71,12 @@ impl Task<'_> {
             let events = batch.documents()?;
             // A deposed primary keeps its cursors, and may be cut off from all further changes.
             if events.is_empty()
-                && !is_writable(&primary.connection.run("admin", rawdoc! { "hello": 1 }).await?)
+                && !is_writable(
+                    &primary
+                        .connection
+                        .run("admin", rawdoc! { "hello": 1 })
+                        .await?,
+                )
             {
                 return Err(Error::retriable(format!(
                     "{} is no longer the primary",
@@ -71,8 +86,15 @@ impl Task<'_> {
             }
             self.position.note_history(primary).await?;
             let mut records = Vec::new();
-            let outcome =
-                self.take_batch(primary, &events, batch.resume_token(), &mut fragments, &mut records).await;
+            let outcome = self
+                .take_batch(
+                    primary,
+                    &events,
+                    batch.resume_token(),
+                    &mut fragments,
+                    &mut records,
+                )
+                .await;
             records.extend(self.source.coverage.take_record());
             // The position of an idle stream is stored too, or it would drop out of the oplog.
             if !records.is_empty() || sent_at.elapsed() >= MONGODB_IDLE_INTERVAL {
@@ -82,7 +104,9 @@ impl Task<'_> {
             outcome?;
             self.failures = 0;
             if let Some(reached) = self.position.reached() {
-                self.source.coverage.set_read_until(i64::from(reached.time) * 1000);
+                self.source
+                    .coverage
+                    .set_read_until(i64::from(reached.time) * 1000);
             }
             Box::pin(self.advance_chunks(primary)).await?;
             if Instant::now() >= list_due {
@@ -129,7 +153,10 @@ impl Task<'_> {
             Ok::<_, Failure>(())
         };
         let outcome = taking.await;
-        if let Some(token) = end.filter(|_| outcome.is_ok() && fragments.is_empty()).or(done) {
+        if let Some(token) = end
+            .filter(|_| outcome.is_ok() && fragments.is_empty())
+            .or(done)
+        {
             self.position.resume_token = Some(extended_json::write(token.into())?);
         }
         outcome
@@ -152,19 +179,28 @@ impl Task<'_> {
         let namespace = namespace(event, "ns")?;
         let [before, after] =
             ["fullDocumentBeforeChange", "fullDocument"].map(|name| event.get_document(name).ok());
-        let is_signal = op == "c" && self.source.requests.is_signal_table(namespace.0, namespace.1);
+        let is_signal = op == "c"
+            && self
+                .source
+                .requests
+                .is_signal_table(namespace.0, namespace.1);
         if let Some(signal) = after.filter(|_| is_signal) {
             Box::pin(self.obey_document(primary, signal)).await?;
         }
         if !self.events.includes(namespace)? {
-            return Ok(self.unwanted.add(self.source, namespace, event.as_bytes().len())?);
+            return Ok(self
+                .unwanted
+                .add(self.source, namespace, event.as_bytes().len())?);
         }
         let mut looked_up = None;
         if primary.replica_set.is_none() {
             let mongos = &mut primary.connection;
             // The keys of MongoDB's own connector have the shard key, so there a move has both its halves.
             let is_keyed_by_id = !matches!(self.source.form, Form::Vendor(_));
-            if op == "d" && is_keyed_by_id && Box::pin(shards::is_move(mongos, namespace, event)).await? {
+            if op == "d"
+                && is_keyed_by_id
+                && Box::pin(shards::is_move(mongos, namespace, event)).await?
+            {
                 return Ok(());
             }
             if op == "u" && after.is_none() && self.source.full_document == Some(LOOK_UP) {
@@ -174,7 +210,8 @@ impl Task<'_> {
         let after = after.or(looked_up.as_deref());
         let name = || format!("{}.{}", namespace.0, namespace.1);
         // The lookup found nothing, so an event for the document's end follows. The Java connectors send the update.
-        if op == "u" && after.is_none() && !self.source.has_post_images && self.source.form.is_own() {
+        if op == "u" && after.is_none() && !self.source.has_post_images && self.source.form.is_own()
+        {
             return Ok(());
         }
         if op == "u" && after.is_none() && self.source.has_post_images {
@@ -186,13 +223,26 @@ impl Task<'_> {
             .into());
         }
         if op != "c" && before.is_none() && self.source.has_pre_images {
-            let message =
-                format!("changes of {} lack their pre-images; turn on changeStreamPreAndPostImages", name());
+            let message = format!(
+                "changes of {} lack their pre-images; turn on changeStreamPreAndPostImages",
+                name()
+            );
             self.warnings.set(&format!("{} images", name()), &message);
         }
-        let (time, key) = (event.get_timestamp("clusterTime")?, event.get_document("documentKey")?);
-        let change =
-            Change { op, namespace, time, key, before, after, event: Some(event), is_in_chunk: false };
+        let (time, key) = (
+            event.get_timestamp("clusterTime")?,
+            event.get_document("documentKey")?,
+        );
+        let change = Change {
+            op,
+            namespace,
+            time,
+            key,
+            before,
+            after,
+            event: Some(event),
+            is_in_chunk: false,
+        };
         Ok(self.events.add(&change, records)?)
     }
 
@@ -211,25 +261,37 @@ impl Task<'_> {
         let problem = match (kind, to) {
             ("drop", _) => format!("{name} was dropped, and its documents get no delete events"),
             ("rename", Some(to)) => {
-                format!("{name} was renamed to {}.{}, and its documents get no events for that", to.0, to.1)
+                format!(
+                    "{name} was renamed to {}.{}, and its documents get no events for that",
+                    to.0, to.1
+                )
             }
             _ => format!("{name} had a change of the unknown type {kind}"),
         };
         if self.source.halts_on_drop {
-            return Err(
-                halt(&format!("{problem}. To go on regardless, set collection.drop.behavior=warn")).into()
-            );
+            return Err(halt(&format!(
+                "{problem}. To go on regardless, set collection.drop.behavior=warn"
+            ))
+            .into());
         }
         let time = event.get_timestamp("clusterTime")?;
         if matches!(self.source.form, Form::Vendor(_)) {
-            let change =
-                Change { op: "t", after: None, event: Some(event), ..Change::read(from, time, event, false) };
+            let change = Change {
+                op: "t",
+                after: None,
+                event: Some(event),
+                ..Change::read(from, time, event, false)
+            };
             self.events.add(&change, records)?;
         }
         let place = time.to_string();
         for (database, collection) in [Some(from), to].into_iter().flatten() {
             if self.events.includes((database, collection))? {
-                self.source.coverage.open_gap(&format!("{database}.{collection}"), &place, &problem);
+                self.source.coverage.open_gap(
+                    &format!("{database}.{collection}"),
+                    &place,
+                    &problem,
+                );
             }
         }
         Ok(())
@@ -244,7 +306,9 @@ fn namespace<'e>(event: &'e RawDocument, field: &str) -> Result<(&'e str, &'e st
 /// Adds the fields of a fragment to those of its event.
 fn join(event: &mut RawDocumentBuf, fragment: &RawDocument) -> Result<(), Failure> {
     if event.as_bytes().len() + fragment.as_bytes().len() > MONGODB_EVENT_BYTES_MAX {
-        return Err(Error::new("MongoDB sent an event that is larger than its documents can be").into());
+        return Err(
+            Error::new("MongoDB sent an event that is larger than its documents can be").into(),
+        );
     }
     for field in fragment {
         let (name, value) = field?;

@@ -27,15 +27,22 @@ pub(super) struct Unwanted {
 }
 
 impl Unwanted {
-    pub(super) async fn list(source: &Source, connection: &mut Connection) -> Result<Self, Failure> {
+    pub(super) async fn list(
+        source: &Source,
+        connection: &mut Connection,
+    ) -> Result<Self, Failure> {
         let mut unwanted = Self::default();
         for database in copy::databases(source, connection).await? {
             if !source.collections.includes_database(&database)? {
                 unwanted.add(source, (&database, ""), 0)?;
                 continue;
             }
-            for collection in
-                connection.all(&database, rawdoc! { "listCollections": 1, "nameOnly": true }).await?
+            for collection in connection
+                .all(
+                    &database,
+                    rawdoc! { "listCollections": 1, "nameOnly": true },
+                )
+                .await?
             {
                 let name = collection.get_str("name")?;
                 if !source.collections.includes(&database, name)? {
@@ -54,14 +61,20 @@ impl Unwanted {
         bytes: usize,
     ) -> Result<(), Error> {
         self.bytes += bytes;
-        if self.names < MONGODB_NAMES_MAX && !source.requests.is_signal_table(database, collection) {
-            let mut signal_databases =
-                source.requests.signal_tables.iter().filter_map(|name| name.split_once('.'));
+        if self.names < MONGODB_NAMES_MAX && !source.requests.is_signal_table(database, collection)
+        {
+            let mut signal_databases = source
+                .requests
+                .signal_tables
+                .iter()
+                .filter_map(|name| name.split_once('.'));
             let has_signals = signal_databases.any(|(name, _)| name == database);
             let is_new = match has_signals || source.collections.includes_database(database)? {
-                true => {
-                    self.collections.entry(database.to_owned()).or_default().insert(collection.to_owned())
-                }
+                true => self
+                    .collections
+                    .entry(database.to_owned())
+                    .or_default()
+                    .insert(collection.to_owned()),
                 false => self.databases.insert(database.to_owned()),
             };
             self.names += usize::from(is_new);

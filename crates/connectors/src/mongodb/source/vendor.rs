@@ -54,27 +54,50 @@ impl Reader for VendorSource {
         Server::vendor_config()
             .and(Coverage::config())
             .define(text("database", "", "The database to watch; all if empty."))
-            .define(text("collection", "", "The collection to watch; all if empty."))
-            .define(text("topic.prefix", "", "The first part of the topics' names."))
+            .define(text(
+                "collection",
+                "",
+                "The collection to watch; all if empty.",
+            ))
+            .define(text(
+                "topic.prefix",
+                "",
+                "The first part of the topics' names.",
+            ))
             .define(text("topic.suffix", "", "Their last part."))
             .define(text("topic.separator", ".", "Stands between the parts."))
             .define(choice(FORMATTER, FORMATTERS).doc("The form of the JSON."))
             .define(
-                choice(FULL_DOCUMENT, &["", "default", "updateLookup", "whenAvailable", "required"])
-                    .doc("The whole document that an update has."),
+                choice(
+                    FULL_DOCUMENT,
+                    &["", "default", "updateLookup", "whenAvailable", "required"],
+                )
+                .doc("The whole document that an update has."),
             )
             .define(
                 choice(PRE_IMAGE, &["", "default", "off", "whenAvailable"])
                     .doc("Events have the old document."),
             )
-            .define(flag(ONLY_DOCUMENTS, "false", "A record has only the document."))
+            .define(flag(
+                ONLY_DOCUMENTS,
+                "false",
+                "A record has only the document.",
+            ))
             .define(flag(TOMBSTONES, "false", "A delete is a tombstone then."))
-            .define(flag(DOCUMENT_KEYS, "true", "The key is the document's, and not the event's token."))
+            .define(flag(
+                DOCUMENT_KEYS,
+                "true",
+                "The key is the document's, and not the event's token.",
+            ))
             .define(
                 choice("startup.mode", &["", "latest", "copy_existing"])
                     .doc("copy_existing copies the documents first."),
             )
-            .define(flag("copy.existing", "false", "The same, if startup.mode is not set."))
+            .define(flag(
+                "copy.existing",
+                "false",
+                "The same, if startup.mode is not set.",
+            ))
             .define(text(
                 "offset.partition.name",
                 "",
@@ -84,29 +107,41 @@ impl Reader for VendorSource {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let (database, collection) = (given(config, "database")?, given(config, "collection")?);
-        let (mode, full_document) = (chosen(config, "startup.mode")?, chosen(config, FULL_DOCUMENT)?);
+        let (mode, full_document) = (
+            chosen(config, "startup.mode")?,
+            chosen(config, FULL_DOCUMENT)?,
+        );
         let copies = mode == "copy_existing" || (mode.is_empty() && config.get("copy.existing")?);
         let mut own = Server::from_vendor(config)?;
         own.extend([
             ("topic.prefix", "mongodb".to_owned()),
-            ("snapshot.mode", if copies { "initial" } else { "no_data" }.to_owned()),
+            (
+                "snapshot.mode",
+                if copies { "initial" } else { "no_data" }.to_owned(),
+            ),
             ("collection.drop.behavior", "warn".to_owned()),
             ("tombstones.on.delete", "false".to_owned()),
         ]);
         let mut watched = database.clone().unwrap_or_default();
         if let Some(database) = database {
-            own.extend([("capture.scope", "database".to_owned()), ("capture.target", database)]);
+            own.extend([
+                ("capture.scope", "database".to_owned()),
+                ("capture.target", database),
+            ]);
         }
         if let Some(collection) = collection {
             if watched.is_empty() {
                 return Err(Error::config("collection needs database"));
             }
             watched = format!("{watched}.{collection}");
-            own.push(("collection.include.list", format!("(?-i:{})", literal(&watched))));
+            own.push((
+                "collection.include.list",
+                format!("(?-i:{})", literal(&watched)),
+            ));
         }
         let mut source = Source::new(&translated(config, &Self::config(), Source::config(), own)?)?;
-        source.prefix =
-            given(config, "offset.partition.name")?.unwrap_or(format!("{}/{watched}", source.server.origin));
+        source.prefix = given(config, "offset.partition.name")?
+            .unwrap_or(format!("{}/{watched}", source.server.origin));
         let form = Form::new(config)?;
         source.full_document = match full_document.as_str() {
             _ if form.has_only_documents => Some(LOOK_UP),
@@ -162,7 +197,8 @@ impl Form {
             Some(event) => without_fragments(event)?,
             None => copied(change)?,
         };
-        let text = |document: &RawDocument| self.json.text(document.into()).map(SchemaAndValue::from);
+        let text =
+            |document: &RawDocument| self.json.text(document.into()).map(SchemaAndValue::from);
         let value = match change.after {
             _ if !self.has_only_documents => text(&event)?,
             Some(document) => text(document)?,
@@ -173,7 +209,9 @@ impl Form {
         let key = match event.get_document("documentKey") {
             Ok(key) if self.has_document_keys => text(key)?,
             _ => {
-                let token = event.get_document("_id").map_err(extended_json::malformed)?;
+                let token = event
+                    .get_document("_id")
+                    .map_err(extended_json::malformed)?;
                 text(&rawdoc! { "_id": token.to_owned() })?
             }
         };
@@ -222,6 +260,9 @@ pub(super) fn inherited(offset: &Map) -> Result<Option<Inherited>, Error> {
     if offset.get(IS_COPYING).is_some() {
         return Ok(None);
     }
-    let token = offset.get("_id").and_then(Value::as_str).ok_or_else(malformed)?;
+    let token = offset
+        .get("_id")
+        .and_then(Value::as_str)
+        .ok_or_else(malformed)?;
     Ok(Some(Inherited::Token(token.to_owned())))
 }

@@ -42,7 +42,9 @@ pub(crate) mod kind {
 /// The flag of events that a reader may skip if it does not know them.
 const IGNORABLE: u64 = 0x80;
 /// Known events that change no row: stop, the context of statements, group replication, MariaDB's bookkeeping.
-const HARMLESS: &[u8] = &[3, 4, 5, 9, 11, 13, 14, 15, 17, 27, 28, 35, 36, 37, 41, 161, 163, 164];
+const HARMLESS: &[u8] = &[
+    3, 4, 5, 9, 11, 13, 14, 15, 17, 27, 28, 35, 36, 37, 41, 161, 163, 164,
+];
 
 #[derive(Debug, Clone)]
 pub(crate) struct Event {
@@ -61,11 +63,23 @@ impl Event {
     /// `bytes` are the header and the body, without a checksum.
     pub(crate) fn new(mut bytes: Bytes) -> Result<Self, Malformed> {
         let mut header = Cursor(&bytes);
-        let (time_s, kind, server_id) = (header.little(4)? as u32, header.byte()?, header.little(4)? as u32);
+        let (time_s, kind, server_id) = (
+            header.little(4)? as u32,
+            header.byte()?,
+            header.little(4)? as u32,
+        );
         header.take(8)?;
         let is_harmless = header.little(2)? & IGNORABLE != 0 || HARMLESS.contains(&kind);
         let body = bytes.split_off(HEADER_BYTES);
-        Ok(Self { kind, time_s, server_id, is_harmless, start: 0, is_in_file: false, body })
+        Ok(Self {
+            kind,
+            time_s,
+            server_id,
+            is_harmless,
+            start: 0,
+            is_in_file: false,
+            body,
+        })
     }
 
     /// Returns a number that tells this event from another one at the same position.
@@ -80,8 +94,11 @@ impl Event {
         let mut rest = Cursor(&self.body);
         let kind = match self.kind {
             kind::COMPRESSED_QUERY => {
-                rest.0 = Query::parse(&Self { kind: kind::QUERY, ..self.clone() })
-                    .map(|query| &self.body[self.body.len() - query.text.len()..])?;
+                rest.0 = Query::parse(&Self {
+                    kind: kind::QUERY,
+                    ..self.clone()
+                })
+                .map(|query| &self.body[self.body.len() - query.text.len()..])?;
                 kind::QUERY
             }
             kind::COMPRESSED_WRITE_1..=kind::COMPRESSED_DELETE_1 => {
@@ -94,11 +111,17 @@ impl Event {
         let mut body = self.body[..self.body.len() - rest.0.len()].to_vec();
         let width = rest.byte()? & 7;
         let length = rest.big(width.into())?.min(PACKET_BYTES_MAX as u64);
-        let read = flate2::bufread::ZlibDecoder::new(rest.0).take(length).read_to_end(&mut body);
+        let read = flate2::bufread::ZlibDecoder::new(rest.0)
+            .take(length)
+            .read_to_end(&mut body);
         if read.ok() != Some(length as usize) {
             return Err(Malformed);
         }
-        Ok(Self { kind, body: body.into(), ..self })
+        Ok(Self {
+            kind,
+            body: body.into(),
+            ..self
+        })
     }
 }
 
@@ -123,12 +146,25 @@ impl Begin {
         Ok(Some(match event.kind {
             kind::GTID | kind::ANONYMOUS_GTID => {
                 body.byte()?;
-                let gtid = Gtid::MySql { origin: (body.array()?, String::new()), number: body.little(8)? };
+                let gtid = Gtid::MySql {
+                    origin: (body.array()?, String::new()),
+                    number: body.little(8)?,
+                };
                 // MySQL 5.7 has no times. The highest bit says that the original time follows.
                 let time = body.take(17).and_then(|_| body.little(7));
-                let time = time.and_then(|time| if time >> 55 == 1 { body.little(7) } else { Ok(time) });
+                let time = time.and_then(|time| {
+                    if time >> 55 == 1 {
+                        body.little(7)
+                    } else {
+                        Ok(time)
+                    }
+                });
                 let time_us = time.ok().filter(|time| *time > 0).map(|time| time as i64);
-                Self { gtid: (event.kind == kind::GTID).then_some(gtid), time_us, ..Self::default() }
+                Self {
+                    gtid: (event.kind == kind::GTID).then_some(gtid),
+                    time_us,
+                    ..Self::default()
+                }
             }
             kind::TAGGED_GTID => Self::tagged(body)?,
             kind::MARIADB_GTID => Self::mariadb(body, event.server_id)?,
@@ -142,24 +178,47 @@ impl Begin {
         (0..3).try_for_each(|_| body.varying().map(drop))?;
         while !body.is_empty() {
             match body.varying()? {
-                1 => origin.0.iter_mut().try_for_each(|byte| body.varying().map(|it| *byte = it as u8))?,
+                1 => origin
+                    .0
+                    .iter_mut()
+                    .try_for_each(|byte| body.varying().map(|it| *byte = it as u8))?,
                 2 => number = body.varying()? >> 1,
-                3 => origin.1 = body.varying().and_then(|length| body.take(length as usize)).map(text)?,
+                3 => {
+                    origin.1 = body
+                        .varying()
+                        .and_then(|length| body.take(length as usize))
+                        .map(text)?
+                }
                 6 | 7 => time_us = Some((body.varying()? & ((1 << 55) - 1)) as i64),
                 8.. => break,
                 _ => drop(body.varying()?),
             }
         }
-        Ok(Self { gtid: Some(Gtid::MySql { origin, number }), time_us, ..Self::default() })
+        Ok(Self {
+            gtid: Some(Gtid::MySql { origin, number }),
+            time_us,
+            ..Self::default()
+        })
     }
 
     fn mariadb(mut body: Cursor<'_>, server: u32) -> Result<Self, Malformed> {
         let (number, domain, flags) = (body.little(8)?, body.little(4)? as u32, body.byte()?);
-        let [is_standalone, has_group, is_xa, ends_xa] = [1, 2, 64, 128].map(|flag| flags & flag != 0);
+        let [is_standalone, has_group, is_xa, ends_xa] =
+            [1, 2, 64, 128].map(|flag| flags & flag != 0);
         body.take(if has_group { 8 } else { 0 })?;
         let is_notice = !is_xa && !ends_xa && body.byte().is_ok_and(|extra| extra & (2 | 8) != 0);
-        let gtid = Some(Gtid::MariaDb { domain, server, number });
-        Ok(Self { gtid, time_us: None, is_open: !is_standalone, is_xa, is_notice })
+        let gtid = Some(Gtid::MariaDb {
+            domain,
+            server,
+            number,
+        });
+        Ok(Self {
+            gtid,
+            time_us: None,
+            is_open: !is_standalone,
+            is_xa,
+            is_notice,
+        })
     }
 }
 
@@ -178,18 +237,30 @@ impl<'a> Query<'a> {
         let mut body = Cursor(&event.body);
         let thread = body.little(8)? as u32;
         let (database_length, _, status_length) = (body.byte()?, body.take(2)?, body.little(2)?);
-        body.take(if event.kind == kind::LOAD_QUERY { 13 } else { 0 })?;
+        body.take(if event.kind == kind::LOAD_QUERY {
+            13
+        } else {
+            0
+        })?;
         let mut status = Cursor(body.take(status_length as usize)?);
         let database = body.take(database_length.into())?;
         body.byte()?;
-        let mut query = Self { thread, database, sql_mode: 0, collations: None, text: body.0 };
+        let mut query = Self {
+            thread,
+            database,
+            sql_mode: 0,
+            collations: None,
+            text: body.0,
+        };
         // Variables have no lengths. Both servers write the needed ones before any that is unknown here.
         loop {
             match status.byte() {
                 Ok(0 | 3) => drop(status.take(4)?),
                 Ok(1) => query.sql_mode = status.little(8)?,
                 Ok(6) => drop(status.prefixed(1)?),
-                Ok(4) => query.collations = Some((status.little(4)? as u16, status.little(2)? as u16)),
+                Ok(4) => {
+                    query.collations = Some((status.little(4)? as u16, status.little(2)? as u16))
+                }
                 _ => return Ok(query),
             }
         }
@@ -235,10 +306,20 @@ impl<'a> RowsEvent<'a> {
             body.take(extra as usize)?;
         }
         let (column_count, mut is_full) = (body.packed()?, true);
-        for _ in 0..if matches!(change, RowChange::Insert | RowChange::Delete) { 1 } else { 2 } {
+        for _ in 0..if matches!(change, RowChange::Insert | RowChange::Delete) {
+            1
+        } else {
+            2
+        } {
             let present = body.take(column_count.div_ceil(8))?;
             is_full &= (0..column_count).all(|column| is_set(present, column));
         }
-        Ok(Self { change, table_id, column_count, is_full, rows: body })
+        Ok(Self {
+            change,
+            table_id,
+            column_count,
+            is_full,
+            rows: body,
+        })
     }
 }

@@ -7,7 +7,9 @@ use std::sync::LazyLock;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
 
-use super::{Begin, Event, GtidSet, Log, Place, Query, Reading, RowChange, RowsEvent, TableMap, kind};
+use super::{
+    Begin, Event, GtidSet, Log, Place, Query, Reading, RowChange, RowsEvent, TableMap, kind,
+};
 use crate::capture::Name;
 use crate::mysql::catalog::Catalog;
 use crate::mysql::charset::Charsets;
@@ -22,9 +24,16 @@ use crate::unstable::Parsers;
 const OPENING: &[u8] = b"\x01\0\0\0\x01\x01\0\0\0\xfe\x05\0\0\0\x04NONE\x01\0\0\0\xfe\x01\0\0\0\0";
 
 static CAPTURE: LazyLock<Capture> = LazyLock::new(|| {
-    let settings = [("database.hostname", "host"), ("database.user", "user"), ("topic.prefix", "prefix")];
-    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let config = Config::new(Capture::config("disabled"), settings).expect("the settings are complete");
+    let settings = [
+        ("database.hostname", "host"),
+        ("database.user", "user"),
+        ("topic.prefix", "prefix"),
+    ];
+    let settings = settings
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into();
+    let config =
+        Config::new(Capture::config("disabled"), settings).expect("the settings are complete");
     Capture::new(&config, "mysql").expect("the settings are valid")
 });
 
@@ -32,7 +41,8 @@ impl Parsers {
     /// Reads the packets of a binlog to their end, and returns the number of row images that became values.
     pub async fn read_binlog(packets: &[u8], is_mariadb: bool) -> Result<usize, Error> {
         let received = std::io::Cursor::new([OPENING, packets].concat());
-        let mut connection = Connection::new(Box::new(tokio::io::join(received, tokio::io::sink())));
+        let mut connection =
+            Connection::new(Box::new(tokio::io::join(received, tokio::io::sink())));
         connection.is_mariadb = is_mariadb;
         let mut log = Log::open(connection, &Place::default(), None, Reading::default()).await?;
         let mut tables = Tables::new(is_mariadb);
@@ -45,9 +55,17 @@ impl Parsers {
 
     /// Applies one statement from each line. Returns whether one of them defines a table that can be captured.
     pub fn apply_ddl(statements: &str, is_mariadb: bool) -> bool {
-        let session = Session { database: "test".to_owned(), is_mariadb, ..Session::default() };
+        let session = Session {
+            database: "test".to_owned(),
+            is_mariadb,
+            ..Session::default()
+        };
         let mut tables = Tables::new(is_mariadb);
-        statements.lines().filter(|text| tables.apply(text, &session)).count() > 0
+        statements
+            .lines()
+            .filter(|text| tables.apply(text, &session))
+            .count()
+            > 0
     }
 }
 
@@ -60,9 +78,16 @@ struct Tables {
 
 impl Tables {
     fn new(is_mariadb: bool) -> Self {
-        let mut tables = Self { is_mariadb, catalog: Catalog::default(), mapped: HashMap::new() };
+        let mut tables = Self {
+            is_mariadb,
+            catalog: Catalog::default(),
+            mapped: HashMap::new(),
+        };
         // A task learns this from the server. Without it, no row with a text column fits its table.
-        tables.apply("CREATE DATABASE test CHARACTER SET utf8mb4", &Session::default());
+        tables.apply(
+            "CREATE DATABASE test CHARACTER SET utf8mb4",
+            &Session::default(),
+        );
         tables
     }
 
@@ -102,8 +127,10 @@ impl Tables {
     fn read_rows(&self, mut event: RowsEvent<'_>) -> Result<usize, Error> {
         let (name, map) = self.mapped.get(&event.table_id).ok_or(Malformed)?;
         let charsets = Charsets::default();
-        let definition =
-            self.catalog.definition(name).filter(|known| known.fits(map, self.is_mariadb, &charsets));
+        let definition = self
+            .catalog
+            .definition(name)
+            .filter(|known| known.fits(map, self.is_mariadb, &charsets));
         let table = Table::new(&CAPTURE, name, definition.ok_or(Malformed)?, &charsets)?;
         let storages: Vec<_> = map.columns.iter().map(|column| column.storage).collect();
         let mut images = 0;
@@ -121,10 +148,15 @@ impl Tables {
         let (Statement::Create { name, .. } | Statement::Alter { name, .. }) = &statement else {
             return false;
         };
-        let Some(definition) = self.catalog.definition(name).filter(|_| is_applied) else { return false };
+        let Some(definition) = self.catalog.definition(name).filter(|_| is_applied) else {
+            return false;
+        };
         // Definitions are stored with the offsets, and must be the same after a restart.
         let stored = serde_json::to_string(definition).expect("a definition can be stored");
-        assert_eq!(&serde_json::from_str::<Definition>(&stored).expect("and read again"), definition);
+        assert_eq!(
+            &serde_json::from_str::<Definition>(&stored).expect("and read again"),
+            definition
+        );
         Table::new(&CAPTURE, name, definition, &Charsets::default()).is_ok()
     }
 }

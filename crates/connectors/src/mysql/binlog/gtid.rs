@@ -10,16 +10,33 @@ pub(crate) type Origin = ([u8; 16], String);
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Gtid {
-    MySql { origin: Origin, number: u64 },
-    MariaDb { domain: u32, server: u32, number: u64 },
+    MySql {
+        origin: Origin,
+        number: u64,
+    },
+    MariaDb {
+        domain: u32,
+        server: u32,
+        number: u64,
+    },
 }
 
 impl fmt::Display for Gtid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::MySql { origin: (id, tag), number } if tag.is_empty() => write!(f, "{}:{number}", Uuid(id)),
-            Self::MySql { origin: (id, tag), number } => write!(f, "{}:{tag}:{number}", Uuid(id)),
-            Self::MariaDb { domain, server, number } => write!(f, "{domain}-{server}-{number}"),
+            Self::MySql {
+                origin: (id, tag),
+                number,
+            } if tag.is_empty() => write!(f, "{}:{number}", Uuid(id)),
+            Self::MySql {
+                origin: (id, tag),
+                number,
+            } => write!(f, "{}:{tag}:{number}", Uuid(id)),
+            Self::MariaDb {
+                domain,
+                server,
+                number,
+            } => write!(f, "{domain}-{server}-{number}"),
         }
     }
 }
@@ -50,7 +67,11 @@ pub(crate) struct GtidSet {
 impl GtidSet {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut set = Self::default();
-        for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+        for item in text
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+        {
             let Some((id, parts)) = item.split_once(':') else {
                 let (domain, (server, number)) = parse_mariadb(item)?;
                 if set.domains.get(&domain).is_none_or(|last| last.1 < number) {
@@ -58,8 +79,12 @@ impl GtidSet {
                 }
                 continue;
             };
-            let mut origin =
-                (u128::from_str_radix(&id.replace('-', ""), 16).ok()?.to_be_bytes(), String::new());
+            let mut origin = (
+                u128::from_str_radix(&id.replace('-', ""), 16)
+                    .ok()?
+                    .to_be_bytes(),
+                String::new(),
+            );
             for part in parts.split(':') {
                 if !part.starts_with(|c: char| c.is_ascii_digit()) {
                     origin.1 = part.to_lowercase();
@@ -75,7 +100,11 @@ impl GtidSet {
     pub(crate) fn add(&mut self, gtid: &Gtid) {
         match gtid {
             Gtid::MySql { origin, number } => self.add_range(origin, *number, *number),
-            Gtid::MariaDb { domain, server, number } => {
+            Gtid::MariaDb {
+                domain,
+                server,
+                number,
+            } => {
                 self.domains.insert(*domain, (*server, *number));
             }
         }
@@ -90,25 +119,40 @@ impl GtidSet {
             }
             is_apart
         });
-        ranges.insert(ranges.partition_point(|range| range.0 < first), (first, last));
+        ranges.insert(
+            ranges.partition_point(|range| range.0 < first),
+            (first, last),
+        );
     }
 
     /// Whether all transactions of `other` are in this set.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         let has = |origin, &(first, last): &(u64, u64)| {
-            self.ranges.get(origin).is_some_and(|own| own.iter().any(|it| it.0 <= first && last <= it.1))
+            self.ranges
+                .get(origin)
+                .is_some_and(|own| own.iter().any(|it| it.0 <= first && last <= it.1))
         };
-        let has_domain =
-            |(domain, last): (&u32, &(u32, u64))| self.domains.get(domain).is_some_and(|own| own.1 >= last.1);
-        other.ranges.iter().all(|(origin, ranges)| ranges.iter().all(|range| has(origin, range)))
+        let has_domain = |(domain, last): (&u32, &(u32, u64))| {
+            self.domains.get(domain).is_some_and(|own| own.1 >= last.1)
+        };
+        other
+            .ranges
+            .iter()
+            .all(|(origin, ranges)| ranges.iter().all(|range| has(origin, range)))
             && other.domains.iter().all(has_domain)
     }
 
     /// Whether MariaDB's `gtid_binlog_state`, which has the last transaction of each domain and server, has these.
     pub(crate) fn is_within_state(&self, state: &str) -> bool {
-        let logged = Vec::from_iter(state.split(',').filter_map(|item| parse_mariadb(item.trim())));
+        let logged = Vec::from_iter(
+            state
+                .split(',')
+                .filter_map(|item| parse_mariadb(item.trim())),
+        );
         self.domains.iter().all(|(domain, (server, number))| {
-            logged.iter().any(|(it, last)| it == domain && last.0 == *server && last.1 >= *number)
+            logged
+                .iter()
+                .any(|(it, last)| it == domain && last.0 == *server && last.1 >= *number)
         })
     }
 
@@ -116,15 +160,29 @@ impl GtidSet {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let has_tags = self.ranges.keys().any(|(_, tag)| !tag.is_empty());
         let count = self.ranges.len() as u64;
-        let mut bytes = Vec::from(if has_tags { 1 << 56 | count << 8 | 1 } else { count }.to_le_bytes());
+        let mut bytes = Vec::from(
+            if has_tags {
+                1 << 56 | count << 8 | 1
+            } else {
+                count
+            }
+            .to_le_bytes(),
+        );
         for ((id, tag), ranges) in &self.ranges {
             bytes.extend(id);
             if has_tags {
                 bytes.push((tag.len() << 1) as u8);
                 bytes.extend(tag.bytes());
             }
-            let bounds = ranges.iter().flat_map(|(first, last)| [*first, last.saturating_add(1)]);
-            bytes.extend([ranges.len() as u64].into_iter().chain(bounds).flat_map(u64::to_le_bytes));
+            let bounds = ranges
+                .iter()
+                .flat_map(|(first, last)| [*first, last.saturating_add(1)]);
+            bytes.extend(
+                [ranges.len() as u64]
+                    .into_iter()
+                    .chain(bounds)
+                    .flat_map(u64::to_le_bytes),
+            );
         }
         bytes
     }
@@ -137,7 +195,11 @@ impl GtidSet {
             let tag_length = if has_tags { bytes.varying()? } else { 0 };
             let origin = (id, text(bytes.take(tag_length as usize)?));
             for _ in 0..bytes.little(8)? {
-                set.add_range(&origin, bytes.little(8)?, bytes.little(8)?.saturating_sub(1));
+                set.add_range(
+                    &origin,
+                    bytes.little(8)?,
+                    bytes.little(8)?.saturating_sub(1),
+                );
             }
         }
         Ok(set)
@@ -147,7 +209,10 @@ impl GtidSet {
 fn parse_mariadb(item: &str) -> Option<(u32, (u32, u64))> {
     let (domain, rest) = item.split_once('-')?;
     let (server, number) = rest.split_once('-')?;
-    Some((domain.parse().ok()?, (server.parse().ok()?, number.parse().ok()?)))
+    Some((
+        domain.parse().ok()?,
+        (server.parse().ok()?, number.parse().ok()?),
+    ))
 }
 
 impl fmt::Display for GtidSet {
@@ -160,10 +225,18 @@ impl fmt::Display for GtidSet {
             if !tag.is_empty() {
                 write!(f, ":{tag}")?;
             }
-            ranges.iter().try_for_each(|(first, last)| write!(f, ":{first}-{last}"))?;
+            ranges
+                .iter()
+                .try_for_each(|(first, last)| write!(f, ":{first}-{last}"))?;
         }
-        self.domains.iter().try_for_each(|(domain, (server, number))| {
-            write!(f, "{}{domain}-{server}-{number}", std::mem::replace(&mut separator, ","))
-        })
+        self.domains
+            .iter()
+            .try_for_each(|(domain, (server, number))| {
+                write!(
+                    f,
+                    "{}{domain}-{server}-{number}",
+                    std::mem::replace(&mut separator, ",")
+                )
+            })
     }
 }

@@ -12,9 +12,13 @@ const LITERAL: u8 = 4;
 
 pub(crate) fn json_text(stored: &[u8]) -> Result<String, Malformed> {
     // A NOT NULL column that was added later, or filled under INSERT IGNORE, is empty and reads as null.
-    let Some((kind, value)) = stored.split_first() else { return Ok("null".to_owned()) };
-    let mut writer =
-        Writer { text: String::with_capacity(stored.len()), text_bytes_max: 64 + 16 * stored.len() };
+    let Some((kind, value)) = stored.split_first() else {
+        return Ok("null".to_owned());
+    };
+    let mut writer = Writer {
+        text: String::with_capacity(stored.len()),
+        text_bytes_max: 64 + 16 * stored.len(),
+    };
     writer.value(*kind, Cursor(value), 0)?;
     Ok(writer.text)
 }
@@ -32,7 +36,11 @@ impl Writer {
         }
         match kind {
             0..=3 => self.container(kind < 2, if kind & 1 == 0 { 2 } else { 4 }, value.0, depth),
-            LITERAL => self.put(["null", "true", "false"].get(usize::from(value.byte()?)).ok_or(Malformed)?),
+            LITERAL => self.put(
+                ["null", "true", "false"]
+                    .get(usize::from(value.byte()?))
+                    .ok_or(Malformed)?,
+            ),
             5 | 7 | 9 => self.put(value.signed(1 << ((kind - 3) / 2))?),
             6 | 8 | 10 => self.put(value.little(1 << ((kind - 4) / 2))?),
             11 => self.double(f64::from_le_bytes(value.array()?)),
@@ -65,14 +73,25 @@ impl Writer {
             }
             let (kind, mut entry) = (values.byte()?, Cursor(values.take(width)?));
             let is_inline = matches!(kind, LITERAL..=6) || (width == 4 && matches!(kind, 7 | 8));
-            self.value(kind, if is_inline { entry } else { at(entry.little(width)?)? }, depth + 1)?;
+            self.value(
+                kind,
+                if is_inline {
+                    entry
+                } else {
+                    at(entry.little(width)?)?
+                },
+                depth + 1,
+            )?;
         }
         self.put(if is_object { '}' } else { ']' })
     }
 
     fn string(&mut self, bytes: &[u8]) -> Result<(), Malformed> {
         let text = std::str::from_utf8(bytes).map_err(|_| Malformed)?;
-        if bytes.iter().all(|byte| !matches!(byte, ..b' ' | b'"' | b'\\')) {
+        if bytes
+            .iter()
+            .all(|byte| !matches!(byte, ..b' ' | b'"' | b'\\'))
+        {
             self.text.extend(["\"", text, "\""]);
             return Ok(());
         }
@@ -85,7 +104,11 @@ impl Writer {
             return self.put(format_args!("{number:?}"));
         }
         let text = format!("{number:E}");
-        self.put(if text.contains('.') { text } else { text.replace('E', ".0E") })
+        self.put(if text.contains('.') {
+            text
+        } else {
+            text.replace('E', ".0E")
+        })
     }
 
     /// Writes a value of an SQL type as the server prints it.
@@ -99,13 +122,21 @@ impl Writer {
             return self.put(format_args!("\"base64:type{kind}:{encoded}\""));
         }
         let packed = value.signed(8)?;
-        let (bits, us) = ((packed.unsigned_abs() >> 24) as i64, (packed.unsigned_abs() & 0xff_ffff) as i64);
+        let (bits, us) = (
+            (packed.unsigned_abs() >> 24) as i64,
+            (packed.unsigned_abs() & 0xff_ffff) as i64,
+        );
         let mut text = Civil::unpack(bits, us).to_string();
         if kind == code::DATE {
             text.truncate(10);
         } else if kind == code::TIME {
             let sign = if packed < 0 { "-" } else { "" };
-            text = format!("{sign}{:02}:{:02}:{:02}.{us:06}", bits >> 12 & 0x3ff, bits >> 6 & 63, bits & 63);
+            text = format!(
+                "{sign}{:02}:{:02}:{:02}.{us:06}",
+                bits >> 12 & 0x3ff,
+                bits >> 6 & 63,
+                bits & 63
+            );
         }
         self.string(text.as_bytes())
     }

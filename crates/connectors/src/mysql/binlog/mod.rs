@@ -53,7 +53,10 @@ impl std::fmt::Display for Place {
 }
 
 pub(super) fn file_number(file: &str) -> u64 {
-    file.rsplit('.').next().and_then(|number| number.parse().ok()).unwrap_or(0)
+    file.rsplit('.')
+        .next()
+        .and_then(|number| number.parse().ok())
+        .unwrap_or(0)
 }
 
 /// How to read the binlog. The default reads to its present end, and displaces no replica.
@@ -96,8 +99,18 @@ impl Log {
         let (command, arguments) = request(connection.is_mariadb, place, gtids, reading)?;
         connection.command(command, &arguments).await?;
         // After GTIDs, the server's first event says where that is.
-        let place = if gtids.is_some() { Place::default() } else { place.clone() };
-        Ok(Self { connection, place, last: (0, 0), has_checksums: checksum != "NONE", unpacking: None })
+        let place = if gtids.is_some() {
+            Place::default()
+        } else {
+            place.clone()
+        };
+        Ok(Self {
+            connection,
+            place,
+            last: (0, 0),
+            has_checksums: checksum != "NONE",
+            unpacking: None,
+        })
     }
 
     /// Whether [`Log::next`] would not wait.
@@ -108,12 +121,15 @@ impl Log {
     /// Returns the next event, or `None` at the end. It is safe to cancel.
     pub(super) async fn next(&mut self) -> Result<Option<Event>, Error> {
         loop {
-            if let Some(event) =
-                self.next_unpacked().context("a compressed transaction cannot be unpacked")?
+            if let Some(event) = self
+                .next_unpacked()
+                .context("a compressed transaction cannot be unpacked")?
             {
                 return Ok(Some(event));
             }
-            let Some(mut packet) = self.connection.item().await? else { return Ok(None) };
+            let Some(mut packet) = self.connection.item().await? else {
+                return Ok(None);
+            };
             packet.try_get_u8().map_err(|_| Malformed)?;
             let event = self.accept(packet)?;
             if event.kind != kind::PAYLOAD {
@@ -131,7 +147,11 @@ impl Log {
     fn accept(&mut self, mut bytes: Bytes) -> Result<Event, Error> {
         let kind = *bytes.get(4).ok_or(Malformed)?;
         let length = bytes.len() as u64;
-        let covered = bytes.len().checked_sub(4).filter(|it| *it > 4).ok_or(Malformed)?;
+        let covered = bytes
+            .len()
+            .checked_sub(4)
+            .filter(|it| *it > 4)
+            .ok_or(Malformed)?;
         if kind == kind::FORMAT {
             // The server changes this event's flags after it has computed the checksum.
             self.has_checksums = bytes[covered - 1] == 1;
@@ -152,7 +172,10 @@ impl Log {
         event.start = self.place.pos;
         if kind == kind::ROTATE {
             let mut body = Cursor(&event.body);
-            self.place = Place { pos: body.little(8)?, file: text(body.0) };
+            self.place = Place {
+                pos: body.little(8)?,
+                file: text(body.0),
+            };
         } else if end > 0 {
             // Headers count in 32 bits, and one large transaction can take a file beyond that.
             let has_wrapped = end + (1 << 31) < self.place.pos & 0xffff_ffff;
@@ -175,7 +198,9 @@ impl Log {
 
     /// Unpacks one event at a time, so that a large transaction takes only the memory of its compressed form.
     fn next_unpacked(&mut self) -> Result<Option<Event>, Error> {
-        let Some((decoder, start)) = &mut self.unpacking else { return Ok(None) };
+        let Some((decoder, start)) = &mut self.unpacking else {
+            return Ok(None);
+        };
         let mut bytes = Vec::new();
         if decoder.take(HEADER_BYTES as u64).read_to_end(&mut bytes)? == 0 {
             self.unpacking = None;
@@ -188,7 +213,10 @@ impl Log {
         if bytes.len() != length {
             return Err(Malformed.into());
         }
-        Ok(Some(Event { start: *start, ..Event::new(bytes.into())? }))
+        Ok(Some(Event {
+            start: *start,
+            ..Event::new(bytes.into())?
+        }))
     }
 }
 
@@ -199,7 +227,11 @@ fn request(
     reading: Reading,
 ) -> Result<(u8, Vec<u8>), Error> {
     let id = reading.replica_id.to_le_bytes();
-    let mut flags = if reading.replica_id == 0 { NON_BLOCKING } else { 0 };
+    let mut flags = if reading.replica_id == 0 {
+        NON_BLOCKING
+    } else {
+        0
+    };
     if is_mariadb && reading.wants_statements {
         flags |= SEND_ANNOTATIONS;
     }
@@ -207,11 +239,24 @@ fn request(
         Some(gtids) if !is_mariadb => {
             let (set, flags) = (gtids.encode(), (flags | THROUGH_GTID).to_le_bytes());
             let size = (set.len() as u32).to_le_bytes();
-            return Ok((DUMP_GTID, [&flags[..], &id, &[0; 4], &FIRST.to_le_bytes(), &size, &set].concat()));
+            return Ok((
+                DUMP_GTID,
+                [&flags[..], &id, &[0; 4], &FIRST.to_le_bytes(), &size, &set].concat(),
+            ));
         }
         Some(_) => ("", FIRST),
         None => (place.file.as_str(), place.pos.max(FIRST)),
     };
-    let pos = u32::try_from(pos).context(format!("without GTIDs, the server cannot start at {place}"))?;
-    Ok((DUMP, [&pos.to_le_bytes()[..], &flags.to_le_bytes(), &id, file.as_bytes()].concat()))
+    let pos =
+        u32::try_from(pos).context(format!("without GTIDs, the server cannot start at {place}"))?;
+    Ok((
+        DUMP,
+        [
+            &pos.to_le_bytes()[..],
+            &flags.to_le_bytes(),
+            &id,
+            file.as_bytes(),
+        ]
+        .concat(),
+    ))
 }

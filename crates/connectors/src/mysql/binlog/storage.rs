@@ -51,8 +51,11 @@ pub(crate) enum Storage {
 impl Storage {
     /// Reads a column's part of a table map's metadata. `None` for a type that is not known here.
     pub(crate) fn parse(kind: u8, metadata: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
-        let mut up_to =
-            |max: u8| metadata.byte().and_then(|it| if it <= max { Ok(it) } else { Err(Malformed) });
+        let mut up_to = |max: u8| {
+            metadata
+                .byte()
+                .and_then(|it| if it <= max { Ok(it) } else { Err(Malformed) })
+        };
         Ok(Some(match kind {
             code::TINY => Self::Integer { width: 1 },
             code::SHORT => Self::Integer { width: 2 },
@@ -61,8 +64,13 @@ impl Storage {
             code::LONGLONG => Self::Integer { width: 8 },
             code::FLOAT => up_to(8).map(|_| Self::Float)?,
             code::DOUBLE => up_to(8).map(|_| Self::Double)?,
-            code::DECIMAL => Self::Decimal { precision: up_to(65)?, scale: up_to(38)? },
-            code::BIT => Self::Bits { count: u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?) },
+            code::DECIMAL => Self::Decimal {
+                precision: up_to(65)?,
+                scale: up_to(38)?,
+            },
+            code::BIT => Self::Bits {
+                count: u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?),
+            },
             code::YEAR => Self::Year,
             code::DATE => Self::Date,
             code::TIME2 => Self::Time(up_to(6)?),
@@ -71,21 +79,30 @@ impl Storage {
             code::TIME => Self::OldTime,
             code::DATETIME => Self::OldDateTime,
             code::TIMESTAMP => Self::OldTimestamp,
-            code::VARCHAR => Self::VarChar { bytes_max: metadata.little(2)? as u16 },
-            code::BLOB | code::JSON | code::GEOMETRY | code::VECTOR => {
-                Self::Large { code: kind, width: up_to(4)? }
-            }
+            code::VARCHAR => Self::VarChar {
+                bytes_max: metadata.little(2)? as u16,
+            },
+            code::BLOB | code::JSON | code::GEOMETRY | code::VECTOR => Self::Large {
+                code: kind,
+                width: up_to(4)?,
+            },
             code::STRING => match metadata.array()? {
                 [code::ENUM, width @ ..=2] => Self::Enum { width },
                 [code::SET, width @ ..=8] => Self::Set { width },
                 // Two bits of the type's byte hold the top of the length, inverted.
-                [kind, low] => Self::Char { bytes_max: u16::from(!kind & 0x30) << 4 | u16::from(low) },
+                [kind, low] => Self::Char {
+                    bytes_max: u16::from(!kind & 0x30) << 4 | u16::from(low),
+                },
             },
             _ => return Ok(None),
         }))
     }
 
-    pub(crate) fn read<'a>(self, row: &mut Cursor<'a>, is_unsigned: bool) -> Result<Cell<'a>, Malformed> {
+    pub(crate) fn read<'a>(
+        self,
+        row: &mut Cursor<'a>,
+        is_unsigned: bool,
+    ) -> Result<Cell<'a>, Malformed> {
         Ok(match self {
             Self::Integer { width } => Cell::integer(row, width.into(), is_unsigned)?,
             Self::Char { bytes_max } | Self::VarChar { bytes_max } => {
@@ -97,10 +114,16 @@ impl Storage {
             Self::Decimal { precision, scale } => Cell::Decimal(decimal(row, precision, scale)?),
             Self::Bits { count } => Cell::Stored(row.take(usize::from(count).div_ceil(8))?),
             Self::Enum { width } | Self::Set { width } => Cell::Unsigned(row.little(width.into())?),
-            Self::Year => Cell::Signed(row.byte().map(|it| if it == 0 { 0 } else { 1900 + i64::from(it) })?),
+            Self::Year => Cell::Signed(
+                row.byte()
+                    .map(|it| if it == 0 { 0 } else { 1900 + i64::from(it) })?,
+            ),
             Self::Date => {
                 let bits = row.little(3)? as i64;
-                Cell::Civil(Civil::new([bits >> 9, bits >> 5 & 15, bits & 31, 0, 0, 0], 0))
+                Cell::Civil(Civil::new(
+                    [bits >> 9, bits >> 5 & 15, bits & 31, 0, 0, 0],
+                    0,
+                ))
             }
             Self::DateTime(digits) => {
                 Cell::Civil(Civil::unpack(row.big(5)? as i64, fraction_us(row, digits)?))
@@ -112,7 +135,10 @@ impl Storage {
                 // The seconds and their fraction are one number, so a negative fraction borrows from them.
                 let width = usize::from(digits).div_ceil(2);
                 let number = row.big(3 + width)? as i64 - (0x80_0000 << (8 * width));
-                let (bits, fraction) = (number.abs() >> (8 * width), number.abs() & ((1 << (8 * width)) - 1));
+                let (bits, fraction) = (
+                    number.abs() >> (8 * width),
+                    number.abs() & ((1 << (8 * width)) - 1),
+                );
                 Cell::time(
                     number < 0,
                     [bits >> 12 & 0x3ff, bits >> 6 & 63, bits & 63],
@@ -124,7 +150,11 @@ impl Storage {
                 let number = row.signed(3)?;
                 Cell::time(
                     number < 0,
-                    [number.abs() / 10_000, number.abs() / 100 % 100, number.abs() % 100],
+                    [
+                        number.abs() / 10_000,
+                        number.abs() / 100 % 100,
+                        number.abs() % 100,
+                    ],
                     0,
                 )
             }
@@ -148,17 +178,27 @@ fn fraction_us(row: &mut Cursor<'_>, digits: u8) -> Result<i64, Malformed> {
 
 /// Reads groups of nine digits, with a shorter one at each end. The first bit is the sign, and a negative number
 /// has all bits inverted.
-pub(super) fn decimal(row: &mut Cursor<'_>, precision: u8, scale: u8) -> Result<Decimal, Malformed> {
+pub(super) fn decimal(
+    row: &mut Cursor<'_>,
+    precision: u8,
+    scale: u8,
+) -> Result<Decimal, Malformed> {
     const WIDTHS: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
-    let (whole, fraction) = (usize::from(precision.checked_sub(scale).ok_or(Malformed)?), usize::from(scale));
+    let (whole, fraction) = (
+        usize::from(precision.checked_sub(scale).ok_or(Malformed)?),
+        usize::from(scale),
+    );
     let is_negative = row.0.first().ok_or(Malformed)? & 0x80 == 0;
-    let groups =
-        [whole % 9].into_iter().chain(std::iter::repeat_n(9, whole / 9 + fraction / 9)).chain([fraction % 9]);
+    let groups = [whole % 9]
+        .into_iter()
+        .chain(std::iter::repeat_n(9, whole / 9 + fraction / 9))
+        .chain([fraction % 9]);
     let (mut small, mut large, mut sign_bit) = (0i128, String::new(), 0x80);
     for digits in groups.filter(|digits| *digits > 0) {
         let bits = 8 * WIDTHS[digits];
         let inverted = if is_negative { (1 << bits) - 1 } else { 0 };
-        let group = row.big(WIDTHS[digits])? ^ inverted ^ (std::mem::take(&mut sign_bit) << (bits - 8));
+        let group =
+            row.big(WIDTHS[digits])? ^ inverted ^ (std::mem::take(&mut sign_bit) << (bits - 8));
         let base = 10u64.pow(digits as u32);
         match precision {
             _ if group >= base => return Err(Malformed),
@@ -167,7 +207,12 @@ pub(super) fn decimal(row: &mut Cursor<'_>, precision: u8, scale: u8) -> Result<
         }
     }
     if large.is_empty() {
-        return Ok(Decimal::new(if is_negative { -small } else { small }, scale.into()));
+        return Ok(Decimal::new(
+            if is_negative { -small } else { small },
+            scale.into(),
+        ));
     }
-    format!("{}{large}E-{scale}", if is_negative { "-" } else { "" }).parse().map_err(|_| Malformed)
+    format!("{}{large}E-{scale}", if is_negative { "-" } else { "" })
+        .parse()
+        .map_err(|_| Malformed)
 }

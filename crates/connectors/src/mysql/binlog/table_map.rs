@@ -43,7 +43,9 @@ impl TableMap {
         let (kinds, mut metadata) = (body.counted()?, Cursor(body.counted()?));
         let (mut map, nullable) = (Self::default(), body.take(kinds.len().div_ceil(8))?);
         for (index, kind) in kinds.iter().enumerate() {
-            let Some(storage) = Storage::parse(*kind, &mut metadata)? else { return Ok(None) };
+            let Some(storage) = Storage::parse(*kind, &mut metadata)? else {
+                return Ok(None);
+            };
             let (is_nullable, options) = (is_set(nullable, index), Vec::new());
             let (is_unsigned, collation, name, is_point) = Default::default();
             map.columns.push(MappedColumn {
@@ -65,26 +67,62 @@ impl TableMap {
     /// Whether the columns are those in which MariaDB keeps the state of a sequence.
     pub(crate) fn is_like_a_sequence(&self) -> bool {
         let storages = [8, 8, 8, 8, 8, 8, 1, 8].map(|width| Storage::Integer { width });
-        self.columns.iter().map(|column| column.storage).eq(storages)
+        self.columns
+            .iter()
+            .map(|column| column.storage)
+            .eq(storages)
             && self.columns.iter().all(|column| !column.is_nullable)
     }
 
     /// Each optional field has an item for each column of some types.
     fn add(&mut self, field: u8, mut items: Cursor<'_>, is_mariadb: bool) -> Result<(), Malformed> {
         let is_meant = |storage: Storage| match (field, storage) {
-            (1, Storage::Integer { .. } | Storage::Float | Storage::Double | Storage::Decimal { .. }) => true,
-            (1, Storage::Year) | (4, _) | (7, Storage::Large { code: code::GEOMETRY, .. }) => true,
-            (2 | 3, Storage::Large { code: code::GEOMETRY, .. }) => is_mariadb,
+            (
+                1,
+                Storage::Integer { .. }
+                | Storage::Float
+                | Storage::Double
+                | Storage::Decimal { .. },
+            ) => true,
+            (1, Storage::Year)
+            | (4, _)
+            | (
+                7,
+                Storage::Large {
+                    code: code::GEOMETRY,
+                    ..
+                },
+            ) => true,
+            (
+                2 | 3,
+                Storage::Large {
+                    code: code::GEOMETRY,
+                    ..
+                },
+            ) => is_mariadb,
             (2 | 3, Storage::Large { code, .. }) => code != code::JSON,
             (2 | 3, Storage::Char { .. } | Storage::VarChar { .. }) => true,
             (5 | 10 | 11, Storage::Set { .. }) | (6 | 10 | 11, Storage::Enum { .. }) => true,
             _ => false,
         };
-        let mut columns = Vec::from_iter(self.columns.iter_mut().filter(|column| is_meant(column.storage)));
-        let default = if matches!(field, 2 | 10) { items.packed()? } else { 0 };
+        let mut columns = Vec::from_iter(
+            self.columns
+                .iter_mut()
+                .filter(|column| is_meant(column.storage)),
+        );
+        let default = if matches!(field, 2 | 10) {
+            items.packed()?
+        } else {
+            0
+        };
         for (index, column) in columns.iter_mut().enumerate() {
             match field {
-                1 => column.is_unsigned = items.0.get(index / 8).map(|byte| byte << (index % 8) & 0x80 != 0),
+                1 => {
+                    column.is_unsigned = items
+                        .0
+                        .get(index / 8)
+                        .map(|byte| byte << (index % 8) & 0x80 != 0)
+                }
                 2 | 10 => column.collation = Some(default as u16),
                 3 | 11 => column.collation = Some(items.packed()? as u16),
                 4 => column.name = Some(text(items.counted()?)),
@@ -97,7 +135,10 @@ impl TableMap {
             }
         }
         while matches!(field, 2 | 8 | 9 | 10) && !items.is_empty() {
-            let (index, second) = (items.packed()?, if field == 8 { 0 } else { items.packed()? });
+            let (index, second) = (
+                items.packed()?,
+                if field == 8 { 0 } else { items.packed()? },
+            );
             match field {
                 8 | 9 => self.primary_key.push(index),
                 _ => columns.get_mut(index).ok_or(Malformed)?.collation = Some(second as u16),

@@ -66,14 +66,25 @@ pub(super) fn clause(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Optio
         let renames = tokens.eat("CHANGE") || !tokens.eat("MODIFY");
         tokens.eat("COLUMN");
         let if_exists = tokens.eat("IF EXISTS");
-        let old = if renames { tokens.column()? } else { { tokens }.column()? };
-        changes.push(Change::Replace { old, declared: column::column(tokens)?, if_exists });
+        let old = if renames {
+            tokens.column()?
+        } else {
+            { tokens }.column()?
+        };
+        changes.push(Change::Replace {
+            old,
+            declared: column::column(tokens)?,
+            if_exists,
+        });
     } else if tokens.eat("RENAME") {
         changes.push(rename(tokens)?);
     } else if tokens.eat_any(&["ALTER COLUMN", "ALTER"]) {
         let old = tokens.identifier()?;
         if tokens.eat_any(&["SET DEFAULT", "DROP DEFAULT"]) {
-            changes.push(Change::Default { old, default: column::default(&mut tokens) });
+            changes.push(Change::Default {
+                old,
+                default: column::default(&mut tokens),
+            });
         }
     } else {
         options(tokens, changes)?;
@@ -93,7 +104,10 @@ pub(super) fn add(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Option<(
         if item.is_at(NO_COLUMN) {
             changes.extend(column::key(item).map(Change::AddKey));
         } else {
-            changes.push(Change::Add { declared: column::column(item)?, if_missing });
+            changes.push(Change::Add {
+                declared: column::column(item)?,
+                if_missing,
+            });
         }
     }
     Some(())
@@ -109,7 +123,11 @@ fn drop(mut tokens: Tokens<'_>) -> Option<Option<Change>> {
     }
     tokens.eat("COLUMN");
     let (if_exists, old) = (tokens.eat("IF EXISTS"), tokens.column()?);
-    Some(Some(if is_index { Change::DropIndex(old) } else { Change::Drop { old, if_exists } }))
+    Some(Some(if is_index {
+        Change::DropIndex(old)
+    } else {
+        Change::Drop { old, if_exists }
+    }))
 }
 
 fn rename(mut tokens: Tokens<'_>) -> Option<Change> {
@@ -120,7 +138,11 @@ fn rename(mut tokens: Tokens<'_>) -> Option<Change> {
     }
     let old = tokens.identifier()?;
     let new = tokens.eat("TO").then(|| tokens.identifier())??;
-    Some(if is_column { Change::RenameColumn { old, new } } else { Change::RenameIndex { old, new } })
+    Some(if is_column {
+        Change::RenameColumn { old, new }
+    } else {
+        Change::RenameIndex { old, new }
+    })
 }
 
 /// Reads a table's options. `None` if a query adds columns.
@@ -132,8 +154,11 @@ pub(super) fn options(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Opti
         } else if tokens.eat("ENGINE") {
             tokens.sign('=');
             let engine = tokens.identifier().or_else(|| tokens.text());
-            changes
-                .extend(engine.filter(|it| it.eq_ignore_ascii_case("BLACKHOLE")).map(|_| Change::MovesRows));
+            changes.extend(
+                engine
+                    .filter(|it| it.eq_ignore_ascii_case("BLACKHOLE"))
+                    .map(|_| Change::MovesRows),
+            );
         } else if tokens.is_at(&["SELECT"]) {
             return None;
         } else {
@@ -146,13 +171,21 @@ pub(super) fn options(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Opti
 impl Definition {
     /// Returns the definition that CREATE TABLE makes.
     pub(crate) fn created(items: &[Change], database_charset: Option<&String>) -> Option<Self> {
-        Self { charset: database_charset.cloned(), ..Self::default() }.altered(items, database_charset)
+        Self {
+            charset: database_charset.cloned(),
+            ..Self::default()
+        }
+        .altered(items, database_charset)
     }
 
     /// Returns the definition after one statement, or `None` if the statement does not fit this one.
     ///
     /// As in the server, all clauses name the old columns, and the new and moved columns are placed afterwards.
-    pub(crate) fn altered(&self, changes: &[Change], database_charset: Option<&String>) -> Option<Self> {
+    pub(crate) fn altered(
+        &self,
+        changes: &[Change],
+        database_charset: Option<&String>,
+    ) -> Option<Self> {
         let mut table = self.clone();
         for change in changes {
             match change {
@@ -161,7 +194,9 @@ impl Definition {
                 }
                 Change::Charset { name, .. } => table.charset = Some(name.clone()),
 
-                Change::DropIndex(index) if index.eq_ignore_ascii_case(&self.key_index) => table.key.clear(),
+                Change::DropIndex(index) if index.eq_ignore_ascii_case(&self.key_index) => {
+                    table.key.clear()
+                }
                 Change::RenameIndex { old, new } if old.eq_ignore_ascii_case(&self.key_index) => {
                     table.key_index.clone_from(new);
                 }
@@ -180,18 +215,36 @@ impl Definition {
         for change in changes {
             match change {
                 Change::AddKey(key)
-                | Change::Add { declared: Declared { key: Some(key), .. }, .. }
-                | Change::Replace { declared: Declared { key: Some(key), .. }, .. } => table.add_key(key)?,
-                Change::Charset { name, converts: true } => {
+                | Change::Add {
+                    declared: Declared { key: Some(key), .. },
+                    ..
+                }
+                | Change::Replace {
+                    declared: Declared { key: Some(key), .. },
+                    ..
+                } => table.add_key(key)?,
+                Change::Charset {
+                    name,
+                    converts: true,
+                } => {
                     // Another clause may give the table another default.
-                    let charset = if name == "default" { database_charset } else { Some(name) };
+                    let charset = if name == "default" {
+                        database_charset
+                    } else {
+                        Some(name)
+                    };
                     let columns = table.columns.iter_mut().filter(|column| column.has_text());
                     columns.for_each(|column| column.charset = charset.cloned());
                 }
                 _ => {}
             }
         }
-        for index in table.key.iter().map(|name| table.index_of(name)).collect::<Option<Vec<_>>>()? {
+        for index in table
+            .key
+            .iter()
+            .map(|name| table.index_of(name))
+            .collect::<Option<Vec<_>>>()?
+        {
             table.columns[index].is_nullable &= table.key_index != "PRIMARY";
         }
         Some(table)
@@ -204,32 +257,50 @@ impl Definition {
         let mut placed = Vec::new();
         for change in changes {
             match change {
-                Change::Add { declared, if_missing } => {
+                Change::Add {
+                    declared,
+                    if_missing,
+                } => {
                     let exists = *if_missing && self.index_of(&declared.column.name).is_some();
                     placed.extend((!exists).then_some(declared));
                 }
-                Change::Drop { old, if_exists: true } | Change::Replace { old, if_exists: true, .. }
-                    if self.index_of(old).is_none() => {}
+                Change::Drop {
+                    old,
+                    if_exists: true,
+                }
+                | Change::Replace {
+                    old,
+                    if_exists: true,
+                    ..
+                } if self.index_of(old).is_none() => {}
                 Change::Drop { old, .. } => {
                     (columns[self.index_of(old)?], names[self.index_of(old)?]) = (None, None)
                 }
                 Change::Replace { old, declared, .. } => {
                     let index = self.index_of(old)?;
                     names[index] = Some(declared.column.name.clone());
-                    columns[index] = declared.position.is_none().then(|| self.completed(declared));
+                    columns[index] = declared
+                        .position
+                        .is_none()
+                        .then(|| self.completed(declared));
                     placed.extend(declared.position.is_some().then_some(declared));
                 }
                 Change::RenameColumn { old, new } => {
                     names[self.index_of(old)?] = Some(new.clone());
                     columns[self.index_of(old)?].as_mut()?.name.clone_from(new);
                 }
-                Change::Default { old, default } => {
-                    columns[self.index_of(old)?].as_mut()?.default.clone_from(default)
-                }
+                Change::Default { old, default } => columns[self.index_of(old)?]
+                    .as_mut()?
+                    .default
+                    .clone_from(default),
                 _ => {}
             }
         }
-        self.key = self.key.iter().filter_map(|name| names[self.index_of(name)?].clone()).collect();
+        self.key = self
+            .key
+            .iter()
+            .filter_map(|name| names[self.index_of(name)?].clone())
+            .collect();
         self.columns = columns.into_iter().flatten().collect();
         Some(placed)
     }
@@ -243,9 +314,13 @@ impl Definition {
     }
 
     fn add_key(&mut self, key: &Key) -> Option<()> {
-        let columns = key.columns.iter().map(|name| Some(&self.columns[self.index_of(name)?]));
+        let columns = key
+            .columns
+            .iter()
+            .map(|name| Some(&self.columns[self.index_of(name)?]));
         let columns = columns.collect::<Option<Vec<_>>>()?;
-        if key.index == "PRIMARY" || (self.key.is_empty() && columns.iter().all(|column| !column.is_nullable))
+        if key.index == "PRIMARY"
+            || (self.key.is_empty() && columns.iter().all(|column| !column.is_nullable))
         {
             self.key = columns.iter().map(|column| column.name.clone()).collect();
             self.key_index.clone_from(&key.index);
@@ -257,7 +332,13 @@ impl Definition {
     pub(crate) fn before(mut self, changes: &[Change]) -> Option<Self> {
         for change in changes {
             match change {
-                Change::Add { declared: Declared { column, key: None, .. }, if_missing: false } => {
+                Change::Add {
+                    declared:
+                        Declared {
+                            column, key: None, ..
+                        },
+                    if_missing: false,
+                } => {
                     self.columns.remove(self.index_of(&column.name)?);
                 }
                 Change::AddKey(Key { index, .. }) | Change::DropIndex(index)

@@ -55,12 +55,19 @@ pub(super) fn key(mut tokens: Tokens<'_>) -> Option<Key> {
     } else if tokens.eat("UNIQUE") {
         tokens.eat_any(&["KEY", "INDEX"]);
         tokens.eat("IF NOT EXISTS");
-        index = if tokens.is_at(&["USING"]) { index } else { tokens.identifier().or(index) };
+        index = if tokens.is_at(&["USING"]) {
+            index
+        } else {
+            tokens.identifier().or(index)
+        };
     } else {
         return None;
     }
     let columns = key_columns(tokens)?;
-    Some(Key { index: index.or_else(|| columns.first().cloned())?, columns })
+    Some(Key {
+        index: index.or_else(|| columns.first().cloned())?,
+        columns,
+    })
 }
 
 /// Reads the names in the next parentheses.
@@ -68,7 +75,12 @@ pub(super) fn key_columns(mut tokens: Tokens<'_>) -> Option<Vec<String>> {
     while tokens.rest.first()? != &Token::Sign('(') {
         tokens.next();
     }
-    tokens.group()?.list().iter_mut().map(Tokens::identifier).collect()
+    tokens
+        .group()?
+        .list()
+        .iter_mut()
+        .map(Tokens::identifier)
+        .collect()
 }
 
 pub(super) fn column(mut tokens: Tokens<'_>) -> Option<Declared> {
@@ -92,10 +104,17 @@ pub(super) fn column(mut tokens: Tokens<'_>) -> Option<Declared> {
 }
 
 fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
-    let mut column = Column { name, is_nullable: true, ..Column::default() };
+    let mut column = Column {
+        name,
+        is_nullable: true,
+        ..Column::default()
+    };
     let is_national = tokens.eat("NATIONAL") || tokens.is_at(&["NCHAR", "NVARCHAR"]);
     column.charset = is_national.then(|| "utf8".to_owned());
-    let written = tokens.identifier().filter(|_| !tokens.session.is_oracle())?.to_uppercase();
+    let written = tokens
+        .identifier()
+        .filter(|_| !tokens.session.is_oracle())?
+        .to_uppercase();
     let type_name = match written.as_str() {
         "CHAR" | "CHARACTER" | "NCHAR" if tokens.eat_any(&["VARYING", "VARCHAR"]) => "VARCHAR",
         "CHARACTER" | "NCHAR" => "CHAR",
@@ -113,16 +132,26 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
     column.type_name = type_name.to_owned();
     column.is_unsigned = written == "SERIAL";
     tokens.eat_any(&["PRECISION", "VARCHAR", "CHAR VARYING"]);
-    let mut arguments = tokens.group().map(Tokens::list).unwrap_or_default().into_iter();
-    let mut number = || arguments.next().and_then(|mut it| it.identifier()?.parse::<u32>().ok());
+    let mut arguments = tokens
+        .group()
+        .map(Tokens::list)
+        .unwrap_or_default()
+        .into_iter();
+    let mut number = || {
+        arguments
+            .next()
+            .and_then(|mut it| it.identifier()?.parse::<u32>().ok())
+    };
     match column.family() {
         Some(Family::Enum | Family::Set) => {
             let option = |mut it: Tokens<'_>| Some(it.text()?.trim_end_matches(' ').to_owned());
             column.options = arguments.map(option).collect::<Option<_>>()?;
         }
         Some(Family::Decimal) => {
-            (column.length, column.scale) =
-                (number().filter(|it| *it > 0).or(Some(10)), number().or(Some(0)));
+            (column.length, column.scale) = (
+                number().filter(|it| *it > 0).or(Some(10)),
+                number().or(Some(0)),
+            );
         }
         Some(Family::Bits) => column.length = number().or(Some(1)),
         _ => (column.length, column.scale) = (number(), number()),
@@ -133,9 +162,17 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
 /// Reads one attribute. Any that decides nothing here is skipped word by word.
 fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
     let column = &mut declared.column;
-    let own_key = |index: &str| Some(Key { index: index.to_owned(), columns: vec![column.name.clone()] });
+    let own_key = |index: &str| {
+        Some(Key {
+            index: index.to_owned(),
+            columns: vec![column.name.clone()],
+        })
+    };
     if let Some(charset) = tokens.charset() {
-        column.charset = column.charset.take().or(Some(charset).filter(|it| !it.is_empty()));
+        column.charset = column
+            .charset
+            .take()
+            .or(Some(charset).filter(|it| !it.is_empty()));
     } else if tokens.eat_any(&["PRIMARY KEY", "KEY"]) {
         declared.key = own_key("PRIMARY");
     } else if tokens.eat_any(&["UNIQUE KEY", "UNIQUE"]) {
@@ -162,8 +199,11 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
         "ON UPDATE CASCADE",
         "ON UPDATE RESTRICT",
         "ON UPDATE NO",
-    ]) || tokens.eat_any(&["ON UPDATE SET NULL", "COLUMN_FORMAT DEFAULT", "STORAGE DEFAULT"])
-    {
+    ]) || tokens.eat_any(&[
+        "ON UPDATE SET NULL",
+        "COLUMN_FORMAT DEFAULT",
+        "STORAGE DEFAULT",
+    ]) {
         // These hold words that would mean something by themselves.
     } else if tokens.eat_any(&["AUTO_INCREMENT", "ON UPDATE"]) {
         column.is_automatic = true;
@@ -171,9 +211,10 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
         declared.position = Some(Position::First);
     } else if tokens.eat("AFTER") {
         declared.position = Some(Position::After(tokens.identifier()?));
-    } else if let Some((_, charset)) = [("ASCII", "latin1"), ("UNICODE", "ucs2"), ("BYTE", "binary")]
-        .iter()
-        .find(|(word, _)| tokens.eat(word))
+    } else if let Some((_, charset)) =
+        [("ASCII", "latin1"), ("UNICODE", "ucs2"), ("BYTE", "binary")]
+            .iter()
+            .find(|(word, _)| tokens.eat(word))
     {
         column.charset = Some((*charset).to_owned());
     } else {
@@ -185,7 +226,10 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
 fn make_serial(declared: &mut Declared) {
     let column = &mut declared.column;
     (column.is_nullable, column.is_automatic) = (false, true);
-    declared.key.get_or_insert(Key { index: column.name.clone(), columns: vec![column.name.clone()] });
+    declared.key.get_or_insert(Key {
+        index: column.name.clone(),
+        columns: vec![column.name.clone()],
+    });
 }
 
 /// Reads what follows DEFAULT. `None` for NULL and for an expression.
@@ -195,16 +239,22 @@ pub(super) fn default(tokens: &mut Tokens<'_>) -> Option<String> {
     }
     let mut constant = String::new();
     match tokens.rest {
-        [Token::Word(mark), Token::Text(digits), ..] if ["b", "x"].contains(&&*mark.to_lowercase()) => {
+        [Token::Word(mark), Token::Text(digits), ..]
+            if ["b", "x"].contains(&&*mark.to_lowercase()) =>
+        {
             tokens.rest = &tokens.rest[2..];
             return Some(format!("{}'{digits}'", mark.to_lowercase()));
         }
         // A character set or a type precedes the string.
         [Token::Word(_), Token::Text(_), ..] => tokens.skip(),
         [Token::Word(word), ..] if word.starts_with("0x") || word.starts_with("0b") => {
-            return tokens.next().map(|_| format!("{}'{}'", &word[1..2], &word[2..]));
+            return tokens
+                .next()
+                .map(|_| format!("{}'{}'", &word[1..2], &word[2..]));
         }
-        _ if tokens.is_at(&["TRUE", "FALSE"]) => return Some(u8::from(tokens.eat("TRUE")).to_string()),
+        _ if tokens.is_at(&["TRUE", "FALSE"]) => {
+            return Some(u8::from(tokens.eat("TRUE")).to_string());
+        }
         _ => {}
     }
     if let Some(first) = tokens.text() {
@@ -213,7 +263,9 @@ pub(super) fn default(tokens: &mut Tokens<'_>) -> Option<String> {
     loop {
         match tokens.rest.first() {
             Some(Token::Sign(sign @ ('-' | '+' | '.'))) => constant.push(*sign),
-            Some(Token::Word(word)) if word.starts_with(|c: char| c.is_ascii_digit()) => constant += word,
+            Some(Token::Word(word)) if word.starts_with(|c: char| c.is_ascii_digit()) => {
+                constant += word
+            }
             _ => return Some(constant).filter(|it| !it.is_empty()),
         }
         tokens.next();

@@ -63,7 +63,10 @@ pub(super) enum Body {
 
 pub(super) fn parse(text: &str, session: &Session) -> Statement {
     let all = tokens::split(text, session);
-    let mut tokens = Tokens { rest: &all, session };
+    let mut tokens = Tokens {
+        rest: &all,
+        session,
+    };
     if tokens.eat("SET STATEMENT") {
         while !tokens.is_empty() && !tokens.eat("FOR") {
             tokens.skip();
@@ -74,7 +77,15 @@ pub(super) fn parse(text: &str, session: &Session) -> Statement {
 
 /// Whether a statement defines a foreign key that changes the rows of its table.
 pub(super) fn has_cascade(text: &str) -> bool {
-    has_any(text, &["ON DELETE CASCADE", "ON DELETE SET NULL", "ON UPDATE CASCADE", "ON UPDATE SET NULL"])
+    has_any(
+        text,
+        &[
+            "ON DELETE CASCADE",
+            "ON DELETE SET NULL",
+            "ON UPDATE CASCADE",
+            "ON UPDATE SET NULL",
+        ],
+    )
 }
 
 /// Whether a statement drops a table before it creates it.
@@ -86,7 +97,13 @@ pub(super) fn replaces_table(text: &str) -> bool {
 fn has_any(text: &str, choices: &[&str]) -> bool {
     let session = &Session::default();
     let all = tokens::split(text, session);
-    (0..all.len()).any(|start| Tokens { rest: &all[start..], session }.is_at(choices))
+    (0..all.len()).any(|start| {
+        Tokens {
+            rest: &all[start..],
+            session,
+        }
+        .is_at(choices)
+    })
 }
 
 fn statement(mut tokens: Tokens<'_>) -> Option<Statement> {
@@ -106,7 +123,9 @@ fn statement(mut tokens: Tokens<'_>) -> Option<Statement> {
         drop(tokens)?
     } else if tokens.eat_any(&["TRUNCATE TABLE", "TRUNCATE"]) {
         Statement::Truncate(tokens.table()?)
-    } else if tokens.is_at(&["INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "DO"]) {
+    } else if tokens.is_at(&[
+        "INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "DO",
+    ]) {
         Statement::Write(writes::targets(tokens))
     } else {
         Statement::Other
@@ -118,7 +137,12 @@ fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
     if tokens.eat_any(&["DATABASE", "SCHEMA"]) {
         let (if_missing, name) = (tokens.eat("IF NOT EXISTS"), tokens.database()?);
         let charset = database_charset(tokens).or_else(|| tokens.session.server_charset.clone());
-        return Some(Statement::CreateDatabase { name, if_missing, replaces, charset });
+        return Some(Statement::CreateDatabase {
+            name,
+            if_missing,
+            replaces,
+            charset,
+        });
     }
     let is_unique = tokens.eat("UNIQUE");
     tokens.eat_any(&["FULLTEXT", "SPATIAL", "VECTOR"]);
@@ -128,15 +152,23 @@ fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
             tokens.next()?;
         }
         let name = tokens.table()?;
-        let key =
-            column::key_columns(tokens).filter(|_| is_unique).map(|columns| column::Key { index, columns });
-        return Some(Statement::Alter { name, changes: Some(key.map(Change::AddKey).into_iter().collect()) });
+        let key = column::key_columns(tokens)
+            .filter(|_| is_unique)
+            .map(|columns| column::Key { index, columns });
+        return Some(Statement::Alter {
+            name,
+            changes: Some(key.map(Change::AddKey).into_iter().collect()),
+        });
     }
     if !tokens.eat("TABLE") {
         return Some(Statement::Other);
     }
     let (if_missing, name) = (tokens.eat("IF NOT EXISTS"), tokens.table()?);
-    Some(Statement::Create { name, if_missing, body: body(tokens).unwrap_or(Body::Unreadable) })
+    Some(Statement::Create {
+        name,
+        if_missing,
+        body: body(tokens).unwrap_or(Body::Unreadable),
+    })
 }
 
 fn body(mut tokens: Tokens<'_>) -> Option<Body> {
@@ -149,14 +181,19 @@ fn body(mut tokens: Tokens<'_>) -> Option<Body> {
     }
     let mut changes = Vec::new();
     alter::options(tokens, &mut changes).filter(|()| !items.is_at(&["SELECT", "AS", "WITH"]))?;
-    items.list().into_iter().try_for_each(|item| alter::add(item, &mut changes))?;
+    items
+        .list()
+        .into_iter()
+        .try_for_each(|item| alter::add(item, &mut changes))?;
     Some(Body::Items(changes))
 }
 
 /// The words that begin a query are reserved, so elsewhere they stand only after a dot or in a partition's bounds.
 fn has_query(mut tokens: Tokens<'_>) -> bool {
     while !tokens.is_empty() {
-        if tokens.is_at(&["SELECT", "TABLE", "VALUES"]) && !tokens.is_at(&["VALUES LESS", "VALUES IN"]) {
+        if tokens.is_at(&["SELECT", "TABLE", "VALUES"])
+            && !tokens.is_at(&["VALUES LESS", "VALUES IN"])
+        {
             return true;
         }
         tokens.sign('.');
@@ -168,8 +205,15 @@ fn has_query(mut tokens: Tokens<'_>) -> bool {
 fn alter(mut tokens: Tokens<'_>) -> Option<Statement> {
     if tokens.eat_any(&["DATABASE", "SCHEMA"]) {
         let is_current = tokens.is_at(&["DEFAULT", "CHARACTER", "CHARSET", "COLLATE"]);
-        let name = if is_current { tokens.session.database.clone() } else { tokens.database()? };
-        return Some(Statement::AlterDatabase { name, charset: database_charset(tokens) });
+        let name = if is_current {
+            tokens.session.database.clone()
+        } else {
+            tokens.database()?
+        };
+        return Some(Statement::AlterDatabase {
+            name,
+            charset: database_charset(tokens),
+        });
     }
     // With IGNORE, the rows that do not fit a new key are deleted.
     let deletes_rows = tokens.is_at(&["IGNORE", "ONLINE IGNORE"]);
@@ -177,15 +221,22 @@ fn alter(mut tokens: Tokens<'_>) -> Option<Statement> {
     if !tokens.eat_any(&["TABLE IF EXISTS", "TABLE"]) {
         return Some(Statement::Other);
     }
-    let (name, mut changes) = (tokens.table()?, Vec::from_iter(deletes_rows.then_some(Change::MovesRows)));
+    let (name, mut changes) = (
+        tokens.table()?,
+        Vec::from_iter(deletes_rows.then_some(Change::MovesRows)),
+    );
     skip_wait(&mut tokens);
     let mut is_understood = true;
     for clause in tokens.list() {
         is_understood &= alter::clause(clause, &mut changes).is_some();
     }
-    let renames = changes.iter().any(|change| matches!(change, Change::RenameTable(_)));
-    (is_understood || !renames)
-        .then_some(Statement::Alter { name, changes: is_understood.then_some(changes) })
+    let renames = changes
+        .iter()
+        .any(|change| matches!(change, Change::RenameTable(_)));
+    (is_understood || !renames).then_some(Statement::Alter {
+        name,
+        changes: is_understood.then_some(changes),
+    })
 }
 
 fn drop(mut tokens: Tokens<'_>) -> Option<Statement> {
@@ -194,10 +245,19 @@ fn drop(mut tokens: Tokens<'_>) -> Option<Statement> {
         Statement::DropDatabase(tokens.database()?)
     } else if tokens.eat_any(&["TABLE", "TABLES"]) {
         tokens.eat("IF EXISTS");
-        Statement::Drop(tokens.list().iter_mut().map(Tokens::table).collect::<Option<_>>()?)
+        Statement::Drop(
+            tokens
+                .list()
+                .iter_mut()
+                .map(Tokens::table)
+                .collect::<Option<_>>()?,
+        )
     } else if tokens.eat_any(&["INDEX IF EXISTS", "INDEX"]) {
         let changes = Some(vec![Change::DropIndex(tokens.identifier()?)]);
-        Statement::Alter { name: tokens.eat("ON").then(|| tokens.table())??, changes }
+        Statement::Alter {
+            name: tokens.eat("ON").then(|| tokens.table())??,
+            changes,
+        }
     } else {
         Statement::Other
     })
@@ -212,7 +272,11 @@ fn skip_wait(tokens: &mut Tokens<'_>) {
 fn database_charset(tokens: Tokens<'_>) -> Option<String> {
     let mut changes = Vec::new();
     alter::options(tokens, &mut changes);
-    changes
-        .into_iter()
-        .find_map(|change| if let Change::Charset { name, .. } = change { Some(name) } else { None })
+    changes.into_iter().find_map(|change| {
+        if let Change::Charset { name, .. } = change {
+            Some(name)
+        } else {
+            None
+        }
+    })
 }

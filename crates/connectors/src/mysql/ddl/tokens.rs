@@ -51,9 +51,13 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
     let (mut tokens, mut is_in_version) = (Vec::new(), false);
     while let Some(first) = text.chars().next() {
         let after = |end: &str| text.split_once(end).map_or("", |(_, rest)| rest);
-        let is_dashes = text.strip_prefix("--").is_some_and(|rest| !rest.starts_with(|c: char| c > ' '));
+        let is_dashes = text
+            .strip_prefix("--")
+            .is_some_and(|rest| !rest.starts_with(|c: char| c > ' '));
         // The server blanks the mark of a versioned comment that it has not run, so any other was run.
-        let versioned = text.strip_prefix("/*!").or(text.strip_prefix("/*M!").filter(|_| session.is_mariadb));
+        let versioned = text
+            .strip_prefix("/*!")
+            .or(text.strip_prefix("/*M!").filter(|_| session.is_mariadb));
         if let Some(rest) = versioned {
             (text, is_in_version) = (rest.trim_start_matches(|c: char| c.is_ascii_digit()), true);
         } else if let Some(rest) = text.strip_prefix("/*") {
@@ -64,8 +68,16 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
             text = after("\n");
         } else if "'\"`".contains(first) {
             let is_name = first == '`' || (first == '"' && session.sql_mode & ANSI_QUOTES != 0);
-            let content = unquote(&mut text, first, !is_name && session.sql_mode & NO_BACKSLASH_ESCAPES == 0);
-            tokens.push(if is_name { Token::Quoted(content) } else { Token::Text(content) });
+            let content = unquote(
+                &mut text,
+                first,
+                !is_name && session.sql_mode & NO_BACKSLASH_ESCAPES == 0,
+            );
+            tokens.push(if is_name {
+                Token::Quoted(content)
+            } else {
+                Token::Text(content)
+            });
         } else if is_word(first) {
             let (word, rest) = text.split_at(text.find(|c| !is_word(c)).unwrap_or(text.len()));
             tokens.push(Token::Word(word.to_owned()));
@@ -88,7 +100,11 @@ fn unquote(text: &mut &str, quote: char, has_escapes: bool) -> String {
         } else if character == '\\' && has_escapes {
             let escaped = characters.next().unwrap_or('\\');
             content.extend("%_".contains(escaped).then_some('\\'));
-            content.push("0bnrtZ".find(escaped).map_or(escaped, |index| b"\0\x08\n\r\t\x1a"[index].into()));
+            content.push(
+                "0bnrtZ"
+                    .find(escaped)
+                    .map_or(escaped, |index| b"\0\x08\n\r\t\x1a"[index].into()),
+            );
         } else {
             content.push(character);
         }
@@ -130,12 +146,16 @@ impl<'a> Tokens<'a> {
     }
 
     pub(super) fn text(&mut self) -> Option<String> {
-        let Token::Text(text) = self.rest.first()? else { return None };
+        let Token::Text(text) = self.rest.first()? else {
+            return None;
+        };
         self.next().map(|_| text.clone())
     }
 
     pub(super) fn identifier(&mut self) -> Option<String> {
-        let (Token::Word(name) | Token::Quoted(name)) = self.rest.first()? else { return None };
+        let (Token::Word(name) | Token::Quoted(name)) = self.rest.first()? else {
+            return None;
+        };
         self.next().map(|_| name.clone())
     }
 
@@ -149,13 +169,23 @@ impl<'a> Tokens<'a> {
     }
 
     pub(super) fn database(&mut self) -> Option<String> {
-        self.identifier().map(|name| if self.session.folds_names { name.to_lowercase() } else { name })
+        self.identifier().map(|name| {
+            if self.session.folds_names {
+                name.to_lowercase()
+            } else {
+                name
+            }
+        })
     }
 
     /// Reads a table's name. It may have read a part if it fails.
     pub(super) fn table(&mut self) -> Option<Name> {
         let first = self.database()?;
-        Some(if self.sign('.') { (first, self.database()?) } else { (self.session.database.clone(), first) })
+        Some(if self.sign('.') {
+            (first, self.database()?)
+        } else {
+            (self.session.database.clone(), first)
+        })
     }
 
     /// Reads a part in parentheses, and returns its inside.
@@ -167,7 +197,10 @@ impl<'a> Tokens<'a> {
         });
         let inside = self.rest.get(1..end?)?;
         self.rest = &self.rest[inside.len() + 2..];
-        Some(Self { rest: inside, ..*self })
+        Some(Self {
+            rest: inside,
+            ..*self
+        })
     }
 
     /// Reads a token, or a whole part in parentheses.
@@ -182,10 +215,17 @@ impl<'a> Tokens<'a> {
         let mut parts = Vec::new();
         while !self.is_empty() {
             let start = self.rest;
-            while self.rest.first().is_some_and(|token| *token != Token::Sign(',')) {
+            while self
+                .rest
+                .first()
+                .is_some_and(|token| *token != Token::Sign(','))
+            {
                 self.skip();
             }
-            parts.push(Self { rest: &start[..start.len() - self.rest.len()], ..self });
+            parts.push(Self {
+                rest: &start[..start.len() - self.rest.len()],
+                ..self
+            });
             self.next();
         }
         parts
@@ -201,6 +241,13 @@ impl<'a> Tokens<'a> {
         self.sign('=');
         let name = self.identifier().or_else(|| self.text())?.to_lowercase();
         let name = name.split('_').next().unwrap_or_default();
-        Some(if name == "uca1400" || (is_collation && name == "default") { "" } else { name }.to_owned())
+        Some(
+            if name == "uca1400" || (is_collation && name == "default") {
+                ""
+            } else {
+                name
+            }
+            .to_owned(),
+        )
     }
 }

@@ -16,18 +16,27 @@ pub(crate) fn changed_columns(
     changes: &[Change],
     sql_mode: u64,
 ) -> Vec<String> {
-    let Some((old, new)) = definitions else { return changes.iter().filter_map(suspect).collect() };
+    let Some((old, new)) = definitions else {
+        return changes.iter().filter_map(suspect).collect();
+    };
     let is_changed = |column: &&Column| {
         let namesake = old.index_of(&column.name);
         let mut origin = namesake;
         for change in changes {
             match change {
-                Change::Add { declared, if_missing }
-                    if column.is_named(&declared.column.name) && !(*if_missing && namesake.is_some()) =>
+                Change::Add {
+                    declared,
+                    if_missing,
+                } if column.is_named(&declared.column.name)
+                    && !(*if_missing && namesake.is_some()) =>
                 {
                     return namesake.is_some() || fills_rows(declared);
                 }
-                Change::Replace { old: name, declared, .. } if column.is_named(&declared.column.name) => {
+                Change::Replace {
+                    old: name,
+                    declared,
+                    ..
+                } if column.is_named(&declared.column.name) => {
                     if declared.is_generated {
                         return true;
                     }
@@ -42,10 +51,15 @@ pub(crate) fn changed_columns(
         // Earlier records have another column's values under this name.
         let has_taken_name = namesake.is_some() && namesake != origin;
         has_taken_name
-            || origin
-                .is_none_or(|index| !keeps_values(&old.columns[index], column, sql_mode & STRICT_MODES != 0))
+            || origin.is_none_or(|index| {
+                !keeps_values(&old.columns[index], column, sql_mode & STRICT_MODES != 0)
+            })
     };
-    new.columns.iter().filter(is_changed).map(|column| column.name.clone()).collect()
+    new.columns
+        .iter()
+        .filter(is_changed)
+        .map(|column| column.name.clone())
+        .collect()
 }
 
 /// Returns the column that a clause may change in a table whose definition is not known.
@@ -59,7 +73,15 @@ fn suspect(change: &Change) -> Option<String> {
 }
 
 /// Whether a new column has something else than NULL in the existing rows.
-fn fills_rows(Declared { column, key, has_computed_default, is_generated, .. }: &Declared) -> bool {
+fn fills_rows(
+    Declared {
+        column,
+        key,
+        has_computed_default,
+        is_generated,
+        ..
+    }: &Declared,
+) -> bool {
     let is_primary = key.as_ref().is_some_and(|key| key.index == "PRIMARY");
     let has_default = column.default.is_some() || *has_computed_default;
     has_default || *is_generated || is_primary || !column.is_nullable || is_counter(column)
@@ -70,8 +92,12 @@ fn keeps_values(old: &Column, new: &Column, is_strict: bool) -> bool {
     let refuses_nulls = is_strict && new.family() != Some(Family::Timestamp);
     let keeps_nulls = new.is_nullable || !old.is_nullable || refuses_nulls;
     let [old_charset, new_charset] = [old, new].map(|column| column.charset.as_deref().map(plain));
-    let keeps_characters = !new.has_text() || old_charset == new_charset || new_charset == Some("utf8mb4");
-    keeps_nulls && keeps_characters && (is_counter(old) || !is_counter(new)) && holds(new, old, is_strict)
+    let keeps_characters =
+        !new.has_text() || old_charset == new_charset || new_charset == Some("utf8mb4");
+    keeps_nulls
+        && keeps_characters
+        && (is_counter(old) || !is_counter(new))
+        && holds(new, old, is_strict)
 }
 
 /// Whether each value of the old type stays the same in the new one, or fails the statement.
@@ -80,11 +106,20 @@ fn holds(new: &Column, old: &Column, is_strict: bool) -> bool {
     let [old_length, new_length] = [old, new].map(|column| u64::from(column.length.unwrap_or(0)));
     let [old_scale, new_scale] = [old, new].map(|column| u64::from(column.scale.unwrap_or(0)));
     let keeps_sign = old.is_unsigned || !new.is_unsigned;
-    let family =
-        |column: &Column| column.family().map(|it| if it == Boolean { Integer { width: 1 } } else { it });
+    let family = |column: &Column| {
+        column.family().map(|it| {
+            if it == Boolean {
+                Integer { width: 1 }
+            } else {
+                it
+            }
+        })
+    };
     match (family(old), family(new)) {
         (Some(Integer { width: from }), Some(Integer { width: to })) => {
-            is_strict || (keeps_sign && to > from) || (to == from && old.is_unsigned == new.is_unsigned)
+            is_strict
+                || (keeps_sign && to > from)
+                || (to == from && old.is_unsigned == new.is_unsigned)
         }
         (Some(Decimal), Some(Decimal)) => {
             let has_room = keeps_sign && new_length + old_scale >= old_length + new_scale;
@@ -96,16 +131,20 @@ fn holds(new: &Column, old: &Column, is_strict: bool) -> bool {
         | (Some(Binary | VarBinary | Blob), Some(VarBinary | Blob)) => {
             is_strict || capacity(new) >= capacity(old)
         }
-        (Some(Time), Some(Time)) | (Some(DateTime), Some(DateTime)) | (Some(Timestamp), Some(Timestamp)) => {
-            new_length >= old_length
-        }
+        (Some(Time), Some(Time))
+        | (Some(DateTime), Some(DateTime))
+        | (Some(Timestamp), Some(Timestamp)) => new_length >= old_length,
         (Some(Enum), Some(Enum)) | (Some(Set), Some(Set)) => {
             let mut options = new.options.iter();
-            old.options.iter().all(|option| options.any(|other| other == option))
+            old.options
+                .iter()
+                .all(|option| options.any(|other| other == option))
         }
         (Some(Year), Some(Year)) => true,
         (None, None) => old.type_name == new.type_name,
-        (from, to) => from == to && keeps_sign && (old.length, old.scale) == (new.length, new.scale),
+        (from, to) => {
+            from == to && keeps_sign && (old.length, old.scale) == (new.length, new.scale)
+        }
     }
 }
 
@@ -138,37 +177,84 @@ mod tests {
         let [create, alter] =
             [CREATE, &format!("ALTER TABLE t {clauses}")].map(|it| parse(it, &Session::default()));
         let (
-            Statement::Create { body: Body::Items(items), .. },
-            Statement::Alter { changes: Some(changes), .. },
+            Statement::Create {
+                body: Body::Items(items),
+                ..
+            },
+            Statement::Alter {
+                changes: Some(changes),
+                ..
+            },
         ) = (create, alter)
         else {
             panic!("{clauses} is not understood")
         };
         let old = Definition::created(&items, None).unwrap();
-        changed_columns(Some((&old, &old.altered(&changes, None).unwrap())), &changes, sql_mode).join(" ")
+        changed_columns(
+            Some((&old, &old.altered(&changes, None).unwrap())),
+            &changes,
+            sql_mode,
+        )
+        .join(" ")
     }
 
     #[test]
     fn a_column_counts_unless_its_values_surely_stay() {
         for (clauses, if_strict, otherwise) in [
-            ("ADD c int, ADD d int DEFAULT NULL, ADD IF NOT EXISTS n int DEFAULT 1, DROP at", "", ""),
+            (
+                "ADD c int, ADD d int DEFAULT NULL, ADD IF NOT EXISTS n int DEFAULT 1, DROP at",
+                "",
+                "",
+            ),
             (
                 "CHANGE n m bigint FIRST, MODIFY price decimal(12,4), MODIFY name text, MODIFY flag boolean",
                 "",
                 "",
             ),
-            ("MODIFY at datetime(6), MODIFY kind enum('a', 'c', 'b'), ALTER n SET DEFAULT 5", "", ""),
+            (
+                "MODIFY at datetime(6), MODIFY kind enum('a', 'c', 'b'), ALTER n SET DEFAULT 5",
+                "",
+                "",
+            ),
             ("CONVERT TO CHARACTER SET utf8mb4", "", ""),
             ("ADD c int DEFAULT 0, ADD d int NOT NULL", "c d", "c d"),
-            ("ADD c json DEFAULT (json_array()), ADD d int AS (n + 1)", "c d", "c d"),
-            ("MODIFY price decimal(9,1), MODIFY at datetime", "price at", "price at"),
-            ("MODIFY n int NOT NULL, MODIFY name varchar(5)", "", "n name"),
-            ("MODIFY n int unsigned, MODIFY price decimal(9,4)", "", "n price"),
-            ("MODIFY name char(20), MODIFY kind enum('A', 'b')", "name kind", "name kind"),
-            ("MODIFY id int AUTO_INCREMENT, MODIFY n text", "id n", "id n"),
+            (
+                "ADD c json DEFAULT (json_array()), ADD d int AS (n + 1)",
+                "c d",
+                "c d",
+            ),
+            (
+                "MODIFY price decimal(9,1), MODIFY at datetime",
+                "price at",
+                "price at",
+            ),
+            (
+                "MODIFY n int NOT NULL, MODIFY name varchar(5)",
+                "",
+                "n name",
+            ),
+            (
+                "MODIFY n int unsigned, MODIFY price decimal(9,4)",
+                "",
+                "n price",
+            ),
+            (
+                "MODIFY name char(20), MODIFY kind enum('A', 'b')",
+                "name kind",
+                "name kind",
+            ),
+            (
+                "MODIFY id int AUTO_INCREMENT, MODIFY n text",
+                "id n",
+                "id n",
+            ),
             ("CONVERT TO CHARACTER SET latin1", "name kind", "name kind"),
             ("CHANGE n m int, ADD n int", "n", "n"),
-            ("RENAME COLUMN n TO flag, RENAME COLUMN flag TO n", "flag n", "flag n"),
+            (
+                "RENAME COLUMN n TO flag, RENAME COLUMN flag TO n",
+                "flag n",
+                "flag n",
+            ),
         ] {
             assert_eq!(
                 [changed(clauses, STRICT_MODES), changed(clauses, 0)],

@@ -19,7 +19,10 @@ struct Reference {
 }
 
 pub(super) fn targets(mut tokens: Tokens<'_>) -> Vec<Target> {
-    let (is_update, is_insert) = (tokens.is_at(&["UPDATE"]), tokens.is_at(&["INSERT", "REPLACE"]));
+    let (is_update, is_insert) = (
+        tokens.is_at(&["UPDATE"]),
+        tokens.is_at(&["INSERT", "REPLACE"]),
+    );
     let deleted = deleted_names(tokens);
     let mut references = Vec::new();
     read_references(&mut tokens, is_insert, &mut references);
@@ -32,9 +35,15 @@ pub(super) fn targets(mut tokens: Tokens<'_>) -> Vec<Target> {
     let target = |Reference { table, alias }: Reference| {
         let is_qualifier = |name: &String| qualifiers.contains(&name.to_lowercase());
         if !is_narrowed || is_qualifier(&table.1) || alias.as_ref().is_some_and(is_qualifier) {
-            return Some(Target { table, columns: Vec::new() });
+            return Some(Target {
+                table,
+                columns: Vec::new(),
+            });
         }
-        (!columns.is_empty()).then(|| Target { table, columns: columns.clone() })
+        (!columns.is_empty()).then(|| Target {
+            table,
+            columns: columns.clone(),
+        })
     };
     references.into_iter().filter_map(target).collect()
 }
@@ -42,19 +51,23 @@ pub(super) fn targets(mut tokens: Tokens<'_>) -> Vec<Target> {
 /// Reads every name before the statement's values or conditions. Keywords are among them, which does no harm.
 fn read_references(tokens: &mut Tokens<'_>, is_insert: bool, references: &mut Vec<Reference>) {
     let mut depth = 0;
-    while !tokens.is_empty() && (depth > 0 || !tokens.is_at(&["SELECT", "VALUES", "SET", "WHERE"])) {
+    while !tokens.is_empty() && (depth > 0 || !tokens.is_at(&["SELECT", "VALUES", "SET", "WHERE"]))
+    {
         match tokens.rest.first() {
             Some(Token::Word(_) | Token::Quoted(_)) => {
                 let table = tokens.table();
-                references.extend(table.map(|table| Reference { table, alias: alias(*tokens) }));
+                references.extend(table.map(|table| Reference {
+                    table,
+                    alias: alias(*tokens),
+                }));
             }
             Some(Token::Sign('(')) if is_insert => break,
             // Parentheses hold a query, which is only read, or further tables.
             Some(Token::Sign('(')) if is_query(*tokens) => tokens.skip(),
             _ => {
                 let token = tokens.next();
-                depth +=
-                    i32::from(token == Some(&Token::Sign('('))) - i32::from(token == Some(&Token::Sign(')')));
+                depth += i32::from(token == Some(&Token::Sign('(')))
+                    - i32::from(token == Some(&Token::Sign(')')));
             }
         }
     }

@@ -8,7 +8,9 @@ use tokio::time::Instant;
 
 use super::Stream;
 use super::visibility::Range;
-use crate::capture::{Backlog, Change, Job, Name, Op, Phase, Signal, TopicSignal, TopicSignals, Window};
+use crate::capture::{
+    Backlog, Change, Job, Name, Op, Phase, Signal, TopicSignal, TopicSignals, Window,
+};
 use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
 use crate::mysql::binlog::{Gtid, Place};
 use crate::mysql::settings::{Capture, Origin, stop_subject};
@@ -65,8 +67,16 @@ impl Chunks {
 
     /// Returns the keys of a change's images, if a chunk of its table is open.
     pub(super) fn keys(&self, table: &Table, images: [Option<&[Value]>; 2]) -> Vec<String> {
-        let is_open = self.open.as_ref().is_some_and(|chunk| chunk.table.name == table.name);
-        images.into_iter().flatten().filter(|_| is_open).map(|row| window_key(table, row)).collect()
+        let is_open = self
+            .open
+            .as_ref()
+            .is_some_and(|chunk| chunk.table.name == table.name);
+        images
+            .into_iter()
+            .flatten()
+            .filter(|_| is_open)
+            .map(|row| window_key(table, row))
+            .collect()
     }
 
     /// Takes these rows out of the open chunk.
@@ -85,8 +95,15 @@ impl Chunks {
 impl Stream<'_> {
     pub(super) fn obey_settings(&mut self) -> Result<(), Error> {
         let (before, captured) = (self.chunks.backlog.clone(), self.captured()?);
-        if let Err(error) = self.chunks.backlog.obey_settings(&self.capture.common.requests, &captured) {
-            self.capture.warnings.set("request", &format!("snapshot.request.tables is ignored: {error}"));
+        if let Err(error) = self
+            .chunks
+            .backlog
+            .obey_settings(&self.capture.common.requests, &captured)
+        {
+            self.capture.warnings.set(
+                "request",
+                &format!("snapshot.request.tables is ignored: {error}"),
+            );
         }
         self.position.stopped.retain(|table, _| {
             let is_captured = captured.iter().any(|name| dotted(name) == *table);
@@ -96,7 +113,10 @@ impl Stream<'_> {
             }
         });
         self.note_jobs(&before);
-        self.capture.common.coverage.set_stopped_tables(self.position.stopped.len());
+        self.capture
+            .common
+            .coverage
+            .set_stopped_tables(self.position.stopped.len());
         Ok(())
     }
 
@@ -109,7 +129,12 @@ impl Stream<'_> {
 
     /// Obeys the signals that have arrived from their topic.
     fn obey_topic(&mut self) -> Result<(), Error> {
-        while let Some(TopicSignal { id, signal, position }) = self.chunks.signals.take() {
+        while let Some(TopicSignal {
+            id,
+            signal,
+            position,
+        }) = self.chunks.signals.take()
+        {
             self.obey_signal(&id, signal)?;
             self.chunks.backlog.pass_signal(position);
             self.batch.has_new_backlog = true;
@@ -120,7 +145,10 @@ impl Stream<'_> {
     fn obey_signal(&mut self, id: &str, signal: Result<Signal, Error>) -> Result<(), Error> {
         let (before, captured) = (self.chunks.backlog.clone(), self.captured()?);
         if let Err(error) = signal.and_then(|signal| self.chunks.backlog.obey(signal, &captured)) {
-            self.capture.warnings.set("signal", &format!("the signal {id:.100} is ignored: {error}"));
+            self.capture.warnings.set(
+                "signal",
+                &format!("the signal {id:.100} is ignored: {error}"),
+            );
         }
         self.note_jobs(&before);
         Ok(())
@@ -139,12 +167,20 @@ impl Stream<'_> {
         if self.chunks.backlog == *before {
             return;
         }
-        for job in self.chunks.backlog.jobs().filter(|job| job.filter.is_none() && job.after.is_empty()) {
+        for job in self
+            .chunks
+            .backlog
+            .jobs()
+            .filter(|job| job.filter.is_none() && job.after.is_empty())
+        {
             if self.position.stopped.remove(&dotted(&job.table)).is_some() {
-                self.capture.warnings.clear(&stop_subject(&dotted(&job.table)));
+                self.capture
+                    .warnings
+                    .clear(&stop_subject(&dotted(&job.table)));
                 self.chunks.has_resumed = true;
                 let coverage = &self.capture.common.coverage;
-                let reason = "it was stopped, and the rows that were deleted meanwhile have no events";
+                let reason =
+                    "it was stopped, and the rows that were deleted meanwhile have no events";
                 coverage.open_gap_now(&dotted(&job.table), reason);
                 coverage.set_stopped_tables(self.position.stopped.len());
             }
@@ -158,19 +194,37 @@ impl Stream<'_> {
         self.obey_topic()?;
         let has_resumed = std::mem::take(&mut self.chunks.has_resumed);
         self.forget_mappings(has_resumed);
-        if let Some(job) = self.chunks.backlog.current().filter(|_| self.chunks.is_due()).cloned() {
+        if let Some(job) = self
+            .chunks
+            .backlog
+            .current()
+            .filter(|_| self.chunks.is_due())
+            .cloned()
+        {
             Box::pin(self.open_chunk(&job)).await?;
         }
-        let Some(chunk) = self.chunks.open.take_if(|chunk| self.log.place.rank() >= chunk.end.rank()) else {
+        let Some(chunk) = self
+            .chunks
+            .open
+            .take_if(|chunk| self.log.place.rank() >= chunk.end.rank())
+        else {
             return Ok(());
         };
         let (time_us, place) = (jiff::Timestamp::now().as_microsecond(), &self.log.place);
-        let origin = Origin { time_us, file: &place.file, pos: place.pos, ..Origin::default() };
+        let origin = Origin {
+            time_us,
+            file: &place.file,
+            pos: place.pos,
+            ..Origin::default()
+        };
         let is_stopped = self.position.stopped.contains_key(&chunk.table.dotted);
         if let Some(job) = self.chunks.backlog.current().filter(|_| !is_stopped) {
             let common = &self.capture.common;
             // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
-            if common.coverage.begin_closing(job, common.output(&job.table)) {
+            if common
+                .coverage
+                .begin_closing(job, common.output(&job.table))
+            {
                 return self.flush().await;
             }
             if chunk.after.is_none() {
@@ -178,9 +232,21 @@ impl Stream<'_> {
             }
         }
         for row in chunk.window.close().filter(|_| !is_stopped) {
-            let source = self.capture.source(&chunk.table.name, Phase::Incremental, origin);
-            let change = Change { op: Op::Read, before: None, after: Some(row), source };
-            chunk.table.events.records(&self.capture.common, change, || Value::Null, &mut self.batch.records);
+            let source = self
+                .capture
+                .source(&chunk.table.name, Phase::Incremental, origin);
+            let change = Change {
+                op: Op::Read,
+                before: None,
+                after: Some(row),
+                source,
+            };
+            chunk.table.events.records(
+                &self.capture.common,
+                change,
+                || Value::Null,
+                &mut self.batch.records,
+            );
         }
         if chunk.after.is_none() {
             tracing::info!("the snapshot of {} is complete", chunk.table.dotted);
@@ -197,9 +263,12 @@ impl Stream<'_> {
             self.claim_topic(&job.table)?;
         }
         let timeout_s = CHUNK_LOCK_TIMEOUT.as_secs();
-        self.database.connection.query(&format!("SET SESSION lock_wait_timeout = {timeout_s}")).await?;
-        let is_wanted =
-            self.catalog.tables.contains_key(&job.table) && !self.position.stopped.contains_key(&name);
+        self.database
+            .connection
+            .query(&format!("SET SESSION lock_wait_timeout = {timeout_s}"))
+            .await?;
+        let is_wanted = self.catalog.tables.contains_key(&job.table)
+            && !self.position.stopped.contains_key(&name);
         let read = if is_wanted {
             self.read_chunk(job).await
         } else {
@@ -207,7 +276,10 @@ impl Stream<'_> {
         };
         let was_refused = self.database.connection.error_code != 0;
         self.database.connection.query("ROLLBACK").await?;
-        self.database.connection.query("SET SESSION lock_wait_timeout = DEFAULT").await?;
+        self.database
+            .connection
+            .query("SET SESSION lock_wait_timeout = DEFAULT")
+            .await?;
         match read {
             Ok(chunk) => {
                 warnings.clear(&subject);
@@ -227,8 +299,14 @@ impl Stream<'_> {
             Err(error) if was_refused || error.is_retriable() => {
                 warnings.set(&subject, &format!("the snapshot of {name} waits: {error}"));
                 self.chunks.backlog.postpone();
-                self.chunks.retry_at =
-                    Some(Instant::now() + if was_refused { CHUNK_RETRY_PAUSE } else { RETRY });
+                self.chunks.retry_at = Some(
+                    Instant::now()
+                        + if was_refused {
+                            CHUNK_RETRY_PAUSE
+                        } else {
+                            RETRY
+                        },
+                );
             }
             Err(error) => return Err(error),
         }
@@ -239,18 +317,24 @@ impl Stream<'_> {
         let is_corrected = self.check(&job.table).await?;
         self.forget_mappings(is_corrected);
         let definition = self.current_definition(&job.table).await?;
-        let definition = definition
-            .ok_or_else(|| Error::retriable("the stream has not reached the table's last change"))?;
+        let definition = definition.ok_or_else(|| {
+            Error::retriable("the stream has not reached the table's last change")
+        })?;
         self.check_hidden(&job.table, &definition).await?;
         let table = self.database.table(&job.table, &definition).await?;
         if table.key.is_empty() {
-            return Err(Error::data("chunks need a primary key, or a unique key without NULLs"));
+            return Err(Error::data(
+                "chunks need a primary key, or a unique key without NULLs",
+            ));
         }
-        let (Range { query, last_key }, limit) =
-            (self.see_stream(&table, job).await?, self.capture.common.requests.chunk_rows);
+        let (Range { query, last_key }, limit) = (
+            self.see_stream(&table, job).await?,
+            self.capture.common.requests.chunk_rows,
+        );
         let connection = &mut self.database.connection;
         let rows = Rows::select(connection, &format!("{query} LIMIT {limit}")).await?;
-        let (mut places, mut found, mut bytes, mut last) = (table.places(&rows), Vec::new(), 0, None);
+        let (mut places, mut found, mut bytes, mut last) =
+            (table.places(&rows), Vec::new(), 0, None);
         while let Some(packet) = rows.next(connection).await? {
             match places
                 .as_ref()
@@ -265,16 +349,29 @@ impl Stream<'_> {
             (bytes, last) = (bytes + packet.len(), Some(packet));
         }
         // The server's table may be newer than the stream's, or the user may yet fix the value.
-        let (places, mut after) = (places.map_err(|error| Error::retriable(error.to_string()))?, last_key);
+        let (places, mut after) = (
+            places.map_err(|error| Error::retriable(error.to_string()))?,
+            last_key,
+        );
         if let Some(last) = last.filter(|_| found.len() == limit || bytes >= EVENT_BATCH_BYTES) {
             let key = table.key_text(&rows, &places, &last);
-            after =
-                Some(key.ok_or_else(|| Error::retriable("a value of its key does not fit its definition"))?);
+            after = Some(key.ok_or_else(|| {
+                Error::retriable("a value of its key does not fit its definition")
+            })?);
         }
-        Ok(Chunk { table, window: Window::new(found), after, end: self.database.end().await? })
+        Ok(Chunk {
+            table,
+            window: Window::new(found),
+            after,
+            end: self.database.end().await?,
+        })
     }
 }
 
 fn window_key(table: &Table, row: &[Value]) -> String {
-    table.key.iter().map(|index| format!("{:?},", row[*index])).collect()
+    table
+        .key
+        .iter()
+        .map(|index| format!("{:?},", row[*index]))
+        .collect()
 }

@@ -44,10 +44,13 @@ impl Stream<'_> {
         let is_mariadb = self.database.is_mariadb();
         self.check(name).await?;
         let known = self.catalog.definition(name);
-        if let Some(known) = known.filter(|known| known.fits(map, is_mariadb, &self.database.charsets)) {
+        if let Some(known) =
+            known.filter(|known| known.fits(map, is_mariadb, &self.database.charsets))
+        {
             return Ok(Some(known.clone()));
         }
-        let is_sequence = is_mariadb && !self.catalog.tables.contains_key(name) && map.is_like_a_sequence();
+        let is_sequence =
+            is_mariadb && !self.catalog.tables.contains_key(name) && map.is_like_a_sequence();
         let proven = self.prove(name).await;
         if proven.is_err() && DENIED.contains(&self.database.connection.error_code) {
             let reason = "the user lacks the right SELECT on the whole table";
@@ -59,14 +62,25 @@ impl Stream<'_> {
         }
         let Some(proven) = proven? else {
             let logged = self.logged(map)?;
-            return if logged.is_some() || is_sequence { Ok(logged) } else { Err(self.unproven(name)) };
+            return if logged.is_some() || is_sequence {
+                Ok(logged)
+            } else {
+                Err(self.unproven(name))
+            };
         };
         if !proven.fits(map, is_mariadb, &self.database.charsets) {
             let reason = "its rows in the binlog do not fit its definition, as with system versioning or after a change \
                           with sql_log_bin=0";
-            return self.logged(map)?.ok_or_else(|| Error::data(reason)).map(Some);
+            return self
+                .logged(map)?
+                .ok_or_else(|| Error::data(reason))
+                .map(Some);
         }
-        let is_new = self.catalog.tables.insert(name.clone(), Some(proven.clone())).is_none();
+        let is_new = self
+            .catalog
+            .tables
+            .insert(name.clone(), Some(proven.clone()))
+            .is_none();
         if is_new && !is_sequence && self.capture.includes(name)? {
             let reason = "it was unknown until its first change, as after a late GRANT, so its earlier rows have no \
                           events; ask for a snapshot of it";
@@ -77,7 +91,10 @@ impl Stream<'_> {
     }
 
     /// Returns a table's definition at the stream's position, if it is known or can be proven.
-    pub(super) async fn current_definition(&mut self, name: &Name) -> Result<Option<Definition>, Error> {
+    pub(super) async fn current_definition(
+        &mut self,
+        name: &Name,
+    ) -> Result<Option<Definition>, Error> {
         if self.catalog.definition(name).is_none() {
             let proven = lookup::prove(
                 &mut self.database,
@@ -86,9 +103,12 @@ impl Stream<'_> {
                 &self.log.place,
             )
             .await;
-            self.catalog
-                .tables
-                .extend(proven?.tables.into_iter().filter(|(_, definition)| definition.is_some()));
+            self.catalog.tables.extend(
+                proven?
+                    .tables
+                    .into_iter()
+                    .filter(|(_, definition)| definition.is_some()),
+            );
             self.batch.has_new_definitions = true;
         }
         Ok(self.catalog.definition(name).cloned())
@@ -109,7 +129,9 @@ impl Stream<'_> {
             return Ok(false);
         }
         let was_deferred = self.checks.deferred.remove(name);
-        let Some(known) = self.catalog.definition(name).cloned() else { return Ok(false) };
+        let Some(known) = self.catalog.definition(name).cloned() else {
+            return Ok(false);
+        };
         let shown = match self.database.show(name).await {
             Err(_) if DENIED.contains(&self.database.connection.error_code) => None,
             shown => shown?.and_then(|shown| shown.definition),
@@ -117,8 +139,13 @@ impl Stream<'_> {
         let mut correction = None;
         if shown.is_some_and(|shown| !known.agrees_with(&shown)) {
             let (end, place) = (self.database.end().await?, &self.log.place);
-            let is_near = end.file == place.file && end.pos.saturating_sub(place.pos) <= READ_AHEAD_BYTES_MAX;
-            let proven = if is_near { self.prove(name).await? } else { None };
+            let is_near =
+                end.file == place.file && end.pos.saturating_sub(place.pos) <= READ_AHEAD_BYTES_MAX;
+            let proven = if is_near {
+                self.prove(name).await?
+            } else {
+                None
+            };
             if proven.is_none() {
                 self.checks.deferred.insert(name.clone());
                 return Ok(false);
@@ -126,7 +153,9 @@ impl Stream<'_> {
             correction = proven.filter(|proven| !known.agrees_with(proven));
         }
         self.checks.done.insert(name.clone());
-        let Some(proven) = correction else { return Ok(false) };
+        let Some(proven) = correction else {
+            return Ok(false);
+        };
         tracing::warn!(
             "the server's definition of {} replaces the one that its statements gave",
             dotted(name)
@@ -136,7 +165,8 @@ impl Stream<'_> {
                           snapshot of it";
             self.open_gap(&dotted(name), reason);
         }
-        self.catalog.put(self.capture, name.clone(), Some(known.corrected_by(proven)))?;
+        self.catalog
+            .put(self.capture, name.clone(), Some(known.corrected_by(proven)))?;
         self.batch.has_new_definitions = true;
         self.chunks.read_again();
         Ok(true)
@@ -144,14 +174,16 @@ impl Stream<'_> {
 
     async fn prove(&mut self, name: &Name) -> Result<Option<Definition>, Error> {
         let names = std::slice::from_ref(name);
-        let mut proven = lookup::prove(&mut self.database, names, &self.position, &self.log.place).await?;
+        let mut proven =
+            lookup::prove(&mut self.database, names, &self.position, &self.log.place).await?;
         Ok(proven.tables.remove(name).flatten())
     }
 
     /// Returns the definition that `binlog_row_metadata=FULL` gives.
     fn logged(&self, map: &TableMap) -> Result<Option<Definition>, Error> {
         let logged = Definition::of_map(map, &self.database.charsets);
-        let is_versioned = |logged: &Definition| logged.key.last().is_some_and(|name| name == "row_end");
+        let is_versioned =
+            |logged: &Definition| logged.key.last().is_some_and(|name| name == "row_end");
         if self.database.is_mariadb() && logged.as_ref().is_some_and(is_versioned) {
             return Err(Error::data(
                 "it has system versioning, so the binlog has its history in place of its deletes",
@@ -161,7 +193,11 @@ impl Stream<'_> {
     }
 
     fn unproven(&self, name: &Name) -> Error {
-        let set = if self.database.is_mariadb() { "SET GLOBAL" } else { "SET PERSIST" };
+        let set = if self.database.is_mariadb() {
+            "SET GLOBAL"
+        } else {
+            "SET PERSIST"
+        };
         Error::halt(format!(
             "the columns that {} had at {} cannot be proven: the binlog does not name them, and the table was changed or \
              dropped since. `{set} binlog_row_metadata = FULL;` keeps that from happening again. To go on, name the table \

@@ -17,7 +17,11 @@ pub(super) struct Lag {
 
 impl Lag {
     /// Sets the metric if that is due. `place` is the end of what was read.
-    pub(super) async fn measure(&mut self, database: &mut Database<'_>, place: &Place) -> Result<(), Error> {
+    pub(super) async fn measure(
+        &mut self,
+        database: &mut Database<'_>,
+        place: &Place,
+    ) -> Result<(), Error> {
         // After a start by GTIDs, only the server's first event names the file.
         if place.file.is_empty() || self.measured_at.is_some_and(|at| at.elapsed() < INTERVAL) {
             return Ok(());
@@ -25,9 +29,21 @@ impl Lag {
         self.measured_at = Some(Instant::now());
         let end = database.end().await?;
         // The server opens every file to list them, so a stream in the last one does not ask.
-        let ends = if end.file == place.file { vec![end] } else { database.files().await? };
-        let bytes: u64 = ends.iter().filter(|end| end.rank().0 >= place.rank().0).map(|end| end.pos).sum();
-        database.capture.common.coverage.set_lag_bytes(bytes.saturating_sub(place.pos));
+        let ends = if end.file == place.file {
+            vec![end]
+        } else {
+            database.files().await?
+        };
+        let bytes: u64 = ends
+            .iter()
+            .filter(|end| end.rank().0 >= place.rank().0)
+            .map(|end| end.pos)
+            .sum();
+        database
+            .capture
+            .common
+            .coverage
+            .set_lag_bytes(bytes.saturating_sub(place.pos));
         Ok(())
     }
 }

@@ -132,8 +132,14 @@ impl<'c> Stream<'c> {
         let (capture, now) = (database.capture, Instant::now());
         // A change of gtid_mode begins a new file. A start by GTIDs would skip earlier files whose transactions have none.
         let lacks_gtids = position.gtids.is_none() && database.has_gtids();
-        let gtids_from = if lacks_gtids { Some(database.end().await?.rank().0) } else { None };
-        let log = database.log(&position.place, position.gtids.as_ref(), capture.reading).await?;
+        let gtids_from = if lacks_gtids {
+            Some(database.end().await?.rank().0)
+        } else {
+            None
+        };
+        let log = database
+            .log(&position.place, position.gtids.as_ref(), capture.reading)
+            .await?;
         let (records, bytes, has_moved, has_new_definitions, has_new_backlog) = Default::default();
         let batch = Batch {
             number: 0,
@@ -184,13 +190,18 @@ impl<'c> Stream<'c> {
                 if self.transaction.is_none() && self.chunks.is_due() {
                     continue;
                 }
-                timeout(SILENCE_MAX, self.log.next()).await.context("the database has fallen silent")?
+                timeout(SILENCE_MAX, self.log.next())
+                    .await
+                    .context("the database has fallen silent")?
             };
             if event.as_ref().is_err_and(identity::is_about_anonymous) {
                 return Err(halt(identity::ANONYMOUS));
             }
             let event = event.context("the binlog cannot be read")?;
-            match self.on_event(event.ok_or_else(|| Error::new("the database has ended the binlog"))?).await {
+            match self
+                .on_event(event.ok_or_else(|| Error::new("the database has ended the binlog"))?)
+                .await
+            {
                 // No restart follows, so the changes before the fault are delivered now.
                 Err(error) if error.is_halt() => {
                     self.drop_unsent_transaction();
@@ -232,12 +243,16 @@ impl<'c> Stream<'c> {
             self.pass(&event)?;
             // The server sends a heartbeat only at the end of its binlog.
             if [kind::HEARTBEAT, kind::HEARTBEAT_2].contains(&event.kind) {
-                self.capture.common.coverage.set_read_until(jiff::Timestamp::now().as_millisecond());
+                self.capture
+                    .common
+                    .coverage
+                    .set_read_until(jiff::Timestamp::now().as_millisecond());
                 Box::pin(self.check_deferred()).await?;
             }
         }
         if let Some(transaction) = self.transaction.as_mut().filter(|it| it.is_open) {
-            transaction.events += u64::from(![kind::HEARTBEAT, kind::HEARTBEAT_2].contains(&event.kind));
+            transaction.events +=
+                u64::from(![kind::HEARTBEAT, kind::HEARTBEAT_2].contains(&event.kind));
         }
         Ok(())
     }
@@ -247,8 +262,10 @@ impl<'c> Stream<'c> {
             Some(gtid) => gtid.to_string(),
             None => format!("file={},pos={}", self.log.place.file, event.start),
         };
-        let (time_us, delivered) =
-            (begin.time_us.filter(|_| begin.gtid.is_some()), self.position.partial.get(&id).cloned());
+        let (time_us, delivered) = (
+            begin.time_us.filter(|_| begin.gtid.is_some()),
+            self.position.partial.get(&id).cloned(),
+        );
         self.transaction = Some(Transaction {
             id,
             gtid: begin.gtid,
@@ -272,9 +289,15 @@ impl<'c> Stream<'c> {
 
     fn open_transaction(&mut self, event: &Event, is_xa: bool) {
         let (common, place) = (&self.capture.common, &self.log.place);
-        let is_inherited = self.position.place.file == place.file && self.position.place.pos == event.start;
+        let is_inherited =
+            self.position.place.file == place.file && self.position.place.pos == event.start;
         let inherited = self.position.inherited.filter(|_| is_inherited);
-        let held = is_xa.then(|| Held::new(Place { pos: event.start, ..place.clone() }));
+        let held = is_xa.then(|| {
+            Held::new(Place {
+                pos: event.start,
+                ..place.clone()
+            })
+        });
         let start = self.mark(event);
         let transaction = self.transaction(event);
         transaction.start = Some(start);
@@ -289,16 +312,22 @@ impl<'c> Stream<'c> {
     }
 
     fn commit(&mut self, event: &Event) {
-        let Some(mut transaction) = self.transaction.take() else { return };
+        let Some(mut transaction) = self.transaction.take() else {
+            return;
+        };
         let (common, position) = (&self.capture.common, &mut self.position);
         if common.has_transaction_metadata && transaction.is_open && transaction.held.is_none() {
             let time_ms = transaction.time_us(event) / 1000;
-            self.batch.records.push(transaction.counts.end(common, &transaction.id, time_ms));
+            self.batch
+                .records
+                .push(transaction.counts.end(common, &transaction.id, time_ms));
         }
         if let Some((gtids, gtid)) = position.gtids.as_mut().zip(transaction.gtid.as_ref()) {
             gtids.add(gtid);
         }
-        common.coverage.set_read_until(transaction.time_us(event) / 1000);
+        common
+            .coverage
+            .set_read_until(transaction.time_us(event) / 1000);
         position.partial.remove(&transaction.id);
         (position.inherited, position.time_s) = (None, event.time_s.into());
         self.chunks.note_commit(&self.log.place, transaction.gtid);
@@ -308,10 +337,16 @@ impl<'c> Stream<'c> {
     /// Handles an event between transactions. After a start by GTIDs, the server first repeats the head of a file.
     fn pass(&mut self, event: &Event) -> Result<(), Error> {
         let is_ahead = self.log.place.rank() > self.position.place.rank();
-        if event.is_in_file && event.kind != kind::ROTATE && is_ahead && self.position.inherited.is_none() {
+        if event.is_in_file
+            && event.kind != kind::ROTATE
+            && is_ahead
+            && self.position.inherited.is_none()
+        {
             if event.kind == kind::PREVIOUS_GTIDS
                 && self.position.gtids.is_none()
-                && self.gtids_from.is_some_and(|file| self.log.place.rank().0 >= file)
+                && self
+                    .gtids_from
+                    .is_some_and(|file| self.log.place.rank().0 >= file)
             {
                 self.position.gtids = Some(GtidSet::decode(Cursor(&event.body))?);
             }
@@ -333,7 +368,10 @@ impl<'c> Stream<'c> {
 
     async fn beat(&mut self) -> Result<(), Error> {
         let (common, now) = (&self.capture.common, Instant::now());
-        let Some(interval) = common.heartbeat_interval.filter(|_| now >= self.heartbeat_due) else {
+        let Some(interval) = common
+            .heartbeat_interval
+            .filter(|_| now >= self.heartbeat_due)
+        else {
             return Ok(());
         };
         self.heartbeat_due = now + interval;
@@ -341,7 +379,10 @@ impl<'c> Stream<'c> {
         if let Some(statement) = &common.heartbeat_statement {
             match self.database.connection.query(statement).await {
                 Err(error) if self.database.connection.error_code != 0 => {
-                    self.capture.warnings.set("heartbeat", &format!("heartbeat.action.query fails: {error}"));
+                    self.capture.warnings.set(
+                        "heartbeat",
+                        &format!("heartbeat.action.query fails: {error}"),
+                    );
                 }
                 done => done.map(|_| self.capture.warnings.clear("heartbeat"))?,
             }
@@ -351,7 +392,11 @@ impl<'c> Stream<'c> {
 
     async fn flush_if_full(&mut self) -> Result<(), Error> {
         let is_full = self.batch.records.len() >= BATCH_RECORDS || self.batch.bytes >= BATCH_BYTES;
-        if is_full && !self.is_holding_back() { self.flush().await } else { Ok(()) }
+        if is_full && !self.is_holding_back() {
+            self.flush().await
+        } else {
+            Ok(())
+        }
     }
 
     /// Sends the records, and behind them the offsets that hold once they are delivered.
@@ -359,13 +404,23 @@ impl<'c> Stream<'c> {
         let (common, batch) = (&self.capture.common, &mut self.batch);
         let is_due = batch.has_moved && batch.sent_at.elapsed() >= IDLE_INTERVAL;
         batch.bytes = 0;
-        self.lag.measure(&mut self.database, &self.log.place).await?;
+        self.lag
+            .measure(&mut self.database, &self.log.place)
+            .await?;
         batch.records.extend(common.coverage.take_record());
-        if batch.records.is_empty() && !is_due && !batch.has_new_definitions && !batch.has_new_backlog {
+        if batch.records.is_empty()
+            && !is_due
+            && !batch.has_new_definitions
+            && !batch.has_new_backlog
+        {
             return Ok(());
         }
         if let Some(transaction) = self.transaction.as_ref().filter(|it| it.is_open) {
-            let delivered = self.position.partial.entry(transaction.id.clone()).or_default();
+            let delivered = self
+                .position
+                .partial
+                .entry(transaction.id.clone())
+                .or_default();
             for (table, read) in &transaction.rows {
                 let count = delivered.entry(table.clone()).or_default();
                 *count = (*count).max(*read);
@@ -378,7 +433,10 @@ impl<'c> Stream<'c> {
         if std::mem::take(&mut batch.has_new_definitions) {
             records.push(self.catalog.record(self.capture, &mut self.position));
         }
-        records.push(SourceRecord::offset_only(common.partition(), self.position.to_offset()));
+        records.push(SourceRecord::offset_only(
+            common.partition(),
+            self.position.to_offset(),
+        ));
         batch.records.reserve(records.len());
         batch.number += 1;
         (batch.has_moved, batch.sent_at) = (false, Instant::now());
@@ -388,7 +446,9 @@ impl<'c> Stream<'c> {
                 Ok(sent) => return sent,
                 Err(_) => {
                     self.database.ping().await?;
-                    self.lag.measure(&mut self.database, &self.log.place).await?;
+                    self.lag
+                        .measure(&mut self.database, &self.log.place)
+                        .await?;
                 }
             }
         }
@@ -402,7 +462,10 @@ impl<'c> Stream<'c> {
             self.capture.common.refuse(table, &reason)?;
             self.capture.warn_of_stop(table, &reason);
             self.position.stopped.insert(table.to_owned(), reason);
-            self.capture.common.coverage.set_stopped_tables(self.position.stopped.len());
+            self.capture
+                .common
+                .coverage
+                .set_stopped_tables(self.position.stopped.len());
             self.batch.has_moved = true;
         }
         Ok(())
@@ -410,13 +473,17 @@ impl<'c> Stream<'c> {
 
     /// Notes that rows of a table have come or gone without events, at the stream's position.
     fn open_gap(&self, table: &str, reason: &str) {
-        self.capture.common.coverage.open_gap(table, &self.gap_place(), reason);
+        self.capture
+            .common
+            .coverage
+            .open_gap(table, &self.gap_place(), reason);
     }
 
     /// Returns a name for the position that is the same on every server, if the server has GTIDs.
     fn gap_place(&self) -> String {
-        self.transaction
-            .as_ref()
-            .map_or_else(|| self.log.place.to_string(), |transaction| transaction.id.clone())
+        self.transaction.as_ref().map_or_else(
+            || self.log.place.to_string(),
+            |transaction| transaction.id.clone(),
+        )
     }
 }

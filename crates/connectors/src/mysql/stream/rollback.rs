@@ -26,7 +26,12 @@ impl Stream<'_> {
     pub(super) fn mark(&mut self, event: &Event) -> Mark {
         let (batch, records) = (self.batch.number, self.batch.records.len());
         let transaction = self.transaction(event);
-        Mark { batch, records, rows: transaction.rows.clone(), counts: transaction.counts.clone() }
+        Mark {
+            batch,
+            records,
+            rows: transaction.rows.clone(),
+            counts: transaction.counts.clone(),
+        }
     }
 
     pub(super) fn on_savepoint(&mut self, event: &Event, name: &str) {
@@ -52,8 +57,13 @@ impl Stream<'_> {
         let is_undone = |(table, count): &(&String, &u64)| {
             mark.as_ref().and_then(|mark| mark.rows.get(*table)) != Some(count)
         };
-        let undone =
-            Vec::from_iter(transaction.rows.iter().filter(is_undone).map(|(table, _)| table.clone()));
+        let undone = Vec::from_iter(
+            transaction
+                .rows
+                .iter()
+                .filter(is_undone)
+                .map(|(table, _)| table.clone()),
+        );
         if undone.is_empty() {
             return;
         }

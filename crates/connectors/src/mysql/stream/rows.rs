@@ -30,7 +30,8 @@ struct Reader {
 }
 
 pub(super) fn is_about_rows(kind: u8) -> bool {
-    matches!(kind, kind::TABLE_MAP | kind::ROWS_QUERY | kind::ANNOTATION) || RowChange::of(kind).is_some()
+    matches!(kind, kind::TABLE_MAP | kind::ROWS_QUERY | kind::ANNOTATION)
+        || RowChange::of(kind).is_some()
 }
 
 impl Stream<'_> {
@@ -39,7 +40,9 @@ impl Stream<'_> {
             kind::TABLE_MAP => self.on_table_map(event).await,
             kind::ROWS_QUERY | kind::ANNOTATION => {
                 if self.capture.reading.wants_statements {
-                    let statement = event.body.get(usize::from(event.kind == kind::ROWS_QUERY)..);
+                    let statement = event
+                        .body
+                        .get(usize::from(event.kind == kind::ROWS_QUERY)..);
                     self.transaction(event).statement = statement.map(text);
                 }
                 Ok(())
@@ -50,7 +53,11 @@ impl Stream<'_> {
 
     async fn on_table_map(&mut self, event: &Event) -> Result<(), Error> {
         let (id, description) = TableMap::split(&event.body)?;
-        if self.mappings.get(&id).is_some_and(|known| known.description == description) {
+        if self
+            .mappings
+            .get(&id)
+            .is_some_and(|known| known.description == description)
+        {
             return Ok(());
         }
         let mut rest = Cursor(description);
@@ -64,7 +71,13 @@ impl Stream<'_> {
                 made => reader = made?.map(Arc::new),
             }
         }
-        self.mappings.insert(id, Mapping { description: description.to_vec(), reader });
+        self.mappings.insert(
+            id,
+            Mapping {
+                description: description.to_vec(),
+                reader,
+            },
+        );
         Ok(())
     }
 
@@ -79,13 +92,22 @@ impl Stream<'_> {
     async fn reader(&mut self, name: &Name, map: Cursor<'_>) -> Result<Option<Reader>, Error> {
         self.capture.claim_topic(&mut self.topics, name)?;
         let map = TableMap::parse(map, self.database.is_mariadb())?;
-        let map = map.ok_or_else(|| Error::data("a column is compressed or has an unknown type"))?;
-        for column in map.columns.iter().filter(|column| !column.options.is_empty()) {
-            let charset =
-                column.collation.and_then(|id| self.database.charsets.name_of(id)).map(str::to_owned);
+        let map =
+            map.ok_or_else(|| Error::data("a column is compressed or has an unknown type"))?;
+        for column in map
+            .columns
+            .iter()
+            .filter(|column| !column.options.is_empty())
+        {
+            let charset = column
+                .collation
+                .and_then(|id| self.database.charsets.name_of(id))
+                .map(str::to_owned);
             self.database.learn_charset(charset.as_deref()).await?;
         }
-        let Some(mut definition) = self.definition(name, &map).await? else { return Ok(None) };
+        let Some(mut definition) = self.definition(name, &map).await? else {
+            return Ok(None);
+        };
         if let Some(logged) = Definition::of_map(&map, &self.database.charsets) {
             for (column, logged) in definition.columns.iter_mut().zip(logged.columns) {
                 (column.options, column.may_have_lost_options) = (logged.options, false);
@@ -104,7 +126,13 @@ impl Stream<'_> {
 
     fn on_rows(&mut self, event: &Event) -> Result<(), Error> {
         let rows = RowsEvent::parse(event.kind, &event.body)?;
-        let Some(reader) = self.mappings.get(&rows.table_id).ok_or(Malformed)?.reader.clone() else {
+        let Some(reader) = self
+            .mappings
+            .get(&rows.table_id)
+            .ok_or(Malformed)?
+            .reader
+            .clone()
+        else {
             return Ok(());
         };
         let name = &reader.table.dotted;
@@ -118,7 +146,9 @@ impl Stream<'_> {
                 "a session logs only the changed parts of JSON; it needs binlog_row_value_options=''",
             ))
         } else if !rows.is_full || rows.column_count != reader.storages.len() {
-            Err(Error::data("a session logs only some of its columns; it needs binlog_row_image=FULL"))
+            Err(Error::data(
+                "a session logs only some of its columns; it needs binlog_row_image=FULL",
+            ))
         } else {
             self.read_rows(event, rows, &reader)
         };
@@ -136,34 +166,64 @@ impl Stream<'_> {
         reader: &Reader,
     ) -> Result<Vec<Vec<Value>>, Error> {
         let (capture, table, records) = (self.capture, &reader.table, &mut self.batch.records);
-        let Some(transaction) = &mut self.transaction else { return Ok(Vec::new()) };
+        let Some(transaction) = &mut self.transaction else {
+            return Ok(Vec::new());
+        };
         let count = |counts: &super::RowCounts| counts.get(&table.dotted).copied().unwrap_or(0);
-        let (earlier, delivered) =
-            (count(&transaction.rows), transaction.delivered.as_ref().map_or(0, count));
+        let (earlier, delivered) = (
+            count(&transaction.rows),
+            transaction.delivered.as_ref().map_or(0, count),
+        );
         let op = match rows.change {
             RowChange::Insert => Op::Create,
             RowChange::Delete => Op::Delete,
             RowChange::Update | RowChange::PartialUpdate => Op::Update,
         };
         let mut counts = std::mem::take(&mut transaction.counts);
-        let (origin, mut signals, mut row) = (transaction.origin(event, &self.log.place.file), Vec::new(), 0);
+        let (origin, mut signals, mut row) = (
+            transaction.origin(event, &self.log.place.file),
+            Vec::new(),
+            0,
+        );
         let mut read_row = || {
             let mut image = |is_there: bool| {
-                is_there.then(|| table.image(capture, &reader.storages, &mut rows.rows)).transpose()
+                is_there
+                    .then(|| table.image(capture, &reader.storages, &mut rows.rows))
+                    .transpose()
             };
             let (before, after) = (image(op != Op::Create)?, image(op != Op::Delete)?);
-            let is_delivered = earlier + row < delivered || (transaction.events, row) < transaction.inherited;
-            let keys = self.chunks.keys(table, [before.as_deref(), after.as_deref()]);
+            let is_delivered =
+                earlier + row < delivered || (transaction.events, row) < transaction.inherited;
+            let keys = self
+                .chunks
+                .keys(table, [before.as_deref(), after.as_deref()]);
             if reader.is_signal && op == Op::Create && !is_delivered {
                 signals.extend(after.clone());
             }
             if reader.is_published {
-                let (length, source) =
-                    (records.len(), capture.source(&table.name, Phase::Stream, Origin { row, ..origin }));
+                let (length, source) = (
+                    records.len(),
+                    capture.source(&table.name, Phase::Stream, Origin { row, ..origin }),
+                );
                 let has_block = capture.common.has_transaction_metadata;
-                let block =
-                    || if has_block { counts.block(&transaction.id, &table.dotted) } else { Value::Null };
-                table.events.records(&capture.common, Change { op, before, after, source }, block, records);
+                let block = || {
+                    if has_block {
+                        counts.block(&transaction.id, &table.dotted)
+                    } else {
+                        Value::Null
+                    }
+                };
+                table.events.records(
+                    &capture.common,
+                    Change {
+                        op,
+                        before,
+                        after,
+                        source,
+                    },
+                    block,
+                    records,
+                );
                 // If the settings skip a change, only the chunk still brings its row.
                 if records.len() > length || op == Op::Delete {
                     self.chunks.touch(&keys);

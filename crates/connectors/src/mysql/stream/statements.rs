@@ -30,7 +30,10 @@ impl Stream<'_> {
         } else if let Some(name) = after("ROLLBACK TO ") {
             self.on_rollback(event, Some(&name));
         } else if let Some(id) = after("XA END ") {
-            self.transaction(event).held.iter_mut().for_each(|held| held.id.clone_from(&id));
+            self.transaction(event)
+                .held
+                .iter_mut()
+                .for_each(|held| held.id.clone_from(&id));
         } else if let Some(id) = after("XA COMMIT ") {
             Box::pin(self.on_decision(event, &id, true)).await?;
         } else if let Some(id) = after("XA ROLLBACK ") {
@@ -72,18 +75,32 @@ impl Stream<'_> {
     }
 
     /// Halts the task if rows of this definition would have a hidden column.
-    pub(super) async fn check_hidden(&mut self, name: &Name, definition: &Definition) -> Result<(), Error> {
+    pub(super) async fn check_hidden(
+        &mut self,
+        name: &Name,
+        definition: &Definition,
+    ) -> Result<(), Error> {
         let before = self.catalog.secrets.clone();
-        if self.catalog.check_hidden(self.capture, name, definition, None).is_err() {
-            let today = self.database.show(name).await?.and_then(|shown| shown.definition);
-            self.catalog.check_hidden(self.capture, name, definition, today.as_ref())?;
+        if self
+            .catalog
+            .check_hidden(self.capture, name, definition, None)
+            .is_err()
+        {
+            let today = self
+                .database
+                .show(name)
+                .await?
+                .and_then(|shown| shown.definition);
+            self.catalog
+                .check_hidden(self.capture, name, definition, today.as_ref())?;
         }
         self.batch.has_new_definitions |= self.catalog.secrets != before;
         Ok(())
     }
 
     fn on_write(&mut self, targets: &[Target]) -> Result<(), Error> {
-        let is_written = |Target { table, columns }: &&Target| match self.catalog.tables.get(table) {
+        let is_written = |Target { table, columns }: &&Target| match self.catalog.tables.get(table)
+        {
             Some(Some(known)) => {
                 columns.is_empty() || columns.iter().any(|name| known.index_of(name).is_some())
             }
@@ -111,17 +128,35 @@ impl Stream<'_> {
             return Ok(());
         }
         if capture.common.skips(Op::Truncate) {
-            capture.common.note_skipped_truncate(&dotted(name), &self.gap_place());
+            capture
+                .common
+                .note_skipped_truncate(&dotted(name), &self.gap_place());
             return Ok(());
         }
         // The event has no row, so any definition will do for its schema.
         let definition = self.current_definition(name).await?.unwrap_or_default();
-        match (self.database.table(name, &definition).await, &self.transaction) {
+        match (
+            self.database.table(name, &definition).await,
+            &self.transaction,
+        ) {
             (Ok(table), Some(transaction)) => {
-                let source =
-                    capture.source(name, Phase::Stream, transaction.origin(event, &self.log.place.file));
-                let change = Change { op: Op::Truncate, before: None, after: None, source };
-                table.events.records(&capture.common, change, || Value::Null, &mut self.batch.records);
+                let source = capture.source(
+                    name,
+                    Phase::Stream,
+                    transaction.origin(event, &self.log.place.file),
+                );
+                let change = Change {
+                    op: Op::Truncate,
+                    before: None,
+                    after: None,
+                    source,
+                };
+                table.events.records(
+                    &capture.common,
+                    change,
+                    || Value::Null,
+                    &mut self.batch.records,
+                );
             }
             (Err(error), _) if error.is_data() => self.stop(&dotted(name), &error.to_string())?,
             (other, _) => drop(other?),
@@ -130,11 +165,15 @@ impl Stream<'_> {
     }
 
     fn announce(&mut self, event: &Event, text: &str, statement: &Statement) -> Result<(), Error> {
-        let (capture, Some(transaction)) = (self.capture, &self.transaction) else { return Ok(()) };
+        let (capture, Some(transaction)) = (self.capture, &self.transaction) else {
+            return Ok(());
+        };
         let origin = transaction.origin(event, &self.log.place.file);
         let (kind, names) = match statement {
             Statement::Create { name, .. } => ("CREATE", vec![name]),
-            Statement::Alter { name, changes } => ("ALTER", vec![renamed(name, changes.as_deref())]),
+            Statement::Alter { name, changes } => {
+                ("ALTER", vec![renamed(name, changes.as_deref())])
+            }
             Statement::Rename(pairs) => ("ALTER", pairs.iter().map(|(_, new)| new).collect()),
             Statement::Drop(names) => ("DROP", names.iter().collect()),
             Statement::CreateDatabase { name, .. }
@@ -143,7 +182,9 @@ impl Stream<'_> {
                 if capture.includes_database(name)? =>
             {
                 let source = capture.source(&(name.clone(), String::new()), Phase::Stream, origin);
-                self.batch.records.push(announce::record(capture, source, name, text, Vec::new()));
+                self.batch
+                    .records
+                    .push(announce::record(capture, source, name, text, Vec::new()));
                 return Ok(());
             }
             _ => return Ok(()),
@@ -152,7 +193,9 @@ impl Stream<'_> {
             if capture.announces(name)? {
                 let changes = vec![announce::change(kind, name, self.catalog.definition(name))];
                 let source = capture.source(name, Phase::Stream, origin);
-                self.batch.records.push(announce::record(capture, source, &name.0, text, changes));
+                self.batch
+                    .records
+                    .push(announce::record(capture, source, &name.0, text, changes));
             }
         }
         Ok(())

@@ -34,8 +34,12 @@ impl Stream<'_> {
     /// Returns the next rows of a job, once a query on this connection sees all their streamed changes.
     pub(super) async fn see_stream(&mut self, table: &Table, job: &Job) -> Result<Range, Error> {
         let (place, last) = &self.chunks.committed;
-        let gtids =
-            self.position.gtids.as_ref().map(ToString::to_string).or(last.as_ref().map(ToString::to_string));
+        let gtids = self
+            .position
+            .gtids
+            .as_ref()
+            .map(ToString::to_string)
+            .or(last.as_ref().map(ToString::to_string));
         let has_seen = match gtids {
             _ if self.database.is_mariadb() => {
                 cut::begin_on_mariadb(&mut self.database).await?.rank() >= place.rank()
@@ -46,15 +50,27 @@ impl Stream<'_> {
             }
             None => {
                 let connection = &mut self.database.connection;
-                let range =
-                    next_range(connection, table, job, self.capture.common.requests.chunk_rows).await?;
-                return wait_for_writers(connection, table, &range.query).await.map(|()| range);
+                let range = next_range(
+                    connection,
+                    table,
+                    job,
+                    self.capture.common.requests.chunk_rows,
+                )
+                .await?;
+                return wait_for_writers(connection, table, &range.query)
+                    .await
+                    .map(|()| range);
             }
         };
         if !has_seen {
-            return Err(Error::retriable("the server has not yet committed what it has logged"));
+            return Err(Error::retriable(
+                "the server has not yet committed what it has logged",
+            ));
         }
-        Ok(Range { query: table.select(job.filter.as_deref(), &job.after), last_key: None })
+        Ok(Range {
+            query: table.select(job.filter.as_deref(), &job.after),
+            last_key: None,
+        })
     }
 }
 
@@ -67,15 +83,33 @@ async fn next_range(
 ) -> Result<Range, Error> {
     let query = table.select(job.filter.as_deref(), &job.after);
     let last_row = format!("{query} LIMIT 1 OFFSET {}", rows - 1);
-    let Some(last_key) = hashes(connection, table, &last_row, "COMMITTED").await?.into_keys().next() else {
-        return Ok(Range { query, last_key: None });
+    let Some(last_key) = hashes(connection, table, &last_row, "COMMITTED")
+        .await?
+        .into_keys()
+        .next()
+    else {
+        return Ok(Range {
+            query,
+            last_key: None,
+        });
     };
-    let filter = format!("({}) AND NOT {}", job.filter.as_deref().unwrap_or("TRUE"), beyond(&last_key));
-    Ok(Range { query: table.select(Some(&filter), &job.after), last_key: Some(last_key) })
+    let filter = format!(
+        "({}) AND NOT {}",
+        job.filter.as_deref().unwrap_or("TRUE"),
+        beyond(&last_key)
+    );
+    Ok(Range {
+        query: table.select(Some(&filter), &job.after),
+        last_key: Some(last_key),
+    })
 }
 
 /// Waits for the transactions that have changed rows of the query by now.
-async fn wait_for_writers(connection: &mut Connection, table: &Table, query: &str) -> Result<(), Error> {
+async fn wait_for_writers(
+    connection: &mut Connection,
+    table: &Table,
+    query: &str,
+) -> Result<(), Error> {
     let newest = hashes(connection, table, query, "UNCOMMITTED").await?;
     let first = hashes(connection, table, query, "COMMITTED").await?;
     let differs = |key: &&KeyText| newest.get(*key) != first.get(*key);
@@ -83,12 +117,16 @@ async fn wait_for_writers(connection: &mut Connection, table: &Table, query: &st
     let deadline = Instant::now() + CHUNK_LOCK_TIMEOUT;
     while !unsettled.is_empty() {
         if Instant::now() >= deadline {
-            return Err(Error::retriable("an open transaction has changed rows of its next chunk"));
+            return Err(Error::retriable(
+                "an open transaction has changed rows of its next chunk",
+            ));
         }
         tokio::time::sleep(WRITERS_PAUSE).await;
         let newest = hashes(connection, table, query, "UNCOMMITTED").await?;
         let committed = hashes(connection, table, query, "COMMITTED").await?;
-        unsettled.retain(|key| committed.get(key) == first.get(key) && committed.get(key) != newest.get(key));
+        unsettled.retain(|key| {
+            committed.get(key) == first.get(key) && committed.get(key) != newest.get(key)
+        });
     }
     Ok(())
 }
@@ -100,18 +138,24 @@ async fn hashes(
     query: &str,
     level: &str,
 ) -> Result<Hashes, Error> {
-    connection.query(&format!("SET TRANSACTION ISOLATION LEVEL READ {level}")).await?;
+    connection
+        .query(&format!("SET TRANSACTION ISOLATION LEVEL READ {level}"))
+        .await?;
     connection.query("START TRANSACTION READ ONLY").await?;
     let rows = Rows::select(connection, query).await?;
     let (places, mut found) = (table.places(&rows).unwrap_or_default(), Vec::new());
     while let Some(packet) = rows.next(connection).await? {
         found.push(
-            table.key_text(&rows, &places, &packet).map(|key| (key, twox_hash::XxHash3_64::oneshot(&packet))),
+            table
+                .key_text(&rows, &places, &packet)
+                .map(|key| (key, twox_hash::XxHash3_64::oneshot(&packet))),
         );
     }
     connection.query("ROLLBACK").await?;
     let hashes: Option<Hashes> = found.into_iter().collect();
     hashes.ok_or_else(|| {
-        Error::retriable("its query lacks a column, or a value of its key does not fit its definition")
+        Error::retriable(
+            "its query lacks a column, or a value of its key does not fit its definition",
+        )
     })
 }

@@ -30,7 +30,13 @@ pub(super) struct Held {
 
 impl Held {
     pub(super) fn new(start: Place) -> Self {
-        Self { id: String::new(), has_rollback: false, start, events: Some(Vec::new()), bytes: 0 }
+        Self {
+            id: String::new(),
+            has_rollback: false,
+            start,
+            events: Some(Vec::new()),
+            bytes: 0,
+        }
     }
 
     pub(super) fn push(&mut self, event: &Event) {
@@ -38,7 +44,10 @@ impl Held {
         match &mut self.events {
             // A slice would keep the whole buffer of the connection.
             Some(events) if self.bytes <= PREPARED_BYTES_MAX => {
-                events.push(Event { body: Bytes::copy_from_slice(&event.body), ..*event });
+                events.push(Event {
+                    body: Bytes::copy_from_slice(&event.body),
+                    ..*event
+                });
             }
             _ => self.events = None,
         }
@@ -51,8 +60,9 @@ impl Stream<'_> {
         let held = &mut self.transaction(event).held;
         if let Some(own) = held.take_if(|_| is_one_phase) {
             Box::pin(self.release(event, own)).await?;
-        } else if let Some(own) =
-            held.replace(Held::new(Place::default())).filter(|_| self.prepared.len() < PREPARED_MAX)
+        } else if let Some(own) = held
+            .replace(Held::new(Place::default()))
+            .filter(|_| self.prepared.len() < PREPARED_MAX)
         {
             self.prepared.insert(own.id.clone(), own);
         }
@@ -88,7 +98,14 @@ impl Stream<'_> {
         } else {
             let mut log = self
                 .database
-                .log(&held.start, None, Reading { replica_id: 0, ..self.capture.reading })
+                .log(
+                    &held.start,
+                    None,
+                    Reading {
+                        replica_id: 0,
+                        ..self.capture.reading
+                    },
+                )
                 .await?;
             loop {
                 let event = log
@@ -105,7 +122,10 @@ impl Stream<'_> {
         }
         if held.has_rollback {
             for table in Vec::from_iter(self.transaction(event).rows.keys().cloned()) {
-                self.stop(&table, "an XA transaction has logged changes that it rolled back to a savepoint")?;
+                self.stop(
+                    &table,
+                    "an XA transaction has logged changes that it rolled back to a savepoint",
+                )?;
             }
         }
         Ok(())
@@ -114,23 +134,38 @@ impl Stream<'_> {
     /// Searches the binlog backwards, file by file, for the last transaction with this id.
     async fn find(&mut self, id: &str) -> Result<Held, Error> {
         let (now, ending) = (self.log.place.rank(), format!("XA END {id}"));
-        for end in self.database.files().await?.into_iter().rev().filter(|end| end.rank().0 <= now.0) {
+        for end in self
+            .database
+            .files()
+            .await?
+            .into_iter()
+            .rev()
+            .filter(|end| end.rank().0 <= now.0)
+        {
             let first = Place { pos: FIRST, ..end };
             let mut log = self.database.log(&first, None, Reading::default()).await?;
             let (mut start, mut has_rollback, mut found) = (FIRST, false, None);
-            while let Some(event) =
-                log.next().await?.filter(|_| log.place.file == first.file && log.place.rank() < now)
+            while let Some(event) = log
+                .next()
+                .await?
+                .filter(|_| log.place.file == first.file && log.place.rank() < now)
             {
                 if Begin::parse(&event)?.is_some() {
                     (start, has_rollback) = (event.start, false);
                 } else if event.kind == kind::QUERY {
                     let text = Query::parse(&event)?.text;
                     has_rollback |= text.starts_with(b"ROLLBACK TO ");
-                    found = (text == ending.as_bytes()).then_some((start, has_rollback)).or(found);
+                    found = (text == ending.as_bytes())
+                        .then_some((start, has_rollback))
+                        .or(found);
                 }
             }
             if let Some((pos, has_rollback)) = found {
-                return Ok(Held { events: None, has_rollback, ..Held::new(Place { pos, ..first }) });
+                return Ok(Held {
+                    events: None,
+                    has_rollback,
+                    ..Held::new(Place { pos, ..first })
+                });
             }
         }
         Err(halt(&format!(

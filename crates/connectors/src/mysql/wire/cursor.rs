@@ -34,7 +34,11 @@ impl<'a> Cursor<'a> {
 
     /// Reads an integer of up to eight bytes, the lowest first.
     pub(crate) fn little(&mut self, width: usize) -> Result<u64, Malformed> {
-        Ok(self.take(width)?.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+        Ok(self
+            .take(width)?
+            .iter()
+            .rev()
+            .fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
     pub(crate) fn signed(&mut self, width: usize) -> Result<i64, Malformed> {
@@ -44,7 +48,10 @@ impl<'a> Cursor<'a> {
 
     /// Reads an integer of up to eight bytes, the highest first.
     pub(crate) fn big(&mut self, width: usize) -> Result<u64, Malformed> {
-        Ok(self.take(width)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+        Ok(self
+            .take(width)?
+            .iter()
+            .fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
     /// Reads the protocol's length-encoded integer.
@@ -94,5 +101,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 
 /// Whether a bit of a bitmap is set, the lowest bit first.
 pub(crate) fn is_set(bitmap: &[u8], index: usize) -> bool {
-    bitmap.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1)
+    bitmap
+        .get(index / 8)
+        .is_some_and(|byte| byte >> (index % 8) & 1 == 1)
 }

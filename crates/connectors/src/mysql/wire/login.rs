@@ -51,20 +51,45 @@ pub(crate) struct Server {
 impl Server {
     /// `ssl_mode` is the default.
     pub(crate) fn config(ssl_mode: &str) -> ConfigDef {
-        let store = |name, doc| Setting::string(format!("database.ssl.{name}")).optional().doc(doc);
-        let password =
-            |name| Setting::password(format!("database.ssl.{name}.password")).optional().doc("Its password.");
+        let store = |name, doc| {
+            Setting::string(format!("database.ssl.{name}"))
+                .optional()
+                .doc(doc)
+        };
+        let password = |name| {
+            Setting::password(format!("database.ssl.{name}.password"))
+                .optional()
+                .doc("Its password.")
+        };
         ConfigDef::new()
-            .define(Setting::string("database.hostname").non_empty().doc("Host of MySQL or MariaDB."))
-            .define(Setting::int("database.port").default("3306").doc("Its port."))
-            .define(Setting::string("database.user").doc("A user who may read the tables and the binlog."))
-            .define(Setting::password("database.password").default("").doc("The user's password."))
+            .define(
+                Setting::string("database.hostname")
+                    .non_empty()
+                    .doc("Host of MySQL or MariaDB."),
+            )
+            .define(
+                Setting::int("database.port")
+                    .default("3306")
+                    .doc("Its port."),
+            )
+            .define(
+                Setting::string("database.user")
+                    .doc("A user who may read the tables and the binlog."),
+            )
+            .define(
+                Setting::password("database.password")
+                    .default("")
+                    .doc("The user's password."),
+            )
             .define(
                 choice("database.ssl.mode", SSL_MODES)
                     .default(ssl_mode)
                     .doc("Only verify_ca and verify_identity check the server's certificate."),
             )
-            .define(store("truststore", "The authorities to trust, as JKS, PKCS#12 or PEM."))
+            .define(store(
+                "truststore",
+                "The authorities to trust, as JKS, PKCS#12 or PEM.",
+            ))
             .define(password("truststore"))
             .define(store("keystore", "The client's key and certificate."))
             .define(password("keystore"))
@@ -79,7 +104,9 @@ impl Server {
         )]);
         for store in ["truststore", "keystore"] {
             for (ours, kafkas) in [("", ".location"), (".password", ".password")] {
-                if let Some(value) = config.get::<Option<String>>(&format!("database.ssl.{store}{ours}"))? {
+                if let Some(value) =
+                    config.get::<Option<String>>(&format!("database.ssl.{store}{ours}"))?
+                {
                     settings.set(&format!("ssl.{store}{kafkas}"), &value);
                 }
             }
@@ -104,9 +131,14 @@ impl Server {
     }
 
     pub(crate) async fn connect(&self) -> Result<Connection, Error> {
-        let failed =
-            format!("could not connect to the database at {}:{}", self.address.host, self.address.port);
-        tokio::time::timeout(CONNECT_TIMEOUT, self.log_in()).await.context(&failed)?.context(failed)
+        let failed = format!(
+            "could not connect to the database at {}:{}",
+            self.address.host, self.address.port
+        );
+        tokio::time::timeout(CONNECT_TIMEOUT, self.log_in())
+            .await
+            .context(&failed)?
+            .context(failed)
     }
 
     async fn log_in(&self) -> Result<Connection, Error> {
@@ -116,7 +148,12 @@ impl Server {
         if greeting.first() == Some(&0xff) {
             return Err(Connection::new(Box::new(stream)).refusal(&greeting));
         }
-        let Greeting { is_mariadb, offers_tls, salt, plugin } = Greeting::parse(Cursor(&greeting))?;
+        let Greeting {
+            is_mariadb,
+            offers_tls,
+            salt,
+            plugin,
+        } = Greeting::parse(Cursor(&greeting))?;
         if self.requires_tls && !offers_tls {
             return Err(Error::new(
                 "the server offers no TLS; to connect without it, set database.ssl.mode=disabled",
@@ -124,9 +161,13 @@ impl Server {
         }
         let has_tls = offers_tls && self.address.tls.is_some();
         let capabilities = CAPABILITIES | if has_tls { SSL } else { 0 };
-        let head =
-            [&capabilities.to_le_bytes()[..], &(PACKET_BYTES_MAX as u32).to_le_bytes(), &[UTF8MB4], &[0; 23]]
-                .concat();
+        let head = [
+            &capabilities.to_le_bytes()[..],
+            &(PACKET_BYTES_MAX as u32).to_le_bytes(),
+            &[UTF8MB4],
+            &[0; 23],
+        ]
+        .concat();
         let mut connection = Connection::new(if has_tls {
             stream.write_all(&framed(1, &head)).await?;
             let secured = if self.verifies {
@@ -142,11 +183,27 @@ impl Server {
         let plugin = if plugin == CACHING { CACHING } else { NATIVE };
         let proof = self.proof(plugin, &salt, has_tls)?;
         connection
-            .send(&[&head, self.user.as_bytes(), &[0, proof.len() as u8], &proof, plugin, &[0]].concat())
+            .send(
+                &[
+                    &head,
+                    self.user.as_bytes(),
+                    &[0, proof.len() as u8],
+                    &proof,
+                    plugin,
+                    &[0],
+                ]
+                .concat(),
+            )
             .await?;
         self.authenticate(&mut connection, salt, has_tls).await?;
-        let limit = if is_mariadb { "max_statement_time" } else { "max_execution_time" };
-        connection.query(&format!("{SESSION}, SESSION {limit} = 0")).await?;
+        let limit = if is_mariadb {
+            "max_statement_time"
+        } else {
+            "max_execution_time"
+        };
+        connection
+            .query(&format!("{SESSION}, SESSION {limit} = 0"))
+            .await?;
         Ok(connection)
     }
 
@@ -183,11 +240,17 @@ impl Server {
             NATIVE | CACHING if password.is_empty() => Vec::new(),
             NATIVE => {
                 let hash = Sha1::digest(password);
-                xor(&hash, &Sha1::digest([salt, &Sha1::digest(hash)[..]].concat()))
+                xor(
+                    &hash,
+                    &Sha1::digest([salt, &Sha1::digest(hash)[..]].concat()),
+                )
             }
             CACHING => {
                 let hash = Sha256::digest(password);
-                xor(&hash, &Sha256::digest([&Sha256::digest(hash)[..], salt].concat()))
+                xor(
+                    &hash,
+                    &Sha256::digest([&Sha256::digest(hash)[..], salt].concat()),
+                )
             }
             b"sha256_password" if has_tls || password.is_empty() => [password, &[0]].concat(),
             b"sha256_password" => vec![1],
@@ -217,19 +280,30 @@ impl<'a> Greeting<'a> {
         let (_, first, _) = (packet.take(4)?, packet.take(8)?, packet.byte()?);
         let offers_tls = packet.little(2)? as u32 & SSL != 0;
         let (_, second, _) = (packet.take(16)?, packet.take(12)?, packet.byte()?);
-        Ok(Self { is_mariadb, offers_tls, salt: [first, second].concat(), plugin: packet.terminated() })
+        Ok(Self {
+            is_mariadb,
+            offers_tls,
+            salt: [first, second].concat(),
+            plugin: packet.terminated(),
+        })
     }
 }
 
 fn xor(bytes: &[u8], key: &[u8]) -> Vec<u8> {
-    bytes.iter().zip(key.iter().cycle()).map(|(byte, key)| byte ^ key).collect()
+    bytes
+        .iter()
+        .zip(key.iter().cycle())
+        .map(|(byte, key)| byte ^ key)
+        .collect()
 }
 
 /// Encrypts for the server's public key, which is in PEM.
 fn encrypt(key: &[u8], secret: &[u8]) -> Option<Vec<u8>> {
     let key =
-        rsa::PublicKey::from_public_key_der(&SubjectPublicKeyInfoDer::from_pem_slice(key).ok()?).ok()?;
-    key.oaep_encrypt_with_rng::<Sha1, _>(&mut SystemRandom, secret).ok()
+        rsa::PublicKey::from_public_key_der(&SubjectPublicKeyInfoDer::from_pem_slice(key).ok()?)
+            .ok()?;
+    key.oaep_encrypt_with_rng::<Sha1, _>(&mut SystemRandom, secret)
+        .ok()
 }
 
 struct SystemRandom;
@@ -243,7 +317,8 @@ impl rsa::rand_core::TryRng for SystemRandom {
 
     fn try_next_u64(&mut self) -> std::io::Result<u64> {
         let mut bytes = [0; 8];
-        self.try_fill_bytes(&mut bytes).map(|()| u64::from_le_bytes(bytes))
+        self.try_fill_bytes(&mut bytes)
+            .map(|()| u64::from_le_bytes(bytes))
     }
 
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> std::io::Result<()> {

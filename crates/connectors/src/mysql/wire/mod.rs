@@ -42,7 +42,14 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new(socket: Box<dyn Socket>) -> Self {
         let (input, pieces) = Default::default();
-        Self { socket, input, pieces, sequence: 0, error_code: 0, is_mariadb: false }
+        Self {
+            socket,
+            input,
+            pieces,
+            sequence: 0,
+            error_code: 0,
+            is_mariadb: false,
+        }
     }
 
     /// Runs one statement and returns all its rows.
@@ -59,12 +66,23 @@ impl Connection {
             }
             Ok(rows)
         };
-        tokio::time::timeout(REQUEST_TIMEOUT, asking).await.context(LOST)?
+        tokio::time::timeout(REQUEST_TIMEOUT, asking)
+            .await
+            .context(LOST)?
     }
 
     /// Returns the first `N` values of a statement's first row. Missing ones are empty.
-    pub(super) async fn first<const N: usize>(&mut self, statement: &str) -> Result<[String; N], Error> {
-        Ok(columns(self.query(statement).await?.into_iter().next().unwrap_or_default()))
+    pub(super) async fn first<const N: usize>(
+        &mut self,
+        statement: &str,
+    ) -> Result<[String; N], Error> {
+        Ok(columns(
+            self.query(statement)
+                .await?
+                .into_iter()
+                .next()
+                .unwrap_or_default(),
+        ))
     }
 
     /// Says goodbye, so that the server counts no aborted client.
@@ -79,7 +97,9 @@ impl Connection {
 
     async fn send(&mut self, payload: &[u8]) -> Result<(), Error> {
         if payload.len() >= PIECE_BYTES {
-            return Err(Error::new("a statement for the database has more than 16 MiB"));
+            return Err(Error::new(
+                "a statement for the database has more than 16 MiB",
+            ));
         }
         let packet = framed(self.sequence, payload);
         self.sequence = self.sequence.wrapping_add(1);
@@ -95,7 +115,9 @@ impl Connection {
 
     /// Whether the next packet has arrived whole.
     pub(super) fn has_packet(&self) -> bool {
-        Cursor(&self.input).little(3).is_ok_and(|length| self.input.len() >= 4 + length as usize)
+        Cursor(&self.input)
+            .little(3)
+            .is_ok_and(|length| self.input.len() >= 4 + length as usize)
     }
 
     /// Returns the next packet, or the error that it holds. It is safe to cancel.
@@ -133,13 +155,25 @@ impl Connection {
     fn refusal(&mut self, packet: &[u8]) -> Error {
         let mut packet = Cursor(&packet[1..]);
         self.error_code = packet.little(2).unwrap_or(0) as u16;
-        let message = packet.0.strip_prefix(b"#").and_then(|rest| rest.get(5..)).unwrap_or(packet.0);
-        Error::of_class("java.sql.SQLException", format!("{} (error {})", text(message), self.error_code))
+        let message = packet
+            .0
+            .strip_prefix(b"#")
+            .and_then(|rest| rest.get(5..))
+            .unwrap_or(packet.0);
+        Error::of_class(
+            "java.sql.SQLException",
+            format!("{} (error {})", text(message), self.error_code),
+        )
     }
 }
 
 fn framed(sequence: u8, payload: &[u8]) -> Vec<u8> {
-    [&(payload.len() as u32).to_le_bytes()[..3], &[sequence], payload].concat()
+    [
+        &(payload.len() as u32).to_le_bytes()[..3],
+        &[sequence],
+        payload,
+    ]
+    .concat()
 }
 
 fn text_row(packet: &[u8], count: usize) -> Result<Row, Malformed> {

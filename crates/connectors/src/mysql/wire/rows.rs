@@ -24,11 +24,17 @@ impl Rows {
         connection.command(PREPARE, query.as_bytes()).await?;
         let prepared = connection.packet().await?;
         let mut prepared = Cursor(prepared.get(1..).ok_or(Malformed)?);
-        let mut rows = Self { statement: prepared.array()?, names: Vec::new(), types: Vec::new() };
+        let mut rows = Self {
+            statement: prepared.array()?,
+            names: Vec::new(),
+            types: Vec::new(),
+        };
         for count in [prepared.little(2)?, prepared.little(2)?] {
             while count > 0 && connection.item().await?.is_some() {}
         }
-        connection.command(EXECUTE, &[&rows.statement[..], &[0, 1, 0, 0, 0]].concat()).await?;
+        connection
+            .command(EXECUTE, &[&rows.statement[..], &[0, 1, 0, 0, 0]].concat())
+            .await?;
         if Cursor(&connection.packet().await?).packed()? == 0 {
             return Err(Error::new(format!("the statement {query} is no query")));
         }
@@ -43,7 +49,8 @@ impl Rows {
         self.names.push(text(column.counted()?));
         column.counted()?;
         column.take(7)?;
-        self.types.push((column.byte()?, column.little(2)? & UNSIGNED != 0));
+        self.types
+            .push((column.byte()?, column.little(2)? & UNSIGNED != 0));
         Ok(())
     }
 
@@ -55,13 +62,25 @@ impl Rows {
         Ok(row)
     }
 
-    pub(crate) fn cells<'a>(&self, row: &'a [u8]) -> impl Iterator<Item = Result<Cell<'a>, Malformed>> {
+    pub(crate) fn cells<'a>(
+        &self,
+        row: &'a [u8],
+    ) -> impl Iterator<Item = Result<Cell<'a>, Malformed>> {
         // A header byte and a bitmap of NULLs, whose first two bits are unused, precede the values.
-        let (head, values) = row.split_at_checked(1 + (self.types.len() + 2).div_ceil(8)).unwrap_or_default();
+        let (head, values) = row
+            .split_at_checked(1 + (self.types.len() + 2).div_ceil(8))
+            .unwrap_or_default();
         let mut values = Cursor(values);
-        self.types.iter().enumerate().map(move |(index, &(kind, is_unsigned))| {
-            if is_set(head, index + 10) { Ok(Cell::Null) } else { read(&mut values, kind, is_unsigned) }
-        })
+        self.types
+            .iter()
+            .enumerate()
+            .map(move |(index, &(kind, is_unsigned))| {
+                if is_set(head, index + 10) {
+                    Ok(Cell::Null)
+                } else {
+                    read(&mut values, kind, is_unsigned)
+                }
+            })
     }
 }
 
@@ -84,7 +103,11 @@ fn read<'a>(values: &mut Cursor<'a>, kind: u8, is_unsigned: bool) -> Result<Cell
             let mut parts = Cursor(values.prefixed(1)?);
             let [sign, days, hours, minutes, seconds, us] =
                 [1, 4, 1, 1, 1, 4].map(|width| parts.little(width).unwrap_or(0) as i64);
-            Cell::time(sign == 1, [days.min(1000) * 24 + hours, minutes, seconds], us)
+            Cell::time(
+                sign == 1,
+                [days.min(1000) * 24 + hours, minutes, seconds],
+                us,
+            )
         }
         _ => Cell::Sent(values.counted()?),
     })

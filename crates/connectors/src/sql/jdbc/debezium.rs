@@ -47,47 +47,78 @@ impl Original for Debezium {
                     .doc("A JDBC URL of PostgreSQL, MySQL, MariaDB or SQLite."),
             )
             .define(
-                Setting::string("connection.username").optional().doc("The user, unless the URL has one."),
+                Setting::string("connection.username")
+                    .optional()
+                    .doc("The user, unless the URL has one."),
             )
-            .define(Setting::password("connection.password").optional().doc("The user's password."))
+            .define(
+                Setting::password("connection.password")
+                    .optional()
+                    .doc("The user's password."),
+            )
             .define(
                 Setting::string(FORMAT)
                     .default("${topic}")
                     .non_empty()
                     .doc("It may hold ${topic} or ${source.FIELD}."),
             )
-            .define(choice("insert.mode", &["insert", "upsert", "update"], "insert, upsert or update."))
+            .define(choice(
+                "insert.mode",
+                &["insert", "upsert", "update"],
+                "insert, upsert or update.",
+            ))
             .define(choice(
                 "primary.key.mode",
                 &["none", "kafka", "record_key", "record_value"],
                 "Where the primary key comes from.",
             ))
-            .define(list("primary.key.fields", "The columns of the primary key."))
-            .define(flag("delete.enabled", "Tombstones and delete events delete rows."))
-            .define(flag("truncate.enabled", "A truncate event empties its table."))
+            .define(list(
+                "primary.key.fields",
+                "The columns of the primary key.",
+            ))
+            .define(flag(
+                "delete.enabled",
+                "Tombstones and delete events delete rows.",
+            ))
+            .define(flag(
+                "truncate.enabled",
+                "A truncate event empties its table.",
+            ))
             .define(choice(
                 "schema.evolution",
                 &["none", "basic"],
                 "basic creates missing tables and columns.",
             ))
-            .define(flag("quote.identifiers", "Names keep their case in PostgreSQL."))
+            .define(flag(
+                "quote.identifiers",
+                "Names keep their case in PostgreSQL.",
+            ))
             .define(list(
                 "field.include.list",
                 "The only fields that are written, each as FIELD or TOPIC:FIELD.",
             ))
-            .define(list("field.exclude.list", "The fields that are not written, in the same form."))
+            .define(list(
+                "field.exclude.list",
+                "The fields that are not written, in the same form.",
+            ))
             .define(
-                Setting::string("use.time.zone").default("UTC").doc("The zone of timestamps that have none."),
+                Setting::string("use.time.zone")
+                    .default("UTC")
+                    .doc("The zone of timestamps that have none."),
             )
-            .define(flag("rounding.enabled", "Lets columns round numbers and cut times."))
+            .define(flag(
+                "rounding.enabled",
+                "Lets columns round numbers and cut times.",
+            ))
             .formerly(FORMAT, "table.name.format")
             .formerly("use.time.zone", "database.time_zone")
     }
 
     fn sink(config: &Config) -> Result<SqlSink, Error> {
         let evolves = (chosen(config, "schema.evolution")? == "basic").to_string();
-        let mut settings =
-            Settings::from(["auto.create", "auto.evolve"].map(|name| (name.to_owned(), evolves.clone())));
+        let mut settings = Settings::from(
+            ["auto.create", "auto.evolve"].map(|name| (name.to_owned(), evolves.clone())),
+        );
         for (theirs, ours) in NAMES {
             settings.extend(given(config, theirs)?.map(|value| (ours.to_owned(), value)));
         }
@@ -99,14 +130,18 @@ impl Original for Debezium {
             excluded_fields: config.get("field.exclude.list")?,
             value_column: "record_value".to_owned(),
             uses_defaults: false,
-            folds_names: database.dialect == Dialect::Postgres && !config.get::<bool>("quote.identifiers")?,
+            folds_names: database.dialect == Dialect::Postgres
+                && !config.get::<bool>("quote.identifiers")?,
             zone: Zone::new(config, "use.time.zone")?,
         };
-        let as_theirs = |error: Error| Error::config(error.message().replace("pk.", "primary.key."));
+        let as_theirs =
+            |error: Error| Error::config(error.message().replace("pk.", "primary.key."));
         let mut sink = SqlSink::with(&own, database, Some(layout)).map_err(as_theirs)?;
         sink.catalog = url.database;
-        sink.debezium =
-            Some(Manner { format: config.get(FORMAT)?, truncates: config.get("truncate.enabled")? });
+        sink.debezium = Some(Manner {
+            format: config.get(FORMAT)?,
+            truncates: config.get("truncate.enabled")?,
+        });
         Ok(sink)
     }
 }
@@ -114,7 +149,11 @@ impl Original for Debezium {
 impl Manner {
     /// Returns the name of a record's table. `None` for a tombstone if the name comes from the `source` block: the
     /// delete event before it has removed the row.
-    pub(in crate::sql) fn table(&self, topic: &str, value: &Value) -> Result<Option<String>, Error> {
+    pub(in crate::sql) fn table(
+        &self,
+        topic: &str,
+        value: &Value,
+    ) -> Result<Option<String>, Error> {
         let format = self.format.replace("${topic}", &topic.replace('.', "_"));
         let mut parts = format.split(FROM_SOURCE);
         let mut name = parts.next().unwrap_or_default().to_owned();
@@ -123,9 +162,14 @@ impl Manner {
                 return Ok(None);
             }
             let (field, rest) = part.split_once('}').unwrap_or((part, ""));
-            let text = value.field("source").and_then(|source| source.field(field)).and_then(Value::as_str);
+            let text = value
+                .field("source")
+                .and_then(|source| source.field(field))
+                .and_then(Value::as_str);
             name.extend([
-                text.ok_or_else(|| Error::data(format!("it has no source.{field}, which {FORMAT} names")))?,
+                text.ok_or_else(|| {
+                    Error::data(format!("it has no source.{field}, which {FORMAT} names"))
+                })?,
                 rest,
             ]);
         }

@@ -89,9 +89,18 @@ impl Typing {
             "nanos_string",
             "nanos_iso_datetime_string",
         ];
-        let numerics = &["none", "precision_only", "best_fit", "best_fit_eager_double"];
+        let numerics = &[
+            "none",
+            "precision_only",
+            "best_fit",
+            "best_fit_eager_double",
+        ];
         ConfigDef::new()
-            .define(choice("numeric.mapping", numerics, "Makes integers or doubles of PostgreSQL's numeric."))
+            .define(choice(
+                "numeric.mapping",
+                numerics,
+                "Makes integers or doubles of PostgreSQL's numeric.",
+            ))
             .define(
                 Setting::boolean("numeric.precision.mapping")
                     .default("false")
@@ -104,7 +113,11 @@ impl Typing {
             ))
     }
 
-    pub(super) fn new(config: &Config, dialect: Dialect, has_null_dates: bool) -> Result<Self, Error> {
+    pub(super) fn new(
+        config: &Config,
+        dialect: Dialect,
+        has_null_dates: bool,
+    ) -> Result<Self, Error> {
         let numerics = match chosen(config, "numeric.mapping")?.as_str() {
             // MySQL's drivers call every decimal DECIMAL, and only a NUMERIC is mapped.
             _ if dialect != Dialect::Postgres => Numerics::Decimals,
@@ -114,14 +127,24 @@ impl Typing {
             _ => Numerics::PrecisionOnly,
         };
         let granularity = chosen(config, "timestamp.granularity")?;
-        let units = if granularity.starts_with("nanos") { 1000 } else { 1 };
+        let units = if granularity.starts_with("nanos") {
+            1000
+        } else {
+            1
+        };
         let stamps = match granularity.split('_').nth(1) {
             Some("long") => Stamps::Number(units),
             Some("string") => Stamps::Digits(units),
             Some("iso") => Stamps::Iso(units),
             _ => Stamps::Logical,
         };
-        Ok(Self { dialect, numerics, stamps, zone: Zone::new(config, "db.timezone")?, has_null_dates })
+        Ok(Self {
+            dialect,
+            numerics,
+            stamps,
+            zone: Zone::new(config, "db.timezone")?,
+            has_null_dates,
+        })
     }
 
     /// Whether timestamps of the driver's type have no zone of their own.
@@ -131,14 +154,18 @@ impl Typing {
 
     /// The digits of a query's decimals are not known, so they count as fitting into a long.
     fn decimal(&self, precision: Option<i32>, scale: i32, is_query: bool) -> Field {
-        let digits = precision.or(is_query.then_some(LONG_DIGITS)).unwrap_or(i32::MAX);
+        let digits = precision
+            .or(is_query.then_some(LONG_DIGITS))
+            .unwrap_or(i32::MAX);
         match (self.numerics, scale, digits) {
             (Numerics::Decimals, ..) => Field::Decimal { precision, scale },
             (_, 0, ..=2) => Field::Int8,
             (_, 0, ..=4) => Field::Plain(Kind::Int16),
             (_, 0, ..=9) => Field::Plain(Kind::Int32),
             (_, 0, ..=LONG_DIGITS) => Field::Plain(Kind::Int64),
-            (Numerics::BestFit, 1.., ..=LONG_DIGITS) | (Numerics::EagerDouble, 1.., _) => Field::Double,
+            (Numerics::BestFit, 1.., ..=LONG_DIGITS) | (Numerics::EagerDouble, 1.., _) => {
+                Field::Double
+            }
             _ => Field::Decimal { precision, scale },
         }
     }
@@ -160,22 +187,35 @@ impl Typing {
 
 impl Style for Fields {
     fn structs(&mut self, Rows { columns, rows }: Rows) -> Result<Vec<Struct>, Error> {
-        let mut schema = self.table.iter().fold(Schema::structure(), |schema, (name, _)| schema.named(name));
+        let mut schema = self
+            .table
+            .iter()
+            .fold(Schema::structure(), |schema, (name, _)| schema.named(name));
         let mut fields = Vec::new();
         for (index, (name, type_name)) in columns.iter().enumerate() {
-            let field = self.field(name, type_name, rows.iter().filter_map(|row| row[index].as_deref()));
+            let field = self.field(
+                name,
+                type_name,
+                rows.iter().filter_map(|row| row[index].as_deref()),
+            );
             let is_optional = self.is_optional(name, type_name, field);
             schema = schema.try_field(name, self.typing.schema(field).set_optional(is_optional))?;
             fields.push((name, field, is_optional));
         }
-        let value = |(cell, (name, field, is_optional)): (Option<Vec<u8>>, &(&String, Field, bool))| {
-            let value = cell.map_or(Some(Value::Null), |cell| self.value(name, *field, cell));
-            value.filter(|value| *is_optional || !value.is_null()).ok_or_else(|| unreadable(name, field))
-        };
+        let value =
+            |(cell, (name, field, is_optional)): (Option<Vec<u8>>, &(&String, Field, bool))| {
+                let value = cell.map_or(Some(Value::Null), |cell| self.value(name, *field, cell));
+                value
+                    .filter(|value| *is_optional || !value.is_null())
+                    .ok_or_else(|| unreadable(name, field))
+            };
         let structure = |row: Cells| {
             Ok(Struct::from_values(
                 &schema,
-                row.into_iter().zip(&fields).map(value).collect::<Result<_, Error>>()?,
+                row.into_iter()
+                    .zip(&fields)
+                    .map(value)
+                    .collect::<Result<_, Error>>()?,
             ))
         };
         rows.into_iter().map(structure).collect()
@@ -187,12 +227,31 @@ impl Style for Fields {
 }
 
 impl Fields {
-    fn field<'c>(&mut self, name: &str, type_name: &str, cells: impl Iterator<Item = &'c [u8]>) -> Field {
-        let (dialect, declared) =
-            (self.typing.dialect, self.table.as_ref().and_then(|(_, table)| table.column_type(name)));
-        let arguments = declared.and_then(|text| text.split(['(', ')']).nth(1)).unwrap_or_default();
-        let numbers: Vec<i32> = arguments.split(',').filter_map(|number| number.parse().ok()).collect();
-        match (dialect, type_name, dialect.kind_of(type_name), numbers.as_slice()) {
+    fn field<'c>(
+        &mut self,
+        name: &str,
+        type_name: &str,
+        cells: impl Iterator<Item = &'c [u8]>,
+    ) -> Field {
+        let (dialect, declared) = (
+            self.typing.dialect,
+            self.table
+                .as_ref()
+                .and_then(|(_, table)| table.column_type(name)),
+        );
+        let arguments = declared
+            .and_then(|text| text.split(['(', ')']).nth(1))
+            .unwrap_or_default();
+        let numbers: Vec<i32> = arguments
+            .split(',')
+            .filter_map(|number| number.parse().ok())
+            .collect();
+        match (
+            dialect,
+            type_name,
+            dialect.kind_of(type_name),
+            numbers.as_slice(),
+        ) {
             (Dialect::MySql, "TINYINT" | "BOOLEAN", ..) => Field::Int8,
             (Dialect::MySql, "BIT", _, [..=7]) => Field::Bits,
             (Dialect::Postgres, "BIT", _, [1]) => Field::Plain(Kind::Boolean),
@@ -200,13 +259,19 @@ impl Fields {
             (_, "MEDIUMINT UNSIGNED" | "BIGINT UNSIGNED", ..) => Field::Plain(Kind::Int64),
             (_, "DATE", ..) => Field::Date,
             (Dialect::Postgres | Dialect::MySql, "TIME", ..) => Field::Time,
-            (_, "DATETIME" | "TIMESTAMP" | "TIMESTAMPTZ", ..) => {
-                Field::Timestamp { is_local: self.typing.is_local(type_name) }
+            (_, "DATETIME" | "TIMESTAMP" | "TIMESTAMPTZ", ..) => Field::Timestamp {
+                is_local: self.typing.is_local(type_name),
+            },
+            (.., Kind::Numeric, &[precision, scale]) => {
+                self.typing.decimal(Some(precision), scale, false)
             }
-            (.., Kind::Numeric, &[precision, scale]) => self.typing.decimal(Some(precision), scale, false),
             (.., Kind::Numeric, _) => {
-                let digits =
-                    |cell: &[u8]| cell.iter().skip_while(|byte| **byte != b'.').skip(1).count() as i32;
+                let digits = |cell: &[u8]| {
+                    cell.iter()
+                        .skip_while(|byte| **byte != b'.')
+                        .skip(1)
+                        .count() as i32
+                };
                 let scale = self.scales.entry(name.to_owned()).or_default();
                 *scale = cells.map(digits).fold(*scale, i32::max);
                 self.typing.decimal(None, *scale, self.table.is_none())
@@ -223,7 +288,12 @@ impl Fields {
             && !matches!(type_name, "TEXT" | "JSON" | "JSONB" | "UUID");
         let may_be_zero = self.typing.has_null_dates
             && matches!(field, Field::Year | Field::Date | Field::Timestamp { .. });
-        is_extra || may_be_zero || self.table.as_ref().is_none_or(|(_, table)| !table.requires(name))
+        is_extra
+            || may_be_zero
+            || self
+                .table
+                .as_ref()
+                .is_none_or(|(_, table)| !table.requires(name))
     }
 
     fn value(&self, name: &str, field: Field, cell: Vec<u8>) -> Option<Value> {
@@ -233,15 +303,23 @@ impl Fields {
             _ => str::from_utf8(&cell).ok()?,
         };
         // JDBC drivers store a time in SQLite as milliseconds.
-        let stored_ms = text.parse::<i64>().ok().filter(|_| self.typing.dialect == Dialect::Sqlite);
-        let micros = |kind: Kind| kind.micros(&kind.parse(text)?).filter(|_| !text.ends_with("infinity"));
+        let stored_ms = text
+            .parse::<i64>()
+            .ok()
+            .filter(|_| self.typing.dialect == Dialect::Sqlite);
+        let micros = |kind: Kind| {
+            kind.micros(&kind.parse(text)?)
+                .filter(|_| !text.ends_with("infinity"))
+        };
         Some(match field {
             Field::Int8 => Value::Int8(text.parse().ok()?),
             Field::Decimal { scale, .. } => text.parse::<Decimal>().ok()?.with_scale(scale)?.into(),
             Field::Double => {
                 if Digits::parse(text).is_some_and(|digits| !digits.fits_f64()) {
-                    self.warnings
-                        .set(name, &format!("numeric.mapping rounds values of the column {name} to doubles"));
+                    self.warnings.set(
+                        name,
+                        &format!("numeric.mapping rounds values of the column {name} to doubles"),
+                    );
                 }
                 Value::Float64(text.parse().ok()?)
             }
@@ -250,7 +328,9 @@ impl Fields {
             }
             Field::Year => Value::Date(ms_from_civil(text.parse().ok()?, 1, 1, [0; 4])),
             Field::Date => Value::Date(
-                stored_ms.or_else(|| Some(micros(Kind::Timestamp)? / 1000)).filter(|ms| ms % DAY_MS == 0)?,
+                stored_ms
+                    .or_else(|| Some(micros(Kind::Timestamp)? / 1000))
+                    .filter(|ms| ms % DAY_MS == 0)?,
             ),
             Field::Time => Value::Time(self.millis(
                 name,
@@ -273,9 +353,11 @@ impl Fields {
             Stamps::Logical => Value::Timestamp(self.millis(name, us)),
             Stamps::Number(units) => us.checked_mul(units)?.into(),
             Stamps::Digits(units) => (i128::from(us) * i128::from(units)).to_string().into(),
-            Stamps::Iso(units) => {
-                moment_text(self.typing.zone.local(us)?, Some(if units > 1 { "000" } else { "" })).into()
-            }
+            Stamps::Iso(units) => moment_text(
+                self.typing.zone.local(us)?,
+                Some(if units > 1 { "000" } else { "" }),
+            )
+            .into(),
         })
     }
 

@@ -24,9 +24,14 @@ pub(crate) type DebeziumSink = front::Front<debezium::Debezium>;
 fn config() -> ConfigDef {
     ConfigDef::new()
         .define(
-            Setting::password("connection.url").doc("A JDBC URL of PostgreSQL, MySQL, MariaDB or SQLite."),
+            Setting::password("connection.url")
+                .doc("A JDBC URL of PostgreSQL, MySQL, MariaDB or SQLite."),
         )
-        .define(Setting::string("db.timezone").default("UTC").doc("The zone of timestamps that have none."))
+        .define(
+            Setting::string("db.timezone")
+                .default("UTC")
+                .doc("The zone of timestamps that have none."),
+        )
         .define(choice(
             "quote.sql.identifiers",
             &["always", "never"],

@@ -62,17 +62,30 @@ pub(super) fn position(offset: &Map, dialect: Dialect, zone: &Zone) -> Result<Ma
             json::to_string(&offset.clone().into())
         ))
     };
-    let number = |name| offset.get(name).map(|value| value.as_i64().ok_or_else(invalid)).transpose();
+    let number = |name| {
+        offset
+            .get(name)
+            .map(|value| value.as_i64().ok_or_else(invalid))
+            .transpose()
+    };
     let id = number(INCREMENTING)?;
     let Some(ms) = number(TIMESTAMP)? else {
-        return Ok(id.map(|id| (INCREMENTING.into(), id.into())).into_iter().collect());
+        return Ok(id
+            .map(|id| (INCREMENTING.into(), id.into()))
+            .into_iter()
+            .collect());
     };
     let fraction_us = number(NANOS)?.map_or(ms.rem_euclid(1000) * 1000, |ns| ns / 1000);
-    let us =
-        ms.div_euclid(1000).checked_mul(1_000_000).and_then(|us| zone.local(us.checked_add(fraction_us)?));
+    let us = ms
+        .div_euclid(1000)
+        .checked_mul(1_000_000)
+        .and_then(|us| zone.local(us.checked_add(fraction_us)?));
     let time: Value = match dialect {
         Dialect::Sqlite => offset.get(TEXT).cloned().unwrap_or(ms.into()),
         _ => moment_text(us.ok_or_else(invalid)?, Some("")).into(),
     };
-    Ok(Map::from([(TIMESTAMP, time), (INCREMENTING, id.unwrap_or(-1).into())]))
+    Ok(Map::from([
+        (TIMESTAMP, time),
+        (INCREMENTING, id.unwrap_or(-1).into()),
+    ]))
 }

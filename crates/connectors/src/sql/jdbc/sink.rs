@@ -31,9 +31,17 @@ impl Original for Confluent {
                     .default("record_value")
                     .doc("The column for a value without fields."),
             )
-            .define(Setting::int("batch.size").default("3000").at_least(1).doc("Most records in one write."))
             .define(
-                Setting::int("max.retries").default("10").at_least(0).doc("Retries before the task fails."),
+                Setting::int("batch.size")
+                    .default("3000")
+                    .at_least(1)
+                    .doc("Most records in one write."),
+            )
+            .define(
+                Setting::int("max.retries")
+                    .default("10")
+                    .at_least(0)
+                    .doc("Retries before the task fails."),
             )
             .define(
                 Setting::long("retry.backoff.ms")

@@ -54,15 +54,25 @@ impl Reader for JdbcSource {
             .and(super::config())
             .and(Filter::config())
             .and(Typing::config())
-            .define(Setting::password("query.masked").optional().doc("A query that is never shown."))
-            .define(Setting::string("query.suffix").default("").doc("Follows the SELECT of mode=bulk."))
+            .define(
+                Setting::password("query.masked")
+                    .optional()
+                    .doc("A query that is never shown."),
+            )
+            .define(
+                Setting::string("query.suffix")
+                    .default("")
+                    .doc("Follows the SELECT of mode=bulk."),
+            )
             .define(
                 Setting::list("timestamp.columns.mapping")
                     .default("")
                     .doc("Pairs of TABLE_REGEX:[COLUMN|COLUMN]."),
             )
             .define(
-                Setting::list("incrementing.column.mapping").default("").doc("Pairs of TABLE_REGEX:COLUMN."),
+                Setting::list("incrementing.column.mapping")
+                    .default("")
+                    .doc("Pairs of TABLE_REGEX:COLUMN."),
             )
             .define(
                 Setting::long("timestamp.initial")
@@ -102,13 +112,20 @@ impl Reader for JdbcSource {
             interval: config.get("poll.interval.ms")?,
             table_interval: config.get("table.poll.interval.ms")?,
         };
-        source.conflict().map_or(Ok(source), |problem| Err(Error::config(problem)))
+        source
+            .conflict()
+            .map_or(Ok(source), |problem| Err(Error::config(problem)))
     }
 
     async fn check(mut self) -> Result<Vec<Problem>, Error> {
         let context = SourceTaskContext::detached(OffsetReader::fixed([]));
         self.feeds(Feeds::new(), &context).await?;
-        Ok(context.warnings().messages().into_iter().map(Problem::warning).collect())
+        Ok(context
+            .warnings()
+            .messages()
+            .into_iter()
+            .map(Problem::warning)
+            .collect())
     }
 
     fn is_resumable(settings: &Settings) -> bool {
@@ -116,14 +133,22 @@ impl Reader for JdbcSource {
     }
 
     async fn run(mut self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
-        self.initial_ms =
-            self.initial_ms.map(|ms| if ms == -1 { jiff::Timestamp::now().as_millisecond() } else { ms });
+        self.initial_ms = self.initial_ms.map(|ms| {
+            if ms == -1 {
+                jiff::Timestamp::now().as_millisecond()
+            } else {
+                ms
+            }
+        });
         self.pager.identify().await?;
         let (mut feeds, mut searched) = (self.feeds(Feeds::new(), &context).await?, Instant::now());
         loop {
             let mut has_more = false;
             for (_, feed) in feeds.values_mut() {
-                has_more |= self.pager.poll(feed, &mut outbox, context.warnings()).await?;
+                has_more |= self
+                    .pager
+                    .poll(feed, &mut outbox, context.warnings())
+                    .await?;
             }
             if !has_more {
                 tokio::time::sleep(self.interval).await;
@@ -138,10 +163,16 @@ impl Reader for JdbcSource {
 impl JdbcSource {
     fn conflict(&self) -> Option<&'static str> {
         let limit = self.suffix.to_ascii_lowercase();
-        let is_limit = limit.strip_prefix("limit").is_some_and(|count| count.trim().parse::<u64>().is_ok());
+        let is_limit = limit
+            .strip_prefix("limit")
+            .is_some_and(|count| count.trim().parse::<u64>().is_ok());
         Some(match self.query {
-            Some(_) if self.filter.names_tables() => "query cannot be combined with lists of tables",
-            Some(_) if self.prefix.is_empty() => "topic.prefix is needed with a query, since it is the topic",
+            Some(_) if self.filter.names_tables() => {
+                "query cannot be combined with lists of tables"
+            }
+            Some(_) if self.prefix.is_empty() => {
+                "topic.prefix is needed with a query, since it is the topic"
+            }
             Some(_) if self.roles.iter().any(|role| role.columns.is_empty()) => {
                 "mode needs the names of its columns with a query"
             }
@@ -163,18 +194,43 @@ impl JdbcSource {
     }
 
     /// Returns the feeds of the present tables. One that is known keeps its position.
-    async fn feeds(&mut self, mut known: Feeds, context: &SourceTaskContext) -> Result<Feeds, Error> {
+    async fn feeds(
+        &mut self,
+        mut known: Feeds,
+        context: &SourceTaskContext,
+    ) -> Result<Feeds, Error> {
         if let Some(query) = &self.query {
-            let order = self.roles.iter().map(|role| (role.name, role.columns.clone())).collect();
-            let from = subquery(&format!("{} {}", query.trim_end_matches(';'), self.bulk_suffix()));
-            let feed =
-                self.feed(None, from, order, &[Map::from([("query", "query".into())])], context).await?;
+            let order = self
+                .roles
+                .iter()
+                .map(|role| (role.name, role.columns.clone()))
+                .collect();
+            let from = subquery(&format!(
+                "{} {}",
+                query.trim_end_matches(';'),
+                self.bulk_suffix()
+            ));
+            let feed = self
+                .feed(
+                    None,
+                    from,
+                    order,
+                    &[Map::from([("query", "query".into())])],
+                    context,
+                )
+                .await?;
             return Ok(Feeds::from([(feed.name.clone(), (None, feed))]));
         }
         let (mut feeds, dialect) = (Feeds::new(), self.pager.database.dialect);
-        let tables = self.filter.find(&mut self.pager.database, context.warnings()).await;
+        let tables = self
+            .filter
+            .find(&mut self.pager.database, context.warnings())
+            .await;
         for found in tables.context("could not list the tables")? {
-            let Some(table) = Table::read(&mut self.pager.database, &found.table).await?.map(Arc::new) else {
+            let Some(table) = Table::read(&mut self.pager.database, &found.table)
+                .await?
+                .map(Arc::new)
+            else {
                 continue;
             };
             let feed = match known.remove(&found.qualified[0]) {
@@ -184,9 +240,16 @@ impl JdbcSource {
                         (name, "") => name,
                         (name, suffix) => subquery(&format!("SELECT * FROM {name} {suffix}")),
                     };
-                    let (order, partitions) = (self.order(&found, &table)?, offsets::partitions(&found));
+                    let (order, partitions) =
+                        (self.order(&found, &table)?, offsets::partitions(&found));
                     let mut feed = self
-                        .feed(Some((found.table.1.clone(), table.clone())), from, order, &partitions, context)
+                        .feed(
+                            Some((found.table.1.clone(), table.clone())),
+                            from,
+                            order,
+                            &partitions,
+                            context,
+                        )
                         .await?;
                     feed.position = old.map_or(feed.position, |(_, old)| old.position);
                     feed
@@ -198,17 +261,29 @@ impl JdbcSource {
     }
 
     fn bulk_suffix(&self) -> &str {
-        if self.roles.is_empty() { &self.suffix } else { "" }
+        if self.roles.is_empty() {
+            &self.suffix
+        } else {
+            ""
+        }
     }
 
-    fn order(&self, found: &Found, table: &Table) -> Result<Vec<(&'static str, Vec<String>)>, Error> {
+    fn order(
+        &self,
+        found: &Found,
+        table: &Table,
+    ) -> Result<Vec<(&'static str, Vec<String>)>, Error> {
         let name = &found.qualified[0];
         let of_role = |role: &Role| {
             let mut columns = role.columns_of(found)?;
             if columns.is_empty() && role.name == INCREMENTING {
                 columns.extend(table.counter.clone());
             }
-            if columns.is_empty() || columns.iter().any(|column| table.column_type(column).is_none()) {
+            if columns.is_empty()
+                || columns
+                    .iter()
+                    .any(|column| table.column_type(column).is_none())
+            {
                 return Err(Error::new(format!(
                     "{name} lacks its {} column {}",
                     role.name,
@@ -239,7 +314,11 @@ impl JdbcSource {
         let (partition, offset) = self.stored(partitions, context).await?;
         let (typing, warnings) = (self.typing.clone(), context.warnings().clone());
         let feed = Feed {
-            topic: topic_name(&format!("{}{}", self.prefix, name.as_deref().unwrap_or_default())),
+            topic: topic_name(&format!(
+                "{}{}",
+                self.prefix,
+                name.as_deref().unwrap_or_default()
+            )),
             name: name.unwrap_or_else(|| "query".to_owned()),
             from,
             partition,
@@ -257,11 +336,18 @@ impl JdbcSource {
             probes: Probes::default(),
         };
         self.pager.check_offset(&feed, &offset)?;
-        self.pager.probe(&feed, context.warnings()).await.map(|()| feed)
+        self.pager
+            .probe(&feed, context.warnings())
+            .await
+            .map(|()| feed)
     }
 
     /// Returns the partition to write, and the offset to begin at.
-    async fn stored(&mut self, partitions: &[Map], context: &SourceTaskContext) -> Result<(Map, Map), Error> {
+    async fn stored(
+        &mut self,
+        partitions: &[Map],
+        context: &SourceTaskContext,
+    ) -> Result<(Map, Map), Error> {
         let usual = partitions.len().saturating_sub(2);
         for (index, partition) in partitions.iter().enumerate() {
             if let Some(offset) = context.offset(partition).await? {
@@ -273,25 +359,46 @@ impl JdbcSource {
     }
 
     /// A subquery gives a row, and with it the type, even if the table is empty.
-    async fn order_zone(&mut self, from: &str, order: &[(&str, Vec<String>)]) -> Result<Zone, Error> {
-        let Some((_, columns)) =
-            order.first().filter(|(role, _)| *role == TIMESTAMP && !self.typing.zone.is_utc())
+    async fn order_zone(
+        &mut self,
+        from: &str,
+        order: &[(&str, Vec<String>)],
+    ) -> Result<Zone, Error> {
+        let Some((_, columns)) = order
+            .first()
+            .filter(|(role, _)| *role == TIMESTAMP && !self.typing.zone.is_utc())
         else {
             return Ok(Zone::default());
         };
-        let query = format!("SELECT (SELECT {} FROM {from} LIMIT 1)", self.pager.expression(columns));
+        let query = format!(
+            "SELECT (SELECT {} FROM {from} LIMIT 1)",
+            self.pager.expression(columns)
+        );
         let types = self.pager.database.query(query).await?.columns;
-        let is_local = types.first().is_some_and(|(_, type_name)| self.typing.is_local(type_name));
-        Ok(if is_local { self.typing.zone.clone() } else { Zone::default() })
+        let is_local = types
+            .first()
+            .is_some_and(|(_, type_name)| self.typing.is_local(type_name));
+        Ok(if is_local {
+            self.typing.zone.clone()
+        } else {
+            Zone::default()
+        })
     }
 }
 
 impl Role {
     fn new(config: &Config, name: &'static str, folds_names: bool) -> Result<Self, Error> {
-        let setting =
-            if name == TIMESTAMP { "timestamp.columns.mapping" } else { "incrementing.column.mapping" };
+        let setting = if name == TIMESTAMP {
+            "timestamp.columns.mapping"
+        } else {
+            "incrementing.column.mapping"
+        };
         let columns = |text: &str| -> Vec<String> {
-            let text = if folds_names { text.to_ascii_lowercase() } else { text.to_owned() };
+            let text = if folds_names {
+                text.to_ascii_lowercase()
+            } else {
+                text.to_owned()
+            };
             text.trim_matches(['[', ']', ' '])
                 .split([',', '|'])
                 .map(|it| it.trim().to_owned())
@@ -300,12 +407,18 @@ impl Role {
         };
         let pair = |text: &String| match text.rsplit_once(':') {
             Some((tables, names)) => Ok((Pattern::new(tables.trim())?, columns(names))),
-            None => Err(Error::config(format!("{setting} must have pairs of TABLE_REGEX:COLUMN"))),
+            None => Err(Error::config(format!(
+                "{setting} must have pairs of TABLE_REGEX:COLUMN"
+            ))),
         };
         Ok(Self {
             name,
             columns: columns(&given(config, &format!("{name}.column.name"))?.unwrap_or_default()),
-            by_table: config.get::<Vec<String>>(setting)?.iter().map(pair).collect::<Result<_, _>>()?,
+            by_table: config
+                .get::<Vec<String>>(setting)?
+                .iter()
+                .map(pair)
+                .collect::<Result<_, _>>()?,
         })
     }
 

@@ -10,7 +10,13 @@ use crate::names::topic_name;
 use crate::sql::database::{Database, cell_text};
 use crate::sql::dialect::{Dialect, TableName};
 
-const TYPES: [&str; 5] = ["TABLE", "VIEW", "PARTITIONED TABLE", "MATERIALIZED VIEW", "FOREIGN TABLE"];
+const TYPES: [&str; 5] = [
+    "TABLE",
+    "VIEW",
+    "PARTITIONED TABLE",
+    "MATERIALIZED VIEW",
+    "FOREIGN TABLE",
+];
 
 pub(super) struct Filter {
     types: Vec<String>,
@@ -40,28 +46,45 @@ impl Filter {
                 "table.include.list",
                 "Regular expressions for the qualified names of the only tables to poll.",
             ))
-            .define(list("table.exclude.list", "The same for tables to leave out."))
+            .define(list(
+                "table.exclude.list",
+                "The same for tables to leave out.",
+            ))
             .define(
                 Setting::list("table.types")
                     .default("TABLE")
                     .doc("The kinds of tables, such as TABLE and VIEW."),
             )
             .define(
-                Setting::string("schema.pattern").optional().doc("A LIKE pattern for PostgreSQL's schemas."),
+                Setting::string("schema.pattern")
+                    .optional()
+                    .doc("A LIKE pattern for PostgreSQL's schemas."),
             )
             .define(
-                Setting::string("catalog.pattern").optional().doc("A LIKE pattern for MySQL's databases."),
+                Setting::string("catalog.pattern")
+                    .optional()
+                    .doc("A LIKE pattern for MySQL's databases."),
             )
     }
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
         let patterns = |name: &str| -> Result<Vec<Pattern>, Error> {
-            config.get::<Vec<String>>(name)?.iter().map(|text| Ok(Pattern::new(text)?)).collect()
+            config
+                .get::<Vec<String>>(name)?
+                .iter()
+                .map(|text| Ok(Pattern::new(text)?))
+                .collect()
         };
-        let types: Vec<_> =
-            config.get::<Vec<String>>("table.types")?.iter().map(|it| it.to_ascii_uppercase()).collect();
+        let types: Vec<_> = config
+            .get::<Vec<String>>("table.types")?
+            .iter()
+            .map(|it| it.to_ascii_uppercase())
+            .collect();
         if !types.iter().all(|it| TYPES.contains(&it.as_str())) {
-            return Err(Error::config(format!("table.types may have only {}", TYPES.join(", "))));
+            return Err(Error::config(format!(
+                "table.types may have only {}",
+                TYPES.join(", ")
+            )));
         }
         Ok(Self {
             types,
@@ -87,10 +110,18 @@ impl Filter {
         let (mut tables, mut by_topic) = (Vec::<Found>::new(), HashMap::new());
         for row in database.query(self.query(database.dialect)).await?.rows {
             let [catalog, schema, name, kind] = [0, 1, 2, 3].map(|index| cell_text(&row, index));
-            let parts: Vec<_> =
-                [&catalog, &schema, &name].into_iter().filter(|it| !it.is_empty()).cloned().collect();
-            let qualified = (0..(parts.len() - 1).max(1)).map(|start| parts[start..].join(".")).collect();
-            let found = Found { table: TableName(Some(schema).filter(|it| !it.is_empty()), name), qualified };
+            let parts: Vec<_> = [&catalog, &schema, &name]
+                .into_iter()
+                .filter(|it| !it.is_empty())
+                .cloned()
+                .collect();
+            let qualified = (0..(parts.len() - 1).max(1))
+                .map(|start| parts[start..].join("."))
+                .collect();
+            let found = Found {
+                table: TableName(Some(schema).filter(|it| !it.is_empty()), name),
+                qualified,
+            };
             if !self.types.contains(&kind) || !self.takes(&found)? {
                 continue;
             }
@@ -109,8 +140,13 @@ impl Filter {
             .cloned()
             .collect();
         match (missing.is_empty(), tables.is_empty()) {
-            (false, _) => warnings
-                .set("tables", &format!("{} is not found, or is not of table.types", missing.join(", "))),
+            (false, _) => warnings.set(
+                "tables",
+                &format!(
+                    "{} is not found, or is not of table.types",
+                    missing.join(", ")
+                ),
+            ),
             (_, true) => warnings.set("tables", "no table matches the settings"),
             _ => warnings.clear("tables"),
         }
@@ -162,8 +198,8 @@ impl Found {
     }
 
     pub(super) fn matches(&self, patterns: &[Pattern]) -> Result<bool, Error> {
-        self.qualified
-            .iter()
-            .try_fold(false, |is_found, name| Ok(is_found || Pattern::any_matches(patterns, name)?))
+        self.qualified.iter().try_fold(false, |is_found, name| {
+            Ok(is_found || Pattern::any_matches(patterns, name)?)
+        })
     }
 }

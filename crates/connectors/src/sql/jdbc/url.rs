@@ -66,14 +66,22 @@ impl JdbcUrl {
             "postgresql" | "mysql" | "mariadb" => {}
             driver => return Err(unknown_driver(driver, text)),
         }
-        let url = Url::parse(text).ok().filter(|url| url.host_str().is_some_and(|host| !host.contains(',')));
+        let url = Url::parse(text)
+            .ok()
+            .filter(|url| url.host_str().is_some_and(|host| !host.contains(',')));
         let mut url = url.ok_or_else(|| {
-            Error::config("connection.url must have the form jdbc:DRIVER://HOST:PORT/DATABASE, with one host")
+            Error::config(
+                "connection.url must have the form jdbc:DRIVER://HOST:PORT/DATABASE, with one host",
+            )
         })?;
-        let given: Vec<_> =
-            url.query_pairs().map(|(name, value)| (name.to_ascii_lowercase(), value.into_owned())).collect();
+        let given: Vec<_> = url
+            .query_pairs()
+            .map(|(name, value)| (name.to_ascii_lowercase(), value.into_owned()))
+            .collect();
         let has = |name: &str, value: &str| {
-            given.iter().any(|it| it.0 == name && it.1.replace('_', "").eq_ignore_ascii_case(value))
+            given
+                .iter()
+                .any(|it| it.0 == name && it.1.replace('_', "").eq_ignore_ascii_case(value))
         };
         let tls = match url.scheme() {
             "postgresql" => postgres_tls(&given),
@@ -82,11 +90,13 @@ impl JdbcUrl {
             _ => mysql_tls(&has),
         };
         url.set_query(None);
-        url.query_pairs_mut().extend_pairs(tls.map(|mode| ("sslmode", mode)));
+        url.query_pairs_mut()
+            .extend_pairs(tls.map(|mode| ("sslmode", mode)));
         for (name, value) in &given {
             translate(&mut url, name, value)?;
         }
-        let database = Some(url.path().trim_start_matches('/').to_owned()).filter(|name| !name.is_empty());
+        let database =
+            Some(url.path().trim_start_matches('/').to_owned()).filter(|name| !name.is_empty());
         Ok(Self {
             native: url.into(),
             database,
@@ -97,9 +107,14 @@ impl JdbcUrl {
 
 /// A text that is no URL may be a secret, so only a driver's name is repeated.
 fn unknown_driver(driver: &str, url: &str) -> Error {
-    let is_named =
-        url.contains(':') && !driver.is_empty() && driver.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    let lack = if is_named { format!("Klamm has no driver for {driver:.20}; ") } else { String::new() };
+    let is_named = url.contains(':')
+        && !driver.is_empty()
+        && driver.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let lack = if is_named {
+        format!("Klamm has no driver for {driver:.20}; ")
+    } else {
+        String::new()
+    };
     Error::config(format!(
         "{lack}connection.url must be of PostgreSQL, MySQL, MariaDB or SQLite; for another database, run the Java \
          connector in Kafka's own worker"
@@ -108,14 +123,22 @@ fn unknown_driver(driver: &str, url: &str) -> Error {
 
 /// `ssl=true` checks the certificate and the name. A `sslmode` follows it in the URL, and so wins.
 fn postgres_tls(given: &[(String, String)]) -> Option<&'static str> {
-    let is_on = given.iter().any(|(name, value)| name == "ssl" && !value.eq_ignore_ascii_case("false"));
+    let is_on = given
+        .iter()
+        .any(|(name, value)| name == "ssl" && !value.eq_ignore_ascii_case("false"));
     let is_unchecked = given.iter().any(|(name, _)| name == "sslfactory");
-    is_on.then_some(if is_unchecked { "require" } else { "verify-full" })
+    is_on.then_some(if is_unchecked {
+        "require"
+    } else {
+        "verify-full"
+    })
 }
 
 fn mysql_tls(has: &dyn Fn(&str, &str) -> bool) -> Option<&'static str> {
     match () {
-        () if has("verifyservercertificate", "true") && !has("usessl", "false") => Some("verify_ca"),
+        () if has("verifyservercertificate", "true") && !has("usessl", "false") => {
+            Some("verify_ca")
+        }
         () if has("usessl", "true") || has("requiressl", "true") => Some("required"),
         // Our driver cannot send a password with the server's public key, so it uses TLS if there is any.
         () if has("usessl", "false") && !has("allowpublickeyretrieval", "true") => Some("disabled"),
@@ -129,8 +152,16 @@ fn translate(url: &mut Url, name: &str, value: &str) -> Result<(), Error> {
     let lower = value.to_ascii_lowercase();
     let (name, value) = match (name, lower.as_str()) {
         // The setters escape all but the percent sign.
-        ("user", _) => return url.set_username(&value.replace('%', "%25")).map_err(no_host),
-        ("password", _) => return url.set_password(Some(&value.replace('%', "%25"))).map_err(no_host),
+        ("user", _) => {
+            return url
+                .set_username(&value.replace('%', "%25"))
+                .map_err(no_host);
+        }
+        ("password", _) => {
+            return url
+                .set_password(Some(&value.replace('%', "%25")))
+                .map_err(no_host);
+        }
         ("currentschema", _) if is_postgres => ("options[search_path]", value),
         ("sslrootcert" | "sslcert" | "sslkey" | "options", _) if is_postgres => (name, value),
         ("sslmode", mode) if is_postgres => (name, mode),
@@ -146,7 +177,9 @@ fn translate(url: &mut Url, name: &str, value: &str) -> Result<(), Error> {
         ("usessl" | "requiressl" | "verifyservercertificate", "true" | "false") if !is_postgres => {
             return Ok(());
         }
-        ("zerodatetimebehavior", "converttonull" | "convert_to_null" | "exception") => return Ok(()),
+        ("zerodatetimebehavior", "converttonull" | "convert_to_null" | "exception") => {
+            return Ok(());
+        }
         _ if HARMLESS.contains(&name) => return Ok(()),
         _ => {
             return Err(Error::config(format!(
@@ -173,16 +206,28 @@ mod tests {
                 "postgresql://h:1/d?ssl=true&stringtype=unspecified",
                 Some("postgresql://h:1/d?sslmode=verify-full"),
             ),
-            ("mysql://h/d?useSSL=true&serverTimezone=UTC", Some("mysql://h/d?sslmode=required")),
-            ("mariadb://h/d?sslMode=verify-full", Some("mariadb://h/d?sslmode=verify_identity")),
-            ("mariadb://h/d?useSsl=true", Some("mariadb://h/d?sslmode=verify_identity")),
+            (
+                "mysql://h/d?useSSL=true&serverTimezone=UTC",
+                Some("mysql://h/d?sslmode=required"),
+            ),
+            (
+                "mariadb://h/d?sslMode=verify-full",
+                Some("mariadb://h/d?sslmode=verify_identity"),
+            ),
+            (
+                "mariadb://h/d?useSsl=true",
+                Some("mariadb://h/d?sslmode=verify_identity"),
+            ),
             ("mysql://h/d?sessionVariables=sql_mode=ANSI", None),
             ("mysql://h/d?zeroDateTimeBehavior=round", None),
             ("postgresql://a,b/d", None),
             ("oracle:thin:@h:1521/d", None),
         ] {
             assert_eq!(
-                JdbcUrl::parse(&format!("jdbc:{given}")).ok().map(|url| url.native).as_deref(),
+                JdbcUrl::parse(&format!("jdbc:{given}"))
+                    .ok()
+                    .map(|url| url.native)
+                    .as_deref(),
                 native
             );
         }

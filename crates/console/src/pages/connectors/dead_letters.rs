@@ -14,19 +14,33 @@ use crate::view::{empty, link};
 const CONTEXT: &str = "errors.deadletterqueue.context.headers.enable";
 
 pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
-    let (visit, name) = (connector.visit, text(&connector.config[DEAD_LETTERS]).trim());
+    let (visit, name) = (
+        connector.visit,
+        text(&connector.config[DEAD_LETTERS]).trim(),
+    );
     if name.is_empty() {
         let advice = html! {
             "To keep the records that the sink cannot take, set " code { "errors.tolerance=all" } ", "
             code { (DEAD_LETTERS) } " and " code { (CONTEXT) "=true" } "."
         };
-        return Ok(empty("This connector has no topic for dead letters", advice));
+        return Ok(empty(
+            "This connector has no topic for dead letters",
+            advice,
+        ));
     }
     // Connectors may share the topic. A letter without headers could be anybody's.
-    let filter = format!("@header.__connect.errors.connector.name in ({}, null)", json!(connector.name));
-    let own = OfConnector { name: connector.name, filter: &filter };
+    let filter = format!(
+        "@header.__connect.errors.connector.name in ({}, null)",
+        json!(connector.name)
+    );
+    let own = OfConnector {
+        name: connector.name,
+        filter: &filter,
+    };
     let list = async { letters::list(visit, &*visit.cluster.topic(name).await?, Some(own)).await };
-    let list = list.await.map_err(|problem| problem.needing(&[Need::topic(AclOperation::Read, name)]))?;
+    let list = list
+        .await
+        .map_err(|problem| problem.needing(&[Need::topic(AclOperation::Read, name)]))?;
     let search = path(&["topics", name]) + &Fields::default().query_with(&[("filter", &filter)]);
     Ok(html! {
         @if !text(&connector.config[CONTEXT]).trim().eq_ignore_ascii_case("true") {

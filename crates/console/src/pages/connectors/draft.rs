@@ -34,12 +34,18 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn new(class: &str) -> Self {
-        Self { typed: [(CLASS.to_owned(), class.to_owned())].into(), ..Self::default() }
+        Self {
+            typed: [(CLASS.to_owned(), class.to_owned())].into(),
+            ..Self::default()
+        }
     }
 
     pub(super) fn of_stored(name: &str, config: &Value, secrets: &Secrets) -> Self {
-        let stored =
-            config.as_object().into_iter().flatten().map(|(name, it)| (name.clone(), text(it).into()));
+        let stored = config
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, it)| (name.clone(), text(it).into()));
         let shown = secrets.shown().clone();
         Self {
             typed: shown.clone(),
@@ -53,14 +59,29 @@ impl Draft {
 
     /// Takes the posted form, if the request has one.
     pub(super) fn with(self, fields: &Fields) -> Self {
-        let own = fields.posted().filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
-        let typed: Settings = own.map(|(name, value)| (name.to_owned(), unified(value))).collect();
+        let own = fields
+            .posted()
+            .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
+        let typed: Settings = own
+            .map(|(name, value)| (name.to_owned(), unified(value)))
+            .collect();
         if typed.is_empty() {
             return self;
         }
-        let posted =
-            |wanted| fields.posted().find(|(name, _)| *name == wanted).map_or("", |it| it.1).to_owned();
-        Self { typed, further: posted("further"), base: posted("base"), is_posted: true, ..self }
+        let posted = |wanted| {
+            fields
+                .posted()
+                .find(|(name, _)| *name == wanted)
+                .map_or("", |it| it.1)
+                .to_owned()
+        };
+        Self {
+            typed,
+            further: posted("further"),
+            base: posted("base"),
+            is_posted: true,
+            ..self
+        }
     }
 
     pub(super) fn class(&self) -> &str {
@@ -82,8 +103,13 @@ impl Draft {
 
     /// Returns the names of the settings that differ from the stored ones.
     pub(super) fn changed(&self, settings: &Settings) -> Vec<String> {
-        let added = settings.keys().filter(|name| !self.stored.contains_key(*name));
-        let others = self.stored.iter().filter(|(name, value)| settings.get(*name) != Some(value));
+        let added = settings
+            .keys()
+            .filter(|name| !self.stored.contains_key(*name));
+        let others = self
+            .stored
+            .iter()
+            .filter(|(name, value)| settings.get(*name) != Some(value));
         others.map(|(name, _)| name).chain(added).cloned().collect()
     }
 
@@ -91,16 +117,27 @@ impl Draft {
     pub(super) fn settings(&self) -> Result<Settings> {
         let mut settings = Settings::new();
         for (name, value) in &self.typed {
-            if self.shown.get(name).is_some_and(|shown| unified(shown) == unified(value)) {
+            if self
+                .shown
+                .get(name)
+                .is_some_and(|shown| unified(shown) == unified(value))
+            {
                 settings.insert(name.clone(), self.stored[name].clone());
             } else if value.contains(HIDDEN) {
-                return Err(Problem::invalid(format!("Replace all of {HIDDEN} in {name} with the value.")));
+                return Err(Problem::invalid(format!(
+                    "Replace all of {HIDDEN} in {name} with the value."
+                )));
             } else if !value.is_empty() {
                 settings.insert(name.clone(), value.clone());
             }
         }
-        for (name, value) in Fields::of(&[("further settings", &self.further)]).pairs("further settings")? {
-            if settings.insert(name.to_owned(), value.to_owned()).is_some_and(|other| !other.is_empty()) {
+        for (name, value) in
+            Fields::of(&[("further settings", &self.further)]).pairs("further settings")?
+        {
+            if settings
+                .insert(name.to_owned(), value.to_owned())
+                .is_some_and(|other| !other.is_empty())
+            {
                 return Err(Problem::invalid(format!(
                     "{name} is set twice. Remove it from the further settings."
                 )));
@@ -113,7 +150,9 @@ impl Draft {
 
 /// Browsers send every line break as CRLF, and a NUL as the replacement character.
 fn unified(text: &str) -> String {
-    text.replace("\r\n", "\n").replace('\r', "\n").replace('\0', "\u{fffd}")
+    text.replace("\r\n", "\n")
+        .replace('\r', "\n")
+        .replace('\0', "\u{fffd}")
 }
 
 #[cfg(test)]
@@ -121,22 +160,39 @@ mod tests {
     use super::*;
 
     fn posted(form: &str) -> Result<Settings> {
-        let config = json!({"name": "c", "password": "tiger", "query": "a\rb", "prefix": "", "old": "1"});
-        let stored = config.as_object().unwrap().iter().map(|(name, it)| (name.clone(), text(it).into()));
+        let config =
+            json!({"name": "c", "password": "tiger", "query": "a\rb", "prefix": "", "old": "1"});
+        let stored = config
+            .as_object()
+            .unwrap()
+            .iter()
+            .map(|(name, it)| (name.clone(), text(it).into()));
         let draft = Draft::of_stored("c", &config, &Secrets::of(&stored.collect(), |_| false));
-        draft.with(&Fields::parse("s.host=elsewhere&further=host%3Delsewhere", form.as_bytes())).settings()
+        draft
+            .with(&Fields::parse(
+                "s.host=elsewhere&further=host%3Delsewhere",
+                form.as_bytes(),
+            ))
+            .settings()
     }
 
     #[test]
     fn untouched_fields_keep_their_values_and_the_address_has_no_say() {
         let form = "s.name=other&s.password=[hidden]&s.query=a%0D%0Ab&s.prefix=&s.old=&s.new=2";
-        let expected = json!({"name": "c", "new": "2", "password": "tiger", "prefix": "", "query": "a\rb"});
+        let expected =
+            json!({"name": "c", "new": "2", "password": "tiger", "prefix": "", "query": "a\rb"});
         assert_eq!(json!(posted(form).unwrap()), expected);
         assert!(!posted("").unwrap().contains_key("host"));
-        assert_eq!(posted("s.password=lion&further=empty%3D").unwrap()["empty"], "");
-        for form in
-            ["s.password=[hidden]x", "s.copy=[hidden]", "s.old=1&further=old%3D2", "s.old=1&further=x"]
-        {
+        assert_eq!(
+            posted("s.password=lion&further=empty%3D").unwrap()["empty"],
+            ""
+        );
+        for form in [
+            "s.password=[hidden]x",
+            "s.copy=[hidden]",
+            "s.old=1&further=old%3D2",
+            "s.old=1&further=x",
+        ] {
             assert!(posted(form).is_err(), "{form}");
         }
     }

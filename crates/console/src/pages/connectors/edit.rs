@@ -27,11 +27,19 @@ pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {
     let (validation, problem) = match validate(&connect, &draft, settings, is_thorough).await {
         Ok(validation) => (validation, None),
         // The definitions alone keep the form, and with it all that was typed.
-        Err(problem) => match validate(&connect, &draft, Draft::new(draft.class()).settings(), false).await {
+        Err(problem) => match validate(
+            &connect,
+            &draft,
+            Draft::new(draft.class()).settings(),
+            false,
+        )
+        .await
+        {
             Ok((definitions, secrets)) => ((without_findings(definitions), secrets), Some(problem)),
-            Err(_) if draft.is_posted || name.is_some() => {
-                ((Value::Null, secrets(&Settings::new(), &Value::Null)), Some(problem))
-            }
+            Err(_) if draft.is_posted || name.is_some() => (
+                (Value::Null, secrets(&Settings::new(), &Value::Null)),
+                Some(problem),
+            ),
             Err(_) => return Err(problem),
         },
     };
@@ -39,39 +47,59 @@ pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {
     let fields = fields(&draft, &validation, &secrets);
     let verdict = match &problem {
         Some(problem) => html! { p.bad { (problem.text) } },
-        None if draft.is_posted || name.is_some() => verdict(&fields, &validation, is_thorough, &secrets),
+        None if draft.is_posted || name.is_some() => {
+            verdict(&fields, &validation, is_thorough, &secrets)
+        }
         None => html! { p.muted { "Connect checks the settings while you type." } },
     };
-    let title =
-        name.map_or_else(|| format!("New {}", short_name(draft.class())), |name| format!("Edit {name}"));
+    let title = name.map_or_else(
+        || format!("New {}", short_name(draft.class())),
+        |name| format!("Edit {name}"),
+    );
     let head = html! { @if let Some(text) = description(draft.class()) { p.summary { (text) } } };
-    Ok(Page { head, ..Page::new(&title, settings_form(&draft, &fields, verdict)) })
+    Ok(Page {
+        head,
+        ..Page::new(&title, settings_form(&draft, &fields, verdict))
+    })
 }
 
 pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
     let (connect, draft) = open(visit, name).await?;
     if !draft.is_posted || draft.is_outdated() {
         let advice = "Open the form again, or saving would undo that change.";
-        return Err(Problem::invalid(format!("Somebody has changed the settings meanwhile. {advice}")));
+        return Err(Problem::invalid(format!(
+            "Somebody has changed the settings meanwhile. {advice}"
+        )));
     }
-    let ((validation, secrets), settings) =
-        (validate(&connect, &draft, draft.settings(), false).await?, draft.settings()?);
+    let ((validation, secrets), settings) = (
+        validate(&connect, &draft, draft.settings(), false).await?,
+        draft.settings()?,
+    );
     let new_name = settings.get("name").map_or("", |name| name.trim());
     visit.record("connector", new_name);
     visit.record("settings", draft.changed(&settings).join(","));
     if validation["error_count"].as_i64() != Some(0) {
-        return Err(Problem::invalid("Nothing was saved. The form marks the settings that are wrong."));
+        return Err(Problem::invalid(
+            "Nothing was saved. The form marks the settings that are wrong.",
+        ));
     }
     let saved = match name {
         Some(name) => {
             connect
-                .send(Method::PUT, &["connectors", name, "config"], None, json!(settings).to_string())
+                .send(
+                    Method::PUT,
+                    &["connectors", name, "config"],
+                    None,
+                    json!(settings).to_string(),
+                )
                 .await
         }
         // Unlike PUT, this refuses a name that is taken.
         None => {
             let body = json!({"name": new_name, "config": settings}).to_string();
-            connect.send(Method::POST, &["connectors"], None, body).await
+            connect
+                .send(Method::POST, &["connectors"], None, body)
+                .await
         }
     };
     saved.map_err(|problem| Problem::new(problem.status, secrets.redact(&problem.text)))?;
@@ -88,9 +116,10 @@ async fn open(visit: &Visit, name: Option<&str>) -> Result<(Connect, Draft)> {
         None => visit.connect(AclOperation::Alter).await?,
     };
     let draft = match name {
-        Some(name) => {
-            connect.settings(name).await.map(|(config, secrets)| Draft::of_stored(name, &config, &secrets))?
-        }
+        Some(name) => connect
+            .settings(name)
+            .await
+            .map(|(config, secrets)| Draft::of_stored(name, &config, &secrets))?,
         None => Draft::new(visit.fields.get("class")),
     };
     Ok((connect, draft.with(&visit.fields)))
@@ -103,9 +132,16 @@ async fn validate(
     settings: Result<Settings>,
     is_thorough: bool,
 ) -> Result<(Value, Secrets)> {
-    let (settings, path) = (settings?, ["connector-plugins", draft.class(), "config", "validate"]);
-    let call =
-        connect.send(Method::PUT, &path, is_thorough.then_some("check=true"), json!(settings).to_string());
+    let (settings, path) = (
+        settings?,
+        ["connector-plugins", draft.class(), "config", "validate"],
+    );
+    let call = connect.send(
+        Method::PUT,
+        &path,
+        is_thorough.then_some("check=true"),
+        json!(settings).to_string(),
+    );
     // A failed call has no definitions, so the settings that were hidden in the form count as secret.
     let answer = call.await.map_err(|problem| {
         let secrets = Secrets::of(&settings, |name| draft.hides(name));
@@ -116,12 +152,22 @@ async fn validate(
 }
 
 fn secrets(settings: &Settings, validation: &Value) -> Secrets {
-    let definitions = || items(&validation["configs"]).iter().map(|it| &it["definition"]);
-    Secrets::of(settings, |name| definitions().any(|it| it["name"] == name && it["type"] == "PASSWORD"))
+    let definitions = || {
+        items(&validation["configs"])
+            .iter()
+            .map(|it| &it["definition"])
+    };
+    Secrets::of(settings, |name| {
+        definitions().any(|it| it["name"] == name && it["type"] == "PASSWORD")
+    })
 }
 
 fn without_findings(mut validation: Value) -> Value {
-    let configs = validation.get_mut("configs").and_then(Value::as_array_mut).into_iter().flatten();
+    let configs = validation
+        .get_mut("configs")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten();
     for value in configs.filter_map(|it| it.get_mut("value")?.as_object_mut()) {
         value.retain(|name, _| name != "errors" && name != "warnings");
     }
@@ -129,8 +175,16 @@ fn without_findings(mut validation: Value) -> Value {
 }
 
 async fn plugins(connect: &Connect) -> Result<Page> {
-    let plugins = connect.call(Method::GET, &["connector-plugins"], None).await?;
-    let of = |kind: &str| cards(items(&plugins).iter().filter(|plugin| plugin["type"] == kind));
+    let plugins = connect
+        .call(Method::GET, &["connector-plugins"], None)
+        .await?;
+    let of = |kind: &str| {
+        cards(
+            items(&plugins)
+                .iter()
+                .filter(|plugin| plugin["type"] == kind),
+        )
+    };
     let body = html! { (section("Sources write to topics", of("source"))) (section("Sinks read from topics", of("sink"))) };
     Ok(Page::new("New connector", body))
 }
@@ -157,8 +211,16 @@ pub(super) fn short_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class)
 }
 
-fn verdict(fields: &[Field<'_>], validation: &Value, is_thorough: bool, secrets: &Secrets) -> Markup {
-    let wrong: Vec<_> = fields.iter().filter(|field| !field.errors.is_empty()).collect();
+fn verdict(
+    fields: &[Field<'_>],
+    validation: &Value,
+    is_thorough: bool,
+    secrets: &Secrets,
+) -> Markup {
+    let wrong: Vec<_> = fields
+        .iter()
+        .filter(|field| !field.errors.is_empty())
+        .collect();
     let problems = items(&validation["problems"]);
     html! {
         @if !wrong.is_empty() {
@@ -182,7 +244,10 @@ fn verdict(fields: &[Field<'_>], validation: &Value, is_thorough: bool, secrets:
 
 fn settings_form(draft: &Draft, fields: &[Field<'_>], verdict: Markup) -> Markup {
     let (own, back) = match &draft.name {
-        Some(name) => (path(&["connectors", name, "edit"]), path(&["connectors", name])),
+        Some(name) => (
+            path(&["connectors", name, "edit"]),
+            path(&["connectors", name]),
+        ),
         None => ("/new-connector".to_owned(), "/connectors".to_owned()),
     };
     html! {

@@ -10,7 +10,14 @@ use crate::text::{cut, plural};
 const MAIN: &str = "Main settings";
 const UNDEFINED: &str = "Other settings";
 /// Parts of the names of settings whose values have several lines.
-const LONG_TEXTS: [&str; 6] = ["query", "statement", "certificate", "private.key", "keystore.key", ".json"];
+const LONG_TEXTS: [&str; 6] = [
+    "query",
+    "statement",
+    "certificate",
+    "private.key",
+    "keystore.key",
+    ".json",
+];
 
 pub(super) struct Field<'a> {
     pub(super) name: &'a str,
@@ -24,14 +31,21 @@ pub(super) struct Field<'a> {
 }
 
 /// Returns a field for each setting that is defined, has a finding, or has a value.
-pub(super) fn fields<'a>(draft: &'a Draft, validation: &'a Value, secrets: &Secrets) -> Vec<Field<'a>> {
+pub(super) fn fields<'a>(
+    draft: &'a Draft,
+    validation: &'a Value,
+    secrets: &Secrets,
+) -> Vec<Field<'a>> {
     let mut fields: Vec<Field<'a>> = Vec::new();
-    let found = items(&validation["configs"]).iter().map(|it| (text(&it["value"]["name"]), it));
+    let found = items(&validation["configs"])
+        .iter()
+        .map(|it| (text(&it["value"]["name"]), it));
     for (name, config) in found.chain(draft.typed.keys().map(|name| (&**name, &Value::Null))) {
         // A new form is not scolded for what nobody has filled in yet.
         let messages = |kind: &str| {
-            let all =
-                items(&config["value"][kind]).iter().filter(|_| draft.is_posted || draft.name.is_some());
+            let all = items(&config["value"][kind])
+                .iter()
+                .filter(|_| draft.is_posted || draft.name.is_some());
             Vec::from_iter(all.map(|it| cut(&secrets.redact(text(it)), 2000).into_owned()))
         };
         if let Some(known) = fields.iter_mut().find(|field| field.name == name) {
@@ -41,7 +55,8 @@ pub(super) fn fields<'a>(draft: &'a Draft, validation: &'a Value, secrets: &Secr
         let (definition, typed) = (&config["definition"], draft.typed.get(name));
         let is_fixed = name == CLASS || name == "name" && draft.name.is_some();
         // Converters require this setting, and the worker supplies it.
-        let is_offered = config["value"]["visible"] != false && !name.ends_with(".converter.converter.type");
+        let is_offered =
+            config["value"]["visible"] != false && !name.ends_with(".converter.converter.type");
         let has_value = typed.is_some_and(|it| !it.is_empty() || draft.is_stored(name));
         let mut errors = messages("errors");
         // A value that does not parse is reported once more, as a missing one.
@@ -51,7 +66,10 @@ pub(super) fn fields<'a>(draft: &'a Draft, validation: &'a Value, secrets: &Secr
             errors,
             warnings: messages("warnings"),
             definition,
-            recommended: items(&config["value"]["recommended_values"]).iter().map(text).collect(),
+            recommended: items(&config["value"]["recommended_values"])
+                .iter()
+                .map(text)
+                .collect(),
             typed: typed.map_or("", String::as_str),
             is_shown: !is_fixed && (has_value || definition.is_object() && is_offered),
         });
@@ -81,11 +99,19 @@ pub(super) fn groups(fields: &[Field<'_>]) -> Markup {
 
 impl Field<'_> {
     fn group(&self) -> &str {
-        let is_nested = ["transforms.", "predicates."].iter().any(|prefix| self.name.starts_with(prefix));
-        let own_name = ["database.", "connection."].iter().find_map(|prefix| self.name.strip_prefix(prefix));
-        let is_login = matches!(own_name.unwrap_or(self.name), "user" | "username" | "password");
-        let is_important =
-            is_login || self.definition["required"] == true || self.definition["importance"] == "HIGH";
+        let is_nested = ["transforms.", "predicates."]
+            .iter()
+            .any(|prefix| self.name.starts_with(prefix));
+        let own_name = ["database.", "connection."]
+            .iter()
+            .find_map(|prefix| self.name.strip_prefix(prefix));
+        let is_login = matches!(
+            own_name.unwrap_or(self.name),
+            "user" | "username" | "password"
+        );
+        let is_important = is_login
+            || self.definition["required"] == true
+            || self.definition["importance"] == "HIGH";
         match text(&self.definition["group"]) {
             _ if self.name.contains(".converter.") => "Converters",
             _ if is_important && !is_nested => MAIN,
@@ -111,16 +137,27 @@ impl Field<'_> {
     }
 
     fn input(&self) -> Markup {
-        let (name, kind) = (format!("{PREFIX}{}", self.name), text(&self.definition["type"]));
-        let default =
-            Some(text(&self.definition["default_value"])).filter(|it| !it.is_empty() && *it != HIDDEN);
+        let (name, kind) = (
+            format!("{PREFIX}{}", self.name),
+            text(&self.definition["type"]),
+        );
+        let default = Some(text(&self.definition["default_value"]))
+            .filter(|it| !it.is_empty() && *it != HIDDEN);
         let is_long = self.typed.contains(['\n', '\r'])
             || matches!(kind, "STRING" | "PASSWORD")
                 && LONG_TEXTS.iter().any(|part| self.name.ends_with(part));
-        let choices = if kind == "BOOLEAN" { vec!["true", "false"] } else { self.recommended.clone() };
-        let (invalid, list) = ((!self.errors.is_empty()).then_some("true"), format!("choices.{}", self.name));
+        let choices = if kind == "BOOLEAN" {
+            vec!["true", "false"]
+        } else {
+            self.recommended.clone()
+        };
+        let (invalid, list) = (
+            (!self.errors.is_empty()).then_some("true"),
+            format!("choices.{}", self.name),
+        );
         // A URL counts as a password since it may hold one, but nobody can type it blindly.
-        let is_obscured = kind == "PASSWORD" && !self.name.ends_with(".url") && !self.name.ends_with(".uri");
+        let is_obscured =
+            kind == "PASSWORD" && !self.name.ends_with(".url") && !self.name.ends_with(".uri");
         html! {
             @if is_long {
                 textarea name=(name) rows="3" placeholder=[default] aria-invalid=[invalid] spellcheck="false" {

@@ -31,7 +31,11 @@ use crate::view::table::{cells, table};
 use crate::view::{Page, Tone, badge, empty, facts, form, link, live, section, tabs};
 use crate::visit::Visit;
 
-const TABS: [(&str, &str); 3] = [("", "Status"), ("offsets", "Offsets"), ("dead-letters", "Dead letters")];
+const TABS: [(&str, &str); 3] = [
+    ("", "Status"),
+    ("offsets", "Offsets"),
+    ("dead-letters", "Dead letters"),
+];
 const ERRORS_SHOWN_MAX: usize = 5;
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 
@@ -50,11 +54,20 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             "Name a worker with " code { "klamm console --connect URL" } " or the setting "
             code { "klamm.console.connect.url" } "."
         };
-        return Ok(Page::new("Connectors", empty("No Connect cluster is configured", advice)));
+        return Ok(Page::new(
+            "Connectors",
+            empty("No Connect cluster is configured", advice),
+        ));
     }
     let connect = visit.connect(AclOperation::Describe).await?;
-    let answer = connect.call(Method::GET, &["connectors"], Some("expand=status")).await?;
-    let all = answer.as_object().into_iter().flatten().map(|(name, it)| (name, &it["status"]));
+    let answer = connect
+        .call(Method::GET, &["connectors"], Some("expand=status"))
+        .await?;
+    let all = answer
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, it)| (name, &it["status"]));
     let mut all: Vec<_> = all.filter(|(name, _)| visit.fields.selects(name)).collect();
     all.sort_by_key(|(name, _)| *name);
     let table = Listing::new(visit, &all)
@@ -68,7 +81,10 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .column(Number("Running tasks"), |(_, status)| running(status))
         .by("tasks", |(_, status)| tasks_in("RUNNING", status))
         .first_by("state")
-        .or(empty("No connectors yet", html! { a.changes href="/new-connector" { "Create one" } }));
+        .or(empty(
+            "No connectors yet",
+            html! { a.changes href="/new-connector" { "Create one" } },
+        ));
     let filter = form::filter(&visit.fields, "Part of a name", html! {});
     let actions = html! { a.button.primary.changes href="/new-connector" { "Create connector" } };
     Ok(Page::new("Connectors", html! { (filter) (live("connectors", table)) }).actions(actions))
@@ -81,7 +97,11 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
     let body = match tab {
         "offsets" => offsets::show(&connector).await,
         "dead-letters" => dead_letters::show(&connector).await,
-        _ => connector.overview(changes.contains(&AclOperation::Alter)).await,
+        _ => {
+            connector
+                .overview(changes.contains(&AclOperation::Alter))
+                .await
+        }
     };
     let class = text(&connector.config["connector.class"]);
     let base = path(&["connectors", name]);
@@ -105,20 +125,35 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         }
     };
     let problem = body.as_ref().err().cloned();
-    Ok(Page { head, actions, problem, ..Page::new(name, body.unwrap_or_default()) })
+    Ok(Page {
+        head,
+        actions,
+        problem,
+        ..Page::new(name, body.unwrap_or_default())
+    })
 }
 
 pub(super) async fn change(visit: &Visit, name: &str) -> Result<String> {
     let wanted = visit.fields.get("do");
-    let needed = if wanted == "delete" { AclOperation::Delete } else { AclOperation::Alter };
+    let needed = if wanted == "delete" {
+        AclOperation::Delete
+    } else {
+        AclOperation::Alter
+    };
     let connect = visit.connector(needed, name).await?;
     visit.record("do", wanted);
     let (method, call, query) = match wanted {
         call @ ("pause" | "resume" | "stop") => (Method::PUT, call, None),
         "restart" => (Method::POST, "restart", Some("includeTasks=true")),
-        "retry" => (Method::POST, "restart", Some("includeTasks=true&onlyFailed=true")),
+        "retry" => (
+            Method::POST,
+            "restart",
+            Some("includeTasks=true&onlyFailed=true"),
+        ),
         "delete" => {
-            connect.call(Method::DELETE, &["connectors", name], None).await?;
+            connect
+                .call(Method::DELETE, &["connectors", name], None)
+                .await?;
             return Ok(done(&["connectors"], "deleted"));
         }
         _ => {
@@ -127,23 +162,38 @@ pub(super) async fn change(visit: &Visit, name: &str) -> Result<String> {
             ));
         }
     };
-    connect.call(method, &["connectors", name, call], query).await?;
+    connect
+        .call(method, &["connectors", name, call], query)
+        .await?;
     let tab = (visit.fields.has("offsets")).then_some("offsets");
-    Ok(done(&Vec::from_iter(["connectors", name].into_iter().chain(tab)), "requested"))
+    Ok(done(
+        &Vec::from_iter(["connectors", name].into_iter().chain(tab)),
+        "requested",
+    ))
 }
 
 impl<'a> Connector<'a> {
     async fn of(visit: &'a Visit, name: &'a str, needed: AclOperation) -> Result<Self> {
         let connect = visit.connector(needed, name).await?;
         let (config, secrets) = connect.settings(name).await?;
-        let status = match connect.call(Method::GET, &["connectors", name, "status"], None).await {
+        let status = match connect
+            .call(Method::GET, &["connectors", name, "status"], None)
+            .await
+        {
             // A new connector has no status until a worker has taken it.
             Err(problem) if problem.status == 404 => {
                 serde_json::json!({"connector": {"state": "UNASSIGNED"}})
             }
             status => status?,
         };
-        Ok(Self { visit, connect, name, status, config, secrets })
+        Ok(Self {
+            visit,
+            connect,
+            name,
+            status,
+            config,
+            secrets,
+        })
     }
 
     fn is_sink(&self) -> bool {
@@ -155,8 +205,12 @@ impl<'a> Connector<'a> {
     ///
     /// If the page has such data and shows it, this writes the audit line for the masks that it sees through.
     async fn is_masked(&self, has_data: bool) -> Result<bool> {
-        let (sight, topics) = (Sight::of(self.visit).await?, named_topics(&self.config, "topics"));
-        let is_known = self.is_sink() && !topics.is_empty() && !text(&self.config["topics"]).contains("${");
+        let (sight, topics) = (
+            Sight::of(self.visit).await?,
+            named_topics(&self.config, "topics"),
+        );
+        let is_known =
+            self.is_sink() && !topics.is_empty() && !text(&self.config["topics"]).contains("${");
         let is_masked = match is_known {
             true => topics.iter().any(|topic| !sight.of_topic(topic).is_empty()),
             false => !sight.hidden().is_empty(),
@@ -171,11 +225,18 @@ impl<'a> Connector<'a> {
         let status = &self.status;
         let tasks = Listing::new(self.visit, items(&status["tasks"]))
             .column(Short("Task"), |task| format!("Task {}", task["id"]))
-            .column(Short("State"), |task| state(named_state(text(&task["state"]))))
+            .column(Short("State"), |task| {
+                state(named_state(text(&task["state"])))
+            })
             .column(Long("Worker"), |task| text(&task["worker_id"]))
-            .or(empty("No tasks", "The connector is stopped, or has not asked for any."));
+            .or(empty(
+                "No tasks",
+                "The connector is stopped, or has not asked for any.",
+            ));
         let rows = self.secrets.shown().iter().map(|(name, shown)| {
-            let value = Some(text(&self.config[name])).filter(|stored| is_reference(stored)).unwrap_or(shown);
+            let value = Some(text(&self.config[name]))
+                .filter(|stored| is_reference(stored))
+                .unwrap_or(shown);
             cells![name, html! { code { (cut(value, 4000)) } }]
         });
         let has_messages = self.errors(true).0.contains(MASKED);
@@ -201,20 +262,34 @@ impl<'a> Connector<'a> {
     /// Returns the record that a trace of Klamm's worker names. This is shown even where the trace is masked, so
     /// nothing passes but two numbers and a topic that the settings name or leave open.
     fn failed_record(&self, trace: &str) -> Option<(TopicPartition, i64)> {
-        let (offset, rest) = trace.rsplit_once("the record at offset ")?.1.split_once(" of ")?;
+        let (offset, rest) = trace
+            .rsplit_once("the record at offset ")?
+            .1
+            .split_once(" of ")?;
         let (topic, partition) = rest.split_once(" cannot be ")?.0.rsplit_once('-')?;
         let is_valid = topic.len() <= TOPIC_NAME_BYTES_MAX
-            && topic.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+            && topic
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
         let topics = named_topics(&self.config, "topics");
-        let is_read = self.is_sink() && (topics.is_empty() || topics.iter().any(|name| name == topic));
-        (is_valid && is_read)
-            .then_some((TopicPartition::new(topic, partition.parse().ok()?), offset.parse().ok()?))
+        let is_read =
+            self.is_sink() && (topics.is_empty() || topics.iter().any(|name| name == topic));
+        (is_valid && is_read).then_some((
+            TopicPartition::new(topic, partition.parse().ok()?),
+            offset.parse().ok()?,
+        ))
     }
 
     fn errors(&self, is_masked: bool) -> Markup {
-        let parts = || [&self.status["connector"]].into_iter().chain(items(&self.status["tasks"]));
+        let parts = || {
+            [&self.status["connector"]]
+                .into_iter()
+                .chain(items(&self.status["tasks"]))
+        };
         let shown = |message: &Value| match is_masked {
-            true => format!("{MASKED} The message can quote records whose fields are masked for you."),
+            true => {
+                format!("{MASKED} The message can quote records whose fields are masked for you.")
+            }
             false => cut(&self.secrets.redact(text(message)), SHOWN_BYTES_MAX).into_owned(),
         };
         html! {
@@ -241,7 +316,9 @@ impl<'a> Connector<'a> {
 
 /// Returns whether a value only names the place of a secret, as `${file:/etc/db.properties:password}` does.
 fn is_reference(value: &str) -> bool {
-    let inner = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+    let inner = value
+        .strip_prefix("${")
+        .and_then(|rest| rest.strip_suffix('}'));
     inner.is_some_and(|inner| inner.contains(':') && !inner.contains('}'))
 }
 
@@ -250,13 +327,18 @@ fn controls(status: &Value) -> Vec<(&'static str, &'static str)> {
     let state = text(&status["connector"]["state"]);
     let is_halted = matches!(state, "PAUSED" | "STOPPED");
     let all = [
-        (state == "FAILED" || tasks_in("FAILED", status) > 0, ("retry", "Restart failed")),
+        (
+            state == "FAILED" || tasks_in("FAILED", status) > 0,
+            ("retry", "Restart failed"),
+        ),
         (is_halted, ("resume", "Resume")),
         (!is_halted, ("pause", "Pause")),
         (state != "STOPPED", ("stop", "Stop")),
         (!is_halted, ("restart", "Restart all")),
     ];
-    all.into_iter().filter_map(|(applies, control)| applies.then_some(control)).collect()
+    all.into_iter()
+        .filter_map(|(applies, control)| applies.then_some(control))
+        .collect()
 }
 
 fn overall_state(status: &Value) -> Markup {
@@ -286,13 +368,27 @@ fn named_state(state: &str) -> (Tone, String) {
         "FAILED" => Tone::Bad,
         _ => Tone::Warning,
     };
-    (tone, state.chars().take(1).chain(state.to_lowercase().chars().skip(1)).collect())
+    (
+        tone,
+        state
+            .chars()
+            .take(1)
+            .chain(state.to_lowercase().chars().skip(1))
+            .collect(),
+    )
 }
 
 fn running(status: &Value) -> String {
-    format!("{} of {}", tasks_in("RUNNING", status), items(&status["tasks"]).len())
+    format!(
+        "{} of {}",
+        tasks_in("RUNNING", status),
+        items(&status["tasks"]).len()
+    )
 }
 
 fn tasks_in(state: &str, status: &Value) -> usize {
-    items(&status["tasks"]).iter().filter(|task| task["state"] == state).count()
+    items(&status["tasks"])
+        .iter()
+        .filter(|task| task["state"] == state)
+        .count()
 }

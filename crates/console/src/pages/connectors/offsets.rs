@@ -22,13 +22,18 @@ use crate::visit::Visit;
 
 pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     if !connector.is_sink() && connector.is_masked(true).await? {
-        return Ok(empty(MASKED, "A source's offsets can hold values of fields that are masked for you."));
+        return Ok(empty(
+            MASKED,
+            "A source's offsets can hold values of fields that are masked for you.",
+        ));
     }
     let mut all = stored(connector).await?;
     all.sort_by_cached_key(|it| (partition_of(it), it["partition"].to_string()));
     let is_stopped = connector.status["connector"]["state"] == "STOPPED";
-    let (page, nothing) =
-        (Paged::new(connector.visit, &all), empty("No offsets", "The connector has committed none."));
+    let (page, nothing) = (
+        Paged::new(connector.visit, &all),
+        empty("No offsets", "The connector has committed none."),
+    );
     let table = if connector.is_sink() {
         sink_table(connector, &page, nothing, is_stopped).await
     } else {
@@ -48,8 +53,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
             }
         }
     };
-    let question =
-        "Forget all offsets? When it resumes, the connector starts from scratch and may repeat all its data.";
+    let question = "Forget all offsets? When it resumes, the connector starts from scratch and may repeat all its data.";
     Ok(match is_stopped {
         true => html! {
             div.actions.changes {
@@ -67,8 +71,12 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
 
 pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
     let connector = Connector::of(visit, name, AclOperation::Alter).await?;
-    let (path, next) = (["connectors", name, "offsets"], done(&["connectors", name, "offsets"], "saved"));
-    let redacted = |problem: Problem| Problem::new(problem.status, connector.secrets.redact(&problem.text));
+    let (path, next) = (
+        ["connectors", name, "offsets"],
+        done(&["connectors", name, "offsets"], "saved"),
+    );
+    let redacted =
+        |problem: Problem| Problem::new(problem.status, connector.secrets.redact(&problem.text));
     if visit.fields.has("reset") {
         visit.record("reset", "all");
         return connector
@@ -80,10 +88,16 @@ pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
     }
     // The form names the partition by a hash, since a source's partition may hold a secret.
     let all = stored(&connector).await?;
-    let stored = all.iter().find(|it| fingerprint(&it["partition"]) == visit.fields.get("partition"));
-    let stored = stored.ok_or_else(|| Problem::invalid("The connector has no offset of this partition."))?;
+    let stored = all
+        .iter()
+        .find(|it| fingerprint(&it["partition"]) == visit.fields.get("partition"));
+    let stored =
+        stored.ok_or_else(|| Problem::invalid("The connector has no offset of this partition."))?;
     let offset = if connector.is_sink() {
-        let offset = visit.fields.number::<i64>("offset")?.filter(|offset| *offset >= 0);
+        let offset = visit
+            .fields
+            .number::<i64>("offset")?
+            .filter(|offset| *offset >= 0);
         let offset = offset.ok_or_else(|| Problem::invalid("Fill in an offset of 0 or more."))?;
         visit.record("partition", partition_of(stored));
         visit.record("offset", offset);
@@ -91,15 +105,31 @@ pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
     } else {
         // The text goes on as it was typed, so that its numbers keep their digits.
         let json = serde_json::from_str::<&RawValue>(visit.fields.get("offset"));
-        json.map_err(|error| Problem::invalid(format!("The offset is not JSON: {error}.")))?.get().to_owned()
+        json.map_err(|error| Problem::invalid(format!("The offset is not JSON: {error}.")))?
+            .get()
+            .to_owned()
     };
-    let body = format!(r#"{{"offsets":[{{"partition":{},"offset":{offset}}}]}}"#, stored["partition"]);
-    connector.connect.send(Method::PATCH, &path, None, body).await.map(|_| next).map_err(redacted)
+    let body = format!(
+        r#"{{"offsets":[{{"partition":{},"offset":{offset}}}]}}"#,
+        stored["partition"]
+    );
+    connector
+        .connect
+        .send(Method::PATCH, &path, None, body)
+        .await
+        .map(|_| next)
+        .map_err(redacted)
 }
 
 async fn stored(connector: &Connector<'_>) -> Result<Vec<Value>> {
-    let answer =
-        connector.connect.call(Method::GET, &["connectors", connector.name, "offsets"], None).await?;
+    let answer = connector
+        .connect
+        .call(
+            Method::GET,
+            &["connectors", connector.name, "offsets"],
+            None,
+        )
+        .await?;
     Ok(items(&answer["offsets"]).to_vec())
 }
 
@@ -111,9 +141,13 @@ async fn sink_table(
 ) -> Markup {
     let partitions: Vec<_> = page.items.iter().map(partition_of).collect();
     // The lag is unknown to a visitor who may not describe the topics.
-    let ends = list_offsets(&connector.visit.cluster.admin, &partitions, OffsetSpec::Latest)
-        .await
-        .unwrap_or_default();
+    let ends = list_offsets(
+        &connector.visit.cluster.admin,
+        &partitions,
+        OffsetSpec::Latest,
+    )
+    .await
+    .unwrap_or_default();
     page.table([Long("Topic"), Number("Partition"), Number("Next offset"), Number("Lag"), Action], nothing, |it| {
         let (name, offset) = (partition_of(it), it["offset"]["kafka_offset"].as_i64());
         let field = html! { label { "Next offset of " (name) input name="offset" value=[offset] inputmode="numeric"; } };
@@ -136,6 +170,8 @@ fn editor(stored: &Value, is_offered: bool, field: Markup) -> Markup {
 }
 
 fn partition_of(stored: &Value) -> TopicPartition {
-    let index = stored["partition"]["kafka_partition"].as_i64().unwrap_or_default();
+    let index = stored["partition"]["kafka_partition"]
+        .as_i64()
+        .unwrap_or_default();
     TopicPartition::new(text(&stored["partition"]["kafka_topic"]), index as i32)
 }

@@ -36,11 +36,18 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             "Name one with " code { "klamm console --registry URL" } " or the setting "
             code { "klamm.console.registry.url" } "."
         };
-        return Ok(Page::new("Schemas", empty("No schema registry is configured", advice)));
+        return Ok(Page::new(
+            "Schemas",
+            empty("No schema registry is configured", advice),
+        ));
     }
     let registry = Registry::of(visit, AclOperation::Describe).await?;
     let answer = registry.get(&["subjects"], "").await?;
-    let mut names: Vec<_> = items(&answer).iter().map(text).filter(|it| visit.fields.selects(it)).collect();
+    let mut names: Vec<_> = items(&answer)
+        .iter()
+        .map(text)
+        .filter(|it| visit.fields.selects(it))
+        .collect();
     // Each subject costs two calls, so only those of this page are asked about.
     names.sort_by_key(|name| name.to_lowercase());
     if visit.fields.get("sort") == "-name" {
@@ -48,7 +55,10 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     }
     let shown = Paged::new(visit, &names).items;
     let calls: Vec<_> = shown.iter().map(|name| registry.summary(name)).collect();
-    let summaries: Vec<_> = stream::iter(calls).buffered(REGISTRY_CALLS_MAX).collect().await;
+    let summaries: Vec<_> = stream::iter(calls)
+        .buffered(REGISTRY_CALLS_MAX)
+        .collect()
+        .await;
     let of = |name: &str, member: &str| match shown
         .iter()
         .position(|it| *it == name)
@@ -68,7 +78,10 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .column(Number("Id"), |name| of(name, "id"))
         .minor()
         .first_by("name")
-        .or(empty("No schemas yet", "Serializers register theirs with their first record."));
+        .or(empty(
+            "No schemas yet",
+            "Serializers register theirs with their first record.",
+        ));
     let body = html! { (form::filter(&visit.fields, "Part of a subject", html! {})) (table) };
     let actions = html! { a.button.primary.changes href="/new-schema" { "Register schema" } };
     Ok(Page::new("Schemas", body).actions(actions))
@@ -76,12 +89,22 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
 /// Returns the subjects that the visitor may see; `None` unless the registry checks the visitor's own rights.
 pub(super) async fn guarded_subjects(visit: &Visit) -> Result<Option<Vec<String>>> {
-    let Some(client) = visit.registry() else { return Ok(None) };
-    if !patiently(client.identifies_caller()).await?.map_err(problem)? {
+    let Some(client) = visit.registry() else {
+        return Ok(None);
+    };
+    if !patiently(client.identifies_caller())
+        .await?
+        .map_err(problem)?
+    {
         return Ok(None);
     }
     let answer = Registry(client).get(&["subjects"], "").await?;
-    Ok(Some(items(&answer).iter().map(|name| text(name).to_owned()).collect()))
+    Ok(Some(
+        items(&answer)
+            .iter()
+            .map(|name| text(name).to_owned())
+            .collect(),
+    ))
 }
 
 /// Names the schema of a key or value, with a link to its version. `expected` is the usual subject, which is
@@ -91,13 +114,26 @@ pub(super) async fn of_record(visit: &Visit, id: SchemaId, expected: &str) -> Ma
         let registry = Registry(visit.registry()?);
         let number = match id {
             SchemaId::Id(number) => number.to_string(),
-            guid => registry.get(&["schemas", "guids", &guid.to_string(), "ids"], "").await.ok()?[0]["id"]
+            guid => registry
+                .get(&["schemas", "guids", &guid.to_string(), "ids"], "")
+                .await
+                .ok()?[0]["id"]
                 .to_string(),
         };
-        registry.get(&["schemas", "ids", &number, "versions"], "deleted=true").await.ok()
+        registry
+            .get(&["schemas", "ids", &number, "versions"], "deleted=true")
+            .await
+            .ok()
     };
-    let versions = timeout(CALL_TIMEOUT / 4, versions).await.ok().flatten().unwrap_or_default();
-    let version = items(&versions).iter().find(|it| it["subject"] == expected).or(items(&versions).first());
+    let versions = timeout(CALL_TIMEOUT / 4, versions)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default();
+    let version = items(&versions)
+        .iter()
+        .find(|it| it["subject"] == expected)
+        .or(items(&versions).first());
     html! {
         span {
             "schema " (id)
@@ -110,13 +146,17 @@ impl Registry {
     async fn of(visit: &Visit, needed: AclOperation) -> Result<Self> {
         let client = visit.registry();
         let decides = match &client {
-            Some(client) => patiently(client.identifies_caller()).await?.map_err(problem)?,
+            Some(client) => patiently(client.identifies_caller())
+                .await?
+                .map_err(problem)?,
             None => false,
         };
         if !decides {
             visit.require(needed).await?;
         }
-        client.map(Self).ok_or_else(|| Problem::missing("No schema registry is configured."))
+        client
+            .map(Self)
+            .ok_or_else(|| Problem::missing("No schema registry is configured."))
     }
 
     async fn get(&self, path: &[&str], query: &str) -> Result<Value> {
@@ -133,18 +173,24 @@ impl Registry {
 
     async fn call(&self, method: &str, path: &[&str], query: &str, body: Value) -> Result<Value> {
         // A URL drops such segments, and the call would then mean the whole registry.
-        if path
-            .iter()
-            .any(|segment| matches!(*segment, "" | "." | "..") || segment.contains(char::is_control))
-        {
-            return Err(Problem::invalid("The registry's REST API has no address for this name."));
+        if path.iter().any(|segment| {
+            matches!(*segment, "" | "." | "..") || segment.contains(char::is_control)
+        }) {
+            return Err(Problem::invalid(
+                "The registry's REST API has no address for this name.",
+            ));
         }
-        patiently(self.0.request(method, path, query, body)).await?.map_err(problem)
+        patiently(self.0.request(method, path, query, body))
+            .await?
+            .map_err(problem)
     }
 
     /// Returns the latest version with a subject's own level. It lacks what the visitor may not read.
     async fn summary(&self, subject: &str) -> Value {
-        let latest = self.get(&["subjects", subject, "versions", "latest"], "").await.unwrap_or_default();
+        let latest = self
+            .get(&["subjects", subject, "versions", "latest"], "")
+            .await
+            .unwrap_or_default();
         let config = self.find(&["config", subject], "").await;
         serde_json::json!({
             "format": schema(&latest).ok().map(|it| format_name(&it.schema_type).to_owned()),
@@ -162,7 +208,9 @@ async fn patiently<T>(call: impl Future<Output = T>) -> Result<T> {
 }
 
 fn problem(error: Error) -> Problem {
-    let Error::Refused { code, message } = &error else { return error.into() };
+    let Error::Refused { code, message } = &error else {
+        return error.into();
+    };
     // Confluent's codes are a status and two further digits.
     match if *code < 1000 { *code } else { code / 100 } {
         401 | 403 => error.into(),
@@ -173,7 +221,10 @@ fn problem(error: Error) -> Problem {
 }
 
 fn schema(version: &Value) -> Result<Schema> {
-    let schema = version.is_object().then(|| serde_json::from_value(version.clone()).ok()).flatten();
+    let schema = version
+        .is_object()
+        .then(|| serde_json::from_value(version.clone()).ok())
+        .flatten();
     schema.ok_or_else(|| Problem::unavailable("The registry's answer is no schema."))
 }
 
@@ -193,8 +244,14 @@ fn laid_out(schema: &Schema) -> String {
 
 /// Returns all that belongs to a schema's identity, as lines for a diff.
 fn compared(schema: &Schema) -> String {
-    let references = schema.references.iter().map(|it| format!("\nreference {}", register::line(it)));
-    let metadata = schema.metadata.iter().map(|it| format!("\nmetadata {:#}", serde_json::json!(it)));
+    let references = schema
+        .references
+        .iter()
+        .map(|it| format!("\nreference {}", register::line(it)));
+    let metadata = schema
+        .metadata
+        .iter()
+        .map(|it| format!("\nmetadata {:#}", serde_json::json!(it)));
     let rules = schema.rule_set.iter().map(|it| format!("\nrules {it:#}"));
     [laid_out(schema).trim_end().to_owned()]
         .into_iter()

@@ -15,18 +15,35 @@ use crate::view::diff::diff;
 use crate::view::{Page, form, section};
 use crate::visit::Visit;
 
-const FORMATS: [(&str, &str); 3] = [("AVRO", "Avro"), ("PROTOBUF", "Protobuf"), ("JSON", "JSON Schema")];
+const FORMATS: [(&str, &str); 3] = [
+    ("AVRO", "Avro"),
+    ("PROTOBUF", "Protobuf"),
+    ("JSON", "JSON Schema"),
+];
 
 /// The form for a subject that exists begins with its latest version.
 pub(crate) async fn show(visit: &Visit) -> Result<Page> {
-    let (registry, subject) =
-        (Registry::of(visit, AclOperation::Describe).await?, visit.fields.get("subject"));
+    let (registry, subject) = (
+        Registry::of(visit, AclOperation::Describe).await?,
+        visit.fields.get("subject"),
+    );
     let is_fresh = !subject.is_empty() && !visit.fields.contains("schema");
-    let latest = if is_fresh { latest(&registry, subject).await? } else { None };
-    let Some((_, latest)) = latest else { return Ok(page(&visit.fields, html! {})) };
+    let latest = if is_fresh {
+        latest(&registry, subject).await?
+    } else {
+        None
+    };
+    let Some((_, latest)) = latest else {
+        return Ok(page(&visit.fields, html! {}));
+    };
     let references = Vec::from_iter(latest.references.iter().map(line)).join("\n");
     let (format, text) = (latest.schema_type.to_string(), laid_out(&latest));
-    let pairs = [("subject", subject), ("format", &format), ("schema", &text), ("references", &references)];
+    let pairs = [
+        ("subject", subject),
+        ("format", &format),
+        ("schema", &text),
+        ("references", &references),
+    ];
     Ok(page(&Fields::of(&pairs), html! {}))
 }
 
@@ -34,7 +51,10 @@ pub(crate) async fn check(visit: &Visit) -> Result<Page> {
     let registry = Registry::of(visit, AclOperation::Describe).await?;
     Ok(match verdict(visit, &registry).await {
         Ok(verdict) => page(&visit.fields, verdict),
-        Err(problem) => Page { problem: Some(problem), ..page(&visit.fields, html! {}) },
+        Err(problem) => Page {
+            problem: Some(problem),
+            ..page(&visit.fields, html! {})
+        },
     })
 }
 
@@ -42,27 +62,49 @@ pub(crate) async fn register(visit: &Visit) -> Result<String> {
     let registry = Registry::of(visit, AclOperation::Alter).await?;
     let (subject, schema) = (visit.fields.required("subject")?, posted(&visit.fields)?);
     visit.record("subject", subject);
-    let answer = registry.call("POST", &["subjects", subject, "versions"], "", json!(schema)).await?;
+    let answer = registry
+        .call(
+            "POST",
+            &["subjects", subject, "versions"],
+            "",
+            json!(schema),
+        )
+        .await?;
     visit.record("id", &answer["id"]);
     // An earlier version may have this schema. Older registries do not name the version.
-    let version = answer["version"].as_i64().map(|number| format!("&version={number}")).unwrap_or_default();
-    Ok(format!("{}?done=registered{version}", path(&["schemas", subject])))
+    let version = answer["version"]
+        .as_i64()
+        .map(|number| format!("&version={number}"))
+        .unwrap_or_default();
+    Ok(format!(
+        "{}?done=registered{version}",
+        path(&["schemas", subject])
+    ))
 }
 
 /// Returns a reference as the form has it.
 pub(super) fn line(reference: &Reference) -> String {
-    format!("{}={}:{}", reference.name, reference.subject, reference.version)
+    format!(
+        "{}={}:{}",
+        reference.name, reference.subject, reference.version
+    )
 }
 
 async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
     let (subject, new) = (visit.fields.required("subject")?, posted(&visit.fields)?);
     let path = ["compatibility", "subjects", subject, "versions"];
-    let answer = registry.call("POST", &path, "verbose=true", json!(new)).await?;
+    let answer = registry
+        .call("POST", &path, "verbose=true", json!(new))
+        .await?;
     let latest = latest(registry, subject).await?;
-    let same = registry.call("POST", &["subjects", subject], "", json!(new)).await.ok();
+    let same = registry
+        .call("POST", &["subjects", subject], "", json!(new))
+        .await
+        .ok();
     // The registry adds its settings and the whole old schema to the reasons; the diff shows more.
     let reasons = items(&answer["messages"]).iter().map(text);
-    let reasons = reasons.filter(|it| !it.starts_with("{oldSchema:") && !it.starts_with("{validateFields"));
+    let reasons =
+        reasons.filter(|it| !it.starts_with("{oldSchema:") && !it.starts_with("{validateFields"));
     Ok(html! {
         @if let Some(same) = same {
             p.notice.plain role="status" { "This schema is registered already: " (version_link(subject, &same["version"])) "." }
@@ -87,19 +129,33 @@ async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
 /// Returns the sentence in a reason such as `{errorType:'…', description:'…', additionalInfo:'…'}`.
 fn readable(reason: &str) -> String {
     if let Some(version) = reason.strip_prefix("{oldSchemaVersion: ") {
-        return format!("It was compared with version {}.", version.trim_end_matches('}'));
+        return format!(
+            "It was compared with version {}.",
+            version.trim_end_matches('}')
+        );
     }
-    let description = reason.split_once("description:").and_then(|(_, rest)| rest.get(1..));
-    let Some(description) = description else { return reason.to_owned() };
+    let description = reason
+        .split_once("description:")
+        .and_then(|(_, rest)| rest.get(1..));
+    let Some(description) = description else {
+        return reason.to_owned();
+    };
     match description.rsplit_once("', additionalInfo:'") {
         Some((sentence, more)) => format!("{sentence} ({})", more.trim_end_matches("'}")),
-        None => description.trim_end_matches("'}").trim_end_matches("\"}").to_owned(),
+        None => description
+            .trim_end_matches("'}")
+            .trim_end_matches("\"}")
+            .to_owned(),
     }
 }
 
 async fn latest(registry: &Registry, subject: &str) -> Result<Option<(Value, Schema)>> {
-    let latest = registry.find(&["subjects", subject, "versions", "latest"], "").await?;
-    latest.map(|it| Ok((it["version"].clone(), schema(&it)?))).transpose()
+    let latest = registry
+        .find(&["subjects", subject, "versions", "latest"], "")
+        .await?;
+    latest
+        .map(|it| Ok((it["version"].clone(), schema(&it)?)))
+        .transpose()
 }
 
 fn posted(fields: &Fields) -> Result<Schema> {
@@ -117,11 +173,18 @@ fn posted(fields: &Fields) -> Result<Schema> {
             version: version.trim().parse().ok()?,
         })
     };
-    let references: Option<_> = fields.pairs("references")?.into_iter().map(reference).collect();
-    let references =
-        references.ok_or_else(|| Problem::invalid("Write each reference as name=subject:version."))?;
+    let references: Option<_> = fields
+        .pairs("references")?
+        .into_iter()
+        .map(reference)
+        .collect();
+    let references = references
+        .ok_or_else(|| Problem::invalid("Write each reference as name=subject:version."))?;
     // Browsers send every line break as CRLF.
-    Ok(Schema { references, ..Schema::new(format, fields.required("schema")?.replace("\r\n", "\n")) })
+    Ok(Schema {
+        references,
+        ..Schema::new(format, fields.required("schema")?.replace("\r\n", "\n"))
+    })
 }
 
 fn page(fields: &Fields, verdict: Markup) -> Page {

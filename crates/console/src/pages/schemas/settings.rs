@@ -15,17 +15,34 @@ use crate::view::{Page, Tone, badge, form};
 use crate::visit::Visit;
 
 const LEVELS: [(&str, &str); 7] = [
-    ("BACKWARD", "A new schema reads the data of the latest one. Update consumers first."),
-    ("BACKWARD_TRANSITIVE", "A new schema reads the data of all earlier ones."),
-    ("FORWARD", "The latest schema reads the data of a new one. Update producers first."),
-    ("FORWARD_TRANSITIVE", "All earlier schemas read the data of a new one."),
+    (
+        "BACKWARD",
+        "A new schema reads the data of the latest one. Update consumers first.",
+    ),
+    (
+        "BACKWARD_TRANSITIVE",
+        "A new schema reads the data of all earlier ones.",
+    ),
+    (
+        "FORWARD",
+        "The latest schema reads the data of a new one. Update producers first.",
+    ),
+    (
+        "FORWARD_TRANSITIVE",
+        "All earlier schemas read the data of a new one.",
+    ),
     ("FULL", "Backward and forward, against the latest schema."),
-    ("FULL_TRANSITIVE", "Backward and forward, against all earlier schemas."),
+    (
+        "FULL_TRANSITIVE",
+        "Backward and forward, against all earlier schemas.",
+    ),
     ("NONE", "Nothing is checked."),
 ];
 /// The mode IMPORT deletes data when it is set, so the console does not offer it.
-const MODES: [(&str, &str); 2] =
-    [("READWRITE", "Schemas can be registered and deleted."), ("READONLY", "Every change is refused.")];
+const MODES: [(&str, &str); 2] = [
+    ("READWRITE", "Schemas can be registered and deleted."),
+    ("READONLY", "Every change is refused."),
+];
 
 pub(crate) async fn show(visit: &Visit) -> Result<Page> {
     let registry = Registry::of(visit, AclOperation::Describe).await?;
@@ -33,12 +50,17 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page> {
 }
 
 /// Without a subject these are the settings of all subjects that have none of their own.
-pub(super) async fn forms(visit: &Visit, registry: &Registry, subject: Option<&str>) -> Result<Markup> {
+pub(super) async fn forms(
+    visit: &Visit,
+    registry: &Registry,
+    subject: Option<&str>,
+) -> Result<Markup> {
     let (config, has_config) = read(registry, "config", subject).await?;
     let (mode, has_mode) = read(registry, "mode", subject).await?;
     let others = config.as_object().into_iter().flatten();
-    let others: Vec<_> =
-        others.filter(|(name, _)| !["compatibilityLevel", "normalize"].contains(&&***name)).collect();
+    let others: Vec<_> = others
+        .filter(|(name, _)| !["compatibilityLevel", "normalize"].contains(&&***name))
+        .collect();
     let head = |title: &str, is_own: bool| {
         html! { div.summary { h2 { (title) } @if !is_own { (badge(Tone::Plain, "Inherited")) } } }
     };
@@ -79,15 +101,31 @@ pub(super) async fn forms(visit: &Visit, registry: &Registry, subject: Option<&s
 }
 
 pub(crate) async fn change(visit: &Visit, subject: Option<&str>) -> Result<String> {
-    let (registry, fields) = (Registry::of(visit, AclOperation::Alter).await?, &visit.fields);
-    let call = async |method, setting, body| registry.call(method, &at(setting, subject), "", body).await;
+    let (registry, fields) = (
+        Registry::of(visit, AclOperation::Alter).await?,
+        &visit.fields,
+    );
+    let call =
+        async |method, setting, body| registry.call(method, &at(setting, subject), "", body).await;
     match (fields.get("save"), fields.get("inherit"), subject) {
         ("config", ..) => {
             let (level, normalizes) = (chosen(visit, "level", &LEVELS)?, fields.has("normalize"));
             visit.record("normalize", normalizes);
-            call("PUT", "config", json!({"compatibility": level, "normalize": normalizes})).await?
+            call(
+                "PUT",
+                "config",
+                json!({"compatibility": level, "normalize": normalizes}),
+            )
+            .await?
         }
-        ("mode", ..) => call("PUT", "mode", json!({"mode": chosen(visit, "mode", &MODES)?})).await?,
+        ("mode", ..) => {
+            call(
+                "PUT",
+                "mode",
+                json!({"mode": chosen(visit, "mode", &MODES)?}),
+            )
+            .await?
+        }
         (_, setting @ ("config" | "mode"), Some(_)) => {
             visit.record("inherit", setting);
             call("DELETE", setting, Value::Null).await?
@@ -95,9 +133,13 @@ pub(crate) async fn change(visit: &Visit, subject: Option<&str>) -> Result<Strin
         (.., Some(name)) if fields.has("delete") => {
             visit.record("delete", name);
             if fields.get("name").trim() != name.trim() {
-                return Err(Problem::invalid(format!("Nothing was deleted. Type “{name}” to confirm.")));
+                return Err(Problem::invalid(format!(
+                    "Nothing was deleted. Type “{name}” to confirm."
+                )));
             }
-            return call("DELETE", "subjects", Value::Null).await.map(|_| done(&["schemas"], "deleted"));
+            return call("DELETE", "subjects", Value::Null)
+                .await
+                .map(|_| done(&["schemas"], "deleted"));
         }
         _ => return Err(Problem::invalid("The form names no change.")),
     };
@@ -108,7 +150,12 @@ pub(crate) async fn change(visit: &Visit, subject: Option<&str>) -> Result<Strin
 async fn read(registry: &Registry, setting: &str, subject: Option<&str>) -> Result<(Value, bool)> {
     match registry.find(&at(setting, subject), "").await? {
         Some(own) => Ok((own, true)),
-        None => Ok((registry.get(&at(setting, subject), "defaultToGlobal=true").await?, false)),
+        None => Ok((
+            registry
+                .get(&at(setting, subject), "defaultToGlobal=true")
+                .await?,
+            false,
+        )),
     }
 }
 
@@ -119,7 +166,10 @@ fn at<'a>(setting: &'a str, subject: Option<&'a str>) -> Vec<&'a str> {
 fn chosen<'v>(visit: &'v Visit, field: &'static str, choices: &[(&str, &str)]) -> Result<&'v str> {
     let value = visit.fields.get(field);
     visit.record(field, value);
-    let known = choices.iter().any(|(name, _)| *name == value).then_some(value);
+    let known = choices
+        .iter()
+        .any(|(name, _)| *name == value)
+        .then_some(value);
     known.ok_or_else(|| Problem::invalid(format!("Choose a {field}.")))
 }
 

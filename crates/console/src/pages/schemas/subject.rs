@@ -19,8 +19,12 @@ use crate::view::time::stamp;
 use crate::view::{Page, Tone, badge, empty, facts, form, json, section, tabs};
 use crate::visit::Visit;
 
-const TABS: [(&str, &str); 4] =
-    [("", "Schema"), ("changes", "Changes"), ("users", "Used by"), ("settings", "Settings")];
+const TABS: [(&str, &str); 4] = [
+    ("", "Schema"),
+    ("changes", "Changes"),
+    ("users", "Used by"),
+    ("settings", "Settings"),
+];
 
 pub(super) struct Subject<'a> {
     pub(super) visit: &'a Visit,
@@ -36,11 +40,19 @@ pub(crate) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
     let listed = match registry.find(&["subjects", name, "versions"], "").await? {
         Some(listed) => listed,
         // Records still link to the schemas of a deleted subject.
-        None => registry.get(&["subjects", name, "versions"], "deleted=true").await.map(|_| Value::Null)?,
+        None => registry
+            .get(&["subjects", name, "versions"], "deleted=true")
+            .await
+            .map(|_| Value::Null)?,
     };
     let mut versions: Vec<_> = items(&listed).iter().filter_map(Value::as_i64).collect();
     versions.sort_unstable();
-    let subject = Subject { visit, registry, name, versions };
+    let subject = Subject {
+        visit,
+        registry,
+        name,
+        versions,
+    };
     let body = match tab {
         "" => subject.version().await,
         "changes" => subject.changes().await,
@@ -54,30 +66,56 @@ pub(crate) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         }
         (tabs("Subject", &path(&["schemas", name]), &TABS, tab))
     };
-    let query = form_urlencoded::Serializer::new(String::new()).append_pair("subject", name).finish();
-    let actions = html! { a.button.primary.changes href={ "/new-schema?" (query) } { "New version" } };
+    let query = form_urlencoded::Serializer::new(String::new())
+        .append_pair("subject", name)
+        .finish();
+    let actions =
+        html! { a.button.primary.changes href={ "/new-schema?" (query) } { "New version" } };
     let problem = body.as_ref().err().cloned();
-    Ok(Page { head, actions, problem, ..Page::new(name, body.unwrap_or_default()) })
+    Ok(Page {
+        head,
+        actions,
+        problem,
+        ..Page::new(name, body.unwrap_or_default())
+    })
 }
 
 /// Deletes softly, so records that name the schema stay readable.
 pub(crate) async fn delete_version(visit: &Visit, name: &str) -> Result<String> {
     let registry = Registry::of(visit, AclOperation::Alter).await?;
     let version = visit.fields.number::<u32>("delete")?;
-    let version = version.ok_or_else(|| Problem::invalid("Name the version to delete."))?.to_string();
+    let version = version
+        .ok_or_else(|| Problem::invalid("Name the version to delete."))?
+        .to_string();
     visit.record("version", &version);
-    registry.call("DELETE", &["subjects", name, "versions", &version], "", Value::Null).await?;
+    registry
+        .call(
+            "DELETE",
+            &["subjects", name, "versions", &version],
+            "",
+            Value::Null,
+        )
+        .await?;
     Ok(done(&["schemas", name], "deleted"))
 }
 
 impl Subject<'_> {
     /// Returns the version that a field names, or else the latest.
     fn chosen(&self, field: &str) -> Result<Option<i64>> {
-        Ok(self.visit.fields.number(field)?.or(self.versions.last().copied()))
+        Ok(self
+            .visit
+            .fields
+            .number(field)?
+            .or(self.versions.last().copied()))
     }
 
     async fn fetch(&self, version: i64) -> Result<Value> {
-        self.registry.get(&["subjects", self.name, "versions", &version.to_string()], "deleted=true").await
+        self.registry
+            .get(
+                &["subjects", self.name, "versions", &version.to_string()],
+                "deleted=true",
+            )
+            .await
     }
 
     async fn version(&self) -> Result<Markup> {
@@ -91,10 +129,15 @@ impl Subject<'_> {
         let (schema, is_live) = (schema(&version)?, self.versions.contains(&number));
         let registered = version["ts"].as_i64().map(stamp);
         let (format, id) = (format_name(&schema.schema_type), version["id"].to_string());
-        let shown_number = html! { (number) @if !is_live { " " (badge(Tone::Warning, "Deleted")) } };
+        let shown_number =
+            html! { (number) @if !is_live { " " (badge(Tone::Warning, "Deleted")) } };
         let mut known: Vec<(&str, &dyn maud::Render)> =
             vec![("Version", &shown_number), ("Id", &id), ("Format", &format)];
-        known.extend(registered.iter().map(|time| ("Registered (UTC)", time as &dyn maud::Render)));
+        known.extend(
+            registered
+                .iter()
+                .map(|time| ("Registered (UTC)", time as &dyn maud::Render)),
+        );
         let question = format!(
             "Delete version {number}? Producers can no longer look it up. Its records stay readable by their id."
         );
@@ -115,8 +158,8 @@ impl Subject<'_> {
     /// Links to a page of versions around the chosen one.
     fn choices(&self, chosen: i64) -> Markup {
         let at = self.versions.partition_point(|version| *version < chosen);
-        let near =
-            &self.versions[at.saturating_sub(PAGE_ROWS / 2)..self.versions.len().min(at + PAGE_ROWS / 2)];
+        let near = &self.versions
+            [at.saturating_sub(PAGE_ROWS / 2)..self.versions.len().min(at + PAGE_ROWS / 2)];
         html! {
             nav.chips aria-label="Versions" {
                 @for version in near.iter().rev() {
@@ -129,9 +172,14 @@ impl Subject<'_> {
 
     fn references(&self, schema: &Schema) -> Markup {
         // A reference without a context means that of its subject.
-        let context = self.name.strip_prefix(":.").and_then(|rest| Some(&self.name[..rest.find(':')? + 3]));
+        let context = self
+            .name
+            .strip_prefix(":.")
+            .and_then(|rest| Some(&self.name[..rest.find(':')? + 3]));
         let rows = schema.references.iter().map(|it| {
-            let context = context.filter(|_| !it.subject.starts_with(":.")).unwrap_or_default();
+            let context = context
+                .filter(|_| !it.subject.starts_with(":."))
+                .unwrap_or_default();
             cells![
                 html! { code { (it.name) } },
                 version_link(&format!("{context}{}", it.subject), it.version)
@@ -146,14 +194,30 @@ impl Subject<'_> {
 
     async fn changes(&self) -> Result<Markup> {
         let to = self.chosen("to")?;
-        let before = self.versions.iter().rev().copied().find(|version| Some(*version) < to);
+        let before = self
+            .versions
+            .iter()
+            .rev()
+            .copied()
+            .find(|version| Some(*version) < to);
         let Some((from, to)) = self.visit.fields.number("from")?.or(before).zip(to) else {
-            return Ok(empty("Nothing to compare", "A subject has changes from its second version on."));
+            return Ok(empty(
+                "Nothing to compare",
+                "A subject has changes from its second version on.",
+            ));
         };
-        let (old, new) = (schema(&self.fetch(from).await?)?, schema(&self.fetch(to).await?)?);
+        let (old, new) = (
+            schema(&self.fetch(from).await?)?,
+            schema(&self.fetch(to).await?)?,
+        );
         let numbers: Vec<_> = self.versions.iter().rev().map(i64::to_string).collect();
         let select = |chosen: i64, name, label| {
-            form::select_with(&chosen.to_string(), name, label, numbers.iter().map(|it| (&**it, &**it)))
+            form::select_with(
+                &chosen.to_string(),
+                name,
+                label,
+                numbers.iter().map(|it| (&**it, &**it)),
+            )
         };
         Ok(html! {
             form.row {

@@ -23,8 +23,14 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
     let (topics, sample) = (topics(subject).await?, subject.visit.cluster.sample().await);
     let connectors = connectors(subject.visit).await;
     let rows = topics.iter().take(PAGE_ROWS).map(|(topic, part)| {
-        let groups = sample.groups.iter().filter(|(_, group)| group.lags.contains_key(topic.as_str()));
-        let own = connectors.iter().flatten().filter(|(_, topics)| topics.contains(topic));
+        let groups = sample
+            .groups
+            .iter()
+            .filter(|(_, group)| group.lags.contains_key(topic.as_str()));
+        let own = connectors
+            .iter()
+            .flatten()
+            .filter(|(_, topics)| topics.contains(topic));
         cells![
             link("topics", topic),
             part,
@@ -36,10 +42,18 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
             },
         ]
     });
-    let columns = [Long("Topic"), Short("As"), Long("Read by groups"), Long("Connectors")];
-    let no_topic = "A topic uses the subjects TOPIC-key, TOPIC-value and TOPIC-RECORD, and associated ones.";
+    let columns = [
+        Long("Topic"),
+        Short("As"),
+        Long("Read by groups"),
+        Long("Connectors"),
+    ];
+    let no_topic =
+        "A topic uses the subjects TOPIC-key, TOPIC-value and TOPIC-RECORD, and associated ones.";
     let (referrers, is_complete) = referrers(subject).await?;
-    let referring = referrers.iter().map(|(own, other, version)| cells![version_link(other, version), own]);
+    let referring = referrers
+        .iter()
+        .map(|(own, other, version)| cells![version_link(other, version), own]);
     Ok(html! {
         (section("Topics", if topics.is_empty() { empty("No topic found", no_topic) } else { table(columns, rows) }))
         @if topics.len() > PAGE_ROWS { p.notice.warning { "Only the first " (PAGE_ROWS) " topics are shown." } }
@@ -55,11 +69,17 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
 
 /// Returns the topics that the serializers' naming rules or an association tie to the subject, with the part.
 async fn topics(subject: &Subject<'_>) -> Result<BTreeMap<String, String>> {
-    let name =
-        subject.name.strip_prefix(":.").and_then(|it| it.split_once(':')).map_or(subject.name, |it| it.1);
+    let name = subject
+        .name
+        .strip_prefix(":.")
+        .and_then(|it| it.split_once(':'))
+        .map_or(subject.name, |it| it.1);
     let mut found = BTreeMap::new();
     for topic in subject.visit.cluster.topics().await?.iter() {
-        let part = match name.strip_prefix(&*topic.name).and_then(|rest| rest.strip_prefix('-')) {
+        let part = match name
+            .strip_prefix(&*topic.name)
+            .and_then(|rest| rest.strip_prefix('-'))
+        {
             Some(part @ ("key" | "value")) => part,
             Some(record) if record.contains('.') && !record.contains('-') => "record",
             _ => continue,
@@ -67,9 +87,15 @@ async fn topics(subject: &Subject<'_>) -> Result<BTreeMap<String, String>> {
         found.insert(topic.name.to_string(), part.to_owned());
     }
     // Older registries have no associations, and refuse the call in several ways.
-    let associations = subject.registry.get(&["associations", "subjects", subject.name], "").await;
+    let associations = subject
+        .registry
+        .get(&["associations", "subjects", subject.name], "")
+        .await;
     for it in items(&associations.unwrap_or_default()) {
-        found.insert(text(&it["resourceName"]).to_owned(), text(&it["associationType"]).to_owned());
+        found.insert(
+            text(&it["resourceName"]).to_owned(),
+            text(&it["associationType"]).to_owned(),
+        );
     }
     Ok(found)
 }
@@ -77,26 +103,73 @@ async fn topics(subject: &Subject<'_>) -> Result<BTreeMap<String, String>> {
 /// Returns the topics that each connector's settings name; `None` if the visitor cannot know them.
 async fn connectors(visit: &Visit) -> Option<Vec<(String, Vec<String>)>> {
     let connect = visit.connect(AclOperation::DescribeConfigs).await.ok()?;
-    let all = connect.call(Method::GET, &["connectors"], Some("expand=info")).await.ok()?;
-    let topics =
-        |config: &Value| ["topics", "topic", "kafka.topic"].map(|name| named_topics(config, name)).concat();
-    Some(all.as_object()?.iter().map(|(name, it)| (name.clone(), topics(&it["info"]["config"]))).collect())
+    let all = connect
+        .call(Method::GET, &["connectors"], Some("expand=info"))
+        .await
+        .ok()?;
+    let topics = |config: &Value| {
+        ["topics", "topic", "kafka.topic"]
+            .map(|name| named_topics(config, name))
+            .concat()
+    };
+    Some(
+        all.as_object()?
+            .iter()
+            .map(|(name, it)| (name.clone(), topics(&it["info"]["config"])))
+            .collect(),
+    )
 }
 
 /// Returns each own version with a subject and version that refer to it, and whether these are all.
 async fn referrers(subject: &Subject<'_>) -> Result<(BTreeSet<(i64, String, i64)>, bool)> {
-    let Subject { registry, name, versions, .. } = subject;
+    let Subject {
+        registry,
+        name,
+        versions,
+        ..
+    } = subject;
     let ids_of = |own: i64| async move {
-        let ids = registry.get(&["subjects", name, "versions", &own.to_string(), "referencedby"], "").await?;
-        Result::<_>::Ok(Vec::from_iter(items(&ids).iter().map(|id| (own, id.to_string()))))
+        let ids = registry
+            .get(
+                &[
+                    "subjects",
+                    name,
+                    "versions",
+                    &own.to_string(),
+                    "referencedby",
+                ],
+                "",
+            )
+            .await?;
+        Result::<_>::Ok(Vec::from_iter(
+            items(&ids).iter().map(|id| (own, id.to_string())),
+        ))
     };
-    let calls: Vec<_> = versions.iter().rev().take(PAGE_ROWS).map(|own| ids_of(*own)).collect();
-    let ids: Vec<_> = stream::iter(calls).buffered(REGISTRY_CALLS_MAX).try_concat().await?;
-    let query = form_urlencoded::Serializer::new(String::new()).append_pair("subject", name).finish();
+    let calls: Vec<_> = versions
+        .iter()
+        .rev()
+        .take(PAGE_ROWS)
+        .map(|own| ids_of(*own))
+        .collect();
+    let ids: Vec<_> = stream::iter(calls)
+        .buffered(REGISTRY_CALLS_MAX)
+        .try_concat()
+        .await?;
+    let query = form_urlencoded::Serializer::new(String::new())
+        .append_pair("subject", name)
+        .finish();
     let mut found = BTreeSet::new();
     for (own, id) in ids.iter().take(PAGE_ROWS) {
-        for it in items(&registry.get(&["schemas", "ids", id, "versions"], &query).await?) {
-            found.insert((*own, text(&it["subject"]).to_owned(), it["version"].as_i64().unwrap_or_default()));
+        for it in items(
+            &registry
+                .get(&["schemas", "ids", id, "versions"], &query)
+                .await?,
+        ) {
+            found.insert((
+                *own,
+                text(&it["subject"]).to_owned(),
+                it["version"].as_i64().unwrap_or_default(),
+            ));
         }
     }
     Ok((found, versions.len().max(ids.len()) <= PAGE_ROWS))

@@ -38,12 +38,18 @@ pub(super) struct Node {
 impl Folder {
     /// Writes what is missing.
     pub(super) fn prepare(&self) -> Result<Vec<Node>, Failure> {
-        let loaded = (1..=self.nodes).map(|id| self.load(id)).collect::<Result<Vec<_>, _>>()?;
+        let loaded = (1..=self.nodes)
+            .map(|id| self.load(id))
+            .collect::<Result<Vec<_>, _>>()?;
         self.format(&loaded)?;
         let nodes = (1..).zip(&loaded).map(|(id, loaded)| {
             let listener = loaded.node.advertised_broker_listeners.first();
             let address = listener.map(|l| address(l.host.as_deref().unwrap_or(HOST), l.port));
-            Node { id, file: self.file(id), address: address.unwrap_or_default() }
+            Node {
+                id,
+                file: self.file(id),
+                address: address.unwrap_or_default(),
+            }
         });
         Ok(nodes.collect())
     }
@@ -52,15 +58,22 @@ impl Folder {
         let file = self.file(id);
         let shown = file.display();
         if !file.exists() {
-            fs::create_dir_all(self.folder(id)).context(|| format!("cannot create the folder of {shown}"))?;
+            fs::create_dir_all(self.folder(id))
+                .context(|| format!("cannot create the folder of {shown}"))?;
             fs::write(&file, self.properties(id)?).context(|| format!("cannot write {shown}"))?;
         }
-        load(&Options { file: Some(file), ..Options::default() }).map_err(all_problems)
+        load(&Options {
+            file: Some(file),
+            ..Options::default()
+        })
+        .map_err(all_problems)
     }
 
     /// Formats the nodes that are new. Where the cluster exists already they come without a vote.
     fn format(&self, loaded: &[Loaded]) -> Result<(), Failure> {
-        let known = loaded.iter().find_map(|loaded| cluster_id(&loaded.node.metadata_log_dir));
+        let known = loaded
+            .iter()
+            .find_map(|loaded| cluster_id(&loaded.node.metadata_log_dir));
         let controllers = match (&known, self.has_static_voters) {
             (_, true) => InitialControllers::Configured,
             (Some(_), _) => InitialControllers::Nobody,
@@ -82,15 +95,18 @@ impl Folder {
     fn initial_controllers(&self) -> Vec<InitialController> {
         let controller = |id: u16| InitialController {
             node_id: id.into(),
-            address: HostPort { host: HOST.to_owned(), port: self.controller_port(id) },
+            address: HostPort {
+                host: HOST.to_owned(),
+                port: self.controller_port(id),
+            },
             directory_id: random_uuid(),
         };
         (1..=self.nodes).map(controller).collect()
     }
 
     fn properties(&self, id: u16) -> Result<String, Failure> {
-        let data =
-            std::path::absolute(self.folder(id)).context(|| "cannot tell the folder's path".to_owned())?;
+        let data = std::path::absolute(self.folder(id))
+            .context(|| "cannot tell the folder's path".to_owned())?;
         let (port, controller_port) = (self.port(id), self.controller_port(id));
         let (replicas, min_isr) = (self.nodes.min(3), if self.nodes < 3 { 1 } else { 2 });
         Ok(format!(
@@ -117,10 +133,16 @@ impl Folder {
         let ids = 1..=self.nodes;
         if self.has_static_voters {
             let voters = ids.map(|id| format!("{id}@{HOST}:{}", self.controller_port(id)));
-            format!("controller.quorum.voters={}", voters.collect::<Vec<_>>().join(","))
+            format!(
+                "controller.quorum.voters={}",
+                voters.collect::<Vec<_>>().join(",")
+            )
         } else {
             let servers = ids.map(|id| format!("{HOST}:{}", self.controller_port(id)));
-            format!("controller.quorum.bootstrap.servers={}", servers.collect::<Vec<_>>().join(","))
+            format!(
+                "controller.quorum.bootstrap.servers={}",
+                servers.collect::<Vec<_>>().join(",")
+            )
         }
     }
 
@@ -145,7 +167,10 @@ impl Folder {
 fn cluster_id(directory: &Path) -> Option<String> {
     let bytes = fs::read(directory.join("meta.properties")).ok()?;
     let properties = properties::parse(&bytes).ok()?;
-    properties.into_iter().find(|property| property.key == "cluster.id").map(|property| property.value)
+    properties
+        .into_iter()
+        .find(|property| property.key == "cluster.id")
+        .map(|property| property.value)
 }
 
 #[cfg(test)]
@@ -153,20 +178,33 @@ mod tests {
     use super::*;
 
     fn folder(path: &Path, nodes: u16, has_static_voters: bool) -> Folder {
-        Folder { path: path.to_owned(), nodes, base_port: 19000, has_static_voters }
+        Folder {
+            path: path.to_owned(),
+            nodes,
+            base_port: 19000,
+            has_static_voters,
+        }
     }
 
     #[test]
     fn nodes_are_of_one_cluster_and_can_be_added() {
         let directory = tempfile::tempdir().unwrap();
         for (count, has_static_voters) in [(3, false), (5, false)] {
-            let nodes = folder(directory.path(), count, has_static_voters).prepare().unwrap();
+            let nodes = folder(directory.path(), count, has_static_voters)
+                .prepare()
+                .unwrap();
             let addresses: Vec<_> = nodes.iter().map(|node| node.address.as_str()).collect();
-            assert_eq!(addresses[..3], ["127.0.0.1:19000", "127.0.0.1:19001", "127.0.0.1:19002"]);
+            assert_eq!(
+                addresses[..3],
+                ["127.0.0.1:19000", "127.0.0.1:19001", "127.0.0.1:19002"]
+            );
             let id = |node: &Node| cluster_id(&node.file.parent().unwrap().join("data"));
             let ids: Vec<_> = nodes.iter().map(id).collect();
             assert_eq!(ids.len(), usize::from(count));
-            assert!(ids[0].is_some() && ids.iter().all(|id| *id == ids[0]), "{ids:?}");
+            assert!(
+                ids[0].is_some() && ids.iter().all(|id| *id == ids[0]),
+                "{ids:?}"
+            );
         }
     }
 
@@ -174,8 +212,13 @@ mod tests {
     fn a_file_is_written_once() {
         let directory = tempfile::tempdir().unwrap();
         let nodes = folder(directory.path(), 1, true).prepare().unwrap();
-        let edited = fs::read_to_string(&nodes[0].file).unwrap().replace(":19000", ":19007");
+        let edited = fs::read_to_string(&nodes[0].file)
+            .unwrap()
+            .replace(":19000", ":19007");
         fs::write(&nodes[0].file, edited).unwrap();
-        assert_eq!(folder(directory.path(), 1, true).prepare().unwrap()[0].address, "127.0.0.1:19007");
+        assert_eq!(
+            folder(directory.path(), 1, true).prepare().unwrap()[0].address,
+            "127.0.0.1:19007"
+        );
     }
 }

@@ -80,8 +80,11 @@ impl Dev {
             has_static_voters: self.static_voters,
         };
         let nodes = folder.prepare()?;
-        let mut options: Vec<String> =
-            self.set.iter().flat_map(|set| ["--set".to_owned(), set.clone()]).collect();
+        let mut options: Vec<String> = self
+            .set
+            .iter()
+            .flat_map(|set| ["--set".to_owned(), set.clone()])
+            .collect();
         options.extend(std::iter::repeat_n("-v".to_owned(), usize::from(verbose)));
         let mut processes = Processes::start(&nodes, &options)?;
         let mut is_told = false;
@@ -114,12 +117,22 @@ impl Dev {
             set: self.set.clone(),
             ..Options::default()
         };
-        let loaded: Vec<_> = nodes.iter().filter_map(|node| load(&options(node)).ok()).collect();
-        if self.no_console || loaded.iter().any(|node| node.layers.text(LISTENER).is_some()) {
+        let loaded: Vec<_> = nodes
+            .iter()
+            .filter_map(|node| load(&options(node)).ok())
+            .collect();
+        if self.no_console
+            || loaded
+                .iter()
+                .any(|node| node.layers.text(LISTENER).is_some())
+        {
             return None;
         }
         let console = OfNode::new(loaded.first()?, &self.console);
-        console.inspect_err(|failure| say(&format!("klamm: {failure}"))).ok()?.start_beside(&loaded)
+        console
+            .inspect_err(|failure| say(&format!("klamm: {failure}")))
+            .ok()?
+            .start_beside(&loaded)
     }
 }
 
@@ -131,7 +144,10 @@ fn ready_line(folder: &Folder, processes: &Processes, began: Instant) -> String 
         (true, _) => format!("{all} nodes"),
         (false, _) => format!("{running} of {all} nodes"),
     };
-    format!("klamm: cluster of {nodes} is ready on {} after {took} ms", processes.bootstrap())
+    format!(
+        "klamm: cluster of {nodes} is ready on {} after {took} ms",
+        processes.bootstrap()
+    )
 }
 
 /// Asks all to stop, and kills those that take too long, or all where it is asked for again.
@@ -146,12 +162,18 @@ fn stop(processes: &mut Processes) -> Result<(), Failure> {
             Some(Event::Line(_, line)) if line.contains("its process has ended") => {}
             Some(Event::Line(node, line)) => say(&format!("node {node} | {line}")),
             Some(Event::Ended(_, status)) if status.success() => {}
-            Some(Event::Ended(node, status)) => unclean.push(format!("node {node} ended with {status}")),
+            Some(Event::Ended(node, status)) => {
+                unclean.push(format!("node {node} ended with {status}"))
+            }
             Some(Event::AskedToStop) if asked.elapsed() < SAME_WISH => {}
             Some(Event::AskedToStop) | None => processes.kill(),
         }
     }
-    if unclean.is_empty() { Ok(()) } else { Err(Failure::new(unclean.join(", "))) }
+    if unclean.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(unclean.join(", ")))
+    }
 }
 
 /// A closed standard error leaves nobody to tell.

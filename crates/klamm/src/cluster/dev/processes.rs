@@ -41,7 +41,10 @@ impl Processes {
     /// Starts all nodes; `options` are added to the command line of each.
     pub(super) fn start(nodes: &[Node], options: &[String]) -> Result<Self, Failure> {
         let (sender, events) = channel();
-        let mut started = Self { processes: Vec::new(), events };
+        let mut started = Self {
+            processes: Vec::new(),
+            events,
+        };
         watch_signals(sender.clone());
         for node in nodes {
             started.processes.push(start(node, options, &sender)?);
@@ -50,18 +53,28 @@ impl Processes {
     }
 
     pub(super) fn running(&self) -> usize {
-        self.processes.iter().filter(|process| process.is_running).count()
+        self.processes
+            .iter()
+            .filter(|process| process.is_running)
+            .count()
     }
 
     /// Whether every node that runs has said that it is ready.
     pub(super) fn are_ready(&self) -> bool {
-        self.running() > 0 && self.processes.iter().all(|process| process.is_ready || !process.is_running)
+        self.running() > 0
+            && self
+                .processes
+                .iter()
+                .all(|process| process.is_ready || !process.is_running)
     }
 
     /// Where clients reach the nodes that run.
     pub(super) fn bootstrap(&self) -> String {
         let running = self.processes.iter().filter(|process| process.is_running);
-        running.map(|process| process.address.as_str()).collect::<Vec<_>>().join(",")
+        running
+            .map(|process| process.address.as_str())
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Waits for the next event.
@@ -74,13 +87,17 @@ impl Processes {
 
     /// The next event; `None` when the time has come.
     pub(super) fn next_before(&mut self, deadline: Instant) -> Option<Event> {
-        let event = self.events.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok()?;
+        let event = self
+            .events
+            .recv_timeout(deadline.saturating_duration_since(Instant::now()))
+            .ok()?;
         self.note(&event);
         Some(event)
     }
 
     fn note(&mut self, event: &Event) {
-        let find = |processes: &mut Vec<Process>, id: u16| processes.iter().position(|p| p.id == id);
+        let find =
+            |processes: &mut Vec<Process>, id: u16| processes.iter().position(|p| p.id == id);
         match event {
             Event::Line(id, line) if line.contains(" is ready on ") => {
                 if let Some(at) = find(&mut self.processes, *id) {
@@ -123,24 +140,47 @@ impl Drop for Processes {
 fn start(node: &Node, options: &[String], sender: &Sender<Event>) -> Result<Process, Failure> {
     let binary = std::env::current_exe().context(|| "cannot find this binary".to_owned())?;
     let mut command = Command::new(binary);
-    command.arg("start").arg("--stop-with-stdin").arg("--config").arg(&node.file).args(options);
+    command
+        .arg("start")
+        .arg("--stop-with-stdin")
+        .arg("--config")
+        .arg(&node.file)
+        .args(options);
     // The other end stays with the child's handle here: when this process ends, however it does, so do the
     // nodes.
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     // Ctrl-C is for this process, which then stops the nodes.
     command.process_group(0);
-    let mut child = command.spawn().context(|| format!("cannot start node {}", node.id))?;
+    let mut child = command
+        .spawn()
+        .context(|| format!("cannot start node {}", node.id))?;
     let pid = Pid::from_child(&child);
     let outputs: [Option<Box<dyn Read + Send>>; 2] = [
         child.stdout.take().map(|stdout| Box::new(stdout) as _),
         child.stderr.take().map(|stderr| Box::new(stderr) as _),
     ];
-    let readers = outputs.into_iter().flatten().map(|output| read_lines(node.id, output, sender.clone()));
+    let readers = outputs
+        .into_iter()
+        .flatten()
+        .map(|output| read_lines(node.id, output, sender.clone()));
     wait_for(node.id, child, readers.collect(), sender.clone());
-    Ok(Process { id: node.id, pid, address: node.address.clone(), is_ready: false, is_running: true })
+    Ok(Process {
+        id: node.id,
+        pid,
+        address: node.address.clone(),
+        is_ready: false,
+        is_running: true,
+    })
 }
 
-fn read_lines(id: u16, output: Box<dyn Read + Send>, sender: Sender<Event>) -> thread::JoinHandle<()> {
+fn read_lines(
+    id: u16,
+    output: Box<dyn Read + Send>,
+    sender: Sender<Event>,
+) -> thread::JoinHandle<()> {
     thread::spawn(move || {
         for line in BufReader::new(output).lines().map_while(Result::ok) {
             if sender.send(Event::Line(id, line)).is_err() {
@@ -151,7 +191,12 @@ fn read_lines(id: u16, output: Box<dyn Read + Send>, sender: Sender<Event>) -> t
 }
 
 /// Tells of a process's end after its last line.
-fn wait_for(id: u16, mut child: Child, readers: Vec<thread::JoinHandle<()>>, sender: Sender<Event>) {
+fn wait_for(
+    id: u16,
+    mut child: Child,
+    readers: Vec<thread::JoinHandle<()>>,
+    sender: Sender<Event>,
+) {
     // Waiting for the child would close its input.
     let input = child.stdin.take();
     thread::spawn(move || {
@@ -169,8 +214,12 @@ fn wait_for(id: u16, mut child: Child, readers: Vec<thread::JoinHandle<()>>, sen
 
 fn watch_signals(sender: Sender<Event>) {
     thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
         let Ok(runtime) = runtime else { return };
-        while runtime.block_on(signals::asked_to_stop()).is_ok() && sender.send(Event::AskedToStop).is_ok() {}
+        while runtime.block_on(signals::asked_to_stop()).is_ok()
+            && sender.send(Event::AskedToStop).is_ok()
+        {}
     });
 }

@@ -120,10 +120,14 @@ impl Reassign {
 
     /// The log directories that the plan names. Replicas can go there only when they are on their brokers.
     fn directories(&self) -> Result<Directories, Failure> {
-        let Some(file) = &self.plan else { return Ok(Directories::new()) };
+        let Some(file) = &self.plan else {
+            return Ok(Directories::new());
+        };
         let directories = read_plan(file)?.1;
         match self.no_wait && !directories.is_empty() {
-            true => Err(Failure::usage("--no-wait does not go with a plan that names log_dirs")),
+            true => Err(Failure::usage(
+                "--no-wait does not go with a plan that names log_dirs",
+            )),
             false => Ok(directories),
         }
     }
@@ -132,13 +136,21 @@ impl Reassign {
         if let Some(file) = &self.plan {
             let (planned, _) = read_plan(file)?;
             let current = current(admin, &topics_of(&planned)).await?;
-            if let Some(unknown) = planned.keys().find(|partition| !current.contains_key(partition)) {
-                return Err(Failure::new(format!("{}: there is no partition {unknown}", file.display())));
+            if let Some(unknown) = planned
+                .keys()
+                .find(|partition| !current.contains_key(partition))
+            {
+                return Err(Failure::new(format!(
+                    "{}: there is no partition {unknown}",
+                    file.display()
+                )));
             }
             return Ok(moves::between(&current, &planned));
         }
         if self.to.is_empty() {
-            return Err(Failure::usage("where to? Name the brokers with --to, or give a --plan"));
+            return Err(Failure::usage(
+                "where to? Name the brokers with --to, or give a --plan",
+            ));
         }
         let current = current(admin, &self.topic).await?;
         let places = places_of(&admin.describe_cluster(true).await?, &self.to)?;
@@ -148,9 +160,16 @@ impl Reassign {
         Ok(moves::between(&current, &planned))
     }
 
-    fn print(&self, output: &mut Output, moves: &Moves, directories: &Directories) -> Result<(), Failure> {
+    fn print(
+        &self,
+        output: &mut Output,
+        moves: &Moves,
+        directories: &Directories,
+    ) -> Result<(), Failure> {
         if self.json {
-            return output.json(&plan::as_json(moves.iter().map(|(partition, m)| (partition, &m.after))));
+            return output.json(&plan::as_json(
+                moves.iter().map(|(partition, m)| (partition, &m.after)),
+            ));
         }
         if moves.is_empty() && directories.is_empty() {
             return output.line("every partition is where it shall be");
@@ -164,10 +183,16 @@ impl Reassign {
         }
         for (broker, places) in directories {
             for (partition, directory) in places {
-                output.line(format!("{partition} of broker {broker} goes to {directory}"))?;
+                output.line(format!(
+                    "{partition} of broker {broker} goes to {directory}"
+                ))?;
             }
         }
-        if self.execute { Ok(()) } else { output.line("Nothing was changed; add --execute to do it.") }
+        if self.execute {
+            Ok(())
+        } else {
+            output.line("Nothing was changed; add --execute to do it.")
+        }
     }
 
     async fn show_status(&self, admin: &Admin) -> Result<(), Failure> {
@@ -192,7 +217,15 @@ impl Reassign {
             output.line("nothing is being moved")?;
         } else {
             let mut table = Table::new(&["PARTITION", "REPLICAS", "ADDING", "REMOVING"]);
-            for (name, Reassignment { replicas, adding, removing }) in &under_way {
+            for (
+                name,
+                Reassignment {
+                    replicas,
+                    adding,
+                    removing,
+                },
+            ) in &under_way
+            {
                 table.row([name.to_string(), ids(replicas), ids(adding), ids(removing)]);
             }
             output.bytes(table.render().as_bytes())?;
@@ -214,10 +247,12 @@ impl Reassign {
             output.line("nothing of that is being moved")?;
             return output.flush();
         }
-        let (done, refused) = sort_out(moves::cancel(admin, &under_way).await?, ToString::to_string);
+        let (done, refused) =
+            sort_out(moves::cancel(admin, &under_way).await?, ToString::to_string);
         let cleared = moves::clear_throttles(admin, &under_way).await;
-        done.iter()
-            .try_for_each(|(partition, ())| output.line(format!("cancelled the move of {partition}")))?;
+        done.iter().try_for_each(|(partition, ())| {
+            output.line(format!("cancelled the move of {partition}"))
+        })?;
         output.flush()?;
         refused.and(cleared.map_err(Failure::from))
     }
@@ -233,7 +268,10 @@ fn read_plan(file: &Path) -> Result<(Assignment, Directories), Failure> {
 fn topics_of(planned: &Assignment) -> Vec<TopicPartitions> {
     let mut topics: Vec<&str> = planned.keys().map(|partition| &*partition.topic).collect();
     topics.dedup();
-    let whole = |topic: &str| TopicPartitions { topic: topic.to_owned(), partitions: Vec::new() };
+    let whole = |topic: &str| TopicPartitions {
+        topic: topic.to_owned(),
+        partitions: Vec::new(),
+    };
     topics.into_iter().map(whole).collect()
 }
 
@@ -242,6 +280,10 @@ async fn current(admin: &Admin, wanted: &[TopicPartitions]) -> Result<Assignment
     let partitions = partitions_of(admin, wanted).await?;
     let under_way = admin.list_partition_reassignments(None).await?;
     let mut current = Assignment::new();
-    current.extend(partitions.into_iter().map(|(name, partition)| (name, partition.replicas)));
+    current.extend(
+        partitions
+            .into_iter()
+            .map(|(name, partition)| (name, partition.replicas)),
+    );
     Ok(moves::settled(current, &under_way))
 }

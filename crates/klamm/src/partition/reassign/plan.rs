@@ -12,12 +12,17 @@ pub(super) type Directories = BTreeMap<i32, Places>;
 
 /// What a plan's text says; the error says what is wrong with it.
 pub(super) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
-    let plan: Value = serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
+    let plan: Value =
+        serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
     match plan.get("version") {
-        Some(version) if *version != json!(1) => return Err(format!("version {version} is not known")),
+        Some(version) if *version != json!(1) => {
+            return Err(format!("version {version} is not known"));
+        }
         _ => {}
     }
-    let partitions = plan["partitions"].as_array().ok_or("it has no list \"partitions\"")?;
+    let partitions = plan["partitions"]
+        .as_array()
+        .ok_or("it has no list \"partitions\"")?;
     if partitions.is_empty() {
         return Err("its list \"partitions\" is empty".to_owned());
     }
@@ -26,7 +31,10 @@ pub(super) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
         let in_entry = |what| format!("partition entry {at}: {what}");
         let (name, replicas) = entry(partition).map_err(in_entry)?;
         for (broker, directory) in log_dirs(partition, &replicas).map_err(in_entry)? {
-            directories.entry(broker).or_default().insert(name.clone(), directory);
+            directories
+                .entry(broker)
+                .or_default()
+                .insert(name.clone(), directory);
         }
         if assignment.insert(name.clone(), replicas).is_some() {
             return Err(format!("{name} is there twice"));
@@ -38,7 +46,9 @@ pub(super) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
 fn entry(partition: &Value) -> Result<(TopicPartition, Vec<i32>), String> {
     let topic = partition["topic"].as_str().ok_or("no \"topic\"")?;
     let index = id(&partition["partition"]).ok_or("no \"partition\"")?;
-    let replicas = partition["replicas"].as_array().ok_or("no list \"replicas\"")?;
+    let replicas = partition["replicas"]
+        .as_array()
+        .ok_or("no list \"replicas\"")?;
     let replicas: Option<Vec<i32>> = replicas.iter().map(id).collect();
     let replicas = replicas.ok_or("\"replicas\" are ids of brokers")?;
     let mut distinct = replicas.clone();
@@ -52,21 +62,35 @@ fn entry(partition: &Value) -> Result<(TopicPartition, Vec<i32>), String> {
 
 /// The log directories of the replicas, as far as the plan names any: `any` leaves it to the broker.
 fn log_dirs(partition: &Value, replicas: &[i32]) -> Result<Vec<(i32, String)>, String> {
-    let Some(log_dirs) = partition.get("log_dirs") else { return Ok(Vec::new()) };
-    let texts =
-        log_dirs.as_array().and_then(|list| list.iter().map(Value::as_str).collect::<Option<Vec<_>>>());
+    let Some(log_dirs) = partition.get("log_dirs") else {
+        return Ok(Vec::new());
+    };
+    let texts = log_dirs
+        .as_array()
+        .and_then(|list| list.iter().map(Value::as_str).collect::<Option<Vec<_>>>());
     let texts = texts.filter(|texts| texts.len() == replicas.len());
-    let texts = texts.ok_or("\"log_dirs\" has a directory, or \"any\", for each of \"replicas\"")?;
-    let named = replicas.iter().zip(texts).filter(|(_, directory)| *directory != "any");
-    Ok(named.map(|(broker, directory)| (*broker, directory.to_owned())).collect())
+    let texts =
+        texts.ok_or("\"log_dirs\" has a directory, or \"any\", for each of \"replicas\"")?;
+    let named = replicas
+        .iter()
+        .zip(texts)
+        .filter(|(_, directory)| *directory != "any");
+    Ok(named
+        .map(|(broker, directory)| (*broker, directory.to_owned()))
+        .collect())
 }
 
 fn id(value: &Value) -> Option<i32> {
-    value.as_i64().and_then(|id| i32::try_from(id).ok()).filter(|id| *id >= 0)
+    value
+        .as_i64()
+        .and_then(|id| i32::try_from(id).ok())
+        .filter(|id| *id >= 0)
 }
 
 /// The plan that has these replicas as its outcome.
-pub(super) fn as_json<'a>(replicas: impl IntoIterator<Item = (&'a TopicPartition, &'a Vec<i32>)>) -> Value {
+pub(super) fn as_json<'a>(
+    replicas: impl IntoIterator<Item = (&'a TopicPartition, &'a Vec<i32>)>,
+) -> Value {
     let partition = |(name, replicas): (&TopicPartition, &Vec<i32>)| json!({ "topic": *name.topic, "partition": name.partition, "replicas": replicas });
     json!({ "version": 1, "partitions": replicas.into_iter().map(partition).collect::<Value>() })
 }
@@ -84,7 +108,10 @@ mod tests {
         let [a, b] = [TopicPartition::new("a", 0), TopicPartition::new("b", 1)];
         assert_eq!(plan, [(a, vec![2]), (b.clone(), vec![3, 1])].into());
         assert_eq!(directories, [(1, [(b, "/disk2".to_owned())].into())].into());
-        assert_eq!(parse(&as_json(&plan).to_string()), Ok((plan, Directories::new())));
+        assert_eq!(
+            parse(&as_json(&plan).to_string()),
+            Ok((plan, Directories::new()))
+        );
     }
 
     #[test]
@@ -94,10 +121,22 @@ mod tests {
             ("{}", "no list \"partitions\""),
             (r#"{"partitions":[]}"#, "empty"),
             (r#"{"version":2,"partitions":[]}"#, "version 2"),
-            (r#"{"partitions":[{"partition":0,"replicas":[1]}]}"#, "entry 0: no \"topic\""),
-            (r#"{"partitions":[{"topic":"t","partition":-1,"replicas":[1]}]}"#, "no \"partition\""),
-            (r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1,1]}]}"#, "each once"),
-            (r#"{"partitions":[{"topic":"t","partition":0,"replicas":["1"]}]}"#, "ids of brokers"),
+            (
+                r#"{"partitions":[{"partition":0,"replicas":[1]}]}"#,
+                "entry 0: no \"topic\"",
+            ),
+            (
+                r#"{"partitions":[{"topic":"t","partition":-1,"replicas":[1]}]}"#,
+                "no \"partition\"",
+            ),
+            (
+                r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1,1]}]}"#,
+                "each once",
+            ),
+            (
+                r#"{"partitions":[{"topic":"t","partition":0,"replicas":["1"]}]}"#,
+                "ids of brokers",
+            ),
             (
                 r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1],"log_dirs":["/d","/e"]}]}"#,
                 "log_dirs",

@@ -23,8 +23,11 @@ impl StoreEngine for JsonFiles {
 
     fn open(&self, folder: &Path) -> Result<Box<dyn StoredRows>, BoxError> {
         let file = folder.join("rows.json");
-        let rows: Vec<_> =
-            if file.exists() { serde_json::from_slice(&std::fs::read(&file)?)? } else { Vec::new() };
+        let rows: Vec<_> = if file.exists() {
+            serde_json::from_slice(&std::fs::read(&file)?)?
+        } else {
+            Vec::new()
+        };
         self.0.fetch_add(rows.len(), Ordering::Relaxed);
         Ok(Box::new(Rows(file, rows.into_iter().collect())))
     }
@@ -36,8 +39,15 @@ impl StoredRows for Rows {
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, backwards: bool) -> RowIter<'_> {
-        let rows = self.1.range::<[u8], _>((from, to)).map(|(key, value)| Ok((key.clone(), value.clone())));
-        if backwards { Box::new(rows.rev()) } else { Box::new(rows) }
+        let rows = self
+            .1
+            .range::<[u8], _>((from, to))
+            .map(|(key, value)| Ok((key.clone(), value.clone())));
+        if backwards {
+            Box::new(rows.rev())
+        } else {
+            Box::new(rows)
+        }
     }
 
     fn write(
@@ -50,7 +60,10 @@ impl StoredRows for Rows {
                 None => self.1.remove(&key),
             };
         }
-        Ok(std::fs::write(&self.0, serde_json::to_vec(&Vec::from_iter(&self.1))?)?)
+        Ok(std::fs::write(
+            &self.0,
+            serde_json::to_vec(&Vec::from_iter(&self.1))?,
+        )?)
     }
 
     fn approximate_len(&self) -> usize {
@@ -71,7 +84,9 @@ async fn counts_go_on_from_the_built_in_store_to_an_engine_through_its_files_and
         let sent = stage.send("in", &[("a", "", 1), ("b", "", 1)]).await?;
         let streams = Streams::start(topology, stage.config("one", &[EXACTLY_ONCE])).await?;
         let store = streams.store::<String, i64>("counts").at_least(sent);
-        let mut all = eventually(async || store.range(None, None).await.ok()).await.value;
+        let mut all = eventually(async || store.range(None, None).await.ok())
+            .await
+            .value;
         all.sort();
         assert_eq!(all, [("a".to_owned(), round), ("b".to_owned(), round)]);
         assert_eq!(engine.0.load(Ordering::Relaxed), rows_read);

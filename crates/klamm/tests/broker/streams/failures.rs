@@ -18,7 +18,14 @@ fn counting_with(trouble: impl Fn() + Send + Sync + 'static) -> Topology {
             trouble();
         }
     };
-    topology(|input, _| input.group_by_key().count("counts").to_stream().peek(see).to("out"))
+    topology(|input, _| {
+        input
+            .group_by_key()
+            .count("counts")
+            .to_stream()
+            .peek(see)
+            .to("out")
+    })
 }
 
 /// Checks that four records and one more were counted once each.
@@ -32,8 +39,14 @@ async fn expect_exact_counts(stage: &Stage) -> Outcome {
 #[tokio::test]
 async fn a_thread_that_panics_is_replaced_and_its_uncommitted_state_is_gone() -> Outcome {
     let stage = Stage::new().await?;
-    let mut config =
-        stage.config("one", &[EXACTLY_ONCE, NO_CACHE, ("statestore.uncommitted.max.bytes", "0")]);
+    let mut config = stage.config(
+        "one",
+        &[
+            EXACTLY_ONCE,
+            NO_CACHE,
+            ("statestore.uncommitted.max.bytes", "0"),
+        ],
+    );
     config.set_failure_handler(|_| FailureResponse::ReplaceThread);
     let streams = Streams::start(counting_with(|| panic!("on purpose")), config).await?;
     stage.send("in", &[("a", "", 1); 4]).await?;
@@ -53,13 +66,17 @@ async fn a_stuck_thread_loses_its_tasks_and_commits_nothing_when_it_wakes() -> O
         stuck.send(()).unwrap();
         woken.lock().unwrap().recv().unwrap_or(());
     };
-    let config = stage.config("one", &[EXACTLY_ONCE, NO_CACHE, ("max.poll.interval.ms", "2000")]);
+    let config = stage.config(
+        "one",
+        &[EXACTLY_ONCE, NO_CACHE, ("max.poll.interval.ms", "2000")],
+    );
     let zombie = Streams::start(counting_with(block), config).await?;
     stage.send("in", &[("a", "", 1); 2]).await?;
     stage.counts(2).await?;
     stage.send("in", &[("a", "", 1); 2]).await?;
     is_stuck.recv()?;
-    let successor = Streams::start(counting(), stage.config("two", &[EXACTLY_ONCE, NO_CACHE])).await?;
+    let successor =
+        Streams::start(counting(), stage.config("two", &[EXACTLY_ONCE, NO_CACHE])).await?;
     stage.counts(4).await?;
     drop(wake);
     eventually(async || (metric(&zombie, "rollbacks-total") > 0.0).then_some(())).await;
@@ -71,24 +88,44 @@ async fn a_stuck_thread_loses_its_tasks_and_commits_nothing_when_it_wakes() -> O
 #[tokio::test]
 async fn records_that_cannot_be_processed_or_produced_become_dead_letters() -> Outcome {
     let stage = Stage::new().await?;
-    stage.broker.out(&["topic", "create", "small", "--partitions", "2", "--config", "max.message.bytes=200"]);
+    stage.broker.out(&[
+        "topic",
+        "create",
+        "small",
+        "--partitions",
+        "2",
+        "--config",
+        "max.message.bytes=200",
+    ]);
     let repeating = topology(|input, _| {
-        input.try_map_values(|_, size| Ok(Some("x".repeat(size.unwrap().parse()?)))).to("small");
+        input
+            .try_map_values(|_, size| Ok(Some("x".repeat(size.unwrap().parse()?))))
+            .to("small");
     });
     let mut config = stage.config("one", &[("errors.dead.letter.queue.topic.name", "other")]);
-    config.set_production_handler(LogAndContinue { dead_letter_topic: Some("other".to_owned()) });
+    config.set_production_handler(LogAndContinue {
+        dead_letter_topic: Some("other".to_owned()),
+    });
     let streams = Streams::start(repeating, config).await?;
     // The producer refuses the first record, the broker the second.
-    stage.send("in", &[("a", "2000000", 1), ("a", "500", 1), ("a", "1", 1)]).await?;
+    stage
+        .send("in", &[("a", "2000000", 1), ("a", "500", 1), ("a", "1", 1)])
+        .await?;
     assert_eq!(stage.read::<String>("small", 1).await?[0].1, "x");
     stage.read::<String>("other", 2).await?;
 
     stage.send("in", &[("a", "many", 1)]).await?;
     let error = streams.wait().await.unwrap_err().to_string();
-    assert!(error.contains("KSTREAM-MAPVALUES-0000000001 at record in-0@3"), "{error}");
+    assert!(
+        error.contains("KSTREAM-MAPVALUES-0000000001 at record in-0@3"),
+        "{error}"
+    );
     assert_eq!(streams.state(), State::Error);
     let letters = stage.read::<String>("other", 3).await?;
-    assert_eq!(letters.iter().map(|(_, value)| value).collect::<Vec<_>>(), ["2000000", "500", "many"]);
+    assert_eq!(
+        letters.iter().map(|(_, value)| value).collect::<Vec<_>>(),
+        ["2000000", "500", "many"]
+    );
     Ok(())
 }
 
@@ -102,31 +139,56 @@ async fn a_failure_can_stop_all_instances() -> Outcome {
     };
     let (first, second) = (start("one").await?, start("two").await?);
     stage.send("in", &[("a", "", 1); 3]).await?;
-    let errors = [first.wait().await.unwrap_err(), second.wait().await.unwrap_err()];
-    assert!(errors.iter().any(|error| matches!(error, StreamsError::Panicked(_))), "{errors:?}");
-    assert!(errors.iter().any(|error| matches!(error, StreamsError::ShutdownRequested(_))), "{errors:?}");
+    let errors = [
+        first.wait().await.unwrap_err(),
+        second.wait().await.unwrap_err(),
+    ];
+    assert!(
+        errors
+            .iter()
+            .any(|error| matches!(error, StreamsError::Panicked(_))),
+        "{errors:?}"
+    );
+    assert!(
+        errors
+            .iter()
+            .any(|error| matches!(error, StreamsError::ShutdownRequested(_))),
+        "{errors:?}"
+    );
     Ok(())
 }
 
 #[tokio::test]
-async fn wrong_settings_and_topics_are_named_and_closing_does_not_wait_for_a_frozen_broker() -> Outcome {
+async fn wrong_settings_and_topics_are_named_and_closing_does_not_wait_for_a_frozen_broker()
+-> Outcome {
     let stage = Stage::new().await?;
-    for (setting, words) in
-        [(("linger.m", "1"), "did you mean `linger.ms`"), (("application.id", "../x"), "use letters")]
-    {
-        let error = Streams::spawn(counting(), stage.config("one", &[setting])).expect_err("it is refused");
+    for (setting, words) in [
+        (("linger.m", "1"), "did you mean `linger.ms`"),
+        (("application.id", "../x"), "use letters"),
+    ] {
+        let error =
+            Streams::spawn(counting(), stage.config("one", &[setting])).expect_err("it is refused");
         assert!(error.to_string().contains(words), "{error}");
     }
-    stage.broker.out(&["topic", "create", "wide", "--partitions", "3"]);
+    stage
+        .broker
+        .out(&["topic", "create", "wide", "--partitions", "3"]);
     let uneven = topology(|input, builder| {
-        input.join_table(&builder.table::<String, String>("wide"), |_, row| row.clone()).to("out")
+        input
+            .join_table(&builder.table::<String, String>("wide"), |_, row| {
+                row.clone()
+            })
+            .to("out")
     });
-    let refused = Streams::start(uneven, stage.config("one", &[("application.id", "uneven")])).await;
+    let refused =
+        Streams::start(uneven, stage.config("one", &[("application.id", "uneven")])).await;
     assert!(matches!(refused, Err(StreamsError::PartitionCount(_))));
 
-    let streams =
-        Streams::start(counting(), stage.config("one", &[NO_CACHE, ("commit.interval.ms", "600000")]))
-            .await?;
+    let streams = Streams::start(
+        counting(),
+        stage.config("one", &[NO_CACHE, ("commit.interval.ms", "600000")]),
+    )
+    .await?;
     stage.send("in", &[("a", "", 1)]).await?;
     stage.counts(1).await?;
     stage.broker.signal(Signal::STOP);

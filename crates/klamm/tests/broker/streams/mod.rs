@@ -45,10 +45,16 @@ impl Stage {
             "--set=transaction.state.log.num.partitions=1",
         ]);
         let producer = Producer::new(ProducerConfig::new(&broker.address)?)?;
-        let topics = ["in", "other", "out"]
-            .map(|name| NewTopic { partitions: Some(PARTITIONS), ..NewTopic::new(name) });
+        let topics = ["in", "other", "out"].map(|name| NewTopic {
+            partitions: Some(PARTITIONS),
+            ..NewTopic::new(name)
+        });
         producer.admin().create_topics(&topics, false).await?;
-        Ok(Self { broker, producer, folder })
+        Ok(Self {
+            broker,
+            producer,
+            folder,
+        })
     }
 
     /// Returns the settings of the instance of this name.
@@ -56,8 +62,12 @@ impl Stage {
         let mut config = StreamsConfig::new("app", &self.broker.address);
         config.commit_interval = Some(Duration::from_millis(50));
         config.state_dir = self.folder.path().join(instance);
-        config.set("application.server", &format!("{instance}:1")).unwrap();
-        settings.iter().for_each(|(name, value)| config.set(name, value).unwrap());
+        config
+            .set("application.server", &format!("{instance}:1"))
+            .unwrap();
+        settings
+            .iter()
+            .for_each(|(name, value)| config.set(name, value).unwrap());
         config
     }
 
@@ -67,13 +77,21 @@ impl Stage {
         for (key, value, time) in records {
             deliveries.push(
                 self.producer
-                    .send(ProducerRecord::new(topic).key(key).value(value).timestamp_ms(*time))
+                    .send(
+                        ProducerRecord::new(topic)
+                            .key(key)
+                            .value(value)
+                            .timestamp_ms(*time),
+                    )
                     .await?,
             );
         }
         for delivery in deliveries {
             let delivered = delivery.await?;
-            position.insert(TopicPartition::new(topic, delivered.partition), delivered.offset.unwrap());
+            position.insert(
+                TopicPartition::new(topic, delivered.partition),
+                delivered.offset.unwrap(),
+            );
         }
         Ok(position)
     }
@@ -84,11 +102,13 @@ impl Stage {
         config.set("isolation.level", "read_committed")?;
         let mut consumer = Consumer::new(config)?;
         consumer.assign(
-            (0..PARTITIONS).map(|partition| (TopicPartition::new(topic, partition), StartAt::Earliest)),
+            (0..PARTITIONS)
+                .map(|partition| (TopicPartition::new(topic, partition), StartAt::Earliest)),
         )?;
         let mut read = Vec::new();
         while read.len() < count {
-            let Event::Records(records) = tokio::time::timeout(PATIENCE, consumer.next()).await?? else {
+            let Event::Records(records) = tokio::time::timeout(PATIENCE, consumer.next()).await??
+            else {
                 continue;
             };
             for record in &records {
@@ -102,7 +122,12 @@ impl Stage {
 
     /// Waits for at least so many counts in `out`, and returns them without their keys.
     async fn counts(&self, count: usize) -> Outcome<Vec<i64>> {
-        Ok(self.read("out", count).await?.into_iter().map(|(_, count)| count).collect())
+        Ok(self
+            .read("out", count)
+            .await?
+            .into_iter()
+            .map(|(_, count)| count)
+            .collect())
     }
 }
 
@@ -127,9 +152,16 @@ async fn eventually<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, asking).await.expect("the condition is reached")
+    tokio::time::timeout(PATIENCE, asking)
+        .await
+        .expect("the condition is reached")
 }
 
 fn metric(streams: &Streams, name: &str) -> f64 {
-    streams.metrics().iter().filter(|metric| metric.name == name).map(|metric| metric.value).sum()
+    streams
+        .metrics()
+        .iter()
+        .filter(|metric| metric.name == name)
+        .map(|metric| metric.value)
+        .sum()
 }

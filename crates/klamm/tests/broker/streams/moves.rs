@@ -5,8 +5,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use klamm_streams::{
-    EmitStrategy, Materialized, QueryError, RestoreStage, Streams, StreamsBuilder, StreamsError, TaskState,
-    TimeWindows,
+    EmitStrategy, Materialized, QueryError, RestoreStage, Streams, StreamsBuilder, StreamsError,
+    TaskState, TimeWindows,
 };
 
 use super::{EXACTLY_ONCE, NO_CACHE, Outcome, Stage, counting, eventually, metric, topology};
@@ -17,12 +17,21 @@ async fn counts_are_exact_while_instances_and_threads_come_and_go() -> Outcome {
         let stage = Stage::new().await?;
         let start = |instance| {
             let by_value = topology(|input, _| {
-                input.group_by(|_, value| value.clone()).count("counts").to_stream().to("out")
+                input
+                    .group_by(|_, value| value.clone())
+                    .count("counts")
+                    .to_stream()
+                    .to("out")
             });
-            Streams::start(by_value, stage.config(instance, &[("processing.guarantee", guarantee), NO_CACHE]))
+            Streams::start(
+                by_value,
+                stage.config(instance, &[("processing.guarantee", guarantee), NO_CACHE]),
+            )
         };
         let names = ["a", "b", "c", "d", "e"];
-        let records: Vec<_> = (0..500).map(|number| (names[number % 4], names[number % 5], 1)).collect();
+        let records: Vec<_> = (0..500)
+            .map(|number| (names[number % 4], names[number % 5], 1))
+            .collect();
         let first = start("one").await?;
         stage.send("in", &records).await?;
         let second = start("two").await?;
@@ -35,9 +44,17 @@ async fn counts_are_exact_while_instances_and_threads_come_and_go() -> Outcome {
 
         let mut counts = BTreeMap::new();
         for (key, count) in stage.read::<i64>("out", 1500).await? {
-            assert_eq!(counts.insert(key, count).unwrap_or(0) + 1, count, "{guarantee}");
+            assert_eq!(
+                counts.insert(key, count).unwrap_or(0) + 1,
+                count,
+                "{guarantee}"
+            );
         }
-        assert_eq!(counts.into_values().collect::<Vec<_>>(), [300; 5], "{guarantee}");
+        assert_eq!(
+            counts.into_values().collect::<Vec<_>>(),
+            [300; 5],
+            "{guarantee}"
+        );
         second.close().await?;
     }
     Ok(())
@@ -49,7 +66,9 @@ async fn a_restart_restores_only_the_stores_that_are_not_whole_on_disk() -> Outc
     let run = async |count: usize| -> Outcome<f64> {
         let both = topology(|input, _| {
             let on_disk = input.group_by_key().count("counts");
-            let in_memory = input.group_by_key().count(Materialized::named("memory").in_memory());
+            let in_memory = input
+                .group_by_key()
+                .count(Materialized::named("memory").in_memory());
             on_disk.to_stream().merge(&in_memory.to_stream()).to("out");
         });
         let streams = Streams::start(both, stage.config("one", &[])).await?;
@@ -59,7 +78,10 @@ async fn a_restart_restores_only_the_stores_that_are_not_whole_on_disk() -> Outc
         ));
         let restored = metric(&streams, "restored-records-total");
         stage.send("in", &[("a", "", 1)]).await?;
-        assert_eq!(stage.counts(2 * count).await?[2 * count - 2..], [count as i64; 2]);
+        assert_eq!(
+            stage.counts(2 * count).await?[2 * count - 2..],
+            [count as i64; 2]
+        );
         streams.close().await?;
         Ok(restored)
     };
@@ -78,35 +100,66 @@ async fn a_standby_answers_stale_queries_and_takes_over_without_restoring() -> O
     let (events, restores) = mpsc::channel();
     let mut instances = BTreeMap::new();
     for name in ["one", "two"] {
-        let (mut config, events) =
-            (stage.config(name, &[("num.standby.replicas", "1"), EXACTLY_ONCE]), events.clone());
-        config.set_restore_listener(move |event| events.send((event.stage, event.restored)).unwrap_or(()));
+        let (mut config, events) = (
+            stage.config(name, &[("num.standby.replicas", "1"), EXACTLY_ONCE]),
+            events.clone(),
+        );
+        config.set_restore_listener(move |event| {
+            events.send((event.stage, event.restored)).unwrap_or(())
+        });
         instances.insert(name, Streams::start(counting(), config).await?);
     }
     for streams in instances.values() {
         let has = |state| streams.tasks().iter().any(|task| task.state == state);
-        eventually(async || (has(TaskState::Standby) && has(TaskState::Running)).then_some(())).await;
+        eventually(async || (has(TaskState::Standby) && has(TaskState::Running)).then_some(()))
+            .await;
     }
     stage.send("in", &[("a", "", 1)]).await?;
-    let (key, store) = ("a".to_owned(), instances["one"].store::<String, i64>("counts"));
+    let (key, store) = (
+        "a".to_owned(),
+        instances["one"].store::<String, i64>("counts"),
+    );
     eventually(async || {
-        (store.instances().ok()?.iter().filter(|it| it.active.len() == 1 && it.standby.len() == 1).count()
+        (store
+            .instances()
+            .ok()?
+            .iter()
+            .filter(|it| it.active.len() == 1 && it.standby.len() == 1)
+            .count()
             == 2)
             .then_some(())
     })
     .await;
     let place = store.locate(&key)?;
-    let (active, standby) = (&instances[&*place.active.unwrap().0], &instances[&*place.standbys[0].0]);
+    let (active, standby) = (
+        &instances[&*place.active.unwrap().0],
+        &instances[&*place.standbys[0].0],
+    );
     let copy = standby.store::<String, i64>("counts");
-    assert!(matches!(copy.get(key.clone()).await, Err(QueryError::NotPresent(_))));
-    assert_eq!(eventually(async || copy.clone().allow_stale().get(key.clone()).await.ok()?.value).await, 1);
+    assert!(matches!(
+        copy.get(key.clone()).await,
+        Err(QueryError::NotPresent(_))
+    ));
+    assert_eq!(
+        eventually(async || copy
+            .clone()
+            .allow_stale()
+            .get(key.clone())
+            .await
+            .ok()?
+            .value)
+        .await,
+        1
+    );
 
     restores.try_iter().for_each(drop);
     active.close().await?;
     stage.send("in", &[("a", "", 1)]).await?;
     assert_eq!(stage.counts(2).await?, [1, 2]);
     assert_eq!(
-        restores.try_iter().find(|(stage, _)| *stage == RestoreStage::Ended),
+        restores
+            .try_iter()
+            .find(|(stage, _)| *stage == RestoreStage::Ended),
         Some((RestoreStage::Ended, 0))
     );
     Ok(standby.close().await?)
@@ -115,11 +168,21 @@ async fn a_standby_answers_stale_queries_and_takes_over_without_restoring() -> O
 #[tokio::test]
 async fn the_folder_of_a_task_that_has_moved_is_deleted() -> Outcome {
     let stage = Stage::new().await?;
-    Streams::start(counting(), stage.config("one", &[])).await?.close().await?;
+    Streams::start(counting(), stage.config("one", &[]))
+        .await?
+        .close()
+        .await?;
     let folders = || {
-        ["0_0", "0_1"].iter().filter(|task| stage.folder.path().join("one/app").join(task).exists()).count()
+        ["0_0", "0_1"]
+            .iter()
+            .filter(|task| stage.folder.path().join("one/app").join(task).exists())
+            .count()
     };
-    let first = Streams::start(counting(), stage.config("one", &[("state.cleanup.delay.ms", "0")])).await?;
+    let first = Streams::start(
+        counting(),
+        stage.config("one", &[("state.cleanup.delay.ms", "0")]),
+    )
+    .await?;
     assert_eq!(folders(), 2);
     let second = Streams::start(counting(), stage.config("two", &[])).await?;
     eventually(async || (folders() == 1).then_some(())).await;
@@ -131,15 +194,32 @@ async fn the_folder_of_a_task_that_has_moved_is_deleted() -> Outcome {
 async fn a_final_result_is_not_sent_again_by_the_next_owner() -> Outcome {
     let stage = Stage::new().await?;
     let now = std::time::UNIX_EPOCH.elapsed()?.as_secs() as i64 * 1000;
-    for (instance, times, expected) in [("one", &[0, 1, 1000][..], &[2][..]), ("two", &[2000], &[2, 1])] {
+    for (instance, times, expected) in [
+        ("one", &[0, 1, 1000][..], &[2][..]),
+        ("two", &[2000], &[2, 1]),
+    ] {
         let finals = topology(|input, _| {
-            let windows = input.group_by_key().windowed_by(TimeWindows::of_size(Duration::from_secs(1)));
+            let windows = input
+                .group_by_key()
+                .windowed_by(TimeWindows::of_size(Duration::from_secs(1)));
             let store = Materialized::named("counts").retention(Duration::from_secs(60));
-            windows.emit_strategy(EmitStrategy::OnWindowClose).count(store).to_stream().to("out");
+            windows
+                .emit_strategy(EmitStrategy::OnWindowClose)
+                .count(store)
+                .to_stream()
+                .to("out");
         });
         let at_once = ("__emit.interval.ms.kstreams.windowed.aggregation__", "0");
         let streams = Streams::start(finals, stage.config(instance, &[at_once])).await?;
-        stage.send("in", &times.iter().map(|time| ("a", "", now + time)).collect::<Vec<_>>()).await?;
+        stage
+            .send(
+                "in",
+                &times
+                    .iter()
+                    .map(|time| ("a", "", now + time))
+                    .collect::<Vec<_>>(),
+            )
+            .await?;
         assert_eq!(stage.counts(expected.len()).await?, expected);
         streams.close().await?;
     }
@@ -152,8 +232,10 @@ async fn a_table_is_restored_from_its_source_only_as_far_as_it_was_processed() -
     for (instance, time, expected) in [("one", 10, &["-"][..]), ("two", 20, &["-", "one"])] {
         stage.send("other", &[("a", instance, time + 1)]).await?;
         stage.send("in", &[("a", "", time)]).await?;
-        let (builder, config) =
-            (StreamsBuilder::new(), stage.config(instance, &[("topology.optimization", "all")]));
+        let (builder, config) = (
+            StreamsBuilder::new(),
+            stage.config(instance, &[("topology.optimization", "all")]),
+        );
         let table = builder.table::<String, String>("other");
         builder
             .stream::<String, String>("in")
@@ -161,7 +243,10 @@ async fn a_table_is_restored_from_its_source_only_as_far_as_it_was_processed() -
             .to("out");
         let streams = Streams::start(builder.build_with(&config)?, config).await?;
         let joined = stage.read::<String>("out", expected.len()).await?;
-        assert_eq!(joined.iter().map(|(_, row)| row).collect::<Vec<_>>(), expected);
+        assert_eq!(
+            joined.iter().map(|(_, row)| row).collect::<Vec<_>>(),
+            expected
+        );
         streams.close().await?;
     }
     Ok(())
@@ -177,13 +262,24 @@ async fn the_command_line_describes_and_resets_an_application() -> Outcome {
     assert!(broker.out(&["streams", "list"]).contains("\napp "));
     let described = broker.out(&["streams", "describe", "app"]);
     assert!(
-        ["app-counts-changelog", "one:1", "0_0 0_1"].iter().all(|part| described.contains(part)),
+        ["app-counts-changelog", "one:1", "0_0 0_1"]
+            .iter()
+            .all(|part| described.contains(part)),
         "{described}"
     );
-    assert!(broker.klamm(&["streams", "reset", "app", "--execute"]).err.contains("still has 1 thread"));
+    assert!(
+        broker
+            .klamm(&["streams", "reset", "app", "--execute"])
+            .err
+            .contains("still has 1 thread")
+    );
     streams.close().await?;
 
-    assert!(broker.out(&["streams", "reset", "app"]).contains("Nothing was changed"));
+    assert!(
+        broker
+            .out(&["streams", "reset", "app"])
+            .contains("Nothing was changed")
+    );
     broker.out(&["streams", "reset", "app", "--execute"]);
     let streams = Streams::start(counting(), config()).await?;
     assert_eq!(stage.counts(4).await?, [1, 2, 1, 2]);
@@ -191,22 +287,37 @@ async fn the_command_line_describes_and_resets_an_application() -> Outcome {
 
     let wider = || {
         topology(|input, builder| {
-            input.merge(&builder.stream("other")).group_by_key().count("counts").to_stream().to("out")
+            input
+                .merge(&builder.stream("other"))
+                .group_by_key()
+                .count("counts")
+                .to_stream()
+                .to("out")
         })
     };
     let count_one_more = async |streams: Streams| -> Outcome<Option<i64>> {
         let position = stage.send("in", &[("a", "", 1)]).await?;
         let store = streams.store::<String, i64>("counts").at_least(position);
-        let count = eventually(async || store.get("a".to_owned()).await.ok()).await.value;
+        let count = eventually(async || store.get("a".to_owned()).await.ok())
+            .await
+            .value;
         streams.close().await?;
         Ok(count)
     };
     // An added input needs no reset, but a removed one does.
-    assert_eq!(count_one_more(Streams::start(wider(), config()).await?).await?, Some(3));
-    let refusal = Streams::start(counting(), config()).await.expect_err("the group has another topology");
+    assert_eq!(
+        count_one_more(Streams::start(wider(), config()).await?).await?,
+        Some(3)
+    );
+    let refusal = Streams::start(counting(), config())
+        .await
+        .expect_err("the group has another topology");
     assert!(refusal.to_string().contains("--topology-only"), "{refusal}");
     let plan = broker.out(&["streams", "reset", "app", "--topology-only", "--execute"]);
     assert!(plan.contains("keep topic app-counts-changelog"), "{plan}");
-    assert_eq!(count_one_more(Streams::start(counting(), config()).await?).await?, Some(4));
+    assert_eq!(
+        count_one_more(Streams::start(counting(), config()).await?).await?,
+        Some(4)
+    );
     Ok(())
 }

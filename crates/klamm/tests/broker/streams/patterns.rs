@@ -17,13 +17,26 @@ fn counting_by_pattern() -> Topology {
 fn counting_after(see: impl Fn(&str) + Send + Sync + 'static) -> Topology {
     let builder = StreamsBuilder::new();
     let input = builder.stream::<String, String>(Topics::Pattern("in.*".to_owned()));
-    input.peek(move |_, value| see(value.unwrap())).group_by_key().count("counts").to_stream().to("out");
+    input
+        .peek(move |_, value| see(value.unwrap()))
+        .group_by_key()
+        .count("counts")
+        .to_stream()
+        .to("out");
     builder.build().unwrap()
 }
 
 async fn create(stage: &Stage, name: &str, partitions: i32) -> Outcome {
-    let topic = NewTopic { partitions: Some(partitions), ..NewTopic::new(name) };
-    Ok(stage.producer.admin().create_topics(&[topic], false).await.map(drop)?)
+    let topic = NewTopic {
+        partitions: Some(partitions),
+        ..NewTopic::new(name)
+    };
+    Ok(stage
+        .producer
+        .admin()
+        .create_topics(&[topic], false)
+        .await
+        .map(drop)?)
 }
 
 #[tokio::test]
@@ -49,7 +62,10 @@ async fn later_topics_are_read_once_through_restarts_and_one_with_more_partition
 
     create(&stage, "in-wide", PARTITIONS + 1).await?;
     let error = second.wait().await.unwrap_err();
-    assert!(matches!(&error, StreamsError::PartitionCount(text) if text.contains("in-wide")), "{error}");
+    assert!(
+        matches!(&error, StreamsError::PartitionCount(text) if text.contains("in-wide")),
+        "{error}"
+    );
     assert_eq!(stage.counts(5).await?.len(), 5);
     Ok(())
 }
@@ -64,7 +80,11 @@ async fn a_later_topic_that_is_made_again_is_read_from_its_start() -> Outcome {
             woken.lock().unwrap().recv().unwrap_or(());
         }
     });
-    let streams = Streams::start(topology, stage.config("one", &[EXACTLY_ONCE, NO_CACHE, SOON])).await?;
+    let streams = Streams::start(
+        topology,
+        stage.config("one", &[EXACTLY_ONCE, NO_CACHE, SOON]),
+    )
+    .await?;
     create(&stage, "in-2", PARTITIONS).await?;
     stage.send("in-2", &[("a", "", 1)]).await?;
     stage.counts(1).await?;
@@ -81,9 +101,13 @@ async fn a_later_topic_that_is_made_again_is_read_from_its_start() -> Outcome {
 }
 
 #[tokio::test]
-async fn results_are_not_committed_without_the_offsets_of_a_topic_that_is_no_longer_listed() -> Outcome {
+async fn results_are_not_committed_without_the_offsets_of_a_topic_that_is_no_longer_listed()
+-> Outcome {
     let stage = Stage::new().await?;
-    let seldom = [("commit.interval.ms", "300000"), ("transaction.timeout.ms", "600000")];
+    let seldom = [
+        ("commit.interval.ms", "300000"),
+        ("transaction.timeout.ms", "600000"),
+    ];
     let config = stage.config("one", &[[EXACTLY_ONCE, SOON], seldom].concat());
     let streams = Streams::start(counting_by_pattern(), config).await?;
     create(&stage, "in-2", PARTITIONS).await?;
@@ -94,6 +118,11 @@ async fn results_are_not_committed_without_the_offsets_of_a_topic_that_is_no_lon
     stage.producer.admin().delete_topics(["in-2"]).await?;
     eventually(async || (metric(&streams, "rollbacks-total") > 0.0).then_some(())).await;
     let store = store.committed();
-    assert_eq!(eventually(async || store.get("a".to_owned()).await.ok()).await.value, None);
+    assert_eq!(
+        eventually(async || store.get("a".to_owned()).await.ok())
+            .await
+            .value,
+        None
+    );
     Ok(streams.close().await?)
 }

@@ -14,7 +14,15 @@ const GROWTH_KIB_MAX: i64 = 48 * 1024;
 
 fn memory_kib(node: &Node) -> i64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.id())).unwrap();
-    status.split("RssAnon:").nth(1).unwrap().split_whitespace().next().unwrap().parse().unwrap()
+    status
+        .split("RssAnon:")
+        .nth(1)
+        .unwrap()
+        .split_whitespace()
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap()
 }
 
 /// Sends as much as the broker takes before it closes the connection.
@@ -38,7 +46,11 @@ fn wait_until_closed(mut socket: TcpStream) -> String {
 fn client_hello(size: u32, sent: usize) -> Vec<u8> {
     let message = [&(1 << 24 | size).to_be_bytes()[..], &vec![0; sent]].concat();
     let record = |part: &[u8]| [&[22, 3, 1][..], &(part.len() as u16).to_be_bytes(), part].concat();
-    message.chunks(16 * 1024).map(record).collect::<Vec<_>>().concat()
+    message
+        .chunks(16 * 1024)
+        .map(record)
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 fn start(site: &Site, protocol: &str, more: &str) -> Node {
@@ -53,15 +65,22 @@ fn unfinished_and_oversized_handshakes_are_ended() {
     let site = Site::new();
     let node = start(&site, "SASL_SSL", "connections.max.idle.ms=3000");
     let (address, before) = (node.address(), memory_kib(&node));
-    let (half, huge) = (client_hello(60_000, 30_000), client_hello(0xff_ffff, 0xff_fffe));
+    let (half, huge) = (
+        client_hello(60_000, 30_000),
+        client_hello(0xff_ffff, 0xff_fffe),
+    );
     let kinds = [(&[][..], 50), (&half, 200), (&huge, 10)].into_iter();
-    let sockets: Vec<_> =
-        kinds.flat_map(|(bytes, count)| vec![bytes; count]).map(|bytes| send(&address, bytes)).collect();
+    let sockets: Vec<_> = kinds
+        .flat_map(|(bytes, count)| vec![bytes; count])
+        .map(|bytes| send(&address, bytes))
+        .collect();
     let growth = memory_kib(&node) - before;
     assert!(growth < GROWTH_KIB_MAX, "{growth} KiB");
     site.client(&node, ALICE).assert_round_trip("orders", 10);
     node.wait_for("HandshakePayloadTooLarge");
-    sockets.into_iter().for_each(|socket| drop(wait_until_closed(socket)));
+    sockets
+        .into_iter()
+        .for_each(|socket| drop(wait_until_closed(socket)));
 }
 
 #[test]
@@ -71,9 +90,19 @@ fn ten_thousand_failed_logins_leave_nothing_behind() {
     let client = site.client(&node, &ALICE.replace("SASL_SSL", "SASL_PLAINTEXT"));
     let (address, before) = (node.address(), memory_kib(&node));
     let (mut handshake, mut guess) = (Writer::new(), Writer::new());
-    frame::encode_request(&mut handshake, &SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1, 0, None)
-        .unwrap();
-    let request = SaslAuthenticateRequest { auth_bytes: b"\0alice\0guess".to_vec().into() };
+    frame::encode_request(
+        &mut handshake,
+        &SaslHandshakeRequest {
+            mechanism: "PLAIN".into(),
+        },
+        1,
+        0,
+        None,
+    )
+    .unwrap();
+    let request = SaslAuthenticateRequest {
+        auth_bytes: b"\0alice\0guess".to_vec().into(),
+    };
     frame::encode_request(&mut guess, &request, 1, 1, None).unwrap();
     let two_guesses = [handshake.as_bytes(), guess.as_bytes()].concat().repeat(2);
     for round in 0..40 {
@@ -82,7 +111,12 @@ fn ten_thousand_failed_logins_leave_nothing_behind() {
             client.assert_round_trip(&format!("orders-{round}"), 10);
         }
         for socket in sockets {
-            assert_eq!(wait_until_closed(socket).matches("Invalid username").count(), 1);
+            assert_eq!(
+                wait_until_closed(socket)
+                    .matches("Invalid username")
+                    .count(),
+                1
+            );
         }
     }
     let growth = memory_kib(&node) - before;

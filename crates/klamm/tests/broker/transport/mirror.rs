@@ -7,15 +7,20 @@ use super::site::{ALICE, PLAIN_USERS, Site};
 use crate::binary::Run;
 use crate::broker::mirror::eventually;
 
-const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
     super.users=User:ANONYMOUS;User:alice;User:CN=bob
     offsets.topic.num.partitions=1
     group.initial.rebalance.delay.ms=0";
 
 /// Returns client settings with a prefix before each.
 fn prefixed(prefix: &str, settings: &str) -> String {
-    let lines = settings.lines().filter(|line| line.contains('=') && !line.starts_with('#'));
-    lines.map(|line| format!("{prefix}{}\n", line.trim())).collect()
+    let lines = settings
+        .lines()
+        .filter(|line| line.contains('=') && !line.starts_with('#'));
+    lines
+        .map(|line| format!("{prefix}{}\n", line.trim()))
+        .collect()
 }
 
 #[test]
@@ -23,35 +28,59 @@ fn each_cluster_has_its_own_login_and_acls_are_copied_without_writes() {
     let (east, west) = (Site::new(), Site::new());
     let a = east.single_node("SASL_SSL", &format!("{PLAIN_USERS}\n{AUTHORIZER}"));
     let b = west.single_node("SSL", &format!("ssl.client.auth=required\n{AUTHORIZER}"));
-    let (alice, bob) = (east.client(&a, ALICE), west.client(&b, &west.read("certs/bob.properties")));
+    let (alice, bob) = (
+        east.client(&a, ALICE),
+        west.client(&b, &west.read("certs/bob.properties")),
+    );
     alice.run("produce orders", "1\n2\n");
-    for rule in
-        ["--allow carol --operation all", "--allow dave --operation write", "--deny erin --operation all"]
-    {
+    for rule in [
+        "--allow carol --operation all",
+        "--allow dave --operation write",
+        "--deny erin --operation all",
+    ] {
         alice.out(&format!("acl add --topic orders {rule}"));
     }
     west.write("secrets", "password=alice-secret");
-    let source = alice.settings.replace("alice-secret", "${file:secrets:password}");
+    let source = alice
+        .settings
+        .replace("alice-secret", "${file:secrets:password}");
     let both = "offset.storage.partitions=1\nconfig.providers=file
         config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider\n";
-    let flows = "clusters=A,B\nA->B.enabled=true\ntopics=orders\nB.producer.compression.type=zstd\n";
+    let flows =
+        "clusters=A,B\nA->B.enabled=true\ntopics=orders\nB.producer.compression.type=zstd\n";
     west.write(
         "mm2.properties",
-        &[both, flows, &prefixed("A.", &source), &prefixed("B.", &bob.settings)].concat(),
+        &[
+            both,
+            flows,
+            &prefixed("A.", &source),
+            &prefixed("B.", &bob.settings),
+        ]
+        .concat(),
     );
     let mirror = west.spawn(west.command("mirror"), "mirror.log");
     mirror.wait_for("the mirror is ready");
 
-    let read = |topic: &str| bob.run(&format!("consume {topic} --from-beginning --until-end"), "").out;
+    let read = |topic: &str| {
+        bob.run(&format!("consume {topic} --from-beginning --until-end"), "")
+            .out
+    };
     eventually("the copy", || read("A.orders") == "1\n2\n");
-    eventually("the ACLs", || bob.out("acl list").matches("A.orders").count() == 2);
+    eventually("the ACLs", || {
+        bob.out("acl list").matches("A.orders").count() == 2
+    });
     let acls = bob.out("acl list").to_lowercase();
     assert!(
-        acls.lines().any(|it| it.contains("carol") && it.contains("read")) && acls.contains("erin"),
+        acls.lines()
+            .any(|it| it.contains("carol") && it.contains("read"))
+            && acls.contains("erin"),
         "{acls}"
     );
     let segment = std::fs::read(west.path("data/A.orders-0/00000000000000000000.log")).unwrap();
-    let codec = klamm_records::BatchHeader::parse(&segment).unwrap().attributes.compression();
+    let codec = klamm_records::BatchHeader::parse(&segment)
+        .unwrap()
+        .attributes
+        .compression();
     assert_eq!(codec, Some(klamm_records::Compression::Zstd));
     assert!(!(read("mm2-configs.A.internal") + &mirror.log()).contains("alice-secret"));
     west.run("mirror status");
@@ -65,8 +94,12 @@ fn each_cluster_has_its_own_login_and_acls_are_copied_without_writes() {
     let connector = "connector.class=MirrorSource\nsource.cluster.alias=east\ntopics=orders\nvalue.converter=ByteArrayConverter\n";
     west.write(
         "m.properties",
-        &[connector, &prefixed("source.cluster.", &source), &prefixed("target.cluster.", &bob.settings)]
-            .concat(),
+        &[
+            connector,
+            &prefixed("source.cluster.", &source),
+            &prefixed("target.cluster.", &bob.settings),
+        ]
+        .concat(),
     );
     let ready = worker.wait_for(" is ready on ");
     west.run(&format!(
@@ -77,7 +110,10 @@ fn each_cluster_has_its_own_login_and_acls_are_copied_without_writes() {
 
     west.write("secrets", "password=wrong");
     let refused = Run::from(west.command("mirror status").output().unwrap());
-    assert!(refused.code == 1 && refused.out.contains("refused the PLAIN login"), "{refused:?}");
+    assert!(
+        refused.code == 1 && refused.out.contains("refused the PLAIN login"),
+        "{refused:?}"
+    );
 }
 
 #[test]
@@ -89,20 +125,37 @@ fn an_exact_mirror_is_watched_drilled_and_promoted_by_its_commands() {
     let flow = "clusters=A,B\nA->B.enabled=true\n";
     west.write(
         "mm2.properties",
-        &[flow, &prefixed("A.", &source.settings), &prefixed("B.", &target.settings)].concat(),
+        &[
+            flow,
+            &prefixed("A.", &source.settings),
+            &prefixed("B.", &target.settings),
+        ]
+        .concat(),
     );
     let check = |line: &str, code, text: &str| {
         let run = Run::from(west.command(&format!("mirror {line}")).output().unwrap());
-        assert!(run.code == code && (run.out.contains(text) || run.err.contains(text)), "{line}: {run:?}");
+        assert!(
+            run.code == code && (run.out.contains(text) || run.err.contains(text)),
+            "{line}: {run:?}"
+        );
     };
     check("promote", 1, "cluster B has no copies");
-    check("--exact --set klamm.exact.follow.deletions=false", 1, "is no setting");
+    check(
+        "--exact --set klamm.exact.follow.deletions=false",
+        1,
+        "is no setting",
+    );
     source.run("produce orders", "1\n2\n");
-    let mirror = west.spawn(west.command("mirror --exact --listen 127.0.0.1:0"), "mirror.log");
+    let mirror = west.spawn(
+        west.command("mirror --exact --listen 127.0.0.1:0"),
+        "mirror.log",
+    );
     let ready = mirror.wait_for("metrics at http://");
     eventually("the metrics", || {
-        let (mut socket, mut page) =
-            (TcpStream::connect(ready.split('/').nth(2).unwrap()).unwrap(), String::new());
+        let (mut socket, mut page) = (
+            TcpStream::connect(ready.split('/').nth(2).unwrap()).unwrap(),
+            String::new(),
+        );
         socket
             .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
             .and_then(|()| socket.read_to_string(&mut page))
@@ -118,5 +171,8 @@ fn an_exact_mirror_is_watched_drilled_and_promoted_by_its_commands() {
     check("promote", 1, "cluster B is promoted already");
     source.assert_fails("produce orders", "fenced for a fail-over to cluster B");
     target.run("produce orders", "4\n");
-    assert_eq!(target.out("consume orders --from-beginning --until-end"), "1\n2\n3\n4\n");
+    assert_eq!(
+        target.out("consume orders --from-beginning --until-end"),
+        "1\n2\n3\n4\n"
+    );
 }

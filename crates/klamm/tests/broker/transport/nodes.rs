@@ -4,8 +4,11 @@ use super::site::{ALICE, Node, Site};
 
 /// Node 1 is also the controller. Only alice is a super user.
 fn start(site: &Site, id: i32, controller: &str, more: &str) -> Node {
-    let (role, listener) =
-        if id == 1 { (",controller", format!(",CONTROLLER://{controller}")) } else { Default::default() };
+    let (role, listener) = if id == 1 {
+        (",controller", format!(",CONTROLLER://{controller}"))
+    } else {
+        Default::default()
+    };
     let settings = format!(
         "node.id={id}
         process.roles=broker{role}
@@ -28,8 +31,13 @@ fn start(site: &Site, id: i32, controller: &str, more: &str) -> Node {
         site.read("certs/node.properties")
     );
     site.write(&format!("{id}.properties"), &settings);
-    site.run(&format!("format --cluster-id a2xhbW0tdHJhbnNwb3J0cw --config {id}.properties"));
-    site.spawn(site.command(&format!("start --config {id}.properties")), &format!("{id}.log"))
+    site.run(&format!(
+        "format --cluster-id a2xhbW0tdHJhbnNwb3J0cw --config {id}.properties"
+    ));
+    site.spawn(
+        site.command(&format!("start --config {id}.properties")),
+        &format!("{id}.log"),
+    )
 }
 
 #[test]
@@ -37,20 +45,35 @@ fn nodes_authenticate_each_other_and_strangers_stay_out() {
     let site = Site::new();
     site.run("cert dev other");
     let controller = format!("127.0.0.1:{}", klamm_peers::launcher::free_port().unwrap());
-    let (first, second) = (start(&site, 1, &controller, ""), start(&site, 2, &controller, ""));
+    let (first, second) = (
+        start(&site, 1, &controller, ""),
+        start(&site, 2, &controller, ""),
+    );
     first.wait_for(" is ready on ");
     let client = site.client(&second, ALICE);
     client.out("topic create orders --partitions 1 --replication-factor 2");
     client.assert_round_trip("orders", 1000);
 
-    let untrusted =
-        start(&site, 3, &controller, "listener.name.controller.ssl.keystore.location=other/node.pem");
+    let untrusted = start(
+        &site,
+        3,
+        &controller,
+        "listener.name.controller.ssl.keystore.location=other/node.pem",
+    );
     untrusted.wait_for("the server refused this client's certificate");
-    let unauthorized =
-        start(&site, 4, &controller, "listener.name.controller.ssl.keystore.location=certs/bob.pem");
+    let unauthorized = start(
+        &site,
+        4,
+        &controller,
+        "listener.name.controller.ssl.keystore.location=certs/bob.pem",
+    );
     first.wait_for("User:CN=bob");
     assert!(!unauthorized.log().contains(" is ready on "));
 
-    let cut_off = "config set --broker 2 listener.name.secured.ssl.keystore.location=other/node.pem";
-    client.assert_fails(cut_off, "nodes with these stores could not connect to each other");
+    let cut_off =
+        "config set --broker 2 listener.name.secured.ssl.keystore.location=other/node.pem";
+    client.assert_fails(
+        cut_off,
+        "nodes with these stores could not connect to each other",
+    );
 }

@@ -23,15 +23,25 @@ struct Provider {
 
 impl Provider {
     fn new() -> Self {
-        Self { key: KeyPair::generate_for(&PKCS_ED25519).unwrap(), tokens_issued: 0 }
+        Self {
+            key: KeyPair::generate_for(&PKCS_ED25519).unwrap(),
+            tokens_issued: 0,
+        }
     }
 
     fn serve() -> (Arc<Mutex<Self>>, String) {
-        let (provider, listener) =
-            (Arc::new(Mutex::new(Self::new())), TcpListener::bind("127.0.0.1:0").unwrap());
-        let (serving, url) = (provider.clone(), format!("http://{}", listener.local_addr().unwrap()));
+        let (provider, listener) = (
+            Arc::new(Mutex::new(Self::new())),
+            TcpListener::bind("127.0.0.1:0").unwrap(),
+        );
+        let (serving, url) = (
+            provider.clone(),
+            format!("http://{}", listener.local_addr().unwrap()),
+        );
         std::thread::spawn(move || {
-            listener.incoming().for_each(|socket| serving.lock().unwrap().answer(socket.unwrap()))
+            listener
+                .incoming()
+                .for_each(|socket| serving.lock().unwrap().answer(socket.unwrap()))
         });
         (provider, url)
     }
@@ -39,22 +49,37 @@ impl Provider {
     /// The scope that a client asks for becomes the token's audience.
     fn answer(&mut self, mut socket: TcpStream) {
         let mut reader = BufReader::new(&socket);
-        let head: Vec<_> =
-            reader.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-        let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let head: Vec<_> = reader
+            .by_ref()
+            .lines()
+            .map(Result::unwrap)
+            .take_while(|line| !line.is_empty())
+            .collect();
+        let length = head
+            .iter()
+            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let form = std::io::read_to_string(reader.take(length.unwrap_or(0))).unwrap();
-        let is_known =
-            head.contains(&format!("authorization: Basic {}", STANDARD.encode("shop:shop-secret")));
+        let is_known = head.contains(&format!(
+            "authorization: Basic {}",
+            STANDARD.encode("shop:shop-secret")
+        ));
         if head[0].contains(" /moved ") {
-            return socket.write_all(b"HTTP/1.0 301 -\r\nLocation: /keys\r\n\r\n").unwrap();
+            return socket
+                .write_all(b"HTTP/1.0 301 -\r\nLocation: /keys\r\n\r\n")
+                .unwrap();
         }
         let key = self.key_id();
         let (status, body) = match form.strip_prefix("grant_type=client_credentials&scope=") {
-            None => (200, json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key, "x": key}]})),
+            None => (
+                200,
+                json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key, "x": key}]}),
+            ),
             Some(audience) if is_known => (200, json!({"access_token": self.token(audience)})),
             Some(_) => (401, json!({"error": "invalid_client"})),
         };
-        socket.write_all(format!("HTTP/1.0 {status} -\r\n\r\n{body}").as_bytes()).unwrap();
+        socket
+            .write_all(format!("HTTP/1.0 {status} -\r\n\r\n{body}").as_bytes())
+            .unwrap();
     }
 
     fn key_id(&self) -> String {
@@ -64,11 +89,15 @@ impl Provider {
     fn token(&mut self, audience: &str) -> String {
         self.tokens_issued += 1;
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
-        let claims =
-            json!({"sub": "shop", "iss": "provider", "aud": audience, "iat": now, "exp": now + 3600});
+        let claims = json!({"sub": "shop", "iss": "provider", "aud": audience, "iat": now, "exp": now + 3600});
         let encode = |part: Value| URL_SAFE_NO_PAD.encode(part.to_string());
-        let signed = [json!({"alg": "EdDSA", "kid": self.key_id()}), claims].map(encode).join(".");
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(self.key.sign(signed.as_bytes()).unwrap()))
+        let signed = [json!({"alg": "EdDSA", "kid": self.key_id()}), claims]
+            .map(encode)
+            .join(".");
+        format!(
+            "{signed}.{}",
+            URL_SAFE_NO_PAD.encode(self.key.sign(signed.as_bytes()).unwrap())
+        )
     }
 }
 
@@ -88,7 +117,11 @@ fn only_the_providers_tokens_are_accepted_and_its_keys_may_change() {
         sasl.jaas.config=OAuthBearerLoginModule required clientId=shop clientSecret=shop-secret scope=kafka;"
     );
     client(&grant).out("topic create orders");
-    assert_eq!(provider.lock().unwrap().tokens_issued, 1, "a client's connections share a token");
+    assert_eq!(
+        provider.lock().unwrap().tokens_issued,
+        1,
+        "a client's connections share a token"
+    );
     client(&grant.replace("shop-", "wrong-"))
         .assert_fails("topic list", "401 Unauthorized (\"invalid_client\")");
     client(&grant.replace("=kafka", "=mail")).assert_fails("topic list", "invalid_token");
@@ -97,7 +130,10 @@ fn only_the_providers_tokens_are_accepted_and_its_keys_may_change() {
 
     *provider.lock().unwrap() = Provider::new();
     site.write("token", &(provider.lock().unwrap().token("kafka") + "\r\n"));
-    let (from_file, start) = (client("sasl.oauthbearer.token.endpoint.url=file:token"), Instant::now());
+    let (from_file, start) = (
+        client("sasl.oauthbearer.token.endpoint.url=file:token"),
+        Instant::now(),
+    );
     while from_file.run("topic list", "").code != 0 {
         assert!(start.elapsed() < PATIENCE, "the new key is never fetched");
     }
@@ -113,7 +149,8 @@ fn unsecured_tokens_work_if_the_listener_asks_for_them() {
     );
     let settings = format!("{BEARER}{UNSECURED}");
     site.client(&node, &settings).out("topic list");
-    site.client(&node, &settings.replace(",b", "")).assert_fails("topic list", "insufficient_scope");
+    site.client(&node, &settings.replace(",b", ""))
+        .assert_fails("topic list", "insufficient_scope");
     node.wait_for("accepts unsecured bearer tokens");
 }
 
@@ -137,10 +174,13 @@ fn a_listener_and_a_client_of_strimzi_work_with_keys_behind_a_redirect() {
     );
     client(&grant).out("topic list");
     client(&grant.replace("=kafka", "=mail")).assert_fails("topic list", "invalid_token");
-    let moved =
-        "listener.name.secured.oauthbearer.sasl.jaas.config=M\trequired\toauth.jwks.endpoint.uri=file:other;";
-    client(&grant).assert_fails(&format!("config set --broker 1 {moved}"), "restart the node");
-    client(&grant.replace("/token", "/moved")).assert_fails("topic list", "/keys, which is not followed");
+    let moved = "listener.name.secured.oauthbearer.sasl.jaas.config=M\trequired\toauth.jwks.endpoint.uri=file:other;";
+    client(&grant).assert_fails(
+        &format!("config set --broker 1 {moved}"),
+        "restart the node",
+    );
+    client(&grant.replace("/token", "/moved"))
+        .assert_fails("topic list", "/keys, which is not followed");
     client(UNSECURED).assert_fails("topic list", "invalid_token");
 }
 
@@ -160,7 +200,10 @@ fn keys_that_the_provider_has_withdrawn_stop_counting() {
         sasl.oauthbearer.expected.issuer=provider
         sasl.oauthbearer.expected.audience=kafka",
     );
-    let client = site.client(&node, &format!("{BEARER}sasl.oauthbearer.token.endpoint.url=file:token"));
+    let client = site.client(
+        &node,
+        &format!("{BEARER}sasl.oauthbearer.token.endpoint.url=file:token"),
+    );
     client.out("topic list");
     site.write("keys", r#"{"keys": []}"#);
     node.wait_for("so no token is accepted");

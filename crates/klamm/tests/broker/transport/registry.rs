@@ -12,7 +12,10 @@ const TRUST: &str = "schema.registry.ssl.truststore.location=certs/ca.pem";
 
 fn start(site: &Site, name: &str, settings: &str) -> Node {
     site.write(name, &format!("listeners=http://127.0.0.1:0\n{settings}"));
-    site.spawn(site.command(&format!("registry --config {name}")), &format!("{name}.log"))
+    site.spawn(
+        site.command(&format!("registry --config {name}")),
+        &format!("{name}.log"),
+    )
 }
 
 /// Starts a node with HTTPS, and returns it with its URL.
@@ -21,10 +24,20 @@ fn secured(site: &Site, broker: &Node, name: &str, settings: &str) -> (Node, Str
         "bootstrap.servers=SASL_SSL://{}\nssl.truststore.location=certs/ca.pem\n{ALICE}",
         broker.address()
     );
-    let store = Vec::from_iter(store.lines().map(|line| format!("kafkastore.{}", line.trim()))).join("\n");
+    let store = Vec::from_iter(
+        store
+            .lines()
+            .map(|line| format!("kafkastore.{}", line.trim())),
+    )
+    .join("\n");
     let https = "listeners=https://127.0.0.1:0\nssl.keystore.location=certs/node.pem\nssl.truststore.location=certs/ca.pem";
     let node = start(site, name, &[&store, https, LOGIN, settings].join("\n"));
-    let url = node.wait_for(" serves https://").split_whitespace().last().unwrap().to_owned();
+    let url = node
+        .wait_for(" serves https://")
+        .split_whitespace()
+        .last()
+        .unwrap()
+        .to_owned();
     (node, url)
 }
 
@@ -33,13 +46,28 @@ fn only_users_with_a_role_register_also_through_a_follower() {
     let site = Site::new();
     site.write("users", USERS);
     site.write("number.avsc", "\"int\"");
-    let broker = site.single_node("SASL_SSL", &format!("{PLAIN_USERS}\ngroup.initial.rebalance.delay.ms=0"));
-    let (_leader, leader) = secured(&site, &broker, "leader", "ssl.client.authentication=REQUIRED");
-    let (_follower, follower) =
-        secured(&site, &broker, "follower", "leader.eligibility=false\nauthentication.skip.paths=/schemas/*");
+    let broker = site.single_node(
+        "SASL_SSL",
+        &format!("{PLAIN_USERS}\ngroup.initial.rebalance.delay.ms=0"),
+    );
+    let (_leader, leader) = secured(
+        &site,
+        &broker,
+        "leader",
+        "ssl.client.authentication=REQUIRED",
+    );
+    let (_follower, follower) = secured(
+        &site,
+        &broker,
+        "follower",
+        "leader.eligibility=false\nauthentication.skip.paths=/schemas/*",
+    );
     let client = site.client(&broker, ALICE);
     let configure = |url: &str, login: &str, tls: &str| {
-        site.write("serdes", &format!("schema.registry.url={url}\nbasic.auth.user.info={login}\n{tls}"));
+        site.write(
+            "serdes",
+            &format!("schema.registry.url={url}\nbasic.auth.user.info={login}\n{tls}"),
+        );
     };
     let produce = "produce numbers --schema number.avsc --registry-config serdes";
     for user in ["plain", "hashed", "hidden"] {
@@ -49,7 +77,12 @@ fn only_users_with_a_role_register_also_through_a_follower() {
     }
     for (url, login, tls, reason) in [
         (&follower, "plain:passwor", TRUST, "answered 401"),
-        (&follower, "hashed:MD5:5f4dcc3b5aa765d61d8327deb882cf99", TRUST, "answered 401"),
+        (
+            &follower,
+            "hashed:MD5:5f4dcc3b5aa765d61d8327deb882cf99",
+            TRUST,
+            "answered 401",
+        ),
         (&follower, "guest:password", TRUST, "answered 403"),
         (&follower, "plain:password", "", "certificate"),
         (&leader, "plain:password", TRUST, "no answer"),
@@ -57,9 +90,15 @@ fn only_users_with_a_role_register_also_through_a_follower() {
         configure(url, login, tls);
         client.assert_fails(produce, reason);
     }
-    site.write("serdes", &format!("schema.registry.url={follower}\n{TRUST}"));
+    site.write(
+        "serdes",
+        &format!("schema.registry.url={follower}\n{TRUST}"),
+    );
     client.assert_fails(produce, "answered 401");
-    assert_eq!(client.out("consume numbers --until-end --schema --registry-config serdes"), "7\n7\n7\n");
+    assert_eq!(
+        client.out("consume numbers --until-end --schema --registry-config serdes"),
+        "7\n7\n7\n"
+    );
 }
 
 #[test]
@@ -68,7 +107,10 @@ fn half_of_a_secure_setup_stops_the_start() {
     site.write("users", "# users\nold: CRYPT:ol0123456789a,admin\n");
     for (settings, reason) in [
         ("authentication.method=BASIC", "klamm.authentication.file"),
-        ("klamm.authentication.file=users", "set authentication.method=BASIC"),
+        (
+            "klamm.authentication.file=users",
+            "set authentication.method=BASIC",
+        ),
         ("listeners=https://127.0.0.1:0", "ssl.keystore"),
         (LOGIN, "users: line 2"),
     ] {

@@ -2,29 +2,48 @@
 
 use std::time::Instant;
 
-use klamm_client::{Admin, AdminConfig, ConsumeError, Consumer, ConsumerConfig, StartAt, TopicPartition};
+use klamm_client::{
+    Admin, AdminConfig, ConsumeError, Consumer, ConsumerConfig, StartAt, TopicPartition,
+};
 
 use super::site::{ALICE, PATIENCE, PLAIN_USERS, Site};
 
 #[test]
 fn commands_log_in_or_say_why_they_cannot() {
     let site = Site::new();
-    let node = site.single_node("SASL_SSL", &format!("{PLAIN_USERS}\nssl.client.auth=required"));
+    let node = site.single_node(
+        "SASL_SSL",
+        &format!("{PLAIN_USERS}\nssl.client.auth=required"),
+    );
     site.client(&node, ALICE).assert_round_trip("orders", 10);
     let wrong = site.client(&node, &ALICE.replace("alice-secret", "wrong-secret"));
-    for line in ["topic list", "produce orders", "consume orders", "consume orders --group g"] {
+    for line in [
+        "topic list",
+        "produce orders",
+        "consume orders",
+        "consume orders --group g",
+    ] {
         wrong.assert_fails(
             line,
             "the server refused the PLAIN login: Authentication failed: Invalid username",
         );
     }
     let cases = [
-        ("=PLAIN", "=SCRAM-SHA-256", "set sasl.mechanism to one of PLAIN"),
-        (";", "", "sasl.jaas.config: a login module must end with a semicolon"),
+        (
+            "=PLAIN",
+            "=SCRAM-SHA-256",
+            "set sasl.mechanism to one of PLAIN",
+        ),
+        (
+            ";",
+            "",
+            "sasl.jaas.config: a login module must end with a semicolon",
+        ),
         ("username", "user", "the login module needs username"),
     ];
     for (right, wrong, reason) in cases {
-        site.client(&node, &ALICE.replace(right, wrong)).assert_fails("topic list", reason);
+        site.client(&node, &ALICE.replace(right, wrong))
+            .assert_fails("topic list", reason);
     }
     let printed = site
         .client(&node, ALICE)
@@ -40,25 +59,37 @@ async fn a_session_is_renewed_on_its_connection_until_the_user_is_removed() {
         &format!("{PLAIN_USERS}\nlistener.name.secured.plain.connections.max.reauth.ms=1500"),
     );
     let mut config = AdminConfig::new(&node.address()).unwrap();
-    for (name, value) in
-        (site.read("certs/client.properties") + ALICE).lines().filter_map(|line| line.split_once('='))
+    for (name, value) in (site.read("certs/client.properties") + ALICE)
+        .lines()
+        .filter_map(|line| line.split_once('='))
     {
         config.set(name.trim(), value).unwrap();
     }
     site.client(&node, ALICE).assert_round_trip("orders", 1);
-    let mut consumer =
-        Consumer::new(ConsumerConfig { client: config.client.clone(), ..Default::default() }).unwrap();
-    consumer.assign([(TopicPartition::new("orders", 0), StartAt::Earliest)]).unwrap();
+    let mut consumer = Consumer::new(ConsumerConfig {
+        client: config.client.clone(),
+        ..Default::default()
+    })
+    .unwrap();
+    consumer
+        .assign([(TopicPartition::new("orders", 0), StartAt::Earliest)])
+        .unwrap();
     consumer.next().await.unwrap();
     let (admin, start) = (Admin::new(config), Instant::now());
     while !node.log().contains("has renewed its session as User:alice") {
-        let (one, other) = tokio::join!(admin.describe_cluster(false), admin.describe_cluster(false));
-        assert!(one.is_ok() && other.is_ok() && start.elapsed() < PATIENCE, "{one:?} {other:?}");
+        let (one, other) =
+            tokio::join!(admin.describe_cluster(false), admin.describe_cluster(false));
+        assert!(
+            one.is_ok() && other.is_ok() && start.elapsed() < PATIENCE,
+            "{one:?} {other:?}"
+        );
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     // Whether this command sees its own success depends on when the listener reloads.
-    site.client(&node, ALICE)
-        .run("config set --broker 1 listener.name.secured.plain.sasl.jaas.config=M\trequired;", "");
+    site.client(&node, ALICE).run(
+        "config set --broker 1 listener.name.secured.plain.sasl.jaas.config=M\trequired;",
+        "",
+    );
     let refusal = async {
         loop {
             if let Err(error) = consumer.next().await {
@@ -66,15 +97,23 @@ async fn a_session_is_renewed_on_its_connection_until_the_user_is_removed() {
             }
         }
     };
-    let error = tokio::time::timeout(PATIENCE, refusal).await.expect("the session ends with its user");
-    assert!(matches!(&error, ConsumeError::Request(error) if error.is_authentication()), "{error}");
+    let error = tokio::time::timeout(PATIENCE, refusal)
+        .await
+        .expect("the session ends with its user");
+    assert!(
+        matches!(&error, ConsumeError::Request(error) if error.is_authentication()),
+        "{error}"
+    );
 }
 
 #[test]
 fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
     let site = Site::new();
     let cases = [
-        ("sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url: OAUTHBEARER needs it"),
+        (
+            "sasl.enabled.mechanisms=OAUTHBEARER",
+            "sasl.oauthbearer.jwks.endpoint.url: OAUTHBEARER needs it",
+        ),
         (
             "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:keys",
             "expected.issuer: set it",
@@ -91,14 +130,18 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
             "sasl.enabled.mechanisms=PLAIN\nsasl.server.callback.handler.class=my.Ldap",
             "the Java plugin my.Ldap",
         ),
-        ("sasl.enabled.mechanisms=PLAIN\nprincipal.builder.class=my.Names", "the Java plugin my.Names"),
+        (
+            "sasl.enabled.mechanisms=PLAIN\nprincipal.builder.class=my.Names",
+            "the Java plugin my.Names",
+        ),
         (
             "sasl.enabled.mechanisms=PLAIN\ninter.broker.listener.name=SECURED",
             "nodes cannot log in by GSSAPI",
         ),
     ];
     for (settings, reason) in cases {
-        site.single_node("SASL_SSL", settings).assert_does_not_start(reason);
+        site.single_node("SASL_SSL", settings)
+            .assert_does_not_start(reason);
     }
 }
 
@@ -120,9 +163,21 @@ fn a_jaas_file_gives_users_to_a_node_and_a_password_to_a_client() {
     );
     start.env("KAFKA_OPTS", options);
     let node = site.spawn(start, "node.log");
-    site.write("client", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN");
-    let mut list = site.command(&format!("topic list -b {} --command-config client", node.address()));
-    assert!(list.env("KAFKA_OPTS", options).output().unwrap().status.success());
+    site.write(
+        "client",
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN",
+    );
+    let mut list = site.command(&format!(
+        "topic list -b {} --command-config client",
+        node.address()
+    ));
+    assert!(
+        list.env("KAFKA_OPTS", options)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
 
     site.write("next.conf", &file("bob"));
     std::fs::rename(site.path("next.conf"), site.path("jaas.conf")).unwrap();
@@ -155,17 +210,23 @@ fn a_topic_whose_creator_may_not_see_its_settings_is_audited_as_created() {
 #[test]
 fn failed_logins_and_changes_are_audited_and_counted() {
     let site = Site::new();
-    let metrics = std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
-    let node = site.single_node("SASL_SSL", &format!("{PLAIN_USERS}\nklamm.metrics.listener={metrics}"));
-    site.client(&node, &ALICE.replace("alice-", "wrong-")).assert_fails("topic list", "Invalid username");
-    node.wait_for(r#"login failed user="alice" host=127.0.0.1 listener=SECURED mechanism=PLAIN reason="#);
+    let metrics =
+        std::net::SocketAddr::from(([127, 0, 0, 1], klamm_peers::launcher::free_port().unwrap()));
+    let node = site.single_node(
+        "SASL_SSL",
+        &format!("{PLAIN_USERS}\nklamm.metrics.listener={metrics}"),
+    );
+    site.client(&node, &ALICE.replace("alice-", "wrong-"))
+        .assert_fails("topic list", "Invalid username");
+    node.wait_for(
+        r#"login failed user="alice" host=127.0.0.1 listener=SECURED mechanism=PLAIN reason="#,
+    );
     let alice = site.client(&node, ALICE);
     alice.out("topic create orders");
     alice.assert_fails("topic create orders", "exists");
     alice.out("user create bob --password bob-secret");
     alice.out("config set --broker 1 listener.name.secured.ssl.key.password=key-secret");
-    let created =
-        r#"change principal="User:alice" host=127.0.0.1 api=CreateTopics count=1 names=["orders"] result="#;
+    let created = r#"change principal="User:alice" host=127.0.0.1 api=CreateTopics count=1 names=["orders"] result="#;
     node.wait_for(&format!("{created}\"done\""));
     node.wait_for(&format!("{created}\"errors: 1 (TOPIC_ALREADY_EXISTS)\""));
     node.wait_for(r#"names=["set bob"] result="done""#);
@@ -180,7 +241,8 @@ fn failed_logins_and_changes_are_audited_and_counted() {
         r#"klamm_administrative_requests_total{request="CreateTopics",address="127.0.0.1"} 2"#,
     ];
     assert!(
-        series.iter().all(|series| page.contains(series)) && !page.contains("authentication_total 0"),
+        series.iter().all(|series| page.contains(series))
+            && !page.contains("authentication_total 0"),
         "{page}"
     );
 }

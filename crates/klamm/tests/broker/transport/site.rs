@@ -67,7 +67,9 @@ impl Site {
             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECURED:{protocol},CONTROLLER:PLAINTEXT"
         );
         let certificates = self.read("certs/node.properties");
-        let lines = [&certificates, &listeners, settings].into_iter().flat_map(str::lines);
+        let lines = [&certificates, &listeners, settings]
+            .into_iter()
+            .flat_map(str::lines);
         let mut start = self.command("start --data data");
         start.args(lines.flat_map(|line| ["--set", line.trim()]));
         start
@@ -75,15 +77,27 @@ impl Site {
 
     pub(super) fn spawn(&self, mut start: Command, log: &str) -> Node {
         let log = self.path(log);
-        start.env("RUST_LOG", "info,klamm_broker::security::authentication=debug");
-        Node { process: Process::spawn(start.stderr(File::create(&log).unwrap())).unwrap(), log }
+        start.env(
+            "RUST_LOG",
+            "info,klamm_broker::security::authentication=debug",
+        );
+        Node {
+            process: Process::spawn(start.stderr(File::create(&log).unwrap())).unwrap(),
+            log,
+        }
     }
 
     /// Returns a client of the listener SECURED that trusts the site's authority.
     pub(super) fn client(&self, node: &Node, settings: &str) -> Client<'_> {
         let (trust, address) = (self.read("certs/client.properties"), node.address());
-        let patience = format!("default.api.timeout.ms={0}\nmax.block.ms={0}", PATIENCE.as_millis());
-        Client { site: self, settings: format!("{trust}bootstrap.servers={address}\n{patience}\n{settings}") }
+        let patience = format!(
+            "default.api.timeout.ms={0}\nmax.block.ms={0}",
+            PATIENCE.as_millis()
+        );
+        Client {
+            site: self,
+            settings: format!("{trust}bootstrap.servers={address}\n{patience}\n{settings}"),
+        }
     }
 
     pub(super) fn command(&self, line: &str) -> Command {
@@ -124,7 +138,14 @@ impl Node {
     /// Waits until the node is ready, and returns the address of SECURED.
     pub(super) fn address(&self) -> String {
         let ready = self.wait_for(" is ready on ");
-        ready.split("SECURED://").nth(1).unwrap().split([',', ' ', '\n']).next().unwrap().to_owned()
+        ready
+            .split("SECURED://")
+            .nth(1)
+            .unwrap()
+            .split([',', ' ', '\n'])
+            .next()
+            .unwrap()
+            .to_owned()
     }
 
     #[track_caller]
@@ -155,16 +176,26 @@ impl Client<'_> {
     /// Produces records of 1 KB to a topic of one partition, and reads them back.
     #[track_caller]
     pub(super) fn assert_round_trip(&self, topic: &str, count: usize) {
-        let lines: Vec<_> = (0..count).map(|number| format!("{number:01000}\n")).collect();
+        let lines: Vec<_> = (0..count)
+            .map(|number| format!("{number:01000}\n"))
+            .collect();
         let produced = self.run(&format!("produce {topic}"), &lines.concat());
         assert_eq!(produced.code, 0, "{}", produced.err);
-        assert!(self.out(&format!("consume {topic} --from-beginning --until-end")) == lines.concat());
+        assert!(
+            self.out(&format!("consume {topic} --from-beginning --until-end")) == lines.concat()
+        );
     }
 
     pub(super) fn run(&self, line: &str, input: &str) -> Run {
         self.site.write("command.properties", &self.settings);
         self.site.write("input", input);
-        let mut command = self.site.command(&format!("{line} --command-config command.properties"));
-        command.stdin(File::open(self.site.path("input")).unwrap()).output().unwrap().into()
+        let mut command = self
+            .site
+            .command(&format!("{line} --command-config command.properties"));
+        command
+            .stdin(File::open(self.site.path("input")).unwrap())
+            .output()
+            .unwrap()
+            .into()
     }
 }

@@ -41,12 +41,21 @@ pub struct Fault {
 impl Fault {
     /// All operations of this kind on paths that contain `path_contains` fail with `error`, from now on.
     pub fn always(operation: Operation, path_contains: &str, error: io::ErrorKind) -> Self {
-        Self { operation, path_contains: path_contains.to_owned(), after: 0, times: u64::MAX, error }
+        Self {
+            operation,
+            path_contains: path_contains.to_owned(),
+            after: 0,
+            times: u64::MAX,
+            error,
+        }
     }
 
     /// The next such operation fails.
     pub fn once(operation: Operation, path_contains: &str, error: io::ErrorKind) -> Self {
-        Self { times: 1, ..Self::always(operation, path_contains, error) }
+        Self {
+            times: 1,
+            ..Self::always(operation, path_contains, error)
+        }
     }
 }
 
@@ -67,7 +76,11 @@ pub(super) struct Faults {
 
 impl Faults {
     pub(super) fn new(seed: u64) -> Self {
-        Self { random: Random(seed), faults: Vec::new(), unreadable: Vec::new() }
+        Self {
+            random: Random(seed),
+            faults: Vec::new(),
+            unreadable: Vec::new(),
+        }
     }
 
     pub(super) fn random(&mut self) -> &mut Random {
@@ -89,7 +102,9 @@ impl Faults {
 
     pub(super) fn check(&mut self, operation: Operation, path: &Path) -> io::Result<()> {
         for fault in &mut self.faults {
-            if fault.operation != operation || !path.to_string_lossy().contains(&fault.path_contains) {
+            if fault.operation != operation
+                || !path.to_string_lossy().contains(&fault.path_contains)
+            {
                 continue;
             }
             if fault.after > 0 {

@@ -109,7 +109,10 @@ impl SimulatedDisk {
 
     /// An empty disk with this seed and default properties.
     pub fn seeded(seed: u64) -> Self {
-        Self::new(Options { seed, ..Options::default() })
+        Self::new(Options {
+            seed,
+            ..Options::default()
+        })
     }
 
     /// Lets `operations` more operations succeed; the one behind them is done in part and takes the machine
@@ -165,7 +168,10 @@ impl SimulatedDisk {
         let mut machine = self.0.lock();
         machine.check_descriptors()?;
         machine.open_files += 1;
-        Ok(Descriptor { disk: self.clone(), incarnation: machine.incarnation })
+        Ok(Descriptor {
+            disk: self.clone(),
+            incarnation: machine.incarnation,
+        })
     }
 
     /// Changes a file's bytes behind the program's back.
@@ -262,14 +268,24 @@ impl Disk for SimulatedDisk {
             machine.open_files += 1;
             Ok((id, machine.incarnation))
         })?;
-        let file = SimulatedFile { disk: self.clone(), id, incarnation, path: path.to_owned(), access };
+        let file = SimulatedFile {
+            disk: self.clone(),
+            id,
+            incarnation,
+            path: path.to_owned(),
+            access,
+        };
         Ok(Box::new(file))
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
         self.run(Operation::Look, path, |machine| {
             let (is_dir, size) = machine.nodes.look(path)?;
-            Ok(Metadata { is_dir, size, modified_ms: 0 })
+            Ok(Metadata {
+                is_dir,
+                size,
+                modified_ms: 0,
+            })
         })
     }
 
@@ -281,19 +297,27 @@ impl Disk for SimulatedDisk {
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.run(Operation::Name, dir, |machine| machine.nodes.create_dirs(dir))
+        self.run(Operation::Name, dir, |machine| {
+            machine.nodes.create_dirs(dir)
+        })
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.run(Operation::Name, path, |machine| machine.nodes.remove(path, false))
+        self.run(Operation::Name, path, |machine| {
+            machine.nodes.remove(path, false)
+        })
     }
 
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
-        self.run(Operation::Name, dir, |machine| machine.nodes.remove(dir, true))
+        self.run(Operation::Name, dir, |machine| {
+            machine.nodes.remove(dir, true)
+        })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.run(Operation::Name, to, |machine| machine.nodes.rename(from, to))
+        self.run(Operation::Name, to, |machine| {
+            machine.nodes.rename(from, to)
+        })
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -323,13 +347,20 @@ impl Disk for SimulatedDisk {
             machine.locks.push(path.to_owned());
             Ok(machine.incarnation)
         })?;
-        Ok(Box::new(SimulatedLock { disk: self.clone(), path: path.to_owned(), incarnation }))
+        Ok(Box::new(SimulatedLock {
+            disk: self.clone(),
+            path: path.to_owned(),
+            incarnation,
+        }))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         self.run(Operation::Look, path, |machine| {
             let total_bytes = machine.options.capacity_bytes;
-            Ok(Space { total_bytes, usable_bytes: total_bytes.saturating_sub(machine.nodes.used_bytes()) })
+            Ok(Space {
+                total_bytes,
+                usable_bytes: total_bytes.saturating_sub(machine.nodes.used_bytes()),
+            })
         })
     }
 
@@ -379,7 +410,11 @@ impl SimulatedFile {
         }
         let verdict = machine.admit(operation, &self.path)?;
         let result = act(&mut machine, verdict);
-        if verdict == Verdict::InPart { Err(down()) } else { result }
+        if verdict == Verdict::InPart {
+            Err(down())
+        } else {
+            result
+        }
     }
 }
 
@@ -395,7 +430,9 @@ impl Drop for SimulatedFile {
 impl File for SimulatedFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.run(Operation::Read, |machine, _| {
-            machine.faults.check_readable(&self.path, position, buffer.len() as u64)?;
+            machine
+                .faults
+                .check_readable(&self.path, position, buffer.len() as u64)?;
             let content = machine.nodes.content(self.id);
             let start = content.len().min(position as usize);
             let read = buffer.len().min(content.len() - start);
@@ -408,7 +445,10 @@ impl File for SimulatedFile {
         self.run(Operation::Write, |machine, verdict| {
             let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
             let grows = (position + bytes.len() as u64).saturating_sub(machine.nodes.size(self.id));
-            let room = machine.options.capacity_bytes.saturating_sub(machine.nodes.used_bytes());
+            let room = machine
+                .options
+                .capacity_bytes
+                .saturating_sub(machine.nodes.used_bytes());
             if grows > room {
                 bytes.truncate(bytes.len().saturating_sub((grows - room) as usize));
                 if bytes.is_empty() {
@@ -426,7 +466,9 @@ impl File for SimulatedFile {
     }
 
     fn size(&self) -> io::Result<u64> {
-        self.run(Operation::Look, |machine, _| Ok(machine.nodes.size(self.id)))
+        self.run(Operation::Look, |machine, _| {
+            Ok(machine.nodes.size(self.id))
+        })
     }
 
     fn set_size(&self, size: u64) -> io::Result<()> {

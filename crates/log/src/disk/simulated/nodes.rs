@@ -53,7 +53,10 @@ struct Content {
 
 impl Nodes {
     pub(super) fn new(block_bytes: usize) -> Self {
-        Self { nodes: vec![Node::Dir(Dir::default())], block_bytes }
+        Self {
+            nodes: vec![Node::Dir(Dir::default())],
+            block_bytes,
+        }
     }
 
     pub(super) fn file(&self, path: &Path) -> io::Result<NodeId> {
@@ -85,7 +88,9 @@ impl Nodes {
         match &self.nodes[id.0] {
             Node::File(_) if expect_dir => return Err(io::ErrorKind::NotADirectory.into()),
             Node::Dir(_) if !expect_dir => return Err(io::ErrorKind::IsADirectory.into()),
-            Node::Dir(dir) if !dir.live.is_empty() => return Err(io::ErrorKind::DirectoryNotEmpty.into()),
+            Node::Dir(dir) if !dir.live.is_empty() => {
+                return Err(io::ErrorKind::DirectoryNotEmpty.into());
+            }
             _ => {}
         }
         let (parent, name) = self.locate(path)?;
@@ -144,7 +149,9 @@ impl Nodes {
 
     pub(super) fn write(&mut self, id: NodeId, position: u64, bytes: &[u8]) {
         let block = self.block_bytes;
-        let Some(content) = self.content_mut(id) else { return };
+        let Some(content) = self.content_mut(id) else {
+            return;
+        };
         if bytes.is_empty() {
             return;
         }
@@ -154,12 +161,16 @@ impl Nodes {
             content.live.resize(end, 0);
         }
         content.live[start..end].copy_from_slice(bytes);
-        content.unsynced_blocks.extend(start / block..=(end - 1) / block);
+        content
+            .unsynced_blocks
+            .extend(start / block..=(end - 1) / block);
     }
 
     pub(super) fn set_size(&mut self, id: NodeId, size: u64) {
         let block = self.block_bytes;
-        let Some(content) = self.content_mut(id) else { return };
+        let Some(content) = self.content_mut(id) else {
+            return;
+        };
         let first = content.live.len().min(size as usize) / block;
         let last = content.live.len().max(size as usize) / block;
         content.live.resize(size as usize, 0);
@@ -177,7 +188,9 @@ impl Nodes {
 
     pub(super) fn sync_data(&mut self, id: NodeId) {
         let block = self.block_bytes;
-        let Some(content) = self.content_mut(id) else { return };
+        let Some(content) = self.content_mut(id) else {
+            return;
+        };
         let size = content.live.len();
         content.durable.resize(size, 0);
         for at in std::mem::take(&mut content.unsynced_blocks) {
@@ -187,7 +200,9 @@ impl Nodes {
     }
 
     pub(super) fn overwrite_durably(&mut self, id: NodeId, position: u64, bytes: &[u8]) {
-        let Some(content) = self.content_mut(id) else { return };
+        let Some(content) = self.content_mut(id) else {
+            return;
+        };
         for side in [&mut content.live, &mut content.durable] {
             for (at, byte) in (position as usize..).zip(bytes) {
                 if let Some(place) = side.get_mut(at) {
@@ -223,7 +238,11 @@ impl Nodes {
         for component in path.components() {
             if let Component::Normal(name) = component {
                 let name = name.to_str().ok_or(io::ErrorKind::InvalidInput)?;
-                at = *self.dir(at)?.live.get(name).ok_or(io::ErrorKind::NotFound)?;
+                at = *self
+                    .dir(at)?
+                    .live
+                    .get(name)
+                    .ok_or(io::ErrorKind::NotFound)?;
             }
         }
         Ok(at)
@@ -231,7 +250,10 @@ impl Nodes {
 
     /// The folder and the name in it that a path stands for.
     fn locate(&self, path: &Path) -> io::Result<(NodeId, String)> {
-        let name = path.file_name().and_then(|name| name.to_str()).ok_or(io::ErrorKind::InvalidInput)?;
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .ok_or(io::ErrorKind::InvalidInput)?;
         let parent = self.find(path.parent().unwrap_or(Path::new("/")))?;
         self.dir(parent)?;
         Ok((parent, name.to_owned()))
@@ -312,8 +334,10 @@ impl Content {
         if self.unsynced_blocks.is_empty() {
             return;
         }
-        let (short, long) =
-            (self.durable.len().min(self.live.len()), self.durable.len().max(self.live.len()));
+        let (short, long) = (
+            self.durable.len().min(self.live.len()),
+            self.durable.len().max(self.live.len()),
+        );
         let blocks = (long - short).div_ceil(block) as u64;
         let size = (short + random.below(blocks + 1) as usize * block).min(long);
         let mut kept = std::mem::take(&mut self.durable);

@@ -30,7 +30,10 @@ impl Cleanable {
     /// Keeps the tombstones and transaction markers from `offset` on, because another replica may lack them.
     #[must_use]
     pub fn replicated_below(self, offset: i64) -> Self {
-        Self { replicated_offset: offset, ..self }
+        Self {
+            replicated_offset: offset,
+            ..self
+        }
     }
 
     /// The share of what may be compacted in what would be compacted then.
@@ -59,13 +62,26 @@ impl Log {
         let compacted_to = self.compacted_to();
         let is_known = (log_start..=log_end).contains(&compacted_to);
         let first_dirty_offset = if is_known { compacted_to } else { log_start };
-        let (active, finished) = segments.split_last().unwrap_or_else(|| unreachable!("a log has a segment"));
+        let (active, finished) = segments
+            .split_last()
+            .unwrap_or_else(|| unreachable!("a log has a segment"));
         let dirty = &finished[floor(&segments, first_dirty_offset).min(finished.len())..];
         let lagging = self.first_lagging(dirty, now_ms)?;
-        let bound = self.last_stable_offset().min(active.base_offset()).min(lagging).max(first_dirty_offset);
-        let first_uncleanable = finished.get(floor(&segments, bound)).unwrap_or(active).base_offset();
+        let bound = self
+            .last_stable_offset()
+            .min(active.base_offset())
+            .min(lagging)
+            .max(first_dirty_offset);
+        let first_uncleanable = finished
+            .get(floor(&segments, bound))
+            .unwrap_or(active)
+            .base_offset();
         let bytes = |segments: &[Arc<Segment>], end: i64| {
-            segments.iter().filter(|segment| segment.base_offset() < end).map(|segment| segment.size()).sum()
+            segments
+                .iter()
+                .filter(|segment| segment.base_offset() < end)
+                .map(|segment| segment.size())
+                .sum()
         };
         Ok(Cleanable {
             first_dirty_offset,
@@ -97,7 +113,9 @@ impl Log {
             return Ok(false);
         }
         for segment in dirty {
-            let first = segment.first_batch()?.map_or(-1, |batch| batch.max_timestamp);
+            let first = segment
+                .first_batch()?
+                .map_or(-1, |batch| batch.max_timestamp);
             if first > 0 && first < now_ms.saturating_sub(lag_ms) {
                 return Ok(true);
             }

@@ -48,7 +48,11 @@ struct Survey {
 impl Retention<'_> {
     /// What is left of a batch. It is obsolete when its transaction was aborted; a marker, when nothing of
     /// its transaction is left.
-    pub(super) fn filter(&self, batch: &AnyBatch<'_>, is_obsolete: bool) -> Result<Filtered, RecordError> {
+    pub(super) fn filter(
+        &self,
+        batch: &AnyBatch<'_>,
+        is_obsolete: bool,
+    ) -> Result<Filtered, RecordError> {
         match batch {
             AnyBatch::V2(batch) => self.filter_batch(batch, is_obsolete),
             AnyBatch::Legacy(batch) => self.filter_legacy(batch),
@@ -62,9 +66,11 @@ impl Retention<'_> {
         // A replica that misses a tombstone keeps the deleted value, and one that misses a marker ends the
         // transaction with the producer's next marker.
         let is_replicated = header.next_offset() <= self.replicated_offset;
-        let is_past = is_replicated && horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
+        let is_past =
+            is_replicated && horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
         let drops_all = is_obsolete && (!is_control || is_past);
-        let stays_empty = self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;
+        let stays_empty =
+            self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;
         if drops_all {
             return Ok(if stays_empty {
                 rewritten(BatchBuilder::rewriting(header))
@@ -74,7 +80,8 @@ impl Retention<'_> {
         }
         let stays = |record: &Record<'_>| is_control || self.stays(record, is_past);
         let survey = survey(AnyBatch::V2(*batch), stays)?;
-        let starts_waiting = horizon_ms.is_none() && (survey.has_tombstones || is_obsolete && is_control);
+        let starts_waiting =
+            horizon_ms.is_none() && (survey.has_tombstones || is_obsolete && is_control);
         if survey.kept == 0 {
             return Ok(match stays_empty {
                 true => rewritten(BatchBuilder::rewriting(header)),
@@ -97,14 +104,17 @@ impl Retention<'_> {
     fn filter_legacy(&self, batch: &LegacyBatch<'_>) -> Result<Filtered, RecordError> {
         let stays = |record: &Record<'_>| self.stays(record, false);
         let survey = survey(AnyBatch::Legacy(*batch), stays)?;
-        let Some(first_kept) = survey.first_kept else { return Ok(Filtered::Nothing) };
+        let Some(first_kept) = survey.first_kept else {
+            return Ok(Filtered::Nothing);
+        };
         let mut builder =
             BatchBuilder::new(first_kept).codec(batch.attributes.compression().unwrap_or_default());
         if batch.attributes.timestamp_type() == TimestampType::LogAppendTime {
             builder = builder.log_append_time(batch.timestamp);
         }
         if survey.has_tombstones {
-            builder = builder.delete_horizon_ms(self.now_ms.saturating_add(self.delete_retention_ms));
+            builder =
+                builder.delete_horizon_ms(self.now_ms.saturating_add(self.delete_retention_ms));
         }
         retain(AnyBatch::Legacy(*batch), stays, &mut builder)?;
         Ok(rewritten(builder))
@@ -117,7 +127,10 @@ impl Retention<'_> {
             return true;
         }
         let Some(key) = record.key else { return false };
-        let is_newest = self.map.get(key).is_none_or(|newest| record.offset >= newest);
+        let is_newest = self
+            .map
+            .get(key)
+            .is_none_or(|newest| record.offset >= newest);
         is_newest && (record.value.is_some() || !is_past)
     }
 
@@ -127,17 +140,25 @@ impl Retention<'_> {
         if !header.has_producer_id() {
             return false;
         }
-        self.producers.get(&header.producer_id).is_some_and(|producer| match producer.last_offset() {
-            -1 => header.attributes.is_control() && header.producer_epoch == producer.producer_epoch,
-            last_offset => header.last_offset() == last_offset,
-        })
+        self.producers
+            .get(&header.producer_id)
+            .is_some_and(|producer| match producer.last_offset() {
+                -1 => {
+                    header.attributes.is_control()
+                        && header.producer_epoch == producer.producer_epoch
+                }
+                last_offset => header.last_offset() == last_offset,
+            })
     }
 }
 
 fn rewritten(builder: BatchBuilder) -> Filtered {
     let batch = builder.finish();
     let max_timestamp = batch.header().max_timestamp;
-    Filtered::Rewritten { bytes: batch.into_bytes(), max_timestamp }
+    Filtered::Rewritten {
+        bytes: batch.into_bytes(),
+        max_timestamp,
+    }
 }
 
 fn survey(batch: AnyBatch<'_>, stays: impl Fn(&Record<'_>) -> bool) -> Result<Survey, RecordError> {

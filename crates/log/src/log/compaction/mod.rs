@@ -101,7 +101,8 @@ impl Log {
     /// Tells the log up to where it was compacted before it was opened. What is missing below that was taken
     /// by compaction.
     pub(crate) fn set_compacted_to(&self, offset: i64) {
-        self.compacted_to.store(offset.min(self.log_end_offset()), Ordering::Release);
+        self.compacted_to
+            .store(offset.min(self.log_end_offset()), Ordering::Release);
         if self.gap.load(Ordering::Acquire) < offset {
             self.gap.store(NO_GAP, Ordering::Release);
         }
@@ -115,7 +116,8 @@ impl Log {
     /// Whether a round would probably fail as the latest one did. Such a log is still tried now and then, since
     /// a read may have failed only for a while.
     pub fn awaits_repair(&self, now_ms: i64) -> bool {
-        self.present_damage().is_some_and(|damage| now_ms.abs_diff(damage.found_ms) < UNCLEANABLE_RETRY_MS)
+        self.present_damage()
+            .is_some_and(|damage| now_ms.abs_diff(damage.found_ms) < UNCLEANABLE_RETRY_MS)
     }
 
     fn present_damage(&self) -> Option<Damage> {
@@ -151,10 +153,17 @@ impl Log {
         match &result {
             Ok(_) => *self.damage.lock() = None,
             Err(
-                CompactionError::Scan { base_offset: offset, .. } | CompactionError::Record { offset, .. },
+                CompactionError::Scan {
+                    base_offset: offset,
+                    ..
+                }
+                | CompactionError::Record { offset, .. },
             ) => {
-                *self.damage.lock() =
-                    Some(Damage { offset: *offset, cuts: cleanable.cuts, found_ms: now_ms });
+                *self.damage.lock() = Some(Damage {
+                    offset: *offset,
+                    cuts: cleanable.cuts,
+                    found_ms: now_ms,
+                });
             }
             Err(CompactionError::Interrupted | CompactionError::Storage(_)) => {}
         }
@@ -184,7 +193,10 @@ impl Log {
             cuts: cleanable.cuts,
             now_ms,
         };
-        let mut compacted = Compacted { end_offset, ..Compacted::default() };
+        let mut compacted = Compacted {
+            end_offset,
+            ..Compacted::default()
+        };
         let mut transactions = Transactions::default();
         for group in self.groups(&segments[..last], cleanable.first_uncleanable_offset)? {
             let bytes_before: u64 = group.iter().map(|segment| segment.size()).sum();
@@ -204,17 +216,30 @@ impl Log {
 
     /// The newest offset of each key between the first dirty offset and the first one that may not be
     /// compacted.
-    fn newest_offsets(&self, cleanable: &Cleanable, map_bytes: u64) -> Result<OffsetMap, CompactionError> {
-        let (start, end) = (cleanable.first_dirty_offset, cleanable.first_uncleanable_offset);
+    fn newest_offsets(
+        &self,
+        cleanable: &Cleanable,
+        map_bytes: u64,
+    ) -> Result<OffsetMap, CompactionError> {
+        let (start, end) = (
+            cleanable.first_dirty_offset,
+            cleanable.first_uncleanable_offset,
+        );
         let mut map = OffsetMap::new(map_bytes, end.saturating_sub(start).max(0) as u64);
         let mut transactions = Transactions::default();
         transactions.add_aborted(self.aborted_transactions(start, end)?);
         let segments = self.segments.load_full();
-        let dirty = segments[floor(&segments, start)..].iter().filter(|segment| segment.base_offset() < end);
+        let dirty = segments[floor(&segments, start)..]
+            .iter()
+            .filter(|segment| segment.base_offset() < end);
         for segment in dirty {
             let is_full = for_each_batch(segment, start, |batch| {
-                note_keys(&batch, start, &mut map, &mut transactions)
-                    .map_err(|source| CompactionError::Record { offset: batch.last_offset(), source })
+                note_keys(&batch, start, &mut map, &mut transactions).map_err(|source| {
+                    CompactionError::Record {
+                        offset: batch.last_offset(),
+                        source,
+                    }
+                })
             })?;
             if is_full {
                 break;
@@ -234,7 +259,9 @@ impl Log {
         let mut groups = Vec::new();
         let (mut first, mut size, mut entries) = (0, 0, 0);
         for (number, segment) in segments.iter().enumerate() {
-            let next_base = segments.get(number + 1).map_or(end_offset, |next| next.base_offset());
+            let next_base = segments
+                .get(number + 1)
+                .map_or(end_offset, |next| next.base_offset());
             let own_entries = u64::from(segment.offset_index().len()?);
             let fits = size + segment.size() <= config.segment_bytes
                 && entries + own_entries <= entries_max
@@ -262,7 +289,9 @@ fn for_each_batch(
 ) -> Result<bool, CompactionError> {
     let size = segment.size();
     let begin = match offset > segment.base_offset() {
-        true => segment.locate(offset, size)?.map_or(size, |batch| batch.position),
+        true => segment
+            .locate(offset, size)?
+            .map_or(size, |batch| batch.position),
         false => 0,
     };
     if begin >= size {
@@ -271,7 +300,10 @@ fn for_each_batch(
     let file = segment.handle()?;
     let mut batches = Batches::new(&*file, begin, size);
     let base_offset = segment.base_offset();
-    let scan = |source| CompactionError::Scan { base_offset, source };
+    let scan = |source| CompactionError::Scan {
+        base_offset,
+        source,
+    };
     while let Some((entry, bytes)) = batches.next_batch().map_err(scan)? {
         let malformed = |error: BatchError| {
             let (position, what) = (entry.position, error.to_string());

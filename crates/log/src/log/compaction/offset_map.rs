@@ -29,7 +29,9 @@ impl OffsetMap {
     /// A map that uses at most `bytes` of memory, and no more than `keys_wanted` keys need.
     pub(super) fn new(bytes: u64, keys_wanted: u64) -> Self {
         let slots_for = |keys: u64| keys.saturating_mul(10) / FILLED_TENTHS + 2;
-        let slots = (bytes / SLOT_BYTES).min(slots_for(keys_wanted)).max(slots_for(KEYS_MIN));
+        let slots = (bytes / SLOT_BYTES)
+            .min(slots_for(keys_wanted))
+            .max(slots_for(KEYS_MIN));
         Self {
             secrets: [RandomState::new(), RandomState::new()],
             slots: vec![[0; 3]; slots as usize],
@@ -78,7 +80,11 @@ impl OffsetMap {
             if slot[2] == 0 || slot[..2] == [first, second] {
                 return at;
             }
-            at = if at + 1 == self.slots.len() { 0 } else { at + 1 };
+            at = if at + 1 == self.slots.len() {
+                0
+            } else {
+                at + 1
+            };
         }
     }
 
@@ -95,13 +101,18 @@ mod tests {
     fn knows_the_newest_offset_of_each_key() {
         let mut map = OffsetMap::new(1 << 20, 3);
         assert!(map.put(b"a", 0) && map.put(b"b", 2) && map.put(b"a", 3));
-        assert_eq!((map.get(b"a"), map.get(b"b"), map.get(b"c")), (Some(3), Some(2), None));
+        assert_eq!(
+            (map.get(b"a"), map.get(b"b"), map.get(b"c")),
+            (Some(3), Some(2), None)
+        );
     }
 
     #[test]
     fn takes_no_more_keys_than_fit_but_newer_offsets() {
         let mut map = OffsetMap::new(0, 1_000_000);
-        let count = (0..).take_while(|key: &u64| map.put(&key.to_be_bytes(), *key as i64)).count() as u64;
+        let count = (0..)
+            .take_while(|key: &u64| map.put(&key.to_be_bytes(), *key as i64))
+            .count() as u64;
         assert!((KEYS_MIN..KEYS_MIN + 5).contains(&count), "{count}");
         assert!(map.put(&0_u64.to_be_bytes(), 5001));
         assert_eq!(map.get(&0_u64.to_be_bytes()), Some(5001));
@@ -112,6 +123,9 @@ mod tests {
     fn holds_as_many_keys_as_kafka_does_in_the_same_memory() {
         let keys_max = |bytes, keys_wanted| OffsetMap::new(bytes, keys_wanted).keys_max;
         assert_eq!(keys_max(1_048_577, u64::MAX), 39_321);
-        assert!((5000..5005).contains(&keys_max(1 << 30, 5000)), "no more than are there");
+        assert!(
+            (5000..5005).contains(&keys_max(1 << 30, 5000)),
+            "no more than are there"
+        );
     }
 }

@@ -46,9 +46,12 @@ impl Log {
         cuts: u64,
     ) -> Result<Arc<Segments>, CompactionError> {
         let segments = self.segments.load_full();
-        let is_there = segments
-            .windows(group.len())
-            .any(|window| window.iter().zip(group).all(|(present, expected)| present.id() == expected.id()));
+        let is_there = segments.windows(group.len()).any(|window| {
+            window
+                .iter()
+                .zip(group)
+                .all(|(present, expected)| present.id() == expected.id())
+        });
         let is_same = is_there && self.cuts.load(Ordering::Acquire) == cuts;
         match is_same && !state.is_closed && !self.is_failed() {
             true => Ok(segments),
@@ -67,18 +70,24 @@ impl Log {
         let due_ms = now_ms.saturating_add(self.config().file_delete_delay_ms);
         // A file that waits under the same name is replaced by the rename.
         let replaced = |deletion: &Deletion| {
-            group.iter().any(|segment| segment.base_offset() == deletion.segment.base_offset())
+            group
+                .iter()
+                .any(|segment| segment.base_offset() == deletion.segment.base_offset())
         };
         state.deletions.retain(|deletion| !replaced(deletion));
         for segment in group {
             segment.mark_deleted()?;
-            state.deletions.push(Deletion { due_ms, segment: Arc::clone(segment) });
+            state.deletions.push(Deletion {
+                due_ms,
+                segment: Arc::clone(segment),
+            });
         }
         for segment in &group[1..] {
             state.snapshots.remove(&self.home, segment.base_offset())?;
         }
         cleaned.change_stage(Stage::InUse)?;
-        let first = segments.partition_point(|segment| segment.base_offset() < group[0].base_offset());
+        let first =
+            segments.partition_point(|segment| segment.base_offset() < group[0].base_offset());
         let mut replaced = segments.to_vec();
         replaced.splice(first..first + group.len(), [Arc::clone(cleaned)]);
         self.segments.store(Arc::new(replaced));

@@ -24,8 +24,14 @@ impl Log {
         retention: &Retention<'_>,
         transactions: &mut Transactions,
     ) -> Result<u64, CompactionError> {
-        let Some(first) = group.first() else { return Ok(0) };
-        let cleaned = Arc::new(Segment::empty_at_stage(&self.home, first.base_offset(), Stage::Cleaned));
+        let Some(first) = group.first() else {
+            return Ok(0);
+        };
+        let cleaned = Arc::new(Segment::empty_at_stage(
+            &self.home,
+            first.base_offset(),
+            Stage::Cleaned,
+        ));
         // What an interrupted round left.
         cleaned.remove_files()?;
         let written = self.rewrite(group, retention, transactions, &cleaned);
@@ -55,8 +61,13 @@ impl Log {
             let end_offset = segment.end().next_offset;
             transactions.add_aborted(self.aborted_transactions(base_offset, end_offset)?);
             for_each_batch(segment, base_offset, |batch| {
-                let filtered = filter(&batch, retention, transactions, &mut target)
-                    .map_err(|source| CompactionError::Record { offset: batch.last_offset(), source })?;
+                let filtered =
+                    filter(&batch, retention, transactions, &mut target).map_err(|source| {
+                        CompactionError::Record {
+                            offset: batch.last_offset(),
+                            source,
+                        }
+                    })?;
                 is_changed |= !matches!(filtered, Filtered::Original);
                 target.take(&batch, filtered)?;
                 Ok(false)
@@ -97,21 +108,39 @@ struct Target<'s> {
 }
 
 impl<'s> Target<'s> {
-    fn new(segment: &'s Segment, config: Arc<LogConfig>, now_ms: i64) -> Result<Self, StorageError> {
+    fn new(
+        segment: &'s Segment,
+        config: Arc<LogConfig>,
+        now_ms: i64,
+    ) -> Result<Self, StorageError> {
         // There is a file even if nothing is left.
         segment.file().handle_or_create()?;
         let appender = Appender::new(now_ms);
-        Ok(Self { segment, appender, config, pending: Vec::new(), batches: Vec::new(), aborted: Vec::new() })
+        Ok(Self {
+            segment,
+            appender,
+            config,
+            pending: Vec::new(),
+            batches: Vec::new(),
+            aborted: Vec::new(),
+        })
     }
 
     fn take(&mut self, batch: &AnyBatch<'_>, filtered: Filtered) -> Result<(), StorageError> {
         let (bytes, last_offset, max_timestamp) = match &filtered {
             Filtered::Nothing => return Ok(()),
             Filtered::Original => (batch.bytes(), batch.last_offset(), batch.max_timestamp()),
-            Filtered::Rewritten { bytes, max_timestamp } => (&bytes[..], batch.last_offset(), *max_timestamp),
+            Filtered::Rewritten {
+                bytes,
+                max_timestamp,
+            } => (&bytes[..], batch.last_offset(), *max_timestamp),
         };
         self.pending.extend_from_slice(bytes);
-        self.batches.push(NewBatch { last_offset, size: bytes.len() as u64, max_timestamp });
+        self.batches.push(NewBatch {
+            last_offset,
+            size: bytes.len() as u64,
+            max_timestamp,
+        });
         match self.pending.len() >= COMPACTION_WRITE_BYTES {
             true => self.write(),
             false => Ok(()),
@@ -121,7 +150,8 @@ impl<'s> Target<'s> {
     fn write(&mut self) -> Result<(), StorageError> {
         if !self.batches.is_empty() {
             let parts = &mut [IoSlice::new(&self.pending)];
-            self.segment.append(&mut self.appender, &self.batches, parts, &self.config)?;
+            self.segment
+                .append(&mut self.appender, &self.batches, parts, &self.config)?;
             self.pending.clear();
             self.batches.clear();
         }
@@ -131,7 +161,9 @@ impl<'s> Target<'s> {
     /// Writes the rest and has everything on the device.
     fn finish(mut self) -> Result<(), StorageError> {
         self.write()?;
-        self.aborted.iter().try_for_each(|entry| self.segment.transaction_index().append(*entry))?;
+        self.aborted
+            .iter()
+            .try_for_each(|entry| self.segment.transaction_index().append(*entry))?;
         self.segment.finish(&mut self.appender)?;
         self.segment.sync()
     }

@@ -36,9 +36,17 @@ pub(super) struct Marker {
 
 impl Transactions {
     /// Tells of aborted transactions in what comes; repeated ones are no matter.
-    pub(super) fn add_aborted(&mut self, transactions: impl IntoIterator<Item = AbortedTransaction>) {
+    pub(super) fn add_aborted(
+        &mut self,
+        transactions: impl IntoIterator<Item = AbortedTransaction>,
+    ) {
         self.ahead.extend(transactions.into_iter().map(|entry| {
-            (entry.first_offset, entry.producer_id, entry.last_offset, entry.last_stable_offset)
+            (
+                entry.first_offset,
+                entry.producer_id,
+                entry.last_offset,
+                entry.last_stable_offset,
+            )
         }));
     }
 
@@ -69,13 +77,19 @@ impl Transactions {
         let producer_id = batch.header().producer_id;
         let mut records = batch.records(DecompressLimits::default())?;
         // One that earlier rounds emptied.
-        let Some(record) = records.next_record()? else { return Ok(Marker::unneeded()) };
+        let Some(record) = records.next_record()? else {
+            return Ok(Marker::unneeded());
+        };
         Ok(match ControlType::of(&record) {
             Ok(ControlType::Commit) if self.committed.remove(&producer_id) => Marker::default(),
             Ok(ControlType::Abort) => match self.aborted.remove(&producer_id) {
-                Some(Aborted { entry, has_batches: true }) => {
-                    Marker { aborts: Some(entry), ..Marker::default() }
-                }
+                Some(Aborted {
+                    entry,
+                    has_batches: true,
+                }) => Marker {
+                    aborts: Some(entry),
+                    ..Marker::default()
+                },
                 _ => Marker::unneeded(),
             },
             Ok(ControlType::Commit) => Marker::unneeded(),
@@ -85,19 +99,35 @@ impl Transactions {
 
     /// Those that begin at or before `offset` are no longer ahead.
     fn advance_to(&mut self, offset: i64) {
-        while self.ahead.first().is_some_and(|(first_offset, ..)| *first_offset <= offset) {
-            let Some((first_offset, producer_id, last_offset, last_stable_offset)) = self.ahead.pop_first()
+        while self
+            .ahead
+            .first()
+            .is_some_and(|(first_offset, ..)| *first_offset <= offset)
+        {
+            let Some((first_offset, producer_id, last_offset, last_stable_offset)) =
+                self.ahead.pop_first()
             else {
                 return;
             };
-            let entry = AbortedTransaction { producer_id, first_offset, last_offset, last_stable_offset };
-            self.aborted.entry(producer_id).or_insert(Aborted { entry, has_batches: false });
+            let entry = AbortedTransaction {
+                producer_id,
+                first_offset,
+                last_offset,
+                last_stable_offset,
+            };
+            self.aborted.entry(producer_id).or_insert(Aborted {
+                entry,
+                has_batches: false,
+            });
         }
     }
 }
 
 impl Marker {
     fn unneeded() -> Self {
-        Self { is_unneeded: true, aborts: None }
+        Self {
+            is_unneeded: true,
+            aborts: None,
+        }
     }
 }

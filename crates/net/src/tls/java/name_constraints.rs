@@ -31,7 +31,9 @@ enum Relation {
 impl NameConstraints {
     /// Returns the constraints of an authority, which are empty if it has none.
     pub(super) fn of(authority: &Certificate) -> der::Result<Self> {
-        let Some(fields) = authority.sequence(NAME_CONSTRAINTS)? else { return Ok(Self::default()) };
+        let Some(fields) = authority.sequence(NAME_CONSTRAINTS)? else {
+            return Ok(Self::default());
+        };
         let bases = |number| {
             let subtrees = asn1::values(asn1::field(&fields, number).unwrap_or_default())?;
             // A minimum or a maximum beside the base must not be used.
@@ -39,9 +41,15 @@ impl NameConstraints {
                 [base] => GeneralName::parse(base),
                 _ => Err(malformed()),
             };
-            subtrees.into_iter().map(base).collect::<der::Result<Vec<_>>>()
+            subtrees
+                .into_iter()
+                .map(base)
+                .collect::<der::Result<Vec<_>>>()
         };
-        Ok(Self { permitted: bases(0)?, excluded: bases(1)? })
+        Ok(Self {
+            permitted: bases(0)?,
+            excluded: bases(1)?,
+        })
     }
 
     /// Returns the first name that these constraints do not allow.
@@ -55,7 +63,9 @@ impl NameConstraints {
     fn allows(&self, name: &GeneralName) -> bool {
         let mut permitted = self.permitted.iter().map(|base| relation(name, base));
         let mut excluded = self.excluded.iter().map(|base| relation(name, base));
-        let is_free = permitted.clone().all(|relation| relation == Relation::OtherKind);
+        let is_free = permitted
+            .clone()
+            .all(|relation| relation == Relation::OtherKind);
         (is_free || permitted.any(|relation| relation == Relation::Inside))
             && excluded.all(|relation| matches!(relation, Relation::OtherKind | Relation::Outside))
     }
@@ -64,22 +74,43 @@ impl NameConstraints {
 /// Returns the subject and the alternative names.
 pub(super) fn stated_names(certificate: &Certificate) -> Vec<GeneralName> {
     let subject = Some(certificate.subject.clone()).filter(|subject| !subject.canonical.is_empty());
-    certificate.alternative_names.iter().cloned().chain(subject.map(GeneralName::Directory)).collect()
+    certificate
+        .alternative_names
+        .iter()
+        .cloned()
+        .chain(subject.map(GeneralName::Directory))
+        .collect()
 }
 
 /// Returns the parts of the subject that Java takes for alternative names where those are missing.
 pub(super) fn implied_names(certificate: &Certificate) -> Vec<GeneralName> {
     let stated = &certificate.alternative_names;
-    let emails = if stated.is_empty() { certificate.subject.values(EMAIL_ADDRESS) } else { Vec::new() };
+    let emails = if stated.is_empty() {
+        certificate.subject.values(EMAIL_ADDRESS)
+    } else {
+        Vec::new()
+    };
     let is_label = |label: &str| {
         label.starts_with(|c: char| c.is_ascii_alphanumeric())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
     };
-    let host = certificate.subject.common_name().map(|name| GeneralName::of_host(&name)).filter(|host| {
-        let is_valid = !matches!(host, GeneralName::Dns(name) if !name.split('.').all(is_label));
-        is_valid && !stated.iter().any(|name| std::mem::discriminant(name) == std::mem::discriminant(host))
-    });
-    emails.into_iter().map(|email| GeneralName::Email(email.to_ascii_lowercase())).chain(host).collect()
+    let host = certificate
+        .subject
+        .common_name()
+        .map(|name| GeneralName::of_host(&name))
+        .filter(|host| {
+            let is_valid =
+                !matches!(host, GeneralName::Dns(name) if !name.split('.').all(is_label));
+            is_valid
+                && !stated
+                    .iter()
+                    .any(|name| std::mem::discriminant(name) == std::mem::discriminant(host))
+        });
+    emails
+        .into_iter()
+        .map(|email| GeneralName::Email(email.to_ascii_lowercase()))
+        .chain(host)
+        .collect()
 }
 
 fn relation(name: &GeneralName, base: &GeneralName) -> Relation {
@@ -100,33 +131,57 @@ fn relation(name: &GeneralName, base: &GeneralName) -> Relation {
         (Other(kind), Other(constrained)) if kind == constrained => None,
         _ => return Relation::OtherKind,
     };
-    is_inside
-        .map_or(Relation::Unknown, |is_inside| if is_inside { Relation::Inside } else { Relation::Outside })
+    is_inside.map_or(Relation::Unknown, |is_inside| {
+        if is_inside {
+            Relation::Inside
+        } else {
+            Relation::Outside
+        }
+    })
 }
 
 /// Returns whether two names could differ only in spelling: beyond ASCII, or by the kind of string.
 fn is_ambiguous(name: &[String], base: &[String]) -> bool {
     let is_odd = |part: &String| !part.is_ascii() || part.contains("=#");
     name.len() >= base.len()
-        && name.iter().zip(base).all(|(own, part)| own == part || is_odd(own) || is_odd(part))
+        && name
+            .iter()
+            .zip(base)
+            .all(|(own, part)| own == part || is_odd(own) || is_odd(part))
 }
 
 /// A base that begins with a dot stands for all hosts below it, and any other for one host.
 fn is_at(host: &str, base: &str) -> bool {
-    if base.starts_with('.') { host.ends_with(base) } else { host == base }
+    if base.starts_with('.') {
+        host.ends_with(base)
+    } else {
+        host == base
+    }
 }
 
 fn host_of(uri: &str) -> Option<&str> {
     let (scheme, rest) = uri.split_once(':')?;
-    let authority = rest.strip_prefix("//").filter(|_| !scheme.is_empty())?.split(['/', '?', '#']).next()?;
+    let authority = rest
+        .strip_prefix("//")
+        .filter(|_| !scheme.is_empty())?
+        .split(['/', '?', '#'])
+        .next()?;
     let host = authority.rsplit('@').next()?.split(':').next()?;
-    (!host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c))).then_some(host)
+    (!host.is_empty()
+        && host
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || ".-".contains(c)))
+    .then_some(host)
 }
 
 fn is_in_network(address: &[u8], base: &[u8]) -> bool {
     let (network, mask) = base.split_at(base.len() / 2);
     base.len() == 2 * address.len()
-        && address.iter().zip(network).zip(mask).all(|((own, network), mask)| own & mask == *network)
+        && address
+            .iter()
+            .zip(network)
+            .zip(mask)
+            .all(|((own, network), mask)| own & mask == *network)
 }
 
 #[cfg(test)]
@@ -135,10 +190,19 @@ mod tests {
 
     #[test]
     fn another_kind_of_string_does_not_escape_an_exclusion() {
-        let is_like_base =
-            |name: [&str; 2]| is_ambiguous(&name.map(str::to_owned), &["C=de", "O=a"].map(str::to_owned));
+        let is_like_base = |name: [&str; 2]| {
+            is_ambiguous(
+                &name.map(str::to_owned),
+                &["C=de", "O=a"].map(str::to_owned),
+            )
+        };
         assert_eq!(
-            [["C=de", "O=#140161"], ["C=ch", "O=#140161"], ["C=de", "O=b"]].map(is_like_base),
+            [
+                ["C=de", "O=#140161"],
+                ["C=ch", "O=#140161"],
+                ["C=de", "O=b"]
+            ]
+            .map(is_like_base),
             [true, false, false]
         );
     }

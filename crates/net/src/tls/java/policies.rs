@@ -29,15 +29,30 @@ pub(super) struct Policies<'c> {
 impl<'c> Policies<'c> {
     pub(super) fn new() -> Self {
         let never = usize::MAX;
-        Self { expected: [ANY].into(), until_required: never, until_no_mapping: never, until_no_any: never }
+        Self {
+            expected: [ANY].into(),
+            until_required: never,
+            until_no_mapping: never,
+            until_no_any: never,
+        }
     }
 
     /// Takes the next certificate of the path.
-    pub(super) fn step(&mut self, certificate: &'c Certificate, is_last: bool) -> Result<(), &'static str> {
+    pub(super) fn step(
+        &mut self,
+        certificate: &'c Certificate,
+        is_last: bool,
+    ) -> Result<(), &'static str> {
         const UNREADABLE: &str = "its certificate policies cannot be read";
         let has_qualifiers = self.narrow(certificate, is_last).map_err(|_| UNREADABLE)?;
-        if has_qualifiers && certificate.extension(POLICIES).is_some_and(|policies| policies.is_critical) {
-            return Err("its certificate policies are critical and have qualifiers, which Java refuses too");
+        if has_qualifiers
+            && certificate
+                .extension(POLICIES)
+                .is_some_and(|policies| policies.is_critical)
+        {
+            return Err(
+                "its certificate policies are critical and have qualifiers, which Java refuses too",
+            );
         }
         let was_required = self.until_required == 0;
         let has_policy = !self.expected.is_empty();
@@ -56,11 +71,16 @@ impl<'c> Policies<'c> {
         }
         for policy in certificate.sequence(POLICIES)?.unwrap_or_default() {
             let fields = asn1::items(policy)?;
-            let id = asn1::content(*fields.first().ok_or_else(malformed)?, Tag::ObjectIdentifier)?;
+            let id = asn1::content(
+                *fields.first().ok_or_else(malformed)?,
+                Tag::ObjectIdentifier,
+            )?;
             has_qualifiers |= fields.len() > 1;
             if id != ANY && (before.contains(id) || before.contains(ANY)) {
                 self.expected.insert(id);
-            } else if id == ANY && (self.until_no_any > 0 || (!is_last && certificate.is_self_issued())) {
+            } else if id == ANY
+                && (self.until_no_any > 0 || (!is_last && certificate.is_self_issued()))
+            {
                 self.expected.extend(&before);
             }
         }
@@ -71,17 +91,30 @@ impl<'c> Policies<'c> {
         if !is_last {
             self.map(certificate)?;
         }
-        let constraints = certificate.sequence(POLICY_CONSTRAINTS)?.unwrap_or_default();
-        let limit = |number| asn1::field(&constraints, number).map(asn1::count).transpose();
-        let no_any = certificate.extension(INHIBIT_ANY_POLICY).map(|limit| u32::from_der(&limit.value));
+        let constraints = certificate
+            .sequence(POLICY_CONSTRAINTS)?
+            .unwrap_or_default();
+        let limit = |number| {
+            asn1::field(&constraints, number)
+                .map(asn1::count)
+                .transpose()
+        };
+        let no_any = certificate
+            .extension(INHIBIT_ANY_POLICY)
+            .map(|limit| u32::from_der(&limit.value));
         let counters = [
             (&mut self.until_required, limit(0)?),
             (&mut self.until_no_mapping, limit(1)?),
-            (&mut self.until_no_any, no_any.transpose()?.map(|limit| limit as usize)),
+            (
+                &mut self.until_no_any,
+                no_any.transpose()?.map(|limit| limit as usize),
+            ),
         ];
         let counts = is_last || !certificate.is_self_issued();
         for (counter, limit) in counters {
-            *counter = counter.saturating_sub(counts.into()).min(limit.unwrap_or(usize::MAX));
+            *counter = counter
+                .saturating_sub(counts.into())
+                .min(limit.unwrap_or(usize::MAX));
         }
         Ok(())
     }
@@ -89,7 +122,9 @@ impl<'c> Policies<'c> {
     fn map(&mut self, certificate: &'c Certificate) -> der::Result<()> {
         let (before, mut mapped) = (self.expected.clone(), Vec::new());
         for mapping in certificate.sequence(POLICY_MAPPINGS)?.unwrap_or_default() {
-            let [from, to] = asn1::items(mapping)?[..] else { return Err(malformed()) };
+            let [from, to] = asn1::items(mapping)?[..] else {
+                return Err(malformed());
+            };
             let (from, to) = (from.value(), to.value());
             if from == ANY || to == ANY {
                 return Err(malformed());

@@ -37,7 +37,11 @@ struct List {
 
 impl Revocations {
     pub(crate) fn new(is_required: bool) -> Self {
-        Self { serials: BTreeMap::new(), below_revoked: BTreeSet::new(), is_required }
+        Self {
+            serials: BTreeMap::new(),
+            below_revoked: BTreeSet::new(),
+            is_required,
+        }
     }
 
     /// Returns whether a list is required for this certificate, and missing.
@@ -46,12 +50,21 @@ impl Revocations {
     }
 
     /// Adds a list. Its signature is checked if its issuer is among the `trusted`.
-    pub(crate) fn add(&mut self, bytes: &[u8], trusted: &[Certificate], now_s: u64) -> Result<(), String> {
+    pub(crate) fn add(
+        &mut self,
+        bytes: &[u8],
+        trusted: &[Certificate],
+        now_s: u64,
+    ) -> Result<(), String> {
         let list = List::parse(bytes).map_err(|_| "this is not a valid revocation list")?;
         let name = &list.issuer.text;
-        let mut issuers = trusted.iter().filter(|trusted| trusted.subject == list.issuer).peekable();
-        let is_other =
-            |issuer: &Certificate| issuer.key.check().is_ok() && list.signed.is_by(&issuer.key) == Ok(false);
+        let mut issuers = trusted
+            .iter()
+            .filter(|trusted| trusted.subject == list.issuer)
+            .peekable();
+        let is_other = |issuer: &Certificate| {
+            issuer.key.check().is_ok() && list.signed.is_by(&issuer.key) == Ok(false)
+        };
         if issuers.peek().is_some() && issuers.all(is_other) {
             return Err(format!(
                 "the revocation list of {name} is not signed by the trusted authority of that name"
@@ -68,7 +81,10 @@ impl Revocations {
                 date(due_s)
             );
         }
-        self.serials.entry(list.issuer.canonical).or_default().extend(list.serials);
+        self.serials
+            .entry(list.issuer.canonical)
+            .or_default()
+            .extend(list.serials);
         Ok(())
     }
 
@@ -82,8 +98,10 @@ impl Revocations {
     ///
     /// A path ends at its first trusted certificate, so its check never sees the authorities above that one.
     pub(crate) fn follow_into(&mut self, trusted: &[Certificate]) {
-        let mut revoked: Vec<&Certificate> =
-            trusted.iter().filter(|certificate| self.has(certificate)).collect();
+        let mut revoked: Vec<&Certificate> = trusted
+            .iter()
+            .filter(|certificate| self.has(certificate))
+            .collect();
         while let Some(issuer) = revoked.pop() {
             // An authority that was renewed or cross-signed stays valid while one of its certificates does.
             let has_valid_issue = trusted.iter().any(|other| {
@@ -95,7 +113,10 @@ impl Revocations {
             if has_valid_issue || issuer.key.check().is_err() {
                 continue;
             }
-            for below in trusted.iter().filter(|below| below.issuer == issuer.subject) {
+            for below in trusted
+                .iter()
+                .filter(|below| below.issuer == issuer.subject)
+            {
                 let is_signed = below.signed.is_by(&issuer.key) == Ok(true);
                 if is_signed && self.below_revoked.insert(below.signed.message.clone()) {
                     revoked.push(below);
@@ -117,21 +138,37 @@ impl Revocations {
 impl List {
     fn parse(bytes: &[u8]) -> der::Result<Self> {
         let (signed, fields) = Signed::parse(bytes)?;
-        let has_version = fields.first().is_some_and(|first| first.tag() == Tag::Integer);
-        let [_algorithm, issuer, this_update, ref rest @ ..] = fields[usize::from(has_version)..] else {
+        let has_version = fields
+            .first()
+            .is_some_and(|first| first.tag() == Tag::Integer);
+        let [_algorithm, issuer, this_update, ref rest @ ..] = fields[usize::from(has_version)..]
+        else {
             return Err(malformed());
         };
         asn1::seconds(this_update)?;
-        let (issuer, next_update_s) =
-            (DistinguishedName::parse(issuer)?, rest.first().and_then(|time| asn1::seconds(*time).ok()));
-        let mut list = Self { signed, issuer, next_update_s, serials: Vec::new(), is_indirect: false };
+        let (issuer, next_update_s) = (
+            DistinguishedName::parse(issuer)?,
+            rest.first().and_then(|time| asn1::seconds(*time).ok()),
+        );
+        let mut list = Self {
+            signed,
+            issuer,
+            next_update_s,
+            serials: Vec::new(),
+            is_indirect: false,
+        };
         let entries = rest.iter().find(|field| field.tag() == Tag::Sequence);
         for entry in entries.map_or(Ok(Vec::new()), |entries| asn1::items(*entries))? {
             let fields = asn1::items(entry)?;
-            list.serials.push(asn1::content(*fields.first().ok_or_else(malformed)?, Tag::Integer)?.to_vec());
-            let extensions = fields.get(2).map_or(Ok(Vec::new()), |list| Extension::parse_all(*list))?;
-            list.is_indirect |=
-                extensions.iter().any(|extension| asn1::is_id(&extension.id, CERTIFICATE_ISSUER));
+            list.serials.push(
+                asn1::content(*fields.first().ok_or_else(malformed)?, Tag::Integer)?.to_vec(),
+            );
+            let extensions = fields
+                .get(2)
+                .map_or(Ok(Vec::new()), |list| Extension::parse_all(*list))?;
+            list.is_indirect |= extensions
+                .iter()
+                .any(|extension| asn1::is_id(&extension.id, CERTIFICATE_ISSUER));
         }
         Ok(list)
     }

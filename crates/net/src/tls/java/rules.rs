@@ -8,12 +8,14 @@ use x509_cert::der::Decode;
 use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
 
 use super::name_constraints::{self, NAME_CONSTRAINTS, NameConstraints};
-use super::policies::{INHIBIT_ANY_POLICY, POLICIES, POLICY_CONSTRAINTS, POLICY_MAPPINGS, Policies};
+use super::policies::{
+    INHIBIT_ANY_POLICY, POLICIES, POLICY_CONSTRAINTS, POLICY_MAPPINGS, Policies,
+};
 use super::revocation::Revocations;
 use crate::tls::x509::asn1;
 use crate::tls::x509::certificate::{
-    ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, Certificate, EXTENDED_KEY_USAGE, KEY_USAGE,
-    SUBJECT_KEY_ID,
+    ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, Certificate, EXTENDED_KEY_USAGE,
+    KEY_USAGE, SUBJECT_KEY_ID,
 };
 use crate::tls_failure::refusal;
 
@@ -33,7 +35,10 @@ const UNDERSTOOD: [&str; 9] = [
 /// Checks a path, which runs from the peer's certificate to a trusted one. Both may be the same.
 ///
 /// As in Java, the trusted certificate's own signature, policies and unknown extensions do not matter.
-pub(crate) fn check_rules(path: &[&Certificate], revocations: &Revocations) -> Result<(), CertificateError> {
+pub(crate) fn check_rules(
+    path: &[&Certificate],
+    revocations: &Revocations,
+) -> Result<(), CertificateError> {
     let top = path.len() - 1;
     if let [.., below, anchor] = path {
         check_same_issue(below, anchor).map_err(|reason| blame(path, top, reason))?;
@@ -44,7 +49,9 @@ pub(crate) fn check_rules(path: &[&Certificate], revocations: &Revocations) -> R
         check_issuer(path[at + 1]).map_err(|reason| blame(path, at + 1, reason))?;
         check_revocation(path, at, revocations)?;
         check_extensions(path[at]).map_err(|reason| blame(path, at, reason))?;
-        policies.step(path[at], at == 0).map_err(|reason| blame(path, at, reason))?;
+        policies
+            .step(path[at], at == 0)
+            .map_err(|reason| blame(path, at, reason))?;
         check_names_below(path, at + 1)?;
     }
     Ok(())
@@ -59,25 +66,40 @@ pub(crate) fn is_authority(trusted: &Certificate) -> bool {
 pub(super) fn blame(path: &[&Certificate], at: usize, reason: impl Display) -> CertificateError {
     match at {
         0 => refusal(reason),
-        _ => refusal(format!("its authority {:?} is refused: {reason}", path[at].subject.text)),
+        _ => refusal(format!(
+            "its authority {:?} is refused: {reason}",
+            path[at].subject.text
+        )),
     }
 }
 
 fn check_issuer(issuer: &Certificate) -> Result<(), String> {
     issuer.key.check()?;
-    if issuer.may_sign_certificates() { Ok(()) } else { Err("its key usage lacks keyCertSign".to_owned()) }
+    if issuer.may_sign_certificates() {
+        Ok(())
+    } else {
+        Err("its key usage lacks keyCertSign".to_owned())
+    }
 }
 
 /// Java picks the trusted authority by the key id and the serial number that the certificate below it names.
 fn check_same_issue(below: &Certificate, anchor: &Certificate) -> Result<(), &'static str> {
-    let named = below.sequence(AUTHORITY_KEY_ID).ok().flatten().unwrap_or_default();
-    let own_id = anchor.extension(SUBJECT_KEY_ID).and_then(|id| AnyRef::from_der(&id.value).ok());
-    let is_other_key = asn1::field(&named, 0).zip(own_id).is_some_and(|(named, own)| named != own.value());
+    let named = below
+        .sequence(AUTHORITY_KEY_ID)
+        .ok()
+        .flatten()
+        .unwrap_or_default();
+    let own_id = anchor
+        .extension(SUBJECT_KEY_ID)
+        .and_then(|id| AnyRef::from_der(&id.value).ok());
+    let is_other_key = asn1::field(&named, 0)
+        .zip(own_id)
+        .is_some_and(|(named, own)| named != own.value());
     let is_other_serial = asn1::field(&named, 2).is_some_and(|named| named != anchor.serial);
     match is_other_key || (is_other_serial && anchor.is_version_3) {
-        true => {
-            Err("it was issued again, and the certificate below it names the earlier one; trust that too")
-        }
+        true => Err(
+            "it was issued again, and the certificate below it names the earlier one; trust that too",
+        ),
         false => Ok(()),
     }
 }
@@ -88,12 +110,16 @@ fn check_revocation(
     revocations: &Revocations,
 ) -> Result<(), CertificateError> {
     match revocations.has(path[at]) {
-        false if at + 1 == path.len() && revocations.is_below_revoked(path[at]) => {
-            Err(blame(path, at, "an authority above it in the trust store is revoked"))
-        }
-        false if at + 1 < path.len() && revocations.lacks_list_for(path[at]) => {
-            Err(blame(path, at, "revocation lists are required, and there is none of its issuer"))
-        }
+        false if at + 1 == path.len() && revocations.is_below_revoked(path[at]) => Err(blame(
+            path,
+            at,
+            "an authority above it in the trust store is revoked",
+        )),
+        false if at + 1 < path.len() && revocations.lacks_list_for(path[at]) => Err(blame(
+            path,
+            at,
+            "revocation lists are required, and there is none of its issuer",
+        )),
         false => Ok(()),
         true if at == 0 => Err(CertificateError::Revoked),
         true => Err(blame(path, at, "it is revoked")),
@@ -106,29 +132,41 @@ fn check_names_below(path: &[&Certificate], at: usize) -> Result<(), Certificate
         return Ok(());
     }
     let constraints = NameConstraints::of(path[at]);
-    let constraints = constraints.map_err(|_| blame(path, at, "its name constraints cannot be read"))?;
+    let constraints =
+        constraints.map_err(|_| blame(path, at, "its name constraints cannot be read"))?;
     for (index, below) in path[..at].iter().enumerate() {
         let mut names = name_constraints::stated_names(below);
         if at + 1 < path.len() {
             names.extend(name_constraints::implied_names(below));
         }
-        if let Some(name) =
-            constraints.first_refused(&names).filter(|_| index == 0 || !below.is_self_issued())
+        if let Some(name) = constraints
+            .first_refused(&names)
+            .filter(|_| index == 0 || !below.is_self_issued())
         {
-            return Err(blame(path, at, format!("its name constraints do not allow {:?}", name.text())));
+            return Err(blame(
+                path,
+                at,
+                format!("its name constraints do not allow {:?}", name.text()),
+            ));
         }
     }
     Ok(())
 }
 
 fn check_extensions(certificate: &Certificate) -> Result<(), String> {
-    let mut critical = certificate.extensions.iter().filter(|extension| extension.is_critical);
+    let mut critical = certificate
+        .extensions
+        .iter()
+        .filter(|extension| extension.is_critical);
     match critical.find(|extension| !UNDERSTOOD.iter().any(|id| asn1::is_id(&extension.id, id))) {
         None => Ok(()),
         Some(extension) => {
-            let id =
-                ObjectIdentifier::from_bytes(&extension.id).map(|id| format!(" {id}")).unwrap_or_default();
-            Err(format!("its extension{id} is critical, and not one that Java or Klamm acts on"))
+            let id = ObjectIdentifier::from_bytes(&extension.id)
+                .map(|id| format!(" {id}"))
+                .unwrap_or_default();
+            Err(format!(
+                "its extension{id} is critical, and not one that Java or Klamm acts on"
+            ))
         }
     }
 }

@@ -38,16 +38,30 @@ impl<'c, 'r> Search<'c, 'r> {
         revocations: &'r Revocations,
         now_s: u64,
     ) -> Self {
-        Self { trusted, shown, revocations, now_s, path: Vec::new(), steps: 0, signatures: 0, refusal: None }
+        Self {
+            trusted,
+            shown,
+            revocations,
+            now_s,
+            path: Vec::new(),
+            steps: 0,
+            signatures: 0,
+            refusal: None,
+        }
     }
 
     /// Returns a valid path from `own` to a trusted certificate, with both ends.
-    pub(crate) fn run(mut self, own: &'c Certificate) -> Result<Vec<&'c Certificate>, CertificateError> {
+    pub(crate) fn run(
+        mut self,
+        own: &'c Certificate,
+    ) -> Result<Vec<&'c Certificate>, CertificateError> {
         self.path.push(own);
         if self.extend(own) {
             Ok(self.path)
         } else if self.steps > STEPS_MAX {
-            Err(refusal("its chain has too many certificates with the same names"))
+            Err(refusal(
+                "its chain has too many certificates with the same names",
+            ))
         } else {
             Err(self.refusal.unwrap_or(CertificateError::UnknownIssuer))
         }
@@ -56,7 +70,10 @@ impl<'c, 'r> Search<'c, 'r> {
     /// Returns whether the path, which ends with `last`, could be completed.
     fn extend(&mut self, last: &'c Certificate) -> bool {
         let (trusted, shown) = (self.trusted, self.shown);
-        for anchor in trusted.iter().filter(|anchor| anchor.subject == last.issuer && is_authority(anchor)) {
+        for anchor in trusted
+            .iter()
+            .filter(|anchor| anchor.subject == last.issuer && is_authority(anchor))
+        {
             self.path.push(anchor);
             match self.check() {
                 Ok(()) => return true,
@@ -76,8 +93,9 @@ impl<'c, 'r> Search<'c, 'r> {
                 .any(|known| known.subject == issuer.subject && known.key.bytes == issuer.key.bytes)
             {
                 if self.path.len() > INTERMEDIATES_MAX {
-                    self.refusal
-                        .get_or_insert(refusal("its chain has more than six intermediate authorities"));
+                    self.refusal.get_or_insert(refusal(
+                        "its chain has more than six intermediate authorities",
+                    ));
                     return false;
                 }
                 self.path.push(issuer);
@@ -98,7 +116,8 @@ impl<'c, 'r> Search<'c, 'r> {
         for at in (0..top).rev() {
             check_dates(&self.path, at, self.now_s)?;
             if at > 0 {
-                self.check_intermediate(at).map_err(|reason| blame(&self.path, at, reason))?;
+                self.check_intermediate(at)
+                    .map_err(|reason| blame(&self.path, at, reason))?;
             }
         }
         check_rules(&self.path, self.revocations)
@@ -106,37 +125,63 @@ impl<'c, 'r> Search<'c, 'r> {
 
     fn check_signature(&mut self, at: usize) -> Result<(), CertificateError> {
         let key = &self.path[at + 1].key;
-        key.check().map_err(|reason| blame(&self.path, at + 1, reason))?;
+        key.check()
+            .map_err(|reason| blame(&self.path, at + 1, reason))?;
         self.signatures += 1;
         if self.signatures > SIGNATURES_MAX {
-            return Err(refusal("too many authorities have the names of its issuers"));
+            return Err(refusal(
+                "too many authorities have the names of its issuers",
+            ));
         }
-        match self.path[at].signed.is_by(key).map_err(|reason| blame(&self.path, at, reason))? {
+        match self.path[at]
+            .signed
+            .is_by(key)
+            .map_err(|reason| blame(&self.path, at, reason))?
+        {
             true => Ok(()),
             false => Err(CertificateError::UnknownIssuer),
         }
     }
 
     fn check_intermediate(&self, at: usize) -> Result<(), String> {
-        let below = self.path[1..at].iter().filter(|below| !below.is_self_issued()).count();
+        let below = self.path[1..at]
+            .iter()
+            .filter(|below| !below.is_self_issued())
+            .count();
         match self.path[at].authorities_below_max() {
             None => Err("it lacks CA:TRUE, so it may not sign certificates".to_owned()),
-            Some(limit) if below > limit => {
-                Err(format!("it allows {limit} authorities below it, not {below}"))
-            }
+            Some(limit) if below > limit => Err(format!(
+                "it allows {limit} authorities below it, not {below}"
+            )),
             Some(_) => Ok(()),
         }
     }
 }
 
 /// Checks that the certificate at this place of a path is valid now.
-pub(crate) fn check_dates(path: &[&Certificate], at: usize, now_s: u64) -> Result<(), CertificateError> {
-    let Certificate { begins_s, expires_s, .. } = *path[at];
+pub(crate) fn check_dates(
+    path: &[&Certificate],
+    at: usize,
+    now_s: u64,
+) -> Result<(), CertificateError> {
+    let Certificate {
+        begins_s,
+        expires_s,
+        ..
+    } = *path[at];
     match (now_s < begins_s, now_s > expires_s) {
         (false, false) => Ok(()),
         (true, _) if at == 0 => Err(CertificateError::NotValidYet),
         (_, true) if at == 0 => Err(CertificateError::Expired),
-        (true, _) => Err(blame(path, at, format!("it is not valid until {}", date(begins_s)))),
-        (_, true) => Err(blame(path, at, format!("it expired on {}", date(expires_s)))),
+        (true, _) => Err(blame(
+            path,
+            at,
+            format!("it is not valid until {}", date(begins_s)),
+        )),
+        (_, true) => Err(blame(
+            path,
+            at,
+            format!("it expired on {}", date(expires_s)),
+        )),
     }
 }

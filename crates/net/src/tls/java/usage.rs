@@ -13,8 +13,12 @@ const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 const ANY_PURPOSE: &str = "2.5.29.37.0";
 const CLIENT_PURPOSES: [&str; 2] = ["1.3.6.1.5.5.7.3.2", ANY_PURPOSE];
 /// Java also counts Microsoft's and Netscape's "server gated cryptography".
-const SERVER_PURPOSES: [&str; 4] =
-    ["1.3.6.1.5.5.7.3.1", ANY_PURPOSE, "1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1"];
+const SERVER_PURPOSES: [&str; 4] = [
+    "1.3.6.1.5.5.7.3.1",
+    ANY_PURPOSE,
+    "1.3.6.1.4.1.311.10.3.3",
+    "2.16.840.1.113730.4.1",
+];
 
 /// A bit of the key usage.
 const DIGITAL_SIGNATURE: usize = 0;

@@ -3,8 +3,9 @@
 use ring::aead::{self, Aad, LessSafeKey, UnboundKey};
 use rustls::crypto::cipher::{
     AeadKey, InboundOpaqueMessage, InboundPlainMessage, Iv, KeyBlockShape, MessageDecrypter,
-    MessageEncrypter, NONCE_LEN, Nonce, OutboundOpaqueMessage, OutboundPlainMessage, PrefixedPayload,
-    Tls12AeadAlgorithm, Tls13AeadAlgorithm, UnsupportedOperationError, make_tls12_aad, make_tls13_aad,
+    MessageEncrypter, NONCE_LEN, Nonce, OutboundOpaqueMessage, OutboundPlainMessage,
+    PrefixedPayload, Tls12AeadAlgorithm, Tls13AeadAlgorithm, UnsupportedOperationError,
+    make_tls12_aad, make_tls13_aad,
 };
 use rustls::{ConnectionTrafficSecrets, ContentType, Error, ProtocolVersion};
 
@@ -19,12 +20,21 @@ pub(super) struct Cipher {
     sent_nonce_bytes: usize,
 }
 
-pub(super) static AES_128: Cipher =
-    Cipher { algorithm: &aead::AES_128_GCM, records_max: 1 << 24, sent_nonce_bytes: 8 };
-pub(super) static AES_256: Cipher =
-    Cipher { algorithm: &aead::AES_256_GCM, records_max: 1 << 24, sent_nonce_bytes: 8 };
-pub(super) static CHACHA20: Cipher =
-    Cipher { algorithm: &aead::CHACHA20_POLY1305, records_max: u64::MAX, sent_nonce_bytes: 0 };
+pub(super) static AES_128: Cipher = Cipher {
+    algorithm: &aead::AES_128_GCM,
+    records_max: 1 << 24,
+    sent_nonce_bytes: 8,
+};
+pub(super) static AES_256: Cipher = Cipher {
+    algorithm: &aead::AES_256_GCM,
+    records_max: 1 << 24,
+    sent_nonce_bytes: 8,
+};
+pub(super) static CHACHA20: Cipher = Cipher {
+    algorithm: &aead::CHACHA20_POLY1305,
+    records_max: u64::MAX,
+    sent_nonce_bytes: 0,
+};
 
 impl Cipher {
     fn key(&self, key: &AeadKey) -> LessSafeKey {
@@ -34,25 +44,41 @@ impl Cipher {
 
     fn tls12(&self, key: &AeadKey, fixed: &[u8], sent: &[u8]) -> Box<Tls12> {
         let mut iv = [0; NONCE_LEN];
-        iv.iter_mut().zip(fixed.iter().chain(sent)).for_each(|(to, byte)| *to = *byte);
-        Box::new(Tls12 { key: self.key(key), iv: iv.into(), sent_nonce_bytes: self.sent_nonce_bytes })
+        iv.iter_mut()
+            .zip(fixed.iter().chain(sent))
+            .for_each(|(to, byte)| *to = *byte);
+        Box::new(Tls12 {
+            key: self.key(key),
+            iv: iv.into(),
+            sent_nonce_bytes: self.sent_nonce_bytes,
+        })
     }
 }
 
 impl Tls13AeadAlgorithm for Cipher {
     fn encrypter(&self, key: AeadKey, iv: Iv) -> Box<dyn MessageEncrypter> {
-        Box::new(Tls13 { key: self.key(&key), iv })
+        Box::new(Tls13 {
+            key: self.key(&key),
+            iv,
+        })
     }
 
     fn decrypter(&self, key: AeadKey, iv: Iv) -> Box<dyn MessageDecrypter> {
-        Box::new(Tls13 { key: self.key(&key), iv })
+        Box::new(Tls13 {
+            key: self.key(&key),
+            iv,
+        })
     }
 
     fn key_len(&self) -> usize {
         self.algorithm.key_len()
     }
 
-    fn extract_keys(&self, _: AeadKey, _: Iv) -> Result<ConnectionTrafficSecrets, UnsupportedOperationError> {
+    fn extract_keys(
+        &self,
+        _: AeadKey,
+        _: Iv,
+    ) -> Result<ConnectionTrafficSecrets, UnsupportedOperationError> {
         Err(UnsupportedOperationError)
     }
 }
@@ -104,10 +130,19 @@ impl MessageEncrypter for Tls13 {
         let mut record = PrefixedPayload::with_capacity(length);
         record.extend_from_chunks(&plain.payload);
         record.extend_from_slice(&[plain.typ.into()]);
-        let (nonce, head) = (unique(Nonce::new(&self.iv, number)), Aad::from(make_tls13_aad(length)));
-        let tag = self.key.seal_in_place_separate_tag(nonce, head, record.as_mut());
+        let (nonce, head) = (
+            unique(Nonce::new(&self.iv, number)),
+            Aad::from(make_tls13_aad(length)),
+        );
+        let tag = self
+            .key
+            .seal_in_place_separate_tag(nonce, head, record.as_mut());
         record.extend_from_slice(tag.map_err(|_| Error::EncryptError)?.as_ref());
-        Ok(OutboundOpaqueMessage::new(ContentType::ApplicationData, ProtocolVersion::TLSv1_2, record))
+        Ok(OutboundOpaqueMessage::new(
+            ContentType::ApplicationData,
+            ProtocolVersion::TLSv1_2,
+            record,
+        ))
     }
 
     fn encrypted_payload_len(&self, plain_bytes: usize) -> usize {
@@ -122,7 +157,11 @@ impl MessageDecrypter for Tls13 {
         number: u64,
     ) -> Result<InboundPlainMessage<'a>, Error> {
         let head = Aad::from(make_tls13_aad(record.payload.len()));
-        let opened = self.key.open_in_place(unique(Nonce::new(&self.iv, number)), head, &mut record.payload);
+        let opened = self.key.open_in_place(
+            unique(Nonce::new(&self.iv, number)),
+            head,
+            &mut record.payload,
+        );
         let length = opened.map_err(|_| Error::DecryptError)?.len();
         record.payload.truncate(length);
         record.into_tls13_unpadded_message()
@@ -142,11 +181,19 @@ impl MessageEncrypter for Tls12 {
         number: u64,
     ) -> Result<OutboundOpaqueMessage, Error> {
         let (nonce, sent) = (Nonce::new(&self.iv, number), self.sent_nonce_bytes);
-        let mut record = PrefixedPayload::with_capacity(self.encrypted_payload_len(plain.payload.len()));
+        let mut record =
+            PrefixedPayload::with_capacity(self.encrypted_payload_len(plain.payload.len()));
         record.extend_from_slice(&nonce.0[NONCE_LEN - sent..]);
         record.extend_from_chunks(&plain.payload);
-        let head = Aad::from(make_tls12_aad(number, plain.typ, plain.version, plain.payload.len()));
-        let tag = self.key.seal_in_place_separate_tag(unique(nonce), head, &mut record.as_mut()[sent..]);
+        let head = Aad::from(make_tls12_aad(
+            number,
+            plain.typ,
+            plain.version,
+            plain.payload.len(),
+        ));
+        let tag =
+            self.key
+                .seal_in_place_separate_tag(unique(nonce), head, &mut record.as_mut()[sent..]);
         record.extend_from_slice(tag.map_err(|_| Error::EncryptError)?.as_ref());
         Ok(OutboundOpaqueMessage::new(plain.typ, plain.version, record))
     }
@@ -163,10 +210,16 @@ impl MessageDecrypter for Tls12 {
         number: u64,
     ) -> Result<InboundPlainMessage<'a>, Error> {
         let (mut nonce, sent) = (Nonce::new(&self.iv, number), self.sent_nonce_bytes);
-        let length = record.payload.len().checked_sub(sent + TAG_BYTES).ok_or(Error::DecryptError)?;
+        let length = record
+            .payload
+            .len()
+            .checked_sub(sent + TAG_BYTES)
+            .ok_or(Error::DecryptError)?;
         nonce.0[NONCE_LEN - sent..].copy_from_slice(&record.payload[..sent]);
         let head = Aad::from(make_tls12_aad(number, record.typ, record.version, length));
-        let opened = self.key.open_in_place(unique(nonce), head, &mut record.payload[sent..]);
+        let opened = self
+            .key
+            .open_in_place(unique(nonce), head, &mut record.payload[sent..]);
         opened.map_err(|_| Error::DecryptError)?;
         if length > PLAIN_BYTES_MAX {
             return Err(Error::PeerSentOversizedRecord);

@@ -15,9 +15,14 @@ pub(super) static P384: Group = Group(NamedGroup::secp384r1, &agreement::ECDH_P3
 impl SupportedKxGroup for Group {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let failed = |_| Error::FailedToGetRandomBytes;
-        let private = EphemeralPrivateKey::generate(self.1, &SystemRandom::new()).map_err(failed)?;
+        let private =
+            EphemeralPrivateKey::generate(self.1, &SystemRandom::new()).map_err(failed)?;
         let public = private.compute_public_key().map_err(failed)?;
-        Ok(Box::new(Exchange { group: self.0, private, public }))
+        Ok(Box::new(Exchange {
+            group: self.0,
+            private,
+            public,
+        }))
     }
 
     fn name(&self) -> NamedGroup {

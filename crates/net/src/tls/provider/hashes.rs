@@ -10,10 +10,16 @@ pub(super) struct Sha {
     hmac: &'static hmac::Algorithm,
 }
 
-pub(super) static SHA256: Sha =
-    Sha { name: HashAlgorithm::SHA256, digest: &digest::SHA256, hmac: &hmac::HMAC_SHA256 };
-pub(super) static SHA384: Sha =
-    Sha { name: HashAlgorithm::SHA384, digest: &digest::SHA384, hmac: &hmac::HMAC_SHA384 };
+pub(super) static SHA256: Sha = Sha {
+    name: HashAlgorithm::SHA256,
+    digest: &digest::SHA256,
+    hmac: &hmac::HMAC_SHA256,
+};
+pub(super) static SHA384: Sha = Sha {
+    name: HashAlgorithm::SHA384,
+    digest: &digest::SHA384,
+    hmac: &hmac::HMAC_SHA384,
+};
 
 impl Hash for Sha {
     fn start(&self) -> Box<dyn Context> {
@@ -69,7 +75,11 @@ struct Secret(hmac::Key);
 impl Key for Secret {
     fn sign_concat(&self, first: &[u8], middle: &[&[u8]], last: &[u8]) -> Tag {
         let mut context = hmac::Context::with_key(&self.0);
-        [first].iter().chain(middle).chain(&[last]).for_each(|part| context.update(part));
+        [first]
+            .iter()
+            .chain(middle)
+            .chain(&[last])
+            .for_each(|part| context.update(part));
         Tag::new(context.sign().as_ref())
     }
 

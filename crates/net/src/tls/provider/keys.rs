@@ -21,7 +21,11 @@ pub(in crate::tls) fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn Sig
         PrivateKeyDer::Sec1(_) => ecdsa(|curve| as_pkcs8(curve, bytes)),
         _ => (RsaKeyPair::from_pkcs8(bytes).ok().map(Pair::Rsa))
             .or_else(|| ecdsa(|_| Some(bytes.to_vec())))
-            .or_else(|| Ed25519KeyPair::from_pkcs8_maybe_unchecked(bytes).ok().map(Pair::Ed25519)),
+            .or_else(|| {
+                Ed25519KeyPair::from_pkcs8_maybe_unchecked(bytes)
+                    .ok()
+                    .map(Pair::Ed25519)
+            }),
     };
     Some(Arc::new(Key(Arc::new(pair?))))
 }
@@ -47,15 +51,28 @@ fn ecdsa(pkcs8: impl Fn(AlgorithmIdentifier) -> Option<Vec<u8>>) -> Option<Pair>
         ),
     ];
     curves.into_iter().find_map(|(curve, scheme, algorithm)| {
-        let pair = EcdsaKeyPair::from_pkcs8(algorithm, &pkcs8(curve)?, &SystemRandom::new()).ok()?;
-        Some(Pair::Ecdsa { pair, curve, scheme })
+        let pair =
+            EcdsaKeyPair::from_pkcs8(algorithm, &pkcs8(curve)?, &SystemRandom::new()).ok()?;
+        Some(Pair::Ecdsa {
+            pair,
+            curve,
+            scheme,
+        })
     })
 }
 
 /// Wraps a key of SEC 1 as RFC 5958 says, because ring reads only that form.
 fn as_pkcs8(curve: AlgorithmIdentifier, key: &[u8]) -> Option<Vec<u8>> {
-    let der = |tag, content: &[u8]| AnyRef::new(tag, content).and_then(|value| value.to_der()).ok();
-    let fields = [der(Tag::Integer, &[0])?, der(Tag::Sequence, curve.as_ref())?, der(Tag::OctetString, key)?];
+    let der = |tag, content: &[u8]| {
+        AnyRef::new(tag, content)
+            .and_then(|value| value.to_der())
+            .ok()
+    };
+    let fields = [
+        der(Tag::Integer, &[0])?,
+        der(Tag::Sequence, curve.as_ref())?,
+        der(Tag::OctetString, key)?,
+    ];
     der(Tag::Sequence, &fields.concat())
 }
 
@@ -63,7 +80,11 @@ fn as_pkcs8(curve: AlgorithmIdentifier, key: &[u8]) -> Option<Vec<u8>> {
 #[derive(Debug)]
 enum Pair {
     Rsa(RsaKeyPair),
-    Ecdsa { pair: EcdsaKeyPair, curve: AlgorithmIdentifier, scheme: SignatureScheme },
+    Ecdsa {
+        pair: EcdsaKeyPair,
+        curve: AlgorithmIdentifier,
+        scheme: SignatureScheme,
+    },
     Ed25519(Ed25519KeyPair),
 }
 
@@ -78,7 +99,10 @@ impl SigningKey for Key {
             Pair::Ed25519(_) => &[SignatureScheme::ED25519],
         };
         let scheme = *own.iter().find(|scheme| offered.contains(scheme))?;
-        Some(Box::new(Signing { pair: Arc::clone(&self.0), scheme }))
+        Some(Box::new(Signing {
+            pair: Arc::clone(&self.0),
+            scheme,
+        }))
     }
 
     fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
@@ -110,9 +134,14 @@ impl Signer for Signing {
         let signed = match &*self.pair {
             Pair::Rsa(pair) => rsa_padding(self.scheme).and_then(|padding| {
                 let mut signature = vec![0; pair.public().modulus_len()];
-                pair.sign(padding, &random, message, &mut signature).ok().map(|()| signature)
+                pair.sign(padding, &random, message, &mut signature)
+                    .ok()
+                    .map(|()| signature)
             }),
-            Pair::Ecdsa { pair, .. } => pair.sign(&random, message).ok().map(|it| it.as_ref().to_vec()),
+            Pair::Ecdsa { pair, .. } => pair
+                .sign(&random, message)
+                .ok()
+                .map(|it| it.as_ref().to_vec()),
             Pair::Ed25519(pair) => Some(pair.sign(message).as_ref().to_vec()),
         };
         signed.ok_or_else(|| Error::General(format!("the key cannot sign with {:?}", self.scheme)))

@@ -16,7 +16,9 @@ use rustls::crypto::{
     CipherSuiteCommon, CryptoProvider, GetRandomFailed, KeyExchangeAlgorithm, SecureRandom,
     WebPkiSupportedAlgorithms,
 };
-use rustls::{CipherSuite, SignatureScheme, SupportedCipherSuite, Tls12CipherSuite, Tls13CipherSuite};
+use rustls::{
+    CipherSuite, SignatureScheme, SupportedCipherSuite, Tls12CipherSuite, Tls13CipherSuite,
+};
 use webpki::ring as checks;
 
 use self::ciphers::{AES_128, AES_256, CHACHA20};
@@ -82,12 +84,42 @@ pub(super) static SUITES: [SupportedCipherSuite; 9] = [
     tls13!(TLS13_AES_256_GCM_SHA384, AES_256, SHA384),
     tls13!(TLS13_AES_128_GCM_SHA256, AES_128, SHA256),
     tls13!(TLS13_CHACHA20_POLY1305_SHA256, CHACHA20, SHA256),
-    tls12!(TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, BY_CURVES, AES_256, SHA384),
-    tls12!(TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, BY_CURVES, AES_128, SHA256),
-    tls12!(TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, BY_CURVES, CHACHA20, SHA256),
-    tls12!(TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, BY_RSA, AES_256, SHA384),
-    tls12!(TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, BY_RSA, AES_128, SHA256),
-    tls12!(TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, BY_RSA, CHACHA20, SHA256),
+    tls12!(
+        TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
+        BY_CURVES,
+        AES_256,
+        SHA384
+    ),
+    tls12!(
+        TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
+        BY_CURVES,
+        AES_128,
+        SHA256
+    ),
+    tls12!(
+        TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
+        BY_CURVES,
+        CHACHA20,
+        SHA256
+    ),
+    tls12!(
+        TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+        BY_RSA,
+        AES_256,
+        SHA384
+    ),
+    tls12!(
+        TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+        BY_RSA,
+        AES_128,
+        SHA256
+    ),
+    tls12!(
+        TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+        BY_RSA,
+        CHACHA20,
+        SHA256
+    ),
 ];
 
 const BY_CURVES: &[SignatureScheme] = &[
@@ -110,14 +142,38 @@ const BY_RSA: &[SignatureScheme] = &[
 pub(super) static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     all: webpki::ALL_VERIFICATION_ALGS,
     mapping: &[
-        (SignatureScheme::ECDSA_NISTP384_SHA384, &[checks::ECDSA_P384_SHA384, checks::ECDSA_P256_SHA384]),
-        (SignatureScheme::ECDSA_NISTP256_SHA256, &[checks::ECDSA_P256_SHA256, checks::ECDSA_P384_SHA256]),
+        (
+            SignatureScheme::ECDSA_NISTP384_SHA384,
+            &[checks::ECDSA_P384_SHA384, checks::ECDSA_P256_SHA384],
+        ),
+        (
+            SignatureScheme::ECDSA_NISTP256_SHA256,
+            &[checks::ECDSA_P256_SHA256, checks::ECDSA_P384_SHA256],
+        ),
         (SignatureScheme::ED25519, &[checks::ED25519]),
-        (SignatureScheme::RSA_PSS_SHA512, &[checks::RSA_PSS_2048_8192_SHA512_LEGACY_KEY]),
-        (SignatureScheme::RSA_PSS_SHA384, &[checks::RSA_PSS_2048_8192_SHA384_LEGACY_KEY]),
-        (SignatureScheme::RSA_PSS_SHA256, &[checks::RSA_PSS_2048_8192_SHA256_LEGACY_KEY]),
-        (SignatureScheme::RSA_PKCS1_SHA512, &[checks::RSA_PKCS1_2048_8192_SHA512]),
-        (SignatureScheme::RSA_PKCS1_SHA384, &[checks::RSA_PKCS1_2048_8192_SHA384]),
-        (SignatureScheme::RSA_PKCS1_SHA256, &[checks::RSA_PKCS1_2048_8192_SHA256]),
+        (
+            SignatureScheme::RSA_PSS_SHA512,
+            &[checks::RSA_PSS_2048_8192_SHA512_LEGACY_KEY],
+        ),
+        (
+            SignatureScheme::RSA_PSS_SHA384,
+            &[checks::RSA_PSS_2048_8192_SHA384_LEGACY_KEY],
+        ),
+        (
+            SignatureScheme::RSA_PSS_SHA256,
+            &[checks::RSA_PSS_2048_8192_SHA256_LEGACY_KEY],
+        ),
+        (
+            SignatureScheme::RSA_PKCS1_SHA512,
+            &[checks::RSA_PKCS1_2048_8192_SHA512],
+        ),
+        (
+            SignatureScheme::RSA_PKCS1_SHA384,
+            &[checks::RSA_PKCS1_2048_8192_SHA384],
+        ),
+        (
+            SignatureScheme::RSA_PKCS1_SHA256,
+            &[checks::RSA_PKCS1_2048_8192_SHA256],
+        ),
     ],
 };

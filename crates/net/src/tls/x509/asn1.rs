@@ -43,12 +43,18 @@ pub(crate) fn decode<T: DecodeOwned<Error = Error>>(value: AnyRef<'_>) -> Result
 
 /// Returns the `n` of a value that is tagged `[n]`.
 pub(crate) fn context(value: AnyRef<'_>) -> Option<u32> {
-    value.tag().is_context_specific().then(|| value.tag().number().0)
+    value
+        .tag()
+        .is_context_specific()
+        .then(|| value.tag().number().0)
 }
 
 /// Returns the content of the field that is tagged `[number]`.
 pub(crate) fn field<'b>(fields: &[AnyRef<'b>], number: u32) -> Option<&'b [u8]> {
-    fields.iter().find(|field| context(**field) == Some(number)).map(|field| field.value())
+    fields
+        .iter()
+        .find(|field| context(**field) == Some(number))
+        .map(|field| field.value())
 }
 
 /// Returns whether the content of an identifier is the one that `dotted` writes.
@@ -58,7 +64,9 @@ pub(crate) fn is_id(content: &[u8], dotted: &str) -> bool {
 
 /// Reads the content of an integer that counts something.
 pub(crate) fn count(content: &[u8]) -> Result<usize> {
-    AnyRef::new(Tag::Integer, content)?.decode_as::<u32>().map(|count| count as usize)
+    AnyRef::new(Tag::Integer, content)?
+        .decode_as::<u32>()
+        .map(|count| count as usize)
 }
 
 /// Returns a time in seconds since 1970; 0 if it is earlier.

@@ -45,14 +45,28 @@ impl Certificate {
     pub(crate) fn parse(bytes: &[u8]) -> der::Result<Self> {
         let (signed, fields) = Signed::parse(bytes)?;
         let (version, fields) = match fields.split_first() {
-            Some((first, rest)) if asn1::context(*first) == Some(0) => (u8::from_der(first.value())?, rest),
+            Some((first, rest)) if asn1::context(*first) == Some(0) => {
+                (u8::from_der(first.value())?, rest)
+            }
             _ => (0, &fields[..]),
         };
-        let [serial, algorithm, issuer, validity, subject, key, ref rest @ ..] = *fields else {
+        let [
+            serial,
+            algorithm,
+            issuer,
+            validity,
+            subject,
+            key,
+            ref rest @ ..,
+        ] = *fields
+        else {
             return Err(malformed());
         };
-        let [begins, expires] = asn1::items(validity)?[..] else { return Err(malformed()) };
-        let extensions = asn1::field(rest, 3).map(|list| Extension::parse_all(AnyRef::from_der(list)?));
+        let [begins, expires] = asn1::items(validity)?[..] else {
+            return Err(malformed());
+        };
+        let extensions =
+            asn1::field(rest, 3).map(|list| Extension::parse_all(AnyRef::from_der(list)?));
         let mut certificate = Self {
             der: bytes.to_vec().into(),
             is_version_3: version == 2,
@@ -67,24 +81,36 @@ impl Certificate {
             signed,
         };
         let names = certificate.sequence(ALTERNATIVE_NAMES)?.unwrap_or_default();
-        certificate.alternative_names =
-            names.into_iter().map(GeneralName::parse).collect::<Result<_, _>>()?;
+        certificate.alternative_names = names
+            .into_iter()
+            .map(GeneralName::parse)
+            .collect::<Result<_, _>>()?;
         let is_named = !certificate.subject.canonical.is_empty()
-            || certificate.extension(ALTERNATIVE_NAMES).is_some_and(|names| names.is_critical);
+            || certificate
+                .extension(ALTERNATIVE_NAMES)
+                .is_some_and(|names| names.is_critical);
         let is_valid = (version == 2 || (version < 2 && certificate.extensions.is_empty()))
             && algorithm.to_der()? == certificate.signed.algorithm
             && !certificate.issuer.canonical.is_empty()
             && is_named;
-        if is_valid { Ok(certificate) } else { Err(malformed()) }
+        if is_valid {
+            Ok(certificate)
+        } else {
+            Err(malformed())
+        }
     }
 
     pub(crate) fn extension(&self, id: &str) -> Option<&Extension> {
-        self.extensions.iter().find(|extension| asn1::is_id(&extension.id, id))
+        self.extensions
+            .iter()
+            .find(|extension| asn1::is_id(&extension.id, id))
     }
 
     /// Returns the items of an extension that is a sequence; `None` if the certificate lacks it.
     pub(crate) fn sequence(&self, id: &str) -> der::Result<Option<Vec<AnyRef<'_>>>> {
-        self.extension(id).map(|extension| asn1::sequence(&extension.value)).transpose()
+        self.extension(id)
+            .map(|extension| asn1::sequence(&extension.value))
+            .transpose()
     }
 
     pub(crate) fn is_self_issued(&self) -> bool {
@@ -98,7 +124,9 @@ impl Certificate {
         if is_authority.tag() != Tag::Boolean || is_authority.value() != [0xff] {
             return None;
         }
-        limit.first().map_or(Some(usize::MAX), |limit| asn1::count(limit.value()).ok())
+        limit
+            .first()
+            .map_or(Some(usize::MAX), |limit| asn1::count(limit.value()).ok())
     }
 
     pub(crate) fn may_sign_certificates(&self) -> bool {
@@ -115,21 +143,36 @@ impl Certificate {
 
 impl Extension {
     pub(crate) fn parse_all(list: AnyRef<'_>) -> der::Result<Vec<Self>> {
-        let extensions: Vec<Self> =
-            asn1::items(list)?.into_iter().map(Self::parse).collect::<Result<_, _>>()?;
-        let ids: std::collections::BTreeSet<_> = extensions.iter().map(|extension| &extension.id).collect();
-        if ids.len() == extensions.len() { Ok(extensions) } else { Err(malformed()) }
+        let extensions: Vec<Self> = asn1::items(list)?
+            .into_iter()
+            .map(Self::parse)
+            .collect::<Result<_, _>>()?;
+        let ids: std::collections::BTreeSet<_> =
+            extensions.iter().map(|extension| &extension.id).collect();
+        if ids.len() == extensions.len() {
+            Ok(extensions)
+        } else {
+            Err(malformed())
+        }
     }
 
     fn parse(extension: AnyRef<'_>) -> der::Result<Self> {
         let (id, is_critical, value) = match asn1::items(extension)?[..] {
             [id, value] => (id, false, value),
-            [id, is_critical, value] => (id, asn1::content(is_critical, Tag::Boolean)? != [0], value),
+            [id, is_critical, value] => {
+                (id, asn1::content(is_critical, Tag::Boolean)? != [0], value)
+            }
             _ => return Err(malformed()),
         };
-        let (id, value) =
-            (asn1::content(id, Tag::ObjectIdentifier)?, asn1::content(value, Tag::OctetString)?);
-        Ok(Self { id: id.to_vec(), is_critical, value: value.to_vec() })
+        let (id, value) = (
+            asn1::content(id, Tag::ObjectIdentifier)?,
+            asn1::content(value, Tag::OctetString)?,
+        );
+        Ok(Self {
+            id: id.to_vec(),
+            is_critical,
+            value: value.to_vec(),
+        })
     }
 }
 

@@ -73,7 +73,11 @@ impl CertificateNames {
         };
         Self {
             subject: certificate.subject.text.clone(),
-            hosts: certificate.alternative_names.iter().filter_map(host).collect(),
+            hosts: certificate
+                .alternative_names
+                .iter()
+                .filter_map(host)
+                .collect(),
             begins_ms: certificate.begins_s as i64 * 1000,
             expires_ms: certificate.expires_s as i64 * 1000,
         }
@@ -85,12 +89,21 @@ impl DistinguishedName {
         let name: Name = asn1::decode(value)?;
         let (mut parts, canonical) = (parts(&name, written)?, parts(&name, canonical)?);
         parts.reverse();
-        Ok(Self { der: value.to_der()?, text: parts.join(","), canonical, name })
+        Ok(Self {
+            der: value.to_der()?,
+            text: parts.join(","),
+            canonical,
+            name,
+        })
     }
 
     /// Returns the values of an attribute, from the most general on.
     pub(crate) fn values(&self, id: &str) -> Vec<String> {
-        self.name.iter().filter(|attribute| attribute.oid.to_string() == id).filter_map(decoded).collect()
+        self.name
+            .iter()
+            .filter(|attribute| attribute.oid.to_string() == id)
+            .filter_map(decoded)
+            .collect()
     }
 
     pub(crate) fn common_name(&self) -> Option<String> {
@@ -110,7 +123,9 @@ impl GeneralName {
         Ok(match asn1::context(value).ok_or_else(asn1::malformed)? {
             1 => Self::Email(text()),
             2 => Self::Dns(text()),
-            4 => Self::Directory(DistinguishedName::parse(der::Decode::from_der(value.value())?)?),
+            4 => Self::Directory(DistinguishedName::parse(der::Decode::from_der(
+                value.value(),
+            )?)?),
             6 => Self::Uri(text()),
             7 => Self::Address(value.value().to_vec()),
             number => Self::Other(number),
@@ -139,17 +154,31 @@ impl GeneralName {
     }
 }
 
-fn parts(name: &Name, write: fn(&AttributeTypeAndValue) -> Option<String>) -> der::Result<Vec<String>> {
+fn parts(
+    name: &Name,
+    write: fn(&AttributeTypeAndValue) -> Option<String>,
+) -> der::Result<Vec<String>> {
     let attribute = |attribute: &AttributeTypeAndValue| {
         let id = attribute.oid.to_string();
-        let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
+        let keyword = KEYWORDS
+            .iter()
+            .find(|(known, _)| *known == id)
+            .map(|(_, keyword)| *keyword);
         der::Result::Ok(match (keyword, write(attribute)) {
             (Some(keyword), Some(text)) => format!("{keyword}={}", escape(&text)),
-            _ => format!("{}=#{}", keyword.unwrap_or(&id), hex(&attribute.value.to_der()?)),
+            _ => format!(
+                "{}=#{}",
+                keyword.unwrap_or(&id),
+                hex(&attribute.value.to_der()?)
+            ),
         })
     };
     let part = |part: &RelativeDistinguishedName| {
-        Ok(part.iter().map(attribute).collect::<der::Result<Vec<_>>>()?.join("+"))
+        Ok(part
+            .iter()
+            .map(attribute)
+            .collect::<der::Result<Vec<_>>>()?
+            .join("+"))
     };
     name.iter_rdn().map(part).collect()
 }
@@ -157,14 +186,27 @@ fn parts(name: &Name, write: fn(&AttributeTypeAndValue) -> Option<String>) -> de
 /// Java 17 reads every kind of string as UTF-8 here, also those that are not.
 fn written(attribute: &AttributeTypeAndValue) -> Option<String> {
     use Tag::{BmpString, Ia5String, PrintableString, TeletexString, Utf8String};
-    matches!(attribute.value.tag(), Utf8String | PrintableString | Ia5String | TeletexString | BmpString)
-        .then(|| String::from_utf8_lossy(attribute.value.value()).into_owned())
+    matches!(
+        attribute.value.tag(),
+        Utf8String | PrintableString | Ia5String | TeletexString | BmpString
+    )
+    .then(|| String::from_utf8_lossy(attribute.value.value()).into_owned())
 }
 
 fn canonical(attribute: &AttributeTypeAndValue) -> Option<String> {
-    let text = decoded(attribute)
-        .filter(|_| matches!(attribute.value.tag(), Tag::Utf8String | Tag::PrintableString))?;
-    Some(text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ").to_lowercase())
+    let text = decoded(attribute).filter(|_| {
+        matches!(
+            attribute.value.tag(),
+            Tag::Utf8String | Tag::PrintableString
+        )
+    })?;
+    Some(
+        text.split(' ')
+            .filter(|word| !word.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ")
+            .to_lowercase(),
+    )
 }
 
 fn decoded(attribute: &AttributeTypeAndValue) -> Option<String> {
@@ -174,8 +216,12 @@ fn decoded(attribute: &AttributeTypeAndValue) -> Option<String> {
             String::from_utf8(bytes.to_vec()).ok()
         }
         Tag::BmpString => {
-            let (units, []) = bytes.as_chunks() else { return None };
-            char::decode_utf16(units.iter().copied().map(u16::from_be_bytes)).collect::<Result<_, _>>().ok()
+            let (units, []) = bytes.as_chunks() else {
+                return None;
+            };
+            char::decode_utf16(units.iter().copied().map(u16::from_be_bytes))
+                .collect::<Result<_, _>>()
+                .ok()
         }
         _ => None,
     }
@@ -187,7 +233,8 @@ fn hex(bytes: &[u8]) -> String {
 
 fn escape(text: &str) -> String {
     const BLANK: [char; 2] = [' ', '\r'];
-    let inner = text.len() - text.trim_start_matches(BLANK).len()..text.trim_end_matches(BLANK).len();
+    let inner =
+        text.len() - text.trim_start_matches(BLANK).len()..text.trim_end_matches(BLANK).len();
     let mut escaped = String::new();
     for (at, c) in text.char_indices() {
         match c {

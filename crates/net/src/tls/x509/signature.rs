@@ -19,16 +19,52 @@ const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 
 /// The schemes that a peer may sign a handshake with, the preferred first.
 const SCHEMES: [(SignatureScheme, Algorithm, Option<Curve>); 10] = [
-    (SignatureScheme::ECDSA_NISTP384_SHA384, Algorithm::Ecdsa(Hash::Sha384), Some(Curve::P384)),
-    (SignatureScheme::ECDSA_NISTP256_SHA256, Algorithm::Ecdsa(Hash::Sha256), Some(Curve::P256)),
+    (
+        SignatureScheme::ECDSA_NISTP384_SHA384,
+        Algorithm::Ecdsa(Hash::Sha384),
+        Some(Curve::P384),
+    ),
+    (
+        SignatureScheme::ECDSA_NISTP256_SHA256,
+        Algorithm::Ecdsa(Hash::Sha256),
+        Some(Curve::P256),
+    ),
     (SignatureScheme::ED25519, Algorithm::Ed25519, None),
-    (SignatureScheme::RSA_PSS_SHA512, Algorithm::Pss(Hash::Sha512, 64), None),
-    (SignatureScheme::RSA_PSS_SHA384, Algorithm::Pss(Hash::Sha384, 48), None),
-    (SignatureScheme::RSA_PSS_SHA256, Algorithm::Pss(Hash::Sha256, 32), None),
-    (SignatureScheme::RSA_PKCS1_SHA512, Algorithm::Pkcs1(Hash::Sha512), None),
-    (SignatureScheme::RSA_PKCS1_SHA384, Algorithm::Pkcs1(Hash::Sha384), None),
-    (SignatureScheme::RSA_PKCS1_SHA256, Algorithm::Pkcs1(Hash::Sha256), None),
-    (SignatureScheme::ECDSA_NISTP521_SHA512, Algorithm::Ecdsa(Hash::Sha512), Some(Curve::P521)),
+    (
+        SignatureScheme::RSA_PSS_SHA512,
+        Algorithm::Pss(Hash::Sha512, 64),
+        None,
+    ),
+    (
+        SignatureScheme::RSA_PSS_SHA384,
+        Algorithm::Pss(Hash::Sha384, 48),
+        None,
+    ),
+    (
+        SignatureScheme::RSA_PSS_SHA256,
+        Algorithm::Pss(Hash::Sha256, 32),
+        None,
+    ),
+    (
+        SignatureScheme::RSA_PKCS1_SHA512,
+        Algorithm::Pkcs1(Hash::Sha512),
+        None,
+    ),
+    (
+        SignatureScheme::RSA_PKCS1_SHA384,
+        Algorithm::Pkcs1(Hash::Sha384),
+        None,
+    ),
+    (
+        SignatureScheme::RSA_PKCS1_SHA256,
+        Algorithm::Pkcs1(Hash::Sha256),
+        None,
+    ),
+    (
+        SignatureScheme::ECDSA_NISTP521_SHA512,
+        Algorithm::Ecdsa(Hash::Sha512),
+        Some(Curve::P521),
+    ),
 ];
 
 /// A certificate or a revocation list, as far as its signature goes.
@@ -81,31 +117,44 @@ enum Algorithm {
 
 /// Returns the schemes that this build can check.
 pub(crate) fn schemes() -> Vec<SignatureScheme> {
-    let known =
-        SCHEMES.iter().filter(|(_, _, curve)| cfg!(feature = "pkcs12") || *curve != Some(Curve::P521));
+    let known = SCHEMES
+        .iter()
+        .filter(|(_, _, curve)| cfg!(feature = "pkcs12") || *curve != Some(Curve::P521));
     known.map(|(scheme, ..)| *scheme).collect()
 }
 
 impl Signed {
     /// Also returns the fields that are signed.
     pub(crate) fn parse(bytes: &[u8]) -> der::Result<(Self, Vec<AnyRef<'_>>)> {
-        let [body, algorithm, signature] = asn1::sequence(bytes)?[..] else { return Err(malformed()) };
-        let signed =
-            Self { message: body.to_der()?, algorithm: algorithm.to_der()?, signature: bits(signature)? };
+        let [body, algorithm, signature] = asn1::sequence(bytes)?[..] else {
+            return Err(malformed());
+        };
+        let signed = Self {
+            message: body.to_der()?,
+            algorithm: algorithm.to_der()?,
+            signature: bits(signature)?,
+        };
         Ok((signed, asn1::items(body)?))
     }
 
     /// Returns whether the key made the signature, or why that cannot be told.
     pub(crate) fn is_by(&self, key: &PublicKey) -> Result<bool, String> {
         let algorithm = AnyRef::from_der(&self.algorithm).and_then(identifier);
-        let (id, parameters) = algorithm.map_err(|_| "its signature algorithm cannot be read".to_owned())?;
-        key.verify(Algorithm::named(&id, parameters)?, &self.message, &self.signature)
+        let (id, parameters) =
+            algorithm.map_err(|_| "its signature algorithm cannot be read".to_owned())?;
+        key.verify(
+            Algorithm::named(&id, parameters)?,
+            &self.message,
+            &self.signature,
+        )
     }
 }
 
 impl PublicKey {
     pub(crate) fn parse(info: AnyRef<'_>) -> der::Result<Self> {
-        let [algorithm, key] = asn1::items(info)?[..] else { return Err(malformed()) };
+        let [algorithm, key] = asn1::items(info)?[..] else {
+            return Err(malformed());
+        };
         let (id, parameters) = identifier(algorithm)?;
         let curve = parameters.and_then(|curve| asn1::decode::<ObjectIdentifier>(curve).ok());
         let kind = match (id.as_str(), curve.map(|curve| curve.to_string()).as_deref()) {
@@ -123,32 +172,39 @@ impl PublicKey {
             ("1.2.840.10040.4.1", _) => Kind::Unsupported("DSA".to_owned()),
             (other, _) => Kind::Unsupported(format!("of the kind {other}")),
         };
-        Ok(Self { kind, bytes: bits(key)? })
+        Ok(Self {
+            kind,
+            bytes: bits(key)?,
+        })
     }
 
     /// Checks that the key is strong, and of a kind whose signatures can be checked.
     pub(crate) fn check(&self) -> Result<(), String> {
         match &self.kind {
-            Kind::Rsa | Kind::Pss(_) => match self.rsa_bits().map_err(|_| "its RSA key cannot be read")? {
-                bits if RSA_BITS.contains(&bits) => Ok(()),
-                bits if bits < *RSA_BITS.start() => {
-                    Err(format!("its RSA key has {bits} bits, which is too weak; it needs at least 2048"))
+            Kind::Rsa | Kind::Pss(_) => {
+                match self.rsa_bits().map_err(|_| "its RSA key cannot be read")? {
+                    bits if RSA_BITS.contains(&bits) => Ok(()),
+                    bits if bits < *RSA_BITS.start() => Err(format!(
+                        "its RSA key has {bits} bits, which is too weak; it needs at least 2048"
+                    )),
+                    bits => Err(format!(
+                        "its RSA key has {bits} bits, and at most 8192 are supported"
+                    )),
                 }
-                bits => Err(format!("its RSA key has {bits} bits, and at most 8192 are supported")),
-            },
-            Kind::Elliptic(_) | Kind::Ed25519 => Ok(()),
-            Kind::Unsupported(kind) => {
-                Err(format!("its key is {kind}; RSA, P-256, P-384, P-521 and Ed25519 are supported"))
             }
+            Kind::Elliptic(_) | Kind::Ed25519 => Ok(()),
+            Kind::Unsupported(kind) => Err(format!(
+                "its key is {kind}; RSA, P-256, P-384, P-521 and Ed25519 are supported"
+            )),
         }
     }
 
     /// Checks that the key can also sign a handshake.
     pub(crate) fn check_for_handshakes(&self) -> Result<(), String> {
         match self.kind {
-            Kind::Pss(_) => {
-                Err("its key is for RSA-PSS alone, which is supported only in authorities".to_owned())
-            }
+            Kind::Pss(_) => Err(
+                "its key is for RSA-PSS alone, which is supported only in authorities".to_owned(),
+            ),
             _ => self.check(),
         }
     }
@@ -161,7 +217,8 @@ impl PublicKey {
         message: &[u8],
         signature: &[u8],
     ) -> bool {
-        let Some((_, algorithm, curve)) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme) else {
+        let Some((_, algorithm, curve)) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme)
+        else {
             return false;
         };
         let fits_tls_13 = !matches!(algorithm, Algorithm::Pkcs1(_))
@@ -172,22 +229,34 @@ impl PublicKey {
     fn rsa_bits(&self) -> der::Result<usize> {
         let modulus = *asn1::sequence(&self.bytes)?.first().ok_or_else(malformed)?;
         let bytes = modulus.decode_as::<UintRef<'_>>()?.as_bytes();
-        Ok(bytes.len() * 8 - bytes.first().map_or(0, |first| first.leading_zeros() as usize))
+        Ok(bytes.len() * 8
+            - bytes
+                .first()
+                .map_or(0, |first| first.leading_zeros() as usize))
     }
 
-    fn verify(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> Result<bool, String> {
+    fn verify(
+        &self,
+        algorithm: Algorithm,
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<bool, String> {
         use Hash::{Sha256, Sha384, Sha512};
         let by_ring: &'static dyn VerificationAlgorithm = match (&self.kind, algorithm) {
             (Kind::Pss(Some(only)), _) if *only != algorithm => return Ok(false),
             (Kind::Rsa, Algorithm::Pkcs1(Sha256)) => &ring_signature::RSA_PKCS1_2048_8192_SHA256,
             (Kind::Rsa, Algorithm::Pkcs1(Sha384)) => &ring_signature::RSA_PKCS1_2048_8192_SHA384,
             (Kind::Rsa, Algorithm::Pkcs1(Sha512)) => &ring_signature::RSA_PKCS1_2048_8192_SHA512,
-            (Kind::Rsa | Kind::Pss(_), Algorithm::Pss(hash, salt_bytes)) => match (hash, salt_bytes) {
-                (Sha256, 32) => &ring_signature::RSA_PSS_2048_8192_SHA256,
-                (Sha384, 48) => &ring_signature::RSA_PSS_2048_8192_SHA384,
-                (Sha512, 64) => &ring_signature::RSA_PSS_2048_8192_SHA512,
-                _ => return rare::verify_pss(&self.bytes, hash, salt_bytes, message, signature),
-            },
+            (Kind::Rsa | Kind::Pss(_), Algorithm::Pss(hash, salt_bytes)) => {
+                match (hash, salt_bytes) {
+                    (Sha256, 32) => &ring_signature::RSA_PSS_2048_8192_SHA256,
+                    (Sha384, 48) => &ring_signature::RSA_PSS_2048_8192_SHA384,
+                    (Sha512, 64) => &ring_signature::RSA_PSS_2048_8192_SHA512,
+                    _ => {
+                        return rare::verify_pss(&self.bytes, hash, salt_bytes, message, signature);
+                    }
+                }
+            }
             (Kind::Elliptic(curve), Algorithm::Ecdsa(hash)) => match (curve, hash) {
                 (Curve::P256, Sha256) => &ring_signature::ECDSA_P256_SHA256_ASN1,
                 (Curve::P256, Sha384) => &ring_signature::ECDSA_P256_SHA384_ASN1,
@@ -198,7 +267,9 @@ impl PublicKey {
             (Kind::Ed25519, Algorithm::Ed25519) => &ring_signature::ED25519,
             _ => return Ok(false),
         };
-        Ok(UnparsedPublicKey::new(by_ring, &self.bytes).verify(message, signature).is_ok())
+        Ok(UnparsedPublicKey::new(by_ring, &self.bytes)
+            .verify(message, signature)
+            .is_ok())
     }
 }
 
@@ -227,10 +298,15 @@ impl Algorithm {
     /// Reads `RSASSA-PSS-params` (RFC 4055). Its default hash is SHA-1, so both hashes must be named.
     fn pss(parameters: AnyRef<'_>) -> der::Result<Self> {
         let fields = asn1::items(parameters)?;
-        let named =
-            |number| identifier(AnyRef::from_der(asn1::field(&fields, number).ok_or_else(malformed)?)?);
+        let named = |number| {
+            identifier(AnyRef::from_der(
+                asn1::field(&fields, number).ok_or_else(malformed)?,
+            )?)
+        };
         let ((hash, _), (mask, mask_hash)) = (named(0)?, named(1)?);
-        let salt_bytes = asn1::field(&fields, 2).map_or(Ok(20), u16::from_der)?.into();
+        let salt_bytes = asn1::field(&fields, 2)
+            .map_or(Ok(20), u16::from_der)?
+            .into();
         let trailer = asn1::field(&fields, 3).map_or(Ok(1), u8::from_der)?;
         if mask != MGF1 || identifier(mask_hash.ok_or_else(malformed)?)?.0 != hash || trailer != 1 {
             return Err(malformed());
@@ -260,5 +336,9 @@ fn identifier(algorithm: AnyRef<'_>) -> der::Result<(String, Option<AnyRef<'_>>)
 }
 
 fn bits(value: AnyRef<'_>) -> der::Result<Vec<u8>> {
-    Ok(value.decode_as::<BitStringRef<'_>>()?.as_bytes().ok_or_else(malformed)?.to_vec())
+    Ok(value
+        .decode_as::<BitStringRef<'_>>()?
+        .as_bytes()
+        .ok_or_else(malformed)?
+        .to_vec())
 }

@@ -13,15 +13,30 @@ use crate::{assert_says, connect, outcome, with};
 
 /// All that Java accepts and Klamm refuses, with the reason that Klamm gives.
 const REFUSED_HERE: [(&str, &str); 9] = [
-    ("by-rsa1024.pem", "its authority \"CN=by-rsa1024-ca\" is refused: its RSA key has 1024 bits"),
-    ("key-rsa1024.pem", "its RSA key has 1024 bits, which is too weak"),
-    ("middle-sha1.pem", "is refused: it is signed with SHA-1, which is too weak"),
-    ("p256-sha1.pem", "it is signed with SHA-1, which is too weak"),
+    (
+        "by-rsa1024.pem",
+        "its authority \"CN=by-rsa1024-ca\" is refused: its RSA key has 1024 bits",
+    ),
+    (
+        "key-rsa1024.pem",
+        "its RSA key has 1024 bits, which is too weak",
+    ),
+    (
+        "middle-sha1.pem",
+        "is refused: it is signed with SHA-1, which is too weak",
+    ),
+    (
+        "p256-sha1.pem",
+        "it is signed with SHA-1, which is too weak",
+    ),
     ("rsa-sha1.pem", "it is signed with SHA-1, which is too weak"),
     ("key-ed448.pem", "its key is Ed448"),
     ("p256-sha224.pem", "SHA-224, which is not supported"),
     ("rsa-sha224.pem", "SHA-224, which is not supported"),
-    ("root-constrained.pem", "its name constraints do not allow \"localhost\""),
+    (
+        "root-constrained.pem",
+        "its name constraints do not allow \"localhost\"",
+    ),
 ];
 
 /// The accepted chains whose path webpki does not verify.
@@ -41,8 +56,14 @@ const BEYOND_WEBPKI: [&str; 6] = [
 
 /// Parts of Java's reasons, and what Klamm says for the same cause.
 const REASONS: [(&str, &str); 21] = [
-    ("name constraints check failed", "its name constraints do not allow"),
-    ("unrecognized critical extension", "is critical, and not one"),
+    (
+        "name constraints check failed",
+        "its name constraints do not allow",
+    ),
+    (
+        "unrecognized critical extension",
+        "is critical, and not one",
+    ),
     ("NotAfter", "expired"),
     ("NotBefore", "not valid yet"),
     ("Signature does not match", UNTRUSTED),
@@ -52,7 +73,10 @@ const REASONS: [(&str, &str); 21] = [
     ("Path does not chain", "it was issued again"),
     ("TrustAnchor with subject \"CN=root-no-authority", UNTRUSTED),
     ("No subject alternative DNS name", "not valid for name"),
-    ("pathLenConstraint", "it allows 0 authorities below it, not 1"),
+    (
+        "pathLenConstraint",
+        "it allows 0 authorities below it, not 1",
+    ),
     ("keyCertSign", "lacks keyCertSign"),
     ("this is not a CA", "lacks CA:TRUE"),
     ("Netscape cert type", "Netscape certificate type"),
@@ -70,7 +94,11 @@ pub(crate) fn path(file: &str) -> String {
 }
 
 /// Returns the file, the use, and the principal or Java's reason.
-fn verdicts() -> Vec<(&'static str, &'static str, Result<&'static str, &'static str>)> {
+fn verdicts() -> Vec<(
+    &'static str,
+    &'static str,
+    Result<&'static str, &'static str>,
+)> {
     let verdict = |line: &'static str| match line.split('\t').collect::<Vec<_>>()[..] {
         [file, role, "refused", reason] => (file, role, Err(reason)),
         [file, role, principal] => (file, role, Ok(&principal["User:".len()..])),
@@ -86,8 +114,14 @@ pub(crate) fn side(own: &str, trusted: &str) -> SecuritySettings {
     let (key, chain) = own.split_at(own.find("-----BEGIN CERT").unwrap());
     SecuritySettings::from_iter([
         ("ssl.keystore.key", key),
-        ("ssl.keystore.certificate.chain", chain.split_once("TRUSTED").unwrap().0),
-        ("ssl.truststore.certificates", trusted.split_once("TRUSTED").unwrap().1),
+        (
+            "ssl.keystore.certificate.chain",
+            chain.split_once("TRUSTED").unwrap().0,
+        ),
+        (
+            "ssl.truststore.certificates",
+            trusted.split_once("TRUSTED").unwrap().1,
+        ),
         ("ssl.client.auth", "required"),
     ])
 }
@@ -100,40 +134,69 @@ fn read(bytes: &[u8], password: Option<&str>) -> Result<Chain, String> {
 
 fn judged(file: &str, role: &str) -> Result<String, String> {
     let settings = side(file, file);
-    let chain = read(settings.get("ssl.keystore.certificate.chain").unwrap().as_bytes(), None)?;
+    let chain = read(
+        settings
+            .get("ssl.keystore.certificate.chain")
+            .unwrap()
+            .as_bytes(),
+        None,
+    )?;
     let judge = Judge::new(&settings).unwrap();
-    let names = if role == "client" { judge.client(&chain) } else { judge.server(&chain, Some("localhost")) };
+    let names = if role == "client" {
+        judge.client(&chain)
+    } else {
+        judge.server(&chain, Some("localhost"))
+    };
     names.map(|names| names.subject)
 }
 
 #[test]
 fn chains_get_the_verdict_and_the_principal_of_java() {
     let mut differences = Vec::new();
-    for (file, role, java) in verdicts().into_iter().filter(|(_, role, _)| *role != "store") {
+    for (file, role, java) in verdicts()
+        .into_iter()
+        .filter(|(_, role, _)| *role != "store")
+    {
         let own = judged(file, role);
-        let is_right = match (java, REFUSED_HERE.iter().find(|(listed, _)| *listed == file), &own) {
+        let is_right = match (
+            java,
+            REFUSED_HERE.iter().find(|(listed, _)| *listed == file),
+            &own,
+        ) {
             (Ok(_), Some((_, reason)), own) => own.as_ref().is_err_and(|own| own.contains(reason)),
             (Ok(java), None, own) => own.as_deref() == Ok(java),
-            (Err(java), _, Err(own)) => {
-                REASONS.iter().any(|(theirs, ours)| java.contains(theirs) && own.contains(ours))
-            }
+            (Err(java), _, Err(own)) => REASONS
+                .iter()
+                .any(|(theirs, ours)| java.contains(theirs) && own.contains(ours)),
             (Err(_), _, Ok(_)) => false,
         };
-        differences.extend((!is_right).then(|| format!("{file} as {role}: {own:?}; Java: {java:?}")));
+        differences
+            .extend((!is_right).then(|| format!("{file} as {role}: {own:?}; Java: {java:?}")));
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[test]
 fn webpki_verifies_every_accepted_path_that_it_can() {
-    let accepted =
-        verdicts().into_iter().filter(|(file, role, _)| *role == "client" && judged(file, role).is_ok());
+    let accepted = verdicts()
+        .into_iter()
+        .filter(|(file, role, _)| *role == "client" && judged(file, role).is_ok());
     let needs_java = |file: &&str| {
         let settings = side(file, file);
-        let chain = read(settings.get("ssl.keystore.certificate.chain").unwrap().as_bytes(), None).unwrap();
+        let chain = read(
+            settings
+                .get("ssl.keystore.certificate.chain")
+                .unwrap()
+                .as_bytes(),
+            None,
+        )
+        .unwrap();
         !unstable::is_verified_by_webpki(&Judge::new(&settings).unwrap(), &chain)
     };
-    let others = accepted.map(|(file, ..)| file).filter(needs_java).map(|file| file.trim_end_matches(".pem"));
+    let others = accepted
+        .map(|(file, ..)| file)
+        .filter(needs_java)
+        .map(|file| file.trim_end_matches(".pem"));
     let listed = BEYOND_WEBPKI.iter().flat_map(|names| names.split(' '));
     assert_eq!(others.collect::<BTreeSet<_>>(), listed.collect());
 }
@@ -142,9 +205,16 @@ fn webpki_verifies_every_accepted_path_that_it_can() {
 fn the_entry_point_for_fuzzing_reaches_a_verdict() {
     let examine = |file: &str| {
         let certificates = CertificateDer::pem_file_iter(path(&format!("chains/{file}"))).unwrap();
-        unstable::examine_der(&certificates.flat_map(|der| der.unwrap().to_vec()).collect::<Vec<_>>())
+        unstable::examine_der(
+            &certificates
+                .flat_map(|der| der.unwrap().to_vec())
+                .collect::<Vec<_>>(),
+        )
     };
-    assert_eq!(["ordinary.pem", "dns-inside.pem", "dns-outside.pem"].map(examine), [true, true, false]);
+    assert_eq!(
+        ["ordinary.pem", "dns-inside.pem", "dns-outside.pem"].map(examine),
+        [true, true, false]
+    );
     assert!(!unstable::examine_der(&[]));
 }
 
@@ -156,26 +226,50 @@ async fn handshakes_end_as_the_check_foretells() {
             continue;
         }
         let foretold = outcome(judged(file, role));
-        let versions = if file.starts_with("key-") { &["TLSv1.3", "TLSv1.2"][..] } else { &["TLSv1.3"][..] };
+        let versions = if file.starts_with("key-") {
+            &["TLSv1.3", "TLSv1.2"][..]
+        } else {
+            &["TLSv1.3"][..]
+        };
         for version in versions {
             let (judge, judged) = (side("ordinary.pem", file), side(file, "ordinary.pem"));
             let judged = with(judged, "ssl.enabled.protocols", version);
             let said = match role {
                 "client" => outcome(connect(&judge, &judged).await.0),
-                _ => outcome(connect(&with(judged, "ssl.client.auth", "none"), &judge).await.1),
+                _ => outcome(
+                    connect(&with(judged, "ssl.client.auth", "none"), &judge)
+                        .await
+                        .1,
+                ),
             };
-            assert!(said.ends_with(&foretold), "{file} as {role} in {version}: {said}, not {foretold}");
+            assert!(
+                said.ends_with(&foretold),
+                "{file} as {role} in {version}: {said}, not {foretold}"
+            );
         }
     }
 }
 
 #[test]
 fn stores_that_kafka_opens_are_opened() {
-    for (file, _, kafka) in verdicts().into_iter().filter(|(_, role, _)| *role == "store") {
+    for (file, _, kafka) in verdicts()
+        .into_iter()
+        .filter(|(_, role, _)| *role == "store")
+    {
         let location = path(&format!("stores/{file}"));
         if file.starts_with("trust") {
-            let judge = Judge::new(&SecuritySettings::from_iter([("ssl.truststore.location", &location)]));
-            assert_says(&outcome(judge), if kafka.is_ok() { "accepted" } else { "password is missing" });
+            let judge = Judge::new(&SecuritySettings::from_iter([(
+                "ssl.truststore.location",
+                &location,
+            )]));
+            assert_says(
+                &outcome(judge),
+                if kafka.is_ok() {
+                    "accepted"
+                } else {
+                    "password is missing"
+                },
+            );
             continue;
         }
         // Klamm also opens the PEM keys that Kafka cannot: PBES2, and 3DES with two keys.
@@ -184,13 +278,24 @@ fn stores_that_kafka_opens_are_opened() {
         let settings = SecuritySettings::from_iter([
             ("ssl.keystore.location", location.as_str()),
             ("ssl.keystore.password", "store-secret"),
-            ("ssl.key.password", if has_own_password { "key-secret" } else { "" }),
+            (
+                "ssl.key.password",
+                if has_own_password { "key-secret" } else { "" },
+            ),
         ]);
         let chain = Chain::of_key_store(&settings).unwrap().unwrap();
         let judge = Judge::new(&side("ordinary.pem", "ordinary.pem")).unwrap();
-        assert_eq!(judge.client(&chain).map(|names| names.subject).as_deref(), Ok("CN=store"), "{file}");
+        assert_eq!(
+            judge.client(&chain).map(|names| names.subject).as_deref(),
+            Ok("CN=store"),
+            "{file}"
+        );
         if has_own_password {
-            let refusal = outcome(TlsAcceptor::new(&with(settings, "ssl.key.password", "other")));
+            let refusal = outcome(TlsAcceptor::new(&with(
+                settings,
+                "ssl.key.password",
+                "other",
+            )));
             assert_says(&refusal, "ssl.key.password is missing or wrong");
         }
     }
@@ -211,7 +316,12 @@ fn no_changed_certificate_is_accepted_and_no_damage_panics() {
         assert!(judge.client(&read(&der, None).unwrap()).is_ok());
         for _ in 0..300 {
             let changed = damaged(&der);
-            assert!(read(&changed, None).and_then(|chain| judge.client(&chain)).is_err(), "{changed:?}");
+            assert!(
+                read(&changed, None)
+                    .and_then(|chain| judge.client(&chain))
+                    .is_err(),
+                "{changed:?}"
+            );
         }
     }
     // Without a password no MAC keeps the damage from the parser.

@@ -58,16 +58,28 @@ impl Plan {
     pub(super) fn new(variables: Variables, options: Options, root: &Path) -> Result<Self, Error> {
         if let Some(name) = variables.names().find(|name| name.ends_with("_COMMAND")) {
             let setting = name.trim_end_matches("_COMMAND");
-            return Err(Error::new(format!("{name} is a shell command, and Klamm runs none; set {setting}")));
+            return Err(Error::new(format!(
+                "{name} is a shell command, and Klamm runs none; set {setting}"
+            )));
         }
-        let list = variables.get("KAFKA_INITIAL_CONTROLLERS").into_iter().flat_map(|list| list.split(','));
-        let initial_controllers: Result<_, _> =
-            list.map(|text| text.trim().parse::<InitialController>()).collect();
+        let list = variables
+            .get("KAFKA_INITIAL_CONTROLLERS")
+            .into_iter()
+            .flat_map(|list| list.split(','));
+        let initial_controllers: Result<_, _> = list
+            .map(|text| text.trim().parse::<InitialController>())
+            .collect();
         let mut plan = Self {
-            initial_controllers: initial_controllers.context(|| "KAFKA_INITIAL_CONTROLLERS".to_owned())?,
+            initial_controllers: initial_controllers
+                .context(|| "KAFKA_INITIAL_CONTROLLERS".to_owned())?,
             is_bitnami: bitnami::is_meant(&variables),
             made: variables.settings(),
-            in_file: options.file.as_deref().map(read_file).transpose()?.unwrap_or_default(),
+            in_file: options
+                .file
+                .as_deref()
+                .map(read_file)
+                .transpose()?
+                .unwrap_or_default(),
             root: root.to_owned(),
             is_image: false,
             replaces_zookeeper: false,
@@ -79,10 +91,13 @@ impl Plan {
         };
         plan.drop_trailing_commas();
         // Compose files that share variables between nodes leave this one empty for controllers.
-        plan.made.retain(|name, made| name != "advertised.listeners" || !made.value.is_empty());
+        plan.made
+            .retain(|name, made| name != "advertised.listeners" || !made.value.is_empty());
         let of_java = plan.variables.of_java().join(", ");
         if !of_java.is_empty() {
-            plan.warnings.push(format!("Klamm has no JVM, JMX or Log4j for these to tune: {of_java}"));
+            plan.warnings.push(format!(
+                "Klamm has no JVM, JMX or Log4j for these to tune: {of_java}"
+            ));
         }
         bitnami::take_client_auth(&mut plan);
         plan.read_secret_files()?;
@@ -115,17 +130,33 @@ impl Plan {
 
     /// Returns the JAAS file that is mounted for Bitnami's image, unless `KAFKA_OPTS` names one.
     pub(super) fn jaas_file(&self) -> Option<PathBuf> {
-        let is_named = std::env::var("KAFKA_OPTS").is_ok_and(|it| it.contains(bitnami::JAAS_PROPERTY));
+        let is_named =
+            std::env::var("KAFKA_OPTS").is_ok_and(|it| it.contains(bitnami::JAAS_PROPERTY));
         bitnami::mounted(self, bitnami::JAAS_FILE).filter(|_| !is_named)
     }
 
     /// Returns a setting as it stands so far; `None` if it is unset or empty.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        let flags = self.options.set.iter().rev().filter_map(|text| text.split_once('='));
-        let flag = flags.filter(|(given, _)| given.trim() == name).map(|(_, value)| value).next();
-        let made =
-            || self.made.get(name).map(|made| &made.value).or(self.in_file.get(name)).map(String::as_str);
-        flag.or_else(made).map(str::trim).filter(|value| !value.is_empty())
+        let flags = self
+            .options
+            .set
+            .iter()
+            .rev()
+            .filter_map(|text| text.split_once('='));
+        let flag = flags
+            .filter(|(given, _)| given.trim() == name)
+            .map(|(_, value)| value)
+            .next();
+        let made = || {
+            self.made
+                .get(name)
+                .map(|made| &made.value)
+                .or(self.in_file.get(name))
+                .map(String::as_str)
+        };
+        flag.or_else(made)
+            .map(str::trim)
+            .filter(|value| !value.is_empty())
     }
 
     pub(super) fn default(&mut self, name: &str, value: &str) {
@@ -134,19 +165,38 @@ impl Plan {
 
     pub(super) fn put_missing(&mut self, name: &str, value: &str, origin: &str) {
         if self.get(name).is_none() {
-            self.made.insert(name.to_owned(), Made { value: value.to_owned(), origin: origin.to_owned() });
+            self.made.insert(
+                name.to_owned(),
+                Made {
+                    value: value.to_owned(),
+                    origin: origin.to_owned(),
+                },
+            );
         }
     }
 
     /// Overrides a variable or the file. Messages keep naming the variable.
     fn replace(&mut self, name: &str, value: &str) {
-        let origin = self.made.get(name).map_or(DEFAULT, |made| &made.origin).to_owned();
-        self.made.insert(name.to_owned(), Made { value: value.to_owned(), origin });
+        let origin = self
+            .made
+            .get(name)
+            .map_or(DEFAULT, |made| &made.origin)
+            .to_owned();
+        self.made.insert(
+            name.to_owned(),
+            Made {
+                value: value.to_owned(),
+                origin,
+            },
+        );
     }
 
     /// Returns the variable that made a setting, or else the setting's name.
     fn origin(&self, name: &str) -> String {
-        self.made.get(name).map_or(name, |made| &made.origin).to_owned()
+        self.made
+            .get(name)
+            .map_or(name, |made| &made.origin)
+            .to_owned()
     }
 
     /// Checks the settings, and logs what has no effect.
@@ -154,22 +204,30 @@ impl Plan {
         self.refuse_zookeeper()?;
         let is_flagged = |name: &str| self.options.data.is_some() && name.starts_with("log.dir");
         let made = self.made.iter().filter(|(name, _)| !is_flagged(name));
-        let set = made.map(|(name, made)| format!("{name}={}", made.value)).chain(self.options.set.clone());
-        let mut loaded =
-            load(&Options { set: set.collect(), ..self.options.clone() }).map_err(|mut error| {
-                for problem in &mut error.problems {
-                    match problem {
-                        Problem::Unknown { origin, name, .. } | Problem::Unresolved { origin, name, .. } => {
-                            self.name_variable(origin, name);
-                        }
-                        Problem::Value { origin, error } => self.name_variable(origin, &error.name),
-                        _ => {}
+        let set = made
+            .map(|(name, made)| format!("{name}={}", made.value))
+            .chain(self.options.set.clone());
+        let mut loaded = load(&Options {
+            set: set.collect(),
+            ..self.options.clone()
+        })
+        .map_err(|mut error| {
+            for problem in &mut error.problems {
+                match problem {
+                    Problem::Unknown { origin, name, .. }
+                    | Problem::Unresolved { origin, name, .. } => {
+                        self.name_variable(origin, name);
                     }
+                    Problem::Value { origin, error } => self.name_variable(origin, &error.name),
+                    _ => {}
                 }
-                Error::from(error)
-            })?;
+            }
+            Error::from(error)
+        })?;
         keytab::adopt(&loaded, self.options.file.as_deref())?;
-        self.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        self.warnings
+            .iter()
+            .for_each(|warning| tracing::warn!("{warning}"));
         for warning in &mut loaded.warnings {
             self.name_variable(&mut warning.origin, &warning.name);
             if warning.origin != Origin::Flag(DEFAULT) || warning.note != Note::Moot {
@@ -180,8 +238,15 @@ impl Plan {
     }
 
     fn name_variable(&self, origin: &mut Origin, name: &str) {
-        let is_flag = |text: &String| text.split_once('=').is_some_and(|(given, _)| given.trim() == name);
-        if let Some(made) = self.made.get(name).filter(|_| !self.options.set.iter().any(is_flag)) {
+        let is_flag = |text: &String| {
+            text.split_once('=')
+                .is_some_and(|(given, _)| given.trim() == name)
+        };
+        if let Some(made) = self
+            .made
+            .get(name)
+            .filter(|_| !self.options.set.iter().any(is_flag))
+        {
             // An origin is a static text. These few bytes are leaked once, at the start.
             *origin = Origin::Flag(made.origin.clone().leak());
         }
@@ -193,7 +258,9 @@ impl Plan {
         }
         let of_bitnami = bitnami::mounted(self, "server.properties");
         let of_apache = Some(self.root.join(MOUNTED_FILE)).filter(|file| file.exists());
-        let Some(file) = of_bitnami.clone().or(of_apache) else { return Ok(()) };
+        let Some(file) = of_bitnami.clone().or(of_apache) else {
+            return Ok(());
+        };
         if of_bitnami.is_some() {
             let made = self.variables.settings();
             let unread: Vec<_> = made.values().map(|made| made.origin.as_str()).collect();
@@ -208,34 +275,69 @@ impl Plan {
             self.users.clear();
         }
         self.in_file = read_file(&file)?;
-        self.made.retain(|name, made| made.origin != DEFAULT || !self.in_file.contains_key(name));
+        self.made
+            .retain(|name, made| made.origin != DEFAULT || !self.in_file.contains_key(name));
         self.options.file = Some(file);
         Ok(())
     }
 
     /// Apache's and Confluent's images name stores, and files with their passwords, inside one folder.
     fn read_secret_files(&mut self) -> Result<(), Error> {
-        let has_tls = self.get("advertised.listeners").is_some_and(|list| list.contains("SSL://"));
-        let asks_clients = self.get("ssl.client.auth").is_some_and(|it| it.starts_with("requ"));
+        let has_tls = self
+            .get("advertised.listeners")
+            .is_some_and(|list| list.contains("SSL://"));
+        let asks_clients = self
+            .get("ssl.client.auth")
+            .is_some_and(|it| it.starts_with("requ"));
         let files = [
-            ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location", has_tls),
-            ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password", has_tls),
+            (
+                "KAFKA_SSL_KEYSTORE_FILENAME",
+                "ssl.keystore.location",
+                has_tls,
+            ),
+            (
+                "KAFKA_SSL_KEYSTORE_CREDENTIALS",
+                "ssl.keystore.password",
+                has_tls,
+            ),
             ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password", has_tls),
-            ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location", has_tls && asks_clients),
-            ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password", has_tls && asks_clients),
+            (
+                "KAFKA_SSL_TRUSTSTORE_FILENAME",
+                "ssl.truststore.location",
+                has_tls && asks_clients,
+            ),
+            (
+                "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
+                "ssl.truststore.password",
+                has_tls && asks_clients,
+            ),
         ];
         for (variable, name, is_needed) in files {
-            let Some(file) = self.variables.get(variable) else { continue };
+            let Some(file) = self.variables.get(variable) else {
+                continue;
+            };
             let path = self.root.join(SECRETS).join(file.trim_start_matches('/'));
             if !is_needed && (self.get(name).is_some() || !path.exists()) {
                 if self.get(name).is_none() {
-                    self.warnings.push(format!("{variable} has no effect: it names no file in /{SECRETS}"));
+                    self.warnings.push(format!(
+                        "{variable} has no effect: it names no file in /{SECRETS}"
+                    ));
                 }
                 continue;
             }
             let is_store = name.ends_with("location");
-            let value = if is_store { path.display().to_string() } else { read_secret(&path, variable)? };
-            self.made.insert(name.to_owned(), Made { value, origin: variable.to_owned() });
+            let value = if is_store {
+                path.display().to_string()
+            } else {
+                read_secret(&path, variable)?
+            };
+            self.made.insert(
+                name.to_owned(),
+                Made {
+                    value,
+                    origin: variable.to_owned(),
+                },
+            );
         }
         Ok(())
     }
@@ -244,12 +346,19 @@ impl Plan {
 fn read_file(path: &Path) -> Result<BTreeMap<String, String>, Error> {
     let place = || path.display().to_string();
     let file = properties::parse(&std::fs::read(path).context(place)?).context(place)?;
-    Ok(file.into_iter().map(|property| (property.key, property.value)).collect())
+    Ok(file
+        .into_iter()
+        .map(|property| (property.key, property.value))
+        .collect())
 }
 
 /// Turns `A://host:1` into `A://:1`.
 fn on_all_addresses(listener: &str) -> String {
-    match listener.trim().split_once("://").zip(listener.rsplit_once(':')) {
+    match listener
+        .trim()
+        .split_once("://")
+        .zip(listener.rsplit_once(':'))
+    {
         Some(((name, _), (_, port))) => format!("{name}://:{}", port.trim()),
         None => listener.to_owned(),
     }

@@ -18,11 +18,22 @@ impl Plan {
         let mut settings: BTreeMap<_, _> = self.in_file.iter().collect();
         settings.extend(self.made.iter().map(|(name, made)| (name, &made.value)));
         let line = |(name, value): (&String, &String)| {
-            format!("{}={}\n", escaped(name, &['=', ':', ' ', '#', '!']), escaped(value, &[]))
+            format!(
+                "{}={}\n",
+                escaped(name, &['=', ':', ' ', '#', '!']),
+                escaped(value, &[])
+            )
         };
-        let (path, text): (_, String) = (self.root.join(FILE), settings.into_iter().map(line).collect());
-        let file =
-            std::fs::File::options().write(true).create(true).truncate(true).mode(OWNER_ONLY).open(&path);
+        let (path, text): (_, String) = (
+            self.root.join(FILE),
+            settings.into_iter().map(line).collect(),
+        );
+        let file = std::fs::File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(OWNER_ONLY)
+            .open(&path);
         file.and_then(|mut file| file.write_all(text.as_bytes()))
             .context(|| format!("cannot write the settings to {}", path.display()))
     }
@@ -31,8 +42,10 @@ impl Plan {
     /// messages.
     pub(in crate::container) fn take_settings_file(&mut self) -> Result<(), Error> {
         let path = self.root.join(FILE);
-        self.in_file = read_file(&path).context(|| "run /etc/confluent/docker/configure first".to_owned())?;
-        self.made.retain(|name, made| self.in_file.get(name) == Some(&made.value));
+        self.in_file =
+            read_file(&path).context(|| "run /etc/confluent/docker/configure first".to_owned())?;
+        self.made
+            .retain(|name, made| self.in_file.get(name) == Some(&made.value));
         self.options.file = Some(path);
         self.keeps_stored_id = true;
         self.refuse_zookeepers_data()
@@ -48,7 +61,12 @@ fn escaped(text: &str, special: &[char]) -> String {
         } else if character.is_ascii_graphic() || character == ' ' {
             written.push(character);
         } else {
-            written.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+            written.extend(
+                character
+                    .encode_utf16(&mut [0; 2])
+                    .iter()
+                    .map(|unit| format!("\\u{unit:04x}")),
+            );
         }
     }
     written

@@ -51,7 +51,9 @@ impl Plan {
     /// Refuses ZooKeeper's data and one broker of several, and warns the only broker that it runs alone.
     pub(super) fn leave_zookeeper(&mut self) -> Result<(), Error> {
         self.refuse_zookeepers_data()?;
-        let Some(origin) = self.asks_for_zookeeper() else { return Ok(()) };
+        let Some(origin) = self.asks_for_zookeeper() else {
+            return Ok(());
+        };
         if self.get("process.roles").is_some() || self.migrates() {
             return Ok(());
         }
@@ -70,7 +72,10 @@ impl Plan {
 
     /// Refuses a request for ZooKeeper that [`Plan::leave_zookeeper`] has not settled.
     pub(super) fn refuse_zookeeper(&self) -> Result<(), Error> {
-        let Some(origin) = self.asks_for_zookeeper().filter(|_| !self.replaces_zookeeper) else {
+        let Some(origin) = self
+            .asks_for_zookeeper()
+            .filter(|_| !self.replaces_zookeeper)
+        else {
             return Ok(());
         };
         let remedy = if self.migrates() {
@@ -89,11 +94,19 @@ impl Plan {
     /// A broker at the last step of Kafka's migration has such a folder too, but also roles and a metadata log.
     pub(super) fn refuse_zookeepers_data(&self) -> Result<(), Error> {
         let mut folders = self.folders();
-        let has_metadata_log = folders.iter().any(|folder| folder.join("__cluster_metadata-0").exists());
+        let has_metadata_log = folders
+            .iter()
+            .any(|folder| folder.join("__cluster_metadata-0").exists());
         if has_metadata_log && self.get("process.roles").is_some() {
             return Ok(());
         }
-        let beside = self.root.join(WURSTMEISTERS_VOLUME).read_dir().into_iter().flatten().flatten();
+        let beside = self
+            .root
+            .join(WURSTMEISTERS_VOLUME)
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten();
         folders.extend(beside.map(|entry| entry.path()));
         match folders.iter().find(|folder| has_zookeepers_data(folder)) {
             Some(folder) => Err(Error::new(steps_for_data(folder))),
@@ -105,7 +118,10 @@ impl Plan {
     /// `zookeeper.connect` as well.
     fn asks_for_zookeeper(&self) -> Option<String> {
         let counts = self.get("process.roles").is_none() || self.migrates();
-        let connect = self.get(CONNECT).filter(|_| counts).map(|_| self.origin(CONNECT));
+        let connect = self
+            .get(CONNECT)
+            .filter(|_| counts)
+            .map(|_| self.origin(CONNECT));
         connect.or_else(|| self.disables_kraft().then(|| ENABLE_KRAFT.to_owned()))
     }
 
@@ -114,14 +130,19 @@ impl Plan {
     }
 
     fn migrates(&self) -> bool {
-        self.get("zookeeper.metadata.migration.enable").is_some_and(|value| !is_off(value))
+        self.get("zookeeper.metadata.migration.enable")
+            .is_some_and(|value| !is_off(value))
     }
 
     /// Returns the setting that shows other brokers, with its value.
     fn sign_of_other_brokers(&self) -> Option<String> {
-        let is_above_one = |name: &&str| self.get(name).and_then(|value| value.parse::<i64>().ok()) > Some(1);
+        let is_above_one =
+            |name: &&str| self.get(name).and_then(|value| value.parse::<i64>().ok()) > Some(1);
         let rack = self.get("broker.rack").map(|_| "broker.rack");
-        let name = ABOVE_ONE_WITH_SEVERAL.into_iter().find(is_above_one).or(rack)?;
+        let name = ABOVE_ONE_WITH_SEVERAL
+            .into_iter()
+            .find(is_above_one)
+            .or(rack)?;
         Some(format!("{} is {}", self.origin(name), self.get(name)?))
     }
 
@@ -131,14 +152,26 @@ impl Plan {
             false => origin.to_owned(),
         };
         let mut remarks = String::new();
-        if self.get("broker.id").or(self.get("node.id")).is_none_or(|id| id == "-1") {
+        if self
+            .get("broker.id")
+            .or(self.get("node.id"))
+            .is_none_or(|id| id == "-1")
+        {
             remarks += " Give each broker a KAFKA_BROKER_ID of its own.";
         }
         if self.needs_controller_login() {
-            remarks += " Set CONTROLLER_PASSWORD to a password of letters and digits in the file .env.";
+            remarks +=
+                " Set CONTROLLER_PASSWORD to a password of letters and digits in the file .env.";
         }
         let (broker, controller) = (self.settings_of_brokers(), self.settings_of_controller());
-        let mut broker = variable_lines(if self.is_bitnami { "KAFKA_CFG_" } else { "KAFKA_" }, &broker);
+        let mut broker = variable_lines(
+            if self.is_bitnami {
+                "KAFKA_CFG_"
+            } else {
+                "KAFKA_"
+            },
+            &broker,
+        );
         if self.is_bitnami && self.needs_controller_login() {
             // Without this variable, a broker would warn of the public password of Bitnami's image.
             broker += &format!("      KAFKA_CONTROLLER_PASSWORD: '{CONTROLLER_PASSWORD}'\n");
@@ -169,13 +202,19 @@ impl Plan {
             ("node.id", &CONTROLLER_ID.to_string()),
             ("process.roles", "controller"),
             ("listeners", &format!("{CONTROLLER}://:{CONTROLLER_PORT}")),
-            (PROTOCOL_MAP, &format!("{CONTROLLER}:{}", self.controller_protocol())),
+            (
+                PROTOCOL_MAP,
+                &format!("{CONTROLLER}:{}", self.controller_protocol()),
+            ),
         ]);
         settings.extend(self.settings_of_quorum());
         let given = |name: &str| Some((name.to_owned(), self.get(name)?.to_owned()));
         settings.extend(OF_CONTROLLERS.into_iter().filter_map(given));
         match self.needs_controller_login() {
-            true => settings.push(("super.users".to_owned(), self.super_users_with(CONTROLLER_USER))),
+            true => settings.push((
+                "super.users".to_owned(),
+                self.super_users_with(CONTROLLER_USER),
+            )),
             false => settings.extend(given("super.users")),
         }
         settings
@@ -183,22 +222,38 @@ impl Plan {
 
     fn settings_of_quorum(&self) -> Settings {
         let voters = format!("{CONTROLLER_ID}@{CONTROLLER_HOST}:{CONTROLLER_PORT}");
-        let mut settings =
-            owned([("controller.listener.names", CONTROLLER), ("controller.quorum.voters", &voters)]);
+        let mut settings = owned([
+            ("controller.listener.names", CONTROLLER),
+            ("controller.quorum.voters", &voters),
+        ]);
         if self.needs_controller_login() {
-            settings.extend(controller_login(CONTROLLER, CONTROLLER_USER, CONTROLLER_PASSWORD));
+            settings.extend(controller_login(
+                CONTROLLER,
+                CONTROLLER_USER,
+                CONTROLLER_PASSWORD,
+            ));
         }
         settings
     }
 
     fn controller_protocol(&self) -> &'static str {
-        if self.needs_controller_login() { "SASL_PLAINTEXT" } else { "PLAINTEXT" }
+        if self.needs_controller_login() {
+            "SASL_PLAINTEXT"
+        } else {
+            "PLAINTEXT"
+        }
     }
 
     /// Returns the data folders, before the settings are checked.
     pub(in crate::container) fn folders(&self) -> Vec<PathBuf> {
-        let logs = self.get("log.dirs").or(self.get("log.dir")).into_iter().flat_map(|list| list.split(','));
-        logs.chain(self.get("metadata.log.dir")).map(|folder| folder.trim().into()).collect()
+        let logs = self
+            .get("log.dirs")
+            .or(self.get("log.dir"))
+            .into_iter()
+            .flat_map(|list| list.split(','));
+        logs.chain(self.get("metadata.log.dir"))
+            .map(|folder| folder.trim().into())
+            .collect()
     }
 }
 
@@ -228,14 +283,20 @@ fn steps_for_data(folder: &Path) -> String {
 }
 
 fn owned<const N: usize>(settings: [(&str, &str); N]) -> Settings {
-    settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    settings
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// Returns the lines of a compose file's `environment` for the settings and the cluster's id.
 fn variable_lines(prefix: &str, settings: &Settings) -> String {
     let mut lines = format!("      CLUSTER_ID: '{CLUSTER_ID}'\n");
     for (name, value) in settings {
-        let (name, value) = (name.to_uppercase().replace('.', "_"), value.replace('\'', "''"));
+        let (name, value) = (
+            name.to_uppercase().replace('.', "_"),
+            value.replace('\'', "''"),
+        );
         lines += &format!("      {prefix}{name}: '{value}'\n");
     }
     lines

@@ -10,7 +10,10 @@ use crate::balance::{Options, Picture, Plan, Reason, State};
 
 fn drain(picture: &Picture, options: Options, broker: i32) -> (Vec<Vec<i32>>, Remainder) {
     let (plan, remainder) = plan(picture, options, broker).unwrap();
-    (plan.steps.into_iter().map(|step| step.after).collect(), remainder)
+    (
+        plan.steps.into_iter().map(|step| step.after).collect(),
+        remainder,
+    )
 }
 
 #[test]
@@ -23,7 +26,10 @@ fn a_replica_goes_where_there_is_room_or_is_named() {
     volume(&mut picture, 2, 0).total = 110 * MIB;
     let (targets, remainder) = drain(&picture, Options::default(), 0);
     assert!(targets.is_empty());
-    assert!(remainder.obstacles[0].starts_with("t000000-0: no other broker has room below 85 % of its disk"));
+    assert!(
+        remainder.obstacles[0]
+            .starts_with("t000000-0: no other broker has room below 85 % of its disk")
+    );
 }
 
 #[test]
@@ -43,9 +49,15 @@ fn a_broker_that_is_drained_too_gets_nothing() {
     let mut picture = cluster(4, 0, 1);
     (0..4).for_each(|_| add(&mut picture, &[0, 1], MIB, 0));
     let settings = |list: &str| [(DRAINING.to_owned(), list.to_owned())].into();
-    assert_eq!(drain(&picture, Options::default().with(&settings("0,3:1000")), 0).0, [[2, 1]; 4]);
+    assert_eq!(
+        drain(&picture, Options::default().with(&settings("0,3:1000")), 0).0,
+        [[2, 1]; 4]
+    );
     let remainder = drain(&picture, Options::default().with(&settings("2,3")), 0).1;
-    assert!(remainder.obstacles[0].contains("add a broker"), "{remainder:?}");
+    assert!(
+        remainder.obstacles[0].contains("add a broker"),
+        "{remainder:?}"
+    );
 }
 
 #[test]
@@ -56,7 +68,10 @@ fn a_dead_broker_is_drained_except_for_the_replicas_that_only_it_has() {
     fence(&mut picture, 0);
     let (targets, remainder) = drain(&picture, Options::default(), 0);
     assert_eq!((targets, remainder.partitions), (vec![vec![2, 1]], 2));
-    assert!(remainder.obstacles[0].starts_with("t000000-1: no replica in sync"), "{remainder:?}");
+    assert!(
+        remainder.obstacles[0].starts_with("t000000-1: no replica in sync"),
+        "{remainder:?}"
+    );
 }
 
 #[test]
@@ -65,7 +80,10 @@ fn excluded_topics_and_cordoned_brokers_are_drained_within_their_rack() {
     add(&mut picture, &[0, 1], MIB, 0);
     add(&mut picture, &[2], 50 * MIB, 0);
     picture.brokers.get_mut(&0).unwrap().state = State::Cordoned;
-    let options = Options { excluded_topics: vec!["t*".to_owned()], ..Options::default() };
+    let options = Options {
+        excluded_topics: vec!["t*".to_owned()],
+        ..Options::default()
+    };
     assert_eq!(drain(&picture, options, 0).0, [[2, 1]]);
 }
 
@@ -76,14 +94,32 @@ fn every_replica_of_the_broker_is_moved_or_explained_and_nothing_else_moves() {
         let picture = troubled(&mut Random::new(seed));
         let (plan, remainder): (Plan, _) = plan(&picture, Options::default(), 0).unwrap();
         for step in &plan.steps {
-            assert_eq!((step.reason, step.after.len()), (Reason::Drain, step.before.len()), "seed {seed}");
-            assert!(step.before.iter().all(|id| step.after.contains(id) != (*id == 0)), "seed {seed}");
+            assert_eq!(
+                (step.reason, step.after.len()),
+                (Reason::Drain, step.before.len()),
+                "seed {seed}"
+            );
+            assert!(
+                step.before
+                    .iter()
+                    .all(|id| step.after.contains(id) != (*id == 0)),
+                "seed {seed}"
+            );
         }
-        let is_empty =
-            after(&picture, &plan).partitions.iter().all(|partition| !partition.brokers().contains(&0));
-        assert_eq!(is_empty, remainder.obstacles.is_empty() && remainder.waits.is_empty(), "seed {seed}");
+        let is_empty = after(&picture, &plan)
+            .partitions
+            .iter()
+            .all(|partition| !partition.brokers().contains(&0));
+        assert_eq!(
+            is_empty,
+            remainder.obstacles.is_empty() && remainder.waits.is_empty(),
+            "seed {seed}"
+        );
         for disk in plan.brokers.iter().flat_map(|broker| &broker.directories) {
-            assert!(disk.percent_after <= disk.percent_before.max(Some(94)), "seed {seed}");
+            assert!(
+                disk.percent_after <= disk.percent_before.max(Some(94)),
+                "seed {seed}"
+            );
         }
         emptied += usize::from(is_empty && !plan.steps.is_empty());
     }
@@ -102,7 +138,14 @@ fn a_voter_is_needed_unless_a_majority_keeps_up_without_it() {
         };
         let voters = (1..).zip(last_fetches_ms).map(voter).collect();
         let (observers, endpoints) = Default::default();
-        let quorum = Quorum { leader: 1, leader_epoch: 1, high_watermark: 1, voters, observers, endpoints };
+        let quorum = Quorum {
+            leader: 1,
+            leader_epoch: 1,
+            high_watermark: 1,
+            voters,
+            observers,
+            endpoints,
+        };
         needed_by_quorum(&quorum, node).is_some()
     };
     let (now, long_ago) = (100_000, 0);
@@ -118,5 +161,8 @@ fn a_lost_rack_and_a_cordon_that_outlives_its_broker_are_named() {
     assert!(drain(&picture, Options::default(), 0).1.warnings.is_empty());
     picture.brokers.get_mut(&1).unwrap().state = State::Cordoned;
     let warnings = drain(&picture, Options::default(), 1).1.warnings;
-    assert!(warnings[0].contains("fewer racks") && warnings[1].contains("cordon"), "{warnings:?}");
+    assert!(
+        warnings[0].contains("fewer racks") && warnings[1].contains("cordon"),
+        "{warnings:?}"
+    );
 }

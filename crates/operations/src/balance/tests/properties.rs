@@ -18,17 +18,36 @@ fn seeds() -> impl Iterator<Item = (u64, Random)> {
 
 fn options(random: &mut Random) -> Options {
     Options {
-        lost_brokers: if random.percent(70) { (0..8).collect() } else { BTreeSet::new() },
-        excluded_brokers: random.percent(15).then(|| random.index(8) as i32).into_iter().collect(),
-        excluded_topics: random.percent(15).then(|| "t000001".to_owned()).into_iter().collect(),
+        lost_brokers: if random.percent(70) {
+            (0..8).collect()
+        } else {
+            BTreeSet::new()
+        },
+        excluded_brokers: random
+            .percent(15)
+            .then(|| random.index(8) as i32)
+            .into_iter()
+            .collect(),
+        excluded_topics: random
+            .percent(15)
+            .then(|| "t000001".to_owned())
+            .into_iter()
+            .collect(),
         ..Options::default()
     }
 }
 
 /// Returns the replicas that are in sync, and the racks that have one.
 fn safety(picture: &Picture, partition: &Partition) -> (usize, usize) {
-    let in_sync = || partition.replicas.iter().filter(|replica| replica.is_in_sync);
-    let racks: BTreeSet<_> = in_sync().map(|replica| &picture.brokers[&replica.broker].rack).collect();
+    let in_sync = || {
+        partition
+            .replicas
+            .iter()
+            .filter(|replica| replica.is_in_sync)
+    };
+    let racks: BTreeSet<_> = in_sync()
+        .map(|replica| &picture.brokers[&replica.broker].rack)
+        .collect();
     (in_sync().count(), racks.len())
 }
 
@@ -42,29 +61,65 @@ fn a_plan_never_lowers_the_safety_of_a_partition_or_fills_a_disk() {
             let [old, new] = [&picture, &next].map(|it| it.partition(&step.partition).unwrap());
             let (was, is) = (safety(&picture, old), safety(&next, new));
             assert!(is.0 >= was.0 && is.1 >= was.1, "seed {seed}: {step:?}");
-            assert_eq!(BTreeSet::from_iter(&step.after).len(), step.before.len(), "seed {seed}: {step:?}");
-            assert!(!old.is_moving && old.leader.is_some(), "seed {seed}: {step:?}");
-            assert!(!options.excludes(&step.partition.topic), "seed {seed}: {step:?}");
-            assert!(old.is_in_sync() || step.reason <= Reason::FullDisk || step.copies() == 0, "seed {seed}");
+            assert_eq!(
+                BTreeSet::from_iter(&step.after).len(),
+                step.before.len(),
+                "seed {seed}: {step:?}"
+            );
+            assert!(
+                !old.is_moving && old.leader.is_some(),
+                "seed {seed}: {step:?}"
+            );
+            assert!(
+                !options.excludes(&step.partition.topic),
+                "seed {seed}: {step:?}"
+            );
+            assert!(
+                old.is_in_sync() || step.reason <= Reason::FullDisk || step.copies() == 0,
+                "seed {seed}"
+            );
             for id in step.adding() {
-                assert_eq!(picture.brokers[&id].state, State::Serving, "seed {seed}: {step:?}");
-                assert!(!options.excluded_brokers.contains(&id), "seed {seed}: {step:?}");
+                assert_eq!(
+                    picture.brokers[&id].state,
+                    State::Serving,
+                    "seed {seed}: {step:?}"
+                );
+                assert!(
+                    !options.excluded_brokers.contains(&id),
+                    "seed {seed}: {step:?}"
+                );
             }
             for (id, path) in &step.directories {
-                let directory = picture.brokers[id].directories.iter().find(|it| it.path == *path).unwrap();
+                let directory = picture.brokers[id]
+                    .directories
+                    .iter()
+                    .find(|it| it.path == *path)
+                    .unwrap();
                 assert!(!directory.is_cordoned, "seed {seed}: {step:?}");
             }
         }
         let percents = |picture: &Picture| -> Vec<u64> {
-            let directories = picture.brokers.values().flat_map(|broker| &broker.directories);
-            directories.map(|directory| directory.volume.unwrap().percent_with(0)).collect()
+            let directories = picture
+                .brokers
+                .values()
+                .flat_map(|broker| &broker.directories);
+            directories
+                .map(|directory| directory.volume.unwrap().percent_with(0))
+                .collect()
         };
         let (old, new) = (percents(&picture), percents(&next));
         let fullest = old.iter().copied().max().unwrap_or(0);
         for (old, new) in old.iter().zip(&new) {
-            assert!(*new <= fullest.clamp(85, 94).max(*old), "seed {seed}: from {old} to {new} %");
+            assert!(
+                *new <= fullest.clamp(85, 94).max(*old),
+                "seed {seed}: from {old} to {new} %"
+            );
         }
-        let told = plan.brokers.iter().flat_map(|it| &it.directories).map(|it| it.percent_after.unwrap());
+        let told = plan
+            .brokers
+            .iter()
+            .flat_map(|it| &it.directories)
+            .map(|it| it.percent_after.unwrap());
         assert_eq!(told.collect::<Vec<_>>(), new, "seed {seed}");
     }
 }
@@ -101,12 +156,17 @@ fn misses(seed: u64, leaders: Range<u64>) -> Vec<(u64, Measure, f64)> {
     let mut next = after(&picture, &Plan::of(&picture, &Options::default()));
     let again = Plan::of(&next, &Options::default());
     assert_eq!(again.steps, [], "seed {seed}");
-    let uneven = Measure::ALL.into_iter().filter(|&it| again.skew(it).is_uneven);
+    let uneven = Measure::ALL
+        .into_iter()
+        .filter(|&it| again.skew(it).is_uneven);
     let misses: Vec<_> = uneven.map(|it| (seed, it, again.skew(it).before)).collect();
     for partition in &mut next.partitions {
         partition.bytes += partition.bytes / 10;
     }
-    assert!(!misses.is_empty() || Plan::of(&next, &Options::default()).steps.is_empty(), "seed {seed}");
+    assert!(
+        !misses.is_empty() || Plan::of(&next, &Options::default()).steps.is_empty(),
+        "seed {seed}"
+    );
     misses
 }
 
@@ -120,11 +180,16 @@ fn a_cluster_that_can_be_even_ends_within_ten_percent_with_20_or_more_leaders_fo
 
 /// One partition can carry a third of a broker's share here, and the search is not complete.
 #[test]
-fn with_8_to_19_leaders_only_the_leader_traffic_of_3_in_150_clusters_ends_between_10_and_15_percent() {
+fn with_8_to_19_leaders_only_the_leader_traffic_of_3_in_150_clusters_ends_between_10_and_15_percent()
+ {
     let misses: Vec<_> = (0..150).flat_map(|seed| misses(seed, 8..20)).collect();
-    let is_slight =
-        |&(_, measure, percent): &(u64, Measure, f64)| measure == Measure::LeaderTraffic && percent < 15.0;
-    assert!(misses.len() <= 3 && misses.iter().all(is_slight), "{misses:?}");
+    let is_slight = |&(_, measure, percent): &(u64, Measure, f64)| {
+        measure == Measure::LeaderTraffic && percent < 15.0
+    };
+    assert!(
+        misses.len() <= 3 && misses.iter().all(is_slight),
+        "{misses:?}"
+    );
 }
 
 #[test]
@@ -137,12 +202,21 @@ fn a_new_broker_is_filled_with_hardly_more_copies_than_it_gets() {
             add(&mut picture, &lopsided(&mut random, old, 3), bytes, traffic);
         }
         let mut picture = after(&picture, &Plan::of(&picture, &Options::default()));
-        picture.brokers.insert(99, cluster(1, 0, 1).brokers[&0].clone());
+        picture
+            .brokers
+            .insert(99, cluster(1, 0, 1).brokers[&0].clone());
         let plan = Plan::of(&picture, &Options::default());
         let got = plan.brokers.last().unwrap().after;
         let copies: usize = plan.steps.iter().map(|step| step.copies()).sum();
-        assert!(copies as f64 <= got.replicas as f64 * 1.15, "seed {seed}: {copies} for {got:?}");
-        assert!(plan.copied_bytes() as f64 <= got.bytes as f64 * 1.25, "seed {seed}: {}", plan.summary());
+        assert!(
+            copies as f64 <= got.replicas as f64 * 1.15,
+            "seed {seed}: {copies} for {got:?}"
+        );
+        assert!(
+            plan.copied_bytes() as f64 <= got.bytes as f64 * 1.25,
+            "seed {seed}: {}",
+            plan.summary()
+        );
     }
 }
 
@@ -166,12 +240,27 @@ fn plans_for_100_brokers_and_200_000_replicas() {
         if old == 100 {
             fence(&mut picture, 7);
         }
-        let (options, began) = (Options { lost_brokers: [7].into(), ..Options::default() }, Instant::now());
+        let (options, began) = (
+            Options {
+                lost_brokers: [7].into(),
+                ..Options::default()
+            },
+            Instant::now(),
+        );
         let plan = Plan::of(&picture, &options);
         let took = began.elapsed().as_secs_f64();
-        writeln!(std::io::stderr(), "{name}: planned in {took:.2} s to {}", plan.summary()).unwrap();
+        writeln!(
+            std::io::stderr(),
+            "{name}: planned in {took:.2} s to {}",
+            plan.summary()
+        )
+        .unwrap();
         for measure in Measure::ALL {
-            assert!(!plan.skew(measure).stays_uneven, "{name}: {measure} {:?}", plan.skew(measure));
+            assert!(
+                !plan.skew(measure).stays_uneven,
+                "{name}: {measure} {:?}",
+                plan.skew(measure)
+            );
         }
     }
 }

@@ -24,12 +24,19 @@ pub struct File {
 impl File {
     /// Returns a file that protects records, as an export does.
     pub fn protecting(definitions: Definitions) -> Self {
-        Self { definitions, protects_records: true }
+        Self {
+            definitions,
+            protects_records: true,
+        }
     }
 
     /// Returns the text.
     pub fn to_yaml(&self) -> String {
-        let key = if self.protects_records { format!("{PROTECT_RECORDS}: true\n") } else { String::new() };
+        let key = if self.protects_records {
+            format!("{PROTECT_RECORDS}: true\n")
+        } else {
+            String::new()
+        };
         key + &self.definitions.to_yaml()
     }
 }

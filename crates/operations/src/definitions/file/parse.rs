@@ -11,14 +11,22 @@ use klamm_registry::{Reference, Schema, SchemaType};
 use super::super::read::IN_FLIGHT;
 use super::super::registry::{JSON_FIELDS, MODE, TEXT_FIELDS};
 use super::super::{
-    ALL_BROKERS, AclEntry, Definitions, Quota, Schemas, Settings, Subject, TopicDefinition, Version,
-    is_managed, word,
+    ALL_BROKERS, AclEntry, Definitions, Quota, Schemas, Settings, Subject, TopicDefinition,
+    Version, is_managed, word,
 };
 use super::tree::{self, Node};
 use super::{File, PROTECT_RECORDS, Result};
 use crate::units::{QUOTAS, parse_quota, without_unit};
 
-const PARTS: [&str; 7] = ["topics", "brokers", "groups", "client-metrics", "acls", "quotas", "schemas"];
+const PARTS: [&str; 7] = [
+    "topics",
+    "brokers",
+    "groups",
+    "client-metrics",
+    "acls",
+    "quotas",
+    "schemas",
+];
 const ENTITIES: [&str; 3] = ["user", "client-id", "ip"];
 const CLUSTER_NAME: &str = "kafka-cluster";
 
@@ -37,39 +45,65 @@ impl File {
     pub fn parse(text: &str, load: &dyn Fn(&str) -> io::Result<String>) -> Result<Self> {
         let document = tree::read(text)?;
         let mut parts = document.fields(&[&PARTS[..], &[PROTECT_RECORDS]].concat())?;
-        let protects_records =
-            parts.remove(PROTECT_RECORDS).map(|node| node.flag()).transpose()?.unwrap_or(false);
+        let protects_records = parts
+            .remove(PROTECT_RECORDS)
+            .map(|node| node.flag())
+            .transpose()?
+            .unwrap_or(false);
         if parts.is_empty() {
-            return Err(document.error(format!("the file defines nothing; expected {}", PARTS.join(", "))));
+            return Err(document.error(format!(
+                "the file defines nothing; expected {}",
+                PARTS.join(", ")
+            )));
         }
-        let resources =
-            |part: &str, scope| parts.get(part).map(|node| named(node, |name, it| resource(scope, name, it)));
+        let resources = |part: &str, scope| {
+            parts
+                .get(part)
+                .map(|node| named(node, |name, it| resource(scope, name, it)))
+        };
         let definitions = Definitions {
-            topics: parts.get("topics").map(|node| named(node, topic)).transpose()?,
+            topics: parts
+                .get("topics")
+                .map(|node| named(node, topic))
+                .transpose()?,
             brokers: resources("brokers", Scope::Broker).transpose()?,
             groups: resources("groups", Scope::Group).transpose()?,
             client_metrics: resources("client-metrics", Scope::ClientMetrics).transpose()?,
             acls: parts.get("acls").map(|node| acls(node)).transpose()?,
             quotas: parts.get("quotas").map(|node| quotas(node)).transpose()?,
-            schemas: parts.get("schemas").map(|node| schemas(node, load)).transpose()?,
+            schemas: parts
+                .get("schemas")
+                .map(|node| schemas(node, load))
+                .transpose()?,
             unread: Vec::new(),
         };
-        Ok(Self { definitions, protects_records })
+        Ok(Self {
+            definitions,
+            protects_records,
+        })
     }
 }
 
 fn named<T>(node: &Node, read: impl Fn(&str, &Node) -> Result<T>) -> Result<BTreeMap<String, T>> {
-    node.entries()?.iter().map(|(name, value)| Ok((name.clone(), read(name, value)?))).collect()
+    node.entries()?
+        .iter()
+        .map(|(name, value)| Ok((name.clone(), read(name, value)?)))
+        .collect()
 }
 
 fn topic(name: &str, node: &Node) -> Result<TopicDefinition> {
     if name.starts_with("__") {
-        return Err(node.error(format!("topic {name} is internal, and its owner creates it")));
+        return Err(node.error(format!(
+            "topic {name} is internal, and its owner creates it"
+        )));
     }
     let fields = node.fields(&["partitions", "replication-factor", "settings"])?;
     Ok(TopicDefinition {
         partitions: fields.get("partitions").map(|it| it.count()).transpose()?,
-        replication_factor: fields.get("replication-factor").map(|it| it.count()).transpose()?,
+        replication_factor: fields
+            .get("replication-factor")
+            .map(|it| it.count())
+            .transpose()?,
         settings: fields
             .get("settings")
             .map(|it| settings(Scope::Topic, it))
@@ -83,7 +117,9 @@ fn resource(scope: Scope, name: &str, node: &Node) -> Result<Settings> {
         && name != ALL_BROKERS
         && !name.parse().is_ok_and(|id: u32| id.to_string() == name)
     {
-        return Err(node.error(format!("expected a broker's id or {ALL_BROKERS}, not {name}")));
+        return Err(node.error(format!(
+            "expected a broker's id or {ALL_BROKERS}, not {name}"
+        )));
     }
     settings(scope, node)
 }
@@ -96,18 +132,20 @@ fn settings(scope: Scope, node: &Node) -> Result<Settings> {
         };
         // Earlier releases exported this one during a wave. A plan leaves it out.
         if !is_managed(name) && name != IN_FLIGHT {
-            return Err(
-                node.error(format!("{name} belongs to a running move, drain or mirror; leave it out"))
-            );
+            return Err(node.error(format!(
+                "{name} belongs to a running move, drain or mirror; leave it out"
+            )));
         }
         if known.is_some_and(|setting| setting.is_sensitive()) {
-            return Err(
-                node.error(format!("{name} is a secret, which a cluster never shows; set it by a command"))
-            );
+            return Err(node.error(format!(
+                "{name} is a secret, which a cluster never shows; set it by a command"
+            )));
         }
         // A broker takes any name, and shows none that it does not know. Other kinds refuse it themselves.
         if let (Scope::Broker, Name::Unknown(Some(nearest))) = (scope, classify(name)) {
-            return Err(node.error(format!("there is no setting {name}; did you mean {nearest}?")));
+            return Err(node.error(format!(
+                "there is no setting {name}; did you mean {nearest}?"
+            )));
         }
         let items: Vec<_> = node.items().iter().map(Node::text).collect::<Result<_>>()?;
         let value = without_unit(scope, name, items.join(",").trim());
@@ -120,8 +158,11 @@ fn settings(scope: Scope, node: &Node) -> Result<Settings> {
 
 fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
     let kinds = AclResourceType::ALL.iter().flat_map(|kind| {
-        [("", PatternType::Literal), ("-prefix", PatternType::Prefixed)]
-            .map(|(end, it)| (word(kind.name()) + end, *kind, it))
+        [
+            ("", PatternType::Literal),
+            ("-prefix", PatternType::Prefixed),
+        ]
+        .map(|(end, it)| (word(kind.name()) + end, *kind, it))
     });
     let kinds: Vec<_> = kinds.filter(|(key, ..)| key != "cluster-prefix").collect();
     let mut keys = vec!["allow", "deny", "operations", "host"];
@@ -133,9 +174,9 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
             (Some(principals), None) => (Permission::Allow, principals),
             (None, Some(principals)) => (Permission::Deny, principals),
             _ => {
-                return Err(
-                    item.error("an ACL has either allow or deny, with a principal such as User:alice")
-                );
+                return Err(item.error(
+                    "an ACL has either allow or deny, with a principal such as User:alice",
+                ));
             }
         };
         let operations = fields
@@ -146,18 +187,22 @@ fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
         for (key, kind, pattern) in &kinds {
             for name in fields.get(key.as_str()).map_or(&[][..], |it| it.items()) {
                 if *kind == AclResourceType::Cluster && name.text()? != CLUSTER_NAME {
-                    return Err(name.error(format!("the cluster's name in an ACL is {CLUSTER_NAME}")));
+                    return Err(
+                        name.error(format!("the cluster's name in an ACL is {CLUSTER_NAME}"))
+                    );
                 }
                 resources.push((kind, pattern, name.text()?));
             }
         }
         if resources.is_empty() || operations.items().is_empty() || principals.items().is_empty() {
-            return Err(
-                item.error("an ACL needs a principal, an operation and a resource, such as topic: orders")
-            );
+            return Err(item.error(
+                "an ACL needs a principal, an operation and a resource, such as topic: orders",
+            ));
         }
-        for (principal, operation) in
-            principals.items().iter().flat_map(|it| operations.items().iter().map(move |op| (it, op)))
+        for (principal, operation) in principals
+            .items()
+            .iter()
+            .flat_map(|it| operations.items().iter().map(move |op| (it, op)))
         {
             let (principal, operation) = (self::principal(principal)?, self::operation(operation)?);
             acls.extend(resources.iter().map(|(kind, pattern, name)| AclEntry {
@@ -189,12 +234,20 @@ fn operation(node: &Node) -> Result<AclOperation> {
     let text = node.text()?;
     AclOperation::from_name(text).ok_or_else(|| {
         let all: Vec<_> = AclOperation::ALL.iter().map(|it| word(it.name())).collect();
-        node.error(format!("{text} is no operation; expected a list of {}", all.join(", ")))
+        node.error(format!(
+            "{text} is no operation; expected a list of {}",
+            all.join(", ")
+        ))
     })
 }
 
 fn quotas(node: &Node) -> Result<Vec<Quota>> {
-    let keys = [&ENTITIES[..], &["default-user", "default-client-id", "default-ip"], &QUOTAS].concat();
+    let keys = [
+        &ENTITIES[..],
+        &["default-user", "default-client-id", "default-ip"],
+        &QUOTAS,
+    ]
+    .concat();
     let mut quotas = BTreeMap::new();
     for item in node.list()? {
         let mut quota = Quota::default();
@@ -207,8 +260,8 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
                 }
                 None if ENTITIES.contains(&key) => (key, Some(value.text()?.to_owned())),
                 None => {
-                    let limit =
-                        parse_quota(key, value.text()?.trim()).map_err(|problem| value.error(problem))?;
+                    let limit = parse_quota(key, value.text()?.trim())
+                        .map_err(|problem| value.error(problem))?;
                     quota.limits.insert(key.to_owned(), limit);
                     continue;
                 }
@@ -218,12 +271,15 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
             }
         }
         if quota.entity.is_empty() {
-            return Err(
-                item.error("a quota needs user, client-id or ip, or one of them as default-user: true")
-            );
+            return Err(item.error(
+                "a quota needs user, client-id or ip, or one of them as default-user: true",
+            ));
         }
         if let Some(earlier) = quotas.insert(quota.to_entity(), quota) {
-            return Err(item.error(format!("the quotas of {} stand here a second time", earlier.to_entity())));
+            return Err(item.error(format!(
+                "the quotas of {} stand here a second time",
+                earlier.to_entity()
+            )));
         }
     }
     Ok(quotas.into_values().collect())
@@ -235,11 +291,16 @@ fn schemas(node: &Node, load: Loader<'_>) -> Result<Schemas> {
         let versions = fields.get("versions").map_or(Ok(&[][..]), |it| it.list())?;
         Ok(Subject {
             settings: subject_settings(fields.get("settings").copied())?,
-            versions: versions.iter().map(|it| version(it, load)).collect::<Result<_>>()?,
+            versions: versions
+                .iter()
+                .map(|it| version(it, load))
+                .collect::<Result<_>>()?,
         })
     };
     let fields = node.fields(&["settings", "subjects"])?;
-    let subjects = fields.get("subjects").ok_or_else(|| node.error("schemas needs subjects; none is {}"))?;
+    let subjects = fields
+        .get("subjects")
+        .ok_or_else(|| node.error("schemas needs subjects; none is {}"))?;
     Ok(Schemas {
         settings: subject_settings(fields.get("settings").copied())?,
         subjects: named(subjects, subject)?,
@@ -247,9 +308,14 @@ fn schemas(node: &Node, load: Loader<'_>) -> Result<Schemas> {
 }
 
 fn subject_settings(node: Option<&Node>) -> Result<Settings> {
-    let Some(node) = node else { return Ok(Settings::new()) };
+    let Some(node) = node else {
+        return Ok(Settings::new());
+    };
     let fields = node.fields(&[&TEXT_FIELDS[..], &[MODE], &JSON_FIELDS].concat())?;
-    fields.into_iter().map(|(name, value)| Ok((name.to_owned(), value.text()?.to_owned()))).collect()
+    fields
+        .into_iter()
+        .map(|(name, value)| Ok((name.to_owned(), value.text()?.to_owned())))
+        .collect()
 }
 
 fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
@@ -276,13 +342,24 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
         _ => return Err(node.error("a version has either schema, with the text, or file")),
     };
     let named_type = fields.get("type").map(|it| it.text()).transpose()?;
-    let schema_type = match named_type.or(ending).unwrap_or("avro").to_ascii_uppercase().as_str() {
+    let schema_type = match named_type
+        .or(ending)
+        .unwrap_or("avro")
+        .to_ascii_uppercase()
+        .as_str()
+    {
         "AVRO" | "AVSC" => SchemaType::Avro,
         "JSON" => SchemaType::Json,
         "PROTOBUF" | "PROTO" => SchemaType::Protobuf,
-        other => return Err(node.error(format!("a schema's type is avro, json or protobuf, not {other}"))),
+        other => {
+            return Err(node.error(format!(
+                "a schema's type is avro, json or protobuf, not {other}"
+            )));
+        }
     };
-    let references = fields.get("references").map_or(Ok(&[][..]), |it| it.list())?;
+    let references = fields
+        .get("references")
+        .map_or(Ok(&[][..]), |it| it.list())?;
     let version = Version {
         version: fields.get("version").map(|it| it.count()).transpose()?,
         id: fields.get("id").map(|it| it.count()).transpose()?,
@@ -302,7 +379,11 @@ fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
 
 fn reference(node: &Node) -> Result<Reference> {
     let fields = node.fields(&["name", "subject", "version"])?;
-    let field = |key: &str| fields.get(key).ok_or_else(|| node.error(format!("a reference needs {key}")));
+    let field = |key: &str| {
+        fields
+            .get(key)
+            .ok_or_else(|| node.error(format!("a reference needs {key}")))
+    };
     Ok(Reference {
         name: field("name")?.text()?.to_owned(),
         subject: field("subject")?.text()?.to_owned(),

@@ -40,15 +40,26 @@ struct Builder<'t> {
 
 /// Reads the only document of a text.
 pub(super) fn read(text: &str) -> Result<Node> {
-    let mut builder =
-        Builder { events: Parser::new_from_str(text), anchors: BTreeMap::new(), copied_bytes: 0 };
-    let mut document = Node { line: 1, value: Value::Null };
+    let mut builder = Builder {
+        events: Parser::new_from_str(text),
+        anchors: BTreeMap::new(),
+        copied_bytes: 0,
+    };
+    let mut document = Node {
+        line: 1,
+        value: Value::Null,
+    };
     loop {
         match builder.next()? {
             (Event::StreamEnd, _) => return Ok(document),
             (Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
             (event, line) => match (builder.node(event, line, 0)?, &document.value) {
-                (Node { value: Value::Null, .. }, _) => {}
+                (
+                    Node {
+                        value: Value::Null, ..
+                    },
+                    _,
+                ) => {}
                 (node, Value::Null) => document = node,
                 (node, _) => return Err(node.error("a second document begins; a file has one")),
             },
@@ -61,7 +72,11 @@ impl<'t> Builder<'t> {
         match self.events.next_event() {
             Some(Ok((event, span))) => Ok((event, span.start.line())),
             Some(Err(error)) => {
-                let hint = if error.info().contains("alias") { "; write a * as \"*\"" } else { "" };
+                let hint = if error.info().contains("alias") {
+                    "; write a * as \"*\""
+                } else {
+                    ""
+                };
                 Err(FileError {
                     line: error.marker().line(),
                     problem: format!("this is not YAML: {}{hint}", error.info()),
@@ -72,7 +87,12 @@ impl<'t> Builder<'t> {
     }
 
     fn node(&mut self, event: Event<'t>, line: usize, depth: usize) -> Result<Node> {
-        let fail = |problem: &str| Err(FileError { line, problem: problem.to_owned() });
+        let fail = |problem: &str| {
+            Err(FileError {
+                line,
+                problem: problem.to_owned(),
+            })
+        };
         let (value, anchor) = match event {
             _ if depth > DEPTH_MAX => return fail("lists and maps are nested too deeply"),
             Event::Scalar(.., Some(tag))
@@ -82,10 +102,14 @@ impl<'t> Builder<'t> {
             {
                 return fail("tags have no meaning here; put a value that begins with ! in quotes");
             }
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) if ["", "~", "null"].contains(&&*text) => {
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None)
+                if ["", "~", "null"].contains(&&*text) =>
+            {
                 (Value::Null, anchor)
             }
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) if text == "<<" => (Value::Merge, anchor),
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) if text == "<<" => {
+                (Value::Merge, anchor)
+            }
             Event::Scalar(text, _, anchor, _) => (Value::Text(text.into_owned()), anchor),
             Event::SequenceStart(anchor, _) => (Value::List(self.children(depth)?), anchor),
             Event::MappingStart(anchor, _) => (Value::Map(entries(self.children(depth)?)?), anchor),
@@ -127,7 +151,9 @@ impl<'t> Builder<'t> {
                 self.copied_bytes += text.len();
                 Ok(())
             }
-            Value::List(items) => items.iter().try_for_each(|item| self.count_copy(item, depth + 1)),
+            Value::List(items) => items
+                .iter()
+                .try_for_each(|item| self.count_copy(item, depth + 1)),
             Value::Map(entries) => entries.iter().try_for_each(|(key, value)| {
                 self.copied_bytes += key.len();
                 self.count_copy(value, depth + 1)
@@ -151,15 +177,28 @@ fn entries(children: Vec<Node>) -> Result<Vec<Entry>> {
         if !keys.insert(name.clone()) {
             return Err(key.error(format!("{name} stands here a second time")));
         }
-        entries.push((name, Node { line: key.line, ..value }));
+        entries.push((
+            name,
+            Node {
+                line: key.line,
+                ..value
+            },
+        ));
     }
-    entries.extend(merged.into_iter().filter(|(name, _)| keys.insert(name.clone())));
+    entries.extend(
+        merged
+            .into_iter()
+            .filter(|(name, _)| keys.insert(name.clone())),
+    );
     Ok(entries)
 }
 
 impl Node {
     pub(super) fn error(&self, problem: impl Into<String>) -> FileError {
-        FileError { line: self.line, problem: problem.into() }
+        FileError {
+            line: self.line,
+            problem: problem.into(),
+        }
     }
 
     pub(super) fn is_null(&self) -> bool {
@@ -170,17 +209,20 @@ impl Node {
         match &self.value {
             Value::Text(text) => Ok(text),
             Value::Null => Err(self.error("a value is missing")),
-            _ => {
-                Err(self
-                    .error("expected one value, not a list or a map; put a value with brackets in quotes"))
-            }
+            _ => Err(self.error(
+                "expected one value, not a list or a map; put a value with brackets in quotes",
+            )),
         }
     }
 
     /// Reads a whole number from 1 on.
     pub(super) fn count<T: FromStr + Default + PartialOrd>(&self) -> Result<T> {
         let text = self.text()?;
-        let count = text.trim().parse().ok().filter(|count| *count > T::default());
+        let count = text
+            .trim()
+            .parse()
+            .ok()
+            .filter(|count| *count > T::default());
         count.ok_or_else(|| self.error(format!("expected a whole number above 0, not {text}")))
     }
 
@@ -194,7 +236,11 @@ impl Node {
 
     /// Returns the items of a list, or the node as its only item.
     pub(super) fn items(&self) -> &[Node] {
-        if let Value::List(items) = &self.value { items } else { std::slice::from_ref(self) }
+        if let Value::List(items) = &self.value {
+            items
+        } else {
+            std::slice::from_ref(self)
+        }
     }
 
     pub(super) fn list(&self) -> Result<&[Node]> {
@@ -207,20 +253,27 @@ impl Node {
     pub(super) fn entries(&self) -> Result<&[Entry]> {
         match &self.value {
             Value::Map(entries) => Ok(entries),
-            _ => Err(self.error("expected lines of NAME: VALUE, with a space after the colon; none is {}")),
+            _ => Err(self
+                .error("expected lines of NAME: VALUE, with a space after the colon; none is {}")),
         }
     }
 
     /// Returns the entries by key, and refuses other keys than these. Nothing counts as no entries.
     pub(super) fn fields(&self, known: &[&str]) -> Result<BTreeMap<&str, &Node>> {
         let entries = if self.is_null() { &[] } else { self.entries()? };
-        if let Some((key, value)) = entries.iter().find(|(key, _)| !known.contains(&key.as_str())) {
+        if let Some((key, value)) = entries
+            .iter()
+            .find(|(key, _)| !known.contains(&key.as_str()))
+        {
             let hint = match spelling::nearest(&key.to_lowercase(), known.iter().copied(), 2) {
                 Some(nearest) => format!("did you mean {nearest}?"),
                 None => format!("expected {}", known.join(", ")),
             };
             return Err(value.error(format!("{key:?} has no meaning here; {hint}")));
         }
-        Ok(entries.iter().map(|(key, value)| (key.as_str(), value)).collect())
+        Ok(entries
+            .iter()
+            .map(|(key, value)| (key.as_str(), value))
+            .collect())
     }
 }

@@ -7,7 +7,9 @@ use klamm_registry::{Schema, SchemaType};
 use serde_json::json;
 
 use super::super::schema_plan::{json_characters, without_spaces};
-use super::super::{AclEntry, Definitions, Quota, Schemas, Settings, TopicDefinition, Version, word};
+use super::super::{
+    AclEntry, Definitions, Quota, Schemas, Settings, TopicDefinition, Version, word,
+};
 
 /// Words that some readers of YAML take for something else than a text.
 const RESERVED: [&str; 9] = ["null", "y", "n", "yes", "no", "on", "off", "true", "false"];
@@ -24,21 +26,36 @@ impl Definitions {
     /// Returns the text of a file. A part that is `None` is left out, and `unread` stands in comments.
     pub fn to_yaml(&self) -> String {
         let mut out = Writer::default();
-        self.unread.iter().for_each(|sentence| out.line(0, &format!("# {}", sentence.escape_debug())));
+        self.unread
+            .iter()
+            .for_each(|sentence| out.line(0, &format!("# {}", sentence.escape_debug())));
         if let Some(topics) = &self.topics {
-            out.map(0, "topics", topics, |out, name, topic| out.topic(name, topic));
+            out.map(0, "topics", topics, |out, name, topic| {
+                out.topic(name, topic)
+            });
         }
-        for (part, resources) in
-            [("brokers", &self.brokers), ("groups", &self.groups), ("client-metrics", &self.client_metrics)]
-        {
-            let Some(mut resources) = resources.clone() else { continue };
+        for (part, resources) in [
+            ("brokers", &self.brokers),
+            ("groups", &self.groups),
+            ("client-metrics", &self.client_metrics),
+        ] {
+            let Some(mut resources) = resources.clone() else {
+                continue;
+            };
             resources.retain(|_, settings| !settings.is_empty());
-            out.map(0, part, &resources, |out, name, settings| out.settings(1, name, settings));
+            out.map(0, part, &resources, |out, name, settings| {
+                out.settings(1, name, settings)
+            });
         }
         if let Some(acls) = &self.acls {
             let acls: Vec<_> = acls.iter().collect();
-            let but_operation = |acl: &AclEntry| AclEntry { operation: String::new(), ..acl.clone() };
-            let runs: Vec<_> = acls.chunk_by(|a, b| but_operation(a) == but_operation(b)).collect();
+            let but_operation = |acl: &AclEntry| AclEntry {
+                operation: String::new(),
+                ..acl.clone()
+            };
+            let runs: Vec<_> = acls
+                .chunk_by(|a, b| but_operation(a) == but_operation(b))
+                .collect();
             out.list(0, "acls", &runs, |out, run| out.acl(run));
         }
         if let Some(quotas) = &self.quotas {
@@ -54,7 +71,10 @@ impl Definitions {
 impl Writer {
     fn topic(&mut self, name: &str, topic: &TopicDefinition) {
         self.line(1, &format!("{}:", quoted(name)));
-        topic.partitions.iter().for_each(|count| self.line(2, &format!("partitions: {count}")));
+        topic
+            .partitions
+            .iter()
+            .for_each(|count| self.line(2, &format!("partitions: {count}")));
         topic
             .replication_factor
             .iter()
@@ -63,7 +83,8 @@ impl Writer {
     }
 
     fn acl(&mut self, run: &[&AclEntry]) {
-        let (acl, operations): (_, Vec<_>) = (run[0], run.iter().map(|acl| word(&acl.operation)).collect());
+        let (acl, operations): (_, Vec<_>) =
+            (run[0], run.iter().map(|acl| word(&acl.operation)).collect());
         self.field(2, &word(&acl.permission), &acl.principal);
         self.line(2, &format!("operations: [{}]", operations.join(", ")));
         self.field(2, &acl.resource_key(), &acl.name);
@@ -79,7 +100,10 @@ impl Writer {
                 None => self.line(2, &format!("default-{kind}: true")),
             }
         }
-        quota.limits.iter().for_each(|(name, limit)| self.line(2, &format!("{}: {limit}", quoted(name))));
+        quota
+            .limits
+            .iter()
+            .for_each(|(name, limit)| self.line(2, &format!("{}: {limit}", quoted(name))));
     }
 
     fn schemas(&mut self, schemas: &Schemas) {
@@ -92,8 +116,18 @@ impl Writer {
         });
     }
 
-    fn version(&mut self, Version { version, id, is_deleted, schema }: &Version) {
-        version.iter().for_each(|number| self.line(5, &format!("version: {number}")));
+    fn version(
+        &mut self,
+        Version {
+            version,
+            id,
+            is_deleted,
+            schema,
+        }: &Version,
+    ) {
+        version
+            .iter()
+            .for_each(|number| self.line(5, &format!("version: {number}")));
         id.iter().for_each(|id| self.line(5, &format!("id: {id}")));
         if *is_deleted {
             self.line(5, "deleted: true");
@@ -106,21 +140,38 @@ impl Writer {
                 out.line(7, &format!("version: {}", reference.version));
             });
         }
-        schema.metadata.iter().for_each(|metadata| self.field(5, "metadata", &json!(metadata).to_string()));
-        schema.rule_set.iter().for_each(|rules| self.field(5, "rules", &rules.to_string()));
+        schema
+            .metadata
+            .iter()
+            .for_each(|metadata| self.field(5, "metadata", &json!(metadata).to_string()));
+        schema
+            .rule_set
+            .iter()
+            .for_each(|rules| self.field(5, "rules", &rules.to_string()));
         let text = readable(schema);
         let body = text.strip_suffix('\n').unwrap_or(&text);
         // A block has no escapes, and its first and last lines decide how it is read.
-        if body.is_empty() || body.trim() != body || body.contains(|c| c != '\n' && needs_escape(c)) {
+        if body.is_empty() || body.trim() != body || body.contains(|c| c != '\n' && needs_escape(c))
+        {
             return self.field(5, "schema", &text);
         }
-        self.line(5, if body == text { "schema: |-" } else { "schema: |" });
-        body.split('\n').for_each(|line| self.line(if line.is_empty() { 0 } else { 6 }, line));
+        self.line(
+            5,
+            if body == text {
+                "schema: |-"
+            } else {
+                "schema: |"
+            },
+        );
+        body.split('\n')
+            .for_each(|line| self.line(if line.is_empty() { 0 } else { 6 }, line));
     }
 
     fn settings(&mut self, depth: usize, key: &str, settings: &Settings) {
         if !settings.is_empty() {
-            self.map(depth, key, settings, |out, name, value| out.field(depth + 1, name, value));
+            self.map(depth, key, settings, |out, name, value| {
+                out.field(depth + 1, name, value)
+            });
         }
     }
 
@@ -131,12 +182,23 @@ impl Writer {
         map: &BTreeMap<String, T>,
         entry: impl Fn(&mut Self, &str, &T),
     ) {
-        self.line(depth, &format!("{}:{}", quoted(key), if map.is_empty() { " {}" } else { "" }));
-        map.iter().for_each(|(name, value)| entry(self, name, value));
+        self.line(
+            depth,
+            &format!(
+                "{}:{}",
+                quoted(key),
+                if map.is_empty() { " {}" } else { "" }
+            ),
+        );
+        map.iter()
+            .for_each(|(name, value)| entry(self, name, value));
     }
 
     fn list<T>(&mut self, depth: usize, key: &str, items: &[T], item: impl Fn(&mut Self, &T)) {
-        self.line(depth, &format!("{key}:{}", if items.is_empty() { " []" } else { "" }));
+        self.line(
+            depth,
+            &format!("{key}:{}", if items.is_empty() { " []" } else { "" }),
+        );
         for each in items {
             self.begins_item = true;
             item(self, each);
@@ -147,7 +209,15 @@ impl Writer {
         let is_flag = value == "true" || value == "false";
         self.line(
             depth,
-            &format!("{}: {}", quoted(key), if is_flag { value.to_owned() } else { quoted(value) }),
+            &format!(
+                "{}: {}",
+                quoted(key),
+                if is_flag {
+                    value.to_owned()
+                } else {
+                    quoted(value)
+                }
+            ),
         );
     }
 
@@ -161,9 +231,13 @@ impl Writer {
 }
 
 fn quoted(text: &str) -> String {
-    let is_number = text.parse::<i64>().is_ok_and(|number| number.to_string() == text);
+    let is_number = text
+        .parse::<i64>()
+        .is_ok_and(|number| number.to_string() == text);
     let is_word = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-:/,=@".contains(c))
+        && text
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "._-:/,=@".contains(c))
         && !text.ends_with(':')
         && !RESERVED.contains(&text.to_ascii_lowercase().as_str());
     if is_number || is_word {
@@ -195,12 +269,18 @@ fn readable(schema: &Schema) -> String {
     {
         return schema.text.clone();
     }
-    let (mut out, mut depth, mut characters) =
-        (String::new(), 0usize, json_characters(&schema.text).peekable());
+    let (mut out, mut depth, mut characters) = (
+        String::new(),
+        0usize,
+        json_characters(&schema.text).peekable(),
+    );
     while let Some((c, is_text)) = characters.next() {
         match c {
             _ if is_text => out.push(c),
-            '{' | '[' if let Some((end, _)) = characters.next_if(|(next, _)| matches!(next, '}' | ']')) => {
+            '{' | '['
+                if let Some((end, _)) =
+                    characters.next_if(|(next, _)| matches!(next, '}' | ']')) =>
+            {
                 out.extend([c, end])
             }
             '{' | '[' | ',' => {

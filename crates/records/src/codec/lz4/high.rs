@@ -36,8 +36,16 @@ struct Match {
 impl Encoder {
     /// From 1 to 17: each level looks at twice as many places as the one before.
     pub(super) fn new(level: i32) -> Self {
-        let places_max = 1_u32.checked_shl(level.max(1) as u32).unwrap_or(PLACES_MAX).min(PLACES_MAX);
-        Self { places_max, last: vec![NONE; 1 << HASH_BITS], previous: Vec::new(), known_to: 0 }
+        let places_max = 1_u32
+            .checked_shl(level.max(1) as u32)
+            .unwrap_or(PLACES_MAX)
+            .min(PLACES_MAX);
+        Self {
+            places_max,
+            last: vec![NONE; 1 << HASH_BITS],
+            previous: Vec::new(),
+            known_to: 0,
+        }
     }
 
     /// Appends the compressed block to `out`.
@@ -54,11 +62,17 @@ impl Encoder {
             };
             // A longer match a byte on is worth a literal.
             while at + 1 + LAST_MATCH_BYTES <= block.len()
-                && let Some(next) = self.longest(block, at + 1).filter(|next| next.length > found.length)
+                && let Some(next) = self
+                    .longest(block, at + 1)
+                    .filter(|next| next.length > found.length)
             {
                 (at, found) = (at + 1, next);
             }
-            write_sequence(&block[written..at], Some((at - found.from, found.length)), out);
+            write_sequence(
+                &block[written..at],
+                Some((at - found.from, found.length)),
+                out,
+            );
             at += found.length;
             written = at;
         }
@@ -75,10 +89,16 @@ impl Encoder {
                 break;
             }
             let place = from as usize;
-            let length =
-                ahead.iter().zip(&block[place..]).take_while(|(ahead, before)| ahead == before).count();
+            let length = ahead
+                .iter()
+                .zip(&block[place..])
+                .take_while(|(ahead, before)| ahead == before)
+                .count();
             if length >= MATCH_BYTES_MIN && best.is_none_or(|best| length > best.length) {
-                best = Some(Match { from: place, length });
+                best = Some(Match {
+                    from: place,
+                    length,
+                });
                 if length == ahead.len() {
                     break;
                 }
@@ -118,7 +138,9 @@ fn write_sequence(literals: &[u8], repeat: Option<(usize, usize)>, out: &mut Vec
 /// What of a length did not fit into its half of the token, in bytes of which each 255 says that another
 /// follows.
 fn write_rest(length: usize, out: &mut Vec<u8>) {
-    let Some(mut rest) = length.checked_sub(15) else { return };
+    let Some(mut rest) = length.checked_sub(15) else {
+        return;
+    };
     while rest >= 255 {
         out.push(255);
         rest -= 255;

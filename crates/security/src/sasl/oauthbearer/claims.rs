@@ -49,7 +49,10 @@ impl TokenRefusal {
         match self {
             Self::InvalidToken(_) | Self::UnknownKey => r#"{"status":"invalid_token"}"#.to_owned(),
             Self::InsufficientScope(scope) => {
-                format!(r#"{{"status":"insufficient_scope", "scope":"[{}]"}}"#, scope.join(", "))
+                format!(
+                    r#"{{"status":"insufficient_scope", "scope":"[{}]"}}"#,
+                    scope.join(", ")
+                )
             }
         }
     }
@@ -84,19 +87,25 @@ impl<'a> Token<'a> {
         Ok(Self {
             header: object(header)?,
             claims: Claims(object(claims)?),
-            signature: signature.map_err(|_| TokenRefusal::invalid("the signature is not base64"))?,
+            signature: signature
+                .map_err(|_| TokenRefusal::invalid("the signature is not base64"))?,
             signed: &text[..header.len() + 1 + claims.len()],
         })
     }
 
     /// The algorithm that the header names.
     pub(super) fn algorithm(&self) -> &str {
-        self.header.get("alg").and_then(Value::as_str).unwrap_or_default()
+        self.header
+            .get("alg")
+            .and_then(Value::as_str)
+            .unwrap_or_default()
     }
 }
 
 fn object(part: &str) -> Result<Map<String, Value>, TokenRefusal> {
-    let bytes = BASE64.decode(part).map_err(|_| TokenRefusal::invalid("a part is not base64"))?;
+    let bytes = BASE64
+        .decode(part)
+        .map_err(|_| TokenRefusal::invalid("a part is not base64"))?;
     serde_json::from_slice(&bytes).map_err(|_| TokenRefusal::invalid("a part is not a JSON object"))
 }
 
@@ -105,8 +114,12 @@ impl Claims {
     pub(super) fn text(&self, name: &str) -> Result<Option<&str>, TokenRefusal> {
         match self.0.get(name) {
             None | Some(Value::Null) => Ok(None),
-            Some(Value::String(text)) => Ok(Some(text.as_str()).filter(|text| !text.trim().is_empty())),
-            Some(_) => Err(TokenRefusal::InvalidToken(format!("claim {name} is not a text"))),
+            Some(Value::String(text)) => {
+                Ok(Some(text.as_str()).filter(|text| !text.trim().is_empty()))
+            }
+            Some(_) => Err(TokenRefusal::InvalidToken(format!(
+                "claim {name} is not a text"
+            ))),
         }
     }
 
@@ -115,28 +128,47 @@ impl Claims {
         match self.0.get(name) {
             None | Some(Value::Null) => Ok(None),
             Some(Value::Number(number)) => Ok(number.as_f64()),
-            Some(_) => Err(TokenRefusal::InvalidToken(format!("claim {name} is not a number"))),
+            Some(_) => Err(TokenRefusal::InvalidToken(format!(
+                "claim {name} is not a number"
+            ))),
         }
     }
 
     /// A claim that is a list of texts, or one text.
     pub(super) fn texts(&self, name: &str) -> Result<BTreeSet<String>, TokenRefusal> {
         let Some(Value::Array(list)) = self.0.get(name) else {
-            return Ok(self.text(name)?.into_iter().map(|text| text.trim().to_owned()).collect());
+            return Ok(self
+                .text(name)?
+                .into_iter()
+                .map(|text| text.trim().to_owned())
+                .collect());
         };
         let texts = list.iter().filter_map(Value::as_str).map(str::trim);
-        Ok(texts.filter(|text| !text.is_empty()).map(str::to_owned).collect())
+        Ok(texts
+            .filter(|text| !text.is_empty())
+            .map(str::to_owned)
+            .collect())
     }
 }
 
 /// Returns when a token says that it expires, without checking it; `None` if it is no JSON Web Token.
 pub fn expiry_ms(token: &str) -> Option<i64> {
-    Token::parse(token).ok()?.claims.seconds("exp").ok()?.map(to_ms)
+    Token::parse(token)
+        .ok()?
+        .claims
+        .seconds("exp")
+        .ok()?
+        .map(to_ms)
 }
 
 /// Returns a claim of text without checking the token; `None` if it has no such claim.
 pub fn text_claim(token: &str, name: &str) -> Option<String> {
-    Token::parse(token).ok()?.claims.text(name).ok()?.map(str::to_owned)
+    Token::parse(token)
+        .ok()?
+        .claims
+        .text(name)
+        .ok()?
+        .map(str::to_owned)
 }
 
 /// Returns the groups in a claim of a token that was accepted: a list of texts, or one text. A `claim` that
@@ -148,10 +180,17 @@ pub fn groups(token: &str, claim: &str) -> Result<Groups, TokenRefusal> {
     let Claims(claims) = Token::parse(token)?.claims;
     let refused = |problem: &str| TokenRefusal::InvalidToken(format!("claim {claim} {problem}"));
     // Entra ID leaves a long list out, and says where to fetch it.
-    let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some())
-        || (claim == "groups" && claims.get("hasgroups").is_some_and(|has| has == true || has == "true"));
+    let is_elsewhere = claims
+        .get("_claim_names")
+        .is_some_and(|names| names.get(claim).is_some())
+        || (claim == "groups"
+            && claims
+                .get("hasgroups")
+                .is_some_and(|has| has == true || has == "true"));
     if is_elsewhere {
-        return Err(refused("is not in the token, which refers to another source"));
+        return Err(refused(
+            "is not in the token, which refers to another source",
+        ));
     }
     let names = match find(&claims, claim) {
         None | Some(Value::Null) => &[],
@@ -159,7 +198,10 @@ pub fn groups(token: &str, claim: &str) -> Result<Groups, TokenRefusal> {
         Some(one) => std::slice::from_ref(one),
     };
     if names.len() > Groups::COUNT_MAX {
-        return Err(refused(&format!("has more than {} groups", Groups::COUNT_MAX)));
+        return Err(refused(&format!(
+            "has more than {} groups",
+            Groups::COUNT_MAX
+        )));
     }
     let names: Option<Vec<_>> = names.iter().map(Value::as_str).collect();
     let names = names.ok_or_else(|| refused("is neither a text nor a list of texts"))?;
@@ -169,7 +211,9 @@ pub fn groups(token: &str, claim: &str) -> Result<Groups, TokenRefusal> {
 /// Follows a path whose names may have dots themselves, as URLs and clients' ids do.
 fn find<'c>(claims: &'c Map<String, Value>, path: &str) -> Option<&'c Value> {
     let below = |(at, _)| find(claims.get(&path[..at])?.as_object()?, &path[at + 1..]);
-    claims.get(path).or_else(|| path.match_indices('.').find_map(below))
+    claims
+        .get(path)
+        .or_else(|| path.match_indices('.').find_map(below))
 }
 
 /// Seconds as milliseconds, rounded.

@@ -57,9 +57,20 @@ impl Jwks {
     /// Reads a set. Keys of other kinds and uses are passed over, as the standard demands.
     pub fn parse(text: &str, es512: Es512) -> Result<Self, JwksError> {
         let set: Value = serde_json::from_str(text).map_err(|_| JwksError::Malformed)?;
-        let list = set.get("keys").and_then(Value::as_array).ok_or(JwksError::Malformed)?;
-        let keys: Vec<_> = list.iter().filter_map(|key| Key::parse(key, es512)).take(KEYS_MAX).collect();
-        if keys.is_empty() { Err(JwksError::Empty) } else { Ok(Self { keys }) }
+        let list = set
+            .get("keys")
+            .and_then(Value::as_array)
+            .ok_or(JwksError::Malformed)?;
+        let keys: Vec<_> = list
+            .iter()
+            .filter_map(|key| Key::parse(key, es512))
+            .take(KEYS_MAX)
+            .collect();
+        if keys.is_empty() {
+            Err(JwksError::Empty)
+        } else {
+            Ok(Self { keys })
+        }
     }
 
     /// Returns whether the set has no key.
@@ -97,31 +108,47 @@ impl Key {
         };
         let point = |size| Some([vec![4], coordinate("x", size)?, coordinate("y", size)?].concat());
         let material = match (text("kty")?, text("crv")) {
-            ("RSA", _) => Material::Rsa { modulus: bytes("n")?, exponent: bytes("e")? },
+            ("RSA", _) => Material::Rsa {
+                modulus: bytes("n")?,
+                exponent: bytes("e")?,
+            },
             ("EC", Some("P-256")) => Material::Curve("ES256", point(32)?),
             ("EC", Some("P-384")) => Material::Curve("ES384", point(48)?),
             ("EC", Some("P-521")) => Material::P521(es512, point(66)?),
             ("OKP", Some("Ed25519")) => Material::Curve("EdDSA", bytes("x")?),
             _ => return None,
         };
-        Some(Self { id: text("kid").map(str::to_owned), algorithm: text("alg").map(str::to_owned), material })
+        Some(Self {
+            id: text("kid").map(str::to_owned),
+            algorithm: text("alg").map(str::to_owned),
+            material,
+        })
     }
 
     fn verify(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
-        if self.algorithm.as_deref().is_some_and(|own| own != algorithm) {
+        if self
+            .algorithm
+            .as_deref()
+            .is_some_and(|own| own != algorithm)
+        {
             return false;
         }
         match &self.material {
             Material::Rsa { modulus, exponent } => rsa(algorithm).is_some_and(|parameters| {
                 // Providers written in Java often keep the sign byte, which ring refuses.
                 let modulus = modulus.strip_prefix(&[0]).unwrap_or(modulus);
-                let key = RsaPublicKeyComponents { n: modulus, e: exponent.as_slice() };
+                let key = RsaPublicKeyComponents {
+                    n: modulus,
+                    e: exponent.as_slice(),
+                };
                 key.verify(parameters, signed, signature).is_ok()
             }),
             Material::P521(verify, key) => algorithm == "ES512" && verify(key, signed, signature),
             Material::Curve(name, key) => {
                 let check = |by: &'static dyn VerificationAlgorithm| {
-                    UnparsedPublicKey::new(by, key).verify(signed, signature).is_ok()
+                    UnparsedPublicKey::new(by, key)
+                        .verify(signed, signature)
+                        .is_ok()
                 };
                 *name == algorithm && curve(name).is_some_and(check)
             }

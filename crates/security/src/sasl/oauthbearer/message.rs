@@ -22,23 +22,33 @@ fn parse(message: &str) -> Option<(&str, &str)> {
     let (authorization, pairs) = message.strip_prefix("n,")?.split_once(',')?;
     let authorization_id = match authorization {
         "" => "",
-        named => named.strip_prefix("a=").filter(|name| !name.is_empty() && unescape_name(name).is_some())?,
+        named => named
+            .strip_prefix("a=")
+            .filter(|name| !name.is_empty() && unescape_name(name).is_some())?,
     };
     let pairs = pairs.strip_prefix(SEPARATOR)?.strip_suffix(SEPARATOR)?;
-    let pairs = pairs.split_terminator(SEPARATOR).map(pair).collect::<Option<Vec<_>>>()?;
+    let pairs = pairs
+        .split_terminator(SEPARATOR)
+        .map(pair)
+        .collect::<Option<Vec<_>>>()?;
     let (_, credential) = pairs.into_iter().rfind(|(name, _)| *name == "auth")?;
     let (scheme, token) = credential.split_once(' ')?;
     let token = token.trim_start_matches(' ');
     let is_token = !token.trim_end_matches('=').is_empty()
-        && token.trim_end_matches('=').bytes().all(|b| b.is_ascii_alphanumeric() || b"-_~+/.".contains(&b));
+        && token
+            .trim_end_matches('=')
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b"-_~+/.".contains(&b));
     (scheme.eq_ignore_ascii_case("bearer") && is_token).then_some((authorization_id, token))
 }
 
 fn pair(text: &str) -> Option<(&str, &str)> {
     let (name, value) = text.split_once('=')?;
     let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic());
-    let is_value =
-        !value.is_empty() && value.bytes().all(|b| matches!(b, 0x20..=0x7e | b'\t' | b'\r' | b'\n'));
+    let is_value = !value.is_empty()
+        && value
+            .bytes()
+            .all(|b| matches!(b, 0x20..=0x7e | b'\t' | b'\r' | b'\n'));
     (is_name && is_value).then_some((name, value))
 }
 
@@ -60,7 +70,8 @@ impl Server {
             return Err(Refusal::Told(refusal));
         }
         let text = std::str::from_utf8(message).ok().and_then(parse);
-        let (authorization_id, token) = text.ok_or(Refusal::Untold("the first message is invalid"))?;
+        let (authorization_id, token) =
+            text.ok_or(Refusal::Untold("the first message is invalid"))?;
         let accepted = match credentials.bearer_token(token, now_ms) {
             Ok(accepted) => accepted,
             Err(refusal) => {
@@ -93,7 +104,10 @@ pub struct Client;
 impl Client {
     /// An answer with text is a refusal. The client confirms it, and the server then ends the login with
     /// that text as its error.
-    pub(in crate::sasl) fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, ClientError> {
+    pub(in crate::sasl) fn respond(
+        &mut self,
+        challenge: &[u8],
+    ) -> Result<Option<Vec<u8>>, ClientError> {
         Ok((!challenge.is_empty()).then(|| vec![SEPARATOR as u8]))
     }
 }

@@ -38,13 +38,25 @@ impl Default for SignedPolicy {
 impl SignedPolicy {
     /// Checks a token by the issuer's keys. Tokens that are not signed are never accepted: no key is for
     /// the algorithm `none`.
-    pub fn check(&self, token: &str, keys: &Jwks, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
+    pub fn check(
+        &self,
+        token: &str,
+        keys: &Jwks,
+        now_ms: i64,
+    ) -> Result<AcceptedToken, TokenRefusal> {
         let token = Token::parse(token)?;
         if token.header.contains_key("crit") {
-            return Err(TokenRefusal::invalid("the token demands extensions that do not exist here"));
+            return Err(TokenRefusal::invalid(
+                "the token demands extensions that do not exist here",
+            ));
         }
         let key_id = token.header.get("kid").and_then(|id| id.as_str());
-        match keys.verify(token.algorithm(), key_id, token.signed.as_bytes(), &token.signature) {
+        match keys.verify(
+            token.algorithm(),
+            key_id,
+            token.signed.as_bytes(),
+            &token.signature,
+        ) {
             Some(true) => {}
             Some(false) => return Err(TokenRefusal::invalid("the signature is wrong")),
             None => return Err(TokenRefusal::UnknownKey),
@@ -52,10 +64,16 @@ impl SignedPolicy {
         self.check_origin(&token.claims)?;
         let claims = &token.claims;
         let principal = claims.text(&self.sub_claim)?;
-        let principal = principal.ok_or(TokenRefusal::invalid("the token names no principal"))?.to_owned();
+        let principal = principal
+            .ok_or(TokenRefusal::invalid("the token names no principal"))?
+            .to_owned();
         let (expires, issued) = self.check_times(claims, now_ms)?;
         let scope = claims.texts(&self.scope_claim)?;
-        let scope = scope.iter().flat_map(|text| text.split_whitespace()).map(str::to_owned).collect();
+        let scope = scope
+            .iter()
+            .flat_map(|text| text.split_whitespace())
+            .map(str::to_owned)
+            .collect();
         Ok(AcceptedToken {
             principal,
             expires_ms: to_ms(expires),
@@ -73,19 +91,30 @@ impl SignedPolicy {
         if !self.audiences.is_empty() && !self.audiences.iter().any(|own| audiences.contains(own)) {
             return Err(TokenRefusal::invalid("the token is for another audience"));
         }
-        if self.requires_bearer_type && claims.text("typ")?.or(claims.text("token_type")?) != Some("Bearer") {
+        if self.requires_bearer_type
+            && claims.text("typ")?.or(claims.text("token_type")?) != Some("Bearer")
+        {
             return Err(TokenRefusal::invalid("the token's type is not Bearer"));
         }
         Ok(())
     }
 
-    fn check_times(&self, claims: &Claims, now_ms: i64) -> Result<(f64, Option<f64>), TokenRefusal> {
+    fn check_times(
+        &self,
+        claims: &Claims,
+        now_ms: i64,
+    ) -> Result<(f64, Option<f64>), TokenRefusal> {
         let (now, skew) = (now_ms as f64 / 1000.0, f64::from(self.clock_skew_seconds));
-        let expires = claims.seconds("exp")?.ok_or(TokenRefusal::invalid("the token has no end"))?;
+        let expires = claims
+            .seconds("exp")?
+            .ok_or(TokenRefusal::invalid("the token has no end"))?;
         if now - skew >= expires {
             return Err(TokenRefusal::invalid("the token has expired"));
         }
-        if claims.seconds("nbf")?.is_some_and(|begins| begins > now + skew) {
+        if claims
+            .seconds("nbf")?
+            .is_some_and(|begins| begins > now + skew)
+        {
             return Err(TokenRefusal::invalid("the token is not valid yet"));
         }
         // As in Kafka, the time of issue may lie ahead.

@@ -32,18 +32,33 @@ pub struct InvalidOption {
 impl UnsecuredPolicy {
     /// Reads the options, named without their common beginning.
     pub fn from_options(options: &BTreeMap<String, String>) -> Result<Self, InvalidOption> {
-        let option = |name| options.get(name).map(|value| value.trim()).filter(|value| !value.is_empty());
+        let option = |name| {
+            options
+                .get(name)
+                .map(|value| value.trim())
+                .filter(|value| !value.is_empty())
+        };
         let skew = option("AllowableClockSkewMs").unwrap_or("0");
-        let clock_skew_ms = skew.parse::<u32>().ok().filter(|skew| *skew <= i32::MAX as u32);
+        let clock_skew_ms = skew
+            .parse::<u32>()
+            .ok()
+            .filter(|skew| *skew <= i32::MAX as u32);
         let clock_skew_ms = clock_skew_ms.ok_or_else(|| InvalidOption {
             name: "AllowableClockSkewMs",
             value: skew.to_owned(),
             expected: "write a number of milliseconds that is not negative",
         })?;
         let scope = option("RequiredScope").unwrap_or_default();
-        if let Some(invalid) = scope.split(' ').find(|item| !item.bytes().all(is_scope_byte)) {
+        if let Some(invalid) = scope
+            .split(' ')
+            .find(|item| !item.bytes().all(is_scope_byte))
+        {
             let expected = "write scopes with a space between them, without quotes and backslashes";
-            return Err(InvalidOption { name: "RequiredScope", value: invalid.to_owned(), expected });
+            return Err(InvalidOption {
+                name: "RequiredScope",
+                value: invalid.to_owned(),
+                expected,
+            });
         }
         Ok(Self {
             principal_claim: option("PrincipalClaimName").unwrap_or("sub").to_owned(),
@@ -57,16 +72,26 @@ impl UnsecuredPolicy {
     pub fn check(&self, token: &str, now_ms: i64) -> Result<AcceptedToken, TokenRefusal> {
         let token = Token::parse(token)?;
         if token.algorithm() != "none" || !token.signature.is_empty() {
-            return Err(TokenRefusal::invalid("the token is signed, and only unsecured ones are accepted"));
+            return Err(TokenRefusal::invalid(
+                "the token is signed, and only unsecured ones are accepted",
+            ));
         }
         let claims = &token.claims;
         let principal = claims.text(&self.principal_claim)?;
-        let principal = principal.ok_or(TokenRefusal::invalid("the token names no principal"))?.to_owned();
-        let expires = claims.seconds("exp")?.ok_or(TokenRefusal::invalid("the token has no end"))?;
+        let principal = principal
+            .ok_or(TokenRefusal::invalid("the token names no principal"))?
+            .to_owned();
+        let expires = claims
+            .seconds("exp")?
+            .ok_or(TokenRefusal::invalid("the token has no end"))?;
         let issued = claims.seconds("iat")?;
         self.check_times(expires, issued, now_ms)?;
         let scope = claims.texts(&self.scope_claim)?;
-        if !self.required_scope.iter().all(|required| scope.contains(required)) {
+        if !self
+            .required_scope
+            .iter()
+            .all(|required| scope.contains(required))
+        {
             return Err(TokenRefusal::InsufficientScope(self.required_scope.clone()));
         }
         Ok(AcceptedToken {
@@ -78,7 +103,12 @@ impl UnsecuredPolicy {
         })
     }
 
-    fn check_times(&self, expires: f64, issued: Option<f64>, now_ms: i64) -> Result<(), TokenRefusal> {
+    fn check_times(
+        &self,
+        expires: f64,
+        issued: Option<f64>,
+        now_ms: i64,
+    ) -> Result<(), TokenRefusal> {
         let (now, skew) = (now_ms as f64, f64::from(self.clock_skew_ms));
         if now - skew >= 1000.0 * expires {
             return Err(TokenRefusal::invalid("the token has expired"));
@@ -108,7 +138,10 @@ pub struct NotANumber(String);
 impl UnsecuredLogin {
     /// Reads the options, named without their common beginning.
     pub fn from_options(options: &BTreeMap<String, String>) -> Result<Self, NotANumber> {
-        let mut login = Self { claims: Map::new(), lifetime_seconds: 3600.0 };
+        let mut login = Self {
+            claims: Map::new(),
+            lifetime_seconds: 3600.0,
+        };
         for (name, text) in options {
             let number = || text.parse::<f64>().map_err(|_| NotANumber(name.clone()));
             if name == "LifetimeSeconds" {
@@ -118,7 +151,9 @@ impl UnsecuredLogin {
                 Some(("String", claim)) => (claim, text.as_str().into()),
                 Some(("Number", claim)) => (claim, number()?.into()),
                 // A list's first character is its separator.
-                Some(("List", claim)) => (claim, text.split(|c| text.starts_with(c)).skip(1).collect()),
+                Some(("List", claim)) => {
+                    (claim, text.split(|c| text.starts_with(c)).skip(1).collect())
+                }
                 _ => continue,
             };
             login.claims.insert(claim.to_owned(), value);

@@ -22,8 +22,14 @@ pub struct Client {
 }
 
 enum State {
-    Start { password: String, nonce: String, bare: String },
-    Proved { signature: Vec<u8> },
+    Start {
+        password: String,
+        nonce: String,
+        bare: String,
+    },
+    Proved {
+        signature: Vec<u8>,
+    },
     Over,
 }
 
@@ -45,36 +51,67 @@ impl Client {
         let extension = if is_token { ",tokenauth=true" } else { "" };
         let bare = format!("n={},r={nonce}{extension}", escape_name(user));
         let message = format!("n,,{bare}").into_bytes();
-        let state = State::Start { password: password.to_owned(), nonce: nonce.to_owned(), bare };
+        let state = State::Start {
+            password: password.to_owned(),
+            nonce: nonce.to_owned(),
+            bare,
+        };
         (Self { hash, state }, message)
     }
 
-    pub(in crate::sasl) fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, ClientError> {
-        let text = std::str::from_utf8(challenge).map_err(|_| ClientError::Invalid("it is not UTF-8"))?;
+    pub(in crate::sasl) fn respond(
+        &mut self,
+        challenge: &[u8],
+    ) -> Result<Option<Vec<u8>>, ClientError> {
+        let text =
+            std::str::from_utf8(challenge).map_err(|_| ClientError::Invalid("it is not UTF-8"))?;
         match std::mem::replace(&mut self.state, State::Over) {
-            State::Start { password, nonce, bare } => self.prove(text, &password, &nonce, &bare).map(Some),
+            State::Start {
+                password,
+                nonce,
+                bare,
+            } => self.prove(text, &password, &nonce, &bare).map(Some),
             State::Proved { signature } => check_server(text, &signature).map(|()| None),
             State::Over => Err(ClientError::Invalid("the exchange is over")),
         }
     }
 
-    fn prove(&mut self, text: &str, password: &str, nonce: &str, bare: &str) -> Result<Vec<u8>, ClientError> {
-        let first = ServerFirst::parse(text).ok_or(ClientError::Invalid("salt or nonce is missing"))?;
+    fn prove(
+        &mut self,
+        text: &str,
+        password: &str,
+        nonce: &str,
+        bare: &str,
+    ) -> Result<Vec<u8>, ClientError> {
+        let first =
+            ServerFirst::parse(text).ok_or(ClientError::Invalid("salt or nonce is missing"))?;
         if !first.nonce.starts_with(nonce) || first.nonce.len() == nonce.len() {
             return Err(ClientError::Invalid("the nonce is not the client's"));
         }
         if !(ITERATIONS_MIN..=ITERATIONS_ACCEPTED_MAX).contains(&first.iterations) {
-            return Err(ClientError::Invalid("the number of iterations is too small or too large"));
+            return Err(ClientError::Invalid(
+                "the number of iterations is too small or too large",
+            ));
         }
         let iterations = NonZeroU32::new(first.iterations).unwrap_or(NonZeroU32::MIN);
         let salted = salted_password(self.hash, password, &first.salt, iterations)?;
         let without_proof = format!("c=biws,r={}", first.nonce);
         let auth_message = format!("{bare},{text},{without_proof}");
         let key = client_key(self.hash, &salted);
-        let signature = self.hash.hmac(&self.hash.digest(&key), auth_message.as_bytes());
-        let expected = self.hash.hmac(&server_key(self.hash, &salted), auth_message.as_bytes());
-        self.state = State::Proved { signature: expected };
-        Ok(format!("{without_proof},p={}", STANDARD.encode(xor(&key, &signature))).into_bytes())
+        let signature = self
+            .hash
+            .hmac(&self.hash.digest(&key), auth_message.as_bytes());
+        let expected = self
+            .hash
+            .hmac(&server_key(self.hash, &salted), auth_message.as_bytes());
+        self.state = State::Proved {
+            signature: expected,
+        };
+        Ok(format!(
+            "{without_proof},p={}",
+            STANDARD.encode(xor(&key, &signature))
+        )
+        .into_bytes())
     }
 }
 
@@ -82,8 +119,14 @@ fn check_server(text: &str, expected: &[u8]) -> Result<(), ClientError> {
     if let Some(error) = text.strip_prefix("e=") {
         return Err(ClientError::Refused(error.to_owned()));
     }
-    let signature = text.strip_prefix("v=").and_then(|text| text.split(',').next());
+    let signature = text
+        .strip_prefix("v=")
+        .and_then(|text| text.split(',').next());
     let signature = signature.and_then(|text| STANDARD.decode(text).ok());
     let signature = signature.ok_or(ClientError::Invalid("the signature is missing"))?;
-    if bool::from(signature.ct_eq(expected)) { Ok(()) } else { Err(ClientError::NotTheServer) }
+    if bool::from(signature.ct_eq(expected)) {
+        Ok(())
+    } else {
+        Err(ClientError::NotTheServer)
+    }
 }

@@ -60,7 +60,9 @@ impl Hash {
             Self::Sha256 => hmac::HMAC_SHA256,
             Self::Sha512 => hmac::HMAC_SHA512,
         };
-        hmac::sign(&hmac::Key::new(algorithm, key), bytes).as_ref().to_vec()
+        hmac::sign(&hmac::Key::new(algorithm, key), bytes)
+            .as_ref()
+            .to_vec()
     }
 
     const fn len(self) -> usize {
@@ -91,7 +93,13 @@ pub fn salted_password(
         Hash::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
     };
     let mut salted = vec![0; hash.len()];
-    pbkdf2::derive(algorithm, iterations, salt, password.as_bytes(), &mut salted);
+    pbkdf2::derive(
+        algorithm,
+        iterations,
+        salt,
+        password.as_bytes(),
+        &mut salted,
+    );
     Ok(salted)
 }
 
@@ -154,5 +162,8 @@ pub(super) fn server_key(hash: Hash, salted: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn xor(left: &[u8], right: &[u8]) -> Vec<u8> {
-    left.iter().zip(right).map(|(left, right)| left ^ right).collect()
+    left.iter()
+        .zip(right)
+        .map(|(left, right)| left ^ right)
+        .collect()
 }

@@ -45,7 +45,10 @@ pub fn unescape_name(escaped: &str) -> Option<String> {
 }
 
 fn is_value(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| (1..0x80).contains(&byte) && byte != b',')
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|byte| (1..0x80).contains(&byte) && byte != b',')
 }
 
 fn is_name(text: &str) -> bool {
@@ -53,7 +56,10 @@ fn is_name(text: &str) -> bool {
 }
 
 fn is_nonce(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| (0x21..=0x7e).contains(&byte) && byte != b',')
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|byte| (0x21..=0x7e).contains(&byte) && byte != b',')
 }
 
 fn is_extension(text: &str) -> bool {
@@ -66,24 +72,38 @@ fn is_extension(text: &str) -> bool {
 impl<'a> ClientFirst<'a> {
     /// Only the header `n`, which asks for no channel binding, is supported.
     pub(super) fn parse(message: &'a [u8]) -> Option<Self> {
-        let (authorization, bare) = std::str::from_utf8(message).ok()?.strip_prefix("n,")?.split_once(',')?;
+        let (authorization, bare) = std::str::from_utf8(message)
+            .ok()?
+            .strip_prefix("n,")?
+            .split_once(',')?;
         let authorization_id = match authorization {
             "" => "",
             named => named.strip_prefix("a=").filter(|name| is_name(name))?,
         };
         let mut parts = bare.split(',').peekable();
         parts.next_if(|part| part.strip_prefix("m=").is_some_and(is_value));
-        let name = parts.next()?.strip_prefix("n=").filter(|name| is_name(name))?;
-        let nonce = parts.next()?.strip_prefix("r=").filter(|nonce| is_nonce(nonce))?;
+        let name = parts
+            .next()?
+            .strip_prefix("n=")
+            .filter(|name| is_name(name))?;
+        let nonce = parts
+            .next()?
+            .strip_prefix("r=")
+            .filter(|nonce| is_nonce(nonce))?;
         let extensions: Vec<_> = parts.collect();
-        let is_token = extensions.iter().any(|text| text.eq_ignore_ascii_case("tokenauth=true"));
-        extensions.iter().all(|text| is_extension(text)).then_some(Self {
-            authorization_id,
-            name,
-            nonce,
-            is_token,
-            bare,
-        })
+        let is_token = extensions
+            .iter()
+            .any(|text| text.eq_ignore_ascii_case("tokenauth=true"));
+        extensions
+            .iter()
+            .all(|text| is_extension(text))
+            .then_some(Self {
+                authorization_id,
+                name,
+                nonce,
+                is_token,
+                bare,
+            })
     }
 }
 
@@ -91,10 +111,17 @@ impl<'a> ServerFirst<'a> {
     pub(super) fn parse(message: &'a str) -> Option<Self> {
         let mut parts = message.split(',').peekable();
         parts.next_if(|part| part.starts_with("m="));
-        let nonce = parts.next()?.strip_prefix("r=").filter(|nonce| is_nonce(nonce))?;
+        let nonce = parts
+            .next()?
+            .strip_prefix("r=")
+            .filter(|nonce| is_nonce(nonce))?;
         let salt = STANDARD.decode(parts.next()?.strip_prefix("s=")?).ok()?;
         let iterations = parts.next()?.strip_prefix("i=")?.parse().ok()?;
-        Some(Self { nonce, salt, iterations })
+        Some(Self {
+            nonce,
+            salt,
+            iterations,
+        })
     }
 
     pub(super) fn write(nonce: &str, salt: &[u8], iterations: u32) -> String {
@@ -107,8 +134,15 @@ impl<'a> ClientFinal<'a> {
         let (without_proof, proof) = std::str::from_utf8(message).ok()?.rsplit_once(",p=")?;
         let mut parts = without_proof.split(',');
         STANDARD.decode(parts.next()?.strip_prefix("c=")?).ok()?;
-        let nonce = parts.next()?.strip_prefix("r=").filter(|nonce| is_nonce(nonce))?;
+        let nonce = parts
+            .next()?
+            .strip_prefix("r=")
+            .filter(|nonce| is_nonce(nonce))?;
         let proof = STANDARD.decode(proof).ok()?;
-        parts.all(is_extension).then_some(Self { nonce, proof, without_proof })
+        parts.all(is_extension).then_some(Self {
+            nonce,
+            proof,
+            without_proof,
+        })
     }
 }

@@ -7,6 +7,8 @@ mod message;
 mod server;
 
 pub use client::Client;
-pub use credential::{EmptyPassword, Hash, ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, salted_password};
+pub use credential::{
+    EmptyPassword, Hash, ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, salted_password,
+};
 pub use message::{escape_name, unescape_name};
 pub use server::Server;

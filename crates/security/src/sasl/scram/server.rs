@@ -39,7 +39,10 @@ struct Challenged {
 
 impl Server {
     pub(in crate::sasl) fn new(hash: Hash, nonce: String) -> Self {
-        Self { hash, state: State::Start { nonce } }
+        Self {
+            hash,
+            state: State::Start { nonce },
+        }
     }
 
     pub(in crate::sasl) fn respond(
@@ -60,7 +63,8 @@ impl Server {
         server_nonce: &str,
         credentials: &dyn Credentials,
     ) -> Result<Step, Refusal> {
-        let first = ClientFirst::parse(message).ok_or(Refusal::Untold("the first message is invalid"))?;
+        let first =
+            ClientFirst::parse(message).ok_or(Refusal::Untold("the first message is invalid"))?;
         let user = unescape_name(first.name).ok_or(Refusal::Untold("the user name is invalid"))?;
         let (identity, credential) = self.look_up(&user, first.is_token, credentials)?;
         if !first.authorization_id.is_empty() && first.authorization_id != user {
@@ -70,13 +74,21 @@ impl Server {
             ));
         }
         if credential.iterations < ITERATIONS_MIN {
-            return Err(Refusal::Untold("the stored credential has too few iterations"));
+            return Err(Refusal::Untold(
+                "the stored credential has too few iterations",
+            ));
         }
         let nonce = format!("{}{server_nonce}", first.nonce);
         let answer = ServerFirst::write(&nonce, &credential.salt, credential.iterations);
         let messages = format!("{},{answer}", first.bare);
         let client_nonce = first.nonce.to_owned();
-        self.state = State::Challenged(Challenged { identity, credential, client_nonce, nonce, messages });
+        self.state = State::Challenged(Challenged {
+            identity,
+            credential,
+            client_nonce,
+            nonce,
+            messages,
+        });
         Ok(Step::Challenge(answer.into_bytes()))
     }
 
@@ -88,21 +100,36 @@ impl Server {
     ) -> Result<(Identity, Arc<ScramCredential>), Refusal> {
         if is_token {
             let token = credentials.delegation_token(self.hash, user);
-            let token = token.ok_or(Refusal::Untold("the delegation token is unknown or has expired"))?;
+            let token = token.ok_or(Refusal::Untold(
+                "the delegation token is unknown or has expired",
+            ))?;
             let expires_ms = Some(token.expires_ms);
             return Ok((
-                Identity { expires_ms, by_delegation_token: true, ..Identity::user(&token.owner) },
+                Identity {
+                    expires_ms,
+                    by_delegation_token: true,
+                    ..Identity::user(&token.owner)
+                },
                 token.credential,
             ));
         }
         let credential = credentials.scram(self.hash, user);
-        let credential = credential.ok_or(Refusal::Untold("the user has no credential of this mechanism"))?;
+        let credential = credential.ok_or(Refusal::Untold(
+            "the user has no credential of this mechanism",
+        ))?;
         Ok((Identity::user(user), credential))
     }
 
     fn verify(&self, message: &[u8], challenged: Challenged) -> Result<Step, Refusal> {
-        let Challenged { identity, credential, client_nonce, nonce, messages } = challenged;
-        let last = ClientFinal::parse(message).ok_or(Refusal::Untold("the final message is invalid"))?;
+        let Challenged {
+            identity,
+            credential,
+            client_nonce,
+            nonce,
+            messages,
+        } = challenged;
+        let last =
+            ClientFinal::parse(message).ok_or(Refusal::Untold("the final message is invalid"))?;
         // librdkafka before 2.6.1 puts its own nonce before the whole one. The proof still covers the server's.
         if last.nonce != nonce && last.nonce.strip_prefix(&client_nonce) != Some(nonce.as_str()) {
             return Err(Refusal::Untold("the final message has another nonce"));
@@ -111,7 +138,12 @@ impl Server {
         if !credential.proves(self.hash, &last.proof, &auth_message) {
             return Err(Refusal::Untold("the password is wrong"));
         }
-        let signature = self.hash.hmac(&credential.server_key, auth_message.as_bytes());
-        Ok(Step::Done(format!("v={}", STANDARD.encode(signature)).into_bytes(), identity))
+        let signature = self
+            .hash
+            .hmac(&credential.server_key, auth_message.as_bytes());
+        Ok(Step::Done(
+            format!("v={}", STANDARD.encode(signature)).into_bytes(),
+            identity,
+        ))
     }
 }

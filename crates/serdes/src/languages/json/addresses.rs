@@ -26,7 +26,10 @@ impl<'a> Addresses<'a> {
         let base = own_address(root, &origin).unwrap_or(origin.clone());
         addresses.add_document(root, origin);
         for (name, document) in imports {
-            addresses.targets.entry((*name).to_owned()).or_insert(document);
+            addresses
+                .targets
+                .entry((*name).to_owned())
+                .or_insert(document);
             if let Ok(address) = base.join(name) {
                 addresses.add_document(document, address);
             }
@@ -40,7 +43,9 @@ impl<'a> Addresses<'a> {
     }
 
     fn add(&mut self, address: &Url, target: &'a Value) {
-        self.targets.entry(address.as_str().trim_end_matches('#').to_owned()).or_insert(target);
+        self.targets
+            .entry(address.as_str().trim_end_matches('#').to_owned())
+            .or_insert(target);
     }
 
     fn walk(&mut self, json: &'a Value, base: &Rc<Url>) {
@@ -64,10 +69,19 @@ impl<'a> Addresses<'a> {
     /// Returns the schema that the `$ref` of `json` names.
     pub fn target(&self, json: &Value) -> Option<&'a Value> {
         let written = json["$ref"].as_str()?;
-        let absolute = self.bases.get(&ptr::from_ref(json)).and_then(|base| base.join(written).ok());
-        let found = absolute.iter().map(Url::as_str).chain([written]).find_map(|address| self.find(address));
+        let absolute = self
+            .bases
+            .get(&ptr::from_ref(json))
+            .and_then(|base| base.join(written).ok());
+        let found = absolute
+            .iter()
+            .map(Url::as_str)
+            .chain([written])
+            .find_map(|address| self.find(address));
         // The drafts' own schemas need no reference; they describe any schema.
-        found.or_else(|| (absolute?.host_str() == Some("json-schema.org")).then_some(&Value::Bool(true)))
+        found.or_else(|| {
+            (absolute?.host_str() == Some("json-schema.org")).then_some(&Value::Bool(true))
+        })
     }
 
     fn find(&self, address: &str) -> Option<&'a Value> {
@@ -75,11 +89,15 @@ impl<'a> Addresses<'a> {
             return Some(target);
         }
         let (document, pointer) = address.split_once('#')?;
-        self.targets.get(document)?.pointer(&percent_decode_str(pointer).decode_utf8().ok()?)
+        self.targets
+            .get(document)?
+            .pointer(&percent_decode_str(pointer).decode_utf8().ok()?)
     }
 }
 
 fn own_address(json: &Value, base: &Url) -> Option<Url> {
-    let of_draft_4 = json["id"].as_str().filter(|id| id.starts_with('#') || json["$schema"].is_string());
+    let of_draft_4 = json["id"]
+        .as_str()
+        .filter(|id| id.starts_with('#') || json["$schema"].is_string());
     base.join(json["$id"].as_str().or(of_draft_4)?).ok()
 }

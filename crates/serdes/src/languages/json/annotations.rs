@@ -10,8 +10,12 @@ use url::Url;
 
 use crate::languages::Import;
 
-const KEYWORDS: [&str; 4] =
-    ["\"unevaluatedProperties\"", "\"unevaluatedItems\"", "\"$dynamicRef\"", "\"$recursiveRef\""];
+const KEYWORDS: [&str; 4] = [
+    "\"unevaluatedProperties\"",
+    "\"unevaluatedItems\"",
+    "\"$dynamicRef\"",
+    "\"$recursiveRef\"",
+];
 const ORIGIN: &str = "registry:///schema";
 
 pub(super) struct Annotations {
@@ -24,11 +28,19 @@ pub(super) struct Annotations {
 impl Annotations {
     /// `None` if neither the schema nor a reference has such a keyword.
     pub(super) fn of(text: &str, imports: &[Import]) -> Option<Self> {
-        let mut texts = imports.iter().map(|import| import.text.as_str()).chain([text]);
-        texts.any(|text| KEYWORDS.iter().any(|keyword| text.contains(keyword))).then(|| Self {
-            imports: imports.iter().map(|import| (import.name.clone(), import.text.clone())).collect(),
-            compiled: OnceLock::new(),
-        })
+        let mut texts = imports
+            .iter()
+            .map(|import| import.text.as_str())
+            .chain([text]);
+        texts
+            .any(|text| KEYWORDS.iter().any(|keyword| text.contains(keyword)))
+            .then(|| Self {
+                imports: imports
+                    .iter()
+                    .map(|import| (import.name.clone(), import.text.clone()))
+                    .collect(),
+                compiled: OnceLock::new(),
+            })
     }
 
     pub(super) fn check(&self, document: &Value, value: &Value) -> Result<(), String> {
@@ -36,7 +48,8 @@ impl Annotations {
             return Ok(());
         };
         schemas.validate(value, *root).map_err(|error| {
-            let innermost = std::iter::successors(Some(&error), |error| error.causes.first()).last();
+            let innermost =
+                std::iter::successors(Some(&error), |error| error.causes.first()).last();
             innermost.unwrap_or(&error).to_string()
         })
     }
@@ -46,9 +59,14 @@ impl Annotations {
         // The default loader would open the files that a `$ref` names.
         compiler.use_loader(Box::new(SchemeUrlLoader::new()));
         compiler.add_resource(ORIGIN, document.clone()).ok()?;
-        let base = Url::parse(ORIGIN).ok()?.join(document["$id"].as_str().unwrap_or_default()).ok()?;
+        let base = Url::parse(ORIGIN)
+            .ok()?
+            .join(document["$id"].as_str().unwrap_or_default())
+            .ok()?;
         for (name, text) in &self.imports {
-            compiler.add_resource(base.join(name).ok()?.as_str(), text.parse().ok()?).ok()?;
+            compiler
+                .add_resource(base.join(name).ok()?.as_str(), text.parse().ok()?)
+                .ok()?;
         }
         let root = compiler.compile(ORIGIN, &mut schemas).ok()?;
         Some((schemas, root))

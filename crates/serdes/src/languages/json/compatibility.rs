@@ -8,7 +8,9 @@ use std::collections::HashSet;
 use std::mem::{discriminant, swap};
 
 use super::faults::{LENIENTLY_ALLOWED, message};
-use super::{Array, Combinator, Graph, Id, JsonSchema, Node, Object, Others, ROOT, Shape, is_multiple};
+use super::{
+    Array, Combinator, Graph, Id, JsonSchema, Node, Object, Others, ROOT, Shape, is_multiple,
+};
 use crate::java::hash_order;
 use crate::languages::Check;
 use crate::limits::{Budget, FAULTS_MAX, NESTING_MAX};
@@ -43,9 +45,21 @@ pub(crate) fn compare(
         }
     };
     let (faults, assumed, trail) = Default::default();
-    let mut comparison = Comparison { reader, writer, check, budget, faults, assumed, trail };
+    let mut comparison = Comparison {
+        reader,
+        writer,
+        check,
+        budget,
+        faults,
+        assumed,
+        trail,
+    };
     comparison.pair(ROOT, ROOT, "");
-    comparison.faults.iter().map(|(name, path)| message(name, path, check)).collect()
+    comparison
+        .faults
+        .iter()
+        .map(|(name, path)| message(name, path, check))
+        .collect()
 }
 
 type Pair = (*const Node, *const Node);
@@ -73,7 +87,14 @@ impl Comparison<'_> {
     fn pair(&mut self, read: Id, written: Id, path: &str) -> bool {
         let (reader, writer) = (self.reader.target(read), self.writer.target(written));
         // In the newer drafts Confluent reports a fault once for each `$ref` that leads to it.
-        let pair: Pair = (reader, if self.writer.is_modern { &self.writer.nodes[written] } else { writer });
+        let pair: Pair = (
+            reader,
+            if self.writer.is_modern {
+                &self.writer.nodes[written]
+            } else {
+                writer
+            },
+        );
         if self.faults.len() > FAULTS_MAX || self.assumed.contains(&pair) || !self.budget.enter() {
             return true;
         }
@@ -92,7 +113,9 @@ impl Comparison<'_> {
         self.budget.leave();
         let holds = self.faults.len() == faults;
         if !holds {
-            self.trail.drain(trail..).for_each(|pair| _ = self.assumed.remove(&pair));
+            self.trail
+                .drain(trail..)
+                .for_each(|pair| _ = self.assumed.remove(&pair));
         }
         holds
     }
@@ -134,7 +157,12 @@ impl Comparison<'_> {
                     &format!("{path}/additionalProperties"),
                 );
                 let path = &format!("{path}/unevaluatedProperties");
-                self.unevaluated(read.unevaluated, written.unevaluated, "UNEVALUATED_PROPERTIES", path);
+                self.unevaluated(
+                    read.unevaluated,
+                    written.unevaluated,
+                    "UNEVALUATED_PROPERTIES",
+                    path,
+                );
             }
             (Shape::Array(read), Shape::Array(written)) => {
                 self.items(read, written, path);
@@ -145,11 +173,19 @@ impl Comparison<'_> {
                     &format!("{path}/additionalItems"),
                 );
                 let path = &format!("{path}/unevaluatedItems");
-                self.unevaluated(read.unevaluated, written.unevaluated, "UNEVALUATED_ITEMS", path);
+                self.unevaluated(
+                    read.unevaluated,
+                    written.unevaluated,
+                    "UNEVALUATED_ITEMS",
+                    path,
+                );
             }
-            (Shape::Combined(read_by, read), Shape::Combined(written_by, written)) => {
-                self.combined((*read_by, &distinct(read)), (*written_by, &distinct(written)), path)
-            }
+            (Shape::Combined(read_by, read), Shape::Combined(written_by, written)) => self
+                .combined(
+                    (*read_by, &distinct(read)),
+                    (*written_by, &distinct(written)),
+                    path,
+                ),
             (Shape::Not(read), Shape::Not(written)) => {
                 swap(&mut self.reader, &mut self.writer);
                 let excludes_no_more = self.accepts(*written, *read);
@@ -164,12 +200,16 @@ impl Comparison<'_> {
 
     fn bounds(&mut self, reader: &Node, writer: &Node, path: &str) {
         for (keyword, name) in BOUNDS {
-            let Some(&read) = reader.bounds.get(keyword) else { continue };
+            let Some(&read) = reader.bounds.get(keyword) else {
+                continue;
+            };
             let change = match writer.bounds.get(keyword).copied() {
                 None => "ADDED",
                 Some(written) if name.contains("MAX") && read < written => "DECREASED",
                 Some(written) if name.contains("MIN") && read > written => "INCREASED",
-                Some(written) if keyword != "multipleOf" || read == written || is_multiple(written, read) => {
+                Some(written)
+                    if keyword != "multipleOf" || read == written || is_multiple(written, read) =>
+                {
                     continue;
                 }
                 Some(written) if is_multiple(read, written) => "EXPANDED",
@@ -181,10 +221,15 @@ impl Comparison<'_> {
 
     fn required(&mut self, reader: &Object, writer: &Object, path: &str) {
         for name in hash_order(writer.properties.keys()) {
-            let lacks_default =
-                reader.properties.get(name).is_some_and(|id| !self.reader.nodes[*id].has_default);
+            let lacks_default = reader
+                .properties
+                .get(name)
+                .is_some_and(|id| !self.reader.nodes[*id].has_default);
             if lacks_default && reader.required.contains(name) && !writer.required.contains(name) {
-                self.fault("REQUIRED_ATTRIBUTE_ADDED", &format!("{path}/required/{name}"));
+                self.fault(
+                    "REQUIRED_ATTRIBUTE_ADDED",
+                    &format!("{path}/required/{name}"),
+                );
             }
         }
     }
@@ -200,12 +245,24 @@ impl Comparison<'_> {
                 }
                 (Some(read), None) => {
                     let model = writer.model_for(name, self.budget);
-                    let what = match (reader.required.contains(name), self.reader.nodes[*read].has_default) {
+                    let what = match (
+                        reader.required.contains(name),
+                        self.reader.nodes[*read].has_default,
+                    ) {
                         (true, false) => "REQUIRED_PROPERTY",
                         (true, true) => "REQUIRED_PROPERTY_WITH_DEFAULT",
                         (false, _) => "OPTIONAL_PROPERTY",
                     };
-                    self.added(*read, model, if model == Others::Open { what } else { "PROPERTY" }, path);
+                    self.added(
+                        *read,
+                        model,
+                        if model == Others::Open {
+                            what
+                        } else {
+                            "PROPERTY"
+                        },
+                        path,
+                    );
                     if model != Others::Open && what == "REQUIRED_PROPERTY" {
                         self.fault("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", path);
                     }
@@ -224,10 +281,15 @@ impl Comparison<'_> {
             let path = &format!("{path}/items/{index}");
             match (reader.tuple.get(index), writer.tuple.get(index)) {
                 (Some(read), Some(written)) => _ = self.pair(*read, *written, path),
-                (Some(read), None) => self.added(*read, writer.others.or(writer.unevaluated), "ITEM", path),
-                (None, _) => {
-                    self.removed(reader.others.or(reader.unevaluated), writer.tuple[index], "ITEM", path)
+                (Some(read), None) => {
+                    self.added(*read, writer.others.or(writer.unevaluated), "ITEM", path)
                 }
+                (None, _) => self.removed(
+                    reader.others.or(reader.unevaluated),
+                    writer.tuple[index],
+                    "ITEM",
+                    path,
+                ),
             }
         }
     }
@@ -237,7 +299,9 @@ impl Comparison<'_> {
     fn added(&mut self, read: Id, model: Others, what: &str, path: &str) {
         let change = match model {
             Others::Open if !matches!(self.reader.nodes[read].shape, Shape::Anything) => "TO_OPEN",
-            Others::Matching(written) if !self.pair(read, written, path) => "NOT_COVERED_BY_PARTIALLY_OPEN",
+            Others::Matching(written) if !self.pair(read, written, path) => {
+                "NOT_COVERED_BY_PARTIALLY_OPEN"
+            }
             _ => return,
         };
         self.fault(&format!("{what}_ADDED_{change}_CONTENT_MODEL"), path);
@@ -246,8 +310,12 @@ impl Comparison<'_> {
     /// A property or item that only the writer lists must be allowed by the reader's content model.
     fn removed(&mut self, model: Others, written: Id, what: &str, path: &str) {
         let change = match model {
-            Others::Closed if !matches!(self.writer.nodes[written].shape, Shape::Nothing) => "FROM_CLOSED",
-            Others::Matching(read) if !self.pair(read, written, path) => "NOT_COVERED_BY_PARTIALLY_OPEN",
+            Others::Closed if !matches!(self.writer.nodes[written].shape, Shape::Nothing) => {
+                "FROM_CLOSED"
+            }
+            Others::Matching(read) if !self.pair(read, written, path) => {
+                "NOT_COVERED_BY_PARTIALLY_OPEN"
+            }
             _ => return,
         };
         self.fault(&format!("{what}_REMOVED_{change}_CONTENT_MODEL"), path);
@@ -258,12 +326,20 @@ impl Comparison<'_> {
             (Others::Open, _) | (_, Others::Closed) => {}
             (Others::Closed, _) => self.fault(&format!("{what}_REMOVED"), path),
             (_, Others::Open) => self.fault(&format!("{what}_NARROWED"), path),
-            (Others::Matching(read), Others::Matching(written)) => _ = self.pair(read, written, path),
+            (Others::Matching(read), Others::Matching(written)) => {
+                _ = self.pair(read, written, path)
+            }
         }
     }
 
     /// Confluent refuses a new keyword even if it allows everything.
-    fn unevaluated(&mut self, read: Option<Others>, written: Option<Others>, what: &str, path: &str) {
+    fn unevaluated(
+        &mut self,
+        read: Option<Others>,
+        written: Option<Others>,
+        what: &str,
+        path: &str,
+    ) {
         match (read, written) {
             (None, _) => {}
             (Some(Others::Open), None) => self.fault(&format!("{what}_NARROWED"), path),
@@ -279,7 +355,10 @@ impl Comparison<'_> {
                 Some(written) if written.is_subset(&reader.dependent_names[name]) => "EXTENDED",
                 Some(_) => "CHANGED",
             };
-            self.fault(&format!("DEPENDENCY_ARRAY_{change}"), &format!("{path}/dependencies/{name}"));
+            self.fault(
+                &format!("DEPENDENCY_ARRAY_{change}"),
+                &format!("{path}/dependencies/{name}"),
+            );
         }
         for name in hash_order(reader.dependent_schemas.keys()) {
             let path = &format!("{path}/dependencies/{name}");
@@ -331,20 +410,28 @@ impl Comparison<'_> {
         if !self.budget.enter() {
             return false;
         }
-        let (free, taken): (Vec<_>, Vec<_>) = (0..read.len()).partition(|index| partners[*index].is_none());
+        let (free, taken): (Vec<_>, Vec<_>) =
+            (0..read.len()).partition(|index| partners[*index].is_none());
         let found = free.into_iter().chain(taken).find(|&index| {
             self.accepts(read[index], written)
                 && tried.insert(index)
-                && partners[index].is_none_or(|other| self.find_partner(other, read, partners, tried))
+                && partners[index]
+                    .is_none_or(|other| self.find_partner(other, read, partners, tried))
         });
         self.budget.leave();
-        found.inspect(|index| partners[*index] = Some(written)).is_some()
+        found
+            .inspect(|index| partners[*index] = Some(written))
+            .is_some()
     }
 }
 
 fn distinct(branches: &[Id]) -> Vec<Id> {
     let mut seen = HashSet::new();
-    branches.iter().copied().filter(|id| seen.insert(*id)).collect()
+    branches
+        .iter()
+        .copied()
+        .filter(|id| seen.insert(*id))
+        .collect()
 }
 
 /// Returns the fault, and its keyword, of a constraint that is neither a subschema nor a number.
@@ -354,18 +441,27 @@ fn narrowing(reader: &Shape, writer: &Shape) -> Option<(&'static str, &'static s
         (Shape::Text(Some(read)), Shape::Text(Some(written))) if read.text != written.text => {
             ("PATTERN_CHANGED", "/pattern")
         }
-        (Shape::Number { is_integer: true, .. }, Shape::Number { is_integer: false, .. }) => {
-            ("TYPE_NARROWED", "")
-        }
+        (
+            Shape::Number {
+                is_integer: true, ..
+            },
+            Shape::Number {
+                is_integer: false, ..
+            },
+        ) => ("TYPE_NARROWED", ""),
         (Shape::Array(read), Shape::Array(written)) if read.is_unique && !written.is_unique => {
             ("UNIQUE_ITEMS_ADDED", "/uniqueItems")
         }
-        (Shape::Const(read), Shape::Const(written)) if read != written => ("ENUM_ARRAY_CHANGED", "/const"),
-        (Shape::Enum(read), Shape::Enum(written)) => match [read, written].map(HashSet::<_>::from_iter) {
-            [read, written] if read.is_superset(&written) => return None,
-            [read, written] if read.is_subset(&written) => ("ENUM_ARRAY_NARROWED", "/enum"),
-            _ => ("ENUM_ARRAY_CHANGED", "/enum"),
-        },
+        (Shape::Const(read), Shape::Const(written)) if read != written => {
+            ("ENUM_ARRAY_CHANGED", "/const")
+        }
+        (Shape::Enum(read), Shape::Enum(written)) => {
+            match [read, written].map(HashSet::<_>::from_iter) {
+                [read, written] if read.is_superset(&written) => return None,
+                [read, written] if read.is_subset(&written) => ("ENUM_ARRAY_NARROWED", "/enum"),
+                _ => ("ENUM_ARRAY_CHANGED", "/enum"),
+            }
+        }
         _ => return None,
     })
 }
@@ -392,7 +488,10 @@ impl Others {
 impl Object {
     /// Returns the content model for an unlisted property. An object with patterns never counts as open.
     fn model_for(&self, name: &str, budget: &mut Budget) -> Others {
-        let found = self.patterns_of(name).inspect_err(|_| budget.exhaust()).unwrap_or_default();
+        let found = self
+            .patterns_of(name)
+            .inspect_err(|_| budget.exhaust())
+            .unwrap_or_default();
         let others = self.others.or(self.unevaluated);
         match found.first() {
             Some(id) => Others::Matching(*id),

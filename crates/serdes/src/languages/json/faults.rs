@@ -19,7 +19,10 @@ pub(super) const LENIENTLY_ALLOWED: [&str; 9] = [
 /// Confluent's.
 pub(super) fn message(name: &str, path: &str, Check { reader, writer, .. }: Check) -> String {
     let at = format!("at path '#{}'", if path.is_empty() { "/" } else { path });
-    let (ours, theirs) = (format!("the {reader} schema"), format!("the {writer} schema"));
+    let (ours, theirs) = (
+        format!("the {reader} schema"),
+        format!("the {writer} schema"),
+    );
     let missing = format!("{at} which is missing in {theirs}");
     let uncovered = "and is not covered by its partially open content model";
     let description = match (name, name.rsplit('_').next().unwrap_or(name)) {
@@ -30,7 +33,9 @@ pub(super) fn message(name: &str, path: &str, Check { reader, writer, .. }: Chec
         ("TYPE_NARROWED", _) | (_, "CHANGED") => {
             format!("A type {at} is different between {ours} and {theirs}")
         }
-        (_, "ADDED" | "REMOVED") => format!("The keyword {at} in {ours} is not present in {theirs}"),
+        (_, "ADDED" | "REMOVED") => {
+            format!("The keyword {at} in {ours} is not present in {theirs}")
+        }
         (_, "INCREASED" | "EXPANDED") => {
             format!("The value {at} in {ours} is more than its value in {theirs}")
         }
@@ -42,16 +47,22 @@ pub(super) fn message(name: &str, path: &str, Check { reader, writer, .. }: Chec
             format!("An array or combined type {at} has more elements in {ours} than {theirs}")
         }
         _ if name.contains("TO_OPEN") => {
-            format!("The {reader} schema has an open content model and has a property or item {missing}")
+            format!(
+                "The {reader} schema has an open content model and has a property or item {missing}"
+            )
         }
         _ if name.contains("TO_UNOPEN") => {
-            format!("The {reader} schema has an unopen content model and has a required property {missing}")
+            format!(
+                "The {reader} schema has an unopen content model and has a required property {missing}"
+            )
         }
         _ if name.contains("FROM_CLOSED") => format!(
             "The {reader} has a closed content model and is missing a property or item present {at} in {theirs}"
         ),
         _ if name.contains("REMOVED") => {
-            format!("A property or item is missing in {ours} but present {at} in {theirs} {uncovered}")
+            format!(
+                "A property or item is missing in {ours} but present {at} in {theirs} {uncovered}"
+            )
         }
         _ => format!("The {reader} schema has a property or item {missing} {uncovered}"),
     };

@@ -17,7 +17,14 @@ const KEYWORDS: [(&str, &[&str], &[&str]); 4] = [
     (
         "array",
         &["maxItems", "minItems", "maxContains", "minContains"],
-        &["items", "prefixItems", "additionalItems", "uniqueItems", "contains", "unevaluatedItems"],
+        &[
+            "items",
+            "prefixItems",
+            "additionalItems",
+            "uniqueItems",
+            "contains",
+            "unevaluatedItems",
+        ],
     ),
     (
         "object",
@@ -34,8 +41,22 @@ const KEYWORDS: [(&str, &[&str], &[&str]); 4] = [
             "dependentSchemas",
         ],
     ),
-    ("number", &["maximum", "minimum", "exclusiveMaximum", "exclusiveMinimum", "multipleOf"], &[]),
-    ("string", &["maxLength", "minLength"], &["pattern", "format"]),
+    (
+        "number",
+        &[
+            "maximum",
+            "minimum",
+            "exclusiveMaximum",
+            "exclusiveMinimum",
+            "multipleOf",
+        ],
+        &[],
+    ),
+    (
+        "string",
+        &["maxLength", "minLength"],
+        &["pattern", "format"],
+    ),
 ];
 
 pub(super) fn graph(root: &Value, imports: &[Import]) -> Result<Graph, String> {
@@ -45,16 +66,27 @@ pub(super) fn graph(root: &Value, imports: &[Import]) -> Result<Graph, String> {
             .map_err(|error| format!("reference {name}: {error}"))?;
         documents.push((name.as_str(), document));
     }
-    let is_modern = root["$schema"].as_str().is_some_and(|draft| draft.contains("/draft/20"));
+    let is_modern = root["$schema"]
+        .as_str()
+        .is_some_and(|draft| draft.contains("/draft/20"));
     let addresses = Addresses::new(root, &documents);
-    let mut loader =
-        Loader { addresses, is_modern, nodes: Vec::new(), ids: HashMap::new(), queue: Vec::new() };
+    let mut loader = Loader {
+        addresses,
+        is_modern,
+        nodes: Vec::new(),
+        ids: HashMap::new(),
+        queue: Vec::new(),
+    };
     loader.id(root);
     while let Some((id, json)) = loader.queue.pop() {
-        loader.nodes[id] =
-            loader.node(json).map_err(|error| format!("{error}, in {:.100}", json.to_string()))?;
+        loader.nodes[id] = loader
+            .node(json)
+            .map_err(|error| format!("{error}, in {:.100}", json.to_string()))?;
     }
-    Ok(Graph { nodes: loader.nodes, is_modern })
+    Ok(Graph {
+        nodes: loader.nodes,
+        is_modern,
+    })
 }
 
 struct Loader<'a> {
@@ -81,7 +113,10 @@ impl<'a> Loader<'a> {
     fn combined(&mut self, combinator: Combinator, parts: Vec<Node>) -> Node {
         let first = self.nodes.len();
         self.nodes.extend(parts);
-        plain(Shape::Combined(combinator, (first..self.nodes.len()).collect()))
+        plain(Shape::Combined(
+            combinator,
+            (first..self.nodes.len()).collect(),
+        ))
     }
 
     fn node(&mut self, json: &'a Value) -> Result<Node, String> {
@@ -106,26 +141,35 @@ impl<'a> Loader<'a> {
     fn parts(&mut self, json: &'a Value) -> Result<Vec<Node>, String> {
         let mut parts = Vec::new();
         if json.get("$ref").is_some() {
-            let unknown = "$ref names nothing in the schema or its references (addresses are never fetched)";
-            parts.push(plain(Shape::Ref(self.id(self.addresses.target(json).ok_or(unknown)?))));
+            let unknown =
+                "$ref names nothing in the schema or its references (addresses are never fetched)";
+            parts.push(plain(Shape::Ref(
+                self.id(self.addresses.target(json).ok_or(unknown)?),
+            )));
             if !self.is_modern {
                 return Ok(parts);
             }
         }
         parts.extend(list(json, "enum")?.map(|values| plain(Shape::Enum(values.clone()))));
-        for (keyword, combinator) in
-            [("allOf", Combinator::All), ("anyOf", Combinator::Any), ("oneOf", Combinator::One)]
-        {
+        for (keyword, combinator) in [
+            ("allOf", Combinator::All),
+            ("anyOf", Combinator::Any),
+            ("oneOf", Combinator::One),
+        ] {
             if let Some(branches) = list(json, keyword)? {
                 // Equal branches share a node, so that a comparison can count them once.
                 let mut firsts = HashMap::new();
-                let ids =
-                    branches.iter().map(|branch| *firsts.entry(branch).or_insert_with(|| self.id(branch)));
+                let ids = branches
+                    .iter()
+                    .map(|branch| *firsts.entry(branch).or_insert_with(|| self.id(branch)));
                 parts.push(plain(Shape::Combined(combinator, ids.collect())));
             }
         }
         parts.extend(self.child(json, "not").map(|id| plain(Shape::Not(id))));
-        parts.extend(json.get("const").map(|value| plain(Shape::Const(value.clone()))));
+        parts.extend(
+            json.get("const")
+                .map(|value| plain(Shape::Const(value.clone()))),
+        );
         parts.extend(self.types(json)?);
         let conditional = ["if", "then", "else"].map(|keyword| self.child(json, keyword));
         parts.extend((conditional != [None; 3]).then(|| plain(Shape::Conditional(conditional))));
@@ -138,14 +182,23 @@ impl<'a> Loader<'a> {
             Some(Value::String(name)) => BTreeSet::from([name.clone()]),
             Some(several) => names(several).ok_or("\"type\" must be a name or a list of names")?,
         };
-        let mut parts = declared.iter().map(|name| self.typed(json, name)).collect::<Result<Vec<_>, _>>()?;
+        let mut parts = declared
+            .iter()
+            .map(|name| self.typed(json, name))
+            .collect::<Result<Vec<_>, _>>()?;
         if json["type"].is_array() {
             parts = vec![self.combined(Combinator::Any, parts)];
         }
         for (name, numeric, others) in KEYWORDS {
-            let is_implied = numeric.iter().chain(others).any(|keyword| self.has(json, keyword));
+            let is_implied = numeric
+                .iter()
+                .chain(others)
+                .any(|keyword| self.has(json, keyword));
             if is_implied && declared.iter().all(|declared| family(declared) != name) {
-                parts.push(Node { is_typed: false, ..self.typed(json, name)? });
+                parts.push(Node {
+                    is_typed: false,
+                    ..self.typed(json, name)?
+                });
             }
         }
         Ok(parts)
@@ -154,7 +207,9 @@ impl<'a> Loader<'a> {
     /// Whether a keyword stands in a schema and says something in its draft.
     fn has(&self, json: &Value, keyword: &str) -> bool {
         match (keyword, json.get(keyword)) {
-            ("unevaluatedProperties" | "unevaluatedItems", found) => self.is_modern && found.is_some(),
+            ("unevaluatedProperties" | "unevaluatedItems", found) => {
+                self.is_modern && found.is_some()
+            }
             ("properties", Some(Value::Object(none))) if none.is_empty() => !self.is_modern,
             (_, found) => found.is_some(),
         }
@@ -165,15 +220,25 @@ impl<'a> Loader<'a> {
             "null" => Shape::Null,
             "boolean" => Shape::Boolean,
             "string" => {
-                let text =
-                    json.get("pattern").map(|text| text.as_str().ok_or("\"pattern\" must be a string"));
+                let text = json
+                    .get("pattern")
+                    .map(|text| text.as_str().ok_or("\"pattern\" must be a string"));
                 Shape::Text(text.transpose()?.map(pattern).transpose()?)
             }
             "number" | "integer" => {
-                let flags = [("maximum", "exclusiveMaximum"), ("minimum", "exclusiveMinimum")].into_iter();
-                let exclusive =
-                    flags.filter(|(_, flag)| json[flag] == true).map(|(bound, _)| bound).collect();
-                Shape::Number { is_integer: name == "integer", exclusive }
+                let flags = [
+                    ("maximum", "exclusiveMaximum"),
+                    ("minimum", "exclusiveMinimum"),
+                ]
+                .into_iter();
+                let exclusive = flags
+                    .filter(|(_, flag)| json[flag] == true)
+                    .map(|(bound, _)| bound)
+                    .collect();
+                Shape::Number {
+                    is_integer: name == "integer",
+                    exclusive,
+                }
             }
             "object" => Shape::Object(Box::new(self.object(json)?)),
             "array" => Shape::Array(self.array(json)),
@@ -183,13 +248,19 @@ impl<'a> Loader<'a> {
         if self.is_modern && name == "array" && json.get("contains").is_some() {
             bounds.entry("minContains").or_insert(1.0);
         }
-        Ok(Node { is_typed: true, bounds, ..plain(shape) })
+        Ok(Node {
+            is_typed: true,
+            bounds,
+            ..plain(shape)
+        })
     }
 
     fn object(&mut self, json: &'a Value) -> Result<Object, String> {
         let required = json.get("required").map_or(Some(BTreeSet::new()), names);
         let mut object = Object {
-            properties: members(json, "properties")?.map(|(name, of)| (name.clone(), self.id(of))).collect(),
+            properties: members(json, "properties")?
+                .map(|(name, of)| (name.clone(), self.id(of)))
+                .collect(),
             patterns: Vec::new(),
             others: self.others(json, "additionalProperties"),
             unevaluated: self.unevaluated(json, "unevaluatedProperties"),
@@ -201,14 +272,19 @@ impl<'a> Loader<'a> {
         for (text, of) in members(json, "patternProperties")? {
             object.patterns.push((pattern(text)?, self.id(of)));
         }
-        let keywords: &[&str] =
-            if self.is_modern { &["dependentRequired", "dependentSchemas"] } else { &["dependencies"] };
+        let keywords: &[&str] = if self.is_modern {
+            &["dependentRequired", "dependentSchemas"]
+        } else {
+            &["dependencies"]
+        };
         for keyword in keywords {
             for (name, dependency) in members(json, keyword)? {
                 if let Some(names) = names(dependency) {
                     object.dependent_names.insert(name.clone(), names);
                 } else {
-                    object.dependent_schemas.insert(name.clone(), self.id(dependency));
+                    object
+                        .dependent_schemas
+                        .insert(name.clone(), self.id(dependency));
                 }
             }
         }
@@ -217,11 +293,23 @@ impl<'a> Loader<'a> {
 
     fn array(&mut self, json: &'a Value) -> Array {
         let has_prefix = self.is_modern && json["prefixItems"].is_array();
-        let (tuple, others) =
-            if has_prefix { ("prefixItems", "items") } else { ("items", "additionalItems") };
+        let (tuple, others) = if has_prefix {
+            ("prefixItems", "items")
+        } else {
+            ("items", "additionalItems")
+        };
         Array {
-            items: if json[tuple].is_array() { None } else { self.child(json, "items") },
-            tuple: json[tuple].as_array().into_iter().flatten().map(|item| self.id(item)).collect(),
+            items: if json[tuple].is_array() {
+                None
+            } else {
+                self.child(json, "items")
+            },
+            tuple: json[tuple]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|item| self.id(item))
+                .collect(),
             others: self.others(json, others),
             unevaluated: self.unevaluated(json, "unevaluatedItems"),
             contains: self.child(json, "contains"),
@@ -243,7 +331,10 @@ impl<'a> Loader<'a> {
 }
 
 fn plain(shape: Shape) -> Node {
-    Node { shape, ..Node::default() }
+    Node {
+        shape,
+        ..Node::default()
+    }
 }
 
 fn family(name: &str) -> &str {
@@ -252,11 +343,21 @@ fn family(name: &str) -> &str {
 
 fn bounds(json: &Value, family: &str) -> Result<BTreeMap<&'static str, f64>, String> {
     let mut bounds = BTreeMap::new();
-    for keyword in KEYWORDS.iter().filter(|(name, ..)| *name == family).flat_map(|(_, numeric, _)| *numeric) {
-        if let Some(bound) =
-            json.get(keyword).filter(|bound| !(bound.is_boolean() && keyword.starts_with("exclusive")))
+    for keyword in KEYWORDS
+        .iter()
+        .filter(|(name, ..)| *name == family)
+        .flat_map(|(_, numeric, _)| *numeric)
+    {
+        if let Some(bound) = json
+            .get(keyword)
+            .filter(|bound| !(bound.is_boolean() && keyword.starts_with("exclusive")))
         {
-            bounds.insert(*keyword, bound.as_f64().ok_or_else(|| format!("\"{keyword}\" must be a number"))?);
+            bounds.insert(
+                *keyword,
+                bound
+                    .as_f64()
+                    .ok_or_else(|| format!("\"{keyword}\" must be a number"))?,
+            );
         }
     }
     Ok(bounds)
@@ -264,17 +365,28 @@ fn bounds(json: &Value, family: &str) -> Result<BTreeMap<&'static str, f64>, Str
 
 /// Dialects of regular expressions differ, so only faults that are faults in all of them are refused.
 fn pattern(text: &str) -> Result<Pattern, String> {
-    match regex_syntax::ast::parse::Parser::new().parse(text).as_ref().map_err(|error| error.kind()) {
-        Err(fault @ (ErrorKind::GroupUnclosed | ErrorKind::GroupUnopened | ErrorKind::ClassUnclosed)) => {
-            Err(format!("the pattern {text} is wrong: {fault}"))
-        }
-        _ => Ok(Pattern { text: text.to_owned(), compiled: OnceLock::new() }),
+    match regex_syntax::ast::parse::Parser::new()
+        .parse(text)
+        .as_ref()
+        .map_err(|error| error.kind())
+    {
+        Err(
+            fault
+            @ (ErrorKind::GroupUnclosed | ErrorKind::GroupUnopened | ErrorKind::ClassUnclosed),
+        ) => Err(format!("the pattern {text} is wrong: {fault}")),
+        _ => Ok(Pattern {
+            text: text.to_owned(),
+            compiled: OnceLock::new(),
+        }),
     }
 }
 
 fn list<'a>(json: &'a Value, keyword: &str) -> Result<Option<&'a Vec<Value>>, String> {
     json.get(keyword)
-        .map(|list| list.as_array().ok_or_else(|| format!("\"{keyword}\" must be a list")))
+        .map(|list| {
+            list.as_array()
+                .ok_or_else(|| format!("\"{keyword}\" must be a list"))
+        })
         .transpose()
 }
 
@@ -282,11 +394,16 @@ fn members<'a>(
     json: &'a Value,
     keyword: &str,
 ) -> Result<impl Iterator<Item = (&'a String, &'a Value)>, String> {
-    let members =
-        json.get(keyword).map(|it| it.as_object().ok_or_else(|| format!("\"{keyword}\" must be an object")));
+    let members = json.get(keyword).map(|it| {
+        it.as_object()
+            .ok_or_else(|| format!("\"{keyword}\" must be an object"))
+    });
     Ok(members.transpose()?.into_iter().flatten())
 }
 
 fn names(json: &Value) -> Option<BTreeSet<String>> {
-    json.as_array()?.iter().map(|name| name.as_str().map(str::to_owned)).collect()
+    json.as_array()?
+        .iter()
+        .map(|name| name.as_str().map(str::to_owned))
+        .collect()
 }

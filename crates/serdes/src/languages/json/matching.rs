@@ -8,19 +8,31 @@ use std::collections::HashSet;
 use klamm_config::pattern::MatchError;
 use serde_json::{Map, Value};
 
-use super::{Array, Combinator, Graph, Id, JsonSchema, Node, Object, Others, ROOT, Shape, is_multiple};
+use super::{
+    Array, Combinator, Graph, Id, JsonSchema, Node, Object, Others, ROOT, Shape, is_multiple,
+};
 use crate::limits::Budget;
 
 impl JsonSchema {
     /// Fails with the reason if the value does not match.
     pub fn check(&self, value: &Value) -> Result<(), String> {
-        let mut matcher = Matcher { graph: self.graph.as_ref()?, budget: Budget::default(), given_up: None };
+        let mut matcher = Matcher {
+            graph: self.graph.as_ref()?,
+            budget: Budget::default(),
+            given_up: None,
+        };
         let result = matcher.any(ROOT, value);
         if let Some(error) = matcher.given_up {
             return Err(error.to_string());
         }
-        ensure(!matcher.budget.is_spent(), "the value is too large or nested too deeply").and(result)?;
-        self.annotations.as_ref().map_or(Ok(()), |annotations| annotations.check(&self.document, value))
+        ensure(
+            !matcher.budget.is_spent(),
+            "the value is too large or nested too deeply",
+        )
+        .and(result)?;
+        self.annotations.as_ref().map_or(Ok(()), |annotations| {
+            annotations.check(&self.document, value)
+        })
     }
 }
 
@@ -56,32 +68,53 @@ impl Matcher<'_> {
             (Shape::Null, _) => ensure(value.is_null(), "expected null"),
             (Shape::Boolean, _) => ensure(value.is_boolean(), "expected a boolean"),
             (Shape::Const(only), _) => ensure(is_same(only, value), "it is not the value of const"),
-            (Shape::Enum(all), _) => {
-                ensure(all.iter().any(|one| is_same(one, value)), "it is not a value of enum")
-            }
-            (Shape::Not(id), _) => ensure(self.any(*id, value).is_err(), "it matches the schema of not"),
+            (Shape::Enum(all), _) => ensure(
+                all.iter().any(|one| is_same(one, value)),
+                "it is not a value of enum",
+            ),
+            (Shape::Not(id), _) => ensure(
+                self.any(*id, value).is_err(),
+                "it matches the schema of not",
+            ),
             (Shape::Combined(Combinator::All, parts), _) => {
                 parts.iter().try_for_each(|id| self.any(*id, value))
             }
             (Shape::Combined(by, parts), _) => {
-                match parts.iter().filter(|id| self.any(**id, value).is_ok()).count() {
+                match parts
+                    .iter()
+                    .filter(|id| self.any(**id, value).is_ok())
+                    .count()
+                {
                     0 => Err("it matches none of the alternatives".to_owned()),
-                    count => {
-                        ensure(count == 1 || *by == Combinator::Any, "it matches several schemas of oneOf")
-                    }
+                    count => ensure(
+                        count == 1 || *by == Combinator::Any,
+                        "it matches several schemas of oneOf",
+                    ),
                 }
             }
             (Shape::Conditional([Some(condition), then, otherwise]), _) => {
-                let chosen = if self.any(*condition, value).is_ok() { then } else { otherwise };
+                let chosen = if self.any(*condition, value).is_ok() {
+                    then
+                } else {
+                    otherwise
+                };
                 self.optional(*chosen, value)
             }
             (Shape::Text(pattern), Value::String(text)) => {
-                let matches = pattern.as_ref().map_or(Ok(None), |pattern| pattern.matches(text));
+                let matches = pattern
+                    .as_ref()
+                    .map_or(Ok(None), |pattern| pattern.matches(text));
                 let matches = matches.map_err(|error| self.give_up(error))?;
                 ensure(matches != Some(false), "it does not match the pattern")?;
                 within_bounds(node, text.chars().count() as f64, &[])
             }
-            (Shape::Number { is_integer, exclusive }, Value::Number(number)) => {
+            (
+                Shape::Number {
+                    is_integer,
+                    exclusive,
+                },
+                Value::Number(number),
+            ) => {
                 let number = number.as_f64().unwrap_or_default();
                 ensure(!is_integer || number.fract() == 0.0, "expected an integer")?;
                 within_bounds(node, number, exclusive)
@@ -98,15 +131,29 @@ impl Matcher<'_> {
         }
     }
 
-    fn object(&mut self, object: &Object, members: &Map<String, Value>, whole: &Value) -> Result<(), String> {
-        let dependent = members.keys().filter_map(|name| object.dependent_names.get(name)).flatten();
-        if let Some(name) = object.required.iter().chain(dependent).find(|name| !members.contains_key(*name))
+    fn object(
+        &mut self,
+        object: &Object,
+        members: &Map<String, Value>,
+        whole: &Value,
+    ) -> Result<(), String> {
+        let dependent = members
+            .keys()
+            .filter_map(|name| object.dependent_names.get(name))
+            .flatten();
+        if let Some(name) = object
+            .required
+            .iter()
+            .chain(dependent)
+            .find(|name| !members.contains_key(*name))
         {
             return Err(format!("the property {name} is missing"));
         }
         for (name, member) in members {
             self.optional(object.dependent_schemas.get(name).copied(), whole)?;
-            let mut listed = object.patterns_of(name).map_err(|error| self.give_up(error))?;
+            let mut listed = object
+                .patterns_of(name)
+                .map_err(|error| self.give_up(error))?;
             listed.extend(object.properties.get(name));
             let named = self.optional(object.names, &name.as_str().into());
             named
@@ -118,16 +165,27 @@ impl Matcher<'_> {
 
     fn array(&mut self, node: &Node, array: &Array, items: &[Value]) -> Result<(), String> {
         within_bounds(node, items.len() as f64, &[])?;
-        let others = if array.tuple.is_empty() { Others::Open } else { array.others };
+        let others = if array.tuple.is_empty() {
+            Others::Open
+        } else {
+            array.others
+        };
         for (index, item) in items.iter().enumerate() {
             let listed = array.tuple.get(index).copied().or(array.items);
-            self.member(listed.as_slice(), others, item).map_err(|error| format!("item {index}: {error}"))?;
+            self.member(listed.as_slice(), others, item)
+                .map_err(|error| format!("item {index}: {error}"))?;
         }
         if let Some(id) = array.contains {
-            let count = items.iter().filter(|item| self.any(id, item).is_ok()).count() as f64;
+            let count = items
+                .iter()
+                .filter(|item| self.any(id, item).is_ok())
+                .count() as f64;
             let bound = |keyword, default| node.bounds.get(keyword).copied().unwrap_or(default);
             let allowed = bound("minContains", 1.0)..=bound("maxContains", f64::MAX);
-            ensure(allowed.contains(&count), "too few or too many items match contains")?;
+            ensure(
+                allowed.contains(&count),
+                "too few or too many items match contains",
+            )?;
         }
         ensure(
             !array.is_unique || HashSet::<_>::from_iter(items).len() == items.len(),
@@ -165,18 +223,28 @@ fn within_bounds(node: &Node, measure: f64, exclusive: &[&str]) -> Result<(), St
 fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Array(one), Value::Array(other)) => {
-            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_same(one, other))
+            one.len() == other.len()
+                && one
+                    .iter()
+                    .zip(other)
+                    .all(|(one, other)| is_same(one, other))
         }
         (Value::Object(one), Value::Object(other)) => {
             one.len() == other.len()
-                && one.iter().all(|(name, it)| other.get(name).is_some_and(|other| is_same(it, other)))
+                && one
+                    .iter()
+                    .all(|(name, it)| other.get(name).is_some_and(|other| is_same(it, other)))
         }
         _ => one == other || ((one.is_f64() || other.is_f64()) && one.as_f64() == other.as_f64()),
     }
 }
 
 fn ensure(holds: bool, otherwise: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
+    if holds {
+        Ok(())
+    } else {
+        Err(otherwise.to_owned())
+    }
 }
 
 #[cfg(test)]
@@ -188,12 +256,18 @@ mod tests {
     #[test]
     fn patterns_are_in_the_dialect_of_java() {
         let check = |schema: Value, text: &str| {
-            JsonSchema::parse(&schema.to_string(), &[]).unwrap().check(&text.into())
+            JsonSchema::parse(&schema.to_string(), &[])
+                .unwrap()
+                .check(&text.into())
         };
         let name = json!({ "pattern": r"^(?!admin)[\w-.]+$" });
         assert_eq!(check(name.clone(), "a-b.c"), Ok(()));
         assert!(check(name.clone(), "admin").is_err() && check(name, "é").is_err());
         let negated = json!({ "not": { "pattern": r"(a|aa)+\1(?=c)b" } });
-        assert!(check(negated, &"a".repeat(60)).unwrap_err().contains("was given up"));
+        assert!(
+            check(negated, &"a".repeat(60))
+                .unwrap_err()
+                .contains("was given up")
+        );
     }
 }

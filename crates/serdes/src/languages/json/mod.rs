@@ -124,7 +124,12 @@ impl JsonSchema {
         let graph = load::graph(&document, imports);
         let annotations =
             Annotations::of(text, imports).filter(|_| graph.as_ref().is_ok_and(|it| it.is_modern));
-        Ok(Self { source: text.to_owned(), graph, annotations, document })
+        Ok(Self {
+            source: text.to_owned(),
+            graph,
+            annotations,
+            document,
+        })
     }
 
     pub(crate) fn validate(&self) -> Result<(), String> {
@@ -146,15 +151,25 @@ impl JsonSchema {
     }
 
     pub(crate) fn top_level_fields(&self) -> Vec<&str> {
-        self.document["properties"].as_object().into_iter().flatten().map(|(name, _)| name.as_str()).collect()
+        self.document["properties"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 }
 
 impl Pattern {
     /// `None` for a pattern that cannot be compiled. Confluent reads patterns in Java's dialect.
     fn matches(&self, text: &str) -> Result<Option<bool>, MatchError> {
-        let compiled = self.compiled.get_or_init(|| pattern::Pattern::new(&self.text).ok());
-        compiled.as_ref().map(|pattern| pattern.is_found_in(text)).transpose()
+        let compiled = self
+            .compiled
+            .get_or_init(|| pattern::Pattern::new(&self.text).ok());
+        compiled
+            .as_ref()
+            .map(|pattern| pattern.is_found_in(text))
+            .transpose()
     }
 }
 

@@ -16,8 +16,17 @@ pub(crate) fn compare(
     budget: &mut Budget,
 ) -> Vec<String> {
     let names = [&Names::of(reader), &Names::of(writer)];
-    let mut comparison = Comparison { names, check, budget, faults: Vec::new(), assumed: HashSet::new() };
-    let place = Place { path: "#".to_owned(), scopes: [reader.file.scope(), writer.file.scope()] };
+    let mut comparison = Comparison {
+        names,
+        check,
+        budget,
+        faults: Vec::new(),
+        assumed: HashSet::new(),
+    };
+    let place = Place {
+        path: "#".to_owned(),
+        scopes: [reader.file.scope(), writer.file.scope()],
+    };
     if reader.file.top.name != writer.file.top.name {
         comparison.fault(Fault::Package, &place.at(""));
     }
@@ -42,7 +51,10 @@ struct Place {
 
 impl Place {
     fn at(&self, step: &str) -> Self {
-        Self { path: format!("{}/{step}", self.path), scopes: self.scopes.clone() }
+        Self {
+            path: format!("{}/{step}", self.path),
+            scopes: self.scopes.clone(),
+        }
     }
 }
 
@@ -68,14 +80,32 @@ impl<'a> Comparison<'a> {
             let place = &place.at(&number.to_string());
             match (read.get(number), written.get(number)) {
                 (Some(read), Some(written)) => self.field([read, written], place),
-                (Some(Field { label: Some("required"), .. }), _) => self.fault(Fault::RequiredAdded, place),
-                (_, Some(Field { label: Some("required"), .. })) => self.fault(Fault::RequiredRemoved, place),
+                (
+                    Some(Field {
+                        label: Some("required"),
+                        ..
+                    }),
+                    _,
+                ) => self.fault(Fault::RequiredAdded, place),
+                (
+                    _,
+                    Some(Field {
+                        label: Some("required"),
+                        ..
+                    }),
+                ) => self.fault(Fault::RequiredRemoved, place),
                 _ => {}
             }
         }
         for (read, written) in paired(&reader.messages, &writer.messages) {
-            let scopes = place.scopes.each_ref().map(|scope| format!("{scope}.{}", written.name));
-            let place = &Place { scopes, ..place.at(&written.name) };
+            let scopes = place
+                .scopes
+                .each_ref()
+                .map(|scope| format!("{scope}.{}", written.name));
+            let place = &Place {
+                scopes,
+                ..place.at(&written.name)
+            };
             match read {
                 Some(read) => self.message(read, written, place),
                 None if written.map_entry().is_none() => self.fault(Fault::MessageRemoved, place),
@@ -95,15 +125,25 @@ impl<'a> Comparison<'a> {
     ) {
         let in_oneofs: BTreeMap<_, _> = writer.oneofs.iter().flat_map(by_number).collect();
         for oneof in &reader.oneofs {
-            let has_old_fields = oneof.fields.iter().any(|field| in_oneofs.contains_key(&field.number));
-            match oneof.fields.iter().filter_map(|field| plain.remove(&field.number)).count() {
+            let has_old_fields = oneof
+                .fields
+                .iter()
+                .any(|field| in_oneofs.contains_key(&field.number));
+            match oneof
+                .fields
+                .iter()
+                .filter_map(|field| plain.remove(&field.number))
+                .count()
+            {
                 1 if has_old_fields => self.fault(Fault::MovedToExisting, &place.at(&oneof.name)),
                 2.. => self.fault(Fault::SeveralMoved, &place.at(&oneof.name)),
                 _ => {}
             }
         }
         for (read, oneof) in paired(&reader.oneofs, &writer.oneofs) {
-            let Some(read) = read.map(by_number) else { continue };
+            let Some(read) = read.map(by_number) else {
+                continue;
+            };
             for (number, written) in by_number(oneof) {
                 let place = &place.at(&format!("{}/{number}", oneof.name));
                 match read.get(&number) {
@@ -115,8 +155,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn field(&mut self, fields: [&'a Field; 2], place: &Place) {
-        let is_relabeled =
-            matches!(fields.map(|field| field.label), [Some(read), Some(written)] if read != written);
+        let is_relabeled = matches!(fields.map(|field| field.label), [Some(read), Some(written)] if read != written);
         let kinds = [0, 1].map(|side| match &fields[side].key {
             Some(key) => Kind::Map(key, &fields[side].of),
             None => self.kind(side, &fields[side].of, place),
@@ -124,7 +163,11 @@ impl<'a> Comparison<'a> {
         match kinds {
             [Kind::Map(read_key, read), Kind::Map(written_key, written)] => {
                 for (read, written) in [(read_key, written_key), (read, written)] {
-                    self.types([self.kind(0, read, place), self.kind(1, written, place)], false, place);
+                    self.types(
+                        [self.kind(0, read, place), self.kind(1, written, place)],
+                        false,
+                        place,
+                    );
                 }
             }
             kinds => self.types(kinds, is_relabeled, place),
@@ -132,26 +175,35 @@ impl<'a> Comparison<'a> {
     }
 
     fn kind(&self, side: usize, name: &'a str, place: &Place) -> Kind<'a> {
-        match (scalar_group(name), self.names[side].find(&place.scopes[side], name)) {
+        match (
+            scalar_group(name),
+            self.names[side].find(&place.scopes[side], name),
+        ) {
             (Some(group), _) => Kind::Scalar(group),
             (_, None) => Kind::Message(name, None),
             (_, Some((_, found))) if found.is_enum => Kind::Scalar(0),
             (_, Some((full, found))) => found
                 .block
                 .map_entry()
-                .map_or(Kind::Message(full, Some(found)), |(key, value)| Kind::Map(key, value)),
+                .map_or(Kind::Message(full, Some(found)), |(key, value)| {
+                    Kind::Map(key, value)
+                }),
         }
     }
 
     fn types(&mut self, kinds: [Kind<'a>; 2], is_relabeled: bool, place: &Place) {
         let fault = match kinds {
-            [Kind::Scalar(read), Kind::Scalar(written)] if read != written => Some(Fault::ScalarKind),
+            [Kind::Scalar(read), Kind::Scalar(written)] if read != written => {
+                Some(Fault::ScalarKind)
+            }
             [Kind::Scalar(group), Kind::Scalar(_)] => {
                 (is_relabeled && Some(group) != scalar_group("string")).then_some(Fault::Label)
             }
-            [Kind::Message(read, Some(reader)), Kind::Message(written, Some(writer))] => {
-                (!self.is_same_message([read, written], reader, writer, place)).then_some(Fault::NamedType)
-            }
+            [
+                Kind::Message(read, Some(reader)),
+                Kind::Message(written, Some(writer)),
+            ] => (!self.is_same_message([read, written], reader, writer, place))
+                .then_some(Fault::NamedType),
             [Kind::Message(read, _), Kind::Message(written, _)] => {
                 (read != written).then_some(Fault::NamedType)
             }
@@ -176,7 +228,10 @@ impl<'a> Comparison<'a> {
             self.message(
                 reader.block,
                 writer.block,
-                &Place { path: place.path.clone(), scopes: names.map(str::to_owned) },
+                &Place {
+                    path: place.path.clone(),
+                    scopes: names.map(str::to_owned),
+                },
             );
         }
         if self.faults.len() > faults {
@@ -187,15 +242,22 @@ impl<'a> Comparison<'a> {
 }
 
 fn by_number(block: &Block) -> BTreeMap<i32, &Field> {
-    block.fields.iter().map(|field| (field.number, field)).collect()
+    block
+        .fields
+        .iter()
+        .map(|field| (field.number, field))
+        .collect()
 }
 
 /// Returns each of the writer's blocks with the reader's of the same name.
 fn paired<'a>(reader: &'a [Block], writer: &'a [Block]) -> Vec<(Option<&'a Block>, &'a Block)> {
-    let [read, written] =
-        [reader, writer].map(|blocks| BTreeMap::from_iter(blocks.iter().map(|it| (it.name.as_str(), it))));
+    let [read, written] = [reader, writer]
+        .map(|blocks| BTreeMap::from_iter(blocks.iter().map(|it| (it.name.as_str(), it))));
     let names = hash_order(writer.iter().map(|block| &block.name));
-    names.into_iter().map(|name| (read.get(name).copied(), written[name])).collect()
+    names
+        .into_iter()
+        .map(|name| (read.get(name).copied(), written[name]))
+        .collect()
 }
 
 enum Fault {
@@ -219,10 +281,15 @@ impl Fault {
         let (name, description) = match self {
             Self::Package => (
                 "PACKAGE_CHANGED",
-                format!("The package at '{path}' in the {reader} schema does not match the package in"),
+                format!(
+                    "The package at '{path}' in the {reader} schema does not match the package in"
+                ),
             ),
             Self::MessageRemoved => ("MESSAGE_REMOVED", lacks("MESSAGE type at path")),
-            Self::Kind => ("FIELD_KIND_CHANGED", format!("The type of a field {at} does not match")),
+            Self::Kind => (
+                "FIELD_KIND_CHANGED",
+                format!("The type of a field {at} does not match"),
+            ),
             Self::ScalarKind => (
                 "FIELD_SCALAR_KIND_CHANGED",
                 format!("The kind of a SCALAR field {at} does not match its kind in"),
@@ -235,7 +302,10 @@ impl Fault {
                 "FIELD_NUMERIC_LABEL_CHANGED",
                 format!("The label for a NUMERIC field {at} does not match its label in"),
             ),
-            Self::RequiredAdded => ("REQUIRED_FIELD_ADDED", format!("A required field  {at} is missing in")),
+            Self::RequiredAdded => (
+                "REQUIRED_FIELD_ADDED",
+                format!("A required field  {at} is missing in"),
+            ),
             Self::RequiredRemoved => ("REQUIRED_FIELD_REMOVED", lacks("required field at path:")),
             Self::OneofFieldRemoved => ("ONEOF_FIELD_REMOVED", lacks("oneof field at path")),
             Self::SeveralMoved => (

@@ -28,19 +28,28 @@ pub fn decode_message(
     bytes: &[u8],
     bytes_max: usize,
 ) -> Result<DynamicMessage, String> {
-    let mut walk = Walk { allowance: Allowance::new(bytes_max), has_any: false, has_merge: false };
+    let mut walk = Walk {
+        allowance: Allowance::new(bytes_max),
+        has_any: false,
+        has_merge: false,
+    };
     let walked = walk.message(Some(&of), &mut &*bytes, 0);
     walk.allowance.check()?;
     walked.ok_or("it is no Protobuf message, or is nested too deeply")?;
     // One part could name the type of an `Any` and another hold its message, which the walk would miss.
     if walk.has_any && walk.has_merge {
-        return Err("it has an Any and a message in several parts, so its size cannot be told".to_owned());
+        return Err(
+            "it has an Any and a message in several parts, so its size cannot be told".to_owned(),
+        );
     }
     regrouped_message(of, bytes)
 }
 
 /// Decodes a message that was walked already.
-pub(super) fn regrouped_message(of: MessageDescriptor, bytes: &[u8]) -> Result<DynamicMessage, String> {
+pub(super) fn regrouped_message(
+    of: MessageDescriptor,
+    bytes: &[u8],
+) -> Result<DynamicMessage, String> {
     DynamicMessage::decode(of.clone(), bytes).or_else(|error| {
         let rewritten = without_stray_groups(&of, bytes).filter(|rewritten| rewritten != bytes);
         rewritten
@@ -58,10 +67,19 @@ struct Walk {
 
 impl Walk {
     /// Walks to the end of the bytes or of the group. A group that the schema lacks has no descriptor.
-    fn message(&mut self, of: Option<&MessageDescriptor>, rest: &mut &[u8], depth: usize) -> Option<()> {
+    fn message(
+        &mut self,
+        of: Option<&MessageDescriptor>,
+        rest: &mut &[u8],
+        depth: usize,
+    ) -> Option<()> {
         (depth <= NESTING_MAX).then_some(())?;
         self.allowance.spend(MESSAGE_BYTES)?;
-        for field in of.iter().flat_map(|of| of.fields()).filter(|field| !field.supports_presence()) {
+        for field in of
+            .iter()
+            .flat_map(|of| of.fields())
+            .filter(|field| !field.supports_presence())
+        {
             self.allowance.spend(VALUE_BYTES + field.name().len())?;
             if let Kind::Enum(symbols) = field.kind() {
                 self.allowance.spend(symbols.default_value().name().len())?;
@@ -76,13 +94,16 @@ impl Walk {
             if wire_type == GROUP_END {
                 break;
             }
-            let (kind, name_bytes, is_repeated) =
-                of.and_then(|of| field(of, number)).unwrap_or((None, 0, true));
+            let (kind, name_bytes, is_repeated) = of
+                .and_then(|of| field(of, number))
+                .unwrap_or((None, 0, true));
             self.allowance.spend(VALUE_BYTES + name_bytes)?;
             let is_single_message = !is_repeated && matches!(kind, Some(Kind::Message(_)));
             self.has_merge |= is_single_message && !singles.insert(number);
             match wire_type {
-                GROUP_START => self.message(kind.as_ref().and_then(Kind::as_message), rest, depth + 1)?,
+                GROUP_START => {
+                    self.message(kind.as_ref().and_then(Kind::as_message), rest, depth + 1)?
+                }
                 DELIMITED => {
                     let length = usize::try_from(decode_varint(rest).ok()?).ok()?;
                     let content = rest.split_off(..length)?;
@@ -121,8 +142,11 @@ impl Walk {
         match wire_type {
             VARINT => {
                 let number = decode_varint(rest).ok()? as i32;
-                let symbol = kind.and_then(Kind::as_enum).and_then(|symbols| symbols.get_value(number));
-                self.allowance.spend(symbol.map_or(0, |symbol| symbol.name().len()))
+                let symbol = kind
+                    .and_then(Kind::as_enum)
+                    .and_then(|symbols| symbols.get_value(number));
+                self.allowance
+                    .spend(symbol.map_or(0, |symbol| symbol.name().len()))
             }
             FIXED_64 => rest.split_off(..8).map(drop),
             FIXED_32 => rest.split_off(..4).map(drop),
@@ -133,13 +157,21 @@ impl Walk {
 
 /// Returns the type of a field or an extension, the length of its name, and whether it is repeated.
 fn field(of: &MessageDescriptor, number: u32) -> Option<(Option<Kind>, usize, bool)> {
-    let declared =
-        of.get_field(number).map(|it| (Some(it.kind()), it.name().len(), it.is_list() || it.is_map()));
-    declared
-        .or_else(|| of.get_extension(number).map(|it| (Some(it.kind()), it.full_name().len(), it.is_list())))
+    let declared = of.get_field(number).map(|it| {
+        (
+            Some(it.kind()),
+            it.name().len(),
+            it.is_list() || it.is_map(),
+        )
+    });
+    declared.or_else(|| {
+        of.get_extension(number)
+            .map(|it| (Some(it.kind()), it.full_name().len(), it.is_list()))
+    })
 }
 
 /// Returns the type of the message inside an `Any`, which is decoded when its JSON is written.
 pub(super) fn packed_type(of: &MessageDescriptor, url: &[u8]) -> Option<MessageDescriptor> {
-    of.parent_pool().get_message_by_name(str::from_utf8(url).ok()?.rsplit('/').next()?)
+    of.parent_pool()
+        .get_message_by_name(str::from_utf8(url).ok()?.rsplit('/').next()?)
 }

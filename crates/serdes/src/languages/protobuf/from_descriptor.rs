@@ -18,29 +18,53 @@ const FIRST_OPTIONS: [&str; 8] = [
     "packed",
     "jstype",
 ];
-const ENUM_OPTIONS: [&str; 7] =
-    ["optimize_for", "ctype", "jstype", "idempotency_level", "retention", "targets", "verification"];
+const ENUM_OPTIONS: [&str; 7] = [
+    "optimize_for",
+    "ctype",
+    "jstype",
+    "idempotency_level",
+    "retention",
+    "targets",
+    "verification",
+];
 /// Options whose members are enums, except for two texts.
 const FEATURE_OPTIONS: [&str; 3] = ["features", "edition_defaults", "feature_support"];
 
 pub(super) fn decode(base64: &str) -> Option<File> {
     let bytes = BASE64_STANDARD.decode(base64.trim()).ok()?;
     file(
-        &super::decode_message(well_known::file_descriptor_type(), &bytes, crate::limits::PARSED_BYTES_MAX)
-            .ok()?,
+        &super::decode_message(
+            well_known::file_descriptor_type(),
+            &bytes,
+            crate::limits::PARSED_BYTES_MAX,
+        )
+        .ok()?,
     )
 }
 
 pub(super) fn file(descriptor: &DynamicMessage) -> Option<File> {
     let form = SerializeOptions::new().use_proto_field_name(true);
-    let json = &descriptor.serialize_with_options(serde_json::value::Serializer, &form).ok()?;
+    let json = &descriptor
+        .serialize_with_options(serde_json::value::Serializer, &form)
+        .ok()?;
     // As in Confluent's registry, a file of an edition is kept without a syntax, which means proto2.
     let syntax = Some(text(&json["syntax"])).filter(|syntax| syntax.starts_with("proto"));
-    let mut file = File { syntax, ..File::default() };
-    file.top = Block { name: text(&json["package"]), ..block(json, file.is_proto3()) };
+    let mut file = File {
+        syntax,
+        ..File::default()
+    };
+    file.top = Block {
+        name: text(&json["package"]),
+        ..block(json, file.is_proto3())
+    };
     for (index, name) in each(json, "dependency").enumerate() {
         let is_public = each(json, "public_dependency").any(|public| public == index);
-        if is_public { &mut file.public_imports } else { &mut file.imports }.push(text(name));
+        if is_public {
+            &mut file.public_imports
+        } else {
+            &mut file.imports
+        }
+        .push(text(name));
     }
     Some(file)
 }
@@ -50,20 +74,27 @@ fn block(json: &Value, is_proto3: bool) -> Block {
     // The ranges of an enum include their end, those of a message do not.
     let past_end = i32::from(json.get("value").is_none());
     let numbers = |name| each(json, name).map(|range| ranges(range, past_end));
-    let names = each(json, "reserved_name")
-        .map(|name| Ranges { ranges: vec![Range::Name(text(name))], options: Vec::new() });
+    let names = each(json, "reserved_name").map(|name| Ranges {
+        ranges: vec![Range::Name(text(name))],
+        options: Vec::new(),
+    });
     let mut block = Block {
         reserved: numbers("reserved_range").chain(names).collect(),
         options: options(json),
         oneofs: nested("oneof_decl").collect(),
         extensions: numbers("extension_range").collect(),
-        messages: nested("message_type").chain(nested("nested_type")).collect(),
+        messages: nested("message_type")
+            .chain(nested("nested_type"))
+            .collect(),
         enums: nested("enum_type").collect(),
         services: nested("service").collect(),
         methods: each(json, "method").map(method).collect(),
         ..Block::named(&text(&json["name"]))
     };
-    for given in ["field", "value", "extension"].into_iter().flat_map(|name| each(json, name)) {
+    for given in ["field", "value", "extension"]
+        .into_iter()
+        .flat_map(|name| each(json, name))
+    {
         add_field(&mut block, given, field(given, is_proto3));
     }
     block.oneofs.retain(|oneof| !oneof.fields.is_empty());
@@ -71,13 +102,25 @@ fn block(json: &Value, is_proto3: bool) -> Block {
 }
 
 fn add_field(block: &mut Block, json: &Value, field: Field) {
-    let oneof = json["oneof_index"].as_u64().filter(|_| json["proto3_optional"] != true);
+    let oneof = json["oneof_index"]
+        .as_u64()
+        .filter(|_| json["proto3_optional"] != true);
     if let Some(oneof) = oneof.and_then(|index| block.oneofs.get_mut(index as usize)) {
-        oneof.fields.push(Field { label: None, ..field });
+        oneof.fields.push(Field {
+            label: None,
+            ..field
+        });
     } else if let Some(extended) = json["extendee"].as_str() {
-        match block.extends.iter_mut().find(|extend| extend.name == extended) {
+        match block
+            .extends
+            .iter_mut()
+            .find(|extend| extend.name == extended)
+        {
             Some(extend) => extend.fields.push(field),
-            None => block.extends.push(Block { fields: vec![field], ..Block::named(extended) }),
+            None => block.extends.push(Block {
+                fields: vec![field],
+                ..Block::named(extended)
+            }),
         }
     } else {
         block.fields.push(field);
@@ -85,36 +128,71 @@ fn add_field(block: &mut Block, json: &Value, field: Field) {
 }
 
 fn field(json: &Value, is_proto3: bool) -> Field {
-    let of =
-        json.get("type_name").map_or_else(|| text(&json["type"]).replace("TYPE_", "").to_lowercase(), text);
+    let of = json.get("type_name").map_or_else(
+        || text(&json["type"]).replace("TYPE_", "").to_lowercase(),
+        text,
+    );
     let label = match json["label"].as_str() {
         Some("LABEL_REPEATED") => Some("repeated"),
         _ if of.is_empty() || (is_proto3 && json["proto3_optional"] != true) => None,
         Some("LABEL_REQUIRED") => Some("required"),
         _ => Some("optional"),
     };
-    let default = if of == "string" || of == "bytes" { Constant::Text } else { Constant::Word };
+    let default = if of == "string" || of == "bytes" {
+        Constant::Text
+    } else {
+        Constant::Word
+    };
     let mut options = options(json);
-    options.extend(json.get("default_value").map(|value| Setting::new("default", default(text(value)))));
-    options.extend(json.get("json_name").map(|name| Setting::new("json_name", constant(name))));
-    Field { label, key: None, of, name: text(&json["name"]), number: number(&json["number"]), options }
+    options.extend(
+        json.get("default_value")
+            .map(|value| Setting::new("default", default(text(value)))),
+    );
+    options.extend(
+        json.get("json_name")
+            .map(|name| Setting::new("json_name", constant(name))),
+    );
+    Field {
+        label,
+        key: None,
+        of,
+        name: text(&json["name"]),
+        number: number(&json["number"]),
+        options,
+    }
 }
 
 fn ranges(json: &Value, past_end: i32) -> Ranges {
-    let (first, last) = (number(&json["start"]), number(&json["end"]).saturating_sub(past_end));
-    Ranges { ranges: vec![Range::Numbers(first, (last != first).then_some(last))], options: options(json) }
+    let (first, last) = (
+        number(&json["start"]),
+        number(&json["end"]).saturating_sub(past_end),
+    );
+    Ranges {
+        ranges: vec![Range::Numbers(first, (last != first).then_some(last))],
+        options: options(json),
+    }
 }
 
 fn method(json: &Value) -> Method {
-    let sides = [("client_streaming", "input_type"), ("server_streaming", "output_type")];
+    let sides = [
+        ("client_streaming", "input_type"),
+        ("server_streaming", "output_type"),
+    ];
     let messages = sides.map(|(streams, of)| (json[streams] == true, text(&json[of])));
-    Method { name: text(&json["name"]), messages, options: options(json) }
+    Method {
+        name: text(&json["name"]),
+        messages,
+        options: options(json),
+    }
 }
 
 fn options(json: &Value) -> Vec<Setting> {
     let mut options = Vec::new();
     for (name, given) in json["options"].as_object().into_iter().flatten() {
-        for value in given.as_array().map_or(std::slice::from_ref(given), Vec::as_slice) {
+        for value in given
+            .as_array()
+            .map_or(std::slice::from_ref(given), Vec::as_slice)
+        {
             let value = if ENUM_OPTIONS.contains(&name.as_str()) {
                 Constant::Word(text(value))
             } else if FEATURE_OPTIONS.contains(&name.as_str()) {
@@ -129,7 +207,10 @@ fn options(json: &Value) -> Vec<Setting> {
         }
     }
     options.sort_by_key(|option| {
-        FIRST_OPTIONS.iter().position(|first| *first == option.name).unwrap_or(usize::MAX)
+        FIRST_OPTIONS
+            .iter()
+            .position(|first| *first == option.name)
+            .unwrap_or(usize::MAX)
     });
     options
 }
@@ -152,8 +233,10 @@ fn constant(json: &Value) -> Constant {
         Value::String(text) => Constant::Text(text.clone()),
         Value::Array(items) => Constant::List(items.iter().map(constant).collect()),
         Value::Object(members) => {
-            let mut members: Vec<_> =
-                members.iter().map(|(name, value)| (name.clone(), constant(value))).collect();
+            let mut members: Vec<_> = members
+                .iter()
+                .map(|(name, value)| (name.clone(), constant(value)))
+                .collect();
             // Confluent prints these two parameters of a decimal with the value first.
             if json["key"] == "precision" || json["key"] == "scale" {
                 members.reverse();
@@ -165,7 +248,10 @@ fn constant(json: &Value) -> Constant {
 }
 
 fn each<'a>(json: &'a Value, name: &str) -> std::slice::Iter<'a, Value> {
-    json[name].as_array().map(|items| items.iter()).unwrap_or_default()
+    json[name]
+        .as_array()
+        .map(|items| items.iter())
+        .unwrap_or_default()
 }
 
 fn text(json: &Value) -> String {

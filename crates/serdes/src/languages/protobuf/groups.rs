@@ -23,7 +23,9 @@ fn rewrite(of: &MessageDescriptor, rest: &mut &[u8], depth: usize) -> Option<Vec
         let start = *rest;
         let (number, wire_type) = decode_key(rest).ok()?;
         let field = of.get_field(number);
-        let nested = field.as_ref().and_then(|field| field.kind().as_message().cloned());
+        let nested = field
+            .as_ref()
+            .and_then(|field| field.kind().as_message().cloned());
         let content = match (wire_type, nested) {
             (WireType::EndGroup, _) => break,
             (WireType::StartGroup, Some(nested)) => rewrite(&nested, rest, depth + 1)?,

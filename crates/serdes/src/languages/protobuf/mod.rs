@@ -177,12 +177,20 @@ impl File {
 
 impl Block {
     fn named(name: &str) -> Self {
-        Self { name: name.to_owned(), ..Self::default() }
+        Self {
+            name: name.to_owned(),
+            ..Self::default()
+        }
     }
 
     fn check_names(&self) -> Result<(), String> {
         let mut seen = HashSet::new();
-        match self.messages.iter().chain(&self.enums).find(|nested| !seen.insert(&nested.name)) {
+        match self
+            .messages
+            .iter()
+            .chain(&self.enums)
+            .find(|nested| !seen.insert(&nested.name))
+        {
             Some(again) => Err(format!("the type {} is defined twice", again.name)),
             None => self.messages.iter().try_for_each(Self::check_names),
         }
@@ -191,16 +199,34 @@ impl Block {
     /// Returns the types of key and value, if this is the message that `protoc` makes for a map.
     fn map_entry(&self) -> Option<(&str, &str)> {
         let is_set = |option: &Setting| {
-            option.name == "map_entry" && matches!(&option.value, Constant::Word(word) if word == "true")
+            option.name == "map_entry"
+                && matches!(&option.value, Constant::Word(word) if word == "true")
         };
-        let of = |number| Some(self.fields.iter().find(|field| field.number == number)?.of.as_str());
-        if self.options.iter().any(is_set) { of(1).zip(of(2)) } else { None }
+        let of = |number| {
+            Some(
+                self.fields
+                    .iter()
+                    .find(|field| field.number == number)?
+                    .of
+                    .as_str(),
+            )
+        };
+        if self.options.iter().any(is_set) {
+            of(1).zip(of(2))
+        } else {
+            None
+        }
     }
 }
 
 impl Setting {
     fn new(name: &str, value: Constant) -> Self {
-        Self { name: name.to_owned(), is_custom: false, path: String::new(), value }
+        Self {
+            name: name.to_owned(),
+            is_custom: false,
+            path: String::new(),
+            value,
+        }
     }
 }
 

@@ -32,16 +32,27 @@ impl<'a> Names<'a> {
 
     fn add(&mut self, outer: &'a Block, package: &str, scope: &str, is_imported: bool) {
         for field in outer.extends.iter().flat_map(|extend| &extend.fields) {
-            self.extensions.insert(format!("{package}{scope}.{}", field.name), field);
+            self.extensions
+                .insert(format!("{package}{scope}.{}", field.name), field);
         }
-        let messages = outer.messages.iter().chain(outer.groups.iter().map(|(_, group)| group));
-        for (block, is_enum) in messages.map(|it| (it, false)).chain(outer.enums.iter().map(|it| (it, true)))
+        let messages = outer
+            .messages
+            .iter()
+            .chain(outer.groups.iter().map(|(_, group)| group));
+        for (block, is_enum) in messages
+            .map(|it| (it, false))
+            .chain(outer.enums.iter().map(|it| (it, true)))
         {
             let local_name = format!("{scope}.{}", block.name);
             self.add(block, package, &local_name, is_imported);
             self.types.insert(
                 format!("{package}{local_name}"),
-                Declared { block, local_name, is_enum, is_imported },
+                Declared {
+                    block,
+                    local_name,
+                    is_enum,
+                    is_imported,
+                },
             );
         }
     }
@@ -57,7 +68,11 @@ impl<'a> Names<'a> {
     }
 }
 
-fn resolve<'t, T>(table: &'t HashMap<String, T>, scope: &str, name: &str) -> Option<(&'t String, &'t T)> {
+fn resolve<'t, T>(
+    table: &'t HashMap<String, T>,
+    scope: &str,
+    name: &str,
+) -> Option<(&'t String, &'t T)> {
     let mut scopes = std::iter::successors(Some(scope), |scope| Some(scope.rsplit_once('.')?.0));
     table
         .get_key_value(name)
@@ -66,6 +81,10 @@ fn resolve<'t, T>(table: &'t HashMap<String, T>, scope: &str, name: &str) -> Opt
 
 impl File {
     pub(super) fn scope(&self) -> String {
-        if self.top.name.is_empty() { String::new() } else { format!(".{}", self.top.name) }
+        if self.top.name.is_empty() {
+            String::new()
+        } else {
+            format!(".{}", self.top.name)
+        }
     }
 }

@@ -29,27 +29,49 @@ impl Protobuf {
 
 impl Names<'_> {
     fn normalize(&self, block: &mut Block, scope: &str) -> Result<(), String> {
-        block.messages.retain(|message| message.map_entry().is_none());
+        block
+            .messages
+            .retain(|message| message.map_entry().is_none());
         self.merge_extends(&mut block.extends, scope)?;
-        for nested in block.messages.iter_mut().chain(block.groups.iter_mut().map(|(_, group)| group)) {
+        for nested in block
+            .messages
+            .iter_mut()
+            .chain(block.groups.iter_mut().map(|(_, group)| group))
+        {
             self.normalize(nested, &format!("{scope}.{}", nested.name))?;
         }
-        for nested in [&mut block.enums, &mut block.oneofs, &mut block.extends, &mut block.services]
-            .into_iter()
-            .flatten()
+        for nested in [
+            &mut block.enums,
+            &mut block.oneofs,
+            &mut block.extends,
+            &mut block.services,
+        ]
+        .into_iter()
+        .flatten()
         {
             self.normalize(nested, scope)?;
         }
-        block.fields.iter_mut().try_for_each(|field| self.normalize_field(field, scope))?;
-        for (_, of) in block.methods.iter_mut().flat_map(|method| &mut method.messages) {
+        block
+            .fields
+            .iter_mut()
+            .try_for_each(|field| self.normalize_field(field, scope))?;
+        for (_, of) in block
+            .methods
+            .iter_mut()
+            .flat_map(|method| &mut method.messages)
+        {
             *of = self.full_name(scope, of)?;
         }
         option_lists(block).for_each(|options| *options = self.normalized_options(options, scope));
-        block.fields.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+        block
+            .fields
+            .sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
         block.oneofs.retain(|oneof| !oneof.fields.is_empty());
         block.oneofs.sort_by_key(|oneof| oneof.fields[0].number);
         block.groups.sort_by_key(|(field, _)| field.number);
-        [&mut block.reserved, &mut block.extensions].into_iter().for_each(one_range_each);
+        [&mut block.reserved, &mut block.extensions]
+            .into_iter()
+            .for_each(one_range_each);
         Ok(())
     }
 
@@ -65,7 +87,9 @@ impl Names<'_> {
     }
 
     fn normalize_field(&self, field: &mut Field, scope: &str) -> Result<(), String> {
-        if let Some((key, value)) = self.find(scope, &field.of).and_then(|(_, found)| found.block.map_entry())
+        if let Some((key, value)) = self
+            .find(scope, &field.of)
+            .and_then(|(_, found)| found.block.map_entry())
         {
             (field.key, field.of) = (Some(key.to_owned()), value.to_owned());
         }
@@ -76,8 +100,11 @@ impl Names<'_> {
     }
 
     fn full_name(&self, scope: &str, name: &str) -> Result<String, String> {
-        let unknown = || format!("the type {name} is not defined; define it, or add a reference to its file");
-        self.find(scope, name).map(|(full, _)| full.clone()).ok_or_else(unknown)
+        let unknown =
+            || format!("the type {name} is not defined; define it, or add a reference to its file");
+        self.find(scope, name)
+            .map(|(full, _)| full.clone())
+            .ok_or_else(unknown)
     }
 
     /// Sorts options by name, and joins the parts of a custom one into one message.
@@ -85,13 +112,20 @@ impl Names<'_> {
         let mut options: Vec<Setting> = Vec::new();
         for mut option in given.iter().cloned() {
             let is_joinable = option.is_custom && !option.path.contains('(');
-            if let Some((full, field)) = self.find_extension(scope, &option.name).filter(|_| is_joinable) {
+            if let Some((full, field)) = self
+                .find_extension(scope, &option.name)
+                .filter(|_| is_joinable)
+            {
                 option.name = full[1..].to_owned();
-                for part in take(&mut option.path).rsplitn(NESTING_MAX, '.').filter(|part| !part.is_empty()) {
+                for part in take(&mut option.path)
+                    .rsplitn(NESTING_MAX, '.')
+                    .filter(|part| !part.is_empty())
+                {
                     option.value = Constant::Message(vec![(part.to_owned(), option.value)]);
                 }
-                let earlier =
-                    options.iter_mut().find(|earlier| earlier.is_custom && earlier.name == option.name);
+                let earlier = options
+                    .iter_mut()
+                    .find(|earlier| earlier.is_custom && earlier.name == option.name);
                 if let Some(earlier) = earlier.filter(|_| field.label != Some("repeated")) {
                     merge(&mut earlier.value, option.value);
                     continue;
@@ -99,7 +133,9 @@ impl Names<'_> {
             }
             options.push(option);
         }
-        options.iter_mut().for_each(|option| normalize_constant(&mut option.value));
+        options
+            .iter_mut()
+            .for_each(|option| normalize_constant(&mut option.value));
         options.sort_by(|a, b| a.name.cmp(&b.name));
         options
     }
@@ -107,7 +143,9 @@ impl Names<'_> {
 
 pub(super) fn option_lists(block: &mut Block) -> impl Iterator<Item = &mut Vec<Setting>> {
     let of_fields = block.fields.iter_mut().map(|field| &mut field.options);
-    of_fields.chain(block.methods.iter_mut().map(|method| &mut method.options)).chain([&mut block.options])
+    of_fields
+        .chain(block.methods.iter_mut().map(|method| &mut method.options))
+        .chain([&mut block.options])
 }
 
 fn one_range_each(statements: &mut Vec<Ranges>) {
@@ -116,7 +154,10 @@ fn one_range_each(statements: &mut Vec<Ranges>) {
             if let Range::Numbers(first, last) = &mut range {
                 last.take_if(|last| last == first);
             }
-            statements.push(Ranges { ranges: vec![range], options: options.clone() });
+            statements.push(Ranges {
+                ranges: vec![range],
+                options: options.clone(),
+            });
         }
     }
     statements.sort_by(|a, b| a.ranges.cmp(&b.ranges));
@@ -127,7 +168,8 @@ fn merge(into: &mut Constant, more: Constant) {
     match (into, more) {
         (Constant::Message(members), Constant::Message(more)) => {
             for (name, value) in more {
-                let Some((_, earlier)) = members.iter_mut().find(|(known, _)| *known == name) else {
+                let Some((_, earlier)) = members.iter_mut().find(|(known, _)| *known == name)
+                else {
                     members.push((name, value));
                     continue;
                 };
@@ -160,7 +202,9 @@ fn normalize_constant(value: &mut Constant) {
         }
         Constant::Message(members) => {
             members.retain(|(_, member)| !member.items().is_empty());
-            members.iter_mut().for_each(|(_, member)| normalize_constant(member));
+            members
+                .iter_mut()
+                .for_each(|(_, member)| normalize_constant(member));
             members.sort_by(|a, b| a.0.cmp(&b.0));
         }
     }
@@ -172,6 +216,11 @@ fn drop_extensions(block: &mut Block) {
     for options in option_lists(block) {
         options.retain(|option| !option.is_custom || option.name.starts_with("confluent."));
     }
-    let nested = [&mut block.messages, &mut block.enums, &mut block.oneofs, &mut block.services];
+    let nested = [
+        &mut block.messages,
+        &mut block.enums,
+        &mut block.oneofs,
+        &mut block.services,
+    ];
     nested.into_iter().flatten().for_each(drop_extensions);
 }

@@ -17,8 +17,14 @@ enum In {
 
 pub(super) fn file(text: &str) -> Result<File> {
     let mut input = Scanner::new(text);
-    let mut file = File { syntax: syntax(&mut input)?, ..File::default() };
-    let mut parser = Parser { input, is_proto3: file.is_proto3() };
+    let mut file = File {
+        syntax: syntax(&mut input)?,
+        ..File::default()
+    };
+    let mut parser = Parser {
+        input,
+        is_proto3: file.is_proto3(),
+    };
     while parser.input.peek().is_some() {
         let input = &mut parser.input;
         if file.top.name.is_empty() && input.eat_word("package") {
@@ -26,7 +32,11 @@ pub(super) fn file(text: &str) -> Result<File> {
             input.expect(';')?;
         } else if input.eat_word("import") {
             input.eat_word("weak");
-            let list = if input.eat_word("public") { &mut file.public_imports } else { &mut file.imports };
+            let list = if input.eat_word("public") {
+                &mut file.public_imports
+            } else {
+                &mut file.imports
+            };
             list.push(input.string()?);
             input.expect(';')?;
         } else {
@@ -83,8 +93,12 @@ impl Parser<'_> {
             ("service", In::File) => (&mut block.services, In::Service),
             ("oneof", In::Message) => (&mut block.oneofs, In::Oneof),
             ("rpc", In::Service) => return self.method().map(|method| block.methods.push(method)),
-            ("reserved", In::Message | In::Enum) => return self.ranges().map(|it| block.reserved.push(it)),
-            ("extensions", In::Message) => return self.ranges().map(|it| block.extensions.push(it)),
+            ("reserved", In::Message | In::Enum) => {
+                return self.ranges().map(|it| block.reserved.push(it));
+            }
+            ("extensions", In::Message) => {
+                return self.ranges().map(|it| block.extensions.push(it));
+            }
             ("option", _) => {
                 block.options.push(self.option()?);
                 return self.input.expect(';');
@@ -101,17 +115,25 @@ impl Parser<'_> {
     }
 
     fn field(&mut self, within: In, block: &mut Block) -> Result<()> {
-        let mut field = if within == In::Enum { Field::default() } else { self.label_and_type(within)? };
+        let mut field = if within == In::Enum {
+            Field::default()
+        } else {
+            self.label_and_type(within)?
+        };
         field.name = self.input.word()?.to_owned();
         self.input.expect('=')?;
         field.number = self.input.number()?;
         field.options = self.bracketed_options()?;
         // These two are no options in a descriptor, and are printed last.
-        field
-            .options
-            .sort_by_key(|option| ["default", "json_name"].iter().position(|name| *name == option.name));
+        field.options.sort_by_key(|option| {
+            ["default", "json_name"]
+                .iter()
+                .position(|name| *name == option.name)
+        });
         if field.of == "group" && self.input.peek() == Some('{') {
-            return self.body(In::Message, &field.name).map(|body| block.groups.push((field, body)));
+            return self
+                .body(In::Message, &field.name)
+                .map(|body| block.groups.push((field, body)));
         }
         block.fields.push(field);
         self.input.end_field()
@@ -119,8 +141,14 @@ impl Parser<'_> {
 
     fn label_and_type(&mut self, within: In) -> Result<Field> {
         let input = &mut self.input;
-        let label = ["optional", "required", "repeated"].into_iter().find(|label| input.eat_word(label));
-        let mut field = Field { label, of: input.word()?.to_owned(), ..Field::default() };
+        let label = ["optional", "required", "repeated"]
+            .into_iter()
+            .find(|label| input.eat_word(label));
+        let mut field = Field {
+            label,
+            of: input.word()?.to_owned(),
+            ..Field::default()
+        };
         if field.of == "map" && input.eat('<') {
             field.key = Some(input.word()?.to_owned());
             input.expect(',')?;
@@ -152,8 +180,13 @@ impl Parser<'_> {
             return input.string().map(Range::Name);
         }
         let first = input.number()?;
-        let last =
-            input.eat_word("to").then(|| if input.eat_word("max") { Ok(NUMBER_MAX) } else { input.number() });
+        let last = input.eat_word("to").then(|| {
+            if input.eat_word("max") {
+                Ok(NUMBER_MAX)
+            } else {
+                input.number()
+            }
+        });
         Ok(Range::Numbers(first, last.transpose()?))
     }
 
@@ -164,8 +197,16 @@ impl Parser<'_> {
             return self.input.fail("expected returns");
         }
         let messages = [request, self.parameter()?];
-        let options = if self.input.eat(';') { Vec::new() } else { self.body(In::Method, "")?.options };
-        Ok(Method { name, messages, options })
+        let options = if self.input.eat(';') {
+            Vec::new()
+        } else {
+            self.body(In::Method, "")?.options
+        };
+        Ok(Method {
+            name,
+            messages,
+            options,
+        })
     }
 
     fn parameter(&mut self) -> Result<(bool, String)> {
@@ -175,10 +216,19 @@ impl Parser<'_> {
     }
 
     fn bracketed_options(&mut self) -> Result<Vec<Setting>> {
-        if self.input.peek() == Some('[') { self.enclosed('[', ']', Self::option) } else { Ok(Vec::new()) }
+        if self.input.peek() == Some('[') {
+            self.enclosed('[', ']', Self::option)
+        } else {
+            Ok(Vec::new())
+        }
     }
 
-    fn enclosed<T>(&mut self, open: char, close: char, item: fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+    fn enclosed<T>(
+        &mut self,
+        open: char,
+        close: char,
+        item: fn(&mut Self) -> Result<T>,
+    ) -> Result<Vec<T>> {
         let mut items = Vec::new();
         self.input.expect(open)?;
         while !self.input.eat(close) {
@@ -203,14 +253,21 @@ impl Parser<'_> {
             }
         }
         input.expect('=')?;
-        Ok(Setting { name, is_custom, path, value: self.constant()? })
+        Ok(Setting {
+            name,
+            is_custom,
+            path,
+            value: self.constant()?,
+        })
     }
 
     fn constant(&mut self) -> Result<Constant> {
         Ok(match self.input.peek() {
             Some('"' | '\'') => Constant::Text(self.input.string()?),
             Some('[') => Constant::List(self.enclosed('[', ']', Self::constant)?),
-            Some('{') => Constant::Message(repeats_as_lists(self.enclosed('{', '}', Self::member)?)),
+            Some('{') => {
+                Constant::Message(repeats_as_lists(self.enclosed('{', '}', Self::member)?))
+            }
             _ => Constant::Word(self.input.word()?.to_owned()),
         })
     }
@@ -232,7 +289,9 @@ fn repeats_as_lists(given: Vec<(String, Constant)>) -> Vec<(String, Constant)> {
     for (name, value) in given {
         match members.iter_mut().find(|(known, _)| *known == name) {
             Some((_, Constant::List(earlier))) => earlier.extend_from_slice(value.items()),
-            Some((_, earlier)) => *earlier = Constant::List([earlier.items(), value.items()].concat()),
+            Some((_, earlier)) => {
+                *earlier = Constant::List([earlier.items(), value.items()].concat())
+            }
             None => members.push((name, value)),
         }
     }

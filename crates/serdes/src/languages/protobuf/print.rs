@@ -16,7 +16,9 @@ impl Display for File {
             writeln!(f, "package {};", top.name)?;
         }
         let imports = each(&self.imports, |name| format!("import {};\n", quoted(name)))
-            + &each(&self.public_imports, |name| format!("import public {};\n", quoted(name)));
+            + &each(&self.public_imports, |name| {
+                format!("import public {};\n", quoted(name))
+            });
         let sections = [
             imports,
             options(&top.options),
@@ -24,7 +26,10 @@ impl Display for File {
             blocks("extend", &top.extends),
             blocks("service", &top.services),
         ];
-        sections.iter().filter(|section| !section.is_empty()).try_for_each(|section| write!(f, "\n{section}"))
+        sections
+            .iter()
+            .filter(|section| !section.is_empty())
+            .try_for_each(|section| write!(f, "\n{section}"))
     }
 }
 
@@ -38,7 +43,9 @@ fn types(block: &Block) -> String {
 
 fn blocks(keyword: &str, blocks: &[Block]) -> String {
     let gap = if keyword == "enum" { "" } else { "\n" };
-    each(blocks, |block| format!("{keyword} {} {}\n", block.name, body(block, gap)))
+    each(blocks, |block| {
+        format!("{keyword} {} {}\n", block.name, body(block, gap))
+    })
 }
 
 fn body(block: &Block, gap: &str) -> String {
@@ -47,20 +54,36 @@ fn body(block: &Block, gap: &str) -> String {
         options(&block.options),
         each(&block.fields, |field| format!("{field};\n")),
         blocks("oneof", &block.oneofs),
-        each(&block.groups, |(field, group)| format!("{field} {}\n", body(group, "\n"))),
-        each(&block.extensions, |ranges| format!("extensions {ranges};\n")),
+        each(&block.groups, |(field, group)| {
+            format!("{field} {}\n", body(group, "\n"))
+        }),
+        each(&block.extensions, |ranges| {
+            format!("extensions {ranges};\n")
+        }),
         blocks("extend", &block.extends),
         types(block),
         each(&block.methods, method),
     ];
-    let sections: Vec<_> =
-        sections.iter().filter(|section| !section.is_empty()).map(|it| indented(it)).collect();
-    if sections.is_empty() { "{}".to_owned() } else { format!("{{\n{}}}", sections.join(gap)) }
+    let sections: Vec<_> = sections
+        .iter()
+        .filter(|section| !section.is_empty())
+        .map(|it| indented(it))
+        .collect();
+    if sections.is_empty() {
+        "{}".to_owned()
+    } else {
+        format!("{{\n{}}}", sections.join(gap))
+    }
 }
 
 fn method(method: &Method) -> String {
-    let [request, response] =
-        method.messages.clone().map(|(is_stream, of)| if is_stream { format!("stream {of}") } else { of });
+    let [request, response] = method.messages.clone().map(|(is_stream, of)| {
+        if is_stream {
+            format!("stream {of}")
+        } else {
+            of
+        }
+    });
     let head = format!("rpc {} ({request}) returns ({response})", method.name);
     match options(&method.options).as_str() {
         "" => head + ";\n",
@@ -77,7 +100,13 @@ fn indented(text: &str) -> String {
 }
 
 fn one_a_line(items: impl IntoIterator<Item = impl ToString>) -> String {
-    indented(&items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",\n"))
+    indented(
+        &items
+            .into_iter()
+            .map(|item| item.to_string())
+            .collect::<Vec<_>>()
+            .join(",\n"),
+    )
 }
 
 fn bracketed(options: &[Setting]) -> String {
@@ -107,7 +136,13 @@ impl Display for Field {
             (_, _, "") => {}
             (_, _, of) => write!(f, "{of} ")?,
         }
-        write!(f, "{} = {}{}", self.name, self.number, bracketed(&self.options))
+        write!(
+            f,
+            "{} = {}{}",
+            self.name,
+            self.number,
+            bracketed(&self.options)
+        )
     }
 }
 
@@ -119,7 +154,12 @@ impl Display for Ranges {
             Range::Numbers(first, Some(NUMBER_MAX..)) => format!("{first} to max"),
             Range::Numbers(first, Some(last)) => format!("{first} to {last}"),
         });
-        write!(f, "{}{}", ranges.collect::<Vec<_>>().join(", "), bracketed(&self.options))
+        write!(
+            f,
+            "{}{}",
+            ranges.collect::<Vec<_>>().join(", "),
+            bracketed(&self.options)
+        )
     }
 }
 
@@ -143,7 +183,11 @@ impl Display for Constant {
             Self::Message(members) => write!(
                 f,
                 "{{\n{}}}",
-                one_a_line(members.iter().map(|(name, value)| format!("{name}: {value}")))
+                one_a_line(
+                    members
+                        .iter()
+                        .map(|(name, value)| format!("{name}: {value}"))
+                )
             ),
         }
     }

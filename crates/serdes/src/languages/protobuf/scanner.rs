@@ -28,13 +28,20 @@ pub(super) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        Self { text, rest: text.trim_start_matches('\u{feff}'), depth: 0 }
+        Self {
+            text,
+            rest: text.trim_start_matches('\u{feff}'),
+            depth: 0,
+        }
     }
 
     pub(super) fn fail<T>(&self, problem: &str) -> Result<T> {
         let before = &self.text[..self.text.len() - self.rest.len()];
         let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
-        Err(format!("line {}, column {column}: {problem}", before.matches('\n').count() + 1))
+        Err(format!(
+            "line {}, column {column}: {problem}",
+            before.matches('\n').count() + 1
+        ))
     }
 
     /// Skips spaces and comments, and returns the next character.
@@ -42,7 +49,10 @@ impl<'a> Scanner<'a> {
         loop {
             self.rest = self.rest.trim_start();
             if self.rest.starts_with("//") {
-                self.rest = self.rest.split_once(['\n', '\r']).map_or("", |(_, after)| after);
+                self.rest = self
+                    .rest
+                    .split_once(['\n', '\r'])
+                    .map_or("", |(_, after)| after);
             } else if let Some(after) = after_comment(self.rest) {
                 self.rest = after;
             } else {
@@ -63,9 +73,15 @@ impl<'a> Scanner<'a> {
 
     pub(super) fn expect(&mut self, wanted: char) -> Result<()> {
         if self.depth >= NESTING_MAX {
-            return self.fail(&format!("declarations are nested more than {NESTING_MAX} deep"));
+            return self.fail(&format!(
+                "declarations are nested more than {NESTING_MAX} deep"
+            ));
         }
-        if self.eat(wanted) { Ok(()) } else { self.fail(&format!("expected {wanted}")) }
+        if self.eat(wanted) {
+            Ok(())
+        } else {
+            self.fail(&format!("expected {wanted}"))
+        }
     }
 
     /// Ends a field. Confluent's registry refuses anything between a field's comment and the end of the line.
@@ -129,21 +145,32 @@ impl<'a> Scanner<'a> {
     }
 
     fn character(&mut self) -> Result<char> {
-        let Some(c) = self.rest.chars().next() else { return self.fail("a string does not end") };
+        let Some(c) = self.rest.chars().next() else {
+            return self.fail("a string does not end");
+        };
         self.rest = &self.rest[c.len_utf8()..];
         Ok(c)
     }
 
     fn escape(&mut self) -> Result<char> {
-        let (digits, radix, most) =
-            self.rest.strip_prefix(['x', 'X']).map_or((self.rest, 8, 3), |hex| (hex, 16, 2));
-        let count = digits.chars().take(most).take_while(|c| c.is_digit(radix)).count();
+        let (digits, radix, most) = self
+            .rest
+            .strip_prefix(['x', 'X'])
+            .map_or((self.rest, 8, 3), |hex| (hex, 16, 2));
+        let count = digits
+            .chars()
+            .take(most)
+            .take_while(|c| c.is_digit(radix))
+            .count();
         if let Ok(byte) = u8::from_str_radix(&digits[..count], radix) {
             self.rest = &digits[count..];
             return Ok(byte.into());
         }
         let letter = self.character()?;
-        Ok(ESCAPES.iter().find(|(known, _)| *known == letter).map_or(letter, |(_, c)| *c))
+        Ok(ESCAPES
+            .iter()
+            .find(|(known, _)| *known == letter)
+            .map_or(letter, |(_, c)| *c))
     }
 }
 
@@ -152,12 +179,16 @@ fn after_comment(text: &str) -> Option<&str> {
 }
 
 pub(super) fn octal(word: &str) -> Option<i128> {
-    i128::from_str_radix(word, 8).ok().filter(|_| word.trim_start_matches('-').starts_with('0'))
+    i128::from_str_radix(word, 8)
+        .ok()
+        .filter(|_| word.trim_start_matches('-').starts_with('0'))
 }
 
 pub(super) fn integer(word: &str) -> Option<i128> {
     match word.to_lowercase().split_once("0x") {
-        Some((sign @ ("" | "-"), digits)) => i128::from_str_radix(&format!("{sign}{digits}"), 16).ok(),
+        Some((sign @ ("" | "-"), digits)) => {
+            i128::from_str_radix(&format!("{sign}{digits}"), 16).ok()
+        }
         _ => word.parse().ok(),
     }
 }

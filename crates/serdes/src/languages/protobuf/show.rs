@@ -5,13 +5,22 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_formats::json::digits;
-use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, SerializeOptions, Value as Proto};
+use prost_reflect::{
+    DynamicMessage, Kind, MapKey, ReflectMessage, SerializeOptions, Value as Proto,
+};
 use serde_json::{Map, Value, json};
 
 use super::decode::{packed_type, regrouped_message};
 
 /// The well-known types with a form of their own, besides `Any` and the wrappers.
-const SPECIAL: [&str; 6] = ["Timestamp", "Duration", "FieldMask", "Struct", "Value", "ListValue"];
+const SPECIAL: [&str; 6] = [
+    "Timestamp",
+    "Duration",
+    "FieldMask",
+    "Struct",
+    "Value",
+    "ListValue",
+];
 
 pub(crate) fn to_json(message: &DynamicMessage) -> Value {
     special(message).unwrap_or_else(|| fields(message).into())
@@ -21,32 +30,51 @@ fn special(message: &DynamicMessage) -> Option<Value> {
     let of = message.descriptor();
     match of.full_name().strip_prefix("google.protobuf.")? {
         "Any" => any(message),
-        name if SPECIAL.contains(&name) => {
-            message.serialize_with_options(serde_json::value::Serializer, &SerializeOptions::new()).ok()
+        name if SPECIAL.contains(&name) => message
+            .serialize_with_options(serde_json::value::Serializer, &SerializeOptions::new())
+            .ok(),
+        name if name.ends_with("Value") && of.fields().len() == 1 => {
+            fields(message).remove("value")
         }
-        name if name.ends_with("Value") && of.fields().len() == 1 => fields(message).remove("value"),
         _ => None,
     }
 }
 
 fn any(message: &DynamicMessage) -> Option<Value> {
-    let (url, bytes) = (message.get_field_by_number(1)?, message.get_field_by_number(2)?);
+    let (url, bytes) = (
+        message.get_field_by_number(1)?,
+        message.get_field_by_number(2)?,
+    );
     let (url, bytes) = (url.as_str()?, bytes.as_bytes()?);
-    let packed =
-        packed_type(&message.descriptor(), url.as_bytes()).and_then(|of| regrouped_message(of, bytes).ok());
-    Some(match packed.as_ref().map(|packed| special(packed).ok_or(packed)) {
-        None => json!({"@type": url, "value": BASE64_STANDARD.encode(bytes)}),
-        Some(Ok(value)) => json!({"@type": url, "value": value}),
-        Some(Err(packed)) => [("@type".to_owned(), url.into())].into_iter().chain(fields(packed)).collect(),
-    })
+    let packed = packed_type(&message.descriptor(), url.as_bytes())
+        .and_then(|of| regrouped_message(of, bytes).ok());
+    Some(
+        match packed.as_ref().map(|packed| special(packed).ok_or(packed)) {
+            None => json!({"@type": url, "value": BASE64_STANDARD.encode(bytes)}),
+            Some(Ok(value)) => json!({"@type": url, "value": value}),
+            Some(Err(packed)) => [("@type".to_owned(), url.into())]
+                .into_iter()
+                .chain(fields(packed))
+                .collect(),
+        },
+    )
 }
 
 fn fields(message: &DynamicMessage) -> Map<String, Value> {
     let of = message.descriptor();
-    let shown = of.fields().filter(|field| !field.supports_presence() || message.has_field(field));
-    let own = shown.map(|field| (field.name().to_owned(), value(&field.kind(), &message.get_field(&field))));
+    let shown = of
+        .fields()
+        .filter(|field| !field.supports_presence() || message.has_field(field));
+    let own = shown.map(|field| {
+        (
+            field.name().to_owned(),
+            value(&field.kind(), &message.get_field(&field)),
+        )
+    });
     own.chain(
-        message.extensions().map(|(it, given)| (format!("[{}]", it.full_name()), value(&it.kind(), given))),
+        message
+            .extensions()
+            .map(|(it, given)| (format!("[{}]", it.full_name()), value(&it.kind(), given))),
     )
     .collect()
 }
@@ -64,20 +92,28 @@ fn value(kind: &Kind, given: &Proto) -> Value {
         Proto::Bytes(bytes) => BASE64_STANDARD.encode(bytes).into(),
         Proto::EnumNumber(number) => match kind.as_enum() {
             Some(symbols) if symbols.full_name() == "google.protobuf.NullValue" => Value::Null,
-            symbols => {
-                symbols.and_then(|it| it.get_value(*number)).map_or((*number).into(), |it| it.name().into())
-            }
+            symbols => symbols
+                .and_then(|it| it.get_value(*number))
+                .map_or((*number).into(), |it| it.name().into()),
         },
         Proto::Message(message) => to_json(message),
         Proto::List(items) => items.iter().map(|item| value(kind, item)).collect(),
         Proto::Map(map) => {
-            let of = kind.as_message().map_or(Kind::Bytes, |entry| entry.map_entry_value_field().kind());
+            let of = kind
+                .as_message()
+                .map_or(Kind::Bytes, |entry| entry.map_entry_value_field().kind());
             let name = |key: &MapKey| {
-                key.as_str().map_or_else(|| value(kind, &key.clone().into()).to_string(), str::to_owned)
+                key.as_str().map_or_else(
+                    || value(kind, &key.clone().into()).to_string(),
+                    str::to_owned,
+                )
             };
             let mut pairs: Vec<_> = map.iter().collect();
             pairs.sort_by_key(|(key, _)| *key);
-            pairs.into_iter().map(|(key, item)| (name(key), value(&of, item))).collect()
+            pairs
+                .into_iter()
+                .map(|(key, item)| (name(key), value(&of, item)))
+                .collect()
         }
     }
 }

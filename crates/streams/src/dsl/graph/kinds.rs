@@ -13,7 +13,10 @@ pub(crate) enum Kind {
     Table(TableSource),
     Global(GlobalTable),
     Processor(ProcessorSpec),
-    Sink { topic: Option<String>, supplier: Supplier },
+    Sink {
+        topic: Option<String>,
+        supplier: Supplier,
+    },
     Repartition(Repartition),
     StreamJoin(Box<StreamJoin>),
     TableJoin(Box<TableJoin>),
@@ -36,7 +39,10 @@ pub(crate) struct Connection {
 
 impl From<Arc<StoreBuilder>> for Connection {
     fn from(store: Arc<StoreBuilder>) -> Self {
-        Self { store, is_needed: Switch::on() }
+        Self {
+            store,
+            is_needed: Switch::on(),
+        }
     }
 }
 
@@ -53,7 +59,13 @@ pub(crate) struct ProcessorSpec {
 
 impl ProcessorSpec {
     pub(crate) fn new(name: &str, supplier: Supplier) -> Self {
-        Self { name: name.to_owned(), supplier, stores: Vec::new(), uses: Vec::new(), needs_history_ms: None }
+        Self {
+            name: name.to_owned(),
+            supplier,
+            stores: Vec::new(),
+            uses: Vec::new(),
+            needs_history_ms: None,
+        }
     }
 
     pub(crate) fn with_store(mut self, store: impl Into<Connection>) -> Self {

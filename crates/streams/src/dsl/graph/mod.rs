@@ -10,7 +10,8 @@ mod optimize;
 mod write;
 
 pub(crate) use self::kinds::{
-    Connection, GlobalTable, Kind, ProcessorSpec, Repartition, SourceSpec, StreamJoin, TableJoin, TableSource,
+    Connection, GlobalTable, Kind, ProcessorSpec, Repartition, SourceSpec, StreamJoin, TableJoin,
+    TableSource,
 };
 pub(crate) use self::optimize::repartition_topic;
 use crate::error::TopologyError;
@@ -121,7 +122,13 @@ impl Graph {
     }
 
     /// Adds an operator below others.
-    pub(crate) fn add(&mut self, parents: &[GraphId], name: &str, kind: Kind, traits: Traits) -> GraphId {
+    pub(crate) fn add(
+        &mut self,
+        parents: &[GraphId],
+        name: &str,
+        kind: Kind,
+        traits: Traits,
+    ) -> GraphId {
         let id = self.nodes.len();
         let name = name.to_owned();
         self.nodes.push(GraphNode {
@@ -168,7 +175,10 @@ impl Graph {
             let Some(changer) = self.key_changer_of(id) else {
                 return;
             };
-            let entry = self.key_changers.iter_mut().find(|(known, _)| *known == changer);
+            let entry = self
+                .key_changers
+                .iter_mut()
+                .find(|(known, _)| *known == changer);
             if let Some((_, repartitions)) = entry.filter(|(_, known)| !known.contains(&id)) {
                 repartitions.push(id);
             }
@@ -190,7 +200,10 @@ impl Graph {
         if matches(id) {
             return Some(id);
         }
-        self.nodes[id].parents.iter().find_map(|&parent| self.find_above(parent, matches))
+        self.nodes[id]
+            .parents
+            .iter()
+            .find_map(|&parent| self.find_above(parent, matches))
     }
 
     /// How long results of the windows above can still change; `None` if there are none.
@@ -199,17 +212,27 @@ impl Graph {
         if node.traits.grace_ms.is_some() {
             return node.traits.grace_ms;
         }
-        let graces: Option<Vec<_>> =
-            node.parents.iter().map(|&parent| self.window_grace_ms(parent)).collect();
+        let graces: Option<Vec<_>> = node
+            .parents
+            .iter()
+            .map(|&parent| self.window_grace_ms(parent))
+            .collect();
         graces?.into_iter().max()
     }
 
     fn is_versioned(&self, id: GraphId) -> bool {
-        self.nodes[id].traits.versioned.unwrap_or_else(|| self.is_versioned_above(id))
+        self.nodes[id]
+            .traits
+            .versioned
+            .unwrap_or_else(|| self.is_versioned_above(id))
     }
 
     fn is_versioned_above(&self, id: GraphId) -> bool {
-        id != ROOT && self.nodes[id].parents.iter().all(|&parent| self.is_versioned(parent))
+        id != ROOT
+            && self.nodes[id]
+                .parents
+                .iter()
+                .all(|&parent| self.is_versioned(parent))
     }
 
     /// Notes that a store or topic has a generated name.

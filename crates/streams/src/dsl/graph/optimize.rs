@@ -29,7 +29,9 @@ impl Graph {
             };
             let topics = source.topics.clone();
             let overlaps = |(other, _): &&(Topics, GraphId)| match (other, &topics) {
-                (Topics::Names(known), Topics::Names(new)) => new.iter().any(|topic| known.contains(topic)),
+                (Topics::Names(known), Topics::Names(new)) => {
+                    new.iter().any(|topic| known.contains(topic))
+                }
                 (Topics::Pattern(known), Topics::Pattern(new)) => known == new,
                 _ => false,
             };
@@ -91,7 +93,10 @@ impl Graph {
             };
             join.is_self_join = true;
             let name = join.other_windowed.clone();
-            let other = self.nodes[parent].children.iter().find(|&&child| self.nodes[child].name == name);
+            let other = self.nodes[parent]
+                .children
+                .iter()
+                .find(|&&child| self.nodes[child].name == name);
             if let Some(&other) = other {
                 self.unlink(parent, other);
             }
@@ -125,19 +130,26 @@ impl Graph {
             }
             merges.push((merge, repartitions));
         }
-        self.key_changers.retain(|(changer, _)| !moved.contains(changer));
+        self.key_changers
+            .retain(|(changer, _)| !moved.contains(changer));
         self.key_changers.extend(merges);
     }
 
     fn has_parent_above(&self, id: GraphId, parent: GraphId) -> bool {
-        self.find_above(id, &|node| self.nodes[node].parents.contains(&parent)).is_some()
+        self.find_above(id, &|node| self.nodes[node].parents.contains(&parent))
+            .is_some()
     }
 
     fn share_topic(&mut self, changer: GraphId, first: GraphId, repartitions: &[GraphId]) {
         let Some((shared_name, shared)) = self.shared(first) else {
             return;
         };
-        let shared = self.add(&[], &shared_name, Kind::Repartition(shared), super::Traits::default());
+        let shared = self.add(
+            &[],
+            &shared_name,
+            Kind::Repartition(shared),
+            super::Traits::default(),
+        );
         self.nodes[shared].priority = self.nodes[changer].priority;
         for &replaced in repartitions {
             let below = |node: GraphId| self.nodes[node].parents.contains(&changer);
@@ -150,7 +162,9 @@ impl Graph {
             for child in self.nodes[replaced].children.clone() {
                 parents.iter().for_each(|&parent| self.link(parent, child));
             }
-            parents.iter().for_each(|&parent| self.unlink(parent, replaced));
+            parents
+                .iter()
+                .for_each(|&parent| self.unlink(parent, replaced));
             for child in self.nodes[replaced].children.clone() {
                 self.unlink(replaced, child);
             }
@@ -182,7 +196,9 @@ impl Graph {
 
 fn same_set(a: &Topics, b: &Topics) -> bool {
     match (a, b) {
-        (Topics::Names(a), Topics::Names(b)) => a.iter().all(|topic| b.contains(topic)) && a.len() == b.len(),
+        (Topics::Names(a), Topics::Names(b)) => {
+            a.iter().all(|topic| b.contains(topic)) && a.len() == b.len()
+        }
         _ => a == b,
     }
 }
@@ -198,9 +214,16 @@ impl Graph {
     ) -> Repartition {
         let topic = repartition_topic(prefix);
         let name = |generated, part| {
-            if is_generated(prefix) { generated } else { format!("{topic}-{part}") }
+            if is_generated(prefix) {
+                generated
+            } else {
+                format!("{topic}-{part}")
+            }
         };
-        let (sink, filter) = (self.generate("KSTREAM-SINK-"), self.generate("KSTREAM-FILTER-"));
+        let (sink, filter) = (
+            self.generate("KSTREAM-SINK-"),
+            self.generate("KSTREAM-FILTER-"),
+        );
         let source = self.generate("KSTREAM-SOURCE-");
         Repartition {
             sink: name(sink, "sink"),
@@ -219,12 +242,20 @@ impl Graph {
 /// A repartition topic's name, without the application's id.
 pub(crate) fn repartition_topic(prefix: &str) -> String {
     const SUFFIX: &str = "-repartition";
-    if prefix.ends_with(SUFFIX) { prefix.to_owned() } else { format!("{prefix}{SUFFIX}") }
+    if prefix.ends_with(SUFFIX) {
+        prefix.to_owned()
+    } else {
+        format!("{prefix}{SUFFIX}")
+    }
 }
 
 /// Whether a name is that of an operator or store of a stream that nobody has named.
 fn is_generated(name: &str) -> bool {
-    let number =
-        name.strip_prefix("KSTREAM").and_then(|rest| rest.rsplit_once('-')).map(|(_, number)| number);
-    number.is_some_and(|number| number.len() == 10 && number.bytes().all(|byte| byte.is_ascii_digit()))
+    let number = name
+        .strip_prefix("KSTREAM")
+        .and_then(|rest| rest.rsplit_once('-'))
+        .map(|(_, number)| number);
+    number.is_some_and(|number| {
+        number.len() == 10 && number.bytes().all(|byte| byte.is_ascii_digit())
+    })
 }

@@ -1,6 +1,8 @@
 //! Turning the graph into a topology.
 
-use super::{Graph, GraphId, Kind, ProcessorSpec, ROOT, Repartition, StreamJoin, TableJoin, TableSource};
+use super::{
+    Graph, GraphId, Kind, ProcessorSpec, ROOT, Repartition, StreamJoin, TableJoin, TableSource,
+};
 use crate::config::StreamsConfig;
 use crate::error::TopologyError;
 use crate::operators::drop_null_keys;
@@ -17,14 +19,18 @@ impl Graph {
         self.optimize(config.optimization);
         self.enable_versioned_semantics()?;
         let mut topology = Topology::new();
-        topology.internal_topics.extend(self.internal_topics.drain(..).map(|topic| (topic, None)));
+        topology
+            .internal_topics
+            .extend(self.internal_topics.drain(..).map(|topic| (topic, None)));
         for id in self.order() {
             self.write(id, config, &mut topology)?;
         }
         topology.copartitioned = std::mem::take(&mut self.copartitioned);
         topology.check_copartitioning()?;
         if config.explicit_names && !self.generated_names.is_empty() {
-            return Err(TopologyError::GeneratedNames(self.generated_names.join(", ")));
+            return Err(TopologyError::GeneratedNames(
+                self.generated_names.join(", "),
+            ));
         }
         Ok(topology)
     }
@@ -39,7 +45,9 @@ impl Graph {
                 written[id] = true;
                 order.push(id);
                 let children = self.nodes[id].children.iter();
-                queue.extend(children.map(|&child| std::cmp::Reverse((self.nodes[child].priority, child))));
+                queue.extend(
+                    children.map(|&child| std::cmp::Reverse((self.nodes[child].priority, child))),
+                );
             }
         }
         order
@@ -47,11 +55,15 @@ impl Graph {
 
     fn enable_versioned_semantics(&self) -> Result<(), TopologyError> {
         for (id, node) in self.nodes.iter().enumerate() {
-            for &parent in node.parents.iter().filter(|&&parent| self.is_versioned(parent)) {
+            for &parent in node
+                .parents
+                .iter()
+                .filter(|&&parent| self.is_versioned(parent))
+            {
                 let name = &self.nodes[parent].name;
                 let switches = node.traits.versioned_semantics.iter();
-                let matching =
-                    switches.filter(|(wanted, _)| wanted.as_ref().is_none_or(|wanted| wanted == name));
+                let matching = switches
+                    .filter(|(wanted, _)| wanted.as_ref().is_none_or(|wanted| wanted == name));
                 matching.for_each(|(_, switch)| switch.set());
             }
             if node.traits.suppresses && self.is_versioned_above(id) {
@@ -68,8 +80,12 @@ impl Graph {
         topology: &mut Topology,
     ) -> Result<(), TopologyError> {
         let node = &self.nodes[id];
-        let parents =
-            || node.parents.iter().map(|&parent| self.nodes[parent].name.clone()).collect::<Vec<_>>();
+        let parents = || {
+            node.parents
+                .iter()
+                .map(|&parent| self.nodes[parent].name.clone())
+                .collect::<Vec<_>>()
+        };
         match &node.kind {
             Kind::Root => Ok(()),
             Kind::Source(source) => {
@@ -80,7 +96,12 @@ impl Graph {
             Kind::Global(global) => {
                 let source = (&*global.source, &*global.topic);
                 let processor = (&*global.processor, global.supplier.clone());
-                topology.insert_global_store(global.store.clone(), source, global.reader.clone(), processor)
+                topology.insert_global_store(
+                    global.store.clone(),
+                    source,
+                    global.reader.clone(),
+                    processor,
+                )
             }
             Kind::Processor(processor) => write_processor(processor, parents(), topology),
             Kind::Sink { topic, supplier } => {
@@ -100,15 +121,23 @@ fn write_processor(
     topology: &mut Topology,
 ) -> Result<(), TopologyError> {
     topology.insert_processor(&processor.name, processor.supplier.clone(), parents, None)?;
-    for connection in processor.stores.iter().filter(|connection| connection.is_needed.is_on()) {
+    for connection in processor
+        .stores
+        .iter()
+        .filter(|connection| connection.is_needed.is_on())
+    {
         topology.insert_store(connection.store.clone())?;
         topology.connect(&processor.name, &connection.store.name)?;
     }
     let needed = processor.needs_history_ms;
     for store in &processor.uses {
         topology.connect(&processor.name, store)?;
-        if needed.is_some_and(|needed| topology.history_ms(store).is_none_or(|kept| kept < needed)) {
-            let reason = format!("{} needs more history than table store {store} keeps", processor.name);
+        if needed.is_some_and(|needed| topology.history_ms(store).is_none_or(|kept| kept < needed))
+        {
+            let reason = format!(
+                "{} needs more history than table store {store} keeps",
+                processor.name
+            );
             return Err(TopologyError::InvalidArgument(reason));
         }
     }
@@ -120,11 +149,26 @@ fn write_table(
     config: &StreamsConfig,
     topology: &mut Topology,
 ) -> Result<(), TopologyError> {
-    let TableSource { source, topic, spec, processor } = table;
-    topology.insert_source(source, spec.topics.clone(), spec.reader.clone(), spec.reset, None)?;
+    let TableSource {
+        source,
+        topic,
+        spec,
+        processor,
+    } = table;
+    topology.insert_source(
+        source,
+        spec.topics.clone(),
+        spec.reader.clone(),
+        spec.reset,
+        None,
+    )?;
     write_processor(processor, vec![source.clone()], topology)?;
     if config.optimization.reuse_source_topics {
-        for connection in processor.stores.iter().filter(|connection| connection.is_needed.is_on()) {
+        for connection in processor
+            .stores
+            .iter()
+            .filter(|connection| connection.is_needed.is_on())
+        {
             topology.use_source_as_changelog(&connection.store.name, topic);
         }
     }
@@ -136,7 +180,16 @@ fn write_repartition(
     parents: Vec<String>,
     topology: &mut Topology,
 ) -> Result<(), TopologyError> {
-    let Repartition { topic, partitions, filter, sink, sink_supplier, source, reader, .. } = repartition;
+    let Repartition {
+        topic,
+        partitions,
+        filter,
+        sink,
+        sink_supplier,
+        source,
+        reader,
+        ..
+    } = repartition;
     topology.internal_topics.insert(topic.clone(), *partitions);
     let mut parents = parents;
     if let Some(filter) = filter {
@@ -158,17 +211,35 @@ fn write_stream_join(join: &StreamJoin, topology: &mut Topology) -> Result<(), T
     }
     write_processor(&join.this, vec![join.this_windowed.clone()], topology)?;
     write_processor(&join.other, vec![join.other_windowed.clone()], topology)?;
-    write_processor(&join.merge, vec![join.this.name.clone(), join.other.name.clone()], topology)
+    write_processor(
+        &join.merge,
+        vec![join.this.name.clone(), join.other.name.clone()],
+        topology,
+    )
 }
 
 fn write_table_join(join: &TableJoin, topology: &mut Topology) -> Result<(), TopologyError> {
     let without_stores =
         |processor: &ProcessorSpec| ProcessorSpec::new(&processor.name, processor.supplier.clone());
-    write_processor(&without_stores(&join.this), vec![join.this_parent.clone()], topology)?;
-    write_processor(&without_stores(&join.other), vec![join.other_parent.clone()], topology)?;
-    write_processor(&join.merge, vec![join.this.name.clone(), join.other.name.clone()], topology)?;
+    write_processor(
+        &without_stores(&join.this),
+        vec![join.this_parent.clone()],
+        topology,
+    )?;
+    write_processor(
+        &without_stores(&join.other),
+        vec![join.other_parent.clone()],
+        topology,
+    )?;
+    write_processor(
+        &join.merge,
+        vec![join.this.name.clone(), join.other.name.clone()],
+        topology,
+    )?;
     for side in [&join.this, &join.other] {
-        side.uses.iter().try_for_each(|store| topology.connect(&side.name, store))?;
+        side.uses
+            .iter()
+            .try_for_each(|store| topology.connect(&side.name, store))?;
     }
     Ok(())
 }

@@ -13,7 +13,8 @@ use crate::serde::{SharedSerde, to_bytes};
 use crate::task::{Context, Flow, Node};
 
 /// Finds a left row's foreign key.
-pub(crate) type ForeignKeyFn<K, V, F> = Arc<dyn Fn(&K, &V) -> ProcessResult<Option<F>> + Send + Sync>;
+pub(crate) type ForeignKeyFn<K, V, F> =
+    Arc<dyn Fn(&K, &V) -> ProcessResult<Option<F>> + Send + Sync>;
 
 /// Sends a subscription for each change of the left table.
 pub(crate) struct Subscribe<K, V, F> {
@@ -45,21 +46,33 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Subscribe<K, V, F> {
         (foreign_key, instruction): (Option<&F>, Instruction),
     ) -> ProcessResult {
         let partition = Some(context.graph.source.borrow().partition);
-        let subscription = Subscription { hash: *hash, instruction, key: key.clone(), partition };
+        let subscription = Subscription {
+            hash: *hash,
+            instruction,
+            key: key.clone(),
+            partition,
+        };
         context.forward(flow.with_key(foreign_key).with_value(Some(&subscription)))
     }
 
     fn foreign_key(&self, key: &K, value: Option<&V>) -> ProcessResult<Option<F>> {
-        Ok(value.map(|value| (self.extract)(key, value)).transpose()?.flatten())
+        Ok(value
+            .map(|value| (self.extract)(key, value))
+            .transpose()?
+            .flatten())
     }
 
     fn hash(&self, value: Option<&V>) -> Result<Hash, SerdeError> {
-        value.map(|value| Ok(hash128(&to_bytes(&*self.value, value)?))).transpose()
+        value
+            .map(|value| Ok(hash128(&to_bytes(&*self.value, value)?)))
+            .transpose()
     }
 
     fn is_same(&self, old: &F, new: Option<&F>) -> Result<bool, SerdeError> {
         match new {
-            Some(new) => Ok(to_bytes(&*self.foreign_key, old)? == to_bytes(&*self.foreign_key, new)?),
+            Some(new) => {
+                Ok(to_bytes(&*self.foreign_key, old)? == to_bytes(&*self.foreign_key, new)?)
+            }
             None => Ok(false),
         }
     }
@@ -75,7 +88,10 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
             return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
         };
         let value = flow.value::<V>();
-        let (old, new) = (self.foreign_key(key, flow.old())?, self.foreign_key(key, value)?);
+        let (old, new) = (
+            self.foreign_key(key, flow.old())?,
+            self.foreign_key(key, value)?,
+        );
         let hash = self.hash(value)?;
         let row = (key, &hash);
         let quietly = Instruction::DeleteQuietly;
@@ -88,18 +104,30 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
             {
                 self.send(context, flow, row, (Some(old), quietly))?;
             }
-            return self.send(context, flow, row, (new.as_ref(), Instruction::AnswerAlways));
+            return self.send(
+                context,
+                flow,
+                row,
+                (new.as_ref(), Instruction::AnswerAlways),
+            );
         }
         if value.is_some() && new.is_none() {
             context.drop_record("its value has no foreign key");
         }
         match (&old, &new) {
-            (Some(old), None) => self.send(context, flow, row, (Some(old), Instruction::DeleteAndAnswer)),
+            (Some(old), None) => self.send(
+                context,
+                flow,
+                row,
+                (Some(old), Instruction::DeleteAndAnswer),
+            ),
             (Some(old), Some(new)) if !self.is_same(old, Some(new))? => {
                 self.send(context, flow, row, (Some(old), quietly))?;
                 self.send(context, flow, row, (Some(new), Instruction::AnswerAlways))
             }
-            (_, Some(new)) => self.send(context, flow, row, (Some(new), Instruction::AnswerIfFound)),
+            (_, Some(new)) => {
+                self.send(context, flow, row, (Some(new), Instruction::AnswerIfFound))
+            }
             (None, None) => Ok(()),
         }
     }
@@ -114,7 +142,9 @@ pub(crate) struct Respond<K, V, F, U, R> {
     pub subscribe_name: String,
 }
 
-impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node for Respond<K, V, F, U, R> {
+impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node
+    for Respond<K, V, F, U, R>
+{
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         self.table.open(context)
     }
@@ -124,24 +154,45 @@ impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node fo
             return Ok(());
         };
         let (origin, headers) = Origin::split_off(flow.headers);
-        let flow = Flow { headers: &headers, ..flow };
-        let current = self.table.get_forwarded(context, key)?.value.map(|(value, _)| value);
+        let flow = Flow {
+            headers: &headers,
+            ..flow
+        };
+        let current = self
+            .table
+            .get_forwarded(context, key)?
+            .value
+            .map(|(value, _)| value);
         let hash = self.subscribe.hash(current.as_ref())?;
         if hash != response.hash {
             let foreign_key = self.subscribe.foreign_key(key, current.as_ref())?;
-            if origin != Some(Origin::of(&self.subscribe.foreign_key, foreign_key.as_ref())?) {
+            if origin
+                != Some(Origin::of(
+                    &self.subscribe.foreign_key,
+                    foreign_key.as_ref(),
+                )?)
+            {
                 context.skip_superseded();
                 if origin == Some(Origin::NoForeignKey) && !self.subscribe.is_left {
                     // This response was to delete the joined row. The row's new subscription is answered
                     // only if it has a match, so it asks again.
                     let request = (foreign_key.as_ref(), Instruction::AnswerAlways);
-                    self.subscribe.send(&context.of(&self.subscribe_name)?, flow, (key, &hash), request)?;
+                    self.subscribe.send(
+                        &context.of(&self.subscribe_name)?,
+                        flow,
+                        (key, &hash),
+                        request,
+                    )?;
                 }
                 return Ok(());
             }
         }
         let is_deleted = response.value.is_none() && !(self.subscribe.is_left && current.is_some());
-        let joined = if is_deleted { None } else { (self.join)(current.as_ref(), response.value.as_ref())? };
+        let joined = if is_deleted {
+            None
+        } else {
+            (self.join)(current.as_ref(), response.value.as_ref())?
+        };
         context.forward(flow.with_value(joined.as_ref()))
     }
 }

@@ -20,7 +20,10 @@ fn finish(mut h: u64) -> u64 {
 
 /// Up to 8 bytes, the first being the lowest.
 fn little_endian(bytes: &[u8]) -> u64 {
-    bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
+    bytes
+        .iter()
+        .rev()
+        .fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// The hash as 16 bytes.
@@ -29,9 +32,17 @@ pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
     let mut blocks = data.chunks_exact(16);
     for block in &mut blocks {
         h1 ^= mix_first(little_endian(&block[..8]));
-        h1 = h1.rotate_left(27).wrapping_add(h2).wrapping_mul(5).wrapping_add(0x52dc_e729);
+        h1 = h1
+            .rotate_left(27)
+            .wrapping_add(h2)
+            .wrapping_mul(5)
+            .wrapping_add(0x52dc_e729);
         h2 ^= mix_second(little_endian(&block[8..]));
-        h2 = h2.rotate_left(31).wrapping_add(h1).wrapping_mul(5).wrapping_add(0x3849_5ab5);
+        h2 = h2
+            .rotate_left(31)
+            .wrapping_add(h1)
+            .wrapping_mul(5)
+            .wrapping_add(0x3849_5ab5);
     }
     let rest = blocks.remainder();
     let (low, high) = rest.split_at(rest.len().min(8));

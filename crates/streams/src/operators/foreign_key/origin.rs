@@ -21,9 +21,14 @@ pub(super) enum Origin {
 }
 
 impl Origin {
-    pub(super) fn of<F>(serde: &SharedSerde<F>, foreign_key: Option<&F>) -> Result<Self, SerdeError> {
+    pub(super) fn of<F>(
+        serde: &SharedSerde<F>,
+        foreign_key: Option<&F>,
+    ) -> Result<Self, SerdeError> {
         let bytes = foreign_key.map(|key| to_bytes(&**serde, key)).transpose()?;
-        Ok(bytes.map_or(Self::NoForeignKey, |bytes| Self::ForeignKey(hash128(&bytes))))
+        Ok(bytes.map_or(Self::NoForeignKey, |bytes| {
+            Self::ForeignKey(hash128(&bytes))
+        }))
     }
 
     /// Returns the headers with this origin as their last.
@@ -38,10 +43,19 @@ impl Origin {
 
     /// Returns the origin of a response, if it names one, and its other headers.
     pub(super) fn split_off(headers: &Headers) -> (Option<Self>, Headers) {
-        let origin = headers.last(HEADER).and_then(|header| match header.value.as_deref() {
-            Some(hash) => hash.try_into().ok().map(Self::ForeignKey),
-            None => Some(Self::NoForeignKey),
-        });
-        (origin, headers.iter().filter(|header| header.name != HEADER).cloned().collect())
+        let origin = headers
+            .last(HEADER)
+            .and_then(|header| match header.value.as_deref() {
+                Some(hash) => hash.try_into().ok().map(Self::ForeignKey),
+                None => Some(Self::NoForeignKey),
+            });
+        (
+            origin,
+            headers
+                .iter()
+                .filter(|header| header.name != HEADER)
+                .cloned()
+                .collect(),
+        )
     }
 }

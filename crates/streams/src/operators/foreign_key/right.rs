@@ -33,14 +33,16 @@ impl<K: 'static, F: 'static> Node for Receive<K, F> {
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
-        let (Some(subscription), Some(store)) = (flow.value::<Subscription<K>>(), &self.open) else {
+        let (Some(subscription), Some(store)) = (flow.value::<Subscription<K>>(), &self.open)
+        else {
             return Ok(());
         };
         match flow.key::<F>() {
             Some(foreign_key) => {
                 let mut row = prefix(&self.foreign_key, foreign_key)?;
                 self.key.serialize(&subscription.key, &mut row)?;
-                let kept = Some(subscription).filter(|subscription| !subscription.instruction.deletes());
+                let kept =
+                    Some(subscription).filter(|subscription| !subscription.instruction.deletes());
                 store.put(context, &row, kept, flow.timestamp)?;
             }
             None if subscription.instruction == Instruction::AnswerAlways => {}
@@ -69,21 +71,38 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
         let Some(subscription) = flow.value::<Subscription<K>>() else {
             return Ok(());
         };
-        let found = flow.key::<F>().map(|key| self.table.get_forwarded(context, key)).transpose()?;
+        let found = flow
+            .key::<F>()
+            .map(|key| self.table.get_forwarded(context, key))
+            .transpose()?;
         let found = found.and_then(|row| row.value);
-        let timestamp =
-            found.as_ref().map_or(flow.timestamp, |(_, timestamp)| flow.timestamp.max(*timestamp));
+        let timestamp = found.as_ref().map_or(flow.timestamp, |(_, timestamp)| {
+            flow.timestamp.max(*timestamp)
+        });
         let value = match subscription.instruction {
             Instruction::DeleteQuietly => return Ok(()),
             Instruction::AnswerIfFound if found.is_none() => return Ok(()),
             Instruction::DeleteAndAnswer => None,
             Instruction::AnswerAlways | Instruction::AnswerIfFound => found.map(|(value, _)| value),
         };
-        let response = Response { hash: subscription.hash, value, partition: subscription.partition };
-        let subscribed = flow.key::<F>().filter(|_| !subscription.instruction.deletes());
+        let response = Response {
+            hash: subscription.hash,
+            value,
+            partition: subscription.partition,
+        };
+        let subscribed = flow
+            .key::<F>()
+            .filter(|_| !subscription.instruction.deletes());
         let headers = Origin::of(&self.foreign_key, subscribed)?.added_to(flow.headers);
-        let flow = Flow { headers: &headers, ..flow };
-        context.forward(flow.at(timestamp).with_key(Some(&subscription.key)).with_value(Some(&response)))
+        let flow = Flow {
+            headers: &headers,
+            ..flow
+        };
+        context.forward(
+            flow.at(timestamp)
+                .with_key(Some(&subscription.key))
+                .with_value(Some(&response)),
+        )
     }
 }
 
@@ -109,11 +128,23 @@ impl<K: 'static, F: 'static, U: Clone + 'static> Node for Announce<K, F, U> {
         let store = Handle::open(*context, &self.store, "subscription store", fits)?;
         let store = KeyValueStore::<Vec<u8>, Subscription<K>>(store);
         let headers = Origin::of(&self.foreign_key, Some(foreign_key))?.added_to(flow.headers);
-        let flow = Flow { headers: &headers, ..flow };
+        let flow = Flow {
+            headers: &headers,
+            ..flow
+        };
         for entry in store.prefix_scan(&prefix(&self.foreign_key, foreign_key)?) {
             let (_, subscription) = entry?;
-            let Subscription { hash, partition, key, .. } = subscription;
-            let response = Response { hash, value: flow.value::<U>().cloned(), partition };
+            let Subscription {
+                hash,
+                partition,
+                key,
+                ..
+            } = subscription;
+            let response = Response {
+                hash,
+                value: flow.value::<U>().cloned(),
+                partition,
+            };
             context.forward(flow.with_key(Some(&key)).with_value(Some(&response)))?;
         }
         Ok(())

@@ -28,9 +28,14 @@ pub(crate) enum Instruction {
 
 impl Instruction {
     fn from_byte(byte: u8) -> Option<Self> {
-        [Self::DeleteQuietly, Self::DeleteAndAnswer, Self::AnswerAlways, Self::AnswerIfFound]
-            .into_iter()
-            .find(|instruction| *instruction as u8 == byte)
+        [
+            Self::DeleteQuietly,
+            Self::DeleteAndAnswer,
+            Self::AnswerAlways,
+            Self::AnswerIfFound,
+        ]
+        .into_iter()
+        .find(|instruction| *instruction as u8 == byte)
     }
 
     pub(crate) fn deletes(self) -> bool {
@@ -55,14 +60,20 @@ fn damaged() -> SerdeError {
 }
 
 fn write_head(version: u8, hash: &Hash, bytes: &mut Vec<u8>) {
-    bytes.push(if hash.is_none() { version | NO_HASH } else { version });
+    bytes.push(if hash.is_none() {
+        version | NO_HASH
+    } else {
+        version
+    });
 }
 
 fn read_hash(head: u8, bytes: &[u8]) -> Option<(Hash, &[u8])> {
     if head & NO_HASH != 0 {
         return Some((None, bytes));
     }
-    bytes.split_first_chunk().map(|(hash, rest)| (Some(*hash), rest))
+    bytes
+        .split_first_chunk()
+        .map(|(hash, rest)| (Some(*hash), rest))
 }
 
 impl<K> SubscriptionSerde<K> {
@@ -79,18 +90,36 @@ impl<K> SubscriptionSerde<K> {
             }
             _ => return None,
         };
-        Some(self.0.deserialize(key).map(|key| Subscription { hash, instruction, key, partition }))
+        Some(self.0.deserialize(key).map(|key| Subscription {
+            hash,
+            instruction,
+            key,
+            partition,
+        }))
     }
 }
 
 impl<K> Serde<Subscription<K>> for SubscriptionSerde<K> {
-    fn serialize(&self, subscription: &Subscription<K>, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
-        let version = if subscription.partition.is_some() { SUBSCRIPTION_VERSION } else { 0 };
+    fn serialize(
+        &self,
+        subscription: &Subscription<K>,
+        bytes: &mut Vec<u8>,
+    ) -> Result<(), SerdeError> {
+        let version = if subscription.partition.is_some() {
+            SUBSCRIPTION_VERSION
+        } else {
+            0
+        };
         write_head(version, &subscription.hash, bytes);
         bytes.push(subscription.instruction as u8);
         bytes.extend(subscription.hash.iter().flatten());
         self.0.serialize(&subscription.key, bytes)?;
-        bytes.extend(subscription.partition.iter().flat_map(|partition| partition.to_be_bytes()));
+        bytes.extend(
+            subscription
+                .partition
+                .iter()
+                .flat_map(|partition| partition.to_be_bytes()),
+        );
         Ok(())
     }
 
@@ -114,7 +143,10 @@ impl<V> Serde<Response<V>> for ResponseSerde<V> {
     fn serialize(&self, response: &Response<V>, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
         write_head(RESPONSE_VERSION, &response.hash, bytes);
         bytes.extend(response.hash.iter().flatten());
-        response.value.as_ref().map_or(Ok(()), |value| self.0.serialize(value, bytes))
+        response
+            .value
+            .as_ref()
+            .map_or(Ok(()), |value| self.0.serialize(value, bytes))
     }
 
     fn deserialize(&self, bytes: &[u8]) -> Result<Response<V>, SerdeError> {
@@ -123,7 +155,15 @@ impl<V> Serde<Response<V>> for ResponseSerde<V> {
         if head & !NO_HASH != RESPONSE_VERSION {
             return Err(damaged());
         }
-        let value = if value.is_empty() { None } else { Some(self.0.deserialize(value)?) };
-        Ok(Response { hash, value, partition: None })
+        let value = if value.is_empty() {
+            None
+        } else {
+            Some(self.0.deserialize(value)?)
+        };
+        Ok(Response {
+            hash,
+            value,
+            partition: None,
+        })
     }
 }

@@ -41,7 +41,9 @@ pub enum QueryError {
     #[error("partition {0} of the store is not on this instance: ask the instance that has it")]
     NotPresent(i32),
     /// This partition is a standby here, or is being restored.
-    #[error("partition {0} of the store is restoring or a standby: try again, or allow stale answers")]
+    #[error(
+        "partition {0} of the store is restoring or a standby: try again, or allow stale answers"
+    )]
     NotActive(i32),
     /// The store has not processed this input partition up to the bound.
     #[error("the store has not reached the bound on {0}: try again")]
@@ -69,16 +71,36 @@ type Read<'r, T> = &'r dyn Fn(&StoreReader<'_>) -> ProcessResult<T>;
 impl StreamThread {
     /// `None` while the thread is not in its group.
     pub(super) fn answer<T>(&self, terms: &Terms, read: Read<'_, T>) -> Option<Answers<T>> {
-        if self.globals.stores.iter().any(|store| store.spec.name == terms.store) {
+        if self
+            .globals
+            .stores
+            .iter()
+            .any(|store| store.spec.name == terms.store)
+        {
             let is_usable = self.globals.is_loaded() || terms.allows_stale;
-            let value =
-                if is_usable { self.read(TaskId::GLOBAL, &[], read) } else { Err(QueryError::NotActive(0)) };
-            return Some([(0, value.map(|value| Answer { value, position: Position::new() }))].into());
+            let value = if is_usable {
+                self.read(TaskId::GLOBAL, &[], read)
+            } else {
+                Err(QueryError::NotActive(0))
+            };
+            return Some(
+                [(
+                    0,
+                    value.map(|value| Answer {
+                        value,
+                        position: Position::new(),
+                    }),
+                )]
+                .into(),
+            );
         }
         let mut answers = Answers::new();
         for (&task, &role) in self.assigned.as_ref()? {
-            let is_wanted =
-                terms.partition.map_or(role == Role::Active || terms.allows_stale, |it| it == task.partition);
+            let is_wanted = terms
+                .partition
+                .map_or(role == Role::Active || terms.allows_stale, |it| {
+                    it == task.partition
+                });
             if is_wanted && self.plan.part(task).stores.contains(&terms.store) {
                 answers.insert(task.partition, self.answer_for(task, terms, read));
             }
@@ -86,31 +108,52 @@ impl StreamThread {
         Some(answers)
     }
 
-    fn answer_for<T>(&self, task: TaskId, terms: &Terms, read: Read<'_, T>) -> Result<Answer<T>, QueryError> {
+    fn answer_for<T>(
+        &self,
+        task: TaskId,
+        terms: &Terms,
+        read: Read<'_, T>,
+    ) -> Result<Answer<T>, QueryError> {
         let mut position = Position::new();
-        let stores = match (self.active.get(&task), self.restorer.followers.get(&task)) {
-            (Some(active), _) => {
-                let inputs = active.inputs.iter();
-                position.extend(
-                    inputs.filter_map(|it| Some((it.partition.clone(), it.position(&active.task)? - 1))),
-                );
-                &active.stores
-            }
-            (None, Some(follower)) if terms.allows_stale => &follower.stores,
-            (None, _) => return Err(QueryError::NotActive(task.partition)),
-        };
+        let stores =
+            match (self.active.get(&task), self.restorer.followers.get(&task)) {
+                (Some(active), _) => {
+                    let inputs = active.inputs.iter();
+                    position.extend(inputs.filter_map(|it| {
+                        Some((it.partition.clone(), it.position(&active.task)? - 1))
+                    }));
+                    &active.stores
+                }
+                (None, Some(follower)) if terms.allows_stale => &follower.stores,
+                (None, _) => return Err(QueryError::NotActive(task.partition)),
+            };
         for (partition, offset) in &terms.bound {
-            if self.plan.reader_of(partition) == Some(task) && position.get(partition).unwrap_or(&-1) < offset
+            if self.plan.reader_of(partition) == Some(task)
+                && position.get(partition).unwrap_or(&-1) < offset
             {
                 return Err(QueryError::NotUpToBound(partition.clone()));
             }
         }
-        Ok(Answer { value: self.read(task, &stores.slots, read)?, position })
+        Ok(Answer {
+            value: self.read(task, &stores.slots, read)?,
+            position,
+        })
     }
 
-    fn read<T>(&self, task: TaskId, stores: &[Rc<StoreSlot>], read: Read<'_, T>) -> Result<T, QueryError> {
+    fn read<T>(
+        &self,
+        task: TaskId,
+        stores: &[Rc<StoreSlot>],
+        read: Read<'_, T>,
+    ) -> Result<T, QueryError> {
         let now_ms = self.application.environment.now_ms();
-        let graph = TaskGraph::new(task, &self.application.config, stores, &self.globals.stores, now_ms);
+        let graph = TaskGraph::new(
+            task,
+            &self.application.config,
+            stores,
+            &self.globals.stores,
+            now_ms,
+        );
         let reader = ProcessorContext::new(graph.context(Context::READER, now_ms, Headers::NONE));
         read(&reader).map_err(|error| match error.into_raised() {
             Raised::Here(_, error) => QueryError::Store(error),

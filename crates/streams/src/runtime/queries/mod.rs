@@ -51,13 +51,24 @@ pub struct StoreQuery<K, V> {
 
 impl<K, V> Clone for StoreQuery<K, V> {
     fn clone(&self) -> Self {
-        Self { application: self.application.clone(), terms: self.terms.clone(), types: PhantomData }
+        Self {
+            application: self.application.clone(),
+            terms: self.terms.clone(),
+            types: PhantomData,
+        }
     }
 }
 
 impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
     pub(super) fn new(application: Arc<Application>, store: &str) -> Self {
-        Self { application, terms: Terms { store: store.to_owned(), ..Terms::default() }, types: PhantomData }
+        Self {
+            application,
+            terms: Terms {
+                store: store.to_owned(),
+                ..Terms::default()
+            },
+            types: PhantomData,
+        }
     }
 
     /// Reads only this partition. Keys are otherwise expected where Kafka's default partitioner puts them.
@@ -93,21 +104,35 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
 
     /// Returns a key's value from a key-value store.
     pub async fn get(&self, key: K) -> Result<Answer<Option<V>>, QueryError> {
-        self.by_key(key, Option::is_some, |stores, name, key| stores.key_value_store(name)?.get(key)).await
+        self.by_key(key, Option::is_some, |stores, name, key| {
+            stores.key_value_store(name)?.get(key)
+        })
+        .await
     }
 
     /// Returns the entries from one key to another, both included, from a key-value store.
-    pub async fn range(&self, from: Option<K>, to: Option<K>) -> Result<Answer<Vec<(K, V)>>, QueryError> {
+    pub async fn range(
+        &self,
+        from: Option<K>,
+        to: Option<K>,
+    ) -> Result<Answer<Vec<(K, V)>>, QueryError> {
         self.read(move |stores, name| {
-            stores.key_value_store(name)?.range(from.as_ref(), to.as_ref())?.collect()
+            stores
+                .key_value_store(name)?
+                .range(from.as_ref(), to.as_ref())?
+                .collect()
         })
         .await
     }
 
     /// Returns the entries whose serialized keys start with these bytes, from a key-value store.
-    pub async fn prefix(&self, prefix: impl Into<Vec<u8>>) -> Result<Answer<Vec<(K, V)>>, QueryError> {
+    pub async fn prefix(
+        &self,
+        prefix: impl Into<Vec<u8>>,
+    ) -> Result<Answer<Vec<(K, V)>>, QueryError> {
         let prefix = prefix.into();
-        self.read(move |stores, name| stores.key_value_store(name)?.prefix_scan(&prefix).collect()).await
+        self.read(move |stores, name| stores.key_value_store(name)?.prefix_scan(&prefix).collect())
+            .await
     }
 
     /// Returns a key's windows that start within the times, by their start.
@@ -117,16 +142,26 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         from: i64,
         to: i64,
     ) -> Result<Answer<Vec<(i64, Stamped<V>)>>, QueryError> {
-        self.list_by_key(key, move |stores, name, key| stores.window_store(name)?.fetch(key, from, to)).await
+        self.list_by_key(key, move |stores, name, key| {
+            stores.window_store(name)?.fetch(key, from, to)
+        })
+        .await
     }
 
     /// Returns a key's sessions.
     pub async fn sessions(&self, key: K) -> Result<Answer<Vec<(Windowed<K>, V)>>, QueryError> {
-        self.list_by_key(key, |stores, name, key| stores.session_store(name)?.find(key, 0, i64::MAX)).await
+        self.list_by_key(key, |stores, name, key| {
+            stores.session_store(name)?.find(key, 0, i64::MAX)
+        })
+        .await
     }
 
     /// Returns the version of a key that was valid at a time; `i64::MAX` gives the newest.
-    pub async fn version_at(&self, key: K, time: i64) -> Result<Answer<Option<Version<V>>>, QueryError> {
+    pub async fn version_at(
+        &self,
+        key: K,
+        time: i64,
+    ) -> Result<Answer<Option<Version<V>>>, QueryError> {
         self.by_key(key, Option::is_some, move |stores, name, key| {
             stores.versioned_store(name)?.get_as_of(key, time)
         })
@@ -134,9 +169,16 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
     }
 
     /// Returns the versions of a key that were valid within the times.
-    pub async fn versions(&self, key: K, from: i64, to: i64) -> Result<Answer<Vec<Version<V>>>, QueryError> {
-        self.list_by_key(key, move |stores, name, key| stores.versioned_store(name)?.history(key, from, to))
-            .await
+    pub async fn versions(
+        &self,
+        key: K,
+        from: i64,
+        to: i64,
+    ) -> Result<Answer<Vec<Version<V>>>, QueryError> {
+        self.list_by_key(key, move |stores, name, key| {
+            stores.versioned_store(name)?.history(key, from, to)
+        })
+        .await
     }
 
     /// Calls `read` with each partition's stores and this store's name, and joins the results. It runs on
@@ -167,24 +209,45 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         };
         let mut instances = BTreeMap::new();
         for thread in self.application.read(|board| board.endpoints.clone()) {
-            let new = Instance { address: thread.address.clone(), ..Instance::default() };
+            let new = Instance {
+                address: thread.address.clone(),
+                ..Instance::default()
+            };
             let instance = instances.entry(thread.address).or_insert(new);
             instance.active.extend(own(&thread.active));
-            instance.standby.extend(part.into_iter().flat_map(|_| own(&thread.standby)));
+            instance
+                .standby
+                .extend(part.into_iter().flat_map(|_| own(&thread.standby)));
         }
-        Ok(instances.into_values().filter(|it| !it.active.is_empty() || !it.standby.is_empty()).collect())
+        Ok(instances
+            .into_values()
+            .filter(|it| !it.active.is_empty() || !it.standby.is_empty())
+            .collect())
     }
 
     /// Returns the instances to ask for a key.
     pub fn locate(&self, key: &K) -> Result<KeyMetadata, QueryError> {
         let (partition, instances) = (self.partition_of(key)?, self.instances()?);
-        let active = instances.iter().find(|it| it.active.contains(&partition)).map(|it| it.address.clone());
-        let standbys = instances.into_iter().filter(|it| it.standby.contains(&partition));
-        Ok(KeyMetadata { partition, active, standbys: standbys.map(|it| it.address).collect() })
+        let active = instances
+            .iter()
+            .find(|it| it.active.contains(&partition))
+            .map(|it| it.address.clone());
+        let standbys = instances
+            .into_iter()
+            .filter(|it| it.standby.contains(&partition));
+        Ok(KeyMetadata {
+            partition,
+            active,
+            standbys: standbys.map(|it| it.address).collect(),
+        })
     }
 
     fn spec(&self) -> Result<&StoreBuilder, QueryError> {
-        let spec = self.application.topology.store_specs().find(|spec| spec.name == self.terms.store);
+        let spec = self
+            .application
+            .topology
+            .store_specs()
+            .find(|spec| spec.name == self.terms.store);
         spec.ok_or_else(|| QueryError::UnknownStore(self.terms.store.clone()))
     }
 
@@ -192,20 +255,34 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
     fn part(&self) -> Result<Option<&super::plan::Part>, QueryError> {
         self.spec()?;
         let plan = self.application.plan.get().ok_or(QueryError::NotRunning)?;
-        Ok(plan.0.values().find(|part| part.stores.contains(&self.terms.store)))
+        Ok(plan
+            .0
+            .values()
+            .find(|part| part.stores.contains(&self.terms.store)))
     }
 
     fn partition_of(&self, key: &K) -> Result<i32, QueryError> {
-        let Some(part) = self.part()? else { return Ok(0) };
-        let count =
-            self.application.read(|board| part.task_count(&board.counts)).ok_or(QueryError::NotRunning)?;
-        let serde = self.spec()?.key_serde.downcast_ref::<SharedSerde<K>>().ok_or_else(|| {
-            let (store, wanted) = (self.terms.store.clone(), std::any::type_name::<(K, V)>());
-            QueryError::Store(OperatorError::StoreHoldsOther { store, wanted }.into())
-        })?;
+        let Some(part) = self.part()? else {
+            return Ok(0);
+        };
+        let count = self
+            .application
+            .read(|board| part.task_count(&board.counts))
+            .ok_or(QueryError::NotRunning)?;
+        let serde = self
+            .spec()?
+            .key_serde
+            .downcast_ref::<SharedSerde<K>>()
+            .ok_or_else(|| {
+                let (store, wanted) = (self.terms.store.clone(), std::any::type_name::<(K, V)>());
+                QueryError::Store(OperatorError::StoreHoldsOther { store, wanted }.into())
+            })?;
         let mut bytes = to_bytes(&**serde, key).map_err(|error| QueryError::Store(error.into()))?;
         bytes.truncate(serde.partition_prefix(&bytes).unwrap_or(usize::MAX));
-        Ok(self.terms.partition.unwrap_or_else(|| partition_for_key(&bytes, count)))
+        Ok(self
+            .terms
+            .partition
+            .unwrap_or_else(|| partition_for_key(&bytes, count)))
     }
 
     async fn list_by_key<T: Send + 'static>(
@@ -213,7 +290,8 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         key: K,
         read: impl Fn(&StoreReader<'_>, &str, &K) -> ProcessResult<Vec<T>> + Send + Sync + 'static,
     ) -> Result<Answer<Vec<T>>, QueryError> {
-        self.by_key(key, |found: &Vec<T>| !found.is_empty(), read).await
+        self.by_key(key, |found: &Vec<T>| !found.is_empty(), read)
+            .await
     }
 
     /// Asks all partitions, since the input may have been written with another partitioner. If none has
@@ -225,10 +303,19 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         read: impl Fn(&StoreReader<'_>, &str, &K) -> ProcessResult<T> + Send + Sync + 'static,
     ) -> Result<Answer<T>, QueryError> {
         let usual = self.partition_of(&key)?;
-        let mut answers = self.ask(move |stores, name| read(stores, name, &key)).await?;
-        match answers.remove(&usual).unwrap_or(Err(QueryError::NotPresent(usual))) {
+        let mut answers = self
+            .ask(move |stores, name| read(stores, name, &key))
+            .await?;
+        match answers
+            .remove(&usual)
+            .unwrap_or(Err(QueryError::NotPresent(usual)))
+        {
             Ok(answer) if is_found(&answer.value) => Ok(answer),
-            answer => answers.into_values().flatten().find(|it| is_found(&it.value)).map_or(answer, Ok),
+            answer => answers
+                .into_values()
+                .flatten()
+                .find(|it| is_found(&it.value))
+                .map_or(answer, Ok),
         }
     }
 
@@ -236,8 +323,15 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         &self,
         read: impl Fn(&StoreReader<'_>, &str) -> ProcessResult<T> + Send + Sync + 'static,
     ) -> Result<Answers<T>, QueryError> {
-        let asked_max = if self.part()?.is_some() { usize::MAX } else { 1 };
-        let (query, (reply, mut replies)) = (Arc::new((self.terms.clone(), read)), mpsc::unbounded_channel());
+        let asked_max = if self.part()?.is_some() {
+            usize::MAX
+        } else {
+            1
+        };
+        let (query, (reply, mut replies)) = (
+            Arc::new((self.terms.clone(), read)),
+            mpsc::unbounded_channel(),
+        );
         let asked = self.application.read(move |board| {
             for thread in board.threads.values().take(asked_max) {
                 let (query, reply) = (query.clone(), reply.clone());
@@ -248,7 +342,8 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
                     let _ = reply.send(thread.answer(terms, &|stores| read(stores, &terms.store)));
                 });
                 if needs_commit {
-                    question = Box::new(move |thread| thread.after_commit.borrow_mut().push(question));
+                    question =
+                        Box::new(move |thread| thread.after_commit.borrow_mut().push(question));
                 }
                 let _ = thread.questions.send(question);
             }
@@ -256,7 +351,13 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         });
         let mut answers = Answers::new();
         for _ in 0..asked.max(1) {
-            answers.extend(replies.recv().await.flatten().ok_or(QueryError::NotRunning)?);
+            answers.extend(
+                replies
+                    .recv()
+                    .await
+                    .flatten()
+                    .ok_or(QueryError::NotRunning)?,
+            );
         }
         match self.terms.partition {
             Some(partition) if answers.is_empty() => Err(QueryError::NotPresent(partition)),

@@ -28,12 +28,21 @@ use crate::windows::millis;
 impl StreamThread {
     /// Commits and gives up the tasks that are not in the new assignment.
     pub(super) async fn assign(&mut self, tasks: &StreamsTasks) -> Result<(), StreamsError> {
-        let standbys = tasks.standby.iter().chain(&tasks.warmup).map(|task| (task, Role::Standby));
+        let standbys = tasks
+            .standby
+            .iter()
+            .chain(&tasks.warmup)
+            .map(|task| (task, Role::Standby));
         let roles = standbys.chain(tasks.active.iter().map(|task| (task, Role::Active)));
-        let assigned: BTreeMap<_, _> =
-            roles.filter_map(|(task, role)| Some((self.plan.task_id(task)?, role))).collect();
+        let assigned: BTreeMap<_, _> = roles
+            .filter_map(|(task, role)| Some((self.plan.task_id(task)?, role)))
+            .collect();
         tracing::info!(thread = self.name, active = ?tasks.active, standby = ?tasks.standby, warmup = ?tasks.warmup, "tasks are assigned");
-        if self.active.keys().any(|task| assigned.get(task) != Some(&Role::Active)) {
+        if self
+            .active
+            .keys()
+            .any(|task| assigned.get(task) != Some(&Role::Active))
+        {
             self.commit_or_roll_back().await?;
         }
         self.keep_only(&assigned)?;
@@ -43,19 +52,31 @@ impl StreamThread {
 
     /// Closes all other tasks and saves their stores. Everything must be committed.
     pub(super) fn keep_only(&mut self, kept: &BTreeMap<TaskId, Role>) -> Result<(), StreamsError> {
-        for (task, active) in self.active.extract_if(.., |task, _| kept.get(task) != Some(&Role::Active)) {
+        for (task, active) in self
+            .active
+            .extract_if(.., |task, _| kept.get(task) != Some(&Role::Active))
+        {
             self.totals.tasks_closed += 1;
-            self.restorer.keep(task, self.application.call_out(|| active.close(&self.consumer)));
+            self.restorer.keep(
+                task,
+                self.application.call_out(|| active.close(&self.consumer)),
+            );
         }
         self.suspend_followers(|task, role| kept.get(&task) != Some(&role));
-        let mut gone = self.restorer.followers.extract_if(.., |task, _| !kept.contains_key(task));
+        let mut gone = self
+            .restorer
+            .followers
+            .extract_if(.., |task, _| !kept.contains_key(task));
         Ok(gone.try_for_each(|(_, follower)| follower.stores.close())?)
     }
 
     /// Makes these followers wait for a new look-up, and drops the look-up that is under way.
     pub(super) fn suspend_followers(&mut self, is_outdated: impl Fn(TaskId, Role) -> bool) {
         for task in self.restorer.followers.keys().copied().collect::<Vec<_>>() {
-            if self.restorer.role(task).is_some_and(|role| is_outdated(task, role))
+            if self
+                .restorer
+                .role(task)
+                .is_some_and(|role| is_outdated(task, role))
                 && let Some(follower) = self.restorer.remove(task, RestoreStage::Suspended)
             {
                 self.restorer.keep(task, follower.stores);
@@ -69,7 +90,9 @@ impl StreamThread {
         if let Some(found) = self.lookup.try_join_next() {
             self.looked_up(found)?;
         }
-        let Some(assigned) = self.assigned.as_ref().filter(|_| self.lookup.is_empty()) else { return Ok(()) };
+        let Some(assigned) = self.assigned.as_ref().filter(|_| self.lookup.is_empty()) else {
+            return Ok(());
+        };
         let since = self.last.lookup.map_or(Duration::MAX, |at| at.elapsed());
         let interval = if self.knows_topics && self.unanswered_since.is_none() {
             self.lookup_interval
@@ -81,7 +104,9 @@ impl StreamThread {
             // The topics of this version may gain partitions, too.
             None if self.lacks_input_of(task) => is_due,
             None => !self.active.contains_key(&task),
-            Some(role) => is_due && role == Role::Standby && self.plan.part(task).restores_from_input(),
+            Some(role) => {
+                is_due && role == Role::Standby && self.plan.part(task).restores_from_input()
+            }
         };
         let tasks = assigned.iter().map(|(task, role)| (*task, *role));
         let tasks: BTreeMap<_, _> = tasks.filter(|(task, _)| needs_it(*task)).collect();
@@ -90,7 +115,13 @@ impl StreamThread {
         {
             let is_stale = self.deployment.is_stale();
             self.unanswered_since.get_or_insert_with(Instant::now);
-            self.lookup.spawn(Lookup::run(self.consumer.admin(), member, self.plan.clone(), tasks, is_stale));
+            self.lookup.spawn(Lookup::run(
+                self.consumer.admin(),
+                member,
+                self.plan.clone(),
+                tasks,
+                is_stale,
+            ));
         }
         Ok(())
     }
@@ -111,16 +142,24 @@ impl StreamThread {
         self.unanswered_since = None;
         self.check_store_topics(&lookup)?;
         self.plan = lookup.plan.clone();
-        self.deployment.without_input.retain(|task| !lookup.tasks.contains_key(task));
+        self.deployment
+            .without_input
+            .retain(|task| !lookup.tasks.contains_key(task));
         self.deployment.without_input.extend(&lookup.without_input);
         if !self.believes(&lookup)? {
             return Ok(());
         }
         let now_ms = self.now_ms();
         self.note_current_stores(now_ms)?;
-        let Application { topology, config, dir, .. } = &*self.application;
+        let Application {
+            topology,
+            config,
+            dir,
+            ..
+        } = &*self.application;
         self.knows_topics = true;
-        self.application.change(|board| board.counts = lookup.counts.clone());
+        self.application
+            .change(|board| board.counts = lookup.counts.clone());
         for (&task, &role) in &lookup.tasks {
             let stores = match self.restorer.remove(task, RestoreStage::Suspended) {
                 Some(follower) => Some(follower.stores),
@@ -132,24 +171,38 @@ impl StreamThread {
                     now_ms,
                 )?,
             };
-            stores.into_iter().for_each(|stores| self.restorer.follow(task, stores, role, &lookup));
+            stores
+                .into_iter()
+                .for_each(|stores| self.restorer.follow(task, stores, role, &lookup));
         }
         for (task, active) in &mut self.active {
             active.task.graph.partition_counts = Some(lookup.counts.clone());
             let inputs = self.plan.inputs(*task, &lookup.counts);
             let is_gone = |input: &Input| {
-                input.is_later && lookup.topic_ids.get(&input.partition.topic) != Some(&input.topic_id)
+                input.is_later
+                    && lookup.topic_ids.get(&input.partition.topic) != Some(&input.topic_id)
             };
-            let is_new =
-                |partition: &TopicPartition| active.inputs.iter().all(|input| input.partition != *partition);
+            let is_new = |partition: &TopicPartition| {
+                active
+                    .inputs
+                    .iter()
+                    .all(|input| input.partition != *partition)
+            };
             active.has_new_inputs = inputs.iter().any(is_new) || active.inputs.iter().any(is_gone);
         }
         Ok(())
     }
 
     fn note_failed_lookup(&mut self, error: &StreamsError) {
-        let is_long = self.unanswered_since.is_some_and(|since| since.elapsed() >= self.request_timeout);
-        if is_long && self.last.lookup_warning.is_none_or(|at| at.elapsed() >= LOOKUP_WARNING_INTERVAL) {
+        let is_long = self
+            .unanswered_since
+            .is_some_and(|since| since.elapsed() >= self.request_timeout);
+        if is_long
+            && self
+                .last
+                .lookup_warning
+                .is_none_or(|at| at.elapsed() >= LOOKUP_WARNING_INTERVAL)
+        {
             self.last.lookup_warning = Some(Instant::now());
             tracing::warn!(thread = self.name, %error, "not ready: cannot look up the tasks' topics and offsets; trying again");
         } else {
@@ -174,13 +227,21 @@ impl StreamThread {
     /// changelog. The tasks would run on, and the next restore would lose their state without a sign.
     fn check_store_topics(&mut self, lookup: &Lookup) -> Result<(), StreamsError> {
         for part in lookup.plan.0.values() {
-            for topic in part.store_topics().chain(part.inputs.keys().map(|topic| &**topic)) {
-                self.first_ids.entry(topic.to_owned()).or_insert(lookup.topic_ids[topic]);
-            }
-            if let Some(topic) =
-                part.store_topics().find(|topic| !self.is_first_id(topic, lookup.topic_ids[*topic]))
+            for topic in part
+                .store_topics()
+                .chain(part.inputs.keys().map(|topic| &**topic))
             {
-                return Err(StreamsError::StoreTopicReplaced { topic: topic.to_owned() });
+                self.first_ids
+                    .entry(topic.to_owned())
+                    .or_insert(lookup.topic_ids[topic]);
+            }
+            if let Some(topic) = part
+                .store_topics()
+                .find(|topic| !self.is_first_id(topic, lookup.topic_ids[*topic]))
+            {
+                return Err(StreamsError::StoreTopicReplaced {
+                    topic: topic.to_owned(),
+                });
             }
         }
         Ok(())
@@ -190,17 +251,31 @@ impl StreamThread {
     /// the thread joins its group again before it takes a commit for lost.
     fn believes(&mut self, lookup: &Lookup) -> Result<bool, StreamsError> {
         self.own_commits.note_topics(&lookup.topic_ids);
-        let active = lookup.tasks.iter().filter(|(_, role)| **role == Role::Active);
+        let active = lookup
+            .tasks
+            .iter()
+            .filter(|(_, role)| **role == Role::Active);
         let inputs = active.flat_map(|(task, _)| self.plan.inputs(*task, &lookup.counts));
         let behind = self.own_commits.behind(inputs, &lookup.committed);
-        let Some(Behind { partition, committed, found }) = behind else { return Ok(true) };
+        let Some(Behind {
+            partition,
+            committed,
+            found,
+        }) = behind
+        else {
+            return Ok(true);
+        };
         tracing::warn!(thread = self.name, %partition, committed, found, "the group's offset is below this thread's last commit");
         if !self.own_commits.has_rejoined {
             self.member.iter().for_each(StreamsMember::resign);
             return Ok(false);
         }
         if self.application.config.is_exactly_once() {
-            return Err(StreamsError::OffsetLost { partition, committed, found });
+            return Err(StreamsError::OffsetLost {
+                partition,
+                committed,
+                found,
+            });
         }
         self.own_commits.forget();
         Ok(true)
@@ -213,14 +288,26 @@ impl StreamThread {
         stores: TaskStores,
         lookup: &Lookup,
     ) -> Result<(), StreamsError> {
-        let Application { topology, config, .. } = &*self.application;
-        let mut graph = TaskGraph::new(id, config, &stores.slots, &self.globals.stores, self.now_ms());
+        let Application {
+            topology, config, ..
+        } = &*self.application;
+        let mut graph = TaskGraph::new(
+            id,
+            config,
+            &stores.slots,
+            &self.globals.stores,
+            self.now_ms(),
+        );
         graph.partition_counts = Some(lookup.counts.clone());
-        let task = self.application.call_out(|| topology.make_task(&self.plan.part(id).members, graph))?;
+        let task = self
+            .application
+            .call_out(|| topology.make_task(&self.plan.part(id).members, graph))?;
         let mut active = Active::new(task, stores);
         for partition in lookup.plan.inputs(id, &lookup.counts) {
-            let (committed, topic_id) =
-                (lookup.committed.get(&partition), lookup.topic_ids[&partition.topic]);
+            let (committed, topic_id) = (
+                lookup.committed.get(&partition),
+                lookup.topic_ids[&partition.topic],
+            );
             match committed {
                 Some(committed) => self.consumer.assign_committed(&partition, committed),
                 None => {
@@ -228,13 +315,21 @@ impl StreamThread {
                     self.consumer.assign_also(partition.clone(), start);
                 }
             }
-            let is_later = lookup.plan.part(id).later_inputs().any(|topic| *topic == partition.topic);
+            let is_later = lookup
+                .plan
+                .part(id)
+                .later_inputs()
+                .any(|topic| *topic == partition.topic);
             // A look-up during the restore may have missed the topic. Its records would find no task then.
             active.has_new_inputs |= self.plan.reader_of(&partition).is_none();
             active.add_input(partition, committed, topic_id, is_later);
         }
         self.warn_of_lost_offsets(&active);
-        active.stores.slots.iter().for_each(|store| store.current_at_ms.set(self.now_ms()));
+        active
+            .stores
+            .slots
+            .iter()
+            .for_each(|store| store.current_at_ms.set(self.now_ms()));
         self.active.insert(id, active);
         self.totals.tasks_created += 1;
         self.last.report = None;
@@ -248,7 +343,11 @@ impl StreamThread {
         topic_id: Uuid,
     ) -> Result<StartAt, StreamsError> {
         let start = self.reset(partition)?;
-        Ok(if self.is_first_id(&partition.topic, topic_id) { start } else { StartAt::Earliest })
+        Ok(if self.is_first_id(&partition.topic, topic_id) {
+            start
+        } else {
+            StartAt::Earliest
+        })
     }
 
     fn is_first_id(&self, topic: &str, id: Uuid) -> bool {
@@ -257,7 +356,8 @@ impl StreamThread {
 
     /// The offsets of a stopped application expire, and its changelogs do not.
     fn warn_of_lost_offsets(&mut self, active: &Active) {
-        let has_rows = |store: &&Rc<StoreSlot>| store.changelog.is_some() && store.approximate_len() > 0;
+        let has_rows =
+            |store: &&Rc<StoreSlot>| store.changelog.is_some() && store.approximate_len() > 0;
         if active.inputs.iter().all(|input| input.committed.is_none())
             && let Some(store) = active.stores.slots.iter().find(has_rows)
         {
@@ -273,16 +373,29 @@ impl StreamThread {
 
     /// Returns where to read a partition that has no valid offset.
     pub(super) fn reset(&self, partition: &TopicPartition) -> Result<StartAt, StreamsError> {
-        let own =
-            self.plan.reader_of(partition).and_then(|task| self.plan.part(task).inputs[&partition.topic]);
+        let own = self
+            .plan
+            .reader_of(partition)
+            .and_then(|task| self.plan.part(task).inputs[&partition.topic]);
         let ago = |ms: i64| Ok(StartAt::Timestamp((self.now_ms() - ms).max(0)));
-        match (own, self.application.config.chosen_consumer("main")?.auto_offset_reset) {
-            (Some(OffsetReset::Earliest), _) | (None, AutoOffsetReset::Earliest) => Ok(StartAt::Earliest),
+        match (
+            own,
+            self.application
+                .config
+                .chosen_consumer("main")?
+                .auto_offset_reset,
+        ) {
+            (Some(OffsetReset::Earliest), _) | (None, AutoOffsetReset::Earliest) => {
+                Ok(StartAt::Earliest)
+            }
             (Some(OffsetReset::Latest), _) | (None, AutoOffsetReset::Latest) => Ok(StartAt::Latest),
             (Some(OffsetReset::ByDuration(duration)), _) => ago(millis(duration)),
             (None, AutoOffsetReset::ByDuration { ms }) => ago(ms),
             (Some(OffsetReset::None), _) | (None, AutoOffsetReset::None) => {
-                Err(ConsumeError::NoOffset { partition: partition.clone() }.into())
+                Err(ConsumeError::NoOffset {
+                    partition: partition.clone(),
+                }
+                .into())
             }
         }
     }

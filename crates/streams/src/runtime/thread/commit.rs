@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::StreamThread;
 use crate::error::TableError;
 use crate::limits::{
-    DELETION_CHECK_INTERVAL, FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL, RETRY_PAUSE,
-    RETRY_PAUSE_MAX, UNSAVED_MS_MAX, UNSAVED_OFFSETS_MAX,
+    DELETION_CHECK_INTERVAL, FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL,
+    RETRY_PAUSE, RETRY_PAUSE_MAX, UNSAVED_MS_MAX, UNSAVED_OFFSETS_MAX,
 };
 use crate::runtime::active::Active;
 use crate::runtime::application::Application;
@@ -30,7 +30,9 @@ pub(super) fn new_sender(
     consumer: &Consumer,
 ) -> Result<Sender, StreamsError> {
     let transactional_id = format!("{}-{thread}", application.process_name());
-    let config = application.config.producer(&application.thread_name(thread), &transactional_id)?;
+    let config = application
+        .config
+        .producer(&application.thread_name(thread), &transactional_id)?;
     let producer = application.environment.producer(config)?;
     producer.share_coordinators(consumer);
     Ok(Sender::new(producer, application.config.is_exactly_once()))
@@ -38,14 +40,23 @@ pub(super) fn new_sender(
 
 /// Returns an error once one of these partitions no longer exists. A commit that names it would be repeated until
 /// `task.timeout.ms`.
-async fn deletion(consumer: &Consumer, offsets: &BTreeMap<TopicPartition, GroupOffset>) -> StreamsError {
+async fn deletion(
+    consumer: &Consumer,
+    offsets: &BTreeMap<TopicPartition, GroupOffset>,
+) -> StreamsError {
     loop {
         sleep(DELETION_CHECK_INTERVAL).await;
-        let Ok(topics) = consumer.admin().list_topics(false).await else { continue };
-        let counts: BTreeMap<_, _> =
-            topics.iter().map(|topic| (&topic.name, topic.partitions.len())).collect();
+        let Ok(topics) = consumer.admin().list_topics(false).await else {
+            continue;
+        };
+        let counts: BTreeMap<_, _> = topics
+            .iter()
+            .map(|topic| (&topic.name, topic.partitions.len()))
+            .collect();
         let is_gone = |partition: &&TopicPartition| {
-            counts.get(&partition.topic).is_none_or(|count| partition.partition as usize >= *count)
+            counts
+                .get(&partition.topic)
+                .is_none_or(|count| partition.partition as usize >= *count)
         };
         if let Some(gone) = offsets.keys().find(is_gone) {
             return unknown(gone.to_string()).into();
@@ -59,18 +70,31 @@ impl StreamThread {
         let share = self.application.share(config.unsaved_bytes_max);
         let is_full = self.unsaved_bytes() > share;
         let is_asked_for = self.transaction_size.is_full()
-            || self.active.values().any(|active| active.task.commit_requested() || active.must_restart());
-        let is_awaited =
-            !self.after_commit.get_mut().is_empty() && self.last.commit.elapsed() >= QUERY_COMMIT_INTERVAL;
-        if !is_full && !is_asked_for && !is_awaited && self.last.commit.elapsed() < config.commit_every() {
+            || self
+                .active
+                .values()
+                .any(|active| active.task.commit_requested() || active.must_restart());
+        let is_awaited = !self.after_commit.get_mut().is_empty()
+            && self.last.commit.elapsed() >= QUERY_COMMIT_INTERVAL;
+        if !is_full
+            && !is_asked_for
+            && !is_awaited
+            && self.last.commit.elapsed() < config.commit_every()
+        {
             return Ok(());
         }
         self.commit().await?;
         if is_full {
             self.save_largest_stores(share / 2)?;
         }
-        for (task, active) in self.active.extract_if(.., |_, active| active.must_restart()) {
-            self.restorer.keep(task, self.application.call_out(|| active.close(&self.consumer)));
+        for (task, active) in self
+            .active
+            .extract_if(.., |_, active| active.must_restart())
+        {
+            self.restorer.keep(
+                task,
+                self.application.call_out(|| active.close(&self.consumer)),
+            );
         }
         if self.last.housekeeping.elapsed() >= HOUSEKEEPING_INTERVAL.min(config.cleanup_delay) {
             self.keep_house()?;
@@ -84,14 +108,18 @@ impl StreamThread {
     async fn commit(&mut self) -> Result<(), StreamsError> {
         let began = Instant::now();
         let mut tasks = self.active.values_mut();
-        self.application.call_out(|| tasks.try_for_each(|active| active.task.prepare_commit()))?;
+        self.application
+            .call_out(|| tasks.try_for_each(|active| active.task.prepare_commit()))?;
         // A processor may have ignored a read that failed, and gone on with a wrong state.
         self.damage().map_or(Ok(()), Err)?;
         self.sender.flush(&mut self.active).await?;
         // Each repeat has at least one more input that begins again at offset 0.
         loop {
-            let mut offsets: BTreeMap<_, _> =
-                self.active.values().flat_map(|it| it.offsets(&self.consumer)).collect();
+            let mut offsets: BTreeMap<_, _> = self
+                .active
+                .values()
+                .flat_map(|it| it.offsets(&self.consumer))
+                .collect();
             self.leave_out_deleted_topics(&mut offsets)?;
             if offsets.is_empty() && !self.active.values().any(|active| active.has_sent) {
                 break;
@@ -108,7 +136,10 @@ impl StreamThread {
             }
         }
         self.last.commit = Instant::now();
-        self.after_commit.take().into_iter().for_each(|question| self.take_question(question));
+        self.after_commit
+            .take()
+            .into_iter()
+            .for_each(|question| self.take_question(question));
         Ok(())
     }
 
@@ -119,10 +150,16 @@ impl StreamThread {
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
     ) -> Result<TopicIds, StreamsError> {
         let inputs = self.active.values().flat_map(|active| &active.inputs);
-        let inputs = inputs.filter(|input| !input.is_replaced && offsets.contains_key(&input.partition));
-        let read_from = inputs.map(|input| (input.partition.clone(), input.topic_id)).collect();
-        let member =
-            self.member.as_ref().and_then(StreamsMember::group_metadata).ok_or(StreamsError::Fenced)?;
+        let inputs =
+            inputs.filter(|input| !input.is_replaced && offsets.contains_key(&input.partition));
+        let read_from = inputs
+            .map(|input| (input.partition.clone(), input.topic_id))
+            .collect();
+        let member = self
+            .member
+            .as_ref()
+            .and_then(StreamsMember::group_metadata)
+            .ok_or(StreamsError::Fenced)?;
         let committed = tokio::select! {
             biased;
             committed = self.sender.commit(&self.consumer, &member, offsets, &read_from) => committed,
@@ -152,7 +189,9 @@ impl StreamThread {
         &self,
         offsets: &mut BTreeMap<TopicPartition, GroupOffset>,
     ) -> Result<(), StreamsError> {
-        let gone = offsets.extract_if(.., |partition, _| self.plan.reader_of(partition).is_none()).last();
+        let gone = offsets
+            .extract_if(.., |partition, _| self.plan.reader_of(partition).is_none())
+            .last();
         match gone.filter(|_| self.application.config.is_exactly_once()) {
             Some((partition, _)) => Err(unknown(format!("topic `{}`", partition.topic)).into()),
             None => Ok(()),
@@ -173,7 +212,11 @@ impl StreamThread {
     async fn finds_new_topics(&mut self) -> bool {
         let ids = self.input_ids().await;
         let mut has_found = false;
-        for input in self.active.values_mut().flat_map(|active| &mut active.inputs) {
+        for input in self
+            .active
+            .values_mut()
+            .flat_map(|active| &mut active.inputs)
+        {
             has_found |= input.note_topic_id(ids.get(&*input.partition.topic).copied());
         }
         has_found
@@ -190,18 +233,26 @@ impl StreamThread {
         let Ok(Ok(topics)) = timeout(FAREWELL_PATIENCE, admin.describe_topics(names)).await else {
             return BTreeMap::new();
         };
-        topics.into_iter().filter_map(|(name, topic)| Some((name, topic.ok()?.id))).collect()
+        topics
+            .into_iter()
+            .filter_map(|(name, topic)| Some((name, topic.ok()?.id)))
+            .collect()
     }
 
     /// Rolls back after an error that this can cure, and returns all others.
-    pub(super) async fn recover(&mut self, result: Result<(), StreamsError>) -> Result<(), StreamsError> {
+    pub(super) async fn recover(
+        &mut self,
+        result: Result<(), StreamsError>,
+    ) -> Result<(), StreamsError> {
         match (self.damage(), result) {
             // Whatever failed beside it either follows from the damage, or will fail again.
             (Some(error), _) => {
                 tracing::warn!(thread = self.name, %error, "a store is damaged; restoring it from its changelog");
                 self.drop_damaged_followers();
             }
-            (None, Err(error)) if error.is_recoverable() || self.application.config.wants_retry(&error) => {
+            (None, Err(error))
+                if error.is_recoverable() || self.application.config.wants_retry(&error) =>
+            {
                 tracing::warn!(thread = self.name, %error, "discarding uncommitted work; continuing from the last commit");
             }
             (None, result) => return result,
@@ -214,13 +265,24 @@ impl StreamThread {
 
     fn damage(&self) -> Option<TableError> {
         let active = self.active.values().map(|active| &active.stores);
-        let tasks = active.chain(self.restorer.followers.values().map(|follower| &follower.stores));
-        tasks.flat_map(|stores| &stores.slots).find_map(|store| store.damage())
+        let tasks = active.chain(
+            self.restorer
+                .followers
+                .values()
+                .map(|follower| &follower.stores),
+        );
+        tasks
+            .flat_map(|stores| &stores.slots)
+            .find_map(|store| store.damage())
     }
 
     /// The next look-up opens their stores again.
     fn drop_damaged_followers(&mut self) {
-        let damaged = self.restorer.followers.iter().filter(|(_, follower)| follower.stores.is_damaged());
+        let damaged = self
+            .restorer
+            .followers
+            .iter()
+            .filter(|(_, follower)| follower.stores.is_damaged());
         for task in damaged.map(|(task, _)| *task).collect::<Vec<_>>() {
             self.restorer.remove(task, RestoreStage::Suspended);
         }
@@ -236,8 +298,10 @@ impl StreamThread {
             Err(error) if !self.application.config.wants_retry(&error) => return Err(error),
             _ => {}
         }
-        let former =
-            std::mem::replace(&mut self.sender, new_sender(&self.application, self.number, &self.consumer)?);
+        let former = std::mem::replace(
+            &mut self.sender,
+            new_sender(&self.application, self.number, &self.consumer)?,
+        );
         self.sender.produced = former.produced;
         self.sender.produced_bytes = former.produced_bytes;
         Ok(())
@@ -267,15 +331,31 @@ impl StreamThread {
     }
 
     fn stores(&self) -> impl Iterator<Item = (&Rc<StoreSlot>, Compaction)> {
-        let active = self.active.values().map(|active| (&active.stores.slots, true));
+        let active = self
+            .active
+            .values()
+            .map(|active| (&active.stores.slots, true));
         let followers = self.restorer.followers.iter();
-        let followers =
-            followers.map(|(task, it)| (&it.stores.slots, self.restorer.role(*task) == Some(Role::Standby)));
-        let all = active.chain(followers).chain([(&self.globals.stores, self.globals.is_loaded())]);
+        let followers = followers.map(|(task, it)| {
+            (
+                &it.stores.slots,
+                self.restorer.role(*task) == Some(Role::Standby),
+            )
+        });
+        let all = active
+            .chain(followers)
+            .chain([(&self.globals.stores, self.globals.is_loaded())]);
         all.flat_map(|(stores, is_read)| {
-            stores
-                .iter()
-                .map(move |store| (store, if is_read { Compaction::Eager } else { Compaction::Lazy }))
+            stores.iter().map(move |store| {
+                (
+                    store,
+                    if is_read {
+                        Compaction::Eager
+                    } else {
+                        Compaction::Lazy
+                    },
+                )
+            })
         })
     }
 
@@ -286,13 +366,17 @@ impl StreamThread {
     fn save_largest_stores(&self, remaining_bytes_max: usize) -> Result<(), StreamsError> {
         let mut stores: Vec<_> = self.stores().collect();
         stores.sort_by_key(|(store, _)| Reverse(store.unsaved_bytes()));
-        let mut largest = stores.into_iter().take_while(|_| self.unsaved_bytes() > remaining_bytes_max);
+        let mut largest = stores
+            .into_iter()
+            .take_while(|_| self.unsaved_bytes() > remaining_bytes_max);
         Ok(largest.try_for_each(|(store, compaction)| store.save(compaction))?)
     }
 
     fn keep_house(&mut self) -> Result<(), StreamsError> {
         for (store, compaction) in self.stores() {
-            if store.unsaved_offsets() >= UNSAVED_OFFSETS_MAX || store.unsaved_ms() >= UNSAVED_MS_MAX {
+            if store.unsaved_offsets() >= UNSAVED_OFFSETS_MAX
+                || store.unsaved_ms() >= UNSAVED_MS_MAX
+            {
                 store.checkpoint(compaction)?;
             } else {
                 store.compact(compaction)?;
@@ -300,12 +384,17 @@ impl StreamThread {
         }
         // During a rebalance the tasks of unused folders may be about to come back.
         if *self.application.state.borrow() == State::Running
-            && let Err(error) = self.application.dir.remove_unused(self.application.config.cleanup_delay)
+            && let Err(error) = self
+                .application
+                .dir
+                .remove_unused(self.application.config.cleanup_delay)
         {
             tracing::warn!(%error, "could not delete the stores of a former task");
         }
         // The coordinator expires offsets of topics that the group does not know, unless they are committed again.
-        self.active.values_mut().for_each(|active| active.renews_offsets = true);
+        self.active
+            .values_mut()
+            .for_each(|active| active.renews_offsets = true);
         self.deployment.saved_offsets = self.task_offsets();
         self.report_offsets();
         self.last.housekeeping = Instant::now();
@@ -320,7 +409,9 @@ impl StreamThread {
         for (task, active) in &self.active {
             let topics = &self.plan.part(*task).topics.repartition_sources;
             for input in &active.inputs {
-                let is_repartition = topics.iter().any(|topic| *topic.name == *input.partition.topic);
+                let is_repartition = topics
+                    .iter()
+                    .any(|topic| *topic.name == *input.partition.topic);
                 if is_repartition && let Some(offset) = input.committed {
                     processed.push(Processed {
                         partition: input.partition.clone(),

@@ -74,16 +74,27 @@ impl StreamThread {
             (SUBTOPOLOGIES, Some(subtopologies.join(","))),
             (START, Some(self.application.start_id.to_string())),
             (THREADS, Some(config.stream_threads.to_string())),
-            (REJOINS, self.deployment.has_joined.then(|| true.to_string())),
-            (MAY_BE_OLDER, config.allows_older_topology.then(|| true.to_string())),
+            (
+                REJOINS,
+                self.deployment.has_joined.then(|| true.to_string()),
+            ),
+            (
+                MAY_BE_OLDER,
+                config.allows_older_topology.then(|| true.to_string()),
+            ),
         ];
-        let own = own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
+        let own = own
+            .into_iter()
+            .filter_map(|(key, value)| Some((key.to_owned(), value?)));
         config.tags.clone().into_iter().chain(own).collect()
     }
 
     /// Takes the conditions that the coordinator reports, and logs the new ones.
     pub(super) fn note_statuses(&mut self, conditions: &[(StreamsStatus, String)]) {
-        for (status, detail) in conditions.iter().filter(|(status, _)| !self.deployment.has(*status)) {
+        for (status, detail) in conditions
+            .iter()
+            .filter(|(status, _)| !self.deployment.has(*status))
+        {
             match *status {
                 HELPS => {}
                 STALE_TOPOLOGY => tracing::warn!(
@@ -92,7 +103,12 @@ impl StreamThread {
                      process; finish the deployment, or stop all instances and run \
                      `klamm streams reset --topology-only` to stay with this version"
                 ),
-                _ => tracing::info!(thread = self.name, ?status, detail, "the group reports a condition"),
+                _ => tracing::info!(
+                    thread = self.name,
+                    ?status,
+                    detail,
+                    "the group reports a condition"
+                ),
             }
         }
         self.deployment.statuses = conditions.iter().map(|(status, _)| *status).collect();
@@ -104,7 +120,9 @@ impl StreamThread {
         if std::mem::replace(&mut self.deployment.has_joined, true) {
             return;
         }
-        self.member.iter().for_each(|member| member.add_tag(REJOINS, "true"));
+        self.member
+            .iter()
+            .for_each(|member| member.add_tag(REJOINS, "true"));
         if !self.deployment.has(HELPS) && self.number == 1 {
             tracing::info!(
                 "the group's coordinator is not Klamm's, or is older than 0.2: a changed topology needs all \
@@ -123,7 +141,10 @@ impl StreamThread {
                 member.announce_tags();
             }
         }
-        let is_due = self.deployment.reported_at.is_none_or(|at| at.elapsed() >= COPY_REPORT_INTERVAL);
+        let is_due = self
+            .deployment
+            .reported_at
+            .is_none_or(|at| at.elapsed() >= COPY_REPORT_INTERVAL);
         if is_due && self.deployment.has(HELPS) {
             self.deployment.reported_at = Some(Instant::now());
             self.report_offsets();
@@ -142,7 +163,12 @@ impl StreamThread {
                 followers.filter(|(task, _)| self.restorer.role(**task) == Some(Role::Standby))
             {
                 let id = (task.subtopology.to_string(), task.partition);
-                let sum: i64 = follower.stores.slots.iter().map(|store| store.offset.get()).sum();
+                let sum: i64 = follower
+                    .stores
+                    .slots
+                    .iter()
+                    .map(|store| store.offset.get())
+                    .sum();
                 ends.insert(id.clone(), sum + self.restorer.lag(task));
                 reached.insert(id, sum);
             }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_client::{
-    Admin, AdminError, AlterConfig, ConfigChange, ConfigResource, ErrorCode, StreamsMember, StreamsNews,
-    StreamsProfile, StreamsStatus, StreamsTask, Subtopology, Uuid,
+    Admin, AdminError, AlterConfig, ConfigChange, ConfigResource, ErrorCode, StreamsMember,
+    StreamsNews, StreamsProfile, StreamsStatus, StreamsTask, Subtopology, Uuid,
 };
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,12 +18,22 @@ use crate::runtime::plan::Plan;
 use crate::topology::Topics;
 
 /// Returns the instance's plan; the first thread makes it.
-pub(super) async fn prepare(application: &Application, admin: &Admin) -> Result<Arc<Plan>, StreamsError> {
-    let Application { topology, config, plan, .. } = application;
+pub(super) async fn prepare(
+    application: &Application,
+    admin: &Admin,
+) -> Result<Arc<Plan>, StreamsError> {
+    let Application {
+        topology,
+        config,
+        plan,
+        ..
+    } = application;
     if let Some(plan) = plan.get() {
         return Ok(plan.clone());
     }
-    let has_patterns = topology.sources().any(|(topics, _)| matches!(topics, Topics::Pattern(_)));
+    let has_patterns = topology
+        .sources()
+        .any(|(topics, _)| matches!(topics, Topics::Pattern(_)));
     let known = match topology_of_group(admin, &config.application_id).await {
         Ok(known) => known,
         Err(error) if has_patterns => return Err(error),
@@ -31,9 +41,17 @@ pub(super) async fn prepare(application: &Application, admin: &Admin) -> Result<
         Err(_) => Vec::new(),
     };
     // Patterns are matched against the topics that the group was created with, since it would refuse others.
-    let mut existing: Vec<_> = known.iter().flat_map(|part| part.source_topics.clone()).collect();
+    let mut existing: Vec<_> = known
+        .iter()
+        .flat_map(|part| part.source_topics.clone())
+        .collect();
     if has_patterns && known.is_empty() {
-        existing = admin.list_topics(false).await?.iter().map(|topic| topic.name.to_string()).collect();
+        existing = admin
+            .list_topics(false)
+            .await?
+            .iter()
+            .map(|topic| topic.name.to_string())
+            .collect();
     }
     if let Some(count) = config.standby_replicas {
         ask_for_standbys(admin, &config.application_id, count).await;
@@ -50,7 +68,9 @@ async fn topology_of_group(admin: &Admin, group: &str) -> Result<Vec<Subtopology
     loop {
         let error = match admin.describe_streams_application(group).await {
             Ok(described) => return Ok(described.subtopologies),
-            Err(AdminError::Refused { refusal, .. }) if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND => {
+            Err(AdminError::Refused { refusal, .. })
+                if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND =>
+            {
                 return Ok(Vec::new());
             }
             Err(error) => StreamsError::from(error),
@@ -67,15 +87,24 @@ async fn topology_of_group(admin: &Admin, group: &str) -> Result<Vec<Subtopology
 async fn warn_of_short_retention(admin: &Admin, plan: &Plan) {
     for topic in plan.0.values().flat_map(|part| &part.topics.changelogs) {
         for name in ["retention.ms", "min.compaction.lag.ms"] {
-            let Some(needed_ms) = topic.configs.get(name).and_then(|value| value.parse::<u64>().ok()) else {
+            let Some(needed_ms) = topic
+                .configs
+                .get(name)
+                .and_then(|value| value.parse::<u64>().ok())
+            else {
                 continue;
             };
             // The topic may not exist yet, or its settings may be hidden from the application.
-            let described = admin.describe_configs(&[ConfigResource::topic(&topic.name)], false).await;
-            let entries =
-                described.into_iter().flatten().flat_map(|(_, entries)| entries.unwrap_or_default());
-            let actual_ms =
-                entries.filter(|entry| entry.name == name).find_map(|entry| entry.value?.parse::<u64>().ok());
+            let described = admin
+                .describe_configs(&[ConfigResource::topic(&topic.name)], false)
+                .await;
+            let entries = described
+                .into_iter()
+                .flatten()
+                .flat_map(|(_, entries)| entries.unwrap_or_default());
+            let actual_ms = entries
+                .filter(|entry| entry.name == name)
+                .find_map(|entry| entry.value?.parse::<u64>().ok());
             if let Some(actual_ms) = actual_ms.filter(|actual_ms| *actual_ms < needed_ms) {
                 tracing::warn!(
                     topic = topic.name,
@@ -89,13 +118,25 @@ async fn warn_of_short_retention(admin: &Admin, plan: &Plan) {
 /// The number of standbys is a setting of the group, which the application may not be allowed to change.
 async fn ask_for_standbys(admin: &Admin, group: &str, count: u16) {
     let name = "streams.num.standby.replicas";
-    let change = AlterConfig { name: name.to_owned(), change: ConfigChange::Set(count.to_string()) };
-    let error = match admin.alter_configs(&[(ConfigResource::group(group), vec![change])], false).await {
-        Ok(outcomes) => outcomes.into_iter().find_map(|(_, outcome)| Some(outcome.err()?.to_string())),
+    let change = AlterConfig {
+        name: name.to_owned(),
+        change: ConfigChange::Set(count.to_string()),
+    };
+    let error = match admin
+        .alter_configs(&[(ConfigResource::group(group), vec![change])], false)
+        .await
+    {
+        Ok(outcomes) => outcomes
+            .into_iter()
+            .find_map(|(_, outcome)| Some(outcome.err()?.to_string())),
         Err(error) => Some(error.to_string()),
     };
     if let Some(error) = error {
-        tracing::warn!(group, error, "num.standby.replicas has no effect; set {name} on the group");
+        tracing::warn!(
+            group,
+            error,
+            "num.standby.replicas has no effect; set {name} on the group"
+        );
     }
 }
 
@@ -111,7 +152,9 @@ impl StreamThread {
                 StreamsNews::Assigned(tasks) => {
                     self.note_membership();
                     self.assign(&tasks).await?;
-                    self.member.iter().for_each(|member| member.acknowledge(&tasks));
+                    self.member
+                        .iter()
+                        .for_each(|member| member.acknowledge(&tasks));
                 }
                 StreamsNews::Fenced => {
                     tracing::warn!(
@@ -127,7 +170,9 @@ impl StreamThread {
                 StreamsNews::Endpoints(endpoints) => {
                     self.application.change(|board| board.endpoints = endpoints)
                 }
-                StreamsNews::Refused(error) => return Err(StreamsError::Join(self.explain(error).await)),
+                StreamsNews::Refused(error) => {
+                    return Err(StreamsError::Join(self.explain(error).await));
+                }
             }
         }
         self.check_obstacle()
@@ -135,11 +180,16 @@ impl StreamThread {
 
     /// Adds to the refusal of a changed topology which stores the advised reset would abandon.
     async fn explain(&self, mut error: AdminError) -> AdminError {
-        let AdminError::Refused { refusal, .. } = &mut error else { return error };
+        let AdminError::Refused { refusal, .. } = &mut error else {
+            return error;
+        };
         if refusal.code != ErrorCode::INVALID_REQUEST {
             return error;
         }
-        let (admin, group) = (self.consumer.admin(), &self.application.config.application_id);
+        let (admin, group) = (
+            self.consumer.admin(),
+            &self.application.config.application_id,
+        );
         let remark = match timeout(FAREWELL_PATIENCE, admin.describe_streams_application(group)).await {
             Ok(Ok(known)) => {
                 let kept = || self.plan.0.values().flat_map(|part| &part.topics.changelogs);
@@ -166,17 +216,30 @@ impl StreamThread {
     }
 
     fn join(&self) -> Result<StreamsMember, StreamsError> {
-        let Application { config, environment, dir, background, .. } = &*self.application;
+        let Application {
+            config,
+            environment,
+            dir,
+            background,
+            ..
+        } = &*self.application;
         let chosen = config.chosen_consumer("main")?;
         let profile = StreamsProfile {
             group_id: config.application_id.clone(),
             member_id: Uuid::from_u128(environment.random()).to_string(),
-            instance_id: chosen.group_instance_id.map(|id| format!("{id}-{}", self.number)),
+            instance_id: chosen
+                .group_instance_id
+                .map(|id| format!("{id}-{}", self.number)),
             process_id: dir.process_id.to_string(),
             rebalance_timeout_ms: chosen.max_poll_interval_ms,
             endpoint: config.application_server.clone(),
             tags: self.tags(),
-            subtopologies: self.plan.0.values().map(|part| part.topics.clone()).collect(),
+            subtopologies: self
+                .plan
+                .0
+                .values()
+                .map(|part| part.topics.clone())
+                .collect(),
             task_offsets: self.deployment.saved_offsets.clone(),
         };
         // The member gets connections of its own, which the background runtime drives.
@@ -193,15 +256,21 @@ impl StreamThread {
             .dir
             .offset_sums()
             .filter(|(task, _)| self.plan.0.contains_key(&task.subtopology));
-        sums.map(|(task, sum)| ((task.subtopology.to_string(), task.partition), sum)).collect()
+        sums.map(|(task, sum)| ((task.subtopology.to_string(), task.partition), sum))
+            .collect()
     }
 
-    fn note_conditions(&mut self, conditions: Vec<(StreamsStatus, String)>) -> Result<(), StreamsError> {
+    fn note_conditions(
+        &mut self,
+        conditions: Vec<(StreamsStatus, String)>,
+    ) -> Result<(), StreamsError> {
         let before = self.obstacle.take();
         self.note_statuses(&conditions);
         for (status, detail) in conditions {
             match status {
-                StreamsStatus::ShutdownApplication => return Err(StreamsError::ShutdownRequested(detail)),
+                StreamsStatus::ShutdownApplication => {
+                    return Err(StreamsError::ShutdownRequested(detail));
+                }
                 StreamsStatus::IncorrectlyPartitionedTopics => {
                     return Err(StreamsError::PartitionCount(detail));
                 }
@@ -209,8 +278,11 @@ impl StreamThread {
                 StreamsStatus::AssignmentDelayed if self.obstacle.is_some() => {}
                 _ => {
                     let same = before.as_ref().filter(|(earlier, ..)| *earlier == status);
-                    self.obstacle =
-                        Some((status, detail, same.map_or_else(Instant::now, |(.., since)| *since)));
+                    self.obstacle = Some((
+                        status,
+                        detail,
+                        same.map_or_else(Instant::now, |(.., since)| *since),
+                    ));
                 }
             }
         }
@@ -218,7 +290,9 @@ impl StreamThread {
     }
 
     fn check_obstacle(&self) -> Result<(), StreamsError> {
-        let Some((status, detail, since)) = &self.obstacle else { return Ok(()) };
+        let Some((status, detail, since)) = &self.obstacle else {
+            return Ok(());
+        };
         match status {
             StreamsStatus::MissingSourceTopics if since.elapsed() > MISSING_TOPIC_PATIENCE => {
                 Err(StreamsError::MissingTopics(detail.clone()))

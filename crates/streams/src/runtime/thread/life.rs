@@ -32,9 +32,18 @@ struct Life<'l> {
 
 /// Runs a stream thread, and those that replace it, to the end.
 pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Orders) {
-    let Orders { number, mut questions, stop } = orders;
+    let Orders {
+        number,
+        mut questions,
+        stop,
+    } = orders;
     let stopping = SetOnce::new();
-    let life = Life { application: &application, number, questions: &mut questions, stopping: &stopping };
+    let life = Life {
+        application: &application,
+        number,
+        questions: &mut questions,
+        stopping: &stopping,
+    };
     let deadline = async {
         let patience = stop.await.unwrap_or_default();
         let _ = stopping.set(());
@@ -89,7 +98,10 @@ impl Life<'_> {
     async fn turn(&mut self, thread: &mut StreamThread) -> Result<(), StreamsError> {
         let is_busy = self.watched_round(thread).await?;
         for _ in 0..self.questions.len() {
-            self.questions.try_recv().into_iter().for_each(|question| thread.take_question(question));
+            self.questions
+                .try_recv()
+                .into_iter()
+                .for_each(|question| thread.take_question(question));
         }
         if is_busy {
             // The clients' own tasks run on this thread, too.
@@ -127,12 +139,15 @@ impl Life<'_> {
 }
 
 /// Turns a panic into an error. The tasks that it may have left half changed are discarded afterwards.
-async fn without_panics(work: impl Future<Output = Result<(), StreamsError>>) -> Result<(), StreamsError> {
+async fn without_panics(
+    work: impl Future<Output = Result<(), StreamsError>>,
+) -> Result<(), StreamsError> {
     let result = AssertUnwindSafe(work).catch_unwind().await;
     result.unwrap_or_else(|panic| Err(StreamsError::Panicked(message(&*panic).to_owned())))
 }
 
 fn message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
+    text.or_else(|| panic.downcast_ref::<&str>().copied())
+        .unwrap_or("no message")
 }

@@ -22,7 +22,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use klamm_client::{ConsumeError, Consumer, Event, StreamsMember, StreamsStatus, TopicPartition, Uuid};
+use klamm_client::{
+    ConsumeError, Consumer, Event, StreamsMember, StreamsStatus, TopicPartition, Uuid,
+};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -112,7 +114,11 @@ struct Times {
 
 impl StreamThread {
     async fn open(application: Arc<Application>, number: usize) -> Result<Self, StreamsError> {
-        let Application { config, environment, .. } = &*application;
+        let Application {
+            config,
+            environment,
+            ..
+        } = &*application;
         let name = application.thread_name(number);
         let mut main = config.consumer(&name, "main")?;
         // A task goes on with one input once the others are at their end, and a follower's end may be outdated.
@@ -121,8 +127,8 @@ impl StreamThread {
         }
         let consumer = environment.consumer(main)?;
         let client = config.chosen_consumer("main")?.client;
-        let lookup_interval =
-            Duration::from_millis(client.metadata_max_age_ms as u64).clamp(RETRY_PAUSE, LOOKUP_INTERVAL);
+        let lookup_interval = Duration::from_millis(client.metadata_max_age_ms as u64)
+            .clamp(RETRY_PAUSE, LOOKUP_INTERVAL);
         let now = Instant::now();
         Ok(Self {
             plan: group::prepare(&application, &consumer.admin()).await?,
@@ -132,7 +138,10 @@ impl StreamThread {
                 config.clone(),
             ),
             sender: commit::new_sender(&application, number, &consumer)?,
-            totals: Totals { started_at_ms: environment.now_ms(), ..Totals::default() },
+            totals: Totals {
+                started_at_ms: environment.now_ms(),
+                ..Totals::default()
+            },
             active: BTreeMap::new(),
             assigned: None,
             member: None,
@@ -181,8 +190,8 @@ impl StreamThread {
         let mut has_processed = self.process().await?;
         // Taking records only when all are processed keeps at most one fetch here and one in the consumer. But one
         // task's backlog must not keep records from the others.
-        let is_starved =
-            self.last.intake.elapsed() >= ROUND_TIME_MAX && self.active.values().any(Active::lacks_records);
+        let is_starved = self.last.intake.elapsed() >= ROUND_TIME_MAX
+            && self.active.values().any(Active::lacks_records);
         if !has_processed || is_starved {
             self.last.intake = Instant::now();
             while let Some(event) = self.consumer.try_next() {
@@ -231,7 +240,11 @@ impl StreamThread {
         let before = self.totals.processed;
         let output_bytes_max = self.transaction_size.share(self.active.len());
         let first = self.next_turn.take();
-        for (id, active) in self.active.iter_mut().filter(|(_, active)| active.is_positioned()) {
+        for (id, active) in self
+            .active
+            .iter_mut()
+            .filter(|(_, active)| active.is_positioned())
+        {
             if self.next_turn.is_none() && first < Some(*id) && began.elapsed() >= ROUND_TIME_MAX {
                 self.next_turn = Some(*id);
             }
@@ -241,7 +254,10 @@ impl StreamThread {
                 self.totals.processed += count as u64;
                 self.totals.punctuated += active.task.graph.punctuated.take();
             }
-            active.inputs.iter_mut().try_for_each(|input| input.throttle(&self.consumer))?;
+            active
+                .inputs
+                .iter_mut()
+                .try_for_each(|input| input.throttle(&self.consumer))?;
             self.sender.send(active).await?;
             self.transaction_size.note_sent(self.sender.produced_bytes);
         }
@@ -256,9 +272,19 @@ impl StreamThread {
 
     /// Flushes the largest caches until all together fit the thread's share.
     async fn shrink_caches(&mut self) -> Result<(), StreamsError> {
-        let share = self.application.share(self.application.config.cache_size_max);
-        while self.active.values().map(Active::cached_bytes).sum::<usize>() > share
-            && let Some(largest) = self.active.values_mut().max_by_key(|active| active.cached_bytes())
+        let share = self
+            .application
+            .share(self.application.config.cache_size_max);
+        while self
+            .active
+            .values()
+            .map(Active::cached_bytes)
+            .sum::<usize>()
+            > share
+            && let Some(largest) = self
+                .active
+                .values_mut()
+                .max_by_key(|active| active.cached_bytes())
         {
             self.application.call_out(|| largest.task.flush_caches())?;
             self.sender.send(largest).await?;
@@ -270,7 +296,9 @@ impl StreamThread {
         match event {
             Ok(Event::Records(records)) => {
                 // The topic may have been replaced while the task was restored.
-                let is_first = self.input(records.partition()).is_some_and(|input| input.is_at_start());
+                let is_first = self
+                    .input(records.partition())
+                    .is_some_and(|input| input.is_at_start());
                 if !(is_first && self.stops_at_new_topic(records.partition())?)
                     && let Some(input) = self.input(records.partition())
                 {
@@ -278,7 +306,9 @@ impl StreamThread {
                 }
             }
             Ok(Event::EndOfPartition { partition, offset }) => {
-                self.input(&partition).into_iter().for_each(|input| input.reach_end(offset));
+                self.input(&partition)
+                    .into_iter()
+                    .for_each(|input| input.reach_end(offset));
             }
             Ok(_) => {}
             Err(ConsumeError::NoOffset { partition }) => {
@@ -305,7 +335,9 @@ impl StreamThread {
         partition: &TopicPartition,
         id: Option<Uuid>,
     ) -> Result<bool, StreamsError> {
-        let Some(input) = self.input(partition) else { return Ok(false) };
+        let Some(input) = self.input(partition) else {
+            return Ok(false);
+        };
         if input.is_replaced || !input.note_topic_id(id) {
             return Ok(input.is_replaced);
         }
@@ -319,17 +351,32 @@ impl StreamThread {
 
     fn input(&mut self, partition: &TopicPartition) -> Option<&mut Input> {
         let active = self.active.get_mut(&self.plan.reader_of(partition)?)?;
-        active.inputs.iter_mut().find(|input| input.partition == *partition)
+        active
+            .inputs
+            .iter_mut()
+            .find(|input| input.partition == *partition)
     }
 
     /// Waits until there may be work. Cancel safe.
     async fn wait(&mut self) -> Result<(), StreamsError> {
-        let tasks = self.active.values().filter(|active| active.is_positioned() && !self.is_paused());
-        let punctuation = tasks.filter_map(|active| active.task.next_punctuation()).min();
-        let punctuation =
-            punctuation.map_or(IDLE_MAX, |at| Duration::from_millis((at - self.now_ms()).max(0) as u64));
-        let commit = self.application.config.commit_every().saturating_sub(self.last.commit.elapsed());
-        let pause = punctuation.min(commit).clamp(Duration::from_millis(1), IDLE_MAX);
+        let tasks = self
+            .active
+            .values()
+            .filter(|active| active.is_positioned() && !self.is_paused());
+        let punctuation = tasks
+            .filter_map(|active| active.task.next_punctuation())
+            .min();
+        let punctuation = punctuation.map_or(IDLE_MAX, |at| {
+            Duration::from_millis((at - self.now_ms()).max(0) as u64)
+        });
+        let commit = self
+            .application
+            .config
+            .commit_every()
+            .saturating_sub(self.last.commit.elapsed());
+        let pause = punctuation
+            .min(commit)
+            .clamp(Duration::from_millis(1), IDLE_MAX);
         let member = self.member.as_ref();
         let news = futures_util::future::OptionFuture::from(member.map(StreamsMember::changed));
         tokio::select! {
@@ -356,11 +403,17 @@ impl StreamThread {
                 || self.lacks_input_of(*task)
                 || self.active.get(task).is_some_and(Active::is_positioned)
         };
-        let runs_all = self.assigned.as_ref().is_some_and(|assigned| assigned.iter().all(runs));
-        let is_between_tasks =
-            self.deployment.awaits_first_tasks() || (self.has_handed_over() && self.active.is_empty());
-        let is_settled = runs_all && self.obstacle.is_none() && self.knows_topics && !is_between_tasks;
-        let mut waits = [self.unanswered_since, self.globals.unanswered_since].into_iter().flatten();
+        let runs_all = self
+            .assigned
+            .as_ref()
+            .is_some_and(|assigned| assigned.iter().all(runs));
+        let is_between_tasks = self.deployment.awaits_first_tasks()
+            || (self.has_handed_over() && self.active.is_empty());
+        let is_settled =
+            runs_all && self.obstacle.is_none() && self.knows_topics && !is_between_tasks;
+        let mut waits = [self.unanswered_since, self.globals.unanswered_since]
+            .into_iter()
+            .flatten();
         let is_cut_off = waits.any(|since| since.elapsed() >= self.request_timeout);
         self.globals.is_loaded() && !is_cut_off && (is_settled || self.plan.0.is_empty())
     }
@@ -379,13 +432,20 @@ impl StreamThread {
         let is_running = self.is_running();
         self.deployment.has_run |= is_running;
         if is_running != self.was_running
-            || self.last.report.is_none_or(|at| at.elapsed() >= METRICS_INTERVAL)
+            || self
+                .last
+                .report
+                .is_none_or(|at| at.elapsed() >= METRICS_INTERVAL)
         {
             (self.was_running, self.last.report) = (is_running, Some(Instant::now()));
             let mut report = self.report();
             self.rates.derive(&mut report.metrics, Instant::now());
-            self.application
-                .change(|board| board.threads.get_mut(&self.number).map(|link| link.report = report));
+            self.application.change(|board| {
+                board
+                    .threads
+                    .get_mut(&self.number)
+                    .map(|link| link.report = report)
+            });
         }
     }
 }

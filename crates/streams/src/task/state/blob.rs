@@ -33,7 +33,9 @@ impl From<&[u8]> for Blob {
     #[inline]
     fn from(bytes: &[u8]) -> Self {
         let mut inline = [0; INLINE_MAX];
-        let Some(used) = inline.get_mut(..bytes.len()) else { return Self::Heap(bytes.into()) };
+        let Some(used) = inline.get_mut(..bytes.len()) else {
+            return Self::Heap(bytes.into());
+        };
         used.copy_from_slice(bytes);
         Self::Inline(bytes.len() as u8, inline)
     }
@@ -68,13 +70,16 @@ impl Ord for Blob {
     /// Inline blobs compare as two overlapping numbers, which is several times faster than `memcmp`.
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let (Self::Inline(left_length, left), Self::Inline(right_length, right)) = (self, other) else {
+        let (Self::Inline(left_length, left), Self::Inline(right_length, right)) = (self, other)
+        else {
             return (**self).cmp(other);
         };
-        let number = |chunk: Option<&[u8; 16]>| chunk.map_or(0, |chunk| u128::from_be_bytes(*chunk));
+        let number =
+            |chunk: Option<&[u8; 16]>| chunk.map_or(0, |chunk| u128::from_be_bytes(*chunk));
         let by_head = number(left.first_chunk()).cmp(&number(right.first_chunk()));
         by_head.then_with(|| {
-            (number(left.last_chunk()), left_length).cmp(&(number(right.last_chunk()), right_length))
+            (number(left.last_chunk()), left_length)
+                .cmp(&(number(right.last_chunk()), right_length))
         })
     }
 }

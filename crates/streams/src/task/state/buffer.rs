@@ -42,15 +42,33 @@ impl Buffered {
     pub(crate) fn of(context: &Context<'_>, Parts { old, new }: Parts) -> Self {
         let source = context.graph.source.borrow();
         // The raw record is not kept: dead letters of what comes out of a buffer have none.
-        let source = Source { key: None, value: None, ..source.clone() };
+        let source = Source {
+            key: None,
+            value: None,
+            ..source.clone()
+        };
         let (timestamp, headers) = (context.timestamp, context.headers.clone());
-        Self { timestamp, headers, source, prior: old.clone(), old, new }
+        Self {
+            timestamp,
+            headers,
+            source,
+            prior: old.clone(),
+            old,
+            new,
+        }
     }
 
     fn weight(&self, key: &[u8]) -> usize {
         let length = |value: &Option<Vec<u8>>| value.as_ref().map_or(0, Vec::len);
-        let old = if self.old == self.prior { 0 } else { length(&self.old) };
-        let headers = self.headers.iter().map(|header| header.name.len() + length(&header.value));
+        let old = if self.old == self.prior {
+            0
+        } else {
+            length(&self.old)
+        };
+        let headers = self
+            .headers
+            .iter()
+            .map(|header| header.name.len() + length(&header.value));
         let topic = self.source.topic.as_ref().map_or(0, |topic| topic.len());
         FIXED_WEIGHT
             + key.len()
@@ -95,10 +113,22 @@ impl Buffered {
         let (new, rest) = read_nullable(rest)?;
         let (buffer_time, _) = read_i64(rest)?;
         let topic = Some(String::from_utf8_lossy(topic?).into());
-        let source = Source { topic, partition, offset, key: None, value: None };
+        let source = Source {
+            topic,
+            partition,
+            offset,
+            key: None,
+            value: None,
+        };
         let copy = |value: Option<&[u8]>| value.map(<[u8]>::to_vec);
-        let buffered =
-            Self { timestamp, headers, source, prior: copy(prior), old: copy(old), new: copy(new) };
+        let buffered = Self {
+            timestamp,
+            headers,
+            source,
+            prior: copy(prior),
+            old: copy(old),
+            new: copy(new),
+        };
         Some((buffered, buffer_time))
     }
 }
@@ -168,7 +198,9 @@ impl ChangeBuffer {
 
     /// The record with the earliest buffer time.
     pub(crate) fn first(&self) -> Option<(Vec<u8>, Buffered)> {
-        self.records.first_key_value().map(|((_, key), record)| (key.clone(), record.clone()))
+        self.records
+            .first_key_value()
+            .map(|((_, key), record)| (key.clone(), record.clone()))
     }
 
     /// Takes the record with the earliest buffer time from the buffer.
@@ -186,7 +218,11 @@ impl ChangeBuffer {
         Some(self.records.get(&(time, key.to_vec()))?.prior.clone())
     }
 
-    pub(crate) fn log_changes(&mut self, graph: &TaskGraph, changelog: Option<&Arc<str>>) -> ProcessResult {
+    pub(crate) fn log_changes(
+        &mut self,
+        graph: &TaskGraph,
+        changelog: Option<&Arc<str>>,
+    ) -> ProcessResult {
         let changed = std::mem::take(&mut self.changed);
         let Some(changelog) = changelog else {
             return Ok(());
@@ -196,8 +232,13 @@ impl ChangeBuffer {
         for key in changed {
             let time = self.times.get(&key).copied();
             let position = time.map(|time| (time, key.clone()));
-            let value = position.and_then(|position| Some(self.records.get(&position)?.encode(position.0)));
-            let headers = if value.is_some() { &version } else { Headers::NONE };
+            let value =
+                position.and_then(|position| Some(self.records.get(&position)?.encode(position.0)));
+            let headers = if value.is_some() {
+                &version
+            } else {
+                Headers::NONE
+            };
             graph.log(changelog, &key, value.as_deref(), None, headers);
         }
         Ok(())
@@ -237,7 +278,10 @@ impl JoinBuffer {
         key: &[u8],
         record: Buffered,
     ) -> bool {
-        if self.observed.is_some_and(|observed| observed - grace_ms > record.timestamp) {
+        if self
+            .observed
+            .is_some_and(|observed| observed - grace_ms > record.timestamp)
+        {
             return false;
         }
         self.observed = self.observed.max(Some(record.timestamp));
@@ -245,7 +289,13 @@ impl JoinBuffer {
         let time = record.timestamp.to_be_bytes();
         let row_key = [&[0], &time[..], key, &self.sequence.to_be_bytes()].concat();
         if let Some(changelog) = changelog {
-            context.graph.log(changelog, &row_key, Some(&record.encode(0)), None, Headers::NONE);
+            context.graph.log(
+                changelog,
+                &row_key,
+                Some(&record.encode(0)),
+                None,
+                Headers::NONE,
+            );
         }
         self.records.insert(row_key, record);
         true
@@ -259,7 +309,12 @@ impl JoinBuffer {
         is_due.then(|| (row_key.clone(), own, record.clone()))
     }
 
-    pub(crate) fn remove(&mut self, graph: &TaskGraph, changelog: Option<&Arc<str>>, row_key: &[u8]) {
+    pub(crate) fn remove(
+        &mut self,
+        graph: &TaskGraph,
+        changelog: Option<&Arc<str>>,
+        row_key: &[u8],
+    ) {
         self.records.remove(row_key);
         if let Some(topic) = changelog {
             let partitioning = &Partitioning::Exact(graph.id.partition);
@@ -279,7 +334,9 @@ impl JoinBuffer {
         match value.and_then(Buffered::decode) {
             Some((record, _)) => {
                 self.observed = self.observed.max(Some(record.timestamp));
-                let sequence = row_key.last_chunk().map_or(0, |number| i32::from_be_bytes(*number));
+                let sequence = row_key
+                    .last_chunk()
+                    .map_or(0, |number| i32::from_be_bytes(*number));
                 self.sequence = self.sequence.max(sequence);
                 self.records.insert(row_key.to_vec(), record);
             }

@@ -100,30 +100,52 @@ impl StoreBuilder {
 
     /// One value a key.
     pub fn key_value<K: HasSerde, V: HasSerde>(name: impl Into<String>) -> Self {
-        Self::of_types::<K, V>(name, StoreKind::KeyValue { capacity: None }, ValueFormat::Plain)
+        Self::of_types::<K, V>(
+            name,
+            StoreKind::KeyValue { capacity: None },
+            ValueFormat::Plain,
+        )
     }
 
     /// One value a key, with its timestamp.
     pub fn timestamped<K: HasSerde, V: HasSerde>(name: impl Into<String>) -> Self {
-        Self::of_types::<K, V>(name, StoreKind::KeyValue { capacity: None }, ValueFormat::Timestamped)
+        Self::of_types::<K, V>(
+            name,
+            StoreKind::KeyValue { capacity: None },
+            ValueFormat::Timestamped,
+        )
     }
 
     /// One value a key, with its timestamp and headers.
     pub fn with_headers<K: HasSerde, V: HasSerde>(name: impl Into<String>) -> Self {
-        Self::of_types::<K, V>(name, StoreKind::KeyValue { capacity: None }, ValueFormat::Headers)
+        Self::of_types::<K, V>(
+            name,
+            StoreKind::KeyValue { capacity: None },
+            ValueFormat::Headers,
+        )
     }
 
     /// The most recently used keys, in memory; others are evicted.
-    pub fn least_recently_used<K: HasSerde, V: HasSerde>(name: impl Into<String>, capacity: usize) -> Self {
-        let kind = StoreKind::KeyValue { capacity: Some(capacity.max(1)) };
+    pub fn least_recently_used<K: HasSerde, V: HasSerde>(
+        name: impl Into<String>,
+        capacity: usize,
+    ) -> Self {
+        let kind = StoreKind::KeyValue {
+            capacity: Some(capacity.max(1)),
+        };
         Self::of_types::<K, V>(name, kind, ValueFormat::Plain).in_memory()
     }
 
     /// The history of each key, for this long.
-    pub fn versioned<K: HasSerde, V: HasSerde>(name: impl Into<String>, retention: Duration) -> Self {
+    pub fn versioned<K: HasSerde, V: HasSerde>(
+        name: impl Into<String>,
+        retention: Duration,
+    ) -> Self {
         Self::of_types::<K, V>(
             name,
-            StoreKind::Versioned { retention_ms: millis(retention) },
+            StoreKind::Versioned {
+                retention_ms: millis(retention),
+            },
             ValueFormat::Plain,
         )
     }
@@ -135,7 +157,11 @@ impl StoreBuilder {
         retention: Duration,
     ) -> Self {
         let (size_ms, retention_ms) = (millis(size), millis(retention));
-        let kind = StoreKind::Window(WindowSettings { size_ms, retention_ms, duplicates: false });
+        let kind = StoreKind::Window(WindowSettings {
+            size_ms,
+            retention_ms,
+            duplicates: false,
+        });
         Self::of_types::<K, V>(name, kind, ValueFormat::Plain)
     }
 
@@ -143,14 +169,24 @@ impl StoreBuilder {
     pub fn session<K: HasSerde, V: HasSerde>(name: impl Into<String>, retention: Duration) -> Self {
         Self::of_types::<K, V>(
             name,
-            StoreKind::Session { retention_ms: millis(retention) },
+            StoreKind::Session {
+                retention_ms: millis(retention),
+            },
             ValueFormat::Plain,
         )
     }
 
     /// Uses these serdes instead of the types' own.
-    pub fn serdes<K: 'static, V: 'static>(self, key: SharedSerde<K>, value: SharedSerde<V>) -> Self {
-        Self { key_serde: checked(key, &self.name), value_serde: Arc::new(value), ..self }
+    pub fn serdes<K: 'static, V: 'static>(
+        self,
+        key: SharedSerde<K>,
+        value: SharedSerde<V>,
+    ) -> Self {
+        Self {
+            key_serde: checked(key, &self.name),
+            value_serde: Arc::new(value),
+            ..self
+        }
     }
 
     /// Lets a window hold several values of a key.
@@ -163,22 +199,34 @@ impl StoreBuilder {
 
     /// Keeps the rows in memory.
     pub fn in_memory(self) -> Self {
-        Self { in_memory: true, ..self }
+        Self {
+            in_memory: true,
+            ..self
+        }
     }
 
     /// Keeps the rows in an engine of your own, in the application's `state.dir`.
     pub fn engine(self, engine: Arc<dyn StoreEngine>) -> Self {
-        Self { engine: Some(engine), ..self }
+        Self {
+            engine: Some(engine),
+            ..self
+        }
     }
 
     /// Writes several changes of a key as one, when the task commits.
     pub fn cached(self) -> Self {
-        Self { cached: true, ..self }
+        Self {
+            cached: true,
+            ..self
+        }
     }
 
     /// Keeps no changelog: the store is empty after a restart.
     pub fn without_changelog(self) -> Self {
-        Self { logged: false, ..self }
+        Self {
+            logged: false,
+            ..self
+        }
     }
 
     /// Sets a setting of the changelog topic.
@@ -199,30 +247,43 @@ impl StoreBuilder {
     /// Returns a word that changes when saved rows can no longer be read as this store's.
     pub(super) fn layout(&self) -> String {
         let kind = match self.kind {
-            StoreKind::Window(WindowSettings { retention_ms, .. }) => format!("window-{retention_ms}"),
+            StoreKind::Window(WindowSettings { retention_ms, .. }) => {
+                format!("window-{retention_ms}")
+            }
             StoreKind::Session { retention_ms } => format!("session-{retention_ms}"),
             StoreKind::Versioned { .. } => "versioned".to_owned(),
             StoreKind::KeyValue { .. } | StoreKind::Changes | StoreKind::Joins => "keys".to_owned(),
         };
-        let engine =
-            self.engine.as_ref().map(|it| format!("/{}", it.name().replace(char::is_whitespace, "_")));
+        let engine = self
+            .engine
+            .as_ref()
+            .map(|it| format!("/{}", it.name().replace(char::is_whitespace, "_")));
         format!("{kind}/{:?}{}", self.values, engine.unwrap_or_default())
     }
 
     /// Settings of the changelog topic.
     pub(crate) fn changelog_settings(&self, config: &StreamsConfig) -> BTreeMap<String, String> {
-        let longer = |retention: i64| retention.saturating_add(config.additional_retention_ms).to_string();
+        let longer = |retention: i64| {
+            retention
+                .saturating_add(config.additional_retention_ms)
+                .to_string()
+        };
         let (policy, retention) = match self.kind {
             StoreKind::KeyValue { .. } | StoreKind::Changes | StoreKind::Joins => ("compact", None),
-            StoreKind::Versioned { retention_ms } => {
-                ("compact", Some(("min.compaction.lag.ms", longer(retention_ms))))
-            }
-            StoreKind::Window(WindowSettings { retention_ms, duplicates: true, .. }) => {
-                ("delete", Some(("retention.ms", longer(retention_ms))))
-            }
-            StoreKind::Window(WindowSettings { retention_ms, .. }) | StoreKind::Session { retention_ms } => {
-                ("compact,delete", Some(("retention.ms", longer(retention_ms))))
-            }
+            StoreKind::Versioned { retention_ms } => (
+                "compact",
+                Some(("min.compaction.lag.ms", longer(retention_ms))),
+            ),
+            StoreKind::Window(WindowSettings {
+                retention_ms,
+                duplicates: true,
+                ..
+            }) => ("delete", Some(("retention.ms", longer(retention_ms)))),
+            StoreKind::Window(WindowSettings { retention_ms, .. })
+            | StoreKind::Session { retention_ms } => (
+                "compact,delete",
+                Some(("retention.ms", longer(retention_ms))),
+            ),
         };
         let mut settings = BTreeMap::from([("cleanup.policy".to_owned(), policy.to_owned())]);
         settings.extend(config.topic_settings.clone());

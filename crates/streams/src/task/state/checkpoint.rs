@@ -51,18 +51,27 @@ impl Checkpoint {
     fn parse(text: &str) -> Option<Self> {
         let (line, crc) = text.trim_end().rsplit_once(' ')?;
         let mut words = line.split(' ');
-        (crc.parse() == Ok(crc32c::crc32c(line.as_bytes())) && words.next()? == FORMAT).then_some(())?;
+        (crc.parse() == Ok(crc32c::crc32c(line.as_bytes())) && words.next()? == FORMAT)
+            .then_some(())?;
         Some(Self {
             identity: words.next()?.to_owned(),
             offset: words.next()?.parse().ok()?,
             observed: words.next()?.parse().ok()?,
             sequence: words.next()?.parse().ok()?,
-            tables: words.map(|table| table.parse().ok()).collect::<Option<_>>()?,
+            tables: words
+                .map(|table| table.parse().ok())
+                .collect::<Option<_>>()?,
         })
     }
 
     fn text(&self) -> String {
-        let Self { identity, offset, observed, sequence, tables } = self;
+        let Self {
+            identity,
+            offset,
+            observed,
+            sequence,
+            tables,
+        } = self;
         let mut line = format!("{FORMAT} {identity} {offset} {observed} {sequence}");
         line.extend(tables.iter().map(|table| format!(" {table}")));
         format!("{line} {}\n", crc32c::crc32c(line.as_bytes()))
@@ -105,41 +114,71 @@ impl StoreSlot {
         source: Option<RestoreSource>,
         now_ms: i64,
     ) -> Result<(), TableError> {
-        if self.spec.in_memory || matches!(*self.contents.borrow(), Contents::Changes(_) | Contents::Joins(_))
+        if self.spec.in_memory
+            || matches!(
+                *self.contents.borrow(),
+                Contents::Changes(_) | Contents::Joins(_)
+            )
         {
             return Ok(());
         }
         let folder = folder.of_store(self.spec.engine.clone());
-        let RestoreSource { topic_id, end, age_ms_max } =
-            source.unwrap_or(RestoreSource { topic_id: String::new(), end: -1, age_ms_max: 0 });
+        let RestoreSource {
+            topic_id,
+            end,
+            age_ms_max,
+        } = source.unwrap_or(RestoreSource {
+            topic_id: String::new(),
+            end: -1,
+            age_ms_max: 0,
+        });
         let identity = format!("{topic_id}/{}", self.spec.layout());
         let saved = Checkpoint::read(&folder);
-        let is_of_other_topic = |saved: &Checkpoint| saved.identity.split('/').next() != Some(&topic_id);
-        if let Some(topic) =
-            self.restored_from.as_deref().filter(|_| saved.as_ref().is_some_and(is_of_other_topic))
+        let is_of_other_topic =
+            |saved: &Checkpoint| saved.identity.split('/').next() != Some(&topic_id);
+        if let Some(topic) = self
+            .restored_from
+            .as_deref()
+            .filter(|_| saved.as_ref().is_some_and(is_of_other_topic))
         {
-            tracing::warn!(topic, "the saved rows of a store are of a former topic; discarding them");
+            tracing::warn!(
+                topic,
+                "the saved rows of a store are of a former topic; discarding them"
+            );
         }
         let mut found = saved.filter(|found| found.identity == identity && found.offset <= end);
         let mut current_at_ms = Checkpoint::current_at_ms(&folder).unwrap_or(0);
-        if found.take_if(|found| found.offset < end && now_ms - current_at_ms > age_ms_max).is_some() {
+        if found
+            .take_if(|found| found.offset < end && now_ms - current_at_ms > age_ms_max)
+            .is_some()
+        {
             tracing::warn!(
                 store = self.spec.name,
                 "the saved rows of a store may have missed deletes that compaction has removed; restoring it from the start"
             );
         }
-        let (mut tables, checkpoint) = match found.and_then(|it| Some((open_tables(&folder, &it)?, it))) {
-            Some(opened) => opened,
-            None => {
-                folder.remove()?;
-                current_at_ms = now_ms;
-                (BTreeMap::new(), Checkpoint { identity, observed: -1, ..Checkpoint::default() })
-            }
-        };
+        let (mut tables, checkpoint) =
+            match found.and_then(|it| Some((open_tables(&folder, &it)?, it))) {
+                Some(opened) => opened,
+                None => {
+                    folder.remove()?;
+                    current_at_ms = now_ms;
+                    (
+                        BTreeMap::new(),
+                        Checkpoint {
+                            identity,
+                            observed: -1,
+                            ..Checkpoint::default()
+                        },
+                    )
+                }
+            };
         remove_other_tables(&folder, &checkpoint.tables)?;
         match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, _) => {
-                *table = tables.remove(&0).unwrap_or_else(|| Table::new(Some(folder.join(0))))
+                *table = tables
+                    .remove(&0)
+                    .unwrap_or_else(|| Table::new(Some(folder.join(0))))
             }
             Contents::Segments(segments) => {
                 (segments.tables, segments.folder, segments.observed) =
@@ -150,18 +189,32 @@ impl StoreSlot {
         self.offset.set(checkpoint.offset);
         self.sequence.set(checkpoint.sequence);
         self.current_at_ms.set(current_at_ms);
-        self.home.replace(Some(Home { folder, checkpoint, current_at_ms }));
+        self.home.replace(Some(Home {
+            folder,
+            checkpoint,
+            current_at_ms,
+        }));
         Ok(())
     }
 
     /// Returns the damage that a read has found in the store's files, if a changelog can mend it.
     pub(crate) fn damage(&self) -> Option<TableError> {
-        self.home.borrow().as_ref().filter(|_| self.restored_from.is_some())?.folder.damage().cloned()
+        self.home
+            .borrow()
+            .as_ref()
+            .filter(|_| self.restored_from.is_some())?
+            .folder
+            .damage()
+            .cloned()
     }
 
     /// Deletes the checkpoint of a damaged store, so that its next owner restores it from the start.
     pub(crate) fn disown_damaged_files(&self) {
-        if let Some(Home { folder, .. }) = self.home.borrow().as_ref().filter(|_| self.damage().is_some())
+        if let Some(Home { folder, .. }) = self
+            .home
+            .borrow()
+            .as_ref()
+            .filter(|_| self.damage().is_some())
             && let Err(error) = std::fs::remove_file(folder.path.join(FILE))
         {
             tracing::warn!(error = %folder.error(error), "could not delete the checkpoint of a damaged store");
@@ -178,8 +231,16 @@ impl StoreSlot {
         self.save_with(|table| table.copy_to_disk(compaction))
     }
 
-    fn save_with(&self, save: impl Fn(&mut Table) -> Result<(), TableError>) -> Result<(), TableError> {
-        let Some(Home { folder, checkpoint, current_at_ms }) = &mut *self.home.borrow_mut() else {
+    fn save_with(
+        &self,
+        save: impl Fn(&mut Table) -> Result<(), TableError>,
+    ) -> Result<(), TableError> {
+        let Some(Home {
+            folder,
+            checkpoint,
+            current_at_ms,
+        }) = &mut *self.home.borrow_mut()
+        else {
             return Ok(());
         };
         let mut contents = self.contents.borrow_mut();
@@ -188,49 +249,76 @@ impl StoreSlot {
         for (number, table) in contents.tables() {
             save(table)?;
             live.push(number);
-            checkpoint.tables.extend(table.has_saved_rows().then_some(number));
+            checkpoint
+                .tables
+                .extend(table.has_saved_rows().then_some(number));
         }
         if let Contents::Segments(segments) = &*contents {
             checkpoint.observed = segments.observed;
         }
         (checkpoint.offset, checkpoint.sequence) = (self.offset.get(), self.sequence.get());
         *current_at_ms = self.current_at_ms.get();
-        checkpoint.write(folder, *current_at_ms).map_err(|error| folder.error(error))?;
+        checkpoint
+            .write(folder, *current_at_ms)
+            .map_err(|error| folder.error(error))?;
         remove_other_tables(folder, &live)
     }
 
     /// Merges the runs that a restore has left behind.
     pub(crate) fn compact(&self, compaction: Compaction) -> Result<(), TableError> {
-        self.contents.borrow_mut().tables().try_for_each(|(_, table)| table.compact(compaction))
+        self.contents
+            .borrow_mut()
+            .tables()
+            .try_for_each(|(_, table)| table.compact(compaction))
     }
 
     /// Returns the memory that [`StoreSlot::save`] would free.
     pub(crate) fn unsaved_bytes(&self) -> usize {
-        self.contents.borrow_mut().tables().map(|(_, table)| table.unsaved_bytes()).sum()
+        self.contents
+            .borrow_mut()
+            .tables()
+            .map(|(_, table)| table.unsaved_bytes())
+            .sum()
     }
 
     /// Returns by how much the last checkpoint is older than the store.
     pub(crate) fn unsaved_ms(&self) -> i64 {
-        self.home.borrow().as_ref().map_or(0, |home| self.current_at_ms.get() - home.current_at_ms)
+        self.home
+            .borrow()
+            .as_ref()
+            .map_or(0, |home| self.current_at_ms.get() - home.current_at_ms)
     }
 
     /// Returns the number of changelog offsets since the last checkpoint.
     pub(crate) fn unsaved_offsets(&self) -> i64 {
-        self.home.borrow().as_ref().map_or(0, |home| self.offset.get() - home.checkpoint.offset)
+        self.home
+            .borrow()
+            .as_ref()
+            .map_or(0, |home| self.offset.get() - home.checkpoint.offset)
     }
 }
 
 fn open_tables(folder: &Folder, checkpoint: &Checkpoint) -> Option<BTreeMap<i64, Table>> {
-    let tables = checkpoint.tables.iter().map(|number| Ok((*number, Table::open(folder.join(number))?)));
+    let tables = checkpoint
+        .tables
+        .iter()
+        .map(|number| Ok((*number, Table::open(folder.join(number))?)));
     let tables: Result<_, TableError> = tables.collect();
     tables
-        .inspect_err(|error| tracing::warn!(%error, "a store is damaged; restoring it from its changelog"))
+        .inspect_err(
+            |error| tracing::warn!(%error, "a store is damaged; restoring it from its changelog"),
+        )
         .ok()
 }
 
 fn remove_other_tables(folder: &Folder, kept: &[i64]) -> Result<(), TableError> {
-    let tables = folder.names().into_iter().filter_map(|name| name.parse::<i64>().ok());
-    tables.filter(|table| !kept.contains(table)).try_for_each(|table| folder.join(table).remove())
+    let tables = folder
+        .names()
+        .into_iter()
+        .filter_map(|name| name.parse::<i64>().ok());
+    tables
+        .filter(|table| !kept.contains(table))
+        .try_for_each(|table| folder.join(table).remove())
 }
 
 #[cfg(test)]

@@ -34,20 +34,31 @@ impl StoreSlot {
             StoreKind::KeyValue { .. } => self.rows(),
             StoreKind::Versioned { .. } => {
                 let versions = versions::all(self)?.into_iter();
-                Ok(versions.map(|(key, version)| of_version(key, version)).collect())
+                Ok(versions
+                    .map(|(key, version)| of_version(key, version))
+                    .collect())
             }
             StoreKind::Window(WindowSettings { size_ms, .. }) => {
                 let end = |start: i64| start.saturating_add(size_ms);
                 let found = window::fetch_all(self, (0, i64::MAX))?.into_iter();
                 found
                     .map(|it| {
-                        self.entry(it.key, Some(Window { start: it.start, end: end(it.start) }), &it.row)
+                        self.entry(
+                            it.key,
+                            Some(Window {
+                                start: it.start,
+                                end: end(it.start),
+                            }),
+                            &it.row,
+                        )
                     })
                     .collect()
             }
             StoreKind::Session { .. } => {
                 let found = session::all(self)?.into_iter();
-                found.map(|it| self.entry(it.key, Some(it.window), &it.row)).collect()
+                found
+                    .map(|it| self.entry(it.key, Some(it.window), &it.row))
+                    .collect()
             }
             StoreKind::Changes | StoreKind::Joins => Ok(Vec::new()),
         }
@@ -60,15 +71,23 @@ impl StoreSlot {
                 rows.push(self.entry(key.to_vec(), None, row));
                 true
             };
-            table.scan(Bound::Unbounded, Bound::Unbounded, false, &mut visit).map_err(storage)?;
+            table
+                .scan(Bound::Unbounded, Bound::Unbounded, false, &mut visit)
+                .map_err(storage)?;
         }
         rows.into_iter().collect()
     }
 
-    fn entry(&self, key: Vec<u8>, window: Option<Window>, row: &[u8]) -> Result<StoreEntry, OperatorError> {
+    fn entry(
+        &self,
+        key: Vec<u8>,
+        window: Option<Window>,
+        row: &[u8],
+    ) -> Result<StoreEntry, OperatorError> {
         let parts = self.spec.values.read(row);
-        let parts = parts
-            .ok_or_else(|| OperatorError::Corrupt(format!("damaged row in store {}", self.spec.name)))?;
+        let parts = parts.ok_or_else(|| {
+            OperatorError::Corrupt(format!("damaged row in store {}", self.spec.name))
+        })?;
         Ok(StoreEntry {
             key,
             window,

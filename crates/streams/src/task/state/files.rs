@@ -11,7 +11,8 @@ use std::sync::{Arc, OnceLock};
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::PinningPolicy;
 use lsm_tree::{
-    AbstractTree, AnyTree, Cache, Config, DescriptorTable, Guard, SeqNo, SequenceNumberCounter, Slice,
+    AbstractTree, AnyTree, Cache, Config, DescriptorTable, Guard, SeqNo, SequenceNumberCounter,
+    Slice,
 };
 
 use super::blob::Blob;
@@ -50,7 +51,11 @@ impl Folder {
 
     /// Returns the same folder as that of one store, with no damage known.
     pub(super) fn of_store(self, engine: Option<Arc<dyn StoreEngine>>) -> Self {
-        Self { engine, damage: Arc::default(), ..self }
+        Self {
+            engine,
+            damage: Arc::default(),
+            ..self
+        }
     }
 
     pub(super) fn damage(&self) -> Option<&TableError> {
@@ -76,7 +81,10 @@ impl Folder {
     }
 
     pub(crate) fn join(&self, name: impl std::fmt::Display) -> Self {
-        Self { path: self.path.join(name.to_string()), ..self.clone() }
+        Self {
+            path: self.path.join(name.to_string()),
+            ..self.clone()
+        }
     }
 
     /// Deletes the folder with all that is in it.
@@ -89,8 +97,13 @@ impl Folder {
 
     /// Returns the names of the entries in order; none if the folder cannot be read.
     pub(crate) fn names(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(&self.path).into_iter().flatten().flatten();
-        let mut names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        let entries = std::fs::read_dir(&self.path)
+            .into_iter()
+            .flatten()
+            .flatten();
+        let mut names: Vec<_> = entries
+            .filter_map(|entry| entry.file_name().into_string().ok())
+            .collect();
         names.sort_unstable();
         names
     }
@@ -137,15 +150,26 @@ impl Files {
     /// Opens the tree in the folder, or creates one.
     pub(super) fn open(folder: &Folder) -> Result<Self, TableError> {
         let version = SequenceNumberCounter::default();
-        let config = Config::new(&folder.path, version.clone(), SequenceNumberCounter::default())
-            .use_cache(folder.cache.clone())
-            .use_descriptor_table(Some(folder.descriptors.clone()))
-            // Filters and indexes in small blocks are bounded by the cache, however many keys there are.
-            .filter_block_partitioning_policy(PinningPolicy::all(true))
-            .index_block_partitioning_policy(PinningPolicy::all(true));
+        let config = Config::new(
+            &folder.path,
+            version.clone(),
+            SequenceNumberCounter::default(),
+        )
+        .use_cache(folder.cache.clone())
+        .use_descriptor_table(Some(folder.descriptors.clone()))
+        // Filters and indexes in small blocks are bounded by the cache, however many keys there are.
+        .filter_block_partitioning_policy(PinningPolicy::all(true))
+        .index_block_partitioning_policy(PinningPolicy::all(true));
         let tree = config.open().map_err(|error| folder.error(error))?;
-        version.set(tree.get_highest_persisted_seqno().map_or(1, |highest| highest + 1));
-        Ok(Self { folder: folder.clone(), tree, version })
+        version.set(
+            tree.get_highest_persisted_seqno()
+                .map_or(1, |highest| highest + 1),
+        );
+        Ok(Self {
+            folder: folder.clone(),
+            tree,
+            version,
+        })
     }
 
     /// Counts each version of a key that has not been compacted away.
@@ -154,7 +178,9 @@ impl Files {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Slice>, TableError> {
-        self.tree.get(marked(key), SeqNo::MAX).map_err(|error| self.folder.unreadable(error))
+        self.tree
+            .get(marked(key), SeqNo::MAX)
+            .map_err(|error| self.folder.unreadable(error))
     }
 
     pub(super) fn range(
@@ -162,7 +188,9 @@ impl Files {
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = Result<SavedRow, TableError>> {
-        let rows = self.tree.range::<Vec<u8>, _>((from.map(marked), to.map(marked)), SeqNo::MAX, None);
+        let rows =
+            self.tree
+                .range::<Vec<u8>, _>((from.map(marked), to.map(marked)), SeqNo::MAX, None);
         rows.map(|row| match row.into_inner() {
             Ok((key, value)) => Ok(SavedRow(key, value)),
             Err(error) => Err(self.folder.unreadable(error)),
@@ -170,7 +198,10 @@ impl Files {
     }
 
     /// Adds rows and deletes, which come in the order of their keys.
-    pub(super) fn add(&self, rows: impl Iterator<Item = (Blob, Option<Blob>)>) -> Result<(), TableError> {
+    pub(super) fn add(
+        &self,
+        rows: impl Iterator<Item = (Blob, Option<Blob>)>,
+    ) -> Result<(), TableError> {
         let written = self.tree.ingestion().and_then(|mut run| {
             let mut marked = vec![MARK];
             for (key, value) in rows {
@@ -193,7 +224,9 @@ impl Files {
         let strategy = Arc::new(Leveled::default().with_table_target_size(FILE_BYTES));
         loop {
             let before = self.version.get();
-            self.tree.compact(strategy.clone(), SeqNo::MAX).map_err(|error| self.folder.unreadable(error))?;
+            self.tree
+                .compact(strategy.clone(), SeqNo::MAX)
+                .map_err(|error| self.folder.unreadable(error))?;
             if self.version.get() == before {
                 return Ok(());
             }

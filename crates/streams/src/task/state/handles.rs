@@ -32,15 +32,26 @@ impl<'c, K: 'static, V: 'static> Handle<'c, K, V> {
     ) -> Result<Self, OperatorError> {
         let slot = context.store(name)?;
         if !fits(slot.spec.kind) {
-            return Err(OperatorError::StoreHoldsOther { store: name.to_owned(), wanted });
+            return Err(OperatorError::StoreHoldsOther {
+                store: name.to_owned(),
+                wanted,
+            });
         }
         let (key, value) = serdes(slot)?;
-        Ok(Self { context, slot, key, value })
+        Ok(Self {
+            context,
+            slot,
+            key,
+            value,
+        })
     }
 
     fn check_writable(&self) -> Result<(), OperatorError> {
         let graph = self.context.graph;
-        let is_global = graph.global_stores.iter().any(|store| std::ptr::eq(&**store, self.slot));
+        let is_global = graph
+            .global_stores
+            .iter()
+            .any(|store| std::ptr::eq(&**store, self.slot));
         if self.context.node == Context::READER || (is_global && !graph.id.is_global()) {
             return Err(OperatorError::ReadOnly(self.slot.spec.name.clone()));
         }
@@ -61,7 +72,10 @@ impl<'c, K: 'static, V: 'static> Handle<'c, K, V> {
             return Ok(None);
         };
         let mut row = Vec::new();
-        self.slot.spec.values.write_prefix(timestamp, headers, &mut row);
+        self.slot
+            .spec
+            .values
+            .write_prefix(timestamp, headers, &mut row);
         self.value.serialize(value, &mut row)?;
         Ok(Some(row))
     }
@@ -74,7 +88,11 @@ impl<'c, K: 'static, V: 'static> Handle<'c, K, V> {
             .value
             .deserialize(parts.value)
             .map_err(|error| super::typed::unreadable_row(self.slot, &error))?;
-        Ok(Stamped { value, timestamp: parts.timestamp, headers })
+        Ok(Stamped {
+            value,
+            timestamp: parts.timestamp,
+            headers,
+        })
     }
 }
 
@@ -101,7 +119,9 @@ impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
     /// The key's value with its timestamp and headers.
     pub fn get_stamped(&self, key: &K) -> ProcessResult<Option<Stamped<V>>> {
         let mut found = Ok(None);
-        self.0.slot.read(&self.0.key_bytes(key)?, &mut |row| found = self.0.stamped(row).map(Some))?;
+        self.0.slot.read(&self.0.key_bytes(key)?, &mut |row| {
+            found = self.0.stamped(row).map(Some)
+        })?;
         Ok(found?)
     }
 
@@ -121,7 +141,9 @@ impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
     ) -> ProcessResult {
         self.0.check_writable()?;
         let row = self.0.row(value, timestamp, headers)?;
-        self.0.slot.write(&self.0.context, &self.0.key_bytes(key)?, row.as_deref())
+        self.0
+            .slot
+            .write(&self.0.context, &self.0.key_bytes(key)?, row.as_deref())
     }
 
     /// Deletes the key and returns what was there.
@@ -166,7 +188,12 @@ impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
         Scan::new(&self.0, Bound::Included(prefix.to_vec()), end, false)
     }
 
-    fn scan(&self, from: Option<&K>, to: Option<&K>, backwards: bool) -> ProcessResult<Scan<'_, K, V>> {
+    fn scan(
+        &self,
+        from: Option<&K>,
+        to: Option<&K>,
+        backwards: bool,
+    ) -> ProcessResult<Scan<'_, K, V>> {
         let bound = |key: Option<&K>| {
             Ok::<_, SerdeError>(match key {
                 Some(key) => Bound::Included(self.0.key_bytes(key)?),
@@ -202,8 +229,20 @@ pub struct Scan<'s, K, V> {
 }
 
 impl<'s, K: 'static, V: 'static> Scan<'s, K, V> {
-    fn new(store: &'s Handle<'_, K, V>, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>, backwards: bool) -> Self {
-        Self { store, from, to, backwards, page: VecDeque::new(), is_done: false }
+    fn new(
+        store: &'s Handle<'_, K, V>,
+        from: Bound<Vec<u8>>,
+        to: Bound<Vec<u8>>,
+        backwards: bool,
+    ) -> Self {
+        Self {
+            store,
+            from,
+            to,
+            backwards,
+            page: VecDeque::new(),
+            is_done: false,
+        }
     }
 
     fn fill(&mut self) -> Result<(), OperatorError> {
@@ -217,18 +256,27 @@ impl<'s, K: 'static, V: 'static> Scan<'s, K, V> {
                 has_room = page.len() < PAGE_ROWS && bytes < PAGE_BYTES;
                 has_room
             };
-            table.scan(from, to, self.backwards, &mut visit).map_err(storage)?;
+            table
+                .scan(from, to, self.backwards, &mut visit)
+                .map_err(storage)?;
         }
         self.is_done = has_room;
         if let Some((last, _)) = self.page.back() {
-            let edge = if self.backwards { &mut self.to } else { &mut self.from };
+            let edge = if self.backwards {
+                &mut self.to
+            } else {
+                &mut self.from
+            };
             *edge = Bound::Excluded(last.clone());
         }
         Ok(())
     }
 
     fn read(&self, key: &[u8], row: &[u8]) -> Result<(K, V), SerdeError> {
-        Ok((self.store.key.deserialize(key)?, self.store.stamped(row)?.value))
+        Ok((
+            self.store.key.deserialize(key)?,
+            self.store.stamped(row)?.value,
+        ))
     }
 }
 
@@ -259,7 +307,12 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
     /// Puts a value that is valid from this time on; `None` deletes the key from then on. Returns
     /// when the next version takes over: `Ok(None)` if there is none, `Err(())` if the value came
     /// too late and was not put.
-    pub fn put(&self, key: &K, value: Option<&V>, timestamp: i64) -> ProcessResult<Result<Option<i64>, ()>> {
+    pub fn put(
+        &self,
+        key: &K,
+        value: Option<&V>,
+        timestamp: i64,
+    ) -> ProcessResult<Result<Option<i64>, ()>> {
         self.0.check_writable()?;
         let key = self.0.key_bytes(key)?;
         let value = self.0.row(value, timestamp, Headers::NONE)?;
@@ -275,7 +328,15 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
     /// The newest version.
     pub fn get(&self, key: &K) -> ProcessResult<Option<Version<V>>> {
         let latest = versions::latest(self.0.slot, &self.0.key_bytes(key)?)?;
-        latest.map(|(valid_from, value)| self.read(Version { value, valid_from, valid_to: None })).transpose()
+        latest
+            .map(|(valid_from, value)| {
+                self.read(Version {
+                    value,
+                    valid_from,
+                    valid_to: None,
+                })
+            })
+            .transpose()
     }
 
     /// The version that was valid at a time.
@@ -288,14 +349,21 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
     /// The key's versions that were valid at some moment within the times, the oldest first.
     pub fn history(&self, key: &K, from: i64, to: i64) -> ProcessResult<Vec<Version<V>>> {
         let mut versions = versions::of_key(self.0.slot, &self.0.key_bytes(key)?)?;
-        versions.retain(|version| version.valid_from <= to && version.valid_to.is_none_or(|end| end > from));
-        versions.into_iter().map(|version| self.read(version)).collect()
+        versions.retain(|version| {
+            version.valid_from <= to && version.valid_to.is_none_or(|end| end > from)
+        });
+        versions
+            .into_iter()
+            .map(|version| self.read(version))
+            .collect()
     }
 
     /// All versions of all keys.
     pub fn all(&self) -> ProcessResult<Vec<(K, Version<V>)>> {
         let versions = versions::all(self.0.slot)?.into_iter();
-        versions.map(|(key, version)| Ok((self.0.key.deserialize(&key)?, self.read(version)?))).collect()
+        versions
+            .map(|(key, version)| Ok((self.0.key.deserialize(&key)?, self.read(version)?)))
+            .collect()
     }
 
     fn retention_ms(&self) -> i64 {
@@ -305,8 +373,19 @@ impl<K: 'static, V: 'static> VersionedStore<'_, K, V> {
         }
     }
 
-    fn read(&self, Version { value, valid_from, valid_to }: Version<Vec<u8>>) -> ProcessResult<Version<V>> {
-        Ok(Version { value: self.0.value.deserialize(&value)?, valid_from, valid_to })
+    fn read(
+        &self,
+        Version {
+            value,
+            valid_from,
+            valid_to,
+        }: Version<Vec<u8>>,
+    ) -> ProcessResult<Version<V>> {
+        Ok(Version {
+            value: self.0.value.deserialize(&value)?,
+            valid_from,
+            valid_to,
+        })
     }
 }
 
@@ -317,19 +396,33 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
     /// Puts a value into the window that starts then; `None` deletes it.
     pub fn put(&self, key: &K, value: Option<&V>, start: i64) -> ProcessResult {
         self.0.check_writable()?;
-        let row = self.0.row(value, self.0.context.timestamp, self.0.context.headers)?;
-        window::put(self.0.slot, &self.0.context, &self.0.key_bytes(key)?, start, row.as_deref())
+        let row = self
+            .0
+            .row(value, self.0.context.timestamp, self.0.context.headers)?;
+        window::put(
+            self.0.slot,
+            &self.0.context,
+            &self.0.key_bytes(key)?,
+            start,
+            row.as_deref(),
+        )
     }
 
     /// The value of the window that starts then.
     pub fn get(&self, key: &K, start: i64) -> ProcessResult<Option<V>> {
-        Ok(self.fetch(key, start, start)?.pop().map(|(_, found)| found.value))
+        Ok(self
+            .fetch(key, start, start)?
+            .pop()
+            .map(|(_, found)| found.value))
     }
 
     /// The key's windows that start within the times, in order.
     pub fn fetch(&self, key: &K, from: i64, to: i64) -> ProcessResult<Vec<(i64, Stamped<V>)>> {
         let found = window::fetch(self.0.slot, &self.0.key_bytes(key)?, (from, to), false)?;
-        found.iter().map(|found| Ok((found.start, self.0.stamped(&found.row)?))).collect()
+        found
+            .iter()
+            .map(|found| Ok((found.start, self.0.stamped(&found.row)?)))
+            .collect()
     }
 
     /// The windows that start within the times, of the keys from one to another, both included.
@@ -341,7 +434,11 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
     ) -> ProcessResult<Vec<(K, i64, Stamped<V>)>> {
         let keys = self.0.key_bytes(keys.0)?..=self.0.key_bytes(keys.1)?;
         let found = window::fetch_all(self.0.slot, (from, to))?;
-        found.into_iter().filter(|found| keys.contains(&found.key)).map(|found| self.read(&found)).collect()
+        found
+            .into_iter()
+            .filter(|found| keys.contains(&found.key))
+            .map(|found| self.read(&found))
+            .collect()
     }
 
     /// All keys' windows that start within the times, in the order of time, then key.
@@ -351,7 +448,11 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
     }
 
     fn read(&self, found: &window::Found) -> ProcessResult<(K, i64, Stamped<V>)> {
-        Ok((self.0.key.deserialize(&found.key)?, found.start, self.0.stamped(&found.row)?))
+        Ok((
+            self.0.key.deserialize(&found.key)?,
+            found.start,
+            self.0.stamped(&found.row)?,
+        ))
     }
 }
 
@@ -362,14 +463,26 @@ impl<K: 'static, V: 'static> SessionStore<'_, K, V> {
     /// Puts a session's value; `None` removes the session.
     pub fn put(&self, key: &K, session: Window, value: Option<&V>) -> ProcessResult {
         self.0.check_writable()?;
-        let row = self.0.row(value, self.0.context.timestamp, self.0.context.headers)?;
+        let row = self
+            .0
+            .row(value, self.0.context.timestamp, self.0.context.headers)?;
         let key = session::row_key(&self.0.key_bytes(key)?, session);
         self.0.slot.write(&self.0.context, &key, row.as_deref())
     }
 
     /// The key's sessions that end at `end_min` or later and start at `start_max` or earlier.
-    pub fn find(&self, key: &K, end_min: i64, start_max: i64) -> ProcessResult<Vec<(Windowed<K>, V)>> {
-        self.read(session::find(self.0.slot, &self.0.key_bytes(key)?, end_min, start_max)?)
+    pub fn find(
+        &self,
+        key: &K,
+        end_min: i64,
+        start_max: i64,
+    ) -> ProcessResult<Vec<(Windowed<K>, V)>> {
+        self.read(session::find(
+            self.0.slot,
+            &self.0.key_bytes(key)?,
+            end_min,
+            start_max,
+        )?)
     }
 
     /// All keys' sessions that end within the times.
@@ -379,7 +492,10 @@ impl<K: 'static, V: 'static> SessionStore<'_, K, V> {
 
     fn read(&self, found: Vec<session::Found>) -> ProcessResult<Vec<(Windowed<K>, V)>> {
         let read = |found: session::Found| {
-            let windowed = Windowed { key: self.0.key.deserialize(&found.key)?, window: found.window };
+            let windowed = Windowed {
+                key: self.0.key.deserialize(&found.key)?,
+                window: found.window,
+            };
             Ok((windowed, self.0.stamped(&found.row)?.value))
         };
         found.into_iter().map(read).collect()
@@ -387,7 +503,12 @@ impl<K: 'static, V: 'static> SessionStore<'_, K, V> {
 }
 
 /// Adds a value to the list that a store keeps for a key.
-pub(crate) fn append(slot: &StoreSlot, context: &Context<'_>, key: &[u8], value: &[u8]) -> ProcessResult {
+pub(crate) fn append(
+    slot: &StoreSlot,
+    context: &Context<'_>,
+    key: &[u8],
+    value: &[u8],
+) -> ProcessResult {
     let old = slot.row(key)?.unwrap_or_default();
     let values = crate::serde::read_list(&old).unwrap_or_default();
     let values: Vec<_> = values.into_iter().chain([value]).map(Some).collect();

@@ -29,17 +29,29 @@ impl Change {
 
     /// Returns the size of the parts that came with the record.
     fn context_bytes(&self) -> usize {
-        let Some(record @ (headers, parts)) = self.record.as_deref() else { return 0 };
-        let headers =
-            headers.iter().map(|it| size_of_val(it) + it.name.len() + it.value.as_ref().map_or(0, Vec::len));
-        size_of_val(record) + headers.chain(parts.iter().flatten().map(Blob::heap_size)).sum::<usize>()
+        let Some(record @ (headers, parts)) = self.record.as_deref() else {
+            return 0;
+        };
+        let headers = headers
+            .iter()
+            .map(|it| size_of_val(it) + it.name.len() + it.value.as_ref().map_or(0, Vec::len));
+        size_of_val(record)
+            + headers
+                .chain(parts.iter().flatten().map(Blob::heap_size))
+                .sum::<usize>()
     }
 
     /// Takes the origin and the headers of the record that made the last change.
     pub(crate) fn take_record(&mut self) -> (Source, Headers) {
         let (headers, [key, value]) = self.record.take().map(|record| *record).unwrap_or_default();
         (
-            Source { topic: self.topic.take(), partition: self.partition, offset: self.offset, key, value },
+            Source {
+                topic: self.topic.take(),
+                partition: self.partition,
+                offset: self.offset,
+                key,
+                value,
+            },
             headers,
         )
     }
@@ -65,7 +77,10 @@ impl HeldBack {
 
     /// Notes the row that a key had before its first change. Returns the index for [`HeldBack::update`].
     pub(crate) fn insert(&mut self, key: &[u8], old: Option<Blob>) -> usize {
-        let change = Change { old, ..Change::default() };
+        let change = Change {
+            old,
+            ..Change::default()
+        };
         self.weight += key.len() + change.weight();
         self.changes.insert_full(key.into(), change).0
     }
@@ -75,14 +90,18 @@ impl HeldBack {
         self.weight -= change.weight();
         self.context_bytes -= change.context_bytes();
         self.next += 1;
-        (change.order, change.timestamp, change.new) = (self.next, context.timestamp, new.map(Blob::from));
+        (change.order, change.timestamp, change.new) =
+            (self.next, context.timestamp, new.map(Blob::from));
         let source = context.graph.source.borrow();
         if change.topic != source.topic {
             change.topic.clone_from(&source.topic);
         }
         (change.partition, change.offset) = (source.partition, source.offset);
-        let parts =
-            context.graph.config.needs_source_bytes().then(|| [source.key.clone(), source.value.clone()]);
+        let parts = context
+            .graph
+            .config
+            .needs_source_bytes()
+            .then(|| [source.key.clone(), source.value.clone()]);
         change.record = (parts.is_some() || !context.headers.is_empty())
             .then(|| Box::new((context.headers.clone(), parts.unwrap_or_default())));
         self.weight += change.weight();
@@ -91,16 +110,24 @@ impl HeldBack {
 
     /// Returns an estimate of the memory that the changes take.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.weight + self.context_bytes + self.changes.capacity() * size_of::<(u64, Blob, Change)>()
+        self.weight
+            + self.context_bytes
+            + self.changes.capacity() * size_of::<(u64, Blob, Change)>()
     }
 
     /// Gives away all changes, in the order of each key's last one.
     pub(crate) fn into_changes(mut self) -> impl Iterator<Item = (Blob, Change)> {
-        let mut order: Vec<(u64, usize)> =
-            self.changes.values().map(|change| change.order).zip(0..).collect();
+        let mut order: Vec<(u64, usize)> = self
+            .changes
+            .values()
+            .map(|change| change.order)
+            .zip(0..)
+            .collect();
         order.sort_unstable();
         order.into_iter().filter_map(move |(_, index)| {
-            self.changes.get_index_mut(index).map(|(key, change)| (key.clone(), std::mem::take(change)))
+            self.changes
+                .get_index_mut(index)
+                .map(|(key, change)| (key.clone(), std::mem::take(change)))
         })
     }
 }

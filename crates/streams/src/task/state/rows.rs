@@ -49,7 +49,14 @@ pub(crate) enum Put {
 impl Segments {
     pub(crate) fn new(retention_ms: i64, reads: Reads) -> Self {
         let interval_ms = (retention_ms / 2).max(SEGMENT_MS_MIN);
-        Self { retention_ms, interval_ms, reads, observed: -1, folder: None, tables: BTreeMap::new() }
+        Self {
+            retention_ms,
+            interval_ms,
+            reads,
+            observed: -1,
+            folder: None,
+            tables: BTreeMap::new(),
+        }
     }
 
     /// The earliest window start, or session end, that can be read.
@@ -64,7 +71,11 @@ impl Segments {
 
     /// The earliest end of sessions that can be found by their ends.
     pub(crate) fn earliest_closed(&self) -> i64 {
-        if self.reads == Reads::Kept { self.earliest() } else { 0 }
+        if self.reads == Reads::Kept {
+            self.earliest()
+        } else {
+            0
+        }
     }
 
     fn segment(&self, time: i64) -> i64 {
@@ -74,10 +85,17 @@ impl Segments {
     /// Whether a row of this time would push a segment out.
     pub(crate) fn forgets_at(&self, time: i64) -> bool {
         let oldest = self.segment(self.observed.max(time).saturating_sub(self.retention_ms));
-        self.tables.first_key_value().is_some_and(|(segment, _)| *segment < oldest)
+        self.tables
+            .first_key_value()
+            .is_some_and(|(segment, _)| *segment < oldest)
     }
 
-    pub(crate) fn put(&mut self, time: i64, key: &[u8], value: Option<&[u8]>) -> Result<Put, TableError> {
+    pub(crate) fn put(
+        &mut self,
+        time: i64,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<Put, TableError> {
         self.observed = self.observed.max(time);
         let left_behind = self.observed.saturating_sub(self.retention_ms);
         let (segment, oldest) = (self.segment(time), self.segment(left_behind));
@@ -88,11 +106,23 @@ impl Segments {
             return Ok(Put::Expired);
         }
         let new = || Table::new(self.folder.as_ref().map(|folder| folder.join(segment)));
-        self.tables.entry(segment).or_insert_with(new).put(key, value)?;
-        Ok(if time <= left_behind { Put::Late } else { Put::Done })
+        self.tables
+            .entry(segment)
+            .or_insert_with(new)
+            .put(key, value)?;
+        Ok(if time <= left_behind {
+            Put::Late
+        } else {
+            Put::Done
+        })
     }
 
-    pub(crate) fn get(&self, time: i64, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), TableError> {
+    pub(crate) fn get(
+        &self,
+        time: i64,
+        key: &[u8],
+        read: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), TableError> {
         match self.tables.get(&self.segment(time)) {
             Some(table) if time >= self.earliest() => table.get(key, read),
             _ => Ok(()),
@@ -118,6 +148,10 @@ impl Segments {
             })
         };
         let mut tables = self.tables.range(from..=to).map(|(_, table)| table);
-        if backwards { tables.rev().try_for_each(&mut scan) } else { tables.try_for_each(&mut scan) }
+        if backwards {
+            tables.rev().try_for_each(&mut scan)
+        } else {
+            tables.try_for_each(&mut scan)
+        }
     }
 }

@@ -19,9 +19,13 @@ type Rows<'r> = Box<dyn Iterator<Item = Result<SavedRow, TableError>> + 'r>;
 impl Saved {
     /// Opens the rows in the folder, or begins with none.
     pub(super) fn open(folder: &Folder) -> Result<Self, TableError> {
-        let Some(engine) = &folder.engine else { return Files::open(folder).map(Self::Tree) };
+        let Some(engine) = &folder.engine else {
+            return Files::open(folder).map(Self::Tree);
+        };
         std::fs::create_dir_all(&folder.path).map_err(|error| folder.error(error))?;
-        let rows = engine.open(&folder.path).map_err(|error| folder.error(error))?;
+        let rows = engine
+            .open(&folder.path)
+            .map_err(|error| folder.error(error))?;
         Ok(Self::Own(folder.clone(), rows))
     }
 
@@ -35,9 +39,10 @@ impl Saved {
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Slice>, TableError> {
         match self {
             Self::Tree(files) => files.get(key),
-            Self::Own(folder, rows) => {
-                Ok(rows.get(key).map_err(|error| folder.error(error))?.map(Slice::from))
-            }
+            Self::Own(folder, rows) => Ok(rows
+                .get(key)
+                .map_err(|error| folder.error(error))?
+                .map(Slice::from)),
         }
     }
 
@@ -51,7 +56,8 @@ impl Saved {
             Self::Tree(files) if backwards => Box::new(files.range(from, to).rev()),
             Self::Tree(files) => Box::new(files.range(from, to)),
             Self::Own(folder, rows) => Box::new(rows.range(from, to, backwards).map(|row| {
-                row.map(|(key, value)| SavedRow::new(&key, value)).map_err(|error| folder.error(error))
+                row.map(|(key, value)| SavedRow::new(&key, value))
+                    .map_err(|error| folder.error(error))
             })),
         }
     }
@@ -64,8 +70,10 @@ impl Saved {
         match self {
             Self::Tree(files) => files.add(changes),
             Self::Own(folder, rows) => {
-                let mut changes = changes.map(|(key, value)| (key.to_vec(), value.map(|it| it.to_vec())));
-                rows.write(&mut changes).map_err(|error| folder.error(error))
+                let mut changes =
+                    changes.map(|(key, value)| (key.to_vec(), value.map(|it| it.to_vec())));
+                rows.write(&mut changes)
+                    .map_err(|error| folder.error(error))
             }
         }
     }

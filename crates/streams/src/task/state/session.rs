@@ -25,7 +25,13 @@ pub(crate) fn row_key(key: &[u8], window: Window) -> Vec<u8> {
 pub(crate) fn split(row_key: &[u8]) -> Option<(&[u8], Window)> {
     let (rest, start) = row_key.split_last_chunk()?;
     let (key, end) = rest.split_last_chunk()?;
-    Some((key, Window { start: i64::from_be_bytes(*start), end: i64::from_be_bytes(*end) }))
+    Some((
+        key,
+        Window {
+            start: i64::from_be_bytes(*start),
+            end: i64::from_be_bytes(*end),
+        },
+    ))
 }
 
 /// A key's sessions that end at `end_min` or later and start at `start_max` or earlier, in the
@@ -36,8 +42,20 @@ pub(crate) fn find(
     end_min: i64,
     start_max: i64,
 ) -> Result<Vec<Found>, OperatorError> {
-    let low = row_key(key, Window { start: 0, end: end_min.max(0) });
-    let high = row_key(key, Window { start: i64::MAX, end: i64::MAX });
+    let low = row_key(
+        key,
+        Window {
+            start: 0,
+            end: end_min.max(0),
+        },
+    );
+    let high = row_key(
+        key,
+        Window {
+            start: i64::MAX,
+            end: i64::MAX,
+        },
+    );
     let keys = (Bound::Included(&low[..]), Bound::Included(&high[..]));
     let mut found = scan(slot, (end_min.max(0), i64::MAX), keys, Segments::earliest)?;
     found.retain(|found| found.key == key && found.window.start <= start_max);
@@ -61,13 +79,20 @@ fn by_end(
     earliest: fn(&Segments) -> i64,
 ) -> Result<Vec<Found>, OperatorError> {
     let mut found = scan(slot, times, (Bound::Unbounded, Bound::Unbounded), earliest)?;
-    found.sort_by(|a, b| (a.window.end, a.window.start, &a.key).cmp(&(b.window.end, b.window.start, &b.key)));
+    found.sort_by(|a, b| {
+        (a.window.end, a.window.start, &a.key).cmp(&(b.window.end, b.window.start, &b.key))
+    });
     Ok(found)
 }
 
 /// All sessions that are kept.
 pub(crate) fn all(slot: &StoreSlot) -> Result<Vec<Found>, OperatorError> {
-    scan(slot, (0, i64::MAX), (Bound::Unbounded, Bound::Unbounded), Segments::earliest)
+    scan(
+        slot,
+        (0, i64::MAX),
+        (Bound::Unbounded, Bound::Unbounded),
+        Segments::earliest,
+    )
 }
 
 fn scan(
@@ -83,10 +108,16 @@ fn scan(
             if let Some((key, window)) = split(row_key)
                 && (from..=to).contains(&window.end)
             {
-                found.push(Found { key: key.to_vec(), window, row: row.to_vec() });
+                found.push(Found {
+                    key: key.to_vec(),
+                    window,
+                    row: row.to_vec(),
+                });
             }
         };
-        segments.scan((from, to), keys, false, &mut visit).map_err(storage)?;
+        segments
+            .scan((from, to), keys, false, &mut visit)
+            .map_err(storage)?;
     }
     Ok(found)
 }

@@ -45,7 +45,11 @@ impl Contents {
             Self::Segments(segments) => (None, Some(&mut segments.tables)),
             Self::Changes(_) | Self::Joins(_) => (None, None),
         };
-        segments.into_iter().flatten().map(|(number, table)| (*number, table)).chain(single)
+        segments
+            .into_iter()
+            .flatten()
+            .map(|(number, table)| (*number, table))
+            .chain(single)
     }
 }
 
@@ -59,7 +63,12 @@ pub(crate) struct Recent {
 
 impl Recent {
     fn new(capacity: usize) -> Self {
-        Self { capacity, next: 0, uses: HashMap::new(), order: BTreeMap::new() }
+        Self {
+            capacity,
+            next: 0,
+            uses: HashMap::new(),
+            order: BTreeMap::new(),
+        }
     }
 
     fn forget(&mut self, key: &[u8]) {
@@ -127,7 +136,11 @@ impl StoreSlot {
         (changelog, source_topic): (Option<Arc<str>>, Option<Arc<str>>),
         config: &StreamsConfig,
     ) -> Self {
-        let cache_size_max = if spec.cached { config.cache_size_max } else { 0 };
+        let cache_size_max = if spec.cached {
+            config.cache_size_max
+        } else {
+            0
+        };
         let segments = |retention_ms| {
             let reads = match (cache_size_max > 0, spec.emits_closed && !spec.in_memory) {
                 (true, _) => Reads::WhateverIsThere,
@@ -137,7 +150,9 @@ impl StoreSlot {
             Contents::Segments(Segments::new(retention_ms, reads))
         };
         let contents = match spec.kind {
-            StoreKind::KeyValue { capacity } => Contents::Rows(Table::default(), capacity.map(Recent::new)),
+            StoreKind::KeyValue { capacity } => {
+                Contents::Rows(Table::default(), capacity.map(Recent::new))
+            }
             StoreKind::Versioned { .. } => Contents::Rows(Table::default(), None),
             StoreKind::Window(settings) => segments(settings.retention_ms),
             StoreKind::Session { retention_ms } => segments(retention_ms),
@@ -174,7 +189,11 @@ impl StoreSlot {
 
     /// Returns the number of rows: exact in memory, at least that on disk.
     pub(crate) fn approximate_len(&self) -> usize {
-        self.contents.borrow_mut().tables().map(|(_, table)| table.approximate_len()).sum()
+        self.contents
+            .borrow_mut()
+            .tables()
+            .map(|(_, table)| table.approximate_len())
+            .sum()
     }
 
     /// Whether changes are held back, and so reach the operators below later.
@@ -184,12 +203,16 @@ impl StoreSlot {
 
     /// Makes [`StoreSlot::read`] give the rows that were last forwarded, until [`StoreSlot::read_newest`].
     pub(crate) fn read_forwarded(&self) {
-        self.version.set(RowVersion::Forwarded { was_behind: false });
+        self.version
+            .set(RowVersion::Forwarded { was_behind: false });
     }
 
     /// Returns whether a read has left out a held-back change since [`StoreSlot::read_forwarded`].
     pub(crate) fn read_newest(&self) -> bool {
-        matches!(self.version.replace(RowVersion::Newest), RowVersion::Forwarded { was_behind: true })
+        matches!(
+            self.version.replace(RowVersion::Newest),
+            RowVersion::Forwarded { was_behind: true }
+        )
     }
 
     /// Returns the latest start of a window, or end of a session, that was ever stored.
@@ -216,19 +239,31 @@ impl StoreSlot {
 
     /// The next number for a window's values; they start at 1.
     pub(crate) fn next_sequence(&self) -> i32 {
-        self.sequence.set(self.sequence.get().wrapping_add(1) & i32::MAX);
+        self.sequence
+            .set(self.sequence.get().wrapping_add(1) & i32::MAX);
         self.sequence.get()
     }
 
     /// The time at which a window or session is kept, from its key in the store.
     fn time_of(&self, key: &[u8]) -> i64 {
-        let from_end = if matches!(self.spec.kind, StoreKind::Session { .. }) { 16 } else { 12 };
-        let time = key.len().checked_sub(from_end).and_then(|start| key[start..].first_chunk());
+        let from_end = if matches!(self.spec.kind, StoreKind::Session { .. }) {
+            16
+        } else {
+            12
+        };
+        let time = key
+            .len()
+            .checked_sub(from_end)
+            .and_then(|start| key[start..].first_chunk());
         time.map_or(0, |time| i64::from_be_bytes(*time))
     }
 
     /// Calls `read` with the key's row if there is one.
-    pub(crate) fn read(&self, key: &[u8], read: &mut dyn FnMut(&[u8])) -> Result<(), OperatorError> {
+    pub(crate) fn read(
+        &self,
+        key: &[u8],
+        read: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), OperatorError> {
         self.gets.update(|count| count + 1);
         if matches!(self.version.get(), RowVersion::Forwarded { .. })
             && self.listener.borrow().is_some()
@@ -260,7 +295,12 @@ impl StoreSlot {
 
     /// Writes or deletes a row, and its changelog record; a cached store does the latter when it is
     /// flushed.
-    pub(crate) fn write(&self, context: &Context<'_>, key: &[u8], row: Option<&[u8]>) -> ProcessResult {
+    pub(crate) fn write(
+        &self,
+        context: &Context<'_>,
+        key: &[u8],
+        row: Option<&[u8]>,
+    ) -> ProcessResult {
         self.puts.update(|count| count + 1);
         if !self.holds_back() {
             self.write_row(context, key, row)?;
@@ -280,14 +320,21 @@ impl StoreSlot {
         Ok(())
     }
 
-    fn write_row(&self, context: &Context<'_>, key: &[u8], row: Option<&[u8]>) -> Result<(), OperatorError> {
+    fn write_row(
+        &self,
+        context: &Context<'_>,
+        key: &[u8],
+        row: Option<&[u8]>,
+    ) -> Result<(), OperatorError> {
         let mut evicted = None;
         let put = match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => {
                 evicted = put_row(table, recent, key, row).map_err(storage)?;
                 Put::Done
             }
-            Contents::Segments(segments) => segments.put(self.time_of(key), key, row).map_err(storage)?,
+            Contents::Segments(segments) => {
+                segments.put(self.time_of(key), key, row).map_err(storage)?
+            }
             Contents::Changes(_) | Contents::Joins(_) => Put::Done,
         };
         if let Some(evicted) = evicted {
@@ -307,14 +354,19 @@ impl StoreSlot {
         };
         let format = self.spec.values;
         let parts = row.and_then(|row| format.read(row));
-        let timestamp = parts.as_ref().and_then(|parts| parts.timestamp).unwrap_or(context.timestamp);
+        let timestamp = parts
+            .as_ref()
+            .and_then(|parts| parts.timestamp)
+            .unwrap_or(context.timestamp);
         let headers = match &parts {
             Some(parts) => parts.headers.clone().unwrap_or_default(),
             None if self.deletes_have_headers => context.headers.clone(),
             None => Headers::default(),
         };
         let value = parts.map(|parts| parts.value);
-        context.graph.log(changelog, key, value, Some(timestamp), &headers);
+        context
+            .graph
+            .log(changelog, key, value, Some(timestamp), &headers);
     }
 
     /// Lets all changes go: to the changelog, and to the operators below.
@@ -355,12 +407,15 @@ impl StoreSlot {
         }
         let mut buffer = self.restored_row.borrow_mut();
         buffer.clear();
-        self.spec.values.write_prefix(timestamp, headers, &mut buffer);
+        self.spec
+            .values
+            .write_prefix(timestamp, headers, &mut buffer);
         buffer.extend_from_slice(value.unwrap_or_default());
         let row = value.map(|_| &buffer[..]);
         if let (StoreKind::Window(_), Some(sequence)) = (self.spec.kind, key.last_chunk()) {
             // Numbering on from here keeps a new value from replacing one of the same key and time.
-            self.sequence.set(self.sequence.get().max(i32::from_be_bytes(*sequence)));
+            self.sequence
+                .set(self.sequence.get().max(i32::from_be_bytes(*sequence)));
         }
         match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => put_row(table, recent, key, row).map(drop),
@@ -386,10 +441,14 @@ fn put_row(
     row: Option<&[u8]>,
 ) -> Result<Option<Vec<u8>>, TableError> {
     table.put(key, row)?;
-    let Some(recent) = recent else { return Ok(None) };
+    let Some(recent) = recent else {
+        return Ok(None);
+    };
     recent.forget(key);
     let evicted = row.and_then(|_| recent.used(key));
-    evicted.iter().try_for_each(|evicted| table.put(evicted, None))?;
+    evicted
+        .iter()
+        .try_for_each(|evicted| table.put(evicted, None))?;
     Ok(evicted)
 }
 

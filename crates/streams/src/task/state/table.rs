@@ -46,13 +46,23 @@ impl Default for Unsaved {
 impl Table {
     /// An empty table that will be saved in the folder, if there is one.
     pub(super) fn new(folder: Option<Folder>) -> Self {
-        Self { folder, ..Self::default() }
+        Self {
+            folder,
+            ..Self::default()
+        }
     }
 
     /// Opens a table that has saved rows.
     pub(super) fn open(folder: Folder) -> Result<Self, TableError> {
-        let table = Self { files: Some(Saved::open(&folder)?), ..Self::new(Some(folder.clone())) };
-        if table.has_saved_rows() { Ok(table) } else { Err(folder.error("the table's files are gone")) }
+        let table = Self {
+            files: Some(Saved::open(&folder)?),
+            ..Self::new(Some(folder.clone()))
+        };
+        if table.has_saved_rows() {
+            Ok(table)
+        } else {
+            Err(folder.error("the table's files are gone"))
+        }
     }
 
     /// Calls `read` with the value if there is one.
@@ -64,7 +74,10 @@ impl Table {
         };
         match (found, &self.files) {
             (Some(value), _) => value.iter().for_each(|value| read(value)),
-            (None, Some(files)) => files.get(self.checked(key)?)?.iter().for_each(|value| read(value)),
+            (None, Some(files)) => files
+                .get(self.checked(key)?)?
+                .iter()
+                .for_each(|value| read(value)),
             (None, None) => {}
         }
         Ok(())
@@ -113,7 +126,10 @@ impl Table {
         }
         let ordered = self.ordered();
         let unsaved = ordered.range::<Blob, _>((from.map(Blob::from), to.map(Blob::from)));
-        let saved = self.files.iter().flat_map(|files| files.range(from, to, backwards));
+        let saved = self
+            .files
+            .iter()
+            .flat_map(|files| files.range(from, to, backwards));
         if backwards {
             merge(unsaved.rev(), saved, <[u8]>::ge, visit)
         } else {
@@ -125,7 +141,8 @@ impl Table {
         if matches!(*self.unsaved.borrow(), Unsaved::Hashed(_))
             && let Unsaved::Hashed(rows) = self.unsaved.take()
         {
-            self.unsaved.replace(Unsaved::Ordered(rows.into_iter().collect()));
+            self.unsaved
+                .replace(Unsaved::Ordered(rows.into_iter().collect()));
         }
         Ref::map(self.unsaved.borrow(), |unsaved| match unsaved {
             Unsaved::Ordered(rows) => rows,
@@ -146,12 +163,16 @@ impl Table {
     }
 
     pub(super) fn has_saved_rows(&self) -> bool {
-        self.files.as_ref().is_some_and(|files| files.approximate_len() > 0)
+        self.files
+            .as_ref()
+            .is_some_and(|files| files.approximate_len() > 0)
     }
 
     /// Returns the memory that [`Table::save`] would free.
     pub(super) fn unsaved_bytes(&self) -> usize {
-        self.folder.as_ref().map_or(0, |_| self.unsaved_len() * ROW_BYTES + self.heap_bytes)
+        self.folder
+            .as_ref()
+            .map_or(0, |_| self.unsaved_len() * ROW_BYTES + self.heap_bytes)
     }
 
     /// Moves the changes to disk.
@@ -171,7 +192,9 @@ impl Table {
 
     /// Returns the rows that were moved to disk, if any.
     fn write_run(&mut self) -> Result<Option<Unsaved>, TableError> {
-        let Some(folder) = self.folder.as_ref().filter(|_| self.unsaved_len() > 0) else { return Ok(None) };
+        let Some(folder) = self.folder.as_ref().filter(|_| self.unsaved_len() > 0) else {
+            return Ok(None);
+        };
         let files = match &mut self.files {
             Some(files) => files,
             none => none.insert(Saved::open(folder)?),
@@ -187,7 +210,9 @@ impl Table {
     }
 
     pub(super) fn compact(&self, compaction: Compaction) -> Result<(), TableError> {
-        self.files.as_ref().map_or(Ok(()), |files| files.compact(compaction))
+        self.files
+            .as_ref()
+            .map_or(Ok(()), |files| files.compact(compaction))
     }
 }
 
@@ -197,20 +222,33 @@ fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (Blob, Option<Bl
     let key = |index: usize| rows.get_index(index).map(|(key, _)| key);
     let first = key(0).map_or(&[][..], |first| first);
     let common = rows.keys().fold(first.len(), |common, key| {
-        first[..common].iter().zip(key.iter()).take_while(|(left, right)| left == right).count()
+        first[..common]
+            .iter()
+            .zip(key.iter())
+            .take_while(|(left, right)| left == right)
+            .count()
     });
-    let number =
-        |key: &Blob| u64::from_be_bytes(std::array::from_fn(|at| *key.get(common + at).unwrap_or(&0)));
+    let number = |key: &Blob| {
+        u64::from_be_bytes(std::array::from_fn(|at| {
+            *key.get(common + at).unwrap_or(&0)
+        }))
+    };
     let mut order: Vec<(u64, usize)> = rows.keys().map(number).zip(0..).collect();
     order.sort_unstable_by_key(|(number, _)| *number);
     for alike in order.chunk_by_mut(|left, right| left.0 == right.0) {
         alike.sort_unstable_by_key(|(_, index)| key(*index));
     }
     // Copying rows in tight loops lets the processor wait for several cache misses at once.
-    (0..order.len()).step_by(GATHERED_ROWS).flat_map(move |start| {
-        let next = order[start..].iter().take(GATHERED_ROWS).filter_map(|(_, index)| rows.get_index(*index));
-        next.map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>()
-    })
+    (0..order.len())
+        .step_by(GATHERED_ROWS)
+        .flat_map(move |start| {
+            let next = order[start..]
+                .iter()
+                .take(GATHERED_ROWS)
+                .filter_map(|(_, index)| rows.get_index(*index));
+            next.map(|(key, value)| (key.clone(), value.clone()))
+                .collect::<Vec<_>>()
+        })
 }
 
 /// Visits the rows of both sources in order. An unsaved row hides the saved row of its key.
@@ -242,9 +280,10 @@ fn is_empty_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     match (from, to) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
         (Bound::Included(from), Bound::Included(to)) => from > to,
-        (Bound::Included(from) | Bound::Excluded(from), Bound::Included(to) | Bound::Excluded(to)) => {
-            from >= to
-        }
+        (
+            Bound::Included(from) | Bound::Excluded(from),
+            Bound::Included(to) | Bound::Excluded(to),
+        ) => from >= to,
     }
 }
 
@@ -258,7 +297,14 @@ mod tests {
             rows.push((key.to_vec(), value.to_vec()));
             true
         };
-        table.scan(Bound::Included(from), Bound::Unbounded, backwards, &mut visit).unwrap();
+        table
+            .scan(
+                Bound::Included(from),
+                Bound::Unbounded,
+                backwards,
+                &mut visit,
+            )
+            .unwrap();
         rows
     }
 
@@ -274,7 +320,9 @@ mod tests {
             // Runs of zeros around the inline length are the hard cases of a blob's order.
             let key = [vec![0; below(34)], vec![below(3) as u8; below(3)]].concat();
             let mut found = None;
-            table.get(&key, &mut |value| found = Some(value.to_vec())).unwrap();
+            table
+                .get(&key, &mut |value| found = Some(value.to_vec()))
+                .unwrap();
             assert_eq!(found.as_ref(), model.get(&key), "step {step}");
             match below(400) {
                 0..2 => {
@@ -288,8 +336,16 @@ mod tests {
                 }
                 3..6 => {
                     let expected = model.clone().split_off(&key);
-                    assert!(scanned(&table, &key, false).into_iter().eq(expected.clone()), "step {step}");
-                    assert!(scanned(&table, &key, true).into_iter().rev().eq(expected), "step {step}");
+                    assert!(
+                        scanned(&table, &key, false)
+                            .into_iter()
+                            .eq(expected.clone()),
+                        "step {step}"
+                    );
+                    assert!(
+                        scanned(&table, &key, true).into_iter().rev().eq(expected),
+                        "step {step}"
+                    );
                 }
                 6..120 => {
                     table.put(&key, None).unwrap();

@@ -30,7 +30,12 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
     pub(crate) fn open(context: &Context<'_>, name: &str) -> Result<Self, OperatorError> {
         let slot = context.store(name)?.clone();
         let (key, value) = serdes(&slot)?;
-        Ok(Self { slot, key, value, buffers: RefCell::default() })
+        Ok(Self {
+            slot,
+            key,
+            value,
+            buffers: RefCell::default(),
+        })
     }
 
     pub(crate) fn is_versioned(&self) -> bool {
@@ -44,10 +49,13 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
         self.key.serialize(key, &mut bytes)?;
         let found = if self.is_versioned() {
             let latest = versions::latest(&self.slot, &bytes)?;
-            latest.map(|(time, value)| Ok((self.value.deserialize(&value)?, time))).transpose()
+            latest
+                .map(|(time, value)| Ok((self.value.deserialize(&value)?, time)))
+                .transpose()
         } else {
             let mut found = Ok(None);
-            self.slot.read(&bytes, &mut |row| found = self.decode(row).map(Some))?;
+            self.slot
+                .read(&bytes, &mut |row| found = self.decode(row).map(Some))?;
             found
         };
         self.buffers.replace((bytes, spare));
@@ -61,7 +69,9 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
         };
         let found = versions::as_of(&self.slot, &to_bytes(&*self.key, key)?, time, retention_ms)?;
         Ok(found
-            .map(|found| Ok::<_, SerdeError>((self.value.deserialize(&found.value)?, found.valid_from)))
+            .map(|found| {
+                Ok::<_, SerdeError>((self.value.deserialize(&found.value)?, found.valid_from))
+            })
             .transpose()?)
     }
 
@@ -78,14 +88,21 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
         row.clear();
         self.key.serialize(key, &mut key_bytes)?;
         if let Some(value) = value {
-            self.slot.spec.values.write_prefix(timestamp, crate::record::Headers::NONE, &mut row);
+            self.slot
+                .spec
+                .values
+                .write_prefix(timestamp, crate::record::Headers::NONE, &mut row);
             self.value.serialize(value, &mut row)?;
         }
         let row_or_none = value.map(|_| &row[..]);
         let valid_to = match self.slot.spec.kind {
-            StoreKind::Versioned { retention_ms } => {
-                put_version(&self.slot, context, &key_bytes, row_or_none, (timestamp, retention_ms))?
-            }
+            StoreKind::Versioned { retention_ms } => put_version(
+                &self.slot,
+                context,
+                &key_bytes,
+                row_or_none,
+                (timestamp, retention_ms),
+            )?,
             _ => {
                 self.slot.write(context, &key_bytes, row_or_none)?;
                 VALID_TO_UNDEFINED
@@ -143,9 +160,12 @@ pub(crate) fn decode_row<V>(
     row: &[u8],
 ) -> Result<(V, i64), SerdeError> {
     let parts = slot.spec.values.read(row);
-    let parts =
-        parts.ok_or_else(|| SerdeError::Unreadable(format!("damaged row in store {}", slot.spec.name)))?;
-    let value = serde.deserialize(parts.value).map_err(|error| unreadable_row(slot, &error))?;
+    let parts = parts.ok_or_else(|| {
+        SerdeError::Unreadable(format!("damaged row in store {}", slot.spec.name))
+    })?;
+    let value = serde
+        .deserialize(parts.value)
+        .map_err(|error| unreadable_row(slot, &error))?;
     Ok((value, parts.timestamp.unwrap_or(-1)))
 }
 

@@ -53,9 +53,17 @@ impl ValueFormat {
         match self {
             Self::Headers | Self::Timestamped => {
                 let (timestamp, value) = row.split_first_chunk()?;
-                Some(Parts { timestamp: Some(i64::from_be_bytes(*timestamp)), headers, value })
+                Some(Parts {
+                    timestamp: Some(i64::from_be_bytes(*timestamp)),
+                    headers,
+                    value,
+                })
             }
-            Self::Plain | Self::List => Some(Parts { timestamp: None, headers, value: row }),
+            Self::Plain | Self::List => Some(Parts {
+                timestamp: None,
+                headers,
+                value: row,
+            }),
         }
     }
 }
@@ -86,7 +94,13 @@ pub(crate) fn read_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
     let (name, rest) = read_nullable(bytes)?;
     let (value, rest) = read_nullable(rest)?;
     let name = String::from_utf8_lossy(name?).into_owned();
-    Some((Header { name, value: value.map(<[u8]>::to_vec) }, rest))
+    Some((
+        Header {
+            name,
+            value: value.map(<[u8]>::to_vec),
+        },
+        rest,
+    ))
 }
 
 /// Reads a length of 4 bytes and so many bytes; length −1 is null.

@@ -30,14 +30,18 @@ pub(crate) type KeyVersion = (Vec<u8>, Version<Vec<u8>>);
 
 fn observed(slot: &StoreSlot) -> Result<i64, OperatorError> {
     let mut time = -1;
-    slot.read(OBSERVED, &mut |row| time = row.try_into().map_or(-1, i64::from_be_bytes))?;
+    slot.read(OBSERVED, &mut |row| {
+        time = row.try_into().map_or(-1, i64::from_be_bytes)
+    })?;
     Ok(time)
 }
 
 fn entries(slot: &StoreSlot, key: &[u8]) -> Result<Vec<Entry>, OperatorError> {
     let mut entries = Some(Vec::new());
     slot.read(&row_key(key), &mut |row| entries = decode(row))?;
-    entries.ok_or_else(|| OperatorError::Corrupt(format!("damaged history in store {}", slot.spec.name)))
+    entries.ok_or_else(|| {
+        OperatorError::Corrupt(format!("damaged history in store {}", slot.spec.name))
+    })
 }
 
 /// Keys get a byte in front, so that none is empty.
@@ -59,7 +63,12 @@ fn encode(entries: &[Entry]) -> Vec<u8> {
     let mut row = Vec::new();
     for (time, value) in entries {
         row.extend_from_slice(&time.to_be_bytes());
-        row.extend_from_slice(&value.as_ref().map_or(-1, |value| value.len() as i32).to_be_bytes());
+        row.extend_from_slice(
+            &value
+                .as_ref()
+                .map_or(-1, |value| value.len() as i32)
+                .to_be_bytes(),
+        );
         row.extend_from_slice(value.as_deref().unwrap_or_default());
     }
     row
@@ -79,10 +88,15 @@ pub(crate) fn put(
     }
     let mut entries = entries(slot, key)?;
     let position = entries.partition_point(|(time, _)| *time < timestamp);
-    if entries.get(position).is_some_and(|(time, _)| *time == timestamp) {
+    if entries
+        .get(position)
+        .is_some_and(|(time, _)| *time == timestamp)
+    {
         entries.remove(position);
     }
-    let valid_to = entries.get(position).map_or(VALID_TO_UNDEFINED, |(time, _)| *time);
+    let valid_to = entries
+        .get(position)
+        .map_or(VALID_TO_UNDEFINED, |(time, _)| *time);
     entries.insert(position, (timestamp, value.map(<[u8]>::to_vec)));
     let observed = observed.max(timestamp);
     cut_off(&mut entries, observed, retention_ms);
@@ -90,8 +104,12 @@ pub(crate) fn put(
     let Contents::Rows(table, _) = &mut *contents else {
         return Ok(NOT_PUT);
     };
-    table.put(&row_key(key), Some(&encode(&entries))).map_err(storage)?;
-    table.put(OBSERVED, Some(&observed.to_be_bytes())).map_err(storage)?;
+    table
+        .put(&row_key(key), Some(&encode(&entries)))
+        .map_err(storage)?;
+    table
+        .put(OBSERVED, Some(&observed.to_be_bytes()))
+        .map_err(storage)?;
     Ok(valid_to)
 }
 
@@ -99,13 +117,21 @@ pub(crate) fn put(
 const KEPT_LONGER_MS: i64 = 2000;
 
 fn cut_off(entries: &mut Vec<Entry>, observed: i64, retention_ms: i64) {
-    let oldest = observed.saturating_sub(retention_ms).saturating_sub(retention_ms.max(KEPT_LONGER_MS));
-    let expired = entries.windows(2).take_while(|pair| pair[1].0 < oldest).count();
+    let oldest = observed
+        .saturating_sub(retention_ms)
+        .saturating_sub(retention_ms.max(KEPT_LONGER_MS));
+    let expired = entries
+        .windows(2)
+        .take_while(|pair| pair[1].0 < oldest)
+        .count();
     entries.drain(..expired);
 }
 
 /// The newest version, if the key is not deleted.
-pub(crate) fn latest(slot: &StoreSlot, key: &[u8]) -> Result<Option<(i64, Vec<u8>)>, OperatorError> {
+pub(crate) fn latest(
+    slot: &StoreSlot,
+    key: &[u8],
+) -> Result<Option<(i64, Vec<u8>)>, OperatorError> {
     let newest = entries(slot, key)?.pop();
     Ok(newest.and_then(|(time, value)| Some((time, value?))))
 }
@@ -125,7 +151,11 @@ pub(crate) fn as_of(
         return Ok(None);
     }
     let (valid_from, value) = entries.swap_remove(after - 1);
-    Ok(value.map(|value| Version { value, valid_from, valid_to }))
+    Ok(value.map(|value| Version {
+        value,
+        valid_from,
+        valid_to,
+    }))
 }
 
 /// All versions of a key.
@@ -134,10 +164,17 @@ pub(crate) fn of_key(slot: &StoreSlot, key: &[u8]) -> Result<Vec<Version<Vec<u8>
 }
 
 fn versions(entries: &[Entry]) -> impl Iterator<Item = Version<Vec<u8>>> {
-    entries.iter().enumerate().filter_map(|(i, (valid_from, value))| {
-        let valid_to = entries.get(i + 1).map(|(from, _)| *from);
-        Some(Version { value: value.clone()?, valid_from: *valid_from, valid_to })
-    })
+    entries
+        .iter()
+        .enumerate()
+        .filter_map(|(i, (valid_from, value))| {
+            let valid_to = entries.get(i + 1).map(|(from, _)| *from);
+            Some(Version {
+                value: value.clone()?,
+                valid_from: *valid_from,
+                valid_to,
+            })
+        })
 }
 
 /// All versions of all keys.
@@ -155,7 +192,14 @@ pub(crate) fn all(slot: &StoreSlot) -> Result<Vec<KeyVersion>, OperatorError> {
         found.extend(versions(&entries).map(|version| (key.to_vec(), version)));
         true
     };
-    table.scan(std::ops::Bound::Unbounded, std::ops::Bound::Unbounded, false, &mut visit).map_err(storage)?;
+    table
+        .scan(
+            std::ops::Bound::Unbounded,
+            std::ops::Bound::Unbounded,
+            false,
+            &mut visit,
+        )
+        .map_err(storage)?;
     drop(contents);
     Ok(found)
 }

@@ -41,7 +41,11 @@ pub(crate) fn put(
     let StoreKind::Window(settings) = slot.spec.kind else {
         return Ok(());
     };
-    let sequence = if settings.duplicates { slot.next_sequence() } else { 0 };
+    let sequence = if settings.duplicates {
+        slot.next_sequence()
+    } else {
+        0
+    };
     let row_key = row_key(key, start, sequence);
     if settings.duplicates && row.is_none() {
         slot.log_row(context, &row_key, None);
@@ -80,7 +84,13 @@ fn by_start(
     times: (i64, i64),
     earliest: fn(&Segments) -> i64,
 ) -> Result<Vec<Found>, OperatorError> {
-    let mut found = scan(slot, times, (Bound::Unbounded, Bound::Unbounded), false, earliest)?;
+    let mut found = scan(
+        slot,
+        times,
+        (Bound::Unbounded, Bound::Unbounded),
+        false,
+        earliest,
+    )?;
     found.sort_by(|a, b| (a.start, &a.key).cmp(&(b.start, &b.key)));
     Ok(found)
 }
@@ -99,10 +109,16 @@ fn scan(
             if let Some((key, start)) = split(row_key)
                 && (from..=to).contains(&start)
             {
-                found.push(Found { key: key.to_vec(), start, row: row.to_vec() });
+                found.push(Found {
+                    key: key.to_vec(),
+                    start,
+                    row: row.to_vec(),
+                });
             }
         };
-        segments.scan((from, to), keys, backwards, &mut visit).map_err(storage)?;
+        segments
+            .scan((from, to), keys, backwards, &mut visit)
+            .map_err(storage)?;
     }
     Ok(found)
 }

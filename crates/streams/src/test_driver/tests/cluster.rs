@@ -32,36 +32,66 @@ struct Log {
 impl Cluster {
     pub(super) fn new(topology: Topology, config: StreamsConfig) -> Self {
         let config = Arc::new(config.for_tests());
-        let mut cluster = Self { topology, config, tasks: BTreeMap::new(), logs: BTreeMap::new() };
+        let mut cluster = Self {
+            topology,
+            config,
+            tasks: BTreeMap::new(),
+            logs: BTreeMap::new(),
+        };
         for subtopology in 0..cluster.topology.subtopologies().len() as i32 {
-            (0..PARTITIONS).for_each(|partition| cluster.start(TaskId { subtopology, partition }));
+            (0..PARTITIONS).for_each(|partition| {
+                cluster.start(TaskId {
+                    subtopology,
+                    partition,
+                })
+            });
         }
         cluster
     }
 
     /// Starts a task with the stores that its changelogs give.
     fn start(&mut self, id: TaskId) {
-        let (_, members) = self.topology.subtopologies().into_iter().nth(id.subtopology as usize).unwrap();
+        let (_, members) = self
+            .topology
+            .subtopologies()
+            .into_iter()
+            .nth(id.subtopology as usize)
+            .unwrap();
         let stores = self.topology.make_stores(&members, &self.config);
         for store in &stores {
-            let changelog = store.changelog.clone().and_then(|topic| self.logs.get(&(topic, id.partition)));
+            let changelog = store
+                .changelog
+                .clone()
+                .and_then(|topic| self.logs.get(&(topic, id.partition)));
             for record in changelog.into_iter().flat_map(|log| &log.records) {
                 let key = record.key.as_deref().unwrap();
-                store.restore(key, record.value.as_deref(), record.timestamp, &record.headers).unwrap();
+                store
+                    .restore(
+                        key,
+                        record.value.as_deref(),
+                        record.timestamp,
+                        &record.headers,
+                    )
+                    .unwrap();
             }
         }
         let mut graph = TaskGraph::new(id, &self.config, &stores, &[], 0);
         let topics = self.topology.internal_topics.keys();
-        let counts = topics.map(|topic| (self.topology.full_topic(topic, &self.config), PARTITIONS));
+        let counts =
+            topics.map(|topic| (self.topology.full_topic(topic, &self.config), PARTITIONS));
         graph.partition_counts = Some(Arc::new(counts.collect()));
-        self.tasks.insert(id, self.topology.make_task(&members, graph).unwrap());
+        self.tasks
+            .insert(id, self.topology.make_task(&members, graph).unwrap());
     }
 
     /// Appends a record to the partition of its key, unless one is given.
     pub(super) fn append(&mut self, mut record: RawRecord, partition: Option<i32>) {
         let by_key = || partition_for_key(record.key.as_deref().unwrap_or_default(), PARTITIONS);
         record.partition = partition.unwrap_or_else(by_key);
-        let log = self.logs.entry((record.topic.clone(), record.partition)).or_default();
+        let log = self
+            .logs
+            .entry((record.topic.clone(), record.partition))
+            .or_default();
         record.offset = log.records.len() as i64;
         log.records.push(record);
     }
@@ -91,7 +121,9 @@ impl Cluster {
             while !self.waiting().is_empty() {
                 self.step(random);
             }
-            Vec::from_iter(self.tasks.keys().copied()).into_iter().for_each(|id| self.commit(id));
+            Vec::from_iter(self.tasks.keys().copied())
+                .into_iter()
+                .for_each(|id| self.commit(id));
             if self.waiting().is_empty() {
                 return;
             }
@@ -107,19 +139,29 @@ impl Cluster {
 
     /// Returns the partitions with unprocessed records, each with the task that reads it.
     fn waiting(&self) -> Vec<(TaskId, Partition)> {
-        let behind = self.logs.iter().filter(|(_, log)| log.processed < log.records.len());
+        let behind = self
+            .logs
+            .iter()
+            .filter(|(_, log)| log.processed < log.records.len());
         let with_reader = |(partition, _): (&Partition, _)| {
             let (topic, number) = partition;
-            let (id, _) =
-                self.tasks.iter().find(|(id, task)| id.partition == *number && task.reads(topic))?;
+            let (id, _) = self
+                .tasks
+                .iter()
+                .find(|(id, task)| id.partition == *number && task.reads(topic))?;
             Some((*id, partition.clone()))
         };
         behind.filter_map(with_reader).collect()
     }
 
     fn process(&mut self, id: TaskId, partition: &Partition) {
-        let (task, log) = (self.tasks.get_mut(&id).unwrap(), self.logs.get_mut(partition).unwrap());
-        let Some(record) = log.records.get(log.processed) else { return };
+        let (task, log) = (
+            self.tasks.get_mut(&id).unwrap(),
+            self.logs.get_mut(partition).unwrap(),
+        );
+        let Some(record) = log.records.get(log.processed) else {
+            return;
+        };
         log.processed += 1;
         task.add(record.clone()).unwrap();
         task.process(0).unwrap();
@@ -136,9 +178,9 @@ impl Cluster {
         for output in outputs.iter() {
             let partition = match output.partitioning {
                 Partitioning::Producer => None,
-                Partitioning::KeyPrefix(length) => {
-                    output.key.map(|key| partition_for_key(&key[..*length], PARTITIONS))
-                }
+                Partitioning::KeyPrefix(length) => output
+                    .key
+                    .map(|key| partition_for_key(&key[..*length], PARTITIONS)),
                 Partitioning::Exact(partition) => Some(*partition),
             };
             self.append(crate::ProducedRecord::new(&output).to_raw(0), partition);

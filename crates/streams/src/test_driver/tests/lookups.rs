@@ -6,17 +6,26 @@ use super::*;
 fn joins_with_a_table() {
     for is_left in [false, true] {
         let build = |builder: &StreamsBuilder| {
-            let rows = builder.stream::<String, Row>("left").select_key(|_, row| owner(row));
+            let rows = builder
+                .stream::<String, Row>("left")
+                .select_key(|_, row| owner(row));
             let table = builder.table::<String, Row>("right");
             let pairs = match is_left {
                 true => rows.left_join_table(&table, |row, found| pair(Some(row), found)),
                 false => rows.join_table(&table, |row, found| pair(Some(row), Some(found))),
             };
-            pairs.group_by(|_, pair| pair.clone()).count("pairs").to_stream().map_values(i64::to_string)
+            pairs
+                .group_by(|_, pair| pair.clone())
+                .count("pairs")
+                .to_stream()
+                .map_values(i64::to_string)
         };
         compare_with(Arrival::RightFirst, build, |input| {
             let table = input.table("right");
-            let found = input.stream("left").into_iter().map(|(_, row)| (row, table.get(&owner(row))));
+            let found = input
+                .stream("left")
+                .into_iter()
+                .map(|(_, row)| (row, table.get(&owner(row))));
             let kept = found.filter(|(_, found)| is_left || found.is_some());
             sums(kept.map(|(row, found)| (pair(Some(row), found), 1)))
         });
@@ -28,17 +37,34 @@ fn joins_with_a_table() {
 fn joins_with_a_global_table() {
     for (seed, is_left) in (0..SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {
         let builder = StreamsBuilder::new();
-        let (rows, table) =
-            (builder.stream::<String, Row>("left"), builder.global_table::<String, Row>("right"));
+        let (rows, table) = (
+            builder.stream::<String, Row>("left"),
+            builder.global_table::<String, Row>("right"),
+        );
         let pairs = match is_left {
-            true => rows.left_join_global(&table, |_, row| owner(row), |row, found| pair(Some(row), found)),
-            false => rows.join_global(&table, |_, row| owner(row), |row, found| pair(Some(row), Some(found))),
+            true => rows.left_join_global(
+                &table,
+                |_, row| owner(row),
+                |row, found| pair(Some(row), found),
+            ),
+            false => rows.join_global(
+                &table,
+                |_, row| owner(row),
+                |row, found| pair(Some(row), Some(found)),
+            ),
         };
         pairs.to("out");
         let mut driver =
-            TopologyTestDriver::new(&builder.build().unwrap(), StreamsConfig::new("app", "")).unwrap();
+            TopologyTestDriver::new(&builder.build().unwrap(), StreamsConfig::new("app", ""))
+                .unwrap();
         let (mut present, mut expected) = (BTreeMap::new(), Vec::new());
-        for Change { topic, key, row, time } in Input::draw(&mut Random::new(seed)).0 {
+        for Change {
+            topic,
+            key,
+            row,
+            time,
+        } in Input::draw(&mut Random::new(seed)).0
+        {
             let record = TestRecord {
                 key: Some(key.clone()),
                 value: row.clone(),

@@ -39,7 +39,14 @@ struct Unstable;
 impl Serde<Row> for Unstable {
     fn serialize(&self, row: &Row, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
         static WRITTEN: AtomicU64 = AtomicU64::new(0);
-        JsonSerde.serialize(&(row.owner.clone(), row.id, WRITTEN.fetch_add(1, Ordering::Relaxed)), bytes)
+        JsonSerde.serialize(
+            &(
+                row.owner.clone(),
+                row.id,
+                WRITTEN.fetch_add(1, Ordering::Relaxed),
+            ),
+            bytes,
+        )
     }
 
     fn deserialize(&self, bytes: &[u8]) -> Result<Row, SerdeError> {
@@ -85,13 +92,19 @@ impl Input {
     /// Returns the records of a topic that have a value.
     fn stream(&self, topic: &str) -> Vec<(&Change, &Row)> {
         let of_topic = self.0.iter().filter(|change| change.topic == topic);
-        of_topic.filter_map(|change| Some((change, change.row.as_ref()?))).collect()
+        of_topic
+            .filter_map(|change| Some((change, change.row.as_ref()?)))
+            .collect()
     }
 
     fn table(&self, topic: &str) -> BTreeMap<String, Row> {
         let of_topic = self.0.iter().filter(|change| change.topic == topic);
-        let last: BTreeMap<_, _> = of_topic.map(|change| (change.key.clone(), change.row.clone())).collect();
-        last.into_iter().filter_map(|(key, row)| Some((key, row?))).collect()
+        let last: BTreeMap<_, _> = of_topic
+            .map(|change| (change.key.clone(), change.row.clone()))
+            .collect();
+        last.into_iter()
+            .filter_map(|(key, row)| Some((key, row?)))
+            .collect()
     }
 
     /// Returns the times of the left records by their owners, in ascending order.
@@ -115,8 +128,12 @@ fn pair(left: Option<&Row>, right: Option<&Row>) -> String {
 
 fn sums(terms: impl IntoIterator<Item = (String, i64)>) -> Results {
     let mut sums = BTreeMap::<String, i64>::new();
-    terms.into_iter().for_each(|(key, term)| *sums.entry(key).or_default() += term);
-    sums.into_iter().map(|(key, sum)| (key, sum.to_string())).collect()
+    terms
+        .into_iter()
+        .for_each(|(key, term)| *sums.entry(key).or_default() += term);
+    sums.into_iter()
+        .map(|(key, sum)| (key, sum.to_string()))
+        .collect()
 }
 
 /// When the records of a run arrive.
@@ -130,9 +147,22 @@ enum Arrival {
     ThenTimePasses,
 }
 
-fn append(cluster: &mut Cluster, Change { topic, key, row, time }: &Change) {
+fn append(
+    cluster: &mut Cluster,
+    Change {
+        topic,
+        key,
+        row,
+        time,
+    }: &Change,
+) {
     let (key, value) = (Some(key.clone()), row.clone());
-    let record = TestRecord { key, value, timestamp: *time, headers: Headers::default() };
+    let record = TestRecord {
+        key,
+        value,
+        timestamp: *time,
+        headers: Headers::default(),
+    };
     cluster.append(record.to_raw(topic).unwrap(), None);
 }
 
@@ -141,14 +171,28 @@ fn let_time_pass(cluster: &mut Cluster, random: &mut Random) {
     for round in 1..=3 {
         for (number, topic) in (0..6).flat_map(|number| [(number, "left"), (number, "right")]) {
             let (key, time) = (format!("z{number}"), 2 * round * GRACE.as_millis() as i64);
-            let row = Some(Row { owner: Some(key.clone()), id: CHANGES });
-            append(cluster, &Change { topic, key, row, time });
+            let row = Some(Row {
+                owner: Some(key.clone()),
+                id: CHANGES,
+            });
+            append(
+                cluster,
+                &Change {
+                    topic,
+                    key,
+                    row,
+                    time,
+                },
+            );
         }
         cluster.settle(random);
     }
 }
 
-fn compare(build: impl Fn(&StreamsBuilder) -> KStream<String, String>, expected: impl Fn(&Input) -> Results) {
+fn compare(
+    build: impl Fn(&StreamsBuilder) -> KStream<String, String>,
+    expected: impl Fn(&Input) -> Results,
+) {
     compare_with(Arrival::Mixed, build, expected);
 }
 
@@ -181,7 +225,10 @@ fn compare_with(
         }
         let mut results = Results::new();
         for record in cluster.records("out") {
-            assert!(record.headers.is_empty(), "seed {seed}: an internal header has reached the output");
+            assert!(
+                record.headers.is_empty(),
+                "seed {seed}: an internal header has reached the output"
+            );
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
             let key = text(record.key.as_deref().unwrap());
             match record.value.as_deref() {
@@ -193,7 +240,10 @@ fn compare_with(
         assert_eq!(results, expected(&input), "seed {seed}");
         compared += results.len() as u64;
     }
-    assert!(compared >= seeds / 2, "the inputs give too few results to compare");
+    assert!(
+        compared >= seeds / 2,
+        "the inputs give too few results to compare"
+    );
 }
 
 fn tables(builder: &StreamsBuilder) -> (KTable<String, Row>, KTable<String, Row>) {
@@ -201,7 +251,9 @@ fn tables(builder: &StreamsBuilder) -> (KTable<String, Row>, KTable<String, Row>
 }
 
 fn by_owner(builder: &StreamsBuilder, topic: &str) -> KGroupedStream<String, Row> {
-    builder.stream::<String, Row>(topic).group_by(|_, row| owner(row))
+    builder
+        .stream::<String, Row>(topic)
+        .group_by(|_, row| owner(row))
 }
 
 /// Returns counts under keys of the form `owner@start`.
@@ -209,10 +261,17 @@ fn by_start(counts: &KTable<Windowed<String>, i64>) -> KStream<String, String> {
     let name = |key: Option<&Windowed<String>>, _: Option<&i64>| {
         Ok(key.map(|windowed| format!("{}@{}", windowed.key, windowed.window.start)))
     };
-    counts.to_stream().try_select_key(name).map_values(i64::to_string)
+    counts
+        .to_stream()
+        .try_select_key(name)
+        .map_values(i64::to_string)
 }
 
-fn joined_by_owner(left: BTreeMap<String, Row>, right: &BTreeMap<String, Row>, is_left: bool) -> Results {
+fn joined_by_owner(
+    left: BTreeMap<String, Row>,
+    right: &BTreeMap<String, Row>,
+    is_left: bool,
+) -> Results {
     let join = |(key, row): (String, Row)| {
         let other = right.get(&owner(&row));
         (is_left || other.is_some()).then(|| (key, pair(Some(&row), other)))
@@ -224,20 +283,32 @@ fn joined_by_owner(left: BTreeMap<String, Row>, right: &BTreeMap<String, Row>, i
 fn inner_join_by_a_foreign_key() {
     let build = |builder: &StreamsBuilder| {
         let (left, right) = tables(builder);
-        left.join_by(&right, |_, row| row.owner.clone(), |left, right| pair(Some(left), Some(right)))
-            .to_stream()
+        left.join_by(
+            &right,
+            |_, row| row.owner.clone(),
+            |left, right| pair(Some(left), Some(right)),
+        )
+        .to_stream()
     };
-    compare(build, |input| joined_by_owner(input.table("left"), &input.table("right"), false));
+    compare(build, |input| {
+        joined_by_owner(input.table("left"), &input.table("right"), false)
+    });
 }
 
 #[test]
 fn left_join_by_a_foreign_key() {
     let build = |builder: &StreamsBuilder| {
         let (left, right) = tables(builder);
-        left.left_join_by(&right, |_, row| row.owner.clone(), |left, right| pair(Some(left), right))
-            .to_stream()
+        left.left_join_by(
+            &right,
+            |_, row| row.owner.clone(),
+            |left, right| pair(Some(left), right),
+        )
+        .to_stream()
     };
-    compare(build, |input| joined_by_owner(input.table("left"), &input.table("right"), true));
+    compare(build, |input| {
+        joined_by_owner(input.table("left"), &input.table("right"), true)
+    });
 }
 
 #[test]
@@ -245,13 +316,23 @@ fn join_by_a_foreign_key_of_tables_without_stores() {
     let is_kept = |row: &Row| row.id % 5 != 0;
     let build = |builder: &StreamsBuilder| {
         let (left, right) = tables(builder);
-        let left = left.map_values(Row::clone).filter(move |_, row| is_kept(row));
+        let left = left
+            .map_values(Row::clone)
+            .filter(move |_, row| is_kept(row));
         let right = right.map_values(Row::clone);
-        left.join_by(&right, |_, row| row.owner.clone(), |left, right| pair(Some(left), Some(right)))
-            .to_stream()
+        left.join_by(
+            &right,
+            |_, row| row.owner.clone(),
+            |left, right| pair(Some(left), Some(right)),
+        )
+        .to_stream()
     };
     compare(build, |input| {
-        let left = input.table("left").into_iter().filter(|(_, row)| is_kept(row)).collect();
+        let left = input
+            .table("left")
+            .into_iter()
+            .filter(|(_, row)| is_kept(row))
+            .collect();
         joined_by_owner(left, &input.table("right"), false)
     });
 }
@@ -276,7 +357,8 @@ fn joins_of_tables_by_their_keys() {
                 JoinType::Outer => true,
             };
             let keys = left.keys().chain(right.keys()).filter(has_result);
-            keys.map(|key| (key.clone(), pair(left.get(key), right.get(key)))).collect()
+            keys.map(|key| (key.clone(), pair(left.get(key), right.get(key))))
+                .collect()
         });
     }
 }
@@ -284,7 +366,9 @@ fn joins_of_tables_by_their_keys() {
 #[test]
 fn aggregate_of_a_regrouped_table() {
     let build = |builder: &StreamsBuilder| {
-        let groups = builder.table::<String, Row>("left").group_by(|_, row| (owner(row), row.clone()));
+        let groups = builder
+            .table::<String, Row>("left")
+            .group_by(|_, row| (owner(row), row.clone()));
         let sums = groups.aggregate(
             || 0_i64,
             |_, row, sum| sum + row.id + 1,
@@ -292,9 +376,18 @@ fn aggregate_of_a_regrouped_table() {
             "sums",
         );
         // A group whose rows have all left keeps the sum 0.
-        sums.filter(|_, sum| *sum != 0).to_stream().map_values(i64::to_string)
+        sums.filter(|_, sum| *sum != 0)
+            .to_stream()
+            .map_values(i64::to_string)
     };
-    compare(build, |input| sums(input.table("left").values().map(|row| (owner(row), row.id + 1))));
+    compare(build, |input| {
+        sums(
+            input
+                .table("left")
+                .values()
+                .map(|row| (owner(row), row.id + 1)),
+        )
+    });
 }
 
 #[test]
@@ -303,17 +396,33 @@ fn aggregate_of_a_join_of_tables() {
         let build = |builder: &StreamsBuilder| {
             let (left, right) = tables(builder);
             let join = |left: Option<&Row>, right: Option<&Row>| {
-                Ok(left.zip(right).map(|(left, right)| Row { id: left.id * right.id + 1, ..right.clone() }))
+                Ok(left.zip(right).map(|(left, right)| Row {
+                    id: left.id * right.id + 1,
+                    ..right.clone()
+                }))
             };
-            let joined = left.try_join(JoinType::Inner, &right, join, is_stored.then(|| "joined".into()));
+            let joined = left.try_join(
+                JoinType::Inner,
+                &right,
+                join,
+                is_stored.then(|| "joined".into()),
+            );
             let groups = joined.group_by(|_, row| (owner(row), row.id));
-            let sums =
-                groups.aggregate(|| 0_i64, |_, term, sum| sum + term, |_, term, sum| sum - term, "sums");
-            sums.filter(|_, sum| *sum != 0).to_stream().map_values(i64::to_string)
+            let sums = groups.aggregate(
+                || 0_i64,
+                |_, term, sum| sum + term,
+                |_, term, sum| sum - term,
+                "sums",
+            );
+            sums.filter(|_, sum| *sum != 0)
+                .to_stream()
+                .map_values(i64::to_string)
         };
         compare(build, |input| {
             let left = input.table("left");
-            let term = |(key, right): (String, Row)| Some((owner(&right), left.get(&key)?.id * right.id + 1));
+            let term = |(key, right): (String, Row)| {
+                Some((owner(&right), left.get(&key)?.id * right.id + 1))
+            };
             sums(input.table("right").into_iter().filter_map(term))
         });
     }
@@ -322,33 +431,67 @@ fn aggregate_of_a_join_of_tables() {
 #[test]
 fn reduce_of_a_regrouped_stream() {
     let build = |builder: &StreamsBuilder| {
-        let sums = by_owner(builder, "left").reduce(|sum, row| Row { id: sum.id + row.id, ..sum }, "sums");
+        let sums = by_owner(builder, "left").reduce(
+            |sum, row| Row {
+                id: sum.id + row.id,
+                ..sum
+            },
+            "sums",
+        );
         sums.to_stream().map_values(|sum| sum.id.to_string())
     };
-    compare(build, |input| sums(input.stream("left").iter().map(|(_, row)| (owner(row), row.id))));
+    compare(build, |input| {
+        sums(
+            input
+                .stream("left")
+                .iter()
+                .map(|(_, row)| (owner(row), row.id)),
+        )
+    });
 }
 
 #[test]
 fn cogroup_of_two_streams() {
     let build = |builder: &StreamsBuilder| {
-        let left = by_owner(builder, "left").named("left").cogroup(|_, row, sum: i64| sum + row.id);
-        let both =
-            left.cogroup(&builder.stream::<String, Row>("right").group_by_key(), |_, row, sum| sum - row.id);
-        both.aggregate(|| Some(0), "sums").to_stream().map_values(i64::to_string)
+        let left = by_owner(builder, "left")
+            .named("left")
+            .cogroup(|_, row, sum: i64| sum + row.id);
+        let both = left.cogroup(
+            &builder.stream::<String, Row>("right").group_by_key(),
+            |_, row, sum| sum - row.id,
+        );
+        both.aggregate(|| Some(0), "sums")
+            .to_stream()
+            .map_values(i64::to_string)
     };
     compare(build, |input| {
-        let left = input.stream("left").into_iter().map(|(_, row)| (owner(row), row.id));
-        sums(left.chain(input.stream("right").into_iter().map(|(change, row)| (change.key.clone(), -row.id))))
+        let left = input
+            .stream("left")
+            .into_iter()
+            .map(|(_, row)| (owner(row), row.id));
+        sums(
+            left.chain(
+                input
+                    .stream("right")
+                    .into_iter()
+                    .map(|(change, row)| (change.key.clone(), -row.id)),
+            ),
+        )
     });
 }
 
 #[test]
 fn counts_in_tumbling_and_hopping_windows() {
     for advance_ms in [WINDOW_MS, 10] {
-        let windows =
-            TimeWindows::of_size(WINDOW).grace(GRACE).advance_by(Duration::from_millis(advance_ms as u64));
+        let windows = TimeWindows::of_size(WINDOW)
+            .grace(GRACE)
+            .advance_by(Duration::from_millis(advance_ms as u64));
         let build = |builder: &StreamsBuilder| {
-            by_start(&by_owner(builder, "left").windowed_by(windows).count("counts"))
+            by_start(
+                &by_owner(builder, "left")
+                    .windowed_by(windows)
+                    .count("counts"),
+            )
         };
         compare(build, |input| hopping_counts(input, advance_ms));
     }
@@ -356,7 +499,8 @@ fn counts_in_tumbling_and_hopping_windows() {
 
 fn hopping_counts(input: &Input, advance_ms: i64) -> Results {
     sums(input.stream("left").into_iter().flat_map(|(change, row)| {
-        let starts = (change.time - WINDOW_MS + 1..=change.time).filter(move |start| start % advance_ms == 0);
+        let starts = (change.time - WINDOW_MS + 1..=change.time)
+            .filter(move |start| start % advance_ms == 0);
         starts.map(move |start| (format!("{}@{start}", owner(row)), 1))
     }))
 }
@@ -364,8 +508,13 @@ fn hopping_counts(input: &Input, advance_ms: i64) -> Results {
 #[test]
 fn counts_in_sliding_windows() {
     let windows = SlidingWindows::of_difference(WINDOW).grace(GRACE);
-    let build =
-        |builder: &StreamsBuilder| by_start(&by_owner(builder, "left").windowed_by(windows).count("counts"));
+    let build = |builder: &StreamsBuilder| {
+        by_start(
+            &by_owner(builder, "left")
+                .windowed_by(windows)
+                .count("counts"),
+        )
+    };
     compare(build, sliding_counts);
 }
 
@@ -373,8 +522,11 @@ fn sliding_counts(input: &Input) -> Results {
     let mut counted = Vec::new();
     for (owner, times) in input.times_by_owner() {
         // One window ends at each record, and one begins right after it.
-        for start in BTreeSet::from_iter(times.iter().flat_map(|time| [time - WINDOW_MS, time + 1])) {
-            let inside = times.iter().filter(|time| (start..=start + WINDOW_MS).contains(time));
+        for start in BTreeSet::from_iter(times.iter().flat_map(|time| [time - WINDOW_MS, time + 1]))
+        {
+            let inside = times
+                .iter()
+                .filter(|time| (start..=start + WINDOW_MS).contains(time));
             counted.extend(inside.map(|_| (format!("{owner}@{start}"), 1)));
         }
     }
@@ -385,7 +537,11 @@ fn sliding_counts(input: &Input) -> Results {
 fn counts_in_sessions() {
     let windows = SessionWindows::of_inactivity_gap(WINDOW).grace(GRACE);
     let build = |builder: &StreamsBuilder| {
-        by_session(&by_owner(builder, "left").windowed_by_sessions(windows).count("counts"))
+        by_session(
+            &by_owner(builder, "left")
+                .windowed_by_sessions(windows)
+                .count("counts"),
+        )
     };
     compare(build, session_counts);
 }
@@ -395,7 +551,10 @@ fn by_session(counts: &KTable<Windowed<String>, i64>) -> KStream<String, String>
     let name = |key: Option<&Windowed<String>>, _: Option<&i64>| {
         Ok(key.map(|Windowed { key, window }| format!("{key}@{}-{}", window.start, window.end)))
     };
-    counts.to_stream().try_select_key(name).map_values(i64::to_string)
+    counts
+        .to_stream()
+        .try_select_key(name)
+        .map_values(i64::to_string)
 }
 
 fn session_counts(input: &Input) -> Results {
@@ -412,14 +571,20 @@ fn session_counts(input: &Input) -> Results {
 #[test]
 fn join_of_streams_gives_each_pair_once() {
     let build = |builder: &StreamsBuilder| {
-        let left = builder.stream::<String, Row>("left").select_key(|_, row| owner(row));
+        let left = builder
+            .stream::<String, Row>("left")
+            .select_key(|_, row| owner(row));
         let windows = JoinWindows::of_difference(WINDOW).grace(GRACE);
         let pairs = left.join(
             &builder.stream::<String, Row>("right"),
             |left, right| pair(Some(left), Some(right)),
             windows,
         );
-        pairs.group_by(|_, pair| pair.clone()).count("pairs").to_stream().map_values(i64::to_string)
+        pairs
+            .group_by(|_, pair| pair.clone())
+            .count("pairs")
+            .to_stream()
+            .map_values(i64::to_string)
     };
     compare(build, |input| {
         let mut pairs = Vec::new();
@@ -446,10 +611,17 @@ fn async_calls_before_and_behind_a_cache() {
         }
     };
     let build = |builder: &StreamsBuilder| {
-        let rows = builder.stream::<String, Row>("left").map_values_async(AsyncCalls::at_most(4), slowly);
+        let rows = builder
+            .stream::<String, Row>("left")
+            .map_values_async(AsyncCalls::at_most(4), slowly);
         // The order of each key shows in the result.
-        let folded =
-            rows.group_by_key().reduce(|all, row| Row { id: (all.id * 3 + row.id) % 1009, ..all }, "folded");
+        let folded = rows.group_by_key().reduce(
+            |all, row| Row {
+                id: (all.id * 3 + row.id) % 1009,
+                ..all
+            },
+            "folded",
+        );
         folded
             .to_stream()
             .map_values_async(AsyncCalls::at_most(3), slowly)
@@ -468,10 +640,22 @@ fn async_calls_before_and_behind_a_cache() {
 #[test]
 fn a_key_whose_bytes_vary_is_refused() {
     let builder = StreamsBuilder::new();
-    builder.stream::<Row, String>("left").group_by_key().count("counts");
+    builder
+        .stream::<Row, String>("left")
+        .group_by_key()
+        .count("counts");
     let mut driver =
         TopologyTestDriver::new(&builder.build().unwrap(), StreamsConfig::new("app", "")).unwrap();
-    let error =
-        driver.pipe("left", TestRecord::new(Row { owner: None, id: 1 }, String::new(), 0)).unwrap_err();
-    assert!(error.to_string().contains("store counts writes equal keys as different bytes"), "{error}");
+    let error = driver
+        .pipe(
+            "left",
+            TestRecord::new(Row { owner: None, id: 1 }, String::new(), 0),
+        )
+        .unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("store counts writes equal keys as different bytes"),
+        "{error}"
+    );
 }

@@ -14,14 +14,21 @@ fn sessions() -> SessionWindows {
 fn final_counts_of_windows() {
     let sliding = SlidingWindows::of_difference(WINDOW).grace(GRACE);
     for is_suppressed in [false, true] {
-        let emit = if is_suppressed { EmitStrategy::OnWindowUpdate } else { EmitStrategy::OnWindowClose };
+        let emit = if is_suppressed {
+            EmitStrategy::OnWindowUpdate
+        } else {
+            EmitStrategy::OnWindowClose
+        };
         let finals = |counts: KTable<Windowed<String>, i64>| match is_suppressed {
             true => counts.suppress_until_window_closes(Buffer::unbounded()),
             false => counts,
         };
         let in_windows = |builder: &StreamsBuilder, windows: Windows| {
             by_start(&finals(
-                by_owner(builder, "left").windowed_by(windows).emit_strategy(emit).count("counts"),
+                by_owner(builder, "left")
+                    .windowed_by(windows)
+                    .emit_strategy(emit)
+                    .count("counts"),
             ))
         };
         let in_sessions = |builder: &StreamsBuilder| {
@@ -34,21 +41,39 @@ fn final_counts_of_windows() {
             |builder| in_windows(builder, tumbling().into()),
             |input| hopping_counts(input, WINDOW_MS),
         );
-        compare_with(arrival, |builder| in_windows(builder, sliding.into()), sliding_counts);
+        compare_with(
+            arrival,
+            |builder| in_windows(builder, sliding.into()),
+            sliding_counts,
+        );
         compare_with(arrival, in_sessions, session_counts);
     }
 }
 
 #[test]
 fn aggregate_of_a_suppressed_table() {
-    for buffer in [Buffer::unbounded(), Buffer::unbounded().records_max(1).emit_early_when_full()] {
+    for buffer in [
+        Buffer::unbounded(),
+        Buffer::unbounded().records_max(1).emit_early_when_full(),
+    ] {
         let build = |builder: &StreamsBuilder| {
-            let rows = builder.table::<String, Row>("left").suppress_for(WINDOW, buffer);
+            let rows = builder
+                .table::<String, Row>("left")
+                .suppress_for(WINDOW, buffer);
             let groups = rows.group_by(|_, row| (owner(row), row.id + 1));
             let sums = groups.reduce(|sum, term| sum + term, |sum, term| sum - term, "sums");
-            sums.filter(|_, sum| *sum != 0).to_stream().map_values(i64::to_string)
+            sums.filter(|_, sum| *sum != 0)
+                .to_stream()
+                .map_values(i64::to_string)
         };
-        let expected = |input: &Input| sums(input.table("left").values().map(|row| (owner(row), row.id + 1)));
+        let expected = |input: &Input| {
+            sums(
+                input
+                    .table("left")
+                    .values()
+                    .map(|row| (owner(row), row.id + 1)),
+            )
+        };
         compare_with(Arrival::ThenTimePasses, build, expected);
     }
 }
@@ -57,20 +82,34 @@ fn aggregate_of_a_suppressed_table() {
 fn reduce_in_windows_and_sessions() {
     // Each row weighs 1, so the sums are counts that went through the unstable serde.
     let ones = |builder: &StreamsBuilder| {
-        let rows = builder.stream::<String, Row>("left").map_values(|row| Row { id: 1, ..row.clone() });
+        let rows = builder.stream::<String, Row>("left").map_values(|row| Row {
+            id: 1,
+            ..row.clone()
+        });
         rows.group_by(|_, row| owner(row))
     };
-    let add = |sum: Row, row: &Row| Row { id: sum.id + row.id, ..sum };
+    let add = |sum: Row, row: &Row| Row {
+        id: sum.id + row.id,
+        ..sum
+    };
     compare(
         |builder| {
-            by_start(&ones(builder).windowed_by(tumbling()).reduce(add, "sums").map_values(|sum| sum.id))
+            by_start(
+                &ones(builder)
+                    .windowed_by(tumbling())
+                    .reduce(add, "sums")
+                    .map_values(|sum| sum.id),
+            )
         },
         |input| hopping_counts(input, WINDOW_MS),
     );
     compare(
         |builder| {
             by_session(
-                &ones(builder).windowed_by_sessions(sessions()).reduce(add, "sums").map_values(|sum| sum.id),
+                &ones(builder)
+                    .windowed_by_sessions(sessions())
+                    .reduce(add, "sums")
+                    .map_values(|sum| sum.id),
             )
         },
         session_counts,
@@ -81,18 +120,31 @@ fn reduce_in_windows_and_sessions() {
 fn cogroup_in_windows_and_sessions() {
     // The two halves of one topic together give its counts.
     let halves = |builder: &StreamsBuilder| {
-        let rows = builder.stream::<String, Row>("left").select_key(|_, row| owner(row));
+        let rows = builder
+            .stream::<String, Row>("left")
+            .select_key(|_, row| owner(row));
         let half = |rest: i64| {
-            rows.filter(move |_, row| row.id % 2 == rest).named(&format!("half-{rest}")).group_by_key()
+            rows.filter(move |_, row| row.id % 2 == rest)
+                .named(&format!("half-{rest}"))
+                .group_by_key()
         };
-        half(0).cogroup(|_, _, count: i64| count + 1).cogroup(&half(1), |_, _, count| count + 1)
+        half(0)
+            .cogroup(|_, _, count: i64| count + 1)
+            .cogroup(&half(1), |_, _, count| count + 1)
     };
     compare(
-        |builder| by_start(&halves(builder).windowed_by(tumbling()).aggregate(|| Some(0), "counts")),
+        |builder| {
+            by_start(
+                &halves(builder)
+                    .windowed_by(tumbling())
+                    .aggregate(|| Some(0), "counts"),
+            )
+        },
         |input| hopping_counts(input, WINDOW_MS),
     );
-    let merge =
-        |_: &String, left: Option<i64>, right: Option<i64>| Ok(Some(left.unwrap_or(0) + right.unwrap_or(0)));
+    let merge = |_: &String, left: Option<i64>, right: Option<i64>| {
+        Ok(Some(left.unwrap_or(0) + right.unwrap_or(0)))
+    };
     compare(
         |builder| {
             by_session(&halves(builder).windowed_by_sessions(sessions()).aggregate(
@@ -115,7 +167,11 @@ fn pair_unless_late(left: Option<&Row>, right: Option<&Row>) -> String {
 }
 
 fn counted(pairs: &KStream<String, String>) -> KStream<String, String> {
-    pairs.group_by(|_, pair| pair.clone()).count("pairs").to_stream().map_values(i64::to_string)
+    pairs
+        .group_by(|_, pair| pair.clone())
+        .count("pairs")
+        .to_stream()
+        .map_values(i64::to_string)
 }
 
 #[test]
@@ -123,11 +179,17 @@ fn left_and_outer_joins_of_streams_give_each_lone_record_once() {
     let windows = JoinWindows::of_difference(WINDOW).grace(GRACE);
     for is_outer in [false, true] {
         let build = |builder: &StreamsBuilder| {
-            let left = builder.stream::<String, Row>("left").select_key(|_, row| owner(row));
+            let left = builder
+                .stream::<String, Row>("left")
+                .select_key(|_, row| owner(row));
             let right = builder.stream::<String, Row>("right");
             counted(&match is_outer {
                 true => left.outer_join(&right, pair_unless_late, windows),
-                false => left.left_join(&right, |left, right| pair_unless_late(Some(left), right), windows),
+                false => left.left_join(
+                    &right,
+                    |left, right| pair_unless_late(Some(left), right),
+                    windows,
+                ),
             })
         };
         compare_with(Arrival::ThenTimePasses, build, |input| {
@@ -138,12 +200,22 @@ fn left_and_outer_joins_of_streams_give_each_lone_record_once() {
             let mut pairs = Vec::new();
             for (left, row) in &lefts {
                 let found = rights.iter().filter(|(right, _)| matches(left, row, right));
-                let found: Vec<_> = found.map(|(_, other)| pair(Some(row), Some(other))).collect();
-                pairs.extend(if found.is_empty() { vec![pair(Some(row), None)] } else { found });
+                let found: Vec<_> = found
+                    .map(|(_, other)| pair(Some(row), Some(other)))
+                    .collect();
+                pairs.extend(if found.is_empty() {
+                    vec![pair(Some(row), None)]
+                } else {
+                    found
+                });
             }
-            let lone =
-                rights.iter().filter(|(right, _)| !lefts.iter().any(|(left, row)| matches(left, row, right)));
-            pairs.extend(lone.filter(|_| is_outer).map(|(_, row)| pair(None, Some(row))));
+            let lone = rights
+                .iter()
+                .filter(|(right, _)| !lefts.iter().any(|(left, row)| matches(left, row, right)));
+            pairs.extend(
+                lone.filter(|_| is_outer)
+                    .map(|(_, row)| pair(None, Some(row))),
+            );
             sums(pairs.into_iter().map(|pair| (pair, 1)))
         });
     }
@@ -152,16 +224,18 @@ fn left_and_outer_joins_of_streams_give_each_lone_record_once() {
 #[test]
 fn join_of_a_stream_with_itself() {
     let build = |builder: &StreamsBuilder| {
-        let (rows, windows) =
-            (builder.stream::<String, Row>("left"), JoinWindows::of_difference(WINDOW).grace(GRACE));
+        let (rows, windows) = (
+            builder.stream::<String, Row>("left"),
+            JoinWindows::of_difference(WINDOW).grace(GRACE),
+        );
         counted(&rows.join(&rows, |left, right| pair(Some(left), Some(right)), windows))
     };
     compare(build, |input| {
         let (rows, mut pairs) = (input.stream("left"), Vec::new());
         for (left, row) in &rows {
-            let near = rows
-                .iter()
-                .filter(|(right, _)| left.key == right.key && (left.time - right.time).abs() <= WINDOW_MS);
+            let near = rows.iter().filter(|(right, _)| {
+                left.key == right.key && (left.time - right.time).abs() <= WINDOW_MS
+            });
             pairs.extend(near.map(|(_, other)| (pair(Some(row), Some(other)), 1)));
         }
         sums(pairs)
@@ -176,7 +250,10 @@ fn join_with_a_versioned_table_finds_the_row_of_each_records_time() {
         let join = |_: Option<&String>, row: Option<&Row>, found: Option<&Row>| {
             Ok(row.map(|row| pair_unless_late(Some(row), found)))
         };
-        let rows = builder.stream::<String, Row>("left").filter(|_, _| true).select_key(|_, row| owner(row));
+        let rows = builder
+            .stream::<String, Row>("left")
+            .filter(|_, _| true)
+            .select_key(|_, row| owner(row));
         counted(&rows.try_join_table(&table, join, true, Some(GRACE)))
     };
     compare_with(Arrival::ThenTimePasses, build, |input| {
@@ -185,8 +262,15 @@ fn join_with_a_versioned_table_finds_the_row_of_each_records_time() {
                 right.topic == "right" && right.key == owner(row) && right.time <= left.time
             };
             // Of versions with one timestamp, the last counts.
-            let valid = input.0.iter().filter(is_earlier).max_by_key(|right| right.time);
-            (pair(Some(row), valid.and_then(|right| right.row.as_ref())), 1)
+            let valid = input
+                .0
+                .iter()
+                .filter(is_earlier)
+                .max_by_key(|right| right.time);
+            (
+                pair(Some(row), valid.and_then(|right| right.row.as_ref())),
+                1,
+            )
         }))
     });
 }

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use klamm_client::{
-    Consumer, ConsumerConfig, Delivery, Producer, ProducerConfig, ProducerRecord, StartAt, TopicPartition,
+    Consumer, ConsumerConfig, Delivery, Producer, ProducerConfig, ProducerRecord, StartAt,
+    TopicPartition,
 };
 
 use crate::failure::{Failure, Result};
@@ -28,8 +29,9 @@ impl ClientLoad {
     pub(crate) fn run(&self) -> Result<()> {
         let runtime = tokio::runtime::Runtime::new()?;
         for topic in &self.topics {
-            let seconds =
-                runtime.block_on(self.measure(topic)).map_err(|error| Failure::Other(error.to_string()))?;
+            let seconds = runtime
+                .block_on(self.measure(topic))
+                .map_err(|error| Failure::Other(error.to_string()))?;
             seconds.iter().for_each(|seconds| println!("{seconds}"));
         }
         Ok(())
@@ -48,14 +50,22 @@ impl ClientLoad {
         for _ in 0..self.count {
             self.receive(&consumer).await?;
         }
-        Ok(vec![produced - began, cpu_seconds(std::process::id())? - produced])
+        Ok(vec![
+            produced - began,
+            cpu_seconds(std::process::id())? - produced,
+        ])
     }
 
     async fn produce(&self, record: ProducerRecord<'_>) -> Fallible<()> {
         let (producer, mut deliveries) = (self.producer()?, VecDeque::new());
         for key in 0..self.count as u64 {
             deliveries.push_back(producer.send(record.key(&key.to_be_bytes())).await?);
-            while deliveries.front().and_then(Delivery::try_get).transpose()?.is_some() {
+            while deliveries
+                .front()
+                .and_then(Delivery::try_get)
+                .transpose()?
+                .is_some()
+            {
                 deliveries.pop_front();
             }
         }
@@ -80,22 +90,33 @@ impl ClientLoad {
 
     async fn receive(&self, consumer: &Consumer) -> Fallible<()> {
         let size = consumer.recv().await?.value().map(<[u8]>::len);
-        if size == Some(self.size) { Ok(()) } else { Err("a record has another size".into()) }
+        if size == Some(self.size) {
+            Ok(())
+        } else {
+            Err("a record has another size".into())
+        }
     }
 
     fn producer(&self) -> Fallible<Producer> {
-        Ok(Producer::new(ProducerConfig::from_properties(pairs(&self.producer_settings))?)?)
+        Ok(Producer::new(ProducerConfig::from_properties(pairs(
+            &self.producer_settings,
+        ))?)?)
     }
 
     fn consumer(&self, topic: &str) -> Fallible<Consumer> {
-        let consumer = Consumer::new(ConsumerConfig::from_properties(pairs(&self.consumer_settings))?)?;
+        let consumer = Consumer::new(ConsumerConfig::from_properties(pairs(
+            &self.consumer_settings,
+        ))?)?;
         consumer.assign(
-            (0..self.partitions).map(|index| (TopicPartition::new(topic, index), StartAt::Offset(0))),
+            (0..self.partitions)
+                .map(|index| (TopicPartition::new(topic, index), StartAt::Offset(0))),
         )?;
         Ok(consumer)
     }
 }
 
 fn pairs(settings: &str) -> impl Iterator<Item = (&str, &str)> {
-    settings.split(',').filter_map(|setting| setting.split_once('='))
+    settings
+        .split(',')
+        .filter_map(|setting| setting.split_once('='))
 }

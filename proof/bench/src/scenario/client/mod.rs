@@ -29,41 +29,64 @@ const ROUND_TRIPS: u64 = 10_000;
 pub(super) fn scenarios() -> Vec<Scenario> {
     let scenario = |name: &str, about: &str, metrics: [&'static str; 2], run: Run| Scenario {
         name: format!("client-{name}"),
-        about: format!("klamm-client beside the Java client, with librdkafka as the floor: {about}"),
+        about: format!(
+            "klamm-client beside the Java client, with librdkafka as the floor: {about}"
+        ),
         floor: Some(Target::Librdkafka),
         is_quick: false,
-        metrics: metrics.map(|name| Metric::new(name).against_floor(AtMost(1.0))).into(),
+        metrics: metrics
+            .map(|name| Metric::new(name).against_floor(AtMost(1.0)))
+            .into(),
         rounds_max: 3,
         run,
     };
     let throughput = [("100b", 100), ("1k", 1_000), ("100k", 100_000)].map(|(name, size)| {
         let about = format!("keyed records of {size} bytes are produced, then consumed one by one");
         let metrics = ["producer CPU s/GB", "consumer CPU s/GB"];
-        scenario(name, &about, metrics, Box::new(move |stage| throughput(stage, size)))
+        scenario(
+            name,
+            &about,
+            metrics,
+            Box::new(move |stage| throughput(stage, size)),
+        )
     });
-    let about = "from producer to consumer with linger.ms=0, each record sent when the last has arrived";
+    let about =
+        "from producer to consumer with linger.ms=0, each record sent when the last has arrived";
     throughput
         .into_iter()
-        .chain([scenario("latency", about, ["p50 ms", "p99 ms"], Box::new(latency))])
+        .chain([scenario(
+            "latency",
+            about,
+            ["p50 ms", "p99 ms"],
+            Box::new(latency),
+        )])
         .collect()
 }
 
 fn throughput(stage: &Stage<'_>, size: u64) -> Result<Figures> {
     let count = (stage.scale.fetched_topic_bytes / size).min(RECORDS_MAX);
     let cpu_seconds = run(stage, "throughput", count, size, 2)?;
-    Ok(Figures::new(cpu_seconds.iter().map(|seconds| seconds * 1e9 / (count * size) as f64)))
+    Ok(Figures::new(
+        cpu_seconds
+            .iter()
+            .map(|seconds| seconds * 1e9 / (count * size) as f64),
+    ))
 }
 
 fn latency(stage: &Stage<'_>) -> Result<Figures> {
     let mut seconds = run(stage, "latency", ROUND_TRIPS, 1_000, ROUND_TRIPS as usize)?;
     seconds.sort_by(f64::total_cmp);
-    Ok(Figures::new([50, 99].map(|percent| seconds[seconds.len() * percent / 100] * 1e3)))
+    Ok(Figures::new([50, 99].map(|percent| {
+        seconds[seconds.len() * percent / 100] * 1e3
+    })))
 }
 
 /// Runs the target's program on two topics, and returns the `expected` numbers of the second. The first lets
 /// the JVM compile its code.
 fn run(stage: &Stage<'_>, mode: &str, count: u64, size: u64, expected: usize) -> Result<Vec<f64>> {
-    let node = stage.launcher.launch(Target::Klamm, &[("offsets.topic.num.partitions", "1")])?;
+    let node = stage
+        .launcher
+        .launch(Target::Klamm, &[("offsets.topic.num.partitions", "1")])?;
     let servers = format!("bootstrap.servers={}", node.address());
     let linger_ms = if mode == "latency" { 0 } else { 5 };
     let (producer, consumer) = if stage.target == Target::Librdkafka {
@@ -72,16 +95,24 @@ fn run(stage: &Stage<'_>, mode: &str, count: u64, size: u64, expected: usize) ->
         ("", "")
     };
     let mut command = program(stage.target)?;
-    command.arg(mode).args([count.to_string(), size.to_string(), PARTITIONS.to_string()]);
-    command.arg(format!("{servers},linger.ms={linger_ms},{PRODUCER}{producer}"));
+    command
+        .arg(mode)
+        .args([count.to_string(), size.to_string(), PARTITIONS.to_string()]);
+    command.arg(format!(
+        "{servers},linger.ms={linger_ms},{PRODUCER}{producer}"
+    ));
     command.arg(format!("{servers},{CONSUMER}{consumer}"));
     for topic in ["warm-up", "counted"] {
         Topic::create(node.address(), topic, PARTITIONS, &[])?;
         command.arg(topic);
     }
-    let output = command.output().map_err(Failure::doing("running the client"))?;
-    let mut numbers: Vec<f64> =
-        String::from_utf8_lossy(&output.stdout).lines().flat_map(str::parse).collect();
+    let output = command
+        .output()
+        .map_err(Failure::doing("running the client"))?;
+    let mut numbers: Vec<f64> = String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .flat_map(str::parse)
+        .collect();
     if !output.status.success() || numbers.len() != 2 * expected {
         return Err(Failure::Other(format!(
             "the client failed: {}",

@@ -21,8 +21,9 @@ const DOWN: Duration = Duration::from_secs(1);
 
 pub(super) fn scenarios() -> Vec<Scenario> {
     let metrics = |client| {
-        [("median", 200.0), ("longest", 500.0)]
-            .map(|(figure, ms)| Metric::new(format!("{client}, {figure} ms").leak()).absolute(AtMost(ms)))
+        [("median", 200.0), ("longest", 500.0)].map(|(figure, ms)| {
+            Metric::new(format!("{client}, {figure} ms").leak()).absolute(AtMost(ms))
+        })
     };
     vec![Scenario {
         name: "cluster-clients".to_owned(),
@@ -54,9 +55,17 @@ struct Kill {
 }
 
 fn run(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Figures> {
-    let servers: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
+    let servers: Vec<String> = cluster
+        .addresses()
+        .iter()
+        .map(ToString::to_string)
+        .collect();
     let clients = Clients::start(&servers.join(","), &topic.name).map_err(Failure::Other)?;
-    let count = if stage.target == Target::Kafka { KAFKA_KILLS } else { stage.scale.kills };
+    let count = if stage.target == Target::Kafka {
+        KAFKA_KILLS
+    } else {
+        stage.scale.kills
+    };
     let mut kills = Vec::new();
     for number in 0..count {
         if number % 3 == 2 {
@@ -70,7 +79,9 @@ fn run(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Figure
         [pauses[count / 2], pauses[count - 1]].map(|pause| pause.as_secs_f64() * 1e3)
     });
     let on_controller = kills.iter().filter(|kill| kill.was_controller).count();
-    Ok(Figures::new(figures.chain([100.0 * on_controller as f64 / count as f64])))
+    Ok(Figures::new(
+        figures.chain([100.0 * on_controller as f64 / count as f64]),
+    ))
 }
 
 /// Restarts the active controller and the leader in turn, until both are on one node.
@@ -79,7 +90,9 @@ fn make_leader_controller(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topi
     for turn in 0..RESTARTS_MAX {
         let leader = topic.leaders(nodes[0])?[0];
         let controller = active_controller(&mut Connection::open(nodes[0])?)?;
-        let Some(controller) = controller.filter(|controller| *controller != leader) else { break };
+        let Some(controller) = controller.filter(|controller| *controller != leader) else {
+            break;
+        };
         let node = cluster.node_mut([controller, leader][turn % 2]);
         node.stop()?;
         node.start(stage.launcher)?;
@@ -88,7 +101,12 @@ fn make_leader_controller(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topi
     Ok(())
 }
 
-fn kill_leader(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic, clients: &Clients) -> Result<Kill> {
+fn kill_leader(
+    stage: &Stage<'_>,
+    cluster: &mut Cluster,
+    topic: &Topic,
+    clients: &Clients,
+) -> Result<Kill> {
     thread::sleep(QUIET);
     let nodes = cluster.addresses();
     let leader = topic.leaders(nodes[0])?[0];
@@ -97,8 +115,18 @@ fn kill_leader(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic, clients:
     cluster.node_mut(leader).kill()?;
     thread::sleep(DOWN);
     let pauses = clients.pauses_since(begin).map_err(Failure::Other)?;
-    eprintln!("killed the leader{}: {pauses:.1?}", if was_controller { " and controller" } else { "" });
+    eprintln!(
+        "killed the leader{}: {pauses:.1?}",
+        if was_controller {
+            " and controller"
+        } else {
+            ""
+        }
+    );
     cluster.node_mut(leader).start(stage.launcher)?;
     topic.wait_until_replicated(&nodes)?;
-    Ok(Kill { was_controller, pauses })
+    Ok(Kill {
+        was_controller,
+        pauses,
+    })
 }

@@ -124,15 +124,24 @@ fn restart(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Du
 fn controller(stage: &Stage<'_>, cluster: &mut Cluster, topic: &Topic) -> Result<Duration> {
     let nodes = cluster.addresses();
     let active = active_controller(&mut Connection::open(nodes[0])?)?;
-    let active = active.ok_or_else(|| Failure::Other("there is no active controller".to_owned()))?;
-    let others: Vec<SocketAddr> = nodes.iter().copied().filter(|node| *node != nodes[active]).collect();
+    let active =
+        active.ok_or_else(|| Failure::Other("there is no active controller".to_owned()))?;
+    let others: Vec<SocketAddr> = nodes
+        .iter()
+        .copied()
+        .filter(|node| *node != nodes[active])
+        .collect();
     let begin = Instant::now();
     cluster.node_mut(active).kill()?;
     let name = format!("{}-after", topic.name);
     let created = create_at_any(&others, &name, begin + TIME_MAX)?;
     cluster.node_mut(active).start(stage.launcher)?;
     topic.wait_until_replicated(&nodes)?;
-    let created_topic = Topic { name, id: topic.id, partitions: 1 };
+    let created_topic = Topic {
+        name,
+        id: topic.id,
+        partitions: 1,
+    };
     created_topic.delete(nodes[active])?;
     Ok(created - begin)
 }
@@ -144,7 +153,9 @@ fn create_at_any(nodes: &[SocketAddr], name: &str, deadline: Instant) -> Result<
             .and_then(|mut connection| Topic::try_create(&mut connection, name, (1, 1), &[]));
         match asked {
             Ok(_) => break,
-            Err(Failure::Refused { code, .. }) if code == klamm_protocol::ErrorCode::TOPIC_ALREADY_EXISTS => {
+            Err(Failure::Refused { code, .. })
+                if code == klamm_protocol::ErrorCode::TOPIC_ALREADY_EXISTS =>
+            {
                 break;
             }
             Err(failure) if Instant::now() > deadline => return Err(failure),

@@ -33,13 +33,22 @@ pub(super) fn scenario() -> Scenario {
 
 fn run(stage: &Stage<'_>) -> Result<Figures> {
     let cluster = stage.cluster()?;
-    stage.with_replicated_topic(&mut cluster.borrow_mut(), PARTITIONS, &[], |cluster, topic| {
-        let load = OpenLoop { lanes: lanes(cluster, topic)? };
-        let timetable = Timetable::new(PER_SECOND, stage.warm_up().time, stage.scale.open_loop);
-        let latencies = load.run(timetable)?;
-        topic.check_in_sync(cluster.nodes()[0].address(), cluster.nodes().len())?;
-        Ok(Figures::new([50.0, 99.0, 99.9].map(|percent| latencies.percentile_ms(percent))))
-    })
+    stage.with_replicated_topic(
+        &mut cluster.borrow_mut(),
+        PARTITIONS,
+        &[],
+        |cluster, topic| {
+            let load = OpenLoop {
+                lanes: lanes(cluster, topic)?,
+            };
+            let timetable = Timetable::new(PER_SECOND, stage.warm_up().time, stage.scale.open_loop);
+            let latencies = load.run(timetable)?;
+            topic.check_in_sync(cluster.nodes()[0].address(), cluster.nodes().len())?;
+            Ok(Figures::new(
+                [50.0, 99.0, 99.9].map(|percent| latencies.percentile_ms(percent)),
+            ))
+        },
+    )
 }
 
 /// Connections to the leaders of the partitions in turn.
@@ -49,7 +58,12 @@ fn lanes(cluster: &Cluster, topic: &Topic) -> Result<Vec<Lane>> {
     let lane = |connection: usize| {
         let partition = connection % leaders.len();
         let address = cluster.nodes()[leaders[partition]].address();
-        let frames = vec![produce_frame(topic, &[partition as i32], &batch, Acks::All)?];
+        let frames = vec![produce_frame(
+            topic,
+            &[partition as i32],
+            &batch,
+            Acks::All,
+        )?];
         Ok(Lane { address, frames })
     };
     (0..CONNECTIONS).map(lane).collect()

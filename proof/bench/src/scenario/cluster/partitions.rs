@@ -40,19 +40,40 @@ fn run(stage: &Stage<'_>) -> Result<Figures> {
     let nodes = cluster.addresses();
     let begin = Instant::now();
     let partitions = stage.scale.replicated_partitions / TOPICS;
-    let create = |n| Topic::create_soon(nodes[0], &format!("bench-{n}"), (partitions, nodes.len()), &[]);
+    let create = |n| {
+        Topic::create_soon(
+            nodes[0],
+            &format!("bench-{n}"),
+            (partitions, nodes.len()),
+            &[],
+        )
+    };
     let topics = (0..TOPICS).map(create).collect::<Result<Vec<_>>>()?;
-    topics.iter().try_for_each(|topic| topic.wait_until_replicated(&nodes))?;
+    topics
+        .iter()
+        .try_for_each(|topic| topic.wait_until_replicated(&nodes))?;
     let created = begin.elapsed().as_secs_f64();
-    let resident = cluster.pids().into_iter().map(resident_mib).collect::<Result<Vec<_>>>()?;
+    let resident = cluster
+        .pids()
+        .into_iter()
+        .map(resident_mib)
+        .collect::<Result<Vec<_>>>()?;
     let largest = resident.into_iter().fold(0.0, f64::max);
 
     let active = active_controller(&mut Connection::open(nodes[0])?)?;
-    let victim = (0..nodes.len()).find(|node| Some(*node) != active).unwrap_or(0);
+    let victim = (0..nodes.len())
+        .find(|node| Some(*node) != active)
+        .unwrap_or(0);
     let begin = Instant::now();
     cluster.node_mut(victim).kill()?;
-    let others: Vec<SocketAddr> = nodes.iter().copied().filter(|node| *node != nodes[victim]).collect();
-    topics.iter().try_for_each(|topic| wait_until_led_by_others(&others, topic, victim, begin + TIME_MAX))?;
+    let others: Vec<SocketAddr> = nodes
+        .iter()
+        .copied()
+        .filter(|node| *node != nodes[victim])
+        .collect();
+    topics
+        .iter()
+        .try_for_each(|topic| wait_until_led_by_others(&others, topic, victim, begin + TIME_MAX))?;
     let failed_over = begin.elapsed().as_secs_f64();
     stage.shared.delete_at_the_end(cluster.into_folders()?);
     Ok(Figures::new([created, largest, failed_over]))
@@ -75,7 +96,10 @@ fn wait_until_led_by_others(
                 break;
             }
             if Instant::now() > deadline {
-                return Err(Failure::Other(format!("{} has partitions without a leader", topic.name)));
+                return Err(Failure::Other(format!(
+                    "{} has partitions without a leader",
+                    topic.name
+                )));
             }
             thread::sleep(LOOK);
         }

@@ -35,20 +35,40 @@ impl Application {
         workload: Workload,
         settings: &str,
     ) -> Result<Self> {
-        let command = if stage.target == Target::Kafka { streams::java(&[]) } else { streams::rust() };
+        let command = if stage.target == Target::Kafka {
+            streams::java(&[])
+        } else {
+            streams::rust()
+        };
         let mut command = command.map_err(Failure::Other)?;
         let folder = TempDir::with_prefix_in("klamm-bench-", &stage.launcher.folder)?;
-        let (file, state, broker) =
-            (folder.path().join("settings"), folder.path().display(), topics.node.address());
-        let usual = format!("application.id={APPLICATION}\nbootstrap.servers={broker}\nstate.dir={state}\n");
-        fs::write(&file, usual + "commit.interval.ms=1000\nbatch.size=65536\n" + settings)?;
+        let (file, state, broker) = (
+            folder.path().join("settings"),
+            folder.path().display(),
+            topics.node.address(),
+        );
+        let usual = format!(
+            "application.id={APPLICATION}\nbootstrap.servers={broker}\nstate.dir={state}\n"
+        );
+        fs::write(
+            &file,
+            usual + "commit.interval.ms=1000\nbatch.size=65536\n" + settings,
+        )?;
         command.arg(workload.name()).arg(file);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(folder.path().join("log"))?);
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(File::create(folder.path().join("log"))?);
         let started = Instant::now();
         let mut process =
             on_one_core(|| command.spawn()).map_err(Failure::doing("starting the application"))?;
         let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-        Ok(Self { started, process, lines, folder })
+        Ok(Self {
+            started,
+            process,
+            lines,
+            folder,
+        })
     }
 
     pub(super) fn wait_until(&mut self, holds: impl Fn() -> Result<bool>) -> Result<()> {
@@ -78,7 +98,8 @@ impl Application {
 
     /// Keeps the application from running meanwhile, so that it finds all new input at once.
     pub(super) fn while_stopped(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
-        let signal = |signal| kill_process(Pid::from_child(&self.process), signal).map_err(io::Error::from);
+        let signal =
+            |signal| kill_process(Pid::from_child(&self.process), signal).map_err(io::Error::from);
         signal(Signal::STOP)?;
         work()?;
         Ok(signal(Signal::CONT)?)
@@ -88,7 +109,8 @@ impl Application {
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
         let mut nanoseconds = 0.0;
         for thread in fs::read_dir(format!("/proc/{}/task", self.process.id()))?.flatten() {
-            let read = |file: &str| fs::read_to_string(thread.path().join(file)).unwrap_or_default();
+            let read =
+                |file: &str| fs::read_to_string(thread.path().join(file)).unwrap_or_default();
             if !read("comm").contains("Compiler") {
                 nanoseconds += first_number(&read("schedstat"));
             }
@@ -111,7 +133,10 @@ impl Drop for Application {
 }
 
 fn first_number(text: &str) -> f64 {
-    text.split_whitespace().next().and_then(|word| word.parse().ok()).unwrap_or(0.0)
+    text.split_whitespace()
+        .next()
+        .and_then(|word| word.parse().ok())
+        .unwrap_or(0.0)
 }
 
 /// A child inherits the cores of the thread that starts it.

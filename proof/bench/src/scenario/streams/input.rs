@@ -29,8 +29,12 @@ fn scattered(number: u64) -> u64 {
 }
 
 impl Workload {
-    pub(super) const ALL: [Self; 4] =
-        [Self::WordCount, Self::WindowedCount, Self::StreamJoin, Self::TableJoin];
+    pub(super) const ALL: [Self; 4] = [
+        Self::WordCount,
+        Self::WindowedCount,
+        Self::StreamJoin,
+        Self::TableJoin,
+    ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -56,18 +60,29 @@ impl Workload {
 
     /// Sends the records of these numbers. A record's number is its time in milliseconds.
     pub(super) fn send(self, topics: &Topics, numbers: Range<u64>) -> Result<()> {
-        let event = |key: String, number: u64| (key, format!("{number:050}").into_bytes(), number + 1);
-        let user = |users: u64, number: u64| event(format!("user-{}", scattered(number) % users), number);
+        let event =
+            |key: String, number: u64| (key, format!("{number:050}").into_bytes(), number + 1);
+        let user =
+            |users: u64, number: u64| event(format!("user-{}", scattered(number) % users), number);
         let order = |number: u64| event(format!("{:016x}", scattered(number / 2)), number);
         match self {
-            Self::WordCount => topics.send("input", numbers.step_by(WORDS_PER_LINE as usize).map(line)),
+            Self::WordCount => {
+                topics.send("input", numbers.step_by(WORDS_PER_LINE as usize).map(line))
+            }
             Self::WindowedCount => topics.send("input", numbers.map(|number| user(KEYS, number))),
             Self::StreamJoin => numbers.step_by(JOIN_SLICE as usize).try_for_each(|first| {
                 topics.send("input", (first..first + JOIN_SLICE).step_by(2).map(order))?;
-                topics.send("other", (first + 1..first + JOIN_SLICE).step_by(2).map(order))
+                topics.send(
+                    "other",
+                    (first + 1..first + JOIN_SLICE).step_by(2).map(order),
+                )
             }),
             Self::TableJoin => {
-                let rows = if numbers.start == 0 { 0..TABLE_ROWS } else { 0..0 };
+                let rows = if numbers.start == 0 {
+                    0..TABLE_ROWS
+                } else {
+                    0..0
+                };
                 topics.send(
                     "other",
                     rows.map(|row| (format!("user-{row}"), format!("{row:050}").into_bytes(), 0)),
@@ -92,8 +107,9 @@ impl Workload {
 }
 
 fn line(first: u64) -> (String, Vec<u8>, u64) {
-    let words: Vec<_> =
-        (first..first + WORDS_PER_LINE).map(|it| format!("word{}", scattered(it) % KEYS)).collect();
+    let words: Vec<_> = (first..first + WORDS_PER_LINE)
+        .map(|it| format!("word{}", scattered(it) % KEYS))
+        .collect();
     (first.to_string(), words.join(" ").into_bytes(), first)
 }
 
@@ -101,6 +117,12 @@ fn line(first: u64) -> (String, Vec<u8>, u64) {
 pub(super) fn send_changelog(topics: &Topics, keys: u64) -> Result<()> {
     topics.send(
         "counts-changelog",
-        (0..keys).map(|it| (format!("{:016x}", scattered(it)), it.to_be_bytes().to_vec(), it)),
+        (0..keys).map(|it| {
+            (
+                format!("{:016x}", scattered(it)),
+                it.to_be_bytes().to_vec(),
+                it,
+            )
+        }),
     )
 }

@@ -31,11 +31,19 @@ pub(super) fn scenarios() -> Vec<Scenario> {
         run,
     };
     let memory = || Metric::new("peak MiB");
-    let rate =
-        [Metric::new("records per CPU s").against_kafka(AtLeast(3.0)), memory().against_kafka(AtMost(0.1))];
+    let rate = [
+        Metric::new("records per CPU s").against_kafka(AtLeast(3.0)),
+        memory().against_kafka(AtMost(0.1)),
+    ];
     let restore_rate = [Metric::new("keys/s").against_kafka(AtLeast(3.0)), memory()];
-    let processing = Workload::ALL
-        .map(|it| scenario(it.name(), it.about(), &rate, Box::new(move |stage| process(stage, it))));
+    let processing = Workload::ALL.map(|it| {
+        scenario(
+            it.name(),
+            it.about(),
+            &rate,
+            Box::new(move |stage| process(stage, it)),
+        )
+    });
     let others = [
         scenario(
             "restore",
@@ -43,7 +51,12 @@ pub(super) fn scenarios() -> Vec<Scenario> {
             &restore_rate,
             Box::new(restore),
         ),
-        scenario("start", "a new word count is started", &[Metric::new("first output ms")], Box::new(start)),
+        scenario(
+            "start",
+            "a new word count is started",
+            &[Metric::new("first output ms")],
+            Box::new(start),
+        ),
     ];
     processing.into_iter().chain(others).collect()
 }
@@ -54,15 +67,25 @@ fn process(stage: &Stage<'_>, workload: Workload) -> Result<Figures> {
     workload.send(&topics, 0..WARM_UP_CHUNKS * CHUNK)?;
     // After the pause below, Kafka Streams remembers a lag of zero for one side of a join. Unless it waits, it
     // runs ahead on the other side and misses pairs.
-    let settings = if matches!(workload, Workload::StreamJoin) { "max.task.idle.ms=2000\n" } else { "" };
+    let settings = if matches!(workload, Workload::StreamJoin) {
+        "max.task.idle.ms=2000\n"
+    } else {
+        ""
+    };
     let mut application = Application::start(stage, &topics, workload, settings)?;
     application.wait_until(|| topics.is_processed())?;
     application.while_stopped(|| workload.send(&topics, WARM_UP_CHUNKS * CHUNK..chunks * CHUNK))?;
     let before = application.cpu_seconds()?;
     application.wait_until(|| topics.is_processed())?;
-    let figures =
-        [(COUNTED_CHUNKS * CHUNK) as f64 / (application.cpu_seconds()? - before), application.peak_mib()?];
-    expect("records that the output accounts for", workload.accounted(&topics)?, chunks * CHUNK)?;
+    let figures = [
+        (COUNTED_CHUNKS * CHUNK) as f64 / (application.cpu_seconds()? - before),
+        application.peak_mib()?,
+    ];
+    expect(
+        "records that the output accounts for",
+        workload.accounted(&topics)?,
+        chunks * CHUNK,
+    )?;
     Ok(Figures::new(figures))
 }
 
@@ -72,19 +95,36 @@ fn restore(stage: &Stage<'_>) -> Result<Figures> {
     let mut application = Application::start(stage, &topics, Workload::WordCount, "")?;
     application.read_line("restoring")?;
     let began = Instant::now();
-    expect("restored records", application.read_line("restored ")?.parse().unwrap_or(0), RESTORED_KEYS)?;
-    Ok(Figures::new([RESTORED_KEYS as f64 / began.elapsed().as_secs_f64(), application.peak_mib()?]))
+    expect(
+        "restored records",
+        application.read_line("restored ")?.parse().unwrap_or(0),
+        RESTORED_KEYS,
+    )?;
+    Ok(Figures::new([
+        RESTORED_KEYS as f64 / began.elapsed().as_secs_f64(),
+        application.peak_mib()?,
+    ]))
 }
 
 fn start(stage: &Stage<'_>) -> Result<Figures> {
     let topics = Topics::create(stage, PARTITIONS, &["input", "output"])?;
     Workload::WordCount.send(&topics, 0..10)?;
-    let mut application =
-        Application::start(stage, &topics, Workload::WordCount, "statestore.cache.max.bytes=0\n")?;
+    let mut application = Application::start(
+        stage,
+        &topics,
+        Workload::WordCount,
+        "statestore.cache.max.bytes=0\n",
+    )?;
     application.wait_until(|| topics.has_output())?;
-    Ok(Figures::new([application.started.elapsed().as_secs_f64() * 1e3]))
+    Ok(Figures::new([
+        application.started.elapsed().as_secs_f64() * 1e3
+    ]))
 }
 
 fn expect(what: &str, found: u64, expected: u64) -> Result<()> {
-    if found == expected { Ok(()) } else { Err(Failure::Other(format!("{what}: {found}, not {expected}"))) }
+    if found == expected {
+        Ok(())
+    } else {
+        Err(Failure::Other(format!("{what}: {found}, not {expected}")))
+    }
 }

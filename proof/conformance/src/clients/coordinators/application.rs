@@ -23,12 +23,26 @@ pub(super) struct Application {
 impl Application {
     /// Starts a class of Kafka's jars, or a source file. The output of an earlier `name` is dropped.
     pub(super) fn start(stage: &Stage<'_>, name: &str, class: &str, args: &str) -> Verdict<Self> {
-        let [stdout, stderr] = ["out", "err"].map(|end| stage.scratch().join(format!("{name}.{end}")));
-        stage.note(format!("{}\nstarting {name}: {class} {args}", tail(&stderr)))?;
+        let [stdout, stderr] =
+            ["out", "err"].map(|end| stage.scratch().join(format!("{name}.{end}")));
+        stage.note(format!(
+            "{}\nstarting {name}: {class} {args}",
+            tail(&stderr)
+        ))?;
         let mut command = stage.peers.tool_in_own_jvm(class)?;
-        command.args(args.split_whitespace()).current_dir(stage.scratch()).stdin(Stdio::piped());
-        command.stdout(File::create(&stdout)?).stderr(File::create(&stderr)?);
-        Ok(Self { name: name.to_owned(), process: Process::spawn(&mut command)?, stdout, stderr })
+        command
+            .args(args.split_whitespace())
+            .current_dir(stage.scratch())
+            .stdin(Stdio::piped());
+        command
+            .stdout(File::create(&stdout)?)
+            .stderr(File::create(&stderr)?);
+        Ok(Self {
+            name: name.to_owned(),
+            process: Process::spawn(&mut command)?,
+            stdout,
+            stderr,
+        })
     }
 
     pub(super) fn output(&self) -> Verdict<String> {
@@ -50,7 +64,11 @@ impl Application {
     pub(super) fn wait_for(&mut self, what: &str, is_expected: impl Fn(&str) -> bool) -> Verdict {
         wait_until(&format!("{what} of {}", self.name), || {
             let is_there = self.has_ended()? || is_expected(&self.output()?);
-            Ok(if is_there { Ok(()) } else { Err(tail(&self.stdout) + "\n" + &tail(&self.stderr)) })
+            Ok(if is_there {
+                Ok(())
+            } else {
+                Err(tail(&self.stdout) + "\n" + &tail(&self.stderr))
+            })
         })
     }
 
@@ -71,6 +89,10 @@ impl Application {
 
     /// Writes an empty line to the program's standard input.
     pub(super) fn resume(&mut self) -> Verdict {
-        Ok(self.process.stdin.as_mut().map_or(Ok(()), |stdin| stdin.write_all(b"\n"))?)
+        Ok(self
+            .process
+            .stdin
+            .as_mut()
+            .map_or(Ok(()), |stdin| stdin.write_all(b"\n"))?)
     }
 }

@@ -41,18 +41,30 @@ pub(super) fn source(stage: &Stage<'_>) -> Verdict {
         &format!("{SETTINGS}bootstrap.servers={bootstrap}\nlisteners=http://127.0.0.1:{port}\n"),
     )?;
     let mut file = File::create(stage.scratch().join("lines.txt"))?;
-    let mut append =
-        |from| file.write_all((from..from + LINES).map(|n| format!("{n}\n")).collect::<String>().as_bytes());
+    let mut append = |from| {
+        file.write_all(
+            (from..from + LINES)
+                .map(|n| format!("{n}\n"))
+                .collect::<String>()
+                .as_bytes(),
+        )
+    };
     append(0)?;
     let mut worker = Application::start(stage, "worker", WORKER, "worker.properties")?;
     wait_until("the connector to be created", || {
         worker.has_ended()?;
         let answer = put_connector(port).unwrap_or_else(|error| error.to_string());
-        Ok(if answer.starts_with("HTTP/1.1 20") { Ok(()) } else { Err(answer) })
+        Ok(if answer.starts_with("HTTP/1.1 20") {
+            Ok(())
+        } else {
+            Err(answer)
+        })
     })?;
     numbers::expect_copied(stage, &bootstrap, "lines", LINES)?;
     append(LINES)?;
-    wait_for_tool(stage, &bootstrap, ("TransactionsCommand", "list"), |said| said.contains("Ongoing"))?;
+    wait_for_tool(stage, &bootstrap, ("TransactionsCommand", "list"), |said| {
+        said.contains("Ongoing")
+    })?;
     drop(worker);
     append(2 * LINES)?;
     let _successor = Application::start(stage, "worker", WORKER, "worker.properties")?;

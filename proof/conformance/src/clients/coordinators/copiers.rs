@@ -21,7 +21,9 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
     let mut cluster = start(stage, NODES)?;
     let bootstrap = cluster.bootstrap();
-    TOPICS.iter().try_for_each(|topic| create(stage, &bootstrap, topic))?;
+    TOPICS
+        .iter()
+        .try_for_each(|topic| create(stage, &bootstrap, topic))?;
     let mut killed = 0;
     for round in 0..ROUNDS {
         let (begin, node) = (Instant::now(), round % NODES + 1);
@@ -31,8 +33,13 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
             TOPICS[0],
             round * NUMBERS_PER_ROUND..(round + 1) * NUMBERS_PER_ROUND,
         )?;
-        let mut copiers = [copier(stage, &bootstrap, 0, 20)?, copier(stage, &bootstrap, 1, 10)?];
-        copiers.iter_mut().try_for_each(|copier| copier.wait_for_lines(5))?;
+        let mut copiers = [
+            copier(stage, &bootstrap, 0, 20)?,
+            copier(stage, &bootstrap, 1, 10)?,
+        ];
+        copiers
+            .iter_mut()
+            .try_for_each(|copier| copier.wait_for_lines(5))?;
         cluster.kill(node)?;
         for mut copier in copiers {
             copier.wait_for_lines(20)?;
@@ -48,7 +55,9 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
             "",
         )?;
     }
-    expect(killed > 0, "copiers to be killed at work", || "all had ended".to_owned())?;
+    expect(killed > 0, "copiers to be killed at work", || {
+        "all had ended".to_owned()
+    })?;
     let count = ROUNDS * NUMBERS_PER_ROUND;
     for link in 0..2 {
         let _copier = copier(stage, &bootstrap, link, 1_000)?;
@@ -60,12 +69,22 @@ pub(super) fn under_fire(stage: &Stage<'_>) -> Verdict {
 }
 
 /// Starts a copier. It prints a line before each transaction, and ends when its backlog is copied.
-fn copier(stage: &Stage<'_>, bootstrap: &str, link: usize, transaction_size: usize) -> Verdict<Application> {
+fn copier(
+    stage: &Stage<'_>,
+    bootstrap: &str,
+    link: usize,
+    transaction_size: usize,
+) -> Verdict<Application> {
     let (name, from, to) = (format!("copier-{link}"), TOPICS[link], TOPICS[link + 1]);
     let args = format!(
         "--broker-list {bootstrap} --input-topic {from} --input-partition 0 --output-topic {to} \
          --consumer-group {name} --transactional-id {name} --transaction-size {transaction_size} \
          --transaction-timeout 10000 --enable-random-aborts"
     );
-    Application::start(stage, &name, &full_class("TransactionalMessageCopier"), &args)
+    Application::start(
+        stage,
+        &name,
+        &full_class("TransactionalMessageCopier"),
+        &args,
+    )
 }

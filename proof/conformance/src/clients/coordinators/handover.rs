@@ -21,7 +21,10 @@ pub(super) fn of_folder(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
     // After SIGKILL Kafka coordinates until its old registration is fenced, and then skips the markers of its
     // leaderless partitions. So it may abort nothing within `broker.session.timeout.ms` of its start.
-    let late = ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "10000");
+    let late = (
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        "10000",
+    );
     let folder = NodeFolder::create(stage.scratch().join("node"), &[QUICK, &[late]].concat())?;
     let mut node = Software::Kafka.start(&folder, stage.peers)?;
     create(stage, folder.address(), "records --partitions 2")?;
@@ -39,11 +42,19 @@ pub(super) fn of_folder(stage: &Stage<'_>) -> Verdict {
 /// markers, verifications and share state cross between them in each direction.
 pub(super) fn in_cluster(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
-    let members =
-        [(&Software::Kafka, "broker,controller"), (&Software::Kafka, "broker"), (software(stage)?, "broker")];
+    let members = [
+        (&Software::Kafka, "broker,controller"),
+        (&Software::Kafka, "broker"),
+        (software(stage)?, "broker"),
+    ];
     let settings = [QUICK, &[("auto.leader.rebalance.enable", "false")]].concat();
-    let mut cluster =
-        Cluster::format(&stage.scratch().join("cluster"), stage.peers, &members, &settings, Voters::Static)?;
+    let mut cluster = Cluster::format(
+        &stage.scratch().join("cluster"),
+        stage.peers,
+        &members,
+        &settings,
+        Voters::Static,
+    )?;
     cluster.start_all()?;
     let bootstrap = cluster.folder(1).address().to_owned();
     let replicas = vec![format!("{OURS}:{KAFKAS}"); 3].join(",");
@@ -54,21 +65,34 @@ pub(super) fn in_cluster(stage: &Stage<'_>) -> Verdict {
             &format!("{topic} --replica-assignment {replicas} --config cleanup.policy={policy}"),
         )?;
     }
-    create(stage, &bootstrap, &format!("records --replica-assignment {OURS}:1,1:{OURS}"))?;
+    create(
+        stage,
+        &bootstrap,
+        &format!("records --replica-assignment {OURS}:1,1:{OURS}"),
+    )?;
     wait_until_in_sync(stage, &bootstrap)?;
     let mut clients = clients(stage, &bootstrap)?;
     for (round, coordinator) in [(1, OURS), (2, KAFKAS)] {
         open(&mut clients, round)?;
-        wait_for_tool(stage, &bootstrap, ("TopicCommand", "--describe --topic __.*"), |said| {
-            said.matches(&format!("Leader: {coordinator}\t")).count() == 3 * INTERNAL_TOPICS.len()
-        })?;
+        wait_for_tool(
+            stage,
+            &bootstrap,
+            ("TopicCommand", "--describe --topic __.*"),
+            |said| {
+                said.matches(&format!("Leader: {coordinator}\t")).count()
+                    == 3 * INTERNAL_TOPICS.len()
+            },
+        )?;
         cluster.kill(coordinator)?;
         finish(&mut clients, round)?;
         if coordinator == OURS {
             cluster.start(OURS)?;
             wait_until_in_sync(stage, &bootstrap)?;
             let election = "--election-type preferred --topic records --partition 0";
-            stage.tool("LeaderElectionCommand", &format!("--bootstrap-server {bootstrap} {election}"))?;
+            stage.tool(
+                "LeaderElectionCommand",
+                &format!("--bootstrap-server {bootstrap} {election}"),
+            )?;
         }
     }
     clients.wait_for_end()
@@ -77,7 +101,10 @@ pub(super) fn in_cluster(stage: &Stage<'_>) -> Verdict {
 /// Starts the clients and has them do a round without a handover, so that every group has state.
 fn clients(stage: &Stage<'_>, bootstrap: &str) -> Verdict<Application> {
     let settings = "--alter --group share --add-config share.auto.offset.reset=earliest,share.isolation.level=read_committed";
-    stage.tool("kafka.admin.ConfigCommand", &format!("--bootstrap-server {bootstrap} {settings}"))?;
+    stage.tool(
+        "kafka.admin.ConfigCommand",
+        &format!("--bootstrap-server {bootstrap} {settings}"),
+    )?;
     stage.file("Handover.java", include_str!("Handover.java"))?;
     let mut clients = Application::start(stage, "clients", "Handover.java", bootstrap)?;
     open(&mut clients, 0)?;

@@ -15,20 +15,66 @@ mod share;
 mod word_count;
 
 pub(crate) const CHECKS: &[Check] = &[
-    Check::new("transactions", "librdkafka", Needs::Program, librdkafka_transactions),
-    Check::new("transactions", "copiers-under-fire", Needs::Program, copiers::under_fire),
-    Check::new("transactions", "word-count-classic", Needs::Program, |stage| {
-        word_count::run(stage, "classic")
-    }),
-    Check::new("transactions", "word-count-streams", Needs::Program, |stage| {
-        word_count::run(stage, "streams")
-    }),
-    Check::new("transactions", "connect-source", Needs::Program, connect::source),
-    Check::new("transactions", "open-in-kafkas-folder", Needs::Program, handover::of_folder),
-    Check::new("transactions", "coordinators-among-kafkas", Needs::Program, handover::in_cluster),
-    Check::new("groups", "librdkafka-consumer-protocol", Needs::Program, librdkafka_groups),
-    Check::new("groups", "console-share-consumer", Needs::Program, share::console),
-    Check::new("groups", "share-consumers-under-fire", Needs::Program, share::under_fire),
+    Check::new(
+        "transactions",
+        "librdkafka",
+        Needs::Program,
+        librdkafka_transactions,
+    ),
+    Check::new(
+        "transactions",
+        "copiers-under-fire",
+        Needs::Program,
+        copiers::under_fire,
+    ),
+    Check::new(
+        "transactions",
+        "word-count-classic",
+        Needs::Program,
+        |stage| word_count::run(stage, "classic"),
+    ),
+    Check::new(
+        "transactions",
+        "word-count-streams",
+        Needs::Program,
+        |stage| word_count::run(stage, "streams"),
+    ),
+    Check::new(
+        "transactions",
+        "connect-source",
+        Needs::Program,
+        connect::source,
+    ),
+    Check::new(
+        "transactions",
+        "open-in-kafkas-folder",
+        Needs::Program,
+        handover::of_folder,
+    ),
+    Check::new(
+        "transactions",
+        "coordinators-among-kafkas",
+        Needs::Program,
+        handover::in_cluster,
+    ),
+    Check::new(
+        "groups",
+        "librdkafka-consumer-protocol",
+        Needs::Program,
+        librdkafka_groups,
+    ),
+    Check::new(
+        "groups",
+        "console-share-consumer",
+        Needs::Program,
+        share::console,
+    ),
+    Check::new(
+        "groups",
+        "share-consumers-under-fire",
+        Needs::Program,
+        share::under_fire,
+    ),
 ];
 
 /// Small internal topics and short intervals, so that the checks wait little.
@@ -36,7 +82,10 @@ const QUICK: &[(&str, &str)] = &[
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
     ("share.coordinator.state.topic.num.partitions", "3"),
-    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500"),
+    (
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        "500",
+    ),
     ("group.consumer.min.heartbeat.interval.ms", "200"),
     ("group.consumer.heartbeat.interval.ms", "200"),
     ("group.share.min.heartbeat.interval.ms", "500"),
@@ -55,7 +104,9 @@ fn librdkafka_transactions(stage: &Stage<'_>) -> Verdict {
         if level < 2 {
             stage.tool(
                 "FeatureCommand",
-                &format!("--bootstrap-server {bootstrap} downgrade --feature transaction.version={level}"),
+                &format!(
+                    "--bootstrap-server {bootstrap} downgrade --feature transaction.version={level}"
+                ),
             )?;
         }
         python::run(
@@ -70,18 +121,27 @@ fn librdkafka_transactions(stage: &Stage<'_>) -> Verdict {
 
 fn librdkafka_groups(stage: &Stage<'_>) -> Verdict {
     let cluster = start(stage, 1)?;
-    python::run(stage, "consumer_protocol.py", include_str!("consumer_protocol.py"), &[&cluster.bootstrap()])
-        .map(drop)
+    python::run(
+        stage,
+        "consumer_protocol.py",
+        include_str!("consumer_protocol.py"),
+        &[&cluster.bootstrap()],
+    )
+    .map(drop)
 }
 
 fn software<'a>(stage: &Stage<'a>) -> Verdict<&'a Software> {
-    stage.software.ok_or_else(|| Fault::Skipped("it starts nodes of its own".to_owned()))
+    stage
+        .software
+        .ok_or_else(|| Fault::Skipped("it starts nodes of its own".to_owned()))
 }
 
 fn only_in_full(stage: &Stage<'_>) -> Verdict {
     match stage.is_full {
         true => Ok(()),
-        false => Err(Fault::Skipped("it starts and kills JVMs; --full runs it".to_owned())),
+        false => Err(Fault::Skipped(
+            "it starts and kills JVMs; --full runs it".to_owned(),
+        )),
     }
 }
 
@@ -95,7 +155,10 @@ fn start<'a>(stage: &Stage<'a>, nodes: usize) -> Verdict<Cluster<'a>> {
         ("share.coordinator.state.topic.min.isr", &majority),
     ];
     let members = vec![(software(stage)?, "broker,controller"); nodes];
-    let (root, settings) = (stage.scratch().join("cluster"), [QUICK, &replication].concat());
+    let (root, settings) = (
+        stage.scratch().join("cluster"),
+        [QUICK, &replication].concat(),
+    );
     let mut cluster = Cluster::format(&root, stage.peers, &members, &settings, Voters::Static)?;
     cluster.start_all()?;
     Ok(cluster)
@@ -109,19 +172,32 @@ fn wait_for_tool(
     is_expected: impl Fn(&str) -> bool,
 ) -> Verdict {
     wait_until(&format!("another output of {class} {args}"), || {
-        let said = look(stage, class, &format!("--bootstrap-server {bootstrap} {args}"))?;
-        Ok(if is_expected(&said) { Ok(()) } else { Err(said) })
+        let said = look(
+            stage,
+            class,
+            &format!("--bootstrap-server {bootstrap} {args}"),
+        )?;
+        Ok(if is_expected(&said) {
+            Ok(())
+        } else {
+            Err(said)
+        })
     })
 }
 
 /// Creates a topic, given as its name and options, as soon as the brokers are registered.
 fn create(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
     let args = format!("--create --topic {topic}");
-    wait_for_tool(stage, bootstrap, ("TopicCommand", &args), |said| said.contains("Created topic"))
+    wait_for_tool(stage, bootstrap, ("TopicCommand", &args), |said| {
+        said.contains("Created topic")
+    })
 }
 
 fn wait_until_in_sync(stage: &Stage<'_>, bootstrap: &str) -> Verdict {
-    wait_for_tool(stage, bootstrap, ("TopicCommand", "--describe --under-replicated-partitions"), |said| {
-        said.trim().is_empty()
-    })
+    wait_for_tool(
+        stage,
+        bootstrap,
+        ("TopicCommand", "--describe --under-replicated-partitions"),
+        |said| said.trim().is_empty(),
+    )
 }

@@ -16,7 +16,10 @@ pub(super) fn run(stage: &Stage<'_>, protocol: &str) -> Verdict {
     create(stage, &bootstrap, "lines --partitions 3")?;
     create(stage, &bootstrap, "counts")?;
     let session = "--alter --group word-count --add-config streams.session.timeout.ms=10000";
-    stage.tool("kafka.admin.ConfigCommand", &format!("--bootstrap-server {bootstrap} {session}"))?;
+    stage.tool(
+        "kafka.admin.ConfigCommand",
+        &format!("--bootstrap-server {bootstrap} {session}"),
+    )?;
     stage.file("WordCount.java", include_str!("WordCount.java"))?;
     let at_work = |number: usize| -> Verdict<Application> {
         numbers::produce(
@@ -25,8 +28,12 @@ pub(super) fn run(stage: &Stage<'_>, protocol: &str) -> Verdict {
             "lines",
             number * LINES_PER_START..(number + 1) * LINES_PER_START,
         )?;
-        let mut application =
-            Application::start(stage, "word-count", "WordCount.java", &format!("{bootstrap} {protocol}"))?;
+        let mut application = Application::start(
+            stage,
+            "word-count",
+            "WordCount.java",
+            &format!("{bootstrap} {protocol}"),
+        )?;
         application.wait_for_lines(LINES_PER_START)?;
         Ok(application)
     };
@@ -40,9 +47,12 @@ pub(super) fn run(stage: &Stage<'_>, protocol: &str) -> Verdict {
         "streams" => "streams.StreamsGroupCommand",
         _ => "consumer.group.ConsumerGroupCommand",
     };
-    wait_for_tool(stage, &bootstrap, (tool, "--describe --group word-count --state"), |said| {
-        said.contains("Stable")
-    })?;
+    wait_for_tool(
+        stage,
+        &bootstrap,
+        (tool, "--describe --group word-count --state"),
+        |said| said.contains("Stable"),
+    )?;
     stage.report(format!(
         "exact counts of {lines} lines through {KILLS} kills of the application and one of the broker"
     ))

@@ -12,10 +12,21 @@ use crate::stage::{Check, Needs, Stage};
 use crate::verdict::{Fault, Verdict, expect};
 
 pub(crate) const CHECKS: &[Check] = &[
-    Check::new("flink", "exactly-once", Needs::Broker, |stage| FLINK.run(stage)),
-    Check::new("spark", "exactly-once", Needs::Broker, |stage| SPARK.run(stage)),
-    Check::new("spring-kafka", "exactly-once", Needs::Broker, |stage| SPRING.run(stage)),
-    Check::new("debezium", "postgres-through-restart", Needs::Broker, debezium),
+    Check::new("flink", "exactly-once", Needs::Broker, |stage| {
+        FLINK.run(stage)
+    }),
+    Check::new("spark", "exactly-once", Needs::Broker, |stage| {
+        SPARK.run(stage)
+    }),
+    Check::new("spring-kafka", "exactly-once", Needs::Broker, |stage| {
+        SPRING.run(stage)
+    }),
+    Check::new(
+        "debezium",
+        "postgres-through-restart",
+        Needs::Broker,
+        debezium,
+    ),
 ];
 
 const PARTITIONS: usize = 3;
@@ -60,25 +71,49 @@ const SPRING: Job = Job {
 };
 
 /// Flink and Spark reach into these packages of the JDK.
-const OPENED: &[&str] = &["java.lang", "java.lang.invoke", "java.net", "java.nio", "java.util", "sun.nio.ch"];
+const OPENED: &[&str] = &[
+    "java.lang",
+    "java.lang.invoke",
+    "java.net",
+    "java.nio",
+    "java.util",
+    "sun.nio.ch",
+];
 
 impl Job {
     fn run(&self, stage: &Stage<'_>) -> Verdict {
         only_in_full(stage)?;
         let (mut job, input) = (self.compile(stage)?, stage.own("numbers"));
-        let outputs: Vec<_> = self.variants.iter().map(|variant| format!("{input}-{variant}")).collect();
+        let outputs: Vec<_> = self
+            .variants
+            .iter()
+            .map(|variant| format!("{input}-{variant}"))
+            .collect();
         for topic in outputs.iter().chain([&input]) {
-            stage.admin("TopicCommand", &format!("--create --topic {topic} --partitions {PARTITIONS}"))?;
+            stage.admin(
+                "TopicCommand",
+                &format!("--create --topic {topic} --partitions {PARTITIONS}"),
+            )?;
         }
         self.script(stage, "fill", &input)?;
-        job.args([stage.bootstrap, &input, &self.records.to_string()]).args(self.variants);
+        job.args([stage.bootstrap, &input, &self.records.to_string()])
+            .args(self.variants);
         stage.run_to_any_end(&mut job, "")?.successful(self.class)?;
         for (variant, output) in self.variants.iter().zip(&outputs) {
             let printed = self.script(stage, "compare", output)?;
-            let aborted: usize = printed.trim().parse().map_err(|_| Fault::failed("a number", &printed))?;
-            expect(aborted > 0 || !self.aborts, &format!("aborted records with {variant}"), || printed)?;
+            let aborted: usize = printed
+                .trim()
+                .parse()
+                .map_err(|_| Fault::failed("a number", &printed))?;
+            expect(
+                aborted > 0 || !self.aborts,
+                &format!("aborted records with {variant}"),
+                || printed,
+            )?;
             let count = self.records;
-            stage.report(format!("{variant}: {count} records once and in order, {aborted} aborted"))?;
+            stage.report(format!(
+                "{variant}: {count} records once and in order, {aborted} aborted"
+            ))?;
         }
         Ok(())
     }
@@ -91,16 +126,30 @@ impl Job {
         javac.args(QUICK_JVM.iter().map(|option| format!("-J{option}")));
         stage.run(javac.args(["-proc:none", "-cp"]).arg(&jars).arg(source), "")?;
         let mut java = Command::new("java");
-        java.args(QUICK_JVM).args(["-Xmx1g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]);
-        java.args(OPENED.iter().map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")));
+        java.args(QUICK_JVM)
+            .args(["-Xmx1g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]);
+        java.args(
+            OPENED
+                .iter()
+                .map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")),
+        );
         java.arg(format!("-Djava.io.tmpdir={}", stage.scratch().display()));
-        java.arg("-cp").arg(format!(".:{}", jars.display())).arg(self.class);
-        java.env("SPARK_LOCAL_IP", "127.0.0.1").current_dir(stage.scratch());
+        java.arg("-cp")
+            .arg(format!(".:{}", jars.display()))
+            .arg(self.class);
+        java.env("SPARK_LOCAL_IP", "127.0.0.1")
+            .current_dir(stage.scratch());
         Ok(java)
     }
 
     fn script(&self, stage: &Stage<'_>, action: &str, topic: &str) -> Verdict<String> {
-        let args = [action, stage.bootstrap, topic, &PARTITIONS.to_string(), &self.records.to_string()];
+        let args = [
+            action,
+            stage.bootstrap,
+            topic,
+            &PARTITIONS.to_string(),
+            &self.records.to_string(),
+        ];
         python::run(stage, "copies.py", include_str!("copies.py"), &args)
     }
 }
@@ -126,11 +175,20 @@ const SYSTEMS: &[(&str, &str)] = from_systems!(
 fn debezium(stage: &Stage<'_>) -> Verdict {
     only_in_full(stage)?;
     fs::create_dir_all(stage.scratch().join("harness/maven"))?;
-    SYSTEMS.iter().try_for_each(|(name, text)| stage.file(&format!("harness/{name}"), text).map(drop))?;
+    SYSTEMS
+        .iter()
+        .try_for_each(|(name, text)| stage.file(&format!("harness/{name}"), text).map(drop))?;
     let prefix = stage.own("db");
-    stage.admin("TopicCommand", &format!("--create --topic {prefix}.public.stock --partitions 1"))?;
-    let mut script =
-        python::script(stage, "capture.py", include_str!("capture.py"), &[stage.bootstrap, &prefix])?;
+    stage.admin(
+        "TopicCommand",
+        &format!("--create --topic {prefix}.public.stock --partitions 1"),
+    )?;
+    let mut script = python::script(
+        stage,
+        "capture.py",
+        include_str!("capture.py"),
+        &[stage.bootstrap, &prefix],
+    )?;
     script.env("KLAMM_PEERS", klamm_peers::folder());
     stage.report(python::finish(stage, "capture.py", &mut script)?.trim())
 }

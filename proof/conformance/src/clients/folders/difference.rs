@@ -19,7 +19,9 @@ pub(super) fn first_difference(expected: &Value, came: &Value) -> Option<Differe
 fn at(path: &mut Vec<String>, expected: &Value, came: &Value) -> Option<Difference> {
     match (expected, came) {
         (Value::Object(expected), Value::Object(came)) => {
-            let keys = expected.keys().chain(came.keys().filter(|key| !expected.contains_key(*key)));
+            let keys = expected
+                .keys()
+                .chain(came.keys().filter(|key| !expected.contains_key(*key)));
             let mut keys = keys.map(|key| (key.clone(), expected.get(key), came.get(key)));
             keys.find_map(|(key, expected, came)| within(path, key, expected, came))
         }
@@ -48,7 +50,11 @@ fn within(
 
 fn difference(path: &[String], expected: Option<&Value>, came: Option<&Value>) -> Difference {
     let text = |value: Option<&Value>| value.map_or_else(|| "nothing".to_owned(), Value::to_string);
-    Difference { path: path.join("/"), expected: text(expected), came: text(came) }
+    Difference {
+        path: path.join("/"),
+        expected: text(expected),
+        came: text(came),
+    }
 }
 
 #[cfg(test)]
@@ -62,14 +68,25 @@ mod tests {
         let expected = json!({"a": [1, {"b": 2}], "c": 3});
         let cases = [
             (json!({"c": 3, "a": [1, {"b": 2}]}), None),
-            (json!({"a": [1, {"b": 4}], "c": 3}), Some(("a/1/b", "2", "4"))),
-            (json!({"a": [1], "c": 3}), Some(("a/1", "{\"b\":2}", "nothing"))),
-            (json!({"a": [1, {"b": 2}], "c": 3, "d": null}), Some(("d", "nothing", "null"))),
+            (
+                json!({"a": [1, {"b": 4}], "c": 3}),
+                Some(("a/1/b", "2", "4")),
+            ),
+            (
+                json!({"a": [1], "c": 3}),
+                Some(("a/1", "{\"b\":2}", "nothing")),
+            ),
+            (
+                json!({"a": [1, {"b": 2}], "c": 3, "d": null}),
+                Some(("d", "nothing", "null")),
+            ),
             (json!([]), Some(("", "{\"a\":[1,{\"b\":2}],\"c\":3}", "[]"))),
         ];
         for (came, difference) in cases {
             let found = first_difference(&expected, &came);
-            let found = found.as_ref().map(|found| (&*found.path, &*found.expected, &*found.came));
+            let found = found
+                .as_ref()
+                .map(|found| (&*found.path, &*found.expected, &*found.came));
             assert_eq!(found, difference, "{came}");
         }
     }

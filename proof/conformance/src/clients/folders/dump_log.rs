@@ -27,16 +27,24 @@ const COMPLAINTS: &[&str] = &[
 pub(super) fn dump_log_segments(stage: &Stage<'_>) -> Verdict {
     let folder = NodeFolder::create(stage.scratch().join("node"), &[])?;
     for _ in 0..2 {
-        serve(stage, own(stage)?, &folder, End::Stop, |stage, bootstrap| {
-            if !folder.data().join("codecs-0").exists() {
-                return write(stage, bootstrap);
-            }
-            append(stage, bootstrap)
-        })?;
+        serve(
+            stage,
+            own(stage)?,
+            &folder,
+            End::Stop,
+            |stage, bootstrap| {
+                if !folder.data().join("codecs-0").exists() {
+                    return write(stage, bootstrap);
+                }
+                append(stage, bootstrap)
+            },
+        )?;
     }
     let files = files(&folder.data())?;
     let logs: Vec<_> = of_kind(&files, ".log").collect();
-    expect(logs.len() >= 20, "at least twenty segments", || format!("{logs:?}"))?;
+    expect(logs.len() >= 20, "at least twenty segments", || {
+        format!("{logs:?}")
+    })?;
     for log in &logs {
         let came = dump(stage, log, decoder(log))?;
         expect(came.contains("Dumping "), "a dump", || came.clone())?;
@@ -51,15 +59,25 @@ pub(super) fn dump_log_segments(stage: &Stage<'_>) -> Verdict {
         }
     }
     let snapshots: Vec<_> = of_kind(&files, ".snapshot").collect();
-    expect(!snapshots.is_empty(), "snapshots of producers after a clean stop", || format!("{files:?}"))?;
-    snapshots.iter().try_for_each(|snapshot| dump(stage, snapshot, "").map(drop))?;
+    expect(
+        !snapshots.is_empty(),
+        "snapshots of producers after a clean stop",
+        || format!("{files:?}"),
+    )?;
+    snapshots
+        .iter()
+        .try_for_each(|snapshot| dump(stage, snapshot, "").map(drop))?;
     of_kind(&files, ".checkpoint")
         .try_for_each(|file| dump(stage, file, "--cluster-metadata-decoder").map(drop))
 }
 
 /// What the records of this log are.
 fn decoder(log: &Path) -> &'static str {
-    let folder = log.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+    let folder = log
+        .parent()
+        .and_then(Path::file_name)
+        .unwrap_or_default()
+        .to_string_lossy();
     match folder.as_ref() {
         "__cluster_metadata-0" => "--cluster-metadata-decoder",
         _ if folder.starts_with("__consumer_offsets-") => "--offsets-decoder",
@@ -69,14 +87,18 @@ fn decoder(log: &Path) -> &'static str {
 
 fn dump(stage: &Stage<'_>, file: &Path, how: &str) -> Verdict<String> {
     let args = format!("--files {} {how}", file.display());
-    let output = stage.tool_ending_somehow("DumpLogSegments", &args, "")?.successful(&args)?;
+    let output = stage
+        .tool_ending_somehow("DumpLogSegments", &args, "")?
+        .successful(&args)?;
     expect_none(&output.stdout, COMPLAINTS)?;
     expect_none(&output.stderr, &["Exception", "ERROR"])?;
     Ok(output.stdout)
 }
 
 fn of_kind<'a>(files: &'a [PathBuf], kind: &str) -> impl Iterator<Item = &'a PathBuf> {
-    files.iter().filter(move |file| file.to_string_lossy().ends_with(kind))
+    files
+        .iter()
+        .filter(move |file| file.to_string_lossy().ends_with(kind))
 }
 
 /// All files that are not empty, in order; metadata's own temporary ones are not there after a stop.

@@ -17,8 +17,12 @@ mod dump_log;
 use difference::first_difference;
 
 pub(crate) const CHECKS: &[Check] = &[
-    check("kafkas-folder-and-back", |stage| there_and_back(stage, &Software::Kafka, own(stage)?, End::Stop)),
-    check("own-folder-and-back", |stage| there_and_back(stage, own(stage)?, &Software::Kafka, End::Stop)),
+    check("kafkas-folder-and-back", |stage| {
+        there_and_back(stage, &Software::Kafka, own(stage)?, End::Stop)
+    }),
+    check("own-folder-and-back", |stage| {
+        there_and_back(stage, own(stage)?, &Software::Kafka, End::Stop)
+    }),
     check("kafkas-folder-after-sigkill", |stage| {
         there_and_back(stage, &Software::Kafka, own(stage)?, End::Kill)
     }),
@@ -51,7 +55,9 @@ enum End {
 
 /// The broker under test; Apache Kafka when the checks themselves are.
 fn own<'a>(stage: &Stage<'a>) -> Verdict<&'a Software> {
-    stage.software.ok_or_else(|| Fault::Skipped("it starts nodes of its own".to_owned()))
+    stage
+        .software
+        .ok_or_else(|| Fault::Skipped("it starts nodes of its own".to_owned()))
 }
 
 /// `first` writes, `second` shows the same and adds to it, `first` shows that again.
@@ -66,18 +72,33 @@ fn there_and_back(stage: &Stage<'_>, first: &Software, second: &Software, end: E
         append(stage, bootstrap)?;
         Ok((seen, dump(stage, bootstrap)?))
     })?;
-    expect_same(&format!("{} to show what {} wrote", second.name(), first.name()), &written, &seen)?;
+    expect_same(
+        &format!("{} to show what {} wrote", second.name(), first.name()),
+        &written,
+        &seen,
+    )?;
     let back = serve(stage, first, &folder, End::Stop, dump)?;
-    expect_same(&format!("{} to show what {} added", first.name(), second.name()), &added, &back)?;
+    expect_same(
+        &format!("{} to show what {} added", first.name(), second.name()),
+        &added,
+        &back,
+    )?;
     stage.report(contents(&back))
 }
 
 /// How much was compared.
 fn contents(dump: &Value) -> String {
-    let topics: Vec<_> = dump["topics"].as_object().into_iter().flat_map(|topics| topics.values()).collect();
+    let topics: Vec<_> = dump["topics"]
+        .as_object()
+        .into_iter()
+        .flat_map(|topics| topics.values())
+        .collect();
     let lists = |topic: &Value| topic["records"].as_array().cloned().unwrap_or_default();
-    let records: usize =
-        topics.iter().flat_map(|topic| lists(topic)).map(|list| list.as_array().map_or(0, Vec::len)).sum();
+    let records: usize = topics
+        .iter()
+        .flat_map(|topic| lists(topic))
+        .map(|list| list.as_array().map_or(0, Vec::len))
+        .sum();
     let groups = dump["groups"].as_object().map_or(0, serde_json::Map::len);
     format!(
         "{} topics with ids, bounds, settings and offsets by time, {records} records of all codecs, and the offsets of \
@@ -90,11 +111,21 @@ fn contents(dump: &Value) -> String {
 fn formatted(stage: &Stage<'_>) -> Verdict {
     let folder = NodeFolder::create(stage.scratch().join("node"), &[])?;
     nodes::format(&folder, stage.peers, &[])?;
-    let written = serve(stage, own(stage)?, &folder, End::Stop, |stage, bootstrap| {
-        write(stage, bootstrap)?;
-        dump(stage, bootstrap)
-    })?;
-    expect(written["cluster"] == nodes::CLUSTER_ID, nodes::CLUSTER_ID, || written["cluster"].to_string())?;
+    let written = serve(
+        stage,
+        own(stage)?,
+        &folder,
+        End::Stop,
+        |stage, bootstrap| {
+            write(stage, bootstrap)?;
+            dump(stage, bootstrap)
+        },
+    )?;
+    expect(
+        written["cluster"] == nodes::CLUSTER_ID,
+        nodes::CLUSTER_ID,
+        || written["cluster"].to_string(),
+    )?;
     let again = serve(stage, own(stage)?, &folder, End::Stop, dump)?;
     expect_same("the same after a restart", &written, &again)
 }
@@ -104,10 +135,18 @@ fn many_partitions(stage: &Stage<'_>) -> Verdict {
     if !stage.is_full {
         return Err(Fault::Skipped("it runs only with --full".to_owned()));
     }
-    let (folder, own) = (NodeFolder::create(stage.scratch().join("node"), &[])?, own(stage)?);
+    let (folder, own) = (
+        NodeFolder::create(stage.scratch().join("node"), &[])?,
+        own(stage)?,
+    );
     for (round, software) in [own, own, &Software::Kafka, own].into_iter().enumerate() {
         serve(stage, software, &folder, End::Stop, |stage, bootstrap| {
-            python::run(stage, "many.py", include_str!("many.py"), &[bootstrap, "1", &round.to_string()])
+            python::run(
+                stage,
+                "many.py",
+                include_str!("many.py"),
+                &[bootstrap, "1", &round.to_string()],
+            )
         })?;
     }
     Ok(())
@@ -142,7 +181,10 @@ fn wait_for_checkpoint(folder: &NodeFolder) -> Verdict {
     while !fs::read_to_string(&file).is_ok_and(|text| text.contains("shortened 0 40")) {
         if Instant::now() > deadline {
             let came = fs::read_to_string(&file).unwrap_or_else(|error| error.to_string());
-            return Err(Fault::failed("log-start-offset-checkpoint with shortened 0 40", came));
+            return Err(Fault::failed(
+                "log-start-offset-checkpoint with shortened 0 40",
+                came,
+            ));
         }
         thread::sleep(LOOK);
     }

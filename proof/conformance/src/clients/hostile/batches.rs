@@ -25,14 +25,21 @@ pub(super) fn malformed_batches(stage: &Stage<'_>) -> Verdict {
     let count = stage.records(2_000, 100_000);
     let siege = Siege::start(stage, &[])?;
     let topic = stage.own("target");
-    let args = format!("--bootstrap-server {} --create --topic {topic}", siege.address());
+    let args = format!(
+        "--bootstrap-server {} --create --topic {topic}",
+        siege.address()
+    );
     stage.tool("TopicCommand", &args)?;
     let batches = golden::batches()?;
     let address = siege.address();
-    let accepted = in_parallel(ATTACKERS, |seed| attack(address, &topic, &batches, seed, count / ATTACKERS))?;
+    let accepted = in_parallel(ATTACKERS, |seed| {
+        attack(address, &topic, &batches, seed, count / ATTACKERS)
+    })?;
     let sum: usize = accepted.iter().sum();
-    stage
-        .report(format!("{count} batches: {} refused, {sum} still well-formed and accepted", count - sum))?;
+    stage.report(format!(
+        "{count} batches: {} refused, {sum} still well-formed and accepted",
+        count - sum
+    ))?;
     read_back(stage, siege.address(), &topic)?;
     siege.end()
 }
@@ -47,13 +54,25 @@ fn read_back(stage: &Stage<'_>, address: &str, topic: &str) -> Verdict {
     stage.tool_ending_somehow("consumer.ConsoleConsumer", &args, "")?;
     let args = format!("--bootstrap-server {address} --describe --group {group}");
     let described = stage.tool("consumer.group.ConsumerGroupCommand", &args)?;
-    let lag =
-        rows(&described).into_iter().find(|row| row.contains(&topic)).and_then(|row| row.get(5).copied());
-    expect(lag == Some("0"), "a lag of 0 after reading the partition to its end", || described.clone())
+    let lag = rows(&described)
+        .into_iter()
+        .find(|row| row.contains(&topic))
+        .and_then(|row| row.get(5).copied());
+    expect(
+        lag == Some("0"),
+        "a lag of 0 after reading the partition to its end",
+        || described.clone(),
+    )
 }
 
 /// How many batches were accepted.
-fn attack(address: &str, topic: &str, batches: &[Vec<u8>], seed: u64, count: usize) -> Verdict<usize> {
+fn attack(
+    address: &str,
+    topic: &str,
+    batches: &[Vec<u8>],
+    seed: u64,
+    count: usize,
+) -> Verdict<usize> {
     let mut random = Mutator::new(seed);
     let mut accepted = 0;
     let mut connection = Connection::open(address, PATIENCE)?;
@@ -80,21 +99,38 @@ fn batch(random: &mut Mutator, batches: &[Vec<u8>]) -> Vec<u8> {
     if random.below(2) == 0 && batch.len() >= BatchHeader::SIZE {
         let length = (batch.len() - BatchHeader::LOG_OVERHEAD) as i32;
         batch[8..12].copy_from_slice(&length.to_be_bytes());
-        let crc = BatchHeader::parse(&batch).map(|header| header.compute_crc(&batch[BatchHeader::SIZE..]));
+        let crc = BatchHeader::parse(&batch)
+            .map(|header| header.compute_crc(&batch[BatchHeader::SIZE..]));
         batch[17..21].copy_from_slice(&crc.unwrap_or_default().to_be_bytes());
     }
     batch
 }
 
 fn request(topic: &str, correlation_id: i32, batch: &[u8]) -> Verdict<Vec<u8>> {
-    let partition = PartitionProduceData { index: 0, records: Some(Records::Bytes(Cow::Borrowed(batch))) };
-    let topic =
-        TopicProduceData { name: topic.into(), partition_data: vec![partition], ..Default::default() };
-    let request =
-        ProduceRequest { acks: 1, timeout_ms: 5_000, topic_data: vec![topic], ..Default::default() };
+    let partition = PartitionProduceData {
+        index: 0,
+        records: Some(Records::Bytes(Cow::Borrowed(batch))),
+    };
+    let topic = TopicProduceData {
+        name: topic.into(),
+        partition_data: vec![partition],
+        ..Default::default()
+    };
+    let request = ProduceRequest {
+        acks: 1,
+        timeout_ms: 5_000,
+        topic_data: vec![topic],
+        ..Default::default()
+    };
     let mut w = Writer::new();
-    let written = header::encode_request(&mut w, ApiKey::Produce, VERSION, correlation_id, Some("hostile"))
-        .and_then(|()| request.encode(&mut w, VERSION));
+    let written = header::encode_request(
+        &mut w,
+        ApiKey::Produce,
+        VERSION,
+        correlation_id,
+        Some("hostile"),
+    )
+    .and_then(|()| request.encode(&mut w, VERSION));
     written.map_err(|error| Fault::failed("a request", error.to_string()))?;
     Ok(w.into_bytes())
 }
@@ -102,6 +138,15 @@ fn request(topic: &str, correlation_id: i32, batch: &[u8]) -> Verdict<Vec<u8>> {
 fn error_code(frame: &[u8], correlation_id: i32) -> Option<ErrorCode> {
     let mut r = Reader::new(frame);
     let id = header::decode_response(&mut r, ApiKey::Produce, VERSION).ok()?;
-    let response = ProduceResponse::decode(&mut r, VERSION).ok().filter(|_| id == correlation_id)?;
-    Some(response.responses.first()?.partition_responses.first()?.error_code)
+    let response = ProduceResponse::decode(&mut r, VERSION)
+        .ok()
+        .filter(|_| id == correlation_id)?;
+    Some(
+        response
+            .responses
+            .first()?
+            .partition_responses
+            .first()?
+            .error_code,
+    )
 }

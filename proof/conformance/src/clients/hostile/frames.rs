@@ -57,7 +57,9 @@ pub(super) fn malformed_frames(stage: &Stage<'_>) -> Verdict {
     let siege = Siege::start(stage, &[])?;
     let requests = golden::requests()?;
     let address = siege.address();
-    let tallies = in_parallel(ATTACKERS, |seed| attack(address, &requests, seed, count / ATTACKERS))?;
+    let tallies = in_parallel(ATTACKERS, |seed| {
+        attack(address, &requests, seed, count / ATTACKERS)
+    })?;
     let sum = |of: fn(&Tally) -> usize| tallies.iter().map(of).sum::<usize>();
     let (answered, closed) = (sum(|tally| tally.answered), sum(|tally| tally.closed));
     let unanswered = sum(|tally| tally.unanswered);
@@ -79,7 +81,9 @@ fn attack(address: &str, requests: &[Vec<u8>], seed: u64, count: usize) -> Verdi
         };
         let is_honest = random.below(16) > 0;
         if !is_honest {
-            let _ = open.send_raw(&with_wrong_size(&mut random, &frame)).and_then(|()| open.end());
+            let _ = open
+                .send_raw(&with_wrong_size(&mut random, &frame))
+                .and_then(|()| open.end());
         } else if open.send(&frame).is_err() {
             tally.closed += 1;
             continue;
@@ -88,7 +92,9 @@ fn attack(address: &str, requests: &[Vec<u8>], seed: u64, count: usize) -> Verdi
             Answer::Frame(answer) => {
                 tally.answered += 1;
                 let is_right = !is_honest || answers(&frame, &answer);
-                expect(is_right, &format!("an answer to {}", hex(&frame)), || hex(&answer))?;
+                expect(is_right, &format!("an answer to {}", hex(&frame)), || {
+                    hex(&answer)
+                })?;
                 connection = is_honest.then_some(open);
             }
             Answer::Closed => tally.closed += 1,
@@ -112,8 +118,17 @@ fn frame(random: &mut Mutator, requests: &[Vec<u8>]) -> Vec<u8> {
 
 fn with_wrong_size(random: &mut Mutator, frame: &[u8]) -> Vec<u8> {
     let mut bytes = with_size(frame);
-    let wrong =
-        [0, 1, i32::MAX, -1, i32::MIN, 104_857_601, 90 << 20, frame.len() as i32 + 1, frame.len() as i32 / 2];
+    let wrong = [
+        0,
+        1,
+        i32::MAX,
+        -1,
+        i32::MIN,
+        104_857_601,
+        90 << 20,
+        frame.len() as i32 + 1,
+        frame.len() as i32 / 2,
+    ];
     bytes[..4].copy_from_slice(&random.of(&wrong).to_be_bytes());
     bytes
 }

@@ -26,7 +26,12 @@ impl MemoryWatch {
                 thread::sleep(LOOK);
             }
         });
-        Self { process, kib_max, is_over, watcher: Some(watcher) }
+        Self {
+            process,
+            kib_max,
+            is_over,
+            watcher: Some(watcher),
+        }
     }
 
     /// Resident memory now.
@@ -51,5 +56,6 @@ impl Drop for MemoryWatch {
 fn resident_kib(process: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
+    line.and_then(|line| line.split_whitespace().next()?.parse().ok())
+        .unwrap_or(0)
 }

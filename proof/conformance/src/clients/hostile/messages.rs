@@ -28,8 +28,14 @@ fn reads(name: &str, bytes: &[u8], version: i16) -> bool {
 /// Whether no broker can know what this frame wants.
 pub(super) fn is_malformed(frame: &[u8]) -> bool {
     let mut r = Reader::new(frame);
-    let Ok((key, header)) = header::decode_request(&mut r) else { return true };
-    !reads(&format!("{key}Request"), r.remaining(), header.request_api_version)
+    let Ok((key, header)) = header::decode_request(&mut r) else {
+        return true;
+    };
+    !reads(
+        &format!("{key}Request"),
+        r.remaining(),
+        header.request_api_version,
+    )
 }
 
 /// The API that a frame names.
@@ -39,12 +45,18 @@ pub(super) fn api(frame: &[u8]) -> Option<ApiKey> {
 
 /// Whether an answer belongs to this request: its correlation id, and then a response of its API and version.
 pub(super) fn answers(request: &[u8], response: &[u8]) -> bool {
-    let (Some(key), Some(version)) = (api(request), version(request)) else { return false };
+    let (Some(key), Some(version)) = (api(request), version(request)) else {
+        return false;
+    };
     if response.get(..4) != request.get(4..8) {
         return false;
     }
     // Whatever version is asked for, ApiVersions tells at least in version 0 what there is.
-    let version = if key == ApiKey::ApiVersions && !key.versions().contains(version) { 0 } else { version };
+    let version = if key == ApiKey::ApiVersions && !key.versions().contains(version) {
+        0
+    } else {
+        version
+    };
     let mut r = Reader::new(response);
     header::decode_response(&mut r, key, version).is_ok()
         && reads(&format!("{key}Response"), r.remaining(), version)
@@ -64,11 +76,18 @@ mod tests {
     fn real_requests_are_well_formed_and_cut_ones_are_not() {
         assert!(!is_malformed(QUESTION));
         // One asks for a version of ApiVersions that nobody knows.
-        let is_known =
-            |request: &Vec<u8>| api(request).unwrap().versions().contains(version(request).unwrap());
+        let is_known = |request: &Vec<u8>| {
+            api(request)
+                .unwrap()
+                .versions()
+                .contains(version(request).unwrap())
+        };
         for request in golden::requests().unwrap().into_iter().filter(is_known) {
             assert!(!is_malformed(&request), "{request:02x?}");
-            assert!(is_malformed(&request[..request.len() - 1]), "{request:02x?}");
+            assert!(
+                is_malformed(&request[..request.len() - 1]),
+                "{request:02x?}"
+            );
         }
     }
 

@@ -3,8 +3,18 @@
 use klamm_random::Random;
 
 /// Where lengths, counts and offsets hurt.
-const NASTY: [i64; 10] =
-    [0, -1, -2, 1, i32::MAX as i64, i32::MIN as i64, i64::MAX, i64::MIN, 0x7fff, 0x00ff_ffff];
+const NASTY: [i64; 10] = [
+    0,
+    -1,
+    -2,
+    1,
+    i32::MAX as i64,
+    i32::MIN as i64,
+    i64::MAX,
+    i64::MIN,
+    0x7fff,
+    0x00ff_ffff,
+];
 
 /// Changes bytes, from a seed.
 pub(super) struct Mutator(Random);
@@ -41,7 +51,11 @@ impl Mutator {
     fn flip(&mut self, bytes: &mut [u8]) {
         let at = self.below(bytes.len());
         let bit = self.below(8);
-        bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << bit);
+        bytes
+            .iter_mut()
+            .skip(at)
+            .take(1)
+            .for_each(|byte| *byte ^= 1 << bit);
     }
 
     fn overwrite(&mut self, bytes: &mut [u8]) {
@@ -49,12 +63,16 @@ impl Mutator {
         let size = *self.of(&[1, 2, 4, 8]);
         let at = self.below(bytes.len());
         let place = bytes.iter_mut().skip(at);
-        place.zip(&nasty[8 - size..]).for_each(|(byte, new)| *byte = *new);
+        place
+            .zip(&nasty[8 - size..])
+            .for_each(|(byte, new)| *byte = *new);
     }
 
     fn insert(&mut self, bytes: &mut Vec<u8>) {
         let at = self.below(bytes.len());
-        let new: Vec<u8> = (0..=self.below(16)).map(|_| self.0.next_u64() as u8).collect();
+        let new: Vec<u8> = (0..=self.below(16))
+            .map(|_| self.0.next_u64() as u8)
+            .collect();
         bytes.splice(at..at, new);
     }
 
@@ -75,6 +93,10 @@ impl Mutator {
     fn vary_header(&mut self, bytes: &mut [u8]) {
         let at = self.below(4);
         let new = self.0.next_u64() as u8;
-        bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte = new);
+        bytes
+            .iter_mut()
+            .skip(at)
+            .take(1)
+            .for_each(|byte| *byte = new);
     }
 }

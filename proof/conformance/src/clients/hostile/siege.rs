@@ -14,7 +14,8 @@ use crate::stage::Stage;
 use crate::verdict::{Fault, Verdict, expect};
 
 /// ApiVersions, version 4, of a client named `beside`.
-pub(super) const QUESTION: &[u8] = b"\x00\x12\x00\x04\x00\x00\x00\x07\x00\x06beside\x00\x07beside\x041.0\x00";
+pub(super) const QUESTION: &[u8] =
+    b"\x00\x12\x00\x04\x00\x00\x00\x07\x00\x06beside\x00\x07beside\x041.0\x00";
 /// What the producer sends in a second.
 const RATE: usize = 2_000;
 /// Between the bystander's questions.
@@ -41,8 +42,9 @@ pub(super) struct Siege<'a> {
 impl<'a> Siege<'a> {
     /// A node with these settings, and its normal clients.
     pub(super) fn start(stage: &'a Stage<'a>, settings: &[(&str, &str)]) -> Verdict<Self> {
-        let software =
-            stage.software.ok_or_else(|| Fault::Skipped("it watches a process of its own".to_owned()))?;
+        let software = stage
+            .software
+            .ok_or_else(|| Fault::Skipped("it watches a process of its own".to_owned()))?;
         let settings = [&[("auto.create.topics.enable", "false")], settings].concat();
         let folder = NodeFolder::create(stage.scratch().join("node"), &settings)?;
         let node = software.start_for_overload(&folder, stage.peers)?;
@@ -58,8 +60,20 @@ impl<'a> Siege<'a> {
         let producer = Producer::start(stage, what)?;
         producer.wait_for(1)?;
         let bystander = Bystander::start(folder.address().to_owned());
-        let kib_max = if *software == Software::Kafka { KAFKA_KIB_MAX } else { KLAMM_KIB_MAX };
-        Ok(Self { stage, folder, node, memory, producer, bystander, kib_max })
+        let kib_max = if *software == Software::Kafka {
+            KAFKA_KIB_MAX
+        } else {
+            KLAMM_KIB_MAX
+        };
+        Ok(Self {
+            stage,
+            folder,
+            node,
+            memory,
+            producer,
+            bystander,
+            kib_max,
+        })
     }
 
     pub(super) fn address(&self) -> &str {
@@ -68,10 +82,22 @@ impl<'a> Siege<'a> {
 
     /// The node still serves everybody as it should, has not grown beyond bounds, and stops in order.
     pub(super) fn end(self) -> Verdict {
-        let Self { stage, folder, node, memory, producer, bystander, kib_max } = self;
-        producer.wait_for(100).map_err(|fault| explain(fault, &folder))?;
+        let Self {
+            stage,
+            folder,
+            node,
+            memory,
+            producer,
+            bystander,
+            kib_max,
+        } = self;
+        producer
+            .wait_for(100)
+            .map_err(|fault| explain(fault, &folder))?;
         let records = producer.finish()?;
-        stage.report(format!("{records} records of the producer beside it, none lost, none twice"))?;
+        stage.report(format!(
+            "{records} records of the producer beside it, none lost, none twice"
+        ))?;
         let (answers, slowest) = bystander.finish()?;
         let milliseconds = slowest.as_secs_f64() * 1000.0;
         stage.report(format!(
@@ -79,9 +105,11 @@ impl<'a> Siege<'a> {
         ))?;
         let mib = memory.kib_max() / 1024;
         stage.report(format!("at most {mib} MiB of memory"))?;
-        expect(memory.kib_max() <= kib_max, &format!("at most {} MiB of memory", kib_max / 1024), || {
-            format!("{mib} MiB")
-        })?;
+        expect(
+            memory.kib_max() <= kib_max,
+            &format!("at most {} MiB of memory", kib_max / 1024),
+            || format!("{mib} MiB"),
+        )?;
         node.stop().map_err(|fault| explain(fault, &folder))?;
         let log = std::fs::read_to_string(folder.log())?;
         let panic = log.lines().find(|line| line.contains("panicked at"));
@@ -91,8 +119,13 @@ impl<'a> Siege<'a> {
 
 /// Adds the broker's words.
 fn explain(fault: Fault, folder: &NodeFolder) -> Fault {
-    let Fault::Failed { expected, came } = fault else { return fault };
-    Fault::failed(expected, format!("{came}\nbroker: {}", nodes::tail(&folder.log())))
+    let Fault::Failed { expected, came } = fault else {
+        return fault;
+    };
+    Fault::failed(
+        expected,
+        format!("{came}\nbroker: {}", nodes::tail(&folder.log())),
+    )
 }
 
 /// Runs attackers beside one another; what each came to, in their order.
@@ -103,11 +136,19 @@ pub(super) fn in_parallel<T: Send>(
     let attack = &attack;
     let results: Vec<_> = thread::scope(|scope| {
         let seeds = 0..attackers as u64;
-        let running: Vec<_> = seeds.map(|seed| scope.spawn(move || attack(seed))).collect();
-        running.into_iter().map(|attacker| attacker.join()).collect()
+        let running: Vec<_> = seeds
+            .map(|seed| scope.spawn(move || attack(seed)))
+            .collect();
+        running
+            .into_iter()
+            .map(|attacker| attacker.join())
+            .collect()
     });
     let panicked = |_| Err(Fault::failed("the attackers to go on", "one panicked"));
-    results.into_iter().map(|result| result.unwrap_or_else(panicked)).collect()
+    results
+        .into_iter()
+        .map(|result| result.unwrap_or_else(panicked))
+        .collect()
 }
 
 /// Asks the same question over and over, on one connection and now and then on a new one.
@@ -120,13 +161,19 @@ impl Bystander {
     fn start(address: String) -> Self {
         let is_over = Arc::new(AtomicBool::new(false));
         let over = Arc::clone(&is_over);
-        Self { is_over, thread: thread::spawn(move || ask(&address, &over)) }
+        Self {
+            is_over,
+            thread: thread::spawn(move || ask(&address, &over)),
+        }
     }
 
     /// How many answers came, and how long the slowest took.
     fn finish(self) -> Verdict<(u64, Duration)> {
         self.is_over.store(true, Ordering::Relaxed);
-        let result = self.thread.join().unwrap_or_else(|_| Err("its thread panicked".to_owned()));
+        let result = self
+            .thread
+            .join()
+            .unwrap_or_else(|_| Err("its thread panicked".to_owned()));
         result.map_err(|came| Fault::failed("an answer to the client beside the attackers", came))
     }
 }
@@ -137,7 +184,8 @@ const QUESTIONS: u64 = 50;
 fn ask(address: &str, is_over: &AtomicBool) -> Result<(u64, Duration), String> {
     let (mut answers, mut slowest, mut first) = (0, Duration::ZERO, None);
     while !is_over.load(Ordering::Relaxed) {
-        let mut connection = Connection::open(address, PATIENCE).map_err(|error| error.to_string())?;
+        let mut connection =
+            Connection::open(address, PATIENCE).map_err(|error| error.to_string())?;
         for _ in 0..QUESTIONS {
             let asked = Instant::now();
             let answer = connection.exchange(QUESTION);

@@ -29,7 +29,9 @@ pub(super) fn slow_peers(stage: &Stage<'_>) -> Verdict {
     let before = Instant::now();
     drip(stage, address)?;
     half_open(stage, address)?;
-    silent.into_iter().try_for_each(|connection| closed(connection, before))?;
+    silent
+        .into_iter()
+        .try_for_each(|connection| closed(connection, before))?;
     drop(deaf);
     siege.end()
 }
@@ -41,15 +43,25 @@ fn drip(stage: &Stage<'_>, address: &str) -> Verdict {
     let open = |_| Connection::open(address, IDLE_TIME_MAX);
     let mut connections = (0..count).map(open).collect::<Result<Vec<_>, _>>()?;
     for byte in with_size(QUESTION) {
-        connections.iter_mut().try_for_each(|connection| connection.send_raw(&[byte]))?;
+        connections
+            .iter_mut()
+            .try_for_each(|connection| connection.send_raw(&[byte]))?;
         thread::sleep(pause);
     }
     for connection in &mut connections {
         let answer = connection.receive();
-        let is_right = matches!(&answer, Answer::Frame(frame) if messages::answers(QUESTION, frame));
-        expect(is_right, "the list of APIs for a request that came byte by byte", || format!("{answer:?}"))?;
+        let is_right =
+            matches!(&answer, Answer::Frame(frame) if messages::answers(QUESTION, frame));
+        expect(
+            is_right,
+            "the list of APIs for a request that came byte by byte",
+            || format!("{answer:?}"),
+        )?;
     }
-    stage.report(format!("{count} peers that send a byte every {} ms are answered", pause.as_millis()))
+    stage.report(format!(
+        "{count} peers that send a byte every {} ms are answered",
+        pause.as_millis()
+    ))
 }
 
 /// Ask for records again and again and read none of the answers, until their requests are taken no more.
@@ -59,11 +71,17 @@ fn deaf(stage: &Stage<'_>, address: &str) -> Verdict<Vec<Connection>> {
     let mut connections = Vec::new();
     for _ in 0..count {
         let mut connection = Connection::open(address, PATIENCE)?;
-        let sent = (0..UNREAD_ANSWERS).take_while(|_| connection.send(&request).is_ok()).count();
-        stage.note(format!("{sent} requests were taken from a peer that reads nothing"))?;
+        let sent = (0..UNREAD_ANSWERS)
+            .take_while(|_| connection.send(&request).is_ok())
+            .count();
+        stage.note(format!(
+            "{sent} requests were taken from a peer that reads nothing"
+        ))?;
         connections.push(connection);
     }
-    stage.report(format!("{count} peers ask for up to {UNREAD_ANSWERS} MiB each and read nothing"))?;
+    stage.report(format!(
+        "{count} peers ask for up to {UNREAD_ANSWERS} MiB each and read nothing"
+    ))?;
     Ok(connections)
 }
 
@@ -73,7 +91,11 @@ fn fetch(topic: &str) -> Verdict<Vec<u8>> {
         partition_max_bytes: 1 << 20,
         ..Default::default()
     });
-    let topic = FetchTopic { topic: topic.into(), partitions: partitions.collect(), ..Default::default() };
+    let topic = FetchTopic {
+        topic: topic.into(),
+        partitions: partitions.collect(),
+        ..Default::default()
+    };
     let request = FetchRequest {
         replica_id: -1,
         max_wait_ms: 100,
@@ -100,15 +122,19 @@ fn silent(stage: &Stage<'_>, address: &str) -> Verdict<Vec<Connection>> {
         connection.send_raw(&bytes[..i % bytes.len()])?;
         connections.push(connection);
     }
-    stage.report(format!("{count} peers fall silent in the middle of a request and are closed"))?;
+    stage.report(format!(
+        "{count} peers fall silent in the middle of a request and are closed"
+    ))?;
     Ok(connections)
 }
 
 fn closed(mut connection: Connection, since: Instant) -> Verdict {
     let answer = connection.receive();
-    expect(answer == Answer::Closed, "a silent connection to be closed", || {
-        format!("{answer:?} after {:?}", since.elapsed())
-    })
+    expect(
+        answer == Answer::Closed,
+        "a silent connection to be closed",
+        || format!("{answer:?} after {:?}", since.elapsed()),
+    )
 }
 
 /// Ask and close their own side; whether they still get the answer or not, their connections end.
@@ -122,7 +148,11 @@ fn half_open(stage: &Stage<'_>, address: &str) -> Verdict {
         if let Answer::Frame(_) = last {
             last = connection.receive();
         }
-        expect(last == Answer::Closed, "the end of a half-open connection", || format!("{last:?}"))?;
+        expect(
+            last == Answer::Closed,
+            "the end of a half-open connection",
+            || format!("{last:?}"),
+        )?;
     }
     stage.report(format!("{count} half-open connections are ended"))
 }

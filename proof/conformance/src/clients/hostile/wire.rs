@@ -48,10 +48,11 @@ impl Connection {
     }
 
     pub(super) fn receive(&mut self) -> Answer {
-        self.try_receive().unwrap_or_else(|error| match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => Answer::Silence,
-            _ => Answer::Closed,
-        })
+        self.try_receive()
+            .unwrap_or_else(|error| match error.kind() {
+                ErrorKind::WouldBlock | ErrorKind::TimedOut => Answer::Silence,
+                _ => Answer::Closed,
+            })
     }
 
     fn try_receive(&mut self) -> io::Result<Answer> {
@@ -59,7 +60,10 @@ impl Connection {
         self.stream.read_exact(&mut size)?;
         let size = u32::from_be_bytes(size);
         if size > ANSWER_BYTES_MAX {
-            return Err(io::Error::new(ErrorKind::InvalidData, format!("an answer of {size} bytes")));
+            return Err(io::Error::new(
+                ErrorKind::InvalidData,
+                format!("an answer of {size} bytes"),
+            ));
         }
         let mut frame = vec![0; size as usize];
         self.stream.read_exact(&mut frame)?;

@@ -20,14 +20,25 @@ fn records(stage: &Stage<'_>) -> Verdict {
     let reader = "--reader-property parse.key=true --reader-property key.separator=: \
                   --reader-property parse.headers=true --reader-property headers.delimiter=; \
                   --reader-property null.marker=NIL";
-    console_producer(stage, &format!("--topic {topic} {reader}"), "h1:v1,h2:v2;k1:a\nh1:;k2:NIL\n")?;
+    console_producer(
+        stage,
+        &format!("--topic {topic} {reader}"),
+        "h1:v1,h2:v2;k1:a\nh1:;k2:NIL\n",
+    )?;
     let print = ["partition", "offset", "headers", "key", "value"];
-    let print: Vec<_> = print.iter().map(|part| format!("--formatter-property print.{part}=true")).collect();
+    let print: Vec<_> = print
+        .iter()
+        .map(|part| format!("--formatter-property print.{part}=true"))
+        .collect();
     let came = console_consumer(
         stage,
-        &format!("--topic {topic} --from-beginning --max-messages 2 {}", print.join(" ")),
+        &format!(
+            "--topic {topic} --from-beginning --max-messages 2 {}",
+            print.join(" ")
+        ),
     )?;
-    let expected = "Partition:0\tOffset:0\th1:v1,h2:v2\tk1\ta\nPartition:0\tOffset:1\th1:\tk2\tnull\n";
+    let expected =
+        "Partition:0\tOffset:0\th1:v1,h2:v2\tk1\ta\nPartition:0\tOffset:1\th1:\tk2\tnull\n";
     expect_equal("records", came.as_str(), expected)
 }
 
@@ -35,10 +46,23 @@ fn codecs(stage: &Stage<'_>) -> Verdict {
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let topic = stage.own(codec);
         create(stage, &topic, 1)?;
-        let lines: String = (0..500).map(|i| format!("record {i} of a batch worth compressing\n")).collect();
-        console_producer(stage, &format!("--topic {topic} --compression-codec {codec}"), &lines)?;
-        let came = console_consumer(stage, &format!("--topic {topic} --from-beginning --max-messages 500"))?;
-        expect(came == lines, &format!("the {codec} records as produced"), || came.clone())?;
+        let lines: String = (0..500)
+            .map(|i| format!("record {i} of a batch worth compressing\n"))
+            .collect();
+        console_producer(
+            stage,
+            &format!("--topic {topic} --compression-codec {codec}"),
+            &lines,
+        )?;
+        let came = console_consumer(
+            stage,
+            &format!("--topic {topic} --from-beginning --max-messages 500"),
+        )?;
+        expect(
+            came == lines,
+            &format!("the {codec} records as produced"),
+            || came.clone(),
+        )?;
     }
     Ok(())
 }
@@ -53,8 +77,15 @@ fn acks(stage: &Stage<'_>) -> Verdict {
             &format!("--topic {topic} --request-required-acks {acks} --sync"),
             "1\n2\n3\n",
         )?;
-        let came = console_consumer(stage, &format!("--topic {topic} --from-beginning --max-messages 3"))?;
-        expect_equal(&format!("records with acks={acks}"), came.as_str(), "1\n2\n3\n")?;
+        let came = console_consumer(
+            stage,
+            &format!("--topic {topic} --from-beginning --max-messages 3"),
+        )?;
+        expect_equal(
+            &format!("records with acks={acks}"),
+            came.as_str(),
+            "1\n2\n3\n",
+        )?;
     }
     Ok(())
 }
@@ -63,8 +94,10 @@ fn offset(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("offset");
     create(stage, &topic, 1)?;
     produce(stage, &topic, "0\n1\n2\n3\n")?;
-    let came =
-        console_consumer(stage, &format!("--topic {topic} --partition 0 --offset 2 --max-messages 2"))?;
+    let came = console_consumer(
+        stage,
+        &format!("--topic {topic} --partition 0 --offset 2 --max-messages 2"),
+    )?;
     expect_equal("records from offset 2", came.as_str(), "2\n3\n")
 }
 
@@ -74,8 +107,16 @@ fn group(stage: &Stage<'_>) -> Verdict {
     create(stage, &topic, 1)?;
     produce(stage, &topic, "0\n1\n2\n3\n")?;
     let args = format!("--topic {topic} --group {group} --from-beginning --max-messages 2");
-    expect_equal("the first two", console_consumer(stage, &args)?.as_str(), "0\n1\n")?;
-    expect_equal("the next two", console_consumer(stage, &args)?.as_str(), "2\n3\n")
+    expect_equal(
+        "the first two",
+        console_consumer(stage, &args)?.as_str(),
+        "0\n1\n",
+    )?;
+    expect_equal(
+        "the next two",
+        console_consumer(stage, &args)?.as_str(),
+        "2\n3\n",
+    )
 }
 
 /// The records of `__consumer_offsets`, decoded by Kafka's own formatter.
@@ -83,11 +124,21 @@ fn committed(stage: &Stage<'_>) -> Verdict {
     let (topic, group) = (stage.own("committed"), stage.own("group"));
     create(stage, &topic, 1)?;
     produce(stage, &topic, "0\n1\n")?;
-    console_consumer(stage, &format!("--topic {topic} --group {group} --from-beginning --max-messages 2"))?;
+    console_consumer(
+        stage,
+        &format!("--topic {topic} --group {group} --from-beginning --max-messages 2"),
+    )?;
     let formatter = "--formatter org.apache.kafka.tools.consumer.OffsetsMessageFormatter";
     let args = format!("--topic __consumer_offsets --from-beginning --timeout-ms 3000 {formatter}");
     let came = stage.admin("consumer.ConsoleConsumer", &args)?;
     let expected = format!("\"group\":\"{group}\",\"topic\":\"{topic}\",\"partition\":0");
-    let line = came.lines().rfind(|line| line.contains(&expected)).unwrap_or_default();
-    expect(line.contains("\"offset\":2"), &format!("a commit of offset 2 with {expected}"), || came.clone())
+    let line = came
+        .lines()
+        .rfind(|line| line.contains(&expected))
+        .unwrap_or_default();
+    expect(
+        line.contains("\"offset\":2"),
+        &format!("a commit of offset 2 with {expected}"),
+        || came.clone(),
+    )
 }

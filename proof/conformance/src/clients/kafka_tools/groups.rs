@@ -32,24 +32,41 @@ fn consumed_group(stage: &Stage<'_>) -> Verdict<(String, String)> {
     let (topic, group) = (stage.own("topic"), stage.own("group"));
     create(stage, &topic, 1)?;
     produce(stage, &topic, "0\n1\n2\n3\n")?;
-    console_consumer(stage, &format!("--topic {topic} --group {group} --from-beginning --max-messages 3"))?;
+    console_consumer(
+        stage,
+        &format!("--topic {topic} --group {group} --from-beginning --max-messages 3"),
+    )?;
     Ok((topic, group))
 }
 
 /// The columns of the row that describes this topic.
 fn offsets_row<'a>(text: &'a str, topic: &str) -> Verdict<Vec<&'a str>> {
-    let row = rows(text).into_iter().find(|row| row.get(1) == Some(&topic));
+    let row = rows(text)
+        .into_iter()
+        .find(|row| row.get(1) == Some(&topic));
     row.ok_or_else(|| Fault::failed(format!("a row for topic {topic}"), text))
 }
 
 fn list(stage: &Stage<'_>) -> Verdict {
     let (_, group) = consumed_group(stage)?;
     let came = groups(stage, "--list")?;
-    expect(came.lines().any(|line| line.trim() == group), &format!("{group} on a line"), || came.clone())?;
+    expect(
+        came.lines().any(|line| line.trim() == group),
+        &format!("{group} on a line"),
+        || came.clone(),
+    )?;
     let came = groups(stage, "--list --state")?;
-    expect(rows(&came).contains(&vec![&group, "Empty"]), &format!("{group} Empty"), || came.clone())?;
+    expect(
+        rows(&came).contains(&vec![&group, "Empty"]),
+        &format!("{group} Empty"),
+        || came.clone(),
+    )?;
     let came = groups(stage, "--list --type")?;
-    expect(rows(&came).contains(&vec![&group, "Classic"]), &format!("{group} Classic"), || came.clone())?;
+    expect(
+        rows(&came).contains(&vec![&group, "Classic"]),
+        &format!("{group} Classic"),
+        || came.clone(),
+    )?;
     let came = stage.admin("GroupsCommand", "--list")?;
     expect(
         rows(&came).contains(&vec![&group, "Classic", "consumer"]),
@@ -74,19 +91,45 @@ fn describe_offsets(stage: &Stage<'_>) -> Verdict {
 fn describe_members(stage: &Stage<'_>) -> Verdict {
     let (topic, group) = (stage.own("topic"), stage.own("group"));
     create(stage, &topic, 2)?;
-    let mut command = stage.peers.tool_in_own_jvm(&full_class("consumer.ConsoleConsumer"))?;
-    command.args(["--bootstrap-server", stage.bootstrap, "--topic", &topic, "--group", &group]);
-    let _member = Process::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))?;
+    let mut command = stage
+        .peers
+        .tool_in_own_jvm(&full_class("consumer.ConsoleConsumer"))?;
+    command.args([
+        "--bootstrap-server",
+        stage.bootstrap,
+        "--topic",
+        &topic,
+        "--group",
+        &group,
+    ]);
+    let _member = Process::spawn(
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null()),
+    )?;
     let state = wait_until_stable(stage, &group)?;
     expect_all(&state, &["range", "Stable", stage.bootstrap])?;
-    let came = groups(stage, &format!("--describe --group {group} --members --verbose"))?;
-    expect_all(&came, &["console-consumer", "/127.0.0.1", &format!("{topic}:0,1")])?;
+    let came = groups(
+        stage,
+        &format!("--describe --group {group} --members --verbose"),
+    )?;
+    expect_all(
+        &came,
+        &["console-consumer", "/127.0.0.1", &format!("{topic}:0,1")],
+    )?;
     let came = groups(stage, &format!("--describe --group {group}"))?;
     let row = offsets_row(&came, &topic)?;
-    expect(row.get(6).is_some_and(|id| id.starts_with("console-consumer")), "the partition's owner", || {
-        came.clone()
-    })?;
-    let args = format!("--bootstrap-server {} --delete --group {group}", stage.bootstrap);
+    expect(
+        row.get(6)
+            .is_some_and(|id| id.starts_with("console-consumer")),
+        "the partition's owner",
+        || came.clone(),
+    )?;
+    let args = format!(
+        "--bootstrap-server {} --delete --group {group}",
+        stage.bootstrap
+    );
     let output = stage.tool_ending_somehow("consumer.group.ConsumerGroupCommand", &args, "")?;
     let said = output.stdout + &output.stderr;
     expect_all(&said, &["GroupNotEmptyException"])
@@ -95,13 +138,19 @@ fn describe_members(stage: &Stage<'_>) -> Verdict {
 fn wait_until_stable(stage: &Stage<'_>, group: &str) -> Verdict<String> {
     let deadline = Instant::now() + JOIN_TIME_MAX;
     loop {
-        let args = format!("--bootstrap-server {} --describe --state --group {group}", stage.bootstrap);
+        let args = format!(
+            "--bootstrap-server {} --describe --state --group {group}",
+            stage.bootstrap
+        );
         let state = stage.tool_ending_somehow("consumer.group.ConsumerGroupCommand", &args, "")?;
         if state.end == End::Exit(0) && state.stdout.contains("Stable") {
             return Ok(state.stdout);
         }
         if Instant::now() > deadline {
-            return Err(Fault::failed("the group to be Stable", state.stdout + &state.stderr));
+            return Err(Fault::failed(
+                "the group to be Stable",
+                state.stdout + &state.stderr,
+            ));
         }
         thread::sleep(LOOK);
     }
@@ -123,30 +172,55 @@ fn reset_offsets(stage: &Stage<'_>) -> Verdict {
         (&from_file, "2"),
     ];
     for (place, expected) in cases {
-        let topics =
-            if place.starts_with("--from-file") { String::new() } else { format!("--topic {topic}") };
+        let topics = if place.starts_with("--from-file") {
+            String::new()
+        } else {
+            format!("--topic {topic}")
+        };
         let reset = format!("--reset-offsets --group {group} {topics} {place}");
         let came = groups(stage, &format!("{reset} --execute"))?;
         let row = offsets_row(&came, &topic)?;
         expect_equal(&format!("new offset {place}"), row[3], expected)?;
         let came = groups(stage, &format!("--describe --group {group}"))?;
-        expect_equal(&format!("offset after {place}"), offsets_row(&came, &topic)?[3], expected)?;
+        expect_equal(
+            &format!("offset after {place}"),
+            offsets_row(&came, &topic)?[3],
+            expected,
+        )?;
     }
-    let rest = console_consumer(stage, &format!("--topic {topic} --group {group} --max-messages 2"))?;
+    let rest = console_consumer(
+        stage,
+        &format!("--topic {topic} --group {group} --max-messages 2"),
+    )?;
     expect_equal("records from offset 2", rest.as_str(), "2\n3\n")
 }
 
 fn delete_offsets(stage: &Stage<'_>) -> Verdict {
     let (topic, group) = consumed_group(stage)?;
-    let came = groups(stage, &format!("--delete-offsets --group {group} --topic {topic}"))?;
-    expect_all(&came, &["Request succeeded for deleting offsets", "Successful"])?;
+    let came = groups(
+        stage,
+        &format!("--delete-offsets --group {group} --topic {topic}"),
+    )?;
+    expect_all(
+        &came,
+        &["Request succeeded for deleting offsets", "Successful"],
+    )?;
     let came = groups(stage, &format!("--describe --group {group}"))?;
-    expect(offsets_row(&came, &topic).is_err(), "no offset for the topic", || came.clone())
+    expect(
+        offsets_row(&came, &topic).is_err(),
+        "no offset for the topic",
+        || came.clone(),
+    )
 }
 
 fn delete(stage: &Stage<'_>) -> Verdict {
     let (_, group) = consumed_group(stage)?;
     let came = groups(stage, &format!("--delete --group {group}"))?;
-    expect_all(&came, &[&format!("Deletion of requested consumer groups ('{group}') was successful.")])?;
+    expect_all(
+        &came,
+        &[&format!(
+            "Deletion of requested consumer groups ('{group}') was successful."
+        )],
+    )?;
     expect_none(&groups(stage, "--list")?, &[&group])
 }

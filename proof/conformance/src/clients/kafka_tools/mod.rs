@@ -46,10 +46,15 @@ fn produce(stage: &Stage<'_>, topic: &str, lines: &str) -> Verdict {
 
 fn console_producer(stage: &Stage<'_>, args: &str, lines: &str) -> Verdict {
     let args = format!("--bootstrap-server {} {args}", stage.bootstrap);
-    stage.tool_reading("ConsoleProducer", &args, lines).map(drop)
+    stage
+        .tool_reading("ConsoleProducer", &args, lines)
+        .map(drop)
 }
 
 /// What the console consumer prints, with a time limit for what does not come.
 fn console_consumer(stage: &Stage<'_>, args: &str) -> Verdict<String> {
-    stage.admin("consumer.ConsoleConsumer", &format!("--timeout-ms 20000 {args}"))
+    stage.admin(
+        "consumer.ConsoleConsumer",
+        &format!("--timeout-ms 20000 {args}"),
+    )
 }

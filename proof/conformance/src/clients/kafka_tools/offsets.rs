@@ -23,7 +23,10 @@ fn special_times(stage: &Stage<'_>) -> Verdict {
     )?;
     let times: Vec<i64> = last_time.lines().filter_map(create_time).collect();
     let greatest = times.iter().max().copied().unwrap_or_default();
-    let first_of_greatest = times.iter().position(|time| *time == greatest).unwrap_or_default();
+    let first_of_greatest = times
+        .iter()
+        .position(|time| *time == greatest)
+        .unwrap_or_default();
     let first_of_greatest = first_of_greatest.to_string();
     let cases = [
         ("-1", "3"),
@@ -39,23 +42,39 @@ fn special_times(stage: &Stage<'_>) -> Verdict {
     ];
     for (time, expected) in cases {
         let came = stage.admin("GetOffsetShell", &format!("--topic {topic} --time {time}"))?;
-        let line = if expected.is_empty() { String::new() } else { format!("{topic}:0:{expected}") };
+        let line = if expected.is_empty() {
+            String::new()
+        } else {
+            format!("{topic}:0:{expected}")
+        };
         expect_equal(&format!("offset at {time}"), came.trim(), &line)?;
     }
     Ok(())
 }
 
 fn create_time(line: &str) -> Option<i64> {
-    line.split_once('\t')?.0.strip_prefix("CreateTime:")?.parse().ok()
+    line.split_once('\t')?
+        .0
+        .strip_prefix("CreateTime:")?
+        .parse()
+        .ok()
 }
 
 fn filters(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("filtered");
     create(stage, &topic, 4)?;
     let came = stage.admin("GetOffsetShell", &format!("--topic-partitions {topic}:1-3"))?;
-    expect_equal("partitions 1 and 2", came.trim(), &format!("{topic}:1:0\n{topic}:2:0"))?;
+    expect_equal(
+        "partitions 1 and 2",
+        came.trim(),
+        &format!("{topic}:1:0\n{topic}:2:0"),
+    )?;
     let all = stage.admin("GetOffsetShell", "--exclude-internal-topics")?;
-    expect(!all.contains("__consumer_offsets"), "no internal topic", || all.clone())
+    expect(
+        !all.contains("__consumer_offsets"),
+        "no internal topic",
+        || all.clone(),
+    )
 }
 
 fn delete_records(stage: &Stage<'_>) -> Verdict {
@@ -67,7 +86,10 @@ fn delete_records(stage: &Stage<'_>) -> Verdict {
     let ends = stage.admin("GetOffsetShell", &format!("--topic {topic}"))?;
     let end = |partition: usize| {
         let line = ends.lines().nth(partition).unwrap_or_default();
-        line.rsplit(':').next().and_then(|end| end.parse::<i64>().ok()).unwrap_or_default()
+        line.rsplit(':')
+            .next()
+            .and_then(|end| end.parse::<i64>().ok())
+            .unwrap_or_default()
     };
     let filled = if end(0) > 0 { 0 } else { 1 };
     let json = format!(
@@ -75,20 +97,32 @@ fn delete_records(stage: &Stage<'_>) -> Verdict {
         1 - filled
     );
     let file = stage.file("delete.json", &json)?;
-    let came = stage.admin("DeleteRecordsCommand", &format!("--offset-json-file {}", file.display()))?;
+    let came = stage.admin(
+        "DeleteRecordsCommand",
+        &format!("--offset-json-file {}", file.display()),
+    )?;
     expect(
         came.contains(&format!("partition: {topic}-{filled}\tlow_watermark: 2")),
         "low watermark 2",
         || came.clone(),
     )?;
-    let starts = stage.admin("GetOffsetShell", &format!("--topic {topic} --time earliest"))?;
-    expect(starts.contains(&format!("{topic}:{filled}:2")), "the partition to begin at 2", || {
-        starts.clone()
-    })?;
+    let starts = stage.admin(
+        "GetOffsetShell",
+        &format!("--topic {topic} --time earliest"),
+    )?;
+    expect(
+        starts.contains(&format!("{topic}:{filled}:2")),
+        "the partition to begin at 2",
+        || starts.clone(),
+    )?;
     let left = end(filled) - 2;
     let came = console_consumer(
         stage,
         &format!("--topic {topic} --partition {filled} --offset earliest --max-messages {left}"),
     )?;
-    expect(came.starts_with("2\n"), "the first record left to be 2", || came.clone())
+    expect(
+        came.starts_with("2\n"),
+        "the first record left to be 2",
+        || came.clone(),
+    )
 }

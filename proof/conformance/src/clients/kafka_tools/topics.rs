@@ -16,16 +16,37 @@ pub(super) const CHECKS: &[Check] = &[
 fn create_and_describe(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("described");
     let settings = "--config retention.ms=3600000 --config cleanup.policy=compact,delete";
-    let said = stage.admin("TopicCommand", &format!("--create --topic {topic} --partitions 3 {settings}"))?;
+    let said = stage.admin(
+        "TopicCommand",
+        &format!("--create --topic {topic} --partitions 3 {settings}"),
+    )?;
     expect_all(&said, &[&format!("Created topic {topic}.")])?;
     let came = stage.admin("TopicCommand", &format!("--describe --topic {topic}"))?;
-    let head = [&format!("Topic: {topic}\tTopicId: "), "PartitionCount: 3\tReplicationFactor: 1\t"];
+    let head = [
+        &format!("Topic: {topic}\tTopicId: "),
+        "PartitionCount: 3\tReplicationFactor: 1\t",
+    ];
     expect_all(&came, &head)?;
-    expect_all(&came, &["retention.ms=3600000", "cleanup.policy=compact,delete"])?;
-    expect_all(&came, &["Partition: 0\tLeader: 1", "Partition: 2\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \t"])?;
-    for filter in ["--under-replicated-partitions", "--unavailable-partitions", "--under-min-isr-partitions"]
-    {
-        let came = stage.admin("TopicCommand", &format!("--describe --topic {topic} {filter}"))?;
+    expect_all(
+        &came,
+        &["retention.ms=3600000", "cleanup.policy=compact,delete"],
+    )?;
+    expect_all(
+        &came,
+        &[
+            "Partition: 0\tLeader: 1",
+            "Partition: 2\tLeader: 1\tReplicas: 1\tIsr: 1\tElr: \t",
+        ],
+    )?;
+    for filter in [
+        "--under-replicated-partitions",
+        "--unavailable-partitions",
+        "--under-min-isr-partitions",
+    ] {
+        let came = stage.admin(
+            "TopicCommand",
+            &format!("--describe --topic {topic} {filter}"),
+        )?;
         expect_equal(filter, came.trim(), "")?;
     }
     let overrides = stage.admin("TopicCommand", "--describe --topics-with-overrides")?;
@@ -34,10 +55,16 @@ fn create_and_describe(stage: &Stage<'_>) -> Verdict {
 
 fn list(stage: &Stage<'_>) -> Verdict {
     let topics = [stage.own("a"), stage.own("b")];
-    topics.iter().try_for_each(|topic| create(stage, topic, 1))?;
+    topics
+        .iter()
+        .try_for_each(|topic| create(stage, topic, 1))?;
     let came = stage.admin("TopicCommand", "--list")?;
     let has = |topic: &String| came.lines().any(|line| line == topic);
-    expect(topics.iter().all(has), "both topics, each on a line", || came.clone())?;
+    expect(
+        topics.iter().all(has),
+        "both topics, each on a line",
+        || came.clone(),
+    )?;
     expect(came.lines().is_sorted(), "topics in order", || came.clone())?;
     let none = stage.admin("TopicCommand", "--list --exclude-internal")?;
     expect_none(&none, &["__consumer_offsets"])
@@ -47,12 +74,22 @@ fn add_partitions(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("growing");
     create(stage, &topic, 2)?;
     produce(stage, &topic, "kept\n")?;
-    stage.admin("TopicCommand", &format!("--alter --topic {topic} --partitions 5"))?;
+    stage.admin(
+        "TopicCommand",
+        &format!("--alter --topic {topic} --partitions 5"),
+    )?;
     let came = stage.admin("TopicCommand", &format!("--describe --topic {topic}"))?;
     expect_all(&came, &["PartitionCount: 5", "Partition: 4\tLeader: 1"])?;
     let ends = stage.admin("GetOffsetShell", &format!("--topic {topic}"))?;
-    let total: i64 = ends.lines().filter_map(|line| line.rsplit(':').next()?.parse::<i64>().ok()).sum();
-    expect(ends.lines().count() == 5 && total == 1, "five partitions, one record", || ends.clone())
+    let total: i64 = ends
+        .lines()
+        .filter_map(|line| line.rsplit(':').next()?.parse::<i64>().ok())
+        .sum();
+    expect(
+        ends.lines().count() == 5 && total == 1,
+        "five partitions, one record",
+        || ends.clone(),
+    )
 }
 
 fn delete(stage: &Stage<'_>) -> Verdict {
@@ -74,7 +111,10 @@ fn refusals(stage: &Stage<'_>) -> Verdict {
     let topic = stage.own("refused");
     create(stage, &topic, 2)?;
     let refusals = [
-        (format!("--create --topic {topic}"), "TopicExistsException".to_owned()),
+        (
+            format!("--create --topic {topic}"),
+            "TopicExistsException".to_owned(),
+        ),
         (
             format!("--create --topic {topic}-b --replication-factor 3"),
             "InvalidReplicationFactorException".to_owned(),
@@ -83,15 +123,23 @@ fn refusals(stage: &Stage<'_>) -> Verdict {
             format!("--create --topic {topic}-c --replica-assignment 7"),
             "InvalidReplicaAssignmentException".to_owned(),
         ),
-        (format!("--alter --topic {topic} --partitions 1"), "InvalidPartitionsException".to_owned()),
-        (format!("--delete --topic {topic}-e"), "does not exist".to_owned()),
+        (
+            format!("--alter --topic {topic} --partitions 1"),
+            "InvalidPartitionsException".to_owned(),
+        ),
+        (
+            format!("--delete --topic {topic}-e"),
+            "does not exist".to_owned(),
+        ),
     ];
     for (args, expected) in refusals {
         let args = format!("--bootstrap-server {} {args}", stage.bootstrap);
         let output = stage.tool_ending_somehow("TopicCommand", &args, "")?;
-        expect(output.end == End::Exit(1), &format!("TopicCommand {args} to exit with 1"), || {
-            format!("{output:?}")
-        })?;
+        expect(
+            output.end == End::Exit(1),
+            &format!("TopicCommand {args} to exit with 1"),
+            || format!("{output:?}"),
+        )?;
         expect_all(&(output.stdout + &output.stderr), &[&expected])?;
     }
     let again = format!("--create --if-not-exists --topic {topic}");

@@ -17,21 +17,42 @@ const PARTITIONS: usize = 3;
 /// killed and comes back under load, as is the other; in the end the replicas have equal bytes.
 pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     let ours = software(stage)?;
-    let members = [(&Software::Kafka, "broker,controller"), (&Software::Kafka, "broker"), (ours, "broker")];
-    let settings = [("min.insync.replicas", "2"), ("unclean.leader.election.enable", "false")];
-    let mut cluster =
-        Cluster::format(&stage.scratch().join("cluster"), stage.peers, &members, &settings, Voters::Static)?;
+    let members = [
+        (&Software::Kafka, "broker,controller"),
+        (&Software::Kafka, "broker"),
+        (ours, "broker"),
+    ];
+    let settings = [
+        ("min.insync.replicas", "2"),
+        ("unclean.leader.election.enable", "false"),
+    ];
+    let mut cluster = Cluster::format(
+        &stage.scratch().join("cluster"),
+        stage.peers,
+        &members,
+        &settings,
+        Voters::Static,
+    )?;
     cluster.start_all()?;
     let bootstrap = cluster.bootstrap();
-    let admin =
-        |class: &str, args: &str| look(stage, class, &format!("--bootstrap-server {bootstrap} {args}"));
+    let admin = |class: &str, args: &str| {
+        look(
+            stage,
+            class,
+            &format!("--bootstrap-server {bootstrap} {args}"),
+        )
+    };
     let topic = stage.own("numbered");
     wait_until("a topic with three replicas", || {
         let args = format!(
             "--create --if-not-exists --topic {topic} --partitions {PARTITIONS} --replication-factor 3"
         );
         let said = admin("TopicCommand", &args)?;
-        Ok(if said.contains("Created topic") { Ok(()) } else { Err(said) })
+        Ok(if said.contains("Created topic") {
+            Ok(())
+        } else {
+            Err(said)
+        })
     })?;
     let in_sync = || all_in_sync(stage, &bootstrap, &topic);
     in_sync()?;
@@ -44,8 +65,11 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     };
     let producer = Producer::start(stage, what)?;
     producer.wait_for(5_000)?;
-    let leaders =
-        look(stage, "TopicCommand", &format!("--bootstrap-server {bootstrap} --describe --topic {topic}"))?;
+    let leaders = look(
+        stage,
+        "TopicCommand",
+        &format!("--bootstrap-server {bootstrap} --describe --topic {topic}"),
+    )?;
     expect_all(&leaders, &[&format!("Leader: {OURS}\t"), "Leader: 1\t"])?;
     for kill in 0..stage.records(1, 2) {
         for victim in [OURS, KAFKAS] {
@@ -70,7 +94,9 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     for partition in 0..PARTITIONS {
         bytes += logs::expect_equal_replicas(&format!("{topic}-{partition}"), &folders)?;
     }
-    stage.report(format!("{bytes} bytes of log are equal on all three brokers"))?;
+    stage.report(format!(
+        "{bytes} bytes of log are equal on all three brokers"
+    ))?;
     dumped(stage, &cluster, &topic)
 }
 
@@ -78,17 +104,24 @@ fn all_in_sync(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
     wait_until("all replicas in sync", || {
         let args = format!("--bootstrap-server {bootstrap} --describe --topic {topic}");
         let said = look(stage, "TopicCommand", &args)?;
-        let isrs = said.lines().filter_map(|line| line.split_once("Isr: ")?.1.split('\t').next());
+        let isrs = said
+            .lines()
+            .filter_map(|line| line.split_once("Isr: ")?.1.split('\t').next());
         let full = isrs.filter(|isr| isr.split(',').count() == OURS).count();
-        Ok(if full == PARTITIONS { Ok(()) } else { Err(said) })
+        Ok(if full == PARTITIONS {
+            Ok(())
+        } else {
+            Err(said)
+        })
     })
 }
 
 /// The preferred leader leads each partition: one of them is ours.
 fn balanced(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
     wait_until("preferred leaders to lead", || {
-        let election =
-            format!("--bootstrap-server {bootstrap} --election-type preferred --all-topic-partitions");
+        let election = format!(
+            "--bootstrap-server {bootstrap} --election-type preferred --all-topic-partitions"
+        );
         look(stage, "LeaderElectionCommand", &election)?;
         let args = format!("--bootstrap-server {bootstrap} --describe --topic {topic}");
         let said = look(stage, "TopicCommand", &args)?;
@@ -104,11 +137,25 @@ fn moved(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
             "{{\"version\":1,\"partitions\":[{{\"topic\":\"{topic}\",\"partition\":0,\"replicas\":{replicas}}}]}}"
         );
         let file = stage.file("plan.json", &plan)?;
-        let args = format!("--bootstrap-server {bootstrap} --reassignment-json-file {}", file.display());
-        stage.tool("reassign.ReassignPartitionsCommand", &format!("{args} --execute"))?;
+        let args = format!(
+            "--bootstrap-server {bootstrap} --reassignment-json-file {}",
+            file.display()
+        );
+        stage.tool(
+            "reassign.ReassignPartitionsCommand",
+            &format!("{args} --execute"),
+        )?;
         wait_until("the reassignment to be complete", || {
-            let said = look(stage, "reassign.ReassignPartitionsCommand", &format!("{args} --verify"))?;
-            Ok(if said.contains("is completed") { Ok(()) } else { Err(said) })
+            let said = look(
+                stage,
+                "reassign.ReassignPartitionsCommand",
+                &format!("{args} --verify"),
+            )?;
+            Ok(if said.contains("is completed") {
+                Ok(())
+            } else {
+                Err(said)
+            })
         })?;
     }
     Ok(())
@@ -118,10 +165,23 @@ fn moved(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
 fn dumped(stage: &Stage<'_>, cluster: &Cluster<'_>, topic: &str) -> Verdict {
     let data = cluster.folder(OURS).data();
     let log = data.join(format!("{topic}-0/00000000000000000000.log"));
-    let came = stage.tool("DumpLogSegments", &format!("--files {} --deep-iteration", log.display()))?;
-    expect_none(&came, &["isvalid: false", "Found timestamp mismatch", "Non-consecutive", "corrupt"])?;
+    let came = stage.tool(
+        "DumpLogSegments",
+        &format!("--files {} --deep-iteration", log.display()),
+    )?;
+    expect_none(
+        &came,
+        &[
+            "isvalid: false",
+            "Found timestamp mismatch",
+            "Non-consecutive",
+            "corrupt",
+        ],
+    )?;
     let log = data.join("__cluster_metadata-0/00000000000000000000.log");
-    let came =
-        stage.tool("DumpLogSegments", &format!("--files {} --cluster-metadata-decoder", log.display()))?;
+    let came = stage.tool(
+        "DumpLogSegments",
+        &format!("--files {} --cluster-metadata-decoder", log.display()),
+    )?;
     expect_all(&came, &["REGISTER_BROKER_RECORD", topic])
 }

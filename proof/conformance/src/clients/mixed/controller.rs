@@ -21,8 +21,13 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     ];
     // Snapshots come soon, so that they are made and fetched here.
     let settings = [("metadata.log.max.record.bytes.between.snapshots", "4096")];
-    let mut cluster =
-        Cluster::format(&stage.scratch().join("cluster"), stage.peers, &members, &settings, Voters::Static)?;
+    let mut cluster = Cluster::format(
+        &stage.scratch().join("cluster"),
+        stage.peers,
+        &members,
+        &settings,
+        Voters::Static,
+    )?;
     cluster.start_all()?;
     let bootstrap = cluster.bootstrap();
     follows(stage, &cluster)?;
@@ -33,8 +38,10 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     ))?;
     // What follows it: a topic, a setting, a restart of the broker and of a follower.
     create(stage, &bootstrap, &stage.own("under-ours"))?;
-    let args =
-        format!("--bootstrap-server {bootstrap} --alter --topic {} --partitions 5", stage.own("under-ours"));
+    let args = format!(
+        "--bootstrap-server {bootstrap} --alter --topic {} --partitions 5",
+        stage.own("under-ours")
+    );
     stage.tool("TopicCommand", &args)?;
     cluster.stop(BROKER)?;
     cluster.start(BROKER)?;
@@ -49,8 +56,17 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
     create(stage, &bootstrap, &stage.own("after-the-kill"))?;
     cluster.start(OURS)?;
     follows(stage, &cluster)?;
-    let topics = stage.tool("TopicCommand", &format!("--bootstrap-server {bootstrap} --list"))?;
-    let all = ["under-kafka", "under-ours", "after-restarts", "after-the-kill"].map(|name| stage.own(name));
+    let topics = stage.tool(
+        "TopicCommand",
+        &format!("--bootstrap-server {bootstrap} --list"),
+    )?;
+    let all = [
+        "under-kafka",
+        "under-ours",
+        "after-restarts",
+        "after-the-kill",
+    ]
+    .map(|name| stage.own(name));
     expect_all(&topics, &all.each_ref().map(String::as_str))?;
     let leader = wait_for_leader(stage, &cluster, |_| true)?;
     cluster.stop_all_without_election(leader)?;
@@ -59,8 +75,9 @@ pub(super) fn among_kafkas(stage: &Stage<'_>) -> Verdict {
 
 fn create(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
     wait_until("a topic to be created", || {
-        let args =
-            format!("--bootstrap-server {bootstrap} --create --if-not-exists --topic {topic} --partitions 2");
+        let args = format!(
+            "--bootstrap-server {bootstrap} --create --if-not-exists --topic {topic} --partitions 2"
+        );
         let said = look(stage, "TopicCommand", &args)?;
         let described = look(
             stage,
@@ -68,7 +85,11 @@ fn create(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
             &format!("--bootstrap-server {bootstrap} --describe --topic {topic}"),
         )?;
         let is_led = described.matches(&format!("Leader: {BROKER}\t")).count() == 2;
-        Ok(if is_led { Ok(()) } else { Err(format!("{said}{described}")) })
+        Ok(if is_led {
+            Ok(())
+        } else {
+            Err(format!("{said}{described}"))
+        })
     })
 }
 
@@ -76,9 +97,14 @@ fn create(stage: &Stage<'_>, bootstrap: &str, topic: &str) -> Verdict {
 fn compared(stage: &Stage<'_>, cluster: &Cluster<'_>, topics: &[String]) -> Verdict {
     let metadata = |id: usize| cluster.folder(id).data().join("__cluster_metadata-0");
     let (theirs, ours) = (logs::log(&metadata(1))?, logs::log(&metadata(OURS))?);
-    let common =
-        logs::expect_common_front("the metadata logs of Kafka's controller and ours", &theirs, &ours)?;
-    stage.report(format!("{common} bytes of the metadata log are equal on Kafka's controller and ours"))?;
+    let common = logs::expect_common_front(
+        "the metadata logs of Kafka's controller and ours",
+        &theirs,
+        &ours,
+    )?;
+    stage.report(format!(
+        "{common} bytes of the metadata log are equal on Kafka's controller and ours"
+    ))?;
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     expect_all(&logs::dumped_by_kafka(stage, &metadata(OURS))?, &topics)?;
     logs::dumped_by_klamm(stage, &metadata(1), &topics)

@@ -75,9 +75,16 @@ fn joined(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict {
     follows(stage, cluster)?;
     removed(stage, cluster, OURS)?;
     observes(stage, cluster, OURS)?;
-    let Some(Software::Klamm(binary)) = stage.software else { return added(stage, cluster, OURS) };
+    let Some(Software::Klamm(binary)) = stage.software else {
+        return added(stage, cluster, OURS);
+    };
     let mut add = Command::new(binary);
-    add.args(["quorum", "add-voter", "--bootstrap-controller", &cluster.controllers()]);
+    add.args([
+        "quorum",
+        "add-voter",
+        "--bootstrap-controller",
+        &cluster.controllers(),
+    ]);
     add.arg("--config").arg(cluster.folder(OURS).settings());
     stage.run(&mut add, "")?;
     follows(stage, cluster)
@@ -113,9 +120,19 @@ fn created(stage: &Stage<'_>, cluster: &Cluster<'_>, topic: &str) -> Verdict {
             "{server} --create --if-not-exists --topic {topic} --partitions {PARTITIONS} --replication-factor 2"
         );
         let said = look(stage, "TopicCommand", &args)?;
-        let described = look(stage, "TopicCommand", &format!("{server} --describe --topic {topic}"))?;
-        let is_led = BROKERS.iter().all(|id| described.contains(&format!("Leader: {id}\t")));
-        Ok(if is_led { Ok(()) } else { Err(format!("{said}{described}")) })
+        let described = look(
+            stage,
+            "TopicCommand",
+            &format!("{server} --describe --topic {topic}"),
+        )?;
+        let is_led = BROKERS
+            .iter()
+            .all(|id| described.contains(&format!("Leader: {id}\t")));
+        Ok(if is_led {
+            Ok(())
+        } else {
+            Err(format!("{said}{described}"))
+        })
     })?;
     in_sync(stage, &server, topic)
 }
@@ -124,7 +141,11 @@ fn in_sync(stage: &Stage<'_>, server: &str, topic: &str) -> Verdict {
     wait_until("all replicas in sync", || {
         let args = format!("{server} --describe --under-replicated-partitions --topic {topic}");
         let said = look(stage, "TopicCommand", &args)?;
-        Ok(if said.trim().is_empty() { Ok(()) } else { Err(said) })
+        Ok(if said.trim().is_empty() {
+            Ok(())
+        } else {
+            Err(said)
+        })
     })
 }
 
@@ -156,7 +177,11 @@ fn loaded(stage: &Stage<'_>, cluster: &mut Cluster<'_>) -> Verdict<usize> {
 fn replaced(stage: &Stage<'_>, cluster: &mut Cluster<'_>, leader: usize, node: usize) -> Verdict {
     wait_until("a log that begins with a snapshot", || {
         let first = cluster.folder(leader).data().join(FIRST_SNAPSHOT);
-        Ok(if first.exists() { Err(format!("{} is still there", first.display())) } else { Ok(()) })
+        Ok(if first.exists() {
+            Err(format!("{} is still there", first.display()))
+        } else {
+            Ok(())
+        })
     })?;
     removed(stage, cluster, node)?;
     cluster.stop(node)?;
@@ -166,7 +191,9 @@ fn replaced(stage: &Stage<'_>, cluster: &mut Cluster<'_>, leader: usize, node: u
     follows(stage, cluster)?;
     let begins_at = logs::first_offset(&logs::log(&metadata(cluster, node))?);
     let fetched = begins_at.is_some_and(|offset| offset > 0);
-    expect(fetched, "a log that begins behind a snapshot", || format!("it begins at {begins_at:?}"))
+    expect(fetched, "a log that begins behind a snapshot", || {
+        format!("it begins at {begins_at:?}")
+    })
 }
 
 /// The snapshot that a quorum of its own begins with.
@@ -179,13 +206,24 @@ fn metadata(cluster: &Cluster<'_>, node: usize) -> std::path::PathBuf {
 /// What the leader and our controller both have is the same, and each software's tool reads what the other
 /// wrote.
 fn compared(stage: &Stage<'_>, cluster: &Cluster<'_>, leader: usize, topics: &[String]) -> Verdict {
-    let (theirs, ours) = (logs::log(&metadata(cluster, leader))?, logs::log(&metadata(cluster, OURS))?);
-    let starts = [logs::first_offset(&theirs), logs::first_offset(&ours)].into_iter().flatten().max();
+    let (theirs, ours) = (
+        logs::log(&metadata(cluster, leader))?,
+        logs::log(&metadata(cluster, OURS))?,
+    );
+    let starts = [logs::first_offset(&theirs), logs::first_offset(&ours)]
+        .into_iter()
+        .flatten()
+        .max();
     let start = starts.ok_or_else(|| Fault::failed("two metadata logs", "one is empty"))?;
     let what = "the metadata logs of Kafka's controller and ours, from where both begin,";
-    let common =
-        logs::expect_common_front(what, logs::from_offset(&theirs, start), logs::from_offset(&ours, start))?;
-    stage.report(format!("{common} bytes of the metadata log are equal on Kafka's controller and ours"))?;
+    let common = logs::expect_common_front(
+        what,
+        logs::from_offset(&theirs, start),
+        logs::from_offset(&ours, start),
+    )?;
+    stage.report(format!(
+        "{common} bytes of the metadata log are equal on Kafka's controller and ours"
+    ))?;
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
     let dumped = logs::dumped_by_kafka(stage, &metadata(cluster, OURS))?;
     expect_all(&dumped, &topics)?;

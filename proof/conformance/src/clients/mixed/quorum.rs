@@ -25,11 +25,19 @@ struct Replica<'a> {
 }
 
 fn replicas(table: &str) -> impl Iterator<Item = Replica<'_>> {
-    let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let rows = table
+        .lines()
+        .map(|line| line.split_whitespace().collect::<Vec<_>>());
     rows.filter_map(|row| match row.as_slice() {
         [id, directory, _end, lag, _fetched, caught_up, status] => {
             let (lag, caught_up_ms) = (lag.parse().ok()?, caught_up.parse().ok()?);
-            Some(Replica { id, directory, lag, caught_up_ms, status })
+            Some(Replica {
+                id,
+                directory,
+                lag,
+                caught_up_ms,
+                status,
+            })
         }
         _ => None,
     })
@@ -46,7 +54,10 @@ pub(super) fn status(stage: &Stage<'_>, cluster: &Cluster<'_>, what: &str) -> Ve
     look(
         stage,
         "MetadataQuorumCommand",
-        &format!("--bootstrap-controller {} describe --{what}", cluster.controllers()),
+        &format!(
+            "--bootstrap-controller {} describe --{what}",
+            cluster.controllers()
+        ),
     )
 }
 
@@ -54,7 +65,8 @@ pub(super) fn status(stage: &Stage<'_>, cluster: &Cluster<'_>, what: &str) -> Ve
 pub(super) fn follows(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict {
     wait_until("three voters that keep up", || {
         let said = status(stage, cluster, "replication")?;
-        let voters = replicas(&said).filter(|replica| ["Leader", "Follower"].contains(&replica.status));
+        let voters =
+            replicas(&said).filter(|replica| ["Leader", "Follower"].contains(&replica.status));
         let is_whole = voters.filter(Replica::keeps_up).count() == VOTERS;
         Ok(if is_whole { Ok(()) } else { Err(said) })
     })
@@ -76,13 +88,18 @@ pub(super) fn observes(stage: &Stage<'_>, cluster: &Cluster<'_>, node: usize) ->
 /// The id of a node's metadata directory.
 pub(super) fn directory_of(cluster: &Cluster<'_>, node: usize) -> Verdict<String> {
     let properties = fs::read_to_string(cluster.folder(node).data().join("meta.properties"))?;
-    let id = properties.lines().find_map(|line| line.strip_prefix("directory.id="));
-    id.map(str::to_owned).ok_or_else(|| Fault::failed("a directory id", properties.clone()))
+    let id = properties
+        .lines()
+        .find_map(|line| line.strip_prefix("directory.id="));
+    id.map(str::to_owned)
+        .ok_or_else(|| Fault::failed("a directory id", properties.clone()))
 }
 
 fn leader(stage: &Stage<'_>, cluster: &Cluster<'_>) -> Verdict<Result<usize, String>> {
     let said = status(stage, cluster, "status")?;
-    Ok(field(&said, "LeaderId").and_then(|id| id.parse().ok()).ok_or(said))
+    Ok(field(&said, "LeaderId")
+        .and_then(|id| id.parse().ok())
+        .ok_or(said))
 }
 
 pub(super) fn wait_for_leader(
@@ -94,7 +111,11 @@ pub(super) fn wait_for_leader(
     wait_until("a leader of the quorum", || {
         Ok(leader(stage, cluster)?.and_then(|id| {
             found = id;
-            if is_right(id) { Ok(()) } else { Err(format!("node {id} leads")) }
+            if is_right(id) {
+                Ok(())
+            } else {
+                Err(format!("node {id} leads"))
+            }
         }))
     })?;
     Ok(found)
@@ -112,5 +133,8 @@ pub(super) fn elect(stage: &Stage<'_>, cluster: &mut Cluster<'_>, node: usize) -
         cluster.start(leader)?;
         follows(stage, cluster)?;
     }
-    Err(Fault::failed(format!("node {node} to be elected"), format!("not in {ELECTIONS_MAX} elections")))
+    Err(Fault::failed(
+        format!("node {node} to be elected"),
+        format!("not in {ELECTIONS_MAX} elections"),
+    ))
 }

@@ -14,19 +14,41 @@ pub(crate) const CHECKS: &[Check] = &[
 
 fn prometheus(stage: &Stage<'_>) -> Verdict {
     let missing = |_| Fault::Skipped("prometheus and promtool are not installed".to_owned());
-    Command::new("promtool").arg("--version").output().map_err(missing)?;
-    stage.file("dashboard.json", include_str!("../../../../../monitoring/dashboard.json"))?;
-    stage.file("alerts.yml", include_str!("../../../../../monitoring/alerts.yml"))?;
-    let tests = stage.file("alerts.test.yml", include_str!("../../../../../monitoring/alerts.test.yml"))?;
-    stage.run(Command::new("promtool").args(["test", "rules"]).arg(tests), "")?;
-    let java = stage.peers.tool_in_own_jvm("org.apache.kafka.tools.VerifiableProducer")?;
-    let words = [java.get_program()].into_iter().chain(java.get_args()).map(|it| it.to_string_lossy());
+    Command::new("promtool")
+        .arg("--version")
+        .output()
+        .map_err(missing)?;
+    stage.file(
+        "dashboard.json",
+        include_str!("../../../../../monitoring/dashboard.json"),
+    )?;
+    stage.file(
+        "alerts.yml",
+        include_str!("../../../../../monitoring/alerts.yml"),
+    )?;
+    let tests = stage.file(
+        "alerts.test.yml",
+        include_str!("../../../../../monitoring/alerts.test.yml"),
+    )?;
+    stage.run(
+        Command::new("promtool").args(["test", "rules"]).arg(tests),
+        "",
+    )?;
+    let java = stage
+        .peers
+        .tool_in_own_jvm("org.apache.kafka.tools.VerifiableProducer")?;
+    let words = [java.get_program()]
+        .into_iter()
+        .chain(java.get_args())
+        .map(|it| it.to_string_lossy());
     stage.file("java.txt", &words.collect::<Vec<_>>().join("\n"))?;
     with_nodes(stage, 3, include_str!("scraped.py")).map(drop)
 }
 
 fn opentelemetry(stage: &Stage<'_>) -> Verdict {
-    stage.peers.add_to_python(klamm_peers::python::add_opentelemetry)?;
+    stage
+        .peers
+        .add_to_python(klamm_peers::python::add_opentelemetry)?;
     with_nodes(stage, 1, include_str!("collected.py")).map(drop)
 }
 
@@ -36,7 +58,17 @@ fn with_nodes(stage: &Stage<'_>, count: usize, script: &str) -> Verdict<String> 
     let members = vec![(&software, "broker,controller"); count];
     let cluster = Cluster::format(stage.scratch(), stage.peers, &members, &[], Voters::Static)?;
     let mut args = vec![stage.klamm()?, cluster.bootstrap()];
-    args.extend([free_ports()?, free_ports()?].concat().iter().map(u16::to_string));
+    args.extend(
+        [free_ports()?, free_ports()?]
+            .concat()
+            .iter()
+            .map(u16::to_string),
+    );
     args.extend((1..=count).map(|id| cluster.folder(id).settings().display().to_string()));
-    python::run(stage, "check.py", script, &args.iter().map(String::as_str).collect::<Vec<_>>())
+    python::run(
+        stage,
+        "check.py",
+        script,
+        &args.iter().map(String::as_str).collect::<Vec<_>>(),
+    )
 }

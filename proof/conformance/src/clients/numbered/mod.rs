@@ -42,10 +42,23 @@ impl<'a> Producer<'a> {
     /// Makes the topic unless it is there, and starts.
     pub(super) fn start(stage: &'a Stage<'a>, what: Numbered<'_>) -> Verdict<Self> {
         let acknowledged = stage.scratch().join(format!("{}.acknowledged", what.topic));
-        let Numbered { bootstrap, topic, is_idempotent, replication_factor, rate } = what;
+        let Numbered {
+            bootstrap,
+            topic,
+            is_idempotent,
+            replication_factor,
+            rate,
+        } = what;
         let path = acknowledged.to_string_lossy().into_owned();
         let [replicas, rate] = [replication_factor, rate].map(|number| number.to_string());
-        let args = [bootstrap.to_owned(), topic, is_idempotent.to_string(), path, replicas, rate];
+        let args = [
+            bootstrap.to_owned(),
+            topic,
+            is_idempotent.to_string(),
+            path,
+            replicas,
+            rate,
+        ];
         let mut script = python::script(
             stage,
             "produce.py",
@@ -53,10 +66,18 @@ impl<'a> Producer<'a> {
             &args.each_ref().map(String::as_str),
         )?;
         let said = fs::File::create(Self::said_to(stage, &args))?;
-        script.stdin(Stdio::piped()).stdout(said.try_clone()?).stderr(said);
+        script
+            .stdin(Stdio::piped())
+            .stdout(said.try_clone()?)
+            .stderr(said);
         let mut process = Process::spawn(&mut script)?;
         let until_closed = process.stdin.take();
-        Ok(Self { stage, args, process, until_closed })
+        Ok(Self {
+            stage,
+            args,
+            process,
+            until_closed,
+        })
     }
 
     fn said_to(stage: &Stage<'_>, args: &[String; 6]) -> PathBuf {
@@ -70,7 +91,10 @@ impl<'a> Producer<'a> {
 
     /// How many records are acknowledged by now.
     pub(super) fn acknowledged(&self) -> usize {
-        fs::read_to_string(&self.args[3]).unwrap_or_default().lines().count()
+        fs::read_to_string(&self.args[3])
+            .unwrap_or_default()
+            .lines()
+            .count()
     }
 
     /// Waits for this many more records to be acknowledged.
@@ -78,8 +102,10 @@ impl<'a> Producer<'a> {
         let (start, deadline) = (self.acknowledged(), Instant::now() + PROGRESS_TIME_MAX);
         while self.acknowledged() < start + more {
             if Instant::now() > deadline {
-                let expected =
-                    format!("{more} records acknowledged within {} s", PROGRESS_TIME_MAX.as_secs());
+                let expected = format!(
+                    "{more} records acknowledged within {} s",
+                    PROGRESS_TIME_MAX.as_secs()
+                );
                 let came = format!("{}\nproducer: {}", self.acknowledged() - start, self.said());
                 return Err(Fault::failed(expected, came));
             }
@@ -93,7 +119,10 @@ impl<'a> Producer<'a> {
         drop(self.until_closed.take());
         let end = program::wait(&mut self.process, PROGRESS_TIME_MAX)?;
         if end != End::Exit(0) {
-            return Err(Fault::failed("the producer to end well", format!("{end:?}: {}", self.said())));
+            return Err(Fault::failed(
+                "the producer to end well",
+                format!("{end:?}: {}", self.said()),
+            ));
         }
         Ok(())
     }
@@ -102,7 +131,12 @@ impl<'a> Producer<'a> {
     pub(super) fn finish(mut self) -> Verdict<usize> {
         self.stop()?;
         let args = self.args.each_ref().map(String::as_str);
-        python::run(self.stage, "verify.py", include_str!("verify.py"), &args[..4])?;
+        python::run(
+            self.stage,
+            "verify.py",
+            include_str!("verify.py"),
+            &args[..4],
+        )?;
         Ok(self.acknowledged())
     }
 }

@@ -19,7 +19,10 @@ pub(super) fn write_certificates(folder: &Path) -> Made<()> {
     let mut authority = params("authority", 2099)?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let (trusted, forged) = (new_key()?, new_key()?);
-    fs::write(folder.join("ca.pem"), authority.self_signed(&trusted)?.pem())?;
+    fs::write(
+        folder.join("ca.pem"),
+        authority.self_signed(&trusted)?.pem(),
+    )?;
     for (file, name, end_year, signer) in [
         ("node.pem", "node", 2098, &trusted),
         ("alice.pem", "alice", 2098, &trusted),
@@ -54,18 +57,28 @@ pub(super) fn write_tokens(folder: &Path, jwks: &Path) -> Made<()> {
     fs::write(jwks, json!({ "keys": [key] }).to_string())?;
     fs::write(folder.join("alice.jwt"), token(&trusted, "kafka")?)?;
     fs::write(folder.join("misdirected.jwt"), token(&trusted, "other")?)?;
-    Ok(fs::write(folder.join("forged.jwt"), token(&forged, "kafka")?)?)
+    Ok(fs::write(
+        folder.join("forged.jwt"),
+        token(&forged, "kafka")?,
+    )?)
 }
 
 fn token(key: &KeyPair, audience: &str) -> Made<String> {
     let now = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();
-    let claims = json!({"sub": "alice", "iss": "issuer", "aud": audience, "iat": now, "exp": now + 3600});
+    let claims =
+        json!({"sub": "alice", "iss": "issuer", "aud": audience, "iat": now, "exp": now + 3600});
     let signed = [json!({"alg": "ES256", "kid": "k"}), claims]
         .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
         .join(".");
     let random = SystemRandom::new();
-    let signer = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &key.serialize_der(), &random);
-    let signature =
-        signer.ok().and_then(|it| it.sign(&random, signed.as_bytes()).ok()).ok_or("cannot sign a token")?;
+    let signer = EcdsaKeyPair::from_pkcs8(
+        &ECDSA_P256_SHA256_FIXED_SIGNING,
+        &key.serialize_der(),
+        &random,
+    );
+    let signature = signer
+        .ok()
+        .and_then(|it| it.sign(&random, signed.as_bytes()).ok())
+        .ok_or("cannot sign a token")?;
     Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
 }

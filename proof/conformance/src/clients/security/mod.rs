@@ -13,11 +13,31 @@ mod tools;
 
 pub(super) const CHECKS: &[Check] = &[
     Check::new("security", "kafka-acls", Needs::Program, tools::acls),
-    Check::new("security", "kafka-configs", Needs::Program, tools::users_and_quotas),
-    Check::new("security", "kafka-delegation-tokens", Needs::Program, tools::tokens),
+    Check::new(
+        "security",
+        "kafka-configs",
+        Needs::Program,
+        tools::users_and_quotas,
+    ),
+    Check::new(
+        "security",
+        "kafka-delegation-tokens",
+        Needs::Program,
+        tools::tokens,
+    ),
     Check::new("security", "logins-java", Needs::Program, logins::java),
-    Check::new("security", "logins-librdkafka", Needs::Program, logins::librdkafka),
-    Check::new("security", "logins-franz-go", Needs::Program, logins::franz_go),
+    Check::new(
+        "security",
+        "logins-librdkafka",
+        Needs::Program,
+        logins::librdkafka,
+    ),
+    Check::new(
+        "security",
+        "logins-franz-go",
+        Needs::Program,
+        logins::franz_go,
+    ),
 ];
 
 /// Repeats a step until it passes: a broker applies a change a moment after the controller has confirmed it.

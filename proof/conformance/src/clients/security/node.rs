@@ -23,22 +23,38 @@ pub(super) struct SecureNode<'s> {
 
 impl<'s> SecureNode<'s> {
     pub(super) fn start(stage: &'s Stage<'s>) -> Verdict<Self> {
-        let software = stage.software.ok_or_else(|| Fault::Skipped("it starts a node".to_owned()))?;
+        let software = stage
+            .software
+            .ok_or_else(|| Fault::Skipped("it starts a node".to_owned()))?;
         let [sasl, ssl] = free_ports()?.map(address);
         let folder = plan(stage, &sasl, &ssl)?;
         credentials::write_certificates(stage.scratch()).map_err(io::Error::other)?;
         credentials::write_tokens(stage.scratch(), &folder.jwks()).map_err(io::Error::other)?;
         let [short, long] =
             [256, 512].map(|bits| format!("SCRAM-SHA-{bits}=[name=alice,password={PASSWORD}]"));
-        format_with(software, &folder, stage.peers, &["--add-scram", &short, "--add-scram", &long])?;
-        let node = Self { _node: software.start(&folder, stage.peers)?, stage, folder, sasl, ssl };
+        format_with(
+            software,
+            &folder,
+            stage.peers,
+            &["--add-scram", &short, "--add-scram", &long],
+        )?;
+        let node = Self {
+            _node: software.start(&folder, stage.peers)?,
+            stage,
+            folder,
+            sasl,
+            ssl,
+        };
         node.admin("TopicCommand", "--create --topic t")?;
         Ok(node)
     }
 
     /// Runs one of Kafka's tools as a super user.
     pub(super) fn admin(&self, class: &str, args: &str) -> Verdict<String> {
-        self.stage.tool(class, &format!("--bootstrap-server {} {args}", self.folder.address()))
+        self.stage.tool(
+            class,
+            &format!("--bootstrap-server {} {args}", self.folder.address()),
+        )
     }
 
     /// Returns the options by which a tool logs in.
@@ -51,19 +67,29 @@ impl<'s> SecureNode<'s> {
             self.stage.scratch().display()
         );
         let file = self.stage.file(&format!("{user}.properties"), &settings)?;
-        Ok(format!("--bootstrap-server {} --command-config {}", self.sasl, file.display()))
+        Ok(format!(
+            "--bootstrap-server {} --command-config {}",
+            self.sasl,
+            file.display()
+        ))
     }
 
     /// Runs `kafka-delegation-tokens` as alice.
     pub(super) fn tokens(&self, args: &str) -> Verdict<String> {
-        self.stage.tool("DelegationTokenCommand", &format!("{} {args}", self.login("alice")?))
+        self.stage.tool(
+            "DelegationTokenCommand",
+            &format!("{} {args}", self.login("alice")?),
+        )
     }
 
     /// Creates a token of alice, and returns its id and HMAC.
     pub(super) fn create_token(&self, lifetime_ms: i64) -> Verdict<(String, String)> {
         let said = self.tokens(&format!("--create --max-life-time-period {lifetime_ms}"))?;
-        let row = rows(&said).into_iter().find(|row| row.get(2) == Some(&"User:alice"));
-        row.map(|row| (row[0].to_owned(), row[1].to_owned())).ok_or_else(|| Fault::failed("a token", &said))
+        let row = rows(&said)
+            .into_iter()
+            .find(|row| row.get(2) == Some(&"User:alice"));
+        row.map(|row| (row[0].to_owned(), row[1].to_owned()))
+            .ok_or_else(|| Fault::failed("a token", &said))
     }
 
     pub(super) fn log(&self) -> Verdict<String> {
@@ -87,7 +113,10 @@ fn plan(stage: &Stage<'_>, sasl: &str, ssl: &str) -> io::Result<NodeFolder> {
         password = PASSWORD,
         folder = stage.scratch().display()
     );
-    let settings: Vec<_> = text.lines().filter_map(|line| line.split_once('=')).collect();
+    let settings: Vec<_> = text
+        .lines()
+        .filter_map(|line| line.split_once('='))
+        .collect();
     let quorum = &format!("controller.quorum.voters=1@{controller}");
     let plan = Plan {
         node_id: 1,

@@ -27,24 +27,37 @@ pub(super) struct Probe<'s> {
 
 impl<'s> Probe<'s> {
     pub(super) fn start(stage: &'s Stage<'s>, mut command: Command) -> io::Result<Self> {
-        command.current_dir(stage.scratch()).stderr(File::create(stage.scratch().join(LOG))?);
+        command
+            .current_dir(stage.scratch())
+            .stderr(File::create(stage.scratch().join(LOG))?);
         let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let pipes = process.stdin.take().zip(process.stdout.take());
         let (orders, answers) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
-        Ok(Self { stage, orders, answers: BufReader::new(answers), _process: process })
+        Ok(Self {
+            stage,
+            orders,
+            answers: BufReader::new(answers),
+            _process: process,
+        })
     }
 
     /// Passes if the order succeeds.
     pub(super) fn succeeds(&mut self, order: &str) -> Verdict {
         let answer = self.ask(order)?;
-        expect(answer == "ok", &format!("{order} to succeed"), || answer.clone())
+        expect(answer == "ok", &format!("{order} to succeed"), || {
+            answer.clone()
+        })
     }
 
     /// Passes if the order fails with an error that has one of these words.
     pub(super) fn fails(&mut self, order: &str, words: &[&str]) -> Verdict {
         let answer = self.ask(order)?.to_lowercase();
         let is_expected = words.iter().any(|word| answer.contains(word));
-        expect(is_expected, &format!("{order} to fail with one of {words:?}"), || answer.clone())
+        expect(
+            is_expected,
+            &format!("{order} to fail with one of {words:?}"),
+            || answer.clone(),
+        )
     }
 
     fn ask(&mut self, order: &str) -> Verdict<String> {

@@ -46,11 +46,22 @@ impl FaultyS3 {
         fs::create_dir_all(&bucket)?;
         let minio = SocketAddr::from(([127, 0, 0, 1], free_ports()?[0]));
         let mut command = Command::new("minio");
-        command.args(["server", "--quiet", "--certs-dir=certs", &format!("--address={minio}"), "data"]);
+        command.args([
+            "server",
+            "--quiet",
+            "--certs-dir=certs",
+            &format!("--address={minio}"),
+            "data",
+        ]);
         command.envs([("MINIO_ROOT_USER", USER), ("MINIO_ROOT_PASSWORD", PASSWORD)]);
         command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
-        let _minio = Process::spawn(command.current_dir(folder).stdout(Stdio::null()).stderr(Stdio::null()))
-            .map_err(|error| Fault::Skipped(format!("minio is not installed ({error})")))?;
+        let _minio = Process::spawn(
+            command
+                .current_dir(folder)
+                .stdout(Stdio::null())
+                .stderr(Stdio::null()),
+        )
+        .map_err(|error| Fault::Skipped(format!("minio is not installed ({error})")))?;
         let (listener, faults) = (TcpListener::bind("127.0.0.1:0")?, Arc::<Faults>::default());
         let (endpoint, shared) = (format!("http://{}", listener.local_addr()?), faults.clone());
         thread::spawn(move || {
@@ -62,7 +73,12 @@ impl FaultyS3 {
                 });
             }
         });
-        Ok(Self { endpoint, bucket, faults, _minio })
+        Ok(Self {
+            endpoint,
+            bucket,
+            faults,
+            _minio,
+        })
     }
 }
 
@@ -70,16 +86,25 @@ impl FaultyS3 {
 fn relay(mut client: &TcpStream, minio: SocketAddr, faults: &Faults) -> io::Result<()> {
     let mut server = TcpStream::connect(minio)?;
     let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
-    [&from, &to].iter().try_for_each(|socket| socket.set_nodelay(true))?;
+    [&from, &to]
+        .iter()
+        .try_for_each(|socket| socket.set_nodelay(true))?;
     thread::spawn(move || io::copy(&mut from, &mut to).and_then(|_| to.shutdown(Shutdown::Both)));
     let mut buffer = vec![0; 1 << 16];
     while let count @ 1.. = client.read(&mut buffer)? {
-        let is_request =
-            ["GET /", "PUT /", "POST /"].iter().any(|verb| buffer[..count].starts_with(verb.as_bytes()));
+        let is_request = ["GET /", "PUT /", "POST /"]
+            .iter()
+            .any(|verb| buffer[..count].starts_with(verb.as_bytes()));
         if is_request && !faults.is_healed.load(Relaxed) {
             let turn = faults.requests.fetch_add(1, Relaxed) % 43;
-            let turn = if faults.is_down.load(Relaxed) { 0 } else { turn };
-            faults.injected.fetch_add(usize::from(turn % 10 == 0), Relaxed);
+            let turn = if faults.is_down.load(Relaxed) {
+                0
+            } else {
+                turn
+            };
+            faults
+                .injected
+                .fetch_add(usize::from(turn % 10 == 0), Relaxed);
             match turn {
                 0 | 10 => return client.write_all(REFUSAL),
                 20 => thread::sleep(SLOW),

@@ -14,7 +14,10 @@ fn membership(assignors: &[Assignor]) -> Membership {
 }
 
 fn partitions(indexes: &[i32]) -> Vec<TopicPartition> {
-    indexes.iter().map(|index| TopicPartition::new("t", *index)).collect()
+    indexes
+        .iter()
+        .map(|index| TopicPartition::new("t", *index))
+        .collect()
 }
 
 fn assignment(indexes: &[i32]) -> Vec<u8> {
@@ -24,7 +27,11 @@ fn assignment(indexes: &[i32]) -> Vec<u8> {
 /// The kinds of what is to be done, so that tests read as a script.
 fn kinds(actions: &[Action]) -> Vec<String> {
     let list = |partitions: &[TopicPartition]| {
-        partitions.iter().map(|p| p.partition.to_string()).collect::<Vec<_>>().join(",")
+        partitions
+            .iter()
+            .map(|p| p.partition.to_string())
+            .collect::<Vec<_>>()
+            .join(",")
     };
     let kind = |action: &Action| match action {
         Action::FindCoordinator => "find".to_owned(),
@@ -65,7 +72,13 @@ fn joining() -> Membership {
 #[test]
 fn a_static_leader_that_comes_back_looks_after_the_topics() {
     let mut membership = joining();
-    membership.joined(Joined { skip_assignment: true, ..joined_as_leader(1, &["me"], "t") }, 0);
+    membership.joined(
+        Joined {
+            skip_assignment: true,
+            ..joined_as_leader(1, &["me"], "t")
+        },
+        0,
+    );
     let mut told = kinds(&membership.poll(0));
     told.sort();
     assert_eq!(told, ["count t", "sync 0 assignments"]);
@@ -76,19 +89,36 @@ fn a_static_leader_that_comes_back_looks_after_the_topics() {
 
 /// Refused, but with a name to come back under.
 fn named() -> Joined {
-    Joined { code: ErrorCode::MEMBER_ID_REQUIRED, member_id: "me".to_owned(), ..Joined::default() }
+    Joined {
+        code: ErrorCode::MEMBER_ID_REQUIRED,
+        member_id: "me".to_owned(),
+        ..Joined::default()
+    }
 }
 
 /// Made the leader of these members, who all want one topic.
 fn joined_as_leader(generation: i32, members: &[&str], topic: &str) -> Joined {
     let subscription =
-        subscription::encode_subscription(Assignor::Range, &[topic.to_owned()], &[], -1).expect("encodes");
-    let members = members.iter().map(|id| ((*id).to_owned(), None, subscription.clone()));
-    Joined { leader: "me".to_owned(), members: members.collect(), ..joined(generation, "range") }
+        subscription::encode_subscription(Assignor::Range, &[topic.to_owned()], &[], -1)
+            .expect("encodes");
+    let members = members
+        .iter()
+        .map(|id| ((*id).to_owned(), None, subscription.clone()));
+    Joined {
+        leader: "me".to_owned(),
+        members: members.collect(),
+        ..joined(generation, "range")
+    }
 }
 
 /// Goes through join and sync as a plain member.
-fn settle(membership: &mut Membership, generation: i32, protocol: &str, indexes: &[i32], now_ms: i64) {
+fn settle(
+    membership: &mut Membership,
+    generation: i32,
+    protocol: &str,
+    indexes: &[i32],
+    now_ms: i64,
+) {
     membership.joined(joined(generation, protocol), now_ms);
     assert_eq!(kinds(&membership.poll(now_ms)), ["sync 0 assignments"]);
     membership.synced(ErrorCode::NONE, &assignment(indexes), now_ms);
@@ -110,9 +140,16 @@ fn stable(assignor: Assignor, indexes: &[i32]) -> Membership {
 fn a_new_member_asks_for_a_name_first() {
     let mut membership = membership(&[Assignor::Range]);
     assert_eq!(kinds(&membership.poll(0)), ["find"]);
-    assert_eq!(kinds(&membership.poll(0)), Vec::<String>::new(), "one look-up at a time");
+    assert_eq!(
+        kinds(&membership.poll(0)),
+        Vec::<String>::new(),
+        "one look-up at a time"
+    );
     membership.coordinator_found(false, 0);
-    assert_eq!((kinds(&membership.poll(99)).len(), membership.next_ms()), (0, Some(100)));
+    assert_eq!(
+        (kinds(&membership.poll(99)).len(), membership.next_ms()),
+        (0, Some(100))
+    );
     assert_eq!(kinds(&membership.poll(100)), ["find"]);
     membership.coordinator_found(true, 100);
     assert_eq!(kinds(&membership.poll(100)), ["join as \"\""]);
@@ -134,9 +171,18 @@ fn the_leader_assigns() {
     assert_eq!(kinds(&membership.poll(0)), ["count t"]);
     membership.counted(&[("t".to_owned(), 3)].into());
     let actions = membership.poll(0);
-    let [Action::Sync(sync)] = actions.as_slice() else { panic!("{actions:?}") };
-    let given: Vec<_> = sync.assignments.iter().map(|(id, bytes)| (id.as_str(), bytes.clone())).collect();
-    assert_eq!(given, [("me", assignment(&[0, 1])), ("other", assignment(&[2]))]);
+    let [Action::Sync(sync)] = actions.as_slice() else {
+        panic!("{actions:?}")
+    };
+    let given: Vec<_> = sync
+        .assignments
+        .iter()
+        .map(|(id, bytes)| (id.as_str(), bytes.clone()))
+        .collect();
+    assert_eq!(
+        given,
+        [("me", assignment(&[0, 1])), ("other", assignment(&[2]))]
+    );
 }
 
 #[test]
@@ -144,7 +190,11 @@ fn an_eager_member_gives_everything_up_before_it_joins_again() {
     let mut membership = stable(Assignor::Range, &[0, 1]);
     membership.heartbeat_answered(ErrorCode::REBALANCE_IN_PROGRESS, 10);
     assert_eq!(kinds(&membership.poll(10)), ["give up 0,1"]);
-    assert_eq!(kinds(&membership.poll(3010)), ["heartbeat 1"], "the session is kept alive meanwhile");
+    assert_eq!(
+        kinds(&membership.poll(3010)),
+        ["heartbeat 1"],
+        "the session is kept alive meanwhile"
+    );
     membership.heartbeat_answered(ErrorCode::REBALANCE_IN_PROGRESS, 3020);
     assert_eq!(kinds(&membership.poll(3020)), Vec::<String>::new());
     membership.gave_up();
@@ -162,7 +212,9 @@ fn a_cooperative_member_keeps_what_it_may() {
     assert_eq!(kinds(&membership.poll(20)), ["assigned ", "give up 0"]);
     membership.gave_up();
     let actions = membership.poll(30);
-    let [Action::Join(join)] = actions.as_slice() else { panic!("{actions:?}") };
+    let [Action::Join(join)] = actions.as_slice() else {
+        panic!("{actions:?}")
+    };
     let told = subscription::decode_subscription(&join.protocols[0].1).expect("decodes");
     assert_eq!((told.owned, told.generation), (partitions(&[1]), 2));
 }
@@ -171,9 +223,18 @@ fn a_cooperative_member_keeps_what_it_may() {
 fn refusals() {
     let table = [
         (ErrorCode::UNKNOWN_MEMBER_ID, vec!["lost 0", "join as \"\""]),
-        (ErrorCode::ILLEGAL_GENERATION, vec!["lost 0", "join as \"me\""]),
-        (ErrorCode::FENCED_INSTANCE_ID, vec!["lost 0", "failed FENCED_INSTANCE_ID"]),
-        (ErrorCode::GROUP_AUTHORIZATION_FAILED, vec!["lost 0", "failed GROUP_AUTHORIZATION_FAILED"]),
+        (
+            ErrorCode::ILLEGAL_GENERATION,
+            vec!["lost 0", "join as \"me\""],
+        ),
+        (
+            ErrorCode::FENCED_INSTANCE_ID,
+            vec!["lost 0", "failed FENCED_INSTANCE_ID"],
+        ),
+        (
+            ErrorCode::GROUP_AUTHORIZATION_FAILED,
+            vec!["lost 0", "failed GROUP_AUTHORIZATION_FAILED"],
+        ),
         (ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, vec!["heartbeat 1"]),
         (ErrorCode::NOT_COORDINATOR, vec!["find"]),
     ];
@@ -204,7 +265,10 @@ fn a_cut_join_is_sent_again() {
     membership.coordinator_found(true, 100);
     assert_eq!(kinds(&membership.poll(100)), ["join as \"\""]);
     membership.joined(joined(1, "unheard-of"), 100);
-    assert_eq!(kinds(&membership.poll(100)), ["failed INCONSISTENT_GROUP_PROTOCOL"]);
+    assert_eq!(
+        kinds(&membership.poll(100)),
+        ["failed INCONSISTENT_GROUP_PROTOCOL"]
+    );
 }
 
 #[test]
@@ -231,17 +295,26 @@ fn a_subscription_that_changes_on_the_way_waits_for_the_answer() {
     membership.coordinator_found(true, 0);
     assert_eq!(kinds(&membership.poll(0)), ["join as \"\""]);
     membership.subscribe(vec!["u".to_owned()]);
-    assert_eq!((kinds(&membership.poll(0)), membership.next_ms()), (nothing.clone(), None));
+    assert_eq!(
+        (kinds(&membership.poll(0)), membership.next_ms()),
+        (nothing.clone(), None)
+    );
     membership.joined(named(), 0);
     assert_eq!(kinds(&membership.poll(0)), ["join as \"me\""]);
     membership.subscribe(vec!["v".to_owned()]);
-    assert_eq!((kinds(&membership.poll(0)), membership.next_ms()), (nothing.clone(), None));
+    assert_eq!(
+        (kinds(&membership.poll(0)), membership.next_ms()),
+        (nothing.clone(), None)
+    );
     membership.joined(joined(1, "range"), 0);
     assert_eq!(kinds(&membership.poll(0)), ["join as \"me\""]);
     membership.joined(joined(2, "range"), 0);
     assert_eq!(kinds(&membership.poll(0)), ["sync 0 assignments"]);
     membership.subscribe(vec!["t".to_owned()]);
-    assert_eq!((kinds(&membership.poll(0)), membership.next_ms()), (nothing, None));
+    assert_eq!(
+        (kinds(&membership.poll(0)), membership.next_ms()),
+        (nothing, None)
+    );
     membership.synced(ErrorCode::NONE, &assignment(&[0]), 0);
     assert_eq!(kinds(&membership.poll(0)), ["join as \"me\""]);
     settle(&mut membership, 3, "range", &[1], 0);
@@ -268,12 +341,18 @@ fn the_leader_assigns_by_what_it_has_asked_for_last() {
     membership.subscribe(vec!["u".to_owned()]);
     assert_eq!(kinds(&membership.poll(0)), ["join as \"me\""]);
     membership.joined(joined_as_leader(2, &["me"], "u"), 0);
-    assert_eq!(kinds(&membership.poll(0)), Vec::<String>::new(), "the first count is still on its way");
+    assert_eq!(
+        kinds(&membership.poll(0)),
+        Vec::<String>::new(),
+        "the first count is still on its way"
+    );
     membership.counted(&[("t".to_owned(), 3)].into());
     assert_eq!(kinds(&membership.poll(0)), ["count u"]);
     membership.counted(&[("u".to_owned(), 1)].into());
     let actions = membership.poll(0);
-    let [Action::Sync(sync)] = actions.as_slice() else { panic!("{actions:?}") };
+    let [Action::Sync(sync)] = actions.as_slice() else {
+        panic!("{actions:?}")
+    };
     let given = subscription::encode_assignment(&[TopicPartition::new("u", 0)]).expect("encodes");
     assert_eq!(sync.assignments, [("me".to_owned(), given)]);
 }
